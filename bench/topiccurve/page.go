@@ -194,8 +194,7 @@ func (c *curve) ratios(b *strings.Builder) {
 	fmt.Fprintf(b, "\nTurns: %d, each in an order drawn by lot.\n"+
 		"Brackets hold the interval of 95 %%, with fewer than 6 turns the least and the most.\n", len(turns))
 	fmt.Fprintf(b, "The index of lite topics had caught up at most %s after the load.\n", results.FormatUS(lag))
-	b.WriteString("These runs are short, each on a new broker, and differ much.\n" +
-		"[Two brokers in 50 turns](MEASURED.md#lite-topics) give a narrower interval.\n")
+	b.WriteString("These runs are short, each on a new broker, and differ much.\n")
 }
 
 // table writes the section of one figure.
@@ -292,6 +291,7 @@ The load is measured for %v, after a warm-up of %v; Java servers get %v, and wou
 At last the servers are killed and started again, and every message is read back.
 
 rmq gets one message a request; the clients of the others batch as they can, without waiting for more.
+No system is tuned for this load: compare the points of one row, not the rows.
 A system stops where making the topics, their first messages or the start take longer than %v.
 The points of the turns are medians, all others are one run.
 An empty cell was not measured yet: `+"`make topics`"+` keeps its runs, and goes on where it ended.

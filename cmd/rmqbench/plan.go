@@ -207,11 +207,6 @@ func (f *runFlags) lingering(cells []results.Cell) ([]results.Cell, error) {
 			if c.Window <= 1 && d > 0 && !f.ownLinger {
 				continue
 			}
-			// A named load has one row for each system, at its best.
-			bestOnly := f.load != "" && !f.ownLinger
-			if bestOnly && c.Window > 1 && d == 0 {
-				continue
-			}
 			c := c
 			if d > 0 {
 				setExtra(&c, peer.FactorLinger, d.String())

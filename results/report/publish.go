@@ -113,8 +113,9 @@ func (r *Renderer) loadedThrough() string {
 		return v.Cell.Window > 1
 	}
 	if slices.ContainsFunc(r.cells, manyInFlight) {
-		text += "\nWith many messages in flight the clients put messages together as their documentation recommends; " +
-			"*linger* is how long they wait for more."
+		text += "\nWith many messages in flight the clients of rmq, RocketMQ, Kafka and Pulsar send batches; " +
+			"*linger* is how long they wait for more.\n" +
+			"NATS gets single publishes and RabbitMQ quorum queues, although both have faster ways for this load."
 	}
 	return text
 }
@@ -324,6 +325,7 @@ func (r *Renderer) PublishPage(w io.Writer, beside Beside) error {
 			"Systems share a table only where an acknowledgement promises the same."),
 		markup("How the rates change from one topic to a million: [TOPICS.md](TOPICS.md)."),
 		markup(r.conditions()),
+		listOf("", r.run.Manifest.Notes),
 		markup("![Messages a second of each system, one chart for each promise]("+beside.Rates+")"),
 	)
 	if beside.Curves != "" {

@@ -432,7 +432,8 @@ func (r *Renderer) limitedBy(v *cellView) string {
 	return string(v.any().Bottleneck)
 }
 
-// limitedBy names the bottleneck in a table of systems: client, server, disk, other processes or nothing.
+// limitedBy names the bottleneck in a table of systems: client, server, disk, other processes, nothing or
+// unknown.
 func (v *cellView) limitedBy(cpus float64) string {
 	var client, server, host float64 // CPU seconds
 	var span float64                 // seconds that they cover
@@ -472,8 +473,5 @@ func (v *cellView) limitedBy(cpus float64) string {
 		}
 		return "server"
 	}
-	if v.Cell.Flush == "sync" {
-		return "disk"
-	}
-	return "server"
+	return "unknown"
 }

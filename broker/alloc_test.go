@@ -31,6 +31,7 @@ func TestSendAllocatesNothing(t *testing.T) {
 	}{
 		{16, sendRequest("T", 0, strings.Repeat("x", 1024), "UNIQ_KEY", id, "WAIT", "true", "TAGS", "A")},
 		{1, batchRequest(t, 20, 1024, nil, "UNIQ_KEY", id)}, // few bytes: the log allocates for each 1 MiB
+		{1, batchRequest(t, 20, 1024, nil, "CLUSTER", "other")},
 	} {
 		frame := protocol.AppendCommand(nil, c.sent)
 		var req protocol.Command

@@ -12,7 +12,7 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// batchRequest sends count messages with bodies of size bytes as one batch, whose header has more properties for all of them.
+// batchRequest sends count messages with bodies of size bytes as one batch, whose header has the properties more.
 func batchRequest(tb testing.TB, count, size int, more message.Properties, props ...string) *protocol.Command {
 	tb.Helper()
 	var own message.Properties
@@ -48,11 +48,10 @@ func TestLargeBatches(t *testing.T) {
 	require.Contains(t, remark, "the limit is 4194304 (maxMessageSize)")
 }
 
-// Proves that a batch whose records do not fit into memory is refused before they are made: each of them gets the properties of the batch.
+// Proves that a batch whose records do not fit into memory is refused before they are made.
 func TestBatchBeyondMemory(t *testing.T) {
-	b, p := startSmall(t)
-	more := message.AppendProperty(message.Properties(nil), "for-all", strings.Repeat("x", 30000))
-	remark := p.refused(batchRequest(t, 10000, 1, more), protocol.ResponseMessageIllegal)
+	b, p := startSmall(t, "maxMessageSize=16000000", "mappedFileSizeCommitLog=67108864", "memoryLimit=256M")
+	remark := p.refused(batchRequest(t, 500000, 1, nil), protocol.ResponseMessageIllegal)
 	require.Contains(t, remark, "send fewer at once")
 	b.sendBytes.Add(b.maxSendBytes - 1000)
 	remark = p.refused(batchRequest(t, 100, 1, nil), protocol.ResponseSystemBusy)
@@ -60,4 +59,59 @@ func TestBatchBeyondMemory(t *testing.T) {
 	b.sendBytes.Add(1000 - b.maxSendBytes)
 	p.require(p.call(batchRequest(t, 100, 1, nil)), protocol.ResponseSuccess)
 	require.Eventually(t, func() bool { return b.sendBytes.Load() == 0 }, eventually, time.Millisecond)
+}
+
+// batchOf sends one message for each list of properties, as a batch whose header has the properties header.
+func batchOf(tb testing.TB, header string, own ...string) *protocol.Command {
+	tb.Helper()
+	req := batchRequest(tb, 0, 0, message.Properties(header))
+	for _, props := range own {
+		var err error
+		req.Body, err = message.AppendBatchItem(req.Body, 0, []byte("x"), message.Properties(props))
+		require.NoError(tb, err)
+	}
+	return req
+}
+
+// Proves that a message of a batch is stored as if it had come alone: with its own properties, and none of the header.
+func TestBatchHeaderStaysOutOfMessages(t *testing.T) {
+	_, p := startSmall(t)
+	const header = "KEYS\x01a b\x02TAGS\x01H\x02UNIQ_KEY\x01BATCH\x02user\x01h\x02__SHARDING_KEY\x01h\x02__LITE_TOPIC\x01h\x02"
+	p.require(p.call(batchOf(t, header,
+		"KEYS\x01a\x02TAGS\x01A\x02UNIQ_KEY\x01ONE\x02user\x01u",
+		"KEYS\x01b\x02POP_CK\x01of an earlier delivery\x02CLUSTER\x01other\x02",
+		"",
+	)), protocol.ResponseSuccess)
+	p.dispatched()
+
+	records := p.pull("G", "T", 0, 0, "*", 0).records
+	require.Len(t, records, 3)
+	ids := map[string]bool{}
+	for i, want := range []string{"KEYS\x01a\x02TAGS\x01A\x02user\x01u\x02", "KEYS\x01b\x02", ""} {
+		got := records[i].Properties
+		require.Equal(t, want+string(p.b.brokerProps), string(message.AppendPropertiesWithout([]byte(nil), got, message.PropUniqKey)))
+		ids[string(got.Get(message.PropUniqKey))] = true
+	}
+	require.Len(t, ids, 3)
+	require.True(t, ids["ONE"] && !ids["BATCH"] && !ids[""], ids)
+
+	for _, timed := range []string{"DELAY\x013", "TIMER_DELAY_SEC\x013"} {
+		require.Contains(t, p.refused(batchOf(t, timed, ""), protocol.ResponseMessageIllegal), "delivery time")
+	}
+}
+
+// Proves that the messages of a batch choose its queue by their priority, and that the header does not.
+func TestBatchOfPriorities(t *testing.T) {
+	b, p := startSmall(t)
+	topic := newTopicConfig("T", 4, protocol.PermRead|protocol.PermWrite)
+	topic.Attributes["message.type"] = "PRIORITY"
+	require.NoError(t, b.Topics.Put(t.Context(), topic))
+
+	const priority = message.PropPriority + "\x01"
+	resp := p.call(batchOf(t, priority+"1", "", priority+"3", priority+"7"))
+	p.require(resp, protocol.ResponseSuccess)
+	require.Equal(t, "3", resp.GetString("queueId"))
+	require.Equal(t, "0", p.call(batchOf(t, priority+"1", "")).GetString("queueId"))
+	remark := p.refused(batchOf(t, "", priority+"1", priority+"2"), protocol.ResponseMessageIllegal)
+	require.Contains(t, remark, "the priorities 1 and 2")
 }

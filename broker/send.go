@@ -38,6 +38,7 @@ type sendOp struct {
 
 	draft draft
 	props message.Properties // scratch
+	item  message.Properties // scratch, for a message of a batch
 	rec   []byte             // scratch, for small records
 	lent  *[]byte            // borrowed from package buffers, for large ones
 	stats *TopicStats
@@ -48,7 +49,6 @@ type sendOp struct {
 	remark string
 	resp   protocol.SendResponse
 	ids    []byte // scratch
-	uniq   []byte // scratch
 
 	state atomic.Uint32 // opPlaced, opDone
 
@@ -350,31 +350,15 @@ func (b *Broker) prepareSend(
 		op.stats = b.Stats.Topic([]byte(d.Topic))
 	}
 
-	var err error
+	var no *refusal
 	if d.batch {
-		size := message.BatchRecordsBytes(&d.Message, d.Body)
-		// Count the bytes before they are allocated, because many connections may encode batches at once.
-		defer b.sendBytes.Add(-size)
-		waiting := b.sendBytes.Add(size)
-		if no := b.roomForBatch(size, waiting); no != nil {
-			op.release()
-			return nil, no
-		}
-		op.Record, _, err = message.AppendBatchRecords(op.room(int(size)), &d.Message, d.Body)
-		for rec, n := op.Record, 0; err == nil && len(rec) > 0; n++ {
-			if !message.HasBody(rec) {
-				err = &message.BatchError{Item: n, What: "it has no body: send at least one byte"}
-			}
-			rec = rec[message.RecordSize(rec):]
-		}
+		no = b.encodeBatch(op)
 	} else {
-		size := recordFrame + len(d.Topic) + len(d.Properties) + len(d.Body)
-		op.Record, err = message.AppendRecord(op.room(size), &d.Message)
+		no = encodeMessage(op)
 	}
-	if err != nil {
+	if no != nil {
 		op.release()
-		code, remark, _ := storeCode(err)
-		return nil, refuse(code, "the message is illegal: "+remark)
+		return nil, no
 	}
 
 	if topic.MessageType() == protocol.TypeLite {
@@ -393,19 +377,22 @@ func (b *Broker) prepareSend(
 	return op, nil
 }
 
-// roomForBatch refuses a batch whose records take size bytes if they do not fit into memory. waiting counts all bytes
-// that wait to be stored, these included. maxMessageSize limits only the batch as it came.
-func (b *Broker) roomForBatch(size, waiting int64) *refusal {
-	switch {
-	case size > b.maxSendBytes:
-		return refuse(protocol.ResponseMessageIllegal, fmt.Sprintf(
-			"the message is illegal: the messages of the batch take %d bytes in the log, "+
-				"the limit is %d by memoryLimit: send fewer at once",
-			size, b.maxSendBytes))
-	case waiting > b.maxSendBytes && waiting > size:
-		return b.overload(waiting)
+// encodeMessage makes the record of a single message.
+func encodeMessage(op *sendOp) *refusal {
+	d := &op.draft
+	size := recordFrame + len(d.Topic) + len(d.Properties) + len(d.Body)
+	var err error
+	op.Record, err = message.AppendRecord(op.room(size), &d.Message)
+	return notEncoded(err)
+}
+
+// notEncoded returns the refusal for an error of the encoder, nil if there is none.
+func notEncoded(err error) *refusal {
+	if err == nil {
+		return nil
 	}
-	return nil
+	code, remark, _ := storeCode(err)
+	return refuse(code, "the message is illegal: "+remark)
 }
 
 // draftMode is a further change to a message on its way into the log.
@@ -417,23 +404,39 @@ const (
 )
 
 // setProperties gives the draft the properties that the client has set and those that a broker adds.
-//
-// Properties are encoded as: name 0x01 value 0x02 name 0x01 value 0x02 ...
 func (b *Broker) setProperties(op *sendOp, sent message.Properties, mode draftMode) {
 	d := &op.draft
 	d.seen = scanProps(sent)
+	if d.batch {
+		// The header of a batch may have the keys of all its messages, and an id of its own. As in Apache 5, no
+		// message gets them.
+		op.props = append(op.props[:0], b.brokerProps...)
+		d.Properties = op.props
+		return
+	}
 
+	p := b.appendOwn(op, op.props[:0], sent, &d.seen)
+	if mode == toDeadLetters {
+		d.seen.when.Level = 0
+		d.seen.illegal = nil
+		p = message.AppendPropertiesWithout(p[:0], p, message.PropDelay)
+		p = message.AppendProperty(p, message.PropDelay, "-1")
+	}
+	p = append(p, b.brokerProps...)
+
+	op.props = p
+	d.Properties = p
+	op.resp.TransactionID = p.Get(message.PropUniqKey)
+}
+
+// appendOwn appends the properties that a client has set for one message, without those that only a broker sets. A
+// message without a unique key gets one.
+//
+// Properties are encoded as: name 0x01 value 0x02 name 0x01 value 0x02 ...
+func (b *Broker) appendOwn(op *sendOp, p, sent message.Properties, seen *props) message.Properties {
 	// Most messages have no property that must be dropped, and theirs are copied in one piece.
-	p := op.props[:0]
-	s := &d.seen
-	mustDrop := s.cluster || s.region || s.trace || s.popCheckPoint
-	if mustDrop || mode == toDeadLetters {
-		drop := [...]string{propCluster, propRegion, propTrace, propPopCheckPoint, message.PropDelay}
-		n := len(drop)
-		if mode != toDeadLetters {
-			n-- // keep the delay level
-		}
-		p = message.AppendPropertiesWithout(p, sent, drop[:n]...)
+	if seen.ofBroker {
+		p = message.AppendPropertiesWithout(p, sent, propCluster, propRegion, propTrace, propPopCheckPoint)
 	} else {
 		p = append(p, sent...)
 		// Older clients do not terminate the last property.
@@ -441,26 +444,13 @@ func (b *Broker) setProperties(op *sendOp, sent message.Properties, mode draftMo
 			p = append(p, 2)
 		}
 	}
-
-	if !d.seen.uniq && !d.batch {
-		op.uniq = b.uniqKeys.appendKey(op.uniq[:0], op.began)
+	if !seen.uniq {
 		p = append(p, message.PropUniqKey...)
 		p = append(p, 1)
-		p = append(p, op.uniq...)
+		p = b.uniqKeys.appendKey(p, op.began)
 		p = append(p, 2)
 	}
-	if mode == toDeadLetters {
-		d.seen.when.Level = 0
-		d.seen.illegal = nil
-		p = message.AppendProperty(p, message.PropDelay, "-1")
-	}
-	p = append(p, b.brokerProps...)
-
-	op.props = p
-	d.Properties = p
-	if !d.batch {
-		op.resp.TransactionID = p.Get(message.PropUniqKey)
-	}
+	return p
 }
 
 // submit hands operations to the store, and answers those that it does not take. vec are the appends

@@ -15,17 +15,49 @@ func queueByType(d *draft, topic *protocol.TopicConfig) *refusal {
 	case protocol.TypeLite:
 		d.QueueID = lite.Queue
 	case protocol.TypePriority:
-		text := d.Properties.Get(message.PropPriority)
-		if text == nil {
-			return nil
+		if d.batch {
+			return queueOfBatch(d, topic)
 		}
-		priority, err := strconv.ParseInt(string(text), 10, 32)
-		if err != nil || priority < 0 {
-			return refuse(protocol.ResponseMessageIllegal,
-				fmt.Sprintf("the message is illegal: its priority is %.20q, use a number from 0", text))
+		var no *refusal
+		d.QueueID, no = queueOfPriority(d.Properties, d.QueueID, topic)
+		return no
+	}
+	return nil
+}
+
+// queueOfPriority returns the queue for the priority of a message, or chosen if it has none.
+func queueOfPriority(p message.Properties, chosen int32, topic *protocol.TopicConfig) (int32, *refusal) {
+	text := p.Get(message.PropPriority)
+	if text == nil {
+		return chosen, nil
+	}
+	priority, err := strconv.ParseInt(string(text), 10, 32)
+	if err != nil || priority < 0 {
+		return 0, refuse(protocol.ResponseMessageIllegal,
+			fmt.Sprintf("the message is illegal: its priority is %.20q, use a number from 0", text))
+	}
+	lastQueue := topic.WriteQueueNums - 1
+	return max(min(int32(priority), lastQueue), 0), nil
+}
+
+// queueOfBatch moves a batch to the queue for the priority of its messages. They must agree, because a batch is stored
+// in one queue. Those without a priority may be in any.
+func queueOfBatch(d *draft, topic *protocol.TopicConfig) *refusal {
+	const anyQueue = -1
+	agreed := int32(anyQueue)
+	for own := range message.BatchProperties(d.Body) {
+		queue, no := queueOfPriority(own, agreed, topic)
+		if no != nil {
+			return no
 		}
-		lastQueue := topic.WriteQueueNums - 1
-		d.QueueID = max(min(int32(priority), lastQueue), 0)
+		if agreed != anyQueue && queue != agreed {
+			return refuse(protocol.ResponseMessageIllegal, fmt.Sprintf(
+				"the message is illegal: the batch has the priorities %d and %d: send a batch for each", agreed, queue))
+		}
+		agreed = queue
+	}
+	if agreed != anyQueue {
+		d.QueueID = agreed
 	}
 	return nil
 }

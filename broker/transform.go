@@ -45,8 +45,8 @@ func (r *refusal) answer(req *protocol.Command) *protocol.Command {
 // buffers that are reused.
 type draft struct {
 	message.Message
-	batch bool   // Body is a batch of messages, Properties belong to all of them
-	seen  props  // found in Properties
+	batch bool   // Body is a batch of messages, Properties are those that the broker adds to each
+	seen  props  // found in the header of the request
 	half  string // the real topic of a half message; "" for other messages
 	due   int64  // when a timed message is to arrive, ms
 }
@@ -54,13 +54,10 @@ type draft struct {
 // props has the properties of a message that matter to a broker.
 type props struct {
 	// Whether the message has these properties.
-	uniq          bool
-	cluster       bool
-	region        bool
-	trace         bool
-	transaction   bool // with the value true
-	waited        bool // message.PropTimerOut: the message has been through the timer
-	popCheckPoint bool
+	uniq        bool
+	ofBroker    bool // one of those that only a broker sets
+	transaction bool // with the value true
+	waited      bool // message.PropTimerOut: the message has been through the timer
 
 	when    message.DeliveryTime
 	illegal error // a delivery time that cannot be read
@@ -72,18 +69,12 @@ func scanProps(p message.Properties) (s props) {
 		switch string(name) {
 		case message.PropUniqKey:
 			s.uniq = true
-		case propCluster:
-			s.cluster = true
-		case propRegion:
-			s.region = true
-		case propTrace:
-			s.trace = true
+		case propCluster, propRegion, propTrace, propPopCheckPoint:
+			s.ofBroker = true
 		case propTransaction:
 			s.transaction = string(value) == "true"
 		case message.PropTimerOut:
 			s.waited = true
-		case propPopCheckPoint:
-			s.popCheckPoint = true
 		case message.PropDelay, message.PropTimerDelaySec, message.PropTimerDelayMs, message.PropTimerDeliverMs:
 			if err := s.when.Read(name, value); err != nil {
 				s.illegal = err

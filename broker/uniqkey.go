@@ -6,6 +6,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"rmq/message"
 )
 
 // uniqKeys makes unique ids in the form in which clients make them: address, process and a random
@@ -53,4 +55,11 @@ func (u *uniqKeys) appendKey(dst []byte, now time.Time) []byte {
 	put(byte(n >> 8))
 	put(byte(n))
 	return dst
+}
+
+// propertyBytes returns the size of a key as a property.
+func (u *uniqKeys) propertyBytes() int {
+	const timeAndCounter = 4 + 2
+	const separators = 2
+	return len(message.PropUniqKey) + 2*(len(u.prefix)+timeAndCounter) + separators
 }

@@ -3,6 +3,7 @@ package message
 import (
 	"encoding/binary"
 	"fmt"
+	"iter"
 
 	"rmq/internal/binenc"
 )
@@ -40,6 +41,19 @@ func (e *BatchError) Unwrap() error { return e.Err }
 // each item. On an error dst is returned unchanged, with a [*BatchError] that may wrap a [*LimitError] or
 // [ErrHost]. Nothing is allocated when dst has room.
 func AppendBatchRecords(dst []byte, outer *Message, items []byte) ([]byte, int, error) {
+	return AppendBatchRecordsFunc(dst, outer, items, func(own Properties) Properties {
+		return own
+	})
+}
+
+// AppendBatchRecordsFunc is [AppendBatchRecords], but stores the result of edit in place of an item's own properties.
+// The result must stay valid until the next call of edit.
+func AppendBatchRecordsFunc(
+	dst []byte,
+	outer *Message,
+	items []byte,
+	edit func(own Properties) Properties,
+) ([]byte, int, error) {
 	if outer.SysFlag.Transaction() != 0 {
 		return dst, 0, &BatchError{
 			Item: -1,
@@ -55,11 +69,14 @@ func AppendBatchRecords(dst []byte, outer *Message, items []byte) ([]byte, int, 
 	n := 0
 	for len(items) > 0 {
 		size, flag, body, props, complaint := batchItem(items)
+		if complaint == "" {
+			complaint = props.alone()
+		}
 		if complaint != "" {
 			return dst[:start], 0, &BatchError{Item: n, What: complaint}
 		}
 		var err error
-		dst, err = appendRecord(dst, outer, flag, 0, body, props, outer.Properties)
+		dst, err = appendRecord(dst, outer, flag, 0, body, edit(props), outer.Properties)
 		if err != nil {
 			return dst[:start], 0, &BatchError{Item: n, Err: err}
 		}
@@ -93,7 +110,20 @@ func BatchRecordsBytes(outer *Message, items []byte) int64 {
 	return total
 }
 
-// batchItem parses the first item in b. complaint is the reason why the item cannot be stored, or "".
+// BatchProperties yields the properties of each item of a batch, up to the first item that cannot be read.
+func BatchProperties(items []byte) iter.Seq[Properties] {
+	return func(yield func(Properties) bool) {
+		for rest := items; len(rest) > 0; {
+			size, _, _, props, complaint := batchItem(rest)
+			if complaint != "" || !yield(props) {
+				return
+			}
+			rest = rest[size:]
+		}
+	}
+}
+
+// batchItem parses the first item in b. complaint is the reason why the item cannot be read, or "".
 func batchItem(b []byte) (size int, flag int32, body []byte, props Properties, complaint string) {
 	r := binenc.NewReader(b)
 	size = int(r.I32())
@@ -106,8 +136,6 @@ func batchItem(b []byte) (size int, flag int32, body []byte, props Properties, c
 		complaint = "it is cut short"
 	case size != r.Offset():
 		complaint = "its size is not the sum of its parts"
-	default:
-		complaint = props.alone()
 	}
 	return size, flag, body, props, complaint
 }

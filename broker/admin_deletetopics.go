@@ -10,7 +10,7 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// deleteTopic answers 215. The topic's messages stay in the log until they expire.
+// deleteTopic answers 215. The topic's records stay in the log until they expire, see [deletions].
 func (p *processors) deleteTopic(_ *exchange, h *topicHeader) error {
 	return p.deleteTopics(h.Topic)
 }
@@ -26,9 +26,7 @@ func (p *processors) deleteTopicList(x *exchange, _ *noHeader) error {
 
 // deleteTopics goes through each table once, and saves it once, however many topics there are.
 func (p *processors) deleteTopics(topics ...string) error {
-	// Check every name before anything is deleted. Keep each configuration, which is needed after the table has
-	// dropped it; nil means that the topic does not exist.
-	gone := make(map[string]*protocol.TopicConfig, len(topics))
+	// Check every name before anything is deleted.
 	for _, topic := range topics {
 		if strings.TrimSpace(topic) == "" {
 			return remark("The specified topic is blank.")
@@ -36,39 +34,63 @@ func (p *processors) deleteTopics(topics ...string) error {
 		if p.Topics.IsSystem(topic) {
 			return remarkf("The topic[%s] is conflict with system topic.", topic)
 		}
-		gone[topic] = p.Topics.Get(topic)
 	}
-	isGone := func(topic string) bool {
-		_, ok := gone[topic]
-		return ok
+	if no := p.pops.notReady(); no != nil {
+		return answerf(no.code, "%s", no.remark)
 	}
 
+	gone := make(map[string]bool, len(topics))
+	var configs []*protocol.TopicConfig
+	var used []string // the topics that may have messages
+	for _, topic := range topics {
+		gone[topic] = true
+		c := p.Topics.Get(topic)
+		if c != nil {
+			configs = append(configs, c)
+			p.lites.expireAll(c)
+		}
+		if _, hasMessages := p.deletions.store.QueuesOf(topic); c != nil || hasMessages {
+			used = append(used, topic)
+		}
+	}
+
+	// The deletion of the messages is saved first. A crash after it leaves an empty topic, not messages that return.
 	ctx, cancel := createContext()
 	defer cancel()
-	_, err := p.Topics.deleteAll(ctx, topics)
+	_, err := p.Topics.deleteAll(ctx, topics, func() error {
+		p.deletions.delete(used)
+		p.deletions.awaitEnd()
+		p.forgetConsumers(gone)
+		return p.deletions.commit()
+	})
 
-	// Clean up even if the table could not be saved. Held pulls are woken, since no message will arrive for them.
-	for topic, c := range gone {
-		p.lites.expireAll(c)
-		for id := int32(0); c != nil && id < c.ReadQueueNums; id++ {
-			p.holds.wakeQueue(topic, id, everyPull)
+	// Held pulls are woken, since no message will arrive for them.
+	for _, c := range configs {
+		for id := range c.ReadQueueNums {
+			p.holds.wakeQueue(c.TopicName, id, everyPull)
 		}
-		p.Stats.topics.remove(topic)
+		p.Stats.topics.remove(c.TopicName)
 	}
+	return errors.Join(err,
+		unlessStored(p.pops.saver.save()),
+		unlessStored(p.lites.saver.save()),
+		p.Offsets.Save())
+}
 
-	p.Offsets.removeIf(func(g *groupOffsets) bool {
-		return isGone(g.topic)
+// forgetConsumers drops the offsets, deliveries, subscriptions and statistics that groups have in deleted topics.
+func (b *Broker) forgetConsumers(gone map[string]bool) {
+	b.Offsets.removeIf(func(g *groupOffsets) bool {
+		return gone[g.topic]
 	})
-	p.pops.table.Remove(func(k pop.Key) bool {
-		return isGone(k.Topic)
+	b.pops.table.Remove(func(k pop.Key) bool {
+		return gone[k.Topic]
 	})
-	p.lites.drop(func(b lite.Binding) bool {
-		return isGone(b.Topic)
+	b.lites.drop(func(binding lite.Binding) bool {
+		return gone[binding.Topic]
 	})
-	p.Stats.removeGroups(func(topic, _ string) bool {
-		return isGone(topic)
+	b.Stats.removeGroups(func(topic, _ string) bool {
+		return gone[topic]
 	})
-	return errors.Join(err, p.Offsets.Save(), p.removeQueues(topics))
 }
 
 // removeQueues removes the queues of topics from the store, in one step if the store can do that.

@@ -94,6 +94,7 @@ type Broker struct {
 	popHolds  *popHolds
 	lites     *liteTopics
 	modes     *requestModes
+	deletions *deletions
 	selectors selectors
 	replies   *replies
 	registrar *Registrar
@@ -307,14 +308,15 @@ func (b *Broker) start(ctx context.Context) (err error) {
 
 	// Load the tables, which are messages in the log.
 	b.tables.open(b.store)
-	b.managers, err = newManagers(managerOptions{
+	options := managerOptions{
 		Settings:     &b.settings,
 		Meta:         b.tables,
 		Clock:        b.clock,
 		StateVersion: b.stateVersion,
 		Leads:        b.leads.Load,
 		Logger:       b.log,
-	})
+	}
+	b.managers, err = newManagers(options)
 	if err != nil {
 		return err
 	}
@@ -329,8 +331,11 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	if err := b.modes.load(); err != nil {
 		return err
 	}
+	if err := b.loadDeletions(&options); err != nil {
+		return err
+	}
 
-	savers := append(b.savers(), &b.pops.saver, &b.lites.saver, &b.modes.saver)
+	savers := append(b.savers(), &b.pops.saver, &b.lites.saver, &b.modes.saver, &b.deletions.saver)
 	for _, s := range savers {
 		t := b.tables.table(s.name)
 		t.saver = s
@@ -341,6 +346,7 @@ func (b *Broker) start(ctx context.Context) (err error) {
 		return err
 	}
 	b.schedule.store = b.store
+	b.schedule.deleted = b.deletions.covers
 	if b.timer, err = b.newTimer(); err != nil {
 		return err
 	}

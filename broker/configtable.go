@@ -190,6 +190,15 @@ func (t *configTable[C]) remove(name string) bool {
 	return had
 }
 
+// removeFunc takes the matching configurations out, and reports whether there were any.
+func (t *configTable[C]) removeFunc(match func(c *C) bool) bool {
+	before := len(t.sorted)
+	t.sorted = slices.DeleteFunc(t.sorted, func(r *configRow[C]) bool {
+		return match(&r.config) && t.rows.remove(r.name)
+	})
+	return len(t.sorted) < before
+}
+
 // drop removes a configuration and saves the removal, even if there was nothing to remove: an earlier deletion may
 // have failed, or another node may have become the leader since.
 func (t *configTable[C]) drop(name string) bool {
@@ -237,11 +246,9 @@ func (t *configTable[C]) putRows(rows map[string]*configRow[C]) {
 
 // replace replaces the table with the one that another node has saved, and reports whether it has changed.
 func (t *configTable[C]) replace(configs map[string]*C, version protocol.DataVersion) (changed bool) {
-	for _, r := range slices.Clone(t.sorted) {
-		if configs[r.name] == nil {
-			changed = t.remove(r.name)
-		}
-	}
+	changed = t.removeFunc(func(c *C) bool {
+		return configs[*t.nameOf(c)] == nil
+	})
 	changed = t.putAll(configs) || changed || t.version != version
 	t.version = version
 	return changed

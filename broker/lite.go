@@ -190,6 +190,24 @@ func (s *liteTopics) stop(topic string, p *liteParent, end func() error) {
 	}
 }
 
+// reset removes the indexes of topics that have lost their messages. match opens a new one if the topic exists again.
+func (s *liteTopics) reset(topics []string) {
+	if len(topics) == 0 {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	parents := maps.Clone(*s.parents.Load())
+	for _, topic := range topics {
+		if p := parents[topic]; p != nil && !s.closed {
+			s.stop(topic, p, p.Remove)
+			delete(parents, topic)
+			s.version = protocol.DataVersion{}
+		}
+	}
+	s.parents.Store(&parents)
+}
+
 // removeStrays removes the indexes of topics that were deleted while this node was down.
 func (s *liteTopics) removeStrays() {
 	s.mu.Lock()
@@ -223,8 +241,8 @@ func (s *liteTopics) appendExpiry(topic string, body []byte) {
 	}
 }
 
-// expireAll deletes all lite topics of a parent that is about to be deleted. Other nodes keep the parent's queues, and
-// one of them may lead when a topic of this name is created again.
+// expireAll deletes all lite topics of a parent that is about to be deleted. It is for nodes of earlier releases,
+// which keep the parent's queues. One of them may lead when a topic of this name is created again.
 func (s *liteTopics) expireAll(c *protocol.TopicConfig) {
 	if c == nil || c.MessageType() != protocol.TypeLite {
 		return

@@ -25,7 +25,8 @@ func (p *processors) queryOffset(x *exchange, h *protocol.QueryOffsetHeader) err
 		return answerf(protocol.ResponseQueryNotFound, "Not found, do not set to zero, maybe this group boot first")
 	}
 	if p.beginsAtZero(h.Topic, h.QueueID) {
-		return x.ext(protocol.OffsetResponse{})
+		low, _, _ := p.store.QueueRange(h.Topic, h.QueueID)
+		return x.ext(protocol.OffsetResponse{Offset: low})
 	}
 	return answerf(protocol.ResponseQueryNotFound, "Not found, maybe this group consumer boot first")
 }

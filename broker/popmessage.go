@@ -459,7 +459,7 @@ func (p *popCall) fresh(
 		MaxCount: room,
 		MaxBytes: maxPopBytes - len(p.body),
 	}
-	if p.filter.codes != nil || p.filter.selector != nil {
+	if p.filter.codes != nil || p.filter.selector != nil || p.s.b.deletions.mayCover(q.Topic) {
 		query.MaxScan = popScan
 		query.Match = p.filter.wants
 		query.Accept = p.accepts
@@ -507,8 +507,12 @@ func (p *popCall) accepts(rec []byte) bool {
 	switch {
 	case message.ParseRecord(rec, &m) != nil:
 		return true // the consumer that gets it reports the damage
+	case p.s.b.deletions.covers(&m):
+		return false
 	case p.filter.selector != nil:
 		return p.filter.selector.Match(nil, m.Properties.Get)
+	case p.filter.codes == nil:
+		return true
 	}
 	return slices.Contains(p.tags, string(m.Properties.Get(message.PropTags)))
 }

@@ -82,18 +82,21 @@ func (b *Broker) beginOf(group, topic string, queueID int32) int64 {
 
 // beginsAtZero reports whether a new group reads a queue from its first message, whatever its members are set to. That
 // is so if the queue has had no message yet, or if its very first one still exists and is not [Broker.farBack].
+// Messages of a deleted topic of the same name do not count, so the first offset need not be 0.
 func (b *Broker) beginsAtZero(topic string, queueID int32) bool {
 	low, high, ok := b.store.QueueRange(topic, queueID)
 	t := b.Topics.Get(topic)
+	begins := b.deletions.firstOffset(topic, queueID)
 	readable := t != nil && queueID >= 0 && queueID < t.ReadQueueNums
-	if high == 0 && b.leads.Load() && readable {
+	unused := high <= begins
+	if unused && b.leads.Load() && readable {
 		// Without an offset the client would request the end of the queue, and skip a message that arrives before that.
 		return true
 	}
-	if !ok || low > 0 || high == 0 {
+	if !ok || low > begins || low == high {
 		return false
 	}
-	first, err := b.store.Entries(topic, queueID, 0, 1)
+	first, err := b.store.Entries(topic, queueID, low, 1)
 	if err != nil || len(first) == 0 {
 		return false
 	}

@@ -367,12 +367,13 @@ func (op *pullOp) read(inMemory bool) bool {
 	if op.codes != nil {
 		op.query.Match = op.match
 	}
-	if op.selector != nil {
+	filtered := op.selector != nil || b.deletions.mayCover(op.topic.TopicName)
+	if filtered {
 		op.query.Accept = op.accept
 	}
 	// A filter that matches little would make one pull read the whole queue. maxFilterMessageSize counts bytes of queue
 	// entries, 20 each, as in Apache.
-	if op.codes != nil || op.selector != nil {
+	if op.codes != nil || filtered {
 		configured := int(c.MaxFilterBytes) / 20
 		requested := int(min(op.count, 1<<16))
 		op.query.MaxScan = max(configured, requested)

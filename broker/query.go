@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -91,7 +92,7 @@ func (p *processors) meant(h *protocol.QueryMessageHeader, pos int64) (yes bool)
 
 		uniq, keys, _ := m.Properties.Scan()
 		inRange := m.StoreTimestamp >= h.BeginTimestamp && m.StoreTimestamp <= h.EndTimestamp
-		if string(m.Topic) != h.Topic || !inRange {
+		if string(m.Topic) != h.Topic || !inRange || p.deletions.covers(&m) {
 			yes = false
 			return
 		}
@@ -143,21 +144,30 @@ func (p *processors) viewMessage(x *exchange, h *protocol.ViewMessageHeader) err
 	return nil
 }
 
-// lookup reads the message at a position that a client has given. It hides the broker's tables from clients.
+// errDeleted is the result of a lookup of a message whose topic was deleted.
+var errDeleted = fmt.Errorf("the message was deleted with its topic: %w", engine.ErrNotFound)
+
+// lookup reads the message at a position that a client has given. It hides the broker's tables and the messages of
+// deleted topics from clients.
 func (b *Broker) lookup(pos int64) (*engine.ReadResult, error) {
 	r, err := b.store.Lookup(pos)
 	if err != nil {
 		return r, err
 	}
 
-	table := false
 	r.Each(func(rec []byte) {
 		var m message.Record
-		table = message.ParseRecord(rec, &m) == nil && string(m.Topic) == tablelog.Topic
+		switch {
+		case message.ParseRecord(rec, &m) != nil:
+		case string(m.Topic) == tablelog.Topic:
+			err = engine.ErrNotFound
+		case b.deletions.covers(&m):
+			err = errDeleted
+		}
 	})
-	if table {
+	if err != nil {
 		r.Release()
-		return &engine.ReadResult{}, engine.ErrNotFound
+		return &engine.ReadResult{}, err
 	}
 	return r, nil
 }

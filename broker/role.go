@@ -227,6 +227,7 @@ func (b *Broker) lead(st replication.Status) {
 	}
 	b.Locks.takeOver(patience)
 	b.Users.lead()
+	b.deletions.takeOver()
 	b.pops.takeOver()
 
 	for _, t := range b.tables.all {
@@ -318,6 +319,8 @@ func (b *Broker) takeIn(name string, doc []byte, whole bool) error {
 		return b.pops.takeIn(doc, whole)
 	case liteName:
 		return b.lites.takeIn(doc, whole)
+	case deletionsName:
+		return b.deletions.takeIn(doc, whole)
 	case modesName:
 		return b.modes.adopt(doc)
 	}
@@ -333,11 +336,14 @@ func (b *Broker) forgetProgress(name string) {
 		}
 	case popName, liteName:
 		_ = b.takeIn(name, nil, true) // an empty text has no damage
+	case deletionsName:
+		_ = b.takeIn(name, []byte("{}"), true)
 	}
 }
 
 // saveTables writes what has changed of the tables into the log, and now and then into the files.
 func (b *Broker) saveTables() error {
+	b.deletions.maintain()
 	return errors.Join(b.flush(), b.tables.flush(false))
 }
 
@@ -391,12 +397,17 @@ func (b *Broker) identity() (id, epoch int64) {
 
 // notLeading returns the refusal of a request that only the leader serves, with the leader's address.
 func (b *Broker) notLeading() *refusal {
+	return refuseNotLeader(b.notLeader())
+}
+
+// notLeader is notLeading as an error.
+func (b *Broker) notLeader() *replication.NotLeaderError {
 	st := b.roles.newest()
-	return refuseNotLeader(&replication.NotLeaderError{
+	return &replication.NotLeaderError{
 		Leader: st.Client,
 		Epoch:  st.Epoch,
 		Why:    st.Why,
-	})
+	}
 }
 
 // leaderAnswers reports, on a node that does not lead, whether there is a leader that can be reached.

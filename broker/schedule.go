@@ -40,6 +40,7 @@ type ScheduleService struct {
 	delays        []time.Duration                              // of level i+1
 	arrived       chan struct{}
 	read          func(r *engine.ReadResult, q *engine.ReadQuery) error  // of the store, past damaged records
+	deleted       func(r *message.Record) bool                           // reports whether the topic of a message was deleted
 	undeliverable func(topic string, queue int, offset int64, err error) // reports a message that is given up
 	home          func(topic string, queue int32) int32                  // see timer.Options
 
@@ -454,11 +455,14 @@ func neverStored(err error) bool {
 }
 
 // restore returns the record of a delayed message for its real topic and queue. Its properties stay as they are, the
-// level among them, as in Apache.
+// level among them, as in Apache. It returns nil if the topic was deleted meanwhile.
 func (s *ScheduleService) restore(rec []byte) ([]byte, error) {
 	var r message.Record
 	if err := message.ParseRecord(rec, &r); err != nil {
 		return nil, err
+	}
+	if s.deleted(&r) {
+		return nil, nil
 	}
 	if topic := r.Properties.Get(message.PropRealTopic); string(topic) == topicTransHalf {
 		return nil, fmt.Errorf("record at %d goes to %s", r.PhysicalOffset, topic)

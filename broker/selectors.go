@@ -48,8 +48,11 @@ func (op *pullOp) accepts(rec []byte) bool {
 	if err := message.ParseRecord(rec, &op.rec); err != nil {
 		return true // the consumer that gets it reports the damage
 	}
+	if op.owner.deletions.covers(&op.rec) {
+		return false
+	}
 	op.props = op.rec.Properties
-	return op.selector.Match(nil, op.property)
+	return op.selector == nil || op.selector.Match(nil, op.property)
 }
 
 // lookup returns a property of the record that accepts has parsed.

@@ -83,6 +83,9 @@ func (b *Broker) takeBack(req *protocol.Command) *refusal {
 	// The draft points into r, so r is released only after the message is stored.
 	r, err := b.lookup(h.Offset)
 	defer r.Release()
+	if errors.Is(err, errDeleted) {
+		return nil // after an error the client would send the message to the retry topic itself
+	}
 	if err != nil {
 		return refuse(protocol.ResponseSystemError,
 			fmt.Sprintf("look message by offset failed, %d: %v", h.Offset, err))

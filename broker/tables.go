@@ -72,6 +72,7 @@ func newTableLog(b *Broker, files MetaLog) *tableLog {
 		{popName, false},
 		{modesName, true},
 		{liteName, false},
+		{deletionsName, true},
 	} {
 		l.all = append(l.all, &keptTable{name: t.name, confirmed: t.confirmed})
 	}
@@ -195,12 +196,7 @@ func (l *tableLog) saveText(t *keptTable, text func() []byte) error {
 // share is [tableLog.Save] for a change that only the leader can make.
 func (l *tableLog) share(name string, doc []byte) error {
 	if !l.writing.Load() {
-		st := l.b.roles.newest()
-		return &replication.NotLeaderError{
-			Leader: st.Client,
-			Epoch:  st.Epoch,
-			Why:    st.Why,
-		}
+		return l.b.notLeader()
 	}
 	return l.Save(name, doc)
 }
@@ -415,7 +411,7 @@ func (l *tableLog) export(t *keptTable) error {
 
 // logAlone reports whether the table has no file, because no other broker would read it.
 func (t *keptTable) logAlone() bool {
-	return t.name == popName || t.name == liteName
+	return t.name == popName || t.name == liteName || t.name == deletionsName
 }
 
 // keep stores a copy of the text of a table without a saver.

@@ -37,6 +37,7 @@ func (b *Broker) newTimer() (*timer.Service, error) {
 		Store:     store,
 		Read:      b.read,
 		Queue:     b.homeOf,
+		Deleted:   b.deletions.covers,
 		Clock:     b.clock,
 		StoreHost: b.storeHost,
 		Logger:    b.log,

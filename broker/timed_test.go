@@ -200,28 +200,23 @@ func TestTimerApache(t *testing.T) {
 	require.EqualValues(t, 3, binary.BigEndian.Uint64(check[16:]))
 }
 
-// Proves that messages which waited while their topic got fewer queues, or was deleted and made again, come where consumers read.
+// Proves that messages which waited while their topic got fewer queues come where consumers read.
 func TestWaitingForFewerQueues(t *testing.T) {
 	t.Parallel()
-	for _, again := range []bool{false, true} {
-		_, p := startSmall(t, "messageDelayLevel=1s")
-		topic := func(queues string) *protocol.Command {
-			return topicRequest("Less", "readQueueNums", queues, "writeQueueNums", queues)
-		}
-		p.ask(topic("4"), nil)
-		p.send("Less", 1, "timed", "TIMER_DELAY_MS", "1000")
-		p.send("Less", 2, "delayed", "DELAY", "1")
-		sent := p.call(with(half("Less", "paid"), "e", "3"))
-		p.require(sent, protocol.ResponseSuccess)
-		if again {
-			p.ask(request(protocol.RequestDeleteTopicInBroker, "topic", "Less"), nil)
-		}
-		p.ask(topic("1"), nil)
-		p.require(p.call(ended(t, sent, message.FlagCommit)), protocol.ResponseSuccess)
-		var got []string
-		for i := range int64(3) {
-			got = append(got, string(p.await("Less", 0, i).Body))
-		}
-		require.ElementsMatch(t, []string{"timed", "delayed", "paid"}, got)
+	_, p := startSmall(t, "messageDelayLevel=1s")
+	topic := func(queues string) *protocol.Command {
+		return topicRequest("Less", "readQueueNums", queues, "writeQueueNums", queues)
 	}
+	p.ask(topic("4"), nil)
+	p.send("Less", 1, "timed", "TIMER_DELAY_MS", "1000")
+	p.send("Less", 2, "delayed", "DELAY", "1")
+	sent := p.call(with(half("Less", "paid"), "e", "3"))
+	p.require(sent, protocol.ResponseSuccess)
+	p.ask(topic("1"), nil)
+	p.require(p.call(ended(t, sent, message.FlagCommit)), protocol.ResponseSuccess)
+	var got []string
+	for i := range int64(3) {
+		got = append(got, string(p.await("Less", 0, i).Body))
+	}
+	require.ElementsMatch(t, []string{"timed", "delayed", "paid"}, got)
 }

@@ -24,8 +24,11 @@ var ErrTopicNotExist = errors.New("topic does not exist")
 type TopicConfigManager struct {
 	configTable[protocol.TopicConfig]
 	onChange atomic.Pointer[func(ctx context.Context, changed []*protocol.TopicConfig)]
-	creating sync.Mutex // serialises automatic creations, from the check to the change
+	creating sync.Mutex // serialises creations and deletions, from the check to the change
 	dynamic  []string   // system topics named after this broker
+
+	// beforeCreate is called with creating held, with topics that are about to exist. An error prevents that.
+	beforeCreate func(topics []string) error
 }
 
 const (
@@ -35,6 +38,7 @@ const (
 
 func newTopicConfigManager(o *managerOptions) *TopicConfigManager {
 	m := &TopicConfigManager{}
+	m.beforeCreate = func([]string) error { return nil }
 	nameOf := func(c *protocol.TopicConfig) *string {
 		return &c.TopicName
 	}
@@ -252,10 +256,24 @@ func (m *TopicConfigManager) createOnSend(
 		return nil, false, fmt.Errorf("%w: %s, create it, or let %s allow it (autoCreateTopicEnable=true)",
 			ErrTopicNotExist, topic, defaultTopic)
 	}
+	if err := m.prepare(c); err != nil {
+		return nil, false, err
+	}
 	m.change(c)
 	m.log.Info("topic created by a message",
 		"topic", topic, "template", defaultTopic, "queues", c.WriteQueueNums)
 	return c, true, nil
+}
+
+// prepare calls beforeCreate once for all of the configurations that are new. Called with creating held.
+func (m *TopicConfigManager) prepare(configs ...*protocol.TopicConfig) error {
+	var topics []string
+	for _, c := range configs {
+		if c != nil && m.Get(c.TopicName) == nil {
+			topics = append(topics, c.TopicName)
+		}
+	}
+	return m.beforeCreate(topics)
 }
 
 // topicWish has the arguments of CreateOnSend for one topic.
@@ -268,6 +286,18 @@ type topicWish struct {
 // createAllOnSend creates all of the topics that may be created, with one write and one registration. It ignores
 // errors: a later CreateOnSend for a single topic returns them.
 func (m *TopicConfigManager) createAllOnSend(ctx context.Context, wishes []topicWish) {
+	// Topics that are created again share one write here, in place of one each in createOnSend.
+	wanted := make([]*protocol.TopicConfig, len(wishes))
+	for i, w := range wishes {
+		wanted[i] = m.fromTemplate(w.topic, w.defaultTopic, w.clientQueueNums, w.unit)
+	}
+	m.creating.Lock()
+	err := m.prepare(wanted...)
+	m.creating.Unlock()
+	if err != nil {
+		return
+	}
+
 	var all []*protocol.TopicConfig
 	for _, w := range wishes {
 		c, created, err := m.createOnSend(w.topic, w.defaultTopic, w.clientQueueNums, w.unit)
@@ -312,9 +342,16 @@ func (m *TopicConfigManager) CreateInternal(
 	order bool,
 	sysFlag int32,
 ) (*protocol.TopicConfig, error) {
+	suits := func(c *protocol.TopicConfig) bool {
+		return c != nil && (c.Order == order || !order)
+	}
+	// Heartbeats come here, and must not wait for the deletion of another topic.
+	if c := m.Get(topic); suits(c) {
+		return c, nil
+	}
 	m.creating.Lock()
 	c := m.Get(topic)
-	if c != nil && (c.Order == order || !order) {
+	if suits(c) {
 		m.creating.Unlock()
 		return c, nil
 	}
@@ -327,6 +364,10 @@ func (m *TopicConfigManager) CreateInternal(
 		c = &changed
 	}
 	c.Order = order
+	if err := m.prepare(c); err != nil {
+		m.creating.Unlock()
+		return nil, err
+	}
 	m.change(c)
 	m.creating.Unlock()
 	return c, m.publish(ctx, c)
@@ -355,7 +396,13 @@ func (m *TopicConfigManager) CreateDLQ(ctx context.Context, group string) (*prot
 
 // Put adds or replaces topics, which must not be changed afterwards. It skips topics that equal the existing ones.
 func (m *TopicConfigManager) Put(ctx context.Context, configs ...*protocol.TopicConfig) error {
+	m.creating.Lock()
+	if err := m.prepare(configs...); err != nil {
+		m.creating.Unlock()
+		return err
+	}
 	changed := m.changeAll(configs)
+	m.creating.Unlock()
 	if len(changed) == 0 {
 		return unlessStored(m.saver.save()) // an earlier save may have failed
 	}
@@ -382,33 +429,42 @@ func (m *TopicConfigManager) ApplyOrder(ctx context.Context, table map[string]st
 	}
 }
 
-// Delete removes a topic, and reports whether it was there.
+// Delete removes a topic from this table, and reports whether it was there. Its messages stay readable.
 func (m *TopicConfigManager) Delete(ctx context.Context, topic string) (bool, error) {
-	return m.deleteAll(ctx, []string{topic})
+	return m.deleteAll(ctx, []string{topic}, func() error { return nil })
 }
 
 // largeTopicTable is the number of topics up to which a table is registered whole after each deletion.
 const largeTopicTable = 1000
 
-// deleteAll removes topics with one write, and reports whether any was there.
-func (m *TopicConfigManager) deleteAll(ctx context.Context, topics []string) (bool, error) {
+// deleteAll removes topics with one write, and reports whether any was there. It calls dropped when clients no longer
+// find the topics, before the removal is saved, and before a topic can be created again.
+func (m *TopicConfigManager) deleteAll(ctx context.Context, topics []string, dropped func() error) (bool, error) {
 	large := m.Len() > largeTopicTable
 	had := false
+	m.creating.Lock()
 	for _, topic := range topics {
 		m.mu.Lock()
 		had = m.drop(topic) || had
 		m.mu.Unlock()
 	}
+	err := dropped()
+	m.creating.Unlock()
+	return had, errors.Join(err, m.publishRemoval(ctx, had, large))
+}
+
+// publishRemoval is publish after deleteAll. had and large describe the table before the removal.
+func (m *TopicConfigManager) publishRemoval(ctx context.Context, had, large bool) error {
 	if !had {
-		return false, unlessStored(m.saver.save())
+		return unlessStored(m.saver.save())
 	}
 
 	// The caller removes the topic's route next, so no registration with the topic may still be under way. Waiting for
 	// one more registration, of any topic, ensures that.
 	if c := m.Get(topicSelfTest); large && c != nil {
-		return true, m.publish(ctx, c)
+		return m.publish(ctx, c)
 	}
-	return true, m.publish(ctx)
+	return m.publish(ctx)
 }
 
 // publish saves the changes and calls the listener. It does so even after an error of the disk, because the change is

@@ -328,6 +328,11 @@ func (h transactionHost) Delivered(topic string, r engine.Result) {
 	h.Stats.Sent(stats, int64(r.Count), int64(r.Size), 0)
 }
 
+// Deleted implements transaction.Deleter.
+func (h transactionHost) Deleted(half *message.Record) bool {
+	return h.deletions.covers(half)
+}
+
 func (h transactionHost) Stored(err error) bool {
 	return stored(err)
 }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -161,6 +162,9 @@ func (b *Broker) allows(c *remoting.Conn, req *protocol.Command, pos int64, oneO
 
 	r, err := b.lookup(pos)
 	defer r.Release()
+	if errors.Is(err, errDeleted) {
+		return nil // no request can read or store it
+	}
 	if err != nil {
 		return answerf(protocol.ResponseSystemError, "can not find message by the offset, %d", pos)
 	}

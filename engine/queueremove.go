@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"math"
 	"time"
 )
 
@@ -17,37 +18,52 @@ func (t *queueTable) remove(topics ...string) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 
-	later := t.large()
 	var gone []queueExpiry
 	for _, topic := range topics {
 		for _, q := range t.ofTopic(topic) {
-			if q.unnamed {
-				continue
-			}
-			q.mu.Lock()
-			hasFiles := q.first < q.limit
-			if q.low.Load() < q.mark.Load() || hasFiles {
-				// If the files stay for now, a new message must not be written into them.
-				filesStay := later && hasFiles
-				q.unsure = q.unsure || filesStay
-				gone = append(gone, q.empty())
-				t.emptied = true
-			}
-			q.mu.Unlock()
-			delete(t.strays, q) // they are removed with the directory
+			gone, _ = t.removeAll(gone, q, math.MaxInt64)
 		}
 	}
-
-	var err error
-	if later {
-		err = t.doom(gone)
-	} else if err = t.removeGone(gone); err == nil {
-		err = t.syncClassic()
-	}
-	if err != nil {
+	if err := t.finishRemoval(gone); err != nil {
 		return fmt.Errorf("remove the queues of %s: %w", someOf(topics), err)
 	}
 	return nil
+}
+
+// removeAll empties q and appends its files to gone. It does nothing and returns false if q has an entry at the offset
+// below or later. Called with maint held.
+func (t *queueTable) removeAll(gone []queueExpiry, q *ConsumeQueue, below int64) ([]queueExpiry, bool) {
+	if q.unnamed {
+		return gone, true
+	}
+	later := t.large()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.mark.Load() > below {
+		return gone, false
+	}
+
+	hasFiles := q.first < q.limit
+	if q.low.Load() < q.mark.Load() || hasFiles {
+		// If the files stay for now, a new message must not be written into them.
+		filesStay := later && hasFiles
+		q.unsure = q.unsure || filesStay
+		gone = append(gone, q.empty())
+		t.emptied = true
+	}
+	delete(t.strays, q) // they are removed with the directory
+	return gone, true
+}
+
+// finishRemoval makes the results of removeAll durable. Called with maint held.
+func (t *queueTable) finishRemoval(gone []queueExpiry) error {
+	if t.large() {
+		return t.doom(gone)
+	}
+	if err := t.removeGone(gone); err != nil {
+		return err
+	}
+	return t.syncClassic()
 }
 
 // someOf names a list of topics in an error.

@@ -438,14 +438,7 @@ func (s *Store) RemoveTopics(topics []string) error {
 	if s.closed.Load() {
 		return ErrClosed
 	}
-
-	// Wait for the dispatcher. Records of the topic that it has not reached, as on a full disk, would follow a gap in a
-	// new queue.
-	if !s.o.DispatchDisabled {
-		ctx, cancel := context.WithTimeout(context.Background(), removeWait)
-		defer cancel()
-		_ = s.log.dispatched.Wait(ctx, s.log.visible.Load())
-	}
+	s.awaitQueues()
 	return s.queues.remove(topics...)
 }
 

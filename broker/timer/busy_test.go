@@ -66,6 +66,24 @@ func TestWritesAgainAfterLoss(t *testing.T) {
 	require.Equal(t, []string{"waits"}, w.arrived(0))
 }
 
+// Proves that a message of a deleted topic is not written again: its copy would come after the deletion.
+func TestDeletedIsNotWrittenAgain(t *testing.T) {
+	w := newWorld(t)
+	defer w.store.Close()
+	w.start(0, 0)
+	later := w.clock.Load() + (3 * time.Hour).Milliseconds()
+	w.send("deleted", later)
+	deletion := w.store.Max()
+	w.o.Deleted = func(r *message.Record) bool { return r.PhysicalOffset < deletion }
+	w.send("waits", later)
+	for _, wait := range []time.Duration{0, 20 * time.Minute, 3 * time.Hour} {
+		w.clock.Add(wait.Milliseconds())
+		w.run()
+	}
+	require.Equal(t, []string{"waits"}, w.arrived(0))
+	require.Empty(t, w.State().Waiting)
+}
+
 // shorter is a log whose oldest records are gone.
 type shorter struct {
 	*engine.Store

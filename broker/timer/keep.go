@@ -127,6 +127,11 @@ func (s *Service) rewrite(ctx context.Context, wait []entry, written map[int64]s
 			if err = message.ParseRecord(rec, &m); err != nil {
 				return
 			}
+			if s.o.Deleted(&m) {
+				// A copy would come after the deletion, and so count as a message of a new topic of that name.
+				s.left(topicOf(&m))
+				return
+			}
 
 			// The copy has the position of its original, so that Service.delivered can match the two after a restart.
 			m.PreparedTransactionOffset = m.PhysicalOffset

@@ -55,6 +55,8 @@ type Options struct {
 	// HandOver reports whether an Apache broker is to take over this log. That broker reads the timer topic from the
 	// first waiting message on, so the service writes the waiting messages again, after all delivered ones. nil: no.
 	HandOver func() bool
+	// Deleted reports whether a waiting message was deleted with its topic. nil: none was.
+	Deleted func(r *message.Record) bool
 	// Queue returns the queue for a message whose original queue may be gone. nil: the original one.
 	Queue     func(topic string, queueID int32) int32
 	Clock     func() time.Time
@@ -152,6 +154,9 @@ func (s *Service) retryLater(e entry) {
 func New(o Options) *Service {
 	o.Memory = cmp.Or(o.Memory, defaultMemory)
 	o.Batch = cmp.Or(o.Batch, defaultBatch)
+	if o.Deleted == nil {
+		o.Deleted = func(*message.Record) bool { return false }
+	}
 	return &Service{
 		o:       o,
 		arrived: make(chan struct{}, 1),
@@ -531,7 +536,7 @@ func (s *Service) restore(rec []byte, e entry) (*move, error) {
 		return nil, nil
 	}
 	topic := r.Properties.Get(message.PropRealTopic)
-	if s.recalled(topic, r.Properties.Get(message.PropUniqKey), e.due()) {
+	if s.recalled(topic, r.Properties.Get(message.PropUniqKey), e.due()) || s.o.Deleted(&r) {
 		s.left(string(topic))
 		return nil, nil
 	}

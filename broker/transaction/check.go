@@ -109,6 +109,7 @@ const (
 	rewrite             // write it again; it stays open
 	ask                 // write it again, and send a check to its producer
 	giveUp              // move it to GivenUpTopic
+	drop                // roll it back: its topic was deleted
 )
 
 // job is one half message that a pass writes again.
@@ -165,6 +166,14 @@ func (s *Service) look(ctx context.Context, r *leadership, half *message.Record,
 		return nil
 	}
 
+	if fate == drop {
+		s.finish(r, p, true, func(c *Counts) {
+			c.RolledBack++
+		})
+		s.unlock(r, p.first)
+		return nil
+	}
+
 	// Do not check a transaction that was committed and only lacks its op record.
 	if s.mayLackOpRecord(r, half) {
 		committed, err := s.committed(ctx, half)
@@ -201,6 +210,8 @@ func (s *Service) fate(r *leadership, half *message.Record, end int64) fate {
 	}
 
 	switch {
+	case s.deleted(half):
+		return drop
 	case times >= o.CheckMax:
 		return giveUp
 	case times > 0 || max(s.age(half), known) > limit:
@@ -377,6 +388,9 @@ func (s *Service) Resume(ctx context.Context, pos int64) error {
 	topic := string(half.Topic)
 	if topic != HalfTopic && topic != GivenUpTopic {
 		return fmt.Errorf("%w: the message at %d is of topic %s", ErrNotFound, pos, topic)
+	}
+	if s.deleted(&half) {
+		return errDeleted
 	}
 
 	p := placeOf(&half)

@@ -221,6 +221,8 @@ func (s *Service) validate(e *End, half *message.Record) error {
 		return fmt.Errorf("the producer group wrong: the message is of %s", group)
 	case half.QueueOffset != e.Half:
 		return fmt.Errorf("the transaction state table offset wrong: it is %d", half.QueueOffset)
+	case e.Commit && s.deleted(half):
+		return errDeleted
 	}
 
 	limit := s.o.Broker.Settings().Timeout

@@ -89,6 +89,21 @@ type Broker interface {
 	Stored(err error) bool
 }
 
+// Deleter is a [Broker] whose topics can be deleted. The service rolls back the transactions of such a topic.
+type Deleter interface {
+	// Deleted reports whether a half message was deleted with its topic.
+	Deleted(half *message.Record) bool
+}
+
+// deleted is Deleter.Deleted, if the broker has it.
+func (s *Service) deleted(half *message.Record) bool {
+	d, ok := s.o.Broker.(Deleter)
+	return ok && d.Deleted(half)
+}
+
+// errDeleted is the answer to a request that would bring a message of a deleted topic back.
+var errDeleted = fmt.Errorf("%w: its topic was deleted", ErrEnded)
+
 // Service ends and checks the transactions of a master. Safe for concurrent use.
 //
 // Goroutines, on a master: check, which loads the open transactions and then checks them; ops, which writes op records.

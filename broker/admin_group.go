@@ -1,13 +1,11 @@
 package broker
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"rmq/broker/lite"
-	"rmq/broker/pop"
 	"rmq/remoting/protocol"
 )
 
@@ -88,14 +86,27 @@ func (p *processors) deleteGroup(_ *exchange, h *protocol.DeleteSubscriptionGrou
 		return b.Group == h.GroupName
 	})
 	if h.CleanOffset || h.RemoveOffset {
-		p.Offsets.RemoveGroup(h.GroupName)
-		p.pops.table.Remove(func(k pop.Key) bool {
-			return k.Group == h.GroupName
-		})
-		err = errors.Join(err, p.Offsets.Save())
+		p.forgetGroup(h.GroupName)
 	}
 	p.Stats.RemoveGroup(h.GroupName)
-	return err
+	if err != nil {
+		return err
+	}
+	return unlessStored(p.confirm())
+}
+
+// barred returns a refusal if a group may not read a topic now. A request that was held calls it, because an
+// administrator may have stopped the group since the request came.
+func (b *Broker) barred(group, topic string) *refusal {
+	g := b.Groups.Get(group)
+	t := b.Topics.Get(topic)
+	switch {
+	case g == nil:
+		return refuse(protocol.ResponseSubscriptionGroupNotExist, "the group "+group+" has been deleted")
+	case !g.ConsumeEnable, b.Groups.Forbidden(group, topic), t != nil && t.Perm&protocol.PermRead == 0:
+		return refuse(protocol.ResponseNoPermission, "the group "+group+" may no longer read the topic "+topic)
+	}
+	return nil
 }
 
 // groupForbidden answers 353.
@@ -166,6 +177,7 @@ func (p *processors) allProducers(x *exchange, _ *noHeader) error {
 				Language:            ch.Language,
 				Version:             ch.Version,
 				LastUpdateTimestamp: ch.seen.UnixMilli(),
+				Protocol:            ch.Protocol,
 			})
 		}
 	}
@@ -201,32 +213,45 @@ func (p *processors) consumeStats(x *exchange, h *protocol.GetConsumeStatsHeader
 		if c == nil {
 			continue
 		}
-		if h.TopicList == "" && !p.subscribes(h.ConsumerGroup, topic) {
+		if h.TopicList == "" && h.Topic != "" && !p.subscribes(h.ConsumerGroup, topic) {
 			continue
 		}
-		p.addConsumeStats(&b, h.ConsumerGroup, topic, c.ReadQueueNums)
+		p.addConsumeStats(&b, h.ConsumerGroup, topic, c.ReadQueueNums, false)
 	}
 	return x.body(b)
 }
 
-// addConsumeStats adds a group's progress in the queues of a topic to b.
-func (p *processors) addConsumeStats(b *protocol.ConsumeStats, group, topic string, queues int32) {
+// addConsumeStats adds a group's progress in the queues of a topic to b: in all, or in those with a lag.
+func (p *processors) addConsumeStats(
+	b *protocol.ConsumeStats,
+	group, topic string,
+	queues int32,
+	behindOnly bool,
+) {
 	for id := range queues {
 		at := p.progressOf(group, topic, id)
-		queue := p.queueOf(topic, id)
-		lastConsumed := p.storeTime(topic, id, at.next-1, 0)
-		b.OffsetTable[queue] = protocol.OffsetWrapper{
+		behind := at.end > at.next
+		if behindOnly && !behind {
+			continue
+		}
+		w := protocol.OffsetWrapper{
 			BrokerOffset:   at.end,
 			ConsumerOffset: at.next,
 			PullOffset:     at.pulled,
-			LastTimestamp:  max(lastConsumed, 0),
+			LastTimestamp:  max(p.storeTime(topic, id, at.next-1, 0), 0),
+			Mode:           at.mode,
+			Retrying:       at.retrying,
 		}
+		if behind {
+			w.OldestTimestamp = p.storeTimeFrom(topic, id, at.oldest)
+		}
+		b.OffsetTable[p.queueOf(topic, id)] = w
 	}
 	b.ConsumeTPS += p.Stats.TPS("GROUP_GET_NUMS", topic+topicGroupSeparator+group)
 }
 
 // brokerConsumeStats answers 317: 208 for all groups.
-func (p *processors) brokerConsumeStats(x *exchange, h *protocol.GetBrokerConsumeStatsHeader) error {
+func (p *processors) brokerConsumeStats(x *exchange, h *protocol.BrokerLagHeader) error {
 	b := protocol.ConsumeStatsList{BrokerAddr: p.advertised()}
 
 	// Collect the topics of all groups in one pass: consumedBy may scan all offsets for each group.
@@ -252,7 +277,7 @@ func (p *processors) brokerConsumeStats(x *exchange, h *protocol.GetBrokerConsum
 			s := protocol.ConsumeStats{
 				OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{},
 			}
-			p.addConsumeStats(&s, group.GroupName, topic, c.WriteQueueNums)
+			p.addConsumeStats(&s, group.GroupName, topic, c.ReadQueueNums, h.BehindOnly)
 			for _, w := range s.OffsetTable {
 				b.TotalDiff += w.BrokerOffset - w.ConsumerOffset
 				b.TotalInflightDiff += w.PullOffset - w.ConsumerOffset
@@ -264,4 +289,13 @@ func (p *processors) brokerConsumeStats(x *exchange, h *protocol.GetBrokerConsum
 		b.ConsumeStatsList = append(b.ConsumeStatsList, ofGroup)
 	}
 	return x.body(b)
+}
+
+// messageState answers GET_MESSAGE_STATE.
+func (p *processors) messageState(x *exchange, h *protocol.MessageStateHeader) error {
+	consumed, err := p.isConsumed(h.ConsumerGroup, h.Topic, h.QueueID, h.Offset)
+	if err != nil {
+		return err
+	}
+	return x.ext(protocol.MessageStateResponse{Consumed: consumed})
 }

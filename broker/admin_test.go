@@ -214,7 +214,7 @@ func TestTopicAndConsumeStats(t *testing.T) {
 	p.ask(request(protocol.RequestGetConsumeStats, "consumerGroup", "G", "topic", ""), &cs)
 	second, err := p.b.store.StoreTime("T", 1, 1)
 	require.NoError(t, err)
-	require.Equal(t, map[protocol.MessageQueue]protocol.OffsetWrapper{q(0): {}, q(1): {BrokerOffset: 5, ConsumerOffset: 2, PullOffset: 5, LastTimestamp: second}}, cs.OffsetTable)
+	require.Equal(t, map[protocol.MessageQueue]protocol.OffsetWrapper{q(0): {}, q(1): {BrokerOffset: 5, ConsumerOffset: 2, PullOffset: 5, LastTimestamp: second, OldestTimestamp: p.b.storeTime("T", 1, 2, -1)}}, cs.OffsetTable)
 	p.beat("c", "G", "Other") // online, and not interested in T any more
 	p.ask(request(protocol.RequestGetConsumeStats, "consumerGroup", "G", "topic", "T"), &cs)
 	require.Empty(t, cs.OffsetTable)

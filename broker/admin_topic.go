@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -169,7 +170,7 @@ func (p *processors) queueOf(topic string, id int32) protocol.MessageQueue {
 }
 
 // topicStats answers 202.
-func (p *processors) topicStats(x *exchange, h *topicHeader) error {
+func (p *processors) topicStats(x *exchange, h *protocol.TopicStatsHeader) error {
 	c, err := p.topicOrRefuse(h.Topic)
 	if err != nil {
 		return err
@@ -186,8 +187,33 @@ func (p *processors) topicStats(x *exchange, h *topicHeader) error {
 			MaxOffset:           high,
 			LastUpdateTimestamp: p.storeTime(h.Topic, id, high-1, 0),
 		}
+		if h.Storage {
+			t.Bytes += p.queueBytes(h.Topic, id, low, high)
+		}
+	}
+	if h.Storage {
+		t.RetentionMillis = p.conf().FileReservedTime.Milliseconds()
 	}
 	return x.body(t)
+}
+
+// queueBytes returns the size of the messages of a queue from low to high. It estimates that of a long queue from
+// samples, so that its cost is bounded.
+func (p *processors) queueBytes(topic string, id int32, low, high int64) int64 {
+	const (
+		samples       = 8
+		sampleEntries = 128
+	)
+	step := max((high-low)/samples, sampleEntries)
+	var bytes, count float64
+	for from := low; from < high; from += step {
+		entries, _ := p.store.Entries(topic, id, from, int(min(high-from, sampleEntries))) // retention may interfere
+		for _, e := range entries {
+			bytes += float64(e.Size)
+			count++
+		}
+	}
+	return int64(math.Round(bytes / max(count, 1) * float64(high-low)))
 }
 
 // systemTopics answers 305.
@@ -195,11 +221,15 @@ func (p *processors) systemTopics(x *exchange, _ *noHeader) error {
 	return x.body(protocol.TopicList{TopicList: p.Topics.SystemTopics()})
 }
 
-// consumedByWho answers 300: groups online that subscribe to a topic, and groups with offsets in it.
+// consumedByWho answers 300: groups online that subscribe to a topic, groups with offsets in it, and the groups of
+// its lite topics.
 func (p *processors) consumedByWho(x *exchange, h *topicHeader) error {
 	online := p.Consumers.GroupsOn(h.Topic)
 	withOffsets := p.Offsets.GroupsOf(h.Topic)
 	groups := slices.Concat(online, withOffsets)
+	if p.lites.index(h.Topic) != nil {
+		groups = append(groups, p.liteGroups()[h.Topic]...)
+	}
 	slices.Sort(groups)
 	return x.body(protocol.GroupList{GroupList: slices.Compact(groups)})
 }
@@ -221,15 +251,16 @@ func (p *processors) consumeTimeSpan(x *exchange, h *protocol.QueryConsumeTimeSp
 			MaxTimeStamp: p.storeTime(h.Topic, id, high-1, -1),
 		}
 
-		consumed := p.progressOf(h.Group, h.Topic, id).next
+		at := p.progressOf(h.Group, h.Topic, id)
+		consumed := at.next
 		s.ConsumeTimeStamp = s.MinTimeStamp
 		if consumed > 0 {
 			s.ConsumeTimeStamp = p.storeTime(h.Topic, id, consumed-1, s.MinTimeStamp)
 		}
 
 		// The delay is the age of the oldest message that the group has not consumed.
-		if next := p.storeTime(h.Topic, id, max(consumed, low), -1); next >= 0 {
-			s.DelayTime = now - next
+		if oldest := p.storeTimeFrom(h.Topic, id, at.oldest); oldest > 0 {
+			s.DelayTime = now - oldest
 		}
 		b.ConsumeTimeSpanSet = append(b.ConsumeTimeSpanSet, s)
 	}

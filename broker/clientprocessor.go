@@ -79,6 +79,9 @@ func (p *processors) heartbeat(x *exchange, _ *noHeader) error {
 		Language: x.req.Language,
 		Version:  x.req.Version,
 	}
+	if x.req.GetString(protocol.ExtProtocol) == protocol.ClientGRPC {
+		ch.Protocol = protocol.ClientGRPC
+	}
 
 	// Register first and check hasLeft afterwards: the client may leave while this heartbeat is being served.
 	for i := range d.ConsumerDataSet {

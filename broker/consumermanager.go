@@ -32,6 +32,7 @@ type clientChannel struct {
 	User     string // the user who signed its heartbeat; "" if no signature is required
 	Language protocol.Language
 	Version  int32
+	Protocol string    // "" for remoting, see [protocol.ExtProtocol]
 	seen     time.Time // last heartbeat; guarded by the manager
 }
 
@@ -449,5 +450,6 @@ func (c *clientChannel) connection() protocol.Connection {
 		ClientAddr: c.Conn.RemoteAddr().String(),
 		Language:   c.Language,
 		Version:    c.Version,
+		Protocol:   c.Protocol,
 	}
 }

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -563,7 +562,8 @@ func (m *ConsumerOffsetManager) DataVersion() protocol.DataVersion {
 func (m *ConsumerOffsetManager) Save() error {
 	err := m.saver.save()
 	if l, ok := m.saver.log.(*tableLog); ok {
-		err = errors.Join(err, l.export(l.table(offsetsName)))
+		// The file is only a copy of the table in the log. The next flush tries again, and logs a failure.
+		_ = l.export(l.table(offsetsName))
 	}
 	return err
 }

@@ -45,6 +45,7 @@ type heldQueue struct {
 type heldPull struct {
 	pullParams
 	deadline time.Time
+	passed   bool // a message has arrived that its filter skips; guarded by the lock of PullRequestHold
 
 	queue        *heldQueue // nil once it has left
 	prev, next   *heldPull
@@ -55,6 +56,8 @@ type heldPull struct {
 const (
 	holdSweep     = 500 * time.Millisecond // between two sweeps
 	holdIdleSweep = 20                     // an empty queue is forgotten after this many sweeps
+	// holdPassed is the time after which a pull ends if its filter has skipped messages. They count as lag until then.
+	holdPassed = 2 * time.Second
 )
 
 func newPullRequestHold(b *Broker) *PullRequestHold {
@@ -193,7 +196,11 @@ func (s *PullRequestHold) arrive(a *engine.Arrival) {
 	// This does not call wakeQueue, because passing the topic as a string would copy it.
 	if q := s.table[holdKey{string(a.Topic), a.QueueID}]; q != nil {
 		woken = s.pick(q, nil, func(h *heldPull) bool {
-			return a.QueueOffset >= h.offset && !h.beyond && h.takes(a)
+			if a.QueueOffset < h.offset || h.beyond {
+				return false
+			}
+			h.passed = true
+			return h.takes(a)
 		})
 	}
 	s.mu.Unlock()
@@ -271,7 +278,8 @@ func (s *PullRequestHold) sweep(now time.Time) {
 	for key, q := range s.table {
 		woken = s.pick(q, woken, func(h *heldPull) bool {
 			timedOut := !now.Before(h.deadline)
-			return timedOut || h.rules != rules
+			lags := h.passed && now.Sub(h.began) >= holdPassed
+			return timedOut || lags || h.rules != rules
 		})
 		if q.head != nil {
 			continue
@@ -338,6 +346,13 @@ func (h *heldPull) run() {
 	if op.topic == nil {
 		op.topic = h.topic
 		op.end(protocol.ResponseTopicNotExist, "the topic "+h.topic.TopicName+" has been deleted")
+		op.Release()
+		return
+	}
+
+	if no := b.barred(h.group.GroupName, op.topic.TopicName); no != nil {
+		op.resp = protocol.PullResponse{NextBeginOffset: op.offset}
+		op.end(no.code, no.remark)
 		op.Release()
 		return
 	}

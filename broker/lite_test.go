@@ -336,7 +336,7 @@ func TestLiteInfo(t *testing.T) {
 	require.Equal(t, []string{"a", "b"}, []string{group.LagCountTopK[0].LiteTopic, group.LagTimestampTopK[0].LiteTopic})
 	m.ask(request(protocol.RequestGetLiteGroupInfo, "group", "g", "liteTopic", "a"), &group)
 	require.EqualValues(t, 1, group.LiteTopicOffsetWrapper.ConsumerOffset)
-	require.Equal(t, progress{next: 2, pulled: 2, end: 5, oldest: 1}, b.progressOf("g", chats, 0))
+	require.Equal(t, progress{next: 2, pulled: 2, end: 5, oldest: 1, waiting: 1, mode: protocol.ProgressLite}, b.progressOf("g", chats, 0))
 
 	m.ask(request(protocol.RequestTriggerLiteDispatch, "group", "g"), nil)
 	require.Len(t, m.await(), 3)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/broker/lite"
+	"rmq/broker/pop"
 	"rmq/remoting/protocol"
 )
 
@@ -32,12 +33,17 @@ func (p *processors) aboutLiteTopics(t map[string]string) {
 	t["liteSubscriptions"] = decimal(int64(subscriptions))
 }
 
-// liteGroups returns the groups of each parent topic.
-func (p *processors) liteGroups() map[string][]string {
+// liteGroups returns the groups of each parent topic that this broker has.
+func (b *Broker) liteGroups() map[string][]string {
 	bound := map[string][]string{}
-	groups, _, _ := p.Groups.Snapshot()
+	b.lites.match()
+	parents := *b.lites.parents.Load()
+	if len(parents) == 0 {
+		return bound
+	}
+	groups, _, _ := b.Groups.Snapshot()
 	for _, g := range groups {
-		if topic := g.LiteParent(); topic != "" {
+		if topic := g.LiteParent(); parents[topic] != nil {
 			bound[topic] = append(bound[topic], g.GroupName)
 		}
 	}
@@ -91,19 +97,23 @@ func (p *processors) brokerLiteInfo(x *exchange, _ *noHeader) error {
 }
 
 // parentTopicInfo answers 200075.
-func (p *processors) parentTopicInfo(x *exchange, h *topicHeader) error {
+func (p *processors) parentTopicInfo(x *exchange, h *protocol.ParentTopicHeader) error {
 	c := p.Topics.Get(h.Topic)
 	index, err := p.currentIndex(h.Topic)
 	if err != nil || c == nil {
 		return err
 	}
-	return x.body(protocol.ParentTopicInfo{
+	info := protocol.ParentTopicInfo{
 		Topic:          h.Topic,
 		TTL:            c.LiteExpiration(),
 		Groups:         append([]string{}, p.liteGroups()[h.Topic]...),
 		LmqNum:         int64(p.lites.count()),
 		LiteTopicCount: int64(index.Len()),
-	})
+	}
+	if h.List > 0 {
+		p.listLiteTopics(&info, index, h)
+	}
+	return x.body(info)
 }
 
 // liteTopicInfo answers 200076.
@@ -128,6 +138,11 @@ func (p *processors) liteTopicInfo(x *exchange, h *protocol.LiteTopicHeader) err
 		info.TopicOffset.MinOffset = first.Number
 		info.TopicOffset.MaxOffset = last.Number + 1
 		info.TopicOffset.LastUpdateTimestamp = p.storeTime(h.ParentTopic, lite.Queue, last.Offset, 0)
+	}
+	if h.Newest > 0 {
+		if info.Offsets, err = newestOffsets(index, id, min(int(h.Newest), maxLiteListed)); err != nil {
+			return err
+		}
 	}
 
 	// A wildcard group has no subscriptions to list: all its members get every lite topic.
@@ -186,33 +201,51 @@ func (p *processors) liteClientInfo(x *exchange, h *protocol.LiteClientHeader) e
 
 // liteLag is the lag of a group in one lite topic.
 type liteLag struct {
-	first lite.Message // the oldest message that the group has not acknowledged
-	count int64
+	oldest  int64 // the offset of the oldest message that the group has not acknowledged
+	waiting int64 // that of the oldest one that is not in flight either; math.MaxInt64 if there is none
+	count   int64
 }
 
 // liteLags is the lag of a group in all lite topics that it subscribes to.
 type liteLags struct {
-	total  int64
-	each   []liteLag // at most liteLagWalks
-	looked int       // the number of lite topics examined
+	total    int64
+	inFlight int64
+	retrying int64
+	each     []liteLag // at most liteLagWalks
+	looked   int       // the number of lite topics examined
 }
 
-// lagIn returns the lag of a group in one lite topic. ok is false if there is none, or if the index cannot be read.
-func (s *liteTopics) lagIn(
-	x *lite.Index,
-	b lite.Binding,
-	id lite.ID,
-) (lag liteLag, ok bool) {
-	next, _ := s.b.pops.table.Position(liteKey(b, id))
-	first, err := x.Read(id, next, 1)
-	last, _ := x.Last(id)
-	if err != nil || len(first) == 0 || last.Number < first[0].Number {
+// tally counts the open messages of a group in one lite topic.
+func (s *liteTopics) tally(b lite.Binding, id lite.ID) pop.Tally {
+	k := liteKey(b, id)
+	if q := s.b.pops.table.Find(k); q != nil {
+		return q.Tally(s.b.clock().UnixMilli())
+	}
+	next, _ := s.b.pops.table.Position(k)
+	return pop.Tally{Next: next, Low: next, Visible: next}
+}
+
+// lagIn returns the lag of a group in one lite topic: its open messages, and those that it was never given. ok is false
+// if there is none, or if the index cannot be read.
+func lagIn(x *lite.Index, id lite.ID, open pop.Tally) (lag liteLag, ok bool) {
+	fresh, err := x.Read(id, open.Next, 1)
+	if err != nil {
 		return lag, false
 	}
-	return liteLag{
-		first: first[0],
-		count: last.Number + 1 - first[0].Number,
-	}, true
+	lag = liteLag{waiting: math.MaxInt64, count: open.Open}
+	last, _ := x.Last(id)
+	if len(fresh) > 0 && last.Number >= fresh[0].Number {
+		lag.count += last.Number + 1 - fresh[0].Number
+		lag.waiting = fresh[0].Offset
+	}
+	if open.InFlight < open.Open {
+		lag.waiting = open.Visible
+	}
+	lag.oldest = lag.waiting
+	if open.Open > 0 {
+		lag.oldest = open.Low
+	}
+	return lag, lag.count > 0
 }
 
 // lagOf computes the lag of a group in all lite topics that it subscribes to.
@@ -225,14 +258,19 @@ func (s *liteTopics) lagOf(g *protocol.SubscriptionGroupConfig) (lag liteLags) {
 
 	add := func(id lite.ID, last int64) {
 		lag.looked++
-		next, _ := s.b.pops.table.Position(liteKey(b, id))
-		if last < next {
+		open := s.tally(b, id)
+		if last < open.Low {
 			return
 		}
+		lag.inFlight += open.InFlight
+		lag.retrying += open.Retrying
 		// An exact count reads the index, so only liteLagWalks lite topics get one.
 		if len(lag.each) == liteLagWalks {
-			lag.total++
-		} else if one, ok := s.lagIn(x, b, id); ok {
+			lag.total += open.Open
+			if last >= open.Next {
+				lag.total++
+			}
+		} else if one, ok := lagIn(x, id, open); ok {
 			lag.total += one.count
 			lag.each = append(lag.each, one)
 		}
@@ -255,26 +293,33 @@ func (s *liteTopics) lagOf(g *protocol.SubscriptionGroupConfig) (lag liteLags) {
 // its lags.
 func (s *liteTopics) progressOf(g *protocol.SubscriptionGroupConfig, queueID int32, end int64) progress {
 	p := progress{
-		next:   end,
-		pulled: end,
-		end:    end,
-		oldest: end,
+		next:    end,
+		pulled:  end,
+		end:     end,
+		oldest:  end,
+		waiting: end,
+		mode:    protocol.ProgressLite,
 	}
 	if queueID != lite.Queue {
 		return p
 	}
 	lag := s.recentLag(g)
 	p.next -= min(lag.total, end)
-	p.pulled = p.next
+	p.pulled = min(p.next+lag.inFlight, end)
 	p.oldest = min(lag.oldest, end)
+	p.waiting = min(lag.waiting, end)
+	p.retrying = lag.retrying
 	return p
 }
 
 // lagSum is the lag of a group for metrics and tools.
 type lagSum struct {
-	total  int64
-	oldest int64     // the offset of the oldest message that is not acknowledged
-	until  time.Time // when the cached sum expires
+	total    int64
+	inFlight int64
+	retrying int64
+	oldest   int64     // the offset of the oldest message that is not acknowledged
+	waiting  int64     // that of the oldest one that is not in flight either
+	until    time.Time // when the cached sum expires
 }
 
 // lagLife is the time for which a sum is cached, per lite topic in it: half a minute for a million. Frequent scrapes of
@@ -296,17 +341,28 @@ func (s *liteTopics) recentLag(g *protocol.SubscriptionGroupConfig) lagSum {
 	lag := s.lagOf(g)
 	life := time.Duration(lag.looked) * lagLife
 	sum := lagSum{
-		total:  lag.total,
-		oldest: math.MaxInt64,
-		until:  now.Add(life),
+		total:    lag.total,
+		inFlight: lag.inFlight,
+		retrying: lag.retrying,
+		oldest:   math.MaxInt64,
+		waiting:  math.MaxInt64,
+		until:    now.Add(life),
 	}
 	for _, one := range lag.each {
-		sum.oldest = min(sum.oldest, one.first.Offset)
+		sum.oldest = min(sum.oldest, one.oldest)
+		sum.waiting = min(sum.waiting, one.waiting)
 	}
 	if lag.looked > liteLagWalks {
 		s.sums[g.GroupName] = sum
 	}
 	return sum
+}
+
+// forgetLag drops the cached lag of a group that was moved.
+func (s *liteTopics) forgetLag(group string) {
+	s.summing.Lock()
+	defer s.summing.Unlock()
+	delete(s.sums, group)
 }
 
 // liteGroupInfo answers 200078.
@@ -341,7 +397,7 @@ func (p *processors) liteGroupInfo(x *exchange, h *protocol.LiteGroupHeader) err
 	})
 	info.LagCountTopK = p.describeLags(b, lag.each[:k])
 	slices.SortFunc(lag.each, func(a, b liteLag) int {
-		return cmp.Compare(a.first.Offset, b.first.Offset)
+		return cmp.Compare(a.oldest, b.oldest)
 	})
 	info.LagTimestampTopK = p.describeLags(b, lag.each[:k])
 	if len(info.LagTimestampTopK) > 0 {
@@ -358,15 +414,17 @@ func (p *processors) describeLiteTopic(info *protocol.LiteGroupInfo, x *lite.Ind
 		info.TotalLagCount = -1
 		return
 	}
-	if lag, ok := p.lites.lagIn(x, b, id); ok {
+	open := p.lites.tally(b, id)
+	if lag, ok := lagIn(x, id, open); ok {
 		info.TotalLagCount = lag.count
-		info.EarliestUnconsumedTimestamp = p.storeTime(b.Topic, lite.Queue, lag.first.Offset, -1)
+		info.EarliestUnconsumedTimestamp = p.storeTime(b.Topic, lite.Queue, lag.oldest, -1)
 	}
 
 	end := last.Number + 1
 	offsets := &protocol.OffsetWrapper{
 		BrokerOffset:   end,
 		ConsumerOffset: end - info.TotalLagCount,
+		PullOffset:     end - info.TotalLagCount + open.InFlight,
 	}
 	consumed, found, _ := x.Seek(id, offsets.ConsumerOffset-1)
 	if found && consumed.Number < offsets.ConsumerOffset {
@@ -379,11 +437,11 @@ func (p *processors) describeLiteTopic(info *protocol.LiteGroupInfo, x *lite.Ind
 func (p *processors) describeLags(b lite.Binding, lags []liteLag) []protocol.LiteLag {
 	all := []protocol.LiteLag{}
 	for _, lag := range lags {
-		rec, _ := p.recordAt(b.Topic, lite.Queue, lag.first.Offset)
+		rec, _ := p.recordAt(b.Topic, lite.Queue, lag.oldest)
 		if rec == nil {
 			continue // retention has just removed it, or it cannot be read
 		}
-		stored := p.storeTime(b.Topic, lite.Queue, lag.first.Offset, -1)
+		stored := p.storeTime(b.Topic, lite.Queue, lag.oldest, -1)
 		all = append(all, protocol.LiteLag{
 			LiteTopic:                   string(liteTopicOf(rec)),
 			LagCount:                    lag.count,

@@ -24,9 +24,8 @@ const liteReplayPoll = 20 * time.Millisecond
 type liteCall struct {
 	popCall
 	reader  lite.Reader
-	oneEach bool         // take at most one message of each lite topic
-	timeout *time.Timer  // ends the wait
-	later   []*pop.Queue // have messages that this answer cannot take
+	oneEach bool        // take at most one message of each lite topic
+	timeout *time.Timer // ends the wait
 }
 
 // popLite answers 200070.
@@ -122,15 +121,15 @@ func (p *liteCall) run() {
 		return
 	}
 
+	if no := b.barred(p.h.ConsumerGroup, p.h.Topic); no != nil {
+		p.refuseWith(no)
+		return
+	}
 	if b.lites.subs.Attend(p.reader, p.conn) {
 		b.lites.announceAll(x, p.reader.Binding)
 	}
 	p.reset()
 	err := p.takeNews(x)
-	for _, q := range p.later {
-		b.lites.offer(q)
-	}
-	p.later = nil
 
 	// Messages that were taken are delivered even if a later lite topic has failed.
 	switch {
@@ -161,7 +160,8 @@ func (s *liteTopics) announceAll(x *lite.Index, b lite.Binding) {
 func (p *liteCall) takeNews(x *lite.Index) error {
 	b := p.s.b
 	for range liteScan {
-		if p.filled() {
+		full := p.count >= p.h.MaxMsgNums || len(p.body) >= maxPopBytes
+		if full {
 			return nil
 		}
 		id, ok := b.lites.subs.Take(p.reader)
@@ -211,11 +211,7 @@ func (p *liteCall) take(x *lite.Index, id lite.ID) error {
 
 	if len(records) == 0 {
 		q.MoveTo(t.Next)
-		switch {
-		case left && p.count > 0:
-			// The message needs another answer. Offering it now would make this call take the news again.
-			p.later = append(p.later, q)
-		case err == nil && p.full == nil:
+		if err == nil && p.full == nil {
 			// The messages were given up or are gone, but others may follow them.
 			s.b.lites.offer(q)
 		}
@@ -292,6 +288,10 @@ func (p *liteCall) add(x *lite.Index, q *pop.Queue, t *pop.Take, records [][]byt
 		for len(numbers) > 1 && numbers[0].Offset < t.Offsets[i] {
 			numbers = numbers[1:]
 		}
+		if len(numbers) > 0 && numbers[0].Offset < t.Offsets[i] {
+			// Dead letters that were sent again may be far apart.
+			numbers, _ = x.Read(q.Lite, t.Offsets[i], maxPop)
+		}
 		number := "0"
 		if len(numbers) > 0 {
 			number = strconv.FormatInt(numbers[0].Number, 10)
@@ -300,7 +300,6 @@ func (p *liteCall) add(x *lite.Index, q *pop.Queue, t *pop.Take, records [][]byt
 		more := message.AppendProperty(message.Properties(nil), message.PropLiteQueue, queue)
 		more = message.AppendProperty(more, message.PropLiteOffset, number)
 		p.body = message.AppendRecordWith(p.body, records[i], more)
-		p.given = append(p.given, delivery{q, t.Offsets[i], t.Now})
 		p.counts = append(p.counts, strconv.Itoa(int(before)))
 		p.count++
 	}
@@ -321,59 +320,38 @@ func (p *liteCall) answer() {
 // wait holds the call until there is news, or until it times out.
 func (p *liteCall) wait() {
 	subs := p.s.b.lites.subs
-	holds := p.s.b.popHolds
-	end := func(no *refusal) {
-		holds.vacate(&p.popCall)
-		p.refuseWith(no)
+	over := func() {
+		p.refuseWith(refuse(protocol.ResponsePollingTimeout, "no message has come within the polling time"))
 	}
 	left := time.Until(p.deadline)
 	if left <= 0 {
-		end(pollingOver)
-		return
-	}
-	if !holds.occupy(&p.popCall) {
-		end(pollingFull)
+		over()
 		return
 	}
 
 	// The timer is set first, because another goroutine may run the call as soon as it waits.
-	timeout := time.AfterFunc(left, func() {
+	p.timeout = time.AfterFunc(left, func() {
 		if subs.Leave(p.reader, p) {
-			end(pollingOver)
+			over()
 		}
 	})
-	p.timeout = timeout
 	waits, full := subs.Wait(p.reader, p)
 	switch {
 	case full:
-		timeout.Stop()
-		end(pollingFull)
+		p.refuseWith(refuse(protocol.ResponsePollingFull,
+			"too many pops of this client wait for messages: ask again later"))
 	case !waits:
 		p.Wake()
-	case p.over(time.Now()) && subs.Leave(p.reader, p):
-		// The timer fired, or the connection ended, before the call had begun to wait.
-		timeout.Stop()
-		end(pollingOver)
+	case !time.Now().Before(p.deadline) && subs.Leave(p.reader, p):
+		// The timer fired before the call had begun to wait.
+		over()
 	}
 }
 
 // Wake implements [lite.Waiter].
 func (p *liteCall) Wake() {
-	p.s.b.popHolds.vacate(&p.popCall)
 	if e := p.s.b.executors[familyPull]; !e.submit(p) {
 		p.refuse(e.full())
-	}
-}
-
-// dropWaiting forgets the waiting calls of a connection that has ended.
-func (s *liteTopics) dropWaiting(cs *connState) {
-	ofConn := func(w lite.Waiter) bool {
-		return w.(*liteCall).filter.cs == cs
-	}
-	for _, w := range s.subs.LeaveAll(ofConn) {
-		p := w.(*liteCall)
-		p.timeout.Stop()
-		s.b.popHolds.vacate(&p.popCall)
 	}
 }
 

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"net/http"
 	"strconv"
 	"strings"
@@ -500,16 +501,18 @@ func (m collection) transactions() {
 	}
 }
 
-// clients counts the producers and consumers online by language and version. A client counts once for each group.
+// clients counts the producers and consumers online by language, version and protocol. A client counts once for each group.
 func (m collection) clients() {
 	type clientKind struct {
 		language string
 		version  string
+		protocol string
 	}
 	kindOf := func(ch *clientChannel) clientKind {
 		return clientKind{
 			language: strings.ToLower(ch.Language.String()),
 			version:  protocol.VersionName(ch.Version),
+			protocol: cmp.Or(ch.Protocol, "remoting"),
 		}
 	}
 
@@ -520,7 +523,7 @@ func (m collection) clients() {
 		}
 	}
 	for k, n := range producers {
-		m.gauge(descProducers, float64(n), k.language, k.version, "remoting")
+		m.gauge(descProducers, float64(n), k.language, k.version, k.protocol)
 	}
 
 	type consumerKind struct {
@@ -542,7 +545,7 @@ func (m collection) clients() {
 	})
 	for k, n := range consumers {
 		system := boolText(isSystemGroup(k.group))
-		m.gauge(descConsumers, float64(n), k.group, k.language, k.version, k.mode, "remoting", system)
+		m.gauge(descConsumers, float64(n), k.group, k.language, k.version, k.mode, k.protocol, system)
 	}
 }
 
@@ -619,16 +622,13 @@ func (m collection) addLag(l groupLag, group, topic string) groupLag {
 	}
 	for id := range c.ReadQueueNums {
 		at := m.progressOf(group, topic, id)
-		low, _, _ := m.store.QueueRange(topic, id)
 		if at.end > at.next {
 			l.behind += at.end - at.next
-			stored := m.storeTime(topic, id, max(at.oldest, low), 0)
-			earlier(&l.firstBehind, stored)
+			earlier(&l.firstBehind, m.storeTimeFrom(topic, id, at.oldest))
 		}
 		if at.end > at.pulled {
 			l.ready += at.end - at.pulled
-			stored := m.storeTime(topic, id, max(at.pulled, low), 0)
-			earlier(&l.firstReady, stored)
+			earlier(&l.firstReady, m.storeTimeFrom(topic, id, at.waiting))
 		}
 	}
 	return l

@@ -2,8 +2,10 @@ package broker
 
 import (
 	"math"
+	"slices"
 	"strings"
 
+	"rmq/broker/pop"
 	"rmq/engine"
 	"rmq/remoting/protocol"
 )
@@ -37,6 +39,7 @@ type updateOffsetHeader struct {
 	Topic         string `ext:"topic,required"`
 	QueueID       *int32 `ext:"queueId"`
 	CommitOffset  *int64 `ext:"commitOffset"`
+	Reset         bool   `ext:"reset"`
 }
 
 // updateOffset answers 15.
@@ -55,6 +58,19 @@ func (p *processors) updateOffset(x *exchange, h *updateOffsetHeader) error {
 		return answerf(protocol.ResponseInvalidParameter, "Offset is null, topic is %s", h.Topic)
 	}
 
+	// Apache's tools set offsets with plain commits, which a group that pops would not read.
+	_, isLite := p.liteBinding(h.ConsumerGroup, h.Topic)
+	pops := p.leads.Load() && p.pops.current(h.ConsumerGroup, h.Topic, *h.QueueID) != nil
+	switch {
+	case h.Reset, pops && !p.isMember(x, h.ConsumerGroup):
+		return p.setOffset(h)
+	case isLite && !p.isMember(x, h.ConsumerGroup):
+		// They copy the figures of 208, which are no positions for such a group.
+		return answerf(protocol.ResponseIllegalOperation,
+			"the group %s has a position in each lite topic of %s, and no offset: "+
+				"use resetOffsetByTime, or cloneGroupOffset of rmq's mqadmin", h.ConsumerGroup, h.Topic)
+	}
+
 	// A commit shows that the owner of the queue's lock is alive, unless it was sent before its connection closed.
 	select {
 	case <-x.conn.Done():
@@ -67,6 +83,35 @@ func (p *processors) updateOffset(x *exchange, h *updateOffsetHeader) error {
 		x.resp.SetRemark("Offset has been previously reset")
 	}
 	return nil
+}
+
+// isMember reports whether a request comes from a member of a group.
+func (p *processors) isMember(x *exchange, group string) bool {
+	return slices.ContainsFunc(p.Consumers.Members(group), func(ch *clientChannel) bool {
+		return ch.Conn == x.conn
+	})
+}
+
+// setOffset moves a group to the offset in an administrator's commit.
+func (p *processors) setOffset(h *updateOffsetHeader) error {
+	if !p.tables.writing.Load() {
+		return errNotWriting
+	}
+	if *h.CommitOffset < 0 {
+		return remarkf("the offset is %d, use 0 or more", *h.CommitOffset)
+	}
+	_, end, _ := p.store.QueueRange(h.Topic, *h.QueueID)
+	_, err := p.moveGroup(&groupMove{
+		group:   h.ConsumerGroup,
+		topic:   h.Topic,
+		queueID: *h.QueueID,
+		to:      pop.Position{Next: min(*h.CommitOffset, end)},
+		handOut: p.Consumers.Find(h.ConsumerGroup) != nil,
+	})
+	if err != nil {
+		return err
+	}
+	return unlessStored(p.confirm())
 }
 
 // maxOffset answers 30: the offset of the next message, or 0 for a queue that does not exist.
@@ -123,15 +168,19 @@ func (b *Broker) storeTime(topic string, queueID int32, offset, otherwise int64)
 	return t
 }
 
-// cloneOffset answers 314: it copies the offsets of one group to another. Without a topic it copies those of all topics
+// cloneOffset answers 314: it copies the progress of one group to another. Without a topic it copies that in all topics
 // of the source. Apache intends the same, but does nothing in that case.
 func (p *processors) cloneOffset(_ *exchange, h *protocol.CloneGroupOffsetHeader) error {
+	if !p.tables.writing.Load() {
+		return errNotWriting
+	}
 	topics := []string{h.Topic}
 	if strings.TrimSpace(h.Topic) == "" {
-		topics = p.Offsets.TopicsOf(h.SrcGroup)
+		topics = p.topicsOf(h.SrcGroup)
 	}
 	for _, topic := range topics {
-		if p.Topics.Get(topic) == nil {
+		c := p.Topics.Get(topic)
+		if c == nil {
 			p.log.Warn("clone offsets: no such topic", "topic", topic)
 			continue
 		}
@@ -140,9 +189,20 @@ func (p *processors) cloneOffset(_ *exchange, h *protocol.CloneGroupOffsetHeader
 				"group", h.SrcGroup, "topic", topic)
 			continue
 		}
-		p.Offsets.Clone(h.SrcGroup, h.DestGroup, topic)
+		if err := p.cloneGroup(h.SrcGroup, h.DestGroup, c); err != nil {
+			return err
+		}
 	}
-	return p.Offsets.Save()
+	return p.confirm()
+}
+
+// topicsOf lists the topics in which a group has offsets, or positions in lite topics.
+func (b *Broker) topicsOf(group string) []string {
+	topics := b.Offsets.TopicsOf(group)
+	if parent, ok := b.parentOf(group); ok && !slices.Contains(topics, parent) {
+		topics = append(topics, parent)
+	}
+	return topics
 }
 
 // subscribes reports whether a group subscribes to a topic. It is also true if the group's subscriptions are unknown.
@@ -156,8 +216,15 @@ func (b *Broker) subscribes(group, topic string) bool {
 func (p *processors) correctionOffset(x *exchange, h *protocol.QueryCorrectionOffsetHeader) error {
 	for group := range strings.SplitSeq(h.FilterGroups, ",") {
 		group = strings.TrimSpace(group)
-		if group != "" {
-			p.Offsets.RemoveGroup(group)
+		if group == "" {
+			continue
+		}
+		if !p.tables.writing.Load() {
+			return errNotWriting
+		}
+		p.forgetGroup(group)
+		if err := unlessStored(p.confirm()); err != nil {
+			return err
 		}
 	}
 
@@ -187,7 +254,7 @@ func (p *processors) correctionOffset(x *exchange, h *protocol.QueryCorrectionOf
 // topicsByConsumer answers 343.
 func (p *processors) topicsByConsumer(x *exchange, h *protocol.GroupHeader) error {
 	return x.body(protocol.TopicList{
-		TopicList:  p.Offsets.TopicsOf(h.Group),
+		TopicList:  p.topicsOf(h.Group),
 		BrokerAddr: p.advertised(),
 	})
 }

@@ -2,12 +2,11 @@ package broker
 
 import (
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"rmq/broker/pop"
-	"rmq/broker/tablelog"
-	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -32,8 +31,10 @@ type PopState struct {
 	saver saver
 	limit popLimit
 	led   atomic.Int64 // when this node began to lead, in Unix milliseconds
-	// answered is the time of the newest delivery to a holder, in Unix milliseconds, until confirm has covered it.
-	answered atomic.Int64
+
+	// placing is held for writing while an administrator moves a group, and for reading while progress is copied to the
+	// offsets. A copy from before the move would undo it.
+	placing sync.RWMutex
 }
 
 func newPopState(b *Broker) *PopState {
@@ -114,8 +115,8 @@ func (s *PopState) catchUp(q *pop.Queue) {
 	case ok && committed > q.Next():
 		// The pulling members began at the first message that was not acknowledged.
 		q.Reset(committed)
-	case committed < q.Low():
-		// Offsets are saved periodically, so a crash leaves them older than this table.
+	case !ok || committed < q.Low():
+		// Tools find a group by its offsets. Those are saved periodically, so a crash leaves them older than this table.
 		s.progress(q)
 	}
 }
@@ -139,6 +140,8 @@ func (s *PopState) progress(q *pop.Queue) {
 		return
 	}
 
+	s.placing.RLock()
+	defer s.placing.RUnlock()
 	group := []byte(q.Group)
 	topic := []byte(q.Topic)
 	low := q.Low()
@@ -197,38 +200,12 @@ func (s *PopState) notReady() *refusal {
 	return nil
 }
 
-// takeOver is called when this node begins to lead, before it serves clients. The previous leader was alive when it
-// wrote its last record of this table, so only the answers from shortly before that are in doubt.
+// takeOver is called when this node begins to lead, before it serves clients.
 func (s *PopState) takeOver() {
 	now := s.b.clock()
 	s.led.Store(now.UnixMilli())
 	due := now.Add(popDoubt).UnixMilli()
-	s.table.DoubtSince(s.lastWritten()-popAnswer.Milliseconds(), due)
-}
-
-// lastWritten returns the time of the newest record of the table, in Unix milliseconds; 0 if there is none to read.
-func (s *PopState) lastWritten() int64 {
-	queue := s.b.tables.table(popName).Queue()
-	_, high, _ := s.b.store.QueueRange(tablelog.Topic, queue)
-	rec, _ := s.b.recordAt(tablelog.Topic, queue, high-1) // without it, all deliveries are in doubt
-	var m message.Record
-	if message.ParseRecord(rec, &m) != nil {
-		return 0
-	}
-	return m.StoreTimestamp
-}
-
-// confirm writes a record once the newest answer counts as received, so that the next leader does not doubt it.
-func (s *PopState) confirm() {
-	taken := s.answered.Load()
-	received := taken != 0 && s.b.clock().UnixMilli()-taken > popAnswer.Milliseconds()
-	if !received || s.notReady() != nil {
-		return
-	}
-	s.table.Touch()
-	if s.save() == nil {
-		s.answered.CompareAndSwap(taken, 0)
-	}
+	s.table.DoubtNewest(popAnswer.Milliseconds(), due)
 }
 
 // recentPop is an answer whose messages a client holds.
@@ -249,7 +226,6 @@ const (
 func (s *PopState) note(c *remoting.Conn, queues []*pop.Queue, taken int64) {
 	cs := c.State().(*connState)
 	now := time.Now()
-	s.answered.Store(taken)
 
 	cs.mu.Lock()
 	old := slices.IndexFunc(cs.pops, func(r recentPop) bool {

@@ -198,6 +198,7 @@ func (p *processors) adminProcessors() map[protocol.RequestCode]row {
 		protocol.RequestGetAllProducerInfo:            {auth.Cluster(auth.Get), handle(p.allProducers)},
 		protocol.RequestQuerySubscriptionByConsumer:   {groupAndTopic("group", auth.Get), handle(p.subscription)},
 		protocol.RequestGetConsumeStats:               {consumeStatsRight, handle(p.consumeStats)},
+		protocol.RequestGetMessageState:               {groupAndTopic("consumerGroup", auth.Get), handle(p.messageState)},
 		protocol.RequestGetBrokerConsumeStats:         {auth.Cluster(auth.Get), handle(p.brokerConsumeStats)},
 
 		protocol.RequestGetConsumerRunningInfo:          {auth.Group("consumerGroup", auth.Get), handle(p.consumerRunningInfo)},
@@ -312,7 +313,14 @@ func (p *processors) leading(f processor) processor {
 				"please execute it from master broker. " + no.remark
 			return no.answer(req)
 		}
-		return f(c, req)
+		resp := f(c, req)
+		// A node that has stopped leading meanwhile saves nothing, and reports no error.
+		if resp != nil && resp.Err() == nil && !p.leads.Load() {
+			no := p.notLeading()
+			no.remark = unknownOutcome + no.remark
+			return no.answer(req)
+		}
+		return resp
 	}
 }
 

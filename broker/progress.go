@@ -1,18 +1,34 @@
 package broker
 
 import (
+	"slices"
 	"time"
 
+	"rmq/broker/lite"
+	"rmq/broker/pop"
 	"rmq/engine"
+	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 // progress is the progress of a group in a queue, in the form of tools, the console and metrics.
+//
+// Tools subtract offsets to count messages. A group that pops acknowledges in any order, so its next and pulled are no
+// positions. They are where the group would be if it had consumed as many messages in order:
+//
+//	           acknowledged           in flight        waiting
+//	──────────────────────────────┬───────────────┬───────────────┐
+//	                             next           pulled           end
 type progress struct {
 	next   int64 // the first message that it has not consumed
 	pulled int64 // the first that it has not pulled
 	end    int64 // after the last message
-	oldest int64 // the oldest message that it has not consumed: next, except for lite topics
+
+	oldest  int64 // the position of the oldest message that it has not consumed
+	waiting int64 // the position of the oldest that is not in flight either
+
+	mode     string // see [protocol.OffsetWrapper.Mode]
+	retrying int64  // with a mode: messages that have failed and come again
 }
 
 // progressOf returns the progress of a group in a queue. Without a committed offset it counts from where the group
@@ -26,6 +42,19 @@ func (b *Broker) progressOf(group, topic string, queueID int32) progress {
 	if c != nil && c.LiteParent() == topic {
 		return b.lites.progressOf(c, queueID, end)
 	}
+	if q := b.pops.current(group, topic, queueID); q != nil {
+		open := q.Tally(b.clock().UnixMilli())
+		next := open.Next - open.Open
+		return progress{
+			next:     next,
+			pulled:   next + open.InFlight,
+			end:      max(end, open.Next), // the group may have popped since end was read
+			oldest:   open.Low,
+			waiting:  open.Visible,
+			mode:     protocol.ProgressPop,
+			retrying: open.Retrying,
+		}
+	}
 
 	next, committed := b.Offsets.Query(g, t, queueID)
 	if !committed {
@@ -33,11 +62,48 @@ func (b *Broker) progressOf(group, topic string, queueID int32) progress {
 	}
 	pulled, _ := b.Offsets.PullOffset(g, t, queueID)
 	return progress{
-		next:   next,
-		pulled: max(next, pulled),
-		end:    end,
-		oldest: next,
+		next:    next,
+		pulled:  max(next, pulled),
+		end:     end,
+		oldest:  next,
+		waiting: max(next, pulled),
 	}
+}
+
+// current returns the state of a group in a queue that it pops. It returns nil if the group has never popped the queue,
+// or if the table of offsets is newer: members have pulled since, or a reset is pending.
+func (s *PopState) current(group, topic string, id int32) *pop.Queue {
+	q := s.table.Find(pop.Key{Group: group, Topic: topic, ID: id})
+	if q == nil || s.isPulled(group, topic, id, s.b.clock()) || s.b.Offsets.HasReset(group, topic, id) {
+		return nil
+	}
+	committed, _ := s.b.Offsets.Query([]byte(group), []byte(topic), id)
+	if committed > q.Low() {
+		return nil
+	}
+	return q
+}
+
+// isConsumed reports whether a group is done with one message.
+func (b *Broker) isConsumed(group, topic string, queueID int32, offset int64) (bool, error) {
+	if binding, ok := b.liteBinding(group, topic); ok {
+		rec, err := b.recordAt(topic, queueID, offset)
+		if rec == nil {
+			return false, err
+		}
+		at := b.lites.positionOf(binding, lite.IDOf(liteTopicOf(rec)))
+		return offset < at.Next && !slices.Contains(at.Open, offset), nil
+	}
+	if q := b.pops.current(group, topic, queueID); q != nil {
+		return q.Acknowledged(offset), nil
+	}
+	return offset < b.progressOf(group, topic, queueID).next, nil
+}
+
+// storeTimeFrom returns the store time of the oldest message from offset on, 0 if there is none.
+func (b *Broker) storeTimeFrom(topic string, queueID int32, offset int64) int64 {
+	low, _, _ := b.store.QueueRange(topic, queueID)
+	return b.storeTime(topic, queueID, max(offset, low), 0)
 }
 
 // consumeTimestampDefault is the default age of the first message for members that begin at a time. They may be set to
@@ -117,11 +183,30 @@ func (b *Broker) subscribed(g *ConsumerGroupInfo) (topics []string, ok bool) {
 			topics = append(topics, topic)
 		}
 	}
+
+	// Clients of the gRPC port pop the retry topic without a subscription. It counts once it has had a message.
+	retry := message.RetryPrefix + g.Group
+	_, end, _ := b.store.QueueRange(retry, 0)
+	if end > 0 && g.Subscription(retry) == nil && b.pops.current(g.Group, retry, 0) != nil {
+		topics = append(topics, retry)
+	}
 	return topics, true
+}
+
+// parentOf returns the topic whose lite topics a group consumes, if this broker has both. Such a group has no offsets.
+func (b *Broker) parentOf(group string) (topic string, ok bool) {
+	g := b.Groups.Get(group)
+	if g == nil {
+		return "", false
+	}
+	return g.LiteParent(), b.Topics.Get(g.LiteParent()) != nil
 }
 
 // consumedBy returns the topics that a group subscribes to or, if those are unknown, the topics that it has consumed.
 func (b *Broker) consumedBy(group string) []string {
+	if parent, ok := b.parentOf(group); ok {
+		return []string{parent}
+	}
 	topics, ok := b.subscribed(b.Consumers.Find(group))
 	if ok {
 		return topics
@@ -144,7 +229,16 @@ func (b *Broker) hasConsumed(g *groupOffsets) bool {
 func (b *Broker) eachConsumed(f func(group, topic string) bool) {
 	more := true
 	subscribes := map[string]bool{}
+	for parent, groups := range b.liteGroups() {
+		for _, group := range groups {
+			subscribes[group] = true
+			more = more && f(group, parent)
+		}
+	}
 	b.Consumers.each(func(g *ConsumerGroupInfo) {
+		if subscribes[g.Group] {
+			return
+		}
 		topics, ok := b.subscribed(g)
 		subscribes[g.Group] = ok
 		for _, topic := range topics {

@@ -248,6 +248,10 @@ func (b *Broker) checkConsumer(p *pullParams, group, topic []byte) (*refusal, fo
 		remark := fmt.Sprintf("the topic[%s] pulling message is forbidden", topic)
 		return refuse(protocol.ResponseNoPermission, remark), forbidTopic
 	}
+	if b.Groups.ForbiddenBytes(group, topic) {
+		remark := fmt.Sprintf("the consumer group[%s] is forbidden for topic[%s]", group, topic)
+		return refuse(protocol.ResponseNoPermission, remark), forbidSubscription
+	}
 	return nil, forbidNothing
 }
 
@@ -306,10 +310,6 @@ func (b *Broker) filterOfGroup(p *pullParams, h *protocol.PullHeader, g *Consume
 	if !p.group.ConsumeBroadcastEnable && g.Broadcast() {
 		remark := fmt.Sprintf("the consumer group[%s] can not consume by broadcast way", h.ConsumerGroup)
 		return refuse(protocol.ResponseNoPermission, remark), forbidBroadcast
-	}
-	if b.Groups.ForbiddenBytes(h.ConsumerGroup, h.Topic) {
-		remark := fmt.Sprintf("the consumer group[%s] is forbidden for topic[%s]", h.ConsumerGroup, h.Topic)
-		return refuse(protocol.ResponseNoPermission, remark), forbidSubscription
 	}
 
 	sub := p.sub

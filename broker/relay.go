@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmq/auth"
+	"rmq/broker/pop"
 	"rmq/engine"
 	"rmq/message"
 	"rmq/remoting"
@@ -133,11 +134,20 @@ func (p *processors) consumerStatus(x *exchange, h *protocol.GetConsumerStatusHe
 	return x.body(b)
 }
 
-// statusOf requests the offsets that one member has in memory.
+// statusOf requests the offsets that one member has in memory. A client of the gRPC port has none, and shares all
+// queues with the other members, so it gets those of its group.
 func (p *processors) statusOf(
 	ch *clientChannel,
 	h *protocol.GetConsumerStatusHeader,
 ) (map[protocol.MessageQueue]int64, error) {
+	if c := p.Topics.Get(h.Topic); c != nil && ch.Protocol == protocol.ClientGRPC {
+		table := map[protocol.MessageQueue]int64{}
+		for id := range c.ReadQueueNums {
+			table[p.queueOf(h.Topic, id)] = p.progressOf(h.Group, h.Topic, id).next
+		}
+		return table, nil
+	}
+
 	req := protocol.NewRequest(protocol.RequestGetConsumerStatusFromClient)
 	protocol.EncodeExt(req, protocol.QueryConsumeTimeSpanHeader{
 		Topic: h.Topic,
@@ -170,7 +180,9 @@ func (p *processors) resetOffset(x *exchange, h *protocol.ResetOffsetHeader) err
 		return answerf(protocol.ResponseTopicNotExist, "Topic %s does not exist", h.Topic)
 	case p.Groups.Get(h.Group) == nil:
 		return answerf(protocol.ResponseSubscriptionGroupNotExist, "Group %s does not exist", h.Group)
-	case !p.conf().ServerSideReset:
+	case !p.tables.writing.Load():
+		return errNotWriting
+	case !p.conf().ServerSideReset && h.QueueID < 0 && p.pullsOnly(h.Group, c):
 		return p.resetByClients(x, h, c)
 	}
 
@@ -181,19 +193,38 @@ func (p *processors) resetOffset(x *exchange, h *protocol.ResetOffsetHeader) err
 	b := protocol.ResetOffsetBody{
 		OffsetTable: map[protocol.MessageQueue]int64{},
 	}
+	// Apache's tools send isForce=false with a single queue or a skip too, and mean a move in any direction.
+	backOnly := x.req.GetString("isForce") != "" && !h.IsForce && h.QueueID < 0 && h.Timestamp >= 0
 	for id, offset := range table {
-		p.Offsets.Reset(h.Group, h.Topic, id, offset)
-		// The group's held pulls would otherwise get the new offset only when they time out.
-		p.holds.wakeQueue(h.Topic, id, func(held *heldPull) bool {
-			return held.group.GroupName == h.Group
+		table[id], err = p.moveGroup(&groupMove{
+			group:    h.Group,
+			topic:    h.Topic,
+			queueID:  id,
+			to:       pop.Position{Next: offset},
+			backOnly: backOnly,
+			handOut:  true,
 		})
-		b.OffsetTable[p.queueOf(h.Topic, id)] = offset
+		if err != nil {
+			return err
+		}
+		b.OffsetTable[p.queueOf(h.Topic, id)] = table[id]
 	}
-	if err := p.Offsets.Save(); err != nil {
+	if err := p.confirm(); err != nil {
 		return err
 	}
 	p.log.Info("offsets reset", "group", h.Group, "topic", h.Topic, "offsets", table)
 	return x.body(b)
+}
+
+// pullsOnly reports whether a group pulls all queues of a topic. Only such members can reset their offsets themselves.
+func (p *processors) pullsOnly(group string, topic *protocol.TopicConfig) bool {
+	for id := range topic.ReadQueueNums {
+		if p.pops.current(group, topic.TopicName, id) != nil {
+			return false
+		}
+	}
+	_, isLite := p.liteBinding(group, topic.TopicName)
+	return !isLite
 }
 
 // resetTargets returns the new offset of each queue.

@@ -54,8 +54,8 @@ func (p *processors) runtimeInfo(x *exchange, h *protocol.RuntimeInfoHeader) err
 	if !h.RoleOnly || !p.leads.Load() {
 		maps.Copy(t, replication.Info(p.store))
 	}
-	if h.ReplicationOnly {
-		// Other nodes send clients of RocketMQ 5 to this port.
+	if h.ReplicationOnly || !h.RoleOnly {
+		// Other nodes send clients of RocketMQ 5 to this port, and the console shows it.
 		t["grpcServerPort"] = strconv.Itoa(p.conf().GRPCPort)
 	}
 	return x.body(protocol.KVTable{Table: t})

@@ -66,6 +66,10 @@ func (b *Broker) takeBack(req *protocol.Command) *refusal {
 		return refuse(protocol.ResponseNoPermission, fmt.Sprintf(
 			"the broker[%s] sending message is forbidden: brokerPermission is %d", c.BrokerIP1, c.BrokerPermission))
 	}
+	if group.RetryQueueNums <= 0 && h.OriginTopic == message.DLQPrefix+h.Group {
+		return refuse(protocol.ResponseInvalidParameter, fmt.Sprintf(
+			"the group %s has no retry queue, so a dead letter cannot reach it: see mqadmin updateSubGroup -q 1", h.Group))
+	}
 	if group.RetryQueueNums <= 0 {
 		return nil // the group wants no retries
 	}
@@ -103,7 +107,7 @@ func (b *Broker) takeBack(req *protocol.Command) *refusal {
 	}
 
 	// The limit of a client overrides that of its group.
-	limit := group.RetryMaxTimes
+	limit := group.RetryLimit()
 	if req.Version >= versionMaxReconsume && h.MaxReconsumeTimes != nil {
 		limit = *h.MaxReconsumeTimes
 	}
@@ -113,6 +117,12 @@ func (b *Broker) takeBack(req *protocol.Command) *refusal {
 		}
 		d.replace(message.PropDelay, "-1")
 	} else {
+		// A group of lite topics does not read the retry. It is stored all the same, as the record for tools.
+		if group.LiteParent() != "" {
+			if err := b.lites.reopen(group, &d); err != nil {
+				return answerOf(err)
+			}
+		}
 		level := h.DelayLevel
 		if level == 0 {
 			level = firstRetryLevel + d.ReconsumeTimes

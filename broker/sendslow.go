@@ -207,7 +207,7 @@ func (b *Broker) prepareRetry(
 	if config == nil {
 		return nil, refuse(protocol.ResponseSubscriptionGroupNotExist, "subscription group not exist, "+group)
 	}
-	limit := config.RetryMaxTimes
+	limit := config.RetryLimit()
 	if req.Version >= versionMaxReconsume && h.HasMaxReconsume {
 		limit = h.MaxReconsumeTimes
 	}

@@ -455,12 +455,7 @@ func (a *Admin) ResetOffsets(
 
 // ResetQueue moves a group to an offset in one queue.
 func (a *Admin) ResetQueue(ctx context.Context, group string, q MessageQueue, offset int64) error {
-	addr, err := a.c.masterOf(ctx, q.BrokerName)
-	if errors.Is(err, ErrNoBroker) {
-		if _, err = a.c.refreshRoute(ctx, q.Topic); err == nil {
-			addr, err = a.c.masterOf(ctx, q.BrokerName)
-		}
-	}
+	addr, err := a.masterOfQueue(ctx, q)
 	if err != nil {
 		return err
 	}
@@ -474,9 +469,37 @@ func (a *Admin) ResetQueue(ctx context.Context, group string, q MessageQueue, of
 	}
 	_, err = a.resetAt(ctx, addr, h)
 	if hasCode(err, protocol.ResponseConsumerNotOnline) {
-		return a.c.CommitOffset(ctx, group, q, offset)
+		return a.SetOffset(ctx, group, q, offset)
 	}
 	return err
+}
+
+// masterOfQueue returns the address of the master that has a queue.
+func (a *Admin) masterOfQueue(ctx context.Context, q MessageQueue) (string, error) {
+	addr, err := a.c.masterOf(ctx, q.BrokerName)
+	if errors.Is(err, ErrNoBroker) {
+		if _, err = a.c.refreshRoute(ctx, q.Topic); err == nil {
+			addr, err = a.c.masterOf(ctx, q.BrokerName)
+		}
+	}
+	return addr, err
+}
+
+// SetOffset writes the offset of a group in one queue. Brokers of rmq treat that as a reset: it is durable, and it
+// moves members that are online, that pop, or that consume lite topics. Apache's brokers treat it as a commit, which
+// an online member overwrites.
+func (a *Admin) SetOffset(ctx context.Context, group string, q MessageQueue, offset int64) error {
+	addr, err := a.masterOfQueue(ctx, q)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := boundedBy(ctx, adminLongTimeout)
+	defer cancel()
+	h := &protocol.SetOffsetHeader{
+		UpdateOffsetHeader: *commitHeader(group, q, offset),
+		Reset:              true,
+	}
+	return a.do(ctx, addr, protocol.RequestUpdateConsumerOffset, h, nil)
 }
 
 // resetAt sends a reset to one broker, and returns the new offsets of the queues there.
@@ -485,6 +508,8 @@ func (a *Admin) resetAt(
 	addr string,
 	h *protocol.ResetOffsetHeader,
 ) (map[MessageQueue]int64, error) {
+	ctx, cancel := boundedBy(ctx, adminLongTimeout) // the group may have a million lite topics
+	defer cancel()
 	resp, err := a.call(ctx, addr, protocol.RequestInvokeBrokerToResetOffset, h, nil)
 	b, err := decode[protocol.ResetOffsetBody](resp, err)
 	if err != nil {
@@ -523,7 +548,7 @@ func (a *Admin) resetOffline(
 		if !force && to > have.ConsumerOffset {
 			continue
 		}
-		if err := a.c.CommitOffset(ctx, group, q, to); err != nil {
+		if err := a.SetOffset(ctx, group, q, to); err != nil {
 			return out, err
 		}
 		out[q] = to
@@ -531,19 +556,57 @@ func (a *Admin) resetOffline(
 	return out, nil
 }
 
-// CloneOffsets copies the offsets of one group in a topic to another group. The first must exist, and the second must
-// not be consuming.
+// CloneOffsets copies the progress of one group in a topic to another group. Both must exist. At Apache's brokers the
+// second must not be consuming.
 func (a *Admin) CloneOffsets(ctx context.Context, from, to, topic string) error {
+	// Brokers report a beginning for any name, so a misspelt one would move the other group.
+	groups, err := a.GroupsOf(ctx, topic)
+	if err != nil {
+		return err
+	}
 	stats, err := a.ConsumeStats(ctx, from, topic)
 	if err != nil {
 		return err
 	}
+	if !slices.Contains(groups, from) || len(stats.OffsetTable) == 0 {
+		return fmt.Errorf("offsets of consumer group %s in topic %s: %w", from, topic, ErrNotFound)
+	}
+
+	// One offset cannot describe a group that acknowledges in any order, so its brokers make the copy.
+	byBroker := map[string]MessageQueue{}
 	for q, have := range stats.OffsetTable {
-		if err := a.c.CommitOffset(ctx, to, q, have.ConsumerOffset); err != nil {
+		if have.Mode != "" {
+			byBroker[q.BrokerName] = q
+		} else if err := a.SetOffset(ctx, to, q, have.ConsumerOffset); err != nil {
+			return err
+		}
+	}
+	for _, q := range byBroker {
+		if err := a.cloneAt(ctx, from, to, q); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// cloneAt has the broker of q copy the progress of a group in the topic of q.
+func (a *Admin) cloneAt(ctx context.Context, from, to string, q MessageQueue) error {
+	addr, err := a.masterOfQueue(ctx, q)
+	if err != nil {
+		return err
+	}
+	if _, err := a.Group(ctx, addr, to); errors.Is(err, ErrNotFound) {
+		return err
+	}
+	ctx, cancel := boundedBy(ctx, adminLongTimeout)
+	defer cancel()
+	h := &protocol.CloneGroupOffsetHeader{
+		SrcGroup:  from,
+		DestGroup: to,
+		Topic:     q.Topic,
+		Offline:   true,
+	}
+	return a.do(ctx, addr, protocol.RequestCloneGroupOffset, h, nil)
 }
 
 // TrackStatus is the state of a message in a consumer group
@@ -591,23 +654,28 @@ func (a *Admin) track(ctx context.Context, m *MessageExt, group string) (TrackSt
 		return TrackNotOnline, err
 	case err != nil:
 		return TrackUnknownStatus, err
-	case cc.ConsumeType == protocol.ConsumeActively:
-		return TrackPull, nil
-	case cc.MessageModel == protocol.Broadcasting:
+	case cc.MessageModel == protocol.Broadcasting && cc.ConsumeType != protocol.ConsumeActively:
 		return TrackBroadcast, nil
 	}
 
 	stats, err := a.ConsumeStats(ctx, group, m.Topic)
-	if err != nil {
-		return TrackUnknownStatus, err
-	}
 	q := MessageQueue{
 		Topic:      m.Topic,
 		BrokerName: m.Queue.BrokerName,
 		QueueID:    m.Queue.QueueID,
 	}
-	o, ok := stats.OffsetTable[q]
-	if !ok || o.ConsumerOffset <= m.QueueOffset {
+	o := stats.OffsetTable[q]
+	consumed := o.ConsumerOffset > m.QueueOffset
+	switch {
+	case o.Mode != "":
+		consumed, err = a.isConsumed(ctx, group, q, m.QueueOffset)
+	case cc.ConsumeType == protocol.ConsumeActively:
+		return TrackPull, nil
+	}
+	if err != nil {
+		return TrackUnknownStatus, err
+	}
+	if !consumed {
 		return TrackNotConsumed, nil
 	}
 
@@ -621,4 +689,24 @@ func (a *Admin) track(ctx context.Context, m *MessageExt, group string) (TrackSt
 		return TrackFiltered, nil
 	}
 	return TrackConsumed, nil
+}
+
+// isConsumed reports whether a group that pops is done with the message at an offset.
+func (a *Admin) isConsumed(ctx context.Context, group string, q MessageQueue, offset int64) (bool, error) {
+	addr, err := a.masterOfQueue(ctx, q)
+	if err != nil {
+		return false, err
+	}
+	h := &protocol.MessageStateHeader{
+		ConsumerGroup: group,
+		Topic:         q.Topic,
+		QueueID:       q.QueueID,
+		Offset:        offset,
+	}
+	resp, err := a.call(ctx, addr, protocol.RequestGetMessageState, h, nil)
+	state, err := header[protocol.MessageStateResponse](resp, err)
+	if err != nil {
+		return false, err
+	}
+	return state.Consumed, nil
 }

@@ -11,6 +11,9 @@ import (
 
 // ConsumeAgain makes the broker that stores m, such as a dead letter of the group, deliver it to the group once more,
 // a second from now. Other groups do not get it. If the group fails again, the message is a dead letter again.
+//
+// In a group of lite topics the subscribers of its lite topic get it. The error is [ErrNotFound] if that lite topic no
+// longer has the message.
 func (a *Admin) ConsumeAgain(ctx context.Context, group string, m *MessageExt) error {
 	ctx, cancel := boundedBy(ctx, adminTimeout)
 	defer cancel()
@@ -24,6 +27,9 @@ func (a *Admin) ConsumeAgain(ctx context.Context, group string, m *MessageExt) e
 		MaxReconsumeTimes: ptr(int32(m.ReconsumeTimes + 1)),
 	}
 	_, err := a.callHolder(ctx, m, protocol.RequestConsumerSendMsgBack, h)
+	if hasCode(err, protocol.ResponseNoMessage) {
+		return fmt.Errorf("%w: %w", ErrNotFound, err)
+	}
 	return err
 }
 

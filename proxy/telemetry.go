@@ -298,6 +298,7 @@ func (c *client) heartbeat() *protocol.Command {
 	}
 
 	req := protocol.NewRequest(protocol.RequestHeartBeat)
+	req.Add(protocol.ExtProtocol, protocol.ClientGRPC)
 	req.Body = protocol.EncodeBody(data)
 	return req
 }

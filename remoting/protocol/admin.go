@@ -32,6 +32,7 @@ type Connection struct {
 	ClientAddr string   `json:"clientAddr"` // "ip:port"
 	Language   Language `json:"language"`
 	Version    int32    `json:"version"`
+	Protocol   string   `json:"protocol,omitempty"` // see [ExtProtocol]
 }
 
 // ConsumerConnection is the body of GET_CONSUMER_CONNECTION_LIST.
@@ -55,6 +56,7 @@ type ProducerInfo struct {
 	Language            Language `json:"language"`
 	Version             int32    `json:"version"`
 	LastUpdateTimestamp int64    `json:"lastUpdateTimestamp"`
+	Protocol            string   `json:"protocol,omitempty"` // see [ExtProtocol]
 }
 
 // ProducerTableInfo is the body of GET_ALL_PRODUCER_INFO: producers by group.
@@ -87,6 +89,15 @@ type OffsetWrapper struct {
 	ConsumerOffset int64 `json:"consumerOffset"`
 	PullOffset     int64 `json:"pullOffset"`
 	LastTimestamp  int64 `json:"lastTimestamp"` // store time of the last message consumed
+
+	// The other fields are ours.
+
+	// Mode is [ProgressPop] or [ProgressLite], or "" for a group that pulls. With a mode, messages are acknowledged in
+	// any order. ConsumerOffset and PullOffset then are no positions: they are chosen so that their differences count the
+	// messages that are not consumed, and those in flight.
+	Mode            string `json:"mode,omitempty"`
+	Retrying        int64  `json:"retrying,omitempty"`        // with a mode: messages that have failed and come again
+	OldestTimestamp int64  `json:"oldestTimestamp,omitempty"` // store time of the oldest message not consumed
 }
 
 // ConsumeStats is the body of GET_CONSUME_STATS.

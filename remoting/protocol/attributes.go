@@ -70,7 +70,15 @@ func (c *SubscriptionGroupConfig) LiteWildcard() bool {
 	return ok
 }
 
+// RetryLimit returns the number of retries of a message. A negative RetryMaxTimes means that there is no limit.
+func (c *SubscriptionGroupConfig) RetryLimit() int32 {
+	if c.RetryMaxTimes < 0 {
+		return math.MaxInt32
+	}
+	return c.RetryMaxTimes
+}
+
 // MaxDeliveries returns the number of deliveries after which a message goes to the dead letters.
 func (c *SubscriptionGroupConfig) MaxDeliveries() int32 {
-	return min(c.RetryMaxTimes, math.MaxInt32-1) + 1
+	return min(c.RetryLimit(), math.MaxInt32-1) + 1
 }

@@ -99,12 +99,17 @@ type ParentTopicInfo struct {
 	Groups         []string `json:"groups"`
 	LmqNum         int64    `json:"lmqNum"` // lite topics of the whole broker
 	LiteTopicCount int64    `json:"liteTopicCount"`
+
+	// These are ours, and set only for [ParentTopicHeader.List].
+	LiteTopics     []ListedLiteTopic `json:"liteTopics,omitempty"`
+	MoreLiteTopics bool              `json:"moreLiteTopics,omitempty"` // the search has left out the older ones
 }
 
 // LiteTopicHeader is the header of GET_LITE_TOPIC_INFO (GetLiteTopicInfoRequestHeader).
 type LiteTopicHeader struct {
 	ParentTopic string `ext:"parentTopic,required"`
 	LiteTopic   string `ext:"liteTopic,required"`
+	Newest      int32  `ext:"newest"` // the most messages to list. Ours
 }
 
 // LiteTopicInfo is the body of its answer (GetLiteTopicInfoResponseBody).
@@ -113,7 +118,8 @@ type LiteTopicInfo struct {
 	LiteTopic        string        `json:"liteTopic"`
 	Subscriber       []ClientGroup `json:"subscriber"`
 	TopicOffset      TopicOffset   `json:"topicOffset"`
-	ShardingToBroker bool          `json:"shardingToBroker"` // this broker has messages of the lite topic
+	ShardingToBroker bool          `json:"shardingToBroker"`  // this broker has messages of the lite topic
+	Offsets          []int64       `json:"offsets,omitempty"` // of the newest messages in the parent, oldest first. Ours
 }
 
 // ClientGroup is a member of a group (ClientGroup). The client * means all members.

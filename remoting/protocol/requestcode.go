@@ -195,6 +195,7 @@ const (
 	RequestGetNonce        RequestCode = 930005 // GET_NONCE
 	RequestGetHistory      RequestCode = 930006 // GET_HISTORY
 	RequestDeleteTopicList RequestCode = 930010 // DELETE_TOPIC_LIST
+	RequestGetMessageState RequestCode = 930020 // GET_MESSAGE_STATE
 )
 
 var requestCodeNames = map[RequestCode]string{
@@ -326,6 +327,7 @@ var requestCodeNames = map[RequestCode]string{
 	RequestMergeOffsets:                         "MERGE_CONSUMER_OFFSET",
 	RequestGetNonce:                             "GET_NONCE",
 	RequestGetHistory:                           "GET_HISTORY",
+	RequestGetMessageState:                      "GET_MESSAGE_STATE",
 	RequestDeleteTopicList:                      "DELETE_TOPIC_LIST",
 	RequestResetMasterFlushOffset:               "RESET_MASTER_FLUSH_OFFSET",
 	RequestControllerAlterSyncStateSet:          "CONTROLLER_ALTER_SYNC_STATE_SET",

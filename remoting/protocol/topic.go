@@ -151,4 +151,8 @@ type TopicOffset struct {
 type TopicStatsTable struct {
 	OffsetTable map[MessageQueue]TopicOffset `json:"offsetTable"`
 	TopicPutTPS float64                      `json:"topicPutTps"`
+
+	// These are ours, and set only for [TopicStatsHeader.Storage].
+	Bytes           int64 `json:"bytes,omitempty"` // of the stored messages; an estimate for long queues
+	RetentionMillis int64 `json:"retentionMillis,omitempty"`
 }

@@ -69,7 +69,7 @@ func viewUsers(ctx context.Context, v *visit) (any, error) {
 
 	var users []protocol.UserInfo
 	noFilter := &protocol.ListUsersHeader{}
-	err = ask(ctx, v, masters[0], protocol.RequestAuthListUser, noFilter, nil, &users)
+	err = overview.Ask(ctx, v.Admin, masters[0], protocol.RequestAuthListUser, noFilter, nil, &users)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func viewUser(ctx context.Context, v *visit) (any, error) {
 	}
 
 	userHeader := &protocol.UserHeader{Username: name}
-	err = ask(ctx, v, masters[0], protocol.RequestAuthGetUser, userHeader, nil, &d.UserInfo)
+	err = overview.Ask(ctx, v.Admin, masters[0], protocol.RequestAuthGetUser, userHeader, nil, &d.UserInfo)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func viewUser(ctx context.Context, v *visit) (any, error) {
 
 	var acl protocol.ACLInfo
 	aclHeader := &protocol.ACLHeader{Subject: subject(name)}
-	err = ask(ctx, v, masters[0], protocol.RequestAuthGetACL, aclHeader, nil, &acl)
+	err = overview.Ask(ctx, v.Admin, masters[0], protocol.RequestAuthGetACL, aclHeader, nil, &acl)
 	if err != nil {
 		// The page can still show the user, without the policies.
 		return d, err
@@ -139,28 +139,6 @@ func subject(name string) string {
 	return "User:" + name
 }
 
-// ask sends a request about users to one broker and decodes the answer, if there is one, into body.
-func ask(
-	ctx context.Context,
-	v *visit,
-	addr string,
-	code protocol.RequestCode,
-	header, about, body any,
-) error {
-	var text []byte
-	if about != nil {
-		text = protocol.EncodeBody(about)
-	}
-	resp, err := v.Invoke(ctx, addr, code, header, text)
-	if err == nil {
-		err = resp.Err()
-	}
-	if err == nil && body != nil && len(resp.Body) > 0 {
-		err = protocol.DecodeBody(resp.Body, body)
-	}
-	return err
-}
-
 // changeAll sends a change to all masters of the cluster that the form names. Each master has a table of its own.
 func changeAll(ctx context.Context, v *visit, code protocol.RequestCode, header, about any) error {
 	masters, err := v.Masters(ctx, v.form.Get("cluster"))
@@ -168,7 +146,7 @@ func changeAll(ctx context.Context, v *visit, code protocol.RequestCode, header,
 		return err
 	}
 	return overview.Each(ctx, len(masters), func(ctx context.Context, i int) error {
-		if err := ask(ctx, v, masters[i], code, header, about, nil); err != nil {
+		if err := overview.Ask(ctx, v.Admin, masters[i], code, header, about, nil); err != nil {
 			return say("broker %s: %s", masters[i], err)
 		}
 		return nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"rmq/auth"
+	"rmq/internal/overview"
 	"rmq/remoting/protocol"
 )
 
@@ -33,26 +34,14 @@ func accessCommands() []command {
 	}
 }
 
-// ask sends a request to the broker at addr, with about as its body unless that is nil. It decodes the body of the
-// answer, if there is one, into body.
+// ask is [overview.Ask].
 func (t *tool) ask(
 	ctx context.Context,
 	addr string,
 	code protocol.RequestCode,
 	header, about, body any,
 ) error {
-	var text []byte
-	if about != nil {
-		text = protocol.EncodeBody(about)
-	}
-	resp, err := t.admin.Invoke(ctx, addr, code, header, text)
-	if err == nil {
-		err = resp.Err()
-	}
-	if err == nil && body != nil && len(resp.Body) > 0 {
-		err = protocol.DecodeBody(resp.Body, body)
-	}
-	return err
+	return overview.Ask(ctx, t.admin, addr, code, header, about, body)
 }
 
 func createUser(f *flags) action {
@@ -206,7 +195,7 @@ func putACL(f *flags, code protocol.RequestCode, what string) action {
 	subject := f.need("subject", "s", "the user, like User:alice")
 	resources := f.need("resources", "r", "what it is about, like Topic:orders,Group:pay*")
 	actions := f.need("actions", "a", "Pub, Sub, Create, Update, Delete, Get, List or All, with commas")
-	from := f.text("source-ip", "i", "", "only for clients at these addresses and networks, with commas")
+	from := f.text("source-ip", "i", "", "only for clients at these addresses and networks, with commas; '' for all")
 	decision := f.need("decision", "d", "Allow or Deny")
 	return func(ctx context.Context, t *tool) (any, error) {
 		p := protocol.PolicyInfo{PolicyType: protocol.PolicyCustom}
@@ -232,11 +221,34 @@ func putACL(f *flags, code protocol.RequestCode, what string) action {
 		}
 
 		return perBroker(ctx, t, to.all, what+" acl to %s success.", func(addr string) error {
+			if code == protocol.RequestAuthUpdateACL && !f.Changed("source-ip") {
+				if err := keepSources(ctx, t, addr, *subject, p.Entries); err != nil {
+					return err
+				}
+			}
 			acl := &protocol.ACLInfo{Policies: []protocol.PolicyInfo{p}}
 			header := &protocol.ACLHeader{Subject: subjectOf(*subject)}
 			return t.ask(ctx, addr, code, header, acl, nil)
 		})
 	}
+}
+
+// keepSources gives each entry the source addresses that its resource has at a broker now. Without them a change of the
+// actions would open the policy to all addresses.
+func keepSources(ctx context.Context, t *tool, addr, subject string, entries []protocol.PolicyEntryInfo) error {
+	for i := range entries {
+		old, err := findPolicies(ctx, t, &target{addr: addr}, subject, entries[i].Resource)
+		if err != nil {
+			return err
+		}
+		entries[i].SourceIPs = nil
+		if len(old) > 0 && old[0].From != "*" {
+			entries[i].SourceIPs = commaList(old[0].From)
+			t.note("the policy for %s at %s still applies only to %s: -i '' makes it apply to all addresses",
+				old[0].Resource, addr, old[0].From)
+		}
+	}
+	return nil
 }
 
 func deleteACL(f *flags) action {

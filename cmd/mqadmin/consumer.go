@@ -33,6 +33,7 @@ type progressRow struct {
 	Client   string `json:"clientIP,omitempty" col:"#Client IP"` // the member that owns the queue
 	Diff     int64  `json:"diff" col:"#Diff"`
 	Inflight int64  `json:"inflight" col:"#Inflight"`
+	Retrying int64  `json:"retrying,omitempty"` // of a group that pops
 	LastTime string `json:"lastTime" col:"#LastTime"`
 }
 
@@ -139,6 +140,7 @@ func progressOf(ctx context.Context, t *tool, group, topic string, showIP bool) 
 			Client:   owner[q],
 			Diff:     o.BrokerOffset - o.ConsumerOffset,
 			Inflight: max(o.PullOffset-o.ConsumerOffset, 0),
+			Retrying: o.Retrying,
 			LastTime: stampSeconds(o.LastTimestamp),
 		}
 		out.Queues = append(out.Queues, r)

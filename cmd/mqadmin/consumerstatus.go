@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"rmq/client"
+	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
@@ -148,6 +150,7 @@ type groupState struct {
 	Members   []*memberState `json:"members"`
 	Different []string       `json:"differentSubscriptions"` // members whose subscriptions differ from the first's
 	Twice     []string       `json:"queuesHeldTwice"`        // a sentence for each queue that two members own
+	Silent    []string       `json:"unanswered,omitempty"`   // members that did not respond, and are not compared
 
 	files map[string]string // the files that save has written, by client id
 }
@@ -171,15 +174,17 @@ func (g *groupState) text(p *page) {
 	}
 	p.columns(rows)
 
+	// A conflict between some members is certain. That there is none is known only if all have responded.
 	p.line("")
-	if len(g.Different) == 0 {
+	if len(g.Different) == 0 && len(g.Silent) == 0 {
 		p.line("Same subscription in the same group of consumer")
-	} else {
+	}
+	if len(g.Different) > 0 {
 		p.line("WARN: Different subscription in the same group of consumer!!! At %s", strings.Join(g.Different, ", "))
 	}
 
 	p.line("")
-	if len(g.Twice) == 0 {
+	if len(g.Twice) == 0 && len(g.Silent) == 0 {
 		p.line("Rebalance OK")
 	}
 	for _, q := range g.Twice {
@@ -209,6 +214,12 @@ func (g *groupState) compare(broadcast bool) {
 
 // sameSubscriptions reports whether a and b have the same topics and expressions. Both must be sorted by topic.
 func sameSubscriptions(a, b []protocol.SubscriptionData) bool {
+	// Only some kinds of client list the retry topic of their group.
+	isRetry := func(s protocol.SubscriptionData) bool {
+		return strings.HasPrefix(s.Topic, message.RetryPrefix)
+	}
+	a = slices.DeleteFunc(slices.Clone(a), isRetry)
+	b = slices.DeleteFunc(slices.Clone(b), isRetry)
 	return slices.EqualFunc(a, b, func(x, y protocol.SubscriptionData) bool {
 		return x.Topic == y.Topic && x.SubString == y.SubString
 	})
@@ -232,6 +243,10 @@ func consumerStatus(f *flags) action {
 		if !t.json {
 			dir := strconv.FormatInt(time.Now().UnixMilli(), 10)
 			err = out.save(dir)
+		}
+		if len(out.Silent) > 0 {
+			err = errors.Join(err, fmt.Errorf("%d of %d members did not respond, and were not compared: "+
+				"mqadmin consumerConnection -g %s shows the newest subscription", len(out.Silent), len(cc.ConnectionSet), *group))
 		}
 		return out, err
 	}
@@ -274,6 +289,7 @@ func askMembers(
 		m, err := memberOf(ctx, t, addr, group, c, stacks)
 		if err != nil {
 			t.note("member %s does not tell: %v", c.ClientID, err)
+			out.Silent = append(out.Silent, c.ClientID)
 			continue
 		}
 		out.Members = append(out.Members, m)

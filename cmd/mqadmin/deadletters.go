@@ -109,14 +109,25 @@ func resendDeadLetters(f *flags) action {
 			}
 		}
 
+		gone := 0
 		for i, q := range queues {
 			send := func(m *client.MessageExt) error {
-				return r.send(ctx, m)
+				err := r.send(ctx, m)
+				if errors.Is(err, client.ErrNotFound) {
+					// Its lite topic is gone. That must not keep the later letters back.
+					t.note("%v", err)
+					gone++
+					return nil
+				}
+				return err
 			}
 			_, _, err := read(ctx, t, q, ranges[i].from, ranges[i].to, client.Tags(), send)
 			if err != nil {
 				return r, fmt.Errorf("not all are sent, start it again to go on: %w", err)
 			}
+		}
+		if gone > 0 {
+			return r, fmt.Errorf("%s cannot be sent again", count(gone, "dead letter"))
 		}
 		return r, nil
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,7 @@ import (
 
 func groupCommands() []command {
 	return []command{
-		{"updateSubGroup", "Create a consumer group, or change it", updateSubGroup},
+		{"updateSubGroup", "Create a consumer group, or change the settings that are given", updateSubGroup},
 		{"updateSubGroupList", "Create or change the consumer groups in a file", updateSubGroupList},
 		{"deleteSubGroup", "Delete a consumer group", deleteSubGroup},
 		{"getConsumerConfig", "Show the settings of a consumer group", getConsumerConfig},
@@ -93,7 +94,8 @@ func updateSubGroup(f *flags) action {
 	broadcast := f.truth("consume-broadcast-enable", "d", false, "its members may each get everything")
 	orderly := f.truth("consume-message-orderly", "o", false, "it consumes orderly")
 	queues := f.number("retry-queue-nums", "q", 1, "queues of its retry topic")
-	times := f.number("retry-max-times", "r", 16, "how often a message comes again")
+	times := f.number("retry-max-times", "r", 16,
+		"how often a message comes again; -1: without limit, but never at brokers of Apache")
 	policy := f.text("group-retry-policy", "p", "", `when, as JSON like `+
 		`{"type":"EXPONENTIAL","exponentialRetryPolicy":{"initial":5000,"max":7200000,"multiplier":2}}`)
 	brokerID := f.number("broker-id", "i", 0, "id of the broker to consume from")
@@ -102,15 +104,6 @@ func updateSubGroup(f *flags) action {
 	attributes := f.text("attributes", "", "", "attributes to set and remove, like +key=value,-key")
 
 	return func(ctx context.Context, t *tool) (any, error) {
-		cfg := protocol.NewSubscriptionGroupConfig(*group)
-		cfg.ConsumeEnable = *enable
-		cfg.ConsumeFromMinEnable = *fromMin
-		cfg.ConsumeBroadcastEnable = *broadcast
-		cfg.ConsumeMessageOrderly = *orderly
-		cfg.NotifyConsumerIDsChangedEnable = *notify
-		cfg.BrokerID = *brokerID
-		cfg.WhichBrokerWhenConsumeSlowly = *slowly
-
 		const most = 1 << 16
 		badQueues := *queues < 0 || *queues > most
 		badTimes := *times < -1 || *times > most
@@ -118,26 +111,46 @@ func updateSubGroup(f *flags) action {
 			return nil, usage("--retry-queue-nums=%d and --retry-max-times=%d: use 0 to %d, and -1 to %d",
 				*queues, *times, most, most)
 		}
-		cfg.RetryQueueNums = int32(*queues)
-		cfg.RetryMaxTimes = int32(*times)
+		retryPolicy := protocol.NewSubscriptionGroupConfig(*group).GroupRetryPolicy
 		if *policy != "" {
-			if err := protocol.DecodeBody([]byte(*policy), &cfg.GroupRetryPolicy); err != nil {
+			if err := protocol.DecodeBody([]byte(*policy), &retryPolicy); err != nil {
 				return nil, usage("--group-retry-policy: %v", err)
 			}
 		}
-		var err error
-		if cfg.Attributes, err = parseAttributes(*attributes); err != nil {
+		changes, err := parseAttributes(*attributes)
+		if err != nil {
 			return nil, err
 		}
 
+		var sent []*protocol.SubscriptionGroupConfig
 		res, err := perBroker(ctx, t, to.masters, "create subscription group to %s success.", func(addr string) error {
+			current, err := groupSettings.at(ctx, t, addr, *group)
+			if err != nil {
+				return err
+			}
+			u := update{f, current[*group] == nil}
+			cfg := cmp.Or(current[*group], protocol.NewSubscriptionGroupConfig(*group))
+			set(u, "consume-enable", &cfg.ConsumeEnable, *enable)
+			set(u, "consume-from-min-enable", &cfg.ConsumeFromMinEnable, *fromMin)
+			set(u, "consume-broadcast-enable", &cfg.ConsumeBroadcastEnable, *broadcast)
+			set(u, "consume-message-orderly", &cfg.ConsumeMessageOrderly, *orderly)
+			set(u, "retry-queue-nums", &cfg.RetryQueueNums, int32(*queues))
+			set(u, "retry-max-times", &cfg.RetryMaxTimes, int32(*times))
+			set(u, "group-retry-policy", &cfg.GroupRetryPolicy, retryPolicy)
+			set(u, "broker-id", &cfg.BrokerID, *brokerID)
+			set(u, "which-broker-when-consume-slowly", &cfg.WhichBrokerWhenConsumeSlowly, *slowly)
+			set(u, "notify-consumer-ids-changed", &cfg.NotifyConsumerIDsChangedEnable, *notify)
+			cfg.Attributes = changes
+			sent = append(sent, cfg)
 			return t.admin.CreateGroup(ctx, addr, cfg)
 		})
 		// Print the settings only if every broker has accepted them.
 		if r, ok := res.(*report); ok && err == nil {
 			brokers := r.data.(*done).Brokers
-			r.data = &groupChange{brokers, cfg}
-			r.and("%s", groupText(cfg))
+			r.data = &groupChange{brokers, sent[0]}
+			for _, cfg := range sent {
+				r.andOnce(groupText(cfg))
+			}
 		}
 		return res, err
 	}
@@ -167,19 +180,20 @@ func updateSubGroupList(f *flags) action {
 	to := f.needTarget("at")
 	file := f.need("filename", "f", "file of exportMetadata, or a JSON list of such groups")
 	return func(ctx context.Context, t *tool) (any, error) {
-		groups, err := readList[*protocol.SubscriptionGroupConfig](*file, "subscriptionGroupTable")
+		names, entries, err := groupSettings.read(*file, "subscriptionGroupTable")
 		if err != nil {
 			return nil, err
-		}
-		for i, c := range groups {
-			if c == nil || c.GroupName == "" {
-				return nil, usage("%s: group %d has no groupName", *file, i+1)
-			}
-			c.Attributes = setAttributes(c.Attributes)
 		}
 
 		const line = "submit batch of subscription group config to %s success, please check the result later."
 		return perBroker(ctx, t, to.masters, line, func(addr string) error {
+			groups, err := groupSettings.merged(ctx, t, addr, names, entries)
+			if err != nil {
+				return err
+			}
+			for _, c := range groups {
+				c.Attributes = setAttributes(c.Attributes)
+			}
 			return t.admin.CreateGroups(ctx, addr, groups)
 		})
 	}
@@ -196,18 +210,26 @@ func setConsumeMode(f *flags) action {
 		if int64(int32(*shared)) != *shared {
 			return nil, usage("--pop-share-queue-num=%d: use -1 to %d", *shared, math.MaxInt32)
 		}
-		body := protocol.EncodeBody(protocol.RequestMode{
-			Topic:            *topic,
-			ConsumerGroup:    *group,
-			Mode:             *mode,
-			PopShareQueueNum: int32(*shared),
-		})
 		return perBroker(ctx, t, to.masters, "set consume mode to %s success.", func(addr string) error {
-			resp, err := t.admin.Invoke(ctx, addr, protocol.RequestSetMessageRequestMode, nil, body)
-			if err != nil {
-				return err
+			want := protocol.RequestMode{
+				Topic:            *topic,
+				ConsumerGroup:    *group,
+				Mode:             *mode,
+				PopShareQueueNum: int32(*shared),
 			}
-			return resp.Err()
+			if !f.Changed("pop-share-queue-num") {
+				var all protocol.RequestModes
+				err := t.ask(ctx, addr, protocol.RequestGetAllMessageRequestMode, nil, nil, &all)
+				if isDenied(err) {
+					t.note("broker %s does not let this user read the present -q, which becomes %d", addr, *shared)
+				} else if err != nil {
+					return err
+				}
+				if old, ok := all.Table[*topic][*group]; ok {
+					want.PopShareQueueNum = old.PopShareQueueNum
+				}
+			}
+			return t.ask(ctx, addr, protocol.RequestSetMessageRequestMode, nil, want, nil)
 		})
 	}
 }

@@ -146,9 +146,7 @@ func getBrokerLiteInfo(f *flags) action {
 func getParentTopicInfo(f *flags) action {
 	topic := parentFlag(f)
 	return func(ctx context.Context, t *tool) (any, error) {
-		header := struct {
-			Topic string `ext:"topic"`
-		}{*topic}
+		header := protocol.ParentTopicHeader{Topic: *topic}
 		const titles = "#Lite Topics,#Expiration (min),#Groups"
 		row := func(i *protocol.ParentTopicInfo) []any {
 			return []any{i.LiteTopicCount, i.TTL, strings.Join(i.Groups, " ")}

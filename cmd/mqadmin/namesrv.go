@@ -2,13 +2,11 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 
 	"rmq/client"
-	"rmq/remoting/protocol"
+	"rmq/internal/overview"
 )
 
 func namesrvCommands() []command {
@@ -100,7 +98,7 @@ func permAction(f *flags, verb string, call permCall) action {
 	name := f.need("broker-name", "b", "name of the broker")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if verb == "add" {
-			if err := mayWrite(ctx, t, *name); err != nil {
+			if err := overview.MayWrite(ctx, t.admin, *name); err != nil {
 				return nil, err
 			}
 		}
@@ -112,29 +110,4 @@ func permAction(f *flags, verb string, call permCall) action {
 		}
 		return r, err
 	}
-}
-
-// mayWrite returns an error if a broker is configured to be read-only. If the name servers marked it writable, they
-// would send producers to it until it registers again.
-func mayWrite(ctx context.Context, t *tool, name string) error {
-	info, err := t.admin.Cluster(ctx)
-	if err != nil {
-		return err
-	}
-	addr := info.BrokerAddrTable[name].BrokerAddrs[protocol.MasterID]
-	if addr == "" {
-		return nil // no master to check; the name servers decide
-	}
-
-	conf, err := t.admin.BrokerConfig(ctx, addr)
-	if err != nil {
-		t.note("broker %s does not tell its brokerPermission: %v", name, err)
-		return nil
-	}
-	perm, err := strconv.Atoi(conf["brokerPermission"])
-	if err == nil && perm&protocol.PermWrite == 0 {
-		return fmt.Errorf("broker %s is read-only by its own configuration, brokerPermission=%d: "+
-			"change that with mqadmin updateBrokerConfig -b %s -k brokerPermission -v 6", name, perm, addr)
-	}
-	return nil
 }

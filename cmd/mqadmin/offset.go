@@ -85,6 +85,9 @@ func resetOffsetByTime(f *flags) action {
 		if err != nil {
 			return nil, err
 		}
+		if *queue >= 0 && !*force {
+			return nil, usage("--force=false does not go with -q (--queue), which moves in any direction")
+		}
 		if *queue >= 0 {
 			return resetOne(ctx, t, *group, *topic, *broker, *queue, *offset, when)
 		}
@@ -210,10 +213,12 @@ func resetOffsetByTimeOld(f *flags) action {
 					return rows, err
 				}
 			}
+			if !*force && o.Mode != "" {
+				// GroupAt is no position, so it cannot decide the direction.
+				return rows, usage("the group %s acknowledges single messages: use resetOffsetByTime with -f false", *group)
+			}
 			if *force || r.TimeAt <= r.GroupAt {
-				// A member that is online overwrites this with its next commit. After ResetQueue, in contrast, the
-				// broker drops such commits.
-				if err := t.client().CommitOffset(ctx, *group, q, r.TimeAt); err != nil {
+				if err := t.admin.SetOffset(ctx, *group, q, r.TimeAt); err != nil {
 					return rows, err
 				}
 				r.Now = r.TimeAt
@@ -227,17 +232,17 @@ func resetOffsetByTimeOld(f *flags) action {
 func skipAccumulatedMessage(f *flags) action {
 	group := f.need("group", "g", "the consumer group")
 	topic := f.need("topic", "t", "the topic")
-	force := f.truth("force", "f", true, "accepted: the end is always forwards")
+	f.truth("force", "f", true, "accepted: the end is always forwards")
 	f.ignored("cluster", "c", "a topic's brokers are found by its name")
 	return func(ctx context.Context, t *tool) (any, error) {
-		moved, err := t.admin.ResetOffsets(ctx, *topic, *group, time.Time{}, *force)
+		moved, err := t.admin.ResetOffsets(ctx, *topic, *group, time.Time{}, true)
 		return resetResult(*group, *topic, "", moved, err)
 	}
 }
 
 func cloneGroupOffset(f *flags) action {
 	from := f.need("src-group", "s", "the group that is ahead")
-	to := f.need("dest-group", "d", "the group that is to follow; it must exist and not consume now")
+	to := f.need("dest-group", "d", "the group that is to follow; it must exist, and at brokers of Apache not consume now")
 	topic := f.need("topic", "t", "the topic")
 	f.ignored("offline", "o", "offsets are read from and written to the brokers in any case")
 	return func(ctx context.Context, t *tool) (any, error) {
@@ -270,6 +275,10 @@ func getConsumerStatus(f *flags) action {
 		status, err := t.admin.ConsumerStatus(ctx, *topic, *group, *id)
 		if err != nil && !errors.Is(err, client.ErrNotOnline) {
 			return nil, err
+		}
+		if err == nil && len(status) == 0 {
+			return nil, fmt.Errorf("no member of group %s has reported its offsets: "+
+				"see mqadmin consumerConnection, and consumerProgress for those at the brokers", *group)
 		}
 		rows := []statusRow{}
 		for _, member := range slices.Sorted(maps.Keys(status)) {

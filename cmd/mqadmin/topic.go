@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,7 +20,7 @@ import (
 
 func topicCommands() []command {
 	return []command{
-		{"updateTopic", "Create a topic, or change it", updateTopic},
+		{"updateTopic", "Create a topic, or change the settings that are given", updateTopic},
 		{"updateTopicList", "Create or change the topics in a file", updateTopicList},
 		{"updateTopicPerm", "Change who may read and write a topic", updateTopicPerm},
 		{"updateOrderConf", "Show, set or delete the queues of an ordered topic", updateOrderConf},
@@ -67,70 +68,95 @@ func updateTopic(f *flags) action {
 	attributes := f.text("attributes", "a", "", "attributes to set and remove, like +key=value,-key")
 
 	return func(ctx context.Context, t *tool) (any, error) {
-		cfg := protocol.NewTopicConfig(*topic, 0)
-		cfg.Order = *order
-		var err error
-		if cfg.ReadQueueNums, err = queueCount("read-queue-nums", *reads); err != nil {
+		readQueues, err := queueCount("read-queue-nums", *reads)
+		if err != nil {
 			return nil, err
 		}
-		if cfg.WriteQueueNums, err = queueCount("write-queue-nums", *writes); err != nil {
+		writeQueues, err := queueCount("write-queue-nums", *writes)
+		if err != nil {
 			return nil, err
 		}
-		if cfg.Perm, err = permOf(*perm); err != nil {
+		permission, err := permOf(*perm)
+		if err != nil {
 			return nil, err
-		}
-		if *unit {
-			cfg.TopicSysFlag |= 1
-		}
-		if *unitSub {
-			cfg.TopicSysFlag |= 2
 		}
 
+		sent := map[string]*protocol.TopicConfig{} // by broker
 		res, err := perBroker(ctx, t, to.masters, "create topic to %s success.", func(addr string) error {
+			current, err := topicSettings.at(ctx, t, addr, *topic)
+			if err != nil {
+				return err
+			}
+			u := update{f, current[*topic] == nil}
+			cfg := cmp.Or(current[*topic], protocol.NewTopicConfig(*topic, 0))
+			set(u, "read-queue-nums", &cfg.ReadQueueNums, readQueues)
+			set(u, "write-queue-nums", &cfg.WriteQueueNums, writeQueues)
+			set(u, "perm", &cfg.Perm, permission)
+			set(u, "order", &cfg.Order, *order)
+			setBit(u, "unit", &cfg.TopicSysFlag, 1, *unit)
+			setBit(u, "has-unit-sub", &cfg.TopicSysFlag, 2, *unitSub)
+			sent[addr] = cfg
 			return t.admin.CreateTopic(ctx, addr, cfg, *attributes)
 		})
 		if err != nil {
 			return res, err
 		}
 
-		// The text shows the attributes with their signs, as Apache prints them. The JSON shows only those that were
-		// set, without a sign.
-		shown := *cfg
-		if *attributes != "" {
-			shown.Attributes = map[string]string{}
-			cfg.Attributes = map[string]string{}
-		}
-		isComma := func(r rune) bool {
-			return r == ','
-		}
-		for part := range strings.FieldsFuncSeq(*attributes, isComma) {
-			name, v, _ := strings.Cut(strings.TrimSpace(part), "=")
-			if name != "" {
-				shown.Attributes[name] = v
-			}
-			if set, ok := strings.CutPrefix(name, "+"); ok {
-				cfg.Attributes[set] = v
-			}
-		}
-
+		// The text shows the changes of attributes with their signs, as Apache prints them. The JSON shows only those that
+		// were set, without a sign.
+		signed, unsigned := attributeChanges(*attributes)
 		r := res.(*report)
+		brokers := r.data.(*done).Brokers
+		first := *sent[brokers[0]]
+		first.Attributes = unsigned
 		change := &topicChange{
-			Brokers: r.data.(*done).Brokers,
-			Topic:   cfg,
+			Brokers: brokers,
+			Topic:   &first,
 		}
 		r.data = change
-		if *order {
-			if change.Order, err = fixOrder(ctx, t, to, cfg); err != nil {
+
+		// The name servers have the number of queues of an ordered topic too.
+		ordered := maps.Clone(sent)
+		maps.DeleteFunc(ordered, func(_ string, c *protocol.TopicConfig) bool {
+			return !c.Order
+		})
+		if len(ordered) > 0 && (*order || f.Changed("write-queue-nums")) {
+			if change.Order, err = fixOrder(ctx, t, to, *topic, ordered); err != nil {
 				return r, err
 			}
 			scope := "cluster"
 			if to.addr != "" {
 				scope = "broker"
 			}
-			r.and("set %s orderConf. isOrder=%v, orderConf=[%s]", scope, *order, change.Order)
+			r.and("set %s orderConf. isOrder=true, orderConf=[%s]", scope, change.Order)
 		}
-		return r.and("%s", topicText(&shown)), nil
+
+		for _, addr := range brokers {
+			sent[addr].Attributes = signed
+			r.andOnce(topicText(sent[addr]))
+		}
+		return r, nil
 	}
+}
+
+// attributeChanges returns the changes in +key=value,-key with their signs, and the attributes that they set. Both are
+// nil for "". The broker has checked the text.
+func attributeChanges(text string) (signed, unsigned map[string]string) {
+	if text == "" {
+		return nil, nil
+	}
+	signed = map[string]string{}
+	unsigned = map[string]string{}
+	for _, part := range commaList(text) {
+		name, value, _ := strings.Cut(part, "=")
+		if name != "" {
+			signed[name] = value
+		}
+		if added, ok := strings.CutPrefix(name, "+"); ok {
+			unsigned[added] = value
+		}
+	}
+	return signed, unsigned
 }
 
 // queueCount checks the number of queues that was given with a flag.
@@ -150,19 +176,20 @@ func permOf(n int64) (int32, error) {
 	return int32(n), nil
 }
 
-// fixOrder stores in the name servers how many queues the topic has at the brokers of the target. It keeps the entries
-// of other brokers, and returns the new order configuration.
+// fixOrder stores in the name servers how many queues the topic has at the brokers in configs, which is by address.
+// It keeps the entries of other brokers, and returns the new order configuration.
 func fixOrder(
 	ctx context.Context,
 	t *tool,
 	to *target,
-	cfg *protocol.TopicConfig,
+	topic string,
+	configs map[string]*protocol.TopicConfig,
 ) (string, error) {
 	brokers, err := overview.Nodes(ctx, t.admin, to.cluster)
 	if err != nil {
 		return "", err
 	}
-	old, err := t.admin.KV(ctx, client.OrderNamespace, cfg.TopicName)
+	old, err := t.admin.KV(ctx, client.OrderNamespace, topic)
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return "", err
 	}
@@ -172,15 +199,15 @@ func fixOrder(
 	}
 
 	for _, b := range brokers {
-		if to.addr == "" || to.addr == b.Addr {
+		if cfg := configs[b.Addr]; cfg != nil {
 			queues[b.Name] = int(cfg.WriteQueueNums)
 		}
 	}
 	if len(queues) == 0 {
 		return "", fmt.Errorf("order of topic %s: no broker at %s is known to the name servers, is it registered?",
-			cfg.TopicName, to.addr)
+			topic, to.addr)
 	}
-	return orderText(queues), t.admin.SetOrder(ctx, cfg.TopicName, queues)
+	return orderText(queues), t.admin.SetOrder(ctx, topic, queues)
 }
 
 // parseOrder reads broker:queues;broker:queues.
@@ -215,19 +242,20 @@ func updateTopicList(f *flags) action {
 	to := f.needTarget("at")
 	file := f.need("filename", "f", "file of exportMetadata, or a JSON list of such topics")
 	return func(ctx context.Context, t *tool) (any, error) {
-		topics, err := readList[*protocol.TopicConfig](*file, "topicConfigTable")
+		names, entries, err := topicSettings.read(*file, "topicConfigTable")
 		if err != nil {
 			return nil, err
-		}
-		for i, c := range topics {
-			if c == nil || c.TopicName == "" {
-				return nil, usage("%s: topic %d has no topicName", *file, i+1)
-			}
-			c.Attributes = setAttributes(c.Attributes)
 		}
 
 		const line = "submit batch of topic config to %s success, please check the result later."
 		return perBroker(ctx, t, to.masters, line, func(addr string) error {
+			topics, err := topicSettings.merged(ctx, t, addr, names, entries)
+			if err != nil {
+				return err
+			}
+			for _, c := range topics {
+				c.Attributes = setAttributes(c.Attributes)
+			}
 			return t.admin.CreateTopics(ctx, addr, topics)
 		})
 	}

@@ -1,15 +1,18 @@
 package overview
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"rmq/client"
+	"rmq/remoting/protocol"
 	"rmq/replication"
 )
 
@@ -74,8 +77,10 @@ type Broker struct {
 	TimerPlace  int64   `json:"timerOffsetBehind"`
 	Error       string  `json:"error,omitempty"` // why the broker did not answer
 
-	Status replication.Status `json:"-"` // zero for one of Apache's
-	Err    error              `json:"-"` // Error is its text
+	Build    string             `json:"-"` // the version of rmq; for one of Apache's, Version
+	GRPCAddr string             `json:"-"` // "" if it has no such port
+	Status   replication.Status `json:"-"` // zero for one of Apache's
+	Err      error              `json:"-"` // Error is its text
 }
 
 // Loads queries the brokers, all at once. A broker that does not answer has a row with its error, which is also part
@@ -107,6 +112,10 @@ func (r *Broker) Fill(info map[string]string, now time.Time) {
 	}
 
 	r.Version = info["brokerVersionDesc"]
+	r.Build = cmp.Or(info["rmqVersion"], r.Version)
+	if host, _, err := net.SplitHostPort(r.Addr); err == nil && n("grpcServerPort") > 0 {
+		r.GRPCAddr = net.JoinHostPort(host, info["grpcServerPort"])
+	}
 	r.InTPS = FirstNumber(info["putTps"])
 	r.OutTPS = FirstNumber(info["getTransferredTps"])
 	if _, ok := info["getTransferredTps"]; !ok {
@@ -157,4 +166,25 @@ func Role(b Node, info map[string]string) (mode, role string, st replication.Sta
 	default:
 		return mode, "slave", st
 	}
+}
+
+// MayWrite returns an error if a broker is configured to be read-only. If the name servers marked it writable, they
+// would send producers to it until it registers again.
+func MayWrite(ctx context.Context, a *client.Admin, name string) error {
+	info, err := a.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	addr := info.BrokerAddrTable[name].BrokerAddrs[protocol.MasterID]
+	if addr == "" {
+		return nil // no master to check; the name servers decide
+	}
+
+	conf, _ := a.BrokerConfig(ctx, addr) // they also decide if the broker does not respond
+	perm, err := strconv.Atoi(conf["brokerPermission"])
+	if err == nil && perm&protocol.PermWrite == 0 {
+		return fmt.Errorf("broker %s is read-only by its own configuration, brokerPermission=%d: "+
+			"change that with mqadmin updateBrokerConfig -b %s -k brokerPermission -v 6", name, perm, addr)
+	}
+	return nil
 }

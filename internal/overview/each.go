@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"rmq/client"
 	"rmq/internal/run"
+	"rmq/remoting/protocol"
 )
 
 // atOnce bounds the requests that one call of [Each] has under way.
@@ -40,4 +42,27 @@ func Each(ctx context.Context, n int, f func(ctx context.Context, i int) error) 
 	}
 	_ = round.Wait() // the errors are in errs
 	return errors.Join(errs...)
+}
+
+// Ask sends a request to the broker at addr, with about as its body unless that is nil. It decodes the body of the
+// answer, if there is one, into body.
+func Ask(
+	ctx context.Context,
+	a *client.Admin,
+	addr string,
+	code protocol.RequestCode,
+	header, about, body any,
+) error {
+	var text []byte
+	if about != nil {
+		text = protocol.EncodeBody(about)
+	}
+	resp, err := a.Invoke(ctx, addr, code, header, text)
+	if err == nil {
+		err = resp.Err()
+	}
+	if err == nil && body != nil && len(resp.Body) > 0 {
+		err = protocol.DecodeBody(resp.Body, body)
+	}
+	return err
 }

@@ -26,6 +26,78 @@ type Group struct {
 	TPS     float64 `json:"tps" col:"#TPS" fmt:"%.0f"`
 	Diff    int64   `json:"diffTotal" col:"#Diff Total"`
 	Error   string  `json:"error,omitempty"` // of a broker that did not answer: its part is missing from Diff
+
+	Lag Lag `json:"-"`
+}
+
+// Lag is the sum of the progress of a group in some queues.
+type Lag struct {
+	Messages int64  // that are not consumed
+	InFlight int64  // of those, the ones that members have
+	Retrying int64  // of those, the ones that have failed; known only with a Mode
+	Oldest   int64  // the store time of the oldest, in ms; 0: there is none, or the broker is one of Apache's
+	Mode     string // see [protocol.OffsetWrapper.Mode]; "" if the group pulls all those queues
+}
+
+// Add adds the progress in one queue.
+func (l *Lag) Add(o protocol.OffsetWrapper) {
+	l.Messages += max(o.BrokerOffset-o.ConsumerOffset, 0)
+	l.InFlight += max(o.PullOffset-o.ConsumerOffset, 0)
+	l.Retrying += o.Retrying
+	l.Mode = cmp.Or(l.Mode, o.Mode)
+	if o.OldestTimestamp > 0 {
+		l.Oldest = min(cmp.Or(l.Oldest, o.OldestTimestamp), o.OldestTimestamp)
+	}
+}
+
+// Lags returns the lag of every group that has one, with one request to each master. The error names those that do not
+// answer.
+func Lags(ctx context.Context, a *client.Admin) (map[string]Lag, error) {
+	nodes, err := Nodes(ctx, a, "")
+	if err != nil {
+		return nil, err
+	}
+	lists := make([]protocol.ConsumeStatsList, len(nodes))
+	err = Each(ctx, len(nodes), func(ctx context.Context, i int) error {
+		if nodes[i].ID != protocol.MasterID {
+			return nil
+		}
+		h := &protocol.BrokerLagHeader{BehindOnly: true}
+		return Ask(ctx, a, nodes[i].Addr, protocol.RequestGetBrokerConsumeStats, h, nil, &lists[i])
+	})
+
+	lags := map[string]Lag{}
+	for _, list := range lists {
+		for _, groups := range list.ConsumeStatsList {
+			for group, topics := range groups {
+				lag := lags[group]
+				for _, s := range topics {
+					for _, o := range s.OffsetTable {
+						lag.Add(o)
+					}
+				}
+				lags[group] = lag
+			}
+		}
+	}
+	return lags, err
+}
+
+// TypeOf returns how the members of a group get their messages: PULL, PUSH or POP. A simple consumer of RocketMQ 5
+// reports that it pulls, so the progress at the brokers decides first.
+func TypeOf(cc *protocol.ConsumerConnection, lag Lag) string {
+	viaGRPC := slices.ContainsFunc(cc.ConnectionSet, func(c protocol.Connection) bool {
+		return c.Protocol == protocol.ClientGRPC
+	})
+	if lag.Mode != "" || viaGRPC {
+		return "POP"
+	}
+	types := map[string]string{
+		protocol.ConsumeActively:  "PULL",
+		protocol.ConsumePassively: "PUSH",
+		protocol.ConsumePop:       "POP",
+	}
+	return types[cc.ConsumeType]
 }
 
 // GroupNames returns the consumer groups that have had a member or have offsets, sorted. The error names brokers that
@@ -90,8 +162,9 @@ func AskGroup(ctx context.Context, a *client.Admin, group string) Group {
 	}
 	row.TPS = s.ConsumeTPS
 	for _, o := range s.OffsetTable {
-		row.Diff += max(o.BrokerOffset-o.ConsumerOffset, 0)
+		row.Lag.Add(o)
 	}
+	row.Diff = row.Lag.Messages
 
 	// A group without members or without a route is merely offline. Any other error leaves its state unknown.
 	cc, err := a.ConsumerConnection(ctx, group)
@@ -109,12 +182,7 @@ func AskGroup(ctx context.Context, a *client.Admin, group string) Group {
 	row.Count = len(cc.ConnectionSet)
 	row.Version = protocol.VersionName(oldest.Version)
 	row.Model = cc.MessageModel
-	types := map[string]string{
-		protocol.ConsumeActively:  "PULL",
-		protocol.ConsumePassively: "PUSH",
-		protocol.ConsumePop:       "POP",
-	}
-	row.Type = types[cc.ConsumeType]
+	row.Type = TypeOf(cc, row.Lag)
 	return row
 }
 
@@ -124,6 +192,7 @@ type Member struct {
 	Addr     string `json:"clientAddr" col:"#ClientAddr"`
 	Language string `json:"language" col:"#Language"`
 	Version  string `json:"version" col:"#Version"`
+	Protocol string `json:"protocol,omitempty"` // see [protocol.ExtProtocol]
 }
 
 // Members are the connections of a group as rows, sorted.
@@ -135,6 +204,7 @@ func Members(set []protocol.Connection) []Member {
 			Addr:     c.ClientAddr,
 			Language: c.Language.String(),
 			Version:  protocol.VersionName(c.Version),
+			Protocol: c.Protocol,
 		})
 	}
 	slices.SortFunc(rows, func(a, b Member) int {
@@ -151,6 +221,9 @@ func Owners(
 	tables := make([]map[client.MessageQueue]protocol.ProcessQueueInfo, len(members))
 	errs := make([]error, len(members))
 	_ = Each(ctx, len(members), func(ctx context.Context, i int) error { // the errors are in errs
+		if members[i].Protocol == protocol.ClientGRPC {
+			return nil // it owns no queue
+		}
 		info, err := a.RunningInfo(ctx, group, members[i].ClientID, false)
 		if err != nil {
 			errs[i] = fmt.Errorf("member %s of %s does not tell its queues: %w", members[i].ClientID, group, err)

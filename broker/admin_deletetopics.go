@@ -71,10 +71,7 @@ func (p *processors) deleteTopics(topics ...string) error {
 		}
 		p.Stats.topics.remove(c.TopicName)
 	}
-	return errors.Join(err,
-		unlessStored(p.pops.saver.save()),
-		unlessStored(p.lites.saver.save()),
-		p.Offsets.Save())
+	return errors.Join(err, p.confirm())
 }
 
 // forgetConsumers drops the offsets, deliveries, subscriptions and statistics that groups have in deleted topics.

@@ -101,6 +101,8 @@ func (b *Broker) barred(group, topic string) *refusal {
 	g := b.Groups.Get(group)
 	t := b.Topics.Get(topic)
 	switch {
+	case g == nil && !b.leads.Load():
+		// The request has created the group here, and the leader's table has replaced that since.
 	case g == nil:
 		return refuse(protocol.ResponseSubscriptionGroupNotExist, "the group "+group+" has been deleted")
 	case !g.ConsumeEnable, b.Groups.Forbidden(group, topic), t != nil && t.Perm&protocol.PermRead == 0:

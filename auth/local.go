@@ -81,7 +81,12 @@ func (a *AnonymousAdmins) admits(from netip.Addr) bool {
 	}
 
 	return a.Nodes != nil && slices.ContainsFunc(a.Nodes(), func(node string) bool {
-		at, err := netip.ParseAddrPort(node)
-		return err == nil && at.Addr().Unmap() == from
+		return AtHostOf(from, node)
 	})
+}
+
+// AtHostOf reports whether from is the host of node, which is an address with a port.
+func AtHostOf(from netip.Addr, node string) bool {
+	at, err := netip.ParseAddrPort(node)
+	return err == nil && at.Addr().Unmap() == from
 }

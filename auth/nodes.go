@@ -132,7 +132,7 @@ func (c *NodeConfig) Listening(address string, users bool, clients, nodes []int)
 		text += fmt.Sprintf("; %s for no other broker (innerClientAuthenticationCredentials is not set)",
 			list(nodes))
 	case c.NodeCredentials == "":
-		text += fmt.Sprintf("; %s for every host that calls itself a broker "+
+		text += fmt.Sprintf("; %s for every host that calls itself a broker, until there are users "+
 			"(innerClientAuthenticationCredentials is not set)", list(nodes))
 	default:
 		text += fmt.Sprintf("; %s for brokers with the same credentials", list(nodes))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/hmac"
 	"crypto/sha1"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
@@ -102,6 +103,18 @@ func (t *Table) Encode() []byte {
 // Len returns the number of users.
 func (t *Table) Len() int {
 	return len(t.users)
+}
+
+// Digest returns a value that only those can compute who have the names and passwords of all users; "" without users.
+func (t *Table) Digest() string {
+	if t.Len() == 0 {
+		return ""
+	}
+	text := []byte("rmq users 1")
+	for _, u := range t.sorted() {
+		text = fmt.Appendf(text, " %q %q", u.name, u.password)
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(text))
 }
 
 // HasSuper reports whether there is a user who may make others.

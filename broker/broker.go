@@ -144,6 +144,7 @@ type Broker struct {
 
 	tablesCome atomic.Bool // on a slave: the master answered the last request for its tables
 
+	loaded  chan struct{} // closed when the tables are loaded
 	started atomic.Bool
 	poison  atomic.Pointer[error] // the first fatal error of the store
 	poisonC chan struct{}         // receives once, when poison is set
@@ -177,6 +178,7 @@ func New(o Options) (*Broker, error) {
 		hostMemory: hostMemory(o.MemoryLimit),
 		poisonC:    make(chan struct{}, 1),
 		roles:      newRoles(),
+		loaded:     make(chan struct{}),
 	}
 	if b.o.Open == nil {
 		b.o.Open = b.openConfigured
@@ -351,6 +353,7 @@ func (b *Broker) start(ctx context.Context) (err error) {
 		return err
 	}
 	b.transact = b.newTransactions()
+	close(b.loaded)
 
 	// An interceptor attaches to the routes that exist, so all processors are registered first.
 	b.sizeExecutors(b.conf())

@@ -165,8 +165,13 @@ func (b *Broker) undeliverable(topic string, queue int, offset int64, err error)
 }
 
 // otherNodes returns the client addresses of the other nodes that have a copy of this log.
-func (b *Broker) otherNodes() (addrs []string) {
+func (b *Broker) otherNodes() []string {
 	st := b.store.Status()
+	return clientAddrs(&st)
+}
+
+// clientAddrs returns the client addresses of the leader and the peers in st.
+func clientAddrs(st *replication.Status) (addrs []string) {
 	if st.Role != replication.Leader && st.Client != "" {
 		addrs = append(addrs, st.Client)
 	}

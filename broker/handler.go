@@ -335,7 +335,7 @@ func (b *Broker) denies(cs *connState, right *auth.Right, req *protocol.Command)
 	if right.ForNodes() {
 		return c.CheckNode(req, "")
 	}
-	admins := auth.AnonymousAdmins{From: c.AnonymousAdminFrom, Nodes: b.otherNodes}
+	admins := auth.AnonymousAdmins{From: c.AnonymousAdminFrom, Nodes: b.trustedNodes}
 	return admins.Check(right, req, cs.peer.Addr())
 }
 

@@ -274,6 +274,7 @@ func (b *Broker) openPair(
 	po.Events = events
 	po.Logger = b.log
 	po.Rebooted = b.o.Rebooted
+	po.Users = b.usersDigest
 	po.Dial = b.tls.secureDial(b.o.Dial)
 	po.Secure = b.tls.acceptSlave
 	if b.o.Listen != nil {

@@ -346,6 +346,11 @@ func (p *processors) relayed(f processor) processor {
 		if err != nil { // the leader is gone, or about to be replaced
 			return here(c, req)
 		}
+		if resp.Code == int32(protocol.ResponseNoPermission) && p.conf().NodeCredentials == "" {
+			return protocol.NewResponse(req, protocol.ResponseNoPermission, fmt.Sprintf(
+				"the master takes no changes from a slave without innerClientAuthenticationCredentials: "+
+					"make the change there (-b %s), its slaves copy it", st.Client))
+		}
 		return protocol.NewResponse(req, protocol.ResponseCode(resp.Code), string(resp.Remark))
 	}
 }

@@ -2,8 +2,12 @@ package broker
 
 import (
 	"context"
+	"log/slog"
 	"net"
+	"path"
+	"strconv"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -62,4 +66,88 @@ func TestStrangersChangeNothing(t *testing.T) {
 	far.ask(changes[0], nil)
 	connectFrom(t, b, "2001:db8::1").ask(changes[1], nil)
 	connectFrom(t, b, "198.51.100.1").refused(changes[0], protocol.ResponseNoPermission)
+}
+
+// farListener makes the connections of a port come from another host.
+type farListener struct {
+	net.Listener
+	host string
+}
+
+func (l farListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &labtest.ConnFrom{Conn: c, Host: l.host}, nil
+}
+
+const masterHost, slaveHost = "203.0.113.1", "203.0.113.2"
+
+// startFar starts a broker at a host, whose TCP connections all come from the host other.
+func startFar(t *testing.T, host, other string, more ...string) (*Broker, *labtest.Text) {
+	log := &labtest.Text{}
+	return startBroker(t, Options{
+		Settings: settings(t, path.Join(t.TempDir(), host), append(more, "brokerIP1="+host)...),
+		Logger:   slog.New(slog.NewTextHandler(log, nil)),
+		Listen: func(_ context.Context, addr string) (net.Listener, error) {
+			l, err := net.Listen("tcp", addr)
+			return farListener{l, other}, err
+		},
+		Dial: func(_ context.Context, addr string) (net.Conn, error) {
+			_, port, _ := net.SplitHostPort(addr)
+			return net.Dial("tcp", net.JoinHostPort("127.0.0.1", port))
+		},
+	}), log
+}
+
+func startFarSlave(t *testing.T, master *Broker, more ...string) (*Broker, *labtest.Text) {
+	ha := net.JoinHostPort(masterHost, strconv.Itoa(master.conf().HAListenPort))
+	return startFar(t, slaveHost, masterHost, append(more, "brokerRole=SLAVE", "brokerId=1", "haMasterAddress="+ha)...)
+}
+
+func createUser(name string) *protocol.Command {
+	return withBody(request(protocol.RequestAuthCreateUser, "username", name), `{"password":"secret","userType":"Super"}`)
+}
+
+// Proves that attaching as a slave makes a host no administrator, directly or through a relay, while the master's host
+// still manages both nodes. A slave that has proven the credentials counts as before.
+func TestSlaveIsNoAdmin(t *testing.T) {
+	t.Parallel()
+	deleteT := func() *protocol.Command { return request(protocol.RequestDeleteTopicInBroker, "topic", "T") }
+	startPair := func(more ...string) (master, slave *Broker) {
+		master, _ = startFar(t, masterHost, slaveHost, more...)
+		slave, _ = startFarSlave(t, master, more...)
+		connectFrom(t, master, "127.0.0.1").send("T", 0, "x")
+		require.Eventually(t, func() bool { return slave.Topics.Get("T") != nil && slave.leaderAnswers() }, eventually, time.Millisecond)
+		return master, slave
+	}
+
+	master, slave := startPair()
+	connectFrom(t, master, slaveHost).refused(deleteT(), protocol.ResponseNoPermission)
+	require.Contains(t, connectFrom(t, slave, "127.0.0.1").refused(deleteT(), protocol.ResponseNoPermission), "make the change there")
+	connectFrom(t, slave, "127.0.0.1").refused(createUser("mallory"), protocol.ResponseNoPermission)
+	require.NotNil(t, master.Topics.Get("T"))
+
+	fromMaster := connectFrom(t, slave, masterHost)
+	connectFrom(t, master, "127.0.0.1").ask(createUser("admin"), nil)
+	require.Eventually(t, func() bool { return slave.Users.Table().Len() == 1 }, eventually, time.Millisecond)
+	fromMaster.ask(createUser("admin"), nil)
+	fromMaster.refused(createUser("only-here"), protocol.ResponseNoPermission)
+	require.Equal(t, 1, master.Users.Table().Len())
+	fromMaster.ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil)
+	require.Eventually(t, master.leaderAnswers, eventually, time.Millisecond)
+
+	master, _ = startPair(`innerClientAuthenticationCredentials={"accessKey":"nodes","secretKey":"s3cret"}`)
+	connectFrom(t, master, slaveHost).ask(deleteT(), nil)
+}
+
+// Proves that a broker which has users, and does not require them yet, gives its log to no new slave.
+func TestUsersKeepNewSlavesOut(t *testing.T) {
+	t.Parallel()
+	master, _ := startFar(t, masterHost, slaveHost)
+	connectFrom(t, master, "127.0.0.1").ask(createUser("admin"), nil)
+	slave, log := startFarSlave(t, master)
+	require.Eventually(t, func() bool { return len(lines(log, "haStockPeers")) > 0 }, eventually, time.Millisecond)
+	require.Zero(t, slave.store.Max())
 }

@@ -30,15 +30,19 @@ func (n *NameServer) denies(c *remoting.Conn, right *auth.Right, req *protocol.C
 
 	// No users are required, so the peer's address decides.
 	admins := auth.AnonymousAdmins{From: cfg.AnonymousAdminFrom}
-	if cfg.NodeCredentials != "" || slices.Contains(ofRoutes, protocol.RequestCode(req.Code)) {
+	keys, _ := cfg.NodeConfig.Keys() // the review has checked them
+	switch {
+	case keys.Requires():
 		admins.Nodes = n.brokers
+	case slices.Contains(ofRoutes, protocol.RequestCode(req.Code)):
+		admins.Nodes = n.routes.owners
 	}
 	return admins.Check(right, req, c.RemoteAddr().Addr())
 }
 
-// ofRoutes lists the changes that tools may request from the host of a broker that has shown no credentials. Any host
-// can register as such a broker, and can change routes that way already. But it must not gain access to the users or
-// the configuration.
+// ofRoutes lists the changes that tools may request from the host of a master, or of a member of a raft group, that
+// has shown no credentials. Its registration changes routes already. It gains no access to the users or the
+// configuration, and a slave gains nothing.
 var ofRoutes = []protocol.RequestCode{
 	protocol.RequestRegisterTopicInNameServer,
 	protocol.RequestDeleteTopicInNameServer,

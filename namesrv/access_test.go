@@ -63,7 +63,7 @@ func TestOnlyNodesRegister(t *testing.T) {
 	require.NotContains(t, string(call(t, c, request(protocol.RequestGetNameServerConfig, "")).Body), "s3cret")
 }
 
-// Proves that a name server changes nothing for tools on other hosts, but for those of anonymousAdminFrom and of brokers; and that a broker
+// Proves that a name server changes nothing for tools on other hosts, but for those of anonymousAdminFrom and of masters; and that a master
 // without credentials, which any host may register, opens it for changes of routes alone.
 func TestStrangersChangeNothing(t *testing.T) {
 	f := newFixture(t, "", nil)
@@ -89,8 +89,15 @@ func TestStrangersChangeNothing(t *testing.T) {
 	}
 	require.Equal(t, protocol.ResponseSuccess, f.route(c, "A"))
 	require.Equal(t, int32(protocol.ResponseSuccess), call(t, c, request(protocol.RequestGetBrokerClusterInfo, "")).Code)
+	call(t, f.dialFrom("10.0.0.2"), register("a", "10.0.0.2:10911", "brokerId", "7"))
+	call(t, f.dialFrom("10.0.0.3"), register("r", "10.0.0.3:10911", "brokerId", "2", "writeForwarding", "false"))
 	for _, req := range changes() {
-		require.NoError(t, call(t, f.dialFrom("10.0.0.1"), req).Err())
+		require.Contains(t, string(call(t, f.dialFrom("10.0.0.2"), req).Remark), "anonymousAdminFrom=10.0.0.2", "a slave")
+	}
+	for _, masterOrMember := range []string{"10.0.0.1", "10.0.0.3"} {
+		for _, req := range changes() {
+			require.NoError(t, call(t, f.dialFrom(masterOrMember), req).Err())
+		}
 	}
 	for _, req := range guarded() {
 		require.Contains(t, string(call(t, f.dialFrom("10.0.0.1"), req).Remark), "anonymousAdminFrom=10.0.0.1")
@@ -143,4 +150,13 @@ func TestNoSuperUser(t *testing.T) {
 	log.Reset()
 	start(first)
 	require.NotContains(t, log.String(), "super user")
+}
+
+// Proves that a broker whose place another one has taken is told to register again, so that it returns when that one has gone.
+func TestDisplacedBrokerIsForgotten(t *testing.T) {
+	f := newFixture(t, "", nil)
+	call(t, f.dial(), register("a", "first:10911"))
+	call(t, f.dial(), register("a", "second:10911"))
+	_, known := f.n.routes.DataVersion("a", "first:10911", nil)
+	require.False(t, known)
 }

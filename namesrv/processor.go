@@ -174,6 +174,7 @@ func (n *NameServer) registerBroker(
 		Owner:        c,
 		Exhaustive:   cfg.DeleteTopics && (h.Partial == nil || !*h.Partial),
 		Forwards:     h.WriteForwarding != nil && *h.WriteForwarding,
+		Member:       h.WriteForwarding != nil,
 	}
 	if h.HeartbeatTimeoutMillis != nil {
 		// The broker chooses the value: without the bounds it could overflow a Duration.

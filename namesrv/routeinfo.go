@@ -83,6 +83,7 @@ type liveBroker struct {
 	version protocol.DataVersion
 	haAddr  string
 	forward bool // see Registration.Forwards
+	mayLead bool // it is a master, or a member of a raft group
 }
 
 // Registration describes a broker as it registers (REGISTER_BROKER).
@@ -97,6 +98,7 @@ type Registration struct {
 	ActingMaster *bool         // nil: the broker lacks the feature, as those before 5.0 do
 	Topics       *protocol.TopicConfigWrapper
 	Forwards     bool // it passes sends on to the leader of its group
+	Member       bool // it belongs to a raft group
 	Exhaustive   bool // remove the broker's topics that Topics does not name
 	Owner        any  // the connection; must be comparable. When it closes, the broker is removed
 }
@@ -184,6 +186,7 @@ func (m *RouteInfoManager) Register(r *Registration) (Master, error) {
 		version: r.Topics.DataVersion,
 		haAddr:  r.HAAddr,
 		forward: r.Forwards,
+		mayLead: r.ID == 0 || r.Member,
 	}
 	if before == nil {
 		m.note(slog.LevelInfo, "broker registered",
@@ -230,6 +233,7 @@ func (m *RouteInfoManager) place(r *Registration, b *protocol.BrokerData) *proto
 		if other := next.BrokerAddrs[r.ID]; other != "" {
 			m.note(slog.LevelWarn, "broker takes the place of another one",
 				"broker", r.Name, "id", r.ID, "addr", r.Addr, "other", other)
+			delete(m.live, brokerKey{r.Name, other})
 		}
 		if b.Cluster != r.Cluster {
 			m.leaveCluster(b.Cluster, r.Name)
@@ -300,6 +304,18 @@ func (m *RouteInfoManager) removeQueues(topic, name string) {
 	default:
 		m.topics[topic] = slices.Delete(queues, i, i+1)
 	}
+}
+
+// owners returns the addresses of the brokers that define routes, or may be elected to.
+func (m *RouteInfoManager) owners() (addrs []string) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for key, b := range m.live {
+		if b.mayLead {
+			addrs = append(addrs, key.addr)
+		}
+	}
+	return addrs
 }
 
 // lowest returns the lowest id in addrs, which must not be empty.

@@ -195,6 +195,8 @@ type record struct {
 	// Slaves are those that have followed this node while it led, the newest last. One of them may have been promoted
 	// while it was away.
 	Slaves []string `json:"slaves,omitempty"`
+	// Hosts are the nodes that have shared the log since it has users, the newest last. See strangers.go.
+	Hosts []knownHost `json:"hosts,omitempty"`
 	// Lease is set if this node has stopped in order and left the lead to one of them for [byeLease].
 	Lease bool `json:"lease,omitempty"`
 }

@@ -172,7 +172,7 @@ func (s *Service) session(ctx context.Context, addr string) error {
 	s.mu.Lock()
 	s.lastSeen.lease = time.Time{} // a master that has been greeted may lead
 	s.mu.Unlock()
-	me, err := s.hello()
+	me, err := s.introduce(ctx)
 	if err != nil {
 		return err
 	}
@@ -198,6 +198,7 @@ func (s *Service) session(ctx context.Context, addr string) error {
 	if err := conn.SetReadDeadline(time.Time{}); err != nil {
 		return err
 	}
+	s.met(ctx, c, w.ID)
 	return s.obey(ctx, c, me, w, h.Group)
 }
 
@@ -658,7 +659,7 @@ func (s *Service) announceTo(ctx context.Context, addr string) error {
 		return err
 	}
 
-	me, err := s.hello()
+	me, err := s.introduce(ctx)
 	if err != nil {
 		return err
 	}
@@ -670,7 +671,11 @@ func (s *Service) announceTo(ctx context.Context, addr string) error {
 		if s.logged.Due(string(body)) {
 			s.o.Logger.Warn("the former master refuses to follow", "addr", addr, "why", string(body))
 		}
-		err = net.ErrClosed
+		return net.ErrClosed
+	}
+	// The former master dials this node next.
+	if w, bad := parseWelcome(body); err == nil && bad == nil {
+		s.met(ctx, c, w.ID)
 	}
 	return err
 }

@@ -117,12 +117,23 @@ func (s *Service) serve(ctx context.Context, c *peerConn, known func()) error {
 		return err
 	}
 
+	peer := side{hello, h.Group}
+	stranger, err := s.isStranger(ctx, c, peer)
+	if err != nil {
+		return err
+	}
+	if stranger {
+		s.audit(c.conn.RemoteAddr(), peer.ID, strangerWhy, strangerFix)
+		c.refuse(strangerWhy + ": " + strangerFix)
+		return nil
+	}
+
 	// From here on housekeeping checks by heartbeats whether the peer is alive.
 	if err := c.conn.SetDeadline(time.Time{}); err != nil {
 		return err
 	}
 	known()
-	return s.meet(ctx, c, h, side{hello, h.Group})
+	return s.meet(ctx, c, h, peer)
 }
 
 // meet answers the handshake of a peer. From both logs it decides which node leads, and where the log of the slave has
@@ -213,6 +224,7 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 		c.refuse(got.refusal())
 		return nil
 	}
+	s.met(ctx, c, peer.ID)
 	if role == replication.ReadOnly {
 		return s.reconcile(ctx, c, w, peer, got)
 	}

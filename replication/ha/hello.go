@@ -29,6 +29,8 @@ type Hello struct {
 	Formers []string `json:"formers,omitempty"`
 	// Tables is set if this node finds the tables of the broker in the log. Releases up to 78ad959 need them as documents.
 	Tables bool `json:"tables,omitempty"`
+	// Users is the result of Options.Users at the side that has dialled, unless that requires keys.
+	Users string `json:"users,omitempty"`
 }
 
 // Welcome is the answer.

@@ -55,6 +55,9 @@ type Options struct {
 
 	// Keys prove that nodes belong together; nil: any node is believed. Apache's nodes cannot prove it: see StockPeers.
 	Keys *sharedkey.Ring
+	// Users returns a digest of the users and passwords in the log, "" if there are none. It blocks until they are
+	// loaded or ctx ends. While there are users and no keys are required, only known nodes are admitted. nil: no users.
+	Users func(ctx context.Context) (digest string, err error)
 
 	StockPeers []string `prop:"haStockPeers"`              // addresses or prefixes from which Apache slaves are admitted
 	StockBatch int      `prop:"haTransferBatchSize"`       // 0: 32 KiB; of a frame to them

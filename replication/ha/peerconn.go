@@ -23,6 +23,10 @@ type peerConn struct {
 	closed atomic.Bool
 	heard  atomic.Int64 // nanoseconds of the clock of hops: the last frame that came
 
+	keyed bool                   // the peer has proven a key; set before peer
+	peer  atomic.Pointer[string] // the peer's id, after the handshake
+	noted atomic.Bool            // the epoch file has the peer's host
+
 	writing sync.Mutex // guards what follows
 	head    []byte
 	bufs    [2][]byte

@@ -40,6 +40,7 @@ func (c *peerConn) prove(greeting Header) error {
 		return reply, err
 	}
 	err := c.s.o.Keys.Dialled(keyPurpose, exchange)
+	c.keyed = err == nil && greeting.Flags&FlagKeys != 0
 
 	disbelieved := errors.Is(err, sharedkey.ErrNone) ||
 		errors.Is(err, sharedkey.ErrUnknown) ||
@@ -67,6 +68,7 @@ func (c *peerConn) proven() (Header, []byte, error) {
 		err = c.challenge(body)
 	}
 	if err == nil {
+		c.keyed = true
 		return c.read()
 	}
 	c.s.audit(c.conn.RemoteAddr(), "", err.Error(),

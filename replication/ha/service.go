@@ -604,6 +604,7 @@ func (s *Service) housekeeping(ctx context.Context) error {
 		s.mu.Unlock()
 		for _, c := range conns {
 			c.beat()
+			s.noteHost(ctx, c)
 		}
 
 		s.noteFailedDisk()

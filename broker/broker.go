@@ -399,6 +399,7 @@ func (b *Broker) start(ctx context.Context) (err error) {
 		every(ctx, popBuryPeriod, func() {
 			b.pops.buryFailed()
 			b.pops.countOpen()
+			b.pops.confirm()
 		})
 		return nil
 	})

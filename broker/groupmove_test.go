@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/pop"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -295,9 +296,7 @@ func TestDeadLetterOfLiteTopicComesAgain(t *testing.T) {
 
 	var letters []*protocol.Command
 	for _, offset := range []int64{0, 39} {
-		rec, err := b.recordAt(chats, 0, offset)
-		require.NoError(t, err)
-		require.Nil(t, b.bury("g", rec, 3))
+		require.NoError(t, b.pops.bury(&pop.Queue{Key: pop.Key{Group: "g", Topic: chats}}, offset, 3))
 	}
 	r.dispatched()
 	for _, letter := range r.pull("x", message.DLQPrefix+"g", 0, 0, "*", 0).records {

@@ -237,6 +237,8 @@ type connState struct {
 	// Guarded by the lock of PullRequestHold.
 	held *heldPull // the newest held pull
 	gone bool      // the connection has closed
+
+	popPlaces int // of its waiting pops; guarded by the lock of popHolds
 }
 
 // Opened implements remoting.Handler.
@@ -445,6 +447,7 @@ func (b *Broker) Closed(c *remoting.Conn, err error) {
 	cs.submitGathered()
 	b.conns.Delete(cs)
 	b.holds.drop(cs)
+	b.popHolds.drop(cs)
 	b.pops.doubt(cs)
 	b.managers.Closed(c)
 	b.log.Debug("connection closed", "peer", cs.peer, "cause", err)

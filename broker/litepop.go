@@ -24,8 +24,9 @@ const liteReplayPoll = 20 * time.Millisecond
 type liteCall struct {
 	popCall
 	reader  lite.Reader
-	oneEach bool        // take at most one message of each lite topic
-	timeout *time.Timer // ends the wait
+	oneEach bool         // take at most one message of each lite topic
+	timeout *time.Timer  // ends the wait
+	later   []*pop.Queue // have messages that this answer cannot take
 }
 
 // popLite answers 200070.
@@ -130,6 +131,10 @@ func (p *liteCall) run() {
 	}
 	p.reset()
 	err := p.takeNews(x)
+	for _, q := range p.later {
+		b.lites.offer(q)
+	}
+	p.later = nil
 
 	// Messages that were taken are delivered even if a later lite topic has failed.
 	switch {
@@ -160,8 +165,7 @@ func (s *liteTopics) announceAll(x *lite.Index, b lite.Binding) {
 func (p *liteCall) takeNews(x *lite.Index) error {
 	b := p.s.b
 	for range liteScan {
-		full := p.count >= p.h.MaxMsgNums || len(p.body) >= maxPopBytes
-		if full {
+		if p.filled() {
 			return nil
 		}
 		id, ok := b.lites.subs.Take(p.reader)
@@ -211,7 +215,11 @@ func (p *liteCall) take(x *lite.Index, id lite.ID) error {
 
 	if len(records) == 0 {
 		q.MoveTo(t.Next)
-		if err == nil && p.full == nil {
+		switch {
+		case left && p.count > 0:
+			// The message needs another answer. Offering it now would make this call take the news again.
+			p.later = append(p.later, q)
+		case err == nil && p.full == nil:
 			// The messages were given up or are gone, but others may follow them.
 			s.b.lites.offer(q)
 		}
@@ -300,6 +308,7 @@ func (p *liteCall) add(x *lite.Index, q *pop.Queue, t *pop.Take, records [][]byt
 		more := message.AppendProperty(message.Properties(nil), message.PropLiteQueue, queue)
 		more = message.AppendProperty(more, message.PropLiteOffset, number)
 		p.body = message.AppendRecordWith(p.body, records[i], more)
+		p.given = append(p.given, delivery{q, t.Offsets[i], t.Now})
 		p.counts = append(p.counts, strconv.Itoa(int(before)))
 		p.count++
 	}
@@ -320,38 +329,59 @@ func (p *liteCall) answer() {
 // wait holds the call until there is news, or until it times out.
 func (p *liteCall) wait() {
 	subs := p.s.b.lites.subs
-	over := func() {
-		p.refuseWith(refuse(protocol.ResponsePollingTimeout, "no message has come within the polling time"))
+	holds := p.s.b.popHolds
+	end := func(no *refusal) {
+		holds.vacate(&p.popCall)
+		p.refuseWith(no)
 	}
 	left := time.Until(p.deadline)
 	if left <= 0 {
-		over()
+		end(pollingOver)
+		return
+	}
+	if !holds.occupy(&p.popCall) {
+		end(pollingFull)
 		return
 	}
 
 	// The timer is set first, because another goroutine may run the call as soon as it waits.
-	p.timeout = time.AfterFunc(left, func() {
+	timeout := time.AfterFunc(left, func() {
 		if subs.Leave(p.reader, p) {
-			over()
+			end(pollingOver)
 		}
 	})
+	p.timeout = timeout
 	waits, full := subs.Wait(p.reader, p)
 	switch {
 	case full:
-		p.refuseWith(refuse(protocol.ResponsePollingFull,
-			"too many pops of this client wait for messages: ask again later"))
+		timeout.Stop()
+		end(pollingFull)
 	case !waits:
 		p.Wake()
-	case !time.Now().Before(p.deadline) && subs.Leave(p.reader, p):
-		// The timer fired before the call had begun to wait.
-		over()
+	case p.over(time.Now()) && subs.Leave(p.reader, p):
+		// The timer fired, or the connection ended, before the call had begun to wait.
+		timeout.Stop()
+		end(pollingOver)
 	}
 }
 
 // Wake implements [lite.Waiter].
 func (p *liteCall) Wake() {
+	p.s.b.popHolds.vacate(&p.popCall)
 	if e := p.s.b.executors[familyPull]; !e.submit(p) {
 		p.refuse(e.full())
+	}
+}
+
+// dropWaiting forgets the waiting calls of a connection that has ended.
+func (s *liteTopics) dropWaiting(cs *connState) {
+	ofConn := func(w lite.Waiter) bool {
+		return w.(*liteCall).filter.cs == cs
+	}
+	for _, w := range s.subs.LeaveAll(ofConn) {
+		p := w.(*liteCall)
+		p.timeout.Stop()
+		s.b.popHolds.vacate(&p.popCall)
 	}
 }
 

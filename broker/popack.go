@@ -6,16 +6,11 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"rmq/broker/pop"
 	"rmq/engine"
 	"rmq/remoting/protocol"
 )
-
-// popBuryPeriod is the time between two searches for messages that have failed too often. The search finds them while no
-// member of the group pops.
-const popBuryPeriod = time.Second
 
 // errTaken answers a receipt for a message that the client no longer has.
 var errTaken = answerf(protocol.ResponseNoMessage,
@@ -94,18 +89,19 @@ func (b *Broker) saveState(s *saver) error {
 // ackMessage answers 200051: it acknowledges one message.
 func (p *processors) ackMessage(_ *exchange, h *protocol.AckMessageHeader) error {
 	d, err := p.delivered(h)
-	if err != nil {
+	switch {
+	case h.DeadLetter && errors.Is(err, errTaken):
+		return nil // see toDeadLetters
+	case err != nil:
 		return err
-	}
-	if h.DeadLetter {
-		if err := p.pops.toDeadLetters(d.q, d.offset, d.taken); err != nil {
+	case h.DeadLetter:
+		if err := p.pops.toDeadLetters(d); err != nil {
 			return err
 		}
-	}
-
-	if !d.q.Ack(d.offset, d.taken) {
+	case !d.q.Ack(d.offset, d.taken):
 		return errTaken
 	}
+
 	if err := p.pops.save(); err != nil {
 		return err
 	}
@@ -174,22 +170,6 @@ func (p *processors) pollingInfo(x *exchange, h *protocol.PollingInfoHeader) err
 	return x.ext(protocol.PollingInfoResponse{PollingNum: waiting})
 }
 
-// toDeadLetters copies a message that a client has popped to the dead letters of its group.
-func (s *PopState) toDeadLetters(q *pop.Queue, offset, taken int64) error {
-	times, _, ok := q.Held(offset, taken)
-	if !ok {
-		return errTaken
-	}
-	rec, err := s.record(q, offset)
-	if err != nil || rec == nil {
-		return err
-	}
-	if no := s.b.bury(q.Group, rec, times); no != nil {
-		return answerf(no.code, "%s", no.remark)
-	}
-	return nil
-}
-
 // changeInvisibleTime answers 200053: it sets a new time for the redelivery of a message.
 func (p *processors) changeInvisibleTime(x *exchange, h *protocol.ChangeInvisibleTimeHeader) error {
 	d, err := p.delivered(&protocol.AckMessageHeader{
@@ -226,48 +206,4 @@ func (p *processors) changeInvisibleTime(x *exchange, h *protocol.ChangeInvisibl
 		PopTime:       d.taken,
 		InvisibleTime: due - d.taken,
 	})
-}
-
-// buryFailed moves messages that have failed too often to the dead letters.
-func (s *PopState) buryFailed() {
-	if !s.b.tables.writing.Load() {
-		return
-	}
-	var errs []error
-	for _, q := range s.table.All() {
-		if s.advance(q, s.b.clock()) {
-			errs = append(errs, s.buryIn(q))
-		}
-	}
-	if err := errors.Join(errs...); err != nil {
-		s.b.storeTrouble.log(s.b.log, "failed messages cannot be put among the dead letters, trying again",
-			"err", err)
-	}
-}
-
-// buryIn is buryFailed for one queue. It looks at maxPop ready messages at most.
-func (s *PopState) buryIn(q *pop.Queue) error {
-	last := s.lastDelivery(q.Group)
-	q.Turn.Lock()
-	defer q.Turn.Unlock()
-
-	done := false
-	for _, m := range q.Ready(maxPop) {
-		if m.Times < last {
-			continue
-		}
-		rec, err := s.record(q, m.Offset)
-		if err == nil {
-			err = s.giveUp(q, m, rec)
-		}
-		if err != nil {
-			return err
-		}
-		done = true
-	}
-	if done {
-		s.progress(q)
-		return s.save()
-	}
-	return nil
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -15,7 +16,7 @@ type popHolds struct {
 
 	mu     sync.Mutex
 	topics map[string]*heldTopic
-	n      int // held pops of all topics
+	n      int // places that are taken, by pops of lite topics too
 	closed bool
 }
 
@@ -28,8 +29,9 @@ type heldTopic struct {
 
 // Limits of the pops that wait.
 const (
-	maxPopHolds   = 100_000
-	popIdleSweeps = 100 // a topic without any is watched for so many sweeps more
+	maxPopHolds   = 100_000 // places
+	popPlaceBytes = 2 << 10 // a pop takes one place, and another for so many bytes of its header
+	popIdleSweeps = 100     // a topic without any is watched for so many sweeps more
 )
 
 func newPopHolds(b *Broker) *popHolds {
@@ -39,23 +41,106 @@ func newPopHolds(b *Broker) *popHolds {
 	}
 }
 
-// hold keeps a call, or answers it if its time is over or its group is at its limit.
-func (s *popHolds) hold(p *popCall) {
-	if p.full != nil {
-		p.refuseWith(p.full)
+// The answers to a pop that waits no longer, and to one that cannot wait.
+var (
+	pollingOver = refuse(protocol.ResponsePollingTimeout, "no message has come within the polling time")
+	pollingFull = refuse(protocol.ResponsePollingFull, "too many pops wait for messages: ask again later")
+)
+
+// occupy gives a call its places among those that wait, and reports whether there are any. A connection gets no more
+// than stay free, so that it cannot keep others out.
+func (s *popHolds) occupy(p *popCall) bool {
+	size := 0
+	for _, f := range p.req.Ext {
+		size += len(f.Key) + len(f.Value)
+	}
+	places := 1 + size/popPlaceBytes
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	cs := p.filter.cs
+	if s.closed || cs.popPlaces+places > maxPopHolds-s.n {
+		return false
+	}
+	p.places = places
+	cs.popPlaces += places
+	s.n += places
+	return true
+}
+
+// vacate frees the places of a call, if it has any.
+func (s *popHolds) vacate(p *popCall) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.vacateLocked(p)
+}
+
+func (s *popHolds) vacateLocked(p *popCall) {
+	s.n -= p.places
+	p.filter.cs.popPlaces -= p.places
+	p.places = 0
+}
+
+// drop forgets the waiting calls of a connection that has ended.
+func (s *popHolds) drop(cs *connState) {
+	s.mu.Lock()
+	if cs.popPlaces == 0 {
+		s.mu.Unlock()
 		return
 	}
-	if !time.Now().Before(p.deadline) {
-		p.refuseWith(refuse(protocol.ResponsePollingTimeout, "no message has come within the polling time"))
+	ofConn := func(p *popCall) bool {
+		if p.filter.cs != cs {
+			return false
+		}
+		s.vacateLocked(p)
+		return true
+	}
+	for _, t := range s.topics {
+		for group, waiting := range t.groups {
+			t.groups[group] = slices.DeleteFunc(waiting, ofConn)
+			if len(t.groups[group]) == 0 {
+				delete(t.groups, group)
+			}
+		}
+	}
+	others := cs.popPlaces > 0
+	s.mu.Unlock()
+
+	if others {
+		s.b.lites.dropWaiting(cs)
+	}
+}
+
+// over reports whether a call has no reason to wait any longer: its time has run out, or its connection has ended.
+func (p *popCall) over(now time.Time) bool {
+	select {
+	case <-p.conn.Done():
+		return true
+	default:
+		return !now.Before(p.deadline)
+	}
+}
+
+// hold keeps a call, or answers it if its time is over or its group is at its limit.
+func (s *popHolds) hold(p *popCall) {
+	switch {
+	case p.full != nil:
+		p.refuseWith(p.full)
+		return
+	case p.over(time.Now()):
+		p.refuseWith(pollingOver)
+		return
+	case !s.occupy(p):
+		p.refuseWith(pollingFull)
 		return
 	}
 
 	topic := p.h.Topic
 	group := p.h.ConsumerGroup
 	s.mu.Lock()
-	if s.closed || s.n >= maxPopHolds {
+	if s.closed {
 		s.mu.Unlock()
-		p.refuseWith(refuse(protocol.ResponsePollingFull, "too many pops wait for messages: ask again later"))
+		p.refuseWith(pollingFull)
 		return
 	}
 	t := s.topics[topic]
@@ -68,11 +153,10 @@ func (s *popHolds) hold(p *popCall) {
 	}
 	t.idle = 0
 	t.groups[group] = append(t.groups[group], p)
-	s.n++
 	s.mu.Unlock()
 
 	// A message that arrived between the read of the queues and the watch wakes no call, so check once more.
-	if p.more() {
+	if p.more() || p.over(time.Now()) {
 		s.wake(topic, group, func(other *popCall) bool {
 			return other == p
 		})
@@ -140,7 +224,7 @@ func (s *popHolds) leave(t *heldTopic, group string, match func(p *popCall) bool
 		if !match(p) {
 			continue
 		}
-		s.n--
+		s.vacateLocked(p)
 		if len(waiting) == 1 {
 			delete(t.groups, group)
 			return p

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -20,6 +19,7 @@ import (
 const (
 	maxPop      = 32
 	maxPopBytes = 4 << 20
+	maxPopID    = 1024 // bytes of the ids that are kept with a delivery
 	popScan     = 4096 // entries of a queue that one pop scans for messages that match its filter
 )
 
@@ -47,11 +47,14 @@ type popCall struct {
 	deadline time.Time
 	ids      []int32 // the queues, in the order in which they are read
 	wants    popWish
+	places   int // that it takes while it waits; under the lock of popHolds
 
 	// The result of one run, see reset.
 	begun   bool         // the group was new to a queue
 	full    *refusal     // the group gets no new messages
 	queues  []*pop.Queue // the queues that messages were taken from
+	given   []delivery   // the messages that were taken
+	alone   bool         // the answer has a message that no other may accompany
 	body    []byte
 	count   int32    // messages in body
 	starts  []string // the parts of StartOffsetInfo
@@ -155,6 +158,11 @@ func (p *popCall) check() *refusal {
 		remark := fmt.Sprintf("maxMsgNums is %d, use 1 to %d", h.MaxMsgNums, maxPop)
 		return refuse(protocol.ResponseInvalidParameter, remark)
 	}
+	if n := max(len(h.Hold), len(h.AttemptID)); n > maxPopID {
+		remark := fmt.Sprintf("the id of the client or of its attempt has %d bytes, use %d at most", n, maxPopID)
+		return refuse(protocol.ResponseInvalidParameter, remark)
+	}
+	p.req.Body = nil // a pop has none, and may wait for minutes
 	p.filter = pullParams{cs: p.conn.State().(*connState)}
 	c := b.conf()
 	if c.BrokerPermission&protocol.PermRead == 0 {
@@ -220,7 +228,7 @@ func (p *popCall) run() {
 			b.pullTrouble.log(b.log, "pop",
 				"topic", p.h.Topic, "queue", id, "group", p.h.ConsumerGroup, "err", err)
 		}
-		if p.count >= p.h.MaxMsgNums || len(p.body) >= maxPopBytes {
+		if p.filled() {
 			break
 		}
 	}
@@ -251,8 +259,13 @@ func (p *popCall) run() {
 	p.answer()
 }
 
-// save waits until the deliveries of the call are in the log. If that fails, it refuses the call and makes the messages
-// due at once. Otherwise they would stay reserved for hours for a client that never got them.
+// filled reports whether the answer takes no more messages.
+func (p *popCall) filled() bool {
+	return p.count >= p.h.MaxMsgNums || len(p.body) >= maxPopBytes || p.alone
+}
+
+// save waits until the deliveries of the call are in the log. If that fails, it takes them back and refuses the call:
+// the messages are due at once, and have not used up a delivery.
 func (p *popCall) save() bool {
 	err := p.s.save()
 	if err == nil {
@@ -261,8 +274,14 @@ func (p *popCall) save() bool {
 
 	// If this node no longer leads, the next leader makes them due, see takeOver.
 	if p.s.notReady() == nil {
+		now := p.s.b.clock().UnixMilli()
+		for _, d := range p.given {
+			d.q.Change(d.offset, d.taken, now, true)
+		}
 		for _, q := range p.queues {
-			q.Doubt(p.popTime, p.popTime, p.popTime)
+			if q.IsLite() {
+				p.s.b.lites.offer(q)
+			}
 		}
 	}
 	p.refuseWith(answerOf(err))
@@ -274,6 +293,8 @@ func (p *popCall) reset() {
 	p.begun = false
 	p.full = p.overLimit()
 	p.queues = nil
+	p.given = nil
+	p.alone = false
 	p.body = nil
 	p.count = 0
 	p.rest = 0
@@ -366,7 +387,9 @@ func (p *popCall) take(id int32) error {
 	records, left, err := p.again(q, &t, room)
 	var read engine.ReadResult
 	defer read.Release()
-	if err == nil && !left {
+	// An ordered queue brings no new message until those that come again have ended.
+	waits := p.h.Order && len(records) > 0
+	if err == nil && !left && !waits {
 		records, err = p.fresh(q, &t, &read, records)
 	}
 
@@ -403,7 +426,7 @@ func (p *popCall) newTake(q *pop.Queue, now time.Time) pop.Take {
 }
 
 // again reads up to n messages that are due for redelivery. Those that have failed too often go to the dead letters.
-// left reports that more are ready: new messages must not overtake them.
+// left reports that the answer takes no new messages: more are ready, which they must not overtake.
 func (p *popCall) again(
 	q *pop.Queue,
 	t *pop.Take,
@@ -411,22 +434,24 @@ func (p *popCall) again(
 ) (records [][]byte, left bool, err error) {
 	last := p.s.lastDelivery(q.Group)
 	size := len(p.body)
-	for i, m := range q.Ready(n + 1) {
-		if i == n || size >= maxPopBytes {
+	ready := q.Ready(n + 1)
+	for _, m := range ready {
+		if len(records) == n || size >= maxPopBytes {
 			return records, true, nil
 		}
-		rec, err := p.s.record(q, m.Offset)
+		rec, err := p.redelivery(q, m, last)
 		if err != nil {
 			return records, true, err
 		}
-		if rec == nil || m.Times >= last {
-			if p.wants == toLook {
-				continue // a peek changes nothing
-			}
-			if err := p.s.giveUp(q, m, rec); err != nil {
-				return records, true, err
-			}
+		if rec == nil {
 			continue
+		}
+
+		// A consumer fails a whole answer if it cannot decode one message, or crashes on it. So a message that has
+		// failed repeatedly gets its last delivery alone, and does not become a dead letter for its neighbour's fault.
+		alone := m.Times > 1 && m.Times == last-1 && p.wants == toTake
+		if alone && int(p.count)+len(records) > 0 {
+			return records, true, nil
 		}
 
 		// Receipts differ by their time alone, so each delivery needs a later one. The clock of the previous leader may
@@ -440,8 +465,34 @@ func (p *popCall) again(
 		t.Offsets = append(t.Offsets, m.Offset)
 		records = append(records, rec)
 		size += len(rec)
+		if alone {
+			p.alone = true
+			return records, true, nil
+		}
 	}
-	return records, false, nil
+	return records, len(ready) > n, nil
+}
+
+// redelivery reads a message that is ready. It returns nil for one that this call leaves out: it has ended, or cannot
+// be read now. An ordered queue has to wait for the latter, and gets the error.
+func (p *popCall) redelivery(q *pop.Queue, m pop.Again, last int32) ([]byte, error) {
+	if m.Times >= last {
+		if p.wants == toTake {
+			p.s.giveUp(q, m)
+		}
+		return nil, nil
+	}
+
+	rec, err := p.s.record(q, m.Offset)
+	switch {
+	case p.wants == toLook, err != nil && p.h.Order:
+		return rec, err
+	case err != nil:
+		p.s.setAside(q, m.Offset, err)
+	case rec == nil:
+		q.Drop(m.Offset) // retention has removed it
+	}
+	return rec, nil
 }
 
 // fresh appends messages that the group was never given. They are valid until r is released.
@@ -531,6 +582,7 @@ func (p *popCall) add(q *pop.Queue, t *pop.Take, records [][]byte, before []int3
 		offset := strconv.FormatInt(t.Offsets[i], 10)
 		offsets = append(offsets, offset)
 		p.body = append(p.body, rec...)
+		p.given = append(p.given, delivery{q, t.Offsets[i], t.Now})
 		if before[i] > 0 {
 			count := fmt.Sprintf("0 qo%d%%%s %d", q.ID, offset, before[i])
 			p.counts = append(p.counts, count)
@@ -632,42 +684,4 @@ func (b *Broker) recordAt(topic string, id int32, offset int64) ([]byte, error) 
 		return nil, nil
 	}
 	return rec, nil
-}
-
-// giveUp ends a message that has failed too often, or that retention has removed: then rec is nil.
-func (s *PopState) giveUp(q *pop.Queue, m pop.Again, rec []byte) error {
-	if rec != nil {
-		if no := s.b.bury(q.Group, rec, m.Times); no != nil {
-			return fmt.Errorf("a message that has failed %d times cannot be put among the dead letters: %s",
-				m.Times, no.remark)
-		}
-	}
-	q.Drop(m.Offset)
-	return nil
-}
-
-// bury puts a message among the dead letters of a group.
-func (b *Broker) bury(group string, rec []byte, times int32) *refusal {
-	ctx := context.WithoutCancel(b.group.Context())
-	topic, err := b.Topics.CreateDLQ(ctx, group)
-	if err != nil {
-		return refuse(protocol.ResponseSystemError, "the dead-letter topic could not be created: "+err.Error())
-	}
-	var m message.Record
-	if err := message.ParseRecord(rec, &m); err != nil {
-		return refuse(protocol.ResponseSystemError, err.Error())
-	}
-
-	d := retryDraft(&m)
-	d.replace(message.PropDelay, "-1")
-	d.Topic = topic.TopicName
-	d.QueueID = 0
-	d.V2 = len(topic.TopicName) > message.MaxTopicBytesV1
-	d.ReconsumeTimes = times
-	d.StoreHost = b.storeHost
-	no := b.putInternal(&d)
-	if no == nil {
-		b.countBack(group, &d, true)
-	}
-	return no
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"rmq/broker/pop"
+	"rmq/broker/tablelog"
+	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -31,6 +33,8 @@ type PopState struct {
 	saver saver
 	limit popLimit
 	led   atomic.Int64 // when this node began to lead, in Unix milliseconds
+	// answered is the time of the newest delivery to a holder, in Unix milliseconds, until confirm has covered it.
+	answered atomic.Int64
 
 	// placing is held for writing while an administrator moves a group, and for reading while progress is copied to the
 	// offsets. A copy from before the move would undo it.
@@ -200,12 +204,38 @@ func (s *PopState) notReady() *refusal {
 	return nil
 }
 
-// takeOver is called when this node begins to lead, before it serves clients.
+// takeOver is called when this node begins to lead, before it serves clients. The previous leader was alive when it
+// wrote its last record of this table, so only the answers from shortly before that are in doubt.
 func (s *PopState) takeOver() {
 	now := s.b.clock()
 	s.led.Store(now.UnixMilli())
 	due := now.Add(popDoubt).UnixMilli()
-	s.table.DoubtNewest(popAnswer.Milliseconds(), due)
+	s.table.DoubtSince(s.lastWritten()-popAnswer.Milliseconds(), due)
+}
+
+// lastWritten returns the time of the newest record of the table, in Unix milliseconds; 0 if there is none to read.
+func (s *PopState) lastWritten() int64 {
+	queue := s.b.tables.table(popName).Queue()
+	_, high, _ := s.b.store.QueueRange(tablelog.Topic, queue)
+	rec, _ := s.b.recordAt(tablelog.Topic, queue, high-1) // without it, all deliveries are in doubt
+	var m message.Record
+	if message.ParseRecord(rec, &m) != nil {
+		return 0
+	}
+	return m.StoreTimestamp
+}
+
+// confirm writes a record once the newest answer counts as received, so that the next leader does not doubt it.
+func (s *PopState) confirm() {
+	taken := s.answered.Load()
+	received := taken != 0 && s.b.clock().UnixMilli()-taken > popAnswer.Milliseconds()
+	if !received || s.notReady() != nil {
+		return
+	}
+	s.table.Touch()
+	if s.save() == nil {
+		s.answered.CompareAndSwap(taken, 0)
+	}
 }
 
 // recentPop is an answer whose messages a client holds.
@@ -226,6 +256,7 @@ const (
 func (s *PopState) note(c *remoting.Conn, queues []*pop.Queue, taken int64) {
 	cs := c.State().(*connState)
 	now := time.Now()
+	s.answered.Store(taken)
 
 	cs.mu.Lock()
 	old := slices.IndexFunc(cs.pops, func(r recentPop) bool {

@@ -115,7 +115,7 @@ func (q *Queue) Tally(now int64) Tally {
 
 		// Only the leader calls Advance, so the time decides too.
 		failures := m.times
-		due := m.ready || m.holder == 0 && m.due <= now
+		due := m.ready || m.holder == nobody && m.due <= now
 		if due {
 			t.Visible = min(t.Visible, m.offset)
 		} else {

@@ -20,25 +20,28 @@ type message struct {
 	offset int64
 	due    int64 // ms: invisible until then
 	taken  int64 // ms: when it was delivered; its receipt has the same time
+	holder holder
 	times  int32 // how often it was delivered
-	holder int32 // the client that keeps it while online, see Table.holders; 0: none
 	ready  bool  // it may be delivered again
 	done   bool  // it has ended, but is still in Queue.open
 	// doubted is set if the holder may not have received the message. It then comes again when its time is over, even
 	// if the holder is online.
 	doubted bool
+	// uncounted is set once the last delivery was taken off times, so that a repeated request takes off no other.
+	uncounted bool
+}
+
+// uncount takes the last delivery off the count.
+func (m *message) uncount() {
+	if !m.uncounted && m.times > 0 {
+		m.times--
+	}
+	m.uncounted = true
 }
 
 // invisible reports whether the message is open and not ready.
 func (m *message) invisible() bool {
 	return !m.done && !m.ready
-}
-
-// attempt is a request of a client that got messages. Clients repeat a request under the same name until they have an
-// answer.
-type attempt struct {
-	name  string
-	taken int64
 }
 
 // Queue is the state of a group in one queue. Safe for concurrent use.
@@ -51,14 +54,15 @@ type Queue struct {
 
 	mu      sync.Mutex
 	removed bool
-	rests   bool              // the table has its position instead, see [Queue.Rest]
-	next    int64             // the first offset that was never delivered
-	open    []message         // by offset, with those that are done in between; the first is not done
-	done    int               // the number of messages in open that are done
-	dues    heap              // by time; an item is valid as long as its message has that time
-	undated bool              // dues has to be rebuilt
-	ready   heap              // by offset; an item is valid as long as its message is ready
-	last    map[int32]attempt // by holder: the attempt with which it got its newest messages
+	rests   bool               // the table has its position instead, see [Queue.Rest]
+	next    int64              // the first offset that was never delivered
+	open    []message          // by offset, with those that are done in between; the first is not done
+	done    int                // the number of messages in open that are done
+	dues    heap               // by time; an item is valid as long as its message has that time
+	undated bool               // dues has to be rebuilt
+	ready   heap               // by offset; an item is valid as long as its message is ready
+	last    map[holder]attempt // the attempt with which each client got its newest messages
+	aside   map[int64]bool     // the offsets that [Queue.SetAside] has made invisible
 }
 
 // Next returns the first offset that was never delivered.
@@ -128,6 +132,7 @@ func (q *Queue) clear(next int64) {
 	q.done = 0
 	q.undated = false
 	clear(q.last)
+	q.aside = nil
 	q.open = nil
 	q.dues = nil
 	q.ready = nil
@@ -138,7 +143,7 @@ const maxHold = 3 * 3600 * 1000
 
 // mayStay reports whether a client holds the message, and may keep it past now (ms) if it is online.
 func (m *message) mayStay(now int64) bool {
-	return m.holder != 0 && !m.doubted && now-m.taken < maxHold
+	return m.holder != nobody && !m.doubted && now-m.taken < maxHold
 }
 
 // Advance marks as ready the messages whose time is over at now, and reports whether any are ready. While alive returns
@@ -156,10 +161,11 @@ func (q *Queue) Advance(now, until int64, alive func(client string) bool) bool {
 		switch {
 		case m == nil || m.due != item.by || m.ready:
 			// The item is out of date.
-		case m.mayStay(now) && alive(q.t.holder(m.holder)):
+		case m.mayStay(now) && alive(m.holder.client()):
 			m.due = until
 			q.dues.push(heapItem{until, m.offset})
 		default:
+			delete(q.aside, m.offset)
 			m.ready = true
 			q.ready.push(heapItem{m.offset, m.offset})
 		}
@@ -214,7 +220,7 @@ func (q *Queue) Repeated(client, name string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	holder := q.t.holderID(client)
+	holder := holderOf(client)
 	last, ok := q.last[holder]
 	if !ok || name == "" || last.name != name {
 		return
@@ -225,7 +231,7 @@ func (q *Queue) Repeated(client, name string) {
 		m := &q.open[i]
 		if m.invisible() && m.holder == holder && m.taken == last.taken {
 			m.ready = true
-			m.times--
+			m.uncount()
 			q.ready.push(heapItem{m.offset, m.offset})
 		}
 	}
@@ -241,7 +247,7 @@ func (q *Queue) Doubt(since, to, due int64) {
 	for i := range q.open {
 		m := &q.open[i]
 		inWindow := m.taken >= since && m.taken <= to
-		if m.invisible() && m.holder != 0 && !m.doubted && inWindow {
+		if m.invisible() && m.holder != nobody && !m.doubted && inWindow {
 			m.doubted = true
 			m.due = due
 			q.date(m)
@@ -258,8 +264,29 @@ func (q *Queue) Blocked() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return slices.ContainsFunc(q.open, func(m message) bool {
-		return m.invisible()
+		return m.invisible() && !q.aside[m.offset]
 	})
+}
+
+// SetAside hides a ready message until due, ms, without blocking an ordered queue. It is for a message that cannot be
+// handled now and must not hold up the others. It notes no change: the next leader tries at once.
+func (q *Queue) SetAside(offset, due int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	m := q.find(offset)
+	if m == nil || !m.ready {
+		return
+	}
+
+	m.ready = false
+	m.holder = nobody
+	m.doubted = false
+	m.due = due
+	q.date(m)
+	if q.aside == nil {
+		q.aside = map[int64]bool{}
+	}
+	q.aside[offset] = true
 }
 
 // Take is a delivery of messages to a client.
@@ -278,7 +305,7 @@ func (q *Queue) Take(t *Take) []int32 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	holder := q.t.holderID(t.Holder)
+	holder := holderOf(t.Holder)
 	before := make([]int32, len(t.Offsets))
 	var taken []int64
 	for i, offset := range t.Offsets {
@@ -303,6 +330,7 @@ func (q *Queue) Take(t *Take) []int32 {
 		m.holder = holder
 		m.ready = false
 		m.doubted = false
+		m.uncounted = false
 		m.times++
 		q.date(m)
 		taken = append(taken, offset)
@@ -310,7 +338,7 @@ func (q *Queue) Take(t *Take) []int32 {
 
 	q.next = max(q.next, t.Next)
 	if t.Attempt != "" && len(taken) > 0 {
-		q.last[holder] = attempt{t.Attempt, t.Now}
+		q.remember(holder, attempt{t.Attempt, t.Now})
 	}
 	delivered := func(yield func(m *message) bool) {
 		for _, offset := range taken {
@@ -332,7 +360,7 @@ func (q *Queue) Held(offset, taken int64) (times int32, held, ok bool) {
 	if m == nil || m.taken != taken {
 		return 0, false, false
 	}
-	return m.times, m.holder != 0 && !m.doubted, true
+	return m.times, m.holder != nobody && !m.doubted, true
 }
 
 // Ack ends a message. taken is the time at which the client got it.
@@ -371,6 +399,7 @@ const tidyAt = 64
 func (q *Queue) end(m *message) {
 	m.done = true
 	q.done++
+	delete(q.aside, m.offset)
 	for len(q.open) > 0 && q.open[0].done {
 		q.open = q.open[1:]
 		q.done--
@@ -422,11 +451,11 @@ func (q *Queue) Change(offset, taken, due int64, uncounted bool) bool {
 	}
 
 	m.due = due
-	m.holder = 0
+	m.holder = nobody
 	m.ready = false
 	m.doubted = false
-	if uncounted && m.times > 0 {
-		m.times--
+	if uncounted {
+		m.uncount()
 	}
 
 	q.date(m)
@@ -435,58 +464,4 @@ func (q *Queue) Change(offset, taken, due int64, uncounted bool) bool {
 	}
 	q.line(q.appendOpen(nil, changed))
 	return true
-}
-
-// heapItem is a message in a heap, by a time or by its offset.
-type heapItem struct {
-	by     int64 // the sort key
-	offset int64
-}
-
-// heap has its smallest item first.
-type heap []heapItem
-
-func (h heap) less(i, j int) bool {
-	if h[i].by != h[j].by {
-		return h[i].by < h[j].by
-	}
-	return h[i].offset < h[j].offset
-}
-
-func (h *heap) push(item heapItem) {
-	*h = append(*h, item)
-	s := *h
-	for i := len(s) - 1; i > 0; {
-		up := (i - 1) / 2
-		if !s.less(i, up) {
-			return
-		}
-		s[i], s[up] = s[up], s[i]
-		i = up
-	}
-}
-
-// pop removes and returns the smallest item. The heap must not be empty.
-func (h *heap) pop() heapItem {
-	s := *h
-	top := s[0]
-	last := len(s) - 1
-	s[0] = s[last]
-	s = s[:last]
-	*h = s
-
-	for i := 0; ; {
-		down := 2*i + 1
-		if down >= last {
-			return top
-		}
-		if down+1 < last && s.less(down+1, down) {
-			down++
-		}
-		if !s.less(down, i) {
-			return top
-		}
-		s[i], s[down] = s[down], s[i]
-		i = down
-	}
 }

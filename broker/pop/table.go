@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"math"
 	"net/url"
 	"slices"
 	"strconv"
@@ -20,8 +21,6 @@ type Table struct {
 	mu      sync.RWMutex
 	queues  map[Key]*Queue
 	resting map[parent]map[LiteID]int64 // the next offsets of lite topics that have no queue
-	numbers map[string]int32            // of clients that hold messages
-	holders []string                    // by number, from 1 on
 
 	lining sync.Mutex
 	lines  []byte // the changes since the last call of Changes; under lining
@@ -33,8 +32,6 @@ func New(changed func()) *Table {
 		changed: changed,
 		queues:  map[Key]*Queue{},
 		resting: map[parent]map[LiteID]int64{},
-		numbers: map[string]int32{},
-		holders: []string{""},
 	}
 }
 
@@ -75,7 +72,7 @@ func (t *Table) make(k Key, next int64) (q *Queue, made bool) {
 		Key:  k,
 		t:    t,
 		next: next,
-		last: map[int32]attempt{},
+		last: map[holder]attempt{},
 	}
 	t.queues[k] = q
 	return q, true
@@ -88,22 +85,17 @@ func (t *Table) All() []*Queue {
 	return slices.Collect(maps.Values(t.queues))
 }
 
-// DoubtNewest calls [Queue.Doubt] for the deliveries that are at most window ms older than the newest one.
+// DoubtSince calls [Queue.Doubt] for all deliveries from since on, ms.
 // It is for a node that takes over: the last answers of the previous leader may not have arrived.
-func (t *Table) DoubtNewest(window, due int64) {
-	all := t.All()
-	newest := int64(0)
-	for _, q := range all {
-		q.mu.Lock()
-		for i := range q.open {
-			newest = max(newest, q.open[i].taken)
-		}
-		q.mu.Unlock()
+func (t *Table) DoubtSince(since, due int64) {
+	for _, q := range t.All() {
+		q.Doubt(since, math.MaxInt64, due)
 	}
+}
 
-	for _, q := range all {
-		q.Doubt(newest-window, newest, due)
-	}
+// Touch notes a change without content, so that the next save writes a record.
+func (t *Table) Touch() {
+	t.note([]byte("\n"))
 }
 
 // Remove forgets the queues for which match returns true, because their topic or group is gone.
@@ -129,42 +121,6 @@ func (t *Table) delete(q *Queue) {
 	if t.queues[q.Key] == q {
 		delete(t.queues, q.Key)
 	}
-}
-
-// maxHolders bounds the names of clients that are remembered.
-const maxHolders = 1 << 16
-
-// holderID returns the number of a client, and assigns one if it is new. Clients beyond maxHolders get 0, and their
-// messages come again when their time is over.
-func (t *Table) holderID(client string) int32 {
-	if client == "" {
-		return 0
-	}
-
-	t.mu.RLock()
-	n, ok := t.numbers[client]
-	t.mu.RUnlock()
-	if ok {
-		return n
-	}
-
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	// Another caller may have added the client between the two locks.
-	if n, ok := t.numbers[client]; ok || len(t.holders) >= maxHolders {
-		return n
-	}
-	n = int32(len(t.holders))
-	t.holders = append(t.holders, client)
-	t.numbers[client] = n
-	return n
-}
-
-// holder returns the name of the client with the number n.
-func (t *Table) holder(n int32) string {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.holders[n]
 }
 
 // The lines of a text. Each change begins with its queue:
@@ -242,7 +198,7 @@ func (q *Queue) appendOpen(dst []byte, all iter.Seq[*message]) []byte {
 			if newest := q.last[m.holder]; newest.taken == m.taken {
 				name = newest.name
 			}
-			client := q.t.holder(m.holder)
+			client := m.holder.client()
 			dst = fmt.Appendf(dst, "t %d %d %d -%s -%s ",
 				m.taken, m.loggedDue(), m.times, url.QueryEscape(client), url.QueryEscape(name))
 		}
@@ -261,7 +217,7 @@ func (q *Queue) appendOpen(dst []byte, all iter.Seq[*message]) []byte {
 // loggedDue returns the time at which the message is visible again. It returns 0 while a client holds the message,
 // because the log does not record each sign of life of the client.
 func (m *message) loggedDue() int64 {
-	if m.holder != 0 && !m.doubted {
+	if m.holder != nobody && !m.doubted {
 		return 0
 	}
 	return m.due
@@ -449,12 +405,12 @@ func (q *Queue) read(f []string) error {
 			taken:  n[0],
 			due:    n[1],
 			times:  int32(n[2]),
-			holder: q.t.holderID(client),
+			holder: holderOf(client),
 		}
 		// The line has a time for a message with a holder only if it is doubted. See loggedDue.
-		m.doubted = m.holder != 0 && m.due != 0
+		m.doubted = m.holder != nobody && m.due != 0
 		if name != "" {
-			q.last[m.holder] = attempt{name, m.taken}
+			q.remember(m.holder, attempt{name, m.taken})
 		}
 		return q.readOpen(m, f[6])
 	}

@@ -210,7 +210,7 @@ func TestDoubt(t *testing.T) {
 	lives := func(string) bool { return true }
 	table.Make(Key{Group: "g", Topic: "t", ID: 0}, 0).Take(&Take{Offsets: []int64{0}, Next: 1, Now: 10, Due: 20, Holder: "c", Attempt: "x"})
 	table.Make(Key{Group: "g", Topic: "t", ID: 1}, 0).Take(&Take{Offsets: []int64{0}, Next: 1, Now: 100, Due: 110, Holder: "c", Attempt: "y"})
-	table.DoubtNewest(50, 200)
+	table.DoubtSince(50, 200)
 	next := New(func() {})
 	require.NoError(t, next.Merge(table.Changes()))
 	require.Len(t, next.Encode(), len(table.Encode())) // in some order
@@ -239,4 +239,23 @@ func TestReplaced(t *testing.T) {
 	require.True(t, q.Ack(0, 10))
 	require.Empty(t, table.Encode())
 	require.Empty(t, table.Changes())
+}
+
+// Proves that any number of clients may hold messages in the life of a table, and that those which hold none are forgotten.
+func TestHoldersComeAndGo(t *testing.T) {
+	table := New(func() {})
+	q := table.Make(Key{Group: "g", Topic: "t"}, 0)
+	q.Take(&Take{Offsets: []int64{0}, Next: 1, Now: 1, Due: 2, Holder: "stays", Attempt: "a"})
+	const clients = 1<<16 + 10
+	for i := int64(1); i <= clients; i++ {
+		q.Take(&Take{Offsets: []int64{i}, Next: i + 1, Now: 1, Due: 2, Holder: fmt.Sprint("client", i), Attempt: "a"})
+		if i < clients {
+			q.Ack(i, 1)
+		}
+		table.Changes()
+	}
+	require.False(t, q.Advance(3, 4, func(string) bool { return true }))
+	require.Less(t, len(q.last), 100)
+	q.Repeated("stays", "a")
+	require.Equal(t, []Again{{0, 1, 0}}, q.Ready(2))
 }

@@ -420,6 +420,11 @@ func (t *Table) old() bool {
 	return t.whole != none && t.o.Store.Max()-t.pos > limit
 }
 
+// Queue returns the queue of [Topic] that has the records of this table.
+func (t *Table) Queue() int32 {
+	return t.o.Queue
+}
+
 // Begin returns the first position in the log that this table needs, or false if the log does not have the table.
 func (t *Table) Begin() (pos int64, ok bool) {
 	t.mu.Lock()

@@ -218,7 +218,8 @@ type LoadOptions struct {
 	File   string // its name in messages
 	Text   []byte // its content
 	Flags  []config.Setting
-	Strict bool // an unknown key is an error, not a notice
+	Env    []config.Setting // beside the variables that Getenv gives; the file overrides them
+	Strict bool             // an unknown key is an error, not a notice
 
 	// Facts of the host; nil: read them from it.
 	Getenv   func(name string) string
@@ -256,7 +257,7 @@ func LoadConfig(o LoadOptions) (*Settings, []config.Notice, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	tls, err := daemon.TLSFile(file, o.Flags)
+	tls, err := daemon.TLSFile(o.Env, file, o.Flags)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -267,7 +268,7 @@ func LoadConfig(o LoadOptions) (*Settings, []config.Notice, error) {
 		"NAMESRV_ADDR":  "namesrvAddr",
 		"ROCKETMQ_HOME": "rocketmqHome",
 	})
-	return known.Load(defaults, o.Strict, tls, env, file, o.Flags)
+	return known.Load(defaults, o.Strict, tls, env, o.Env, file, o.Flags)
 }
 
 // KeyNames lists all keys that have an effect.

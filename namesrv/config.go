@@ -52,6 +52,7 @@ type LoadOptions struct {
 	File   string // name of the file, for messages
 	Text   []byte // content of the file
 	Flags  []config.Setting
+	Env    []config.Setting         // beside the variables that Getenv gives; the file overrides them
 	Strict bool                     // an unknown key is an error, not a notice
 	Getenv func(name string) string // nil: os.Getenv
 }
@@ -85,12 +86,12 @@ func LoadConfig(o LoadOptions) (*Settings, []config.Notice, error) {
 		return nil, nil, err
 	}
 	env := config.EnvSettings(o.Getenv, map[string]string{"ROCKETMQ_HOME": "rocketmqHome"})
-	tls, err := daemon.TLSFile(file, o.Flags)
+	tls, err := daemon.TLSFile(o.Env, file, o.Flags)
 	if err != nil {
 		return nil, nil, err
 	}
 	defaults := DefaultConfig(o.Getenv("HOME"))
-	return keys().Load(defaults, o.Strict, tls, env, file, o.Flags)
+	return keys().Load(defaults, o.Strict, tls, env, o.Env, file, o.Flags)
 }
 
 // KeyNames lists all keys that have an effect.

@@ -20,9 +20,11 @@ import (
 	"runtime/debug"
 	"slices"
 	"strconv"
+	"syscall"
 
 	"rmq/broker"
 	"rmq/cmd/internal/process"
+	"rmq/engine"
 	"rmq/internal/config"
 	"rmq/internal/daemon"
 	"rmq/internal/run"
@@ -34,7 +36,7 @@ func main() {
 	os.Exit(realMain(os.Args[1:], os.Stdout, os.Stderr))
 }
 
-// withNamesrv is the one flag that is not a key of the configuration.
+// withNamesrv runs a name server in the same process.
 const withNamesrv = "--with-namesrv"
 
 const summary = "Stores messages and hands them out. " +
@@ -46,30 +48,32 @@ func realMain(args []string, stdout, stderr io.Writer) int {
 	}
 	both := slices.ContainsFunc(args, isBoth)
 
-	// Apache's guides pass --enable-proxy. The gRPC port is open without it.
-	args = slices.DeleteFunc(slices.Clone(args), func(arg string) bool {
-		return arg == "--enable-proxy"
-	})
-	args = slices.DeleteFunc(args, isBoth)
+	args = slices.DeleteFunc(slices.Clone(args), isBoth)
 
+	var px proxyFlags
 	d := &process.Daemon{
 		Name:    "mqbroker",
 		Summary: summary,
 		Keys:    broker.KeyNames(),
 		Load: func(f *process.Flags) (*process.Loaded, error) {
-			return load(f, both)
+			return load(f, &px, both)
 		},
+		Flags:   px.add,
+		Aliases: proxyAliases,
 	}
 	return process.Main(d, args, stdout, stderr)
 }
 
 // read builds the settings from the flags, the environment and the file. both is set by --with-namesrv.
-func read(f *process.Flags, both bool) (*broker.Settings, []config.Notice, error) {
+func read(f *process.Flags, px *proxyFlags, both bool) (*broker.Settings, []config.Notice, error) {
+	getenv, aboutHome := f.Getenv("store", "storePathRootDir")
 	o := broker.LoadOptions{
 		File:   f.File,
 		Text:   f.Text,
-		Flags:  f.Settings,
+		Flags:  slices.Concat(px.over, f.Settings),
+		Env:    slices.Concat(f.Java, px.under),
 		Strict: f.Strict,
+		Getenv: getenv,
 	}
 	settings, notices, err := broker.LoadConfig(o)
 	if err == nil && both && len(settings.Get().NamesrvAddr) == 0 {
@@ -83,14 +87,21 @@ func read(f *process.Flags, both bool) (*broker.Settings, []config.Notice, error
 	if err != nil {
 		return nil, nil, err
 	}
+	if settings.Origin("storePathRootDir") == config.Default {
+		notices = append(notices, aboutHome...)
+	}
+	notices = append(notices, px.notices(settings.Get())...)
 
 	settings, kept, err := broker.WithKeptChanges(settings)
 	return settings, append(notices, kept...), err
 }
 
 // load reads the configuration and returns a broker that is ready to start.
-func load(f *process.Flags, both bool) (*process.Loaded, error) {
-	settings, notices, err := read(f, both)
+func load(f *process.Flags, px *proxyFlags, both bool) (*process.Loaded, error) {
+	if err := px.read(f); err != nil {
+		return nil, err
+	}
+	settings, notices, err := read(f, px, both)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +122,7 @@ func load(f *process.Flags, both bool) (*process.Loaded, error) {
 		Strange: settings.Understood(),
 		Print:   settings.Append,
 		Start: func(ctx context.Context, log *daemon.Log) (*process.Running, error) {
-			r, b, err := start(ctx, settings, file, both, log)
+			r, b, err := start(ctx, settings, file, both, px.wanted(), log)
 			if err != nil {
 				return nil, err
 			}
@@ -119,7 +130,7 @@ func load(f *process.Flags, both bool) (*process.Loaded, error) {
 				if err := f.Read(); err != nil {
 					return err
 				}
-				next, _, err := read(f, both)
+				next, _, err := read(f, px, both)
 				if err != nil {
 					return err
 				}
@@ -141,12 +152,12 @@ func (e *diskFailure) Unwrap() error { return e.err }
 func (e *diskFailure) ExitCode() int { return 5 }
 
 // start starts the broker and its gRPC proxy and, if both is set, a name server. If one of them fails to start, it
-// stops those that are already running.
+// stops those that are already running. proxyWanted is set if the command line asks for the proxy.
 func start(
 	ctx context.Context,
 	settings *broker.Settings,
 	file string,
-	both bool,
+	both, proxyWanted bool,
 	log *daemon.Log,
 ) (*process.Running, *broker.Broker, error) {
 	c := settings.Get()
@@ -212,7 +223,7 @@ func start(
 		return nil, nil, err
 	}
 
-	return &process.Running{
+	r := &process.Running{
 		Role:    "broker",
 		Host:    c.BindAddress,
 		Port:    c.ListenPort,
@@ -228,24 +239,34 @@ func start(
 		Failed:  failed,
 		Shutdown: func(ctx context.Context) error {
 			err := errors.Join(grpc.Shutdown(), b.Shutdown(ctx))
-
-			// The disk may fail during the shutdown, when the process no longer watches Failed.
-			var disk *diskFailure
-			select {
-			case f := <-failed:
-				errors.As(f, &disk)
-			default:
-			}
-			if disk != nil {
-				err = errors.Join(err, disk)
-			}
-
+			err = withDiskFailure(err, failed)
 			if ns != nil {
 				err = errors.Join(err, ns.Shutdown(ctx))
 			}
 			return err
 		},
-	}, b, nil
+	}
+	switch {
+	case grpc != nil && proxyWanted:
+		r.Boot += "\n" + proxyBoot
+	case grpc == nil && c.GRPCPort != 0 && (proxyWanted || settings.Origin("grpcServerPort") != config.Default):
+		reportTakenPort(r, c.GRPCPort, log)
+	}
+	return r, b, nil
+}
+
+// withDiskFailure marks the error of a shutdown if the disk has failed. The process no longer watches failed by then.
+func withDiskFailure(err error, failed <-chan error) error {
+	select {
+	case disk := <-failed:
+		return errors.Join(err, disk)
+	default:
+	}
+	// The broker stops reporting failures before it saves its tables and closes the store.
+	if errors.Is(err, engine.ErrPoisoned) || errors.Is(err, syscall.EIO) {
+		return &diskFailure{err}
+	}
+	return err
 }
 
 // boot returns the line that scripts wait for to see that the broker is up. Its wording is Apache's.

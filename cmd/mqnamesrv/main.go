@@ -66,14 +66,16 @@ func load(f *process.Flags) (*process.Loaded, error) {
 func read(
 	f *process.Flags,
 ) (settings *namesrv.Settings, notices []config.Notice, store string, err error) {
+	getenv, aboutHome := f.Getenv("namesrv", "kvConfigPath")
 	o := namesrv.LoadOptions{
 		File:   f.File,
 		Text:   f.Text,
 		Flags:  f.Settings,
+		Env:    f.Java,
 		Strict: f.Strict,
+		Getenv: getenv,
 	}
-	home, _ := os.UserHomeDir() // without one the paths are relative
-	store = namesrv.DefaultConfig(home).ConfigStorePath
+	store = namesrv.DefaultConfig(getenv("HOME")).ConfigStorePath // without a home the paths are relative
 	for _, s := range f.Settings {
 		if s.Key == "configStorePath" {
 			store = s.Value
@@ -96,6 +98,9 @@ func read(
 	}
 
 	settings, notices, err = namesrv.LoadConfig(o)
+	if err == nil && settings.Origin("kvConfigPath") == config.Default {
+		notices = append(notices, aboutHome...)
+	}
 	return settings, notices, store, err
 }
 

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -21,7 +22,10 @@ type Flags struct {
 	Strict bool   // an unknown key is an error
 	// Settings are the keys that were given as flags, in order.
 	Settings []config.Setting
+	// Java are the keys that Java's options in the environment set. The file overrides them.
+	Java []config.Setting
 
+	userHome *config.Setting // -Duser.home; nil if it is not set
 	notices  []config.Notice // about arguments that have no effect
 	printAll bool            // -p
 	printTop bool            // -m
@@ -50,8 +54,9 @@ func (k keyFlag) Set(value string) error {
 // nameServers is the key that -n sets.
 const nameServers = "namesrvAddr"
 
-// parse parses the arguments of a daemon that has these keys. A flag may have Java's spelling or ours.
-func parse(name string, keys, args []string) (*Flags, *pflag.FlagSet, error) {
+// parse parses the arguments of a daemon. A flag may have Java's spelling or ours.
+func parse(d *Daemon, args []string) (*Flags, *pflag.FlagSet, error) {
+	name, keys := d.Name, d.Keys
 	f := &Flags{}
 	set := pflag.NewFlagSet(name, pflag.ContinueOnError)
 	set.SetOutput(io.Discard)
@@ -72,6 +77,10 @@ func parse(name string, keys, args []string) (*Flags, *pflag.FlagSet, error) {
 		set.StringP(nameServers, "n", "", "accepted for old scripts: a name server asks no other")
 	}
 
+	if d.Flags != nil {
+		d.Flags(set, f)
+	}
+
 	// Every key is a flag too. They are hidden from the help, which refers to -p for the list.
 	for _, key := range keys {
 		if set.Lookup(key) == nil {
@@ -80,6 +89,10 @@ func parse(name string, keys, args []string) (*Flags, *pflag.FlagSet, error) {
 		}
 	}
 
+	args, err := spellOut(set, d, args)
+	if err != nil {
+		return nil, nil, err
+	}
 	if err := set.Parse(args); err != nil {
 		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 			known := []string{"configFile", "printConfigItem", "printImportantConfig", "strictConfig"}
@@ -122,6 +135,50 @@ func parse(name string, keys, args []string) (*Flags, *pflag.FlagSet, error) {
 		})
 	}
 	return f, set, f.Read()
+}
+
+// spellOut gives a second dash to the flags of several letters that have one, as Apache's programs accept them. So
+// pflag never reads -pm as -p -m, nor -namesrv as -n amesrv.
+func spellOut(set *pflag.FlagSet, d *Daemon, args []string) ([]string, error) {
+	args = slices.Clone(args)
+	for i := 0; i < len(args) && args[i] != "--"; i++ {
+		arg := args[i]
+		if len(arg) < 2 || arg[0] != '-' {
+			continue
+		}
+		name, _, hasValue := strings.Cut(strings.TrimLeft(arg, "-"), "=")
+		long := cmp.Or(d.Aliases[name], name)
+
+		var flag *pflag.Flag
+		switch {
+		case arg[1] == '-' || name == "":
+			flag = set.Lookup(name)
+		case len(name) == 1:
+			flag = set.ShorthandLookup(name)
+		case set.Lookup(long) != nil:
+			flag = set.Lookup(long)
+			args[i] = "--" + long + arg[1+len(name):]
+		case gluedValue(set, name):
+		case strings.HasPrefix(name, "D") || strings.HasPrefix(name, "X"):
+			return nil, fmt.Errorf("-%s is an option of Java: put it into JAVA_OPT_EXT, or see %s --help", name, d.Name)
+		default:
+			args[i] = "-" + arg // pflag rejects it as one flag
+		}
+		if flag != nil && flag.NoOptDefVal == "" && !hasValue {
+			i++ // its value may begin with a dash
+		}
+	}
+	return args, nil
+}
+
+// gluedValue reports whether word is a flag of one letter and its value, as in -cbroker.conf or -n10.0.0.1:9876.
+func gluedValue(set *pflag.FlagSet, word string) bool {
+	flag := set.ShorthandLookup(word[:1])
+	if flag == nil || flag.NoOptDefVal != "" {
+		return false
+	}
+	_, err := os.Stat(word[1:])
+	return err == nil || strings.ContainsAny(word, "./:")
 }
 
 // Read loads the current content of the file of -c, if there is one, into f.Text.

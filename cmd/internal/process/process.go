@@ -24,6 +24,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/spf13/pflag"
+
 	"rmq/auth"
 	"rmq/cmd/internal/zone"
 	"rmq/console"
@@ -88,6 +90,9 @@ type Daemon struct {
 	Summary string   // a sentence for the help
 	Keys    []string // of its configuration
 	Load    func(f *Flags) (*Loaded, error)
+
+	Flags   func(set *pflag.FlagSet, f *Flags) // adds flags that are not keys; may be nil
+	Aliases map[string]string                  // the names of flags, by Apache's abbreviations of two letters
 }
 
 // Loaded is a program whose configuration was read.
@@ -130,7 +135,7 @@ func Main(d *Daemon, args []string, stdout, stderr io.Writer) int {
 		return ExitRefused
 	}
 
-	f, set, err := parse(d.Name, d.Keys, args)
+	f, set, err := parse(d, args)
 	if err != nil {
 		return refuse(err)
 	}
@@ -143,6 +148,7 @@ func Main(d *Daemon, args []string, stdout, stderr io.Writer) int {
 		return ExitOK
 	}
 
+	f.readJava(d.Keys)
 	l, err := d.Load(f)
 	if err != nil {
 		refuse(err)
@@ -245,15 +251,15 @@ func serve(l *Loaded, file string, log *daemon.Log, stdout io.Writer) (code int,
 		case failed = <-r.Failed:
 			log.Error("failed", "err", failed)
 			code = ExitFailed
-			if c, ok := errors.AsType[ExitCoder](failed); ok {
-				code = c.ExitCode()
-			}
 		}
 	}
 
 	// Restore the default handling, so that a second signal ends the process at once.
 	stop()
 	err = errors.Join(failed, shutdown(r))
+	if c, ok := errors.AsType[ExitCoder](err); ok {
+		code = c.ExitCode()
+	}
 	if pages != nil {
 		// A request for a long profile must not delay the exit.
 		short, cancel := context.WithTimeout(context.Background(), time.Second)

@@ -44,6 +44,7 @@ func TestEnd(t *testing.T) {
 	}{
 		{"poison", poison{}, nil, 5, "mqfake: the log is damaged\n", "shut down"},
 		{"other", errors.New("boom"), nil, ExitFailed, "mqfake: boom\n", "shut down"},
+		{"poison at the stop", errors.New("boom"), poison{}, 5, "mqfake: boom; the log is damaged\n", "shut down"},
 		{"poison, stuck", poison{}, context.DeadlineExceeded, 5, "mqfake: the log is damaged; context deadline exceeded\n", "shut down"},
 	} {
 		home := t.TempDir()
@@ -115,7 +116,7 @@ func TestNoPlaceForPIDFile(t *testing.T) {
 
 // Proves that -n and the keys are settings, in either spelling and in order.
 func TestFlags(t *testing.T) {
-	f, _, err := parse("mqfake", []string{"rocketmqHome", "namesrvAddr"}, []string{"-n", "a:1", "--rocketmqHome=/x", "--rocketmq-home=/y"})
+	f, _, err := parse(&Daemon{Name: "mqfake", Keys: []string{"rocketmqHome", "namesrvAddr"}}, []string{"-n", "a:1", "--rocketmqHome=/x", "--rocketmq-home=/y"})
 	require.NoError(t, err)
 	var got []string
 	for _, s := range f.Settings {

@@ -48,6 +48,8 @@ type Refusal struct {
 // Session holds the authenticated user of one connection. Not for concurrent use.
 type Session struct {
 	From netip.Addr
+	// Claimed is the address of a client for which the peer says it forwards, if any. Policies must allow it as well.
+	Claimed netip.Addr
 
 	checked *Rules // in force when the last request was checked
 	proven  bool   // that request was authenticated as key
@@ -247,12 +249,23 @@ func (s *Session) allowed(needs []Need) *Refusal {
 		if n.Type == ClusterResource {
 			n.Name = []byte(s.rules.Cluster)
 		}
-		if !s.who.allows(n, s.From) {
-			text := fmt.Sprintf("user %s has no right to %s %s:%s from %s",
-				s.key, n.Actions, n.Type, short(string(n.Name)), s.From)
-			text += s.grant(n)
-			return &Refusal{"access denied: " + text, text}
+		from := s.From
+		claimAllowed := s.Claimed.IsValid() && s.who.allows(n, s.Claimed)
+		if s.Claimed.IsValid() && !claimAllowed {
+			from = s.Claimed
 		}
+		if s.who.allows(n, from) {
+			continue
+		}
+
+		text := fmt.Sprintf("user %s has no right to %s %s:%s from %s",
+			s.key, n.Actions, n.Type, short(string(n.Name)), from)
+		if claimAllowed {
+			text += fmt.Sprintf(", which forwards for %s: give all brokers the same "+
+				"innerClientAuthenticationCredentials, so that they trust each other with addresses", s.Claimed)
+		}
+		text += s.grant(n)
+		return &Refusal{"access denied: " + text, text}
 	}
 	return nil
 }
@@ -303,6 +316,7 @@ func (s *Session) identify(r *Rules, req *protocol.Command, message bool) *Refus
 	if s.rules != r || string(key) != s.key {
 		*s = Session{
 			From:    s.From,
+			Claimed: s.Claimed,
 			checked: r,
 			rules:   r,
 			key:     string(key),

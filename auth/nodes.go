@@ -99,6 +99,13 @@ func (c *NodeConfig) CheckNode(req *protocol.Command, nonce string) *Refusal {
 	}
 }
 
+// FromNode reports whether a request is signed with the credentials of the nodes. Without credentials none is.
+func (c *NodeConfig) FromNode(req *protocol.Command) bool {
+	keys, _ := c.Keys() // they were reviewed
+	secrets := keys.Secrets(req.GetString(fieldAccessKey))
+	return len(secrets) > 0 && newSigner(secrets...).verify(req)
+}
+
 // Listening describes for people which ports are reachable from where, and what protects them. users is set if clients
 // need a user. A name server has no ports for nodes: brokers register at its port for clients.
 func (c *NodeConfig) Listening(address string, users bool, clients, nodes []int) string {

@@ -5,7 +5,7 @@ import "net"
 // ServeConn serves a connection made within the process, as if a client had connected to listenPort. It closes conn
 // in any case.
 func (b *Broker) ServeConn(conn net.Conn) error {
-	return b.server.ServeConn(conn, listenerMain)
+	return b.server.ServeInProcess(conn, listenerMain)
 }
 
 // Leads reports whether this node takes messages for its name.
@@ -15,3 +15,6 @@ func (b *Broker) Leads() bool { return b.leads.Load() }
 func (b *Broker) LeaderAddr() string {
 	return b.roles.newest().Client
 }
+
+// Memory returns the bytes of memory that the process may use: its limit, or else all of the machine.
+func (b *Broker) Memory() int64 { return b.hostMemory }

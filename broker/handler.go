@@ -165,6 +165,8 @@ func (b *Broker) registerOwn() {
 	b.register(protocol.RequestEndTransaction, familyTransaction, mayEnd, b.endTransaction)
 	b.routes.find(int32(protocol.RequestEndTransaction)).now = b.endNow
 
+	b.register(protocol.RequestForwardFor, familyReader, auth.Anyone, b.forwardFor)
+
 	b.registerHot(protocol.RequestPullMessage, familyPull, auth.Pull, b.servePull)
 	b.registerHot(protocol.RequestLitePullMessage, familyLitePull, auth.Pull, b.servePull)
 
@@ -226,7 +228,8 @@ type connState struct {
 	ops  []*sendOp        // gathered, to be submitted when the input runs dry
 	vec  []*engine.Append // the appends of ops
 
-	parking atomic.Bool // sends wait in parked, and later ones must not overtake them
+	claimed atomic.Pointer[netip.AddrPort] // the client that an unproven FORWARD_FOR has named
+	parking atomic.Bool                    // sends wait in parked, and later ones must not overtake them
 
 	mu       sync.Mutex
 	inflight sendList

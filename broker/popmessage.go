@@ -172,6 +172,9 @@ func (p *popCall) check() *refusal {
 	if no, _ := b.checkConsumer(&p.filter, []byte(h.ConsumerGroup), []byte(h.Topic)); no != nil {
 		return no
 	}
+	if h.OrderOfGroup && p.filter.group.ConsumeMessageOrderly {
+		h.Order = true
+	}
 	if h.QueueID >= p.filter.topic.ReadQueueNums {
 		remark := fmt.Sprintf("queueId[%d] is illegal, topic:[%s] topicConfig.readQueueNums:[%d]",
 			h.QueueID, h.Topic, p.filter.topic.ReadQueueNums)

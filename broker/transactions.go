@@ -361,7 +361,7 @@ func (h transactionHost) Ask(c *transaction.Check) error {
 	// Any user may join the group as a producer, and the request contains the message. So only members that may send to
 	// its topic get the request.
 	may := func(ch *clientChannel) bool {
-		return h.Users.guard.Grants(ch.User, ch.Conn.RemoteAddr().Addr(), m.Topic, auth.Pub)
+		return h.grants(ch, m.Topic, auth.Pub)
 	}
 	err := errors.New("no producer of the group is online")
 	for range askTries {

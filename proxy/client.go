@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
+	"strings"
 	"sync"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"rmq/auth"
 	"rmq/proxy/v2"
@@ -16,8 +16,12 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// clientKey identifies a client. It includes the user, so that one user cannot take over another's client by its id.
-type clientKey struct{ id, user string }
+// clientKey identifies a client. It includes the user and the address, by which brokers judge its requests, so that
+// nobody gets the rights of another client by using its id.
+type clientKey struct {
+	id, user string
+	host     netip.Addr
+}
 
 // client is one client, with a connection of its own to each broker that it uses. It is gone once it has neither called
 // nor had a stream for a while. Its connections are then closed, and brokers forget it like any other client.
@@ -27,19 +31,23 @@ type client struct {
 	clientKey
 	from    netip.AddrPort
 	version int32
+	began   time.Time // its first call
+	// oneAddress is set for a library that cannot go on with the next address of a queue.
+	oneAddress bool
+	place      *share // of limits.clients
 
-	signing sync.Mutex
-	signer  *auth.Signer // nil: requests go unsigned
+	signing     sync.Mutex
+	credentials auth.Credentials
+	signer      *auth.Signer // nil: requests go unsigned
 
 	mu       sync.Mutex
 	language protocol.Language
 	links    map[string]*remoting.Conn // by the address of the broker, "" for the one in this process
-	settings *v2.Settings              // the last that the client has sent; nil after a restart, until it resends them
-	settled  int64                     // when it sent them, ms
-	group    *v2.Resource              // the group of a consumer, while settings is nil
-	stream   *telemetry                // nil: there is none
-	looked   map[string]time.Time      // the last look into the retry topic, by group; see sentBack
-	seen     time.Time                 // its last call, or the end of its stream
+	role     role
+	stream   *telemetry // nil: there is none
+	looked   time.Time  // its last look into the retry topic; see sentBack
+	seen     time.Time  // its last call, or the end of its stream
+	waiting  int        // receives under way
 	gone     bool
 }
 
@@ -52,29 +60,44 @@ func (s *Server) client(ctx context.Context) (*client, *v2.Status) {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.stopped {
-		return nil, statusf(v2.Code_INTERNAL_SERVER_ERROR, "the broker is shutting down")
-	}
 	c := s.clients[who.clientKey]
 	if c == nil {
-		c = &client{
-			s:         s,
-			clientKey: who.clientKey,
-			from:      who.from,
-			language:  protocol.ParseLanguage(who.language),
-			version:   versionNumber(who.version),
-			links:     map[string]*remoting.Conn{},
+		place := &s.connectionOf(ctx).clients
+		if !place.take(1, 0) {
+			return nil, statusf(v2.Code_TOO_MANY_REQUESTS,
+				"this connection has as many client ids as the memory of the broker allows: "+
+					"use fewer, or raise memoryLimit")
 		}
-		if who.credentials.AccessKey != "" {
-			c.signer = auth.NewSigner(who.credentials)
+		language := protocol.ParseLanguage(who.language)
+		c = &client{
+			s:          s,
+			clientKey:  who.clientKey,
+			from:       who.from,
+			language:   language,
+			version:    versionNumber(who.version),
+			oneAddress: needsOneAddress(language, who.version),
+			place:      place,
+			began:      time.Now(),
+			links:      map[string]*remoting.Conn{},
 		}
 		s.clients[who.clientKey] = c
 	}
+	c.signWith(who.credentials)
 
 	c.mu.Lock()
 	c.seen = time.Now()
 	c.mu.Unlock()
 	return c, nil
+}
+
+// signWith sets the credentials for the client's requests. The password of its user may have changed.
+func (c *client) signWith(credentials auth.Credentials) {
+	c.signing.Lock()
+	defer c.signing.Unlock()
+	if credentials != c.credentials {
+		c.credentials = credentials
+		c.signer = auth.NewSigner(credentials)
+	}
 }
 
 // A client without a stream counts as gone after so long without a call. Clients send a heartbeat every 10 s, that for
@@ -94,9 +117,10 @@ func (s *Server) sweep(now time.Time) {
 		if c.language == protocol.Rust {
 			silence = rustSilence
 		}
-		c.gone = c.stream == nil && now.Sub(c.seen) > silence
+		c.gone = c.stream == nil && c.waiting == 0 && now.Sub(c.seen) > silence
 		if c.gone {
 			delete(s.clients, key)
+			c.place.release(1)
 			gone = append(gone, c)
 		}
 		c.mu.Unlock()
@@ -113,6 +137,7 @@ func (c *client) leave() {
 	c.s.mu.Lock()
 	if c.s.clients[c.clientKey] == c {
 		delete(c.s.clients, c.clientKey)
+		c.place.release(1)
 	}
 	c.s.mu.Unlock()
 
@@ -133,59 +158,47 @@ func (c *client) hangUp() {
 	}
 }
 
-// current returns the settings that the client has sent last, nil if there are none, and the group that it has named
-// without settings.
-func (c *client) current() (*v2.Settings, *v2.Resource) {
+// stay keeps the client from being forgotten until the result is called.
+func (c *client) stay() (done func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.settings, c.group
+	c.waiting++
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.waiting--
+		c.seen = time.Now()
+	}
 }
 
-// takesOneAddress reports whether the client fails for a queue with several addresses, as the client for Node does.
-// Until its settings arrive, that client has the language HTTP.
-func (c *client) takesOneAddress() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.language == protocol.HTTP || c.language == protocol.NodeJS
+// needsOneAddress reports whether a library fails for a queue with several addresses of which one is down. That for C#
+// uses only the first, and that for Go before 5.1.3 has to reach all. That for Node, which calls its language HTTP,
+// takes no list at all.
+func needsOneAddress(language protocol.Language, version string) bool {
+	switch language {
+	case protocol.HTTP, protocol.NodeJS, protocol.DotNet:
+		return true
+	case protocol.Go:
+		v := make([]int, 3)
+		// A version that cannot be read counts as old.
+		_, _ = fmt.Sscanf(strings.TrimPrefix(version, "v"), "%d.%d.%d", &v[0], &v[1], &v[2])
+		return slices.Compare(v, []int{5, 1, 3}) < 0
+	}
+	return false
 }
 
-// due reports whether the client's last look into the retry topic of a group was at least period ago. If so, it
+// due reports whether the client's last look into the retry topic of its group was at least period ago. If so, it
 // records a new look.
-func (c *client) due(group string, period time.Duration) bool {
+func (c *client) due(period time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	now := time.Now()
-	if now.Sub(c.looked[group]) < period {
+	if now.Sub(c.looked) < period {
 		return false
 	}
-	if c.looked == nil {
-		c.looked = map[string]time.Time{}
-	}
-	c.looked[group] = now
+	c.looked = now
 	return true
-}
-
-// since returns the time at which the client last sent its settings, in ms.
-func (c *client) since() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.settled
-}
-
-// adopt stores a copy of the client's settings.
-func (c *client) adopt(s *v2.Settings) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.settings = proto.CloneOf(s)
-	c.settled = time.Now().UnixMilli()
-
-	// The settings override the language in the headers, where the client for Node sends HTTP.
-	if ua := s.GetUserAgent(); ua != nil {
-		if l, ok := languages[ua.Language]; ok {
-			c.language = l
-		}
-	}
 }
 
 // link returns the connection to the broker at addr, "" for the one in this process. A new one begins with a heartbeat,
@@ -265,35 +278,9 @@ func (c *client) sign(req *protocol.Command) {
 		req.Serialize = protocol.Binary
 	}
 
-	if c.signer == nil {
-		return
-	}
 	c.signing.Lock()
 	defer c.signing.Unlock()
-	c.signer.Sign(req)
-}
-
-// everywhere sends a request to all brokers that the client uses, including the one of this process, and returns the
-// first failure. It calls request once for each broker; nil means that there is nothing to send.
-func (c *client) everywhere(ctx context.Context, request func() *protocol.Command) *v2.Status {
-	addrs := map[string]bool{c.s.home(): true}
-	c.mu.Lock()
-	for addr := range c.links {
-		addrs[addr] = true
+	if c.signer != nil {
+		c.signer.Sign(req)
 	}
-	c.mu.Unlock()
-
-	outcome := statusOK
-	for addr := range addrs {
-		req := request()
-		if req == nil {
-			continue
-		}
-		resp, err := c.call(ctx, addr, req)
-		st := statusOf(resp, err)
-		if st.Code != v2.Code_OK && outcome == statusOK {
-			outcome = st
-		}
-	}
-	return outcome
 }

@@ -52,7 +52,8 @@ func (s *Server) caller(ctx context.Context) (*caller, *v2.Status) {
 	if p, ok := peer.FromContext(ctx); ok {
 		if tcp, ok := p.Addr.(*net.TCPAddr); ok {
 			from := tcp.AddrPort()
-			c.from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
+			c.host = from.Addr().Unmap()
+			c.from = netip.AddrPortFrom(c.host, from.Port())
 		}
 	}
 
@@ -72,6 +73,9 @@ func (s *Server) caller(ctx context.Context) (*caller, *v2.Status) {
 	if c.id == "" {
 		return nil, statusf(v2.Code_CLIENT_ID_REQUIRED, "the call has no client id: send it in the header %s",
 			headerClientID)
+	}
+	if len(c.id) > maxIDBytes {
+		return nil, statusf(v2.Code_BAD_REQUEST, "the client id has %d bytes, the limit is %d", len(c.id), maxIDBytes)
 	}
 	return c, nil
 }

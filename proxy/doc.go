@@ -5,18 +5,22 @@
 // there. So access control, limits, listings of clients and the state of consumers work as for all other clients. For
 // a queue of another broker the client gets a connection to that broker.
 //
-//	server transport     the port, with TLS and without; calls that fail
-//	listener refusals    the limit of connections; refusals in the log
+//	server transport     the port, with TLS and without
+//	listener limits      connections, and the memory that they share (quota)
+//	call codec           reading a request and writing a response within those limits
 //	client link          one client and its connections to brokers
 //	credentials          the identity of a caller
-//	telemetry            the stream for a client's settings and the broker's commands
+//	namespace            the names of its topics and groups at the brokers
+//	telemetry register   the stream for its settings; its registration with the brokers
+//	inspect              questions of administrators to a consumer
 //	route away           the brokers of a topic, and which of them gets a message
-//	leader nodes         finding the leader of a broker; the addresses of all its nodes
+//	metadata memo        the configuration of topics and groups at other brokers
+//	leader nodes         finding the leader of a broker; the addresses that a client gets
 //	send transaction     producers
-//	receive message      consumers; a stored message in the form of this interface
-//	receipt              the handle with which a consumer acknowledges a message
+//	receive deliver ack  consumers
+//	message receipt      a stored message in the form of this interface, and the handle that acknowledges it
 //	lite                 consumers of lite topics
-//	status               outcomes of remoting requests as codes of this interface
+//	status refusals      outcomes of remoting requests as codes of this interface, and in the log
 //
 // The interface is in v2/service.proto; "make proto" generates the code for it.
 package proxy

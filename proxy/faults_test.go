@@ -195,18 +195,8 @@ func TestNewQueues(t *testing.T) {
 // Proves that a simple consumer, which asks one broker at a time, gets what another one has at once, and what comes there while it waits.
 func TestTwoBrokers(t *testing.T) {
 	t.Parallel()
-	second := newPlace(t, "brokerName", "broker-b")
-	a, b := newPlace(t).start(t), second.start(t)
-	topic := protocol.NewTopicConfig("t", 1)
-	known := &route{topic: topic, read: time.Now().Add(time.Hour)}
-	for _, at := range []struct {
-		name, addr string
-		b          *running
-	}{{"broker-a", "", a}, {"broker-b", fmt.Sprint("127.0.0.1:", second.port), b}} {
-		require.NoError(t, at.b.b.Topics.Put(t.Context(), topic))
-		known.brokers = append(known.brokers, brokerQueues{QueueData: protocol.QueueData{BrokerName: at.name, ReadQueueNums: 1, WriteQueueNums: 1, Perm: topic.Perm}, addr: at.addr})
-	}
-	a.s.routes.of["t"] = known
+	a, b := newPlace(t).start(t), newPlace(t, "brokerName", "broker-b").start(t)
+	a.routeTo(t, "t", a, b)
 	u, producer := a.user(t, "c1"), b.user(t, "p1")
 	_, st := u.receive("g", "t", 0, nil)
 	require.Equal(t, v2.Code_MESSAGE_NOT_FOUND, st.Code, st.Message)

@@ -2,16 +2,18 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"net"
 
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 
-// connect makes a connection for c to the broker at addr, "" for the one in this process.
+// connect makes a connection for c to the broker at addr, "" for the one in this process. Either way the broker judges
+// its requests by the address of the client.
 func (s *Server) connect(ctx context.Context, c *client, addr string) (l *remoting.Conn, err error) {
 	if addr != "" {
-		l, err = s.out.Dial(ctx, addr)
+		l, err = s.dial(ctx, c, addr)
 	} else {
 		near, far := net.Pipe()
 		brokerEnd := &inside{Conn: far, from: net.TCPAddrFromAddrPort(c.from)}
@@ -24,6 +26,27 @@ func (s *Server) connect(ctx context.Context, c *client, addr string) (l *remoti
 		l.SetState(c)
 	}
 	return l, err
+}
+
+// dial connects to another broker, and names the client whose requests will follow.
+func (s *Server) dial(ctx context.Context, c *client, addr string) (*remoting.Conn, error) {
+	l, err := s.out.Dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+
+	req := protocol.NewRequest(protocol.RequestForwardFor)
+	req.Add(protocol.ExtForwardedFor, c.from.String())
+	s.signAsNode(req)
+	resp, err := l.Call(ctx, req)
+	// Apache's brokers and earlier releases do not know the request, and judge the address of this node.
+	if err == nil && resp.Code == int32(protocol.ResponseSystemBusy) {
+		err = resp.Err()
+	}
+	if err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
 }
 
 // inside is the broker's end of a connection within the process. It has the address of the client.
@@ -55,16 +78,16 @@ func (h fromBroker) Serve(l *remoting.Conn, req *protocol.Command) {
 		return
 	}
 
-	code := protocol.RequestCode(req.Code)
-	if code == protocol.RequestCheckTransactionState {
+	switch protocol.RequestCode(req.Code) {
+	case protocol.RequestCheckTransactionState:
 		c.recover(req)
-		return
-	}
-	if code == protocol.RequestNotifyUnsubscribeLite {
+	case protocol.RequestNotifyUnsubscribeLite:
 		c.lose(req.GetString("liteTopic"))
-		return
-	}
-	if !req.IsOneway() {
+	case protocol.RequestGetConsumerRunningInfo:
+		c.answerLater(l, req, c.runningInfo)
+	case protocol.RequestConsumeMessageDirectly:
+		c.answerLater(l, req, c.consumeDirectly)
+	default:
 		remark := "the client " + c.id + " speaks gRPC, and cannot be asked this"
 		l.Reply(req, protocol.NewResponse(req, protocol.ResponseRequestCodeNotSupported, remark))
 	}

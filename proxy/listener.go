@@ -3,19 +3,19 @@ package proxy
 import (
 	"net"
 	"net/netip"
-	"slices"
 	"sync"
+	"time"
 )
 
-// listener closes new connections of an address that has maxConnectionsPerAddress of them, as the other ports do.
-// It does not wrap connections to notice their end, because gRPC frees the read buffer of an idle connection only if
-// that is a *net.TCPConn.
+// listener keeps the state of each connection, and closes new ones beyond the limits. It does not wrap connections to
+// notice their end, because gRPC frees the read buffer of an idle connection only if that is a *net.TCPConn.
 type listener struct {
 	net.Listener
 	s *Server
 
 	mu    sync.Mutex
-	conns map[netip.Addr][]*net.TCPConn // closed ones count until the next sweep
+	conns map[net.Conn]*connection // closed ones count until the next sweep
+	hosts map[netip.Addr]*share    // of limits.conns
 }
 
 // Accept implements net.Listener.
@@ -26,42 +26,80 @@ func (l *listener) Accept() (net.Conn, error) {
 		if !ok {
 			return conn, err
 		}
-
-		remote := tcp.RemoteAddr().(*net.TCPAddr)
-		from := remote.AddrPort().Addr().Unmap()
-		limit := l.s.broker.Config().MaxConns
-		if l.admit(from, tcp, limit) {
+		why := l.admit(tcp)
+		if why == "" {
 			return conn, nil
 		}
 
 		_ = conn.Close() // nothing was read or written
-		if l.s.told.Due("connections " + from.String()) {
-			l.s.log.Warn("a gRPC connection was closed: its address has as many as maxConnectionsPerAddress allows",
-				"peer", from, "limit", limit)
+		if from := hostOf(tcp); l.s.told.Due("connections " + from.String()) {
+			l.s.log.Warn("a gRPC connection was closed: its address has as many as "+why, "peer", from)
 		}
 	}
 }
 
-// admit counts a connection, unless its address has reached limit. A limit of 0 means none.
-func (l *listener) admit(from netip.Addr, conn *net.TCPConn, limit int) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if limit > 0 && len(l.conns[from]) >= limit {
-		return false
-	}
-	l.conns[from] = append(l.conns[from], conn)
-	return true
+// hostOf returns the address of the peer.
+func hostOf(tcp *net.TCPConn) netip.Addr {
+	return tcp.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 }
 
-// sweep forgets the connections that gRPC has closed.
-func (l *listener) sweep() {
+// admit counts a connection, or returns the limit that its address has reached.
+func (l *listener) admit(tcp *net.TCPConn) (why string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for from, conns := range l.conns {
-		l.conns[from] = slices.DeleteFunc(conns, isClosed)
-		if len(l.conns[from]) == 0 {
-			delete(l.conns, from)
+
+	from := hostOf(tcp)
+	host := l.hosts[from]
+	if host == nil {
+		host = &share{q: &l.s.limits.conns}
+	}
+	open, _ := host.state()
+	if limit := l.s.broker.Config().MaxConns; limit > 0 && open >= int64(limit) {
+		return "maxConnectionsPerAddress allows"
+	}
+	if !host.take(1, 0) {
+		return "the memory of the broker allows: raise memoryLimit"
+	}
+	l.hosts[from] = host
+	l.conns[tcp] = l.s.limits.connection(tcp)
+	return ""
+}
+
+// find returns the state of a connection that Accept has returned; nil if it is closed.
+func (l *listener) find(conn net.Conn) *connection {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.conns[conn]
+}
+
+// sweep forgets the connections that gRPC has closed, and closes those whose client does not read.
+func (l *listener) sweep(now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for key, c := range l.conns {
+		if c.stalled(now) {
+			l.s.hangUpSlow(c, "reads no responses")
 		}
+		if !isClosed(c.tcp) {
+			continue
+		}
+
+		// gRPC drops the responses of a closed connection without returning their buffers.
+		c.unsent.end()
+		delete(l.conns, key)
+		from := hostOf(c.tcp)
+		host := l.hosts[from]
+		host.release(1)
+		if open, _ := host.state(); open == 0 {
+			delete(l.hosts, from)
+		}
+	}
+}
+
+// hangUpSlow closes a connection that keeps memory from others.
+func (s *Server) hangUpSlow(c *connection, what string) {
+	if c.tcp.Close() == nil && s.told.Due("slow "+hostOf(c.tcp).String()) {
+		s.log.Warn("a gRPC connection was closed: its client "+what, "peer", c.tcp.RemoteAddr(), "for", slowTime)
 	}
 }
 

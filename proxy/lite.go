@@ -16,33 +16,26 @@ func isLite(t v2.ClientType) bool {
 	return t == v2.ClientType_LITE_PUSH_CONSUMER || t == v2.ClientType_LITE_SIMPLE_CONSUMER
 }
 
-// parentOf returns the topic of a consumer of lite topics.
-func parentOf(s *v2.Settings) string {
-	for _, e := range s.GetSubscription().GetSubscriptions() {
-		return nameOf(e.Topic)
-	}
-	return ""
-}
-
 // checkLite refuses a consumer whose kind does not fit its group. For a consumer of lite topics it sends an empty
 // subscription to the brokers, which check it.
-func (c *client) checkLite(ctx context.Context, s *v2.Settings) *v2.Status {
-	group := nameOf(s.GetSubscription().GetGroup())
-	if !isLite(s.GetClientType()) {
-		if topic := c.s.groupConfig(group).LiteParent(); topic != "" {
+func (c *client) checkLite(ctx context.Context, r *role, group *protocol.SubscriptionGroupConfig) *v2.Status {
+	if !isLite(r.settings.GetClientType()) {
+		if topic := group.LiteParent(); topic != "" {
 			return statusf(v2.Code_ILLEGAL_CONSUMER_GROUP,
-				"the group %s consumes the lite topics of %s: use a LitePushConsumer, or another group", group, topic)
+				"the group %s consumes the lite topics of %s: use a LitePushConsumer, or another group",
+				r.group(), topic)
 		}
 		return nil
 	}
-	if parentOf(s) == "" {
+	topics := r.consumes()
+	if len(topics) == 0 {
 		return nil // its first subscription names the topic
 	}
 
 	st := c.subscribeLite(ctx, &protocol.LiteSubscription{
 		Action: protocol.LitePartialAdd,
-		Group:  group,
-		Topic:  parentOf(s),
+		Group:  r.group(),
+		Topic:  topics[0],
 	})
 	if st.Code == v2.Code_OK || st.Code >= v2.Code_TOO_MANY_REQUESTS {
 		return nil // a broker that is down is no reason to refuse the client
@@ -79,10 +72,11 @@ func (s *Server) syncLite(ctx context.Context, req *v2.SyncLiteSubscriptionReque
 			return statusf(v2.Code_ILLEGAL_LITE_TOPIC, "%v", err)
 		}
 	}
+	topic, group := c.names(ctx, req.GetTopic(), req.GetGroup())
 	return c.subscribeLite(ctx, &protocol.LiteSubscription{
 		Action:       req.GetAction().String(),
-		Group:        nameOf(req.GetGroup()),
-		Topic:        nameOf(req.GetTopic()),
+		Group:        group,
+		Topic:        topic,
 		LiteTopicSet: req.GetLiteTopicSet(),
 		OffsetOption: offsetOption(req.GetOffsetOption()),
 		Version:      req.GetVersion(),
@@ -108,8 +102,8 @@ func offsetOption(o *v2.OffsetOption) *protocol.OffsetOption {
 // Each broker needs it: a lite topic moves to another one when the route changes.
 func (c *client) subscribeLite(ctx context.Context, change *protocol.LiteSubscription) *v2.Status {
 	s := c.s
-	g := s.broker.Groups.Get(change.Group)
-	if g != nil && g.LiteParent() != "" && g.LiteParent() != change.Topic {
+	g := s.groupConfig(ctx, c, change.Group, change.Topic)
+	if g.LiteParent() != "" && g.LiteParent() != change.Topic {
 		return statusf(v2.Code_ILLEGAL_TOPIC, "the group %s is bound to the topic %s, not to %.255s",
 			change.Group, g.LiteParent(), change.Topic)
 	}
@@ -140,15 +134,16 @@ func (c *client) subscribeLite(ctx context.Context, change *protocol.LiteSubscri
 
 // leaveLite ends the subscriptions of a client that stops.
 func (c *client) leaveLite(ctx context.Context) {
-	s, _ := c.current()
-	if !isLite(s.GetClientType()) {
+	r := c.current()
+	topics := r.consumes()
+	if !isLite(r.settings.GetClientType()) || len(topics) == 0 {
 		return
 	}
 	// If this fails, the broker drops them after some minutes.
 	c.subscribeLite(ctx, &protocol.LiteSubscription{
 		Action: protocol.LiteCompleteRemove,
-		Group:  nameOf(s.GetSubscription().GetGroup()),
-		Topic:  parentOf(s),
+		Group:  r.group(),
+		Topic:  topics[0],
 	})
 }
 

@@ -2,6 +2,8 @@ package proxy
 
 import (
 	"context"
+	"maps"
+	"net"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -12,100 +14,159 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// nodes has the ports at which the nodes of a group serve clients of RocketMQ 5. Clients get the addresses of all of
-// them, and go to the next one when a node dies. Each node passes requests on to the leader.
+// nodes has the addresses at which the nodes of each broker serve clients of RocketMQ 5. A client that gets all of them
+// goes to the next one when a node dies. Each node passes requests on to the leader. Safe for concurrent use.
 type nodes struct {
-	mu     sync.Mutex
-	of     map[string]nodePort // by the remoting address of the node
-	groups map[string][]string // addresses that were seen under the name of a broker
-}
-
-// nodePort is the gRPC port of a node, 0 if it has none, and the time of the last query for it.
-type nodePort struct {
-	port int
-	read time.Time
+	mu    sync.Mutex
+	seen  map[string]map[string]time.Time // by broker and remoting address: when a route last had it
+	ports memo[int]                       // by remoting address; 0: none
 }
 
 const (
-	nodeAge  = time.Minute            // between two queries for the port of a node
-	nodeWait = 300 * time.Millisecond // for the answer to one
+	// nodeGrace is the time for which a node that has left the routes stays in the list. Clients treat a queue with
+	// other endpoints as another queue and begin anew there, which a restart of one node should not cause.
+	nodeGrace = 15 * time.Second
+	// nodeAge is the time between two queries for the port of a node.
+	nodeAge = 5 * time.Second
 )
 
-// all adds addrs to those that were seen under the name of a broker, and returns them. A node that is down stays in the
-// list: clients treat a queue with other endpoints as another queue, and drop their state of the old one.
-func (n *nodes) all(broker string, addrs []string) []string {
+// list notes the remoting addresses that a route has for a broker at now, and returns them in order with those that
+// have just left it. A new address replaces those: a node has come back elsewhere.
+func (n *nodes) list(broker string, addrs []string, now time.Time) []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.groups == nil {
-		n.groups = map[string][]string{}
-		n.of = map[string]nodePort{}
+	if n.seen == nil {
+		n.seen = map[string]map[string]time.Time{}
 	}
 
-	known := n.groups[broker]
-	for _, addr := range addrs {
-		if i, ok := slices.BinarySearch(known, addr); !ok {
-			// Earlier callers may still read the old slice.
-			known = slices.Insert(slices.Clone(known), i, addr)
-		}
+	seen := n.seen[broker]
+	isNew := func(addr string) bool {
+		return seen[addr].IsZero()
 	}
-	n.groups[broker] = known
-	return known
+	if seen == nil || slices.ContainsFunc(addrs, isNew) {
+		seen = map[string]time.Time{}
+		n.seen[broker] = seen
+	}
+	for _, addr := range addrs {
+		seen[addr] = now
+	}
+	maps.DeleteFunc(seen, func(_ string, last time.Time) bool {
+		return now.Sub(last) > nodeGrace
+	})
+	return slices.Sorted(maps.Keys(seen))
 }
 
-// endpoints returns the gRPC addresses of the nodes with the name of a broker. It returns nil if there is only one, or
-// if they have host names: a client accepts only one host name.
-func (n *nodes) endpoints(ctx context.Context, c *client, broker string, addrs []string) *v2.Endpoints {
-	addrs = n.all(broker, addrs)
-	if len(addrs) < 2 {
+// addresses returns the gRPC addresses of a broker that has several nodes. It leaves out nodes with host names, since
+// a client accepts only one host name.
+func (s *Server) addresses(ctx context.Context, c *client, b *brokerQueues) (all []netip.AddrPort) {
+	listed := s.nodes.list(b.BrokerName, b.nodes, time.Now())
+	if len(listed) < 2 {
 		return nil
 	}
-
-	e := &v2.Endpoints{Scheme: v2.AddressScheme_IPv4}
-	for _, addr := range addrs {
+	for _, addr := range listed {
 		at, err := netip.ParseAddrPort(addr)
-		port := n.port(ctx, c, addr)
-		if err != nil || port == 0 {
+		if err != nil {
 			continue
 		}
+		// A node that has left the routes keeps its port without a query, which could only delay the call.
+		age := nodeAge
+		if !slices.Contains(b.nodes, addr) {
+			age += nodeGrace
+		}
+		port := s.nodes.ports.get(addr, age, func(old int) int {
+			return s.portOf(ctx, c, addr, old)
+		})
+		if port != 0 {
+			all = append(all, netip.AddrPortFrom(at.Addr(), uint16(port)))
+		}
+	}
+	return all
+}
+
+// portOf asks a node for its gRPC port. It returns old if the node does not answer.
+func (s *Server) portOf(ctx context.Context, c *client, addr string, old int) int {
+	var table protocol.KVTable
+	header := protocol.RuntimeInfoHeader{ReplicationOnly: true}
+	if s.query(ctx, c, addr, protocol.RequestGetBrokerRuntimeInfo, header, &table) != nil {
+		return old
+	}
+	port, _ := strconv.Atoi(table.Table["grpcServerPort"]) // 0 for a node of an earlier version
+	return port
+}
+
+// endpoints returns the endpoints of each broker of a route, for a client that has called via.
+//
+// Only a client that has called a node by the node's own address can be expected to reach the others. Any other may be
+// behind a NAT, a load balancer or a tunnel, and keeps the address that it has called.
+func (s *Server) endpoints(ctx context.Context, c *client, r *route, via *v2.Endpoints) []*v2.Endpoints {
+	if len(via.GetAddresses()) == 0 {
+		via = s.ownEndpoints()
+	}
+	all := slices.Repeat([]*v2.Endpoints{via}, len(r.brokers))
+	called := addressesOf(via)
+	own := addressesOf(s.ownEndpoints())
+	direct := overlap(called, own)
+	if len(called) == 0 {
+		return all
+	}
+	if c.oneAddress {
+		// Of the addresses that it has called, this one is known to be alive.
+		if direct {
+			return slices.Repeat([]*v2.Endpoints{endpointsOf(own)}, len(r.brokers))
+		}
+		return all
+	}
+
+	lists := make([][]netip.AddrPort, len(r.brokers))
+	for i := range r.brokers {
+		lists[i] = s.addresses(ctx, c, &r.brokers[i])
+		direct = direct || overlap(called, lists[i])
+	}
+	for i, list := range lists {
+		if direct && len(list) > 1 {
+			all[i] = endpointsOf(list)
+		}
+	}
+	return all
+}
+
+func overlap(a, b []netip.AddrPort) bool {
+	return slices.ContainsFunc(a, func(at netip.AddrPort) bool {
+		return slices.Contains(b, at)
+	})
+}
+
+// addressesOf returns the addresses of endpoints, without those that have host names.
+func addressesOf(e *v2.Endpoints) (all []netip.AddrPort) {
+	for _, a := range e.GetAddresses() {
+		if ip, err := netip.ParseAddr(a.GetHost()); err == nil {
+			all = append(all, netip.AddrPortFrom(ip.Unmap(), uint16(a.GetPort())))
+		}
+	}
+	return all
+}
+
+// endpointsOf is the inverse of addressesOf.
+func endpointsOf(all []netip.AddrPort) *v2.Endpoints {
+	e := &v2.Endpoints{Scheme: v2.AddressScheme_IPv4}
+	for _, at := range all {
 		if at.Addr().Is6() {
 			e.Scheme = v2.AddressScheme_IPv6
 		}
-		e.Addresses = append(e.Addresses, &v2.Address{
-			Host: at.Addr().String(),
-			Port: int32(port),
-		})
-	}
-	if len(e.Addresses) < 2 {
-		return nil
+		e.Addresses = append(e.Addresses, &v2.Address{Host: at.Addr().String(), Port: int32(at.Port())})
 	}
 	return e
 }
 
-// port returns the gRPC port of a node, and queries it once in nodeAge. A node that does not answer keeps the port that
-// it had.
-func (n *nodes) port(ctx context.Context, c *client, addr string) int {
-	n.mu.Lock()
-	known := n.of[addr]
-	n.mu.Unlock()
-	if time.Since(known.read) < nodeAge {
-		return known.port
+// ownEndpoints returns the address under which this node is known in the cluster.
+func (s *Server) ownEndpoints() *v2.Endpoints {
+	host := s.broker.Config().BrokerIP1
+	port := s.Addr().(*net.TCPAddr).AddrPort().Port()
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return endpointsOf([]netip.AddrPort{netip.AddrPortFrom(ip, port)})
 	}
-
-	ctx, cancel := context.WithTimeout(ctx, nodeWait)
-	defer cancel()
-	req := protocol.NewRequest(protocol.RequestGetBrokerRuntimeInfo)
-	protocol.EncodeExt(req, protocol.RuntimeInfoHeader{ReplicationOnly: true})
-	c.sign(req)
-	var table protocol.KVTable
-	resp, err := c.s.out.Call(ctx, addr, req)
-	if err == nil && resp.Err() == nil && protocol.DecodeBody(resp.Body, &table) == nil {
-		known.port, _ = strconv.Atoi(table.Table["grpcServerPort"]) // 0 for a node of an earlier version
+	return &v2.Endpoints{
+		Scheme:    v2.AddressScheme_DOMAIN_NAME,
+		Addresses: []*v2.Address{{Host: host, Port: int32(port)}},
 	}
-
-	// Record a failed query too, so that a node that is down does not delay every call.
-	known.read = time.Now()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.of[addr] = known
-	return known.port
 }

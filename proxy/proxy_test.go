@@ -102,15 +102,47 @@ type user struct {
 	ctx context.Context
 }
 
-func (r *running) user(t *testing.T, id string) *user {
+func (r *running) user(t *testing.T, id string, options ...grpc.DialOption) *user {
 	t.Helper()
-	conn, err := grpc.NewClient("passthrough:"+r.s.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	options = append([]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, options...)
+	conn, err := grpc.NewClient("passthrough:"+r.s.Addr().String(), options...)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, conn.Close()) })
 	ctx, cancel := context.WithTimeout(t.Context(), eventually)
 	t.Cleanup(cancel)
 	ctx = metadata.AppendToOutgoingContext(ctx, headerClientID, id, headerLanguage, "JAVA", headerVersion, "5.2.1")
 	return &user{v2.NewMessagingServiceClient(conn), t, ctx}
+}
+
+// withUsers are the settings of a broker with access control.
+var withUsers = []string{"authenticationEnabled", "true", "authorizationEnabled", "true", "initAuthenticationUser", `{"username":"admin","password":"secret-1"}`}
+
+// signed makes u sign its calls.
+func (u *user) signed(name, secret string) *user {
+	const date = "20260102T030405Z"
+	mac := hmac.New(sha1.New, []byte(secret))
+	mac.Write([]byte(date))
+	u.ctx = metadata.AppendToOutgoingContext(u.ctx, headerDate, date, headerAuthorization,
+		fmt.Sprintf("MQv2-HMAC-SHA1 Credential=%s/cn/RocketMQ, SignedHeaders=x-mq-date-time, Signature=%X", name, mac.Sum(nil)))
+	return u
+}
+
+// routeTo creates a topic with one queue at the brokers, and gives r its route as a name server would.
+func (r *running) routeTo(t *testing.T, name string, brokers ...*running) {
+	topic := protocol.NewTopicConfig(name, 1)
+	known := &route{topic: topic, read: time.Now().Add(time.Hour)}
+	for _, at := range brokers {
+		require.NoError(t, at.b.Topics.Put(t.Context(), topic))
+		c := at.b.Config()
+		b := brokerQueues{QueueData: protocol.QueueData{BrokerName: c.BrokerName, ReadQueueNums: 1, WriteQueueNums: 1, Perm: topic.Perm}}
+		if at != r {
+			b.addr = fmt.Sprint("127.0.0.1:", c.ListenPort)
+		}
+		known.brokers = append(known.brokers, b)
+	}
+	r.s.routes.mu.Lock()
+	defer r.s.routes.mu.Unlock()
+	r.s.routes.of[name] = known
 }
 
 func named(name string) *v2.Resource { return &v2.Resource{Name: name} }
@@ -223,16 +255,8 @@ func TestQueueOfMessageGroup(t *testing.T) {
 // Proves that with access control a call needs the signature of a user, who can do no more than over remoting.
 func TestSigned(t *testing.T) {
 	t.Parallel()
-	r := newPlace(t, "authenticationEnabled", "true", "authorizationEnabled", "true", "initAuthenticationUser", `{"username":"admin","password":"secret-1"}`).start(t)
-	signed := func(name, secret string) *user {
-		u := r.user(t, name)
-		const date = "20260102T030405Z"
-		mac := hmac.New(sha1.New, []byte(secret))
-		mac.Write([]byte(date))
-		u.ctx = metadata.AppendToOutgoingContext(u.ctx, headerDate, date, headerAuthorization,
-			fmt.Sprintf("MQv2-HMAC-SHA1 Credential=%s/cn/RocketMQ, SignedHeaders=x-mq-date-time, Signature=%X", name, mac.Sum(nil)))
-		return u
-	}
+	r := newPlace(t, withUsers...).start(t)
+	signed := func(name, secret string) *user { return r.user(t, name).signed(name, secret) }
 	signed("admin", "secret-1").send(note("t", "1", "a"))
 	require.NoError(t, r.b.Users.Change(func(t *auth.Table) (*auth.Table, error) {
 		return t.CreateUser(protocol.UserInfo{Username: "guest", Password: "secret-2"})

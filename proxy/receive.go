@@ -10,9 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/durationpb"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"rmq/internal/run"
 	"rmq/message"
@@ -38,22 +35,33 @@ func (s *Server) ReceiveMessage(
 	if no != nil {
 		return sendStatus(stream, no)
 	}
+	defer c.stay()()
 	r, no := s.receiving(stream.Context(), c, req)
 	if no != nil {
 		return sendStatus(stream, no)
 	}
 
-	if back := r.sentBack(); back != nil {
-		resp, st := s.pop(stream.Context(), back)
+	ctx, cancel := context.WithCancel(stream.Context())
+	defer cancel()
+	defer context.AfterFunc(s.ending, cancel)()
+	if no := r.awaitRoom(ctx); no != nil {
+		return sendStatus(stream, no)
+	}
+
+	if back := r.sentBack(ctx); back != nil {
+		resp, st := s.pop(ctx, back)
 		if st.Code == v2.Code_OK {
 			return back.deliver(stream, resp)
 		}
 	}
 
-	r, resp, st := s.popAround(stream.Context(), r, req.GetAutoRenew())
+	r, resp, st := s.popAround(ctx, r, req.GetAutoRenew())
+	if st.Code != v2.Code_OK && s.ending.Err() != nil {
+		return sendStatus(stream, statusf(v2.Code_MESSAGE_NOT_FOUND, "the broker is shutting down"))
+	}
 	if st.Code == v2.Code_TOPIC_NOT_FOUND && s.broker.Config().AutoCreateTopic {
 		// The first message will create the topic. Until then there is nothing to consume.
-		run.Sleep(stream.Context(), min(r.poll, time.Second), nil)
+		run.Sleep(ctx, min(r.poll, time.Second), nil)
 		st = statusf(v2.Code_MESSAGE_NOT_FOUND, "the topic %s has no message yet", r.topic)
 		return sendStatus(stream, st)
 	}
@@ -61,6 +69,27 @@ func (s *Server) ReceiveMessage(
 		return sendStatus(stream, st)
 	}
 	return r.deliver(stream, resp)
+}
+
+// errNoRoom is the outcome of a pop whose messages went back, because the connection has too many under way.
+var errNoRoom = fmt.Errorf("%w: the client has not read the messages that it was sent", remoting.ErrBusy)
+
+// awaitRoom blocks while the connection has too many bytes of messages under way, for the polling time at most. Messages
+// that were popped for it meanwhile could only go back.
+func (r *receiving) awaitRoom(ctx context.Context) *v2.Status {
+	const typical = grantedBytes
+	if !r.conn.popped.take(typical, grantedBytes) {
+		end := time.Now().Add(r.poll)
+		ctx, cancel := context.WithDeadline(ctx, end)
+		defer cancel()
+		if !r.conn.popped.await(ctx, typical, grantedBytes) {
+			return statusOf(nil, errNoRoom)
+		}
+		r.poll = max(time.Until(end), 0)
+		r.setPollTime(r.poll)
+	}
+	r.conn.popped.release(typical)
+	return nil
 }
 
 // pop sends a receive to the leader of its broker.
@@ -160,12 +189,12 @@ const sentBackPeriod = time.Second
 
 // sentBack returns a receive for the retry topic of the group, which has the messages that its remoting members have
 // sent back. It returns nil if it is not time to look, or if there is no such topic.
-func (r *receiving) sentBack() *receiving {
+func (r *receiving) sentBack(ctx context.Context) *receiving {
 	topic := message.RetryPrefix + r.group
 	if r.lite || strings.HasPrefix(r.topic, message.RetryPrefix) {
 		return nil
 	}
-	if r.c.s.broker.Topics.Get(topic) == nil || !r.c.due(r.group, sentBackPeriod) {
+	if !r.c.s.hasRetryTopic(ctx, r.c, r.broker, topic) || !r.c.due(sentBackPeriod) {
 		return nil
 	}
 
@@ -179,47 +208,33 @@ func (r *receiving) sentBack() *receiving {
 	return &back
 }
 
-// receiveStream carries the answer to a receive: a status, the messages, and the time of delivery.
-type receiveStream = grpc.ServerStreamingServer[v2.ReceiveMessageResponse]
-
-func statusPart(st *v2.Status) *v2.ReceiveMessageResponse {
-	return &v2.ReceiveMessageResponse{
-		Content: &v2.ReceiveMessageResponse_Status{Status: st},
+// hasRetryTopic reports whether the broker of this name has the retry topic of a group.
+func (s *Server) hasRetryTopic(ctx context.Context, c *client, broker, topic string) bool {
+	if broker == s.broker.Config().BrokerName {
+		return s.broker.Topics.Get(topic) != nil
 	}
-}
-
-func messagePart(m *v2.Message) *v2.ReceiveMessageResponse {
-	return &v2.ReceiveMessageResponse{
-		Content: &v2.ReceiveMessageResponse_Message{Message: m},
-	}
-}
-
-func timestampPart() *v2.ReceiveMessageResponse {
-	return &v2.ReceiveMessageResponse{
-		Content: &v2.ReceiveMessageResponse_DeliveryTimestamp{
-			DeliveryTimestamp: timestamppb.Now(),
-		},
-	}
-}
-
-// sendStatus ends a receive without messages.
-func sendStatus(stream receiveStream, st *v2.Status) error {
-	if err := stream.Send(statusPart(st)); err != nil {
-		return err
-	}
-	return stream.Send(timestampPart())
+	// The cache of routes does not keep that a topic has none, which is the usual case here.
+	r := s.retryTopics.get(topic, routeAge, func(*route) *route {
+		r, _ := s.find(ctx, c, topic, routeAge)
+		return r
+	})
+	return r != nil && slices.ContainsFunc(r.brokers, func(b brokerQueues) bool {
+		return b.BrokerName == broker
+	})
 }
 
 // receiving is one receive of a client.
 type receiving struct {
-	c      *client
-	group  string
-	topic  string
-	broker string
-	addr   string        // the node that got the last request
-	poll   time.Duration // how long the whole receive may wait for a message
-	header protocol.PopMessageHeader
-	lite   bool // the messages come from the client's lite topics
+	c         *client
+	conn      *connection
+	namespace string
+	group     string
+	topic     string
+	broker    string
+	addr      string        // the node that got the last request
+	poll      time.Duration // how long the whole receive may wait for a message
+	header    protocol.PopMessageHeader
+	lite      bool // the messages come from the client's lite topics
 }
 
 // receiving checks a client's request and translates it into a pop.
@@ -230,36 +245,31 @@ func (s *Server) receiving(
 ) (*receiving, *v2.Status) {
 	queue := req.GetMessageQueue()
 	r := &receiving{
-		c:      c,
-		group:  nameOf(req.GetGroup()),
-		topic:  nameOf(queue.GetTopic()),
-		broker: cmp.Or(queue.GetBroker().GetName(), s.broker.Config().BrokerName),
+		c:         c,
+		conn:      s.connectionOf(ctx),
+		namespace: cmp.Or(queue.GetTopic().GetResourceNamespace(), req.GetGroup().GetResourceNamespace()),
+		broker:    cmp.Or(queue.GetBroker().GetName(), s.broker.Config().BrokerName),
 	}
+	r.topic, r.group = c.names(ctx, queue.GetTopic(), req.GetGroup())
 	if r.group == "" || r.topic == "" {
 		return nil, statusf(v2.Code_BAD_REQUEST, "the request names no group or no topic")
+	}
+	if len(r.group) > maxNameBytes {
+		return nil, statusf(v2.Code_ILLEGAL_CONSUMER_GROUP, "the name of the group has %d bytes: use a shorter one",
+			len(r.group))
 	}
 	invisible := req.GetInvisibleDuration().AsDuration()
 	outOfRange := invisible < minInvisible || invisible > maxInvisible
 	if outOfRange && !req.GetAutoRenew() {
-		return nil, statusf(v2.Code_ILLEGAL_INVISIBLE_TIME, "the invisible duration is %s, use %s to %s",
-			invisible, minInvisible, maxInvisible)
-	}
-
-	// The poll ends early enough for the answer to reach the client before its deadline.
-	r.poll = pollTime
-	if req.LongPollingTimeout != nil {
-		asked := max(req.LongPollingTimeout.AsDuration(), 0)
-		r.poll = min(asked, pollTime)
-	}
-	if end, ok := ctx.Deadline(); ok {
-		left := time.Until(end) - answerTime
-		r.poll = max(min(r.poll, left), 0)
+		return nil, badInvisible(invisible, minInvisible)
 	}
 
 	// After a restart the client's settings are missing, so the group's configuration also decides about lite topics.
-	c.joins(ctx, req.GetGroup())
-	settings, _ := c.current()
-	r.lite = isLite(settings.GetClientType()) || s.groupConfig(r.group).LiteParent() != ""
+	c.joins(ctx, r.group)
+	settings := c.current().settings
+	group := s.groupConfig(ctx, c, r.group, r.topic)
+	r.lite = isLite(settings.GetClientType()) || group.LiteParent() != ""
+	r.poll = pollingTime(ctx, req, settings)
 
 	r.header = protocol.PopMessageHeader{
 		ConsumerGroup:  r.group,
@@ -272,7 +282,8 @@ func (s *Server) receiving(
 		InitMode:       1,
 		ExpressionType: protocol.ExpressionTag,
 		Expression:     "*",
-		Order:          s.groupConfig(r.group).ConsumeMessageOrderly,
+		Order:          group.ConsumeMessageOrderly,
+		OrderOfGroup:   true,
 		AttemptID:      req.GetAttemptId(),
 	}
 	e := req.GetFilterExpression()
@@ -298,18 +309,31 @@ func (s *Server) receiving(
 	return r, nil
 }
 
-// joins registers a consumer with the brokers if this node lacks its settings. That happens after a restart: the client
-// sends them again only minutes later.
-func (c *client) joins(ctx context.Context, group *v2.Resource) {
-	c.mu.Lock()
-	known := c.settings.GetSubscription() != nil || proto.Equal(c.group, group)
-	if !known {
-		c.group = proto.CloneOf(group)
+// badInvisible refuses an invisible time that is below least or above maxInvisible. Programs look for Apache's words.
+func badInvisible(d, least time.Duration) *v2.Status {
+	size := "large"
+	if d < least {
+		size = "small"
 	}
-	c.mu.Unlock()
-	if !known {
-		c.everywhere(ctx, c.heartbeat)
+	return statusf(v2.Code_ILLEGAL_INVISIBLE_TIME, "the invisibleTime is too %s: it is %s, use %s to %s",
+		size, d, least, maxInvisible)
+}
+
+// pollingTime returns how long a receive may wait for a message. It ends early enough for the answer to reach the client
+// before its deadline.
+func pollingTime(ctx context.Context, req *v2.ReceiveMessageRequest, settings *v2.Settings) time.Duration {
+	poll := pollTime
+	reserve := answerTime
+	if req.LongPollingTimeout != nil {
+		poll = min(req.LongPollingTimeout.AsDuration(), poll)
+	} else {
+		// Clients up to 5.0.3 send only a deadline: the polling time and their request timeout together.
+		reserve = max(settings.GetRequestTimeout().AsDuration()/2, reserve)
 	}
+	if end, ok := ctx.Deadline(); ok {
+		poll = min(poll, time.Until(end)-reserve)
+	}
+	return max(poll, 0)
 }
 
 // request builds the pop for a broker.
@@ -344,21 +368,15 @@ func (r *receiving) wait(ctx context.Context, addr string) (*protocol.Command, e
 	var resp *protocol.Command
 	call := &remoting.Call{Request: req, Timeout: r.poll + graceTime}
 	call.Done = func(call *remoting.Call) {
-		err = call.Err
-		if err == nil {
-			resp = call.Response.Clone()
-		}
+		resp, err = r.keep(call)
 		if state.CompareAndSwap(awaited, answered) {
 			close(done)
 			return
 		}
 		// The client has gone. Without this, its messages would stay invisible until their time is over.
 		if resp != nil && resp.Code == int32(protocol.ResponseSuccess) {
-			late := resp
-			r.c.s.group.TryGo("give back", func(ctx context.Context) error {
-				r.giveBack(ctx, r.messages(late))
-				return nil
-			})
+			r.conn.popped.release(int64(len(resp.Body)))
+			r.giveBack(resp)
 		}
 	}
 	if err := l.Start(call); err != nil {
@@ -378,238 +396,16 @@ func (r *receiving) wait(ctx context.Context, addr string) (*protocol.Command, e
 	}
 }
 
-// messages returns the messages of an answer, with their receipts.
-func (r *receiving) messages(resp *protocol.Command) (all []*v2.Message) {
-	var h protocol.PopLiteResponse // the fields that both kinds of pop have
-	if protocol.DecodeExt(resp, &h) != nil {
-		return nil
+// keep copies the answer to a pop out of the buffer of its link. Its messages count in conn.popped from here on.
+func (r *receiving) keep(call *remoting.Call) (*protocol.Command, error) {
+	if call.Err != nil {
+		return nil, call.Err
 	}
-
-	limit := int(r.c.s.broker.Config().MaxMessageSize)
-	// The body has the records as they are stored, one after the other.
-	for rest := resp.Body; len(rest) > 0; {
-		var rec message.Record
-		if message.ParseRecord(rest, &rec) != nil {
-			break
-		}
-		rest = rest[rec.Size:]
-
-		m := messageOf(&rec, limit)
-		p := m.SystemProperties
-		handle := receipt{
-			first:     rec.QueueOffset,
-			popped:    h.PopTime,
-			invisible: h.InvisibleTime,
-			revive:    h.ReviveQid,
-			back:      strings.HasPrefix(r.topic, message.RetryPrefix),
-			broker:    r.broker,
-			queue:     rec.QueueID,
-			offset:    rec.QueueOffset,
-			pos:       rec.PhysicalOffset,
-		}
-		if r.lite {
-			handle.lite = p.GetLiteTopic()
-		}
-		p.ReceiptHandle = proto.String(handle.String())
-		p.DeliveryAttempt = proto.Int32(rec.ReconsumeTimes + 1)
-		invisible := time.Duration(h.InvisibleTime) * time.Millisecond
-		p.InvisibleDuration = durationpb.New(invisible)
-		all = append(all, m)
+	resp := call.Response
+	found := resp.Code == int32(protocol.ResponseSuccess)
+	if found && !r.conn.popped.take(int64(len(resp.Body)), grantedBytes) {
+		r.giveBack(resp)
+		return nil, errNoRoom
 	}
-	return all
-}
-
-// deliver sends the messages of an answer to the client. If that fails, they become visible again at once.
-func (r *receiving) deliver(stream receiveStream, resp *protocol.Command) error {
-	all := r.messages(resp)
-	err := stream.Send(statusPart(statusOK))
-	for i := 0; err == nil && i < len(all); i++ {
-		err = stream.Send(messagePart(all[i]))
-	}
-	if err == nil {
-		err = stream.Send(timestampPart())
-	}
-	if err != nil {
-		// Clients take a receive as a whole, so the messages that were sent go back too.
-		r.giveBack(r.c.s.group.Context(), all)
-	}
-	return err
-}
-
-// giveBack makes messages visible again that the client has not got.
-func (r *receiving) giveBack(ctx context.Context, all []*v2.Message) {
-	ctx, cancel := context.WithTimeout(ctx, graceTime)
-	defer cancel()
-	for _, m := range all {
-		h, _ := parseReceipt(m.SystemProperties.GetReceiptHandle())
-		req := h.change(r.group, r.topic, 0, true)
-		if _, err := r.c.call(ctx, r.addr, req); err != nil {
-			r.c.s.log.Debug("messages of a client that has gone come again after their invisible time",
-				"group", r.group, "err", err)
-			return
-		}
-	}
-}
-
-// settle sends a request about a received message to its broker.
-func (s *Server) settle(
-	ctx context.Context,
-	c *client,
-	group, topic, handle string,
-	request func(r *receipt) *protocol.Command,
-) (*receipt, *protocol.Command, *v2.Status) {
-	r, ok := parseReceipt(handle)
-	if !ok {
-		return nil, nil, statusf(v2.Code_INVALID_RECEIPT_HANDLE, "%.100q is no receipt handle of this broker", handle)
-	}
-
-	req := request(r)
-	if r.back {
-		// The client names the original topic, but the message came from the retry topic.
-		req.Remove("topic")
-		req.Add("topic", message.RetryPrefix+group)
-	}
-	resp, st := s.callLeader(ctx, c, topic, r.broker, true, req)
-	return r, resp, st
-}
-
-// AckMessage implements v2.MessagingServiceServer.
-func (s *Server) AckMessage(ctx context.Context, req *v2.AckMessageRequest) (*v2.AckMessageResponse, error) {
-	c, no := s.client(ctx)
-	if no == nil && len(req.GetEntries()) == 0 {
-		no = statusf(v2.Code_BAD_REQUEST, "the request names no message")
-	}
-	if no != nil {
-		return &v2.AckMessageResponse{Status: no}, nil
-	}
-
-	group := nameOf(req.Group)
-	topic := nameOf(req.Topic)
-	resp := &v2.AckMessageResponse{}
-
-	// One request for all messages has only one outcome. If it fails, each message is acknowledged on its own.
-	together := s.ackTogether(ctx, c, group, topic, req.Entries)
-	ack := func(r *receipt) *protocol.Command {
-		return r.ack(group, topic, false)
-	}
-	for _, e := range req.Entries {
-		if together {
-			resp.Status = statusOK
-			resp.Entries = append(resp.Entries, &v2.AckMessageResultEntry{
-				MessageId:     e.MessageId,
-				ReceiptHandle: e.ReceiptHandle,
-				Status:        statusOK,
-			})
-			continue
-		}
-
-		_, _, st := s.settle(ctx, c, group, topic, e.ReceiptHandle, ack)
-		resp.Entries = append(resp.Entries, &v2.AckMessageResultEntry{
-			MessageId:     e.MessageId,
-			ReceiptHandle: e.ReceiptHandle,
-			Status:        st,
-		})
-		switch {
-		case resp.Status == nil:
-			resp.Status = st
-		case resp.Status.Code != st.Code:
-			resp.Status = statusf(v2.Code_MULTIPLE_RESULTS, "the messages have different results")
-		}
-	}
-	return resp, nil
-}
-
-// ackTogether acknowledges several messages with one request. If it returns false, each message needs a request of its
-// own to get its outcome.
-func (s *Server) ackTogether(
-	ctx context.Context,
-	c *client,
-	group, topic string,
-	all []*v2.AckMessageEntry,
-) bool {
-	if len(all) < 2 {
-		return false
-	}
-
-	// One request names one broker, and this one covers only plain messages of the topic itself.
-	body := protocol.BatchAckBody{}
-	for _, e := range all {
-		r, ok := parseReceipt(e.ReceiptHandle)
-		if !ok || r.back || r.lite != "" {
-			return false
-		}
-		if body.BrokerName != "" && r.broker != body.BrokerName {
-			return false
-		}
-		body.BrokerName = r.broker
-		body.Acks = append(body.Acks, protocol.BatchAck{
-			ConsumerGroup: group,
-			Topic:         topic,
-			StartOffset:   r.offset,
-			QueueID:       r.queue,
-			PopTime:       r.popped,
-			BitSet:        firstBit,
-		})
-	}
-
-	ack := protocol.NewRequest(protocol.RequestBatchAckMessage)
-	ack.Body = protocol.EncodeBody(body)
-	_, st := s.callLeader(ctx, c, topic, body.BrokerName, true, ack)
-	return st.Code == v2.Code_OK
-}
-
-// firstBit is a bit set with only its first bit, in Base64. It names the message at StartOffset.
-const firstBit = "AQ=="
-
-// ChangeInvisibleDuration implements v2.MessagingServiceServer. The answer always has a receipt, because clients take
-// it even when the request has failed.
-func (s *Server) ChangeInvisibleDuration(
-	ctx context.Context,
-	req *v2.ChangeInvisibleDurationRequest,
-) (*v2.ChangeInvisibleDurationResponse, error) {
-	answer := &v2.ChangeInvisibleDurationResponse{ReceiptHandle: req.GetReceiptHandle()}
-	d := req.GetInvisibleDuration().AsDuration()
-	c, no := s.client(ctx)
-	if no == nil && (d < 0 || d > maxInvisible) {
-		no = statusf(v2.Code_ILLEGAL_INVISIBLE_TIME, "the invisible duration is %s, use 0 to %s", d, maxInvisible)
-	}
-	if no != nil {
-		answer.Status = no
-		return answer, nil
-	}
-
-	group := nameOf(req.GetGroup())
-	topic := nameOf(req.GetTopic())
-	change := func(r *receipt) *protocol.Command {
-		return r.change(group, topic, d.Milliseconds(), req.GetSuspend())
-	}
-	r, resp, st := s.settle(ctx, c, group, topic, req.GetReceiptHandle(), change)
-	answer.Status = st
-
-	var h protocol.ChangeInvisibleTimeResponse
-	if st.Code == v2.Code_OK && protocol.DecodeExt(resp, &h) == nil {
-		r.popped = h.PopTime
-		r.invisible = h.InvisibleTime
-		answer.ReceiptHandle = r.String()
-	}
-	return answer, nil
-}
-
-// ForwardMessageToDeadLetterQueue implements v2.MessagingServiceServer.
-func (s *Server) ForwardMessageToDeadLetterQueue(
-	ctx context.Context,
-	req *v2.ForwardMessageToDeadLetterQueueRequest,
-) (*v2.ForwardMessageToDeadLetterQueueResponse, error) {
-	c, no := s.client(ctx)
-	if no != nil {
-		return &v2.ForwardMessageToDeadLetterQueueResponse{Status: no}, nil
-	}
-
-	group := nameOf(req.GetGroup())
-	topic := nameOf(req.GetTopic())
-	giveUp := func(r *receipt) *protocol.Command {
-		return r.ack(group, topic, true)
-	}
-	_, _, st := s.settle(ctx, c, group, topic, req.GetReceiptHandle(), giveUp)
-	return &v2.ForwardMessageToDeadLetterQueueResponse{Status: st}, nil
+	return resp.Clone(), nil
 }

@@ -2,9 +2,6 @@ package proxy
 
 import (
 	"context"
-	"path"
-
-	"google.golang.org/grpc"
 
 	"rmq/proxy/v2"
 )
@@ -26,19 +23,6 @@ func (s *Server) logRefusal(ctx context.Context, method string, answer any) {
 	}
 	if ctx.Err() == nil && s.refused.Due(method+st.Code.String()) {
 		s.log.Warn("a call of a client of RocketMQ 5 was refused",
-			"method", path.Base(method), "client", header(ctx, headerClientID), "code", st.Code, "why", st.Message)
+			"method", method, "client", header(ctx, headerClientID), "code", st.Code, "why", st.Message)
 	}
-}
-
-// loggedStream logs the refusals among the answers of a stream.
-type loggedStream struct {
-	grpc.ServerStream
-	s      *Server
-	method string
-}
-
-// SendMsg implements grpc.ServerStream.
-func (l *loggedStream) SendMsg(answer any) error {
-	l.s.logRefusal(l.Context(), l.method, answer)
-	return l.ServerStream.SendMsg(answer)
 }

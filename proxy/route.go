@@ -5,15 +5,11 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"net"
-	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
-	"rmq/message"
 	"rmq/proxy/v2"
 	"rmq/remoting/protocol"
 )
@@ -22,7 +18,7 @@ import (
 type route struct {
 	brokers []brokerQueues // by name
 	away    []awayBroker
-	topic   *protocol.TopicConfig // at this broker; may be nil
+	topic   *protocol.TopicConfig // at this broker, or else at its first; nil if it is not known
 	missing bool                  // the first message will create the topic, with these queues
 	read    time.Time             // when the route was fetched
 }
@@ -74,6 +70,9 @@ var errNoTopic = errors.New("no route")
 
 // find returns the route of a topic, not older than age.
 func (s *Server) find(ctx context.Context, c *client, topic string, age time.Duration) (*route, error) {
+	if len(topic) > maxNameBytes {
+		return nil, errNoTopic
+	}
 	s.routes.mu.Lock()
 	old := s.routes.of[topic]
 	s.routes.mu.Unlock()
@@ -109,7 +108,11 @@ func (s *Server) ask(ctx context.Context, c *client, topic string) (*route, erro
 	mine := s.broker.Topics.Get(topic)
 	data, err := s.routeData(ctx, c, topic)
 	if err == nil && len(data.BrokerDatas) > 0 {
-		return s.routeOf(data, mine), nil
+		r := s.routeOf(data, mine)
+		if mine == nil {
+			r.topic = s.topicElsewhere(ctx, c, topic, r)
+		}
+		return r, nil
 	}
 	if err != nil && !errors.Is(err, errNoTopic) {
 		return nil, err
@@ -139,7 +142,8 @@ func (s *Server) ask(ctx context.Context, c *client, topic string) (*route, erro
 
 // isOwn reports whether a topic belongs to a group. No message of a producer creates such a topic.
 func isOwn(topic string) bool {
-	return strings.HasPrefix(topic, message.RetryPrefix) || strings.HasPrefix(topic, message.DLQPrefix)
+	prefix, _ := splitOwn(topic)
+	return prefix != ""
 }
 
 // alone returns the route of a topic that only this broker has.
@@ -221,26 +225,31 @@ func (s *Server) routeData(ctx context.Context, c *client, topic string) (*proto
 // routeRefusal returns the status for an error of find.
 func routeRefusal(topic string, err error) *v2.Status {
 	if errors.Is(err, errNoTopic) {
-		return statusf(v2.Code_TOPIC_NOT_FOUND, "there is no topic %s: create it with mqadmin updateTopic", topic)
+		return statusf(v2.Code_TOPIC_NOT_FOUND, "there is no topic %.300s: create it with mqadmin updateTopic", topic)
 	}
 	return statusOf(nil, err)
 }
 
-// kinds returns the types of message that a topic takes. A topic without the attribute takes all, as it does from
-// clients of 4.x.
-func kinds(t *protocol.TopicConfig) []v2.MessageType {
-	if t != nil {
-		kind, ok := v2.MessageType_value[t.Attributes["message.type"]]
-		if ok && kind != 0 {
-			return []v2.MessageType{v2.MessageType(kind)}
-		}
-	}
-	return []v2.MessageType{
+// kinds returns the types of message that a topic takes. A topic without the attribute takes all that need no queues of
+// their own, as it does from clients of 4.x.
+func (r *route) kinds() []v2.MessageType {
+	all := []v2.MessageType{
 		v2.MessageType_NORMAL,
 		v2.MessageType_FIFO,
 		v2.MessageType_DELAY,
 		v2.MessageType_TRANSACTION,
 	}
+	switch {
+	case r.missing:
+		return all
+	case r.topic == nil:
+		// The type is not known here. The broker that gets the message decides.
+		return append(all, v2.MessageType_LITE, v2.MessageType_PRIORITY)
+	}
+	if kind := v2.MessageType_value[r.topic.Attributes["message.type"]]; kind != 0 {
+		return []v2.MessageType{v2.MessageType(kind)}
+	}
+	return all
 }
 
 // QueryRoute implements v2.MessagingServiceServer.
@@ -262,29 +271,22 @@ func (s *Server) queues(
 	if no != nil {
 		return nil, no
 	}
-	r, err := s.find(ctx, c, nameOf(topic), 0)
+	name := c.topicName(ctx, topic, 0)
+	r, err := s.find(ctx, c, name, 0)
 	if err != nil {
-		return nil, routeRefusal(nameOf(topic), err)
-	}
-	if len(via.GetAddresses()) == 0 {
-		via = s.endpoints()
+		return nil, routeRefusal(name, err)
 	}
 
-	accept := kinds(r.topic)
+	accept := r.kinds()
+	endpoints := s.endpoints(ctx, c, r, via)
 	var all []*v2.MessageQueue
 	for i := range r.brokers {
 		b := &r.brokers[i]
 		broker := &v2.Broker{
 			Name:      b.BrokerName,
 			Id:        protocol.MasterID,
-			Endpoints: via,
+			Endpoints: endpoints[i],
 		}
-		// With the addresses of all nodes, the client can go to the next when one dies.
-		each := s.nodes.endpoints(ctx, c, b.BrokerName, b.nodes)
-		if each != nil && !c.takesOneAddress() {
-			broker.Endpoints = each
-		}
-
 		for id := range max(b.ReadQueueNums, b.WriteQueueNums) {
 			may := v2.Permission_NONE
 			reads := id < b.ReadQueueNums && b.Perm&protocol.PermRead != 0
@@ -309,26 +311,6 @@ func (s *Server) queues(
 	return all, nil
 }
 
-// endpoints returns the address of this node, for a request that does not name the address that the client has called.
-func (s *Server) endpoints() *v2.Endpoints {
-	_, port, _ := net.SplitHostPort(s.addr.String())
-	n, _ := strconv.Atoi(port) // the port of a listener is a number
-	e := &v2.Endpoints{
-		Scheme: v2.AddressScheme_DOMAIN_NAME,
-		Addresses: []*v2.Address{{
-			Host: s.broker.Config().BrokerIP1,
-			Port: int32(n),
-		}},
-	}
-	if ip, err := netip.ParseAddr(e.Addresses[0].Host); err == nil {
-		e.Scheme = v2.AddressScheme_IPv6
-		if ip.Is4() {
-			e.Scheme = v2.AddressScheme_IPv4
-		}
-	}
-	return e
-}
-
 // QueryAssignment implements v2.MessagingServiceServer. Members of a group share messages, not queues, so each of them
 // gets one assignment for every broker.
 func (s *Server) QueryAssignment(
@@ -349,7 +331,7 @@ func (s *Server) QueryAssignment(
 	}
 	if len(of) == 0 {
 		st := statusf(v2.Code_FORBIDDEN, "the topic %s has no queue to read: see mqadmin updateTopic --perm",
-			nameOf(req.GetTopic()))
+			req.GetTopic().GetName())
 		return &v2.QueryAssignmentResponse{Status: st}, nil
 	}
 
@@ -357,12 +339,4 @@ func (s *Server) QueryAssignment(
 		return cmp.Compare(a.MessageQueue.Broker.Name, b.MessageQueue.Broker.Name)
 	})
 	return &v2.QueryAssignmentResponse{Status: statusOK, Assignments: assignments}, nil
-}
-
-// nameOf returns the name of a topic or group at the brokers, which includes its namespace.
-func nameOf(r *v2.Resource) string {
-	if r.GetResourceNamespace() == "" {
-		return r.GetName()
-	}
-	return r.ResourceNamespace + "%" + r.Name
 }

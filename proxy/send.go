@@ -11,6 +11,8 @@ import (
 	"time"
 	"unicode"
 
+	"google.golang.org/protobuf/proto"
+
 	"rmq/message"
 	"rmq/proxy/v2"
 	"rmq/remoting/protocol"
@@ -31,7 +33,13 @@ const (
 	propImmunity     = "CHECK_IMMUNITY_TIME_IN_SECONDS"
 	propTransaction  = "TRAN_MSG"
 	propProducer     = "PGROUP"
+	propKeySizes     = "__KEY_SIZES" // see keySizes
 )
+
+// isOwnProperty reports whether a user property of this name would be taken for one of the broker.
+func isOwnProperty(name string) bool {
+	return message.Reserved(name) || name == propKeySizes
+}
 
 // SendMessage implements v2.MessagingServiceServer. Each message has an entry in the answer.
 func (s *Server) SendMessage(ctx context.Context, req *v2.SendMessageRequest) (*v2.SendMessageResponse, error) {
@@ -43,7 +51,11 @@ func (s *Server) SendMessage(ctx context.Context, req *v2.SendMessageRequest) (*
 		return &v2.SendMessageResponse{Status: no}, nil
 	}
 
-	topic := nameOf(req.Messages[0].Topic)
+	first := req.Messages[0]
+	topic := c.topicName(ctx, first.Topic, routeAge)
+	if first.SystemProperties.MessageType == v2.MessageType_TRANSACTION && len(topic) <= maxNameBytes {
+		c.begins(ctx, first.Topic.ResourceNamespace, topic)
+	}
 	r, err := s.find(ctx, c, topic, routeAge)
 	if err != nil {
 		return &v2.SendMessageResponse{Status: routeRefusal(topic, err)}, nil
@@ -52,8 +64,9 @@ func (s *Server) SendMessage(ctx context.Context, req *v2.SendMessageRequest) (*
 	resp := &v2.SendMessageResponse{Status: statusOK}
 	for i, m := range req.Messages {
 		entry := s.sendOne(ctx, c, r, topic, m)
-		if entry.Status.Code == v2.Code_BAD_REQUEST {
-			// The topic may have fewer queues by now. Nothing was stored, so a second attempt is safe.
+		code := entry.Status.Code
+		if code == v2.Code_BAD_REQUEST || code == v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE {
+			// The topic may have fewer queues or another type by now. Nothing was stored, so a second attempt is safe.
 			if newer, err := s.find(ctx, c, topic, 0); err == nil {
 				r = newer
 				entry = s.sendOne(ctx, c, r, topic, m)
@@ -76,11 +89,11 @@ func (s *Server) checkBatch(all []*v2.Message) *v2.Status {
 	if len(all) == 0 {
 		return statusf(v2.Code_MESSAGE_CORRUPTED, "the request has no message")
 	}
-	topic := nameOf(all[0].GetTopic())
+	topic := all[0].GetTopic()
 	for _, m := range all {
-		if nameOf(m.GetTopic()) != topic {
-			return statusf(v2.Code_MESSAGE_CORRUPTED, "the messages of one request go to one topic, not to %s and %s",
-				topic, nameOf(m.GetTopic()))
+		if !proto.Equal(m.GetTopic(), topic) {
+			return statusf(v2.Code_MESSAGE_CORRUPTED, "the messages of one request go to one topic, not to %.300s and %.300s",
+				topic.GetName(), m.GetTopic().GetName())
 		}
 		if no := s.check(m); no != nil {
 			return no
@@ -117,7 +130,7 @@ func (s *Server) check(m *v2.Message) *v2.Status {
 	p := m.GetSystemProperties()
 	limit := int(s.broker.Config().MaxMessageSize)
 	switch {
-	case nameOf(m.Topic) == "":
+	case m.GetTopic().GetName() == "":
 		return statusf(v2.Code_ILLEGAL_TOPIC, "the message names no topic")
 	case len(m.Body) == 0:
 		return statusf(v2.Code_MESSAGE_BODY_EMPTY, "the message has no body: send at least one byte")
@@ -164,11 +177,15 @@ func (s *Server) check(m *v2.Message) *v2.Status {
 	keys := strings.Join(p.Keys, " ")
 	size := len(p.GetTag()) + len(keys)
 	for name, value := range m.UserProperties {
-		badName := name == "" || message.Reserved(name) || hasControl(name)
-		if badName || hasControl(value) {
+		if name == "" || isOwnProperty(name) || hasControl(name) {
 			return statusf(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY,
-				"the property %.80q has a name that the broker uses, or a control character in it: choose another",
-				name)
+				"the name of the property %.80q is one that the broker uses, or has a control character in it: "+
+					"choose another", name)
+		}
+		if hasControl(value) {
+			return statusf(v2.Code_ILLEGAL_MESSAGE_PROPERTY_KEY,
+				"the value of the property %.80q has a control character in it, such as a tab or a line end: "+
+					"encode it, or put it into the body", name)
 		}
 		size += len(name) + len(value)
 	}
@@ -206,7 +223,7 @@ func (s *Server) sendOne(
 ) *v2.SendResultEntry {
 	p := m.SystemProperties
 	kind := kindOf(p)
-	takes := kinds(r.topic)
+	takes := r.kinds()
 	if !slices.Contains(takes, kind) {
 		st := statusf(v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE,
 			"the topic %s takes messages of type %v, not %s: see mqadmin updateTopic -a +message.type=%s",
@@ -271,6 +288,9 @@ func sendRequest(topic string, queue int32, m *v2.Message) *protocol.Command {
 	}
 	if len(p.Keys) > 0 {
 		add(message.PropKeys, strings.Join(p.Keys, " "))
+	}
+	if sizes := keySizes(p.Keys); sizes != "" {
+		add(propKeySizes, sizes)
 	}
 	if p.MessageGroup != nil {
 		add(propMessageGroup, *p.MessageGroup)

@@ -4,43 +4,41 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/netip"
-	"runtime/debug"
 	"strconv"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/grpclog"
 	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/status"
 
 	"rmq/broker"
 	"rmq/internal/run"
 	"rmq/proxy/v2"
 	"rmq/remoting"
+	"rmq/remoting/protocol"
 )
 
-// Limits of the port.
+// Times and sizes of the transport. The limits are in limits.go.
 const (
-	maxRequestBytes = 130 << 20 // as Apache's proxy
-	pingPeriod      = 10 * time.Second
-	handshakeTime   = 10 * time.Second
-	sweepPeriod     = time.Second
+	pingPeriod    = 10 * time.Second
+	handshakeTime = 10 * time.Second
+	sweepPeriod   = time.Second
+	// drainTime is the time that calls under way get at a stop.
+	drainTime = 2 * time.Second
 
 	// deadTime is the silence after which a client is pinged, and the time that it has to answer.
 	deadTime = 10 * time.Second
 	// streamWorkers goroutines serve one call after the other. A new goroutine for each would have to grow its stack.
 	streamWorkers = 128
-	// windowBytes is the window of flow control. It is fixed, because gRPC pings after each burst of requests to adapt
-	// it.
-	windowBytes = 4 << 20
+	// connWindow is the window of flow control for a connection. It is fixed, because gRPC pings after each burst of
+	// requests to adapt it.
+	connWindow = 4 << 20
 )
 
 func init() {
@@ -58,9 +56,19 @@ type Server struct {
 	grpc   *grpc.Server
 	out    *remoting.Client // to brokers, and to name servers
 	group  *run.Group
-	addr   net.Addr
-	routes routes
-	nodes  nodes
+	port   *listener
+	limits limits
+
+	// ending is cancelled when a stop begins. It ends the calls that would last: receives and telemetry.
+	ending context.Context
+	end    context.CancelFunc
+
+	// What this node has learnt from name servers and other brokers.
+	routes      routes
+	nodes       nodes
+	scopes      memo[scope]
+	groups      memo[*protocol.SubscriptionGroupConfig]
+	retryTopics memo[*route]
 
 	// These limit the lines that clients cause in the log.
 	told    run.Seldom
@@ -68,7 +76,6 @@ type Server struct {
 
 	mu      sync.Mutex
 	clients map[clientKey]*client
-	stopped bool
 }
 
 // Start listens on grpcServerPort of b, which has been started. It returns a nil server if the port is 0 or taken.
@@ -96,20 +103,14 @@ func Start(ctx context.Context, b *broker.Broker, log *slog.Logger) (*Server, er
 		}
 	}
 
-	s, err := newServer(ctx, b, log)
+	s, err := newServer(ctx, b, l, log)
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
-	}
-	s.addr = l.Addr()
-	port := &listener{
-		Listener: l,
-		s:        s,
-		conns:    map[netip.Addr][]*net.TCPConn{},
 	}
 
 	s.group.Go("grpc", func(context.Context) error {
 		// Shutdown may come before this goroutine runs. Serve then returns ErrServerStopped.
-		if err := s.grpc.Serve(port); !errors.Is(err, grpc.ErrServerStopped) {
+		if err := s.grpc.Serve(s.port); !errors.Is(err, grpc.ErrServerStopped) {
 			return err
 		}
 		return nil
@@ -117,7 +118,7 @@ func Start(ctx context.Context, b *broker.Broker, log *slog.Logger) (*Server, er
 	s.group.Go("sweep", func(ctx context.Context) error {
 		for now := range run.Ticks(ctx, sweepPeriod) {
 			s.sweep(now)
-			port.sweep()
+			s.port.sweep(now)
 		}
 		return nil
 	})
@@ -125,8 +126,8 @@ func Start(ctx context.Context, b *broker.Broker, log *slog.Logger) (*Server, er
 	return s, nil
 }
 
-// newServer builds a server with the TLS settings of b. It does not listen yet.
-func newServer(ctx context.Context, b *broker.Broker, log *slog.Logger) (*Server, error) {
+// newServer builds a server with the TLS settings of b. It does not accept connections of l yet.
+func newServer(ctx context.Context, b *broker.Broker, l net.Listener, log *slog.Logger) (*Server, error) {
 	c := b.Config()
 	port, err := c.ServerTLS(log)
 	if err != nil {
@@ -142,6 +143,13 @@ func newServer(ctx context.Context, b *broker.Broker, log *slog.Logger) (*Server
 		log:     log,
 		clients: map[clientKey]*client{},
 	}
+	s.limits.set(b.Memory())
+	s.port = &listener{
+		Listener: l,
+		s:        s,
+		conns:    map[net.Conn]*connection{},
+		hosts:    map[netip.Addr]*share{},
+	}
 	s.routes.of = map[string]*route{}
 	// The connections and the goroutines outlive ctx: Shutdown ends them.
 	s.out, err = remoting.NewClient(context.WithoutCancel(ctx), remoting.ClientOptions{
@@ -155,10 +163,13 @@ func newServer(ctx context.Context, b *broker.Broker, log *slog.Logger) (*Server
 	}
 
 	s.group = run.New(context.WithoutCancel(ctx), "proxy")
+	s.ending, s.end = context.WithCancel(s.group.Context())
 	s.grpc = grpc.NewServer(
-		grpc.Creds(newTransport(port)),
+		grpc.Creds(newTransport(s, port)),
 		grpc.ConnectionTimeout(handshakeTime),
-		grpc.MaxRecvMsgSize(maxRequestBytes),
+		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.MaxHeaderListSize(maxHeaderBytes),
+		grpc.ForceServerCodecV2(codec{}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
 			Time:    deadTime,
 			Timeout: deadTime,
@@ -167,74 +178,30 @@ func newServer(ctx context.Context, b *broker.Broker, log *slog.Logger) (*Server
 			MinTime:             pingPeriod,
 			PermitWithoutStream: true,
 		}),
-		grpc.UnaryInterceptor(s.unary),
-		grpc.StreamInterceptor(s.stream),
 		grpc.NumStreamWorkers(streamWorkers),
-		grpc.StaticStreamWindowSize(windowBytes),
-		grpc.StaticConnWindowSize(windowBytes),
+		grpc.StaticStreamWindowSize(streamWindow),
+		grpc.StaticConnWindowSize(connWindow),
 	)
-	v2.RegisterMessagingServiceServer(s.grpc, s)
+	s.grpc.RegisterService(s.service(), s)
 	return s, nil
 }
 
 // Addr returns the address on which the server listens.
-func (s *Server) Addr() net.Addr { return s.addr }
+func (s *Server) Addr() net.Addr { return s.port.Addr() }
 
-// Shutdown ends all calls and connections. It is called before the broker stops.
+// Shutdown ends all calls and connections. Sends and acknowledgements under way are answered first, because clients
+// would repeat them. It is called before the broker stops.
 func (s *Server) Shutdown() error {
 	if s == nil {
 		return nil
 	}
 
-	s.mu.Lock()
-	s.stopped = true
-	s.mu.Unlock()
+	s.end()
+	late := time.AfterFunc(drainTime, s.grpc.Stop)
+	s.grpc.GracefulStop()
+	late.Stop()
 
-	s.grpc.Stop()
 	s.group.Cancel()
 	err := s.group.Wait()
 	return errors.Join(err, s.out.Close())
-}
-
-// unary wraps every unary call. It logs refusals, and makes a panic cost one call instead of the process.
-func (s *Server) unary(
-	ctx context.Context,
-	req any,
-	info *grpc.UnaryServerInfo,
-	h grpc.UnaryHandler,
-) (resp any, err error) {
-	defer s.recovered(info.FullMethod, &err)
-	resp, err = h(ctx, req)
-	s.logRefusal(ctx, info.FullMethod, resp)
-	return resp, err
-}
-
-// stream does the same for streaming calls.
-func (s *Server) stream(
-	srv any,
-	ss grpc.ServerStream,
-	info *grpc.StreamServerInfo,
-	h grpc.StreamHandler,
-) (err error) {
-	defer s.recovered(info.FullMethod, &err)
-	logged := &loggedStream{
-		ServerStream: ss,
-		s:            s,
-		method:       info.FullMethod,
-	}
-	return h(srv, logged)
-}
-
-// recovered turns a panic into the error of a call, unless it is a remoting.Fatal. It must be deferred.
-func (s *Server) recovered(method string, err *error) {
-	p := recover()
-	if p == nil {
-		return
-	}
-	if _, fatal := p.(remoting.Fatal); fatal {
-		panic(p)
-	}
-	s.log.Error("a call of a client of RocketMQ 5 has failed by a fault of this broker",
-		"method", method, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-	*err = status.Error(codes.Internal, "a fault of the broker, see its log")
 }

@@ -17,7 +17,7 @@ var statusOK = &v2.Status{Code: v2.Code_OK, Message: "OK"}
 func statusf(code v2.Code, format string, args ...any) *v2.Status {
 	return &v2.Status{
 		Code:    code,
-		Message: fmt.Sprintf(format, args...),
+		Message: text(fmt.Appendf(nil, format, args...)),
 	}
 }
 
@@ -64,7 +64,7 @@ func statusOf(resp *protocol.Command, err error) *v2.Status {
 	if noPermission && bytes.HasPrefix(resp.Remark, []byte("access denied")) {
 		return &v2.Status{
 			Code:    v2.Code_UNAUTHORIZED,
-			Message: string(resp.Remark),
+			Message: text(resp.Remark),
 		}
 	}
 	code, ok := outcomes[protocol.ResponseCode(resp.Code)]
@@ -73,6 +73,6 @@ func statusOf(resp *protocol.Command, err error) *v2.Status {
 	}
 	return &v2.Status{
 		Code:    code,
-		Message: string(resp.Remark),
+		Message: text(resp.Remark),
 	}
 }

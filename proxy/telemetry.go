@@ -3,8 +3,8 @@ package proxy
 import (
 	"context"
 	"errors"
-	"slices"
-	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -29,6 +29,9 @@ const (
 type telemetry struct {
 	out  chan *v2.TelemetryCommand
 	done chan struct{} // closed when the stream has ended
+
+	nonce   atomic.Int64 // of the last question
+	pending sync.Map     // by nonce: chan *v2.TelemetryCommand for the answer
 }
 
 // outgoing is the number of commands that may wait for a client.
@@ -77,7 +80,7 @@ func (s *Server) Telemetry(stream grpc.BidiStreamingServer[v2.TelemetryCommand, 
 		return nil
 	})
 	if !started {
-		return status.Error(codes.Unavailable, "the broker is shutting down")
+		return errStopping
 	}
 
 	for {
@@ -88,9 +91,14 @@ func (s *Server) Telemetry(stream grpc.BidiStreamingServer[v2.TelemetryCommand, 
 			}
 		case err := <-failed:
 			return err
+		case <-s.ending.Done():
+			return errStopping
 		}
 	}
 }
+
+// errStopping ends a stream at a stop. Clients open another one, at the next node if they know any.
+var errStopping = status.Error(codes.Unavailable, "the broker is shutting down")
 
 // streamError converts a refusal to the error that ends a stream.
 func streamError(no *v2.Status) error {
@@ -101,7 +109,7 @@ func streamError(no *v2.Status) error {
 	return status.Error(code, no.Message)
 }
 
-// read answers the settings that the client sends, until the stream ends. It ignores other commands.
+// read answers the settings that the client sends, and passes on its answers to commands, until the stream ends.
 func (c *client) read(
 	stream grpc.BidiStreamingServer[v2.TelemetryCommand, v2.TelemetryCommand],
 	t *telemetry,
@@ -110,48 +118,57 @@ func (c *client) read(
 	defer c.s.recovered("Telemetry", &err)
 	for {
 		cmd, err := stream.Recv()
+		var unread *rejection
+		if errors.As(err, &unread) {
+			return streamError(unread.status)
+		}
 		if err != nil {
 			return nil // the client has hung up
 		}
 		settings := cmd.GetSettings()
 		if settings == nil {
+			t.answered(cmd)
 			continue
 		}
 
-		if no := c.configure(stream.Context(), settings); no != nil {
+		inForce, no := c.configure(stream.Context(), settings)
+		if no != nil {
 			c.s.log.Warn("a client of RocketMQ 5 was refused", "client", c.id, "peer", c.from, "why", no.Message)
 			return streamError(no)
 		}
 		t.send(&v2.TelemetryCommand{
 			Status:  statusOK,
-			Command: &v2.TelemetryCommand_Settings{Settings: c.s.answer(settings)},
+			Command: &v2.TelemetryCommand_Settings{Settings: inForce},
 		})
 	}
 }
 
-// configure adopts the settings of a client and registers it with the brokers.
-func (c *client) configure(ctx context.Context, s *v2.Settings) *v2.Status {
-	switch {
-	case s.GetPublishing() == nil && s.GetSubscription() == nil:
-		return statusf(v2.Code_UNRECOGNIZED_CLIENT_TYPE,
-			"the settings are of neither a producer nor a consumer: %s is not supported", s.GetClientType())
-	case s.GetSubscription() != nil:
-		if no := c.checkLite(ctx, s); no != nil {
-			return no
+// configure adopts the settings of a client and registers it with the brokers. It returns the settings that are in
+// force, or a refusal.
+func (c *client) configure(ctx context.Context, sent *v2.Settings) (*v2.Settings, *v2.Status) {
+	if sent.GetPublishing() == nil && sent.GetSubscription() == nil {
+		return nil, statusf(v2.Code_UNRECOGNIZED_CLIENT_TYPE,
+			"the settings are of neither a producer nor a consumer: %s is not supported", sent.GetClientType())
+	}
+
+	r := c.roleOf(ctx, sent)
+	var group *protocol.SubscriptionGroupConfig
+	if sent.GetSubscription() != nil {
+		group = c.s.groupConfig(ctx, c, r.group(), r.consumes()...)
+		if no := c.checkLite(ctx, &r, group); no != nil {
+			return nil, no
 		}
 	}
 
-	c.adopt(s)
-	st := c.everywhere(ctx, c.heartbeat)
-	if st.Code == v2.Code_FORBIDDEN || st.Code == v2.Code_UNAUTHORIZED {
-		return st
+	c.adopt(r)
+	if st := c.register(ctx); isDenial(st) {
+		return nil, st
 	}
-	// A broker that is down now gets a heartbeat when the client connects to it.
-	return nil
+	return c.s.answer(sent, group), nil
 }
 
-// answer returns the settings that are in force for a client that has sent these.
-func (s *Server) answer(sent *v2.Settings) *v2.Settings {
+// answer returns the settings that are in force for a client that has sent these. group is nil for a producer.
+func (s *Server) answer(sent *v2.Settings, group *protocol.SubscriptionGroupConfig) *v2.Settings {
 	a := proto.CloneOf(sent)
 	a.Metric = &v2.Metric{}
 	if p := a.GetPublishing(); p != nil {
@@ -170,7 +187,6 @@ func (s *Server) answer(sent *v2.Settings) *v2.Settings {
 	}
 
 	sub := a.GetSubscription()
-	group := s.groupConfig(nameOf(sub.GetGroup()))
 	a.BackoffPolicy = backoff(group)
 	isNode := a.GetUserAgent().GetLanguage() == v2.Language_NODE_JS
 	if isNode && a.BackoffPolicy.GetCustomizedBackoff() != nil {
@@ -191,14 +207,6 @@ func (s *Server) answer(sent *v2.Settings) *v2.Settings {
 		limitLite(sub, group)
 	}
 	return a
-}
-
-// groupConfig returns the configuration of a group, or that of a new group if it has none.
-func (s *Server) groupConfig(name string) *protocol.SubscriptionGroupConfig {
-	if g := s.broker.Groups.Get(name); g != nil {
-		return g
-	}
-	return protocol.NewSubscriptionGroupConfig(name)
 }
 
 // backoff returns the pauses of a group's consumers before each retry.
@@ -251,105 +259,6 @@ func exponential(e *protocol.ExponentialRetryPolicy) *v2.RetryPolicy_Exponential
 	}
 }
 
-// heartbeat builds the request that registers the client with a broker. It returns nil if there is nothing to register.
-func (c *client) heartbeat() *protocol.Command {
-	data := protocol.HeartbeatData{ClientID: c.id}
-	s, group := c.current()
-	switch {
-	case s.GetPublishing() != nil:
-		// Each topic counts as a producer group, so the check of a transaction goes to the producers of its topic.
-		for _, t := range s.GetPublishing().GetTopics() {
-			producer := protocol.ProducerData{GroupName: nameOf(t)}
-			data.ProducerDataSet = append(data.ProducerDataSet, producer)
-		}
-		if len(data.ProducerDataSet) == 0 {
-			return nil
-		}
-	case s.GetSubscription() != nil:
-		d := protocol.ConsumerData{
-			GroupName:        nameOf(s.GetSubscription().GetGroup()),
-			ConsumeType:      protocol.ConsumePassively,
-			MessageModel:     protocol.Clustering,
-			ConsumeFromWhere: protocol.ConsumeFromLastOffset,
-		}
-		kind := s.GetClientType()
-		if kind == v2.ClientType_SIMPLE_CONSUMER || kind == v2.ClientType_LITE_SIMPLE_CONSUMER {
-			d.ConsumeType = protocol.ConsumeActively
-		}
-		if isLite(kind) {
-			d.MessageModel = protocol.LiteSelective
-		}
-		for _, e := range s.GetSubscription().GetSubscriptions() {
-			sub := subscriptionOf(nameOf(e.Topic), e.Expression, c.since())
-			d.SubscriptionDataSet = append(d.SubscriptionDataSet, sub)
-		}
-		data.ConsumerDataSet = []protocol.ConsumerData{d}
-	case nameOf(group) != "":
-		// The settings are missing, see joins. Register the consumer without subscriptions.
-		data.WithoutSub = true
-		data.ConsumerDataSet = []protocol.ConsumerData{{
-			GroupName:        nameOf(group),
-			ConsumeType:      protocol.ConsumePassively,
-			MessageModel:     protocol.Clustering,
-			ConsumeFromWhere: protocol.ConsumeFromLastOffset,
-		}}
-	default:
-		return nil
-	}
-
-	req := protocol.NewRequest(protocol.RequestHeartBeat)
-	req.Add(protocol.ExtProtocol, protocol.ClientGRPC)
-	req.Body = protocol.EncodeBody(data)
-	return req
-}
-
-// subscriptionOf converts a subscription to the form that brokers take. Of two, the one with the higher version counts.
-func subscriptionOf(topic string, e *v2.FilterExpression, version int64) protocol.SubscriptionData {
-	s := protocol.SubscriptionData{
-		Topic:          topic,
-		SubString:      e.GetExpression(),
-		ExpressionType: protocol.ExpressionTag,
-		TagsSet:        []string{},
-		CodeSet:        []int32{},
-		SubVersion:     version,
-	}
-	if e.GetType() == v2.FilterType_SQL {
-		s.ExpressionType = protocol.ExpressionSQL92
-		return s
-	}
-	if s.SubString == "" || s.SubString == "*" {
-		s.SubString = "*"
-		return s
-	}
-
-	for tag := range strings.SplitSeq(s.SubString, "||") {
-		tag = strings.TrimSpace(tag)
-		if tag != "" && !slices.Contains(s.TagsSet, tag) {
-			s.TagsSet = append(s.TagsSet, tag)
-			hash := message.TagHash([]byte(tag))
-			s.CodeSet = append(s.CodeSet, int32(hash))
-		}
-	}
-	return s
-}
-
-// Heartbeat implements v2.MessagingServiceServer.
-func (s *Server) Heartbeat(ctx context.Context, req *v2.HeartbeatRequest) (*v2.HeartbeatResponse, error) {
-	c, no := s.client(ctx)
-	if no.GetCode() == v2.Code_CLIENT_ID_REQUIRED {
-		// The Go client probes for a server with a heartbeat that has no client id.
-		return &v2.HeartbeatResponse{Status: statusOK}, nil
-	}
-	if no != nil {
-		return &v2.HeartbeatResponse{Status: no}, nil
-	}
-
-	if nameOf(req.GetGroup()) != "" {
-		c.joins(ctx, req.GetGroup())
-	}
-	return &v2.HeartbeatResponse{Status: c.everywhere(ctx, c.heartbeat)}, nil
-}
-
 // NotifyClientTermination implements v2.MessagingServiceServer.
 func (s *Server) NotifyClientTermination(
 	ctx context.Context,
@@ -364,13 +273,15 @@ func (s *Server) NotifyClientTermination(
 	return &v2.NotifyClientTerminationResponse{Status: statusOK}, nil
 }
 
+var errNoStream = errors.New("it keeps no stream open, or does not read it")
+
 // tell queues a command on the client's telemetry stream.
 func (c *client) tell(cmd *v2.TelemetryCommand) error {
 	c.mu.Lock()
 	t := c.stream
 	c.mu.Unlock()
 	if t == nil || !t.send(cmd) {
-		return errors.New("the client keeps no stream open, or does not read it")
+		return errNoStream
 	}
 	return nil
 }

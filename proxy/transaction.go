@@ -48,7 +48,7 @@ func (s *Server) endTransaction(ctx context.Context, req *v2.EndTransactionReque
 		return statusOK
 	}
 
-	topic := nameOf(req.GetTopic())
+	topic := c.topicName(ctx, req.GetTopic(), routeAge)
 	end := protocol.NewRequest(protocol.RequestEndTransaction)
 	protocol.EncodeExt(end, protocol.EndTransactionHeader{
 		Topic:                topic,
@@ -86,7 +86,7 @@ func (c *client) recover(req *protocol.Command) {
 	}
 	limit := int(c.s.broker.Config().MaxMessageSize)
 	check := &v2.RecoverOrphanedTransactionCommand{
-		Message:       messageOf(&m, limit),
+		Message:       messageOf(&m, c.current().namespace, limit),
 		TransactionId: id.String(),
 	}
 	err := c.tell(&v2.TelemetryCommand{
@@ -109,7 +109,7 @@ func (s *Server) RecallMessage(
 		return &v2.RecallMessageResponse{Status: no}, nil
 	}
 
-	topic := nameOf(req.GetTopic())
+	topic := c.topicName(ctx, req.GetTopic(), routeAge)
 	recall := protocol.NewRequest(protocol.RequestRecallMessage)
 	protocol.EncodeExt(recall, protocol.RecallMessageHeader{
 		Group:  topic,

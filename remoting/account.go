@@ -55,8 +55,8 @@ func (e *endpoint) account(o owner) *account {
 }
 
 // admit counts a new connection, or refuses it if its address has too many. Called with e.mu held.
-func (e *endpoint) admit(c *Conn) error {
-	a := e.account(owner{addr: c.remote.Addr()})
+func (e *endpoint) admit(c *Conn, from netip.Addr) error {
+	a := e.account(owner{addr: from})
 	if limit := e.maxConns.Load(); limit > 0 && int64(a.conns) >= limit {
 		e.refusedConns++
 		return fmt.Errorf("%s has %d connections, maxConnectionsPerAddress allows no more", a.owner, a.conns)

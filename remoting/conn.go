@@ -46,6 +46,9 @@ type Conn struct {
 	local    netip.AddrPort
 	state    atomic.Pointer[any]
 
+	inProcess bool                           // it needs no TLS
+	client    atomic.Pointer[netip.AddrPort] // takes the place of remote, see ForwardFor
+
 	in    *inbox // the reader's; nil while it waits
 	full  bool   // the reader's: it filled the inbox and has not flushed
 	small []byte // at most idleBytes: a cut frame while the reader waits
@@ -135,8 +138,13 @@ func addrPort(a net.Addr) netip.AddrPort {
 // ID is unique in the process and never used again.
 func (c *Conn) ID() uint64 { return c.id }
 
-// RemoteAddr is the peer's address; the zero AddrPort if the connection is not TCP.
-func (c *Conn) RemoteAddr() netip.AddrPort { return c.remote }
+// RemoteAddr is the peer's address, or that given to [Conn.ForwardFor]; the zero AddrPort if the connection is not TCP.
+func (c *Conn) RemoteAddr() netip.AddrPort {
+	if client := c.client.Load(); client != nil {
+		return *client
+	}
+	return c.remote
+}
 
 // LocalAddr is this side's address.
 func (c *Conn) LocalAddr() netip.AddrPort { return c.local }

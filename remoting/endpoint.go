@@ -124,7 +124,7 @@ func (e *endpoint) add(c *Conn) error {
 		return ErrClosed
 	}
 	if e.holdReaders {
-		if err := e.admit(c); err != nil {
+		if err := e.admit(c, c.remote.Addr()); err != nil {
 			return err
 		}
 	}

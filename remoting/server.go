@@ -189,10 +189,20 @@ func (s *Server) serve(nc net.Conn, listener string) {
 
 // ServeConn serves a connection that the caller accepted, under the name of a listener. nc is closed in any case.
 func (s *Server) ServeConn(nc net.Conn, listener string) error {
+	return s.serveConn(nc, listener, false)
+}
+
+// ServeInProcess is [Server.ServeConn] for a connection whose bytes never leave the process. RequireTLS does not apply.
+func (s *Server) ServeInProcess(nc net.Conn, listener string) error {
+	return s.serveConn(nc, listener, true)
+}
+
+func (s *Server) serveConn(nc net.Conn, listener string, inProcess bool) error {
 	c, err := newConn(&s.ep, nc, listener)
 	if err != nil {
 		return errors.Join(err, nc.Close())
 	}
+	c.inProcess = inProcess
 
 	// Close takes this lock before it waits for the group, so Go cannot come too late.
 	s.mu.Lock()

@@ -32,6 +32,9 @@ const (
 // greet detects TLS by the first byte of a connection. A server that offers TLS queues its frames
 // until then. secured is set if a handshake has consumed the bytes that were read.
 func (c *Conn) greet() (secured bool, err error) {
+	if c.inProcess {
+		return false, nil
+	}
 	config := c.ep.port.Config
 	hello, no := c.ep.port.Choose(c.in.b[0])
 	switch {

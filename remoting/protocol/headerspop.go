@@ -17,6 +17,8 @@ type PopMessageHeader struct {
 	// Hold keeps the messages invisible for as long as the client with this id lives, regardless of InvisibleTime.
 	// Apache has no such field.
 	Hold string `ext:"holdFor"`
+	// OrderOfGroup sets Order if the group is orderly at the broker. Apache has no such field.
+	OrderOfGroup bool `ext:"orderOfGroup"`
 }
 
 // PopMessageResponse is the header of its answer (PopMessageResponseHeader).

@@ -196,6 +196,7 @@ const (
 	RequestGetHistory      RequestCode = 930006 // GET_HISTORY
 	RequestDeleteTopicList RequestCode = 930010 // DELETE_TOPIC_LIST
 	RequestGetMessageState RequestCode = 930020 // GET_MESSAGE_STATE
+	RequestForwardFor      RequestCode = 930030 // FORWARD_FOR
 )
 
 var requestCodeNames = map[RequestCode]string{
@@ -328,6 +329,7 @@ var requestCodeNames = map[RequestCode]string{
 	RequestGetNonce:                             "GET_NONCE",
 	RequestGetHistory:                           "GET_HISTORY",
 	RequestGetMessageState:                      "GET_MESSAGE_STATE",
+	RequestForwardFor:                           "FORWARD_FOR",
 	RequestDeleteTopicList:                      "DELETE_TOPIC_LIST",
 	RequestResetMasterFlushOffset:               "RESET_MASTER_FLUSH_OFFSET",
 	RequestControllerAlterSyncStateSet:          "CONTROLLER_ALTER_SYNC_STATE_SET",

@@ -1,0 +1,87 @@
+package proxy
+
+import (
+	"errors"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"rmq/proxy/v2"
+)
+
+// maxFields bounds the messages, receipts or names in one request. Each takes far more memory decoded than encoded.
+const maxFields = 1 << 17
+
+// decode decodes a request.
+func decode(data []byte, into proto.Message) error {
+	fields := 0
+	for rest := data; len(rest) > maxFields-fields; fields++ {
+		_, _, n := protowire.ConsumeField(rest)
+		if n < 0 {
+			break // Unmarshal names the fault
+		}
+		if fields == maxFields {
+			return reject(v2.Code_BAD_REQUEST, "the request has more than %d entries: send fewer at once", maxFields)
+		}
+		rest = rest[n:]
+	}
+	if err := proto.Unmarshal(data, into); err != nil {
+		return status.Errorf(codes.InvalidArgument, "the request cannot be decoded: %v", err)
+	}
+	return nil
+}
+
+// response is a message on its way to a connection.
+type response struct {
+	message proto.Message
+	to      *connection
+}
+
+// codec encodes responses into buffers that count as unsent until gRPC has written them. [call] decodes the requests.
+type codec struct{}
+
+// Name implements encoding.CodecV2.
+func (codec) Name() string { return "proto" }
+
+// Unmarshal implements encoding.CodecV2.
+func (codec) Unmarshal(mem.BufferSlice, any) error {
+	return errors.New("BUG: a request was read past its call")
+}
+
+// Marshal implements encoding.CodecV2.
+func (codec) Marshal(v any) (mem.BufferSlice, error) {
+	r := v.(response)
+	size := proto.Size(r.message)
+	options := proto.MarshalOptions{UseCachedSize: true}
+	if mem.IsBelowBufferPoolingThreshold(size) {
+		buf, err := options.Marshal(r.message)
+		return mem.BufferSlice{mem.SliceBuffer(buf)}, err
+	}
+
+	pool := unsentPool{&r.to.unsent}
+	buf := pool.Get(size)
+	if _, err := options.MarshalAppend((*buf)[:0], r.message); err != nil {
+		pool.Put(buf)
+		return nil, err
+	}
+	return mem.BufferSlice{mem.NewBuffer(buf, pool)}, nil
+}
+
+// unsentPool is a mem.BufferPool that counts its buffers.
+type unsentPool struct{ unsent *share }
+
+// Get implements mem.BufferPool.
+func (p unsentPool) Get(n int) *[]byte {
+	buf := mem.DefaultBufferPool().Get(n)
+	p.unsent.add(int64(cap(*buf)))
+	return buf
+}
+
+// Put implements mem.BufferPool.
+func (p unsentPool) Put(buf *[]byte) {
+	p.unsent.release(int64(cap(*buf)))
+	mem.DefaultBufferPool().Put(buf)
+}

@@ -1,0 +1,123 @@
+package proxy
+
+import (
+	"context"
+	"time"
+
+	"rmq/auth"
+	"rmq/remoting/protocol"
+)
+
+// The endpoint of a client may be any broker of the cluster, also one that lacks its topic and its group. So their
+// configuration comes from the brokers of the topic.
+
+// metadataWait is the time that another broker has to answer.
+const metadataWait = 500 * time.Millisecond
+
+// query asks another broker on behalf of c, and decodes the answer into body. It signs as a node if it can, because the
+// right to send or receive does not include that to read the configuration.
+func (s *Server) query(
+	ctx context.Context,
+	c *client,
+	addr string,
+	code protocol.RequestCode,
+	header, body any,
+) error {
+	ctx, cancel := context.WithTimeout(ctx, metadataWait)
+	defer cancel()
+	req := protocol.NewRequest(code)
+	protocol.EncodeExt(req, header)
+	if !s.signAsNode(req) {
+		c.sign(req)
+	}
+
+	resp, err := s.out.Call(ctx, addr, req)
+	if err == nil {
+		err = resp.Err()
+	}
+	if err != nil {
+		return err
+	}
+	return protocol.DecodeBody(resp.Body, body)
+}
+
+// signAsNode signs a request with the credentials of the nodes, and reports whether there are any.
+func (s *Server) signAsNode(req *protocol.Command) bool {
+	node := s.broker.Config().Node()
+	if node.AccessKey == "" {
+		return false
+	}
+	auth.NewSigner(node).Sign(req)
+	return true
+}
+
+// topicElsewhere returns the configuration of a topic that this broker lacks; nil if its first broker does not answer.
+func (s *Server) topicElsewhere(ctx context.Context, c *client, topic string, r *route) *protocol.TopicConfig {
+	if len(r.brokers) == 0 || r.brokers[0].addr == "" {
+		return nil
+	}
+	var t protocol.TopicConfigAndMapping
+	header := protocol.GetTopicConfigHeader{Topic: topic}
+	if s.query(ctx, c, r.brokers[0].addr, protocol.RequestGetTopicConfig, header, &t) != nil {
+		return nil
+	}
+	return &t.TopicConfig
+}
+
+// groupConfig returns the configuration of a group that consumes the topics, or that of a new group. Brokers create a
+// group with defaults when a member appears, so one that is orderly or bound to lite topics takes precedence.
+func (s *Server) groupConfig(
+	ctx context.Context,
+	c *client,
+	name string,
+	topics ...string,
+) *protocol.SubscriptionGroupConfig {
+	var first *protocol.SubscriptionGroupConfig
+	for _, topic := range topics {
+		r, err := s.find(ctx, c, topic, routeAge)
+		if err != nil {
+			continue
+		}
+		for i := range r.brokers {
+			g := s.groupAt(ctx, c, name, &r.brokers[i])
+			if g != nil && (g.ConsumeMessageOrderly || g.LiteParent() != "") {
+				return g
+			}
+			if first == nil {
+				first = g
+			}
+		}
+	}
+
+	if first == nil {
+		first = s.broker.Groups.Get(name)
+	}
+	if first == nil {
+		first = protocol.NewSubscriptionGroupConfig(name)
+	}
+	return first
+}
+
+// groupAt returns the configuration of a group at a broker, or nil.
+func (s *Server) groupAt(
+	ctx context.Context,
+	c *client,
+	name string,
+	b *brokerQueues,
+) *protocol.SubscriptionGroupConfig {
+	if b.BrokerName == s.broker.Config().BrokerName || len(name) > maxNameBytes {
+		return s.broker.Groups.Get(name)
+	}
+	fetch := func(old *protocol.SubscriptionGroupConfig) *protocol.SubscriptionGroupConfig {
+		var g protocol.SubscriptionGroupConfig
+		header := protocol.GroupHeader{Group: name}
+		if s.query(ctx, c, b.addr, protocol.RequestGetSubscriptionGroupConfig, header, &g) != nil {
+			return old
+		}
+		return &g
+	}
+	return s.groups.get(b.BrokerName+" "+name, groupAge, fetch)
+}
+
+// groupAge is the time after which a change of a group at another broker takes effect here.
+const groupAge = time.Second

@@ -17,8 +17,8 @@
 //	send sendslow sendqueue sendback transform uniqkey
 //		sends; those that may block; lite topics and priorities; retries and dead letters; changes to a message;
 //		its unique key
-//	forward
-//		sends that a follower passes on to its leader
+//	forward forwardfor
+//		sends that a follower passes on to its leader; clients that the gRPC port of another broker passes on
 //	schedule timed transactions
 //		delay levels; the wire side of the packages timer and transaction
 //	pull hold selectors damage

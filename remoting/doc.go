@@ -24,7 +24,7 @@
 //	handler errors panics        the interface to the program; errors; panics of a handler
 //	conn calls payload           the API of a connection: answers, requests, bodies that are not copied
 //	reader writer buffer         incoming frames; who writes when; borrowed memory
-//	account turns                limits by address and user; memory for large frames, in turns
+//	account forwarded turns      limits by address and user; memory for large frames, in turns
 //	socket_linux tls stream      TCP by its descriptor, the same with TLS; anything else by net.Conn
 //
 // # TLS

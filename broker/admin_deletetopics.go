@@ -71,7 +71,7 @@ func (p *processors) deleteTopics(topics ...string) error {
 		}
 		p.Stats.topics.remove(c.TopicName)
 	}
-	return errors.Join(err, p.confirm())
+	return errors.Join(err, p.persistProgress())
 }
 
 // forgetConsumers drops the offsets, deliveries, subscriptions and statistics that groups have in deleted topics.

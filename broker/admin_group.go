@@ -92,7 +92,7 @@ func (p *processors) deleteGroup(_ *exchange, h *protocol.DeleteSubscriptionGrou
 	if err != nil {
 		return err
 	}
-	return unlessStored(p.confirm())
+	return unlessStored(p.persistProgress())
 }
 
 // barred returns a refusal if a group may not read a topic now. A request that was held calls it, because an

@@ -16,7 +16,7 @@ import (
 //	members pop          package pop, by queue; the table of offsets has a copy of the first open offset
 //	lite topics          package pop, by lite topic
 //
-// Every such command goes through [Broker.moveGroup], and then through [Broker.confirm].
+// Every such command goes through [Broker.moveGroup], and then through [Broker.persistProgress].
 
 // groupMove is a change of the progress of a group in one queue.
 type groupMove struct {
@@ -237,10 +237,10 @@ func (b *Broker) forgetGroup(group string) {
 	b.Offsets.RemoveGroup(group)
 }
 
-// confirm returns when the progress and the subscriptions of all groups survive a power cut. Clients get less in some
-// modes, but a response to an administrator guarantees it in all. If only other nodes lack the changes, the error is
-// one for which [stored] is true.
-func (b *Broker) confirm() error {
+// persistProgress returns when the progress and the subscriptions of all groups survive a power cut. Clients get less
+// in some modes, but a response to an administrator guarantees it in all. If only other nodes lack the changes, the
+// error is one for which [stored] is true.
+func (b *Broker) persistProgress() error {
 	errs := []error{
 		b.pops.saver.save(),
 		b.lites.saver.save(),

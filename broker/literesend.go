@@ -37,7 +37,7 @@ func (s *liteTopics) reopen(g *protocol.SubscriptionGroupConfig, d *draft) error
 	q.Reopen(offset)
 	q.Turn.Unlock()
 	s.offer(q)
-	return unlessStored(s.b.confirm())
+	return unlessStored(s.b.persistProgress())
 }
 
 // originOf returns the offset in the parent at which the message of d was first stored, if the log still has it.

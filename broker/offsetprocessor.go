@@ -111,7 +111,7 @@ func (p *processors) setOffset(h *updateOffsetHeader) error {
 	if err != nil {
 		return err
 	}
-	return unlessStored(p.confirm())
+	return unlessStored(p.persistProgress())
 }
 
 // maxOffset answers 30: the offset of the next message, or 0 for a queue that does not exist.
@@ -193,7 +193,7 @@ func (p *processors) cloneOffset(_ *exchange, h *protocol.CloneGroupOffsetHeader
 			return err
 		}
 	}
-	return p.confirm()
+	return p.persistProgress()
 }
 
 // topicsOf lists the topics in which a group has offsets, or positions in lite topics.
@@ -223,7 +223,7 @@ func (p *processors) correctionOffset(x *exchange, h *protocol.QueryCorrectionOf
 			return errNotWriting
 		}
 		p.forgetGroup(group)
-		if err := unlessStored(p.confirm()); err != nil {
+		if err := unlessStored(p.persistProgress()); err != nil {
 			return err
 		}
 	}

@@ -209,7 +209,7 @@ func (p *processors) resetOffset(x *exchange, h *protocol.ResetOffsetHeader) err
 		}
 		b.OffsetTable[p.queueOf(h.Topic, id)] = table[id]
 	}
-	if err := p.confirm(); err != nil {
+	if err := p.persistProgress(); err != nil {
 		return err
 	}
 	p.log.Info("offsets reset", "group", h.Group, "topic", h.Topic, "offsets", table)

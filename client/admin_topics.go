@@ -280,16 +280,31 @@ func (a *Admin) leaveOrder(ctx context.Context, topic, brokerName string) error 
 
 // TopicStats returns the offsets of all queues of a topic, at all brokers that have it.
 func (a *Admin) TopicStats(ctx context.Context, topic string) (*protocol.TopicStatsTable, error) {
+	return a.topicStats(ctx, &protocol.TopicStatsHeader{Topic: topic})
+}
+
+// TopicStorage is [Admin.TopicStats] with the size of the topic, and the shortest retention of its brokers. Apache's
+// brokers report neither.
+func (a *Admin) TopicStorage(ctx context.Context, topic string) (*protocol.TopicStatsTable, error) {
+	return a.topicStats(ctx, &protocol.TopicStatsHeader{Topic: topic, Storage: true})
+}
+
+// topicStats adds up the answers of all brokers that have a topic.
+func (a *Admin) topicStats(ctx context.Context, h *protocol.TopicStatsHeader) (*protocol.TopicStatsTable, error) {
 	all := &protocol.TopicStatsTable{
 		OffsetTable: map[MessageQueue]protocol.TopicOffset{},
 	}
-	err := a.eachBroker(ctx, topic, func(addr, _ string) error {
-		s, err := a.TopicStatsAt(ctx, addr, topic)
+	err := a.eachBroker(ctx, h.Topic, func(addr, _ string) error {
+		s, err := a.topicStatsAt(ctx, addr, h)
 		if err != nil {
 			return err
 		}
 		maps.Copy(all.OffsetTable, s.OffsetTable)
 		all.TopicPutTPS += s.TopicPutTPS
+		all.Bytes += s.Bytes
+		if s.RetentionMillis > 0 {
+			all.RetentionMillis = min(cmp.Or(all.RetentionMillis, s.RetentionMillis), s.RetentionMillis)
+		}
 		return nil
 	})
 	return all, err
@@ -297,7 +312,14 @@ func (a *Admin) TopicStats(ctx context.Context, topic string) (*protocol.TopicSt
 
 // TopicStatsAt returns the offsets of the queues of a topic at one broker.
 func (a *Admin) TopicStatsAt(ctx context.Context, addr, topic string) (*protocol.TopicStatsTable, error) {
-	h := &protocol.TopicHeader{Topic: topic}
+	return a.topicStatsAt(ctx, addr, &protocol.TopicStatsHeader{Topic: topic})
+}
+
+func (a *Admin) topicStatsAt(
+	ctx context.Context,
+	addr string,
+	h *protocol.TopicStatsHeader,
+) (*protocol.TopicStatsTable, error) {
 	resp, err := a.call(ctx, addr, protocol.RequestGetTopicStatsInfo, h, nil)
 	s, err := decode[protocol.TopicStatsTable](resp, err)
 	return s, notFound(err)

@@ -209,3 +209,12 @@ func roundUp(x float64) float64 {
 	}
 	return 10 * unit
 }
+
+// withoutLast removes the newest values from the captions, for a page that shows the present figures. Those values are
+// up to a minute old, and would contradict it.
+func withoutLast(charts []chart) []chart {
+	for i := range charts {
+		charts[i].Last = ""
+	}
+	return charts
+}

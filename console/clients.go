@@ -46,6 +46,12 @@ type clientRow struct {
 	Addrs    []string
 	Language string
 	Version  string
+	Protocol string // see [protocol.ExtProtocol]
+}
+
+// IsTopic reports whether Group names a topic. A producer of the gRPC port has no group, and is listed by its topics.
+func (r clientRow) IsTopic() bool {
+	return r.Producer && r.Protocol == protocol.ClientGRPC
 }
 
 func viewClients(ctx context.Context, v *visit) (any, error) {
@@ -89,31 +95,27 @@ type clientKey struct {
 }
 
 // add records one connection of a client. The first connection determines the language and version of the row.
-func (c *connections) add(
-	producer bool,
-	group, id, addr string,
-	lang protocol.Language,
-	version int32,
-) {
+func (c *connections) add(producer bool, group string, conn protocol.Connection) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.rows == nil {
 		c.rows = map[clientKey]*clientRow{}
 	}
-	key := clientKey{producer, group, id}
+	key := clientKey{producer, group, conn.ClientID}
 	r := c.rows[key]
 	if r == nil {
 		r = &clientRow{
 			Producer: producer,
 			Group:    group,
-			ID:       id,
-			Language: lang.String(),
-			Version:  protocol.VersionName(version),
+			ID:       conn.ClientID,
+			Language: conn.Language.String(),
+			Version:  protocol.VersionName(conn.Version),
+			Protocol: conn.Protocol,
 		}
 		c.rows[key] = r
 	}
-	if !slices.Contains(r.Addrs, addr) {
-		r.Addrs = append(r.Addrs, addr)
+	if !slices.Contains(r.Addrs, conn.ClientAddr) {
+		r.Addrs = append(r.Addrs, conn.ClientAddr)
 	}
 }
 
@@ -136,7 +138,13 @@ func (c *connections) producers(ctx context.Context, v *visit) error {
 				continue
 			}
 			for _, p := range producers {
-				c.add(true, group, p.ClientID, p.RemoteIP, p.Language, p.Version)
+				c.add(true, group, protocol.Connection{
+					ClientID:   p.ClientID,
+					ClientAddr: p.RemoteIP,
+					Language:   p.Language,
+					Version:    p.Version,
+					Protocol:   p.Protocol,
+				})
 			}
 		}
 		return nil
@@ -160,7 +168,7 @@ func (c *connections) consumers(ctx context.Context, v *visit) error {
 			return say("group %s: %s", groups[i], err)
 		}
 		for _, m := range online.ConnectionSet {
-			c.add(false, groups[i], m.ClientID, m.ClientAddr, m.Language, m.Version)
+			c.add(false, groups[i], m)
 		}
 		return nil
 	})
@@ -170,7 +178,10 @@ func (c *connections) consumers(ctx context.Context, v *visit) error {
 type clientView struct {
 	Group         string
 	ID            string
-	Version       string
+	Member        overview.Member
+	Silent        bool            // it has not reported its state
+	Pops          bool            // it owns no queues, and reports no rates
+	Lite          *subscribedLite // nil unless it consumes lite topics
 	Subscriptions []protocol.SubscriptionData
 	Queues        []clientQueue
 	Rates         []clientRate
@@ -196,11 +207,39 @@ func viewClient(ctx context.Context, v *visit) (any, error) {
 		ID:         v.form.Get("id"),
 		WithStacks: v.form.Get("stacks") != "",
 	}
-	info, err := v.RunningInfo(ctx, d.Group, d.ID, d.WithStacks)
+	cc, err := v.ConsumerConnection(ctx, d.Group)
 	if err != nil {
 		return nil, err
 	}
+	for _, m := range overview.Members(cc.ConnectionSet) {
+		if m.ClientID == d.ID {
+			d.Member = m
+		}
+	}
+	d.Pops = d.Member.Protocol == protocol.ClientGRPC
 
+	var liteErr error
+	if cc.MessageModel == protocol.LiteSelective {
+		for topic := range cc.SubscriptionTable { // it has one
+			d.Lite, liteErr = liteTopicsOf(ctx, v, d.Group, d.ID, topic)
+		}
+	}
+
+	info, err := v.RunningInfo(ctx, d.Group, d.ID, d.WithStacks)
+	switch {
+	case err == nil:
+		d.fill(info)
+		return d, liteErr
+	case d.Member.ClientID == "":
+		return nil, err
+	}
+	// The brokers still know its connection.
+	d.Silent = true
+	return d, errors.Join(say("The client does not report its state: %s", err), liteErr)
+}
+
+// fill copies the state that the client has reported.
+func (d *clientView) fill(info *protocol.ConsumerRunningInfo) {
 	d.Subscriptions = info.SubscriptionSet
 	d.Stacks = info.Jstack
 	slices.SortFunc(d.Subscriptions, func(a, b protocol.SubscriptionData) int {
@@ -219,5 +258,4 @@ func viewClient(ctx context.Context, v *visit) (any, error) {
 			d.Properties = append(d.Properties, [2]string{name, info.Properties[name]})
 		}
 	}
-	return d, nil
 }

@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"slices"
 	"sync/atomic"
@@ -103,6 +104,7 @@ type resending struct {
 	repeat bool
 	sent   atomic.Int64
 	left   atomic.Int64 // left out because they were sent again before
+	gone   atomic.Int64 // left out because their lite topics no longer have them
 }
 
 func newResending(v *visit) *resending {
@@ -125,10 +127,14 @@ func (r *resending) send(ctx context.Context, letter *client.MessageExt) error {
 			return nil
 		}
 	}
-	if err := r.v.ConsumeAgain(ctx, r.group, letter); err != nil {
+	switch err := r.v.ConsumeAgain(ctx, r.group, letter); {
+	case errors.Is(err, client.ErrNotFound):
+		r.gone.Add(1)
+	case err != nil:
 		return err
+	default:
+		r.sent.Add(1)
 	}
-	r.sent.Add(1)
 	return nil
 }
 
@@ -140,6 +146,9 @@ func (r *resending) result(err error) (*text, error) {
 	case err != nil:
 		return nil, say("messages sent to group %s again: %s; send the rest once more, after this error: %s",
 			r.group, sent, err)
+	case r.gone.Load() > 0:
+		return nil, say("messages sent to group %s again: %s; not sent, as their lite topics no longer have them: %s",
+			r.group, sent, r.gone.Load())
 	case left > 0:
 		return say("messages sent to group %s again: %s; left out, as they were sent again before: %s",
 			r.group, sent, left), nil

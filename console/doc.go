@@ -12,6 +12,6 @@
 //	show.go               formats of numbers, and paging of lists
 //	charts.go             the brokers' history of the last hours, as SVG
 //
-// The other files have one page each, with its actions: cluster.go, topics.go, groups.go, clients.go, messages.go,
-// trace.go, dead.go, users.go and config.go.
+// The other files have one page each, with its actions: cluster.go, topics.go, lite.go, groups.go, clients.go,
+// messages.go, trace.go, dead.go, users.go and config.go.
 package console

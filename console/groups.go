@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -39,21 +40,49 @@ type groupsView struct {
 func viewGroups(ctx context.Context, v *visit) (any, error) {
 	// A broker that hangs must not block the whole page.
 	listing, cancel := context.WithTimeout(ctx, partTime)
-	names, err := overview.GroupNames(listing, v.Admin)
+	var names []string
+	var lags map[string]overview.Lag
+	listErr := overview.Each(listing, 2, func(ctx context.Context, i int) (err error) {
+		if i == 0 {
+			names, err = overview.GroupNames(ctx, v.Admin)
+			return err
+		}
+		// The lags only choose the page of a group, so the list can do without them.
+		lags, _ = overview.Lags(ctx, v.Admin)
+		return nil
+	})
 	cancel()
-	if err != nil && len(names) == 0 {
-		return nil, err
+	if listErr != nil && len(names) == 0 {
+		return nil, listErr
+	}
+	if listErr != nil {
+		listErr = say("Some groups may be missing: %s", listErr)
 	}
 
+	slices.SortStableFunc(names, func(a, b string) int {
+		return worstFirst(lags[a], lags[b])
+	})
 	d := &groupsView{}
 	names, d.pager = part(names, itself, v.form)
 	d.Groups = make([]overview.Group, len(names))
 	short, cancel := context.WithTimeout(ctx, partTime)
 	defer cancel()
-	return d, overview.Each(short, len(names), func(ctx context.Context, i int) error {
+	err := overview.Each(short, len(names), func(ctx context.Context, i int) error {
 		d.Groups[i] = overview.AskGroup(ctx, v.Admin, names[i])
 		return nil
 	})
+	slices.SortStableFunc(d.Groups, func(a, b overview.Group) int {
+		return worstFirst(a.Lag, b.Lag)
+	})
+	return d, errors.Join(listErr, err)
+}
+
+// worstFirst orders the groups that fall behind before the others, and then by their lag.
+func worstFirst(a, b overview.Lag) int {
+	return cmp.Or(
+		trueFirst(isLate(a.Oldest), isLate(b.Oldest)),
+		cmp.Compare(b.Messages, a.Messages),
+	)
 }
 
 // derived returns, sorted, the groups that have a topic named prefix + group.
@@ -75,10 +104,13 @@ type groupView struct {
 	Name          string
 	Members       []overview.Member
 	Subscriptions []protocol.SubscriptionData
+	Type          string
 	Model         string
 	Queues        []lagRow
 	TPS           float64
-	Lag           int64
+	Lag           overview.Lag
+	Parent        string // the topic whose lite topics it consumes, if it does
+	LiteLags      []protocol.LiteLag
 	Topics        []string // that can be reset
 	Dead          bool     // it has dead letters
 	Charts        []chart
@@ -88,7 +120,7 @@ type groupView struct {
 type lagRow struct {
 	client.MessageQueue
 	protocol.OffsetWrapper
-	Lag    int64
+	Lag    overview.Lag
 	Member string // address of the member that owns the queue
 }
 
@@ -121,7 +153,7 @@ func viewGroup(ctx context.Context, v *visit) (any, error) {
 	h := askHistory(ctx, v, &protocol.HistoryHeader{Group: d.Name})
 	lag := v.draw("Lag", h.lag, h.end)
 	out := v.draw("Out/s", h.out, h.end)
-	d.Charts = append(lag, out...)
+	d.Charts = withoutLast(append(lag, out...))
 
 	// After an error, s still has the offsets of the brokers that answered.
 	s, err := v.ConsumeStats(ctx, d.Name, "")
@@ -133,14 +165,24 @@ func viewGroup(ctx context.Context, v *visit) (any, error) {
 			OffsetWrapper: s.OffsetTable[at],
 			Member:        owner[at],
 		}
-		row.Lag = max(row.BrokerOffset-row.ConsumerOffset, 0)
+		row.Lag.Add(row.OffsetWrapper)
+		d.Lag.Add(row.OffsetWrapper)
 		d.Queues = append(d.Queues, row)
-		d.Lag += row.Lag
+		if row.Mode == protocol.ProgressLite {
+			d.Parent = at.Topic
+		}
 
 		isRetry := strings.HasPrefix(at.Topic, message.RetryPrefix)
 		if !isRetry && !slices.Contains(d.Topics, at.Topic) {
 			d.Topics = append(d.Topics, at.Topic)
 		}
+	}
+
+	if len(d.Members) > 0 {
+		d.Type = overview.TypeOf(cc, d.Lag)
+	}
+	if d.Parent != "" && err == nil {
+		d.LiteLags, err = largestLags(ctx, v, d.Name, d.Parent)
 	}
 	return d, err
 }

@@ -54,6 +54,7 @@ type messageRow struct {
 	Stored        time.Time
 	Tags          string
 	Keys          string
+	LiteTopic     string
 	Bytes         int
 	Start         string // of the body, if it is text
 	Binary        bool
@@ -84,6 +85,7 @@ func newMessageRow(_ context.Context, m *client.MessageExt) messageRow {
 		Stored:        m.StoreTime,
 		Tags:          m.Tags(),
 		Keys:          strings.Join(m.Keys(), " "),
+		LiteTopic:     m.Property(message.PropLiteTopic),
 		Bytes:         len(m.Body),
 		Start:         strings.ToValidUTF8(start, ""),
 		Binary:        !utf8.Valid(m.Body),

@@ -42,6 +42,7 @@ var pages = []*page{
 	clusterPage,
 	topicsPage,
 	topicPage,
+	litePage,
 	groupsPage,
 	groupPage,
 	clientsPage,

@@ -242,6 +242,28 @@ func (r reader) when(ms int64) string {
 	return r.stamp(time.UnixMilli(ms))
 }
 
+// span formats a duration in one unit: 90 s, 5 min, 30 h, 3 d.
+func (r reader) span(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d >= 2*day && d%day == 0, d >= 10*day:
+		return r.say("%s d", int64(d.Round(day)/day))
+	case d >= 2*time.Hour && d%time.Hour == 0, d >= 10*time.Hour:
+		return r.say("%s h", int64(d.Round(time.Hour)/time.Hour))
+	case d >= 2*time.Minute:
+		return r.say("%s min", int64(d.Round(time.Minute)/time.Minute))
+	}
+	return r.say("%s s", int64(max(d, 0)/time.Second))
+}
+
+// age formats the time since ms, which counts from 1970. It returns "–" if there is no time.
+func (r reader) age(ms int64) string {
+	if ms <= 0 {
+		return "–"
+	}
+	return r.span(time.Since(time.UnixMilli(ms)))
+}
+
 // exact formats a time with its milliseconds.
 func (r reader) exact(t time.Time) string {
 	return t.In(r.zone).Format(stampLayout + ".000")
@@ -278,12 +300,22 @@ func (r reader) functions() template.FuncMap {
 	track := func(s client.TrackStatus) string {
 		return r.say(tracks[s])
 	}
+	model := func(name string) string {
+		if name == protocol.LiteSelective {
+			name = "lite topics"
+		}
+		return r.say(name)
+	}
 	lang := func() language {
 		return r.lang
 	}
 	return template.FuncMap{
 		"t":        r.say,
 		"when":     r.when,
+		"age":      r.age,
+		"span":     r.span,
+		"late":     isLate,
+		"protocol": protocolName,
 		"exact":    r.exact,
 		"explain":  r.explain,
 		"zone":     zone,
@@ -295,6 +327,7 @@ func (r reader) functions() template.FuncMap {
 		"percent":  percent,
 		"bytes":    byteText,
 		"track":    track,
+		"model":    model,
 		"lang":     lang,
 	}
 }

@@ -6,8 +6,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"rmq/client"
+	"rmq/remoting/protocol"
 )
 
 // tracks has the text for each state of a message in a group.
@@ -45,6 +47,34 @@ func rate(x float64) string {
 // percent formats a share, such as 0.25, as whole percent.
 func percent(x float64) string {
 	return strconv.Itoa(int(x*100+0.5)) + "%"
+}
+
+// lateAfter is the age of its oldest unconsumed message from which a group is marked as falling behind. It is the default
+// of mqadmin startMonitoring.
+const lateAfter = time.Minute
+
+// isLate reports whether a message that was stored at ms has waited for too long. 0 means that none waits.
+func isLate(ms int64) bool {
+	return ms > 0 && time.Since(time.UnixMilli(ms)) > lateAfter
+}
+
+// trueFirst compares for a sort that puts true before false.
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
+}
+
+// protocolName spells the protocol of a connection.
+func protocolName(name string) string {
+	if name == protocol.ClientGRPC {
+		return "gRPC"
+	}
+	return "Remoting"
 }
 
 // perPage is the number of rows on one page of a list.

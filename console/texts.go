@@ -77,11 +77,19 @@ var texts = map[string]string{
 	"raft":         "Raft",
 	"CLUSTERING":   "集群消费",
 	"BROADCASTING": "广播消费",
+	"lite topics":  "轻量主题消费",
+
+	// Durations
+	"%s s":   "%s 秒",
+	"%s min": "%s 分钟",
+	"%s h":   "%s 小时",
+	"%s d":   "%s 天",
 
 	// Charts
 	"highest": "最高",
 
 	// Cluster
+	"gRPC address":                  "gRPC 地址",
 	"Replication lag":               "复制延迟",
 	"Disk":                          "磁盘使用率",
 	"not in sync":                   "副本未同步",
@@ -97,6 +105,8 @@ var texts = map[string]string{
 	"producers may send to broker %s again: %s topics changed": "Broker %s 已恢复写入，涉及 %s 个主题",
 
 	// Topics
+	"Size":                  "占用空间",
+	"Retention":             "保留时长",
 	"internal ones too":     "包含系统主题",
 	"Create a topic":        "创建主题",
 	"Create it":             "创建",
@@ -123,6 +133,35 @@ var texts = map[string]string{
 	"Delete it with all messages":                     "删除主题及全部消息",
 	"topic %s is not deleted: type its name as it is": "主题 %s 未删除：输入的名称不一致",
 	"topic %s is deleted":                             "主题 %s 已删除",
+
+	// Lite topics
+	"Lite topic":                "轻量主题",
+	"Lite topics":               "轻量主题",
+	"Lite topic %s":             "轻量主题 %s",
+	"Subscribers":               "订阅者",
+	"Expiry of a lite topic":    "轻量主题过期时间",
+	"%s after its last message": "最后一条消息之后 %s",
+	"with its last message":     "随最后一条消息清理",
+	"broker %s has no master":   "Broker %s 没有主节点",
+
+	"No consumer subscribes to it.":                             "没有消费者订阅该轻量主题。",
+	"Lite topics with the largest lag":                          "堆积最多的轻量主题",
+	"It subscribes to %s lite topics of %s.":                    "该客户端订阅了 %s 个轻量主题，属于主题 %s。",
+	"Each broker keeps all lite topics in one queue.":           "每个 Broker 将所有轻量主题存放在同一个队列中。",
+	"None of the lite topics that it subscribes to has a lag.":  "已订阅的轻量主题都没有堆积。",
+	"It has no messages: it has expired, or none was sent yet.": "没有消息：该轻量主题已过期，或还没有发送过消息。",
+
+	"These have the newest messages. An older lite topic is always found by its whole name.": "仅显示最近有消息写入的轻量主题。输入完整名称可以查到更早的轻量主题。",
+
+	// The lag of groups
+	"In flight":                      "处理中",
+	"Retrying":                       "重试中",
+	"Age of the lag":                 "堆积时长",
+	"falls behind":                   "消费滞后",
+	"incomplete: %s":                 "数据不完整：%s",
+	"Some groups may be missing: %s": "消费组列表可能不完整：%s",
+
+	"The lag counts every message that is not acknowledged. It includes those in flight, which a member has received, and those that are retried after a failure.": "堆积是所有未确认的消息数，包括消费者已收到、正在处理的消息，以及消费失败后正在重试的消息。",
 
 	// Groups
 	"Group %s":             "消费组 %s",
@@ -200,6 +239,8 @@ var texts = map[string]string{
 	"nothing is sent: choose messages":    "没有投递消息：请先选择消息",
 	"messages sent to group %s again: %s": "已重新投递给消费组 %s，共 %s 条",
 
+	"messages sent to group %s again: %s; not sent, as their lite topics no longer have them: %s": "已重新投递给消费组 %s，共 %s 条；另有 %s 条因轻量主题中已不存在而无法投递",
+
 	// Configuration
 	"Configuration":              "配置",
 	"Server":                     "节点",
@@ -246,6 +287,12 @@ var texts = map[string]string{
 	"This client does not tell.":    "该客户端不支持返回线程堆栈。",
 	"Ask the client for its stacks": "获取线程堆栈",
 	"Settings of the client":        "客户端配置",
+
+	"Protocol":           "协议",
+	"no group, sends to": "无生产者组，发送到",
+	"The client does not report its state: %s": "客户端没有返回运行状态：%s",
+
+	"It shares all queues with the other members. The page of its group shows the messages in flight.": "该客户端与其他消费者共享所有队列。处理中的消息数请查看消费组页面。",
 
 	// Traces
 	"Trace":                                  "消息轨迹",

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"rmq/client"
 	"rmq/internal/overview"
@@ -46,16 +47,20 @@ type topicsView struct {
 
 // topicRow is one topic. Error is set if its figures could not be fetched.
 type topicRow struct {
-	Name     string
-	TPS      float64
-	Messages int64
-	Last     int64 // when the last message was stored, in ms
-	Error    error
+	Name      string
+	TPS       float64
+	Messages  int64
+	Last      int64 // when the last message was stored, in ms
+	Bytes     int64
+	Retention time.Duration // 0: unknown, and so is Bytes
+	Error     error
 }
 
 // fill sets the figures of r from the offsets of the topic's queues. Call it once for a row.
 func (r *topicRow) fill(s *protocol.TopicStatsTable) {
 	r.TPS = s.TopicPutTPS
+	r.Bytes = s.Bytes
+	r.Retention = time.Duration(s.RetentionMillis) * time.Millisecond
 	for _, o := range s.OffsetTable {
 		r.Messages += o.MaxOffset - o.MinOffset
 		r.Last = max(r.Last, o.LastUpdateTimestamp)
@@ -100,7 +105,7 @@ func askTopics(ctx context.Context, a *client.Admin, names []string) []topicRow 
 	rows := make([]topicRow, len(names))
 	_ = overview.Each(ctx, len(names), func(ctx context.Context, i int) error {
 		rows[i].Name = names[i]
-		if s, err := a.TopicStats(ctx, names[i]); err != nil {
+		if s, err := a.TopicStorage(ctx, names[i]); err != nil {
 			rows[i].Error = err
 		} else {
 			rows[i].fill(s)
@@ -211,6 +216,7 @@ type topicView struct {
 	Queues []queueRow
 	Groups []string
 	Charts []chart
+	Lite   *parentView // nil unless the type is LITE
 }
 
 type queueRow struct {
@@ -220,7 +226,7 @@ type queueRow struct {
 
 func viewTopic(ctx context.Context, v *visit) (any, error) {
 	name := v.form.Get("name")
-	s, err := v.TopicStats(ctx, name)
+	s, err := v.TopicStorage(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -245,17 +251,27 @@ func viewTopic(ctx context.Context, v *visit) (any, error) {
 	d.Types = typesWith(d.Type)
 
 	h := askHistory(ctx, v, &protocol.HistoryHeader{Topic: name})
-	d.Charts = v.draw("In/s", h.in, h.end)
+	d.Charts = withoutLast(v.draw("In/s", h.in, h.end))
+
+	var liteErr error
+	if d.Type == protocol.TypeLite {
+		d.Lite, liteErr = askParent(ctx, v, name)
+		// Empty queues beside the one with the messages would look like a skewed topic.
+		d.Queues = slices.DeleteFunc(d.Queues, func(q queueRow) bool {
+			return q.QueueID != liteQueue && q.MaxOffset == 0
+		})
+	}
 	d.Groups, err = v.GroupsOf(ctx, name)
-	return d, err
+	return d, errors.Join(err, liteErr)
 }
 
 func sendMessage(ctx context.Context, v *visit) (*text, error) {
 	res, err := send(ctx, v.Admin, &client.Message{
-		Topic: v.form.Get("topic"),
-		Body:  []byte(v.form.Get("body")),
-		Tags:  strings.TrimSpace(v.form.Get("tags")),
-		Keys:  strings.Fields(v.form.Get("keys")),
+		Topic:     v.form.Get("topic"),
+		Body:      []byte(v.form.Get("body")),
+		Tags:      strings.TrimSpace(v.form.Get("tags")),
+		Keys:      strings.Fields(v.form.Get("keys")),
+		LiteTopic: strings.TrimSpace(v.form.Get("lite")),
 	})
 	if err != nil {
 		return nil, err

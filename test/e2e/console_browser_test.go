@@ -16,9 +16,10 @@ import (
 // is done in the cluster. RMQ_PICTURES=DIR keeps pictures.
 func TestConsoleInBrowser(t *testing.T) {
 	b := startBrowser(t)
-	c := startCluster(t, "broker-a", "broker-b")
+	c, grpc := startWithGRPC(t, "broker-a", "broker-b")
 	v := c.visit()
 	c.fill()
+	c.fillPops(grpc)
 	a := c.Client().Admin()
 	message := v.links("/messages?topic=Orders")[0]
 	_, group := v.read(v.http.Get(v.url + "/group?name=Shop"))
@@ -31,6 +32,12 @@ func TestConsoleInBrowser(t *testing.T) {
 	b.awaitLoad() // the page comes again in the zone of the browser
 	require.Contains(t, b.eval("document.querySelector('footer').innerText"), "Asia/Shanghai, UTC+08:00")
 	for _, p := range []struct{ name, path, want string }{
+		// These come first, because their clients send no heartbeats.
+		{"pop-group", "/group?name=Workers", "In flight"},
+		{"lite-parent", "/topic?name=Chats", "session-59"},
+		{"lite-topic", "/lite?topic=Chats&name=session-1", "Agents"},
+		{"lite-group", "/group?name=Agents", "session-1"},
+		{"lite-client", "/client?group=Agents&id=agent-1", "session-2"},
 		{"cluster", "/", "broker-b"},
 		{"topics", "/topics", "Orders"},
 		{"topic", "/topic?name=Orders", "Last message"},

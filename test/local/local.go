@@ -39,9 +39,10 @@ func Namesrv(dir string, keys map[string]string, log *slog.Logger) (*namesrv.Nam
 // Broker starts a broker at a port of [Port], with its store in dir. keys are more keys of its configuration.
 func Broker(dir string, port int, keys map[string]string, o broker.Options) (*broker.Broker, error) {
 	all := map[string]string{"syncFlushTimeout": "30000", "slaveTimeout": "30000"} // this machine or its disk may be busy
+	all["brokerIP1"] = "127.0.0.1"
 	maps.Copy(all, keys)
 	s, _, err := broker.LoadConfig(broker.LoadOptions{Getenv: noEnv, Strict: true, Flags: settings(all, map[string]string{
-		"listenPort": strconv.Itoa(port), "haListenPort": strconv.Itoa(port + 2), "bindAddress": "127.0.0.1", "brokerIP1": "127.0.0.1", "storePathRootDir": dir,
+		"listenPort": strconv.Itoa(port), "haListenPort": strconv.Itoa(port + 2), "bindAddress": "127.0.0.1", "storePathRootDir": dir,
 	})})
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"rmq/auth"
@@ -171,25 +173,36 @@ func (s setting) startBroker(t *testing.T, name string, group bool, shared map[s
 		host = "127.0.0.2"
 	}
 	b := &named{name: name}
+	dir := t.TempDir()
+
+	// The nodes stop together. The last of a group would otherwise wait in vain for a majority.
+	var stops []func()
+	t.Cleanup(func() {
+		var stopping sync.WaitGroup
+		for _, stop := range stops {
+			stopping.Go(stop)
+		}
+		stopping.Wait()
+	})
 	for i, port := range ports {
 		keys := maps.Clone(shared)
 		maps.Copy(keys, map[string]string{"brokerName": name, "brokerIP1": host, "grpcServerPort": strconv.Itoa(port + 1)})
 		if group {
 			maps.Copy(keys, map[string]string{
 				"enableDLegerCommitLog": "true", "dLegerGroup": name, "dLegerSelfId": fmt.Sprint("n", i), "dLegerPeers": strings.Join(peers, ";"),
-				"raftHeartbeatTimeout": "5000", // no election, however busy the machine is
+				"raftHeartbeatTimeout": "2000", // no election on a busy machine
 			})
 		}
 		if s.forwarder {
 			forward(t, fmt.Sprint(host, ":", port), fmt.Sprint("127.0.0.1:", port))
 		}
-		node, err := local.Broker(t.TempDir(), port, keys, broker.Options{Logger: log})
+		node, err := local.Broker(filepath.Join(dir, strconv.Itoa(i)), port, keys, broker.Options{Logger: log})
 		require.NoError(t, err)
 		server, err := proxy.Start(t.Context(), node, log)
 		require.NoError(t, err)
-		t.Cleanup(func() {
-			require.NoError(t, server.Shutdown())
-			require.NoError(t, local.Stop(node.Shutdown))
+		stops = append(stops, func() {
+			assert.NoError(t, server.Shutdown())
+			assert.NoError(t, local.Stop(node.Shutdown))
 		})
 		b.nodes = append(b.nodes, node)
 	}

@@ -147,6 +147,13 @@ func (c *client) leave() {
 	c.hangUp()
 }
 
+// hasLeft reports whether the client is forgotten.
+func (c *client) hasLeft() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.gone
+}
+
 // hangUp closes the client's connections to brokers.
 func (c *client) hangUp() {
 	c.mu.Lock()

@@ -56,8 +56,8 @@ func (s *Server) ReceiveMessage(
 	}
 
 	r, resp, st := s.popAround(ctx, r, req.GetAutoRenew())
-	if st.Code != v2.Code_OK && s.ending.Err() != nil {
-		return sendStatus(stream, statusf(v2.Code_MESSAGE_NOT_FOUND, "the broker is shutting down"))
+	if st.Code != v2.Code_OK && (s.ending.Err() != nil || c.hasLeft()) {
+		return sendStatus(stream, statusf(v2.Code_MESSAGE_NOT_FOUND, "the broker or the client is shutting down"))
 	}
 	if st.Code == v2.Code_TOPIC_NOT_FOUND && s.broker.Config().AutoCreateTopic {
 		// The first message will create the topic. Until then there is nothing to consume.

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
+	"rmq/internal/certs/certtest"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/remoting/protocol"
@@ -175,6 +176,7 @@ type server5 struct {
 	kill      func()
 	restart   func(t *testing.T) // after kill -9
 	lacks     []string           // features
+	prefix    string             // of topics and groups
 }
 
 // apacheServer5 starts the name server of Apache, and its broker and proxy in one process. jvm has more options for that.
@@ -225,13 +227,13 @@ func ourBroker5(t *testing.T, ns *node, more ...string) *server5 {
 // topic makes a topic for messages of a type.
 func (s *server5) topic(t *testing.T, name, kind string) {
 	t.Helper()
-	require.NoError(t, s.admin.CreateTopic(t.Context(), s.broker, protocol.NewTopicConfig(name, 4), "+message.type="+kind))
+	require.NoError(t, s.admin.CreateTopic(t.Context(), s.broker, protocol.NewTopicConfig(s.prefix+name, 4), "+message.type="+kind))
 }
 
 // group makes a group whose messages are dead letters after so many retries.
 func (s *server5) group(t *testing.T, name string, retries int32, ordered bool) {
 	t.Helper()
-	g := protocol.NewSubscriptionGroupConfig(name)
+	g := protocol.NewSubscriptionGroupConfig(s.prefix + name)
 	g.RetryMaxTimes, g.ConsumeMessageOrderly = retries, ordered
 	require.NoError(t, s.admin.CreateGroup(t.Context(), s.broker, g))
 }
@@ -247,6 +249,33 @@ func TestClientsOf5(t *testing.T) {
 			}
 			beside(t)
 			playAll5(t, ourServer5(t), name, cmd)
+		})
+	}
+}
+
+// TestClientsOf5InNamespace proves that clients with a namespace consume, acknowledge and answer checks, with the prefix on their topics
+// and without it, as after a move from Apache. The broker has a certificate of its own, which Java's default of TLS meets.
+func TestClientsOf5InNamespace(t *testing.T) {
+	beside(t)
+	cert, key := certtest.NewCA(t).Issue(t, "node", time.Hour)
+	for _, c := range []struct{ language, prefix string }{{"java", "shop%"}, {"python", "shop%"}, {"java", ""}, {"python", ""}} {
+		if short() && (c.language == "java") == (c.prefix == "") {
+			continue
+		}
+		t.Run(c.language+"/"+c.prefix, func(t *testing.T) {
+			if _, err := os.Stat(filepath.Join("five", "target", c.language)); err != nil {
+				t.Skip("`make interop` has not fetched this client")
+			}
+			s := ourServer5(t, "tls.server.certPath="+cert, "tls.server.keyPath="+key)
+			s.prefix = c.prefix
+			for _, f := range features5 {
+				if !slices.Contains([]string{"normal", "ordered", "transactions"}, f.name) {
+					s.lacks = append(s.lacks, f.name)
+				}
+			}
+			cmd := languages(t)[c.language]
+			cmd.Env = append(cmd.Environ(), "NAMESPACE=shop")
+			playAll5(t, s, c.language, cmd)
 		})
 	}
 }

@@ -37,7 +37,7 @@ public final class Client {
     }
 
     public static void main(String[] args) throws Exception {
-        to = ClientConfiguration.newBuilder().setEndpoints(args[0]).build();
+        to = ClientConfiguration.newBuilder().setEndpoints(args[0]).setNamespace(System.getenv().getOrDefault("NAMESPACE", "")).build();
         producer = PROVIDER.newProducerBuilder().setClientConfiguration(to).setTopics(args[1])
             .setTransactionChecker(m -> body(m).startsWith("commit") ? TransactionResolution.COMMIT : TransactionResolution.ROLLBACK).build();
         say("ok");

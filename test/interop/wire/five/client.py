@@ -1,5 +1,6 @@
 """Does what the lines of its input say, see five_test.go. Arguments: the endpoints, and the topic of transactions."""
 import os
+import os
 import sys
 import threading
 import time
@@ -7,7 +8,7 @@ import time
 from rocketmq import (ClientConfiguration, ConsumeResult, Credentials, FilterExpression, LitePushConsumer, Message, MessageListener, Producer,
                       PushConsumer, SimpleConsumer, TransactionChecker, TransactionResolution)
 
-to = ClientConfiguration(sys.argv[1], Credentials())
+to = ClientConfiguration(sys.argv[1], Credentials(), os.environ.get("NAMESPACE", ""))
 consumers = {}
 messages = {}
 speaking = threading.Lock()

@@ -2,6 +2,7 @@ package remoting
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"sync/atomic"
 	"time"
@@ -33,12 +34,18 @@ func (o owner) String() string {
 // account is shared by the connections of one owner.
 type account struct {
 	owner owner
-	made  atomic.Int64 // requests served since the last tick
+	conns atomic.Int64 // changes under the lock of the endpoint
+	// paid is the time, in ns since the endpoint's epoch, by which the rate covers all requests so far. It runs ahead
+	// of the clock during a burst (the generic cell rate algorithm).
+	paid atomic.Int64
+}
 
-	// Under the lock of the endpoint.
-	conns int
-	busy  int     // of them, those that made requests in the last tick; set only while an account makes too many
-	left  float64 // requests that may be made before some are refused; below zero: they are
+// allowance is a connection's part in the rate of its account. It belongs to the reader.
+type allowance struct {
+	credit int64 // requests that are charged to the account already
+	second int64 // the number of the current second
+	made   int64 // requests in that second, the rejected ones too
+	before int64 // and in the second before
 }
 
 // account finds or makes the account of o. Called with e.mu held.
@@ -48,7 +55,7 @@ func (e *endpoint) account(o owner) *account {
 		if e.accounts == nil {
 			e.accounts = map[owner]*account{}
 		}
-		a = &account{owner: o, left: float64(e.maxRequests.Load())}
+		a = &account{owner: o}
 		e.accounts[o] = a
 	}
 	return a
@@ -57,11 +64,11 @@ func (e *endpoint) account(o owner) *account {
 // admit counts a new connection, or refuses it if its address has too many. Called with e.mu held.
 func (e *endpoint) admit(c *Conn, from netip.Addr) error {
 	a := e.account(owner{addr: from})
-	if limit := e.maxConns.Load(); limit > 0 && int64(a.conns) >= limit {
+	if limit := e.maxConns.Load(); limit > 0 && a.conns.Load() >= limit {
 		e.refusedConns++
-		return fmt.Errorf("%s has %d connections, maxConnectionsPerAddress allows no more", a.owner, a.conns)
+		return fmt.Errorf("%s has %d connections, maxConnectionsPerAddress allows no more", a.owner, a.conns.Load())
 	}
-	a.conns++
+	a.conns.Add(1)
 	c.home = a
 	c.account.Store(a)
 	return nil
@@ -69,10 +76,9 @@ func (e *endpoint) admit(c *Conn, from netip.Addr) error {
 
 // dismiss undoes admit for a connection that has closed. Called with e.mu held.
 func (e *endpoint) dismiss(c *Conn) {
-	c.count()
-	c.home.conns--
+	c.home.conns.Add(-1)
 	if a := c.account.Load(); a != c.home {
-		a.conns--
+		a.conns.Add(-1)
 	}
 }
 
@@ -98,82 +104,86 @@ func (c *Conn) countFor(o owner) {
 	next := c.home
 	if o != (owner{}) {
 		next = c.ep.account(o)
-		next.conns++
+		next.conns.Add(1)
 	}
 	if before := c.account.Swap(next); before != c.home {
-		before.conns--
+		before.conns.Add(-1)
 	}
 }
 
-// count charges the requests served since its last call to the connection's account. It returns how many requests the
-// connection made in that time, the refused ones too.
-func (c *Conn) count() int64 {
-	served := c.stats.requests.Load()
-	refused := c.stats.refused.Load()
-	n := served - c.countedServed.Swap(served)
-	if a := c.account.Load(); a != nil {
-		a.made.Add(n)
+// burst is how far the requests of an owner may run ahead of the rate.
+const burst = time.Second
+
+// withinRate reports whether the connection's next request may be served. Only the reader calls it.
+func (c *Conn) withinRate() bool {
+	if c.allowance.credit > 0 {
+		c.allowance.credit--
+		return true
 	}
-	return n + refused - c.countedRefused.Swap(refused)
+	a := c.account.Load()
+	limit := c.ep.maxRequests.Load()
+	if a == nil || a.owner.node || limit == 0 {
+		return true
+	}
+
+	now := time.Since(c.ep.epoch)
+	l := &c.allowance
+	if second := int64(now / time.Second); second != l.second {
+		if second > l.second+1 {
+			l.made = 0
+		}
+		*l = allowance{second: second, before: l.made}
+	}
+
+	// A busy connection is charged for several requests at once, which saves it the clock and the shared account.
+	n := 1 + min(l.made/8, limit/1000, 63)
+	l.made += n
+
+	// A connection below its share may go further ahead, so that heartbeats get through beside a busy neighbour.
+	ahead := burst
+	share := max(limit/max(a.conns.Load(), 2), 2)
+	if max(l.made, l.before) <= share {
+		ahead *= 2
+	}
+	if !a.charge(time.Duration(n)*time.Second/time.Duration(limit), now, ahead) {
+		return false
+	}
+	l.credit = n - 1
+	return true
 }
 
-// ration marks, once a tick, the connections that make too many requests. Each owner has a bucket with one second's
-// worth of requests, which refills evenly. While it is empty, only connections above their share are refused, so that
-// the heartbeats of a quiet neighbour at the same address get through. made has the result of count for each of conns.
-func (e *endpoint) ration(conns []*Conn, made []int64, passed time.Duration) {
-	limit := float64(e.maxRequests.Load())
-	allowed := limit * passed.Seconds() // requests of one owner since the last tick
-	over := false
+// charge adds cost to the account, unless that would take it further ahead of now than allowed.
+func (a *account) charge(cost, now, ahead time.Duration) bool {
+	for {
+		paid := a.paid.Load()
+		next := max(time.Duration(paid), now) + cost
+		if next > now+ahead {
+			return false
+		}
+		if a.paid.CompareAndSwap(paid, int64(next)) {
+			return true
+		}
+	}
+}
+
+// dropAccounts removes the accounts that are not in use. One that is ahead of its rate stays, or a client could get a
+// new burst by connecting again.
+func (e *endpoint) dropAccounts(now int64) {
 	e.mu.Lock()
-	for o, a := range e.accounts {
-		a.busy = 0
-		a.left = min(a.left+allowed, limit)
-		a.left -= float64(a.made.Swap(0))
-		if limit == 0 || o.node {
-			a.left = 0
-		}
-		// An account stays until its bucket is full, or a client could get a new bucket by connecting again.
-		if a.conns == 0 && a.left >= limit {
-			delete(e.accounts, o)
-		}
-		over = over || a.left < 0
-	}
-
-	// After the last account has recovered, one more pass has to clear the marks.
-	if !over && !e.rationing {
-		e.mu.Unlock()
-		return
-	}
-	e.rationing = over
-	for i, c := range conns {
-		if made[i] > 0 {
-			c.account.Load().busy++
-		}
-	}
-	var newlyRefused []owner
-	for i, c := range conns {
-		a := c.account.Load()
-		// The busy connections of an owner share the limit evenly: only those above their share are refused.
-		tooMany := a.left < 0 && float64(made[i]*int64(a.busy)) > allowed
-		if tooMany && !c.tooMany.Load() {
-			newlyRefused = append(newlyRefused, a.owner)
-		}
-		c.tooMany.Store(tooMany)
-	}
-	e.mu.Unlock()
-
-	for _, o := range newlyRefused {
-		text := o.String()
-		if e.told.Due(text) {
-			e.log.Warn("requests refused: a client makes too many",
-				"of", text, "maxRequestsPerSecond", e.maxRequests.Load())
-		}
-	}
+	defer e.mu.Unlock()
+	maps.DeleteFunc(e.accounts, func(_ owner, a *account) bool {
+		return a.conns.Load() == 0 && a.paid.Load() <= now
+	})
 }
 
 // refuse answers a request beyond the limit.
 func (c *Conn) refuse(req *protocol.Command) {
+	limit := c.ep.maxRequests.Load()
+	owner := c.account.Load().owner.String()
+	if c.ep.told.Due(owner) {
+		c.ep.log.Warn("requests refused: a client makes too many", "of", owner, "maxRequestsPerSecond", limit)
+	}
 	remark := fmt.Sprintf("[OVERLOAD]more than %d requests a second from %s (maxRequestsPerSecond): send fewer",
-		c.ep.maxRequests.Load(), c.account.Load().owner)
+		limit, owner)
 	c.Reply(req, protocol.NewResponse(req, protocol.ResponseSystemBusy, remark))
 }

@@ -118,6 +118,30 @@ func TestRequestsASecond(t *testing.T) {
 	}
 }
 
+// Proves that the limit is a rate: a client that asks without pause gets one burst, and then its share in every tenth of a second.
+func TestLimitIsARate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, c := pipe(t, remoting.ServerOptions{Handler: handlerFuncs{serve: echo}}, remoting.ClientOptions{})
+		s.Limit(remoting.ClientLimits{Requests: 100})
+		for tenth := range 30 {
+			served := 0
+			for range 300 {
+				resp, err := c.Call(t.Context(), request("x"))
+				require.NoError(t, err)
+				if resp.Err() == nil {
+					served++
+				}
+			}
+			want := 10
+			if tenth == 0 {
+				want = 100
+			}
+			require.Equal(t, want, served, tenth)
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
+}
+
 // Proves that a client which has asked too much is served again after a while, however low the limit is.
 func TestServedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

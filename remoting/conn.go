@@ -63,11 +63,9 @@ type Conn struct {
 	done    chan struct{}
 	stats   counters
 
-	home           *account                // of its address; nil at a client
-	account        atomic.Pointer[account] // the one that its requests are charged to
-	countedServed  atomic.Int64            // stats.requests at the last count
-	countedRefused atomic.Int64            // stats.refused at the last count
-	tooMany        atomic.Bool             // its requests are refused for now
+	home      *account                // of its address; nil at a client
+	account   atomic.Pointer[account] // the one that its requests are charged to
+	allowance allowance
 
 	mu        sync.Mutex
 	signer    *auth.Signer // of requests; nil: they go unsigned

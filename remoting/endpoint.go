@@ -93,7 +93,6 @@ type endpoint struct {
 
 	mu           sync.Mutex
 	accounts     map[owner]*account // with connections, or with requests of the last second
-	rationing    bool               // an account was over its limit at the last tick
 	refusedConns int64
 	conns        []*Conn
 	past         Stats // of closed connections
@@ -175,19 +174,14 @@ func (e *endpoint) statistics() Stats {
 // runClock moves the coarse clock and sweeps.
 func (e *endpoint) runClock(ctx context.Context) error {
 	var conns []*Conn
-	var made []int64
 	for range run.Ticks(ctx, e.tick) {
 		now := int64(time.Since(e.epoch))
-		passed := time.Duration(now - e.clock.Swap(now))
+		e.clock.Store(now)
 		conns = e.snapshot(conns[:0])
-		made = made[:0]
 		for _, c := range conns {
 			c.sweep(now)
-			made = append(made, c.count())
 		}
-		if e.holdReaders {
-			e.ration(conns, made, passed)
-		}
+		e.dropAccounts(now)
 		clear(conns)
 	}
 	return nil

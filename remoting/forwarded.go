@@ -20,9 +20,9 @@ func (c *Conn) ForwardFor(client netip.AddrPort) error {
 	if err := e.admit(c, client.Addr()); err != nil {
 		return err
 	}
-	home.conns--
+	home.conns.Add(-1)
 	if charged != home {
-		charged.conns--
+		charged.conns.Add(-1)
 	}
 	c.client.Store(&client)
 	return nil

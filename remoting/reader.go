@@ -151,7 +151,7 @@ func (c *Conn) serve() error {
 		case in.req.IsResponse():
 			responses++
 			c.answered(&in.req)
-		case c.tooMany.Load():
+		case !c.withinRate():
 			refused++
 			c.refuse(&in.req)
 		default:

@@ -258,8 +258,14 @@ func (p *processors) recallMessage(x *exchange, h *protocol.RecallMessageHeader)
 		return answerf(protocol.ResponseIllegalOperation, "recall failed, topic not match")
 	case handle.broker != c.BrokerName:
 		return answerf(protocol.ResponseIllegalOperation, "recall failed, broker service not available")
-	case left <= 0 || left > c.TimerMaxDelay:
-		return answerf(protocol.ResponseIllegalOperation, "recall failed, timestamp invalid")
+	case left <= 0:
+		// The remarks begin with Apache's words, which applications may match.
+		return answerf(protocol.ResponseIllegalOperation,
+			"recall failed, timestamp invalid: it is too late, the message was due %v ago", -left.Round(time.Millisecond))
+	case left > c.TimerMaxDelay:
+		return answerf(protocol.ResponseIllegalOperation,
+			"recall failed, timestamp invalid: the message is due in %v, later than timerMaxDelaySec allows",
+			left.Round(time.Second))
 	}
 
 	// As in Apache, a recall is itself a timed message, due together with the one that it recalls. The timer reads both

@@ -100,7 +100,7 @@ func TestRecall(t *testing.T) {
 	shift.Store(int64(time.Hour))
 	b.timer.Arrive() // it sleeps by another clock
 	require.Equal(t, "other", string(p.await("T", 0, 0).Body))
-	p.require(recall("T", handle), protocol.ResponseIllegalOperation) // its time has come
+	require.Contains(t, p.require(recall("T", handle), protocol.ResponseIllegalOperation), "too late")
 	waits(t, b, nil)
 	_, high, _ := b.store.QueueRange("T", 0)
 	require.EqualValues(t, 1, high)

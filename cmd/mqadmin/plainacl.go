@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 
@@ -13,8 +14,23 @@ import (
 
 // plainACL is the plain_acl.yml of RocketMQ 4.9.
 type plainACL struct {
-	White    []string            `yaml:"globalWhiteRemoteAddresses"`
-	Accounts []auth.PlainAccount `yaml:"accounts"`
+	White    []string       `yaml:"globalWhiteRemoteAddresses"`
+	Accounts []plainAccount `yaml:"accounts"`
+}
+
+// plainAccount also takes a list for whiteRemoteAddress, as some guides write it.
+type plainAccount struct{ auth.PlainAccount }
+
+// UnmarshalYAML implements yaml.Unmarshaler.
+func (a *plainAccount) UnmarshalYAML(n *yaml.Node) error {
+	// The content of a mapping is key, value, key, value.
+	for i := 1; i < len(n.Content); i += 2 {
+		var list []string
+		if n.Content[i-1].Value == "whiteRemoteAddress" && n.Content[i].Decode(&list) == nil {
+			n.Content[i] = &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: strings.Join(list, ",")}
+		}
+	}
+	return n.Decode(&a.PlainAccount)
 }
 
 // imported is the result of importing a plain_acl.yml.

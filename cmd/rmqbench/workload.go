@@ -173,7 +173,10 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 	producers := w.Topics * w.Producers
 	put("label", w.Name)
 	put("topics", strconv.Itoa(w.Topics))
-	put("queues", strconv.Itoa(w.Partitions))
+	if put("queues", strconv.Itoa(min(w.Partitions, bench.MaxQueues))) && w.Partitions > bench.MaxQueues {
+		note("partitionsPerTopic", w.Partitions,
+			fmt.Sprintf("%d queues a topic, which is the most; --topics adds more", bench.MaxQueues))
+	}
 	put("size", strconv.Itoa(w.MessageSize)+"B")
 	applied := put("producers", strconv.Itoa(min(producers, bench.MaxOutstanding)))
 	if applied && producers > bench.MaxOutstanding {

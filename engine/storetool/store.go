@@ -521,7 +521,7 @@ func lockHolder(fsys vfs.FS, name string) int {
 		f := strings.Fields(string(line))
 		writeLock := len(f) >= 6 && f[1] == "POSIX" && f[3] == "WRITE"
 		if writeLock && strings.HasSuffix(f[5], ino) {
-			if pid, err := strconv.Atoi(f[4]); err == nil {
+			if pid, err := strconv.Atoi(f[4]); err == nil && mayHaveOpen(pid, st) {
 				return pid
 			}
 		}

@@ -14,7 +14,7 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -vet=off
 
 .DEFAULT_GOAL := help
 REF         ?= HEAD
-RELEASED     = 96aa08e
+RELEASED     = 96aa08e 78ad959 6f888b8
 BENCH       ?= .
 COUNT       ?= 6
 BENCHTIME   ?= 1s
@@ -101,15 +101,17 @@ proto: ## generate the code of proxy/v2 with protoc, which Debian has in protobu
 tidy-check:
 	$(GO) mod tidy -diff
 
-api: go-version ## compare the exported Go API with that of the last release, commit RELEASED; fails on a break
-	@git cat-file -e $(RELEASED)^{commit} 2>/dev/null || { echo "make api: this tree has no commit $(RELEASED) to compare with: run 'git fetch --unshallow', or use a full clone"; exit 1; }
+api: go-version ## compare the exported Go API with that of each release in RELEASED; fails on a break
+	@for commit in $(RELEASED); do git cat-file -e $$commit^{commit} 2>/dev/null || { echo "make api: this tree has no commit $$commit to compare with: run 'git fetch --unshallow', or use a full clone"; exit 1; }; done
 	$(GO) build -modfile=tools/go.mod -o $(BIN)/apidiff golang.org/x/exp/cmd/apidiff
-	RMQ_APIDIFF=$(CURDIR)/$(BIN)/apidiff RMQ_RELEASED=$(RELEASED) $(GO) test -count=1 ./test/api
+	RMQ_APIDIFF=$(CURDIR)/$(BIN)/apidiff RMQ_RELEASED="$(RELEASED)" $(GO) test -count=1 ./test/api
 
-compat-stores: go-version ## have commit RELEASED write the sample stores that test/compat opens from then on
-	@set -e; tmp=$$(mktemp -d); trap 'rm -rf $$tmp' EXIT; git archive $(RELEASED) | tar -x -C $$tmp; \
-	mkdir -p $$tmp/test/compat/released; cp test/compat/released/main.go $$tmp/test/compat/released; \
-	cd $$tmp && $(GO) run ./test/compat/released $(RELEASED) $(CURDIR)/test/compat/testdata/released/$(RELEASED)
+compat-stores: go-version ## have each release in RELEASED that has none yet write the sample stores that test/compat opens
+	@set -e; tmp=$$(mktemp -d); trap 'rm -rf $$tmp' EXIT; for commit in $(RELEASED); do \
+	out=$(CURDIR)/test/compat/testdata/released/$$commit; [ ! -d $$out ] || continue; \
+	mkdir $$tmp/$$commit; git archive $$commit | tar -x -C $$tmp/$$commit; \
+	mkdir -p $$tmp/$$commit/test/compat/released; cp test/compat/released/*.go $$tmp/$$commit/test/compat/released; \
+	$(GO) run -C $$tmp/$$commit ./test/compat/released $$commit $$out; done
 
 fuzz: FUZZTIME ?= 10m
 fuzz: FUZZCACHE = $$($(GO) env GOCACHE)/fuzz/rmq

@@ -11,10 +11,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Proves that the exported API of every package outside internal, cmd and test still has all that the commit
-// RMQ_RELEASED had.
+// Proves that the exported API of every package outside internal, cmd and test still has all that each of the commits
+// in RMQ_RELEASED had.
 func TestReleasedAPI(t *testing.T) {
-	commit := needsAPIDiff(t)
+	for commit := range strings.FieldsSeq(needsAPIDiff(t)) {
+		t.Run(commit, func(t *testing.T) { compareWith(t, commit) })
+	}
+}
+
+func compareWith(t *testing.T, commit string) {
 	dir, err := filepath.Abs("../../bin/released") // always there, so that Go's build cache helps the next run
 	require.NoError(t, err)
 	require.NoError(t, os.MkdirAll(dir, 0o755))
@@ -28,7 +33,7 @@ func TestReleasedAPI(t *testing.T) {
 	}
 }
 
-// needsAPIDiff skips a test that `make api` does not run, and gives the commit to compare with.
+// needsAPIDiff skips a test that `make api` does not run, and gives the commits to compare with.
 func needsAPIDiff(t *testing.T) string {
 	t.Helper()
 	if os.Getenv("RMQ_APIDIFF") == "" {

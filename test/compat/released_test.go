@@ -46,6 +46,7 @@ type expected struct {
 		Queue        int32
 		Offset       int64
 	}
+	Features []string // see featureChecks
 }
 
 // Proves that today's code opens what each release wrote, and finds every message by its queue offset and by its
@@ -57,6 +58,7 @@ func TestReleasedStores(t *testing.T) {
 	for _, file := range samples {
 		name := strings.TrimSuffix(filepath.Base(file), ".tar.gz")
 		t.Run(filepath.Base(filepath.Dir(file))+"/"+name, func(t *testing.T) {
+			t.Parallel()
 			dir, want := unpack(t, file)
 			switch name {
 			case "engine":
@@ -255,6 +257,11 @@ func (e *expected) checkBrokers(t *testing.T, dir string) {
 		require.NoError(t, err)
 		eventually("the slave leads", func() bool { return leader() == addrs[1] })
 		e.checkLeader(t, c, addrs[1])
+	}
+
+	// These checks consume, so only the last leader gets them. In a pair that is the former slave.
+	for _, name := range e.Features {
+		featureChecks[name](t, &sampleBroker{t, c, leader(), nodes[leader()]})
 	}
 }
 

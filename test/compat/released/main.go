@@ -60,6 +60,8 @@ type Expected struct {
 	Nodes    map[string]map[string]string `json:"nodes"` // directory → the broker's configuration but for its directory
 	Messages []Message                    `json:"messages"`
 	Offsets  []Offset                     `json:"offsets"`
+	// Features are those of features.go that the sample has.
+	Features []string `json:"features,omitempty"`
 }
 
 const (
@@ -225,6 +227,7 @@ func (w *writer) brokers(dir string, end syscall.Signal, nodes map[string]map[st
 	for _, name := range slices.Sorted(maps.Keys(nodes)) {
 		keys := nodes[name]
 		maps.Copy(keys, files)
+		maps.Copy(keys, w.featureKeys())
 		keys["brokerName"], keys["brokerIP1"], keys["bindAddress"] = "Sample", "127.0.0.1", "127.0.0.1"
 		port, err := freePort()
 		if err != nil {
@@ -248,7 +251,7 @@ func (w *writer) brokers(dir string, end syscall.Signal, nodes map[string]map[st
 		}
 		running = append(running, cmd)
 	}
-	if err := send(namesrv, e); err != nil {
+	if err := w.send(namesrv, e); err != nil {
 		return nil, err
 	}
 	for len(running) > 0 {
@@ -296,7 +299,7 @@ func stop(cmd *exec.Cmd, how syscall.Signal) error {
 }
 
 // send writes the messages and offsets of a sample to the broker that leads.
-func send(namesrv string, e *Expected) error {
+func (w *writer) send(namesrv string, e *Expected) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*wait)
 	defer cancel()
 	c, err := client.New(client.Options{NameServers: namesrv, RouteInterval: 100 * time.Millisecond})
@@ -352,6 +355,9 @@ func send(namesrv string, e *Expected) error {
 			return err
 		}
 		e.Offsets = append(e.Offsets, Offset{group, q.Topic, q.QueueID, at})
+	}
+	if err := w.useFeatures(ctx, leader, e); err != nil {
+		return err
 	}
 	time.Sleep(6 * time.Second) // brokers save offsets every five seconds, and followers fetch them
 	return nil

@@ -1,0 +1,80 @@
+package compat
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/broker"
+	"rmq/client"
+	"rmq/message"
+	"rmq/remoting/protocol"
+)
+
+// Proves that every release which the Makefile names has samples.
+func TestEveryReleaseHasSamples(t *testing.T) {
+	text, err := os.ReadFile("../../Makefile")
+	require.NoError(t, err)
+	line := regexp.MustCompile(`(?m)^RELEASED +=(.*)$`).FindSubmatch(text)
+	require.NotNil(t, line)
+	for release := range strings.FieldsSeq(string(line[1])) {
+		require.FileExists(t, filepath.Join("testdata/released", release, "group.tar.gz"))
+	}
+}
+
+// sampleBroker is the node that leads over a sample.
+type sampleBroker struct {
+	t    *testing.T
+	c    *client.Client
+	addr string
+	*broker.Broker
+}
+
+// bodies sends a request, and returns the bodies of the messages in the answer.
+func (b *sampleBroker) bodies(code protocol.RequestCode, header any) (all []string) {
+	resp, err := b.c.Admin().Invoke(b.t.Context(), b.addr, code, header, nil)
+	require.NoError(b.t, err)
+	for rest := resp.Body; len(rest) > 0; {
+		var r message.Record
+		require.NoError(b.t, message.ParseRecord(rest, &r))
+		all = append(all, string(r.Body))
+		rest = rest[r.Size:]
+	}
+	return all
+}
+
+// featureChecks require the state that released/features.go has left.
+var featureChecks = map[string]func(t *testing.T, b *sampleBroker){
+	"timer": func(t *testing.T, b *sampleBroker) {
+		require.Eventually(t, func() bool {
+			resp, err := b.c.Admin().Invoke(t.Context(), b.addr, protocol.RequestGetTimerMetrics, nil, nil)
+			return err == nil && strings.Contains(string(resp.Body), `"Timed":{"count":1,`)
+		}, patience, 10*time.Millisecond, "one message waits")
+		end, err := b.c.MaxOffset(t.Context(), client.MessageQueue{Topic: "Timed", BrokerName: "Sample"})
+		require.NoError(t, err)
+		require.EqualValues(t, 1, end, "the other one was delivered once")
+	},
+	"users": func(t *testing.T, b *sampleBroker) {
+		require.Contains(t, string(b.Users.Table().Encode()), "12345678")
+		acl, _, err := b.Users.Table().ACL("User:shop")
+		require.NoError(t, err)
+		require.Contains(t, string(protocol.EncodeBody(acl)), "Topic:Orders")
+	},
+	"pop": func(t *testing.T, b *sampleBroker) {
+		got := b.bodies(protocol.RequestPopMessage, protocol.PopMessageHeader{
+			ConsumerGroup: "Workers", Topic: "Jobs", MaxMsgNums: 32, InvisibleTime: 60_000,
+		})
+		require.ElementsMatch(t, []string{"in-flight", "new"}, got)
+	},
+	"lite": func(t *testing.T, b *sampleBroker) {
+		got := b.bodies(protocol.RequestPopLiteMessage, protocol.PopLiteHeader{
+			ClientID: "c1", ConsumerGroup: "Chatters", Topic: "Chats", MaxMsgNum: 32, InvisibleTime: 60_000, PollTime: 20_000,
+		})
+		require.Equal(t, []string{"new"}, got)
+	},
+}

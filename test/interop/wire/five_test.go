@@ -431,7 +431,7 @@ func (s *server5) awaitStored(t *testing.T, topic string, n int) {
 func (s *server5) awaitDeadLetter(t *testing.T, group string) {
 	t.Helper()
 	labtest.Eventually(t, time.Minute, "a dead letter of "+group, func() bool {
-		n, err := s.admin.Client().MaxOffset(t.Context(), client.MessageQueue{Topic: "%DLQ%" + group, BrokerName: "broker-a"})
+		n, err := s.admin.Client().MaxOffset(t.Context(), client.MessageQueue{Topic: "%DLQ%" + s.prefix + group, BrokerName: "broker-a"})
 		return err == nil && n == 1
 	})
 }

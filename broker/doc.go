@@ -33,6 +33,8 @@
 //		the table under topics and groups; reading its file; a map without locks for readers
 //	consumeroffset consumeroffset_replica offsetbounds progress
 //		offsets of groups; on a follower; after a power cut; the lag of a group
+//	groupmove
+//		resets, skips and clones, for every kind of group
 //	tables tablefile tableorigin tableseal saver
 //		tables in the log, see package tablelog, and their copies in files
 //	metalog metachanges olddocuments slavetables

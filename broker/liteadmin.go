@@ -258,10 +258,10 @@ func (s *liteTopics) lagOf(g *protocol.SubscriptionGroupConfig) (lag liteLags) {
 
 	add := func(id lite.ID, last int64) {
 		lag.looked++
-		open := s.tally(b, id)
-		if last < open.Low {
+		if low, _ := s.b.pops.table.Position(liteKey(b, id)); last < low {
 			return
 		}
+		open := s.tally(b, id)
 		lag.inFlight += open.InFlight
 		lag.retrying += open.Retrying
 		// An exact count reads the index, so only liteLagWalks lite topics get one.

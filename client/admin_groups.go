@@ -418,8 +418,12 @@ func (a *Admin) ConsumerStatus(
 	return out, err
 }
 
+// moveTimeout is the default time limit for moving a group at one broker. The group may have a million lite topics.
+const moveTimeout = time.Minute
+
 // ResetOffsets moves a group in all queues of a topic to the first message stored at t or later; the zero
-// time means the end. Without force no queue moves forwards. It returns the new offsets.
+// time means the end. It returns the new offsets. Without force no queue moves forwards to a time, except at Apache's
+// brokers from 5.0 on.
 //
 // Brokers from 5.0 on, and ours, set the offsets themselves. Older ones pass the request to the members; if no member
 // is online, the client sets the offsets.
@@ -493,7 +497,7 @@ func (a *Admin) SetOffset(ctx context.Context, group string, q MessageQueue, off
 	if err != nil {
 		return err
 	}
-	ctx, cancel := boundedBy(ctx, adminLongTimeout)
+	ctx, cancel := boundedBy(ctx, moveTimeout)
 	defer cancel()
 	h := &protocol.SetOffsetHeader{
 		UpdateOffsetHeader: *commitHeader(group, q, offset),
@@ -508,7 +512,7 @@ func (a *Admin) resetAt(
 	addr string,
 	h *protocol.ResetOffsetHeader,
 ) (map[MessageQueue]int64, error) {
-	ctx, cancel := boundedBy(ctx, adminLongTimeout) // the group may have a million lite topics
+	ctx, cancel := boundedBy(ctx, moveTimeout)
 	defer cancel()
 	resp, err := a.call(ctx, addr, protocol.RequestInvokeBrokerToResetOffset, h, nil)
 	b, err := decode[protocol.ResetOffsetBody](resp, err)
@@ -598,7 +602,7 @@ func (a *Admin) cloneAt(ctx context.Context, from, to string, q MessageQueue) er
 	if _, err := a.Group(ctx, addr, to); errors.Is(err, ErrNotFound) {
 		return err
 	}
-	ctx, cancel := boundedBy(ctx, adminLongTimeout)
+	ctx, cancel := boundedBy(ctx, moveTimeout)
 	defer cancel()
 	h := &protocol.CloneGroupOffsetHeader{
 		SrcGroup:  from,

@@ -68,6 +68,9 @@ func (s settings[T]) at(ctx context.Context, t *tool, addr string, names ...stri
 		if isDenied(err) {
 			// The right to create is enough for what is new.
 			if _, routeErr := t.admin.Route(ctx, s.routePrefix+name); errors.Is(routeErr, client.ErrNoRoute) {
+				if s.routePrefix != "" {
+					t.note("this user may not read the group %s, which never had a member: it is treated as new", name)
+				}
 				continue
 			}
 			err = fmt.Errorf("%w: a change of the %s %s keeps its other settings, and needs Get to read them",

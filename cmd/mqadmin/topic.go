@@ -95,6 +95,10 @@ func updateTopic(f *flags) action {
 			set(u, "order", &cfg.Order, *order)
 			setBit(u, "unit", &cfg.TopicSysFlag, 1, *unit)
 			setBit(u, "has-unit-sub", &cfg.TopicSysFlag, 2, *unitSub)
+			if cfg.WriteQueueNums > cfg.ReadQueueNums {
+				t.note("at %s the topic gets %d queues to write and %d to read: "+
+					"messages in the others wait until -r is raised", addr, cfg.WriteQueueNums, cfg.ReadQueueNums)
+			}
 			sent[addr] = cfg
 			return t.admin.CreateTopic(ctx, addr, cfg, *attributes)
 		})

@@ -150,7 +150,8 @@ func (s *liteTopics) wholeIndex(topic string) (*lite.Index, error) {
 			"see mqadmin updateTopic -a +message.type=LITE", topic)
 	}
 	if s.catchUp(x) != nil {
-		return nil, answerf(protocol.ResponseSystemBusy, "the index of the lite topics of %s is behind: ask again", topic)
+		return nil, answerf(protocol.ResponseSystemBusy,
+			"the index of the lite topics of %s is behind: ask again", topic)
 	}
 	return x, nil
 }

@@ -191,9 +191,9 @@ func (s *liteTopics) starts(
 		return nil, remarkf("the start offset is %d, use 0 or more", o.Value)
 	}
 
-	x := s.index(topic)
-	if x == nil || s.catchUp(x) != nil {
-		return nil, answerf(protocol.ResponseSystemBusy, "the index of the lite topics of %s is behind: ask again", topic)
+	x, err := s.wholeIndex(topic)
+	if err != nil {
+		return nil, err
 	}
 	for _, id := range ids {
 		offset, err := s.startOffset(x, topic, id, o)

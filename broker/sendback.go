@@ -68,7 +68,8 @@ func (b *Broker) takeBack(req *protocol.Command) *refusal {
 	}
 	if group.RetryQueueNums <= 0 && h.OriginTopic == message.DLQPrefix+h.Group {
 		return refuse(protocol.ResponseInvalidParameter, fmt.Sprintf(
-			"the group %s has no retry queue, so a dead letter cannot reach it: see mqadmin updateSubGroup -q 1", h.Group))
+			"the group %s has no retry queue, so a dead letter cannot reach it: see mqadmin updateSubGroup -q 1",
+			h.Group))
 	}
 	if group.RetryQueueNums <= 0 {
 		return nil // the group wants no retries

@@ -19,7 +19,7 @@ var clusterPage = &page{
 	view:  viewCluster,
 	actions: map[string]action{
 		"wipe": permAction((*client.Admin).WipeWritePerm, "producers leave broker %s: %s topics changed"),
-		"add":  permAction(addWritePerm, "producers may send to broker %s again: %s topics changed"),
+		"add":  addWritePerm,
 	},
 }
 
@@ -86,12 +86,13 @@ func byteText(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", x, "KMGT"[unit])
 }
 
-// addWritePerm is [client.Admin.AddWritePerm] for a broker that is not read-only by its own configuration.
-func addWritePerm(a *client.Admin, ctx context.Context, broker string) (map[string]int, error) { //nolint:revive // the form of a method
-	if err := overview.MayWrite(ctx, a, broker); err != nil {
+// addWritePerm lets producers back to a broker, unless it is read-only by its own configuration.
+func addWritePerm(ctx context.Context, v *visit) (*text, error) {
+	if err := overview.MayWrite(ctx, v.Admin, strings.TrimSpace(v.form.Get("broker"))); err != nil {
 		return nil, err
 	}
-	return a.AddWritePerm(ctx, broker)
+	add := permAction((*client.Admin).AddWritePerm, "producers may send to broker %s again: %s topics changed")
+	return add(ctx, v)
 }
 
 // permAction returns an action that changes the write permission of a broker with call. done is the key in [texts] of

@@ -49,8 +49,8 @@ func percent(x float64) string {
 	return strconv.Itoa(int(x*100+0.5)) + "%"
 }
 
-// lateAfter is the age of its oldest unconsumed message from which a group is marked as falling behind. It is the default
-// of mqadmin startMonitoring.
+// lateAfter is the age of its oldest unconsumed message from which a group is marked as falling behind. It is the
+// default of mqadmin startMonitoring.
 const lateAfter = time.Minute
 
 // isLate reports whether a message that was stored at ms has waited for too long. 0 means that none waits.

@@ -246,7 +246,8 @@ func consumerStatus(f *flags) action {
 		}
 		if len(out.Silent) > 0 {
 			err = errors.Join(err, fmt.Errorf("%d of %d members did not respond, and were not compared: "+
-				"mqadmin consumerConnection -g %s shows the newest subscription", len(out.Silent), len(cc.ConnectionSet), *group))
+				"mqadmin consumerConnection -g %s shows the newest subscription",
+				len(out.Silent), len(cc.ConnectionSet), *group))
 		}
 		return out, err
 	}

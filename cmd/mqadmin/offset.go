@@ -215,7 +215,7 @@ func resetOffsetByTimeOld(f *flags) action {
 			}
 			if !*force && o.Mode != "" {
 				// GroupAt is no position, so it cannot decide the direction.
-				return rows, usage("the group %s acknowledges single messages: use resetOffsetByTime with -f false", *group)
+				return rows, usage("the group %s pops: use resetOffsetByTime with -f false", *group)
 			}
 			if *force || r.TimeAt <= r.GroupAt {
 				if err := t.admin.SetOffset(ctx, *group, q, r.TimeAt); err != nil {
@@ -242,7 +242,8 @@ func skipAccumulatedMessage(f *flags) action {
 
 func cloneGroupOffset(f *flags) action {
 	from := f.need("src-group", "s", "the group that is ahead")
-	to := f.need("dest-group", "d", "the group that is to follow; it must exist, and at brokers of Apache not consume now")
+	to := f.need("dest-group", "d",
+		"the group that is to follow; it must exist, and at brokers of Apache not consume now")
 	topic := f.need("topic", "t", "the topic")
 	f.ignored("offline", "o", "offsets are read from and written to the brokers in any case")
 	return func(ctx context.Context, t *tool) (any, error) {

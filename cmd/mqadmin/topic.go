@@ -106,8 +106,8 @@ func updateTopic(f *flags) action {
 			return res, err
 		}
 
-		// The text shows the changes of attributes with their signs, as Apache prints them. The JSON shows only those that
-		// were set, without a sign.
+		// The text shows the changes of attributes with their signs, as Apache prints them. The JSON shows only those
+		// that were set, without a sign.
 		signed, unsigned := attributeChanges(*attributes)
 		r := res.(*report)
 		brokers := r.data.(*done).Brokers

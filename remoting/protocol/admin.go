@@ -93,8 +93,8 @@ type OffsetWrapper struct {
 	// The other fields are ours.
 
 	// Mode is [ProgressPop] or [ProgressLite], or "" for a group that pulls. With a mode, messages are acknowledged in
-	// any order. ConsumerOffset and PullOffset then are no positions: they are chosen so that their differences count the
-	// messages that are not consumed, and those in flight.
+	// any order. ConsumerOffset and PullOffset then are no positions: they are chosen so that their differences count
+	// the messages that are not consumed, and those in flight.
 	Mode            string `json:"mode,omitempty"`
 	Retrying        int64  `json:"retrying,omitempty"`        // with a mode: messages that have failed and come again
 	OldestTimestamp int64  `json:"oldestTimestamp,omitempty"` // store time of the oldest message not consumed

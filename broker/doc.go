@@ -14,9 +14,9 @@
 //		from a request code to the function that serves it, and where it runs
 //	processor admin_* clientprocessor offsetprocessor query relay reply runtimeinfo
 //		one function for each request
-//	send sendslow sendqueue sendback transform uniqkey
-//		sends; those that may block; lite topics and priorities; retries and dead letters; changes to a message;
-//		its unique key
+//	send sendbatch sendslow sendqueue sendback transform uniqkey
+//		sends; batches; those that may block; lite topics and priorities; retries and dead letters;
+//		changes to a message; its unique key
 //	forward forwardfor
 //		sends that a follower passes on to its leader; clients that the gRPC port of another broker passes on
 //	schedule timed transactions
@@ -29,6 +29,8 @@
 //		lite topics: the wire side of package lite
 //	managers topic* subscriptiongroup groupattributes users
 //		the tables of topics, groups and users
+//	deletions trust
+//		the table of deleted topics; the nodes whose hosts count as part of the cluster
 //	configtable configload shardmap
 //		the table under topics and groups; reading its file; a map without locks for readers
 //	consumeroffset consumeroffset_replica offsetbounds progress

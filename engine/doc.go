@@ -22,6 +22,7 @@
 //	frame raw                         frames of several records; for replication: verbatim writes, truncation, reset
 //	walk dispatch                     stepping through records; feeding queues and index
 //	consumequeue queuetable queue*    one queue; all queues; their checkpoints, journal, truncation and expiry
+//	removebefore                      removing the messages of deleted topics, alike on all copies of a log
 //	indexfile indexservice            one index file; all of them
 //	keeper state checkpointfile       the store's record of its own progress
 //	recover cut mend rewrite retract  the end of the log after a crash; cutting it; replacing damaged records

@@ -21,6 +21,7 @@
 //	watchdog lookout                        disks that hang, snapshots, duties of a leader; members that are away
 //	membership members amnesia              how a node joins; memberships in the log; identities, and nodes that may have forgotten
 //	logstore logstart sidecar frame         entries; where the log begins, and its opening; index files; the bytes of a frame
+//	seed                                    a group that begins with messages
 //	agree mend                              logs compared with each other; damaged frames fetched from another member
 //	fsm snapshot install                    what is committed; snapshots; a snapshot from the leader
 //	stable reigns                           vote and term; who led when

@@ -250,6 +250,8 @@ func (n *Node) tryAdmit() (done bool, err error) {
 	switch {
 	case n.forgetful():
 		return n.remember(mine, others)
+	case group != nil && group.seeded():
+		return n.joinSeed(group, others)
 	case group != nil:
 		return n.enterAnew(group)
 	}
@@ -432,15 +434,7 @@ func (n *Node) bootstrap(mine peerInfo, others map[string]*peerInfo) (bool, erro
 	}
 
 	if mine.LastIndex == 0 {
-		var c raft.Configuration
-		for name, addr := range n.o.Peers {
-			c.Servers = append(c.Servers, raft.Server{
-				ID:      raft.ServerID(memberID(name, 1)),
-				Address: raft.ServerAddress(addr),
-			})
-		}
-		sortServers(c.Servers)
-
+		c := firstMembership(n.o.Peers)
 		conf := n.raftConfig()
 		conf.LocalID = raft.ServerID(memberID(n.o.SelfID, 1))
 		logs := timedLog{

@@ -418,7 +418,9 @@ func (k *sink) Close() error {
 		}
 	}
 
-	// The snapshot includes the queues' offsets, so they must be up to date.
+	// The snapshot includes the queues' offsets, so they must be up to date. Its entry may be a no-op or a barrier,
+	// whose commit the library does not report.
+	log.Commit(k.x.Index)
 	ctx, cancel := context.WithTimeout(context.Background(), snapshotWait)
 	defer cancel()
 	if err := log.engine.WaitDispatchedPos(ctx, end); err != nil {

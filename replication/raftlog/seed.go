@@ -1,0 +1,238 @@
+package raftlog
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"rmq/engine"
+	"rmq/message"
+)
+
+// A group can begin with messages. One member, the seed, has them in its log; the others start empty.
+//
+//	snapshot              data … data              membership
+//	voters: the seed      all of term 1            voters: all peers
+//
+// The membership comes last. A member with a part of the log is therefore not a voter in its own view, and never a
+// candidate. The seed needs a majority to be elected, and commits nothing until a majority has the whole log.
+const (
+	// seedTerm is the term of all entries. The first leader of any group has a higher one.
+	seedTerm = 1
+	// seedStart is the index of the snapshot. With 1 a leader would take the snapshot for an entry, see GetLog.
+	seedStart = 2
+	// seedFrameBytes is the size at which a frame is full.
+	seedFrameBytes = 256 << 10
+)
+
+// Seed writes the directory of the first member of a new group. Not for concurrent use.
+type Seed struct {
+	n      *Node
+	header Header // of the frame that is being filled
+	frame  []byte // empty between two frames
+	end    int64  // of the last frame that was written
+}
+
+// OpenSeed creates the directory of the member o.SelfID. Its log begins at the first segment from position from on.
+func OpenSeed(ctx context.Context, o Options, from int64) (*Seed, error) {
+	o.Engine.Flush = engine.AsyncFlush // Close syncs
+	o.EnsureDefaults()
+	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	n := &Node{o: o}
+	if err := n.openStores(ctx); err != nil {
+		return nil, err
+	}
+
+	s := &Seed{n: n, header: Header{Index: seedStart}}
+	if err := s.begin(ctx, from); err != nil {
+		return nil, errors.Join(err, n.closeStores())
+	}
+	return s, nil
+}
+
+// begin makes the empty log start after a snapshot. The other members get that snapshot, and with it the next offsets
+// of queues without messages.
+func (s *Seed) begin(ctx context.Context, from int64) error {
+	n := s.n
+	if last, _, err := n.last(); err != nil || last > 0 {
+		return cmp.Or(err, fmt.Errorf("%s has a log already", n.o.dir()))
+	}
+	segment := n.Options().SegmentBytes
+	s.end = (from + segment - 1) / segment * segment
+
+	body, err := json.Marshal(snapshotDoc{})
+	if err != nil {
+		return err
+	}
+	data, err := n.snaps.envelope(s.end, body)
+	if err != nil {
+		return err
+	}
+	alone := firstMembership(map[string]string{n.o.SelfID: n.o.Peers[n.o.SelfID]})
+	if err := n.snaps.Stage(seedStart, seedTerm, alone, 1, data); err != nil {
+		return err
+	}
+	return n.logs.Restart(ctx, n.snaps)
+}
+
+// firstMembership returns the first incarnations of peers, as voters.
+func firstMembership(peers map[string]string) (c raft.Configuration) {
+	for name, addr := range peers {
+		c.Servers = append(c.Servers, raft.Server{
+			ID:      raft.ServerID(memberID(name, 1)),
+			Address: raft.ServerAddress(addr),
+		})
+	}
+	sortServers(c.Servers)
+	return c
+}
+
+// Add appends one record with the given queue offset and store time, and returns its position.
+func (s *Seed) Add(rec []byte, queueOffset, storeMillis int64) (pos int64, err error) {
+	if limit := bodyLimit(s.n.Store); int64(len(rec)) > limit {
+		return 0, &engine.TooLargeError{Size: int64(len(rec)), Limit: limit}
+	}
+
+	// The position of a frame is fixed with its first record, so it must not grow beyond its segment.
+	size := len(s.frame) + len(rec)
+	if size > seedFrameBytes || !s.fits(s.header.Pos, size) {
+		if _, err := s.EndFrame(); err != nil {
+			return 0, err
+		}
+	}
+	if len(s.frame) == 0 {
+		s.beginFrame(HeaderBytes + len(rec))
+	}
+
+	at := len(s.frame)
+	pos = s.header.Pos + int64(at)
+	s.frame = append(s.frame, rec...)
+	message.StampRecord(s.frame[at:], queueOffset, pos, storeMillis)
+	s.header.Messages++
+	return pos, nil
+}
+
+// fits reports whether a frame at pos leaves room for a blank in its segment.
+func (s *Seed) fits(pos int64, size int) bool {
+	const blankBytes = 8
+	segment := s.n.Options().SegmentBytes
+	return pos%segment+int64(size)+blankBytes <= segment
+}
+
+// beginFrame begins the next frame, which has at least size bytes.
+func (s *Seed) beginFrame(size int) {
+	pos := s.end
+	if !s.fits(pos, size) {
+		segment := s.n.Options().SegmentBytes
+		pos += segment - pos%segment
+	}
+	s.header = Header{
+		Type:     FrameData,
+		Index:    s.header.Index + 1,
+		Term:     seedTerm,
+		PrevTerm: seedTerm,
+		Pos:      pos,
+	}
+	s.frame = append(s.frame, make([]byte, HeaderBytes)...)
+}
+
+// EndFrame writes the records that were added, and returns the end of the log. A scan can begin there.
+func (s *Seed) EndFrame() (end int64, err error) {
+	if len(s.frame) == 0 {
+		return s.end, nil
+	}
+	h := &s.header
+	h.seal(s.frame, h.Pos)
+	entry := &raft.Log{
+		Index: h.Index,
+		Term:  seedTerm,
+		Type:  raft.LogCommand,
+		Data:  s.frame,
+	}
+	if err := s.n.logs.StoreLog(entry); err != nil {
+		return 0, err
+	}
+
+	// No other log can win an election, so queues and index are built now.
+	s.n.logs.Commit(h.Index)
+	s.frame = s.frame[:0]
+	s.end = h.End()
+	return s.end, nil
+}
+
+// Finish appends the membership, and makes the directory that of a member. empty has the next offsets of queues without
+// messages. Close must follow.
+func (s *Seed) Finish(ctx context.Context, empty []engine.QueueOffset) error {
+	n := s.n
+	end, err := s.EndFrame()
+	if err != nil {
+		return err
+	}
+	if err := n.WaitDispatchedPos(ctx, end); err != nil {
+		return err
+	}
+	if err := n.AdoptQueueOffsets(empty); err != nil {
+		return err
+	}
+
+	members := &raft.Log{
+		Index: s.header.Index + 1,
+		Term:  seedTerm,
+		Type:  raft.LogConfiguration,
+		Data:  raft.EncodeConfiguration(firstMembership(n.o.Peers)),
+	}
+	return errors.Join(
+		n.logs.StoreLog(members),
+		n.votes.SetUint64([]byte(keyCurrentTerm), seedTerm),
+		n.votes.Settle(),
+		n.id.become(memberID(n.o.SelfID, 1), &n.o),
+		n.id.closed(),
+	)
+}
+
+// Close syncs and closes the files.
+func (s *Seed) Close() error {
+	return s.n.closeStores()
+}
+
+// seeded reports whether a peer has the log of a seed, or a part of it, and no entry of any leader.
+func (p *peerInfo) seeded() bool {
+	return p.LastTerm == seedTerm && p.LastIndex > 1
+}
+
+// joinSeed makes an empty node the first incarnation of its member, which the seed counts as a voter. seed has the
+// newest log among others.
+//
+// As for a new group, every peer must answer. If none has an entry of a leader, nothing was committed with the help of
+// this node, and its earlier votes can only have been for the seed.
+func (n *Node) joinSeed(seed *peerInfo, others map[string]*peerInfo) (bool, error) {
+	var missing []string
+	for _, name := range slices.Sorted(maps.Keys(n.o.Peers)) {
+		if name != n.o.SelfID && others[name] == nil {
+			missing = append(missing, name)
+		}
+	}
+	if len(missing) > 0 {
+		return false, fmt.Errorf("group %s is started once all of %s have been seen; %v not yet",
+			n.o.Group, peerList(n.o.Peers), missing)
+	}
+
+	self := member{
+		ID:    memberID(n.o.SelfID, 1),
+		Addr:  n.o.Peers[n.o.SelfID],
+		Voter: true,
+	}
+	if !slices.Contains(seed.Servers, self) {
+		return false, fmt.Errorf("the store of %s was converted for a group without %s at %s: "+
+			"correct dLegerPeers, or convert it again", seed.Name, n.o.SelfID, self.Addr)
+	}
+	return false, n.become(self.ID)
+}

@@ -111,7 +111,7 @@ func isGap(err error) bool {
 // first writes some to disk, under queueTable.maint.
 //
 // put skips a record that the queue has already: one that ends at or below endPos, as in Apache, or one whose offset
-// is taken (Apache would append it if that offset is 0). A queue without entries begins at the offset of its first
+// is taken (but see beginAgain). A queue without entries begins at the offset of its first
 // record. A gap is a [queueGapError], except while the queues are being rebuilt from the log. Then filler entries
 // close it, so that every later record gets its own offset.
 func (q *ConsumeQueue) put(queueOffset, pos int64, size int32, tags int64) error {
@@ -140,6 +140,18 @@ func (q *ConsumeQueue) put(queueOffset, pos int64, size int32, tags int64) error
 	q.mark.Advance(queueOffset + 1)
 	q.mu.Unlock()
 	return nil
+}
+
+// beginAgain drops the entries of q for a new record with offset 0, which ends at end. Apache's broker writes such a
+// record when a topic was deleted and created again.
+func (q *ConsumeQueue) beginAgain(end int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if n := q.mark.Load(); end > q.end && q.low.Load() < n {
+		q.t.o.Logger.Info("a queue begins again at offset 0: its topic was deleted and created again",
+			"topic", q.topic, "queue", q.id, "max", n)
+		q.emptyKeepingFiles()
+	}
 }
 
 // putAfterGap is put for a record after a gap in the log itself: no record has the offsets in between.

@@ -245,6 +245,9 @@ func (d *Dispatcher) apply(it *dispatchItem) {
 		if d.replay != nil {
 			err = d.replay.put(q, queueClaim{r.QueueOffset, e})
 		} else {
+			if r.QueueOffset == 0 && d.l.o.Format == "" {
+				q.beginAgain(e.Offset + int64(e.Size))
+			}
 			err = q.put(r.QueueOffset, e.Offset, e.Size, e.TagsHash)
 			if isGap(err) {
 				err = q.putAfterGap(r.QueueOffset, e.Offset, e.Size, e.TagsHash)

@@ -40,6 +40,9 @@ func (r *queueReplay) put(q *ConsumeQueue, c queueClaim) error {
 
 	// If the offsets are certain, a record that claims another one is damaged. If not, each gets the offset it claims.
 	delete(r.waiting, q)
+	if e := claims[0].entry; certain && first == 0 && claims[0].offset == 0 {
+		q.beginAgain(e.Offset + int64(e.Size))
+	}
 	for i, c := range claims {
 		if at := first + int64(i); certain && c.offset != at {
 			q.lose(at, c)

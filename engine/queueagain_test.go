@@ -1,0 +1,54 @@
+package engine
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/internal/vfs/vfstest"
+	"rmq/message"
+)
+
+// Proves that a slave follows an Apache master which has deleted a topic and begins its queue again at offset 0: while
+// it runs, after a kill, and after a stop.
+func TestQueueBeginsAgain(t *testing.T) {
+	disk := vfstest.NewHeap()
+	s := open(t, small(disk, "/s"))
+	stream := func(body string, n int64) {
+		for offset := range n {
+			pos := s.Appended()
+			require.NoError(t, s.WriteRaw(t.Context(), pos, stamped(record("T", 0, []byte(body), "k"), offset, pos)))
+		}
+		require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Appended()))
+	}
+	requireNew := func(s *Store) {
+		r, err := s.Get("T", 0, 0, 100, 1<<20)
+		require.NoError(t, err)
+		defer r.Release()
+		var got []string
+		r.Each(func(rec []byte) {
+			var m message.Record
+			require.NoError(t, message.ParseRecord(rec, &m))
+			got = append(got, fmt.Sprint(m.QueueOffset, string(m.Body)))
+		})
+		require.Equal(t, []string{"0new", "1new"}, got)
+	}
+
+	stream("old", 25)
+	require.NoError(t, s.Close())
+	s = open(t, small(disk, "/s"))
+	stream("new", 2)
+	requireNew(s)
+	killed := disk.KillImage()
+	require.NoError(t, s.Close())
+
+	for _, disk := range []*vfstest.Heap{killed, disk} {
+		s := open(t, small(disk, "/s"))
+		requireNew(s)
+		res, err := s.Append(t.Context(), record("T", 0, nil, "k"))
+		require.NoError(t, err)
+		require.EqualValues(t, 2, res.QueueOffset)
+		require.NoError(t, s.Close())
+	}
+}

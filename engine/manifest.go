@@ -85,7 +85,10 @@ func (e *RefusedError) Error() string {
 // openManifest reads the manifest and checks it, and the directory, against the options. Nil
 // without error means there is none.
 func openManifest(o *Options) (*manifest, error) {
-	if err := refuseForeign(o.FS, o.Dir, o.QueueDir); err != nil {
+	if err := refuseDLedger(o.FS, o.Dir); err != nil {
+		return nil, err
+	}
+	if err := RefuseForeign(o.FS, o.Dir, o.QueueDir); err != nil {
 		return nil, err
 	}
 	m, err := loadManifest(o.FS, o.Dir)
@@ -255,22 +258,26 @@ func newUUID() string {
 	return s[:8] + "-" + s[8:12] + "-" + s[12:16] + "-" + s[16:20] + "-" + s[20:]
 }
 
-// refuseForeign looks for parts of an Apache directory that locate messages in ways the engine does not
-// maintain: batch queues, RocksDB, DLedger, extension units, light queues.
-// All other unknown parts (config, timerwheel, timerlog, …) are left alone.
-func refuseForeign(fsys vfs.FS, root, queueDir string) error {
-	refused := func(name, what string) error {
-		return &RefusedError{Path: name, What: what}
-	}
-
+// refuseDLedger rejects the directory of a member of Apache's DLedger.
+func refuseDLedger(fsys vfs.FS, root string) error {
 	entries, err := readDirOrNone(fsys, root)
 	if err != nil {
 		return err
 	}
 	for _, e := range entries {
 		if e.IsDir() && strings.HasPrefix(e.Name(), "dledger-") {
-			return refused(path.Join(root, e.Name()), "a DLedger store")
+			return &RefusedError{Path: path.Join(root, e.Name()), What: "a DLedger store"}
 		}
+	}
+	return nil
+}
+
+// RefuseForeign returns a [*RefusedError] for parts of an Apache directory that locate messages in ways the engine does
+// not maintain: batch queues, RocksDB, extension units, light queues.
+// All other unknown parts (config, timerwheel, timerlog, …) are left alone.
+func RefuseForeign(fsys vfs.FS, root, queueDir string) error {
+	refused := func(name, what string) error {
+		return &RefusedError{Path: name, What: what}
 	}
 
 	// These directories count only if they contain a file.
@@ -290,7 +297,7 @@ func refuseForeign(fsys vfs.FS, root, queueDir string) error {
 	}
 
 	// RocksDB and light queues use the directory of the classic queues, and are recognised by their names.
-	entries, err = readDirOrNone(fsys, queueDir)
+	entries, err := readDirOrNone(fsys, queueDir)
 	if err != nil {
 		return err
 	}

@@ -306,6 +306,8 @@ func (s *Store) segmentPath(pos int64) string {
 	return path.Join(s.o.CommitLogDir, format.FileName(start))
 }
 
+var errNoSegment = errors.New("no segment is left")
+
 // scanStart returns where the scan begins. Everything before it is good, and in queues and index.
 func (s *Store) scanStart(ctx context.Context, ld *loaded) (int64, error) {
 	files := s.files.Files()
@@ -315,7 +317,8 @@ func (s *Store) scanStart(ctx context.Context, ld *loaded) (int64, error) {
 			return 0, &CorruptionError{
 				Path:   s.o.CommitLogDir,
 				Offset: ld.state.Start,
-				What:   fmt.Sprintf("the log was on disk up to %d but no segment is left", ld.state.Flushed),
+				What:   fmt.Sprintf("the log was on disk up to %d", ld.state.Flushed),
+				Err:    errNoSegment,
 			}
 		}
 		start := int64(0)

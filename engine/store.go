@@ -154,6 +154,20 @@ func (e *noRoomError) Error() string {
 
 func (e *noRoomError) Unwrap() error { return e.err }
 
+// missingLogError is returned for a store whose log has no file at all. A changed path is likelier than corruption.
+type missingLogError struct {
+	dir string
+	err error
+}
+
+func (e *missingLogError) Error() string {
+	return "the store has had messages, and " + e.dir + " has no segment: " +
+		"if storePathCommitLog has changed, move the files of the log there or name their directory; " +
+		"else mount its disk, or restore it from a backup"
+}
+
+func (e *missingLogError) Unwrap() error { return e.err }
+
 // wayOut adds advice to an error of damage: the command that removes the damaged part, and the messages lost by it.
 // A framed log gets no advice, because its owner has other copies.
 func (o *Options) wayOut(err error) error {
@@ -167,6 +181,8 @@ func (o *Options) wayOut(err error) error {
 	switch {
 	case o.Format != "":
 		return err
+	case errors.Is(err, errNoSegment):
+		return &missingLogError{o.CommitLogDir, err}
 	case errors.As(err, &damage) && damage.Path == manifestPath:
 		return fmt.Errorf("%w: no message is lost by going on without it: "+
 			"'mv %s %s.damaged', and the next start makes it again", err, damage.Path, damage.Path)

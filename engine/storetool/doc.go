@@ -1,7 +1,8 @@
 // Package storetool inspects store directories that no broker has open. [Store.Dump] prints their content,
-// [Store.Verify] checks that all parts agree, and [Repair] makes a sound copy of a damaged store.
+// [Store.Verify] checks that all parts agree, and [Repair] makes a sound copy of a damaged store. [Store.Live] reads
+// the messages that consumers can get.
 //
-// It opens files for reading only, and works on directories of Apache RocketMQ 4.9 and 5.x as well as on our own. It
+// It opens files for reading only: our own, and those of Apache RocketMQ 4.9 and 5.x, with or without DLedger. It
 // shares the formats and the framing of records with the engine, but none of its recovery, so Verify gives a second
 // opinion. Repair uses the same reader to decide which part of the log stays, and lets the engine derive queues and
 // index from it ([engine.Derive]). Nothing is ever deleted because it could not be read.

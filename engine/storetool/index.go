@@ -402,6 +402,12 @@ func indexHashes(dst []int32, r *message.Record) []int32 {
 	return dst
 }
 
+// tagIndexHash returns the hash of the entry that Apache adds for the tag of a record, from 5.4 on.
+func tagIndexHash(r *message.Record) int32 {
+	key := append([]byte("T#"), r.Properties.Get(message.PropTags)...)
+	return format.IndexHash(r.Topic, key)
+}
+
 // indexCheck compares the entries with the records of the log while that is walked.
 type indexCheck struct {
 	c      *indexCursor
@@ -455,6 +461,7 @@ func (x *indexCheck) record(pos int64, r *message.Record) error {
 			found++
 		case slices.Contains(x.hashes, c.e.Hash):
 			twice = true
+		case c.e.Hash == tagIndexHash(r):
 		default:
 			text := fmt.Sprintf("has hash %d, the record has no such key", c.e.Hash)
 			c.add(x.extra(text))

@@ -230,6 +230,7 @@ type queueCheck struct {
 	want  []byte // entries derived from the log, not yet compared
 	begun bool   // the entries before the first expected one were checked
 	lost  bool   // damage in the log may have hidden records since the last one
+	anew  int64  // the position at which the queue begins again at offset 0; 0: it does not; -1: not looked up yet
 }
 
 // queueChecks compares all queues with the log. It collects the expected entries, and compares them in batches.
@@ -259,11 +260,35 @@ func (c *queueChecks) get(topic []byte, id int32) *queueCheck {
 			topic: string(topic),
 			id:    id,
 			alt:   -1,
+			anew:  -1,
 		}
 		c.lookup[string(c.key)] = q
 		c.all[queueKey{q.topic, id}] = q
 	}
 	return q
+}
+
+// replaced reports whether a record is from before its topic was deleted and made again. Apache's broker then begins
+// the queue again at offset 0.
+func (c *queueChecks) replaced(r *message.Record) bool {
+	q := c.get(r.Topic, r.QueueID)
+	if q.anew >= 0 {
+		return r.PhysicalOffset < q.anew
+	}
+
+	q.anew = 0
+	e, err := c.s.queueView(q.topic, q.id).entry(0)
+	if err != nil || !e.Valid() || e.Offset <= r.PhysicalOffset {
+		return false
+	}
+	// A corrupted entry points elsewhere too, but not at a record with offset 0.
+	c.s.recordFrom(e.Offset, func(first *message.Record) {
+		same := string(first.Topic) == q.topic && first.QueueID == q.id
+		if same && first.QueueOffset == 0 && first.PhysicalOffset == e.Offset {
+			q.anew = e.Offset
+		}
+	})
+	return q.anew > 0
 }
 
 // expect notes the entry of a record, and reports whether its queue offset is right. want is the right offset.

@@ -137,6 +137,12 @@ func Repair(ctx context.Context, o Options, ro RepairOptions) (*RepairReport, er
 	if err := s.tooNew(); err != nil {
 		return nil, err
 	}
+	if s.dledger {
+		return nil, inputError(o.Dir + " is a store of Apache's DLedger, which is not repaired here: use that of another member")
+	}
+	if len(s.logDirs) > 1 {
+		return nil, inputError("a repair needs the log in one directory: move the files of " + o.CommitLogDir + " into one")
+	}
 
 	r := &repairer{
 		s:       s,

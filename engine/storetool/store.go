@@ -27,7 +27,7 @@ type Options struct {
 	FS vfs.FS // nil: the real one
 
 	Dir          string
-	CommitLogDir string // "": Dir/commitlog
+	CommitLogDir string // "": Dir/commitlog, and the log of DLedger; several with commas
 	QueueDir     string // "": Dir/consumequeue
 	IndexDir     string // "": Dir/index
 
@@ -74,6 +74,8 @@ type Store struct {
 	delays message.DelayLevels
 	layout []Finding // about the names and sizes of files
 
+	logDirs  []string // more than one only in a store of Apache
+	dledger  bool     // the store is that of a member of Apache's DLedger
 	segments []segment
 	queues   []*queueFiles // sorted by topic and id
 	indexes  []file        // sorted by name
@@ -138,8 +140,8 @@ func Open(o Options) (*Store, error) {
 	if err != nil {
 		return nil, inputError(err.Error())
 	}
-	if st, err := o.FS.Stat(o.CommitLogDir); err != nil || !st.IsDir() {
-		return nil, fmt.Errorf("%s has no directory %s: %w", o.Dir, path.Base(o.CommitLogDir), ErrNoStore)
+	if err := s.findLog(); err != nil {
+		return nil, err
 	}
 
 	// Stamps come first: the manifest has the framing and the sizes that the files are read with.
@@ -242,10 +244,17 @@ func commonSize(counts map[int64]int) int64 {
 
 // loadSegments lists the files of the log and checks their names and sizes.
 func (s *Store) loadSegments() error {
-	files, err := s.fileQueue(s.o.CommitLogDir)
-	if err != nil {
-		return err
+	var files []file
+	for _, dir := range s.logDirs {
+		some, err := s.fileQueue(dir)
+		if err != nil {
+			return err
+		}
+		files = append(files, some...)
 	}
+	slices.SortStableFunc(files, func(a, b file) int {
+		return cmp.Compare(a.start, b.start)
+	})
 
 	// The size of a segment comes from the caller, else from the manifest, else from the files.
 	if s.o.SegmentBytes == 0 && s.manifest != nil {
@@ -418,10 +427,8 @@ func (s *Store) loadForeign() error {
 	}
 	for _, e := range entries {
 		name := path.Join(s.o.Dir, e.Name())
-		switch {
-		case strings.HasPrefix(e.Name(), "dledger-"):
-			s.complain(Note, KindForeign, name, "a DLedger log is not checked")
-		case e.Name() == "batchconsumequeue", e.Name() == "consumequeue_ext", e.Name() == "compaction":
+		switch e.Name() {
+		case "batchconsumequeue", "consumequeue_ext", "compaction":
 			// An empty directory has nothing to check.
 			if used, err := s.readDir(name); err != nil || len(used) > 0 {
 				s.complain(Note, KindForeign, name, "is not checked")

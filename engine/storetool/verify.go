@@ -135,6 +135,7 @@ func (v *verifier) record(pos int64, _ []byte, r *message.Record) error {
 	case r.SysFlag.ConsumesOffset() && !nameable(r.Topic, r.QueueID):
 		v.at(Note, KindRecord, pos, "no directory can be named for queue %q/%d: the record is in no queue",
 			r.Topic, r.QueueID)
+	case r.SysFlag.ConsumesOffset() && v.queues.replaced(r):
 	case r.SysFlag.ConsumesOffset():
 		e := format.CQEntry{
 			Offset:   pos,

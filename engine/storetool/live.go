@@ -1,0 +1,293 @@
+package storetool
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+
+	"rmq/engine"
+	"rmq/engine/format"
+	"rmq/message"
+)
+
+// LiveReport describes what [Store.Live] has passed over.
+type LiveReport struct {
+	End int64 // of the log
+	// Deleted counts, by topic, the records that are still in the log although their topic was deleted.
+	Deleted map[string]int64
+	// Repeated counts the records that repeat a queue offset. The queue of the store has the first of each.
+	Repeated int64
+	// Stale is set if intact records follow the end of the log. Apache's broker does not erase what it truncates.
+	Stale bool
+	// Empty has the next offsets of the queues that have had messages, and have none now.
+	Empty []engine.QueueOffset
+}
+
+// liveQueue is the extent of a queue by its entries, and the progress of the walk in it.
+type liveQueue struct {
+	low      int64 // records below this offset have expired or were deleted
+	high     int64 // the next offset
+	firstPos int64 // of the record of the first entry; math.MaxInt64: there is no entry
+	next     int64 // the offset after the last live record; 0: there was none
+}
+
+// liveWalk is one run of Live.
+type liveWalk struct {
+	s      *Store
+	queues map[queueKey]*liveQueue
+	known  int64 // the log has been intact up to here, by the queues and the state
+	report LiveReport
+}
+
+// Span returns the start of the first segment of the log, and the end of the last.
+func (s *Store) Span() (start, end int64) {
+	return s.low(), s.high()
+}
+
+// Bytes returns the size of the log, without the unused end of its last segment.
+func (s *Store) Bytes() (int64, error) {
+	for i := len(s.segments) - 1; i >= 0; i-- {
+		start := s.segments[i].start
+		used, err := s.usedIn(start, start+s.o.SegmentBytes)
+		if err != nil || used > start {
+			return used - s.low(), err
+		}
+	}
+	return 0, nil
+}
+
+// Live calls f, in log order, with each record that a broker would serve after a start on this store. The record is
+// valid until f returns. Unlike [Store.Records] it leaves out the messages of deleted topics, and does not skip
+// corruption.
+//
+// Errors: [ErrInUse], an [*engine.CorruptionError], or the first one of f.
+func (s *Store) Live(ctx context.Context, f func(r *message.Record) error) (*LiveReport, error) {
+	if err := s.Idle(); err != nil {
+		return nil, err
+	}
+	w := &liveWalk{
+		s:      s,
+		queues: map[queueKey]*liveQueue{},
+		report: LiveReport{Deleted: map[string]int64{}},
+	}
+	if err := errors.Join(s.tooNew(), w.measure()); err != nil {
+		return nil, err
+	}
+
+	end, err := s.walk(ctx, s.low(), visitor{
+		damaged: w.damaged,
+		record: func(_ int64, _ []byte, r *message.Record) error {
+			live, err := w.live(r)
+			if err != nil || !live {
+				return err
+			}
+			return f(r)
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	// After a power cut the queues may be ahead of the log. The state never is.
+	short := end.end < w.known && !s.unclean()
+	if short || s.state != nil && end.end < s.state.Flushed {
+		return nil, w.corruption(end.end, end.err)
+	}
+	w.report.End = end.end
+	for key, q := range w.queues {
+		if q.next == 0 && q.high > 0 {
+			w.report.Empty = append(w.report.Empty, engine.QueueOffset{
+				Topic: key.topic,
+				Queue: key.id,
+				Next:  q.high,
+			})
+		}
+	}
+	return &w.report, nil
+}
+
+// queue returns the extent of a queue, which need not exist.
+func (w *liveWalk) queue(key queueKey) *liveQueue {
+	q := w.queues[key]
+	if q == nil {
+		q = &liveQueue{firstPos: math.MaxInt64}
+		w.queues[key] = q
+	}
+	return q
+}
+
+// measure finds the extent of all queues in their files, the journal and the saved offsets.
+func (w *liveWalk) measure() error {
+	s := w.s
+	for _, q := range s.queues {
+		w.queue(queueKey{q.topic, q.id})
+	}
+	if s.journal != nil {
+		for key, j := range s.journal.queues {
+			w.queue(key).low = j.low
+		}
+	}
+	if s.oursLast {
+		saved, err := engine.LoadQueueOffsets(s.o.FS, s.o.Dir)
+		if err != nil && !engine.IsDamage(err) { // the journal has them too
+			return err
+		}
+		for _, o := range saved {
+			q := w.queue(queueKey{o.Topic, o.Queue})
+			q.low = max(q.low, o.Next)
+		}
+	}
+	if s.state != nil {
+		w.known = s.state.Flushed
+	}
+
+	for key, q := range w.queues {
+		if err := w.measureQueue(q, s.queueView(key.topic, key.id)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// measureQueue reads the first and the last entry of a queue.
+func (w *liveWalk) measureQueue(q *liveQueue, v *queueView) (err error) {
+	from := q.low
+	tail := q.low
+	if v.files != nil && len(v.files.files) > 0 {
+		files := v.files.files
+		from = max(from, files[0].start/format.CQEntryBytes)
+		// The last file may be prepared and still empty.
+		tail = max(tail, files[max(len(files)-2, 0)].start/format.CQEntryBytes)
+	}
+	if q.high, err = v.end(tail); err != nil || q.high <= from {
+		return err
+	}
+
+	err = v.each(from, q.high, func(_ int64, b []byte) error {
+		for ; len(b) > 0; b = b[format.CQEntryBytes:] {
+			if e, _ := format.ParseCQEntry(b); e.Valid() && !e.IsFiller() {
+				q.firstPos = e.Offset
+				return errStop
+			}
+		}
+		return nil
+	})
+	if err != nil && !errors.Is(err, errStop) {
+		return err
+	}
+
+	last, err := v.entry(q.high - 1)
+	if last.Valid() && !last.IsFiller() {
+		w.known = max(w.known, last.Offset+int64(last.Size))
+	}
+	return err
+}
+
+// entry reads entry n.
+func (v *queueView) entry(n int64) (e format.CQEntry, err error) {
+	err = v.each(n, n+1, func(_ int64, b []byte) (err error) {
+		e, err = format.ParseCQEntry(b)
+		return err
+	})
+	return e, err
+}
+
+// live reports whether a consumer can get a record.
+func (w *liveWalk) live(r *message.Record) (bool, error) {
+	if r.SysFlag.Has(message.FlagInnerBatch) {
+		return false, fmt.Errorf("the record at %d is an inner batch (queue.type=BatchCQ): %w",
+			r.PhysicalOffset, engine.ErrUnsupported)
+	}
+	if !queued(r) {
+		return false, nil
+	}
+	key := queueKey{string(r.Topic), r.QueueID}
+	q := w.queue(key)
+
+	// A queue without entries was deleted, unless a crash came before the record reached it.
+	beforeFirst := r.PhysicalOffset < q.firstPos
+	if q.firstPos == math.MaxInt64 {
+		beforeFirst = w.dispatched(r)
+	}
+	if beforeFirst || r.QueueOffset < q.low {
+		w.report.Deleted[key.topic]++
+		return false, nil
+	}
+
+	if r.QueueOffset >= q.next {
+		q.next = r.QueueOffset + 1
+		return true, nil
+	}
+	e, err := w.s.queueView(key.topic, key.id).entry(r.QueueOffset)
+	if err == nil && (!e.Valid() || e.Offset >= r.PhysicalOffset) {
+		err = w.corruption(r.PhysicalOffset, fmt.Errorf("queue %d of %s goes back from offset %d to %d",
+			key.id, key.topic, q.next-1, r.QueueOffset))
+	}
+	w.report.Repeated++
+	return false, err
+}
+
+// dispatched reports whether the queues on the disk are sure to cover a record.
+func (w *liveWalk) dispatched(r *message.Record) bool {
+	s := w.s
+	switch {
+	case len(s.queues) == 0: // only the log was copied
+		return false
+	case s.state != nil:
+		return r.PhysicalOffset < s.state.Dispatched
+	case s.unclean():
+		return r.StoreTimestamp < s.page.Logics
+	}
+	return r.PhysicalOffset < w.known || r.StoreTimestamp <= s.page.Logics
+}
+
+// damaged ends the walk at a range without records: with an error if the log has been intact there.
+func (w *liveWalk) damaged(d damage) error {
+	if d.from < w.known || w.known == 0 {
+		return w.corruption(d.from, d.err)
+	}
+	w.report.Stale = true
+	return errStop
+}
+
+func (w *liveWalk) corruption(pos int64, err error) error {
+	name, offset := w.s.segmentAt(pos)
+	return &engine.CorruptionError{
+		Path:   name,
+		Offset: max(offset, 0),
+		What:   fmt.Sprintf("the log cannot be read from position %d on", pos),
+		Err:    err,
+	}
+}
+
+// Idle returns [ErrInUse] if a broker had the store open when it was opened here.
+func (s *Store) Idle() error {
+	if s.holder != 0 {
+		return fmt.Errorf("%s: %w by process %d: stop it first", s.o.Dir, ErrInUse, s.holder)
+	}
+	return nil
+}
+
+// StoreTime returns the store time of a message in ms, or false if it cannot be read. For an offset whose message has
+// expired it returns that of the first record of the log.
+func (s *Store) StoreTime(topic string, queue int32, offset int64) (millis int64, ok bool) {
+	e, err := s.queueView(topic, queue).entry(max(offset, 0))
+	if err != nil || !e.Valid() {
+		return 0, false
+	}
+	s.recordFrom(e.Offset, func(r *message.Record) {
+		millis = r.StoreTimestamp
+		ok = true
+	})
+	return millis, ok
+}
+
+// recordFrom calls f with the first record from pos on, if one can be read.
+func (s *Store) recordFrom(pos int64, f func(r *message.Record)) {
+	first := func(_ int64, _ []byte, r *message.Record) error {
+		f(r)
+		return errStop
+	}
+	_, _ = s.walk(context.Background(), pos, visitor{record: first}) // after an error f was not called
+}

@@ -14,6 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmq/broker/lite"
+	"rmq/broker/transaction"
 	"rmq/client"
 	"rmq/engine/storetool"
 	"rmq/message"
@@ -23,6 +25,7 @@ import (
 type replay struct {
 	admin  *client.Admin
 	cuts   []*storetool.Store
+	all    bool     // cuts is a whole store
 	topics []string // only these; nil: all
 	out    io.Writer
 
@@ -48,8 +51,8 @@ func newReplayCmd(stdout io.Writer, f *storeFlags) *cobra.Command {
 		Short: "Send messages again that were cut out of the log of a store, or all that are in it",
 		Long: `Send messages again that were cut out of the log of a store, or with --all those that are in it.
 
-DIR is a store, its rmq/broken, or one file in there; the broker may run. With --all it is a store, such as that of the last member of
-a raft group: a new group gets its messages. Consumers get them all, also those that they have consumed.
+DIR is a store, its rmq/broken, or one file in there; the broker may run. With --all it is a store, whose messages go to a
+cluster that runs. Consumers get them all, also those that they have consumed: 'store convert' keeps their offsets.
 
 The command says what it would send to which topics, and asks. A message whose unique key the cluster still finds is left out, so an
 interrupted replay can be started again.`,
@@ -60,6 +63,7 @@ interrupted replay can be started again.`,
 				return err
 			}
 			r := &replay{
+				all:    all,
 				topics: topics,
 				out:    stdout,
 				plan:   map[string]*replayTopic{},
@@ -116,10 +120,8 @@ func (r *replay) each(ctx context.Context, f func(topic string, m *message.Recor
 				return nil
 			}
 
-			system := strings.HasPrefix(strings.ToLower(topic), "rmq_sys_")
-			internal := system || !m.SysFlag.ConsumesOffset()
 			unwanted := r.topics != nil && !slices.Contains(r.topics, topic)
-			if topic == "" || internal || unwanted {
+			if unwanted || !r.fromClient(topic, m) {
 				return nil
 			}
 			return f(topic, m)
@@ -129,6 +131,17 @@ func (r *replay) each(ctx context.Context, f func(topic string, m *message.Recor
 		}
 	}
 	return nil
+}
+
+// brokerTopics have only records of the broker, like all topics that begin with rmq_sys_ in either case.
+var brokerTopics = []string{"", transaction.GivenUpTopic, "OFFSET_MOVED_EVENT", "SELF_TEST_TOPIC", "CHECKPOINT_TOPIC"}
+
+// fromClient reports whether a record for topic is a message, and not one that the broker has written for itself.
+func (r *replay) fromClient(topic string, m *message.Record) bool {
+	system := strings.HasPrefix(strings.ToLower(topic), "rmq_sys_") || slices.Contains(brokerTopics, topic)
+	// A whole store has the original of each retry. In a part that was cut out, the retry may be the only copy.
+	retry := r.all && strings.HasPrefix(topic, message.RetryPrefix)
+	return !system && !retry && m.QueueID != lite.ExpiryQueue && m.SysFlag.ConsumesOffset()
 }
 
 // count fills r.plan with the messages to replay, and prints a line for each topic.

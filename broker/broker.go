@@ -139,6 +139,8 @@ type Broker struct {
 	master    bool                   // the argument of the last SetRole
 	yields    bool                   // the lead is being handed over, and a master's work is suspended
 
+	inheriting sync.Mutex // one inheritPops at a time
+
 	storeTrouble trouble
 	pullTrouble  trouble
 

@@ -207,6 +207,12 @@ type Config struct {
 	MultiDispatch     bool `prop:"enableMultiDispatch"`
 	LMQ               bool `prop:"enableLmq"`
 	ACL               bool `prop:"aclEnable"`
+
+	// State in RocksDB, which is refused too, see rocksParts.
+	ConfigManagerVersion string `prop:"configManagerVersion"`
+	PopRocksDB           bool   `prop:"popConsumerKVServiceEnable"`
+	TransRocksDB         bool   `prop:"transRocksDBEnable"`
+	TimerRocksDB         bool   `prop:"timerRocksDBEnable"`
 }
 
 // Settings are the values of all keys of a broker, each with its origin.
@@ -394,6 +400,7 @@ func (c *Config) review(r *config.Review) {
 	c.reviewReplication(r)
 	c.reviewTLS(r)
 	c.reviewAbsent(r)
+	c.reviewRocksDB(r)
 
 	c.AccessConfig.Authentication = c.Authentication
 	c.AccessConfig.Authorization = c.Authorization
@@ -569,7 +576,8 @@ func (c *Config) reviewAbsent(r *config.Review) {
 		key  string
 		want string
 	}{
-		{c.ControllerMode, "enableControllerMode", "this version has no controller mode"},
+		{c.ControllerMode, "enableControllerMode", "this version has no controller mode, " +
+			"but 'mqadmin store convert' makes a raft group of the master's store"},
 		{c.SlaveActingMaster, "enableSlaveActingMaster", "this version has no acting masters"},
 		{c.Duplication, "duplicationEnable", "slaves get their copy from brokerRole"},
 		{c.MultiDispatch, "enableMultiDispatch",

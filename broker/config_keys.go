@@ -88,7 +88,7 @@ var inert = []config.Inert{
 		Keys: names(`
 		timerFlushIntervalMs mappedFileSizeTimerLog timerEnableDisruptor timerWarmEnable timerColdDataCheckIntervalMs
 		timerGetMessageThreadNum timerPutMessageThreadNum timerRecallToTimeWheelEnable timerRecallToTimelineEnable
-		timerRocksDBEnable timerRocksDBRollIntervalHours timerRocksDBRollMaxTps timerRocksDBRollRangeHours
+		timerRocksDBRollIntervalHours timerRocksDBRollMaxTps timerRocksDBRollRangeHours
 		timerRocksDBStopScan timerRocksDBTimeExpiredMaxTps timerWheelSnapshotFlush timerWheelSnapshotIntervalMs
 		timerReputServiceCorePoolSize timerReputServiceMaxPoolSize timerReputServiceQueueCapacity`)},
 	{Why: "a waiting message is written to the log again after half of fileReservedTime",
@@ -109,14 +109,14 @@ var inert = []config.Inert{
 	{Why: "the end of a transaction is written at once, in a record of its own",
 		Keys: names(`transactionOpMsgMaxSize transactionOpBatchInterval`)},
 	{Why: "half messages are counted when a master starts", Keys: names(`transactionMetricFlushInterval`)},
-	{Why: "half messages lie in the log only", Keys: names(`transRocksDBEnable transWriteOriginTransHalfEnable
+	{Why: "half messages lie in the log only", Keys: names(`transWriteOriginTransHalfEnable
 		transactionCheckRocksdbCoreThreads transactionCheckRocksdbMaxThreads transactionCheckRocksdbQueueCapacity`)},
 	{Why: "what consumers have popped and not acknowledged is in the log here, without revive queues", Keys: names(`
 		reviveQueueNum reviveInterval reviveScanTime reviveMaxSlow reviveAckWaitMs enableSkipLongAwaitingAck
 		enablePopBufferMerge popCkStayBufferTime popCkStayBufferTimeOut popCkMaxBufferSize popCkOffsetMaxQueueSize
 		enablePopBatchAck enableRetryTopicV2 retrieveMessageFromPopRetryTopicV1 popFromRetryProbability
 		popReviveMaxReturnSizePerRead popReviveMaxAttemptTimes skipWhenCKRePutReachMaxTimes appendAckAsync appendCkAsync
-		popConsumerKVServiceInit popConsumerKVServiceEnable popConsumerKVServiceLog popConsumerFSServiceInit
+		popConsumerKVServiceInit popConsumerKVServiceLog popConsumerFSServiceInit
 		popPollingSize maxPopPollingSize popPollingMapSize popLongPollingForceNotifyInterval enablePopMessageThreshold
 		ackThreadPoolQueueCapacity waitTimeMillsInAckQueue serverLoadBalancerEnable
 		defaultMessageRequestMode defaultPopShareQueueNum enableNotifyAfterPopOrderLockRelease
@@ -141,7 +141,6 @@ var inert = []config.Inert{
 		realTimePersistRocksDBConfig enableRocksDBLog bottomMostCompressionTypeForConsumeQueueStore
 		rocksdbCompressionType rocksdbFlushWalFrequency rocksdbWalFileRollingThreshold combineCQLoadingCQTypes
 		combineCQPreferCQType combineAssignOffsetCQType combineCQEnableCheckSelf combineCQMaxExtraSearchCommitLogFiles
-		configManagerVersion
 		indexRocksDBEnable maxRocksDBIndexQueryDays useSingleRocksDBForAllConfigs
 		iteratorWhenUseRocksdbConsumeQueue combineCQUseRocksdbForLmq useSeparateStorePathForRocksdbCQ`)},
 	{Why: "lite topics need no tuning here: lite.topic.expiration alone ends them, and no news is dropped", Keys: names(`

@@ -267,7 +267,7 @@ func TestConfigErrors(t *testing.T) {
 		"memoryLimit=64M":                    "memoryLimit is 67108864: use 134217728 (128M) or more, or 0 for none",
 		"storeType=defaultRocksDB":           "storeType is defaultRocksDB: there is no other store than default here",
 		"fileReservedTime=0":                 "fileReservedTime is 0: use a whole number of h from 1 on",
-		"enableControllerMode=true":          "enableControllerMode is true: this version has no controller mode: use false",
+		"enableControllerMode=true":          "enableControllerMode is true: this version has no controller mode, but 'mqadmin store convert' makes a raft group of the master's store: use false",
 		"enableSlaveActingMaster=true":       "enableSlaveActingMaster is true: this version has no acting masters: use false",
 		"duplicationEnable=true":             "duplicationEnable is true: slaves get their copy from brokerRole: use false",
 		"haMasterAddress=a":                  "haMasterAddress is a: use host:port of the master, the port being its haListenPort",
@@ -450,7 +450,7 @@ func TestStoreKind(t *testing.T) {
 		{"dledger-n1 commitlog", "brokerName=b", "holds dledger-n1, a log of Apache's DLedger, which is not read here"},
 		{"dledger-n0", group, "holds dledger-n0, a log of Apache's DLedger, which is not read here"},
 		{"commitlog", group, "g n0: /h/store holds commitlog, a store that belongs to no group, and the log of a group (enableDLegerCommitLog=true) was to be opened: " +
-			"name another storePathRootDir for the group, or set enableDLegerCommitLog=false to go on with this store"},
+			"set enableDLegerCommitLog=false to go on with this store, or name another storePathRootDir in the file of a member"},
 		{"checkpoint consumequeue", group, "g n0: /h/store holds checkpoint, a store that belongs to no group"},
 		{"../g/raft-n0/rmq/raft", "brokerName=b\nstorePathCommitLog=/h/g/raft-n0/commitlog", "b 0: /h/g/raft-n0/commitlog holds the log of a node of a group, and a store of its own"},
 		{"raft-n0 commitlog", group, ""},

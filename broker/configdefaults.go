@@ -40,6 +40,7 @@ func DefaultConfig() Config {
 
 		// The store.
 		StoreType:            "default",
+		ConfigManagerVersion: "v1",
 		FileSizeCommitLog:    1 << 30,
 		FileSizeConsumeQueue: 6_000_000,
 		MessageIndex:         true,

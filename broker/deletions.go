@@ -92,12 +92,15 @@ func (d *deletions) takeIn(doc []byte, whole bool) error {
 	return nil
 }
 
+// deletionsFile is the table, or changes to it, as the log has them.
+type deletionsFile struct {
+	DataVersion protocol.DataVersion `json:"dataVersion"`
+	Table       map[string]*deletion `json:"deletedTopicTable"`
+}
+
 // merge puts a text of the log into the table.
 func (d *deletions) merge(doc []byte, whole bool) error {
-	var f struct {
-		DataVersion protocol.DataVersion `json:"dataVersion"`
-		Table       map[string]*deletion `json:"deletedTopicTable"`
-	}
+	var f deletionsFile
 	if err := protocol.DecodeBody(doc, &f); err != nil {
 		return err
 	}

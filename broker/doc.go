@@ -43,6 +43,10 @@
 //		tables of earlier releases, and of Apache's masters
 //	consumermanager producermanager online rebalancelock lostlocks
 //		connected clients; queue locks
+//	inherit revive
+//		the messages that pop consumers of Apache's broker have not finished; its checkpoints
+//	convert* logpath rocksdb
+//		copying a store into a new raft group; stores that are rejected
 //	register
 //		name servers
 //	stats meter histogram metrics history health

@@ -14,6 +14,8 @@ import (
 	"rmq/internal/vfs"
 )
 
+const keptChangesName = "changedKeys.json"
+
 // The configuration file may belong to an OS package, and a container has none that can be written. Changes at run
 // time are then kept next to the tables of the store.
 
@@ -26,7 +28,7 @@ type keptChange struct {
 
 // keptFile returns the path of the file with the kept changes.
 func (c *Config) keptFile() string {
-	return path.Join(c.StoreDir(), "config", "changedKeys.json")
+	return path.Join(c.StoreDir(), "config", keptChangesName)
 }
 
 // loadKept reads the kept changes, by key.

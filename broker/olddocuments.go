@@ -2,8 +2,10 @@ package broker
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 
+	"rmq/broker/timer"
 	"rmq/replication"
 )
 
@@ -97,6 +99,12 @@ func (b *Broker) takeDocument(name string, doc []byte) error {
 			t.Forget()
 		}
 		return nil
+	}
+	if name == timerName {
+		// Apache's checkpoint is binary, and the file of the table must be JSON.
+		if st, err := timer.Newer(text, nil); err == nil {
+			text, _ = json.Marshal(&st) // it has only numbers and strings
+		}
 	}
 	t.elsewhere.Store(true)
 	t.keep(text)

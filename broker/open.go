@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"rmq/engine"
+	"rmq/engine/storetool"
 	"rmq/internal/vfs"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -78,6 +79,8 @@ func (c *Config) checkStoreKind(fsys vfs.FS) error {
 		switch name {
 		case "commitlog":
 			has[plainStore] = name
+		case convertingDir:
+			has[convertingDir] = name
 		case "consumequeue", "checkpoint":
 			if has[plainStore] == "" {
 				has[plainStore] = name
@@ -102,8 +105,10 @@ func (c *Config) checkStoreKind(fsys vfs.FS) error {
 	switch {
 	case has[dledgerDirPrefix] != "":
 		return refuse(has[dledgerDirPrefix]+", a log of Apache's DLedger, which is not read here", want,
-			"name another storePathRootDir, and let consumers finish with the old group, "+
-				"or its messages be sent again, before it goes")
+			convertHint(c.StorePathRootDir))
+	case has[convertingDir] != "" && raft == "":
+		return refuse(convertingDir+", the rest of a conversion that has not ended", want,
+			"run 'mqadmin store convert' again, or remove that directory to start without the messages")
 	case !c.DLeger && raft != "":
 		fix := fmt.Sprintf(
 			"set enableDLegerCommitLog=true with dLegerSelfId=%s and the group's dLegerGroup and dLegerPeers, "+
@@ -121,9 +126,17 @@ func (c *Config) checkStoreKind(fsys vfs.FS) error {
 		}
 	case c.DLeger && raft == "" && has[plainStore] != "":
 		return refuse(has[plainStore]+", a store that belongs to no group", want,
-			"name another storePathRootDir for the group, or set enableDLegerCommitLog=false to go on with this store")
+			"set enableDLegerCommitLog=false to go on with this store, or "+convertHint(c.StorePathRootDir))
 	}
-	return nil
+	if err := c.checkLogPath(fsys); err != nil {
+		return err
+	}
+	return refuseRocksDB(storetool.Options{
+		FS:           fsys,
+		Dir:          c.StoreDir(),
+		CommitLogDir: c.StorePathCommitLog,
+		QueueDir:     c.StorePathConsumeQueue,
+	})
 }
 
 // openConfigured opens the storage in the configured mode.

@@ -181,6 +181,7 @@ func (b *Broker) applyRoles() {
 			_ = b.saveTables() // a failure is logged, and the save is repeated
 			return nil
 		})
+		b.group.TryGo("inherit pops", b.inheritPops)
 	}
 	if leads || b.leaderAnswers() {
 		b.holds.wakeBeyond()

@@ -40,6 +40,7 @@ var slaveTables = []slaveTable{
 		size: "totalGroupNum",
 	},
 	{name: offsetsName, code: protocol.RequestGetAllConsumerOffset},
+	{name: modesName, code: protocol.RequestGetAllMessageRequestMode},
 	{name: delayOffsetName, code: protocol.RequestGetAllDelayOffset},
 	{
 		name: timerName,
@@ -182,20 +183,9 @@ func (b *Broker) guessMaster(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	resp, err := conn.Call(ctx, protocol.NewRequest(protocol.RequestGetBrokerConfig))
-	if err != nil || resp.Err() != nil {
-		return
-	}
-	props, err := config.ParseProperties(resp.Body)
-	if err != nil {
-		return
-	}
 
 	// Another broker may listen on that port. Accept only the master of this name that replicates at haMasterAddress.
-	has := map[string]string{}
-	for _, p := range props {
-		has[p.Key] = p.Value
-	}
+	has := configOf(ctx, conn)
 	sameName := has["brokerClusterName"] == c.BrokerClusterName && has["brokerName"] == c.BrokerName
 	if !sameName || has["haListenPort"] != text || has["brokerRole"] == roleSlave {
 		return
@@ -211,6 +201,23 @@ func (b *Broker) guessMaster(ctx context.Context) {
 	}
 }
 
+// configOf returns the keys of the broker at the other end of conn, or none if it does not respond.
+func configOf(ctx context.Context, conn *remoting.Conn) map[string]string {
+	resp, err := conn.Call(ctx, protocol.NewRequest(protocol.RequestGetBrokerConfig))
+	if err != nil || resp.Err() != nil {
+		return nil
+	}
+	props, err := config.ParseProperties(resp.Body)
+	if err != nil {
+		return nil
+	}
+	has := map[string]string{}
+	for _, p := range props {
+		has[p.Key] = p.Value
+	}
+	return has
+}
+
 // takeTables requests every table, and queues those that have changed since they were last seen.
 func (b *Broker) takeTables(ctx context.Context, master string, seen map[string]uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, tableTimeout)
@@ -219,10 +226,16 @@ func (b *Broker) takeTables(ctx context.Context, master string, seen map[string]
 	if err != nil {
 		return err
 	}
+
+	first := len(seen) == 0
 	for _, t := range slaveTables {
 		doc, err := t.ask(ctx, conn)
 		if err != nil {
 			return err
+		}
+		if first {
+			b.warnOfRocksDB(master, configOf(ctx, conn))
+			first = false
 		}
 		sum := crc32.ChecksumIEEE(doc)
 		last, ok := seen[t.name]

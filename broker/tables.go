@@ -88,7 +88,7 @@ func (l *tableLog) open(store Store) {
 			Host:         l.b.storeHost,
 			Queue:        int32(i),
 			Stored:       stored,
-			PartBytes:    int(min(o.SegmentBytes/4, 1<<20)),
+			PartBytes:    tablePartBytes(o.SegmentBytes),
 			SegmentBytes: o.SegmentBytes,
 		})
 		store.Watch(tablelog.Topic, int32(i))
@@ -96,6 +96,11 @@ func (l *tableLog) open(store Store) {
 	if s, ok := store.(interface{ Hold(pos int64) *engine.Hold }); ok {
 		l.hold = s.Hold(store.Min())
 	}
+}
+
+// tablePartBytes returns the largest part of a table in one record.
+func tablePartBytes(segmentBytes int64) int {
+	return int(min(segmentBytes/4, 1<<20))
 }
 
 // table returns the table of a name, nil if it is not kept in the log.
@@ -130,6 +135,7 @@ func (l *tableLog) Load(name string, parse func(b []byte) error) error {
 		case t.Resume(from.Mark):
 			t.elsewhere.Store(from.Elsewhere)
 			t.exported = origin{Mark: from.Mark, Elsewhere: from.Elsewhere}
+		case from.Elsewhere && from.Next <= 0: // the log never had the table, as that of a slave of Apache's master
 		default:
 			cut = true
 			if name == delayOffsetName || name == timerName {
@@ -211,7 +217,7 @@ func (l *tableLog) write(t *keptTable, change []byte, encode func() []byte) erro
 	} else if len(change) == 0 {
 		return nil // the last write has taken these changes before they were counted
 	}
-	sealed, err := l.seal(t.name, text)
+	sealed, err := l.b.conf().sealTable(t.name, text)
 	if err != nil {
 		return err
 	}
@@ -344,7 +350,9 @@ func (l *tableLog) flush(stopping bool) error {
 
 	var errs []error
 	for _, t := range l.all {
-		old := l.writing.Load() && t.Old()
+		// The progress of delays from another broker would otherwise reach the other nodes with the next delivery only.
+		inherited := t.name == delayOffsetName && t.elsewhere.Load()
+		old := l.writing.Load() && (t.Old() || inherited)
 		if old && t.saver != nil {
 			t.saver.changed()
 		} else if old {

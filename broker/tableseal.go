@@ -20,13 +20,13 @@ type sealedText struct {
 	Sealed    []byte `json:"sealed"`
 }
 
-// seal encrypts the table of users with the secret of the nodes. Without a secret any host may copy the log, and the
+// sealTable encrypts the table of users with the secret of the nodes. Without a secret any host may copy the log, and the
 // table stays plain. Other tables are never encrypted.
-func (l *tableLog) seal(name string, text []byte) ([]byte, error) {
+func (c *Config) sealTable(name string, text []byte) ([]byte, error) {
 	if name != usersName {
 		return text, nil
 	}
-	keys, _ := l.b.conf().Keys() // the review of the configuration has reported any error
+	keys, _ := c.Keys() // the review of the configuration has reported any error
 	if keys == nil || len(keys.Keys) == 0 {
 		return text, nil
 	}
@@ -46,7 +46,7 @@ func (l *tableLog) seal(name string, text []byte) ([]byte, error) {
 	})
 }
 
-// unseal decrypts a text of seal. It returns other texts as they are.
+// unseal decrypts a text of sealTable. It returns other texts as they are.
 func (l *tableLog) unseal(name string, text []byte) ([]byte, error) {
 	var s sealedText
 	if name != usersName || !bytes.Contains(text, []byte(`"sealed":`)) {

@@ -133,12 +133,15 @@ func ownCheckpoint(page []byte) bool {
 	return binary.BigEndian.Uint32(page[n:]) == crc32.ChecksumIEEE(page[:n])
 }
 
-// checkpointPage is the size of the file timercheck.
-const checkpointPage = 4096
+// The file in which Apache's broker keeps the progress of timed messages, and its size.
+const (
+	timerCheckName = "timercheck"
+	checkpointPage = 4096
+)
 
 // checkpointFile returns the path of the file in which Apache's broker keeps the progress of timed messages.
 func (b *Broker) checkpointFile() string {
-	return path.Join(b.conf().metaDir(), "timercheck")
+	return path.Join(b.conf().metaDir(), timerCheckName)
 }
 
 // toTimer puts a message with a delivery time into the timer topic, from which the [timer.Service] delivers it. A delay

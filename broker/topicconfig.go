@@ -124,7 +124,7 @@ func (m *TopicConfigManager) addSystemTopics() {
 		{message.TopicSchedule, 18, rw, false},
 		{c.TraceTopicName, 1, rw, !c.TraceTopic},
 		{c.BrokerClusterName + "_REPLY_TOPIC", 1, rw, false},
-		{systemTopicPrefix + "REVIVE_LOG_" + c.BrokerClusterName, 8, rw, false},
+		{reviveTopicPrefix + c.BrokerClusterName, 8, rw, false},
 		{systemTopicPrefix + "SYNC_BROKER_MEMBER_" + c.BrokerName, 1, protocol.PermInherit, false},
 		{topicTransHalf, 1, rw, false},
 		{topicTransOp, 1, rw, false},

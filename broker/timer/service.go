@@ -98,6 +98,8 @@ type Service struct {
 	recalls map[string]int64 // the due times of recalled messages, by their keys
 	late    []lateEntry
 
+	rolledEnd int64 // an Apache broker may have written the records before this offset again
+
 	// done has the records, by position, that no longer wait, although the state that this node began with lists them.
 	done map[int64]copied
 	// known is the end of the queue when this node began. Until the service has read that far, done keeps the

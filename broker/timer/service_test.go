@@ -348,3 +348,21 @@ func TestRewriteUnreadable(t *testing.T) {
 	bodies := w.arrived(0)
 	require.Equal(t, []string{"x"}, bodies)
 }
+
+// Proves that a message which Apache's broker has written again while it waited comes once, also where the queue is ours,
+// as on a slave and after a conversion.
+func TestRolledByApache(t *testing.T) {
+	w := newWorld(t)
+	defer w.store.Close()
+	const day = 24 * 60 * 60 * 1000
+	due := w.clock.Load() + 2*day + day/2
+	w.send("x", due)
+	w.clock.Add(day + 5000)
+	w.send("x", due)
+	w.start(0, 0)
+	apache := State{Low: 2, First: [2]int64{w.clock.Load() << 1, 0}}
+	require.NoError(t, w.AdoptApache(apache.Checkpoint()))
+	w.clock.Add(2 * day)
+	w.run()
+	require.Equal(t, []string{"x"}, w.arrived(0))
+}

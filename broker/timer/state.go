@@ -31,6 +31,8 @@ type State struct {
 	Waiting map[string]int64 `json:"waiting"` // messages by the topic that they are for
 	// Apache is the time up to which an Apache broker has delivered from this log, in ms.
 	Apache int64 `json:"apache,omitempty"`
+	// Settled is set once the records that waited at that time were handled, see [Service.Inherited].
+	Settled bool `json:"settled,omitempty"`
 }
 
 // first returns First as an entry.
@@ -270,6 +272,7 @@ func (s *Service) begin(ctx context.Context) error {
 	s.read = max(min(st.Read, high), low)
 	s.low = min(max(st.Low, low), s.read)
 	s.apache = st.Apache
+	s.rolledEnd = s.endOfRolled()
 	s.noted = st.Log
 	began := time.Now()
 	s.late = nil
@@ -446,7 +449,10 @@ const oldestTag = 1 << 32
 // tagOf returns the time at which the record of a queue entry is due, 0 if the record cannot be read. The queues of an
 // Apache broker do not have the time, so tagOf then reads it from the record.
 func (s *Service) tagOf(e format.CQEntry, offset int64) (tag int64) {
-	if e.TagsHash >= oldestTag || e.TagsHash <= -oldestTag {
+	hasTime := e.TagsHash >= oldestTag || e.TagsHash <= -oldestTag
+	// A slave and a conversion build their own queues, which have the time for Apache's records too.
+	mayBeRolled := offset < s.rolledEnd && max(e.TagsHash, -e.TagsHash) >= s.apache
+	if hasTime && !mayBeRolled {
 		return e.TagsHash
 	}
 

@@ -31,7 +31,7 @@ func newStoreCmd(stdout io.Writer) *cobra.Command {
 	var f storeFlags
 	cmd := &cobra.Command{
 		Use:   "store",
-		Short: "Dump, verify or repair a store that no broker has open; send again what was cut out of it",
+		Short: "Dump, verify, repair or convert a store that no broker has open; send again what was cut out of it",
 		Args:  known,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return cmd.Help()
@@ -39,7 +39,7 @@ func newStoreCmd(stdout io.Writer) *cobra.Command {
 	}
 
 	p := cmd.PersistentFlags()
-	p.StringVar(&f.commitLog, "store-path-commit-log", "", "directory of the log (default DIR/commitlog)")
+	p.StringVar(&f.commitLog, "store-path-commit-log", "", "directory of the log; several with commas (default DIR/commitlog)")
 	p.StringVar(&f.segment, "mapped-file-size-commit-log", "",
 		"size of its files (default: as in the manifest, or as most files are)")
 	p.StringVar(&f.queue, "mapped-file-size-consume-queue", "", "size of queue files (default: likewise)")
@@ -52,6 +52,7 @@ func newStoreCmd(stdout io.Writer) *cobra.Command {
 		newVerifyCmd(stdout, &f),
 		newRepairCmd(stdout, &f),
 		newReplayCmd(stdout, &f),
+		newConvertCmd(stdout, &f),
 	)
 	return cmd
 }

@@ -300,30 +300,9 @@ This file is written by ` + "`make generate`" + ` from the tables in the code an
 
 Clients of RocketMQ 5 that speak gRPC need no proxy: ` + "`make interop`" + ` runs Java 5.2.2, Python 5.1.2, Node 1.0.8 and Rust 5.0.0, which has no
 push consumers. Priorities and [lite topics](LITE.md) need a topic of their type.
-A topic without message.type takes all other kinds of messages; Apache takes normal ones.
 
-Not planned: controller mode, acting master, static topics, LMQ, compaction topics, tiered storage, broker container.
 What is not built is refused, and never taken for something else.
-
-Where it differs on purpose:
-
-- Under SYNC_FLUSH every message is on the disk before it is acknowledged, WAIT=false too.
-- A wait for the disk ends after 2.8 s unless syncFlushTimeout says otherwise, before stock clients give up at 3 s; the
-  answer then has the remark [UNKNOWN_OUTCOME]. slaveReadEnable is true unless set.
-- A message without a body is refused, as by Apache, in a batch too. One that is stored already is given out with a compressed body that
-  unpacks to nothing: Java clients before 5.0 would stop at it. A request that lacks a field is told which one.
-- A delivery time that is not a whole number is refused, and so is a message with one in a batch or a transaction. Apache delivers some of these at once.
-- A new subscription counts at once for held pulls. The queues of an ordered consumer that has died are free 7 s after its connection has ended, not after 60 s.
-- An SQL92 expression with something behind its end, as in a LIKE 'x%', is refused; Apache passes over the rest.
-- Asking for a queue or a group does not create it. cloneGroupOffset without a topic clones all of them; a list of topics
-  is taken whole, whatever is in force of it already.
-- A topic of queue.type=BatchCQ, as the benchmark of OpenMessaging makes them, becomes one of SimpleCQ: clients see no difference.
-- Access control: every request needs a right, those too that Apache leaves to all users; Deny wins between equal policies; and passwords are never told,
-  so that copyUser copies none. A consumer with Sub may ask for the offsets of its topics.
-- GET_BROKER_RUNTIME_INFO with roleOnly=true or replicationOnly=true, which are ours, returns only the state of replication. Every user may send it.
-
-Java clients 5.3.1 to 5.3.3 give up a synchronous ` + "`request`" + ` as soon as it is stored, with Apache's broker too. The Spring Boot starter 2.3.5
-brings 5.3.2: for ` + "`sendAndReceive`" + ` add ` + "`rocketmq-client`" + ` 5.4.0.
+[MIGRATING.md](MIGRATING.md) lists what is not planned, the products that were tried, and the deliberate differences.
 
 ` + "`TestSameAnswers`" + ` of test/interop/wire asks this broker and name server and Apache's the same questions, right and wrong ones.
 `

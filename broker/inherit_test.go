@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"log/slog"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -61,4 +62,14 @@ func TestSlaveOfApacheStartsAgain(t *testing.T) {
 	labtest.Eventually(t, eventually, "the progress of timed messages", func() bool {
 		return master.timer.State().Apache == delivered
 	})
+}
+
+// Proves that a slave warns of the state in RocksDB that it cannot copy, and of no other.
+func TestSlaveWarnsOfRocksDB(t *testing.T) {
+	var log labtest.Text
+	b := &Broker{log: slog.New(slog.NewTextHandler(&log, nil))}
+	b.warnOfRocksDB("a:1", map[string]string{"configManagerVersion": "v2", "timerRocksDBEnable": "false"})
+	require.Empty(t, log.String())
+	b.warnOfRocksDB("a:1", map[string]string{"popConsumerKVServiceEnable": "true"})
+	require.Contains(t, log.String(), "exportPopRecord")
 }

@@ -40,13 +40,13 @@ var slaveTables = []slaveTable{
 		size: "totalGroupNum",
 	},
 	{name: offsetsName, code: protocol.RequestGetAllConsumerOffset},
-	{name: modesName, code: protocol.RequestGetAllMessageRequestMode},
 	{name: delayOffsetName, code: protocol.RequestGetAllDelayOffset},
 	{
 		name: timerName,
 		code: protocol.RequestGetTimerCheckPoint,
 		form: formState,
 	},
+	{name: modesName, code: protocol.RequestGetAllMessageRequestMode},
 }
 
 // slaveTable describes the request for one table.

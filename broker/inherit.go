@@ -94,7 +94,7 @@ func (h *inheritance) run(ctx context.Context) error {
 	if err := h.save(); err != nil || !fromApache {
 		return err
 	}
-	return b.timer.Settled()
+	return unlessStored(b.timer.Settled())
 }
 
 // each calls f with the messages of a queue from an offset on, and returns the end of the queue.
@@ -118,7 +118,7 @@ func (h *inheritance) with(q groupQueue, offset int64, f func(r *message.Record)
 		return err
 	}
 	var r message.Record
-	if rec == nil || message.ParseRecord(rec, &r) != nil {
+	if parsed := message.ParseRecord(rec, &r) == nil; !parsed {
 		h.gone++
 		return nil
 	}
@@ -158,14 +158,19 @@ func (h *inheritance) readRetries(ctx context.Context, retry string, queues int3
 	}
 	for id := range queues {
 		q := groupQueue{group, retry, id}
-		from, _ := h.b.Offsets.Query([]byte(group), []byte(retry), id)
+		from, sure := h.b.Offsets.Query([]byte(group), []byte(retry), id)
 		end, err := h.each(ctx, q, from, func(r *message.Record) error {
+			// Without an offset this may be the topic of a deleted group. Ordinary retries name their topic.
+			if !sure && r.Properties.Get(propRetryTopic) != nil {
+				return nil
+			}
+			sure = true
 			return h.addRetry(ctx, group, topic, r, max(r.ReconsumeTimes, 1))
 		})
 		if err != nil {
 			return err
 		}
-		if end > from {
+		if sure && end > from {
 			h.passed[q] = end
 		}
 	}
@@ -205,8 +210,8 @@ func (h *inheritance) addInFlight(ctx context.Context, q groupQueue, offsets []i
 	if retried {
 		topic = rest[1:]
 	}
-	if h.b.Topics.Get(topic) == nil || validateGroup(q.group) != nil {
-		return nil // the topic was deleted
+	if h.b.Topics.Get(topic) == nil || q.group == "" || !legalName(q.group) {
+		return nil // the topic was deleted, or the checkpoint is not Apache's
 	}
 
 	for _, offset := range offsets {
@@ -317,7 +322,7 @@ func (h *inheritance) save() error {
 		// A merge leaves no list of changes, so the table is written whole.
 		b.tables.table(popName).elsewhere.Store(true)
 		b.pops.saver.changed()
-		if err := b.pops.saver.save(); err != nil {
+		if err := unlessStored(b.pops.saver.save()); err != nil {
 			return err
 		}
 	}
@@ -330,7 +335,7 @@ func (h *inheritance) save() error {
 	for q, offset := range h.passed {
 		b.Offsets.Commit([]byte(q.group), []byte(q.topic), q.id, offset)
 	}
-	if err := b.Offsets.saver.save(); err != nil {
+	if err := unlessStored(b.Offsets.saver.save()); err != nil {
 		return err
 	}
 

@@ -73,3 +73,20 @@ func TestSlaveWarnsOfRocksDB(t *testing.T) {
 	b.warnOfRocksDB("a:1", map[string]string{"popConsumerKVServiceEnable": "true"})
 	require.Contains(t, log.String(), "exportPopRecord")
 }
+
+// Proves that the retries of a deleted group are not given to a group whose name begins like it.
+func TestOrdinaryRetriesAreNotInherited(t *testing.T) {
+	b, p := startSmall(t)
+	p.send("T", 0, "x")
+	b.Groups.Find("a")
+	_, err := b.Topics.CreateRetry(t.Context(), "a_T", 1, false, false)
+	require.NoError(t, err)
+	p.send("%RETRY%a_T", 0, "of another group", propRetryTopic, "T")
+	_, err = b.Groups.Delete("a_T")
+	require.NoError(t, err)
+	p.dispatched()
+
+	require.NoError(t, b.inheritPops(t.Context()))
+	require.Nil(t, b.Topics.Get("%RETRY%a"))
+	require.Empty(t, b.Offsets.TopicsOf("a"))
+}

@@ -189,3 +189,14 @@ func TestMovedLog(t *testing.T) {
 	n.Stop(t)
 	require.ErrorContains(t, at(disks+"/b").TryStart(), "if storePathCommitLog has changed")
 }
+
+// Proves that a master whose slave is away completes the take-over. Each repetition would bring back acknowledged messages.
+func TestTakeOverWithoutSlave(t *testing.T) {
+	t.Parallel()
+	dir, _ := recorded(t, "5.5-plain")
+	n := NewNode(t, Namesrv(t), dir, "brokerRole=SYNC_MASTER")
+	n.Start(t)
+	labtest.Eventually(t, patience, "the take-over", func() bool {
+		return strings.Contains(n.Log.String(), "messages=4 throughRetryTopics=0")
+	})
+}

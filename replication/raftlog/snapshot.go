@@ -418,12 +418,11 @@ func (k *sink) Close() error {
 		}
 	}
 
-	// The snapshot includes the queues' offsets, so they must be up to date. Its entry may be a no-op or a barrier,
-	// whose commit the library does not report.
-	log.Commit(k.x.Index)
+	// The snapshot includes the queues' offsets, so they must be up to date. It may end with no-ops and barriers,
+	// whose commit the library does not report, and which the dispatcher therefore does not reach.
 	ctx, cancel := context.WithTimeout(context.Background(), snapshotWait)
 	defer cancel()
-	if err := log.engine.WaitDispatchedPos(ctx, end); err != nil {
+	if err := log.engine.WaitDispatchedPos(ctx, min(end, log.commitPos.Load())); err != nil {
 		return fmt.Errorf("snapshot of entry %d: dispatched up to %d of %d: %w",
 			k.x.Index, log.engine.Dispatched(), end, err)
 	}

@@ -24,7 +24,7 @@ func (p *processors) userProcessors() map[protocol.RequestCode]row {
 		protocol.RequestAuthCreateACL:            {auth.Cluster(auth.Update), change},
 		protocol.RequestAuthUpdateACL:            {auth.Cluster(auth.Update), change},
 		protocol.RequestAuthDeleteACL:            {auth.Cluster(auth.Update), change},
-		protocol.RequestAuthGetACL:               {auth.Cluster(auth.Get), get},
+		protocol.RequestAuthGetACL:               {mayReadACL, get},
 		protocol.RequestAuthListACL:              {auth.Cluster(auth.Get), get},
 	}
 }

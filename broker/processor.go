@@ -66,6 +66,24 @@ var resumeCheckRight = auth.From(func(needs []auth.Need, req *protocol.Command) 
 	return auth.Topic("topic", auth.Update).Needs(needs, req)
 })
 
+// The rights to read one entry. An update replaces the whole entry, so a tool reads it first to keep the rest.
+var (
+	mayReadTopic = orForUpdate(auth.Topic("topic", auth.Get), auth.Topic("topic", auth.Create))
+	mayReadGroup = orForUpdate(auth.Group("group", auth.Get), auth.Group("group", auth.Create))
+	mayReadACL   = orForUpdate(auth.Cluster(auth.Get), auth.Cluster(auth.Update))
+)
+
+// orForUpdate requires read, or change if the request has [protocol.ExtForUpdate]. One right with both actions would let
+// a policy that denies changes also deny reading.
+func orForUpdate(read, change auth.Right) auth.Right {
+	return auth.From(func(needs []auth.Need, req *protocol.Command) ([]auth.Need, error) {
+		if req.GetString(protocol.ExtForUpdate) == "true" {
+			return change.Needs(needs, req)
+		}
+		return read.Needs(needs, req)
+	})
+}
+
 // registerAll registers each request with its executor.
 func (p *processors) registerAll(to func(code protocol.RequestCode, f family, right auth.Right, p processor)) {
 	addAll := func(f family, rows map[protocol.RequestCode]row) {
@@ -176,7 +194,7 @@ func (p *processors) adminProcessors() map[protocol.RequestCode]row {
 		protocol.RequestDeleteTopicInBroker:          {auth.Topic("topic", auth.Delete), p.relayed(handle(p.deleteTopic))},
 		protocol.RequestDeleteTopicList:              {auth.DeleteTopics, p.relayed(handle(p.deleteTopicList))},
 		protocol.RequestGetAllTopicConfig:            {auth.Cluster(auth.Get | auth.List), handle(p.allTopics)},
-		protocol.RequestGetTopicConfig:               {auth.Topic("topic", auth.Get), handle(p.topicConfig)},
+		protocol.RequestGetTopicConfig:               {mayReadTopic, handle(p.topicConfig)},
 		protocol.RequestGetTopicStatsInfo:            {auth.Topic("topic", auth.Get), handle(p.topicStats)},
 		protocol.RequestGetSystemTopicListFromBroker: {auth.Cluster(auth.Get | auth.List), handle(p.systemTopics)},
 		protocol.RequestQueryTopicConsumeByWho:       {auth.Topic("topic", auth.Get), handle(p.consumedByWho)},
@@ -190,7 +208,7 @@ func (p *processors) adminProcessors() map[protocol.RequestCode]row {
 		protocol.RequestUpdateAndCreateSubscriptionGroupList: {auth.CreateGroups, p.leading(timed(&p.groupTimes, p.updateGroupList))},
 
 		protocol.RequestGetAllSubscriptionGroupConfig: {auth.Cluster(auth.Get | auth.List), handle(p.allGroups)},
-		protocol.RequestGetSubscriptionGroupConfig:    {auth.Group("group", auth.Get), handle(p.groupConfig)},
+		protocol.RequestGetSubscriptionGroupConfig:    {mayReadGroup, handle(p.groupConfig)},
 		protocol.RequestDeleteSubscriptionGroup:       {auth.Group("groupName", auth.Delete), p.leading(handle(p.deleteGroup))},
 		protocol.RequestUpdateAndGetGroupForbidden:    {groupAndTopic("group", auth.Update), p.leading(handle(p.groupForbidden))},
 		protocol.RequestGetConsumerConnectionList:     {auth.Group("consumerGroup", auth.Get), handle(p.consumerConnections)},

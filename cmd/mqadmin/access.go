@@ -236,11 +236,13 @@ func putACL(f *flags, code protocol.RequestCode, what string) action {
 // keepSources gives each entry the source addresses that its resource has at a broker now. Without them a change of the
 // actions would open the policy to all addresses.
 func keepSources(ctx context.Context, t *tool, addr, subject string, entries []protocol.PolicyEntryInfo) error {
+	var current protocol.ACLInfo
+	header := &updateHeader{Subject: subjectOf(subject), ForUpdate: true}
+	if err := t.ask(ctx, addr, protocol.RequestAuthGetACL, header, nil, &current); err != nil {
+		return err
+	}
 	for i := range entries {
-		old, err := findPolicies(ctx, t, &target{addr: addr}, subject, entries[i].Resource)
-		if err != nil {
-			return err
-		}
+		old := policiesFor(current, entries[i].Resource)
 		entries[i].SourceIPs = nil
 		if len(old) > 0 && old[0].From != "*" {
 			entries[i].SourceIPs = commaList(old[0].From)
@@ -325,7 +327,11 @@ func findPolicies(
 	if err != nil {
 		return nil, err
 	}
+	return policiesFor(a, resource), nil
+}
 
+// policiesFor returns the policies in a for a resource, or for all if none is named.
+func policiesFor(a protocol.ACLInfo, resource string) []aclRow {
 	wanted, err := auth.ParseResource(resource)
 	rows := aclRows([]protocol.ACLInfo{a})
 	return slices.DeleteFunc(rows, func(r aclRow) bool {
@@ -334,7 +340,7 @@ func findPolicies(
 			return false
 		}
 		return err != nil || has != wanted || r.Type != protocol.PolicyCustom
-	}), nil
+	})
 }
 
 func getACL(f *flags) action {

@@ -21,6 +21,8 @@ type settings[T any] struct {
 	noun string // "topic" or "group"
 	all  func(ctx context.Context, a *client.Admin, addr string) (map[string]*T, error)
 	one  func(a *client.Admin, ctx context.Context, addr, name string) (*T, error)
+	// oneCode is the request of one.
+	oneCode protocol.RequestCode
 	// routePrefix and a name make the topic by which name servers know it.
 	routePrefix string
 	// oneCreates is set if Apache's brokers create what one asks for, with other defaults than a command has.
@@ -28,8 +30,9 @@ type settings[T any] struct {
 }
 
 var topicSettings = settings[protocol.TopicConfig]{
-	noun: "topic",
-	one:  (*client.Admin).Topic,
+	noun:    "topic",
+	one:     (*client.Admin).Topic,
+	oneCode: protocol.RequestGetTopicConfig,
 	all: func(ctx context.Context, a *client.Admin, addr string) (map[string]*protocol.TopicConfig, error) {
 		all, err := a.TopicConfigs(ctx, addr)
 		if err != nil {
@@ -42,6 +45,7 @@ var topicSettings = settings[protocol.TopicConfig]{
 var groupSettings = settings[protocol.SubscriptionGroupConfig]{
 	noun:        "group",
 	one:         (*client.Admin).Group,
+	oneCode:     protocol.RequestGetSubscriptionGroupConfig,
 	routePrefix: message.RetryPrefix,
 	oneCreates:  true,
 	all: func(ctx context.Context, a *client.Admin, addr string) (map[string]*protocol.SubscriptionGroupConfig, error) {
@@ -66,7 +70,10 @@ func (s settings[T]) at(ctx context.Context, t *tool, addr string, names ...stri
 	for _, name := range names {
 		c, err := s.one(t.admin, ctx, addr, name)
 		if isDenied(err) {
-			// The right to create is enough for what is new.
+			c, err = s.forUpdate(ctx, t, addr, name)
+		}
+		if isDenied(err) {
+			// At Apache's brokers and earlier releases the right to create is enough only for what is new.
 			if _, routeErr := t.admin.Route(ctx, s.routePrefix+name); errors.Is(routeErr, client.ErrNoRoute) {
 				if s.routePrefix != "" {
 					t.note("this user may not read the group %s, which never had a member: it is treated as new", name)
@@ -82,6 +89,31 @@ func (s settings[T]) at(ctx context.Context, t *tool, addr string, names ...stri
 		found[name] = c
 	}
 	return found, nil
+}
+
+// updateHeader asks for an entry by the right to change it, see [protocol.ExtForUpdate]. One name is set.
+type updateHeader struct {
+	Topic     string `ext:"topic"`
+	Group     string `ext:"group"`
+	Subject   string `ext:"subject"`
+	ForUpdate bool   `ext:"forUpdate"`
+}
+
+// forUpdate is one for a user who may change the configuration, but has no right to get it. It returns nil for none.
+func (s settings[T]) forUpdate(ctx context.Context, t *tool, addr, name string) (*T, error) {
+	header := &updateHeader{Group: name, ForUpdate: true}
+	if s.oneCode == protocol.RequestGetTopicConfig {
+		header = &updateHeader{Topic: name, ForUpdate: true}
+	}
+	var c *T
+	err := t.ask(ctx, addr, s.oneCode, header, nil, &c)
+	if rejected, ok := errors.AsType[*protocol.RemoteError](err); ok {
+		switch rejected.Code {
+		case protocol.ResponseTopicNotExist, protocol.ResponseSubscriptionGroupNotExist:
+			return nil, nil
+		}
+	}
+	return c, err
 }
 
 // isDenied reports whether a server has rejected a request for lack of a right.

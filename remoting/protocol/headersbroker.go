@@ -156,6 +156,10 @@ type GetAllSubscriptionGroupResponse struct {
 	TotalGroupNum *int32 `ext:"totalGroupNum"`
 }
 
+// ExtForUpdate is the ext field of a request for a topic, a group or the policies of a user that the sender is about to
+// change. The right to change them then suffices. Apache has no such field.
+const ExtForUpdate = "forUpdate"
+
 // GetTopicConfigHeader is the header of GET_TOPIC_CONFIG.
 type GetTopicConfigHeader struct {
 	Topic string `ext:"topic,required"`

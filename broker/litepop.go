@@ -53,6 +53,7 @@ func (p *processors) popLite(c *remoting.Conn, req *protocol.Command) *protocol.
 			PollTime:      h.PollTime,
 			BornTime:      h.BornTime,
 			AttemptID:     h.AttemptID,
+			MaxBytes:      h.MaxBytes,
 		},
 	}
 	if h.Hold {
@@ -142,6 +143,8 @@ func (p *liteCall) run() {
 		if p.save() {
 			p.answer()
 		}
+	case p.beyond > 0:
+		p.answerBeyond()
 	case p.full != nil:
 		p.refuseWith(p.full)
 	case err != nil:
@@ -225,6 +228,10 @@ func (p *liteCall) take(x *lite.Index, id lite.ID) error {
 		}
 		return err
 	}
+	if !p.hasRoomFor(records) {
+		p.later = append(p.later, q)
+		return err
+	}
 	p.popTime = t.Now
 	p.add(x, q, &t, records)
 	return err
@@ -263,6 +270,9 @@ func (p *liteCall) fresh(
 				m.Offset, q.Topic)
 		}
 
+		if len(records) > 0 && size+len(rec) > maxPopBytes {
+			break
+		}
 		t.Next = m.Offset + 1
 		if rec == nil {
 			continue // retention has removed it, or it is damaged
@@ -373,15 +383,16 @@ func (p *liteCall) Wake() {
 	}
 }
 
-// dropWaiting forgets the waiting calls of a connection that has ended.
-func (s *liteTopics) dropWaiting(cs *connState) {
-	ofConn := func(w lite.Waiter) bool {
-		return w.(*liteCall).filter.cs == cs
+// endWaiting ends the waiting calls that match.
+func (s *liteTopics) endWaiting(match func(p *popCall) bool) {
+	matches := func(w lite.Waiter) bool {
+		return match(&w.(*liteCall).popCall)
 	}
-	for _, w := range s.subs.LeaveAll(ofConn) {
+	for _, w := range s.subs.LeaveAll(matches) {
 		p := w.(*liteCall)
 		p.timeout.Stop()
 		s.b.popHolds.vacate(&p.popCall)
+		p.refuseWith(pollingOver)
 	}
 }
 

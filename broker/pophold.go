@@ -107,8 +107,32 @@ func (s *popHolds) drop(cs *connState) {
 	s.mu.Unlock()
 
 	if others {
-		s.b.lites.dropWaiting(cs)
+		s.b.lites.endWaiting(func(p *popCall) bool {
+			return p.filter.cs == cs
+		})
 	}
+}
+
+// cancelPop answers CANCEL_POP. A pop whose client has gone would keep its memory, and take messages from the others.
+func (p *processors) cancelPop(x *exchange, h *protocol.CancelPopHeader) error {
+	cs := x.conn.State().(*connState)
+	meant := func(call *popCall) bool {
+		return call.filter.cs == cs && call.req.Opaque == h.Opaque
+	}
+
+	s := p.popHolds
+	s.mu.Lock()
+	call := s.leave(s.topics[h.Topic], h.ConsumerGroup, meant)
+	others := cs.popPlaces > 0
+	s.mu.Unlock()
+
+	switch {
+	case call != nil:
+		call.refuseWith(pollingOver)
+	case h.Lite && others:
+		p.lites.endWaiting(meant)
+	}
+	return nil
 }
 
 // over reports whether a call has no reason to wait any longer: its time has run out, or its connection has ended.
@@ -121,9 +145,12 @@ func (p *popCall) over(now time.Time) bool {
 	}
 }
 
-// hold keeps a call, or answers it if its time is over or its group is at its limit.
+// hold keeps a call, or answers it if it has to ask again, its group is at its limit, or its time is over.
 func (s *popHolds) hold(p *popCall) {
 	switch {
+	case p.beyond > 0:
+		p.answerBeyond()
+		return
 	case p.full != nil:
 		p.refuseWith(p.full)
 		return

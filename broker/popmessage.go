@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -55,6 +56,7 @@ type popCall struct {
 	queues  []*pop.Queue // the queues that messages were taken from
 	given   []delivery   // the messages that were taken
 	alone   bool         // the answer has a message that no other may accompany
+	beyond  int          // bytes of the next batch, if it does not fit into the answer
 	body    []byte
 	count   int32    // messages in body
 	starts  []string // the parts of StartOffsetInfo
@@ -264,7 +266,35 @@ func (p *popCall) run() {
 
 // filled reports whether the answer takes no more messages.
 func (p *popCall) filled() bool {
-	return p.count >= p.h.MaxMsgNums || len(p.body) >= maxPopBytes || p.alone
+	return p.count >= p.h.MaxMsgNums || len(p.body) >= maxPopBytes || p.alone || p.beyond > 0
+}
+
+// hasRoomFor reports whether records fit into the answer, and makes room for them. Only a single message may exceed
+// maxPopBytes.
+func (p *popCall) hasRoomFor(records [][]byte) bool {
+	size := sizeOf(records)
+	limited := p.h.MaxBytes > 0 || p.count > 0
+	if limited && len(p.body)+size > cmp.Or(int(p.h.MaxBytes), maxPopBytes) {
+		p.beyond = size
+		return false
+	}
+	p.body = slices.Grow(p.body, size)
+	return true
+}
+
+// sizeOf returns the bytes of all records.
+func sizeOf(records [][]byte) (size int) {
+	for _, rec := range records {
+		size += len(rec)
+	}
+	return size
+}
+
+// answerBeyond responds that the next batch is larger than MaxBytes.
+func (p *popCall) answerBeyond() {
+	resp := protocol.NewResponse(p.req, protocol.ResponsePullRetryImmediately, "the next batch is larger than maxBytes")
+	resp.AddInt(protocol.ExtBatchBytes, int64(p.beyond))
+	p.conn.Reply(p.req, resp)
 }
 
 // save waits until the deliveries of the call are in the log. If that fails, it takes them back and refuses the call:
@@ -298,6 +328,7 @@ func (p *popCall) reset() {
 	p.queues = nil
 	p.given = nil
 	p.alone = false
+	p.beyond = 0
 	p.body = nil
 	p.count = 0
 	p.rest = 0
@@ -406,6 +437,8 @@ func (p *popCall) take(id int32) error {
 		// Do not scan the messages again that the filter has skipped.
 		q.MoveTo(t.Next)
 		return err
+	case !p.hasRoomFor(records):
+		return err
 	}
 	p.popTime = t.Now
 	before := q.Take(&t)
@@ -448,6 +481,9 @@ func (p *popCall) again(
 		}
 		if rec == nil {
 			continue
+		}
+		if len(records) > 0 && size+len(rec) > maxPopBytes {
+			return records, true, nil
 		}
 
 		// A consumer fails a whole answer if it cannot decode one message, or crashes on it. So a message that has
@@ -532,15 +568,20 @@ func (p *popCall) fresh(
 		return records, nil
 	}
 
+	size := len(p.body) + sizeOf(records)
+	r.Each(func(rec []byte) {
+		size += len(rec)
+	})
+	if len(records) > 0 && size > maxPopBytes {
+		return records, nil // the next pop gets them
+	}
+
 	t.Next = r.NextOffset
 	p.rest += max(r.MaxOffset-r.NextOffset, 0)
-	size := 0
 	r.Each(func(rec []byte) {
 		t.Offsets = append(t.Offsets, offsetOf(rec))
 		records = append(records, rec)
-		size += len(rec)
 	})
-	p.body = slices.Grow(p.body, size)
 	return records, nil
 }
 

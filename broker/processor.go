@@ -114,6 +114,7 @@ func (p *processors) registerAll(to func(code protocol.RequestCode, f family, ri
 		protocol.RequestAckMessage:                 {auth.Pull, handle(p.ackMessage)},
 		protocol.RequestChangeMessageInvisibleTime: {auth.Pull, handle(p.changeInvisibleTime)},
 		protocol.RequestBatchAckMessage:            {auth.AckBatch, handle(p.batchAck)},
+		protocol.RequestCancelPop:                  {auth.Anyone, handle(p.cancelPop)},
 		protocol.RequestPeekMessage:                {auth.Pull, p.peekMessage},
 		protocol.RequestNotification:               {auth.Pull, p.notification},
 		protocol.RequestPollingInfo:                {auth.Pull, handle(p.pollingInfo)},

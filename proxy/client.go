@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"rmq/auth"
 	"rmq/proxy/v2"
 	"rmq/remoting"
@@ -34,7 +36,9 @@ type client struct {
 	began   time.Time // its first call
 	// oneAddress is set for a library that cannot go on with the next address of a queue.
 	oneAddress bool
-	place      *share // of limits.clients
+	place      *share        // of limits.clients
+	places     int64         // that it takes there; under the lock of the server
+	large      chan struct{} // has an element for each of its pops of a large batch
 
 	signing     sync.Mutex
 	credentials auth.Credentials
@@ -77,6 +81,8 @@ func (s *Server) client(ctx context.Context) (*client, *v2.Status) {
 			version:    versionNumber(who.version),
 			oneAddress: needsOneAddress(language, who.version),
 			place:      place,
+			places:     1,
+			large:      make(chan struct{}, largePops),
 			began:      time.Now(),
 			links:      map[string]*remoting.Conn{},
 		}
@@ -88,6 +94,21 @@ func (s *Server) client(ctx context.Context) (*client, *v2.Status) {
 	c.seen = time.Now()
 	c.mu.Unlock()
 	return c, nil
+}
+
+// makeRoom counts the memory of a client's settings, and reports whether there is enough.
+func (c *client) makeRoom(settings *v2.Settings) bool {
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	more := 1 + int64(proto.Size(settings))/settingsBytes - c.places
+	if more <= 0 || c.s.clients[c.clientKey] != c {
+		return more <= 0
+	}
+	if !c.place.take(more, 0) {
+		return false
+	}
+	c.places += more
+	return true
 }
 
 // signWith sets the credentials for the client's requests. The password of its user may have changed.
@@ -120,7 +141,7 @@ func (s *Server) sweep(now time.Time) {
 		c.gone = c.stream == nil && c.waiting == 0 && now.Sub(c.seen) > silence
 		if c.gone {
 			delete(s.clients, key)
-			c.place.release(1)
+			c.place.release(c.places)
 			gone = append(gone, c)
 		}
 		c.mu.Unlock()
@@ -137,7 +158,7 @@ func (c *client) leave() {
 	c.s.mu.Lock()
 	if c.s.clients[c.clientKey] == c {
 		delete(c.s.clients, c.clientKey)
-		c.place.release(1)
+		c.place.release(c.places)
 	}
 	c.s.mu.Unlock()
 

@@ -8,25 +8,45 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"rmq/proxy/v2"
 )
 
-// maxFields bounds the messages, receipts or names in one request. Each takes far more memory decoded than encoded.
-const maxFields = 1 << 17
+// maxFields bounds the entries of all lists and maps in one request, such as messages, keys and receipts. Each takes far
+// more memory decoded than encoded.
+const maxFields = 1 << 18
 
-// decode decodes a request.
-func decode(data []byte, into proto.Message) error {
-	fields := 0
-	for rest := data; len(rest) > maxFields-fields; fields++ {
-		_, _, n := protowire.ConsumeField(rest)
+// countEntries returns the number of entries of lists and maps in an encoded message, at any depth.
+func countEntries(data []byte, of protoreflect.MessageDescriptor) (entries int) {
+	for len(data) > 0 {
+		number, kind, n := protowire.ConsumeField(data)
 		if n < 0 {
 			break // Unmarshal names the fault
 		}
-		if fields == maxFields {
-			return reject(v2.Code_BAD_REQUEST, "the request has more than %d entries: send fewer at once", maxFields)
+		encoded := data[:n]
+		data = data[n:]
+		field := of.Fields().ByNumber(number)
+		if field == nil {
+			continue
 		}
-		rest = rest[n:]
+
+		if field.Cardinality() == protoreflect.Repeated {
+			entries++
+		}
+		if inner := field.Message(); inner != nil && kind == protowire.BytesType {
+			_, _, tag := protowire.ConsumeTag(encoded)
+			value, _ := protowire.ConsumeBytes(encoded[tag:])
+			entries += countEntries(value, inner)
+		}
+	}
+	return entries
+}
+
+// decode decodes a request.
+func decode(data []byte, into proto.Message) error {
+	if len(data) > maxFields && countEntries(data, into.ProtoReflect().Descriptor()) > maxFields {
+		return reject(v2.Code_BAD_REQUEST, "the request has more than %d entries: send fewer at once", maxFields)
 	}
 	if err := proto.Unmarshal(data, into); err != nil {
 		return status.Errorf(codes.InvalidArgument, "the request cannot be decoded: %v", err)

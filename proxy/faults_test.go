@@ -256,3 +256,53 @@ func TestProducerWithoutTopics(t *testing.T) {
 	require.Positive(t, got.GetSettings().GetPublishing().GetMaxBodySize())
 	u.send(note("t", "1", "body"))
 }
+
+// Proves that a consumer gets an empty value and the name of the producer's host as they were sent.
+func TestEmptyValueAndBornHost(t *testing.T) {
+	t.Parallel()
+	u := newPlace(t).start(t).user(t, "c1")
+	m := note("t", "1", "a")
+	m.UserProperties = map[string]string{"empty": "", "full": "x"}
+	m.SystemProperties.BornHost = "shop-7"
+	u.send(m)
+	got := u.all("g", "t", 1, nil)[0]
+	require.Equal(t, m.UserProperties, got.UserProperties)
+	require.Equal(t, "shop-7", got.SystemProperties.BornHost)
+}
+
+// Proves that no message of a request overtakes one of its message group that has failed.
+func TestFailureWithinBatch(t *testing.T) {
+	t.Parallel()
+	r := newPlace(t).start(t)
+	r.makeTopic(t, "t", "FIFO")
+	u := r.user(t, "c1")
+	var batch []*v2.Message
+	for _, group := range []string{"a", "b", "a"} {
+		m := note("t", "1", group)
+		m.SystemProperties.MessageGroup = &group
+		batch = append(batch, m)
+	}
+	batch[0].SystemProperties.MessageType = v2.MessageType_TRANSACTION // which the topic does not take
+	resp, err := u.SendMessage(u.ctx, &v2.SendMessageRequest{Messages: batch})
+	require.NoError(t, err)
+	require.Equal(t, v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, resp.Entries[2].Status.Code)
+	require.Equal(t, []string{"b"}, bodies(u.all("g", "t", 1, nil)))
+}
+
+// Proves that a producer stays registered for the topic of a transaction when it repeats settings that do not name it.
+func TestRepeatedSettingsKeepTransactions(t *testing.T) {
+	t.Parallel()
+	r := newPlace(t).start(t)
+	u := r.user(t, "p1")
+	u.announce(u.ctx, producerOf("other"))
+	m := note("t", "1", "half")
+	m.SystemProperties.MessageType = v2.MessageType_TRANSACTION
+	u.send(m)
+	u.announce(u.ctx, producerOf("other"))
+
+	r.s.mu.Lock()
+	defer r.s.mu.Unlock()
+	for _, c := range r.s.clients {
+		require.Contains(t, string(c.heartbeat().Body), `"groupName":"t"`)
+	}
+}

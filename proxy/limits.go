@@ -24,6 +24,8 @@ const (
 	// Whatever others have taken, a connection may have so many calls open, and so many bytes of messages under way.
 	grantedCalls = 4
 	grantedBytes = 64 << 10
+	// settingsBytes of a client's settings count as one more client id.
+	settingsBytes = 32 << 10
 	// slowTime is the time that a client has to send a large request, or to read some of its responses.
 	slowTime = 30 * time.Second
 )
@@ -35,10 +37,11 @@ type limits struct {
 	calls   quota // unary ones
 	streams quota // receives and telemetry. They last, and must leave room for the calls that acknowledge.
 
-	reading quota // bytes of requests that are read or served
-	queued  quota // bytes that have arrived of requests which wait for that
-	popped  quota // bytes of messages that are being delivered
-	unsent  quota // bytes of encoded responses that the client has not read
+	reading  quota // bytes of requests that are read or served
+	queued   quota // bytes that have arrived of requests which wait for that
+	unpacked quota // bytes of compressed bodies that are being stored, after unpacking
+	popped   quota // bytes of messages that are being delivered
+	unsent   quota // bytes of encoded responses that the client has not read
 }
 
 // set derives the limits from the bytes of memory that the process may use.
@@ -56,6 +59,7 @@ func (l *limits) set(memory int64) {
 	bytes := min(memory/16, maxRequestBytes)
 	l.reading.limit = bytes
 	l.queued.limit = bytes
+	l.unpacked.limit = bytes
 	l.popped.limit = bytes
 	l.unsent.limit = bytes
 }
@@ -64,8 +68,9 @@ func (l *limits) set(memory int64) {
 type connection struct {
 	tcp *net.TCPConn
 
-	clients, calls, streams         share
-	reading, queued, popped, unsent share
+	clients, calls, streams   share
+	reading, queued, unpacked share
+	popped, unsent            share
 
 	// The sweep's: when the client last read some of its responses, and unsent.returned at that time.
 	read     time.Time
@@ -75,15 +80,16 @@ type connection struct {
 // connection returns the state of a new connection.
 func (l *limits) connection(tcp *net.TCPConn) *connection {
 	return &connection{
-		tcp:     tcp,
-		clients: share{q: &l.clients},
-		calls:   share{q: &l.calls},
-		streams: share{q: &l.streams},
-		reading: share{q: &l.reading},
-		queued:  share{q: &l.queued},
-		popped:  share{q: &l.popped},
-		unsent:  share{q: &l.unsent},
-		read:    time.Now(),
+		tcp:      tcp,
+		clients:  share{q: &l.clients},
+		calls:    share{q: &l.calls},
+		streams:  share{q: &l.streams},
+		reading:  share{q: &l.reading},
+		queued:   share{q: &l.queued},
+		unpacked: share{q: &l.unpacked},
+		popped:   share{q: &l.popped},
+		unsent:   share{q: &l.unsent},
+		read:     time.Now(),
 	}
 }
 

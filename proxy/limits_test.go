@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"rmq/internal/lab/labtest"
@@ -194,6 +195,12 @@ func TestTooManyEntries(t *testing.T) {
 	require.NoError(t, decode(data, &v2.SendMessageRequest{}))
 	var no *rejection
 	require.ErrorAs(t, decode(append(data, data[:2]...), &v2.SendMessageRequest{}), &no)
+
+	m := note("t", "1", "a")
+	m.SystemProperties.Keys = make([]string, maxFields)
+	data, err := proto.Marshal(&v2.SendMessageRequest{Messages: []*v2.Message{m}})
+	require.NoError(t, err)
+	require.ErrorAs(t, decode(data, &v2.SendMessageRequest{}), &no, "entries within an entry")
 }
 
 // Proves that a stop answers the send under way, and ends the calls that wait.

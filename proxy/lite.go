@@ -148,8 +148,7 @@ func (c *client) leaveLite(ctx context.Context) {
 }
 
 // liteRequest builds the pop for a client's lite topics.
-func (r *receiving) liteRequest() *protocol.Command {
-	h := &r.header
+func (r *receiving) liteRequest(h *protocol.PopMessageHeader) *protocol.Command {
 	push := h.Hold != ""
 	req := protocol.NewRequest(protocol.RequestPopLiteMessage)
 	protocol.EncodeExt(req, protocol.PopLiteHeader{
@@ -162,6 +161,7 @@ func (r *receiving) liteRequest() *protocol.Command {
 		BornTime:      h.BornTime,
 		AttemptID:     h.AttemptID,
 		Hold:          push,
+		MaxBytes:      h.MaxBytes,
 		// A push consumer keeps the order within a batch only if its group is orderly.
 		OneEach: push && !h.Order,
 	})

@@ -116,6 +116,8 @@ func readProperties(m *message.Record, out *v2.Message) {
 			}
 		case propTrace:
 			p.TraceContext = &value
+		case propBornHost:
+			p.BornHost = value
 		case propTransaction:
 			if value == "true" {
 				p.MessageType = v2.MessageType_TRANSACTION
@@ -134,6 +136,13 @@ func readProperties(m *message.Record, out *v2.Message) {
 		return true
 	})
 
+	// Each leaves out empty values, as remoting clients do. A gRPC consumer gets them as they were sent.
+	for property := range bytes.SplitSeq(m.Properties, []byte{2}) {
+		name, value, ok := bytes.Cut(property, []byte{1})
+		if ok && len(name) > 0 && len(value) == 0 && !isOwnProperty(string(name)) && string(name) != propMessageGroup {
+			out.UserProperties[text(name)] += ""
+		}
+	}
 	if !utf8.Valid(m.Properties) {
 		out.UserProperties[propRaw] = base64.StdEncoding.EncodeToString(m.Properties)
 	}
@@ -195,33 +204,26 @@ func millis(n int64) *timestamppb.Timestamp {
 	return timestamppb.New(time.UnixMilli(min(max(n, 0), lastMillis)))
 }
 
-// unpack replaces a body that is marked as GZIP by the original, because other clients would take it for zlib.
-// It returns a status if the message is refused.
-func unpack(m *v2.Message, limit int) *v2.Status {
-	if m.SystemProperties.BodyEncoding != v2.Encoding_GZIP {
-		return nil
-	}
-
+// unpack writes the original of a body that is marked as GZIP to w, and returns its size. Other clients would take the
+// packed one for zlib. A status means that the message is refused.
+func unpack(w io.Writer, packed []byte, limit int64) (int64, *v2.Status) {
 	// The client for C++ packs with zlib under this mark.
 	var r io.Reader
-	r, err := gzip.NewReader(bytes.NewReader(m.Body))
+	r, err := gzip.NewReader(bytes.NewReader(packed))
 	if err != nil {
-		r, err = zlib.NewReader(bytes.NewReader(m.Body))
+		r, err = zlib.NewReader(bytes.NewReader(packed))
 	}
 	if err != nil {
-		return statusf(v2.Code_MESSAGE_CORRUPTED,
+		return 0, statusf(v2.Code_MESSAGE_CORRUPTED,
 			"the body is said to be packed, and is neither gzip nor zlib: %v", err)
 	}
-	body, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
+	size, err := io.Copy(w, io.LimitReader(r, limit+1))
 	if err != nil {
-		return statusf(v2.Code_MESSAGE_CORRUPTED, "the body cannot be unpacked: %v", err)
+		return 0, statusf(v2.Code_MESSAGE_CORRUPTED, "the body cannot be unpacked: %v", err)
 	}
-	if len(body) > limit {
-		return statusf(v2.Code_MESSAGE_BODY_TOO_LARGE,
+	if size > limit {
+		return 0, statusf(v2.Code_MESSAGE_BODY_TOO_LARGE,
 			"the unpacked body has more than %d bytes, which is the limit (maxMessageSize)", limit)
 	}
-
-	m.Body = body
-	m.SystemProperties.BodyEncoding = v2.Encoding_IDENTITY
-	return nil
+	return size, nil
 }

@@ -118,11 +118,18 @@ func (s *Server) endpoints(ctx context.Context, c *client, r *route, via *v2.End
 	}
 
 	lists := make([][]netip.AddrPort, len(r.brokers))
+	var entrance []netip.AddrPort // the list with the node that was called
 	for i := range r.brokers {
 		lists[i] = s.addresses(ctx, c, &r.brokers[i])
-		direct = direct || overlap(called, lists[i])
+		if overlap(called, lists[i]) {
+			entrance = lists[i]
+			direct = true
+		}
 	}
 	for i, list := range lists {
+		if len(list) < 2 {
+			list = entrance // a broker on its own must not depend on the one node that was called
+		}
 		if direct && len(list) > 1 {
 			all[i] = endpointsOf(list)
 		}

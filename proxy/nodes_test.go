@@ -64,7 +64,10 @@ func TestEndpointsOfGroup(t *testing.T) {
 		}
 		caller := &client{s: r.s, oneAddress: needsOneAddress(c.language, c.version)}
 		var got []string
-		for _, a := range r.s.endpoints(t.Context(), caller, &route{brokers: []brokerQueues{b}}, via)[0].Addresses {
+		alone := brokerQueues{QueueData: protocol.QueueData{BrokerName: "broker-b"}, nodes: []string{"127.0.0.3:1"}}
+		all := r.s.endpoints(t.Context(), caller, &route{brokers: []brokerQueues{b, alone}}, via)
+		require.Equal(t, all[0].String(), all[1].String(), "a broker on its own is reached through the same nodes")
+		for _, a := range all[0].Addresses {
 			got = append(got, fmt.Sprint(a.Host, ":", a.Port))
 		}
 		require.Equal(t, c.want, got, "%v", c)

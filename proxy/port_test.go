@@ -169,7 +169,7 @@ func TestBeyondLimits(t *testing.T) {
 			Group: named("g"), MessageQueue: &v2.MessageQueue{Topic: named("t")}, AutoRenew: true, LongPollingTimeout: durationpb.New(asked),
 		})
 		require.Nil(t, no)
-		require.Equal(t, want, receive.poll)
+		require.Equal(t, want.Milliseconds(), receive.header.PollTime)
 	}
 
 	var packed bytes.Buffer

@@ -3,10 +3,8 @@ package proxy
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -14,7 +12,6 @@ import (
 	"rmq/internal/run"
 	"rmq/message"
 	"rmq/proxy/v2"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 
@@ -61,7 +58,7 @@ func (s *Server) ReceiveMessage(
 	}
 	if st.Code == v2.Code_TOPIC_NOT_FOUND && s.broker.Config().AutoCreateTopic {
 		// The first message will create the topic. Until then there is nothing to consume.
-		run.Sleep(ctx, min(r.poll, time.Second), nil)
+		run.Sleep(ctx, min(time.Until(r.end), time.Second), nil)
 		st = statusf(v2.Code_MESSAGE_NOT_FOUND, "the topic %s has no message yet", r.topic)
 		return sendStatus(stream, st)
 	}
@@ -71,31 +68,10 @@ func (s *Server) ReceiveMessage(
 	return r.deliver(stream, resp)
 }
 
-// errNoRoom is the outcome of a pop whose messages went back, because the connection has too many under way.
-var errNoRoom = fmt.Errorf("%w: the client has not read the messages that it was sent", remoting.ErrBusy)
-
-// awaitRoom blocks while the connection has too many bytes of messages under way, for the polling time at most. Messages
-// that were popped for it meanwhile could only go back.
-func (r *receiving) awaitRoom(ctx context.Context) *v2.Status {
-	const typical = grantedBytes
-	if !r.conn.popped.take(typical, grantedBytes) {
-		end := time.Now().Add(r.poll)
-		ctx, cancel := context.WithDeadline(ctx, end)
-		defer cancel()
-		if !r.conn.popped.await(ctx, typical, grantedBytes) {
-			return statusOf(nil, errNoRoom)
-		}
-		r.poll = max(time.Until(end), 0)
-		r.setPollTime(r.poll)
-	}
-	r.conn.popped.release(typical)
-	return nil
-}
-
 // pop sends a receive to the leader of its broker.
 func (s *Server) pop(ctx context.Context, r *receiving) (*protocol.Command, *v2.Status) {
 	ask := func(addr string) (*protocol.Command, error) {
-		return r.wait(ctx, addr)
+		return r.fetch(ctx, addr)
 	}
 	return s.atLeader(ctx, r.c, r.topic, r.broker, true, ask)
 }
@@ -122,7 +98,6 @@ func (s *Server) popAround(
 	}
 
 	// The first round waits nowhere. Later ones wait at the chosen broker, for one aroundPeriod at most.
-	end := time.Now().Add(r.poll)
 	r.setPollTime(0)
 	for {
 		resp, st := s.pop(ctx, r)
@@ -132,7 +107,7 @@ func (s *Server) popAround(
 
 		for i := 0; i < len(others); i++ {
 			o := others[i]
-			resp, err := o.look(ctx, min(time.Until(end), aroundPeriod))
+			resp, err := o.look(ctx, min(time.Until(r.end), aroundPeriod))
 			switch st := statusOf(resp, err); st.Code {
 			case v2.Code_OK:
 				return o, resp, st
@@ -144,10 +119,10 @@ func (s *Server) popAround(
 			}
 		}
 
-		if ctx.Err() != nil || !time.Now().Before(end) {
+		if ctx.Err() != nil || !time.Now().Before(r.end) {
 			return r, resp, st
 		}
-		r.setPollTime(min(time.Until(end), aroundPeriod))
+		r.setPollTime(min(time.Until(r.end), aroundPeriod))
 	}
 }
 
@@ -175,7 +150,7 @@ func (r *receiving) look(ctx context.Context, most time.Duration) (*protocol.Com
 	ctx, cancel := context.WithTimeout(ctx, max(most, answerTime/2))
 	defer cancel()
 	r.setPollTime(0)
-	return r.wait(ctx, r.addr)
+	return r.fetch(ctx, r.addr)
 }
 
 // setPollTime sets how long the broker may wait for a message in the next request.
@@ -200,7 +175,7 @@ func (r *receiving) sentBack(ctx context.Context) *receiving {
 
 	back := *r
 	back.topic = topic
-	back.poll = 0
+	back.end = time.Now()
 	back.header.Topic = topic
 	back.header.PollTime = 0
 	back.header.ExpressionType = protocol.ExpressionTag
@@ -231,8 +206,8 @@ type receiving struct {
 	group     string
 	topic     string
 	broker    string
-	addr      string        // the node that got the last request
-	poll      time.Duration // how long the whole receive may wait for a message
+	addr      string    // the node that got the last request
+	end       time.Time // of the wait for a message, for the whole receive
 	header    protocol.PopMessageHeader
 	lite      bool // the messages come from the client's lite topics
 }
@@ -269,7 +244,8 @@ func (s *Server) receiving(
 	settings := c.current().settings
 	group := s.groupConfig(ctx, c, r.group, r.topic)
 	r.lite = isLite(settings.GetClientType()) || group.LiteParent() != ""
-	r.poll = pollingTime(ctx, req, settings)
+	poll := pollingTime(ctx, req, settings)
+	r.end = time.Now().Add(poll)
 
 	r.header = protocol.PopMessageHeader{
 		ConsumerGroup:  r.group,
@@ -277,7 +253,7 @@ func (s *Server) receiving(
 		QueueID:        -1,
 		MaxMsgNums:     min(max(req.GetBatchSize(), 1), receiveBatch),
 		InvisibleTime:  invisible.Milliseconds(),
-		PollTime:       r.poll.Milliseconds(),
+		PollTime:       poll.Milliseconds(),
 		BornTime:       time.Now().UnixMilli(),
 		InitMode:       1,
 		ExpressionType: protocol.ExpressionTag,
@@ -334,78 +310,4 @@ func pollingTime(ctx context.Context, req *v2.ReceiveMessageRequest, settings *v
 		poll = min(poll, time.Until(end)-reserve)
 	}
 	return max(poll, 0)
-}
-
-// request builds the pop for a broker.
-func (r *receiving) request() *protocol.Command {
-	if r.lite {
-		return r.liteRequest()
-	}
-	req := protocol.NewRequest(protocol.RequestPopMessage)
-	protocol.EncodeExt(req, r.header)
-	return req
-}
-
-// The states of the answer to a pop. The first change decides who takes care of its messages.
-const (
-	awaited   int32 = iota
-	answered        // wait returns them
-	abandoned       // wait has given up, so they are given back
-)
-
-// wait sends the request and waits for the answer. If the client has gone by then, the messages go back at once.
-func (r *receiving) wait(ctx context.Context, addr string) (*protocol.Command, error) {
-	r.addr = addr
-	l, err := r.c.link(ctx, addr)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errNotAsked, err)
-	}
-	req := r.request()
-	r.c.sign(req)
-
-	var state atomic.Int32
-	done := make(chan struct{})
-	var resp *protocol.Command
-	call := &remoting.Call{Request: req, Timeout: r.poll + graceTime}
-	call.Done = func(call *remoting.Call) {
-		resp, err = r.keep(call)
-		if state.CompareAndSwap(awaited, answered) {
-			close(done)
-			return
-		}
-		// The client has gone. Without this, its messages would stay invisible until their time is over.
-		if resp != nil && resp.Code == int32(protocol.ResponseSuccess) {
-			r.conn.popped.release(int64(len(resp.Body)))
-			r.giveBack(resp)
-		}
-	}
-	if err := l.Start(call); err != nil {
-		return nil, err
-	}
-
-	select {
-	case <-done:
-		return resp, err
-	case <-ctx.Done():
-		if state.CompareAndSwap(awaited, abandoned) {
-			return nil, ctx.Err()
-		}
-		// The answer has won the race, and done is about to be closed.
-		<-done
-		return resp, err
-	}
-}
-
-// keep copies the answer to a pop out of the buffer of its link. Its messages count in conn.popped from here on.
-func (r *receiving) keep(call *remoting.Call) (*protocol.Command, error) {
-	if call.Err != nil {
-		return nil, call.Err
-	}
-	resp := call.Response
-	found := resp.Code == int32(protocol.ResponseSuccess)
-	if found && !r.conn.popped.take(int64(len(resp.Body)), grantedBytes) {
-		r.giveBack(resp)
-		return nil, errNoRoom
-	}
-	return resp.Clone(), nil
 }

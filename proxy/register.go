@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -26,6 +27,7 @@ type role struct {
 	namespace string
 
 	produces []string // topics
+	begun    []string // those of them that only its transactions have named
 	joined   string   // the group of its last receive, unless the settings name it
 }
 
@@ -95,6 +97,15 @@ func (c *client) current() role {
 func (c *client) adopt(r role) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
+	// A producer repeats its settings without the topics of transactions that it has not named in advance.
+	r.begun = c.role.begun
+	r.namespace = cmp.Or(r.namespace, c.role.namespace)
+	for _, topic := range r.begun {
+		if !slices.Contains(r.produces, topic) {
+			r.produces = append(r.produces, topic)
+		}
+	}
 	c.role = r
 
 	// The settings override the language in the headers, where the client for Node sends HTTP.
@@ -124,6 +135,7 @@ func (c *client) begins(ctx context.Context, namespace, topic string) {
 	known := c.stream == nil || slices.Contains(c.role.produces, topic)
 	if !known {
 		c.role.namespace = namespace
+		c.role.begun = append(slices.Clip(c.role.begun), topic)
 		c.role.produces = append(slices.Clip(c.role.produces), topic)
 	}
 	c.mu.Unlock()

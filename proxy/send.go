@@ -1,9 +1,11 @@
 package proxy
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,6 +25,7 @@ const (
 	maxProperties      = 128
 	maxPropertiesBytes = 16 << 10
 	maxGroupBytes      = 64
+	maxHostBytes       = 255
 	maxRecoveryTime    = time.Hour
 )
 
@@ -33,6 +36,7 @@ const (
 	propImmunity     = "CHECK_IMMUNITY_TIME_IN_SECONDS"
 	propTransaction  = "TRAN_MSG"
 	propProducer     = "PGROUP"
+	propBornHost     = "__BORNHOST"
 	propKeySizes     = "__KEY_SIZES" // see keySizes
 )
 
@@ -53,24 +57,25 @@ func (s *Server) SendMessage(ctx context.Context, req *v2.SendMessageRequest) (*
 
 	first := req.Messages[0]
 	topic := c.topicName(ctx, first.Topic, routeAge)
-	if first.SystemProperties.MessageType == v2.MessageType_TRANSACTION && len(topic) <= maxNameBytes {
-		c.begins(ctx, first.Topic.ResourceNamespace, topic)
-	}
 	r, err := s.find(ctx, c, topic, routeAge)
 	if err != nil {
 		return &v2.SendMessageResponse{Status: routeRefusal(topic, err)}, nil
 	}
+	if first.SystemProperties.MessageType == v2.MessageType_TRANSACTION {
+		c.begins(ctx, first.Topic.ResourceNamespace, topic)
+	}
 
 	resp := &v2.SendMessageResponse{Status: statusOK}
+	failed := map[string]*v2.Status{} // by order key
 	for i, m := range req.Messages {
-		entry := s.sendOne(ctx, c, r, topic, m)
-		code := entry.Status.Code
-		if code == v2.Code_BAD_REQUEST || code == v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE {
-			// The topic may have fewer queues or another type by now. Nothing was stored, so a second attempt is safe.
-			if newer, err := s.find(ctx, c, topic, 0); err == nil {
-				r = newer
-				entry = s.sendOne(ctx, c, r, topic, m)
-			}
+		// After a failure, later messages of the same order key would overtake the one that the client sends again.
+		key := orderKey(m.SystemProperties)
+		entry := &v2.SendResultEntry{Status: failed[key]}
+		if entry.Status == nil {
+			entry, r = s.sendChecked(ctx, c, r, topic, m)
+		}
+		if key != "" && entry.Status.Code != v2.Code_OK {
+			failed[key] = entry.Status
 		}
 
 		resp.Entries = append(resp.Entries, entry)
@@ -82,6 +87,48 @@ func (s *Server) SendMessage(ctx context.Context, req *v2.SendMessageRequest) (*
 		}
 	}
 	return resp, nil
+}
+
+// orderKey returns the message group or lite topic of a message, whose messages share one queue and keep their order.
+func orderKey(p *v2.SystemProperties) string {
+	return cmp.Or(p.GetMessageGroup(), p.GetLiteTopic())
+}
+
+// sendChecked stores a message that has passed [Server.check], and returns the route for the next one.
+func (s *Server) sendChecked(
+	ctx context.Context,
+	c *client,
+	r *route,
+	topic string,
+	m *v2.Message,
+) (*v2.SendResultEntry, *route) {
+	if m.SystemProperties.BodyEncoding == v2.Encoding_GZIP {
+		// A small request may unpack to gigabytes, so only one of its bodies is unpacked at a time.
+		limit := s.broker.Config().MaxMessageSize
+		size, no := unpack(io.Discard, m.Body, int64(limit))
+		if no != nil {
+			return &v2.SendResultEntry{Status: no}, r
+		}
+		memory := &s.connectionOf(ctx).unpacked
+		if !memory.await(ctx, size, grantedBytes) {
+			return &v2.SendResultEntry{Status: statusOf(nil, context.Cause(ctx))}, r
+		}
+		defer memory.release(size)
+
+		plain := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
+		_, _ = unpack(plain, m.Body, size) // it has just succeeded
+		m = &v2.Message{Body: plain.Bytes(), UserProperties: m.UserProperties, SystemProperties: m.SystemProperties}
+	}
+
+	entry := s.sendOne(ctx, c, r, topic, m)
+	code := entry.Status.Code
+	if code == v2.Code_BAD_REQUEST || code == v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE {
+		// The topic may have fewer queues or another type by now. Nothing was stored, so a second attempt is safe.
+		if newer, err := s.find(ctx, c, topic, 0); err == nil {
+			return s.sendOne(ctx, c, newer, topic, m), newer
+		}
+	}
+	return entry, r
 }
 
 // checkBatch checks all messages of a request. If one is refused, none is stored.
@@ -124,8 +171,7 @@ func isBadGroup(group string) bool {
 	return isBlank(group) || len(group) > maxGroupBytes || hasControl(group)
 }
 
-// check refuses a message that breaks a limit, or that a stored message could not represent. It unpacks the body of a
-// message that passes.
+// check refuses a message that breaks a limit, or that a stored message could not represent.
 func (s *Server) check(m *v2.Message) *v2.Status {
 	p := m.GetSystemProperties()
 	limit := int(s.broker.Config().MaxMessageSize)
@@ -193,7 +239,11 @@ func (s *Server) check(m *v2.Message) *v2.Status {
 		return statusf(v2.Code_MESSAGE_PROPERTIES_TOO_LARGE, "the properties have %d bytes, the limit is %d",
 			size, maxPropertiesBytes)
 	}
-	return unpack(m, limit)
+	if p.BodyEncoding == v2.Encoding_GZIP {
+		_, no := unpack(io.Discard, m.Body, int64(limit))
+		return no
+	}
+	return nil
 }
 
 // kindOf derives the type of a message from its properties.
@@ -238,9 +288,7 @@ func (s *Server) sendOne(
 	}
 	turn := atomic.AddUint32(&s.routes.turn, 1)
 	q := queues[int(turn)%len(queues)]
-	// The messages of a message group or a lite topic share one queue, which keeps their order.
-	key := cmp.Or(p.GetMessageGroup(), p.GetLiteTopic())
-	if key != "" {
+	if key := orderKey(p); key != "" {
 		q = r.queueOf(key)
 	}
 
@@ -307,6 +355,9 @@ func sendRequest(topic string, queue int32, m *v2.Message) *protocol.Command {
 	}
 	if p.GetTraceContext() != "" && !hasControl(*p.TraceContext) {
 		add(propTrace, *p.TraceContext)
+	}
+	if p.BornHost != "" && len(p.BornHost) <= maxHostBytes && !hasControl(p.BornHost) {
+		add(propBornHost, p.BornHost)
 	}
 	// These producers have no group. The topic takes its place, as in their heartbeats.
 	add(propProducer, topic)

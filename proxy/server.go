@@ -157,6 +157,8 @@ func newServer(ctx context.Context, b *broker.Broker, l net.Listener, log *slog.
 		Handler: fromBroker{s},
 		TLS:     encrypted,
 		Logger:  log,
+		// The quotas bound the sends of a client, and make them wait. Its link must not reject what they have admitted.
+		MaxUnsentBytes: s.limits.reading.limit + s.limits.unpacked.limit + protocol.MaxFrameBytes,
 	})
 	if err != nil {
 		return nil, err

@@ -27,8 +27,9 @@ const (
 
 // telemetry is the stream that a client keeps open. The goroutine of the call writes, another one reads.
 type telemetry struct {
-	out  chan *v2.TelemetryCommand
-	done chan struct{} // closed when the stream has ended
+	out      chan *v2.TelemetryCommand
+	settings chan *v2.TelemetryCommand // the answers to settings; unbuffered
+	done     chan struct{}             // closed when the stream has ended
 
 	nonce   atomic.Int64 // of the last question
 	pending sync.Map     // by nonce: chan *v2.TelemetryCommand for the answer
@@ -58,8 +59,9 @@ func (s *Server) Telemetry(stream grpc.BidiStreamingServer[v2.TelemetryCommand, 
 	}
 
 	t := &telemetry{
-		out:  make(chan *v2.TelemetryCommand, outgoing),
-		done: make(chan struct{}),
+		out:      make(chan *v2.TelemetryCommand, outgoing),
+		settings: make(chan *v2.TelemetryCommand),
+		done:     make(chan struct{}),
 	}
 	defer close(t.done)
 	c.mu.Lock()
@@ -84,15 +86,17 @@ func (s *Server) Telemetry(stream grpc.BidiStreamingServer[v2.TelemetryCommand, 
 	}
 
 	for {
+		var cmd *v2.TelemetryCommand
 		select {
-		case cmd := <-t.out:
-			if err := stream.Send(cmd); err != nil {
-				return err
-			}
+		case cmd = <-t.out:
+		case cmd = <-t.settings:
 		case err := <-failed:
 			return err
 		case <-s.ending.Done():
 			return errStopping
+		}
+		if err := stream.Send(cmd); err != nil {
+			return err
 		}
 	}
 }
@@ -136,10 +140,12 @@ func (c *client) read(
 			c.s.log.Warn("a client of RocketMQ 5 was refused", "client", c.id, "peer", c.from, "why", no.Message)
 			return streamError(no)
 		}
-		t.send(&v2.TelemetryCommand{
-			Status:  statusOK,
-			Command: &v2.TelemetryCommand_Settings{Settings: inForce},
-		})
+		// Settings may be large, so the next ones are read only when these are on their way.
+		select {
+		case t.settings <- &v2.TelemetryCommand{Status: statusOK, Command: &v2.TelemetryCommand_Settings{Settings: inForce}}:
+		case <-t.done:
+			return nil
+		}
 	}
 }
 
@@ -149,6 +155,12 @@ func (c *client) configure(ctx context.Context, sent *v2.Settings) (*v2.Settings
 	if sent.GetPublishing() == nil && sent.GetSubscription() == nil {
 		return nil, statusf(v2.Code_UNRECOGNIZED_CLIENT_TYPE,
 			"the settings are of neither a producer nor a consumer: %s is not supported", sent.GetClientType())
+	}
+
+	if !c.makeRoom(sent) {
+		return nil, statusf(v2.Code_TOO_MANY_REQUESTS,
+			"the settings have %d bytes, more than the memory of the broker allows: name fewer topics, or raise memoryLimit",
+			proto.Size(sent))
 	}
 
 	r := c.roleOf(ctx, sent)

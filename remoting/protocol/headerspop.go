@@ -19,6 +19,21 @@ type PopMessageHeader struct {
 	Hold string `ext:"holdFor"`
 	// OrderOfGroup sets Order if the group is orderly at the broker. Apache has no such field.
 	OrderOfGroup bool `ext:"orderOfGroup"`
+	// MaxBytes, unless 0, bounds the messages of the response. If the next batch is larger, the pop takes nothing and
+	// gets PULL_RETRY_IMMEDIATELY with [ExtBatchBytes]. Apache has no such field.
+	MaxBytes int32 `ext:"maxBytes"`
+}
+
+// ExtBatchBytes is the ext field of a response that has the size of a batch which is larger than MaxBytes.
+const ExtBatchBytes = "batchBytes"
+
+// CancelPopHeader is the header of CANCEL_POP, which ends the wait of a pop on the same connection. Apache has no such
+// request.
+type CancelPopHeader struct {
+	ConsumerGroup string `ext:"consumerGroup,required"`
+	Topic         string `ext:"topic,required"`
+	Opaque        int32  `ext:"opaque,required"` // of the pop
+	Lite          bool   `ext:"lite"`
 }
 
 // PopMessageResponse is the header of its answer (PopMessageResponseHeader).

@@ -15,6 +15,8 @@ type PopLiteHeader struct {
 	// OneEach takes one message of each lite topic, for clients that work on a batch in parallel. Apache has no such
 	// field.
 	OneEach bool `ext:"oneEach"`
+	// MaxBytes is as in [PopMessageHeader].
+	MaxBytes int32 `ext:"maxBytes"`
 }
 
 // PopLiteResponse is the header of its answer (PopLiteMessageResponseHeader).

@@ -197,6 +197,7 @@ const (
 	RequestDeleteTopicList RequestCode = 930010 // DELETE_TOPIC_LIST
 	RequestGetMessageState RequestCode = 930020 // GET_MESSAGE_STATE
 	RequestForwardFor      RequestCode = 930030 // FORWARD_FOR
+	RequestCancelPop       RequestCode = 930031 // CANCEL_POP
 )
 
 var requestCodeNames = map[RequestCode]string{
@@ -330,6 +331,7 @@ var requestCodeNames = map[RequestCode]string{
 	RequestGetHistory:                           "GET_HISTORY",
 	RequestGetMessageState:                      "GET_MESSAGE_STATE",
 	RequestForwardFor:                           "FORWARD_FOR",
+	RequestCancelPop:                            "CANCEL_POP",
 	RequestDeleteTopicList:                      "DELETE_TOPIC_LIST",
 	RequestResetMasterFlushOffset:               "RESET_MASTER_FLUSH_OFFSET",
 	RequestControllerAlterSyncStateSet:          "CONTROLLER_ALTER_SYNC_STATE_SET",

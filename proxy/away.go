@@ -1,11 +1,14 @@
 package proxy
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	"rmq/message"
+	"rmq/remoting/protocol"
 )
 
 // awayTime is the time for which a broker that has left the route of a topic keeps its message groups. Their sends fail
@@ -62,4 +65,38 @@ func (r *route) queueOf(group string) queueRef {
 	}
 	queues := whole.writable()
 	return queues[message.QueueOfKey(group, len(queues))]
+}
+
+// queueOf is [route.queueOf] without the brokers that have left the route because the topic was deleted there. They
+// keep no messages that others could overtake.
+func (s *Server) queueOf(ctx context.Context, c *client, r *route, topic, group string) queueRef {
+	for {
+		q := r.queueOf(group)
+		name := q.broker.BrokerName
+		if !r.isAway(name) || !s.lacks(ctx, c, q.broker, topic) {
+			return q
+		}
+
+		without := *r
+		without.away = slices.DeleteFunc(slices.Clone(r.away), func(b awayBroker) bool {
+			return b.BrokerName == name
+		})
+		s.routes.mu.Lock()
+		if s.routes.of[topic] == r {
+			s.routes.of[topic] = &without
+		}
+		s.routes.mu.Unlock()
+		r = &without
+	}
+}
+
+// lacks reports whether a broker confirms that it does not have a topic.
+func (s *Server) lacks(ctx context.Context, c *client, b *brokerQueues, topic string) bool {
+	if b.BrokerName == s.broker.Config().BrokerName {
+		return s.broker.Topics.Get(topic) == nil
+	}
+	header := protocol.GetTopicConfigHeader{Topic: topic}
+	err := s.query(ctx, c, b.addr, protocol.RequestGetTopicConfig, header, &protocol.TopicConfigAndMapping{})
+	rejected, ok := errors.AsType[*protocol.RemoteError](err)
+	return ok && rejected.Code == protocol.ResponseTopicNotExist
 }

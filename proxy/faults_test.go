@@ -306,3 +306,22 @@ func TestRepeatedSettingsKeepTransactions(t *testing.T) {
 		require.Contains(t, string(c.heartbeat().Body), `"groupName":"t"`)
 	}
 }
+
+// Proves that message groups do not wait for a broker at which their topic was deleted, and do wait for one that still has it.
+func TestGroupsLeaveDeletedTopic(t *testing.T) {
+	t.Parallel()
+	a := newPlace(t).start(t)
+	b := newPlace(t, "brokerName", "broker-b").start(t)
+	a.routeTo(t, "kept", a, b)
+	before := a.s.routes.of["kept"]
+	now := &route{brokers: before.brokers[:1], read: before.read}
+	now.inherit(before)
+	group := "g"
+	for now.queueOf(group).broker.BrokerName != "broker-b" {
+		group += "g"
+	}
+
+	c := &client{s: a.s}
+	require.Equal(t, "broker-b", a.s.queueOf(t.Context(), c, now, "kept", group).broker.BrokerName)
+	require.Equal(t, "broker-a", a.s.queueOf(t.Context(), c, now, "deleted", group).broker.BrokerName)
+}

@@ -45,7 +45,18 @@ func TestLargeBatchWaitsForMemory(t *testing.T) {
 	require.Equal(t, v2.Code_TOO_MANY_REQUESTS, st.Code)
 	plain.all("h", "small", 1, nil)
 
-	others.end()
+	// A receive with time to wait gets its messages once there is memory.
+	others.release(1) // clears the channel of the earlier waits
+	var freeing sync.WaitGroup
+	defer freeing.Wait()
+	freeing.Go(func() {
+		defer others.end()
+		labtest.Eventually(t, eventually, "the receive waits for memory", func() bool {
+			popped.mu.Lock()
+			defer popped.mu.Unlock()
+			return popped.freed != nil
+		})
+	})
 	for _, m := range append(plain.all("h", "large", 1, nil), u.all("g", "Chats", 1, asPush)...) {
 		require.Len(t, m.Body, len(large))
 		require.EqualValues(t, 1, m.SystemProperties.GetDeliveryAttempt())

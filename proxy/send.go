@@ -289,7 +289,7 @@ func (s *Server) sendOne(
 	turn := atomic.AddUint32(&s.routes.turn, 1)
 	q := queues[int(turn)%len(queues)]
 	if key := orderKey(p); key != "" {
-		q = r.queueOf(key)
+		q = s.queueOf(ctx, c, r, topic, key)
 	}
 
 	// A send that may have reached a leader is not repeated: the message could be stored twice.

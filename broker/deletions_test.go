@@ -25,6 +25,7 @@ func (p *peer) recreateT() message.Record {
 	for range 3 {
 		p.send("T", 0, "old", "KEYS", "k")
 	}
+	p.dispatched()
 	old := p.await("T", 0, 1)
 	p.deleteTopic("T")
 	p.send("T", 0, "new", "KEYS", "k")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -42,6 +43,9 @@ type fifth struct {
 
 // hub is what fifths share. It copies the log of the one that leads to the others.
 type hub struct {
+	// electing keeps appends out of an election. The hub truncates nothing, so an old leader must not get ahead of the new one.
+	electing sync.RWMutex
+
 	mu     sync.Mutex
 	nodes  []*fifth
 	leader *fifth
@@ -113,7 +117,12 @@ func (h *hub) open(id string) func(context.Context, engine.Options, replication.
 
 // elect makes one node lead, in a new epoch. "" makes none.
 func (h *hub) elect(id, client string) {
+	h.electing.Lock()
+	defer h.electing.Unlock()
 	h.mu.Lock()
+	for h.leader != nil && h.leader.Written() < h.leader.Appended() {
+		runtime.Gosched()
+	}
 	next := h.leader
 	for _, f := range h.nodes {
 		if f.id == id {
@@ -162,6 +171,8 @@ func (f *fifth) refusal() error {
 }
 
 func (f *fifth) SubmitFront(ctx context.Context, as []*engine.Append) (int, error) {
+	f.hub.electing.RLock()
+	defer f.hub.electing.RUnlock()
 	if err := f.refusal(); err != nil {
 		return 0, err
 	}

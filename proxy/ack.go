@@ -28,6 +28,13 @@ func (s *Server) settle(
 		req.Add("topic", topic)
 	}
 	resp, st := s.callLeader(ctx, c, topic, r.broker, true, req)
+
+	// A broker leaves the route when the topic is deleted there. Only its own answer ends the client's retries.
+	if addr := s.lastLeader(r.broker); resp == nil && addr != "" && isUnrouted(st) {
+		if answer, err := c.call(ctx, addr, req); err == nil {
+			return r, answer, statusOf(answer, nil)
+		}
+	}
 	return r, resp, st
 }
 

@@ -200,3 +200,25 @@ func TestCheckByOtherBroker(t *testing.T) {
 		}
 	}
 }
+
+// Proves that calls which clients repeat until they get a final answer get one when another broker has deleted the topic.
+func TestSettleAfterDeletionElsewhere(t *testing.T) {
+	t.Parallel()
+	a := newPlace(t).start(t)
+	b := newPlace(t, "brokerName", "broker-b").start(t)
+	a.routeTo(t, "t", b)
+	u := a.user(t, "c1")
+	u.send(note("t", "1", "a"))
+	m := u.all("g", "t", 1, func(r *v2.ReceiveMessageRequest) { r.MessageQueue.Broker.Name = "broker-b" })[0]
+
+	del := protocol.NewRequest(protocol.RequestDeleteTopicInBroker)
+	del.Add("topic", "t")
+	u.remoting(b, del)
+	a.routeTo(t, "t")
+	require.Equal(t, v2.Code_INVALID_RECEIPT_HANDLE, u.ack("g", "t", m))
+	resp, err := u.ForwardMessageToDeadLetterQueue(u.ctx, &v2.ForwardMessageToDeadLetterQueueRequest{
+		Group: named("g"), Topic: named("t"), ReceiptHandle: m.SystemProperties.GetReceiptHandle(),
+	})
+	require.NoError(t, err)
+	require.Equal(t, v2.Code_OK, resp.Status.Code, resp.Status.Message)
+}

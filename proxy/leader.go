@@ -106,3 +106,15 @@ func (s *Server) brokerAddr(
 	}
 	return "", statusf(v2.Code_BAD_REQUEST, "no broker %s leads for the topic %s", name, topic)
 }
+
+// isUnrouted reports whether a status is one with which brokerAddr finds no address.
+func isUnrouted(st *v2.Status) bool {
+	return st.Code == v2.Code_TOPIC_NOT_FOUND || st.Code == v2.Code_BAD_REQUEST || st.Code == codeAway
+}
+
+// lastLeader returns the address that the newest route with another broker had for it, "" if there was none.
+func (s *Server) lastLeader(name string) string {
+	s.routes.mu.Lock()
+	defer s.routes.mu.Unlock()
+	return s.routes.leaders[name]
+}

@@ -142,7 +142,7 @@ func (r *running) routeTo(t *testing.T, name string, brokers ...*running) {
 	}
 	r.s.routes.mu.Lock()
 	defer r.s.routes.mu.Unlock()
-	r.s.routes.of[name] = known
+	r.s.routes.put(name, known)
 }
 
 func named(name string) *v2.Resource { return &v2.Resource{Name: name} }

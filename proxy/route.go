@@ -52,9 +52,10 @@ func (r *route) writable() (all []queueRef) {
 
 // routes is the cache of routes, by topic.
 type routes struct {
-	mu   sync.Mutex
-	of   map[string]*route
-	turn uint32 // counts sends, for the round robin over queues; accessed atomically
+	mu      sync.Mutex
+	of      map[string]*route
+	leaders map[string]string // by the name of a broker, see lastLeader
+	turn    uint32            // counts sends, for the round robin over queues; accessed atomically
 }
 
 const (
@@ -93,11 +94,19 @@ func (s *Server) find(ctx context.Context, c *client, topic string, age time.Dur
 
 	s.routes.mu.Lock()
 	defer s.routes.mu.Unlock()
-	if len(s.routes.of) >= maxRoutes {
-		clear(s.routes.of)
-	}
-	s.routes.of[topic] = r
+	s.routes.put(topic, r)
 	return r, nil
+}
+
+// put stores the route of a topic. rs.mu must be held.
+func (rs *routes) put(topic string, r *route) {
+	if len(rs.of) >= maxRoutes {
+		clear(rs.of)
+	}
+	rs.of[topic] = r
+	for i := range r.brokers {
+		rs.leaders[r.brokers[i].BrokerName] = r.brokers[i].addr
+	}
 }
 
 // ask fetches a route from the name servers. Without any name server, this broker is the whole cluster.

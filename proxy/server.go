@@ -151,6 +151,7 @@ func newServer(ctx context.Context, b *broker.Broker, l net.Listener, log *slog.
 		hosts:    map[netip.Addr]*share{},
 	}
 	s.routes.of = map[string]*route{}
+	s.routes.leaders = map[string]string{}
 	// The connections and the goroutines outlive ctx: Shutdown ends them.
 	s.out, err = remoting.NewClient(context.WithoutCancel(ctx), remoting.ClientOptions{
 		Name:    "grpc-out",

@@ -140,6 +140,15 @@ func (s *Store) scanQueue(r *ReadResult, q *ConsumeQueue, query *ReadQuery) erro
 		// Load the count before the entries, so that takeEntries notices any truncation that makes them stale.
 		cuts := s.log.cuts.Load()
 		n, err := q.read(r.NextOffset, entries[:min(len(entries), left)])
+		if errors.Is(err, ErrOffsetTooSmall) {
+			// Retention or a deletion has overtaken this read.
+			if len(r.pieces) == 0 {
+				r.Status = ReadOffsetTooSmall
+				r.MinOffset = q.min()
+				r.NextOffset = r.MinOffset
+			}
+			return nil
+		}
 		if err != nil {
 			return err
 		}

@@ -108,7 +108,10 @@ func TestRemoveTopicBesideReader(t *testing.T) {
 	s = open(t, o)
 	fsys.then = func() { require.NoError(t, s.RemoveTopic("T")) }
 	r, err := s.Get("T", 0, 25, 1, 1<<20)
-	require.ErrorIs(t, err, ErrOffsetTooSmall)
+	require.NoError(t, err)
+	require.Equal(t, ReadOffsetTooSmall, r.Status, "the same result as for a read that begins after the removal")
+	require.EqualValues(t, 30, r.MinOffset)
+	require.EqualValues(t, 30, r.NextOffset)
 	r.Release()
 	require.Nil(t, fsys.then, "a file was opened")
 

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/labtest"
 )
 
 var onePage = flag.String("page", "", "play the guides of this page alone, such as docs/zh/README.md; -v shows what commands print")
@@ -18,9 +20,12 @@ var onePage = flag.String("page", "", "play the guides of this page alone, such 
 func programs(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	out, err := exec.CommandContext(t.Context(), "make", "-C", "../..", "programs", "BIN="+dir+"/bin").CombinedOutput()
+	require.NoError(t, labtest.Programs(t.Context(), dir+"/bin/programs")) // so that make has nothing to link
+	build := exec.CommandContext(t.Context(), "make", "-C", "../..", "programs", "BIN="+dir+"/bin")
+	build.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" "+labtest.BuildFlag)
+	out, err := build.CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	out, err = exec.CommandContext(t.Context(), "go", "build", "-o", dir+"/bin/", "./application").CombinedOutput()
+	out, err = exec.CommandContext(t.Context(), "go", "build", labtest.BuildFlag, "-o", dir+"/bin/", "./application").CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	require.NoError(t, os.CopyFS(filepath.Join(dir, "conf"), os.DirFS("../../conf")))
 	return dir

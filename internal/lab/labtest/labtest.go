@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"sync"
 	"testing"
 	"time"
@@ -33,9 +32,8 @@ func run(m *testing.M, dir *string) (code int, err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(*dir)) }()
 
-	build := exec.CommandContext(context.Background(), "go", "build", "-ldflags=-w", "-o", *dir+"/", "rmq/cmd/...")
-	if out, err := build.CombinedOutput(); err != nil {
-		return 1, fmt.Errorf("build: %w\n%s", err, out)
+	if err := Programs(context.Background(), *dir); err != nil {
+		return 1, err
 	}
 	if code = m.Run(); code == 0 {
 		err = goleak.Find()

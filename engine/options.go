@@ -120,6 +120,14 @@ type Options struct {
 	// that must act on a power cut records it here, since the next start cannot detect it any more. An error ends Open.
 	// nil: nothing is called.
 	Recovering func(RecoveryReport) error
+	// Replicas returns the other copies of the log, and makes the store heal: Open and every read repair corruption from
+	// a replica, and replace it by fillers if all replicas have answered and none has a sound copy. A single node has
+	// [NoReplicas]. nil: corruption is reported and stays as it is.
+	Replicas func() []Replica
+	// Dropping is called by [Open] before it truncates an end of the log that may have been acknowledged. An owner with
+	// replicas records here that this node must catch up before it counts again. An error ends Open. nil: nothing is
+	// called.
+	Dropping func(Dropped) error
 	// AckMarks are further positions that must pass a record before it is acknowledged, beside
 	// written or flushed. Their owners advance them. One at math.MaxInt64 holds nothing back.
 	AckMarks []*watermark.Mark

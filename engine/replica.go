@@ -1,0 +1,129 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"time"
+
+	"rmq/engine/format"
+	"rmq/internal/vfs"
+)
+
+// ErrRepairing is returned while corruption waits for its repair, mostly because a replica is unreachable. The data is
+// not lost: try again.
+var ErrRepairing = errors.New("corruption is not repaired yet")
+
+// MaxReplicaRead is the most that one [Replica.ReadAt] asks for, in bytes.
+const MaxReplicaRead = 1 << 20
+
+// Replica is another copy of the log, with the same bytes at the same positions as far as both have one history. The
+// store verifies what it gets, and finds out by itself whether the histories are the same.
+type Replica interface {
+	// Name identifies the replica in log lines.
+	Name() string
+	// ReadAt returns the result of [ReadSegments] on that replica. An error means that the replica did not answer, and
+	// may have the bytes. It must work while Open runs, on both sides. Calls do not overlap.
+	ReadAt(ctx context.Context, pos int64, n int) ([]byte, error)
+}
+
+// NoReplicas is the [Options.Replicas] of a store that is the only copy of its log.
+func NoReplicas() []Replica { return nil }
+
+// ReadSegments returns the n bytes at pos of the log of o, unverified, with zeros for bytes that the files lack or
+// cannot deliver. It reads the files by name, so it works whether the store is closed, opening or open.
+func ReadSegments(o Options, pos int64, n int) ([]byte, error) {
+	if pos < 0 || n < 0 || n > MaxReplicaRead || pos+int64(n) < 0 {
+		return nil, fmt.Errorf("%d bytes at %d: ask for at most %d, at a position from 0 on", n, pos, MaxReplicaRead)
+	}
+	o.EnsureDefaults()
+	b := make([]byte, n)
+	for rest := b; len(rest) > 0; {
+		start := pos - pos%o.SegmentBytes
+		part := rest[:min(int64(len(rest)), start+o.SegmentBytes-pos)]
+		f, err := o.FS.OpenFile(path.Join(o.CommitLogDir, format.FileName(start)), os.O_RDONLY, 0)
+		switch {
+		case err == nil:
+			_, err = readAround(f, part, pos-start)
+			_ = f.Close() // it was only read
+		case errors.Is(err, fs.ErrNotExist):
+			err = nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		rest = rest[len(part):]
+		pos += int64(len(part))
+	}
+	return b, nil
+}
+
+// readAround fills b from f at off, with zeros beyond the end of the file and for each page that gives an I/O error.
+// It returns the first such error as badPage.
+func readAround(f io.ReaderAt, b []byte, off int64) (badPage, err error) {
+	n, err := f.ReadAt(b, off)
+	switch {
+	case err == nil || errors.Is(err, io.EOF):
+		clear(b[n:])
+		return nil, nil
+	case !errors.Is(err, vfs.ErrIO):
+		return nil, err
+	}
+	for len(b) > 0 {
+		page := b[:min(int64(len(b)), pageBytes-off%pageBytes)]
+		n, err := f.ReadAt(page, off)
+		switch {
+		case err == nil || errors.Is(err, io.EOF):
+			clear(page[n:])
+		case errors.Is(err, vfs.ErrIO):
+			clear(page)
+			if badPage == nil {
+				badPage = err
+			}
+		default:
+			return nil, err
+		}
+		b = b[len(page):]
+		off += int64(len(page))
+	}
+	return badPage, nil
+}
+
+// Hole is a range of whole frames (units, if the framing has them) of which no replica has a sound copy.
+type Hole struct {
+	From, To     int64 // may span segments; To may be the start of a segment whose predecessor ends with a blank
+	SegmentBytes int64
+	// Before and After are the sound frames next to the hole, blanks apart. They are nil if the log has none.
+	Before, After []byte
+	// Copies reads the unverified bytes of a range within one segment: those of this node first, then those of each
+	// replica with the same history.
+	Copies func(pos int64, n int) ([][]byte, error)
+	// Write replaces bytes of the log within one segment.
+	Write func(pos int64, b []byte) error
+}
+
+// Filler is a framing that can close a [Hole], so that the log is readable again and keeps its positions.
+type Filler interface {
+	Framing
+	// Fill writes valid frames over the hole, with fillers ([message.PutFillers]) in place of the lost records. A
+	// blank needs only its first 8 bytes. All replicas must get the same bytes for the same hole.
+	Fill(h Hole) error
+}
+
+// Dropped describes the end of a log that Open truncates although it may have been acknowledged.
+type Dropped struct {
+	From   int64 // the new end of the log
+	To     int64 // the log reached at least to here
+	Reason error
+}
+
+// Corruption is a place in the log that waits for its repair.
+type Corruption struct {
+	Pos   int64
+	Since time.Time
+	Err   error // why the last attempt failed
+}

@@ -3,10 +3,10 @@ package raftlog
 import (
 	"errors"
 	"fmt"
-	"path"
 
 	"github.com/hashicorp/raft"
 
+	"rmq/engine"
 	"rmq/internal/vfs"
 )
 
@@ -92,8 +92,7 @@ func (n *Node) compare(s raft.Server, from, to uint64) uint64 {
 	case theirs.Sum != mine.Sum:
 		err := fmt.Errorf("entries %d to %d are committed and differ between %s and %s: "+
 			"stop both and compare their logs (storetool)", from, to, n.id.ID, s.ID)
-		name := path.Join(n.logs.dir, differsName)
-		saveErr := saveDoc(n.o.Engine.FS, name, err.Error())
+		saveErr := newDocFile(n.o.Engine.FS, n.logs.dir, differsName).save(err.Error())
 		n.fatal(errors.Join(err, saveErr))
 	}
 	return to
@@ -105,12 +104,12 @@ const differsName = "differs"
 
 // refuseDiffering returns the error of a node that has found a difference, until an operator has chosen the right log.
 func refuseDiffering(fsys vfs.FS, dir string) error {
-	name := path.Join(dir, differsName)
-	what := ""
-	found, err := loadDoc(fsys, name, &what)
-	if err != nil || !found {
+	file := newDocFile(fsys, dir, differsName)
+	what := "committed entries differ from those of another member"
+	found, err := file.load(&what)
+	if !found && !engine.IsDamage(err) {
 		return err
 	}
 	return fmt.Errorf("%s; this node does not start before: if its log is the right one remove %s, "+
-		"else move its whole directory away and start it empty", what, name)
+		"else move its whole directory away and start it empty", what, file.name)
 }

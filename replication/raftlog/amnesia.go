@@ -1,8 +1,8 @@
 package raftlog
 
 import (
+	"cmp"
 	"fmt"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,9 +15,9 @@ import (
 
 // identity is the name of this node in the group: its id with an incarnation, n0#1. It is kept in rmq/raft/identity.
 //
-// A node may have forgotten its votes and acks: its directory was lost, or it acked from the page cache and the
-// machine restarted without a clean stop. Such a node takes part only under the next incarnation, once the leader has
-// let that in.
+// A node may have forgotten its votes and acks: its directory or a part of it was lost, or it acked from the page cache
+// and the machine restarted without a clean stop. Such a node takes part only under the next incarnation, once the
+// leader has let that in.
 type identity struct {
 	ID     string `json:"id"`
 	Group  string `json:"group"`
@@ -31,9 +31,10 @@ type identity struct {
 	Heir     *heir `json:"heir,omitempty"`
 	// Entering means that the node may have lost entries, and that no leader has let in its new incarnation yet.
 	Entering bool `json:"entering,omitempty"`
+	// Lost names the corruption through which the node has lost entries or votes, until it has a new identity.
+	Lost string `json:"lost,omitempty"`
 
-	fs      vfs.FS
-	dir     string
+	file    *docFile
 	amnesia bool // it may have lost entries that it acknowledged, and has no new identity yet
 }
 
@@ -85,17 +86,25 @@ func memberID(name string, incarnation int) string {
 
 // loadIdentity reads the node's identity and finds out whether it may have forgotten. It changes nothing, since the node
 // may not start; [identity.opened] does.
-func loadIdentity(fsys vfs.FS, dir string, o *Options) (identity, error) {
+func loadIdentity(o *Options) (identity, error) {
 	boot := o.BootID
 	if boot == "" {
 		boot = vfs.BootID()
 	}
 
-	id := identity{fs: fsys, dir: dir}
-	known, err := loadDoc(fsys, path.Join(dir, identityName), &id)
+	dir := o.ownDir()
+	id := identity{file: newDocFile(o.Engine.FS, dir, identityName)}
+	known, err := id.file.load(&id)
+	if known && id.Group == "" {
+		err = id.file.corrupt("it has the content of another file", nil)
+	}
+	if engine.IsDamage(err) {
+		// The log shows who this node was, see checkIdentity.
+		o.Logger.Warn("the identity of this member is lost", "error", err)
+		return identity{file: id.file}, nil
+	}
 	if err != nil {
-		return id, fmt.Errorf("%w: move the whole directory away and start the node empty, "+
-			"it is let in again under a new identity", err)
+		return id, err
 	}
 
 	if known {
@@ -123,6 +132,28 @@ func (id *identity) forgot() {
 	id.Heir = nil
 }
 
+// forget records that corruption has taken entries or votes from this node. Raft does not run. A node without an
+// identity has promised nothing, or enters as a new incarnation anyway.
+func (n *Node) forget(why string) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	id := &n.id
+	if id.ID == "" {
+		return nil
+	}
+	n.o.Logger.Warn("this member may have lost what it acknowledged: it keeps its log, "+
+		"and neither votes nor leads until it has caught up; check the disk",
+		"group", n.o.Group, "id", id.ID, "why", why)
+
+	id.forgot()
+	id.Group = n.o.Group
+	id.Lost = cmp.Or(id.Lost, why)
+	// The file describes a power cut under asynchronous flush, which older releases understand too.
+	id.BootID = ""
+	id.Flush = engine.AsyncFlush.String()
+	return id.save(false)
+}
+
 // opened notes that the node runs, before it takes part in anything. A node that may have forgotten notes it only once
 // it has its new identity, so that every start until then finds the same state.
 func (id *identity) opened(o *Options) error {
@@ -143,6 +174,7 @@ func (id *identity) become(member string, o *Options) error {
 	id.BootID = boot
 	id.Flush = o.Engine.Flush.String()
 	id.amnesia = false
+	id.Lost = ""
 	return id.save(false)
 }
 
@@ -168,7 +200,7 @@ func (id *identity) distrust() error {
 // save makes the identity durable. clean marks an orderly stop.
 func (id *identity) save(clean bool) error {
 	id.Clean = clean
-	return saveDoc(id.fs, path.Join(id.dir, identityName), id)
+	return id.file.save(id)
 }
 
 // remember decides how a node continues that may have lost acknowledged entries. If any node of the group still has
@@ -185,7 +217,9 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 
 	servers, err := n.recall(mine.LastIndex)
 	if err != nil {
-		return false, err
+		if servers, err = n.learnMembers(others); err != nil {
+			return false, err
+		}
 	}
 
 	// This node is not among others, and counts as reached and as amnesiac.
@@ -193,6 +227,7 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 	reached := 1
 	amnesiac := 1
 	longest := mine.heir()
+	term := mine.Term
 	for _, s := range servers {
 		name := memberName(string(s.ID))
 		if s.Suffrage != raft.Voter {
@@ -204,6 +239,7 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 			continue // this node, or one that does not answer
 		}
 		reached++
+		term = max(term, o.Term)
 		if o.Amnesia || o.Resolved {
 			amnesiac++
 		}
@@ -214,9 +250,8 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 
 	why := fmt.Sprintf("%s stopped without closing, the machine was restarted, "+
 		"and with flushDiskType=ASYNC_FLUSH acked messages may be gone", n.o.SelfID)
-	if n.snaps.lost {
-		why = fmt.Sprintf("the log of %s ends before its newest snapshot: it has lost entries that were on disk",
-			n.o.SelfID)
+	if n.id.Lost != "" {
+		why = fmt.Sprintf("%s may have lost what it acknowledged (%s)", n.o.SelfID, n.id.Lost)
 	}
 
 	majorityIntact := 2*(voters-amnesiac) > voters
@@ -249,10 +284,17 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 		}
 	}
 
-	n.o.Logger.Warn("total power loss: the longest log leads, messages that were only in page caches are lost",
-		"group", n.o.Group, "id", n.id.ID, "longest", longest.Name)
+	what := "total power loss: the longest log leads, messages that were only in page caches are lost"
+	if n.id.Lost != "" {
+		what = "no majority of the group is intact: the longest log leads, messages that no member has are lost"
+	}
+	n.o.Logger.Warn(what, "group", n.o.Group, "id", n.id.ID, "longest", longest.Name)
 	// Raft may be running under an incarnation that no leader has let in.
 	if err := n.stopRaft(); err != nil {
+		return false, err
+	}
+	// The node keeps its identity, and may have lost a vote. No candidate has counted one in a later term than its own.
+	if err := n.votes.abstain(term); err != nil {
 		return false, err
 	}
 
@@ -307,8 +349,31 @@ func (n *Node) recall(last uint64) ([]raft.Server, error) {
 	return c.Servers, nil
 }
 
-// enterAgain takes the next incarnation; the log stays, and the leader repairs it. A member without a vote keeps its
-// identity: no commit has relied on the entries that it has forgotten.
+// learnMembers takes the membership from the newest log of the others, for a node that has lost its own. If all
+// configured peers have lost it, they are the members.
+func (n *Node) learnMembers(others map[string]*peerInfo) ([]raft.Server, error) {
+	var c raft.Configuration
+	if group := found(others); group != nil {
+		for _, m := range group.Servers {
+			c.Servers = append(c.Servers, m.server())
+		}
+	} else {
+		for name := range n.o.Peers {
+			if name != n.o.SelfID && others[name] == nil {
+				return nil, fmt.Errorf("%s has lost the membership of group %s: it waits for %s",
+					n.o.SelfID, n.o.Group, name)
+			}
+		}
+		c = firstMembership(n.o.Peers)
+	}
+
+	n.logs.members.learn(membership{max(n.logs.Start().Index, 1), raft.EncodeConfiguration(c)})
+	n.configured(c, 0)
+	return c.Servers, n.logs.members.save(n.logs)
+}
+
+// enterAgain takes the next incarnation; the log stays, and the leader repairs it. After a power cut a member without a
+// vote keeps its identity: no commit has relied on the entries that it has forgotten.
 func (n *Node) enterAgain(mine peerInfo, group *peerInfo) (bool, error) {
 	next := incarnation(n.id.ID) + 1
 	mute := false
@@ -319,11 +384,21 @@ func (n *Node) enterAgain(mine peerInfo, group *peerInfo) (bool, error) {
 		}
 	}
 
-	if mute && !n.votedIn(mine.LastIndex) {
+	// Corruption may have taken the very entry that gave it a vote.
+	if mute && n.id.Lost == "" && !n.votedIn(mine.LastIndex) {
 		return false, n.become(n.id.ID)
 	}
 	n.setEntering(true)
 	return false, n.become(memberID(n.o.SelfID, next))
+}
+
+// outdated gives this node amnesia, because the group has a later incarnation of it: an older copy of its directory was
+// put back.
+func (n *Node) outdated(later string) error {
+	if err := n.stopRaft(); err != nil {
+		return err
+	}
+	return n.forget("its directory is older than member " + later)
 }
 
 // entering reports whether this node has forgotten and is on its way in again.

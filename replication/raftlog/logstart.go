@@ -23,11 +23,13 @@ type Start struct {
 // next start completes the restart.
 //
 // Indexed is the last entry up to which the index and the memberships are on disk, and the position where it ends.
-// OpenLogStore reads only the frames after it.
+// OpenLogStore reads only the frames after it. Members is the index of the newest membership up to there, by which an
+// older version of the members file is recognised; 0: not known.
 type savedStart struct {
 	Start
-	Pending bool  `json:"pending,omitempty"`
-	Indexed Start `json:"indexed"`
+	Pending bool   `json:"pending,omitempty"`
+	Indexed Start  `json:"indexed"`
+	Members uint64 `json:"members,omitempty"`
 }
 
 // OpenLogStore opens the log in o.Engine.Dir, creating it if there is none.
@@ -43,6 +45,10 @@ func OpenLogStore(ctx context.Context, o LogStoreOptions) (*LogStore, error) {
 		return nil, err
 	}
 
+	if o.lost == nil {
+		o.lost = func(string) error { return nil }
+	}
+
 	s := &LogStore{o: o}
 	e := o.Engine
 	e.Format = FormatRaft
@@ -50,6 +56,9 @@ func OpenLogStore(ctx context.Context, o LogStoreOptions) (*LogStore, error) {
 	e.Hidden = true
 	e.SyncAside = true
 	e.AckMarks = append(e.AckMarks, &s.commitPos)
+	e.Dropping = func(d engine.Dropped) error {
+		return o.lost(fmt.Sprintf("the log reached %d and is truncated at %d: %v", d.To, d.From, d.Reason))
+	}
 	var err error
 	if s.engine, err = engine.Open(ctx, e); err != nil {
 		return nil, refill(err)
@@ -85,12 +94,15 @@ func (s *LogStore) open(ctx context.Context) error {
 
 	s.side = newSidecar(fsys, dir, s.engine.Options().SegmentBytes)
 	s.side.frames = s.frames
-	name := path.Join(s.dir, startName)
-	if _, err := loadDoc(fsys, name, &s.saved); err != nil {
+	if err := s.loadStart(); err != nil {
 		return err
 	}
 
 	s.hold = s.engine.Hold(s.engine.Min())
+	// A log that has entries after the pending start was restarted long ago: this is an older version of the file.
+	begin := s.engine.Begin()
+	restarted := begin >= s.saved.Pos && s.engine.Written() > begin
+	s.saved.Pending = s.saved.Pending && !restarted
 	if s.saved.Pending {
 		// A crash has interrupted a Restart.
 		s.o.Logger.Warn("the log now begins after its snapshot", "index", s.saved.Index)
@@ -114,18 +126,51 @@ func (s *LogStore) open(ctx context.Context) error {
 	return s.members.load(s)
 }
 
+// loadStart reads the start file and the members file. The frames have what either has lost.
+func (s *LogStore) loadStart() error {
+	s.startFile = newDocFile(s.engine.Options().FS, s.dir, startName)
+	if _, err := s.startFile.load(&s.saved); engine.IsDamage(err) {
+		s.o.Logger.Warn("the start of the log is read from its frames", "error", err)
+		s.saved = savedStart{}
+	} else if err != nil {
+		return err
+	}
+
+	complete, err := s.members.loadFile(s)
+	if err != nil {
+		return err
+	}
+	indexed, written := s.saved.Indexed.Pos, s.engine.Written()
+	if indexed > written {
+		if err := s.o.lost(fmt.Sprintf("the log was on disk up to %d and ends at %d", indexed, written)); err != nil {
+			return err
+		}
+	} else if complete {
+		return nil
+	}
+	return s.save(func(x *savedStart) {
+		x.Indexed = Start{}
+		x.Members = 0
+	})
+}
+
 // find builds the index of the log: from the index files where they match the log, and else from the frames. It then
 // cuts everything after the last frame. A blank alone is no part of the log, because the next frame may be placed
 // before the blank's end.
 func (s *LogStore) find(ctx context.Context) error {
 	written := s.engine.Written()
 	seg := s.engine.Options().SegmentBytes
-	pos := max(s.engine.Min(), s.saved.Pos)
-	start := s.saved.Start
-	start.Pos = pos
+	pos := max(s.engine.Begin(), min(s.saved.Pos, written))
+	start := Start{Pos: pos} // with index 0 it is not known, see [SnapshotStore.locate]
+	if s.saved.Pos == pos {
+		start = s.saved.Start
+	}
 
 	// The first frame, if there is one, is more recent than the saved start: retention may have moved on since.
 	h, err := s.headerAt(pos, written)
+	if err == nil && h == nil {
+		h, err = s.headerAt(pos-pos%seg+seg, written) // after a blank
+	}
 	if err != nil {
 		return err
 	}
@@ -145,8 +190,8 @@ func (s *LogStore) find(ctx context.Context) error {
 
 	// The saved mark spares reading the entries before it, but only if the index file and the log both agree with it.
 	x := s.saved.Indexed
-	if x.Index > start.Index && x.Pos <= written {
-		s.side.adopt(start.Pos, x)
+	if h != nil && x.Index > start.Index && x.Pos <= written {
+		s.side.adopt(h.Pos, x)
 		e, _, err := s.side.at(x.Index)
 		indexed := err == nil && e.end() == x.Pos && e.term == x.Term
 		if indexed && s.hasFrame(x.Index, e, written) {
@@ -381,8 +426,10 @@ func (s *LogStore) saveIndex(index uint64) error {
 	if err := errors.Join(s.members.save(s), s.side.sync()); err != nil {
 		return err
 	}
+	_, members, _ := s.members.asOf(index) // 0 if none is known
 	return s.save(func(x *savedStart) {
 		x.Indexed = Start{index, e.term, e.end()}
+		x.Members = members
 	})
 }
 
@@ -396,6 +443,7 @@ func (s *LogStore) unindex(end Start) error {
 	}
 	return s.save(func(x *savedStart) {
 		x.Indexed = end
+		x.Members = 0
 	})
 }
 
@@ -405,8 +453,7 @@ func (s *LogStore) save(change func(*savedStart)) error {
 	defer s.saving.Unlock()
 	x := s.saved
 	change(&x)
-	name := path.Join(s.dir, startName)
-	if err := saveDoc(s.engine.Options().FS, name, x); err != nil {
+	if err := s.startFile.save(x); err != nil {
 		return err
 	}
 	s.saved = x
@@ -417,13 +464,20 @@ func (s *LogStore) save(change func(*savedStart)) error {
 // dropped, as by retention; the rest is kept in rmq/broken. If a crash interrupts it, the next OpenLogStore
 // completes it.
 func (s *LogStore) Restart(ctx context.Context, snaps *SnapshotStore) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
 	start, err := snaps.staged()
 	if err != nil {
 		return err
 	}
+	if err := s.restartAt(ctx, start); err != nil {
+		return err
+	}
+	return snaps.adopt()
+}
+
+// restartAt is restart, which the next OpenLogStore completes after a crash.
+func (s *LogStore) restartAt(ctx context.Context, start Start) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
 	pending := func(x *savedStart) {
 		*x = savedStart{Start: start, Pending: true}
@@ -431,10 +485,7 @@ func (s *LogStore) Restart(ctx context.Context, snaps *SnapshotStore) error {
 	if err := s.save(pending); err != nil {
 		return err
 	}
-	if err := s.restart(ctx, start); err != nil {
-		return err
-	}
-	return snaps.adopt()
+	return s.restart(ctx, start)
 }
 
 // restart empties the log and its index, so that both begin after start, and clears Pending.

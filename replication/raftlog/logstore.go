@@ -24,6 +24,9 @@ type LogStoreOptions struct {
 	Logger *slog.Logger // nil: silent
 
 	gates *gates
+	// lost is called when the opening finds that the log has lost entries that it may have acknowledged, before the
+	// evidence is gone. An error ends the opening. nil: nothing is called.
+	lost func(why string) error
 }
 
 // LogStore is the raft log over the segments of an [engine.Store]: it implements raft.LogStore and
@@ -68,8 +71,9 @@ type LogStore struct {
 	start       atomic.Pointer[Start]
 	members     memberLog
 
-	saving sync.Mutex // over the file of saved
-	saved  savedStart
+	saving    sync.Mutex // over saved
+	saved     savedStart
+	startFile *docFile
 }
 
 var (

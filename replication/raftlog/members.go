@@ -1,11 +1,8 @@
 package raftlog
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"path"
 	"slices"
 	"sort"
 	"sync"
@@ -13,13 +10,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/engine"
-	"rmq/internal/vfs"
 )
 
 // memberLog has the memberships with their first index, even after retention has removed their entries from the
 // log. A snapshot at the start of the log needs the membership at that place. The file is
 // rmq/raft/members, written before retention may go on.
 type memberLog struct {
+	file *docFile
+
 	mu    sync.Mutex
 	list  []membership // by index
 	saved int          // how many of them the file has; -1: it has others
@@ -42,19 +40,37 @@ func (m *memberLog) found(kind FrameType, index uint64) {
 	}
 }
 
-// load reads the file, and the entries found in the log.
-func (m *memberLog) load(s *LogStore) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-
-	name := path.Join(s.dir, membersName)
-	if _, err := loadDoc(s.engine.Options().FS, name, &m.list); err != nil {
-		return err
+// loadFile reads the file, and reports whether it has the memberships that the start file relies on. If not, they have
+// to be found in the log.
+func (m *memberLog) loadFile(s *LogStore) (complete bool, err error) {
+	m.file = newDocFile(s.engine.Options().FS, s.dir, membersName)
+	_, err = m.file.load(&m.list)
+	if engine.IsDamage(err) {
+		m.list = nil
+	} else if err != nil {
+		return false, err
 	}
+
+	x := s.saved
+	stale := len(m.list) == 0 && x.Indexed.Index > 0 || x.Members > 0 && m.at(x.Members) == nil
+	if err == nil && !stale {
+		return true, nil
+	}
+	s.o.Logger.Warn("the file of memberships is corrupt, missing or out of date: it is rebuilt from log and snapshots",
+		"path", m.file.name, "error", err)
+	return false, nil
+}
+
+// load replaces the memberships that the file does not cover by the entries found in the log. No other goroutine has m
+// yet.
+func (m *memberLog) load(s *LogStore) error {
+	m.saved = len(m.list)
 	m.list = slices.DeleteFunc(m.list, func(c membership) bool {
 		return c.Index >= m.from
 	})
-	m.saved = len(m.list)
+	if len(m.list) < m.saved {
+		m.saved = -1
+	}
 
 	for _, index := range m.looks {
 		var l raft.Log
@@ -82,6 +98,43 @@ func (m *memberLog) add(c membership) {
 		return
 	}
 	m.list = slices.Insert(m.list, i, c)
+}
+
+// learn records a membership that comes from a snapshot or from another member.
+func (m *memberLog) learn(c membership) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.add(c)
+}
+
+// at returns the membership of the entry index, nil if it has none.
+func (m *memberLog) at(index uint64) []byte {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, c := range slices.Backward(m.list) {
+		if c.Index == index {
+			return c.Data
+		}
+		if c.Index < index {
+			break
+		}
+	}
+	return nil
+}
+
+// atStart returns the membership for a snapshot of the start of the log, and its index. If that one was lost, the
+// oldest that is known stands in for it. The log that follows the snapshot corrects it.
+func (m *memberLog) atStart(start uint64) (c raft.Configuration, at uint64) {
+	c, at, err := m.asOf(start)
+	if err == nil {
+		return c, at
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.list) > 0 {
+		c = raft.DecodeConfiguration(m.list[0].Data)
+	}
+	return c, start
 }
 
 // note records an entry that has just been stored, if it is a membership.
@@ -212,44 +265,10 @@ func (m *memberLog) save(s *LogStore) error {
 	}
 
 	list := m.list[old:]
-	name := path.Join(s.dir, membersName)
-	if err := saveDoc(s.engine.Options().FS, name, list); err != nil {
+	if err := m.file.save(list); err != nil {
 		return err
 	}
 	m.list = slices.Clone(list)
 	m.saved = len(list)
 	return nil
-}
-
-// saveDoc replaces a file with v, so that a crash leaves the old or the new one. The file is a line with the CRC-32
-// of the rest in eight hexadecimal digits, followed by JSON.
-func saveDoc(fsys vfs.FS, name string, v any) error {
-	body, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return vfs.ReplaceFile(fsys, name, vfs.Seal(body))
-}
-
-// loadDoc reads what saveDoc wrote; false if there is none.
-func loadDoc(fsys vfs.FS, name string, v any) (bool, error) {
-	b, err := vfs.ReadFile(fsys, name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	body, ok := vfs.Unseal(b)
-	if !ok {
-		return false, &engine.CorruptionError{Path: name, What: "its checksum does not match"}
-	}
-	if err := json.Unmarshal(body, v); err != nil {
-		return false, &engine.CorruptionError{
-			Path: name,
-			What: "it does not parse",
-			Err:  err,
-		}
-	}
-	return true, nil
 }

@@ -54,6 +54,18 @@ func memberOf(s raft.Server) member {
 	}
 }
 
+func (m member) server() raft.Server {
+	s := raft.Server{
+		ID:       raft.ServerID(m.ID),
+		Address:  raft.ServerAddress(m.Addr),
+		Suffrage: raft.Nonvoter,
+	}
+	if m.Voter {
+		s.Suffrage = raft.Voter
+	}
+	return s
+}
+
 // join is the request that a leader let a node in.
 type join struct{ ID, Addr string }
 
@@ -184,7 +196,9 @@ func (n *Node) admit(ctx context.Context) error {
 		if done {
 			n.poke()
 			n.correctName(ctx)
-			return nil
+			if !n.forgetful() {
+				return nil
+			}
 		}
 		if err != nil {
 			n.setWhy(err.Error())
@@ -194,32 +208,33 @@ func (n *Node) admit(ctx context.Context) error {
 	return nil
 }
 
-// correctName asks to be let in whenever the leader lists an earlier incarnation of this node, until ctx ends.
+// correctName asks to be let in whenever the leader lists another incarnation of this node. It returns when ctx ends,
+// or when the node has found its own identity out of date.
 //
 // An operator always adds the first incarnation. A node that was removed and added again may have a later one, and may
 // never have received its removal. It then counts itself a member and waits, while it refuses the leader's calls.
 func (n *Node) correctName(ctx context.Context) {
-	for {
+	for !n.forgetful() {
 		select {
 		case <-ctx.Done():
 			return
 		case <-n.net.misnamed:
 		}
 		mine, err := n.look()
-		if err == nil && mine.Leader == "" && listsEarlier(n.askAll(mine), mine.ID) {
+		if err == nil && mine.Leader == "" && listsOther(n.askAll(mine), mine.ID) {
 			_, _ = n.askIn(mine) // after a failure the leader's next call starts another try
 		}
 		run.Sleep(ctx, admitPause, nil)
 	}
 }
 
-// listsEarlier reports whether a leader among others has an earlier incarnation of id as a member.
-func listsEarlier(others map[string]*peerInfo, id string) bool {
-	earlier := func(m member) bool {
-		return memberName(m.ID) == memberName(id) && incarnation(m.ID) < incarnation(id)
+// listsOther reports whether a leader among others has another incarnation of id as a member.
+func listsOther(others map[string]*peerInfo, id string) bool {
+	other := func(m member) bool {
+		return memberName(m.ID) == memberName(id) && m.ID != id
 	}
 	for _, s := range others {
-		if s.Leader == s.ID && slices.ContainsFunc(s.Servers, earlier) {
+		if s.Leader == s.ID && slices.ContainsFunc(s.Servers, other) {
 			return true
 		}
 	}
@@ -332,6 +347,12 @@ func (n *Node) askIn(mine peerInfo) (bool, error) {
 		if s.Leader == "" || s.Leader != s.ID {
 			continue
 		}
+		for _, m := range s.Servers {
+			if memberName(m.ID) == n.o.SelfID && incarnation(m.ID) > incarnation(n.id.ID) {
+				return false, n.outdated(m.ID)
+			}
+		}
+
 		var ok struct{}
 		p := n.net.peer(raft.ServerID(s.ID), raft.ServerAddress(s.Addr))
 		request := join{n.id.ID, mine.Addr}
@@ -561,7 +582,7 @@ func (n *Node) letIn(j join) error {
 			return nil
 		}
 		if incarnation(string(s.ID)) > incarnation(j.ID) {
-			return fmt.Errorf("%s is older than member %s: an older copy of its directory was put back; empty it",
+			return fmt.Errorf("%s is older than member %s: an older copy of its directory was put back",
 				j.ID, s.ID)
 		}
 		if s.Suffrage == raft.Voter {

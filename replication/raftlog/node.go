@@ -9,7 +9,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
-	"path"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -248,6 +247,8 @@ type Node struct {
 	committed atomic.Int64             // end of the last committed frame
 	storing   atomic.Int64             // see timedLog
 
+	checking sync.Mutex // held by CheckFiles, so that the files are not closed meanwhile
+
 	closed sync.Once
 	err    error
 }
@@ -285,6 +286,9 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 		agreed:  map[raft.ServerID]uint64{},
 	}
 	n.metaID.Store(rand.Uint64()) // so that ids of two runs do not meet
+	if err := n.identify(); err != nil {
+		return nil, err
+	}
 	if err := n.openStores(ctx); err != nil {
 		return nil, err
 	}
@@ -306,72 +310,6 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 	n.group.Go("pace", n.pace)
 	n.group.Go("lookout", n.lookout)
 	return n, nil
-}
-
-// dir returns the directory of the node's files.
-func (o *Options) dir() string {
-	return path.Join(o.Engine.Dir, "raft-"+o.SelfID)
-}
-
-// openStores opens the log, the vote and the snapshots of this node, and loads the newest snapshot.
-func (n *Node) openStores(ctx context.Context) (err error) {
-	e := n.o.Engine
-	e.Dir = n.o.dir()
-	e.CommitLogDir = ""
-	e.QueueDir = ""
-	e.IndexDir = ""
-	own := path.Join(e.Dir, "rmq", "raft")
-
-	// The documents in the log may contain passwords, so other users of the machine must not read the directory.
-	if err := e.FS.MkdirAll(own, 0o700); err != nil {
-		return err
-	}
-
-	if err := refuseDiffering(e.FS, own); err != nil {
-		return err
-	}
-	if n.id, err = loadIdentity(e.FS, own, &n.o); err != nil {
-		return err
-	}
-
-	logOptions := LogStoreOptions{
-		Engine: e,
-		Logger: n.o.Logger,
-		gates:  n.o.gates,
-	}
-	if n.logs, err = OpenLogStore(ctx, logOptions); err != nil {
-		return err
-	}
-	n.Store = n.logs.Engine()
-	if n.votes, err = OpenStable(e.FS, own); err != nil {
-		return errors.Join(err, n.logs.Close())
-	}
-	n.votes.gates = n.o.gates
-	if n.snaps, err = OpenSnapshots(e.FS, own, n.logs); err != nil {
-		return errors.Join(err, n.votes.Close(), n.logs.Close())
-	}
-
-	// A log that ends before a snapshot of its own has lost entries that it had acknowledged.
-	if n.id.ID != "" && n.snaps.lost {
-		n.id.forgot()
-	}
-	n.resolved.Store(n.id.Resolved)
-	n.gap.Store(n.id.Resolved)
-	n.heir.Store(n.id.Heir)
-
-	n.fsm = newFSM(n)
-	b, err := n.snaps.Newest()
-	if err == nil && b != nil {
-		err = n.fsm.load(b)
-	}
-	if err != nil {
-		return errors.Join(err, n.votes.Close(), n.logs.Close())
-	}
-	return nil
-}
-
-func (n *Node) closeStores() error {
-	return errors.Join(n.votes.Close(), n.logs.Close())
 }
 
 // listen starts the network.
@@ -604,7 +542,10 @@ func (n *Node) close() error {
 	n.prop.stop()
 	n.group.Cancel()
 	err := n.stopRaft()
-	err = errors.Join(err, n.net.close(), n.group.Wait(), n.votes.Close())
+	err = errors.Join(err, n.net.close(), n.group.Wait())
+	n.checking.Lock()
+	defer n.checking.Unlock()
+	err = errors.Join(err, n.votes.Close())
 
 	// The identity is marked as closed in order only if nothing has failed, so that the whole log is on disk.
 	poisoned := n.Refusal()

@@ -47,6 +47,9 @@ func OpenSeed(ctx context.Context, o Options, from int64) (*Seed, error) {
 		return nil, err
 	}
 	n := &Node{o: o}
+	if err := n.identify(); err != nil {
+		return nil, err
+	}
 	if err := n.openStores(ctx); err != nil {
 		return nil, err
 	}

@@ -270,8 +270,7 @@ func (s *sidecar) open(g *sideSegment) error {
 	}
 
 	var head [sideHead]byte
-	_, err = f.ReadAt(head[:], 0)
-	if err != nil && !errors.Is(err, io.EOF) {
+	if _, err := f.ReadAt(head[:], 0); ignoreLoss(err) != nil {
 		return errors.Join(err, f.Close())
 	}
 	base := binary.BigEndian.Uint64(head[16:])
@@ -281,41 +280,119 @@ func (s *sidecar) open(g *sideSegment) error {
 		return nil
 	}
 
-	if base, err = s.remake(g.start, f); err != nil {
-		return errors.Join(err, f.Close())
+	if err := f.Close(); err != nil {
+		return err
 	}
-	g.f = f
-	g.base = base
-	return nil
+	_, err = s.remake(g)
+	return err
 }
 
-// remake writes the file of a segment again, from its frames, and returns its first index. It needs the locks of open.
-func (s *sidecar) remake(start int64, f vfs.File) (base uint64, err error) {
+// remake replaces the file of g by one made from its frames, and returns its content. It needs the locks of open.
+func (s *sidecar) remake(g *sideSegment) ([]byte, error) {
 	var b []byte
-	err = s.frames(start, func(index uint64, e entry) bool {
+	var base uint64
+	err := s.frames(g.start, func(index uint64, e entry) bool {
 		if b == nil {
 			base = index
-			b = s.head(start, index)
+			b = s.head(g.start, index)
 		}
 		if index <= s.filed {
-			b = appendEntry(b, start, index, e)
+			b = appendEntry(b, g.start, index, e)
 		}
 		return index < s.filed
 	})
-	if b == nil {
-		return 0, errors.Join(fmt.Errorf("%s: %w", s.name(start), errSidecar), err)
+	name := s.name(g.start)
+	if err != nil || b == nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w", name, errSidecar), err)
 	}
 
-	// Entries after a damaged frame cannot be rebuilt, and stay in the file as they were.
-	if _, err = f.WriteAt(b, 0); err == nil {
-		err = f.SyncData()
+	// A new file, because the old one may have lost its name, or have a page that can be neither read nor written.
+	if err := replaceFile(s.fs, name, b); err != nil {
+		return nil, err
 	}
-	return base, err
+	f, err := s.fs.OpenFile(name, os.O_RDWR, 0)
+	if err != nil {
+		return nil, err
+	}
+	if g.f != nil {
+		_ = g.f.Close() // it has no name any more; sync passes over a closed file
+	}
+	g.f = f
+	g.base = base
+	return b, nil
+}
+
+// check verifies the files of all segments on the disk, rebuilds those that are corrupt, and returns their names.
+func (s *sidecar) check() (repaired []string, err error) {
+	s.mu.RLock()
+	segs := slices.Clone(s.segs)
+	s.mu.RUnlock()
+
+	for _, g := range segs {
+		// The first look takes no lock, so that appends do not wait for it. They may make the file look short.
+		b, failed := readUncached(s.fs, s.name(g.start))
+		rebuilt := false
+		if failed == nil {
+			rebuilt, failed = s.checkFile(g, b)
+		}
+		if rebuilt {
+			repaired = append(repaired, s.name(g.start))
+		}
+		err = errors.Join(err, failed)
+	}
+	return repaired, err
+}
+
+// checkFile rebuilds the file of g, which had the content b a moment ago, unless it has all its entries.
+func (s *sidecar) checkFile(g *sideSegment, b []byte) (rebuilt bool, err error) {
+	end := s.validUpto(g.start, b)
+
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	i := slices.Index(s.segs, g)
+	if i < 0 {
+		return false, nil // removed meanwhile
+	}
+	next, err := s.first(i + 1)
+	next = min(next, s.filed+1)
+	if err != nil || end >= next {
+		return false, err
+	}
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if b, err = readUncached(s.fs, s.name(g.start)); err != nil || s.validUpto(g.start, b) >= next {
+		return false, err
+	}
+	_, err = s.remake(g)
+	return err == nil, err
+}
+
+// validUpto returns the index of the first entry that is corrupt or missing in b, the file of the segment at start. It
+// returns 0 if the header is.
+func (s *sidecar) validUpto(start int64, b []byte) uint64 {
+	if len(b) < sideHead {
+		return 0
+	}
+	index := binary.BigEndian.Uint64(b[16:])
+	if string(b[:sideHead]) != string(s.head(start, index)) {
+		return 0
+	}
+	for b = b[sideHead:]; len(b) >= sideEntry; b = b[sideEntry:] {
+		if _, ok := parseEntry(b, start, index); !ok {
+			break
+		}
+		index++
+	}
+	return index
 }
 
 // create makes an empty file for the segment at start, whose first index is base. Called with mu held.
 func (s *sidecar) create(start int64, base uint64) (*sideSegment, error) {
 	f, err := s.fs.OpenFile(s.name(start), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	if errors.Is(err, fs.ErrNotExist) && s.fs.MkdirAll(s.dir, 0o755) == nil { // the directory was deleted
+		f, err = s.fs.OpenFile(s.name(start), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -397,22 +474,23 @@ func (s *sidecar) atLocked(index uint64) (e entry, found bool, err error) {
 	g := s.segs[i]
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for again := false; ; again = true {
-		var b [sideEntry]byte
-		_, err := g.f.ReadAt(b[:], g.place(index))
-		if err != nil && !errors.Is(err, io.EOF) {
-			return e, true, err
-		}
-		if e, ok := parseEntry(b[:], g.start, index); ok {
-			return e, true, nil
-		}
-		if again {
-			return e, true, fmt.Errorf("%s, index %d: %w", s.name(g.start), index, errSidecar)
-		}
-		if _, err := s.remake(g.start, g.f); err != nil {
-			return e, true, err
-		}
+	var b [sideEntry]byte
+	if _, err := g.f.ReadAt(b[:], g.place(index)); ignoreLoss(err) != nil {
+		return e, true, err
 	}
+	if e, ok := parseEntry(b[:], g.start, index); ok {
+		return e, true, nil
+	}
+
+	file, err := s.remake(g)
+	if err != nil {
+		return e, true, err
+	}
+	if index < g.base || g.place(index) >= int64(len(file)) {
+		return e, true, fmt.Errorf("%s, index %d: %w", s.name(g.start), index, errSidecar)
+	}
+	e, _ = parseEntry(file[g.place(index):], g.start, index) // it was encoded just now
+	return e, true, nil
 }
 
 // first opens the file of a segment and returns its first index. For the segment after the newest it returns the index
@@ -614,7 +692,7 @@ func (s *sidecar) loadFile(g *sideSegment, pos, end int64, visit func(index uint
 	buf := make([]byte, 64<<10*sideEntry)
 	n, err := g.f.ReadAt(buf[:sideHead], 0)
 	if string(buf[:n]) != string(s.head(g.start, g.base)) {
-		return ignoreEOF(err)
+		return ignoreLoss(err)
 	}
 
 	for {
@@ -622,7 +700,7 @@ func (s *sidecar) loadFile(g *sideSegment, pos, end int64, visit func(index uint
 		for b := buf[:n]; len(b) >= sideEntry; b = b[sideEntry:] {
 			e, ok := parseEntry(b, g.start, s.last+1)
 			if !ok || e.pos != pos || e.end() > end {
-				return ignoreEOF(err)
+				return ignoreLoss(err)
 			}
 			if len(s.mem) >= sideMemory {
 				s.mem = append(make([]entry, 0, sideMemory), s.mem[sideMemory/2:]...)
@@ -635,13 +713,14 @@ func (s *sidecar) loadFile(g *sideSegment, pos, end int64, visit func(index uint
 			visit(s.last, e)
 		}
 		if err != nil {
-			return ignoreEOF(err)
+			return ignoreLoss(err)
 		}
 	}
 }
 
-func ignoreEOF(err error) error {
-	if errors.Is(err, io.EOF) {
+// ignoreLoss drops the error of a read that found no bytes, or that the disk failed: the frames have the entries.
+func ignoreLoss(err error) error {
+	if errors.Is(err, io.EOF) || errors.Is(err, vfs.ErrIO) {
 		return nil
 	}
 	return err

@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -35,8 +36,8 @@ type SnapshotStore struct {
 
 	mu     sync.Mutex
 	list   []*snapshot // newest first
+	ahead  *snapshot   // the newest that compare has removed; it has the documents while the list is empty
 	latest Start       // of the one staged last
-	lost   bool        // the log lacked the entry of the newest one when it was opened
 }
 
 // snapshot is one file.
@@ -48,6 +49,8 @@ type snapshot struct {
 	Data        []byte `json:"data"`   // an envelope
 	// Staged marks a snapshot that a leader has sent, while the log must not begin after it yet.
 	Staged bool `json:"staged,omitempty"`
+
+	file *docFile
 }
 
 // envelope is the data of a snapshot on the wire.
@@ -66,7 +69,8 @@ const (
 	snapshotWait = 10 * time.Second // for the queues
 )
 
-// OpenSnapshots opens the snapshots in dir, the node's rmq/raft. It skips those that cannot be read.
+// OpenSnapshots opens the snapshots in dir, the node's rmq/raft. It removes those that are corrupt: the
+// log has what they had.
 func OpenSnapshots(fsys vfs.FS, dir string, log *LogStore) (*SnapshotStore, error) {
 	s := &SnapshotStore{
 		fs:  fsys,
@@ -88,24 +92,59 @@ func OpenSnapshots(fsys vfs.FS, dir string, log *LogStore) (*SnapshotStore, erro
 		if strings.HasSuffix(f.Name(), ".tmp") {
 			continue
 		}
-		x := &snapshot{}
-		name := path.Join(s.dir, f.Name())
-		if _, err := loadDoc(fsys, name, x); err != nil {
-			log.o.Logger.Warn("a damaged snapshot is skipped", "file", f.Name(), "error", err)
-			continue
+		if err := s.load(f.Name()); err != nil {
+			return nil, err
 		}
-		s.list = append(s.list, x)
 	}
 	slices.SortFunc(s.list, func(a, b *snapshot) int {
 		return int(int64(b.Index - a.Index))
 	})
 
+	if err := s.locate(); err != nil {
+		return nil, err
+	}
 	// Commit first: adopt would take a queue whose messages are hidden for one whose messages have expired.
 	s.commit()
 	if err := s.adopt(); err != nil {
 		return nil, err
 	}
 	return s, s.compare()
+}
+
+// load adds the snapshot in a file to the list.
+func (s *SnapshotStore) load(name string) error {
+	x := &snapshot{file: newDocFile(s.fs, s.dir, name)}
+	_, err := x.file.load(x)
+	if err == nil && (x.id() != name || len(x.Config) == 0) {
+		err = x.file.corrupt("it has the content of another file", nil)
+	}
+	if engine.IsDamage(err) {
+		s.log.o.Logger.Warn("a corrupt snapshot is removed, the next one replaces it", "error", err)
+		return x.file.remove()
+	}
+	if err == nil {
+		s.list = append(s.list, x)
+	}
+	return err
+}
+
+// locate finds the start of an empty log for which the start file has none: a snapshot that ends there has it. Without
+// one the log begins again at 0, and the leader fills it.
+func (s *SnapshotStore) locate() error {
+	start := s.log.Start()
+	if _, last := s.log.side.bounds(); last > 0 || start.Pos == 0 {
+		return nil
+	}
+	for _, x := range s.list {
+		var e envelope
+		if json.Unmarshal(x.Data, &e) == nil && e.Pos == start.Pos {
+			return s.log.restartAt(context.Background(), Start{x.Index, x.Term, e.Pos})
+		}
+	}
+	if err := s.log.o.lost(fmt.Sprintf("the log has lost all its entries before %d", start.Pos)); err != nil {
+		return err
+	}
+	return s.log.restartAt(context.Background(), Start{})
 }
 
 // commit shows readers the entries up to the newest snapshot that the log has. They are committed, and the library
@@ -151,31 +190,45 @@ func (s *SnapshotStore) adopt() error {
 	return s.log.engine.AdoptQueueOffsets(list)
 }
 
-// compare skips snapshots of entries that the log does not have: the library would count on from them, and could store
-// nothing. If such a snapshot is this node's own, the log was on disk up to there, so it has lost something.
+// compare removes snapshots of entries that the log does not have: the library would count on from them, and could store
+// nothing. If such a snapshot is this node's own, the log was on disk up to there, so it has lost something. The others
+// restore memberships that the members file has lost.
 func (s *SnapshotStore) compare() error {
 	_, last := s.log.side.bounds()
-	var kept []*snapshot
-	for _, x := range s.list {
-		if x.Index <= last {
-			kept = append(kept, x)
-			continue
-		}
-		s.log.o.Logger.Warn("a snapshot is skipped: the log ends before it",
+	for len(s.list) > 0 && s.list[0].Index > last {
+		x := s.list[0]
+		s.log.o.Logger.Warn("a snapshot is removed: the log ends before it",
 			"last", last, "snapshot", x.Index, "sent by a leader", x.Staged)
-		s.lost = s.lost || !x.Staged
-	}
-
-	start := s.log.Start()
-	if len(kept) == 0 && len(s.list) > 0 && start.Index > 0 {
-		x, err := s.logStart(start)
-		if err != nil {
+		if !x.Staged {
+			why := fmt.Sprintf("the log ends with entry %d, before its snapshot of entry %d", last, x.Index)
+			if err := s.log.o.lost(why); err != nil {
+				return err
+			}
+		}
+		if err := errors.Join(x.file.remove(), s.fs.SyncDir(s.dir)); err != nil {
 			return err
 		}
-		kept = append(kept, x)
+		s.list = s.list[1:]
+		s.ahead = cmp.Or(s.ahead, x)
 	}
-	s.list = kept
+
+	for _, x := range s.list {
+		s.log.members.learn(membership{x.ConfigIndex, x.Config})
+	}
 	return nil
+}
+
+// check writes the files again that the disk does not have as they were written, and returns their names.
+func (s *SnapshotStore) check() (repaired []string, err error) {
+	s.mu.Lock()
+	list := slices.Clone(s.list)
+	s.mu.Unlock()
+	for _, x := range list {
+		names, failed := x.file.check()
+		repaired = append(repaired, names...)
+		err = errors.Join(err, failed)
+	}
+	return repaired, err
 }
 
 func (x *snapshot) id() string {
@@ -201,27 +254,32 @@ func (s *SnapshotStore) Serve(members bool) {
 
 // shown returns the snapshots for List.
 func (s *SnapshotStore) shown() ([]*snapshot, error) {
-	if s.serve.Load() {
-		if start := s.log.Start(); start.Index > 0 {
-			x, err := s.logStart(start)
-			return []*snapshot{x}, err
-		}
-	}
+	start := s.log.Start()
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Clone(s.list), nil
+	list := slices.Clone(s.list)
+	s.mu.Unlock()
+
+	// The library reads all entries after its snapshot. If the newest was lost, retention may have removed some.
+	list = slices.DeleteFunc(list, func(x *snapshot) bool {
+		return x.Index < start.Index
+	})
+	if start.Index > 0 && (s.serve.Load() || len(list) == 0) {
+		x, err := s.logStart(start)
+		return []*snapshot{x}, err
+	}
+	return list, nil
 }
 
 // logStart makes a snapshot for the start of the log. The state machine's part is the newest there is: it keeps the
 // newest version of each document, which may be ahead of the log.
 func (s *SnapshotStore) logStart(start Start) (*snapshot, error) {
-	c, at, err := s.log.members.asOf(start.Index)
-	if err != nil {
-		return nil, err
-	}
+	c, at := s.log.members.atStart(start.Index)
 	body, err := s.Newest()
 	if err != nil {
 		return nil, err
+	}
+	if body == nil {
+		body = []byte("{}")
 	}
 	data, err := s.envelope(start.Pos, body)
 	return &snapshot{
@@ -287,11 +345,15 @@ func (s *SnapshotStore) Newest() ([]byte, error) {
 func (s *SnapshotStore) newest() (e envelope, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.list) == 0 {
+	x := s.ahead
+	if len(s.list) > 0 {
+		x = s.list[0]
+	}
+	if x == nil {
 		return e, nil
 	}
-	if err := json.Unmarshal(s.list[0].Data, &e); err != nil {
-		return e, fmt.Errorf("snapshot %s: %w", s.list[0].id(), err)
+	if err := json.Unmarshal(x.Data, &e); err != nil {
+		return e, fmt.Errorf("snapshot %s: %w", x.id(), err)
 	}
 	return e, nil
 }
@@ -322,11 +384,8 @@ func (s *SnapshotStore) Stage(index, term uint64, c raft.Configuration, configIn
 	s.mu.Lock()
 	s.latest = Start{index, term, e.Pos}
 	s.mu.Unlock()
-	m := &s.log.members
-	m.mu.Lock()
-	m.add(membership{configIndex, raft.EncodeConfiguration(c)})
-	m.mu.Unlock()
-	return m.save(s.log)
+	s.log.members.learn(membership{configIndex, staged.Config})
+	return s.log.members.save(s.log)
 }
 
 // staged returns where the log goes on after the snapshot that was staged last.
@@ -343,8 +402,8 @@ func (s *SnapshotStore) staged() (Start, error) {
 func (s *SnapshotStore) publish(x *snapshot) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	name := path.Join(s.dir, x.id())
-	if err := saveDoc(s.fs, name, x); err != nil {
+	x.file = newDocFile(s.fs, s.dir, x.id())
+	if err := x.file.save(x); err != nil {
 		return err
 	}
 	s.list = slices.DeleteFunc(s.list, func(o *snapshot) bool {
@@ -353,7 +412,7 @@ func (s *SnapshotStore) publish(x *snapshot) error {
 	s.list = slices.Insert(s.list, 0, x)
 	for len(s.list) > snapshotKept {
 		old := s.list[len(s.list)-1]
-		if err := s.fs.Remove(path.Join(s.dir, old.id())); err != nil {
+		if err := old.file.remove(); err != nil {
 			return err
 		}
 		s.list = s.list[:len(s.list)-1]

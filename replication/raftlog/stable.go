@@ -1,13 +1,15 @@
 package raftlog
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
+	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -42,7 +44,10 @@ type StableStore struct {
 	steady sync.RWMutex // held for reading while the term must not change, see [StableStore.within]
 
 	mu     sync.Mutex // held over its I/O: a vote waits for the disk
+	fs     vfs.FS
+	name   string
 	f      vfs.File
+	image  [2 * voteSlotBytes]byte // what the file has
 	rec    voteRecord
 	known  atomic.Uint64 // the term of rec, for callers that must not wait for the disk
 	ahead  atomic.Bool   // rec has a term that the disk does not have
@@ -70,58 +75,101 @@ const (
 // errKeyNotFound has the text by which the library recognises it.
 var errKeyNotFound = errors.New("not found")
 
-// OpenStable opens or creates the vote file in dir, which must exist. A file of which no slot can be
-// read is an [engine.CorruptionError]: a node that has forgotten its votes must not vote again.
+// OpenStable opens or creates the vote file in dir, which must exist. A corrupt file is an [engine.CorruptionError]: a
+// node that has forgotten its votes must not vote again.
 func OpenStable(fsys vfs.FS, dir string) (*StableStore, error) {
 	name := path.Join(dir, voteName)
-	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+	rec, err := loadVote(fsys, name)
 	if err != nil {
 		return nil, err
 	}
-	s := &StableStore{f: f}
-	if err := s.load(name); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	s.known.Store(s.rec.term)
+	return newStable(fsys, name, rec)
+}
 
-	// Write the record again, and sync its name, before anything relies on it. If a sync has failed in the previous
-	// process, the record can be read here and is on no disk.
-	if err := errors.Join(s.write(s.rec), fsys.SyncDir(dir)); err != nil {
-		return nil, errors.Join(err, f.Close())
+// newStable returns a store with the record rec. It writes the file anew before anything relies on it: if a sync has
+// failed in the previous process, the record could be read here and is on no disk.
+func newStable(fsys vfs.FS, name string, rec voteRecord) (*StableStore, error) {
+	s := &StableStore{fs: fsys, name: name, rec: rec}
+	s.known.Store(rec.term)
+	for range 2 {
+		s.rec.seq++
+		s.rec.put(s.slot(s.rec.seq))
+	}
+	if err := s.replace(); err != nil {
+		return nil, err
 	}
 	return s, nil
 }
 
-// load reads the newer slot.
-func (s *StableStore) load(name string) error {
-	b := make([]byte, 2*voteSlotBytes)
-	n, err := s.f.ReadAt(b, 0)
-	if err != nil && !errors.Is(err, io.EOF) {
+// slot returns the part of the image for a record. The slots alternate, so that a write leaves the previous record.
+func (s *StableStore) slot(seq uint64) []byte {
+	return s.image[seq%2*voteSlotBytes:][:voteSlotBytes]
+}
+
+// replace writes the image to a new file. Called with mu held, or before other goroutines have s.
+func (s *StableStore) replace() error {
+	if err := replaceFile(s.fs, s.name, s.image[:]); err != nil {
 		return err
 	}
-	if n == 0 {
-		return nil
+	f, err := s.fs.OpenFile(s.name, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	if s.f != nil {
+		_ = s.f.Close() // it has no name any more
+	}
+	s.f = f
+	return nil
+}
+
+// check writes the file again if the disk has other bytes, and then returns its name.
+func (s *StableStore) check() (repaired []string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.failed != nil {
+		return nil, s.failed
+	}
+	b, err := readUncached(s.fs, s.name)
+	if err != nil || bytes.Equal(b, s.image[:]) {
+		return nil, err
+	}
+	if err := s.replace(); err != nil {
+		// Later votes might go to a file without a name.
+		s.failed = fmt.Errorf("vote could not be saved, open the node again: %w", err)
+		return nil, s.failed
+	}
+	return []string{s.name}, nil
+}
+
+// loadVote returns the newest record of the file, with seq 0 if it has none. A slot is one sector, which is written
+// whole or not at all. So an invalid slot is corruption, and may have had the newest vote: the result is then an
+// [engine.CorruptionError] together with the other record.
+func loadVote(fsys vfs.FS, name string) (newest voteRecord, err error) {
+	b, err := vfs.ReadFile(fsys, name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist), err == nil && allZero(b):
+		return newest, nil
+	case errors.Is(err, vfs.ErrIO):
+		return newest, &engine.CorruptionError{Path: name, What: "the disk cannot read it", Err: err}
+	case err != nil:
+		return newest, err
 	}
 
-	found := false
-	for slot := range 2 {
-		rec, ok := parseVote(b[slot*voteSlotBytes : (slot+1)*voteSlotBytes])
-		newer := !found || rec.seq > s.rec.seq
-		if ok && newer {
-			s.rec = rec
-			found = true
+	valid := 0
+	for slot := range slices.Chunk(b[:min(len(b), 2*voteSlotBytes)], voteSlotBytes) {
+		if rec, ok := parseVote(slot); ok {
+			valid++
+			if rec.seq > newest.seq {
+				newest = rec
+			}
 		}
 	}
-
-	// A file of zeros was cut off before its first record was on disk.
-	if found || allZero(b[:n]) {
-		return nil
+	// Older releases write only the second slot of a new file.
+	onlyRecord := newest.seq == 1 && allZero(b[:voteSlotBytes])
+	if valid == 2 || onlyRecord {
+		return newest, nil
 	}
-	return &engine.CorruptionError{
-		Path: name,
-		What: "the vote of this node cannot be read: " +
-			"move the whole directory away and start the node empty, it is let in again under a new identity",
-	}
+	return newest, &engine.CorruptionError{Path: name, What: "the newest vote of this node may be lost"}
 }
 
 func allZero(b []byte) bool {
@@ -135,7 +183,7 @@ func allZero(b []byte) bool {
 
 func parseVote(b []byte) (voteRecord, bool) {
 	be := binary.BigEndian
-	if crc32.Checksum(b[4:], binenc.Castagnoli) != be.Uint32(b) {
+	if len(b) < voteSlotBytes || crc32.Checksum(b[4:], binenc.Castagnoli) != be.Uint32(b) {
 		return voteRecord{}, false
 	}
 	n := int(be.Uint16(b[28:]))
@@ -150,7 +198,19 @@ func parseVote(b []byte) (voteRecord, bool) {
 	}, true
 }
 
-// write makes rec durable as the next one. Called with mu held, or before other goroutines have s.
+// put encodes rec into the slot b.
+func (rec voteRecord) put(b []byte) {
+	clear(b)
+	be := binary.BigEndian
+	be.PutUint64(b[4:], rec.seq)
+	be.PutUint64(b[12:], rec.term)
+	be.PutUint64(b[20:], rec.voteTerm)
+	be.PutUint16(b[28:], uint16(len(rec.candidate)))
+	copy(b[voteHeadBytes:], rec.candidate)
+	be.PutUint32(b, crc32.Checksum(b[4:], binenc.Castagnoli))
+}
+
+// write makes rec durable as the next one. Called with mu held.
 func (s *StableStore) write(rec voteRecord) error {
 	if s.failed != nil {
 		return s.failed
@@ -161,18 +221,9 @@ func (s *StableStore) write(rec voteRecord) error {
 	}
 
 	rec.seq = s.rec.seq + 1
-	b := make([]byte, voteSlotBytes)
-	be := binary.BigEndian
-	be.PutUint64(b[4:], rec.seq)
-	be.PutUint64(b[12:], rec.term)
-	be.PutUint64(b[20:], rec.voteTerm)
-	be.PutUint16(b[28:], uint16(len(rec.candidate)))
-	copy(b[voteHeadBytes:], rec.candidate)
-	be.PutUint32(b, crc32.Checksum(b[4:], binenc.Castagnoli))
-
-	// The slots alternate, so that a torn write leaves the previous record.
-	slot := int64(rec.seq % 2)
-	_, err := s.f.WriteAt(b, slot*voteSlotBytes)
+	b := s.slot(rec.seq)
+	rec.put(b)
+	_, err := s.f.WriteAt(b, int64(rec.seq%2)*voteSlotBytes)
 	if err == nil {
 		err = s.f.Sync()
 	}
@@ -198,6 +249,17 @@ func (s *StableStore) Settle() error {
 		return nil
 	}
 	return s.write(s.rec)
+}
+
+// abstain makes this node give no further vote up to term. Raft does not run.
+func (s *StableStore) abstain(term uint64) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	term = max(term, s.rec.term)
+	if s.rec.voteTerm == term {
+		return nil
+	}
+	return s.write(voteRecord{term: term, voteTerm: term, candidate: "nobody"})
 }
 
 // within runs f if term is the present term, and reports whether it did. A change of the term waits until f returns.

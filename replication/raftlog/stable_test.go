@@ -131,7 +131,7 @@ func TestTornVote(t *testing.T) {
 }
 
 // TestStableFails proves that a vote whose sync has failed is not given, nor any after it, and that a
-// file which tells nothing any more is refused with the way out.
+// file which tells nothing any more is reported as corrupt.
 func TestStableFails(t *testing.T) {
 	fsys := vfstest.NewFaulty(vfstest.NewHeap())
 	s := openStable(t, fsys)
@@ -151,7 +151,7 @@ func TestStableFails(t *testing.T) {
 	_, err = OpenStable(fsys, "/r")
 	var damage *engine.CorruptionError
 	require.ErrorAs(t, err, &damage)
-	require.ErrorContains(t, err, "new identity")
+	require.ErrorContains(t, err, "may be lost")
 }
 
 // TestVoteAfterFailedSync proves that a vote which the next process reads is on disk by then, though its sync had

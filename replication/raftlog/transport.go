@@ -92,7 +92,7 @@ type network struct {
 	hangs  atomic.Bool               // while the disk does, see hang
 	// patience is the timeout of a call on the control lane where links are slow; 0: no more than elsewhere.
 	patience atomic.Int64
-	// misnamed is woken when a peer has called an earlier incarnation of this node.
+	// misnamed is woken when a peer has called another incarnation of this node.
 	misnamed chan struct{}
 
 	mu    sync.Mutex
@@ -273,6 +273,9 @@ func (n *network) refusal(h *hello) (why string, early bool) {
 		return fmt.Sprintf("%s calls %s, and %s at %s is %s now, since it was started without its directory",
 			who, h.To, n.o.Name, n.o.Addr, self), true
 	case h.To != "" && h.To != n.o.Name && h.To != self:
+		if memberName(h.To) == n.o.Name {
+			run.Wake(n.misnamed)
+		}
 		return fmt.Sprintf("%s calls %s, but at %s is %s", who, h.To, n.o.Addr, orName(self, n.o.Name)), false
 	}
 	return "", false

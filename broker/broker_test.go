@@ -198,6 +198,7 @@ func parseRecords(tb testing.TB, b []byte) (all []message.Record) {
 		var r message.Record
 		require.NoError(tb, message.ParseRecord(b, &r))
 		require.NoError(tb, r.CheckCRC())
+		r.Properties = r.Properties.WithoutChecksum()
 		all = append(all, r)
 		b = b[r.Size:]
 	}

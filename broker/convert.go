@@ -259,6 +259,7 @@ func (v *conversion) copyRecord(r *message.Record) (err error) {
 		Body:                      r.Body,
 		Properties:                r.Properties,
 		V2:                        true,
+		CRCSlot:                   true,
 	}
 	if v.buf, err = message.AppendRecord(v.buf[:0], &m); err != nil {
 		return fmt.Errorf("the record at %d: %w", r.PhysicalOffset, err)

@@ -324,6 +324,7 @@ func (b *Broker) prepareSend(
 			ReconsumeTimes: h.ReconsumeTimes,
 			Body:           req.Body,
 			V2:             len(to) > message.MaxTopicBytesV1,
+			CRCSlot:        true,
 		},
 		batch: h.Batch,
 	}

@@ -193,6 +193,7 @@ func (b *Broker) putInternal(d *draft) *refusal {
 // storeInternal stores a message of the broker itself and waits until it is safe. A message that other nodes lack
 // counts as stored, because after an error the client would send the same again.
 func (b *Broker) storeInternal(d *draft) *refusal {
+	d.CRCSlot = true
 	rec, err := message.AppendRecord(nil, &d.Message)
 	if err == nil {
 		ctx, cancel := context.WithTimeout(context.Background(), b.appendWait())

@@ -303,6 +303,7 @@ func (h transactionHost) Encode(dst []byte, m *message.Message) ([]byte, error) 
 	if !m.BornHost.IsValid() {
 		m.BornHost = h.storeHost
 	}
+	m.CRCSlot = true
 	return message.AppendRecord(dst, m)
 }
 

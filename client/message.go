@@ -314,7 +314,7 @@ func decodeMessage(b []byte, brokerName string) (*MessageExt, int, error) {
 		QueueOffset:     r.QueueOffset,
 		CommitLogOffset: r.PhysicalOffset,
 		Body:            r.Body,
-		Properties:      r.Properties,
+		Properties:      r.Properties.WithoutChecksum(),
 		Flag:            r.Flag,
 		SysFlag:         r.SysFlag,
 		BornTime:        time.UnixMilli(r.BornTimestamp),

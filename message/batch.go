@@ -98,6 +98,9 @@ func BatchRecordsBytes(outer *Message, items []byte) int64 {
 	// Assume two IPv6 hosts, a second byte for the length of the topic, and a byte that ends an open property.
 	const fixed = MinRecordBytes + 2*(hostBytesV6-hostBytesV4) + 2
 	more := int64(fixed + len(outer.Topic) + len(outer.Properties) - BatchItemBytes)
+	if outer.CRCSlot {
+		more += int64(crcSlotBytes + 1)
+	}
 	total := int64(len(items))
 	for len(items) >= BatchItemBytes {
 		size := int(int32(binary.BigEndian.Uint32(items)))

@@ -36,20 +36,23 @@ func CheckLiteTopic[T string | []byte](name T) error {
 }
 
 // AppendRecordWith appends rec, a valid record, with more properties. If they do not fit, it appends rec unchanged.
+// They take the place of the checksum over the whole record.
 func AppendRecordWith(dst, rec []byte, more Properties) []byte {
 	var m Record
 	if ParseRecord(rec, &m) != nil {
 		return append(dst, rec...)
 	}
+	own := m.Properties.WithoutChecksum()
 	// The extra byte may be needed to end the last property.
-	if len(m.Properties)+1+len(more) > MaxPropertiesBytes {
+	if len(own)+1+len(more) > MaxPropertiesBytes {
 		return append(dst, rec...)
 	}
 
 	start := len(dst)
-	dst = append(dst, rec[:m.Size]...)
-	properties := len(dst) - len(m.Properties) // they end the record, after their length
-	if m.Properties.open() {
+	dst = append(dst, rec[:int(m.Size)-len(m.Properties)]...)
+	properties := len(dst) // they end the record, after their length
+	dst = append(dst, own...)
+	if own.open() {
 		dst = append(dst, valueEnd)
 	}
 	dst = append(dst, more...)

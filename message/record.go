@@ -83,7 +83,7 @@ type Message struct {
 	Properties                Properties
 	// V2 allows topics of 128 to 255 bytes; brokers before 5.1 cannot read such records.
 	V2 bool
-	// CRCSlot ends the properties with a checksum over the whole record (5.2 and later).
+	// CRCSlot ends the properties with a checksum over the whole record (5.2 and later), if their limit leaves room.
 	CRCSlot bool
 }
 
@@ -140,11 +140,13 @@ func appendRecord(
 	if len(more) > 0 {
 		last = more
 	}
-	if m.CRCSlot {
-		propLen += crcSlotBytes
-		if last.open() {
-			propLen++
-		}
+	slotLen := crcSlotBytes
+	if last.open() {
+		slotLen++
+	}
+	slot := m.CRCSlot && propLen+slotLen <= MaxPropertiesBytes
+	if slot {
+		propLen += slotLen
 	}
 	if propLen > MaxPropertiesBytes {
 		return dst, &LimitError{"properties", propLen, MaxPropertiesBytes, "send fewer or shorter ones"}
@@ -195,12 +197,12 @@ func appendRecord(
 		dst = append(dst, valueEnd)
 	}
 	dst = append(dst, more...)
-	if m.CRCSlot {
+	if slot {
 		if last.open() {
 			dst = append(dst, valueEnd)
 		}
 		// Only reserve room for the checksum: it covers fields that the store has yet to fill in.
-		dst = AppendProperty(dst, PropCRC, "0000000000")
+		dst = append(dst, emptySlot...)
 	}
 	return dst, nil
 }
@@ -212,7 +214,7 @@ func (p Properties) open() bool {
 
 // without returns a copy of p without one property, or p itself if the property is absent.
 func (p Properties) without(name string) Properties {
-	if p.Get(name) == nil {
+	if !bytes.Contains(p, []byte(name)) || p.Get(name) == nil {
 		return p
 	}
 	var out Properties
@@ -261,49 +263,7 @@ func StampRecord(rec []byte, queueOffset, pos, storeMillis int64) {
 	be.PutUint64(rec[offPhysical:], uint64(pos))
 	flag := SysFlag(be.Uint32(rec[offSysFlag:]))
 	be.PutUint64(rec[offBornHost+flag.bornBytes():], uint64(storeMillis))
-	if slot := crcSlot(rec); slot != nil {
-		putCRC(slot, recordCRC(rec))
-	}
-}
-
-// recordCRC returns the checksum over a whole record, except for the property at its end that stores the checksum.
-func recordCRC(rec []byte) uint32 {
-	return crc32.ChecksumIEEE(rec[:len(rec)-crcSlotBytes]) & math.MaxInt32
-}
-
-// crcSlot returns the ten digits of the checksum property at the end of a record, or nil if it has none.
-func crcSlot(rec []byte) []byte {
-	if len(rec) < MinRecordBytes+crcSlotBytes || rec[len(rec)-1] != valueEnd {
-		return nil
-	}
-	slot := rec[len(rec)-crcSlotBytes:]
-	if slot[len(PropCRC)] != nameEnd || string(slot[:len(PropCRC)]) != PropCRC {
-		return nil
-	}
-
-	// A topic may end in the same bytes, so check that the properties reach that far back.
-	at := bodyAt(rec)
-	if at+4 > len(rec) {
-		return nil
-	}
-	n := int(int32(binary.BigEndian.Uint32(rec[at:])))
-	at += 4
-	if n < 0 || n > len(rec)-at {
-		return nil
-	}
-	n, at, err := topicAt(rec, at+n)
-	if err != nil || at+n+2 > len(rec)-crcSlotBytes {
-		return nil
-	}
-	return slot[len(PropCRC)+1 : crcSlotBytes-1]
-}
-
-// putCRC writes decimal digits, the least significant one first.
-func putCRC(slot []byte, crc uint32) {
-	for i := range slot {
-		slot[i] = '0' + byte(crc%10)
-		crc /= 10
-	}
+	renewCRC(rec)
 }
 
 // Head holds the fields of a record that decide where it goes.
@@ -401,6 +361,11 @@ func IsRecord(b []byte) bool {
 	return m == MagicV1 || m == MagicV2
 }
 
+// IsBlank reports whether b begins with the magic of a blank record.
+func IsBlank(b []byte) bool {
+	return len(b) >= 8 && int32(binary.BigEndian.Uint32(b[offMagic:])) == MagicBlank
+}
+
 // StoreTime reads the store time of the record at the start of b, of which it needs
 // [StoreTimeBytes].
 func StoreTime(b []byte) int64 {
@@ -464,7 +429,7 @@ func ParseRecord(b []byte, r *Record) error {
 		return ErrLength
 	}
 	if size > len(b) {
-		return ErrShort
+		return checkPrefix(b, size)
 	}
 
 	// The record may come from a damaged log: every length is checked before it is used.
@@ -520,27 +485,38 @@ func ParseRecord(b []byte, r *Record) error {
 	return nil
 }
 
+// checkPrefix returns [ErrShort] if b can be the beginning of a record of this size, and [ErrLength] if the lengths in it
+// say otherwise. So a corrupt size makes no reader wait for, or allocate, bytes that do not belong to the record.
+func checkPrefix(b []byte, size int) error {
+	if len(b) < offBornHost || len(b) < bodyAt(b)+4 {
+		return ErrShort
+	}
+	be := binary.BigEndian
+	at := bodyAt(b)
+	at += 4 + int(int32(be.Uint32(b[at:])))
+	const most = 2 + MaxTopicBytesV2 + 2 + MaxPropertiesBytes // after the body
+	if at < bodyAt(b)+4 || at+3 > size || size-at > most {
+		return ErrLength
+	}
+	if at > len(b) {
+		return ErrShort
+	}
+	n, at, err := topicAt(b, at)
+	if err != nil || at+n+2 > len(b) || at+n+2+int(be.Uint16(b[at+n:])) == size {
+		return ErrShort
+	}
+	return ErrLength
+}
+
 // SetReconsumeTimes writes into rec how often consumers have given the message back. rec must be a valid record.
 func SetReconsumeTimes(rec []byte, n int32) {
 	flags := SysFlag(binary.BigEndian.Uint32(rec[offSysFlag:]))
 	at := offBornHost + flags.bornBytes() + 8 + flags.storeBytes()
+	if binary.BigEndian.Uint32(rec[at:]) == uint32(n) {
+		return
+	}
 	binary.BigEndian.PutUint32(rec[at:], uint32(n))
-}
-
-// CheckCRC verifies the checksum of the body, and the one over the whole record if it has one.
-func (r *Record) CheckCRC() error {
-	if have := BodyCRC(r.Body); have != r.BodyCRC {
-		return fmt.Errorf("%w: body has %#x, record says %#x", ErrCRC, have, r.BodyCRC)
-	}
-	slot := crcSlot(r.raw)
-	if slot != nil && bytes.HasSuffix(r.Properties, r.raw[len(r.raw)-crcSlotBytes:]) {
-		var want [10]byte
-		putCRC(want[:], recordCRC(r.raw))
-		if string(want[:]) != string(slot) {
-			return fmt.Errorf("%w: properties say %s, the record has %s", ErrCRC, slot, want[:])
-		}
-	}
-	return nil
+	renewCRC(rec[:RecordSize(rec)])
 }
 
 // TagHash returns the value that a consume queue stores for a tag: Java's hash, sign-extended; 0 for none.

@@ -132,7 +132,7 @@ func TestRecordLimits(t *testing.T) {
 		{func(m *Message) { m.Topic = strings.Repeat("t", 128) }, "topic has 128 bytes, the limit is 127: shorten it, or store V2 records"},
 		{func(m *Message) { m.Topic, m.V2 = strings.Repeat("t", 256), true }, "topic has 256 bytes, the limit is 255: shorten it"},
 		{func(m *Message) { m.Properties = make(Properties, 32768) }, "properties has 32768 bytes, the limit is 32767: send fewer or shorter ones"},
-		{func(m *Message) { m.Properties, m.CRCSlot = bytes.Repeat([]byte("p"), 32747), true }, "properties has 32768 bytes, the limit is 32767: send fewer or shorter ones"},
+		{func(m *Message) { m.Properties, m.CRCSlot = bytes.Repeat([]byte("p"), 32768), true }, "properties has 32768 bytes, the limit is 32767: send fewer or shorter ones"},
 	} {
 		m := sample()
 		c.change(&m)

@@ -64,6 +64,7 @@ func encode(
 		BornHost:   host,
 		StoreHost:  host,
 		Body:       body,
+		CRCSlot:    true,
 		Properties: message.AppendProperty(message.Properties(nil), message.PropTags, sum),
 	})
 	return rec, message.TagHash([]byte(sum)), err

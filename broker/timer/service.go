@@ -716,5 +716,6 @@ func again(
 		Body:                      r.Body,
 		Properties:                props,
 		V2:                        len(topic) > message.MaxTopicBytesV1,
+		CRCSlot:                   true,
 	})
 }

@@ -177,6 +177,7 @@ func (s *session) Sender(ops []*bench.Op) (bench.Sender, error) {
 
 func (n *sender) Encode(op *bench.Op, m *message.Message) (int, error) {
 	a := &n.slots[op.Slot].a
+	m.CRCSlot = true // as a broker stores it
 	rec, err := message.AppendRecord(a.Record[:0], m)
 	if err != nil {
 		return 0, err

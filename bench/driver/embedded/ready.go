@@ -69,6 +69,7 @@ func (n *readySender) Encode(_ *bench.Op, m *message.Message) (int, error) {
 		return n.size, nil
 	}
 	for range readyRecords {
+		m.CRCSlot = true // as a broker stores it
 		b, err := message.AppendRecord(n.batch, m)
 		if err != nil {
 			return 0, err

@@ -20,10 +20,10 @@ func newCheckpointFile(fsys vfs.FS, dir string) *checkpointFile {
 	return &checkpointFile{fsys, path.Join(dir, "checkpoint")}
 }
 
-// load reads the page and the checksum of its bytes. It returns zeros if the file is missing or too short.
+// load reads the page and the checksum of its bytes. It returns zeros if the file is missing, unreadable or too short.
 func (c *checkpointFile) load() (format.CheckpointPage, uint32, error) {
 	b, err := vfs.ReadFile(c.fs, c.path)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, vfs.ErrIO) {
 		return format.CheckpointPage{}, 0, nil
 	}
 	if err != nil {

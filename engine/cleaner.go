@@ -574,6 +574,11 @@ func (t storeTarget) retire(f segmentAge) error {
 			t.s.o.Logger.Error("old segment not removed", "err", err)
 		}
 	}
+	// The state comes first, or a start after a crash would take the segment for lost.
+	k := t.s.keeper
+	k.retiring = f.End
+	_ = k.saveState(false) // retention must work on a failing disk, too
+	k.retiring = 0
 	_, err := t.s.files.RetireFirstAt(f.Start, deleted)
 	return err
 }

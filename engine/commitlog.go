@@ -27,6 +27,8 @@ const (
 // gathered records with one call, syncs them under sync flush, and releases the acks. That goroutine is the writer, or
 // a blocking Append that finds writeMu free (logwriter.go).
 type CommitLog struct {
+	coverage coverage
+
 	o      *Options
 	tuned  atomic.Pointer[Options] // o with the changes of Tune
 	units  Units                   // nil: records are not grouped into units

@@ -36,13 +36,7 @@ type segmentTail struct {
 
 // tailsAfter finds the bytes after end. It changes nothing.
 func (s *Store) tailsAfter(end, tail int64) ([]segmentTail, error) {
-	// A process writes the log front to back, so the bytes after the end are no longer than one write.
-	// After a crash of the machine, or writes of another program, they may be anywhere.
-	reach := s.o.SegmentBytes
-	if !s.report.Adopted && !s.report.Rebooted {
-		reach = min(reach, s.o.MaxPending+readAhead)
-	}
-
+	reach := s.tailReach()
 	var tails []segmentTail
 	for m := s.files.Find(end); m != nil; m = s.files.Find(m.End()) {
 		from := max(end, m.Start())
@@ -60,6 +54,16 @@ func (s *Store) tailsAfter(end, tail int64) ([]segmentTail, error) {
 		}
 	}
 	return tails, nil
+}
+
+// tailReach returns how far after the end of the log a segment may have bytes. A process writes the log front to back,
+// so they are no longer than one write. After a crash of the machine, or writes of another program, or where the log
+// ends at corruption, they may be anywhere.
+func (s *Store) tailReach() int64 {
+	if s.report.Adopted || s.report.Rebooted || s.report.Dropped != nil {
+		return s.o.SegmentBytes
+	}
+	return min(s.o.SegmentBytes, s.o.MaxPending+readAhead)
 }
 
 // keepAside copies the tails into broken/. If it fails it leaves no copy.

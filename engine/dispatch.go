@@ -21,9 +21,11 @@ type Dispatcher struct {
 	lastTime atomic.Int64
 	err      error // of a write to queues or index; nothing is applied while it is set
 	batch    [dispatchBatch]dispatchItem
-	n        int         // items in batch
-	touched  int64       // keeps the compiler from dropping the loads of touch
-	trouble  func(error) // called when derived files cannot be written, and with nil when they can again
+	n        int                                               // items in batch
+	stuck    int64                                             // where the last repair was needed
+	touched  int64                                             // keeps the compiler from dropping the loads of touch
+	trouble  func(error)                                       // called when derived files cannot be written, and with nil when they can again
+	repair   func(ctx context.Context, pos int64, n int) error // [Store.Repair]; nil: corruption poisons the store
 	watches  watches
 	arrive   func(*Arrival) // nil: there is no listener
 	arrival  Arrival
@@ -53,7 +55,7 @@ func newDispatcher(l *CommitLog, queues *queueTable, index *indexService) *Dispa
 		queues: queues,
 		index:  index,
 	}
-	d.reader = logReader{l: l, turn: d.applyBatch}
+	d.reader = logReader{l: l, turn: d.applyBatch, checkFiles: l.o.Replicas != nil}
 	l.dispatchedTime = &d.lastTime
 	return d
 }
@@ -100,6 +102,12 @@ func (d *Dispatcher) runForward(ctx, forward context.Context) {
 			continue
 		case ctx.Err() != nil:
 			return
+		case d.err == nil && d.repair != nil:
+			if !d.awaitRepair(forward) {
+				return
+			}
+			seen = d.l.dispatched.Load()
+			continue
 		case d.err == nil:
 			// The error is not one of queues or index: the log itself cannot be read.
 			d.l.poison(fmt.Errorf("dispatch at %d: %w", d.l.dispatched.Load(), err))
@@ -116,12 +124,28 @@ func (d *Dispatcher) runForward(ctx, forward context.Context) {
 	}
 }
 
+// awaitRepair has the log repaired where dispatch has stopped. It returns false if ctx has ended.
+func (d *Dispatcher) awaitRepair(ctx context.Context) bool {
+	pos := d.l.dispatched.Load()
+	err := d.repair(ctx, pos, readAhead)
+	d.turn.Lock()
+	d.reader.n = 0 // its buffer has the corrupt bytes
+	d.turn.Unlock()
+	if err != nil || pos == d.stuck {
+		return run.Sleep(ctx, repairPause, nil)
+	}
+	d.stuck = pos
+	return true
+}
+
 // finish dispatches the remaining records once run has returned and nothing is written any more. It leaves out records
 // that are hidden, or visible only in part.
 func (d *Dispatcher) finish() error {
 	defer d.reader.close()
 	d.err = nil
-	if err := d.advance(d.l.dispatched.Load(), d.l.visible.Load()); err != nil {
+	// Corruption that waits for its repair is left to the next start, like a hidden tail.
+	err := d.advance(d.l.dispatched.Load(), d.l.visible.Load())
+	if err != nil && (d.err != nil || d.repair == nil) {
 		return fmt.Errorf("dispatch at %d: %w", d.l.dispatched.Load(), err)
 	}
 	return nil
@@ -143,12 +167,11 @@ func (d *Dispatcher) advance(pos, end int64) error {
 		if d.err != nil {
 			return d.err
 		}
+		at = d.reader.unit.whole(at)
+		d.l.dispatched.Advance(at)
 		if err != nil && !errors.Is(err, message.ErrShort) {
 			return err
 		}
-
-		at = d.reader.unit.whole(at)
-		d.l.dispatched.Advance(at)
 		if at <= pos {
 			break // the rest of a record that a replica's stream has cut is still to come
 		}
@@ -165,6 +188,7 @@ func (d *Dispatcher) add(pos int64, r *message.Record) {
 	it.rec = *r
 	it.q = nil
 	it.hash = 0
+	d.l.coverage.note(pos, r)
 	if r.SysFlag.ConsumesOffset() {
 		it.hash = d.queues.hash(r.Topic, r.QueueID)
 	}

@@ -2,29 +2,340 @@ package engine
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
 
+	"rmq/internal/run"
+	"rmq/internal/vfs"
 	"rmq/message"
 )
 
-// Repair makes the log sound in [pos, pos+n), which is below Written: it fetches corrupt frames from a replica, or
-// replaces them by fillers if no replica has them. Without Options.Replicas it does nothing.
-//
-// Errors: [ErrRepairing] if a replica is unreachable or ctx ends first; the repair then goes on in the background.
-func (s *Store) Repair(_ context.Context, _ int64, _ int) error {
-	return nil
+const (
+	readerPatience = time.Second            // a reader's wait for a repair
+	repairPause    = 250 * time.Millisecond // between two attempts of a repair
+	maxRepairJobs  = 256
+)
+
+// healer repairs the log of a running store, on one goroutine. Readers verify by themselves, and come here only with
+// corruption.
+type healer struct {
+	s    *Store
+	wake chan struct{}
+	last anchor // the newest frame when the store opened; nothing else vouches for the end of an idle log
+
+	// walked is where the last walk from the start of a segment has stopped, and cuts belongs to it.
+	walked, cuts int64
+
+	mu   sync.Mutex // guards jobs and their fields
+	jobs []*repairJob
+
+	repairs, repairedBytes atomic.Int64
+	losses, lostBytes      atomic.Int64
+	logged                 run.Seldom
 }
 
-// Unrepaired returns the oldest corruption that waits for its repair, if there is any.
-func (s *Store) Unrepaired() (Corruption, bool) {
-	return Corruption{}, false
+// repairJob is a range that a reader needs sound.
+type repairJob struct {
+	from, to int64
+	since    time.Time
+	giveUp   bool
+	err      error         // of the last attempt
+	tried    chan struct{} // closed after the next attempt
+}
+
+// Repair makes the log sound in [pos, pos+n): it fetches corrupt frames from a replica, or replaces them by fillers if
+// no replica has them. It costs one read of the range if that is sound. Without Options.Replicas it does nothing.
+//
+// Errors: [ErrRepairing] if a replica is unreachable or ctx ends first; the repair then goes on in the background. A
+// [CorruptionError] if the disk cannot read bytes that no replica has.
+func (s *Store) Repair(ctx context.Context, pos int64, n int) error {
+	if s.heal == nil {
+		return nil
+	}
+	to := pos + int64(max(n, 1))
+	pos = max(pos, s.first())
+	limit := s.log.written.Load()
+	if pos >= min(to, limit) {
+		return nil
+	}
+	to = min(to, limit, s.log.segmentEnd(pos))
+	if err := s.heal.failing(pos, to); err != nil {
+		return err
+	}
+
+	c := s.fileCopy()
+	_, err := c.verify(c.frameBefore(pos, s.first(), limit), to, limit)
+	if err == nil || errors.Is(err, ErrOffsetTooSmall) {
+		return nil
+	}
+	return s.heal.await(ctx, pos, to, false)
 }
 
 // repairRange is Repair for a reader, which waits only briefly.
 func (s *Store) repairRange(pos int64, n int) error {
-	return s.Repair(context.Background(), pos, n)
+	ctx, cancel := context.WithTimeout(context.Background(), readerPatience)
+	defer cancel()
+	return s.Repair(ctx, pos, n)
+}
+
+// Unrepaired returns the oldest corruption that waits for its repair, if there is any.
+func (s *Store) Unrepaired() (Corruption, bool) {
+	if s.heal == nil {
+		return Corruption{}, false
+	}
+	h := s.heal
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, j := range h.jobs {
+		if j.err != nil {
+			return Corruption{Pos: j.from, Since: j.since, Err: j.err}, true
+		}
+	}
+	return Corruption{}, false
+}
+
+// AcceptLoss ends the wait for unreachable replicas: corruption that waits for one now is replaced by fillers.
+func (s *Store) AcceptLoss(ctx context.Context) error {
+	for {
+		c, waits := s.Unrepaired()
+		if !waits {
+			return nil
+		}
+		if err := s.heal.await(ctx, c.Pos, c.Pos+1, true); err != nil {
+			return err
+		}
+	}
+}
+
+// first is the position of the first frame. The log of a replica may begin inside a segment.
+func (s *Store) first() int64 {
+	return max(s.Min(), s.begins.Load())
 }
 
 // check verifies rec, which was parsed from b, the bytes that a file has at pos.
 func (s *Store) check(b []byte, pos int64, rec *message.Record) error {
-	return s.o.Framing.Check(b, pos, rec)
+	return s.log.checkRecord(b, pos, rec)
+}
+
+// failing returns the error of a job that overlaps the range and has failed, so that readers do not queue up for it.
+func (h *healer) failing(from, to int64) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if j := h.overlapping(from, to); j != nil {
+		return j.err
+	}
+	return nil
+}
+
+// overlapping is called with mu held.
+func (h *healer) overlapping(from, to int64) *repairJob {
+	for _, j := range h.jobs {
+		if from < j.to && j.from < to {
+			return j
+		}
+	}
+	return nil
+}
+
+// add returns the job for a range, which it creates if there is room. Called with mu held.
+func (h *healer) add(from, to int64) *repairJob {
+	j := h.overlapping(from, to)
+	switch {
+	case j != nil:
+		j.from, j.to = min(j.from, from), max(j.to, to)
+	case len(h.jobs) < maxRepairJobs:
+		j = &repairJob{from: from, to: to, since: time.Now(), tried: make(chan struct{})}
+		h.jobs = append(h.jobs, j)
+	}
+	run.Wake(h.wake)
+	return j
+}
+
+// await has the range repaired, and returns the result of the next attempt.
+func (h *healer) await(ctx context.Context, from, to int64, giveUp bool) error {
+	h.mu.Lock()
+	j := h.add(from, to)
+	if j == nil {
+		h.mu.Unlock()
+		return fmt.Errorf("%w: %d other places come first", ErrRepairing, maxRepairJobs)
+	}
+	j.giveUp = j.giveUp || giveUp
+	tried := j.tried
+	h.mu.Unlock()
+
+	select {
+	case <-tried:
+	case <-ctx.Done():
+		return fmt.Errorf("%s at %d: %w", h.s.segmentPath(from), from, ErrRepairing)
+	case <-h.s.group.Context().Done():
+		return ErrClosed
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return j.err
+}
+
+// run attempts each job until it is done.
+func (h *healer) run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		h.mu.Lock()
+		jobs := slices.Clone(h.jobs)
+		h.mu.Unlock()
+		for _, j := range jobs {
+			h.attempt(ctx, j)
+		}
+		if len(jobs) > 0 {
+			run.Sleep(ctx, repairPause, h.wake)
+			continue
+		}
+		select {
+		case <-h.wake:
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// attempt works on j once, and wakes those who wait for it.
+func (h *healer) attempt(ctx context.Context, j *repairJob) {
+	h.mu.Lock()
+	was := *j
+	h.mu.Unlock()
+
+	err := h.heal(ctx, was.from, was.to, was.giveUp)
+	path := h.s.segmentPath(was.from)
+	unreadable := errors.Is(err, vfs.ErrIO) && !errors.Is(err, ErrRepairing)
+	switch {
+	case err == nil || errors.Is(err, ErrOffsetTooSmall):
+		err = nil
+	case unreadable:
+		err = &CorruptionError{Path: path, Offset: was.from, What: "no other copy has the bytes", Err: err}
+	case !errors.Is(err, ErrRepairing):
+		err = fmt.Errorf("%w: %w", ErrRepairing, err)
+	}
+	if err != nil && ctx.Err() == nil && h.logged.Due(path) {
+		h.s.o.Logger.Error("the log is corrupt and cannot be repaired yet: readers wait at this place",
+			"path", path, "pos", was.from, "err", err,
+			"fix", "start the replica; or give the messages up with 'mqadmin scrub --accept-loss'")
+	}
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if j.from != was.from || j.to != was.to || j.giveUp != was.giveUp {
+		return // add has woken the next round
+	}
+	j.err = err
+	close(j.tried)
+	j.tried = make(chan struct{})
+	if err == nil || unreadable {
+		h.jobs = slices.DeleteFunc(h.jobs, func(o *repairJob) bool { return o == j })
+	}
+}
+
+// heal repairs every hole that overlaps [from, to), and those before it in its segment. Only a walk from the start of
+// the segment finds the true frames: a body may contain anything.
+func (h *healer) heal(ctx context.Context, from, to int64, giveUp bool) error {
+	s, l := h.s, h.s.log
+	cuts := l.cuts.Load()
+	limit := l.written.Load()
+	pos := max(from-from%s.o.SegmentBytes, s.first())
+	if h.cuts == cuts && pos < h.walked && h.walked <= from {
+		pos = h.walked
+	}
+	if err := s.restoreSize(pos); err != nil {
+		return err
+	}
+
+	file := s.fileCopy()
+	for repaired := int64(-1); ctx.Err() == nil; {
+		var cause error
+		pos, cause = file.verify(pos, to, limit)
+		h.walked, h.cuts = pos, cuts
+		switch {
+		case cause == nil:
+			h.walked = 0 // the next corruption may be anywhere
+			return nil
+		case file.err != nil:
+			return file.err
+		case pos == repaired:
+			return fmt.Errorf("the repaired bytes at %d read back wrong: %w", pos, cause)
+		}
+
+		next, _ := file.nextSound(pos+1, limit, limit)
+		r := &repair{
+			s:       s,
+			from:    pos,
+			to:      next,
+			limit:   limit,
+			cause:   cause,
+			cuts:    cuts,
+			mayFill: next < limit || giveUp || !l.endsRaw(),
+			giveUp:  giveUp,
+			file:    file,
+		}
+		if err := r.run(ctx); err != nil {
+			return err
+		}
+		repaired = pos
+		file.forget()
+	}
+	return context.Cause(ctx)
+}
+
+// endsRaw reports whether the log ends with the bytes of another log, and so perhaps inside a frame.
+func (l *CommitLog) endsRaw() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.verbatim && l.units == nil && l.dispatched.Load() < l.written.Load()
+}
+
+// repaired reports that [from, to) was replaced by the sound bytes of another copy.
+func (h *healer) repaired(from, to int64, source string, cause error) {
+	h.repairs.Add(1)
+	h.repairedBytes.Add(to - from)
+	h.s.o.Logger.Warn("the log was damaged and is repaired, no message is lost: check the disk",
+		"path", h.s.segmentPath(from), "from", from, "to", to, "source", source, "why", cause)
+}
+
+// lost reports that [from, to) was replaced by fillers.
+func (h *healer) lost(from, to int64, messages, kept []string, cause error) {
+	h.losses.Add(1)
+	h.lostBytes.Add(to - from)
+	h.s.o.Logger.Error("the log is damaged and no replica has a sound copy: the messages in this range are lost",
+		"path", h.s.segmentPath(from), "from", from, "to", to, "messages", messages, "kept", kept, "why", cause)
+}
+
+// walkSound is a walk that verifies, repairs what it finds corrupt, and does not visit fillers.
+func (s *Store) walkSound(
+	ctx context.Context,
+	r *logReader,
+	pos, end int64,
+	visit func(pos int64, rec *message.Record) bool,
+) (int64, error) {
+	visitReal := func(at int64, rec *message.Record) bool {
+		return rec.IsFiller() || visit(at, rec)
+	}
+	for repaired := int64(-1); ; {
+		at, err := s.log.walk(r, pos, end, true, visitReal)
+		if err == nil || s.heal == nil || at == repaired || errors.Is(err, ErrOffsetTooSmall) {
+			return at, err
+		}
+		// A read of the walk covers more than the frame at which it has stopped.
+		n := 1
+		if errors.As(err, new(*FileError)) {
+			n = int(min(end-at, readAhead))
+		}
+		soon, cancel := context.WithTimeout(ctx, readerPatience)
+		err = s.Repair(soon, at, n)
+		cancel()
+		if err != nil {
+			return at, err
+		}
+		r.n = 0
+		pos, repaired = at, at
+	}
 }

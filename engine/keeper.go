@@ -18,8 +18,10 @@ import (
 // flushed log, and a checkpoint of the derived files every CheckpointBytes or CheckpointPeriod.
 type keeper struct {
 	s          *Store
+	boot       string
 	checkpoint *checkpointFile
 	state      *stateFile
+	acked      *ackedFile // nil without Options.Replicas
 
 	mu      sync.Mutex // guards the fields below, and is held over their I/O
 	saved   storeState
@@ -31,6 +33,8 @@ type keeper struct {
 	// times are the store times of dispatched positions, for the conservative stamps of the
 	// stock checkpoint file.
 	times []timeAt
+
+	retiring int64 // end of the segment that retention is about to remove; else 0
 
 	suspect bool // a sync of the index has failed
 	closed  bool // everything is on disk and nothing more comes
@@ -51,6 +55,7 @@ const (
 func newKeeper(s *Store) *keeper {
 	return &keeper{
 		s:          s,
+		boot:       s.o.bootID(),
 		checkpoint: newCheckpointFile(s.o.FS, s.o.Dir),
 	}
 }
@@ -61,6 +66,12 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 	var err error
 	if k.state, err = openState(s.o.FS, rmqDir(s.o.Dir), ld.state); err != nil {
 		return err
+	}
+
+	if s.heal != nil {
+		if k.acked, err = openAcked(&s.o, s.log); err != nil {
+			return err
+		}
 	}
 
 	start, ok := s.files.Min()
@@ -124,6 +135,7 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 // run writes the state file and checkpoints until ctx ends.
 func (k *keeper) run(ctx context.Context) error {
 	lastState := time.Now()
+	lastLook := lastState
 	var retryAt time.Time // zero unless the last attempt has failed
 	for range run.Ticks(ctx, keeperTick) {
 		l := k.s.log
@@ -135,6 +147,12 @@ func (k *keeper) run(ctx context.Context) error {
 			continue
 		}
 		failed := !retryAt.IsZero()
+
+		// Appends to a segment that has lost its name would be gone with the process.
+		if time.Since(lastLook) >= stateEvery {
+			lastLook = time.Now()
+			k.s.restoreNames(l.written.Load() - 1)
+		}
 
 		k.mu.Lock()
 		flushed := l.flushed.Load()
@@ -207,9 +225,18 @@ func (k *keeper) saveState(clean bool) error {
 	st.Clean = clean
 	st.CheckpointSum = k.sum
 	st.NextSum = k.next
+	st.BootID = k.boot
+	st.Bare = new(l.coverage.bare.Load())
+	st.Logics = new(k.page.Logics)
+	st.Format = k.s.o.Format
+	st.SegmentBytes = k.s.o.SegmentBytes
+	st.QueueFileBytes = k.s.o.QueueFileBytes
+	st.First = nil
 	if first, ok := k.s.files.Min(); ok {
 		st.Start = max(st.Start, first)
+		st.First = new(max(first, k.retiring))
 	}
+	k.s.begins.Store(st.Start)
 	if k.s.index != nil {
 		st.IndexFiles = k.s.index.count()
 	}
@@ -218,6 +245,9 @@ func (k *keeper) saveState(clean bool) error {
 		return err
 	}
 	k.saved = st
+	if k.acked != nil {
+		k.acked.record(k.state.seq)
+	}
 	return nil
 }
 
@@ -386,10 +416,14 @@ func (k *keeper) closeClean(ctx context.Context) error {
 
 // close closes the state file, if begin has opened it. It saves nothing.
 func (k *keeper) close() error {
-	if k.state == nil {
-		return nil
+	var err error
+	if k.acked != nil {
+		err = k.acked.f.Close()
 	}
-	return k.state.close()
+	if k.state != nil {
+		err = errors.Join(err, k.state.close())
+	}
+	return err
 }
 
 // Checkpoint writes queues and index so that a recovery from now on begins here.

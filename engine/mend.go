@@ -1,6 +1,11 @@
 package engine
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+
+	"rmq/engine/mappedfile"
+)
 
 // Mend replaces damaged bytes of the log by b, which comes from another copy and which the caller has verified. b
 // equals the log wherever that is not damaged. The range must be in one segment, and below the flushed and visible
@@ -47,16 +52,53 @@ func (s *Store) Mend(pos int64, b []byte) error {
 	if err := m.WritevAt([][]byte{b}, pos); err != nil {
 		return err
 	}
-	if err := m.Sync(); err != nil {
+	if err := s.syncRepaired(m, pos); err != nil {
+		return err
+	}
+	s.o.Logger.Warn("log mended from another copy",
+		"path", m.Path(), "from", pos, "to", end, "kept", kept)
+	return nil
+}
+
+// overwrite replaces corrupt bytes within one segment by b, durably. cuts is the number of truncations when b was
+// chosen.
+func (s *Store) overwrite(pos int64, b []byte, cuts int64) error {
+	l := s.log
+	l.syncing.Lock()
+	defer l.syncing.Unlock()
+	if l.cuts.Load() != cuts {
+		return errTruncated
+	}
+	m := s.files.Acquire(pos)
+	if m == nil {
+		return ErrOffsetTooSmall
+	}
+	defer m.Release()
+
+	info, statErr := m.File().Stat()
+	if err := m.Rewrite(b, pos); err != nil {
+		return err
+	}
+	// Retention goes by the time of the last write, oldest segment first. A repair must not hold it up.
+	if statErr == nil && m.End() <= l.written.Load() {
+		_ = s.o.FS.Chtimes(m.Path(), info.ModTime()) // the segment is only kept longer
+	}
+	return s.syncRepaired(m, pos)
+}
+
+var errTruncated = errors.New("the log was truncated meanwhile")
+
+// syncRepaired syncs m after a write at pos, and poisons the store if that fails.
+func (s *Store) syncRepaired(m *mappedfile.MappedFile, pos int64) error {
+	l := s.log
+	err := m.Sync()
+	if err != nil && s.group != nil {
 		// The kernel reports a lost write only once, and this sync may have covered other bytes of the segment.
 		err = fmt.Errorf("%w: mend at %d: %w", ErrPoisoned, pos, err)
 		l.mu.Lock()
 		l.failed = err
 		l.mu.Unlock()
 		s.failAppends("mended", nil, err)
-		return err
 	}
-	s.o.Logger.Warn("log mended from another copy",
-		"path", m.Path(), "from", pos, "to", end, "kept", kept)
-	return nil
+	return err
 }

@@ -128,6 +128,9 @@ type Options struct {
 	// replicas records here that this node must catch up before it counts again. An error ends Open. nil: nothing is
 	// called.
 	Dropping func(Dropped) error
+	// BootID replaces the machine's boot id, and Rebooted makes this start count as the first after a reboot. For tests.
+	BootID   string
+	Rebooted bool
 	// AckMarks are further positions that must pass a record before it is acknowledged, beside
 	// written or flushed. Their owners advance them. One at math.MaxInt64 holds nothing back.
 	AckMarks []*watermark.Mark
@@ -229,4 +232,12 @@ func (o *Options) Validate() error {
 // maxRecordBytes is the largest record, or batch of records, that can be appended.
 func (o *Options) maxRecordBytes() int64 {
 	return min(int64(o.MaxMessageBytes)+recordSlack, o.SegmentBytes-8)
+}
+
+// bootID identifies the present boot of the machine.
+func (o *Options) bootID() string {
+	if o.BootID != "" {
+		return o.BootID
+	}
+	return vfs.BootID()
 }

@@ -276,6 +276,7 @@ func (l *CommitLog) dropAfter(pos int64) []ackBatch {
 // reason the caller lowers written first: a [readCache] reads files up to there. The caller holds mu.
 func (l *CommitLog) forgetChunks() {
 	l.chunks.clear()
+	l.coverage.wanted.Clear()
 	l.cuts.Add(1)
 	l.cur = nil
 }

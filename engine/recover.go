@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,7 @@ type RecoveryReport struct {
 	CutRecords int64 // whole records among them, valid at their own offset
 	CutReason  string
 	Broken     []string // files with copies of the bytes that were cut
+	Dropped    *Dropped // set if what was cut, or is missing, may have been acknowledged; needs Options.Replicas
 
 	QueuesRebuilt bool // from the log, because they could not be trusted
 	IndexRebuilt  bool
@@ -47,6 +49,9 @@ type loaded struct {
 	state   *storeState // nil: missing, unreadable or out of date
 	page    format.CheckpointPage
 	aborted bool // the last owner did not close
+
+	acked   int64      // the position in the file of that name, or 0
+	missing [][2]int64 // ranges of the log that the segments lacked
 
 	queuesLost bool // a queue file is damaged: the queues are rebuilt from the log
 }
@@ -69,6 +74,9 @@ func abortText() []byte {
 func (s *Store) load(ctx context.Context) (*loaded, error) {
 	o := &s.o
 	man, err := openManifest(o)
+	if man == nil && s.heal != nil {
+		man, err = s.restoreManifest(err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -78,11 +86,14 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	switch {
 	case err == nil:
 		ld.aborted = true
+	case errors.Is(err, vfs.ErrIO) && s.heal != nil:
+		ld.aborted = true
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	}
-	// Each broker has a file named abort while it runs, and ours has a text that identifies it.
-	foreignAbort := ld.aborted && !bytes.HasPrefix(abort, []byte("rmq "))
+	// Each broker has a file named abort while it runs, and ours has a text that identifies it. No other broker opens a
+	// framed log.
+	foreignAbort := ld.aborted && !bytes.HasPrefix(abort, []byte("rmq ")) && o.Format == ""
 	foreign := man == nil || foreignAbort
 
 	s.keeper = newKeeper(s)
@@ -91,14 +102,30 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 		return nil, err
 	}
 	ld.page = page
-	if !foreign {
-		if ld.state, err = loadState(o.FS, rmqDir(o.Dir)); err != nil {
+	if man != nil {
+		if ld.state, err = loadState(o.FS, rmqDir(o.Dir)); err != nil && !foreign {
 			o.Logger.Warn("state file unreadable: recovering as if there were none", "err", err)
 		}
-		// If the checkpoint has neither of our checksums, another program has written it since.
-		if ld.state != nil && ld.state.CheckpointSum != pageSum && ld.state.NextSum != pageSum {
+	}
+	if st := ld.state; st != nil {
+		// If the checkpoint has neither of our checksums, another program has written it since, or it is corrupt. So its
+		// time must not make the scan begin later than ours would.
+		if st.CheckpointSum != pageSum && st.NextSum != pageSum && o.Format == "" {
 			foreign = true
+			if st.Logics != nil {
+				ld.page.Logics = min(ld.page.Logics, *st.Logics)
+			}
+		}
+		if foreign {
 			ld.state = nil
+		}
+	}
+	if s.heal != nil && man != nil {
+		if !o.Rebooted {
+			ld.acked = loadAcked(o, ld.state)
+		}
+		if ld.missing, err = s.restoreSegments(ld.state); err != nil {
+			return nil, err
 		}
 	}
 
@@ -120,7 +147,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	ownClean := ld.state != nil && ld.state.Clean && (!ld.aborted || o.Hidden)
 	s.report.Clean = foreignClean || ownClean
 	s.report.Closed = s.report.Clean || ld.state != nil && ld.state.Closed
-	s.report.Rebooted = ld.state != nil && ld.state.BootID != vfs.BootID()
+	s.report.Rebooted = ld.state != nil && (o.Rebooted || ld.state.BootID != o.bootID())
 
 	s.queues = newQueueTable(queueTableOptions{
 		FS:            o.FS,
@@ -203,6 +230,12 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	if err != nil {
 		return err
 	}
+	if ld.state != nil {
+		s.begins.Store(ld.state.Start)
+	}
+	if s.heal != nil && len(s.o.Replicas()) > 0 && len(s.files.Files()) > 0 && !rep.Adopted {
+		from = s.soundTail(from, s.first())
+	}
 	found, err := s.scan(ctx, ld, from)
 	lacksEntries := isGap(err) || IsDamage(err)
 	if lacksEntries && !rep.QueuesRebuilt {
@@ -233,7 +266,12 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	rep.Hidden = end - found.shown
 
 	// A log that was on disk and cannot be read any more is damaged. To cut it here would lose acknowledged messages.
-	if ld.state != nil && end < ld.state.Flushed {
+	if rep.Dropped != nil {
+		rep.Clean, rep.Closed = false, false
+		if err := s.reportDropped(*rep.Dropped); err != nil {
+			return err
+		}
+	} else if ld.state != nil && end < ld.state.Flushed {
 		return &CorruptionError{
 			Path:   s.segmentPath(end),
 			Offset: end,
@@ -246,7 +284,7 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	}
 
 	// Queues and index may have records that the log has lost, after a power cut for example.
-	s.mended = rep.Adopted || rep.QueuesRebuilt || rep.IndexRebuilt ||
+	s.mended = rep.Adopted || rep.Dropped != nil || rep.QueuesRebuilt || rep.IndexRebuilt ||
 		s.queues.maxPos() > end ||
 		s.index != nil && s.index.endOffset() >= end
 	if s.queues.maxPos() > end {
@@ -281,6 +319,7 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	if s.o.Hidden {
 		l.confirm.Store(found.shown)
 	}
+	s.startHealer(ld, end)
 	l.adoptNext()
 	l.verbatim = found.known < end // the queues lack the hidden records
 	l.lastTime = found.newest
@@ -338,7 +377,10 @@ func (s *Store) scanStart(ctx context.Context, ld *loaded) (int64, error) {
 		// If nothing was flushed, the log may have been about to start at another position, and the files may differ.
 		empty := ld.state.Flushed <= ld.state.Start
 		outside := ld.state.Flushed > high || ld.state.Flushed < low
-		if !empty && outside {
+		// The scan deals with a lost end, if a replica can have it.
+		replicated := s.heal != nil && len(s.o.Replicas()) > 0
+		stale := s.heal != nil && ld.state.Flushed < low
+		if !empty && outside && !replicated && !stale {
 			return 0, &CorruptionError{
 				Path:   s.o.CommitLogDir,
 				Offset: min(ld.state.Flushed, high),
@@ -561,8 +603,16 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	// The walk ends at the first bytes that are not a record. A record can have the right length and checksum and still
 	// lack pages, so one that looks torn is checked further. A unit needs no such check: its checksum covers all of it.
 	var tornErr error
+	covered := ld.state != nil && ld.state.Bare != nil && *ld.state.Bare < pos // the record before has a checksum
 	visit := func(at int64, r *message.Record) bool {
-		if s.log.units == nil && Torn(r) {
+		has := r.HasChecksum()
+		if s.heal != nil && s.log.units == nil && covered && !has && s.lostChecksum(at, r) {
+			s.log.coverage.want(at, nil)
+			tornErr = errChecksumGone
+			return false
+		}
+		covered = has
+		if s.log.units == nil && !has && Torn(r) {
 			var whole bool
 			whole, tornErr = s.writtenWhole(ld, at, r, high)
 			if tornErr == nil && !whole {
@@ -585,9 +635,22 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 		}
 		return s.disp.err == nil && ctx.Err() == nil
 	}
-	end, reason := s.log.walk(reader, pos, high, true, visit)
-	end = reader.unit.whole(end)
-	s.disp.applyBatch()
+	var end int64
+	var reason, healErr error
+	for from, healed := pos, int64(-1); ; from, healed = end, end {
+		end, reason = s.log.walk(reader, from, high, true, visit)
+		end = reader.unit.whole(end)
+		s.disp.applyBatch()
+		if s.heal == nil || s.disp.err != nil || ctx.Err() != nil {
+			break
+		}
+		goOn := false
+		if goOn, healErr = s.healAtOpen(ctx, ld, end, cmp.Or(tornErr, reason, errNoSegment), end == healed); !goOn {
+			break
+		}
+		tornErr = nil
+		reader.n = 0
+	}
 	if s.disp.err == nil {
 		s.disp.err = s.disp.replay.finish()
 	}
@@ -597,11 +660,13 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 		return found, context.Cause(ctx)
 	case s.disp.err != nil:
 		return found, s.disp.err
+	case healErr != nil:
+		return found, healErr
 	case tornErr != nil:
 		reason = tornErr
 	}
 	// A read error is not the end of the log: nothing may be cut because it could not be read.
-	if errors.As(reason, new(*FileError)) {
+	if errors.As(reason, new(*FileError)) && s.report.Dropped == nil {
 		return found, reason
 	}
 

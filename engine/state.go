@@ -37,6 +37,16 @@ type storeState struct {
 	CheckpointSum uint32 `json:"checkpointSum"`
 	// NextSum is the CRC-32 of the checkpoint that was about to be written. A crash in between leaves either.
 	NextSum uint32 `json:"nextSum"`
+
+	// Earlier releases lack the next members, and drop them.
+
+	First  *int64 `json:"first,omitempty"`  // start of the oldest segment that retention has not begun to remove
+	Bare   *int64 `json:"bare,omitempty"`   // the records from here to Dispatched have a checksum over the whole
+	Logics *int64 `json:"logics,omitempty"` // the time for the queues in the stock checkpoint
+	// Copies of members of the manifest, from which a corrupt one is written again.
+	Format         string `json:"format,omitempty"`
+	SegmentBytes   int64  `json:"segmentBytes,omitempty"`
+	QueueFileBytes int64  `json:"queueFileBytes,omitempty"`
 }
 
 var errStateDamaged = errors.New("no slot of the state file is whole")
@@ -112,7 +122,6 @@ func openState(fsys vfs.FS, dir string, old *storeState) (*stateFile, error) {
 func (s *stateFile) save(st storeState) error {
 	s.seq++
 	st.Seq = s.seq
-	st.BootID = vfs.BootID()
 	body, err := json.Marshal(st)
 	if err != nil {
 		return err

@@ -21,8 +21,8 @@ import (
 // Store is one open store directory. All methods are safe for concurrent use.
 //
 // Its goroutines are the writer, the flusher (async flush) or syncer (sync aside), the dispatcher, the allocator, the
-// keeper (state and checkpoints), the cleaner (retention), standstill and touch (a disk that hangs), and acks (with
-// Options.AckMarks). Close ends them in the order that a clean stop needs.
+// keeper (state and checkpoints), the cleaner (retention), standstill and touch (a disk that hangs), acks (with
+// Options.AckMarks), and healer and acked (with Options.Replicas). Close ends them in the order that a clean stop needs.
 type Store struct {
 	o      Options
 	lock   io.Closer
@@ -33,6 +33,8 @@ type Store struct {
 	index  *indexService // nil when disabled
 	disp   *Dispatcher
 	keeper *keeper
+	heal   *healer      // nil without Options.Replicas
+	begins atomic.Int64 // the log has no frame before it
 	report RecoveryReport
 	mended bool // recovery has made or cut queues or index
 
@@ -112,6 +114,9 @@ func openQuiet(ctx context.Context, o Options) (*Store, error) {
 	}
 
 	s := &Store{o: o, asked: make(chan struct{}, 1)}
+	if o.Replicas != nil {
+		s.heal = &healer{s: s, wake: make(chan struct{}, 1)}
+	}
 	lock, err := acquireLocks(o.FS, o.Dir, o.CommitLogDir, o.QueueDir)
 	if err != nil {
 		return nil, err
@@ -278,6 +283,11 @@ func (s *Store) start() {
 	s.disp.trouble = func(err error) {
 		s.refuseAppends(refusedDispatch, s.spaceFor(err))
 	}
+	if s.heal != nil {
+		s.disp.repair = s.Repair
+		s.group.Go("healer", s.heal.run)
+		s.group.Go("acked", s.keeper.acked.run)
+	}
 	if !s.o.DispatchDisabled {
 		s.group.Go("dispatcher", s.disp.run)
 	}
@@ -341,6 +351,7 @@ func (s *Store) Close() error {
 		s.err = s.disp.finish()
 	}
 	if s.err == nil {
+		s.restoreNames(0)
 		s.err = s.keeper.closeClean(context.Background())
 	}
 
@@ -566,6 +577,10 @@ func (s *Store) Stats() Stats {
 		RemovedBytes:       s.removed.Load(),
 		ForcedBytes:        s.forced.Load(),
 		TailCacheBytes:     l.chunks.bytes(),
+	}
+	if h := s.heal; h != nil {
+		st.Repairs, st.RepairedBytes = h.repairs.Load(), h.repairedBytes.Load()
+		st.Losses, st.LostBytes = h.losses.Load(), h.lostBytes.Load()
 	}
 	st.PendingBytes = st.Appended - st.Written
 	return st

@@ -116,6 +116,9 @@ type logReader struct {
 	rec   message.Record // of the walk
 	stop  int64          // the walk ends at the first frame outside a unit at or after it; 0: no such limit
 	unit  unitRange      // the unit that the walk is in, or was in last
+
+	checkFiles bool // bytes from a file are verified, also by a walk that does not ask for it
+	inUnit     bool // the walk may begin at a record inside a unit
 }
 
 // unitRange is the range [start, end) of a unit in the log.
@@ -232,6 +235,7 @@ func (l *CommitLog) walk(
 		if outside && r.stop > 0 && pos >= r.stop {
 			return pos, nil
 		}
+		check := check || r.checkFiles && r.c == nil
 		var n int
 		var kind FrameKind
 		if outside && l.units != nil {
@@ -244,6 +248,9 @@ func (l *CommitLog) walk(
 			// If the frame is longer than b and the log has more of it, read again with a larger need.
 			logHasMore := int64(len(b)) < limit-pos
 			if errors.Is(err, message.ErrShort) && logHasMore && need <= len(b) {
+				if len(b) < headBytes {
+					n = 0 // too few bytes to contradict a corrupt length
+				}
 				need = max(n, len(b)+1, pageBytes)
 				need = int(min(int64(need), limit-pos))
 				continue
@@ -254,6 +261,9 @@ func (l *CommitLog) walk(
 
 		// A blank fills the rest of the segment. The walk steps over it only if all of that is below end.
 		if kind == FrameBlank {
+			if check && l.o.Replicas != nil && pos+int64(n) != segmentEnd {
+				return pos, errBlankSize
+			}
 			if segmentEnd > end {
 				return pos, nil
 			}
@@ -262,8 +272,9 @@ func (l *CommitLog) walk(
 		}
 		if kind == FrameRecord {
 			if check {
-				err := l.o.Framing.Check(b[:n], pos, rec)
-				if err == nil && l.units != nil && pos+int64(n) > r.unit.end {
+				err := l.checkRecord(b[:n], pos, rec)
+				begunInside := r.inUnit && r.unit.end == 0
+				if err == nil && l.units != nil && pos+int64(n) > r.unit.end && !begunInside {
 					err = errNoUnit
 				}
 				if err != nil {

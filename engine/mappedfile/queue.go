@@ -297,7 +297,7 @@ func (q *MappedFileQueue) aside(m *MappedFile) (string, error) {
 	if err == nil {
 		err = q.o.FS.Rename(m.path, aside)
 	}
-	if err != nil {
+	if err != nil && !(errors.Is(err, fs.ErrNotExist) && m.Detached()) {
 		return "", fileErr("retire", m.path, err)
 	}
 	return aside, nil
@@ -327,6 +327,9 @@ const takeApartStep = 64 << 20
 // TakeApart shortens the file in steps and removes it.
 func TakeApart(fsys vfs.FS, name string) error {
 	f, err := fsys.OpenFile(name, os.O_RDWR, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil // somebody has deleted it while it was open
+	}
 	if err != nil {
 		return err
 	}

@@ -573,3 +573,10 @@ func (l *osLock) Close() error {
 	}
 	return nil
 }
+
+// Unlinked reports whether no directory has a name for f any more.
+func Unlinked(f File) bool {
+	fd, ok := f.Fd()
+	var st unix.Stat_t
+	return ok && unix.Fstat(int(fd), &st) == nil && st.Nlink == 0
+}

@@ -11,6 +11,7 @@ const Version = 2
 const (
 	Manifest = "manifest"
 	State    = "state"
+	Acked    = "acked"
 	Journal  = "queues.journal"
 )
 

@@ -1,0 +1,98 @@
+package engine
+
+import (
+	"context"
+	"encoding/binary"
+	"hash/crc32"
+	"os"
+	"path"
+	"sync"
+	"time"
+
+	"rmq/engine/internal/layout"
+	"rmq/internal/run"
+	"rmq/internal/vfs"
+)
+
+// ackedFile is <root>/rmq/acked: the ackable position, a few milliseconds old. It is never synced and holds only until
+// the machine starts again. After a kill it lets recovery tell a lost end of the log from one that was never written.
+//
+//	0           8           16             20
+//	+-----------+-----------+--------------+
+//	| state seq | position  | CRC-32       |   the checksum also covers the boot id
+//	+-----------+-----------+--------------+
+//
+// A truncation saves a state, so a position counts only with the newest state.
+type ackedFile struct {
+	l    *CommitLog
+	boot string
+
+	mu  sync.Mutex // held over the write
+	f   vfs.File
+	seq int64
+}
+
+const (
+	ackedBytes = 20
+	ackedEvery = 5 * time.Millisecond
+)
+
+// ackedSum returns the checksum of the first 16 bytes of b.
+func ackedSum(b []byte, boot string) uint32 {
+	return crc32.Update(crc32.ChecksumIEEE([]byte(boot)), crc32.IEEETable, b[:16])
+}
+
+// loadAcked returns the position in the file, or 0 if there is none that counts.
+func loadAcked(o *Options, state *storeState) int64 {
+	b, err := vfs.ReadFile(o.FS, path.Join(rmqDir(o.Dir), layout.Acked))
+	be := binary.BigEndian
+	if err != nil || len(b) != ackedBytes || be.Uint32(b[16:]) != ackedSum(b, o.bootID()) {
+		return 0
+	}
+	if state == nil || int64(be.Uint64(b)) < state.Seq {
+		return 0
+	}
+	return int64(be.Uint64(b[8:]))
+}
+
+// openAcked opens or creates the file.
+func openAcked(o *Options, l *CommitLog) (*ackedFile, error) {
+	f, err := o.FS.OpenFile(path.Join(rmqDir(o.Dir), layout.Acked), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	if err != nil {
+		return nil, err
+	}
+	return &ackedFile{l: l, boot: o.bootID(), f: f}, nil
+}
+
+// record writes the present position, for the state of number seq or a later one.
+func (a *ackedFile) record(seq int64) (pos int64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.seq = max(a.seq, seq)
+	pos = a.l.ackable.Load()
+
+	var b [ackedBytes]byte
+	be := binary.BigEndian
+	be.PutUint64(b[:], uint64(a.seq))
+	be.PutUint64(b[8:], uint64(pos))
+	be.PutUint32(b[16:], ackedSum(b[:], a.boot))
+	_, _ = a.f.WriteAt(b[:], 0) // without it recovery has the state file
+	return pos
+}
+
+// run keeps the file up to date, beside the appends.
+func (a *ackedFile) run(ctx context.Context) error {
+	for pos := a.record(0); run.Sleep(ctx, ackedEvery, nil); pos = a.record(0) {
+		// The timeout notices a truncation, after which the log may stay below pos for long.
+		for pos == a.l.ackable.Load() {
+			soon, cancel := context.WithTimeout(ctx, stateEvery)
+			err := a.l.ackable.Wait(soon, pos+1)
+			waited := soon.Err() != nil
+			cancel()
+			if ctx.Err() != nil || err != nil && !waited {
+				return nil //nolint:nilerr // the store closes, or is poisoned and has logged it
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,252 @@
+package engine
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+
+	"rmq/engine/internal/layout"
+	"rmq/internal/run"
+	"rmq/internal/vfs"
+	"rmq/message"
+)
+
+// promised returns the position up to which the last process may have acknowledged the log, as far as that is known.
+// The log was whole below it, so whatever is wrong there is corruption and not a torn write.
+func (ld *loaded) promised() int64 {
+	if ld.state == nil {
+		return 0
+	}
+	return max(ld.state.Flushed, ld.acked)
+}
+
+// healAtOpen decides what the recovery does where its scan has stopped. It reports whether it has made the log sound
+// there, so that the scan can go on. Otherwise the log ends at pos, and report.Dropped tells whether that may cost
+// acknowledged messages.
+//
+//	                    sound frames follow            none follows
+//	torn write          the end (after a power cut)    the end
+//	corruption          repair, else fill              repair, else the end, dropped
+func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause error, again bool) (bool, error) {
+	if again {
+		return false, fmt.Errorf("%s: the repaired bytes at %d read back wrong: %w", s.segmentPath(pos), pos, cause)
+	}
+	promised := ld.promised()
+	file := s.fileCopy()
+	last, err := s.lastWritten(file, pos, promised)
+	if err != nil || last == pos && pos >= promised {
+		return false, err
+	}
+	limit := max(s.files.Next(), promised)
+	next, follows := file.nextSound(pos+1, last, limit)
+	// Apache leaves stale records after the end of its log. Its queues tell them from those after a hole.
+	if s.report.Adopted && s.queues.maxPos() <= next {
+		return false, nil
+	}
+	torn := pos >= promised && file.unreadable(pos, next) == nil && s.looksTorn(file, pos, next, follows)
+	// Under sync flush a hole after a power cut is a write that was never acknowledged, or a page that the disk has lost
+	// since. The owner cannot rule out the second.
+	if torn && (!follows || s.o.Flush == AsyncFlush) {
+		return false, file.err
+	}
+	alone := len(s.o.Replicas()) == 0
+	if alone && ld.state != nil && pos < ld.state.Flushed {
+		return false, nil // the start is refused: a backup or a mount may bring the bytes back
+	}
+
+	to := next
+	if !follows {
+		to = max(promised, pos+1)
+	}
+	for {
+		r := &repair{
+			s:       s,
+			from:    pos,
+			to:      to,
+			limit:   limit,
+			cause:   cause,
+			mayFill: follows && !torn,
+			file:    file,
+		}
+		err = r.run(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return false, context.Cause(ctx)
+		case err == nil || r.reached > pos:
+			return true, nil
+		case !r.mayFill && (!alone || r.unreadable == nil):
+			s.report.Dropped = &Dropped{From: pos, To: max(last, promised), Reason: cause}
+			return false, nil
+		case !errors.Is(err, ErrRepairing):
+			return false, err
+		}
+
+		// Truncating would remove sound records, of which this may be the only copy.
+		if s.heal.logged.Due(s.segmentPath(pos)) {
+			s.o.Logger.Warn("the log is damaged: the start waits for a replica that may have a sound copy",
+				"path", s.segmentPath(pos), "from", pos, "to", to, "why", cause, "err", err,
+				"fix", "start the replica; or stop this node and give the messages up with 'mqadmin store repair --salvage'")
+		}
+		if !run.Sleep(ctx, repairPause, nil) {
+			return false, context.Cause(ctx)
+		}
+	}
+}
+
+// lastWritten returns the position after the last byte from pos on that is not zero, or pos.
+func (s *Store) lastWritten(file *logCopy, pos, promised int64) (int64, error) {
+	last := pos
+	for m := s.files.Find(pos); m != nil; m = s.files.Find(m.End()) {
+		from := max(pos, m.Start())
+		limit := min(m.End(), max(from, promised)+s.tailReach())
+		for from < limit {
+			b := file.bytes(from, MaxReplicaRead, limit)
+			if file.err != nil {
+				return 0, file.err
+			}
+			if n := len(trimZeros(b)); n > 0 {
+				last = from + int64(n)
+			}
+			from += int64(len(b))
+		}
+	}
+	return last, nil
+}
+
+// trimZeros returns b without the zeros at its end.
+func trimZeros(b []byte) []byte {
+	for len(b) >= pageBytes && bytes.Equal(b[len(b)-pageBytes:], zeroPage[:]) {
+		b = b[:len(b)-pageBytes]
+	}
+	return bytes.TrimRight(b, "\x00")
+}
+
+// looksTorn reports whether an interrupted write can have left the bytes in [pos, to). A process writes front to back,
+// so a kill leaves the beginning of one frame. A power cut leaves zeros up to the end of any sector.
+func (s *Store) looksTorn(file *logCopy, pos, to int64, follows bool) bool {
+	if !follows {
+		if _, err := file.frameAt(pos, to); errors.Is(err, message.ErrShort) {
+			return true
+		}
+	}
+	if !s.report.Rebooted && !s.report.Adopted {
+		return false
+	}
+	const enough = 8 // zeros; fewer end many a sound sector
+	for end := pos - pos%sectorBytes + sectorBytes; end < to+sectorBytes; end += sectorBytes {
+		from := max(pos, end-enough)
+		b := file.bytes(from, int(end-from), end)
+		if len(b) > 0 && len(trimZeros(b)) == 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// soundTail returns from if the last frame before it is sound, or else the position of an earlier frame. A scan that
+// begins at the end of the log would not notice that this end is missing.
+func (s *Store) soundTail(from, first int64) int64 {
+	file := s.fileCopy()
+	for pos := from; pos > first; {
+		begin := file.frameBefore(pos-1, first, from)
+		at := begin
+		for at < from {
+			f, err := file.frameAt(at, from)
+			if err != nil {
+				break
+			}
+			if !f.blank {
+				s.heal.last = anchor{at, bytes.Clone(f.b[:min(len(f.b), headBytes)])}
+			}
+			at = f.end
+		}
+		switch {
+		case at == from:
+			return from
+		case at > begin || begin == first:
+			// The scan has to see what corruption begins with, and a frame that was found by a search proves nothing.
+			return max(first, begin-begin%s.o.SegmentBytes)
+		}
+		pos = begin // this segment begins with corruption, or is missing
+	}
+	return min(from, first)
+}
+
+// reportDropped reports an end of the log that the recovery is about to truncate although it may have been acknowledged.
+func (s *Store) reportDropped(d Dropped) error {
+	if s.o.Dropping != nil {
+		if err := s.o.Dropping(d); err != nil {
+			return fmt.Errorf("record that the log loses its end from %d on: %w", d.From, err)
+		}
+	}
+	what := "the end of the log is damaged or missing and is truncated: this node catches up before it counts again"
+	if len(s.o.Replicas()) == 0 {
+		what = "the end of the log is damaged or missing and is truncated: the messages in this range are lost"
+		s.heal.losses.Add(1)
+		s.heal.lostBytes.Add(d.To - d.From)
+	}
+	s.o.Logger.Error(what, "path", s.segmentPath(d.From), "from", d.From, "to", d.To,
+		"messages", s.describeLoss(s.fileCopy(), d.From, d.To), "why", d.Reason)
+	return nil
+}
+
+// lostChecksum reports whether the record at pos, which has no checksum although the one before it has, is corrupt at
+// its end. A wrong page there also takes the beginning of the next frame, and leaves no well-formed properties.
+func (s *Store) lostChecksum(pos int64, r *message.Record) bool {
+	if r.IsFiller() || len(r.Properties) == 0 || !Torn(r) && bytes.HasSuffix(r.Properties, []byte{2}) {
+		return false
+	}
+	next := pos + int64(r.Size)
+	file := s.fileCopy()
+	if _, err := file.frameAt(next, s.files.Next()); err == nil {
+		return false
+	}
+	return Torn(r) || len(trimZeros(file.bytes(next, blankBytes, next+blankBytes))) > 0
+}
+
+// startHealer hands what the recovery has found over to the running store. end is the end of the log.
+func (s *Store) startHealer(ld *loaded, end int64) {
+	c := &s.log.coverage
+	c.wanted.Clear()
+	if ld.state != nil && ld.state.Bare != nil {
+		c.bare.Store(max(c.bare.Load(), *ld.state.Bare))
+	} else {
+		c.bare.Store(end)
+	}
+	if s.heal == nil {
+		return
+	}
+	if len(s.files.Files()) > 0 {
+		s.soundTail(end, s.first())
+	}
+	for _, m := range ld.missing {
+		if m[0] < end {
+			s.heal.add(m[0], min(m[1], end))
+		}
+	}
+}
+
+// restoreManifest writes the manifest again if it is corrupt or missing, and the state file shows that the directory is
+// ours. failed is the error of openManifest, and the result if that is not so.
+func (s *Store) restoreManifest(failed error) (*manifest, error) {
+	o := &s.o
+	name := path.Join(rmqDir(o.Dir), layout.Manifest)
+	m, err := loadManifest(o.FS, o.Dir)
+	corrupt := errors.As(err, new(*CorruptionError)) || errors.Is(err, vfs.ErrIO)
+	missing := m == nil && err == nil
+	state, _ := loadState(o.FS, rmqDir(o.Dir)) // without a state there is no proof
+	if state == nil || !corrupt && !missing || errors.As(failed, new(*RefusedError)) {
+		return nil, failed
+	}
+	// The state has to vouch for the options in its place.
+	if state.Format != o.Format || state.SegmentBytes != o.SegmentBytes || state.QueueFileBytes != o.QueueFileBytes {
+		return nil, failed
+	}
+	o.Logger.Warn("the manifest is damaged or missing: it is written again", "path", name, "err", err)
+	if err := createManifest(o); err != nil {
+		return nil, err
+	}
+	return openManifest(o)
+}

@@ -1,0 +1,61 @@
+package mappedfile
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+
+	"rmq/engine/format"
+	"rmq/internal/vfs"
+)
+
+// Detached reports whether the open file is no longer the one at its path: it was deleted, moved or replaced.
+func (m *MappedFile) Detached() bool {
+	_, err := m.fs.Stat(m.path)
+	return errors.Is(err, fs.ErrNotExist) || vfs.Unlinked(m.f)
+}
+
+// Reattach copies the bytes of m before end to a new file at its path, which takes its place in the run. The caller has
+// a reference to m, and nothing writes to it meanwhile.
+func (q *MappedFileQueue) Reattach(m *MappedFile, end int64) error {
+	fsys := q.o.FS
+	made := path.Join(q.o.Making, "restored-"+format.FileName(m.start))
+	if err := errors.Join(fsys.MkdirAll(q.o.Making, 0o755), fsys.MkdirAll(q.o.Dir, 0o755)); err != nil {
+		return err
+	}
+	f, err := fsys.OpenFile(made, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(io.NewOffsetWriter(f, 0), io.NewSectionReader(m.f, 0, min(max(end-m.start, 0), m.size)))
+	if err == nil {
+		err = f.Allocate(0, m.size)
+	}
+	if err == nil {
+		err = f.Sync()
+	}
+	if info, statErr := m.f.Stat(); err == nil && statErr == nil {
+		err = fsys.Chtimes(made, info.ModTime()) // retention goes by it
+	}
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	files := slices.Clone(*q.files.Load())
+	i := slices.Index(files, m)
+	if err == nil && i < 0 {
+		err = ErrOther
+	}
+	if err == nil {
+		err = fsys.Rename(made, m.path)
+	}
+	if err != nil {
+		return errors.Join(err, f.Close(), fsys.Remove(made))
+	}
+	files[i] = newFile(fsys, f, m.path, m.start, m.size, q.o.Writer)
+	q.files.Store(&files)
+	m.Release()
+	return fsys.SyncDir(q.o.Dir)
+}

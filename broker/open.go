@@ -288,6 +288,7 @@ func (b *Broker) openPair(
 	po.Logger = b.log
 	po.Rebooted = b.o.Rebooted
 	po.Users = b.usersDigest
+	po.Ready = b.loaded // following may empty the log from which the tables are loaded
 	po.Dial = b.tls.secureDial(b.o.Dial)
 	po.Secure = b.tls.acceptSlave
 	if b.o.Listen != nil {

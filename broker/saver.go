@@ -63,8 +63,10 @@ func (s *saver) take() (covers int64, change []byte) {
 	switch {
 	case s.delta != nil:
 		return covers, s.delta()
-	case !all || change == nil:
+	case !all:
 		return covers, nil
+	case change == nil:
+		return covers, []byte{} // the last save took them, and has not succeeded
 	}
 	return covers, joinLines(change, func(err error) {
 		panic("BUG: a change of " + s.name + " cannot be read: " + err.Error())
@@ -108,8 +110,12 @@ func (s *saver) save() error {
 		return nil
 	}
 
-	covers, change := s.take()
-	err := tables.write(tables.table(s.name), change, s.encode)
+	var covers int64
+	take := func() (change []byte) {
+		covers, change = s.take()
+		return change
+	}
+	err := tables.write(tables.table(s.name), take, s.encode)
 	if err == nil || stored(err) {
 		s.saved = covers
 	}

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"rmq/broker/tablelog"
 	"rmq/engine"
+	"rmq/internal/run"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -26,6 +28,7 @@ type tableLog struct {
 	hold  *engine.Hold // pins the newest whole tables against retention
 
 	writing atomic.Bool // this node leads, and has applied all that its predecessor wrote
+	trouble run.Seldom
 
 	flushing sync.Mutex
 	filed    time.Time // when the files were written; under flushing
@@ -47,10 +50,24 @@ type keptTable struct {
 	taking   sync.Mutex
 	exported origin // of the file
 
+	open openWrites // under the saver's lock, or turn
+
 	// For tables without a saver.
 	turn sync.Mutex // one text is written at a time, so that the text in the file matches its mark
 	mu   sync.Mutex // guards text
 	text []byte     // the last one that was read or written
+}
+
+// openWrites describes the writes of a table since the last one that succeeded.
+type openWrites struct {
+	failed   bool // there are some
+	whole    bool // one had the whole table
+	promised bool // one must survive a power cut
+}
+
+// inLog notes that the log has the table as it is here.
+func (t *keptTable) inLog() {
+	t.elsewhere.Store(false)
 }
 
 // newTableLog makes the tables. They must not be used before open.
@@ -84,7 +101,7 @@ func (l *tableLog) open(store Store) {
 	o := store.Options()
 	for i, t := range l.all {
 		t.Table = tablelog.New(tablelog.Options{
-			Store:        soundStore{store, l.b},
+			Store:        tableStore{soundStore{store, l.b}},
 			Host:         l.b.storeHost,
 			Queue:        int32(i),
 			Stored:       stored,
@@ -96,6 +113,17 @@ func (l *tableLog) open(store Store) {
 	if s, ok := store.(interface{ Hold(pos int64) *engine.Hold }); ok {
 		l.hold = s.Hold(store.Min())
 	}
+}
+
+// tableStore is the log as the tables use it.
+type tableStore struct{ soundStore }
+
+// Appended returns the end of the records that the log has taken.
+func (s tableStore) Appended() int64 {
+	if log, ok := s.Store.(interface{ Appended() int64 }); ok {
+		return log.Appended()
+	}
+	return math.MaxInt64
 }
 
 // tablePartBytes returns the largest part of a table in one record.
@@ -196,7 +224,8 @@ func (l *tableLog) saveText(t *keptTable, text func() []byte) error {
 	if !l.writing.Load() {
 		return nil
 	}
-	return l.write(t, nil, text)
+	whole := func() []byte { return nil }
+	return l.write(t, whole, text)
 }
 
 // share is [tableLog.Save] for a change that only the leader can make.
@@ -207,43 +236,72 @@ func (l *tableLog) share(name string, doc []byte) error {
 	return l.Save(name, doc)
 }
 
-// write appends the changes of a table, or the whole table if that is due or change is nil. It returns when the record
-// is as safe as the mode promises for messages.
-func (l *tableLog) write(t *keptTable, change []byte, encode func() []byte) error {
-	text := change
-	whole := change == nil || t.elsewhere.Load() || t.Due()
-	if whole {
-		text = encode()
-	} else if len(change) == 0 {
-		return nil // the last write has taken these changes before they were counted
-	}
-	sealed, err := l.b.conf().sealTable(t.name, text)
-	if err != nil {
-		return err
-	}
-
+// write appends the changes that take returns, or the whole table if that is due or take returns nil. It returns when
+// the record is as safe as the mode promises for messages.
+func (l *tableLog) write(t *keptTable, take, encode func() []byte) error {
 	ctx, cancel := context.WithTimeout(context.Background(), l.b.conf().SlaveTimeout)
 	defer cancel()
-	err = t.Write(ctx, sealed, whole)
+	if err := t.Ready(ctx); err != nil {
+		return err // the changes stay with the saver
+	}
+
+	change := take()
+	// Offsets are saved without a list of changes when an administrator has set them. That answer is a promise too.
+	t.open.promised = t.open.promised || t.confirmed || t.name == offsetsName && change == nil
+	var err error
+	switch inherited := t.elsewhere.Load() && !t.open.whole; {
+	case change == nil || inherited || t.Due():
+		t.open.whole = true
+		err = l.append(ctx, t, encode(), true)
+	case len(change) > 0:
+		err = l.append(ctx, t, change, false)
+	case t.open.failed:
+		err = t.Await(ctx)
+	default:
+		return nil // the last write has taken these changes before they were counted
+	}
+
+	if err == nil || stored(err) {
+		if t.open.promised {
+			err = cmp.Or(l.persist(ctx), err)
+		}
+		if !t.logAlone() && l.b.documentWanted(t) {
+			err = cmp.Or(l.b.sendDocument(ctx, t, encode), err)
+		}
+	}
 	if err != nil && !stored(err) {
+		t.open.failed = true
 		return err
 	}
-	t.keep(text)
-
-	// Offsets are saved without a list of changes when an administrator has set them. That answer is a promise too.
-	offsetsSet := t.name == offsetsName && change == nil
-	if t.confirmed || offsetsSet {
-		err = cmp.Or(l.persist(ctx), err)
-	}
-	if !t.logAlone() && l.b.documentWanted(t) {
-		err = cmp.Or(l.b.sendDocument(ctx, t, encode), err)
-	}
-	if whole && (err == nil || stored(err)) {
-		t.elsewhere.Store(false)
+	if t.open.whole {
+		t.inLog()
 		l.release()
+	}
+	t.open = openWrites{}
+	return err
+}
+
+// append writes one text of a table to the log.
+func (l *tableLog) append(ctx context.Context, t *keptTable, text []byte, whole bool) error {
+	sealed, err := l.b.conf().sealTable(t.name, text)
+	if err != nil {
+		t.Forget() // the changes are taken, so the whole table is next
+		return err
+	}
+	err = t.Write(ctx, sealed, whole)
+	if err == nil || stored(err) {
+		t.keep(text)
+	}
+	if whole && t.UnderWay() && len(text) > largeTable && l.trouble.Due("slow "+t.name) {
+		l.b.log.Warn("a table of metadata takes longer than slaveTimeout to reach the disk or the replicas: "+
+			"sends and changes wait until it has arrived",
+			"table", t.name, "bytes", len(text), "slaveTimeout", l.b.conf().SlaveTimeout)
 	}
 	return err
 }
+
+// largeTable is the size from which a late table is the likely cause of the delay, and not only its victim.
+const largeTable = 256 << 10
 
 // syncName is a document without a text. The members of a group sync their logs before they count it.
 const syncName = "sync"

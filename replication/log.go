@@ -170,7 +170,7 @@ type Log interface {
 	// caller keeps its own copy on this node; with ha and none only that copy survives a restart.
 	SaveMeta(ctx context.Context, name string, doc []byte) error
 	// Late returns why an append that ends at pos has not been acked yet: [ErrReplicaTimeout] or
-	// [engine.ErrIndeterminate] for the local disk. When both are late it is the replica.
+	// [engine.ErrIndeterminate] for the local disk. When both are late it is the disk.
 	Late(pos int64) error
 	// Handover makes another node lead, if the mode can, and returns when it does or ctx ends.
 	Handover(ctx context.Context) error

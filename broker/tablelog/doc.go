@@ -10,4 +10,6 @@
 //	                                            a new reader begins here
 //
 // A whole table is written again now and then, so that retention can remove the old records.
+//
+// table.go has a node's place in a table, read.go and write.go move it, and record.go has the format.
 package tablelog

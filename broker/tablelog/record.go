@@ -76,6 +76,11 @@ func decode(rec []byte) (h head, text []byte, err error) {
 	if err := message.ParseRecord(rec, &m); err != nil {
 		return h, nil, err
 	}
+	return split(&m)
+}
+
+// split is decode for a parsed record.
+func split(m *message.Record) (h head, text []byte, err error) {
 	first, text, found := bytes.Cut(m.Body, []byte{'\n'})
 	if !found {
 		return h, nil, fmt.Errorf("the record at %d of the log has no head", m.PhysicalOffset)

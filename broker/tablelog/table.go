@@ -3,9 +3,6 @@ package tablelog
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"math"
 	"net/netip"
 	"sync"
 
@@ -54,6 +51,8 @@ type Table struct {
 	pos   int64          // its position in the log
 	size  int64          // bytes of that text
 	added int64          // bytes of the changes after it
+	lost  bool           // a record from that table on is lost, so readers lack a part of the table
+	late  []*write       // writes that have not ended, oldest first; the fields above do not include them
 }
 
 // New returns a table that has read nothing yet.
@@ -101,18 +100,31 @@ func (t *Table) Resume(m Mark) bool {
 		Size:     m.Size,
 		TagsHash: m.Tag,
 	}
-	if m.Next <= low || !t.known(low, high) {
+	if m.Next <= low || m.Next > high {
 		t.next = none
 		return false
 	}
 
-	h, err := t.head(m.Next - 1)
-	if err != nil {
+	whole, lost, err := t.newestWhole(low, m.Next)
+	// The entry of a lost record proves nothing, and the caller may have the only copy of its text.
+	if err != nil || !lost && !t.known(low, high) {
 		t.next = none
 		return false
 	}
-	t.found(h.newest(m.Next-1), low)
+	t.pass(low, m.Next)
+	t.found(whole, low)
+	t.lost = lost
 	return true
+}
+
+// Ahead reports whether the record m came after all records of this table that the log has now.
+func (t *Table) Ahead(m Mark) bool {
+	low, high, _ := t.o.Store.QueueRange(Topic, t.o.Queue)
+	if m.Next <= high || low == high {
+		return m.Next > high
+	}
+	e, err := t.o.Store.Entries(Topic, t.o.Queue, high-1, 1)
+	return err == nil && len(e) == 1 && e[0].Offset < m.Pos
 }
 
 // Skip skips all records that are in the log now, because the caller has a newer table from elsewhere.
@@ -128,104 +140,7 @@ func (t *Table) Skip() {
 func (t *Table) Forget() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.next = none
-}
-
-// Text is the content of one write to the log.
-type Text struct {
-	Bytes []byte
-	Whole bool // false: Bytes has only changes
-}
-
-// Read returns the texts that this node has not read yet, from the newest whole table on. If the records that it has
-// read are no longer in the log, as after a cut, it begins again with the newest whole table. It leaves out records
-// that cannot be read, and returns the error of the first of them.
-//
-// gone reports that the records which this node has read are no longer in the log, and that the log has no others of
-// this table.
-func (t *Table) Read() (texts []Text, gone bool, err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-
-	low, high, _ := t.o.Store.QueueRange(Topic, t.o.Queue)
-	if !t.known(low, high) {
-		if err := t.rewind(low, high); err != nil {
-			return nil, false, err
-		}
-		gone = t.whole == none
-	}
-	if t.next >= high {
-		return nil, gone, nil
-	}
-
-	var text []byte
-	begins := t.next // the first record of text
-	for at := t.next; at < high; {
-		var r engine.ReadResult
-		query := engine.ReadQuery{
-			Topic:    Topic,
-			QueueID:  t.o.Queue,
-			Offset:   at,
-			MaxCount: readCount,
-			MaxBytes: readBytes,
-		}
-		if err := t.o.Store.Read(&r, &query); err != nil && r.Count() == 0 {
-			r.Release()
-			return texts, false, err
-		}
-		if r.Count() == 0 {
-			// The store has no record here. Continue where it points, unless that is no progress.
-			at = r.NextOffset
-			if at <= begins {
-				r.Release()
-				return texts, false, fmt.Errorf("queue %d of %s at %d: %s", t.o.Queue, Topic, begins, r.Status)
-			}
-			r.Release()
-			begins = at
-			continue
-		}
-
-		r.Each(func(rec []byte) {
-			h, part, bad := decode(rec)
-			if bad != nil {
-				err = cmp.Or(err, bad)
-				at++
-				return
-			}
-
-			if h.Part == 0 {
-				// Parts that are left over belong to a text that was never finished.
-				text = nil
-				begins = at
-			}
-			text = append(text, part...)
-			at++
-			if !h.ends() {
-				return
-			}
-
-			if h.Change {
-				t.added += int64(len(text))
-			} else {
-				// A whole table replaces all texts before it.
-				texts = nil
-				t.whole = begins
-				t.size = int64(len(text))
-				t.added = 0
-			}
-			texts = append(texts, Text{Bytes: text, Whole: !h.Change})
-			text = nil
-			begins = at
-		})
-		r.Release()
-	}
-
-	// Stop before an unfinished text, so that the next Read gets all its parts.
-	t.pass(low, begins)
-	if t.whole != none {
-		t.found(t.whole, low)
-	}
-	return texts, gone, err
+	t.fail()
 }
 
 // known reports whether the queue still has the last record that this node has read or written.
@@ -238,27 +153,6 @@ func (t *Table) known(low, high int64) bool {
 	}
 	e, err := t.o.Store.Entries(Topic, t.o.Queue, t.next-1, 1)
 	return err == nil && len(e) == 1 && e[0] == t.last
-}
-
-// rewind goes back to the newest whole table, or to the end if there is none.
-func (t *Table) rewind(low, high int64) error {
-	t.whole = none
-	if high == low {
-		t.next = high
-		return nil
-	}
-
-	h, err := t.head(high - 1)
-	if err != nil {
-		return err
-	}
-	t.found(h.newest(high-1), low)
-	if t.whole != none {
-		t.next = t.whole
-		return nil
-	}
-	t.pass(low, high)
-	return nil
 }
 
 // found records the offset and position of the newest whole table, or none if the log no longer has it.
@@ -286,109 +180,6 @@ func (t *Table) pass(low, next int64) {
 	}
 }
 
-// head reads the head of one record.
-func (t *Table) head(offset int64) (h head, err error) {
-	var r engine.ReadResult
-	defer r.Release()
-	err = t.o.Store.Read(&r, &engine.ReadQuery{
-		Topic:    Topic,
-		QueueID:  t.o.Queue,
-		Offset:   offset,
-		MaxCount: 1,
-		MaxBytes: readBytes,
-	})
-	if r.Count() == 0 {
-		missing := fmt.Errorf("queue %d of %s at %d: %s", t.o.Queue, Topic, offset, r.Status)
-		return h, errors.Join(err, missing)
-	}
-	r.Each(func(rec []byte) {
-		h, _, err = decode(rec)
-	})
-	return h, err
-}
-
-// Write appends a whole table, or a change of it, and returns when the text is as safe as an acknowledged message.
-// After an error for which Stored is false the log may or may not have the text, so the next write must be the whole
-// table.
-func (t *Table) Write(ctx context.Context, text []byte, whole bool) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-
-	as, tag, err := t.records(text, whole)
-	if err != nil {
-		return err
-	}
-
-	// The channel has room for every append, so Done does not block after Write has given up.
-	done := make(chan struct{}, len(as))
-	for _, a := range as {
-		a.Done = func(*engine.Append) {
-			done <- struct{}{}
-		}
-	}
-	taken, err := t.o.Store.SubmitFront(ctx, as)
-
-	// Wherever the outcome is uncertain, t.next becomes none. Due then calls for the whole table.
-	for range taken {
-		select {
-		case <-done:
-		case <-ctx.Done():
-			t.next = none
-			return t.o.Store.Late(math.MaxInt64)
-		}
-	}
-	for _, a := range as[:taken] {
-		if a.Err != nil && !t.o.Stored(a.Err) {
-			t.next = none
-			return a.Err
-		}
-		err = cmp.Or(err, a.Err)
-	}
-	if taken < len(as) {
-		t.next = none
-		return err
-	}
-
-	first := &as[0].Result
-	end := &as[len(as)-1].Result
-	t.next = end.QueueOffset + 1
-	t.last = format.CQEntry{
-		Offset:   end.Pos,
-		Size:     end.Size,
-		TagsHash: tag,
-	}
-	if whole {
-		t.whole = first.QueueOffset
-		t.pos = first.Pos
-		t.size = int64(len(text))
-		t.added = 0
-	} else {
-		t.added += int64(len(text))
-	}
-	return err
-}
-
-// records makes the appends for a text, and returns the tag of the last one.
-func (t *Table) records(text []byte, whole bool) (as []*engine.Append, tag int64, err error) {
-	h := head{Whole: t.whole, Change: !whole}
-	size := t.o.PartBytes
-	if len(text) > size {
-		h.Of = (len(text) + size - 1) / size
-	}
-
-	for ; h.Part == 0 || h.Part < h.Of; h.Part++ {
-		part := text[h.Part*size:]
-		part = part[:min(len(part), size)]
-		var rec []byte
-		rec, tag, err = encode(t.o.Host, t.o.Queue, h, part)
-		if err != nil {
-			return nil, 0, err
-		}
-		as = append(as, &engine.Append{Record: rec, Own: true})
-	}
-	return as, tag, nil
-}
-
 // These limits decide when a whole table is due.
 const (
 	logSizes    = 8        // the log has grown by so many times the table's size
@@ -401,23 +192,42 @@ const (
 func (t *Table) Due() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	noBase := t.next == none || t.whole == none
+	_ = t.settle() // a failure leaves no base
+	// A change names the queue offset of its base, which is known only when that is stored.
+	noBase := t.next == none || t.whole == none || t.wholeUnderWay()
 	manyChanges := t.added > max(smallTable, changeSizes*t.size)
 	return noBase || manyChanges || t.old()
 }
 
-// Old reports whether the newest whole table is so far back that it must be written again, even without changes: it
-// pins old segments.
+// Old reports whether the table must be written whole even without changes: the newest whole table is so far back that
+// it pins old segments, or the log has lost a part of the table.
 func (t *Table) Old() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.old()
+	_ = t.settle() // the next write finds out
+	return t.old() && !t.wholeUnderWay()
 }
 
 // old is Old with t.mu held.
 func (t *Table) old() bool {
-	limit := max(t.o.SegmentBytes, logSizes*t.size)
-	return t.whole != none && t.o.Store.Max()-t.pos > limit
+	if t.whole == none {
+		return t.lost
+	}
+	low, _, _ := t.o.Store.QueueRange(Topic, t.o.Queue)
+	return t.lost || t.whole < low || t.o.Store.Max()-t.pos > t.renewBytes()
+}
+
+// renewBytes returns the growth of the log after which a writer repeats the whole table.
+func (t *Table) renewBytes() int64 {
+	return max(t.o.SegmentBytes, logSizes*t.size)
+}
+
+// Abandoned reports whether the writer of the log has long missed the time to repeat the whole table, as a writer does
+// that keeps its tables elsewhere.
+func (t *Table) Abandoned() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.whole != none && t.o.Store.Max()-t.pos > 2*t.renewBytes()
 }
 
 // Queue returns the queue of [Topic] that has the records of this table.

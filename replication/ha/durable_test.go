@@ -2,13 +2,17 @@ package ha
 
 import (
 	"context"
+	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
+	"rmq/replication"
 )
 
 // Proves that under synchronous flush an append is not acked, nor shown, while the only slave has its bytes written and
@@ -47,4 +51,46 @@ func TestAckAfterSlavesDisk(t *testing.T) {
 	require.NoError(t, <-acked)
 	caughtUp(t, m, s)
 	x.audit(s)
+}
+
+// Proves that a record which the master's own disk lacks does not count as stored with a late slave.
+func TestLateDiskIsNoLateSlave(t *testing.T) {
+	m := newNode(t, "a:0", both(syncMode, syncFlush))
+	var disk *vfstest.Faulty
+	m.wrap = func(heap vfs.FS) vfs.FS { disk = vfstest.NewFaulty(heap); return disk }
+	m.open()
+	x := newSender(22)
+	require.ErrorIs(t, x.one(t.Context(), m), replication.ErrNoReplica)
+
+	gate := vfstest.NewGate()
+	disk.Add(vfstest.Rule{Op: vfs.OpSync, Stall: gate})
+	before := m.s.Appended()
+	var sending sync.WaitGroup
+	defer func() { gate.Open(); sending.Wait() }()
+	sending.Go(func() { _ = x.one(context.Background(), m) })
+	eventually(t, func() bool { return m.s.Appended() > before }, "the record has a position")
+	require.ErrorIs(t, m.s.Late(m.s.Appended()), engine.ErrIndeterminate)
+}
+
+// Proves that a slave does not contact its master before its owner is ready.
+func TestSlaveWaitsForOwner(t *testing.T) {
+	m := master(t, func(*Options) {})
+	ready := make(chan struct{})
+	var early atomic.Bool
+	s := newNode(t, "a:1", func(o *Options) {
+		o.Slave, o.Master, o.Ready = true, m.s.Addr(), ready
+		o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			select {
+			case <-ready:
+			default:
+				early.Store(true)
+			}
+			return new(net.Dialer).DialContext(ctx, "tcp", addr)
+		}
+	})
+	s.open()
+	require.NoError(t, newSender(23).send(m, 50))
+	close(ready)
+	caughtUp(t, m, s)
+	require.False(t, early.Load())
 }

@@ -54,6 +54,13 @@ func (s *Service) Follow(haAddr, clientAddr string) {
 
 // follow follows the master while this node is a slave.
 func (s *Service) follow(ctx context.Context) error {
+	if s.o.Ready != nil {
+		select {
+		case <-s.o.Ready:
+		case <-ctx.Done():
+		}
+	}
+
 	wait := minBackoff
 	last := ""
 	other := false // dial the leader from the epoch file, because the configured master is down

@@ -58,6 +58,9 @@ type Options struct {
 	// Users returns a digest of the users and passwords in the log, "" if there are none. It blocks until they are
 	// loaded or ctx ends. While there are users and no keys are required, only known nodes are admitted. nil: no users.
 	Users func(ctx context.Context) (digest string, err error)
+	// Ready holds a slave back from following until it is closed, so that the owner can read a log that does not
+	// change. nil: the slave follows at once.
+	Ready <-chan struct{}
 
 	StockPeers []string `prop:"haStockPeers"`              // addresses or prefixes from which Apache slaves are admitted
 	StockBatch int      `prop:"haTransferBatchSize"`       // 0: 32 KiB; of a frame to them

@@ -456,7 +456,8 @@ func (s *Service) Append(ctx context.Context, rec []byte) (engine.Result, error)
 // Late implements [replication.Log].
 func (s *Service) Late(pos int64) error {
 	waitsForSlaves := s.transfer.sync.Load() && s.Role() == replication.Leader
-	if waitsForSlaves && pos > s.transfer.log.replicated.Load() {
+	// Callers count a record as stored after ErrReplicaTimeout, so this node must have it.
+	if waitsForSlaves && pos <= s.Ackable() && pos > s.transfer.log.replicated.Load() {
 		return replication.ErrReplicaTimeout
 	}
 	return engine.ErrIndeterminate

@@ -186,6 +186,7 @@ func New(o Options) (*Broker, error) {
 		b.o.Open = b.openConfigured
 	}
 	b.tables = newTableLog(b, o.Meta)
+	b.tables.own = ownFiles{fs: o.FS, log: o.Logger, texts: map[string][]byte{}}
 	b.timerLate = newHistogram(rpcBounds)
 	b.settings.Store(o.Settings)
 
@@ -309,9 +310,10 @@ func (b *Broker) start(ctx context.Context) (err error) {
 		return err
 	}
 	b.loadSharedConfig()
+	b.watchKept()
 
 	// Load the tables, which are messages in the log.
-	b.tables.open(b.store)
+	b.tables.open(ctx, b.store)
 	options := managerOptions{
 		Settings:     &b.settings,
 		Meta:         b.tables,
@@ -355,6 +357,7 @@ func (b *Broker) start(ctx context.Context) (err error) {
 		return err
 	}
 	b.transact = b.newTransactions()
+	b.tables.exportUrgent()
 	close(b.loaded)
 
 	// An interceptor attaches to the routes that exist, so all processors are registered first.
@@ -810,11 +813,9 @@ func (b *Broker) shutdown(ctx context.Context) error {
 	errs = append(errs, b.replies.close())
 
 	// No request can change the tables any more. They are saved to the log, so the store closes after them.
-	if b.managers != nil && b.store != nil {
-		errs = append(errs, unlessElsewhere(b.schedule.Save()))
-		if b.timer != nil {
-			errs = append(errs, unlessElsewhere(b.timer.Save()))
-		}
+	// After a failed load they are incomplete, and must not replace the files.
+	if b.transact != nil {
+		errs = append(errs, unlessElsewhere(b.schedule.Save()), unlessElsewhere(b.timer.Save()))
 		errs = append(errs, b.flush(), b.tables.flush(true))
 	}
 	if b.store != nil {

@@ -561,7 +561,7 @@ func (m *ConsumerOffsetManager) DataVersion() protocol.DataVersion {
 // Save writes the offsets if any has changed.
 func (m *ConsumerOffsetManager) Save() error {
 	err := m.saver.save()
-	if l, ok := m.saver.log.(*tableLog); ok {
+	if l, ok := m.saver.log.(*tableLog); ok && unlessStored(err) == nil {
 		// The file is only a copy of the table in the log. The next flush tries again, and logs a failure.
 		_ = l.export(l.table(offsetsName))
 	}

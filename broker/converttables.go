@@ -70,7 +70,7 @@ func (v *conversion) loadTables() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if ownCheckpoint(check) {
+	if ownCheckpoint(check) || timerDoc != nil && checkApachePage(check) != nil {
 		check = nil
 	}
 	if v.tables.timer, err = timer.Newer(timerDoc, check); err != nil {
@@ -87,9 +87,9 @@ func (v *conversion) loadTables() error {
 // loadSourceFile reads the file of a table.
 func loadSourceFile(files MetaLog, name string) (sourceFile, error) {
 	f := sourceFile{name: name}
-	err := files.Load(name, func(doc []byte) (err error) {
-		text, from := splitOrigin(doc)
-		if err := protocol.DecodeBody(text, &struct{}{}); err != nil {
+	err := files.Load(name, func(doc []byte) error {
+		text, from, err := readTableFile(name, doc)
+		if err != nil {
 			return err
 		}
 		// A second text has the changes that release 78ad959 kept beside its file.
@@ -137,7 +137,9 @@ func (v *conversion) writeTables() (err error) {
 		case text == nil || v.outdated(f):
 			continue
 		case f.name == offsetsName:
-			text, err = v.clampOffsets(text)
+			text, err = clampOffsets(text, func(topic string, queue int32) int64 {
+				return v.next[topicQueue{topic, queue}]
+			})
 		default:
 			text, err = v.o.Member.sealTable(f.name, text)
 		}
@@ -185,15 +187,17 @@ func (v *conversion) timerText() (text []byte, err error) {
 }
 
 // clampOffsets lowers the offsets that are beyond the end of their queue. Their groups would skip new messages.
-func (v *conversion) clampOffsets(text []byte) ([]byte, error) {
+func clampOffsets(text []byte, end func(topic string, queue int32) int64) ([]byte, error) {
 	var f offsetsFile
 	if err := protocol.DecodeBody(text, &f); err != nil {
 		return nil, err
 	}
-	for key, queues := range f.OffsetTable {
-		topic, _, _ := cutOffsetKey(key)
-		for id, offset := range queues {
-			queues[id] = min(offset, v.next[topicQueue{topic, id}])
+	for _, table := range []map[string]map[int32]int64{f.OffsetTable, f.Resets} {
+		for key, queues := range table {
+			topic, _, _ := cutOffsetKey(key)
+			for id, offset := range queues {
+				queues[id] = min(offset, end(topic, id))
+			}
 		}
 	}
 	return protocol.EncodeBody(f), nil

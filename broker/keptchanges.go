@@ -9,7 +9,6 @@ import (
 	"path"
 	"slices"
 
-	"rmq/internal/bakfile"
 	"rmq/internal/config"
 	"rmq/internal/vfs"
 )
@@ -34,13 +33,24 @@ func (c *Config) keptFile() string {
 // loadKept reads the kept changes, by key.
 func loadKept(fsys vfs.FS, file string) (map[string]keptChange, error) {
 	kept := map[string]keptChange{}
-	check := func(text []byte) error {
-		return json.Unmarshal(text, &kept)
-	}
-	if _, err := bakfile.Load(fsys, file, check); err != nil {
+	newest, backup := readWithBackup(fsys, file)
+	good := parseOwn(&newest, &backup, func(doc []byte) error {
+		clear(kept)
+		return json.Unmarshal(doc, &kept)
+	})
+	if err := errors.Join(newest.refusal(editOwn), backup.refusal(editOwn)); good == nil && err != nil {
 		return nil, fmt.Errorf("changes of the configuration: %w", err)
 	}
 	return kept, nil
+}
+
+// watchKept repairs the file of the kept changes from its .bak, and keeps it repaired while the broker runs.
+func (b *Broker) watchKept() {
+	if file := b.conf().keptFile(); b.o.KeepChanges {
+		if _, err := loadKept(b.o.FS, file); err == nil { // WithKeptChanges has reported an error
+			_ = b.tables.own.load(file, validJSON)
+		}
+	}
 }
 
 // WithKeptChanges applies the changes that a broker has kept in its store to s, which was read from files and flags.
@@ -121,5 +131,5 @@ func (b *Broker) keepChanges(old *Settings, changes []config.Change, saved bool)
 	if err != nil {
 		return err
 	}
-	return bakfile.SaveSecret(b.o.FS, file, append(text, '\n'))
+	return b.tables.own.save(file, text)
 }

@@ -45,6 +45,13 @@ func (l *FileMetaLog) dropChanges(name string) {
 	}
 }
 
+// changesOf is readChanges for a caller that does not hold l.mu.
+func (l *FileMetaLog) changesOf(name string, document []byte) []byte {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.readChanges(name, document)
+}
+
 // readChanges joins the changes of a document into one document of the same form. It returns nil if there are none.
 func (l *FileMetaLog) readChanges(name string, document []byte) []byte {
 	text, err := vfs.ReadFile(l.fs, l.changesPath(name))

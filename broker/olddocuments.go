@@ -39,7 +39,7 @@ func (b *Broker) documentWanted(t *keptTable) bool {
 
 // sendDocument sends a table to the other nodes as a document. Nodes that find the table in the log ignore it.
 func (b *Broker) sendDocument(ctx context.Context, t *keptTable, encode func() []byte) error {
-	from := origin{}
+	from := origin{Table: t.name}
 	from.Mark, _ = t.Mark()
 	doc := from.mark(encode())
 	err := b.store.SaveMeta(ctx, t.name, doc)

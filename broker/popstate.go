@@ -56,6 +56,7 @@ func newPopState(b *Broker) *PopState {
 }
 
 func (s *PopState) load() error {
+	s.b.tables.table(popName).gap = s.table.Gap
 	return s.b.tables.Load(popName, s.table.Merge)
 }
 
@@ -207,6 +208,9 @@ func (s *PopState) notReady() *refusal {
 // takeOver is called when this node begins to lead, before it serves clients. The previous leader was alive when it
 // wrote its last record of this table, so only the answers from shortly before that are in doubt.
 func (s *PopState) takeOver() {
+	s.table.FallBack(func(k pop.Key) (int64, bool) {
+		return s.b.Offsets.Query([]byte(k.Group), []byte(k.Topic), k.ID)
+	})
 	now := s.b.clock()
 	s.led.Store(now.UnixMilli())
 	due := now.Add(popDoubt).UnixMilli()

@@ -149,7 +149,10 @@ func (b *Broker) applyRoles() {
 			run.Wake(b.roles.kick)
 			return
 		}
-		b.tables.follow()
+		if !b.tables.follow() && leads {
+			b.beginToLead() // as above; follow has arranged the next attempt
+			return
+		}
 	}
 	if !leads {
 		b.Consumers.followed.Store(true)
@@ -179,6 +182,8 @@ func (b *Broker) applyRoles() {
 	if leads && b.started.Load() {
 		b.group.TryGo("write tables", func(context.Context) error {
 			_ = b.saveTables() // a failure is logged, and the save is repeated
+			// This node may have started from its files, past records that a new replica would miss.
+			_ = b.tables.verify() // checkCopies repeats it
 			return nil
 		})
 		b.group.TryGo("inherit pops", b.inheritPops)

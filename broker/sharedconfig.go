@@ -115,7 +115,7 @@ func (b *Broker) loadSharedConfig() {
 	b.configuring.Lock()
 	defer b.configuring.Unlock()
 
-	err := b.tables.files.Load(sharedConfigName, func(doc []byte) (err error) {
+	err := b.tables.loadOwn(sharedConfigName, func(doc []byte) (err error) {
 		b.shared.made, err = parseSharedConfig(doc)
 		return err
 	})
@@ -238,7 +238,7 @@ func (b *Broker) noteShared(changes map[string]sharedChange) {
 			made.Keys[key] = c
 		}
 	}
-	if err := b.tables.files.Save(sharedConfigName, made.encode()); err != nil {
+	if err := b.tables.saveOwn(sharedConfigName, made.encode()); err != nil {
 		b.log.Warn("a change of the group's configuration is in force and not saved: it is made again after a restart",
 			"err", err)
 	}

@@ -3,9 +3,13 @@ package broker
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"hash/crc32"
+	"regexp"
 
 	"rmq/broker/tablelog"
+	"rmq/remoting/protocol"
 )
 
 // origin is the last member of each document that this broker writes. It identifies the record after which the document
@@ -14,43 +18,90 @@ import (
 type origin struct {
 	tablelog.Mark
 	Elsewhere bool   `json:"elsewhere,omitempty"` // see keptTable
-	Sum       uint32 `json:"sum"`                 // of the document without this member, to detect edits
+	Ahead     int64  `json:"ahead,omitempty"`     // see keptTable
+	Table     string `json:"table,omitempty"`     // its name; release 6f888b8 wrote neither this nor checkField
+	Sum       uint32 `json:"sum"`                 // of the document without this member
 }
 
-const originField = `,"tableLog":`
+const (
+	originField = `,"tableLog":`
+	// checkField ends an origin. It has the checksum of all bytes before it, so it covers the origin too.
+	checkField = `,"check":`
+)
 
 // mark adds o to a document, which is a JSON object.
 func (o origin) mark(doc []byte) []byte {
 	doc = bytes.TrimRight(doc, " \n\r\t")
 	o.Sum = crc32.ChecksumIEEE(doc)
+	text := o.encode()
+
+	// The new member goes before the closing brace.
+	marked := make([]byte, 0, len(doc)+len(text)+64)
+	marked = append(marked, doc[:len(doc)-1]...)
+	marked = append(marked, originField...)
+	marked = append(marked, text[:len(text)-1]...)
+	return append(marked, checkOf(marked)...)
+}
+
+func (o origin) encode() []byte {
 	text, err := json.Marshal(o)
 	if err != nil {
 		panic("BUG: the origin of a table cannot be encoded: " + err.Error())
 	}
-
-	// The new member goes before the closing brace.
-	marked := make([]byte, 0, len(doc)+len(originField)+len(text))
-	marked = append(marked, doc[:len(doc)-1]...)
-	marked = append(marked, originField...)
-	marked = append(marked, text...)
-	return append(marked, '}')
+	return text
 }
 
-// splitOrigin separates a document from its origin. The origin is nil if there is none, or if the document was edited.
+// checkOf returns the end of a document that begins with front.
+func checkOf(front []byte) []byte {
+	return fmt.Appendf(nil, "%s%d}}", checkField, crc32.ChecksumIEEE(front))
+}
+
+// splitOrigin separates a document from its origin. The origin is nil if there is none, or if any byte has changed.
 func splitOrigin(doc []byte) ([]byte, *origin) {
-	i := bytes.LastIndex(doc, []byte(originField))
+	whole := bytes.TrimRight(doc, " \n\r\t")
+	i := bytes.LastIndex(whole, []byte(originField))
 	if i < 0 {
 		return doc, nil
 	}
 	var o origin
-	end := bytes.TrimRight(doc[i+len(originField):], " \n\r\t")
-	if len(end) == 0 || json.Unmarshal(end[:len(end)-1], &o) != nil {
+	member, closed := bytes.CutSuffix(whole[i+len(originField):], []byte("}"))
+	if !closed || json.Unmarshal(member, &o) != nil {
 		return doc, nil
 	}
 
-	text := append(bytes.Clone(doc[:i]), '}')
-	if crc32.ChecksumIEEE(text) != o.Sum {
+	sound := o.Table == "" && bytes.Equal(member, o.encode())
+	if end := bytes.LastIndex(whole, []byte(checkField)); end > i {
+		sound = bytes.Equal(whole[end:], checkOf(whole[:end]))
+	}
+	text := append(bytes.Clone(whole[:i]), '}')
+	if !sound || crc32.ChecksumIEEE(text) != o.Sum {
 		return doc, nil
 	}
 	return text, &o
+}
+
+// originTraces matches the beginning or the end of an origin. Corruption that leaves a document valid spares one of
+// them, and no table of another broker has either.
+var originTraces = regexp.MustCompile(`"tableLog"\s*:\s*\{\s*"next"|"(sum|check)"\s*:\s*\d+\s*\}\s*\}\s*$`)
+
+// originBytes bounds the length of an origin, also one that an editor has indented.
+const originBytes = 1024
+
+// errChecksum reports a file that this broker has written, and that has changed since.
+var errChecksum = errors.New("its checksum does not match")
+
+// readTableFile checks the file of a table. The origin is nil if another broker has written the file, or an operator has
+// removed the origin.
+func readTableFile(name string, doc []byte) (text []byte, from *origin, err error) {
+	text, from = splitOrigin(doc)
+	_, ownFile := splitSum(doc)
+	switch {
+	case from != nil && from.Table != "" && from.Table != name:
+		return nil, nil, fmt.Errorf("%w: it has the table %s", errChecksum, from.Table)
+	case from != nil:
+		return text, from, nil
+	case ownFile != nil || originTraces.Match(doc[max(len(doc)-originBytes, 0):]):
+		return nil, nil, errChecksum
+	}
+	return text, nil, protocol.DecodeBody(text, &struct{}{})
 }

@@ -12,7 +12,6 @@ import (
 	"rmq/broker/tablelog"
 	"rmq/engine"
 	"rmq/internal/run"
-	"rmq/remoting/protocol"
 	"rmq/replication"
 )
 
@@ -24,8 +23,15 @@ import (
 type tableLog struct {
 	b     *Broker
 	files MetaLog
+	disk  *FileMetaLog // files, unless the program has its own MetaLog
+	own   ownFiles
 	all   []*keptTable // by the number of their queue, which never changes
 	hold  *engine.Hold // pins the newest whole tables against retention
+
+	stop <-chan struct{} // closed if the start is interrupted
+
+	retrying      atomic.Bool // a timer will have follow called again
+	checkpointDue atomic.Bool // config/timercheck has to be written, even if the progress has not changed
 
 	writing atomic.Bool // this node leads, and has applied all that its predecessor wrote
 	trouble run.Seldom
@@ -44,11 +50,15 @@ type keptTable struct {
 	// elsewhere is set while the log lacks the table as it is here. It came from another broker's files, or from a node
 	// that keeps it as a document.
 	elsewhere atomic.Bool
-	saver     *saver // nil: the table is written whole for each change
+	// ahead is set while the table comes from a file that was written after the log's newest record of it. It is the
+	// queue offset that the table had reached then.
+	ahead atomic.Int64
+	saver *saver // nil: the table is written whole for each change
+	gap   func() // of the pop state: it is called before the changes that follow a lost record
 
-	// taking is held while this node applies records of the log, or writes the file. It comes before the saver's lock.
-	taking   sync.Mutex
-	exported origin // of the file
+	// taking is held while this node applies records of the log, or encodes the file. It comes before the saver's lock.
+	taking sync.Mutex
+	file   tableCopy
 
 	open openWrites // under the saver's lock, or turn
 
@@ -68,11 +78,13 @@ type openWrites struct {
 // inLog notes that the log has the table as it is here.
 func (t *keptTable) inLog() {
 	t.elsewhere.Store(false)
+	t.ahead.Store(0)
 }
 
 // newTableLog makes the tables. They must not be used before open.
 func newTableLog(b *Broker, files MetaLog) *tableLog {
 	l := &tableLog{b: b, files: files}
+	l.disk, _ = files.(*FileMetaLog)
 	// The place of a table in this list is the number of its queue in the log: add new ones at the end.
 	for _, t := range []struct {
 		name      string
@@ -96,8 +108,9 @@ func newTableLog(b *Broker, files MetaLog) *tableLog {
 	return l
 }
 
-// open is called once the log is open.
-func (l *tableLog) open(store Store) {
+// open is called once the log is open. ctx bounds the waits of Load.
+func (l *tableLog) open(ctx context.Context, store Store) {
+	l.stop = ctx.Done()
 	o := store.Options()
 	for i, t := range l.all {
 		t.Table = tablelog.New(tablelog.Options{
@@ -141,78 +154,11 @@ func (l *tableLog) table(name string) *keptTable {
 	return nil
 }
 
-// Load implements [MetaLog]. It gives parse the newest document that matches the log, then the changes since.
-func (l *tableLog) Load(name string, parse func(b []byte) error) error {
-	t := l.table(name)
-	if t == nil {
-		return l.files.Load(name, parse) // a table of this node alone
-	}
-
-	// Read the file first. Its origin decides where the reading of the log begins.
-	var texts [][]byte
-	cut := false // the file was written after a record that the log does not have
-	err := l.files.Load(name, func(doc []byte) error {
-		text, from := splitOrigin(doc)
-		switch {
-		case from == nil: // another broker has written the file, so it is newer than the log
-			if err := protocol.DecodeBody(text, &struct{}{}); err != nil {
-				return err
-			}
-			t.Skip()
-			t.elsewhere.Store(true)
-		case t.Resume(from.Mark):
-			t.elsewhere.Store(from.Elsewhere)
-			t.exported = origin{Mark: from.Mark, Elsewhere: from.Elsewhere}
-		case from.Elsewhere && from.Next <= 0: // the log never had the table, as that of a slave of Apache's master
-		default:
-			cut = true
-			if name == delayOffsetName || name == timerName {
-				// Drop this progress: the messages that it counts as delivered may be lost with the end of the log.
-				return nil
-			}
-		}
-		texts = append(texts, text)
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	if cut {
-		t.Forget()
-	}
-
-	// A whole table in the log replaces the file, except for offsets after a cut. Groups whose first offsets were lost
-	// with the end of the log still have them in the file, and are moved back to the end of their queues.
-	later, _, err := t.Read()
-	keep := cut && name == offsetsName
-	for _, x := range later {
-		if x.Whole && !keep {
-			texts = nil
-			t.elsewhere.Store(false)
-		}
-		text, bad := l.unseal(name, x.Bytes)
-		err = cmp.Or(err, bad)
-		if bad == nil {
-			texts = append(texts, text)
-		}
-	}
-	_, inLog := t.Begin()
-	if len(texts) > 0 && (!inLog || keep) {
-		t.elsewhere.Store(true)
-	}
-
-	for _, text := range texts {
-		err = cmp.Or(err, parse(text))
-		t.text = text // until the table has its saver
-	}
-	return err
-}
-
 // Save implements [MetaLog], for tables that are always written whole.
 func (l *tableLog) Save(name string, doc []byte) error {
 	t := l.table(name)
 	if t == nil {
-		return l.files.Save(name, doc)
+		return l.saveOwn(name, doc)
 	}
 	return l.saveText(t, func() []byte { return doc })
 }
@@ -330,31 +276,68 @@ func (l *tableLog) release() {
 	}
 	first := l.b.store.Max()
 	for _, t := range l.all {
-		if pos, ok := t.Begin(); ok {
+		// Only this node can be relied on to write a table again. A master of Apache or of an earlier release does not.
+		abandoned := !l.writing.Load() && (t.elsewhere.Load() || t.Abandoned())
+		if pos, ok := t.Begin(); ok && !abandoned && pos >= l.b.store.Min() {
 			first = min(first, pos)
 		}
 	}
 	l.hold.Move(first)
 }
 
-// follow applies the records since the last call, while another node writes. Calls do not overlap.
-func (l *tableLog) follow() {
+// follow applies the records since the last call, while another node writes. It reports whether it could read all of
+// them, and otherwise has applyRoles called again. Calls do not overlap.
+func (l *tableLog) follow() (complete bool) {
+	complete = true
 	for _, t := range l.all {
-		if err := l.takeIn(t); err != nil {
+		read, err := l.takeIn(t)
+		switch {
+		case !read:
+			complete = false
+			if !errors.Is(err, tablelog.ErrMoved) && l.trouble.Due("follow "+t.name) {
+				l.b.log.Warn("a record of metadata cannot be read yet, trying again: "+
+					"until then this node applies and makes no changes of the table",
+					"table", t.name, "err", err)
+			}
+		case err != nil:
 			l.b.log.Error("a table in the log cannot be read: "+
 				"this node keeps what it has of it until the leader writes it whole again",
 				"table", t.name, "err", err)
 		}
 	}
 	l.release()
+
+	if !complete && !l.retrying.Swap(true) {
+		time.AfterFunc(tableRetry, func() {
+			l.retrying.Store(false)
+			run.Wake(l.b.roles.kick)
+		})
+	}
+	return complete
 }
 
-// takeIn applies the newest records of one table.
-func (l *tableLog) takeIn(t *keptTable) error {
+// takeIn applies the newest records of one table. read is false if the store could not deliver them.
+func (l *tableLog) takeIn(t *keptTable) (read bool, err error) {
 	t.taking.Lock()
 	defer t.taking.Unlock()
 
+	if next := t.ahead.Load(); next > 0 {
+		if _, high, _ := l.b.store.QueueRange(tablelog.Topic, t.Queue()); high < next && !l.hasLeader() {
+			t.Skip() // these records are older than the file
+			return true, nil
+		}
+		// The log has got its end back, or follows one that never had it.
+		t.ahead.Store(0)
+		t.Forget()
+	}
+
 	texts, gone, err := t.Read()
+	lost, _ := errors.AsType[*tablelog.LostError](err)
+	if err != nil && lost == nil {
+		return false, err
+	}
+	err = nil
+
 	topicsOrGroups := t.name == topicsName || t.name == groupsName
 	if topicsOrGroups && len(texts) > 1 && texts[0].Whole {
 		// Apply the table and its changes in one step. In between, clients would miss entries that only a change has.
@@ -368,21 +351,17 @@ func (l *tableLog) takeIn(t *keptTable) error {
 		texts = []tablelog.Text{{Bytes: joined, Whole: true}}
 	}
 
-	for _, x := range texts {
-		text, bad := l.unseal(t.name, x.Bytes)
-		if bad == nil {
-			t.keep(text)
-			bad = l.b.takeIn(t.name, text, x.Whole)
-		}
-		err = cmp.Or(err, bad)
-		if x.Whole {
-			t.elsewhere.Store(false)
-		}
+	bad := l.applyTexts(t, texts, lost, func(text []byte, whole bool) error {
+		t.keep(text)
+		return l.b.takeIn(t.name, text, whole)
+	})
+	if len(texts) > 0 && texts[0].Whole {
+		t.inLog()
 	}
 	if gone && !t.elsewhere.Load() {
 		l.b.forgetProgress(t.name)
 	}
-	return err
+	return true, cmp.Or(err, bad)
 }
 
 // forget is called when this node stops writing. The log lacks its unwritten changes, so all tables are read again.
@@ -398,81 +377,48 @@ const filePeriod = 5 * time.Second
 // flush writes the changes and, now and then, whole tables, which would otherwise pin old segments of the log. It
 // brings the files up to date if that is due, or if this broker stops.
 func (l *tableLog) flush(stopping bool) error {
+	files, err := l.flushLog()
+	if !files && !stopping {
+		return err
+	}
+	for _, t := range l.all {
+		// Do not wait for an export that a stalled disk holds up: the caller may be handing over the lead.
+		if stopping {
+			t.file.mu.Lock()
+		} else if !t.file.mu.TryLock() {
+			break
+		}
+		err = errors.Join(err, l.exportLocked(t))
+		t.file.mu.Unlock()
+	}
+	return err
+}
+
+// flushLog is the part of flush that writes to the log. It reports whether the files are due.
+func (l *tableLog) flushLog() (files bool, err error) {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 
-	files := stopping || time.Since(l.filed) >= filePeriod-time.Second/2 // a tick may come early
+	files = time.Since(l.filed) >= filePeriod-time.Second/2 // a tick may come early
 	if files {
 		l.filed = time.Now()
 	}
 
-	var errs []error
 	for _, t := range l.all {
 		// The progress of delays from another broker would otherwise reach the other nodes with the next delivery only.
 		inherited := t.name == delayOffsetName && t.elsewhere.Load()
 		old := l.writing.Load() && (t.Old() || inherited)
 		if old && t.saver != nil {
 			t.saver.changed()
-		} else if old {
-			err := l.saveText(t, t.kept)
-			errs = append(errs, unlessElsewhere(err))
+		} else if old && t.kept() != nil {
+			err = errors.Join(err, unlessElsewhere(l.saveText(t, t.kept)))
 		}
 		if t.saver != nil {
-			err := t.saver.save()
-			errs = append(errs, unlessElsewhere(err))
-		}
-		if files {
-			errs = append(errs, l.export(t))
+			err = errors.Join(err, unlessElsewhere(t.saver.save()))
 		}
 	}
-	return errors.Join(errs...)
-}
-
-// export writes the file of a table as the log has it, if that has changed.
-func (l *tableLog) export(t *keptTable) error {
-	// Block reads and writes of the table, so that its text matches its mark.
-	t.taking.Lock()
-	defer t.taking.Unlock()
-	if s := t.saver; s != nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-	} else {
-		t.turn.Lock()
-		defer t.turn.Unlock()
-	}
-
-	var from origin
-	var known bool
-	from.Elsewhere = t.elsewhere.Load()
-	from.Mark, known = t.Mark()
-	empty := !known && !from.Elsewhere
-	if empty || from == t.exported || t.logAlone() {
-		return nil
-	}
-
-	var doc []byte
-	switch {
-	case t.saver == nil:
-		doc = t.kept()
-	case t.saver.logged != nil:
-		doc = t.saver.logged()
-	default:
-		doc = t.saver.encode()
-	}
-	// noteShared writes the file of the shared configuration, which has more than the log.
-	if doc == nil || t.name == sharedConfigName {
-		return nil
-	}
-
-	err := l.files.Save(t.name, from.mark(doc))
-	if t.name == timerName {
-		err = cmp.Or(err, l.b.exportTimer())
-	}
-	// A table from elsewhere is exported each time, because a document may replace it without a record in the log.
-	if err == nil && !from.Elsewhere {
-		t.exported = from
-	}
-	return err
+	l.release() // a leader that writes no tables causes no other call
+	return files, err
 }
 
 // logAlone reports whether the table has no file, because no other broker would read it.

@@ -187,7 +187,8 @@ func TestFilesOfAnotherBroker(t *testing.T) {
 		text, err := vfs.ReadFile(disk, file)
 		require.NoError(t, err)
 		require.Contains(t, string(text), old)
-		require.NoError(t, vfs.WriteSynced(disk, file, os.O_TRUNC, 0o644, []byte(strings.Replace(string(text), old, now, 1))))
+		doc, _, _ := strings.Cut(string(text), originField)
+		require.NoError(t, vfs.WriteSynced(disk, file, os.O_TRUNC, 0o644, []byte(strings.Replace(doc+"}", old, now, 1))))
 	}
 	edit(offsetsName, `"T@G":{"0":1}`, `"T@G":{"0":0}`)
 	edit(topicsName, `"T":{`, `"U":{"topicName":"U","perm":6,"readQueueNums":3,"writeQueueNums":3},"T":{`)

@@ -3,19 +3,13 @@ package broker
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
-	"io/fs"
-	"path"
 	"strconv"
 	"strings"
 	"time"
 
 	"rmq/broker/timer"
-	"rmq/internal/bakfile"
-	"rmq/internal/vfs"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -67,19 +61,7 @@ func (b *Broker) newTimer() (*timer.Service, error) {
 		return nil, err
 	}
 
-	// Apache's broker, if it used this store last, has left its progress in timercheck.
-	file := b.checkpointFile()
-	check, err := vfs.ReadFile(b.o.FS, file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return s, nil
-	}
-	if err == nil && !ownCheckpoint(check) {
-		err = s.AdoptApache(check)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
-	}
-	return s, nil
+	return s, b.loadCheckpoint(s)
 }
 
 // homeOf returns the queue for a message that has waited: the one that it was sent to, unless the topic has fewer
@@ -109,39 +91,6 @@ func (b *Broker) rewriteAge() time.Duration {
 		}
 	}
 	return age
-}
-
-// exportTimer saves the progress of timed messages in the form of Apache's broker.
-func (b *Broker) exportTimer() error {
-	st := b.timer.State()
-	if st.Read == 0 || b.conf().DLeger {
-		return nil
-	}
-	page := make([]byte, checkpointPage)
-	n := copy(page, st.Checkpoint())
-	binary.BigEndian.PutUint32(page[n:], crc32.ChecksumIEEE(page[:n]))
-	return bakfile.Save(b.o.FS, b.checkpointFile(), page)
-}
-
-// ownCheckpoint reports whether the page is as exportTimer has written it. Apache's broker changes only the numbers,
-// not the checksum. Our own page is ignored, because after a power cut it may be ahead of the log.
-func ownCheckpoint(page []byte) bool {
-	if len(page) != checkpointPage {
-		return false
-	}
-	n := len((&timer.State{}).Checkpoint())
-	return binary.BigEndian.Uint32(page[n:]) == crc32.ChecksumIEEE(page[:n])
-}
-
-// The file in which Apache's broker keeps the progress of timed messages, and its size.
-const (
-	timerCheckName = "timercheck"
-	checkpointPage = 4096
-)
-
-// checkpointFile returns the path of the file in which Apache's broker keeps the progress of timed messages.
-func (b *Broker) checkpointFile() string {
-	return path.Join(b.conf().metaDir(), timerCheckName)
 }
 
 // toTimer puts a message with a delivery time into the timer topic, from which the [timer.Service] delivers it. A delay

@@ -185,9 +185,10 @@ func (x *Index) readBatch(high, before int64) (reached bool, err error) {
 		return false, err
 	}
 	if r.Count() == 0 {
-		// A damaged record was passed over. A longer gap is retention, which the next step handles.
-		if r.NextOffset == x.next+1 {
-			b.next = r.NextOffset
+		// Lost records were passed over, unless the gap is retention, which the next step handles.
+		passed := r.NextOffset == x.next+1 || r.Status == engine.ReadRemoving && r.NextOffset > x.next
+		if low, _, _ := x.o.Store.QueueRange(x.o.Topic, Queue); x.next >= low && passed {
+			b.next = min(r.NextOffset, high)
 		}
 		return false, nil
 	}

@@ -80,6 +80,7 @@ type Index struct {
 	replayTo progress // the ends of both queues when the table was loaded
 
 	damaged atomic.Pointer[links] // a reader has found damage in these
+	resave  atomic.Bool           // the snapshot is damaged
 	saving  sync.Mutex            // held while a snapshot becomes durable
 
 	// For the goroutine of Run alone.
@@ -201,7 +202,7 @@ func (x *Index) Each(f func(id ID, last int64)) {
 // Close writes a snapshot and closes the files. Call it after Run has returned.
 func (x *Index) Close() error {
 	var err error
-	if x.unsaved > 0 {
+	if x.unsaved > 0 || x.resave.Load() {
 		// The store flushes its log when it closes, so the snapshot does not wait for that.
 		err = x.writeSnapshot()
 		if err == nil {

@@ -74,6 +74,8 @@ type links struct {
 	fs      vfs.FS
 	dir     string
 	perFile int64 // links in one file
+	// uncached drops each file from the page cache when it is opened.
+	uncached bool
 
 	mu      sync.RWMutex
 	files   map[int64]vfs.File // by their first offset
@@ -116,8 +118,8 @@ func (s *links) at(id ID, offset int64) (link, error) {
 	if err == nil {
 		_, err = f.ReadAt(b[:], offset%s.perFile*linkBytes)
 	}
-	if errors.Is(err, io.EOF) || errors.Is(err, os.ErrNotExist) {
-		return link{}, fmt.Errorf("%w: the link of message %d is missing", errDamaged, offset)
+	if errors.Is(err, io.EOF) || errors.Is(err, os.ErrNotExist) || errors.Is(err, vfs.ErrIO) {
+		return link{}, fmt.Errorf("%w: the link of message %d in %s: %w", errDamaged, offset, s.dir, err)
 	}
 	if err != nil {
 		return link{}, err
@@ -146,6 +148,9 @@ func (s *links) file(offset int64, flag int) (vfs.File, error) {
 	f, err := s.fs.OpenFile(s.name(first), os.O_RDWR|flag, 0o644)
 	if err != nil {
 		return nil, err
+	}
+	if s.uncached {
+		_ = f.DropCache(0, 0) // at worst the cache answers
 	}
 	s.files[first] = f
 	return f, nil

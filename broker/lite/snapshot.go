@@ -43,12 +43,14 @@ func (x *Index) snapshotPath() string {
 // snapshotIfDue writes a snapshot when a start would have to read too much. The syncs run in the background.
 func (x *Index) snapshotIfDue(background *run.Group) error {
 	threshold := max(x.o.SnapshotBytes, snapshotSizes*entryBytes*int64(x.table.n))
-	if x.unsaved < threshold || !x.saving.TryLock() {
+	due := x.unsaved >= threshold || x.resave.Load()
+	if !due || !x.saving.TryLock() {
 		return nil
 	}
 
 	// The count starts again after an error too: the index goes on without the snapshot.
 	x.unsaved = 0
+	x.resave.Store(false)
 	p := x.progress
 	commit := func(ctx context.Context) error {
 		defer x.saving.Unlock()

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 // Table has the queues of all groups. Safe for concurrent use.
@@ -21,6 +22,8 @@ type Table struct {
 	mu      sync.RWMutex
 	queues  map[Key]*Queue
 	resting map[parent]map[LiteID]int64 // the next offsets of lite topics that have no queue
+
+	gapped atomic.Bool // see Gap
 
 	lining sync.Mutex
 	lines  []byte // the changes since the last call of Changes; under lining
@@ -276,6 +279,7 @@ func (t *Table) Adopt(text []byte) error {
 		q.mu.Unlock()
 	}
 
+	t.gapped.Store(false)
 	err := t.Merge(text)
 	t.Changes()
 	return err
@@ -310,6 +314,7 @@ func (t *Table) Merge(text []byte) error {
 		case op == "P" || op == "R":
 			leave()
 			resting, err = t.readParent(f)
+		case t.gapped.Load() && (op == "p" || op == "a" || op == "t"):
 		case op == "p" && resting != parent{}:
 			err = t.readResting(resting, f)
 		case q == nil:
@@ -363,6 +368,10 @@ func (t *Table) readHead(f []string) (q *Queue, next int64, err error) {
 	k.ID = int32(n[0])
 	next = n[1]
 
+	if t.gapped.Load() {
+		q, _ = t.make(k, 0)
+		return q, next, nil
+	}
 	q, _ = t.make(k, next)
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -239,6 +239,8 @@ func (t *Table) each(from, to int64, f func(at int64, h head, part []byte)) erro
 				next = lost.Next
 			} else if err != nil {
 				return err
+			} else if status != engine.ReadRemoving {
+				next = at // only that status means that the store has passed over lost records
 			}
 		}
 		if next <= at {

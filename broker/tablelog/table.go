@@ -107,13 +107,13 @@ func (t *Table) Resume(m Mark) bool {
 
 	whole, lost, err := t.newestWhole(low, m.Next)
 	// The entry of a lost record proves nothing, and the caller may have the only copy of its text.
-	if err != nil || !lost && !t.known(low, high) {
+	if !t.known(low, high) && (err != nil || !lost) {
 		t.next = none
 		return false
 	}
 	t.pass(low, m.Next)
 	t.found(whole, low)
-	t.lost = lost
+	t.lost = lost || err != nil // the caller need not wait for a repair: it can write the table again
 	return true
 }
 

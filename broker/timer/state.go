@@ -255,6 +255,9 @@ func (s *Service) logHasSent(st *State) bool {
 		return true
 	}
 	e, err := s.o.Store.Entries(c.Topic, c.Queue, c.Offset, 1)
+	if errors.Is(err, engine.ErrRepairing) {
+		return true // begin waits for the answer
+	}
 	return err == nil && len(e) == 1 && e[0].Offset == c.Pos
 }
 
@@ -262,6 +265,12 @@ func (s *Service) logHasSent(st *State) bool {
 func (s *Service) begin(ctx context.Context) error {
 	s.mu.Lock()
 	s.settle()
+	if c := s.state.Sent; c.Topic != "" {
+		if _, err := s.o.Store.Entries(c.Topic, c.Queue, c.Offset, 1); errors.Is(err, engine.ErrRepairing) {
+			s.mu.Unlock()
+			return err
+		}
+	}
 	s.pending = nil
 	s.uncounted = map[string]int64{}
 	low, high, _ := s.o.Store.QueueRange(message.TopicTimer, 0)
@@ -354,8 +363,8 @@ func (s *Service) delivered(ctx context.Context, st *State) error {
 		from = first[0].Offset
 	}
 
-	note := func(_ int64, r *message.Record) bool {
-		if isCopy(r) {
+	note := func(pos int64, r *message.Record) bool {
+		if pos >= from && isCopy(r) {
 			s.done[r.PreparedTransactionOffset] = copied{
 				topic: topicOf(r),
 				waits: string(r.Topic) == message.TopicTimer,
@@ -366,8 +375,9 @@ func (s *Service) delivered(ctx context.Context, st *State) error {
 	}
 	low := s.o.Store.Min()
 	_, err := s.o.Store.Scan(ctx, max(from, low), note)
-	if err != nil && st.Log == 0 {
-		// In the log of a group the first record is inside a frame, where no scan can begin.
+	if err != nil && from > low && !errors.Is(err, engine.ErrRepairing) {
+		// No scan can begin inside a frame of a group's log, which has the first record, or inside a filler that has
+		// replaced lost records.
 		_, err = s.o.Store.Scan(ctx, low, note)
 	}
 	return err

@@ -3,10 +3,12 @@ package transaction
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 
 	"rmq/engine"
+	"rmq/internal/run"
 	"rmq/message"
 )
 
@@ -130,7 +132,7 @@ func (s *Service) beginOpen(
 	end int64,
 	hasOp func(half int64) bool,
 ) error {
-	return s.eachOpen(ctx, r, end, func(rec *message.Record) {
+	return s.eachOpen(ctx, r, end, true, func(rec *message.Record) {
 		p := placeOf(rec)
 		isCopy := p.first != p.at
 		apacheCopy := isCopy && rec.Properties.Get(propFirst) == nil
@@ -167,12 +169,13 @@ func (s *Service) beginOpen(
 	})
 }
 
-// eachOpen calls f with the open half messages before end. It skips those that cannot be read now, and finishes those
-// that are lost.
+// eachOpen calls f with the open half messages before end. It finishes those that are lost. It skips those that cannot be
+// read now, unless patient is set and they are being repaired.
 func (s *Service) eachOpen(
 	ctx context.Context,
 	r *leadership,
 	end int64,
+	patient bool,
 	f func(rec *message.Record),
 ) error {
 	for at := int64(0); ctx.Err() == nil; {
@@ -189,6 +192,14 @@ func (s *Service) eachOpen(
 			got[rec.QueueOffset] = true
 			f(rec)
 		})
+		if patient && errors.Is(err, engine.ErrRepairing) {
+			// It may be a second copy of a transaction, and each copy could be committed.
+			if s.complain.Due("repair") {
+				s.o.Logger.Warn("a half message waits for its repair, no transaction ends until then", "err", err)
+			}
+			run.Sleep(ctx, tick, nil)
+			continue
+		}
 		if err != nil {
 			if s.complain.Due("read") {
 				s.o.Logger.Warn("a half message cannot be read, the others are looked at",

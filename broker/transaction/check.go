@@ -56,7 +56,7 @@ func (s *Service) run(ctx context.Context, r *leadership) error {
 // begun reports whether the transactions left open by the previous leader are loaded.
 func (s *Service) begun(ctx context.Context, r *leadership) bool {
 	err := s.begin(ctx, r)
-	if err != nil && ctx.Err() == nil {
+	if err != nil && ctx.Err() == nil && s.complain.Due("begin") {
 		s.o.Logger.Error("the transactions of before cannot be read yet, none ends until then", "err", err)
 	}
 	return err == nil
@@ -133,7 +133,7 @@ func (s *Service) pass(ctx context.Context, r *leadership) {
 		jobs = nil
 	}
 	bytes := 0
-	_ = s.eachOpen(ctx, r, end, func(half *message.Record) {
+	_ = s.eachOpen(ctx, r, end, false, func(half *message.Record) {
 		j := s.look(ctx, r, half, end)
 		if j == nil {
 			return

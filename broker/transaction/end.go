@@ -288,8 +288,13 @@ func (s *Service) committed(ctx context.Context, half *message.Record) (bool, er
 		topics = append(topics, real)
 	}
 
+	var repairing error // a record that cannot be read yet may be the committed message
 	isOutcome := func(pos int64) bool {
-		return s.outcomeOf(pos, uniq, half)
+		is, err := s.outcomeOf(pos, uniq, half)
+		if errors.Is(err, engine.ErrRepairing) {
+			repairing = err
+		}
+		return is
 	}
 	for _, topic := range topics {
 		found, err := s.o.Store.QueryKey(topic, string(uniq), keysPerTransaction, 0, math.MaxInt64)
@@ -304,28 +309,28 @@ func (s *Service) committed(ctx context.Context, half *message.Record) (bool, er
 			return true, nil
 		}
 	}
-	return false, nil
+	return false, repairing
 }
 
 // outcomeOf reports whether the message at pos is the committed form of half.
-func (s *Service) outcomeOf(pos int64, uniq []byte, half *message.Record) bool {
+func (s *Service) outcomeOf(pos int64, uniq []byte, half *message.Record) (bool, error) {
 	var final, other message.Record
 	release, err := s.lookup(pos, &final)
 	defer release()
 	if err != nil || final.SysFlag.Transaction() != message.FlagCommit {
-		return false
+		return false, err
 	}
 	if !bytes.Equal(final.Properties.Get(message.PropUniqKey), uniq) {
-		return false
+		return false, nil
 	}
 	if final.PreparedTransactionOffset == half.PhysicalOffset {
-		return true
+		return true, nil
 	}
 
 	// A producer may use a unique key again. It is the same transaction if both half messages are copies of one.
 	free, err := s.lookup(final.PreparedTransactionOffset, &other)
 	defer free()
-	return err == nil && firstOf(&other) == firstOf(half)
+	return err == nil && firstOf(&other) == firstOf(half), err
 }
 
 // ownImmunity returns the time before the first check, if the producer has set one.

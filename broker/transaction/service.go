@@ -377,6 +377,12 @@ func number(rec *message.Record, name string) (int64, bool) {
 // lookup parses the record at a position into rec, which is valid until release is called. release is never nil.
 func (s *Service) lookup(pos int64, rec *message.Record) (release func(), err error) {
 	res, err := s.o.Store.Lookup(pos)
+	if errors.Is(err, engine.ErrRepairing) {
+		if res != nil {
+			res.Release()
+		}
+		return func() {}, err
+	}
 	if res == nil {
 		return func() {}, errors.Join(ErrNotFound, err)
 	}

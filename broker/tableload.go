@@ -1,0 +1,295 @@
+package broker
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"rmq/broker/tablelog"
+	"rmq/engine"
+	"rmq/replication"
+)
+
+// A start makes each table from its file and the log. The log is the truth, and the file gives way to it, except:
+//
+//	the file has                       it was written by                         so
+//	no origin                          another broker, or edited by an operator  it replaces the log's table
+//	the mark of a record in the log    this broker                               the later records are applied to it
+//	a mark after the end of the log    this broker, before the log was truncated it counts unless another node leads
+
+// editTable is the way to edit the file of a table.
+const editTable = `to keep an edit, stop the broker and delete the member "tableLog" at the end of the edited file`
+
+// savedTable is the file of a table and its .bak.
+type savedTable struct {
+	file, backup configFile
+	foreign      bool // the .bak has no origin
+
+	// The newer one that is sound.
+	texts  [][]byte // the document, and the changes that release 78ad959 kept beside it; nil: neither is sound
+	from   *origin
+	newest bool // it is not the .bak
+}
+
+// readSaved reads and checks the files of a table.
+func (l *tableLog) readSaved(name string) (*savedTable, error) {
+	s := &savedTable{newest: true}
+	if l.disk == nil {
+		s.file.err = fs.ErrNotExist
+		s.backup.err = fs.ErrNotExist
+		return s, l.files.Load(name, func(doc []byte) error {
+			text, from, err := readTableFile(name, doc)
+			if err == nil {
+				s.texts = append(s.texts, text)
+				s.from = from
+			}
+			return err
+		})
+	}
+
+	s.file, s.backup = readWithBackup(l.disk.fs, l.disk.path(name))
+	var text []byte
+	if s.file.err == nil {
+		text, s.from, s.file.err = readTableFile(name, s.file.text)
+	}
+	if s.backup.err == nil {
+		older, from, err := readTableFile(name, s.backup.text)
+		s.backup.err = err
+		s.foreign = err == nil && from == nil
+		// If this broker has written the file, another broker's .bak is older than the log.
+		outdated := s.foreign && errors.Is(s.file.err, errChecksum)
+		if s.file.err != nil && err == nil && !outdated {
+			s.newest = false
+			s.from = from
+			text = older
+		}
+	}
+	if s.file.err != nil && s.newest {
+		return s, nil
+	}
+
+	s.texts = [][]byte{text}
+	if changes := l.disk.changesOf(name, text); changes != nil {
+		s.texts = append(s.texts, changes)
+		s.from = nil
+	}
+	return s, nil
+}
+
+// loadedTable is a table as a start finds it.
+type loadedTable struct {
+	texts     [][]byte
+	fromLog   []tablelog.Text
+	lost      *tablelog.LostError
+	elsewhere bool
+	ahead     int64
+	resumed   bool // the log has the record after which the file was written
+	disagrees bool // the log has another record there
+}
+
+// Load implements [MetaLog]. It gives parse the newest document that matches the log, then the changes since. It waits
+// while a record needs a replica for its repair.
+func (l *tableLog) Load(name string, parse func(b []byte) error) error {
+	t := l.table(name)
+	if t == nil {
+		return l.loadOwn(name, parse)
+	}
+	saved, err := l.readSaved(name)
+	if err != nil {
+		return err
+	}
+
+	got, err := l.join(t, saved)
+	for errors.Is(err, engine.ErrRepairing) || errors.Is(err, tablelog.ErrMoved) {
+		if l.trouble.Due("load " + name) {
+			l.b.log.Warn("the start waits until a record of metadata can be read", "table", name, "err", err)
+		}
+		select {
+		case <-l.stop:
+			return fmt.Errorf("load %s: the start was interrupted: %w", name, err)
+		case <-time.After(tableRetry):
+		}
+		got, err = l.join(t, saved)
+	}
+	if err == nil {
+		err = l.repairSaved(t, saved, got)
+	}
+	if err != nil {
+		return fmt.Errorf("load %s: %w", name, err)
+	}
+
+	t.elsewhere.Store(got.elsewhere)
+	t.ahead.Store(got.ahead)
+	apply := func(text []byte, _ bool) error {
+		t.text = text // until the table has its saver
+		return parse(text)
+	}
+	for _, text := range got.texts {
+		err = cmp.Or(err, apply(text, true))
+	}
+	return cmp.Or(err, l.applyTexts(t, got.fromLog, got.lost, apply))
+}
+
+// tableRetry is the time between two attempts to read a table.
+const tableRetry = 100 * time.Millisecond
+
+// join reads the part of the log that the file lacks. It may be called again after an error.
+func (l *tableLog) join(t *keptTable, s *savedTable) (got *loadedTable, err error) {
+	got = &loadedTable{texts: s.texts}
+	low, high, _ := l.b.store.QueueRange(tablelog.Topic, t.Queue())
+	progress := t.name == delayOffsetName || t.name == timerName
+	cut := false // the file was written after a record that the log does not have
+
+	t.Forget()
+	switch from := s.from; {
+	case s.texts == nil:
+	case from == nil:
+		t.Skip()
+		got.elsewhere = true
+	case t.Resume(from.Mark):
+		got.resumed = true
+		got.elsewhere = from.Elsewhere
+		got.ahead = from.Ahead
+	case from.Next <= low || from.Pos < l.b.store.Min():
+		// The log never had the table, as that of a slave of Apache's master, or retention has removed the record.
+	case !progress && s.newest && l.outlivesLog(t, from):
+		t.Skip()
+		got.elsewhere = true
+		got.ahead = from.Next
+		if got.texts, err = l.fitLog(t, s.texts[0]); err != nil {
+			return nil, err
+		}
+	default:
+		cut = true
+		got.disagrees = s.newest && from.Next <= high
+		if progress {
+			got.texts = nil // the messages that it counts as delivered may be lost with the end of the log
+		}
+	}
+
+	got.fromLog, _, err = t.Read()
+	if lost, ok := errors.AsType[*tablelog.LostError](err); ok {
+		got.lost = lost
+	} else if err != nil {
+		return nil, err
+	}
+
+	// A whole table in the log replaces the file, except for offsets after a cut. Groups whose first offsets were lost
+	// with the end of the log still have them in the file, and are moved back to the end of their queues.
+	keep := cut && t.name == offsetsName
+	if len(got.fromLog) > 0 && got.fromLog[0].Whole && !keep {
+		got.texts = nil
+		got.elsewhere = false
+		got.ahead = 0
+	}
+	if _, inLog := t.Begin(); len(got.texts) > 0 && (!inLog || keep) {
+		got.elsewhere = true
+	}
+	return got, nil
+}
+
+// outlivesLog reports whether a file has changes that the log has lost with its end, by a power cut or a repair of the
+// store, and that no leader will send again.
+func (l *tableLog) outlivesLog(t *keptTable, from *origin) bool {
+	hidden := from.Pos >= l.b.store.Max() && from.Pos < l.b.store.Status().Written
+	return !l.hasLeader() && !hidden && t.Ahead(from.Mark)
+}
+
+// hasLeader reports whether the log of this node is, or may become, a copy of another node's.
+func (l *tableLog) hasLeader() bool {
+	st := l.b.roles.newest()
+	return st.Mode == replication.Raft || st.Role == replication.Follower
+}
+
+// fitLog returns the texts for a file that is newer than the log. Offsets must not point beyond the end of their queues.
+func (l *tableLog) fitLog(t *keptTable, text []byte) (texts [][]byte, err error) {
+	l.b.log.Warn("the log has lost its newest records of a table: the file has their changes, and replaces it",
+		"table", t.name)
+	if t.name == offsetsName {
+		text, err = clampOffsets(text, func(topic string, queue int32) int64 {
+			_, high, _ := l.b.store.QueueRange(topic, queue)
+			return high
+		})
+	}
+	return [][]byte{text}, err
+}
+
+// repairSaved sets the files aside that cannot be used, and notes what the next export has to write. It returns an error,
+// and changes nothing, if no other source has the table.
+func (l *tableLog) repairSaved(t *keptTable, s *savedTable, got *loadedTable) error {
+	if l.disk == nil {
+		return nil
+	}
+	source := "the log"
+	switch {
+	case s.texts != nil && !s.newest:
+		source = s.backup.path + " and the log"
+	case s.texts == nil && len(got.fromLog) == 0 && !l.hasLeader():
+		if err := errors.Join(s.file.refusal(editTable), s.backup.refusal(editTable)); err != nil {
+			return err
+		}
+	case got.disagrees && len(got.fromLog) > 0:
+		s.file.err = errors.New("it belongs to another history of the log")
+	}
+
+	if s.file.corrupt() || s.file.missing() && !s.backup.missing() {
+		s.file.setAside(l.disk.fs, l.b.log, source, editTable)
+	} else if s.file.missing() && len(got.fromLog) > 0 && !t.logAlone() {
+		l.b.log.Info("a file of metadata is missing, and is written from the log", "file", s.file.path)
+	}
+	if s.backup.corrupt() {
+		s.backup.setAside(l.disk.fs, l.b.log, source, editTable)
+	}
+
+	// Another broker's file must not remain as the .bak: it would replace the log if this broker's file were lost.
+	t.file.both = s.foreign || s.backup.corrupt() || s.texts != nil && s.from == nil
+	t.file.urgent = t.file.both || s.file.err != nil || got.ahead > 0
+	if s.file.err == nil {
+		t.file.wrote(s.file.text)
+	}
+	if got.resumed && !t.file.urgent {
+		t.file.from = *s.from
+		t.file.from.Sum = 0
+	}
+	return nil
+}
+
+// applyTexts calls apply with texts of the log. lost is nil, or the records among them that no node has.
+func (l *tableLog) applyTexts(
+	t *keptTable,
+	texts []tablelog.Text,
+	lost *tablelog.LostError,
+	apply func(text []byte, whole bool) error,
+) (err error) {
+	applyAll := func(texts []tablelog.Text) (err error) {
+		for _, x := range texts {
+			text, bad := l.unseal(t.name, x.Bytes)
+			if bad == nil {
+				bad = apply(text, x.Whole)
+			}
+			err = cmp.Or(err, bad)
+		}
+		return err
+	}
+	if lost == nil {
+		return applyAll(texts)
+	}
+
+	intact := min(lost.Intact, len(texts))
+	err = applyAll(texts[:intact])
+	effect := "the changes in them are lost, all others count: compare the table with another node or a backup"
+	switch t.name {
+	case popName:
+		t.gap()
+		effect = "groups that pop go back to their committed offsets: messages come again, none is skipped"
+	case offsetsName, delayOffsetName, timerName:
+		effect = "the progress in them is lost: messages come again"
+	case liteName, locksName:
+		effect = "clients send their state again within a minute"
+	}
+	l.b.log.Error("records of metadata are lost on all replicas, and the leader writes the table again",
+		"table", t.name, "effect", effect, "err", errors.Join(lost, applyAll(texts[intact:])))
+	return err
+}

@@ -1,0 +1,393 @@
+package broker
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+	"log/slog"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/broker/tablelog"
+	"rmq/broker/timer"
+	"rmq/engine"
+	"rmq/internal/vfs"
+	"rmq/internal/vfs/vfstest"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+)
+
+// complaints collects the warnings and errors of a broker.
+type complaints struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+func (c *complaints) Write(b []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.text.Write(b)
+}
+
+func (c *complaints) count(text string) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return strings.Count(c.text.String(), text)
+}
+
+func (c *complaints) logger() *slog.Logger {
+	return slog.New(slog.NewTextHandler(c, &slog.HandlerOptions{Level: slog.LevelWarn}))
+}
+
+func readText(t *testing.T, disk vfs.FS, file string) []byte {
+	text, err := vfs.ReadFile(disk, file)
+	require.NoError(t, err)
+	return text
+}
+
+func writeText(t *testing.T, disk vfs.FS, file string, text []byte) {
+	require.NoError(t, vfs.WriteSynced(disk, file, os.O_TRUNC, 0o644, text))
+}
+
+func committed(b *Broker) int64 {
+	at, _ := b.Offsets.Query([]byte("G"), []byte("T"), 0)
+	return at
+}
+
+// Proves that no flipped bit and no truncation lets a file pass, neither as ours with another content nor as another
+// broker's; and that the files of other brokers and of release 6f888b8 do pass.
+func TestEveryBitOfAFile(t *testing.T) {
+	doc := []byte("{\n\t\"offsetTable\":{\n\t\t\"T@G\":{\"0\":100}\n\t}\n}")
+	from := origin{Mark: tablelog.Mark{Next: 5, Pos: 1234, Size: 99, Tag: -7}, Table: offsetsName}
+	table := from.mark(doc)
+	own := withSum("a.json", doc)
+	ownPasses := func(text []byte) bool {
+		return nil != parseOwn(&configFile{path: "a.json", text: text}, &configFile{err: os.ErrNotExist}, func(got []byte) error {
+			if bytes.Equal(bytes.TrimSpace(got), doc) {
+				return errChecksum // the document is intact, which is not what the test looks for
+			}
+			return validJSON(got)
+		})
+	}
+	for bit := range 8 * len(table) {
+		flipped := bytes.Clone(table)
+		flipped[bit/8] ^= 1 << (bit % 8)
+		for _, text := range [][]byte{flipped, table[:bit/8]} {
+			_, _, err := readTableFile(offsetsName, text)
+			require.Error(t, err, "%s", text)
+		}
+	}
+	for bit := range 8 * len(own) {
+		flipped := bytes.Clone(own)
+		flipped[bit/8] ^= 1 << (bit % 8)
+		require.False(t, ownPasses(flipped), "%q", flipped)
+	}
+	require.True(t, json.Valid(own), "earlier releases read it")
+	for _, other := range [][]byte{own, origin{Table: topicsName}.mark(doc)} {
+		_, _, err := readTableFile(offsetsName, other)
+		require.ErrorIs(t, err, errChecksum, "the content of another file")
+	}
+
+	released := fmt.Sprintf(`%s,"tableLog":{"next":5,"pos":1234,"size":99,"tag":-7,"sum":%d}}`, doc[:len(doc)-1], crc32.ChecksumIEEE(doc))
+	_, got, err := readTableFile(offsetsName, []byte(released))
+	require.NoError(t, err)
+	require.Equal(t, from.Mark, got.Mark)
+	for _, foreign := range []string{string(doc), `{"offsetTable":{"T@G":{0:1}}}`, `{"topicConfigTable":{"a":{},"tableLog":{"perm":6}}}`} {
+		_, got, err := readTableFile(offsetsName, []byte(foreign))
+		require.NoError(t, err)
+		require.Nil(t, got)
+	}
+}
+
+// Proves that a corrupt timercheck is told from one that Apache's broker has continued.
+func TestEveryBitOfTimerCheck(t *testing.T) {
+	page := make([]byte, checkpointPage)
+	n := copy(page, (&timer.State{First: [2]int64{1798000000001 << 1}, Low: 7}).Checkpoint())
+	binary.BigEndian.PutUint32(page[n:], crc32.ChecksumIEEE(page[:n]))
+	for bit := 0; bit < 8*(n+crc32.Size); bit += 5 {
+		flipped := bytes.Clone(page)
+		flipped[bit/8] ^= 1 << (bit % 8)
+		require.Error(t, checkApachePage(flipped), "bit %d", bit)
+	}
+	require.Error(t, checkApachePage(make([]byte, checkpointPage)))
+	require.Error(t, checkApachePage(page[:checkpointPage/128]))
+	binary.BigEndian.PutUint64(page, 1798000064000)
+	require.NoError(t, checkApachePage(page))
+}
+
+// Proves that a file gives way to the log whatever has happened to it, at a start and while the broker runs: it is named
+// once, kept, and written again.
+func TestFilesGiveWayToTheLog(t *testing.T) {
+	const file = "/store/config/consumerOffset.json"
+	sound := vfstest.NewHeap()
+	require.NoError(t, sound.MkdirAll("/store/config", 0o755))
+	apache := []byte(`{"offsetTable":{"T@G":{0:1}}}`)
+	writeText(t, sound, file, apache)
+	b, p := lazyBroker(t, sound)
+	for range 3 {
+		p.send("T", 0, "a")
+	}
+	older := readText(t, sound, file)
+	b.Offsets.Commit([]byte("G"), []byte("T"), 0, 2)
+	require.NoError(t, stopBroker(b))
+
+	change := func(file string, f func([]byte) []byte) func(*testing.T, *vfstest.Faulty) {
+		return func(t *testing.T, disk *vfstest.Faulty) { writeText(t, disk, file, f(readText(t, disk, file))) }
+	}
+	replace := func(old, now string) func([]byte) []byte {
+		return func(b []byte) []byte { return bytes.Replace(b, []byte(old), []byte(now), 1) }
+	}
+	zero := func(b []byte) []byte { return make([]byte, len(b)) }
+	for _, c := range []struct {
+		name  string
+		spoil func(*testing.T, *vfstest.Faulty)
+		files int // that are named
+	}{
+		{"bit in a value", change(file, replace(`"0":2`, `"0":3`)), 1},
+		{"bit in the member's name", change(file, replace(`tableLog`, `tableLof`)), 1},
+		{"bit in the backup", change(file+".bak", replace(`"0":`, `"1":`)), 1},
+		{"older version", change(file, func([]byte) []byte { return older }), 0},
+		{"deleted", func(t *testing.T, disk *vfstest.Faulty) { require.NoError(t, disk.Remove(file)) }, 1},
+		{"unreadable", func(_ *testing.T, disk *vfstest.Faulty) {
+			disk.Add(vfstest.Rule{Op: vfs.OpRead, Match: file, Nth: 1, Err: vfs.ErrIO})
+		}, 1},
+		{"both zeroed", func(t *testing.T, disk *vfstest.Faulty) {
+			change(file, zero)(t, disk)
+			change(file+".bak", zero)(t, disk)
+		}, 2},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			disk := vfstest.NewFaulty(sound.KillImage())
+			var log complaints
+			c.spoil(t, disk)
+			b := startBroker(t, Options{FS: disk, Logger: log.logger(), Settings: settings(t, "/store")})
+			require.EqualValues(t, 2, committed(b))
+			require.Equal(t, c.files, log.count("file="+file), log.text.String())
+			require.NoError(t, b.tables.export(b.tables.table(offsetsName)))
+
+			c.spoil(t, disk)
+			for _, want := range []int{max(c.files, 1), 0} {
+				repaired, err := b.checkCopies()
+				require.NoError(t, err)
+				require.Equal(t, want, repaired)
+			}
+			require.Contains(t, string(readText(t, disk, file)), `"T@G":{"0":2}`)
+			if c.name == "bit in a value" {
+				require.Contains(t, string(readText(t, disk, file+".broken")), `"T@G":{"0":3}`)
+			}
+		})
+	}
+}
+
+// Proves that a file without a table is repaired from its .bak at a start, and from memory later.
+func TestOwnFilesAreRepaired(t *testing.T) {
+	const file = "/config/" + keptChangesName
+	disk := vfstest.NewHeap()
+	open := func() *ownFiles {
+		return &ownFiles{fs: disk, log: slog.New(slog.DiscardHandler), texts: map[string][]byte{}}
+	}
+	require.NoError(t, open().save(file, []byte(`{"k":{"value":"0"}}`)))
+	older := readText(t, disk, file)
+	require.NoError(t, open().save(file, []byte(`{"k":{"value":"2"}}`)))
+	sound := readText(t, disk, file)
+
+	writeText(t, disk, file, bytes.Replace(sound, []byte("2"), []byte("3"), 1))
+	kept, err := loadKept(disk, file)
+	require.NoError(t, err)
+	require.Equal(t, "2", kept["k"].Value)
+	files := open()
+	require.NoError(t, files.load(file, validJSON))
+	require.Equal(t, sound, readText(t, disk, file))
+
+	writeText(t, disk, file, older)
+	repaired, err := files.check()
+	require.NoError(t, err)
+	require.Equal(t, 1, repaired)
+	require.Equal(t, sound, readText(t, disk, file))
+}
+
+// Proves that files which are newer than a truncated log replace its tables, that offsets stay within their queues, and
+// that such a file does not replace later changes after a kill.
+func TestFilesOutliveTruncatedLog(t *testing.T) {
+	disk := vfstest.NewHeap()
+	b, p := lazyBroker(t, disk)
+	p.require(p.call(topicRequest("Deleted")), protocol.ResponseSuccess)
+	p.send("T", 0, "kept")
+	require.NoError(t, stopBroker(b))
+	short := disk.KillImage()
+
+	b, p = lazyBroker(t, disk)
+	p.send("T", 0, "lost")
+	b.Offsets.Commit([]byte("G"), []byte("T"), 0, 2)
+	for i := range 5 {
+		p.require(p.call(topicRequest("Later"+strconv.Itoa(i))), protocol.ResponseSuccess)
+	}
+	p.require(p.call(request(protocol.RequestDeleteTopicInBroker, "topic", "Deleted")), protocol.ResponseSuccess)
+	require.NoError(t, stopBroker(b))
+	for _, name := range []string{topicsName, offsetsName} {
+		file := "/store/config/" + name + ".json"
+		writeText(t, short, file, readText(t, disk, file))
+	}
+
+	// Only the start may write the files, as if the kill came at once.
+	faulty := vfstest.NewFaulty(short)
+	b = startBroker(t, Options{FS: faulty, Settings: settings(t, "/store")})
+	faulty.Add(vfstest.Rule{Op: vfs.OpRename, Match: "/store/config/*", Err: vfs.ErrIO})
+	defer faulty.Clear()
+	p = connect(t, b)
+	p.send("T", 0, "new")
+	p.require(p.call(topicRequest("Newest")), protocol.ResponseSuccess)
+	again, _ := lazyBroker(t, short.KillImage())
+	for _, b := range []*Broker{b, again} {
+		require.NotNil(t, b.Topics.Get("Later4"))
+		require.NotNil(t, b.Topics.Get("Newest"))
+		require.Nil(t, b.Topics.Get("Deleted"))
+		require.EqualValues(t, 1, committed(b))
+	}
+}
+
+// lossyLog fails the reads of one record of a table.
+type lossyLog struct {
+	*replication.Plain
+	queue     int32
+	offset    int64
+	repairing atomic.Int64 // so many reads return ErrRepairing
+	lost      bool         // later ones find the record lost
+}
+
+func (l *lossyLog) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
+	if q.Topic != tablelog.Topic || q.QueueID != l.queue || q.Offset > l.offset {
+		return l.Plain.Read(r, q)
+	}
+	part := *q
+	switch {
+	case q.Offset < l.offset:
+		part.MaxCount = min(q.MaxCount, int(l.offset-q.Offset))
+	case l.repairing.Add(-1) >= 0:
+		return engine.ErrRepairing
+	case l.lost:
+		return &engine.UnreadableError{Topic: q.Topic, Queue: q.QueueID, Offset: q.Offset, Next: q.Offset + 1, Err: errChecksum}
+	}
+	return l.Plain.Read(r, &part)
+}
+
+func (l *lossyLog) options(t *testing.T, disk vfs.FS) Options {
+	open := func(ctx context.Context, o engine.Options, events replication.Events) (Store, error) {
+		s, err := engine.Open(ctx, o)
+		if err != nil {
+			return nil, err
+		}
+		l.Plain = replication.NewPlain(s, events)
+		return l, nil
+	}
+	return Options{FS: disk, Open: open, Settings: settings(t, "/store")}
+}
+
+// Proves that a start waits for a record that is being repaired, and can be interrupted; that no message is skipped if a
+// record of the pop state is lost; and that a file makes up for a lost newest record.
+func TestLostTableRecords(t *testing.T) {
+	disk := vfstest.NewHeap()
+	b, p := lazyBroker(t, disk)
+	for i := range 4 {
+		p.send("T", 0, strconv.Itoa(i))
+	}
+	p.send("U", 0, "other")
+	p.require(p.call(topicRequest("Newest")), protocol.ResponseSuccess)
+	p.dispatched()
+	newest := func(b *Broker, name string) (int32, int64) {
+		m, _ := b.tables.table(name).Mark()
+		return b.tables.table(name).Queue(), m.Next - 1
+	}
+	popTwo := func(p *peer, topic string) []popped {
+		return p.pop(with(popRequest("G", topic, time.Hour, 0), "maxMsgNums", "2"))
+	}
+	require.Len(t, popTwo(p, "U"), 1)
+	require.Len(t, popTwo(p, "T"), 2)
+	pops, delivery := newest(b, popName)
+	for _, m := range popTwo(p, "T") {
+		require.Equal(t, protocol.ResponseSuccess, p.ack("G", "T", m))
+	}
+	require.NoError(t, b.saveTables())
+	require.NoError(t, stopBroker(b))
+	topics, lastTopic := newest(b, topicsName)
+
+	t.Run("repaired", func(t *testing.T) {
+		log := &lossyLog{queue: pops, offset: delivery}
+		log.repairing.Store(1)
+		b := startBroker(t, log.options(t, disk.KillImage()))
+		require.Empty(t, popTwo(connect(t, b), "T"), "they are still invisible")
+		require.Zero(t, committed(b))
+	})
+	t.Run("interrupted", func(t *testing.T) {
+		log := &lossyLog{queue: pops, offset: delivery}
+		log.repairing.Store(1 << 40)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		o := log.options(t, disk.KillImage())
+		o.Logger = slog.New(slog.NewTextHandler(cancelOn{"the start waits", cancel}, nil))
+		b, err := New(o)
+		require.NoError(t, err)
+		require.ErrorIs(t, b.Start(ctx), engine.ErrRepairing)
+	})
+	for _, c := range []struct {
+		name string
+		log  *lossyLog
+	}{
+		{popName, &lossyLog{queue: pops, offset: delivery, lost: true}},
+		{topicsName, &lossyLog{queue: topics, offset: lastTopic, lost: true}},
+	} {
+		t.Run("lost "+c.name, func(t *testing.T) {
+			b := startBroker(t, c.log.options(t, disk.KillImage()))
+			require.NotNil(t, b.Topics.Get("Newest"))
+			require.NoError(t, b.saveTables())
+			p := connect(t, b)
+			p.dispatched()
+			fresh := tablelog.New(tablelog.Options{Store: c.log, Queue: c.log.queue})
+			_, _, err := fresh.Read()
+			require.NoError(t, err, "the table was written whole")
+			if c.name == popName {
+				again := popTwo(p, "T")
+				require.Len(t, again, 2)
+				require.Equal(t, "0", string(again[0].body))
+			}
+		})
+	}
+}
+
+// cancelOn is a log that calls cancel when it gets a text.
+type cancelOn struct {
+	text   string
+	cancel func()
+}
+
+func (c cancelOn) Write(b []byte) (int, error) {
+	if bytes.Contains(b, []byte(c.text)) {
+		c.cancel()
+	}
+	return len(b), nil
+}
+
+// Proves that a table can be changed while the disk holds up the export of its file.
+func TestExportBlocksNoChange(t *testing.T) {
+	disk := vfstest.NewFaulty(vfstest.NewHeap())
+	b := startBroker(t, Options{FS: disk, Settings: settings(t, "/store")})
+	p := connect(t, b)
+	gate := vfstest.NewGate()
+	var exporting sync.WaitGroup
+	defer func() { gate.Open(); exporting.Wait() }()
+	disk.Add(vfstest.Rule{Op: vfs.OpRename, Match: "/store/config/topics.json*", Stall: gate})
+	p.require(p.call(topicRequest("A")), protocol.ResponseSuccess)
+	exporting.Go(func() { _ = b.tables.export(b.tables.table(topicsName)) })
+	<-gate.Arrived()
+	p.require(p.call(topicRequest("B")), protocol.ResponseSuccess)
+}

@@ -442,9 +442,7 @@ func (s *Store) Min() int64 {
 
 // Begin is the position of the first frame. It is above Min if the log of a replica begins inside its first segment.
 func (s *Store) Begin() int64 {
-	s.keeper.mu.Lock()
-	defer s.keeper.mu.Unlock()
-	return max(s.Min(), s.keeper.saved.Start)
+	return s.first()
 }
 
 // Max is the end of the visible log.

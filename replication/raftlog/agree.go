@@ -17,6 +17,8 @@ type hashReply struct {
 	Known bool   // the entries are there, and committed
 	First uint64 // where the log begins; 0: an older release, which does not send it
 	Sum   uint64
+	// Filled means that the entries cannot be compared, because one has fillers. Known is false then.
+	Filled bool
 }
 
 const (
@@ -36,8 +38,8 @@ func (n *Node) hash(q hashQuery) (hashReply, error) {
 		return r, err
 	}
 
-	r.Sum, err = n.logs.Hash(q.From, q.To)
-	r.Known = err == nil // else retention was quicker, or the disk does not read
+	r.Sum, r.Filled, err = n.logs.hash(q.From, q.To)
+	r.Known = err == nil && !r.Filled // after an error retention was quicker, or a repair is pending
 	return r, nil
 }
 
@@ -77,6 +79,9 @@ func (n *Node) agree(t *leadership) {
 // the end of the run, or the entry before the other log begins. It returns 0 if the run has to be requested again.
 func (n *Node) compare(s raft.Server, from, to uint64) uint64 {
 	mine, err := n.hash(hashQuery{from, to})
+	if mine.Filled {
+		return to
+	}
 	p := n.net.peer(s.ID, s.Address)
 	if err != nil || !mine.Known || !p.online() {
 		return 0
@@ -87,6 +92,7 @@ func (n *Node) compare(s raft.Server, from, to uint64) uint64 {
 	switch {
 	case err != nil:
 		return 0
+	case theirs.Filled:
 	case !theirs.Known:
 		return max(theirs.First, 1) - 1
 	case theirs.Sum != mine.Sum:

@@ -1,7 +1,6 @@
 package raftlog
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -138,7 +137,7 @@ func (n *Node) forget(why string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	id := &n.id
-	if id.ID == "" {
+	if id.ID == "" || id.amnesia {
 		return nil
 	}
 	n.o.Logger.Warn("this member may have lost what it acknowledged: it keeps its log, "+
@@ -147,7 +146,7 @@ func (n *Node) forget(why string) error {
 
 	id.forgot()
 	id.Group = n.o.Group
-	id.Lost = cmp.Or(id.Lost, why)
+	id.Lost = why
 	// The file describes a power cut under asynchronous flush, which older releases understand too.
 	id.BootID = ""
 	id.Flush = engine.AsyncFlush.String()

@@ -16,13 +16,14 @@
 //
 // # Files
 //
-//	node proposer batch                     the API; appends on their way to the library
+//	node open proposer batch                the API; opening of the files; appends on their way to the library
 //	instance takeover pace                  start and stop of the library; elections; timeouts
 //	watchdog lookout                        disks that hang, snapshots, duties of a leader; members that are away
 //	membership members amnesia              how a node joins; memberships in the log; identities, and nodes that may have forgotten
 //	logstore logstart sidecar frame         entries; where the log begins, and its opening; index files; the bytes of a frame
 //	seed                                    a group that begins with messages
-//	agree mend                              logs compared with each other; damaged frames fetched from another member
+//	replica repair fill stretch             corruption: the logs of other members; raft's own reads; frames that all have lost
+//	agree files                             logs compared with each other; small files and their check
 //	fsm snapshot install                    what is committed; snapshots; a snapshot from the leader
 //	stable reigns                           vote and term; who led when
 //	transport peer pipeline serve wire      the network: its start; one other node; appends; incoming requests; bytes

@@ -112,8 +112,9 @@ func TestCorruptFiles(t *testing.T) {
 	c, id, older := agedCluster(t)
 	n := c.node(id)
 	disk := c.disks[id]
-	_, err := n.CheckFiles() // as in the scrubber's first round
+	repaired, err := n.CheckFiles()
 	require.NoError(t, err)
+	require.Zero(t, repaired)
 	sound := disk.KillImage()
 	first, last := n.logs.side.bounds()
 	sum, err := n.logs.Hash(first, last)

@@ -52,6 +52,8 @@ const HeaderBytes = 64
 const (
 	frameMagic   = 0x524D5146 // "RMQF": neither a record's nor a blank's
 	frameVersion = 1
+	flagFilled   = 1 // in the low byte of the flags
+	blankBytes   = 8 // a frame leaves room for a blank in its segment
 )
 
 // Header precedes every entry of the log: 64 bytes, big-endian, directly followed by the body.
@@ -66,6 +68,7 @@ const (
 // equal logs have the same positions on every node, and the positions inside messages are right on all of them.
 type Header struct {
 	Type     FrameType
+	Filled   bool  // no member had a sound copy: fillers have replaced some or all of its content
 	Messages int32 // records in a data frame
 	Index    uint64
 	Term     uint64
@@ -96,6 +99,9 @@ func (h *Header) put(b []byte) {
 	b[9] = byte(h.Type)
 	b[10] = 0
 	b[11] = 0
+	if h.Filled {
+		b[11] = flagFilled
+	}
 	be.PutUint32(b[12:], uint32(h.Messages))
 	be.PutUint64(b[16:], h.Index)
 	be.PutUint64(b[24:], h.Term)
@@ -118,6 +124,18 @@ var (
 // isFrame reports whether b, at least 8 bytes, begins with the magic of a frame.
 func isFrame(b []byte) bool {
 	return len(b) >= 8 && binary.BigEndian.Uint32(b[4:]) == frameMagic
+}
+
+// filled returns [Header.Filled] of the frame at the start of b.
+func filled(b []byte) bool {
+	return len(b) >= HeaderBytes && isFrame(b) && b[11]&flagFilled != 0
+}
+
+// isBlank reports whether b, which is at pos, begins with the blank that ends its segment.
+func isBlank(b []byte, pos, segmentBytes int64) bool {
+	var r message.Record
+	n, kind, err := engine.Plain{}.Next(b, pos, &r)
+	return err == nil && kind == engine.FrameBlank && int64(n) == segmentBytes-pos%segmentBytes
 }
 
 // ParseHeader reads the header at the start of b and verifies its checksum, but not that of the body.
@@ -146,6 +164,7 @@ func ParseHeader(b []byte) (Header, error) {
 	}
 	h = Header{
 		Type:     FrameType(b[9]),
+		Filled:   filled(b),
 		Messages: int32(be.Uint32(b[12:])),
 		Index:    be.Uint64(b[16:]),
 		Term:     be.Uint64(b[24:]),

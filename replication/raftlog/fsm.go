@@ -166,7 +166,7 @@ func (f *fsm) load(b []byte) error {
 
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if f.n.group.Context().Err() != nil {
-		return nil, errNotReady // an entry may have been passed over, see [mendedLog]
+		return nil, errNotReady // an entry may have been passed over, see [patientLog]
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -154,7 +154,7 @@ func (n *Node) startRaft() error {
 
 	n.snaps.Serve(false)
 	if last, err := n.logs.LastIndex(); err == nil && last > 0 {
-		// The membership names the nodes from which damaged frames can be fetched.
+		// The membership names the nodes from which corrupt frames can be fetched.
 		if _, err := n.recall(last); err != nil {
 			n.o.Logger.Warn("raft starts without knowing its members", "error", err)
 		}
@@ -170,7 +170,7 @@ func (n *Node) startRaft() error {
 		took:     &n.hops.Append,
 		since:    &n.storing,
 	}
-	r, err := raft.NewRaft(n.raftConfig(), n.fsm, mendedLog{timed, n}, n.votes, n.snaps, in.t)
+	r, err := raft.NewRaft(n.raftConfig(), n.fsm, patientLog{timed, n}, n.votes, n.snaps, in.t)
 	if err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), in.t.Close())
 	}

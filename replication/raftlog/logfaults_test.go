@@ -34,8 +34,8 @@ func flip(tb testing.TB, fsys vfs.FS, segmentBytes, pos int64) {
 	require.NoError(tb, err)
 }
 
-// TestDamage proves that a frame which was on disk and no longer reads is an error that says how to have
-// the node refilled, when the store is opened and when the frame is read, and that nothing is cut for it.
+// TestDamage proves that a frame which was on disk and no longer reads is an error for a log without
+// replicas, when the store is opened and when the frame is read, and that nothing is cut for it.
 func TestDamage(t *testing.T) {
 	heap := vfstest.NewHeap()
 	o := small(heap, engine.SyncFlush)
@@ -58,7 +58,6 @@ func TestDamage(t *testing.T) {
 	var damage *engine.CorruptionError
 	require.ErrorAs(t, err, &damage)
 	require.Equal(t, begin, damage.Offset, "where the frame begins")
-	require.ErrorContains(t, err, "start it empty")
 	require.Empty(t, img.OpenFiles())
 	_, err = img.Stat(path.Join(nodeDir, "rmq/broken"))
 	require.ErrorIs(t, err, os.ErrNotExist, "nothing was cut")
@@ -74,7 +73,6 @@ func TestDamage(t *testing.T) {
 	_, err = s.Frame(5, 2)
 	require.ErrorAs(t, err, &damage)
 	require.ErrorIs(t, err, ErrFrameDamage)
-	require.ErrorContains(t, err, "start it empty")
 	require.NoError(t, s.Close())
 }
 

@@ -9,7 +9,6 @@ import (
 	"path"
 
 	"rmq/engine"
-	"rmq/message"
 )
 
 // Start is the last entry before the log.
@@ -35,9 +34,9 @@ type savedStart struct {
 // OpenLogStore opens the log in o.Engine.Dir, creating it if there is none.
 //
 // If the process was killed while it wrote a frame, [engine.Open] removes what there is of it and keeps a copy in
-// rmq/broken. Errors come from [engine.Open]. For damage below the flushed position it is an [engine.CorruptionError]
-// with the way to refill the node from its peers. OpenLogStore refuses a store that is not a raft log, and a directory
-// below a plain store or below one of Apache's DLedger.
+// rmq/broken. Errors come from [engine.Open]. Corruption is repaired from o.Engine.Replicas, and is an
+// [engine.CorruptionError] without them. OpenLogStore refuses a store that is not a raft log, and a directory below a
+// plain store or below one of Apache's DLedger.
 func OpenLogStore(ctx context.Context, o LogStoreOptions) (*LogStore, error) {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.Engine.EnsureDefaults()
@@ -61,24 +60,17 @@ func OpenLogStore(ctx context.Context, o LogStoreOptions) (*LogStore, error) {
 	}
 	var err error
 	if s.engine, err = engine.Open(ctx, e); err != nil {
-		return nil, refill(err)
+		return nil, err
 	}
 
 	s.batches.engine = s.engine
 	s.dir = path.Join(e.Dir, "rmq", "raft")
+	s.opening.Store(&ctx)
+	defer s.opening.Store(nil)
 	if err := s.open(ctx); err != nil {
-		return nil, errors.Join(refill(err), s.engine.Close())
+		return nil, errors.Join(err, s.engine.Close())
 	}
 	return s, nil
-}
-
-// refill adds the advice for a member of a group to an error that reports damage.
-func refill(err error) error {
-	if !engine.IsDamage(err) {
-		return err
-	}
-	return fmt.Errorf("%w; this node must not vote with a log that has lost what was on disk: "+
-		"move the node's directory away and start it empty, its group lets it in again and refills it", err)
 }
 
 // open loads the start file, completes an interrupted restart, and builds the index and the memberships.
@@ -341,36 +333,6 @@ func (s *LogStore) follows(h *Header, index uint64, pos int64) error {
 	return nil
 }
 
-// headerAt returns the header of the frame at pos, nil for a blank and for the end of the log.
-func (s *LogStore) headerAt(pos, end int64) (*Header, error) {
-	if pos >= end {
-		return nil, nil
-	}
-	r, err := s.engine.ReadRaw(pos, HeaderBytes, engine.UptoWritten)
-	if err != nil {
-		return nil, err
-	}
-	defer r.Release()
-
-	h, err := ParseHeader(r.Bytes)
-	switch {
-	case err == nil:
-		return &h, nil
-	case errors.Is(err, ErrNoFrame):
-		var rec message.Record
-		_, kind, blankErr := engine.Plain{}.Next(r.Bytes, pos, &rec)
-		if blankErr == nil && kind == engine.FrameBlank {
-			return nil, nil
-		}
-	}
-	return nil, &engine.CorruptionError{
-		Path:   s.o.Engine.CommitLogDir,
-		Offset: pos,
-		What:   "a frame is due",
-		Err:    err,
-	}
-}
-
 // retired takes note of segments that retention has removed.
 func (s *LogStore) retired() {
 	low := s.engine.Min()
@@ -382,6 +344,11 @@ func (s *LogStore) retired() {
 	if err := s.side.retire(low); err != nil {
 		s.o.Logger.Warn("the index of removed segments stays", "error", err)
 	}
+	s.moveStart(old)
+}
+
+// moveStart replaces old by the start that the first entry of the index has.
+func (s *LogStore) moveStart(old *Start) {
 	first, last := s.side.bounds()
 	if first > last {
 		return

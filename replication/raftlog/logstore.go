@@ -63,8 +63,7 @@ type LogStore struct {
 	// refused is set after a failed cut: the first entry that is in the log though raft has dropped it; 0: none.
 	refused atomic.Uint64
 
-	// mend repairs a committed frame that is damaged; nil: there is no repair. Set before raft starts.
-	mend func(index uint64, e entry) error
+	opening atomic.Pointer[context.Context] // of OpenLogStore, while that runs
 
 	commitIndex atomic.Uint64
 	highest     atomic.Int64 // for gateTruncate
@@ -182,15 +181,26 @@ func (s *LogStore) GetLog(index uint64, l *raft.Log) error {
 		Term:  e.term,
 		Type:  e.kind.logType(),
 	}
-	// Only memberships and documents are read back: senders take the frames of messages from Frame.
-	if e.kind == FrameConfig || e.kind == FrameMeta {
-		r, err := s.read(index, e)
-		if err != nil {
-			return err
-		}
-		defer r.Release()
-		l.Data = append([]byte(nil), r.Bytes[HeaderBytes:]...)
+	// A membership is known without a read, also if no member has a sound copy of its frame any more.
+	if data := s.members.at(index); data != nil && (e.kind == FrameConfig || s.isFilled(index)) {
+		l.Type = raft.LogConfiguration
+		l.Data = data
+		return nil
 	}
+	// Only memberships and documents are read back: senders take the frames of messages from Frame.
+	if e.kind != FrameConfig && e.kind != FrameMeta {
+		return nil
+	}
+	r, err := s.read(index, e)
+	if err != nil {
+		return err
+	}
+	defer r.Release()
+	if filled(r.Bytes) {
+		l.Type = raft.LogCommand
+		return nil
+	}
+	l.Data = append([]byte(nil), r.Bytes[HeaderBytes:]...)
 	return nil
 }
 
@@ -205,15 +215,6 @@ func (s *LogStore) Frame(index, term uint64) (*engine.RawResult, error) {
 	return s.read(index, e)
 }
 
-// intact is Frame without the repair.
-func (s *LogStore) intact(index, term uint64) (*engine.RawResult, error) {
-	e, err := s.named(index, term)
-	if err != nil {
-		return nil, err
-	}
-	return s.readOnce(index, e)
-}
-
 // named returns the entry of index if it has this term.
 func (s *LogStore) named(index, term uint64) (entry, error) {
 	e, err := s.entry(index)
@@ -221,55 +222,6 @@ func (s *LogStore) named(index, term uint64) (entry, error) {
 		err = raft.ErrLogNotFound
 	}
 	return e, err
-}
-
-// read returns the bytes of the frame of e, repaired if they were damaged.
-func (s *LogStore) read(index uint64, e entry) (*engine.RawResult, error) {
-	r, err := s.readOnce(index, e)
-	if s.mend == nil || !errors.As(err, new(*engine.CorruptionError)) {
-		return r, err
-	}
-	if merr := s.mend(index, e); merr != nil {
-		return nil, errors.Join(err, merr)
-	}
-	return s.readOnce(index, e)
-}
-
-// readOnce returns the bytes of the frame of e, without a repair.
-func (s *LogStore) readOnce(index uint64, e entry) (*engine.RawResult, error) {
-	r, err := s.engine.ReadRaw(e.pos, int(e.len), engine.UptoWritten)
-	if errors.Is(err, engine.ErrOffsetTooSmall) || errors.Is(err, engine.ErrOffsetTooLarge) {
-		return nil, raft.ErrLogNotFound // retention or a cut was quicker
-	}
-	if err != nil {
-		return nil, err
-	}
-
-	h, err := ParseHeader(r.Bytes)
-	switch {
-	case len(r.Bytes) == 0:
-		err = raft.ErrLogNotFound // the log was cut here just now
-	case err == nil && (h.Index != index || h.Term != e.term || h.Len() != len(r.Bytes)):
-		err = raft.ErrLogNotFound // cut meanwhile
-	case err == nil && r.Cold:
-		err = h.checkBody(r.Bytes)
-	}
-	if err == nil {
-		return r, nil
-	}
-	r.Release()
-
-	// The bytes are damaged only if the index still has the same entry. Otherwise the log has changed under the read.
-	now, _, indexErr := s.side.at(index)
-	if indexErr != nil || now != e || errors.Is(err, raft.ErrLogNotFound) {
-		return nil, raft.ErrLogNotFound
-	}
-	return nil, refill(&engine.CorruptionError{
-		Path:   s.o.Engine.CommitLogDir,
-		Offset: e.pos,
-		What:   fmt.Sprintf("the frame of entry %d", index),
-		Err:    err,
-	})
 }
 
 // Payload returns the body of a frame, which is the data that the library needs.
@@ -607,27 +559,34 @@ func (s *LogStore) cut(index uint64) error {
 // Hash returns a hash of the headers of the entries in [from, to], to compare the logs of two nodes. The checksums
 // in the headers cover the bodies. It returns raft.ErrLogNotFound if an entry is missing.
 func (s *LogStore) Hash(from, to uint64) (uint64, error) {
-	sum := uint64(0)
+	sum, _, err := s.hash(from, to)
+	return sum, err
+}
+
+// hash is Hash, and also reports whether a frame has fillers. Another node may not have replaced its copy yet.
+func (s *LogStore) hash(from, to uint64) (sum uint64, anyFilled bool, err error) {
+	var b [HeaderBytes]byte
 	for index := from; index <= to; index++ {
 		e, err := s.entry(index)
 		if err != nil {
-			return 0, err
+			return 0, false, err
 		}
-		r, err := s.engine.ReadRaw(e.pos, HeaderBytes, engine.UptoWritten)
-		if err != nil {
-			return 0, err
-		}
-		if _, err := ParseHeader(r.Bytes); err != nil {
-			// Damage must not count as a difference between the logs: repair it.
-			r.Release()
-			if r, err = s.read(index, e); err != nil {
-				return 0, err
+		h, err := s.headerOnce(e.pos, e.end())
+		if err == nil && h != nil && h.Index == index {
+			h.put(b[:])
+		} else {
+			// Corruption must not count as a difference between the logs: repair it.
+			r, err := s.read(index, e)
+			if err != nil {
+				return 0, false, err
 			}
+			copy(b[:], r.Bytes)
+			r.Release()
 		}
-		sum = crc64.Update(sum, hashTable, r.Bytes[:HeaderBytes])
-		r.Release()
+		sum = crc64.Update(sum, hashTable, b[:])
+		anyFilled = anyFilled || filled(b[:])
 	}
-	return sum, nil
+	return sum, anyFilled, nil
 }
 
 var hashTable = crc64.MakeTable(crc64.ECMA)

@@ -65,8 +65,9 @@ func (m *memberLog) loadFile(s *LogStore) (complete bool, err error) {
 // yet.
 func (m *memberLog) load(s *LogStore) error {
 	m.saved = len(m.list)
+	// An entry that no member could supply is known from the file only, so the file's version stays.
 	m.list = slices.DeleteFunc(m.list, func(c membership) bool {
-		return c.Index >= m.from
+		return c.Index >= m.from && !s.isFilled(c.Index)
 	})
 	if len(m.list) < m.saved {
 		m.saved = -1

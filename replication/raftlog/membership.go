@@ -34,6 +34,7 @@ type peerInfo struct {
 	LastTerm    uint64
 	Leader      string
 	Candidate   bool // it is requesting votes
+	Corrupt     bool // its log has corruption that waits for a repair
 	Servers     []member
 	ConfigIndex uint64
 	Peers       map[string]string // as configured
@@ -87,6 +88,7 @@ func (n *Node) look() (peerInfo, error) {
 
 	// The other node decides by the answer whether to campaign too, so this does not wait for the disk.
 	s.Term = n.votes.term()
+	_, s.Corrupt = n.Unrepaired()
 	s.Fresh = s.LastIndex <= 1 && s.Term <= 1
 
 	if in := n.instance.Load(); in != nil {
@@ -120,11 +122,11 @@ func (n *Node) last() (index, term uint64, err error) {
 		return metas[0].Index, metas[0].Term, nil
 	}
 
-	var l raft.Log
-	if err := n.logs.GetLog(index, &l); err != nil {
+	e, err := n.logs.entry(index)
+	if err != nil {
 		return 0, 0, err
 	}
-	return index, l.Term, nil
+	return index, e.term, nil
 }
 
 // handle answers the requests of other nodes that are not raft's.

@@ -86,7 +86,7 @@ type times struct {
 	prefer        time.Duration // between checks for the preferred leader
 	measure       time.Duration // between measurements of a round trip
 	drain         time.Duration // how long a hand-over waits for the appends under way
-	mend          time.Duration // how long raft waits for another member to supply a damaged entry that it needs
+	unrepaired    time.Duration // how long corruption may wait for its repair before this node hands over the lead
 }
 
 var defaultTimes = times{
@@ -96,7 +96,7 @@ var defaultTimes = times{
 	prefer:        time.Second,
 	measure:       250 * time.Millisecond,
 	drain:         time.Second,
-	mend:          30 * time.Second,
+	unrepaired:    3 * time.Second,
 }
 
 // EnsureDefaults fills what was left zero.
@@ -223,7 +223,7 @@ type Node struct {
 	paced   atomic.Int32  // how often the timeouts are doubled, see pace
 	changed chan struct{} // capacity 1: the role may have changed
 
-	mends mender
+	replicas replicaSet
 
 	raftMu   sync.Mutex // held while raft is started or stopped
 	instance atomic.Pointer[instance]
@@ -261,8 +261,8 @@ var (
 )
 
 // Open opens this node's copy of the log and makes it take part in its group, in the background: it comes
-// back without waiting for others. An empty node starts the group together with the other empty ones, or
-// is let into the one that there is.
+// back without waiting for others, unless it needs them to repair its log. An empty node starts the group together
+// with the other empty ones, or is let into the one that there is.
 //
 // Errors: wrong options, a directory of something else, those of [engine.Open], and an address that is in
 // use.
@@ -289,17 +289,27 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 	if err := n.identify(); err != nil {
 		return nil, err
 	}
+	n.replicas.saved = savedMembers(&n.o)
+	n.replicas.byName = map[string]*replica{}
+
+	// The node listens before its store opens, so that members which start together can repair each other. If it cannot,
+	// an error of the store comes first: a directory that is in use explains an address that is.
+	opened := make(chan struct{})
+	listenErr := n.listen(ctx, opened)
 	if err := n.openStores(ctx); err != nil {
-		return nil, err
+		return nil, errors.Join(err, n.net.close())
 	}
-
-	// The proposer must exist before the node listens: a peer may ask to join at once.
+	// The identity must record this start before the node takes part in anything.
+	if err = listenErr; err == nil {
+		err = n.id.opened(&n.o)
+	}
+	if err != nil {
+		return nil, errors.Join(err, n.net.close(), n.closeStores())
+	}
 	n.prop = newProposer(n, o.Window)
-	if err := n.listen(ctx); err != nil {
-		return nil, errors.Join(err, n.closeStores())
-	}
+	n.net.setID(n.id.ID)
+	close(opened)
 
-	n.logs.mend = n.mend
 	n.group.Go("propose", n.prop.propose)
 	n.group.Go("reap", n.prop.reap)
 	n.group.Go("roles", n.roles)
@@ -312,58 +322,72 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 	return n, nil
 }
 
-// listen starts the network.
-func (n *Node) listen(ctx context.Context) error {
+// listen starts the network, which serves only bytes of the log until opened is closed. After an error the network is
+// there too, and can only dial.
+func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 	addr := n.o.Peers[n.o.SelfID]
 	if n.o.Listener == nil {
 		var lc net.ListenConfig
-		ln, err := lc.Listen(ctx, "tcp", addr)
-		if err != nil {
-			of := "the entry " + n.o.SelfID + " of dLegerPeers"
-			return &run.ListenError{
-				Err:  err,
-				Host: of,
-				Port: of,
-			}
-		}
-		n.o.Listener = ln
+		n.o.Listener, err = lc.Listen(ctx, "tcp", addr)
 	}
 
-	// The identity must record this start before the node takes part in anything.
-	if err := n.id.opened(&n.o); err != nil {
-		return errors.Join(err, n.o.Listener.Close())
+	store := n.o.storeOptions()
+	store.EnsureDefaults()
+	readLog := func(pos int64, bytes int) ([]byte, error) {
+		return n.readLog(store, pos, bytes)
 	}
 	n.net = newNetwork(netOptions{
 		Group:        n.o.Group,
 		Name:         n.o.SelfID,
 		Addr:         addr,
 		Client:       n.o.Client,
-		SegmentBytes: n.Store.Options().SegmentBytes,
+		SegmentBytes: store.SegmentBytes,
 		Format:       frameVersion,
-		Log:          logFrames{n.logs},
+		Log:          logFrames{n},
 		Listener:     n.o.Listener,
 		Secure:       n.o.Secure,
 		Dial:         n.o.Dial,
 		Logger:       n.o.Logger,
 		Keys:         n.o.Keys,
 		Handle:       n.handle,
-		Settle:       n.votes.Settle,
+		ReadLog:      readLog,
+		Opened:       opened,
+		Settle:       func() error { return n.votes.Settle() },
 		MayLead:      n.mayLead,
 		Lost:         n.lostPeer,
 		Met:          n.poke,
 		gates:        n.o.gates,
 		hops:         &n.hops,
 	})
-	n.net.setID(n.id.ID)
+	if err != nil {
+		of := "the entry " + n.o.SelfID + " of dLegerPeers"
+		return &run.ListenError{
+			Err:  err,
+			Host: of,
+			Port: of,
+		}
+	}
 	n.net.start()
 	return nil
 }
 
-// logFrames adapts the log to the network's [frames].
-type logFrames struct{ *LogStore }
+// logFrames adapts the log, which is opened after the network has started, to the network's [frames].
+type logFrames struct{ n *Node }
+
+func (l logFrames) Frame(index, term uint64) (*engine.RawResult, error) {
+	return l.n.logs.Frame(index, term)
+}
+
+func (l logFrames) DurableIndex() uint64 {
+	return l.n.logs.DurableIndex()
+}
+
+func (l logFrames) WaitDurable(ctx context.Context, index uint64) error {
+	return l.n.logs.WaitDurable(ctx, index)
+}
 
 func (l logFrames) Positions() (written, durable int64) {
-	return l.Engine().Written(), l.Engine().Flushed()
+	return l.n.Written(), l.n.Flushed()
 }
 
 // SubmitFront implements [replication.Log].

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,7 @@ func (o *Options) storeOptions() engine.Options {
 	e.CommitLogDir = ""
 	e.QueueDir = ""
 	e.IndexDir = ""
+	e.BootID = cmp.Or(o.BootID, e.BootID)
 	return e
 }
 
@@ -50,6 +52,9 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 		Logger: n.o.Logger,
 		gates:  n.o.gates,
 		lost:   n.forget,
+	}
+	if n.net != nil { // a seed has no peers yet
+		logOptions.Engine.Replicas = n.otherCopies
 	}
 	if n.logs, err = OpenLogStore(ctx, logOptions); err != nil {
 		return err

@@ -71,10 +71,14 @@ func (n *network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, er
 		}
 		g.pinned = append(g.pinned, r)
 		g.bytes += int64(len(r.Bytes))
+		kind := e.Type
+		if filled(r.Bytes) {
+			kind = raft.LogCommand // whatever it was, the follower stores it verbatim
+		}
 		w.entries = append(w.entries, wireEntry{
 			index: e.Index,
 			term:  e.Term,
-			kind:  e.Type,
+			kind:  kind,
 			frame: r.Bytes,
 		})
 	}

@@ -125,7 +125,6 @@ func (s *Seed) Add(rec []byte, queueOffset, storeMillis int64) (pos int64, err e
 
 // fits reports whether a frame at pos leaves room for a blank in its segment.
 func (s *Seed) fits(pos int64, size int) bool {
-	const blankBytes = 8
 	segment := s.n.Options().SegmentBytes
 	return pos%segment+int64(size)+blankBytes <= segment
 }

@@ -90,9 +90,12 @@ func (n *network) serve(ctx context.Context, c net.Conn, known func()) {
 	}
 
 	known()
-	if h.Lane == laneData {
+	switch h.Lane {
+	case laneData:
 		n.serveData(ctx, c, r, h)
-	} else {
+	case laneRepair:
+		n.serveRepair(c, r)
+	default:
 		n.serveControl(ctx, c, r, h)
 	}
 }
@@ -123,6 +126,11 @@ func (n *network) welcome(c net.Conn, r *bufio.Reader) (hello, error) {
 
 	// The other node gets the reason too, and logs it. A peer without the key gets no other information.
 	key, err := n.challenge(c, r, &h)
+	if err == nil && h.Lane != laneRepair {
+		if err := n.awaitOpen(); err != nil {
+			return h, err
+		}
+	}
 	reply := helloReply{Key: key}
 	if err != nil {
 		reply.Refused = fmt.Sprintf("node %s (%s): %v: %s", h.Name, h.Addr, err, sharedkey.Fix)
@@ -130,6 +138,7 @@ func (n *network) welcome(c net.Conn, r *bufio.Reader) (hello, error) {
 		reply.ID = *n.id.Load()
 		reply.Client = n.o.Client
 		reply.Tables = true
+		reply.Bytes = true
 		reply.Refused, reply.Early = n.refusal(&h)
 	}
 
@@ -259,6 +268,14 @@ func (n *network) take(
 	w, err := parseAppend(*body)
 	if err != nil {
 		return nil, err
+	}
+	for _, e := range w.entries {
+		// The log verifies the frames of commands. Of the others it gets only the payload, see request.
+		if e.kind != raft.LogCommand && len(e.frame) >= HeaderBytes {
+			if _, err := ParseFrame(e.frame); err != nil {
+				return nil, fmt.Errorf("entry %d: %w", e.index, err)
+			}
+		}
 	}
 	t := n.sink.Load()
 	if t == nil {

@@ -322,6 +322,41 @@ func (s *sidecar) remake(g *sideSegment) ([]byte, error) {
 	return b, nil
 }
 
+// refresh takes the entries of the segment with pos from its frames again, in memory and in the file.
+func (s *sidecar) refresh(pos int64) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.IndexFunc(s.segs, func(g *sideSegment) bool {
+		return g.start == pos-pos%s.seg
+	})
+	if i < 0 {
+		return nil
+	}
+	if err := s.file(); err != nil {
+		return err
+	}
+	g := s.segs[i]
+	b, err := s.remake(g)
+	if err != nil {
+		return err
+	}
+
+	for index := max(g.base, s.base); index <= s.last && g.place(index) < int64(len(b)); index++ {
+		s.mem[index-s.base], _ = parseEntry(b[g.place(index):], g.start, index) // it was encoded just now
+	}
+	s.beginWith(s.segs[0].base)
+	return nil
+}
+
+// beginWith forgets the entries before index. Called with mu held.
+func (s *sidecar) beginWith(index uint64) {
+	s.oldest = max(s.oldest, index)
+	if s.oldest > s.base {
+		s.mem = append([]entry(nil), s.mem[s.oldest-s.base:]...)
+		s.base = s.oldest
+	}
+}
+
 // check verifies the files of all segments on the disk, rebuilds those that are corrupt, and returns their names.
 func (s *sidecar) check() (repaired []string, err error) {
 	s.mu.RLock()
@@ -636,11 +671,7 @@ func (s *sidecar) retire(pos int64) error {
 		errs = append(errs, s.remove(g))
 	}
 	s.segs = slices.Delete(s.segs, 0, n)
-	s.oldest = s.segs[0].base
-	if s.oldest > s.base {
-		s.mem = append([]entry(nil), s.mem[s.oldest-s.base:]...)
-		s.base = s.oldest
-	}
+	s.beginWith(s.segs[0].base)
 	return errors.Join(errs...)
 }
 

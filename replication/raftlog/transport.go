@@ -61,6 +61,10 @@ type netOptions struct {
 	Secure       func(ctx context.Context, conn net.Conn) (net.Conn, error) // see [Options.Secure]
 	Dial         func(ctx context.Context, id, addr string) (net.Conn, error)
 	Logger       *slog.Logger
+	// ReadLog answers a [bytesQuery]. Neither Log nor any function below is called before Opened is closed.
+	ReadLog func(pos int64, n int) ([]byte, error)
+	// Opened is closed when the stores of the node are open; nil: they are.
+	Opened <-chan struct{}
 	// Handle answers the rare requests that are not raft's; its result travels as JSON.
 	Handle func(ctx context.Context, from hello, k kind, body []byte) (any, error)
 	// Settle returns when this node's term is on disk. The node answers nothing before that.
@@ -118,9 +122,34 @@ func newNetwork(o netOptions) *network {
 	return n
 }
 
-// start begins to accept connections. From now on Handle may be called.
+// start begins to accept connections.
 func (n *network) start() {
 	n.group.Go("accept", n.accept)
+}
+
+// isOpen reports whether the stores of the node are open.
+func (n *network) isOpen() bool {
+	select {
+	case <-n.o.Opened:
+		return true
+	default:
+		return n.o.Opened == nil
+	}
+}
+
+// awaitOpen waits for the stores for as long as the other side waits for the response to its hello. It then sees a node
+// that does not answer yet, and dials again. To accept its appends and fail them would make the library back off.
+func (n *network) awaitOpen() error {
+	if n.isOpen() {
+		return nil
+	}
+	select {
+	case <-n.o.Opened:
+		return nil
+	case <-n.group.Context().Done():
+	case <-time.After(helloTimeout):
+	}
+	return net.ErrClosed
 }
 
 // setID changes the identity of this node. It ends the connections that this node has opened, because their greeting
@@ -168,7 +197,10 @@ func (n *network) clientOf(id raft.ServerID) string {
 // close ends all connections and waits for the goroutines.
 func (n *network) close() error {
 	n.group.Cancel()
-	err := n.o.Listener.Close()
+	var err error
+	if n.o.Listener != nil {
+		err = n.o.Listener.Close()
+	}
 	n.mu.Lock()
 	for c := range n.open {
 		_ = c.Close() // this ends its goroutine

@@ -154,7 +154,7 @@ func (n *Node) snapshots(ctx context.Context) error {
 }
 
 // duties runs the periodic work of a leader: it promotes members that have caught up, and hands over to the preferred
-// leader.
+// leader, or to one that can serve what this node cannot.
 func (n *Node) duties(ctx context.Context) error {
 	var refused time.Time
 	for {
@@ -169,14 +169,14 @@ func (n *Node) duties(ctx context.Context) error {
 		n.reinstate(t)
 		// Producers wait during a handover. So a member that does not take the lead, because its disk hangs, is tried
 		// again only after a pause.
-		if time.Since(refused) > preferAgain && !n.prefer(t) {
+		if time.Since(refused) > preferAgain && (!n.relieve(t) || !n.prefer(t)) {
 			refused = time.Now()
 		}
 		n.agree(t)
 	}
 }
 
-// preferAgain is the pause after a preferred leader did not take over.
+// preferAgain is the pause after a member did not take over.
 const preferAgain = 30 * time.Second
 
 // prefer hands leadership to the preferred node once that has caught up. False: it does not take over.
@@ -185,19 +185,51 @@ func (n *Node) prefer(t *leadership) bool {
 		return true
 	}
 	s, err := t.member(n.o.Preferred)
-	if err != nil || s.Suffrage != raft.Voter {
+	if err != nil || !n.fitToLead(s) {
 		return true
 	}
-	lag, ok := n.lag(s)
-	if !ok || lag > n.o.Window/16 {
-		return true
-	}
+	return n.handTo(t, s, "the preferred leader does not take over")
+}
 
+// relieve hands leadership to a sound member if corruption here has been waiting for its repair for some time. False:
+// that member does not take over.
+func (n *Node) relieve(t *leadership) bool {
+	c, ok := n.Unrepaired()
+	if !ok || n.Options().Clock().Sub(c.Since) < n.o.times.unrepaired {
+		return true
+	}
+	for _, s := range t.in.servers() {
+		if string(s.ID) != n.net.self() && n.fitToLead(s) {
+			n.o.Logger.Warn("this node cannot repair its log and hands over the lead",
+				"to", s.ID, "pos", c.Pos, "error", c.Err)
+			return n.handTo(t, s, "the member does not take over")
+		}
+	}
+	return true
+}
+
+// fitToLead reports whether s is a voter that has caught up and knows of no corruption in its log. So the lead does not
+// go back and forth between members that all wait for a repair.
+func (n *Node) fitToLead(s raft.Server) bool {
+	lag, ok := n.lag(s)
+	if s.Suffrage != raft.Voter || !ok || lag > n.o.Window/16 {
+		return false
+	}
+	mine, err := n.look()
+	if err != nil {
+		return false
+	}
+	var theirs peerInfo
+	return n.net.peer(s.ID, s.Address).ask(kindPeek, mine, &theirs) == nil && !theirs.Corrupt
+}
+
+// handTo hands leadership to s. If s does not take over, it logs failure and returns false.
+func (n *Node) handTo(t *leadership, s raft.Server, failure string) bool {
 	ctx, cancel := context.WithTimeout(t.ctx, n.o.times.drain+2*n.heartbeat())
 	defer cancel()
-	err = n.Transfer(ctx, string(s.ID))
+	err := n.Transfer(ctx, string(s.ID))
 	if err != nil && t.ctx.Err() == nil {
-		n.o.Logger.Info("the preferred leader does not take over", "error", err)
+		n.o.Logger.Info(failure, "id", s.ID, "error", err)
 		return false
 	}
 	return true

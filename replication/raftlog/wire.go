@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"rmq/engine"
 	"rmq/internal/sharedkey"
 )
 
@@ -20,8 +21,8 @@ import (
 //	+--------+------+-------+------+----------+------+
 //
 // length counts the body. A response carries the id of its request. The bodies of appends and their
-// responses have fixed fields; all others are JSON, since they are rare. Raft's own headers are not
-// sent: the hello at the start of a connection has identified the sender.
+// responses have fixed fields, and bytes of the log travel as they are; all others are JSON, since they are rare.
+// Raft's own headers are not sent: the hello at the start of a connection has identified the sender.
 type kind uint8
 
 const (
@@ -37,6 +38,7 @@ const (
 	kindPing
 	kindFrame
 	kindKey // a [sharedkey.Message], the second after a hello
+	kindBytes
 )
 
 const (
@@ -90,6 +92,8 @@ func (h header) limit() uint32 {
 		return maxFirstBody
 	case kindAppend, kindSnapshot:
 		return maxLargeBody
+	case kindBytes:
+		return committedBytes + engine.MaxReplicaRead
 	}
 	return maxSmallBody
 }
@@ -252,6 +256,7 @@ type lane string
 const (
 	laneData    lane = "data"    // appends
 	laneControl lane = "control" // heartbeats, votes and everything else
+	laneRepair  lane = "repair"  // bytes of the log; older releases take it for the control lane
 )
 
 // hello opens a connection. Group, constants and the addressee must agree.
@@ -278,6 +283,8 @@ type helloReply struct {
 	// Tables is set by nodes that read the tables of the broker from the log. Releases up to 78ad959 need them as
 	// documents.
 	Tables bool `json:"tables,omitempty"`
+	// Bytes is set by nodes that serve kindBytes on the repair lane.
+	Bytes bool `json:"bytes,omitempty"`
 
 	Key *sharedkey.Message `json:"key,omitempty"` // nil: no key is asked for
 }

@@ -1,0 +1,160 @@
+package raftlog
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/engine"
+	"rmq/message"
+)
+
+const fillSegment = 4096
+
+// randomLog returns the bytes of a log of several segments, with all types of frames, and their headers.
+func randomLog(rng *rand.Rand) (log []byte, frames []Header) {
+	log = make([]byte, 5*fillSegment)
+	prev := Header{}
+	for {
+		h := Header{Type: FrameData, Index: prev.Index + 1, Term: max(prev.Term, 1), PrevTerm: uint32(prev.Term)}
+		var records [][]byte
+		switch rng.IntN(6) {
+		case 0:
+			h.Type = FrameNoop
+			h.Term++
+		case 1:
+			h.Type = FrameMeta
+			records = append(records, bytes.Repeat([]byte("d"), 20+rng.IntN(200)))
+		default:
+			for range 1 + rng.IntN(4) {
+				records = append(records, record("t", 0, bytes.Repeat([]byte("x"), rng.IntN(200))))
+				h.Messages++
+			}
+		}
+
+		size := HeaderBytes + len(slices.Concat(records...))
+		pos := prev.End()
+		if prev.Index == 0 {
+			pos = 0
+		}
+		if left := fillSegment - pos%fillSegment; int64(size+blankBytes) > left {
+			if pos+left == int64(len(log)) {
+				return log[:pos], frames
+			}
+			message.PutBlank(log[pos:], int32(left))
+			pos += left
+		}
+		at := pos + HeaderBytes
+		for _, rec := range records {
+			if h.Type == FrameData {
+				message.StampRecord(rec, 0, at, 1000)
+			}
+			at += int64(copy(log[at:], rec))
+		}
+		h.seal(log[pos:at], pos)
+		frames = append(frames, h)
+		prev = h
+	}
+}
+
+// fillCopies fills the hole between two frames in the first of copies, and returns the result.
+func fillCopies(t *testing.T, copies [][]byte, before, after Header) []byte {
+	t.Helper()
+	own := slices.Clone(copies[0])
+	require.NoError(t, Framing{}.Fill(engine.Hole{
+		From: before.End(), To: after.Pos, SegmentBytes: fillSegment,
+		Before: own[before.Pos:before.End()], After: own[after.Pos:after.End()],
+		Copies: func(pos int64, n int) (all [][]byte, _ error) {
+			for _, b := range append([][]byte{own}, copies[1:]...) {
+				all = append(all, slices.Clone(b[pos:][:n]))
+			}
+			return all, nil
+		},
+		Write: func(pos int64, b []byte) error {
+			copy(own[pos:], b)
+			return nil
+		},
+	}))
+	return own
+}
+
+// readBack requires that log is a chain of valid frames, and returns the last index and the messages by position.
+func readBack(t *testing.T, log []byte) (last uint64, messages map[int64][]byte) {
+	t.Helper()
+	messages = map[int64][]byte{}
+	var prev Header
+	for pos := int64(0); pos < int64(len(log)); {
+		if isBlank(log[pos:], pos, fillSegment) {
+			pos += fillSegment - pos%fillSegment
+			continue
+		}
+		h, err := ParseHeader(log[pos:])
+		require.NoError(t, err, "at %d", pos)
+		require.NoError(t, Framing{}.CheckUnit(log[pos:h.End()], pos))
+		require.Equal(t, prev.Index+1, h.Index)
+		require.EqualValues(t, prev.Term, h.PrevTerm)
+		require.GreaterOrEqual(t, h.Term, prev.Term)
+		require.LessOrEqual(t, pos%fillSegment+int64(h.Len())+blankBytes, int64(fillSegment))
+		for at := pos + HeaderBytes; h.Type == FrameData && at < h.End(); {
+			var r message.Record
+			require.NoError(t, message.ParseRecord(log[at:h.End()], &r))
+			require.NoError(t, Framing{}.Check(nil, at, &r))
+			if !r.IsFiller() {
+				messages[at] = log[at:][:r.Size]
+			}
+			at += int64(r.Size)
+		}
+		prev = h
+		pos = h.End()
+	}
+	return prev.Index, messages
+}
+
+// Proves that a range which all members have lost becomes valid frames with the same number of entries, that every
+// message outside the range survives, and that all members write the same bytes.
+func TestFill(t *testing.T) {
+	for seed := range uint64(150) {
+		rng := rand.New(rand.NewPCG(seed, 1))
+		log, frames := randomLog(rng)
+		last, sent := readBack(t, log)
+		before, after := frames[0], frames[len(frames)-1]
+
+		from := before.End() + rng.Int64N(after.Pos-before.End())
+		to := min(from+1+rng.Int64N([]int64{8, 500, 2 * fillSegment}[seed%3]), after.Pos)
+		copies := [][]byte{slices.Clone(log), slices.Clone(log), slices.Clone(log)}
+		for _, b := range copies {
+			clear(b[from:to])
+		}
+		// One copy has lost more.
+		clear(copies[0][max(from-300, before.End()):from])
+
+		filled := fillCopies(t, copies, before, after)
+		index, kept := readBack(t, filled)
+		require.Equal(t, last, index, "seed %d", seed)
+		for pos, rec := range sent {
+			if pos+int64(len(rec)) <= from || pos >= to {
+				require.Equal(t, rec, kept[pos], "seed %d, message at %d", seed, pos)
+			}
+		}
+		slices.Reverse(copies)
+		require.True(t, bytes.Equal(filled, fillCopies(t, copies, before, after)), "seed %d", seed)
+	}
+}
+
+// Proves that a frame which is corrupt on every member, at different places, is restored exactly.
+func TestFillRestores(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 1))
+	log, frames := randomLog(rng)
+	for i, h := range frames[1 : len(frames)-1] {
+		var copies [][]byte
+		for _, at := range rng.Perm(h.Len())[:3] {
+			b := slices.Clone(log)
+			b[h.Pos+int64(at)] ^= 4
+			copies = append(copies, b)
+		}
+		require.True(t, bytes.Equal(log, fillCopies(t, copies, frames[i], frames[i+2])), "entry %d", h.Index)
+	}
+}

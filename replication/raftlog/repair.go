@@ -1,0 +1,223 @@
+package raftlog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"rmq/engine"
+	"rmq/internal/run"
+	"rmq/internal/vfs"
+)
+
+// Raft reads frames as bytes, which the engine does not verify. So they are verified here, and the engine repairs them.
+
+const (
+	repairWait  = 2 * time.Second        // of one read; the repair goes on in the background
+	repairPause = 100 * time.Millisecond // before a read that cannot do without the frame tries again
+)
+
+// isCorrupt reports whether a read of the log failed in a way that another copy can repair.
+func isCorrupt(err error) bool {
+	return engine.IsDamage(err) || errors.Is(err, vfs.ErrIO)
+}
+
+// repair has the engine repair n bytes at pos. While the log store opens it waits for the other members: they may just
+// be starting too.
+func (s *LogStore) repair(pos int64, n int) error {
+	var waiting run.Seldom
+	for {
+		ctx, cancel := context.WithTimeout(context.Background(), repairWait)
+		err := s.engine.Repair(ctx, pos, n)
+		cancel()
+		opening := s.opening.Load()
+		if opening == nil || !errors.Is(err, engine.ErrRepairing) {
+			return err
+		}
+
+		if waiting.Due("") {
+			s.o.Logger.Warn("the start waits for a copy of a corrupt entry: start the other members", "error", err)
+		}
+		if !run.Sleep(*opening, repairPause, nil) {
+			return err
+		}
+	}
+}
+
+// read returns the bytes of the frame of e, repaired if they were corrupt.
+func (s *LogStore) read(index uint64, e entry) (*engine.RawResult, error) {
+	r, err := s.readOnce(index, e)
+	if !isCorrupt(err) {
+		return r, err
+	}
+	if err := s.repair(e.pos, int(e.len)); err != nil {
+		return nil, fmt.Errorf("entry %d: %w", index, err)
+	}
+	r, err = s.readOnce(index, e)
+	if !isCorrupt(err) || s.o.Engine.Replicas == nil {
+		return r, err
+	}
+
+	// The log is sound, so the index is wrong: fillers have replaced frames whose bounds were lost.
+	if err := s.reindex(e.pos); err != nil {
+		return nil, err
+	}
+	if e, err = s.named(index, e.term); err != nil {
+		return nil, err
+	}
+	return s.readOnce(index, e)
+}
+
+// readOnce returns the bytes of the frame of e, without a repair.
+func (s *LogStore) readOnce(index uint64, e entry) (*engine.RawResult, error) {
+	r, err := s.engine.ReadRaw(e.pos, int(e.len), engine.UptoWritten)
+	switch {
+	case errors.Is(err, engine.ErrOffsetTooSmall), errors.Is(err, engine.ErrOffsetTooLarge):
+		return nil, raft.ErrLogNotFound // retention or a cut was quicker
+	case errors.Is(err, io.EOF): // the segment has been truncated
+	case err != nil:
+		return nil, err
+	case len(r.Bytes) == 0:
+		return nil, raft.ErrLogNotFound // the log was cut here just now
+	default:
+		if err = e.verify(index, r); err == nil {
+			return r, nil
+		}
+		r.Release()
+	}
+
+	// The bytes are corrupt only if the index still has the same entry. Otherwise the log has changed under the read.
+	if now, _, indexErr := s.side.at(index); indexErr != nil || now != e {
+		return nil, raft.ErrLogNotFound
+	}
+	return nil, &engine.CorruptionError{
+		Path:   s.o.Engine.CommitLogDir,
+		Offset: e.pos,
+		What:   fmt.Sprintf("the frame of entry %d", index),
+		Err:    err,
+	}
+}
+
+// verify returns an error unless r has the frame of e. Bytes from memory were verified when they were stored.
+func (e entry) verify(index uint64, r *engine.RawResult) error {
+	h, err := ParseHeader(r.Bytes)
+	switch {
+	case err != nil:
+		return err
+	case h.Index != index || h.entry() != e || h.Len() != len(r.Bytes):
+		return fmt.Errorf("%w: it is entry %d of term %d, from %d", ErrFrameDamage, h.Index, h.Term, h.Pos)
+	case r.Cold:
+		return h.checkBody(r.Bytes)
+	}
+	return nil
+}
+
+// headerAt returns the header of the frame at pos, repaired if it was corrupt; nil for a blank and for the end of the
+// log.
+func (s *LogStore) headerAt(pos, end int64) (*Header, error) {
+	h, err := s.headerOnce(pos, end)
+	if !isCorrupt(err) {
+		return h, err
+	}
+	if err := s.repair(pos, 1); err != nil {
+		return nil, err
+	}
+	return s.headerOnce(pos, end)
+}
+
+// headerOnce is headerAt without the repair.
+func (s *LogStore) headerOnce(pos, end int64) (*Header, error) {
+	if pos >= end {
+		return nil, nil
+	}
+	r, err := s.engine.ReadRaw(pos, HeaderBytes, engine.UptoWritten)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+
+	if err == nil {
+		defer r.Release()
+		if isBlank(r.Bytes, pos, s.o.Engine.SegmentBytes) {
+			return nil, nil
+		}
+		var h Header
+		if h, err = ParseHeader(r.Bytes); err == nil && h.Pos == pos {
+			return &h, nil
+		}
+	}
+	return nil, &engine.CorruptionError{
+		Path:   s.o.Engine.CommitLogDir,
+		Offset: pos,
+		What:   "a frame is due",
+		Err:    cmp.Or(err, errFramePos),
+	}
+}
+
+// isFilled reports whether the frame of index has fillers in place of its content.
+func (s *LogStore) isFilled(index uint64) bool {
+	e, err := s.entry(index)
+	if err != nil {
+		return false
+	}
+	r, err := s.read(index, e)
+	if err != nil {
+		return false
+	}
+	defer r.Release()
+	return filled(r.Bytes)
+}
+
+// reindex takes the entries of the segment with pos from its frames again.
+func (s *LogStore) reindex(pos int64) error {
+	if err := s.side.refresh(pos); err != nil {
+		return err
+	}
+	// If the first frames of the log were lost, so was their number.
+	old := s.start.Load()
+	if first, _ := s.side.bounds(); first > old.Index+1 {
+		s.moveStart(old)
+	}
+	return nil
+}
+
+// patientLog is the log for an instance of raft. If raft cannot read an entry that it has counted, it ends the process,
+// with a trace and no advice. So patientLog waits for the repair instead. It implements [raft.LogStore].
+type patientLog struct {
+	timedLog
+	n *Node
+}
+
+func (l patientLog) GetLog(index uint64, log *raft.Log) error {
+	var waiting run.Seldom
+	for {
+		err := l.timedLog.GetLog(index, log)
+		if !isCorrupt(err) && !errors.Is(err, engine.ErrRepairing) {
+			return err
+		}
+		if waiting.Due("") {
+			l.n.o.Logger.Warn("raft waits for a copy of a corrupt entry: start the other members", "error", err)
+		}
+		if !run.Sleep(l.n.group.Context(), repairPause, nil) {
+			// The node is closing: this instance applies nothing that is kept.
+			*log = raft.Log{
+				Index: index,
+				Term:  log.Term,
+				Type:  raft.LogNoop,
+			}
+			return nil
+		}
+	}
+}
+
+func (l patientLog) StoreLogs(logs []*raft.Log) error {
+	err := l.timedLog.StoreLogs(logs)
+	if err != nil && !l.n.o.gates.off(freshInstance) {
+		l.n.group.TryGo("recount", l.n.recount)
+	}
+	return err
+}

@@ -1,0 +1,387 @@
+package raftlog
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
+
+	"rmq/engine"
+	"rmq/engine/format"
+	"rmq/internal/run"
+	"rmq/internal/vfs"
+	"rmq/message"
+)
+
+const mendSegment = 64 << 10
+
+// rot spoils n bytes of the log of a node, at pos.
+func (c *cluster) rot(id string, pos int64, n int) {
+	c.tb.Helper()
+	f, err := c.disks[id].OpenFile(path.Join("store", "raft-"+id, "commitlog", format.FileName(pos-pos%mendSegment)), os.O_RDWR, 0)
+	require.NoError(c.tb, err)
+	b := make([]byte, n)
+	_, err = f.ReadAt(b, pos%mendSegment)
+	require.NoError(c.tb, err)
+	for i := range b {
+		b[i] ^= 0x55
+	}
+	_, err = f.WriteAt(b, pos%mendSegment)
+	require.NoError(c.tb, err)
+	require.NoError(c.tb, f.Close())
+}
+
+// everything reads all of a queue from n and requires it to be what was sent; what was sent again because nobody
+// knew what had become of it may stand there twice.
+func (c *cluster) everything(n *Node, sent []string) {
+	c.tb.Helper()
+	high := c.high(n, "t", 0)
+	var got []string
+	for at := int64(0); at < high; {
+		r, err := n.Get("t", 0, at, 32, 1<<20)
+		require.NoError(c.tb, err)
+		require.Positive(c.tb, r.Count(), "%v at %d", r.Status, at)
+		at += int64(r.Count())
+		r.Each(func(b []byte) {
+			var rec message.Record
+			require.NoError(c.tb, message.ParseRecord(b, &rec))
+			if k := len(got); k == 0 || got[k-1] != string(rec.Body) {
+				got = append(got, string(rec.Body))
+			}
+		})
+		r.Release()
+	}
+	require.Equal(c.tb, sent, got)
+}
+
+// Proves that records which were damaged on the disk of a member, follower or leader, are given out all the same,
+// as the others have them; that what stood there is kept, and the log is on disk as it was; that a damaged header
+// is no difference between nodes; and that while no other member is there damage is an error, and nothing wrong is
+// given out.
+func TestRepair(t *testing.T) {
+	t.Skip("reads through queues do not repair yet")
+	t.Parallel()
+	c := newCluster(t, engine.SyncFlush, 3)
+	c.adapt = func(_ string, o *Options) {
+		o.Engine.SegmentBytes, o.Engine.TailCache, o.HeartbeatTimeout = mendSegment, 1, calm
+	}
+	c.startAll()
+	var sent []string
+	var at []engine.Result
+	for i := range 300 {
+		sent = append(sent, fmt.Sprint(i, " ", strings.Repeat("x", 900)))
+		at = append(at, c.send("t", 0, sent[i]))
+	}
+	c.caughtUp()
+	two := 60 // and the next one stand in one segment, with room behind
+	for at[two].Pos%mendSegment > mendSegment-4000 || at[two].Pos%mendSegment < 1000 {
+		two++
+	}
+	for _, n := range []*Node{c.followers()[0], c.leader()} {
+		id := n.o.SelfID
+		end := n.committed.Load() // what an election adds meanwhile lies behind it
+		before := c.log(id, end)
+		require.Greater(t, end, int64(4*mendSegment))
+		c.rot(id, at[20].Pos+200, 1)    // in a body
+		c.rot(id, at[40].Pos, 8)        // where a record says how long it is
+		c.rot(id, at[two].Pos-30, 1500) // the end of a frame, the header of the next one, and the front of its record
+		other := c.other(n)
+		require.Eventually(t, func() bool { return other.committed.Load() >= end }, patience, time.Millisecond)
+		high := min(n.logs.Committed(), other.logs.Committed())
+		sum, err := n.logs.Hash(1, high)
+		require.NoError(t, err, "a damaged header")
+		same, err := other.logs.Hash(1, high)
+		require.NoError(t, err)
+		require.Equal(t, same, sum)
+		r, err := n.Lookup(at[40].Pos)
+		require.NoError(t, err)
+		require.Equal(t, 1, r.Count())
+		r.Release()
+		r, err = n.Lookup(at[40].Pos + 1)
+		require.ErrorIs(t, err, engine.ErrNotFound, "no record")
+		r.Release()
+		c.everything(n, sent)
+		require.Equal(t, before, c.log(id, end))
+		kept, err := c.disks[id].ReadDir(path.Join("store", "raft-"+id, "rmq/broken"))
+		require.NoError(t, err)
+		require.GreaterOrEqual(t, len(kept), 3)
+	}
+
+	// No other member is there.
+	n := c.followers()[0]
+	for _, id := range c.ids {
+		if id != n.o.SelfID {
+			c.stop(id)
+		}
+	}
+	c.rot(n.o.SelfID, at[80].Pos+200, 1)
+	r, err := n.Get("t", 0, at[80].QueueOffset, 1, 1<<20)
+	require.ErrorIs(t, err, engine.ErrRepairing)
+	require.Zero(t, r.Count())
+	r.Release()
+	for _, id := range c.ids {
+		if c.node(id) == nil {
+			c.start(id)
+		}
+	}
+	require.Eventually(t, func() bool {
+		r, err := n.Get("t", 0, at[80].QueueOffset, 1, 1<<20)
+		r.Release()
+		return err == nil
+	}, patience, 10*time.Millisecond)
+	c.everything(n, sent)
+}
+
+// filledCluster returns a group with several segments of messages, which it reads from its files.
+func filledCluster(t *testing.T, flush engine.FlushMode) (c *cluster, sent []string, at []engine.Result) {
+	c = newCluster(t, flush, 3)
+	c.adapt = func(id string, o *Options) {
+		quick(id, o)
+		o.times.snapshot = time.Hour
+		o.times.unrepaired = 0
+		o.Engine.SegmentBytes, o.Engine.TailCache = mendSegment, 1
+		o.HeartbeatTimeout = steady
+		o.AfterTotalPowerLoss = LongestLog
+	}
+	c.startAll()
+	for i := range 60 {
+		sent = append(sent, fmt.Sprint(i, " ", strings.Repeat("x", 3000)))
+		at = append(at, c.send("t", 0, sent[i]))
+	}
+	c.caughtUp()
+	return c, sent, at
+}
+
+// startTogether opens all members at the same time.
+func (c *cluster) startTogether() {
+	c.tb.Helper()
+	starts := run.New(c.tb.Context(), "test")
+	for _, id := range c.ids {
+		o := c.options(id)
+		starts.Go(id, func(ctx context.Context) error {
+			n, err := Open(ctx, o)
+			if err == nil {
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				c.nodes[id] = n
+			}
+			return err
+		})
+	}
+	require.NoError(c.tb, starts.Wait())
+}
+
+func segmentFile(id string, pos int64) string {
+	return path.Join("store", "raft-"+id, "commitlog", format.FileName(pos-pos%mendSegment))
+}
+
+// zero overwrites [from, to) in the log of a member, within one segment.
+func (c *cluster) zero(id string, from, to int64) {
+	c.tb.Helper()
+	f, err := c.disks[id].OpenFile(segmentFile(id, from), os.O_RDWR, 0)
+	require.NoError(c.tb, err)
+	_, err = f.WriteAt(make([]byte, to-from), from%mendSegment)
+	require.NoError(c.tb, errors.Join(err, f.Close()))
+}
+
+// Proves that the segments of all members are equal byte for byte, and that members which are corrupt at different
+// places repair each other while all of them open, and keep their votes.
+func TestRepairAtStart(t *testing.T) {
+	t.Parallel()
+	c, sent, at := filledCluster(t, engine.SyncFlush)
+	require.NoError(t, c.leader().SaveMeta(t.Context(), "topics", []byte("a document")))
+	require.NoError(t, c.leader().Transfer(t.Context(), ""))
+	sent = append(sent, "last")
+	last := c.send("t", 0, "last")
+	c.caughtUp()
+	end := last.Pos + int64(last.Size)
+	sound := c.log("n0", end)
+	for _, id := range c.ids {
+		require.Equal(t, sound, c.log(id, end))
+		c.kill(id, false, 0)
+	}
+
+	c.rot("n0", 70, 1) // the first membership
+	c.rot("n1", at[50].Pos-20, 1)
+	overwrite(t, c.disks["n2"], segmentFile("n2", mendSegment), nil)
+	c.startTogether()
+	c.caughtUp()
+	for _, id := range c.ids {
+		n := c.node(id)
+		c.everything(n, sent)
+		require.NoError(t, n.Repair(t.Context(), 0, int(end)))
+		require.Equal(t, sound, c.log(id, end), id)
+		require.Equal(t, memberID(id, 1), n.net.self())
+	}
+}
+
+// Proves that a member which has lost the end of its log does not help a shorter log to lead, also after a restart, and
+// that it returns by itself.
+func TestLostTail(t *testing.T) {
+	t.Parallel()
+	for name, lose := range map[string]func(c *cluster, id string, from, to int64){
+		"flipped": func(c *cluster, id string, from, _ int64) { c.rot(id, from+100, 1) },
+		"zeroed":  func(c *cluster, id string, from, to int64) { c.zero(id, from-HeaderBytes, to) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := startCluster(t, engine.SyncFlush, 3, func(id string, o *Options) {
+				quick(id, o)
+				o.times.snapshot = time.Hour
+				o.Engine.SegmentBytes = mendSegment
+			})
+			full, lossy, away := c.leader().o.SelfID, c.followers()[0].o.SelfID, c.followers()[1].o.SelfID
+			c.stop(away)
+			acked := c.send("t", 0, "acked by two")
+			require.Eventually(t, func() bool { // the engine notes what it may have acknowledged
+				b := content(t, c.disks[lossy], path.Join("store", "raft-"+lossy, "rmq", "acked"))
+				return int64(binary.BigEndian.Uint64(b[8:])) > acked.Pos
+			}, patience, time.Millisecond)
+			end := c.node(lossy).Written()
+			c.kill(lossy, false, 0)
+			c.kill(full, false, 0)
+			lose(c, lossy, acked.Pos, end)
+
+			c.start(away)
+			require.True(t, c.start(lossy).forgetful())
+			c.kill(lossy, false, 0)
+			require.True(t, c.start(lossy).forgetful())
+			c.start(full)
+			c.votesAs(c.node(lossy), 2)
+			c.caughtUp()
+			c.everything(c.node(lossy), []string{"first", "acked by two"})
+		})
+	}
+}
+
+// Proves that a group whose members have all lost a tail returns with the longest log.
+func TestAllLoseTails(t *testing.T) {
+	t.Parallel()
+	c, sent, at := filledCluster(t, engine.SyncFlush)
+	for _, id := range c.ids {
+		c.stop(id)
+	}
+	for i, id := range c.ids {
+		pos := at[55+i].Pos - HeaderBytes
+		c.zero(id, pos, pos-pos%mendSegment+mendSegment)
+	}
+	c.startTogether()
+	c.send("t", 0, "after")
+	c.same()
+	c.everything(c.leader(), append(sent[:57], "after"))
+}
+
+// Proves that a page which all members have lost costs its messages only, and that an empty member can follow such a log.
+func TestLostEverywhere(t *testing.T) {
+	t.Skip("reads through queues do not repair yet")
+	t.Parallel()
+	c, sent, at := filledCluster(t, engine.SyncFlush)
+	for _, id := range c.ids {
+		c.zero(id, at[3].Pos+1000, at[5].Pos+1000)
+	}
+	check := func(n *Node) {
+		for i, body := range sent {
+			var r *engine.ReadResult
+			var err error
+			require.Eventually(t, func() bool {
+				r, err = n.Get("t", 0, at[i].QueueOffset, 1, 1<<20)
+				return !errors.Is(err, engine.ErrRepairing)
+			}, patience, time.Millisecond)
+			if 3 <= i && i <= 5 {
+				require.ErrorAs(t, err, new(*engine.UnreadableError), "message %d", i)
+			} else {
+				require.NoError(t, err, "message %d", i)
+				r.Each(func(b []byte) { require.Contains(t, string(b), body) })
+			}
+			r.Release()
+		}
+	}
+	check(c.leader())
+
+	id := c.followers()[0].o.SelfID
+	c.stop(id)
+	c.wipe(id)
+	n := c.start(id)
+	c.votesAs(n, 2)
+	c.caughtUp()
+	c.high(n, "t", 0)
+	check(n)
+}
+
+// Proves that a leader which cannot repair its log hands over to a sound member, and stays if there is none.
+func TestCorruptLeaderHandsOver(t *testing.T) {
+	t.Skip("reads through queues do not repair yet")
+	t.Parallel()
+	c, _, at := filledCluster(t, engine.AsyncFlush)
+	first, second := c.leader(), c.followers()[0]
+	c.stop(c.followers()[1].o.SelfID) // it has the only sound copy
+	for _, n := range []*Node{first, second} {
+		c.rot(n.o.SelfID, at[3].Pos+200, 1)
+	}
+	for _, n := range []*Node{first, second} {
+		r, err := n.Get("t", 0, at[3].QueueOffset, 1, 1<<20)
+		r.Release()
+		require.ErrorIs(t, err, engine.ErrRepairing)
+		require.Eventually(t, func() bool { return c.leader() == second }, patience, time.Millisecond)
+	}
+	term := second.Status().Epoch
+	require.Never(t, func() bool { return second.Status().Epoch != term }, 10*second.o.times.prefer, time.Millisecond)
+}
+
+// Proves that a peer of an older release supplies corrupt frames, and is not taken for one that has lost a frame.
+func TestOldReplica(t *testing.T) {
+	t.Parallel()
+	c, _, at := filledCluster(t, engine.AsyncFlush)
+	n, other := c.followers()[0], c.followers()[1]
+	pos := at[3].Pos - 5000
+	sound, err := engine.ReadSegments(n.Options(), pos, 10_000)
+	require.NoError(t, err)
+
+	r := &replica{n: n, name: other.o.SelfID, addr: c.peers[other.o.SelfID], old: true}
+	conn, _, err := n.net.dial(t.Context(), raft.ServerID(r.name), r.addr, laneControl)
+	require.NoError(t, err)
+	r.c = &bufferedConn{conn, bufio.NewReader(conn)}
+	c.rot(n.o.SelfID, at[3].Pos-100, 200)
+	got, err := r.read(t.Context(), pos, len(sound))
+	require.NoError(t, err)
+	require.Equal(t, sound, got)
+
+	c.rot(other.o.SelfID, at[3].Pos, 1)
+	_, err = r.read(t.Context(), pos, len(sound))
+	require.ErrorContains(t, err, "damaged")
+}
+
+// other is a node that is not n.
+func (c *cluster) other(n *Node) *Node {
+	c.tb.Helper()
+	for _, id := range c.ids {
+		if o := c.node(id); o != nil && o != n {
+			return o
+		}
+	}
+	c.tb.Fatal("there is one node only")
+	return nil
+}
+
+// log is the sum of each file of the log of a node, up to a position.
+func (c *cluster) log(id string, end int64) map[string]uint32 {
+	c.tb.Helper()
+	dir := path.Join("store", "raft-"+id, "commitlog")
+	all := map[string]uint32{}
+	for pos := int64(0); pos < end; pos += mendSegment {
+		b, err := vfs.ReadFile(c.disks[id], path.Join(dir, format.FileName(pos)))
+		require.NoError(c.tb, err)
+		all[format.FileName(pos)] = crc32.ChecksumIEEE(b[:min(int64(len(b)), end-pos)])
+	}
+	return all
+}

@@ -37,8 +37,10 @@
 //		offsets of groups; on a follower; after a power cut; the lag of a group
 //	groupmove
 //		resets, skips and clones, for every kind of group
-//	tables tablefile tableorigin tableseal saver
-//		tables in the log, see package tablelog, and their copies in files
+//	tables tableload tableseal saver
+//		tables in the log, see package tablelog, and how a start finds them
+//	tablecopies tablefile tableorigin configfile ownfiles timercheck
+//		the files below config: copies of tables, files of this node alone, their checksums and repair
 //	metalog metachanges olddocuments slavetables
 //		tables of earlier releases, and of Apache's masters
 //	consumermanager producermanager online rebalancelock lostlocks

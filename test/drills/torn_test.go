@@ -17,9 +17,8 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// Proves that a broker whose tables are torn, empty, garbage or missing starts from their backup, says so
-// and names the file; that what was committed is not lost by more than the save before; and that it does
-// not start, with one line that names both files, when the backup is no better.
+// Proves that a broker whose tables are torn, empty, garbage or missing starts, names the file
+// and loses nothing that was committed, also when the backup is no better.
 func TestRobustTornTables(t *testing.T) {
 	c := newCluster(t, 1, []string{"conf/single/broker.conf"}, "--flush-consumer-offset-interval=200")
 	c.start(t)
@@ -101,11 +100,13 @@ func TestRobustTornTables(t *testing.T) {
 			for _, name := range []string{f, f + ".bak"} {
 				require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte("{torn"), 0o644))
 			}
-			line := refusal(t, "mqbroker", b.Dir, b.Args...)
-			t.Log(line)
-			require.Contains(t, line, filepath.Join(dir, f)+" ")
-			require.Contains(t, line, filepath.Join(dir, f+".bak"))
-			require.Equal(t, "{torn", read(f), "what cannot be read is left as it is")
+			b.start(t)
+			defer b.Kill()
+			require.Contains(t, b.Output(), f+".bak.broken")
+			require.Equal(t, "{torn", read(f+".broken"), "what cannot be read is kept")
+			offset, err := cl.CommittedOffset(t.Context(), "torn-group", q)
+			require.NoError(t, err)
+			require.EqualValues(t, 20, offset, "the log has the table")
 		})
 	}
 	restore()

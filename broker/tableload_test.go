@@ -358,7 +358,7 @@ func TestLostTableRecords(t *testing.T) {
 			if c.name == popName {
 				again := popTwo(p, "T")
 				require.Len(t, again, 2)
-				require.Equal(t, "0", string(again[0].body))
+				require.Equal(t, "0", again[0].body)
 			}
 		})
 	}

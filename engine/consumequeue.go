@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -53,6 +54,7 @@ type ConsumeQueue struct {
 	first   int64        // byte at which the first file begins
 	limit   int64        // byte at which the last file ends; equals first if there is no file
 	low     atomic.Int64 // lowest readable offset; files may begin below it
+	sums    blockSums    // of the entries in the files
 }
 
 // unknownPos is the minPos of a queue whose first entry is missing or has not been read.
@@ -256,6 +258,7 @@ func (q *ConsumeQueue) restart(n int64) {
 	q.limit = 0
 	q.minPos = unknownPos
 	q.moved = true
+	q.sums.dropFrom(0)
 	q.dropPending()
 }
 
@@ -278,11 +281,11 @@ func (q *ConsumeQueue) closeGap(n int64) bool {
 	return true
 }
 
-// read fills dst with entries from offset on and returns how many, 0 at or after max; it may be
-// fewer than there are. [ErrOffsetTooSmall] below min. Safe beside everything else.
-func (q *ConsumeQueue) read(offset int64, dst []format.CQEntry) (int, error) {
+// readStored is [ConsumeQueue.read] without the log. The entries are trusted if they come from memory or have a
+// checksum. A wrong checksum or an unreadable file is a [queueDamage]. Safe beside everything else.
+func (q *ConsumeQueue) readStored(offset int64, dst []format.CQEntry) (n int, trusted bool, err error) {
 	if len(dst) == 0 {
-		return 0, nil
+		return 0, true, nil
 	}
 	buf := queueBufs.Get().(*[queueBufBytes]byte)
 	defer queueBufs.Put(buf)
@@ -290,39 +293,37 @@ func (q *ConsumeQueue) read(offset int64, dst []format.CQEntry) (int, error) {
 	// The loop repeats if the queue changed while its file was read.
 	for {
 		if offset < q.low.Load() {
-			return 0, fmt.Errorf("queue %s/%d at %d: %w", q.topic, q.id, offset, ErrOffsetTooSmall)
+			return 0, false, fmt.Errorf("queue %s/%d at %d: %w", q.topic, q.id, offset, ErrOffsetTooSmall)
 		}
 
 		q.mu.Lock()
-		n := q.mark.Load()
-		base := q.base
+		end := q.mark.Load()
+		if offset >= end {
+			q.mu.Unlock()
+			return 0, true, nil
+		}
+		if offset >= q.base {
+			b := buf[:min(len(dst)*format.CQEntryBytes, len(buf))]
+			copied := q.pending.copyOut(&q.t.arena, offset, end, b)
+			q.mu.Unlock()
+			return parseEntries(dst, b[:copied]), true, nil
+		}
+		block := q.t.blockAt(offset).below(q.base)
+		sum := q.sums.get(block.number)
 		cuts := q.cuts
-		if offset >= n {
-			q.mu.Unlock()
-			return 0, nil
-		}
-		b := buf[:min(len(dst)*format.CQEntryBytes, len(buf))]
-		if offset >= base {
-			copied := q.pending.copyOut(&q.t.arena, offset, n, b)
-			q.mu.Unlock()
-			return parseEntries(dst, b[:copied]), nil
-		}
 		q.mu.Unlock()
 
 		// The entries are in a file, which is read without the lock.
-		inFiles := (base - offset) * format.CQEntryBytes
-		b = b[:min(int64(len(b)), inFiles)]
-		got, err := q.t.readFiles(q, offset, b)
+		b := buf[:block.bytes()]
+		trusted, err := q.readBlock(block, sum, cuts, b)
 		q.mu.Lock()
 		same := cuts == q.cuts
 		q.mu.Unlock()
 		if !same {
 			// The file may have been removed while it was opened. Drop it from the cache, because the next file of
 			// that name is a different one.
-			at := offset * format.CQEntryBytes
-			key := queueFileKey{q, at - at%q.t.o.FileBytes}
-			if err := q.t.files.drop(key); err != nil {
-				return 0, err
+			if err := q.t.files.drop(queueFileKey{q, q.t.fileStart(offset)}); err != nil {
+				return 0, false, err
 			}
 			continue
 		}
@@ -331,29 +332,37 @@ func (q *ConsumeQueue) read(offset int64, dst []format.CQEntry) (int, error) {
 		case offset < q.low.Load():
 			// Retention has taken the entry meanwhile, so a missing file is not damage.
 			continue
-		case errors.Is(err, fs.ErrNotExist),
-			errors.Is(err, io.ErrUnexpectedEOF),
-			errors.Is(err, vfs.ErrIO):
-			return 0, q.damaged(offset, err)
+		case errors.Is(err, errQueueSum), isUnreadable(err):
+			return 0, false, q.damaged(offset, err)
 		case err != nil:
-			return 0, err
+			return 0, false, err
 		}
-		return parseEntries(dst, b[:got]), nil
+		return parseEntries(dst, b[(offset-block.from)*format.CQEntryBytes:]), trusted, nil
 	}
 }
 
-// damaged returns the error for an entry that its file has lost. The log has the record, so the next open rebuilds the
-// queues.
-func (q *ConsumeQueue) damaged(offset int64, err error) error {
-	q.t.suspect.Store(true)
-	at := offset * format.CQEntryBytes
-	return &CorruptionError{
-		Path:   q.t.filePath(q, at-at%q.t.o.FileBytes),
-		Offset: at,
-		Err:    err,
-		What: fmt.Sprintf("message %d of queue %s/%d is in the log, but not in its queue: "+
-			"stop and start the store, which rebuilds its queues", offset, q.topic, q.id),
+// readBlock reads a block into b, and reports whether sum confirms it.
+func (q *ConsumeQueue) readBlock(block queueBlock, sum uint32, cuts int32, b []byte) (trusted bool, err error) {
+	_, err = q.t.readFiles(q, block.from, b)
+	if err == nil && sum != noSum {
+		if sumOf(b) == sum {
+			return true, nil
+		}
+		err = errQueueSum
 	}
+	if held := q.t.held.get(heldKey{q, block, cuts}); held != nil {
+		copy(b, held)
+		return true, nil
+	}
+	return false, err
+}
+
+// isUnreadable reports whether err comes from a file that is missing or short, or from a bad sector.
+func isUnreadable(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) ||
+		errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, io.EOF) ||
+		errors.Is(err, vfs.ErrIO)
 }
 
 // memoryFrom is the first offset whose entry is in memory.
@@ -388,7 +397,7 @@ func parseEntries(dst []format.CQEntry, b []byte) int {
 
 // cutPoint finds the first entry whose record is at or after pos, and the end in the log of
 // the last record before it. It searches from the last entry back, since fillers are not
-// in log order.
+// in log order. Called with maint held.
 func (q *ConsumeQueue) cutPoint(pos int64) (n, end int64, err error) {
 	var entries [256]format.CQEntry
 	low := q.min()
@@ -398,7 +407,7 @@ func (q *ConsumeQueue) cutPoint(pos int64) (n, end int64, err error) {
 		// Read the entries before at. One read may return fewer, at the end of a file for example.
 		from := max(low, at-int64(len(entries)))
 		for got := int64(0); got < at-from; {
-			k, err := q.read(from+got, entries[got:at-from])
+			k, err := q.readToCut(from+got, entries[got:at-from])
 			if err != nil {
 				return 0, 0, err
 			}
@@ -425,47 +434,61 @@ func (q *ConsumeQueue) cutPoint(pos int64) (n, end int64, err error) {
 	return n, 0, nil
 }
 
-// seekPos returns the first offset in [low, high) whose record is at or after pos, high if there is none.
+// readToCut is readLocked for cutPoint. It does not compare entries with the log, which may have lost their records.
+func (q *ConsumeQueue) readToCut(offset int64, dst []format.CQEntry) (int, error) {
+	n, _, err := q.readStored(offset, dst)
+	if err == nil && q.t.store != nil && slices.ContainsFunc(dst[:n], func(e format.CQEntry) bool { return !e.Valid() }) {
+		err = q.damaged(offset, errNotInLog)
+	}
+	return q.rebuildLocked(offset, dst, n, err)
+}
+
+// seekPos returns the first offset in [low, high) whose record is at or after pos, high if there is none. Called with
+// maint held.
 func (q *ConsumeQueue) seekPos(low, high, pos int64) (int64, error) {
-	return q.search(low, high, func(_ int64, e format.CQEntry) (bool, error) {
+	return q.search(q.readLocked, low, high, func(_ int64, e format.CQEntry) (bool, error) {
 		return e.Offset < pos, nil
 	})
 }
 
+// errNoRecord is returned to search for an entry whose record is lost.
+var errNoRecord = errors.New("the entry has no record")
+
 // search finds the first offset in [low, high) whose record is not before the searched place; high if there is
 // none. Entries without a record, such as fillers, may be anywhere.
 func (q *ConsumeQueue) search(
+	read entryReader,
 	low, high int64,
 	before func(offset int64, e format.CQEntry) (bool, error),
 ) (int64, error) {
-	var e [1]format.CQEntry
-	for low < high {
-		// A filler has no record to compare, so the nearest real entry before mid decides.
-		mid := low + (high-low)/2
-		at := mid
-		for ; at >= low; at-- {
-			n, err := q.read(at, e[:])
-			if err != nil {
-				return 0, err
-			}
-			if n == 0 {
-				return 0, fmt.Errorf("BUG: queue %s/%d has no entry %d", q.topic, q.id, at)
-			}
-			if e[0].Valid() && !e[0].IsFiller() {
-				break
-			}
-		}
-		if at < low {
-			low = mid + 1
-			continue
-		}
-
-		left, err := before(at, e[0])
+	compare := func(at int64) (bool, error) {
+		var e [1]format.CQEntry
+		n, err := read(at, e[:])
 		switch {
 		case err != nil:
-			return 0, err
-		case left:
+			return false, err
+		case n == 0:
+			return false, fmt.Errorf("BUG: queue %s/%d has no entry %d", q.topic, q.id, at)
+		case !e[0].Valid() || e[0].IsFiller():
+			return false, errNoRecord
+		}
+		return before(at, e[0])
+	}
+
+	for low < high {
+		// If mid has no record to compare, the nearest one before it decides.
+		mid := low + (high-low)/2
+		at := mid
+		left, err := compare(at)
+		for errors.Is(err, errNoRecord) && at > low {
+			at--
+			left, err = compare(at)
+		}
+		switch {
+		case left && err == nil, errors.Is(err, errNoRecord):
 			low = mid + 1
+		case err != nil:
+			return 0, err
 		default:
 			high = at
 		}

@@ -157,7 +157,7 @@ func (k *keeper) run(ctx context.Context) error {
 		k.mu.Lock()
 		flushed := l.flushed.Load()
 		changed := flushed != k.saved.Flushed ||
-			k.s.queues.suspect.Load() != k.saved.Suspect ||
+			k.s.queues.lastCommit() != k.saved.QueueCommit ||
 			k.s.o.Hidden && l.visible.Load() != k.saved.Confirm
 		stateDue := changed && (time.Since(lastState) >= stateEvery || flushed-k.saved.Flushed >= stateEveryBytes)
 		var err error
@@ -220,7 +220,7 @@ func (k *keeper) saveState(clean bool) error {
 	// Confirm first: it must not be ahead of what is flushed and visible at the same moment.
 	st.Confirm = l.visible.Load()
 	st.Closed = k.closed
-	st.Suspect = k.s.queues.suspect.Load()
+	st.QueueCommit = k.s.queues.lastCommit()
 	st.Flushed = l.flushed.Load()
 	st.Clean = clean
 	st.CheckpointSum = k.sum

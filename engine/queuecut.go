@@ -98,6 +98,9 @@ func (t *queueTable) cutMemory(c *queueCut) {
 	q.cutPending(c.n)
 	if q.base >= c.n {
 		// The cut reaches into the files. Those after it no longer belong to the queue.
+		if q.base > c.n {
+			q.sums.dropFrom(t.blockAt(c.n).number)
+		}
 		q.base = c.n
 		for q.limit > q.first && q.limit-t.o.FileBytes >= c.n*format.CQEntryBytes {
 			q.limit -= t.o.FileBytes
@@ -127,7 +130,7 @@ func (t *queueTable) zeroFrom(c *queueCut) error {
 	stop := min(limit, c.oldBase*format.CQEntryBytes)
 	if first < limit && at < stop {
 		start := limit - t.o.FileBytes
-		x, err := t.openFile(q, start)
+		x, err := t.openToWrite(q, start)
 		if err != nil {
 			return err
 		}
@@ -263,7 +266,7 @@ func (t *queueTable) expire(q *ConsumeQueue, minPos int64) (queueExpiry, error) 
 	newMin := int64(unknownPos)
 	if found < n {
 		var e [1]format.CQEntry
-		if _, err := q.read(found, e[:]); err != nil {
+		if _, err := q.readLocked(found, e[:]); err != nil {
 			return x, err
 		}
 		newMin = e[0].Offset
@@ -281,6 +284,7 @@ func (t *queueTable) expire(q *ConsumeQueue, minPos int64) (queueExpiry, error) 
 	q.minPos = newMin
 	q.moved = true
 	q.first = max(q.first, keep)
+	q.sums.dropBelow(t.blockAt(q.first / format.CQEntryBytes).number)
 	return queueExpiry{
 		q:     q,
 		first: was.first,
@@ -360,7 +364,7 @@ func (t *queueTable) expireStrays(q *ConsumeQueue, minPos int64) error {
 		var unit [format.CQEntryBytes]byte
 		var e [1]format.CQEntry
 		lastOffset := (start+t.o.FileBytes)/format.CQEntryBytes - 1
-		if _, err := t.readFiles(q, lastOffset, unit[:]); err != nil {
+		if _, err := t.readFiles(q, lastOffset, unit[:]); err != nil && !isUnreadable(err) {
 			return err
 		}
 		parseEntries(e[:], unit[:])

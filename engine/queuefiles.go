@@ -225,6 +225,21 @@ func (t *queueTable) openFile(q *ConsumeQueue, start int64) (*queueFile, error) 
 	return t.files.add(k, f)
 }
 
+// openToWrite acquires a file that the queue should have. It creates a lost one, whose entries readers then rebuild.
+// Called with maint held.
+func (t *queueTable) openToWrite(q *ConsumeQueue, start int64) (*queueFile, error) {
+	x, err := t.openFile(q, start)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return x, err
+	}
+	f, err := t.createFile(q, start, 0, false)
+	if err != nil {
+		return nil, err
+	}
+	t.noteCreated(q, true)
+	return t.files.add(queueFileKey{q, start}, f)
+}
+
 // createFile makes the next file of a queue at its exact size, without blocks. With empty it is the first file of the
 // queue, and fillers take the places of the entries below base.
 func (t *queueTable) createFile(q *ConsumeQueue, start, base int64, empty bool) (f vfs.File, err error) {
@@ -276,6 +291,8 @@ type queueWrite struct {
 	base         int64 // the entries below it are written
 	first, limit int64 // the bytes that the files span
 	cuts         int32 // of the queue when it was written
+	firstBlock   int64
+	sums         []uint32 // from firstBlock on
 }
 
 // writeOut writes the pending entries of q, those there at the call, into its files. They stay in memory until
@@ -301,6 +318,7 @@ func (t *queueTable) writeOut(q *ConsumeQueue, cache bool) error {
 	}
 	until := q.mark.Load()
 	q.unsure = q.unsure || w.base < until // until it is synced
+	t.beginSums(&w)
 	q.mu.Unlock()
 	if w.base == until {
 		return nil
@@ -326,6 +344,7 @@ func (t *queueTable) writeOut(q *ConsumeQueue, cache bool) error {
 		if err := t.writeEntries(q, b, start, at, w.first, w.limit, cache); err != nil {
 			return err
 		}
+		t.addSums(&w, b)
 		w.base += int64(len(b) / format.CQEntryBytes)
 		if w.first == w.limit {
 			w.first = start
@@ -358,6 +377,9 @@ func (q *ConsumeQueue) markSynced(w queueWrite) {
 	q.moved = true
 	q.unsure = false
 	q.kept = max(q.kept, w.base)
+	for i, sum := range w.sums {
+		q.sums.set(w.firstBlock+int64(i), sum)
+	}
 	q.dropPending()
 }
 
@@ -388,6 +410,10 @@ func (t *queueTable) writeEntries(
 		t.noteCreated(q, isFirst)
 	default:
 		f, err = t.o.FS.OpenFile(t.filePath(q, start), os.O_RDWR, 0)
+		if errors.Is(err, fs.ErrNotExist) {
+			f, err = t.createFile(q, start, 0, false) // see openToWrite
+			t.noteCreated(q, true)
+		}
 		if err != nil {
 			return err
 		}
@@ -440,7 +466,7 @@ func (t *queueTable) cleanTail(q *ConsumeQueue) error {
 	// Shorten the last file and extend it again, which leaves zeros after base.
 	if first < limit && base*format.CQEntryBytes < limit {
 		last := limit - t.o.FileBytes
-		x, err := t.openFile(q, last)
+		x, err := t.openToWrite(q, last)
 		if err != nil {
 			return err
 		}

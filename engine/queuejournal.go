@@ -11,6 +11,7 @@ import (
 	"math"
 	"os"
 	"path"
+	"sync/atomic"
 
 	"rmq/engine/format"
 	"rmq/engine/internal/layout"
@@ -29,7 +30,7 @@ import (
 //	+-------+------+--------+------+----------------+
 //
 // crc is CRC-32C over the three fields before it and the bytes after it. Kinds: head (first, once:
-// version, queue file size), items, commit (covered position, flags). The items:
+// version, queue file size), items, sums (see queuesums.go), commit (covered position, flags, number). The items:
 //
 //	define  1, id, name length (2 bytes), name     the queue gets the next number
 //	entries 2, number, offset, count, entries      the next entries of the queue
@@ -43,6 +44,9 @@ type queueJournal struct {
 	fs        vfs.FS
 	dir, path string
 	fileBytes int64
+
+	durable atomic.Int64 // number of the last commit that a start would find
+	commits int64        // number of the last commit that was written
 
 	f      vfs.File
 	size   int64  // end of the last commit
@@ -126,6 +130,8 @@ func (j *queueJournal) commit(covered int64, closed bool) error {
 		flags = layout.CommitClosed
 	}
 	j.buf = append(j.buf, flags)
+	j.commits = max(j.commits, j.durable.Load()) + 1
+	j.buf = binary.BigEndian.AppendUint64(j.buf, uint64(j.commits))
 	if err := j.endBlock(); err != nil {
 		return err
 	}
@@ -135,6 +141,9 @@ func (j *queueJournal) commit(covered int64, closed bool) error {
 	}
 	j.size = j.at
 	j.closed = closed
+	if !j.broken { // a new file counts once it has its name
+		j.durable.Store(j.commits)
+	}
 	return nil
 }
 
@@ -363,6 +372,9 @@ func (t *queueTable) emitAll(queues []*ConsumeQueue, whole, closed bool) error {
 		}
 		done = append(done, d)
 	}
+	if err := t.emitSums(queues, whole); err != nil {
+		return err
+	}
 	if err := j.commit(t.covered, closed); err != nil {
 		return err
 	}
@@ -424,7 +436,13 @@ func (t *queueTable) rotateJournal(closed bool) (err error) {
 		return err
 	}
 	j.broken = false
+	j.durable.Store(j.commits)
 	return nil
+}
+
+// lastCommit returns the number of the last durable commit of the journal.
+func (t *queueTable) lastCommit() int64 {
+	return t.journal.durable.Load()
 }
 
 // journalMissing reports whether the next checkpoint rebuilds the journal.
@@ -456,18 +474,18 @@ func (t *queueTable) reopen() error {
 // be used, it returns [errJournal] and the table is empty.
 func (t *queueTable) loadJournal(ctx context.Context) (err error) {
 	j := t.journal
-	j.f, err = j.fs.OpenFile(j.path, os.O_RDWR, 0)
-	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: %w", errJournal, err)
-	}
-	if err != nil {
-		return err
-	}
 	defer func() {
+		if isUnreadable(err) {
+			err = fmt.Errorf("%w: %w", errJournal, err)
+		}
 		if err != nil {
 			t.forget()
 		}
 	}()
+	j.f, err = j.fs.OpenFile(j.path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
 
 	// Items count only if a commit follows, so the first pass finds the last commit and the second applies the items.
 	st, err := j.f.Stat()
@@ -481,13 +499,20 @@ func (t *queueTable) loadJournal(ctx context.Context) (err error) {
 	if end == 0 {
 		return fmt.Errorf("%s has no commit: %w", j.path, errJournal)
 	}
+	if j.commits < t.o.Commit {
+		// It may lack entries, and have others that were truncated since.
+		return fmt.Errorf("%s ends at commit %d of %d: %w", j.path, j.commits, t.o.Commit, errJournal)
+	}
 
 	var defs []*ConsumeQueue
 	apply := func(_ int64, kind uint32, payload []byte) error {
-		if kind != layout.BlockOfItems {
-			return nil
+		switch kind {
+		case layout.BlockOfItems:
+			return t.applyItems(&defs, payload)
+		case layout.BlockOfSums:
+			t.applySums(defs, payload)
 		}
-		return t.applyItems(&defs, payload)
+		return nil
 	}
 	if err := j.each(ctx, end, apply); err != nil {
 		return err
@@ -576,6 +601,10 @@ func (j *queueJournal) lastCommit(
 			end = at + layout.BlockHeadBytes + int64(len(payload))
 			covered = r.I64()
 			closed = r.U8()&layout.CommitClosed != 0
+			j.commits = 0 // earlier releases have no numbers
+			if len(r.Rest()) > 0 {
+				j.commits = r.I64()
+			}
 		}
 		if r.Err() != nil {
 			return fmt.Errorf("%s at %d: %w", j.path, at, errJournal)
@@ -733,6 +762,7 @@ func (q *ConsumeQueue) restoreRow(row journalRow) error {
 	if row.n < q.max() {
 		q.cutPending(row.n)
 	}
+	q.trimSums(row)
 	q.setMax(row.n)
 	q.base = row.base
 	q.minPos = row.minPos

@@ -88,7 +88,7 @@ func journalUnderKills(t *testing.T, cut bool, direct int) {
 }
 
 // TestQueueJournalBroken proves that a store is whole although the entries in its journal do not follow
-// each other, as versions before this one could leave them: the queues are found by their files and the
+// each other, as versions before this one could leave them: the queues are rebuilt from the
 // log, and the journal is rebuilt.
 func TestQueueJournalBroken(t *testing.T) {
 	heap := vfstest.NewHeap()
@@ -109,6 +109,7 @@ func TestQueueJournalBroken(t *testing.T) {
 	st, err := j.f.Stat()
 	require.NoError(t, err)
 	j.at = st.Size()
+	j.commits = s.queues.lastCommit()
 	j.startBlock(layout.BlockOfItems)
 	j.buf = append(j.buf, layout.ItemEntries)
 	j.buf = binary.BigEndian.AppendUint32(j.buf, 0)
@@ -121,7 +122,7 @@ func TestQueueJournalBroken(t *testing.T) {
 	var text bytes.Buffer
 	o.FS, o.Logger = img, slog.New(slog.NewTextHandler(&text, nil))
 	s = open(t, o)
-	require.True(t, s.queues.fromScan, "the journal was used")
+	require.True(t, s.Recovery().QueuesRebuilt, "the journal was used")
 	require.Contains(t, text.String(), "entries do not follow each other")
 	check(t, s, all)
 	img2 := img.KillImage()
@@ -129,7 +130,7 @@ func TestQueueJournalBroken(t *testing.T) {
 
 	o.FS = img2
 	s = open(t, o)
-	require.False(t, s.queues.fromScan, "the journal was not rebuilt")
+	require.False(t, s.Recovery().QueuesRebuilt, "the journal was not rebuilt")
 	check(t, s, all)
 	require.NoError(t, s.Close())
 }

@@ -122,6 +122,8 @@ func (t *queueTable) saveRows(queues []*ConsumeQueue) error {
 type offsetsFile struct {
 	Version int           `json:"version"`
 	Queues  []QueueOffset `json:"queues"` // no queue continues below its offset
+	// Pos is the end of the dispatched log at the time. Records before it with lower offsets were removed on purpose.
+	Pos int64 `json:"pos,omitempty"`
 }
 
 const (
@@ -132,22 +134,31 @@ const (
 // LoadQueueOffsets reads the saved offsets of the store in root, for queues without messages: no queue continues below
 // its offset. It returns nil and no error if there is no such file, and a [CorruptionError] if the file is damaged.
 func LoadQueueOffsets(fsys vfs.FS, root string) ([]QueueOffset, error) {
-	name := path.Join(rmqDir(root), offsetsName)
+	file, err := loadOffsetsFile(fsys, root)
+	return file.Queues, err
+}
+
+func offsetsPath(root string) string {
+	return path.Join(rmqDir(root), offsetsName)
+}
+
+func loadOffsetsFile(fsys vfs.FS, root string) (offsetsFile, error) {
+	name := offsetsPath(root)
 	b, err := vfs.ReadFile(fsys, name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+		return offsetsFile{}, nil
 	}
-	if err != nil {
-		return nil, err
+	if err != nil && !errors.Is(err, vfs.ErrIO) {
+		return offsetsFile{}, err
 	}
 
 	var file offsetsFile
 	body, ok := vfs.Unseal(b)
-	if ok {
+	if ok && err == nil {
 		err = json.Unmarshal(body, &file)
 	}
 	if !ok || err != nil || file.Version != offsetsVersion {
-		return nil, &CorruptionError{
+		return offsetsFile{}, &CorruptionError{
 			Path: name,
 			What: "queues without messages go on where the queue journal says",
 			Err:  err,
@@ -156,17 +167,21 @@ func LoadQueueOffsets(fsys vfs.FS, root string) ([]QueueOffset, error) {
 	impossible := func(o QueueOffset) bool {
 		return !o.possible()
 	}
-	return slices.DeleteFunc(file.Queues, impossible), nil
+	file.Queues = slices.DeleteFunc(file.Queues, impossible)
+	return file, nil
 }
 
 // SaveQueueOffsets writes the file that [LoadQueueOffsets] reads, for a store that is not open.
 func SaveQueueOffsets(fsys vfs.FS, root string, list []QueueOffset) error {
-	body, err := json.Marshal(offsetsFile{offsetsVersion, list})
+	return offsetsFile{Version: offsetsVersion, Queues: list}.save(fsys, root)
+}
+
+func (file offsetsFile) save(fsys vfs.FS, root string) error {
+	body, err := json.Marshal(file)
 	if err != nil {
 		return err
 	}
-	name := path.Join(rmqDir(root), offsetsName)
-	return vfs.ReplaceFile(fsys, name, vfs.Seal(body))
+	return vfs.ReplaceFile(fsys, offsetsPath(root), vfs.Seal(body))
 }
 
 // possible reports whether a queue can have such an offset.
@@ -178,23 +193,56 @@ func (o QueueOffset) possible() bool {
 // saveOffsets writes the file if a queue has been emptied. On a full disk it leaves that to the next checkpoint:
 // retention, which makes room, must not wait for it, and the journal has the offsets too. Called with maint held.
 func (t *queueTable) saveOffsets() error {
+	if t.store == nil {
+		return t.saveOffsetsAt(0)
+	}
+	return t.saveOffsetsAt(max(t.store.log.dispatched.Load(), t.offsetsPos))
+}
+
+// rewindOffsets is called before the log goes back. The file must not hide the records that take the place of the
+// present ones, so it has no position until the next checkpoint.
+func (t *queueTable) rewindOffsets() error {
+	t.maint.Lock()
+	defer t.maint.Unlock()
+	if t.offsetsPos == 0 {
+		return nil
+	}
+	t.emptied = true
+	err := t.saveOffsetsAt(0)
+	if err == nil && t.emptied {
+		// The disk is full, and the journal has the offsets too.
+		if err = t.o.FS.Remove(offsetsPath(t.root())); errors.Is(err, fs.ErrNotExist) {
+			err = nil
+		}
+	}
+	if err == nil {
+		t.offsetsPos = 0
+		t.emptied = true
+	}
+	return err
+}
+
+// saveOffsetsAt is saveOffsets for a log that is dispatched up to pos.
+func (t *queueTable) saveOffsetsAt(pos int64) error {
 	if !t.emptied || t.recovering || t.journal == nil {
 		return nil
 	}
-	var list []QueueOffset
+	file := offsetsFile{Version: offsetsVersion, Pos: pos}
 	for _, q := range t.all() {
 		if low := q.min(); low > 0 && !q.unnamed {
-			list = append(list, QueueOffset{q.topic, q.id, low})
+			file.Queues = append(file.Queues, QueueOffset{q.topic, q.id, low})
 		}
 	}
-	if len(list) > 0 {
-		err := SaveQueueOffsets(t.o.FS, t.root(), list)
+	if len(file.Queues) > 0 || t.hasOffsets {
+		err := file.save(t.o.FS, t.root())
 		if IsFull(err) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
+		t.hasOffsets = true
+		t.offsetsPos = pos
 	}
 	t.emptied = false
 	return nil
@@ -205,22 +253,31 @@ func (t *queueTable) root() string {
 	return path.Dir(t.o.JournalDir)
 }
 
-// restoreOffsets gives the queues that a recovery has found without messages their next offset from the file, if that
-// is higher. A file that cannot be used is written again.
-func (t *queueTable) restoreOffsets() error {
+// restoreOffsets applies the file after a recovery, which has found the log to end at end. Queues without messages get
+// their next offset, if that is higher. Queues lose the deleted messages that a replay has brought back. A file that
+// cannot be used is written again.
+func (t *queueTable) restoreOffsets(end int64) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 	t.recovering = false
-	list, err := LoadQueueOffsets(t.o.FS, t.root())
+	file, err := loadOffsetsFile(t.o.FS, t.root())
 	if IsDamage(err) {
 		t.o.Logger.Warn("the offsets of queues without messages cannot be read: the queue journal has them", "err", err)
 	} else if err != nil {
 		return err
 	}
-	t.emptied = t.emptied || list == nil
+	t.hasOffsets = err != nil || file.Version != 0
+	t.emptied = t.emptied || file.Queues == nil || file.Pos > end
+	if !t.o.Foreign {
+		t.offsetsPos = min(file.Pos, end)
+	}
 
-	for _, o := range list {
+	var gone []queueExpiry
+	for _, o := range file.Queues {
 		q := t.get([]byte(o.Topic), o.Queue)
+		if gone, err = t.removeAgain(gone, q, o.Next); err != nil {
+			return err
+		}
 		q.mu.Lock()
 		n := q.mark.Load()
 		empty := q.low.Load() == n
@@ -229,5 +286,22 @@ func (t *queueTable) restoreOffsets() error {
 		}
 		q.mu.Unlock()
 	}
-	return t.saveOffsets()
+	return t.removeGone(gone)
+}
+
+// removeAgain removes the entries of q below the offset low, if their records are older than the file of offsets.
+func (t *queueTable) removeAgain(gone []queueExpiry, q *ConsumeQueue, low int64) ([]queueExpiry, error) {
+	if t.offsetsPos == 0 || low <= q.min() || low > q.max() {
+		return gone, nil
+	}
+	var e [1]format.CQEntry
+	if _, err := q.readLocked(low-1, e[:]); err != nil || e[0].IsFiller() || e[0].Offset >= t.offsetsPos {
+		return gone, err
+	}
+	if low == q.max() {
+		gone, _ = t.removeAll(gone, q, low)
+		return gone, nil
+	}
+	x, err := t.expire(q, e[0].Offset+1)
+	return append(gone, x), err
 }

@@ -30,9 +30,9 @@ type ReadQuery struct {
 // Get reads up to maxCount records of maxBytes in all from a queue, beginning at offset. The first
 // record comes whatever its size. If there is none, Status has the reason.
 //
-// A damaged record ends the read with an [UnreadableError], which has the next readable offset. The records before it
-// are still in the result, which must be released even then. Any other error, such as damage of a queue's own files,
-// does not concern a single record: a reader that skipped it would skip messages that are in the log.
+// Corrupt entries are rebuilt from the log, and corrupt records are fetched from a replica. Until then the error wraps
+// [ErrRepairing]. A lost record ends the read with an [UnreadableError], which has the next readable offset. The records
+// before it are still in the result, which must be released even then. After any other error a reader must not skip.
 func (s *Store) Get(topic string, queueID int32, offset int64, maxCount, maxBytes int) (*ReadResult, error) {
 	r := &ReadResult{}
 	err := s.Read(r, &ReadQuery{
@@ -83,29 +83,34 @@ func (s *Store) Read(r *ReadResult, query *ReadQuery) error {
 	return s.scanQueue(r, q, query)
 }
 
+// isLoss reports whether err is about corruption that no repair is going to remove.
+func isLoss(err error) bool {
+	return IsDamage(err) && !errors.Is(err, ErrRepairing)
+}
+
 // maxUnreadable is the largest number of messages that one error skips, because each of them is read to find out.
 const maxUnreadable = 64
 
 // unreadable returns the error for a read that has met damage at offset. It probes the next records to find the end of
 // the damage. If the disk reads nothing at all it returns err unchanged, or consumers would skip the whole queue.
 func (s *Store) unreadable(q *ConsumeQueue, offset int64, err error) error {
-	var entries [maxUnreadable]format.CQEntry
-	n, _ := q.read(offset+1, entries[:]) // the reader that continues there gets the error
+	var e [1]format.CQEntry
 	next := offset + 1
 	good := false
-	for _, e := range entries[:n] {
-		good = !e.Valid() || e.IsFiller()
+	for ; next <= offset+maxUnreadable; next++ {
+		n, _ := q.read(next, e[:]) // the reader that continues there gets the error
+		if n == 0 {
+			break
+		}
+		good = e[0].IsFiller()
+		if !good {
+			probe := &ReadResult{}
+			good = !isLoss(s.addRepaired(probe, queueSlot{q, next}, e[0], fromFile))
+			probe.Release()
+		}
 		if good {
 			break
 		}
-		probe := &ReadResult{}
-		rerr := s.addRange(probe, queueSlot{q, next}, e.Offset, int(e.Size), fromFile)
-		probe.Release()
-		good = !IsDamage(rerr)
-		if good {
-			break
-		}
-		next++
 	}
 	if errors.Is(err, vfs.ErrIO) && !good {
 		return err
@@ -122,24 +127,57 @@ func (s *Store) unreadable(q *ConsumeQueue, offset int64, err error) error {
 // entriesAtOnce is the number of queue entries that scanQueue reads in one step.
 const entriesAtOnce = 128
 
+// queueScan is the progress of one read.
+type queueScan struct {
+	left    int   // entries that it may still look at
+	passed  int   // bytes of records that Accept has refused; they stay in memory until the result is released
+	cuts    int64 // truncations of the log when the entries at hand were read
+	trusted bool  // those entries come from memory or have a checksum
+}
+
 // scanQueue reads entries of q and the records that they name, from r.NextOffset on.
 func (s *Store) scanQueue(r *ReadResult, q *ConsumeQueue, query *ReadQuery) error {
-	var entries [entriesAtOnce]format.CQEntry
-	left := max(query.MaxScan, query.MaxCount)
+	scan := queueScan{left: max(query.MaxScan, query.MaxCount)}
 	if query.Match == nil && query.Accept == nil {
-		left = query.MaxCount
+		scan.left = query.MaxCount
 	}
 
-	// passed counts the bytes of records that Accept has refused. They stay in memory until the result is released.
-	passed := 0
-	for len(r.pieces) < query.MaxCount && r.NextOffset < r.MaxOffset && left > 0 {
+	for try := 0; ; try++ {
+		from := r.NextOffset
+		err := s.scanEntries(r, q, query, &scan)
+		if err == nil {
+			return nil
+		}
+		if damage, ok := errors.AsType[*queueDamage](err); ok {
+			if query.InMemory {
+				return coldEnd(r)
+			}
+			if r.NextOffset > from {
+				try = 0
+			}
+			if err = s.repairQueue(q, damage, try); err == nil {
+				continue
+			}
+		}
+		if errors.Is(err, ErrRepairing) && len(r.pieces) > 0 {
+			return nil // the next read waits for the repair
+		}
+		return err
+	}
+}
+
+// scanEntries is scanQueue up to the first corrupt entry.
+func (s *Store) scanEntries(r *ReadResult, q *ConsumeQueue, query *ReadQuery, scan *queueScan) error {
+	var entries [entriesAtOnce]format.CQEntry
+	for len(r.pieces) < query.MaxCount && r.NextOffset < r.MaxOffset && scan.left > 0 {
 		if query.InMemory && r.NextOffset < q.memoryFrom() {
 			return coldEnd(r)
 		}
 
 		// Load the count before the entries, so that takeEntries notices any truncation that makes them stale.
-		cuts := s.log.cuts.Load()
-		n, err := q.read(r.NextOffset, entries[:min(len(entries), left)])
+		scan.cuts = s.log.cuts.Load()
+		from := r.NextOffset
+		n, trusted, err := q.readStored(from, entries[:min(len(entries), scan.left)])
 		if errors.Is(err, ErrOffsetTooSmall) {
 			// Retention or a deletion has overtaken this read.
 			if len(r.pieces) == 0 {
@@ -159,8 +197,9 @@ func (s *Store) scanQueue(r *ReadResult, q *ConsumeQueue, query *ReadQuery) erro
 			return nil
 		}
 
-		left -= n
-		full, err := s.takeEntries(r, q, query, entries[:n], cuts, &passed)
+		scan.trusted = trusted
+		full, err := s.takeEntries(r, q, query, entries[:n], scan)
+		scan.left -= int(r.NextOffset - from)
 		if full || err != nil {
 			return err
 		}
@@ -169,14 +208,13 @@ func (s *Store) scanQueue(r *ReadResult, q *ConsumeQueue, query *ReadQuery) erro
 }
 
 // takeEntries adds the records of these entries to r, the first of which is at r.NextOffset. full is true when r takes
-// no more. cuts is the number of truncations of the log when the entries were read.
+// no more.
 func (s *Store) takeEntries(
 	r *ReadResult,
 	q *ConsumeQueue,
 	query *ReadQuery,
 	entries []format.CQEntry,
-	cuts int64,
-	passed *int,
+	scan *queueScan,
 ) (full bool, err error) {
 	low := s.Min()
 	end := s.log.written.Load()
@@ -190,19 +228,25 @@ func (s *Store) takeEntries(
 
 	for _, e := range entries {
 		none := len(r.pieces) == 0
+		slot := queueSlot{q, r.NextOffset}
 		pastEnd := e.Offset+int64(e.Size) > end && !e.IsFiller()
-		switch {
 		// An entry that points past the end of the log is damage, unless the log was cut since the entry was read.
-		case !e.Valid() || pastEnd && cuts == s.log.cuts.Load():
-			cause := fmt.Errorf("no record has %d bytes at %d", e.Size, e.Offset)
-			return true, q.damaged(r.NextOffset, cause)
-		case e.IsFiller() || e.Offset < low:
+		if !e.Valid() || pastEnd && scan.cuts == s.log.cuts.Load() {
+			return true, q.damaged(slot.offset, fmt.Errorf("no record has %d bytes at %d", e.Size, e.Offset))
+		}
+
+		gone := e.IsFiller() || e.Offset < low
+		skip := gone || query.Match != nil && !query.Match(e.TagsHash)
+		switch {
+		case skip && !scan.trusted && !s.confirms(slot, e):
+			return true, q.damaged(slot.offset, errNotInLog)
+		case gone:
 			r.NextOffset++
 			if none {
 				r.Status = ReadRemoving
 			}
 			continue
-		case query.Match != nil && !query.Match(e.TagsHash):
+		case skip:
 			r.NextOffset++
 			r.LastPos = e.Offset
 			if none {
@@ -213,8 +257,11 @@ func (s *Store) takeEntries(
 			return true, nil
 		}
 
-		slot := queueSlot{q, r.NextOffset}
-		if err := s.addRange(r, slot, e.Offset, int(e.Size), from); err != nil {
+		if !scan.trusted {
+			if s.addDoubted(r, slot, e, from) != nil {
+				return true, q.damaged(slot.offset, errNotInLog)
+			}
+		} else if err := s.addRepaired(r, slot, e, from); err != nil {
 			if errors.Is(err, ErrCold) {
 				return true, coldEnd(r)
 			}
@@ -223,7 +270,7 @@ func (s *Store) takeEntries(
 				r.NextOffset++
 				continue
 			}
-			if IsDamage(err) {
+			if isLoss(err) {
 				err = s.unreadable(q, r.NextOffset, err)
 			}
 			return true, err
@@ -236,8 +283,8 @@ func (s *Store) takeEntries(
 			if none {
 				r.Status = ReadNoMatch
 			}
-			*passed += int(e.Size)
-			if *passed > maxPassed {
+			scan.passed += int(e.Size)
+			if scan.passed > maxPassed {
 				return true, nil
 			}
 			continue
@@ -262,7 +309,8 @@ func coldEnd(r *ReadResult) error {
 }
 
 // Entries reads up to limit entries of a queue from offset on; fewer come where the queue ends, none
-// at its end. [ErrNotFound] without such a queue, [ErrOffsetTooSmall] below its minimum.
+// at its end. [ErrNotFound] without such a queue, [ErrOffsetTooSmall] below its minimum. Corrupt entries are
+// rebuilt as in [Store.Get].
 func (s *Store) Entries(topic string, queueID int32, offset int64, limit int) ([]format.CQEntry, error) {
 	q := s.queues.lookup(topic, queueID)
 	if q == nil {

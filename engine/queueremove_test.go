@@ -41,7 +41,7 @@ func (m *manyTopics) open() {
 		FS: m.heap, Dir: testQueueDir, JournalDir: testJournalDir, FileBytes: 2 * format.CQEntryBytes, DirectEntries: 1, LargeQueues: 2,
 	})
 	require.NoError(m.t, m.load(m.t.Context()))
-	require.NoError(m.t, m.restoreOffsets())
+	require.NoError(m.t, m.restoreOffsets(0))
 }
 
 func (m *manyTopics) send(topic string) {

@@ -27,6 +27,8 @@ type queueTableOptions struct {
 	JournalDir string
 	// Foreign means that another broker has written the directory since, so that a journal is out of date.
 	Foreign bool
+	// Commit is the number of a commit that the journal has had. One that ends before it is an older version.
+	Commit int64
 
 	// PendingBytes is the target for the memory of entries that wait for their file. The ceiling is three times that.
 	// 0: 128 MiB.
@@ -46,6 +48,12 @@ type queueTable struct {
 	arena entryArena
 	files *queueFiles
 
+	store    *Store        // has the log from which corrupt entries are rebuilt; nil: they are errors
+	turn     chan struct{} // capacity 1: one rebuild at a time, apart from those under maint
+	patience time.Duration // a reader's wait for a rebuild
+	held     heldBlocks
+	rebuilds atomic.Int64
+
 	seed   maphash.Seed
 	index  atomic.Pointer[queueIndex]
 	mu     sync.Mutex // leaf: guards changes of index, and the next two fields
@@ -53,23 +61,24 @@ type queueTable struct {
 	topics map[string][]*ConsumeQueue
 
 	rebuilding atomic.Bool  // between reset and rebuilt: a gap in queue offsets is closed with fillers
-	suspect    atomic.Bool  // entries are missing in the files: the next open rebuilds the queues
 	relieveAt  atomic.Int64 // pending bytes at which a put makes room itself
 
-	maint    sync.Mutex // held over I/O; guards the fields below
-	buf      []byte
-	journal  *queueJournal             // nil without JournalDir
-	covered  int64                     // end of the newest record in a queue at the last checkpoint
-	trusted  int64                     // see trustedPos
-	fromScan bool                      // the directories were listed
-	orphans  bool                      // there may be directories of queues that have no record in the log
-	touched  map[queueFileKey]struct{} // files written since the last sync
-	newDirs  map[string]struct{}       // directories of which an entry has changed
-	syncAll  bool                      // the next sync is of the file system, not of touched and newDirs alone
-	written  []queueWrite              // not synced yet
-	strays   map[*ConsumeQueue][]int64 // files before a gap
-	doomed   []queueExpiry             // files of deleted topics, for sweep
-	emptied  bool                      // a queue has lost its last message since the file of offsets was written
+	maint      sync.Mutex // held over I/O; guards the fields below
+	buf        []byte
+	journal    *queueJournal             // nil without JournalDir
+	covered    int64                     // end of the newest record in a queue at the last checkpoint
+	trusted    int64                     // see trustedPos
+	fromScan   bool                      // the directories were listed
+	orphans    bool                      // there may be directories of queues that have no record in the log
+	touched    map[queueFileKey]struct{} // files written since the last sync
+	newDirs    map[string]struct{}       // directories of which an entry has changed
+	syncAll    bool                      // the next sync is of the file system, not of touched and newDirs alone
+	written    []queueWrite              // not synced yet
+	strays     map[*ConsumeQueue][]int64 // files before a gap
+	doomed     []queueExpiry             // files of deleted topics, for sweep
+	emptied    bool                      // a queue has lost its last message since the file of offsets was written
+	hasOffsets bool                      // that file exists
+	offsetsPos int64                     // offsetsFile.Pos of that file
 
 	recovering bool // until restoreOffsets: the file of offsets may be ahead of the queues: do not replace it
 }
@@ -95,6 +104,8 @@ func newQueueTable(o queueTableOptions) *queueTable {
 	t := &queueTable{
 		o:          o,
 		files:      newQueueFiles(o.FS, maxQueueFiles),
+		turn:       make(chan struct{}, 1),
+		patience:   readerPatience,
 		seed:       maphash.MakeSeed(),
 		strays:     map[*ConsumeQueue][]int64{},
 		topics:     map[string][]*ConsumeQueue{},
@@ -105,6 +116,7 @@ func newQueueTable(o queueTableOptions) *queueTable {
 	t.index.Store(newQueueIndex(64))
 	if o.JournalDir != "" {
 		t.journal = newQueueJournal(o.FS, o.JournalDir, o.FileBytes)
+		t.journal.durable.Store(o.Commit)
 	}
 	return t
 }

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"rmq/engine/format"
 	"rmq/engine/mappedfile"
-	"rmq/internal/vfs"
 	"rmq/message"
 )
 
@@ -223,7 +223,42 @@ func (at queueSlot) check(rec *message.Record) error {
 		errOtherPlace, at.offset, q.topic, q.id, rec.QueueOffset, rec.Topic, rec.QueueID, int32(rec.SysFlag))
 }
 
-// addRange adds the record of n bytes at pos, for a place in a queue. A record in memory needs no check: the queue's
+// addRepaired adds the record of a trusted entry. If the log is corrupt there, it has it repaired and reads again.
+func (s *Store) addRepaired(r *ReadResult, at queueSlot, e format.CQEntry, from source) error {
+	err := s.addRange(r, at, e.Offset, int(e.Size), from)
+	if err == nil || !IsDamage(err) {
+		return err
+	}
+	if err := s.repairRange(e.Offset, int(e.Size)); err != nil {
+		return err
+	}
+	return s.addRange(r, at, e.Offset, int(e.Size), fromFile)
+}
+
+// addDoubted adds the record of an entry that may be corrupt, so it verifies bytes from memory too. It leaves the parsed
+// record in r.rec.
+func (s *Store) addDoubted(r *ReadResult, at queueSlot, e format.CQEntry, from source) error {
+	if e.Size > readBufferBytes {
+		// A flipped bit must not cost a buffer of a gigabyte.
+		var head [blankBytes]byte
+		if s.readInto(e.Offset, head[:]) != nil || message.RecordSize(head[:]) != int(e.Size) {
+			return errNotInLog
+		}
+	}
+	if e.Offset > math.MaxInt64-int64(e.Size) {
+		return errNotInLog
+	}
+	if err := s.addRange(r, at, e.Offset, int(e.Size), from); err != nil {
+		return err
+	}
+	err := s.checkRead(r, at, e.Offset, r.pieces[len(r.pieces)-1].b)
+	if err != nil {
+		r.drop()
+	}
+	return err
+}
+
+// addRange adds the record of n bytes at pos, for a place in a queue. A record in memory needs no check: a trusted
 // entry was made from the same bytes. Otherwise addRange reads from a file and verifies checksum, position and place,
 // or returns [ErrCold] if from does not allow that.
 func (s *Store) addRange(r *ReadResult, at queueSlot, pos int64, n int, from source) error {
@@ -279,7 +314,7 @@ func (s *Store) addRange(r *ReadResult, at queueSlot, pos int64, n int, from sou
 	readSlots <- struct{}{}
 	_, err := m.ReadAt(b, pos)
 	<-readSlots
-	if err != nil && !errors.Is(err, vfs.ErrIO) {
+	if err != nil && !isUnreadable(err) {
 		return err
 	}
 	if err == nil {
@@ -306,7 +341,7 @@ func (s *Store) checkRead(r *ReadResult, at queueSlot, pos int64, b []byte) erro
 	if kind != FrameRecord || size != len(b) {
 		return fmt.Errorf("no record of %d bytes", len(b))
 	}
-	if err := s.o.Framing.Check(b, pos, &r.rec); err != nil {
+	if err := s.check(b, pos, &r.rec); err != nil {
 		return err
 	}
 	return at.check(&r.rec)
@@ -339,28 +374,53 @@ func (s *Store) Lookup(pos int64) (*ReadResult, error) {
 		return r, ErrOffsetTooLarge
 	}
 
+	// A corrupt head looks like a wrong position, so both go to the repair. Memory needs none.
+	n, err := s.addAt(r, pos)
+	suspect := errors.Is(err, ErrNotFound) || IsDamage(err) || isUnreadable(err)
+	if suspect && !s.inMemory(pos) {
+		if err := s.repairRange(pos, n); err != nil {
+			return r, err
+		}
+		_, err = s.addAt(r, pos)
+	}
+	if err == nil && r.rec.IsFiller() {
+		r.drop()
+		err = fmt.Errorf("record at %d was lost to corruption: %w", pos, ErrNotFound)
+	}
+	return r, err
+}
+
+// addAt adds the record at pos to an empty result. It also returns the number of bytes that it has read there.
+func (s *Store) addAt(r *ReadResult, pos int64) (int, error) {
 	var head [blankBytes]byte
 	if err := s.readInto(pos, head[:]); err != nil {
-		return r, err
+		return len(head), err
 	}
 
-	// pos comes from outside and may be anywhere, so the bytes there need not be the size of a record.
+	// pos comes from outside and may be anywhere, so the bytes there need not be the head of a record.
 	n := message.RecordSize(head[:])
 	leftInSegment := s.o.SegmentBytes - pos%s.o.SegmentBytes
-	plausible := n >= message.MinRecordBytes && int64(n) <= leftInSegment
+	plausible := n >= message.MinRecordBytes && int64(n) <= leftInSegment &&
+		!errors.Is(message.ParseRecord(head[:], &r.rec), message.ErrBadMagic)
 	if !plausible || pos+int64(n) > s.log.visible.Load() {
-		return r, fmt.Errorf("record at %d: %w", pos, ErrNotFound)
+		return len(head), fmt.Errorf("record at %d: %w", pos, ErrNotFound)
 	}
 
 	err := s.addRange(r, queueSlot{}, pos, n, fromFile)
-	if errors.As(err, new(*CorruptionError)) && errors.Is(err, message.ErrBadMagic) {
-		err = fmt.Errorf("record at %d: %w", pos, ErrNotFound)
-	}
 	if err == nil && !s.verified(pos, r) {
-		r.pieces = nil
+		r.drop()
 		err = fmt.Errorf("record at %d: %w", pos, ErrNotFound)
 	}
-	return r, err
+	return n, err
+}
+
+// inMemory reports whether reads at pos need no file.
+func (s *Store) inMemory(pos int64) bool {
+	c := s.log.chunks.find(pos)
+	if c != nil {
+		c.release()
+	}
+	return c != nil
 }
 
 // verified reports whether the bytes in r are the record at pos. Bytes in the body of a message may look like a record
@@ -371,7 +431,7 @@ func (s *Store) verified(pos int64, r *ReadResult) bool {
 	if err != nil || kind != FrameRecord || n != len(b) {
 		return false
 	}
-	return s.o.Framing.Check(b, pos, &r.rec) == nil
+	return s.check(b, pos, &r.rec) == nil
 }
 
 // readInto fills dst with the log from pos on, which must be visible and in one segment.
@@ -501,11 +561,13 @@ func (s *Store) OffsetByTime(topic string, queueID int32, millis int64, bound Ti
 		return 0, ErrNotFound
 	}
 	first := q.min()
-	isBefore := func(offset int64, _ format.CQEntry) (bool, error) {
-		t, err := s.storeTime(q, offset)
+	isBefore := func(offset int64, e format.CQEntry) (bool, error) {
+		t, err := s.storeTime(queueSlot{q, offset}, e)
 		switch {
 		case errors.Is(err, ErrOffsetTooSmall):
 			return true, nil // expired meanwhile
+		case errors.As(err, new(*UnreadableError)):
+			return false, errNoRecord
 		case err != nil:
 			return false, err
 		case bound == UpperBound:
@@ -513,7 +575,7 @@ func (s *Store) OffsetByTime(topic string, queueID int32, millis int64, bound Ti
 		}
 		return t < millis, nil
 	}
-	found, err := q.search(first, q.max(), isBefore)
+	found, err := q.search(q.read, first, q.max(), isBefore)
 	if err != nil {
 		return 0, err
 	}
@@ -523,32 +585,39 @@ func (s *Store) OffsetByTime(topic string, queueID int32, millis int64, bound Ti
 	return found, nil
 }
 
-// storeTime returns the store time of the record at offset of q, in milliseconds. It returns ErrOffsetTooSmall if the
-// queue has no entry there, or the log no longer has the record.
-func (s *Store) storeTime(q *ConsumeQueue, offset int64) (int64, error) {
-	var e [1]format.CQEntry
-	n, err := q.read(offset, e[:])
-	if err != nil {
-		return 0, err
-	}
-	if n == 0 || e[0].IsFiller() || e[0].Offset < s.Min() {
+// storeTime returns the store time of the record of a trusted entry, in milliseconds. It returns ErrOffsetTooSmall if
+// the log no longer has the record.
+func (s *Store) storeTime(at queueSlot, e format.CQEntry) (int64, error) {
+	if e.IsFiller() || e.Offset < s.Min() {
 		return 0, ErrOffsetTooSmall
 	}
-
-	var head [message.StoreTimeBytes]byte
-	if err := s.readInto(e[0].Offset, head[:]); err != nil {
+	r := &ReadResult{}
+	defer r.Release()
+	if err := s.addRepaired(r, at, e, fromFile); err != nil {
+		if isLoss(err) {
+			err = s.unreadable(at.q, at.offset, err)
+		}
 		return 0, err
 	}
-	return message.StoreTime(head[:]), nil
+	return message.StoreTime(r.pieces[0].b), nil
 }
 
-// StoreTime returns the store time of the record at offset of a queue, in milliseconds.
+// StoreTime returns the store time of the record at offset of a queue, in milliseconds. A lost record is an
+// [UnreadableError].
 func (s *Store) StoreTime(topic string, queueID int32, offset int64) (int64, error) {
 	q := s.queues.lookup(topic, queueID)
 	if q == nil {
 		return 0, ErrNotFound
 	}
-	return s.storeTime(q, offset)
+	var e [1]format.CQEntry
+	n, err := q.read(offset, e[:])
+	if err != nil {
+		return 0, err
+	}
+	if n == 0 {
+		return 0, ErrOffsetTooSmall
+	}
+	return s.storeTime(queueSlot{q, offset}, e[0])
 }
 
 // Scan calls f with every record from pos on that is visible at the time of the call, checksums

@@ -149,24 +149,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	s.report.Closed = s.report.Clean || ld.state != nil && ld.state.Closed
 	s.report.Rebooted = ld.state != nil && (o.Rebooted || ld.state.BootID != o.bootID())
 
-	s.queues = newQueueTable(queueTableOptions{
-		FS:            o.FS,
-		Dir:           o.QueueDir,
-		FileBytes:     o.QueueFileBytes,
-		Logger:        o.Logger,
-		JournalDir:    rmqDir(o.Dir),
-		Foreign:       foreign,
-		DirectEntries: o.directEntries,
-	})
-	// Queues and index can be rebuilt from the log, so damage there does not stop a start. In a foreign store it does:
-	// a wrong file size there means that the options do not fit the store.
-	var damaged *queueSizeError
-	switch err := s.queues.load(ctx); {
-	case !foreign && errors.As(err, &damaged): // the size in the options was checked against the manifest
-		o.Logger.Warn("consume queue file damaged", "path", damaged.Path, "bytes", damaged.Have, "want", damaged.Want)
-		ld.queuesLost = true
-		s.report.QueuesRebuilt = true
-	case err != nil:
+	if err := s.loadQueues(ctx, ld, foreign); err != nil {
 		return nil, err
 	}
 
@@ -300,7 +283,7 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	if err := s.expireQueues(); err != nil {
 		return err
 	}
-	if err := s.queues.restoreOffsets(); err != nil {
+	if err := s.queues.restoreOffsets(end); err != nil {
 		return err
 	}
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"rmq/engine/format"
+	"rmq/message"
 )
 
 // LogPoint is a point between two records. It means the same on all copies of a log.
@@ -97,11 +98,13 @@ func (s *Store) removeBefore(q *ConsumeQueue, point LogPoint, whole, partly *[]q
 		if e.Offset >= point.Pos {
 			return false, nil
 		}
-		stored, err := s.storeTime(q, offset)
-		if errors.Is(err, ErrOffsetTooSmall) {
-			return true, nil // retention has taken the record
+		r := &ReadResult{}
+		defer r.Release()
+		err := s.addRange(r, queueSlot{q, offset}, e.Offset, int(e.Size), fromFile)
+		if errors.Is(err, ErrOffsetTooSmall) || IsDamage(err) {
+			return true, nil // the record is gone or has no time to trust: the position decides
 		}
-		return point.Follows(e.Offset, stored), err
+		return err == nil && point.Follows(e.Offset, message.StoreTime(r.pieces[0].b)), err
 	}
 
 	// The loop repeats if the first message after the point arrives during the search.
@@ -112,14 +115,14 @@ func (s *Store) removeBefore(q *ConsumeQueue, point LogPoint, whole, partly *[]q
 		if was.low == was.n || was.minPos >= point.Pos {
 			return nil
 		}
-		first, err := q.search(was.low, was.n, precedes)
+		first, err := q.search(q.readLocked, was.low, was.n, precedes)
 		if err != nil || first == was.low {
 			return err
 		}
 
 		if first < was.n {
 			var e [1]format.CQEntry
-			if _, err := q.read(first, e[:]); err != nil {
+			if _, err := q.readLocked(first, e[:]); err != nil {
 				return err
 			}
 			x, err := s.queues.expire(q, e[0].Offset)

@@ -136,12 +136,6 @@ func TestQueuesAnewAfterGap(t *testing.T) {
 	}
 	require.NoError(t, s.Close())
 	require.NoError(t, heap.Remove("/s/consumequeue/T/0/"+format.FileName(400)))
-	s = open(t, o)
-	r, err := s.Get("T", 0, 25, 1, 1<<20)
-	require.ErrorContains(t, err, "stop and start the store")
-	r.Release()
-	require.NoError(t, s.Checkpoint(t.Context()))
-	require.NoError(t, s.Close())
 	require.NoError(t, heap.Remove("/s/rmq/queues.journal"))
 	require.NoError(t, open(t, o).Close())
 }

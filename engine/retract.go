@@ -117,6 +117,10 @@ func (l *CommitLog) beginsAt(pos, end int64) error {
 
 // rewind lowers the positions and times in the state file and the stock checkpoint to pos. Called with mu held.
 func (k *keeper) rewind(pos int64) error {
+	if err := k.s.queues.rewindOffsets(); err != nil {
+		return err
+	}
+
 	n := 0
 	for n < len(k.times) && k.times[n].pos <= pos {
 		n++

@@ -31,7 +31,9 @@ type storeState struct {
 	Clean      bool   `json:"clean"`             // Closed, and queues and index on disk have all visible records
 	Closed     bool   `json:"closed"`            // closed in order: Flushed ends the log; queues may lack a hidden tail
 	BootID     string `json:"bootId"`            // of the machine when this was written
-	Suspect    bool   `json:"suspect,omitempty"` // queue files have lost entries: they are rebuilt from the log
+	Suspect    bool   `json:"suspect,omitempty"` // set by earlier releases: the queues must be rebuilt
+	// QueueCommit is the number of the last commit of the queue journal, or of an earlier one.
+	QueueCommit int64 `json:"queueCommit,omitempty"`
 	// CheckpointSum is the CRC-32 of the stock checkpoint file as we left it. Another one means
 	// that another broker has used the directory since.
 	CheckpointSum uint32 `json:"checkpointSum"`

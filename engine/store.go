@@ -574,6 +574,7 @@ func (s *Store) Stats() Stats {
 		Queues:             s.queues.count(),
 		RemovedBytes:       s.removed.Load(),
 		ForcedBytes:        s.forced.Load(),
+		QueueRebuilds:      s.queues.rebuilds.Load(),
 		TailCacheBytes:     l.chunks.bytes(),
 	}
 	if h := s.heal; h != nil {

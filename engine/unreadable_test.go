@@ -77,61 +77,6 @@ func TestReadsGoOnAfterDamage(t *testing.T) {
 	require.Equal(t, [][2]int64{{0, 1}, {5, 8}, {19, 20}}, lost)
 }
 
-// TestQueueFileDamage proves that entries which a queue's file has lost are no retention: a read says so instead of passing
-// over messages that the log has, and the next open finds them again.
-func TestQueueFileDamage(t *testing.T) {
-	for name, harm := range map[string]func(t *testing.T, fs *vfstest.Faulty, file string){
-		"zeros": func(t *testing.T, fs *vfstest.Faulty, file string) { overwrite(t, fs, file, 100, make([]byte, 60)) },
-		"noise": func(t *testing.T, fs *vfstest.Faulty, file string) {
-			overwrite(t, fs, file, 100, []byte("0123456789012345678901234567890123456789"))
-		},
-		"short": func(t *testing.T, fs *vfstest.Faulty, file string) {
-			f, err := fs.OpenFile(file, os.O_RDWR, 0)
-			require.NoError(t, err)
-			require.NoError(t, f.Truncate(100))
-			require.NoError(t, f.Close())
-		},
-		"missing": func(t *testing.T, fs *vfstest.Faulty, file string) { require.NoError(t, fs.Remove(file)) },
-		"bad sector": func(_ *testing.T, fs *vfstest.Faulty, file string) {
-			fs.Add(vfstest.Rule{Op: vfs.OpRead, Match: file, Nth: 1, Onward: true, Err: syscall.EIO})
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			fs := vfstest.NewFaulty(vfstest.NewHeap())
-			o := expiring(fs)
-			s := open(t, o)
-			send(t, s, "old", 0, 1)
-			expireAll(t, s)
-			all := fill(t, s, 1, 600)
-			require.NoError(t, s.Close())
-			o.Retention.Disabled = true
-			last := all[len(all)-100]
-			at := last.res.QueueOffset * format.CQEntryBytes
-			at -= at % o.QueueFileBytes
-			harm(t, fs, path.Join("/s/consumequeue", last.topic, string('0'+last.queue), format.FileName(at)))
-			s = open(t, o)
-			r, err := s.Get(last.topic, last.queue, at/format.CQEntryBytes+5, 1, 1<<20)
-			r.Release()
-			require.True(t, IsDamage(err), err)
-			require.ErrorContains(t, err, "rebuilds its queues")
-			var u *UnreadableError
-			require.NotErrorAs(t, err, &u)
-			fs.Clear()
-			require.NoError(t, s.Close())
-			s = open(t, o)
-			defer s.Close()
-			require.True(t, s.Recovery().QueuesRebuilt)
-			var left []sent
-			for _, m := range all {
-				if m.res.Pos >= s.Min() {
-					left = append(left, m)
-				}
-			}
-			check(t, s, left)
-		})
-	}
-}
-
 // TestShortQueueFile proves that a store whose queue journal is lost rebuilds its queues when one of their files is damaged as
 // well: the log has everything.
 func TestShortQueueFile(t *testing.T) {

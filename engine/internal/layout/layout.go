@@ -29,6 +29,7 @@ const (
 	BlockOfHead   = 0
 	BlockOfItems  = 1
 	BlockOfCommit = 2
+	BlockOfSums   = 3
 )
 
 // Kinds of items in a BlockOfItems.

@@ -1,0 +1,226 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"rmq/engine/format"
+	"rmq/message"
+)
+
+// queueDamage is returned for an entry that fails its checksum, cannot be read, or disagrees with the log. Readers of
+// the store never see it: they rebuild the entry.
+type queueDamage struct {
+	offset int64
+	err    error
+}
+
+func (e *queueDamage) Error() string { return e.err.Error() }
+
+func (e *queueDamage) Unwrap() error { return e.err }
+
+var (
+	errQueueSum = errors.New("wrong checksum")
+	errNotInLog = errors.New("the entry disagrees with the log")
+)
+
+// damaged returns the error for a corrupt entry.
+func (q *ConsumeQueue) damaged(offset int64, err error) *queueDamage {
+	return &queueDamage{offset, &CorruptionError{
+		Path:   q.t.filePath(q, q.t.fileStart(offset)),
+		Offset: offset * format.CQEntryBytes,
+		What:   fmt.Sprintf("entry %d of queue %s/%d", offset, q.topic, q.id),
+		Err:    err,
+	}}
+}
+
+// entryReader is [ConsumeQueue.read] or [ConsumeQueue.readLocked].
+type entryReader func(offset int64, dst []format.CQEntry) (int, error)
+
+// maxRebuilds bounds the rebuilds that one read starts for the same entry. It needs a second one only if a checkpoint
+// or a truncation has changed the queue meanwhile.
+const maxRebuilds = 3
+
+// read fills dst with entries from offset on and returns how many, 0 at or after max; it may be fewer than there are.
+// A checksum or the log has confirmed each of them, after a rebuild if necessary.
+//
+// Errors: [ErrOffsetTooSmall] below min, [ErrRepairing] if the rebuild takes long. The caller holds no lock.
+func (q *ConsumeQueue) read(offset int64, dst []format.CQEntry) (int, error) {
+	for try := 0; ; try++ {
+		n, err := q.readConfirmed(offset, dst)
+		damage, ok := errors.AsType[*queueDamage](err)
+		if !ok || q.t.store == nil {
+			return n, err
+		}
+		if err := q.t.store.repairQueue(q, damage, try); err != nil {
+			return 0, err
+		}
+	}
+}
+
+// readLocked is read with maint held. It waits for the rebuild, which does not repair the log: that needs earlier locks.
+func (q *ConsumeQueue) readLocked(offset int64, dst []format.CQEntry) (int, error) {
+	n, err := q.readConfirmed(offset, dst)
+	return q.rebuildLocked(offset, dst, n, err)
+}
+
+// rebuildLocked passes on the result of a read, unless that has met corruption. Then it returns rebuilt entries.
+func (q *ConsumeQueue) rebuildLocked(offset int64, dst []format.CQEntry, n int, err error) (int, error) {
+	damage, ok := errors.AsType[*queueDamage](err)
+	if !ok || q.t.store == nil {
+		return n, err
+	}
+	b := &queueRebuild{s: q.t.store, q: q, cause: damage, locked: true}
+	if err := b.run(context.Background()); err != nil {
+		return 0, err
+	}
+	if b.result == nil {
+		return q.readConfirmed(offset, dst) // the queue has begun at another offset meanwhile
+	}
+	return parseEntries(dst, b.result), nil
+}
+
+// readConfirmed is read without the rebuild. It stops before a corrupt entry, or returns [queueDamage] for the first.
+func (q *ConsumeQueue) readConfirmed(offset int64, dst []format.CQEntry) (int, error) {
+	n, trusted, err := q.readStored(offset, dst)
+	if err != nil || trusted || q.t.store == nil {
+		return n, err
+	}
+	for i, e := range dst[:n] {
+		if q.t.store.confirms(queueSlot{q, offset + int64(i)}, e) {
+			continue
+		}
+		if i == 0 {
+			return 0, q.damaged(offset, errNotInLog)
+		}
+		return i, nil
+	}
+	return n, nil
+}
+
+// confirms reports whether the log agrees with an entry that has no checksum.
+func (s *Store) confirms(at queueSlot, e format.CQEntry) bool {
+	if low := s.Min(); e.Valid() && !e.IsFiller() && e.Offset < low {
+		// The record is gone, so only the queue's first position can contradict the entry.
+		at.q.mu.Lock()
+		defer at.q.mu.Unlock()
+		return at.q.minPos <= e.Offset
+	}
+	right, ok := s.entryInLog(at, e)
+	return ok && right == e
+}
+
+// entryInLog reads the record that e points to. If it is the sound record of the slot, the result is its entry.
+func (s *Store) entryInLog(at queueSlot, e format.CQEntry) (format.CQEntry, bool) {
+	if !e.Valid() || e.IsFiller() {
+		return e, false
+	}
+	r := &ReadResult{}
+	defer r.Release()
+	if s.addDoubted(r, at, e, fromFile) != nil {
+		return e, false
+	}
+	if !tagFits(e.TagsHash, &r.rec) {
+		e.TagsHash = s.log.tagsCode(&r.rec)
+	}
+	return e, true
+}
+
+// tagFits reports whether tag is right for the due time of r although this store would not write it.
+func tagFits(tag int64, r *message.Record) bool {
+	switch string(r.Topic) {
+	case message.TopicSchedule:
+		// The delay levels may have been others. They are whole seconds, which no flipped bit preserves.
+		delay := tag - r.StoreTimestamp
+		return r.Properties.DelayLevel() > 0 && delay > 0 && delay%1000 == 0
+	case message.TopicTimer:
+		return tag == message.TagHash(r.Properties.Get(message.PropTags)) // as Apache writes it
+	}
+	return false
+}
+
+// repairQueue rebuilds a corrupt entry for a reader, which has tried that try times before. After a brief wait it
+// returns [ErrRepairing], and the rebuild goes on in the background.
+func (s *Store) repairQueue(q *ConsumeQueue, damage *queueDamage, try int) error {
+	waiting := fmt.Errorf("entry %d of queue %s/%d is being rebuilt from the log: %w",
+		damage.offset, q.topic, q.id, ErrRepairing)
+	if try >= maxRebuilds {
+		return waiting
+	}
+	timer := time.NewTimer(s.queues.patience)
+	defer timer.Stop()
+	turn := s.queues.turn
+	select {
+	case turn <- struct{}{}:
+	case <-timer.C:
+		return waiting
+	}
+
+	done := make(chan error, 1)
+	started := s.group.TryGo("queue rebuild", func(ctx context.Context) error {
+		defer func() { <-turn }()
+		b := &queueRebuild{s: s, q: q, cause: damage}
+		done <- b.run(ctx)
+		return nil
+	})
+	if !started {
+		<-turn
+		return ErrClosed
+	}
+	select {
+	case err := <-done:
+		if errors.Is(err, context.Canceled) {
+			return ErrClosed
+		}
+		return err
+	case <-timer.C:
+		return waiting
+	}
+}
+
+// heldBlocks keeps rebuilt blocks for which the files cannot vouch: the disk has not taken them, or the log was corrupt
+// as well. Readers use them for heldTime, and then start another rebuild.
+type heldBlocks struct {
+	mu     sync.Mutex // leaf
+	blocks map[heldKey]heldBlock
+}
+
+type heldKey struct {
+	q     *ConsumeQueue
+	block queueBlock
+	cuts  int32
+}
+
+type heldBlock struct {
+	entries []byte
+	until   time.Time
+}
+
+const (
+	heldTime = time.Minute
+	maxHeld  = 4096 // 20 MiB
+)
+
+func (h *heldBlocks) put(k heldKey, entries []byte) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.blocks == nil || len(h.blocks) >= maxHeld {
+		h.blocks = map[heldKey]heldBlock{}
+	}
+	h.blocks[k] = heldBlock{entries, time.Now().Add(heldTime)}
+}
+
+// get returns the entries of a block, or nil.
+func (h *heldBlocks) get(k heldKey) []byte {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	b, ok := h.blocks[k]
+	if ok && time.Now().After(b.until) {
+		delete(h.blocks, k)
+		return nil
+	}
+	return b.entries
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"rmq/engine/format"
 	"rmq/internal/vfs"
@@ -33,6 +34,8 @@ type indexFile struct {
 	written      int32              // number of the first entry in buf
 	headWritten  format.IndexHeader // the head in the file
 	named        bool               // the directory entry is durable
+	sums         indexSums
+	sumsChanged  bool // since they were saved
 }
 
 const (
@@ -94,6 +97,7 @@ func createIndexFile(
 	}
 	x.buf = make([]byte, 0, indexBufferBytes+format.IndexEntryBytes)
 	x.newSlots()
+	x.sums.slots = emptySlotSums(slots)
 	x.head.Count = 1
 
 	// A file that follows another begins at the end of that one.
@@ -182,25 +186,46 @@ func (x *indexFile) full() bool {
 	return x.head.Count >= x.nMax
 }
 
+// corrupt returns the error for corruption at a byte of the file.
+func (x *indexFile) corrupt(at int64, what string) error {
+	return &CorruptionError{Path: x.path, Offset: at, What: what}
+}
+
+// readAt fills b. A short file or a bad sector is a [CorruptionError].
+func (x *indexFile) readAt(b []byte, at int64) error {
+	_, err := x.f.ReadAt(b, at)
+	if isUnreadable(err) {
+		return &CorruptionError{Path: x.path, Offset: at, What: "index file unreadable", Err: err}
+	}
+	return err
+}
+
 // loadSlots brings the slot table into memory.
 func (x *indexFile) loadSlots() error {
 	if x.slots != nil {
 		return nil
 	}
 	x.newSlots()
+	var sums []uint32
 	b := make([]byte, 1<<20)
 	for at := 0; at < len(x.slots); {
 		left := (len(x.slots) - at) * format.IndexSlotBytes
 		b := b[:min(len(b), left)]
-		if _, err := x.f.ReadAt(b, x.slotPos(int32(at))); err != nil {
+		if err := x.readAt(b, x.slotPos(int32(at))); err != nil {
 			x.slots = nil
 			return err
 		}
+		sums = pageSums(sums, b)
 		for ; len(b) > 0; b = b[format.IndexSlotBytes:] {
 			x.slots[at] = int32(binary.BigEndian.Uint32(b))
 			at++
 		}
 	}
+	if x.sums.slots != nil && !slices.Equal(sums, x.sums.slots) {
+		x.slots = nil
+		return x.corrupt(x.slotPos(0), "slots have a wrong checksum")
+	}
+	x.sums.slots = sums
 	return nil
 }
 
@@ -217,18 +242,25 @@ func (x *indexFile) rebuildSlots(end, unsure int64) error {
 	count := head.Count
 	head.UsedSlots = 0
 	head.Count = 1
+	saved := x.sums
+	x.sums = indexSums{slots: emptySlotSums(x.nSlots)}
+	x.sumsChanged = true
 
-	const batch = 16384
+	const batch = 64 * sumEntries
 	buf := make([]byte, batch*format.IndexEntryBytes)
 	for n := int32(1); n < count; {
 		k := min(int32(batch), count-n)
 		b := buf[:int(k)*format.IndexEntryBytes]
-		if _, err := x.f.ReadAt(b, x.entryPos(n)); err != nil {
+		if err := x.readAt(b, x.entryPos(n)); err != nil {
 			return err
+		}
+		if !saved.matches(n, b) {
+			return x.corrupt(x.entryPos(n), "entries have a wrong checksum")
 		}
 		for i := range k {
 			e := parseIndexEntry(b[int(i)*format.IndexEntryBytes:])
 			if e.Offset >= end {
+				x.sums.extend(b[:int(i)*format.IndexEntryBytes])
 				return x.cutAt(head, n+i)
 			}
 
@@ -236,11 +268,7 @@ func (x *indexFile) rebuildSlots(end, unsure int64) error {
 			slot := e.Hash % x.nSlots
 			goesBack := n+i > 1 && e.Offset < head.EndOffset
 			if e.Hash < 0 || e.Prev != x.slots[slot] || goesBack {
-				return &CorruptionError{
-					Path:   x.path,
-					Offset: x.entryPos(n + i),
-					What:   "index chain is broken",
-				}
+				return x.corrupt(x.entryPos(n+i), "index chain is broken")
 			}
 			if x.slots[slot] == 0 {
 				head.UsedSlots++
@@ -249,6 +277,7 @@ func (x *indexFile) rebuildSlots(end, unsure int64) error {
 			head.Count = n + i + 1
 			head.EndOffset = e.Offset
 		}
+		x.sums.extend(b)
 		if head.EndOffset >= unsure {
 			if _, err := x.f.WriteAt(b, x.entryPos(n)); err != nil {
 				return err
@@ -266,7 +295,7 @@ func (x *indexFile) rebuildSlots(end, unsure int64) error {
 func (x *indexFile) cutAt(head format.IndexHeader, n int32) error {
 	if n > 1 {
 		var b [format.IndexEntryBytes]byte
-		if _, err := x.f.ReadAt(b[:], x.entryPos(n-1)); err != nil {
+		if err := x.readAt(b[:], x.entryPos(n-1)); err != nil {
 			return err
 		}
 		e, err := format.ParseIndexEntry(b[:])
@@ -329,6 +358,10 @@ func (x *indexFile) writeEntries() error {
 	if _, err := x.f.WriteAt(x.buf, x.entryPos(x.written)); err != nil {
 		return err
 	}
+	if x.sums.covered == x.written-1 {
+		x.sums.extend(x.buf)
+	}
+	x.sumsChanged = true
 	x.written = x.head.Count
 	x.buf = x.buf[:0]
 	return nil
@@ -415,6 +448,7 @@ func (x *indexFile) writeSlots() error {
 		if _, err := x.f.WriteAt(b, x.slotPos(int32(from))); err != nil {
 			return err
 		}
+		copy(x.sums.slots[from/slotPage:], pageSums(nil, b))
 	}
 	return nil
 }
@@ -434,9 +468,17 @@ func (x *indexFile) slot(slot int32) (int32, error) {
 	if x.slots != nil {
 		return x.slots[slot], nil
 	}
-	var b [format.IndexSlotBytes]byte
-	_, err := x.f.ReadAt(b[:], x.slotPos(slot))
-	return int32(binary.BigEndian.Uint32(b[:])), err
+	buf := queueBufs.Get().(*[queueBufBytes]byte)
+	defer queueBufs.Put(buf)
+	first := slot - slot%slotPage
+	b := buf[:min(slotPage, x.nSlots-first)*format.IndexSlotBytes]
+	if err := x.readAt(b, x.slotPos(first)); err != nil {
+		return 0, err
+	}
+	if x.sums.slots != nil && x.sums.slots[slot/slotPage] != sumOf(b) {
+		return 0, x.corrupt(x.slotPos(first), "slots have a wrong checksum")
+	}
+	return int32(binary.BigEndian.Uint32(b[(slot-first)*format.IndexSlotBytes:])), nil
 }
 
 // entry returns entry n, from the buffer or from the file.
@@ -444,21 +486,28 @@ func (x *indexFile) entry(n int32) (format.IndexEntry, error) {
 	if n >= x.written {
 		return format.ParseIndexEntry(x.buf[int(n-x.written)*format.IndexEntryBytes:])
 	}
-	var b [format.IndexEntryBytes]byte
-	if _, err := x.f.ReadAt(b[:], x.entryPos(n)); err != nil {
+	buf := queueBufs.Get().(*[queueBufBytes]byte)
+	defer queueBufs.Put(buf)
+	first := n - (n-1)%sumEntries
+	b := buf[:min(sumEntries, x.written-first)*format.IndexEntryBytes]
+	if err := x.readAt(b, x.entryPos(first)); err != nil {
 		return format.IndexEntry{}, err
 	}
-	return format.ParseIndexEntry(b[:])
+	if !x.sums.matches(first, b) {
+		return format.IndexEntry{}, x.corrupt(x.entryPos(first), "entries have a wrong checksum")
+	}
+	return parseIndexEntry(b[(n-first)*format.IndexEntryBytes:]), nil
 }
 
 // query appends the positions of entries with the hash, newest first, up to limit in all.
 func (x *indexFile) query(dst []int64, hash int32, limit int, begin, end int64) ([]int64, error) {
-	n, err := x.slot(hash % x.nSlots)
-	if err != nil {
+	slot := hash % x.nSlots
+	n, err := x.slot(slot)
+	if err != nil || n == 0 || x.head.Count <= 1 {
 		return dst, err
 	}
-	if n <= 0 || n > x.head.Count || x.head.Count <= 1 {
-		return dst, nil
+	if n < 0 || n >= x.head.Count {
+		return dst, x.corrupt(x.slotPos(slot), "a slot points to no entry")
 	}
 
 	for len(dst) < limit {
@@ -466,8 +515,9 @@ func (x *indexFile) query(dst []int64, hash int32, limit int, begin, end int64) 
 		if err != nil {
 			return dst, err
 		}
-		if e.SecondsDiff < 0 {
-			break
+		// The file may have no checksums yet.
+		if e.Hash%x.nSlots != slot || e.SecondsDiff < 0 || e.Prev < 0 || e.Prev >= n {
+			return dst, x.corrupt(x.entryPos(n), "index chain is broken")
 		}
 		t := x.head.BeginTime + int64(e.SecondsDiff)*1000
 		// The difference was cut to seconds: the true time is up to 999 ms later.
@@ -475,8 +525,7 @@ func (x *indexFile) query(dst []int64, hash int32, limit int, begin, end int64) 
 		if e.Hash == hash && inRange {
 			dst = append(dst, e.Offset)
 		}
-		chainEnds := e.Prev <= 0 || e.Prev >= n
-		if chainEnds || t+999 < begin {
+		if e.Prev == 0 || t+999 < begin {
 			break
 		}
 		n = e.Prev

@@ -5,12 +5,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"math"
 	"path"
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/engine/format"
@@ -21,6 +23,7 @@ import (
 type indexOptions struct {
 	FS                vfs.FS
 	Dir               string // <root>/index
+	SumsDir           string // of the checksums; "": they are not saved
 	Slots, MaxEntries int32
 	Foreign           bool // another broker used the directory last: Apache's rules hold
 	Clock             func() time.Time
@@ -41,7 +44,12 @@ type indexService struct {
 
 	mu      sync.RWMutex // guards the files' memory
 	files   []*indexFile
-	durable int64 // log position of the newest record in the index on disk, -1 for none
+	durable int64         // log position of the newest record in the index on disk, -1 for none
+	cuts    int           // counts truncations
+	rebuild *indexRebuild // nil while the index is complete
+
+	wake     chan struct{} // capacity 1: a rebuild is due
+	rebuilds atomic.Int64
 
 	topic  []byte // the topic of the last call of keysOf
 	prefix int32  // its hash
@@ -49,7 +57,7 @@ type indexService struct {
 
 func newIndexService(o indexOptions) *indexService {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	return &indexService{o: o, durable: -1}
+	return &indexService{o: o, durable: -1, wake: make(chan struct{}, 1)}
 }
 
 // load opens the files. After a crash of this engine the slots of unfinished files are made again
@@ -85,12 +93,15 @@ func (x *indexService) load(ctx context.Context, clean bool, stamp int64) error 
 			return err
 		}
 		f, err := openIndexFile(x.o.FS, name, x.o.Slots, x.o.MaxEntries)
-		if err == nil && ownCrash {
-			// Its slots may not be on disk. Only a full file has them for certain: its head is written after them.
-			if !f.full() || f.head.EndOffset >= unsure {
-				if err = f.rebuildSlots(math.MaxInt64, unsure); err != nil {
-					err = errors.Join(err, f.f.Close())
-				}
+		if err == nil {
+			err = x.loadSums(f)
+			// After a crash its slots may not be on disk. Only a full file has them for certain: its head is written
+			// after them.
+			if err == nil && ownCrash && (!f.full() || f.head.EndOffset >= unsure) {
+				err = f.rebuildSlots(math.MaxInt64, unsure)
+			}
+			if err != nil {
+				err = errors.Join(err, f.f.Close())
 			}
 		}
 
@@ -100,7 +111,7 @@ func (x *indexService) load(ctx context.Context, clean bool, stamp int64) error 
 		if damaged || neverSized {
 			// A crash interrupted the creation of this file. If more is missing, the log position of
 			// the newest entry shows it, and the index is built again.
-			x.o.Logger.Warn("index file was never finished: dropped", "path", name, "err", err)
+			x.o.Logger.Warn("index file is unfinished or corrupt: dropped", "path", name, "err", err)
 			if err := x.drop(names[i:]); err != nil {
 				return err
 			}
@@ -126,10 +137,11 @@ func (x *indexService) load(ctx context.Context, clean bool, stamp int64) error 
 		}
 	}
 	x.durable = x.newest()
+	x.removeStraySums()
 	return nil
 }
 
-// isIndexDamage reports whether err comes from the content of an index file, and not from a failed read.
+// isIndexDamage reports whether err comes from a corrupt index file.
 func isIndexDamage(err error) bool {
 	return errors.As(err, new(*indexSizeError)) || errors.As(err, new(*CorruptionError))
 }
@@ -141,10 +153,19 @@ func isEmpty(err error) bool {
 	return errors.As(err, &size) && size.Have == 0
 }
 
+// remove removes a file with its checksums. One that is gone already is fine.
+func (x *indexService) remove(name string) error {
+	x.removeSums(name)
+	if err := x.o.FS.Remove(name); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
 // drop removes files that are not open, newest first.
 func (x *indexService) drop(names []string) error {
 	for _, name := range slices.Backward(names) {
-		if err := x.o.FS.Remove(name); err != nil {
+		if err := x.remove(name); err != nil {
 			return err
 		}
 	}
@@ -244,7 +265,24 @@ func (x *indexService) put(r *message.Record, k indexKeys) error {
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	if x.rebuild != nil {
+		return nil // it will reach the record
+	}
+	return x.absorb(x.putLocked(r, k))
+}
 
+// putAgain is put for a rebuild.
+func (x *indexService) putAgain(r *message.Record) error {
+	k := x.keysOf(r)
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.rebuild.corrupt != nil || len(k.uniq) == 0 && len(k.keys) == 0 {
+		return nil
+	}
+	return x.absorb(x.putLocked(r, k))
+}
+
+func (x *indexService) putLocked(r *message.Record, k indexKeys) error {
 	// A crash can leave some keys of a record in the index. Those are counted and skipped, the others are added.
 	have, err := x.entriesOf(r.PhysicalOffset)
 	if err != nil || have < 0 {
@@ -409,10 +447,23 @@ func (x *indexService) newName() string {
 }
 
 // query finds the positions of records of a topic with a key, stored from begin to end, newest
-// files first.
+// files first. If it meets corruption, it starts a rebuild. During one the error wraps [ErrRepairing].
 func (x *indexService) query(topic, key string, limit int, begin, end int64) ([]int64, error) {
+	found, err := x.queryFiles(topic, key, limit, begin, end)
+	if IsDamage(err) {
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		return nil, cmp.Or(x.absorb(err), errIndexRebuilding)
+	}
+	return found, err
+}
+
+func (x *indexService) queryFiles(topic, key string, limit int, begin, end int64) ([]int64, error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
+	if x.rebuild != nil {
+		return nil, errIndexRebuilding
+	}
 	hash := format.IndexHash([]byte(topic), []byte(key))
 	var found []int64
 	for i := len(x.files) - 1; i >= 0 && len(found) < limit; i-- {
@@ -450,7 +501,16 @@ func (x *indexService) checkpointLocked() error {
 		unnamed []*indexFile
 		end     = x.newest()
 		err     error
+		files   = slices.Clone(x.files)
+		sums    = map[*indexFile][]byte{}
 	)
+	if x.rebuild != nil {
+		end = math.MaxInt64 // the next start must not trust the index
+		if x.rebuild.corrupt != nil {
+			x.mu.Unlock()
+			return nil // the files may be gone
+		}
+	}
 	for _, f := range x.files {
 		if !f.named {
 			unnamed = append(unnamed, f)
@@ -464,6 +524,9 @@ func (x *indexService) checkpointLocked() error {
 		// Entries go first: the slots and the head that are written below point to them.
 		if werr := f.writeEntries(); werr != nil {
 			err = errors.Join(err, spaceErr(x.o.FS, f.path, indexBufferBytes, werr))
+		}
+		if err == nil && (!f.full() || f.finished()) {
+			sums[f] = x.sumsToSave(f)
 		}
 	}
 	x.mu.Unlock()
@@ -481,6 +544,8 @@ func (x *indexService) checkpointLocked() error {
 		f.slots = nil
 		f.changed = nil
 		f.buf = nil
+		f.sumsChanged = true
+		sums[f] = x.sumsToSave(f)
 		x.mu.Unlock()
 	}
 	if last != nil {
@@ -496,12 +561,18 @@ func (x *indexService) checkpointLocked() error {
 		}
 	}
 
+	for _, f := range files {
+		x.saveSums(f, sums[f])
+	}
+
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, f := range unnamed {
 		f.named = true
 	}
-	x.durable = end
+	if x.rebuild == nil {
+		x.durable = end
+	}
 	return nil
 }
 
@@ -514,14 +585,24 @@ func (x *indexService) flushClassic(context.Context) error {
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if n := len(x.files); n > 0 && x.files[n-1].slots != nil {
-		return x.files[n-1].finish()
+	if n := len(x.files); n > 0 && x.files[n-1].slots != nil && x.rebuild == nil {
+		return x.finish(x.files[n-1])
 	}
 	return nil
 }
 
+// finish makes f durable in the classic layout, and saves its checksums. Called with io and mu held.
+func (x *indexService) finish(f *indexFile) error {
+	if err := f.finish(); err != nil {
+		return err
+	}
+	f.sumsChanged = true
+	x.saveSums(f, x.sumsToSave(f))
+	return nil
+}
+
 // durableEnd is the log position of the newest record of which the last checkpoint has made an
-// entry durable, -1 if there is none.
+// entry durable, -1 if there is none. It is math.MaxInt64 from the start of a rebuild to the checkpoint after it.
 func (x *indexService) durableEnd() int64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -586,7 +667,13 @@ func (x *indexService) endTime() int64 {
 func (x *indexService) truncate(_ context.Context, pos int64) error {
 	x.io.Lock()
 	defer x.io.Unlock()
-	if x.endOffset() < pos {
+	x.mu.Lock()
+	if r := x.rebuild; r != nil {
+		r.from = min(r.from, pos)
+	}
+	after := x.newest() >= pos
+	x.mu.Unlock()
+	if !after {
 		return nil
 	}
 
@@ -597,10 +684,16 @@ func (x *indexService) truncate(_ context.Context, pos int64) error {
 
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	defer func() {
+	x.cuts++
+	err := x.cutFiles(pos)
+	if x.rebuild == nil {
 		x.durable = min(x.durable, x.newest())
-	}()
+	}
+	return x.absorb(err)
+}
 
+// cutFiles is the part of truncate that changes the files. Called with io and mu held.
+func (x *indexService) cutFiles(pos int64) error {
 	// Go from the newest file back. An empty file after the newest entry is removed as well.
 	for x.newest() >= pos {
 		n := len(x.files)
@@ -608,11 +701,12 @@ func (x *indexService) truncate(_ context.Context, pos int64) error {
 		if err := f.writeEntries(); err != nil {
 			return err
 		}
+		x.removeSums(f.path)
 		if err := f.rebuildSlots(pos, math.MaxInt64); err != nil {
 			return err
 		}
 		if f.head.Count > 1 {
-			return f.finish()
+			return x.finish(f)
 		}
 		if n == 1 {
 			f.head = format.IndexHeader{Count: 1}
@@ -624,7 +718,7 @@ func (x *indexService) truncate(_ context.Context, pos int64) error {
 		x.files = x.files[:n-1]
 		err := errors.Join(
 			f.f.Close(),
-			x.o.FS.Remove(f.path),
+			x.remove(f.path),
 			x.o.FS.SyncDir(x.o.Dir),
 		)
 		if err != nil {
@@ -643,7 +737,7 @@ func (x *indexService) deleteBefore(pos int64) error {
 	for len(x.files) > 1 && x.files[0].head.EndOffset < pos {
 		f := x.files[0]
 		x.files = x.files[1:]
-		if err := errors.Join(f.f.Close(), x.o.FS.Remove(f.path)); err != nil {
+		if err := errors.Join(f.f.Close(), x.remove(f.path)); err != nil {
 			return err
 		}
 	}
@@ -655,6 +749,9 @@ func (x *indexService) reset(context.Context) error {
 	if err := x.close(); err != nil {
 		return err
 	}
+	if err := x.o.FS.MkdirAll(x.o.Dir, 0o755); err != nil {
+		return err
+	}
 	entries, err := x.o.FS.ReadDir(x.o.Dir)
 	if err != nil {
 		return err
@@ -664,7 +761,7 @@ func (x *indexService) reset(context.Context) error {
 			continue
 		}
 		name := path.Join(x.o.Dir, e.Name())
-		if err := x.o.FS.Remove(name); err != nil {
+		if err := x.remove(name); err != nil {
 			return err
 		}
 	}
@@ -682,6 +779,7 @@ func (x *indexService) close() error {
 		errs = append(errs, f.f.Close())
 	}
 	x.files = nil
+	x.endRebuild()
 	x.durable = -1
 	return errors.Join(errs...)
 }

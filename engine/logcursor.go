@@ -18,7 +18,7 @@ type logCursor struct {
 	buf      []byte
 	start    int64 // position of buf[0]
 	cuts     int64 // of the log when buf was read
-	repaired int64 // the end of the last repair: corruption before it stays
+	repaired int64 // one more than the position of the last repair
 	read     int   // bytes read from files
 }
 
@@ -127,15 +127,20 @@ func (c *logCursor) forget() {
 
 // repair has the log repaired at c.pos, and reports whether another try makes sense. The caller holds no lock.
 func (c *logCursor) repair() (again bool, err error) {
-	if c.pos < c.repaired {
+	if c.staysCorrupt() {
 		return false, nil
 	}
-	if err := c.s.repairRange(c.pos, 1); err != nil {
+	if err := c.s.repairRange(c.pos, 1); err != nil && !isLoss(err) {
 		return false, err
 	}
 	c.repaired = c.pos + 1
 	c.forget()
 	return true, nil
+}
+
+// staysCorrupt reports whether a repair at c.pos has ended already.
+func (c *logCursor) staysCorrupt() bool {
+	return c.repaired == c.pos+1
 }
 
 // positionField is the place of physicalOffset in a record.

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -28,6 +29,9 @@ func (s *Store) scrubDerived(ctx context.Context, pace func(bytes int) error) (r
 	}
 	if sc.ended(ctx) == nil {
 		err = errors.Join(err, sc.offsets())
+	}
+	if sc.ended(ctx) == nil && s.index != nil {
+		err = errors.Join(err, sc.index(ctx))
 	}
 	if end := sc.ended(ctx); end != nil {
 		err = end
@@ -63,9 +67,18 @@ func (sc *derivedScrub) paced(n int) error {
 	return sc.stopped
 }
 
-// read returns n bytes at off of the file with this name and size, from the disk if the file system allows it. They are
-// valid until the next call. It opens the file by name, because an open file outlives its deletion.
+// read is readNow at the pace of the scrubber.
 func (sc *derivedScrub) read(name string, size, off int64, n int) ([]byte, error) {
+	b, err := sc.readNow(name, size, off, n)
+	if err != nil {
+		return nil, err
+	}
+	return b, sc.paced(n)
+}
+
+// readNow returns n bytes at off of the file with this name and size, from the disk if the file system allows it. They are
+// valid until the next call. It opens the file by name, because an open file outlives its deletion.
+func (sc *derivedScrub) readNow(name string, size, off int64, n int) ([]byte, error) {
 	fsys := sc.s.o.FS
 	f, err := fsys.OpenFile(name, os.O_RDONLY|vfs.ODirect, 0)
 	if err != nil && !isUnreadable(err) {
@@ -87,9 +100,9 @@ func (sc *derivedScrub) read(name string, size, off int64, n int) ([]byte, error
 	b := sc.buf[:(skip+n+pageBytes-1)/pageBytes*pageBytes]
 	got, err := f.ReadAt(b, off-int64(skip))
 	if got < skip+n {
-		return nil, errors.Join(err, io.ErrUnexpectedEOF)
+		return nil, cmp.Or(err, io.ErrUnexpectedEOF)
 	}
-	return b[skip : skip+n], sc.paced(n)
+	return b[skip : skip+n], nil
 }
 
 var errFileSize = errors.New("the file has the wrong size")

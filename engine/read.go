@@ -526,12 +526,12 @@ func (s *Store) QueueRange(topic string, queueID int32) (low, high int64, ok boo
 
 // QueryKey finds records by message key or unique key, stored from begin to end (milliseconds,
 // inclusive), at most limit of them, newest files first; positions ascend. Two keys may share a
-// hash, so the caller compares.
+// hash, so the caller compares. While a corrupt index is rebuilt the error wraps [ErrRepairing].
 func (s *Store) QueryKey(topic, key string, limit int, begin, end int64) ([]int64, error) {
 	if s.index == nil {
 		return nil, fmt.Errorf("messageIndexEnable is off: %w", ErrUnsupported)
 	}
-	found, err := s.index.query(topic, key, limit, begin, end)
+	found, err := s.queryRepaired(topic, key, limit, begin, end)
 	if err != nil {
 		return nil, err
 	}

@@ -157,6 +157,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 		io := indexOptions{
 			FS:         o.FS,
 			Dir:        o.IndexDir,
+			SumsDir:    path.Join(rmqDir(o.Dir), indexSumsDir),
 			Slots:      o.MaxHashSlots,
 			MaxEntries: o.MaxIndexEntries,
 			Foreign:    foreign,

@@ -304,6 +304,9 @@ func (s *Store) start() {
 		})
 	}
 
+	if s.index != nil {
+		s.group.Go("index", s.runIndexRebuilds)
+	}
 	s.group.Go("keeper", s.keeper.run)
 	s.cleaner = newCleaner(storeTarget{s}, s.o.Retention, s.o.Clock, s.cleaned)
 	s.cleaner.log = s.o.Logger
@@ -580,6 +583,9 @@ func (s *Store) Stats() Stats {
 	if h := s.heal; h != nil {
 		st.Repairs, st.RepairedBytes = h.repairs.Load(), h.repairedBytes.Load()
 		st.Losses, st.LostBytes = h.losses.Load(), h.lostBytes.Load()
+	}
+	if s.index != nil {
+		st.IndexRebuilds = s.index.rebuilds.Load()
 	}
 	st.PendingBytes = st.Appended - st.Written
 	return st

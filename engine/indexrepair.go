@@ -1,0 +1,206 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"slices"
+
+	"rmq/internal/run"
+)
+
+// indexRebuild is the state of an index that has met corruption. The corrupt file and all later ones are removed, and
+// the log is indexed again from the end of the others. Meanwhile the dispatcher indexes nothing and queries fail with
+// [ErrRepairing], so that none returns too little. After a crash the next start rebuilds the whole index.
+type indexRebuild struct {
+	corrupt *indexFile    // the oldest file that must go; nil once it has
+	from    int64         // the index has the log up to here, once corrupt is nil
+	done    chan struct{} // closed at the end
+}
+
+var errIndexRebuilding = fmt.Errorf("the key index is being rebuilt from the log: %w", ErrRepairing)
+
+// rebuildFrom starts a rebuild from the file f on, unless that is gone already. Called with mu held.
+func (x *indexService) rebuildFrom(f *indexFile, cause error) {
+	if !slices.Contains(x.files, f) {
+		return
+	}
+	if x.rebuild == nil {
+		x.rebuild = &indexRebuild{done: make(chan struct{})}
+		x.rebuilds.Add(1)
+		x.o.Logger.Warn("the key index is corrupt and is rebuilt from the log; queries by key wait: check the disk",
+			"path", f.path, "cause", cause)
+	}
+	if r := x.rebuild; r.corrupt == nil || f.path < r.corrupt.path {
+		r.corrupt = f
+	}
+	x.durable = math.MaxInt64
+	run.Wake(x.wake)
+}
+
+// absorb starts a rebuild if err is about a corrupt file of the index, and returns any other error. Called with mu held.
+func (x *indexService) absorb(err error) error {
+	if err == nil {
+		return nil
+	}
+	if corrupt, ok := errors.AsType[*CorruptionError](err); ok {
+		for _, f := range x.files {
+			if f.path == corrupt.Path {
+				x.rebuildFrom(f, err)
+			}
+		}
+		return nil
+	}
+	if errors.Is(err, fs.ErrNotExist) && len(x.files) > 0 {
+		x.rebuildFrom(x.files[0], err) // the directory is gone
+		return nil
+	}
+	return err
+}
+
+// endRebuild is called with mu held.
+func (x *indexService) endRebuild() {
+	if x.rebuild != nil {
+		close(x.rebuild.done)
+		x.rebuild = nil
+	}
+}
+
+// await reports whether the index is complete before ctx ends.
+func (x *indexService) await(ctx context.Context) bool {
+	x.mu.RLock()
+	r := x.rebuild
+	x.mu.RUnlock()
+	if r == nil {
+		return true
+	}
+	select {
+	case <-r.done:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// queryRepaired is query, with a brief wait for a rebuild.
+func (s *Store) queryRepaired(topic, key string, limit int, begin, end int64) ([]int64, error) {
+	found, err := s.index.query(topic, key, limit, begin, end)
+	if !errors.Is(err, ErrRepairing) {
+		return found, err
+	}
+	ctx, cancel := context.WithTimeout(s.group.Context(), s.queues.patience)
+	defer cancel()
+	for try := 0; try < maxRebuilds && errors.Is(err, ErrRepairing) && s.index.await(ctx); try++ {
+		found, err = s.index.query(topic, key, limit, begin, end)
+	}
+	return found, err
+}
+
+// dropCorrupt removes the files that a rebuild replaces, and returns the rebuild, or nil if there is none. Called under
+// the dispatcher's turn.
+func (x *indexService) dropCorrupt() (*indexRebuild, error) {
+	x.mu.RLock()
+	r := x.rebuild
+	dropped := r == nil || r.corrupt == nil
+	x.mu.RUnlock()
+	if dropped {
+		return r, nil
+	}
+
+	x.io.Lock()
+	defer x.io.Unlock()
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if err := x.o.FS.MkdirAll(x.o.Dir, 0o755); err != nil {
+		return r, err
+	}
+	for slices.Contains(x.files, r.corrupt) {
+		f := x.files[len(x.files)-1]
+		if err := x.remove(f.path); err != nil {
+			return r, err
+		}
+		x.files = x.files[:len(x.files)-1]
+		_ = f.f.Close() // it is corrupt anyway
+	}
+	if err := x.o.FS.SyncDir(x.o.Dir); err != nil {
+		return r, err
+	}
+	r.corrupt = nil
+	r.from = x.newest() // that record may have more keys than the files have
+	return r, nil
+}
+
+// runIndexRebuilds is the goroutine that rebuilds the index.
+func (s *Store) runIndexRebuilds(ctx context.Context) error {
+	var logged run.Seldom
+	for {
+		select {
+		case <-s.index.wake:
+		case <-ctx.Done():
+			return nil
+		}
+		c := &logCursor{s: s}
+		seen := s.log.dispatched.Load()
+		for done := false; !done && ctx.Err() == nil; {
+			// Each step takes more than has come since the last one, so that the rebuild ends under any load.
+			now := s.log.dispatched.Load()
+			var err error
+			done, err = s.rebuildIndexStep(ctx, c, dispatchStep+2*max(0, now-seen))
+			seen = now
+			if errors.Is(err, errCorruptFrame) {
+				_, err = c.repair()
+			}
+			if err != nil && ctx.Err() == nil {
+				if logged.Due("") {
+					s.o.Logger.Error("the key index cannot be rebuilt yet: queries by key fail", "err", err)
+				}
+				run.Sleep(ctx, retryTrouble, nil)
+				seen = s.log.dispatched.Load()
+			}
+		}
+		// Until a checkpoint a crash would cost another rebuild. If this one fails, the keeper's does too, and reports it.
+		if ctx.Err() == nil && !s.log.poisoned() {
+			_ = s.Checkpoint(ctx)
+		}
+	}
+}
+
+// rebuildIndexStep indexes about so many bytes of the log, and reports whether the index has reached the dispatcher. It
+// has the dispatcher's turn, which also keeps truncations out.
+func (s *Store) rebuildIndexStep(ctx context.Context, c *logCursor, bytes int64) (done bool, err error) {
+	s.disp.turn.Lock()
+	defer s.disp.turn.Unlock()
+	x := s.index
+	r, err := x.dropCorrupt()
+	if r == nil || err != nil {
+		return r == nil, err
+	}
+
+	end := s.log.dispatched.Load()
+	c.pos = max(r.from, s.first())
+	c.forget()
+	for stop := min(end, c.pos+bytes); c.pos < stop; r.from = c.pos {
+		_, rec, err := c.next(stop)
+		switch {
+		case errors.Is(err, errCorruptFrame) && c.staysCorrupt():
+			err = c.skip(ctx, end)
+		case errors.Is(err, ErrOffsetTooSmall) && c.pos < s.Min():
+			return false, nil // retention has overtaken the rebuild
+		case rec != nil:
+			err = x.putAgain(rec)
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	done = c.pos >= end && r.corrupt == nil
+	if done {
+		x.endRebuild()
+	}
+	return done, nil
+}

@@ -321,6 +321,12 @@ func (s *Store) walkSound(
 	}
 	for repaired := int64(-1); ; {
 		at, err := s.log.walk(r, pos, end, true, visitReal)
+		if err != nil && at == repaired {
+			if next, ok := s.afterFiller(at, end); ok {
+				pos = next
+				continue
+			}
+		}
 		if err == nil || s.heal == nil || at == repaired || errors.Is(err, ErrOffsetTooSmall) {
 			return at, err
 		}
@@ -338,4 +344,30 @@ func (s *Store) walkSound(
 		r.n = 0
 		pos, repaired = at, at
 	}
+}
+
+// afterFiller returns where a walk goes on that was to begin at pos, inside a sound frame: a record began there before
+// fillers replaced it. It returns false if pos is inside a message.
+func (s *Store) afterFiller(pos, end int64) (next int64, ok bool) {
+	c := s.fileCopy()
+	for at := c.frameBefore(pos, s.first(), end); at < pos; at = next {
+		f, err := c.frameAt(at, end)
+		if err != nil {
+			break
+		}
+		if next = f.end; next <= pos {
+			continue
+		}
+
+		ok = true
+		s.log.eachRecord(f.b, at, func(b []byte, rec *message.Record) {
+			if from := rec.PhysicalOffset; from > pos {
+				next = min(next, from)
+			} else if from+int64(len(b)) > pos && !rec.IsFiller() {
+				ok = false
+			}
+		})
+		return next, ok
+	}
+	return 0, false
 }

@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -69,7 +70,6 @@ func (c *cluster) everything(n *Node, sent []string) {
 // is no difference between nodes; and that while no other member is there damage is an error, and nothing wrong is
 // given out.
 func TestRepair(t *testing.T) {
-	t.Skip("reads through queues do not repair yet")
 	t.Parallel()
 	c := newCluster(t, engine.SyncFlush, 3)
 	c.adapt = func(_ string, o *Options) {
@@ -283,30 +283,19 @@ func TestAllLoseTails(t *testing.T) {
 
 // Proves that a page which all members have lost costs its messages only, and that an empty member can follow such a log.
 func TestLostEverywhere(t *testing.T) {
-	t.Skip("reads through queues do not repair yet")
 	t.Parallel()
 	c, sent, at := filledCluster(t, engine.SyncFlush)
 	for _, id := range c.ids {
 		c.zero(id, at[3].Pos+1000, at[5].Pos+1000)
 	}
-	check := func(n *Node) {
-		for i, body := range sent {
-			var r *engine.ReadResult
-			var err error
-			require.Eventually(t, func() bool {
-				r, err = n.Get("t", 0, at[i].QueueOffset, 1, 1<<20)
-				return !errors.Is(err, engine.ErrRepairing)
-			}, patience, time.Millisecond)
-			if 3 <= i && i <= 5 {
-				require.ErrorAs(t, err, new(*engine.UnreadableError), "message %d", i)
-			} else {
-				require.NoError(t, err, "message %d", i)
-				r.Each(func(b []byte) { require.Contains(t, string(b), body) })
-			}
-			r.Release()
-		}
-	}
-	check(c.leader())
+	kept := slices.Delete(slices.Clone(sent), 3, 6)
+	require.Equal(t, kept, c.readable(c.leader()))
+	// A position that was saved before the loss is inside a filler now.
+	_, err := c.leader().Scan(t.Context(), at[5].Pos, func(pos int64, _ *message.Record) bool {
+		require.Equal(t, at[6].Pos, pos)
+		return false
+	})
+	require.NoError(t, err)
 
 	id := c.followers()[0].o.SelfID
 	c.stop(id)
@@ -314,13 +303,35 @@ func TestLostEverywhere(t *testing.T) {
 	n := c.start(id)
 	c.votesAs(n, 2)
 	c.caughtUp()
-	c.high(n, "t", 0)
-	check(n)
+	require.Equal(t, kept, c.readable(n))
+	require.Equal(t, c.high(c.leader(), "t", 0), c.high(n, "t", 0))
+}
+
+// readable returns the bodies in the queue of n, and passes over messages that are lost.
+func (c *cluster) readable(n *Node) (bodies []string) {
+	c.tb.Helper()
+	for at, high := int64(0), c.high(n, "t", 0); at < high; {
+		r, err := n.Get("t", 0, at, 1, 1<<20)
+		var lost *engine.UnreadableError
+		switch {
+		case errors.As(err, &lost):
+			at = lost.Next
+		case !errors.Is(err, engine.ErrRepairing):
+			require.NoError(c.tb, err)
+			at = r.NextOffset
+		}
+		r.Each(func(b []byte) {
+			var rec message.Record
+			require.NoError(c.tb, message.ParseRecord(b, &rec))
+			bodies = append(bodies, string(rec.Body))
+		})
+		r.Release()
+	}
+	return slices.Compact(bodies) // a send that is tried again may be there twice
 }
 
 // Proves that a leader which cannot repair its log hands over to a sound member, and stays if there is none.
 func TestCorruptLeaderHandsOver(t *testing.T) {
-	t.Skip("reads through queues do not repair yet")
 	t.Parallel()
 	c, _, at := filledCluster(t, engine.AsyncFlush)
 	first, second := c.leader(), c.followers()[0]

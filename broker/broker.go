@@ -127,6 +127,7 @@ type Broker struct {
 	denied    atomic.Int64 // requests that access control has refused
 	denials   run.Seldom   // limits how often a denied request is logged
 	damage    damage
+	records   recordLookup
 	history   history
 
 	roles     *roles
@@ -461,6 +462,9 @@ func (b *Broker) openStore(ctx context.Context) error {
 	o.FS = b.o.FS
 	o.Logger = b.log
 	o.Clock = b.clock
+	o.BootID = b.o.BootID
+	o.Rebooted = b.o.Rebooted
+	b.records.b = b
 	o.Events.Arrive = b.arrive
 	o.Events.Poison = func(err error) {
 		if b.poison.CompareAndSwap(nil, &err) {
@@ -821,6 +825,7 @@ func (b *Broker) shutdown(ctx context.Context) error {
 	if b.store != nil {
 		errs = append(errs, b.store.Close())
 	}
+	errs = append(errs, b.records.close())
 
 	err := errors.Join(errs...)
 	if served && err == nil {

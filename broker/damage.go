@@ -11,23 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rmq/engine"
-	"rmq/engine/format"
-	"rmq/message"
+	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
 
-// Waits before a damaged record is skipped.
-const (
-	// otherNodePatience applies if another node may have the record and be about to come back.
-	otherNodePatience = 10 * time.Second
-	// diskPatience applies to I/O errors. If the whole disk fails, consumers must not race through their queues.
-	diskPatience = time.Minute
-	// fetchTimeout bounds one request for the record to another node.
-	fetchTimeout = 2 * time.Second
-	// fetchPause is the time between two attempts to fetch the same record.
-	fetchPause = time.Second
-)
+// diskPatience is the wait before a record that gives an I/O error is skipped. If the whole disk fails, consumers must
+// not race through their queues.
+const diskPatience = time.Minute
 
 // damage tracks stored messages that cannot be delivered. Safe for concurrent use.
 type damage struct {
@@ -41,7 +32,6 @@ type damage struct {
 // unreadable is a record that cannot be read.
 type unreadable struct {
 	since  time.Time // when a reader first met it
-	asked  time.Time // when it was last requested from other nodes
 	passed bool      // it has been skipped and counted
 }
 
@@ -61,8 +51,8 @@ func (d *damage) at(pos int64, now time.Time) *unreadable {
 	return u
 }
 
-// read wraps the store's Read for readers that must not stop at a damaged record forever. It fetches the record from
-// another node that has it, or else skips it. It may wait for other nodes, unless q is InMemory.
+// read wraps the store's Read for readers that must not stop at a damaged record forever. The store has repaired
+// what it can, so read skips the record. While the store waits for a replica, read fails with [engine.ErrRepairing].
 func (b *Broker) read(r *engine.ReadResult, q *engine.ReadQuery) error {
 	err := b.store.Read(r, q)
 	if err == nil || !b.damagesRecord(err) {
@@ -90,13 +80,6 @@ func (b *Broker) read(r *engine.ReadResult, q *engine.ReadQuery) error {
 		return err
 	}
 
-	if b.fetchRecord(&one, entries[0]) {
-		err = readOne()
-		if err == nil || !b.damagesRecord(err) {
-			return err
-		}
-	}
-
 	if !b.passOver(&one, entries[0].Offset, err) {
 		return err
 	}
@@ -114,6 +97,9 @@ func (b *Broker) read(r *engine.ReadResult, q *engine.ReadQuery) error {
 
 // damagesRecord reports whether err is about a record of the log. Damage to a queue leaves the records sound.
 func (b *Broker) damagesRecord(err error) bool {
+	if errors.Is(err, engine.ErrRepairing) {
+		return false
+	}
 	if corrupt, ok := errors.AsType[*engine.CorruptionError](err); ok {
 		dir := path.Clean(b.store.Options().CommitLogDir)
 		return path.Clean(corrupt.Path) == dir || path.Dir(corrupt.Path) == dir
@@ -124,9 +110,6 @@ func (b *Broker) damagesRecord(err error) bool {
 // passOver decides whether a reader skips the record at pos, the first of q. It counts and logs each record once.
 func (b *Broker) passOver(q *engine.ReadQuery, pos int64, err error) bool {
 	patience := time.Duration(0)
-	if len(b.otherNodes()) > 0 || b.store.Status().Mode == replication.Raft {
-		patience = otherNodePatience
-	}
 	if errors.Is(err, unix.EIO) {
 		patience = diskPatience
 	}
@@ -164,12 +147,6 @@ func (b *Broker) undeliverable(topic string, queue int, offset int64, err error)
 		"topic", topic, "queue", queue, "offset", offset, "err", err)
 }
 
-// otherNodes returns the client addresses of the other nodes that have a copy of this log.
-func (b *Broker) otherNodes() []string {
-	st := b.store.Status()
-	return clientAddrs(&st)
-}
-
 // clientAddrs returns the client addresses of the leader and the peers in st.
 func clientAddrs(st *replication.Status) (addrs []string) {
 	if st.Role != replication.Leader && st.Client != "" {
@@ -183,72 +160,59 @@ func clientAddrs(st *replication.Status) (addrs []string) {
 	return addrs
 }
 
-// fetchRecord restores the first record of q from a master or slave that has it, and reports whether it succeeded.
-// The members of a group repair their logs by themselves.
-func (b *Broker) fetchRecord(q *engine.ReadQuery, e format.CQEntry) bool {
-	mender, ok := b.store.(interface {
-		Mend(pos int64, b []byte) error
-	})
-	if !ok || !b.serving.Load() {
-		return false
-	}
-	if b.store.Status().Mode == replication.Raft {
-		return false
-	}
+// recordLookup reads records by position from other brokers, for repairs from those that cannot send bytes of their log.
+type recordLookup struct {
+	b *Broker
 
-	// Consumers retry a damaged record in a loop. Contact the other nodes only once per fetchPause.
-	d := &b.damage
-	d.mu.Lock()
-	now := time.Now()
-	u := d.at(e.Offset, now)
-	tooSoon := now.Sub(u.asked) < fetchPause
-	if !tooSoon {
-		u.asked = now
-	}
-	d.mu.Unlock()
-	if tooSoon {
-		return false
-	}
-
-	for _, addr := range b.otherNodes() {
-		rec, err := b.recordOf(addr, q, e)
-		if err == nil {
-			err = mender.Mend(e.Offset, rec)
-		}
-		if err == nil {
-			b.log.Warn("a damaged message was replaced by the copy of another node: check the disk",
-				"topic", q.Topic, "queue", q.QueueID, "offset", q.Offset, "pos", e.Offset, "from", addr)
-			return true
-		}
-		b.log.Warn("a damaged message could not be fetched from another node",
-			"topic", q.Topic, "queue", q.QueueID, "offset", q.Offset, "from", addr, "err", err)
-	}
-	return false
+	mu     sync.Mutex
+	client *remoting.Client // nil before the first call
+	closed bool
 }
 
-// recordOf fetches the first record of q, whose queue entry is e, from the broker at addr, and verifies it.
-func (b *Broker) recordOf(addr string, q *engine.ReadQuery, e format.CQEntry) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
-	defer cancel()
-	req := protocol.NewRequest(protocol.RequestViewMessageByID)
-	req.AddInt("offset", e.Offset)
-	resp, err := b.registrar.client.Call(ctx, addr, req)
-	if err == nil {
-		err = resp.Err()
-	}
+// lookup is ha.Options.Lookup.
+func (l *recordLookup) lookup(ctx context.Context, addr string, pos int64) ([]byte, error) {
+	client, err := l.open()
 	if err != nil {
 		return nil, err
 	}
-
-	var rec message.Record
-	if err := message.ParseRecord(resp.Body, &rec); err != nil {
+	req := protocol.NewRequest(protocol.RequestViewMessageByID)
+	req.AddInt("offset", pos)
+	resp, err := client.Call(ctx, addr, req)
+	switch {
+	case err != nil:
 		return nil, err
+	case protocol.ResponseCode(resp.Code) == protocol.ResponseSystemError:
+		return nil, nil // the answer of every broker that has no record there
 	}
-	samePlace := len(resp.Body) == int(e.Size) && rec.PhysicalOffset == e.Offset
-	sameQueue := string(rec.Topic) == q.Topic && rec.QueueID == q.QueueID
-	sameMessage := sameQueue && rec.QueueOffset == q.Offset
-	if !samePlace || !sameMessage {
-		return nil, errors.New("it has another record there")
+	return resp.Body, resp.Err()
+}
+
+// open returns the client. It may be needed before the store is open, and so before the registrar has one.
+func (l *recordLookup) open() (_ *remoting.Client, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
+		return nil, engine.ErrClosed
 	}
-	return resp.Body, rec.CheckCRC()
+	if l.client == nil {
+		l.client, err = remoting.NewClient(context.Background(), remoting.ClientOptions{
+			Name:        "broker-repair",
+			Dialer:      l.b.dialer(),
+			TLS:         l.b.tls.client,
+			Credentials: l.b.conf().Node(),
+			Logger:      l.b.log,
+		})
+	}
+	return l.client, err
+}
+
+// close ends the connections.
+func (l *recordLookup) close() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.closed = true
+	if l.client == nil {
+		return nil
+	}
+	return l.client.Close()
 }

@@ -80,7 +80,7 @@ func TestDamagedMessageComesFromSlave(t *testing.T) {
 	b := startBroker(t, Options{Settings: s})
 	slave := startBroker(t, Options{Settings: settings(t, t.TempDir(), "brokerRole=SLAVE", "brokerId=1",
 		"haMasterAddress="+b.conf().address("127.0.0.1", b.conf().HAListenPort))})
-	connected := func() bool { return len(b.otherNodes()) == 1 && b.store.Status().Peers[0].InSync }
+	connected := func() bool { return len(b.store.Status().Peers) == 1 && b.store.Status().Peers[0].InSync }
 	require.Eventually(t, connected, eventually, time.Millisecond)
 	p := connect(t, b)
 	for _, body := range []string{"zero", "one", "two"} {

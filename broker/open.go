@@ -289,6 +289,7 @@ func (b *Broker) openPair(
 	po.Rebooted = b.o.Rebooted
 	po.Users = b.usersDigest
 	po.Ready = b.loaded // following may empty the log from which the tables are loaded
+	po.Lookup = b.records.lookup
 	po.Dial = b.tls.secureDial(b.o.Dial)
 	po.Secure = b.tls.acceptSlave
 	if b.o.Listen != nil {

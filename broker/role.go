@@ -273,7 +273,7 @@ func (b *Broker) mayLack() bool {
 	r := s.Recovery()
 	crashed := !r.New && !r.Clean
 	rebooted := r.Rebooted || b.o.Rebooted
-	return crashed && rebooted
+	return crashed && rebooted || r.Dropped != nil
 }
 
 // resign is called when this node stops leading. It drops the changes that are not written: their callers got an error.

@@ -1,17 +1,9 @@
 package ha
 
 import (
-	"bytes"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"hash/crc32"
-	"io/fs"
-	"path"
 	"slices"
-	"strconv"
-
-	"rmq/internal/vfs"
 )
 
 // Epoch is the stored record of one epoch: its number, and the master that led from Start on. Numbers only grow.
@@ -199,6 +191,10 @@ type record struct {
 	Hosts []knownHost `json:"hosts,omitempty"`
 	// Lease is set if this node has stopped in order and left the lead to one of them for [byeLease].
 	Lease bool `json:"lease,omitempty"`
+	// Peers are the nodes that have a copy of the log, the newest last. See fetch.go.
+	Peers []knownPeer `json:"peers,omitempty"`
+	// Seq counts the saves, so that the newer of the file and its copy is known. Earlier releases drop it.
+	Seq int64 `json:"seq,omitempty"`
 }
 
 // unannounced returns the replication addresses of replaced masters that have yet to receive the announcement.
@@ -217,69 +213,3 @@ const (
 	roleLeader   = "leader"
 	roleFollower = "follower"
 )
-
-var errRecord = errors.New("not an epoch file, or a damaged one")
-
-func recordPath(root string) string {
-	return path.Join(root, "rmq", recordName)
-}
-
-func appendRecord(dst []byte, r record) ([]byte, error) {
-	body, err := json.Marshal(r)
-	if err != nil {
-		return nil, err
-	}
-	dst = fmt.Appendf(dst, "%08x ", crc32.ChecksumIEEE(body))
-	dst = append(dst, body...)
-	return append(dst, '\n'), nil
-}
-
-func parseRecord(b []byte) (r record, err error) {
-	b = bytes.TrimSuffix(b, []byte("\n"))
-	if len(b) < 9 || b[8] != ' ' {
-		return r, errRecord
-	}
-	sum, err := strconv.ParseUint(string(b[:8]), 16, 32)
-	if err != nil || crc32.ChecksumIEEE(b[9:]) != uint32(sum) {
-		return r, errRecord
-	}
-
-	if err := json.Unmarshal(b[9:], &r); err != nil {
-		return r, fmt.Errorf("%w: %w", errRecord, err)
-	}
-	return r, r.Epochs.validate()
-}
-
-// loadRecord reads the epoch file; an empty record if there is none. A damaged one is an error: a node
-// that has forgotten its epochs could take another log for its own.
-func loadRecord(fsys vfs.FS, root string) (r record, err error) {
-	name := recordPath(root)
-	b, err := vfs.ReadFile(fsys, name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return r, nil
-	}
-	if err != nil {
-		return r, err
-	}
-
-	if r, err = parseRecord(b); err != nil {
-		return r, fmt.Errorf("%s: %w: put a good copy there; "+
-			"or, if this broker has no master and no slaves, go on without it, which loses no message: "+
-			"'mv %s %s.damaged'; or move the whole directory away and let the node be filled from its peer",
-			name, err, name, name)
-	}
-	return r, nil
-}
-
-// saveRecord replaces the epoch file, durably: at every moment the old or the new one is there whole.
-func saveRecord(fsys vfs.FS, root string, r record) error {
-	b, err := appendRecord(nil, r)
-	if err != nil {
-		return err
-	}
-	name := recordPath(root)
-	if err := vfs.ReplaceFile(fsys, name, b); err != nil {
-		return fmt.Errorf("save %s: %w", name, err)
-	}
-	return nil
-}

@@ -32,11 +32,14 @@ const (
 	FrameBye                           // M: closes in good order; End is all that there will be
 	FrameAnnounce                      // S: the sender leads, in a higher epoch; a [Hello]
 	FrameKey                           // both: a [sharedkey.Message], before the hello
+	FrameFetch                         // S: asks for the log's bytes from Pos to End, for a repair; a [Hello]
 	frameTypesEnd
 )
 
 func (t FrameType) String() string {
-	names := [...]string{"", "greeting", "hello", "welcome", "data", "ack", "meta", "refuse", "bye", "announce", "key"}
+	names := [...]string{
+		"", "greeting", "hello", "welcome", "data", "ack", "meta", "refuse", "bye", "announce", "key", "fetch",
+	}
 	if int(t) < len(names) && t > 0 {
 		return names[t]
 	}
@@ -54,7 +57,7 @@ const (
 // maxBody is the longest body of a type.
 func (t FrameType) maxBody() int {
 	switch t {
-	case FrameHello, FrameWelcome, FrameAnnounce:
+	case FrameHello, FrameWelcome, FrameAnnounce, FrameFetch:
 		return maxHelloBytes
 	case FrameData:
 		return MaxDataBytes
@@ -77,6 +80,9 @@ const (
 
 // FlagKeys of a greeting: the master has credentials, and proves itself on request.
 const FlagKeys = 1
+
+// FlagFetch of a greeting: the node answers a [FrameFetch].
+const FlagFetch = 2
 
 // Header begins every frame of our own stream; see docs/format/ha-stream.md for the picture.
 type Header struct {

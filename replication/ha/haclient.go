@@ -253,7 +253,7 @@ func (s *Service) obey(
 	switch {
 	// The master has lost messages that this slave still has, and wants them back.
 	case want.Ahead && w.Do == StepPull:
-		return s.giveBack(c, w.Pos)
+		return s.giveBack(ctx, c, w.Pos)
 	case want.Refuse != "":
 		return errors.New(want.refusal())
 	case want.Demote:
@@ -276,9 +276,15 @@ func (s *Service) obey(
 	s.mID = w.ID
 	s.mClient = w.Client
 	s.mClientSent = true
+	s.mStock = false
 	s.mOld = !w.Tables
 	s.why = ""
 
+	if !slices.ContainsFunc(rec.Peers, func(p knownPeer) bool { return p.ID == w.ID && p.Until == 0 }) {
+		rec.Peers = s.peersUntil(me.End)
+	}
+	rec.Peers = s.withPeer(rec.Peers, c, &w.Hello)
+	delete(s.left, w.ID)
 	rec.Leader = w.Listen
 	rec.Client = w.Client
 	rec.Formers = slices.DeleteFunc(w.Formers, func(addr string) bool {
@@ -346,10 +352,10 @@ func (s *Service) obey(
 }
 
 // giveBack sends what a master in the same epoch has lost.
-func (s *Service) giveBack(c *peerConn, pos int64) error {
+func (s *Service) giveBack(ctx context.Context, c *peerConn, pos int64) error {
 	for end := s.Written(); pos < end; {
 		n := int(min(MaxDataBytes, end-pos))
-		r, err := s.ReadRaw(pos, n, engine.UptoWritten)
+		r, err := s.readVerified(ctx, pos, n, engine.UptoWritten)
 		if err != nil {
 			return err
 		}
@@ -520,7 +526,7 @@ func (hc *HAClient) apply(ctx context.Context, h Header, body []byte) error {
 		return fmt.Errorf("bytes at %d, this log ends at %d: %w", h.Pos, s.Written(), errAgain)
 	}
 	if len(body) > 0 {
-		if err := s.WriteRaw(ctx, h.Pos, body); err != nil {
+		if err := s.writeVerified(ctx, hc.c, body); err != nil {
 			return err
 		}
 	}
@@ -651,16 +657,8 @@ func (s *Service) announceTo(ctx context.Context, addr string) error {
 	stop := context.AfterFunc(ctx, c.close)
 	defer stop()
 
-	if _, err := conn.Write(ownPreamble[:]); err != nil {
-		return err
-	}
-	// A master of Apache, or another program on this port, greets in another way.
-	greeting, _, err := c.read()
-	if err != nil || greeting.Type != FrameGreeting {
-		return errors.Join(err, ErrNotOurs)
-	}
-	if err := c.prove(greeting); err != nil {
-		if s.logged.Due(addr + err.Error()) {
+	if greeting, err := c.greet(); err != nil {
+		if greeting.Type == FrameGreeting && s.logged.Due(addr+err.Error()) {
 			s.o.Logger.Warn("the former master cannot be told that this node leads", "addr", addr, "err", err)
 		}
 		return err

@@ -9,7 +9,6 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/run"
-	"rmq/message"
 	"rmq/replication"
 )
 
@@ -94,12 +93,16 @@ func (s *Service) serve(ctx context.Context, c *peerConn, known func()) error {
 		return err
 	}
 	if first != ownPreamble {
+		if !s.awaitOpen(ctx) {
+			return nil
+		}
 		return s.serveStock(ctx, c, first, known)
 	}
 
 	greeting := c.header(FrameGreeting)
+	greeting.Flags = FlagFetch
 	if s.o.Keys != nil {
-		greeting.Flags = FlagKeys
+		greeting.Flags |= FlagKeys
 	}
 	if err := c.write(greeting, nil); err != nil {
 		return err
@@ -109,7 +112,7 @@ func (s *Service) serve(ctx context.Context, c *peerConn, known func()) error {
 	if err != nil {
 		return err
 	}
-	if h.Type != FrameHello && h.Type != FrameAnnounce {
+	if h.Type != FrameHello && h.Type != FrameAnnounce && h.Type != FrameFetch {
 		return fmt.Errorf("%v where a hello is expected", h.Type)
 	}
 	hello, err := parseHello(body)
@@ -118,6 +121,12 @@ func (s *Service) serve(ctx context.Context, c *peerConn, known func()) error {
 	}
 
 	peer := side{hello, h.Group}
+	if h.Type == FrameFetch && (c.keyed || s.isPeer(c, peer.ID)) {
+		return s.serveFetch(c, h, peer)
+	}
+	if !s.awaitOpen(ctx) {
+		return nil // it will dial again
+	}
 	stranger, err := s.isStranger(ctx, c, peer)
 	if err != nil {
 		return err
@@ -126,6 +135,10 @@ func (s *Service) serve(ctx context.Context, c *peerConn, known func()) error {
 		s.audit(c.conn.RemoteAddr(), peer.ID, strangerWhy, strangerFix)
 		c.refuse(strangerWhy + ": " + strangerFix)
 		return nil
+	}
+
+	if h.Type == FrameFetch {
+		return s.serveFetch(c, h, peer)
 	}
 
 	// From here on housekeeping checks by heartbeats whether the peer is alive.
@@ -146,7 +159,7 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 		}
 	}
 
-	own, err := s.hello()
+	own, err := s.hello(ctx)
 	if err != nil {
 		return err
 	}
@@ -207,7 +220,7 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 	// peer's log finds most of that.
 	if got.Refuse == "" && got.Do == StepStream && peer.CheckLen > 0 {
 		if from := peer.End - int64(peer.CheckLen); from >= me.Min {
-			sum, err := s.checksum(from, peer.End)
+			sum, err := s.checksum(ctx, from, peer.End)
 			if err != nil {
 				return err
 			}
@@ -288,7 +301,7 @@ func (s *Service) replicate(ctx context.Context, c *peerConn, peer side, pos int
 			r.old = !peer.Tables
 		})
 	}
-	if err := s.noteSlave(peer.ID, connect); err != nil {
+	if err := s.noteSlave(c, &peer.Hello, connect); err != nil {
 		return err
 	}
 	if old != nil {
@@ -300,6 +313,7 @@ func (s *Service) replicate(ctx context.Context, c *peerConn, peer side, pos int
 	c.serves(r, false)
 	defer s.logLostSlave(ctx, "id", peer.ID)
 	defer s.transfer.disconnected(r, c)
+	defer s.noteLeft(c, peer.ID)
 	s.o.Logger.Info("slave attached", "id", peer.ID, "from", pos, "behind", s.Written()-pos)
 
 	g := run.New(ctx, "ha/slave")
@@ -369,7 +383,7 @@ func (s *Service) send(ctx context.Context, c *peerConn, pos int64) error {
 		if next-pos < limit {
 			limit = next - pos
 		}
-		r, err := s.ReadRaw(pos, int(limit), engine.UptoWritten)
+		r, err := s.readVerified(ctx, pos, int(limit), engine.UptoWritten)
 		if err != nil {
 			return err
 		}
@@ -500,6 +514,10 @@ func (s *Service) reconcile(
 		return nil
 	}
 	s.o.Logger.Info("the slaves have reported: this log has every message that they have", "end", s.Written())
+	if d := s.Recovery().Dropped; d != nil && s.Written() < d.To {
+		s.o.Logger.Error("no slave has the damaged end of the log: the messages in this range are lost",
+			"from", s.Written(), "to", d.To)
+	}
 	return s.leadLocked(false)
 }
 
@@ -535,15 +553,14 @@ func (s *Service) pull(ctx context.Context, c *peerConn, peer side, pos int64) e
 		if !ours || h.Pos != s.Written() || h.Pos+int64(h.Len) > peer.End {
 			return fmt.Errorf("%v of group %016x at %d; the log ends at %d", h.Type, h.Group, h.Pos, s.Written())
 		}
-		if err := s.WriteRaw(ctx, h.Pos, body); err != nil {
+		if err := s.writeVerified(ctx, c, body); err != nil {
 			return err
 		}
 	}
 
-	// Nothing that came counts before all of it is checked: a damaged copy must not replace the lost bytes.
-	end, err := s.boundary(began, true)
+	end, err := s.WholeEnd(ctx)
 	if err != nil {
-		return errors.Join(err, s.TruncateTo(began))
+		return err
 	}
 	if end < s.Written() {
 		if err := s.Retract(ctx, end); err != nil {
@@ -553,58 +570,4 @@ func (s *Service) pull(ctx context.Context, c *peerConn, peer side, pos int64) e
 	s.o.Logger.Info("messages that this log had lost were fetched from a slave",
 		"from", peer.ID, "pos", began, "bytes", end-began)
 	return s.Flush(ctx)
-}
-
-// boundary walks the records from pos, where one begins, and returns the end of the last whole record of the log.
-// With check set it verifies checksums and positions.
-func (s *Service) boundary(pos int64, check bool) (int64, error) {
-	framing := s.o.Engine.Framing
-	seg := s.o.Engine.SegmentBytes
-	end := s.Written()
-	var buf []byte
-	var rec message.Record
-	at := pos // of buf
-	for pos < end {
-		segmentEnd := pos - pos%seg + seg
-		limit := min(end, segmentEnd)
-		n, kind, err := framing.Next(buf[pos-at:], pos, &rec)
-		switch {
-		// The record goes on beyond buf: drop what was checked, and read more of this segment.
-		case errors.Is(err, message.ErrShort) && at+int64(len(buf)) < limit:
-			if pos > at {
-				buf = append(buf[:0], buf[pos-at:]...)
-				at = pos
-			}
-			from := at + int64(len(buf))
-			size := int(min(MaxDataBytes, limit-from))
-			r, err := s.ReadRaw(from, size, engine.UptoWritten)
-			if err != nil {
-				return pos, err
-			}
-			buf = append(buf, r.Bytes...)
-			r.Release()
-			continue
-		case errors.Is(err, message.ErrShort):
-			return pos, nil
-		case err != nil:
-			return pos, fmt.Errorf("at %d: %w", pos, err)
-		case kind == engine.FrameBlank:
-			if limit < segmentEnd {
-				return pos, nil // the log ends inside the blank record
-			}
-			pos = limit
-			buf = buf[:0]
-			at = pos
-			continue
-		}
-
-		if check && kind == engine.FrameRecord {
-			frame := buf[pos-at : pos-at+int64(n)]
-			if err := framing.Check(frame, pos, &rec); err != nil {
-				return pos, fmt.Errorf("record at %d: %w", pos, err)
-			}
-		}
-		pos += int64(n)
-	}
-	return pos, nil
 }

@@ -228,9 +228,9 @@ func sameLog(t testing.TB, a, b *node) {
 	t.Helper()
 	from, to := max(a.s.Min(), b.s.Min()), min(a.s.Written(), b.s.Written())
 	require.LessOrEqual(t, from, to)
-	x, err := a.s.checksum(from, to)
+	x, err := a.s.checksum(context.Background(), from, to)
 	require.NoError(t, err)
-	y, err := b.s.checksum(from, to)
+	y, err := b.s.checksum(context.Background(), from, to)
 	require.NoError(t, err)
 	require.Equal(t, x, y, "bytes from %d to %d", from, to)
 }

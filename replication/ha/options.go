@@ -67,6 +67,9 @@ type Options struct {
 	RateLimit  int64    `prop:"maxHaTransferByteInSecond"` // to all slaves together; 0: none
 	HoldBytes  int64    // 0: 16 GiB; retention waits for a connected slave that lags by so much at most
 
+	// Lookup returns the record at pos of the broker that clients reach at addr, or nothing if it has no sound one there.
+	// It serves repairs from Apache's broker and from earlier releases. nil: those count as unreachable.
+	Lookup func(ctx context.Context, addr string, pos int64) ([]byte, error)
 	// Rebooted makes an unclean start count as one after a power cut, regardless of the boot id. For tests.
 	Rebooted bool
 

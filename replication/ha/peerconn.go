@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"rmq/engine"
 )
 
 // peerConn is a connection to another node, of either kind. Any goroutine may write frames; one
@@ -43,9 +45,10 @@ type peerConn struct {
 	times     sentRing
 
 	// Only the reading goroutine uses these.
-	in    [HeaderBytes]byte
-	body  []byte
-	limit int // longest body that is taken
+	in       [HeaderBytes]byte
+	body     []byte
+	limit    int              // longest body that is taken
+	verifier *engine.Verifier // of the log bytes that come; nil before the first
 }
 
 func newPeerConn(s *Service, conn net.Conn) *peerConn {
@@ -113,6 +116,12 @@ func (c *peerConn) writeRaw(head, body []byte) error {
 
 // writeJSON sends a frame whose body is v.
 func (c *peerConn) writeJSON(t FrameType, v any) error {
+	return c.writeJSONWith(c.header(t), v)
+}
+
+// writeJSONWith is writeJSON with the caller's header.
+func (c *peerConn) writeJSONWith(h Header, v any) error {
+	t := h.Type
 	body, err := json.Marshal(v)
 	if err != nil {
 		return err
@@ -120,7 +129,7 @@ func (c *peerConn) writeJSON(t FrameType, v any) error {
 	if len(body) > t.maxBody() {
 		return fmt.Errorf("%v of %d bytes: %w", t, len(body), ErrTooLong)
 	}
-	return c.write(c.header(t), body)
+	return c.write(h, body)
 }
 
 // header returns a header of type t with this node's group, epoch and end of log.
@@ -128,12 +137,15 @@ func (c *peerConn) header(t FrameType) Header {
 	c.s.mu.Lock()
 	group := c.s.rec.Group
 	c.s.mu.Unlock()
-	return Header{
+	h := Header{
 		Type:  t,
 		Group: group,
 		Epoch: c.s.epochs.Load().Last(),
-		End:   c.s.Written(),
 	}
+	if c.s.isOpen() {
+		h.End = c.s.Written()
+	}
+	return h
 }
 
 // refuse ends the connection with a reason for the peer.

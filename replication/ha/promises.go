@@ -19,10 +19,11 @@ func (s *Service) counts() bool {
 	return s.o.Engine.Flush == engine.AsyncFlush && s.mode == replication.Sync
 }
 
-// noteSlave saves that id follows, and calls connect. This node waits for id at its next start. If acks rely on page
-// caches, id must also report before this node leads again after a power cut. Acks of id count once it is connected, so
+// noteSlave saves that the slave of h follows, and calls connect. This node waits for it at its next start. If acks
+// rely on page caches, it must also report before this node leads again after a power cut. Its acks count at once, so
 // [Service.forgetReplicas] must not come in between.
-func (s *Service) noteSlave(id string, connect func()) error {
+func (s *Service) noteSlave(c *peerConn, h *Hello, connect func()) error {
+	id := h.ID
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -41,7 +42,12 @@ func (s *Service) noteSlave(id string, connect func()) error {
 		}
 	}
 
+	rec.Peers = s.withPeer(rec.Peers, c, h)
+	delete(s.left, id)
+	s.streams[id] = c
+
 	changed := !slices.Equal(rec.Slaves, s.rec.Slaves) ||
+		!slices.Equal(rec.Peers, s.rec.Peers) ||
 		!slices.Equal(rec.Replicas, s.rec.Replicas) ||
 		rec.Copies != s.rec.Copies
 	if changed {
@@ -51,6 +57,16 @@ func (s *Service) noteSlave(id string, connect func()) error {
 	}
 	connect()
 	return nil
+}
+
+// noteLeft records how much of the log a slave can have, whose stream c has ended.
+func (s *Service) noteLeft(c *peerConn, id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.streams[id] == c {
+		delete(s.streams, id)
+		s.left[id] = max(c.sent.Load(), 1)
+	}
 }
 
 // forgetReplicas drops the replicas that are no longer needed: all that they had is on our disk as well.
@@ -76,6 +92,8 @@ func (s *Service) forgetReplicas() error {
 // noteLoss saves that a power cut may have taken messages from this log which its slaves have acknowledged. If this
 // node led before they report, they would cut those messages. The store forgets the power cut as soon as it is open.
 func (s *Service) noteLoss(rep engine.RecoveryReport) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	rebooted := rep.Rebooted || s.o.Rebooted
 	intact := !rep.New && (rep.Closed || !rebooted)
 	if len(s.rec.Replicas) == 0 || s.rec.Lost || intact {
@@ -84,7 +102,7 @@ func (s *Service) noteLoss(rep engine.RecoveryReport) error {
 
 	rec := s.rec
 	rec.Lost = true
-	return s.saveLocked(rec) // no other goroutine runs yet
+	return s.saveLocked(rec)
 }
 
 // noteFailedDisk does the same after a failed sync. Unsynced bytes may be gone, and the next process cannot detect

@@ -2,9 +2,11 @@ package ha
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"rmq/engine"
 	"rmq/replication"
 )
 
@@ -82,6 +84,14 @@ func (s *Service) Promote(ctx context.Context, acceptLoss bool) (replication.Pro
 		return replication.PromoteReport{}, err
 	}
 
+	// A stream can end inside a record, which nobody was told is stored. Nothing else is ever truncated here.
+	end, endErr := s.WholeEnd(ctx)
+	if errors.Is(endErr, engine.ErrRepairing) && acceptLoss && s.Role() != replication.Leader {
+		if endErr = s.AcceptLoss(ctx); endErr == nil {
+			end, endErr = s.WholeEnd(ctx)
+		}
+	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.Role() == replication.Leader {
@@ -90,14 +100,17 @@ func (s *Service) Promote(ctx context.Context, acceptLoss bool) (replication.Pro
 
 	// MayLose is 0 where nothing can be lost, and negative where that is not known.
 	r := s.report()
+	if errors.Is(endErr, engine.ErrRepairing) {
+		r.MayLose = -1
+		return r, fmt.Errorf("this node's log is damaged at %d, and the master that may have a sound copy does not answer: "+
+			"start the master, accept the loss, or promote another: %w", end, endErr)
+	}
 	if r.MayLose != 0 && !acceptLoss {
 		return r, &LossError{r, s.lastSeen.bye}
 	}
 
-	// A stream can end inside a record.
-	end, err := s.boundary(s.Dispatched(), false)
-	if err != nil {
-		return r, err
+	if endErr != nil {
+		return r, endErr
 	}
 	if end < s.Written() {
 		if err := s.Retract(ctx, end); err != nil {

@@ -82,7 +82,7 @@ func TestStrangersGetNothing(t *testing.T) {
 	mu.Lock()
 	heard := append([]byte(nil), sent...)
 	mu.Unlock()
-	hello, err := s.s.hello()
+	hello, err := s.s.hello(context.Background())
 	require.NoError(t, err)
 	body, err := json.Marshal(hello)
 	require.NoError(t, err)

@@ -51,14 +51,17 @@ type Service struct {
 	mu          sync.Mutex // guards what follows; also held while the epoch file is saved
 	rec         record
 	mode        replication.Mode
-	master      string          // where to follow
-	mClient     string          // where clients reach the master
-	mClientSent bool            // mClient came from the master itself
-	mOld        bool            // it keeps the tables of the broker outside the log
-	mID         string          // the id of the master
-	why         string          // why this node takes no appends, for users; "" if there is no special reason
-	reported    map[string]bool // the slaves that have connected during the start-up wait
-	compared    map[string]bool // after a power cut: the slaves whose whole log this node has
+	master      string               // where to follow
+	mClient     string               // where clients reach the master
+	mClientSent bool                 // mClient came from the master itself
+	mOld        bool                 // it keeps the tables of the broker outside the log
+	mStock      bool                 // it is Apache's
+	streams     map[string]*peerConn // the newest connection of each slave
+	left        map[string]int64     // by id: the end of what was sent to a slave whose stream has ended
+	mID         string               // the id of the master
+	why         string               // why this node takes no appends, for users; "" if there is no special reason
+	reported    map[string]bool      // the slaves that have connected during the start-up wait
+	compared    map[string]bool      // after a power cut: the slaves whose whole log this node has
 	conns       map[*peerConn]struct{}
 	started     chan struct{} // closed when the start-up wait ends; nil if this node has none
 	lastSeen    lastSeen
@@ -67,10 +70,11 @@ type Service struct {
 	docs   docs
 	logged run.Seldom // refusals that were logged
 
-	kick chan struct{} // for events
-	turn chan struct{} // for the client: there is another master to follow
-	once sync.Once     // for Close
-	err  error         // the result of Close
+	opened chan struct{} // closed when Store is set and the node has its role
+	kick   chan struct{} // for events
+	turn   chan struct{} // for the client: there is another master to follow
+	once   sync.Once     // for Close
+	err    error         // the result of Close
 }
 
 // lastSeen is the state of the master's log, from the last frame that a slave has received.
@@ -108,6 +112,9 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 		master:      o.Master,
 		mClient:     o.MasterClient,
 		conns:       map[*peerConn]struct{}{},
+		streams:     map[string]*peerConn{},
+		left:        map[string]int64{},
+		opened:      make(chan struct{}),
 		kick:        make(chan struct{}, 1),
 		turn:        make(chan struct{}, 1),
 		pace:        pace{perSecond: o.RateLimit},
@@ -129,6 +136,7 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 		rec.Slaves = rec.Replicas // older versions kept only these
 	}
 	s.rec = rec
+	s.epochs.Store(&rec.Epochs)
 
 	// The epoch file outranks the configuration: a promoted slave leads, and its former master follows.
 	stillSlave := o.Slave && rec.Role != roleLeader
@@ -146,19 +154,18 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 		}
 	}
 
+	s.group = run.New(context.Background(), "ha")
 	if err := s.openStore(ctx, follower); err != nil {
-		return nil, err
+		return nil, errors.Join(err, s.stopListening())
 	}
-	if s.listener, err = s.listen(ctx); err != nil {
-		return nil, errors.Join(err, s.Store.Close())
-	}
-	s.o.Advertise = cmp.Or(s.o.Advertise, s.listener.Addr().String())
 	if err := s.begin(follower); err != nil {
-		return nil, errors.Join(err, s.listener.Close(), s.Store.Close())
+		return nil, errors.Join(err, s.stopListening(), s.Store.Close())
+	}
+	close(s.opened)
+	if _, err := s.CheckFiles(); err != nil {
+		s.o.Logger.Error("epoch file cannot be saved", "err", err)
 	}
 
-	s.group = run.New(context.Background(), "ha")
-	s.group.Go("accept", s.accept)
 	s.group.Go("housekeeping", s.housekeeping)
 	s.group.Go("events", s.reportRoles)
 	s.group.Go("client", s.follow)
@@ -171,6 +178,7 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 
 // openStore opens the store for the role of this node.
 func (s *Service) openStore(ctx context.Context, follower bool) error {
+	var listenErr error
 	e := s.o.Engine
 	e.SyncAside = true
 	// Readers may not see the end of the log yet if another node can have replaced it.
@@ -178,15 +186,39 @@ func (s *Service) openStore(ctx context.Context, follower bool) error {
 	// Also in an asynchronous pair: this node may follow a master in dual write later, and lead in its place.
 	e.AckMarks = []*watermark.Mark{&s.transfer.log.mark}
 	e.Verdict = s.transfer.verdict
-	e.Recovering = s.noteLoss
+	e.Rebooted = e.Rebooted || s.o.Rebooted
+	e.Replicas = s.replicas
+	e.Dropping = s.noteDropped
+	// The port opens once the directory is locked, and before the recovery: a peer may need bytes for its own.
+	e.Recovering = func(rep engine.RecoveryReport) (err error) {
+		if err := s.noteLoss(rep); err != nil {
+			return err
+		}
+		if s.listener, err = s.listen(ctx); err != nil {
+			listenErr = err
+			return err
+		}
+		s.o.Advertise = cmp.Or(s.o.Advertise, s.listener.Addr().String())
+		s.group.Go("accept", s.accept)
+		return nil
+	}
 	e.Cluster = s.o.Engine.Cluster
 	store, err := engine.Open(ctx, e)
 	if err != nil {
-		return err
+		return cmp.Or(listenErr, err) // the port has nothing to do with the directory that err names
 	}
 	s.Store = store
 	s.transfer.store = store
 	return nil
+}
+
+// stopListening ends what a failed Open has started.
+func (s *Service) stopListening() (err error) {
+	if s.listener != nil {
+		err = s.listener.Close()
+	}
+	s.group.Cancel()
+	return errors.Join(err, s.group.Wait())
 }
 
 func (s *Service) listen(ctx context.Context) (net.Listener, error) {
@@ -249,7 +281,7 @@ func (s *Service) begin(follower bool) error {
 		s.started = make(chan struct{})
 	}
 	if s.rec.Lost {
-		s.why = fmt.Sprintf("the machine went down, or its disk failed, under asynchronous flush, "+
+		s.why = fmt.Sprintf("the machine went down under asynchronous flush, or its disk failed, "+
 			"so slaves may hold acked messages that this log has lost: waiting to hear of %d of %v; "+
 			"or promote this node and accept the loss",
 			s.rec.mustHear(s.o.InSyncReplicas), s.rec.Replicas)
@@ -271,6 +303,7 @@ func (s *Service) leadLocked(promoted bool) error {
 		rec.Group = newGroup()
 	}
 	end := s.Appended()
+	rec.Peers = s.peersUntil(end)
 	rec.Lease = false
 	rec.Lost = false
 	rec.Mode = s.mode.String()
@@ -309,6 +342,7 @@ func (s *Service) leadLocked(promoted bool) error {
 
 // saveLocked writes rec to disk and makes it the current record. Called with mu held.
 func (s *Service) saveLocked(rec record) error {
+	rec.Seq = s.rec.Seq + 1
 	if err := saveRecord(s.o.Engine.FS, s.o.Engine.Dir, rec); err != nil {
 		return err
 	}
@@ -621,20 +655,15 @@ func (s *Service) housekeeping(ctx context.Context) error {
 
 // hello describes this node for a handshake. The checksum over the last bytes of the log lets the other side find out
 // whether both logs are really the same there.
-func (s *Service) hello() (Hello, error) {
+func (s *Service) hello(ctx context.Context) (Hello, error) {
+	h := s.identity()
 	s.mu.Lock()
-	h := Hello{
-		ID:           s.o.ID,
-		Incarnation:  s.incarnation,
-		Cluster:      s.o.Cluster,
-		SegmentBytes: s.o.Engine.SegmentBytes,
-		Epochs:       s.rec.Epochs,
-		Client:       s.o.Client,
-		Listen:       s.o.Advertise,
-		Leader:       s.master,
-		LeaderClient: s.mClient,
-		Tables:       true,
-	}
+	h.Epochs = s.rec.Epochs // with the role that belongs to them
+	h.Client = s.o.Client
+	h.Listen = s.o.Advertise
+	h.Leader = s.master
+	h.LeaderClient = s.mClient
+	h.Tables = true
 	if s.Role() != replication.Follower {
 		h.Leader = s.o.Advertise
 		h.LeaderClient = s.o.Client
@@ -647,16 +676,21 @@ func (s *Service) hello() (Hello, error) {
 	h.Min = min(h.Min, h.End)
 	h.Epochs = h.Epochs.prune(h.Min)
 	h.CheckLen = int(min(checkBytes, h.End-h.Min))
-	sum, err := s.checksum(h.End-int64(h.CheckLen), h.End)
+	sum, err := s.checksum(ctx, h.End-int64(h.CheckLen), h.End)
 	h.CheckCRC = sum
+	// Corruption must not keep this node from learning who leads, or from the master that has the repair.
+	if errors.Is(err, engine.ErrRepairing) {
+		h.CheckLen = 0
+		return h, nil
+	}
 	return h, err
 }
 
 // checksum is the CRC-32C of [from, to) of the log.
-func (s *Service) checksum(from, to int64) (sum uint32, err error) {
+func (s *Service) checksum(ctx context.Context, from, to int64) (sum uint32, err error) {
 	for from < to {
 		n := int(min(to-from, MaxDataBytes))
-		r, err := s.ReadRaw(from, n, engine.UptoWritten)
+		r, err := s.ReadVerified(ctx, from, n, engine.UptoWritten)
 		if err != nil {
 			return 0, err
 		}

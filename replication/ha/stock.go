@@ -133,7 +133,7 @@ func (s *Service) sendStock(ctx context.Context, c *peerConn, pos int64) error {
 			}
 		}
 
-		r, err := s.ReadRaw(pos, s.o.StockBatch, engine.UptoFlushed)
+		r, err := s.readVerified(ctx, pos, s.o.StockBatch, engine.UptoFlushed)
 		if err != nil {
 			return err
 		}
@@ -185,6 +185,7 @@ func (s *Service) followStock(ctx context.Context, c *peerConn) error {
 	s.mu.Lock()
 	s.mClientSent = false
 	s.mOld = true
+	s.mStock = true
 	s.mu.Unlock()
 
 	var mu sync.Mutex // both goroutines report
@@ -236,7 +237,7 @@ func (s *Service) followStock(ctx context.Context, c *peerConn) error {
 		if err != nil {
 			return err
 		}
-		if err := s.applyStock(ctx, pos, body); err != nil {
+		if err := s.applyStock(ctx, c, pos, body); err != nil {
 			return err
 		}
 		if n > 0 {
@@ -248,7 +249,7 @@ func (s *Service) followStock(ctx context.Context, c *peerConn) error {
 }
 
 // applyStock writes log bytes of an Apache master; readers see what has come.
-func (s *Service) applyStock(ctx context.Context, pos int64, body []byte) error {
+func (s *Service) applyStock(ctx context.Context, c *peerConn, pos int64, body []byte) error {
 	s.applying.Lock()
 	defer s.applying.Unlock()
 	if s.Role() != replication.Follower {
@@ -277,7 +278,7 @@ func (s *Service) applyStock(ctx context.Context, pos int64, body []byte) error 
 	if len(body) == 0 {
 		return nil
 	}
-	if err := s.WriteRaw(ctx, pos, body); err != nil {
+	if err := s.writeVerified(ctx, c, body); err != nil {
 		return err
 	}
 	s.SetConfirm(s.Written())

@@ -44,7 +44,7 @@ func (s *Service) introduce(ctx context.Context) (Hello, error) {
 	if err != nil {
 		return Hello{}, err
 	}
-	h, err := s.hello()
+	h, err := s.hello(ctx)
 	h.Users = digest
 	return h, err
 }

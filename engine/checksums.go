@@ -14,14 +14,14 @@ import (
 type coverage struct {
 	// bare is the end of the newest such record that was dispatched. A later record that seems to have none has lost it.
 	bare atomic.Int64
-	// wanted has, by position, the checksum that the scrubber has recorded for such a record and no longer finds.
+	// wanted has, by position, a verdict on such a record that other evidence shows to be corrupt.
 	wanted    sync.Map
 	hasWanted atomic.Bool
 }
 
 var (
 	errChecksumGone = errors.New("record has lost its checksum")
-	errChanged      = errors.New("record has changed since it was scrubbed")
+	errChanged      = errors.New("record has changed since it was written")
 )
 
 // checkRecord verifies rec, which was parsed from b, the bytes at pos.
@@ -35,16 +35,26 @@ func (l *CommitLog) checkRecord(b []byte, pos int64, rec *message.Record) error 
 		return errChecksumGone
 	}
 	if c.hasWanted.Load() && !rec.IsFiller() {
-		if sum, ok := c.wanted.Load(pos); ok && sum != any(recordSum(b)) {
+		if v, ok := c.wanted.Load(pos); ok && !v.(verdict).passes(recordSum(b)) {
 			return errChanged
 		}
 	}
 	return nil
 }
 
-// want makes a record without a checksum at pos count as corrupt, unless its recordSum is sum. With nil none passes.
-func (c *coverage) want(pos int64, sum any) {
-	c.wanted.Store(pos, sum)
+// verdict is what is known about the recordSum of a record: that it is sum, or that it is not.
+type verdict struct {
+	sum uint32
+	is  bool
+}
+
+func (v verdict) passes(sum uint32) bool {
+	return v.is == (sum == v.sum)
+}
+
+// want makes a record without a checksum at pos count as corrupt unless it passes v.
+func (c *coverage) want(pos int64, v verdict) {
+	c.wanted.Store(pos, v)
 	c.hasWanted.Store(true)
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path"
 	"slices"
@@ -99,6 +100,9 @@ func (s *Store) keepIfRoom(tails []segmentTail) error {
 
 // zeroTails overwrites the tails with zeros and reports what was cut.
 func (s *Store) zeroTails(end int64, tails []segmentTail, reason error) error {
+	if err := s.sums.forget(end, math.MaxInt64); err != nil {
+		return err
+	}
 	for _, t := range tails {
 		if t.kept != "" {
 			s.report.Broken = append(s.report.Broken, t.kept)

@@ -258,6 +258,7 @@ func (h *healer) heal(ctx context.Context, from, to int64, giveUp bool) error {
 		switch {
 		case cause == nil:
 			h.walked = 0 // the next corruption may be anywhere
+			s.retireLost()
 			return nil
 		case file.err != nil:
 			return file.err

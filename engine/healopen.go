@@ -26,14 +26,17 @@ func (ld *loaded) promised() int64 {
 // there, so that the scan can go on. Otherwise the log ends at pos, and report.Dropped tells whether that may cost
 // acknowledged messages.
 //
-//	                    sound frames follow            none follows
-//	torn write          the end (after a power cut)    the end
-//	corruption          repair, else fill              repair, else the end, dropped
+//	                        sound frames follow    none follows
+//	may be a torn write     repair, else drop      truncate
+//	corruption              repair, else fill      repair, else drop
 func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause error, again bool) (bool, error) {
 	if again {
 		return false, fmt.Errorf("%s: the repaired bytes at %d read back wrong: %w", s.segmentPath(pos), pos, cause)
 	}
 	promised := ld.promised()
+	if ld.state != nil && ld.state.Closed && pos == promised {
+		return false, nil // the log ended here, whatever follows
+	}
 	file := s.fileCopy()
 	last, err := s.lastWritten(file, pos, promised)
 	if err != nil || last == pos && pos >= promised {
@@ -46,9 +49,10 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 		return false, nil
 	}
 	torn := pos >= promised && file.unreadable(pos, next) == nil && s.looksTorn(file, pos, next, follows)
-	// Under sync flush a hole after a power cut is a write that was never acknowledged, or a page that the disk has lost
-	// since. The owner cannot rule out the second.
-	if torn && (!follows || s.o.Flush == AsyncFlush) {
+	// A hole is expected only after a power cut under async flush. Otherwise it is a write that was never acknowledged,
+	// or a page that the disk has lost since, and nothing rules out the second.
+	expected := s.o.Flush == AsyncFlush && s.report.Rebooted
+	if torn && (!follows || expected) {
 		return false, file.err
 	}
 	alone := len(s.o.Replicas()) == 0
@@ -124,17 +128,19 @@ func trimZeros(b []byte) []byte {
 }
 
 // looksTorn reports whether an interrupted write can have left the bytes in [pos, to). A process writes front to back,
-// so a kill leaves the beginning of one frame. A power cut leaves zeros up to the end of any sector.
+// so a kill leaves the beginning of one frame. A power cut leaves zeros up to the end of any sector, and a disk
+// can lose its power without a reboot of the machine.
 func (s *Store) looksTorn(file *logCopy, pos, to int64, follows bool) bool {
 	if !follows {
 		if _, err := file.frameAt(pos, to); errors.Is(err, message.ErrShort) {
 			return true
 		}
 	}
-	if !s.report.Rebooted && !s.report.Adopted {
-		return false
+	// Sound headers have runs of zeros, too. Without a reboot it takes a longer one to give up the frames that follow.
+	enough := int64(64)
+	if s.report.Rebooted || s.report.Adopted {
+		enough = 8
 	}
-	const enough = 8 // zeros; fewer end many a sound sector
 	for end := pos - pos%sectorBytes + sectorBytes; end < to+sectorBytes; end += sectorBytes {
 		from := max(pos, end-enough)
 		b := file.bytes(from, int(end-from), end)
@@ -249,4 +255,11 @@ func (s *Store) restoreManifest(failed error) (*manifest, error) {
 		return nil, err
 	}
 	return openManifest(o)
+}
+
+// condemn makes the present bytes of the record at pos count as corrupt, although they pass its checks.
+func (s *Store) condemn(pos int64) {
+	if f, err := s.fileCopy().frameAt(pos, s.files.Next()); err == nil {
+		s.log.coverage.want(pos, verdict{sum: recordSum(f.b)})
+	}
 }

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -18,7 +19,11 @@ type logCopy struct {
 
 	start int64 // position of buf[0]
 	buf   []byte
-	ahead int // bytes of the next read; it grows while reads follow each other
+	ahead int // bytes that a read takes at least; it grows with each
+	most  int // the limit of ahead; 0: MaxReplicaRead
+
+	rec       message.Record // being verified
+	bytesRead int
 
 	badPage error // the first I/O error that was replaced by zeros
 }
@@ -35,13 +40,14 @@ func (c *logCopy) bytes(pos int64, n int, limit int64) []byte {
 		return nil
 	}
 	if end := c.start + int64(len(c.buf)); pos < c.start || pos+want > end {
-		c.ahead = min(max(2*c.ahead, 2*pageBytes), MaxReplicaRead)
+		c.ahead = min(max(2*c.ahead, 2*pageBytes), cmp.Or(c.most, MaxReplicaRead))
 		size := min(max(want, int64(c.ahead)), limit-pos)
 		if int64(cap(c.buf)) < size {
 			c.buf = make([]byte, size)
 		}
 		c.start = pos
 		c.buf = c.buf[:size]
+		c.bytesRead += len(c.buf)
 		if c.err = c.read(pos, c.buf); c.err != nil {
 			c.forget()
 			return nil
@@ -85,7 +91,7 @@ func (c *logCopy) frameAt(pos, limit int64) (soundFrame, error) {
 		if c.err != nil {
 			return soundFrame{}, c.err
 		}
-		f, n, err := c.l.parseSound(b, pos)
+		f, n, err := c.l.parseSound(b, pos, &c.rec)
 		switch {
 		case !errors.Is(err, message.ErrShort):
 			return f, err
@@ -104,8 +110,8 @@ var (
 )
 
 // parseSound verifies the frame at the start of b: a whole unit, if the framing has units. With [message.ErrShort] it
-// needs n bytes.
-func (l *CommitLog) parseSound(b []byte, pos int64) (f soundFrame, n int, err error) {
+// needs n bytes. It overwrites rec.
+func (l *CommitLog) parseSound(b []byte, pos int64, rec *message.Record) (f soundFrame, n int, err error) {
 	if l.units != nil {
 		n, err = l.units.Unit(b, pos)
 		switch {
@@ -118,8 +124,7 @@ func (l *CommitLog) parseSound(b []byte, pos int64) (f soundFrame, n int, err er
 		}
 	}
 
-	var rec message.Record
-	n, kind, err := l.o.Framing.Next(b, pos, &rec)
+	n, kind, err := l.o.Framing.Next(b, pos, rec)
 	switch {
 	case err != nil:
 		return f, n, err
@@ -132,7 +137,7 @@ func (l *CommitLog) parseSound(b []byte, pos int64) (f soundFrame, n int, err er
 	case n > len(b):
 		return f, n, message.ErrShort
 	case kind == FrameRecord:
-		err = l.checkRecord(b[:n], pos, &rec)
+		err = l.checkRecord(b[:n], pos, rec)
 	}
 	return soundFrame{b: b[:n], end: pos + int64(n)}, n, err
 }

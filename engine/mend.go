@@ -49,10 +49,7 @@ func (s *Store) Mend(pos int64, b []byte) error {
 		return err
 	}
 
-	if err := m.WritevAt([][]byte{b}, pos); err != nil {
-		return err
-	}
-	if err := s.syncRepaired(m, pos); err != nil {
+	if err := s.overwriteLocked(m, pos, b); err != nil {
 		return err
 	}
 	s.o.Logger.Warn("log mended from another copy",
@@ -74,7 +71,20 @@ func (s *Store) overwrite(pos int64, b []byte, cuts int64) error {
 		return ErrOffsetTooSmall
 	}
 	defer m.Release()
+	return s.overwriteLocked(m, pos, b)
+}
 
+var errTruncated = errors.New("the log was truncated meanwhile")
+
+// overwriteLocked writes b at pos of m and syncs it. The caller holds syncing.
+func (s *Store) overwriteLocked(m *mappedfile.MappedFile, pos int64, b []byte) error {
+	l := s.log
+	// Counted before and after, so that the scrubber records no sum of a state in between.
+	s.overwrites.Add(1)
+	defer s.overwrites.Add(1)
+	if err := s.sums.forget(pos, pos+int64(len(b))); err != nil {
+		return err
+	}
 	info, statErr := m.File().Stat()
 	if err := m.Rewrite(b, pos); err != nil {
 		return err
@@ -83,14 +93,7 @@ func (s *Store) overwrite(pos int64, b []byte, cuts int64) error {
 	if statErr == nil && m.End() <= l.written.Load() {
 		_ = s.o.FS.Chtimes(m.Path(), info.ModTime()) // the segment is only kept longer
 	}
-	return s.syncRepaired(m, pos)
-}
 
-var errTruncated = errors.New("the log was truncated meanwhile")
-
-// syncRepaired syncs m after a write at pos, and poisons the store if that fails.
-func (s *Store) syncRepaired(m *mappedfile.MappedFile, pos int64) error {
-	l := s.log
 	err := m.Sync()
 	if err != nil && s.group != nil {
 		// The kernel reports a lost write only once, and this sync may have covered other bytes of the segment.

@@ -101,6 +101,7 @@ type Options struct {
 	CheckpointPeriod time.Duration `prop:"flushConsumeQueueThoroughInterval"` // 0: 60 s
 
 	Retention RetentionOptions
+	Scrub     ScrubOptions
 
 	// Stamp writes queue offset, position and store time into an encoded record, inside the
 	// append lock. nil: [message.StampRecord].

@@ -417,6 +417,10 @@ func (s *Store) drop(ctx context.Context, visible, tail, pos int64) error {
 		}
 	}
 
+	if err := s.o.FS.RemoveAll(s.sums.dir()); err != nil {
+		return err
+	}
+
 	// Expire all entries before the rebuild, so that each queue continues at its end.
 	if err := s.queues.deleteBefore(visible); err != nil && !IsFull(err) {
 		return err

@@ -120,11 +120,17 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 			ld.state = nil
 		}
 	}
+	// Another program may have truncated the log, and does not know the sums.
+	if ld.state == nil || ld.state.Bare == nil {
+		if err := o.FS.RemoveAll(s.sums.dir()); err != nil {
+			return nil, err
+		}
+	}
 	if s.heal != nil && man != nil {
 		if !o.Rebooted {
 			ld.acked = loadAcked(o, ld.state)
 		}
-		if ld.missing, err = s.restoreSegments(ld.state); err != nil {
+		if ld.missing, err = s.restoreSegments(ld); err != nil {
 			return nil, err
 		}
 	}
@@ -591,7 +597,6 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	visit := func(at int64, r *message.Record) bool {
 		has := r.HasChecksum()
 		if s.heal != nil && s.log.units == nil && covered && !has && s.lostChecksum(at, r) {
-			s.log.coverage.want(at, nil)
 			tornErr = errChecksumGone
 			return false
 		}
@@ -627,6 +632,9 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 		s.disp.applyBatch()
 		if s.heal == nil || s.disp.err != nil || ctx.Err() != nil {
 			break
+		}
+		if errors.Is(tornErr, ErrTorn) || errors.Is(tornErr, errChecksumGone) {
+			s.condemn(end)
 		}
 		goOn := false
 		if goOn, healErr = s.healAtOpen(ctx, ld, end, cmp.Or(tornErr, reason, errNoSegment), end == healed); !goOn {

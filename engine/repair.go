@@ -233,7 +233,7 @@ func (r *repair) merge(pos int64) (f soundFrame, ok bool) {
 	room := min(r.to, l.segmentEnd(pos)) - pos
 	sound := func(b []byte) bool {
 		var err error
-		f, _, err = l.parseSound(b, pos)
+		f, _, err = l.parseSound(b, pos, &r.file.rec)
 		return err == nil && !f.blank
 	}
 	// Each copy has its own idea of the length.

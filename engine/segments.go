@@ -15,8 +15,8 @@ import (
 
 // restoreSegments gives a log with replicas the files that it should have, in their full length, before they are
 // opened. It returns the ranges that were missing: they are zeros now, and are repaired like any other corruption.
-func (s *Store) restoreSegments(state *storeState) (missing [][2]int64, err error) {
-	o := &s.o
+func (s *Store) restoreSegments(ld *loaded) (missing [][2]int64, err error) {
+	o, state := &s.o, ld.state
 	entries, err := readDirOrNone(o.FS, o.CommitLogDir)
 	if err != nil {
 		return nil, err
@@ -29,7 +29,7 @@ func (s *Store) restoreSegments(state *storeState) (missing [][2]int64, err erro
 	}
 	slices.Sort(starts)
 
-	first, promised := int64(0), state != nil && state.First != nil && state.Flushed > state.Start
+	first, promised := int64(0), state != nil && state.First != nil && ld.promised() > state.Start
 	switch {
 	case promised && len(starts) == 0:
 		first = *state.First
@@ -64,7 +64,7 @@ func (s *Store) restoreSegments(state *storeState) (missing [][2]int64, err erro
 		case !errors.Is(err, fs.ErrNotExist):
 			return nil, err
 		}
-		unused := size == 0 && start == last && (state == nil || state.Flushed <= start)
+		unused := size == 0 && start == last && ld.promised() <= start
 		if size == o.SegmentBytes || unused {
 			continue
 		}
@@ -114,15 +114,24 @@ func (s *Store) restoreSize(pos int64) error {
 	return m.File().Truncate(s.o.SegmentBytes)
 }
 
-// restoreName writes the open segment m to its path again, if its file was deleted or replaced. It reports whether it
-// had to.
-func (s *Store) restoreName(m *mappedfile.MappedFile) (bool, error) {
+// restoreSegment gives the segment at pos its name and its length back.
+func (s *Store) restoreSegment(pos int64) error {
+	if m := s.files.Find(pos); m != nil {
+		if err := s.restoreName(m); err != nil {
+			return err
+		}
+	}
+	return s.restoreSize(pos)
+}
+
+// restoreName writes the open segment m to its path again, if its file was deleted or replaced.
+func (s *Store) restoreName(m *mappedfile.MappedFile) error {
 	if !m.Acquire() {
-		return false, nil
+		return nil
 	}
 	defer m.Release()
 	if !m.Detached() {
-		return false, nil
+		return nil
 	}
 
 	// Nothing may write to the old file, or retire it, while it is copied.
@@ -134,15 +143,15 @@ func (s *Store) restoreName(m *mappedfile.MappedFile) (bool, error) {
 	l.syncing.Lock()
 	defer l.syncing.Unlock()
 	if s.files.Find(m.Start()) != m {
-		return false, nil
+		return nil
 	}
 	if err := s.files.Reattach(m, l.written.Load()); err != nil {
-		return false, fmt.Errorf("%s was deleted or replaced, and cannot be written again: %w", m.Path(), err)
+		return fmt.Errorf("%s was deleted or replaced, and cannot be written again: %w", m.Path(), err)
 	}
 	s.heal.repairs.Add(1)
 	s.o.Logger.Warn("a segment was deleted or replaced while in use, and is written again: no message is lost",
 		"path", m.Path(), "fix", "to free disk space, lower fileReservedTime and run 'mqadmin deleteExpiredCommitLog'")
-	return true, nil
+	return nil
 }
 
 // restoreNames is restoreName for the segments from pos on.
@@ -151,8 +160,24 @@ func (s *Store) restoreNames(pos int64) {
 		return
 	}
 	for m := s.files.Find(max(pos, s.Min())); m != nil; m = s.files.Find(m.End()) {
-		if _, err := s.restoreName(m); err != nil && s.heal.logged.Due(m.Path()) {
+		if err := s.restoreName(m); err != nil && s.heal.logged.Due(m.Path()) {
 			s.o.Logger.Error("a segment is missing from its directory: the next start lacks its messages", "err", err)
+		}
+	}
+}
+
+// retireLost removes the oldest segments while they have nothing but a blank: all their records were lost. Readers then
+// begin after them, as after retention.
+func (s *Store) retireLost() {
+	t := storeTarget{s}
+	for {
+		start := s.Min()
+		f, err := s.fileCopy().frameAt(start, s.Written())
+		if err != nil || !f.blank || t.retire(segmentAge{Start: start, End: f.end}) != nil {
+			return
+		}
+		if err := t.forget(f.end); err != nil {
+			s.o.Logger.Error("retention", "err", err)
 		}
 	}
 }

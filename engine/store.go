@@ -22,21 +22,24 @@ import (
 //
 // Its goroutines are the writer, the flusher (async flush) or syncer (sync aside), the dispatcher, the allocator, the
 // keeper (state and checkpoints), the cleaner (retention), standstill and touch (a disk that hangs), acks (with
-// Options.AckMarks), and healer and acked (with Options.Replicas). Close ends them in the order that a clean stop needs.
+// Options.AckMarks), and healer, scrubber and acked (with Options.Replicas). Close ends them in the order that a clean stop needs.
 type Store struct {
-	o      Options
-	lock   io.Closer
-	files  *mappedfile.MappedFileQueue
-	log    *CommitLog
-	cache  readCache
-	queues *queueTable
-	index  *indexService // nil when disabled
-	disp   *Dispatcher
-	keeper *keeper
-	heal   *healer      // nil without Options.Replicas
-	begins atomic.Int64 // the log has no frame before it
-	report RecoveryReport
-	mended bool // recovery has made or cut queues or index
+	o          Options
+	lock       io.Closer
+	files      *mappedfile.MappedFileQueue
+	log        *CommitLog
+	cache      readCache
+	queues     *queueTable
+	index      *indexService // nil when disabled
+	disp       *Dispatcher
+	keeper     *keeper
+	heal       *healer   // nil without Options.Replicas
+	scrub      *scrubber // nil without Options.Replicas
+	sums       logSums
+	overwrites atomic.Int64 // changes with each repair
+	begins     atomic.Int64 // the log has no frame before it
+	report     RecoveryReport
+	mended     bool // recovery has made or cut queues or index
 
 	group  *run.Group // everything but the writer
 	writer *run.Group // ends after the last append
@@ -114,7 +117,9 @@ func openQuiet(ctx context.Context, o Options) (*Store, error) {
 	}
 
 	s := &Store{o: o, asked: make(chan struct{}, 1)}
+	s.sums.s = s
 	if o.Replicas != nil {
+		s.scrub = newScrubber(s)
 		s.heal = &healer{s: s, wake: make(chan struct{}, 1)}
 	}
 	lock, err := acquireLocks(o.FS, o.Dir, o.CommitLogDir, o.QueueDir)
@@ -286,6 +291,7 @@ func (s *Store) start() {
 	if s.heal != nil {
 		s.disp.repair = s.Repair
 		s.group.Go("healer", s.heal.run)
+		s.group.Go("scrubber", s.scrub.run)
 		s.group.Go("acked", s.keeper.acked.run)
 	}
 	if !s.o.DispatchDisabled {
@@ -414,8 +420,8 @@ func (s *Store) Options() Options {
 	return *s.log.tuned.Load()
 }
 
-// Tune applies the retention, the flush intervals and the checkpoint period of o to a running store. It ignores the
-// other options.
+// Tune applies the retention, the flush intervals, the checkpoint period and the pace of the scrubber of o to a running
+// store. It ignores the other options.
 func (s *Store) Tune(o Options) error {
 	next := s.Options()
 	next.FlushInterval = o.FlushInterval
@@ -423,6 +429,8 @@ func (s *Store) Tune(o Options) error {
 	next.FlushThorough = o.FlushThorough
 	next.CheckpointPeriod = o.CheckpointPeriod
 	next.Retention = o.Retention
+	next.Scrub.Enabled = o.Scrub.Enabled
+	next.Scrub.BytesPerSecond = o.Scrub.BytesPerSecond
 	next.EnsureDefaults()
 	next.Retention.Disabled = s.o.Retention.Disabled
 	if err := next.Validate(); err != nil {

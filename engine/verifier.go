@@ -14,6 +14,7 @@ type Verifier struct {
 	pos  int64  // where the next frame begins
 	next int64  // position of the next byte of the stream
 	part []byte // the bytes of that frame so far
+	rec  message.Record
 }
 
 // NewVerifier returns a verifier for the bytes that continue the log. Nothing may be appended meanwhile.
@@ -48,7 +49,7 @@ func (v *Verifier) Feed(b []byte) error {
 			v.part = append(v.part, b[:min(need-had, len(b))]...)
 			frame = v.part
 		}
-		f, _, err := v.l.parseSound(frame, v.pos)
+		f, _, err := v.l.parseSound(frame, v.pos, &v.rec)
 		taken := len(frame) - had
 		switch {
 		case errors.Is(err, message.ErrShort) && v.pos+int64(len(frame)) < v.l.segmentEnd(v.pos):

@@ -68,6 +68,7 @@ func loadRecord(fsys vfs.FS, root string) (record, error) {
 	case spareErr == nil && (err != nil || r.Seq > 0 && r.Seq < spare.Seq):
 		return spare, nil
 	case err == nil || errors.Is(err, fs.ErrNotExist):
+		r.Seq = max(r.Seq, spare.Seq) // so that the next save outranks the copy
 		return r, nil
 	}
 	return record{}, fmt.Errorf("%s: %w: put a good copy there; "+

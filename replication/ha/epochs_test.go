@@ -61,11 +61,18 @@ func TestEpochFile(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, newer, got)
 
-	f, err := heap.OpenFile(recordPath("/s"), os.O_RDWR, 0)
+	spoil := func(name string) {
+		f, err := heap.OpenFile(name, os.O_RDWR, 0)
+		require.NoError(t, err)
+		_, err = f.WriteAt([]byte{'9'}, 30)
+		require.NoError(t, err)
+		require.NoError(t, f.Close())
+	}
+	spoil(recordPath("/s"))
+	got, err = loadRecord(heap, "/s")
 	require.NoError(t, err)
-	_, err = f.WriteAt([]byte{'9'}, 30)
-	require.NoError(t, err)
-	require.NoError(t, f.Close())
+	require.Equal(t, newer, got, "the copy takes its place")
+	spoil(recordPath("/s") + copySuffix)
 	_, err = loadRecord(heap, "/s")
 	require.ErrorIs(t, err, errRecord)
 	require.ErrorContains(t, err, "/s/rmq/epochs")

@@ -291,6 +291,7 @@ func powerCut(t *testing.T, rng *rand.Rand, col string, change func(*Options), f
 	l.wg.Wait()
 	m.heap, s.heap = mImg, sImg
 	m.o.Rebooted = fault == "cut master" || fault == "cut both"
+	s.o.Engine.Rebooted = fault != "cut master"
 	at := s
 	if fault != "cut slave, lose master" {
 		m.open()

@@ -74,6 +74,7 @@ func newNode(t testing.TB, id string, change func(*Options)) *node {
 			},
 		},
 	}
+	n.o.Engine.Logger = n.o.Logger
 	if change != nil {
 		change(&n.o)
 	}

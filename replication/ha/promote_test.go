@@ -382,6 +382,7 @@ func TestBelowTheLogStart(t *testing.T) {
 	for _, f := range []string{"00000000000000000000", "00000000000000065536"} {
 		require.NoError(t, m.heap.Remove(path.Join("/s/commitlog", f)))
 	}
+	require.NoError(t, m.heap.Remove("/s/rmq/state")) // it knows that retention has not removed them
 	m.open()
 	require.EqualValues(t, 2*65536, m.s.Min())
 	p.Set(passes)

@@ -353,8 +353,8 @@ func (w *world) sameLog(l *life) {
 	w.t.Helper()
 	for {
 		from, to := max(l.s.Min(), w.lead.s.Min()), w.lead.s.Written()
-		mine, err := l.s.checksum(from, to)
-		theirs, err2 := w.lead.s.checksum(from, to)
+		mine, err := l.s.checksum(context.Background(), from, to)
+		theirs, err2 := w.lead.s.checksum(context.Background(), from, to)
 		if errors.Is(errors.Join(err, err2), engine.ErrOffsetTooSmall) {
 			continue
 		}

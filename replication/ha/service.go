@@ -675,7 +675,8 @@ func (s *Service) hello(ctx context.Context) (Hello, error) {
 	h.End = s.Written()
 	h.Min = min(h.Min, h.End)
 	h.Epochs = h.Epochs.prune(h.Min)
-	h.CheckLen = int(min(checkBytes, h.End-h.Min))
+	// Only within the last segment: nothing verifies the unused end of the one before, so copies may differ there.
+	h.CheckLen = int(min(checkBytes, h.End-h.Min, h.End%h.SegmentBytes))
 	sum, err := s.checksum(ctx, h.End-int64(h.CheckLen), h.End)
 	h.CheckCRC = sum
 	// Corruption must not keep this node from learning who leads, or from the master that has the repair.

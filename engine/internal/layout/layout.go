@@ -12,6 +12,8 @@ const (
 	Manifest = "manifest"
 	State    = "state"
 	Acked    = "acked"
+	Scrub    = "scrub"
+	Sums     = "sums" // a directory
 	Journal  = "queues.journal"
 )
 

@@ -1,0 +1,437 @@
+package engine
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"path"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/engine/format"
+	"rmq/internal/vfs"
+	"rmq/internal/vfs/vfstest"
+	"rmq/message"
+)
+
+// bubble runs f with a virtual clock. Pools keep channels, which must not cross the border of a bubble; two collections
+// empty them.
+func bubble(t *testing.T, f func(*testing.T)) {
+	emptyPools := func() {
+		runtime.GC()
+		runtime.GC()
+	}
+	emptyPools()
+	defer emptyPools()
+	synctest.Test(t, f)
+}
+
+// heapReplica is the directory of another node.
+type heapReplica struct {
+	heap *vfstest.Heap
+	away atomic.Bool
+}
+
+func (r *heapReplica) Name() string { return "other" }
+
+func (r *heapReplica) ReadAt(_ context.Context, pos int64, n int) ([]byte, error) {
+	if r.away.Load() {
+		return nil, errors.New("connection refused")
+	}
+	return ReadSegments(small(r.heap, "/s"), pos, n)
+}
+
+// logText collects log lines.
+type logText struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (l *logText) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.Write(p)
+}
+
+func (l *logText) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.String()
+}
+
+// healing returns the options of a store that heals from the replicas, and its log.
+func healing(fsys vfs.FS, replicas ...Replica) (Options, *logText) {
+	o := small(fsys, "/s")
+	text := &logText{}
+	o.Logger = slog.New(slog.NewTextHandler(text, nil))
+	o.Retention.Disabled = true
+	o.Replicas = func() []Replica { return replicas }
+	return o, text
+}
+
+// sample is a log of several segments, as a kill and as a clean stop leave it.
+type sample struct {
+	killed, stopped *vfstest.Heap
+	records         []Result
+	end             int64
+}
+
+// newSample writes records whose bodies begin with mark. It runs in a synctest bubble.
+func newSample(t *testing.T, mark byte, checksums bool) *sample {
+	heap := vfstest.NewHeap()
+	o, _ := healing(heap)
+	o.CheckpointBytes = 1 << 30
+	s := open(t, o)
+	sm := &sample{}
+	for i := range 150 {
+		if i == 90 {
+			require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Written()))
+			require.NoError(t, s.Checkpoint(t.Context()))
+		}
+		rec, err := message.AppendRecord(nil, &message.Message{
+			Topic: "T", BornHost: bornHost, StoreHost: storeHost, CRCSlot: checksums,
+			Body:       bytes.Repeat([]byte{mark, byte(i + 1)}, 20+i*37%300),
+			Properties: message.AppendProperty(message.Properties(nil), "note", strings.Repeat("n", 80)),
+		})
+		require.NoError(t, err)
+		res, err := s.Append(t.Context(), rec)
+		require.NoError(t, err)
+		sm.records = append(sm.records, res)
+	}
+	time.Sleep(2 * ackedEvery) // virtual, and too short for the flusher
+	synctest.Wait()
+	sm.end = s.Written()
+	sm.killed = heap.KillImage()
+	require.NoError(t, s.Close())
+	sm.stopped = heap.KillImage()
+	return sm
+}
+
+func segmentName(pos int64) string {
+	return path.Join("/s/commitlog", format.FileName(pos-pos%(16<<10)))
+}
+
+// logBytes returns n bytes of the log in a heap.
+func logBytes(t *testing.T, heap vfs.FS, pos int64, n int64) []byte {
+	b, err := ReadSegments(small(heap, "/s"), pos, int(n))
+	require.NoError(t, err)
+	return b
+}
+
+// putLog overwrites bytes of the log in a heap.
+func putLog(t *testing.T, heap vfs.FS, pos int64, b []byte) {
+	f, err := heap.OpenFile(segmentName(pos), os.O_RDWR, 0)
+	require.NoError(t, err)
+	_, err = f.WriteAt(b, pos%(16<<10))
+	require.NoError(t, errors.Join(err, f.Close()))
+}
+
+func flipBit(t *testing.T, heap vfs.FS, pos int64) {
+	putLog(t, heap, pos, []byte{logBytes(t, heap, pos, 1)[0] ^ 1<<(pos%8)})
+}
+
+// corruptions are the ways in which a disk can fail at a position of the log.
+var corruptions = map[string]func(t *testing.T, heap vfs.FS, pos int64){
+	"bit": flipBit,
+	"zeroed page": func(t *testing.T, heap vfs.FS, pos int64) {
+		putLog(t, heap, pos-pos%pageBytes, zeroPage[:])
+	},
+	"other page": func(t *testing.T, heap vfs.FS, pos int64) {
+		pos -= pos % pageBytes
+		putLog(t, heap, pos, logBytes(t, heap, (pos+5*pageBytes)%(12*pageBytes), pageBytes))
+	},
+	"truncation": func(t *testing.T, heap vfs.FS, pos int64) {
+		require.NoError(t, setLength(heap, segmentName(pos), pos%(16<<10)))
+	},
+	"deletion": func(t *testing.T, heap vfs.FS, pos int64) {
+		require.NoError(t, heap.Remove(segmentName(pos)))
+	},
+}
+
+// scanAll returns the positions of the records that a scan finds.
+func scanAll(t *testing.T, s *Store) map[int64]bool {
+	found := map[int64]bool{}
+	_, err := s.Scan(t.Context(), s.Min(), func(pos int64, _ *message.Record) bool {
+		found[pos] = true
+		return true
+	})
+	require.NoError(t, err)
+	return found
+}
+
+// scrubbed runs one cycle and returns it.
+func scrubbed(t *testing.T, s *Store) ScrubCycle {
+	before := s.ScrubStatus().Cycles
+	require.NoError(t, s.Scrub())
+	for range 1000 {
+		if st := s.ScrubStatus(); st.Cycles > before {
+			return st.Last
+		}
+		time.Sleep(10 * time.Millisecond) // virtual
+	}
+	t.Fatal("the scrubber does not finish")
+	return ScrubCycle{}
+}
+
+// Whatever a disk does to a segment of a stopped or killed store: with a replica the log becomes the same again, or its
+// end is truncated and reported. Without one, exactly the records that were hit are lost and named, or the start is
+// refused.
+func TestCorruptLog(t *testing.T) {
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	rng := rand.New(rand.NewPCG(seed, 0))
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		for range 4 {
+			for _, kind := range []string{"bit", "zeroed page", "other page", "truncation", "deletion"} {
+				for mode := range 4 {
+					r := sm.records[min(rng.IntN(len(sm.records)+20), len(sm.records)-1)]
+					corruptLog(t, sm, kind, r.Pos+rng.Int64N(int64(r.Size)), mode&1 > 0, mode&2 > 0)
+				}
+			}
+		}
+	})
+}
+
+func corruptLog(t *testing.T, sm *sample, kind string, pos int64, killed, replicated bool) {
+	heap := sm.stopped.KillImage()
+	if killed {
+		heap = sm.killed.KillImage()
+	}
+	corruptions[kind](t, heap, pos)
+	sound, broken := logBytes(t, sm.stopped, 0, sm.end), logBytes(t, heap, 0, sm.end)
+	var replicas []Replica
+	if replicated {
+		replicas = append(replicas, &heapReplica{heap: sm.stopped})
+	}
+	o, text := healing(heap, replicas...)
+	var dropped *Dropped
+	o.Dropping = func(d Dropped) error {
+		dropped = &d
+		return nil
+	}
+	what := func() string {
+		return fmt.Sprintf("%s at %d of %d, killed %v, replicated %v:\n%s", kind, pos, sm.end, killed, replicated, text)
+	}
+
+	s, err := Open(t.Context(), o)
+	if err != nil && !replicated {
+		require.ErrorContains(t, err, "mqadmin store repair", what())
+		return
+	}
+	require.NoError(t, err, what())
+	defer func() {
+		require.NoError(t, s.Close(), what())
+	}()
+	found := scanAll(t, s)
+	require.True(t, s.Written() == sm.end || dropped != nil, what())
+
+	lost := false
+	healed := logBytes(t, heap, 0, sm.end)
+	for _, r := range sm.records {
+		hit := !bytes.Equal(sound[r.Pos:][:r.Size], broken[r.Pos:][:r.Size])
+		mayLack := hit && (!replicated || dropped != nil && r.Pos >= dropped.From)
+		if !found[r.Pos] && !mayLack {
+			t.Fatalf("the record at %d is missing after %s", r.Pos, what())
+		}
+		lost = lost || !found[r.Pos]
+		if found[r.Pos] && !bytes.Equal(sound[r.Pos:][:r.Size], healed[r.Pos:][:r.Size]) {
+			t.Fatalf("the record at %d is corrupt after %s", r.Pos, what())
+		}
+	}
+	if replicated {
+		require.Zero(t, s.Stats().Losses, what())
+	} else if lost {
+		require.Contains(t, text.String(), "are lost", what())
+	}
+}
+
+// A record is not given up while a replica that may have it is away: readers wait, and so does a start that would
+// have to truncate sound records. Only the operator ends the wait.
+func TestRepairWaitsForReplica(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		old, other, recent := sm.records[10], sm.records[50], sm.records[120]
+		heap := sm.killed.KillImage()
+		for _, r := range []Result{old, other, recent} {
+			flipBit(t, heap, r.Pos+50)
+		}
+		replica := &heapReplica{heap: sm.stopped}
+		replica.away.Store(true)
+		time.AfterFunc(time.Minute, func() { replica.away.Store(false) })
+		began := time.Now()
+		o, _ := healing(heap, replica)
+		s := open(t, o)
+		require.GreaterOrEqual(t, time.Since(began), time.Minute)
+		require.Equal(t, sm.end, s.Written())
+
+		replica.away.Store(true)
+		require.ErrorIs(t, s.Repair(t.Context(), old.Pos, 1), ErrRepairing)
+		c, waits := s.Unrepaired()
+		require.True(t, waits)
+		require.Equal(t, old.Pos, c.Pos)
+		replica.away.Store(false)
+		time.Sleep(time.Second)
+		_, waits = s.Unrepaired()
+		require.False(t, waits, "the repair goes on by itself")
+
+		replica.away.Store(true)
+		require.ErrorIs(t, s.Repair(t.Context(), other.Pos, 1), ErrRepairing)
+		require.NoError(t, s.AcceptLoss(t.Context()))
+		found := scanAll(t, s)
+		require.Len(t, found, len(sm.records)-1)
+		require.False(t, found[other.Pos])
+		require.NoError(t, s.Close())
+	})
+}
+
+// Copies that are corrupt in the same record, at different places, give a sound one. A log of another history, whose
+// records have the same positions and sizes, gives nothing.
+func TestRepairChoosesCopies(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm, stranger := newSample(t, 'a', true), newSample(t, 'b', true)
+		r := sm.records[30]
+		heap, second := sm.stopped.KillImage(), sm.stopped.KillImage()
+		flipBit(t, heap, r.Pos+3)
+		flipBit(t, second, r.Pos+int64(r.Size)-30)
+		o, _ := healing(heap, &heapReplica{heap: stranger.stopped}, &heapReplica{heap: second})
+		s := open(t, o)
+		require.Len(t, scanAll(t, s), len(sm.records))
+		require.Equal(t, logBytes(t, sm.stopped, 0, sm.end), logBytes(t, heap, 0, sm.end))
+		require.NoError(t, s.Close())
+
+		putLog(t, heap, r.Pos, make([]byte, r.Size))
+		o, text := healing(heap, &heapReplica{heap: stranger.stopped})
+		s = open(t, o)
+		require.False(t, scanAll(t, s)[r.Pos])
+		require.Contains(t, text.String(), fmt.Sprintf("from=%d to=%d", r.Pos, r.Pos+int64(r.Size)))
+		require.NoError(t, s.Close())
+	})
+}
+
+// The scrubber finds what no reader has met, also in the store's small files, and goes on after a restart where it was.
+func TestScrubber(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		heap := sm.stopped.KillImage()
+		o, _ := healing(heap, &heapReplica{heap: sm.stopped})
+		o.Scrub = ScrubOptions{Enabled: true, BytesPerSecond: 10_000}
+		s := open(t, o)
+		time.Sleep(scrubDelay + 2*time.Second)
+		require.NoError(t, s.Close())
+		reached := s.ScrubStatus().Current.Pos
+		require.True(t, 0 < reached && reached < sm.end/2, "in 2 s it has come to %d", reached)
+
+		o.Scrub = ScrubOptions{}
+		s = open(t, o)
+		require.Equal(t, reached, s.ScrubStatus().Current.Pos)
+		flipBit(t, heap, sm.records[0].Pos+20)
+		require.Zero(t, scrubbed(t, s).Repaired, "this cycle was past it")
+
+		corruptions["truncation"](t, heap, sm.records[60].Pos)
+		corruptions["deletion"](t, heap, sm.records[100].Pos)
+		corruptions["zeroed page"](t, heap, sm.end-1)
+		for _, name := range []string{"rmq/manifest", "rmq/state", "abort", "checkpoint"} {
+			require.NoError(t, heap.Remove("/s/"+name))
+		}
+		c := scrubbed(t, s)
+		require.Equal(t, [3]int64{8, 0, 0}, [3]int64{c.Repaired, c.Lost, c.Unrepaired}, c.Error)
+		require.Equal(t, logBytes(t, sm.stopped, 0, sm.end), logBytes(t, heap, 0, sm.end))
+		require.Zero(t, scrubbed(t, s).Repaired)
+		require.NoError(t, s.Close())
+	})
+}
+
+// Records of earlier releases have no checksum over their header and properties. One pass of the scrubber covers them.
+func TestScrubberCoversOldRecords(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', false)
+		heap := sm.stopped.KillImage()
+		replica := &heapReplica{heap: sm.stopped}
+		o, _ := healing(heap, replica)
+		s := open(t, o)
+		require.Zero(t, scrubbed(t, s).Repaired)
+		require.NoError(t, s.Close())
+
+		r := sm.records[40]
+		flipBit(t, heap, sm.records[3].Pos+45)
+		flipBit(t, heap, r.Pos+int64(r.Size)-9)
+		s = open(t, o)
+		require.EqualValues(t, 2, scrubbed(t, s).Repaired)
+		require.Equal(t, logBytes(t, sm.stopped, 0, sm.end), logBytes(t, heap, 0, sm.end))
+		c := scrubbed(t, s)
+		require.Zero(t, c.Repaired+c.Unrepaired)
+		require.NoError(t, s.Close())
+	})
+}
+
+// An I/O error is repaired from a replica. Without one nothing is overwritten: the next read may succeed.
+func TestUnreadablePage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		for _, replicas := range [][]Replica{nil, {&heapReplica{heap: sm.stopped}}} {
+			heap := sm.stopped.KillImage()
+			faulty := vfstest.NewFaulty(heap)
+			o, _ := healing(faulty, replicas...)
+			s := open(t, o)
+			faulty.Add(vfstest.Rule{Op: vfs.OpRead, Match: segmentName(0), Err: vfs.ErrIO})
+			faulty.Before(func(c vfstest.Call) {
+				if c.Op == vfs.OpSync {
+					faulty.Clear() // a disk replaces a bad sector when it is written
+				}
+			})
+			err := s.Repair(t.Context(), 0, 1)
+			if replicas == nil {
+				require.ErrorIs(t, err, vfs.ErrIO)
+				faulty.Clear()
+			} else {
+				require.NoError(t, err)
+			}
+			require.Len(t, scanAll(t, s), len(sm.records))
+			require.NoError(t, s.Close())
+		}
+	})
+}
+
+// A verifier passes a sound stream however it is split, and names the first corrupt record of another.
+func TestVerifier(t *testing.T) {
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	rng := rand.New(rand.NewPCG(seed, 0))
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		o, _ := healing(vfstest.NewHeap())
+		s := open(t, o)
+		for round := range 200 {
+			b := logBytes(t, sm.stopped, 0, sm.end)
+			r := sm.records[rng.IntN(len(sm.records))]
+			if round > 5 {
+				b[r.Pos+rng.Int64N(min(int64(r.Size), 100<<(round%2*5)))] ^= 1 << rng.IntN(8)
+			}
+			v, err := s.NewVerifier(t.Context())
+			for len(b) > 0 && err == nil {
+				n := min(len(b), 1+rng.IntN(1<<rng.IntN(15)))
+				err = v.Feed(b[:n])
+				b = b[n:]
+			}
+			if bad, ok := errors.AsType[*CorruptionError](err); round > 5 {
+				require.True(t, ok, "record at %d: %v", r.Pos, err)
+				require.Equal(t, r.Pos, bad.Offset)
+			} else {
+				require.NoError(t, err)
+			}
+		}
+		require.NoError(t, s.Close())
+	})
+}

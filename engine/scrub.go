@@ -1,0 +1,341 @@
+package engine
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path"
+	"sync"
+	"time"
+
+	"rmq/engine/internal/layout"
+	"rmq/internal/run"
+	"rmq/internal/vfs"
+	"rmq/message"
+)
+
+// ScrubOptions configure the scrubber, which reads all stored data in the background and repairs what is corrupt. It
+// needs Options.Replicas.
+type ScrubOptions struct {
+	// Enabled runs a cycle after each start and then regularly. Without it only [Store.Scrub] starts one.
+	Enabled bool
+	// BytesPerSecond limits its reads. 0: 8 MiB, or more if a cycle would take over a third of the retention time.
+	BytesPerSecond int64
+	// Others verifies the files of the store's owner, once in each cycle, and returns how many it has repaired.
+	Others func(ctx context.Context) (int, error)
+}
+
+// ScrubCycle is one pass over all stored data.
+type ScrubCycle struct {
+	Began      time.Time `json:"began,omitzero"`
+	Ended      time.Time `json:"ended,omitzero"`
+	Pos        int64     `json:"pos"` // the log is verified up to here
+	End        int64     `json:"end"` // of the log, when the cycle began
+	Bytes      int64     `json:"bytes"`
+	Repaired   int64     `json:"repaired"`        // ranges of the log, and other files
+	Lost       int64     `json:"lost"`            // ranges of the log of which no replica had a sound copy
+	Unrepaired int64     `json:"unrepaired"`      // corruption that remains
+	Error      string    `json:"error,omitempty"` // why the first of those remains
+}
+
+// ScrubStatus describes the scrubber. It is also the content of <root>/rmq/scrub.
+type ScrubStatus struct {
+	Current ScrubCycle `json:"current,omitzero"` // Began is zero between two cycles
+	Last    ScrubCycle `json:"last,omitzero"`    // the newest complete one
+	Cycles  int64      `json:"cycles"`           // complete ones
+
+	Bytes          int64 `json:"-"` // read since the store was opened
+	BytesPerSecond int64 `json:"-"` // the limit in effect
+}
+
+const (
+	scrubRate      = 8 << 20
+	scrubStep      = 256 << 10       // bytes of one read; a sync may have to wait for it
+	scrubDelay     = 3 * time.Second // after a start, which has other things to read
+	scrubSaveEvery = 30 * time.Second
+	scrubMinPause  = time.Minute
+	scrubDuty      = 10 // the pause after a cycle is so many times its duration
+)
+
+// scrubber runs the cycles, on one goroutine.
+type scrubber struct {
+	s     *Store
+	asked chan struct{}
+	debt  time.Duration // of reads that were too small to pause for
+	saved time.Time
+
+	mu     sync.Mutex // guards status
+	status ScrubStatus
+}
+
+// newScrubber returns a scrubber that resumes the cycle of the last process.
+func newScrubber(s *Store) *scrubber {
+	sc := &scrubber{s: s, asked: make(chan struct{}, 1)}
+	b, _ := vfs.ReadFile(s.o.FS, sc.path()) // without the file a new cycle begins
+	if body, ok := vfs.Unseal(b); !ok || json.Unmarshal(body, &sc.status) != nil {
+		sc.status = ScrubStatus{}
+	}
+	return sc
+}
+
+func (sc *scrubber) path() string {
+	return path.Join(rmqDir(sc.s.o.Dir), layout.Scrub)
+}
+
+// Scrub starts a cycle now. If one is under way, another follows it. It does not wait; see [Store.ScrubStatus].
+//
+// Errors: [ErrUnsupported] without Options.Replicas.
+func (s *Store) Scrub() error {
+	if s.scrub == nil {
+		return fmt.Errorf("a store without Options.Replicas has no scrubber: %w", ErrUnsupported)
+	}
+	run.Wake(s.scrub.asked)
+	return nil
+}
+
+// ScrubStatus returns the progress and the last result of the scrubber.
+func (s *Store) ScrubStatus() ScrubStatus {
+	if s.scrub == nil {
+		return ScrubStatus{}
+	}
+	st := s.scrub.change(func(*ScrubStatus) {})
+	st.BytesPerSecond = s.scrub.rate()
+	return st
+}
+
+// change applies f to the status and returns the result.
+func (sc *scrubber) change(f func(*ScrubStatus)) ScrubStatus {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	f(&sc.status)
+	return sc.status
+}
+
+// longest returns the time within which each byte is to be read: a third of its life, and a day at most.
+func (sc *scrubber) longest() time.Duration {
+	r := sc.s.Options().Retention
+	if r.Disabled {
+		return 24 * time.Hour
+	}
+	return min(24*time.Hour, max(time.Duration(r.ReservedHours)*time.Hour/3, scrubMinPause))
+}
+
+// rate returns the limit in bytes a second.
+func (sc *scrubber) rate() int64 {
+	s := sc.s
+	if n := s.Options().Scrub.BytesPerSecond; n > 0 {
+		return n
+	}
+	return max(scrubRate, int64(float64(s.Flushed()-s.Min())/sc.longest().Seconds()))
+}
+
+// run runs cycles until ctx ends.
+func (sc *scrubber) run(ctx context.Context) error {
+	for pause := scrubDelay; ; {
+		t := time.NewTimer(pause)
+		select {
+		case <-ctx.Done():
+			t.Stop()
+			return nil
+		case <-sc.asked:
+			t.Stop()
+		case <-t.C:
+			if pause = scrubMinPause; !sc.s.Options().Scrub.Enabled {
+				continue
+			}
+		}
+
+		began := time.Now()
+		sc.cycle(ctx)
+		sc.save()
+		took := time.Since(began)
+		pause = max(scrubMinPause, min(scrubDuty*took, sc.longest()-took))
+	}
+}
+
+// save writes the status to its file.
+func (sc *scrubber) save() {
+	sc.saved = time.Now()
+	body, err := json.Marshal(sc.change(func(*ScrubStatus) {}))
+	if err == nil {
+		err = vfs.ReplaceFile(sc.s.o.FS, sc.path(), vfs.Seal(body))
+	}
+	if err != nil && !IsFull(err) && sc.s.heal.logged.Due(sc.path()) {
+		sc.s.o.Logger.Warn("the progress of the scrubber cannot be saved: a restart repeats part of its cycle", "err", err)
+	}
+}
+
+// pace counts bytes that were read, and waits for as long as they take at the limit.
+func (sc *scrubber) pace(ctx context.Context, n int) error {
+	sc.change(func(st *ScrubStatus) {
+		st.Bytes += int64(n)
+		st.Current.Bytes += int64(n)
+	})
+	if time.Since(sc.saved) >= scrubSaveEvery {
+		sc.save()
+	}
+	sc.debt += time.Duration(float64(n) / float64(sc.rate()) * float64(time.Second))
+	if sc.debt >= 10*time.Millisecond {
+		run.Sleep(ctx, sc.debt, nil)
+		sc.debt = 0
+	}
+	return context.Cause(ctx)
+}
+
+// count adds a result to the cycle.
+func (sc *scrubber) count(repaired int, err error) {
+	sc.change(func(st *ScrubStatus) {
+		c := &st.Current
+		c.Repaired += int64(repaired)
+		if err != nil && !errors.Is(err, context.Canceled) {
+			c.Unrepaired++
+			c.Error = cmp.Or(c.Error, err.Error())
+		}
+	})
+}
+
+// cycle verifies the log, and then what is derived from it.
+func (sc *scrubber) cycle(ctx context.Context) {
+	s := sc.s
+	sc.saved = time.Now()
+	c := sc.change(func(st *ScrubStatus) {
+		if st.Current.Began.IsZero() {
+			st.Current = ScrubCycle{Began: s.o.Clock(), Pos: s.first(), End: s.Written()}
+		}
+	}).Current
+
+	// Reads past the page cache see only what has been flushed.
+	if err := s.log.ensureFlushed(min(c.End, s.Written())); err != nil {
+		return // the store is poisoned and has logged it
+	}
+	sc.scrubLog(ctx, c.Pos, c.End)
+	if ctx.Err() == nil {
+		sc.count(s.keeper.checkFiles())
+		sc.count(s.scrubDerived(ctx, func(n int) error { return sc.pace(ctx, n) }))
+	}
+	if others := s.o.Scrub.Others; others != nil && ctx.Err() == nil {
+		sc.count(others(ctx))
+	}
+	if ctx.Err() != nil {
+		return
+	}
+
+	c = sc.change(func(st *ScrubStatus) {
+		st.Current.Ended = s.o.Clock()
+		st.Last, st.Current = st.Current, ScrubCycle{}
+		st.Cycles++
+	}).Last
+	if c.Repaired+c.Lost+c.Unrepaired > 0 {
+		s.o.Logger.Warn("the scrubber has found corruption: check the disk",
+			"repaired", c.Repaired, "lost", c.Lost, "unrepaired", c.Unrepaired, "bytes", c.Bytes, "err", c.Error)
+	}
+}
+
+// scrubLog verifies the log on disk from pos, which was the start of a frame when it was saved, to end.
+func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
+	s := sc.s
+	s.sums.expire()
+	disk := s.diskCopy()
+	disk.most = scrubStep
+	cells := newCellWalk(s)
+	segment := int64(-1)
+	for ctx.Err() == nil {
+		limit := s.Flushed()
+		if pos = max(pos, s.first()); pos >= min(end, limit) {
+			return
+		}
+		before := s.Stats()
+		if start := pos - pos%s.o.SegmentBytes; start != segment {
+			segment = start
+			sc.count(0, s.restoreSegment(pos))
+		}
+
+		if cells.stale() {
+			cells = newCellWalk(s)
+			disk.forget()
+		}
+		from := pos
+		var err error
+		if pos, err = sc.step(disk, cells, pos, min(end, pos+scrubStep), limit); err != nil {
+			pos = sc.repair(ctx, pos, limit, err)
+			disk.err = nil
+			disk.forget()
+			cells = newCellWalk(s)
+		}
+		if pos == from && err == nil {
+			return // the log ends inside a frame
+		}
+		after := s.Stats()
+		sc.change(func(st *ScrubStatus) {
+			st.Current.Pos = pos
+			st.Current.Repaired += after.Repairs - before.Repairs
+			st.Current.Lost += after.Losses - before.Losses
+		})
+		_ = sc.pace(ctx, disk.bytesRead) // the loop checks ctx
+		disk.bytesRead = 0
+	}
+}
+
+// step verifies frames from pos until it has passed to, or the end of the segment. After an error the position is that
+// of the corruption.
+func (sc *scrubber) step(disk *logCopy, cells *cellWalk, pos, to, limit int64) (int64, error) {
+	l := sc.s.log
+	for to = min(to, l.segmentEnd(pos)); pos < to; {
+		f, err := disk.frameAt(pos, limit)
+		if errors.Is(err, message.ErrShort) {
+			break
+		}
+		if err != nil {
+			return pos, err
+		}
+		// Units have checksums of their own.
+		if l.units == nil {
+			if at, err := cells.add(f, pos); errors.Is(err, errChanged) {
+				return at, err
+			} else if err != nil {
+				sc.count(0, err)
+			}
+		}
+		pos = f.end
+	}
+	return pos, nil
+}
+
+// repair deals with the corruption that the disk has at pos, and returns the position of a frame after it.
+func (sc *scrubber) repair(ctx context.Context, pos, limit int64, cause error) int64 {
+	s := sc.s
+	if errors.Is(cause, ErrOffsetTooSmall) {
+		return s.log.segmentEnd(pos)
+	}
+	cuts := s.log.cuts.Load()
+	err := s.heal.await(ctx, pos, pos+1, false)
+	file := s.fileCopy()
+	if err == nil {
+		// The log is sound for readers. If it is that only in the page cache, the disk gets it from there.
+		begin := file.frameBefore(pos, s.first(), limit)
+		var next int64
+		next, err = file.verify(begin, pos+1, limit)
+		if _, onDisk := s.diskCopy().verify(begin, next, limit); err == nil && onDisk != nil {
+			// The window now has all of it, so the bytes that are verified again are those that are written.
+			b := bytes.Clone(file.bytes(begin, int(min(next-begin, maxMergeBytes)), next))
+			if _, err = file.verify(begin, next, next); err == nil {
+				err = s.overwrite(begin, b, cuts)
+			}
+			if err == nil {
+				s.heal.repaired(begin, next, "page cache", cause)
+			}
+		}
+		if err == nil && next > pos {
+			return next
+		}
+	}
+	if ctx.Err() != nil {
+		return pos
+	}
+	sc.count(0, cmp.Or(err, cause))
+	next, _ := file.nextSound(pos+1, limit, limit)
+	return next
+}

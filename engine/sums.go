@@ -1,0 +1,208 @@
+package engine
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path"
+	"sync"
+
+	"rmq/engine/format"
+	"rmq/engine/internal/layout"
+	"rmq/internal/binenc"
+	"rmq/message"
+)
+
+// logSums are checksums beside the log, for records that have none of their own: those of Apache and of earlier
+// releases. The scrubber writes them on its first pass and compares them on the later ones.
+//
+// <root>/rmq/sums/SEGMENT has an entry for each cell of 16 KiB in which such a record begins:
+//
+//	0              8                         16       20
+//	+--------------+-------------------------+--------+
+//	| sum of CRCs  | sum of CRC × offset     | CRC    |
+//	+--------------+-------------------------+--------+
+//
+// If one record has changed, the quotient of the two differences is its offset in the cell. An entry that fails its own
+// checksum is written anew, so the files need no sync.
+type logSums struct {
+	s  *Store
+	mu sync.Mutex // held over I/O
+}
+
+const (
+	cellBytes      = 16 << 10
+	cellEntryBytes = 20
+)
+
+// cellSum is the entry of one cell.
+type cellSum struct{ plain, weighted int64 }
+
+// entry encodes the sum for the cell at start.
+func (c cellSum) entry(start int64) []byte {
+	be := binary.BigEndian
+	b := be.AppendUint64(nil, uint64(start))
+	b = be.AppendUint64(b, uint64(c.plain))
+	b = be.AppendUint64(b, uint64(c.weighted))
+	return be.AppendUint32(b, crc32.Checksum(b, binenc.Castagnoli))[8:]
+}
+
+func (m *logSums) dir() string {
+	return path.Join(rmqDir(m.s.o.Dir), layout.Sums)
+}
+
+// cell returns the start of the cell of pos. Cells are counted from the start of their segment.
+func (m *logSums) cell(pos int64) int64 {
+	return pos - pos%m.s.o.SegmentBytes%cellBytes
+}
+
+// place returns the file and the offset of the entry for pos.
+func (m *logSums) place(pos int64) (name string, off int64) {
+	within := pos % m.s.o.SegmentBytes
+	return path.Join(m.dir(), format.FileName(pos-within)), within / cellBytes * cellEntryBytes
+}
+
+// compare returns the recorded sum of the cell at start. If there is none, it records and returns have, unless
+// stale reports that the log has changed since have was read.
+func (m *logSums) compare(start int64, have cellSum, stale func() bool) (cellSum, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if stale() {
+		return have, nil
+	}
+	name, off := m.place(start)
+	f, err := m.s.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+	if errors.Is(err, fs.ErrNotExist) {
+		if err = m.s.o.FS.MkdirAll(m.dir(), 0o755); err == nil {
+			f, err = m.s.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+		}
+	}
+	if err != nil {
+		return have, err
+	}
+
+	var b [cellEntryBytes]byte
+	_, _ = f.ReadAt(b[:], off) // what is missing fails the comparison
+	be := binary.BigEndian
+	want := cellSum{int64(be.Uint64(b[:])), int64(be.Uint64(b[8:]))}
+	if string(want.entry(start)) != string(b[:]) {
+		want = have
+		_, err = f.WriteAt(have.entry(start), off)
+	}
+	return want, errors.Join(err, f.Close())
+}
+
+// forget removes the entries for [from, to), durably, because the log is about to change there.
+func (m *logSums) forget(from, to int64) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	fsys := m.s.o.FS
+	entries, err := readDirOrNone(fsys, m.dir())
+	for _, e := range entries {
+		start, bad := format.ParseFileName(e.Name())
+		end := start + m.s.o.SegmentBytes
+		if bad != nil || end <= from || start >= to {
+			continue
+		}
+		name, first := m.place(max(from, start))
+		_, last := m.place(min(to, end) - 1)
+		f, openErr := fsys.OpenFile(name, os.O_RDWR, 0)
+		if openErr != nil {
+			return openErr
+		}
+		_, writeErr := f.WriteAt(make([]byte, last+cellEntryBytes-first), first)
+		err = errors.Join(err, writeErr, f.SyncData(), f.Close())
+	}
+	return err
+}
+
+// expire removes the files of segments that the log no longer has.
+func (m *logSums) expire() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	entries, _ := readDirOrNone(m.s.o.FS, m.dir()) // the next cycle tries again
+	for _, e := range entries {
+		if start, err := format.ParseFileName(e.Name()); err != nil || start < m.s.Min() {
+			_ = m.s.o.FS.Remove(path.Join(m.dir(), e.Name()))
+		}
+	}
+}
+
+// cellWalk adds up the cells of a walk over the log.
+type cellWalk struct {
+	sums         *logSums
+	begun        bool
+	whole        bool // the walk has seen the present cell from its beginning
+	start        int64
+	cuts, writes int64
+	sum          cellSum
+	records      map[int64]uint32 // by position
+	rec          message.Record
+}
+
+// newCellWalk must be called before the walk reads anything. After a change of the log the walk compares nothing.
+func newCellWalk(s *Store) *cellWalk {
+	return &cellWalk{sums: &s.sums, cuts: s.log.cuts.Load(), writes: s.overwrites.Load()}
+}
+
+// stale reports whether the log has changed since the walk began.
+func (w *cellWalk) stale() bool {
+	s := w.sums.s
+	return s.log.cuts.Load() != w.cuts || s.overwrites.Load() != w.writes
+}
+
+// add takes the sound frame at pos. With errChanged it returns the position of a record that differs from its recorded
+// checksum, which counts as corrupt from now on.
+func (w *cellWalk) add(f soundFrame, pos int64) (int64, error) {
+	s := w.sums.s
+	if !w.begun {
+		w.begun = true
+		w.records = map[int64]uint32{}
+		w.next(pos)
+		w.whole = pos == w.start || pos == s.first()
+	}
+	if pos < s.log.coverage.bare.Load() && message.ParseRecord(f.b, &w.rec) == nil {
+		if !w.rec.HasChecksum() && !w.rec.IsFiller() {
+			sum := recordSum(f.b)
+			w.records[pos] = sum
+			w.sum.plain += int64(sum)
+			w.sum.weighted += int64(sum) * (pos - w.start)
+		}
+	}
+	if w.sums.cell(f.end) == w.start {
+		return 0, nil
+	}
+
+	defer w.next(f.end)
+	if !w.whole || len(w.records) == 0 || f.end > s.Visible() {
+		return 0, nil
+	}
+	want, err := w.sums.compare(w.start, w.sum, w.stale)
+	if IsFull(err) {
+		return 0, nil // a later cycle records it
+	}
+	if err != nil || want == w.sum {
+		return 0, err
+	}
+	diff := w.sum.plain - want.plain
+	if moved := w.sum.weighted - want.weighted; diff != 0 && moved%diff == 0 {
+		at := w.start + moved/diff
+		if sum, ok := w.records[at]; ok {
+			s.log.coverage.want(at, verdict{sum: uint32(int64(sum) - diff), is: true})
+			return at, errChanged
+		}
+	}
+	return 0, fmt.Errorf("%s: several records that begin in the %d bytes from %d on have changed since they were scrubbed: "+
+		"compare them with a replica or a backup, then remove %s", s.segmentPath(w.start), cellBytes, w.start, w.sums.dir())
+}
+
+// next begins the cell of pos.
+func (w *cellWalk) next(pos int64) {
+	w.start = w.sums.cell(pos)
+	w.whole = true
+	w.sum = cellSum{}
+	clear(w.records)
+}

@@ -1,0 +1,128 @@
+package ha
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"path"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/engine"
+	"rmq/engine/format"
+	"rmq/replication"
+)
+
+// spoil inverts n bytes of the log of a node, within one segment.
+func (n *node) spoil(pos int64, count int) {
+	n.t.Helper()
+	seg := n.o.Engine.SegmentBytes
+	f, err := n.heap.OpenFile(path.Join("/s/commitlog", format.FileName(pos-pos%seg)), os.O_RDWR, 0)
+	require.NoError(n.t, err)
+	b := make([]byte, count)
+	_, err = f.ReadAt(b, pos%seg)
+	require.NoError(n.t, err)
+	for i := range b {
+		b[i] ^= 0x40
+	}
+	_, err = f.WriteAt(b, pos%seg)
+	require.NoError(n.t, errors.Join(err, f.Close()))
+}
+
+// Proves that a master and a slave that are both corrupt, at different places, start together and repair each other.
+func TestBothRepairAtTheirStart(t *testing.T) {
+	m := master(t, nil)
+	s := slave(t, m, "a:1", nil)
+	x := newSender(1)
+	caughtUp(t, m, s)
+	require.NoError(t, x.send(m, 300))
+	caughtUp(t, m, s)
+	end := m.s.Written()
+	want, err := engine.ReadSegments(m.o.Engine, 0, int(end))
+	require.NoError(t, err)
+	mImage, sImage := m.heap.KillImage(), s.heap.KillImage()
+	m.close()
+	s.close()
+	m.heap, s.heap = mImage, sImage
+	m.spoil(0, 1)
+	s.spoil(20_000, 5000)
+	m.spoil(30_000, 5000)
+
+	var both sync.WaitGroup
+	both.Go(func() { m.open() })
+	both.Go(func() { s.open() })
+	both.Wait()
+	for _, n := range []*node{m, s} {
+		_, err := n.s.checksum(t.Context(), 0, end) // it repairs what the start has not read
+		require.NoError(t, err)
+		require.Zero(t, n.s.Stats().Losses)
+		got, err := engine.ReadSegments(n.o.Engine, 0, int(end))
+		require.NoError(t, err)
+		for i := range got {
+			if got[i] != want[i] {
+				t.Fatalf("%s differs at %d", n.o.ID, i)
+			}
+		}
+	}
+}
+
+// Proves that a master that has lost the end of its log does not lead while its slave is away, and gets the
+// messages back from it.
+func TestLostEndComesBack(t *testing.T) {
+	m := master(t, nil)
+	s := slave(t, m, "a:1", nil)
+	x := newSender(2)
+	require.NoError(t, x.send(m, 300))
+	caughtUp(t, m, s)
+	end := m.s.Written()
+	s.close()
+	m.close()
+	require.NoError(t, m.heap.Remove(path.Join("/s/commitlog", format.FileName(end-end%m.o.Engine.SegmentBytes))))
+
+	m.open()
+	require.NoError(t, m.s.awaitStart(t.Context()))
+	require.Equal(t, replication.ReadOnly, m.s.Role())
+	require.Less(t, m.s.Written(), end)
+	s.open()
+	require.Eventually(t, func() bool { return m.s.Role() == replication.Leader }, soon, time.Millisecond)
+	x.audit(m)
+}
+
+// Proves that a slave confirms no corrupt record, and that a master names and replaces one of which there is no sound
+// copy, so that an empty slave is filled around it and its promotion truncates nothing.
+func TestCorruptionIsNotCopied(t *testing.T) {
+	m := master(t, nil)
+	x := newSender(3)
+	require.NoError(t, x.send(m, 300))
+	sound, err := engine.ReadSegments(m.o.Engine, 0, 4096)
+	require.NoError(t, err)
+	m.close()
+	m.spoil(0, 1)
+	m.open()
+	s := slave(t, m, "a:1", nil)
+	caughtUp(t, m, s)
+	require.EqualValues(t, 1, m.s.Stats().Losses)
+	sameLog(t, m, s)
+	end := m.s.Written()
+	m.close()
+	rep, err := s.s.Promote(t.Context(), true)
+	require.NoError(t, err)
+	require.Equal(t, end, rep.End)
+
+	// The first part of the record passes, and is removed when the rest shows it corrupt.
+	empty := newNode(t, "a:2", func(o *Options) { o.Slave = true }).open()
+	c := &peerConn{conn: addressed{}}
+	sound[100] ^= 1
+	require.NoError(t, empty.s.writeVerified(context.Background(), c, sound[:101]))
+	require.True(t, engine.IsDamage(empty.s.writeVerified(context.Background(), c, sound[101:])))
+	require.Zero(t, empty.s.Written())
+}
+
+// addressed is a connection that has nothing but an address.
+type addressed struct{ net.Conn }
+
+func (addressed) RemoteAddr() net.Addr { return &net.TCPAddr{} }

@@ -3,7 +3,6 @@ package engine
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"slices"
 
 	"rmq/engine/format"
@@ -19,7 +18,7 @@ func (sc *derivedScrub) index(ctx context.Context) error {
 	for _, f := range files {
 		c := &indexCheck{sc: sc, x: x, f: f}
 		err := c.run(ctx)
-		if isUnreadable(err) || errors.Is(err, errFileSize) {
+		if isMissingData(err) {
 			err = &CorruptionError{Path: f.path, What: "index file unreadable", Err: err}
 		}
 		if err == nil {

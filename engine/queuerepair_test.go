@@ -2,13 +2,17 @@ package engine
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"path"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -16,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -352,4 +357,91 @@ func TestSlowRebuild(t *testing.T) {
 	}
 	gate.Open()
 	require.Eventually(t, func() bool { return s.Stats().QueueRebuilds == 1 }, time.Minute, time.Millisecond)
+}
+
+// awayReplica is a copy of the log that does not answer while away is set.
+type awayReplica struct {
+	o    Options
+	away atomic.Bool
+}
+
+func (*awayReplica) Name() string { return "other" }
+
+func (r *awayReplica) ReadAt(_ context.Context, pos int64, n int) ([]byte, error) {
+	if r.away.Load() {
+		return nil, syscall.ECONNREFUSED
+	}
+	return ReadSegments(r.o, pos, n)
+}
+
+// TestRebuildRepairsLog proves that a message whose entry and record are both corrupt waits for a replica, and that
+// reads by queue and by position have the log repaired.
+func TestRebuildRepairsLog(t *testing.T) {
+	fx := newDerivedFixture(t)
+	other := &awayReplica{o: fx.o}
+	fx.o.Replicas = func() []Replica { return []Replica{other} }
+	segment := "/s/commitlog/" + format.FileName(0)
+	s, fs := fx.open(t, "running", func(fs *vfstest.Faulty) {
+		other.away.Store(true)
+		require.NoError(t, fs.Remove(fixtureQueueFile(0)))
+		overwrite(t, fs, segment, fx.places[10].Pos, make([]byte, 30))
+	})
+	_, err := s.Get("T", 0, 10, 1, 1<<20)
+	require.ErrorIs(t, err, ErrRepairing)
+
+	other.away.Store(false)
+	run.Wake(s.heal.wake)
+	require.Eventually(t, func() bool { return s.Stats().Repairs == 1 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { _, waits := s.Unrepaired(); return !waits }, time.Minute, time.Millisecond)
+	overwrite(t, fs, segment, fx.places[400].Pos, make([]byte, 30))
+	got, _ := consume(t, s, nil)
+	require.Equal(t, everyNth(1), got)
+
+	overwrite(t, fs, segment, fx.places[20].Pos, make([]byte, 30))
+	r, err := s.Lookup(fx.places[20].Pos)
+	require.NoError(t, err)
+	r.Release()
+	r, err = s.Lookup(fx.places[20].Pos + 1)
+	require.ErrorIs(t, err, ErrNotFound)
+	r.Release()
+	require.EqualValues(t, 3, s.Stats().Repairs)
+}
+
+// TestScrubBesideChanges proves that the scrubber takes no change of a sound store for corruption.
+func TestScrubBesideChanges(t *testing.T) {
+	o := small(vfstest.NewHeap(), "/s")
+	o.directEntries = 3
+	o.Retention.Disabled = true
+	s := open(t, o)
+	defer s.Close()
+
+	// The changes come between the scrubber's reads, where it holds no lock.
+	const seed = 1
+	rng := rand.New(rand.NewPCG(seed, 0))
+	left := 150
+	change := func(int) error {
+		if left--; left < 0 {
+			return nil
+		}
+		all := fill(t, s, rng.Uint64(), 12)
+		require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Visible()))
+		require.NoError(t, s.Checkpoint(t.Context()))
+		switch rng.IntN(6) {
+		case 0:
+			return s.RemoveTopic("Topic1")
+		case 1:
+			return s.Retract(t.Context(), all[rng.IntN(len(all))].res.Pos)
+		case 2, 3:
+			if len(s.files.Files()) > 5 {
+				_, err := s.files.RetireFirstAt(s.Min(), func(error) {})
+				return errors.Join(err, storeTarget{s}.forget(s.Min()))
+			}
+		}
+		return nil
+	}
+	for left > 0 {
+		repaired, err := s.scrubDerived(t.Context(), change)
+		require.NoError(t, err, "seed %d", seed)
+		require.Zero(t, repaired, "seed %d", seed)
+	}
 }

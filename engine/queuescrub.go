@@ -107,6 +107,11 @@ func (sc *derivedScrub) readNow(name string, size, off int64, n int) ([]byte, er
 
 var errFileSize = errors.New("the file has the wrong size")
 
+// isMissingData reports whether an error of readNow is corruption.
+func isMissingData(err error) bool {
+	return isUnreadable(err) || errors.Is(err, errFileSize)
+}
+
 // queue checks the files of q.
 func (sc *derivedScrub) queue(ctx context.Context, q *ConsumeQueue) error {
 	t := q.t
@@ -131,13 +136,19 @@ func (sc *derivedScrub) queue(ctx context.Context, q *ConsumeQueue) error {
 
 		inFile := at*format.CQEntryBytes - start
 		b, readErr := sc.read(t.filePath(q, start), t.o.FileBytes, inFile, int(to-at)*format.CQEntryBytes)
-		if readErr != nil && !isUnreadable(readErr) && !errors.Is(readErr, errFileSize) {
+		if readErr != nil && !isMissingData(readErr) {
 			return readErr
 		}
 		if readErr != nil {
-			// Check the first block alone: the others may be sound.
+			// Check the first block alone, since the others may be sound, and under maint: cleanTail shortens a file
+			// for a moment.
 			block := t.blockAt(at).below(was.base)
-			b, readErr = sc.read(t.filePath(q, start), t.o.FileBytes, inFile, block.bytes())
+			t.maint.Lock()
+			b, readErr = sc.readNow(t.filePath(q, start), t.o.FileBytes, inFile, block.bytes())
+			t.maint.Unlock()
+			if readErr != nil && !isMissingData(readErr) {
+				return readErr
+			}
 			to = block.to
 		}
 
@@ -163,6 +174,9 @@ func (sc *derivedScrub) queue(ctx context.Context, q *ConsumeQueue) error {
 		}
 		if !was.unsure && slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) {
 			return sc.clearEnd(q, was.base)
+		}
+		if at >= was.base {
+			return nil // later entries wait for the next pass
 		}
 	}
 	return nil

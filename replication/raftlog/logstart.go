@@ -107,6 +107,14 @@ func (s *LogStore) open(ctx context.Context) error {
 		return err
 	}
 	s.hold.Move(s.Start().Pos)
+	if x := s.saved.Indexed; s.differs(x.Index, x.Term) {
+		if err := s.o.lost(fmt.Sprintf("entry %d had term %d, and the log has an older one", x.Index, x.Term)); err != nil {
+			return err
+		}
+		if err := s.unindex(Start{}); err != nil {
+			return err
+		}
+	}
 
 	// The entries that readers could see before this start are committed.
 	commit, err := s.below(s.engine.Visible())
@@ -116,6 +124,12 @@ func (s *LogStore) open(ctx context.Context) error {
 	s.commitIndex.Store(commit)
 	s.commitPos.Advance(s.engine.Visible())
 	return s.members.load(s)
+}
+
+// differs reports whether the log has the entry index with another term.
+func (s *LogStore) differs(index, term uint64) bool {
+	e, err := s.entry(index)
+	return err == nil && e.term != term
 }
 
 // loadStart reads the start file and the members file. The frames have what either has lost.

@@ -66,9 +66,12 @@ type LogStore struct {
 	opening atomic.Pointer[context.Context] // of OpenLogStore, while that runs
 
 	commitIndex atomic.Uint64
-	highest     atomic.Int64 // for gateTruncate
-	start       atomic.Pointer[Start]
-	members     memberLog
+	// doubted is the first entry that only the files of a node with amnesia show as committed; 0: none. An older version
+	// of a segment may have brought back a tail that was never committed.
+	doubted atomic.Uint64
+	highest atomic.Int64 // for gateTruncate
+	start   atomic.Pointer[Start]
+	members memberLog
 
 	saving    sync.Mutex // over saved
 	saved     savedStart
@@ -299,6 +302,9 @@ func (s *LogStore) flushTo(ctx context.Context, pos int64) error {
 // Commit notes that the entries up to index are committed. They become visible and are acknowledged as
 // soon as they are as safe on this node as the flush mode promises.
 func (s *LogStore) Commit(index uint64) {
+	if doubted := s.doubted.Load(); doubted > 0 && doubted <= index {
+		s.doubted.Store(index + 1)
+	}
 	for {
 		old := s.commitIndex.Load()
 		if index <= old {
@@ -510,7 +516,7 @@ func (s *LogStore) DeleteRange(low, high uint64) error {
 	case high < last:
 		return fmt.Errorf("BUG: entries %d to %d of %d cannot be deleted: retention removes the front",
 			low, high, last)
-	case low <= commit:
+	case low <= commit && (s.doubted.Load() == 0 || low < s.doubted.Load()):
 		return fmt.Errorf("entries from %d on are to be deleted, but %d is committed: "+
 			"this node or its leader has lost what was committed; "+
 			"stop it, and compare the logs of the group", low, commit)
@@ -546,8 +552,16 @@ func (s *LogStore) cut(index uint64) error {
 	}
 	// Cut the frames first. An index that ended before them would give the next entry, and every later one, the wrong
 	// position.
-	if err := s.engine.TruncateTo(pos); err != nil {
-		return err
+	if index > s.commitIndex.Load() {
+		if err := s.engine.TruncateTo(pos); err != nil {
+			return err
+		}
+	} else { // see doubted
+		if err := s.engine.Retract(context.Background(), pos); err != nil {
+			return err
+		}
+		s.commitIndex.Store(index - 1)
+		s.commitPos.Rewind(pos)
 	}
 
 	s.members.cut(index)

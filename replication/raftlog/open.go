@@ -71,6 +71,9 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 	if err != nil {
 		return errors.Join(err, n.logs.Close())
 	}
+	if n.id.amnesia || n.id.Entering {
+		n.logs.doubted.Store(n.snaps.covered() + 1)
+	}
 	n.resolved.Store(n.id.Resolved)
 	n.gap.Store(n.id.Resolved)
 	n.heir.Store(n.id.Heir)

@@ -264,6 +264,30 @@ func TestLostTail(t *testing.T) {
 	}
 }
 
+// Proves that an older version of a segment does not make a tail count that was never committed.
+func TestStaleTailReturns(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, engine.SyncFlush, 3, func(id string, o *Options) {
+		quick(id, o)
+		o.Engine.SegmentBytes = mendSegment
+	})
+	id := c.longTail(3)
+	older := content(t, c.disks[id], segmentFile(id, 0))
+	c.isolate(id, false)
+	sent := []string{"first", strings.Repeat("x", 3000)}
+	c.send("t", 0, sent[1])
+	c.same()
+	c.stop(id)
+
+	overwrite(t, c.disks[id], segmentFile(id, 0), older)
+	n := c.start(id)
+	c.votesAs(n, 2)
+	c.same()
+	c.everything(n, sent)
+	_, high, _ := n.QueueRange("t", 1)
+	require.Zero(t, high)
+}
+
 // Proves that a group whose members have all lost a tail returns with the longest log.
 func TestAllLoseTails(t *testing.T) {
 	t.Parallel()

@@ -195,12 +195,12 @@ func (s *SnapshotStore) adopt() error {
 // restore memberships that the members file has lost.
 func (s *SnapshotStore) compare() error {
 	_, last := s.log.side.bounds()
-	for len(s.list) > 0 && s.list[0].Index > last {
+	for len(s.list) > 0 && (s.list[0].Index > last || s.log.differs(s.list[0].Index, s.list[0].Term)) {
 		x := s.list[0]
-		s.log.o.Logger.Warn("a snapshot is removed: the log ends before it",
+		s.log.o.Logger.Warn("a snapshot is removed: the log lacks its last entry",
 			"last", last, "snapshot", x.Index, "sent by a leader", x.Staged)
 		if !x.Staged {
-			why := fmt.Sprintf("the log ends with entry %d, before its snapshot of entry %d", last, x.Index)
+			why := fmt.Sprintf("the log lacks entry %d of term %d, of which it has a snapshot", x.Index, x.Term)
 			if err := s.log.o.lost(why); err != nil {
 				return err
 			}
@@ -216,6 +216,17 @@ func (s *SnapshotStore) compare() error {
 		s.log.members.learn(membership{x.ConfigIndex, x.Config})
 	}
 	return nil
+}
+
+// covered returns the last entry that a snapshot or the start of the log shows as committed.
+func (s *SnapshotStore) covered() uint64 {
+	index := s.log.Start().Index
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.list) > 0 {
+		index = max(index, s.list[0].Index)
+	}
+	return index
 }
 
 // check writes the files again that the disk does not have as they were written, and returns their names.

@@ -52,12 +52,18 @@ func (r *repair) run(ctx context.Context) error {
 	r.findSources(ctx)
 	var before []byte // the frame before at, if it is known
 	var used string
+	var filled bool // a replica has given up records before this node did
 	at, begun := r.from, r.from
 	finish := func() error {
 		if err := r.flush(at, true); err != nil || at == begun {
 			return err
 		}
-		r.s.heal.repaired(begun, at, used, r.cause)
+		if filled {
+			r.s.heal.lost(begun, at, nil, nil, r.cause)
+		} else {
+			r.s.heal.repaired(begun, at, used, r.cause)
+		}
+		filled = false
 		begun, r.reached = at, at
 		return nil
 	}
@@ -78,6 +84,7 @@ func (r *repair) run(ctx context.Context) error {
 		}
 
 		used = name
+		filled = filled || r.s.log.hasFiller(f.b, at)
 		r.pending = append(r.pending, f.b...)
 		if !f.blank {
 			before = append(before[:0], f.b...)

@@ -208,3 +208,24 @@ func TestFilesGone(t *testing.T) {
 	require.Equal(t, high+1, c.send("t", 0, "after").QueueOffset)
 	c.same()
 }
+
+// Proves that a log which begins after a snapshot finds that place again without the start file, also if it begins
+// with a blank.
+func TestStartFromFrames(t *testing.T) {
+	t.Parallel()
+	for _, left := range []int64{5000, 100} {
+		heap := vfstest.NewHeap()
+		o := small(heap, engine.SyncFlush)
+		s := openLog(t, o)
+		start := Start{Index: 7, Term: 2, Pos: 3*o.Engine.SegmentBytes - left}
+		require.NoError(t, s.restartAt(t.Context(), start))
+		lead(t, s, 8, 3, []byte("kept"))
+		require.NoError(t, s.Close())
+
+		overwrite(t, heap, path.Join(nodeDir, "rmq", "raft", startName), nil)
+		s = openLog(t, o)
+		require.Equal(t, start, s.Start())
+		require.Contains(t, string(bytesOf(t, s, 8, 3)), "kept")
+		require.NoError(t, s.Close())
+	}
+}

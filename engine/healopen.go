@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path"
 
+	"rmq/engine/format"
 	"rmq/engine/internal/layout"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
@@ -234,20 +235,22 @@ func (s *Store) startHealer(ld *loaded, end int64) {
 	}
 }
 
-// restoreManifest writes the manifest again if it is corrupt or missing, and the state file shows that the directory is
-// ours. failed is the error of openManifest, and the result if that is not so.
+// restoreManifest writes the manifest again if it is corrupt or missing, and the state file or the log shows that the
+// directory is ours. failed is the error of openManifest, and the result if that is not so.
 func (s *Store) restoreManifest(failed error) (*manifest, error) {
 	o := &s.o
 	name := path.Join(rmqDir(o.Dir), layout.Manifest)
 	m, err := loadManifest(o.FS, o.Dir)
 	corrupt := errors.As(err, new(*CorruptionError)) || errors.Is(err, vfs.ErrIO)
 	missing := m == nil && err == nil
-	state, _ := loadState(o.FS, rmqDir(o.Dir)) // without a state there is no proof
-	if state == nil || !corrupt && !missing || errors.As(failed, new(*RefusedError)) {
+	if !corrupt && !missing || errors.As(failed, new(*RefusedError)) {
 		return nil, failed
 	}
-	// The state has to vouch for the options in its place.
-	if state.Format != o.Format || state.SegmentBytes != o.SegmentBytes || state.QueueFileBytes != o.QueueFileBytes {
+	// The state or the log has to vouch for the options in its place.
+	state, _ := loadState(o.FS, rmqDir(o.Dir))
+	vouches := state != nil && state.Format == o.Format &&
+		state.SegmentBytes == o.SegmentBytes && state.QueueFileBytes == o.QueueFileBytes
+	if !vouches && !hasUnits(o) {
 		return nil, failed
 	}
 	o.Logger.Warn("the manifest is damaged or missing: it is written again", "path", name, "err", err)
@@ -262,4 +265,25 @@ func (s *Store) condemn(pos int64) {
 	if f, err := s.fileCopy().frameAt(pos, s.files.Next()); err == nil {
 		s.log.coverage.want(pos, verdict{sum: recordSum(f.b)})
 	}
+}
+
+// hasUnits reports whether a segment has the length of o, and begins with a unit of its framing.
+func hasUnits(o *Options) bool {
+	units, ok := o.Framing.(Units)
+	if !ok {
+		return false
+	}
+	entries, _ := readDirOrNone(o.FS, o.CommitLogDir) // without segments there is no proof
+	for _, e := range entries {
+		start, err := format.ParseFileName(e.Name())
+		info, statErr := e.Info()
+		if err != nil || statErr != nil || info.Size() != o.SegmentBytes {
+			continue
+		}
+		head, _ := ReadSegments(*o, start, headBytes)
+		if n, err := units.Unit(head, start); n > 0 && err == nil {
+			return true
+		}
+	}
+	return false
 }

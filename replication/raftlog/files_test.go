@@ -190,7 +190,7 @@ func TestFilesGone(t *testing.T) {
 
 	begin := c.node(id).logs.Start()
 	c.stop(id)
-	overwrite(t, c.disks[id], ownFile(id), nil)
+	overwrite(t, c.disks[id], path.Dir(ownFile(id)), nil) // with the engine's manifest and state
 	n := c.start(id)
 	c.votesAs(n, 3)
 	require.Equal(t, begin, n.logs.Start(), "it has kept its log")

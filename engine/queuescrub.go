@@ -87,7 +87,7 @@ func (sc *derivedScrub) readNow(name string, size, off int64, n int) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }() // it is only read
 	st, err := f.Stat()
 	if err != nil {
 		return nil, err
@@ -287,7 +287,7 @@ func (t *queueTable) checkOwnFiles() (size int, cause error) {
 
 	f, err := t.o.FS.OpenFile(j.path, os.O_RDONLY, 0)
 	if err == nil {
-		defer f.Close()
+		defer func() { _ = f.Close() }() // it is only read
 		_ = f.DropCache(0, j.size) // all of it is synced, so the next read goes to the disk
 		onDisk := &queueJournal{f: f, path: j.path, fileBytes: j.fileBytes}
 		var end int64

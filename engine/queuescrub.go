@@ -288,7 +288,7 @@ func (t *queueTable) checkOwnFiles() (size int, cause error) {
 	f, err := t.o.FS.OpenFile(j.path, os.O_RDONLY, 0)
 	if err == nil {
 		defer func() { _ = f.Close() }() // it is only read
-		_ = f.DropCache(0, j.size) // all of it is synced, so the next read goes to the disk
+		_ = f.DropCache(0, j.size)       // all of it is synced, so the next read goes to the disk
 		onDisk := &queueJournal{f: f, path: j.path, fileBytes: j.fileBytes}
 		var end int64
 		end, _, _, err = onDisk.lastCommit(context.Background(), j.size)

@@ -168,7 +168,10 @@ func (id *identity) become(member string, o *Options) error {
 	if boot == "" {
 		boot = vfs.BootID()
 	}
-	id.ID = member
+	// While raft runs the id stays the same, and is read without a lock.
+	if id.ID != member {
+		id.ID = member
+	}
 	id.Group = o.Group
 	id.BootID = boot
 	id.Flush = o.Engine.Flush.String()

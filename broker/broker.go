@@ -128,6 +128,7 @@ type Broker struct {
 	denials   run.Seldom   // limits how often a denied request is logged
 	damage    damage
 	records   recordLookup
+	scrubbing sync.Mutex // held while the scrubber checks the broker's files
 	history   history
 
 	roles     *roles
@@ -464,6 +465,7 @@ func (b *Broker) openStore(ctx context.Context) error {
 	o.Clock = b.clock
 	o.BootID = b.o.BootID
 	o.Rebooted = b.o.Rebooted
+	o.Scrub.Others = b.scrubOwn
 	b.records.b = b
 	o.Events.Arrive = b.arrive
 	o.Events.Poison = func(err error) {
@@ -774,7 +776,9 @@ func (b *Broker) shutdown(ctx context.Context) error {
 	}
 
 	b.handover(ctx)
+	b.scrubbing.Lock()
 	served := b.serving.Swap(false)
+	b.scrubbing.Unlock()
 	var errs []error
 
 	// Freeze the saved list of consumers before closing their connections empties it.

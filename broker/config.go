@@ -99,6 +99,10 @@ type Config struct {
 	MaxLiteTopics        int  `prop:"maxLmqConsumeQueueNum,live"` // with enableLmqQuota
 	MaxLiteSubscriptions int  `prop:"maxLiteSubscriptionCount,live"`
 
+	// The scrubber.
+	ScrubEnable         bool        `prop:"scrubEnable,live"`
+	ScrubBytesPerSecond config.Size `prop:"scrubBytesPerSecond,live"` // 0: by the size of the log
+
 	// Retention.
 	DeleteWhen            string        `prop:"deleteWhen,important,live"` // local hours, separated by ;
 	FileReservedTime      time.Duration `prop:"fileReservedTime,important,live,unit=h,min=1"`
@@ -627,6 +631,10 @@ func (c *Config) EngineOptions() engine.Options {
 		MaxUnflushed:     int64(c.MaxUnflushed),
 		MaxPending:       min(64<<20, int64(c.MaxUnflushed)),
 		TailCache:        16 << 20,
+		Scrub: engine.ScrubOptions{
+			Enabled:        c.ScrubEnable,
+			BytesPerSecond: int64(c.ScrubBytesPerSecond),
+		},
 		Retention: engine.RetentionOptions{
 			ReservedHours:  int(c.FileReservedTime / time.Hour),
 			DeleteWhen:     c.DeleteWhen,

@@ -54,7 +54,7 @@ var inert = []config.Inert{
 		useReentrantLockWhenPutMessage useABSLock spinLockCollisionRetreatOptimalDegree topicQueueLockNum
 		maxAsyncPutMessageRequests putMessageFutureThreadPoolNums putThreadPoolQueueCapacity debugLockEnable
 		enableRunningFlagsInFlush diskFallRecorded transferMsgByHeap`)},
-	{Why: "a record is always verified in full by recovery", Keys: names(`
+	{Why: "every record gets a checksum over the whole of it, and is verified whenever it is read from a file", Keys: names(`
 		checkCRCOnRecover enabledAppendPropCRC forceVerifyPropCRC maxChecksumRange enableAcceleratedRecovery`)},
 	{Why: "long topic names always get the second record version", Keys: names(`autoMessageVersionOnTopicLen`)},
 	{Why: "a disk is never shared out between replicas", Keys: names(`

@@ -75,6 +75,7 @@ func TestConfigEngineDefaults(t *testing.T) {
 	s, _, err := onHost("")
 	require.NoError(t, err)
 	got, want := s.Get().EngineOptions(), engine.Options{Dir: "/h/store", Cluster: "DefaultCluster"}
+	want.Scrub.Enabled = true // an embedded store has no scrubber unless it asks for one
 	got.EnsureDefaults()
 	want.EnsureDefaults()
 	for _, o := range []*engine.Options{&got, &want} {
@@ -121,6 +122,7 @@ deleteCommitLogFilesInterval=18
 		MaxHashSlots: 7, MaxIndexEntries: 8, IndexDisabled: true, MaxMessageBytes: 9, Flush: engine.SyncFlush, FlushInterval: 10 * time.Millisecond,
 		FlushLeastPages: 1, FlushThorough: 12 * time.Millisecond, MessageDelay: "1s 2s", Write: engine.WriteMmap, MaxUnflushed: 100 << 20,
 		MaxPending: 64 << 20, TailCache: 16 << 20, CheckpointPeriod: 13 * time.Millisecond,
+		Scrub: engine.ScrubOptions{Enabled: true},
 		Retention: engine.RetentionOptions{
 			ReservedHours: 14, DeleteWhen: "01;13", MaxUsedPercent: 15, ForcePercent: 36, WarnPercent: 37, ForceDisabled: true,
 			BatchMax: 16, Interval: 17 * time.Millisecond, Pause: 18 * time.Millisecond,

@@ -72,6 +72,7 @@ func DefaultConfig() Config {
 		DiskCleanForcibly:     85,
 		DiskWarning:           90,
 		CleanFileForcibly:     true,
+		ScrubEnable:           true,
 		CleanResourceInterval: 10 * time.Second,
 		DeleteFilesInterval:   100 * time.Millisecond,
 		DeleteFileBatchMax:    10,

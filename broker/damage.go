@@ -24,6 +24,8 @@ const diskPatience = time.Minute
 type damage struct {
 	passed atomic.Int64 // messages that readers have skipped
 
+	filesRepaired atomic.Int64 // of the broker and of replication, by the scrubber
+
 	mu     sync.Mutex
 	seen   map[int64]*unreadable // by position in the log
 	logged time.Time
@@ -80,7 +82,11 @@ func (b *Broker) read(r *engine.ReadResult, q *engine.ReadQuery) error {
 		return err
 	}
 
-	if !b.passOver(&one, entries[0].Offset, err) {
+	next := one.Offset + 1
+	if run, ok := errors.AsType[*engine.UnreadableError](err); ok {
+		next = max(next, run.Next)
+	}
+	if !b.passOver(&one, entries[0].Offset, next-one.Offset, err) {
 		return err
 	}
 
@@ -88,7 +94,7 @@ func (b *Broker) read(r *engine.ReadResult, q *engine.ReadQuery) error {
 	low, high := r.MinOffset, r.MaxOffset
 	r.Release()
 	r.Status = engine.ReadRemoving
-	r.NextOffset = one.Offset + 1
+	r.NextOffset = next
 	r.MinOffset = low
 	r.MaxOffset = high
 	r.LastPos = -1
@@ -107,8 +113,9 @@ func (b *Broker) damagesRecord(err error) bool {
 	return errors.Is(err, unix.EIO)
 }
 
-// passOver decides whether a reader skips the record at pos, the first of q. It counts and logs each record once.
-func (b *Broker) passOver(q *engine.ReadQuery, pos int64, err error) bool {
+// passOver decides whether a reader skips count records, from the first of q on, which is at pos. It counts and logs
+// them once.
+func (b *Broker) passOver(q *engine.ReadQuery, pos, count int64, err error) bool {
 	patience := time.Duration(0)
 	if errors.Is(err, unix.EIO) {
 		patience = diskPatience
@@ -128,13 +135,13 @@ func (b *Broker) passOver(q *engine.ReadQuery, pos int64, err error) bool {
 
 	// Log the first 100 records, then at most one a second.
 	u.passed = true
-	n := d.passed.Add(1)
-	if n <= 100 || now.Sub(d.logged) >= time.Second {
+	n := d.passed.Add(count)
+	if len(d.seen) <= 100 || now.Sub(d.logged) >= time.Second {
 		d.logged = now
 		b.log.Error("a stored message is damaged and no other node has it: consumers go on after it. "+
 			"If you have a copy of the file, put it back while the broker is stopped, "+
 			"and read the message again with mqadmin resetOffsetByTime -q QUEUE -o OFFSET",
-			"topic", q.Topic, "queue", q.QueueID, "offset", q.Offset,
+			"topic", q.Topic, "queue", q.QueueID, "offset", q.Offset, "count", count,
 			"pos", pos, "passedOverSinceStart", n, "err", err)
 	}
 	return true

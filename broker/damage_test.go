@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,7 +14,7 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// spoil flips a bit of text in the log of a broker that is stopped.
+// spoil flips a bit of text in the log of a broker.
 func spoil(t *testing.T, dir, text string) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "commitlog", "*"))
@@ -22,8 +23,10 @@ func spoil(t *testing.T, dir, text string) {
 		log, err := os.ReadFile(name)
 		require.NoError(t, err)
 		if at := bytes.Index(log, []byte(text)); at >= 0 {
-			log[at] ^= 1
-			require.NoError(t, os.WriteFile(name, log, 0o600))
+			f, err := os.OpenFile(name, os.O_WRONLY, 0)
+			require.NoError(t, err)
+			_, err = f.WriteAt([]byte{log[at] ^ 1}, int64(at))
+			require.NoError(t, errors.Join(err, f.Close()))
 			return
 		}
 	}

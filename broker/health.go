@@ -81,6 +81,9 @@ func (b *Broker) Ready() []string {
 			not = append(not, "no messages are taken: "+err.Error())
 		}
 	}
+	if why := b.waitsAtCorruption(); why != "" {
+		not = append(not, why)
+	}
 	for _, why := range unready(b.store.Status()) {
 		if !slices.Contains(not, why) {
 			not = append(not, why)

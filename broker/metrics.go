@@ -289,6 +289,7 @@ func (b *Broker) Collect(ch chan<- prometheus.Metric) {
 	}
 
 	m.tables()
+	m.scrubber()
 	m.traffic()
 	m.transactions()
 	m.liteTopics()

@@ -203,6 +203,7 @@ func (p *processors) adminProcessors() map[protocol.RequestCode]row {
 		protocol.RequestQueryConsumeQueue:            {consumeQueueRight, handle(p.queryConsumeQueue)},
 		protocol.RequestCleanUnusedTopic:             {auth.Cluster(auth.Update), p.leading(handle(p.cleanUnusedTopics))},
 		protocol.RequestCleanExpiredConsumeQueue:     {auth.Cluster(auth.Update), handle(p.cleanExpiredQueues)},
+		protocol.RequestScrub:                        {auth.Cluster(auth.Update), handle(p.scrub)},
 		protocol.RequestDeleteExpiredCommitLog:       {auth.Cluster(auth.Update), handle(p.deleteExpired)},
 
 		protocol.RequestUpdateAndCreateSubscriptionGroup:     {auth.CreateGroup, p.leading(timed(&p.groupTimes, p.updateGroup))},

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -164,7 +165,7 @@ func (b *Broker) beginsAtZero(topic string, queueID int32) bool {
 	}
 	first, err := b.store.Entries(topic, queueID, low, 1)
 	if err != nil || len(first) == 0 {
-		return false
+		return errors.Is(err, engine.ErrRepairing) // when in doubt the group gets too much
 	}
 	return !b.farBack(first[0].Offset)
 }

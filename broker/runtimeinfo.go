@@ -48,6 +48,7 @@ func (p *processors) runtimeInfo(x *exchange, h *protocol.RuntimeInfoHeader) err
 		p.aboutTraffic(t)
 		p.aboutStore(t)
 		p.aboutDisks(t)
+		p.aboutScrubber(t)
 		p.aboutQueues(t)
 		p.aboutLiteTopics(t)
 	}

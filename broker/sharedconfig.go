@@ -36,7 +36,7 @@ var ownKeys = names(`
 	flushConsumerOffsetInterval flushDelayOffsetInterval consumerOffsetUpdateVersionStep delayOffsetUpdateVersionStep
 	diskMaxUsedSpaceRatio diskSpaceCleanForciblyRatio diskSpaceWarningLevelRatio
 	deleteWhen cleanResourceInterval deleteCommitLogFilesInterval deleteFileBatchMax
-	accessMessageInMemoryMaxRatio
+	accessMessageInMemoryMaxRatio scrubEnable scrubBytesPerSecond
 	namesrvAddr registerNameServerPeriod registerBrokerTimeoutMills forceRegister`)
 
 // sharedKeys returns the keys that must be equal at all members. It maps each name and alias to the key's main name.

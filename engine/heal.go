@@ -141,6 +141,16 @@ func (h *healer) overlapping(from, to int64) *repairJob {
 	return nil
 }
 
+// giveUpWaiting is [Store.AcceptLoss] without the wait.
+func (h *healer) giveUpWaiting() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, j := range h.jobs {
+		j.giveUp = true
+	}
+	run.Wake(h.wake)
+}
+
 // add returns the job for a range, which it creates if there is room. Called with mu held.
 func (h *healer) add(from, to int64) *repairJob {
 	j := h.overlapping(from, to)

@@ -173,7 +173,7 @@ func scanAll(t *testing.T, s *Store) map[int64]bool {
 // scrubbed runs one cycle and returns it.
 func scrubbed(t *testing.T, s *Store) ScrubCycle {
 	before := s.ScrubStatus().Cycles
-	require.NoError(t, s.Scrub())
+	require.NoError(t, s.Scrub(false))
 	for range 1000 {
 		if st := s.ScrubStatus(); st.Cycles > before {
 			return st.Last

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"path"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/engine/internal/layout"
@@ -67,6 +68,9 @@ type scrubber struct {
 	debt  time.Duration // of reads that were too small to pause for
 	saved time.Time
 
+	giveUpNext atomic.Bool // the next cycle accepts losses
+	giveUp     bool        // this one does
+
 	mu     sync.Mutex // guards status
 	status ScrubStatus
 }
@@ -85,12 +89,17 @@ func (sc *scrubber) path() string {
 	return path.Join(rmqDir(sc.s.o.Dir), layout.Scrub)
 }
 
-// Scrub starts a cycle now. If one is under way, another follows it. It does not wait; see [Store.ScrubStatus].
+// Scrub starts a cycle now. If one is under way, another follows it. It does not wait; see [Store.ScrubStatus]. With
+// acceptLoss that cycle gives up records that wait for an unreachable replica, or that the disk cannot read.
 //
 // Errors: [ErrUnsupported] without Options.Replicas.
-func (s *Store) Scrub() error {
+func (s *Store) Scrub(acceptLoss bool) error {
 	if s.scrub == nil {
 		return fmt.Errorf("a store without Options.Replicas has no scrubber: %w", ErrUnsupported)
+	}
+	if acceptLoss {
+		s.scrub.giveUpNext.Store(true)
+		s.heal.giveUpWaiting()
 	}
 	run.Wake(s.scrub.asked)
 	return nil
@@ -201,6 +210,7 @@ func (sc *scrubber) count(repaired int, err error) {
 func (sc *scrubber) cycle(ctx context.Context) {
 	s := sc.s
 	sc.saved = time.Now()
+	sc.giveUp = sc.giveUpNext.Swap(false)
 	c := sc.change(func(st *ScrubStatus) {
 		if st.Current.Began.IsZero() {
 			st.Current = ScrubCycle{Began: s.o.Clock(), Pos: s.first(), End: s.Written()}
@@ -311,7 +321,7 @@ func (sc *scrubber) repair(ctx context.Context, pos, limit int64, cause error) i
 		return s.log.segmentEnd(pos)
 	}
 	cuts := s.log.cuts.Load()
-	err := s.heal.await(ctx, pos, pos+1, false)
+	err := s.heal.await(ctx, pos, pos+1, sc.giveUp)
 	file := s.fileCopy()
 	if err == nil {
 		// The log is sound for readers. If it is that only in the page cache, the disk gets it from there.

@@ -295,7 +295,11 @@ func (s *Service) begin(ctx context.Context) error {
 	s.first = st.first()
 	s.before = s.read
 	s.gone = s.first
-	s.redone = s.endOfCopied(s.low, high)
+	redone, err := s.endOfCopied(s.low, high)
+	if err != nil {
+		return err
+	}
+	s.redone = redone
 
 	s.index = newIndex(s.o.Memory, s.low)
 	waiting := int64(0)
@@ -391,7 +395,7 @@ func (s *Service) found(e entry, c copied) {
 }
 
 // endOfCopied returns the offset after the last record that was written again since the state was saved, 0 for none.
-func (s *Service) endOfCopied(low, high int64) int64 {
+func (s *Service) endOfCopied(low, high int64) (end int64, repairing error) {
 	last := int64(-1)
 	for pos, c := range s.done {
 		if c.waits {
@@ -399,14 +403,17 @@ func (s *Service) endOfCopied(low, high int64) int64 {
 		}
 	}
 	if last < 0 {
-		return 0
+		return 0, nil
 	}
 
 	n := sort.Search(int(high-low), func(i int) bool {
 		e, err := s.o.Store.Entries(message.TopicTimer, 0, low+int64(i), 1)
+		if errors.Is(err, engine.ErrRepairing) {
+			repairing = err
+		}
 		return err != nil || len(e) == 0 || e[0].Offset > last
 	})
-	return low + int64(n)
+	return low + int64(n), repairing
 }
 
 // isCopy reports whether a record was made from one of the timer topic, whose position it then names.

@@ -33,6 +33,7 @@ func brokerCommands() []command {
 			clean("unused topics", (*client.Admin).CleanUnusedTopics)},
 		{"deleteExpiredCommitLog", "Delete files of the log past their time",
 			clean("expired log files", (*client.Admin).DeleteExpiredCommitLog)},
+		{"scrub", "Show or start the check of all stored data for corruption", scrub},
 		{"haStatus", "Show how the replicas of a broker keep up", haStatus},
 	}
 }

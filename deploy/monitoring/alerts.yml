@@ -78,6 +78,24 @@ groups:
         annotations:
           summary: "{{ $labels.node_id }} passes over stored messages"
           action: "The log names each one. Check the disk, and run mqadmin store verify on a copy or on the stopped broker."
+      - alert: RmqCorruptionRemains
+        expr: rmq_corruptions_unrepaired > 0 or increase(rmq_corruptions_lost_total[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.node_id }} has corrupt data that no replica has repaired"
+          action: "Run mqadmin scrub -c CLUSTER. Start the replica that it names; its log names lost messages. Replace the disk."
+      - alert: RmqCorruptionRepaired
+        expr: increase(rmq_corruptions_repaired_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node_id }} has repaired corrupt data"
+          action: "Nothing is lost. Check the disk: corruption tends to come again."
+      - alert: RmqScrubOverdue
+        expr: rmq_scrub_age_seconds > 3 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node_id }} has not verified all its data for three days"
+          action: "Run mqadmin scrub -c CLUSTER for its progress. Set scrubEnable=true, or raise scrubBytesPerSecond."
       - alert: RmqCertificateExpires
         expr: rmq_certificate_expiry_timestamp_seconds - time() < 14 * 86400 or rocketmq_namesrv_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

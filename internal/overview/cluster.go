@@ -3,6 +3,7 @@ package overview
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net"
@@ -77,10 +78,11 @@ type Broker struct {
 	TimerPlace  int64   `json:"timerOffsetBehind"`
 	Error       string  `json:"error,omitempty"` // why the broker did not answer
 
-	Build    string             `json:"-"` // the version of rmq; for one of Apache's, Version
-	GRPCAddr string             `json:"-"` // "" if it has no such port
-	Status   replication.Status `json:"-"` // zero for one of Apache's
-	Err      error              `json:"-"` // Error is its text
+	Build    string                `json:"-"` // the version of rmq; for one of Apache's, Version
+	GRPCAddr string                `json:"-"` // "" if it has no such port
+	Status   replication.Status    `json:"-"` // zero for one of Apache's
+	Scrub    *protocol.ScrubStatus `json:"-"` // nil for one without a scrubber
+	Err      error                 `json:"-"` // Error is its text
 }
 
 // Loads queries the brokers, all at once. A broker that does not answer has a row with its error, which is also part
@@ -135,6 +137,9 @@ func (r *Broker) Fill(info map[string]string, now time.Time) {
 	}
 	r.DiskRatio = FirstNumber(info["commitLogDiskRatio"])
 	r.Active = info["brokerActive"] == "true"
+	if json.Unmarshal([]byte(info[protocol.ScrubKey]), &r.Scrub) != nil {
+		r.Scrub = nil
+	}
 
 	r.In = fmt.Sprintf("%.2f(%d,%dms)", r.InTPS, r.SendQueue, r.SendWait)
 	r.Out = fmt.Sprintf("%.2f(%d,%dms|%d,%dms)",

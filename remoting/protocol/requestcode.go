@@ -198,6 +198,7 @@ const (
 	RequestGetMessageState RequestCode = 930020 // GET_MESSAGE_STATE
 	RequestForwardFor      RequestCode = 930030 // FORWARD_FOR
 	RequestCancelPop       RequestCode = 930031 // CANCEL_POP
+	RequestScrub           RequestCode = 930040 // SCRUB
 )
 
 var requestCodeNames = map[RequestCode]string{
@@ -332,6 +333,7 @@ var requestCodeNames = map[RequestCode]string{
 	RequestGetMessageState:                      "GET_MESSAGE_STATE",
 	RequestForwardFor:                           "FORWARD_FOR",
 	RequestCancelPop:                            "CANCEL_POP",
+	RequestScrub:                                "SCRUB",
 	RequestDeleteTopicList:                      "DELETE_TOPIC_LIST",
 	RequestResetMasterFlushOffset:               "RESET_MASTER_FLUSH_OFFSET",
 	RequestControllerAlterSyncStateSet:          "CONTROLLER_ALTER_SYNC_STATE_SET",

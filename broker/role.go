@@ -256,9 +256,13 @@ func (b *Broker) lead(st replication.Status) {
 	}
 }
 
-// mayLack reports whether the log may lack messages that consumer groups have consumed: the machine went down, or this
-// node had another master. A raft group keeps them unless a majority has lost power.
+// mayLack reports whether the log may lack messages that consumer groups have consumed: the machine went down, this node
+// had another master, or records were corrupt. A raft group keeps them unless a majority has lost power.
 func (b *Broker) mayLack() bool {
+	// If lost messages were the last of their queue, their offsets may be used again.
+	if st := b.store.Stats(); st.Losses+st.Fillers > 0 {
+		return true
+	}
 	if b.roles.newest().Mode == replication.Raft {
 		group, ok := b.store.(interface{ MayLack() bool })
 		return ok && group.MayLack()

@@ -19,13 +19,15 @@ type Dispatcher struct {
 	reader logReader
 	// lastTime is the store time of the newest dispatched record.
 	lastTime atomic.Int64
+	fillers  atomic.Int64
 	err      error // of a write to queues or index; nothing is applied while it is set
 	batch    [dispatchBatch]dispatchItem
-	n        int                                               // items in batch
-	stuck    int64                                             // where the last repair was needed
-	touched  int64                                             // keeps the compiler from dropping the loads of touch
-	trouble  func(error)                                       // called when derived files cannot be written, and with nil when they can again
-	repair   func(ctx context.Context, pos int64, n int) error // [Store.Repair]; nil: corruption poisons the store
+	n        int                                                       // items in batch
+	stuck    int64                                                     // where the last repair was needed
+	touched  int64                                                     // keeps the compiler from dropping the loads of touch
+	trouble  func(error)                                               // called when derived files cannot be written, and with nil when they can again
+	repair   func(ctx context.Context, pos int64, n int) error         // [Store.Repair]; nil: corruption poisons the store
+	taken    func(q *ConsumeQueue, pos int64, r *message.Record) error // called for a record whose offset q has already
 	watches  watches
 	arrive   func(*Arrival) // nil: there is no listener
 	arrival  Arrival
@@ -189,6 +191,9 @@ func (d *Dispatcher) add(pos int64, r *message.Record) {
 	it.q = nil
 	it.hash = 0
 	d.l.coverage.note(pos, r)
+	if r.IsFiller() {
+		d.fillers.Add(1)
+	}
 	if r.SysFlag.ConsumesOffset() {
 		it.hash = d.queues.hash(r.Topic, r.QueueID)
 	}
@@ -266,6 +271,11 @@ func (d *Dispatcher) apply(it *dispatchItem) {
 		q := d.queues.confirm(it.q, it.hash, r.Topic, r.QueueID) // touch has guessed by the hash alone
 		e := d.l.queueEntry(it.pos, r)
 		var err error
+		if r.QueueOffset < q.max() {
+			if d.err = d.taken(q, it.pos, r); d.err != nil {
+				return
+			}
+		}
 		if d.replay != nil {
 			err = d.replay.put(q, queueClaim{r.QueueOffset, e})
 		} else {

@@ -26,6 +26,10 @@
 //	indexfile indexservice            one index file; all of them
 //	keeper state checkpointfile       the store's record of its own progress
 //	recover cut mend rewrite retract  the end of the log after a crash; cutting it; replacing damaged records
+//	heal healopen repair combine fill when corruption is repaired; at the start; from which copy; what replaces a loss
+//	replica logcopy verifier          other copies of the log; reading and verifying any copy; verifying a stream
+//	scrub sums checksums              the scrubber; checksums of records that have none
+//	acked segments ownfiles           how far the log was acknowledged; missing segments; corrupt small files
 //	read queueread readcache watch    reads by position, key, time and queue offset; waiting for arrivals
 //	cleaner passed standstill         retention and disk levels; a clock that jumps; a disk that hangs
 //
@@ -52,6 +56,9 @@
 //	allocator    prepares the next segment
 //	keeper       state file and checkpoints
 //	cleaner      retention and disk levels
+//	healer       repairs the log, with Options.Replicas; so do the next two
+//	scrubber     reads all stored data
+//	acked        records the acknowledged position
 //
 // [Store.Close] waits for all of them, for the writer last. DESIGN.md explains why it is built this way.
 package engine

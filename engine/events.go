@@ -91,6 +91,7 @@ type Stats struct {
 
 	Repairs, RepairedBytes int64 // corrupt ranges of the log that were replaced by a sound copy, and their size
 	Losses, LostBytes      int64 // those of which there was none
+	Fillers                int64 // met by dispatch: records that were lost, also on another node
 	QueueRebuilds          int64 // runs of corrupt queue entries that were rebuilt from the log
 	IndexRebuilds          int64 // rebuilds of a corrupt key index while the store ran
 }

@@ -435,3 +435,28 @@ func TestVerifier(t *testing.T) {
 		require.NoError(t, s.Close())
 	})
 }
+
+// The last message of a queue is lost. A node that builds its queues anew uses its offset again, and a replica that
+// still has the entry of the lost message takes the new one.
+func TestOffsetOfLostMessageIsUsedAgain(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		last := sm.records[len(sm.records)-1]
+		heap := sm.stopped.KillImage()
+		o, _ := healing(heap)
+		s := open(t, o)
+		flipBit(t, heap, last.Pos+100)
+		require.NoError(t, s.Repair(t.Context(), last.Pos, 1))
+
+		o, _ = healing(vfstest.NewHeap())
+		refilled := open(t, o)
+		require.NoError(t, refilled.AppendRaw(t.Context(), 0, logBytes(t, heap, 0, sm.end)))
+		res, err := refilled.Append(t.Context(), record("T", 0, []byte("new"), "k"))
+		require.NoError(t, err)
+		require.Equal(t, last.QueueOffset, res.QueueOffset)
+
+		require.NoError(t, s.AppendRaw(t.Context(), sm.end, logBytes(t, o.FS, sm.end, refilled.Written()-sm.end)))
+		check(t, s, []sent{{topic: "T", body: []byte("new"), key: "k", res: res}})
+		require.NoError(t, errors.Join(s.Close(), refilled.Close()))
+	})
+}

@@ -34,8 +34,13 @@ type queueCut struct {
 // truncateLocked removes the entries of records from pos on. It changes memory first, so that readers stop seeing them,
 // then the journal, then the files. After a crash the journal then shows which entries to remove from the files.
 func (t *queueTable) truncateLocked(ctx context.Context, pos int64) error {
+	return t.truncateSome(ctx, t.all(), pos)
+}
+
+// truncateSome is truncateLocked for these queues.
+func (t *queueTable) truncateSome(ctx context.Context, queues []*ConsumeQueue, pos int64) error {
 	var cuts []queueCut
-	for _, q := range t.all() {
+	for _, q := range queues {
 		if q.unnamed || q.endPos() <= pos {
 			continue
 		}

@@ -194,6 +194,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	}
 	s.log = newCommitLog(o, s.files, s.queues)
 	s.disp = newDispatcher(s.log, s.queues, s.index)
+	s.disp.taken = s.yieldLostOffsets
 	return ld, nil
 }
 

@@ -583,6 +583,7 @@ func (s *Store) Stats() Stats {
 		OrderViolations:    l.violations.Load(),
 		MaxUnflushed:       s.maxUnflushed(),
 		Queues:             s.queues.count(),
+		Fillers:            s.disp.fillers.Load(),
 		RemovedBytes:       s.removed.Load(),
 		ForcedBytes:        s.forced.Load(),
 		QueueRebuilds:      s.queues.rebuilds.Load(),

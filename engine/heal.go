@@ -276,7 +276,7 @@ func (h *healer) heal(ctx context.Context, from, to int64, giveUp bool) error {
 			return fmt.Errorf("the repaired bytes at %d read back wrong: %w", pos, cause)
 		}
 
-		next, _ := file.nextSound(pos+1, limit, limit)
+		next, _ := file.nextSound(file.afterCorrupt(pos, limit), limit, limit)
 		r := &repair{
 			s:       s,
 			from:    pos,

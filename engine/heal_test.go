@@ -460,3 +460,25 @@ func TestOffsetOfLostMessageIsUsedAgain(t *testing.T) {
 		require.NoError(t, errors.Join(s.Close(), refilled.Close()))
 	})
 }
+
+// A body that contains a record, made for the very position at which it lies, does not become one when the message
+// around it is corrupt.
+func TestRecordInsideLostBody(t *testing.T) {
+	heap := vfstest.NewHeap()
+	o, _ := healing(heap)
+	s := open(t, o)
+	const bodyAt = 88
+	inner := record("Forged", 0, []byte("x"), "k")
+	message.StampRecord(inner, 0, bodyAt+100, 1)
+	for _, body := range [][]byte{append(make([]byte, 100), inner...), []byte("next")} {
+		_, err := s.Append(t.Context(), record("T", 0, body, "k"))
+		require.NoError(t, err)
+	}
+	require.NoError(t, s.Close())
+	require.Equal(t, inner, logBytes(t, heap, bodyAt+100, int64(len(inner))))
+
+	flipBit(t, heap, bodyAt)
+	s = open(t, o)
+	require.Len(t, scanAll(t, s), 1)
+	require.NoError(t, s.Close())
+}

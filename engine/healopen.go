@@ -44,7 +44,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 		return false, err
 	}
 	limit := max(s.files.Next(), promised)
-	next, follows := file.nextSound(pos+1, last, limit)
+	next, follows := file.nextSound(file.afterCorrupt(pos, limit), last, limit)
 	// Apache leaves stale records after the end of its log. Its queues tell them from those after a hole.
 	if s.report.Adopted && s.queues.maxPos() <= next {
 		return false, nil

@@ -219,6 +219,32 @@ func (c *logCopy) nextSound(from, to, limit int64) (int64, bool) {
 	return to, false
 }
 
+// afterCorrupt returns where the search for a sound frame begins after the corrupt one at pos. It skips that frame if
+// its length can be trusted, because a producer may have put something into a body that looks like a frame.
+func (c *logCopy) afterCorrupt(pos, limit int64) int64 {
+	l := c.l
+	b := c.bytes(pos, headBytes, limit)
+	n := message.RecordSize(b)
+	if l.units != nil {
+		if _, err := l.units.Unit(b, pos); err != nil || !l.mayBegin(b, pos) {
+			return pos + 1
+		}
+	}
+	end := pos + int64(n)
+	if n < int(l.minFrameBytes()) || n > maxMergeBytes || end > min(limit, l.segmentEnd(pos)) {
+		return pos + 1
+	}
+	if l.units == nil && message.ParseRecord(c.bytes(pos, n, limit), &c.rec) != nil {
+		return pos + 1
+	}
+	// A misdirected page has sound lengths too, of another place.
+	ownPlace := l.units == nil && c.rec.PhysicalOffset == pos
+	if _, err := c.frameAt(end, limit); err != nil && !ownPlace {
+		return pos + 1
+	}
+	return end
+}
+
 // mayBegin reports whether the 8 or more bytes in b look like the start of a frame.
 func (l *CommitLog) mayBegin(b []byte, pos int64) bool {
 	switch {

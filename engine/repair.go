@@ -264,9 +264,10 @@ func (r *repair) fill(pos int64, before []byte) (int64, error) {
 	s, l := r.s, r.s.log
 	filler, can := l.o.Framing.(Filler)
 	to := r.to
+	from := max(r.file.afterCorrupt(pos, r.limit), pos+l.minFrameBytes())
 	var after []byte
 	for _, src := range append([]*donor{{r.file, r.limit}}, r.sources...) {
-		if at, ok := src.nextSound(pos+l.minFrameBytes(), min(to+1, src.shared), r.limit); ok {
+		if at, ok := src.nextSound(from, min(to+1, src.shared), r.limit); ok {
 			to = at
 			f, _ := src.frameAt(at, r.limit) // nextSound has seen it
 			after = bytes.Clone(f.b)

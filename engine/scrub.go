@@ -346,6 +346,6 @@ func (sc *scrubber) repair(ctx context.Context, pos, limit int64, cause error) i
 		return pos
 	}
 	sc.count(0, cmp.Or(err, cause))
-	next, _ := file.nextSound(pos+1, limit, limit)
+	next, _ := file.nextSound(file.afterCorrupt(pos, limit), limit, limit)
 	return next
 }

@@ -53,6 +53,9 @@ func (s *Store) restoreSegments(ld *loaded) (missing [][2]int64, err error) {
 	if state != nil && last > max(state.Flushed, state.Start)+o.MaxUnflushed+2*o.SegmentBytes+stateEveryBytes {
 		return nil, nil
 	}
+	if state == nil && (last-first)/o.SegmentBytes > 2*int64(len(starts)) {
+		return nil, nil
+	}
 	// Newest first: each file takes the age of the next one, so that retention is not held up.
 	age := o.Clock()
 	for start := last; start >= first; start -= o.SegmentBytes {

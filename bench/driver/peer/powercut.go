@@ -82,8 +82,12 @@ func (d *Driver) PowerCut(
 		first: make(chan struct{}),
 	}
 	g := run.New(ctx, "powercut")
+	var connecting sync.WaitGroup
+	connecting.Add(cutProducers)
 	for range cutProducers {
 		g.Go("producer", func(ctx context.Context) error {
+			connected := sync.OnceFunc(connecting.Done)
+			defer connected()
 			client, err := d.Connect(ctx, d.home, srv.Addr, c)
 			if err != nil {
 				return err
@@ -95,9 +99,11 @@ func (d *Driver) PowerCut(
 			if err != nil {
 				return err
 			}
+			connected()
 			return sent.send(ctx, g, p, topic, c)
 		})
 	}
+	connecting.Wait() // a producer that connects after the cut would fail the trial
 
 	// A group may elect for some time before it takes anything, and a cut without messages would prove nothing.
 	run.Sleep(ctx, patience, sent.first)

@@ -196,20 +196,22 @@ func (c *Config) dirKey(err error) (key, dir string) {
 	return "", ""
 }
 
-// otherCopy returns the advice for a damaged log of which other nodes have a copy.
+// otherCopy returns the advice for corruption that has stopped a start. A node that knows of a replica repairs its log
+// from there, and does not get here.
 func (c *Config) otherCopy() string {
 	dir := c.StoreDir()
+	repair := fmt.Sprintf("'mqadmin store repair %s --in-place' names the corrupt messages and keeps all others", dir)
 	switch {
+	case c.DLeger && len(c.Peers()) == 1:
+		return "restore it from a backup, or go on without it: " + repair
 	case c.DLeger:
 		return fmt.Sprintf("while a majority of the group runs, move %s away and start this node again: "+
-			"the leader lets it in again under a new identity and no message is lost; "+
-			"without a majority 'mqadmin store repair %s' copies what stands before the damage to %s-repaired",
-			dir, dir, dir)
+			"the leader refills it and no message is lost; without a majority %s", dir, repair)
 	case c.BrokerRole == roleSlave:
-		return fmt.Sprintf("or move %s away and start this slave again: its master fills it", dir)
+		return fmt.Sprintf("or, since this slave knows no master to fetch from, move %s away and start it again: "+
+			"its master fills it", dir)
 	default:
-		return fmt.Sprintf("or, if a slave of it runs, promote that (mqadmin promote), "+
-			"move %s away and start this node as its slave with a brokerId of its own", dir)
+		return "this node knows no slave to fetch from: if one has the messages, promote that instead (mqadmin promote)"
 	}
 }
 

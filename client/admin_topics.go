@@ -508,6 +508,7 @@ func (a *Admin) SendRecord(ctx context.Context, q MessageQueue, r *message.Recor
 	// Keep only the flags that describe the body and the tags.
 	const kept = message.FlagCompressed | message.FlagMultiTags | message.FlagLZ4 | message.FlagZstd | message.FlagZlib
 	properties := message.AppendPropertiesWithout([]byte(nil), r.Properties,
+		message.PropCRC,
 		message.PropRealTopic,
 		message.PropRealQueue,
 		message.PropTimerOut,

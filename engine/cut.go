@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/layout"
 	"rmq/engine/mappedfile"
 	"rmq/message"
 )
@@ -75,7 +76,7 @@ func (s *Store) keepAside(tails []segmentTail) error {
 	for i := range tails {
 		t := &tails[i]
 		var err error
-		if t.kept, err = s.copyAside(t.m, t.from, t.to); err != nil {
+		if t.kept, err = s.copyAside(layout.BrokenCut, t.m, t.from, t.to); err != nil {
 			for k := range tails[:i] {
 				err = errors.Join(err, s.o.FS.Remove(tails[k].kept))
 				tails[k].kept = ""
@@ -184,9 +185,9 @@ func (s *Store) pruneBroken() {
 }
 
 // copyAside copies [from, to) into broken/. If it fails it leaves no copy.
-func (s *Store) copyAside(m *mappedfile.MappedFile, from, to int64) (string, error) {
+func (s *Store) copyAside(prefix string, m *mappedfile.MappedFile, from, to int64) (string, error) {
 	dir := s.brokenDir()
-	base := fmt.Sprintf("commitlog-%s-%d", format.FileName(from), s.o.Clock().UnixMilli())
+	base := fmt.Sprintf("%s%s-%d", prefix, format.FileName(from), s.o.Clock().UnixMilli())
 	name := path.Join(dir, base)
 	if err := s.o.FS.MkdirAll(dir, 0o755); err != nil {
 		return "", spaceErr(s.o.FS, s.o.Dir, to-from, err)

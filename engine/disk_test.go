@@ -409,11 +409,11 @@ func TestDamageNamesTheWayOut(t *testing.T) {
 			require.NoError(t, img.RemoveAll(path.Join(storeDir, "consumequeue")))
 			require.NoError(t, img.RemoveAll(path.Join(storeDir, "rmq", "queues.journal")))
 			edit(img, segment(2), func(f vfs.File) error { _, err := f.WriteAt(make([]byte, 100), 0); return err })
-		}, []string{segment(2), "offset 16384", "bytes less", "from position 16384 on"}, 16384},
+		}, []string{segment(2), "offset 16384", "bytes less"}, 16384},
 		"a segment missing": {func(img *vfstest.Heap) { require.NoError(t, img.Remove(segment(1))) },
-			[]string{path.Join(storeDir, "commitlog"), path.Base(segment(1)), "from position 8192 on"}, 8192},
+			[]string{path.Join(storeDir, "commitlog"), path.Base(segment(1))}, 8192},
 		"a segment cut": {func(img *vfstest.Heap) { edit(img, segment(2), func(f vfs.File) error { return f.Truncate(100) }) },
-			[]string{segment(2), "100 bytes", "from position 16384 on"}, 16384},
+			[]string{segment(2), "100 bytes"}, 16384},
 		"the manifest": {func(img *vfstest.Heap) {
 			edit(img, manifest, func(f vfs.File) error { _, err := f.WriteAt([]byte("x"), 20); return err })
 		}, []string{manifest, "no message is lost", "'mv " + manifest + " " + manifest + ".damaged'"}, 1 << 40},
@@ -430,14 +430,18 @@ func TestDamageNamesTheWayOut(t *testing.T) {
 				require.ErrorContains(t, err, want)
 			}
 			require.Empty(t, img.OpenFiles())
-			if name == "the manifest" {
-				require.NoError(t, img.Rename(manifest, manifest+".damaged"))
-			} else {
+			if name != "the manifest" {
 				require.ErrorContains(t, err, "'mqadmin store repair "+storeDir+"'")
-				_, err = storetool.Repair(t.Context(), storetool.Options{FS: img, Dir: storeDir}, storetool.RepairOptions{})
+				rep, err := storetool.Repair(t.Context(), storetool.Options{FS: img, Dir: storeDir}, storetool.RepairOptions{})
 				require.NoError(t, err)
+				require.True(t, rep.Verified.OK())
+				require.Len(t, rep.Filled, 1)
+				require.Equal(t, x.keep, rep.Filled[0].From)
 				o.Dir += "-repaired"
+				require.NoError(t, open(t, o).Close())
+				return
 			}
+			require.NoError(t, img.Rename(manifest, manifest+".damaged"))
 			s := open(t, o)
 			rep, err := crashtest.Audit(t.Context(), s, h.src, h.seen())
 			require.NoError(t, err)

@@ -92,7 +92,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 		if s.heal.logged.Due(s.segmentPath(pos)) {
 			s.o.Logger.Warn("the log is damaged: the start waits for a replica that may have a sound copy",
 				"path", s.segmentPath(pos), "from", pos, "to", to, "why", cause, "err", err,
-				"fix", "start the replica; or stop this node and give the messages up with 'mqadmin store repair --salvage'")
+				"fix", "start the replica; or stop this node and give the corrupt messages up with '"+s.o.repairCommand()+" --in-place'")
 		}
 		if !run.Sleep(ctx, repairPause, nil) {
 			return false, context.Cause(ctx)

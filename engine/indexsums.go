@@ -10,12 +10,13 @@ import (
 	"slices"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/layout"
 	"rmq/internal/binenc"
 	"rmq/internal/vfs"
 )
 
 // indexSumsDir is the directory below <root>/rmq with a file of checksums for each index file, of the same name.
-const indexSumsDir = "index.sums"
+const indexSumsDir = layout.IndexSums
 
 const (
 	indexBlockBytes = sumEntries * format.IndexEntryBytes

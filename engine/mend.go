@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"rmq/engine/internal/layout"
 	"rmq/engine/mappedfile"
 )
 
@@ -44,7 +45,7 @@ func (s *Store) Mend(pos int64, b []byte) error {
 
 	// The damaged bytes are kept first: they are the only evidence of what the disk did.
 	s.pruneBroken()
-	kept, err := s.copyAside(m, pos, end)
+	kept, err := s.copyAside(layout.BrokenCorrupt, m, pos, end)
 	if err != nil {
 		return err
 	}

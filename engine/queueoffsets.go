@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 )
 
@@ -127,7 +128,7 @@ type offsetsFile struct {
 }
 
 const (
-	offsetsName    = "queues.offsets"
+	offsetsName    = layout.Offsets
 	offsetsVersion = 1
 )
 
@@ -174,6 +175,23 @@ func loadOffsetsFile(fsys vfs.FS, root string) (offsetsFile, error) {
 // SaveQueueOffsets writes the file that [LoadQueueOffsets] reads, for a store that is not open.
 func SaveQueueOffsets(fsys vfs.FS, root string, list []QueueOffset) error {
 	return offsetsFile{Version: offsetsVersion, Queues: list}.save(fsys, root)
+}
+
+// AddQueueOffsets is [SaveQueueOffsets] that keeps the other content of a sound file, and so the deletions in it.
+func AddQueueOffsets(fsys vfs.FS, root string, list []QueueOffset) error {
+	file, err := loadOffsetsFile(fsys, root)
+	if err != nil && !IsDamage(err) {
+		return err
+	}
+	file.Version = offsetsVersion
+	file.Queues = append(file.Queues, list...)
+	slices.SortFunc(file.Queues, func(a, b QueueOffset) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Queue, b.Queue), cmp.Compare(b.Next, a.Next))
+	})
+	file.Queues = slices.CompactFunc(file.Queues, func(a, b QueueOffset) bool {
+		return a.Topic == b.Topic && a.Queue == b.Queue
+	})
+	return file.save(fsys, root)
 }
 
 func (file offsetsFile) save(fsys vfs.FS, root string) error {

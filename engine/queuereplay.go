@@ -1,6 +1,9 @@
 package engine
 
-import "rmq/engine/format"
+import (
+	"rmq/engine/format"
+	"rmq/message"
+)
 
 // queueClaim is a record of the log and the queue offset that it claims to have.
 type queueClaim struct {
@@ -44,7 +47,8 @@ func (r *queueReplay) put(q *ConsumeQueue, c queueClaim) error {
 		q.beginAgain(e.Offset + int64(e.Size))
 	}
 	for i, c := range claims {
-		if at := first + int64(i); certain && c.offset != at {
+		at := first + int64(i)
+		if certain && c.offset != at && !beforeLoss(q, claims[i:], at) {
 			q.lose(at, c)
 			continue
 		}
@@ -53,6 +57,14 @@ func (r *queueReplay) put(q *ConsumeQueue, c queueClaim) error {
 		}
 	}
 	return nil
+}
+
+// beforeLoss reports whether the first of claims, which has a lower offset than at, is followed by lost records: its
+// offset is free, and the log has room for them.
+func beforeLoss(q *ConsumeQueue, claims []queueClaim, at int64) bool {
+	c := claims[0]
+	room := (claims[len(claims)-1].entry.Offset - c.entry.Offset - int64(c.entry.Size)) / message.MinFillerBytes
+	return c.offset >= q.max() && c.offset < at && at-c.offset <= room
 }
 
 // take puts a record at its own offset.

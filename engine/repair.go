@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"rmq/engine/internal/layout"
 	"rmq/message"
 )
 
@@ -354,7 +355,7 @@ func (r *repair) keep(from, to int64) (kept []string, err error) {
 		if err == nil && last > from {
 			var name string
 			s.pruneBroken()
-			if name, err = s.copyAside(m, from, last); err == nil {
+			if name, err = s.copyAside(layout.BrokenCorrupt, m, from, last); err == nil {
 				kept = append(kept, name)
 			}
 		}

@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/layout"
 	"rmq/engine/mappedfile"
 	"rmq/internal/run"
@@ -178,14 +177,13 @@ func (e *missingLogError) Error() string {
 
 func (e *missingLogError) Unwrap() error { return e.err }
 
-// wayOut adds advice to an error of damage: the command that removes the damaged part, and the messages lost by it.
-// A framed log gets no advice, because its owner has other copies.
+// wayOut adds advice to an error of damage: the command that replaces the corrupt records.
+// A framed log gets its advice from its owner, who knows of the other copies.
 func (o *Options) wayOut(err error) error {
 	var (
 		damage *CorruptionError
 		gap    *mappedfile.GapError
 		size   *mappedfile.SizeError
-		from   int64
 	)
 	manifestPath := path.Join(rmqDir(o.Dir), layout.Manifest)
 	switch {
@@ -196,12 +194,9 @@ func (o *Options) wayOut(err error) error {
 	case errors.As(err, &damage) && damage.Path == manifestPath:
 		return fmt.Errorf("%w: no message is lost by going on without it: "+
 			"'mv %s %s.damaged', and the next start makes it again", err, damage.Path, damage.Path)
-	case errors.As(err, &damage):
-		from = damage.Offset
+	case damage != nil:
 	case errors.As(err, &gap) && gap.Dir == o.CommitLogDir:
-		from = gap.Want
 	case errors.As(err, &size) && path.Dir(size.Path) == o.CommitLogDir:
-		from, _ = format.ParseFileName(path.Base(size.Path)) // it was opened by this name
 	default:
 		return err
 	}
@@ -213,13 +208,18 @@ func (o *Options) wayOut(err error) error {
 			"or, if this file is damaged", err)
 	}
 
+	return fmt.Errorf("%w: restore it from a backup, or go on without the corrupt messages: "+
+		"'%s' names them and copies all others, with their offsets, to %s-repaired; "+
+		"start on that copy, or add --in-place", err, o.repairCommand(), o.Dir)
+}
+
+// repairCommand returns the command that repairs this store.
+func (o *Options) repairCommand() string {
 	command := "mqadmin store repair " + o.Dir
 	if o.CommitLogDir != path.Join(o.Dir, "commitlog") {
 		command += " --store-path-commit-log " + o.CommitLogDir
 	}
-	return fmt.Errorf("%w: restore it from a backup, or go on without the messages from position %d on: "+
-		"'%s' copies the others to %s-repaired, counts what is lost, "+
-		"and with --salvage keeps good messages after the damage too", err, from, command, o.Dir)
+	return command
 }
 
 // writerFunc returns the writer of segments that Options.Write selects.

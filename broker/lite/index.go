@@ -95,7 +95,7 @@ type Index struct {
 
 // Open loads the snapshot of an index, if it has one that belongs to the log. [Index.Run] reads the rest.
 func Open(o Options) *Index {
-	o.LinksPerFile = cmp.Or(o.LinksPerFile, 4<<20)
+	o.LinksPerFile = cmp.Or(o.LinksPerFile, defaultLinksPerFile)
 	o.SnapshotBytes = cmp.Or(o.SnapshotBytes, 64<<20)
 	x := &Index{
 		o:    o,

@@ -28,6 +28,8 @@ const (
 	linkBytes  = 16
 	linkSuffix = ".links"
 	flushLinks = 16 << 10 // links in one write
+
+	defaultLinksPerFile = 4 << 20
 )
 
 // errDamaged reports a damaged file of the index. The index is then rebuilt from the log.
@@ -76,6 +78,7 @@ type links struct {
 	perFile int64 // links in one file
 	// uncached drops each file from the page cache when it is opened.
 	uncached bool
+	readOnly bool
 
 	mu      sync.RWMutex
 	files   map[int64]vfs.File // by their first offset
@@ -145,7 +148,10 @@ func (s *links) file(offset int64, flag int) (vfs.File, error) {
 		return f, nil
 	}
 
-	f, err := s.fs.OpenFile(s.name(first), os.O_RDWR|flag, 0o644)
+	if !s.readOnly {
+		flag |= os.O_RDWR
+	}
+	f, err := s.fs.OpenFile(s.name(first), flag, 0o644)
 	if err != nil {
 		return nil, err
 	}

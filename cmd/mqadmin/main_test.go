@@ -23,7 +23,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/engine/storetool"
 	"rmq/internal/daemon"
 	"rmq/message"
 )
@@ -111,8 +110,13 @@ func mkcut(ts *testscript.TestScript, _ bool, args []string) {
 	}
 	ts.Check(s.Close())
 	poke(ts, false, []string{args[0] + "/commitlog/00000000000000000000", strconv.FormatInt(damaged+4, 10), "00"})
-	_, err = storetool.Repair(context.Background(), storetool.Options{Dir: ts.MkAbs(args[0])}, storetool.RepairOptions{InPlace: true})
+	// Without a state and queues, a start takes the corruption for the end of the log.
+	for _, name := range []string{"rmq", "consumequeue", "index"} {
+		ts.Check(os.RemoveAll(ts.MkAbs(args[0] + "/" + name)))
+	}
+	s, err = engine.Open(context.Background(), options(ts.MkAbs(args[0])))
 	ts.Check(err)
+	ts.Check(s.Close())
 }
 
 // exits CODE COMMAND ARGS runs a command that must end with the code and print nothing on stdout.

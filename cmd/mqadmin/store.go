@@ -11,9 +11,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmq/broker"
 	"rmq/engine"
 	"rmq/engine/storetool"
 	"rmq/internal/config"
+	"rmq/internal/vfs"
 	"rmq/replication/raftlog"
 )
 
@@ -165,7 +167,8 @@ func newVerifyCmd(stdout io.Writer, f *storeFlags) *cobra.Command {
 		Long: `Check everything in a store; exit 1 if there are faults.
 
 Records of the log against their checksums and places, queues and index against the log, the checkpoint and our own files
-against all of them. A fault breaks a rule; a note is worth knowing and allowed, such as what a killed broker leaves behind.`,
+against all of them, and the files of metadata and replication against their checksums. A fault breaks a rule; a note is worth
+knowing and allowed, such as what a killed broker leaves behind, or fillers in place of lost messages.`,
 		Args: oneDir,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if limit < 1 {
@@ -181,7 +184,7 @@ against all of them. A fault breaks a rule; a note is worth knowing and allowed,
 			}
 
 			// Text shows each finding as it is made. JSON is one object, so it has to wait for the end.
-			vo := storetool.VerifyOptions{MaxFindings: limit}
+			vo := storetool.VerifyOptions{MaxFindings: limit, Others: broker.VerifyFiles(vfs.OS, opt.Dir)}
 			if !asJSON {
 				vo.Each = func(x storetool.Finding) {
 					fmt.Fprintln(stdout, x)
@@ -240,22 +243,22 @@ func count(n int, what string) string {
 
 func newRepairCmd(stdout io.Writer, f *storeFlags) *cobra.Command {
 	var asJSON bool
-	var o storetool.RepairOptions
+	o := storetool.RepairOptions{Truncating: func(root, why string) error {
+		return raftlog.NoteLoss(vfs.OS, root, why)
+	}}
 	cmd := &cobra.Command{
 		Use:   "repair DIR",
 		Short: "Make a sound store out of a damaged one, into a copy unless told otherwise",
 		Long: `Make a sound store out of a damaged one, into a copy unless told otherwise.
 
-The log is kept up to its first damage; queues, index and checkpoint are rebuilt from it. What is cut off lies in
-rmq/broken of the result, and every record that is dropped is counted by queue. With --salvage good records after damage are kept as well:
-they move up, so their positions, message ids and queue offsets change.`,
+Fillers replace the corrupt records. All others keep their positions, message ids and queue offsets, and config stays as it
+is. The lost messages are named by topic, queue and offset; their bytes are kept in rmq/broken of the result.
+
+A node with a master, a slave or a group needs no repair while one of them has a sound copy: it fetches the records itself.`,
 		Args: oneDir,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			switch {
-			case o.InPlace && o.To != "":
+			if o.InPlace && o.To != "" {
 				return usage("--in-place and --to exclude each other: leave one out")
-			case o.InPlace && o.Salvage:
-				return usage("--in-place and --salvage exclude each other: salvage into a copy")
 			}
 			opt, err := f.options(args[0])
 			if err != nil {
@@ -283,7 +286,7 @@ they move up, so their positions, message ids and queue offsets change.`,
 	fl := cmd.Flags()
 	fl.StringVar(&o.To, "to", "", "directory of the copy (default DIR-repaired); must not exist")
 	fl.BoolVar(&o.InPlace, "in-place", false, "change the store itself")
-	fl.BoolVar(&o.Salvage, "salvage", false, "keep good records after damage by moving them up")
+	fl.BoolVar(&o.Salvage, "salvage", false, "in a store of Apache, also keep the records after the end of its queues")
 	fl.BoolVar(&asJSON, "json", false, "one JSON object")
 	return cmd
 }
@@ -294,24 +297,30 @@ func printRepair(w io.Writer, r *storetool.RepairReport) {
 	if r.Cut >= 0 {
 		fmt.Fprintf(w, "cut at %d: %s\n", r.Cut, r.CutReason)
 	}
+	for _, x := range r.Filled {
+		fmt.Fprintf(w, "filled: %d to %d: %s\n", x.From, x.To, x.Reason)
+	}
 	if r.Lost > 0 {
 		fmt.Fprintf(w, "lost: %d bytes that are no records\n", r.Lost)
+	}
+	for _, m := range r.LostMessages {
+		fmt.Fprintf(w, "lost messages: %s/%d, queue offsets %d to %d\n", m.Topic, m.Queue, m.MinOffset, m.MaxOffset)
 	}
 	for _, d := range r.Dropped {
 		fmt.Fprintf(w, "dropped: %d records of %s/%d, queue offsets %d to %d, log positions %d to %d\n",
 			d.Records, d.Topic, d.Queue, d.MinOffset, d.MaxOffset, d.FirstPos, d.LastPos)
 	}
 	if len(r.Dropped) > 0 {
-		fmt.Fprintln(w, "they are sound: --salvage keeps them, at other positions and queue offsets")
-	}
-	if r.Moved > 0 {
-		fmt.Fprintf(w, "moved: %d records have another position, message id or queue offset\n", r.Moved)
+		fmt.Fprintln(w, "they are sound: --salvage keeps them, but no queue has them, so Apache has probably truncated them")
 	}
 	for _, q := range r.LostEnds {
 		fmt.Fprintf(w, "queue %s\n", q)
 	}
 	for _, k := range r.Kept {
 		fmt.Fprintf(w, "kept aside: %s\n", k)
+	}
+	if !r.InPlace {
+		fmt.Fprintf(w, "next: put %s in the place of the store, and start the broker\n", r.Dir)
 	}
 	for _, x := range r.Verified.Findings {
 		fmt.Fprintln(w, x)

@@ -9,20 +9,25 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
 
-// cutPrefix begins the names of copies of the log in rmq/broken; the position of the first byte and the time follow.
-const cutPrefix = "commitlog-"
+// The names of copies of the log in rmq/broken begin with these; the position of the first byte and the time follow.
+const (
+	cutPrefix     = layout.BrokenCut
+	corruptPrefix = layout.BrokenCorrupt
+)
 
-// OpenCuts opens the copies in rmq/broken of ranges that were cut out of the log. It returns a Store for each, ordered
-// by position. Only [Store.Dump] and [Store.Records] work on them.
+// OpenCuts opens the copies in rmq/broken of ranges that were cut out of the log, or overwritten by a repair. It
+// returns a Store for each. Only [Store.Dump] and [Store.Records] work on them.
 //
 // o.Dir is the root of the store, its rmq/broken, or one file in there. The store may be in use.
 // Errors: [ErrNoStore] if there is no such copy, or an error of the file system.
 func OpenCuts(o Options) ([]*Store, error) {
-	o.FS = cmp.Or(o.FS, vfs.OS)
+	disk := &badDisk{cmp.Or(o.FS, vfs.OS), map[string]int64{}}
+	o.FS = disk
 	st, err := o.FS.Stat(o.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", err, ErrNoStore)
@@ -39,7 +44,7 @@ func OpenCuts(o Options) ([]*Store, error) {
 	}
 
 	// The copies have no manifest of their own: the store above them has the framing of the log.
-	whole := &Store{o: o}
+	whole := &Store{o: o, disk: disk}
 	whole.o.Dir = path.Join(dir, "..", "..")
 	if err := whole.loadStamps(); err != nil {
 		return nil, err
@@ -54,7 +59,8 @@ func OpenCuts(o Options) ([]*Store, error) {
 	}
 	var cuts []*Store
 	for _, e := range entries {
-		rest := strings.TrimPrefix(e.Name(), cutPrefix)
+		rest, isCut := strings.CutPrefix(e.Name(), cutPrefix)
+		rest, corrupt := strings.CutPrefix(rest, corruptPrefix)
 		digits, _, _ := strings.Cut(rest, "-")
 		start, err := format.ParseFileName(digits)
 		info, statErr := e.Info()
@@ -62,7 +68,7 @@ func OpenCuts(o Options) ([]*Store, error) {
 			continue
 		}
 		wanted := only == "" || only == e.Name()
-		if !strings.HasPrefix(e.Name(), cutPrefix) || !wanted {
+		if isCut == corrupt || !wanted {
 			continue
 		}
 
@@ -74,7 +80,9 @@ func OpenCuts(o Options) ([]*Store, error) {
 		}
 		cut := &Store{
 			o:        whole.o,
+			disk:     disk,
 			cut:      true,
+			corrupt:  corrupt,
 			segments: []segment{{f, info.Size()}},
 		}
 		cut.o.SegmentBytes = max(info.Size(), 1)
@@ -87,28 +95,34 @@ func OpenCuts(o Options) ([]*Store, error) {
 }
 
 // Records calls f with each sound record, in log order. The record is valid until f returns. An error from f ends the
-// walk.
+// walk. Fillers do not count, and neither does anything in the original of a corrupt range: its sound records are still
+// in the log.
 func (s *Store) Records(ctx context.Context, f func(r *message.Record) error) error {
-	_, err := s.walk(ctx, s.low(), visitor{
+	if s.corrupt {
+		return nil
+	}
+	_, err := s.walk(ctx, s.begin(), visitor{
 		record: func(_ int64, _ []byte, r *message.Record) error {
+			if r.IsFiller() {
+				return nil
+			}
 			return f(r)
 		},
 	})
-	return err
+	return cmp.Or(err, s.disk.err())
 }
 
 // chooseFraming takes the framing of the log from the manifest.
 func (s *Store) chooseFraming() error {
-	if s.o.Framing != nil {
-		return nil
-	}
-	s.o.Framing = engine.Plain{}
-	if s.manifest != nil && s.manifest.Format != "" {
-		s.o.Framing = s.o.Formats[s.manifest.Format]
-		if s.o.Framing == nil {
-			return fmt.Errorf("%s holds a log of format %q, which is not known here: use a newer program",
-				s.o.Dir, s.manifest.Format)
+	if s.o.Framing == nil {
+		s.o.Framing = engine.Plain{}
+		if name := s.format(); name != "" {
+			s.o.Framing = s.o.Formats[name]
 		}
 	}
+	if s.o.Framing == nil {
+		return fmt.Errorf("%s holds a log of format %q, which is not known here: use a newer program", s.o.Dir, s.format())
+	}
+	s.units, _ = s.o.Framing.(engine.Units)
 	return nil
 }

@@ -4,6 +4,9 @@
 //
 // It opens files for reading only: our own, and those of Apache RocketMQ 4.9 and 5.x, with or without DLedger. It
 // shares the formats and the framing of records with the engine, but none of its recovery, so Verify gives a second
-// opinion. Repair uses the same reader to decide which part of the log stays, and lets the engine derive queues and
-// index from it ([engine.Derive]). Nothing is ever deleted because it could not be read.
+// opinion. Repair uses the same reader to find the corrupt records, replaces them by fillers, and lets the engine derive
+// queues and index from the result ([engine.Derive]). Nothing is ever deleted because it could not be read.
+//
+// log.go walks the log. verify.go drives the checks in queues.go, index.go and sums.go. A repair finds the holes in
+// repairplan.go, closes them and names the loss in repairfill.go, and moves files in repaircopy.go.
 package storetool

@@ -211,7 +211,7 @@ func (s *Store) Dump(ctx context.Context, w io.Writer, o DumpOptions) error {
 			return err
 		}
 	}
-	return d.w.Flush()
+	return errors.Join(d.w.Flush(), s.disk.err())
 }
 
 // part writes one part of the dump. It returns errStop if the part has reached DumpOptions.Limit.
@@ -529,7 +529,7 @@ func (d *dumper) broken(ctx context.Context) error {
 	cuts := []*Store{d.s}
 	if !d.s.cut {
 		var err error
-		if cuts, err = OpenCuts(d.s.o); err != nil {
+		if cuts, err = OpenCuts(d.s.Options()); err != nil {
 			if errors.Is(err, ErrNoStore) {
 				err = nil
 			}
@@ -564,9 +564,12 @@ func (d *dumper) broken(ctx context.Context) error {
 
 // records writes the selected records, the damage between them, and any bytes after the last one.
 func (d *dumper) records(ctx context.Context) error {
-	from := max(d.o.FromPos, d.s.low())
+	from := max(d.o.FromPos, d.s.begin())
 	tail, err := d.s.walk(ctx, from, visitor{
 		record: func(pos int64, _ []byte, r *message.Record) error {
+			if r.IsFiller() {
+				return d.filler(pos, int64(r.Size))
+			}
 			if !d.wants(string(r.Topic), r.QueueID) || !d.wantsOffset(r.QueueOffset) {
 				return nil
 			}
@@ -594,6 +597,18 @@ func (d *dumper) records(ctx context.Context) error {
 		Bytes: tail.used - tail.end,
 	}
 	return d.line(line, "tail %d to %d: %v", tail.end, tail.used, tail.err)
+}
+
+// filler writes a line for a filler. Like damage it is shown for every selection: it may stand for any record.
+func (d *dumper) filler(pos, size int64) error {
+	line := damageLine{
+		Kind:  "filler",
+		From:  pos,
+		To:    pos + size,
+		What:  "in place of lost records",
+		Bytes: size,
+	}
+	return d.line(line, "filler %d to %d: %s", line.From, line.To, line.What)
 }
 
 func (d *dumper) record(pos int64, r *message.Record) error {

@@ -34,6 +34,9 @@ const (
 	KindInUse   = "in-use"  // a process has the store open
 	KindUnclean = "unclean" // the last owner did not close the store
 	KindJournal = "journal" // our queue journal
+	KindLost    = "lost"    // fillers in the log, and queue entries of the records that they replace
+	KindDisk    = "disk"    // the disk cannot read a part of a file
+	KindConfig  = "config"  // a file of metadata
 )
 
 // positionless is the Pos of a finding that concerns no position of the log.

@@ -413,7 +413,7 @@ type indexCheck struct {
 	c      *indexCursor
 	s      *Store
 	add    func(Finding)
-	hidden func(pos int64) bool // reports whether pos is in a damaged range of the log
+	hidden func(pos int64) bool // reports whether pos is in a range of the log whose records are lost
 	hashes []int32              // of the current record
 	found  []bool               // which of hashes have an entry
 	none   bool                 // there are no files: the index is off
@@ -437,7 +437,7 @@ func (x *indexCheck) record(pos int64, r *message.Record) error {
 	// An entry before pos matched no record. That is a fault unless its record has expired or is lost in damage.
 	c := x.c
 	for c.ok && c.e.Offset < pos {
-		if c.e.Offset >= x.s.low() && !x.hidden(c.e.Offset) {
+		if c.e.Offset >= x.s.begin() && !x.hidden(c.e.Offset) {
 			c.add(x.extra("stands for a position at which no record with keys begins"))
 		}
 		if err := x.step(); err != nil {

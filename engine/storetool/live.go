@@ -1,6 +1,7 @@
 package storetool
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,7 +76,8 @@ func (s *Store) Live(ctx context.Context, f func(r *message.Record) error) (*Liv
 		return nil, err
 	}
 
-	end, err := s.walk(ctx, s.low(), visitor{
+	end, err := s.walk(ctx, s.begin(), visitor{
+		units:   true,
 		damaged: w.damaged,
 		record: func(_ int64, _ []byte, r *message.Record) error {
 			live, err := w.live(r)
@@ -85,13 +87,13 @@ func (s *Store) Live(ctx context.Context, f func(r *message.Record) error) (*Liv
 			return f(r)
 		},
 	})
-	if err != nil {
+	if err = cmp.Or(s.disk.err(), err); err != nil {
 		return nil, err
 	}
 
 	// After a power cut the queues may be ahead of the log. The state never is.
 	short := end.end < w.known && !s.unclean()
-	if short || s.state != nil && end.end < s.state.Flushed {
+	if short || end.end < s.promised() {
 		return nil, w.corruption(end.end, end.err)
 	}
 	w.report.End = end.end
@@ -139,7 +141,7 @@ func (w *liveWalk) measure() error {
 		}
 	}
 	if s.state != nil {
-		w.known = s.state.Flushed
+		w.known = s.promised()
 	}
 
 	for key, q := range w.queues {
@@ -286,6 +288,9 @@ func (s *Store) StoreTime(topic string, queue int32, offset int64) (millis int64
 // recordFrom calls f with the first record from pos on, if one can be read.
 func (s *Store) recordFrom(pos int64, f func(r *message.Record)) {
 	first := func(_ int64, _ []byte, r *message.Record) error {
+		if r.IsFiller() {
+			return nil
+		}
 		f(r)
 		return errStop
 	}

@@ -19,11 +19,16 @@ type damage struct {
 	from, to int64
 	err      error
 	zeros    bool // nothing but zeros
+	// before and after are the beginnings of the sound frames next to it, blanks apart; nil if there is none.
+	before, after []byte
 }
 
 // visitor is called with the content of the log, front to back. Nil members are not called. An error ends
 // the walk; errStop ends it without one.
 type visitor struct {
+	// units verifies the units of a framing that has them, and makes damage a range of whole units. The walk must begin
+	// at one.
+	units  bool
 	record func(pos int64, raw []byte, r *message.Record) error
 	blank  func(pos, size, left int64) error
 	// damaged receives a range between good records.
@@ -35,9 +40,10 @@ var errStop = errors.New("stop")
 
 // tail describes the log after the last good record.
 type tail struct {
-	end  int64 // end of the last good record, or of the segment if a blank follows it
-	used int64 // end of the last byte after end that is not zero; end if there is none
-	err  error // why there is no record at end; nil at the end of a segment
+	end  int64  // end of the last good record, or of the segment if a blank follows it
+	used int64  // end of the last byte after end that is not zero; end if there is none
+	err  error  // why there is no record at end; nil at the end of a segment
+	last []byte // the beginning of the last good frame
 }
 
 // walker reads the log of a store front to back, and steps over bytes that it cannot read.
@@ -54,7 +60,14 @@ type walker struct {
 	open  *damage // damage whose end is not found yet: it continues in the next segment, or is the tail
 	end   int64   // end of the last good frame
 	steps int     // frames so far; ctx is checked at every 4096th
+
+	units   engine.Units // nil unless the visitor asks for them
+	unitEnd int64        // of the last unit that was verified
+	last    []byte       // the beginning of the last good unit, or frame
 }
+
+// headBytes covers the header of any frame.
+const headBytes = 128
 
 // readAhead is the size in bytes of one read or write.
 const readAhead = 1 << 20
@@ -67,6 +80,9 @@ func (s *Store) walk(ctx context.Context, from int64, v visitor) (tail, error) {
 		v:   v,
 		end: max(from, s.low()),
 	}
+	if v.units {
+		w.units = s.units
+	}
 	defer w.close()
 	err := w.run(from)
 	if err != nil && !errors.Is(err, errStop) {
@@ -74,7 +90,7 @@ func (s *Store) walk(ctx context.Context, from int64, v visitor) (tail, error) {
 	}
 
 	// Damage that is still open has no good record after it: it is the tail.
-	t := tail{end: w.end, used: w.end}
+	t := tail{end: w.end, used: w.end, last: w.last}
 	if err != nil || w.open == nil {
 		return t, nil
 	}
@@ -132,6 +148,7 @@ func (w *walker) segment(pos, segEnd int64) error {
 			return context.Cause(w.ctx)
 		}
 
+		inUnit := pos < w.unitEnd
 		raw, kind, err := w.frame(pos, have, &rec)
 		if err != nil {
 			// An error of the disk ends the walk. Any other is damage, which stays open until a good frame follows.
@@ -172,7 +189,7 @@ func (w *walker) segment(pos, segEnd int64) error {
 				}
 				rec.Size = int32(size)
 			}
-			if err := w.settle(pos); err != nil {
+			if err := w.settle(pos, nil); err != nil {
 				return err
 			}
 			if w.v.blank != nil {
@@ -185,8 +202,12 @@ func (w *walker) segment(pos, segEnd int64) error {
 		}
 
 		// A good frame ends the open damage, which the visitor receives first.
-		if err := w.settle(pos); err != nil {
+		head := raw[:min(len(raw), headBytes)]
+		if err := w.settle(pos, head); err != nil {
 			return err
+		}
+		if !inUnit {
+			w.last = append(w.last[:0], head...)
 		}
 		if kind == engine.FrameRecord && w.v.record != nil {
 			if err := w.v.record(pos, raw, &rec); err != nil {
@@ -199,14 +220,16 @@ func (w *walker) segment(pos, segEnd int64) error {
 	return nil
 }
 
-// settle reports the range without records that ends at pos.
-func (w *walker) settle(pos int64) error {
+// settle reports the range without records that ends at pos, before the frame that begins with head.
+func (w *walker) settle(pos int64, head []byte) error {
 	if w.open == nil {
 		return nil
 	}
 	d := *w.open
 	w.open = nil
 	d.to = pos
+	d.before = bytes.Clone(w.last)
+	d.after = bytes.Clone(head)
 	if w.v.damaged == nil {
 		return nil
 	}
@@ -218,10 +241,47 @@ func (w *walker) settle(pos int64) error {
 	return w.v.damaged(d)
 }
 
-var errNearEnd = errors.New("the record leaves fewer than 8 bytes to the end of the segment")
+var (
+	errNearEnd      = errors.New("the record leaves fewer than 8 bytes to the end of the segment")
+	errChecksumGone = errors.New("record has lost its checksum")
+	errNoUnit       = errors.New("no frame header")
+)
+
+// unit verifies the unit at pos, unless a blank is there.
+func (w *walker) unit(pos, have int64) error {
+	b, err := w.at(pos, have, headBytes)
+	if err != nil || message.IsBlank(b) {
+		return err
+	}
+	n, err := w.units.Unit(b, pos)
+	switch {
+	case err != nil:
+		return err
+	case n == 0 && allZero(b[:min(len(b), 8)]):
+		return errZeros
+	case n == 0:
+		return errNoUnit
+	}
+	if b, err = w.at(pos, have, n); err != nil {
+		return err
+	}
+	if len(b) < n {
+		return fmt.Errorf("%w: a frame of %d bytes, %d are left in the segment", message.ErrShort, n, len(b))
+	}
+	if err := w.units.CheckUnit(b[:n], pos); err != nil {
+		return err
+	}
+	w.unitEnd = pos + int64(n)
+	return nil
+}
 
 // frame reads and checks the frame at pos. have is the position at which the file ends.
 func (w *walker) frame(pos, have int64, r *message.Record) ([]byte, engine.FrameKind, error) {
+	if w.units != nil && pos >= w.unitEnd {
+		if err := w.unit(pos, have); err != nil {
+			return nil, 0, err
+		}
+	}
 	need := 0
 	for {
 		b, err := w.at(pos, have, need)
@@ -259,9 +319,12 @@ func (w *walker) frame(pos, have int64, r *message.Record) ([]byte, engine.Frame
 				}
 				return nil, 0, err
 			}
+			if w.s.covered(pos) && !r.HasChecksum() && !r.IsFiller() {
+				return nil, 0, errChecksumGone
+			}
 		}
 
-		if kind == engine.FrameRecord && engine.Torn(r) {
+		if kind == engine.FrameRecord && w.units == nil && !r.HasChecksum() && engine.Torn(r) {
 			// Recovery cuts a torn record. If a good frame follows, a broker has kept the record and gone on.
 			size := n
 			var next message.Record
@@ -343,7 +406,28 @@ var magics = [][]byte{
 	{0xDA, 0xA3, 0x20, 0xAB},
 }
 
-// resync returns the position of the next intact record in the file, or -1 if there is none.
+// candidate returns the first offset in b, which is at pos, at which a record or a unit may begin, or else len(b).
+func (w *walker) candidate(b []byte, pos int64) int {
+	at := len(b)
+	if w.units == nil {
+		for _, m := range magics {
+			if k := bytes.Index(b[4:], m); k >= 0 {
+				at = min(at, k)
+			}
+		}
+		return at
+	}
+	for i := 0; i+8 <= len(b); i++ {
+		if i%pageBytes == 0 && len(b) >= i+pageBytes+8 && allZero(b[i:i+pageBytes+8]) {
+			i += pageBytes - 1
+		} else if n, _ := w.units.Unit(b[i:], pos+int64(i)); n > 0 {
+			return i
+		}
+	}
+	return at
+}
+
+// resync returns the position of the next intact record or unit in the file, or -1 if there is none.
 func (w *walker) resync(pos, have int64) (int64, error) {
 	var rec message.Record
 	for pos+8 <= have {
@@ -367,13 +451,7 @@ func (w *walker) resync(pos, have int64) (int64, error) {
 			return 0, err
 		}
 
-		// Only a place with a magic number at byte 4 can begin a record.
-		at := len(b)
-		for _, m := range magics {
-			if k := bytes.Index(b[4:], m); k >= 0 {
-				at = min(at, k)
-			}
-		}
+		at := w.candidate(b, pos)
 		if at == len(b) {
 			pos += int64(max(len(b)-7, 1)) // keep seven bytes: a size and a magic may cross the end of b
 			continue
@@ -381,8 +459,10 @@ func (w *walker) resync(pos, have int64) (int64, error) {
 
 		// A body can contain a magic number too, so the frame has to pass all checks.
 		pos += int64(at)
+		w.unitEnd = 0
 		_, kind, err := w.frame(pos, have, &rec)
-		if err == nil && kind == engine.FrameRecord {
+		if err == nil && (kind == engine.FrameRecord || w.unitEnd > pos) {
+			w.unitEnd = 0
 			return pos, nil
 		}
 		if errors.As(err, new(*os.PathError)) {

@@ -229,7 +229,7 @@ type queueCheck struct {
 	start int64  // queue offset of the first entry in want
 	want  []byte // entries derived from the log, not yet compared
 	begun bool   // the entries before the first expected one were checked
-	lost  bool   // damage in the log may have hidden records since the last one
+	room  int64  // of the voids at the last record
 	anew  int64  // the position at which the queue begins again at offset 0; 0: it does not; -1: not looked up yet
 }
 
@@ -242,8 +242,9 @@ type queueChecks struct {
 	bytes   int                    // sum of len(want) over all queues
 	key     []byte                 // scratch buffer for a key of lookup
 	lookup  map[string]*queueCheck // the same queues as all; a lookup here does not allocate
-	lost    int64                  // number of damaged ranges so far
-	damaged []damage
+	voids   voids
+	damaged spans             // the voids that are faults
+	faulty  map[queueKey]bool // queues that have a fault
 }
 
 // flushAt bounds the memory that waiting comparisons take.
@@ -292,13 +293,18 @@ func (c *queueChecks) replaced(r *message.Record) bool {
 }
 
 // expect notes the entry of a record, and reports whether its queue offset is right. want is the right offset.
-func (c *queueChecks) expect(
-	topic []byte,
-	id int32,
-	queueOffset int64,
-	e format.CQEntry,
-) (want int64, ok bool, err error) {
-	q := c.get(topic, id)
+func (c *queueChecks) expect(r *message.Record, e format.CQEntry) (want int64, ok bool, err error) {
+	q := c.get(r.Topic, r.QueueID)
+	queueOffset := r.QueueOffset
+	// The offsets between may be those of lost records. A checksum, or the queue, rules out that this one is corrupt.
+	skips := queueOffset > q.next && queueOffset <= format.MaxQueueOffset
+	if skips && queueOffset-q.next > c.voids.room-q.room && !r.HasChecksum() && c.s.units == nil {
+		stored, err := c.s.queueView(q.topic, q.id).entry(queueOffset)
+		if err != nil {
+			return 0, false, err
+		}
+		skips = sameRecord(stored, e)
+	}
 	want = q.next
 	ok = true
 	switch {
@@ -307,18 +313,22 @@ func (c *queueChecks) expect(
 	case !q.seen:
 		want = queueOffset
 		// Every queue begins at 0 in a log that is whole from its start.
-		whole := c.s.low() == 0 && c.lost == 0
-		if whole && queueOffset != 0 {
+		if c.s.begin() == 0 && queueOffset != 0 && !skips {
 			want = 0
 			ok = false
 		}
 		q.seen = true
 		q.start = queueOffset
 	case queueOffset == q.next:
-	// Two records that agree with each other, or damage in between, show that the queue really goes on here.
-	case queueOffset == q.alt, q.lost && queueOffset > q.next:
+	// Two records that agree with each other show that the queue really goes on here.
+	case queueOffset == q.alt, skips:
 		if err := c.flush(q); err != nil {
 			return 0, false, err
+		}
+		if skips {
+			if err := c.between(q, queueOffset, e.Offset); err != nil {
+				return 0, false, err
+			}
 		}
 		q.start = queueOffset
 		want = queueOffset
@@ -327,7 +337,7 @@ func (c *queueChecks) expect(
 	}
 
 	q.alt = -1
-	q.lost = false
+	q.room = c.voids.room
 	if !ok {
 		q.alt = queueOffset + 1
 		if len(q.want) == 0 && q.next == 0 {
@@ -346,13 +356,56 @@ func (c *queueChecks) expect(
 	return want, ok, err
 }
 
-// damage notes that records may be missing from here on.
-func (c *queueChecks) damage(d damage) {
-	c.lost++
-	c.damaged = append(c.damaged, d)
-	for _, q := range c.all {
-		q.lost = true
+// between checks the entries from q.next up to offset to, which have no record. The next record of q is at pos.
+func (c *queueChecks) between(q *queueCheck, to, pos int64) error {
+	v := c.s.queueView(q.topic, q.id)
+	end, err := v.end(q.next)
+	if err != nil || c.s.removed(q.topic, q.id, to) {
+		return err
 	}
+	lost := lostEntries{c: c, q: q, v: v}
+	defer lost.report()
+	wrong := 0
+	return v.each(q.next, max(min(to, end), q.next), func(n int64, b []byte) error {
+		for ; len(b) > 0 && wrong < 4; n, b = n+1, b[format.CQEntryBytes:] {
+			e, _ := format.ParseCQEntry(b)
+			if e.IsFiller() || e.Valid() && e.Offset < pos && c.hidden(e.Offset) {
+				lost.add(n, e)
+				continue
+			}
+			wrong++
+			c.finding(q, v, Fault, KindEntry, n, positionless, "has no record, and does not point at a lost one")
+		}
+		return nil
+	})
+}
+
+// lostEntries collects consecutive entries of lost records for one note.
+type lostEntries struct {
+	c        *queueChecks
+	q        *queueCheck
+	v        *queueView
+	from, to int64
+}
+
+// add takes entry n, unless a fault of the log covers it.
+func (l *lostEntries) add(n int64, e format.CQEntry) {
+	if !e.IsFiller() && l.c.damaged.has(e.Offset) {
+		return
+	}
+	if n != l.to || l.from == l.to {
+		l.report()
+		l.from = n
+	}
+	l.to = n + 1
+}
+
+func (l *lostEntries) report() {
+	if l.to > l.from {
+		l.c.finding(l.q, l.v, Note, KindLost, l.from, positionless,
+			"stands for a lost message, and %d in all up to entry %d", l.to-l.from, l.to-1)
+	}
+	l.from = l.to
 }
 
 // flushAll compares the collected entries of all queues, in the order of their names.
@@ -379,6 +432,9 @@ func (c *queueChecks) finding(
 	text string,
 	args ...any,
 ) {
+	if sev == Fault {
+		c.faulty[queueKey{q.topic, q.id}] = true
+	}
 	name, offset := v.place(q.topic, q.id, n)
 	c.add(Finding{
 		Severity: sev,
@@ -504,6 +560,8 @@ func (c *queueChecks) before(q *queueCheck, v *queueView) error {
 
 	last := int64(-1)
 	wrong := 0
+	lost := lostEntries{c: c, q: q, v: v}
+	defer lost.report()
 	return v.each(from, q.start, func(n int64, b []byte) error {
 		for i := 0; i < len(b) && wrong < 8; i += format.CQEntryBytes {
 			n := n + int64(i/format.CQEntryBytes)
@@ -513,10 +571,12 @@ func (c *queueChecks) before(q *queueCheck, v *queueView) error {
 			case e.IsFiller():
 			case !e.Valid():
 				text = "is none, though later ones are"
+			case c.hidden(e.Offset):
+				lost.add(n, e)
 			// Entries of expired records may remain until retention removes their whole file.
-			case e.Offset+int64(e.Size) > c.s.low() && !c.hidden(e.Offset):
+			case e.Offset+int64(e.Size) > c.s.begin():
 				text = fmt.Sprintf("points at %d, where no record of the queue stands", e.Offset)
-			case e.Offset <= last:
+			case e.Offset < last:
 				text = fmt.Sprintf("points at %d, after one that points at %d", e.Offset, last)
 			}
 			if text != "" {
@@ -531,14 +591,9 @@ func (c *queueChecks) before(q *queueCheck, v *queueView) error {
 	})
 }
 
-// hidden reports whether damage in the log may hide the record at pos.
+// hidden reports whether the record at pos may be lost.
 func (c *queueChecks) hidden(pos int64) bool {
-	for _, d := range c.damaged {
-		if pos >= d.from && pos < d.to {
-			return true
-		}
-	}
-	return false
+	return c.voids.has(pos)
 }
 
 // finish compares the remaining entries. Then it looks for entries after the last record of each queue, including
@@ -593,11 +648,13 @@ func (c *queueChecks) after(k queueKey, end int64) error {
 
 	extra := int64(0)
 	worst := Note
+	lost := lostEntries{c: c, q: q, v: v}
+	defer lost.report()
 	check := func(n int64, b []byte) error {
 		for i := 0; i < len(b); i += format.CQEntryBytes {
 			n := n + int64(i/format.CQEntryBytes)
 			e, _ := format.ParseCQEntry(b[i:])
-			expired := e.Offset < c.s.low() && !q.seen
+			expired := e.Offset < c.s.begin() && !q.seen
 			text := ""
 			sev := Fault
 			switch {
@@ -605,8 +662,11 @@ func (c *queueChecks) after(k queueKey, end int64) error {
 				continue
 			case e.IsFiller():
 				text = "is a filler after the last record of the queue"
-			case e.Valid() && (expired || c.hidden(e.Offset)):
-				continue // the record has expired, or is lost in damage that was reported
+			case e.Valid() && c.hidden(e.Offset):
+				lost.add(n, e)
+				continue
+			case e.Valid() && expired:
+				continue
 			case e.Offset >= end:
 				text = fmt.Sprintf("points at %d, the log ends at %d", e.Offset, end)
 				if c.s.unclean() {
@@ -637,10 +697,12 @@ func (c *queueChecks) after(k queueKey, end int64) error {
 }
 
 func sortedKeys(queues map[queueKey]bool) []queueKey {
-	return slices.SortedFunc(maps.Keys(queues), func(a, b queueKey) int {
-		return cmp.Or(
-			strings.Compare(a.topic, b.topic),
-			cmp.Compare(a.id, b.id),
-		)
-	})
+	return slices.SortedFunc(maps.Keys(queues), compareKeys)
+}
+
+func compareKeys(a, b queueKey) int {
+	return cmp.Or(
+		strings.Compare(a.topic, b.topic),
+		cmp.Compare(a.id, b.id),
+	)
 }

@@ -75,8 +75,8 @@ func TestRandomDamage(t *testing.T) {
 		}
 		salvage := rapid.Bool().Draw(rt, "salvage")
 		ro := RepairOptions{To: "copy", Salvage: salvage}
-		if !salvage && rapid.Bool().Draw(rt, "in place") {
-			ro = RepairOptions{InPlace: true}
+		if rapid.Bool().Draw(rt, "in place") {
+			ro = RepairOptions{InPlace: true, Salvage: salvage}
 		}
 		rep, err := Repair(t.Context(), o, ro)
 		if err != nil {

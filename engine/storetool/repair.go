@@ -26,9 +26,12 @@ type RepairOptions struct {
 	To string
 	// InPlace changes the store itself instead.
 	InPlace bool
-	// Salvage keeps good records after damage by moving them up. Their positions, message ids and
-	// queue offsets change. Without it the log ends at the first damage. Copies only.
+	// Salvage also keeps the sound records that follow corruption after the end of Apache's queues. They are mostly
+	// stale, since Apache does not erase what it truncates. All other sound records are always kept.
 	Salvage bool
+	// Truncating is called with the root of the result before a framed log loses an end that may have been acknowledged.
+	// The owner of the log must record that. nil: such a log is refused.
+	Truncating func(root, why string) error
 	// Clock gives the time in the names of files that are kept aside. nil: time.Now.
 	Clock func() time.Time
 }
@@ -46,6 +49,21 @@ type Dropped struct {
 	LastStore  int64  `json:"lastStoreTimestamp"`
 }
 
+// Filled is a range of the log that was corrupt or missing. Fillers have replaced the records in it that were not sound.
+type Filled struct {
+	From   int64  `json:"from"`
+	To     int64  `json:"to"`
+	Reason string `json:"reason"`
+}
+
+// LostMessages are consecutive queue offsets whose records were corrupt or missing.
+type LostMessages struct {
+	Topic     string `json:"topic"`
+	Queue     int32  `json:"queue"`
+	MinOffset int64  `json:"minOffset"`
+	MaxOffset int64  `json:"maxOffset"`
+}
+
 // RepairReport describes what was done.
 type RepairReport struct {
 	Dir     string `json:"dir"`     // the repaired store
@@ -58,9 +76,12 @@ type RepairReport struct {
 	CutReason string    `json:"cutReason,omitempty"`
 	Dropped   []Dropped `json:"dropped,omitempty"` // good records that could not stay
 	Lost      int64     `json:"lostBytes"`         // bytes that were not records
-	Moved     int64     `json:"moved"`             // good records whose position has changed
+	Moved     int64     `json:"moved"`             // always 0: no record changes its position
 	Kept      []string  `json:"kept,omitempty"`    // paths of everything that was cut off or moved aside
 	LostEnds  []string  `json:"lostQueues,omitempty"`
+
+	Filled       []Filled       `json:"filled,omitempty"`
+	LostMessages []LostMessages `json:"lostMessages,omitempty"` // as far as queues and corrupt bytes name them
 
 	Queues       int   `json:"queues"`
 	QueueEntries int64 `json:"queueEntries"`
@@ -100,23 +121,25 @@ type repairer struct {
 	// The directories of the result.
 	root, logDir, queueDir, indexDir string
 
-	end     int64   // of the good part of the log
-	used    int64   // end of the last non-zero byte after end
-	blanks  []int64 // positions of blanks with a wrong length
-	damage  []damage
-	dropped map[queueKey]*Dropped
-	offsets map[string]*offsetRule // by "<queue id>/<topic>"
-	key     []byte                 // scratch buffer for a key of offsets
-	ends    map[queueKey]int64     // the next offset of each queue before the repair
+	// The plan.
+	begin    int64   // of the log
+	end      int64   // of the repaired log
+	used     int64   // end of the last non-zero byte after end
+	blanks   []int64 // positions of blanks with a wrong length
+	holes    []damage
+	gone     span // the oldest segments, if they are missing
+	hasVoids bool // an earlier repair may have left queue offsets without records
+	claims   []claim
+	dropped  map[queueKey]*Dropped
+	ends     map[queueKey]int64 // the next offset of each queue before the repair
+
+	lost []lostRun
 }
 
-// offsetRule holds the next offset of a queue, or -1 before its first record.
-type offsetRule struct{ next int64 }
-
-// Repair makes a sound store out of a damaged one: the log up to its first damage (or, with Salvage,
-// all its good records), and queues, index and checkpoint rebuilt from it. What is cut off is kept
-// in rmq/broken of the result; config and everything else that is not the store's is copied as it is.
-// In the end the result is verified.
+// Repair makes a sound store out of a corrupt one. Fillers replace the corrupt records, so all others keep their
+// positions and queue offsets. The replaced bytes and a torn tail are kept in rmq/broken of the result. Queues, index and
+// checkpoint of a plain log are rebuilt; a member of a group does that by itself. config and all other files are copied
+// as they are. In the end the result is verified.
 //
 // Errors: [ErrNoStore], [ErrInUse], [ErrExists], a [*SpaceError], a [*SizeError], an
 // [*engine.VersionError], or one of the file system; after any of them no copy is left behind.
@@ -125,9 +148,8 @@ func Repair(ctx context.Context, o Options, ro RepairOptions) (*RepairReport, er
 	if ro.Clock == nil {
 		ro.Clock = time.Now
 	}
-	needsCopy := ro.Salvage || ro.To != ""
-	if ro.InPlace && needsCopy {
-		return nil, inputError("in place, nothing is salvaged and no directory is named: repair into a copy")
+	if ro.InPlace && ro.To != "" {
+		return nil, inputError("in place, no directory is named: leave one of the two out")
 	}
 
 	s, err := Open(o)
@@ -147,9 +169,10 @@ func Repair(ctx context.Context, o Options, ro RepairOptions) (*RepairReport, er
 	r := &repairer{
 		s:       s,
 		o:       ro,
-		fs:      s.o.FS,
+		fs:      s.disk.FS,
+		begin:   s.low(),
+		gone:    s.gone(),
 		dropped: map[queueKey]*Dropped{},
-		offsets: map[string]*offsetRule{},
 		rep:     &RepairReport{InPlace: ro.InPlace, Cut: -1},
 	}
 	defer func() {
@@ -159,6 +182,13 @@ func Repair(ctx context.Context, o Options, ro RepairOptions) (*RepairReport, er
 	}()
 	if err := r.lock(); err != nil {
 		return nil, err
+	}
+	if s.units != nil {
+		r.begin = s.begin() // a plain log gets fillers up to there, since it loses its state
+	}
+	if len(s.segments) == 0 && s.state != nil && s.promised() > s.state.Start {
+		return nil, inputError(s.o.CommitLogDir + " has no segment, so there is nothing to repair: " +
+			"name the directory of the log with --store-path-commit-log, or restore it from a backup")
 	}
 	if err := r.plan(ctx); err != nil {
 		return nil, err
@@ -173,7 +203,7 @@ func Repair(ctx context.Context, o Options, ro RepairOptions) (*RepairReport, er
 	}
 
 	// The figures of the report come from verifying the result, not from the plan.
-	after := s.o
+	after := s.Options()
 	after.Dir = r.rep.Dir
 	after.CommitLogDir = r.logDir
 	after.QueueDir = r.queueDir
@@ -186,6 +216,9 @@ func Repair(ctx context.Context, o Options, ro RepairOptions) (*RepairReport, er
 	if err != nil {
 		return r.rep, err
 	}
+	if s.units != nil {
+		v.leaveToBroker(r.logDir)
+	}
 	r.rep.Verified = v
 	r.rep.Min = v.Min
 	r.rep.End = v.End
@@ -194,6 +227,23 @@ func Repair(ctx context.Context, o Options, ro RepairOptions) (*RepairReport, er
 	r.rep.QueueEntries = v.QueueEntries
 	r.rep.IndexEntries = v.IndexEntries
 	return r.rep, nil
+}
+
+// leaveToBroker turns the faults outside the log into notes: a member of a group rebuilds those files.
+func (r *Report) leaveToBroker(logDir string) {
+	faults := 0
+	for i, f := range r.Findings {
+		switch {
+		case f.Severity != Fault:
+		case strings.HasPrefix(f.Path, logDir):
+			faults++
+		default:
+			r.Findings[i].Severity = Note
+			r.Findings[i].Text += " (left to the broker)"
+		}
+	}
+	r.Notes += r.Faults - faults
+	r.Faults = faults
 }
 
 // lock keeps brokers out. A copy is made without the lock if the store was never opened, or if the lock cannot be taken
@@ -226,78 +276,6 @@ func isReadOnly(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || strings.Contains(err.Error(), "read-only")
 }
 
-// plan walks the log once and decides what stays.
-func (r *repairer) plan(ctx context.Context) error {
-	// Only the first cut counts.
-	cut := func(pos int64, err error) {
-		if r.rep.Cut < 0 {
-			r.rep.Cut = pos
-			r.rep.CutReason = err.Error()
-		}
-	}
-	v := visitor{
-		record: func(pos int64, _ []byte, rec *message.Record) error {
-			// A record out of order makes all later ones of its queue unreachable at their offsets, so the log ends
-			// before it.
-			if err := r.next(rec); err != nil && !r.o.Salvage {
-				cut(pos, err)
-			}
-			if r.rep.Cut >= 0 {
-				r.drop(pos, rec)
-			}
-			return nil
-		},
-		blank: func(pos, size, left int64) error {
-			if size != left && r.rep.Cut < 0 {
-				r.blanks = append(r.blanks, pos)
-			}
-			return nil
-		},
-		damaged: func(d damage) error {
-			r.damage = append(r.damage, d)
-			if !r.o.Salvage {
-				cut(d.from, d.err)
-			}
-			if !d.zeros {
-				r.rep.Lost += d.to - d.from
-			}
-			return nil
-		},
-	}
-	t, err := r.s.walk(ctx, r.s.low(), v)
-	if err != nil {
-		return fmt.Errorf("read the log: %w", err)
-	}
-
-	r.rep.Lost += t.used - t.end
-	r.end = t.end
-	r.used = t.used
-	if r.rep.Cut >= 0 {
-		r.end = r.rep.Cut
-		// The walk has gone on after the cut, to count what is dropped; everything from there on is kept aside.
-		if r.used, err = r.s.lastUsed(r.end); err != nil {
-			return err
-		}
-	} else if t.used > t.end {
-		r.rep.Cut = t.end
-		r.rep.CutReason = t.err.Error()
-	}
-
-	if err := r.findEnds(); err != nil {
-		return err
-	}
-	for _, d := range r.dropped {
-		r.rep.Dropped = append(r.rep.Dropped, *d)
-	}
-	slices.SortFunc(r.rep.Dropped, func(a, b Dropped) int {
-		return cmp.Or(
-			strings.Compare(a.Topic, b.Topic),
-			cmp.Compare(a.Queue, b.Queue),
-		)
-	})
-	return nil
-}
-
 // findEnds finds the next offset of each queue, including queues whose messages have all expired. It takes the highest
 // one from the offsets file, the journal and the queue files.
 func (r *repairer) findEnds() error {
@@ -306,7 +284,7 @@ func (r *repairer) findEnds() error {
 		r.ends[k] = max(r.ends[k], n)
 	}
 
-	offsets, err := engine.LoadQueueOffsets(r.fs, r.s.o.Dir)
+	offsets, err := engine.LoadQueueOffsets(r.s.o.FS, r.s.o.Dir)
 	if err != nil && !engine.IsDamage(err) {
 		return err
 	}
@@ -342,8 +320,7 @@ func (r *repairer) keepEnds() error {
 			continue
 		}
 		// Derive has made a directory for each queue that still has a record.
-		dir := path.Join(r.queueDir, k.topic, strconv.Itoa(int(k.id)))
-		if _, err := r.fs.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		if _, err := r.fs.Stat(r.queueDirOf(k)); errors.Is(err, fs.ErrNotExist) {
 			list = append(list, engine.QueueOffset{
 				Topic: k.topic,
 				Queue: k.id,
@@ -351,7 +328,8 @@ func (r *repairer) keepEnds() error {
 			})
 		}
 	}
-	if len(list) == 0 {
+	// The file may be there and corrupt.
+	if _, err := engine.LoadQueueOffsets(r.fs, r.root); len(list) == 0 && err == nil {
 		return nil
 	}
 
@@ -370,43 +348,12 @@ func (r *repairer) keepEnds() error {
 	if err := r.fs.MkdirAll(path.Join(r.root, "rmq"), 0o755); err != nil {
 		return err
 	}
-	return engine.SaveQueueOffsets(r.fs, r.root, list)
+	return engine.AddQueueOffsets(r.fs, r.root, list)
 }
 
-// next checks the queue offset of a record against its queue.
-func (r *repairer) next(rec *message.Record) error {
-	if !queued(rec) {
-		return nil
-	}
-	q := r.rule(rec)
-	impossible := rec.QueueOffset < 0 || rec.QueueOffset > format.MaxQueueOffset
-	if q.next < 0 && impossible {
-		return fmt.Errorf("queue offset of %s/%d is %d", rec.Topic, rec.QueueID, rec.QueueOffset)
-	}
-	// The first record sets the offset, unless the log is whole from its start: then every queue begins at 0.
-	if q.next < 0 {
-		q.next = rec.QueueOffset
-		if r.s.low() == 0 {
-			q.next = 0
-		}
-	}
-	if rec.QueueOffset != q.next {
-		return fmt.Errorf("queue offset is %d where %s/%d goes on at %d", rec.QueueOffset, rec.Topic, rec.QueueID, q.next)
-	}
-	q.next++
-	return nil
-}
-
-// rule returns the offsetRule of the queue of rec, and creates it on first use.
-func (r *repairer) rule(rec *message.Record) *offsetRule {
-	r.key = fmt.Appendf(r.key[:0], "%d/", rec.QueueID)
-	r.key = append(r.key, rec.Topic...)
-	q := r.offsets[string(r.key)]
-	if q == nil {
-		q = &offsetRule{-1}
-		r.offsets[string(r.key)] = q
-	}
-	return q
+// queueDirOf returns the directory of a queue in the result.
+func (r *repairer) queueDirOf(k queueKey) string {
+	return path.Join(r.queueDir, k.topic, strconv.Itoa(int(k.id)))
 }
 
 // drop counts a good record that is not in the result.
@@ -441,24 +388,14 @@ func (r *repairer) withIndex() bool {
 	return err == nil
 }
 
-// derive lets the engine make queues, index and checkpoint from the log of the result. The engine works in a root of
-// its own, so that it leaves no files of ours beside them: an Apache directory remains one.
-func (r *repairer) derive(ctx context.Context) error {
-	o := r.s.o
-	root := path.Join(r.root, "rmq", "derive")
-
-	// The engine locks the log itself. The root stays locked.
+// engineOptions returns the options with which the engine opens the files of the result, with its own files in root.
+// The engine locks the log itself, so the lock on the log is released.
+func (r *repairer) engineOptions(root string) engine.Options {
 	if r.o.InPlace {
-		if err := r.locks[1].Close(); err != nil {
-			return err
-		}
+		_ = r.locks[1].Close() // if it stays locked, the engine reports that
 	}
-	// An interrupted repair in place may have left the directory.
-	if err := r.fs.RemoveAll(root); err != nil {
-		return err
-	}
-
-	rep, err := engine.Derive(ctx, engine.Options{
+	o := r.s.o
+	return engine.Options{
 		FS:              r.fs,
 		Dir:             root,
 		CommitLogDir:    r.logDir,
@@ -472,7 +409,50 @@ func (r *repairer) derive(ctx context.Context) error {
 		MessageDelay:    o.MessageDelay,
 		Framing:         o.Framing,
 		Clock:           r.o.Clock,
-	})
+	}
+}
+
+// emptyReplica is a replica that has nothing.
+type emptyReplica struct{}
+
+func (emptyReplica) Name() string { return "none" }
+
+func (emptyReplica) ReadAt(context.Context, int64, int) ([]byte, error) { return nil, nil }
+
+// truncateFramed lets the engine truncate the corrupt end of a framed log, as a start does. Only the state knows which
+// records are committed, so the engine works in the real root.
+func (r *repairer) truncateFramed(ctx context.Context) error {
+	if r.rep.Cut < 0 {
+		return nil
+	}
+	if r.o.InPlace {
+		_ = r.locks[0].Close() // as in engineOptions
+	}
+	o := r.engineOptions(r.root)
+	o.Format = r.s.format()
+	o.Hidden = true
+	o.Replicas = func() []engine.Replica { return []engine.Replica{emptyReplica{}} }
+	o.Dropping = func(d engine.Dropped) error {
+		if r.o.Truncating == nil {
+			return errors.ErrUnsupported
+		}
+		return r.o.Truncating(r.root, fmt.Sprintf("the log reached %d and is truncated at %d: %v", d.To, d.From, d.Reason))
+	}
+	rep, err := engine.Derive(ctx, o)
+	r.rep.Kept = append(r.rep.Kept, rep.Broken...)
+	return err
+}
+
+// derive lets the engine make queues, index and checkpoint from the plain log of the result. The engine works in a root
+// of its own, so that it leaves no files of ours beside them: an Apache directory remains one.
+func (r *repairer) derive(ctx context.Context) error {
+	root := path.Join(r.root, "rmq", "derive")
+	// An interrupted repair in place may have left the directory.
+	if err := r.fs.RemoveAll(root); err != nil {
+		return err
+	}
+
+	rep, err := engine.Derive(ctx, r.engineOptions(root))
 	if err == nil && rep.CutBytes > 0 {
 		err = fmt.Errorf("the log still ends at %d (%s): what follows is in %v", rep.End, rep.CutReason, rep.Broken)
 	}
@@ -490,6 +470,9 @@ func (r *repairer) derive(ctx context.Context) error {
 		return err
 	}
 	_ = r.fs.Remove(path.Dir(root)) // it stays if there is something of ours in it
+	if err := r.putLost(); err != nil {
+		return err
+	}
 	return r.keepEnds()
 }
 
@@ -513,7 +496,7 @@ func (r *repairer) aside(what string) (string, error) {
 }
 
 // keep copies a range of the log aside, a file for each segment.
-func (r *repairer) keep(ctx context.Context, from, to int64) error {
+func (r *repairer) keep(ctx context.Context, prefix string, from, to int64) error {
 	for _, seg := range r.s.segments {
 		a := max(from, seg.start)
 		b := min(to, seg.start+seg.have)
@@ -527,7 +510,7 @@ func (r *repairer) keep(ctx context.Context, from, to int64) error {
 		if used == a {
 			continue
 		}
-		name, err := r.aside("commitlog-" + format.FileName(a))
+		name, err := r.aside(prefix + format.FileName(a))
 		if err != nil {
 			return err
 		}
@@ -547,7 +530,7 @@ func (r *repairer) copyRange(
 	to string,
 	n, size int64,
 ) error {
-	in, err := r.fs.OpenFile(from, os.O_RDONLY, 0)
+	in, err := r.s.o.FS.OpenFile(from, os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}

@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"os"
 	"path"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -82,13 +81,19 @@ func contents(t testing.TB, o engine.Options) map[string]string {
 		low, high, _ := s.QueueRange(q.Topic, q.ID)
 		for n := low; n < high; {
 			r, err := s.Get(q.Topic, q.ID, n, 32, 1<<20)
-			require.NoError(t, err)
-			require.NotZero(t, r.Count(), "%s/%d@%d of %d", q.Topic, q.ID, n, high)
+			lost, isLost := errors.AsType[*engine.UnreadableError](err)
+			if !isLost {
+				require.NoError(t, err)
+				require.NotZero(t, r.Count(), "%s/%d@%d of %d", q.Topic, q.ID, n, high)
+			}
 			r.Each(func(rec []byte) {
 				all[fmt.Sprintf("%s/%d@%d", q.Topic, q.ID, n)] = string(rec)
 				n++
 			})
 			r.Release()
+			if isLost {
+				n = lost.Next
+			}
 		}
 	}
 	require.NoError(t, s.Close())
@@ -96,7 +101,7 @@ func contents(t testing.TB, o engine.Options) map[string]string {
 }
 
 // Every kind of damage that can be done to a byte of a store is named by verify with its place, and
-// repair makes a store without it that the engine opens, with every record before the damage.
+// repair makes a store without it that the engine opens, with every other record in its place.
 func TestDamage(t *testing.T) {
 	h, eo := made(t, 300)
 	o := Options{FS: h, Dir: "store"}
@@ -124,7 +129,7 @@ func TestDamage(t *testing.T) {
 		off    int64
 		change func([]byte)
 		want   string // a line of verify's
-		left   int    // records that the repaired store has; any: fewer than before
+		left   int    // records that the repaired store has; any: all but that one
 	}{
 		"total size":          {name, off + 2, add(1), `fault record .*` + fmt.Sprint(off) + `: (record|no record).*where good ones go on`, any},
 		"total size huge":     {name, off, add(0x7f), `fault record .*total size says`, any},
@@ -163,7 +168,7 @@ func TestDamage(t *testing.T) {
 		"checkpoint queues":   {"store/checkpoint", 9, add(1), `fault stamp +.*queue time \d+ is after the newest record`, whole},
 		"checkpoint index":    {"store/checkpoint", 17, add(1), `fault stamp +.*index time \d+ is after the newest record`, whole},
 		"manifest":            {"store/rmq/manifest", 20, add(1), `fault stamp +store/rmq/manifest: its checksum does not match`, whole},
-		"state":               {"store/rmq/state", 10, add(1), ``, whole}, // one slot is left
+		"state":               {"store/rmq/state", 10, add(1), `fault stamp .*one of its two slots`, whole},
 	} {
 		t.Run(what, func(t *testing.T) {
 			img := h.KillImage()
@@ -190,14 +195,8 @@ func TestDamage(t *testing.T) {
 				}
 			}
 			if c.left == any {
-				require.Less(t, len(after), whole)
-				require.Greater(t, len(after), 20)
-				require.NotEmpty(t, rep.Dropped)
-				n := int64(len(after))
-				for _, d := range rep.Dropped {
-					n += d.Records
-				}
-				require.GreaterOrEqual(t, n+1, int64(whole), "all that is not there any more was reported")
+				require.Len(t, after, whole-1)
+				require.Equal(t, []LostMessages{{"Topic1", 1, rec.QueueOffset, rec.QueueOffset}}, rep.LostMessages)
 				require.NotEmpty(t, rep.Kept)
 			} else {
 				require.Len(t, after, c.left)
@@ -275,7 +274,7 @@ func TestFileDamage(t *testing.T) {
 		"short segment":          {truncate(logDir+format.FileName(2*segBytes), 5000), `fault file .*has 5000 bytes where segments have 16384`},
 		"long segment":           {truncate(logDir+format.FileName(2*segBytes), segBytes+100), `fault file .*has 16484 bytes`},
 		"segment gone":           {remove(logDir + format.FileName(2*segBytes)), `fault file .*segments from 32768 to 49152 are missing`},
-		"first segments gone":    {remove(logDir + format.FileName(0)), `(?s).*`},
+		"first segments gone":    {remove(logDir + format.FileName(0)), `fault file .*segments from 0 to 16384 are missing, and retention has not`},
 		"short queue file":       {truncate("store/consumequeue/Topic1/1/"+format.FileName(0), 399), `fault file .*has 399 bytes where queue files have 400`},
 		"queue file gone":        {remove("store/consumequeue/Topic1/1/" + format.FileName(0)), `fault missing .*Topic1/1: entry 0 is missing, and 20 in all`},
 		"queue gone":             {remove("store/consumequeue/Topic1/1"), `fault missing .*Topic1/1: entry 0 is missing`},
@@ -285,7 +284,7 @@ func TestFileDamage(t *testing.T) {
 		"checkpoint gone":        {remove("store/checkpoint"), `note  stamp +.*there is none`},
 		"short checkpoint":       {truncate("store/checkpoint", 100), `fault stamp +.*has 100 bytes`},
 		"state gone":             {remove("store/rmq/state"), `(?s).*`},
-		"manifest gone":          {remove("store/rmq/manifest"), `(?s).*`},
+		"manifest gone":          {remove("store/rmq/manifest"), `fault stamp .*manifest: it is missing`},
 		"our directory gone":     {remove("store/rmq"), `(?s).*`},
 		"queue of another topic": {create("store/consumequeue/Ghost/0/"+format.FileName(0), ""), `note  file .*has 0 bytes`},
 	} {
@@ -328,46 +327,6 @@ func truncateIndex(t *testing.T, h *vfstest.Heap) {
 	require.NoError(t, errors.Join(f.Truncate(100), f.Close()))
 }
 
-// Salvage loses the damaged record and nothing else: all others are there, in order, renumbered.
-func TestSalvage(t *testing.T) {
-	h, eo := made(t, 300)
-	before := contents(t, eo)
-	o := Options{FS: h, Dir: "store"}
-	pos, rec := at(t, o, 20, plain)
-	name, off := logFile(pos)
-	patch(t, h, name, off+90, add(1))
-	rep, err := Repair(t.Context(), o, RepairOptions{Salvage: true})
-	require.NoError(t, err)
-	require.Empty(t, faults(rep.Verified))
-	require.EqualValues(t, 299, rep.Records)
-	require.EqualValues(t, rec.Size, rep.Lost)
-	require.Empty(t, rep.Dropped)
-	require.Positive(t, rep.Moved)
-	require.Len(t, rep.Kept, 1)
-	kept, err := readFile(h, rep.Kept[0])
-	require.NoError(t, err)
-	require.Len(t, kept, int(rec.Size), "the damaged record is kept, byte for byte")
-	after := contents(t, small(h, rep.Dir))
-	require.Len(t, after, len(before)-1)
-	for k, v := range before {
-		var topic string
-		var id, n int64
-		m := regexp.MustCompile(`^(.*)/(\d+)@(\d+)$`).FindStringSubmatch(k)
-		topic = m[1]
-		_, _ = fmt.Sscan(m[2], &id)
-		_, _ = fmt.Sscan(m[3], &n)
-		if topic == "Topic1" && id == 1 {
-			if n == rec.QueueOffset {
-				continue
-			}
-			if n > rec.QueueOffset {
-				n--
-			}
-		}
-		require.Equal(t, body(t, v), body(t, after[fmt.Sprintf("%s/%d@%d", topic, id, n)]), k)
-	}
-}
-
 // Queues go on where they ended although no record of them is left: those that the damage has taken, and those whose messages
 // had expired before. Consumers would skip new messages with old offsets.
 func TestRepairKeepsOffsets(t *testing.T) {
@@ -385,13 +344,15 @@ func TestRepairKeepsOffsets(t *testing.T) {
 			return res
 		}
 		first := send(s, "late", 0)
-		send(s, "late", 0)
+		second := send(s, "late", 0)
 		require.NoError(t, s.Close())
-		name, off := logFile(first.Pos)
-		patch(t, h, name, off+4, add(1))
+		for _, pos := range []int64{first.Pos, second.Pos} {
+			name, off := logFile(pos)
+			patch(t, h, name, off+4, add(1))
+		}
 		r, err := Repair(t.Context(), Options{FS: h, Dir: "store"}, RepairOptions{InPlace: inPlace})
 		require.NoError(t, err)
-		require.Equal(t, []string{"late/0 has no record left: it goes on at offset 2"}, r.LostEnds)
+		require.Equal(t, []LostMessages{{"late", 0, 0, 1}}, r.LostMessages)
 		eo.Dir = r.Dir
 		s, err = engine.Open(t.Context(), eo)
 		require.NoError(t, err)
@@ -439,11 +400,7 @@ func TestRepairKilled(t *testing.T) {
 		require.Equal(t, end, rep.Cut)
 		require.EqualValues(t, 4, rep.Lost)
 		require.Empty(t, rep.Dropped)
-		kept := rep.Kept[0]
-		if ro.InPlace {
-			kept = rep.Kept[2] // behind state and journal
-		}
-		b, err := readFile(img, kept)
+		b, err := readFile(img, rep.Kept[0])
 		require.NoError(t, err)
 		require.Equal(t, "torn", string(b))
 		require.Equal(t, want, contents(t, small(img, rep.Dir)))
@@ -528,12 +485,12 @@ func TestRepairApache(t *testing.T) {
 	}
 }
 
-// Proves that a repair lists the queues that have no record left by topic, then by queue id.
-func TestRepairSortsLostEnds(t *testing.T) {
+// Proves that a repair lists the lost messages by topic, then by queue id.
+func TestRepairSortsLosses(t *testing.T) {
 	h, o := made(t, 0)
 	s, err := engine.Open(t.Context(), o)
 	require.NoError(t, err)
-	var want []string
+	var want []LostMessages
 	// The repair collects the queues in a map. With this many, their order is not right by chance.
 	for _, topic := range []string{"a", "b"} {
 		for id := range int32(12) {
@@ -546,16 +503,16 @@ func TestRepairSortsLostEnds(t *testing.T) {
 			require.NoError(t, err)
 			_, err = s.Append(t.Context(), rec)
 			require.NoError(t, err)
-			want = append(want, fmt.Sprintf("%s/%d has no record left: it goes on at offset 1", topic, id))
+			want = append(want, LostMessages{topic, id, 0, 0})
 		}
 	}
 	require.NoError(t, s.Close())
-	name, off := logFile(0)
-	patch(t, h, name, off+4, add(1)) // the magic of the first record
+	name, _ := logFile(0)
+	require.NoError(t, writeInto(h, name, segBytes, 0, make([]byte, segBytes)))
 
 	r, err := Repair(t.Context(), Options{FS: h, Dir: "store"}, RepairOptions{})
 	require.NoError(t, err)
-	require.Equal(t, want, r.LostEnds)
+	require.Equal(t, want, r.LostMessages)
 }
 
 // Proves that the search for the end of a queue closes the files that it opens.

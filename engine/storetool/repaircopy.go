@@ -16,8 +16,12 @@ import (
 	"rmq/message"
 )
 
-// own are the names in the root that a repair rebuilds or leaves out.
-var own = []string{"checkpoint", "abort", "lock", "rmq"}
+// rebuilt are the names in the root, and stale those in rmq, that describe the old queues and index of a plain log. The
+// next start relies on the new files alone.
+var (
+	rebuilt = []string{"checkpoint", "abort"}
+	stale   = []string{layout.State, layout.Journal, layout.Acked, layout.Scrub, layout.Sums, layout.IndexSums}
+)
 
 // copy writes the result to <destination>.partial, and renames it when it is complete.
 func (r *repairer) copy(ctx context.Context) (err error) {
@@ -56,15 +60,16 @@ func (r *repairer) copy(ctx context.Context) (err error) {
 		return err
 	}
 
-	copyLog := r.copyLog
-	if r.o.Salvage {
-		copyLog = r.salvage
+	finish := r.derive
+	if r.s.units != nil {
+		finish = r.truncateFramed
 	}
 	steps := []func(context.Context) error{
-		copyLog,
+		r.copyLog,
 		r.copyRest,
 		r.copyOwn,
-		r.derive,
+		r.fill,
+		finish,
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
@@ -107,14 +112,23 @@ func (r *repairer) room(dir string) error {
 	return nil
 }
 
+// keptEnd returns the end of the bytes that stay in the log. A framed log keeps its tail for truncateFramed.
+func (r *repairer) keptEnd() int64 {
+	if r.s.units != nil {
+		return r.used
+	}
+	return r.end
+}
+
 // copyLog copies the log up to where it is cut, and the rest aside.
 func (r *repairer) copyLog(ctx context.Context) error {
 	size := r.s.o.SegmentBytes
+	cut := r.keptEnd()
 	for i, seg := range r.s.segments {
-		if seg.start >= r.end && i > 0 {
+		if seg.start >= cut && i > 0 {
 			break
 		}
-		end := min(r.end, seg.start+seg.have)
+		end := min(cut, seg.start+seg.have)
 		n := max(end-seg.start, 0)
 		to := path.Join(r.logDir, format.FileName(seg.start))
 		if err := r.copyRange(ctx, seg.path, 0, to, n, size); err != nil {
@@ -126,144 +140,15 @@ func (r *repairer) copyLog(ctx context.Context) error {
 			return err
 		}
 	}
-	return r.keep(ctx, r.end, r.used)
+	return r.keep(ctx, cutPrefix, cut, r.used)
 }
 
 // putBlank writes a blank with the right length.
 func (r *repairer) putBlank(pos int64) error {
 	size := r.s.o.SegmentBytes
-	off := pos % size
 	var b [8]byte
-	message.PutBlank(b[:], int32(size-off))
-	name := path.Join(r.logDir, format.FileName(pos-off))
-	return writeInto(r.fs, name, size, off, b[:])
-}
-
-// salvage writes all good records one after the other.
-func (r *repairer) salvage(ctx context.Context) error {
-	for _, d := range r.damage {
-		if err := r.keep(ctx, d.from, d.to); err != nil {
-			return err
-		}
-	}
-	if err := r.keep(ctx, r.end, r.used); err != nil {
-		return err
-	}
-
-	// plan has advanced the offsets. This second walk numbers each queue anew, without gaps.
-	r.offsets = map[string]*offsetRule{}
-	w := &logWriter{
-		fs:   r.fs,
-		dir:  r.logDir,
-		size: r.s.o.SegmentBytes,
-		pos:  r.s.low(),
-	}
-	buf := make([]byte, 0, readAhead)
-	move := func(pos int64, raw []byte, rec *message.Record) error {
-		buf = append(buf[:0], raw...)
-		offset := rec.QueueOffset
-		if queued(rec) {
-			q := r.rule(rec)
-			if q.next < 0 {
-				// A queue keeps its first offset if records before it may have expired. Otherwise consumers would
-				// read messages twice.
-				q.next = offset
-				impossible := offset < 0 || offset > format.MaxQueueOffset
-				if r.s.low() == 0 || impossible {
-					q.next = 0
-				}
-			}
-			offset = q.next
-			q.next++
-		}
-
-		at, err := w.place(int64(len(buf)))
-		if err != nil {
-			return err
-		}
-		if at != pos || offset != rec.QueueOffset {
-			r.rep.Moved++
-			message.StampRecord(buf, offset, at, rec.StoreTimestamp)
-		}
-		return w.write(buf)
-	}
-	if _, err := r.s.walk(ctx, r.s.low(), visitor{record: move}); err != nil {
-		return errors.Join(err, w.close())
-	}
-	return w.close()
-}
-
-// logWriter writes records into segments.
-type logWriter struct {
-	fs   vfs.FS
-	dir  string
-	size int64    // bytes of a segment
-	pos  int64    // log position of the next byte
-	f    vfs.File // the segment of pos; nil until place opens it
-	buf  []byte   // not yet written to f; ends at pos
-}
-
-// place returns the position for a record of n bytes: here, or at the start of the next segment.
-func (w *logWriter) place(n int64) (int64, error) {
-	// A record must leave 8 bytes for the blank that ends its segment.
-	left := w.size - w.pos%w.size
-	if w.f != nil && n+8 > left {
-		var b [8]byte
-		message.PutBlank(b[:], int32(left))
-		if err := w.write(b[:]); err != nil {
-			return 0, err
-		}
-		if err := w.close(); err != nil {
-			return 0, err
-		}
-		w.pos += left - 8
-	}
-	if n+8 > w.size {
-		return 0, fmt.Errorf("a record of %d bytes does not fit a segment of %d", n, w.size)
-	}
-
-	if w.f == nil {
-		start := w.pos - w.pos%w.size
-		name := path.Join(w.dir, format.FileName(start))
-		f, err := w.fs.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
-		if err != nil {
-			return 0, err
-		}
-		if err := f.Truncate(w.size); err != nil {
-			return 0, errors.Join(err, f.Close())
-		}
-		w.f = f
-	}
-	return w.pos, nil
-}
-
-// write appends b to the open segment, through the buffer. place must have made room for it.
-func (w *logWriter) write(b []byte) error {
-	w.buf = append(w.buf, b...)
-	w.pos += int64(len(b))
-	if len(w.buf) >= readAhead {
-		return w.flush()
-	}
-	return nil
-}
-
-func (w *logWriter) flush() error {
-	if len(w.buf) == 0 {
-		return nil
-	}
-	start := w.pos - int64(len(w.buf))
-	_, err := w.f.WriteAt(w.buf, start%w.size)
-	w.buf = w.buf[:0]
-	return err
-}
-
-func (w *logWriter) close() error {
-	if w.f == nil {
-		return nil
-	}
-	err := errors.Join(w.flush(), w.f.Close())
-	w.f = nil
-	return err
+	message.PutBlank(b[:], int32(size-pos%size))
+	return r.writeLog(pos, b[:])
 }
 
 // copyRest copies the files that do not belong to the engine: config, timer files and the like.
@@ -274,10 +159,11 @@ func (r *repairer) copyRest(ctx context.Context) error {
 	}
 	for _, e := range entries {
 		name := path.Join(r.s.o.Dir, e.Name())
-		rebuilt := name == path.Clean(r.s.o.CommitLogDir) ||
-			name == path.Clean(r.s.o.QueueDir) ||
-			name == path.Clean(r.s.o.IndexDir)
-		if rebuilt || slices.Contains(own, e.Name()) {
+		isLog := name == path.Clean(r.s.o.CommitLogDir)
+		derived := name == path.Clean(r.s.o.QueueDir) ||
+			name == path.Clean(r.s.o.IndexDir) ||
+			slices.Contains(rebuilt, e.Name())
+		if isLog || e.Name() == "lock" || e.Name() == "rmq" || derived && r.s.units == nil {
 			continue
 		}
 		to := path.Join(r.root, e.Name())
@@ -345,29 +231,33 @@ func (r *repairer) copyTree(ctx context.Context, from, to string) error {
 	return nil
 }
 
-// copyOwn copies the manifest, if it is sound, and the files that earlier repairs and recoveries kept aside. State and
-// journal describe the old files and are left out: the next start relies on the new files alone.
+// copyOwn copies the files in rmq: among them the epochs and raft's files, by which the other nodes know this one.
 func (r *repairer) copyOwn(ctx context.Context) error {
 	from := path.Join(r.s.o.Dir, "rmq")
 	to := path.Join(r.root, "rmq")
-	broken := path.Join(from, "broken")
-	if _, err := r.fs.Stat(broken); err == nil {
-		if err := r.copyTree(ctx, broken, path.Join(to, "broken")); err != nil {
+	entries, err := r.s.readDir(from)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		name := e.Name()
+		unusable := slices.Contains(stale, name) || name == layout.Manifest && r.s.manifest == nil
+		if name == "prepared" || name == "derive" || unusable && r.s.units == nil {
+			continue
+		}
+		if err := r.fs.MkdirAll(to, 0o755); err != nil {
+			return err
+		}
+		if err := r.copyTree(ctx, path.Join(from, name), path.Join(to, name)); err != nil {
 			return err
 		}
 	}
-
-	if r.s.manifest == nil {
-		return nil
-	}
-	if err := r.fs.MkdirAll(to, 0o755); err != nil {
-		return err
-	}
-	return r.copyTree(ctx, path.Join(from, "manifest"), path.Join(to, layout.Manifest))
+	return nil
 }
 
-// inPlace changes the store itself. From the first change to the last, it looks like one in which
-// another broker was killed: there is abort, a checkpoint of zeros, and no state.
+// inPlace changes the store itself. The log comes first, while the old queues and the state still show what is lost.
+// After that, up to the last change, a plain store looks like one in which another broker was killed: there is abort, a
+// checkpoint of zeros, and no state.
 func (r *repairer) inPlace(ctx context.Context) error {
 	o := r.s.o
 	r.root = o.Dir
@@ -376,6 +266,26 @@ func (r *repairer) inPlace(ctx context.Context) error {
 	r.indexDir = o.IndexDir
 	r.rep.Dir = o.Dir
 	withIndex := r.withIndex()
+
+	// The next read may succeed, and a write to a bad page may not.
+	if bad := r.s.disk.files(); len(bad) > 0 {
+		return fmt.Errorf("%s: %w: repair into a copy, on another disk with --to", bad[0], vfs.ErrIO)
+	}
+	if err := r.strangers(r.fs.Rename); err != nil {
+		return err
+	}
+	if err := r.cutInPlace(ctx); err != nil {
+		return err
+	}
+	if err := r.fill(ctx); err != nil {
+		return err
+	}
+	if r.s.units != nil {
+		return errors.Join(r.truncateFramed(ctx), r.fs.SyncFS(r.logDir))
+	}
+	if err := r.fs.SyncFS(r.logDir); err != nil {
+		return err
+	}
 
 	abort := path.Join(r.root, "abort")
 	if err := writeInto(r.fs, abort, 0, 0, nil); err != nil {
@@ -402,11 +312,10 @@ func (r *repairer) inPlace(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.strangers(r.fs.Rename); err != nil {
-		return err
-	}
-	if err := r.cutInPlace(ctx); err != nil {
-		return err
+	for _, name := range stale {
+		if err := r.fs.RemoveAll(path.Join(r.root, "rmq", name)); err != nil {
+			return err
+		}
 	}
 
 	if err := r.moveAside(r.queueDir, "consumequeue"); err != nil {
@@ -450,10 +359,11 @@ func (r *repairer) moveAside(name, as string) error {
 // cut, the rest is copied aside and overwritten with zeros.
 func (r *repairer) cutInPlace(ctx context.Context) error {
 	size := r.s.o.SegmentBytes
+	cut := r.keptEnd()
 	for i, seg := range r.s.segments {
 		// Segments after the cut are removed whole. The first segment stays, because its name is the position at
 		// which the log begins.
-		if seg.start >= r.end && i > 0 {
+		if seg.start >= cut && i > 0 {
 			used, err := r.s.usedIn(seg.start, seg.start+seg.have)
 			if err != nil {
 				return err
@@ -461,7 +371,7 @@ func (r *repairer) cutInPlace(ctx context.Context) error {
 			if used == seg.start && seg.size <= size {
 				err = r.fs.Remove(seg.path) // zeros, made ahead
 			} else {
-				err = r.moveAside(seg.path, "commitlog-"+seg.name())
+				err = r.moveAside(seg.path, cutPrefix+seg.name())
 			}
 			if err != nil {
 				return err
@@ -471,7 +381,7 @@ func (r *repairer) cutInPlace(ctx context.Context) error {
 
 		// A file that is too long has bytes beyond its segment: keep them before it is cut to size.
 		if seg.size > size {
-			to, err := r.aside("commitlog-" + format.FileName(seg.start+size))
+			to, err := r.aside(cutPrefix + format.FileName(seg.start+size))
 			if err == nil {
 				err = r.copyRange(ctx, seg.path, size, to, seg.size-size, seg.size-size)
 			}
@@ -480,8 +390,8 @@ func (r *repairer) cutInPlace(ctx context.Context) error {
 			}
 		}
 
-		from := max(r.end, seg.start)
-		if err := r.keep(ctx, from, seg.start+size); err != nil {
+		from := max(cut, seg.start)
+		if err := r.keep(ctx, cutPrefix, from, seg.start+size); err != nil {
 			return err
 		}
 		if err := r.zero(seg, from); err != nil {

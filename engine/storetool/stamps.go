@@ -44,6 +44,18 @@ type State struct {
 	BootID        string `json:"bootId"`
 	CheckpointSum uint32 `json:"checkpointSum"`
 	NextSum       uint32 `json:"nextSum"`
+
+	// Earlier releases lack the next members.
+
+	First       *int64 `json:"first,omitempty"` // start of the oldest segment that retention has left
+	Bare        *int64 `json:"bare,omitempty"`  // the records from here to Dispatched have a checksum over the whole
+	QueueCommit int64  `json:"queueCommit,omitempty"`
+	Format      string `json:"format,omitempty"`
+
+	SegmentBytes   int64 `json:"segmentBytes,omitempty"`
+	QueueFileBytes int64 `json:"queueFileBytes,omitempty"`
+
+	badSlot bool // the other slot is written and not whole
 }
 
 // loadStamps reads manifest, state, checkpoint and abort file, and finds out who had the store last.
@@ -88,11 +100,73 @@ func (s *Store) loadStamps() error {
 	// An Apache broker writes its own abort and checkpoint files and leaves our state alone, which is then out of date.
 	ourAbort := !s.aborted || bytes.HasPrefix(abort, []byte("rmq "))
 	ourCheckpoint := s.state == nil || s.state.CheckpointSum == sum || s.state.NextSum == sum
-	s.oursLast = s.manifest != nil && ourAbort && ourCheckpoint
+	s.oursLast = (s.manifest != nil || s.state != nil) && (ourAbort && ourCheckpoint || s.format() != "")
 	if !s.oursLast {
 		s.state = nil
 	}
+	return s.loadAcked()
+}
+
+// format returns the name of the framing of the log, "" for a plain one. A framed log must never pass for plain.
+func (s *Store) format() string {
+	switch {
+	case s.manifest != nil:
+		return s.manifest.Format
+	case s.state != nil && s.state.Format != "":
+		return s.state.Format
+	}
+	for name := range s.o.Formats {
+		if s.isDir(path.Join(s.o.Dir, "rmq", name)) {
+			return name
+		}
+	}
+	return ""
+}
+
+// loadAcked reads rmq/acked: number of the state (8), position (8), CRC-32 of the boot id and those. It is never synced,
+// and counts only with the newest state and until the machine starts again.
+func (s *Store) loadAcked() error {
+	b, err := readFile(s.o.FS, path.Join(s.o.Dir, "rmq", layout.Acked))
+	if err != nil || len(b) != 20 || s.state == nil {
+		return err
+	}
+	be := binary.BigEndian
+	sum := crc32.ChecksumIEEE(append([]byte(vfs.BootID()), b[:16]...))
+	if be.Uint32(b[16:]) == sum && int64(be.Uint64(b)) >= s.state.Seq {
+		s.acked = int64(be.Uint64(b[8:]))
+	}
 	return nil
+}
+
+// promised returns the position up to which our own files show that the log was whole, or 0.
+func (s *Store) promised() int64 {
+	if s.state == nil {
+		return 0
+	}
+	return max(s.state.Flushed, s.acked)
+}
+
+// covered reports whether the record at pos was written with a checksum over the whole of it.
+func (s *Store) covered(pos int64) bool {
+	st := s.state
+	return st != nil && st.Bare != nil && pos >= *st.Bare && pos < st.Dispatched
+}
+
+// begin returns the position of the first frame. The log of a replica may begin inside its first segment.
+func (s *Store) begin() int64 {
+	if st := s.state; st != nil && st.Start > s.low() && st.Start < s.low()+s.o.SegmentBytes {
+		return st.Start
+	}
+	return s.low()
+}
+
+// gone returns the range of the oldest segments if they are missing although retention has not removed them.
+func (s *Store) gone() span {
+	st := s.state
+	if st == nil || st.First == nil || s.promised() <= st.Start || *st.First >= s.low() {
+		return span{}
+	}
+	return span{*st.First, s.low()}
 }
 
 // tooNew returns an [*engine.VersionError] if a newer program wrote the store, whose files this one may misread.
@@ -131,8 +205,12 @@ func parseManifest(name string, b []byte) (*Manifest, error) {
 // parseState returns the newer of the intact slots. A slot is a length (4 bytes), a CRC-32 (4 bytes) and JSON.
 func parseState(b []byte) (*State, error) {
 	var best *State
+	whole, written := 0, 0
 	for off := 0; off+8 <= len(b) && off <= layout.StateSlotBytes; off += layout.StateSlotBytes {
 		slot := b[off:min(len(b), off+layout.StateSlotBytes)]
+		if !allZero(slot) {
+			written++
+		}
 		n := int(binary.BigEndian.Uint32(slot))
 		if n <= 0 || n > len(slot)-8 {
 			continue
@@ -146,6 +224,7 @@ func parseState(b []byte) (*State, error) {
 		if json.Unmarshal(body, st) != nil {
 			continue
 		}
+		whole++
 		if best == nil || st.Seq > best.Seq {
 			best = st
 		}
@@ -153,6 +232,7 @@ func parseState(b []byte) (*State, error) {
 	if best == nil {
 		return nil, errors.New("neither of its slots is whole")
 	}
+	best.badSlot = whole < written
 	return best, nil
 }
 
@@ -160,6 +240,8 @@ func parseState(b []byte) (*State, error) {
 type journal struct {
 	covered int64 // log position up to which it has all entries
 	closed  bool  // the classic files have everything
+	commit  int64 // number of the last commit; 0 from earlier releases
+	blockOf func(offset int64) int64
 	queues  map[queueKey]*journalQueue
 }
 
@@ -176,13 +258,16 @@ type journalQueue struct {
 	unsure       bool  // bytes after the end in the files may be stale
 	from         int64 // offset of the first of entries
 	entries      []byte
+
+	sums    map[int64]uint32 // checksums of its files, by block; 0: unknown
+	sumsEnd int64            // no block from here on has one
 }
 
 var errNoJournal = errors.New("there is no queue journal")
 
 // loadJournal reads the journal up to its last commit.
-func loadJournal(fsys vfs.FS, name string) (*journal, error) {
-	b, err := readFile(fsys, name)
+func (s *Store) loadJournal() (*journal, error) {
+	b, err := readFile(s.o.FS, path.Join(s.o.Dir, "rmq", layout.Journal))
 	if err != nil {
 		return nil, err
 	}
@@ -200,7 +285,7 @@ func loadJournal(fsys vfs.FS, name string) (*journal, error) {
 	}
 	var blocks []block
 	committed := 0
-	j := &journal{queues: map[queueKey]*journalQueue{}}
+	j := &journal{queues: map[queueKey]*journalQueue{}, blockOf: s.blockOf}
 	for at := 0; len(b)-at >= layout.BlockHeadBytes; {
 		kind := binary.BigEndian.Uint32(b[at+4:])
 		n := int(binary.BigEndian.Uint32(b[at+8:]))
@@ -224,11 +309,19 @@ func loadJournal(fsys vfs.FS, name string) (*journal, error) {
 			committed = len(blocks)
 			j.covered = int64(binary.BigEndian.Uint64(payload))
 			j.closed = payload[8]&layout.CommitClosed != 0
+			j.commit = 0
+			if n >= 17 {
+				j.commit = int64(binary.BigEndian.Uint64(payload[9:]))
+			}
 		}
 		at += layout.BlockHeadBytes + n
 	}
 	if committed == 0 {
 		return nil, errors.New("it has no commit")
+	}
+
+	if s.state != nil && j.commit < s.state.QueueCommit {
+		return nil, fmt.Errorf("it ends with commit %d, the state names %d", j.commit, s.state.QueueCommit)
 	}
 
 	// Items after the last commit do not count.
@@ -238,6 +331,9 @@ func loadJournal(fsys vfs.FS, name string) (*journal, error) {
 			if err := j.apply(&defs, blk.payload); err != nil {
 				return nil, err
 			}
+		}
+		if blk.kind == layout.BlockOfSums {
+			applySums(defs, blk.payload)
 		}
 	}
 	return j, nil
@@ -307,7 +403,14 @@ func (j *journal) apply(defs *[]*journalQueue, b []byte) error {
 			if len(b) < layout.RowBytes {
 				return cut
 			}
+			base := q.base
 			q.restore(b[5], b[6:layout.RowBytes])
+			// New checksums follow the row, unless an earlier release has written it.
+			if q.first == q.limit {
+				q.sums = nil
+			} else if q.base != base {
+				q.dropSums(j.blockOf(min(base, q.base)))
+			}
 			b = b[layout.RowBytes:]
 		default:
 			return fmt.Errorf("unknown item %d", kind)

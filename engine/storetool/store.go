@@ -16,7 +16,6 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
-	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -71,6 +70,8 @@ func (inputError) Is(err error) bool {
 // Store is a store directory opened for inspection. Not for concurrent use.
 type Store struct {
 	o      Options
+	disk   *badDisk     // is o.FS
+	units  engine.Units // o.Framing, if it has units
 	delays message.DelayLevels
 	layout []Finding // about the names and sizes of files
 
@@ -84,6 +85,7 @@ type Store struct {
 	manifestErr error
 	state       *State
 	stateErr    error
+	acked       int64  // the position in rmq/acked, or 0
 	checkpoint  []byte // nil: none
 	page        format.CheckpointPage
 	aborted     bool // the last owner did not close it
@@ -92,6 +94,7 @@ type Store struct {
 	journalErr  error
 	topics      map[string]json.RawMessage // of config/topics.json; nil: not read yet
 	holder      int                        // process that has it open, 0: none
+	corrupt     bool                       // cut, and the original of a range that was repaired or filled
 	cut         bool                       // a copy of a part of the log, see OpenCuts
 }
 
@@ -123,11 +126,12 @@ type queueFiles struct {
 // Open reads the layout of a store directory. It writes nothing. Errors: [ErrNoStore], a
 // [*SizeError] when a size has to be given, or one of the file system.
 func Open(o Options) (*Store, error) {
-	o.FS = cmp.Or(o.FS, vfs.OS)
+	disk := &badDisk{cmp.Or(o.FS, vfs.OS), map[string]int64{}}
+	o.FS = disk
 	o.CommitLogDir = cmp.Or(o.CommitLogDir, path.Join(o.Dir, "commitlog"))
 	o.QueueDir = cmp.Or(o.QueueDir, path.Join(o.Dir, "consumequeue"))
 	o.IndexDir = cmp.Or(o.IndexDir, path.Join(o.Dir, "index"))
-	s := &Store{o: o}
+	s := &Store{o: o, disk: disk}
 
 	st, err := o.FS.Stat(o.Dir)
 	switch {
@@ -166,14 +170,17 @@ func Open(o Options) (*Store, error) {
 
 	// The journal is out of date once an Apache broker has run on the directory.
 	if s.oursLast {
-		name := path.Join(o.Dir, "rmq", layout.Journal)
-		s.journal, s.journalErr = loadJournal(o.FS, name)
+		s.journal, s.journalErr = s.loadJournal()
 	}
 	return s, nil
 }
 
 // Options returns the options in force, with the sizes that were derived from the files.
-func (s *Store) Options() Options { return s.o }
+func (s *Store) Options() Options {
+	o := s.o
+	o.FS = s.disk.FS
+	return o
+}
 
 // complain records a finding about the layout, which Verify reports.
 func (s *Store) complain(sev Severity, kind, name string, text string, args ...any) {
@@ -259,6 +266,9 @@ func (s *Store) loadSegments() error {
 	// The size of a segment comes from the caller, else from the manifest, else from the files.
 	if s.o.SegmentBytes == 0 && s.manifest != nil {
 		s.o.SegmentBytes = s.manifest.SegmentBytes
+	}
+	if s.o.SegmentBytes == 0 && s.state != nil {
+		s.o.SegmentBytes = s.state.SegmentBytes
 	}
 	if s.o.SegmentBytes == 0 {
 		counts := map[int64]int{}
@@ -375,6 +385,9 @@ func (s *Store) loadQueues() error {
 	// The size of a queue file comes from the caller, else from the manifest, else from the files.
 	if s.o.QueueFileBytes == 0 && s.manifest != nil {
 		s.o.QueueFileBytes = s.manifest.QueueFileBytes
+	}
+	if s.o.QueueFileBytes == 0 && s.state != nil {
+		s.o.QueueFileBytes = s.state.QueueFileBytes
 	}
 	if s.o.QueueFileBytes == 0 {
 		s.o.QueueFileBytes = cmp.Or(commonSize(counts), defaultQueueFileBytes)

@@ -3,10 +3,14 @@ package storetool
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path"
+	"slices"
 
+	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/engine/internal/layout"
 	"rmq/message"
 )
 
@@ -16,17 +20,22 @@ type VerifyOptions struct {
 	MaxFindings int
 	// Each is called with every finding that is kept, as it is made.
 	Each func(Finding)
+	// Others are findings about the files that the owner of the store keeps in it. They are added to the report.
+	Others []Finding
 }
 
 // verifier is one run of Verify.
 type verifier struct {
-	s      *Store
-	f      findings
-	r      *Report
-	queues *queueChecks
-	index  *indexCheck
-	last   int64 // store time of the newest record
-	first  bool  // no record has been seen yet
+	s        *Store
+	f        findings
+	r        *Report
+	queues   *queueChecks
+	index    *indexCheck
+	cells    *cellCheck
+	filled   span  // fillers that are not reported yet
+	last     int64 // store time of the newest record
+	endsLost bool  // fillers follow the newest record, or a blank in their place
+	first    bool  // no record has been seen yet
 }
 
 // Verify checks every rule that a store obeys: each record against itself and its position, queues and index against
@@ -57,7 +66,9 @@ func (s *Store) Verify(ctx context.Context, o VerifyOptions) (*Report, error) {
 		r:      v.r,
 		all:    map[queueKey]*queueCheck{},
 		lookup: map[string]*queueCheck{},
+		faulty: map[queueKey]bool{},
 	}
+	v.cells = &cellCheck{s: s, changed: v.changed}
 	cursor := s.newIndexCursor(v.f.add)
 	defer cursor.close()
 	v.index = &indexCheck{
@@ -68,7 +79,7 @@ func (s *Store) Verify(ctx context.Context, o VerifyOptions) (*Report, error) {
 		hidden: v.queues.hidden,
 	}
 
-	for _, x := range s.layout {
+	for _, x := range slices.Concat(s.layout, o.Others) {
 		v.f.add(x)
 	}
 	v.stamps()
@@ -79,11 +90,16 @@ func (s *Store) Verify(ctx context.Context, o VerifyOptions) (*Report, error) {
 			return nil, err
 		}
 	}
-	t, err := s.walk(ctx, s.low(), visitor{
+	t, err := s.walk(ctx, s.begin(), visitor{
+		units:   true,
 		record:  v.record,
 		blank:   v.blank,
 		damaged: v.damage,
 	})
+	if err == nil {
+		v.reportFilled()
+		err = errors.Join(v.cells.damage(damage{from: t.end, to: t.used}), v.cells.finish())
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read the log: %w", err)
 	}
@@ -100,7 +116,20 @@ func (s *Store) Verify(ctx context.Context, o VerifyOptions) (*Report, error) {
 	}
 	v.r.IndexFiles = len(s.indexes)
 	v.r.IndexEntries = cursor.count
+	if err := errors.Join(v.queueSums(), v.indexSums()); err != nil {
+		return nil, err
+	}
 	v.against(t)
+	for _, name := range s.disk.files() {
+		v.f.add(Finding{
+			Severity: Fault,
+			Kind:     KindDisk,
+			Path:     name,
+			Offset:   s.disk.bad[name],
+			Pos:      positionless,
+			Text:     "the disk cannot read it: its bad pages count as zeros here",
+		})
+	}
 	return v.r, nil
 }
 
@@ -118,9 +147,24 @@ func (v *verifier) at(sev Severity, kind string, pos int64, text string, args ..
 }
 
 // record checks one good record: its store time, its queue offset and queue entry, and its keys in the index.
-func (v *verifier) record(pos int64, _ []byte, r *message.Record) error {
+func (v *verifier) record(pos int64, raw []byte, r *message.Record) error {
 	s := v.s
+	if r.IsFiller() {
+		if pos != v.filled.to || v.filled.from == v.filled.to {
+			v.reportFilled()
+			v.filled.from = pos
+		}
+		v.filled.to = pos + int64(r.Size)
+		v.queues.voids.add(pos, v.filled.to)
+		v.endsLost = true
+		return nil
+	}
+	v.reportFilled()
+	if err := v.cells.record(pos, raw, r); err != nil {
+		return err
+	}
 	v.r.Records++
+	v.endsLost = false
 	if r.StoreTimestamp < v.last && !v.first {
 		v.at(Note, KindTime, pos, "store time %d is before that of the record before, %d: the clock was set back",
 			r.StoreTimestamp, v.last)
@@ -142,7 +186,7 @@ func (v *verifier) record(pos int64, _ []byte, r *message.Record) error {
 			Size:     r.Size,
 			TagsHash: s.tagsCode(r),
 		}
-		want, ok, err := v.queues.expect(r.Topic, r.QueueID, r.QueueOffset, e)
+		want, ok, err := v.queues.expect(r, e)
 		if err != nil {
 			return err
 		}
@@ -156,11 +200,30 @@ func (v *verifier) record(pos int64, _ []byte, r *message.Record) error {
 	return v.index.record(pos, r)
 }
 
+// reportFilled reports the fillers that the walk has passed last.
+func (v *verifier) reportFilled() {
+	if x := v.filled; x.to > x.from {
+		v.at(Note, KindLost, x.from, "fillers replace the lost records in the %d bytes up to %d", x.to-x.from, x.to)
+	}
+	v.filled.from = v.filled.to
+}
+
+// changed reports records that differ from rmq/sums.
+func (v *verifier) changed(x span, exact bool) {
+	if exact {
+		v.at(Fault, KindRecord, x.from, "%v", errChanged)
+	} else {
+		v.at(Fault, KindRecord, x.from, "several records up to %d differ from their checksum in rmq/sums", x.to)
+	}
+}
+
 // blank checks that a blank of size bytes fills the rest of its segment, which has left bytes.
 func (v *verifier) blank(pos, size, left int64) error {
 	if size != left {
 		v.at(Fault, KindBlank, pos, "the blank record says that %d bytes are left, there are %d", size, left)
 	}
+	v.queues.voids.addBlank(pos, left)
+	v.endsLost = true
 	return nil
 }
 
@@ -172,10 +235,11 @@ func (v *verifier) damage(d damage) error {
 		kind = KindHole
 	}
 	v.at(Fault, kind, d.from,
-		"%v: no record in the %d bytes up to %d, where good ones go on; a broker cuts the log here",
+		"%v: no record in the %d bytes up to %d, where good ones go on",
 		d.err, d.to-d.from, d.to)
-	v.queues.damage(d)
-	return nil
+	v.queues.voids.add(d.from, d.to)
+	v.queues.damaged.add(d.from, d.to)
+	return v.cells.damage(d)
 }
 
 // tail judges the bytes after the last record.
@@ -184,10 +248,10 @@ func (v *verifier) tail(t tail) {
 		return
 	}
 
-	// A kill explains a torn tail only beyond the position that the state records as flushed.
+	// A kill explains a torn tail only beyond the position that was flushed or acknowledged.
 	sev := Fault
 	why := ""
-	unflushed := v.s.state == nil || v.s.state.Flushed <= t.end
+	unflushed := v.s.promised() <= t.end
 	if v.s.unclean() && unflushed {
 		sev = Note
 		why = "; a broker was killed, and the next start cuts it off"
@@ -220,6 +284,23 @@ func (v *verifier) stamps() {
 	}
 	if s.stateErr != nil {
 		v.stamp(Fault, KindStamp, "rmq/state", "%v", s.stateErr)
+	}
+	if s.manifest == nil && s.manifestErr == nil && s.state != nil {
+		v.stamp(Fault, KindStamp, "rmq/manifest", "it is missing: the next start writes it again")
+	}
+	if s.state != nil && s.state.badSlot {
+		sev := Fault
+		if s.aborted {
+			sev = Note // a power cut can tear it
+		}
+		v.stamp(sev, KindStamp, "rmq/state", "one of its two slots is not whole: the other one counts")
+	}
+	if _, err := engine.LoadQueueOffsets(s.o.FS, s.o.Dir); err != nil {
+		v.stamp(Fault, KindStamp, "rmq/"+layout.Offsets, "it is corrupt: the next start writes it again")
+	}
+	if x := s.gone(); x.to > 0 {
+		v.stamp(Fault, KindFile, "rmq/state", "the segments from %d to %d are missing, and retention has not removed them",
+			x.from, x.to)
 	}
 	if s.aborted {
 		v.stamp(Note, KindUnclean, "abort",
@@ -271,7 +352,8 @@ func (v *verifier) against(t tail) {
 				key, at, v.last)
 		}
 	}
-	hasTimes := v.r.Records > 0 || s.page.Physic > 0
+	// The newest record may be among the lost ones.
+	hasTimes := (v.r.Records > 0 || s.page.Physic > 0) && !v.endsLost
 	if len(s.checkpoint) >= 40 && hasTimes {
 		newer("log", s.page.Physic)
 		newer("queue", s.page.Logics)
@@ -284,6 +366,8 @@ func (v *verifier) against(t tail) {
 	}
 	if st.Flushed > t.end {
 		v.stamp(Fault, KindStamp, "rmq/state", "the log was on disk up to %d, but reads only to %d", st.Flushed, t.end)
+	} else if s.acked > t.end {
+		v.stamp(Fault, KindStamp, "rmq/acked", "the log was acknowledged up to %d, but reads only to %d", s.acked, t.end)
 	}
 	if st.Dispatched > t.end {
 		v.stamp(Fault, KindStamp, "rmq/state", "queues and index know the log up to %d, it ends at %d",

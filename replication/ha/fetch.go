@@ -310,7 +310,7 @@ func (s *Service) writeVerified(ctx context.Context, c *peerConn, b []byte) (err
 	if s.logged.Due(fmt.Sprint("corrupt ", bad.Offset)) {
 		s.o.Logger.Error("a peer sends a damaged record: this node takes nothing from there on",
 			"peer", c.conn.RemoteAddr(), "pos", bad.Offset, "err", bad.Err,
-			"fix", "upgrade the peer, which then repairs its log, or run 'mqadmin store repair --salvage' there")
+			"fix", "upgrade the peer, which then repairs its log, or run this release's 'mqadmin store repair' there")
 	}
 	if bad.Offset < s.Written() {
 		err = errors.Join(err, s.Retract(ctx, bad.Offset))

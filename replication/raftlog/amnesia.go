@@ -144,8 +144,13 @@ func (n *Node) forget(why string) error {
 		"and neither votes nor leads until it has caught up; check the disk",
 		"group", n.o.Group, "id", id.ID, "why", why)
 
-	id.forgot()
 	id.Group = n.o.Group
+	return id.saveLoss(why)
+}
+
+// saveLoss records that corruption has taken entries or votes.
+func (id *identity) saveLoss(why string) error {
+	id.forgot()
 	id.Lost = why
 	// The file describes a power cut under asynchronous flush, which older releases understand too.
 	id.BootID = ""

@@ -9,12 +9,20 @@ const Version = 2
 
 // Names of files.
 const (
-	Manifest = "manifest"
-	State    = "state"
-	Acked    = "acked"
-	Scrub    = "scrub"
-	Sums     = "sums" // a directory
-	Journal  = "queues.journal"
+	Manifest  = "manifest"
+	State     = "state"
+	Acked     = "acked"
+	Scrub     = "scrub"
+	Sums      = "sums" // a directory
+	Journal   = "queues.journal"
+	Offsets   = "queues.offsets"
+	IndexSums = "index.sums" // a directory
+)
+
+// The beginnings of the names of copies of the log in broken/.
+const (
+	BrokenCut     = "commitlog-" // of bytes that were truncated
+	BrokenCorrupt = "corrupt-"   // of bytes that a repair has overwritten
 )
 
 // StateSlotBytes is the size of each of the two slots of the state file.

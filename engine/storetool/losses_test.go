@@ -1,0 +1,213 @@
+package storetool
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/engine"
+	"rmq/engine/format"
+	"rmq/internal/vfs"
+	"rmq/internal/vfs/vfstest"
+	"rmq/message"
+)
+
+// stored is a store whose records of 300 bytes go to three queues in turn, and the places of those records.
+type stored struct {
+	*vfstest.Heap
+	at  []engine.Result
+	end int64
+}
+
+func asBroker(fsys vfs.FS, dir string) engine.Options {
+	o := small(fsys, dir)
+	o.Replicas = engine.NoReplicas
+	return o
+}
+
+func sendTo(t *testing.T, s *engine.Store, queue int32, checksum bool) engine.Result {
+	t.Helper()
+	host := netip.MustParseAddrPort("10.0.0.1:1")
+	rec, err := message.AppendRecord(nil, &message.Message{
+		Topic: "T", QueueID: queue, BornHost: host, StoreHost: host, Body: make([]byte, 180), CRCSlot: checksum,
+		Properties: message.AppendProperty(message.Properties(nil), message.PropKeys, "k"),
+	})
+	require.NoError(t, err)
+	res, err := s.Append(t.Context(), rec)
+	require.NoError(t, err)
+	return res
+}
+
+// scrubbed returns a closed store of 200 records, over which the scrubber has passed.
+func scrubbed(t *testing.T, checksums bool) stored {
+	t.Helper()
+	x := stored{Heap: vfstest.NewHeap()}
+	s, err := engine.Open(t.Context(), asBroker(x.Heap, "store"))
+	require.NoError(t, err)
+	for i := range 200 {
+		x.at = append(x.at, sendTo(t, s, int32(i%3), checksums))
+	}
+	x.end = s.Max()
+	require.NoError(t, s.WaitDispatchedPos(t.Context(), x.end))
+	require.NoError(t, s.Scrub(false))
+	require.Eventually(t, func() bool { return s.ScrubStatus().Cycles > 0 }, time.Minute, time.Millisecond)
+	require.NoError(t, s.Close())
+	return x
+}
+
+// Proves that a repair loses exactly the records that corruption has touched, names them, and keeps the next offset of
+// each queue and the end of the log. A second repair changes nothing.
+func TestRepairLosesExactly(t *testing.T) {
+	full, bare := scrubbed(t, true), scrubbed(t, false)
+	size := full.at[1].Pos
+	zeros := func(from, to int64) func(*testing.T, *vfstest.Heap) vfs.FS {
+		return func(t *testing.T, h *vfstest.Heap) vfs.FS {
+			name, off := logFile(from)
+			require.NoError(t, writeInto(h, name, segBytes, off, make([]byte, to-from)))
+			return h
+		}
+	}
+	remove := func(pos int64) func(*testing.T, *vfstest.Heap) vfs.FS {
+		return func(t *testing.T, h *vfstest.Heap) vfs.FS {
+			name, _ := logFile(pos)
+			require.NoError(t, h.Remove(name))
+			return h
+		}
+	}
+	noChecksum := func(t *testing.T, h *vfstest.Heap) vfs.FS {
+		name, off := logFile(full.at[8].Pos)
+		require.NoError(t, writeInto(h, name, segBytes, off-20, []byte("an\x01ordinary property\x02")[1:]))
+		return h
+	}
+	last := full.at[199].Pos
+	for name, c := range map[string]struct {
+		x        stored
+		harm     func(*testing.T, *vfstest.Heap) vfs.FS
+		from, to int64 // the records that overlap it are lost
+		fault    string
+	}{
+		"first record":   {full, zeros(0, 8), 0, 8, "zeros where"},
+		"last record":    {full, zeros(last+60, last+70), last, last + 1, "reads only to"},
+		"page":           {full, zeros(4096, 8192), 4096, 8192, "where good ones go on"},
+		"end of segment": {full, zeros(segBytes-4096, segBytes), segBytes - 4096, segBytes, "where good ones go on"},
+		"oldest segment": {full, remove(0), 0, segBytes, "retention has not removed"},
+		"middle segment": {full, remove(segBytes), segBytes, 2 * segBytes, "are missing"},
+		"newest segment": {full, remove(last), last - last%segBytes, full.end, "reads only to"},
+		"lost checksum":  {full, noChecksum, 7 * size, 7*size + 1, "has lost its checksum"},
+		"sum beside":     {bare, zeros(bare.at[7].Pos+48, bare.at[7].Pos+49), bare.at[7].Pos, bare.at[7].Pos + 1, "rmq/sums"},
+		"bad sector": {full, func(_ *testing.T, h *vfstest.Heap) vfs.FS {
+			return badSector{h}
+		}, 4096, 8192, "the disk cannot read it"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			img := c.x.KillImage()
+			want := contents(t, small(c.x.KillImage(), "store"))
+			lost := map[string]bool{}
+			for i, r := range c.x.at {
+				if r.Pos < c.to && r.Pos+c.x.at[1].Pos > c.from {
+					lost[fmt.Sprintf("T/%d@%d", i%3, r.QueueOffset)] = true
+				}
+			}
+			maps.DeleteFunc(want, func(k, _ string) bool { return lost[k] })
+
+			o := Options{FS: c.harm(t, img), Dir: "store"}
+			require.Contains(t, faults(verify(t, o)), c.fault)
+			rep, err := Repair(t.Context(), o, RepairOptions{To: "copy"})
+			require.NoError(t, err)
+			require.Empty(t, faults(rep.Verified))
+			named := map[string]bool{}
+			for _, m := range rep.LostMessages {
+				for n := m.MinOffset; n <= m.MaxOffset; n++ {
+					named[fmt.Sprintf("%s/%d@%d", m.Topic, m.Queue, n)] = true
+				}
+			}
+			require.Equal(t, lost, named)
+
+			again, err := Repair(t.Context(), Options{FS: img, Dir: "copy"}, RepairOptions{InPlace: true})
+			require.NoError(t, err)
+			require.Empty(t, again.Filled)
+			require.Empty(t, again.LostMessages)
+			require.Equal(t, lines(rep.Verified), lines(again.Verified))
+			require.Equal(t, want, contents(t, asBroker(img, "copy")))
+
+			s, err := engine.Open(t.Context(), asBroker(img, "copy"))
+			require.NoError(t, err)
+			require.Equal(t, c.x.end, s.Max())
+			for i := 197; i < 200; i++ {
+				require.Equal(t, c.x.at[i].QueueOffset+1, sendTo(t, s, int32(i%3), true).QueueOffset)
+			}
+			require.NoError(t, s.Close())
+			require.Empty(t, faults(verify(t, Options{FS: img, Dir: "copy"})))
+		})
+	}
+}
+
+// badSector cannot read the second page of the log.
+type badSector struct{ vfs.FS }
+
+func (b badSector) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
+	f, err := b.FS.OpenFile(name, flag, perm)
+	if err == nil && name == logDir+format.FileName(0) {
+		f = badSectorFile{f}
+	}
+	return f, err
+}
+
+type badSectorFile struct{ vfs.File }
+
+func (f badSectorFile) ReadAt(b []byte, off int64) (int, error) {
+	if off < 8192 && off+int64(len(b)) > 4096 {
+		return 0, &os.PathError{Op: "read", Path: f.Name(), Err: vfs.ErrIO}
+	}
+	return f.File.ReadAt(b, off)
+}
+
+// Proves that the fillers which the engine writes are notes, and that neither they nor the originals are replayed.
+func TestVerifyAfterHealing(t *testing.T) {
+	x := scrubbed(t, true)
+	name, off := logFile(x.at[7].Pos)
+	patch(t, x, name, off+100, add(1))
+	s, err := engine.Open(t.Context(), asBroker(x, "store"))
+	require.NoError(t, err)
+	require.NoError(t, s.Repair(t.Context(), x.at[7].Pos, 1))
+	require.NoError(t, s.Close())
+
+	o := Options{FS: x, Dir: "store"}
+	r := verify(t, o)
+	require.Empty(t, faults(r))
+	require.Regexp(t, `(?s)note  lost .*fillers replace.*T/1: entry 2 stands for a lost message`, lines(r))
+
+	whole, err := Open(o)
+	require.NoError(t, err)
+	cuts, err := OpenCuts(o)
+	require.NoError(t, err)
+	require.True(t, cuts[0].corrupt)
+	n := 0
+	for _, s := range append(cuts, whole) {
+		require.NoError(t, s.Records(context.Background(), func(*message.Record) error { n++; return nil }))
+	}
+	require.Equal(t, 199, n)
+}
+
+// Proves that verify notices corruption of the checksums beside the index, and a journal of an earlier day.
+func TestVerifySideFiles(t *testing.T) {
+	x := scrubbed(t, true)
+	o := Options{FS: x, Dir: "store"}
+	require.Empty(t, lines(verify(t, o)))
+	old, err := readFile(x, "store/rmq/queues.journal")
+	require.NoError(t, err)
+	s, err := engine.Open(t.Context(), asBroker(x, "store"))
+	require.NoError(t, err)
+	sendTo(t, s, 0, true)
+	require.NoError(t, s.Close())
+
+	require.NoError(t, vfs.ReplaceFile(x, "store/rmq/queues.journal", old))
+	patch(t, x, allFiles(x, "store/rmq/index.sums")[0], 30, add(1))
+	require.Regexp(t, `(?s)queues.journal: it ends with commit.*index.sums/\d+: its checksum`, faults(verify(t, o)))
+}

@@ -21,7 +21,7 @@
 //		sends that a follower passes on to its leader; clients that the gRPC port of another broker passes on
 //	schedule timed transactions
 //		delay levels; the wire side of the packages timer and transaction
-//	pull hold selectors damage
+//	pull hold selectors damage scrub
 //		pulls; long polling; SQL92; messages that cannot be read
 //	pop*
 //		consumers of RocketMQ 5: the wire side of package pop

@@ -94,6 +94,8 @@ var texts = map[string]string{
 	"Disk":                                "磁盘使用率",
 	"Data check":                          "数据校验",
 	"%s repaired, %s lost, %s unrepaired": "已修复 %s 处，丢失 %s 处，未修复 %s 处",
+	"running":                             "进行中",
+	"not yet":                             "尚未开始",
 	"not in sync":                         "副本未同步",
 	"ok":                                  "正常",
 	"No broker is registered here.":       "没有 Broker 注册到 NameServer。",

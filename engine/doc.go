@@ -20,13 +20,14 @@
 //	append commitlog chunk            an append in its three steps, acks; the memory in front of the log
 //	logwriter                         from that memory to the disk: writes, syncs, write-back
 //	frame raw                         frames of several records; for replication: verbatim writes, truncation, reset
-//	walk dispatch                     stepping through records; feeding queues and index
+//	walk logcursor dispatch           stepping through records; feeding queues and index
 //	consumequeue queuetable queue*    one queue; all queues; their checkpoints, journal, truncation and expiry
 //	removebefore                      removing the messages of deleted topics, alike on all copies of a log
-//	indexfile indexservice            one index file; all of them
+//	indexfile indexservice index*     one index file; all of them; their checksums and repair
 //	keeper state checkpointfile       the store's record of its own progress
 //	recover cut mend rewrite retract  the end of the log after a crash; cutting it; replacing damaged records
-//	heal healopen repair combine fill when corruption is repaired; at the start; from which copy; what replaces a loss
+//	heal healopen                     when corruption is repaired: while the store runs; at its start
+//	repair combine fill               from which copy; from parts of several; what replaces a loss
 //	replica logcopy verifier          other copies of the log; reading and verifying any copy; verifying a stream
 //	scrub sums checksums              the scrubber; checksums of records that have none
 //	acked segments ownfiles           how far the log was acknowledged; missing segments; corrupt small files

@@ -16,10 +16,11 @@
 //
 //	service options                    the API; start, stop and changes of the role
 //	startwait promote                  a master that has just started; promotion, and what it may lose
-//	epochs                             who led from which position on, and the file that records it
+//	epochs epochfile                   who led from which position on, and the file that records it
 //	grouptransfer hops                 what each slave has, and so what may be acknowledged; times
 //	haconnection haclient peerconn     the master's side of a connection; the slave's; what they share
 //	prove promises                     proof of the shared key; dual writes after a power cut
+//	fetch                              repairs from a peer; no corruption in a stream
 //	strangers                          who gets a log that has users, where no key is required
 //	hello frame                        who leads and where a slave goes on, decided by the handshake; the bytes
 //	meta                               documents of the broker

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
@@ -101,7 +102,10 @@ func agedCluster(t *testing.T) (c *cluster, id string, older *vfstest.Heap) {
 func (c *cluster) votesAs(n *Node, incarnation int) {
 	c.tb.Helper()
 	want := memberID(n.o.SelfID, incarnation)
-	require.Eventually(c.tb, func() bool { return n.net.self() == want && n.mayVote() }, patience, time.Millisecond)
+	require.EventuallyWithT(c.tb, func(t *assert.CollectT) {
+		assert.Equal(t, want, n.net.self())
+		assert.True(t, n.mayVote(), "%+v", n.Status())
+	}, patience, time.Millisecond)
 }
 
 // Proves for each file of a member and each kind of corruption that a running member rewrites the file, and that a

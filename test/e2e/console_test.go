@@ -114,7 +114,7 @@ func TestConsoleCluster(t *testing.T) {
 	c := startCluster(t, "broker-a", "broker-b")
 	v := c.visit()
 	page := v.page("/")
-	require.Regexp(t, `\|broker-a DefaultCluster\|master async\|`+c.brokers["broker-a"].addr()+`\|0\|0\|–\| ?\d+%\|ok\|`, page)
+	require.Regexp(t, `\|broker-a DefaultCluster\|master async\|`+c.brokers["broker-a"].addr()+`\|0\|0\|–\| ?\d+%\|(not yet|running|ok)[^|]*\|ok\|`, page)
 	require.Regexp(t, `\|broker-b DefaultCluster\|master async\|`+c.brokers["broker-b"].addr(), page)
 
 	writable := func() (names []string) {

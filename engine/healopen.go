@@ -28,6 +28,7 @@ func (ld *loaded) promised() int64 {
 // acknowledged messages.
 //
 //	                        sound frames follow    none follows
+//	hole after a reboot     truncate               truncate
 //	may be a torn write     repair, else drop      truncate
 //	corruption              repair, else fill      repair, else drop
 func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause error, again bool) (bool, error) {
@@ -50,9 +51,10 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 		return false, nil
 	}
 	torn := pos >= promised && file.unreadable(pos, next) == nil && s.looksTorn(file, pos, next, follows)
-	// A hole is expected only after a power cut under async flush. Otherwise it is a write that was never acknowledged,
-	// or a page that the disk has lost since, and nothing rules out the second.
-	expected := s.o.Flush == AsyncFlush && s.report.Rebooted
+	// A power cut leaves holes among the writes that no sync has covered, in both flush modes. Under sync flush the
+	// frames that follow may be acknowledged unless this is such a hole, so the zeros of a sound header do not count.
+	// Without a reboot a hole may as well be a page that the disk has lost.
+	expected := s.report.Rebooted && (s.o.Flush == AsyncFlush || hasHole(file, pos, next, holeBytes))
 	if torn && (!follows || expected) {
 		return false, file.err
 	}
@@ -138,10 +140,17 @@ func (s *Store) looksTorn(file *logCopy, pos, to int64, follows bool) bool {
 		}
 	}
 	// Sound headers have runs of zeros, too. Without a reboot it takes a longer one to give up the frames that follow.
-	enough := int64(64)
 	if s.report.Rebooted || s.report.Adopted {
-		enough = 8
+		return hasHole(file, pos, to, 8)
 	}
+	return hasHole(file, pos, to, holeBytes)
+}
+
+// holeBytes is more than any run of zeros in a sound header.
+const holeBytes = 64
+
+// hasHole reports whether a sector of [pos, to) ends with enough zeros, or has only zeros from pos on.
+func hasHole(file *logCopy, pos, to, enough int64) bool {
 	for end := pos - pos%sectorBytes + sectorBytes; end < to+sectorBytes; end += sectorBytes {
 		from := max(pos, end-enough)
 		b := file.bytes(from, int(end-from), end)

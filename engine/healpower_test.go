@@ -1,0 +1,64 @@
+package engine
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A power cut keeps any of the sectors that were not synced, so sound records may follow a hole. In both flush modes
+// that is the end of the log and no corruption: the start needs no replica, reports no loss, and leaves no hole.
+func TestPowerCutIsNotCorruption(t *testing.T) {
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		away := &heapReplica{}
+		away.away.Store(true)
+		holes := 0
+		for i := range uint64(40) {
+			o, text := healing(sm.killed.CrashImage(seed+i), []Replica{away}[:i%2]...)
+			o.Flush = []FlushMode{AsyncFlush, SyncFlush}[i/2%2]
+			o.Rebooted = true
+			s := open(t, o)
+			rep := s.Recovery()
+			require.Nil(t, rep.Dropped, text)
+			require.NotContains(t, text.String(), "level=ERROR")
+			found := scanAll(t, s)
+			for _, r := range sm.records {
+				require.Equal(t, r.Pos < rep.End, found[r.Pos], "the record at %d: %s", r.Pos, text)
+			}
+			if o.Flush == SyncFlush && rep.CutRecords > 0 {
+				holes++
+			}
+			require.NoError(t, s.Close())
+		}
+		require.Positive(t, holes, "no cut left records after a hole")
+	})
+}
+
+// Under synchronous flush the records after the last saved position may be acknowledged. A flipped bit in one of them
+// is corruption also after a reboot, and also if the record has zeros at the end of a sector as a torn one has.
+func TestBitAfterPowerCut(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		tried := 0
+		for _, r := range sm.records[90 : len(sm.records)-1] {
+			end := r.Pos - r.Pos%sectorBytes + sectorBytes
+			if end-8 < r.Pos || !bytes.Equal(logBytes(t, sm.killed, end-8, 8), zeroPage[:8]) {
+				continue
+			}
+			tried++
+			heap := sm.killed.KillImage()
+			flipBit(t, heap, r.Pos+100)
+			o, text := healing(heap)
+			o.Flush = SyncFlush
+			o.Rebooted = true
+			require.NoError(t, open(t, o).Close())
+			require.Contains(t, text.String(), "are lost", "the record at %d", r.Pos)
+		}
+		require.Positive(t, tried, "no header has zeros at the end of a sector")
+	})
+}

@@ -247,7 +247,7 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 		}
 		reached++
 		term = max(term, o.Term)
-		if o.Amnesia || o.Resolved {
+		if o.Amnesia || o.Resolved || !knownAsVoter(s.ID, others) {
 			amnesiac++
 		}
 		if longer(o.heir(), longest) {
@@ -314,6 +314,20 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 	n.gap.Store(true)
 	n.heir.Store(&longest)
 	return false, n.become(member)
+}
+
+// knownAsVoter reports whether id has a vote in the membership of every intact peer. One that has missed a promotion
+// neither asks that member for a vote nor grants it one, so the two cannot elect a leader together.
+func knownAsVoter(id raft.ServerID, others map[string]*peerInfo) bool {
+	isVoter := func(m member) bool {
+		return m.ID == string(id) && m.Voter
+	}
+	for _, o := range others {
+		if o.ID != string(id) && !o.Amnesia && len(o.Servers) > 0 && !slices.ContainsFunc(o.Servers, isVoter) {
+			return false
+		}
+	}
+	return true
 }
 
 // MayLack reports, once, whether this log may lack acked messages because too many members have lost power.

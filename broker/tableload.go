@@ -230,6 +230,9 @@ func (l *tableLog) repairSaved(t *keptTable, s *savedTable, got *loadedTable) er
 		if err := errors.Join(s.file.refusal(editTable), s.backup.refusal(editTable)); err != nil {
 			return err
 		}
+	case got.disagrees && len(got.fromLog) > 0 && l.hasLeader():
+		// No fault of the disk: the log was truncated to match the leader's, and the node stopped before the next export.
+		l.b.log.Info("a file of metadata describes a truncated part of the log, and is written from the log", "file", s.file.path)
 	case got.disagrees && len(got.fromLog) > 0:
 		s.file.err = errors.New("it belongs to another history of the log")
 	}
@@ -245,7 +248,7 @@ func (l *tableLog) repairSaved(t *keptTable, s *savedTable, got *loadedTable) er
 
 	// Another broker's file must not remain as the .bak: it would replace the log if this broker's file were lost.
 	t.file.both = s.foreign || s.backup.corrupt() || s.texts != nil && s.from == nil
-	t.file.urgent = t.file.both || s.file.err != nil || got.ahead > 0
+	t.file.urgent = t.file.both || s.file.err != nil || got.ahead > 0 || got.disagrees
 	if s.file.err == nil {
 		t.file.wrote(s.file.text)
 	}

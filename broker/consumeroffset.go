@@ -65,7 +65,7 @@ type queueOffset struct {
 	bound     int64   // the highest offset that the group may commit, see offsetbounds.go
 	local     int64   // the time of a commit taken while another node leads; 0: the leader has it
 	pulled    int64   // the time of the last pull
-	set       int64   // the time of the last reset or clone; 0: none since the start
+	set       int64   // the time of the last reset, clone or move to the bound; 0: none since the start
 }
 
 const (

@@ -195,6 +195,10 @@ func (m *ConsumerOffsetManager) merge(offsets []localOffset) (taken int) {
 		}
 
 		q.mu.Lock()
+		// The other node may have served messages that this log has lost, see offsetbounds.go.
+		if bound := m.bound(q, []byte(l.Topic), l.QueueID); bound >= 0 {
+			l.Offset = min(l.Offset, bound)
+		}
 		resetSince := q.resets >= 0 || q.set > l.At
 		if !resetSince && q.committed < l.Offset {
 			q.committed = l.Offset

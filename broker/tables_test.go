@@ -82,6 +82,9 @@ func TestOffsetsAfterPowerCut(t *testing.T) {
 		}
 		p.dispatched()
 		// A member that was connected all the time goes on with what comes now, and does not put the group ahead of it.
+		// Nor does a slave that has served the lost messages, whether its offsets arrive before the member or after it.
+		fromSlave := []localOffset{{Group: "G", Topic: "T", Offset: 13, At: b.clock().UnixMilli() - 1}}
+		b.Offsets.merge(fromSlave)
 		b.Offsets.Commit([]byte("G"), []byte("T"), 0, 13)
 		moved := p.pull("G", "T", 0, 13, "*", 0)
 		require.Equal(t, protocol.ResponsePullOffsetMoved, moved.code)
@@ -91,6 +94,7 @@ func TestOffsetsAfterPowerCut(t *testing.T) {
 		require.LessOrEqual(t, at, int64(10))
 		got := p.pull("G", "T", 0, at, "*", 0).bodies()
 		require.Equal(t, []string{"new0", "new1", "new2", "new3", "new4"}, got[len(got)-5:], "the group goes on at %d", at)
+		require.Zero(t, b.Offsets.merge(fromSlave))
 	}
 }
 

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -148,49 +150,64 @@ func spoil(x *trial, name string, at int64, page bool) {
 	x.Logf("flipped a bit at %d of %s", at, name)
 }
 
-// damaged starts a node whose log is damaged below what was synced. Either it refuses and names the file,
-// or it serves everything else and nothing wrong. Where other nodes hold the log, nothing is lost.
+// damaged starts a node whose log is corrupt below what was synced. With a replica it repairs itself.
 func (x *trial) damaged(n *node, name string) {
+	x.Helper()
+	if !x.replicated {
+		x.damagedAlone(n, name)
+		return
+	}
+	x.restart(n)
+	x.l.start(x)
+	x.goesOn(0, n)
+	x.votesAgain(n)
+	x.l.end(x)
+	x.audit(n)
+
+	// The corruption may be in a record that no consumer reads. The scrubber begins by itself; this only waits for a cycle.
+	out, err := mqadmin(x, "scrub", "-b", n.addr(), "--start", "--wait")
+	require.NoError(x, err, out)
+	require.NotContains(x, n.Output(), "are lost")
+	x.note("with a replica the node starts and repairs its log")
+	x.finish()
+}
+
+// lostRange finds the positions in a log line that names a loss.
+var lostRange = regexp.MustCompile(`are lost.* from=(\d+) to=(\d+)`)
+
+// damagedAlone starts a node that has no replica. Either it refuses, names the file and the cure, and changes nothing,
+// or it names the range that is lost and serves everything else.
+func (x *trial) damagedAlone(n *node, name string) {
 	x.Helper()
 	before := fingerprint(x, n.Store)
 	n.launch(x)
-	up := n.boots(x)
-	x.l.fault()
-	if x.raft {
-		x.l.start(x)
-		x.resumes(20 * time.Second)
-		x.l.end(x)
-	}
-	promise := x.spec.Promise(x.mode)
-	if !up {
+	if !n.boots(x) {
 		text := n.Output()
-		x.Logf("refused: %s", text)
-		require.Contains(x, text, filepath.Dir(name), "the refusal names what is damaged")
+		require.Contains(x, text, filepath.Dir(name), "the refusal names what is corrupt")
+		require.Contains(x, text, "mqadmin store repair", "the refusal names the cure")
 		require.Equal(x, 2, n.ExitCode(), text)
 		require.Equal(x, before, fingerprint(x, n.Store), "a broker that refuses to start changes nothing")
-		x.note("the damaged node does not start, and names file and place")
+		x.note("a single node does not start, and names the file and the cure")
 		x.down[n] = true
-		if promise == fault.Refused {
-			x.refused()
-			return
-		}
-		x.fromOthers(n)
+		x.refused()
 		return
 	}
+
 	var run fault.Run
 	h := readNode(x, x.rpc, n.addr(), topicOfTrial, queuesOfTrial, x.l.ends(x.lost))
 	j := judge(x.l, h, &run, x.lost)
-	x.Logf("%d places are refused, the first: %v", len(h.gaps), h.gaps[:min(1, len(h.gaps))])
 	if len(j.lost) > 0 || run.Corrupt > 0 || run.Phantom > 0 {
 		x.run.Lost, x.run.Corrupt, x.run.Phantom = int64(len(j.lost)), run.Corrupt, run.Phantom
-		x.Errorf("a damaged record changes what is served: %d lost without a word, %d corrupt, %d phantom", len(j.lost), run.Corrupt, run.Phantom)
+		x.Errorf("a corrupt record changes what is served: %d lost without a word, %d corrupt, %d phantom", len(j.lost), run.Corrupt, run.Phantom)
 	}
-	require.LessOrEqual(x, len(h.gaps), 64, "only damaged records are affected")
 	if len(h.gaps) > 0 {
-		x.note("damaged records are refused, others served")
-		if promise == fault.NoLoss {
-			x.Errorf("%s does not give out %d records that other nodes have", n.addr(), len(h.gaps))
-		}
+		m := lostRange.FindStringSubmatch(n.Output())
+		require.NotNil(x, m, "%d messages are not served, and no loss is named", len(h.gaps))
+		from, _ := strconv.Atoi(m[1]) // digits
+		to, _ := strconv.Atoi(m[2])
+		require.LessOrEqual(x, to-from, 4096+2*2048, "a page, and the records that reach into it")
+		require.LessOrEqual(x, len(h.gaps), (to-from)/x.l.o.bodyBytes, "only the records in the named range are lost")
+		x.note("a single node names the records that are lost, and serves the others")
 	}
 	x.refused()
 }
@@ -203,27 +220,6 @@ func (x *trial) refused() {
 	for _, b := range x.alive() {
 		_ = b.Signal(syscall.SIGTERM) // it ends with the test in any case
 	}
-}
-
-// fromOthers proves that the nodes that are left have everything, and that they fill the damaged one again.
-func (x *trial) fromOthers(n *node) {
-	x.Helper()
-	if x.raft {
-		dir := filepath.Dir(n.Segments())
-		require.Contains(x, n.Output(), "while a majority of the group runs, move "+dir+" away")
-		require.NoError(x, os.Rename(dir, dir+".damaged"))
-		x.l.start(x)
-		x.restart(n)
-		delete(x.down, n)
-		x.goesOn(0, n)
-		x.votesAgain(n)
-		x.settle()
-		return
-	}
-	x.promoteSlave(n)
-	require.NoError(x, os.Rename(n.Store, n.Store+".damaged"))
-	x.rejoinEmpty(n)
-	x.settle()
 }
 
 // F28

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -58,6 +60,22 @@ func (o *outage) judge() {
 		closeClient(o, cl)
 	}
 	o.compareNodes()
+	o.noCorruption()
+}
+
+// corruption finds the log lines of a node that has found corruption.
+var corruption = regexp.MustCompile(`(?m)^.*(log is damaged|log was damaged|in this range are lost|corrupt|may have lost what it acknowledged:|lost on all replicas).*$`)
+
+// noCorruption proves that no process of a broker has taken a power cut for corruption.
+func (o *outage) noCorruption() {
+	o.Helper()
+	for _, n := range o.c.brokers {
+		text, err := os.ReadFile(n.Log)
+		require.NoError(o, err)
+		if line := corruption.Find(text); line != nil {
+			o.Errorf("%s takes a power cut for corruption: %s", n.addr(), line)
+		}
+	}
 }
 
 // owed reports whether a message has to be there: no cut since its ack was allowed to take it.

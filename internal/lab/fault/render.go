@@ -23,7 +23,7 @@ A asynchronous flush, S synchronous flush.
 | 0 | no acknowledged message is lost |
 | W, L | the end of the log may be lost, no more than the broker reported: W bytes not flushed, L bytes that the slave lacks |
 | U | as 0, but the cluster may be unavailable |
-| R | damage is refused or reported, and no damaged message is served |
+| R | the loss is named or the start is refused, and no corrupt message is served |
 | - | the fault does not exist in this mode |
 
 In F10, F11, F12 and F15 the brokers of each topology of ` + "`conf/`" + ` keep their stores on drives with a write cache, which lose their

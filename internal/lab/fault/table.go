@@ -18,7 +18,7 @@ const (
 	LossW       Promise = "W" // a tail no longer than W, the bytes not flushed
 	LossL       Promise = "L" // a tail no longer than L, the bytes that the slave lacks
 	Unavailable Promise = "U" // none is lost; it may not be served meanwhile
-	Refused     Promise = "R" // the damage is refused or reported; nothing wrong is served
+	Refused     Promise = "R" // the loss is named, or the start is refused; nothing wrong is served
 	NoCell      Promise = "-" // the fault does not exist in that mode
 )
 
@@ -188,14 +188,14 @@ var Matrix = []Spec{
 	{
 		ID:       "F26",
 		Fault:    "a bit flipped or a page zeroed in stored records",
-		Promises: [8]Promise{Refused, Refused, Refused, Refused, Refused, Refused, NoLoss, NoLoss},
-		Also:     "only damaged records are affected",
+		Promises: [8]Promise{Refused, Refused, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
+		Also:     "repaired from a replica; n: only the corrupt records are lost, and named",
 	},
 	{
 		ID:       "F28",
 		Fault:    "a segment is missing or short",
-		Promises: [8]Promise{Refused, Refused, Refused, Refused, NoLoss, NoLoss, NoLoss, NoLoss},
-		Also:     "refused with a hint; refilled from a peer",
+		Promises: [8]Promise{Refused, Refused, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
+		Also:     "repaired from a replica; n: the start is refused with the cure",
 	},
 	{
 		ID:       "F29",

@@ -28,7 +28,6 @@ func (ld *loaded) promised() int64 {
 // acknowledged messages.
 //
 //	                        sound frames follow    none follows
-//	hole after a reboot     truncate               truncate
 //	may be a torn write     repair, else drop      truncate
 //	corruption              repair, else fill      repair, else drop
 func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause error, again bool) (bool, error) {
@@ -51,14 +50,15 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 		return false, nil
 	}
 	torn := pos >= promised && file.unreadable(pos, next) == nil && s.looksTorn(file, pos, next, follows)
-	// A power cut leaves holes among the writes that no sync has covered, in both flush modes. Under sync flush the
-	// frames that follow may be acknowledged unless this is such a hole, so the zeros of a sound header do not count.
-	// Without a reboot a hole may as well be a page that the disk has lost.
-	expected := s.report.Rebooted && (s.o.Flush == AsyncFlush || hasHole(file, pos, next, holeBytes))
-	if torn && (!follows || expected) {
+	// A power cut leaves holes among the writes that no sync has covered. Under sync flush such a hole may as well be a
+	// page that the disk has lost after the acknowledgement. A node with replicas allows for that, at the price of
+	// catching up. One without can only truncate, and must not report a loss after every power cut.
+	alone := len(s.o.Replicas()) == 0
+	powerCut := torn && s.report.Rebooted && (s.o.Flush == AsyncFlush || hasHole(file, pos, next, holeBytes))
+	expected := powerCut && (s.o.Flush == AsyncFlush || alone)
+	if torn && !follows || expected {
 		return false, file.err
 	}
-	alone := len(s.o.Replicas()) == 0
 	if alone && ld.state != nil && pos < ld.state.Flushed {
 		return false, nil // the start is refused: a backup or a mount may bring the bytes back
 	}
@@ -84,7 +84,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 		case err == nil || r.reached > pos:
 			return true, nil
 		case !r.mayFill && (!alone || r.unreadable == nil):
-			s.report.Dropped = &Dropped{From: pos, To: max(last, promised), Reason: cause}
+			s.report.Dropped = &Dropped{From: pos, To: max(last, promised), Reason: cause, PowerCut: powerCut}
 			return false, nil
 		case !errors.Is(err, ErrRepairing):
 			return false, err
@@ -196,6 +196,11 @@ func (s *Store) reportDropped(d Dropped) error {
 		if err := s.o.Dropping(d); err != nil {
 			return fmt.Errorf("record that the log loses its end from %d on: %w", d.From, err)
 		}
+	}
+	if d.PowerCut {
+		s.o.Logger.Warn("the log has a hole as a power cut leaves it, and is truncated there: "+
+			"this node catches up before it counts again", "path", s.segmentPath(d.From), "from", d.From, "to", d.To)
+		return nil
 	}
 	what := "the end of the log is damaged or missing and is truncated: this node catches up before it counts again"
 	if len(s.o.Replicas()) == 0 {

@@ -9,7 +9,8 @@ import (
 )
 
 // A power cut keeps any of the sectors that were not synced, so sound records may follow a hole. In both flush modes
-// that is the end of the log and no corruption: the start needs no replica, reports no loss, and leaves no hole.
+// that is the end of the log: the start needs no replica, reports no loss, and leaves no hole. Only under synchronous
+// flush a node with replicas has to catch up first.
 func TestPowerCutIsNotCorruption(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -24,7 +25,9 @@ func TestPowerCutIsNotCorruption(t *testing.T) {
 			o.Rebooted = true
 			s := open(t, o)
 			rep := s.Recovery()
-			require.Nil(t, rep.Dropped, text)
+			if rep.Dropped != nil {
+				require.True(t, rep.Dropped.PowerCut && o.Flush == SyncFlush && i%2 == 1, text)
+			}
 			require.NotContains(t, text.String(), "level=ERROR")
 			found := scanAll(t, s)
 			for _, r := range sm.records {

@@ -126,6 +126,9 @@ type Dropped struct {
 	From   int64 // the new end of the log
 	To     int64 // the log reached at least to here
 	Reason error
+	// PowerCut means that a power cut during a sync explains it. Then nothing was acknowledged, unless the disk is
+	// faulty too.
+	PowerCut bool
 }
 
 // Corruption is a place in the log that waits for its repair.

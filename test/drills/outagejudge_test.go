@@ -63,8 +63,8 @@ func (o *outage) judge() {
 	o.noCorruption()
 }
 
-// corruption finds the log lines of a node that has found corruption.
-var corruption = regexp.MustCompile(`(?m)^.*(log is damaged|log was damaged|in this range are lost|corrupt|may have lost what it acknowledged:|lost on all replicas).*$`)
+// corruption finds the log lines that report corruption. A replica may close a hole that a sync has left, or catch up.
+var corruption = regexp.MustCompile(`(?m)^.*msg="[^"]*(log is damaged|in this range are lost|corrupt|lost on all replicas).*$`)
 
 // noCorruption proves that no process of a broker has taken a power cut for corruption.
 func (o *outage) noCorruption() {

@@ -277,14 +277,15 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	// Queues and index may have records that the log has lost, after a power cut for example.
 	s.mended = rep.Adopted || rep.Dropped != nil || rep.QueuesRebuilt || rep.IndexRebuilt ||
 		s.queues.maxPos() > end ||
-		s.index != nil && s.index.endOffset() >= end
+		s.index != nil && s.index.endOffset() >= found.known
 	if s.queues.maxPos() > end {
 		if err := s.queues.truncate(ctx, end); err != nil {
 			return err
 		}
 	}
+	// An interrupted Retract leaves keys of hidden records, and the truncation that follows expects none.
 	if s.index != nil {
-		if err := s.index.truncate(ctx, end); err != nil {
+		if err := s.index.truncate(ctx, found.known); err != nil {
 			return err
 		}
 	}

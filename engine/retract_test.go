@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -106,4 +107,42 @@ func TestRetractAgain(t *testing.T) {
 	s.SetConfirm(1 << 60)
 	check(t, s, slices.Concat(kept, fill(t, s, 3, 30)))
 	require.NoError(t, s.Close())
+}
+
+// TestRetractInterrupted proves that the key index keeps no entry of the removed records if the process dies at any sync
+// of a retraction, and the next one repeats it. Such entries would also keep the keys of later records out of the index.
+func TestRetractInterrupted(t *testing.T) {
+	heap := vfstest.NewHeap()
+	disk := vfstest.NewFaulty(heap)
+	o := small(disk, "/s")
+	o.CheckpointPeriod = time.Hour
+	s := open(t, o)
+	kept := fill(t, s, 1, 10)
+	cut := s.Appended()
+	check(t, s, slices.Concat(kept, fill(t, s, 2, 10)))
+	require.NoError(t, s.Checkpoint(t.Context()))
+
+	var mu sync.Mutex
+	var images []*vfstest.Heap
+	disk.Before(func(c vfstest.Call) {
+		if c.Op == vfs.OpSync {
+			mu.Lock()
+			defer mu.Unlock()
+			images = append(images, heap.KillImage())
+		}
+	})
+	require.NoError(t, s.Retract(t.Context(), cut))
+	disk.Before(nil)
+	require.NoError(t, s.Close())
+
+	o.Hidden = true
+	for i, image := range images {
+		o.FS = image
+		s := open(t, o)
+		require.NoError(t, s.Retract(t.Context(), cut))
+		require.Less(t, s.index.endOffset(), cut, "killed before sync %d", i)
+		s.SetConfirm(1 << 60)
+		check(t, s, slices.Concat(kept, fill(t, s, 3, 10)))
+		require.NoError(t, s.Close())
+	}
 }

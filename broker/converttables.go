@@ -163,6 +163,12 @@ func (v *conversion) outdated(f sourceFile) bool {
 		return false
 	}
 	next := v.next[topicQueue{tablelog.Topic, f.queue}]
+	for _, q := range v.result.Shortened {
+		// The file has the changes of the records that corruption has taken.
+		if q.Topic == tablelog.Topic && q.Queue == f.queue && q.Next == f.from.Next {
+			return false
+		}
+	}
 	if next == 0 {
 		// Without its record, the progress may count messages that were lost with the end of the log.
 		return f.name == delayOffsetName && f.from.Next > 0

@@ -40,6 +40,22 @@ func (Plain) Fill(h Hole) error {
 	return nil
 }
 
+// EndsFilled reports whether a frame ends at to, and fillers overlap [from, to), which is within one segment. Another
+// copy of the log may still have the records there.
+func (s *Store) EndsFilled(from, to int64) (filled bool) {
+	c := s.fileCopy()
+	at := c.frameBefore(from, s.first(), to)
+	for at < to {
+		f, err := c.frameAt(at, to)
+		if err != nil {
+			return false
+		}
+		filled = filled || f.end > from && s.log.hasFiller(f.b, at)
+		at = f.end
+	}
+	return filled && at == to
+}
+
 // maxNamed bounds the messages that the log line about a loss names.
 const maxNamed = 8
 

@@ -23,6 +23,8 @@ type LiveReport struct {
 	Stale bool
 	// Empty has the next offsets of the queues that have had messages, and have none now.
 	Empty []engine.QueueOffset
+	// Shortened has the next offsets of the other queues whose last messages are lost.
+	Shortened []engine.QueueOffset
 }
 
 // liveQueue is the extent of a queue by its entries, and the progress of the walk in it.
@@ -30,6 +32,7 @@ type liveQueue struct {
 	low      int64 // records below this offset have expired or were deleted
 	high     int64 // the next offset
 	firstPos int64 // of the record of the first entry; math.MaxInt64: there is no entry
+	lastPos  int64 // of the record of the last entry
 	next     int64 // the offset after the last live record; 0: there was none
 }
 
@@ -98,12 +101,12 @@ func (s *Store) Live(ctx context.Context, f func(r *message.Record) error) (*Liv
 	}
 	w.report.End = end.end
 	for key, q := range w.queues {
-		if q.next == 0 && q.high > 0 {
-			w.report.Empty = append(w.report.Empty, engine.QueueOffset{
-				Topic: key.topic,
-				Queue: key.id,
-				Next:  q.high,
-			})
+		next := engine.QueueOffset{Topic: key.topic, Queue: key.id, Next: q.high}
+		switch {
+		case q.next == 0 && q.high > 0:
+			w.report.Empty = append(w.report.Empty, next)
+		case q.next < q.high && q.lastPos < end.end:
+			w.report.Shortened = append(w.report.Shortened, next)
 		}
 	}
 	return &w.report, nil
@@ -181,6 +184,7 @@ func (w *liveWalk) measureQueue(q *liveQueue, v *queueView) (err error) {
 
 	last, err := v.entry(q.high - 1)
 	if last.Valid() && !last.IsFiller() {
+		q.lastPos = last.Offset
 		w.known = max(w.known, last.Offset+int64(last.Size))
 	}
 	return err

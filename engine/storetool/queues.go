@@ -471,8 +471,10 @@ func (c *queueChecks) flush(q *queueCheck) error {
 		pos, _ := format.ParseCQEntry(q.want[(missFrom-q.start)*format.CQEntryBytes:])
 		sev := Fault
 		why := ""
+		// A queue that our journal lacks after a kill is newer than the journal, and may be newer than topics.json.
+		newer := c.s.journal != nil && v.j == nil && c.s.unclean() && to == q.start+count
 		switch {
-		case c.s.removed(q.topic, q.id, to):
+		case !newer && c.s.removed(q.topic, q.id, to):
 			sev = Note
 			why = ": the topic was deleted, its records stay in the log until retention takes them"
 		case c.s.unclean() && to == q.start+count:

@@ -212,6 +212,7 @@ func Repair(ctx context.Context, o Options, ro RepairOptions) (*RepairReport, er
 	if err != nil {
 		return nil, err
 	}
+	done.holder = 0 // it is this process
 	v, err := done.Verify(ctx, VerifyOptions{})
 	if err != nil {
 		return r.rep, err

@@ -41,6 +41,7 @@ type State struct {
 	LastTime      int64  `json:"lastTime"`
 	IndexEnd      int64  `json:"indexEnd"`
 	Clean         bool   `json:"clean"`
+	Closed        bool   `json:"closed,omitempty"` // stopped in order, perhaps with records that readers could not see yet
 	BootID        string `json:"bootId"`
 	CheckpointSum uint32 `json:"checkpointSum"`
 	NextSum       uint32 `json:"nextSum"`
@@ -101,6 +102,7 @@ func (s *Store) loadStamps() error {
 	ourAbort := !s.aborted || bytes.HasPrefix(abort, []byte("rmq "))
 	ourCheckpoint := s.state == nil || s.state.CheckpointSum == sum || s.state.NextSum == sum
 	s.oursLast = (s.manifest != nil || s.state != nil) && (ourAbort && ourCheckpoint || s.format() != "")
+	s.otherPage = s.state != nil && ourAbort && !ourCheckpoint
 	if !s.oursLast {
 		s.state = nil
 	}

@@ -89,6 +89,7 @@ type Store struct {
 	checkpoint  []byte // nil: none
 	page        format.CheckpointPage
 	aborted     bool // the last owner did not close it
+	otherPage   bool // the checkpoint is not the one that the state names
 	oursLast    bool // we were the last owner
 	journal     *journal
 	journalErr  error

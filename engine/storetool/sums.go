@@ -193,7 +193,7 @@ func (v *verifier) queueSums() error {
 // indexSums compares the index files with rmq/index.sums. Those files are not synced, so only a closed store has a say.
 func (v *verifier) indexSums() error {
 	s := v.s
-	if s.state == nil || s.unclean() {
+	if s.state == nil || !s.state.Closed {
 		return nil
 	}
 	for _, x := range s.indexes {

@@ -290,7 +290,7 @@ func (v *verifier) stamps() {
 	}
 	if s.state != nil && s.state.badSlot {
 		sev := Fault
-		if s.aborted {
+		if s.aborted && !s.state.Closed {
 			sev = Note // a power cut can tear it
 		}
 		v.stamp(sev, KindStamp, "rmq/state", "one of its two slots is not whole: the other one counts")
@@ -329,6 +329,11 @@ func (v *verifier) stamps() {
 	case len(s.checkpoint) != format.CheckpointBytes:
 		v.stamp(Fault, KindStamp, "checkpoint",
 			"has %d bytes, a checkpoint has %d", len(s.checkpoint), format.CheckpointBytes)
+	case s.otherPage && s.format() != "":
+		v.stamp(Fault, KindStamp, "checkpoint", "it differs from its checksum in rmq/state")
+	case s.otherPage:
+		v.stamp(Note, KindStamp, "checkpoint",
+			"it differs from its checksum in rmq/state: a broker of Apache has run since, or it is corrupt")
 	}
 
 	if s.state != nil && s.journalErr != nil {

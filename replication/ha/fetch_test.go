@@ -14,6 +14,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/engine/storetool"
 	"rmq/replication"
 )
 
@@ -90,6 +91,29 @@ func TestLostEndComesBack(t *testing.T) {
 	s.open()
 	require.Eventually(t, func() bool { return m.s.Role() == replication.Leader }, soon, time.Millisecond)
 	x.audit(m)
+}
+
+// Proves that master and slave meet after either was repaired offline, although the other has the record near its end.
+func TestRepairedNodeMeetsItsPeer(t *testing.T) {
+	m := master(t, nil)
+	s := slave(t, m, "a:1", nil)
+	x := newSender(4)
+	for _, n := range []*node{s, m} {
+		require.NoError(t, x.send(m, 50))
+		caughtUp(t, m, s)
+		end := m.s.Written()
+		s.close()
+		m.close()
+		n.spoil(end-30, 1)
+		rep, err := storetool.Repair(t.Context(), storetool.Options{FS: n.heap, Dir: "/s"}, storetool.RepairOptions{InPlace: true})
+		require.NoError(t, err)
+		require.Len(t, rep.Filled, 1)
+		m.open()
+		s.open()
+		require.Eventually(t, func() bool { return m.s.Role() == replication.Leader }, soon, time.Millisecond)
+	}
+	require.NoError(t, x.send(m, 1))
+	caughtUp(t, m, s)
 }
 
 // Proves that a slave confirms no corrupt record, and that a master names and replaces one of which there is no sound

@@ -217,14 +217,14 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 	}
 
 	// Equal epochs do not prove equal logs: a directory may have been copied or restored. The checksum over the end of the
-	// peer's log finds most of that.
+	// peer's log finds most of that. Fillers stand for records that the peer may have.
 	if got.Refuse == "" && got.Do == StepStream && peer.CheckLen > 0 {
 		if from := peer.End - int64(peer.CheckLen); from >= me.Min {
 			sum, err := s.checksum(ctx, from, peer.End)
 			if err != nil {
 				return err
 			}
-			if sum != peer.CheckCRC {
+			if sum != peer.CheckCRC && !s.EndsFilled(from, peer.End) {
 				got = refuse(whoseCopy(me, peer),
 					"the logs of %s and %s differ before %d though their epochs agree: one is not a copy of the other",
 					peer.ID, me.ID, peer.End)

@@ -680,7 +680,7 @@ func (s *Service) hello(ctx context.Context) (Hello, error) {
 	sum, err := s.checksum(ctx, h.End-int64(h.CheckLen), h.End)
 	h.CheckCRC = sum
 	// Corruption must not keep this node from learning who leads, or from the master that has the repair.
-	if errors.Is(err, engine.ErrRepairing) {
+	if errors.Is(err, engine.ErrRepairing) || s.EndsFilled(h.End-int64(h.CheckLen), h.End) {
 		h.CheckLen = 0
 		return h, nil
 	}

@@ -26,7 +26,10 @@ import (
 	"rmq/broker"
 	"rmq/client"
 	"rmq/engine"
+	"rmq/engine/storetool"
+	"rmq/internal/vfs"
 	"rmq/message"
+	"rmq/replication/raftlog"
 	"rmq/results"
 	"rmq/results/report"
 	"rmq/test/local"
@@ -49,6 +52,21 @@ type expected struct {
 	Features []string // see featureChecks
 }
 
+// verifyAll checks that 'mqadmin store verify' finds no fault in any store of a sample.
+func verifyAll(t *testing.T, dir string) {
+	t.Helper()
+	plain, _ := filepath.Glob(dir + "/*/commitlog")
+	members, _ := filepath.Glob(dir + "/*/*/commitlog")
+	for _, log := range append(plain, members...) {
+		root := filepath.Dir(log)
+		s, err := storetool.Open(storetool.Options{Dir: root, Formats: map[string]engine.Framing{"raft": raftlog.Framing{}}})
+		require.NoError(t, err)
+		r, err := s.Verify(t.Context(), storetool.VerifyOptions{Others: broker.VerifyFiles(vfs.OS, root)})
+		require.NoError(t, err)
+		require.Zero(t, r.Faults, "%v", r.Findings)
+	}
+}
+
 // Proves that today's code opens what each release wrote, and finds every message by its queue offset and by its
 // key, and every offset of a consumer: with each node of a pair or a group as the one that leads.
 func TestReleasedStores(t *testing.T) {
@@ -60,6 +78,7 @@ func TestReleasedStores(t *testing.T) {
 		t.Run(filepath.Base(filepath.Dir(file))+"/"+name, func(t *testing.T) {
 			t.Parallel()
 			dir, want := unpack(t, file)
+			verifyAll(t, dir)
 			switch name {
 			case "engine":
 				want.checkEngine(t, dir+"/store")

@@ -26,7 +26,7 @@ import (
 // workload appends a seeded mix of messages with our engine, of the same kinds as the Java one.
 type workload struct {
 	random *rand.Rand
-	newer  bool // records end with a checksum property, and some topics are long
+	newer  bool // some topics are long
 	n      int
 	buf    []byte
 	acked  []compat.Record
@@ -59,7 +59,7 @@ func (w *workload) appendTo(ctx context.Context, s *engine.Store) error {
 	m := &message.Message{
 		Topic: fmt.Sprintf("Topic%c", 'A'+w.random.IntN(5)), QueueID: w.random.Int32N(4), Flag: int32(w.random.Uint32()),
 		BornTimestamp: 1700000000000 + int64(w.n), BornHost: born4, StoreHost: store4, ReconsumeTimes: w.random.Int32N(3),
-		CRCSlot: w.newer, V2: w.newer,
+		CRCSlot: true, V2: w.newer,
 	}
 	if w.random.IntN(8) == 0 {
 		m.BornHost = born6

@@ -148,6 +148,44 @@ func TestRepairLosesExactly(t *testing.T) {
 	}
 }
 
+// Proves that a lost end of the log is seen after a kill, although the state does not cover it yet.
+func TestLostEndAfterKill(t *testing.T) {
+	h := vfstest.NewHeap()
+	s, err := engine.Open(t.Context(), asBroker(h, "store"))
+	require.NoError(t, err)
+	sendTo(t, s, 0, true)
+	last := sendTo(t, s, 0, true)
+	var img *vfstest.Heap
+	require.Eventually(t, func() bool {
+		img = h.KillImage()
+		killed, err := Open(Options{FS: img, Dir: "store"})
+		return err == nil && killed.acked == s.Max()
+	}, time.Minute, time.Millisecond)
+	require.NoError(t, s.Close())
+
+	// Only the corrupt bytes name the record: no queue on the disk has it.
+	o := Options{FS: img, Dir: "store"}
+	name, off := logFile(last.Pos)
+	patch(t, img, name, off+100, add(1))
+	require.Contains(t, faults(verify(t, o)), "but reads only to")
+	rep, err := Repair(t.Context(), o, RepairOptions{})
+	require.NoError(t, err)
+	require.Equal(t, []LostMessages{{"T", 0, 1, 1}}, rep.LostMessages)
+	require.Empty(t, faults(rep.Verified))
+}
+
+// Proves that a sound record between two lost ones of its queue stays in the rebuilt queue.
+func TestRecordBetweenLosses(t *testing.T) {
+	x := scrubbed(t, false)
+	for _, i := range []int{30, 36} {
+		name, off := logFile(x.at[i].Pos)
+		patch(t, x, name, off+100, add(1))
+	}
+	_, err := Repair(t.Context(), Options{FS: x, Dir: "store"}, RepairOptions{InPlace: true})
+	require.NoError(t, err)
+	require.Len(t, contents(t, small(x, "store")), 198)
+}
+
 // badSector cannot read the second page of the log.
 type badSector struct{ vfs.FS }
 

@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"os"
 	"path"
+	"strconv"
 
 	"rmq/engine"
 	"rmq/engine/format"
@@ -106,7 +108,21 @@ func (s *Store) loadStamps() error {
 	if !s.oursLast {
 		s.state = nil
 	}
+	// A copy of a running store has its newer files ahead of its log, and has lost nothing.
+	if s.holder == 0 && ownerRuns(abort) {
+		return nil
+	}
 	return s.loadAcked()
+}
+
+// ownerRuns reports whether another process with the id in our abort file exists.
+func ownerRuns(abort []byte) bool {
+	var pid int
+	if _, err := fmt.Sscanf(string(abort), "rmq %d", &pid); err != nil || pid == os.Getpid() {
+		return false
+	}
+	_, err := os.Stat("/proc/" + strconv.Itoa(pid))
+	return err == nil
 }
 
 // format returns the name of the framing of the log, "" for a plain one. A framed log must never pass for plain.

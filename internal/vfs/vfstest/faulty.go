@@ -53,7 +53,13 @@ type Rule struct {
 	Kill bool
 	// Full is the percentage in use that Usage reports.
 	Full int
+	// Sector makes a rule for reads a bad sector: it applies only to the page at Offset, and ends when that page is
+	// written or truncated, or its file is removed or replaced.
+	Sector bool
+	Offset int64
 }
+
+const sectorBytes = 4096
 
 // Gate holds calls back until it is opened.
 type Gate struct {
@@ -116,6 +122,8 @@ type activeRule struct {
 	Rule
 	seen int // calls that matched
 	hits int // calls that the rule decided
+
+	remapped bool // its bad sector is gone
 }
 
 // NewFaulty wraps fs with the rules. The first rule that hits a call decides.
@@ -187,7 +195,10 @@ func (f *Faulty) hit(c Call) *Rule {
 	// Every matching rule counts the call, even after an earlier rule has hit it.
 	var hit *activeRule
 	for _, r := range f.rules {
-		if !r.applies(c) {
+		if r.Sector && r.remaps(c) {
+			r.remapped = true
+		}
+		if r.remapped || !r.applies(c) {
 			continue
 		}
 		r.seen++
@@ -223,6 +234,8 @@ func (f *Faulty) hit(c Call) *Rule {
 // applies reports whether the kind and the path of c match the rule.
 func (r *Rule) applies(c Call) bool {
 	switch {
+	case r.Sector && !r.touches(c):
+		return false
 	case r.Op == vfs.OpAny && !c.Op.Changes():
 		return false
 	case r.Op == vfs.OpOpen && c.Op == vfs.OpCreate:
@@ -230,10 +243,35 @@ func (r *Rule) applies(c Call) bool {
 	case r.Op != vfs.OpAny && r.Op != c.Op:
 		return false
 	}
+	return r.matches(c)
+}
+
+// matches reports whether a path of c matches the rule.
+func (r *Rule) matches(c Call) bool {
 	if r.Match == "" || glob(r.Match, c.Path) {
 		return true
 	}
 	return c.To != "" && glob(r.Match, c.To)
+}
+
+// touches reports whether the bytes of c overlap the bad sector.
+func (r *Rule) touches(c Call) bool {
+	begin := r.Offset - r.Offset%sectorBytes
+	return c.Off < begin+sectorBytes && begin < c.Off+c.Len
+}
+
+// remaps reports whether c ends the bad sector.
+func (r *Rule) remaps(c Call) bool {
+	switch c.Op {
+	case vfs.OpWrite:
+		return r.touches(c) && r.matches(c)
+	case vfs.OpTruncate:
+		return c.Off <= r.Offset-r.Offset%sectorBytes && r.matches(c)
+	case vfs.OpRemove, vfs.OpRename, vfs.OpCreate:
+		return r.matches(c)
+	default:
+		return false
+	}
 }
 
 // glob matches name against a pattern in which * matches any run of characters.

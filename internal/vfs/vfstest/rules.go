@@ -12,11 +12,12 @@ import (
 )
 
 // ParseRules reads rules of [Faulty], one a line: the kind of operation, a pattern, then any of
-// nth=N, onward, err=EIO or err=ENOSPC, short=BYTES, delay=DURATION, full=PERCENT, kill.
+// nth=N, onward, err=EIO or err=ENOSPC, short=BYTES, delay=DURATION, full=PERCENT, sector=OFFSET, kill.
 // It skips empty lines and those that begin with #.
 //
 //	sync *commitlog* nth=3 err=EIO
 //	sync * delay=500ms
+//	read */checkpoint sector=0 err=EIO
 func ParseRules(text string) ([]Rule, error) {
 	var rules []Rule
 	for line := range strings.Lines(text) {
@@ -59,6 +60,9 @@ func parseRule(words []string) (r Rule, err error) {
 			r.Short, err = strconv.Atoi(value)
 		case "full":
 			r.Full, err = strconv.Atoi(value)
+		case "sector":
+			r.Sector = true
+			r.Offset, err = strconv.ParseInt(value, 10, 64)
 		case "delay":
 			r.Delay, err = time.ParseDuration(value)
 		case "err":
@@ -71,7 +75,7 @@ func parseRule(words []string) (r Rule, err error) {
 				err = fmt.Errorf("error %q: use EIO or ENOSPC", value)
 			}
 		default:
-			err = fmt.Errorf("%q: use nth, onward, short, delay, full, kill or err", w)
+			err = fmt.Errorf("%q: use nth, onward, short, delay, full, sector, kill or err", w)
 		}
 		if err != nil {
 			return r, err

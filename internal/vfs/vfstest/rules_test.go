@@ -42,3 +42,26 @@ func TestParseRules(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 }
+
+// Proves that a bad sector fails the reads of its page alone, and only until the page is written.
+func TestBadSector(t *testing.T) {
+	rules, err := ParseRules("read /a sector=5000 err=EIO")
+	require.NoError(t, err)
+	heap := NewHeap()
+	require.NoError(t, vfs.WriteSynced(heap, "/a", 0, 0o644, make([]byte, 3*4096)))
+	f, err := NewFaulty(heap, rules...).OpenFile("/a", os.O_RDWR, 0)
+	require.NoError(t, err)
+	defer f.Close()
+
+	page := make([]byte, 4096)
+	for _, written := range []int64{0, 4096} {
+		for off, want := range map[int64]error{0: nil, 1: vfs.ErrIO, 8191: vfs.ErrIO, 8192: nil} {
+			_, err = f.ReadAt(page, off)
+			require.ErrorIs(t, err, want, "at %d", off)
+		}
+		_, err = f.WriteAt(page, written)
+		require.NoError(t, err)
+	}
+	_, err = f.ReadAt(page, 4096)
+	require.NoError(t, err)
+}

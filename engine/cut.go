@@ -13,6 +13,7 @@ import (
 	"rmq/engine/format"
 	"rmq/engine/internal/layout"
 	"rmq/engine/mappedfile"
+	"rmq/internal/vfs"
 	"rmq/message"
 )
 
@@ -133,15 +134,27 @@ func (s *Store) lastNonZero(m *mappedfile.MappedFile, from, to int64) (int64, er
 	last := from
 	for pos := from; pos < to; {
 		b := buf[:min(int64(len(buf)), to-pos)]
-		if _, err := m.ReadAt(b, pos); err != nil {
+		badPage, err := s.readLeniently(m, b, pos)
+		switch {
+		case err != nil:
 			return 0, err
-		}
-		if !bytes.Equal(b, zeros[:len(b)]) {
+		case badPage != nil: // it may have anything, and a write replaces it
+			last = pos + int64(len(b))
+		case !bytes.Equal(b, zeros[:len(b)]):
 			last = pos + int64(len(bytes.TrimRight(b, "\x00")))
 		}
 		pos += int64(len(b))
 	}
 	return last, nil
+}
+
+// readLeniently reads bytes that are about to be overwritten. A store that heals does not fail at a bad page there, see
+// readAround.
+func (s *Store) readLeniently(m *mappedfile.MappedFile, b []byte, pos int64) (badPage, err error) {
+	if _, err = m.ReadAt(b, pos); s.heal != nil && errors.Is(err, vfs.ErrIO) {
+		return readAround(m.File(), b, pos-m.Start())
+	}
+	return nil, err
 }
 
 // brokenBytes limits the size of broken/ without the newest cut.
@@ -200,7 +213,7 @@ func (s *Store) copyAside(prefix string, m *mappedfile.MappedFile, from, to int6
 	buf := make([]byte, min(1<<20, to-from))
 	for pos := from; pos < to && err == nil; {
 		b := buf[:min(int64(len(buf)), to-pos)]
-		if _, err = m.ReadAt(b, pos); err == nil {
+		if _, err = s.readLeniently(m, b, pos); err == nil {
 			_, err = f.WriteAt(b, pos-from)
 		}
 		pos += int64(len(b))

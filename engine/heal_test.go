@@ -404,6 +404,81 @@ func TestUnreadablePage(t *testing.T) {
 	})
 }
 
+// A start repairs a bad sector from a replica, wherever it is. Without one it is refused with the cure, unless the
+// sector has no records.
+func TestBadSectorAtStart(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		beyond := sm.end + pageBytes // in a segment that has no records yet
+		require.NoError(t, setLength(sm.killed, segmentName(beyond), 16<<10))
+		for _, pos := range []int64{sm.records[120].Pos, sm.end - 1, beyond} {
+			for _, replicas := range [][]Replica{nil, {&heapReplica{heap: sm.stopped}}} {
+				o, text := healing(vfstest.NewFaulty(sm.killed.KillImage(), vfstest.Rule{
+					Op: vfs.OpRead, Match: segmentName(pos), Err: vfs.ErrIO, Sector: true, Offset: pos % (16 << 10),
+				}), replicas...)
+				s, err := Open(t.Context(), o)
+				if replicas == nil && pos != beyond {
+					require.ErrorContains(t, err, "mqadmin store repair", "at %d", pos)
+					continue
+				}
+				require.NoError(t, err, "at %d: %s", pos, text)
+				require.Len(t, scanAll(t, s), len(sm.records))
+				require.NoError(t, s.Close())
+			}
+		}
+	})
+}
+
+// A node with replicas starts also if none of them has the records of a bad sector, and names those.
+func TestBadSectorOnAllCopies(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		pos := sm.records[120].Pos
+		corruptions["zeroed page"](t, sm.stopped, pos)
+		o, text := healing(vfstest.NewFaulty(sm.killed, vfstest.Rule{
+			Op: vfs.OpRead, Match: segmentName(pos), Err: vfs.ErrIO, Sector: true, Offset: pos % (16 << 10),
+		}), &heapReplica{heap: sm.stopped})
+		s := open(t, o)
+		found := scanAll(t, s)
+		require.False(t, found[pos])
+		require.True(t, found[sm.records[149].Pos])
+		require.Contains(t, text.String(), "are lost")
+		require.NoError(t, s.Close())
+	})
+}
+
+// A node that takes fillers from a replica names them as lost, and not the records that it gets with them.
+func TestLossIsNamedExactly(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		lost, heap, other := sm.records[3], sm.stopped.KillImage(), sm.stopped.KillImage()
+		filler := make([]byte, lost.Size)
+		require.NoError(t, message.PutFillers(filler, lost.Pos, 1))
+		putLog(t, other, lost.Pos, filler)
+		putLog(t, heap, 0, make([]byte, sm.records[6].Pos))
+		o, text := healing(heap, &heapReplica{heap: other})
+		s := open(t, o)
+		require.Len(t, scanAll(t, s), len(sm.records)-1)
+		require.Contains(t, text.String(), fmt.Sprintf("from=%d to=%d", lost.Pos, sm.records[4].Pos))
+		require.EqualValues(t, lost.Size, s.Stats().LostBytes)
+		require.NoError(t, s.Close())
+	})
+}
+
+// A cycle that is asked for covers all data, also when that of the last process was interrupted.
+func TestScrubAfterInterruptedCycle(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		o, _ := healing(sm.stopped)
+		s := open(t, o)
+		s.scrub.change(func(st *ScrubStatus) { st.Current = ScrubCycle{Began: time.Now(), Pos: sm.end, End: sm.end} })
+		require.NoError(t, s.Scrub(false))
+		time.Sleep(time.Second) // virtual
+		require.GreaterOrEqual(t, s.ScrubStatus().Last.Bytes, sm.end/2)
+		require.NoError(t, s.Close())
+	})
+}
+
 // A verifier passes a sound stream however it is split, and names the first corrupt record of another.
 func TestVerifier(t *testing.T) {
 	seed := rand.Uint64()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"time"
 
 	"rmq/engine/format"
 	"rmq/engine/internal/layout"
@@ -14,6 +15,9 @@ import (
 	"rmq/message"
 )
 
+// sectorPatience is how long a start reads a bad sector again before it gives up the only copy of its records.
+const sectorPatience = 10 * time.Second
+
 // promised returns the position up to which the last process may have acknowledged the log, as far as that is known.
 // The log was whole below it, so whatever is wrong there is corruption and not a torn write.
 func (ld *loaded) promised() int64 {
@@ -21,6 +25,11 @@ func (ld *loaded) promised() int64 {
 		return 0
 	}
 	return max(ld.state.Flushed, ld.acked)
+}
+
+// closedAt reports whether the last process has closed the log at pos, so that it ends there whatever follows.
+func (ld *loaded) closedAt(pos int64) bool {
+	return ld.state != nil && ld.state.Closed && pos == ld.promised()
 }
 
 // healAtOpen decides what the recovery does where its scan has stopped. It reports whether it has made the log sound
@@ -35,12 +44,13 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 		return false, fmt.Errorf("%s: the repaired bytes at %d read back wrong: %w", s.segmentPath(pos), pos, cause)
 	}
 	promised := ld.promised()
-	if ld.state != nil && ld.state.Closed && pos == promised {
-		return false, nil // the log ended here, whatever follows
+	if ld.closedAt(pos) {
+		return false, nil
 	}
 	file := s.fileCopy()
 	last, err := s.lastWritten(file, pos, promised)
-	if err != nil || last == pos && pos >= promised {
+	unreadable := errors.Is(cause, vfs.ErrIO)
+	if err != nil || last == pos && pos >= promised && !unreadable {
 		return false, err
 	}
 	limit := max(s.files.Next(), promised)
@@ -49,7 +59,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 	if s.report.Adopted && s.queues.maxPos() <= next {
 		return false, nil
 	}
-	torn := pos >= promised && file.unreadable(pos, next) == nil && s.looksTorn(file, pos, next, follows)
+	torn := pos >= promised && !unreadable && file.unreadable(pos, next) == nil && s.looksTorn(file, pos, next, follows)
 	// A power cut leaves holes among the writes that no sync has covered. Under sync flush such a hole may as well be a
 	// page that the disk has lost after the acknowledgement. A node with replicas allows for that, at the price of
 	// catching up. One without can only truncate, and must not report a loss after every power cut.
@@ -67,7 +77,9 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 	if !follows {
 		to = max(promised, pos+1)
 	}
-	for {
+	// A node with replicas must start. It gives up a few bad sectors that no replica has, but not a whole disk.
+	mayGiveUp := !alone && to-pos <= MaxReplicaRead
+	for began := time.Now(); ; {
 		r := &repair{
 			s:       s,
 			from:    pos,
@@ -76,6 +88,8 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 			cause:   cause,
 			mayFill: follows && !torn,
 			file:    file,
+
+			sectorGone: mayGiveUp && time.Since(began) >= sectorPatience,
 		}
 		err = r.run(ctx)
 		switch {
@@ -86,6 +100,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 		case !r.mayFill && (!alone || r.unreadable == nil):
 			s.report.Dropped = &Dropped{From: pos, To: max(last, promised), Reason: cause, PowerCut: powerCut}
 			return false, nil
+		case mayGiveUp && !r.sectorGone && errors.Is(err, vfs.ErrIO): // the next read may succeed
 		case !errors.Is(err, ErrRepairing):
 			return false, err
 		}
@@ -100,6 +115,14 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 			return false, context.Cause(ctx)
 		}
 	}
+}
+
+// asBadSector makes an I/O error of the recovery at pos a [CorruptionError], so that the refusal has the cure.
+func (s *Store) asBadSector(pos int64, err error) error {
+	if s.heal == nil || !errors.Is(err, vfs.ErrIO) || IsDamage(err) {
+		return err
+	}
+	return &CorruptionError{Path: s.segmentPath(pos), Offset: pos, What: "the disk cannot read it", Err: err}
 }
 
 // lastWritten returns the position after the last byte from pos on that is not zero, or pos.

@@ -655,13 +655,13 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	case s.disp.err != nil:
 		return found, s.disp.err
 	case healErr != nil:
-		return found, healErr
+		return found, s.asBadSector(end, healErr)
 	case tornErr != nil:
 		reason = tornErr
 	}
 	// A read error is not the end of the log: nothing may be cut because it could not be read.
-	if errors.As(reason, new(*FileError)) && s.report.Dropped == nil {
-		return found, reason
+	if errors.As(reason, new(*FileError)) && s.report.Dropped == nil && (s.heal == nil || !ld.closedAt(end)) {
+		return found, s.asBadSector(end, reason)
 	}
 
 	found.end = end

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"rmq/engine/internal/layout"
@@ -28,6 +29,8 @@ type repair struct {
 	giveUp   bool  // also if a replica does not answer, or the disk cannot be read
 	// unreadable is an I/O error inside the hole. Such bytes are not given up unasked: the next read may succeed.
 	unreadable error
+	// sectorGone gives such bytes up once every replica has answered.
+	sectorGone bool
 
 	file    *logCopy
 	sources []*donor
@@ -60,7 +63,7 @@ func (r *repair) run(ctx context.Context) error {
 			return err
 		}
 		if filled {
-			r.s.heal.lost(begun, at, nil, nil, r.cause)
+			r.report(begun, at, false, nil, nil)
 		} else {
 			r.s.heal.repaired(begun, at, used, r.cause)
 		}
@@ -122,7 +125,24 @@ func (r *repair) findSources(ctx context.Context) {
 		if h, ok := replica.(History); ok && src.err == nil {
 			src.shared = max(src.shared, h.Shared())
 		}
+		r.traceLineage(src, anchors)
 		r.sources = append(r.sources, src)
+	}
+}
+
+// traceLineage extends the history that src shares to its last frame in the hole that precedes an anchor.
+func (r *repair) traceLineage(src *donor, anchors []anchor) {
+	lineage, ok := r.s.log.o.Framing.(Lineage)
+	for pos := max(r.from, src.shared); ok; {
+		if pos, ok = src.nextSound(pos, r.to, r.limit); !ok {
+			return
+		}
+		f, _ := src.frameAt(pos, r.limit) // nextSound has seen it
+		precedes := func(a anchor) bool { return lineage.Precedes(f.b, a.head) }
+		if !f.blank && slices.ContainsFunc(anchors, precedes) {
+			src.shared = f.end
+		}
+		pos = f.end
 	}
 }
 
@@ -279,7 +299,7 @@ func (r *repair) fill(pos int64, before []byte) (int64, error) {
 		return pos, fmt.Errorf("%w: %w", ErrRepairing, away)
 	case r.file.err != nil:
 		return pos, r.file.err
-	case r.unreadable != nil && !r.giveUp:
+	case r.unreadable != nil && !r.giveUp && !r.sectorGone:
 		return pos, r.unreadable
 	case !r.mayFill || !can:
 		return pos, errNoCopy
@@ -313,8 +333,45 @@ func (r *repair) fill(pos int64, before []byte) (int64, error) {
 	if err != nil {
 		return pos, err
 	}
-	s.heal.lost(pos, to, lost, kept, r.cause)
+	r.report(pos, to, true, lost, kept)
 	return to, nil
+}
+
+// report names the losses in [from, to), which is sound again: the ranges between its messages that have fillers. If
+// this node has filled the range, a blank may stand for lost records too.
+func (r *repair) report(from, to int64, filledHere bool, messages, kept []string) {
+	var lost, named bool
+	begin := from
+	closeAt := func(end int64) {
+		if lost {
+			r.s.heal.lost(begin, end, messages, kept, r.cause)
+		}
+		named = named || lost
+		lost = false
+	}
+	for at := from; at < to; {
+		f, err := r.file.frameAt(at, r.limit)
+		if err != nil {
+			lost = true
+			break
+		}
+		records := 0
+		r.s.log.eachRecord(f.b, at, func(b []byte, rec *message.Record) {
+			records++
+			if rec.IsFiller() {
+				lost = true
+				return
+			}
+			closeAt(rec.PhysicalOffset)
+			begin = rec.PhysicalOffset + int64(len(b))
+		})
+		lost = lost || filledHere && records == 0
+		at = f.end
+	}
+	closeAt(to)
+	if !named {
+		r.s.heal.repaired(from, to, "parts of several copies", r.cause)
+	}
 }
 
 // minFrameBytes is a lower bound for the length of a frame.

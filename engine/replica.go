@@ -38,6 +38,14 @@ type History interface {
 	Shared() int64
 }
 
+// Lineage is a framing whose frames show their history. With it a replica counts although its log ends inside the
+// corruption.
+type Lineage interface {
+	// Precedes reports whether every log that has the frame later also has frame, and so all before that. It needs
+	// only their headers.
+	Precedes(frame, later []byte) bool
+}
+
 // NoReplicas is the [Options.Replicas] of a store that is the only copy of its log.
 func NoReplicas() []Replica { return nil }
 

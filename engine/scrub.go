@@ -151,6 +151,10 @@ func (sc *scrubber) run(ctx context.Context) error {
 			return nil
 		case <-sc.asked:
 			t.Stop()
+			// The cycle of the last process has passed part of the data already, so another follows it.
+			if !sc.s.ScrubStatus().Current.Began.IsZero() {
+				run.Wake(sc.asked)
+			}
 		case <-t.C:
 			if pause = scrubMinPause; !sc.s.Options().Scrub.Enabled {
 				continue

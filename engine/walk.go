@@ -3,8 +3,10 @@ package engine
 import (
 	"bytes"
 	"errors"
+	"io"
 
 	"rmq/engine/format"
+	"rmq/internal/vfs"
 	"rmq/message"
 )
 
@@ -181,12 +183,30 @@ func (r *logReader) at(pos, end int64, need int) ([]byte, error) {
 	}
 	r.n = 0
 	n, err := m.ReadAt(r.buf[:want], pos)
+	if errors.Is(err, vfs.ErrIO) {
+		// The error belongs to the frame that needs the bad page, which may be far ahead.
+		n = readUntilBad(m, r.buf[:want], pos)
+		want = min(want, int64(max(need, 1)))
+	}
 	if int64(n) < want {
 		return nil, err
 	}
 	r.start = pos
 	r.n = n
 	return r.buf[:n], nil
+}
+
+// readUntilBad fills b from pos on, page by page, and returns the number of bytes before the first that fails.
+func readUntilBad(f io.ReaderAt, b []byte, pos int64) (n int) {
+	for n < len(b) {
+		at := pos + int64(n)
+		page := b[n:min(len(b), n+int(pageBytes-at%pageBytes))]
+		if got, _ := f.ReadAt(page, at); got < len(page) { // the caller has the error
+			break
+		}
+		n += len(page)
+	}
+	return n
 }
 
 // turned calls turn, if it is set: the bytes that at has returned are about to become invalid.

@@ -296,6 +296,7 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 		what = "no majority of the group is intact: the longest log leads, messages that no member has are lost"
 	}
 	n.o.Logger.Warn(what, "group", n.o.Group, "id", n.id.ID, "longest", longest.Name)
+	n.reportDropped(longest)
 	// Raft may be running under an incarnation that no leader has let in.
 	if err := n.stopRaft(); err != nil {
 		return false, err
@@ -328,6 +329,14 @@ func knownAsVoter(id raft.ServerID, others map[string]*peerInfo) bool {
 		}
 	}
 	return true
+}
+
+// reportDropped names the end that the start has truncated from this log, if no other log is longer.
+func (n *Node) reportDropped(longest heir) {
+	if d := n.logs.engine.Recovery().Dropped; d != nil && !d.PowerCut && longest.Name == n.o.SelfID {
+		n.o.Logger.Error("no member has the damaged end of the log: the messages in this range are lost",
+			"from", d.From, "to", d.To)
+	}
 }
 
 // MayLack reports, once, whether this log may lack acked messages because too many members have lost power.

@@ -11,7 +11,21 @@ import (
 	"rmq/message"
 )
 
-var _ engine.Filler = Framing{}
+var (
+	_ engine.Filler  = Framing{}
+	_ engine.Lineage = Framing{}
+)
+
+// Precedes implements [engine.Lineage]. One leader has written all entries of a term, in one order: a log that has one
+// of them has those before it.
+func (Framing) Precedes(frame, later []byte) bool {
+	a, errA := ParseHeader(frame)
+	b, errB := ParseHeader(later)
+	if errA != nil || errB != nil || a.Filled || b.Filled || a.Index >= b.Index {
+		return false
+	}
+	return a.Term == b.Term || a.Term == prevTerm(&b)
+}
 
 // Fill implements [engine.Filler]. It keeps every header and every record that is sound in any copy, and puts fillers
 // in place of the other records. A frame that cannot be restored exactly is marked ([Header.Filled]). Where headers are

@@ -305,6 +305,24 @@ func TestAllLoseTails(t *testing.T) {
 	c.everything(c.leader(), append(sent[:57], "after"))
 }
 
+// Proves that a start takes frames from a member whose log ends inside the corruption, and so has no frame after it.
+func TestRepairFromShorterLog(t *testing.T) {
+	t.Parallel()
+	c, sent, at := filledCluster(t, engine.SyncFlush)
+	for _, id := range c.ids {
+		c.stop(id)
+	}
+	last := len(at) - 1
+	frame := func(i int) int64 { return at[i].Pos - HeaderBytes }
+	for _, id := range c.ids[1:] {
+		c.zero(id, frame(last-1), frame(last)-frame(last)%mendSegment+mendSegment)
+	}
+	c.zero(c.ids[0], frame(last-2), frame(last-1)+HeaderBytes)
+	c.startTogether()
+	c.send("t", 0, "after")
+	c.everything(c.leader(), append(sent, "after"))
+}
+
 // Proves that a page which all members have lost costs its messages only, and that an empty member can follow such a log.
 func TestLostEverywhere(t *testing.T) {
 	t.Parallel()

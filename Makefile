@@ -227,4 +227,4 @@ clean: ## remove what was built
 clean-tree:
 	@[ -z "$$(git status --porcelain)" ] || { echo "the working tree is not clean:"; git status --short; exit 1; }
 
-ci: fmt-check vet api tidy-check generate lint race-short fuzz-smoke explore-short drills-short soak-short robust-short guides interop-store interop-short package-test clean-tree ## what CI runs after the tests
+ci: fmt-check vet api tidy-check generate lint race-short fuzz-smoke explore-short drills-short soak-short robust-short corruption-short guides interop-store interop-short package-test clean-tree ## what CI runs after the tests

@@ -49,9 +49,11 @@ type Options struct {
 	Rebooted bool
 	// GatesOff are guards of a group's log to switch off, see [raftlog.Options]. For tests that plant faults.
 	GatesOff []string
-	Meta     MetaLog
-	Logger   *slog.Logger     // nil: silent
-	Clock    func() time.Time // nil: time.Now
+	// DiskPatience is the wait before readers skip a record that gives an I/O error. 0: a minute. For tests.
+	DiskPatience time.Duration
+	Meta         MetaLog
+	Logger       *slog.Logger     // nil: silent
+	Clock        func() time.Time // nil: time.Now
 	// Open opens the storage, which reports changes of its role to events. nil: as configured.
 	Open func(ctx context.Context, o engine.Options, events replication.Events) (Store, error)
 	// MemoryLimit limits the memory of the process, in bytes, unless memoryLimit is set; 0: no limit.

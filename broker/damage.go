@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path"
@@ -118,7 +119,7 @@ func (b *Broker) damagesRecord(err error) bool {
 func (b *Broker) passOver(q *engine.ReadQuery, pos, count int64, err error) bool {
 	patience := time.Duration(0)
 	if errors.Is(err, unix.EIO) {
-		patience = diskPatience
+		patience = cmp.Or(b.o.DiskPatience, diskPatience)
 	}
 
 	d := &b.damage

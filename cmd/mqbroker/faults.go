@@ -25,6 +25,7 @@ import (
 //	RMQ_FAULT_BOOT=ID        the boot id: a new one simulates a restart of the machine
 //	RMQ_FAULT_REBOOTED=1     with RMQ_FAULT_BOOT: simulate a restart even if the id is the same
 //	RMQ_FAULT_GATES=A,B,…    switch off these guards of a group's log, see [raftlog.Options].GatesOff
+//	RMQ_FAULT_DISK_PATIENCE=1s   see [broker.Options].DiskPatience
 //	RMQ_FAULT_RULES=FILE     file system calls fail or wait by the rules of [vfstest.ParseRules];
 //	                         the file is read again when it changes
 func withFaults(o broker.Options) (broker.Options, error) {
@@ -54,6 +55,12 @@ func withFaults(o broker.Options) (broker.Options, error) {
 	}
 	if list := os.Getenv("RMQ_FAULT_GATES"); list != "" {
 		o.GatesOff = strings.Split(list, ",")
+	}
+	if text := os.Getenv("RMQ_FAULT_DISK_PATIENCE"); text != "" {
+		var err error
+		if o.DiskPatience, err = time.ParseDuration(text); err != nil {
+			return o, fmt.Errorf("RMQ_FAULT_DISK_PATIENCE: %w", err)
+		}
 	}
 
 	// The rules come last, because they wrap the file system that RMQ_FAULT_POWERCUT may have set.

@@ -4,7 +4,7 @@ UPGRADES_FROM := 96aa08e 78ad959
 
 DRILLS := go test -tags drills -count=1 $(DRILL_FLAGS)
 
-.PHONY: drills drills-pop drills-upgrade build-released drills-measure drills-java drills-short robust robust-short robust-cell power soak soak-short build-faults
+.PHONY: drills drills-pop drills-upgrade build-released drills-measure drills-java drills-short robust robust-short robust-cell corruption corruption-short power soak soak-short build-faults
 
 build-faults: go-version ## programs with fault injection, for tests only, into bin/faults
 	@mkdir -p $(BIN)/faults
@@ -46,6 +46,18 @@ soak-short: build build-faults ## three clusters of a soak with fixed seeds; wha
 
 robust-short: build build-faults ## a few cells of the fault matrix, once each; what CI runs
 	$(DRILLS) -timeout 20m -run '^TestMatrix' ./test/drills
+
+# The stores are small, and no run cuts the power: in memory a sync costs nothing.
+CORRUPTION = $(if $(wildcard /dev/shm),TMPDIR=/dev/shm) RMQ_SEED=$(or $(SEED),1)
+
+corruption: programs build-faults ## corrupt each kind of file in each way, state and role; resumes where it stopped; SEED=1, CELLS=REGEXP; a whole sweep goes into docs/ROBUSTNESS.md
+	$(CORRUPTION) RMQ_CELLS='$(value CELLS)' RMQ_RESULTS=$(CURDIR)/internal/lab/fault \
+		RMQ_WORK=$(abspath $(BIN))/corruption/$(if $(value CELLS),cells-$$$$,$$(cksum < $(BIN)/programs/mqbroker | cut -d' ' -f1)-$(or $(SEED),1)) \
+		$(DRILLS) -v -timeout 0 ./test/drills/corruption; rc=$$?; $(GO) generate ./internal/lab/fault; exit $$rc
+
+corruption-short: programs build-faults ## some cells of that sweep; what CI runs
+	$(GO) vet -tags drills ./test/drills/corruption
+	$(CORRUPTION) $(DRILLS) -timeout 10m ./test/drills/corruption
 
 robust-cell: build build-faults ## one cell: RMQ_CELLS=F01 RMQ_MODES=rS, with RMQ_ROUNDS=100 kills; RMQ_KEY=KEY plays a run again
 	RMQ_CELLS=$(RMQ_CELLS) RMQ_MODES=$(RMQ_MODES) RMQ_KEY=$(RMQ_KEY) $(DRILLS) -v -timeout 60m -run '^TestMatrix' ./test/drills

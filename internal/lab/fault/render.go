@@ -58,6 +58,7 @@ func Render(s *Results) string {
 	broken(&b, s.All)
 	notes(&b, s.All)
 	soaks(&b, s)
+	s.sweep.render(&b)
 	renderPop(&b, s.pop)
 	s.explorer.render(&b)
 	return b.String()

@@ -131,6 +131,7 @@ type Results struct {
 
 	explorer *Exploration
 	pop      []PopRun
+	sweep    *Sweep
 }
 
 // Load reads the results in a directory. It is not an error if there are none.
@@ -144,6 +145,9 @@ func Load(dir string) (*Results, error) {
 		return nil, err
 	}
 	if s.pop, err = loadPop(dir); err != nil {
+		return nil, err
+	}
+	if s.sweep, err = loadSweep(dir); err != nil {
 		return nil, err
 	}
 	for d := json.NewDecoder(bytes.NewReader(b)); ; {

@@ -1,0 +1,448 @@
+//go:build drills
+
+package corruption
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/fault"
+	"rmq/message"
+	"rmq/remoting/protocol"
+)
+
+// record is a record of the log, as it was before the damage.
+type record struct {
+	pos, offset int64
+	topic       string
+	queue       int32
+	bytes, body []byte
+	entry       string // the id of its message, if it has one
+	doomed      bool   // no node has a sound copy
+}
+
+// verdict is what the judge knows beside the book.
+type verdict struct {
+	log        []record
+	acked      int64              // later records than this one may be missing from some logs, and may be replaced
+	allHit     bool               // the damage has hit the log of every node
+	unreadable bool               // the damage is a bad sector
+	doomed     map[string]*record // the newest record of a message, if it is doomed
+	excused    []*record          // doomed metadata whose effect was seen
+}
+
+var errNothing = errors.New("no message comes")
+
+func segmentName(pos int64) string { return fmt.Sprintf("commitlog/%020d", pos-pos%segmentBytes) }
+
+// recordsIn finds the records of a sound segment, with or without frames around them.
+func recordsIn(name string, b []byte) (all []record) {
+	start, err := strconv.ParseInt(filepath.Base(name), 10, 64)
+	must(err)
+	var r message.Record
+	for at := 0; at < len(b); at++ {
+		if !message.IsRecord(b[at:]) || message.ParseRecord(b[at:], &r) != nil || r.PhysicalOffset != start+int64(at) {
+			continue
+		}
+		all = append(all, record{
+			pos:    r.PhysicalOffset,
+			offset: r.QueueOffset,
+			topic:  string(r.Topic),
+			queue:  r.QueueID,
+			bytes:  b[at : at+int(r.Size)],
+			body:   r.Body,
+		})
+		at += int(r.Size) - 1
+	}
+	return all
+}
+
+// findDoomed reads the sound log, and marks the records that the damage hits on every node.
+func (x *run) findDoomed(files store, blows []*blow) {
+	for _, kind := range segments {
+		for _, name := range kinds(files)[kind] {
+			x.log = append(x.log, recordsIn(name, files[name])...)
+		}
+	}
+	for _, e := range x.book.entries {
+		x.acked = max(x.acked, e.pos)
+	}
+	x.allHit = len(blows) == len(x.Nodes)
+	for _, b := range blows {
+		x.allHit = x.allHit && strings.Contains(b.name, "commitlog/")
+		x.unreadable = x.unreadable || b.damage == fault.Unreadable
+	}
+	x.doomed = map[string]*record{}
+	for i := range x.log {
+		r := &x.log[i]
+		r.doomed = x.allHit && !slices.ContainsFunc(blows, func(b *blow) bool { return !b.hits(r) })
+		if r.doomed {
+			x.note("no sound copy of %s/%d@%d at %d, %d bytes: %.7q", r.topic, r.queue, r.offset, r.pos, len(r.bytes), r.body)
+		}
+		if e := x.book.find(&message.Record{Body: r.body}); e != nil && bytes.Equal(r.body, e.body()) {
+			r.entry = e.id
+			delete(x.doomed, e.id)
+			if r.doomed {
+				x.doomed[e.id] = r
+			}
+		}
+	}
+}
+
+// The queues of tablesTopic.
+const (
+	topicsTable  = 0
+	groupsTable  = 1
+	offsetsTable = 2
+	timerTable   = 4
+	usersTable   = 6
+	popTable     = 8
+	modesTable   = 9
+)
+
+// excuse fails the run unless a record of the table is doomed. The broker must then name its loss.
+func (x *run) excuse(table int32, format string, args ...any) {
+	i := slices.IndexFunc(x.log, func(r record) bool { return r.doomed && r.topic == tablesTopic && r.queue == table })
+	if i < 0 {
+		failf(format, args...)
+	}
+	x.note("excused: "+format, args...)
+	x.excused = append(x.excused, &x.log[i])
+}
+
+// parse returns the messages of an answer. Each must be one of the book, unchanged.
+func (x *run) parse(topic string, b []byte) (all []message.Record) {
+	for len(b) > 0 {
+		var r message.Record
+		must(message.ParseRecord(b, &r))
+		e := x.book.find(&r)
+		if e == nil || e.topic != topic || !bytes.Equal(r.Body, e.body()) || string(r.Properties.Get("TAGS")) != e.tag ||
+			string(r.Properties.Get("KEYS")) != "k"+e.id || r.QueueID != 0 || r.Flag != 0 {
+			failf("wrong bytes in %s at offset %d: %.20q with %q", topic, r.QueueOffset, r.Body, r.Properties)
+		}
+		if topic == plainTopic && !e.unsure && (r.QueueOffset != e.offset || r.PhysicalOffset != e.pos) {
+			failf("%s has moved from offset %d at %d to %d at %d", e.id, e.offset, e.pos, r.QueueOffset, r.PhysicalOffset)
+		}
+		all = append(all, r)
+		b = b[r.Size:]
+	}
+	return all
+}
+
+// readEverything reads from the leader as clients do, and stores more.
+func (x *run) readEverything() {
+	x.note("read from %s", x.lead.ID)
+	reads := []func(){
+		x.readMetadata,
+		func() { x.readPlain("*") },
+		func() { x.readPlain(pick(x, tags)) },
+		x.readKeys,
+		func() { x.readPopped(popTopic) },
+		func() { x.readPopped(liteTopic) },
+		x.readLater,
+	}
+	// Any of them may be the first to meet the damage.
+	x.rng.Shuffle(len(reads), func(i, j int) { reads[i], reads[j] = reads[j], reads[i] })
+	for _, read := range reads {
+		read()
+	}
+
+	x.send(popTopic, 0)
+	x.send(liteTopic, 0, message.PropLiteTopic, sessions[0])
+	x.send(laterTopic, 0, "TIMER_DELAY_MS", "1")
+	x.send(plainTopic, 0)
+	x.readPlain("*")
+	x.readPopped(popTopic)
+	x.readPopped(liteTopic)
+	x.readLater()
+	if x.lead != x.victim {
+		x.note("the victim has lost the lead")
+		x.giveLead(x.victim)
+		x.readPlain("*")
+	}
+}
+
+// absent returns an error if a wanted message is not in got, unless it has no sound copy and a node has named its loss.
+func (x *run) absent(got map[string]int, wanted func(*entry) bool) error {
+	reported := sync.OnceValue(x.losses)
+	for i := range x.book.entries {
+		switch e := &x.book.entries[i]; {
+		case !wanted(e) || e.unsure || got[e.id] > 0:
+		case x.doomed[e.id] == nil:
+			return fmt.Errorf("%s, which was stored at %d, has a sound copy and is not served", e.id, e.pos)
+		case !reported().name(x.doomed[e.id]):
+			return fmt.Errorf("silent loss of %s at %d; reported are %v", e.id, x.doomed[e.id].pos, reported())
+		}
+	}
+	return nil
+}
+
+// pull reads a topic from offset to its end, as a consumer does, and counts its messages in got.
+func (x *run) pull(topic, tag string, offset int64, got map[string]int) int64 {
+	x.until("the end of "+topic, func() error {
+		for {
+			resp, err := x.call(x.lead, protocol.RequestPullMessage, nil, "consumerGroup", pullGroup, "topic", topic,
+				"queueId", 0, "queueOffset", offset, "maxMsgNums", 32, "sysFlag", protocol.PullSubscription,
+				"commitOffset", 0, "suspendTimeoutMillis", 0, "subscription", tag, "subVersion", 0)
+			switch protocol.ResponseCode(resp.Code) {
+			case protocol.ResponseSuccess:
+				for _, r := range x.parse(topic, resp.Body) {
+					got[x.book.find(&r).id]++
+				}
+			case protocol.ResponsePullRetryImmediately, protocol.ResponsePullOffsetMoved:
+			case protocol.ResponsePullNotFound:
+				if resp.GetString("maxOffset") == fmt.Sprint(offset) {
+					return nil
+				}
+			default:
+				x.followLead()
+				return err
+			}
+			next, _ := strconv.ParseInt(resp.GetString("nextBeginOffset"), 10, 64)
+			if next == offset {
+				x.followLead()
+				return fmt.Errorf("no progress at offset %d: %w", offset, err)
+			}
+			offset = next
+		}
+	})
+	return offset
+}
+
+func (x *run) readPlain(tag string) {
+	wanted := func(e *entry) bool { return e.topic == plainTopic && (tag == "*" || tag == e.tag) }
+	got := map[string]int{}
+	// A leader shows its newest messages only once the others have confirmed them.
+	var offset int64
+	x.until("plain messages with tag "+tag, func() error {
+		offset = x.pull(plainTopic, tag, offset, got)
+		return x.absent(got, wanted)
+	})
+	for i := range x.book.entries {
+		if e := &x.book.entries[i]; got[e.id] > 1 || got[e.id] == 1 && !wanted(e) {
+			failf("%s with tag %s comes %d times for tag %s", e.id, e.tag, got[e.id], tag)
+		}
+	}
+}
+
+// readKeys looks some messages up by their key. An answer may fail for a while, but must not be wrong.
+func (x *run) readKeys() {
+	for range 12 {
+		e := pick(x, x.book.entries)
+		if e.topic != plainTopic || e.unsure || x.doomed[e.id] != nil {
+			continue
+		}
+		x.until("the key of "+e.id, func() error {
+			resp, err := x.call(x.lead, protocol.RequestQueryMessage, nil, "topic", plainTopic, "key", "k"+e.id,
+				"maxNum", 32, "beginTimestamp", 0, "endTimestamp", time.Now().Add(time.Hour).UnixMilli())
+			if err != nil {
+				return err
+			}
+			if got := x.parse(plainTopic, resp.Body); len(got) != 1 || x.book.find(&got[0]).id != e.id {
+				failf("the key of %s finds %d messages, or another", e.id, len(got))
+			}
+			return nil
+		})
+	}
+}
+
+// readPopped pops and acknowledges until all messages are taken, and no more come.
+func (x *run) readPopped(topic string) {
+	if topic == liteTopic {
+		x.subscribe()
+	}
+	x.until("the pops of "+topic, func() error {
+		for {
+			got, popTime, err := x.pop(topic, 32, patience/2)
+			if err != nil {
+				return err
+			}
+			if len(got) == 0 {
+				return x.absent(nil, func(e *entry) bool { return e.topic == topic && !e.taken })
+			}
+			for i := range got {
+				if e := x.book.find(&got[i]); e.taken {
+					x.excuse(popTable, "%s of %s comes again, but is acknowledged or invisible", e.id, topic)
+				}
+				x.ack(&got[i], popTime)
+			}
+		}
+	})
+}
+
+// readLater commits the open transactions, and waits for them and for timed and delayed messages.
+func (x *run) readLater() {
+	for i := range x.book.entries {
+		if e := &x.book.entries[i]; e.open && x.doomed[e.id] == nil {
+			x.endTransaction(e, message.FlagCommit)
+		}
+	}
+	got := map[string]int{}
+	var offset int64
+	x.until("timed messages and transactions", func() error {
+		offset = x.pull(laterTopic, "*", offset, got)
+		return x.absent(got, func(e *entry) bool { return e.topic == laterTopic && !e.never && !e.open })
+	})
+	for i := range x.book.entries {
+		switch e := &x.book.entries[i]; {
+		case got[e.id] > 0 && (e.never || e.open):
+			failf("%s comes, but is not committed or not due", e.id)
+		case got[e.id] > 1 && !e.delayed:
+			x.excuse(timerTable, "%s of %s comes %d times", e.id, laterTopic, got[e.id])
+		}
+	}
+}
+
+// readMetadata compares the tables with what changeMetadata and commit have left.
+func (x *run) readMetadata() {
+	check := func(table int32, code protocol.RequestCode, gone string, there ...string) {
+		text := string(x.ask(code, nil).Body)
+		if strings.Contains(text, strconv.Quote(gone)) {
+			x.excuse(table, "%v has %s again", code, gone)
+		}
+		for _, name := range there {
+			if !strings.Contains(text, strconv.Quote(name)) {
+				x.excuse(table, "%v lacks %s", code, name)
+			}
+		}
+	}
+	check(topicsTable, protocol.RequestGetAllTopicConfig, "Gone", "New", plainTopic, popTopic, liteTopic, laterTopic)
+	check(groupsTable, protocol.RequestGetAllSubscriptionGroupConfig, "Gone", "New", pullGroup, popGroup, liteGroup)
+	check(usersTable, protocol.RequestAuthListUser, "gone", "new")
+	check(modesTable, protocol.RequestGetAllMessageRequestMode, "PULL", "POP")
+
+	var offsets protocol.ConsumerOffsetWrapper
+	must(protocol.DecodeBody(x.ask(protocol.RequestGetAllConsumerOffset, nil).Body, &offsets))
+	switch got, want := offsets.OffsetTable[plainTopic+"@"+pullGroup][0], x.book.committed; {
+	case got > want:
+		failf("the offset of %s is %d, ahead of %d", pullGroup, got, want)
+	case got < want:
+		x.excuse(offsetsTable, "the offset of %s is %d, not %d", pullGroup, got, want)
+	}
+}
+
+// scrub runs a cycle on every node. Each must then have all records of which any had a sound copy.
+func (x *run) scrub() {
+	x.note("scrub")
+	for _, n := range x.Nodes {
+		var asked int64
+		x.until("the scrubber of "+n.ID, func() error {
+			if asked == 0 {
+				now := time.Now().UnixMilli()
+				if _, err := x.call(n, protocol.RequestScrub, nil); err != nil {
+					return err
+				}
+				asked = now
+			}
+			info, err := cluster.RuntimeInfo(x.ctx, x.wire, n.Addr)
+			if err != nil {
+				return err
+			}
+			var s protocol.ScrubStatus
+			must(json.Unmarshal([]byte(info[protocol.ScrubKey]), &s))
+			if s.Last.Began < asked {
+				return errors.New("its cycle does not end")
+			}
+			// The only copy of a bad sector is not given up without an operator.
+			if s.Last.Unrepaired > 0 && !(x.unreadable && x.allHit) {
+				asked = 0
+				return fmt.Errorf("corruption remains: %s", s.Last.Error)
+			}
+			return nil
+		})
+	}
+}
+
+var (
+	lostRange   = regexp.MustCompile(`ERROR.*are lost.* from=(\d+) to=(\d+)`)
+	lostMessage = regexp.MustCompile(`ERROR.*no other node has it.* topic=(\S+) queue=(\d+) offset=(\d+) count=(\d+)`)
+	cure        = regexp.MustCompile(`mqadmin store repair`)
+)
+
+// ranges are parts of the log, each from one position up to another.
+type ranges [][2]int64
+
+// name reports whether a record begins in one of the ranges.
+func (all ranges) name(r *record) bool {
+	return slices.ContainsFunc(all, func(l [2]int64) bool { return l[0] <= r.pos && r.pos < l[1] })
+}
+
+// losses returns the ranges of the log that any node has reported as lost.
+func (x *run) losses() (all ranges) {
+	number := func(text string) int64 {
+		n, err := strconv.ParseInt(text, 10, 64)
+		must(err)
+		return n
+	}
+	for _, n := range x.Nodes {
+		text := logOf(n)
+		for _, m := range lostRange.FindAllStringSubmatch(text, -1) {
+			all = append(all, [2]int64{number(m[1]), number(m[2])})
+		}
+		for _, m := range lostMessage.FindAllStringSubmatch(text, -1) {
+			for i := range x.log {
+				r := &x.log[i]
+				if n := r.offset - number(m[3]); r.topic == m[1] && int64(r.queue) == number(m[2]) && n >= 0 && n < number(m[4]) {
+					all = append(all, [2]int64{r.pos, r.pos + 1})
+				}
+			}
+		}
+	}
+	return all
+}
+
+// conclude compares what is missing with what the nodes have reported, and their logs with the sound one.
+func (x *run) conclude() fault.Outcome {
+	losses := x.losses()
+	for _, r := range x.excused {
+		if !losses.name(r) {
+			failf("silent loss of table %d at %d; reported are %v", r.queue, r.pos, losses)
+		}
+	}
+
+	stores := x.readStores()
+	for i := range x.log {
+		r := &x.log[i]
+		if r.pos > x.acked {
+			break
+		}
+		if losses.name(r) && !r.doomed {
+			failf("the record at %d has a sound copy, and is reported as lost: %v", r.pos, losses)
+		}
+		if losses.name(r) {
+			continue
+		}
+		for i, files := range stores {
+			n := x.Nodes[i]
+			b := files[filepath.Join(strings.TrimPrefix(filepath.Dir(n.Segments())+"/", n.Store+"/"), segmentName(r.pos))]
+			if !bytes.HasPrefix(b[min(int(r.pos%segmentBytes), len(b)):], r.bytes) {
+				failf("%s lacks the record at %d of %s, and no loss names it: %v", n.ID, r.pos, r.topic, losses)
+			}
+		}
+	}
+
+	switch {
+	case len(losses) == 0:
+		return fault.Served
+	case !x.allHit:
+		failf("every record has a sound copy, and a loss is reported: %v", losses)
+	}
+	return fault.Named
+}
+
+// refusedWithCure reports whether the single node has refused to start because of its log, and printed the cure. All
+// other files are derived from the log.
+func (x *run) refusedWithCure() bool {
+	text := x.Nodes[0].Output()
+	return !strings.Contains(text, "boot success") && cure.MatchString(lastLine(text)) && x.allHit
+}

@@ -36,6 +36,7 @@ type world struct {
 	ended    []*machine        // those that do not run, the first that ended first
 	promoted map[*machine]bool // slaves that an operator has promoted and of which not all nodes have heard; under the lock of the books
 	cutOff   *machine          // whose links are cut
+	bad      *machine          // whose drive corrupts files
 	clients  *clients
 	books    *books
 	log      logBuffer
@@ -53,6 +54,9 @@ type machine struct {
 	addr     string
 	host     *memnet.Host // of the process
 	disk     *vfstest.Heap
+	earlier  *vfstest.Heap                 // has older versions of its files
+	faulty   *vfstest.Faulty               // the drive as the process sees it
+	sectors  []vfstest.Rule                // bad ones; each start meets them anew
 	broker   atomic.Pointer[broker.Broker] // nil: it does not run
 	boot     int
 	rebooted bool      // the next process is the first after a power cut
@@ -121,12 +125,12 @@ func (m *machine) start() error {
 		m.w.books.shock(time.Now(), progressPeriod)
 	}
 	m.host = m.w.net.Host(m.addr)
-	var disk vfs.FS = m.disk
+	m.faulty = vfstest.NewFaulty(m.disk, m.sectors...)
 	if m.w.set.slow {
-		disk = vfstest.NewFaulty(disk, vfstest.Rule{Op: vfs.OpSync, Delay: 30 * time.Millisecond})
+		m.faulty.Add(vfstest.Rule{Op: vfs.OpSync, Delay: 30 * time.Millisecond})
 	}
 	b, err := broker.New(broker.Options{
-		Settings: s, FS: disk, Dial: m.host.Dial, Listen: m.host.Listen, Logger: m.w.log.of(m.name),
+		Settings: s, FS: m.faulty, Dial: m.host.Dial, Listen: m.host.Listen, Logger: m.w.log.of(m.name),
 		BootID: fmt.Sprintf("%s-%d", m.name, m.boot), Rebooted: m.rebooted,
 	})
 	if err != nil {

@@ -16,15 +16,18 @@ func (s *Store) yieldLostOffsets(q *ConsumeQueue, pos int64, rec *message.Record
 	if s.heal == nil || pos < q.endPos() || offset < q.min() {
 		return nil
 	}
+	t := s.queues
+	t.maint.Lock()
+	defer t.maint.Unlock()
 	var first [1]format.CQEntry
-	if n, err := q.read(offset, first[:]); n == 0 {
+	if n, err := q.readLocked(offset, first[:]); n == 0 {
 		return err
 	}
 
 	file := s.fileCopy()
 	for at := offset; at < q.max(); at++ {
 		var e [1]format.CQEntry
-		if _, err := q.read(at, e[:]); err != nil {
+		if _, err := q.readLocked(at, e[:]); err != nil {
 			return err
 		}
 		var old message.Record
@@ -39,8 +42,5 @@ func (s *Store) yieldLostOffsets(q *ConsumeQueue, pos int64, rec *message.Record
 
 	s.o.Logger.Warn("the offsets of lost messages at the end of a queue are used again",
 		"topic", q.topic, "queue", q.id, "offset", offset, "max", q.max())
-	t := s.queues
-	t.maint.Lock()
-	defer t.maint.Unlock()
 	return t.truncateSome(context.Background(), []*ConsumeQueue{q}, first[0].Offset)
 }

@@ -154,6 +154,10 @@ func (b *Broker) openConfigured(ctx context.Context, o engine.Options, events re
 	if engine.IsDamage(err) {
 		return nil, fmt.Errorf("%s: %w; %s", c.node(), err, c.otherCopy())
 	}
+	if engine.IsFull(err) {
+		o.EnsureDefaults()
+		err = o.NoRoom(err)
+	}
 	if key, dir := c.dirKey(err); key != "" {
 		return nil, fmt.Errorf("%s is %s: %w", key, dir, err)
 	}

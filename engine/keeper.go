@@ -195,7 +195,7 @@ func (k *keeper) run(ctx context.Context) error {
 // lost. But if the disk is full, appends are refused until a try succeeds.
 func (k *keeper) trouble(err error) {
 	if IsFull(err) {
-		k.s.refuseAppends(refusedDerived, k.s.spaceFor(err))
+		k.s.refuseAppends(refusedDerived, k.s.o.spaceFor(err))
 		return
 	}
 	k.s.o.Logger.Error("checkpoint failed: it will be tried again", "err", err)
@@ -205,12 +205,12 @@ func (k *keeper) trouble(err error) {
 const derivedSpace = 64 << 20
 
 // spaceFor returns the [SpaceError] for a derived file that could not be written because the disk is full.
-func (s *Store) spaceFor(err error) error {
+func (o *Options) spaceFor(err error) error {
 	if !IsFull(err) || errors.As(err, new(*SpaceError)) {
 		return err
 	}
-	u, _ := s.o.FS.Usage(s.o.Dir) // the figure is only for the text
-	return &SpaceError{Path: s.o.Dir, Need: derivedSpace, Have: u.Avail, Err: err}
+	u, _ := o.FS.Usage(o.Dir) // the figure is only for the text
+	return &SpaceError{Path: o.Dir, Need: derivedSpace, Have: u.Avail, Err: err}
 }
 
 // saveState writes the state file. Called with mu held, or before anything runs.

@@ -143,9 +143,15 @@ func (s *Store) recoverAll(ctx context.Context) error {
 		err = s.recover(ctx, ld)
 	}
 	if IsFull(err) {
-		return &noRoomError{s.spaceFor(err)}
+		return s.o.NoRoom(err)
 	}
 	return s.o.wayOut(err)
+}
+
+// NoRoom words err, of which [IsFull] is true, for a start that has failed: it says how much to free. The owner of a store
+// calls it for the files that it writes after [Open].
+func (o *Options) NoRoom(err error) error {
+	return &noRoomError{o.spaceFor(err)}
 }
 
 // noRoomError is returned when a store does not open because the disk is full. Its text differs from that of an open
@@ -286,7 +292,7 @@ func (s *Store) start() {
 
 	s.disp.arrive = s.o.Events.Arrive
 	s.disp.trouble = func(err error) {
-		s.refuseAppends(refusedDispatch, s.spaceFor(err))
+		s.refuseAppends(refusedDispatch, s.o.spaceFor(err))
 	}
 	if s.heal != nil {
 		s.disp.repair = s.Repair

@@ -59,6 +59,10 @@ func (f *configFile) refusal(orEdit string) error {
 // setAside keeps a file that cannot be used as NAME.broken, and logs that. source names what replaces it, and orEdit how
 // an operator's edit takes effect.
 func (f *configFile) setAside(fsys vfs.FS, log *slog.Logger, source, orEdit string) {
+	// A crash between the two renames of a save leaves the new file under its temporary name. That is no fault.
+	if _, err := fsys.Stat(f.path + ".tmp"); err == nil && f.missing() {
+		return
+	}
 	args := []any{"file", f.path, "cause", f.err, "from", source}
 	if !f.missing() {
 		kept := f.path + ".broken"

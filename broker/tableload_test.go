@@ -158,6 +158,7 @@ func TestFilesGiveWayToTheLog(t *testing.T) {
 		{"bit in the backup", change(file+".bak", replace(`"0":`, `"1":`)), 1},
 		{"older version", change(file, func([]byte) []byte { return older }), 0},
 		{"deleted", func(t *testing.T, disk *vfstest.Faulty) { require.NoError(t, disk.Remove(file)) }, 1},
+		{"interrupted save", func(t *testing.T, disk *vfstest.Faulty) { require.NoError(t, disk.Rename(file, file+".tmp")) }, 0},
 		{"unreadable", func(_ *testing.T, disk *vfstest.Faulty) {
 			disk.Add(vfstest.Rule{Op: vfs.OpRead, Match: file, Nth: 1, Err: vfs.ErrIO})
 		}, 1},

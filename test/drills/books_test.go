@@ -113,8 +113,10 @@ func readNode(t testing.TB, cl *remoting.Client, addr, topic string, queues int,
 			switch {
 			case f.code == protocol.ResponsePullRetryImmediately && f.next > from && time.Now().Before(settled):
 				time.Sleep(5 * time.Millisecond) // retention takes the log first, and then its queues
-			case f.code == protocol.ResponsePullRetryImmediately && f.next == from+1: // passed over as damaged
-				h.gap(int32(id), &from, fmt.Sprintf("%d %s", f.code, f.remark))
+			case f.code == protocol.ResponsePullRetryImmediately && f.next > from: // passed over as corrupt
+				for from < f.next {
+					h.gap(int32(id), &from, fmt.Sprintf("%d %s", f.code, f.remark))
+				}
 			case len(f.messages) > 0 || f.code == protocol.ResponsePullRetryImmediately && f.next <= from && from < f.max:
 			case f.code == protocol.ResponsePullNotFound || f.code == protocol.ResponsePullOffsetMoved || f.code == protocol.ResponsePullRetryImmediately:
 				if from >= f.max && (least == nil || from >= least[id] || time.Now().After(patience)) {

@@ -17,7 +17,7 @@ func VerifyFiles(fsys vfs.FS, root string) map[string]error {
 	switch {
 	case err == nil && r.Seq > 0 && r.Seq < spare.Seq:
 		bad[name] = errors.New("it is older than its copy")
-	case err != nil && !(errors.Is(err, fs.ErrNotExist) && errors.Is(spareErr, fs.ErrNotExist)):
+	case err != nil && (!errors.Is(err, fs.ErrNotExist) || !errors.Is(spareErr, fs.ErrNotExist)):
 		bad[name] = err
 	}
 	// An earlier release writes no copy, and a crash may come between the two files of one save.

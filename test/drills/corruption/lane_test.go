@@ -93,7 +93,7 @@ func newLane(t *testing.T, top topology, flush string) (*lane, error) {
 	}
 	t.Cleanup(func() { _ = l.wire.Close() })
 	for _, n := range l.Nodes {
-		// The settings of the runtime halve what a start costs.
+		// The settings of the runtime halve what a start costs. Readers wait 1 s at a bad sector, not a minute.
 		n.Env = append(n.Env, "RMQ_FAULT_RULES="+rulesOf(n), "RMQ_FAULT_DISK_PATIENCE=1s", "GOMAXPROCS=1", "GOGC=400")
 	}
 	if err := l.NameServers[0].Launch(l.ctx); err != nil {

@@ -429,6 +429,19 @@ func TestBadSectorAtStart(t *testing.T) {
 	})
 }
 
+// The zeros of a bad page over the end of a record do not make it a sound one without a checksum.
+func TestRepairTakesNoZeroedEnd(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		r, other := sm.records[120], sm.stopped.KillImage()
+		putLog(t, other, r.Pos+int64(r.Size)-60, make([]byte, 100))
+		putLog(t, sm.killed, r.Pos+100, []byte("wrong"))
+		o, _ := healing(sm.killed, &heapReplica{heap: other}, &heapReplica{heap: sm.stopped})
+		require.NoError(t, open(t, o).Close())
+		require.Equal(t, logBytes(t, sm.stopped, r.Pos, int64(r.Size)), logBytes(t, sm.killed, r.Pos, int64(r.Size)))
+	})
+}
+
 // A node with replicas starts also if none of them has the records of a bad sector, and names those.
 func TestBadSectorOnAllCopies(t *testing.T) {
 	bubble(t, func(t *testing.T) {

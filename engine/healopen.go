@@ -238,16 +238,15 @@ func (s *Store) reportDropped(d Dropped) error {
 
 // lostChecksum reports whether the record at pos, which has no checksum although the one before it has, is corrupt at
 // its end. A wrong page there also takes the beginning of the next frame, and leaves no well-formed properties.
-func (s *Store) lostChecksum(pos int64, r *message.Record) bool {
+func (s *Store) lostChecksum(file *logCopy, pos int64, r *message.Record) bool {
 	if r.IsFiller() || len(r.Properties) == 0 || !Torn(r) && bytes.HasSuffix(r.Properties, []byte{2}) {
 		return false
 	}
-	next := pos + int64(r.Size)
-	file := s.fileCopy()
+	next, torn := pos+int64(r.Size), Torn(r) // the next read of file may overwrite r
 	if _, err := file.frameAt(next, s.files.Next()); err == nil {
 		return false
 	}
-	return Torn(r) || len(trimZeros(file.bytes(next, blankBytes, next+blankBytes))) > 0
+	return torn || len(trimZeros(file.bytes(next, blankBytes, next+blankBytes))) > 0
 }
 
 // startHealer hands what the recovery has found over to the running store. end is the end of the log.

@@ -598,7 +598,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	covered := ld.state != nil && ld.state.Bare != nil && *ld.state.Bare < pos // the record before has a checksum
 	visit := func(at int64, r *message.Record) bool {
 		has := r.HasChecksum()
-		if s.heal != nil && s.log.units == nil && covered && !has && s.lostChecksum(at, r) {
+		if s.heal != nil && s.log.units == nil && covered && !has && s.lostChecksum(s.fileCopy(), at, r) {
 			tornErr = errChecksumGone
 			return false
 		}

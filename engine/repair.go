@@ -184,6 +184,9 @@ func (r *repair) find(pos int64) (soundFrame, string, bool) {
 	var last soundFrame // the last resort
 	var lastName string
 	for i, src := range r.sources {
+		if r.endIsGone(src, pos) {
+			continue
+		}
 		f, err := src.frameAt(pos, r.limit)
 		if err != nil || f.end > src.shared && !r.resembles(f, pos) {
 			continue
@@ -200,6 +203,16 @@ func (r *repair) find(pos int64) (soundFrame, string, bool) {
 		return f, "parts of several copies", true
 	}
 	return last, lastName, last.b != nil && r.waitsFor() == nil
+}
+
+// endIsGone reports whether the record that src has at pos passes its checks only because a bad or wrong page has taken
+// its checksum. During a start nothing else knows that it must have one.
+func (r *repair) endIsGone(src *donor, pos int64) bool {
+	f, err := src.frameAt(pos, r.limit)
+	if err != nil || f.blank || r.s.log.units != nil || src.rec.HasChecksum() {
+		return false
+	}
+	return Torn(&src.rec) && f.end%pageBytes == 0 || r.s.lostChecksum(src.logCopy, pos, &src.rec)
 }
 
 // ownSources is the number of sources that are not replicas. They come first.
@@ -262,7 +275,7 @@ func (r *repair) merge(pos int64) (f soundFrame, ok bool) {
 	sound := func(b []byte) bool {
 		var err error
 		f, _, err = l.parseSound(b, pos, &r.file.rec)
-		return err == nil && !f.blank
+		return err == nil && !f.blank && (l.units != nil || r.file.rec.HasChecksum() || !Torn(&r.file.rec))
 	}
 	// Each copy has its own idea of the length.
 	tried := map[int]bool{}

@@ -27,8 +27,7 @@ type record struct {
 	topic       string
 	queue       int32
 	bytes, body []byte
-	entry       string // the id of its message, if it has one
-	doomed      bool   // no node has a sound copy
+	doomed      bool // no node has a sound copy
 }
 
 // verdict is what the judge knows beside the book.
@@ -90,7 +89,10 @@ func (x *run) findDoomed(files store, blows []*blow) {
 			x.note("no sound copy of %s/%d@%d at %d, %d bytes: %.7q", r.topic, r.queue, r.offset, r.pos, len(r.bytes), r.body)
 		}
 		if e := x.book.find(&message.Record{Body: r.body}); e != nil && bytes.Equal(r.body, e.body()) {
-			r.entry = e.id
+			// A check has renewed the half message, and gives its producer the new place.
+			if e.open && x.doomed[e.id] != nil {
+				e.pos, e.offset = r.pos, r.offset
+			}
 			delete(x.doomed, e.id)
 			if r.doomed {
 				x.doomed[e.id] = r

@@ -3,9 +3,13 @@ package engine
 import (
 	"bytes"
 	"math/rand/v2"
+	"path"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/vfs"
+	"rmq/internal/vfs/vfstest"
 )
 
 // A power cut keeps any of the sectors that were not synced, so sound records may follow a hole. In both flush modes
@@ -64,4 +68,24 @@ func TestBitAfterPowerCut(t *testing.T) {
 		}
 		require.Positive(t, tried, "no header has zeros at the end of a sector")
 	})
+}
+
+// The checksums of an index file are not synced. Those that a power cut has torn do not outlive the next start.
+func TestTornIndexSums(t *testing.T) {
+	heap := vfstest.NewHeap()
+	o := small(heap, "/s")
+	s := open(t, o)
+	fill(t, s, 1, 100)
+	require.NoError(t, s.Close())
+	dir := path.Join(rmqDir(o.Dir), indexSumsDir)
+	files, err := heap.ReadDir(dir)
+	require.NoError(t, err)
+	name := path.Join(dir, files[0].Name())
+	require.NoError(t, setLength(heap, name, 20))
+
+	require.NoError(t, open(t, o).Close())
+	if b, err := vfs.ReadFile(heap, name); err == nil {
+		_, ok := vfs.Unseal(b)
+		require.True(t, ok)
+	}
 }

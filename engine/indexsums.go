@@ -131,6 +131,8 @@ func (x *indexService) loadSums(f *indexFile) error {
 	grown := was.Count < f.head.Count && was.BeginTime == f.head.BeginTime && was.BeginOffset == f.head.BeginOffset
 	switch {
 	case !ok:
+		// A power cut may have torn the file. If it stayed until the scrubber comes, a check of the store would find it.
+		x.removeSums(f.path)
 	case was == f.head:
 		f.sums = sums
 	case x.o.Foreign:

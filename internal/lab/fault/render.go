@@ -29,6 +29,7 @@ A asynchronous flush, S synchronous flush.
 In F10, F11, F12 and F15 the brokers of each topology of ` + "`conf/`" + ` keep their stores on drives with a write cache, which lose their
 power (` + "`internal/lab/drive`" + `), while plain, delayed, timed and transactional messages are under way. F13 and the soak simulate power
 cuts below the process (` + "`internal/vfs/powercut`" + `).
+A run of those four cells also fails if a broker reports the power cut as corruption.
 `
 
 // Soak is the cell of clusters that live through many faults in random order, with retention on.

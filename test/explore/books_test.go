@@ -410,8 +410,8 @@ func (w *world) settle() error {
 	if w.cutOff != nil {
 		w.setCutOff(w.cutOff, false)
 	}
-	for _, m := range slices.Clone(w.ended) {
-		if err := m.start(); err != nil {
+	for len(w.ended) > 0 {
+		if err := w.nextToStart().start(); err != nil {
 			return broken("no start", "%v", err)
 		}
 	}

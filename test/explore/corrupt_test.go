@@ -13,6 +13,14 @@ import (
 	"rmq/internal/vfs/vfstest"
 )
 
+// shortForm keeps corruption out of the few stories of CI, which has its own part of the corruption sweep.
+func shortForm(*world) string {
+	if os.Getenv("RMQ_EXPLORE") == "" && os.Getenv("RMQ_STORY") == "" {
+		return "the short form corrupts nothing"
+	}
+	return ""
+}
+
 // corrupt damages a file on the one bad drive of the world, whether its node runs or not. It spares the bytes of the log
 // that another node lacks, so the books excuse nothing for it.
 func (w *world) corrupt() error {
@@ -46,6 +54,7 @@ func (w *world) corrupt() error {
 			continue
 		}
 
+		m.logHit = m.logHit || path.Dir(name) == m.logDir()
 		at := fault.Place(was, w.rng)
 		w.log.note("%s of %s: %s at %d", name, m.name, damage, at)
 		if damage == fault.Unreadable {

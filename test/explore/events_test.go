@@ -80,7 +80,7 @@ var all = []event{
 		}
 		return nil
 	}},
-	{"start", allRun, func(w *world) error { return w.ended[0].start() }},
+	{"start", nothingToStart, func(w *world) error { return w.nextToStart().start() }},
 	{"isolate leader", func(w *world) string {
 		switch {
 		case len(w.nodes) == 1:
@@ -103,7 +103,7 @@ var all = []event{
 		return nil
 	}},
 	{"promote other", noOther, (*world).promote},
-	{"corrupt", func(*world) string { return "" }, (*world).corrupt},
+	{"corrupt", shortForm, (*world).corrupt},
 	{"wait", func(*world) string { return "" }, func(*world) error {
 		time.Sleep(12 * time.Second)
 		return nil
@@ -134,11 +134,22 @@ func nothingRuns(w *world) string {
 	return ""
 }
 
-func allRun(w *world) string {
-	if len(w.ended) == 0 {
+func nothingToStart(w *world) string {
+	switch {
+	case len(w.ended) == 0:
 		return "all nodes run"
+	case w.nextToStart().logHit && w.cutOff != nil:
+		return "a start would wait for a replica that is cut off"
 	}
 	return ""
+}
+
+// nextToStart returns the node that ended first. One with a corrupt log comes last: its start waits for the others.
+func (w *world) nextToStart() *machine {
+	if w.ended[0].logHit && len(w.ended) > 1 {
+		return w.ended[1]
+	}
+	return w.ended[0]
 }
 
 // send sends a message to the leader and notes the answer.

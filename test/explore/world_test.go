@@ -59,6 +59,7 @@ type machine struct {
 	sectors  []vfstest.Rule                // bad ones; each start meets them anew
 	broker   atomic.Pointer[broker.Broker] // nil: it does not run
 	boot     int
+	logHit   bool      // its log has been corrupted
 	rebooted bool      // the next process is the first after a power cut
 	met      time.Time // when it last had all that the leader had
 	forgot   bool      // a power cut has taken something that the others may count on it for

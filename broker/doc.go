@@ -39,7 +39,7 @@
 //		resets, skips and clones, for every kind of group
 //	tables tableload tableseal saver
 //		tables in the log, see package tablelog, and how a start finds them
-//	tablecopies tablefile tableorigin configfile ownfiles timercheck
+//	tablecopies tablefile tableorigin configfile ownfiles timercheck verifyfiles
 //		the files below config: copies of tables, files of this node alone, their checksums and repair
 //	metalog metachanges olddocuments slavetables
 //		tables of earlier releases, and of Apache's masters

@@ -18,7 +18,7 @@
 //	table links        the entries in memory; the links in files
 //	seek               from the last message of a lite topic to earlier ones
 //	expiry snapshot    deleting lite topics on all nodes alike; a start without reading the whole queue
-//	check              finding corruption in the files before a reader does
+//	check verify       finding corruption in the files before a reader does
 //	subscriptions      which client consumes which lite topics
 //	inbox text         the lite topics with news for a client; subscriptions as lines of the log
 package lite

@@ -297,7 +297,8 @@ func (q *MappedFileQueue) aside(m *MappedFile) (string, error) {
 	if err == nil {
 		err = q.o.FS.Rename(m.path, aside)
 	}
-	if err != nil && !(errors.Is(err, fs.ErrNotExist) && m.Detached()) {
+	deleted := errors.Is(err, fs.ErrNotExist) && m.Detached()
+	if err != nil && !deleted {
 		return "", fileErr("retire", m.path, err)
 	}
 	return aside, nil

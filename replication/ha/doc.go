@@ -20,7 +20,7 @@
 //	grouptransfer hops                 what each slave has, and so what may be acknowledged; times
 //	haconnection haclient peerconn     the master's side of a connection; the slave's; what they share
 //	prove promises                     proof of the shared key; dual writes after a power cut
-//	fetch                              repairs from a peer; no corruption in a stream
+//	fetch verify                       repairs from a peer, no corruption in a stream; checking a stopped node
 //	strangers                          who gets a log that has users, where no key is required
 //	hello frame                        who leads and where a slave goes on, decided by the handshake; the bytes
 //	meta                               documents of the broker

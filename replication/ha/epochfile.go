@@ -66,7 +66,7 @@ func loadRecord(fsys vfs.FS, root string) (record, error) {
 	switch {
 	// An earlier release writes no number, and no copy.
 	case spareErr == nil && (err != nil || r.Seq > 0 && r.Seq < spare.Seq):
-		return spare, nil
+		return spare, nil //nolint:nilerr // the copy is there for that
 	case err == nil || errors.Is(err, fs.ErrNotExist):
 		r.Seq = max(r.Seq, spare.Seq) // so that the next save outranks the copy
 		return r, nil

@@ -232,7 +232,7 @@ func (s *Service) serveFetch(c *peerConn, h Header, peer side) error {
 	b, err := engine.ReadSegments(s.o.Engine, h.Pos, int(h.End-h.Pos))
 	if err != nil {
 		c.refuse(err.Error())
-		return nil //nolint:nilerr // the peer logs it
+		return nil // the peer logs it
 	}
 
 	if err := c.conn.SetDeadline(time.Now().Add(handshakeTime)); err != nil {

@@ -23,7 +23,7 @@
 //	logstore logstart sidecar frame         entries; where the log begins, and its opening; index files; the bytes of a frame
 //	seed                                    a group that begins with messages
 //	replica repair fill stretch             corruption: the logs of other members; raft's own reads; frames that all have lost
-//	agree files                             logs compared with each other; small files and their check
+//	agree files verify                      logs compared with each other; small files and their check
 //	fsm snapshot install                    what is committed; snapshots; a snapshot from the leader
 //	stable reigns                           vote and term; who led when
 //	transport peer pipeline serve wire      the network: its start; one other node; appends; incoming requests; bytes

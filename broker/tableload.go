@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"time"
 
 	"rmq/broker/tablelog"
@@ -203,6 +204,21 @@ func (l *tableLog) hasLeader() bool {
 	return st.Mode == replication.Raft || st.Role == replication.Follower
 }
 
+// logHasAll reports whether this broker has kept its tables in this log before. A table without a record there has then
+// never changed, and its file has nothing that the defaults lack. Records that are still hidden are read later.
+func (l *tableLog) logHasAll() bool {
+	if l.b.store.Max() < l.b.store.Status().Written {
+		return true
+	}
+	if s, ok := l.b.store.(interface{ Recovery() engine.RecoveryReport }); !ok || s.Recovery().Adopted {
+		return false
+	}
+	return slices.ContainsFunc(l.all, func(t *keptTable) bool {
+		_, high, _ := l.b.store.QueueRange(tablelog.Topic, t.Queue())
+		return high > 0
+	})
+}
+
 // fitLog returns the texts for a file that is newer than the log. Offsets must not point beyond the end of their queues.
 func (l *tableLog) fitLog(t *keptTable, text []byte) (texts [][]byte, err error) {
 	l.b.log.Warn("the log has lost its newest records of a table: the file has their changes, and replaces it",
@@ -226,7 +242,7 @@ func (l *tableLog) repairSaved(t *keptTable, s *savedTable, got *loadedTable) er
 	switch {
 	case s.texts != nil && !s.newest:
 		source = s.backup.path + " and the log"
-	case s.texts == nil && len(got.fromLog) == 0 && !l.hasLeader():
+	case s.texts == nil && len(got.fromLog) == 0 && !l.hasLeader() && !l.logHasAll():
 		if err := errors.Join(s.file.refusal(editTable), s.backup.refusal(editTable)); err != nil {
 			return err
 		}

@@ -56,7 +56,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 	limit := max(s.files.Next(), promised)
 	next, follows := file.nextSound(file.afterCorrupt(pos, limit), last, limit)
 	// Apache leaves stale records after the end of its log. Its queues tell them from those after a hole.
-	if s.report.Adopted && s.queues.maxPos() <= next {
+	if s.report.Adopted && !unreadable && s.queues.maxPos() <= next {
 		return false, nil
 	}
 	torn := pos >= promised && !unreadable && file.unreadable(pos, next) == nil && s.looksTorn(file, pos, next, follows)

@@ -94,6 +94,9 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	// Each broker has a file named abort while it runs, and ours has a text that identifies it. No other broker opens a
 	// framed log.
 	foreignAbort := ld.aborted && !bytes.HasPrefix(abort, []byte("rmq ")) && o.Format == ""
+	if s.heal != nil && (err != nil || len(bytes.Trim(abort, "0123456789 \n")) > 0) {
+		foreignAbort = false // it is corrupt: Apache's is empty, or has a process id
+	}
 	foreign := man == nil || foreignAbort
 
 	s.keeper = newKeeper(s)
@@ -108,9 +111,10 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 		}
 	}
 	if st := ld.state; st != nil {
+		pageGone := s.heal != nil && page == format.CheckpointPage{} // no broker that has stored anything leaves that
 		// If the checkpoint has neither of our checksums, another program has written it since, or it is corrupt. So its
 		// time must not make the scan begin later than ours would.
-		if st.CheckpointSum != pageSum && st.NextSum != pageSum && o.Format == "" {
+		if st.CheckpointSum != pageSum && st.NextSum != pageSum && o.Format == "" && !pageGone {
 			foreign = true
 			if st.Logics != nil {
 				ld.page.Logics = min(ld.page.Logics, *st.Logics)

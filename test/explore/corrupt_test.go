@@ -13,14 +13,6 @@ import (
 	"rmq/internal/vfs/vfstest"
 )
 
-// shortForm keeps corruption out of the few stories of CI, which has its own part of the corruption sweep.
-func shortForm(*world) string {
-	if os.Getenv("RMQ_EXPLORE") == "" && os.Getenv("RMQ_STORY") == "" {
-		return "the short form corrupts nothing"
-	}
-	return ""
-}
-
 // corrupt damages a file on the one bad drive of the world, whether its node runs or not. It spares the bytes of the log
 // that another node lacks, so the books excuse nothing for it.
 func (w *world) corrupt() error {

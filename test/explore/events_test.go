@@ -103,7 +103,7 @@ var all = []event{
 		return nil
 	}},
 	{"promote other", noOther, (*world).promote},
-	{"corrupt", shortForm, (*world).corrupt},
+	{"corrupt", func(*world) string { return "" }, (*world).corrupt},
 	{"wait", func(*world) string { return "" }, func(*world) error {
 		time.Sleep(12 * time.Second)
 		return nil

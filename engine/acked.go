@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"rmq/engine/internal/layout"
-	"rmq/internal/run"
 	"rmq/internal/vfs"
 )
 
@@ -25,11 +24,14 @@ import (
 // A truncation saves a state, so a position counts only with the newest state.
 type ackedFile struct {
 	l    *CommitLog
-	boot string
+	boot uint32 // CRC-32 of the boot id
 
-	mu  sync.Mutex // held over the write
-	f   vfs.File
-	seq int64
+	mu    sync.Mutex // held over the write
+	f     vfs.File
+	seq   int64
+	pos   int64
+	buf   [ackedBytes]byte
+	again func() // ends the wait of run, which is for a position that a truncation has removed
 }
 
 const (
@@ -37,16 +39,20 @@ const (
 	ackedEvery = 5 * time.Millisecond
 )
 
+func bootSum(o *Options) uint32 {
+	return crc32.ChecksumIEEE([]byte(o.bootID()))
+}
+
 // ackedSum returns the checksum of the first 16 bytes of b.
-func ackedSum(b []byte, boot string) uint32 {
-	return crc32.Update(crc32.ChecksumIEEE([]byte(boot)), crc32.IEEETable, b[:16])
+func ackedSum(b []byte, boot uint32) uint32 {
+	return crc32.Update(boot, crc32.IEEETable, b[:16])
 }
 
 // loadAcked returns the position in the file, or 0 if there is none that counts.
 func loadAcked(o *Options, state *storeState) int64 {
 	b, err := vfs.ReadFile(o.FS, path.Join(rmqDir(o.Dir), layout.Acked))
 	be := binary.BigEndian
-	if err != nil || len(b) != ackedBytes || be.Uint32(b[16:]) != ackedSum(b, o.bootID()) {
+	if err != nil || len(b) != ackedBytes || be.Uint32(b[16:]) != ackedSum(b, bootSum(o)) {
 		return 0
 	}
 	if state == nil || int64(be.Uint64(b)) < state.Seq {
@@ -61,7 +67,7 @@ func openAcked(o *Options, l *CommitLog) (*ackedFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &ackedFile{l: l, boot: o.bootID(), f: f}, nil
+	return &ackedFile{l: l, boot: bootSum(o), f: f, again: func() {}}, nil
 }
 
 // record writes the present position, for the state of number seq or a later one.
@@ -70,29 +76,51 @@ func (a *ackedFile) record(seq int64) (pos int64) {
 	defer a.mu.Unlock()
 	a.seq = max(a.seq, seq)
 	pos = a.l.ackable.Load()
+	if pos < a.pos {
+		a.again()
+	}
+	a.pos = pos
 
-	var b [ackedBytes]byte
+	b := a.buf[:]
 	be := binary.BigEndian
-	be.PutUint64(b[:], uint64(a.seq))
+	be.PutUint64(b, uint64(a.seq))
 	be.PutUint64(b[8:], uint64(pos))
-	be.PutUint32(b[16:], ackedSum(b[:], a.boot))
-	_, _ = a.f.WriteAt(b[:], 0) // without it recovery has the state file
+	be.PutUint32(b[16:], ackedSum(b, a.boot))
+	_, _ = a.f.WriteAt(b, 0) // without it recovery has the state file
 	return pos
 }
 
 // run keeps the file up to date, beside the appends.
 func (a *ackedFile) run(ctx context.Context) error {
-	for pos := a.record(0); run.Sleep(ctx, ackedEvery, nil); pos = a.record(0) {
-		// The timeout notices a truncation, after which the log may stay below pos for long.
-		for pos == a.l.ackable.Load() {
-			soon, cancel := context.WithTimeout(ctx, stateEvery)
-			err := a.l.ackable.Wait(soon, pos+1)
-			waited := soon.Err() != nil
-			cancel()
-			if ctx.Err() != nil || err != nil && !waited {
-				return nil //nolint:nilerr // the store closes, or is poisoned and has logged it
-			}
+	for ctx.Err() == nil {
+		forward, again := context.WithCancel(ctx)
+		a.mu.Lock()
+		a.again = again
+		a.mu.Unlock()
+		a.runForward(forward)
+		truncated := forward.Err() != nil
+		again()
+		if !truncated {
+			break // the store closes, or is poisoned and has logged it
 		}
 	}
 	return nil
+}
+
+// runForward records each new position, with a pause between two of them, until ctx ends or the log fails.
+func (a *ackedFile) runForward(ctx context.Context) {
+	pause := time.NewTimer(ackedEvery)
+	defer pause.Stop()
+	for {
+		pos := a.record(0)
+		pause.Reset(ackedEvery)
+		select {
+		case <-pause.C:
+		case <-ctx.Done():
+			return
+		}
+		if a.l.ackable.Wait(ctx, pos+1) != nil {
+			return
+		}
+	}
 }

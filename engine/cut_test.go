@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"strings"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -95,7 +96,10 @@ func TestCutIsZeroed(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, kept, int(rep.CutBytes))
 			require.Equal(t, before[2048:2048+rep.CutBytes], kept)
-			for i, cut := range append(cuts, img.CrashImage(1), img.CrashImage(2), img.CrashImage(3)) {
+			mu.Lock() // a call of the allocator may still be in the hook
+			images := append(slices.Clone(cuts), img.CrashImage(1), img.CrashImage(2), img.CrashImage(3))
+			mu.Unlock()
+			for i, cut := range images {
 				left, err := vfs.ReadFile(cut, name)
 				require.NoError(t, err)
 				if !bytes.Equal(before, left) {

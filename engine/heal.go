@@ -382,3 +382,41 @@ func (s *Store) afterFiller(pos, end int64) (next int64, ok bool) {
 	}
 	return 0, false
 }
+
+// walkReadable is walkSound that also passes over bad sectors of which no replica has the records. The healer has named
+// them, and one such page must not stop every scan.
+func (s *Store) walkReadable(
+	ctx context.Context,
+	r *logReader,
+	pos, end int64,
+	visit func(pos int64, rec *message.Record) bool,
+) (int64, error) {
+	for {
+		at, err := s.walkSound(ctx, r, pos, end, visit)
+		if s.heal == nil || !IsDamage(err) || !errors.Is(err, vfs.ErrIO) {
+			return at, err
+		}
+
+		// The walk reads ahead, so it has stopped before the sector. This copy reads around it.
+		file := s.fileCopy()
+		for pos = at; pos < end; {
+			frame, bad := file.frameAt(pos, end)
+			if bad != nil {
+				break
+			}
+			goOn := true
+			s.log.eachRecord(frame.b, pos, func(_ []byte, rec *message.Record) {
+				goOn = goOn && (rec.IsFiller() || visit(rec.PhysicalOffset, rec))
+			})
+			if !goOn {
+				return pos, nil
+			}
+			pos = frame.end
+		}
+		next, _ := file.nextSound(file.afterCorrupt(pos, end), end, end)
+		if file.err != nil || next-pos > MaxReplicaRead {
+			return pos, err // more than a few sectors: the disk may come back
+		}
+		pos = next
+	}
+}

@@ -570,3 +570,20 @@ func TestRecordInsideLostBody(t *testing.T) {
 	require.Len(t, scanAll(t, s), 1)
 	require.NoError(t, s.Close())
 }
+
+// On a single node a bad sector costs a scan only the records in it.
+func TestScanPassesBadSector(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		faulty := vfstest.NewFaulty(sm.stopped.KillImage())
+		o, _ := healing(faulty)
+		s := open(t, o)
+		faulty.Add(vfstest.Rule{Op: vfs.OpRead, Match: segmentName(0), Err: vfs.ErrIO, Sector: true, Offset: pageBytes})
+		found := scanAll(t, s)
+		for _, r := range sm.records {
+			hit := r.Pos < 2*pageBytes && r.Pos+int64(r.Size) > pageBytes
+			require.Equal(t, !hit, found[r.Pos], "record at %d", r.Pos)
+		}
+		require.NoError(t, s.Close())
+	})
+}

@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"math"
 	"path"
 	"sync"
@@ -408,7 +409,7 @@ func (k *keeper) closeClean(ctx context.Context) error {
 		return err
 	}
 	abortPath := path.Join(k.s.o.Dir, abortName)
-	if err := k.s.o.FS.Remove(abortPath); err != nil {
+	if err := k.s.o.FS.Remove(abortPath); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return k.s.o.FS.SyncDir(k.s.o.Dir)

@@ -622,12 +622,13 @@ func (s *Store) StoreTime(topic string, queueID int32, offset int64) (int64, err
 
 // Scan calls f with every record from pos on that is visible at the time of the call, checksums
 // verified, until f returns false. It returns the position after the last one. rec is valid
-// during the call of f. With Options.Replicas it repairs corruption, and passes over lost records.
+// during the call of f. With Options.Replicas it repairs corruption, and passes over lost records and
+// bad sectors.
 func (s *Store) Scan(ctx context.Context, pos int64, f func(pos int64, rec *message.Record) bool) (int64, error) {
 	reader := &logReader{l: s.log, inUnit: true}
 	defer reader.close()
 	visit := func(at int64, r *message.Record) bool {
 		return ctx.Err() == nil && f(at, r)
 	}
-	return s.walkSound(ctx, reader, pos, s.log.visible.Load(), visit)
+	return s.walkReadable(ctx, reader, pos, s.log.visible.Load(), visit)
 }

@@ -151,11 +151,18 @@ func soundRecord(copies [][]byte, from, to int, pos int64) []byte {
 			continue
 		}
 		var r message.Record
-		if message.ParseRecord(b, &r) == nil && r.CheckCRC() == nil {
+		if message.ParseRecord(b, &r) == nil && r.CheckCRC() == nil && !endIsGone(&r) {
 			return b[:r.Size]
 		}
 	}
 	return nil
+}
+
+// endIsGone reports whether r has no checksum over the whole because a bad page has taken its end, and not because an
+// earlier release wrote it. Brokers end the last property.
+func endIsGone(r *message.Record) bool {
+	unended := len(r.Properties) > 0 && !bytes.HasSuffix(r.Properties, []byte{2})
+	return !r.HasChecksum() && (unended || engine.Torn(r))
 }
 
 // refill writes the frame of h. If h is marked as filled already, its type and its checksum are not known.

@@ -3,6 +3,7 @@ package raftlog
 import (
 	"bytes"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"testing"
 
@@ -156,5 +157,23 @@ func TestFillRestores(t *testing.T) {
 			copies = append(copies, b)
 		}
 		require.True(t, bytes.Equal(log, fillCopies(t, copies, frames[i], frames[i+2])), "entry %d", h.Index)
+	}
+}
+
+// Proves that a record whose checksum lies in a zeroed or foreign page is not kept as one that never had a checksum.
+func TestRecordWithoutItsEnd(t *testing.T) {
+	host := netip.MustParseAddrPort("127.0.0.1:1")
+	for _, checksum := range []bool{true, false} {
+		props := message.AppendProperty(message.Properties(nil), "note", "long enough to be overwritten")
+		rec, err := message.AppendRecord(nil, &message.Message{
+			Topic: "t", BornHost: host, StoreHost: host, Body: []byte("x"), Properties: props, CRCSlot: checksum,
+		})
+		require.NoError(t, err)
+		message.StampRecord(rec, 0, 64, 1)
+		require.Equal(t, rec, soundRecord([][]byte{rec}, 0, len(rec), 64))
+		for _, with := range []byte{0, 'x'} {
+			copy(rec[len(rec)-25:], bytes.Repeat([]byte{with}, 25))
+			require.Nil(t, soundRecord([][]byte{rec}, 0, len(rec), 64))
+		}
 	}
 }

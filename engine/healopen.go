@@ -98,7 +98,11 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 		case err == nil || r.reached > pos:
 			return true, nil
 		case !r.mayFill && (!alone || r.unreadable == nil):
-			s.report.Dropped = &Dropped{From: pos, To: max(last, promised), Reason: cause, PowerCut: powerCut}
+			reached := max(last, promised)
+			if !alone && !follows && pos < promised {
+				reached = promised // a misdirected page goes on beyond the end, and no replica has that part
+			}
+			s.report.Dropped = &Dropped{From: pos, To: reached, Reason: cause, PowerCut: powerCut}
 			return false, nil
 		case mayGiveUp && !r.sectorGone && errors.Is(err, vfs.ErrIO): // the next read may succeed
 		case !errors.Is(err, ErrRepairing):

@@ -95,7 +95,7 @@ func (x *Exploration) render(b *strings.Builder) {
 		fmt.Fprintf(b, "\n- %s\n", oneLine(story))
 	}
 	for _, cause := range x.Mended {
-		fmt.Fprintf(b, "\nThe cause, fixed since: %s\n", cause)
+		fmt.Fprintf(b, "\nThe cause (fixed): %s\n", cause)
 	}
 	b.WriteString("\n| cannot happen | triples |\n|---|---|\n")
 	for _, why := range slices.Sorted(maps.Keys(x.Barred)) {

@@ -114,7 +114,7 @@ Readers pass over a bad sector without another copy after 1 s here, instead of a
 |---|---|
 | served | everything was served, once and unchanged, and no loss was reported |
 | named | only records without a sound copy are lost, and the broker's log names them |
-| refused | a single node did not start, and printed the cure |
+| refused | a single node did not start, and printed the repair command |
 | red | anything else: a silent loss, wrong bytes, too much, a stall, or the need for an operator |
 
 The victims ` + "`pair`" + ` and ` + "`group`" + ` are all nodes at once: at different places, or with ` + "`-same`" + ` at the same place.

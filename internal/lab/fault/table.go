@@ -195,7 +195,7 @@ var Matrix = []Spec{
 		ID:       "F28",
 		Fault:    "a segment is missing or short",
 		Promises: [8]Promise{Refused, Refused, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
-		Also:     "repaired from a replica; n: the start is refused with the cure",
+		Also:     "repaired from a replica; n: the start fails and names the repair command",
 	},
 	{
 		ID:       "F29",

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 
 	"rmq/internal/vfs"
 )
@@ -22,10 +21,7 @@ var errEmptyFile = errors.New("it is empty")
 
 // readConfigFile reads a file from the disk, past the page cache.
 func readConfigFile(fsys vfs.FS, path string) configFile {
-	if f, err := fsys.OpenFile(path, os.O_RDONLY, 0); err == nil {
-		_ = errors.Join(f.DropCache(0, 0), f.Close()) // at worst the cache answers
-	}
-	text, err := vfs.ReadFile(fsys, path)
+	text, err := vfs.ReadUncached(fsys, path)
 	if err == nil && len(bytes.TrimSpace(text)) == 0 {
 		err = errEmptyFile
 	}

@@ -21,6 +21,7 @@ import (
 	"rmq/broker/tablelog"
 	"rmq/broker/timer"
 	"rmq/engine"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/remoting/protocol"
@@ -28,21 +29,10 @@ import (
 )
 
 // complaints collects the warnings and errors of a broker.
-type complaints struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (c *complaints) Write(b []byte) (int, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.text.Write(b)
-}
+type complaints struct{ labtest.Text }
 
 func (c *complaints) count(text string) int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return strings.Count(c.text.String(), text)
+	return strings.Count(c.String(), text)
 }
 
 func (c *complaints) logger() *slog.Logger {
@@ -173,7 +163,7 @@ func TestFilesGiveWayToTheLog(t *testing.T) {
 			c.spoil(t, disk)
 			b := startBroker(t, Options{FS: disk, Logger: log.logger(), Settings: settings(t, "/store")})
 			require.EqualValues(t, 2, committed(b))
-			require.Equal(t, c.files, log.count("file="+file), log.text.String())
+			require.Equal(t, c.files, log.count("file="+file), log.String())
 			require.NoError(t, b.tables.export(b.tables.table(offsetsName)))
 
 			c.spoil(t, disk)

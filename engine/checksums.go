@@ -35,14 +35,14 @@ func (l *CommitLog) checkRecord(b []byte, pos int64, rec *message.Record) error 
 		return errChecksumGone
 	}
 	if c.hasWanted.Load() && !rec.IsFiller() {
-		if v, ok := c.wanted.Load(pos); ok && !v.(verdict).passes(recordSum(b)) {
+		if v, ok := c.wanted.Load(pos); ok && !v.(verdict).passes(sumOf(b)) {
 			return errChanged
 		}
 	}
 	return nil
 }
 
-// verdict is what is known about the recordSum of a record: that it is sum, or that it is not.
+// verdict is what is known about the checksum ([sumOf]) of a record: that it is sum, or that it is not.
 type verdict struct {
 	sum uint32
 	is  bool
@@ -65,7 +65,7 @@ func (c *coverage) note(pos int64, rec *message.Record) {
 	}
 }
 
-// recordSum is the checksum that the scrubber records beside the log.
-func recordSum(b []byte) uint32 {
+// sumOf is the checksum that the engine keeps beside records, queue entries and the index.
+func sumOf(b []byte) uint32 {
 	return crc32.Checksum(b, binenc.Castagnoli)
 }

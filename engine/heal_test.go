@@ -11,7 +11,6 @@ import (
 	"path"
 	"runtime"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -20,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -52,28 +52,10 @@ func (r *heapReplica) ReadAt(_ context.Context, pos int64, n int) ([]byte, error
 	return ReadSegments(small(r.heap, "/s"), pos, n)
 }
 
-// logText collects log lines.
-type logText struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *logText) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *logText) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
 // healing returns the options of a store that heals from the replicas, and its log.
-func healing(fsys vfs.FS, replicas ...Replica) (Options, *logText) {
+func healing(fsys vfs.FS, replicas ...Replica) (Options, *labtest.Text) {
 	o := small(fsys, "/s")
-	text := &logText{}
+	text := &labtest.Text{}
 	o.Logger = slog.New(slog.NewTextHandler(text, nil))
 	o.Retention.Disabled = true
 	o.Replicas = func() []Replica { return replicas }

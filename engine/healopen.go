@@ -303,7 +303,7 @@ func (s *Store) restoreManifest(failed error) (*manifest, error) {
 // condemn makes the present bytes of the record at pos count as corrupt, although they pass its checks.
 func (s *Store) condemn(pos int64) {
 	if f, err := s.fileCopy().frameAt(pos, s.files.Next()); err == nil {
-		s.log.coverage.want(pos, verdict{sum: recordSum(f.b)})
+		s.log.coverage.want(pos, verdict{sum: sumOf(f.b)})
 	}
 }
 

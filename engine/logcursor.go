@@ -39,19 +39,15 @@ func (c *logCursor) next(end int64) (int64, *message.Record, error) {
 		case FrameRecord:
 			return pos, &c.rec, nil
 		case FrameBlank:
-			c.pos = c.segmentEnd(pos)
+			c.pos = c.s.log.segmentEnd(pos)
 		}
 	}
 	return c.pos, nil, nil
 }
 
-func (c *logCursor) segmentEnd(pos int64) int64 {
-	return pos - pos%c.s.o.SegmentBytes + c.s.o.SegmentBytes
-}
-
 // frame parses and verifies the frame at c.pos, and the unit that begins with it.
 func (c *logCursor) frame() (n int, kind FrameKind, err error) {
-	left := c.segmentEnd(c.pos) - c.pos
+	left := c.s.log.segmentEnd(c.pos) - c.pos
 	for need := int(min(left, pageBytes)); ; need = n {
 		b, err := c.bytes(need)
 		if err != nil {
@@ -150,7 +146,7 @@ const positionField = 28
 // segment. It stops at end.
 func (c *logCursor) skip(ctx context.Context, end int64) error {
 	const head = positionField + 8
-	limit := min(end, c.segmentEnd(c.pos))
+	limit := min(end, c.s.log.segmentEnd(c.pos))
 	for c.pos++; c.pos+head <= limit; {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)

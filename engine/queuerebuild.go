@@ -272,7 +272,7 @@ func (b *queueRebuild) skipMissing() {
 	}
 	b.noteHole(b.log.pos)
 	b.passed = errCorruptFrame
-	b.log.pos = b.log.segmentEnd(b.log.pos)
+	b.log.pos = b.s.log.segmentEnd(b.log.pos)
 }
 
 func (b *queueRebuild) noteHole(pos int64) {

@@ -55,10 +55,6 @@ func (t *queueTable) fileStart(offset int64) int64 {
 	return at - at%t.o.FileBytes
 }
 
-func sumOf(b []byte) uint32 {
-	return crc32.Checksum(b, binenc.Castagnoli)
-}
-
 // blockSums has the checksums of consecutive blocks of a queue. That of the last block covers its entries below base.
 // It is used under the lock of its queue.
 type blockSums struct {

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"os"
 	"path"
@@ -12,7 +11,6 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/layout"
-	"rmq/internal/binenc"
 	"rmq/message"
 )
 
@@ -47,7 +45,7 @@ func (c cellSum) entry(start int64) []byte {
 	b := be.AppendUint64(nil, uint64(start))
 	b = be.AppendUint64(b, uint64(c.plain))
 	b = be.AppendUint64(b, uint64(c.weighted))
-	return be.AppendUint32(b, crc32.Checksum(b, binenc.Castagnoli))[8:]
+	return be.AppendUint32(b, sumOf(b))[8:]
 }
 
 func (m *logSums) dir() string {
@@ -166,7 +164,7 @@ func (w *cellWalk) add(f soundFrame, pos int64) (int64, error) {
 	}
 	if pos < s.log.coverage.bare.Load() && message.ParseRecord(f.b, &w.rec) == nil {
 		if !w.rec.HasChecksum() && !w.rec.IsFiller() {
-			sum := recordSum(f.b)
+			sum := sumOf(f.b)
 			w.records[pos] = sum
 			w.sum.plain += int64(sum)
 			w.sum.weighted += int64(sum) * (pos - w.start)

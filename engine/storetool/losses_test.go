@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"os"
 	"testing"
 	"time"
 
@@ -102,7 +101,9 @@ func TestRepairLosesExactly(t *testing.T) {
 		"lost checksum":  {full, noChecksum, 7 * size, 7*size + 1, "has lost its checksum"},
 		"sum beside":     {bare, zeros(bare.at[7].Pos+48, bare.at[7].Pos+49), bare.at[7].Pos, bare.at[7].Pos + 1, "rmq/sums"},
 		"bad sector": {full, func(_ *testing.T, h *vfstest.Heap) vfs.FS {
-			return badSector{h}
+			return vfstest.NewFaulty(h, vfstest.Rule{
+				Op: vfs.OpRead, Match: logDir + format.FileName(0), Err: vfs.ErrIO, Sector: true, Offset: 4096,
+			})
 		}, 4096, 8192, "the disk cannot read it"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -184,26 +185,6 @@ func TestRecordBetweenLosses(t *testing.T) {
 	_, err := Repair(t.Context(), Options{FS: x, Dir: "store"}, RepairOptions{InPlace: true})
 	require.NoError(t, err)
 	require.Len(t, contents(t, small(x, "store")), 198)
-}
-
-// badSector cannot read the second page of the log.
-type badSector struct{ vfs.FS }
-
-func (b badSector) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
-	f, err := b.FS.OpenFile(name, flag, perm)
-	if err == nil && name == logDir+format.FileName(0) {
-		f = badSectorFile{f}
-	}
-	return f, err
-}
-
-type badSectorFile struct{ vfs.File }
-
-func (f badSectorFile) ReadAt(b []byte, off int64) (int, error) {
-	if off < 8192 && off+int64(len(b)) > 4096 {
-		return 0, &os.PathError{Op: "read", Path: f.Name(), Err: vfs.ErrIO}
-	}
-	return f.File.ReadAt(b, off)
 }
 
 // Proves that the fillers which the engine writes are notes, and that neither they nor the originals are replayed.

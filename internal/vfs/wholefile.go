@@ -31,6 +31,14 @@ func ReadFile(fsys FS, name string) ([]byte, error) {
 	return b[:n], errors.Join(err, f.Close())
 }
 
+// ReadUncached is [ReadFile] from the disk rather than from the page cache.
+func ReadUncached(fsys FS, name string) ([]byte, error) {
+	if f, err := fsys.OpenFile(name, os.O_RDONLY, 0); err == nil {
+		_ = errors.Join(f.DropCache(0, 0), f.Close()) // at worst the cache answers
+	}
+	return ReadFile(fsys, name)
+}
+
 // WriteSynced writes b to the front of a file and syncs it. It creates the file if it is missing,
 // and passes flag and perm to OpenFile.
 func WriteSynced(fsys FS, name string, flag int, perm fs.FileMode, b []byte) error {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
-	"os"
 	"path"
 	"sync"
 
@@ -119,11 +118,7 @@ func replaceFile(fsys vfs.FS, name string, b []byte) error {
 // readUncached reads a file from the disk rather than from the page cache. A file that is missing, or that gives an
 // I/O error, has no bytes.
 func readUncached(fsys vfs.FS, name string) ([]byte, error) {
-	if f, err := fsys.OpenFile(name, os.O_RDONLY, 0); err == nil {
-		_ = f.DropCache(0, 0) // advice only
-		_ = f.Close()         // nothing was written
-	}
-	b, err := vfs.ReadFile(fsys, name)
+	b, err := vfs.ReadUncached(fsys, name)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, vfs.ErrIO) {
 		return nil, nil
 	}

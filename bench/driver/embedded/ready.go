@@ -68,8 +68,8 @@ func (n *readySender) Encode(_ *bench.Op, m *message.Message) (int, error) {
 	if n.size > 0 {
 		return n.size, nil
 	}
+	m.CRCSlot = true // as a broker stores it
 	for range readyRecords {
-		m.CRCSlot = true // as a broker stores it
 		b, err := message.AppendRecord(n.batch, m)
 		if err != nil {
 			return 0, err

@@ -64,6 +64,8 @@ type Registrar struct {
 
 	mu      sync.Mutex
 	targets map[string]*nameServer // by ip:port
+	started time.Time              // when start was called
+	listed  bool                   // the names have been resolved once, so targets is complete
 	change  int64                  // number of the last change
 	told    chan struct{}          // closed and replaced when a registration has succeeded or failed
 }
@@ -101,6 +103,7 @@ func (r *Registrar) start(ctx context.Context) error {
 	// Topics may change already, and Changed reads these fields.
 	r.mu.Lock()
 	r.targets = map[string]*nameServer{}
+	r.started = time.Now()
 	r.told = make(chan struct{})
 	r.lost = make(chan struct{}, 1)
 	r.mu.Unlock()
@@ -201,6 +204,8 @@ func (r *Registrar) resolve(ctx context.Context) bool {
 			})
 		}
 	}
+	r.listed = true
+	r.announce()
 	return all
 }
 
@@ -673,10 +678,13 @@ func (r *Registrar) Changed(ctx context.Context, topics []*protocol.TopicConfig)
 		// Take told under the same lock as the state, so that any later change closes this very channel.
 		r.mu.Lock()
 		told := r.told
-		known := true
+		// Clients may send before the first registration has begun.
+		starting := time.Since(r.started) < registerWait
+		known := r.listed || !starting
 		for _, t := range r.targets {
 			// Wait for a registration under way, which may lack the topic, but not for a name server that is silent.
-			silent := !t.registered && time.Since(t.asked) > registerWait
+			connecting := starting && t.failure == nil
+			silent := !t.registered && !connecting && time.Since(t.asked) > registerWait
 			if !silent && t.told < change {
 				known = false
 			}

@@ -281,6 +281,20 @@ func TestRegisterNames(t *testing.T) {
 	require.EqualValues(t, protocol.PermRead, perm)
 }
 
+// A topic that is created before the first registration has begun is registered before its first message is answered.
+func TestTopicCreatedAtStart(t *testing.T) {
+	n := startNamesrv(t, "")
+	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
+	conf := *b.conf()
+	conf.NamesrvAddr = []string{n.addr}
+	r := &Registrar{conf: func() *Config { return &conf }, identity: b.identity, topics: b.Topics, log: b.log}
+	began := time.Now()
+	require.NoError(t, r.start(t.Context()))
+	defer func() { require.NoError(t, r.stop(context.Background())) }()
+	r.Changed(t.Context(), nil)
+	require.True(t, n.knows("TBW102") || time.Since(began) >= registerWait, "Changed has not waited")
+}
+
 // versions is a name server that is asked for the version of topics.
 type versions struct {
 	fakeNamesrv

@@ -474,6 +474,23 @@ func TestScrubAfterInterruptedCycle(t *testing.T) {
 	})
 }
 
+// The operator's consent to a loss also holds for the data that an interrupted cycle has passed.
+func TestAcceptLossAfterInterruptedCycle(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		pos := sm.records[20].Pos
+		o, text := healing(vfstest.NewFaulty(sm.stopped, vfstest.Rule{
+			Op: vfs.OpRead, Match: segmentName(pos), Err: vfs.ErrIO, Sector: true, Offset: pos % (16 << 10),
+		}))
+		s := open(t, o)
+		s.scrub.change(func(st *ScrubStatus) { st.Current = ScrubCycle{Began: time.Now(), Pos: sm.end, End: sm.end} })
+		require.NoError(t, s.Scrub(true))
+		time.Sleep(time.Second) // virtual
+		require.Contains(t, text.String(), "are lost")
+		require.NoError(t, s.Close())
+	})
+}
+
 // A verifier passes a sound stream however it is split, and names the first corrupt record of another.
 func TestVerifier(t *testing.T) {
 	seed := rand.Uint64()

@@ -214,9 +214,11 @@ func (sc *scrubber) count(repaired int, err error) {
 func (sc *scrubber) cycle(ctx context.Context) {
 	s := sc.s
 	sc.saved = time.Now()
-	sc.giveUp = sc.giveUpNext.Swap(false)
 	c := sc.change(func(st *ScrubStatus) {
+		// A cycle of the last process has passed part of the data, so it leaves the request to the next one too.
+		sc.giveUp = sc.giveUpNext.Load()
 		if st.Current.Began.IsZero() {
+			sc.giveUp = sc.giveUpNext.Swap(false)
 			st.Current = ScrubCycle{Began: s.o.Clock(), Pos: s.first(), End: s.Written()}
 		}
 	}).Current

@@ -76,6 +76,40 @@ func TestDamagedMessagesArePassedOver(t *testing.T) {
 	require.EqualValues(t, 5, b.damage.passed.Load())
 }
 
+// Proves that the gaps which lost messages leave in a rebuilt queue make no delayed or timed message come twice.
+func TestGapsInQueuesOfWaitingMessages(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	waiting := settings(t, dir, "messageDelayLevel=1h", "timerStopDequeue=true")
+	b := startBroker(t, Options{Settings: waiting})
+	p := connect(t, b)
+	for _, body := range []string{"zero", "one", "two", "three", "four"} {
+		p.send("D", 0, "delayed "+body, "DELAY", "1")
+		p.send("T", 0, "timed "+body, "TIMER_DELAY_MS", "1000")
+	}
+	p.send("U", 0, "the end")
+	p.dispatched()
+	require.NoError(t, stopBroker(b))
+	for _, body := range []string{"delayed zero", "delayed two", "timed zero", "timed two"} {
+		spoil(t, dir, body)
+	}
+	b = startBroker(t, Options{Settings: waiting})
+	require.NotZero(t, connect(t, b).scrub().Last.Lost)
+	require.NoError(t, stopBroker(b))
+	require.NoError(t, os.RemoveAll(filepath.Join(dir, "consumequeue")))
+
+	p = connect(t, startBroker(t, Options{Settings: settings(t, dir, "messageDelayLevel=1s")}))
+	// Both kinds come in order, so a duplicate would come before these.
+	p.send("D", 0, "delayed five", "DELAY", "1")
+	p.send("T", 0, "timed five", "TIMER_DELAY_MS", "1000")
+	for topic, kind := range map[string]string{"D": "delayed ", "T": "timed "} {
+		for offset := range int64(4) {
+			p.await(topic, 0, offset)
+		}
+		require.Equal(t, []string{kind + "one", kind + "three", kind + "four", kind + "five"}, p.consume(topic, 0, 0))
+	}
+}
+
 // Proves that a master gives out a damaged message from the copy of its slave, and has it again afterwards.
 func TestDamagedMessageComesFromSlave(t *testing.T) {
 	dir := t.TempDir()

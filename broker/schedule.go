@@ -371,11 +371,12 @@ func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int6
 	var r engine.ReadResult
 	defer r.Release()
 	err := s.read(&r, &engine.ReadQuery{
-		Topic:    message.TopicSchedule,
-		QueueID:  int32(level),
-		Offset:   offset,
-		MaxCount: count,
-		MaxBytes: deliverBytes,
+		Topic:       message.TopicSchedule,
+		QueueID:     int32(level),
+		Offset:      offset,
+		MaxCount:    count,
+		MaxBytes:    deliverBytes,
+		Consecutive: true,
 	})
 	if r.Count() == 0 {
 		if err == nil && r.NextOffset > offset { // the log does not hold them any more, or they are damaged

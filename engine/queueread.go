@@ -25,6 +25,9 @@ type ReadQuery struct {
 	// InMemory reads no file. A record or entry that is only in a file ends the read, with [ErrCold] if nothing was
 	// found before it. It is for goroutines that must not wait for a disk.
 	InMemory bool
+	// Consecutive ends the read at the first offset that yields no record, so record i is the one at Offset+i. It is
+	// for readers that count. If that is the first offset, NextOffset says how far the gap goes.
+	Consecutive bool
 }
 
 // Get reads up to maxCount records of maxBytes in all from a queue, beginning at offset. The first
@@ -254,6 +257,8 @@ func (s *Store) takeEntries(
 			}
 			continue
 		case !none && r.Bytes+int(e.Size) > query.MaxBytes:
+			return true, nil
+		case query.Consecutive && r.NextOffset != query.Offset+int64(len(r.pieces)):
 			return true, nil
 		}
 

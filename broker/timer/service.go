@@ -340,10 +340,11 @@ func (s *Service) takeIn() (more bool) {
 	for end := min(high, at+chunkEntries); at < end; {
 		var r engine.ReadResult
 		err := s.o.Read(&r, &engine.ReadQuery{
-			Topic:    message.TopicTimer,
-			Offset:   at,
-			MaxCount: int(min(end-at, readBatch)),
-			MaxBytes: readBytes,
+			Topic:       message.TopicTimer,
+			Offset:      at,
+			MaxCount:    int(min(end-at, readBatch)),
+			MaxBytes:    readBytes,
+			Consecutive: true,
 		})
 		if r.Count() == 0 {
 			status := r.Status
@@ -484,10 +485,11 @@ func (s *Service) readRun(run []entry, f func(m *move)) (n int, err error) {
 	defer r.Release()
 	at := run[0].offset
 	err = s.o.Read(&r, &engine.ReadQuery{
-		Topic:    message.TopicTimer,
-		Offset:   at,
-		MaxCount: len(run),
-		MaxBytes: readBytes,
+		Topic:       message.TopicTimer,
+		Offset:      at,
+		MaxCount:    len(run),
+		Consecutive: true,
+		MaxBytes:    readBytes,
 	})
 	if r.Count() == 0 {
 		if err == nil && r.NextOffset > at {

@@ -296,7 +296,9 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 		what = "no majority of the group is intact: the longest log leads, messages that no member has are lost"
 	}
 	n.o.Logger.Warn(what, "group", n.o.Group, "id", n.id.ID, "longest", longest.Name)
-	n.reportDropped(longest)
+	if longest.Name == n.o.SelfID {
+		n.reportDropped(others)
+	}
 	// Raft may be running under an incarnation that no leader has let in.
 	if err := n.stopRaft(); err != nil {
 		return false, err
@@ -331,11 +333,24 @@ func knownAsVoter(id raft.ServerID, others map[string]*peerInfo) bool {
 	return true
 }
 
-// reportDropped names the end that the start has truncated from this log, if no other log is longer.
-func (n *Node) reportDropped(longest heir) {
-	if d := n.logs.engine.Recovery().Dropped; d != nil && !d.PowerCut && longest.Name == n.o.SelfID {
+// droppedTo returns where the log ended before the start truncated a corrupt end; 0 if it has truncated none.
+func (n *Node) droppedTo() int64 {
+	if d := n.logs.engine.Recovery().Dropped; d != nil && !d.PowerCut {
+		return d.To
+	}
+	return 0
+}
+
+// reportDropped names what corruption has taken after the end of this log, which is the longest that is left. Another
+// member may have had more than this one.
+func (n *Node) reportDropped(others map[string]*peerInfo) {
+	to := n.droppedTo()
+	for _, o := range others {
+		to = max(to, o.DroppedTo)
+	}
+	if from := n.Written(); from < to {
 		n.o.Logger.Error("no member has the damaged end of the log: the messages in this range are lost",
-			"from", d.From, "to", d.To)
+			"from", from, "to", to)
 	}
 }
 

@@ -33,8 +33,9 @@ type peerInfo struct {
 	LastIndex   uint64
 	LastTerm    uint64
 	Leader      string
-	Candidate   bool // it is requesting votes
-	Corrupt     bool // its log has corruption that waits for a repair
+	Candidate   bool  // it is requesting votes
+	Corrupt     bool  // its log has corruption that waits for a repair
+	DroppedTo   int64 `json:",omitempty"` // where its log ended before the start truncated a corrupt end
 	Servers     []member
 	ConfigIndex uint64
 	Peers       map[string]string // as configured
@@ -90,6 +91,7 @@ func (n *Node) look() (peerInfo, error) {
 	s.Term = n.votes.term()
 	_, s.Corrupt = n.Unrepaired()
 	s.Fresh = s.LastIndex <= 1 && s.Term <= 1
+	s.DroppedTo = n.droppedTo()
 
 	if in := n.instance.Load(); in != nil {
 		_, id := in.raft.LeaderWithID()

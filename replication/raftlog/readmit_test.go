@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/replication"
 )
 
 // Proves that the group resumes by itself if its leader loses power while a member is on its way to a vote: before that
@@ -56,6 +57,7 @@ func TestPowerCutDuringReadmission(t *testing.T) {
 		}, patience, time.Millisecond)
 		c.isolate(third, true)
 		if err := lead.PromotePeer(t.Context(), "n2"); err != nil {
+			require.NotEqual(t, replication.Leader, lead.Status().Role, "the promotion fails: %v", err)
 			t.Skipf("on a busy machine the lease ends before the promotion: %v", err)
 		}
 		require.Eventually(t, n.mayVote, patience, time.Millisecond)

@@ -7,9 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"log/slog"
 	"os"
 	"path"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +22,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/message"
@@ -303,6 +307,40 @@ func TestAllLoseTails(t *testing.T) {
 	c.send("t", 0, "after")
 	c.same()
 	c.everything(c.leader(), append(sent[:57], "after"))
+}
+
+// Proves that the loss is named up to the end of the longest log before the corruption, also if a member that had less
+// has most left.
+func TestLaggingMemberNamesLoss(t *testing.T) {
+	t.Parallel()
+	c, _, at := filledCluster(t, engine.SyncFlush)
+	lagging := c.followers()[0].o.SelfID
+	c.stop(lagging)
+	c.send("t", 0, "acked by two")
+	end := c.leader().Written()
+	for _, id := range c.ids {
+		lost := at[58].Pos - HeaderBytes
+		if id != lagging {
+			c.stop(id)
+			lost = at[57].Pos - HeaderBytes
+		}
+		c.zero(id, lost, lost-lost%mendSegment+mendSegment)
+	}
+
+	var said labtest.Text
+	adapt := c.adapt
+	c.adapt = func(id string, o *Options) {
+		adapt(id, o)
+		o.Logger = slog.New(slog.NewTextHandler(&said, nil))
+	}
+	c.startTogether()
+	c.send("t", 0, "after")
+	named := regexp.MustCompile(`in this range are lost" from=(\d+) to=(\d+)`).FindStringSubmatch(said.String())
+	require.NotNil(t, named, said.String())
+	require.Equal(t, fmt.Sprint(at[58].Pos-HeaderBytes), named[1])
+	to, err := strconv.ParseInt(named[2], 10, 64)
+	require.NoError(t, err)
+	require.GreaterOrEqual(t, to, end)
 }
 
 // Proves that a start takes frames from a member whose log ends inside the corruption, and so has no frame after it.

@@ -77,7 +77,11 @@ func TestCorruption(t *testing.T) {
 		var cells chan cell
 		for i := range s.lanes(top) {
 			all.Go(func() {
-				// Lanes differ in the flush mode.
+				// Lanes differ in the flush mode, and those of a pair in the replication mode too.
+				top := top
+				if top.repl == "sync" && i%3 == 2 {
+					top.repl = "async"
+				}
 				l, err := newLane(t, top, []string{"sync", "async"}[i%2])
 				if err != nil {
 					t.Errorf("the stores of %s cannot be written: %v", top.repl, err)
@@ -169,7 +173,7 @@ func (s *sweep) run(l *lane, c cell) {
 	if err != nil {
 		r.Outcome = fault.Red
 		r.Why = strings.ReplaceAll(err.Error(), l.dir, "")
-		story := fmt.Sprintf("%v, %s flush: %s\n%s", c, l.Spec.Flush, r.Why, x.story())
+		story := fmt.Sprintf("%v, %s flush, %s replication: %s\n%s", c, l.Spec.Flush, l.Spec.Repl, r.Why, x.story())
 		name := filepath.Join(s.work, strings.ReplaceAll(c.String(), "/", "_"))
 		err := errors.Join(os.CopyFS(name, os.DirFS(l.dir)), os.WriteFile(name+".log", []byte(story), 0o644))
 		if err != nil || s.short {

@@ -216,9 +216,13 @@ func (h *healer) attempt(ctx context.Context, j *repairJob) {
 	was := *j
 	h.mu.Unlock()
 
-	err := h.heal(ctx, was.from, was.to, was.giveUp)
+	// A bad sector that no replica can fill keeps the sound copies of its neighbours, and of the rest of its segment,
+	// from being written. So a node with replicas gives it up, and until then its readers wait.
+	replicated := len(h.s.o.Replicas()) > 0
+	sectorGone := replicated && time.Since(was.since) >= sectorPatience
+	err := h.heal(ctx, &was, sectorGone)
 	path := h.s.segmentPath(was.from)
-	unreadable := errors.Is(err, vfs.ErrIO) && !errors.Is(err, ErrRepairing)
+	unreadable := errors.Is(err, vfs.ErrIO) && !errors.Is(err, ErrRepairing) && (!replicated || sectorGone)
 	switch {
 	case err == nil || errors.Is(err, ErrOffsetTooSmall):
 		err = nil
@@ -246,10 +250,11 @@ func (h *healer) attempt(ctx context.Context, j *repairJob) {
 	}
 }
 
-// heal repairs every hole that overlaps [from, to), and those before it in its segment. Only a walk from the start of
-// the segment finds the true frames: a body may contain anything.
-func (h *healer) heal(ctx context.Context, from, to int64, giveUp bool) error {
+// heal repairs every hole that overlaps j, and those before it in its segment. Only a walk from the start of the
+// segment finds the true frames: a body may contain anything.
+func (h *healer) heal(ctx context.Context, j *repairJob, sectorGone bool) error {
 	s, l := h.s, h.s.log
+	from, to, giveUp := j.from, j.to, j.giveUp
 	cuts := l.cuts.Load()
 	limit := l.written.Load()
 	pos := max(from-from%s.o.SegmentBytes, s.first())
@@ -287,6 +292,8 @@ func (h *healer) heal(ctx context.Context, from, to int64, giveUp bool) error {
 			mayFill: next < limit || giveUp || !l.endsRaw(),
 			giveUp:  giveUp,
 			file:    file,
+
+			sectorGone: sectorGone && next-pos <= MaxReplicaRead,
 		}
 		if err := r.run(ctx); err != nil {
 			return err

@@ -386,6 +386,29 @@ func TestUnreadablePage(t *testing.T) {
 	})
 }
 
+// A record of a bad sector that no replica has does not cost its neighbours, of which a replica has a copy.
+func TestBadSectorWithOneLostRecord(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		lost, neighbour := sm.records[0].Pos, sm.records[1].Pos
+		require.Less(t, neighbour, int64(pageBytes))
+		faulty := vfstest.NewFaulty(sm.stopped.KillImage())
+		flipBit(t, sm.stopped, lost+50)
+		o, text := healing(faulty, &heapReplica{heap: sm.stopped})
+		s := open(t, o)
+		faulty.Add(vfstest.Rule{Op: vfs.OpRead, Match: segmentName(0), Err: vfs.ErrIO, Sector: true})
+
+		require.ErrorIs(t, s.Repair(t.Context(), neighbour, 1), ErrRepairing)
+		time.Sleep(sectorPatience + time.Second) // virtual
+		require.NoError(t, s.Repair(t.Context(), neighbour, 1))
+		found := scanAll(t, s)
+		require.Len(t, found, len(sm.records)-1)
+		require.False(t, found[lost])
+		require.Contains(t, text.String(), "are lost")
+		require.NoError(t, s.Close())
+	})
+}
+
 // A start repairs a bad sector from a replica, wherever it is. Without one it is refused with the cure, unless the
 // sector has no records.
 func TestBadSectorAtStart(t *testing.T) {

@@ -15,7 +15,8 @@ import (
 	"rmq/message"
 )
 
-// sectorPatience is how long a start reads a bad sector again before it gives up the only copy of its records.
+// sectorPatience is how long a node with replicas reads a bad sector again before it gives up the only copy of its
+// records.
 const sectorPatience = 10 * time.Second
 
 // promised returns the position up to which the last process may have acknowledged the log, as far as that is known.

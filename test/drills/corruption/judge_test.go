@@ -355,8 +355,8 @@ func (x *run) scrub() {
 			if s.Last.Began < asked {
 				return errors.New("its cycle does not end")
 			}
-			// The only copy of a bad sector is not given up without an operator.
-			if s.Last.Unrepaired > 0 && !(x.unreadable && x.allHit) {
+			// A single node does not give up a bad sector without an operator.
+			if s.Last.Unrepaired > 0 && !(x.unreadable && len(x.Nodes) == 1) {
 				asked = 0
 				return fmt.Errorf("corruption remains: %s", s.Last.Error)
 			}

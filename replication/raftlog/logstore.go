@@ -164,6 +164,15 @@ func (s *LogStore) entry(index uint64) (entry, error) {
 // For the last entry before the log it still returns index and term. A leader that has just sent a snapshot up to
 // there needs them, and would otherwise send the snapshot again and again.
 func (s *LogStore) GetLog(index uint64, l *raft.Log) error {
+	err := s.getLog(index, l)
+	if errors.Is(err, raft.ErrLogNotFound) {
+		// The read may have found fillers in place of the entry, and corrected the index.
+		err = s.getLog(index, l)
+	}
+	return err
+}
+
+func (s *LogStore) getLog(index uint64, l *raft.Log) error {
 	e, err := s.entry(index)
 	if errors.Is(err, raft.ErrLogNotFound) {
 		if start := s.Start(); index > 0 && index == start.Index {

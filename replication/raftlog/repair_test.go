@@ -387,6 +387,34 @@ func TestLostEverywhere(t *testing.T) {
 	require.Equal(t, c.high(c.leader(), "t", 0), c.high(n, "t", 0))
 }
 
+// Proves that members start if a document is lost on all of them together with a change of the term. The fillers then
+// have another term than the index of the segment remembers.
+func TestLostChangeOfTerm(t *testing.T) {
+	t.Parallel()
+	c, sent, _ := filledCluster(t, engine.SyncFlush)
+	from := c.send("t", 0, "lost").Pos - HeaderBytes
+	require.NoError(t, c.leader().SaveMeta(t.Context(), "topics", []byte("{}")))
+	old := c.leader().o.SelfID
+	c.stop(old)
+	c.start(old)
+	to := c.send("t", 0, "lost too").Pos
+	for i := range 30 { // so that the index of the segment is read from its file
+		sent = append(sent, fmt.Sprint("later ", i, strings.Repeat("x", 3000)))
+		c.send("t", 0, sent[len(sent)-1])
+	}
+	c.caughtUp()
+	for _, id := range c.ids {
+		c.stop(id)
+	}
+	for _, id := range c.ids {
+		c.zero(id, from, to+10)
+	}
+
+	c.startTogether()
+	c.send("t", 0, "after")
+	require.Equal(t, append(sent, "after"), c.readable(c.leader()))
+}
+
 // readable returns the bodies in the queue of n, and passes over messages that are lost.
 func (c *cluster) readable(n *Node) (bodies []string) {
 	c.tb.Helper()

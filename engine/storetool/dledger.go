@@ -90,9 +90,15 @@ func (s *Store) findLog() error {
 	}
 
 	for _, dir := range s.logDirs {
-		if !s.isDir(dir) {
-			return fmt.Errorf("%s has no directory %s: %w", s.o.Dir, path.Base(dir), ErrNoStore)
+		if s.isDir(dir) {
+			continue
 		}
+		for _, e := range entries {
+			if member := path.Join(s.o.Dir, e.Name()); s.isDir(path.Join(member, "rmq", "raft")) {
+				return fmt.Errorf("%s: %w, such as %s", s.o.Dir, ErrNoStore, member)
+			}
+		}
+		return fmt.Errorf("%s has no directory %s: %w", s.o.Dir, path.Base(dir), ErrNoStore)
 	}
 	return nil
 }

@@ -159,6 +159,11 @@ func Repair(ctx context.Context, o Options, ro RepairOptions) (*RepairReport, er
 	if err := s.tooNew(); err != nil {
 		return nil, err
 	}
+	if o.SegmentBytes != 0 {
+		if err := s.checkSegmentBytes(); err != nil {
+			return nil, err
+		}
+	}
 	if s.dledger {
 		return nil, inputError(o.Dir + " is a store of Apache's DLedger, which is not repaired here: use that of another member")
 	}

@@ -443,6 +443,26 @@ func TestRepairRefuses(t *testing.T) {
 	require.Empty(t, lines(verify(t, o)), "the store is as it was")
 }
 
+// A segment size that the store contradicts is rejected before anything is written, also in a store without our stamps.
+func TestRepairRejectsWrongSegmentSize(t *testing.T) {
+	h, eo := made(t, 1000)
+	for _, stamped := range []bool{true, false} {
+		if !stamped {
+			require.NoError(t, h.RemoveAll("store/rmq"))
+		}
+		o := Options{FS: h, Dir: "store"}
+		before := lines(verify(t, o))
+		for _, size := range []int64{eo.SegmentBytes / 2, eo.SegmentBytes * 2} {
+			wrong := o
+			wrong.SegmentBytes = size
+			_, err := Repair(t.Context(), wrong, RepairOptions{InPlace: true})
+			require.ErrorIs(t, err, ErrInput)
+			require.ErrorContains(t, err, fmt.Sprintf("has segments of %d bytes", eo.SegmentBytes))
+			require.Equal(t, before, lines(verify(t, o)))
+		}
+	}
+}
+
 // A write that fails at any point of a copy is an error, leaves no copy and does not touch the source.
 func TestRepairFaults(t *testing.T) {
 	h, _ := made(t, 60)

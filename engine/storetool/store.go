@@ -81,6 +81,8 @@ type Store struct {
 	queues   []*queueFiles // sorted by topic and id
 	indexes  []file        // sorted by name
 
+	writtenSegmentBytes int64 // see segmentBytesOf
+
 	manifest    *Manifest
 	manifestErr error
 	state       *State
@@ -264,19 +266,13 @@ func (s *Store) loadSegments() error {
 		return cmp.Compare(a.start, b.start)
 	})
 
-	// The size of a segment comes from the caller, else from the manifest, else from the files.
-	if s.o.SegmentBytes == 0 && s.manifest != nil {
-		s.o.SegmentBytes = s.manifest.SegmentBytes
-	}
-	if s.o.SegmentBytes == 0 && s.state != nil {
-		s.o.SegmentBytes = s.state.SegmentBytes
-	}
+	s.writtenSegmentBytes = s.segmentBytesOf(files)
 	if s.o.SegmentBytes == 0 {
 		counts := map[int64]int{}
 		for _, f := range files {
 			counts[f.size]++
 		}
-		s.o.SegmentBytes = cmp.Or(commonSize(counts), defaultSegmentBytes)
+		s.o.SegmentBytes = cmp.Or(s.stampedSegmentBytes(), commonSize(counts), defaultSegmentBytes)
 	}
 
 	size := s.o.SegmentBytes
@@ -303,6 +299,43 @@ func (s *Store) loadSegments() error {
 		s.segments = append(s.segments, segment{f, min(f.size, size)})
 	}
 	return nil
+}
+
+// stampedSegmentBytes returns the size of a segment that the manifest or the state records, or 0.
+func (s *Store) stampedSegmentBytes() int64 {
+	switch {
+	case s.manifest != nil:
+		return s.manifest.SegmentBytes
+	case s.state != nil:
+		return s.state.SegmentBytes
+	}
+	return 0
+}
+
+// segmentBytesOf returns the size of a segment as far as the store proves it, or 0. Without a stamp the proof is a file
+// that ends where the next one begins. A single file may have been truncated.
+func (s *Store) segmentBytesOf(files []file) int64 {
+	counts := map[int64]int{}
+	for i := 1; i < len(files); i++ {
+		if f := files[i-1]; f.start+f.size == files[i].start {
+			counts[f.size]++
+		}
+	}
+	return cmp.Or(s.stampedSegmentBytes(), commonSize(counts))
+}
+
+// checkSegmentBytes rejects a size from the caller that the store contradicts. A repair would write each segment over its
+// neighbours, or cut it short.
+func (s *Store) checkSegmentBytes() error {
+	written := s.writtenSegmentBytes
+	if written == 0 && len(s.segments) == 1 && s.segments[0].size > s.o.SegmentBytes {
+		written = s.segments[0].size
+	}
+	if written == 0 || written == s.o.SegmentBytes {
+		return nil
+	}
+	return inputError(fmt.Sprintf("%s has segments of %d bytes, not of %d: leave --mapped-file-size-commit-log out",
+		s.o.Dir, written, s.o.SegmentBytes))
 }
 
 // dropUndone leaves out the files before a gap if all their messages have expired. A power cut has undone their

@@ -53,11 +53,11 @@ func (f *configFile) refusal(orEdit string) error {
 }
 
 // setAside keeps a file that cannot be used as NAME.broken, and logs that. source names what replaces it, and orEdit how
-// an operator's edit takes effect.
-func (f *configFile) setAside(fsys vfs.FS, log *slog.Logger, source, orEdit string) {
+// an operator's edit takes effect. It reports whether the file was at fault.
+func (f *configFile) setAside(fsys vfs.FS, log *slog.Logger, source, orEdit string) bool {
 	// A crash between the two renames of a save leaves the new file under its temporary name. That is no fault.
 	if _, err := fsys.Stat(f.path + ".tmp"); err == nil && f.missing() {
-		return
+		return false
 	}
 	args := []any{"file", f.path, "cause", f.err, "from", source}
 	if !f.missing() {
@@ -68,4 +68,5 @@ func (f *configFile) setAside(fsys vfs.FS, log *slog.Logger, source, orEdit stri
 		args = append(args, "keptAs", kept, "fix", "check the disk, or, "+orEdit)
 	}
 	log.Warn("a file of metadata is corrupt, edited or missing, and is written again", args...)
+	return true
 }

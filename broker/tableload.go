@@ -10,6 +10,7 @@ import (
 
 	"rmq/broker/tablelog"
 	"rmq/engine"
+	"rmq/internal/vfs"
 	"rmq/replication"
 )
 
@@ -103,7 +104,7 @@ func (l *tableLog) Load(name string, parse func(b []byte) error) error {
 	}
 
 	got, err := l.join(t, saved)
-	for errors.Is(err, engine.ErrRepairing) || errors.Is(err, tablelog.ErrMoved) {
+	for began := time.Now(); l.mayPass(err, time.Since(began)); {
 		if l.trouble.Due("load " + name) {
 			l.b.log.Warn("the start waits until a record of metadata can be read", "table", name, "err", err)
 		}
@@ -116,6 +117,9 @@ func (l *tableLog) Load(name string, parse func(b []byte) error) error {
 	}
 	if err == nil {
 		err = l.repairSaved(t, saved, got)
+	}
+	if engine.IsDamage(err) {
+		return fmt.Errorf("load %s: %w; %s", name, err, l.b.conf().otherCopy())
 	}
 	if err != nil {
 		return fmt.Errorf("load %s: %w", name, err)
@@ -131,6 +135,16 @@ func (l *tableLog) Load(name string, parse func(b []byte) error) error {
 		err = cmp.Or(err, apply(text, true))
 	}
 	return cmp.Or(err, l.applyTexts(t, got.fromLog, got.lost, apply))
+}
+
+// mayPass reports whether a read that has failed for so long may still succeed. A bad sector is skipped after
+// diskPatience; a table with more than a few of them is on a disk that has failed as a whole.
+func (l *tableLog) mayPass(err error, waited time.Duration) bool {
+	const badSectors = 3
+	if errors.Is(err, engine.ErrRepairing) || errors.Is(err, tablelog.ErrMoved) {
+		return true
+	}
+	return errors.Is(err, vfs.ErrIO) && waited < badSectors*cmp.Or(l.b.o.DiskPatience, diskPatience)
 }
 
 // tableRetry is the time between two attempts to read a table.
@@ -254,12 +268,23 @@ func (l *tableLog) repairSaved(t *keptTable, s *savedTable, got *loadedTable) er
 	}
 
 	if s.file.corrupt() || s.file.missing() && !s.backup.missing() {
-		s.file.setAside(l.disk.fs, l.b.log, source, editTable)
+		advice := editTable
+		if s.file.corrupt() && !errors.Is(s.file.err, errChecksum) {
+			advice = "if an edit has left it malformed, correct the copy and put it back while the broker is stopped"
+		}
+		if s.file.setAside(l.disk.fs, l.b.log, source, advice) {
+			l.b.damage.filesRepaired.Add(1)
+		}
 	} else if s.file.missing() && len(got.fromLog) > 0 && !t.logAlone() {
 		l.b.log.Info("a file of metadata is missing, and is written from the log", "file", s.file.path)
 	}
 	if s.backup.corrupt() {
 		s.backup.setAside(l.disk.fs, l.b.log, source, editTable)
+		l.b.damage.filesRepaired.Add(1)
+	}
+	if _, high, _ := l.b.store.QueueRange(tablelog.Topic, t.Queue()); high > 0 && s.texts != nil && s.from == nil {
+		l.b.log.Warn("a file of metadata was edited, or written by another broker: "+
+			"it replaces the table in the log if this node leads", "file", l.disk.path(t.name))
 	}
 
 	// Another broker's file must not remain as the .bak: it would replace the log if this broker's file were lost.

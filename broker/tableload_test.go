@@ -164,6 +164,7 @@ func TestFilesGiveWayToTheLog(t *testing.T) {
 			b := startBroker(t, Options{FS: disk, Logger: log.logger(), Settings: settings(t, "/store")})
 			require.EqualValues(t, 2, committed(b))
 			require.Equal(t, c.files, log.count("file="+file), log.String())
+			require.EqualValues(t, c.files, b.damage.filesRepaired.Load())
 			require.NoError(t, b.tables.export(b.tables.table(offsetsName)))
 
 			c.spoil(t, disk)
@@ -254,6 +255,7 @@ type lossyLog struct {
 	offset    int64
 	repairing atomic.Int64 // so many reads return ErrRepairing
 	lost      bool         // later ones find the record lost
+	badSector bool         // later ones get an I/O error
 }
 
 func (l *lossyLog) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
@@ -266,6 +268,8 @@ func (l *lossyLog) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
 		part.MaxCount = min(q.MaxCount, int(l.offset-q.Offset))
 	case l.repairing.Add(-1) >= 0:
 		return engine.ErrRepairing
+	case l.badSector:
+		return vfs.ErrIO
 	case l.lost:
 		return &engine.UnreadableError{Topic: q.Topic, Queue: q.QueueID, Offset: q.Offset, Next: q.Offset + 1, Err: errChecksum}
 	}
@@ -282,6 +286,25 @@ func (l *lossyLog) options(t *testing.T, disk vfs.FS) Options {
 		return l, nil
 	}
 	return Options{FS: disk, Open: open, Settings: settings(t, "/store")}
+}
+
+// Proves that a start passes over a record of metadata in a bad sector, as other readers do.
+func TestTableRecordInBadSector(t *testing.T) {
+	disk := vfstest.NewHeap()
+	b, p := lazyBroker(t, disk)
+	p.send("T", 0, "x")
+	p.dispatched()
+	require.Len(t, p.pop(popRequest("G", "T", time.Hour, 0)), 1)
+	require.NoError(t, stopBroker(b))
+	pops := b.tables.table(popName)
+	m, _ := pops.Mark()
+
+	var said complaints
+	o := (&lossyLog{queue: pops.Queue(), offset: m.Next - 1, badSector: true}).options(t, disk)
+	o.DiskPatience = time.Second
+	o.Logger = said.logger()
+	startBroker(t, o)
+	require.Equal(t, 1, said.count("records of metadata are lost on all replicas, and the leader"))
 }
 
 // Proves that a start waits for a record that is being repaired, and can be interrupted; that no message is skipped if a

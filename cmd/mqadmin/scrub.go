@@ -49,7 +49,7 @@ const scrubPoll = 100 * time.Millisecond
 func scrub(f *flags) action {
 	to := f.needTarget("ask")
 	start := f.flag("start", "", "start a cycle now")
-	wait := f.flag("wait", "", "start a cycle and wait for its end; fails if corruption remains or messages are lost")
+	wait := f.flag("wait", "", "start a cycle and wait for its end; fails if it leaves corruption or finds a new loss")
 	acceptLoss := f.flag("accept-loss", "",
 		"start a cycle that gives up corrupt messages which wait for an unreachable replica, or which the disk cannot read")
 	return func(ctx context.Context, t *tool) (any, error) {

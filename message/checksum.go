@@ -12,9 +12,15 @@ const emptySlot = PropCRC + "\x01" + "0000000000" + "\x02"
 
 // renewCRC writes the checksum over the whole of rec, if it has a slot for one.
 func renewCRC(rec []byte) {
-	if slot := crcSlot(rec); slot != nil {
-		putCRC(slot, recordCRC(rec))
+	slot := crcSlot(rec)
+	if slot == nil {
+		return
 	}
+	crc, ok := combinedCRC(rec, slot)
+	if !ok {
+		crc = recordCRC(rec)
+	}
+	putCRC(slot, crc)
 }
 
 // recordCRC returns the checksum over a whole record, except for the property at its end that stores the checksum.

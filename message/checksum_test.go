@@ -2,6 +2,9 @@ package message
 
 import (
 	"bytes"
+	"encoding/binary"
+	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"testing"
 
@@ -59,6 +62,38 @@ func TestFillers(t *testing.T) {
 			require.False(t, r.SysFlag.ConsumesOffset())
 			require.EqualValues(t, 4096+at, r.PhysicalOffset)
 			at += int(r.Size)
+		}
+	}
+}
+
+// Proves that the combined checksum is that over the whole record, for any length, and after the body was replaced.
+func TestCombinedChecksum(t *testing.T) {
+	const seed = 1
+	random := rand.NewChaCha8([32]byte{seed})
+	lengths := []int{longBody - 1, longBody, 1 << 16, 1<<24 + 1<<16 + 257}
+	for n := longBody; n < 5000; n += 7 {
+		lengths = append(lengths, n)
+	}
+	host := netip.MustParseAddrPort("[::1]:1")
+	for i, n := range lengths {
+		m := Message{Topic: "T", BornHost: host, StoreHost: host, Body: make([]byte, n), CRCSlot: true}
+		_, _ = random.Read(m.Body) // never fails
+		rec, err := AppendRecord(nil, &m)
+		require.NoError(t, err)
+		_, combined := combinedCRC(rec, crcSlot(rec))
+		require.Equal(t, n >= longBody, combined)
+
+		var r Record
+		require.NoError(t, ParseRecord(rec, &r))
+		if i%2 == 1 {
+			r.Body[0]++
+			binary.BigEndian.PutUint32(rec[offCRC:], BodyCRC(r.Body))
+		}
+		for pos := range int64(2) { // a replica stamps a record again
+			StampRecord(rec, 7, pos, 9)
+			require.NoError(t, ParseRecord(rec, &r))
+			require.True(t, r.HasChecksum())
+			require.NoError(t, r.CheckCRC(), "%d bytes", n)
 		}
 	}
 }

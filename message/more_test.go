@@ -286,8 +286,11 @@ func BenchmarkAppendRecord(b *testing.B) {
 func BenchmarkStampRecord(b *testing.B) {
 	for name, slot := range map[string]bool{"plain": false, "crc": true} {
 		b.Run(name, func(b *testing.B) {
-			_, rec := benchRecord(b, 1024, slot)
+			m, rec := benchRecord(b, 1024, slot)
+			rec, _ = AppendRecord(rec[:0], &m)
+			unstamped := bytes.Clone(rec[len(rec)-crcSlotBytes:])
 			for b.Loop() {
+				copy(rec[len(rec)-crcSlotBytes:], unstamped)
 				StampRecord(rec, 1, 2, 3)
 			}
 		})

@@ -169,7 +169,8 @@ func appendRecord(
 	dst = slices.Grow(dst, total)
 	dst = be.AppendUint32(dst, uint32(total))
 	dst = be.AppendUint32(dst, uint32(magic))
-	dst = be.AppendUint32(dst, BodyCRC(body))
+	bodyCRC := crc32.ChecksumIEEE(body)
+	dst = be.AppendUint32(dst, bodyCRC&math.MaxInt32)
 	dst = be.AppendUint32(dst, uint32(m.QueueID))
 	dst = be.AppendUint32(dst, uint32(userFlag))
 	dst = be.AppendUint64(dst, 0) // queue offset; the store fills in the three zeros
@@ -203,6 +204,9 @@ func appendRecord(
 		}
 		// Only reserve room for the checksum: it covers fields that the store has yet to fill in.
 		dst = append(dst, emptySlot...)
+		if len(body) >= longBody {
+			putHint(dst[len(dst)-crcSlotBytes+len(PropCRC)+1:], bodyCRC)
+		}
 	}
 	return dst, nil
 }
@@ -214,7 +218,8 @@ func (p Properties) open() bool {
 
 // without returns a copy of p without one property, or p itself if the property is absent.
 func (p Properties) without(name string) Properties {
-	if !bytes.Contains(p, []byte(name)) || p.Get(name) == nil {
+	// The name of the checksum ends in a byte that few messages have, and a search for one byte is the quickest.
+	if bytes.IndexByte(p, name[len(name)-1]) < 0 || p.Get(name) == nil {
 		return p
 	}
 	var out Properties

@@ -497,6 +497,33 @@ func TestScrubAfterInterruptedCycle(t *testing.T) {
 	})
 }
 
+// A regular cycle reads slowly while messages arrive, unless an operator waits.
+func TestScrubberYieldsToAppends(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		o, _ := healing(sm.stopped)
+		s := open(t, o)
+		rate := func() int64 {
+			synctest.Wait() // the scrubber sleeps
+			require.NoError(t, s.scrub.pace(t.Context(), 0))
+			return s.ScrubStatus().BytesPerSecond
+		}
+		require.EqualValues(t, scrubRate, rate())
+		grow := func() {
+			_, err := s.Append(t.Context(), logBytes(t, sm.stopped, 0, int64(sm.records[0].Size)))
+			require.NoError(t, err)
+		}
+		grow()
+		require.EqualValues(t, scrubBusyRate, rate())
+		time.Sleep(scrubCalm) // virtual
+		require.EqualValues(t, scrubRate, rate())
+		scrubbed(t, s)
+		grow()
+		require.EqualValues(t, scrubRate, rate())
+		require.NoError(t, s.Close())
+	})
+}
+
 // The operator's consent to a loss also holds for the data that an interrupted cycle has passed.
 func TestAcceptLossAfterInterruptedCycle(t *testing.T) {
 	bubble(t, func(t *testing.T) {

@@ -23,7 +23,8 @@ import (
 type ScrubOptions struct {
 	// Enabled runs a cycle after each start and then regularly. Without it only [Store.Scrub] starts one.
 	Enabled bool
-	// BytesPerSecond limits its reads. 0: 8 MiB, or more if a cycle would take over a third of the retention time.
+	// BytesPerSecond limits its reads. 0: 8 MiB, but 1 MiB for a regular cycle while messages arrive; more if a cycle
+	// would take over a third of the retention time.
 	BytesPerSecond int64
 	// Others verifies the files of the store's owner, once in each cycle, and returns how many it has repaired.
 	Others func(ctx context.Context) (int, error)
@@ -54,6 +55,8 @@ type ScrubStatus struct {
 
 const (
 	scrubRate      = 8 << 20
+	scrubBusyRate  = 1 << 20         // of a regular cycle beside appends, whose syncs share the disk with it
+	scrubCalm      = time.Second     // without an append, after which the log counts as idle
 	scrubStep      = 256 << 10       // bytes of one read; a sync may have to wait for it
 	scrubDelay     = 3 * time.Second // after a start, which has other things to read
 	scrubSaveEvery = 30 * time.Second
@@ -67,6 +70,11 @@ type scrubber struct {
 	asked chan struct{}
 	debt  time.Duration // of reads that were too small to pause for
 	saved time.Time
+
+	urgent bool        // an operator has asked for this cycle
+	seen   int64       // the end of the log at the last read
+	grew   time.Time   // when that has changed last
+	yields atomic.Bool // it reads at scrubBusyRate
 
 	giveUpNext atomic.Bool // the next cycle accepts losses
 	giveUp     bool        // this one does
@@ -138,11 +146,16 @@ func (sc *scrubber) rate() int64 {
 	if n := s.Options().Scrub.BytesPerSecond; n > 0 {
 		return n
 	}
-	return max(scrubRate, int64(float64(s.Flushed()-s.Min())/sc.longest().Seconds()))
+	least := int64(scrubRate)
+	if sc.yields.Load() {
+		least = scrubBusyRate
+	}
+	return max(least, int64(float64(s.Flushed()-s.Min())/sc.longest().Seconds()))
 }
 
 // run runs cycles until ctx ends.
 func (sc *scrubber) run(ctx context.Context) error {
+	sc.seen = sc.s.Written()
 	for pause := scrubDelay; ; {
 		t := time.NewTimer(pause)
 		select {
@@ -151,11 +164,13 @@ func (sc *scrubber) run(ctx context.Context) error {
 			return nil
 		case <-sc.asked:
 			t.Stop()
+			sc.urgent = true
 			// The cycle of the last process has passed part of the data already, so another follows it.
 			if !sc.s.ScrubStatus().Current.Began.IsZero() {
 				run.Wake(sc.asked)
 			}
 		case <-t.C:
+			sc.urgent = false
 			if pause = scrubMinPause; !sc.s.Options().Scrub.Enabled {
 				continue
 			}
@@ -190,6 +205,11 @@ func (sc *scrubber) pace(ctx context.Context, n int) error {
 	if time.Since(sc.saved) >= scrubSaveEvery {
 		sc.save()
 	}
+	if end := sc.s.Written(); end != sc.seen {
+		sc.seen, sc.grew = end, time.Now()
+	}
+	waitedFor := sc.urgent || len(sc.asked) > 0
+	sc.yields.Store(!waitedFor && time.Since(sc.grew) < scrubCalm)
 	sc.debt += time.Duration(float64(n) / float64(sc.rate()) * float64(time.Second))
 	if sc.debt >= 10*time.Millisecond {
 		run.Sleep(ctx, sc.debt, nil)

@@ -78,7 +78,7 @@ linters:
             - {pkg: "rmq/namesrv", desc: "imports go down"}
             - {pkg: "github.com/spf13", desc: "flags belong to cmd"}
         broker:
-          files: ["**/broker/*.go", "!$test"]
+          files: ["**/broker/*.go", "**/broker/internal/**", "!$test"]
           deny:
             - {pkg: "rmq/namesrv", desc: "imports never go sideways"}
             - {pkg: "rmq/client", desc: "imports never go sideways"}

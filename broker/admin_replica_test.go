@@ -12,6 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/brokertest"
+	"rmq/broker/internal/rpc"
 	"rmq/broker/tablelog"
 	"rmq/engine"
 	"rmq/remoting/protocol"
@@ -23,18 +25,18 @@ import (
 func TestSlaveOfLargeTable(t *testing.T) {
 	dir, ha := t.TempDir(), strconv.Itoa(ports(t))
 	master := startBroker(t, Options{Settings: settings(t, path.Join(dir, "m"), "brokerRole=ASYNC_MASTER", "haListenPort="+ha)})
-	require.NoError(t, master.Topics.Put(t.Context(), manyTopics(600)...))
+	require.NoError(t, master.Topics.Put(t.Context(), brokertest.ManyTopics(600)...))
 	for i := range 3 { // the first is written with the whole table, as so much has changed
 		require.NoError(t, master.Topics.Put(t.Context(), protocol.NewTopicConfig(fmt.Sprint("early", i), 4)))
 	}
-	require.NoError(t, master.store.WaitDispatchedPos(t.Context(), master.store.Max()))
-	low, high, _ := master.store.QueueRange(tablelog.Topic, 0)
-	entries, err := master.store.Entries(tablelog.Topic, 0, low, int(high-low))
+	require.NoError(t, master.node.Store.WaitDispatchedPos(t.Context(), master.node.Store.Max()))
+	low, high, _ := master.node.Store.QueueRange(tablelog.Topic, 0)
+	entries, err := master.node.Store.Entries(tablelog.Topic, 0, low, int(high-low))
 	require.NoError(t, err)
 	require.Less(t, entries[len(entries)-1].Size, int32(1000), "the change is written on its own")
 	slave := startBroker(t, Options{Settings: settings(t, path.Join(dir, "s"), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+ha)})
 	same := func() {
-		require.Eventually(t, func() bool { return string(slave.Topics.encode()) == string(master.Topics.encode()) }, eventually, 5*time.Millisecond)
+		require.Eventually(t, func() bool { return string(slave.Topics.Encode()) == string(master.Topics.Encode()) }, eventually, 5*time.Millisecond)
 	}
 	same()
 	require.NoError(t, master.Topics.Put(t.Context(), protocol.NewTopicConfig("late", 4)))
@@ -54,7 +56,7 @@ func TestPairChanges(t *testing.T) {
 	master := startBroker(t, Options{Settings: settings(t, path.Join(dir, "m"), "brokerRole=SYNC_MASTER", "haListenPort="+ha)})
 	slave := startBroker(t, Options{Settings: settings(t, path.Join(dir, "s"), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+ha)})
 	require.Eventually(t, func() bool {
-		peers := master.store.Status().Peers
+		peers := master.node.Store.Status().Peers
 		return len(peers) == 1 && peers[0].InSync
 	}, eventually, 5*time.Millisecond)
 	m, s := connect(t, master), connect(t, slave)
@@ -62,11 +64,13 @@ func TestPairChanges(t *testing.T) {
 	for i := range 3 {
 		m.require(m.send("T", 0, strconv.Itoa(i)), protocol.ResponseSuccess)
 	}
-	require.Eventually(t, func() bool { return slave.Topics.Get("T") != nil && slave.store.Dispatched() == master.store.Max() }, eventually, 5*time.Millisecond)
+	require.Eventually(t, func() bool {
+		return slave.Topics.Get("T") != nil && slave.node.Store.Dispatched() == master.node.Store.Max()
+	}, eventually, 5*time.Millisecond)
 	slave.Offsets.Commit([]byte("g"), []byte("T"), 0, 2)
 	require.Eventually(t, func() bool {
 		at, ok := master.Offsets.Query([]byte("g"), []byte("T"), 0)
-		return ok && at == 2 && len(slave.Offsets.locals()) == 0
+		return ok && at == 2 && len(slave.Offsets.Locals()) == 0
 	}, eventually, 5*time.Millisecond)
 
 	// The master may write a table into its log at any moment, so the two answers can differ for a while.
@@ -75,7 +79,7 @@ func TestPairChanges(t *testing.T) {
 		mine, copied = m.epochs(), s.epochs()
 		require.EqualValues(t, 1, copied.BrokerID)
 		copied.BrokerID = 0
-		settled := reflect.DeepEqual(mine, copied) && mine.MaxOffset == master.store.Max()
+		settled := reflect.DeepEqual(mine, copied) && mine.MaxOffset == master.node.Store.Max()
 		if settled || time.Now().After(deadline) {
 			break
 		}
@@ -83,12 +87,12 @@ func TestPairChanges(t *testing.T) {
 	require.Equal(t, []protocol.EpochEntry{{Epoch: 1, EndOffset: mine.MaxOffset}}, mine.EpochList)
 	require.Equal(t, mine, copied)
 
-	text := scrape(master)
+	text := scraped(master)
 	require.Contains(t, text, `mode="sync",node_id="broker-a",node_type="broker",role="leader"} 1`)
 	for _, name := range []string{"rmq_replication_lag_bytes", "rmq_replication_quiet_seconds", "rmq_replication_sent_bytes_total"} {
 		require.Regexp(t, `\n`+name+`{[^}]*peer="broker-a:1"`, text)
 	}
-	require.Contains(t, scrape(slave), `role="follower"} 0`)
+	require.Contains(t, scraped(slave), `role="follower"} 0`)
 
 	require.Contains(t, m.require(m.call(request(protocol.RequestPromoteReplica)), protocol.ResponseSystemError), "leads already")
 	require.Contains(t, m.require(m.call(request(protocol.RequestTransferLeader)), protocol.ResponseSystemError), "promote a slave")
@@ -153,7 +157,7 @@ func TestGroupChanges(t *testing.T) {
 	leader := func() (at int) {
 		require.Eventually(t, func() bool {
 			for at = range nodes {
-				if nodes[at].leads.Load() {
+				if nodes[at].node.Leads() {
 					return true
 				}
 			}
@@ -165,9 +169,11 @@ func TestGroupChanges(t *testing.T) {
 	next := (old + 1) % 3
 	p := connect(t, nodes[old])
 	p.require(p.call(request(protocol.RequestTransferLeader, "peer", "n"+strconv.Itoa(next))), protocol.ResponseSuccess)
-	require.Eventually(t, func() bool { return nodes[next].leads.Load() && nodes[old].store.Status().Role == replication.Follower }, eventually, 5*time.Millisecond)
+	require.Eventually(t, func() bool {
+		return nodes[next].node.Leads() && nodes[old].node.Store.Status().Role == replication.Follower
+	}, eventually, 5*time.Millisecond)
 	remark := p.require(p.call(request(protocol.RequestTransferLeader)), protocol.ResponseServiceNotAvailable)
-	require.Contains(t, remark, nodes[next].conf().clientAddr())
+	require.Contains(t, remark, nodes[next].node.Conf().ClientAddr())
 	require.Contains(t, p.require(p.call(request(protocol.RequestPromoteReplica)), protocol.ResponseSystemError), "transferLeader")
 
 	// What a client commits at a node that led before goes to the leader, and does not outlive what it has committed there since.
@@ -192,7 +198,7 @@ func TestGroupChanges(t *testing.T) {
 	p.require(p.call(request(protocol.RequestDeleteTopicInBroker, "topic", "Gone")), protocol.ResponseSuccess)
 	require.Nil(t, nodes[next].Topics.Get("Gone"))
 	require.Eventually(t, func() bool { return nodes[old].Topics.Get("Gone") == nil }, eventually, 5*time.Millisecond)
-	p.require(p.call(request(protocol.RequestDeleteTopicInBroker, "topic", "Gone", extRelayed, "true")), protocol.ResponseServiceNotAvailable)
+	p.require(p.call(request(protocol.RequestDeleteTopicInBroker, "topic", "Gone", rpc.ExtRelayed, "true")), protocol.ResponseServiceNotAvailable)
 
 	p = connect(t, nodes[next])
 	change := func(pairs ...string) *protocol.Command {
@@ -202,7 +208,7 @@ func TestGroupChanges(t *testing.T) {
 	require.Contains(t, p.require(change("action", "add", "peer", "n7", "addr", "nowhere"), protocol.ResponseInvalidParameter), "host:port")
 	p.require(change("action", "promote", "peer", "n9"), protocol.ResponseSystemError)
 	p.require(change("action", "remove", "peer", "n"+strconv.Itoa(old)), protocol.ResponseSuccess)
-	require.Eventually(t, func() bool { return len(nodes[next].store.Status().Peers) == 1 }, eventually, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return len(nodes[next].node.Store.Status().Peers) == 1 }, eventually, 5*time.Millisecond)
 	p.require(p.call(topicRequest("T")), protocol.ResponseSuccess)
 	p.require(p.send("T", 0, "goes on"), protocol.ResponseSuccess)
 
@@ -216,7 +222,7 @@ func TestGroupChanges(t *testing.T) {
 	var state protocol.HARuntimeInfo
 	f := connect(t, nodes[3-old-next])
 	require.NoError(t, protocol.DecodeBody(f.call(request(protocol.RequestGetBrokerHAStatus)).Body, &state))
-	require.Equal(t, nodes[next].conf().clientAddr(), state.HAClientRuntimeInfo.MasterAddr)
+	require.Equal(t, nodes[next].node.Conf().ClientAddr(), state.HAClientRuntimeInfo.MasterAddr)
 	var lead, follows protocol.EpochEntryCache
 	require.Eventually(t, func() bool { // the group saves documents in its log at any time
 		lead, follows = p.epochs(), f.epochs()

@@ -11,8 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/rpc"
 	"rmq/internal/lab/labtest"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 
@@ -23,7 +23,7 @@ func TestSendAllocatesNothing(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir(), "mappedFileSizeCommitLog=67108864"), Logger: slog.New(slog.DiscardHandler)})
 	p := connect(t, b)
 	p.send("T", 0, "x")
-	cs := &connState{b: b, conn: serverConn(t, b), peer: p.conn.LocalAddr()}
+	cs := b.produce.Conns.Of(ownConn(t, b))
 	const id = "7F00000100002A9F0000000000001234"
 	for _, c := range []struct {
 		times int
@@ -40,10 +40,10 @@ func TestSendAllocatesNothing(t *testing.T) {
 				if err := protocol.ParseCommand(frame[4:], &req); err != nil {
 					panic(err)
 				}
-				b.serveSend(cs, &req)
+				b.produce.ServeSend(cs, &req)
 			}
-			cs.submitGathered()
-			for b.sending.Load() > 0 {
+			cs.SubmitGathered()
+			for b.produce.Sending.Load() > 0 {
 				runtime.Gosched()
 			}
 		}
@@ -52,15 +52,12 @@ func TestSendAllocatesNothing(t *testing.T) {
 	}
 }
 
-// serverConn is the broker's side of some connection.
-func serverConn(tb testing.TB, b *Broker) (conn *remoting.Conn) {
+// ownConn returns a state of the test's own for some connection, whose reader must not touch it.
+func ownConn(tb testing.TB, b *Broker) (own *rpc.Conn) {
 	tb.Helper()
-	b.conns.Range(func(k, _ any) bool {
-		conn = k.(*connState).conn
-		return false
-	})
-	require.NotNil(tb, conn)
-	return conn
+	b.mux.EachConn(func(c *rpc.Conn) { own = b.mux.NewConn(c.Wire) })
+	require.NotNil(tb, own)
+	return own
 }
 
 // A pull of a used connection costs at most two allocations.
@@ -71,7 +68,7 @@ func TestPullAllocatesLittle(t *testing.T) {
 		p.send("T", 0, strings.Repeat("x", 100))
 	}
 	p.dispatched()
-	cs := &connState{b: b, conn: serverConn(t, b), peer: p.conn.LocalAddr()}
+	cs := b.pull.Conns.Of(ownConn(t, b))
 	frame := protocol.AppendCommand(nil, pullRequest("G", "T", 0, 0, "*", 0))
 	var req protocol.Command
 	var served atomic.Int64
@@ -79,9 +76,9 @@ func TestPullAllocatesLittle(t *testing.T) {
 		if err := protocol.ParseCommand(frame[4:], &req); err != nil {
 			panic(err)
 		}
-		b.servePull(cs, &req)
+		b.pull.ServePull(cs, &req)
 		served.Add(1)
-		for cs.conn.Unsent() > 0 {
+		for cs.Wire.Unsent() > 0 {
 			runtime.Gosched()
 		}
 	}

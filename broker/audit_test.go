@@ -51,9 +51,9 @@ func TestAudit(t *testing.T) {
 	require.Len(t, denied, 1)
 	require.Regexp(t, `request=DELETE_TOPIC_IN_BROKER peer=127.0.0.1:\d+ why="user alice has no right`, denied[0])
 	require.Contains(t, shown, "innerClientAuthenticationCredentials=******")
-	require.Regexp(t, `rmq_access_denied_total{.*} 1\n`, scrape(b))
+	require.Regexp(t, `rmq_access_denied_total{.*} 1\n`, scraped(b))
 	require.Empty(t, lines(&log, "s3cret"))
-	require.NotContains(t, shown+string(b.settings.Load().Append(nil, false)), "s3cret")
+	require.NotContains(t, shown+string(b.node.Settings.Load().Append(nil, false)), "s3cret")
 }
 
 // Proves that the log names no user whose signature nobody has checked.

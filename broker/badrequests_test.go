@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/rpc"
 	"rmq/internal/vfs/vfstest"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -23,7 +24,7 @@ import (
 func fieldNames(t *testing.T) []string {
 	t.Helper()
 	names := map[string]bool{}
-	for _, dir := range []string{".", "../remoting/protocol"} {
+	for _, dir := range []string{"internal/*", "../remoting/protocol"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		require.NoError(t, err)
 		for _, name := range files {
@@ -72,7 +73,7 @@ func TestBadRequests(t *testing.T) {
 	p := connect(t, b)
 	names := fieldNames(t)
 	var codes []protocol.RequestCode
-	b.routes.each(func(code protocol.RequestCode, _ *route) { codes = append(codes, code) })
+	b.mux.Routes.Each(func(code protocol.RequestCode, _ *rpc.Route) { codes = append(codes, code) })
 	codes = append(codes, -1, 0, 511, 512, 1<<31-1, -1<<31)
 	slices.Sort(codes)
 	texts := maps.Clone(texts)
@@ -100,7 +101,7 @@ func TestBadRequests(t *testing.T) {
 	}
 	answered := func() {
 		t.Helper()
-		before := b.server.Stats().Panics
+		before := b.mux.Server.Stats().Panics
 		var wg sync.WaitGroup
 		for part := range slices.Chunk(reqs, (len(reqs)+15)/16) {
 			wg.Go(func() {
@@ -115,13 +116,13 @@ func TestBadRequests(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if b.server.Stats().Panics != before {
+		if b.mux.Server.Stats().Panics != before {
 			for _, req := range reqs { // one of them, most likely
-				if before = b.server.Stats().Panics; p.call(req) != nil && b.server.Stats().Panics != before {
+				if before = b.mux.Server.Stats().Panics; p.call(req) != nil && b.mux.Server.Stats().Panics != before {
 					t.Errorf("%s met a fault, header %s, body %q", protocol.RequestCode(req.Code), req.Ext, req.Body)
 				}
 			}
-			t.Fatalf("%d faults by now", b.server.Stats().Panics)
+			t.Fatalf("%d faults by now", b.mux.Server.Stats().Panics)
 		}
 		reqs = reqs[:0]
 	}
@@ -188,7 +189,7 @@ func TestPanicCostsOneRequest(t *testing.T) {
 		request(protocol.RequestGetBrokerConfig, "failLater", "1"),
 	} {
 		require.Contains(t, p.require(p.call(req), protocol.ResponseSystemError), "fault", fmt.Sprint(i))
-		require.EqualValues(t, i+1, b.server.Stats().Panics)
+		require.EqualValues(t, i+1, b.mux.Server.Stats().Panics)
 		p.send("T", 0, "good")
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/metadata"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -38,11 +39,11 @@ func TestLargeBatches(t *testing.T) {
 		p.require(resp, protocol.ResponseSuccess)
 		require.Equal(t, c.count, strings.Count(resp.GetString("msgId"), ",")+1)
 		offset += int64(c.count)
-		_, high, _ := p.b.store.QueueRange("T", 0)
+		_, high, _ := p.b.node.Store.QueueRange("T", 0)
 		require.LessOrEqual(t, high, offset)
 	}
 	p.dispatched()
-	_, high, _ := p.b.store.QueueRange("T", 0)
+	_, high, _ := p.b.node.Store.QueueRange("T", 0)
 	require.Equal(t, offset, high)
 	remark := p.refused(batchRequest(t, 45000, 100, nil), protocol.ResponseMessageIllegal)
 	require.Contains(t, remark, "the limit is 4194304 (maxMessageSize)")
@@ -53,12 +54,12 @@ func TestBatchBeyondMemory(t *testing.T) {
 	b, p := startSmall(t, "maxMessageSize=16000000", "mappedFileSizeCommitLog=67108864", "memoryLimit=256M")
 	remark := p.refused(batchRequest(t, 500000, 1, nil), protocol.ResponseMessageIllegal)
 	require.Contains(t, remark, "send fewer at once")
-	b.sendBytes.Add(b.maxSendBytes - 1000)
+	b.produce.SendBytes.Add(b.produce.MaxSendBytes - 1000)
 	remark = p.refused(batchRequest(t, 100, 1, nil), protocol.ResponseSystemBusy)
 	require.Contains(t, remark, "memoryLimit")
-	b.sendBytes.Add(1000 - b.maxSendBytes)
+	b.produce.SendBytes.Add(1000 - b.produce.MaxSendBytes)
 	p.require(p.call(batchRequest(t, 100, 1, nil)), protocol.ResponseSuccess)
-	require.Eventually(t, func() bool { return b.sendBytes.Load() == 0 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.produce.SendBytes.Load() == 0 }, eventually, time.Millisecond)
 }
 
 // batchOf sends one message for each list of properties, as a batch whose header has the properties header.
@@ -89,7 +90,7 @@ func TestBatchHeaderStaysOutOfMessages(t *testing.T) {
 	ids := map[string]bool{}
 	for i, want := range []string{"KEYS\x01a\x02TAGS\x01A\x02user\x01u\x02", "KEYS\x01b\x02", ""} {
 		got := records[i].Properties
-		require.Equal(t, want+string(p.b.brokerProps), string(message.AppendPropertiesWithout([]byte(nil), got, message.PropUniqKey)))
+		require.Equal(t, want+string(p.b.produce.BrokerProps), string(message.AppendPropertiesWithout([]byte(nil), got, message.PropUniqKey)))
 		ids[string(got.Get(message.PropUniqKey))] = true
 	}
 	require.Len(t, ids, 3)
@@ -103,7 +104,7 @@ func TestBatchHeaderStaysOutOfMessages(t *testing.T) {
 // Proves that the messages of a batch choose its queue by their priority, and that the header does not.
 func TestBatchOfPriorities(t *testing.T) {
 	b, p := startSmall(t)
-	topic := newTopicConfig("T", 4, protocol.PermRead|protocol.PermWrite)
+	topic := metadata.NewTopicConfig("T", 4, protocol.PermRead|protocol.PermWrite)
 	topic.Attributes["message.type"] = "PRIORITY"
 	require.NoError(t, b.Topics.Put(t.Context(), topic))
 

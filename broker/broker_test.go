@@ -94,7 +94,7 @@ type peer struct {
 // connect dials the main port.
 func connect(tb testing.TB, b *Broker) *peer {
 	tb.Helper()
-	return dial(tb, b, b.conf().ListenPort, nil)
+	return dial(tb, b, b.node.Conf().ListenPort, nil)
 }
 
 func dial(tb testing.TB, b *Broker, port int, h remoting.Handler) *peer {
@@ -213,7 +213,7 @@ func (p *peer) pull(group, topic string, queue int, offset int64, tags string, s
 // dispatched waits until everything sent can be read by queue offset.
 func (p *peer) dispatched() {
 	p.tb.Helper()
-	require.NoError(p.tb, p.b.store.WaitDispatchedPos(p.tb.Context(), p.b.store.Max()))
+	require.NoError(p.tb, p.b.node.Store.WaitDispatchedPos(p.tb.Context(), p.b.node.Store.Max()))
 }
 
 // bodies are those of the records.
@@ -298,13 +298,13 @@ func TestNoBody(t *testing.T) {
 
 	host := netip.MustParseAddrPort("[::1]:7")
 	for _, m := range []message.Message{
-		{BornHost: host, StoreHost: b.storeHost, Properties: message.AppendProperty(message.Properties(nil), "TAGS", "A")},
-		{BornHost: b.storeHost, StoreHost: host, SysFlag: message.FlagCompressed | message.FlagLZ4},
+		{BornHost: host, StoreHost: b.node.StoreHost, Properties: message.AppendProperty(message.Properties(nil), "TAGS", "A")},
+		{BornHost: b.node.StoreHost, StoreHost: host, SysFlag: message.FlagCompressed | message.FlagLZ4},
 	} {
 		m.Topic = "T"
 		rec, err := message.AppendRecord(nil, &m)
 		require.NoError(t, err)
-		_, err = b.store.Append(t.Context(), rec)
+		_, err = b.node.Store.Append(t.Context(), rec)
 		require.NoError(t, err)
 	}
 	p.send("T", 0, "after")

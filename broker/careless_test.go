@@ -23,7 +23,7 @@ func TestCarelessClients(t *testing.T) {
 	set := func(text string) { p.ask(withBody(request(protocol.RequestUpdateBrokerConfig), text), nil) }
 
 	set("maxConnectionsPerAddress=1")
-	second, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", b.conf().ListenPort))
+	second, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", b.node.Conf().ListenPort))
 	if err == nil { // the broker may hang up before Dial returns
 		require.NoError(t, second.SetReadDeadline(time.Now().Add(eventually)))
 		_, err = second.Read(make([]byte, 1))
@@ -39,7 +39,7 @@ func TestCarelessClients(t *testing.T) {
 		resp := p.call(sendRequest("T", 0, "x"))
 		return resp.Code == int32(protocol.ResponseSystemBusy) && strings.Contains(string(resp.Remark), "maxRequestsPerSecond")
 	}, eventually, time.Microsecond)
-	text := scrape(b)
+	text := scraped(b)
 	for _, what := range []string{"connections", "frames", "requests"} {
 		require.Regexp(t, `rmq_limited_total{[^}]*what="`+what+`"} [1-9]`, text)
 	}

@@ -1,20 +1,77 @@
 package broker
 
-import "net"
+import (
+	"net"
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"rmq/broker/internal/metrics"
+	"rmq/broker/internal/rpc"
+	"rmq/internal/version"
+)
 
 // ServeConn serves a connection made within the process, as if a client had connected to listenPort. It closes conn
 // in any case.
 func (b *Broker) ServeConn(conn net.Conn) error {
-	return b.server.ServeInProcess(conn, listenerMain)
+	return b.mux.Server.ServeInProcess(conn, rpc.ListenerMain)
 }
 
 // Leads reports whether this node takes messages for its name.
-func (b *Broker) Leads() bool { return b.leads.Load() }
+func (b *Broker) Leads() bool { return b.node.Leads() }
 
 // LeaderAddr returns the leader's address for clients, "" if this node has no leader.
 func (b *Broker) LeaderAddr() string {
-	return b.roles.newest().Client
+	return b.node.Role().Client
 }
 
 // Memory returns the bytes of memory that the process may use: its limit, or else all of the machine.
-func (b *Broker) Memory() int64 { return b.hostMemory }
+func (b *Broker) Memory() int64 { return b.node.HostMemory }
+
+// Reload applies the live keys of next, the configuration as it was read again.
+func (b *Broker) Reload(next *Settings) error { return b.reconfig.Reload(next) }
+
+// Alive returns the reasons to replace the process: faults that it cannot recover from. A stalled disk is not one.
+func (b *Broker) Alive() []string { return b.monitor.Alive() }
+
+// Ready returns the reasons to send the broker no work now.
+func (b *Broker) Ready() []string { return b.monitor.Ready() }
+
+// Notes returns faults that an operator should mend although the broker is ready.
+func (b *Broker) Notes() (notes []string) { return b.monitor.Notes() }
+
+// Metrics returns the handler for scrapes by Prometheus.
+func (b *Broker) Metrics() http.Handler {
+	c := b.node.Conf()
+	reg := prometheus.NewRegistry()
+	labels := prometheus.Labels{
+		"node_type": "broker",
+		"cluster":   c.BrokerClusterName,
+		"node_id":   c.BrokerName,
+	}
+	prometheus.WrapRegistererWith(labels, reg).MustRegister(b)
+	reg.MustRegister(
+		version.Metric(),
+		collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	)
+	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{})
+}
+
+// Describe implements prometheus.Collector.
+func (b *Broker) Describe(ch chan<- *prometheus.Desc) { metrics.DescribeAll(ch) }
+
+// Collect implements prometheus.Collector. It collects nothing unless the broker is serving.
+func (b *Broker) Collect(ch chan<- prometheus.Metric) {
+	if !b.node.Serving.Load() {
+		return
+	}
+	m := metrics.Scrape{Ch: ch, MaxSeries: b.node.Conf().MetricSeries}
+	m.Counter(descDenied, b.denied.Load())
+	b.mux.Collect(m)
+	for _, f := range b.features {
+		f.Collect(m)
+	}
+}

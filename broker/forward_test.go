@@ -9,6 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/produce"
+	"rmq/broker/internal/reject"
+	"rmq/broker/internal/rpc"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -27,7 +30,7 @@ func startMember(t *testing.T, h *hub, id int, more ...string) *Broker {
 // elect makes one of some members lead, and waits until all know.
 func (h *hub) electMember(t *testing.T, b *Broker, id int, others ...*Broker) {
 	t.Helper()
-	h.elect("n"+strconv.Itoa(id), b.advertised())
+	h.elect("n"+strconv.Itoa(id), b.node.Advertised())
 	awaitRole(t, b, true)
 	for _, o := range others {
 		awaitRole(t, o, false)
@@ -50,9 +53,9 @@ func TestFollowerForwardsSends(t *testing.T) {
 		require.Equal(t, ser, resp.Serialize)
 		id, err := message.ParseID(resp.GetString("msgId")[:32])
 		require.NoError(t, err)
-		require.Equal(t, lead.storeHost, id.Host)
+		require.Equal(t, lead.node.StoreHost, id.Host)
 		require.Equal(t, "DefaultRegion", resp.GetString("MSG_REGION"))
-		require.Equal(t, lead.advertised(), resp.GetString(protocol.ExtLeaderAddr))
+		require.Equal(t, lead.node.Advertised(), resp.GetString(protocol.ExtLeaderAddr))
 		l.dispatched()
 		offset, err := strconv.ParseInt(resp.GetString("queueOffset"), 10, 64)
 		require.NoError(t, err)
@@ -75,10 +78,10 @@ func TestFollowerForwardsSends(t *testing.T) {
 	require.NotNil(t, lead.Topics.Get("New"))
 
 	// One whose client has gone.
-	_, end, _ := lead.store.QueueRange("T", 0)
+	_, end, _ := lead.node.Store.QueueRange("T", 0)
 	require.NoError(t, f.conn.Oneway(sendRequest("T", 0, "oneway")))
 	require.Eventually(t, func() bool {
-		_, high, _ := lead.store.QueueRange("T", 0)
+		_, high, _ := lead.node.Store.QueueRange("T", 0)
 		return high > end
 	}, eventually, time.Millisecond)
 
@@ -96,12 +99,12 @@ func TestFollowerForwardsSends(t *testing.T) {
 	// Nothing is passed on twice.
 	resp := f.call(with(sendRequest("T", 0, "ring"), protocol.ExtForwardedFor, "10.0.0.1:1"))
 	f.require(resp, protocol.ResponseServiceNotAvailable)
-	require.Equal(t, lead.advertised(), resp.GetString(protocol.ExtLeaderAddr))
+	require.Equal(t, lead.node.Advertised(), resp.GetString(protocol.ExtLeaderAddr))
 
-	require.Regexp(t, `\nrmq_sends_forwarded_total{[^}]*} [1-9]`, scrape(follow))
+	require.Regexp(t, `\nrmq_sends_forwarded_total{[^}]*} [1-9]`, scraped(follow))
 
 	// Off by one key, while it runs.
-	require.EqualValues(t, 0, follow.sending.Load())
+	require.EqualValues(t, 0, follow.produce.Sending.Load())
 	off := request(protocol.RequestUpdateBrokerConfig)
 	off.Body = []byte("writeForwardingEnable=false\n")
 	f.require(f.call(off), protocol.ResponseSuccess)
@@ -131,7 +134,7 @@ func TestFollowerAsksLeader(t *testing.T) {
 	find := request(protocol.RequestQueryMessage, "topic", "T", "key", "k", "maxNum", "32", "beginTimestamp", "0", "endTimestamp", strconv.FormatInt(time.Now().Add(time.Hour).UnixMilli(), 10))
 	l.dispatched()
 	l.require(l.call(find.Clone()), protocol.ResponseSuccess)
-	follow.forwarder.ways.Store(true)
+	follow.node.InRoutes.Store(true)
 	f.require(f.call(find.Clone()), protocol.ResponseQueryNotFound)
 	resp = f.call(request(protocol.RequestQueryConsumeTimeSpan, "topic", "T", "group", "g"))
 	f.require(resp, protocol.ResponseSuccess)
@@ -148,10 +151,10 @@ func TestForwardsWaitForLeader(t *testing.T) {
 			h.electMember(t, a, 0, b)
 			p := connect(t, b)
 			p.send("T", 0, "0")
-			require.False(t, b.forwarder.patient(time.Now().Add(-time.Hour)) && b.forwarder.patient(time.Now()), "one that waited long ago")
+			require.False(t, b.produce.Forwarder.Patient(time.Now().Add(-time.Hour)) && b.produce.Forwarder.Patient(time.Now()), "one that waited long ago")
 			h.elect("", "")
 			awaitRole(t, a, false)
-			require.Eventually(t, func() bool { return b.forwarder.link.Load() == nil }, eventually, time.Millisecond)
+			require.Eventually(t, func() bool { return b.produce.Forwarder.Link.Load() == nil }, eventually, time.Millisecond)
 
 			const n = 200
 			var wg sync.WaitGroup
@@ -167,11 +170,11 @@ func TestForwardsWaitForLeader(t *testing.T) {
 				}}
 				require.NoError(t, p.conn.Start(call))
 				if i == n/2 {
-					require.Eventually(t, func() bool { return b.forwarder.parked.Load() == 1 }, eventually, time.Millisecond)
+					require.Eventually(t, func() bool { return b.produce.Forwarder.Parked.Load() == 1 }, eventually, time.Millisecond)
 					if elected == "this node" {
-						h.elect("n1", b.advertised())
+						h.elect("n1", b.node.Advertised())
 					} else {
-						h.elect("n0", a.advertised())
+						h.elect("n0", a.node.Advertised())
 					}
 				}
 			}
@@ -202,21 +205,21 @@ func TestForwardsWaitForLeader(t *testing.T) {
 	t.Run("in a moment", func(t *testing.T) { // the others know the new leader before it has begun to lead
 		h := newHub()
 		b := startMember(t, h, 0)
-		h.nodes[0].events.Role(replication.Status{Mode: replication.Raft, Role: replication.ReadOnly, ID: "n0", Leader: "n0", Client: b.advertised(), Why: "just elected"})
+		h.nodes[0].events.Role(replication.Status{Mode: replication.Raft, Role: replication.ReadOnly, ID: "n0", Leader: "n0", Client: b.node.Advertised(), Why: "just elected"})
 		answer := make(chan *remoting.Call, 1)
 		require.NoError(t, connect(t, b).conn.Start(&remoting.Call{
 			Request: with(sendRequest("T", 0, "x"), protocol.ExtForwardedFor, "10.0.0.1:1"), Timeout: eventually,
 			Done: func(c *remoting.Call) { answer <- c },
 		}))
-		require.Eventually(t, func() bool { return b.forwarder.parked.Load() == 1 }, eventually, time.Millisecond)
-		h.elect("n0", b.advertised())
+		require.Eventually(t, func() bool { return b.produce.Forwarder.Parked.Load() == 1 }, eventually, time.Millisecond)
+		h.elect("n0", b.node.Advertised())
 		c := <-answer
 		require.NoError(t, c.Err)
 		require.Zero(t, c.Response.Code, "%s", c.Response.Remark)
 	})
 	t.Run("no leader", func(t *testing.T) {
 		b := startMember(t, newHub(), 0)
-		b.forwarder.since = time.Now().Add(-leaderWait)
+		b.produce.Forwarder.Since = time.Now().Add(-rpc.LeaderWait)
 		p := connect(t, b)
 		for range 2 {
 			require.Equal(t, "service not available now: an election runs", p.require(p.call(sendRequest("T", 0, "x")), protocol.ResponseServiceNotAvailable))
@@ -240,13 +243,13 @@ func TestForwardsLeaveSilentLeader(t *testing.T) {
 		}
 	}}
 	require.NoError(t, p.conn.Start(call))
-	require.Eventually(t, func() bool { return a.sending.Load() == 1 }, eventually, time.Millisecond)
-	c.store.(*fifth).acked.Advance(1 << 60)
+	require.Eventually(t, func() bool { return a.produce.Sending.Load() == 1 }, eventually, time.Millisecond)
+	c.node.Store.(*fifth).acked.Advance(1 << 60)
 	h.electMember(t, c, 2, b)
 	p.send("T", 0, "next")
-	require.Contains(t, p.require(<-done, protocol.ResponseServiceNotAvailable), unknownOutcome)
-	require.EqualValues(t, 0, b.sending.Load())
-	a.store.(*fifth).acked.Advance(1 << 60)
+	require.Contains(t, p.require(<-done, protocol.ResponseServiceNotAvailable), reject.UnknownOutcome)
+	require.EqualValues(t, 0, b.produce.Sending.Load())
+	a.node.Store.(*fifth).acked.Advance(1 << 60)
 }
 
 // Proves that name servers send producers to a follower only if it reaches the leader where clients do, and that an election
@@ -274,9 +277,9 @@ func TestFollowerForwardsOnlyIfItReachesLeader(t *testing.T) {
 	h.elect("n0", nowhere)
 	registered(true)
 
-	follow.forwarder.mu.Lock()
-	follow.forwarder.reached = time.Now().Add(-reachGrace)
-	follow.forwarder.mu.Unlock()
+	follow.produce.Forwarder.Mu.Lock()
+	follow.produce.Forwarder.Reached = time.Now().Add(-produce.ReachGrace)
+	follow.produce.Forwarder.Mu.Unlock()
 	registered(false)
 	h.electMember(t, follow, 1, lead)
 	registered(true)
@@ -287,11 +290,11 @@ func TestLoneMemberIsNoWay(t *testing.T) {
 	h := newHub()
 	b := startMember(t, h, 0)
 	h.electMember(t, b, 0)
-	b.forwarder.look(t.Context())
-	require.False(t, b.forwarder.way())
+	b.produce.Forwarder.Look(t.Context())
+	require.False(t, b.produce.Forwarder.Way())
 	h.electMember(t, b, 0, startMember(t, h, 1))
-	b.forwarder.look(t.Context())
-	require.True(t, b.forwarder.way())
+	b.produce.Forwarder.Look(t.Context())
+	require.True(t, b.produce.Forwarder.Way())
 }
 
 // Proves that a member of a group sends heartbeats to name servers that send producers to it, and to no others.

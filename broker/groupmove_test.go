@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/pull"
 	"rmq/broker/pop"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -109,7 +110,7 @@ func TestProgressCountsMessages(t *testing.T) {
 		require.Len(t, r.take(0, "1"), 5)
 		r.write("5", "6")
 		require.Equal(t, [2]int64{3, 1}, r.lag())
-		require.Equal(t, r.b.storeTime(chats, 0, 1, -1), r.figures().OldestTimestamp)
+		require.Equal(t, r.b.node.StoreTime(chats, 0, 1, -1), r.figures().OldestTimestamp)
 
 		scrape := httptest.NewRecorder()
 		r.b.Metrics().ServeHTTP(scrape, httptest.NewRequest("GET", "/metrics", nil))
@@ -178,7 +179,7 @@ func TestHeldPopFollowsAdministrator(t *testing.T) {
 		done := make(chan *protocol.Command)
 		other := connect(t, b)
 		go func() { done <- other.call(popRequest("g", chats, time.Hour, 10*eventually)) }()
-		require.Eventually(t, func() bool { return b.popHolds.waiting(chats, "g", -1) == 1 }, eventually, time.Millisecond)
+		require.Eventually(t, func() bool { return b.receive.PopHolds.Waiting(chats, "g", -1) == 1 }, eventually, time.Millisecond)
 		return done
 	}
 
@@ -296,7 +297,7 @@ func TestDeadLetterOfLiteTopicComesAgain(t *testing.T) {
 
 	var letters []*protocol.Command
 	for _, offset := range []int64{0, 39} {
-		require.NoError(t, b.pops.bury(&pop.Queue{Key: pop.Key{Group: "g", Topic: chats}}, offset, 3))
+		require.NoError(t, b.receive.Pops.Bury(&pop.Queue{Key: pop.Key{Group: "g", Topic: chats}}, offset, 3))
 	}
 	r.dispatched()
 	for _, letter := range r.pull("x", message.DLQPrefix+"g", 0, 0, "*", 0).records {
@@ -310,8 +311,8 @@ func TestDeadLetterOfLiteTopicComesAgain(t *testing.T) {
 	require.Equal(t, [2]int64{0, 0}, r.lag())
 	require.Empty(t, other.take(0))
 
-	b.lites.appendExpiry(chats, []byte("40"))
-	require.Eventually(t, func() bool { return b.lites.count() == 0 }, eventually, time.Millisecond)
+	b.receive.Lites.AppendExpiry(chats, []byte("40"))
+	require.Eventually(t, func() bool { return b.receive.Lites.Count() == 0 }, eventually, time.Millisecond)
 	require.Contains(t, r.refused(letters[0], protocol.ResponseNoMessage), "no longer has the message")
 }
 
@@ -340,10 +341,10 @@ func TestHeldPullPassesSkippedMessages(t *testing.T) {
 	done := make(chan *protocol.Command)
 	other := connect(t, b)
 	go func() { done <- other.call(pullRequest("g", "t", 0, 1, "wanted", 10*time.Minute)) }()
-	require.Eventually(t, func() bool { return b.holds.Len() == 1 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.pull.Holds.Len() == 1 }, eventually, time.Millisecond)
 	p.send("t", 0, "skipped", "TAGS", "other")
 	p.dispatched()
-	b.holds.sweep(time.Now().Add(holdPassed))
+	b.pull.Holds.Sweep(time.Now().Add(pull.HoldPassed))
 	resp := <-done
 	p.require(resp, protocol.ResponsePullRetryImmediately)
 	require.Equal(t, "2", resp.GetString("nextBeginOffset"))

@@ -57,13 +57,13 @@ func TestMasterComesBackElsewhere(t *testing.T) {
 	follows := func(topic string, m *Broker) {
 		t.Helper()
 		require.Eventually(t, func() bool {
-			return slave.Topics.Get(topic) != nil && slave.store.Status().Client == m.conf().clientAddr()
+			return slave.Topics.Get(topic) != nil && slave.node.Store.Status().Client == m.node.Conf().ClientAddr()
 		}, eventually, 5*time.Millisecond, topic)
-		require.Equal(t, ha, *slave.haMaster.Load())
+		require.Equal(t, ha, *slave.slave.HAMaster.Load())
 	}
-	ns.name(first.conf().clientAddr())
+	ns.name(first.node.Conf().ClientAddr())
 	follows("First", first)
-	ns.name(second.conf().clientAddr())
+	ns.name(second.node.Conf().ClientAddr())
 	require.NoError(t, stopBroker(first))
 	follows("Second", second)
 }
@@ -88,11 +88,11 @@ func TestMasterFoundBeside(t *testing.T) {
 			},
 		})
 		found := func() bool {
-			return slave.Topics.Get("T") != nil && slave.store.Status().Client == master.conf().clientAddr()
+			return slave.Topics.Get("T") != nil && slave.node.Store.Status().Client == master.node.Conf().ClientAddr()
 		}
 		if other {
-			slave.guessMaster(t.Context())
-			require.Empty(t, slave.store.Status().Client, "a master of another name")
+			slave.slave.GuessMaster(t.Context())
+			require.Empty(t, slave.node.Store.Status().Client, "a master of another name")
 			continue
 		}
 		require.Eventually(t, found, eventually, 5*time.Millisecond)

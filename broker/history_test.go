@@ -29,10 +29,10 @@ func TestHistory(t *testing.T) {
 	p.pull("G", "T", 0, 0, "*", 0)
 	p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "2"), nil)
 	later.Add(int64(time.Minute / 2))
-	p.b.sampleHistory()
+	p.b.monitor.SampleHistory()
 	p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "6"), nil)
 	later.Add(int64(time.Minute))
-	p.b.sampleHistory()
+	p.b.monitor.SampleHistory()
 
 	require.Equal(t, []float64{4, 0}, ask("group", "G").Lag)
 	for _, rates := range [][]float64{ask().In, ask().Out, ask("topic", "T").In, ask("group", "G").Out} {
@@ -41,29 +41,4 @@ func TestHistory(t *testing.T) {
 	}
 	require.Equal(t, []float64{0, 0}, ask("topic", "None").In)
 	require.EqualValues(t, 60_000, ask().StepMillis)
-}
-
-// Proves that the history has the last hours and no more, in order, and that its memory is bounded whatever there is to remember.
-func TestHistoryIsBounded(t *testing.T) {
-	var h history
-	for minute := range historyLength + 10 {
-		h.begin(time.UnixMilli(int64(minute)))
-		h.set(historyIn, "busy", float64(minute))
-		if minute == 5 {
-			h.set(historyIn, "once", 1)
-		}
-		if minute == 20 {
-			h.set(historyIn, "later", 1)
-		}
-	}
-	busy := h.line(historyIn, "busy")
-	require.Len(t, busy, historyLength)
-	require.Equal(t, []float64{10, 11}, busy[:2])
-	require.EqualValues(t, historyLength+9, busy[historyLength-1])
-	require.EqualValues(t, 1, h.line(historyIn, "later")[10])
-	require.Len(t, h.lines, 2, "a topic without messages in all that time takes no memory")
-	for i := range 2 * maxHistories {
-		h.set(historyLag, string(rune('a'+i)), 1)
-	}
-	require.Len(t, h.lines, maxHistories)
 }

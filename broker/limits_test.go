@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/rpc"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/remoting"
@@ -105,29 +106,29 @@ func TestQueueLimits(t *testing.T) {
 		"endTransactionPoolQueueCapacity=9", "endTransactionThreadPoolNums=7", "sendMessageThreadPoolNums=40", "pullMessageThreadPoolNums=9",
 	}
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir(), conf...)})
-	for i, f := range []family{familySend, familyPull, familyLitePull, familyQuery, familyClient, familyConsumer, familyHeartbeat, familyAdmin, familyTransaction} {
-		require.Equal(t, i+1, b.queueState(f).Capacity, f)
+	for i, f := range []rpc.Family{rpc.FamilySend, rpc.FamilyPull, rpc.FamilyLitePull, rpc.FamilyQuery, rpc.FamilyClient, rpc.FamilyConsumer, rpc.FamilyHeartbeat, rpc.FamilyAdmin, rpc.FamilyTransaction} {
+		require.Equal(t, i+1, b.mux.QueueState(f).Capacity, f)
 	}
-	for i, f := range []family{familyPull, familyLitePull, familyHeartbeat, familyAdmin, familyTransaction} {
-		require.Equal(t, time.Duration(11+i)*time.Second, b.executors[f].limit(), f)
+	for i, f := range []rpc.Family{rpc.FamilyPull, rpc.FamilyLitePull, rpc.FamilyHeartbeat, rpc.FamilyAdmin, rpc.FamilyTransaction} {
+		require.Equal(t, time.Duration(11+i)*time.Second, b.mux.Executors[f].Limit(), f)
 	}
-	require.Equal(t, 40, b.executors[familySend].workers)
-	require.Equal(t, 9, b.executors[familyPull].workers)
-	require.Equal(t, 7, b.executors[familyTransaction].workers)
+	require.Equal(t, 40, b.mux.Executors[rpc.FamilySend].Workers)
+	require.Equal(t, 9, b.mux.Executors[rpc.FamilyPull].Workers)
+	require.Equal(t, 7, b.mux.Executors[rpc.FamilyTransaction].Workers)
 
 	// Which changes at run time, also for work that is there.
 	p := connect(t, b)
 	p.ask(withBody(request(protocol.RequestUpdateBrokerConfig), "pullThreadPoolQueueCapacity=20\npullMessageThreadPoolNums=1\nmaxMessageSize=10"), nil)
-	require.Equal(t, 20, b.queueState(familyPull).Capacity)
-	require.Equal(t, 1, b.executors[familyPull].workers)
+	require.Equal(t, 20, b.mux.QueueState(rpc.FamilyPull).Capacity)
+	require.Equal(t, 1, b.mux.Executors[rpc.FamilyPull].Workers)
 	p.send("T", 0, "0123456789")
 	require.Contains(t, p.refused(sendRequest("T", 0, "0123456789a"), protocol.ResponseMessageIllegal), "maxMessageSize")
 	p.ask(withBody(request(protocol.RequestUpdateBrokerConfig), "maxMessageSize=11"), nil)
 	p.send("T", 0, "0123456789a")
 
 	b = startBroker(t, Options{Settings: settings(t, t.TempDir(), append(conf, "brokerFastFailureEnable=false")...)})
-	for _, f := range []family{familySend, familyPull, familyLitePull, familyHeartbeat, familyAdmin} {
-		require.Zero(t, b.executors[f].limit(), f)
+	for _, f := range []rpc.Family{rpc.FamilySend, rpc.FamilyPull, rpc.FamilyLitePull, rpc.FamilyHeartbeat, rpc.FamilyAdmin} {
+		require.Zero(t, b.mux.Executors[f].Limit(), f)
 	}
 }
 
@@ -174,7 +175,7 @@ func TestBusyDisk(t *testing.T) {
 // A lite pull brings what a pull brings. The fast port serves everything but pulls.
 func TestLitePull(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
-	fast := dial(t, b, b.conf().FastPort(), nil)
+	fast := dial(t, b, b.node.Conf().FastPort(), nil)
 	fast.send("T", 0, "x")
 	fast.dispatched()
 	req := pullRequest("G", "T", 0, 0, "*", 0)
@@ -213,9 +214,9 @@ func TestRegionAndTrace(t *testing.T) {
 // The version of the offsets of delay levels moves with every so many steps.
 func TestDelayOffsetsVersion(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir(), "delayOffsetUpdateVersionStep=2")})
-	before := b.schedule.data.Counter
+	before := b.delay.Schedule.Data.Counter
 	for i := range 5 {
-		b.schedule.advance(3, int64(i))
+		b.delay.Schedule.Advance(3, int64(i))
 	}
-	require.Equal(t, before+2, b.schedule.data.Counter)
+	require.Equal(t, before+2, b.delay.Schedule.Data.Counter)
 }

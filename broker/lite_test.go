@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/clients"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -99,8 +100,8 @@ func (m member) messages(resp *protocol.Command) (all []liteMessage) {
 // indexed waits until the broker can deliver all that was sent.
 func (p *peer) indexed() {
 	p.dispatched()
-	require.NoError(p.tb, p.b.lites.index(chats).CatchUp(p.tb.Context()))
-	p.b.lites.release() // the index announces a batch after it has counted it
+	require.NoError(p.tb, p.b.receive.Lites.Index(chats).CatchUp(p.tb.Context()))
+	p.b.receive.Lites.Release() // the index announces a batch after it has counted it
 }
 
 // popNow returns what there is for the member.
@@ -336,7 +337,7 @@ func TestLiteInfo(t *testing.T) {
 	require.Equal(t, []string{"a", "b"}, []string{group.LagCountTopK[0].LiteTopic, group.LagTimestampTopK[0].LiteTopic})
 	m.ask(request(protocol.RequestGetLiteGroupInfo, "group", "g", "liteTopic", "a"), &group)
 	require.EqualValues(t, 1, group.LiteTopicOffsetWrapper.ConsumerOffset)
-	require.Equal(t, progress{next: 2, pulled: 2, end: 5, oldest: 1, waiting: 1, mode: protocol.ProgressLite}, b.progressOf("g", chats, 0))
+	require.Equal(t, clients.Progress{Next: 2, Pulled: 2, End: 5, Oldest: 1, Waiting: 1, Mode: protocol.ProgressLite}, b.progress.ProgressOf("g", chats, 0))
 
 	m.ask(request(protocol.RequestTriggerLiteDispatch, "group", "g"), nil)
 	require.Len(t, m.await(), 3)
@@ -357,7 +358,7 @@ func TestLiteTopicsEnd(t *testing.T) {
 	m.giveBack(m.await()...)
 	require.Eventually(t, func() bool {
 		later.Add(int64(time.Second))
-		return b.lites.count() == 0 && len(b.pops.table.All()) == 0 && len(b.pops.table.Resting()) == 0
+		return b.receive.Lites.Count() == 0 && len(b.receive.Pops.Table.All()) == 0 && len(b.receive.Pops.Table.Resting()) == 0
 	}, eventually, 10*time.Millisecond)
 
 	m.subscribe("a")
@@ -428,11 +429,11 @@ func startChatsPair(t *testing.T) (m member, promote func() *peer) {
 	m = member{connect(t, master), "g", "c1"}
 	m.makeChats()
 	return m, func() *peer {
-		require.Eventually(t, func() bool { return slave.store.Dispatched() >= master.store.Max() }, eventually, time.Millisecond)
+		require.Eventually(t, func() bool { return slave.node.Store.Dispatched() >= master.node.Store.Max() }, eventually, time.Millisecond)
 		require.NoError(t, stopBroker(master))
 		p := connect(t, slave)
 		p.ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil)
-		require.Eventually(t, slave.tables.writing.Load, eventually, time.Millisecond)
+		require.Eventually(t, slave.node.Writes, eventually, time.Millisecond)
 		return p
 	}
 }

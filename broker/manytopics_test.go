@@ -6,6 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/metadata"
+	"rmq/broker/internal/metrics"
+	"rmq/broker/internal/names"
 	"rmq/remoting/protocol"
 )
 
@@ -16,14 +19,14 @@ func TestManyTopics(t *testing.T) {
 	b, err := New(Options{Settings: settings(t, dir, "namesrvAddr="+ns.addr)})
 	require.NoError(t, err)
 	require.NoError(t, b.Start(t.Context()))
-	ns.await(topicSelfTest)
+	ns.await(names.TopicSelfTest)
 	p := connect(t, b)
 	system := b.Topics.Len()
 	var list protocol.TopicConfigList
-	var names []string
-	for i := range largeTopicTable + 100 {
-		names = append(names, fmt.Sprint("T", i))
-		list.TopicConfigList = append(list.TopicConfigList, protocol.NewTopicConfig(names[i], 1))
+	var created []string
+	for i := range metadata.LargeTopicTable + 100 {
+		created = append(created, fmt.Sprint("T", i))
+		list.TopicConfigList = append(list.TopicConfigList, protocol.NewTopicConfig(created[i], 1))
 	}
 	list.TopicConfigList = append(list.TopicConfigList, protocol.NewTopicConfig("T7", 5)) // the later one counts
 	withBody := func(code protocol.RequestCode, body any) *protocol.Command {
@@ -33,7 +36,7 @@ func TestManyTopics(t *testing.T) {
 	}
 	p.ask(withBody(protocol.RequestUpdateAndCreateTopicList, list), nil)
 	ns.await("T1099")
-	require.Len(t, b.Topics.All(), system+len(names))
+	require.Len(t, b.Topics.All(), system+len(created))
 	require.EqualValues(t, 5, b.Topics.Get("T7").WriteQueueNums)
 	for _, topic := range []string{"T7", "T8"} {
 		p.send(topic, 0, "x")
@@ -45,7 +48,7 @@ func TestManyTopics(t *testing.T) {
 	deleting := func(topics ...string) *protocol.Command {
 		return withBody(protocol.RequestDeleteTopicList, protocol.TopicList{TopicList: topics})
 	}
-	require.Contains(t, p.refused(deleting("T7", topicSelfTest), protocol.ResponseInvalidParameter), "system topic")
+	require.Contains(t, p.refused(deleting("T7", names.TopicSelfTest), protocol.ResponseInvalidParameter), "system topic")
 	require.NotNil(t, b.Topics.Get("T7"))
 	fulls := func() int {
 		ns.mu.Lock()
@@ -53,10 +56,10 @@ func TestManyTopics(t *testing.T) {
 		return ns.full
 	}
 	before := fulls()
-	p.ask(deleting(names[8:]...), nil)
+	p.ask(deleting(created[8:]...), nil)
 	require.Equal(t, before, fulls())
 	require.Equal(t, []string{"T7"}, b.Offsets.TopicsOf("G"))
-	low, high, _ := b.store.QueueRange("T8", 0)
+	low, high, _ := b.node.Store.QueueRange("T8", 0)
 	require.Equal(t, [2]int64{1, 1}, [2]int64{low, high})
 	require.NoError(t, b.Shutdown(t.Context()))
 
@@ -80,9 +83,9 @@ func TestMetricsOfManyTopics(t *testing.T) {
 	}
 	use("T1")
 	use("T2")
-	require.NotContains(t, scrape(b), allLabel)
+	require.NotContains(t, scraped(b), metrics.AllLabel)
 	use("T3")
-	text := scrape(b)
+	text := scraped(b)
 	require.Regexp(t, `\nrocketmq_messages_in_total{.*topic="%ALL%"} 9\n`, text)
 	require.Regexp(t, `\nrocketmq_messages_out_total{.*topic="%ALL%"} 9\n`, text)
 	require.Regexp(t, `\nrocketmq_consumer_lag_messages{.*consumer_group="G".*topic="%ALL%"} 6\n`, text)

@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/delay"
+	"rmq/broker/internal/produce"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -24,11 +26,11 @@ func startAlone(t *testing.T, o Options, more ...string) (*Broker, *peer) {
 func onlyOnce(t *testing.T, b *Broker, topic string, n int64, level int) {
 	t.Helper()
 	require.Eventually(t, func() bool {
-		_, high, _ := b.store.QueueRange(topic, 0)
-		progress := b.schedule.Progress()[level]
+		_, high, _ := b.node.Store.QueueRange(topic, 0)
+		progress := b.delay.Schedule.Progress()[level]
 		return high >= n && progress[0] == progress[1]
 	}, eventually, time.Millisecond)
-	_, high, _ := b.store.QueueRange(topic, 0)
+	_, high, _ := b.node.Store.QueueRange(topic, 0)
 	require.Equal(t, n, high, "messages of %s", topic)
 }
 
@@ -36,7 +38,7 @@ func onlyOnce(t *testing.T, b *Broker, topic string, n int64, level int) {
 func TestDelayedWithoutSlave(t *testing.T) {
 	t.Parallel()
 	b, p := startAlone(t, Options{}, "messageDelayLevel=1s")
-	const count = deliverBatch + 10
+	const count = delay.DeliverBatch + 10
 	for range count {
 		p.require(p.call(sendRequest("T", 0, "late", "DELAY", "1")), protocol.ResponseSlaveNotAvailable)
 	}
@@ -55,10 +57,10 @@ func TestRetryWithoutSlave(t *testing.T) {
 	r := p.await("T", 0, 0)
 	p.require(p.call(sendBackRequest(&r, "G", 0)), protocol.ResponseSuccess)
 	r = p.await("%RETRY%G", 0, 0)
-	onlyOnce(t, b, "%RETRY%G", 1, firstRetryLevel)
+	onlyOnce(t, b, "%RETRY%G", 1, produce.FirstRetryLevel)
 	p.require(p.call(sendBackRequest(&r, "G", 0)), protocol.ResponseSuccess)
 	p.await("%DLQ%G", 0, 0)
-	onlyOnce(t, b, "%DLQ%G", 1, firstRetryLevel)
+	onlyOnce(t, b, "%DLQ%G", 1, produce.FirstRetryLevel)
 	require.EqualValues(t, 2, b.Stats.Group([]byte("G"), []byte("T")).SendBack.Nums())
 }
 
@@ -73,9 +75,9 @@ func TestRecallWithoutSlave(t *testing.T) {
 	req := protocol.NewRequest(protocol.RequestRecallMessage)
 	protocol.EncodeExt(req, &protocol.RecallMessageHeader{Group: "G", Topic: "T", Handle: sent.GetString("recallHandle")})
 	p.ask(req, nil)
-	require.Eventually(t, func() bool { return b.timer.State().Read == 3 }, eventually, time.Millisecond, "the timer has seen the recall")
+	require.Eventually(t, func() bool { return b.delay.Timer.State().Read == 3 }, eventually, time.Millisecond, "the timer has seen the recall")
 	shift.Store(int64(time.Hour))
-	b.timer.Arrive() // it sleeps by another clock
+	b.delay.Timer.Arrive() // it sleeps by another clock
 	require.Equal(t, "kept", string(p.await("T", 0, 0).Body))
 	waits(t, b, nil)
 	onlyOnce(t, b, "T", 1, 1)

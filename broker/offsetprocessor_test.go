@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/monitor"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -36,7 +37,7 @@ func TestQueryOffset(t *testing.T) {
 	require.Equal(t, "0", p.ask(query("0"), nil).GetString("offset"))
 	require.Equal(t, "0", p.ask(query("0", "setZeroIfNotFound", "true"), nil).GetString("offset"))
 	require.Contains(t, p.refused(query("0", "setZeroIfNotFound", "false"), protocol.ResponseQueryNotFound), "do not set to zero")
-	p.b.hostMemory = 0 // the first message is taken for long out of memory
+	p.b.node.HostMemory = 0 // the first message is taken for long out of memory
 	p.send("T", 0, "second")
 	p.dispatched()
 	p.refused(query("0"), protocol.ResponseQueryNotFound)
@@ -75,7 +76,7 @@ func TestQueueOffsets(t *testing.T) {
 	p.dispatched()
 	require.EqualValues(t, 3, p.offset(protocol.RequestGetMaxOffset, at...))
 	require.Zero(t, p.offset(protocol.RequestGetMinOffset, at...))
-	first, err := p.b.store.StoreTime("T", 0, 0)
+	first, err := p.b.node.Store.StoreTime("T", 0, 0)
 	require.NoError(t, err)
 	require.Equal(t, strconv.FormatInt(first, 10), p.ask(request(protocol.RequestGetEarliestMsgStoreTime, at...), nil).GetString("timestamp"))
 	search := func(millis int64, bound string) int64 {
@@ -168,7 +169,7 @@ func TestResetOffset(t *testing.T) {
 
 	p.ask(reset(), &body) // to the end, all queues
 	require.Equal(t, map[protocol.MessageQueue]int64{q(0): 5, q(1): 0}, body.OffsetTable)
-	first, err := b.store.StoreTime("T", 0, 0)
+	first, err := b.node.Store.StoreTime("T", 0, 0)
 	require.NoError(t, err)
 	p.ask(with(reset(), "timestamp", strconv.FormatInt(first-1, 10)), &body)
 	require.Equal(t, map[protocol.MessageQueue]int64{q(0): 0, q(1): 0}, body.OffsetTable)
@@ -189,14 +190,14 @@ func TestHeldPullHears(t *testing.T) {
 			answer <- c.Response.Clone()
 		}}))
 		p.conn.Flush()
-		require.Eventually(t, func() bool { return b.holds.Len() == 1 }, eventually, tick)
+		require.Eventually(t, func() bool { return b.pull.Holds.Len() == 1 }, eventually, tick)
 		return answer
 	}
 	reset := request(protocol.RequestInvokeBrokerToResetOffset, "topic", "T", "group", "Other", "timestamp", "-1", "isForce", "true")
 	b.Groups.Find("Other")
 	answer := hold()
 	admin.ask(reset, nil)
-	require.Equal(t, 1, b.holds.Len(), "it is another group's")
+	require.Equal(t, 1, b.pull.Holds.Len(), "it is another group's")
 	admin.ask(with(reset, "group", "G"), nil)
 	got := parsePulled(t, <-answer)
 	require.Equal(t, protocol.ResponsePullOffsetMoved, got.code)
@@ -273,12 +274,12 @@ func TestQueryMessages(t *testing.T) {
 		}
 		return out
 	}
-	before := p.b.store.Dispatched() // the broker may write a table into its log at any moment
+	before := p.b.node.Store.Dispatched() // the broker may write a table into its log at any moment
 	resp := p.ask(query("k"), nil)
 	require.Equal(t, []string{"0", "1", "2"}, bodies(resp))
 	indexed := mustInt(t, resp.GetString("indexLastUpdatePhyoffset"))
 	require.GreaterOrEqual(t, indexed, before)
-	require.LessOrEqual(t, indexed, p.b.store.Max())
+	require.LessOrEqual(t, indexed, p.b.node.Store.Max())
 	require.NotEmpty(t, resp.GetString("indexLastUpdateTimestamp"))
 	require.Equal(t, []string{"1"}, bodies(p.ask(query("k1"), nil)))
 	require.Equal(t, []string{"2"}, bodies(p.ask(query("U2", "_UNIQUE_KEY_QUERY", "true"), nil)))
@@ -296,7 +297,7 @@ func TestQueryMessages(t *testing.T) {
 	id, err := message.ParseID(ids[1])
 	require.NoError(t, err)
 	require.Equal(t, []string{"1"}, bodies(p.ask(request(protocol.RequestViewMessageByID, "offset", strconv.FormatInt(id.Pos, 10)), nil)))
-	for _, pos := range []int64{id.Pos + 1, p.b.store.Max() + 1, 1 << 40, -1} {
+	for _, pos := range []int64{id.Pos + 1, p.b.node.Store.Max() + 1, 1 << 40, -1} {
 		require.Equal(t, "can not find message by the offset, "+strconv.FormatInt(pos, 10),
 			p.refused(request(protocol.RequestViewMessageByID, "offset", strconv.FormatInt(pos, 10)), protocol.ResponseSystemError))
 	}
@@ -315,7 +316,7 @@ func TestRuntimeInfo(t *testing.T) {
 	p.ask(request(protocol.RequestGetBrokerRuntimeInfo, "roleOnly", "true"), &brief)
 	require.Empty(t, brief.Table, "it leads")
 	who := request(protocol.RequestGetBrokerRuntimeInfo, "replicationOnly", "true")
-	needs, err := runtimeInfoRight.Needs(nil, who)
+	needs, err := monitor.RuntimeInfoRight.Needs(nil, who)
 	require.NoError(t, err)
 	require.Empty(t, needs, "clients of every user look for the leader")
 	p.ask(who, &brief)
@@ -359,12 +360,12 @@ func TestRuntimeInfo(t *testing.T) {
 	var stats protocol.BrokerStatsData
 	p.ask(request(protocol.RequestViewBrokerStatsData, "statsName", "TOPIC_PUT_NUMS", "statsKey", "T"), &stats)
 	// The broker may write a table into its log at any moment.
-	before := p.b.store.Max()
+	before := p.b.node.Store.Max()
 	var ha protocol.HARuntimeInfo
 	p.ask(request(protocol.RequestGetBrokerHAStatus), &ha)
 	require.True(t, ha.Master)
 	require.GreaterOrEqual(t, ha.MasterCommitLogMaxOffset, before)
-	require.LessOrEqual(t, ha.MasterCommitLogMaxOffset, p.b.store.Stats().Appended)
+	require.LessOrEqual(t, ha.MasterCommitLogMaxOffset, p.b.node.Store.Stats().Appended)
 }
 
 func mustInt(t *testing.T, s string) int64 {
@@ -372,11 +373,4 @@ func mustInt(t *testing.T, s string) int64 {
 	n, err := strconv.ParseInt(s, 10, 64)
 	require.NoError(t, err)
 	return n
-}
-
-// Sizes as Apache writes them.
-func TestHumanBytes(t *testing.T) {
-	for n, want := range map[int64]string{0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 1536: "1.5 KiB", 5 << 20: "5.0 MiB", 3 << 40: "3.0 TiB"} {
-		require.Equal(t, want, humanBytes(n))
-	}
 }

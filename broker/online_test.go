@@ -2,14 +2,14 @@ package broker
 
 import (
 	"errors"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine"
-	"rmq/internal/vfs/vfstest"
+	"rmq/broker/internal/brokertest"
+	"rmq/broker/internal/clients"
+	"rmq/broker/internal/rpc"
 	"rmq/remoting/protocol"
 )
 
@@ -22,15 +22,8 @@ func ownPull(group, topic string, offset int64) *protocol.Command {
 func (p *peer) lockOf(group, client string, queues ...int32) []protocol.MessageQueue {
 	p.tb.Helper()
 	var body protocol.LockBatchResponseBody
-	p.ask(withBody(request(protocol.RequestLockBatchMQ), protocol.LockBatchBody{ConsumerGroup: group, ClientID: client, MQSet: queuesOf(queues...)}), &body)
+	p.ask(withBody(request(protocol.RequestLockBatchMQ), protocol.LockBatchBody{ConsumerGroup: group, ClientID: client, MQSet: brokertest.QueuesOf(queues...)}), &body)
 	return body.LockOKMQSet
-}
-
-func queuesOf(ids ...int32) (out []protocol.MessageQueue) {
-	for _, id := range ids {
-		out = append(out, protocol.MessageQueue{Topic: "T", BrokerName: "broker-a", QueueID: id})
-	}
-	return out
 }
 
 // Proves that a restart changes nothing for a group: its pulls are served before its next heartbeats, nobody who comes
@@ -43,7 +36,7 @@ func TestGroupsOutliveRestart(t *testing.T) {
 	p.send("T", 0, "x")
 	p.beat("first", "G", "T")
 	q.beat("second", "G", "T")
-	require.Equal(t, queuesOf(0, 1), p.lockOf("G", "first", 0, 1))
+	require.Equal(t, brokertest.QueuesOf(0, 1), p.lockOf("G", "first", 0, 1))
 	require.NoError(t, stopBroker(b))
 
 	b = startBroker(t, Options{Settings: settings(t, dir)})
@@ -56,55 +49,27 @@ func TestGroupsOutliveRestart(t *testing.T) {
 	require.Equal(t, []string{"first", "second"}, list.ConsumerIDList)
 	require.Len(t, b.Consumers.Members("G"), 1)
 	require.Empty(t, q.lockOf("G", "second", 0, 1))
-	require.Equal(t, queuesOf(0, 1), p.lockOf("G", "first", 0, 1))
-}
-
-// Proves when members from before a restart, here a kill, are given up, and that their return is no change for the others.
-func TestAbsentMembers(t *testing.T) {
-	fs := vfstest.NewHeap()
-	m, _ := testManagers(t, fs, "")
-	old, prompt := clientChannel{Conn: newFakeConn(1), ClientID: "old", Version: 401}, clientChannel{Conn: newFakeConn(2), ClientID: "prompt", Version: protocol.Version}
-	stays := clientChannel{Conn: newFakeConn(3), ClientID: "stays", Version: 401}
-	for _, ch := range []clientChannel{old, prompt, stays} {
-		m.Consumers.Register(ch, heartbeatOf("G", "T"))
-	}
-	require.NoError(t, m.flush())
-
-	m, clock := testManagers(t, fs, "")
-	conn := newFakeConn(3)
-	stays.Conn = conn
-	require.False(t, m.Consumers.Register(stays, heartbeatOf("G", "T")))
-	require.Empty(t, conn.notices(t))
-	for _, step := range []struct {
-		after time.Duration
-		ids   []string
-		told  int
-	}{{9 * time.Second, []string{"old", "prompt", "stays"}, 0}, {time.Second, []string{"old", "stays"}, 1}, {25 * time.Second, []string{"stays"}, 1}} {
-		clock.Advance(step.after)
-		m.Consumers.expireAbsent()
-		require.Equal(t, step.ids, m.Consumers.ClientIDs("G"))
-		require.Len(t, conn.notices(t), step.told)
-	}
+	require.Equal(t, brokertest.QueuesOf(0, 1), p.lockOf("G", "first", 0, 1))
 }
 
 // Proves that a node which follows after its start gives members the time until their next heartbeat, since none of them
 // pulls from it: when it leads, no member is told that it is alone.
 func TestFollowerWaitsForMembers(t *testing.T) {
 	t.Parallel()
-	h, clock, dir := newHub(), newTestClock(), t.TempDir()
+	h, clock, dir := newHub(), brokertest.NewClock(), t.TempDir()
 	b := startBroker(t, Options{Settings: settings(t, dir), Clock: clock.Now})
 	connect(t, b).beat("first", "G", "T")
 	connect(t, b).beat("second", "G", "T")
 	require.NoError(t, stopBroker(b))
 
 	b = startBroker(t, Options{Settings: settings(t, dir), Clock: clock.Now, Open: h.open("1")})
-	clock.Advance(returnLate - time.Second)
+	clock.Advance(clients.ReturnLate - time.Second)
 	h.elect("1", "127.0.0.1:1")
 	awaitRole(t, b, true)
-	b.Consumers.expireAbsent()
+	b.Consumers.ExpireAbsent()
 	require.Equal(t, []string{"first", "second"}, b.Consumers.ClientIDs("G"))
 	clock.Advance(time.Second)
-	b.Consumers.expireAbsent()
+	b.Consumers.ExpireAbsent()
 	require.Empty(t, b.Consumers.ClientIDs("G"))
 }
 
@@ -116,16 +81,16 @@ func TestLocksFollowLeader(t *testing.T) {
 	h.elect("1", "127.0.0.1:1")
 	awaitRole(t, a, true)
 	pa, pb := connect(t, a), connect(t, b)
-	require.Equal(t, queuesOf(0, 1), pa.lockOf("G", "first", 0, 1))
+	require.Equal(t, brokertest.QueuesOf(0, 1), pa.lockOf("G", "first", 0, 1))
 	require.Eventually(t, func() bool { return b.Locks.HasUnexpired("G") }, eventually, tick)
-	require.Equal(t, queuesOf(0), pb.lockOf("G", "first", 0), "renewed by a client that has another route")
+	require.Equal(t, brokertest.QueuesOf(0), pb.lockOf("G", "first", 0), "renewed by a client that has another route")
 	require.Empty(t, pb.lockOf("G", "second", 0, 2))
 
 	h.elect("2", "127.0.0.1:2")
 	awaitRole(t, b, true)
 	awaitRole(t, a, false)
-	require.Equal(t, queuesOf(2), pb.lockOf("G", "second", 0, 1, 2))
-	require.Equal(t, queuesOf(0, 1), pb.lockOf("G", "first", 0, 1))
+	require.Equal(t, brokertest.QueuesOf(2), pb.lockOf("G", "second", 0, 1, 2))
+	require.Equal(t, brokertest.QueuesOf(0, 1), pb.lockOf("G", "first", 0, 1))
 }
 
 // Proves that a client is not told of a lock that could not be saved, since the next leader gives the queue to another one.
@@ -135,29 +100,12 @@ func TestUnsavedLocksAreRefused(t *testing.T) {
 	a, b := startMember(t, h, 0), startMember(t, h, 1)
 	h.electMember(t, a, 0, b)
 	pa, pb := connect(t, a), connect(t, b)
-	require.Equal(t, queuesOf(0), pa.lockOf("G", "first", 0))
+	require.Equal(t, brokertest.QueuesOf(0), pa.lockOf("G", "first", 0))
 	h.failSaves(errors.New("no majority"))
-	require.Equal(t, queuesOf(0), pa.lockOf("G", "first", 0, 1))
+	require.Equal(t, brokertest.QueuesOf(0), pa.lockOf("G", "first", 0, 1))
 	h.failSaves(nil)
 	h.electMember(t, b, 1, a)
-	require.Equal(t, queuesOf(1), pb.lockOf("G", "second", 0, 1))
-}
-
-// Proves that a client which asks again while a save runs is not told of a lock that this save then fails to keep.
-func TestLockAskedForTwiceWhileSaving(t *testing.T) {
-	all, _ := testManagers(t, vfstest.NewHeap(), "")
-	m, failed := all.Locks, errors.New("no majority")
-	first, second := m.TryLockBatch("G", queuesOf(0), "c"), m.TryLockBatch("G", queuesOf(0), "c")
-	require.Empty(t, m.confirm("G", first, "c", failed))
-	require.Empty(t, m.confirm("G", second, "c", nil), "it is free again")
-	require.Equal(t, queuesOf(0), m.TryLockBatch("G", queuesOf(0), "other"))
-}
-
-// Proves that a full disk keeps no consumer from its queues: what it consumes may be what fills the disk.
-func TestLocksOnFullDisk(t *testing.T) {
-	all, _ := testManagers(t, vfstest.NewHeap(), "")
-	held := all.Locks.TryLockBatch("G", queuesOf(0), "c")
-	require.Equal(t, queuesOf(0), all.Locks.confirm("G", held, "c", &engine.SpaceError{Err: syscall.ENOSPC}))
+	require.Equal(t, brokertest.QueuesOf(1), pb.lockOf("G", "second", 0, 1))
 }
 
 // Proves that a client which has left its groups is not taken for a member when a heartbeat from before comes to an end, and that it
@@ -172,20 +120,20 @@ func TestLateRequests(t *testing.T) {
 	require.Equal(t, []string{"gone"}, b.Consumers.ClientIDs("G"))
 	p.ask(request(protocol.RequestUnregisterClient, "clientID", "gone", "producerGroup", "PG", "consumerGroup", "G"), nil)
 	again := func(req *protocol.Command) {
-		b.conns.Range(func(k, _ any) bool {
-			b.routes.find(req.Code).process(k.(*connState).conn, req)
+		b.mux.Conns.Range(func(k, _ any) bool {
+			b.mux.Routes.Find(req.Code).Process(k.(*rpc.Conn).Wire, req)
 			return true
 		})
 	}
 	again(beat)
 	require.Empty(t, b.Consumers.ClientIDs("G"))
-	require.Nil(t, b.Producers.pick("PG", func(*clientChannel) bool { return true }))
-	queues := protocol.LockBatchBody{ConsumerGroup: "G", ClientID: "gone", MQSet: queuesOf(0, 1)}
+	require.Nil(t, b.Producers.PickIf("PG", func(*clients.ClientChannel) bool { return true }))
+	queues := protocol.LockBatchBody{ConsumerGroup: "G", ClientID: "gone", MQSet: brokertest.QueuesOf(0, 1)}
 	lock := withBody(request(protocol.RequestLockBatchMQ), queues)
 	p.ask(lock, nil)
 	p.ask(withBody(request(protocol.RequestUnlockBatchMQ), queues), nil)
 	again(lock)
-	require.Equal(t, queuesOf(0, 1), p.lockOf("G", "other", 0, 1))
+	require.Equal(t, brokertest.QueuesOf(0, 1), p.lockOf("G", "other", 0, 1))
 
 	p.ask(beat, nil) // it is back
 	require.Equal(t, []string{"gone"}, b.Consumers.ClientIDs("G"))

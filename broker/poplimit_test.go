@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/node"
 	"rmq/remoting/protocol"
 )
 
@@ -20,7 +21,7 @@ func TestPopLimit(t *testing.T) {
 	p.dispatched()
 	got := p.pop(popRequest("g", "t", time.Hour, 0, "maxMsgNums=2"))
 	require.Len(t, got, 2)
-	b.pops.countOpen()
+	b.receive.Pops.CountOpen()
 	resp := p.call(popRequest("g", "t", time.Hour, 0))
 	require.EqualValues(t, protocol.ResponsePollingFull, resp.Code)
 	require.Contains(t, string(resp.Remark), "has 2 messages that are not acknowledged, the limit is 2 (maxUnackedMessagesPerGroup)")
@@ -32,7 +33,7 @@ func TestPopLimit(t *testing.T) {
 	require.Equal(t, got[0].body, again[0].body)
 
 	require.Equal(t, protocol.ResponseSuccess, p.ack("g", "t", again[0]))
-	b.pops.countOpen()
+	b.receive.Pops.CountOpen()
 	require.Len(t, p.pop(popRequest("g", "t", time.Hour, 0)), 1)
 }
 
@@ -59,10 +60,10 @@ func TestPopBeforeTablesAreRead(t *testing.T) {
 	p.dispatched()
 	got := p.pop(popRequest("g", "t", time.Hour, 0, "maxMsgNums=1"))
 	require.Len(t, got, 1)
-	b.tables.writing.Store(false)
+	b.node.SetStage(node.Leading)
 	require.EqualValues(t, protocol.ResponseServiceNotAvailable, p.call(popRequest("g", "t", time.Hour, 0)).Code)
 	require.Equal(t, protocol.ResponseServiceNotAvailable, p.ack("g", "t", got[0]))
-	b.tables.writing.Store(true)
+	b.node.SetStage(node.Writing)
 	require.Len(t, p.pop(popRequest("g", "t", time.Hour, 0)), 1, "the pop that was refused has taken it")
 	require.Equal(t, protocol.ResponseSuccess, p.hide("g", "t", got[0], 0))
 }

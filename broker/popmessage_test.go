@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/receive"
 	"rmq/broker/pop"
 	"rmq/remoting/protocol"
 )
@@ -96,7 +97,7 @@ func TestPop(t *testing.T) {
 	require.NoError(t, b.Groups.Put(&group))
 	require.Equal(t, protocol.ResponseSuccess, p.hide("g", "t", again[0], 0))
 	require.Eventually(t, func() bool {
-		_, high, _ := b.store.QueueRange("%DLQ%g", 0)
+		_, high, _ := b.node.Store.QueueRange("%DLQ%g", 0)
 		return high == 1
 	}, eventually, 10*time.Millisecond)
 	require.Equal(t, []string{got[0].body}, p.pull("x", "%DLQ%g", 0, 0, "*", 0).bodies())
@@ -104,7 +105,11 @@ func TestPop(t *testing.T) {
 	waiting := make(chan []popped)
 	other := connect(t, b)
 	go func() { waiting <- other.pop(popRequest("g", "t", time.Minute, eventually, "exp=b", "expType=TAG")) }()
-	require.Eventually(t, func() bool { b.popHolds.mu.Lock(); defer b.popHolds.mu.Unlock(); return b.popHolds.n == 1 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool {
+		b.receive.PopHolds.Mu.Lock()
+		defer b.receive.PopHolds.Mu.Unlock()
+		return b.receive.PopHolds.N == 1
+	}, eventually, time.Millisecond)
 	p.send("t", 0, "not this", "TAGS", "a")
 	p.send("t", 0, "this", "TAGS", "b")
 	last := <-waiting
@@ -190,17 +195,17 @@ func TestPopHeldByClient(t *testing.T) {
 	clock.move(time.Millisecond)
 	got := client.pop(request("a"))
 	require.Len(t, got, 1)
-	taken, err := receipt(got[0].receipt)
+	taken, err := receive.Receipt(got[0].receipt)
 	require.NoError(t, err)
 	require.Zero(t, got[0].times, "it counts once")
 	clock.move(20 * time.Second)
 	require.Empty(t, p.pop(popRequest("g", "t", 0, 0)), "clients may come back after a start")
 	require.NoError(t, client.conn.Close())
 	require.Eventually(t, func() bool {
-		_, held, _ := b.pops.table.Find(pop.Key{Group: "g", Topic: "t", ID: 0}).Held(0, taken)
+		_, held, _ := b.receive.Pops.Table.Find(pop.Key{Group: "g", Topic: "t", ID: 0}).Held(0, taken)
 		return !held
 	}, eventually, time.Millisecond)
-	clock.move(popDoubt + time.Second)
+	clock.move(receive.PopDoubt + time.Second)
 	require.Len(t, p.pop(popRequest("g", "t", 0, 0)), 1)
 }
 
@@ -236,7 +241,7 @@ func TestPopAnswerLost(t *testing.T) {
 			} else {
 				next("b")
 				require.Empty(t, bodies)
-				clock.move(popDoubt + time.Second)
+				clock.move(receive.PopDoubt + time.Second)
 				next("c")
 				next("d")
 			}
@@ -251,8 +256,8 @@ func TestPopBeginIsSaved(t *testing.T) {
 	b, p := startSmall(t)
 	require.NoError(t, b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
 	require.Empty(t, p.pop(popRequest("g", "t", time.Minute, 0)))
-	require.NotNil(t, b.pops.table.Find(pop.Key{Group: "g", Topic: "t", ID: 0}))
-	require.False(t, b.pops.saver.dirty())
+	require.NotNil(t, b.receive.Pops.Table.Find(pop.Key{Group: "g", Topic: "t", ID: 0}))
+	require.False(t, b.receive.Pops.Saver.Dirty())
 }
 
 // Proves that one group may have members that pull and members that pop: each queue is read by one kind, and goes on where the other was.
@@ -271,7 +276,7 @@ func TestPopBesidePull(t *testing.T) {
 		require.EqualValues(t, 1, m.queue)
 	}
 	b.Offsets.Commit([]byte("g"), []byte("t"), 0, 2)
-	clock.move(popPulled + time.Second)
+	clock.move(receive.PopPulled + time.Second)
 	rest := p.pop(popRequest("g", "t", time.Minute, 0))
 	require.Len(t, rest, 1)
 	require.Equal(t, "4", rest[0].body)
@@ -297,7 +302,7 @@ func TestPopOthers(t *testing.T) {
 	for range 2 {
 		require.Len(t, p.pop(look.Clone()), 1)
 	}
-	require.Nil(t, b.pops.table.Find(pop.Key{Group: "g", Topic: "t", ID: 0}))
+	require.Nil(t, b.receive.Pops.Table.Find(pop.Key{Group: "g", Topic: "t", ID: 0}))
 
 	first := p.pop(popRequest("g", "t", time.Minute, 0))
 	require.Len(t, first, 1)
@@ -316,12 +321,12 @@ func TestPopOthers(t *testing.T) {
 
 	second := p.pop(popRequest("g", "t", time.Minute, 0))
 	require.Len(t, second, 9)
-	taken, err := receipt(second[0].receipt)
+	taken, err := receive.Receipt(second[0].receipt)
 	require.NoError(t, err)
 	batch := protocol.NewRequest(protocol.RequestBatchAckMessage)
 	batch.Body = []byte(fmt.Sprintf(`{"brokerName":"broker-a","acks":[{"c":"g","t":"t","r":"0","so":1,"q":0,"rq":0,"pt":%d,"it":60000,"b":"/wE="}]}`, taken))
 	require.Equal(t, protocol.ResponseSuccess, protocol.ResponseCode(p.call(batch.Clone()).Code))
-	require.Equal(t, 1, b.pops.table.Find(pop.Key{Group: "g", Topic: "t", ID: 0}).Open())
+	require.Equal(t, 1, b.receive.Pops.Table.Find(pop.Key{Group: "g", Topic: "t", ID: 0}).Open())
 	batch.Body = []byte(fmt.Sprintf(`{"acks":[{"c":"g","t":"t","so":0,"q":0,"pt":%d,"b":"Aw=="}]}`, taken))
 	require.Contains(t, p.require(p.call(batch), protocol.ResponseNoMessage), "1 of 2")
 }
@@ -335,7 +340,7 @@ func TestPopOfOneQueue(t *testing.T) {
 	first, second := connect(t, b), connect(t, b)
 	other := make(chan []popped)
 	go func() { other <- first.pop(popRequest("g", "t", time.Minute, 2*eventually, "queueId=0")) }()
-	require.Eventually(t, func() bool { return b.popHolds.waiting("t", "g", 0) == 1 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.receive.PopHolds.Waiting("t", "g", 0) == 1 }, eventually, time.Millisecond)
 	require.Len(t, second.pop(popRequest("g", "t", time.Minute, eventually, "queueId=1")), 1)
 	p.send("t", 0, "y")
 	require.Len(t, <-other, 1)

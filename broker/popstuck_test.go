@@ -9,6 +9,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/node"
+	"rmq/broker/internal/receive"
+	"rmq/broker/internal/reject"
+	"rmq/broker/internal/rpc"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -81,11 +85,11 @@ func (refusingLog) Save(string, []byte) error { return errors.New("no space") }
 
 // refuseSaves makes the saves of pop state fail until the result is called.
 func refuseSaves(b *Broker) (end func()) {
-	s := &b.pops.saver
+	s := &b.receive.Pops.Saver
 	set := func(log MetaLog) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.log = log
+		s.Mu.Lock()
+		defer s.Mu.Unlock()
+		s.Log = log
 	}
 	set(refusingLog{})
 	return func() { set(b.tables) }
@@ -169,9 +173,9 @@ func TestDeadLetterWaitsAlone(t *testing.T) {
 	t.Parallel()
 	for _, order := range []string{"order=true", "order=false"} {
 		p, clock := startPopping(t, 0, 3)
-		full := refuse(protocol.ResponseServiceNotAvailable, "the disk is full")
+		full := reject.New(protocol.ResponseServiceNotAvailable, "the disk is full")
 		refuses := make(chan struct{})
-		p.b.transforms = append(p.b.transforms, func(*draft) *refusal {
+		p.b.produce.Transforms = append(p.b.produce.Transforms, func(*node.Draft) *reject.Error {
 			select {
 			case <-refuses:
 				return nil
@@ -184,8 +188,8 @@ func TestDeadLetterWaitsAlone(t *testing.T) {
 		clock.move(2 * time.Minute)
 		require.Equal(t, []string{"1", "2"}, poppedBodies(p.pop(popRequest("g", "t", time.Hour, 0, order))), order)
 		close(refuses)
-		clock.move(2 * popAside)
-		p.b.pops.buryFailed()
+		clock.move(2 * receive.PopAside)
+		p.b.receive.Pops.BuryFailed()
 		require.Equal(t, []string{"0"}, p.deadLetters(), order)
 	}
 }
@@ -213,20 +217,20 @@ func TestOldDeliveryIsNotDoubted(t *testing.T) {
 	p.send("t", 0, "0")
 	p.dispatched()
 	require.Len(t, p.pop(popRequest("g", "t", 0, 0, "holdFor=c1", "attemptId=a")), 1)
-	clock.move(popAnswer + time.Second)
-	b.conns.Range(func(k, _ any) bool { // connections measure the age of their answers by the real clock
-		cs := k.(*connState)
-		cs.mu.Lock()
-		defer cs.mu.Unlock()
-		cs.pops = nil
+	clock.move(receive.PopAnswer + time.Second)
+	b.mux.Conns.Range(func(k, _ any) bool { // connections measure the age of their answers by the real clock
+		cs := b.receive.Conns.Of(k.(*rpc.Conn))
+		cs.Mu.Lock()
+		defer cs.Mu.Unlock()
+		cs.Pops = nil
 		return true
 	})
-	b.pops.confirm()
+	b.receive.Pops.Confirm()
 	require.NoError(t, stopBroker(b))
 
 	p = connect(t, startBroker(t, Options{Settings: settings(t, dir), Clock: clock.now}))
 	p.beat("c1", "g", "t")
-	clock.move(popDoubt + time.Second)
+	clock.move(receive.PopDoubt + time.Second)
 	require.Empty(t, p.pop(popRequest("g", "t", 0, 0)))
 }
 
@@ -236,17 +240,17 @@ func TestWaitingPopsAreShared(t *testing.T) {
 	p, _ := startPopping(t, 16, 1)
 	p.makeChats()
 	require.Len(t, p.popOrdered(1), 1)
-	holds := p.b.popHolds
+	holds := p.b.receive.PopHolds
 	const free = 10
-	holds.mu.Lock()
-	holds.n = maxPopHolds - free
-	holds.mu.Unlock()
+	holds.Mu.Lock()
+	holds.N = receive.MaxPopHolds - free
+	holds.Mu.Unlock()
 	waiting := func(n int) {
 		t.Helper()
 		require.Eventually(t, func() bool {
-			holds.mu.Lock()
-			defer holds.mu.Unlock()
-			return holds.n == maxPopHolds-free+n
+			holds.Mu.Lock()
+			defer holds.Mu.Unlock()
+			return holds.N == receive.MaxPopHolds-free+n
 		}, eventually, time.Millisecond)
 	}
 

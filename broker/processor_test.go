@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/rpc"
 	"rmq/remoting/protocol"
 )
 
@@ -67,8 +68,8 @@ func (p *peer) beat(client, group string, topics ...string) {
 func TestEmptyRequests(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
 	served := 0
-	p.b.routes.each(func(code protocol.RequestCode, r *route) {
-		if r.process == nil {
+	p.b.mux.Routes.Each(func(code protocol.RequestCode, r *rpc.Route) {
+		if r.Process == nil {
 			return
 		}
 		served++

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/names"
 	"rmq/remoting/protocol"
 )
 
@@ -73,12 +74,12 @@ func TestProgressBeforeFirstCommit(t *testing.T) {
 			p.ask(request(protocol.RequestGetBrokerConsumeStats, "isOrder", "false"), &all)
 			require.EqualValues(t, c.lag, all.TotalDiff, "brokerConsumeStats")
 			if c.model == protocol.Broadcasting {
-				require.NotContains(t, scrape(b), `rocketmq_consumer_lag_messages{cluster="DefaultCluster",consumer_group="G"`)
+				require.NotContains(t, scraped(b), `rocketmq_consumer_lag_messages{cluster="DefaultCluster",consumer_group="G"`)
 				return
 			}
-			require.Regexp(t, fmt.Sprintf(`(?m)^rocketmq_consumer_lag_messages\{.*consumer_group="G".*topic="T"\} %d$`, c.lag), scrape(b))
+			require.Regexp(t, fmt.Sprintf(`(?m)^rocketmq_consumer_lag_messages\{.*consumer_group="G".*topic="T"\} %d$`, c.lag), scraped(b))
 			if c.lag > 0 {
-				require.Regexp(t, `(?m)^rocketmq_consumer_lag_latency\{.*consumer_group="G".*topic="T"\} [1-9]`, scrape(b))
+				require.Regexp(t, `(?m)^rocketmq_consumer_lag_latency\{.*consumer_group="G".*topic="T"\} [1-9]`, scraped(b))
 			}
 			p.refused(request(protocol.RequestQueryConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "setZeroIfNotFound", "false"),
 				protocol.ResponseQueryNotFound)
@@ -95,12 +96,12 @@ func TestProgressOfSomeQueues(t *testing.T) {
 	}
 	p.dispatched()
 	p.pull("tool", "T", 0, 0, "*", 0)
-	p.pull(toolsGroup, "T", 0, 0, "*", 0)
-	require.EqualValues(t, 5, b.Stats.transferred.Load(), "who looks with mqadmin consumes nothing")
-	require.NotRegexp(t, `rocketmq_consumer_lag_messages\{.*consumer_group="tool"`, scrape(b))
+	p.pull(names.ToolsGroup, "T", 0, 0, "*", 0)
+	require.EqualValues(t, 5, b.Stats.Transferred.Load(), "who looks with mqadmin consumes nothing")
+	require.NotRegexp(t, `rocketmq_consumer_lag_messages\{.*consumer_group="tool"`, scraped(b))
 	p.beatFrom("G", protocol.ConsumeFromLastOffset, protocol.Clustering)
 	p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "1", "commitOffset", "4"), nil)
-	require.Regexp(t, `(?m)^rocketmq_consumer_lag_messages\{.*consumer_group="G".*topic="T"\} 6$`, scrape(b))
+	require.Regexp(t, `(?m)^rocketmq_consumer_lag_messages\{.*consumer_group="G".*topic="T"\} 6$`, scraped(b))
 
 	long := p.pull(strings.Repeat("g", 121), "T", 0, 0, "*", 0)
 	require.Equal(t, protocol.ResponseSubscriptionGroupNotExist, long.code)
@@ -116,14 +117,14 @@ func TestDeadLettersAreCountedFromZero(t *testing.T) {
 	zero := `(?m)^rocketmq_send_to_dlq_messages_total\{.*consumer_group="G".*topic="T"\} 0$`
 	p.ask(topicRequest("T"), nil)
 	p.beat("c", "G", "T")
-	require.Regexp(t, zero, scrape(b))
+	require.Regexp(t, zero, scraped(b))
 	p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "0"), nil)
 	p.send("T", 0, "bad")
 	p.dispatched()
 	r := p.pull("G", "T", 0, 0, "*", 0).records[0]
 	p.ask(request(protocol.RequestConsumerSendMsgBack, "offset", fmt.Sprint(r.PhysicalOffset), "group", "G", "delayLevel", "-1"), nil)
-	require.Regexp(t, strings.Replace(zero, "} 0", "} 1", 1), scrape(b))
+	require.Regexp(t, strings.Replace(zero, "} 0", "} 1", 1), scraped(b))
 	require.NoError(t, stopBroker(b))
 	require.NoError(t, os.Remove(filepath.Join(dir, "config", "consumersOnline.json"))) // the member does not come back
-	require.Regexp(t, zero, scrape(startBroker(t, Options{Settings: settings(t, dir)})))
+	require.Regexp(t, zero, scraped(startBroker(t, Options{Settings: settings(t, dir)})))
 }

@@ -25,7 +25,7 @@ func TestPromotedBeforeSync(t *testing.T) {
 	slave := startBroker(t, Options{FS: disk, Settings: settings(t, path.Join(dir, "s"), "brokerRole=SLAVE", "brokerId=1", "flushDiskType=SYNC_FLUSH", "haMasterAddress=127.0.0.1:"+ha)})
 	m, s := connect(t, master), connect(t, slave)
 	m.send("T", 1, "timed", "TIMER_DELAY_MS", "3000")
-	require.Eventually(t, func() bool { return slave.store.Stats().Flushed == master.store.Max() }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return slave.node.Store.Stats().Flushed == master.node.Store.Max() }, eventually, time.Millisecond)
 
 	for _, dir := range []string{"prepared", "commitlog"} { // where segments are made, and where they are
 		disk.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/" + dir + "/*", Stall: gate})
@@ -34,20 +34,20 @@ func TestPromotedBeforeSync(t *testing.T) {
 	m.call(ended(t, sent, message.FlagCommit))
 	require.Equal(t, "paid", string(m.await("T", 0, 0).Body))
 	require.Equal(t, "timed", string(m.await("T", 1, 0).Body))
-	require.Eventually(t, func() bool { return slave.store.Stats().Written == master.store.Max() }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return slave.node.Store.Stats().Written == master.node.Store.Max() }, eventually, time.Millisecond)
 	require.NoError(t, stopBroker(master))
-	_, err := slave.store.(replication.Promoter).Promote(t.Context(), true)
+	_, err := slave.node.Store.(replication.Promoter).Promote(t.Context(), true)
 	require.NoError(t, err)
 	awaitRole(t, slave, true)
-	end := slave.store.Stats().Appended
-	require.Greater(t, end, slave.store.Max())
-	require.Never(t, func() bool { return slave.store.Stats().Appended > end }, 500*time.Millisecond, time.Millisecond, "something is delivered")
+	end := slave.node.Store.Stats().Appended
+	require.Greater(t, end, slave.node.Store.Max())
+	require.Never(t, func() bool { return slave.node.Store.Stats().Appended > end }, 500*time.Millisecond, time.Millisecond, "something is delivered")
 
 	gate.Open()
-	require.Eventually(t, func() bool { return slave.store.Max() >= end && slave.standstill() == nil }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return slave.node.Store.Max() >= end && slave.node.Standstill() == nil }, eventually, time.Millisecond)
 	s.call(ended(t, sent, message.FlagCommit)) // its producer has not got the answer, or is asked
 	s.send("T", 1, "later", "TIMER_DELAY_MS", "100")
 	require.Equal(t, "later", string(s.await("T", 1, 1).Body))
-	_, paid, _ := slave.store.QueueRange("T", 0)
+	_, paid, _ := slave.node.Store.QueueRange("T", 0)
 	require.EqualValues(t, 1, paid)
 }

@@ -9,6 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/brokertest"
+	"rmq/broker/internal/clients"
+	"rmq/broker/internal/pull"
 	"rmq/engine"
 	"rmq/message"
 	"rmq/remoting"
@@ -30,7 +33,7 @@ func (p *peer) start(req *protocol.Command) <-chan pulled {
 // held waits until so many pulls are held.
 func (p *peer) held(n int) {
 	p.tb.Helper()
-	require.Eventually(p.tb, func() bool { return p.b.holds.Len() == n }, eventually, time.Millisecond)
+	require.Eventually(p.tb, func() bool { return p.b.pull.Holds.Len() == n }, eventually, time.Millisecond)
 }
 
 // Every result of a read is told as a stock client expects it.
@@ -88,13 +91,13 @@ func TestPullChecks(t *testing.T) {
 	topic := protocol.NewTopicConfig("writeOnly", 1)
 	topic.Perm = protocol.PermWrite
 	require.NoError(t, b.Topics.Put(t.Context(), topic))
-	conn := &fakeConn{}
+	conn := &brokertest.Conn{}
 	member := func(group, model, kind string, topics ...string) {
-		h := &consumerHeartbeat{group: group, traits: ConsumerTraits{MessageModel: model}}
+		h := &clients.ConsumerHeartbeat{Group: group, Traits: ConsumerTraits{MessageModel: model}}
 		for _, topic := range topics {
-			h.subscriptions = append(h.subscriptions, &protocol.SubscriptionData{Topic: topic, SubString: "x", SubVersion: 7, ExpressionType: kind, CodeSet: []int32{1}})
+			h.Subscriptions = append(h.Subscriptions, &protocol.SubscriptionData{Topic: topic, SubString: "x", SubVersion: 7, ExpressionType: kind, CodeSet: []int32{1}})
 		}
-		b.Consumers.Register(clientChannel{Conn: conn, ClientID: "c"}, h)
+		b.Consumers.Register(clients.ClientChannel{Conn: conn, ClientID: "c"}, h)
 	}
 	member("on", protocol.Clustering, protocol.ExpressionTag, "T")
 	member("broadcast", protocol.Broadcasting, protocol.ExpressionTag, "T")
@@ -113,18 +116,18 @@ func TestPullChecks(t *testing.T) {
 		expression   string
 		version      int64
 		code         protocol.ResponseCode
-		why          forbidden
+		why          pull.Forbidden
 	}{
 		"group":              {"nobody", "none", 9, false, "", 0, protocol.ResponseSubscriptionGroupNotExist, 0},
-		"group off":          {"off", "none", 9, false, "", 0, protocol.ResponseNoPermission, forbidGroup},
+		"group off":          {"off", "none", 9, false, "", 0, protocol.ResponseNoPermission, pull.ForbidGroup},
 		"topic":              {"silent", "none", 9, false, "", 0, protocol.ResponseTopicNotExist, 0},
-		"topic not readable": {"silent", "writeOnly", 9, false, "", 0, protocol.ResponseNoPermission, forbidTopic},
+		"topic not readable": {"silent", "writeOnly", 9, false, "", 0, protocol.ResponseNoPermission, pull.ForbidTopic},
 		"queue":              {"silent", "T", 9, false, "", 0, protocol.ResponseInvalidParameter, 0},
 		"queue below 0":      {"silent", "T", -1, false, "", 0, protocol.ResponseInvalidParameter, 0},
 		"own expression":     {"silent", "T", 0, true, "||", 0, protocol.ResponseSubscriptionParseFailed, 0},
 		"no heartbeat":       {"silent", "T", 0, false, "", 0, protocol.ResponseSubscriptionNotExist, 0},
-		"broadcast":          {"broadcast", "T", 0, false, "", 9, protocol.ResponseNoPermission, forbidBroadcast},
-		"forbidden":          {"forbidden", "T", 0, false, "", 9, protocol.ResponseNoPermission, forbidSubscription},
+		"broadcast":          {"broadcast", "T", 0, false, "", 9, protocol.ResponseNoPermission, pull.ForbidBroadcast},
+		"forbidden":          {"forbidden", "T", 0, false, "", 9, protocol.ResponseNoPermission, pull.ForbidSubscription},
 		"not subscribed":     {"otherTopic", "T", 0, false, "", 9, protocol.ResponseSubscriptionNotExist, 0},
 		"not the latest":     {"on", "T", 0, false, "", 9, protocol.ResponseSubscriptionNotLatest, 0},
 		"SQL by heartbeat":   {"sql", "T", 0, false, "", 7, protocol.ResponsePullRetryImmediately, 0},
@@ -149,10 +152,10 @@ func TestPullChecks(t *testing.T) {
 	closed := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir(), "brokerPermission=2")}))
 	got := closed.pull("G", "T", 0, 0, "*", 0)
 	require.Equal(t, protocol.ResponseNoPermission, got.code)
-	require.EqualValues(t, forbidBroker, got.header.ForbiddenType)
+	require.EqualValues(t, pull.ForbidBroker, got.header.ForbiddenType)
 
 	// The fast port serves no pulls.
-	fast := dial(t, b, b.conf().FastPort(), nil)
+	fast := dial(t, b, b.node.Conf().FastPort(), nil)
 	fast.require(fast.call(pullRequest("on", "T", 0, 0, "*", 0)), protocol.ResponseRequestCodeNotSupported)
 	fast.send("T", 0, "fast")
 }
@@ -232,7 +235,7 @@ func TestLongPollEnds(t *testing.T) {
 		hold *= 2
 		began := time.Now()
 		nothing, unwanted := p.start(pullRequest("G", "T", 1, 0, "*", hold)), p.start(pullRequest("G", "T", 0, end, "B", hold))
-		require.Eventually(t, func() bool { return p.b.holds.Len() == 2 || time.Since(began) > hold }, eventually, time.Millisecond)
+		require.Eventually(t, func() bool { return p.b.pull.Holds.Len() == 2 || time.Since(began) > hold }, eventually, time.Millisecond)
 		p.send("T", 0, "new", "TAGS", "A")
 		p.dispatched()
 		end++
@@ -311,7 +314,7 @@ func TestPullFromFile(t *testing.T) {
 	b = startBroker(t, Options{Settings: settings(t, dir)})
 	p = connect(t, b)
 	var r engine.ReadResult
-	require.ErrorIs(t, b.store.Read(&r, &engine.ReadQuery{Topic: "T", MaxCount: 1, MaxBytes: 1, InMemory: true}), engine.ErrCold)
+	require.ErrorIs(t, b.node.Store.Read(&r, &engine.ReadQuery{Topic: "T", MaxCount: 1, MaxBytes: 1, InMemory: true}), engine.ErrCold)
 	r.Release()
 	cold := p.pull("G", "T", 0, 0, "*", 0)
 	require.Len(t, cold.records, n)
@@ -338,12 +341,12 @@ func TestGather(t *testing.T) {
 	}
 	p.dispatched()
 	gather := func(topic string) []remoting.Range {
-		op := b.pullPool.Get().(*pullOp)
+		op := b.pull.PullPool.Get().(*pull.PullOp)
 		defer op.Release()
-		require.NoError(t, b.store.Read(&op.result, &engine.ReadQuery{Topic: topic, MaxCount: 32, MaxBytes: 1 << 20, InMemory: true}))
-		op.gather(&op.result)
+		require.NoError(t, b.node.Store.Read(&op.Result, &engine.ReadQuery{Topic: topic, MaxCount: 32, MaxBytes: 1 << 20, InMemory: true}))
+		op.Gather(&op.Result)
 		var all []byte
-		op.result.Each(func(rec []byte) { all = append(all, rec...) })
+		op.Result.Each(func(rec []byte) { all = append(all, rec...) })
 		var got []byte
 		for _, r := range op.Ranges() {
 			if r.Bytes == nil {
@@ -373,7 +376,7 @@ func TestTail(t *testing.T) {
 	defer senders.Wait()
 	senders.Add(1)
 	s := connect(t, b)
-	b.group.Go("test-sender", func(context.Context) error {
+	b.node.Tasks.Go("test-sender", func(context.Context) error {
 		defer senders.Done()
 		for i := 1; i < n; i++ {
 			s.send("T", 0, strconv.FormatInt(int64(i), 10), message.PropTags, "A")

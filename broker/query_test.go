@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/brokertest"
 	"rmq/remoting/protocol"
 )
 
@@ -14,7 +15,7 @@ import (
 // not come along, and do not take the places of those asked for when there is a limit. Nor does one that has the key twice, or another key
 // with the same hash.
 func TestQueryByKeyIsExact(t *testing.T) {
-	clock := newTestClock()
+	clock := brokertest.NewClock()
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir()), Clock: clock.Now}))
 	var at []int64
 	for i := range 12 {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/node"
 	"rmq/internal/lab/labtest"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -142,7 +143,7 @@ func TestRivalMaster(t *testing.T) {
 	other.stop()
 	ns.await("TBW102")
 	require.NoError(t, b.Shutdown(t.Context()))
-	require.Contains(t, said.String(), "brokerName=broker-a this="+b.advertised()+" other="+other.addr)
+	require.Contains(t, said.String(), "brokerName=broker-a this="+b.node.Advertised()+" other="+other.addr)
 }
 
 // All name servers hear of the broker at its start, of a new topic before its first message is answered,
@@ -160,7 +161,7 @@ func TestRegister(t *testing.T) {
 	header := first.header
 	first.mu.Unlock()
 	require.Equal(t, protocol.RegisterBrokerHeader{
-		BrokerName: "broker-a", BrokerAddr: b.advertised(), ClusterName: "DefaultCluster", HAServerAddr: "127.0.0.1:12345",
+		BrokerName: "broker-a", BrokerAddr: b.node.Advertised(), ClusterName: "DefaultCluster", HAServerAddr: "127.0.0.1:12345",
 		BodyCRC32: header.BodyCRC32, EnableActingMaster: new(bool),
 	}, header)
 
@@ -211,7 +212,7 @@ func TestOrderTablesDiffer(t *testing.T) {
 			var kv protocol.KVTable
 			require.NoError(t, protocol.DecodeBody([]byte(table), &kv))
 			before := b.Topics.DataVersion()
-			b.applyOrder(t.Context(), kv.Table)
+			b.meta.ApplyOrder(t.Context(), kv.Table)
 			p.beat("c", "G", "W")
 			require.Equal(t, before, b.Topics.DataVersion())
 		}
@@ -232,10 +233,10 @@ func TestRegisterManyTopics(t *testing.T) {
 	for i := range 60_000 {
 		all[name(i)] = protocol.NewTopicConfig(name(i), 4)
 	}
-	b.Topics.mu.Lock()
-	b.Topics.putAll(all)
-	b.Topics.mu.Unlock()
-	b.registrar.Reregister()
+	b.Topics.Mu.Lock()
+	b.Topics.PutAll(all)
+	b.Topics.Mu.Unlock()
+	b.register.Registrar.Reregister()
 	n.await(name(0))
 	n.await(name(59_999))
 	require.Empty(t, b.Ready())
@@ -254,11 +255,11 @@ func TestRegisterNames(t *testing.T) {
 	var mu sync.Mutex
 	answers := [][]string{nil, {"127.0.0.9", host}, {host}}
 	named := func() *Config {
-		c := *b.conf()
+		c := *b.node.Conf()
 		c.NamesrvAddr = []string{"names.test:" + port}
 		return &c
 	}
-	r := &Registrar{conf: named, identity: b.identity, topics: b.Topics, log: b.log, lookup: func(context.Context, string) ([]string, error) {
+	r := &Registrar{Conf: named, Identity: b.register.Identity, Topics: b.Topics, Log: b.node.Log, Lookup: func(context.Context, string) ([]string, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		a := answers[0]
@@ -270,9 +271,9 @@ func TestRegisterNames(t *testing.T) {
 		}
 		return a, nil
 	}}
-	require.NoError(t, r.start(t.Context()))
-	defer func() { require.NoError(t, r.stop(context.Background())) }()
-	r.lost <- struct{}{}
+	require.NoError(t, r.Start(t.Context()))
+	defer func() { require.NoError(t, r.Stop(context.Background())) }()
+	r.Lost <- struct{}{}
 	n.await("SELF_TEST_TOPIC")
 	require.Eventually(t, func() bool { known, all := r.Registered(); return known == 1 && all == 1 }, eventually, time.Millisecond)
 	n.mu.Lock()
@@ -285,14 +286,14 @@ func TestRegisterNames(t *testing.T) {
 func TestTopicCreatedAtStart(t *testing.T) {
 	n := startNamesrv(t, "")
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
-	conf := *b.conf()
+	conf := *b.node.Conf()
 	conf.NamesrvAddr = []string{n.addr}
-	r := &Registrar{conf: func() *Config { return &conf }, identity: b.identity, topics: b.Topics, log: b.log}
+	r := &Registrar{Conf: func() *Config { return &conf }, Identity: b.register.Identity, Topics: b.Topics, Log: b.node.Log}
 	began := time.Now()
-	require.NoError(t, r.start(t.Context()))
-	defer func() { require.NoError(t, r.stop(context.Background())) }()
+	require.NoError(t, r.Start(t.Context()))
+	defer func() { require.NoError(t, r.Stop(context.Background())) }()
 	r.Changed(t.Context(), nil)
-	require.True(t, n.knows("TBW102") || time.Since(began) >= registerWait, "Changed has not waited")
+	require.True(t, n.knows("TBW102") || time.Since(began) >= node.RegisterWait, "Changed has not waited")
 }
 
 // versions is a name server that is asked for the version of topics.
@@ -323,10 +324,10 @@ func TestQueryDataVersion(t *testing.T) {
 	require.NoError(t, err)
 	for changed, patience := range map[string]string{"false": "60000", "true": "60000", "": "50"} {
 		b := startBroker(t, Options{Settings: settings(t, t.TempDir(), "forceRegister=false", "registerBrokerTimeoutMills="+patience)})
-		require.False(t, b.conf().ForceRegister)
+		require.False(t, b.node.Conf().ForceRegister)
 		conn := dial(t, b, int(netip.MustParseAddrPort(at.String()).Port()), nil).conn
 		v.changed <- changed
-		require.Equal(t, changed != "false", b.registrar.outdated(t.Context(), conn), changed)
+		require.Equal(t, changed != "false", b.register.Registrar.Outdated(t.Context(), conn), changed)
 	}
 	require.NoError(t, server.Close())
 }

@@ -13,6 +13,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/brokertest"
+	"rmq/broker/internal/clients"
+	"rmq/broker/internal/rpc"
 	"rmq/internal/config"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -65,7 +68,7 @@ func TestRelay(t *testing.T) {
 		resp.Add("extra", "1")
 		resp.Body = append([]byte("for "), req.GetString("clientId")...)
 	}}
-	p := dial(t, b, b.conf().ListenPort, side)
+	p := dial(t, b, b.node.Conf().ListenPort, side)
 	p.beat("c1", "G", "T")
 	info := request(protocol.RequestGetConsumerRunningInfo, "consumerGroup", "G", "clientId", "c1", "jstackEnable", "true", "unknown", "kept",
 		"AccessKey", "root", "Signature", "c2lnbmVk", "SecurityToken", "t")
@@ -88,22 +91,22 @@ func TestRelay(t *testing.T) {
 	require.NoError(t, message.ParseRecord(asked.Body, &r))
 	require.Equal(t, "body", string(r.Body))
 	require.Contains(t, admin.refused(with(direct, "msgId", "nope"), protocol.ResponseSystemError), "no message id")
-	gone := message.ID{Host: b.storeHost, Pos: 1 << 40}
+	gone := message.ID{Host: b.node.StoreHost, Pos: 1 << 40}
 	require.Contains(t, admin.refused(with(direct, "msgId", gone.String()), protocol.ResponseSystemError), "can not find message")
 }
 
 // Clients that are too old, gone or silent: each has its answer.
 func TestRelayFails(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
-	p := &processors{Broker: b}
-	silent, gone := newFakeConn(1), newFakeConn(2)
-	silent.answer = func(context.Context, *protocol.Command) (*protocol.Command, error) { return nil, remoting.ErrTimeout }
-	gone.answer = func(context.Context, *protocol.Command) (*protocol.Command, error) {
+	svc := b.admin
+	silent, gone := brokertest.NewConn(1), brokertest.NewConn(2)
+	silent.Answer = func(context.Context, *protocol.Command) (*protocol.Command, error) { return nil, remoting.ErrTimeout }
+	gone.Answer = func(context.Context, *protocol.Command) (*protocol.Command, error) {
 		return nil, errors.New("connection reset")
 	}
-	b.Consumers.Register(clientChannel{Conn: silent, ClientID: "silent", Version: protocol.Version}, heartbeatOf("G", "T"))
-	b.Consumers.Register(clientChannel{Conn: gone, ClientID: "gone", Version: protocol.Version}, heartbeatOf("G", "T"))
-	b.Consumers.Register(clientChannel{Conn: newFakeConn(3), ClientID: "old", Version: 20}, heartbeatOf("G", "T"))
+	b.Consumers.Register(clients.ClientChannel{Conn: silent, ClientID: "silent", Version: protocol.Version}, &clients.ConsumerHeartbeat{Group: "G"})
+	b.Consumers.Register(clients.ClientChannel{Conn: gone, ClientID: "gone", Version: protocol.Version}, &clients.ConsumerHeartbeat{Group: "G"})
+	b.Consumers.Register(clients.ClientChannel{Conn: brokertest.NewConn(3), ClientID: "old", Version: 20}, &clients.ConsumerHeartbeat{Group: "G"})
 	for client, want := range map[string]struct {
 		code   protocol.ResponseCode
 		remark string
@@ -112,14 +115,14 @@ func TestRelayFails(t *testing.T) {
 		"gone":   {protocol.ResponseSystemError, "connection reset"},
 		"old":    {protocol.ResponseSystemError, "too low to finish, please upgrade it to V3_"},
 	} {
-		resp := handle(p.consumerRunningInfo)(nil, request(protocol.RequestGetConsumerRunningInfo, "consumerGroup", "G", "clientId", client))
+		resp := rpc.Handle(svc.ConsumerRunningInfo)(nil, request(protocol.RequestGetConsumerRunningInfo, "consumerGroup", "G", "clientId", client))
 		require.EqualValues(t, want.code, resp.Code, client)
 		require.Contains(t, string(resp.Remark), want.remark)
 	}
-	resp := handle(p.consumerStatus)(nil, request(protocol.RequestInvokeBrokerToGetConsumerStatus, "topic", "T", "group", "G", "clientAddr", "old"))
+	resp := rpc.Handle(svc.ConsumerStatus)(nil, request(protocol.RequestInvokeBrokerToGetConsumerStatus, "topic", "T", "group", "G", "clientAddr", "old"))
 	require.Contains(t, string(resp.Remark), "does not support this feature")
 	var status protocol.ConsumerStatusBody
-	resp = handle(p.consumerStatus)(nil, request(protocol.RequestInvokeBrokerToGetConsumerStatus, "topic", "T", "group", "G", "clientAddr", "gone"))
+	resp = rpc.Handle(svc.ConsumerStatus)(nil, request(protocol.RequestInvokeBrokerToGetConsumerStatus, "topic", "T", "group", "G", "clientAddr", "gone"))
 	require.NoError(t, protocol.DecodeBody(resp.Body, &status))
 	require.Empty(t, status.ConsumerTable, "who does not answer is left out")
 }
@@ -135,7 +138,7 @@ func TestConsumerStatus(t *testing.T) {
 			require.Equal(t, []string{"T", "G"}, []string{req.GetString("topic"), req.GetString("group")})
 			resp.Body = []byte(`{"consumerTable":{},"messageQueueTable":{{"brokerName":"broker-a","queueId":` + strconv.Itoa(i) + `,"topic":"T"}:` + strconv.Itoa(10+i) + `}}`)
 		}}
-		dial(t, b, b.conf().ListenPort, side).beat(id, "G", "T")
+		dial(t, b, b.node.Conf().ListenPort, side).beat(id, "G", "T")
 	}
 	var body protocol.ConsumerStatusBody
 	q := func(id int32) protocol.MessageQueue {
@@ -164,8 +167,8 @@ func TestResetByClients(t *testing.T) {
 	require.Contains(t, admin.refused(reset("-1", "true"), protocol.ResponseConsumerNotOnline), "Consumer not online, so can not reset offset, Group: G Topic: T")
 
 	java, cpp := &consumerSide{}, &consumerSide{}
-	dial(t, b, b.conf().ListenPort, java).beat("java", "G", "T")
-	q := dial(t, b, b.conf().ListenPort, cpp)
+	dial(t, b, b.node.Conf().ListenPort, java).beat("java", "G", "T")
+	q := dial(t, b, b.node.Conf().ListenPort, cpp)
 	beat := withBody(request(protocol.RequestHeartBeat), protocol.HeartbeatData{ClientID: "cpp", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "G"}}})
 	beat.Language = protocol.CPP
 	q.ask(beat, nil)
@@ -188,7 +191,7 @@ func TestResetByClients(t *testing.T) {
 func TestNoticesOnTheWire(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
 	side := &consumerSide{}
-	p := dial(t, b, b.conf().ListenPort, side)
+	p := dial(t, b, b.node.Conf().ListenPort, side)
 	p.beat("p", "G", "T")
 	q := connect(t, b)
 	q.beat("q", "G", "T")
@@ -214,7 +217,7 @@ func TestHeartbeatForms(t *testing.T) {
 		require.NotNil(t, s, group)
 		require.Equal(t, []int32{97}, s.CodeSet, group)
 	}
-	require.Equal(t, ConsumerTraits{protocol.ConsumePassively, protocol.Broadcasting, protocol.ConsumeFromFirstOffset}, *p.b.Consumers.Find("cpp").traits.Load(),
+	require.Equal(t, ConsumerTraits{ConsumeType: protocol.ConsumePassively, MessageModel: protocol.Broadcasting, ConsumeFromWhere: protocol.ConsumeFromFirstOffset}, p.b.Consumers.Find("cpp").Traits(),
 		"enums come as numbers")
 	require.True(t, p.b.Consumers.Find("cpp").Broadcast())
 	var cc protocol.ConsumerConnection
@@ -242,12 +245,12 @@ func TestNoGhosts(t *testing.T) {
 		require.NoError(t, p.conn.Close())
 	}
 	require.Eventually(t, func() bool {
-		return len(b.server.Conns(nil)) == 0 && b.Consumers.Find("G") == nil && len(b.Producers.Groups()) == 0
+		return len(b.mux.Server.Conns(nil)) == 0 && b.Consumers.Find("G") == nil && len(b.Producers.Groups()) == 0
 	}, eventually, tick)
 	p := connect(t, b)
 	p.beat("late", "G", "T")
 	require.Eventually(t, func() bool { // the server may take a connection later than it ended
-		return slices.Equal([]string{"late"}, b.Consumers.ClientIDs("G")) && len(b.server.Conns(nil)) == 1
+		return slices.Equal([]string{"late"}, b.Consumers.ClientIDs("G")) && len(b.mux.Server.Conns(nil)) == 1
 	}, eventually, tick)
 }
 
@@ -345,7 +348,7 @@ func TestBrokerConfig(t *testing.T) {
 	} {
 		require.Contains(t, p.refused(update(tc.text), tc.code), tc.want, tc.text)
 	}
-	require.True(t, b.conf().AutoCreateTopic)
+	require.True(t, b.node.Conf().AutoCreateTopic)
 	require.Contains(t, string(p.ask(update("timerPrecisionMs=100"), nil).Remark), "timerPrecisionMs: has no effect here")
 	require.Empty(t, heard)
 
@@ -353,7 +356,7 @@ func TestBrokerConfig(t *testing.T) {
 	fsys.Add(vfstest.Rule{Op: vfs.OpWrite, Match: "*broker.conf*", Err: os.ErrPermission})
 	remark := string(p.ask(update("fileReservedTime=12"), nil).Remark)
 	require.Contains(t, remark, "changed until the broker stops: "+file)
-	require.Equal(t, 12*time.Hour, b.conf().FileReservedTime)
+	require.Equal(t, 12*time.Hour, b.node.Conf().FileReservedTime)
 	fsys.Clear()
 	require.Len(t, heard, 1)
 	heard = nil

@@ -15,10 +15,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/clients"
+	"rmq/broker/internal/pull"
+	"rmq/broker/internal/reject"
 	"rmq/broker/tablelog"
 	"rmq/engine"
 	"rmq/internal/run"
-	"rmq/internal/vfs/vfstest"
 	"rmq/internal/watermark"
 	"rmq/message"
 	"rmq/remoting"
@@ -247,7 +249,7 @@ func (f *fifth) Handover(context.Context) error {
 func startFifth(t *testing.T, h *hub, id string, more ...string) (*Broker, *fifth) {
 	t.Helper()
 	b := startBroker(t, Options{Settings: settings(t, path.Join(t.TempDir(), id), more...), Open: h.open(id)})
-	return b, b.store.(*fifth)
+	return b, b.node.Store.(*fifth)
 }
 
 // formerLeader starts node 1, which stores the bodies in queue 0 of topic T while it leads, and then follows node 2.
@@ -268,7 +270,7 @@ func formerLeader(t *testing.T, h *hub, bodies []string, more ...string) (*Broke
 
 func awaitRole(t *testing.T, b *Broker, leads bool) {
 	t.Helper()
-	require.Eventually(t, func() bool { return b.leads.Load() == leads }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.node.Leads() == leads }, eventually, time.Millisecond)
 }
 
 // Proves that a broker answers a send when the log says so and not before, and tells why it is late.
@@ -281,7 +283,7 @@ func TestFifthModeAcksLate(t *testing.T) {
 	p := connect(t, b)
 	resp := p.call(sendRequest("T", 0, "late"))
 	remark := p.require(resp, protocol.ResponseFlushSlaveTimeout)
-	require.True(t, strings.HasPrefix(remark, unknownOutcome), remark)
+	require.True(t, strings.HasPrefix(remark, reject.UnknownOutcome), remark)
 	require.Contains(t, remark, replication.ErrReplicaTimeout.Error())
 	var sent protocol.SendResponse
 	require.NoError(t, protocol.ParseSendResponse(resp, &sent))
@@ -317,7 +319,7 @@ func TestFifthModeLosesLeadership(t *testing.T) {
 	} {
 		resp := p.call(req)
 		remark := p.require(resp, protocol.ResponseServiceNotAvailable)
-		require.NotContains(t, remark, unknownOutcome)
+		require.NotContains(t, remark, reject.UnknownOutcome)
 		require.Contains(t, remark, "127.0.0.1:4711")
 		require.Equal(t, "127.0.0.1:4711", resp.GetString("leaderAddr"))
 		require.Equal(t, epoch, resp.GetString("leaderTerm"))
@@ -329,7 +331,7 @@ func TestFifthModeLosesLeadership(t *testing.T) {
 	require.Equal(t, protocol.ResponsePullRetryImmediately, p.pull("g", "T", 0, 1, "*", time.Minute).code)
 	require.EqualValues(t, 1, p.offset(protocol.RequestGetMaxOffset, "topic", "T", "queueId", "0"))
 	b.Offsets.Commit([]byte("g"), []byte("T"), 0, 1)
-	require.Equal(t, []localOffset{{"g", "T", 0, 1, b.Offsets.locals()[0].At}}, b.Offsets.locals())
+	require.Equal(t, []clients.LocalOffset{{Group: "g", Topic: "T", Offset: 1, At: b.Offsets.Locals()[0].At}}, b.Offsets.Locals())
 }
 
 // Proves that a former leader holds the pulls of clients that still take it for the leader: they would ask again without a
@@ -342,7 +344,7 @@ func TestFormerLeaderHoldsPulls(t *testing.T) {
 		got := p.pull("G", "T", 0, offset, "*", 15*time.Second)
 		require.Equal(t, protocol.ResponsePullRetryImmediately, got.code)
 		require.Zero(t, got.header.SuggestBrokerID)
-		require.GreaterOrEqual(t, time.Since(began), toLeaderHold)
+		require.GreaterOrEqual(t, time.Since(began), pull.ToLeaderHold)
 	}
 	require.Equal(t, protocol.ResponsePullRetryImmediately, p.pull("G", "T", 0, 1, "*", 0).code, "it may not wait")
 }
@@ -361,7 +363,7 @@ func TestFollowerKeepsOffsets(t *testing.T) {
 	}
 
 	h.elect("", "") // there is no leader
-	require.Eventually(t, func() bool { return !b.leaderAnswers() }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return !b.node.LeaderAnswers() }, eventually, time.Millisecond)
 	got := p.pull("G", "T", 0, 4000, "*", 50*time.Millisecond)
 	require.Equal(t, protocol.ResponsePullNotFound, got.code)
 	require.EqualValues(t, 4000, got.header.NextBeginOffset)
@@ -410,7 +412,7 @@ func TestFifthModeGivesUpAppends(t *testing.T) {
 	f.Abandon(engine.ErrIndeterminate)
 	resp := <-answers
 	remark := p.require(resp, protocol.ResponseServiceNotAvailable)
-	require.True(t, strings.HasPrefix(remark, unknownOutcome), remark)
+	require.True(t, strings.HasPrefix(remark, reject.UnknownOutcome), remark)
 	require.Equal(t, "127.0.0.1:2", resp.GetString("leaderAddr"))
 }
 
@@ -446,7 +448,7 @@ func TestFifthModeReplicatesTables(t *testing.T) {
 	h.failSaves(nil)
 	written := func() (records []int64) {
 		for queue := range int32(2) {
-			_, high, _ := b.store.QueueRange(tablelog.Topic, queue)
+			_, high, _ := b.node.Store.QueueRange(tablelog.Topic, queue)
 			records = append(records, high)
 		}
 		return records
@@ -454,7 +456,7 @@ func TestFifthModeReplicatesTables(t *testing.T) {
 	before := written()
 	awaitRole(t, a, false)
 	awaitRole(t, b, true)
-	require.Equal(t, b.roles.newest().Epoch, b.Topics.DataVersion().StateVersion)
+	require.Equal(t, b.node.Role().Epoch, b.Topics.DataVersion().StateVersion)
 	require.Eventually(t, func() bool { return a.Topics.Get("U") == nil }, eventually, time.Millisecond, "it was refused")
 	require.NoError(t, b.saveTables())
 	require.Equal(t, before, written(), "what the log has is not written again")
@@ -478,7 +480,7 @@ func TestFifthModeRegisters(t *testing.T) {
 	is := func(id int64) func() bool {
 		return func() bool {
 			got, epoch := registered()
-			return got == id && epoch == b.roles.newest().Epoch
+			return got == id && epoch == b.node.Role().Epoch
 		}
 	}
 	require.Eventually(t, is(4), eventually, time.Millisecond)
@@ -498,25 +500,4 @@ func TestFifthModeHandsOver(t *testing.T) {
 	require.NoError(t, stopBroker(a))
 	require.Equal(t, "2", fa.Status().Leader)
 	awaitRole(t, b, true)
-}
-
-// Proves what becomes of offsets that groups commit while the leader is away: the furthest counts, unless
-// somebody has set it since.
-func TestOffsetsMerge(t *testing.T) {
-	leader, clock := testManagers(t, vfstest.NewHeap(), "")
-	o := leader.Offsets
-	for id, committed := range []int64{10, 10, 10, 10} {
-		o.Commit([]byte("g"), []byte("T"), int32(id), committed)
-	}
-	then := clock.Now().UnixMilli()
-	clock.Advance(time.Second)
-	o.Reset("g", "T", 2, 3)
-	o.TakeReset([]byte("g"), []byte("T"), 2)
-	o.Clone("g", "h", "T")
-	require.Equal(t, 2, o.merge([]localOffset{
-		{"g", "T", 0, 20, then}, {"g", "T", 1, 5, then}, {"g", "T", 2, 20, then}, {"h", "T", 3, 20, then}, {"k", "T", 0, 7, then},
-	}))
-	require.Equal(t, map[int32]int64{0: 20, 1: 10, 2: 3, 3: 10}, o.Offsets("g", "T"))
-	require.EqualValues(t, 10, o.Offsets("h", "T")[3])
-	require.EqualValues(t, 7, o.Offsets("k", "T")[0])
 }

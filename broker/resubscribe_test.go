@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/pull"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -65,7 +66,7 @@ func TestResubscribe(t *testing.T) {
 			other, held := q.start(pullRequest("other", topic, 0, 1, "A", time.Minute)), q.start(c.pull(group, topic, 1))
 			q.held(2)
 			q.subscribe("m1", group, topic, c.kind, c.before, 1) // the next heartbeat changes nothing
-			require.Equal(t, 2, b.holds.Len())
+			require.Equal(t, 2, b.pull.Holds.Len())
 			connect(t, b).subscribe(c.by, group, topic, c.kind, c.after, 2)
 			got := <-held
 			require.Equal(t, protocol.ResponsePullRetryImmediately, got.code)
@@ -88,11 +89,11 @@ func TestHeldAfterResubscribe(t *testing.T) {
 	p.subscribe("m", "G", "T", protocol.ExpressionTag, "A", 1)
 	held := p.start(groupPull("G", "T", 1))
 	p.held(1)
-	b.holds.mu.Lock()
-	late := b.holds.table[holdKey{"T", 0}].head.pullParams
-	b.holds.mu.Unlock()
+	b.pull.Holds.Mu.Lock()
+	late := b.pull.Holds.Table[pull.HoldKey{Topic: "T"}].Head.PullParams
+	b.pull.Holds.Mu.Unlock()
 	p.subscribe("m", "G", "T", protocol.ExpressionTag, "B", 2)
 	<-held
-	b.holds.hold(&late, time.Now().Add(time.Hour))
-	require.Zero(t, b.holds.Len())
+	b.pull.Holds.Hold(&late, time.Now().Add(time.Hour))
+	require.Zero(t, b.pull.Holds.Len())
 }

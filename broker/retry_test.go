@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/produce"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -25,7 +26,7 @@ func (p *peer) await(topic string, queue int, offset int64) message.Record {
 // sendBackRequest gives a record back for a group.
 func sendBackRequest(r *message.Record, group string, level int32) *protocol.Command {
 	req := protocol.NewRequest(protocol.RequestConsumerSendMsgBack)
-	protocol.EncodeExt(req, &sendBackHeader{Offset: r.PhysicalOffset, Group: group, DelayLevel: level, OriginMsgID: r.ID().String(), OriginTopic: string(r.Topic)})
+	protocol.EncodeExt(req, &produce.SendBackHeader{Offset: r.PhysicalOffset, Group: group, DelayLevel: level, OriginMsgID: r.ID().String(), OriginTopic: string(r.Topic)})
 	return req
 }
 
@@ -164,7 +165,7 @@ func TestDelayLevels(t *testing.T) {
 	require.Equal(t, stored.Properties, got.Properties)
 	require.Equal(t, "later 1", string(p.await("T", 1, 1).Body))
 	// A message can be read a moment before its delivery has been recorded.
-	require.Eventually(t, func() bool { return b.schedule.Progress()[1] == [2]int64{2, 2} }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.delay.Schedule.Progress()[1] == [2]int64{2, 2} }, eventually, time.Millisecond)
 	require.NoError(t, stopBroker(b))
 	var file struct{ OffsetTable map[string]int64 }
 	text, err := os.ReadFile(filepath.Join(dir, "config", "delayOffset.json"))
@@ -175,7 +176,7 @@ func TestDelayLevels(t *testing.T) {
 	b = startBroker(t, Options{Settings: s})
 	p = connect(t, b)
 	require.Equal(t, "last", string(p.await("T", 2, 0).Body))
-	require.Equal(t, [2]int64{2, 2}, b.schedule.Progress()[1])
+	require.Equal(t, [2]int64{2, 2}, b.delay.Schedule.Progress()[1])
 	got2 := p.pull("tool", "T", 1, 0, "*", 0)
 	require.Len(t, got2.records, 2, "nothing is delivered twice")
 

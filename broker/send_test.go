@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"strconv"
@@ -12,7 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine"
+	"rmq/broker/internal/names"
+	"rmq/broker/internal/reject"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -49,8 +49,8 @@ func TestSendChecks(t *testing.T) {
 		"name long":        {strings.Repeat("t", 128), 99, nil, protocol.ResponseInvalidParameter, "127"},
 		"forbidden":        {message.TopicSchedule, 99, nil, protocol.ResponseNoPermission, "forbidden"},
 		"forbidden, timer": {message.TopicTimer, 99, nil, protocol.ResponseNoPermission, "forbidden"},
-		"forbidden, half":  {topicTransHalf, 99, nil, protocol.ResponseNoPermission, "forbidden"},
-		"forbidden, max":   {topicTransMaxTime, 99, nil, protocol.ResponseNoPermission, "forbidden"},
+		"forbidden, half":  {names.TopicTransHalf, 99, nil, protocol.ResponseNoPermission, "forbidden"},
+		"forbidden, max":   {names.TopicTransMaxTime, 99, nil, protocol.ResponseNoPermission, "forbidden"},
 		"queue":            {"T", 4, []string{"DELAY", "1"}, protocol.ResponseInvalidParameter, "queueId[4]"},
 		"retry, no group":  {"%RETRY%nobody", 0, nil, protocol.ResponseSubscriptionGroupNotExist, "nobody"},
 		"body":             {"T", 0, []string{"TRAN_MSG", "true"}, protocol.ResponseMessageIllegal, "maxMessageSize"},
@@ -85,7 +85,7 @@ func TestSendChecks(t *testing.T) {
 func TestRefused(t *testing.T) {
 	b, p := startSmall(t, "timerWheelEnable=false")
 	p.send("T", 0, "x")
-	end := b.store.Max()
+	end := b.node.Store.Max()
 	transaction := func(flag string) *protocol.Command { return with(sendRequest("T", 0, "x"), "f", flag) }
 	for name, c := range map[string]struct {
 		req  *protocol.Command
@@ -102,19 +102,19 @@ func TestRefused(t *testing.T) {
 	} {
 		require.NotEmpty(t, p.require(p.call(c.req), c.code), name)
 	}
-	for _, code := range append([]protocol.RequestCode{999, 70000}, laterRequests...) {
+	for _, code := range []protocol.RequestCode{999, 70000, protocol.RequestPopRollback} {
 		remark := p.require(p.call(protocol.NewRequest(code)), protocol.ResponseRequestCodeNotSupported)
 		require.Contains(t, remark, strconv.Itoa(int(code)))
 	}
-	unknown := b.unknown.Load()
+	unknown := b.mux.Unknown.Load()
 	req := protocol.NewRequest(protocol.RequestPopRollback)
 	req.MarkOneway()
 	require.NoError(t, p.conn.Oneway(req))
 	p.send("U", 0, "behind the one-way request")
-	require.Equal(t, unknown+1, b.unknown.Load())
-	_, high, _ := b.store.QueueRange("T", 0)
+	require.Equal(t, unknown+1, b.mux.Unknown.Load())
+	_, high, _ := b.node.Store.QueueRange("T", 0)
 	require.Equal(t, int64(1), high)
-	require.Less(t, end, b.store.Max())
+	require.Less(t, end, b.node.Store.Max())
 	// A consumer's retry of what was once half a message is an ordinary one.
 	p.require(p.call(with(sendRequest("T", 0, "x", "TRAN_MSG", "true", "DELAY", "1"), "j", "1")), protocol.ResponseSuccess)
 }
@@ -166,42 +166,6 @@ func TestOneway(t *testing.T) {
 	require.Equal(t, []string{"first", "one-way", "last"}, p.pull("G", "T", 0, 0, "*", 0).bodies())
 }
 
-// Every error of the store has an answer, and one that is not known is a SYSTEM_ERROR.
-func TestStoreCodes(t *testing.T) {
-	for _, c := range []struct {
-		err  error
-		code protocol.ResponseCode
-		says string
-	}{
-		{engine.ErrBusy, protocol.ResponseSystemBusy, "busy"},
-		{&engine.DiskLevelError{Percent: 91, Limit: 90, Path: "/d", Need: 10, Have: 9}, protocol.ResponseServiceNotAvailable, "the disk of /d is 91 % full, appends are refused above 90 %: need 10 free bytes, have 9"},
-		{&engine.SpaceError{Path: "/d", Need: 7, Have: 3, Err: syscall.ENOSPC}, protocol.ResponseServiceNotAvailable, "no space for /d: need 7 bytes, have 3"},
-		{&engine.FileError{Op: "write", Path: "/d", Err: syscall.ENOSPC}, protocol.ResponseServiceNotAvailable, "write /d"},
-		{engine.ErrPoisoned, protocol.ResponseServiceNotAvailable, "poisoned"},
-		{engine.ErrClosed, protocol.ResponseServiceNotAvailable, "shutting down"},
-		{engine.ErrIndeterminate, protocol.ResponseFlushDiskTimeout, "unknown"},
-		{&engine.TooLargeError{Size: 2, Limit: 1}, protocol.ResponseMessageIllegal, "limit of 1"},
-		{&message.LimitError{Part: "topic"}, protocol.ResponseMessageIllegal, "topic"},
-		{&message.BatchError{What: "empty"}, protocol.ResponseMessageIllegal, "empty"},
-		{engine.ErrUnsupported, protocol.ResponseMessageIllegal, "not supported"},
-		{message.ErrHost, protocol.ResponseMessageIllegal, "host"},
-		{message.ErrShort, protocol.ResponseMessageIllegal, "short"},
-		{message.ErrLength, protocol.ResponseMessageIllegal, "lengths"},
-		{message.ErrBadMagic, protocol.ResponseMessageIllegal, "magic"},
-		{engine.ErrNotFound, protocol.ResponseSystemError, "not found"},
-		{engine.ErrOffsetTooSmall, protocol.ResponseSystemError, "before the log"},
-		{engine.ErrOffsetTooLarge, protocol.ResponseSystemError, "after the end of the log"},
-	} {
-		code, remark, known := storeCode(fmt.Errorf("around: %w", c.err))
-		require.True(t, known, "%v", c.err)
-		require.Equal(t, c.code, code, "%v", c.err)
-		require.Contains(t, remark, c.says)
-	}
-	code, _, known := storeCode(errors.New("new"))
-	require.False(t, known)
-	require.Equal(t, protocol.ResponseSystemError, code)
-}
-
 // A full disk refuses sends, naming file and bytes, and takes them again by itself when there is space.
 func TestDiskFull(t *testing.T) {
 	fs := vfstest.NewFaulty(vfs.OS)
@@ -217,7 +181,7 @@ func TestDiskFull(t *testing.T) {
 	}, eventually, time.Millisecond)
 	remark := p.require(resp, protocol.ResponseServiceNotAvailable)
 	require.Contains(t, remark, "need 65536 bytes, have")
-	require.NotContains(t, remark, unknownOutcome)
+	require.NotContains(t, remark, reject.UnknownOutcome)
 	require.Len(t, b.Ready(), 1)
 	require.Contains(t, b.Ready()[0], "no messages are taken: ")
 	fs.Clear()
@@ -249,18 +213,18 @@ func TestSlowDisk(t *testing.T) {
 		require.NoError(t, p.conn.Start(call))
 	}
 	<-gate.Arrived()
-	require.Eventually(t, func() bool { return b.sending.Load() == 2 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.produce.Sending.Load() == 2 }, eventually, time.Millisecond)
 	require.Contains(t, p.require(p.call(sendRequest("T", 0, "too many")), protocol.ResponseSystemBusy), "[OVERLOAD]")
 	for i := range 2 {
 		resp := <-answers
 		remark := p.require(resp, protocol.ResponseFlushDiskTimeout)
-		require.True(t, strings.HasPrefix(remark, unknownOutcome), remark)
+		require.True(t, strings.HasPrefix(remark, reject.UnknownOutcome), remark)
 		require.Contains(t, remark, "not yet safe after 300ms")
 		require.Equal(t, strconv.Itoa(i+1), resp.GetString("queueOffset"))
 		require.Len(t, resp.GetString("msgId"), 32)
 	}
 	gate.Open()
-	require.Eventually(t, func() bool { return b.sending.Load() == 0 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.produce.Sending.Load() == 0 }, eventually, time.Millisecond)
 	p.dispatched()
 	require.Equal(t, []string{"x", "held up", "held up"}, p.pull("G", "T", 0, 0, "*", 0).bodies())
 	resp := p.send("T", 0, "again")
@@ -282,10 +246,10 @@ func TestPoison(t *testing.T) {
 	p.dispatched()
 	fs.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/00000000000000000000", Err: syscall.EIO})
 	remark := p.require(p.call(sendRequest("T", 0, "lost")), protocol.ResponseServiceNotAvailable)
-	require.True(t, strings.HasPrefix(remark, unknownOutcome), remark)
+	require.True(t, strings.HasPrefix(remark, reject.UnknownOutcome), remark)
 	require.ErrorIs(t, <-fatal, syscall.EIO)
 	remark = p.require(p.call(sendRequest("T", 0, "later")), protocol.ResponseServiceNotAvailable)
-	require.NotContains(t, remark, unknownOutcome)
+	require.NotContains(t, remark, reject.UnknownOutcome)
 	require.Len(t, p.pull("G", "T", 0, 0, "*", 0).records, 1, "reads go on")
 	require.ErrorIs(t, stopBroker(b), syscall.EIO)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/reconfig"
 	"rmq/internal/config"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -15,14 +16,14 @@ import (
 
 // meet tells the leader of a hub where clients reach the other members; those without a broker are away.
 func meet(lead *Broker, others map[string]*Broker) {
-	f := lead.store.(*fifth)
+	f := lead.node.Store.(*fifth)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.st.Peers = nil
 	for id, b := range others {
 		p := replication.Peer{ID: id, Quiet: -1}
 		if b != nil {
-			p.Client = b.advertised()
+			p.Client = b.node.Advertised()
 		}
 		f.st.Peers = append(f.st.Peers, p)
 	}
@@ -44,13 +45,13 @@ func TestGroupChangesTogether(t *testing.T) {
 	l, f := connect(t, lead), connect(t, follow)
 
 	require.Contains(t, l.change("writeForwardingEnable=false\nfileReservedTime=48\n"), "2 of 3 members of the group have changed; n2 does not answer, and changes when it is back")
-	require.False(t, follow.conf().WriteForwarding)
+	require.False(t, follow.node.Conf().WriteForwarding)
 	require.Contains(t, f.change("fileReservedTime=36\n"), "2 of 3 members")
-	require.Equal(t, 36*time.Hour, lead.conf().FileReservedTime)
-	require.Equal(t, 36*time.Hour, follow.conf().FileReservedTime)
+	require.Equal(t, 36*time.Hour, lead.node.Conf().FileReservedTime)
+	require.Equal(t, 36*time.Hour, follow.node.Conf().FileReservedTime)
 	f.change("sendMessageThreadPoolNums=77\n")
-	require.Equal(t, 77, follow.conf().SendThreads)
-	require.NotEqual(t, 77, lead.conf().SendThreads, "machines differ")
+	require.Equal(t, 77, follow.node.Conf().SendThreads)
+	require.NotEqual(t, 77, lead.node.Conf().SendThreads, "machines differ")
 
 	dir := path.Join(t.TempDir(), "n2")
 	member := func(more ...string) *Broker {
@@ -61,18 +62,20 @@ func TestGroupChangesTogether(t *testing.T) {
 		return b
 	}
 	late := member()
-	require.Eventually(t, func() bool { return late.conf().FileReservedTime == 36*time.Hour && !late.conf().WriteForwarding }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool {
+		return late.node.Conf().FileReservedTime == 36*time.Hour && !late.node.Conf().WriteForwarding
+	}, eventually, time.Millisecond)
 	require.NoError(t, stopBroker(late))
 
 	late = member() // it knows by itself
-	require.Equal(t, 36*time.Hour, late.conf().FileReservedTime)
-	require.Equal(t, ofGroup, late.settings.Load().Origin("fileReservedTime"))
+	require.Equal(t, 36*time.Hour, late.node.Conf().FileReservedTime)
+	require.Equal(t, reconfig.OfGroup, late.node.Settings.Load().Origin("fileReservedTime"))
 	again, _, err := LoadConfig(LoadOptions{Flags: []config.Setting{{Key: "fileReservedTime", Value: "72"}, {Key: "storePathRootDir", Value: dir}}})
 	require.NoError(t, err)
-	require.Equal(t, 36*time.Hour, late.withShared(again).Get().FileReservedTime, "read again, it says what it said before the change")
+	require.Equal(t, 36*time.Hour, late.reconfig.WithShared(again).Get().FileReservedTime, "read again, it says what it said before the change")
 	require.NoError(t, stopBroker(late))
 	late = member("fileReservedTime=20")
-	require.Equal(t, 20*time.Hour, late.conf().FileReservedTime, "an operator has set it since")
+	require.Equal(t, 20*time.Hour, late.node.Conf().FileReservedTime, "an operator has set it since")
 	require.NoError(t, stopBroker(late))
 }
 
@@ -87,12 +90,12 @@ func TestMembersThatDiffer(t *testing.T) {
 	meet(strict, map[string]*Broker{"n1": lax})
 	for _, b := range []*Broker{strict, lax} {
 		require.Empty(t, b.Notes())
-		b.reportDifferences(b.compareConfig(t.Context()))
-		require.Regexp(t, `\nrmq_config_differences{[^}]*} 2\n`, scrape(b))
+		b.reconfig.ReportDifferences(b.reconfig.CompareConfig(t.Context()))
+		require.Regexp(t, `\nrmq_config_differences{[^}]*} 2\n`, scraped(b))
 	}
 	require.Len(t, strict.Notes(), 2)
-	require.Contains(t, strict.Notes()[0], "authenticationEnabled is true here and false at n1 at "+lax.advertised())
-	require.Contains(t, strict.Notes()[0], "mqadmin updateBrokerConfig -b "+strict.advertised()+" -k authenticationEnabled")
+	require.Contains(t, strict.Notes()[0], "authenticationEnabled is true here and false at n1 at "+lax.node.Advertised())
+	require.Contains(t, strict.Notes()[0], "mqadmin updateBrokerConfig -b "+strict.node.Advertised()+" -k authenticationEnabled")
 	require.Empty(t, strict.Ready())
 	require.Len(t, lax.Notes(), 1)
 	require.Contains(t, lax.Notes()[0], "slaveTimeout is 4000 here and 30000 at n0")
@@ -100,22 +103,7 @@ func TestMembersThatDiffer(t *testing.T) {
 
 	// What the leader says again reaches the one that differs.
 	connect(t, lax).change("authenticationEnabled=true\n")
-	require.True(t, lax.conf().Authentication)
-	lax.reportDifferences(lax.compareConfig(t.Context()))
+	require.True(t, lax.node.Conf().Authentication)
+	lax.reconfig.ReportDifferences(lax.reconfig.CompareConfig(t.Context()))
 	require.Empty(t, lax.Ready())
-}
-
-// Proves that each key which may be left to a machine is a live key, so that a renamed one does not become shared by mistake.
-func TestOwnKeys(t *testing.T) {
-	live := map[string]bool{}
-	for _, k := range KnownKeys() {
-		live[k.Name] = k.Live
-	}
-	for _, key := range ownKeys {
-		require.True(t, live[key], key)
-		require.Empty(t, sharedKeys()[key], key)
-	}
-	for _, key := range []string{"authenticationEnabled", "authorizationEnabled", "anonymousAdminFrom", "fileReservedTime", "writeForwardingEnable"} {
-		require.Equal(t, key, sharedKeys()[key])
-	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/reject"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/remoting"
@@ -27,7 +28,7 @@ func TestDiskStandsStill(t *testing.T) {
 
 	fsys.Add(vfstest.Rule{Op: vfs.OpTouch, Stall: disk})
 	require.Eventually(t, func() bool { return len(b.Ready()) > 0 }, eventually, 10*time.Millisecond)
-	file := b.conf().StorePathCommitLog
+	file := b.node.Conf().StorePathCommitLog
 	require.Contains(t, strings.Join(b.Ready(), "\n"), file+" has not returned since")
 	require.Contains(t, p.require(p.call(sendRequest("T", 0, "refused")), protocol.ResponseServiceNotAvailable), file)
 	require.Empty(t, b.Alive())
@@ -51,16 +52,16 @@ func TestStandstillOfLeader(t *testing.T) {
 	awaitRole(t, b, true)
 	p := connect(t, b)
 	answers := make(chan *protocol.Command, 1)
-	begin := b.store.Stats().Appended
+	begin := b.node.Store.Stats().Appended
 	require.NoError(t, p.conn.Start(&remoting.Call{Request: sendRequest("T", 0, "taken"), Timeout: time.Minute, Done: func(c *remoting.Call) {
 		if c.Err == nil {
 			answers <- c.Response.Clone()
 		}
 	}}))
-	require.Eventually(t, func() bool { return b.store.Stats().Appended > begin }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.node.Store.Stats().Appended > begin }, eventually, time.Millisecond)
 	fsys.Add(vfstest.Rule{Op: vfs.OpTouch, Stall: disk})
 	remark := p.require(<-answers, protocol.ResponseServiceNotAvailable)
-	require.Contains(t, remark, unknownOutcome)
+	require.Contains(t, remark, reject.UnknownOutcome)
 	require.Contains(t, remark, "has not returned since")
-	b.store.(*fifth).acked.Advance(1 << 60) // a broker that stops waits for its last records
+	b.node.Store.(*fifth).acked.Advance(1 << 60) // a broker that stops waits for its last records
 }

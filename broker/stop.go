@@ -2,14 +2,109 @@ package broker
 
 import (
 	"context"
-	"slices"
+	"errors"
 	"sync/atomic"
 	"time"
 
+	"rmq/broker/internal/feature"
+	"rmq/broker/internal/reject"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
+
+// Shutdown stops the broker: it unregisters from the name servers, ends held pulls and timers, serves the requests
+// that it has read, saves its tables, and closes the store last. ctx bounds how long clients may take to read their
+// answers. A second call does nothing and returns the same error.
+func (b *Broker) Shutdown(ctx context.Context) error {
+	b.stopped.Do(func() {
+		b.stopErr = b.shutdown(ctx)
+	})
+	return b.stopErr
+}
+
+// shutdown also cleans up after a failed start, so any part of the broker may be missing.
+func (b *Broker) shutdown(ctx context.Context) error {
+	if b.node.Tasks == nil {
+		return nil
+	}
+
+	b.handover(ctx)
+	served := b.node.Serving.Swap(false)
+	b.storage.AwaitScrub()
+	var errs []error
+
+	// After a failed load the tables are incomplete, and must not replace the files.
+	var loaded []feature.Feature
+	if b.managers != nil {
+		loaded = b.features
+		// Freeze the saved list of consumers before closing their connections empties it.
+		errs = append(errs, b.Consumers.Keep())
+	}
+	if b.serve != nil {
+		b.serve.Cancel()
+		errs = append(errs, b.serve.Wait())
+	}
+
+	// Unregister while requests are still answered, so that clients can move.
+	b.register.Withdraw(ctx)
+	if loaded != nil {
+		b.SetRole(false)
+	}
+	for _, f := range loaded {
+		f.Stop()
+	}
+
+	b.drain(ctx)
+	if b.mux.Server != nil {
+		if err := b.mux.Server.Shutdown(ctx); err != nil {
+			b.node.Log.Warn("stopping: clients did not read their last answers in time", "err", err)
+		}
+		errs = append(errs, b.mux.Server.Close())
+	}
+
+	b.node.Tasks.Cancel()
+	errs = append(errs, b.node.Tasks.Wait())
+
+	// No request can change the tables any more. They are saved to the log, so the store closes after them.
+	if loaded != nil {
+		errs = append(errs, b.saveProgress(), b.flush(true))
+	}
+	for _, f := range loaded {
+		errs = append(errs, f.Close())
+	}
+	errs = append(errs, b.node.End())
+
+	err := errors.Join(errs...)
+	if served && err == nil {
+		b.node.Log.Info("broker stopped")
+	}
+	return err
+}
+
+// handoverWait bounds how long a stop waits for another node to take the lead.
+const handoverWait = 2 * time.Second
+
+// handover makes another node lead before this one stops answering, if the log can do that. Refusals then name
+// the new leader.
+func (b *Broker) handover(ctx context.Context) {
+	if !b.node.Serving.Load() || !b.node.Leads() {
+		return
+	}
+	if b.node.Poison.Load() != nil {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, handoverWait)
+	defer cancel()
+	err := b.yield(func() error {
+		b.tables.MeetOldNodes(true)
+		return b.node.Store.Handover(ctx)
+	})
+	if err != nil {
+		b.node.Log.Warn("no other member took the lead before this one stopped", "err", err)
+	}
+}
 
 // ending is the last phase of a broker, in which it refuses every request.
 type ending struct {
@@ -26,13 +121,13 @@ const (
 // broker, and ours stop using the connection.
 func (b *Broker) refuseEnding(c *remoting.Conn, req *protocol.Command) {
 	b.ending.refused.Store(time.Now().UnixMilli())
-	no := refuse(protocol.ResponseServiceNotAvailable,
-		notAvailable+"the broker is shutting down, nothing was stored or changed: ask another one")
-	if st := b.roles.newest(); st.Role == replication.Follower {
-		no.leader = st.Client
-		no.term = st.Epoch
+	no := reject.New(protocol.ResponseServiceNotAvailable,
+		reject.NotAvailable+"the broker is shutting down, nothing was stored or changed: ask another one")
+	if st := b.node.Role(); st.Role == replication.Follower {
+		no.Leader = st.Client
+		no.Term = st.Epoch
 	}
-	resp := no.answer(req)
+	resp := no.Answer(req)
 	resp.Add(protocol.ExtClosing, "true")
 	c.Reply(req, resp)
 }
@@ -51,33 +146,24 @@ func (b *Broker) part(ctx context.Context) {
 		}
 		refused := time.UnixMilli(b.ending.refused.Load())
 		quiet := min(now.Sub(worked), now.Sub(refused)) >= endingQuiet
-		return quiet || now.Sub(worked) >= endingMost || len(b.server.Conns(nil)) == 0
+		return quiet || now.Sub(worked) >= endingMost || len(b.mux.Server.Conns(nil)) == 0
 	})
 }
 
 // working reports whether any request still waits for its answer.
 func (b *Broker) working() bool {
-	busy := func(e *executor) bool {
-		return e != nil && e.busy()
-	}
-	return b.sending.Load() > 0 ||
-		!b.forwarder.idle() ||
-		slices.ContainsFunc(b.executors[:], busy)
+	return b.produce.Busy() || b.mux.Busy()
 }
 
 // drain stops serving requests. Each request that was read is answered, or refused if its work has not begun.
 func (b *Broker) drain(ctx context.Context) {
-	if b.server != nil {
+	if b.mux.Server != nil {
 		b.part(ctx)
-		b.server.Stop()
-		b.await(ctx, b.server.Quiet)
+		b.mux.Server.Stop()
+		b.await(ctx, b.mux.Server.Quiet)
 	}
-	for _, e := range b.executors {
-		if e != nil {
-			e.close()
-		}
-	}
-	b.forwarder.stop()
+	b.mux.CloseQueues()
+	b.produce.StopForwarding()
 	b.await(ctx, func() bool {
 		return !b.working()
 	})
@@ -89,7 +175,7 @@ func (b *Broker) await(ctx context.Context, done func() bool) {
 	for !done() {
 		select {
 		case <-ctx.Done():
-			b.log.Warn("stopping: requests that took too long are dropped", "err", ctx.Err())
+			b.node.Log.Warn("stopping: requests that took too long are dropped", "err", ctx.Err())
 			return
 		case <-time.After(often):
 		}

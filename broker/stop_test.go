@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/reject"
 	"rmq/remoting/protocol"
 )
 
@@ -14,19 +15,19 @@ import (
 func TestStopRefuses(t *testing.T) {
 	b, p := startSmall(t)
 	p.send("T", 0, "stored")
-	b.sending.Add(1) // an answer that is late
+	b.produce.Sending.Add(1) // an answer that is late
 	ctx, cancel := context.WithTimeout(t.Context(), 4*endingQuiet)
 	defer cancel()
 	b.part(ctx)
 	require.Error(t, ctx.Err(), "it did not wait for the answer")
-	b.sending.Add(-1)
+	b.produce.Sending.Add(-1)
 	for _, req := range []*protocol.Command{sendRequest("T", 0, "late"), pullRequest("G", "T", 0, 0, "*", 0), topicRequest("U")} {
 		remark := connect(t, b).refused(req, protocol.ResponseServiceNotAvailable) // a client leaves the connection then
 		require.Contains(t, remark, "nothing was stored")
-		require.NotContains(t, remark, unknownOutcome)
+		require.NotContains(t, remark, reject.UnknownOutcome)
 	}
 	p.dispatched()
-	_, high, _ := b.store.QueueRange("T", 0)
+	_, high, _ := b.node.Store.QueueRange("T", 0)
 	require.EqualValues(t, 1, high)
 	require.Nil(t, b.Topics.Get("U"))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/rpc"
 	"rmq/internal/lab/labtest"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -19,7 +20,7 @@ import (
 // connectFrom is connect for a client at another address.
 func connectFrom(t *testing.T, b *Broker, addr string) *peer {
 	here, there := net.Pipe()
-	require.NoError(t, b.server.ServeConn(&labtest.ConnFrom{Conn: there, Host: addr}, listenerMain))
+	require.NoError(t, b.mux.Server.ServeConn(&labtest.ConnFrom{Conn: there, Host: addr}, rpc.ListenerMain))
 	cl, err := remoting.NewClient(context.Background(), remoting.ClientOptions{CallTimeout: eventually, DialTimeout: eventually})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, cl.Close()) })
@@ -50,7 +51,7 @@ func TestStrangersChangeNothing(t *testing.T) {
 		require.Contains(t, far.refused(req, protocol.ResponseNoPermission), "anonymousAdminFrom=192.0.2.7")
 	}
 	require.NotNil(t, b.Topics.Get("T"))
-	require.Equal(t, 6, b.conf().BrokerPermission)
+	require.Equal(t, 6, b.node.Conf().BrokerPermission)
 	require.EqualValues(t, len(changes), b.denied.Load())
 
 	far.send("New", 0, "made by its first message")
@@ -102,7 +103,7 @@ func startFar(t *testing.T, host, other string, more ...string) (*Broker, *labte
 }
 
 func startFarSlave(t *testing.T, master *Broker, more ...string) (*Broker, *labtest.Text) {
-	ha := net.JoinHostPort(masterHost, strconv.Itoa(master.conf().HAListenPort))
+	ha := net.JoinHostPort(masterHost, strconv.Itoa(master.node.Conf().HAListenPort))
 	return startFar(t, slaveHost, masterHost, append(more, "brokerRole=SLAVE", "brokerId=1", "haMasterAddress="+ha)...)
 }
 
@@ -119,7 +120,7 @@ func TestSlaveIsNoAdmin(t *testing.T) {
 		master, _ = startFar(t, masterHost, slaveHost, more...)
 		slave, _ = startFarSlave(t, master, more...)
 		connectFrom(t, master, "127.0.0.1").send("T", 0, "x")
-		require.Eventually(t, func() bool { return slave.Topics.Get("T") != nil && slave.leaderAnswers() }, eventually, time.Millisecond)
+		require.Eventually(t, func() bool { return slave.Topics.Get("T") != nil && slave.node.LeaderAnswers() }, eventually, time.Millisecond)
 		return master, slave
 	}
 
@@ -136,7 +137,7 @@ func TestSlaveIsNoAdmin(t *testing.T) {
 	fromMaster.refused(createUser("only-here"), protocol.ResponseNoPermission)
 	require.Equal(t, 1, master.Users.Table().Len())
 	fromMaster.ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil)
-	require.Eventually(t, master.leaderAnswers, eventually, time.Millisecond)
+	require.Eventually(t, master.node.LeaderAnswers, eventually, time.Millisecond)
 
 	master, _ = startPair(`innerClientAuthenticationCredentials={"accessKey":"nodes","secretKey":"s3cret"}`)
 	connectFrom(t, master, slaveHost).ask(deleteT(), nil)
@@ -149,5 +150,5 @@ func TestUsersKeepNewSlavesOut(t *testing.T) {
 	connectFrom(t, master, "127.0.0.1").ask(createUser("admin"), nil)
 	slave, log := startFarSlave(t, master)
 	require.Eventually(t, func() bool { return len(lines(log, "haStockPeers")) > 0 }, eventually, time.Millisecond)
-	require.Zero(t, slave.store.Max())
+	require.Zero(t, slave.node.Store.Max())
 }

@@ -3,10 +3,6 @@ package broker
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
-	"encoding/json"
-	"fmt"
-	"hash/crc32"
 	"log/slog"
 	"os"
 	"strconv"
@@ -18,8 +14,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/clients"
+	"rmq/broker/internal/metadata"
+	"rmq/broker/internal/names"
+	"rmq/broker/internal/receive"
+	"rmq/broker/internal/reconfig"
+	"rmq/broker/internal/tables"
 	"rmq/broker/tablelog"
-	"rmq/broker/timer"
 	"rmq/engine"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
@@ -52,67 +53,6 @@ func writeText(t *testing.T, disk vfs.FS, file string, text []byte) {
 func committed(b *Broker) int64 {
 	at, _ := b.Offsets.Query([]byte("G"), []byte("T"), 0)
 	return at
-}
-
-// Proves that no flipped bit and no truncation lets a file pass, neither as ours with another content nor as another
-// broker's; and that the files of other brokers and of release 6f888b8 do pass.
-func TestEveryBitOfAFile(t *testing.T) {
-	doc := []byte("{\n\t\"offsetTable\":{\n\t\t\"T@G\":{\"0\":100}\n\t}\n}")
-	from := origin{Mark: tablelog.Mark{Next: 5, Pos: 1234, Size: 99, Tag: -7}, Table: offsetsName}
-	table := from.mark(doc)
-	own := withSum("a.json", doc)
-	ownPasses := func(text []byte) bool {
-		return nil != parseOwn(&configFile{path: "a.json", text: text}, &configFile{err: os.ErrNotExist}, func(got []byte) error {
-			if bytes.Equal(bytes.TrimSpace(got), doc) {
-				return errChecksum // the document is intact, which is not what the test looks for
-			}
-			return validJSON(got)
-		})
-	}
-	for bit := range 8 * len(table) {
-		flipped := bytes.Clone(table)
-		flipped[bit/8] ^= 1 << (bit % 8)
-		for _, text := range [][]byte{flipped, table[:bit/8]} {
-			_, _, err := readTableFile(offsetsName, text)
-			require.Error(t, err, "%s", text)
-		}
-	}
-	for bit := range 8 * len(own) {
-		flipped := bytes.Clone(own)
-		flipped[bit/8] ^= 1 << (bit % 8)
-		require.False(t, ownPasses(flipped), "%q", flipped)
-	}
-	require.True(t, json.Valid(own), "earlier releases read it")
-	for _, other := range [][]byte{own, origin{Table: topicsName}.mark(doc)} {
-		_, _, err := readTableFile(offsetsName, other)
-		require.ErrorIs(t, err, errChecksum, "the content of another file")
-	}
-
-	released := fmt.Sprintf(`%s,"tableLog":{"next":5,"pos":1234,"size":99,"tag":-7,"sum":%d}}`, doc[:len(doc)-1], crc32.ChecksumIEEE(doc))
-	_, got, err := readTableFile(offsetsName, []byte(released))
-	require.NoError(t, err)
-	require.Equal(t, from.Mark, got.Mark)
-	for _, foreign := range []string{string(doc), `{"offsetTable":{"T@G":{0:1}}}`, `{"topicConfigTable":{"a":{},"tableLog":{"perm":6}}}`} {
-		_, got, err := readTableFile(offsetsName, []byte(foreign))
-		require.NoError(t, err)
-		require.Nil(t, got)
-	}
-}
-
-// Proves that a corrupt timercheck is told from one that Apache's broker has continued.
-func TestEveryBitOfTimerCheck(t *testing.T) {
-	page := make([]byte, checkpointPage)
-	n := copy(page, (&timer.State{First: [2]int64{1798000000001 << 1}, Low: 7}).Checkpoint())
-	binary.BigEndian.PutUint32(page[n:], crc32.ChecksumIEEE(page[:n]))
-	for bit := 0; bit < 8*(n+crc32.Size); bit += 5 {
-		flipped := bytes.Clone(page)
-		flipped[bit/8] ^= 1 << (bit % 8)
-		require.Error(t, checkApachePage(flipped), "bit %d", bit)
-	}
-	require.Error(t, checkApachePage(make([]byte, checkpointPage)))
-	require.Error(t, checkApachePage(page[:checkpointPage/128]))
-	binary.BigEndian.PutUint64(page, 1798000064000)
-	require.NoError(t, checkApachePage(page))
 }
 
 // Proves that a file gives way to the log whatever has happened to it, at a start and while the broker runs: it is named
@@ -164,12 +104,12 @@ func TestFilesGiveWayToTheLog(t *testing.T) {
 			b := startBroker(t, Options{FS: disk, Logger: log.logger(), Settings: settings(t, "/store")})
 			require.EqualValues(t, 2, committed(b))
 			require.Equal(t, c.files, log.count("file="+file), log.String())
-			require.EqualValues(t, c.files, b.damage.filesRepaired.Load())
-			require.NoError(t, b.tables.export(b.tables.table(offsetsName)))
+			require.EqualValues(t, c.files, b.node.Damage.FilesRepaired.Load())
+			require.NoError(t, b.tables.Export(b.tables.Table(clients.OffsetsName)))
 
 			c.spoil(t, disk)
 			for _, want := range []int{max(c.files, 1), 0} {
-				repaired, err := b.checkCopies()
+				repaired, err := b.tables.CheckCopies()
 				require.NoError(t, err)
 				require.Equal(t, want, repaired)
 			}
@@ -179,33 +119,6 @@ func TestFilesGiveWayToTheLog(t *testing.T) {
 			}
 		})
 	}
-}
-
-// Proves that a file without a table is repaired from its .bak at a start, and from memory later.
-func TestOwnFilesAreRepaired(t *testing.T) {
-	const file = "/config/" + keptChangesName
-	disk := vfstest.NewHeap()
-	open := func() *ownFiles {
-		return &ownFiles{fs: disk, log: slog.New(slog.DiscardHandler), texts: map[string][]byte{}}
-	}
-	require.NoError(t, open().save(file, []byte(`{"k":{"value":"0"}}`)))
-	older := readText(t, disk, file)
-	require.NoError(t, open().save(file, []byte(`{"k":{"value":"2"}}`)))
-	sound := readText(t, disk, file)
-
-	writeText(t, disk, file, bytes.Replace(sound, []byte("2"), []byte("3"), 1))
-	kept, err := loadKept(disk, file)
-	require.NoError(t, err)
-	require.Equal(t, "2", kept["k"].Value)
-	files := open()
-	require.NoError(t, files.load(file, validJSON))
-	require.Equal(t, sound, readText(t, disk, file))
-
-	writeText(t, disk, file, older)
-	repaired, err := files.check()
-	require.NoError(t, err)
-	require.Equal(t, 1, repaired)
-	require.Equal(t, sound, readText(t, disk, file))
 }
 
 // Proves that files which are newer than a truncated log replace its tables, that offsets stay within their queues, and
@@ -226,7 +139,7 @@ func TestFilesOutliveTruncatedLog(t *testing.T) {
 	}
 	p.require(p.call(request(protocol.RequestDeleteTopicInBroker, "topic", "Deleted")), protocol.ResponseSuccess)
 	require.NoError(t, stopBroker(b))
-	for _, name := range []string{topicsName, offsetsName} {
+	for _, name := range []string{metadata.TopicsName, clients.OffsetsName} {
 		file := "/store/config/" + name + ".json"
 		writeText(t, short, file, readText(t, disk, file))
 	}
@@ -271,7 +184,7 @@ func (l *lossyLog) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
 	case l.badSector:
 		return vfs.ErrIO
 	case l.lost:
-		return &engine.UnreadableError{Topic: q.Topic, Queue: q.QueueID, Offset: q.Offset, Next: q.Offset + 1, Err: errChecksum}
+		return &engine.UnreadableError{Topic: q.Topic, Queue: q.QueueID, Offset: q.Offset, Next: q.Offset + 1, Err: tables.ErrChecksum}
 	}
 	return l.Plain.Read(r, &part)
 }
@@ -296,7 +209,7 @@ func TestTableRecordInBadSector(t *testing.T) {
 	p.dispatched()
 	require.Len(t, p.pop(popRequest("G", "T", time.Hour, 0)), 1)
 	require.NoError(t, stopBroker(b))
-	pops := b.tables.table(popName)
+	pops := b.tables.Table(receive.PopName)
 	m, _ := pops.Mark()
 
 	var said complaints
@@ -319,21 +232,21 @@ func TestLostTableRecords(t *testing.T) {
 	p.require(p.call(topicRequest("Newest")), protocol.ResponseSuccess)
 	p.dispatched()
 	newest := func(b *Broker, name string) (int32, int64) {
-		m, _ := b.tables.table(name).Mark()
-		return b.tables.table(name).Queue(), m.Next - 1
+		m, _ := b.tables.Table(name).Mark()
+		return b.tables.Table(name).Queue(), m.Next - 1
 	}
 	popTwo := func(p *peer, topic string) []popped {
 		return p.pop(with(popRequest("G", topic, time.Hour, 0), "maxMsgNums", "2"))
 	}
 	require.Len(t, popTwo(p, "U"), 1)
 	require.Len(t, popTwo(p, "T"), 2)
-	pops, delivery := newest(b, popName)
+	pops, delivery := newest(b, receive.PopName)
 	for _, m := range popTwo(p, "T") {
 		require.Equal(t, protocol.ResponseSuccess, p.ack("G", "T", m))
 	}
 	require.NoError(t, b.saveTables())
 	require.NoError(t, stopBroker(b))
-	topics, lastTopic := newest(b, topicsName)
+	topics, lastTopic := newest(b, metadata.TopicsName)
 
 	t.Run("repaired", func(t *testing.T) {
 		log := &lossyLog{queue: pops, offset: delivery}
@@ -357,8 +270,8 @@ func TestLostTableRecords(t *testing.T) {
 		name string
 		log  *lossyLog
 	}{
-		{popName, &lossyLog{queue: pops, offset: delivery, lost: true}},
-		{topicsName, &lossyLog{queue: topics, offset: lastTopic, lost: true}},
+		{receive.PopName, &lossyLog{queue: pops, offset: delivery, lost: true}},
+		{metadata.TopicsName, &lossyLog{queue: topics, offset: lastTopic, lost: true}},
 	} {
 		t.Run("lost "+c.name, func(t *testing.T) {
 			b := startBroker(t, c.log.options(t, disk.KillImage()))
@@ -369,7 +282,7 @@ func TestLostTableRecords(t *testing.T) {
 			fresh := tablelog.New(tablelog.Options{Store: c.log, Queue: c.log.queue})
 			_, _, err := fresh.Read()
 			require.NoError(t, err, "the table was written whole")
-			if c.name == popName {
+			if c.name == receive.PopName {
 				again := popTwo(p, "T")
 				require.Len(t, again, 2)
 				require.Equal(t, "0", again[0].body)
@@ -401,7 +314,34 @@ func TestExportBlocksNoChange(t *testing.T) {
 	defer func() { gate.Open(); exporting.Wait() }()
 	disk.Add(vfstest.Rule{Op: vfs.OpRename, Match: "/store/config/topics.json*", Stall: gate})
 	p.require(p.call(topicRequest("A")), protocol.ResponseSuccess)
-	exporting.Go(func() { _ = b.tables.export(b.tables.table(topicsName)) })
+	exporting.Go(func() { _ = b.tables.Export(b.tables.Table(metadata.TopicsName)) })
 	<-gate.Arrived()
 	p.require(p.call(topicRequest("B")), protocol.ResponseSuccess)
+}
+
+// Proves that a file without a table is repaired from its .bak at a start, and from memory later.
+func TestOwnFilesAreRepaired(t *testing.T) {
+	const file = "/config/" + names.KeptChangesName
+	disk := vfstest.NewHeap()
+	open := func() *tables.OwnFiles {
+		return &tables.OwnFiles{Fs: disk, Log: slog.New(slog.DiscardHandler), Texts: map[string][]byte{}}
+	}
+	require.NoError(t, open().Save(file, []byte(`{"k":{"value":"0"}}`)))
+	older := readText(t, disk, file)
+	require.NoError(t, open().Save(file, []byte(`{"k":{"value":"2"}}`)))
+	sound := readText(t, disk, file)
+
+	writeText(t, disk, file, bytes.Replace(sound, []byte("2"), []byte("3"), 1))
+	kept, err := reconfig.LoadKept(disk, file)
+	require.NoError(t, err)
+	require.Equal(t, "2", kept["k"].Value)
+	files := open()
+	require.NoError(t, files.Load(file, tables.ValidJSON))
+	require.Equal(t, sound, readText(t, disk, file))
+
+	writeText(t, disk, file, older)
+	repaired, err := files.Check()
+	require.NoError(t, err)
+	require.Equal(t, 1, repaired)
+	require.Equal(t, sound, readText(t, disk, file))
 }

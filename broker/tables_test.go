@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -16,6 +15,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/clients"
+	"rmq/broker/internal/delay"
+	"rmq/broker/internal/metadata"
+	"rmq/broker/internal/tables"
 	"rmq/broker/tablelog"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -32,7 +35,7 @@ func lazyBroker(t *testing.T, disk *vfstest.Heap) (*Broker, *peer) {
 // flushLog syncs the log. It saves the tables first: a new topic is saved in the background, with a sync that would come later.
 func flushLog(t *testing.T, b *Broker) {
 	require.NoError(t, b.saveTables())
-	require.NoError(t, b.store.(interface{ Flush(context.Context) error }).Flush(t.Context()))
+	require.NoError(t, b.node.Store.(interface{ Flush(context.Context) error }).Flush(t.Context()))
 }
 
 // cutBroker starts a broker on what a power cut leaves of a disk, where that is the queue up to end.
@@ -40,7 +43,7 @@ func cutBroker(t *testing.T, disk *vfstest.Heap, topic string, queue int32, end 
 	for seed := range uint64(100) {
 		b, p := lazyBroker(t, disk.CrashImage(seed))
 		// As the broker found the queue: it delivers delayed messages as soon as it runs.
-		if b.endsAt(b.inherited, topic, queue) == end {
+		if b.node.EndsAt(b.clients.Inherited, topic, queue) == end {
 			t.Logf("seed %d", seed)
 			return b, p
 		}
@@ -83,8 +86,8 @@ func TestOffsetsAfterPowerCut(t *testing.T) {
 		p.dispatched()
 		// A member that was connected all the time goes on with what comes now, and does not put the group ahead of it.
 		// Nor does a slave that has served the lost messages, whether its offsets arrive before the member or after it.
-		fromSlave := []localOffset{{Group: "G", Topic: "T", Offset: 13, At: b.clock().UnixMilli() - 1}}
-		b.Offsets.merge(fromSlave)
+		fromSlave := []clients.LocalOffset{{Group: "G", Topic: "T", Offset: 13, At: b.node.Clock().UnixMilli() - 1}}
+		b.Offsets.Merge(fromSlave)
 		b.Offsets.Commit([]byte("G"), []byte("T"), 0, 13)
 		moved := p.pull("G", "T", 0, 13, "*", 0)
 		require.Equal(t, protocol.ResponsePullOffsetMoved, moved.code)
@@ -94,7 +97,7 @@ func TestOffsetsAfterPowerCut(t *testing.T) {
 		require.LessOrEqual(t, at, int64(10))
 		got := p.pull("G", "T", 0, at, "*", 0).bodies()
 		require.Equal(t, []string{"new0", "new1", "new2", "new3", "new4"}, got[len(got)-5:], "the group goes on at %d", at)
-		require.Zero(t, b.Offsets.merge(fromSlave))
+		require.Zero(t, b.Offsets.Merge(fromSlave))
 	}
 }
 
@@ -141,8 +144,8 @@ func TestDelayedAfterPowerCut(t *testing.T) {
 	p.dispatched()
 	flushLog(t, b)
 	require.Equal(t, "delayed", string(p.await("T", 0, 1).Body))
-	require.Eventually(t, func() bool { return b.schedule.Progress()[1] == [2]int64{1, 1} }, eventually, time.Millisecond)
-	require.NoError(t, b.schedule.Save())
+	require.Eventually(t, func() bool { return b.delay.Schedule.Progress()[1] == [2]int64{1, 1} }, eventually, time.Millisecond)
+	require.NoError(t, b.delay.Schedule.Save())
 
 	_, p = cutBroker(t, disk, "T", 0, 1)
 	require.Equal(t, "delayed", string(p.await("T", 0, 1).Body))
@@ -191,11 +194,11 @@ func TestFilesOfAnotherBroker(t *testing.T) {
 		text, err := vfs.ReadFile(disk, file)
 		require.NoError(t, err)
 		require.Contains(t, string(text), old)
-		doc, _, _ := strings.Cut(string(text), originField)
+		doc, _, _ := strings.Cut(string(text), tables.OriginField)
 		require.NoError(t, vfs.WriteSynced(disk, file, os.O_TRUNC, 0o644, []byte(strings.Replace(doc+"}", old, now, 1))))
 	}
-	edit(offsetsName, `"T@G":{"0":1}`, `"T@G":{"0":0}`)
-	edit(topicsName, `"T":{`, `"U":{"topicName":"U","perm":6,"readQueueNums":3,"writeQueueNums":3},"T":{`)
+	edit(clients.OffsetsName, `"T@G":{"0":1}`, `"T@G":{"0":0}`)
+	edit(metadata.TopicsName, `"T":{`, `"U":{"topicName":"U","perm":6,"readQueueNums":3,"writeQueueNums":3},"T":{`)
 	for range 2 {
 		b, _ = lazyBroker(t, disk)
 		at, ok := b.Offsets.Query([]byte("G"), []byte("T"), 0)
@@ -203,7 +206,7 @@ func TestFilesOfAnotherBroker(t *testing.T) {
 		require.Zero(t, at)
 		require.NotNil(t, b.Topics.Get("U"))
 		require.NoError(t, stopBroker(b))
-		for _, name := range []string{offsetsName, topicsName} { // the log alone
+		for _, name := range []string{clients.OffsetsName, metadata.TopicsName} { // the log alone
 			for _, end := range []string{"", ".bak"} {
 				if err := disk.Remove("/store/config/" + name + ".json" + end); err != nil {
 					require.ErrorIs(t, err, os.ErrNotExist)
@@ -242,11 +245,11 @@ func TestTablesAreNotForClients(t *testing.T) {
 	require.NoError(t, b.saveTables())
 	p.dispatched()
 	users := int32(6)
-	low, high, _ := b.store.QueueRange(tablelog.Topic, users)
+	low, high, _ := b.node.Store.QueueRange(tablelog.Topic, users)
 	require.Less(t, low, high)
-	entries, err := b.store.Entries(tablelog.Topic, users, high-1, 1)
+	entries, err := b.node.Store.Entries(tablelog.Topic, users, high-1, 1)
 	require.NoError(t, err)
-	r, err := b.store.Lookup(entries[0].Offset)
+	r, err := b.node.Store.Lookup(entries[0].Offset)
 	require.NoError(t, err)
 	r.Each(func(rec []byte) {
 		require.Contains(t, string(rec), tablelog.Topic)
@@ -264,22 +267,6 @@ func TestTablesAreNotForClients(t *testing.T) {
 	require.NotZero(t, p.call(topicRequest(tablelog.Topic)).Code)
 }
 
-// Proves that the mark of a file is told from what another program has made of it.
-func TestOriginOfFiles(t *testing.T) {
-	doc := []byte("{\n\t\"dataVersion\":{},\n\t\"t\":{\n\t\t\"a\":1\n\t}\n}")
-	from := origin{Mark: tablelog.Mark{Next: 5, Pos: 1234, Size: 99, Tag: -7}, Elsewhere: true}
-	marked := from.mark(doc)
-	require.True(t, json.Valid(marked))
-	text, got := splitOrigin(marked)
-	require.Equal(t, string(doc), string(text))
-	require.Equal(t, from.Mark, got.Mark)
-	require.True(t, got.Elsewhere)
-	for _, other := range []string{string(doc), strings.Replace(string(marked), `"a":1`, `"a":2`, 1), `{}`, ``, `{"tableLog":`, string(marked[:len(marked)-3])} {
-		_, got := splitOrigin([]byte(other))
-		require.Nil(t, got, other)
-	}
-}
-
 // Proves that a table is the same whether its file is read line by line or as JSON of any form, and that a changed line is not passed over.
 func TestLoadRows(t *testing.T) {
 	disk := vfstest.NewHeap()
@@ -292,22 +279,22 @@ func TestLoadRows(t *testing.T) {
 		}
 		require.NoError(t, b.Topics.Put(t.Context(), c))
 	}
-	doc := b.Topics.encode()
+	doc := b.Topics.Encode()
 	load := func(doc []byte) (*TopicConfigManager, []byte) {
-		m := newTopicConfigManager(&managerOptions{Clock: func() time.Time { return time.UnixMilli(1) }, StateVersion: func() int64 { return 0 }})
-		return m, m.loadRows(doc)
+		m := metadata.NewTopicConfigManager(&metadata.ManagerOptions{Clock: func() time.Time { return time.UnixMilli(1) }, StateVersion: func() int64 { return 0 }})
+		return m, m.LoadRows(doc)
 	}
 	m, rest := load(doc)
-	var f topicsFile
+	var f metadata.TopicsFile
 	require.NoError(t, protocol.DecodeBody(rest, &f))
 	require.Equal(t, b.Topics.DataVersion(), f.DataVersion)
 	require.Empty(t, f.TopicConfigTable)
 
 	slow, _ := load(nil)
 	require.NoError(t, protocol.DecodeBody(doc, &f))
-	slow.putAll(f.TopicConfigTable)
+	slow.PutAll(f.TopicConfigTable)
 	require.Equal(t, slow.All(), m.All())
-	require.Equal(t, slow.encode(), m.encode())
+	require.Equal(t, slow.Encode(), m.Encode())
 	require.Len(t, m.All(), b.Topics.Len())
 	require.NotNil(t, m.Get("with.dot"))
 
@@ -326,7 +313,7 @@ func TestLoadRows(t *testing.T) {
 func TestFileHasTextOfItsMark(t *testing.T) {
 	disk := vfstest.NewHeap()
 	b := startBroker(t, Options{FS: disk, Settings: settings(t, "/store")})
-	table := b.tables.table(delayOffsetName)
+	table := b.tables.Table(delay.DelayOffsetName)
 	const saves = 500
 	texts := map[int64]string{} // by the end of the table in the log
 	var saved atomic.Bool
@@ -335,7 +322,7 @@ func TestFileHasTextOfItsMark(t *testing.T) {
 		defer saved.Store(true)
 		for i := range saves {
 			text := fmt.Sprintf(`{"offsetTable":{"1":%d}}`, i)
-			if err := b.tables.Save(delayOffsetName, []byte(text)); err != nil {
+			if err := b.tables.Save(delay.DelayOffsetName, []byte(text)); err != nil {
 				t.Error(err)
 			}
 			mark, _ := table.Mark()
@@ -345,9 +332,9 @@ func TestFileHasTextOfItsMark(t *testing.T) {
 	files := map[int64]string{}
 	for last := false; !last; {
 		last = saved.Load() // once more after that
-		require.NoError(t, b.tables.export(table))
-		require.NoError(t, b.tables.files.Load(delayOffsetName, func(doc []byte) error {
-			text, from := splitOrigin(doc)
+		require.NoError(t, b.tables.Export(table))
+		require.NoError(t, b.tables.Files.Load(delay.DelayOffsetName, func(doc []byte) error {
+			text, from := tables.SplitOrigin(doc)
 			files[from.Next] = string(text)
 			return nil
 		}))
@@ -370,13 +357,13 @@ func TestYieldRests(t *testing.T) {
 	b, p := lazyBroker(t, vfstest.NewHeap())
 	p.send("T", 0, "before", "DELAY", "1")
 	require.Equal(t, "before", string(p.await("T", 0, 0).Body))
-	require.Eventually(t, func() bool { return b.schedule.Progress()[1] == [2]int64{1, 1} }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.delay.Schedule.Progress()[1] == [2]int64{1, 1} }, eventually, time.Millisecond)
 	refused := errors.New("nobody takes it")
 	err := b.yield(func() error {
-		require.Contains(t, string(b.tables.table(delayOffsetName).kept()), `"1": 1`)
+		require.Contains(t, string(b.tables.Table(delay.DelayOffsetName).Kept()), `"1": 1`)
 		p.send("T", 0, "after", "DELAY", "1")
 		p.dispatched()
-		require.Never(t, func() bool { return b.schedule.Progress()[1][0] > 1 }, 1200*time.Millisecond, 10*time.Millisecond)
+		require.Never(t, func() bool { return b.delay.Schedule.Progress()[1][0] > 1 }, 1200*time.Millisecond, 10*time.Millisecond)
 		return refused
 	})
 	require.ErrorIs(t, err, refused)

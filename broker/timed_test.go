@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/delay"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -37,7 +38,7 @@ func TestTimedMessages(t *testing.T) {
 	require.Equal(t, "A", string(r.Properties.Get("TAGS")))
 	require.GreaterOrEqual(t, r.StoreTimestamp, began.UnixMilli()+300)
 	require.Eventually(t, func() bool { // unless this machine is so busy that the other one has arrived too
-		return maps.Equal(map[string]int64{"T": 1}, b.timer.State().Waiting) || time.Now().After(due)
+		return maps.Equal(map[string]int64{"T": 1}, b.delay.Timer.State().Waiting) || time.Now().After(due)
 	}, eventually, time.Millisecond)
 
 	require.NoError(t, stopBroker(b))
@@ -47,16 +48,16 @@ func TestTimedMessages(t *testing.T) {
 	require.Equal(t, "at", string(r.Body))
 	require.GreaterOrEqual(t, r.StoreTimestamp, due.UnixMilli())
 	require.Equal(t, "k", string(r.Properties.Get("KEYS")))
-	_, high, _ := b.store.QueueRange("T", 2)
+	_, high, _ := b.node.Store.QueueRange("T", 2)
 	require.EqualValues(t, 1, high, "delivered again")
 	waits(t, b, nil)
-	require.Regexp(t, `rocketmq_timing_messages{.*topic="T"} 0`, scrape(b))
+	require.Regexp(t, `rocketmq_timing_messages{.*topic="T"} 0`, scraped(b))
 }
 
 // waits requires what waits, by topic. A message is counted out just after it has arrived.
 func waits(t *testing.T, b *Broker, want map[string]int64) {
 	t.Helper()
-	require.Eventually(t, func() bool { return maps.Equal(want, b.timer.State().Waiting) }, eventually, time.Millisecond, "%v", want)
+	require.Eventually(t, func() bool { return maps.Equal(want, b.delay.Timer.State().Waiting) }, eventually, time.Millisecond, "%v", want)
 }
 
 // What is refused of a timed message, and how.
@@ -98,11 +99,11 @@ func TestRecall(t *testing.T) {
 	p.require(recall("T", handle), protocol.ResponseServiceNotAvailable)
 	p.ask(configUpdate("brokerPermission=6"), nil)
 	shift.Store(int64(time.Hour))
-	b.timer.Arrive() // it sleeps by another clock
+	b.delay.Timer.Arrive() // it sleeps by another clock
 	require.Equal(t, "other", string(p.await("T", 0, 0).Body))
 	require.Contains(t, p.require(recall("T", handle), protocol.ResponseIllegalOperation), "too late")
 	waits(t, b, nil)
-	_, high, _ := b.store.QueueRange("T", 0)
+	_, high, _ := b.node.Store.QueueRange("T", 0)
 	require.EqualValues(t, 1, high)
 }
 
@@ -116,9 +117,9 @@ func TestTimerRequests(t *testing.T) {
 	p.await("U", 0, 0)
 	waits(t, b, map[string]int64{"T": 1, "U": 2})
 	require.Regexp(t, `"T":\{"count":1,"timeStamp":\d+\}.*"U":\{"count":2`, string(p.ask(request(protocol.RequestGetTimerMetrics), nil).Body))
-	require.Contains(t, string(p.ask(with(request(protocol.RequestGetTimerCheckPoint), extForm, formState), nil).Body), `"waiting":{"T":1,"U":2}`)
+	require.Contains(t, string(p.ask(with(request(protocol.RequestGetTimerCheckPoint), delay.ExtForm, delay.FormState), nil).Body), `"waiting":{"T":1,"U":2}`)
 	require.Len(t, p.ask(request(protocol.RequestGetTimerCheckPoint), nil).Body, 56)
-	text := scrape(b)
+	text := scraped(b)
 	for _, want := range []string{`rocketmq_timer_message_snapshot{.*timer_bound_s="300"} 3`, `rocketmq_timer_dequeue_lag{.*} 3`, `rocketmq_timing_messages{.*topic="U"} 2`} {
 		require.Regexp(t, want, text)
 	}
@@ -163,11 +164,11 @@ func TestTimerApache(t *testing.T) {
 	p.await("T", 0, 0)
 	due := time.Now().Add(2 * time.Second)
 	p.send("T", 0, "waits", "TIMER_DELIVER_MS", strconv.FormatInt(due.UnixMilli(), 10))
-	require.Eventually(t, func() bool { return b.timer.State().Read == 2 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.delay.Timer.State().Read == 2 }, eventually, time.Millisecond)
 	require.NoError(t, stopBroker(b))
 
 	// An Apache broker has no state of ours, and its queue has hashes of tags where ours has times.
-	require.NoError(t, os.Remove(filepath.Join(dir, "config", timerName+".json")))
+	require.NoError(t, os.Remove(filepath.Join(dir, "config", delay.TimerName+".json")))
 	queue := filepath.Join(dir, "consumequeue", message.TopicTimer, "0", "00000000000000000000")
 	text, err := os.ReadFile(queue)
 	require.NoError(t, err)
@@ -176,10 +177,10 @@ func TestTimerApache(t *testing.T) {
 	require.NoError(t, os.WriteFile(queue, text, 0o644))
 	check, err := os.ReadFile(filepath.Join(dir, "config", "timercheck"))
 	require.NoError(t, err)
-	require.True(t, ownCheckpoint(check), "as this broker has written it")
+	require.True(t, delay.OwnCheckpoint(check), "as this broker has written it")
 	binary.BigEndian.PutUint64(check[0:], uint64(due.UnixMilli()/1000*1000-1000)) // after the first one and before the other
 	binary.BigEndian.PutUint64(check[16:], 2)
-	require.False(t, ownCheckpoint(check), "as Apache's broker has left it")
+	require.False(t, delay.OwnCheckpoint(check), "as Apache's broker has left it")
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "config", "timercheck"), check, 0o644))
 	b = startBroker(t, o)
 	p = connect(t, b)
@@ -190,7 +191,7 @@ func TestTimerApache(t *testing.T) {
 	p.send("T", 0, "for Apache", "TIMER_DELAY_SEC", "100")
 	p.ask(configUpdate("timerHandOver=true"), nil)
 	require.Eventually(t, func() bool {
-		st := b.timer.State()
+		st := b.delay.Timer.State()
 		return st.Low == 3 && st.Read == 4
 	}, eventually, time.Millisecond)
 	require.NoError(t, stopBroker(b))

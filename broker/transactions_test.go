@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/names"
+	"rmq/broker/internal/produce"
 	"rmq/broker/transaction"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -48,7 +50,7 @@ func TestTransaction(t *testing.T) {
 	p.require(back, protocol.ResponseSuccess)
 	p.dispatched()
 	require.Equal(t, []string{"before"}, p.pull("G", "T", 0, 0, "*", 0).bodies())
-	require.EqualValues(t, 2, b.transact.Counts()["T"].Half)
+	require.EqualValues(t, 2, b.produce.Transact.Counts()["T"].Half)
 
 	for range 3 {
 		p.require(p.call(ended(t, sent, message.FlagCommit)), protocol.ResponseSuccess)
@@ -65,10 +67,10 @@ func TestTransaction(t *testing.T) {
 	require.Equal(t, message.FlagCommit, r.SysFlag.Transaction())
 	require.Equal(t, id.Pos, r.PreparedTransactionOffset)
 	require.Equal(t, "7F01", string(r.Properties.Get(transaction.PropID)))
-	counts := b.transact.Counts()["T"]
+	counts := b.produce.Transact.Counts()["T"]
 	require.Equal(t, []int64{0, 1, 1}, []int64{counts.Half, counts.Committed, counts.RolledBack})
 
-	text := scrape(b)
+	text := scraped(b)
 	at := `{cluster="DefaultCluster",node_id="broker-a",node_type="broker",topic="T"`
 	for _, want := range []string{"rocketmq_half_messages" + at + "} 0", "rocketmq_commit_messages_total" + at + "} 1", "rocketmq_rollback_messages_total" + at + "} 1", "rocketmq_finish_message_latency_count" + at + "} 1"} {
 		require.Contains(t, text, want)
@@ -76,10 +78,10 @@ func TestTransaction(t *testing.T) {
 
 	// In the form of Apache, as 4.9 reads it too.
 	require.Eventually(t, func() bool {
-		_, end, _ := b.store.QueueRange(topicTransOp, 0)
+		_, end, _ := b.node.Store.QueueRange(names.TopicTransOp, 0)
 		return end == 2
 	}, eventually, time.Millisecond)
-	require.ElementsMatch(t, []string{"0", "1"}, p.pull("G", topicTransOp, 0, 0, "d", 0).bodies())
+	require.ElementsMatch(t, []string{"0", "1"}, p.pull("G", names.TopicTransOp, 0, 0, "d", 0).bodies())
 }
 
 // Proves that a transaction counts as open whose message has no second copy: the others that end do not hide it.
@@ -88,11 +90,11 @@ func TestTransactionsWithoutSlave(t *testing.T) {
 	p := connect(t, b)
 	first, second := p.call(half("T", "a")), p.call(half("T", "b"))
 	p.require(first, protocol.ResponseSlaveNotAvailable)
-	require.EqualValues(t, 2, b.transact.Counts()["T"].Half)
+	require.EqualValues(t, 2, b.produce.Transact.Counts()["T"].Half)
 	p.call(ended(t, first, message.FlagRollback))
-	require.EqualValues(t, 1, b.transact.Counts()["T"].Half)
+	require.EqualValues(t, 1, b.produce.Transact.Counts()["T"].Half)
 	p.call(ended(t, second, message.FlagRollback))
-	require.Zero(t, b.transact.Counts()["T"].Half)
+	require.Zero(t, b.produce.Transact.Counts()["T"].Half)
 }
 
 // slowIndex is a store that never tells what earlier masters left.
@@ -107,9 +109,9 @@ func (slowIndex) WaitDispatchedPos(ctx context.Context, _ int64) error {
 func TestTransactionBusy(t *testing.T) {
 	b, p := startSmall(t, "syncFlushTimeout=50", "slaveTimeout=50")
 	end := ended(t, p.call(half("T", "x")), message.FlagCommit)
-	b.transact.SetMaster(false)
-	b.transact = transaction.New(transaction.Options{Store: slowIndex{b.store}, Broker: transactionHost{b}})
-	b.transact.SetMaster(true)
+	b.produce.Transact.SetMaster(false)
+	b.produce.Transact = transaction.New(transaction.Options{Store: slowIndex{b.node.Store}, Broker: produce.TransactionHost{Service: b.produce}})
+	b.produce.Transact.SetMaster(true)
 	var all sync.WaitGroup
 	for range 20 {
 		all.Go(func() { p.refused(end.Clone(), protocol.ResponseSystemBusy) })
@@ -156,11 +158,11 @@ func TestTransactionCheck(t *testing.T) {
 	quick := []string{"transactionTimeOut=50", "transactionCheckInterval=20", "transactionCheckMax=2"}
 	b := startBroker(t, Options{Settings: settings(t, dir, quick...)})
 	side := &consumerSide{}
-	p := dial(t, b, b.conf().ListenPort, side)
+	p := dial(t, b, b.node.Conf().ListenPort, side)
 	p.beat("c1", "")
 	sent := p.call(half("T", "who knows", "UNIQ_KEY", "7F01"))
 	p.require(sent, protocol.ResponseSuccess)
-	require.Eventually(t, func() bool { _, high, _ := b.store.QueueRange(topicTransMaxTime, 0); return high == 1 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { _, high, _ := b.node.Store.QueueRange(names.TopicTransMaxTime, 0); return high == 1 }, eventually, time.Millisecond)
 	require.Eventually(t, func() bool { return len(side.of(protocol.RequestCheckTransactionState)) >= 2 }, eventually, time.Millisecond)
 	checks := side.of(protocol.RequestCheckTransactionState)
 	require.Len(t, checks, 2)
@@ -170,12 +172,12 @@ func TestTransactionCheck(t *testing.T) {
 			[]string{string(r.Topic), string(r.Body), string(r.Properties.Get(transaction.PropCheckTimes)), string(r.Properties.Get("PGROUP")), check.GetString("transactionId")})
 	}
 	require.Contains(t, p.refused(ended(t, sent, message.FlagCommit), protocol.ResponseSystemError), "given up")
-	given := p.pull("G", topicTransMaxTime, 0, 0, "*", 0).records[0]
+	given := p.pull("G", names.TopicTransMaxTime, 0, 0, "*", 0).records[0]
 	require.NoError(t, stopBroker(b))
 
 	b = startBroker(t, Options{Settings: settings(t, dir, append(quick, "transactionCheckMax=1000")...)}) // it is not given up before the answer
 	side = &consumerSide{}
-	p = dial(t, b, b.conf().ListenPort, side)
+	p = dial(t, b, b.node.Conf().ListenPort, side)
 	p.beat("c1", "")
 	p.require(p.call(request(protocol.RequestResumeCheckHalfMessage, "msgId", given.ID().String())), protocol.ResponseSuccess)
 	require.Eventually(t, func() bool { return len(side.of(protocol.RequestCheckTransactionState)) > 0 }, eventually, time.Millisecond)

@@ -57,14 +57,6 @@ func TestWokenPullCommitsNothing(t *testing.T) {
 	require.Zero(t, offset, "offsets may go back, and a woken pull does not undo that")
 }
 
-// A table that no frame can hold is refused with the way out.
-func TestTableTooLarge(t *testing.T) {
-	x := &exchange{resp: &protocol.Command{}}
-	err := x.table(make([]byte, maxBodyBytes+1), protocol.GetAllTopicConfigResponse{})
-	require.ErrorContains(t, err, "ask for it in pages")
-	require.NoError(t, x.table(make([]byte, maxBodyBytes), protocol.GetAllTopicConfigResponse{}))
-}
-
 // Properties that come without their last separator do not run into those that the broker adds.
 func TestPropertiesEnd(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))

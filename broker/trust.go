@@ -1,8 +1,7 @@
 package broker
 
 import (
-	"context"
-
+	"rmq/broker/internal/node"
 	"rmq/replication"
 )
 
@@ -12,24 +11,10 @@ import (
 //   - the members of a raft group, which the configuration names;
 //   - slaves, but only if they had to prove the credentials of the nodes. Without those any host can attach.
 func (b *Broker) trustedNodes() []string {
-	st := b.store.Status()
-	keys, _ := b.conf().Keys() // the review has checked them
+	st := b.node.Store.Status()
+	keys, _ := b.node.Conf().Keys() // the review has checked them
 	if st.Mode != replication.Raft && !keys.Requires() {
 		st.Peers = nil
 	}
-	return clientAddrs(&st)
-}
-
-// usersDigest implements ha.Options.Users.
-func (b *Broker) usersDigest(ctx context.Context) (string, error) {
-	select {
-	case <-b.loaded:
-	default:
-		select {
-		case <-b.loaded:
-		case <-ctx.Done():
-			return "", context.Cause(ctx)
-		}
-	}
-	return b.Users.Table().Digest(), nil
+	return node.ClientAddrs(&st)
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/auth"
+	"rmq/broker/internal/names"
+	"rmq/broker/internal/slave"
 	"rmq/internal/lab/labtest"
 	"rmq/message"
 	"rmq/remoting"
@@ -28,9 +30,29 @@ func connectSideAs(t *testing.T, b *Broker, user, password string, h remoting.Ha
 	cl, err := remoting.NewClient(t.Context(), remoting.ClientOptions{Handler: h, CallTimeout: eventually, DialTimeout: eventually, Credentials: auth.Credentials{AccessKey: user, SecretKey: password}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, cl.Close()) })
-	conn, err := cl.Conn(t.Context(), b.conf().clientAddr())
+	conn, err := cl.Conn(t.Context(), b.node.Conf().ClientAddr())
 	require.NoError(t, err)
 	return &peer{t, b, conn}
+}
+
+// Proves that a change of users ends the wait of a pop, as it does that of a pull: the next request is checked again.
+func TestChangeOfUsersEndsLongPolls(t *testing.T) {
+	b := startBroker(t, Options{Settings: settings(t, t.TempDir(), "authenticationEnabled=true", "authorizationEnabled=true",
+		`initAuthenticationUser={"username":"root","password":"r"}`)})
+	p := connectAs(t, b, "root", "r")
+	p.require(p.call(topicRequest("T")), protocol.ResponseSuccess)
+	pop := make(chan protocol.ResponseCode, 1)
+	require.NoError(t, p.conn.Start(&remoting.Call{Request: popRequest("G", "T", time.Minute, time.Hour), Timeout: eventually, Done: func(c *remoting.Call) {
+		defer close(pop)
+		if c.Err == nil {
+			pop <- protocol.ResponseCode(c.Response.Code)
+		}
+	}}))
+	require.Eventually(t, func() bool { return b.receive.PopHolds.Waiting("T", "G", -1) == 1 }, eventually, time.Millisecond)
+
+	create := withBody(request(protocol.RequestAuthCreateUser, "username", "other"), `{"password":"p"}`)
+	p.require(p.call(create), protocol.ResponseSuccess)
+	require.Equal(t, protocol.ResponsePollingTimeout, <-pop)
 }
 
 // Proves that a slave has the users of its master, those from before the master's restart too, that it hands changes on, and that the
@@ -52,7 +74,7 @@ func TestUsersReachSlaves(t *testing.T) {
 		rpc, err := remoting.NewClient(t.Context(), remoting.ClientOptions{CallTimeout: eventually, DialTimeout: eventually, Credentials: auth.Credentials{AccessKey: "root", SecretKey: "r"}})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, rpc.Close()) }()
-		resp, err := rpc.Call(t.Context(), "127.0.0.1:"+strconv.Itoa(b.conf().ListenPort), withBody(request(protocol.RequestAuthCreateUser, "username", name), `{"password":"p"}`))
+		resp, err := rpc.Call(t.Context(), "127.0.0.1:"+strconv.Itoa(b.node.Conf().ListenPort), withBody(request(protocol.RequestAuthCreateUser, "username", name), `{"password":"p"}`))
 		require.NoError(t, err)
 		return resp
 	}
@@ -61,15 +83,15 @@ func TestUsersReachSlaves(t *testing.T) {
 	master = startBroker(t, o())
 
 	keys[3] = "haMasterAddress=127.0.0.1:" + strconv.Itoa(port+1)
-	slave := startBroker(t, Options{Settings: settings(t, path.Join(dir, "s"), append(keys, "brokerRole=SLAVE", "brokerId=1")...)})
-	same := func() bool { return string(slave.Users.encode()) == string(master.Users.encode()) }
+	replica := startBroker(t, Options{Settings: settings(t, path.Join(dir, "s"), append(keys, "brokerRole=SLAVE", "brokerId=1")...)})
+	same := func() bool { return string(replica.Users.Encode()) == string(master.Users.Encode()) }
 	require.Eventually(t, same, eventually, 5*time.Millisecond)
-	require.Eventually(t, func() bool { return slave.roles.newest().Client != "" }, eventually, 5*time.Millisecond)
-	require.NoError(t, create(slave, "late").Err())
+	require.Eventually(t, func() bool { return replica.node.Role().Client != "" }, eventually, 5*time.Millisecond)
+	require.NoError(t, create(replica, "late").Err())
 	require.Eventually(t, same, eventually, 5*time.Millisecond)
-	require.Equal(t, 3, slave.Users.Table().Len())
-	require.Error(t, slave.Users.adopt([]byte(`{"formatVersion":1,"users":[{}]}`)))
-	require.Equal(t, 3, slave.Users.Table().Len(), "a table that cannot be read changes nothing")
+	require.Equal(t, 3, replica.Users.Table().Len())
+	require.Error(t, replica.Users.Adopt([]byte(`{"formatVersion":1,"users":[{}]}`)))
+	require.Equal(t, 3, replica.Users.Table().Len(), "a table that cannot be read changes nothing")
 }
 
 // Proves that a master whose clients need users copies nothing to a node that has not proven itself, though no credentials are configured: the
@@ -77,7 +99,7 @@ func TestUsersReachSlaves(t *testing.T) {
 func TestUsersAreNotCopiedToStrangers(t *testing.T) {
 	var log labtest.Text
 	master := startBroker(t, Options{Settings: settings(t, t.TempDir(), protected...), Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	stranger := startBroker(t, Options{Settings: settings(t, t.TempDir(), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+strconv.Itoa(master.conf().HAListenPort))})
+	stranger := startBroker(t, Options{Settings: settings(t, t.TempDir(), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+strconv.Itoa(master.node.Conf().HAListenPort))})
 	require.Eventually(t, func() bool {
 		return len(lines(&log, "does not prove that it belongs here")) > 0 || stranger.Users.Table().Len() > 0
 	}, eventually, time.Millisecond)
@@ -117,7 +139,7 @@ func TestChangedRights(t *testing.T) {
 		}
 		close(answer)
 	}()
-	require.Eventually(t, func() bool { return b.holds.Len() == 1 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.pull.Holds.Len() == 1 }, eventually, time.Millisecond)
 	root.ask(request(protocol.RequestAuthDeleteACL, "subject", "User:eve", "resource", "Topic:T"), nil)
 	select {
 	case resp := <-answer:
@@ -148,11 +170,11 @@ func TestTransactionsAreNotShownToOthers(t *testing.T) {
 	}
 	sent := peers["shop"].call(half("T", "secret"))
 	peers["shop"].require(sent, protocol.ResponseSuccess)
-	require.Eventually(t, func() bool { _, high, _ := b.store.QueueRange(topicTransMaxTime, 0); return high == 1 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { _, high, _ := b.node.Store.QueueRange(names.TopicTransMaxTime, 0); return high == 1 }, eventually, time.Millisecond)
 	require.Eventually(t, func() bool { return len(sides["shop"].of(protocol.RequestCheckTransactionState)) == 4 }, eventually, time.Millisecond)
 	require.Empty(t, sides["eve"].of(protocol.RequestCheckTransactionState))
 
-	given := root.pull("G", topicTransMaxTime, 0, 0, "*", 0).records[0]
+	given := root.pull("G", names.TopicTransMaxTime, 0, 0, "*", 0).records[0]
 	again := func(topic string) *protocol.Command {
 		return request(protocol.RequestResumeCheckHalfMessage, "topic", topic, "msgId", given.ID().String())
 	}
@@ -169,7 +191,7 @@ func TestFirstUserOfGroup(t *testing.T) {
 		b, err := New(Options{Settings: settings(t, dir, append(more, "enableDLegerCommitLog=true", "dLegerGroup=g", "dLegerSelfId=n0", peers)...)})
 		require.NoError(t, err)
 		require.NoError(t, b.Start(t.Context()))
-		require.Eventually(t, b.leads.Load, eventually, time.Millisecond)
+		require.Eventually(t, b.node.Leads, eventually, time.Millisecond)
 		return b
 	}
 	b := start()
@@ -187,12 +209,12 @@ func TestFirstUserOfGroup(t *testing.T) {
 // Proves that slaves of Apache 4, which sign nothing, get the tables of a protected master from where haStockPeers admits them, and nothing else.
 func TestStockSlavesOfProtectedMaster(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir(), append(protected, "haStockPeers=192.0.2.7")...)})
-	slave := connectFrom(t, b, "192.0.2.7")
-	for _, table := range slaveTables {
-		slave.ask(request(table.code), nil)
-		connectFrom(t, b, "192.0.2.8").refused(request(table.code), protocol.ResponseNoPermission)
+	replica := connectFrom(t, b, "192.0.2.7")
+	for _, table := range slave.SlaveTables {
+		replica.ask(request(table.Code), nil)
+		connectFrom(t, b, "192.0.2.8").refused(request(table.Code), protocol.ResponseNoPermission)
 	}
-	slave.refused(request(protocol.RequestGetBrokerConfig), protocol.ResponseNoPermission)
+	replica.refused(request(protocol.RequestGetBrokerConfig), protocol.ResponseNoPermission)
 }
 
 // Proves that a producer with no more rights than it needs ends its transactions by way of any member of a group, also right after the leader has
@@ -213,9 +235,9 @@ func TestTransactionsOfUsersInGroups(t *testing.T) {
 	require.Eventually(t, func() bool {
 		leader, follower = nil, nil
 		for _, b := range nodes {
-			if b.leads.Load() {
+			if b.node.Leads() {
 				leader = b
-			} else if b.leaderAnswers() {
+			} else if b.node.LeaderAnswers() {
 				follower = b
 			}
 		}

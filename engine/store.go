@@ -79,6 +79,9 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	if s.o.Events.Recover != nil {
 		s.o.Events.Recover(s.report)
 	}
+	if s.o.Events.Opened != nil {
+		s.o.Events.Opened(s)
+	}
 
 	what := "store open"
 	if !s.report.New && !s.report.Clean {

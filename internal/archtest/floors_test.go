@@ -33,8 +33,27 @@ var floors = map[string]int{
 	"rmq/cmd/internal/zone": 7, "rmq/cmd/internal": 8, "rmq/cmd": 9,
 }
 
+// brokerOrder lists the packages below broker/internal. They share the floor of the broker, and each imports only those
+// before it. None can hold the Broker, which imports them.
+var brokerOrder = strings.Fields(`
+	reject names shardmap stats conf node metrics rpc longpoll feature
+	tables metadata register clients delay pull receive produce progress reconfig storage slave admin monitor convert`)
+
+const brokerParts = "rmq/broker/internal/"
+
+// placeInBroker returns the place of a package in brokerOrder. The broker itself comes last.
+func placeInBroker(p string) int {
+	if name, ok := strings.CutPrefix(p, brokerParts); ok {
+		return slices.Index(brokerOrder, name)
+	}
+	if p == "rmq/broker" {
+		return len(brokerOrder)
+	}
+	return -1
+}
+
 // testOnly are rooms that no program links.
-var testOnly = []string{"rmq/internal/archtest", "rmq/internal/certs/certtest", "rmq/internal/crashtest", "rmq/internal/lab/labtest", "rmq/internal/vfs/powercut", "rmq/internal/vfs/vfstest", "rmq/results/resultstest", "rmq/test"}
+var testOnly = []string{"rmq/broker/internal/brokertest", "rmq/internal/archtest", "rmq/internal/certs/certtest", "rmq/internal/crashtest", "rmq/internal/lab/labtest", "rmq/internal/vfs/powercut", "rmq/internal/vfs/vfstest", "rmq/results/resultstest", "rmq/test"}
 
 // never are packages that must not be reached by any detour, though the floors would allow it.
 var never = map[string][]string{
@@ -116,6 +135,10 @@ func complaints(p pkg) []string {
 	if !ok {
 		return []string{p.path + " stands on no floor: add it to the table, or put it where it belongs"}
 	}
+	place := placeInBroker(p.path)
+	if place < 0 && strings.HasPrefix(p.path, brokerParts) {
+		return []string{p.path + " has no place in brokerOrder"}
+	}
 	var bad []string
 	for _, dep := range p.deps {
 		if under(dep, "rmq") {
@@ -123,6 +146,10 @@ func complaints(p pkg) []string {
 			switch {
 			case under(dep, testOnly...):
 				bad = append(bad, fmt.Sprintf("%s reaches %s, which is for tests", p.path, dep))
+			case place >= 0 && placeInBroker(dep) >= 0:
+				if placeInBroker(dep) > place {
+					bad = append(bad, fmt.Sprintf("%s reaches %s, which comes after it in brokerOrder", p.path, dep))
+				}
 			case ok && f >= floor:
 				bad = append(bad, fmt.Sprintf("%s (floor %d) reaches %s (floor %d)", p.path, floor, dep, f))
 			}
@@ -164,6 +191,20 @@ func TestFloors(t *testing.T) {
 	}
 }
 
+// Proves that the root of the broker only assembles: a feature belongs in a package of its own.
+func TestBrokerIsThin(t *testing.T) {
+	lines := 0
+	for _, name := range programs(t) {
+		if path.Dir(name) == "broker" {
+			text, err := os.ReadFile(path.Join(root, name))
+			require.NoError(t, err)
+			lines += strings.Count(string(text), "\n")
+		}
+	}
+	require.Positive(t, lines)
+	require.LessOrEqual(t, lines, 4000)
+}
+
 // Proves that the check of the floors can fail, once for every kind of rule.
 func TestFloorsNoticesEachKind(t *testing.T) {
 	for _, c := range []struct {
@@ -172,6 +213,9 @@ func TestFloorsNoticesEachKind(t *testing.T) {
 	}{
 		{pkg{path: "rmq/message", deps: []string{"rmq/internal/binenc"}}, ""},
 		{pkg{path: "rmq/bench/driver/embedded", deps: []string{"rmq/engine", "rmq/bench"}}, ""},
+		{pkg{path: "rmq/broker/internal/pull", deps: []string{"rmq/broker/internal/node"}}, ""},
+		{pkg{path: "rmq/broker/internal/node", deps: []string{"rmq/broker/internal/pull"}}, "comes after it"},
+		{pkg{path: "rmq/broker/internal/newpart"}, "has no place"},
 		{pkg{path: "rmq/newroom"}, "stands on no floor"},
 		{pkg{path: "rmq/engine", deps: []string{"rmq/results"}}, "(floor 2) reaches rmq/results (floor 3)"},
 		{pkg{path: "rmq/results", deps: []string{"rmq/engine/format"}}, "must not reach rmq/engine/format"},

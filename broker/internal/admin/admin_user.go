@@ -1,0 +1,73 @@
+package admin
+
+import (
+	"bytes"
+	"time"
+
+	"rmq/auth"
+	"rmq/broker/internal/metadata"
+	"rmq/broker/internal/rpc"
+	"rmq/remoting"
+	"rmq/remoting/protocol"
+)
+
+// answerUsers answers any request about users or policies on this node. It relays nothing.
+func (svc *Service) answerUsers(x *rpc.Exchange, _ *rpc.NoHeader) (err error) {
+	x.Resp, err = auth.Answer(x.Req, svc.meta.Users)
+	return err
+}
+
+// bySuper lets only super users change super users. It must run before the request is relayed, because the other
+// nodes treat a relayed request as this node's own.
+func (svc *Service) bySuper(f rpc.Processor) rpc.Processor {
+	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+		if auth.AboutSuper(req, svc.meta.Users.Table()) && !svc.meta.Users.Guard.Super(req) {
+			return protocol.NewResponse(req, protocol.ResponseNoPermission, auth.OnlySuper)
+		}
+		return f(c, req)
+	}
+}
+
+// copiedFromMaster lets a tool on the master's host change users on all nodes of a cluster, although the master rejects
+// what a slave without credentials relays. The slave gets the change through the log.
+func (svc *Service) copiedFromMaster(relay rpc.Processor) rpc.Processor {
+	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+		resp := relay(c, req)
+		rejected := resp.Code == int32(protocol.ResponseNoPermission) && !svc.meta.Users.Required()
+		if !rejected || !auth.AtHostOf(c.RemoteAddr().Addr(), svc.Role().Client) {
+			return resp
+		}
+		// Apache's tool goes through the nodes in any order, and stops at an error. Ours begins with the master.
+		if req.Language == protocol.Java || svc.awaitUserChange(req) {
+			return protocol.NewResponse(req, protocol.ResponseSuccess, "this slave copies the users of its master")
+		}
+		return resp
+	}
+}
+
+// awaitUserChange waits a moment until a request would change nothing, and reports whether that is so.
+func (svc *Service) awaitUserChange(req *protocol.Command) bool {
+	for end := time.Now().Add(metadata.CopyWait); time.Now().Before(end); time.Sleep(metadata.CopyWait / 50) {
+		now := svc.meta.Users.Table()
+		trial := trialUsers{now}
+		resp, err := auth.Answer(req, &trial)
+		if err == nil && resp.Err() == nil && bytes.Equal(trial.table.Encode(), now.Encode()) {
+			return true
+		}
+	}
+	return false
+}
+
+// trialUsers is a copy of the users, on which a change is tried.
+type trialUsers struct{ table *auth.Table }
+
+func (u *trialUsers) Table() *auth.Table { return u.table }
+func (u *trialUsers) Required() bool     { return false }
+
+func (u *trialUsers) Change(f func(t *auth.Table) (*auth.Table, error)) error {
+	next, err := f(u.table)
+	if err == nil {
+		u.table = next
+	}
+	return err
+}

@@ -1,0 +1,289 @@
+package clients
+
+import (
+	"errors"
+	"time"
+
+	"rmq/auth"
+	"rmq/broker/internal/feature"
+	"rmq/broker/internal/metadata"
+	"rmq/broker/internal/node"
+	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/tables"
+	"rmq/engine"
+	"rmq/internal/run"
+	"rmq/remoting"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+)
+
+// Service has the connected producers and consumers, their locks on queues, and the offsets of consumer groups.
+type Service struct {
+	feature.Base
+	*node.Node
+	mux    *rpc.Mux
+	tables *tables.Log
+	meta   *metadata.Service
+
+	// Set by Load.
+	Offsets   *ConsumerOffsetManager
+	Consumers *ConsumerManager
+	Producers *ProducerManager
+	Locks     *RebalanceLockManager
+
+	// OnResubscribed is called after a heartbeat has replaced a subscription. The feature that holds pulls sets it.
+	OnResubscribed func(group string, topic *protocol.TopicConfig)
+
+	leavings  rpc.Slot[leavings]
+	Inherited int64 // the end of the log when this node began to lead
+}
+
+// New makes the feature and registers its tables.
+func New(n *node.Node, mux *rpc.Mux, log *tables.Log, meta *metadata.Service) *Service {
+	svc := &Service{Node: n, mux: mux, tables: log, meta: meta}
+	svc.leavings = rpc.NewSlot(mux, func(*rpc.Conn) *leavings { return &leavings{} })
+	svc.tables.Register(tables.Spec{
+		Name:  OffsetsName,
+		Queue: 2,
+		Apply: svc.applyOffsets,
+		Saver: func() *tables.Saver { return &svc.Offsets.Saver },
+		// Offsets are saved without a list of changes when an administrator has set them.
+		ConfirmedWhole: true,
+		Busy:           true,
+		Fit:            func(text []byte) ([]byte, error) { return ClampOffsets(text, svc.queueEnd) },
+		Inherit:        func() { svc.Offsets.clamp(svc.queueEnd) },
+		LossEffect:     tables.LossRepeats,
+	})
+	svc.tables.Register(tables.Spec{
+		Name:       locksName,
+		Queue:      5,
+		Apply:      func(text []byte, _ bool) error { return svc.Locks.adopt(text) },
+		Saver:      func() *tables.Saver { return &svc.Locks.saver },
+		LossEffect: tables.LossIsResent,
+	})
+	return svc
+}
+
+func (svc *Service) applyOffsets(text []byte, whole bool) error {
+	if whole {
+		return svc.Offsets.adopt(text)
+	}
+	return svc.Offsets.mergeChange(text)
+}
+
+// queueEnd returns the offset after the last message of a queue.
+func (svc *Service) queueEnd(topic string, queue int32) int64 {
+	_, high, _ := svc.Store.QueueRange(topic, queue)
+	return high
+}
+
+// Routes implements [feature.Feature].
+func (svc *Service) Routes(m *rpc.Mux) {
+	m.Register(protocol.RequestHeartBeat, rpc.FamilyHeartbeat, auth.Heartbeat, rpc.Handle(svc.heartbeat))
+	mayLeave := auth.GroupIfNamed("consumerGroup", auth.Sub)
+	m.Register(protocol.RequestUnregisterClient, rpc.FamilyClient, mayLeave, rpc.Handle(svc.unregisterClient))
+	mayList := auth.Group("consumerGroup", auth.Sub|auth.Get)
+	m.Register(protocol.RequestGetConsumerListByGroup, rpc.FamilyConsumer, mayList, m.ByLeader(rpc.Handle(svc.consumerList)))
+
+	admin := m.Family(rpc.FamilyAdmin)
+	admin(protocol.RequestLockBatchMQ, auth.LockQueues, rpc.Handle(svc.lockBatch))
+	admin(protocol.RequestUnlockBatchMQ, auth.LockQueues, rpc.Handle(svc.unlockBatch))
+}
+
+// Load implements [feature.Feature].
+func (svc *Service) Load() error {
+	return svc.loadManagers(svc.meta.Options())
+}
+
+func (svc *Service) loadManagers(o *metadata.ManagerOptions) error {
+	svc.Offsets = newConsumerOffsetManager(o)
+	svc.Consumers = newConsumerManager(o, svc.meta.Groups)
+	svc.Producers = newProducerManager(o)
+	svc.Locks = newRebalanceLockManager(o)
+	if err := svc.Offsets.load(); err != nil {
+		return err
+	}
+	svc.Consumers.load()
+	svc.Locks.load()
+	return nil
+}
+
+// Periods of the background work.
+const (
+	expirePeriod = 10 * time.Second
+	noticePeriod = 15 * time.Second
+	returnPeriod = time.Second
+)
+
+// Run removes silent clients, and sends delayed notices to members.
+func (svc *Service) Run(g *run.Group) {
+	node.GoEvery(g, "client-return", returnPeriod, func() {
+		svc.Locks.lose(svc.Consumers.ExpireAbsent())
+	})
+	node.GoEvery(g, "lost-locks", returnPeriod, svc.freeLostLocks)
+	node.GoEvery(g, "client-expiry", expirePeriod, svc.expire)
+	node.GoEvery(g, "consumer-notices", noticePeriod, svc.Consumers.flushNotices)
+}
+
+// Serve implements [feature.Feature].
+func (svc *Service) Serve(g *run.Group) {
+	g.Go("return offsets", svc.returnOffsets)
+}
+
+// expire drops the producers, consumers and locks that have timed out.
+func (svc *Service) expire() {
+	svc.Producers.expire()
+	svc.Consumers.expire()
+	svc.Locks.expire()
+}
+
+// Disconnect implements [feature.Feature].
+func (svc *Service) Disconnect(c *rpc.Conn) {
+	svc.closed(c.Wire)
+}
+
+// closed removes the client of a closed connection from all groups, and starts the countdown on its locks.
+func (svc *Service) closed(conn clientConn) {
+	svc.Producers.Closed(conn)
+	svc.Locks.lose(svc.Consumers.closed(conn))
+}
+
+// Inherit records where the log of earlier leaders ends. It is called before the first client of this leader adds to it.
+func (svc *Service) Inherit() {
+	svc.Inherited = max(svc.Store.Max(), svc.Store.Status().Written)
+	svc.bind(svc.Inherited)
+}
+
+// BeginToLead keeps the offsets that clients committed here while another node led, but lowers them to the end of the
+// inherited log.
+func (svc *Service) BeginToLead() {
+	svc.Offsets.forgetLocal(func(topic string, queue int32) int64 {
+		return svc.EndsAt(svc.Inherited, topic, queue)
+	})
+}
+
+// TakeOver implements [feature.Feature].
+func (svc *Service) TakeOver(replication.Status) {
+	patience := ReturnLate
+	if svc.Elects() {
+		// Clients may renew their locks elsewhere until they request routes again.
+		patience = lockMaxLive
+	}
+	svc.Locks.takeOver(patience)
+}
+
+// Resign implements [feature.Feature].
+func (svc *Service) Resign(replication.Status) {
+	// Only an elected leader is sure to have the messages that the offsets refer to.
+	if svc.Elects() {
+		svc.Offsets.stray()
+	}
+}
+
+// Follow notes that another node has led since this process started.
+func (svc *Service) Follow() {
+	svc.Consumers.followed.Store(true)
+}
+
+// SaveOnline saves the list of consumers that are online, if it has changed.
+func (svc *Service) SaveOnline() error {
+	return svc.Consumers.saver.Save()
+}
+
+// mayLack reports whether the log may lack messages that consumer groups have consumed: the machine went down, this node
+// had another master, or records were corrupt. A raft group keeps them unless a majority has lost power.
+func (svc *Service) mayLack() bool {
+	// If lost messages were the last of their queue, their offsets may be used again.
+	if st := svc.Store.Stats(); st.Losses+st.Fillers > 0 {
+		return true
+	}
+	if svc.Elects() {
+		return svc.Can.Gaps != nil && svc.Can.Gaps.MayLack()
+	}
+	if svc.Consumers.followed.Load() {
+		return true
+	}
+	r := svc.Can.State.Recovery()
+	crashed := !r.New && !r.Clean
+	rebooted := r.Rebooted || svc.Env.Rebooted
+	return crashed && rebooted || r.Dropped != nil
+}
+
+// Grants reports whether a registered client may do one of the actions with a topic, from each of its addresses.
+func (svc *Service) Grants(ch *ClientChannel, topic []byte, oneOf auth.Actions) bool {
+	guard := &svc.meta.Users.Guard
+	if c, ok := ch.Conn.(*remoting.Conn); ok {
+		claimed := rpc.StateOf(c).Claimed.Load()
+		if claimed != nil && !guard.Grants(ch.User, claimed.Addr(), topic, oneOf) {
+			return false
+		}
+	}
+	return guard.Grants(ch.User, ch.Conn.RemoteAddr().Addr(), topic, oneOf)
+}
+
+// NoteBegin records the first pull of a group that has committed nothing. Only members count, not a tool that inspects
+// a queue.
+func (svc *Service) NoteBegin(group, topic []byte, queueID int32, offset int64) {
+	g := svc.Consumers.FindBytes(group)
+	if g == nil || g.Broadcast() {
+		return
+	}
+	if len(g.Subscriptions()) == 0 || g.SubscriptionBytes(topic) != nil {
+		svc.Offsets.noteFirstPull(group, topic, queueID, offset)
+	}
+}
+
+// BeginsAtZero reports whether a new group reads a queue from its first message, whatever its members are set to. That
+// is so if the queue has had no message yet, or if its very first one still exists and is not [node.Node.FarBack].
+// Messages of a deleted topic of the same name do not count, so the first offset need not be 0.
+func (svc *Service) BeginsAtZero(topic string, queueID int32) bool {
+	low, high, ok := svc.Store.QueueRange(topic, queueID)
+	t := svc.meta.Topics.Get(topic)
+	begins := svc.meta.Deletions.FirstOffset(topic, queueID)
+	readable := t != nil && queueID >= 0 && queueID < t.ReadQueueNums
+	unused := high <= begins
+	if unused && svc.Leads() && readable {
+		// Without an offset the client would request the end of the queue, and skip a message that arrives before that.
+		return true
+	}
+	if !ok || low > begins || low == high {
+		return false
+	}
+	first, err := svc.Store.Entries(topic, queueID, low, 1)
+	if err != nil || len(first) == 0 {
+		return errors.Is(err, engine.ErrRepairing) // when in doubt the group gets too much
+	}
+	return !svc.FarBack(first[0].Offset)
+}
+
+// Progress is the progress of a group in a queue, in the form of tools, the console and metrics.
+//
+// Tools subtract offsets to count messages. A group that pops acknowledges in any order, so its next and pulled are no
+// positions. They are where the group would be if it had consumed as many messages in order:
+//
+//	           acknowledged           in flight        waiting
+//	──────────────────────────────┬───────────────┬───────────────┐
+//	                             next           pulled           end
+type Progress struct {
+	Next   int64 // the first message that it has not consumed
+	Pulled int64 // the first that it has not pulled
+	End    int64 // after the last message
+
+	Oldest  int64 // the position of the oldest message that it has not consumed
+	Waiting int64 // the position of the oldest that is not in flight either
+
+	Mode     string // see [protocol.OffsetWrapper.Mode]
+	Retrying int64  // with a mode: messages that have failed and come again
+}
+
+// freeLostLocks frees the queues of clients that have died, and makes the other members rebalance.
+func (svc *Service) freeLostLocks() {
+	groups := svc.Locks.FreeLost()
+	if len(groups) == 0 {
+		return
+	}
+	_ = svc.Locks.save() // a failed save is logged and retried
+	for _, group := range groups {
+		svc.Consumers.notify(group)
+	}
+}

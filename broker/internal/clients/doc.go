@@ -1,0 +1,14 @@
+// Package clients has the connected producers and consumers, their locks on queues, and the offsets of consumer
+// groups.
+//
+// # Files
+//
+//	clients clientprocessor clientmetrics
+//		the feature, its requests and its metrics
+//	consumermanager producermanager online
+//		who is connected, and who was before a restart
+//	rebalancelock lostlocks
+//		locks on queues; those of clients that have died
+//	consumeroffset consumeroffset_replica offsetbounds
+//		offsets; on a follower; after a loss at the end of the log
+package clients

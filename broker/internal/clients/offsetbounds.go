@@ -1,0 +1,182 @@
+package clients
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"rmq/broker/internal/names"
+	"rmq/replication/ha"
+)
+
+// A power cut may lose messages that groups have consumed, and so may the promotion of a slave. Consumers that stayed
+// connected would go on after the lost messages, and skip as many of the new ones. So each queue of a group has a bound
+// until the group's first pull from it: the end of the queue when this node began to lead.
+//
+//	old log:  0 1 2 3 4 5 6 |     the consumer goes on at 7
+//	new log:  0 1 2 3 | a b c d   the bound is 4; a pull from 7 is moved there
+
+// boundTime is the time that consumers have to come back. Those that read from a slave meanwhile may get messages again.
+const boundTime = 2 * time.Minute
+
+// BoundsName is this node's document that keeps the bounds over a restart.
+const BoundsName = "consumerBounds"
+
+// bounds has the bounds of the latest takeover, and of earlier ones to which consumers may still have to come back.
+type bounds struct {
+	until     time.Time
+	takeovers []takeover                                       // oldest first
+	end       func(pos int64, topic string, queue int32) int64 // Broker.endsAt
+}
+
+// takeover records that a node began to lead with a log that may lack messages which consumers have received.
+type takeover struct {
+	Until time.Time `json:"until"`
+	Pos   int64     `json:"pos"` // the end of the log at that time
+	long  bool      // it may have happened long ago
+}
+
+// bind gives the queues their bounds if this log may lack messages that consumers have received, or may have lacked
+// them under a recent earlier process. inherited is the end of the log when this node began to lead.
+func (svc *Service) bind(inherited int64) {
+	var takeovers []takeover
+	parse := func(doc []byte) error {
+		return json.Unmarshal(doc, &takeovers)
+	}
+	if err := svc.tables.Load(BoundsName, parse); err != nil {
+		svc.Log.Warn("consumers that were away may pass over messages", "err", err)
+	}
+	now := svc.Clock()
+	takeovers = slices.DeleteFunc(takeovers, func(t takeover) bool {
+		return !now.Before(t.Until) || t.Pos > inherited
+	})
+
+	// Save a new takeover, because this node may restart before the consumers have come back.
+	if svc.mayLack() {
+		takeovers = append(takeovers, takeover{
+			Until: now.Add(boundTime),
+			Pos:   inherited,
+		})
+		doc, err := json.Marshal(takeovers)
+		if err == nil {
+			err = svc.tables.Save(BoundsName, doc)
+		}
+		if err != nil {
+			svc.Log.Warn("after a restart in the next minutes consumers may pass over messages", "err", err)
+		}
+	}
+
+	// A node that dies right after its promotion has saved no takeover, so add one for the last promotion. It does no
+	// harm to groups that have come back since: they have committed beyond that position.
+	promoted := svc.promotedAt()
+	atPromotion := func(t takeover) bool {
+		return t.Pos == promoted
+	}
+	if promoted >= 0 && !slices.ContainsFunc(takeovers, atPromotion) {
+		takeovers = append(takeovers, takeover{Pos: promoted, long: true})
+		slices.SortFunc(takeovers, func(x, y takeover) int {
+			return cmp.Compare(x.Pos, y.Pos)
+		})
+	}
+
+	if len(takeovers) > 0 {
+		svc.Offsets.bounds.Store(&bounds{
+			until:     now.Add(boundTime),
+			takeovers: takeovers,
+			end:       svc.EndsAt,
+		})
+	}
+}
+
+// promotedAt returns the end of the log at the last promotion of a slave, below 0 if there was none.
+func (svc *Service) promotedAt() int64 {
+	log := svc.Can.Chronicle
+	if log == nil || svc.Elects() {
+		return -1
+	}
+	epochs, err := log.Reigns()
+	if err != nil {
+		return -1
+	}
+	// Only a promotion takes the epoch past a multiple of PromotionStep.
+	for i := len(epochs) - 1; i > 0; i-- {
+		step := epochs[i].Epoch / ha.PromotionStep
+		stepBefore := epochs[i-1].Epoch / ha.PromotionStep
+		if step > stepBefore {
+			return epochs[i].Start
+		}
+	}
+	return -1
+}
+
+// of returns the bound of a queue for a group with the given committed offset, or a negative value if there is none.
+// It skips a bound that the group has committed beyond, because the group has then come back to it. A group without a
+// commit may or may not have come back. It may get the messages of the last minutes twice, but misses none.
+func (b *bounds) of(topic string, queue int32, committed int64) int64 {
+	for _, t := range b.takeovers {
+		if committed < 0 && t.long {
+			continue
+		}
+		end := b.end(t.Pos, topic, queue)
+		if committed <= end {
+			return end
+		}
+	}
+	return -1
+}
+
+// bounded returns the bounds in force, or nil. It drops expired ones, so that pulls no longer pay for them.
+func (m *ConsumerOffsetManager) bounded() *bounds {
+	b := m.bounds.Load()
+	if b == nil || !m.clock().After(b.until) {
+		return b
+	}
+	m.bounds.CompareAndSwap(b, nil) // bind may have stored new bounds meanwhile
+	return nil
+}
+
+// bound returns the bound of a queue, below 0 if there is none. Called with q.mu held.
+func (m *ConsumerOffsetManager) bound(q *queueOffset, topic []byte, queueID int32) int64 {
+	b := m.bounded()
+	if b == nil {
+		return -1
+	}
+	if q.bounds != b {
+		committed := q.committed
+		if q.local != 0 {
+			// The offset was committed while another node led, and this log may never have reached it.
+			committed = -1
+		}
+		q.bound = b.of(string(topic), queueID, committed)
+		q.bounds = b
+	}
+	return q.bound
+}
+
+// TakeBound checks a pull from offset against the queue's bound. If moved is true, the pull must be answered with
+// PULL_OFFSET_MOVED and the offset to. Otherwise the group has come back, and the bound is lifted.
+func (m *ConsumerOffsetManager) TakeBound(group, topic []byte, queueID int32, offset int64) (to int64, moved bool) {
+	if m.bounded() == nil || string(group) == names.ToolsGroup {
+		return 0, false
+	}
+	q := m.slot(group, topic, queueID)
+	if q == nil {
+		return 0, false
+	}
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	to = m.bound(q, topic, queueID)
+	if to < 0 || offset <= to {
+		q.bound = -1
+		return to, false
+	}
+
+	// The bound stays until the group pulls from it: this answer may get lost, and earlier commits are still under way.
+	// Those that a slave has taken may arrive even later: for them this counts as a reset.
+	q.set = m.clock().UnixMilli()
+	m.log.Warn("the log has lost messages that a group had consumed: it goes on with those that came in their place",
+		"group", string(group), "topic", string(topic), "queue", queueID, "at", to, "was", offset)
+	return to, true
+}

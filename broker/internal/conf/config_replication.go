@@ -1,0 +1,158 @@
+package conf
+
+import (
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"rmq/internal/config"
+)
+
+// RaftDirPrefix begins the name of the directory of a node of a group, in storePathRootDir.
+const RaftDirPrefix = "raft-"
+
+// The roles of brokerRole.
+const (
+	roleAsyncMaster = "ASYNC_MASTER"
+	RoleSyncMaster  = "SYNC_MASTER"
+	RoleSlave       = "SLAVE"
+)
+
+// LossLongestLog is the value of afterTotalPowerLoss that lets the node with the longest log lead.
+const LossLongestLog = "longest-log"
+
+// reviewReplication completes and checks the keys of replication.
+func (c *Config) reviewReplication(r *config.Review) {
+	if c.DLeger {
+		c.reviewDLeger(r)
+		return
+	}
+
+	if c.HAMasterAddress != "" && !isHostPort(c.HAMasterAddress) {
+		r.Refuse("haMasterAddress", "use host:port of the master, the port being its haListenPort")
+	}
+	malformed := func(a string) bool {
+		return !isAddress(a)
+	}
+	if slices.ContainsFunc(c.HAStockPeers, malformed) {
+		r.Refuse("haStockPeers", "use addresses without a port or prefixes such as 10.0.0.0/24, several separated by ;")
+	}
+	if c.HAHousekeeping <= c.HAHeartbeat {
+		r.Refuse("haHousekeepingInterval", fmt.Sprintf(
+			"use more than haSendHeartbeatInterval=%d, or every connection counts as dead",
+			c.HAHeartbeat.Milliseconds()))
+	}
+
+	switch c.BrokerRole {
+	case RoleSyncMaster:
+		// The default of 1 is raised too, but only a value that the user has set gets a notice.
+		if c.InSyncReplicas < 2 {
+			if r.Set("inSyncReplicas") {
+				r.Note("inSyncReplicas", "1 counts as 2: SYNC_MASTER promises a copy on a slave")
+			}
+			c.InSyncReplicas = 2
+		}
+	case roleAsyncMaster:
+		if c.InSyncReplicas > 1 {
+			r.Note("inSyncReplicas", "ASYNC_MASTER waits for no slave: use SYNC_MASTER")
+		}
+		if c.HAStrict {
+			r.Note("haStrict", "ASYNC_MASTER waits for no slave: use SYNC_MASTER")
+		}
+	}
+
+	// This comes last because inSyncReplicas may just have been raised.
+	if c.MinInSync > c.InSyncReplicas {
+		r.Refuse("minInSyncReplicas", fmt.Sprintf("use inSyncReplicas=%d or less", c.InSyncReplicas))
+	}
+}
+
+// isAddress reports whether a is an address or a prefix of addresses.
+func isAddress(a string) bool {
+	_, err := config.ParseNetwork(a)
+	return err == nil
+}
+
+// peerID matches the id of a member in dLegerPeers.
+var peerID = regexp.MustCompile(`^n[0-9]{1,4}$`)
+
+// Peer is a member of a group as dLegerPeers names it.
+type Peer struct {
+	ID   string
+	Addr string // host:port of the member's log
+}
+
+// Peers returns the members in dLegerPeers, in their order.
+func (c *Config) Peers() []Peer {
+	var all []Peer
+	for _, p := range c.DLegerPeers {
+		id, addr, _ := strings.Cut(p, "-")
+		all = append(all, Peer{id, addr})
+	}
+	return all
+}
+
+// peerAddr returns the address of a member, or "" if there is no such member.
+func (c *Config) peerAddr(id string) string {
+	for _, p := range c.Peers() {
+		if p.ID == id {
+			return p.Addr
+		}
+	}
+	return ""
+}
+
+// reviewDLeger checks the keys of a group that elects its leader.
+func (c *Config) reviewDLeger(r *config.Review) {
+	// The other checks depend on the list of members, so a faulty list ends the review.
+	var ids, addrs []string
+	for _, p := range c.Peers() {
+		wellFormed := peerID.MatchString(p.ID) && isHostPort(p.Addr)
+		duplicate := slices.Contains(ids, p.ID) || slices.Contains(addrs, p.Addr)
+		if !wellFormed || duplicate {
+			r.Refuse("dLegerPeers", "use n0-host:port;n1-host:port;… with different numbers and addresses")
+			return
+		}
+		ids = append(ids, p.ID)
+		addrs = append(addrs, p.Addr)
+	}
+
+	if !plainName.MatchString(c.DLegerGroup) {
+		r.Refuse("dLegerGroup", "name the group, as brokerName does")
+	} else if c.DLegerGroup != c.BrokerName {
+		r.Note("dLegerGroup",
+			fmt.Sprintf("clients know the group as brokerName=%s: all its members need the same", c.BrokerName))
+	}
+	if !slices.Contains(ids, c.DLegerSelfID) {
+		r.Refuse("dLegerSelfId", "use one of dLegerPeers: "+strings.Join(ids, ", "))
+	}
+	if c.PreferredLeaderID != "" && !slices.Contains(ids, c.PreferredLeaderID) {
+		r.Refuse("preferredLeaderId", "use one of dLegerPeers: "+strings.Join(ids, ", "))
+	}
+
+	ownAddr := c.peerAddr(c.DLegerSelfID)
+	if _, port, err := net.SplitHostPort(ownAddr); err == nil {
+		n, _ := strconv.Atoi(port)
+		if n == c.ListenPort || n == c.FastPort() {
+			r.Refuse("dLegerPeers", fmt.Sprintf("listenPort=%d takes this port and %d: give %s another one",
+				c.ListenPort, c.FastPort(), c.DLegerSelfID))
+		}
+	}
+	if n := len(ids); n > 0 && n%2 == 0 {
+		r.Note("dLegerPeers", fmt.Sprintf(
+			"a group of %d stands the loss of %d, no more than one of %d does: add a member, or leave one out",
+			n, (n-1)/2, n-1))
+	}
+
+	if c.Authentication && c.NodeCredentials == "" {
+		r.Refuse("innerClientAuthenticationCredentials",
+			"with authenticationEnabled=true the members would refuse each other's requests without it: "+
+				"set it at all members and name servers")
+	}
+	if r.Set("brokerRole") && c.BrokerRole != roleAsyncMaster {
+		r.Note("brokerRole", "the group elects who leads: it changes nothing")
+	}
+}

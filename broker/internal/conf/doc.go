@@ -1,0 +1,11 @@
+// Package conf has the configuration of a broker.
+//
+// # Files
+//
+//	config configdefaults
+//		the keys, their review and their defaults
+//	config_keys rocksdb
+//		keys of Apache that have no effect here; stores that keep state in RocksDB
+//	config_replication config_store tls
+//		replication; paths and addresses; certificates
+package conf

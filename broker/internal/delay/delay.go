@@ -1,0 +1,146 @@
+package delay
+
+import (
+	"encoding/json"
+	"errors"
+	"sync/atomic"
+
+	"rmq/auth"
+	"rmq/broker/internal/feature"
+	"rmq/broker/internal/metadata"
+	"rmq/broker/internal/node"
+	"rmq/broker/internal/reject"
+	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/stats"
+	"rmq/broker/internal/tables"
+	"rmq/broker/timer"
+	"rmq/engine"
+	"rmq/message"
+	"rmq/remoting/protocol"
+)
+
+// Service delivers the messages that wait: for their delay level, or for their time.
+type Service struct {
+	feature.Base
+	*node.Node
+	tables *tables.Log
+	meta   *metadata.Service
+
+	Schedule  *ScheduleService
+	Timer     *timer.Service
+	hasTimer  atomic.Bool      // a follower's log may grow before Load has made the timer
+	timerLate *stats.Histogram // how late timed messages were delivered
+
+	checkpointDue atomic.Bool // config/timercheck has to be written, even if the progress has not changed
+}
+
+// New makes the feature and registers its tables.
+func New(n *node.Node, log *tables.Log, meta *metadata.Service) *Service {
+	svc := &Service{Node: n, tables: log, meta: meta, timerLate: stats.NewHistogram(stats.RPCBounds)}
+	svc.Schedule = &ScheduleService{
+		meta:          svc.tables,
+		clock:         n.Clock,
+		conf:          n.Conf,
+		log:           n.Log,
+		version:       n.StateVersion,
+		period:        n.SavePeriod,
+		arrived:       make(chan struct{}, 1),
+		read:          n.Read,
+		undeliverable: n.Undeliverable,
+		home:          meta.HomeOf,
+	}
+
+	levels := svc.progressTable(DelayOffsetName, 3, svc.Schedule.adopt)
+	levels.Eager = true // else the other nodes would get it with the next delivery only
+	svc.tables.Register(levels)
+
+	times := svc.progressTable(TimerName, 4, func(text []byte) error { return svc.Timer.Adopt(text) })
+	times.FromDocument = timerDocument
+	times.Export = func(changed bool) error {
+		if !changed && !svc.checkpointDue.Load() {
+			return nil
+		}
+		return svc.exportTimer()
+	}
+	svc.tables.Register(times)
+	return svc
+}
+
+// progressTable describes a table with the progress of deliveries.
+func (svc *Service) progressTable(name string, queue int32, adopt func(text []byte) error) tables.Spec {
+	return tables.Spec{
+		Name:       name,
+		Queue:      queue,
+		Apply:      func(text []byte, _ bool) error { return adopt(text) },
+		Progress:   true,
+		Busy:       true,
+		LossEffect: tables.LossRepeats,
+		Reset: func() {
+			if err := adopt([]byte("{}")); err != nil {
+				svc.Log.Error("the progress of delayed messages cannot be put back", "table", name, "err", err)
+			}
+		},
+	}
+}
+
+// timerDocument converts Apache's checkpoint, which is binary. The file of the table must be JSON.
+func timerDocument(doc []byte) []byte {
+	if st, err := timer.Newer(doc, nil); err == nil {
+		doc, _ = json.Marshal(&st) // it has only numbers and strings
+	}
+	return doc
+}
+
+// Routes implements [feature.Feature].
+func (svc *Service) Routes(m *rpc.Mux) {
+	admin := m.Family(rpc.FamilyAdmin)
+	admin(protocol.RequestGetAllDelayOffset, auth.Node, rpc.Handle(svc.allDelayOffsets))
+	admin(protocol.RequestGetTimerCheckPoint, auth.Node, rpc.Handle(svc.timerCheckpoint))
+	admin(protocol.RequestGetTimerMetrics, auth.Cluster(auth.Get), rpc.Handle(svc.timerMetrics))
+	admin(protocol.RequestSwitchTimerEngine, auth.Cluster(auth.Update), rpc.Handle(svc.switchTimerEngine))
+}
+
+// Load implements [feature.Feature].
+func (svc *Service) Load() (err error) {
+	s := svc.Schedule
+	s.store = svc.Store
+	s.host = svc.StoreHost
+	s.deleted = svc.meta.Deletions.Covers
+	if s.delays, err = message.ParseDelayLevels(svc.Conf().MessageDelayLevel); err != nil {
+		return err
+	}
+	if err := s.load(); err != nil {
+		return err
+	}
+	svc.Timer, err = svc.newTimer()
+	svc.hasTimer.Store(err == nil)
+	return err
+}
+
+// Levels returns the number of delay levels.
+func (svc *Service) Levels() int {
+	return len(svc.Schedule.delays)
+}
+
+// Arrive is called for new records in watched queues. It does not block.
+func (svc *Service) Arrive(a *engine.Arrival) {
+	switch string(a.Topic) {
+	case message.TopicSchedule:
+		svc.Schedule.Arrive()
+	case message.TopicTimer:
+		if svc.hasTimer.Load() {
+			svc.Timer.Arrive()
+		}
+	}
+}
+
+// SetMaster implements [feature.Feature].
+func (svc *Service) SetMaster(master bool) {
+	svc.Schedule.SetMaster(master)
+	svc.Timer.SetMaster(master)
+}
+
+// Save implements [feature.Feature].
+func (svc *Service) Save() error {
+	return errors.Join(reject.UnlessElsewhere(svc.Schedule.Save()), reject.UnlessElsewhere(svc.Timer.Save()))
+}

@@ -1,0 +1,132 @@
+package delay
+
+import (
+	"time"
+
+	"rmq/broker/internal/node"
+	"rmq/broker/internal/reject"
+	"rmq/broker/internal/rpc"
+	"rmq/broker/timer"
+	"rmq/message"
+	"rmq/remoting/protocol"
+)
+
+// TimerName is the document with the progress of timed messages.
+const TimerName = "timerProgress"
+
+// rewriteShare divides fileReservedTime into the age at which a waiting message is written to the log again.
+const rewriteShare = 2
+
+// newTimer makes the service that delivers timed messages.
+func (svc *Service) newTimer() (*timer.Service, error) {
+	s := timer.New(timer.Options{
+		Store:     svc.Sound(),
+		Read:      svc.Read,
+		Queue:     svc.meta.HomeOf,
+		Deleted:   svc.meta.Deletions.Covers,
+		Clock:     svc.Clock,
+		StoreHost: svc.StoreHost,
+		Logger:    svc.Log,
+		Save: func(doc []byte) error {
+			return svc.tables.Save(TimerName, doc)
+		},
+		Safe:    svc.Store.Max, // the record of the progress follows the messages that it refers to
+		Stored:  reject.Stored,
+		Refused: reject.NeverStored,
+		Skipped: func(offset int64, err error) {
+			svc.Undeliverable(message.TopicTimer, 0, offset, err)
+		},
+		Stopped: func() (taking, delivering bool) {
+			c := svc.Conf()
+			return c.TimerStopEnqueue, c.TimerStopDequeue
+		},
+		HandOver: func() bool {
+			return svc.Conf().TimerHandOver
+		},
+		Delivered: func(due time.Time) {
+			late := max(svc.Clock().Sub(due), 0)
+			svc.timerLate.Add(int64(late), 1)
+		},
+		Rewrite: svc.rewriteAge,
+	})
+	if err := svc.tables.Load(TimerName, s.Adopt); err != nil {
+		return nil, err
+	}
+
+	return s, svc.loadCheckpoint(s)
+}
+
+// rewriteAge returns the age at which a waiting message is written to the log again. On a disk so full that retention
+// will soon remove files early, the older half of the log counts as old.
+func (svc *Service) rewriteAge() time.Duration {
+	c := svc.Conf()
+	age := c.FileReservedTime / rewriteShare
+
+	const margin = 5 // percent of the disk
+	u, err := svc.Env.FS.Usage(c.StorePathCommitLog)
+	nearlyFull := err == nil && node.UsedRatio(u)*100 >= float64(c.DiskCleanForcibly-margin)
+	if nearlyFull {
+		if oldest := svc.Earliest(); oldest > 0 {
+			logAge := svc.Clock().Sub(time.UnixMilli(oldest))
+			age = min(age, logAge/rewriteShare)
+		}
+	}
+	return age
+}
+
+// ExtForm selects the form of an answer. Our slaves request the whole state of the timers. Apache's do not set the
+// field, and get the file timercheck.
+const (
+	ExtForm   = "form"
+	FormState = "state"
+)
+
+// timerCheckpoint answers 60, for slaves.
+func (svc *Service) timerCheckpoint(x *rpc.Exchange, _ *rpc.NoHeader) error {
+	if x.Req.GetString(ExtForm) == FormState {
+		x.Resp.Body = svc.Timer.Doc()
+		return nil
+	}
+	st := svc.Timer.State()
+	x.Resp.Body = st.Checkpoint()
+	return nil
+}
+
+// timerMetrics answers 61: how many messages wait for each topic (org.apache.rocketmq.store.timer.TimerMetrics).
+func (svc *Service) timerMetrics(x *rpc.Exchange, _ *rpc.NoHeader) error {
+	type count struct {
+		Count int64 `json:"count"`
+		Time  int64 `json:"timeStamp"`
+	}
+	now := svc.Clock().UnixMilli()
+	body := struct {
+		Timing  map[string]count     `json:"timingCount"`
+		Version protocol.DataVersion `json:"dataVersion"`
+	}{
+		Timing:  map[string]count{},
+		Version: protocol.DataVersion{Timestamp: now},
+	}
+	for topic, n := range svc.Timer.Progress().Waiting {
+		body.Timing[topic] = count{n, now}
+	}
+	return x.Body(body)
+}
+
+// switchTimerEngine answers 5001. Apache has two engines for timed messages: F, its default, uses files, and R uses
+// RocksDB. This broker keeps them in the log, and accepts F as the name for that.
+func (svc *Service) switchTimerEngine(x *rpc.Exchange, _ *rpc.NoHeader) error {
+	if engine := x.Req.GetString("E_T"); engine != "F" {
+		return reject.Errorf(protocol.ResponseSystemError,
+			"the timer engine %.20q is not known: there is one, F, and no RocksDB", engine)
+	}
+	if !svc.Conf().TimerWheel {
+		return reject.Errorf(protocol.ResponseSystemError, "broker timerWheelEnable is false")
+	}
+	return nil
+}
+
+// allDelayOffsets answers 45, for slaves.
+func (svc *Service) allDelayOffsets(x *rpc.Exchange, _ *rpc.NoHeader) error {
+	x.Resp.Body = svc.Schedule.Text()
+	return nil
+}

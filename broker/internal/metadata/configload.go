@@ -1,0 +1,103 @@
+package metadata
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	"rmq/remoting/protocol"
+)
+
+// LoadRows fills an empty table from a file that addRows has written, and returns the file without its rows. It
+// returns a file in any other form unchanged.
+//
+// Most rows of a large table differ only in their names. Each distinct text is decoded once, so that 100,000 topics do
+// not delay a start.
+func (t *configTable[C]) LoadRows(doc []byte) (rest []byte) {
+	begin := []byte("\t\"" + t.part + "\":{\n")
+	end := []byte("\n\t}")
+	head, tail, ours := bytes.Cut(doc, begin)
+	if !ours || len(t.sorted) > 0 {
+		return doc
+	}
+	lines, tail, ours := bytes.Cut(tail, end)
+	if !ours {
+		return doc
+	}
+
+	// Parse all rows before the table changes: a line in another form, or out of order, rejects the whole file.
+	count := bytes.Count(lines, []byte{'\n'}) + 1
+	rows := make([]*configRow[C], 0, count)
+	alike := map[string]*C{} // decoded configurations, by their text without the name
+	for line := range bytes.Lines(lines) {
+		r := t.parseRow(line, alike)
+		if r == nil {
+			return doc
+		}
+		if len(rows) > 0 && r.Name <= rows[len(rows)-1].Name {
+			return doc
+		}
+		rows = append(rows, r)
+	}
+
+	t.rows.PutAll(func(yield func(string, *configRow[C]) bool) {
+		for _, r := range rows {
+			if !yield(r.Name, r) {
+				return
+			}
+		}
+	})
+	t.sorted = rows
+	return slices.Concat(head, begin, end[1:], tail)
+}
+
+// parseRow parses a line that tables.TableFile.Add has written, and returns nil for any other line. alike caches the decoded
+// configurations. The name occurs twice in a line:
+//
+//	"orders":{...,"topicName":"orders",...},
+//	 name    text              ^at
+func (t *configTable[C]) parseRow(line []byte, alike map[string]*C) *configRow[C] {
+	line = bytes.TrimSuffix(line, []byte{'\n'})
+	line = bytes.TrimSuffix(line, []byte{','})
+	line, quoted := bytes.CutPrefix(line, []byte("\t\t\""))
+	name, text, found := bytes.Cut(line, []byte("\":"))
+	if !quoted || !found {
+		return nil
+	}
+	escaped := bytes.IndexByte(name, '\\') >= 0
+	if len(name) == 0 || escaped {
+		return nil
+	}
+	r := &configRow[C]{Name: string(name), text: text}
+
+	// Find the name in the text. The pattern includes the closing quote.
+	var buf [512]byte
+	const field = `Name":"` // topicName or groupName
+	pattern := append(buf[:0], field...)
+	pattern = append(pattern, line[:len(name)+1]...)
+	at := bytes.Index(text, pattern)
+	if at < 0 {
+		return nil
+	}
+	at += len(field)
+
+	// Rows that differ only in their names have the same key, and share one decoding.
+	key := append(buf[:0], text[:at]...)
+	key = append(key, text[at+len(name):]...)
+	c := alike[string(key)]
+	if c == nil {
+		c = new(C)
+		if protocol.DecodeBody(text, c) != nil || *t.nameOf(c) != r.Name {
+			return nil
+		}
+		// The row keeps text as its encoding, so text must be exactly what this release would write.
+		if string(protocol.EncodeBody(c)) != string(text) {
+			return nil
+		}
+		alike[strings.Clone(string(key))] = c
+	}
+
+	r.Config = *c
+	*t.nameOf(&r.Config) = r.Name
+	return r
+}

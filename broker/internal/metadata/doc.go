@@ -1,0 +1,13 @@
+// Package metadata has the topics, the consumer groups and the users.
+//
+// # Files
+//
+//	metadata
+//		the feature and its tables
+//	topic* subscriptiongroup groupattributes users
+//		the managers
+//	configtable configload
+//		the table under topics and consumer groups; reading its file
+//	deletions
+//		the table of deleted topics
+package metadata

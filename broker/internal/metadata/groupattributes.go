@@ -1,0 +1,49 @@
+package metadata
+
+import (
+	"maps"
+	"math"
+	"strings"
+
+	"rmq/broker/internal/names"
+	"rmq/broker/internal/reject"
+	"rmq/remoting/protocol"
+)
+
+// groupAttributes has a check for each attribute that affects delivery to a group (SubscriptionGroupAttributes).
+var groupAttributes = map[string]func(value string) error{
+	protocol.AttrPriorityFactor:       numberIn(0, 100),
+	protocol.AttrLiteTopic:            names.ValidateTopic,
+	protocol.AttrLiteModel:            oneOf(nil, "Shared", "Exclusive"),
+	protocol.AttrLiteQuota:            numberIn(-1, math.MaxInt64),
+	protocol.AttrLiteEvents:           numberIn(10, math.MaxInt64),
+	protocol.AttrLiteResetExclusive:   oneOf(nil, "true", "false"),
+	protocol.AttrLiteResetUnsubscribe: oneOf(nil, "true", "false"),
+}
+
+// AlterGroupAttributes applies changes to a group's attributes now: -key removes one, +key sets it. A key without a
+// sign is set too, because consoles send back what they have read. Keys that are not in groupAttributes are stored
+// unchecked, for whatever uses them.
+func AlterGroupAttributes(now, changes map[string]string) (map[string]string, error) {
+	if len(changes) == 0 && len(now) == 0 {
+		return changes, nil
+	}
+
+	next := map[string]string{}
+	maps.Copy(next, now)
+	for signed, value := range changes {
+		key := strings.TrimLeft(signed, "+-")
+		delete(next, "+"+key) // earlier releases stored the sign
+		if strings.HasPrefix(signed, "-") {
+			delete(next, key)
+			continue
+		}
+		if check := groupAttributes[key]; check != nil {
+			if err := check(value); err != nil {
+				return nil, reject.Invalidf("attribute %s: %v", key, err)
+			}
+		}
+		next[key] = value
+	}
+	return next, nil
+}

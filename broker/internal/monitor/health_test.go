@@ -1,0 +1,43 @@
+package monitor
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/replication"
+)
+
+// A node without its part in replication is not ready, and says what to do.
+func TestUnready(t *testing.T) {
+	at := func(m replication.Mode, r replication.Role, peers ...replication.Peer) replication.Status {
+		return replication.Status{Mode: m, Role: r, Peers: peers}
+	}
+	quiet := at(replication.Async, replication.Follower)
+	quiet.Quiet = time.Minute
+	never := quiet
+	never.Quiet = -1
+	election := at(replication.Raft, replication.ReadOnly)
+	election.Why = "an election is running"
+	for _, c := range []struct {
+		status replication.Status
+		want   string
+	}{
+		{at(replication.None, replication.Leader), ""},
+		{at(replication.Async, replication.Leader), ""},
+		{at(replication.Sync, replication.Leader, replication.Peer{InSync: true}), ""},
+		{at(replication.Sync, replication.Leader), "no slave is in sync"},
+		{at(replication.Sync, replication.Leader, replication.Peer{}), "no slave is in sync"},
+		{at(replication.Async, replication.Follower), ""},
+		{at(replication.Raft, replication.Follower), ""},
+		{quiet, "heard nothing of its master for 1m0s"},
+		{never, "has not found its master yet"},
+		{election, "an election is running"},
+	} {
+		text := strings.Join(unready(c.status), "\n")
+		require.Contains(t, text, c.want)
+		require.Equal(t, c.want == "", text == "", text)
+	}
+}

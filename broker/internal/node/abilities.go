@@ -1,0 +1,91 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"rmq/engine"
+	"rmq/message"
+	"rmq/replication"
+)
+
+// abilities is what a store can do beyond [Store]. That interface is released and cannot grow, so they are looked up
+// once, when the store has opened.
+type abilities struct {
+	// Every store has these, because it keeps its log in an [engine.Store].
+	Flusher interface {
+		Flush(ctx context.Context) error
+	}
+	Holder  interface{ Hold(pos int64) *engine.Hold }
+	Tuner   interface{ Tune(engine.Options) error }
+	Scanner interface {
+		Scan(ctx context.Context, pos int64, f func(pos int64, rec *message.Record) bool) (int64, error)
+	}
+	State interface {
+		Appended() int64
+		Recovery() engine.RecoveryReport
+		Refusal() error
+	}
+	Remover interface {
+		End() engine.LogPoint
+		QueuesOf(topic string) (next map[int32]int64, hasMessages bool)
+		RemoveBefore(points map[string]engine.LogPoint) (changed []string, err error)
+		RemoveTopics(topics []string) error
+	}
+	Healer interface {
+		Scrub(acceptLoss bool) error
+		ScrubStatus() engine.ScrubStatus
+		Unrepaired() (engine.Corruption, bool)
+	}
+
+	// These depend on the replication mode, and may be nil.
+	Promoter  replication.Promoter
+	Group     replication.Group
+	Chronicle replication.Chronicle
+	Gaps      interface{ MayLack() bool }
+	Checker   interface{ CheckFiles() (int, error) }
+	Timeouts  interface{ SetSlaveTimeout(time.Duration) }
+	// Mixed reports whether a leader has followers that keep tables as documents, or a follower such a leader. Apache's
+	// brokers count too.
+	Mixed interface{ OldNodes() bool }
+}
+
+// AbilitiesOf takes each ability from the first of the layers that has it. The layers are a store and what it wraps,
+// down to its engine. So a wrapper may replace an ability, and cannot lose one.
+func AbilitiesOf(layers ...any) (can abilities, err error) {
+	all := find(&can.Flusher, layers) &&
+		find(&can.Holder, layers) &&
+		find(&can.Tuner, layers) &&
+		find(&can.Scanner, layers) &&
+		find(&can.State, layers) &&
+		find(&can.Remover, layers) &&
+		find(&can.Healer, layers)
+	if !all {
+		return can, errors.New("the store hides its engine: pass the options that Open gets on to engine.Open")
+	}
+
+	find(&can.Promoter, layers)
+	find(&can.Group, layers)
+	find(&can.Chronicle, layers)
+	find(&can.Gaps, layers)
+	find(&can.Checker, layers)
+	find(&can.Timeouts, layers)
+	find(&can.Mixed, layers)
+	return can, nil
+}
+
+// find sets *ability to the first of the layers that has it, and reports whether there is one.
+func find[T any](ability *T, layers []any) (ok bool) {
+	for _, l := range layers {
+		if *ability, ok = l.(T); ok {
+			break
+		}
+	}
+	return ok
+}
+
+// OldNodes reports whether this node now shares its log with a node that keeps tables as documents.
+func (n *Node) OldNodes() bool {
+	return n.Can.Mixed != nil && n.Can.Mixed.OldNodes()
+}

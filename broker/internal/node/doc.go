@@ -1,0 +1,13 @@
+// Package node is what all features of a broker share: the configuration, the role, and the log to read and append to.
+//
+// # Files
+//
+//	node network
+//		the shared value; its ports and connections
+//	noderole
+//		the role that the log reports, and how far the broker has taken it up
+//	store abilities
+//		the interface of the store; what a store can do beyond it
+//	nodelog damage draft
+//		reads and appends of the broker itself; reads past lost records; a message on its way into the log
+package node

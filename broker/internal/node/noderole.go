@@ -1,0 +1,125 @@
+package node
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmq/broker/internal/reject"
+	"rmq/internal/run"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+)
+
+// Stage is how far a node has taken up the lead that its log reports.
+type Stage int32
+
+// The stages.
+const (
+	Following Stage = iota
+	Leading         // it serves clients, and still reads the metadata that its predecessor has written
+	Writing         // it also changes metadata
+)
+
+// roles is the role of a node: as its log reports it, and as the broker has applied it.
+type roles struct {
+	kick  chan struct{} // wakes the goroutine that applies changes
+	stage atomic.Int32
+
+	mu     sync.Mutex
+	status replication.Status // the newest
+	known  bool               // status is set
+}
+
+// Role returns the last status that the log has reported. Its peers and positions are as of that report.
+func (n *Node) Role() replication.Status {
+	n.roles.mu.Lock()
+	defer n.roles.mu.Unlock()
+	return n.roles.status
+}
+
+// ReportRole takes a new status of the log. It does not block.
+func (n *Node) ReportRole(st replication.Status) {
+	n.roles.mu.Lock()
+	n.roles.status = st
+	n.roles.known = true
+	n.roles.mu.Unlock()
+	n.WakeRoles()
+}
+
+// FirstRole sets the first status, unless a report has already come: reports arrive on other goroutines.
+func (n *Node) FirstRole(st replication.Status) {
+	n.roles.mu.Lock()
+	defer n.roles.mu.Unlock()
+	if !n.roles.known {
+		n.roles.status = st
+		n.roles.known = true
+	}
+}
+
+// WakeRoles has the role and the metadata in the log applied again.
+func (n *Node) WakeRoles() { run.Wake(n.roles.kick) }
+
+// RoleNews receives after a call of WakeRoles.
+func (n *Node) RoleNews() <-chan struct{} { return n.roles.kick }
+
+// SetStage moves the node to a stage, and returns the one before.
+func (n *Node) SetStage(s Stage) Stage { return Stage(n.roles.stage.Swap(int32(s))) }
+
+// Leads reports whether this node takes appends and does a leader's other work.
+func (n *Node) Leads() bool { return Stage(n.roles.stage.Load()) >= Leading }
+
+// Writes reports whether this node leads, and has applied all metadata that its predecessor wrote.
+func (n *Node) Writes() bool { return Stage(n.roles.stage.Load()) == Writing }
+
+// Elects reports whether the nodes of this log elect their leader.
+func (n *Node) Elects() bool { return n.Role().Mode == replication.Raft }
+
+// StateVersion is the epoch that data versions carry.
+func (n *Node) StateVersion() int64 {
+	return n.Role().Epoch
+}
+
+// SavePeriod returns the time between two saves of progress: as configured, but replicatedSave at most under raft.
+func (n *Node) SavePeriod(configured time.Duration) time.Duration {
+	if n.Elects() {
+		return min(configured, replicatedSave)
+	}
+	return configured
+}
+
+// replicatedSave bounds the age of the progress from which another node resumes.
+const replicatedSave = time.Second
+
+// NotLeading returns the refusal of a request that only the leader serves, with the leader's address.
+func (n *Node) NotLeading() *reject.Error {
+	return reject.NotLeader(n.NotLeader())
+}
+
+// NotLeader is NotLeading as an error.
+func (n *Node) NotLeader() *replication.NotLeaderError {
+	st := n.Role()
+	return &replication.NotLeaderError{
+		Leader: st.Client,
+		Epoch:  st.Epoch,
+		Why:    st.Why,
+	}
+}
+
+// LeaderAnswers reports, on a node that does not lead, whether there is a leader that can be reached.
+func (n *Node) LeaderAnswers() bool {
+	if n.Leads() {
+		return false
+	}
+	st := n.Role()
+	return st.Role == replication.Follower && st.Leader != ""
+}
+
+// Elected reports whether this node leads, or will once it has taken over the tables. Other nodes already send to it.
+func (n *Node) Elected() bool {
+	st := n.Role()
+	return st.Leader != "" && st.Leader == st.ID
+}
+
+// ErrNotWriting is the answer of a node that does not lead, or that still reads the tables of its predecessor.
+var ErrNotWriting = reject.Errorf(protocol.ResponseServiceNotAvailable, reject.NotAvailable+"this node does not lead, ask again")

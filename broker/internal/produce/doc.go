@@ -1,0 +1,17 @@
+// Package produce takes messages from producers.
+//
+// # Files
+//
+//	produce
+//		the feature and its routes
+//	send sendbatch sendslow sendqueue
+//		sends; batches; those that may block; lite topics and priorities
+//	transform uniqkey recall
+//		changes to a message; its unique key; timed messages and their recall
+//	sendback reply
+//		retries and dead letters; replies to requests
+//	transactions txmetrics
+//		the wire side of package transaction
+//	forward
+//		sends that a follower passes on to its leader
+package produce

@@ -1,0 +1,196 @@
+package produce
+
+import (
+	"math/rand/v2"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmq/auth"
+	"rmq/broker/internal/clients"
+	"rmq/broker/internal/delay"
+	"rmq/broker/internal/feature"
+	"rmq/broker/internal/metadata"
+	"rmq/broker/internal/metrics"
+	"rmq/broker/internal/names"
+	"rmq/broker/internal/node"
+	"rmq/broker/internal/receive"
+	"rmq/broker/internal/register"
+	"rmq/broker/internal/rpc"
+	"rmq/broker/transaction"
+	"rmq/engine"
+	"rmq/internal/run"
+	"rmq/message"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+)
+
+// Service takes messages from producers: sends, retries, transactions, recalls and replies.
+type Service struct {
+	feature.Base
+	*node.Node
+	mux      *rpc.Mux
+	meta     *metadata.Service
+	register *register.Service
+	clients  *clients.Service
+	delay    *delay.Service
+	receive  *receive.Service
+
+	Conns     rpc.Slot[sendConn]
+	sendPool  sync.Pool
+	replies   *replies
+	Sending   atomic.Int64 // messages that the store has taken and not yet acknowledged
+	SendBytes atomic.Int64 // their bytes
+
+	// Set by Load, so that a send need not compute them.
+	Transforms   []sendTransform
+	BrokerProps  message.Properties // this broker's cluster, region and trace switch, encoded once
+	region       []byte
+	traceOff     bool
+	uniqKeys     *uniqKeys
+	MaxSendBytes int64 // the limit of SendBytes
+	Transact     *transaction.Service
+	Forwarder    *forwarder // nil if the mode elects no leader
+}
+
+// sendConn is the state of the sends of one connection.
+type sendConn struct {
+	*rpc.Conn
+	svc *Service
+
+	// Owned by the reader of the connection.
+	send protocol.SendHeader
+	ops  []*sendOp        // gathered, to be submitted when the input runs dry
+	vec  []*engine.Append // the appends of ops
+
+	parking atomic.Bool // sends wait in parked, and later ones must not overtake them
+
+	Mu       sync.Mutex
+	inflight sendList
+	Parked   []*protocol.Command
+}
+
+// New makes the feature.
+func New(
+	n *node.Node,
+	mux *rpc.Mux,
+	meta *metadata.Service,
+	registry *register.Service,
+	members *clients.Service,
+	delays *delay.Service,
+	receiver *receive.Service,
+) *Service {
+	svc := &Service{
+		Node:     n,
+		mux:      mux,
+		meta:     meta,
+		register: registry,
+		clients:  members,
+		delay:    delays,
+		receive:  receiver,
+	}
+	svc.Conns = rpc.NewSlot(svc.mux, func(c *rpc.Conn) *sendConn { return &sendConn{Conn: c, svc: svc} })
+	svc.sendPool = svc.newSendPool()
+	svc.replies = newReplies(svc)
+	return svc
+}
+
+// Routes implements [feature.Feature].
+func (svc *Service) Routes(m *rpc.Mux) {
+	send := func(c *rpc.Conn, req *protocol.Command) { svc.ServeSend(svc.Conns.Of(c), req) }
+	m.RegisterHot(protocol.RequestSendMessage, rpc.FamilySend, auth.Send, send)
+	m.RegisterHot(protocol.RequestSendMessageV2, rpc.FamilySend, auth.Send, send)
+	m.RegisterHot(protocol.RequestSendBatchMessage, rpc.FamilySend, auth.Send, send)
+
+	reply := func(c *rpc.Conn, req *protocol.Command) { svc.replies.serve(svc.Conns.Of(c), req) }
+	m.RegisterHot(protocol.RequestSendReplyMessage, rpc.FamilySend, auth.Send, reply)
+	m.RegisterHot(protocol.RequestSendReplyMessageV2, rpc.FamilySend, auth.Send, reply)
+
+	m.Register(protocol.RequestConsumerSendMsgBack, rpc.FamilySend, auth.Group("group", auth.Sub), svc.sendBack)
+	recall := m.ByLeader(rpc.Handle(svc.recallMessage))
+	m.Register(protocol.RequestRecallMessage, rpc.FamilySend, auth.Topic("topic", auth.Pub), recall)
+
+	// endNow ends a transaction on the reader if it can. Otherwise endTransaction does it on the executor.
+	mayEnd := auth.TopicIfNamed("topic", auth.Pub)
+	m.Register(protocol.RequestEndTransaction, rpc.FamilyTransaction, mayEnd, svc.endTransaction)
+	m.Shortcut(protocol.RequestEndTransaction, svc.endNow)
+	resume := svc.mayResume(m.Relayed(rpc.Handle(svc.resumeCheck)))
+	m.Register(protocol.RequestResumeCheckHalfMessage, rpc.FamilyAdmin, resumeCheckRight, resume)
+}
+
+// Load implements [feature.Feature].
+func (svc *Service) Load() error {
+	c := svc.Conf()
+	svc.uniqKeys = newUniqKeys(svc.StoreHost.Addr(), rand.Uint32())
+	svc.BrokerProps = message.AppendProperty(svc.BrokerProps, names.PropCluster, c.BrokerClusterName)
+	svc.BrokerProps = message.AppendProperty(svc.BrokerProps, names.PropRegion, c.RegionID)
+	svc.BrokerProps = message.AppendProperty(svc.BrokerProps, names.PropTrace, strconv.FormatBool(c.TraceOn))
+	svc.region = []byte(c.RegionID)
+	svc.traceOff = !c.TraceOn
+	svc.MaxSendBytes = svc.EngineOptions().MaxPending
+
+	// prepareTransaction refuses a delay, so it must see the message before the other two move it to their own topics.
+	svc.Transforms = []sendTransform{svc.prepareTransaction, svc.toTimer, delayLevels(svc.delay.Levels())}
+	svc.Transact = svc.newTransactions()
+	if svc.Leader != nil {
+		svc.Forwarder = svc.newForwarder()
+		svc.register.Registrar.Answered = svc.Forwarder.hear
+		svc.register.Registrar.Way = svc.Forwarder.Way
+	}
+	return nil
+}
+
+// Serve implements [feature.Feature].
+func (svc *Service) Serve(g *run.Group) {
+	if svc.Forwarder != nil {
+		g.Go("reach the leader", svc.Forwarder.reachLeader)
+	}
+}
+
+// SetMaster implements [feature.Feature].
+func (svc *Service) SetMaster(master bool) { svc.Transact.SetMaster(master) }
+
+// RoleChanged implements [feature.Feature].
+func (svc *Service) RoleChanged(st replication.Status) { svc.Forwarder.follow(st) }
+
+// Drained submits the sends that a connection has gathered. Called on its reader.
+func (svc *Service) Drained(c *rpc.Conn) { svc.Conns.Of(c).SubmitGathered() }
+
+// Sweep answers the sends that have waited too long for the store.
+func (svc *Service) Sweep(now time.Time) {
+	if svc.Sending.Load() == 0 {
+		return
+	}
+	limit := svc.SendLimits()
+	if svc.Elects() && svc.Standstill() != nil {
+		// Another member is about to lead. End the waits now, so that clients which retry reach it in time.
+		limit = node.SendLimits{}
+	}
+	svc.mux.EachConn(func(c *rpc.Conn) {
+		svc.Conns.Of(c).expire(now, limit)
+	})
+}
+
+// Storing reports whether a send waits for the store, or for the answer of the leader.
+func (svc *Service) Storing() bool { return svc.Sending.Load() > 0 }
+
+// Busy reports whether any send waits for its answer.
+func (svc *Service) Busy() bool { return svc.Storing() || !svc.Forwarder.idle() }
+
+// StopForwarding ends the waits for a leader, so that clients try another node.
+func (svc *Service) StopForwarding() { svc.Forwarder.stop() }
+
+var descForwarded = metrics.Desc("rmq_sends_forwarded_total",
+	"Sends that this follower has passed on to the leader of its group.")
+
+// Collect implements [feature.Feature].
+func (svc *Service) Collect(m metrics.Scrape) {
+	if f := svc.Forwarder; f != nil {
+		m.Counter(descForwarded, f.passed.Load())
+	}
+	svc.collectTransactions(m)
+}
+
+// Close implements [feature.Feature].
+func (svc *Service) Close() error { return svc.replies.close() }

@@ -1,0 +1,389 @@
+package produce
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"rmq/auth"
+	"rmq/broker/internal/clients"
+	"rmq/broker/internal/names"
+	"rmq/broker/internal/node"
+	"rmq/broker/internal/reject"
+	"rmq/broker/internal/rpc"
+	"rmq/broker/transaction"
+	"rmq/engine"
+	"rmq/message"
+	"rmq/remoting"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+)
+
+// prepareTransaction puts the message of a transaction into the topic of half messages, where it waits for its outcome.
+func (svc *Service) prepareTransaction(d *node.Draft) *reject.Error {
+	// A consumer's retry of a committed message still has the property, but is an ordinary message.
+	retry := d.ReconsumeTimes > 0 && d.Seen.When.Level > 0
+	if !d.Seen.Transaction || retry {
+		if !d.SysFlag.ConsumesOffset() {
+			return reject.New(protocol.ResponseMessageIllegal, "the message is illegal: "+
+				"sysFlag says that it is part of a transaction, and the property TRAN_MSG=true is missing")
+		}
+		return nil
+	}
+
+	c := svc.Conf()
+	switch {
+	case c.RejectTransactions:
+		return reject.New(protocol.ResponseNoPermission, fmt.Sprintf(
+			"the broker[%s] sending transaction message is forbidden (rejectTransactionMessage)", c.BrokerIP1))
+	case d.Batch:
+		return reject.New(protocol.ResponseMessageIllegal, "the message is illegal: "+
+			"a batch takes no part in a transaction: send the messages one by one")
+	case d.Seen.When.Level > 0 || d.Seen.When.Timed:
+		return reject.New(protocol.ResponseMessageIllegal, "the message is illegal: "+
+			"a transactional message cannot have a delay: send it without a delay level and a time of delivery")
+	case len(d.Properties.Get(transaction.PropGroup)) == 0:
+		return reject.New(protocol.ResponseMessageIllegal, "the message is illegal: "+
+			"a transactional message names its producer group in the property "+transaction.PropGroup)
+	}
+
+	d.Half = d.Topic
+	d.Replace(
+		transaction.PropID, string(d.Properties.Get(message.PropUniqKey)),
+		message.PropRealTopic, d.Topic,
+		message.PropRealQueue, strconv.Itoa(int(d.QueueID)),
+	)
+	// Leave room for the properties that the checks of the transaction add.
+	const limit = message.MaxPropertiesBytes - transaction.PropertyRoom
+	if n := len(d.Properties); n > limit {
+		return reject.New(protocol.ResponseMessageIllegal, fmt.Sprintf(
+			"the message is illegal: its properties have %d bytes, the limit of a transactional one is %d", n, limit))
+	}
+
+	d.SysFlag &^= message.FlagRollback // clears both bits of the transaction state
+	d.Topic = names.TopicTransHalf
+	d.QueueID = 0
+	d.V2 = false
+	return nil
+}
+
+// endTransaction takes the outcome of a transaction (37). An unknown one gets no answer.
+func (svc *Service) endTransaction(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	var h protocol.EndTransactionHeader
+	if err := protocol.DecodeExt(req, &h); err != nil {
+		return reject.New(protocol.ResponseSystemError, err.Error()).Answer(req)
+	}
+	outcome := message.SysFlag(h.CommitOrRollback)
+	if outcome != message.FlagCommit && outcome != message.FlagRollback {
+		svc.Log.Debug("the outcome of a transaction is not known yet",
+			"group", h.ProducerGroup, "msgId", h.MsgID, "remark", req.Remark)
+		return nil
+	}
+	if no := svc.meta.Allows(c, req, h.CommitLogOffset, auth.Pub); no != nil {
+		return reject.Of(no).Answer(req)
+	}
+	if !svc.Leads() {
+		return svc.endElsewhere(req)
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), svc.AppendWait())
+	defer cancel()
+	cs := svc.Conns.Of(rpc.StateOf(c))
+	op, err := cs.endOp(req, &h, func(e *transaction.End, dst []byte) ([]byte, error) {
+		return svc.Transact.End(ctx, e, dst)
+	})
+	if op == nil {
+		return endAnswer(err).Answer(req)
+	}
+	cs.submit([]*sendOp{op}, []*engine.Append{&op.Append})
+	return nil
+}
+
+// endNow is endTransaction on the reader of the connection, which must not wait. It returns false if the request needs
+// an executor.
+func (svc *Service) endNow(c *remoting.Conn, req *protocol.Command) bool {
+	var h protocol.EndTransactionHeader
+	if !parseEnd(req, &h) || !svc.Leads() || !svc.meta.Users.Guard.Unlimited(req) {
+		return false
+	}
+	outcome := message.SysFlag(h.CommitOrRollback)
+	if outcome != message.FlagCommit && outcome != message.FlagRollback {
+		return false
+	}
+
+	cs := svc.Conns.Of(rpc.StateOf(c))
+	op, err := cs.endOp(req, &h, svc.Transact.TryEnd)
+	switch {
+	case errors.Is(err, transaction.ErrBusy):
+		return false
+	case op == nil:
+		c.Reply(req, endAnswer(err).Answer(req))
+	default:
+		cs.ops = append(cs.ops, op)
+		cs.vec = append(cs.vec, &op.Append)
+	}
+	return true
+}
+
+// parseEnd reads the needed fields of the header of an outcome, in a fifth of the time of [protocol.DecodeExt]. If it
+// returns false, the caller uses DecodeExt to get the error.
+func parseEnd(req *protocol.Command, h *protocol.EndTransactionHeader) bool {
+	// seen has one bit for each of the five required fields.
+	const all = 1<<5 - 1
+	seen := 0
+	for i := range req.Ext {
+		var err error
+		value := req.Ext[i].Value
+		switch string(req.Ext[i].Key) {
+		case "producerGroup":
+			h.ProducerGroup = string(value)
+			seen |= 1
+		case "tranStateTableOffset":
+			h.TranStateTableOffset, err = strconv.ParseInt(string(value), 10, 64)
+			seen |= 2
+		case "commitLogOffset":
+			h.CommitLogOffset, err = strconv.ParseInt(string(value), 10, 64)
+			seen |= 4
+		case "commitOrRollback":
+			var n int64
+			n, err = strconv.ParseInt(string(value), 10, 32)
+			h.CommitOrRollback = int32(n)
+			seen |= 8
+		case "msgId":
+			seen |= 16
+		case "fromTransactionCheck":
+			h.FromTransactionCheck = strings.EqualFold(string(value), "true")
+		}
+		if err != nil {
+			return false
+		}
+	}
+	return seen == all
+}
+
+// endOp returns the operation that stores the outcome of a transaction, nil if there is nothing to store. end encodes
+// its record.
+func (cs *sendConn) endOp(
+	req *protocol.Command,
+	h *protocol.EndTransactionHeader,
+	end func(e *transaction.End, dst []byte) ([]byte, error),
+) (*sendOp, error) {
+	op := cs.newOp(req)
+	op.end = &transaction.End{
+		Group:   h.ProducerGroup,
+		Half:    h.TranStateTableOffset,
+		Pos:     h.CommitLogOffset,
+		Commit:  message.SysFlag(h.CommitOrRollback) == message.FlagCommit,
+		Checked: h.FromTransactionCheck,
+	}
+
+	var err error
+	op.rec, err = end(op.end, op.rec[:0])
+	if err != nil || len(op.rec) == 0 {
+		op.release()
+		return nil, err
+	}
+	op.Record = op.rec
+	return op, nil
+}
+
+// endAnswer returns the answer for the end of a transaction that needed no append.
+func endAnswer(err error) *reject.Error {
+	switch {
+	case err == nil:
+		return reject.New(protocol.ResponseSuccess, "")
+	case errors.Is(err, transaction.ErrNotMaster):
+		return reject.New(protocol.ResponseSlaveNotAvailable, "Transaction must be processed in master broker")
+	case errors.Is(err, transaction.ErrLate):
+		return reject.New(protocol.ResponseIllegalOperation, err.Error())
+	case errors.Is(err, transaction.ErrBusy):
+		return reject.New(protocol.ResponseSystemBusy, err.Error())
+	}
+	code, text, _ := reject.StoreCode(err)
+	return reject.New(code, text)
+}
+
+// endElsewhere passes the outcome on to the leader, because producers may refresh their routes only every 30 seconds.
+func (svc *Service) endElsewhere(req *protocol.Command) *protocol.Command {
+	st := svc.Role()
+	leaderKnown := st.Role == replication.Follower && st.Client != ""
+	if leaderKnown && req.GetString(rpc.ExtRelayed) == "" {
+		ctx, cancel := context.WithTimeout(context.Background(), svc.AppendWait())
+		defer cancel()
+		again := req.Clone()
+		again.Add(rpc.ExtRelayed, "true")
+		if req.IsOneway() {
+			if err := svc.Peers.Oneway(ctx, st.Client, again); err != nil {
+				svc.Log.Debug("the outcome of a transaction did not reach the leader, who will ask for it", "err", err)
+			}
+			return nil
+		}
+		resp, err := svc.Peers.Call(ctx, st.Client, again)
+		if err == nil {
+			return protocol.NewResponse(req, protocol.ResponseCode(resp.Code), string(resp.Remark))
+		}
+	}
+	return endAnswer(transaction.ErrNotMaster).Answer(req)
+}
+
+// mayResume limits a request with a topic to messages of that topic. Like bySuper, it checks before the request is
+// relayed.
+func (svc *Service) mayResume(f rpc.Processor) rpc.Processor {
+	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+		id, err := message.ParseID(req.GetString("msgId"))
+		if err == nil && req.GetString("topic") != "" {
+			if no := svc.meta.Allows(c, req, id.Pos, auth.Update); no != nil {
+				return reject.Of(no).Answer(req)
+			}
+		}
+		return f(c, req)
+	}
+}
+
+// resumeCheck answers 323: a transaction that was given up is checked again.
+func (svc *Service) resumeCheck(_ *rpc.Exchange, h *protocol.ResumeCheckHalfMessageHeader) error {
+	id, err := message.ParseID(h.MsgID)
+	if err != nil {
+		return reject.Errorf(protocol.ResponseSystemError, "the message id %s: %s", h.MsgID, err)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), svc.AppendWait())
+	defer cancel()
+	return svc.Transact.Resume(ctx, id.Pos)
+}
+
+// TransactionHost adapts a broker to [Transaction.Broker].
+type TransactionHost struct{ *Service }
+
+func (svc *Service) newTransactions() *transaction.Service {
+	return transaction.New(transaction.Options{
+		Store:  svc.Sound(),
+		Broker: TransactionHost{svc},
+		Clock:  svc.Clock,
+		Logger: svc.Log,
+	})
+}
+
+// Settings implements transaction.Broker.
+func (h TransactionHost) Settings() transaction.Settings {
+	c := h.Conf()
+	return transaction.Settings{
+		Timeout:  c.TransactionTimeout,
+		Interval: c.TransactionCheckInterval,
+		CheckMax: c.TransactionCheckMax,
+	}
+}
+
+// Progress implements transaction.Broker. The progress is kept as the offsets of a consumer group.
+func (h TransactionHost) Progress(topic string) (int64, bool) {
+	return h.clients.Offsets.Query([]byte(transaction.Group), []byte(topic), 0)
+}
+
+// SetProgress implements transaction.Broker.
+func (h TransactionHost) SetProgress(topic string, offset int64) {
+	if at, ok := h.Progress(topic); ok && at == offset {
+		return // a commit would count as a change of the table
+	}
+	if h.Store.Status().Role == replication.Leader {
+		h.clients.Offsets.Commit([]byte(transaction.Group), []byte(topic), 0, offset)
+	}
+}
+
+// MakeTopic implements transaction.Broker.
+func (h TransactionHost) MakeTopic(ctx context.Context, topic string) error {
+	_, err := h.meta.Topics.CreateInternal(ctx, topic, 1, protocol.PermRead|protocol.PermWrite, false, 0)
+	return err
+}
+
+// Encode implements transaction.Broker.
+func (h TransactionHost) Encode(dst []byte, m *message.Message) ([]byte, error) {
+	m.StoreHost = h.StoreHost
+	if !m.BornHost.IsValid() {
+		m.BornHost = h.StoreHost
+	}
+	m.CRCSlot = true
+	return message.AppendRecord(dst, m)
+}
+
+// Deliver implements transaction.Broker.
+func (h TransactionHost) Deliver(dst []byte, m *message.Message) ([]byte, string, error) {
+	d := node.Draft{
+		Message: *m,
+		Seen:    node.ScanProps(m.Properties),
+	}
+	d.QueueID = h.meta.HomeOf(d.Topic, d.QueueID)
+	d.Seen.Transaction = false // else the transforms would make it a half message again
+	d.V2 = len(m.Topic) > message.MaxTopicBytesV1
+	for _, f := range h.Transforms {
+		if no := f(&d); no != nil {
+			return dst, "", errors.New(no.Remark)
+		}
+	}
+	rec, err := h.Encode(dst, &d.Message)
+	return rec, d.Topic, err
+}
+
+// Delivered implements transaction.Broker.
+func (h TransactionHost) Delivered(topic string, r engine.Result) {
+	stats := h.Stats.Topic([]byte(topic))
+	h.Stats.Sent(stats, int64(r.Count), int64(r.Size), 0)
+}
+
+// Deleted implements transaction.Deleter.
+func (h TransactionHost) Deleted(half *message.Record) bool {
+	return h.meta.Deletions.Covers(half)
+}
+
+// Stored implements transaction.Broker.
+func (h TransactionHost) Stored(err error) bool {
+	return reject.Stored(err)
+}
+
+// askTries is the number of producers of a group that one check tries.
+const askTries = 3
+
+// Ask implements transaction.Broker.
+func (h TransactionHost) Ask(c *transaction.Check) error {
+	req := protocol.NewRequest(protocol.RequestCheckTransactionState)
+	req.MarkOneway()
+	protocol.EncodeExt(req, protocol.CheckTransactionStateHeader{
+		Topic:                names.TopicTransHalf,
+		TranStateTableOffset: c.Half,
+		CommitLogOffset:      c.Pos,
+		MsgID:                c.UniqueKey,
+		TransactionID:        c.UniqueKey,
+		OffsetMsgID:          message.ID{Host: h.StoreHost, Pos: c.Pos}.String(),
+		BrokerName:           h.Conf().BrokerName,
+	})
+	req.Body = c.Record
+
+	var m message.Record
+	if err := message.ParseRecord(c.Record, &m); err != nil {
+		return err
+	}
+	// Any user may join the group as a producer, and the request contains the message. So only members that may send to
+	// its topic get the request.
+	may := func(ch *clients.ClientChannel) bool {
+		return h.clients.Grants(ch, m.Topic, auth.Pub)
+	}
+	err := errors.New("no producer of the group is online")
+	for range askTries {
+		ch := h.clients.Producers.PickIf(c.Group, may)
+		if ch == nil {
+			return err
+		}
+		if err = ch.Conn.Oneway(req); err == nil {
+			return nil
+		}
+	}
+	return err
+}
+
+// resumeCheckRight requires a right to the topic of the request, or without one to the cluster.
+var resumeCheckRight = auth.From(func(needs []auth.Need, req *protocol.Command) ([]auth.Need, error) {
+	if req.GetString("topic") == "" {
+		return auth.Cluster(auth.Update).Needs(needs, req)
+	}
+	return auth.Topic("topic", auth.Update).Needs(needs, req)
+})

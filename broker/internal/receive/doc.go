@@ -1,0 +1,13 @@
+// Package receive serves the consumers of RocketMQ 5: it is the wire side of the packages pop and lite.
+//
+// # Files
+//
+//	receive
+//		the feature, its routes and its tables
+//	pop*
+//		pops, long polling, acknowledgements, assignments, dead letters
+//	lite*
+//		lite topics: indexes, subscriptions, delivery, tools
+//	inherit revive
+//		the messages that pop consumers of Apache's broker have not finished; its checkpoints
+package receive

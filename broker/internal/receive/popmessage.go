@@ -1,0 +1,737 @@
+package receive
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"rmq/broker/internal/longpoll"
+	"rmq/broker/internal/pull"
+	"rmq/broker/internal/reject"
+	"rmq/broker/internal/rpc"
+	"rmq/broker/pop"
+	"rmq/engine"
+	"rmq/message"
+	"rmq/remoting"
+	"rmq/remoting/protocol"
+)
+
+// Limits of one pop.
+const (
+	maxPop      = 32
+	maxPopBytes = 4 << 20
+	maxPopID    = 1024 // bytes of the ids that are kept with a delivery
+	popScan     = 4096 // entries of a queue that one pop scans for messages that match its filter
+)
+
+// maxInvisibleMillis is 34 years. Longer invisible times are cut to it, so that a due time cannot overflow.
+const maxInvisibleMillis = 1 << 40
+
+// popWish is the kind of request that a popCall serves.
+type popWish int
+
+const (
+	toTake  popWish = iota // POP_MESSAGE
+	toLook                 // PEEK_MESSAGE: the messages are read but not taken
+	toAwait                // NOTIFICATION: whether there is one
+)
+
+// popCall is a request for messages, from its arrival to its answer. It implements [job].
+type popCall struct {
+	s      *PopState
+	conn   *remoting.Conn
+	cs     *popConn
+	req    *protocol.Command
+	h      protocol.PopMessageHeader
+	filter pull.PullParams // topic, group and subscription
+	tags   []string        // the wanted tags, see accepts
+	began  time.Time
+	poll   longpoll.Poll
+	ids    []int32 // the queues, in the order in which they are read
+	wants  popWish
+	places int // that it takes while it waits; under the lock of popHolds
+
+	// The result of one run, see reset.
+	begun   bool          // the group was new to a queue
+	full    *reject.Error // the group gets no new messages
+	queues  []*pop.Queue  // the queues that messages were taken from
+	given   []delivery    // the messages that were taken
+	alone   bool          // the answer has a message that no other may accompany
+	beyond  int           // bytes of the next batch, if it does not fit into the answer
+	body    []byte
+	count   int32    // messages in body
+	starts  []string // the parts of StartOffsetInfo
+	offsets []string // the parts of MsgOffsetInfo
+	counts  []string // the parts of OrderCountInfo
+	popTime int64    // in Unix milliseconds; receipts carry it
+	rest    int64    // messages left in the queues that were read
+}
+
+// popMessage answers 200050.
+func (svc *Service) popMessage(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	var h protocol.PopMessageHeader
+	if err := protocol.DecodeExt(req, &h); err != nil {
+		return reject.New(protocol.ResponseSystemError, err.Error()).Answer(req)
+	}
+	return svc.servePop(&popCall{
+		conn: c,
+		req:  req,
+		h:    h,
+	})
+}
+
+// servePop checks a call and runs it. It returns only a refusal of the check: run sends every other answer itself.
+func (svc *Service) servePop(call *popCall) *protocol.Command {
+	call.s = svc.Pops
+	call.began = time.Now()
+	if no := call.check(); no != nil {
+		return no.Answer(call.req)
+	}
+	call.Run()
+	return nil
+}
+
+// peekMessage answers 200052: the messages that a pop would get now.
+func (svc *Service) peekMessage(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	var h protocol.PeekMessageHeader
+	if err := protocol.DecodeExt(req, &h); err != nil {
+		return reject.New(protocol.ResponseSystemError, err.Error()).Answer(req)
+	}
+	asPop := protocol.PopMessageHeader{
+		ConsumerGroup: h.ConsumerGroup,
+		Topic:         h.Topic,
+		QueueID:       h.QueueID,
+		MaxMsgNums:    h.MaxMsgNums,
+	}
+	return svc.servePop(&popCall{
+		conn:  c,
+		req:   req,
+		wants: toLook,
+		h:     asPop,
+	})
+}
+
+// notification answers 200054: whether there is a message to pop, as soon as there is one.
+func (svc *Service) notification(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	var h protocol.NotificationHeader
+	if err := protocol.DecodeExt(req, &h); err != nil {
+		return reject.New(protocol.ResponseSystemError, err.Error()).Answer(req)
+	}
+	asPop := protocol.PopMessageHeader{
+		ConsumerGroup:  h.ConsumerGroup,
+		Topic:          h.Topic,
+		QueueID:        h.QueueID,
+		MaxMsgNums:     1,
+		PollTime:       h.PollTime,
+		BornTime:       h.BornTime,
+		ExpressionType: h.ExpressionType,
+		Expression:     h.Expression,
+		Order:          h.Order,
+	}
+	return svc.servePop(&popCall{
+		conn:  c,
+		req:   req,
+		wants: toAwait,
+		h:     asPop,
+	})
+}
+
+// notify answers a notification.
+func (p *popCall) notify(h protocol.NotificationResponse) {
+	resp := protocol.NewResponse(p.req, protocol.ResponseSuccess, "")
+	protocol.EncodeExt(resp, h)
+	p.conn.Reply(p.req, resp)
+}
+
+// check validates a pop, in the same order as Apache, and sets its deadline and filter.
+func (p *popCall) check() *reject.Error {
+	svc := p.s.svc
+	h := &p.h
+	if h.BornTime <= 0 {
+		h.BornTime = p.began.UnixMilli()
+	}
+	// The clocks of clients differ, so the wait counts from now, not from the time in the request.
+	guard := &svc.meta.Users.Guard
+	p.poll = longpoll.New(p.conn, guard, guard.Rules(), p.began.Add(longpoll.Time(h.PollTime)))
+
+	if no := p.s.NotReady(); no != nil {
+		return no
+	}
+	if h.MaxMsgNums > maxPop || h.MaxMsgNums < 1 {
+		remark := fmt.Sprintf("maxMsgNums is %d, use 1 to %d", h.MaxMsgNums, maxPop)
+		return reject.New(protocol.ResponseInvalidParameter, remark)
+	}
+	if n := max(len(h.Hold), len(h.AttemptID)); n > maxPopID {
+		remark := fmt.Sprintf("the id of the client or of its attempt has %d bytes, use %d at most", n, maxPopID)
+		return reject.New(protocol.ResponseInvalidParameter, remark)
+	}
+	p.req.Body = nil // a pop has none, and may wait for minutes
+	p.cs = svc.Conns.Of(rpc.StateOf(p.conn))
+	p.filter = svc.pull.ParamsFor(rpc.StateOf(p.conn))
+	c := svc.Conf()
+	if c.BrokerPermission&protocol.PermRead == 0 {
+		remark := fmt.Sprintf("the broker[%s] pulling message is forbidden", c.BrokerIP1)
+		return reject.New(protocol.ResponseNoPermission, remark)
+	}
+	if no, _ := svc.pull.CheckConsumer(&p.filter, []byte(h.ConsumerGroup), []byte(h.Topic)); no != nil {
+		return no
+	}
+	if h.OrderOfGroup && p.filter.Group.ConsumeMessageOrderly {
+		h.Order = true
+	}
+	if h.QueueID >= p.filter.Topic.ReadQueueNums {
+		remark := fmt.Sprintf("queueId[%d] is illegal, topic:[%s] topicConfig.readQueueNums:[%d]",
+			h.QueueID, h.Topic, p.filter.Topic.ReadQueueNums)
+		return reject.New(protocol.ResponseInvalidParameter, remark)
+	}
+
+	// The filter has only the hashes of the tags. accepts needs the tags themselves.
+	allTags := h.Expression == "" || h.Expression == "*"
+	if pull.IsTag(h.ExpressionType) && !allTags {
+		for tag := range strings.SplitSeq(h.Expression, "||") {
+			p.tags = append(p.tags, strings.TrimSpace(tag))
+		}
+	}
+	return svc.pull.FilterOfRequest(&p.filter, &protocol.PullHeader{
+		ExpressionType: []byte(h.ExpressionType),
+		Subscription:   []byte(h.Expression),
+	})
+}
+
+// Run implements job: it looks for messages, and answers or waits.
+func (p *popCall) Run() {
+	select {
+	case <-p.conn.Done(): // the answer could not be sent
+		return
+	default:
+	}
+	svc := p.s.svc
+	// The leader may have changed while the call was held.
+	if no := p.s.NotReady(); no != nil {
+		p.refuseWith(no)
+		return
+	}
+	if no := svc.meta.Barred(p.h.ConsumerGroup, p.h.Topic); no != nil {
+		p.refuseWith(no)
+		return
+	}
+
+	p.listQueues()
+	if p.wants == toAwait {
+		if p.more() {
+			p.notify(protocol.NotificationResponse{HasMsg: true})
+			return
+		}
+		svc.PopHolds.hold(p)
+		return
+	}
+
+	p.reset()
+	p.repeat()
+	var failure error
+	for _, id := range p.ids {
+		if err := p.take(id); err != nil {
+			failure = err
+			svc.pull.PullTrouble.Log(svc.Log, "pop",
+				"topic", p.h.Topic, "queue", id, "group", p.h.ConsumerGroup, "err", err)
+		}
+		if p.filled() {
+			break
+		}
+	}
+
+	newGroup := p.begun && p.wants == toTake
+	switch {
+	case p.count > 0 || newGroup:
+		// Save the start of a new group even without messages. The next leader would otherwise skip those that arrive
+		// until it takes over.
+	case failure != nil:
+		p.refuseWith(reject.New(protocol.ResponseSystemError, "store getMessage failed: "+failure.Error()))
+		return
+	default:
+		svc.PopHolds.hold(p)
+		return
+	}
+
+	if !p.save() {
+		return
+	}
+	if p.count == 0 {
+		svc.PopHolds.hold(p)
+		return
+	}
+	for _, q := range p.queues {
+		p.s.progress(q)
+	}
+	p.answer()
+}
+
+// filled reports whether the answer takes no more messages.
+func (p *popCall) filled() bool {
+	return p.count >= p.h.MaxMsgNums || len(p.body) >= maxPopBytes || p.alone || p.beyond > 0
+}
+
+// hasRoomFor reports whether records fit into the answer, and makes room for them. Only a single message may exceed
+// maxPopBytes.
+func (p *popCall) hasRoomFor(records [][]byte) bool {
+	size := sizeOf(records)
+	limited := p.h.MaxBytes > 0 || p.count > 0
+	if limited && len(p.body)+size > cmp.Or(int(p.h.MaxBytes), maxPopBytes) {
+		p.beyond = size
+		return false
+	}
+	p.body = slices.Grow(p.body, size)
+	return true
+}
+
+// sizeOf returns the bytes of all records.
+func sizeOf(records [][]byte) (size int) {
+	for _, rec := range records {
+		size += len(rec)
+	}
+	return size
+}
+
+// answerBeyond responds that the next batch is larger than MaxBytes.
+func (p *popCall) answerBeyond() {
+	resp := protocol.NewResponse(p.req, protocol.ResponsePullRetryImmediately, "the next batch is larger than maxBytes")
+	resp.AddInt(protocol.ExtBatchBytes, int64(p.beyond))
+	p.conn.Reply(p.req, resp)
+}
+
+// save waits until the deliveries of the call are in the log. If that fails, it takes them back and refuses the call:
+// the messages are due at once, and have not used up a delivery.
+func (p *popCall) save() bool {
+	err := p.s.save()
+	if err == nil {
+		return true
+	}
+
+	// If this node no longer leads, the next leader makes them due, see takeOver.
+	if p.s.NotReady() == nil {
+		now := p.s.svc.Clock().UnixMilli()
+		for _, d := range p.given {
+			d.q.Change(d.offset, d.taken, now, true)
+		}
+		for _, q := range p.queues {
+			if q.IsLite() {
+				p.s.svc.Lites.offer(q)
+			}
+		}
+	}
+	p.refuseWith(reject.Of(err))
+	return false
+}
+
+// reset clears the result of the previous run, and takes the time for this one.
+func (p *popCall) reset() {
+	p.begun = false
+	p.full = p.overLimit()
+	p.queues = nil
+	p.given = nil
+	p.alone = false
+	p.beyond = 0
+	p.body = nil
+	p.count = 0
+	p.rest = 0
+	p.starts = nil
+	p.offsets = nil
+	p.counts = nil
+	p.popTime = p.s.svc.Clock().UnixMilli()
+}
+
+// repeat makes the messages ready again that the client was given under the same attempt id, in all queues. The client
+// has not received that answer.
+func (p *popCall) repeat() {
+	if p.h.AttemptID == "" {
+		return
+	}
+	for _, id := range p.ids {
+		if q := p.s.Table.Find(p.key(id)); q != nil {
+			q.Repeated(p.h.Hold, p.h.AttemptID)
+		}
+	}
+}
+
+// key identifies the state of the call's group in one queue of its topic.
+func (p *popCall) key(id int32) pop.Key {
+	return pop.Key{
+		Group: p.h.ConsumerGroup,
+		Topic: p.h.Topic,
+		ID:    id,
+	}
+}
+
+// listQueues chooses the order in which the queues are read. It begins at a random one, so that none is always last.
+func (p *popCall) listQueues() {
+	if p.h.QueueID >= 0 {
+		p.ids = []int32{p.h.QueueID}
+		return
+	}
+	n := p.filter.Topic.ReadQueueNums
+	p.ids = p.ids[:0]
+	if p.byPriority() {
+		for id := n - 1; id >= 0; id-- {
+			p.ids = append(p.ids, id)
+		}
+		return
+	}
+	first := rand.Int32N(max(n, 1))
+	for i := range n {
+		p.ids = append(p.ids, (first+i)%n)
+	}
+}
+
+// byPriority reports whether this pop takes the highest priority first: each priority has the queue of its number.
+func (p *popCall) byPriority() bool {
+	return p.filter.Topic.MessageType() == protocol.TypePriority &&
+		!p.h.Order &&
+		rand.Int64N(100) < p.filter.Group.PriorityFactor()
+}
+
+// take takes messages of one queue: redeliveries first, then new ones.
+func (p *popCall) take(id int32) error {
+	s := p.s
+	if s.isPulled(p.h.ConsumerGroup, p.h.Topic, id, s.svc.Clock()) {
+		return nil
+	}
+	if p.wants == toLook && s.Table.Find(p.key(id)) == nil {
+		// A peek must not fix where the group begins, so it works on a throwaway table.
+		s = &PopState{
+			svc:   s.svc,
+			Table: pop.New(func() {}),
+		}
+	}
+	fromFirst := p.h.InitMode == 0
+	q, made := s.queue(p.h.ConsumerGroup, p.h.Topic, id, fromFirst)
+	p.begun = p.begun || made
+
+	// Hold Turn across the reads, so that no message is delivered twice.
+	q.Turn.Lock()
+	defer q.Turn.Unlock()
+	if p.wants == toTake {
+		s.catchUp(q)
+	}
+	now := s.svc.Clock()
+	s.advance(q, now)
+	if p.h.Order && q.Blocked() {
+		return nil
+	}
+
+	t := p.newTake(q, now)
+	room := int(p.h.MaxMsgNums - p.count)
+	records, left, err := p.again(q, &t, room)
+	var read engine.ReadResult
+	defer read.Release()
+	// An ordered queue brings no new message until those that come again have ended.
+	waits := p.h.Order && len(records) > 0
+	if err == nil && !left && !waits {
+		records, err = p.fresh(q, &t, &read, records)
+	}
+
+	// The messages that were read before an error still go out.
+	switch {
+	case p.wants == toLook:
+		before := make([]int32, len(records))
+		p.add(q, &t, records, before)
+		return err
+	case len(records) == 0:
+		// Do not scan the messages again that the filter has skipped.
+		q.MoveTo(t.Next)
+		return err
+	case !p.hasRoomFor(records):
+		return err
+	}
+	p.popTime = t.Now
+	before := q.Take(&t)
+	p.add(q, &t, records, before)
+	return err
+}
+
+// newTake returns an empty take from q for this call.
+func (p *popCall) newTake(q *pop.Queue, now time.Time) pop.Take {
+	t := pop.Take{
+		Next:    q.Next(),
+		Now:     p.popTime,
+		Due:     now.UnixMilli() + min(p.h.InvisibleTime, maxInvisibleMillis),
+		Holder:  p.h.Hold,
+		Attempt: p.h.AttemptID,
+	}
+	if p.h.Hold != "" {
+		t.Due = now.Add(popHold).UnixMilli()
+	}
+	return t
+}
+
+// again reads up to n messages that are due for redelivery. Those that have failed too often go to the dead letters.
+// left reports that the answer takes no new messages: more are ready, which they must not overtake.
+func (p *popCall) again(
+	q *pop.Queue,
+	t *pop.Take,
+	n int,
+) (records [][]byte, left bool, err error) {
+	last := p.s.lastDelivery(q.Group)
+	size := len(p.body)
+	ready := q.Ready(n + 1)
+	for _, m := range ready {
+		if len(records) == n || size >= maxPopBytes {
+			return records, true, nil
+		}
+		rec, err := p.redelivery(q, m, last)
+		if err != nil {
+			return records, true, err
+		}
+		if rec == nil {
+			continue
+		}
+		if len(records) > 0 && size+len(rec) > maxPopBytes {
+			return records, true, nil
+		}
+
+		// A consumer fails a whole answer if it cannot decode one message, or crashes on it. So a message that has
+		// failed repeatedly gets its last delivery alone, and does not become a dead letter for its neighbour's fault.
+		alone := m.Times > 1 && m.Times == last-1 && p.wants == toTake
+		if alone && int(p.count)+len(records) > 0 {
+			return records, true, nil
+		}
+
+		// Receipts differ by their time alone, so each delivery needs a later one. The clock of the previous leader may
+		// have been ahead. An answer has only one time, which cannot change once messages carry it.
+		if m.Taken >= t.Now && p.count > 0 {
+			return records, true, nil
+		}
+		t.Now = max(t.Now, m.Taken+1)
+
+		message.SetReconsumeTimes(rec, reconsumed(rec)+m.Times)
+		t.Offsets = append(t.Offsets, m.Offset)
+		records = append(records, rec)
+		size += len(rec)
+		if alone {
+			p.alone = true
+			return records, true, nil
+		}
+	}
+	return records, len(ready) > n, nil
+}
+
+// redelivery reads a message that is ready. It returns nil for one that this call leaves out: it has ended, or cannot
+// be read now. An ordered queue has to wait for the latter, and gets the error.
+func (p *popCall) redelivery(q *pop.Queue, m pop.Again, last int32) ([]byte, error) {
+	if m.Times >= last {
+		if p.wants == toTake {
+			p.s.giveUp(q, m)
+		}
+		return nil, nil
+	}
+
+	rec, err := p.s.record(q, m.Offset)
+	switch {
+	case p.wants == toLook, err != nil && p.h.Order:
+		return rec, err
+	case err != nil:
+		p.s.setAside(q, m.Offset, err)
+	case rec == nil:
+		q.Drop(m.Offset) // retention has removed it
+	}
+	return rec, nil
+}
+
+// fresh appends messages that the group was never given. They are valid until r is released.
+func (p *popCall) fresh(
+	q *pop.Queue,
+	t *pop.Take,
+	r *engine.ReadResult,
+	records [][]byte,
+) ([][]byte, error) {
+	room := int(p.h.MaxMsgNums-p.count) - len(records)
+	if atLimit := p.full != nil; atLimit || room <= 0 {
+		return records, nil
+	}
+
+	query := engine.ReadQuery{
+		Topic:    q.Topic,
+		QueueID:  q.ID,
+		Offset:   t.Next,
+		MaxCount: room,
+		MaxBytes: maxPopBytes - len(p.body),
+	}
+	if p.filter.Codes != nil || p.filter.Selector != nil || p.s.svc.meta.Deletions.MayCover(q.Topic) {
+		query.MaxScan = popScan
+		query.Match = p.filter.Wants
+		query.Accept = p.accepts
+	}
+	err := p.s.svc.Read(r, &query)
+	// The records that were read before an error are still delivered.
+	if err != nil && r.Count() == 0 {
+		return records, err
+	}
+	switch r.Status {
+	case engine.ReadNoQueue, engine.ReadNoMessage:
+		return records, nil
+	}
+
+	size := len(p.body) + sizeOf(records)
+	r.Each(func(rec []byte) {
+		size += len(rec)
+	})
+	if len(records) > 0 && size > maxPopBytes {
+		return records, nil // the next pop gets them
+	}
+
+	t.Next = r.NextOffset
+	p.rest += max(r.MaxOffset-r.NextOffset, 0)
+	r.Each(func(rec []byte) {
+		t.Offsets = append(t.Offsets, offsetOf(rec))
+		records = append(records, rec)
+	})
+	return records, nil
+}
+
+// offsetOf returns the queue offset of a record.
+func offsetOf(rec []byte) int64 {
+	var m message.Record
+	_ = message.ParseRecord(rec, &m) // the store has checked it
+	return m.QueueOffset
+}
+
+// reconsumed returns how many times pulling members have sent a message back.
+func reconsumed(rec []byte) int32 {
+	var m message.Record
+	_ = message.ParseRecord(rec, &m) // the store has checked it
+	return m.ReconsumeTimes
+}
+
+// accepts reports whether a record matches the client's filter. It compares the tag itself, because different tags may
+// have the same hash.
+func (p *popCall) accepts(rec []byte) bool {
+	var m message.Record
+	switch {
+	case message.ParseRecord(rec, &m) != nil:
+		return true // the consumer that gets it reports the damage
+	case p.s.svc.meta.Deletions.Covers(&m):
+		return false
+	case p.filter.Selector != nil:
+		return p.filter.Selector.Match(nil, m.Properties.Get)
+	case p.filter.Codes == nil:
+		return true
+	}
+	return slices.Contains(p.tags, string(m.Properties.Get(message.PropTags)))
+}
+
+// add puts messages into the answer. before has the number of earlier deliveries of each, below 0 for one to leave out.
+func (p *popCall) add(q *pop.Queue, t *pop.Take, records [][]byte, before []int32) {
+	var offsets []string
+	for i, rec := range records {
+		if before[i] < 0 {
+			continue
+		}
+		offset := strconv.FormatInt(t.Offsets[i], 10)
+		offsets = append(offsets, offset)
+		p.body = append(p.body, rec...)
+		p.given = append(p.given, delivery{q, t.Offsets[i], t.Now})
+		if before[i] > 0 {
+			count := fmt.Sprintf("0 qo%d%%%s %d", q.ID, offset, before[i])
+			p.counts = append(p.counts, count)
+		}
+	}
+	if len(offsets) == 0 {
+		return
+	}
+
+	p.count += int32(len(offsets))
+	p.queues = append(p.queues, q)
+	p.starts = append(p.starts, fmt.Sprintf("0 %d %s", q.ID, offsets[0]))
+	list := strings.Join(offsets, ",")
+	p.offsets = append(p.offsets, fmt.Sprintf("0 %d %s", q.ID, list))
+	p.counts = append(p.counts, fmt.Sprintf("0 %d 0", q.ID))
+}
+
+// answer sends the messages that the run has found. There must be at least one.
+func (p *popCall) answer() {
+	h := protocol.PopMessageResponse{
+		PopTime:         p.popTime,
+		InvisibleTime:   p.h.InvisibleTime,
+		RestNum:         p.rest,
+		StartOffsetInfo: strings.Join(p.starts, ";"),
+		MsgOffsetInfo:   strings.Join(p.offsets, ";"),
+	}
+	if p.h.Order {
+		h.ReviveQid = protocol.ReviveQueueOrdered
+		h.OrderCountInfo = strings.Join(p.counts, ";")
+	}
+	p.send(h)
+}
+
+// send answers with the messages under a header.
+func (p *popCall) send(h any) {
+	resp := protocol.NewResponse(p.req, protocol.ResponseSuccess, "FOUND")
+	protocol.EncodeExt(resp, h)
+	resp.Body = p.body
+
+	svc := p.s.svc
+	stats := svc.Stats.Group([]byte(p.h.ConsumerGroup), []byte(p.h.Topic))
+	count := int64(p.count)
+	bytes := int64(len(p.body))
+	svc.Stats.Pulled(stats, p.queues[0].ID, count, bytes, time.Since(p.began))
+	if p.h.Hold != "" && p.wants == toTake {
+		p.s.note(p.conn, p.queues, p.popTime)
+	}
+	p.conn.Reply(p.req, resp)
+}
+
+// Refuse implements job: the client may ask again.
+func (p *popCall) Refuse(cause string) {
+	p.refuseWith(reject.New(protocol.ResponseSystemBusy, cause))
+}
+
+// refuseWith answers without messages. A notification reports a timeout or a full broker as a success.
+func (p *popCall) refuseWith(no *reject.Error) {
+	full := no.Code == protocol.ResponsePollingFull
+	timedOut := no.Code == protocol.ResponsePollingTimeout
+	waitEnded := full || timedOut
+	if p.wants == toAwait && waitEnded {
+		p.notify(protocol.NotificationResponse{PollingFull: full})
+		return
+	}
+	rpc.Reply(p.conn, p.req, no)
+}
+
+// record reads one message of a queue.
+func (s *PopState) record(q *pop.Queue, offset int64) ([]byte, error) {
+	return s.svc.RecordAt(q.Topic, q.ID, offset)
+}
+
+// RecordAt reads one message, nil if the log does not have it any more.
+func (svc *Service) RecordAt(topic string, id int32, offset int64) ([]byte, error) {
+	var r engine.ReadResult
+	defer r.Release()
+	err := svc.Read(&r, &engine.ReadQuery{
+		Topic:    topic,
+		QueueID:  id,
+		Offset:   offset,
+		MaxCount: 1,
+		MaxBytes: maxPopBytes,
+	})
+	if r.Count() == 0 {
+		// The error matters only if the queue still has the offset.
+		low, _, ok := svc.Store.QueueRange(topic, id)
+		inQueue := ok && offset >= low
+		if err != nil && inQueue {
+			return nil, err
+		}
+		return nil, nil
+	}
+
+	var rec []byte
+	r.Each(func(one []byte) {
+		rec = slices.Clone(one)
+	})
+	if offsetOf(rec) != offset { // the message is gone, and the read has returned a later one
+		return nil, nil
+	}
+	return rec, nil
+}

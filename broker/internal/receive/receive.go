@@ -1,0 +1,252 @@
+package receive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"rmq/auth"
+	"rmq/broker/internal/clients"
+	"rmq/broker/internal/delay"
+	"rmq/broker/internal/feature"
+	"rmq/broker/internal/metadata"
+	"rmq/broker/internal/node"
+	"rmq/broker/internal/pull"
+	"rmq/broker/internal/reject"
+	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/tables"
+	"rmq/broker/lite"
+	"rmq/broker/pop"
+	"rmq/engine"
+	"rmq/internal/run"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+)
+
+// Service serves the consumers of RocketMQ 5: pops and acknowledgements, of queues and of lite topics.
+type Service struct {
+	feature.Base
+	*node.Node
+	mux     *rpc.Mux
+	tables  *tables.Log
+	meta    *metadata.Service
+	clients *clients.Service
+	delay   *delay.Service
+	pull    *pull.Service
+
+	Conns      rpc.Slot[popConn]
+	Pops       *PopState
+	PopHolds   *popHolds
+	Lites      *liteTopics
+	modes      *requestModes
+	sweptRules *auth.Rules // of access control, at the last sweep
+	inheriting sync.Mutex  // one InheritPops at a time
+}
+
+// popConn is the state of the pops of one connection.
+type popConn struct {
+	Mu   sync.Mutex
+	Pops []recentPop // the latest pop answers whose messages clients still have
+
+	popPlaces int // of its waiting pops; guarded by the lock of popHolds
+}
+
+// New makes the feature and registers its tables.
+func New(
+	n *node.Node,
+	mux *rpc.Mux,
+	log *tables.Log,
+	meta *metadata.Service,
+	members *clients.Service,
+	delays *delay.Service,
+	pulls *pull.Service,
+) *Service {
+	svc := &Service{
+		Node:    n,
+		mux:     mux,
+		tables:  log,
+		meta:    meta,
+		clients: members,
+		delay:   delays,
+		pull:    pulls,
+	}
+	svc.Conns = rpc.NewSlot(svc.mux, func(*rpc.Conn) *popConn { return &popConn{} })
+	svc.Pops = newPopState(svc)
+	svc.PopHolds = newPopHolds(svc)
+	svc.Lites = newLiteTopics(svc)
+	svc.modes = newRequestModes(svc.tables)
+	svc.meta.OnEmptied = svc.Lites.reset
+	svc.meta.OnGone = svc.ForgetConsumers
+
+	svc.tables.Register(tables.Spec{
+		Name:       PopName,
+		Queue:      8,
+		Apply:      svc.Pops.takeIn,
+		Saver:      func() *tables.Saver { return &svc.Pops.Saver },
+		Reset:      func() { _ = svc.Pops.takeIn(nil, true) }, // an empty text has no damage
+		LogOnly:    true,
+		Gap:        svc.Pops.Table.Gap,
+		LossEffect: "groups that pop go back to their committed offsets: messages come again, none is skipped",
+	})
+	svc.tables.Register(tables.Spec{
+		Name:      ModesName,
+		Queue:     9,
+		Apply:     func(text []byte, _ bool) error { return svc.modes.adopt(text) },
+		Saver:     func() *tables.Saver { return &svc.modes.saver },
+		Confirmed: true,
+	})
+	svc.tables.Register(tables.Spec{
+		Name:       liteName,
+		Queue:      10,
+		Apply:      svc.Lites.takeIn,
+		Saver:      func() *tables.Saver { return &svc.Lites.saver },
+		Reset:      func() { _ = svc.Lites.takeIn(nil, true) },
+		LogOnly:    true,
+		LossEffect: tables.LossIsResent,
+	})
+	return svc
+}
+
+// Routes implements [feature.Feature].
+func (svc *Service) Routes(m *rpc.Mux) {
+	consume := m.Family(rpc.FamilyPull)
+	consume(protocol.RequestPopMessage, auth.Pull, svc.popMessage)
+	consume(protocol.RequestAckMessage, auth.Pull, rpc.Handle(svc.ackMessage))
+	consume(protocol.RequestChangeMessageInvisibleTime, auth.Pull, rpc.Handle(svc.changeInvisibleTime))
+	consume(protocol.RequestBatchAckMessage, auth.AckBatch, rpc.Handle(svc.batchAck))
+	consume(protocol.RequestCancelPop, auth.Anyone, rpc.Handle(svc.cancelPop))
+	consume(protocol.RequestPeekMessage, auth.Pull, svc.peekMessage)
+	consume(protocol.RequestNotification, auth.Pull, svc.notification)
+	consume(protocol.RequestPollingInfo, auth.Pull, rpc.Handle(svc.pollingInfo))
+	consume(protocol.RequestPopLiteMessage, auth.Pull, svc.popLite)
+	consume(protocol.RequestLiteSubscriptionCtl, auth.SubscribeLite, rpc.Handle(svc.subscribeLite))
+	m.RefuseCode(protocol.RequestPopRollback, rpc.NotSupported(int32(protocol.RequestPopRollback)))
+
+	admin := m.Family(rpc.FamilyAdmin)
+	admin(protocol.RequestQueryAssignment, auth.QueryAssignment, m.ByLeader(rpc.Handle(svc.queryAssignment)))
+	admin(protocol.RequestSetMessageRequestMode, auth.SetMode, m.Leading(rpc.Handle(svc.setRequestMode)))
+	admin(protocol.RequestGetAllMessageRequestMode, auth.Cluster(auth.Get|auth.List), rpc.Handle(svc.allRequestModes))
+	admin(protocol.RequestGetBrokerLiteInfo, auth.Cluster(auth.Get), rpc.Handle(svc.brokerLiteInfo))
+	admin(protocol.RequestGetParentTopicInfo, auth.Topic("topic", auth.Get), rpc.Handle(svc.parentTopicInfo))
+	admin(protocol.RequestGetLiteTopicInfo, auth.Topic("parentTopic", auth.Get), rpc.Handle(svc.liteTopicInfo))
+	admin(protocol.RequestGetLiteClientInfo, auth.Group("group", auth.Get), rpc.Handle(svc.liteClientInfo))
+	admin(protocol.RequestGetLiteGroupInfo, auth.Group("group", auth.Get), rpc.Handle(svc.liteGroupInfo))
+	admin(protocol.RequestTriggerLiteDispatch, auth.Group("group", auth.Update), rpc.Handle(svc.triggerLiteDispatch))
+}
+
+// Load implements [feature.Feature].
+func (svc *Service) Load() error {
+	if err := svc.tables.Load(PopName, svc.Pops.Table.Merge); err != nil {
+		return err
+	}
+	if err := svc.Lites.load(); err != nil {
+		return err
+	}
+	return svc.modes.load()
+}
+
+// Run implements [feature.Feature].
+func (svc *Service) Run(g *run.Group) {
+	node.GoEvery(g, "failed pops", popBuryPeriod, func() {
+		svc.Pops.BuryFailed()
+		svc.Pops.CountOpen()
+		svc.Pops.Confirm()
+	})
+	g.Go("lite topics", svc.Lites.run)
+}
+
+// Arrive is called for new records in watched queues. It does not block.
+func (svc *Service) Arrive(a *engine.Arrival) {
+	svc.PopHolds.arrive(a)
+	svc.Lites.arrive(a)
+}
+
+// TakeOver implements [feature.Feature].
+func (svc *Service) TakeOver(replication.Status) { svc.Pops.takeOver() }
+
+// RoleChanged implements [feature.Feature].
+func (svc *Service) RoleChanged(st replication.Status) {
+	if st.Role == replication.Leader {
+		svc.Tasks.TryGo("inherit pops", svc.InheritPops)
+	} else {
+		svc.Lites.Release()
+	}
+}
+
+// Sweep implements [feature.Feature].
+func (svc *Service) Sweep(now time.Time) {
+	svc.PopHolds.sweep(now)
+	// Pops of lite topics have timers for their deadlines, so only a change of rights makes them worth a look.
+	if rules := svc.meta.Users.Guard.Rules(); rules != svc.sweptRules {
+		svc.sweptRules = rules
+		svc.Lites.endWaiting(func(p *popCall) bool { return p.poll.Over(now) })
+	}
+}
+
+// Disconnect implements [feature.Feature].
+func (svc *Service) Disconnect(c *rpc.Conn) {
+	cs := svc.Conns.Of(c)
+	svc.PopHolds.drop(cs)
+	svc.Pops.doubt(cs)
+}
+
+// Stop implements [feature.Feature].
+func (svc *Service) Stop() {
+	svc.PopHolds.close()
+	svc.Lites.stopping.Store(true)
+	svc.Lites.Release()
+}
+
+// CheckIndexes reads the indexes of lite topics from the disk, and returns how many it has repaired.
+func (svc *Service) CheckIndexes() (repaired int, err error) {
+	for _, p := range *svc.Lites.parents.Load() {
+		n, bad := p.Check()
+		repaired += n
+		err = errors.Join(err, bad)
+	}
+	return repaired, err
+}
+
+// PersistProgress returns when the progress and the subscriptions of all groups survive a power cut. Clients get less
+// in some modes, but a response to an administrator guarantees it in all. If only other nodes lack the changes, the
+// error is one for which [reject.Stored] is true.
+func (svc *Service) PersistProgress() error {
+	errs := []error{
+		svc.Pops.Saver.Save(),
+		svc.Lites.saver.Save(),
+		svc.clients.Offsets.Save(),
+	}
+	if !svc.Writes() {
+		return node.ErrNotWriting // another node leads by now, and may lack the changes
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), svc.Conf().SlaveTimeout)
+	defer cancel()
+	errs = append(errs, svc.tables.Persist(ctx))
+
+	failed := slices.IndexFunc(errs, func(err error) bool {
+		return reject.UnlessStored(err) != nil
+	})
+	if failed >= 0 {
+		return errs[failed]
+	}
+	return cmp.Or(errs...)
+}
+
+// ForgetConsumers drops the offsets, deliveries, subscriptions and statistics that groups have in deleted topics.
+func (svc *Service) ForgetConsumers(gone map[string]bool) {
+	svc.clients.Offsets.RemoveIf(func(g *clients.GroupOffsets) bool {
+		return gone[g.Topic]
+	})
+	svc.Pops.Table.Remove(func(k pop.Key) bool {
+		return gone[k.Topic]
+	})
+	svc.Lites.Drop(func(binding lite.Binding) bool {
+		return gone[binding.Topic]
+	})
+	svc.Stats.RemoveGroups(func(topic, _ string) bool {
+		return gone[topic]
+	})
+}

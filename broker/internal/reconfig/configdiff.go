@@ -1,0 +1,171 @@
+package reconfig
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"rmq/broker/internal/node"
+	"rmq/internal/config"
+	"rmq/internal/run"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+)
+
+// Nodes that share a log compare their shared keys: a leader with all others, the others with their leader. Their
+// files may differ, and a member that runs an earlier version does not take part in the group's changes.
+
+// comparePeriod is the time between two comparisons of configurations. A difference counts only when two comparisons
+// in a row find it, since the first may have caught a change under way.
+const comparePeriod = 2 * time.Second
+
+// configDifference is a shared key in which another node differs from this one.
+type configDifference struct {
+	key   string
+	here  string // the value on this node
+	there string // the value on the other node
+	node  string // the other node's id and client address
+}
+
+// watchConfig compares configurations until ctx ends. It also retries a change of the group that could not be applied.
+func (svc *Service) watchConfig(ctx context.Context) error {
+	if svc.Role().Mode == replication.None {
+		return nil
+	}
+
+	var last []configDifference
+	var logged run.Seldom
+	node.Every(ctx, comparePeriod, func() {
+		svc.configuring.Lock()
+		waiting := svc.shared.waiting
+		svc.configuring.Unlock()
+		if waiting != nil {
+			if err := svc.adoptSharedConfig(waiting); err != nil {
+				if logged.Due(err.Error()) {
+					svc.Log.Error("this member cannot make a change that its group has made to its configuration", "err", err)
+				}
+			}
+		}
+
+		now := svc.CompareConfig(ctx)
+		isNew := func(d configDifference) bool {
+			return !slices.Contains(last, d)
+		}
+		lasting := slices.DeleteFunc(slices.Clone(now), isNew)
+		last = now
+		svc.ReportDifferences(lasting)
+	})
+	return nil
+}
+
+// ReportDifferences logs the differences that are new since the last report, and stores all for health and metrics.
+func (svc *Service) ReportDifferences(now []configDifference) {
+	before := svc.Differences()
+	for _, d := range now {
+		if !slices.Contains(before, d) {
+			svc.Log.Warn("this node and another one with the same messages have different settings: "+
+				"which of them hold depends on who leads",
+				"key", d.key, "here", d.here, "there", d.there,
+				"node", d.node, "fix", svc.fixOf(&d))
+		}
+	}
+	svc.shared.differences.Store(&now)
+}
+
+// fixOf returns the command that gives d's key the same value on all nodes.
+func (svc *Service) fixOf(d *configDifference) string {
+	c := svc.Conf()
+	where := "-b " + c.ClientAddr() // a change of the group
+	if !c.DLeger {
+		where = "-c " + c.BrokerClusterName + " -a true"
+	}
+	return fmt.Sprintf("mqadmin updateBrokerConfig %s -k %s -v VALUE", where, d.key)
+}
+
+// LetsIn reports whether d means that this member of a group admits clients that the other member refuses.
+func (svc *Service) LetsIn(d *configDifference) bool {
+	accessKey := d.key == "authenticationEnabled" || d.key == "authorizationEnabled"
+	return svc.Conf().DLeger && d.here == "false" && accessKey
+}
+
+// Describe returns a difference as a text for health checks.
+func (svc *Service) Describe(d *configDifference) string {
+	return fmt.Sprintf("%s is %s here and %s at %s, where the same messages are: %s",
+		d.key, d.here, d.there, d.node, svc.fixOf(d))
+}
+
+// Differences returns the differences that were reported last. The caller must not change them.
+func (svc *Service) Differences() []configDifference {
+	if d := svc.shared.differences.Load(); d != nil {
+		return *d
+	}
+	return nil
+}
+
+// CompareConfig returns the shared keys in which this node differs from its leader and its peers. It skips nodes that
+// do not answer.
+func (svc *Service) CompareConfig(ctx context.Context) (all []configDifference) {
+	// Apache's slaves are left out: they have other defaults.
+	others := map[string]string{} // client addresses, by id
+	st := svc.Store.Status()
+	if st.Role == replication.Follower {
+		others[st.Leader] = st.Client
+	}
+	for _, p := range st.Peers {
+		if !p.Stock {
+			others[p.ID] = p.Client
+		}
+	}
+
+	for id, addr := range others {
+		if addr == "" || addr == svc.Conf().ClientAddr() {
+			continue
+		}
+		for key, there := range svc.sharedKeysOf(ctx, addr) {
+			here, _ := svc.Settings.Load().Text(key)
+			if here != there {
+				all = append(all, configDifference{
+					key:   key,
+					here:  here,
+					there: there,
+					node:  id + " at " + addr,
+				})
+			}
+		}
+	}
+
+	slices.SortFunc(all, func(x, y configDifference) int {
+		return strings.Compare(x.key+x.node, y.key+y.node)
+	})
+	return all
+}
+
+// sharedKeysOf returns the values of the shared keys on another node, or nil if the node does not answer.
+func (svc *Service) sharedKeysOf(ctx context.Context, addr string) map[string]string {
+	ctx, cancel := context.WithTimeout(ctx, comparePeriod)
+	defer cancel()
+	req := protocol.NewRequest(protocol.RequestGetBrokerConfig)
+	resp, err := svc.Peers.Call(ctx, addr, req)
+	if err != nil || resp.Err() != nil {
+		return nil
+	}
+	properties, err := config.ParseProperties(resp.Body)
+	if err != nil {
+		return nil
+	}
+
+	values := map[string]string{}
+	for _, p := range properties {
+		if sharedKeys()[p.Key] == p.Key {
+			values[p.Key] = p.Value
+		}
+	}
+
+	// A node without this key is a broker of Apache, which has other defaults.
+	if _, ours := values["writeForwardingEnable"]; !ours {
+		return nil
+	}
+	return values
+}

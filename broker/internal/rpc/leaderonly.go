@@ -1,0 +1,119 @@
+package rpc
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"rmq/broker/internal/reject"
+	"rmq/remoting"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+)
+
+// LeaderWait is the time without a leader after which a request is refused. Stock clients give up at 3 s.
+const LeaderWait = 2 * time.Second
+
+// Leading wraps a processor that only a leader may run, because it changes tables that other nodes follow.
+func (mux *Mux) Leading(f Processor) Processor {
+	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+		if !mux.Leads() {
+			no := mux.NotLeading()
+			no.Remark = "Can't modify topic or subscription group from slave broker, " +
+				"please execute it from master broker. " + no.Remark
+			return no.Answer(req)
+		}
+		resp := f(c, req)
+		// A node that has stopped leading meanwhile saves nothing, and reports no error.
+		if resp != nil && resp.Err() == nil && !mux.Leads() {
+			no := mux.NotLeading()
+			no.Remark = reject.UnknownOutcome + no.Remark
+			return no.Answer(req)
+		}
+		return resp
+	}
+}
+
+// ExtRelayed marks a request that another node has handed on.
+const ExtRelayed = "relayed"
+
+// leaderChangeWait bounds the wait for the leader to make a change.
+const leaderChangeWait = 3 * time.Second
+
+// Relayed is like leading, for requests that tools send to every node of a name: a follower passes them to the leader.
+func (mux *Mux) Relayed(f Processor) Processor {
+	here := mux.Leading(f)
+	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+		st := mux.Role()
+		hasLeader := st.Role == replication.Follower && st.Client != ""
+		alreadyRelayed := req.GetString(ExtRelayed) != ""
+		if mux.Leads() || !hasLeader || alreadyRelayed {
+			return here(c, req)
+		}
+
+		ctx, cancel := context.WithTimeout(context.Background(), leaderChangeWait)
+		defer cancel()
+		again := req.Clone()
+		again.Add(ExtRelayed, "true")
+		resp, err := mux.Peers.Call(ctx, st.Client, again)
+		if err != nil { // the leader is gone, or about to be replaced
+			return here(c, req)
+		}
+		if resp.Code == int32(protocol.ResponseNoPermission) && mux.Conf().NodeCredentials == "" {
+			return protocol.NewResponse(req, protocol.ResponseNoPermission, fmt.Sprintf(
+				"the master takes no changes from a slave without innerClientAuthenticationCredentials: "+
+					"make the change there (-b %s), its slaves copy it", st.Client))
+		}
+		return protocol.NewResponse(req, protocol.ResponseCode(resp.Code), string(resp.Remark))
+	}
+}
+
+// AskLeader passes a request to the leader of the group and returns the answer. It may block. It returns nil if this
+// node must answer itself: it leads, is not in a group, or has no leader.
+func (mux *Mux) AskLeader(req *protocol.Command) *protocol.Command {
+	st := mux.Role()
+	if mux.Leader == nil || mux.Leads() {
+		return nil
+	}
+	if st.Role != replication.Follower || st.Client == "" {
+		return nil
+	}
+	relayed := req.GetString(ExtRelayed) != ""
+	if !mux.Conf().WriteForwarding || relayed {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), LeaderWait)
+	defer cancel()
+	again := req.Clone()
+	again.Add(ExtRelayed, "true")
+	resp, err := mux.Leader.Call(ctx, st.Client, again)
+	if err != nil {
+		return nil
+	}
+	return resp
+}
+
+// ByLeader returns a processor that answers with the leader's answer, and falls back to f.
+func (mux *Mux) ByLeader(f Processor) Processor {
+	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+		if resp := mux.AskLeader(req); resp != nil {
+			return resp
+		}
+		return f(c, req)
+	}
+}
+
+// Once wraps a processor for a request that tools send to every broker in a route, merging the answers. A follower that
+// is in the route under a name of its own answers by calling nothing; otherwise every result would appear three times.
+func (mux *Mux) Once(f Processor, nothing func(x *Exchange) error) Processor {
+	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+		if mux.InRoutes.Load() && mux.LeaderAnswers() {
+			empty := Handle(func(x *Exchange, _ *NoHeader) error {
+				return nothing(x)
+			})
+			return empty(c, req)
+		}
+		return f(c, req)
+	}
+}

@@ -1,0 +1,96 @@
+package slave
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"rmq/broker/internal/clients"
+	"rmq/broker/internal/reject"
+	"rmq/broker/internal/rpc"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+)
+
+// changeWait bounds how long an operator's request waits for other nodes. Tools give up a little later.
+const changeWait = 4 * time.Second
+
+// promote answers PROMOTE_REPLICA.
+func (svc *Service) promote(x *rpc.Exchange, h *protocol.PromoteHeader) error {
+	log := svc.Can.Promoter
+	if log == nil {
+		return reject.Errorf(protocol.ResponseSystemError, "%s elects its leader: use transferLeader", svc.Conf().NodeName())
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), changeWait)
+	defer cancel()
+	r, err := log.Promote(ctx, h.AcceptLoss)
+	if err != nil {
+		return err
+	}
+	return x.Ext(&protocol.PromoteResponse{
+		Epoch:    r.Epoch,
+		End:      r.End,
+		LastSeen: r.LastSeen,
+		AgeMS:    r.AgeMS,
+		MayLose:  r.MayLose,
+	})
+}
+
+// raftGroup returns the store as a group that elects its leader, or the refusal to answer with if it is not one.
+func (svc *Service) raftGroup() (replication.Group, error) {
+	if g := svc.Can.Group; g != nil {
+		return g, nil
+	}
+	return nil, reject.Errorf(protocol.ResponseSystemError,
+		"%s is in no group that elects a leader (enableDLegerCommitLog=false): of a master and slaves, promote a slave",
+		svc.Conf().NodeName())
+}
+
+// transferLeader answers TRANSFER_LEADER.
+func (svc *Service) transferLeader(_ *rpc.Exchange, h *protocol.TransferLeaderHeader) error {
+	g, err := svc.raftGroup()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), changeWait)
+	defer cancel()
+	return g.Transfer(ctx, h.Peer)
+}
+
+// changeMember answers CHANGE_MEMBER.
+func (svc *Service) changeMember(_ *rpc.Exchange, h *protocol.ChangeMemberHeader) error {
+	g, err := svc.raftGroup()
+	if err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), changeWait)
+	defer cancel()
+	switch h.Action {
+	case "add":
+		if _, _, err := net.SplitHostPort(h.Addr); err != nil {
+			return reject.Invalid("addr " + h.Addr + " is no host:port: name that of the peer's log, as in dLegerPeers")
+		}
+		return g.AddPeer(ctx, h.Peer, h.Addr)
+	case "promote":
+		return g.PromotePeer(ctx, h.Peer)
+	case "remove":
+		return g.RemovePeer(ctx, h.Peer)
+	}
+	return reject.Invalid("action " + h.Action + ": use add, promote or remove")
+}
+
+// mergeOffsets answers MERGE_CONSUMER_OFFSET. A slave uses it to return the offsets that groups committed there
+// while this node was away.
+func (svc *Service) mergeOffsets(x *rpc.Exchange, _ *rpc.NoHeader) error {
+	var body clients.MergeOffsetsBody
+	if err := protocol.DecodeBody(x.Req.Body, &body); err != nil {
+		return err
+	}
+	if n := svc.clients.Offsets.Merge(body.Offsets); n > 0 {
+		svc.Log.Info("consumer offsets that were committed at a slave are taken over",
+			"peer", x.Conn.RemoteAddr(), "queues", n)
+	}
+	return nil
+}

@@ -1,0 +1,2 @@
+// Package stats counts the messages of topics and consumer groups, and the durations of requests.
+package stats

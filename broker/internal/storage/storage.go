@@ -1,0 +1,119 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"rmq/auth"
+	"rmq/broker/internal/feature"
+	"rmq/broker/internal/metadata"
+	"rmq/broker/internal/node"
+	"rmq/broker/internal/receive"
+	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/tables"
+	"rmq/engine"
+	"rmq/internal/run"
+	"rmq/internal/vfs"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+)
+
+// Options say how a store is opened, and where its events go. See [broker.Options] for the first three.
+type Options struct {
+	Open     func(ctx context.Context, o engine.Options, events replication.Events) (node.Store, error)
+	Wrap     func(s node.Store) node.Store
+	GatesOff []string
+
+	Arrive func(a *engine.Arrival)
+	Yield  func(handover func() error) error
+}
+
+// Service opens the store in the configured mode, and connects its scrubber to the files of the broker.
+type Service struct {
+	feature.Base
+	*node.Node
+	tables  *tables.Log
+	meta    *metadata.Service
+	receive *receive.Service
+	opening Options
+
+	scrubbing sync.Mutex // held while the scrubber checks the broker's files
+}
+
+// New makes the feature.
+func New(
+	n *node.Node,
+	log *tables.Log,
+	meta *metadata.Service,
+	receiver *receive.Service,
+	o Options,
+) *Service {
+	svc := &Service{
+		Node:    n,
+		tables:  log,
+		meta:    meta,
+		receive: receiver,
+		opening: o,
+	}
+	if o.Open == nil {
+		svc.opening.Open = svc.openConfigured
+	}
+	return svc
+}
+
+// Routes implements [feature.Feature].
+func (svc *Service) Routes(m *rpc.Mux) {
+	m.Register(protocol.RequestScrub, rpc.FamilyAdmin, auth.Cluster(auth.Update), rpc.Handle(svc.scrub))
+}
+
+// OpenStore opens the storage under the memory limit.
+func (svc *Service) OpenStore(ctx context.Context) error {
+	o := svc.EngineOptions()
+	o.FS = svc.Env.FS
+	o.Logger = svc.Log
+	o.Clock = svc.Clock
+	o.BootID = svc.Env.BootID
+	o.Rebooted = svc.Env.Rebooted
+	o.Scrub.Others = svc.scrubOwn
+	o.Events.Arrive = svc.opening.Arrive
+	o.Events.Poison = svc.Fail
+	var inner any // the engine, whatever wraps it
+	o.Events.Opened = func(s *engine.Store) { inner = s }
+	events := replication.Events{
+		Role:  svc.ReportRole,
+		Meta:  svc.tables.QueueDocument,
+		Yield: svc.opening.Yield,
+	}
+
+	// maxMessageSize limits only what producers send, see prepareSend. Stored messages are delivered and retried even
+	// if the limit has been lowered since. The records of a batch are larger than the batch.
+	o.MaxMessageBytes = max(o.MaxMessageBytes, protocol.MaxFrameBytes, int(o.MaxPending))
+
+	// A predecessor that was just killed may still have the directory locked or a port open.
+	var store node.Store
+	taken := func(err error) bool {
+		return errors.As(err, new(*vfs.LockedError)) || errors.Is(err, unix.EADDRINUSE)
+	}
+	err := run.AfterKill(ctx, taken, func() (err error) {
+		store, err = svc.opening.Open(ctx, o, events)
+		return err
+	})
+	if errors.As(err, new(*vfs.LockedError)) {
+		return fmt.Errorf("open the store: %w: end it, or set another storePathRootDir", err)
+	}
+	if err != nil {
+		return err // store may be a non-nil interface around a nil pointer
+	}
+
+	svc.Store = store
+	if svc.opening.Wrap != nil {
+		svc.Store = svc.opening.Wrap(store)
+	}
+	svc.FirstRole(svc.Store.Status())
+	svc.Can, err = node.AbilitiesOf(svc.Store, store, inner)
+	return err
+}

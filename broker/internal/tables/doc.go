@@ -1,0 +1,13 @@
+// Package tables keeps metadata in the log, with copies in files. A feature registers its tables with a [Spec].
+//
+// # Files
+//
+//	tablespec tables saver tableseal
+//		what a table declares; writing and following; gathering changes; encryption
+//	tableload tablecopies
+//		how a start joins file and log; exports and their repair
+//	tablefile tableorigin configfile ownfiles
+//		the files below config, their checksums, and the files of this node alone
+//	metalog metachanges olddocuments
+//		files as Apache has them; tables of earlier releases and of Apache's masters
+package tables

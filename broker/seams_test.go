@@ -1,0 +1,60 @@
+package broker
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/engine"
+	"rmq/internal/vfs/vfstest"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+)
+
+// Proves that no table moves to another queue, where the log of an earlier release has another one.
+func TestQueuesOfTables(t *testing.T) {
+	released := strings.Fields(`topics subscriptionGroup consumerOffset delayOffset timerProgress queueLocks users sharedConfig
+		popState messageRequestMode liteSubscriptions deletedTopics`)
+	specs := blank().tables.Specs()
+	for queue, name := range released {
+		require.Equal(t, name, specs[queue].Name)
+		require.EqualValues(t, queue, specs[queue].Queue)
+	}
+}
+
+// opaque is a wrapper that has the methods of [Store] and no others.
+type opaque struct{ Store }
+
+// Proves that a wrapper of the store loses no ability, such as the flush that a confirmed change needs to survive a
+// power cut.
+func TestWrappedStore(t *testing.T) {
+	open := func(ctx context.Context, o engine.Options, events replication.Events) (Store, error) {
+		s, err := engine.Open(ctx, o)
+		if err != nil {
+			return nil, err
+		}
+		return opaque{replication.NewPlain(s, events)}, nil
+	}
+	for name, o := range map[string]Options{
+		"Open": {Open: open},
+		"Wrap": {Wrap: func(s Store) Store { return opaque{s} }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o.FS = vfstest.NewHeap()
+			o.Settings = settings(t, "/store", "flushIntervalCommitLog=3600000", "flushCommitLogThoroughInterval=3600000")
+			b := startBroker(t, o)
+			require.IsType(t, opaque{}, b.node.Store)
+			require.Equal(t, o.Wrap != nil, b.node.Can.Promoter != nil, "a configured log can be promoted")
+
+			p := connect(t, b)
+			p.send("T", 0, "a")
+			p.dispatched()
+			sent := b.node.Store.Max()
+			p.require(p.call(topicRequest("Confirmed")), protocol.ResponseSuccess)
+			require.Greater(t, b.node.Store.Stats().Flushed, sent)
+			require.NotNil(t, b.node.Can.Holder)
+		})
+	}
+}

@@ -1,0 +1,103 @@
+package broker
+
+import (
+	"time"
+
+	"rmq/auth"
+	"rmq/broker/internal/metrics"
+	"rmq/broker/internal/reject"
+	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/slave"
+	"rmq/remoting"
+	"rmq/remoting/protocol"
+)
+
+var descDenied = metrics.Desc("rmq_access_denied_total", "Requests whose senders may not send them.")
+
+// Opened implements remoting.Handler.
+func (b *Broker) Opened(c *remoting.Conn) {
+	b.mux.Open(c)
+}
+
+// Serve implements remoting.Handler.
+func (b *Broker) Serve(c *remoting.Conn, req *protocol.Command) {
+	if b.ending.begun.Load() {
+		b.refuseEnding(c, req)
+		return
+	}
+
+	cs := rpc.StateOf(c)
+	r := b.mux.RouteOf(cs, req)
+	if r == nil {
+		return
+	}
+
+	no := b.Users.Guard.Check(&cs.User, &r.Right, req, r.Hot != nil)
+	if no == nil && r.Family == rpc.FamilyAdmin {
+		no = b.denies(cs, &r.Right, req)
+	}
+	if no != nil && !b.asStockSlave(cs, req) {
+		b.deny(cs, req, no)
+		return
+	}
+
+	// A request that passed only because it came from an Apache slave does not set the connection's identity.
+	switch name := cs.User.User(); {
+	case name == "" || no != nil:
+	case cs.User.Node():
+		c.SetNode()
+	default:
+		c.SetUser(name)
+	}
+
+	b.mux.Dispatch(cs, r, req)
+}
+
+// denies checks a request of tools or other nodes while authentication is off. It returns nil if the request may pass.
+func (b *Broker) denies(cs *rpc.Conn, right *auth.Right, req *protocol.Command) *auth.Refusal {
+	c := b.node.Conf()
+	if c.Authentication {
+		return nil
+	}
+	if right.ForNodes() {
+		return c.CheckNode(req, "")
+	}
+	admins := auth.AnonymousAdmins{From: c.AnonymousAdminFrom, Nodes: b.trustedNodes}
+	return admins.Check(right, req, cs.Peer.Addr())
+}
+
+// asStockSlave reports whether req is a request for a master's tables from an address in haStockPeers. Apache's slaves
+// of 4.x do not sign their requests.
+func (b *Broker) asStockSlave(cs *rpc.Conn, req *protocol.Command) bool {
+	return slave.AsksForTable(req) && b.node.TLS.ApacheAt(cs.Peer.Addr())
+}
+
+// deny refuses a request whose sender may not send it.
+func (b *Broker) deny(cs *rpc.Conn, req *protocol.Command, no *auth.Refusal) {
+	b.denied.Add(1)
+	if b.denials.Due(cs.Peer.Addr().String() + no.Remark) {
+		b.node.Log.Warn("access denied",
+			"request", protocol.RequestCode(req.Code), "peer", cs.Peer, "why", no.Why)
+	}
+	rpc.Reply(cs.Wire, req, reject.New(protocol.ResponseNoPermission, no.Remark))
+}
+
+// Drained implements remoting.Handler: it submits the gathered sends to the store.
+func (b *Broker) Drained(c *remoting.Conn) {
+	b.produce.Drained(rpc.StateOf(c))
+}
+
+// Closed implements remoting.Handler: held pulls are dropped, and the client leaves its groups. Sends that were handed
+// to the store are still stored.
+func (b *Broker) Closed(c *remoting.Conn, err error) {
+	cs := rpc.StateOf(c)
+	b.produce.Drained(cs)
+	b.mux.Forget(cs)
+	for _, f := range b.features {
+		f.Disconnect(cs)
+	}
+	b.node.Log.Debug("connection closed", "peer", cs.Peer, "cause", err)
+}
+
+// sweepPeriod is the time between two checks of the deadlines.
+const sweepPeriod = 100 * time.Millisecond

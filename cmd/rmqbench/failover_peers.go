@@ -15,7 +15,7 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/peer"
 	"rmq/bench/driver/rocketmq"
-	"rmq/internal/columns"
+	"rmq/internal/texttable"
 	"rmq/results"
 )
 
@@ -140,7 +140,7 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 		})
 	}
 
-	_, err = io.WriteString(stdout, columns.Text(rows))
+	_, err = io.WriteString(stdout, texttable.Bare(rows))
 	for _, r := range remarks {
 		fmt.Fprintln(stdout, r)
 	}

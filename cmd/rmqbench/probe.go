@@ -14,7 +14,7 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/probe"
-	"rmq/internal/columns"
+	"rmq/internal/texttable"
 	"rmq/results"
 )
 
@@ -138,7 +138,7 @@ func printLimits(w io.Writer, p *results.Probe) error {
 			what,
 		})
 	}
-	fmt.Fprint(w, columns.Text(rows))
+	fmt.Fprint(w, texttable.Bare(rows))
 
 	for _, n := range p.Start.Notes {
 		fmt.Fprintln(w, "note:", n)

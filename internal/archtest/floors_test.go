@@ -16,7 +16,7 @@ import (
 // every package needs a line, so that a new one is placed on purpose.
 var floors = map[string]int{
 	"rmq/internal/binenc": -1, "rmq/internal/buffers": -1, "rmq/internal/vfs": -1, "rmq/internal/run": -1, "rmq/internal/watermark": -1, "rmq/internal/config": -1, "rmq/internal/diskstats": -1, "rmq/internal/version": -1, "rmq/internal/sharedkey": -1,
-	"rmq/internal/columns": -1, "rmq/engine/internal/layout": 0,
+	"rmq/internal/columns": -1, "rmq/internal/texttable": -1, "rmq/engine/internal/layout": 0,
 	"rmq/message": 0, "rmq/engine/format": 0, "rmq/remoting/protocol": 0, "rmq/filter": 0,
 	"rmq/internal/bakfile": 0, "rmq/internal/certs": 0, "rmq/internal/daemon": 1, "rmq/internal/vfs/powercut": 0,
 	"rmq/engine/mappedfile": 1, "rmq/auth": 1,
@@ -96,6 +96,7 @@ var only = map[string][]string{
 	"github.com/rabbitmq":      {"rmq/bench/driver/rabbitmq", "rmq/cmd/rmqbench"},
 	"github.com/Azure":         {"rmq/bench/driver/artemis", "rmq/cmd/rmqbench"},
 	"github.com/hanwen":        {"rmq/internal/lab/drive", "rmq/cmd/rmqbench"},
+	"github.com/olekukonko":    {"rmq/internal/texttable", "rmq/results/report", "rmq/bench/topiccurve", "rmq/cmd/rmqbench"},
 }
 
 // neverDirect are imports that must not stand in the files of a package, though something below it

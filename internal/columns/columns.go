@@ -1,4 +1,5 @@
-// Package columns aligns tables of text for a terminal or for Markdown.
+// Package columns aligns the tables of mqadmin and of Markdown reports. internal/texttable draws the terminal tables of
+// rmqbench.
 //
 // text/tabwriter cannot align single columns to the right, and counts a Chinese character as one place.
 package columns

@@ -67,10 +67,10 @@ func (m *markdown) part(p part, level int) {
 
 // table writes a table whose columns line up in the source, too.
 func (m *markdown) table(t *table) {
-	rows := t.aligned(func(s string) string {
+	cells := t.cells(func(s string) string {
 		return strings.ReplaceAll(s, "|", `\|`)
 	})
-	for i, row := range rows {
+	for i, row := range columns.Pad(cells, t.flushRight()) {
 		m.WriteString("| " + strings.Join(row, " | ") + " |\n")
 		if i > 0 {
 			continue

@@ -3,8 +3,6 @@ package report
 import (
 	"slices"
 	"strings"
-
-	"rmq/internal/columns"
 )
 
 // table is a grid of text. It is filled row by row, and a column exists once a row has a value in it:
@@ -127,11 +125,10 @@ func (t *table) cells(escape func(string) string) [][]string {
 	return rows
 }
 
-// aligned returns the cells, padded to the width of their columns.
-func (t *table) aligned(escape func(string) string) [][]string {
-	var right []bool
+// flushRight reports for each column whether it is flush right.
+func (t *table) flushRight() (right []bool) {
 	for _, c := range t.columns {
 		right = append(right, !c.left)
 	}
-	return columns.Pad(t.cells(escape), right)
+	return right
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/columns"
+	"rmq/internal/texttable"
 )
 
 // terminal writes pages as text whose lines are no wider than width.
@@ -131,7 +131,7 @@ func (t *terminal) bands(tb *table) {
 // fits reports whether no line of the table is wider than the terminal.
 func (t *terminal) fits(tb *table) bool {
 	for line := range strings.SplitSeq(t.drawn(tb), "\n") {
-		if columns.Width(line) > t.width {
+		if texttable.Width(line) > t.width {
 			return false
 		}
 	}
@@ -141,16 +141,7 @@ func (t *terminal) fits(tb *table) bool {
 // drawn returns a table at its full width, with a rule under the head and no other lines.
 func (t *terminal) drawn(tb *table) string {
 	if tb.bare {
-		return columns.Text(tb.cells(printable))
+		return texttable.Bare(tb.cells(printable))
 	}
-
-	var b strings.Builder
-	for i, row := range tb.aligned(printable) {
-		line := " " + strings.Join(row, "  ") + " "
-		b.WriteString(strings.TrimRight(line, " ") + "\n")
-		if i == 0 {
-			b.WriteString(strings.Repeat("─", columns.Width(line)) + "\n")
-		}
-	}
-	return b.String()
+	return texttable.Ruled(tb.cells(printable), tb.flushRight())
 }

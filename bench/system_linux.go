@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"rmq/internal/diskstats"
@@ -16,98 +17,93 @@ import (
 
 // hostCPU returns the times of all cores together from /proc/stat, in seconds; nil where they are missing.
 func hostCPU() (busy, steal *float64) {
-	b, err := os.ReadFile("/proc/stat")
+	fs, err := procfs.NewDefaultFS()
 	if err != nil {
 		return nil, nil
 	}
-	return parseProcStat(string(b))
-}
-
-// parseProcStat is hostCPU for the given text of /proc/stat.
-func parseProcStat(text string) (busy, steal *float64) {
-	line, _, _ := strings.Cut(text, "\n")
-	f := strings.Fields(line)
-	if len(f) < 9 || f[0] != "cpu" {
+	stat, err := fs.Stat()
+	if err != nil {
 		return nil, nil
 	}
-
-	// The columns of the first line, in order.
-	const (
-		user = iota
-		nice
-		system
-		_ // idle
-		_ // iowait
-		irq
-		softirq
-		stolen
-		columns
-	)
-	var v [columns]float64
-	for i := range v {
-		n, err := strconv.ParseFloat(f[i+1], 64)
-		if err != nil {
-			return nil, nil
-		}
-		v[i] = n / ticksPerSecond
-	}
-	sum := v[user] + v[nice] + v[system] + v[irq] + v[softirq]
-	return &sum, &v[stolen]
+	return busyAndSteal(stat.CPUTotal)
 }
 
-// fieldOf reads "name: 123 kB" or "name 123" lines of /proc files; nil if there is none.
-func fieldOf(text, name string) *int64 {
-	for line := range strings.Lines(text) {
-		f := strings.Fields(line)
-		if len(f) < 2 || strings.TrimSuffix(f[0], ":") != name {
-			continue
-		}
-		n, err := strconv.ParseInt(f[1], 10, 64)
-		if err != nil {
-			return nil
-		}
-		if len(f) > 2 && f[2] == "kB" {
-			n <<= 10
-		}
-		return &n
-	}
-	return nil
+// busyAndSteal is hostCPU for the given times.
+func busyAndSteal(t procfs.CPUStat) (busy, steal *float64) {
+	return new(t.User + t.Nice + t.System + t.IRQ + t.SoftIRQ), new(t.Steal)
 }
 
-// procField is fieldOf for the file at path; nil if it cannot be read.
-func procField(path, name string) *int64 {
-	b, err := os.ReadFile(path)
+// meminfo returns /proc/meminfo; all fields are nil if it cannot be read.
+func meminfo() procfs.Meminfo {
+	fs, err := procfs.NewDefaultFS()
 	if err != nil {
+		return procfs.Meminfo{}
+	}
+	m, _ := fs.Meminfo() // empty after an error
+	return m
+}
+
+// signed converts an optional counter.
+func signed(n *uint64) *int64 {
+	if n == nil {
 		return nil
 	}
-	return fieldOf(string(b), name)
+	return new(int64(*n))
 }
 
 // MemoryAvailable returns the bytes that programs can use without swapping; nil if the kernel does not report them.
 func MemoryAvailable() *int64 {
-	return procField("/proc/meminfo", "MemAvailable")
+	return signed(meminfo().MemAvailableBytes)
 }
 
 // dirtyBytes returns the bytes in the page cache that are not on any disk yet.
 func dirtyBytes() *int64 {
-	return procField("/proc/meminfo", "Dirty")
+	return signed(meminfo().DirtyBytes)
 }
 
 // ownWrites returns the bytes that this process dirtied or wrote, less those whose write-back was cancelled.
 func ownWrites() *int64 {
-	written := procField("/proc/self/io", "write_bytes")
-	cancelled := procField("/proc/self/io", "cancelled_write_bytes")
-	return diff(cancelled, written)
+	self, err := procfs.Self()
+	if err != nil {
+		return nil
+	}
+	io, err := self.IO()
+	if err != nil {
+		return nil
+	}
+	return diff(&io.CancelledWriteBytes, signed(&io.WriteBytes))
 }
 
 // swapPages returns the pages that the host has swapped in and out since it booted; nil if they are not reported.
 func swapPages() *int64 {
-	in := procField("/proc/vmstat", "pswpin")
-	out := procField("/proc/vmstat", "pswpout")
+	// procfs has no parser for this file.
+	b, err := os.ReadFile("/proc/vmstat")
+	if err != nil {
+		return nil
+	}
+	text := string(b)
+	in := fieldOf(text, "pswpin")
+	out := fieldOf(text, "pswpout")
 	if in == nil || out == nil {
 		return nil
 	}
 	return new(*in + *out)
+}
+
+// fieldOf reads a "name 123" line of /proc/vmstat; nil if there is none.
+func fieldOf(text, name string) *int64 {
+	for line := range strings.Lines(text) {
+		key, value, _ := strings.Cut(line, " ")
+		if key != name {
+			continue
+		}
+		n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
+		if err != nil {
+			return nil
+		}
+		return &n
+	}
+	return nil
 }
 
 // cpuMHz returns the frequency of the first core; nil if the host does not report it, like most virtual ones.
@@ -125,15 +121,15 @@ func cpuMHz() *float64 {
 
 // rssBytes returns the resident memory of this process; 0 if it is unknown.
 func rssBytes() int64 {
-	b, err := os.ReadFile("/proc/self/statm")
+	self, err := procfs.Self()
 	if err != nil {
 		return 0
 	}
-	if f := strings.Fields(string(b)); len(f) > 1 {
-		n, _ := strconv.ParseInt(f[1], 10, 64) // 0 if unreadable
-		return n * int64(os.Getpagesize())
+	statm, err := self.Statm()
+	if err != nil {
+		return 0
 	}
-	return 0
+	return int64(statm.ResidentBytes())
 }
 
 // freeSpace returns the space that an ordinary user can still write below dir, and its share of the file system.

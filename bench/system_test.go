@@ -1,28 +1,40 @@
 package bench
 
 import (
+	"os"
 	"runtime/metrics"
 	"testing"
 
+	"github.com/prometheus/procfs"
 	"github.com/stretchr/testify/require"
 )
 
-// Shows that busy time leaves idle, waiting and steal out, and that an unreadable line is unknown.
-func TestParseProcStat(t *testing.T) {
-	busy, steal := parseProcStat("cpu  100 200 300 4000 5000 60 70 80 9 9\ncpu0 1 1\n")
+// Shows that busy time leaves idle, waiting and steal out.
+func TestBusyAndSteal(t *testing.T) {
+	busy, steal := busyAndSteal(procfs.CPUStat{
+		User: 1, Nice: 2, System: 3, Idle: 40, Iowait: 50, IRQ: 0.6, SoftIRQ: 0.7, Steal: 0.8, Guest: 0.09, GuestNice: 0.09,
+	})
 	require.InDelta(t, 7.3, *busy, 1e-9)
 	require.InDelta(t, 0.8, *steal, 1e-9)
-	busy, steal = parseProcStat("intr 5\n")
-	require.Nil(t, busy)
-	require.Nil(t, steal)
 }
 
-// Shows that fields are found by their whole name and that kB are bytes.
+// Shows that fields are found by their whole name.
 func TestFieldOf(t *testing.T) {
-	const text = "DirtyX: 5 kB\nDirty:    12 kB\npswpin 7\n"
-	require.EqualValues(t, 12<<10, *fieldOf(text, "Dirty"))
+	const text = "pswpin_x 5\npswpin 7\n"
 	require.EqualValues(t, 7, *fieldOf(text, "pswpin"))
-	require.Nil(t, fieldOf(text, "Swap"))
+	require.Nil(t, fieldOf(text, "pswp"))
+}
+
+// Shows that the memory of a process is counted in bytes, and that a missing process leaves the counters unknown.
+func TestAddProcess(t *testing.T) {
+	var c Counters
+	c.AddProcess(-1)
+	require.Zero(t, c)
+
+	c.AddProcess(os.Getpid())
+	require.NotNil(t, c.CPUNanos)
+	require.Greater(t, *c.RSSBytes, int64(1<<20))
+	require.InEpsilon(t, rssBytes(), *c.RSSBytes, 0.5)
 }
 
 // Shows that only the pauses between two snapshots count.

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"rmq/internal/diskstats"
@@ -100,20 +101,9 @@ func (h hostFiles) chosen(name string) string {
 	return text
 }
 
-// fields reads "name: value" lines; the first line of a name counts.
-func (h hostFiles) fields(name string) map[string]string {
-	m := make(map[string]string)
-	for line := range strings.Lines(h.text(name)) {
-		k, v, ok := strings.Cut(line, ":")
-		if !ok {
-			continue
-		}
-		k = strings.TrimSpace(k)
-		if m[k] == "" {
-			m[k] = strings.TrimSpace(v)
-		}
-	}
-	return m
+// proc opens the proc file system below root.
+func (h hostFiles) proc() (procfs.FS, error) {
+	return procfs.NewFS(h.path("proc"))
 }
 
 // sysctls are the kernel settings that env.json records.
@@ -132,18 +122,11 @@ var sysctls = []string{
 
 // host describes the CPUs, the memory and the kernel.
 func (h hostFiles) host() results.Host {
-	cpu := h.fields("proc/cpuinfo")
-	mem := h.fields("proc/meminfo")
 	r := results.Host{
 		OS:          runtime.GOOS,
-		Kernel:      h.text("proc/sys/kernel/osrelease"),
 		Arch:        runtime.GOARCH,
-		CPUModel:    cpu["model name"],
 		CPUs:        runtime.NumCPU(),
-		Microcode:   cpu["microcode"],
 		Governor:    h.text("sys/devices/system/cpu/cpu0/cpufreq/scaling_governor"),
-		RAMBytes:    kilobytes(mem["MemTotal"]),
-		SwapBytes:   kilobytes(mem["SwapTotal"]),
 		ClockSource: h.text("sys/devices/system/clocksource/clocksource0/current_clocksource"),
 		THP:         h.chosen("sys/kernel/mm/transparent_hugepage/enabled"),
 		NTP:         ntpState(),
@@ -152,25 +135,60 @@ func (h hostFiles) host() results.Host {
 
 	// A value that cannot be read stays at its zero value.
 	r.Name, _ = os.Hostname()
-	r.FreqMHz, _ = strconv.ParseFloat(cpu["cpu MHz"], 64)
 	if nodes, err := filepath.Glob(h.path("sys/devices/system/node/node[0-9]*")); err == nil {
 		r.NUMANodes = len(nodes)
 	}
-	r.Virtualisation = h.virtualisation(cpu["flags"])
+	fs, err := h.proc()
+	if err != nil {
+		return r
+	}
+
+	cpu := firstCPU(fs)
+	r.CPUModel = strings.TrimSpace(cpu.ModelName)
+	r.Microcode = cpu.Microcode
+	r.FreqMHz = cpu.CPUMHz
+	r.Virtualisation = h.virtualisation(cpu.Flags)
+
+	mem, _ := fs.Meminfo()
+	r.RAMBytes = orZero(mem.MemTotalBytes)
+	r.SwapBytes = orZero(mem.SwapTotalBytes)
 	r.CPUQuota, r.MemLimitBytes = h.cgroupLimits(r.RAMBytes)
+
+	r.Kernel = sysctl(fs, "kernel.osrelease")
 	for _, name := range sysctls {
-		path := "proc/sys/" + strings.ReplaceAll(name, ".", "/")
-		if v := h.text(path); v != "" {
+		if v := sysctl(fs, name); v != "" {
 			r.Sysctl[name] = v
 		}
 	}
 	return r
 }
 
-// kilobytes converts "123 kB" to bytes.
-func kilobytes(s string) int64 {
-	n, _ := strconv.ParseInt(strings.TrimSuffix(s, " kB"), 10, 64)
-	return n << 10
+// firstCPU returns the first entry of /proc/cpuinfo; an empty one if there is none.
+func firstCPU(fs procfs.FS) procfs.CPUInfo {
+	// On arm64 the file has no model, clock or microcode. Its features never include "hypervisor", so
+	// they would make a virtual machine look like hardware.
+	if runtime.GOARCH == "arm64" {
+		return procfs.CPUInfo{}
+	}
+	cpus, err := fs.CPUInfo()
+	if err != nil || len(cpus) == 0 {
+		return procfs.CPUInfo{}
+	}
+	return cpus[0]
+}
+
+// sysctl returns a kernel setting, "" if it cannot be read.
+func sysctl(fs procfs.FS, name string) string {
+	words, _ := fs.SysctlStrings(name)
+	return strings.Join(words, " ")
+}
+
+// orZero returns an optional size, 0 if it is missing.
+func orZero(n *uint64) int64 {
+	if n == nil {
+		return 0
+	}
+	return int64(*n)
 }
 
 // ntpState describes whether the kernel's clock is synchronised; "" if that cannot be read.
@@ -186,7 +204,7 @@ func ntpState() string {
 }
 
 // virtualisation names the hypervisor, as far as the firmware tables or the CPU flags reveal it.
-func (h hostFiles) virtualisation(cpuFlags string) string {
+func (h hostFiles) virtualisation(cpuFlags []string) string {
 	var words []string
 	files := []string{
 		"sys/hypervisor/type",
@@ -199,13 +217,13 @@ func (h hostFiles) virtualisation(cpuFlags string) string {
 		}
 	}
 
-	guest := slices.Contains(strings.Fields(cpuFlags), "hypervisor")
+	guest := slices.Contains(cpuFlags, "hypervisor")
 	switch {
 	case len(words) > 0 && guest:
 		return "virtual machine: " + strings.Join(words, " ")
 	case guest:
 		return "virtual machine"
-	case len(words) > 0 && cpuFlags != "":
+	case len(words) > 0 && len(cpuFlags) > 0:
 		return "none: " + strings.Join(words, " ")
 	}
 	return ""
@@ -225,16 +243,12 @@ func (h hostFiles) cgroupLimits(ram int64) (cores float64, memory int64) {
 		}
 	}
 
-	// Each line is "hierarchy:controllers:group".
-	for line := range strings.Lines(h.text("proc/self/cgroup")) {
-		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(parts) != 3 {
-			continue
-		}
-		for group := filepath.Clean("/" + parts[2]); ; group = filepath.Dir(group) {
-			controllers := strings.Split(parts[1], ",")
+	for _, cgroup := range h.cgroups() {
+		controllers := cgroup.Controllers
+		hierarchy := "sys/fs/cgroup/" + strings.Join(controllers, ",")
+		for group := filepath.Clean("/" + cgroup.Path); ; group = filepath.Dir(group) {
 			switch {
-			case parts[1] == "":
+			case len(controllers) == 0:
 				// Version 2. Hosts that have both versions mount it at unified.
 				for _, mount := range []string{"sys/fs/cgroup", "sys/fs/cgroup/unified"} {
 					dir := mount + group
@@ -242,12 +256,12 @@ func (h hostFiles) cgroupLimits(ram int64) (cores float64, memory int64) {
 					tighter(quota, h.number(dir+"/memory.max"))
 				}
 			case slices.Contains(controllers, "cpu"):
-				dir := "sys/fs/cgroup/" + parts[1] + group
+				dir := hierarchy + group
 				quota := h.text(dir + "/cpu.cfs_quota_us")
 				period := h.text(dir + "/cpu.cfs_period_us")
 				tighter(coresOf(quota+" "+period), 0)
 			case slices.Contains(controllers, "memory"):
-				dir := "sys/fs/cgroup/" + parts[1] + group
+				dir := hierarchy + group
 				tighter(0, h.number(dir+"/memory.limit_in_bytes"))
 			}
 			if group == "/" {
@@ -256,6 +270,20 @@ func (h hostFiles) cgroupLimits(ram int64) (cores float64, memory int64) {
 		}
 	}
 	return cores, memory
+}
+
+// cgroups returns the control groups of this process; none if they cannot be read.
+func (h hostFiles) cgroups() []procfs.Cgroup {
+	fs, err := h.proc()
+	if err != nil {
+		return nil
+	}
+	self, err := fs.Self()
+	if err != nil {
+		return nil
+	}
+	groups, _ := self.Cgroups()
+	return groups
 }
 
 // coresOf reads "quota period" in microseconds; "max" and -1 mean no quota.
@@ -331,6 +359,8 @@ type mount struct {
 
 // mountOf finds the mount that holds path in the text of /proc/self/mountinfo: the last of those
 // with the longest mount point, because a later mount covers an earlier one.
+//
+// procfs returns the options as a map, which loses the order that env.json records.
 func mountOf(mountinfo, path string) mount {
 	var best mount
 	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
@@ -457,40 +487,25 @@ type procTicks struct {
 
 // cpuTicks returns the CPU time of every process, by pid.
 func (h hostFiles) cpuTicks() map[int]procTicks {
+	fs, err := h.proc()
+	if err != nil {
+		return nil
+	}
+	procs, err := fs.AllProcs()
+	if err != nil {
+		return nil
+	}
+
 	m := make(map[int]procTicks)
-	dirs, _ := filepath.Glob(h.path("proc/[0-9]*"))
-	for _, dir := range dirs {
-		pid, err := strconv.Atoi(filepath.Base(dir))
-		if err != nil {
-			continue
-		}
-		b, err := os.ReadFile(filepath.Join(dir, "stat"))
+	for _, p := range procs {
+		stat, err := p.Stat()
 		if err != nil {
 			continue // the process has exited
 		}
-		if p, ok := parseStat(string(b)); ok {
-			m[pid] = p
+		m[p.PID] = procTicks{
+			name:  stat.Comm,
+			ticks: int64(stat.UTime + stat.STime),
 		}
 	}
 	return m
-}
-
-// parseStat reads /proc/PID/stat. The name is in parentheses and may itself contain some.
-func parseStat(s string) (procTicks, bool) {
-	open := strings.IndexByte(s, '(')
-	end := strings.LastIndexByte(s, ')')
-	if open < 0 || end < open {
-		return procTicks{}, false
-	}
-	f := strings.Fields(s[end+1:])
-	if len(f) < 13 {
-		return procTicks{}, false
-	}
-	user, err1 := strconv.ParseInt(f[11], 10, 64)
-	sys, err2 := strconv.ParseInt(f[12], 10, 64)
-	p := procTicks{
-		name:  s[open+1 : end],
-		ticks: user + sys,
-	}
-	return p, err1 == nil && err2 == nil
 }

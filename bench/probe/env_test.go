@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -32,6 +33,8 @@ func TestMountOf(t *testing.T) {
 func writeTree(t *testing.T, files map[string]string) hostFiles {
 	t.Helper()
 	root := t.TempDir()
+	require.NoError(t, os.MkdirAll(filepath.Join(root, "proc/42"), 0o755))
+	require.NoError(t, os.Symlink("42", filepath.Join(root, "proc/self")))
 	for name, text := range files {
 		path := filepath.Join(root, name)
 		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o755))
@@ -81,21 +84,21 @@ func TestCgroupLimits(t *testing.T) {
 }
 
 // Proves that the process name may hold blanks and parentheses, and that CPU time is user plus system.
-func TestParseStat(t *testing.T) {
-	p, ok := parseStat("42 (a (b) c) S 1 42 42 0 -1 4194304 10 0 0 0 7 5 0 0 20 0 1 0 100 0 0")
-	require.True(t, ok)
-	require.Equal(t, procTicks{"a (b) c", 12}, p)
-	for _, bad := range []string{"", "42 a S", "42 (a) S 1 2", "42 )a( S"} {
-		_, ok := parseStat(bad)
-		require.False(t, ok, bad)
-	}
+func TestCPUTicks(t *testing.T) {
+	h := writeTree(t, map[string]string{
+		"proc/42/stat": "42 (a (b) c) S 1 42 42 0 -1 4194304 10 0 0 0 7 5 0 0 20 0 1 0 100" + strings.Repeat(" 0", 30) + "\n",
+		"proc/43/stat": "",
+		"proc/44/stat": "44 a S",
+		"proc/45/stat": "45 (a) S 1 2",
+	})
+	require.Equal(t, map[int]procTicks{42: {"a (b) c", 12}}, h.cpuTicks())
 }
 
 // Proves that host facts are read from where Linux keeps them and that a bracketed choice is the
 // chosen word only.
 func TestHostFacts(t *testing.T) {
 	h := writeTree(t, map[string]string{
-		"proc/cpuinfo":                                                    "model name\t: Fast CPU\nmicrocode\t: 0x1\ncpu MHz\t\t: 2400.5\nflags\t\t: fpu hypervisor\n\nmodel name\t: Other\n",
+		"proc/cpuinfo":                                                    "processor\t: 0\nmodel name\t: Fast CPU\nmicrocode\t: 0x1\ncpu MHz\t\t: 2400.5\nflags\t\t: fpu hypervisor\n\nprocessor\t: 1\nmodel name\t: Other\n",
 		"proc/meminfo":                                                    "MemTotal:       1024 kB\nSwapTotal:      0 kB\n",
 		"proc/sys/kernel/osrelease":                                       "6.1.0\n",
 		"proc/sys/vm/dirty_ratio":                                         "20\n",
@@ -106,16 +109,18 @@ func TestHostFacts(t *testing.T) {
 		"sys/devices/system/clocksource/clocksource0/current_clocksource": "tsc\n",
 	})
 	got := h.host()
-	require.Equal(t, "Fast CPU", got.CPUModel)
-	require.Equal(t, "0x1", got.Microcode)
-	require.InDelta(t, 2400.5, got.FreqMHz, 0)
+	if runtime.GOARCH == "amd64" { // each architecture has its own format of cpuinfo
+		require.Equal(t, "Fast CPU", got.CPUModel)
+		require.Equal(t, "0x1", got.Microcode)
+		require.InDelta(t, 2400.5, got.FreqMHz, 0)
+		require.Equal(t, "virtual machine: Maker", got.Virtualisation)
+	}
 	require.EqualValues(t, 1<<20, got.RAMBytes)
 	require.Equal(t, "6.1.0", got.Kernel)
 	require.Equal(t, "madvise", got.THP)
 	require.Equal(t, "performance", got.Governor)
 	require.Equal(t, "tsc", got.ClockSource)
 	require.Equal(t, 1, got.NUMANodes)
-	require.Equal(t, "virtual machine: Maker", got.Virtualisation)
 	require.Equal(t, map[string]string{"vm.dirty_ratio": "20"}, got.Sysctl)
 }
 

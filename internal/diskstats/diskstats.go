@@ -2,10 +2,10 @@
 package diskstats
 
 import (
-	"os"
 	"strconv"
-	"strings"
 
+	"github.com/prometheus/procfs"
+	"github.com/prometheus/procfs/blockdevice"
 	"golang.org/x/sys/unix"
 )
 
@@ -32,36 +32,32 @@ func (d Device) String() string {
 
 // Read takes the counters of the device.
 func (d Device) Read() Counts {
-	b, err := os.ReadFile("/proc/diskstats")
+	return d.readFrom(procfs.DefaultMountPoint)
+}
+
+// readFrom picks the device out of the file diskstats in the directory proc (Documentation/admin-guide/iostats).
+func (d Device) readFrom(proc string) Counts {
+	// NewFS requires a directory for sysfs too. Nothing is read from it, and a container may have no /sys.
+	fs, err := blockdevice.NewFS(proc, proc)
 	if err != nil {
 		return Counts{}
 	}
-	return parse(string(b), d)
-}
+	devices, _ := fs.ProcDiskstats() // after an error, the devices before the malformed line
 
-// parse picks the line of a device out of /proc/diskstats (Documentation/admin-guide/iostats).
-func parse(text string, d Device) Counts {
-	for line := range strings.Lines(text) {
-		f := strings.Fields(line)
-		if len(f) < 14 || f[0]+":"+f[1] != d.String() {
+	const fieldsWithFlushes = 19 // since Linux 5.5
+	for _, s := range devices {
+		if s.MajorNumber != d.Major || s.MinorNumber != d.Minor {
 			continue
 		}
-		num := func(i int, unit int64) *int64 {
-			if i >= len(f) {
-				return nil
-			}
-			n, err := strconv.ParseInt(f[i], 10, 64)
-			if err != nil {
-				return nil
-			}
-			return new(n * unit)
+		c := Counts{
+			ReadBytes:  new(int64(s.ReadSectors) * procfs.SectorSize),
+			WriteBytes: new(int64(s.WriteSectors) * procfs.SectorSize),
+			Writes:     new(int64(s.WriteIOs)),
 		}
-		return Counts{
-			ReadBytes:  num(5, 512),
-			Writes:     num(7, 1),
-			WriteBytes: num(9, 512),
-			Flushes:    num(18, 1),
+		if s.IoStatsCount >= fieldsWithFlushes {
+			c.Flushes = new(int64(s.FlushRequestsCompleted))
 		}
+		return c
 	}
 	return Counts{}
 }

@@ -3,10 +3,9 @@ package wire
 import (
 	"fmt"
 	"net/netip"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
+	"slices"
+
+	"github.com/prometheus/procfs"
 )
 
 // Listener returns the id of the process that listens on a loopback address, or 0 if it finds none.
@@ -15,41 +14,45 @@ func Listener(addr string) int {
 	if err != nil || !a.Addr().IsLoopback() {
 		return 0
 	}
-	inode := listenerInode(a.Port())
-	if inode == "" {
-		return 0
-	}
-
-	fds, err := filepath.Glob("/proc/[0-9]*/fd/*")
+	fs, err := procfs.NewDefaultFS()
 	if err != nil {
 		return 0
 	}
-	for _, fd := range fds {
-		to, err := os.Readlink(fd)
-		if err == nil && to == "socket:["+inode+"]" {
-			pid, _ := strconv.Atoi(strings.Split(fd, "/")[2]) // the pattern matches only process ids
-			return pid
+	inode, ok := listenerInode(fs, a.Port())
+	if !ok {
+		return 0
+	}
+
+	procs, err := fs.AllProcs()
+	if err != nil {
+		return 0
+	}
+	socket := fmt.Sprintf("socket:[%d]", inode)
+	for _, p := range procs {
+		targets, err := p.FileDescriptorTargets()
+		if err == nil && slices.Contains(targets, socket) {
+			return p.PID
 		}
 	}
 	return 0
 }
 
-// listenerInode returns the inode of the socket that listens on port, or "".
-func listenerInode(port uint16) string {
-	const listening = "0A"
-	portSuffix := fmt.Sprintf(":%04X", port)
-	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
-		text, err := os.ReadFile(table)
+// listenerInode returns the inode of the socket that listens on port.
+func listenerInode(fs procfs.FS, port uint16) (inode uint64, ok bool) {
+	const listening = 0x0A // TCP_LISTEN
+
+	//nolint:staticcheck // deprecated in favour of netlink, which is faster but needs another module
+	tables := []func() (procfs.NetTCP, error){fs.NetTCP, fs.NetTCP6}
+	for _, table := range tables {
+		sockets, err := table()
 		if err != nil {
 			continue
 		}
-		for line := range strings.Lines(string(text)) {
-			// Field 1 is the local address, field 3 the state, field 9 the inode.
-			f := strings.Fields(line)
-			if len(f) > 9 && f[3] == listening && strings.HasSuffix(f[1], portSuffix) {
-				return f[9]
+		for _, s := range sockets {
+			if s.St == listening && s.LocalPort == uint64(port) {
+				return s.Inode, true
 			}
 		}
 	}
-	return ""
+	return 0, false
 }

@@ -1,4 +1,4 @@
-# rmq: build, test, measure. `make help` lists the targets.
+# rmq: build, test, measure. `make help` lists the common targets, `make help-all` all of them.
 
 GO          ?= go
 GOFLAGS_TEST = -p 4 -timeout 15m # for tests that hang: a slow machine is no fault
@@ -20,11 +20,18 @@ COUNT       ?= 6
 BENCHTIME   ?= 1s
 TOOL         = $(GO) tool -modfile=tools/go.mod
 
-.PHONY: help build programs install package package-test man bench-quick report growth topics test race race-short vet api compat-stores lint fmt fmt-check tidy tidy-check generate proto fuzz fuzz-smoke metamorphic mutate \
+.PHONY: help help-all build programs install package package-test man bench-quick report growth topics test race race-short vet api compat-stores lint fmt fmt-check tidy tidy-check generate proto fuzz fuzz-smoke metamorphic mutate \
 	crash guides bench bench-process bench-compare bench-against browser e2e cover clean ci clean-tree go-version
 
-help: ## list the targets
-	@awk -F':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+# The targets that `make help` lists, in this order.
+COMMON       = build test bench-quick install man package fmt lint race ci clean help-all
+LIST_TARGETS = awk -F':.*\#\# ' '/^[a-z0-9-]+:.*\#\# / {printf "  %-20s %s\n", $$1, $$2}'
+
+help: ## list the common targets
+	@for target in $(COMMON); do grep -h "^$$target:" $(MAKEFILE_LIST); done | $(LIST_TARGETS)
+
+help-all: ## list every target: fault tests, fuzzing, interoperability, more benchmarks
+	@cat $(MAKEFILE_LIST) | $(LIST_TARGETS)
 
 go-version:
 	@command -v $(GO) >/dev/null || { echo "make: no Go found: install Go 1.26 or later and put it on PATH"; exit 1; }

@@ -548,8 +548,8 @@ func (p *popCall) fresh(
 	records [][]byte,
 ) ([][]byte, error) {
 	room := int(p.h.MaxMsgNums-p.count) - len(records)
-	if atLimit := p.full != nil; atLimit || room <= 0 {
-		return records, nil
+	if room <= 0 || p.full != nil {
+		return records, nil //nolint:nilerr // p.full becomes the response only if the pop finds nothing else
 	}
 
 	query := engine.ReadQuery{

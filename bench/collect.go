@@ -3,6 +3,7 @@ package bench
 import (
 	"sort"
 
+	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -129,7 +130,7 @@ func (p *partRun) replication(a, b, first, last *snapshot) *results.Replication 
 	r := &results.Replication{Stock: p.can.Stock}
 	if t1 := p.win.t1.Load(); p.caught > 0 {
 		r.CatchUpS = max(0, seconds(p.caught-t1))
-		if p.wl.Cell.Repl == "async" {
+		if modes.Named(p.wl.Cell.Repl).Lags() {
 			// An acknowledged message counts as replicated only once it is on the slave: the clock runs until then.
 			r.ClockS = seconds(t1-p.win.t0.Load()) + r.CatchUpS
 		}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -19,7 +20,7 @@ var (
 	Writes   = []string{"pwrite", "mmap", "mmap-warmed"}
 	Arrivals = []string{"uniform", "poisson"}
 	Headers  = []string{"json", "binary"}
-	Repls    = []string{"none", "async", "sync", "raft"}
+	Repls    = modes.Names()
 	Paths    = []string{"whole", PathLog}
 )
 
@@ -276,11 +277,8 @@ func (w *Workload) NeedBytes() int64 {
 
 // Nodes returns the number of our nodes that store the log.
 func (w *Workload) Nodes() int {
-	switch {
-	case w.Cell.Extra["target"] != "" || w.Cell.Repl == "none":
+	if w.Cell.Extra["target"] != "" {
 		return 1
-	case w.Cell.Repl == "raft":
-		return 3
 	}
-	return 2
+	return modes.Named(w.Cell.Repl).Nodes
 }

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"rmq/broker/internal/node"
-	"rmq/replication"
 )
 
 // trustedNodes returns the client addresses of the other nodes whose hosts count as part of the cluster:
@@ -13,7 +12,7 @@ import (
 func (b *Broker) trustedNodes() []string {
 	st := b.node.Store.Status()
 	keys, _ := b.node.Conf().Keys() // the review has checked them
-	if st.Mode != replication.Raft && !keys.Requires() {
+	if !st.Mode.Properties().Elects && !keys.Requires() {
 		st.Peers = nil
 	}
 	return node.ClientAddrs(&st)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmq/engine"
+	"rmq/replication/modes"
 )
 
 // Mode selects how a log is kept on other machines.
@@ -20,15 +21,18 @@ const (
 	Raft              // on a majority before the ack, which also elects the leader
 )
 
-var modes = [...]string{"none", "async", "sync", "raft"}
+// Properties returns the row of m in the table of modes.
+func (m Mode) Properties() modes.Mode {
+	return modes.At(int(m))
+}
 
 func (m Mode) String() string {
-	return modes[m]
+	return m.Properties().Name
 }
 
 // ParseMode reads none, async, sync or raft.
 func ParseMode(s string) (Mode, error) {
-	for i, name := range modes {
+	for i, name := range modes.Names() {
 		if s == name {
 			return Mode(i), nil
 		}

@@ -1,6 +1,10 @@
 package results
 
-import "slices"
+import (
+	"slices"
+
+	"rmq/replication/modes"
+)
 
 // Class is a durability class: the promise of an acknowledgement. Numbers of different classes are never ranked
 // together.
@@ -161,18 +165,18 @@ func DurabilityClass(c Cell, fsType string, stock bool) (class Class, note strin
 	}
 
 	sync := c.Flush == "sync"
-	switch c.Repl {
-	case "async":
-		class = pick(sync, ClassD1L, ClassD2)
-	case "sync":
-		class = pick(sync, pick(stock, ClassD3s, ClassD3f), ClassD3)
-	case "raft":
-		class = pick(sync && !stock, ClassD5, ClassD4)
-		if sync && c.Driver == "rocketmq" {
-			class = ClassD3s // its controller mode: only the master flushes
-		}
-	default:
-		class = pick(sync, ClassD1, ClassD1a)
+	mode := modes.Named(c.Repl)
+	if mode.Nodes == 0 {
+		mode = modes.Named("none") // an unknown mode gets credit for no copy
+	}
+	class = pick(sync, Class(mode.SyncClass), Class(mode.AsyncClass))
+	switch {
+	case class == ClassD3f && stock:
+		class = ClassD3s
+	case class == ClassD5 && c.Driver == "rocketmq":
+		class = ClassD3s // its controller mode: only the master flushes
+	case class == ClassD5 && stock:
+		class = ClassD4
 	}
 	if !MemoryFS(fsType) {
 		if sync && stock && class == ClassD4 {
@@ -187,15 +191,7 @@ func DurabilityClass(c Cell, fsType string, stock bool) (class Class, note strin
 	} else {
 		note = fsType + " is memory, not a disk"
 	}
-	switch c.Repl {
-	case "async":
-		return ClassD2, note
-	case "sync":
-		return ClassD3, note
-	case "raft":
-		return ClassD4, note
-	}
-	return ClassD1a, note
+	return Class(mode.AsyncClass), note
 }
 
 // MemoryFS reports whether a file system of that type keeps its files in memory.

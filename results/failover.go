@@ -11,6 +11,8 @@ import (
 	"sort"
 	"syscall"
 	"time"
+
+	"rmq/replication/modes"
 )
 
 // FailoverFile is the only file of a failover run beside env.json and the reports.
@@ -580,7 +582,7 @@ func (t *FailoverTrial) lost() (n int64) {
 // MayLose reports whether the replication allows an event to lose acknowledged messages. Kill, stop and hand-over
 // promote a slave, and under async that slave need not have the newest messages.
 func (f *Failover) MayLose(event string) bool {
-	return f.Repl == "async" && slices.Contains([]string{FailKill, FailStop, FailHandover}, event)
+	return modes.Named(f.Repl).Lags() && slices.Contains([]string{FailKill, FailStop, FailHandover}, event)
 }
 
 // AllowedLost counts the lost messages that the replication is allowed to lose.
@@ -609,7 +611,7 @@ func (f *Failover) ReadAndGone() (n int64) {
 
 // Pair reports whether the run had a master and a slave.
 func (f *Failover) Pair() bool {
-	return f.Repl == "async" || f.Repl == "sync"
+	return modes.Named(f.Repl).HasSlaves()
 }
 
 // Broken counts the messages that break the promise of the replication. A pair does not promise to keep a message

@@ -16,6 +16,7 @@ import (
 	"rmq/bench/driver/wire"
 	"rmq/internal/lab/fault"
 	"rmq/internal/run"
+	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -163,7 +164,7 @@ func (o *Options) procedure() []string {
 		}
 	case o.Repl == "none":
 		return []string{"one node: it is started again as soon as its process has ended"}
-	case o.Repl == "raft":
+	case modes.Named(o.Repl).Elects:
 		return nil
 	}
 
@@ -171,7 +172,7 @@ func (o *Options) procedure() []string {
 		"a pair has no election: `mqadmin promote` promotes the slave as soon as the master's process has ended, " +
 			"and the start of that command is in the times; a hand-over is the same with the master alive",
 	}
-	if o.Repl == "sync" {
+	if modes.Named(o.Repl).WaitsForSlave() {
 		notes = append(notes, "dual write acknowledges nothing with one copy: "+
 			"the node that has ended is started again right after the promotion, "+
 			"and its start and catch-up are in the times")

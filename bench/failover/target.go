@@ -11,6 +11,7 @@ import (
 	"rmq/bench/driver/wire"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
+	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -87,7 +88,7 @@ func (o *Options) cannot(event string) string {
 	}
 
 	// The remaining events need special programs, or a command of mqadmin.
-	pair := o.Repl == "async" || o.Repl == "sync"
+	pair := modes.Named(o.Repl).HasSlaves()
 	switch {
 	case row.Play.Links:
 		brokers, _ := filepath.Glob(filepath.Join(o.FaultsDir, "mqbroker"))

@@ -24,7 +24,7 @@ func (s *configSpread) after(ctx context.Context, asked string) (lines []string)
 	// Start from the leader, whose status lists the replicas, and handle each group only once.
 	addr := asked
 	st, ok := s.status(ctx, addr)
-	raftFollower := st.Mode == replication.Raft && st.Role == replication.Follower
+	raftFollower := st.Mode.Properties().Elects && st.Role == replication.Follower
 	if ok && raftFollower && st.Client != "" {
 		addr = st.Client
 		st, ok = s.status(ctx, addr)
@@ -40,7 +40,7 @@ func (s *configSpread) after(ctx context.Context, asked string) (lines []string)
 	if err != nil || !ok {
 		return nil
 	}
-	if st.Mode != replication.Raft {
+	if !st.Mode.Properties().Elects {
 		if s.asked {
 			return nil
 		}

@@ -154,7 +154,7 @@ func raftStatus(f *flags) action {
 		for _, a := range addrs {
 			st, err := askNode(ctx, t, a)
 			// A cluster may also have masters and slaves. Leave them out unless the user gave their address.
-			if err == nil && st.Mode != replication.Raft && *addr == "" {
+			if err == nil && !st.Mode.Properties().Elects && *addr == "" {
 				continue
 			}
 			n := nodeState{Broker: a, Status: st}
@@ -177,7 +177,7 @@ func leaderOf(ctx context.Context, t *tool, addr string) (string, error) {
 	switch {
 	case err != nil:
 		return "", err
-	case st.Mode != replication.Raft || st.Role == replication.Leader:
+	case !st.Mode.Properties().Elects || st.Role == replication.Leader:
 		// If the broker is not in a raft group, its answer to the request explains that.
 		return addr, nil
 	case st.Client == "":

@@ -24,7 +24,7 @@ var floors = map[string]int{
 	"rmq/remoting":         2,
 	"rmq/client":           3,
 	"rmq/engine/storetool": 3, "rmq/results": 3, "rmq/results/report": 4,
-	"rmq/replication": 3, "rmq/replication/ha": 4, "rmq/replication/raftlog": 4,
+	"rmq/replication/modes": 0, "rmq/replication": 3, "rmq/replication/ha": 4, "rmq/replication/raftlog": 4,
 	"rmq/broker/tablelog": 4, "rmq/broker/pop": 4, "rmq/broker/lite": 4, "rmq/broker/timer": 4, "rmq/broker/transaction": 4, "rmq/broker": 5, "rmq/namesrv": 4,
 	"rmq/internal/overview": 4, "rmq/console": 5, "rmq/proxy": 6, "rmq/proxy/v2": 0,
 	"rmq/internal/lab/drive": 0, "rmq/internal/lab/memnet": 0, "rmq/internal/lab/cluster": 4, "rmq/internal/lab/ledger": 4, "rmq/internal/lab/fault": 5, "rmq/internal/lab/fault/report": 6,

@@ -164,7 +164,7 @@ func Role(b Node, info map[string]string) (mode, role string, st replication.Sta
 	}
 	leads := ok && st.Role == replication.Leader || !ok && b.ID == 0
 	switch {
-	case ok && (st.Mode == replication.Raft || st.Role == replication.ReadOnly):
+	case ok && (st.Mode.Properties().Elects || st.Role == replication.ReadOnly):
 		return mode, st.Role.String(), st
 	case leads:
 		return mode, "master", st

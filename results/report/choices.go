@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -50,10 +51,10 @@ const byItself = "by itself"
 
 // failsOver returns how the service goes on when a node is dead.
 func (m *mode) failsOver() string {
-	switch m.repl {
-	case "raft":
+	switch {
+	case modes.Named(m.repl).Elects:
 		return byItself
-	case "none":
+	case m.repl == "none":
 		return "no"
 	}
 	return "by hand"

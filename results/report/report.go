@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -253,13 +254,7 @@ func phrase(factor, level string) string {
 		}
 		return "rate " + level
 	case "repl":
-		modes := map[string]string{
-			"none":  "1 node",
-			"async": "async slave",
-			"sync":  "sync slave",
-			"raft":  "raft, 3 nodes",
-		}
-		if words := modes[level]; words != "" {
+		if words := modes.Named(level).Label; words != "" {
 			return words
 		}
 		return "replication " + level

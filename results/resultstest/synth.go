@@ -12,6 +12,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -530,8 +531,8 @@ func makePart(
 
 // replicate adds the figures of the nodes to the result of a replicated cell.
 func replicate(c results.Cell, res *results.Result) {
-	nodes := map[string]int{"async": 2, "sync": 2, "raft": 3}[c.Repl]
-	if nodes == 0 {
+	nodes := modes.Named(c.Repl).Nodes
+	if nodes <= 1 {
 		return
 	}
 	r := &results.Replication{

@@ -128,7 +128,7 @@ func (svc *Service) LoadManagers(o *ManagerOptions) error {
 func (svc *Service) TakeOver(st replication.Status) {
 	svc.Users.lead()
 	svc.Deletions.takeOver()
-	if st.Mode != replication.None {
+	if st.Mode.Properties().Replicated() {
 		svc.Topics.renew()
 	}
 }

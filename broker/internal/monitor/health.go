@@ -28,7 +28,7 @@ func unready(st replication.Status) []string {
 	inSync := func(p replication.Peer) bool {
 		return p.InSync
 	}
-	syncMaster := st.Role == replication.Leader && st.Mode == replication.Sync
+	syncMaster := st.Role == replication.Leader && st.Mode.Properties().WaitsForSlave()
 
 	switch {
 	case st.Role == replication.ReadOnly:

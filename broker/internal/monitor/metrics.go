@@ -257,11 +257,11 @@ func (svc *Service) collectHealth(m metrics.Scrape) {
 
 	// A synchronous master needs a slave even before the first one has connected. An alert on fewer replicas than
 	// expected must fire then.
-	if st.Role == replication.Leader && st.Mode == replication.Sync {
+	if st.Role == replication.Leader && st.Mode.Properties().WaitsForSlave() {
 		expected = max(expected, 1)
 	}
 	// A slave counts only its master.
-	if st.Role == replication.Follower && st.Mode != replication.Raft {
+	if st.Role == replication.Follower && !st.Mode.Properties().Elects {
 		expected = 1
 		if st.Quiet >= 0 && st.Quiet <= quietMaster {
 			inSync = 1

@@ -73,7 +73,7 @@ func (n *Node) Leads() bool { return Stage(n.roles.stage.Load()) >= Leading }
 func (n *Node) Writes() bool { return Stage(n.roles.stage.Load()) == Writing }
 
 // Elects reports whether the nodes of this log elect their leader.
-func (n *Node) Elects() bool { return n.Role().Mode == replication.Raft }
+func (n *Node) Elects() bool { return n.Role().Mode.Properties().Elects }
 
 // StateVersion is the epoch that data versions carry.
 func (n *Node) StateVersion() int64 {

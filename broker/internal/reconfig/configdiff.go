@@ -31,7 +31,7 @@ type configDifference struct {
 
 // watchConfig compares configurations until ctx ends. It also retries a change of the group that could not be applied.
 func (svc *Service) watchConfig(ctx context.Context) error {
-	if svc.Role().Mode == replication.None {
+	if !svc.Role().Mode.Properties().Replicated() {
 		return nil
 	}
 

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
+	"rmq/replication/modes"
 )
 
 // Spec configures how the brokers of a [Cluster] keep their log.
@@ -29,13 +31,12 @@ type Spec struct {
 
 // Nodes returns the number of brokers that keep the log.
 func (s Spec) Nodes() int {
-	switch s.Repl {
-	case "async", "sync":
-		return 2
-	case "raft":
-		return 3
-	}
-	return 1
+	return s.Mode().Nodes
+}
+
+// Mode returns the replication mode; none if Repl is empty.
+func (s Spec) Mode() modes.Mode {
+	return modes.Named(cmp.Or(s.Repl, "none"))
 }
 
 // Cluster is name servers and the brokers of ours round one log, each a child process with a directory of its own, on
@@ -74,7 +75,7 @@ func Start(ctx context.Context, p Programs, dir string, spec Spec) (_ *Cluster, 
 		// The name servers come first and must answer before a broker starts.
 		code := protocol.RequestGetBrokerClusterInfo
 		if n.Store != "" {
-			if spec.Repl == "raft" {
+			if spec.Mode().Elects {
 				// Each member waits for the others, so all must be launched first.
 				continue
 			}
@@ -90,6 +91,9 @@ func Start(ctx context.Context, p Programs, dir string, spec Spec) (_ *Cluster, 
 
 // New chooses ports and writes the configuration of every node to dir. It starts none of them.
 func New(ctx context.Context, p Programs, dir string, spec Spec) (_ *Cluster, err error) {
+	if spec.Nodes() == 0 {
+		return nil, fmt.Errorf("replication mode %q: use one of %v", spec.Repl, modes.Names())
+	}
 	c := &Cluster{Spec: spec, Programs: p, dir: dir}
 	options := remoting.ClientOptions{Name: "wire-cluster", DialTimeout: time.Second}
 	if c.client, err = remoting.NewClient(context.WithoutCancel(ctx), options); err != nil {
@@ -209,13 +213,13 @@ func (c *Cluster) config(i, port int, nameServers, peers []string) []string {
 	node := c.Nodes[i]
 	role := "ASYNC_MASTER"
 	switch {
-	case c.Spec.Repl == "sync" && i == 0:
+	case c.Spec.Mode().WaitsForSlave() && i == 0:
 		role = "SYNC_MASTER"
-	case c.Spec.Repl != "raft" && i > 0:
+	case c.Spec.Mode().HasSlaves() && i > 0:
 		role = "SLAVE"
 	}
 	id := i
-	if c.Spec.Repl == "raft" {
+	if c.Spec.Mode().Elects {
 		id = 0 // that of the leader
 	}
 
@@ -436,7 +440,7 @@ func (c *Cluster) Restart(ctx context.Context) error {
 func (c *Cluster) StopNodes() error {
 	var errs []error
 	var asked []*Process
-	if c.Spec.Repl == "async" || c.Spec.Repl == "sync" {
+	if c.Spec.Mode().HasSlaves() {
 		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 		leader, _ := c.lead(ctx)
 		cancel()

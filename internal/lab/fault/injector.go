@@ -53,7 +53,7 @@ func (x *Injector) Strike(ctx context.Context, event string) (began time.Time, e
 		})
 	case results.FailHandover:
 		x.later.Go("handover", func(ctx context.Context) error {
-			if x.Spec.Repl != "raft" {
+			if !x.Spec.Mode().Elects {
 				return x.promote(ctx, n)
 			}
 			return x.admin(ctx, "transferLeader", "-n", x.NameServer, "-b", n.Addr)
@@ -112,12 +112,12 @@ func (x *Injector) goOn(ctx context.Context, n *cluster.Node) error {
 	if err := n.Process.AwaitEnd(patience); errors.Is(err, cluster.ErrKilled) {
 		return err // any other way to end is part of the event
 	}
-	if x.Spec.Repl == "async" || x.Spec.Repl == "sync" {
+	if x.Spec.Mode().HasSlaves() {
 		if err := x.promote(ctx, n); err != nil {
 			return err
 		}
 	}
-	if x.Spec.Repl == "none" || x.Spec.Repl == "sync" {
+	if mode := x.Spec.Mode(); !mode.Replicated() || mode.WaitsForSlave() {
 		return n.Launch(ctx)
 	}
 	return nil

@@ -3,6 +3,8 @@ package fault
 import (
 	"slices"
 	"strings"
+
+	"rmq/replication/modes"
 )
 
 // Modes are the columns: how a log is replicated (n not, a asynchronously, s by synchronous dual write,
@@ -61,7 +63,7 @@ func Mode(repl, flush string) string {
 
 // Levels returns the replication and the flush of a mode.
 func Levels(mode string) (repl, flush string) {
-	for _, repl = range []string{"none", "async", "sync", "raft"} {
+	for _, repl = range modes.Names() {
 		for _, flush = range []string{"async", "sync"} {
 			if Mode(repl, flush) == mode {
 				return repl, flush

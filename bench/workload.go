@@ -280,5 +280,5 @@ func (w *Workload) Nodes() int {
 	if w.Cell.Extra["target"] != "" {
 		return 1
 	}
-	return modes.Named(w.Cell.Repl).Nodes
+	return max(modes.Named(w.Cell.Repl).Nodes, 1) // a plan is sized before an unknown mode is rejected
 }

@@ -66,7 +66,7 @@ type Options struct {
 	// Open opens the storage, which reports changes of its role to events. nil: as configured.
 	Open func(ctx context.Context, o engine.Options, events replication.Events) (Store, error)
 	// Wrap puts a store of the program's own around the one that was opened, such as a tier. The broker keeps all that the
-	// inner one can do beyond [Store], unless the wrapper has a method of the same name. It may be nil.
+	// inner one can do beyond [Store]: its flush, its retention pin, its repairs, promotions. It may be nil.
 	Wrap func(s Store) Store
 	// MemoryLimit limits the memory of the process, in bytes, unless memoryLimit is set; 0: no limit.
 	MemoryLimit int64

@@ -334,6 +334,11 @@ func (w *world) gather() {
 		l.s.Follow(w.lead.o.Listen, w.lead.o.Client)
 	}
 	inSync(w.t, w.lead.node, len(w.nodes)-1)
+	// The leader may still count the connection from before a slave's restart, so ask each slave too.
+	confirmed := w.lead.s.Visible()
+	for _, l := range w.slaves() {
+		eventually(w.t, func() bool { return l.s.Written() >= confirmed }, "%s has all that is confirmed", l.o.ID)
+	}
 }
 
 // settle waits until all nodes have the same log, and audits them.

@@ -275,13 +275,21 @@ func (a *Allocator) report(err error) {
 	a.mu.Lock()
 	was := a.err
 	a.mu.Unlock()
+	tell := func() {
+		if flipped := (was == nil) != (err == nil); flipped && a.o.OnError != nil {
+			a.o.OnError(err)
+		}
+	}
+
+	// No append may fail while the owner believes that all is well: it hears of a failure first, and of its end last.
+	if err != nil {
+		tell()
+	}
 	a.change(func() {
 		a.err = err
 	})
-
-	flipped := (was == nil) != (err == nil)
-	if flipped && a.o.OnError != nil {
-		a.o.OnError(err)
+	if err == nil {
+		tell()
 	}
 }
 

@@ -2,7 +2,7 @@
 // the statistics that judge it and the comparison of two. Nothing in it measures anything, and
 // it links no engine: a report can be rebuilt from the files alone, on any machine.
 //
-// A run is a directory (docs/format/results.md):
+// A run is a directory (docs/reference/format/results.md):
 //
 //	manifest.json                     matrix, seed, order, command line, complete or not  [Manifest]
 //	env.json                          the machine, the toolchain, the effective config    [Env]

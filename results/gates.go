@@ -27,7 +27,7 @@ const (
 	nameRange       = "samples in range"
 )
 
-// Bounds of the gates. docs/format/results.md gives their reasons.
+// Bounds of the gates. docs/reference/format/results.md gives their reasons.
 const (
 	gateLeastTime   = 0.5                    // of the requested duration
 	gateForeignBPS  = 1 << 20                // the most that a quiet machine writes, B/s

@@ -78,7 +78,7 @@ func SupportsPercentile(p float64, n int64) bool {
 	return float64(n)*(100-p)/100 >= 10-1e-6
 }
 
-// hist.bin, little-endian, docs/format/results.md:
+// hist.bin, little-endian, docs/reference/format/results.md:
 //
 //	"rmqhist1" · entries · crc32(IEEE) of all before
 //	entry: u8 part, u8 whole, u16 name length, name, f64 start s, f64 length s, u32 n, n bytes

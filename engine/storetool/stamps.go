@@ -254,7 +254,7 @@ func parseState(b []byte) (*State, error) {
 	return best, nil
 }
 
-// journal is the content of <root>/rmq/queues.journal: see docs/format/consumequeue.md.
+// journal is the content of <root>/rmq/queues.journal: see docs/reference/format/consumequeue.md.
 type journal struct {
 	covered int64 // log position up to which it has all entries
 	closed  bool  // the classic files have everything

@@ -17,7 +17,7 @@ import (
 )
 
 // This file compares log, queues and index with the checksums that the engine keeps beside them. The formats are in
-// docs/format.
+// docs/reference/format.
 
 const (
 	cellBytes      = 16 << 10 // of log, for one entry of rmq/sums

@@ -27,5 +27,5 @@
 //	stock stockwire                    Apache's wire
 //
 // What is promised: docs/DURABILITY.md; why it is built this way: replication/DESIGN.md; the bytes:
-// docs/format/ha-stream.md.
+// docs/reference/format/ha-stream.md.
 package ha

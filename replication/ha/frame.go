@@ -84,7 +84,7 @@ const FlagKeys = 1
 // FlagFetch of a greeting: the node answers a [FrameFetch].
 const FlagFetch = 2
 
-// Header begins every frame of our own stream; see docs/format/ha-stream.md for the picture.
+// Header begins every frame of our own stream; see docs/reference/format/ha-stream.md for the picture.
 type Header struct {
 	Type    FrameType
 	Flags   uint16

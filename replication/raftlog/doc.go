@@ -3,7 +3,7 @@
 //
 // One raft entry is one frame, and one frame is one batch of messages. Frames are stored in the segments
 // of the [engine.Store] like the messages of any other log, with 64 bytes in front of each batch. Payload
-// is written once a node. See replication/DESIGN.md and docs/format/raftlog.md.
+// is written once a node. See replication/DESIGN.md and docs/reference/format/raftlog.md.
 //
 // # One message
 //

@@ -57,7 +57,7 @@ const (
 )
 
 // Header precedes every entry of the log: 64 bytes, big-endian, directly followed by the body.
-// See docs/format/raftlog.md.
+// See docs/reference/format/raftlog.md.
 //
 //	0      4      8    9    10     12        16      24     32    40     48      52      56         60     64
 //	+------+------+----+----+------+---------+-------+------+-----+------+-------+-------+----------+------+

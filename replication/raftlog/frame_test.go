@@ -19,7 +19,7 @@ func frame(h Header, body []byte) []byte {
 	return b
 }
 
-// TestFrameGolden proves that the header lies as docs/format/raftlog.md draws it.
+// TestFrameGolden proves that the header lies as docs/reference/format/raftlog.md draws it.
 func TestFrameGolden(t *testing.T) {
 	h := Header{Type: FrameMeta, Messages: 3, Index: 0x1112131415161718, Term: 0x2122232425262728, Pos: 0x3132333435363738,
 		Hint: 0x41424344, PrevTerm: 0x51525354}

@@ -6,7 +6,7 @@
 // any page. The answer comes first. A number carries its unit and its spread. A broken result is marked as broken and
 // takes no part in a comparison.
 //
-// Charts are SVG written by this package (docs/adr/0001-svg-charts.md). Every colour in them is a
+// Charts are SVG written by this package (docs/reference/adr/0001-svg-charts.md). Every colour in them is a
 // CSS class, so one file serves light, dark and paper.
 //
 // # Files
@@ -19,7 +19,7 @@
 //	sentences figures             its words and numbers
 //	tables cellpage               its details; the part of each cell
 //	compare failover powercut     the pages of other commands
-//	publish picture               the comparison of systems for the documentation
+//	publish picture section       the comparison of systems for the documentation
 //	charts chartrows lines        pictures
 //	axis svg                      their scales and shapes
 //	export omb                    formats of other tools

@@ -63,14 +63,6 @@ bench-failover: build build-faults ## every event and client of rmqbench failove
 	$(BIN)/rmqbench failover --repl=$(or $(REPL),raft) $(if $(OUT),--out $(OUT)) \
 		--java-client="$$(test ! -f $(WIRE_JAVA)/target/client49/classpath || echo java -Xms256m -Xmx256m -Duser.home=/tmp/rmqbench-java -cp $(WIRE_JAVA)/target/client49/classes:$$(cat $(WIRE_JAVA)/target/client49/classpath) failover.Main)" $(ARGS)
 
-.PHONY: bench-apache
-bench-apache: build $(WIRE_JAVA)/target/server54/classpath ## our brokers and Apache's in turn: REPL=none,async,sync,raft FLUSH=async,sync OUT=dir ARGS='--producers=4 --window=64'
-	bench/peers/apache.sh $(or $(OUT),results/apache) $(ARGS)
-
-.PHONY: bench-dledger
-bench-dledger: build $(WIRE_JAVA)/target/server54/classpath ## rmqbench failover on a DLedger group of Apache's: FLUSH=async OUT=dir ARGS='--trials=30 --events=kill'
-	bench/peers/dledger.sh $(or $(OUT),results/dledger) $(ARGS)
-
 .PHONY: lite-soak
 lite-soak: programs $(WIRE_FIVE)/target/java ## Java clients make and drop 1,000 lite topics a second while nodes of a group are killed, for SOAK=1h
 	RMQ_LITE_SOAK=$(or $(SOAK),1h) go test -tags interop -count=1 -v -timeout 0 -run TestLiteSoak ./test/interop/wire

@@ -182,12 +182,12 @@ report: build ## measure all systems side by side, cut their power, and write do
 		$(BIN)/rmqbench report $$run --publish $(PAGE)
 
 growth: build ## what a message costs a broker with ten times the topics, connections, messages in flight, groups and log, in about 15 minutes
-	$(GO) run ./bench/growth -rmqbench $(BIN)/rmqbench
+	$(BIN)/rmqbench sweep growth
 
 TOPICS_FLAGS ?=
 
-topics: build ## rate, p99, memory and start from one topic to a million, ours and the peers that are installed, into docs/TOPICS.md; ends after about 12 minutes, and goes on when it is made again; TOPICS_FLAGS=-help
-	$(GO) run ./bench/topiccurve -rmqbench $(BIN)/rmqbench $(TOPICS_FLAGS)
+topics: build ## throughput, p99, memory and restart from one topic to a million, rmq and the installed peers, into docs/PERFORMANCE.md; ends after about 12 minutes, and resumes when it is made again; TOPICS_FLAGS=--help
+	$(BIN)/rmqbench sweep topics --page=docs/PERFORMANCE.md $(patsubst ---%,--%,$(patsubst -%,--%,$(TOPICS_FLAGS)))
 
 guides: go-version ## play the commands of the manual and of the Chinese guides as they are printed, on hosts of their own (needs root)
 	@unshare --net --pid --fork --mount true 2>/dev/null || echo "* guides: NOT PLAYED, they need root and network namespaces *"

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,12 +11,11 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"rmq/cmd/rmqbench/internal/sweep"
 	"rmq/results"
 	"rmq/results/report"
 )
@@ -148,17 +146,7 @@ func flagsForTurns(fl *pflag.FlagSet) []string {
 
 // oneTurn runs a program to measure one block.
 func oneTurn(ctx context.Context, program, dir string, args []string) (*results.Store, error) {
-	var stderr bytes.Buffer
-	c := exec.CommandContext(ctx, program, args...)
-	c.Stderr = &stderr
-	// A process group of its own keeps Ctrl-C from the program. It gets one interrupt, from Cancel; a second one would
-	// end it at once.
-	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	c.Cancel = func() error {
-		return c.Process.Signal(os.Interrupt)
-	}
-	c.WaitDelay = 30 * time.Second
-	failed := c.Run()
+	failed := sweep.Child(ctx, program, args...)
 	if ctx.Err() != nil {
 		return nil, errInterrupted
 	}
@@ -166,9 +154,7 @@ func oneTurn(ctx context.Context, program, dir string, args []string) (*results.
 	// A failure counts only if it left no result. A run that lost messages has one, and the comparison shows the loss.
 	st, err := results.Open(dir)
 	if failed != nil && err != nil {
-		lines := strings.Split(strings.TrimSpace(stderr.String()), "\n")
-		why := strings.TrimPrefix(lines[len(lines)-1], "rmqbench: ")
-		return nil, &exitError{exitUsage, fmt.Errorf("%s: %s", program, why)}
+		return nil, usage("%s: %v", program, failed)
 	}
 	return st, err
 }

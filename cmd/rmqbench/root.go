@@ -135,7 +135,7 @@ func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 		Version:       version.String(),
 		Args: func(_ *cobra.Command, given []string) error {
 			if len(given) > 0 {
-				return usage("%s is not a command: use run, failover, powercut, probe, compare, report or export",
+				return usage("%s is not a command: use run, sweep, failover, powercut, probe, compare, report or export",
 					given[0])
 			}
 			return nil
@@ -159,6 +159,7 @@ func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 
 	root.AddCommand(
 		newRunCmd(stdout, stderr),
+		newSweepCmd(stdout, stderr),
 		newFailoverCmd(stdout, stderr),
 		newPowerCutCmd(stdout, stderr),
 		newProbeCmd(stdout, stderr),
@@ -185,8 +186,11 @@ func fitHelp(root *cobra.Command, width int) {
 
 // valueWord describes the values of a flag that pflag parses itself.
 func valueWord(f *pflag.Flag) string {
-	if f.Value.Type() == "bool" {
+	switch f.Value.Type() {
+	case "bool":
 		return "yes or no"
+	case "duration":
+		return "a duration"
 	}
 	return "a whole number"
 }

@@ -28,9 +28,9 @@ var floors = map[string]int{
 	"rmq/broker/tablelog": 4, "rmq/broker/pop": 4, "rmq/broker/lite": 4, "rmq/broker/timer": 4, "rmq/broker/transaction": 4, "rmq/broker": 5, "rmq/namesrv": 4,
 	"rmq/internal/overview": 4, "rmq/console": 5, "rmq/proxy": 6, "rmq/proxy/v2": 0,
 	"rmq/internal/lab/drive": 0, "rmq/internal/lab/memnet": 0, "rmq/internal/lab/cluster": 4, "rmq/internal/lab/ledger": 4, "rmq/internal/lab/fault": 5, "rmq/internal/lab/fault/report": 6,
-	"rmq/bench/probe": 4, "rmq/bench": 5, "rmq/bench/driver": 6, "rmq/bench/failover": 7, "rmq/bench/topiccurve": 9,
+	"rmq/bench/probe": 4, "rmq/bench": 5, "rmq/bench/driver": 6, "rmq/bench/failover": 7,
 	"rmq/bench/driver/exec": 7, "rmq/bench/driver/artemis": 7, "rmq/bench/driver/kafka": 7, "rmq/bench/driver/nats": 7, "rmq/bench/driver/pulsar": 8, "rmq/bench/driver/rabbitmq": 7, "rmq/bench/driver/rocketmq": 7,
-	"rmq/cmd/internal/zone": 7, "rmq/cmd/internal": 8, "rmq/cmd": 9,
+	"rmq/cmd/internal/zone": 7, "rmq/cmd/internal": 8, "rmq/cmd/rmqbench/internal": 8, "rmq/cmd": 9,
 }
 
 // brokerOrder lists the packages below broker/internal. They share the floor of the broker, and each imports only those
@@ -96,7 +96,7 @@ var only = map[string][]string{
 	"github.com/rabbitmq":      {"rmq/bench/driver/rabbitmq", "rmq/cmd/rmqbench"},
 	"github.com/Azure":         {"rmq/bench/driver/artemis", "rmq/cmd/rmqbench"},
 	"github.com/hanwen":        {"rmq/internal/lab/drive", "rmq/cmd/rmqbench"},
-	"github.com/olekukonko":    {"rmq/internal/texttable", "rmq/results/report", "rmq/bench/topiccurve", "rmq/cmd/rmqbench"},
+	"github.com/olekukonko":    {"rmq/internal/texttable", "rmq/results/report", "rmq/cmd/rmqbench"},
 }
 
 // neverDirect are imports that must not stand in the files of a package, though something below it

@@ -1,4 +1,4 @@
-package main
+package sweep
 
 import (
 	"path/filepath"
@@ -10,10 +10,11 @@ import (
 	"rmq/results/resultstest"
 )
 
-// TestLineComparesTurns makes up a run in which the second setting costs twice the CPU and half as much memory more in each turn,
+// TestGrowthComparesRounds makes up a run in which the second setting costs twice the CPU and half as much memory more in each turn,
 // however much the turns differ, and one consumer group gets all messages.
-func TestLineComparesTurns(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "run")
+func TestGrowthComparesRounds(t *testing.T) {
+	o := &Options{Out: t.TempDir()}
+	dir := filepath.Join(o.Out, "topics")
 	cells := resultstest.Matrix([]string{"async"}, []int{1000, 10000}, []int{4})
 	for i := range cells {
 		cells[i].Driver, cells[i].Rate = "wire", "max"
@@ -30,7 +31,7 @@ func TestLineComparesTurns(t *testing.T) {
 		c.Resources.TargetCPUS, c.Resources.TargetRSSAnonMaxBytes = new(cost*2*sent/1e6), int64(memory)
 	}})
 	require.NoError(t, err)
-	line, err := row{name: "topics", factor: "topics", levels: []string{"1000", "10000"}}.line(dir)
+	tables, err := growthTables(o)
 	require.NoError(t, err)
-	require.Contains(t, line, "| topics | 1000, 10000 | 35 µs, 70 µs | 2.00 (2.00–2.00) | 95.4 MiB, 143 MiB | 1.50 (1.50–1.50) |")
+	require.Contains(t, string(markdown(tables)), "| topics, of 8 queues each | 1000, 10000 | 35 µs, 70 µs | 2.00 (2.00–2.00) | 95.4 MiB, 143 MiB | 1.50 (1.50–1.50) |")
 }

@@ -1,0 +1,139 @@
+package sweep
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"rmq/results"
+)
+
+// matrix is a row of a table that one call of rmqbench run measures, in interleaved rounds.
+type matrix struct {
+	name  string
+	title string
+	flags string // of rmqbench run, separated by blanks
+}
+
+// growthRows each begin with the factor that grows. Its second level is ten times the first.
+var growthRows = []matrix{
+	{"connections", "connections, one message in flight each", "--connections=50,500"},
+	{"window", "messages in flight, on 4 connections", "--window=16,160 --producers=4"},
+	{"groups", "consumer groups of one topic", "--groups=10,100 --producers=4 --window=16 --consumers=1"},
+	{"backlog", "backlog of a consumer", "--backlog=200MiB,2000MiB --producers=4 --window=16 --consumers=1"},
+	{"topics", "topics, of 8 queues each", "--topics=1000,10000 --producers=4 --window=64"},
+}
+
+var growthSweep = &Sweep{
+	Name:  "growth",
+	Short: "Cost of ten times the connections, topics or backlog",
+	Long: "Make one factor ten times as large, leave the others unchanged, and compare the broker's " +
+		"CPU per message, memory and throughput. Messages count when they are sent and when they are consumed. " +
+		"Takes about 15 minutes.",
+	Rows:     matrixNames(growthRows),
+	Defaults: Options{Out: "results/growth", Reps: 6, Duration: 3 * time.Second},
+	points: func(o *Options) []point {
+		return matrixPoints(o, growthRows, "--driver=wire", "--rate=max")
+	},
+	tables: growthTables,
+}
+
+func matrixNames(rows []matrix) (names []string) {
+	for _, m := range rows {
+		names = append(names, m.name)
+	}
+	return names
+}
+
+// matrixPoints returns a point for each row. The flags of a row override the shared ones.
+func matrixPoints(o *Options, rows []matrix, shared ...string) (points []point) {
+	for _, m := range rows {
+		measure := func(ctx context.Context, dir string) error {
+			args := []string{
+				"run",
+				fmt.Sprint("--reps=", o.Reps),
+				fmt.Sprint("--duration=", o.Duration),
+				fmt.Sprint("--warmup=", min(warmup, o.Duration)),
+				fmt.Sprint("--settle=", min(time.Second, o.Duration)),
+				"--segment=256MiB",
+				"--no-probe",
+				"--out=" + dir,
+			}
+			args = append(args, shared...)
+			return Child(ctx, o.Program, append(args, strings.Fields(m.flags)...)...)
+		}
+		done := func() bool {
+			return m.rounds(o) != nil
+		}
+		points = append(points, point{name: m.name, row: m.name, done: done, measure: measure})
+	}
+	return points
+}
+
+// rounds returns the results of a complete run by cell, then by round, or nil if there are none.
+// Ratios are paired, so a round counts only if all its cells are valid.
+func (m matrix) rounds(o *Options) (cells [][]*results.Result) {
+	run := loadRun(filepath.Join(o.Out, m.name))
+	if run == nil || !run.Manifest.Complete {
+		return nil
+	}
+	for block := range run.Manifest.Reps {
+		var round []*results.Result
+		for _, c := range run.Cells {
+			for _, rep := range c.Reps {
+				for _, r := range rep.Parts() {
+					if rep.Block == block && r.Valid && r.Resources.TargetCPUS != nil {
+						round = append(round, r)
+					}
+				}
+			}
+		}
+		if len(round) != len(run.Cells) {
+			continue
+		}
+		if cells == nil {
+			cells = make([][]*results.Result, len(round))
+		}
+		for i, r := range round {
+			cells[i] = append(cells[i], r)
+		}
+	}
+	return cells
+}
+
+// handled counts the messages that producers sent and consumers received: each consumer group adds to the work.
+func handled(r *results.Result) float64 {
+	return float64(r.Counts.Acked) + r.Throughput.ConsumedPerS*r.MeasuredS
+}
+
+var (
+	cpuPerMessage = figure{
+		of:     func(r *results.Result) float64 { return *r.Resources.TargetCPUS / handled(r) * 1e6 },
+		format: results.FormatUS,
+	}
+	handledPerS = figure{
+		of: func(r *results.Result) float64 { return handled(r) / r.MeasuredS },
+	}
+)
+
+func growthTables(o *Options) ([]table, error) {
+	t := newTable("Cost of ten times as many",
+		"factor", "from, to", "CPU per message", "ratio", "memory", "ratio", "throughput, ratio")
+	t.note = aboutRatios
+	for _, m := range growthRows {
+		cells := m.rounds(o)
+		if len(cells) != 2 {
+			continue
+		}
+		small, large := cells[0], cells[1]
+		_, levels, _ := strings.Cut(strings.Fields(m.flags)[0], "=")
+		row := []string{m.title, strings.ReplaceAll(levels, ",", ", ")}
+		for _, f := range []figure{cpuPerMessage, memory} {
+			row = append(row, f.median(small)+", "+f.median(large), f.ratio(small, large))
+		}
+		t.add(append(row, handledPerS.ratio(small, large))...)
+	}
+	return []table{t}, nil
+}

@@ -1,0 +1,221 @@
+// Package sweep measures a series of points, each in a directory of its own, and makes tables of them.
+//
+// sweep.go has the loop and the tables. Every other file has one sweep, or sweeps that share a load.
+package sweep
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"rmq/internal/texttable"
+	"rmq/results"
+)
+
+// Options are the settings of one invocation. A sweep reads only those for which it has a default.
+type Options struct {
+	Program string        // rmqbench; the servers are in its directory
+	Out     string        // holds a directory for each point
+	Only    []string      // some of Sweep.Rows; empty: all
+	Budget  time.Duration // no point begins after it
+
+	Reps     int
+	Duration time.Duration
+
+	Most         int // topics
+	Seed         uint64
+	ServerWarmup time.Duration
+	Patience     time.Duration
+	Page         string // Markdown file with a section for the tables; "": none
+}
+
+// Sweep is a named series of points.
+type Sweep struct {
+	Name     string
+	Short    string
+	Long     string
+	Rows     []string
+	Defaults Options
+
+	points func(o *Options) []point
+	tables func(o *Options) ([]table, error)
+}
+
+// All lists the sweeps.
+var All = []*Sweep{topicsSweep, growthSweep}
+
+// point is one measurement.
+type point struct {
+	name string // of its directory
+	row  string // of Sweep.Rows
+	// done reports whether the point needs no measurement, given the points that are in Options.Out.
+	done    func() bool
+	measure func(ctx context.Context, dir string) error
+	// optional is true for another broker. Its first error leaves its row out, and the sweep continues.
+	optional bool
+}
+
+// tablesFile in Options.Out has the tables as Markdown.
+const tablesFile = "tables.md"
+
+// Run measures the points that are missing and prints the tables. It prints them after an error too, with the points
+// that are there.
+func (s *Sweep) Run(ctx context.Context, o *Options, stdout, log io.Writer) error {
+	failed := s.measure(ctx, o, log)
+	tables, err := s.tables(o)
+	tables = slices.DeleteFunc(tables, table.empty)
+	if err != nil || len(tables) == 0 {
+		return errors.Join(failed, err)
+	}
+
+	for _, t := range tables {
+		fmt.Fprintf(stdout, "%s\n%s%s\n", t.title, texttable.Ruled(t.rows, nil), t.note)
+	}
+	return errors.Join(failed, results.WriteFileAtomic(filepath.Join(o.Out, tablesFile), markdown(tables)))
+}
+
+// measure measures the points that are missing, until the budget is spent.
+func (s *Sweep) measure(ctx context.Context, o *Options, log io.Writer) error {
+	began := time.Now()
+	leftOut := map[string]bool{}
+	for _, p := range s.points(o) {
+		wanted := len(o.Only) == 0 || slices.Contains(o.Only, p.row)
+		if !wanted || leftOut[p.row] || p.done() {
+			continue
+		}
+		if time.Since(began) >= o.Budget {
+			fmt.Fprintf(log, "rmqbench: --budget=%v is spent: the same command resumes with %s\n", o.Budget, p.name)
+			return nil
+		}
+
+		// An interrupted measurement may have left a run. Any other directory of that name is the user's.
+		dir := filepath.Join(o.Out, p.name)
+		if _, err := results.Open(dir); err == nil {
+			if err := os.RemoveAll(dir); err != nil {
+				return err
+			}
+		}
+		fmt.Fprintf(log, "%6s measuring %s\n", time.Since(began).Round(time.Second), dir)
+		err := p.measure(ctx, dir)
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case err != nil && !p.optional:
+			return fmt.Errorf("%s: %w", p.name, err)
+		case err != nil:
+			fmt.Fprintf(log, "rmqbench: %s is left out: %v\n", p.row, err)
+			leftOut[p.row] = true
+		}
+	}
+	return nil
+}
+
+// Child runs a build of rmqbench. If that fails, the error is its last line on stderr.
+func Child(ctx context.Context, program string, args ...string) error {
+	var stderr bytes.Buffer
+	c := exec.CommandContext(ctx, program, args...)
+	c.Stderr = &stderr
+	// A process group of its own keeps Ctrl-C from the program. It gets one interrupt, from Cancel; a second one would
+	// end it at once.
+	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	c.Cancel = func() error {
+		return c.Process.Signal(os.Interrupt)
+	}
+	c.WaitDelay = 30 * time.Second
+	err := c.Run()
+	said := strings.TrimSpace(stderr.String())
+	if err == nil || said == "" {
+		return err
+	}
+	last := said[strings.LastIndexByte(said, '\n')+1:]
+	return errors.New(strings.TrimPrefix(last, "rmqbench: "))
+}
+
+// loadRun returns the run in dir, or nil if there is none that can be read.
+func loadRun(dir string) *results.Run {
+	store, err := results.Open(dir)
+	if err != nil {
+		return nil
+	}
+	run, err := store.Load()
+	if err != nil {
+		return nil
+	}
+	return run
+}
+
+// table is one table of a sweep.
+type table struct {
+	title string
+	rows  [][]string // the first has the heads
+	note  string     // whole lines
+}
+
+func newTable(title string, heads ...string) table {
+	return table{title: title, rows: [][]string{heads}}
+}
+
+func (t *table) add(cells ...string) {
+	t.rows = append(t.rows, cells)
+}
+
+func (t table) empty() bool {
+	return len(t.rows) < 2
+}
+
+// markdown returns the tables that have rows.
+func markdown(tables []table) []byte {
+	var b bytes.Buffer
+	for _, t := range tables {
+		if t.empty() {
+			continue
+		}
+		fmt.Fprintf(&b, "\n%s:\n\n", t.title)
+		for i, row := range t.rows {
+			fmt.Fprintf(&b, "| %s |\n", strings.Join(row, " | "))
+			if i == 0 {
+				b.WriteString(strings.Repeat("|---", len(row)) + "|\n")
+			}
+		}
+		if t.note != "" {
+			b.WriteString("\n" + t.note)
+		}
+	}
+	return b.Bytes()
+}
+
+// figure is a number that a result has.
+type figure struct {
+	title  string
+	of     func(*results.Result) float64
+	format func(float64) string
+}
+
+func (f figure) all(rounds []*results.Result) (values []float64) {
+	for _, r := range rounds {
+		values = append(values, f.of(r))
+	}
+	return values
+}
+
+func (f figure) median(rounds []*results.Result) string {
+	return f.format(results.Median(f.all(rounds)))
+}
+
+// ratio formats b/a, paired by round.
+func (f figure) ratio(a, b []*results.Result) string {
+	r := results.PairedRatio(f.all(a), f.all(b), results.DefaultBand)
+	return fmt.Sprintf("%.2f (%.2f–%.2f)", r.Value, r.Interval.Lo, r.Interval.Hi)
+}
+
+// aboutRatios explains the cells that [figure.ratio] formats.
+const aboutRatios = "Brackets hold the 95 % confidence interval; with fewer than 6 rounds, the minimum and maximum.\n"

@@ -1,0 +1,281 @@
+package sweep
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"rmq/bench"
+	"rmq/results"
+	"rmq/results/report"
+)
+
+var (
+	throughput = figure{
+		title:  "throughput (msg/s)",
+		of:     func(r *results.Result) float64 { return r.Throughput.AckedPerS },
+		format: results.FormatCount,
+	}
+	p99 = figure{
+		title:  "p99 latency",
+		of:     func(r *results.Result) float64 { return r.Latency.Response.P99 },
+		format: results.FormatUS,
+	}
+	memory = figure{
+		title:  "memory without page cache",
+		of:     func(r *results.Result) float64 { return float64(r.Resources.TargetRSSAnonMaxBytes) },
+		format: results.FormatBytes,
+	}
+	restart  = phases("restart after kill -9", bench.PhaseRestart)
+	creation = phases("topic creation", results.PhasePrepare, bench.PhaseFirstMessages)
+
+	topicFigures = []figure{throughput, p99, memory, restart, creation}
+)
+
+// phases is the length of some phases together.
+func phases(title string, names ...string) figure {
+	of := func(r *results.Result) (us float64) {
+		for _, p := range r.Phases {
+			if slices.Contains(names, p.Name) {
+				us += (p.EndS - p.StartS) * 1e6
+			}
+		}
+		return us
+	}
+	return figure{title: title, of: of, format: results.FormatUS}
+}
+
+// grouped prints 1000000 as 1,000,000.
+func grouped(n int) string {
+	if n < 1000 {
+		return strconv.Itoa(n)
+	}
+	return fmt.Sprintf("%s,%03d", grouped(n/1000), n%1000)
+}
+
+// curve holds all measurements of one system.
+type curve struct {
+	*system
+	at  map[int][]*results.Result // the rounds, by the number of topics
+	end int                       // smallest number of topics that it cannot handle; 0: not known
+	why string
+}
+
+// readCurves reads all runs, and describes the machine and the versions. A system that was never tried has no curve.
+func readCurves(o *Options) (curves []curve, about string) {
+	runs, disturbed := 0, 0
+	machine := "one machine"
+	var versions []string
+	for _, s := range systems {
+		c := curve{system: s, at: map[int][]*results.Result{}}
+		tried := false
+		for _, topics := range decades {
+			for round := range o.Reps {
+				got := topicRun{s, topics, round}.read(o)
+				tried = tried || got != nil
+				if got == nil || got.result == nil {
+					continue
+				}
+				c.at[topics] = append(c.at[topics], got.result)
+				runs++
+				if len(got.result.FailedGates()) > 0 {
+					disturbed++
+				}
+				if e := got.env; e != nil {
+					machine = fmt.Sprintf("%d cores (%s) and %s", e.Host.CPUs, e.Host.CPUModel, e.Disk.FSType)
+				}
+				if t := got.result.Target; t != nil && !slices.Contains(versions, t.Name+" "+t.Version) {
+					versions = append(versions, t.Name+" "+t.Version)
+				}
+			}
+		}
+		if tried {
+			c.end, c.why = s.end(o)
+			curves = append(curves, c)
+		}
+	}
+
+	about = fmt.Sprintf("Each point is a new, untuned single server under `rmqbench run %s`.\n"+
+		"Clients and servers share %s; %d of %d runs were disturbed.\n", topicsLoad, machine, disturbed, runs)
+	if len(versions) > 0 {
+		about += "The other brokers are " + strings.Join(versions, ", ") + ".\n"
+	}
+	return curves, about
+}
+
+// topicTables returns all tables, and writes the main ones to Options.Page.
+func topicTables(o *Options) ([]table, error) {
+	curves, about := readCurves(o)
+	if len(curves) == 0 {
+		return nil, fmt.Errorf("%s holds no run of this sweep", o.Out)
+	}
+
+	tables := []table{liteRatios(o)}
+	for _, f := range topicFigures {
+		tables = append(tables, overTopics(f, curves))
+	}
+	tables[1].note = about
+	tables = append(tables, limits(curves))
+	if o.Page == "" {
+		return tables, nil
+	}
+	return tables, writePage(o.Page, curves, tables[0], tables[1], atMost(curves), limits(curves))
+}
+
+// liteRatios compares the most lite topics with one topic.
+func liteRatios(o *Options) table {
+	// The ratios are paired, so a round counts only if all its runs have a result.
+	var ordinary, one, many []*results.Result
+	for round := range o.Reps {
+		var whole []*results.Result
+		for _, r := range paired(o, round) {
+			if got := r.read(o); got != nil && got.result != nil {
+				whole = append(whole, got.result)
+			}
+		}
+		if len(whole) == len(paired(o, round)) {
+			ordinary = append(ordinary, whole[0])
+			one = append(one, whole[1])
+			many = append(many, whole[2])
+		}
+	}
+
+	title := fmt.Sprintf("%s lite topics against one topic, in %d interleaved rounds", grouped(o.Most), len(many))
+	t := newTable(title, "against", "throughput, ratio", "p99 latency, ratio")
+	if len(many) == 0 {
+		return t
+	}
+	t.add("one ordinary topic", throughput.ratio(ordinary, many), p99.ratio(ordinary, many))
+	t.add("one lite topic", throughput.ratio(one, many), p99.ratio(one, many))
+
+	lagUS := 0.0
+	for _, r := range many {
+		for _, e := range r.Events {
+			if e.Kind == bench.EventLiteIndex {
+				lagUS = max(lagUS, e.TookUS)
+			}
+		}
+	}
+	t.note = aboutRatios + "The index of lite topics caught up at most " + results.FormatUS(lagUS) + " after the load.\n"
+	return t
+}
+
+// overTopics returns the table of one figure. A cell that was not measured is empty.
+func overTopics(f figure, curves []curve) table {
+	heads := []string{"topics"}
+	for _, topics := range decades {
+		heads = append(heads, grouped(topics))
+	}
+	t := newTable(strings.ToUpper(f.title[:1])+f.title[1:], heads...)
+	for _, c := range curves {
+		row := []string{c.name}
+		for _, topics := range decades {
+			cell := ""
+			if len(c.at[topics]) > 0 {
+				cell = f.median(c.at[topics])
+			} else if c.end > 0 && topics >= c.end {
+				cell = "✗"
+			}
+			row = append(row, cell)
+		}
+		t.add(row...)
+	}
+	return t
+}
+
+// atMost returns the figures beside throughput at the last point of each system.
+func atMost(curves []curve) table {
+	t := newTable("At the most topics that each system reached", "system", "topics")
+	for _, f := range topicFigures[1:] {
+		t.rows[0] = append(t.rows[0], f.title)
+	}
+	for _, c := range curves {
+		for _, topics := range slices.Backward(decades) {
+			if len(c.at[topics]) == 0 {
+				continue
+			}
+			row := []string{c.name, grouped(topics)}
+			for _, f := range topicFigures[1:] {
+				row = append(row, f.median(c.at[topics]))
+			}
+			t.add(row...)
+			break
+		}
+	}
+	return t
+}
+
+// mostReason bounds a reason, in bytes. For a server that has exited, the reason includes its last lines of output.
+const mostReason = 240
+
+// limits lists where systems stopped, and the messages that were rejected or not found.
+func limits(curves []curve) table {
+	t := newTable("Where systems stopped", "system", "topics", "what happened")
+	add := func(c curve, topics int, what string) {
+		what = strings.NewReplacer("\n", "; ", "|", "/").Replace(what)
+		if len(what) > mostReason {
+			what = strings.ToValidUTF8(what[:mostReason], "") + "…"
+		}
+		t.add(c.name, grouped(topics), what)
+	}
+	for _, c := range curves {
+		for _, topics := range decades {
+			for _, r := range c.at[topics] {
+				if n := r.Counts.FailedTotal(); n > 0 {
+					add(c, topics, fmt.Sprintf("%d of %d messages failed", n, r.Counts.Sent))
+				}
+				if found := corruption(r); found != "" {
+					add(c, topics, "after the kill: "+found)
+				}
+			}
+		}
+		if c.end > 0 {
+			add(c, c.end, "✗ "+c.why)
+		}
+	}
+	return t
+}
+
+// WithSection returns the page with text as its section "topics".
+func WithSection(path string, text []byte) ([]byte, error) {
+	page, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return report.ReplaceSection(page, "topics", text)
+}
+
+// writePage puts the tables into a page, and the picture of the curves beside it.
+func writePage(path string, curves []curve, tables ...table) error {
+	const picture = "topics.svg"
+	var lines []report.Line
+	for _, c := range curves {
+		l := report.Line{Name: c.name, Colour: c.colour, Dashed: !c.lite}
+		for _, topics := range decades {
+			if len(c.at[topics]) > 0 {
+				l.X = append(l.X, float64(topics))
+				l.Rate = append(l.Rate, results.Median(throughput.all(c.at[topics])))
+				l.Stopped = 10*topics == c.end
+			}
+		}
+		lines = append(lines, l)
+	}
+	var svg bytes.Buffer
+	if err := report.RateLines(&svg, "topics", lines); err != nil {
+		return err
+	}
+
+	section := fmt.Appendf(nil, "![Throughput over the number of topics](%s)\n%s", picture, markdown(tables))
+	page, err := WithSection(path, section)
+	if err != nil {
+		return err
+	}
+	if err := results.WriteFileAtomic(filepath.Join(filepath.Dir(path), picture), svg.Bytes()); err != nil {
+		return err
+	}
+	return results.WriteFileAtomic(path, page)
+}

@@ -1,0 +1,125 @@
+package main
+
+import (
+	"cmp"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"rmq/cmd/rmqbench/internal/sweep"
+)
+
+func newSweepCmd(stdout, stderr io.Writer) *cobra.Command {
+	var names []string
+	cmd := &cobra.Command{
+		Use:   "sweep",
+		Short: "Measure a named series of points and print its tables",
+		Long: "Measure a named series of points and print its tables.\n\n" +
+			"Each point gets a directory below --out, and tables.md there has the tables as Markdown. " +
+			"Points that are there are not measured again, so the same --out resumes an interrupted sweep.",
+		Example: `  rmqbench sweep topics --only=lite,ordinary --most=10000
+  rmqbench sweep growth --only=connections --reps=3`,
+		Args: func(_ *cobra.Command, given []string) error {
+			if len(given) > 0 {
+				return usage("%s is not a sweep: use one of %s", given[0], strings.Join(names, ", "))
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return cmd.Help()
+		},
+	}
+	for _, s := range sweep.All {
+		names = append(names, s.Name)
+		cmd.AddCommand(newOneSweepCmd(s, stdout, stderr))
+	}
+	return cmd
+}
+
+// newOneSweepCmd returns the command of a sweep. It has a flag for each option that the sweep has a default for.
+func newOneSweepCmd(s *sweep.Sweep, stdout, stderr io.Writer) *cobra.Command {
+	o := s.Defaults
+	cmd := &cobra.Command{
+		Use:   s.Name,
+		Short: s.Short,
+		Long:  s.Long,
+		Args:  args(cobra.NoArgs, "no arguments, only flags"),
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if err := checkSweep(s, &o, cmd.Flags()); err != nil {
+				return err
+			}
+			if o.Program, err = os.Executable(); err != nil {
+				return err
+			}
+			o.Out = cmp.Or(o.Out, filepath.Join("results", s.Name+"-"+runStamp()))
+			return s.Run(cmd.Context(), &o, stdout, stderr)
+		},
+	}
+
+	fl := cmd.Flags()
+	fl.SortFlags = false
+	fl.StringSliceVar(&o.Only, "only", nil, "measure only these `rows`: "+strings.Join(s.Rows, ", "))
+	if o.Reps > 0 {
+		fl.IntVar(&o.Reps, "reps", o.Reps, "rounds; 6 or more give confidence intervals")
+	}
+	if o.Duration > 0 {
+		fl.DurationVar(&o.Duration, "duration", o.Duration, "measured phase of each round")
+	}
+	if o.Most > 0 {
+		fl.IntVar(&o.Most, "most", o.Most, "most topics to measure")
+		fl.Uint64Var(&o.Seed, "seed", o.Seed, "of the order within rounds")
+		fl.DurationVar(&o.ServerWarmup, "server-warmup", o.ServerWarmup, "load before the measurement of a Java server")
+		fl.DurationVar(&o.Patience, "patience", o.Patience,
+			"time for topic creation, for the first messages and for the restart, each; a system stops where it needs more")
+		fl.StringVar(&o.Page, "page", "", "Markdown `file` whose generated section \"topics\" gets the main tables; "+
+			"topics.svg goes beside it")
+	}
+	fl.DurationVar(&o.Budget, "budget", cmp.Or(o.Budget, 24*time.Hour),
+		"no point begins after this time; 0s only prints the tables")
+	outUsage := "directory of the points"
+	if o.Out == "" {
+		outUsage += " (default results/" + s.Name + "-<time>)"
+	}
+	fl.StringVar(&o.Out, "out", o.Out, outUsage)
+
+	// TOPICS_FLAGS of `make topics` has these names.
+	aliases := map[string]string{"turns": "reps", "systems": "only"}
+	fl.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		return pflag.NormalizedName(cmp.Or(aliases[name], name))
+	})
+	return cmd
+}
+
+// checkSweep rejects bad flags before anything is measured.
+func checkSweep(s *sweep.Sweep, o *sweep.Options, fl *pflag.FlagSet) error {
+	for _, row := range o.Only {
+		if !slices.Contains(s.Rows, row) {
+			return usage("--only=%s is unknown: use some of %s", row, strings.Join(s.Rows, ", "))
+		}
+	}
+	for _, x := range []struct {
+		name string
+		ok   bool
+	}{
+		{"reps", o.Reps > 0},
+		{"duration", o.Duration > 0},
+		{"most", o.Most > 0},
+		{"patience", o.Patience > 0},
+	} {
+		if f := fl.Lookup(x.name); f != nil && !x.ok {
+			return usage("--%s=%s is out of range: use more than 0, such as %s", f.Name, f.Value, f.DefValue)
+		}
+	}
+	if o.Page != "" {
+		if _, err := sweep.WithSection(o.Page, nil); err != nil {
+			return usage("--page=%s: %v", o.Page, err)
+		}
+	}
+	return localPath("out", o.Out)
+}

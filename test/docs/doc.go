@@ -1,5 +1,5 @@
-// Package docs writes the documents that come from tables in the code, and proves that they say what the code
-// does.
+// Package docs writes the reference pages that come from tables in the code, and tests the manual: its commands,
+// its links and its table of pages.
 package docs
 
-//go:generate go test -count=1 -run ^TestCompatibility$ . -update
+//go:generate go test -count=1 -run ^TestReference$ . -update

@@ -32,7 +32,10 @@ func programs(t *testing.T) string {
 }
 
 // pages are those whose commands are played.
-var pages = []string{"README.md", "docs/zh/README.md", "docs/zh/deploy.md", "docs/TASKS.md", "docs/OPERATIONS.md", "docs/SECURITY.md", "docs/LITE.md"}
+var pages = []string{
+	"README.md", "docs/DEPLOY.md", "docs/OPERATIONS.md", "docs/TROUBLESHOOTING.md", "docs/MESSAGING.md", "docs/SECURITY.md",
+	"docs/zh/README.md", "docs/zh/deploy.md",
+}
 
 // Proves that the commands of the guides do what their pages show, typed as they are printed. Guides for several hosts
 // are played by `make guides`.
@@ -46,7 +49,9 @@ func TestGuides(t *testing.T) {
 		pages, all = []string{*onePage}, true
 	}
 	for _, page := range pages {
-		for _, g := range guides(t, page) {
+		ofPage := guides(t, page)
+		require.NotEmpty(t, ofPage, "%s has no commands to play", page)
+		for _, g := range ofPage {
 			if len(g.hosts()) > 1 && !all {
 				continue
 			}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -19,8 +20,42 @@ import (
 	"rmq/namesrv"
 )
 
-// exported are the metrics of brokers and name servers, with their labels.
-func exported(t *testing.T) map[string]string {
+// metric is one that a collector describes.
+type metric struct {
+	name, help string
+	labels     []string
+}
+
+var (
+	// The client library offers the parts of a description only as text.
+	description = regexp.MustCompile(`fqName: "([^"]*)", help: (".*?"), (?:unit: ".*?", )?constLabels: \{(.*)\}, variableLabels: \{(.*)\}\}`)
+	constLabel  = regexp.MustCompile(`(\w+)="`)
+)
+
+// describe lists the metrics of a collector by name.
+func describe(t *testing.T, c prometheus.Collector) []metric {
+	t.Helper()
+	ch := make(chan *prometheus.Desc)
+	go func() { defer close(ch); c.Describe(ch) }()
+	var all []metric
+	for d := range ch {
+		parts := description.FindStringSubmatch(d.String())
+		require.NotNil(t, parts, d.String())
+		help, err := strconv.Unquote(parts[2])
+		require.NoError(t, err)
+		m := metric{name: parts[1], help: help}
+		for _, label := range constLabel.FindAllStringSubmatch(parts[3], -1) {
+			m.labels = append(m.labels, label[1])
+		}
+		m.labels = append(m.labels, strings.FieldsFunc(parts[4], func(r rune) bool { return r == ',' })...)
+		all = append(all, m)
+	}
+	slices.SortStableFunc(all, func(a, b metric) int { return strings.Compare(a.name, b.name) })
+	return slices.CompactFunc(all, func(a, b metric) bool { return a.name == b.name })
+}
+
+// serverMetrics lists the metrics of a broker and of a name server.
+func serverMetrics(t *testing.T) (ofBroker, ofNamesrv []metric) {
 	t.Helper()
 	noEnv := func(string) string { return "" }
 	settings, _, err := broker.LoadConfig(broker.LoadOptions{Text: []byte("storePathRootDir=" + t.TempDir()), Getenv: noEnv, LocalIP: func() string { return "127.0.0.1" }})
@@ -36,18 +71,20 @@ func exported(t *testing.T) map[string]string {
 	n, err := namesrv.Start(t.Context(), namesrv.Options{Settings: of})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, n.Shutdown(t.Context())) }()
-	known := map[string]string{"up": ""} // which Prometheus makes itself
-	desc := regexp.MustCompile(`fqName: "([^"]*)".*constLabels: (.*), variableLabels: (.*)}`)
-	for c, added := range map[prometheus.Collector]string{
-		b: " cluster node_id node_type", n: "", version.Metric(): "", collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}): "",
-	} {
-		ch := make(chan *prometheus.Desc)
-		go func() { defer close(ch); c.Describe(ch) }()
-		for d := range ch {
-			m := desc.FindStringSubmatch(d.String())
-			require.NotNil(t, m, d.String())
-			known[m[1]] = m[2] + m[3] + added
-		}
+	return describe(t, b), describe(t, n)
+}
+
+// exported are the metrics of brokers and name servers, with their labels.
+func exported(t *testing.T) map[string][]string {
+	t.Helper()
+	known := map[string][]string{"up": nil} // which Prometheus makes itself
+	ofBroker, ofNamesrv := serverMetrics(t)
+	for _, m := range ofBroker {
+		known[m.name] = append(m.labels, "cluster", "node_id", "node_type")
+	}
+	process := collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})
+	for _, m := range slices.Concat(ofNamesrv, describe(t, version.Metric()), describe(t, process)) {
+		known[m.name] = m.labels
 	}
 	return known
 }
@@ -55,7 +92,7 @@ func exported(t *testing.T) map[string]string {
 // series finds the metrics of an expression and the labels that it asks of them.
 var series = regexp.MustCompile(`\b((?:rmq|rocketmq|process|go)_\w+|up)\b(?:\{([^}]*)\})?`)
 
-func checkExpression(t *testing.T, known map[string]string, expr string) {
+func checkExpression(t *testing.T, known map[string][]string, expr string) {
 	t.Helper()
 	found := series.FindAllStringSubmatch(expr, -1)
 	require.NotEmpty(t, found, expr)
@@ -63,7 +100,7 @@ func checkExpression(t *testing.T, known map[string]string, expr string) {
 		labels, ok := known[strings.TrimSuffix(m[1], "_bucket")]
 		require.True(t, ok, "%s: nothing exports %s", expr, m[1])
 		for _, label := range regexp.MustCompile(`(\w+)=`).FindAllStringSubmatch(m[2], -1) {
-			require.True(t, label[1] == "job" || strings.Contains(labels, label[1]), "%s has no label %s, only %s", m[1], label[1], labels)
+			require.True(t, label[1] == "job" || slices.Contains(labels, label[1]), "%s has no label %s, only %s", m[1], label[1], labels)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"rmq/internal/lab/labtest"
 )
 
-// Proves that the members of a group are changed while messages are sent, as docs/OPERATIONS.md says: one is added,
+// Proves that the members of a group are changed while messages are sent, as docs/DEPLOY.md says: one is added,
 // catches up and votes; the leader is removed, says so of itself, and another one leads; nothing acknowledged is
 // lost.
 func TestDrillMembers(t *testing.T) {

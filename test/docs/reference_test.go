@@ -19,27 +19,35 @@ import (
 	"rmq/auth"
 	"rmq/broker"
 	"rmq/internal/config"
+	"rmq/internal/version"
 	"rmq/namesrv"
 	"rmq/remoting/protocol"
 )
 
 var update = flag.Bool("update", false, "write the documents")
 
-const (
-	compatibility = "../../docs/COMPATIBILITY.md"
-	evidenceFile  = "testdata/evidence.txt"
-)
+const evidenceFile = "testdata/evidence.txt"
 
-// Proves that docs/COMPATIBILITY.md says what the tables of requests and keys say, and that whatever it
-// calls done is shown by a test that exists.
-func TestCompatibility(t *testing.T) {
-	text := compatibilityText(t)
-	if *update {
-		require.NoError(t, os.WriteFile(compatibility, []byte(text), 0o644))
+// Proves that the generated pages of docs/reference match the tables of requests, keys and metrics in the code, and
+// that a test exists for whatever they call done.
+func TestReference(t *testing.T) {
+	shown := readEvidence(t)
+	for name, text := range map[string]string{
+		"requests.md": requestsPage(t, shown),
+		"keys.md":     keysPage(t, shown),
+		"metrics.md":  metricsPage(t),
+	} {
+		path := filepath.Join("../../docs/reference", name)
+		if *update {
+			require.NoError(t, os.WriteFile(path, []byte(text), 0o644))
+		}
+		have, err := os.ReadFile(path)
+		require.NoError(t, err)
+		require.Equal(t, text, string(have), "%s: run `make generate`", name)
 	}
-	have, err := os.ReadFile(compatibility)
-	require.NoError(t, err)
-	require.Equal(t, text, string(have), "run `make generate`")
+	for name, e := range shown {
+		require.True(t, e.used, "evidence of %s, which is nowhere", name)
+	}
 }
 
 // evidence is what the code cannot say of a request or key: the tests that show it, and why it is less
@@ -150,7 +158,7 @@ var whyNot = []reason{
 	{"access control is that of 5.x", among(52, 54)},
 	{"only brokers of Apache 5 send it to each other", oneOf("EXCHANGE_BROKER_HA_INFO")},
 	{"replication has no such offset to set: resetMasterFlushOffset of mqadmin gets code 3", oneOf("RESET_MASTER_FLUSH_OFFSET")},
-	{"no client sends it any more", oneOf("QUERY_BROKER_OFFSET", "GET_TOPIC_CONFIG_LIST", "GET_TOPIC_NAME_LIST", "TRIGGER_DELETE_FILES", "GET_CLIENT_CONFIG",
+	{"no current client sends it", oneOf("QUERY_BROKER_OFFSET", "GET_TOPIC_CONFIG_LIST", "GET_TOPIC_NAME_LIST", "TRIGGER_DELETE_FILES", "GET_CLIENT_CONFIG",
 		"SUSPEND_CONSUMER", "RESUME_CONSUMER", "RESET_CONSUMER_OFFSET_IN_CONSUMER", "RESET_CONSUMER_OFFSET_IN_BROKER",
 		"ADJUST_CONSUMER_THREAD_POOL", "WHO_CONSUME_THE_MESSAGE", "REGISTER_FILTER_SERVER", "REGISTER_MESSAGE_FILTER_CLASS")},
 }
@@ -181,7 +189,7 @@ func requestRows(t *testing.T, shown map[string]*evidence) [][]string {
 		for _, side := range []struct {
 			name  string
 			codes []protocol.RequestCode
-		}{{"broker", answered}, {"name server", ofNamesrv}, {"client, asked by a broker", sent}} {
+		}{{"broker", answered}, {"name server", ofNamesrv}, {"client, called by a broker", sent}} {
 			if slices.Contains(side.codes, code) {
 				by = append(by, side.name)
 			}
@@ -193,7 +201,7 @@ func requestRows(t *testing.T, shown map[string]*evidence) [][]string {
 			state, why = "no", whyNot[i].why
 		}
 		if slices.Contains(refused, code) {
-			by = append(by, "broker, which refuses it")
+			by = append(by, "broker, which rejects it")
 		}
 		rows = append(rows, append([]string{strconv.Itoa(int(code)), strings.Join(by, ", "), needs(t, rights[code])}, shown[name].cells(t, name, state, why)...))
 	}
@@ -253,17 +261,52 @@ func refusal(err error, key string) string {
 	return ""
 }
 
-// keyRows asks a program what it makes of every value of a key that has few.
-func keyRows(t *testing.T, program string, known []config.Known, shown map[string]*evidence, load func(text string) error) [][]string {
+// program is a server, as far as the page of keys needs it.
+type program struct {
+	name     string // in the file of evidence
+	known    []config.Known
+	load     func(text string) error
+	defaults func(key string) (text string, ok bool)
+}
+
+// hostDefaults are the defaults that depend on the machine or on another key, and so cannot be printed.
+var hostDefaults = map[string]string{
+	"brokerName":                   "the host name",
+	"brokerIP1":                    "`bindAddress`, or an address of the host",
+	"brokerIP2":                    "`brokerIP1`",
+	"haListenPort":                 "`listenPort` + 1",
+	"httpPort":                     "`listenPort` + 7",
+	"tls.config.file":              "`/etc/rocketmq/tls.properties`, if it exists",
+	"sendMessageThreadPoolNums":    "by the number of cores",
+	"pullMessageThreadPoolNums":    "by the number of cores",
+	"endTransactionThreadPoolNums": "by the number of cores",
+}
+
+// someHome is the home directory with which defaults are loaded. The page shows it as ~.
+const someHome = "/home/reader"
+
+func (p program) defaultOf(key string) string {
+	if text, ok := hostDefaults[key]; ok {
+		return text
+	}
+	text, _ := p.defaults(key)
+	if text == "" {
+		return ""
+	}
+	return "`" + strings.ReplaceAll(text, someHome, "~") + "`"
+}
+
+// keyRows lists the keys that have an effect or are rejected. It tries every value of a key that has few.
+func (p program) keyRows(t *testing.T, shown map[string]*evidence) [][]string {
 	t.Helper()
 	var rows [][]string
 	states := map[string]string{}
-	for _, k := range known {
+	for _, k := range p.known {
+		if k.Inert != "" {
+			continue
+		}
 		state, why := "done", ""
-		switch {
-		case k.Inert != "":
-			state, why = "no", "accepted with a notice: "+k.Inert
-		case k.Alias != "":
+		if k.Alias != "" {
 			state, why = states[k.Alias], "another name of `"+k.Alias+"`"
 		}
 		with := ""
@@ -271,65 +314,113 @@ func keyRows(t *testing.T, program string, known []config.Known, shown map[strin
 			with = "authenticationEnabled=true\n"
 		}
 		for _, value := range k.Values {
-			if want := refusal(load(with+k.Name+"="+value), k.Name); want != "" {
-				state, why = "partial", strings.TrimPrefix(why+"; ", "; ")+"`"+value+"` is refused: "+want
+			if want := refusal(p.load(with+k.Name+"="+value), k.Name); want != "" {
+				state, why = "partial", strings.TrimPrefix(why+"; ", "; ")+"`"+value+"` is rejected: "+want
 			}
 		}
 		if state == "partial" && slices.Equal(k.Values, config.Bools) {
 			state = "no"
 		}
-		cells := shown[program+"."+k.Name].cells(t, k.Name, state, why)
+		cells := shown[p.name+"."+k.Name].cells(t, k.Name, state, why)
 		states[k.Name] = cells[1]
 		if k.Live {
 			cells[1] += ", live"
 		}
-		rows = append(rows, cells)
+		rows = append(rows, slices.Insert(cells, 1, p.defaultOf(k.Name)))
 	}
 	return rows
 }
 
-const preface = `# Compatibility
+// inertRows lists the keys without an effect, one row for each reason.
+func (p program) inertRows() [][]string {
+	var reasons []string
+	keys := map[string][]string{}
+	for _, k := range p.known {
+		if k.Inert == "" {
+			continue
+		}
+		if keys[k.Inert] == nil {
+			reasons = append(reasons, k.Inert)
+		}
+		keys[k.Inert] = append(keys[k.Inert], k.Name)
+	}
+	var rows [][]string
+	for _, why := range reasons {
+		rows = append(rows, []string{why, strings.Join(quoted(keys[why]), ", ")})
+	}
+	return rows
+}
 
-What of Apache RocketMQ 4.9 and 5.x is here: each request of the protocol and each configuration key. *done* works as
-there and is shown by the test named; *partial* says what is missing; *no* says why. Unmodified clients, the admin
-library and mqadmin of 4.9.8 and 5.4.0 are run against it by ` + "`make interop`" + `.
+const (
+	generated = "`make generate` writes this page from the tables in the code.\n"
+	legend    = "*done* works as in Apache RocketMQ, as the named test shows; *partial* says what is missing; *no* says why.\n"
+)
 
-Keys marked *live* take effect at once, by ` + "`mqadmin updateBrokerConfig`" + ` or, for those of a file, by SIGHUP. The others wait for the next start.
-
-This file is written by ` + "`make generate`" + ` from the tables in the code and from test/docs/testdata/evidence.txt.
-
-Clients of RocketMQ 5 that speak gRPC need no proxy: ` + "`make interop`" + ` runs Java 5.2.2, Python 5.1.2, Node 1.0.8 and Rust 5.0.0, which has no
-push consumers. Priorities and [lite topics](LITE.md) need a topic of their type.
-
-What is not built is refused, and never taken for something else.
-[MIGRATING.md](MIGRATING.md) lists what is not planned, the products that were tried, and the deliberate differences.
-
-` + "`TestSameAnswers`" + ` of test/interop/wire asks this broker and name server and Apache's the same questions, right and wrong ones.
-`
-
-func compatibilityText(t *testing.T) string {
+func requestsPage(t *testing.T, shown map[string]*evidence) string {
 	t.Helper()
-	shown := readEvidence(t)
-	noEnv := func(string) string { return "" }
 	var b strings.Builder
-	crossed, err := os.ReadFile(filepath.Join("testdata", "crossings.md"))
+	b.WriteString("# Requests\n\n" + generated + legend +
+		"*Needs* lists the rights that the user of a request must have.\n" +
+		"Any other code gets the response REQUEST_CODE_NOT_SUPPORTED (3).\n\n")
+	table(&b, []string{"Code", "Served by", "Needs", "Request", "State", "Shown by, or why not"}, requestRows(t, shown))
+	return b.String()
+}
+
+func keysPage(t *testing.T, shown map[string]*evidence) string {
+	t.Helper()
+	env := func(name string) string { return map[string]string{"HOME": someHome}[name] }
+	loadBroker := func(text string) (*broker.Settings, error) {
+		s, _, err := broker.LoadConfig(broker.LoadOptions{Text: []byte(text), Getenv: env, LocalIP: func() string { return "127.0.0.1" }})
+		return s, err
+	}
+	loadNamesrv := func(text string) (*namesrv.Settings, error) {
+		s, _, err := namesrv.LoadConfig(namesrv.LoadOptions{Text: []byte(text), Getenv: env})
+		return s, err
+	}
+
+	var b strings.Builder
+	b.WriteString("# Configuration keys\n\n" + generated + legend +
+		"A key of Apache keeps its meaning and its unit.\n" +
+		"A key marked *live* takes effect [without a restart](../OPERATIONS.md#configuration).\n")
+	for _, p := range []program{
+		newProgram(t, "broker", broker.KnownKeys(), loadBroker),
+		newProgram(t, "namesrv", namesrv.KnownKeys(), loadNamesrv),
+	} {
+		fmt.Fprintf(&b, "\n## mq%s\n\n", p.name)
+		table(&b, []string{"Key", "Default", "State", "Shown by, or why not"}, p.keyRows(t, shown))
+		fmt.Fprintf(&b, "\n## mq%s: keys without an effect\n\nThese keys are accepted with a notice.\n\n", p.name)
+		table(&b, []string{"Why", "Keys"}, p.inertRows())
+	}
+	return b.String()
+}
+
+func newProgram[T any](t *testing.T, name string, known []config.Known, load func(text string) (*config.Values[T], error)) program {
+	t.Helper()
+	defaults, err := load("tls.config.file=") // a file of this machine would change the keys of TLS
 	require.NoError(t, err)
-	b.WriteString(preface + "\n## Requests\n\nAny other code is answered with REQUEST_CODE_NOT_SUPPORTED (3). *Needs* says which rights its user must have.\n\n")
-	table(&b, []string{"Code", "Answered by", "Needs", "Request", "State", "Shown by, or why not"}, requestRows(t, shown))
-	b.WriteString("\n## Keys of broker.conf\n\n")
-	keyHead := []string{"Key", "State", "Shown by, or why not"}
-	table(&b, keyHead, keyRows(t, "broker", broker.KnownKeys(), shown, func(text string) error {
-		_, _, err := broker.LoadConfig(broker.LoadOptions{Text: []byte(text), Getenv: noEnv, LocalIP: func() string { return "127.0.0.1" }})
+	return program{name: name, known: known, defaults: defaults.Text, load: func(text string) error {
+		_, err := load(text)
 		return err
-	}))
-	b.WriteString("\n## Keys of namesrv.properties\n\n")
-	table(&b, keyHead, keyRows(t, "namesrv", namesrv.KnownKeys(), shown, func(text string) error {
-		_, _, err := namesrv.LoadConfig(namesrv.LoadOptions{Text: []byte(text), Getenv: noEnv})
-		return err
-	}))
-	b.WriteString("\n" + string(crossed))
-	for name, e := range shown {
-		require.True(t, e.used, "evidence of %s, which is nowhere", name)
+	}}
+}
+
+func metricsPage(t *testing.T) string {
+	t.Helper()
+	var b strings.Builder
+	b.WriteString("# Metrics\n\n" + generated +
+		"Both servers also export the usual `go_*` and `process_*` metrics.\n" +
+		"The metrics of a broker have the labels `cluster`, `node_id` and `node_type` beside those listed.\n")
+	ofBroker, ofNamesrv := serverMetrics(t)
+	for _, part := range []struct {
+		title   string
+		metrics []metric
+	}{{"mqbroker", ofBroker}, {"mqnamesrv", ofNamesrv}, {"Both", describe(t, version.Metric())}} {
+		var rows [][]string
+		for _, m := range part.metrics {
+			rows = append(rows, []string{"`" + m.name + "`", strings.Join(m.labels, ", "), m.help})
+		}
+		fmt.Fprintf(&b, "\n## %s\n\n", part.title)
+		table(&b, []string{"Metric", "Labels", "Meaning"}, rows)
 	}
 	return b.String()
 }

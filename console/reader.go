@@ -181,7 +181,7 @@ type trouble struct {
 // troubles are tried in order, so the specific ones come first.
 var troubles = []trouble{
 	{
-		said: "No answer in time: %s",
+		said: "No response in time: %s",
 		is: func(err error) bool {
 			return errors.Is(err, context.DeadlineExceeded)
 		},
@@ -208,7 +208,7 @@ var troubles = []trouble{
 		},
 	},
 	{
-		said: "The server refuses: %s",
+		said: "The server rejected the request: %s",
 		is: func(err error) bool {
 			return errors.As(err, new(*protocol.RemoteError))
 		},

@@ -94,9 +94,9 @@ func TestExplain(t *testing.T) {
 		english, other string
 	}{
 		{say("topic %s is deleted", "<b>"), "topic <b> is deleted", "主题 <b> 已删除"},
-		{say("broker %s: %s", "a:1", fmt.Errorf("send: %w", remote)), "broker a:1: The server refuses: send: " + remote.Error(), "Broker a:1：服务端拒绝了请求：send: " + remote.Error()},
+		{say("broker %s: %s", "a:1", fmt.Errorf("send: %w", remote)), "broker a:1: The server rejected the request: send: " + remote.Error(), "Broker a:1：服务端拒绝了请求：send: " + remote.Error()},
 		{errors.Join(say("choose a broker"), client.ErrNotFound), "choose a broker\nNot found: not found", "请选择 Broker\n不存在：not found"},
-		{fmt.Errorf("route: %w", context.DeadlineExceeded), "No answer in time: route: context deadline exceeded", "响应超时：route: context deadline exceeded"},
+		{fmt.Errorf("route: %w", context.DeadlineExceeded), "No response in time: route: context deadline exceeded", "响应超时：route: context deadline exceeded"},
 		{errors.New("else"), "else", "else"},
 		{errors.Join(slices.Repeat([]error{errors.New("x")}, 7)...), "x\nx\nx\nx\nx\nand 2 more errors", "x\nx\nx\nx\nx\n还有 2 个错误"},
 		{say("%s queues were moved, then: %s", 12345, errors.New("x")), "12,345 queues were moved, then: x", "已重置 12,345 个队列，之后出错：x"},

@@ -158,7 +158,7 @@ spec:
             exec: {command: [mqadmin, ready]}
             timeoutSeconds: 5
           lifecycle:
-            preStop: # hands the lead over, answers what is stored, and ends
+            preStop: # hands the lead over, responds to the sends in flight, and ends
               exec: {command: [mqshutdown, broker]}
           volumeMounts:
             - {name: store, mountPath: /var/lib/rmq}

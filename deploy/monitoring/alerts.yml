@@ -1,5 +1,5 @@
 # Alert rules for Prometheus: rule_files: [alerts.yml]. Scrape every broker and name server at its httpPort, as job "rmq".
-# action says what to do first; docs/OPERATIONS.md has the rest.
+# action says what to do first; docs/TROUBLESHOOTING.md has the rest.
 groups:
   - name: rmq
     rules:
@@ -8,7 +8,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} does not respond"
           action: "Start it again. If it does not start, the line on stderr says why."
       - alert: RmqNotReady
         expr: rmq_ready == 0
@@ -30,7 +30,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node_id }}: messages have fewer copies than they should"
-          action: "Run mqadmin haStatus, or raftStatus for a group, and start the node that is missing."
+          action: "Run mqadmin haStatus, or raftStatus for a raft group, and start the node that is missing."
       - alert: RmqReplicaBehind
         expr: max by (node_id, peer) (rmq_replication_lag_bytes) > 256 * 1024 * 1024
         for: 5m
@@ -44,7 +44,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.node_id }} is {{ $value | humanizePercentage }} full"
-          action: "Make room, or keep messages for less time: mqadmin updateBrokerConfig -c CLUSTER -k fileReservedTime -v HOURS. Above 85 % messages go before their time, above 90 % sends are refused."
+          action: "Make room, or keep messages for less time: mqadmin updateBrokerConfig -c CLUSTER -k fileReservedTime -v HOURS. Above 85 % messages go before their time, above 90 % sends are rejected."
       - alert: RmqMessagesRemovedEarly
         expr: increase(rmq_log_removed_bytes_total{forced="true"}[10m]) > 0
         labels: {severity: critical}
@@ -71,12 +71,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.consumer_group }} has given up on messages"
-          action: "Read them on the page Dead letters of the console, mend the consumer, and send them again from there or with mqadmin resendDeadLetters -g GROUP."
+          action: "Read them on the page Dead letters of the console, fix the consumer, and send them again from there or with mqadmin resendDeadLetters -g GROUP."
       - alert: RmqMessagesUnreadable
         expr: increase(rmq_undeliverable_messages_total[10m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.node_id }} passes over stored messages"
+          summary: "{{ $labels.node_id }} skips stored messages"
           action: "The log names each one. Check the disk, and run mqadmin store verify on a copy or on the stopped broker."
       - alert: RmqCorruptionRemains
         expr: rmq_corruptions_unrepaired > 0 or increase(rmq_corruptions_lost_total[10m]) > 0
@@ -106,5 +106,5 @@ groups:
         expr: increase(rmq_request_panics_total[10m]) > 0 or increase(rocketmq_namesrv_request_panics_total[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refused a request because of a fault of its own"
-          action: "Report it with the stack that its log has. Other requests are not touched."
+          summary: "{{ $labels.instance }} rejected a request because of a fault of its own"
+          action: "Report it with the stack from its log. Other requests are not affected."

@@ -56,7 +56,7 @@ func viewGroups(ctx context.Context, v *visit) (any, error) {
 		return nil, listErr
 	}
 	if listErr != nil {
-		listErr = say("Some groups may be missing: %s", listErr)
+		listErr = say("Some consumer groups may be missing: %s", listErr)
 	}
 
 	slices.SortStableFunc(names, func(a, b string) int {

@@ -209,7 +209,7 @@ func (c *Console) exportDead(w http.ResponseWriter, r *http.Request) {
 func (c *Console) refuse(w http.ResponseWriter, r *http.Request, no *refusal) {
 	who := c.reader(r)
 	s := &shown{
-		Title: "Refused",
+		Title: "Rejected",
 		Error: who.explain(no.why),
 	}
 	c.render(w, who, no.code, "", s)

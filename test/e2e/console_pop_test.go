@@ -135,7 +135,7 @@ func TestConsoleListsLaggingGroupsFirst(t *testing.T) {
 		"A": protocol.NewTopicConfig("A", 1), "B": protocol.NewTopicConfig("B", 1),
 	}}}
 	require.NoError(t, overview.Ask(t.Context(), a, c.NameServer, protocol.RequestRegisterBroker, down, body, nil))
-	require.Contains(t, v.page("/groups"), "Some groups may be missing: ")
+	require.Contains(t, v.page("/groups"), "Some consumer groups may be missing: ")
 }
 
 // Proves that the console does not send producers to a broker that is read-only by its own configuration.

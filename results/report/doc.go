@@ -19,7 +19,8 @@
 //	sentences figures             its words and numbers
 //	tables cellpage               its details; the part of each cell
 //	compare failover powercut     the pages of other commands
-//	publish picture section       the comparison of systems for the documentation
+//	publish summary picture       the comparison of systems for the documentation
+//	section                       generated sections of a page
 //	charts chartrows lines        pictures
 //	axis svg                      their scales and shapes
 //	export omb                    formats of other tools

@@ -65,12 +65,15 @@ func (m *markdown) part(p part, level int) {
 	}
 }
 
-// table writes a table whose columns line up in the source, too.
+// table writes a table whose columns line up in the source too, unless it is unpadded.
 func (m *markdown) table(t *table) {
 	cells := t.cells(func(s string) string {
 		return strings.ReplaceAll(s, "|", `\|`)
 	})
-	for i, row := range columns.Pad(cells, t.flushRight()) {
+	if !t.unpadded {
+		cells = columns.Pad(cells, t.flushRight())
+	}
+	for i, row := range cells {
 		m.WriteString("| " + strings.Join(row, " | ") + " |\n")
 		if i > 0 {
 			continue
@@ -79,6 +82,9 @@ func (m *markdown) table(t *table) {
 		// The rule below the heads sets the alignment: its colon is on the flush side.
 		for j, head := range row {
 			dashes := strings.Repeat("-", columns.Width(head)+1)
+			if t.unpadded {
+				dashes = "--"
+			}
 			if t.columns[j].left {
 				m.WriteString("|:" + dashes)
 			} else {

@@ -108,16 +108,23 @@ func (r *Renderer) loadedThrough() string {
 		text += "\nRows with *raw requests* get requests that the benchmark encodes itself, " +
 			"which takes less of the machine: they measure the server alone."
 	}
+	if batching := r.batching(); batching != "" {
+		text += "\n" + batching
+	}
+	return text
+}
 
+// batching describes how clients treat many messages in flight; "" if no load has them.
+func (r *Renderer) batching() string {
 	manyInFlight := func(v *cellView) bool {
 		return v.Cell.Window > 1
 	}
-	if slices.ContainsFunc(r.cells, manyInFlight) {
-		text += "\nWith many messages in flight the clients of rmq, RocketMQ, Kafka and Pulsar send batches; " +
-			"*linger* is how long they wait for more.\n" +
-			"NATS gets single publishes and RabbitMQ quorum queues, although both have faster ways for this load."
+	if !slices.ContainsFunc(r.cells, manyInFlight) {
+		return ""
 	}
-	return text
+	return "With many messages in flight the clients of rmq, RocketMQ, Kafka and Pulsar send batches; " +
+		"*linger* is how long they wait for more.\n" +
+		"NATS gets single publishes and RabbitMQ quorum queues, although both have faster ways for this load."
 }
 
 // promise is a durability class with its tables, one for each load.
@@ -204,15 +211,17 @@ func (p *promise) settings() *table {
 // unusual lists settings that a system needs for a promise, but that its makers do not recommend.
 var unusual = []struct {
 	key, value string
-	text       string
+	text       string        // %s stands for the rows with the setting
+	rows       string        // names them where all promises share a table
 	usual      results.Class // of the setting that they recommend
 	flags      string        // that measure the recommended setting
 }{
 	{
 		key:   "flush.messages",
 		value: "1",
-		text: "Kafka's documentation advises against `flush.messages=1`, which it needs for this promise, " +
+		text: "Kafka's documentation advises against `flush.messages=1`, which it needs for %s, " +
 			"and recommends replication without fsync.",
+		rows:  "the classes with fsync",
 		usual: results.ClassD4,
 		flags: "--flush=async --repl=group",
 	},
@@ -220,7 +229,8 @@ var unusual = []struct {
 		key:   "wal_sync_method",
 		value: "none",
 		text: "RabbitMQ syncs its quorum queues by default; " +
-			"`wal_sync_method=none` switches that off for this promise.",
+			"`wal_sync_method=none` switches that off for %s.",
+		rows:  "the classes without fsync",
 		usual: results.ClassD5,
 		flags: "--flush=sync --repl=group",
 	},
@@ -242,9 +252,13 @@ func (p *promise) advice(all []*promise) markup {
 			anchor := strings.NewReplacer(",", "", " ", "-").Replace(u.usual.Means())
 			where = fmt.Sprintf("Its usual setting is measured under [%s](#%s).", upperFirst(u.usual.Means()), anchor)
 		}
-		said = append(said, u.text, where)
+		said = append(said, fmt.Sprintf(u.text, "this promise"), where)
 	}
+	return lines(append(said, p.waitsForAll()...)...)
+}
 
+// waitsForAll names the systems that wait for more nodes than the promise needs.
+func (p *promise) waitsForAll() (said []string) {
 	if p.sets("min.insync.replicas", "2") {
 		said = append(said, "Kafka waits for every replica that is in sync, here all three; "+
 			"a raft group waits for two of three.")
@@ -252,7 +266,7 @@ func (p *promise) advice(all []*promise) markup {
 	if p.sets("allAckInSyncStateSet", "true") {
 		said = append(said, "Apache RocketMQ waits for every replica that is in sync, here all three.")
 	}
-	return lines(said...)
+	return said
 }
 
 // sets reports whether a system of the promise has a setting.
@@ -305,10 +319,8 @@ func (r *Renderer) Publish(w io.Writer, picture string) error {
 	return r.PublishPage(w, Beside{Rates: picture})
 }
 
-// PublishPage writes the comparison of systems as a page of the documentation, with links to the files beside it. The
-// page has everything that a reader needs to judge the figures and to measure them again.
-func (r *Renderer) PublishPage(w io.Writer, beside Beside) error {
-	tables := r.published()
+// publishable returns why the run, which has these tables, cannot be published; nil if it can.
+func (r *Renderer) publishable(tables []*systemsTable) error {
 	switch {
 	case !r.run.Manifest.Complete:
 		return fmt.Errorf("%w: it is incomplete (%s)", ErrNotPublishable, orUnknown(r.run.Manifest.Reason))
@@ -317,13 +329,22 @@ func (r *Renderer) PublishPage(w io.Writer, beside Beside) error {
 	case len(r.sound()) == 0:
 		return fmt.Errorf("%w: every measurement is broken", ErrNotPublishable)
 	}
+	return nil
+}
+
+// PublishPage writes the comparison of systems as a page of the documentation, with links to the files beside it. The
+// page has everything that a reader needs to judge the figures and to measure them again.
+func (r *Renderer) PublishPage(w io.Writer, beside Beside) error {
+	tables := r.published()
+	if err := r.publishable(tables); err != nil {
+		return err
+	}
 
 	page := titled("Benchmarks",
 		markup("<!-- Written by `make report`. -->"),
 		lines(r.introduction(tables),
 			"The systems ran one after the other, and every message was read back.",
 			"Systems share a table only where an acknowledgement promises the same."),
-		markup("How the rates change from one topic to a million: [TOPICS.md](TOPICS.md)."),
 		markup(r.conditions()),
 		listOf("", r.run.Manifest.Notes),
 		markup("![Messages a second of each system, one chart for each promise]("+beside.Rates+")"),
@@ -352,14 +373,18 @@ func (r *Renderer) PublishPage(w io.Writer, beside Beside) error {
 	return forMarkdown.write(w, page.add(r.method(beside.Run)))
 }
 
+// measured reports whether the run has a cell of a driver.
+func (r *Renderer) measured(driver string) bool {
+	return slices.ContainsFunc(r.cells, func(v *cellView) bool {
+		return v.Cell.Driver == driver
+	})
+}
+
 // onlyCut names the systems whose power was cut and whose rates were not measured; "" where there are none.
 func (r *Renderer) onlyCut() string {
 	var names []string
 	for _, c := range r.cuts.Systems {
-		measured := slices.ContainsFunc(r.cells, func(v *cellView) bool {
-			return v.Cell.Driver == c.Cell.Driver
-		})
-		if !measured && !slices.Contains(names, cutName(c)) {
+		if !r.measured(c.Cell.Driver) && !slices.Contains(names, cutName(c)) {
 			names = append(names, cutName(c))
 		}
 	}

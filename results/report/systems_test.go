@@ -156,6 +156,7 @@ func TestPublish(t *testing.T) {
 	r, err = report.New(st)
 	require.NoError(t, err)
 	require.ErrorIs(t, r.Publish(&page, ""), report.ErrNotPublishable)
+	require.ErrorIs(t, r.PublishSummary(&page, report.Beside{}), report.ErrNotPublishable)
 
 	// What an interrupted run has finished can be published: not the round in which one part is missing.
 	run, err := st.Load()
@@ -245,6 +246,9 @@ func TestSystemsUnderLoads(t *testing.T) {
 	page.Reset()
 	require.NoError(t, r.PublishPage(&page, report.Beside{Rates: "rates.svg", Curves: "curves.svg", Run: "run.tar.gz"}))
 	golden(t, "loads.md", page.Bytes())
+	page.Reset()
+	require.NoError(t, r.PublishSummary(&page, report.Beside{Rates: "rates.svg", Curves: "curves.svg"}))
+	golden(t, "summary.md", page.Bytes())
 }
 
 // Proves that the published page sends a reader from Kafka with fsync to the setting that its makers recommend, and names the

@@ -16,6 +16,8 @@ type table struct {
 	columns []*column
 	rows    int
 
+	unpadded bool // Markdown does not line up the columns, which takes half of the bytes
+
 	class  string   // in HTML
 	bare   bool     // a terminal draws no rule and no margin
 	spare  []string // heads of columns that a narrow terminal leaves out, in this order

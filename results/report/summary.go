@@ -1,0 +1,222 @@
+package report
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"rmq/replication/modes"
+	"rmq/results"
+)
+
+// PublishSummary writes the comparison of systems as a short section for a page that has other contents too, see
+// [ReplaceSection]. [Renderer.PublishPage] has the full tables. Both reject the same runs.
+func (r *Renderer) PublishSummary(w io.Writer, beside Beside) error {
+	tables := r.published()
+	if err := r.publishable(tables); err != nil {
+		return err
+	}
+
+	section := titled("",
+		lines(r.conditions(), r.summarySetup()),
+		listOf("", r.run.Manifest.Notes),
+		markup("![Throughput of each system, one chart for each durability class]("+beside.Rates+")"),
+	)
+	for _, load := range loadsOf(tables) {
+		if load != "" {
+			section.add(plain(upperFirst(load) + ":"))
+		}
+		section.add(summaryTable(tables, load))
+	}
+	section.add(r.summaryLegend(beside), setups(tables), r.caveats(tables))
+	return forMarkdown.write(w, section)
+}
+
+// summarySetup names the load and the machine.
+func (r *Renderer) summarySetup() string {
+	wanted := []string{"CPU", "RAM", "virtualisation"}
+	var machine []string
+	env := r.envTable()
+	for i := range env.rows {
+		if row := env.line(i); slices.Contains(wanted, row[0]) {
+			machine = append(machine, row[1])
+		}
+	}
+	return fmt.Sprintf("Load: %s.\nClients and all nodes share one machine: %s.",
+		strings.Join(r.fixedFactors(), ", "), orUnknown(strings.Join(machine, ", ")))
+}
+
+// summaryTable joins the tables of one load, and keeps their main columns.
+func summaryTable(tables []*systemsTable, load string) *table {
+	details := []string{"of rmq", "client CPU", "msg/flush", "limited by"}
+	out := &table{unpadded: true}
+	for _, t := range tables {
+		if t.load != load {
+			continue
+		}
+		full := t.table()
+		class := "**" + t.class.Means() + "**"
+		for i := range full.rows {
+			row := out.row()
+			row.left("an ack means", class)
+			class = "" // only the first row of a class names it
+			for _, c := range full.columns {
+				if !slices.Contains(details, c.head) {
+					row.set(c.head, c.left, c.cell(i))
+				}
+			}
+		}
+	}
+	return out
+}
+
+// summaryLegend explains the columns of summaryTable.
+func (r *Renderer) summaryLegend(beside Beside) markup {
+	said := []string{
+		"Compare systems only within one durability class.",
+		"CPU is per message; the spread is the range of the rounds, from six on a 95 % interval of their median.",
+	}
+	if r.scheduled() > 0 {
+		said = append(said, "Latency is measured at fixed rates in msg/s; *too much* marks a rate that was not sustained.")
+	} else {
+		said = append(said, "Each system has its latency at a rate of its own.")
+	}
+	if beside.Curves != "" {
+		said = append(said, "[A chart]("+beside.Curves+") shows latency over load.")
+	}
+	if r.cuts != nil {
+		said = append(said,
+			fmt.Sprintf("**power cut**: all nodes lose power %s after the first message; "+
+				"*shown* means that every acknowledged message survived.", seconds(r.cuts.LoadS)),
+			"A system that has synced nothing by then loses 100 %, which says nothing about a long log.")
+	}
+	return lines(said...)
+}
+
+// setup is a row of a system with the settings that [setups] has not printed yet.
+type setup struct {
+	system
+	in   *systemsTable
+	left map[string]string
+}
+
+// scopes divide the rows of a system into groups, the largest first. Each returns the name of a row's group.
+var scopes = []func(setup) string{
+	func(setup) string { return "always" },
+	func(s setup) string { return s.of.Flush + " flush" },
+	func(s setup) string { return count(modes.Named(s.of.Repl).Nodes, "node") },
+	func(s setup) string { return s.in.load },
+	func(s setup) string { return s.in.heading() },
+}
+
+// setups lists the settings of each system. A setting appears once, under the largest group of rows that all have it.
+func setups(tables []*systemsTable) markup {
+	var names []string
+	rows := map[string][]setup{}
+	for _, t := range tables {
+		for _, s := range t.systems {
+			if rows[s.name] == nil {
+				names = append(names, s.name)
+			}
+			rows[s.name] = append(rows[s.name], setup{system: s, in: t, left: maps.Clone(s.settings)})
+		}
+	}
+
+	var items []string
+	for _, name := range names {
+		var parts []string
+		for _, scope := range scopes {
+			for _, s := range rows[name] {
+				others := func(o setup) bool {
+					return scope(o) != scope(s)
+				}
+				if common := takeCommon(slices.DeleteFunc(slices.Clone(rows[name]), others)); len(common) > 0 {
+					parts = append(parts, scope(s)+" `"+settingsText(common)+"`")
+				}
+			}
+		}
+		if len(parts) > 0 {
+			items = append(items, "- "+mdText(name)+": "+strings.Join(parts, "; "))
+		}
+	}
+	if len(items) == 0 {
+		return ""
+	}
+	return "Settings:\n\n" + lines(items...)
+}
+
+// takeCommon removes the settings that all rows have left, and returns them.
+func takeCommon(rows []setup) map[string]string {
+	common := maps.Clone(rows[0].left)
+	for _, s := range rows {
+		maps.DeleteFunc(common, func(key, value string) bool {
+			return s.left[key] != value
+		})
+	}
+	for _, s := range rows {
+		for key := range common {
+			delete(s.left, key)
+		}
+	}
+	return common
+}
+
+// caveats lists what the table does not show and the makers of a system would want a reader to know.
+func (r *Renderer) caveats(tables []*systemsTable) *block {
+	said := strings.Split(r.batching(), "\n")
+	for _, p := range promises(tables) {
+		for _, u := range unusual {
+			if p.sets(u.key, u.value) {
+				said = append(said, fmt.Sprintf(u.text, u.rows))
+			}
+		}
+		said = append(said, p.waitsForAll()...)
+	}
+	for _, t := range tables {
+		for _, s := range t.systems {
+			said = append(said, mdText(s.why))
+		}
+	}
+	for _, s := range r.troubles() {
+		said = append(said, mdText(s.Text))
+	}
+	if r.cuts != nil {
+		said = append(said, r.cutCaveats()...)
+	}
+
+	var items []string
+	for _, text := range said {
+		if text != "" && !slices.Contains(items, "- "+text) {
+			items = append(items, "- "+text)
+		}
+	}
+	return (&block{lead: "Caveats:"}).add(lines(items...))
+}
+
+// cutCaveats gives the outcome of power cuts that have no row, and the reason why a system did not come back.
+func (r *Renderer) cutCaveats() (said []string) {
+	var names []string
+	outcomes := map[string][]string{}
+	for _, c := range r.cuts.Systems {
+		name := mdText(cutName(c))
+		if len(c.Trials) > 0 && !r.measured(c.Cell.Driver) {
+			if outcomes[name] == nil {
+				names = append(names, name)
+			}
+			outcomes[name] = append(outcomes[name], fmt.Sprintf("%s (%s)", shown(c.Class, c), c.Class.Means()))
+		}
+
+		down := slices.IndexFunc(c.Trials, func(t results.CutTrial) bool {
+			return t.BackS == 0
+		})
+		if down >= 0 {
+			said = append(said, fmt.Sprintf("%s, %s: %s", name, c.Class.Means(), mdText(c.Trials[down].Why)))
+		}
+	}
+	for _, name := range names {
+		said = append(said, name+" had power cuts only: "+strings.Join(outcomes[name], ", ")+".")
+	}
+	return said
+}

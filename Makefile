@@ -170,10 +170,10 @@ REPS         ?= 6
 DURATION     ?= 3s
 REPORT_FLAGS ?= --load=waiting,streaming --rate=max,1000,4000 --schedule-reps=1 --flush=async,sync --repl=none,group --warmup=1s --settle=500ms --segment=64MiB
 CUT_FLAGS    ?= --flush=async,sync --repl=none,group --duration=3s
-PAGE         ?= docs/BENCHMARKS.md
+PAGE         ?= docs/PERFORMANCE.md
 comma        := ,
 
-report: build ## measure all systems side by side, cut their power, and write docs/BENCHMARKS.md with its pictures and the run, in about 75 minutes on a machine that does nothing else; REPS=1 is a first look, SYSTEMS=kafka,ours takes some, RUN=DIR a run that is there
+report: build ## measure all systems side by side, cut their power, and write a summary into docs/PERFORMANCE.md, with pictures and the run, in about 75 minutes on a machine that does nothing else; REPS=1 is a first look, SYSTEMS=kafka,ours takes some, RUN=DIR a run that is there
 	@for p in $(if $(RUN),,$(sort $(filter-out ours,$(subst $(comma), ,$(SYSTEMS) $(CUT_SYSTEMS))))); do \
 		[ -e $(PEERS_DIR)/$$p ] || $(MAKE) peer-$$p || echo "make report: $$p is left out"; done
 	@run='$(RUN)'; [ -n "$$run" ] || { run=results/systems-$$(date -u +%Y%m%dT%H%M%SZ); \

@@ -18,6 +18,11 @@
 // durability it was asked for, returns an [*UnknownOutcomeError]: the message may be there. Any
 // other error of a send means that it is not.
 //
+// # Locks
+//
+// The locks balancing and Client.beating come before PushConsumer.locking. These are held over requests; each mu is a
+// leaf.
+//
 // # Files
 //
 //	client options errors call namesrv uniqueid

@@ -199,7 +199,7 @@ func (s *Store) TruncateTo(pos int64) error {
 func (s *Store) truncate(pos int64, keep func([]segmentTail) error) error {
 	l := s.log
 	// No write, checkpoint, sync or append may run while the end moves. The locks are taken in the order of
-	// docs/LOCKING.md, each of them before its holder could wait for the next one.
+	// DESIGN.md, each of them before its holder could wait for the next one.
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
 	l.writeAll()       // records with an offset go to the file first, so that keep can copy them

@@ -50,7 +50,7 @@ type Store struct {
 	refused refusals
 	asked   chan struct{} // capacity 1: Refusal was called; see touchDisk
 
-	closing sync.Mutex
+	closing sync.Mutex // held over all of Close; guards err
 	closed  atomic.Bool
 	err     error // of the first Close
 }

@@ -22,5 +22,7 @@
 //	lite                 consumers of lite topics
 //	status refusals      outcomes of remoting requests as codes of this interface, and in the log
 //
+// Lock order: Server.mu or listener.mu, then client.mu. All other locks are leaves.
+//
 // The interface is in v2/service.proto; "make proto" generates the code for it.
 package proxy

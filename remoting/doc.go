@@ -45,6 +45,12 @@
 // closes connections on which nothing moved for IdleTimeout. The same clock enforces [ClientLimits], from counters
 // that are kept anyway: a request costs no more with them.
 //
+// # Locks
+//
+// Server.mu or Client.mu come before endpoint.mu; all other locks are leaves. [Handler] methods, Call.Done and
+// Payload.Release run with none held. Conn.mu is held between Begin and End, and in Call.Build: only encode there.
+// Conn.writing is a flag that nobody waits for: its owner checks for new frames before it clears it.
+//
 // # Cost
 //
 // go test -bench 'Echo|Bare|Call' ./remoting. With 64 requests of 1 KiB in flight on each of 1 to 16 connections, a

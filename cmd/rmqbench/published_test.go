@@ -1,9 +1,7 @@
 package main
 
 import (
-	"errors"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/results"
+	"rmq/results/report"
 	"rmq/results/resultstest"
 )
 
@@ -40,31 +39,58 @@ func TestPageFromItsRun(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(docs, "PAGE.md"))
 	require.NoError(t, err)
 	require.Contains(t, string(page), "| shown")
-	samePage(t, docs, "PAGE")
+	samePage(t, docs, "PAGE.md", "page", nil)
+
+	// A page without markers is replaced as a whole.
+	path := filepath.Join(docs, "PAGE.md")
+	require.NoError(t, os.WriteFile(path, []byte("older\n"), 0o644))
+	require.NoError(t, publishRun(io.Discard, st.Dir(), path))
+	samePage(t, docs, "PAGE.md", "page", nil)
+
+	// One with markers keeps its prose.
+	const begin, end = "before\n<!-- begin generated: benchmarks -->\n", "<!-- end generated: benchmarks -->\nafter\n"
+	require.NoError(t, os.WriteFile(path, []byte(begin+"older\n"+end), 0o644))
+	require.NoError(t, publishRun(io.Discard, st.Dir(), path))
+	page, err = os.ReadFile(path)
+	require.NoError(t, err)
+	require.Regexp(t, "(?s)^"+begin+".*Apache Kafka 4.4.0.*"+end+"$", string(page))
+	samePage(t, docs, "PAGE.md", summarySection, []byte(begin+end))
+
+	// One that has lost a marker is left alone.
+	require.NoError(t, os.WriteFile(path, []byte(begin), 0o644))
+	require.ErrorContains(t, publishRun(io.Discard, st.Dir(), path), "end generated: benchmarks")
+	page, err = os.ReadFile(path)
+	require.NoError(t, err)
+	require.Equal(t, begin, string(page))
 }
 
 // Proves the same of the published comparison.
 func TestPublishedPage(t *testing.T) {
 	const docs = "../../docs"
 	st, err := os.Stat(filepath.Join(docs, "benchmarks-run"+results.ArchiveSuffix))
-	if errors.Is(err, fs.ErrNotExist) {
-		t.Skip("docs/BENCHMARKS.md has no run beside it: `make report` writes both")
-	}
 	require.NoError(t, err)
 	require.Less(t, st.Size(), int64(5_000_000), "everybody who clones the repository gets it")
-	samePage(t, docs, "BENCHMARKS")
+	page, err := os.ReadFile(filepath.Join(docs, "PERFORMANCE.md"))
+	require.NoError(t, err)
+	prose, err := report.ReplaceSection(page, summarySection, nil)
+	require.NoError(t, err)
+	samePage(t, docs, "PERFORMANCE.md", summarySection, prose)
 }
 
-// samePage makes a page and its pictures from the run beside it and compares them with those that are there.
-func samePage(t *testing.T, docs, name string) {
+// samePage makes a page and its pictures from the run beside it and compares them with those that are there. The files
+// beside the page begin with stem. prose is the page before it is published, nil for none.
+func samePage(t *testing.T, docs, name, stem string, prose []byte) {
 	t.Helper()
-	archive := filepath.Join(docs, strings.ToLower(name)+"-run"+results.ArchiveSuffix)
+	archive := filepath.Join(docs, stem+"-run"+results.ArchiveSuffix)
 	dirs := []string{archive}
 	done, err := unpack(dirs)
 	defer done()
 	require.NoError(t, err)
 	out := t.TempDir()
-	require.NoError(t, publishRun(io.Discard, dirs[0], filepath.Join(out, name+".md")))
+	if prose != nil {
+		require.NoError(t, os.WriteFile(filepath.Join(out, name), prose, 0o644))
+	}
+	require.NoError(t, publishRun(io.Discard, dirs[0], filepath.Join(out, name)))
 	made, err := os.ReadDir(out)
 	require.NoError(t, err)
 	require.Greater(t, len(made), 2, "the page, its pictures, the run")

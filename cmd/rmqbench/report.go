@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -59,18 +60,56 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().StringVar(&publish, "publish", "",
 		"write the comparison of systems as a page of the documentation, "+
-			"with pictures and the run as an archive beside it; of an interrupted run the rounds that it finished")
+			"with pictures and the run as an archive beside it; of an interrupted run the rounds that it finished; "+
+			"a page with a generated section \""+summarySection+"\" gets a summary there")
 	return cmd
 }
 
 // archiveBytes bounds the archive of a published run, because every clone of the repository gets it.
 const archiveBytes = 4_900_000
 
-// publishRun writes the page of a run at path, a Markdown file, and its pictures and the run itself beside it.
+// summarySection is the generated section that takes the summary of a run. The files beside its page have its name.
+const summarySection = "benchmarks"
+
+// pageWithSummary returns the page at path if it has a summarySection; nil if it has none or does not exist.
+func pageWithSummary(path string) ([]byte, error) {
+	page, err := os.ReadFile(path)
+	if err == nil {
+		_, err = report.ReplaceSection(page, summarySection, nil)
+	}
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, report.ErrNoSection):
+		return nil, nil
+	case err != nil:
+		return nil, usage("--publish=%s: %v", path, err)
+	}
+	return page, nil
+}
+
+// writeSummary writes page with the summary of a run in its summarySection.
+func writeSummary(w io.Writer, page []byte, r *report.Renderer, beside report.Beside) error {
+	var summary bytes.Buffer
+	if err := r.PublishSummary(&summary, beside); err != nil {
+		return err
+	}
+	page, err := report.ReplaceSection(page, summarySection, summary.Bytes())
+	if err != nil {
+		return err
+	}
+	_, err = w.Write(page)
+	return err
+}
+
+// publishRun writes the page of a run at path, a Markdown file, and its pictures and the run itself beside it. If the
+// file has a summarySection, only that is replaced.
 func publishRun(stderr io.Writer, dir, path string) error {
 	name, ok := strings.CutSuffix(path, ".md")
 	if !ok {
-		return usage("--publish=%s is no Markdown file: use a name such as docs/BENCHMARKS.md", path)
+		return usage("--publish=%s is no Markdown file: use a name such as docs/PERFORMANCE.md", path)
+	}
+	page, err := pageWithSummary(path)
+	if err != nil {
+		return err
 	}
 	st, err := results.Open(dir)
 	if err != nil {
@@ -102,6 +141,9 @@ func publishRun(stderr io.Writer, dir, path string) error {
 	}
 
 	short := strings.ToLower(filepath.Base(name))
+	if page != nil {
+		short = summarySection
+	}
 	beside := report.Beside{
 		Rates:  short + ".svg",
 		Curves: short + "-latency.svg",
@@ -117,6 +159,9 @@ func publishRun(stderr io.Writer, dir, path string) error {
 
 	// The page comes first, so that a run that cannot be published leaves no files behind.
 	err = writeFile(stderr, path, func(w io.Writer) error {
+		if page != nil {
+			return writeSummary(w, page, r, beside)
+		}
 		return r.PublishPage(w, beside)
 	})
 	if errors.Is(err, report.ErrNotPublishable) {

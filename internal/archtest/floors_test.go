@@ -96,7 +96,7 @@ var only = map[string][]string{
 	"github.com/rabbitmq":      {"rmq/bench/driver/rabbitmq", "rmq/cmd/rmqbench"},
 	"github.com/Azure":         {"rmq/bench/driver/artemis", "rmq/cmd/rmqbench"},
 	"github.com/hanwen":        {"rmq/internal/lab/drive", "rmq/cmd/rmqbench"},
-	"github.com/olekukonko":    {"rmq/internal/texttable", "rmq/results/report", "rmq/cmd/rmqbench"},
+	"github.com/olekukonko":    {"rmq/internal/texttable", "rmq/results/report", "rmq/internal/lab/fault/report", "rmq/cmd/rmqbench"},
 }
 
 // neverDirect are imports that must not stand in the files of a package, though something below it

@@ -23,7 +23,7 @@ drills-upgrade: build build-released ## a group and a pair brought to this relea
 drills: build build-released drills-java ## failover drills of every topology of conf on the real programs
 	$(DRILLS) -v -timeout 20m -run '^TestDrill' ./test/drills
 
-drills-pop: programs ## consumers that speak gRPC under kills, promotions and power cuts, RMQ_ROUNDS=30 in each call; clients that vanish; ONLY=Faults/kill; adds to docs/ROBUSTNESS.md
+drills-pop: programs ## consumers that speak gRPC under kills, promotions and power cuts, RMQ_ROUNDS=30 in each call; clients that vanish; ONLY=Faults/kill; adds to docs/reference/faults.md
 	RMQ_ROUNDS=$${RMQ_ROUNDS:-30} RMQ_RESULTS=$(CURDIR)/internal/lab/fault $(DRILLS) -v -timeout 60m -run '^TestPop$(ONLY)' ./test/drills; rc=$$?; $(GO) generate ./internal/lab/fault; exit $$rc
 
 drills-java: # the unmodified Java consumers of the drills, where there is a JDK with Maven
@@ -38,7 +38,7 @@ robust: build build-faults ## the fault matrix, RMQ_N=5 runs a cell, goes on whe
 power: build build-faults ## power cuts of the real programs on drives with a write cache: every topology of conf/, both flush modes; takes root and /dev/fuse
 	RMQ_N=$${RMQ_N:-2} RMQ_CELLS=F10,F11,F12,F15 RMQ_MODES=$(RMQ_MODES) $(DRILLS) -v -timeout 120m -run '^TestMatrix' ./test/drills
 
-soak: build build-faults ## SOAK=30m of random faults with retention on; MODES=rS,aA; FAULT=sync, those with that in their name; SEED=N, one cluster again; adds to docs/ROBUSTNESS.md
+soak: build build-faults ## SOAK=30m of random faults with retention on; MODES=rS,aA; FAULT=sync, those with that in their name; SEED=N, one cluster again; adds to docs/reference/faults.md
 	RMQ_SOAK=$(or $(SOAK),30m) RMQ_MODES=$(MODES) RMQ_KEY=$(SEED) RMQ_FAULT="$(FAULT)" RMQ_RESULTS=$(if $(SEED)$(FAULT),,$(CURDIR)/internal/lab/fault) $(DRILLS) -v -timeout 0 -run '^TestSoak' ./test/drills; rc=$$?; $(GO) generate ./internal/lab/fault; exit $$rc
 
 soak-short: build build-faults ## three clusters of a soak with fixed seeds; what CI runs
@@ -50,7 +50,7 @@ robust-short: build build-faults ## a few cells of the fault matrix, once each; 
 # The stores are small, and no run cuts the power: in memory a sync costs nothing.
 CORRUPTION = $(if $(wildcard /dev/shm),TMPDIR=/dev/shm) RMQ_SEED=$(or $(SEED),1)
 
-corruption: programs build-faults ## corrupt each kind of file in each way, state and role; resumes where it stopped; SEED=1, CELLS=REGEXP; a whole sweep goes into docs/ROBUSTNESS.md
+corruption: programs build-faults ## corrupt each kind of file in each way, state and role; resumes where it stopped; SEED=1, CELLS=REGEXP; a whole sweep goes into docs/reference/faults.md
 	$(CORRUPTION) RMQ_CELLS='$(value CELLS)' RMQ_RESULTS=$(CURDIR)/internal/lab/fault \
 		RMQ_WORK=$(abspath $(BIN))/corruption/$(if $(value CELLS),cells-$$$$,$$(cksum < $(BIN)/programs/mqbroker | cut -d' ' -f1)-$(or $(SEED),1)) \
 		$(DRILLS) -v -timeout 0 ./test/drills/corruption; rc=$$?; $(GO) generate ./internal/lab/fault; exit $$rc

@@ -18,7 +18,7 @@ import (
 	"rmq/results"
 )
 
-// The load of TestMeasureRateOfLite, as in docs/TOPICS.md.
+// The load of TestMeasureRateOfLite, as in docs/PERFORMANCE.md.
 const (
 	floodConns  = 4
 	floodWindow = 64

@@ -24,8 +24,9 @@ type Exploration struct {
 	// Barred counts the triples that cannot be played, by the reason.
 	Barred map[string]int `json:"barred"`
 	Red    []string       `json:"red,omitempty"` // the shortest stories that fail
-	// Mended has the causes of these failures that were mended after the run. Add them to the file by hand.
-	Mended []string `json:"mended,omitempty"`
+	// Fixed counts the failures whose cause was fixed after the run. Add the story to those of make explore-short, and
+	// move it here from Red by hand.
+	Fixed int `json:"fixed,omitempty"`
 }
 
 // SaveExploration writes the result of process i into a directory of results.
@@ -62,7 +63,7 @@ func loadExploration(dir string) (*Exploration, error) {
 		sum.Triples += x.Triples
 		sum.Played += x.Played
 		sum.Red = append(sum.Red, x.Red...)
-		sum.Mended = append(sum.Mended, x.Mended...)
+		sum.Fixed += x.Fixed
 		for why, n := range x.Barred {
 			sum.Barred[why] += n
 		}
@@ -81,21 +82,18 @@ func (x *Exploration) render(b *strings.Builder) {
 	}
 
 	fmt.Fprintf(b, "\n## Explorer\n\n"+
-		"`make explore` plays every ordered triple of events under every pair of switches, "+
+		"`make explore` runs every ordered triple of events under every pair of switches, "+
 		"in a small world with a virtual clock (`test/explore`).\n\n")
-	fmt.Fprintf(b, "%s stories with %s events, %.0f hours of their worlds in %.0f minutes of processes; %d failed.\n",
-		thousands(int64(x.Stories)), thousands(int64(x.Events)), x.Hours, x.Seconds/60, len(x.Red))
+	fmt.Fprintf(b, "%s scenarios with %s events, %.0f simulated hours in %.0f minutes; failures: %d open, %d fixed.\n",
+		thousands(int64(x.Stories)), thousands(int64(x.Events)), x.Hours, x.Seconds/60, len(x.Red), x.Fixed)
 	unreached := x.Triples - x.Played - barred
-	fmt.Fprintf(b, "Of %s triples under %d settings of the switches %s were played and %s cannot happen; "+
+	fmt.Fprintf(b, "Of %s triples under %d settings of the switches %s were run and %s cannot happen; "+
 		"%s were not reached.\n",
 		thousands(int64(x.Triples)), x.Rows, thousands(int64(x.Played)), thousands(int64(barred)),
 		thousands(int64(unreached)))
 
 	for _, story := range x.Red {
-		fmt.Fprintf(b, "\n- %s\n", oneLine(story))
-	}
-	for _, cause := range x.Mended {
-		fmt.Fprintf(b, "\nThe cause (fixed): %s\n", cause)
+		fmt.Fprintf(b, "\n- **RED** %s\n", oneLine(story))
 	}
 	b.WriteString("\n| cannot happen | triples |\n|---|---|\n")
 	for _, why := range slices.Sorted(maps.Keys(x.Barred)) {

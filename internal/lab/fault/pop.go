@@ -74,11 +74,10 @@ func SavePop(dir string, r *PopRun) error {
 const popHead = `
 ## Clients of RocketMQ 5
 
-` + "`make drills-pop`" + ` strikes the real programs while a group receives, acknowledges and renews messages over gRPC.
+` + "`make drills-pop`" + ` injects faults into the real programs while a consumer group receives, acknowledges and renews messages over gRPC.
 A third of the faults of brokers falls into each of these calls.
-The group has simple consumers and push consumers, and forgets some messages on purpose.
+The consumer group has simple consumers and push consumers, and forgets some messages on purpose.
 The faults of clients fall just after the start of their broker, which then waits 45 s for push consumers to come back.
-Times include starts of programs, and grow on a busy machine.
 
 | column | meaning |
 |---|---|
@@ -87,11 +86,15 @@ Times include starts of programs, and grow on a busy machine.
 | early | the message came again while it was invisible, or while a living client held it; must be 0 |
 | doubles | the message came again after a consumer had finished it, because the acknowledgement failed or came late |
 | unanswered | the broker counted a delivery that reached no consumer, and the message came again |
-| goes on | ms from the fault to the next confirmed acknowledgement, or until another member has the message: median, maximum |
 
-| fault | times | messages | lost | back | early | doubles | unanswered | goes on |
-|---|---|---|---|---|---|---|---|---|
+| fault | times | messages | lost | back | early | doubles | unanswered |
+|---|---|---|---|---|---|---|---|
 `
+
+// red reports whether a guarantee was broken.
+func (r *PopRun) red() bool {
+	return r.Lost+r.Back+r.Early > 0
+}
 
 // renderPop writes the section about consumers that speak gRPC.
 func renderPop(b *strings.Builder, all []PopRun) {
@@ -102,11 +105,11 @@ func renderPop(b *strings.Builder, all []PopRun) {
 	for i := range all {
 		r := &all[i]
 		name := r.Fault
-		if r.Lost+r.Back+r.Early > 0 {
+		if r.red() {
 			name = "**RED** " + name
 		}
-		fmt.Fprintf(b, "| %s | %d | %s | %d | %d | %d | %d | %d | %s |\n",
+		fmt.Fprintf(b, "| %s | %d | %s | %d | %d | %d | %d | %d |\n",
 			name, r.Strikes, thousands(int64(r.Sent)),
-			r.Lost, r.Back, r.Early, r.Doubles, r.Unanswered, medianMax(r.Waits))
+			r.Lost, r.Back, r.Early, r.Doubles, r.Unanswered)
 	}
 }

@@ -12,49 +12,53 @@ import (
 const head = `# Fault test results
 
 Made by ` + "`go generate ./internal/lab/fault`" + ` from ` + "`internal/lab/fault/results.jsonl`" + `, to which ` + "`make robust`" + ` adds its runs.
-Each run starts the real programs under load, plays the fault, and reads every message back: from the node that
-serves clients and from each replica. It then compares the logs of the replicas byte by byte.
+[TESTING.md](../TESTING.md) describes the suites.
+
+**Open failures: %d.**
+A failure is marked **RED** below until its suite has run again without it.
+
+## Matrix
+
+Each run starts the real programs under load, injects the fault, and reads every message back from every node.
+It then compares the logs of the replicas byte by byte.
 
 Modes: n one node, a asynchronous replication, s synchronous dual write, r raft group of three;
 A asynchronous flush, S synchronous flush.
 
-| promise | meaning |
+| guarantee | meaning |
 |---|---|
 | 0 | no acknowledged message is lost |
 | W, L | the end of the log may be lost, no more than the broker reported: W bytes not flushed, L bytes that the slave lacks |
 | U | as 0, but the cluster may be unavailable |
-| R | the loss is named or the start is refused, and no corrupt message is served |
+| R | the loss is named or the start fails, and no corrupt message is served |
 | - | the fault does not exist in this mode |
 
-In F10, F11, F12 and F15 the brokers of each topology of ` + "`conf/`" + ` keep their stores on drives with a write cache, which lose their
-power (` + "`internal/lab/drive`" + `), while plain, delayed, timed and transactional messages are under way. F13 and the soak simulate power
-cuts below the process (` + "`internal/vfs/powercut`" + `).
-A run of those four cells also fails if a broker reports the power cut as corruption.
+In F10, F11, F12 and F15 the brokers of each topology of ` + "`conf/`" + ` keep their stores on drives with a write cache (` + "`internal/lab/drive`" + `).
+These lose power while plain, delayed, timed and transactional messages are under way.
+F13 and the soak simulate power cuts below the process (` + "`internal/vfs/powercut`" + `).
+A run of the first four cells also fails if a broker reports the power cut as corruption.
 `
 
 // Soak is the cell of clusters that live through many faults in random order, with retention on.
 const Soak = "soak"
 
-// Render is the report as Markdown. Cells without a result are shown as not played.
+// Render is the report as Markdown. Cells without a result are shown as not run.
 func Render(s *Results) string {
 	var b strings.Builder
-	b.WriteString(head)
+	fmt.Fprintf(&b, head, s.open())
 	total(&b, s.All)
 
-	b.WriteString("\n## Matrix\n\n" +
-		"Acknowledged messages, how many of them were lost, and the number of runs. " +
+	b.WriteString("\n" +
+		"A cell has the guarantee, the acknowledged messages, how many of them were lost, and the number of runs.\n" +
 		"No loss in n runs bounds the chance of a loss in a run by about 3/n (95 %).\n\n")
-	table(&b, s, "fault", func(row *Spec) string { return row.Fault }, square)
+	table(&b, s)
 
-	b.WriteString("\n## Next acknowledgement\n\n" +
-		"From the fault to the first acknowledgement of a message sent after it, ms: median, maximum.\n\n")
-	also := func(row *Spec) string { return row.Also }
-	table(&b, s, "also required", also, func(_ Promise, r *Result) string {
-		if r == nil {
-			return "-"
+	b.WriteString("\n| cell | also required |\n|---|---|\n")
+	for i := range Matrix {
+		if row := &Matrix[i]; row.Also != "" {
+			fmt.Fprintf(&b, "| %s | %s |\n", row.ID, row.Also)
 		}
-		return medianMax(r.Sum.RTO)
-	})
+	}
 
 	broken(&b, s.All)
 	notes(&b, s.All)
@@ -65,17 +69,59 @@ func Render(s *Results) string {
 	return b.String()
 }
 
-// table writes a row for each fault, with a text about it, and a column for each mode.
-func table(
-	b *strings.Builder, s *Results, title string, about func(*Spec) string, cell func(Promise, *Result) string,
-) {
-	b.WriteString("| cell | " + title + " | " + strings.Join(Modes, " | ") +
+// open counts the failures of all suites that are not fixed.
+func (s *Results) open() (n int) {
+	for _, r := range s.All {
+		n += len(r.Red)
+	}
+	if s.sweep != nil {
+		n += len(s.sweep.Red)
+	}
+	for i := range s.pop {
+		if s.pop[i].red() {
+			n++
+		}
+	}
+	if s.explorer != nil {
+		n += len(s.explorer.Red)
+	}
+	return n
+}
+
+// RecoverySection is the generated section of docs/PERFORMANCE.md that takes the text of [RenderRecovery].
+const RecoverySection = "recovery"
+
+// RenderRecovery is a Markdown table of the times that a raft group takes to resume after faults. It leaves out the
+// producers' wait for a killed leader, which rmqbench failover measures under a realistic load.
+func RenderRecovery(s *Results) string {
+	var b strings.Builder
+	b.WriteString("| fault | until the next ack of | ms: median, maximum | faults |\n|---|---|--:|--:|\n")
+	for _, id := range []string{"F04", "F05", "F41"} {
+		var times []float64
+		for _, mode := range []string{"rA", "rS"} {
+			if r := s.Of(id, mode); r != nil {
+				times = append(times, r.Sum.RTO...)
+			}
+		}
+		fmt.Fprintf(&b, "| %s | a producer | %s | %d |\n", Row(id).Fault, medianMax(times), len(times))
+	}
+	for i := range s.pop {
+		if r := &s.pop[i]; strings.Contains(r.Fault, "raft group") {
+			fmt.Fprintf(&b, "| %s | a gRPC consumer | %s | %d |\n", r.Fault, medianMax(r.Waits), len(r.Waits))
+		}
+	}
+	return b.String()
+}
+
+// table writes a row for each fault and a column for each mode.
+func table(b *strings.Builder, s *Results) {
+	b.WriteString("| cell | fault | " + strings.Join(Modes, " | ") +
 		" |\n|---|---|" + strings.Repeat("---|", len(Modes)) + "\n")
 	for i := range Matrix {
 		row := &Matrix[i]
-		fmt.Fprintf(b, "| %s | %s |", row.ID, about(row))
+		fmt.Fprintf(b, "| %s | %s |", row.ID, row.Fault)
 		for _, mode := range Modes {
-			fmt.Fprintf(b, " %s |", cell(row.Promise(mode), s.Of(row.ID, mode)))
+			fmt.Fprintf(b, " %s |", square(row.Promise(mode), s.Of(row.ID, mode)))
 		}
 		b.WriteString("\n")
 	}
@@ -87,7 +133,7 @@ func square(p Promise, r *Result) string {
 	case p == NoCell:
 		return "-"
 	case r == nil:
-		return string(p) + ": not played"
+		return string(p) + ": not run"
 	}
 	text := fmt.Sprintf("%s: %s (%d) n=%d", p, thousands(r.Sum.Acked), r.Sum.Lost, r.Runs)
 	if len(r.Red) > 0 {
@@ -119,17 +165,17 @@ func total(b *strings.Builder, cells []*Result) {
 	}
 
 	slices.Sort(envs)
-	fmt.Fprintf(b, "\n%d runs, %d faults, %s acknowledged messages, %d lost where none may be, %d broken promises; "+
+	fmt.Fprintf(b, "\n%d runs, %d faults, %s acknowledged messages, %d lost where none may be, %d failed; "+
 		"%d logs of replicas compared.\nMeasured with %s.\n",
 		runs, sum.Strikes, thousands(sum.Acked), lost, red, sum.Replicas, strings.Join(envs, "; "))
 }
 
 // broken lists what broke a promise, with the key that plays it again.
 func broken(b *strings.Builder, cells []*Result) {
-	title := "\n## Broken promises\n\n"
+	title := "\n### Failures\n\n"
 	for _, r := range cells {
 		for _, text := range r.Red {
-			fmt.Fprintf(b, "%s- %s %s: %s\n", title, r.Cell, r.Mode, text)
+			fmt.Fprintf(b, "%s- **RED** %s %s: %s\n", title, r.Cell, r.Mode, text)
 			title = ""
 		}
 	}
@@ -150,7 +196,7 @@ func notes(b *strings.Builder, cells []*Result) {
 			}
 		}
 	}
-	b.WriteString("\n## Notes\n\n")
+	b.WriteString("\n### Notes\n\n")
 	for _, cell := range slices.Sorted(maps.Keys(all)) {
 		fmt.Fprintf(b, "- %s: %s\n", cell, strings.Join(all[cell], "; "))
 	}
@@ -181,8 +227,8 @@ func soaks(b *strings.Builder, s *Results) {
 	}
 
 	fmt.Fprintf(b, "\n## Soak\n\n"+
-		"`make soak SOAK=60m` plays random faults in random order "+
-		"while messages expire, queues fall idle and wake up, and producers go on: "+
+		"`make soak SOAK=60m` injects random faults in random order "+
+		"while messages expire, queues fall idle and wake up, and producers keep sending: "+
 		"%d clusters, %.0f minutes, %s messages acknowledged, %d lost where none may be.\n",
 		clusters, all.Seconds/60, thousands(all.Acked), all.Lost)
 	b.WriteString("\n| mode | clusters | minutes | faults | acked | lost | " +

@@ -103,7 +103,7 @@ const sweepHead = `
 ## Corruption
 
 ` + "`make corruption`" + ` corrupts each kind of file of the real programs, on a stopped, a killed and a running node.
-The store has plain, popped, lite, timed, delayed and transactional messages, consumer offsets, topics and groups.
+The store has plain, popped, lite, timed, delayed and transactional messages, consumer offsets, topics and consumer groups.
 The victim then takes the lead, and a client reads everything from it.
 After a cycle of the scrubber the log of each node must have every record again.
 A victim that was running is also restarted and read.
@@ -127,8 +127,9 @@ func (s *Sweep) render(b *strings.Builder) {
 		return
 	}
 	b.WriteString(sweepHead)
-	fmt.Fprintf(b, "%v.\nMeasured at commit %s with seed %d, on %s.\n", s, s.Env.Commit, s.Seed, s.Env.FileSystem)
+	fmt.Fprintf(b, "%v.\nMeasured on %s.\n", s, s.Env.FileSystem)
 	if len(s.Red) > 0 {
+		fmt.Fprintf(b, "`SEED=%d` repeats these failures:\n", s.Seed)
 		b.WriteString("\n- **RED** " + strings.Join(s.Red, "\n- **RED** ") + "\n")
 	}
 	table := func(title string, rows map[string]Counts) {
@@ -139,6 +140,6 @@ func (s *Sweep) render(b *strings.Builder) {
 		}
 	}
 	table("victim", s.ByVictim)
-	table("damage", s.ByDamage)
+	table("corruption", s.ByDamage)
 	table("file", s.ByFile)
 }

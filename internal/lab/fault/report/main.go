@@ -1,20 +1,41 @@
-// Command report writes docs/ROBUSTNESS.md from the results of the fault matrix. It runs in internal/lab/fault.
+// Command report writes the results of the fault tests into the documentation, whose directory is its argument. It runs
+// in internal/lab/fault.
 package main
 
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 
 	"rmq/internal/lab/fault"
+	"rmq/results/report"
 )
 
 func main() {
-	results, err := fault.Load(".")
-	if err == nil {
-		err = os.WriteFile(os.Args[1], []byte(fault.Render(results)), 0o644)
-	}
-	if err != nil {
+	if err := write(os.Args[1]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
+}
+
+func write(docs string) error {
+	results, err := fault.Load(".")
+	if err != nil {
+		return err
+	}
+	err = os.WriteFile(filepath.Join(docs, "reference", "faults.md"), []byte(fault.Render(results)), 0o644)
+	if err != nil {
+		return err
+	}
+
+	path := filepath.Join(docs, "PERFORMANCE.md")
+	page, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	page, err = report.ReplaceSection(page, fault.RecoverySection, []byte(fault.RenderRecovery(results)))
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return os.WriteFile(path, page, 0o644)
 }

@@ -120,7 +120,7 @@ var Matrix = []Spec{
 	},
 	{
 		ID:       "F05",
-		Fault:    "the master or leader is stopped by SIGSTOP and goes on later",
+		Fault:    "the master or leader is stopped by SIGSTOP and resumes later",
 		Promises: same(NoLoss),
 		Also:     "r: nothing is acknowledged in the old term",
 		Play:     Play{Scale: "frozen for 1.5 to 4 s of 5 to 60", Events: []string{"freeze"}},
@@ -170,7 +170,7 @@ var Matrix = []Spec{
 		ID:       "F20",
 		Fault:    "no space left: log, queues, index, metadata",
 		Promises: same(NoLoss),
-		Also:     "code 14 with the path; goes on by itself within 5 s",
+		Also:     "code 14 with the path; resumes by itself within 5 s",
 		Play:     Play{Faults: true},
 	},
 	{
@@ -247,7 +247,7 @@ var Matrix = []Spec{
 	},
 	{
 		ID:       "F45",
-		Fault:    "answers are lost",
+		Fault:    "responses are lost",
 		Promises: same(NoLoss),
 		Also:     "duplicates are at most the retries",
 	},
@@ -255,7 +255,7 @@ var Matrix = []Spec{
 		ID:       "F46",
 		Fault:    "name servers: one killed, all killed, back empty",
 		Promises: same(NoLoss),
-		Also:     "known routes go on; registered again within 1 s",
+		Also:     "known routes keep working; registered again within 1 s",
 		Play:     Play{NameServers: 2},
 	},
 	{

@@ -3,7 +3,6 @@ package bench
 import (
 	"sort"
 
-	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -123,14 +122,14 @@ func (p *partRun) targetUse(res *results.Resources, a, b *snapshot) (cpu float64
 
 // replication returns the figures of the nodes that hold one log; nil where there is one only.
 func (p *partRun) replication(a, b, first, last *snapshot) *results.Replication {
-	if p.wl.Cell.Repl == "none" {
+	if !p.wl.Cell.Mode().Replicated() {
 		return nil
 	}
 
 	r := &results.Replication{Stock: p.can.Stock}
 	if t1 := p.win.t1.Load(); p.caught > 0 {
 		r.CatchUpS = max(0, seconds(p.caught-t1))
-		if modes.Named(p.wl.Cell.Repl).Lags() {
+		if p.wl.Cell.Mode().Lags() {
 			// An acknowledged message counts as replicated only once it is on the slave: the clock runs until then.
 			r.ClockS = seconds(t1-p.win.t0.Load()) + r.CatchUpS
 		}

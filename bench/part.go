@@ -433,7 +433,7 @@ func (p *partRun) load(ctx context.Context, session Session) error {
 
 // catchUp waits until every replica has all acknowledged messages, and records the time.
 func (p *partRun) catchUp(ctx context.Context) error {
-	if p.can.CaughtUp == nil || p.wl.Cell.Repl == "none" {
+	if p.can.CaughtUp == nil || !p.wl.Cell.Mode().Replicated() {
 		return nil
 	}
 	if err := p.can.CaughtUp(ctx); err != nil {

@@ -20,7 +20,7 @@ var (
 	Writes   = []string{"pwrite", "mmap", "mmap-warmed"}
 	Arrivals = []string{"uniform", "poisson"}
 	Headers  = []string{"json", "binary"}
-	Repls    = modes.Names()
+	Repls    = modes.Names() // the built-in ones
 	Paths    = []string{"whole", PathLog}
 )
 
@@ -90,11 +90,14 @@ func (w *Workload) Validate() error {
 	oneOf("flush", c.Flush, Flushes)
 	oneOf("write", c.Write, Writes)
 	oneOf("arrival", c.Arrival, Arrivals)
-	oneOf("repl", c.Repl, Repls)
+	oneOf("repl", c.Repl, modes.Names())
 
 	// Some factors work only with certain drivers.
-	if c.Repl != "none" && !c.Stores() {
+	if c.Mode().Replicated() && !c.Stores() {
 		complain("--repl=%s with --driver=%s: it stores nothing that could be copied, use wire", c.Repl, c.Driver)
+	}
+	if c.Mode().Plugin() && c.Driver == "embedded" {
+		complain("--repl=%s with --driver=embedded: the mode is in the program of --broker, use wire", c.Repl)
 	}
 	between("consumers", c.Consumers, 0, MaxConsumers)
 	if !c.Networked() && c.Extra["target"] != "" {
@@ -280,5 +283,5 @@ func (w *Workload) Nodes() int {
 	if w.Cell.Extra["target"] != "" {
 		return 1
 	}
-	return max(modes.Named(w.Cell.Repl).Nodes, 1) // a plan is sized before an unknown mode is rejected
+	return max(w.Cell.Mode().Nodes, 1) // a plan is sized before an unknown mode is rejected
 }

@@ -134,7 +134,7 @@ type Options struct {
 	Rebooted bool
 	// AckMarks are further positions that must pass a record before it is acknowledged, beside
 	// written or flushed. Their owners advance them. One at math.MaxInt64 holds nothing back.
-	AckMarks []*watermark.Mark
+	AckMarks []*Mark
 	// Verdict is called when the records up to end have passed all marks, and they complete with its error. It runs
 	// once for each group of records, on the goroutine that runs Done, and must not block. nil: no error.
 	Verdict func(end int64) error
@@ -242,3 +242,6 @@ func (o *Options) bootID() string {
 	}
 	return vfs.BootID()
 }
+
+// Mark is a position that only advances, for [Options.AckMarks]. The zero value is at 0. Advance moves it, Load reads it.
+type Mark = watermark.Mark

@@ -1,6 +1,6 @@
 // Package replication defines the interface between a broker and a log that other machines copy, and implements the
 // simplest mode: none. The other modes are packages of their own: ha (asynchronous, and
-// synchronous dual write) and raftlog (the commit log is the raft log).
+// synchronous dual write) and raftlog (the commit log is the raft log). [Register] adds a mode of your own.
 //
 // All of them are built on one [engine.Store], which receives no acks from other machines. It has
 // marks that an ack waits for and a ceiling for readers, and these packages move both.

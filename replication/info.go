@@ -4,7 +4,12 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"rmq/replication/modes"
 )
+
+// pluginKey describes a mode that is not built in, for tools that lack it.
+const pluginKey = "replicationPlugin"
 
 // Info returns the state of a log as names and values, for the broker's runtime
 // information (GET_BROKER_RUNTIME_INFO). [ParseInfo] reads it back.
@@ -20,6 +25,9 @@ func Info(l Log) map[string]string {
 		"replicationConfirm":    decimal(s.Confirm),
 		"replicationWritten":    decimal(s.Written),
 		"replicationDurable":    decimal(s.Durable),
+	}
+	if m := s.Mode.Properties(); m.Plugin() {
+		t[pluginKey] = modes.Describe(m)
 	}
 	if s.Why != "" {
 		t["replicationWhy"] = s.Why
@@ -55,7 +63,11 @@ func Info(l Log) map[string]string {
 }
 
 // ParseInfo reads the result of [Info] from t, which may have other names too. ok is false if it is not there.
+// It adds the mode to the registry if that is not built in.
 func ParseInfo(t map[string]string) (s Status, h Hops, ok bool) {
+	if text := t[pluginKey]; text != "" && modes.AddDescribed(text) != nil {
+		return s, h, false
+	}
 	mode, err := ParseMode(t["replicationMode"])
 	if err != nil {
 		return s, h, false

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"rmq/engine"
@@ -13,7 +14,7 @@ import (
 // Mode selects how a log is kept on other machines.
 type Mode int
 
-// The modes.
+// The built-in modes. [Register] returns further ones.
 const (
 	None  Mode = iota // on this machine only
 	Async             // on slaves, some time later
@@ -21,7 +22,7 @@ const (
 	Raft              // on a majority before the ack, which also elects the leader
 )
 
-// Properties returns the row of m in the table of modes.
+// Properties returns the description of m in the registry.
 func (m Mode) Properties() modes.Mode {
 	return modes.At(int(m))
 }
@@ -30,14 +31,14 @@ func (m Mode) String() string {
 	return m.Properties().Name
 }
 
-// ParseMode reads none, async, sync or raft.
+// ParseMode reads none, async, sync, raft, or the name of another mode in the registry.
 func ParseMode(s string) (Mode, error) {
-	for i, name := range modes.Names() {
-		if s == name {
-			return Mode(i), nil
-		}
+	if i := modes.Place(s); i >= 0 {
+		return Mode(i), nil
 	}
-	return 0, fmt.Errorf("replication mode %q: use none, async, sync or raft", s)
+	names := modes.Names()
+	last := len(names) - 1
+	return 0, fmt.Errorf("replication mode %q: use %s or %s", s, strings.Join(names[:last], ", "), names[last])
 }
 
 // Role is the present role of a node.

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"rmq/internal/config"
+	"rmq/replication/modes"
 )
 
 // Part names one of the two halves of a cell. They are reported apart: latencies of
@@ -26,7 +27,7 @@ const (
 type Cell struct {
 	Driver    string            `json:"driver"`            // embedded, null, wire, null-server
 	Flush     string            `json:"flush"`             // async, sync
-	Repl      string            `json:"repl"`              // none
+	Repl      string            `json:"repl"`              // a name in package modes
 	Write     string            `json:"write"`             // pwrite, mmap
 	Topics    int               `json:"topics"`            // number of topics
 	Queues    int               `json:"queues"`            // queues per topic
@@ -39,6 +40,11 @@ type Cell struct {
 	Entropy   float64           `json:"entropy,omitempty"` // of the body, 0 to 1
 	Consumers int               `json:"consumers,omitempty"`
 	Extra     map[string]string `json:"extra,omitempty"` // factors that have no field of their own
+}
+
+// Mode returns the replication mode of the cell. It is not [modes.Mode.Known] if the registry lacks it.
+func (c Cell) Mode() modes.Mode {
+	return modes.Named(c.Repl)
 }
 
 // Stores reports whether the driver keeps messages: what it acknowledges can be read back.

@@ -147,6 +147,12 @@ func (c Class) Survives() (kill, powerOne, powerAll string) {
 	return "unknown", "unknown", "unknown"
 }
 
+// SurvivesPowerCut reports whether no acknowledged message is lost when one node, or all nodes, lose power and return.
+func (c Class) SurvivesPowerCut(all bool) bool {
+	atLeast := func(other Class) bool { return c == other || c.StricterThan(other) }
+	return atLeast(ClassD1) || !all && (atLeast(ClassD3) || atLeast(ClassD4))
+}
+
 // SurvivesLike reports whether the two classes survive the same failures, one on two nodes and the other on a majority.
 func (c Class) SurvivesLike(other Class) bool {
 	// Sort the two by name, so that their order does not matter.
@@ -165,9 +171,9 @@ func DurabilityClass(c Cell, fsType string, stock bool) (class Class, note strin
 	}
 
 	sync := c.Flush == "sync"
-	mode := modes.Named(c.Repl)
-	if mode.Nodes == 0 {
-		mode = modes.Named("none") // an unknown mode gets credit for no copy
+	mode := c.Mode()
+	if !mode.Known() {
+		mode = modes.Named(modes.None) // an unknown mode gets credit for no copy
 	}
 	class = pick(sync, Class(mode.SyncClass), Class(mode.AsyncClass))
 	switch {

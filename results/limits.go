@@ -5,8 +5,6 @@ import (
 	"math"
 	"strconv"
 	"strings"
-
-	"rmq/replication/modes"
 )
 
 const (
@@ -222,7 +220,7 @@ const replicaShare = 0.5
 // It applies to cells whose acks wait for a replica. The hops overlap with the leader's own disk, so the share is an
 // upper bound.
 func atReplicas(c Cell, r *Result) (float64, bool) {
-	if r.Replication == nil || !modes.Named(c.Repl).Waits {
+	if r.Replication == nil || !c.Mode().Waits() {
 		return 0, false
 	}
 	mean := map[string]float64{}

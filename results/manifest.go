@@ -3,6 +3,8 @@ package results
 import (
 	"slices"
 	"time"
+
+	"rmq/replication/modes"
 )
 
 // SchemaVersion is the version of every file of a run. It changes when a field changes its meaning or is removed; a new
@@ -31,6 +33,9 @@ type Manifest struct {
 	Cells    []Cell  `json:"cells"`               // the matrix, in the order of the factors
 	// Order is the order of measurement: one block is every cell once, by index into Cells.
 	Order [][]int `json:"order"`
+
+	// Modes describes the replication modes of Cells that are not built in, so that any rmqbench can report on them.
+	Modes []modes.Mode `json:"modes,omitempty"`
 
 	Absent []Absent `json:"absent,omitempty"`
 	// Config is every effective setting by name, those of the target's configuration included.

@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"sync"
 	"syscall"
+
+	"rmq/replication/modes"
 )
 
 // Names inside a run's directory.
@@ -116,8 +118,11 @@ func RepPath(c Cell, block int) string {
 	return filepath.Join(CellsDir, c.ID(), strconv.Itoa(block))
 }
 
-// WriteManifest stamps the schema version and replaces manifest.json.
+// WriteManifest stamps the schema version and the modes, and replaces manifest.json.
 func (s *Store) WriteManifest(m *Manifest) error {
+	m.Modes = slices.DeleteFunc(modes.Plugins(), func(mode modes.Mode) bool {
+		return !slices.ContainsFunc(m.Cells, func(c Cell) bool { return c.Repl == mode.Name })
+	})
 	m.Schema = SchemaVersion
 	return s.writeJSON(ManifestFile, m)
 }
@@ -277,7 +282,7 @@ func decodeJSON(path, want string, b []byte, v any) error {
 	return nil
 }
 
-// Manifest reads manifest.json.
+// Manifest reads manifest.json, and adds its replication modes to the registry.
 func (s *Store) Manifest() (*Manifest, error) {
 	m := new(Manifest)
 	err := readJSON(filepath.Join(s.dir, ManifestFile), "a run manifest (JSON)", m)
@@ -286,6 +291,9 @@ func (s *Store) Manifest() (*Manifest, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if err := modes.Add(m.Modes...); err != nil {
+		return nil, fmt.Errorf("%s: %w", filepath.Join(s.dir, ManifestFile), err)
 	}
 	return m, nil
 }

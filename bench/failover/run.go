@@ -162,7 +162,7 @@ func (o *Options) procedure() []string {
 			"the running cluster at " + o.Target + ": a node is started again when its trial is over; " +
 				"the queues are not read back, so losses are not counted",
 		}
-	case o.Repl == "none":
+	case !modes.Named(o.Repl).Replicated():
 		return []string{"one node: it is started again as soon as its process has ended"}
 	case modes.Named(o.Repl).Elects:
 		return nil

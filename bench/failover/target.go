@@ -81,7 +81,7 @@ func (o *Options) cannot(event string) string {
 	row := fault.Event(event)
 	switch {
 	case row.Promise(fault.Mode(o.Repl, o.Flush)) != fault.NoCell:
-	case o.Repl == "none":
+	case !modes.Named(o.Repl).Replicated():
 		return "there is one node only"
 	default:
 		return "who leads is not elected: nothing takes over when the nodes do not hear each other"

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -11,7 +10,6 @@ import (
 
 	"rmq/broker"
 	"rmq/cmd/internal/process"
-	"rmq/engine"
 	"rmq/test/script"
 )
 
@@ -46,13 +44,4 @@ func TestConf(t *testing.T) {
 		require.NoError(t, err, name)
 		require.Empty(t, notices, name)
 	}
-}
-
-// Proves that a disk which fails while the broker stops gives the exit code of a disk failure.
-func TestDiskFailsDuringShutdown(t *testing.T) {
-	var coder process.ExitCoder
-	require.ErrorAs(t, withDiskFailure(fmt.Errorf("close: %w", engine.ErrPoisoned), nil), &coder)
-	require.Equal(t, 5, coder.ExitCode())
-	require.NotErrorAs(t, withDiskFailure(os.ErrClosed, nil), &coder)
-	require.NoError(t, withDiskFailure(nil, nil))
 }

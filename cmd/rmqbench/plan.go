@@ -93,10 +93,7 @@ func (f *runFlags) cells() ([]results.Cell, error) {
 		c.Flush = v
 	})
 	cells, err = cross(cells, err, "repl", f.repl, word, func(c *results.Cell, v string) {
-		c.Repl = v
-		if v == "group" {
-			c.Repl = "raft"
-		}
+		c.Repl = modeName(v)
 	})
 	cells, err = cross(cells, err, "topics", f.topics, parseInt, func(c *results.Cell, v int) {
 		c.Topics = v

@@ -18,6 +18,7 @@ import (
 	"rmq/bench/driver/rocketmq"
 	"rmq/internal/lab/drive"
 	"rmq/internal/version"
+	"rmq/replication/modes"
 	"rmq/results"
 	"rmq/results/report"
 )
@@ -113,10 +114,8 @@ func (f *cutFlags) settings() (cells []results.Cell, systems []peer.System, err 
 	}
 
 	for _, repl := range repls {
-		if repl == "group" {
-			repl = "raft"
-		}
-		if repl != "none" && repl != "raft" {
+		repl = modeName(repl)
+		if m := modes.Named(repl); !m.Known() || m.HasSlaves() {
 			return nil, nil, usage("--repl=%s is unknown: use none or group", repl)
 		}
 		for _, flush := range flushes {
@@ -221,7 +220,7 @@ func runPowerCuts(ctx context.Context, f *cutFlags, stdout, stderr io.Writer) er
 				return context.Cause(ctx)
 			}
 
-			nodes := map[string]string{"none": "1 node", "raft": "3 nodes"}[c.Repl]
+			nodes := strings.TrimPrefix(c.Mode().Label, c.Repl+", ")
 			name := fmt.Sprintf("%s, %s flush, %s", cut.Target.Name, c.Flush, nodes)
 			if err != nil {
 				// Go on with the next system, so that the others still get their rows.

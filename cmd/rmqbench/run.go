@@ -22,6 +22,7 @@ import (
 	"rmq/bench/driver/wire"
 	"rmq/bench/probe"
 	"rmq/internal/version"
+	"rmq/replication/modes"
 	"rmq/results"
 	"rmq/results/report"
 )
@@ -93,6 +94,8 @@ type runFlags struct {
 	pause       []int // --target-pids
 	strict      []string
 
+	broker string
+
 	notes        []string // for the manifest
 	ownProducers bool     // --producers or --workload was given
 	ownSize      bool     // --size or --workload was given
@@ -125,7 +128,10 @@ the latencies come.`,
 	fl.SortFlags = false
 	fl.StringVar(&f.flush, "flush", "async", "factor: when a message is acknowledged: async (page cache), sync (disk)")
 	fl.StringVar(&f.repl, "repl", "none",
-		"factor: replication: none, async (master and slave), sync (dual write), raft or group (three nodes)")
+		"factor: replication: none, async (master and slave), sync (dual write), raft or group (three nodes), "+
+			"or a mode of --broker")
+	fl.StringVar(&f.broker, "broker", "",
+		"`program` that replaces mqbroker in every cell: a build with replication modes of your own")
 	fl.StringVar(&f.topics, "topics", "1", "factor: number of topics")
 	fl.StringVar(&f.topicKind, "topic-kind", "",
 		"factor: ordinary, lite (the topics of one parent, each made by its first message; "+
@@ -254,6 +260,7 @@ func (f *runFlags) chooseDriver() {
 	f.driver = "embedded"
 	needsBroker := f.wantsTLS() ||
 		f.target != "own" ||
+		f.broker != "" ||
 		f.connections != "" ||
 		f.consumers != "0" ||
 		f.batch != "1" ||
@@ -264,7 +271,7 @@ func (f *runFlags) chooseDriver() {
 		f.driver = "wire"
 	}
 	for _, level := range strings.Split(f.repl, ",") {
-		if strings.TrimSpace(level) != "none" {
+		if strings.TrimSpace(level) != modes.None {
 			f.driver = "wire"
 		}
 	}
@@ -345,6 +352,9 @@ func runBench(
 		return err
 	}
 	f.wire.Pause = f.pause
+	if f.wire.Broker, err = ownBroker(ctx, f.broker, drivers); err != nil {
+		return err
+	}
 	// A running cluster may change --flush and --repl, so this comes before the cells are made.
 	if err := f.askTargets(ctx, cmd, drivers); err != nil {
 		return err

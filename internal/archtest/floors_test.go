@@ -30,7 +30,7 @@ var floors = map[string]int{
 	"rmq/internal/lab/drive": 0, "rmq/internal/lab/memnet": 0, "rmq/internal/lab/cluster": 4, "rmq/internal/lab/ledger": 4, "rmq/internal/lab/fault": 5, "rmq/internal/lab/fault/report": 6,
 	"rmq/bench/probe": 4, "rmq/bench": 5, "rmq/bench/driver": 6, "rmq/bench/failover": 7,
 	"rmq/bench/driver/exec": 7, "rmq/bench/driver/artemis": 7, "rmq/bench/driver/kafka": 7, "rmq/bench/driver/nats": 7, "rmq/bench/driver/pulsar": 8, "rmq/bench/driver/rabbitmq": 7, "rmq/bench/driver/rocketmq": 7,
-	"rmq/cmd/internal/zone": 7, "rmq/cmd/internal": 8, "rmq/cmd/rmqbench/internal": 8, "rmq/cmd": 9,
+	"rmq/cmd/internal/zone": 7, "rmq/cmd/internal": 8, "rmq/cmd/rmqbench/internal": 8, "rmq/cmd": 9, "rmq/cmd/mqbroker/server": 9, "rmq/cmd/mqbroker": 10,
 }
 
 // brokerOrder lists the packages below broker/internal. They share the floor of the broker, and each imports only those
@@ -53,7 +53,7 @@ func placeInBroker(p string) int {
 }
 
 // testOnly are rooms that no program links.
-var testOnly = []string{"rmq/broker/internal/brokertest", "rmq/internal/archtest", "rmq/internal/certs/certtest", "rmq/internal/crashtest", "rmq/internal/lab/labtest", "rmq/internal/vfs/powercut", "rmq/internal/vfs/vfstest", "rmq/results/resultstest", "rmq/test"}
+var testOnly = []string{"rmq/broker/internal/brokertest", "rmq/internal/archtest", "rmq/internal/certs/certtest", "rmq/internal/crashtest", "rmq/internal/lab/labtest", "rmq/internal/vfs/powercut", "rmq/internal/vfs/vfstest", "rmq/replication/conformance", "rmq/results/resultstest", "rmq/test"}
 
 // never are packages that must not be reached by any detour, though the floors would allow it.
 var never = map[string][]string{

@@ -1,57 +1,136 @@
-// Package modes is the table of replication modes. Brokers, clusters for tests, benchmarks and reports read the
-// properties of a mode here. It imports nothing of rmq, so that a report needs no engine.
+// Package modes is the registry of replication modes. Brokers, test clusters, benchmarks and reports read the properties
+// of a mode here, and compare no names. It imports nothing of rmq, so that a report needs no engine.
+//
+// Four modes are built in. A broker program adds its own with replication.Register. Other programs, such as rmqbench and
+// mqadmin, [Add] those from the broker or the run that describes them.
 package modes
 
-import "slices"
+import (
+	"path"
+	"strconv"
+	"strings"
+)
+
+// The names of the built-in modes.
+const (
+	None  = "none"
+	Async = "async"
+	Sync  = "sync"
+	Raft  = "raft"
+)
 
 // Mode describes one way to keep a log on other machines.
 type Mode struct {
-	Name  string // in flags, results and the status of a node
-	Label string // in reports
-	Nodes int    // that keep the log in a test or a benchmark
-	// Elects is set if the nodes elect their leader. Otherwise an operator promotes a slave.
-	Elects bool
-	// Waits is set if an acknowledgement waits for another node.
-	Waits bool
+	Name  string `json:"name"`  // in flags, keys and results: a lower-case word
+	Label string `json:"label"` // in reports
+	Nodes int    `json:"nodes"` // in a test or a benchmark
+	// Elects is set if the nodes elect a new leader by themselves. Followers then forward requests to it.
+	Elects bool `json:"elects,omitempty"`
 	// AsyncClass and SyncClass are its durability classes under asynchronous and synchronous flush, see results.Class.
-	AsyncClass, SyncClass string
+	AsyncClass string `json:"async_class"`
+	SyncClass  string `json:"sync_class"`
+
+	role   string // brokerRole of the master, if that key selects the mode
+	key    string // the setting that selects it otherwise; "": replicationMode
+	format string // of a log that is no plain commit log
 }
 
-// all is in the order of the constants of replication.Mode.
-var all = []Mode{
-	{Name: "none", Label: "1 node", Nodes: 1, AsyncClass: "D1a", SyncClass: "D1"},
-	{Name: "async", Label: "async slave", Nodes: 2, AsyncClass: "D2", SyncClass: "D1+lag"},
-	{Name: "sync", Label: "sync slave", Nodes: 2, Waits: true, AsyncClass: "D3", SyncClass: "D3f"},
-	{Name: "raft", Label: "raft, 3 nodes", Nodes: 3, Elects: true, Waits: true, AsyncClass: "D4", SyncClass: "D5"},
+// builtIn is in the order of the constants of replication.Mode.
+var builtIn = []Mode{
+	{Name: None, Label: "1 node", Nodes: 1, AsyncClass: "D1a", SyncClass: "D1", role: "ASYNC_MASTER"},
+	{Name: Async, Label: "async slave", Nodes: 2, AsyncClass: "D2", SyncClass: "D1+lag", role: "ASYNC_MASTER"},
+	{Name: Sync, Label: "sync slave", Nodes: 2, AsyncClass: "D3", SyncClass: "D3f", role: "SYNC_MASTER"},
+	{
+		Name: Raft, Label: "raft, 3 nodes", Nodes: 3, Elects: true, AsyncClass: "D4", SyncClass: "D5",
+		key: "enableDLegerCommitLog=true", format: "raft",
+	},
 }
 
-// At returns the mode at a place in the table.
-func At(i int) Mode { return all[i] }
-
-// Names returns the names of all modes, in the order of the table.
-func Names() (names []string) {
-	for _, m := range all {
-		names = append(names, m.Name)
-	}
-	return names
+// class has what a mode needs for a durability class.
+type class struct {
+	nodes int  // at least
+	waits bool // an acknowledgement waits for another node
 }
 
-// Named returns the mode of a name. For any other name it returns the zero Mode, which has no nodes.
-func Named(name string) Mode {
-	if i := slices.IndexFunc(all, func(m Mode) bool { return m.Name == name }); i >= 0 {
-		return all[i]
-	}
-	return Mode{}
+var classes = map[string]class{
+	"D1a":    {nodes: 1},
+	"D1":     {nodes: 1},
+	"D2":     {nodes: 2},
+	"D1+lag": {nodes: 2},
+	"D3":     {nodes: 2, waits: true},
+	"D3s":    {nodes: 2, waits: true},
+	"D3f":    {nodes: 2, waits: true},
+	"D4":     {nodes: 3, waits: true},
+	"D5":     {nodes: 3, waits: true},
 }
+
+// Known reports whether m is a mode of the registry, and not the zero Mode that [Named] returns for other names.
+func (m Mode) Known() bool { return m.Nodes > 0 }
+
+// Plugin reports whether m was added to the built-in modes.
+func (m Mode) Plugin() bool { return m.Known() && m.role == "" && m.key == "" }
 
 // Replicated reports whether other nodes have a copy of the log.
 func (m Mode) Replicated() bool { return m.Nodes > 1 }
 
-// HasSlaves reports whether a master has slaves, which an operator promotes.
-func (m Mode) HasSlaves() bool { return m.Replicated() && !m.Elects }
-
-// WaitsForSlave reports whether a master acknowledges nothing while it has no slave.
-func (m Mode) WaitsForSlave() bool { return m.HasSlaves() && m.Waits }
+// Waits reports whether an acknowledgement waits for another node.
+func (m Mode) Waits() bool { return classes[m.SyncClass].waits }
 
 // Lags reports whether the other nodes may lack acknowledged messages.
-func (m Mode) Lags() bool { return m.Replicated() && !m.Waits }
+func (m Mode) Lags() bool { return m.Replicated() && !m.Waits() }
+
+// HasSlaves reports whether a master has slaves, which an operator promotes.
+func (m Mode) HasSlaves() bool { return m.Replicated() && m.role != "" }
+
+// WaitsForSlave reports whether a master acknowledges nothing while it has no slave.
+func (m Mode) WaitsForSlave() bool { return m.HasSlaves() && m.Waits() }
+
+// HasMembers reports whether dLegerPeers lists the nodes. Otherwise brokerRole makes each a master or a slave.
+func (m Mode) HasMembers() bool { return m.Known() && m.role == "" }
+
+// Format returns the format of the log in a store's manifest. It is "" for a plain commit log, which Apache RocketMQ opens.
+func (m Mode) Format() string { return m.format }
+
+// Dir returns the directory of a node's store. A log of another format than the plain one is in a directory of its own
+// below root, so that no broker opens it by mistake.
+func (m Mode) Dir(root, id string) string {
+	if m.format == "" {
+		return root
+	}
+	return path.Join(root, m.format+"-"+id)
+}
+
+// Key returns the setting that selects m, at the leader if the nodes differ.
+func (m Mode) Key() string {
+	switch {
+	case m.role != "":
+		return "brokerRole=" + m.role
+	case m.key != "":
+		return m.key
+	}
+	return "replicationMode=" + m.Name
+}
+
+// Keys returns the settings of node i, from 0 on, of the broker of that name. peers has the replication address of every
+// node.
+func (m Mode) Keys(brokerName string, i int, peers []string) []string {
+	switch {
+	case m.HasMembers():
+		members := make([]string, len(peers))
+		for j, addr := range peers {
+			members[j] = NodeID(j) + "-" + addr
+		}
+		return []string{
+			m.Key(),
+			"dLegerGroup=" + brokerName,
+			"dLegerPeers=" + strings.Join(members, ";"),
+			"dLegerSelfId=" + NodeID(i),
+		}
+	case i > 0:
+		return []string{"brokerRole=SLAVE", "brokerId=" + strconv.Itoa(i)}
+	}
+	return []string{m.Key(), "brokerId=0"}
+}
+
+// NodeID returns the id of node i, as dLegerPeers has it.
+func NodeID(i int) string { return "n" + strconv.Itoa(i) }

@@ -54,7 +54,7 @@ func (m *mode) failsOver() string {
 	switch {
 	case modes.Named(m.repl).Elects:
 		return byItself
-	case m.repl == "none":
+	case !modes.Named(m.repl).HasSlaves():
 		return "no"
 	}
 	return "by hand"

@@ -360,7 +360,7 @@ func (r *Renderer) legend() string {
 
 	replicatedHere := func(v *cellView) bool {
 		target := v.Cell.Level("target")
-		return v.Cell.Repl != "none" && (target == "own" || target == "")
+		return v.Cell.Mode().Replicated() && (target == "own" || target == "")
 	}
 	if slices.ContainsFunc(r.cells, replicatedHere) {
 		text += ". All nodes share this machine"

@@ -41,7 +41,7 @@ func (v *cellView) addSpeed(f *facts) {
 		if spread := countSpread(p.Rate); spread != "" {
 			rate += " (" + spread + ")"
 		}
-		showLog := p.Cell.Repl != "none" || p.Cell.Extra["path"] != ""
+		showLog := p.Cell.Mode().Replicated() || p.Cell.Extra["path"] != ""
 		if p.Cell.Driver == "embedded" && showLog {
 			rate += fmt.Sprintf(", %.0f MB/s of log", p.LogRate/1e6)
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -56,7 +57,7 @@ func (r *Renderer) answers() []sentence {
 			continue
 		}
 		// Of the steps between replication modes, only those from a single node get a sentence.
-		betweenModes := e.Factor == "repl" && e.From != "none"
+		betweenModes := e.Factor == "repl" && modes.Named(e.From).Replicated()
 		inChoices := chosen && (e.Factor == "flush" || e.Factor == "repl")
 		if betweenModes || inChoices {
 			continue

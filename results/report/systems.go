@@ -76,8 +76,9 @@ func (v *cellView) settings() map[string]string {
 	}
 
 	config := map[string]string{"flushDiskType": strings.ToUpper(c.Flush) + "_FLUSH"}
-	if c.Repl == "raft" {
-		config["enableDLegerCommitLog"] = "true"
+	if c.Mode().HasMembers() {
+		key, value, _ := strings.Cut(c.Mode().Key(), "=")
+		config[key] = value
 	}
 	if c.Window > 1 {
 		config["AutoBatch"] = "true"

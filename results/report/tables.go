@@ -167,7 +167,7 @@ func changeText(e *results.Effect) string {
 func (r *Renderer) mainEffectTable() *table {
 	t := &table{}
 	replicated := func(v *cellView) bool {
-		return v.Cell.Repl != "none"
+		return v.Cell.Mode().Replicated()
 	}
 	if !slices.ContainsFunc(r.cells, replicated) {
 		return t

@@ -12,7 +12,6 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
-	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -531,7 +530,7 @@ func makePart(
 
 // replicate adds the figures of the nodes to the result of a replicated cell.
 func replicate(c results.Cell, res *results.Result) {
-	nodes := modes.Named(c.Repl).Nodes
+	nodes := c.Mode().Nodes
 	if nodes <= 1 {
 		return
 	}
@@ -557,7 +556,7 @@ func replicate(c results.Cell, res *results.Result) {
 		}
 		r.Hops = append(r.Hops[:4:4], remoteFlush, r.Hops[4])
 	}
-	if c.Repl == "async" {
+	if c.Mode().Lags() {
 		r.LagMaxBytes = 3 << 20
 		r.CatchUpS = 0.02
 		r.ClockS = res.MeasuredS + r.CatchUpS

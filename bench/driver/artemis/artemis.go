@@ -36,7 +36,7 @@ func (system) Missing(home string) string {
 }
 
 func (system) Setting(c results.Cell) (peer.Setting, error) {
-	if c.Repl != "none" {
+	if c.Mode().Replicated() {
 		return peer.Setting{}, &bench.UnsupportedError{
 			Why: "artemis has no group of three: it copies to one backup, which takes over as a whole; use --repl=none",
 		}

@@ -17,6 +17,7 @@ import (
 	"rmq/internal/vfs"
 	"rmq/message"
 	"rmq/replication"
+	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -66,7 +67,7 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (bench.Session, error)
 		topics: c.Topics,
 		queues: c.Cell.Queues,
 	}
-	if s.repl != "none" {
+	if modes.Named(s.repl).Replicated() {
 		// openCopies waits for the segments of its nodes as well.
 		if s.copies, err = openCopies(ctx, s.repl, c.Dir, o); err != nil {
 			return nil, err

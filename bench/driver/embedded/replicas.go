@@ -13,6 +13,7 @@ import (
 	"rmq/engine"
 	"rmq/replication"
 	"rmq/replication/ha"
+	"rmq/replication/modes"
 	"rmq/replication/raftlog"
 )
 
@@ -247,8 +248,8 @@ func (c *copies) readers(repl string, o engine.Options) []engine.Options {
 	for i, n := range c.nodes {
 		own := o
 		own.Dir = filepath.Join(o.Dir, fmt.Sprintf("n%d", i))
-		if repl == "raft" {
-			own.Dir = filepath.Join(own.Dir, fmt.Sprintf("raft-n%d", i))
+		if mode := modes.Named(repl); mode.Format() == raftlog.FormatRaft {
+			own.Dir = mode.Dir(own.Dir, modes.NodeID(i))
 			own.Format = raftlog.FormatRaft
 			own.Framing = raftlog.Framing{}
 		}

@@ -55,7 +55,7 @@ func (system) Describe(home string, c results.Cell) results.Target {
 	if c.Flush == "sync" {
 		t.Config["flush.messages"] = "1"
 	}
-	if c.Repl != "none" {
+	if c.Mode().Replicated() {
 		t.Config["replication.factor"] = "3"
 		t.Config["min.insync.replicas"] = "2"
 	}
@@ -165,7 +165,7 @@ func (k *client) MakeTopics(ctx context.Context, topics []string) error {
 		conf[name] = &v
 	}
 	copies := int16(1)
-	if k.cell.Repl != "none" {
+	if k.cell.Mode().Replicated() {
 		copies = 3
 		set("min.insync.replicas", "2")
 	}

@@ -67,7 +67,7 @@ func (system) Describe(home string, c results.Cell) results.Target {
 	if bench.Lite(c) {
 		t.Config["streams"] = "1"
 	}
-	if c.Repl != "none" {
+	if c.Mode().Replicated() {
 		t.Config["replicas"] = "3"
 	}
 	return t
@@ -148,7 +148,7 @@ func stream(topic string, queue int32) string {
 // MakeTopics implements [peer.Client]: each queue of a topic is a stream with one subject.
 func (c *client) MakeTopics(ctx context.Context, topics []string) error {
 	copies := 1
-	if c.cell.Repl != "none" {
+	if c.cell.Mode().Replicated() {
 		copies = 3
 	}
 

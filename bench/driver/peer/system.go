@@ -70,11 +70,9 @@ type Producer interface {
 
 // Nodes returns the number of nodes that hold a message of a cell, or an error if the system lacks that replication.
 func Nodes(name string, c results.Cell) (int, error) {
-	switch c.Repl {
-	case "none":
-		return 1, nil
-	case "raft":
-		return 3, nil
+	// Other brokers have a single node, and their own way to keep a majority.
+	if m := c.Mode(); m.Known() && !m.HasSlaves() && !m.Plugin() {
+		return m.Nodes, nil
 	}
 	return 0, unsupported("%s has no --repl=%s: use none or group", name, c.Repl)
 }

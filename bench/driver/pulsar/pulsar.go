@@ -39,7 +39,7 @@ func (system) Missing(home string) string {
 }
 
 func (system) Setting(c results.Cell) (peer.Setting, error) {
-	if c.Repl != "none" {
+	if c.Mode().Replicated() {
 		return peer.Setting{}, &bench.UnsupportedError{
 			Why: "pulsar starts with one bookie here, so it has no group: " +
 				"use --repl=none, or --target for a cluster that runs",

@@ -36,7 +36,7 @@ func (Ours) Describe(_ string, c results.Cell) results.Target {
 		Version: version.String(),
 		Config:  map[string]string{"flushDiskType": flushType(c.Flush)},
 	}
-	if c.Repl == "raft" {
+	if c.Mode().Elects {
 		t.Config["enableDLegerCommitLog"] = "true"
 	}
 	return t

@@ -14,6 +14,7 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/peer"
 	"rmq/bench/driver/wire"
+	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -49,7 +50,7 @@ func (System) Missing(home string) string {
 // Setting implements [peer.System].
 func (s System) Setting(c results.Cell) (peer.Setting, error) {
 	switch {
-	case s.DLedger && c.Repl != "raft":
+	case s.DLedger && !c.Mode().Elects:
 		return peer.Setting{}, &bench.UnsupportedError{
 			Why: "rocketmq-dledger is a group of three: use --repl=group, or --driver=rocketmq",
 		}
@@ -58,7 +59,7 @@ func (s System) Setting(c results.Cell) (peer.Setting, error) {
 			Why: "rocketmq-dledger acknowledges from the page cache of a majority, whatever flushDiskType says: " +
 				"use --flush=async",
 		}
-	case c.Repl == "async" || c.Repl == "sync":
+	case c.Mode().HasSlaves():
 		return peer.Setting{Flush: c.Flush, Nodes: 2, Repl: c.Repl}, nil
 	}
 	nodes, err := peer.Nodes(s.Name(), c)
@@ -67,7 +68,7 @@ func (s System) Setting(c results.Cell) (peer.Setting, error) {
 
 // role is the brokerRole of a master: sync waits for its slave.
 func role(repl string) string {
-	if repl == "sync" {
+	if modes.Named(repl).Waits() {
 		return "SYNC_MASTER"
 	}
 	return "ASYNC_MASTER"
@@ -92,11 +93,11 @@ func (s System) Describe(home string, c results.Cell) results.Target {
 	case s.DLedger:
 		t.Name += " (DLedger)"
 		t.Config["enableDLegerCommitLog"] = "true"
-	case c.Repl == "raft":
+	case c.Mode().Elects:
 		t.Config["enableControllerMode"] = "true"
 		t.Config["allAckInSyncStateSet"] = "true"
 		t.Config["minInSyncReplicas"] = "2"
-	case c.Repl != "none":
+	case c.Mode().Replicated():
 		t.Config["brokerRole"] = role(c.Repl)
 	}
 	return t
@@ -155,7 +156,7 @@ func (s System) Start(ctx context.Context, srv *peer.Server) error {
 				return []string{"brokerId=1", "brokerRole=SLAVE"}
 			}
 			lines := []string{"brokerId=0", "brokerRole=" + role(srv.Repl)}
-			if srv.Repl == "sync" {
+			if modes.Named(srv.Repl).Waits() {
 				lines = append(lines, "inSyncReplicas=2")
 			}
 			return lines

@@ -22,7 +22,7 @@ type Node = cluster.Node
 type Link = cluster.Link
 
 func (d Driver) programs() cluster.Programs {
-	return cluster.Programs{Dir: d.BinDir, FaultsDir: d.FaultsDir}
+	return cluster.Programs{Dir: d.BinDir, FaultsDir: d.FaultsDir, Broker: d.Broker}
 }
 
 // Program is the path of one of our programs.

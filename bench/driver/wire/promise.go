@@ -8,6 +8,7 @@ import (
 
 	"rmq/remoting"
 	"rmq/remoting/protocol"
+	"rmq/replication/modes"
 )
 
 // Promise describes how the masters of a running cluster keep messages, in the words of the flags.
@@ -80,18 +81,21 @@ func promiseOf(config map[string]string, slaves bool) Promise {
 
 	role := config["brokerRole"]
 	switch {
+	case config["replicationMode"] != "":
+		p.Repl = config["replicationMode"]
+		why = append(why, "replicationMode="+p.Repl)
 	case strings.EqualFold(config["enableDLegerCommitLog"], "true"):
-		p.Repl = "raft"
+		p.Repl = modes.Raft
 		why = append(why, "enableDLegerCommitLog=true")
 	case role == "":
 	case strings.EqualFold(role, "SYNC_MASTER"):
-		p.Repl = "sync"
+		p.Repl = modes.Sync
 		why = append(why, "brokerRole="+role)
 	case slaves:
-		p.Repl = "async"
+		p.Repl = modes.Async
 		why = append(why, "brokerRole="+role+" with a slave")
 	default:
-		p.Repl = "none"
+		p.Repl = modes.None
 		why = append(why, "brokerRole="+role+" without a slave")
 	}
 	p.Why = strings.Join(why, ", ")

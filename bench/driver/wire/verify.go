@@ -233,19 +233,23 @@ func ReadQueue(
 	}
 }
 
-// scan reads the log of a broker that has stopped.
-func (s *session) scan(ctx context.Context, a *bench.Auditor, n *Node) error {
+// StoreOptions returns the options that open the store of a broker that has stopped, to read it.
+func StoreOptions(n *Node, segmentBytes int64) engine.Options {
 	o := engine.Options{
-		Dir:             n.Store,
-		SegmentBytes:    s.cell.SegmentBytes,
+		Dir:             filepath.Dir(n.Segments()),
+		SegmentBytes:    segmentBytes,
 		PrepareDisabled: true,
 	}
-	if s.cell.Cell.Repl == "raft" {
-		o.Dir = filepath.Dir(n.Segments())
+	if n.Raft {
 		o.Format = raftlog.FormatRaft
 		o.Framing = raftlog.Framing{}
 	}
-	st, err := engine.Open(ctx, o)
+	return o
+}
+
+// scan reads the log of a broker that has stopped.
+func (s *session) scan(ctx context.Context, a *bench.Auditor, n *Node) error {
+	st, err := engine.Open(ctx, StoreOptions(n, s.cell.SegmentBytes))
 	if err != nil {
 		return fmt.Errorf("open the log: %w", err)
 	}

@@ -31,6 +31,8 @@ type Driver struct {
 	Null bool
 	// BinDir holds our programs; "": the directory of this one.
 	BinDir string
+	// Broker is the path of a broker with further replication modes, which replaces mqbroker; "": none.
+	Broker string
 	// FaultsDir holds the mqbroker whose links can be cut (make build-faults), for [Spec.Links].
 	FaultsDir string
 	// BrokerConf holds extra lines for the broker's configuration.
@@ -402,8 +404,9 @@ func (s *session) CaughtUp(ctx context.Context) error {
 	if own := s.cluster.own; own != nil {
 		return own.CaughtUp(ctx)
 	}
-	// With raft, an acknowledgement already proves that a majority has the message.
-	if s.cell.Cell.Repl == "raft" || !s.stored {
+	// Where members confirm a message, its acknowledgement already proves that enough of them have it.
+	mode := s.cell.Cell.Mode()
+	if confirmed := mode.HasMembers() && mode.Waits(); confirmed || !s.stored {
 		return nil
 	}
 

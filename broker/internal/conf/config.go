@@ -187,6 +187,9 @@ type Config struct {
 	TLS bool `prop:"useTLS"` // true with tls.server.mode=enforcing
 	daemon.TLSClientConfig
 
+	// ReplicationMode names a mode that the program has registered. Its members are DLegerPeers.
+	ReplicationMode string `prop:"replicationMode"`
+
 	// A group that elects its leader.
 	DLeger            bool     `prop:"enableDLegerCommitLog,important"`
 	DLegerGroup       string   `prop:"dLegerGroup,important"`
@@ -310,7 +313,7 @@ func keys(o LoadOptions) *config.Keys[Config] {
 		c.complete(o)
 		used := []string{c.StorePathCommitLog, c.StorePathConsumeQueue, c.StorePathIndex}
 		for i, g := range given {
-			replaced := c.DLeger && g.path != used[i]
+			replaced := c.OwnFormat() && g.path != used[i]
 			if replaced && r.Set(g.key) {
 				r.Note(g.key,
 					"it is not used: a member of a group keeps its whole store below storePathRootDir, in "+
@@ -345,7 +348,7 @@ func (c *Config) complete(o LoadOptions) {
 	}
 
 	// Guides give all members of a group on one host the same paths, so a member ignores them and uses StoreDir.
-	if c.DLeger {
+	if c.OwnFormat() {
 		c.StorePathCommitLog = ""
 		c.StorePathConsumeQueue = ""
 		c.StorePathIndex = ""
@@ -386,10 +389,7 @@ func (c *Config) complete(o LoadOptions) {
 
 // StoreDir returns the directory of the store: the root, or the part of it that belongs to this node of a group.
 func (c *Config) StoreDir() string {
-	if c.DLeger {
-		return path.Join(c.StorePathRootDir, RaftDirPrefix+c.DLegerSelfID)
-	}
-	return c.StorePathRootDir
+	return c.Mode().Properties().Dir(c.StorePathRootDir, c.DLegerSelfID)
 }
 
 // FastPort returns the port for requests that must not wait for pulls.
@@ -409,7 +409,7 @@ func (c *Config) review(r *config.Review) {
 	c.AccessConfig.Authentication = c.Authentication
 	c.AccessConfig.Authorization = c.Authorization
 	c.ReviewAuth(r)
-	if c.Authentication && c.NodeCredentials == "" && !c.DLeger {
+	if c.Authentication && c.NodeCredentials == "" && !c.HasMembers() {
 		r.Note("innerClientAuthenticationCredentials",
 			"there is none: with authenticationEnabled=true a master takes no slaves, and a slave finds no master")
 	}
@@ -474,7 +474,7 @@ func (c *Config) reviewIdentity(r *config.Review) {
 	switch {
 	case c.BrokerRole == "SLAVE" && c.BrokerID == 0:
 		r.Refuse("brokerId", "a SLAVE needs a brokerId from 1 on, 0 is the master")
-	case c.BrokerRole != "SLAVE" && c.BrokerID != 0 && !c.DLeger:
+	case c.BrokerRole != "SLAVE" && c.BrokerID != 0 && !c.HasMembers():
 		r.Note("brokerId", "a master is always 0")
 		c.BrokerID = 0
 	}

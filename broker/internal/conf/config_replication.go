@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"rmq/internal/config"
+	"rmq/replication"
+	"rmq/replication/modes"
 )
 
 // RaftDirPrefix begins the name of the directory of a node of a group, in storePathRootDir.
@@ -24,13 +26,76 @@ const (
 // LossLongestLog is the value of afterTotalPowerLoss that lets the node with the longest log lead.
 const LossLongestLog = "longest-log"
 
+// Mode returns the replication mode that the keys select. A master without slaves and any slave count as
+// [replication.Async]: the log finds out the rest when it meets the other nodes.
+func (c *Config) Mode() replication.Mode {
+	if m, ok := c.plugin(); ok {
+		return m
+	}
+	switch {
+	case c.DLeger:
+		return replication.Raft
+	case c.BrokerRole == RoleSyncMaster:
+		return replication.Sync
+	}
+	return replication.Async
+}
+
+// plugin returns the mode that replicationMode names, if this program can open it.
+func (c *Config) plugin() (replication.Mode, bool) {
+	m := replication.Mode(modes.Place(c.ReplicationMode))
+	return m, m.Opener() != nil
+}
+
+// Elects reports whether the nodes elect their leader.
+func (c *Config) Elects() bool { return c.Mode().Properties().Elects }
+
+// HasMembers reports whether dLegerPeers lists the nodes.
+func (c *Config) HasMembers() bool { return c.Mode().Properties().HasMembers() }
+
+// OwnFormat reports whether the log has another format than Apache's, and with it a directory of its own.
+func (c *Config) OwnFormat() bool { return c.Mode().Properties().Format() != "" }
+
 // reviewReplication completes and checks the keys of replication.
 func (c *Config) reviewReplication(r *config.Review) {
-	if c.DLeger {
+	switch {
+	case c.ReplicationMode != "":
+		c.reviewPlugin(r)
+	case c.DLeger:
 		c.reviewDLeger(r)
-		return
+	default:
+		c.reviewRoles(r)
 	}
+}
 
+// reviewPlugin checks the keys of a mode that the program has registered.
+func (c *Config) reviewPlugin(r *config.Review) {
+	mode, ok := c.plugin()
+	switch named := modes.Named(c.ReplicationMode); {
+	case named.Known() && !named.Plugin():
+		r.Refuse("replicationMode", "this mode is built in and has a key of its own: use "+named.Key())
+	case !ok:
+		r.Refuse("replicationMode", "this program has no such mode (--replication-modes lists them): "+
+			"start the mqbroker that its author has built, see docs/REPLICATION.md")
+	case c.DLeger:
+		r.Refuse("enableDLegerCommitLog", "it selects raft: remove it, or replicationMode")
+	case !c.reviewMembers(r):
+	default:
+		if r.Set("brokerRole") && c.BrokerRole != roleAsyncMaster {
+			r.Note("brokerRole", "replicationMode decides which node leads: it changes nothing")
+		}
+		if n := mode.Properties().Nodes; len(c.DLegerPeers) < n {
+			r.Refuse("dLegerPeers", fmt.Sprintf("replicationMode=%s needs %d nodes for its durability class: list them",
+				c.ReplicationMode, n))
+		}
+		if c.Authentication || c.TLSCert != "" {
+			r.Note("replicationMode", "users and TLS do not protect the ports in dLegerPeers: keep other hosts from them")
+		}
+	}
+}
+
+// reviewRoles checks the keys of a master or a slave.
+func (c *Config) reviewRoles(r *config.Review) {
 	if c.HAMasterAddress != "" && !isHostPort(c.HAMasterAddress) {
 		r.Refuse("haMasterAddress", "use host:port of the master, the port being its haListenPort")
 	}
@@ -105,27 +170,20 @@ func (c *Config) peerAddr(id string) string {
 	return ""
 }
 
-// reviewDLeger checks the keys of a group that elects its leader.
-func (c *Config) reviewDLeger(r *config.Review) {
-	// The other checks depend on the list of members, so a faulty list ends the review.
+// reviewMembers checks the list of members and this node's place in it. It returns false if the list is faulty.
+func (c *Config) reviewMembers(r *config.Review) bool {
 	var ids, addrs []string
 	for _, p := range c.Peers() {
 		wellFormed := peerID.MatchString(p.ID) && isHostPort(p.Addr)
 		duplicate := slices.Contains(ids, p.ID) || slices.Contains(addrs, p.Addr)
 		if !wellFormed || duplicate {
 			r.Refuse("dLegerPeers", "use n0-host:port;n1-host:port;… with different numbers and addresses")
-			return
+			return false
 		}
 		ids = append(ids, p.ID)
 		addrs = append(addrs, p.Addr)
 	}
 
-	if !plainName.MatchString(c.DLegerGroup) {
-		r.Refuse("dLegerGroup", "name the group, as brokerName does")
-	} else if c.DLegerGroup != c.BrokerName {
-		r.Note("dLegerGroup",
-			fmt.Sprintf("clients know the group as brokerName=%s: all its members need the same", c.BrokerName))
-	}
 	if !slices.Contains(ids, c.DLegerSelfID) {
 		r.Refuse("dLegerSelfId", "use one of dLegerPeers: "+strings.Join(ids, ", "))
 	}
@@ -141,7 +199,21 @@ func (c *Config) reviewDLeger(r *config.Review) {
 				c.ListenPort, c.FastPort(), c.DLegerSelfID))
 		}
 	}
-	if n := len(ids); n > 0 && n%2 == 0 {
+	return true
+}
+
+// reviewDLeger checks the keys of a raft group.
+func (c *Config) reviewDLeger(r *config.Review) {
+	if !c.reviewMembers(r) {
+		return // the other checks depend on the list
+	}
+	if !plainName.MatchString(c.DLegerGroup) {
+		r.Refuse("dLegerGroup", "name the group, as brokerName does")
+	} else if c.DLegerGroup != c.BrokerName {
+		r.Note("dLegerGroup",
+			fmt.Sprintf("clients know the group as brokerName=%s: all its members need the same", c.BrokerName))
+	}
+	if n := len(c.DLegerPeers); n > 0 && n%2 == 0 {
 		r.Note("dLegerPeers", fmt.Sprintf(
 			"a group of %d stands the loss of %d, no more than one of %d does: add a member, or leave one out",
 			n, (n-1)/2, n-1))

@@ -10,7 +10,7 @@ import (
 
 // NodeName names this node in messages.
 func (c *Config) NodeName() string {
-	if c.DLeger {
+	if c.HasMembers() {
 		return c.BrokerName + " " + c.DLegerSelfID
 	}
 	return fmt.Sprintf("%s %d", c.BrokerName, c.BrokerID)
@@ -38,9 +38,9 @@ func (c *Config) OtherCopy() string {
 	dir := c.StoreDir()
 	repair := fmt.Sprintf("'mqadmin store repair %s --in-place' names the corrupt messages and keeps all others", dir)
 	switch {
-	case c.DLeger && len(c.Peers()) == 1:
+	case c.Mode().Properties().Plugin(), c.HasMembers() && len(c.Peers()) == 1:
 		return "restore it from a backup, or go on without it: " + repair
-	case c.DLeger:
+	case c.HasMembers():
 		return fmt.Sprintf("while a majority of the group runs, move %s away and start this node again: "+
 			"the leader refills it and no message is lost; without a majority %s", dir, repair)
 	case c.BrokerRole == RoleSlave:

@@ -22,6 +22,7 @@ import (
 	"rmq/engine/storetool"
 	"rmq/internal/vfs"
 	"rmq/message"
+	"rmq/replication"
 	"rmq/replication/raftlog"
 )
 
@@ -116,7 +117,7 @@ type movedRecord struct{ from, to int64 }
 func (v *conversion) check() (err error) {
 	c := v.o.Member
 	from := v.source.Options()
-	if !c.DLeger {
+	if c.Mode() != replication.Raft {
 		return errors.New("the configuration is not that of a member of a raft group: " +
 			"set enableDLegerCommitLog=true, dLegerGroup, dLegerPeers and dLegerSelfId")
 	}

@@ -79,7 +79,7 @@ func (svc *Service) exportTimer() error {
 	st := svc.Timer.State()
 	// Progress that was read from Apache's file is nowhere else yet.
 	inherited := st.Log < 0 && !svc.tables.IsElsewhere(TimerName)
-	if st.Read == 0 || inherited || svc.Conf().DLeger {
+	if st.Read == 0 || inherited || svc.Conf().OwnFormat() {
 		return nil
 	}
 	page := make([]byte, checkpointPage)

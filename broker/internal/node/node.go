@@ -109,7 +109,7 @@ func (n *Node) Begin(ctx context.Context) (err error) {
 		Credentials: n.Conf().Node(),
 		Logger:      n.Log,
 	}
-	if n.Peers, err = remoting.NewClient(ctx, o); err != nil || !n.Conf().DLeger {
+	if n.Peers, err = remoting.NewClient(ctx, o); err != nil || !n.Conf().Elects() {
 		return err
 	}
 	o.Name = "forward"

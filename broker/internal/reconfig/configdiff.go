@@ -78,7 +78,7 @@ func (svc *Service) ReportDifferences(now []configDifference) {
 func (svc *Service) fixOf(d *configDifference) string {
 	c := svc.Conf()
 	where := "-b " + c.ClientAddr() // a change of the group
-	if !c.DLeger {
+	if !c.Elects() {
 		where = "-c " + c.BrokerClusterName + " -a true"
 	}
 	return fmt.Sprintf("mqadmin updateBrokerConfig %s -k %s -v VALUE", where, d.key)
@@ -87,7 +87,7 @@ func (svc *Service) fixOf(d *configDifference) string {
 // LetsIn reports whether d means that this member of a group admits clients that the other member refuses.
 func (svc *Service) LetsIn(d *configDifference) bool {
 	accessKey := d.key == "authenticationEnabled" || d.key == "authorizationEnabled"
-	return svc.Conf().DLeger && d.here == "false" && accessKey
+	return svc.Conf().Elects() && d.here == "false" && accessKey
 }
 
 // Describe returns a difference as a text for health checks.

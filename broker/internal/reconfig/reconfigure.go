@@ -115,7 +115,7 @@ func (svc *Service) putInForce(
 	kept := false
 	if svc.changes.KeepChanges {
 		mine := changes
-		if next.Get().DLeger { // the group keeps the others
+		if next.Get().Elects() { // the group keeps the others
 			mine = slices.DeleteFunc(slices.Clone(changes), func(c config.Change) bool {
 				return !own(c)
 			})
@@ -132,7 +132,7 @@ func (svc *Service) putInForce(
 		return "", err
 	case kept:
 		return "kept in " + keptFile(next.Get()) + ": " + unsaved.Error(), err
-	case next.Get().DLeger && !slices.ContainsFunc(changes, own):
+	case next.Get().Elects() && !slices.ContainsFunc(changes, own):
 		return "the group keeps the change, the configuration of this member does not: " + unsaved.Error(), err
 	}
 	return "changed until the broker stops: " + unsaved.Error(), err

@@ -111,7 +111,7 @@ func (c *sharedConfig) encode() []byte {
 // loadSharedConfig applies the changes that the group has made and that the configuration of this member lacks. It is
 // called before the first client is served.
 func (svc *Service) loadSharedConfig() {
-	if !svc.Conf().DLeger {
+	if !svc.Conf().Elects() {
 		return
 	}
 	svc.configuring.Lock()
@@ -168,7 +168,7 @@ const OfGroup config.Origin = "a change of the group"
 // cover records in Covers which changes the configuration of this member lacks. kept reports whether they were written
 // to its file. Called with configuring held.
 func (svc *Service) cover(old *conf.Settings, changes []config.Change, kept bool) {
-	if !svc.Conf().DLeger {
+	if !svc.Conf().Elects() {
 		return
 	}
 	covers := svc.shared.made.Covers
@@ -253,7 +253,7 @@ const shareLimit = 2 * time.Second
 // of members that have them, and complete reports whether all do. relayed means that the request came from another
 // member.
 func (svc *Service) share(settings []config.Setting, relayed bool) (remark string, complete bool) {
-	if !svc.Conf().DLeger {
+	if !svc.Conf().Elects() {
 		return "", true
 	}
 	values := map[string]string{}

@@ -381,7 +381,7 @@ func (r *Registrar) awaitName(ctx context.Context, conn *remoting.Conn, nameServ
 func (r *Registrar) rival(ctx context.Context, conn *remoting.Conn) (string, error) {
 	c := r.Conf()
 	id, _ := r.Identity()
-	configuredMaster := !c.DLeger && c.BrokerRole != conf.RoleSlave
+	configuredMaster := !c.HasMembers() && c.BrokerRole != conf.RoleSlave
 	if id != 0 || !configuredMaster {
 		return "", nil
 	}

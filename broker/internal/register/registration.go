@@ -66,7 +66,7 @@ func (svc *Service) Identity() (id, epoch int64) {
 	switch {
 	case st.Role == replication.Leader && svc.Leads():
 		return 0, st.Epoch
-	case st.Mode.Properties().Elects:
+	case st.Mode.Properties().HasMembers():
 		// The review of the configuration has checked that it is a number.
 		number := strings.TrimPrefix(c.DLegerSelfID, "n")
 		n, _ := strconv.ParseInt(number, 10, 32)

@@ -18,6 +18,9 @@ const changeWait = 4 * time.Second
 // promote answers PROMOTE_REPLICA.
 func (svc *Service) promote(x *rpc.Exchange, h *protocol.PromoteHeader) error {
 	log := svc.Can.Promoter
+	if log == nil && !svc.Elects() {
+		return svc.notInMode("promotion")
+	}
 	if log == nil {
 		return reject.Errorf(protocol.ResponseSystemError, "%s elects its leader: use transferLeader", svc.Conf().NodeName())
 	}
@@ -37,10 +40,19 @@ func (svc *Service) promote(x *rpc.Exchange, h *protocol.PromoteHeader) error {
 	})
 }
 
+// notInMode rejects an operation that the configured replication mode lacks.
+func (svc *Service) notInMode(what string) error {
+	c := svc.Conf()
+	return reject.Errorf(protocol.ResponseSystemError, "%s has replicationMode=%s, which offers no %s", c.NodeName(), c.Mode(), what)
+}
+
 // raftGroup returns the store as a group that elects its leader, or the refusal to answer with if it is not one.
 func (svc *Service) raftGroup() (replication.Group, error) {
 	if g := svc.Can.Group; g != nil {
 		return g, nil
+	}
+	if svc.Conf().HasMembers() {
+		return nil, svc.notInMode("change of leader or members")
 	}
 	return nil, reject.Errorf(protocol.ResponseSystemError,
 		"%s is in no group that elects a leader (enableDLegerCommitLog=false): of a master and slaves, promote a slave",

@@ -16,7 +16,7 @@ import (
 // messages for lost, and rebuild the queues of an Apache store from nothing.
 func checkLogPath(c *conf.Config, fsys vfs.FS) error {
 	dir := c.StorePathCommitLog
-	if c.DLeger || hasSegments(fsys, dir) {
+	if c.OwnFormat() || hasSegments(fsys, dir) {
 		return nil
 	}
 	_, manifestErr := fsys.Stat(path.Join(c.StorePathRootDir, "rmq", "manifest"))

@@ -92,7 +92,8 @@ func checkStoreKind(c *conf.Config, fsys vfs.FS) error {
 		}
 	}
 	want := "a store of its own (enableDLegerCommitLog=false)"
-	if c.DLeger {
+	group := c.OwnFormat()
+	if group {
 		want = "the log of a group (enableDLegerCommitLog=true)"
 	}
 	raft := has[conf.RaftDirPrefix]
@@ -103,13 +104,13 @@ func checkStoreKind(c *conf.Config, fsys vfs.FS) error {
 	case has[ConvertingDir] != "" && raft == "":
 		return refuse(ConvertingDir+", the rest of a conversion that has not ended", want,
 			"run 'mqadmin store convert' again, or remove that directory to start without the messages")
-	case !c.DLeger && raft != "":
+	case !group && raft != "":
 		fix := fmt.Sprintf(
 			"set enableDLegerCommitLog=true with dLegerSelfId=%s and the group's dLegerGroup and dLegerPeers, "+
 				"or name another storePathRootDir",
 			strings.TrimPrefix(raft, conf.RaftDirPrefix))
 		return refuse(raft+", the log of a node of a group", want, fix)
-	case !c.DLeger && logOfGroup(fsys, c.StorePathCommitLog):
+	case !group && logOfGroup(fsys, c.StorePathCommitLog):
 		return &StoreKindError{
 			Node: c.NodeName(),
 			Dir:  c.StorePathCommitLog,
@@ -118,7 +119,7 @@ func checkStoreKind(c *conf.Config, fsys vfs.FS) error {
 			Fix: "set enableDLegerCommitLog=true with the group's dLegerGroup, dLegerSelfId and dLegerPeers, " +
 				"or name another storePathCommitLog",
 		}
-	case c.DLeger && raft == "" && has[plainStore] != "":
+	case group && raft == "" && has[plainStore] != "":
 		return refuse(has[plainStore]+", a store that belongs to no group", want,
 			"set enableDLegerCommitLog=false to go on with this store, or "+convertHint(c.StorePathRootDir))
 	}
@@ -133,6 +134,15 @@ func checkStoreKind(c *conf.Config, fsys vfs.FS) error {
 	})
 }
 
+// builtIn opens the logs of the built-in modes, which take more of the broker than a [replication.Node] has.
+var builtIn = map[replication.Mode]func(
+	*Service, context.Context, *conf.Config, engine.Options, replication.Events,
+) (node.Store, error){
+	replication.Async: (*Service).openPair,
+	replication.Sync:  (*Service).openPair,
+	replication.Raft:  (*Service).openGroup,
+}
+
 // openConfigured opens the storage in the configured mode.
 func (svc *Service) openConfigured(ctx context.Context, o engine.Options, events replication.Events) (node.Store, error) {
 	c := svc.Conf()
@@ -140,11 +150,11 @@ func (svc *Service) openConfigured(ctx context.Context, o engine.Options, events
 		return nil, err
 	}
 
-	open := svc.openPair
-	if c.DLeger {
-		open = svc.openGroup
+	open, ok := builtIn[c.Mode()]
+	if !ok {
+		open = (*Service).openPlugin
 	}
-	s, err := open(ctx, c, o, events)
+	s, err := open(svc, ctx, c, o, events)
 	if engine.IsDamage(err) {
 		return nil, fmt.Errorf("%s: %w; %s", c.NodeName(), err, c.OtherCopy())
 	}
@@ -263,13 +273,9 @@ func (svc *Service) openPair(
 
 // pairOptions returns the options of a master's or slave's log. o has the options of its store.
 func pairOptions(c *conf.Config, o engine.Options) ha.Options {
-	mode := replication.Async
-	if c.BrokerRole == conf.RoleSyncMaster {
-		mode = replication.Sync
-	}
 	po := ha.Options{
 		Engine:            o,
-		Mode:              mode,
+		Mode:              c.Mode(),
 		Slave:             c.BrokerRole == conf.RoleSlave,
 		ID:                fmt.Sprintf("%s:%d", c.BrokerName, c.BrokerID),
 		Cluster:           c.BrokerClusterName + "/" + c.BrokerName,

@@ -21,7 +21,7 @@ import (
 // Spec configures how the brokers of a [Cluster] keep their log.
 type Spec struct {
 	Flush, Write string   // levels of the factors flush and write
-	Repl         string   // of the factor repl: none, async, sync, raft
+	Repl         string   // of the factor repl: a name in package modes
 	SegmentBytes int64    // 0: the broker's default
 	Links        bool     // a [Link] for each way between two nodes: takes programs built with the tag faults
 	Conf         []string // more lines for the configuration of every broker
@@ -36,7 +36,7 @@ func (s Spec) Nodes() int {
 
 // Mode returns the replication mode; none if Repl is empty.
 func (s Spec) Mode() modes.Mode {
-	return modes.Named(cmp.Or(s.Repl, "none"))
+	return modes.Named(cmp.Or(s.Repl, modes.None))
 }
 
 // Cluster is name servers and the brokers of ours round one log, each a child process with a directory of its own, on
@@ -58,24 +58,27 @@ const noLeader = "none says that it leads"
 const group = "broker-a" // name of the broker, and of the raft group
 
 // Start starts a cluster with its files in dir and returns when it takes messages and every replica is in sync.
-func Start(ctx context.Context, p Programs, dir string, spec Spec) (_ *Cluster, err error) {
+func Start(ctx context.Context, p Programs, dir string, spec Spec) (*Cluster, error) {
 	c, err := New(ctx, p, dir, spec)
 	if err != nil {
 		return nil, err
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, c.Stop())
-		}
-	}()
+	if err := c.Launch(ctx); err != nil {
+		return nil, errors.Join(err, c.Stop())
+	}
+	return c, nil
+}
+
+// Launch starts all nodes of a cluster that [New] has laid out, and waits as [Start] does.
+func (c *Cluster) Launch(ctx context.Context) error {
 	for _, n := range slices.Concat(c.NameServers, c.Nodes) {
 		if err := n.Launch(ctx); err != nil {
-			return nil, err
+			return err
 		}
 		// The name servers come first and must answer before a broker starts.
 		code := protocol.RequestGetBrokerClusterInfo
 		if n.Store != "" {
-			if spec.Mode().Elects {
+			if c.Spec.Mode().HasMembers() {
 				// Each member waits for the others, so all must be launched first.
 				continue
 			}
@@ -83,15 +86,15 @@ func Start(ctx context.Context, p Programs, dir string, spec Spec) (_ *Cluster, 
 			code = protocol.RequestGetBrokerRuntimeInfo
 		}
 		if err := awaitAnswer(ctx, n.Process, n.Addr, code); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return c, c.AwaitInSync(ctx)
+	return c.AwaitInSync(ctx)
 }
 
 // New chooses ports and writes the configuration of every node to dir. It starts none of them.
 func New(ctx context.Context, p Programs, dir string, spec Spec) (_ *Cluster, err error) {
-	if spec.Nodes() == 0 {
+	if !spec.Mode().Known() {
 		return nil, fmt.Errorf("replication mode %q: use one of %v", spec.Repl, modes.Names())
 	}
 	c := &Cluster{Spec: spec, Programs: p, dir: dir}
@@ -140,7 +143,7 @@ func (c *Cluster) layOut(ctx context.Context) error {
 	members := port + each*n // ports of a group
 	var peers []string
 	for i := range n {
-		id := "n" + strconv.Itoa(i)
+		id := modes.NodeID(i)
 		dir := c.dir
 		if n > 1 {
 			dir = filepath.Join(c.dir, id)
@@ -149,11 +152,11 @@ func (c *Cluster) layOut(ctx context.Context) error {
 		node.ID = id
 		node.Peer = addr(port + 3 + each*i)
 		node.Store = filepath.Join(dir, "store")
-		if c.Spec.Repl == "raft" {
+		node.Raft = c.Spec.Mode().Format() != ""
+		if c.Spec.Mode().HasMembers() {
 			node.Peer = addr(members + i)
-			node.Raft = true
-			peers = append(peers, id+"-"+node.Peer)
 		}
+		peers = append(peers, node.Peer)
 		if c.Spec.Pages {
 			node.HTTP = addr(port + 4 + each*i)
 		}
@@ -211,23 +214,9 @@ func (c *Cluster) Links(id string) (ls []*Link) {
 // config returns the lines of the configuration of broker i.
 func (c *Cluster) config(i, port int, nameServers, peers []string) []string {
 	node := c.Nodes[i]
-	role := "ASYNC_MASTER"
-	switch {
-	case c.Spec.Mode().WaitsForSlave() && i == 0:
-		role = "SYNC_MASTER"
-	case c.Spec.Mode().HasSlaves() && i > 0:
-		role = "SLAVE"
-	}
-	id := i
-	if c.Spec.Mode().Elects {
-		id = 0 // that of the leader
-	}
-
 	lines := []string{
 		"brokerClusterName=DefaultCluster",
 		"brokerName=" + group,
-		"brokerId=" + strconv.Itoa(id),
-		"brokerRole=" + role,
 		"brokerIP1=127.0.0.1",
 		"brokerIP2=127.0.0.1",
 		"bindAddress=127.0.0.1",
@@ -250,14 +239,7 @@ func (c *Cluster) config(i, port int, nameServers, peers []string) []string {
 	} else {
 		lines = append(lines, "httpAddress=127.0.0.1", "httpPort="+strconv.Itoa(port+2))
 	}
-	if c.Spec.Repl == "raft" {
-		lines = append(lines,
-			"enableDLegerCommitLog=true",
-			"dLegerGroup="+group,
-			"dLegerPeers="+strings.Join(peers, ";"),
-			"dLegerSelfId="+node.ID,
-		)
-	}
+	lines = append(lines, c.Spec.Mode().Keys(group, i, peers)...)
 	if c.Spec.SegmentBytes > 0 {
 		lines = append(lines, "mappedFileSizeCommitLog="+strconv.FormatInt(c.Spec.SegmentBytes, 10))
 	}
@@ -435,12 +417,12 @@ func (c *Cluster) Restart(ctx context.Context) error {
 	return c.AwaitInSync(ctx)
 }
 
-// StopNodes stops all brokers and waits for them. A master stops before its slaves, which confirm its last writes.
-// The members of a group stop at once.
+// StopNodes stops all brokers and waits for them. A leader stops before its followers, which confirm its last writes.
+// Nodes that would elect another leader stop at once.
 func (c *Cluster) StopNodes() error {
 	var errs []error
 	var asked []*Process
-	if c.Spec.Mode().HasSlaves() {
+	if mode := c.Spec.Mode(); mode.Replicated() && !mode.Elects {
 		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 		leader, _ := c.lead(ctx)
 		cancel()

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"rmq/replication/modes"
 )
 
 // Node is a place where a name server or a broker runs, stops and runs again.
@@ -88,7 +90,7 @@ func (n *Node) PID() int {
 // Segments is the directory of the node's log.
 func (n *Node) Segments() string {
 	if n.Raft {
-		return filepath.Join(n.Store, "raft-"+n.ID, "commitlog")
+		return filepath.Join(modes.Named(modes.Raft).Dir(n.Store, n.ID), "commitlog")
 	}
 	return filepath.Join(n.Store, "commitlog")
 }

@@ -11,6 +11,7 @@ import (
 	"rmq/internal/run"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
+	"rmq/replication/modes"
 )
 
 // DialVariable is an environment variable for programs built with the tag faults: REAL=PROXY,…, the addresses that it
@@ -26,12 +27,16 @@ const (
 type Programs struct {
 	Dir       string // "": the directory of this program
 	FaultsDir string // mqbroker built with the tag faults
+	Broker    string // replaces mqbroker: a build with further replication modes
 
 	bootID string // see [Node]
 }
 
 // Path is the path of one of our programs.
 func (p Programs) Path(name string) (string, error) {
+	if name == "mqbroker" && p.Broker != "" {
+		return p.Broker, nil
+	}
 	dir := p.Dir
 	if dir == "" {
 		self, err := os.Executable()
@@ -46,6 +51,22 @@ func (p Programs) Path(name string) (string, error) {
 			path)
 	}
 	return path, nil
+}
+
+// AddModes adds the replication modes of a broker program to the registry.
+func AddModes(ctx context.Context, broker string) error {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, broker, "--replication-modes")
+	cmd.WaitDelay = time.Second
+	out, err := cmd.Output()
+	if err == nil {
+		err = modes.AddDescribed(string(out))
+	}
+	if err != nil {
+		return fmt.Errorf("%s --replication-modes: %w", broker, err)
+	}
+	return nil
 }
 
 // launch starts one of our programs, with dir for its home and env added to our environment. Pass the addresses of

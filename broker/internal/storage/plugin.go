@@ -1,0 +1,64 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+
+	"rmq/broker/internal/conf"
+	"rmq/broker/internal/node"
+	"rmq/engine"
+	"rmq/replication"
+)
+
+// openPlugin opens the log of a mode that the program has registered.
+func (svc *Service) openPlugin(
+	ctx context.Context,
+	c *conf.Config,
+	o engine.Options,
+	events replication.Events,
+) (node.Store, error) {
+	n := replication.Node{
+		Engine: o,
+		Events: events,
+		Logger: svc.Log,
+		Client: c.ClientAddr(),
+		Listen: svc.Env.Listen,
+		Dial:   svc.Env.Dial,
+	}
+	// Both sides keep TCP's keep-alive, so a mode without heartbeats still notices a host that has vanished.
+	if n.Listen == nil {
+		n.Listen = func(ctx context.Context, addr string) (net.Listener, error) {
+			return new(net.ListenConfig).Listen(ctx, "tcp", addr)
+		}
+	}
+	if n.Dial == nil {
+		n.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			return (&net.Dialer{Timeout: node.LeaderDial}).DialContext(ctx, "tcp", addr)
+		}
+	}
+	for i, p := range c.Peers() {
+		n.Members = append(n.Members, replication.Member(p))
+		if p.ID == c.DLegerSelfID {
+			n.Self = i
+		}
+	}
+
+	log, err := c.Mode().Opener()(ctx, n)
+	if err != nil {
+		return nil, err
+	}
+	s, ok := log.(node.Store)
+	switch {
+	case !ok:
+		err = fmt.Errorf("replicationMode=%s: its log, a %T, cannot be read: embed the *engine.Store", c.Mode(), log)
+	case log.Status().Mode != c.Mode():
+		// The broker would take the guarantees of that other mode for granted.
+		err = fmt.Errorf("replicationMode=%s: its log reports the mode %s: put the result of Register into its Status",
+			c.Mode(), log.Status().Mode)
+	default:
+		return s, nil
+	}
+	return nil, errors.Join(err, log.Close())
+}

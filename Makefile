@@ -88,6 +88,7 @@ race-short: ## the same without models and random runs, for what a broker is mad
 
 lint: go-version ## every linter of .golangci.yml; the first build of golangci-lint takes minutes
 	$(GO) tool -modfile=tools/lint/go.mod golangci-lint run
+	cd examples/chain && $$($(GO) -C ../.. tool -modfile=tools/lint/go.mod -n golangci-lint) run
 
 fmt: ## format the code
 	gofmt -w $$(git ls-files '*.go')
@@ -97,6 +98,7 @@ fmt-check:
 
 tidy: ## put go.mod in order
 	$(GO) mod tidy
+	$(GO) -C examples/chain mod tidy
 
 generate: ## run the go:generate lines
 	$(GO) generate ./...
@@ -107,6 +109,7 @@ proto: ## generate the code of proxy/v2 with protoc, which Debian has in protobu
 
 tidy-check:
 	$(GO) mod tidy -diff
+	$(GO) -C examples/chain mod tidy -diff
 
 api: go-version ## compare the exported Go API with that of each release in RELEASED; fails on a break
 	@for commit in $(RELEASED); do git cat-file -e $$commit^{commit} 2>/dev/null || { echo "make api: this tree has no commit $$commit to compare with: run 'git fetch --unshallow', or use a full clone"; exit 1; }; done
@@ -234,4 +237,4 @@ clean: ## remove what was built
 clean-tree:
 	@[ -z "$$(git status --porcelain)" ] || { echo "the working tree is not clean:"; git status --short; exit 1; }
 
-ci: fmt-check vet api tidy-check generate lint race-short fuzz-smoke explore-short drills-short soak-short robust-short corruption-short guides interop-store interop-short package-test clean-tree ## what CI runs after the tests
+ci: fmt-check vet api tidy-check generate lint race-short fuzz-smoke explore-short drills-short soak-short robust-short corruption-short conformance guides interop-store interop-short package-test clean-tree ## what CI runs after the tests

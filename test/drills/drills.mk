@@ -4,11 +4,14 @@ UPGRADES_FROM := 96aa08e 78ad959
 
 DRILLS := go test -tags drills -count=1 $(DRILL_FLAGS)
 
-.PHONY: drills drills-pop drills-upgrade build-released drills-measure drills-java drills-short robust robust-short robust-cell corruption corruption-short power soak soak-short build-faults
+.PHONY: conformance drills drills-pop drills-upgrade build-released drills-measure drills-java drills-short robust robust-short robust-cell corruption corruption-short power soak soak-short build-faults
 
 build-faults: go-version ## programs with fault injection, for tests only, into bin/faults
 	@mkdir -p $(BIN)/faults
 	$(GO) build -tags faults -o $(BIN)/faults/ ./cmd/mqbroker
+
+conformance: go-version ## kills and power cuts of every replication mode and of examples/chain, judged by their durability classes; RMQ_ROUNDS=2
+	$(DRILLS) -p 1 -parallel 4 -timeout 30m ./replication/conformance ./test/plugin
 
 build-released: go-version ## brokers of the earlier releases that a cluster can be upgraded from node by node, into bin/released
 	@set -e; for commit in $(UPGRADES_FROM); do \
@@ -67,5 +70,5 @@ drills-measure: build ## MESSAGES=200000 that are all due at once, ONLY=TimerBur
 
 drills-short: build ## one round of the drills, and of kills under load; what CI runs
 	go vet -tags drills ./test/drills
-	go vet -tags faults ./cmd/mqbroker
+	go vet -tags faults ./cmd/mqbroker/...
 	RMQ_ROUNDS=1 $(DRILLS) -timeout 20m -run '^Test(DrillSingle|DrillTwoMasters|DrillGroup|DrillTimerSingle|Robust)' ./test/drills

@@ -131,27 +131,29 @@ func (x *trial) underLoad(inject func(*trial)) {
 func (x *trial) load(n int) error {
 	ctx, cancel := context.WithTimeout(x.Context(), patience)
 	acks := make(chan struct{}, n)
-	ended := make(chan struct{})
+	ended := make(chan struct{}, producers)
 	var running sync.WaitGroup
 	addr := x.leader.Addr
 	for p := range int64(producers) {
-		running.Go(func() { x.produce(ctx, addr, p, acks) })
+		running.Go(func() {
+			x.produce(ctx, addr, p, acks)
+			ended <- struct{}{}
+		})
 	}
-	go func() {
-		running.Wait()
-		close(ended)
-	}()
 	x.stopLoad = func() {
 		cancel()
-		<-ended
+		running.Wait()
 	}
 
-	for range n {
+	for left := producers; n > 0; {
 		select {
 		case <-acks:
+			n--
 		case <-ended:
-			cancel()
-			return x.lastErr
+			if left--; left == 0 {
+				x.stopLoad()
+				return x.lastErr
+			}
 		}
 	}
 	return nil

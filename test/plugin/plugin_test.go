@@ -105,7 +105,7 @@ func TestFifthMode(t *testing.T) {
 			"--broker: ":              {rmqbench, "run", "--broker=absent"},
 			"starts no mqbroker":      {rmqbench, "run", "--broker=chain", "--driver=embedded"},
 			"has no such mode":        {filepath.Join(programs, "mqbroker"), "--replicationMode=chain", "-p"},
-			"use one of dLegerPeers":  {broker, "--replicationMode=chain", "-p"},
+			"use one of dLegerPeers":  {broker, "--replicationMode=chain", "--dLegerPeers=n0-a:1;n1-b:1;n2-c:1", "-p"},
 			"needs 3 nodes":           {broker, "--replicationMode=chain", "--dLegerPeers=n0-127.0.0.1:1", "--dLegerSelfId=n0", "-p"},
 			"it selects raft":         {broker, "--replicationMode=chain", "--enableDLegerCommitLog=true", "-p"},
 			"use brokerRole=SYNC_":    {broker, "--replicationMode=sync", "-p"},

@@ -79,18 +79,28 @@ func (c *Config) reviewPlugin(r *config.Review) {
 			"start the mqbroker that its author has built, see docs/REPLICATION.md")
 	case c.DLeger:
 		r.Refuse("enableDLegerCommitLog", "it selects raft: remove it, or replicationMode")
-	case !c.reviewMembers(r):
 	default:
-		if r.Set("brokerRole") && c.BrokerRole != roleAsyncMaster {
-			r.Note("brokerRole", "replicationMode decides which node leads: it changes nothing")
-		}
-		if n := mode.Properties().Nodes; len(c.DLegerPeers) < n {
-			r.Refuse("dLegerPeers", fmt.Sprintf("replicationMode=%s needs %d nodes for its durability class: list them",
-				c.ReplicationMode, n))
-		}
-		if c.Authentication || c.TLSCert != "" {
-			r.Note("replicationMode", "users and TLS do not protect the ports in dLegerPeers: keep other hosts from them")
-		}
+		c.reviewPluginNodes(r, mode.Properties().Nodes)
+	}
+}
+
+// reviewPluginNodes checks the members of a registered mode, whose classes need so many nodes.
+func (c *Config) reviewPluginNodes(r *config.Review, nodes int) {
+	ids, ok := c.reviewMembers(r)
+	if !ok {
+		return
+	}
+	if len(ids) < nodes {
+		r.Refuse("dLegerPeers", fmt.Sprintf("replicationMode=%s needs %d nodes: list them as n0-host:port;n1-host:port;…",
+			c.ReplicationMode, nodes))
+		return
+	}
+	c.reviewSelf(r, ids)
+	if r.Set("brokerRole") && c.BrokerRole != roleAsyncMaster {
+		r.Note("brokerRole", "replicationMode decides which node leads: it changes nothing")
+	}
+	if c.Authentication || c.TLSCert != "" {
+		r.Note("replicationMode", "users and TLS do not protect the ports in dLegerPeers: keep other hosts from them")
 	}
 }
 
@@ -170,20 +180,25 @@ func (c *Config) peerAddr(id string) string {
 	return ""
 }
 
-// reviewMembers checks the list of members and this node's place in it. It returns false if the list is faulty.
-func (c *Config) reviewMembers(r *config.Review) bool {
-	var ids, addrs []string
+// reviewMembers checks the list of members, and returns their ids. The other checks depend on the list, so a faulty one
+// ends the review.
+func (c *Config) reviewMembers(r *config.Review) (ids []string, ok bool) {
+	var addrs []string
 	for _, p := range c.Peers() {
 		wellFormed := peerID.MatchString(p.ID) && isHostPort(p.Addr)
 		duplicate := slices.Contains(ids, p.ID) || slices.Contains(addrs, p.Addr)
 		if !wellFormed || duplicate {
 			r.Refuse("dLegerPeers", "use n0-host:port;n1-host:port;… with different numbers and addresses")
-			return false
+			return nil, false
 		}
 		ids = append(ids, p.ID)
 		addrs = append(addrs, p.Addr)
 	}
+	return ids, true
+}
 
+// reviewSelf checks the keys that name one of the members.
+func (c *Config) reviewSelf(r *config.Review, ids []string) {
 	if !slices.Contains(ids, c.DLegerSelfID) {
 		r.Refuse("dLegerSelfId", "use one of dLegerPeers: "+strings.Join(ids, ", "))
 	}
@@ -199,13 +214,13 @@ func (c *Config) reviewMembers(r *config.Review) bool {
 				c.ListenPort, c.FastPort(), c.DLegerSelfID))
 		}
 	}
-	return true
 }
 
 // reviewDLeger checks the keys of a raft group.
 func (c *Config) reviewDLeger(r *config.Review) {
-	if !c.reviewMembers(r) {
-		return // the other checks depend on the list
+	ids, ok := c.reviewMembers(r)
+	if !ok {
+		return
 	}
 	if !plainName.MatchString(c.DLegerGroup) {
 		r.Refuse("dLegerGroup", "name the group, as brokerName does")
@@ -213,7 +228,8 @@ func (c *Config) reviewDLeger(r *config.Review) {
 		r.Note("dLegerGroup",
 			fmt.Sprintf("clients know the group as brokerName=%s: all its members need the same", c.BrokerName))
 	}
-	if n := len(c.DLegerPeers); n > 0 && n%2 == 0 {
+	c.reviewSelf(r, ids)
+	if n := len(ids); n > 0 && n%2 == 0 {
 		r.Note("dLegerPeers", fmt.Sprintf(
 			"a group of %d stands the loss of %d, no more than one of %d does: add a member, or leave one out",
 			n, (n-1)/2, n-1))

@@ -283,7 +283,7 @@ var hostDefaults = map[string]string{
 }
 
 // someHome is the home directory with which defaults are loaded. The page shows it as ~.
-const someHome = "/home/reader"
+const someHome = "/reader"
 
 func (p program) defaultOf(key string) string {
 	if text, ok := hostDefaults[key]; ok {

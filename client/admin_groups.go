@@ -129,7 +129,7 @@ func (a *Admin) ConsumerConnection(ctx context.Context, group string) (*protocol
 	case err != nil:
 		return nil, err
 	case found == nil && last == nil:
-		return nil, fmt.Errorf("group %s: %w", group, ErrNotOnline)
+		return nil, fmt.Errorf("consumer group %s: %w", group, ErrNotOnline)
 	}
 	return found, last
 }
@@ -208,7 +208,7 @@ func (a *Admin) Subscription(
 		return nil, err
 	}
 	if s.SubscriptionData == nil {
-		return nil, fmt.Errorf("subscription of group %s to topic %s: %w", group, topic, ErrNotFound)
+		return nil, fmt.Errorf("subscription of consumer group %s to topic %s: %w", group, topic, ErrNotFound)
 	}
 	return s.SubscriptionData, nil
 }

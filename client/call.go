@@ -154,7 +154,7 @@ func decode[T any](resp *protocol.Command, err error) (*T, error) {
 	}
 	v := new(T)
 	if err := protocol.DecodeBody(resp.Body, v); err != nil {
-		return nil, fmt.Errorf("answer of %d bytes: %w", len(resp.Body), err)
+		return nil, fmt.Errorf("response of %d bytes: %w", len(resp.Body), err)
 	}
 	return v, nil
 }
@@ -166,7 +166,7 @@ func header[T any](resp *protocol.Command, err error) (*T, error) {
 	}
 	v := new(T)
 	if err := protocol.DecodeExt(resp, v); err != nil {
-		return nil, fmt.Errorf("answer: %w", err)
+		return nil, fmt.Errorf("response: %w", err)
 	}
 	return v, nil
 }

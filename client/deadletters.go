@@ -56,7 +56,7 @@ func (a *Admin) Resent(ctx context.Context, group string, letter *MessageExt) (b
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("dead letter %s of group %s: it is not known whether it was sent again: %w",
+		return false, fmt.Errorf("dead letter %s of consumer group %s: it is not known whether it was sent again: %w",
 			letter.ID(), group, err)
 	}
 

@@ -24,7 +24,8 @@ var (
 	// ErrNotOnline is returned when no member of the consumer group is connected.
 	ErrNotOnline = errors.New("consumer group is not online")
 	// ErrGroupInUse is returned for a second producer or consumer of a group in one client.
-	ErrGroupInUse = errors.New("the client has one of this group already: close it, or make another client")
+	ErrGroupInUse = errors.New(
+		"the client already has a member of this producer or consumer group: close it, or make another client")
 	// ErrStarted is returned by methods that must be called before Start.
 	ErrStarted = errors.New("consumer is started already")
 	// ErrNotStarted is returned by methods that need a started consumer.

@@ -119,7 +119,7 @@ func (c *Client) leaveSilent(ctx context.Context, p *pulse) {
 		return
 	}
 
-	c.opt.Logger.Warn("a broker says nothing, another one leads",
+	c.opt.Logger.Warn("a broker does not respond, another one leads",
 		"broker", p.broker, "from", p.addr, "to", leader)
 	c.routes.setLeader(p.broker, leader)
 	if conn := c.warmConn(p.addr); conn != nil {

@@ -291,7 +291,7 @@ func DecodeMessages(b []byte, brokerName string) ([]*MessageExt, error) {
 	for len(b) > 0 {
 		m, n, err := decodeMessage(b, brokerName)
 		if err != nil {
-			return out, fmt.Errorf("message %d of the answer: %w", len(out), err)
+			return out, fmt.Errorf("message %d of the response: %w", len(out), err)
 		}
 		out = append(out, m)
 		b = b[n:]

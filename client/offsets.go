@@ -56,7 +56,7 @@ func (c *Client) CommittedOffset(ctx context.Context, group string, q MessageQue
 	}
 	resp, err := c.callReplica(ctx, q, protocol.RequestQueryConsumerOffset, h)
 	if hasCode(err, protocol.ResponseQueryNotFound) {
-		return 0, fmt.Errorf("offset of group %s in queue %s: %w", group, q, ErrNotFound)
+		return 0, fmt.Errorf("offset of consumer group %s in queue %s: %w", group, q, ErrNotFound)
 	}
 	return offsetOf(resp, err)
 }

@@ -12,7 +12,7 @@ import (
 
 var (
 	errMoved  = errors.New("another broker leads by now")
-	errSilent = errors.New("the broker does not answer")
+	errSilent = errors.New("the broker does not respond")
 )
 
 // pullWatch finds brokers that hold pulls and are dead. A pull waits at a frozen or unreachable broker just as it

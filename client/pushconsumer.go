@@ -152,7 +152,7 @@ func (p *PushConsumer) Start(ctx context.Context) error {
 		return ErrClosed
 	case !p.started.IsZero():
 		p.mu.Unlock()
-		return fmt.Errorf("group %s: %w", p.opt.Group, ErrStarted)
+		return fmt.Errorf("consumer group %s: %w", p.opt.Group, ErrStarted)
 	}
 	if err := p.c.addConsumer(p.opt.Group, p); err != nil {
 		p.mu.Unlock()

@@ -133,7 +133,7 @@ func (p *PushConsumer) settle(
 	for _, m := range failed {
 		switch {
 		case p.opt.Model == Broadcasting:
-			p.c.opt.Logger.Warn("message dropped: broadcast groups do not retry",
+			p.c.opt.Logger.Warn("message dropped: broadcasting consumer groups do not retry",
 				"group", p.opt.Group, "queue", m.Queue, "offset", m.QueueOffset, "id", m.ID())
 		case !p.giveBack(ctx, m, level):
 			m.ReconsumeTimes++

@@ -133,7 +133,7 @@ func (p *PushConsumer) keepLocks(ctx context.Context) error {
 				continue
 			}
 			if !mine[q] {
-				p.c.opt.Logger.Warn("queue is not locked: another client has it, or its broker does not answer",
+				p.c.opt.Logger.Warn("queue is not locked: another client has it, or its broker does not respond",
 					"group", p.opt.Group, "queue", q)
 			}
 			aq.pq.setLocked(mine[q], now)

@@ -51,5 +51,5 @@ func (c *Client) groupMembers(ctx context.Context, r *topicRoute, group string) 
 			return list.ConsumerIDList, nil
 		}
 	}
-	return nil, fmt.Errorf("members of group %s: %w", group, err)
+	return nil, fmt.Errorf("members of consumer group %s: %w", group, err)
 }

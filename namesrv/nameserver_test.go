@@ -541,7 +541,7 @@ func TestCarelessClients(t *testing.T) {
 		resp = call(t, c, request(protocol.RequestGetRouteInfoByTopic, "", "topic", "A"))
 		return resp.Code == int32(protocol.ResponseSystemBusy)
 	}, time.Minute, time.Microsecond)
-	require.Contains(t, string(resp.Remark), "more than 1 requests a second")
+	require.Contains(t, string(resp.Remark), "more than 1 requests per second")
 
 	next, _, err := load("frameMaxLength=65536\nmaxConnectionsPerAddress=1")
 	require.NoError(t, err)

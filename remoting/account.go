@@ -181,9 +181,9 @@ func (c *Conn) refuse(req *protocol.Command) {
 	limit := c.ep.maxRequests.Load()
 	owner := c.account.Load().owner.String()
 	if c.ep.told.Due(owner) {
-		c.ep.log.Warn("requests refused: a client makes too many", "of", owner, "maxRequestsPerSecond", limit)
+		c.ep.log.Warn("requests rejected: a client sends too many", "of", owner, "maxRequestsPerSecond", limit)
 	}
-	remark := fmt.Sprintf("[OVERLOAD]more than %d requests a second from %s (maxRequestsPerSecond): send fewer",
+	remark := fmt.Sprintf("[OVERLOAD]more than %d requests per second from %s (maxRequestsPerSecond): send fewer",
 		limit, owner)
 	c.Reply(req, protocol.NewResponse(req, protocol.ResponseSystemBusy, remark))
 }

@@ -92,7 +92,7 @@ func TestRequestsASecond(t *testing.T) {
 								served[i].Add(1)
 							default:
 								refused[i].Add(1)
-								if text := string(resp.Remark); resp.Code != int32(protocol.ResponseSystemBusy) || !strings.Contains(text, "more than 200 requests a second") {
+								if text := string(resp.Remark); resp.Code != int32(protocol.ResponseSystemBusy) || !strings.Contains(text, "more than 200 requests per second") {
 									t.Error(text)
 								}
 							}

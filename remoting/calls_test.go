@@ -255,7 +255,7 @@ func TestShutdownGivesUp(t *testing.T) {
 	defer cancel()
 	err := s.Shutdown(ctx)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.ErrorContains(t, err, "1 connections with answers under way")
+	require.ErrorContains(t, err, "1 connections with responses in flight")
 	<-c.Done()
 }
 

@@ -255,7 +255,7 @@ func (c *Conn) Reply(req, resp *protocol.Command) {
 	at := len(dst)
 	dst = protocol.AppendCommand(dst, resp)
 	if n := len(dst) - at; n > protocol.MaxFrameBytes {
-		remark := fmt.Sprintf("the answer has %d bytes, a frame at most %d: ask for less at once",
+		remark := fmt.Sprintf("the response has %d bytes, a frame at most %d: ask for less at once",
 			n, protocol.MaxFrameBytes)
 		dst = protocol.AppendCommand(dst[:at], protocol.NewResponse(req, protocol.ResponseSystemError, remark))
 	}

@@ -201,7 +201,7 @@ func (c *Conn) sweep(now int64) {
 	case unsent == 0, unsent <= c.ep.maxUnsent && sent != c.stuckAt:
 		c.stuckSince = now
 	case now-c.stuckSince >= int64(c.ep.slowTimeout):
-		c.ep.log.Warn("connection closed: the client does not read its answers",
+		c.ep.log.Warn("connection closed: the client does not read its responses",
 			"peer", c.remote, "unsent", unsent)
 		c.fail(ErrSlowPeer)
 	}

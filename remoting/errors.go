@@ -11,7 +11,7 @@ var (
 	// carried out the requests that it has not answered.
 	ErrClosed = errors.New("remoting: connection closed")
 	// ErrTimeout means that no answer came in time. The peer may still carry out the request.
-	ErrTimeout = errors.New("remoting: no answer in time")
+	ErrTimeout = errors.New("remoting: no response in time")
 	// ErrBusy means that the connection has too many calls outstanding or too many bytes unsent; nothing was sent.
 	ErrBusy = errors.New("remoting: connection busy")
 	// ErrIdle closes a connection without a byte in either direction for IdleTimeout.

@@ -41,7 +41,7 @@ func (c *Conn) Panicked(req *protocol.Command, p any) {
 	last := c.ep.panicLogged.Load()
 	due := n == 1 || now-last >= int64(panicPeriod)
 	if due && c.ep.panicLogged.CompareAndSwap(last, now) {
-		c.ep.log.Error("a request met a fault of this program and was refused, others go on: please report it",
+		c.ep.log.Error("a request hit a bug in this program and was rejected, others are not affected: please report it",
 			"request", protocol.RequestCode(req.Code),
 			"peer", c.remote, "panic", p, "panicsSinceStart", n, "stack", string(debug.Stack()))
 	}
@@ -54,7 +54,7 @@ func (c *Conn) Panicked(req *protocol.Command, p any) {
 	}
 	c.mu.Unlock()
 
-	const remark = "the request met a fault of this program; its log has the details"
+	const remark = "the request hit a bug in this program; its log has the details"
 	c.Reply(req, protocol.NewResponse(req, protocol.ResponseSystemError, remark))
 }
 

@@ -68,7 +68,7 @@ func (o *ServerOptions) Validate() error {
 
 func (o *ServerOptions) checkTLS() error {
 	if o.RequireTLS && o.TLS == nil {
-		return errors.New("RequireTLS without TLS: every connection would be refused")
+		return errors.New("RequireTLS without TLS: every connection would be rejected")
 	}
 	return nil
 }
@@ -183,7 +183,7 @@ func (s *Server) serve(nc net.Conn, listener string) {
 	if !errors.Is(err, ErrClosed) && s.ep.told.Due("connection "+host.String()) {
 		level = slog.LevelWarn
 	}
-	s.ep.log.Log(s.ep.group.Context(), level, "connection refused",
+	s.ep.log.Log(s.ep.group.Context(), level, "connection rejected",
 		"peer", nc.RemoteAddr(), "err", err)
 }
 
@@ -267,7 +267,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
-			err = fmt.Errorf("%d connections with answers under way: %w", len(left), ctx.Err())
+			err = fmt.Errorf("%d connections with responses in flight: %w", len(left), ctx.Err())
 		}
 		left = slices.DeleteFunc(left, (*Conn).settled)
 	}

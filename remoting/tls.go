@@ -43,7 +43,7 @@ func (c *Conn) greet() (secured bool, err error) {
 			"set tls.server.mode=permissive here, or turn TLS off at the client (tls.enable=false)", nil)
 		return false, ErrTLS
 	case errors.Is(no, certs.ErrRequired):
-		c.warnTLS("a client without TLS was refused: turn TLS on there ("+turnOn+"), "+
+		c.warnTLS("a client without TLS was rejected: turn TLS on there ("+turnOn+"), "+
 			"or set tls.server.mode=permissive here", nil)
 		c.refusePlain()
 		return false, ErrPlain
@@ -59,7 +59,7 @@ func (c *Conn) greet() (secured bool, err error) {
 		err := c.secure(c.ep.group.Context(), head, timeout, serve)
 		if err != nil {
 			err = fmt.Errorf("TLS handshake with %s: %w", c.remote, certs.Explain(err))
-			c.warnTLS("a client was refused during the TLS handshake", err)
+			c.warnTLS("a client was rejected during the TLS handshake", err)
 		}
 		return true, err
 	case config != nil:

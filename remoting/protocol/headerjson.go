@@ -115,7 +115,7 @@ func (s *scanner) member(first bool) bool {
 			return true
 		}
 	}
-	s.fail("an object must go on with a name or end here")
+	s.fail("an object must continue with a name or end here")
 	return false
 }
 

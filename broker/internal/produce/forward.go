@@ -406,7 +406,7 @@ func (f *forwarder) start(cs *sendConn, req *protocol.Command, l *leaderLink) bo
 
 	switch {
 	case errors.Is(err, remoting.ErrBusy):
-		const busy = "[OVERLOAD]system busy, start flow control for a while: the leader of the group cannot take more: "
+		const busy = "[OVERLOAD]system busy, start flow control for a while: the leader of the raft group cannot take more: "
 		no := reject.New(protocol.ResponseSystemBusy, busy+err.Error())
 		svc.refuseSend(cs, req, no)
 	case errors.Is(err, protocol.ErrTooLarge):
@@ -453,7 +453,7 @@ func (s *forwardedSend) answered(call *remoting.Call) {
 	if resp != nil {
 		dst = protocol.AppendCommand(dst, resp)
 	} else {
-		remark := reject.UnknownOutcome + "the leader of the group, " + link.addr + ", has not answered: " + err.Error()
+		remark := reject.UnknownOutcome + "the raft group's leader, " + link.addr + ", has not responded: " + err.Error()
 		header := &protocol.SendResponse{Region: svc.region, TraceOff: svc.traceOff}
 		dst = protocol.AppendSendResponse(dst, opaque, ser, protocol.ResponseServiceNotAvailable, remark, header)
 	}

@@ -182,7 +182,7 @@ func (svc *Service) Busy() bool { return svc.Storing() || !svc.Forwarder.idle() 
 func (svc *Service) StopForwarding() { svc.Forwarder.stop() }
 
 var descForwarded = metrics.Desc("rmq_sends_forwarded_total",
-	"Sends that this follower has passed on to the leader of its group.")
+	"Sends that this follower has forwarded to the leader of its raft group.")
 
 // Collect implements [feature.Feature].
 func (svc *Service) Collect(m metrics.Scrape) {

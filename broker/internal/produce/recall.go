@@ -90,7 +90,7 @@ func parseRecallHandle(text string) (h recallHandle, err error) {
 	plain, err := base64.URLEncoding.DecodeString(text)
 	f := strings.Split(string(plain), " ")
 	if err != nil || len(f) < 5 || f[0] != recallVersion {
-		return h, errors.New("recall handle is invalid: use the one that the answer to the send had")
+		return h, errors.New("recall handle is invalid: use the one from the response to the send")
 	}
 	h = recallHandle{
 		topic:  f[1],

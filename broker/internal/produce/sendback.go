@@ -71,7 +71,7 @@ func (svc *Service) takeBack(req *protocol.Command) *reject.Error {
 	}
 	if group.RetryQueueNums <= 0 && h.OriginTopic == message.DLQPrefix+h.Group {
 		return reject.New(protocol.ResponseInvalidParameter, fmt.Sprintf(
-			"the group %s has no retry queue, so a dead letter cannot reach it: see mqadmin updateSubGroup -q 1",
+			"consumer group %s has no retry queue, so a dead letter cannot reach it: see mqadmin updateSubGroup -q 1",
 			h.Group))
 	}
 	if group.RetryQueueNums <= 0 {

@@ -367,7 +367,7 @@ func (h TransactionHost) Ask(c *transaction.Check) error {
 	may := func(ch *clients.ClientChannel) bool {
 		return h.clients.Grants(ch, m.Topic, auth.Pub)
 	}
-	err := errors.New("no producer of the group is online")
+	err := errors.New("no producer of the producer group is online")
 	for range askTries {
 		ch := h.clients.Producers.PickIf(c.Group, may)
 		if ch == nil {

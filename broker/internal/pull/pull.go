@@ -303,7 +303,7 @@ func (svc *Service) FilterOfRequest(p *PullParams, h *protocol.PullHeader) *reje
 // filterOfGroup sets the filter of p from the subscription in the heartbeats of the group's members.
 func (svc *Service) filterOfGroup(p *PullParams, h *protocol.PullHeader, g *clients.ConsumerGroupInfo) (*reject.Error, Forbidden) {
 	if g == nil {
-		const remark = "the consumer's group info not exist, the group has sent no heartbeat"
+		const remark = "the consumer's group info not exist, it has sent no heartbeat"
 		return reject.New(protocol.ResponseSubscriptionNotExist, remark), forbidNothing
 	}
 	if !p.Group.ConsumeBroadcastEnable && g.Broadcast() {
@@ -443,11 +443,11 @@ const ToLeaderHold = 500 * time.Millisecond
 func (op *PullOp) finish() {
 	svc := op.cs.svc
 	if op.later {
-		op.again("answers wait to be read on this connection: ask again")
+		op.again("responses wait to be read on this connection: ask again")
 		return
 	}
 	if op.outdated() {
-		op.again("the subscription of the group has changed: ask again")
+		op.again("the subscription of the consumer group has changed: ask again")
 		return
 	}
 	if !op.led && svc.Leads() {
@@ -569,7 +569,7 @@ func (j *slowConsumer) Run() {
 	off := *group
 	off.ConsumeEnable = false
 	err := j.svc.meta.Groups.Put(&off)
-	j.svc.Log.Warn("a group has fallen too far behind and may not consume any more: enable it with updateSubGroup",
+	j.svc.Log.Warn("a consumer group has fallen too far behind and is disabled: enable it with updateSubGroup",
 		"group", j.group, "behindBytes", j.behind,
 		"limit", int64(j.svc.Conf().SlowConsumerBytes), "err", err)
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"rmq/bench/driver/wire"
+	"rmq/bench/internal/stream"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/run"
 	"rmq/remoting"
@@ -30,47 +31,6 @@ func (c *consumed) take(body []byte) {
 	if s != nil && err == nil && n >= 0 {
 		s.Add(n)
 	}
-}
-
-// stored checks the messages that are read back from a node. The run id in a body selects its stream.
-type stored struct {
-	byRun map[uint64]*ledger.Reading
-	gaps  *ledger.Reading // offsets that hold no message
-}
-
-// newStored prepares the check against the messages that the streams have sent and had acknowledged so far.
-func newStored(streams []*stream) *stored {
-	f := &stored{
-		byRun: map[uint64]*ledger.Reading{},
-		gaps:  ledger.NewReading(&ledger.Books{}),
-	}
-	for _, s := range streams {
-		b := &ledger.Books{Sent: s.count()}
-		for n := range b.Sent {
-			if s.at(n).state.Load() == acked {
-				b.Acked.Add(n)
-			}
-		}
-		f.byRun[s.runID] = ledger.NewReading(b)
-	}
-	return f
-}
-
-// Body and Missing implement [wire.QueueReader]. Bodies of other runs are ignored.
-func (f *stored) Body(offset int64, body []byte) {
-	id, n, err := ledger.Identify(body)
-	where := func() string {
-		return fmt.Sprintf("offset %d", offset)
-	}
-	if r := f.byRun[id]; r != nil && err != nil {
-		r.Damage(where(), err)
-	} else if r != nil {
-		r.Take(n, where)
-	}
-}
-
-func (f *stored) Missing(offset int64, err error) {
-	f.gaps.Damage(fmt.Sprintf("offset %d", offset), err)
 }
 
 // queueKey is one queue.
@@ -123,7 +83,7 @@ func readBack(
 	net *remoting.Client,
 	addr string,
 	from map[queueKey]int64,
-	f *stored,
+	f *stream.Audit,
 ) error {
 	keys := make([]queueKey, 0, len(from))
 	for k := range from {
@@ -160,19 +120,19 @@ func readBack(
 
 // audit records the fate of the messages, trial by trial. removed is the number of bytes of log that retention has
 // deleted since the load began. If it is not 0, missing messages count as expired, not lost, and the trials are void.
-func (e *clusterRun) audit(found *stored, read *consumed, removed int64) {
+func (e *clusterRun) audit(found *stream.Audit, read *consumed, removed int64) {
 	f := e.r.f
 	// judge adds the messages from..to-1 of a stream to the counters of their fates.
-	judge := func(s *stream, from, to int64, lost, expired, gone, twice *int64) {
+	judge := func(s *stream.Stream, from, to int64, lost, expired, gone, twice *int64) {
 		for n := from; n < to; n++ {
-			switch fate := found.byRun[s.runID].Fate(n); {
+			switch fate := found.ByRun[s.RunID].Fate(n); {
 			case fate == ledger.Twice:
 				*twice++
 			case fate == ledger.Lost && removed > 0:
 				*expired++
 			case fate == ledger.Lost:
 				*lost++
-			case fate == ledger.Absent && removed == 0 && read.byRun[s.runID].Has(n):
+			case fate == ledger.Absent && removed == 0 && read.byRun[s.RunID].Has(n):
 				// A consumer has read a message that the log no longer has.
 				*gone++
 			}
@@ -188,16 +148,16 @@ func (e *clusterRun) audit(found *stored, read *consumed, removed int64) {
 		}
 		for _, t := range e.trials {
 			struck, ended := e.span(t)
-			from := s.first(struck - int64(beforeEvent))
-			to := min(s.first(ended), s.count())
+			from := s.First(struck - int64(beforeEvent))
+			to := min(s.First(ended), s.Count())
 			between(done, from)
 			done = max(done, to)
 			c := &t.Clients[i]
 			judge(s, from, to, &c.Lost, &c.Expired, &t.ReadAndGone, &c.Duplicated)
 		}
-		between(done, s.count())
+		between(done, s.Count())
 
-		reading := found.byRun[s.runID]
+		reading := found.ByRun[s.RunID]
 		f.Damaged += reading.Damaged.Load() + reading.Phantom.Load()
 	}
 
@@ -208,7 +168,7 @@ func (e *clusterRun) audit(found *stored, read *consumed, removed int64) {
 				results.FormatBytes(float64(removed)))
 		}
 	}
-	f.Damaged += found.gaps.Damaged.Load()
+	f.Damaged += found.Gaps.Damaged.Load()
 }
 
 // span returns when the event of a trial began and when the trial ended, on the run's clock.

@@ -11,6 +11,7 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/wire"
+	"rmq/bench/internal/stream"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/run"
 	"rmq/remoting"
@@ -25,7 +26,7 @@ type clusterRun struct {
 	t       Target
 	net     *remoting.Client
 	topics  []string
-	streams []*stream
+	streams []*stream.Stream
 	tail    *tail // nil without consumers
 	read    *consumed
 	from    map[queueKey]int64 // the end of each queue when the load began
@@ -327,12 +328,12 @@ func (e *clusterRun) most(ctx context.Context) (perS float64, err error) {
 	}
 	load := run.New(context.WithoutCancel(ctx), "failover/calibrate")
 	for _, s := range streams {
-		s.begin(load)
+		s.Begin(load)
 	}
 	// beside returns the messages that the other clients have had acknowledged.
 	beside := func() (acks int64) {
 		for _, s := range streams {
-			acks += s.acks.Load()
+			acks += s.Acks()
 		}
 		return acks
 	}
@@ -383,10 +384,10 @@ func (e *clusterRun) consumed() int64 {
 const calibrating = 16
 
 // runID returns the id in a stream's bodies, which is unique within the run.
-func (e *clusterRun) runID(stream int) uint64 {
+func (e *clusterRun) runID(number int) uint64 {
 	seed := uint64(e.r.o.Seed)
 	cluster := uint64(e.r.made)
-	return seed<<32 | cluster<<8 | uint64(stream) | 1<<62
+	return seed<<32 | cluster<<8 | uint64(number) | 1<<62
 }
 
 // clock returns the nanoseconds since the cluster was started.
@@ -412,20 +413,19 @@ func (e *clusterRun) makeStreams(
 	ctx context.Context,
 	clients []results.FailoverClient,
 	first int,
-) (streams []*stream, err error) {
+) (streams []*stream.Stream, err error) {
 	o := e.r.o
 	for i, c := range clients {
-		s := &stream{
-			name:   c.Name,
-			rate:   c.RatePerS,
-			window: window,
-			size:   o.Size,
-			topics: e.topics,
-			queues: o.Queues,
-			clock:  e.clock,
-			mono:   e.mono,
-			runID:  e.runID(first + i),
-			room:   make(chan struct{}, 1),
+		s := &stream.Stream{
+			Name:   c.Name,
+			Rate:   c.RatePerS,
+			Window: window,
+			Size:   o.Size,
+			Topics: e.topics,
+			Queues: o.Queues,
+			Clock:  e.clock,
+			Mono:   e.mono,
+			RunID:  e.runID(first + i),
 		}
 
 		switch c.Name {
@@ -434,14 +434,14 @@ func (e *clusterRun) makeStreams(
 			allNodes := func(context.Context) []string {
 				return nodes
 			}
-			s.client, err = newRedirect(ctx, o.Driver, 2*time.Millisecond, o.Timeout, allNodes)
+			s.Client, err = newRedirect(ctx, o.Driver, 2*time.Millisecond, o.Timeout, allNodes)
 		case clientRoute:
 			routed := byRoute(e.net, e.t.NameServer(), e.topics[0])
-			s.client, err = newRedirect(ctx, o.Driver, 50*time.Millisecond, o.Timeout, routed)
+			s.Client, err = newRedirect(ctx, o.Driver, 50*time.Millisecond, o.Timeout, routed)
 		case clientJava:
-			s.client, err = newExternal(ctx, o.JavaClient, e.t.NameServer(), e.dir, window)
+			s.Client, err = newExternal(ctx, o.JavaClient, e.t.NameServer(), e.dir, window)
 		default:
-			s.client, err = newProduct(o.Driver, e.t.NameServer(), window)
+			s.Client, err = newProduct(o.Driver, e.t.NameServer(), window)
 		}
 		if err != nil {
 			return streams, fmt.Errorf("client %s: %w", c.Name, err)
@@ -452,12 +452,12 @@ func (e *clusterRun) makeStreams(
 }
 
 // closeStreams closes the clients of the streams. It skips those that are closed already.
-func closeStreams(streams []*stream) error {
+func closeStreams(streams []*stream.Stream) error {
 	var errs []error
 	for _, s := range streams {
-		if s.client != nil {
-			errs = append(errs, s.client.Close())
-			s.client = nil
+		if s.Client != nil {
+			errs = append(errs, s.Client.Close())
+			s.Client = nil
 		}
 	}
 	return errors.Join(errs...)
@@ -471,7 +471,7 @@ func (e *clusterRun) startLoad(ctx context.Context) (err error) {
 	}
 	e.load = run.New(context.WithoutCancel(ctx), "failover/load")
 	for _, s := range e.streams {
-		s.begin(e.load)
+		s.Begin(e.load)
 	}
 	return nil
 }
@@ -499,7 +499,7 @@ func (e *clusterRun) stopLoad() (err error) {
 		for time.Now().Before(end) {
 			open := int64(0)
 			for _, s := range e.streams {
-				open += s.inFlight.Load()
+				open += s.InFlight()
 			}
 			if open == 0 {
 				break
@@ -521,7 +521,7 @@ func (e *clusterRun) readAll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	found := newStored(e.streams)
+	found := stream.NewAudit(e.streams...)
 	if err := readBack(ctx, e.net, addr, e.from, found); err != nil {
 		return err
 	}
@@ -541,7 +541,7 @@ func (e *clusterRun) readAll(ctx context.Context) error {
 	}
 
 	e.audit(found, e.read, removed)
-	if gaps := found.gaps; gaps.Note() != "" {
+	if gaps := found.Gaps; gaps.Note() != "" {
 		note := fmt.Sprintf("cluster %d: %d offsets hold no message: %s",
 			e.r.made, gaps.Damaged.Load(), gaps.Note())
 		e.r.f.Notes = append(e.r.f.Notes, note)

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"rmq/bench/internal/stream"
 	"rmq/client"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
@@ -123,7 +124,7 @@ func javaError(why string) error {
 	case client.SendFlushDiskTimeout.String(),
 		client.SendFlushSlaveTimeout.String(),
 		client.SendSlaveNotAvailable.String():
-		return fmt.Errorf("%s: %w", why, errStatus)
+		return fmt.Errorf("%s: %w", why, stream.ErrStatus)
 	}
 	return errors.New(why)
 }

@@ -20,6 +20,15 @@ import (
 	"rmq/results"
 )
 
+// Client sends messages to the node that takes them.
+type Client interface {
+	// Send takes one message. done is called exactly once, from any goroutine, with nil if the message was
+	// acknowledged. The client owns body until then. Send does not wait for answers.
+	Send(topic string, queue int32, body []byte, done func(error))
+	// Close ends the client; messages in flight complete with an error.
+	Close() error
+}
+
 // Options define the trials and the cluster that they run on.
 type Options struct {
 	Events  []string // of [results.FailoverEvents]
@@ -488,59 +497,40 @@ func (r *failoverRun) count(event string) string {
 // await returns when every message due before t has been answered, or its time is up.
 func (e *clusterRun) await(ctx context.Context, t int64) {
 	end := e.clock() + int64(e.r.o.Timeout+2*time.Second)
-	for ctx.Err() == nil && e.clock() < end {
-		open := false
-		for _, s := range e.streams {
-			made := s.count()
-			from := s.first(t - int64(longestWait+patience))
-			for n := from; n < s.first(t); n++ {
-				if n >= made || s.at(n).state.Load() == pending {
-					open = true
-					break
-				}
-			}
+	for _, s := range e.streams {
+		for ctx.Err() == nil && e.clock() < end && !s.Answered(t-int64(longestWait+patience), t) {
+			run.Sleep(ctx, 20*time.Millisecond, nil)
 		}
-		if !open {
-			return
-		}
-		run.Sleep(ctx, 20*time.Millisecond, nil)
 	}
 }
 
 // served reports whether the first client has had an ack of a message that was sent after t.
 func (e *clusterRun) served(t int64) bool {
-	s := e.streams[0]
-	made := s.count()
-	for n := s.first(t - int64(time.Second)); n < made; n++ {
-		m := s.at(n)
-		if m.sent.Load() >= t && m.state.Load() == acked {
-			return true
-		}
-	}
-	return false
+	_, ok := e.streams[0].Served(t)
+	return ok
 }
 
 // book adds each client's figures to a trial, and marks the trial void if the log or the load was too small.
 func (e *clusterRun) book(t *results.FailoverTrial, at int64, after time.Duration) {
 	late := int64(0)
 	for i, s := range e.streams {
-		samples := s.samples(at, after)
+		samples := s.Samples(at, after)
 		own := results.FailoverLate(samples)
 		if i == 0 {
 			late = own
 			t.LateMS = float64(late) / 1e6
 		}
-		c := results.AnalyseFailover(s.name, samples, after, max(late, own))
-		c.Failure = s.takeFailure()
+		c := results.AnalyseFailover(s.Name, samples, after, max(late, own))
+		c.Failure = s.TakeFailure()
 		t.Clients = append(t.Clients, c)
 	}
 
 	switch {
 	case t.LogBytes < e.r.o.Log:
 		t.Void = fmt.Sprintf("%d bytes of log are fewer than %d", t.LogBytes, e.r.o.Log)
-	case t.Clients[0].BeforePerS < e.streams[0].rate/2:
+	case t.Clients[0].BeforePerS < e.streams[0].Rate/2:
 		t.Void = fmt.Sprintf("only %.0f of %.0f messages a second were acknowledged before",
-			t.Clients[0].BeforePerS, e.streams[0].rate)
+			t.Clients[0].BeforePerS, e.streams[0].Rate)
 	}
 }
 
@@ -575,7 +565,7 @@ func (e *clusterRun) watchPace(ctx context.Context) (bad string, err error) {
 	began := time.Now()
 	before := make([]int64, len(e.streams))
 	for i, s := range e.streams {
-		_, before[i] = s.lag(e.clock())
+		_, before[i] = s.Lag(e.clock())
 	}
 
 	for {
@@ -585,15 +575,15 @@ func (e *clusterRun) watchPace(ctx context.Context) (bad string, err error) {
 		}
 		watched := time.Since(began)
 		for i, s := range e.streams {
-			lag, acks := s.lag(e.clock())
+			lag, acks := s.Lag(e.clock())
 			if lag > paceLag {
-				return fmt.Sprintf(": a message of %s has waited for %v", s.name, lag.Round(time.Millisecond)), nil
+				return fmt.Sprintf(": a message of %s has waited for %v", s.Name, lag.Round(time.Millisecond)), nil
 			}
 			got := float64(acks - before[i])
-			want := 0.9 * s.rate * watched.Seconds()
+			want := 0.9 * s.Rate * watched.Seconds()
 			if watched >= steadyFor && got < want {
 				return fmt.Sprintf(": %s has %.0f acknowledgements in %v, fewer than %.0f",
-					s.name, got, watched.Round(time.Millisecond), want), nil
+					s.Name, got, watched.Round(time.Millisecond), want), nil
 			}
 		}
 		if watched >= steadyFor {
@@ -605,7 +595,7 @@ func (e *clusterRun) watchPace(ctx context.Context) (bad string, err error) {
 // takeFailures discards the errors that the streams have seen so far.
 func (e *clusterRun) takeFailures() {
 	for _, s := range e.streams {
-		s.takeFailure()
+		s.TakeFailure()
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/bench/internal/stream"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/vfs"
 	"rmq/results"
@@ -46,16 +47,12 @@ func TestRetentionIsNoLoss(t *testing.T) {
 	for _, removed := range []int64{0, 4096} {
 		f := &results.Failover{}
 		e := &clusterRun{r: &failoverRun{f: f}}
-		s := &stream{rate: 1000, runID: 7}
-		for n := range int64(5000) {
-			s.at(n).state.Store(acked)
-		}
-		e.streams = []*stream{s}
+		e.streams = []*stream.Stream{answeredWith(t, make([]error, 5000))}
 		res := &results.FailoverTrial{At: e.began.Add(2 * time.Second), AfterS: 1, Clients: make([]results.FailoverClientTrial, 1)}
 		e.trials = []*results.FailoverTrial{res}
-		found := newStored(e.streams)
+		found := stream.NewAudit(e.streams...)
 		for n := int64(1500); n < 5000; n++ {
-			found.byRun[7].Take(n, nil)
+			found.ByRun[7].Take(n, nil)
 		}
 		f.Trials = append(f.Trials, res)
 		e.audit(found, &consumed{byRun: map[uint64]*ledger.Set{7: {}}}, removed)

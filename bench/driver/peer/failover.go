@@ -1,18 +1,19 @@
 package peer
 
 import (
+	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/bench"
+	"rmq/bench/internal/stream"
 	"rmq/internal/run"
 	"rmq/results"
 )
@@ -30,7 +31,10 @@ type Outage struct {
 	Lost  int // acknowledged, and not there afterwards
 }
 
-const outageEvery = 10 * time.Millisecond // between two messages
+const (
+	outageTopic = "failover"
+	outageRate  = 100 // messages a second
+)
 
 // Tests shorten these.
 var (
@@ -60,148 +64,173 @@ func (d *Driver) Failover(
 		err = errors.Join(err, d.Close())
 	}()
 
-	const topic = "failover"
-	client, err := d.join(ctx, srv, srv.Addr, c, []string{topic})
+	client, err := d.join(ctx, srv, srv.Addr, c, []string{outageTopic})
 	if err != nil {
 		return o, err
 	}
-	acked, next, err := d.outage(ctx, srv, client, topic, c.SizeBytes, patience)
-	_ = client.Close() // its node may be gone
+	began := time.Now()
+	s := &stream.Stream{
+		Name:   d.Name(),
+		RunID:  1, // the group is new, so it has no other messages
+		Rate:   outageRate,
+		Window: math.MaxInt64,
+		Size:   max(c.SizeBytes, bench.HeaderBytes),
+		Topics: []string{outageTopic},
+		Queues: 1,
+		Clock:  func() int64 { return int64(time.Since(began)) },
+	}
+	r := &reconnecting{client: client, group: run.New(ctx, "failover/responses")}
+	o.Next, err = d.outage(ctx, srv, r, s, patience)
+	// A response that closing brings about is no acknowledgement, so the books close first.
+	found := stream.NewAudit(s)
+	_ = errors.Join(r.Close(), client.Close()) // their node may be gone
 	if err != nil {
 		return o, err
 	}
 
-	// Reading deletes each message from acked, which leaves the lost ones.
-	o = Outage{Next: next, Acked: len(acked)}
+	o.Acked = found.Acked
 	err = srv.again(ctx, joinTimeout, func() error {
 		client, err := d.Connect(ctx, d.home, srv.Addr, c)
 		if err != nil {
 			return err
 		}
-		err = client.Read(ctx, topic, func(_ int32, _ int64, body []byte) {
-			if len(body) >= 8 {
-				delete(acked, binary.BigEndian.Uint64(body))
-			}
+		err = client.Read(ctx, outageTopic, func(_ int32, offset int64, body []byte) {
+			found.Body(offset, body)
 		})
 		return errors.Join(err, client.Close())
 	})
-	o.Lost = len(acked)
+	for range found.ByRun[s.RunID].Lost() {
+		o.Lost++
+	}
 	return o, err
 }
 
-// outage sends messages before, during and after the kill of the leader. It returns the numbers of all acknowledged
-// messages, and the time for Outage.Next.
+// outage runs s before, during and after the kill of the leader, and returns the time for Outage.Next.
 //
-//	began ── outageBefore ── killed ── at most patience ── first ── outageAfter ── return
+//	outageBefore ── killed ── gone ── at most patience ── served ── outageAfter ── return
 func (d *Driver) outage(
 	ctx context.Context,
 	srv *Server,
-	client Client,
-	topic string,
-	size int,
+	r *reconnecting,
+	s *stream.Stream,
 	patience time.Duration,
-) (map[uint64]bool, time.Duration, error) {
-	leading, ok := client.(Leading)
+) (time.Duration, error) {
+	leading, ok := r.client.(Leading)
 	if !ok {
-		return nil, 0, unsupported("%s does not tell which node leads", d.Name())
+		return 0, unsupported("%s does not tell which node leads", d.Name())
 	}
-
-	var mu sync.Mutex // guards what follows
-	acked := map[uint64]bool{}
-	var first time.Time  // the first acknowledgement of a message sent after the kill
-	var killed time.Time // zero before the kill
-	broken := false      // a message has failed on the connection
-	var last error       // of the latest message that failed
-
 	// led waits until a node leads that another one could replace, and returns the name of its process.
 	led := func() (name string, err error) {
 		err = srv.again(ctx, joinTimeout, func() error {
-			name, err = leading.Leader(ctx, topic)
+			name, err = leading.Leader(ctx, outageTopic)
 			return err
 		})
 		return name, err
 	}
-	// Begin only when another node could take over.
 	if _, err := led(); err != nil {
-		return nil, 0, err
+		return 0, err
 	}
 
-	g := run.New(ctx, "failover")
+	if err := r.connect(); err != nil {
+		return 0, err
+	}
+	s.Client = r
+	load := run.New(ctx, "failover/load")
+	s.Begin(load)
 	defer func() {
-		g.Cancel()
-		_ = g.Wait() // its goroutines return nothing
+		load.Cancel()
+		_ = load.Wait() // a stream does not fail
 	}()
-	p, err := client.Producer(ctx)
+
+	run.Sleep(ctx, outageBefore, nil)
+	// A client that still blocks in an earlier send would add that time to the outage.
+	for end := s.Clock() + int64(patience); s.Count()+1 < s.First(s.Clock()) && s.Clock() < end; {
+		if !run.Sleep(ctx, time.Millisecond, nil) {
+			return 0, context.Cause(ctx)
+		}
+	}
+	name, err := led()
 	if err != nil {
-		return nil, 0, err
+		return 0, err
 	}
-	defer func() {
-		_ = p.Close()
-	}() // its node may be gone
+	// Kill just before a message is due, so that the pause between two messages does not count as outage.
+	const lead = int64(time.Millisecond)
+	due := s.Due(s.First(s.Clock() + lead))
+	run.Sleep(ctx, time.Duration(due-lead-s.Clock()), nil)
+	killed := s.Clock()
+	if err := srv.kill(name); err != nil {
+		return 0, err
+	}
 
-	began := time.Now()
-	for n := uint64(0); ; n++ {
-		mu.Lock()
-		since := killed
-		done := first
-		renew := broken
-		broken = false
-		mu.Unlock()
-
-		switch {
-		case since.IsZero() && time.Since(began) > outageBefore:
-			name, err := led()
-			if err != nil {
-				return nil, 0, err
-			}
-			mu.Lock()
-			killed = time.Now()
-			mu.Unlock()
-			if err := srv.kill(name); err != nil {
-				return nil, 0, err
-			}
-		case !done.IsZero() && time.Since(done) > outageAfter:
-			mu.Lock()
-			defer mu.Unlock()
-			return maps.Clone(acked), done.Sub(since), nil
-		case !since.IsZero() && done.IsZero() && time.Since(since) > patience:
-			return nil, 0, fmt.Errorf("%s acknowledged nothing for %v after its leader was killed: %w",
-				d.Name(), patience, last)
+	gone := s.Clock()
+	served, ok := s.Served(gone)
+	for ; !ok; served, ok = s.Served(gone) {
+		if time.Duration(s.Clock()-killed) > patience {
+			return 0, fmt.Errorf("%s acknowledged nothing for %v after its leader was killed: %s",
+				d.Name(), patience, cmp.Or(s.TakeFailure(), "no response"))
 		}
-
-		// Connect again, as an application does if its client does not do so by itself.
-		if renew {
-			if fresh, err := client.Producer(ctx); err == nil {
-				_ = p.Close() // it has failed
-				p = fresh
-			}
-		}
-
-		sent := time.Now()
-		m := NewMessage(g, nil)
-		m.Topic = topic
-		m.Body = make([]byte, max(size, 8))
-		binary.BigEndian.PutUint64(m.Body, n)
-		m.Answered = func(err error) {
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				broken = true
-				last = err
-				return
-			}
-			acked[n] = true
-			afterKill := !killed.IsZero() && sent.After(killed)
-			if afterKill && first.IsZero() {
-				first = time.Now()
-			}
-		}
-		p.Send(m)
-		m.Release()
-		if !run.Sleep(ctx, outageEvery, nil) {
-			return nil, 0, context.Cause(ctx)
+		if !run.Sleep(ctx, 20*time.Millisecond, nil) {
+			return 0, context.Cause(ctx)
 		}
 	}
+	run.Sleep(ctx, outageAfter, nil)
+
+	// The analysis ends where another node has served a message, so a later stall does not count against the system.
+	after := time.Duration(served-killed) + 1
+	samples := s.Samples(killed, after)
+	trial := results.AnalyseFailover(s.Name, samples, after, results.FailoverLate(samples))
+	if trial.NextAckMS == nil {
+		return 0, fmt.Errorf("BUG: no acknowledgement in the %v until the first one", after)
+	}
+	return time.Duration(*trial.NextAckMS * 1e6), context.Cause(ctx)
+}
+
+// reconnecting is the client of a stream. After a failure it connects again, as an application does if its client does
+// not do so by itself. For one goroutine at a time.
+type reconnecting struct {
+	client   Client
+	group    *run.Group // of the messages
+	producer Producer
+	failed   *atomic.Bool // a message has failed on producer; late failures of an earlier one do not count
+}
+
+// connect replaces the producer, unless no new one can be had.
+func (r *reconnecting) connect() error {
+	fresh, err := r.client.Producer(r.group.Context())
+	if err != nil {
+		return err
+	}
+	if r.producer != nil {
+		_ = r.producer.Close() // it has failed
+	}
+	r.producer = fresh
+	r.failed = new(atomic.Bool)
+	return nil
+}
+
+func (r *reconnecting) Send(topic string, _ int32, body []byte, done func(error)) {
+	if r.failed.Swap(false) {
+		_ = r.connect() // the old producer may still recover; its next failure leads here again
+	}
+	failed := r.failed
+	m := NewMessage(r.group, func(err error) {
+		if err != nil {
+			failed.Store(true)
+		}
+		done(err)
+	})
+	m.Topic = topic
+	m.Body = body
+	r.producer.Send(m)
+	m.Release()
+}
+
+func (r *reconnecting) Close() (err error) {
+	if r.producer != nil {
+		err = r.producer.Close()
+	}
+	r.group.Cancel()
+	return errors.Join(err, r.group.Wait())
 }
 
 // kill ends one process with SIGKILL.

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -459,4 +460,60 @@ func TestFailover(t *testing.T) {
 			require.Zero(t, o.Lost)
 		}
 	}
+}
+
+// stalling is a group whose clients fail for a while once the leader is dead, and only a new connection recovers.
+type stalling struct {
+	group
+	leader *atomic.Int64 // its process id
+}
+
+const stallFor = 200 * time.Millisecond
+
+func (s stalling) Start(ctx context.Context, srv *peer.Server) error {
+	p, err := srv.Launch("n1", exec.CommandContext(context.WithoutCancel(ctx), "sleep", "60"))
+	if err != nil {
+		return err
+	}
+	s.leader.Store(int64(p.PID()))
+	_, err = srv.Launch("n0", exec.CommandContext(context.WithoutCancel(ctx), "sleep", "60"))
+	return err
+}
+
+func (s stalling) Connect(context.Context, string, string, results.Cell) (peer.Client, error) {
+	return &stalled{leading: leading{shared}, leader: int(s.leader.Load())}, nil
+}
+
+type stalled struct {
+	leading
+	leader    int
+	noticed   time.Time
+	connected time.Time
+}
+
+func (c *stalled) Producer(context.Context) (peer.Producer, error) {
+	c.connected = time.Now()
+	return c, nil
+}
+
+func (c *stalled) Send(m *peer.Message) {
+	if c.noticed.IsZero() && syscall.Kill(c.leader, 0) != nil {
+		c.noticed = time.Now()
+	}
+	if !c.noticed.IsZero() && c.connected.Sub(c.noticed) < stallFor {
+		m.Done(errors.New("no leader"))
+		return
+	}
+	c.leading.Send(m)
+}
+
+// Proves that a failover connects again after failures and reports the whole gap, even if the dying leader has still
+// acknowledged a message.
+func TestFailoverTimesTheGap(t *testing.T) {
+	shared = &client{queues: map[string][][]byte{}}
+	d := peer.New(stalling{group{system: &system{}}, new(atomic.Int64)}, t.TempDir())
+	o, err := d.Failover(t.Context(), results.Cell{Flush: "async", Repl: "raft", SizeBytes: 64, Queues: 1}, t.TempDir(), time.Minute)
+	require.NoError(t, err)
+	require.GreaterOrEqual(t, o.Next, stallFor)
+	require.Zero(t, o.Lost)
 }

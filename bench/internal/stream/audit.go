@@ -1,0 +1,50 @@
+package stream
+
+import (
+	"fmt"
+
+	"rmq/internal/lab/ledger"
+)
+
+// Audit checks the messages that are read back from a node. The run id in a body selects its stream.
+type Audit struct {
+	ByRun map[uint64]*ledger.Reading
+	Gaps  *ledger.Reading // offsets that hold no message
+	Acked int             // messages of all streams
+}
+
+// NewAudit prepares the check against the messages that the streams have sent and had acknowledged so far.
+func NewAudit(streams ...*Stream) *Audit {
+	a := &Audit{
+		ByRun: map[uint64]*ledger.Reading{},
+		Gaps:  ledger.NewReading(&ledger.Books{}),
+	}
+	for _, s := range streams {
+		b := &ledger.Books{Sent: s.Count()}
+		for n := range b.Sent {
+			if s.at(n).state.Load() == acked {
+				b.Acked.Add(n)
+				a.Acked++
+			}
+		}
+		a.ByRun[s.RunID] = ledger.NewReading(b)
+	}
+	return a
+}
+
+// Body and Missing implement the QueueReader of package wire. Bodies of other runs are ignored.
+func (a *Audit) Body(offset int64, body []byte) {
+	id, n, err := ledger.Identify(body)
+	where := func() string {
+		return fmt.Sprintf("offset %d", offset)
+	}
+	if r := a.ByRun[id]; r != nil && err != nil {
+		r.Damage(where(), err)
+	} else if r != nil {
+		r.Take(n, where)
+	}
+}
+
+func (a *Audit) Missing(offset int64, err error) {
+	a.Gaps.Damage(fmt.Sprintf("offset %d", offset), err)
+}

@@ -20,7 +20,7 @@ COUNT       ?= 6
 BENCHTIME   ?= 1s
 TOOL         = $(GO) tool -modfile=tools/go.mod
 
-.PHONY: help help-all build programs install package package-test man bench-quick report growth topics test race race-short vet api compat-stores lint fmt fmt-check tidy tidy-check generate proto fuzz fuzz-smoke metamorphic mutate \
+.PHONY: help help-all build programs install package package-test man bench-quick report growth bench-grpc topics test race race-short vet api compat-stores lint fmt fmt-check tidy tidy-check generate proto fuzz fuzz-smoke metamorphic mutate \
 	crash guides bench bench-process bench-compare bench-against browser e2e cover clean ci clean-tree go-version
 
 # The targets that `make help` lists, in this order.
@@ -186,6 +186,9 @@ report: build ## measure all systems side by side, cut their power, and write a 
 
 growth: build ## what a message costs a broker with ten times the topics, connections, messages in flight, groups and log, in about 15 minutes
 	$(BIN)/rmqbench sweep growth
+
+bench-grpc: build ## the broker's CPU per message for sends, pops and receives over gRPC and remoting; PROFILES=dir keeps a CPU profile of each load; ARGS=--help
+	$(BIN)/rmqbench sweep grpc $(ARGS) $(if $(PROFILES),--out=$(PROFILES) -- --profile-broker)
 
 TOPICS_FLAGS ?=
 

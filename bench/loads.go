@@ -3,6 +3,7 @@ package bench
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 
 	"rmq/internal/lab/ledger"
@@ -16,6 +17,14 @@ const (
 	FactorBacklog     = "backlog"     // bytes of bodies that wait in the queues when consumers begin
 	FactorCache       = "cache"       // "dropped": the backlog leaves the page cache before consumers begin
 	FactorPayload     = "payload"     // a file that bodies are made of
+	FactorAck         = "ack"         // consumers pop, and acknowledge in this way; without it those of gRPC use AckEach, others pull
+)
+
+// Levels of [FactorAck].
+const (
+	AckEach  = "each"  // one request for each message
+	AckBatch = "batch" // one request for each batch
+	AckNone  = "none"  // the messages stay invisible
 )
 
 // Groups returns the number of consumer groups of a cell.
@@ -119,6 +128,37 @@ func (w *Workload) validateLoads(complain func(format string, args ...any)) {
 		} else if st.Size() != int64(c.SizeBytes) {
 			complain("--payload=%s has %d bytes and --size is %d: leave --size out", path, st.Size(), c.SizeBytes)
 		}
+	}
+}
+
+// validatePops checks a cell whose consumers pop, or whose driver is grpc.
+func (w *Workload) validatePops(complain func(format string, args ...any)) {
+	c := w.Cell
+	ack := c.Extra[FactorAck]
+	grpc := c.Driver == "grpc"
+	if ack == "" && !grpc {
+		return
+	}
+	flag := "--driver=grpc"
+	if !grpc {
+		flag = "--ack=" + ack
+	}
+
+	switch {
+	case !slices.Contains([]string{"", AckEach, AckBatch, AckNone}, ack):
+		complain("--ack=%s is unknown: use each, batch or none", ack)
+	case !grpc && ack == AckEach:
+		complain("--ack=each with --driver=%s: use --driver=grpc, or --ack=batch", c.Driver)
+	case !grpc && !slices.Contains([]string{"wire", "ours", "rocketmq"}, c.Driver):
+		complain("%s with --driver=%s: its consumers do not pop, use grpc or wire", flag, c.Driver)
+	case ack != "" && c.Consumers == 0:
+		complain("--ack with --consumers=0: no consumer would acknowledge, use --consumers=1 or more")
+	case c.Repl != "none" && c.Extra["target"] == "":
+		complain("%s with --repl=%s: use --repl=none, or name a running cluster with --target", flag, c.Repl)
+	case Lite(c):
+		complain("%s with lite topics: use --topic-kind=ordinary", flag)
+	case c.Consumers > 0 && c.Topics != 1:
+		complain("%s with --topics=%d: its consumers pop from one topic, use --topics=1", flag, c.Topics)
 	}
 }
 

@@ -148,6 +148,7 @@ func (w *Workload) Validate() error {
 	}
 
 	w.validateLoads(complain)
+	w.validatePops(complain)
 	w.validateTopics(complain)
 	if c.Entropy < 0 || c.Entropy > 1 || math.IsNaN(c.Entropy) {
 		complain("--entropy=%v is out of range: use 0 to 1", c.Entropy)

@@ -39,10 +39,10 @@ func (f *runFlags) namedLoad(cells []results.Cell, err error) ([]results.Cell, e
 	})
 }
 
-// imply sets the values that follow from other flags: groups and backlogs need consumers, and very many topics are
-// lite topics.
+// imply sets the values that follow from other flags: groups, backlogs and acks need consumers, and very many topics
+// are lite topics.
 func (f *runFlags) imply(fl *pflag.FlagSet) {
-	needsConsumers := f.groups != "1" || f.backlog != "0"
+	needsConsumers := f.groups != "1" || f.backlog != "0" || f.ack != ""
 	if !fl.Changed("consumers") && f.consumers == "0" && needsConsumers {
 		f.consumers = "1"
 	}
@@ -150,6 +150,12 @@ func (f *runFlags) loads(cells []results.Cell, err error) ([]results.Cell, error
 			setExtra(c, bench.FactorBacklog, results.FormatSize(v))
 		}
 	})
+
+	if f.ack != "" {
+		cells, err = cross(cells, err, "ack", f.ack, word, func(c *results.Cell, v string) {
+			setExtra(c, bench.FactorAck, v)
+		})
+	}
 
 	if f.payload == "" {
 		return cells, err

@@ -80,7 +80,7 @@ func addPeers(drivers map[string]bench.Driver, cells []results.Cell, keep bool) 
 
 // consumes reports whether a driver can have consumers beside the load.
 func consumes(driver string) bool {
-	if overWire(driver) {
+	if atBrokers(driver) {
 		return true
 	}
 	i := indexOfSystem(peers, driver)

@@ -18,6 +18,7 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/embedded"
+	"rmq/bench/driver/grpc"
 	"rmq/bench/driver/null"
 	"rmq/bench/driver/wire"
 	"rmq/bench/probe"
@@ -55,6 +56,7 @@ type runFlags struct {
 	batch       string
 	header      string
 	target      string
+	ack         string
 
 	topicKind    string
 	patience     string
@@ -80,19 +82,21 @@ type runFlags struct {
 	openWindow   int
 	seed         int64
 
-	out         string
-	dir         string
-	label       string
-	cpuProfile  string
-	against     string
-	workload    string
-	quick       bool
-	keep        bool
-	noProbe     bool
-	tags        bool
-	messageKeys bool
-	pause       []int // --target-pids
-	strict      []string
+	out           string
+	dir           string
+	label         string
+	cpuProfile    string
+	profileBroker bool
+	grpcAddr      string
+	against       string
+	workload      string
+	quick         bool
+	keep          bool
+	noProbe       bool
+	tags          bool
+	messageKeys   bool
+	pause         []int // --target-pids
+	strict        []string
 
 	broker string
 
@@ -158,6 +162,7 @@ the latencies come.`,
 			"wire (our brokers under requests that rmqbench encodes, which measures servers alone; "+
 			"the default as soon as a cell is replicated), "+
 			"ours (our brokers under our Go client, as applications use them), "+
+			"grpc (rmq's gRPC port, or Apache's proxy, as the clients of RocketMQ 5 use it), "+
 			strings.Join(peerNames(), ", ")+" (others, installed with make peers), "+
 			"null (the harness alone), null-server (the harness and the wire)")
 
@@ -166,6 +171,9 @@ the latencies come.`,
 			"without it each has its own, and without --producers there are as many of these")
 	fl.StringVar(&f.consumers, "consumers", "0", "factor: connections that follow all queues meanwhile, in each group")
 	fl.StringVar(&f.groups, "groups", "1", "factor: consumer groups, each of which gets every message")
+	fl.StringVar(&f.ack, "ack", "",
+		"factor: consumers pop and send acks: each (grpc: one request per message, as the official clients do), "+
+			"batch (one request per batch), none; empty: each with grpc, and other drivers pull")
 	fl.StringVar(&f.backlog, "backlog", "0",
 		"factor: bodies that wait in the queues when the consumers begin, such as 1GiB")
 	fl.BoolVar(&f.dropCache, "drop-cache", false,
@@ -175,6 +183,8 @@ the latencies come.`,
 	fl.StringVar(&f.target, "target", "own",
 		"factor: own (servers that rmqbench starts), or the addresses of a running cluster, separated by +; "+
 			"of RocketMQ those of its name servers")
+	fl.StringVar(&f.grpcAddr, "grpc-endpoint", "",
+		"grpc: `address` of the proxy of --target (default: the gRPC port that its broker reports)")
 	f.addTo(fl)
 	fl.IntSliceVar(&f.pause, "target-pids", nil,
 		"process ids of the running cluster: what they use is the target's, "+
@@ -223,6 +233,8 @@ the latencies come.`,
 	fl.StringVar(&f.against, "against", "",
 		"another build of rmqbench: both measure the matrix in turns, and this one is compared with it")
 	fl.StringVar(&f.cpuProfile, "cpuprofile", "", "write a CPU profile of the whole run to this file")
+	fl.BoolVar(&f.profileBroker, "profile-broker", false,
+		"write a CPU profile of the broker that rmqbench starts, in its last measurement, to <out>/broker.pprof")
 	strictFlag(fl, &f.strict, "exit 3 when a measurement was disturbed")
 	fl.BoolVar(&f.quick, "quick", false,
 		"a first result within 90 seconds: flush{async,sync} x topics{1,256}, 2s measured once, label smoke")
@@ -294,6 +306,24 @@ func overWire(driver string) bool {
 	return driver == "wire" || driver == "ours"
 }
 
+// atBrokers reports whether a driver loads brokers of RocketMQ at their address, in any protocol.
+func atBrokers(driver string) bool {
+	return overWire(driver) || driver == "grpc"
+}
+
+// checkBrokerFlags rejects flags that the drivers or the target would ignore.
+func (f *runFlags) checkBrokerFlags(drivers []string) error {
+	switch {
+	case f.credentials != "" && slices.Contains(drivers, "grpc"):
+		return usage("--credentials with --driver=grpc: its calls are not signed, use a broker without users")
+	case f.grpcAddr != "" && f.target == "own":
+		return usage("--grpc-endpoint needs the name server of its cluster: add --target=HOST:9876")
+	case f.profileBroker && (f.target != "own" || !slices.ContainsFunc(drivers, atBrokers)):
+		return usage("--profile-broker needs a broker that rmqbench starts: use --driver=wire, ours or grpc without --target")
+	}
+	return nil
+}
+
 // runBench is the command run.
 func runBench(
 	ctx context.Context,
@@ -334,6 +364,9 @@ func runBench(
 	})
 	if plain >= 0 && f.wantsTLS() {
 		return usage("--tls with --driver=%s: its connections are plain, use wire", drivers[plain])
+	}
+	if err := f.checkBrokerFlags(drivers); err != nil {
+		return err
 	}
 	for _, name := range []string{"producers", "window", "connections"} {
 		if f.load != "" && cmd.Flags().Changed(name) {
@@ -381,7 +414,15 @@ func runBench(
 	p.Command = commandLine()
 	p.Config = effective(cmd)
 	p.Notes = f.notes
+	if f.profileBroker {
+		f.wire.Profile = filepath.Join(p.OutDir, "broker.pprof")
+		f.wire.ProfileFor = p.Base.Duration
+	}
+	overGRPC := f.wire
+	overGRPC.GRPC = grpc.Dial
+	overGRPC.GRPCAddr = f.grpcAddr
 	p.Drivers = map[string]bench.Driver{
+		"grpc":        overGRPC,
 		"embedded":    embedded.Driver{},
 		"null":        null.Driver{},
 		"wire":        f.wire,
@@ -491,7 +532,7 @@ func (f *runFlags) fitSegment() {
 func (f *runFlags) askTargets(ctx context.Context, cmd *cobra.Command, drivers []string) error {
 	for _, target := range strings.Split(f.target, ",") {
 		target = strings.TrimSpace(target)
-		if target == "own" || target == "" || !slices.ContainsFunc(drivers, overWire) {
+		if target == "own" || target == "" || !slices.ContainsFunc(drivers, atBrokers) {
 			continue
 		}
 		p, err := f.wire.AskPromise(ctx, target)
@@ -640,7 +681,7 @@ func effective(cmd *cobra.Command) map[string]string {
 	}
 	unlessDefault := []string{
 		"dir", "workload", "connections", "groups", "backlog", "payload", "load", "schedule-reps", "tls",
-		"tls-config-file", "topic-kind", "every-topic", "kill", "patience", "drop-cache",
+		"tls-config-file", "topic-kind", "every-topic", "kill", "patience", "drop-cache", "ack", "grpc-endpoint",
 	}
 
 	m := map[string]string{}

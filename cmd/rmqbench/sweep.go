@@ -24,7 +24,8 @@ func newSweepCmd(stdout, stderr io.Writer) *cobra.Command {
 			"Each point gets a directory below --out, and tables.md there has the tables as Markdown. " +
 			"Points that are there are not measured again, so the same --out resumes an interrupted sweep.",
 		Example: `  rmqbench sweep topics --only=lite,ordinary --most=10000
-  rmqbench sweep growth --only=connections --reps=3`,
+  rmqbench sweep growth --only=connections --reps=3
+  rmqbench sweep grpc --only=receive-ack-each -- --profile-broker`,
 		Args: func(_ *cobra.Command, given []string) error {
 			if len(given) > 0 {
 				return usage("%s is not a sweep: use one of %s", given[0], strings.Join(names, ", "))
@@ -50,7 +51,8 @@ func newOneSweepCmd(s *sweep.Sweep, stdout, stderr io.Writer) *cobra.Command {
 		Short: s.Short,
 		Long:  s.Long,
 		Args:  args(cobra.NoArgs, "no arguments, only flags"),
-		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+		RunE: func(cmd *cobra.Command, given []string) (err error) {
+			o.RunFlags = given
 			if err := checkSweep(s, &o, cmd.Flags()); err != nil {
 				return err
 			}
@@ -60,6 +62,16 @@ func newOneSweepCmd(s *sweep.Sweep, stdout, stderr io.Writer) *cobra.Command {
 			o.Out = cmp.Or(o.Out, filepath.Join("results", s.Name+"-"+runStamp()))
 			return s.Run(cmd.Context(), &o, stdout, stderr)
 		},
+	}
+
+	if s.RunFlags {
+		cmd.Use += " [flags] [-- flags of rmqbench run]"
+		cmd.Args = func(cmd *cobra.Command, given []string) error {
+			if len(given) > 0 && cmd.ArgsLenAtDash() != 0 {
+				return usage("%s takes only flags: see %s --help", s.Name, cmd.CommandPath())
+			}
+			return nil
+		}
 	}
 
 	fl := cmd.Flags()

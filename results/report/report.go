@@ -276,6 +276,8 @@ func driverName(driver string) string {
 		return "rmq"
 	case "wire":
 		return "rmq, raw requests"
+	case "grpc":
+		return "gRPC"
 	case "embedded", "null":
 		return driver + " driver"
 	case "null-server":

@@ -161,14 +161,10 @@ func (n *clients) Send(ops []*bench.Op) {
 
 // answered records the outcome of a message.
 func (n *clients) answered(m *clientMessage, err error) {
-	if err == nil {
-		n.s.acked.Add(1)
-		n.s.bytes.Add(m.size)
-	} else if n.s.follows() {
+	if err != nil && n.s.follows() {
 		n.s.lead.lose(n.s.lead.route.Load())
 	}
-	m.op.Err = err
-	m.op.Complete()
+	n.s.complete(m.op, m.size, err)
 }
 
 // closeClients ends all clients at once. A second call does nothing.

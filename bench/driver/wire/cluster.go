@@ -30,13 +30,22 @@ type loaded struct {
 
 // startOwn starts brokers of ours in an empty directory.
 func startOwn(ctx context.Context, d Driver, c bench.Config) (*loaded, error) {
+	// The load must go straight to the leader, also after a change of leader.
+	conf := []string{"writeForwardingEnable=false"}
+	if d.GRPC != nil {
+		port, err := cluster.FreePorts(ctx, 1)
+		if err != nil {
+			return nil, err
+		}
+		conf = append(conf, "grpcServerPort="+strconv.Itoa(port))
+	}
 	own, err := Start(ctx, d, c.Dir, Spec{
 		Flush:        c.Cell.Flush,
 		Write:        c.Cell.Write,
 		Repl:         c.Cell.Repl,
 		SegmentBytes: c.SegmentBytes,
-		// The load must go straight to the leader, also after a change of leader.
-		Conf: []string{"writeForwardingEnable=false"},
+		Conf:         conf,
+		Pages:        d.Profile != "",
 	})
 	if err != nil {
 		return nil, err

@@ -47,3 +47,16 @@ func GroupsCaughtUp(ctx context.Context, n int64, got ...int64) error {
 	}
 	return t.caughtUp(ctx, n)
 }
+
+// Lag returns the messages of a session's first topic that a consumer group has not acknowledged.
+func Lag(ctx context.Context, of bench.Session, group string) (lag int64, err error) {
+	s := of.(*session)
+	req := protocol.NewRequest(protocol.RequestGetConsumeStats)
+	protocol.EncodeExt(req, protocol.GetConsumeStatsHeader{ConsumerGroup: group, Topic: s.cell.Topics[0]})
+	var stats protocol.ConsumeStats
+	err = Ask(ctx, s.client, s.cluster.brokers[0], req, &stats)
+	for _, q := range stats.OffsetTable {
+		lag += q.BrokerOffset - q.ConsumerOffset
+	}
+	return lag, err
+}

@@ -14,6 +14,9 @@ func (s *session) attributes() string {
 	if bench.Lite(s.cell.Cell) {
 		return "+message.type=LITE"
 	}
+	if s.driver.GRPC != nil {
+		return "+message.type=NORMAL" // Apache's proxy rejects topics without a type
+	}
 	return ""
 }
 

@@ -54,9 +54,12 @@ func (s *session) Sender(ops []*bench.Op) (sender bench.Sender, err error) {
 			return nil, fmt.Errorf("BUG: message %d has slot %d", i, op.Slot)
 		}
 	}
-	if s.driver.Clients {
+	switch {
+	case s.driver.GRPC != nil:
+		sender, err = s.newPortSender(ops)
+	case s.driver.Clients:
 		sender, err = s.newClients(ctx, ops)
-	} else {
+	default:
 		sender, err = s.newSender(ctx, ops)
 	}
 	if err != nil {
@@ -213,12 +216,16 @@ func (sl *slot) finish(err error) {
 	sl.complete(err)
 }
 
-// complete counts this one message and hands it back to its worker.
-func (sl *slot) complete(err error) {
+// complete counts one message of size bytes and hands it back to its worker.
+func (s *session) complete(op *bench.Op, size int64, err error) {
 	if err == nil {
-		sl.n.s.acked.Add(1)
-		sl.n.s.bytes.Add(sl.size)
+		s.acked.Add(1)
+		s.bytes.Add(size)
 	}
-	sl.op.Err = err
-	sl.op.Complete()
+	op.Err = err
+	op.Complete()
+}
+
+func (sl *slot) complete(err error) {
+	sl.n.s.complete(sl.op, sl.size, err)
 }

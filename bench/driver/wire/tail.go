@@ -24,7 +24,7 @@ type tail struct {
 	consumed  []atomic.Int64        // messages of each group
 	failed    atomic.Pointer[error] // the first error that ended a consumer
 	stopped   atomic.Bool
-	g         *run.Group       // nil where no other node takes over
+	g         *run.Group       // moves, or the consumers that pop; nil without either
 	wake      chan struct{}    // wakes moves
 	conns     []*remoting.Conn // by lane.number
 
@@ -54,6 +54,9 @@ func pullHead(topic string, queue int32) protocol.PullHeader {
 
 // Consume starts the consumers of every group at the beginning of all queues.
 func (s *session) Consume(ctx context.Context) error {
+	if err := s.startProfile(ctx); err != nil {
+		return err
+	}
 	consumers := s.cell.Cell.Consumers
 	if consumers == 0 || !s.stored {
 		return nil
@@ -69,11 +72,15 @@ func (s *session) Consume(ctx context.Context) error {
 		consumed: make([]atomic.Int64, bench.Groups(s.cell.Cell)),
 	}
 	s.tail.Store(t)
-	if s.follows() {
+	if s.follows() || s.pops() {
 		t.g = run.New(s.ctx, "wire/tail")
 	}
+	join := t.join
+	if s.pops() {
+		join = t.startPops
+	}
 	for group := range t.consumed {
-		if err := t.join(ctx, group, consumers); err != nil {
+		if err := join(ctx, group, consumers); err != nil {
 			return err
 		}
 	}
@@ -84,7 +91,7 @@ func (s *session) Consume(ctx context.Context) error {
 			return err
 		}
 	}
-	if t.g != nil {
+	if s.follows() {
 		t.g.Go("moves", t.moves)
 	}
 	return nil

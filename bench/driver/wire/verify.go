@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"sync/atomic"
@@ -25,7 +26,7 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 		return bench.ErrNothingStored
 	}
 	s.tail.Load().stop()
-	if err := s.closeClients(); err != nil {
+	if err := errors.Join(s.closeClients(), s.awaitProfile()); err != nil {
 		return err
 	}
 

@@ -17,6 +17,7 @@ import (
 	"rmq/bench"
 	product "rmq/client"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/run"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/results"
@@ -44,6 +45,14 @@ type Driver struct {
 	TLS *tls.Config
 	// Credentials sign all requests to them.
 	Credentials auth.Credentials
+	// GRPC, if set, connects the producers and consumers with the gRPC port. All other requests use remoting.
+	GRPC func(ctx context.Context, addr string, p Pop) (Port, error)
+	// GRPCAddr is the gRPC port of the running target cluster; "": the one that its broker reports.
+	GRPCAddr string
+	// Profile is a file for a CPU profile of the broker that the driver starts; "": none. The profile lasts for
+	// ProfileFor, from the start of the load or, with a backlog, of the consumers.
+	Profile    string
+	ProfileFor time.Duration
 }
 
 // Client returns a client that connects with d's TLS configuration and credentials.
@@ -53,11 +62,13 @@ func (d Driver) Client(ctx context.Context, o remoting.ClientOptions) (*remoting
 	return remoting.NewClient(ctx, o)
 }
 
-// Name is "wire", "null-server", or "ours" where brokers are loaded through package client.
+// Name is "wire", "null-server", "grpc", or "ours" where brokers are loaded through package client.
 func (d Driver) Name() string {
 	switch {
 	case d.Null:
 		return "null-server"
+	case d.GRPC != nil:
+		return "grpc"
 	case d.Clients:
 		return "ours"
 	}
@@ -125,6 +136,8 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err 
 		}
 	}()
 
+	s.background = run.New(s.ctx, "wire/ports")
+
 	if s.target != "" {
 		return s, s.find(ctx)
 	}
@@ -163,6 +176,9 @@ type session struct {
 	bytes     atomic.Int64      // of log that they took
 	senders   int               // made so far
 	clients   []*product.Client // of all workers; empty where the driver encodes requests itself
+
+	background *run.Group // the ports and their senders
+	profile    *run.Group // nil unless a profile is being taken
 }
 
 func (s *session) Abilities() bench.SessionAbilities {
@@ -171,8 +187,8 @@ func (s *session) Abilities() bench.SessionAbilities {
 		Run:    s.batch,
 		BySlot: true,
 		Stock:  s.cluster.stock,
-		// Package client keeps the order of messages only when it batches them.
-		Reorders: s.driver.Clients && !s.batches(),
+		// Package client keeps the order of messages only when it batches them, and gRPC calls have none.
+		Reorders: s.driver.Clients && !s.batches() || s.driver.GRPC != nil,
 		Consume:  s.Consume,
 		CaughtUp: s.CaughtUp,
 		Indexed:  s.Indexed,
@@ -455,7 +471,8 @@ func (s *session) Close() error {
 	var errs []error
 	s.end()
 	s.tail.Load().stop()
-	errs = append(errs, s.closeClients())
+	errs = append(errs, s.closeClients(), s.background.Wait())
+	_ = s.awaitProfile() // it was cut short, or Verify has reported its error
 
 	switch {
 	case s.cluster == nil:

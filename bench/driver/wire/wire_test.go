@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/bench"
+	"rmq/bench/driver/grpc"
 	"rmq/bench/driver/wire"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/run"
@@ -364,4 +365,61 @@ func TestEveryGroupCatchesUp(t *testing.T) {
 	defer cancel()
 	require.NoError(t, wire.GroupsCaughtUp(ctx, 5, 5, 6))
 	require.ErrorIs(t, wire.GroupsCaughtUp(ctx, 5, 6, 4), context.DeadlineExceeded)
+}
+
+// Proves that sends over gRPC are stored, and that consumers that pop get every message once, over gRPC and remoting.
+// The broker's own count of unacknowledged messages shows that each way of acknowledging reaches it.
+func TestPopsAndGRPC(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ driver, ack string }{
+		{"grpc", ""}, {"grpc", bench.AckBatch}, {"grpc", bench.AckNone}, {"wire", bench.AckBatch}, {"wire", bench.AckNone},
+	} {
+		t.Run(c.driver+"/"+c.ack, func(t *testing.T) {
+			t.Parallel()
+			d := &lagWatcher{Driver: wire.Driver{BinDir: programs}}
+			if c.driver == "grpc" {
+				d.GRPC = grpc.Dial
+			}
+			extra := map[string]string{bench.FactorBacklog: "32KiB", bench.FactorConnections: "1"}
+			if c.ack != "" {
+				extra[bench.FactorAck] = c.ack
+			}
+			p := plan(t, d, results.Cell{Flush: "sync", Topics: 1, Producers: 2, Window: 1, Consumers: 2, Rate: "200", Extra: extra})
+			p.Base.Duration = 200 * time.Millisecond
+			r := measured(t, p)[0]
+			require.True(t, r.Verify.OK(), "%+v", r.Verify)
+			require.Equal(t, []results.GroupRead{{Read: r.Verify.Acked}}, r.Groups)
+			require.NotNil(t, r.Resources.TargetCPUS)
+			if c.ack == bench.AckNone {
+				require.Equal(t, r.Verify.Acked, d.lag)
+			} else {
+				require.Zero(t, d.lag)
+			}
+		})
+	}
+}
+
+// lagWatcher notes the messages that the first group of pops has not acknowledged when the load is over.
+type lagWatcher struct {
+	wire.Driver
+	lag int64
+}
+
+type lagSession struct {
+	bench.Session
+	lag *int64
+}
+
+func (d *lagWatcher) Open(ctx context.Context, c bench.Config) (bench.Session, error) {
+	s, err := d.Driver.Open(ctx, c)
+	return lagSession{s, &d.lag}, err
+}
+
+func (s lagSession) Abilities() bench.SessionAbilities { return bench.AbilitiesOf(s.Session) }
+
+func (s lagSession) Verify(ctx context.Context, a *bench.Auditor) (err error) {
+	if *s.lag, err = wire.Lag(ctx, s.Session, "rmqbench-pop-1"); err != nil {
+		return err
+	}
+	return s.Session.Verify(ctx, a)
 }

@@ -172,15 +172,14 @@ type server5 struct {
 	endpoints string
 	admin     *client.Admin
 	broker    string
-	pid       int // of the broker, until a restart
 	kill      func()
 	restart   func(t *testing.T) // after kill -9
 	lacks     []string           // features
 	prefix    string             // of topics and groups
 }
 
-// apacheServer5 starts the name server of Apache, and its broker and proxy in one process. jvm has more options for that.
-func apacheServer5(t *testing.T, jvm ...string) *server5 {
+// apacheServer5 starts the name server of Apache, and its broker and proxy in one process.
+func apacheServer5(t *testing.T) *server5 {
 	t.Helper()
 	ns := proxy55.namesrv(t)
 	port, grpc, dir := ports(t, 4)+2, ports(t, 2), home(t)
@@ -191,12 +190,11 @@ func apacheServer5(t *testing.T, jvm ...string) *server5 {
 		lacks: []string{"sessions", "takeover", // it has lite topics only where proxy and broker are apart
 			"restart"}, // it takes minutes to start
 	}
-	jvm = append(jvm, "-Drocketmq.home.dir="+dir, "-XX:MaxDirectMemorySize=512m", "--add-opens", "java.base/java.lang=ALL-UNNAMED", "--add-opens", "java.base/java.util=ALL-UNNAMED")
+	jvm := []string{"-Drocketmq.home.dir=" + dir, "-XX:MaxDirectMemorySize=512m", "--add-opens", "java.base/java.lang=ALL-UNNAMED", "--add-opens", "java.base/java.util=ALL-UNNAMED"}
 	cmd := proxy55.java(t, "512m", jvm, "org.apache.rocketmq.proxy.ProxyStartup", "-pm", "local", "-n", ns.addr, "-bc", conf, "-pc", proxy)
 	cmd.Env = append(os.Environ(), "ROCKETMQ_HOME="+dir)
 	p := start(t, "apache-proxy", cmd)
 	p.awaitPort(t, s.endpoints, 5*time.Minute)
-	s.pid = p.PID()
 	awaitRoute(t, ns.addr, s.broker)
 	return s
 }
@@ -213,7 +211,7 @@ func ourBroker5(t *testing.T, ns *node, more ...string) *server5 {
 	port, grpc := ports(t, 4)+2, ports(t, 1)
 	conf := brokerConf(t, ns.addr, t.TempDir(), port, append(more, "grpcServerPort="+strconv.Itoa(grpc))...)
 	node := ourBrokerAt(t, port, conf)
-	s := &server5{namesrv: ns.addr, endpoints: "127.0.0.1:" + strconv.Itoa(grpc), admin: newClient(t, ns.addr).Admin(), broker: node.addr, pid: node.PID()}
+	s := &server5{namesrv: ns.addr, endpoints: "127.0.0.1:" + strconv.Itoa(grpc), admin: newClient(t, ns.addr).Admin(), broker: node.addr}
 	node.awaitPort(t, s.endpoints, 20*time.Second)
 	s.kill = func() { node.Kill() }
 	s.restart = func(t *testing.T) {

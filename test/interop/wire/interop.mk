@@ -66,8 +66,3 @@ bench-failover: build build-faults ## every event and client of rmqbench failove
 .PHONY: lite-soak
 lite-soak: programs $(WIRE_FIVE)/target/java ## Java clients make and drop 1,000 lite topics a second while nodes of a group are killed, for SOAK=1h
 	RMQ_LITE_SOAK=$(or $(SOAK),1h) go test -tags interop -count=1 -v -timeout 0 -run TestLiteSoak ./test/interop/wire
-
-.PHONY: bench-grpc
-bench-grpc: programs ## the broker's CPU for sends, pops and receives over gRPC and remoting, beside Apache's proxy; SERVERS=rmq leaves that out; PROFILES=dir
-	$(if $(filter rmq,$(SERVERS)),,$(MAKE) --no-print-directory $(WIRE_JAVA)/target/proxy55/classpath)
-	RMQ_SPEED=$(or $(SERVERS),rmq+apache) RMQ_PROFILES=$(abspath $(PROFILES)) go test -tags interop -count=1 -v -timeout 60m -run TestSpeedOf5 ./test/interop/wire

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,6 +35,7 @@ var growthSweep = &Sweep{
 		"Takes about 15 minutes.",
 	Rows:     matrixNames(growthRows),
 	Defaults: Options{Out: "results/growth", Reps: 6, Duration: 3 * time.Second},
+	RunFlags: true,
 	points: func(o *Options) []point {
 		return matrixPoints(o, growthRows, "--driver=wire", "--rate=max")
 	},
@@ -47,7 +49,7 @@ func matrixNames(rows []matrix) (names []string) {
 	return names
 }
 
-// matrixPoints returns a point for each row. The flags of a row override the shared ones.
+// matrixPoints returns a point for each row. The flags of a row override the shared ones, and the user's both.
 func matrixPoints(o *Options, rows []matrix, shared ...string) (points []point) {
 	for _, m := range rows {
 		measure := func(ctx context.Context, dir string) error {
@@ -61,8 +63,7 @@ func matrixPoints(o *Options, rows []matrix, shared ...string) (points []point) 
 				"--no-probe",
 				"--out=" + dir,
 			}
-			args = append(args, shared...)
-			return Child(ctx, o.Program, append(args, strings.Fields(m.flags)...)...)
+			return Child(ctx, o.Program, slices.Concat(args, shared, strings.Fields(m.flags), o.RunFlags)...)
 		}
 		done := func() bool {
 			return m.rounds(o) != nil

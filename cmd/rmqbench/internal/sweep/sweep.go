@@ -30,6 +30,7 @@ type Options struct {
 
 	Reps     int
 	Duration time.Duration
+	RunFlags []string // more flags for each call of rmqbench run
 
 	Most         int // topics
 	Seed         uint64
@@ -45,13 +46,14 @@ type Sweep struct {
 	Long     string
 	Rows     []string
 	Defaults Options
+	RunFlags bool // it reads Options.RunFlags
 
 	points func(o *Options) []point
 	tables func(o *Options) ([]table, error)
 }
 
 // All lists the sweeps.
-var All = []*Sweep{topicsSweep, growthSweep}
+var All = []*Sweep{topicsSweep, growthSweep, grpcSweep}
 
 // point is one measurement.
 type point struct {

@@ -25,7 +25,8 @@ func newSweepCmd(stdout, stderr io.Writer) *cobra.Command {
 			"Points that are there are not measured again, so the same --out resumes an interrupted sweep.",
 		Example: `  rmqbench sweep topics --only=lite,ordinary --most=10000
   rmqbench sweep growth --only=connections --reps=3
-  rmqbench sweep grpc --only=receive-ack-each -- --profile-broker`,
+  rmqbench sweep grpc --only=receive-ack-each -- --profile-broker
+  rmqbench sweep lite --messages=1000000`,
 		Args: func(_ *cobra.Command, given []string) error {
 			if len(given) > 0 {
 				return usage("%s is not a sweep: use one of %s", given[0], strings.Join(names, ", "))
@@ -76,12 +77,17 @@ func newOneSweepCmd(s *sweep.Sweep, stdout, stderr io.Writer) *cobra.Command {
 
 	fl := cmd.Flags()
 	fl.SortFlags = false
-	fl.StringSliceVar(&o.Only, "only", nil, "measure only these `rows`: "+strings.Join(s.Rows, ", "))
+	if len(s.Rows) > 1 {
+		fl.StringSliceVar(&o.Only, "only", nil, "measure only these `rows`: "+strings.Join(s.Rows, ", "))
+	}
 	if o.Reps > 0 {
 		fl.IntVar(&o.Reps, "reps", o.Reps, "rounds; 6 or more give confidence intervals")
 	}
 	if o.Duration > 0 {
 		fl.DurationVar(&o.Duration, "duration", o.Duration, "measured phase of each round")
+	}
+	if o.Messages > 0 {
+		fl.IntVar(&o.Messages, "messages", o.Messages, "number of messages")
 	}
 	if o.Most > 0 {
 		fl.IntVar(&o.Most, "most", o.Most, "most topics to measure")
@@ -121,6 +127,7 @@ func checkSweep(s *sweep.Sweep, o *sweep.Options, fl *pflag.FlagSet) error {
 	}{
 		{"reps", o.Reps > 0},
 		{"duration", o.Duration > 0},
+		{"messages", o.Messages > 0},
 		{"most", o.Most > 0},
 		{"patience", o.Patience > 0},
 	} {

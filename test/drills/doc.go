@@ -9,6 +9,5 @@
 //	make robust          the fault matrix, kills under load, bad input, full disks
 //	make power           power cuts in every topology of conf, on drives with a write cache; takes root
 //	make soak SOAK=30m   random faults with retention on, in random order
-//	make drills-measure  how exact timed messages are, what a transaction costs
 //	make drills-short    a few rounds of everything, what CI runs
 package drills

@@ -65,8 +65,20 @@ corruption-short: programs build-faults ## some cells of that sweep; what CI run
 robust-cell: build build-faults ## one cell: RMQ_CELLS=F01 RMQ_MODES=rS, with RMQ_ROUNDS=100 kills; RMQ_KEY=KEY plays a run again
 	RMQ_CELLS=$(RMQ_CELLS) RMQ_MODES=$(RMQ_MODES) RMQ_KEY=$(RMQ_KEY) $(DRILLS) -v -timeout 60m -run '^TestMatrix' ./test/drills
 
-drills-measure: build ## MESSAGES=200000 that are all due at once, ONLY=TimerBurst; 10,000 a second, ONLY=TimerPrecision; the cost of ONLY=Transactions; the memory for ONLY=Invisible; what so many lite topics cost, ONLY=Lite, and their rate, ONLY=RateOfLite
-	RMQ_COUNT=$(or $(MESSAGES),200000) $(DRILLS) -v -timeout 10m -run '^TestMeasure$(ONLY)' ./test/drills
+# The arguments of rmqbench sweep for each value of ONLY. A comma stands for a blank.
+MEASURE_SIZE           = --messages=$(or $(MESSAGES),200000)
+MEASURE_Timer          = timers,$(MEASURE_SIZE)
+MEASURE_TimerBurst     = $(MEASURE_Timer),--only=burst
+MEASURE_TimerPrecision = $(MEASURE_Timer),--only=precision
+MEASURE_Transactions   = transactions,$(MEASURE_SIZE)
+MEASURE_Invisible      = invisible,$(MEASURE_SIZE)
+MEASURE_Lite           = lite,$(MEASURE_SIZE)
+MEASURE_RateOfLite     = topics,--only=lite,--only=ordinary,--most=$(or $(MESSAGES),1000000),--out=results/lite-rate-$$$$
+MEASURE_               = $(MEASURE_Timer) $(MEASURE_Transactions) $(MEASURE_Invisible) $(MEASURE_Lite)
+
+drills-measure: build ## rmqbench sweep timers, transactions, invisible and lite with MESSAGES=200000; ONLY=TimerBurst, TimerPrecision, Transactions, Invisible, Lite or RateOfLite
+	$(if $(MEASURE_$(ONLY)),,$(error ONLY=$(ONLY) is unknown: use TimerBurst, TimerPrecision, Transactions, Invisible, Lite or RateOfLite))
+	$(foreach sweep,$(MEASURE_$(ONLY)),$(BIN)/rmqbench sweep $(subst $(comma), ,$(sweep)) &&) true
 
 drills-short: build ## one round of the drills, and of kills under load; what CI runs
 	go vet -tags drills ./test/drills

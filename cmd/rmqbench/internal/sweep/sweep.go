@@ -1,6 +1,7 @@
 // Package sweep measures a series of points, each in a directory of its own, and makes tables of them.
 //
-// sweep.go has the loop and the tables. Every other file has one sweep, or sweeps that share a load.
+// sweep.go has the loop and the tables. Most points are calls of rmqbench run: topics.go, growth.go, grpc.go.
+// The others are scenarios, which take one broker through steps: scenario.go, with timers.go, invisible.go and lite.go.
 package sweep
 
 import (
@@ -32,6 +33,8 @@ type Options struct {
 	Duration time.Duration
 	RunFlags []string // more flags for each call of rmqbench run
 
+	Messages int // of a scenario
+
 	Most         int // topics
 	Seed         uint64
 	ServerWarmup time.Duration
@@ -53,7 +56,7 @@ type Sweep struct {
 }
 
 // All lists the sweeps.
-var All = []*Sweep{topicsSweep, growthSweep, grpcSweep}
+var All = []*Sweep{topicsSweep, growthSweep, grpcSweep, timersSweep, transactionsSweep, invisibleSweep, liteSweep}
 
 // point is one measurement.
 type point struct {

@@ -31,9 +31,10 @@ var grpcSweep = &Sweep{
 	Long: "Measure the broker's CPU per message of 1 KiB for sends, pulls, pops and gRPC receives. " +
 		"64 synchronous producers share one connection; four consumers read a backlog in batches of 32. " +
 		"The official gRPC clients send one ack per message. Takes about 5 minutes.\n\n" +
-		"For Apache's broker with its proxy in the same process, on this machine, add: " +
-		"-- --target=127.0.0.1:9876 --grpc-endpoint=127.0.0.1:8081 --warmup=30s\n\n" +
-		"For a CPU profile of each load, add: -- --profile-broker",
+		"For Apache's broker with its proxy in the same process, on this machine, add:\n" +
+		"-- --target=127.0.0.1:9876 --grpc-endpoint=127.0.0.1:8081\n" +
+		"Its JVM needs a first sweep to warm up.\n\n" +
+		"For a CPU profile of each load, add:\n-- --profile-broker",
 	Rows:     matrixNames(grpcRows),
 	Defaults: Options{Reps: 3, Duration: 3 * time.Second},
 	RunFlags: true,

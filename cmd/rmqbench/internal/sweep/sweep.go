@@ -83,7 +83,7 @@ func (s *Sweep) Run(ctx context.Context, o *Options, stdout, log io.Writer) erro
 	}
 
 	for _, t := range tables {
-		fmt.Fprintf(stdout, "%s\n%s%s\n", t.title, texttable.Ruled(t.rows, nil), t.note)
+		fmt.Fprintf(stdout, "%s\n%s%s\n", t.title, texttable.Ruled(t.rows, t.numeric()), t.note)
 	}
 	return errors.Join(failed, results.WriteFileAtomic(filepath.Join(o.Out, tablesFile), markdown(tables)))
 }
@@ -177,6 +177,14 @@ func (t table) empty() bool {
 	return len(t.rows) < 2
 }
 
+// numeric reports for each column whether it holds figures, judged by its first cell.
+func (t table) numeric() (columns []bool) {
+	for _, cell := range t.rows[1] {
+		columns = append(columns, cell == "" || cell == "✗" || strings.ContainsAny(cell[:1], "-0123456789"))
+	}
+	return columns
+}
+
 // markdown returns the tables that have rows.
 func markdown(tables []table) []byte {
 	var b bytes.Buffer
@@ -185,11 +193,17 @@ func markdown(tables []table) []byte {
 			continue
 		}
 		fmt.Fprintf(&b, "\n%s:\n\n", t.title)
-		for i, row := range t.rows {
-			fmt.Fprintf(&b, "| %s |\n", strings.Join(row, " | "))
-			if i == 0 {
-				b.WriteString(strings.Repeat("|---", len(row)) + "|\n")
+		fmt.Fprintf(&b, "| %s |\n|", strings.Join(t.rows[0], " | "))
+		for _, right := range t.numeric() {
+			if right {
+				b.WriteString("--:|")
+			} else {
+				b.WriteString("---|")
 			}
+		}
+		b.WriteString("\n")
+		for _, row := range t.rows[1:] {
+			fmt.Fprintf(&b, "| %s |\n", strings.Join(row, " | "))
 		}
 		if t.note != "" {
 			b.WriteString("\n" + t.note)

@@ -6,13 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"rmq/bench"
-	"rmq/internal/run"
-
 	"github.com/stretchr/testify/require"
 
+	"rmq/bench"
 	"rmq/bench/internal/stream"
 	"rmq/client"
+	"rmq/internal/run"
 	"rmq/remoting/protocol"
 	"rmq/results"
 )

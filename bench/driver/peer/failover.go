@@ -191,8 +191,12 @@ type reconnecting struct {
 	client   Client
 	group    *run.Group // of the messages
 	producer Producer
-	failed   *atomic.Bool // a message has failed on producer; late failures of an earlier one do not count
+	failed   atomic.Bool // a message has failed since the last Send
+	lastSend time.Time   // when the last Send returned
 }
+
+// errSkipped fails a message that fell due while the client was blocked.
+var errSkipped = errors.New("not sent: the client was blocked")
 
 // connect replaces the producer, unless no new one can be had.
 func (r *reconnecting) connect() error {
@@ -204,18 +208,21 @@ func (r *reconnecting) connect() error {
 		_ = r.producer.Close() // it has failed
 	}
 	r.producer = fresh
-	r.failed = new(atomic.Bool)
 	return nil
 }
 
 func (r *reconnecting) Send(topic string, _ int32, body []byte, done func(error)) {
+	// A stream catches up after a blocked send. That burst would slow a group down just when it recovers.
+	if time.Since(r.lastSend) < time.Millisecond {
+		done(errSkipped)
+		return
+	}
 	if r.failed.Swap(false) {
 		_ = r.connect() // the old producer may still recover; its next failure leads here again
 	}
-	failed := r.failed
 	m := NewMessage(r.group, func(err error) {
 		if err != nil {
-			failed.Store(true)
+			r.failed.Store(true)
 		}
 		done(err)
 	})
@@ -223,6 +230,7 @@ func (r *reconnecting) Send(topic string, _ int32, body []byte, done func(error)
 	m.Body = body
 	r.producer.Send(m)
 	m.Release()
+	r.lastSend = time.Now()
 }
 
 func (r *reconnecting) Close() (err error) {

@@ -466,6 +466,7 @@ func TestFailover(t *testing.T) {
 type stalling struct {
 	group
 	leader *atomic.Int64 // its process id
+	bursts *atomic.Int64 // messages that came right after another
 }
 
 const stallFor = 200 * time.Millisecond
@@ -481,7 +482,7 @@ func (s stalling) Start(ctx context.Context, srv *peer.Server) error {
 }
 
 func (s stalling) Connect(context.Context, string, string, results.Cell) (peer.Client, error) {
-	return &stalled{leading: leading{shared}, leader: int(s.leader.Load())}, nil
+	return &stalled{leading: leading{shared}, leader: int(s.leader.Load()), bursts: s.bursts}, nil
 }
 
 type stalled struct {
@@ -489,14 +490,23 @@ type stalled struct {
 	leader    int
 	noticed   time.Time
 	connected time.Time
+	sent      time.Time
+	bursts    *atomic.Int64
 }
 
 func (c *stalled) Producer(context.Context) (peer.Producer, error) {
+	if !c.noticed.IsZero() {
+		time.Sleep(stallFor / 2) // messages fall due meanwhile
+	}
 	c.connected = time.Now()
 	return c, nil
 }
 
 func (c *stalled) Send(m *peer.Message) {
+	if time.Since(c.sent) < time.Millisecond {
+		c.bursts.Add(1)
+	}
+	c.sent = time.Now()
 	if c.noticed.IsZero() && syscall.Kill(c.leader, 0) != nil {
 		c.noticed = time.Now()
 	}
@@ -507,13 +517,15 @@ func (c *stalled) Send(m *peer.Message) {
 	c.leading.Send(m)
 }
 
-// Proves that a failover connects again after failures and reports the whole gap, even if the dying leader has still
-// acknowledged a message.
+// Proves that a failover connects again after failures, sends no burst after a slow connection, and reports the whole gap,
+// even if the dying leader has still acknowledged a message.
 func TestFailoverTimesTheGap(t *testing.T) {
 	shared = &client{queues: map[string][][]byte{}}
-	d := peer.New(stalling{group{system: &system{}}, new(atomic.Int64)}, t.TempDir())
+	s := stalling{group{system: &system{}}, new(atomic.Int64), new(atomic.Int64)}
+	d := peer.New(s, t.TempDir())
 	o, err := d.Failover(t.Context(), results.Cell{Flush: "async", Repl: "raft", SizeBytes: 64, Queues: 1}, t.TempDir(), time.Minute)
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, o.Next, stallFor)
+	require.Zero(t, s.bursts.Load())
 	require.Zero(t, o.Lost)
 }

@@ -61,7 +61,7 @@ func (t *tail) startPops(ctx context.Context, group, consumers int) error {
 				if err != nil {
 					err = fmt.Errorf("consumer of %s: %w", p.Topic, err)
 					t.failed.CompareAndSwap(nil, &err)
-					return nil
+					return err
 				}
 				t.consumed[group].Add(int64(n))
 			}

@@ -395,7 +395,7 @@ func (t *tail) stop() {
 	}
 	if t.g != nil {
 		t.g.Cancel()
-		_ = t.g.Wait() // it does not fail
+		_ = t.g.Wait() // t.failed has an error that matters
 	}
 	closeConns(t.conns)
 }

@@ -32,7 +32,7 @@ func NewAudit(streams ...*Stream) *Audit {
 	return a
 }
 
-// Body and Missing implement the QueueReader of package wire. Bodies of other runs are ignored.
+// Body checks a message that was read back. Bodies of other runs are ignored.
 func (a *Audit) Body(offset int64, body []byte) {
 	id, n, err := ledger.Identify(body)
 	where := func() string {
@@ -45,6 +45,7 @@ func (a *Audit) Body(offset int64, body []byte) {
 	}
 }
 
+// Missing records an offset that should hold a message and does not.
 func (a *Audit) Missing(offset int64, err error) {
 	a.Gaps.Damage(fmt.Sprintf("offset %d", offset), err)
 }

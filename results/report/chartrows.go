@@ -33,7 +33,7 @@ func (r *Renderer) rateChart() chart {
 	}
 
 	c := chart{
-		picture: stripChart(strips, true, "acknowledged messages a second"),
+		picture: stripChart(strips, true, "throughput (acknowledged msg/s)"),
 	}
 	c.caption = `<span class="k-rep"></span> one run <span class="k-int"></span> spread and median`
 	if r.anyBroken() {

@@ -454,7 +454,7 @@ func forestChart(rows []forestRow) template.HTML {
 		log:  true,
 	}
 
-	s := newSVG(w, h, "chart", "Effect of one factor on the rate, as a ratio with its 95 % interval", "")
+	s := newSVG(w, h, "chart", "Effect of one factor on throughput, as a ratio with its 95 % interval", "")
 	band := rows[0].ratio.Band
 	s.rect("band", sc.at(1-band), top, sc.at(1+band)-sc.at(1-band), h-bottom-top, 0)
 	for _, t := range ratioTicks(sc) {
@@ -462,7 +462,7 @@ func forestChart(rows []forestRow) template.HTML {
 		s.text("tick", "middle", sc.at(t), h-bottom+15, "×"+trimRatio(t))
 	}
 	s.line("one", sc.at(1), top, sc.at(1), h-bottom)
-	axis := fmt.Sprintf("ratio of rates (shaded: ±%g %%, the noise band)", band*100)
+	axis := fmt.Sprintf("ratio of throughputs (shaded: ±%g %%, the noise band)", band*100)
 	s.text("axis", "middle", (left+w-right)/2, h-8, axis)
 
 	for i, r := range rows {

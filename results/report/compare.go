@@ -147,7 +147,7 @@ func compareAnswer(c *results.Comparison) string {
 			ratio += " to " + ratioOf(hi)
 		}
 		return fmt.Sprintf("The %s of B is %s times that of A. "+
-			"That is a price, not a rank: A promises %s (%s), B %s (%s).",
+			"That is a price, not a rank: A guarantees %s (%s), B %s (%s).",
 			x.Metric.Label, ratio, x.ClassA, x.ClassA.Means(), x.ClassB, x.ClassB.Means())
 	}
 

@@ -93,7 +93,7 @@ func TestCompareAnswer(t *testing.T) {
 		{one(2), one(2), "B looks as fast as A in throughput, not significant: 2 pairs, 6 are needed."},
 		{one(6), slower(one(6), 0.8, 1.25), "No difference in throughput is shown: ×1.00 [0.80 .. 1.25] by 6 pairs."},
 		{four, odd, "B is as fast as A in throughput, within 3 %: shown by 7 pairs of 4 cells. By cell: ×0.50 to ×1.30."},
-		{one(6), memory, "The throughput of B is 1.00 times that of A. That is a price, not a rank: A promises D1 (fsync, 1 node), B D1a (page cache, 1 node)."},
+		{one(6), memory, "The throughput of B is 1.00 times that of A. That is a price, not a rank: A guarantees D1 (fsync, 1 node), B D1a (page cache, 1 node)."},
 		{one(6), broken, "No comparison: no valid repetition in B: verify."},
 		{one(6), far, "No comparison: no cell is in both runs."},
 	} {

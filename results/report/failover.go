@@ -66,7 +66,7 @@ const (
 	timesLead = "Next ack: when acknowledgements came again, since the event. " +
 		"Window: the longest that a delayed, failed or unanswered message waited from its due time " +
 		"until one that was sent no earlier was acknowledged. " +
-		"95 %: of the rate before, over 100 ms."
+		"95 %: of the throughput before, over 100 ms."
 	stagesLead = "Event → another node notices that its leader is gone → a node leads → " +
 		"next ack of the first client. From the logs of the brokers."
 	countsLead = "Messages that were due from 1 s before the event to the end of the trial."
@@ -195,7 +195,7 @@ func (r *Failover) countsTable() *table {
 		row.right("delayed", fmt.Sprint(s.Delayed))
 		row.right("failed", fmt.Sprint(s.Failed))
 		row.right("unknown", fmt.Sprint(s.Unknown))
-		row.right("no answer", fmt.Sprint(s.Unfinished))
+		row.right("no response", fmt.Sprint(s.Unfinished))
 		row.right("duplicated", fmt.Sprint(s.Duplicated))
 		row.right("lost", r.lostText(s))
 		row.left("read back", audited)
@@ -211,7 +211,7 @@ func (r *Failover) notes() []string {
 		between = fmt.Sprintf(" (%d of them due more than a second before their event, or between trials)", n)
 	}
 	if n := r.f.Damaged; n > 0 {
-		ns = append(ns, fmt.Sprintf("DAMAGED: %d bodies are not as they were sent, or offsets hold no message", n))
+		ns = append(ns, fmt.Sprintf("CORRUPT: %d bodies are not as they were sent, or offsets hold no message", n))
 	}
 
 	allowed := r.f.AllowedLost()
@@ -227,7 +227,7 @@ func (r *Failover) notes() []string {
 
 	// Capitals mark a broken promise. A pair makes none about messages that were only read.
 	if n := r.f.ReadAndGone(); n > 0 && r.f.Pair() {
-		ns = append(ns, fmt.Sprintf("read and gone, as with a pair it may be: "+
+		ns = append(ns, fmt.Sprintf("read and gone, as master-slave allows: "+
 			"%d messages that consumers had read from the old master, "+
 			"that were never acknowledged, and that the new one never had", n))
 	} else if n > 0 {

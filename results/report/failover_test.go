@@ -93,13 +93,13 @@ func TestFailoverAllowedLoss(t *testing.T) {
 	}
 	require.Zero(t, f.Broken())
 	require.Contains(t, notes(), "note: lost, as asynchronous replication may: 5 acknowledged messages that the slave did not have yet when it was promoted (1 of them due")
-	require.Contains(t, notes(), "read and gone, as with a pair it may be: 2 messages")
+	require.Contains(t, notes(), "read and gone, as master-slave allows: 2 messages")
 	require.Contains(t, notes(), "4 (allowed)")
 	require.NotContains(t, notes(), "LOST")
 
 	f.Damaged = 1
 	require.EqualValues(t, 1, f.Broken())
-	require.Contains(t, notes(), "note: DAMAGED: 1 bodies")
+	require.Contains(t, notes(), "note: CORRUPT: 1 bodies")
 	f.Damaged, f.Trials[2].Event = 0, results.FailFreeze
 	require.EqualValues(t, 4, f.Broken())
 	require.Contains(t, notes(), "LOST: 4 acknowledged messages")

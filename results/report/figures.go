@@ -32,7 +32,7 @@ func taken(s *results.CellSummary) string {
 	got := results.FormatCount(s.Rate.Median)
 	switch {
 	case s.Rate.Median == 0 && s.Part == results.PartClosed:
-		return "no answer"
+		return "no response"
 	case s.Part == results.PartOpen && s.Rate.Median < 0.99*s.Offered:
 		return got + " of " + results.FormatCount(s.Offered)
 	}
@@ -42,7 +42,7 @@ func taken(s *results.CellSummary) string {
 // takenRate is like [taken], with the unit.
 func takenRate(s *results.CellSummary) string {
 	text := taken(s)
-	if text == "no answer" {
+	if text == "no response" {
 		return text
 	}
 	return text + " msg/s"

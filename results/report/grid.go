@@ -332,15 +332,15 @@ func (r *Renderer) legend() string {
 		}
 	}
 
-	text := "Messages a second at full speed"
+	text := "Throughput (msg/s) at full speed"
 	if !full {
-		text = "Messages a second as offered"
+		text = "Throughput (msg/s) at the offered load"
 		// taken prints "10 of 50 k" for a cell that fell behind, and the legend must explain that form.
 		fellBehind := func(v *cellView) bool {
 			return v.ran() && taken(v.any()) != results.FormatCount(v.rate().Median)
 		}
 		if slices.ContainsFunc(r.cells, fellBehind) {
-			text = "Messages a second, taken of offered where that is more"
+			text = "Throughput (msg/s), achieved of offered where that is more"
 		}
 	}
 	switch {

@@ -43,8 +43,8 @@ func RateLines(w io.Writer, factor string, lines []Line) error {
 	y0, y1 := height-bottom, top
 	xs := logScale(1, most, x0, x1)
 	ys := logScale(slowest, fastest, y0, y1)
-	s := newImage(width, height, "Messages a second over "+factor)
-	s.text("axis", "start", 0, top-14, "messages a second")
+	s := newImage(width, height, "Throughput over "+factor)
+	s.text("axis", "start", 0, top-14, "throughput (msg/s)")
 	for _, y := range ys.ticks(7) {
 		s.line("grid", x0, ys.at(y), x1, ys.at(y))
 		s.text("tick", "end", x0-6, ys.at(y)+3.5, results.FormatCount(y))

@@ -164,7 +164,7 @@ func (c *loadCurve) chart(lo, hi float64) template.HTML {
 		s.line("grid", xs.at(x), top, xs.at(x), h-bottom)
 		s.text("tick", "middle", xs.at(x), h-bottom+15, results.FormatCount(x))
 	}
-	s.text("axis", "middle", (left+w-right)/2, h-8, "messages a second")
+	s.text("axis", "middle", (left+w-right)/2, h-8, "throughput (msg/s)")
 	if len(full) > 0 {
 		s.line("limit", xs.at(limit), top, xs.at(limit), h-bottom)
 		s.text("limit-text", "end", xs.at(limit)-4, h-bottom-6, "full speed "+results.FormatCount(limit))

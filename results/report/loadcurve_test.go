@@ -42,7 +42,7 @@ func TestLatencyOverLoad(t *testing.T) {
 	require.Regexp(t, `(?s)\| async flush \| 10% +\| +10 k .*\| sync flush +\| 10%`, md.String())
 	require.Equal(t, 2, strings.Count(page.String(), `aria-label="Latency over load"`))
 	for _, form := range []string{text.String(), md.String()} {
-		require.NotContains(t, form, "times the rate of rate")
+		require.NotContains(t, form, "times the throughput of rate")
 	}
 }
 
@@ -56,5 +56,5 @@ func TestBacklogIsTold(t *testing.T) {
 	var text bytes.Buffer
 	require.NoError(t, open(t, o).Text(&text))
 	require.Contains(t, text.String(), "\n2 consumers, 3 consumer groups, 1GiB backlog\n")
-	require.Contains(t, strings.Join(strings.Fields(text.String()), " "), "backlog 1.05 M messages drained in 4 s, at 262 k msg/s a group, while ")
+	require.Contains(t, strings.Join(strings.Fields(text.String()), " "), "backlog 1.05 M messages drained in 4 s, at 262 k msg/s per consumer group, while ")
 }

@@ -52,7 +52,7 @@ func (r *Renderer) Picture(w io.Writer) error {
 	}
 	h += top
 
-	s := newImage(width, h, "Messages a second of each system")
+	s := newImage(width, h, "Throughput (msg/s) of each system")
 	each := (width - left) / float64(columns)
 	if columns == 2 {
 		for i, load := range loads {

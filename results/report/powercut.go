@@ -46,7 +46,7 @@ func (p *PowerCuts) page(title string, f form) *block {
 		seconds(p.run.LoadS))
 	const columns = "Missing: acknowledged, and not there afterwards. " +
 		"Back: until the system acknowledged again without an operator, at most. " +
-		"Promise: only where an acknowledgement promises that messages survive this."
+		"Guarantee: only where an acknowledgement guarantees that messages survive this."
 	return titled(title,
 		p.table(f),
 		plain(how),
@@ -102,8 +102,8 @@ func backText(c *results.Cut) string {
 // shownLegend explains the words that shown returns.
 const shownLegend = "**power cut** is what is left after all nodes have lost their power: " +
 	"*shown* where every acknowledged message was there, " +
-	"*claimed* where the promise was not tried, " +
-	"and what was lost where an acknowledgement promises nothing for this case.\n" +
+	"*claimed* where the guarantee was not tested, " +
+	"and what was lost where an acknowledgement guarantees nothing for this case.\n" +
 	"That is a share of the few seconds of load before the cut: " +
 	"it shows how often a system flushes, not how much of a long log it loses."
 
@@ -171,7 +171,7 @@ func (p *PowerCuts) table(f form) *table {
 			row.right("twice", fmt.Sprint(c.Total().Twice))
 		}
 		row.right("back", backText(c))
-		row.left("promise", kept(c))
+		row.left("guarantee", kept(c))
 		if cuts {
 			row.right("cuts", fmt.Sprint(len(c.Trials)))
 		}

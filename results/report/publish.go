@@ -43,7 +43,7 @@ func loadsOf(tables []*systemsTable) (loads []string) {
 
 // introduction describes the figures: above all whether clients wait for each answer.
 func (r *Renderer) introduction(tables []*systemsTable) string {
-	const what = "how many messages a second rmq and other brokers acknowledge, on one machine with the servers"
+	const what = "the throughput of rmq and other brokers in acknowledged msg/s, on one machine with the servers"
 	loads := slices.DeleteFunc(loadsOf(tables), func(load string) bool {
 		return load == ""
 	})
@@ -252,7 +252,7 @@ func (p *promise) advice(all []*promise) markup {
 			anchor := strings.NewReplacer(",", "", " ", "-").Replace(u.usual.Means())
 			where = fmt.Sprintf("Its usual setting is measured under [%s](#%s).", upperFirst(u.usual.Means()), anchor)
 		}
-		said = append(said, fmt.Sprintf(u.text, "this promise"), where)
+		said = append(said, fmt.Sprintf(u.text, "this guarantee"), where)
 	}
 	return lines(append(said, p.waitsForAll()...)...)
 }
@@ -281,7 +281,7 @@ func (p *promise) sets(key, value string) bool {
 // recommendations returns a table for each load, with the fastest system for each promise and its settings.
 // A reader starts from a load, then chooses the promise, and only then the system.
 func recommendations(tables []*systemsTable) *block {
-	b := &block{title: "The fastest for each load and promise", lead: "Messages a second at full speed."}
+	b := &block{title: "The fastest for each load and guarantee", lead: "Throughput (msg/s) at full speed."}
 	for _, load := range loadsOf(tables) {
 		out := &table{}
 		for _, t := range tables {
@@ -344,15 +344,15 @@ func (r *Renderer) PublishPage(w io.Writer, beside Beside) error {
 		markup("<!-- Written by `make report`. -->"),
 		lines(r.introduction(tables),
 			"The systems ran one after the other, and every message was read back.",
-			"Systems share a table only where an acknowledgement promises the same."),
+			"Systems share a table only where an acknowledgement guarantees the same."),
 		markup(r.conditions()),
 		listOf("", r.run.Manifest.Notes),
-		markup("![Messages a second of each system, one chart for each promise]("+beside.Rates+")"),
+		markup("![Throughput of each system, one chart for each guarantee]("+beside.Rates+")"),
 	)
 	if beside.Curves != "" {
 		page.add(
 			plain(curvesLegend),
-			markup("![Latency over load of all systems, one chart for each promise and load]("+beside.Curves+")"),
+			markup("![Latency over load of all systems, one chart for each guarantee and load]("+beside.Curves+")"),
 		)
 	}
 
@@ -391,7 +391,7 @@ func (r *Renderer) onlyCut() string {
 	if len(names) == 0 {
 		return ""
 	}
-	return "This run has not measured the rates of " + strings.Join(names, " and ") + "."
+	return "This run has not measured the throughput of " + strings.Join(names, " and ") + "."
 }
 
 // lines returns a paragraph with a sentence a line; it leaves out empty ones.
@@ -421,8 +421,8 @@ func (r *Renderer) method(archive string) *block {
 	if !r.equalLoads() {
 		latencies = "Each system has its p50 and p99 at half of its own speed, so they belong to different loads."
 	} else if r.scheduled() > 0 {
-		latencies = "Latencies at given loads come from a schedule that does not wait for answers. " +
-			"So a system can take more there than from clients that wait."
+		latencies = "Latencies at given loads come from a schedule that does not wait for responses. " +
+			"So a system can take more there than from synchronous producers."
 	}
 	if size := m.Config["segment"]; size != "" && size != usualSegment {
 		segments = "The log of rmq has segments of " + size + " here, " +
@@ -435,9 +435,9 @@ func (r *Renderer) method(archive string) *block {
 
 	b := titled("How this was measured", lines(
 		r.legend(),
-		"**of rmq** is a system's rate as a share of rmq's.",
+		"**of rmq** is a system's throughput as a share of rmq's.",
 		"**msg/flush** is how many messages were acknowledged for each flush at the device.",
-		"**limited by** is what held the rate back, as far as counters show it: "+
+		"**limited by** is what limited the throughput, as far as counters show it: "+
 			"the CPU of the server or of the client, the disk, or other processes.",
 		cuts,
 		latencies,

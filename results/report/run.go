@@ -169,7 +169,7 @@ func (r *Renderer) circumstances() []part {
 const (
 	replicasLead = "Bytes that were not synced and not copied: at most, of all looks at the leader while measuring. " +
 		"The columns after them are means as the leader sees them; appends that travel together count once."
-	effectsLead = "What one factor does to the rate with all others equal, by pairs of runs. Above 1 is better."
+	effectsLead = "What one factor does to throughput with all others equal, by pairs of runs. Above 1 is better."
 	checksLead  = "These failed or could not be made. " +
 		"A disturbed measurement counts; its spread shows how far to trust it. " +
 		"A broken one is left out. “Unverified”: this host offers no such counter."
@@ -193,7 +193,7 @@ func (r *Renderer) details(f form, cells []part, raw links) []*block {
 			picture: forestChart(r.forestRows()),
 			wide:    true,
 		}
-		forest.caption = "Hollow dots change what an acknowledgement promises: a price, not a rank."
+		forest.caption = "Hollow dots change what an acknowledgement guarantees: a price, not a rank."
 	}
 
 	return []*block{
@@ -301,7 +301,7 @@ func (r *Renderer) works() string {
 	case bad > 0:
 		return "BROKEN: not every message that was acknowledged could be read back as it was sent."
 	case early > 0:
-		return "BROKEN: messages were acknowledged before the flush that their acknowledgement promises."
+		return "BROKEN: messages were acknowledged before the flush that their acknowledgement guarantees."
 	}
 
 	ran := 0

@@ -58,7 +58,7 @@ func (v *cellView) addSpeed(f *facts) {
 	switch p := v.Open; {
 	case p == nil:
 	case p.Grade == results.GradeNotSustained:
-		f.add("response", fmt.Sprintf("not sustained: took %s, %s without an answer",
+		f.add("response", fmt.Sprintf("not sustained: took %s, %s without a response",
 			takenRate(p), count(int(p.Unanswered), "message")))
 	default:
 		at := results.FormatRate(p.Offered)
@@ -105,7 +105,7 @@ func (v *cellView) addCost(f *facts) {
 
 // backlogText describes how long consumers took for the messages that had waited.
 func backlogText(s *results.CellSummary) string {
-	text := fmt.Sprintf("%s messages drained in %s, at %s a group, ",
+	text := fmt.Sprintf("%s messages drained in %s, at %s per consumer group, ",
 		results.FormatCount(float64(s.Backlog.Messages)),
 		results.FormatUS(s.Backlog.DrainS*1e6),
 		results.FormatRate(s.Backlog.ConsumedPerS))

@@ -80,7 +80,7 @@ func (r *Renderer) answers() []sentence {
 		to := head(s.effect.Factor, s.effect.To)
 		from := head(s.effect.Factor, s.effect.From)
 		mean := results.GeometricMean(s.ratios)
-		text := fmt.Sprintf("%s: %s the rate of %s", upperFirst(to), times(mean), from)
+		text := fmt.Sprintf("%s: %s the throughput of %s", upperFirst(to), times(mean), from)
 		// The mean alone would hide that the settings disagree.
 		least, most := slices.Min(s.ratios), slices.Max(s.ratios)
 		if most > 1.1*least {

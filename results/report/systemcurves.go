@@ -100,7 +100,7 @@ func (r *Renderer) drawCurves(s *svg, t *systemsTable, f frame) {
 		s.line("grid", xs.at(x), y1, xs.at(x), y0)
 		s.text("tick", "middle", xs.at(x), y0+15, results.FormatCount(x))
 	}
-	s.text("axis", "middle", (x0+x1)/2, y0+33, "messages a second")
+	s.text("axis", "middle", (x0+x1)/2, y0+33, "throughput (msg/s)")
 
 	for _, sys := range t.systems {
 		var ps []point

@@ -128,9 +128,9 @@ var ofLoads = []string{"producers", "window", "connections"}
 func loadText(c results.Cell) string {
 	if c.Window <= 1 {
 		if c.Producers == 1 {
-			return "1 client that waits for each answer"
+			return "1 synchronous producer"
 		}
-		return count(c.Producers, "client") + " that wait for each answer"
+		return count(c.Producers, "synchronous producer")
 	}
 
 	connections, err := strconv.Atoi(c.Level("connections"))

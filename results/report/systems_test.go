@@ -116,7 +116,7 @@ func TestPublishNothingUnfair(t *testing.T) {
 	require.Contains(t, text.String(), "linger 5ms", "the report of the run itself has everything")
 	require.NoError(t, r.Publish(&page, "benchmarks.svg"))
 	require.NoError(t, r.Picture(&picture))
-	require.Regexp(t, `^# Benchmarks\n\n.*\n\n64 clients that wait for each answer: how many messages a second`, page.String())
+	require.Regexp(t, `^# Benchmarks\n\n.*\n\n64 synchronous producers: the throughput of rmq`, page.String())
 	require.NotContains(t, page.String(), "linger")
 	require.NotContains(t, picture.String(), "linger")
 	require.Contains(t, picture.String(), "System kafka")

@@ -184,7 +184,7 @@ report: build ## measure all systems side by side, cut their power, and write a 
 		$(BIN)/rmqbench powercut --driver=$(CUT_SYSTEMS) $(CUT_FLAGS) --out $$run || echo "make report: no power cuts"; }; \
 		$(BIN)/rmqbench report $$run --publish $(PAGE)
 
-growth: build ## what a message costs a broker with ten times the topics, connections, messages in flight, groups and log, in about 15 minutes
+growth: build ## what a message costs a broker with ten times the topics, connections, messages in flight, consumer groups and log, in about 15 minutes
 	$(BIN)/rmqbench sweep growth
 
 bench-grpc: build ## the broker's CPU per message for sends, pops and receives over gRPC and remoting; PROFILES=dir keeps a CPU profile of each load; ARGS=--help
@@ -195,7 +195,7 @@ TOPICS_FLAGS ?=
 topics: build ## throughput, p99, memory and restart from one topic to a million, rmq and the installed peers, into docs/PERFORMANCE.md; ends after about 12 minutes, and resumes when it is made again; TOPICS_FLAGS=--help
 	$(BIN)/rmqbench sweep topics --page=docs/PERFORMANCE.md $(patsubst ---%,--%,$(patsubst -%,--%,$(TOPICS_FLAGS)))
 
-guides: go-version ## play the commands of the manual and of the Chinese guides as they are printed, on hosts of their own (needs root)
+guides: go-version ## run the commands of the manual and of the Chinese guides as they are printed, on hosts of their own (needs root)
 	@unshare --net --pid --fork --mount true 2>/dev/null || echo "* guides: NOT PLAYED, they need root and network namespaces *"
 	RMQ_GUIDES=all $(GO) test -count=1 -timeout 10m -run TestGuides ./test/docs
 
@@ -205,7 +205,7 @@ bench: ## the Go benchmarks, ready for benchstat; RMQ_BENCH_QUEUES=80000 for sto
 bench-process: ## the real processes: cold start, memory, pulling a backlog, a replica that catches up or idles
 	$(GO) test -run '^$$' -bench . -benchtime 3x -count $(COUNT) -timeout 2h ./bench/driver/wire
 
-bench-compare: ## the benchmarks of REF=HEAD against the working tree, in turns drawn by lot, through benchstat
+bench-compare: ## the benchmarks of REF=HEAD against the working tree, in interleaved rounds in random order, through benchstat
 	@set -e; tmp=$$(mktemp -d); trap 'git worktree remove --force $$tmp/ref; rm -rf $$tmp' EXIT; \
 	git worktree add -q --detach $$tmp/ref $(REF); \
 	for pkg in engine message; do \
@@ -216,7 +216,7 @@ bench-compare: ## the benchmarks of REF=HEAD against the working tree, in turns 
 
 AGAINST_FLAGS ?= --driver=wire --flush=async,sync --producers=4 --window=64
 
-bench-against: build ## rmqbench of commit REF against this one, in turns drawn by lot, in about 2 minutes once REF is built; AGAINST_FLAGS has the matrix
+bench-against: build ## rmqbench of commit REF against this one, in interleaved rounds in random order, in about 2 minutes once REF is built; AGAINST_FLAGS has the matrix
 	@set -e; old=$(abspath $(BIN))/ref/$$(git rev-parse --short $(REF)); \
 	[ -x $$old/rmqbench ] || { tmp=$$(mktemp -d); trap 'rm -rf $$tmp' EXIT; git archive $(REF) | tar -x -C $$tmp; \
 		$(MAKE) -C $$tmp build BIN=$$old; }; \

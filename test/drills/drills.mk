@@ -20,10 +20,10 @@ build-released: go-version ## brokers of the earlier releases that a cluster can
 		(cd $$tmp && $(GO) build -buildvcs=false -o $(CURDIR)/$(BIN)/released/$$commit/ ./cmd/mqbroker); \
 	done
 
-drills-upgrade: build build-released ## a group and a pair brought to this release and back, node by node under load
+drills-upgrade: build build-released ## a raft group and a master-slave cluster upgraded to this release and back, node by node under load
 	$(DRILLS) -v -timeout 10m -run '^TestDrillUpgrade' ./test/drills
 
-drills: build build-released drills-java ## failover drills of every topology of conf on the real programs
+drills: build build-released drills-java ## failover tests of every topology of conf on the real programs
 	$(DRILLS) -v -timeout 20m -run '^TestDrill' ./test/drills
 
 drills-pop: programs ## consumers that speak gRPC under kills, promotions and power cuts, RMQ_ROUNDS=30 in each call; clients that vanish; ONLY=Faults/kill; adds to docs/reference/faults.md
@@ -34,7 +34,7 @@ drills-java: # the unmodified Java consumers of the drills, where there is a JDK
 		$(MAKE) --no-print-directory $(WIRE_JAVA)/target/client49/classpath $(WIRE_JAVA)/target/client54/classpath; \
 	else echo "* drills: no JDK with Maven, so NO unmodified Java consumer reads from slaves *"; fi
 
-robust: build build-faults ## the fault matrix, RMQ_N=5 runs a cell, goes on where it stopped; then kills under load, bad input, full disks
+robust: build build-faults ## the fault matrix, RMQ_N=5 runs a cell, resumes where it stopped; then kills under load, bad input, full disks
 	RMQ_N=$${RMQ_N:-5} RMQ_RESULTS=$(CURDIR)/internal/lab/fault $(DRILLS) -v -timeout 180m -run '^TestMatrix' ./test/drills; rc=$$?; $(GO) generate ./internal/lab/fault; exit $$rc
 	RMQ_ROUNDS=$${RMQ_ROUNDS:-30} $(DRILLS) -v -timeout 30m -run '^TestRobust' ./test/drills
 
@@ -62,7 +62,7 @@ corruption-short: programs build-faults ## some cells of that sweep; what CI run
 	$(GO) vet -tags drills ./test/drills/corruption
 	$(CORRUPTION) $(DRILLS) -timeout 10m ./test/drills/corruption
 
-robust-cell: build build-faults ## one cell: RMQ_CELLS=F01 RMQ_MODES=rS, with RMQ_ROUNDS=100 kills; RMQ_KEY=KEY plays a run again
+robust-cell: build build-faults ## one cell: RMQ_CELLS=F01 RMQ_MODES=rS, with RMQ_ROUNDS=100 kills; RMQ_KEY=KEY repeats a run
 	RMQ_CELLS=$(RMQ_CELLS) RMQ_MODES=$(RMQ_MODES) RMQ_KEY=$(RMQ_KEY) $(DRILLS) -v -timeout 60m -run '^TestMatrix' ./test/drills
 
 # The arguments of rmqbench sweep for each value of ONLY. A comma stands for a blank.
@@ -80,7 +80,7 @@ drills-measure: build ## rmqbench sweep timers, transactions, invisible and lite
 	$(if $(MEASURE_$(ONLY)),,$(error ONLY=$(ONLY) is unknown: use TimerBurst, TimerPrecision, Transactions, Invisible, Lite or RateOfLite))
 	$(foreach sweep,$(MEASURE_$(ONLY)),$(BIN)/rmqbench sweep $(subst $(comma), ,$(sweep)) &&) true
 
-drills-short: build ## one round of the drills, and of kills under load; what CI runs
+drills-short: build ## one round of the failover tests, and of kills under load; what CI runs
 	go vet -tags drills ./test/drills
 	go vet -tags faults ./cmd/mqbroker/...
 	RMQ_ROUNDS=1 $(DRILLS) -timeout 20m -run '^Test(DrillSingle|DrillTwoMasters|DrillGroup|DrillTimerSingle|Robust)' ./test/drills

@@ -10,6 +10,6 @@ explore: go-version ## every ordered triple of events under every pair of switch
 		RMQ_RESULTS=$(CURDIR)/internal/lab/fault RMQ_EXPLORE=$(or $(EXPLORE),60m) RMQ_SHARE=$$i/$$n $(EXPLORER) -v -timeout 0 ./test/explore & pids="$$pids $$!"; i=$$((i+1)); done; \
 	bad=0; for pid in $$pids; do wait $$pid || bad=1; done; $(GO) generate ./internal/lab/fault; exit $$bad
 
-explore-short: go-version ## some stories of the explorer; what CI runs
+explore-short: go-version ## some scenarios of the explorer; what CI runs
 	$(GO) vet -tags explore ./test/explore
 	RMQ_CRASH_SEED=1 $(EXPLORER) -timeout 10m ./test/explore

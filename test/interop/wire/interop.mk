@@ -12,7 +12,7 @@ FIVE := java python node $(if $(RMQ_INTEROP_SHORT),,rust)
 
 .PHONY: interop interop-short interop-wire
 
-interop: interop-wire ## stock Java clients, mqadmin and brokers against our programs (needs Java and Maven)
+interop: interop-wire ## Apache's unmodified Java clients, mqadmin and brokers against rmq (needs Java and Maven)
 
 interop-short: ## the part of it that CI runs, three tests at a time: most of the time they wait
 	go vet -tags interop ./test/interop/...
@@ -64,5 +64,5 @@ bench-failover: build build-faults ## every event and client of rmqbench failove
 		--java-client="$$(test ! -f $(WIRE_JAVA)/target/client49/classpath || echo java -Xms256m -Xmx256m -Duser.home=/tmp/rmqbench-java -cp $(WIRE_JAVA)/target/client49/classes:$$(cat $(WIRE_JAVA)/target/client49/classpath) failover.Main)" $(ARGS)
 
 .PHONY: lite-soak
-lite-soak: programs $(WIRE_FIVE)/target/java ## Java clients make and drop 1,000 lite topics a second while nodes of a group are killed, for SOAK=1h
+lite-soak: programs $(WIRE_FIVE)/target/java ## Java clients make and drop 1,000 lite topics a second while members of a raft group are killed, for SOAK=1h
 	RMQ_LITE_SOAK=$(or $(SOAK),1h) go test -tags interop -count=1 -v -timeout 0 -run TestLiteSoak ./test/interop/wire

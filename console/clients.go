@@ -165,7 +165,7 @@ func (c *connections) consumers(ctx context.Context, v *visit) error {
 			return nil
 		}
 		if err != nil {
-			return say("group %s: %s", groups[i], err)
+			return say("consumer group %s: %s", groups[i], err)
 		}
 		for _, m := range online.ConnectionSet {
 			c.add(false, groups[i], m)

@@ -144,16 +144,16 @@ func (r *resending) result(err error) (*text, error) {
 	left := r.left.Load()
 	switch {
 	case err != nil:
-		return nil, say("messages sent to group %s again: %s; send the rest once more, after this error: %s",
+		return nil, say("messages sent to consumer group %s again: %s; send the rest once more, after this error: %s",
 			r.group, sent, err)
 	case r.gone.Load() > 0:
-		return nil, say("messages sent to group %s again: %s; not sent, as their lite topics no longer have them: %s",
+		return nil, say("messages sent to consumer group %s again: %s; not sent, as their lite topics no longer have them: %s",
 			r.group, sent, r.gone.Load())
 	case left > 0:
-		return say("messages sent to group %s again: %s; left out, as they were sent again before: %s",
+		return say("messages sent to consumer group %s again: %s; left out, as they were sent again before: %s",
 			r.group, sent, left), nil
 	default:
-		return say("messages sent to group %s again: %s", r.group, sent), nil
+		return say("messages sent to consumer group %s again: %s", r.group, sent), nil
 	}
 }
 

@@ -19,7 +19,7 @@ var groupsPage = &page{
 	path:  "/groups",
 	nav:   "/groups",
 	file:  "groups.html",
-	title: "Groups",
+	title: "Consumer groups",
 	view:  viewGroups,
 }
 
@@ -27,7 +27,7 @@ var groupPage = &page{
 	path:    "/group",
 	nav:     "/groups",
 	file:    "group.html",
-	title:   "Group",
+	title:   "Consumer group",
 	view:    viewGroup,
 	actions: map[string]action{"reset": resetOffsets},
 }
@@ -192,7 +192,7 @@ func resetOffsets(ctx context.Context, v *visit) (*text, error) {
 	group := v.form.Get("group")
 	topic := v.form.Get("topic")
 	var to time.Time // the zero time means the end
-	where := say("the end: the group consumes new messages")
+	where := say("the end: the consumer group gets only new messages")
 	switch v.form.Get("to") {
 	case "end":
 	case "begin":
@@ -213,5 +213,5 @@ func resetOffsets(ctx context.Context, v *visit) (*text, error) {
 	if err != nil {
 		return nil, say("%s queues were moved, then: %s", len(moved), err)
 	}
-	return say("group %s was moved in %s queues of topic %s, to %s", group, len(moved), topic, where), nil
+	return say("consumer group %s was moved in %s queues of topic %s, to %s", group, len(moved), topic, where), nil
 }

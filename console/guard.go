@@ -75,7 +75,7 @@ func (c *Console) admit(r *http.Request) *refusal {
 		// Read the file for every request, so that changes take effect at once.
 		known, err := readPasswords(c.o.PasswordFile)
 		if err != nil {
-			c.o.Logger.Warn("the console refuses all users: its password file cannot be read",
+			c.o.Logger.Warn("the console rejects all users: its password file cannot be read",
 				"consolePasswordFile", err)
 			return &refusal{
 				http.StatusServiceUnavailable,

@@ -365,7 +365,7 @@ func sendAgain(ctx context.Context, v *visit) (*text, error) {
 	}
 	if group, dead := strings.CutPrefix(m.Topic, message.DLQPrefix); dead {
 		err := v.ConsumeAgain(ctx, group, m)
-		return say("messages sent to group %s again: %s", group, 1), err
+		return say("messages sent to consumer group %s again: %s", group, 1), err
 	}
 	res, err := send(ctx, v.Admin, overview.Copy(m))
 	if err != nil {

@@ -99,7 +99,7 @@ func TestConsoleInBrowser(t *testing.T) {
 	require.NoError(t, err)
 	b.open(v.url + "/dead?group=Bank")
 	b.eval(`document.querySelector('input[value="` + letter.Query().Get("at") + `"]').click()`)
-	require.Contains(t, b.press("again", nil), "messages sent to group Bank again: 1")
+	require.Contains(t, b.press("again", nil), "messages sent to consumer group Bank again: 1")
 
 	b.open(v.url + "/config")
 	require.Contains(t, b.press("set", map[string]string{"key": "autoCreateTopicEnable", "value": "false"}), "took autoCreateTopicEnable=false")

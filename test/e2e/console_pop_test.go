@@ -101,7 +101,7 @@ func TestConsolePopAndLite(t *testing.T) {
 	require.Contains(t, v.page("/message?topic=Jobs&at=broker-a/0/1"), "|Workers|not consumed yet|")
 	require.Contains(t, v.page("/message?topic=Jobs&at=broker-a/0/3"), "|Workers|consumed|")
 	require.Contains(t, v.page("/client?group=Workers&id=worker-1"), "ProtocolgRPC")
-	require.Regexp(t, `no group, sends to Jobs\|Producer\|sender-1\|.*\|gRPC\|`, v.page("/clients"))
+	require.Regexp(t, `no producer group, sends to Jobs\|Producer\|sender-1\|.*\|gRPC\|`, v.page("/clients"))
 
 	require.Regexp(t, `(?s)\|Agents\|.*\|Workers\|1\|POP, CLUSTERING\|`, v.page("/groups"))
 	require.Contains(t, v.press("/group?name=Agents", "reset", "group", "Agents", "topic", "Chats", "to", "end"), "to the end")

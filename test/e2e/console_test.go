@@ -230,7 +230,7 @@ func TestConsoleGroups(t *testing.T) {
 		}
 		return sum
 	}
-	require.Contains(t, v.press("/group?name=Bank", "reset", "group", "Bank", "topic", "Orders", "to", "begin"), "group Bank was moved in 2 queues of topic Orders, to the first message")
+	require.Contains(t, v.press("/group?name=Bank", "reset", "group", "Bank", "topic", "Orders", "to", "begin"), "consumer group Bank was moved in 2 queues of topic Orders, to the first message")
 	require.Zero(t, offsets())
 	require.Contains(t, v.page("/group?name=Bank"), "Lag20")
 	require.Contains(t, v.press("/group?name=Bank", "reset", "group", "Bank", "topic", "Orders", "to", "end"), "to the end")
@@ -352,7 +352,7 @@ func TestConsoleDeadLetters(t *testing.T) {
 		fields = append(fields, "at", at.Query().Get("at"))
 		want = append(want, regexp.MustCompile(`order \d+ <script>document.title='run'</script>`).FindString(v.page(l)))
 	}
-	require.Contains(t, v.press("/dead?group=Bank", "again", fields...), "messages sent to group Bank again: 2")
+	require.Contains(t, v.press("/dead?group=Bank", "again", fields...), "messages sent to consumer group Bank again: 2")
 	c.Awaits(&bank, want, false)
 	require.Len(t, other.Bodies(), 20)
 	require.Contains(t, v.press("/dead?group=Bank", "again", "group", "Bank"), "choose messages")
@@ -362,11 +362,11 @@ func TestConsoleDeadLetters(t *testing.T) {
 		return strings.Count(source, `class="done-mark"`)
 	}
 	labtest.Eventually(t, patience, "marks", func() bool { return marks("/dead?group=Bank") == 2 })
-	require.Contains(t, v.press("/dead?group=Bank", "again", fields...), "messages sent to group Bank again: 0; left out, as they were sent again before: 2")
-	require.Contains(t, v.press("/dead?group=Bank", "all", "group", "Bank", "until", "2001-01-01T00:00"), "messages sent to group Bank again: 0")
-	require.Contains(t, v.press("/dead?group=Bank", "all", "group", "Bank", "from", "2001-01-01T00:00"), "messages sent to group Bank again: 18; left out, as they were sent again before: 2")
+	require.Contains(t, v.press("/dead?group=Bank", "again", fields...), "messages sent to consumer group Bank again: 0; left out, as they were sent again before: 2")
+	require.Contains(t, v.press("/dead?group=Bank", "all", "group", "Bank", "until", "2001-01-01T00:00"), "messages sent to consumer group Bank again: 0")
+	require.Contains(t, v.press("/dead?group=Bank", "all", "group", "Bank", "from", "2001-01-01T00:00"), "messages sent to consumer group Bank again: 18; left out, as they were sent again before: 2")
 	labtest.Eventually(t, patience, "all of them", func() bool { return len(bank.Bodies()) == 20 })
-	require.Contains(t, v.press("/dead?group=Bank", "again", append(fields, "repeat", "1")...), "messages sent to group Bank again: 2")
+	require.Contains(t, v.press("/dead?group=Bank", "again", append(fields, "repeat", "1")...), "messages sent to consumer group Bank again: 2")
 	labtest.Eventually(t, patience, "two of them once more", func() bool { return len(bank.Bodies()) == 22 })
 	require.Contains(t, v.press(letters[0], "again", fields[:2]...), "no message id", "a form without a message")
 

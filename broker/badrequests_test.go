@@ -188,7 +188,7 @@ func TestPanicCostsOneRequest(t *testing.T) {
 		with(sendRequest("T", 0, "x"), "fail", "1"), with(pullRequest("G", "T", 0, 0, "*", 0), "fail", "1"),
 		request(protocol.RequestGetBrokerConfig, "failLater", "1"),
 	} {
-		require.Contains(t, p.require(p.call(req), protocol.ResponseSystemError), "fault", fmt.Sprint(i))
+		require.Contains(t, p.require(p.call(req), protocol.ResponseSystemError), "hit a bug", fmt.Sprint(i))
 		require.EqualValues(t, i+1, b.mux.Server.Stats().Panics)
 		p.send("T", 0, "good")
 	}

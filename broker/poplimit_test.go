@@ -24,7 +24,7 @@ func TestPopLimit(t *testing.T) {
 	b.receive.Pops.CountOpen()
 	resp := p.call(popRequest("g", "t", time.Hour, 0))
 	require.EqualValues(t, protocol.ResponsePollingFull, resp.Code)
-	require.Contains(t, string(resp.Remark), "has 2 messages that are not acknowledged, the limit is 2 (maxUnackedMessagesPerGroup)")
+	require.Contains(t, string(resp.Remark), "has 2 unacknowledged messages, the limit is 2 (maxUnackedMessagesPerGroup)")
 	require.Len(t, p.pop(popRequest("other", "t", time.Hour, 0)), 3)
 
 	require.Equal(t, protocol.ResponseSuccess, p.hide("g", "t", got[0], 0))

@@ -44,7 +44,7 @@ func TestGroupChangesTogether(t *testing.T) {
 	meet(lead, map[string]*Broker{"n1": follow, "n2": nil})
 	l, f := connect(t, lead), connect(t, follow)
 
-	require.Contains(t, l.change("writeForwardingEnable=false\nfileReservedTime=48\n"), "2 of 3 members of the group have changed; n2 does not answer, and changes when it is back")
+	require.Contains(t, l.change("writeForwardingEnable=false\nfileReservedTime=48\n"), "2 of 3 members of the group have changed; n2 does not respond, and changes when it is back")
 	require.False(t, follow.node.Conf().WriteForwarding)
 	require.Contains(t, f.change("fileReservedTime=36\n"), "2 of 3 members")
 	require.Equal(t, 36*time.Hour, lead.node.Conf().FileReservedTime)

@@ -58,7 +58,7 @@ func (b *Broker) shutdown(ctx context.Context) error {
 	b.drain(ctx)
 	if b.mux.Server != nil {
 		if err := b.mux.Server.Shutdown(ctx); err != nil {
-			b.node.Log.Warn("stopping: clients did not read their last answers in time", "err", err)
+			b.node.Log.Warn("stopping: clients did not read their last responses in time", "err", err)
 		}
 		errs = append(errs, b.mux.Server.Close())
 	}

@@ -435,7 +435,7 @@ type DiskLevelError struct {
 }
 
 func (e *DiskLevelError) Error() string {
-	return fmt.Sprintf("the disk of %s is %d %% full, appends are refused above %d %%: need %d free bytes, have %d: "+
+	return fmt.Sprintf("the disk of %s is %d %% full, appends are rejected above %d %%: need %d free bytes, have %d: "+
 		"free space or raise diskSpaceWarningLevelRatio; writes resume by themselves",
 		e.Path, e.Percent, e.Limit, e.Need, e.Have)
 }
@@ -493,9 +493,9 @@ func (s *Store) refuseAppends(cause int, err error) {
 
 	switch {
 	case err != nil && was == nil:
-		s.o.Logger.Error("appends refused", "err", err)
+		s.o.Logger.Error("appends rejected", "err", err)
 	case err == nil && was != nil:
-		s.o.Logger.Info("appends go on", "was", was)
+		s.o.Logger.Info("appends resume", "was", was)
 	}
 }
 

@@ -217,7 +217,7 @@ func (q *ConsumeQueue) misplaced(queueOffset int64) (skip bool, err error) {
 	n := q.mark.Load()
 	switch {
 	case queueOffset < 0 || queueOffset > format.MaxQueueOffset:
-		log.Error("damaged record: its queue offset cannot be true, so no consumer gets it",
+		log.Error("corruption: a damaged record has an impossible queue offset, so no consumer gets it",
 			"topic", q.topic, "queue", q.id, "offset", queueOffset, "max", n)
 		return true, nil
 	case q.low.Load() == n:
@@ -268,7 +268,7 @@ func (q *ConsumeQueue) closeGap(n int64) bool {
 	log := q.t.o.Logger
 	at := q.mark.Load()
 	if n-at > maxQueueGap {
-		log.Error("damaged record: its queue offset is far ahead, so no consumer gets it",
+		log.Error("corruption: a damaged record has a queue offset far ahead, so no consumer gets it",
 			"topic", q.topic, "queue", q.id, "offset", n, "max", at)
 		return false
 	}

@@ -188,12 +188,12 @@ func (s *Store) pruneBroken() {
 		name := path.Join(s.brokenDir(), f.Name())
 		if err = s.o.FS.Remove(name); err == nil {
 			total -= f.Size()
-			s.o.Logger.Warn("removed an old copy of what was cut out of the log",
+			s.o.Logger.Warn("removed an old copy of messages cut out of the log by a truncation",
 				"path", name, "bytes", f.Size(), "limit", brokenBytes)
 		}
 	}
 	if err != nil {
-		s.o.Logger.Warn("old copies of what was cut out of the log stay", "dir", s.brokenDir(), "err", err)
+		s.o.Logger.Warn("old copies of messages cut out of the log by a truncation stay", "dir", s.brokenDir(), "err", err)
 	}
 }
 

@@ -50,7 +50,7 @@ type CorruptionError struct {
 }
 
 func (e *CorruptionError) Error() string {
-	s := fmt.Sprintf("%s is damaged at offset %d: %s", e.Path, e.Offset, e.What)
+	s := fmt.Sprintf("%s is corrupt at offset %d: %s", e.Path, e.Offset, e.What)
 	if e.Err != nil {
 		s += ": " + e.Err.Error()
 	}

@@ -323,7 +323,8 @@ func (h *healer) repaired(from, to int64, source string, cause error) {
 func (h *healer) lost(from, to int64, messages, kept []string, cause error) {
 	h.losses.Add(1)
 	h.lostBytes.Add(to - from)
-	h.s.o.Logger.Error("the log is damaged and no replica has a sound copy: the messages in this range are lost",
+	h.s.o.Logger.Error("corruption: the log is damaged and no replica has an intact copy: "+
+		"the messages in this range are lost",
 		"path", h.s.segmentPath(from), "from", from, "to", to, "messages", messages, "kept", kept, "why", cause)
 }
 

@@ -112,7 +112,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 
 		// Truncating would remove sound records, of which this may be the only copy.
 		if s.heal.logged.Due(s.segmentPath(pos)) {
-			s.o.Logger.Warn("the log is damaged: the start waits for a replica that may have a sound copy",
+			s.o.Logger.Warn("corruption: the log is damaged, the start waits for a replica that may have an intact copy",
 				"path", s.segmentPath(pos), "from", pos, "to", to, "why", cause, "err", err,
 				"fix", "start the replica; or stop this node and give the corrupt messages up with '"+s.o.repairCommand()+" --in-place'")
 		}

@@ -23,7 +23,7 @@ type logCursor struct {
 }
 
 // errCorruptFrame is returned by logCursor.next. The caller continues with repair or skip.
-var errCorruptFrame = errors.New("no sound frame")
+var errCorruptFrame = errors.New("no intact frame")
 
 // next returns the next record before end with its position, or nil. It is valid until the next call.
 // [ErrOffsetTooSmall] means that the log has no file at c.pos.

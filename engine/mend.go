@@ -30,9 +30,9 @@ func (s *Store) Mend(pos int64, b []byte) error {
 	limit := min(l.flushed.Load(), l.visible.Load())
 	switch {
 	case pos < s.Min():
-		return fmt.Errorf("mend at %d, the log begins at %d: %w", pos, s.Min(), ErrOffsetTooSmall)
+		return fmt.Errorf("repair at %d, the log begins at %d: %w", pos, s.Min(), ErrOffsetTooSmall)
 	case end > limit:
-		return fmt.Errorf("mend up to %d, the log is on disk and visible up to %d: %w", end, limit, ErrOffsetTooLarge)
+		return fmt.Errorf("repair up to %d, the log is on disk and visible up to %d: %w", end, limit, ErrOffsetTooLarge)
 	}
 	m := s.files.Acquire(pos)
 	if m == nil {
@@ -40,7 +40,7 @@ func (s *Store) Mend(pos int64, b []byte) error {
 	}
 	defer m.Release()
 	if end > m.End() {
-		return fmt.Errorf("mend %d to %d, the segment ends at %d: %w", pos, end, m.End(), ErrOffsetTooLarge)
+		return fmt.Errorf("repair %d to %d, the segment ends at %d: %w", pos, end, m.End(), ErrOffsetTooLarge)
 	}
 
 	// The damaged bytes are kept first: they are the only evidence of what the disk did.
@@ -53,7 +53,7 @@ func (s *Store) Mend(pos int64, b []byte) error {
 	if err := s.overwriteLocked(m, pos, b); err != nil {
 		return err
 	}
-	s.o.Logger.Warn("log mended from another copy",
+	s.o.Logger.Warn("log repaired from another copy",
 		"path", m.Path(), "from", pos, "to", end, "kept", kept)
 	return nil
 }
@@ -98,7 +98,7 @@ func (s *Store) overwriteLocked(m *mappedfile.MappedFile, pos int64, b []byte) e
 	err := m.Sync()
 	if err != nil && s.group != nil {
 		// The kernel reports a lost write only once, and this sync may have covered other bytes of the segment.
-		err = fmt.Errorf("%w: mend at %d: %w", ErrPoisoned, pos, err)
+		err = fmt.Errorf("%w: repair at %d: %w", ErrPoisoned, pos, err)
 		l.mu.Lock()
 		l.failed = err
 		l.mu.Unlock()

@@ -217,7 +217,7 @@ func (o *Options) Validate() error {
 		complain("maxMessageSize is %d: use 1 to %d", o.MaxMessageBytes, 1<<30)
 	}
 	if o.MaxUnflushed < o.MaxPending {
-		complain("the unflushed ceiling of %d is below the %d bytes that may be pending: raise it",
+		complain("the limit of %d unflushed bytes is below the %d bytes that may be pending: raise it",
 			o.MaxUnflushed, o.MaxPending)
 	}
 	if o.FlushInterval < 0 || o.FlushThorough < 0 || o.CheckpointPeriod < 0 {

@@ -702,7 +702,7 @@ func (t *queueTable) applyItems(defs *[]*ConsumeQueue, payload []byte) error {
 			size := min(int64(count)*format.CQEntryBytes, math.MaxInt32)
 			units := r.Bytes(int(size))
 			if q == nil || r.Err() != nil {
-				return bad("entries are cut short")
+				return bad("entries are truncated")
 			}
 			// A queue without entries and files begins at its first entry, whose offset need not be 0.
 			unused := q.max() == 0 && q.first == q.limit
@@ -720,7 +720,7 @@ func (t *queueTable) applyItems(defs *[]*ConsumeQueue, payload []byte) error {
 			q := queue()
 			row := readJournalRow(&r)
 			if q == nil || r.Err() != nil {
-				return bad("a row is cut short")
+				return bad("a row is truncated")
 			}
 			if err := q.restoreRow(row); err != nil {
 				return bad(err.Error())
@@ -731,7 +731,7 @@ func (t *queueTable) applyItems(defs *[]*ConsumeQueue, payload []byte) error {
 		}
 	}
 	if r.Err() != nil {
-		return bad("items are cut short")
+		return bad("items are truncated")
 	}
 	return nil
 }

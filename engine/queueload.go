@@ -196,7 +196,7 @@ type queueSizeError struct {
 func (e *queueSizeError) Error() string {
 	dir := path.Dir(path.Dir(path.Dir(e.Path)))
 	return fmt.Sprintf("%s has %d bytes, but mappedFileSizeConsumeQueue is %d: use the size the store was made with; "+
-		"or, if this file is damaged, 'mv %s %s.damaged', and the next start makes all queues from the log",
+		"or, if this file is corrupt, 'mv %s %s.damaged', and the next start makes all queues from the log",
 		e.Path, e.Have, e.Want, dir, dir)
 }
 

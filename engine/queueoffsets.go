@@ -161,7 +161,7 @@ func loadOffsetsFile(fsys vfs.FS, root string) (offsetsFile, error) {
 	if !ok || err != nil || file.Version != offsetsVersion {
 		return offsetsFile{}, &CorruptionError{
 			Path: name,
-			What: "queues without messages go on where the queue journal says",
+			What: "queues without messages resume at the offsets in the queue journal",
 			Err:  err,
 		}
 	}

@@ -110,7 +110,7 @@ func (r *queueReplay) finish() error {
 func (q *ConsumeQueue) lose(offset int64, c queueClaim) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.t.o.Logger.Error("damaged record: it claims a queue offset that cannot be true, so no consumer gets it",
+	q.t.o.Logger.Error("corruption: a damaged record claims an impossible queue offset, so no consumer gets it",
 		"position", c.entry.Offset, "topic", q.topic, "queue", q.id, "claims", c.offset, "offset", offset)
 	if offset == q.mark.Load() && q.low.Load() < offset {
 		q.closeGap(offset + 1)

@@ -48,7 +48,7 @@ type donor struct {
 const replicaTimeout = 3 * time.Second
 
 // errNoCopy ends a repair that may not fill.
-var errNoCopy = errors.New("no replica has a sound copy")
+var errNoCopy = errors.New("no replica has an intact copy")
 
 // run closes the hole. Frames that it has found stay repaired after an error.
 func (r *repair) run(ctx context.Context) error {

@@ -32,7 +32,7 @@ type StandstillError struct {
 }
 
 func (e *StandstillError) Error() string {
-	return fmt.Sprintf("the disk stands still: %s of %s has not returned since %s: "+
+	return fmt.Sprintf("the disk is stalled: %s of %s has not returned since %s: "+
 		"check the disk or volume; writes resume by themselves", e.Op, e.Path, e.Since.Format(time.DateTime))
 }
 

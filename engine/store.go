@@ -214,10 +214,10 @@ func (o *Options) wayOut(err error) error {
 	_, statErr := o.FS.Stat(manifestPath)
 	if size != nil && errors.Is(statErr, fs.ErrNotExist) {
 		err = fmt.Errorf("%w: set mappedFileSizeCommitLog to the size that the store was written with; "+
-			"or, if this file is damaged", err)
+			"or, if this file is corrupt", err)
 	}
 
-	return fmt.Errorf("%w: restore it from a backup, or go on without the corrupt messages: "+
+	return fmt.Errorf("%w: restore it from a backup, or continue without the corrupt messages: "+
 		"'%s' names them and copies all others, with their offsets, to %s-repaired; "+
 		"start on that copy, or add --in-place", err, o.repairCommand(), o.Dir)
 }

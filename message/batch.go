@@ -136,7 +136,7 @@ func batchItem(b []byte) (size int, flag int32, body []byte, props Properties, c
 	props = Properties(r.Bytes(int(r.I16())))
 	switch {
 	case r.Err() != nil:
-		complaint = "it is cut short"
+		complaint = "it is truncated"
 	case size != r.Offset():
 		complaint = "its size is not the sum of its parts"
 	}

@@ -121,7 +121,7 @@ func TestBatchErrors(t *testing.T) {
 		items []byte
 	}{
 		"message batch: it is empty: send at least one message":                                             {&outer, nil},
-		"message batch, item 1: it is cut short":                                                            {&outer, two[:len(two)-1]},
+		"message batch, item 1: it is truncated":                                                            {&outer, two[:len(two)-1]},
 		"message batch, item 1: its size is not the sum of its parts":                                       {&outer, wrong},
 		"message batch, item 1: it has a delay level: send it alone":                                        {&outer, late},
 		"message batch: it has a delay level: send it alone":                                                {&delayed, good},

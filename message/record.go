@@ -46,7 +46,7 @@ const (
 // Errors of parsing and encoding a record.
 var (
 	// ErrShort means that the bytes end before the record does.
-	ErrShort = errors.New("record is cut short")
+	ErrShort = errors.New("record is truncated")
 	// ErrBlank means that the rest of the segment is unused.
 	ErrBlank = errors.New("blank record")
 	// ErrBadMagic means that there is no record.

@@ -161,7 +161,7 @@ var inert = []config.Inert{
 		Keys: strings.Fields("clusterTest productEnvName"),
 	},
 	{
-		Why:  "a name server that stops always answers what it has taken",
+		Why:  "a name server that stops always responds to the requests that it has accepted",
 		Keys: strings.Fields("enableShutdownGracefully shutdownWaitTimeSeconds"),
 	},
 	{

@@ -56,7 +56,7 @@ func LoadKVConfig(fsys vfs.FS, path string, log *slog.Logger) (*KVConfigManager,
 		return nil, err
 	}
 	if l.Damage != nil {
-		log.Warn("the key-value file is damaged: the one before it is used",
+		log.Warn("the key-value file is corrupt: the one before it is used",
 			"file", l.Path, "err", l.Damage)
 	}
 	if f.ConfigTable != nil && l.Text != nil {

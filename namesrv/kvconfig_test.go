@@ -114,7 +114,7 @@ func TestKVConfigFiles(t *testing.T) {
 	writeFile(t, heap, kvPath, "{")
 	writeFile(t, heap, kvPath+".bak", "[]")
 	_, err := LoadKVConfig(heap, kvPath, slog.New(slog.DiscardHandler))
-	require.ErrorContains(t, err, kvPath+".bak is damaged")
+	require.ErrorContains(t, err, kvPath+".bak is corrupt")
 	require.Equal(t, "{", fileText(t, heap, kvPath))
 }
 

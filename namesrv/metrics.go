@@ -18,7 +18,7 @@ type metrics struct {
 func newMetrics() *metrics {
 	opts := prometheus.CounterOpts{
 		Name: "rocketmq_namesrv_requests_total",
-		Help: "Requests answered, by request and response.",
+		Help: "Requests served, by request and response.",
 	}
 	labels := []string{"request_code", "response_code"}
 	return &metrics{requests: prometheus.NewCounterVec(opts, labels)}
@@ -44,9 +44,9 @@ var (
 	connectionsDesc = prometheus.NewDesc("rocketmq_namesrv_connections",
 		"Open connections, of brokers, clients and tools.", nil, nil)
 	panicsDesc = prometheus.NewDesc("rocketmq_namesrv_request_panics_total",
-		"Requests refused because of a fault of this program; the log has the stack.", nil, nil)
+		"Requests rejected because of a bug in this program; the log has the stack.", nil, nil)
 	limitedDesc = prometheus.NewDesc("rocketmq_namesrv_limited_total",
-		"What limits against careless clients have refused: connections, requests and frames.",
+		"Connections, requests and frames rejected by the limits on clients.",
 		[]string{"what"}, nil)
 	expiryDesc = prometheus.NewDesc("rocketmq_namesrv_certificate_expiry_timestamp_seconds",
 		"When the certificate of this server expires, in seconds since 1970. Absent where it signs its own.",

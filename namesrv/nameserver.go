@@ -202,7 +202,7 @@ func (n *NameServer) Shutdown(ctx context.Context) error {
 		select {
 		case <-t.C:
 		case <-ctx.Done():
-			late = fmt.Errorf("%d requests not answered: %w", n.metrics.waiting.Load(), ctx.Err())
+			late = fmt.Errorf("%d requests got no response: %w", n.metrics.waiting.Load(), ctx.Err())
 		}
 	}
 

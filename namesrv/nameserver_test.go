@@ -472,7 +472,7 @@ func TestShutdown(t *testing.T) {
 				require.NoError(t, err, name)
 				require.NoError(t, <-answer)
 			} else {
-				require.ErrorContains(t, err, "1 requests not answered: context deadline exceeded")
+				require.ErrorContains(t, err, "1 requests got no response: context deadline exceeded")
 				require.Error(t, <-answer)
 			}
 			require.Equal(t, []string{"the name server is stopping"}, f.n.Ready())
@@ -499,7 +499,7 @@ func TestStartFails(t *testing.T) {
 	require.NoError(t, heap.MkdirAll("/h/namesrv", 0o755))
 	writeFile(t, heap, "/h/namesrv/kvConfig.json", "{")
 	_, err = Start(t.Context(), Options{Settings: settings, FS: heap, Logger: slog.New(slog.DiscardHandler)})
-	require.ErrorContains(t, err, "load kvConfigPath: /h/namesrv/kvConfig.json is damaged")
+	require.ErrorContains(t, err, "load kvConfigPath: /h/namesrv/kvConfig.json is corrupt")
 }
 
 // Proves which metrics there are.

@@ -118,7 +118,7 @@ func (s *Server) recovered(method string, err *error) {
 	if _, fatal := p.(remoting.Fatal); fatal {
 		panic(p)
 	}
-	s.log.Error("a call of a client of RocketMQ 5 has failed by a fault of this broker",
+	s.log.Error("a call of a client of RocketMQ 5 has failed because of a bug in this broker",
 		"method", method, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 	*err = status.Error(codes.Internal, "a fault of the broker, see its log")
 }

@@ -22,7 +22,7 @@ func (c *client) checkLite(ctx context.Context, r *role, group *protocol.Subscri
 	if !isLite(r.settings.GetClientType()) {
 		if topic := group.LiteParent(); topic != "" {
 			return statusf(v2.Code_ILLEGAL_CONSUMER_GROUP,
-				"the group %s consumes the lite topics of %s: use a LitePushConsumer, or another group",
+				"consumer group %s consumes the lite topics of %s: use a LitePushConsumer, or another consumer group",
 				r.group(), topic)
 		}
 		return nil
@@ -104,7 +104,7 @@ func (c *client) subscribeLite(ctx context.Context, change *protocol.LiteSubscri
 	s := c.s
 	g := s.groupConfig(ctx, c, change.Group, change.Topic)
 	if g.LiteParent() != "" && g.LiteParent() != change.Topic {
-		return statusf(v2.Code_ILLEGAL_TOPIC, "the group %s is bound to the topic %s, not to %.255s",
+		return statusf(v2.Code_ILLEGAL_TOPIC, "consumer group %s is bound to the topic %s, not to %.255s",
 			change.Group, g.LiteParent(), change.Topic)
 	}
 	r, err := s.find(ctx, c, change.Topic, routeAge)

@@ -227,10 +227,10 @@ func (s *Server) receiving(
 	}
 	r.topic, r.group = c.names(ctx, queue.GetTopic(), req.GetGroup())
 	if r.group == "" || r.topic == "" {
-		return nil, statusf(v2.Code_BAD_REQUEST, "the request names no group or no topic")
+		return nil, statusf(v2.Code_BAD_REQUEST, "the request names no consumer group or no topic")
 	}
 	if len(r.group) > maxNameBytes {
-		return nil, statusf(v2.Code_ILLEGAL_CONSUMER_GROUP, "the name of the group has %d bytes: use a shorter one",
+		return nil, statusf(v2.Code_ILLEGAL_CONSUMER_GROUP, "the name of the consumer group has %d bytes: use a shorter one",
 			len(r.group))
 	}
 	invisible := req.GetInvisibleDuration().AsDuration()
@@ -273,7 +273,7 @@ func (s *Server) receiving(
 	t := s.broker.Topics.Get(r.topic)
 	fifo := t != nil && t.Attributes["message.type"] == "FIFO"
 	if fifo && !r.header.Order && s.told.Due("order "+r.group+" "+r.topic) {
-		s.log.Warn("a group reads a FIFO topic without order: "+
+		s.log.Warn("a consumer group reads a FIFO topic without order: "+
 			"for messages in order, use mqadmin updateSubGroup with -o true",
 			"group", r.group, "topic", r.topic)
 	}

@@ -22,7 +22,7 @@ func (s *Server) logRefusal(ctx context.Context, method string, answer any) {
 		return
 	}
 	if ctx.Err() == nil && s.refused.Due(method+st.Code.String()) {
-		s.log.Warn("a call of a client of RocketMQ 5 was refused",
+		s.log.Warn("a call of a client of RocketMQ 5 was rejected",
 			"method", method, "client", header(ctx, headerClientID), "code", st.Code, "why", st.Message)
 	}
 }

@@ -50,7 +50,7 @@ var outcomes = map[protocol.ResponseCode]v2.Code{
 func statusOf(resp *protocol.Command, err error) *v2.Status {
 	switch {
 	case errors.Is(err, remoting.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
-		return statusf(v2.Code_PROXY_TIMEOUT, "the broker has not answered in time: %v", err)
+		return statusf(v2.Code_PROXY_TIMEOUT, "the broker has not responded in time: %v", err)
 	case errors.Is(err, remoting.ErrBusy):
 		return statusf(v2.Code_TOO_MANY_REQUESTS, "%v", err)
 	case err != nil:

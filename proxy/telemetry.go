@@ -137,7 +137,7 @@ func (c *client) read(
 
 		inForce, no := c.configure(stream.Context(), settings)
 		if no != nil {
-			c.s.log.Warn("a client of RocketMQ 5 was refused", "client", c.id, "peer", c.from, "why", no.Message)
+			c.s.log.Warn("a client of RocketMQ 5 was rejected", "client", c.id, "peer", c.from, "why", no.Message)
 			return streamError(no)
 		}
 		// Settings may be large, so the next ones are read only when these are on their way.

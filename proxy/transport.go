@@ -87,7 +87,7 @@ func (t *transport) logRefusal(conn net.Conn, err error) {
 		why = err.Error()
 	}
 	if t.s.told.Due("handshake") {
-		t.s.log.Warn("a gRPC connection was refused", "peer", conn.RemoteAddr(), "why", why)
+		t.s.log.Warn("a gRPC connection was rejected", "peer", conn.RemoteAddr(), "why", why)
 	}
 }
 

@@ -32,7 +32,7 @@ type batch struct {
 }
 
 // errCut reports that the index has read records which the log no longer has.
-var errCut = errors.New("the log was cut")
+var errCut = errors.New("the log was truncated")
 
 // Run follows the parent queue until ctx ends.
 func (x *Index) Run(ctx context.Context) error {
@@ -73,7 +73,7 @@ func (x *Index) Run(ctx context.Context) error {
 // complain logs err, unless it is nil or trouble was logged recently.
 func (x *Index) complain(err error) {
 	if err != nil && x.trouble.Due("") {
-		x.o.Logger.Error("the index of lite topics cannot go on, trying again: "+
+		x.o.Logger.Error("the index of lite topics is stalled, trying again: "+
 			"their messages are stored, and are delivered later",
 			"topic", x.o.Topic, "err", err)
 	}

@@ -33,7 +33,7 @@ const (
 )
 
 // errDamaged reports a damaged file of the index. The index is then rebuilt from the log.
-var errDamaged = errors.New("the index of lite topics is damaged")
+var errDamaged = errors.New("the index of lite topics is corrupt")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 

@@ -149,7 +149,7 @@ func (s *Subscriptions) admit(r *Request, m *member, more int) error {
 		return nil
 	case r.Quota >= 0 && len(m.topics)+more > r.Quota:
 		return &QuotaError{fmt.Sprintf("the client would have %d lite topics, the limit is %d: "+
-			"unsubscribe some, or raise lite.sub.client.quota of the group %s",
+			"unsubscribe some, or raise lite.sub.client.quota of consumer group %s",
 			len(m.topics)+more, r.Quota, r.Group)}
 	case s.count+more > r.Limit:
 		return &QuotaError{fmt.Sprintf("the broker would have %d subscriptions to lite topics, "+

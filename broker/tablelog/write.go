@@ -42,7 +42,8 @@ func (w *write) large() bool {
 }
 
 // errNoBase reports that a change has nothing to follow.
-var errNoBase = fmt.Errorf("%w: the last write of this table has failed, the whole table is written next", engine.ErrBusy)
+var errNoBase = fmt.Errorf("%w: the last write of this metadata table has failed, the whole table is written next",
+	engine.ErrBusy)
 
 // Ready waits until the table takes another text. It returns [engine.ErrBusy] while a large whole table is under way.
 // Otherwise copies of it would pile up faster than a slow link or disk takes them.

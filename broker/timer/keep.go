@@ -62,8 +62,8 @@ func (s *Service) keep(ctx context.Context, now time.Time) (more bool, err error
 		s.handed = max(s.read, 1)
 	case low >= s.handed && !s.told:
 		s.told = true
-		s.o.Logger.Info("all timed messages that wait stand at the end of the timer topic: " +
-			"stop this broker now, and one of Apache's goes on")
+		s.o.Logger.Info("all pending timed messages are at the end of the timer topic: " +
+			"stop this broker now, and Apache's broker can resume from there")
 	}
 	end = max(end, s.handed, s.redone)
 	end = min(end, s.read)

@@ -351,7 +351,7 @@ func (s *Service) takeIn() (more bool) {
 			next := r.NextOffset
 			r.Release()
 			if err == nil && next > at {
-				s.o.Skipped(at, fmt.Errorf("the record is damaged or gone: %s", status))
+				s.o.Skipped(at, fmt.Errorf("the record is corrupt or gone: %s", status))
 				at = next
 				continue
 			}
@@ -494,7 +494,7 @@ func (s *Service) readRun(run []entry, f func(m *move)) (n int, err error) {
 	if r.Count() == 0 {
 		if err == nil && r.NextOffset > at {
 			// The read has skipped records that are lost for good. They count as read.
-			s.o.Skipped(at, fmt.Errorf("the record is damaged or gone: %s", r.Status))
+			s.o.Skipped(at, fmt.Errorf("the record is corrupt or gone: %s", r.Status))
 			skipped := min(r.NextOffset-at, int64(len(run)))
 			return int(skipped), nil
 		}

@@ -61,7 +61,7 @@ func (s *Service) TryEnd(e *End, dst []byte) ([]byte, error) {
 // refused logs why an outcome does not count, because Java's producers do not wait for an answer.
 func (s *Service) refused(e *End, err error) {
 	if !errors.Is(err, ErrNotMaster) && s.complain.Due("end"+e.Group) {
-		s.o.Logger.Warn("the outcome of a transaction was refused",
+		s.o.Logger.Warn("the outcome of a transaction was rejected",
 			"group", e.Group, "half", e.Half, "commit", e.Commit, "err", err)
 	}
 }

@@ -24,7 +24,7 @@ func brokerCommands() []command {
 	return []command{
 		{"brokerStatus", "Show a broker's figures", brokerStatus},
 		{"getTimerMetrics", "Show how many messages wait for their time, by topic", getTimerMetrics},
-		{"brokerConsumeStats", "Show how far every group of a broker is", brokerConsumeStats},
+		{"brokerConsumeStats", "Show how far every consumer group of a broker is", brokerConsumeStats},
 		{"getBrokerConfig", "Show the configuration of brokers", getBrokerConfig},
 		{"updateBrokerConfig", "Change a key of the configuration of brokers", updateBrokerConfig},
 		{"cleanExpiredCQ", "Remove queues whose messages are gone",
@@ -303,7 +303,7 @@ func brokerConsumeStats(f *flags) action {
 	addr := f.needAddress("broker-addr", "the broker's `host:port`")
 	timeout := f.number("timeout-millis", "t", 50_000, "how long the broker may take, in milliseconds")
 	level := f.number("level", "l", 0, "only queues that are at least so many messages behind")
-	ordered := f.truth("order", "o", false, "only groups that consume orderly")
+	ordered := f.truth("order", "o", false, "only consumer groups that consume orderly")
 	return func(ctx context.Context, t *tool) (any, error) {
 		limit := time.Duration(*timeout) * time.Millisecond
 		ctx, cancel := context.WithTimeout(ctx, limit)

@@ -407,7 +407,7 @@ func advise(err error, namesrv string) error {
 	case errors.Is(err, client.ErrNoRoute):
 		return fmt.Errorf("%w: see mqadmin topicList, or make it with mqadmin updateTopic -c CLUSTER -t TOPIC", err)
 	case strings.Contains(err.Error(), "connect to "+firstServer(namesrv)+": "):
-		return fmt.Errorf("%w: no name server answers there, give another one with -n or NAMESRV_ADDR", err)
+		return fmt.Errorf("%w: no name server responds there, give another one with -n or NAMESRV_ADDR", err)
 	}
 	return err
 }

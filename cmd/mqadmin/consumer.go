@@ -61,10 +61,10 @@ func (g *groupProgress) text(p *page) {
 }
 
 func consumerProgress(f *flags) action {
-	group := f.text("group-name", "g", "", "the group (default: all, one line each)")
+	group := f.text("group-name", "g", "", "the consumer group (default: all, one line each)")
 	topic := f.text("topic-name", "t", "", "with -g: only this topic")
 	showIP := f.truth("show-client-ip", "s", false, "with -g: show which member has the queue")
-	f.ignored("cluster", "c", "a group's brokers are found by its name")
+	f.ignored("cluster", "c", "a consumer group's brokers are found by its name")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if *group != "" {
 			return progressOf(ctx, t, *group, *topic, *showIP)
@@ -75,7 +75,7 @@ func consumerProgress(f *flags) action {
 		askErr := overview.Each(ctx, len(names), func(ctx context.Context, i int) error {
 			rows[i] = overview.AskGroup(ctx, t.admin, names[i])
 			if rows[i].Error != "" {
-				return fmt.Errorf("group %s: %s", names[i], rows[i].Error)
+				return fmt.Errorf("consumer group %s: %s", names[i], rows[i].Error)
 			}
 			return nil
 		})
@@ -178,8 +178,8 @@ func (g *groupMembers) text(p *page) {
 }
 
 func consumerConnection(f *flags) action {
-	group := f.need("consumer-group", "g", "name of the group")
-	addr := f.address("broker-addr", "ask the broker at this `host:port` (default: one that knows the group)")
+	group := f.need("consumer-group", "g", "name of the consumer group")
+	addr := f.address("broker-addr", "ask the broker at this `host:port` (default: one that knows the consumer group)")
 	return func(ctx context.Context, t *tool) (any, error) {
 		cc, err := membersOf(ctx, t, *addr, *group)
 		if err != nil {
@@ -217,7 +217,7 @@ func (l producerList) text(p *page) {
 }
 
 func producerConnection(f *flags) action {
-	group := f.need("producer-group", "g", "name of the group")
+	group := f.need("producer-group", "g", "name of the producer group")
 	topic := f.need("topic", "t", "a topic that it sends to")
 	return func(ctx context.Context, t *tool) (any, error) {
 		pc, err := t.admin.ProducerConnection(ctx, *group, *topic)

@@ -226,7 +226,7 @@ func sameSubscriptions(a, b []protocol.SubscriptionData) bool {
 }
 
 func consumerStatus(f *flags) action {
-	group := f.need("consumer-group", "g", "name of the group")
+	group := f.need("consumer-group", "g", "name of the consumer group")
 	id := f.text("client-id", "i", "", "only this member, and print all that it says")
 	addr := f.address("broker-addr", "ask by way of the broker at this `host:port`")
 	stacks := f.flag("jstack", "s", "with the stacks of its goroutines or threads")
@@ -265,7 +265,7 @@ func oneMember(
 		return c.ClientID == id
 	})
 	if i < 0 {
-		return nil, fmt.Errorf("member %s of group %s: %w: see mqadmin consumerConnection -g %s",
+		return nil, fmt.Errorf("member %s of consumer group %s: %w: see mqadmin consumerConnection -g %s",
 			id, group, client.ErrNotFound, group)
 	}
 	return memberOf(ctx, t, addr, group, cc.ConnectionSet[i], stacks)

@@ -76,7 +76,7 @@ func (s settings[T]) at(ctx context.Context, t *tool, addr string, names ...stri
 			// At Apache's brokers and earlier releases the right to create is enough only for what is new.
 			if _, routeErr := t.admin.Route(ctx, s.routePrefix+name); errors.Is(routeErr, client.ErrNoRoute) {
 				if s.routePrefix != "" {
-					t.note("this user may not read the group %s, which never had a member: it is treated as new", name)
+					t.note("this user may not read consumer group %s, which never had a member: it is treated as new", name)
 				}
 				continue
 			}

@@ -22,7 +22,7 @@ type resent struct {
 }
 
 func (r *resent) text(p *page) {
-	p.line("%s of group %s sent again, %d left out: they were sent again before",
+	p.line("%s of consumer group %s sent again, %d left out: they were sent again before",
 		count(r.Sent, "dead letter"), r.Group, r.Left)
 }
 
@@ -55,7 +55,7 @@ func (r *resent) send(ctx context.Context, letter *client.MessageExt) error {
 }
 
 func resendDeadLetters(f *flags) action {
-	group := f.need("group-name", "g", "the group that gets them")
+	group := f.need("group-name", "g", "the consumer group that gets them")
 	when := newSpan(f, "b")
 	ids := f.text("msg-id", "i", "", "only the dead letter with this id; several with commas")
 	again := f.flag("again", "", "also those that were sent again before")
@@ -73,7 +73,7 @@ func resendDeadLetters(f *flags) action {
 			for id := range strings.SplitSeq(*ids, ",") {
 				letter, err := t.admin.Message(ctx, topic, strings.TrimSpace(id))
 				if err == nil && letter.Topic != topic {
-					err = fmt.Errorf("%w among the dead letters of group %s: it is a message of topic %s",
+					err = fmt.Errorf("%w among the dead letters of consumer group %s: it is a message of topic %s",
 						client.ErrNotFound, *group, letter.Topic)
 				}
 				if err == nil {
@@ -88,13 +88,13 @@ func resendDeadLetters(f *flags) action {
 
 		queues, err := t.admin.Queues(ctx, topic)
 		if errors.Is(err, client.ErrNoRoute) {
-			return nil, fmt.Errorf("group %s has no dead letters: there is no topic %s", *group, topic)
+			return nil, fmt.Errorf("consumer group %s has no dead letters: there is no topic %s", *group, topic)
 		}
 		if err != nil {
 			return nil, err
 		}
 		if len(queues) == 0 {
-			return nil, fmt.Errorf("dead letters of group %s cannot be read: "+
+			return nil, fmt.Errorf("dead letters of consumer group %s cannot be read: "+
 				"allow it with mqadmin updateTopicPerm -t %s -p 6", *group, topic)
 		}
 		slices.SortFunc(queues, client.MessageQueue.Compare)
@@ -123,7 +123,7 @@ func resendDeadLetters(f *flags) action {
 			}
 			_, _, err := read(ctx, t, q, ranges[i].from, ranges[i].to, client.Tags(), send)
 			if err != nil {
-				return r, fmt.Errorf("not all are sent, start it again to go on: %w", err)
+				return r, fmt.Errorf("not all are sent, start it again to resume: %w", err)
 			}
 		}
 		if gone > 0 {

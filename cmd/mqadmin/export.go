@@ -392,7 +392,7 @@ func clientVersions(ctx context.Context, t *tool, groups map[string]*protocol.Su
 		cc, err := t.admin.ConsumerConnection(ctx, g)
 		if err != nil {
 			if !isOffline(err) {
-				t.note("members of group %s: %v", g, err)
+				t.note("members of consumer group %s: %v", g, err)
 			}
 			continue
 		}

@@ -20,7 +20,7 @@ func groupCommands() []command {
 		{"updateSubGroupList", "Create or change the consumer groups in a file", updateSubGroupList},
 		{"deleteSubGroup", "Delete a consumer group", deleteSubGroup},
 		{"getConsumerConfig", "Show the settings of a consumer group", getConsumerConfig},
-		{"setConsumeMode", "Have the members of a group pull or pop a topic", setConsumeMode},
+		{"setConsumeMode", "Have the members of a consumer group pull or pop a topic", setConsumeMode},
 	}
 }
 
@@ -88,8 +88,8 @@ type groupChange struct {
 
 func updateSubGroup(f *flags) action {
 	to := f.needTarget("at")
-	group := f.need("group-name", "g", "name of the group")
-	enable := f.truth("consume-enable", "s", true, "the group may consume")
+	group := f.need("group-name", "g", "name of the consumer group")
+	enable := f.truth("consume-enable", "s", true, "the consumer group may consume")
 	fromMin := f.truth("consume-from-min-enable", "m", false, "it may begin at the oldest message")
 	broadcast := f.truth("consume-broadcast-enable", "d", false, "its members may each get everything")
 	orderly := f.truth("consume-message-orderly", "o", false, "it consumes orderly")
@@ -178,7 +178,7 @@ func parseAttributes(text string) (map[string]string, error) {
 
 func updateSubGroupList(f *flags) action {
 	to := f.needTarget("at")
-	file := f.need("filename", "f", "file of exportMetadata, or a JSON list of such groups")
+	file := f.need("filename", "f", "file of exportMetadata, or a JSON list of such consumer groups")
 	return func(ctx context.Context, t *tool) (any, error) {
 		names, entries, err := groupSettings.read(*file, "subscriptionGroupTable")
 		if err != nil {
@@ -202,7 +202,7 @@ func updateSubGroupList(f *flags) action {
 func setConsumeMode(f *flags) action {
 	to := f.needTarget("at")
 	topic := f.need("topic-name", "t", "name of the topic")
-	group := f.need("group-name", "g", "name of the group")
+	group := f.need("group-name", "g", "name of the consumer group")
 	mode := f.need("mode", "m", "PULL or POP, for members that leave it to brokers")
 	shared := f.number("pop-share-queue-num", "q", -1,
 		"so many other members help each member that pops with its queues; 0 or less: all share all queues")
@@ -236,7 +236,7 @@ func setConsumeMode(f *flags) action {
 
 func deleteSubGroup(f *flags) action {
 	to := f.needTarget("at")
-	group := f.need("group-name", "g", "name of the group")
+	group := f.need("group-name", "g", "name of the consumer group")
 	offsets := f.truth("remove-offset", "r", false, "forget how far it came")
 	return func(ctx context.Context, t *tool) (any, error) {
 		// The names become part of a format, and a group may have % in its name.
@@ -283,7 +283,7 @@ func (l groupList) text(p *page) {
 }
 
 func getConsumerConfig(f *flags) action {
-	group := f.need("group-name", "g", "name of the group")
+	group := f.need("group-name", "g", "name of the consumer group")
 	return func(ctx context.Context, t *tool) (any, error) {
 		brokers, err := overview.Nodes(ctx, t.admin, "")
 		if err != nil {

@@ -14,11 +14,11 @@ import (
 func liteCommands() []command {
 	return []command{
 		{"getBrokerLiteInfo", "Show how many lite topics and subscriptions brokers have", getBrokerLiteInfo},
-		{"getParentTopicInfo", "Show how many lite topics a topic has, and its groups", getParentTopicInfo},
+		{"getParentTopicInfo", "Show how many lite topics a topic has, and its consumer groups", getParentTopicInfo},
 		{"getLiteTopicInfo", "Show the messages and subscribers of a lite topic", getLiteTopicInfo},
 		{"getLiteClientInfo", "Show the lite topics of a consumer", getLiteClientInfo},
-		{"getLiteGroupInfo", "Show how far a group is behind in its lite topics", getLiteGroupInfo},
-		{"triggerLiteDispatch", "Have the members of a group look at all their lite topics again", triggerLiteDispatch},
+		{"getLiteGroupInfo", "Show how far a consumer group is behind in its lite topics", getLiteGroupInfo},
+		{"triggerLiteDispatch", "Have the members of a consumer group recheck all their lite topics", triggerLiteDispatch},
 	}
 }
 
@@ -110,7 +110,7 @@ func parentFlag(f *flags) *string {
 
 func getBrokerLiteInfo(f *flags) action {
 	to := f.needTarget("ask")
-	detail := f.flag("show-detail", "d", "also the parent topics and their groups")
+	detail := f.flag("show-detail", "d", "also the parent topics and their consumer groups")
 	return func(ctx context.Context, t *tool) (any, error) {
 		brokers, err := to.masters(ctx, t)
 		if err != nil {
@@ -185,7 +185,7 @@ func getLiteTopicInfo(f *flags) action {
 
 func getLiteClientInfo(f *flags) action {
 	topic := parentFlag(f)
-	group := f.need("group", "g", "name of the group")
+	group := f.need("group", "g", "name of the consumer group")
 	id := f.need("client-id", "c", "id of the consumer, see consumerConnection")
 	detail := f.flag("show-detail", "s", "also the names of up to 1000 lite topics")
 	return func(ctx context.Context, t *tool) (any, error) {
@@ -216,8 +216,8 @@ func getLiteClientInfo(f *flags) action {
 
 func getLiteGroupInfo(f *flags) action {
 	topic := parentFlag(f)
-	group := f.need("group", "g", "name of the group")
-	name := f.text("lite-topic", "l", "", "one lite topic, instead of all that the group subscribes to")
+	group := f.need("group", "g", "name of the consumer group")
+	name := f.text("lite-topic", "l", "", "one lite topic, instead of all that the consumer group subscribes to")
 	top := f.Int32P("top-k", "k", 10, "so many lite topics with the largest lag, of each broker")
 	return func(ctx context.Context, t *tool) (any, error) {
 		header := protocol.LiteGroupHeader{
@@ -244,7 +244,7 @@ func getLiteGroupInfo(f *flags) action {
 
 func triggerLiteDispatch(f *flags) action {
 	topic := parentFlag(f)
-	group := f.need("group", "g", "name of the group")
+	group := f.need("group", "g", "name of the consumer group")
 	id := f.text("client-id", "c", "", "one consumer, at brokers of Apache")
 	broker := f.text("broker-name", "b", "", "one broker")
 	return func(ctx context.Context, t *tool) (any, error) {

@@ -71,7 +71,7 @@ func (s *configSpread) after(ctx context.Context, asked string) (lines []string)
 		lines = append(lines, fmt.Sprintf("%s %s has not changed: %v", p.ID, p.Client, err))
 	}
 
-	summary := fmt.Sprintf("%d of %d members of the group have %s=%s", have, len(members), s.key, s.value)
+	summary := fmt.Sprintf("%d of %d members of the raft group have %s=%s", have, len(members), s.key, s.value)
 	return append([]string{summary}, lines...)
 }
 

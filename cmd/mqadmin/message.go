@@ -26,7 +26,7 @@ func messageCommands() []command {
 		{"queryMsgByOffset", "Show the message at an offset of a queue", queryMsgByOffset},
 		{"queryMsgTraceById", "Show when a message was sent and consumed, where clients trace", queryMsgTraceByID},
 		{"queryCq", "Show entries of a consume queue", queryCq},
-		{"resendDeadLetters", "Give the dead letters of a group to it once more", resendDeadLetters},
+		{"resendDeadLetters", "Send the dead letters of a consumer group to it again", resendDeadLetters},
 		{"resumeCheckHalfMessage", "Have transactions checked again that were given up", resumeCheck},
 		{"DecodeMessageId", "Say where the message with an offset id is", decodeMessageID},
 	}
@@ -215,9 +215,9 @@ func saveBody(m *client.MessageExt) (string, error) {
 func queryMsgByID(f *flags) action {
 	topic := f.text("topic", "t", "", "its topic; not needed for an id that a broker gave")
 	ids := f.need("msg-id", "i", "the id; several with commas")
-	group := f.text("consumer-group", "g", "", "with -d: have a member of this group consume it now")
+	group := f.text("consumer-group", "g", "", "with -d: have a member of this consumer group consume it now")
 	member := f.text("client-id", "d", "", "the member's client id")
-	resend := f.truth("send-message", "s", false, "send it once more, a dead letter to its group alone")
+	resend := f.truth("send-message", "s", false, "send it once more, a dead letter to its consumer group alone")
 	format := bodyFormat(f)
 	f.ignored("unit-name", "u", "the address in the id is enough")
 	f.ignored("cluster", "c", "the address in the id is enough")
@@ -320,7 +320,7 @@ func queryMsgByUniqueKey(f *flags) action {
 	topic := f.need("topic", "t", "its topic")
 	id := f.need("msg-id", "i", "the id that the producer gave it")
 	all := f.flag("show-all", "a", "all copies, not only the last one")
-	group := f.text("consumer-group", "g", "", "with -d: have a member of this group consume it now")
+	group := f.text("consumer-group", "g", "", "with -d: have a member of this consumer group consume it now")
 	member := f.text("client-id", "d", "", "the member's client id")
 	f.ignored("start-time", "s", "the id says when the message was made")
 	f.ignored("end-time", "e", "the id says when the message was made")
@@ -486,7 +486,7 @@ func queryCq(f *flags) action {
 	index := f.needNumber("index", "i", "first entry")
 	count := f.Int32P("count", "c", 10, "how many entries")
 	addr := f.address("broker", "the broker's `host:port` (default: one that has the topic)")
-	group := f.text("consumer", "g", "", "say whether they match this group's subscription")
+	group := f.text("consumer", "g", "", "say whether they match this consumer group's subscription")
 	return func(ctx context.Context, t *tool) (any, error) {
 		// Without -b, use the first master by name, so that repeated calls show the same queue.
 		if *addr == "" {

@@ -37,9 +37,9 @@ type limits struct {
 func startMonitoring(f *flags) action {
 	interval := f.number("interval", "", 60, "seconds between rounds")
 	rounds := f.number("rounds", "", 0, "end after so many rounds (default: never)")
-	undone := f.number("undone", "", 100_000, "report groups that are more messages behind")
+	undone := f.number("undone", "", 100_000, "report consumer groups that are more messages behind")
 	delay := f.number("delay", "", 60_000,
-		"report groups whose oldest message that is not consumed waits for more milliseconds")
+		"report consumer groups whose oldest unconsumed message has waited more milliseconds")
 	failed := f.number("failed", "", 20, "report members at which more messages failed")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if *interval < 1 {

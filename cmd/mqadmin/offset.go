@@ -14,12 +14,12 @@ import (
 
 func offsetCommands() []command {
 	return []command{
-		{"resetOffsetByTime", "Move a group to the messages stored from a time on", resetOffsetByTime},
-		{"resetOffsetByTimeOld", "The same by writing its offsets from here, for groups that are not online",
+		{"resetOffsetByTime", "Move a consumer group to the messages stored from a time on", resetOffsetByTime},
+		{"resetOffsetByTimeOld", "The same by writing its offsets from here, for consumer groups that are offline",
 			resetOffsetByTimeOld},
-		{"skipAccumulatedMessage", "Move a group to the end", skipAccumulatedMessage},
-		{"cloneGroupOffset", "Have one group go on where another one is", cloneGroupOffset},
-		{"getConsumerStatus", "Ask the members of a group for their offsets", getConsumerStatus},
+		{"skipAccumulatedMessage", "Move a consumer group to the end", skipAccumulatedMessage},
+		{"cloneGroupOffset", "Have one consumer group resume where another one is", cloneGroupOffset},
+		{"getConsumerStatus", "Ask the members of a consumer group for their offsets", getConsumerStatus},
 	}
 }
 
@@ -215,7 +215,7 @@ func resetOffsetByTimeOld(f *flags) action {
 			}
 			if !*force && o.Mode != "" {
 				// GroupAt is no position, so it cannot decide the direction.
-				return rows, usage("the group %s pops: use resetOffsetByTime with -f false", *group)
+				return rows, usage("consumer group %s pops: use resetOffsetByTime with -f false", *group)
 			}
 			if *force || r.TimeAt <= r.GroupAt {
 				if err := t.admin.SetOffset(ctx, *group, q, r.TimeAt); err != nil {
@@ -241,9 +241,9 @@ func skipAccumulatedMessage(f *flags) action {
 }
 
 func cloneGroupOffset(f *flags) action {
-	from := f.need("src-group", "s", "the group that is ahead")
+	from := f.need("src-group", "s", "the consumer group that is ahead")
 	to := f.need("dest-group", "d",
-		"the group that is to follow; it must exist, and at brokers of Apache not consume now")
+		"the consumer group that is to follow; it must exist, and at brokers of Apache not consume now")
 	topic := f.need("topic", "t", "the topic")
 	f.ignored("offline", "o", "offsets are read from and written to the brokers in any case")
 	return func(ctx context.Context, t *tool) (any, error) {
@@ -278,7 +278,7 @@ func getConsumerStatus(f *flags) action {
 			return nil, err
 		}
 		if err == nil && len(status) == 0 {
-			return nil, fmt.Errorf("no member of group %s has reported its offsets: "+
+			return nil, fmt.Errorf("no member of consumer group %s has reported its offsets: "+
 				"see mqadmin consumerConnection, and consumerProgress for those at the brokers", *group)
 		}
 		rows := []statusRow{}

@@ -16,7 +16,7 @@ func readCommands() []command {
 	return []command{
 		{"printMsg", "Print the messages of a topic", printMsg},
 		{"printMsgByQueue", "Print the messages of one queue, or count their tags", printMsgByQueue},
-		{"consumeMessage", "Print messages without moving any group", consumeMessage},
+		{"consumeMessage", "Print messages without moving any consumer group", consumeMessage},
 	}
 }
 
@@ -231,7 +231,7 @@ func consumeMessage(f *flags) action {
 	offset := f.number("offset", "o", -1, "with -i: from this offset on")
 	limit := f.number("message-number", "c", 128, "at most so many messages")
 	when := newSpan(f, "s")
-	f.ignored("consumer-group", "g", "nothing is committed for any group")
+	f.ignored("consumer-group", "g", "nothing is committed for any consumer group")
 
 	return func(ctx context.Context, t *tool) (any, error) {
 		if *limit < 1 {

@@ -48,8 +48,8 @@ func newReplayCmd(stdout io.Writer, f *storeFlags) *cobra.Command {
 	var yes, all bool
 	cmd := &cobra.Command{
 		Use:   "replay DIR",
-		Short: "Send messages again that were cut out of the log of a store, or all that are in it",
-		Long: `Send messages again that were cut out of the log of a store, or with --all those that are in it.
+		Short: "Send the messages again that were truncated from a store's log, or all that are in it",
+		Long: `Send the messages again that were truncated from a store's log, or with --all those that are in it.
 
 DIR is a store, its rmq/broken, or one file in there; the broker may run. With --all it is a store, whose messages go to a
 cluster that runs. Consumers get them all, also those that they have consumed: 'store convert' keeps their offsets.
@@ -99,7 +99,7 @@ interrupted replay can be started again.`,
 		"name servers, `host:port;host:port` (default $NAMESRV_ADDR, else "+defaultNamesrv+")")
 	at.flags(fl)
 	fl.StringSliceVarP(&topics, "topic", "t", nil, "only messages to this topic; several with commas")
-	fl.BoolVar(&all, "all", false, "the messages that are in the log, not those that were cut out of it")
+	fl.BoolVar(&all, "all", false, "the messages that are in the log, not those that were truncated from it")
 	fl.BoolVar(&yes, "yes", false, "do not ask")
 	return cmd
 }
@@ -227,7 +227,7 @@ func (r *replay) run(ctx context.Context, yes bool, stdin io.Reader) error {
 	})
 	fmt.Fprintf(r.out, "%s sent, %d left out: the cluster has them\n", count(sent, "message"), there)
 	if err != nil {
-		return fmt.Errorf("the replay is not complete, start it again to go on: %w", err)
+		return fmt.Errorf("the replay is not complete, start it again to resume: %w", err)
 	}
 	return nil
 }

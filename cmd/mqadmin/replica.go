@@ -15,9 +15,9 @@ import (
 func replicaCommands() []command {
 	return []command{
 		{"getBrokerEpoch", "Show which epochs have written the log of brokers", getBrokerEpoch},
-		{"raftStatus", "Show who leads a group and how far its members are", raftStatus},
-		{"raftPeer", "Add, promote or remove a member of a group", raftPeer},
-		{"transferLeader", "Make another member of a group lead it", transferLeader},
+		{"raftStatus", "Show who leads a raft group and how far its members are", raftStatus},
+		{"raftPeer", "Add, promote or remove a member of a raft group", raftPeer},
+		{"transferLeader", "Make another member of a raft group lead it", transferLeader},
 		{"promote", "Make a slave the master of its name", promote},
 	}
 }
@@ -165,7 +165,7 @@ func raftStatus(f *flags) action {
 			out = append(out, n)
 		}
 		if len(out) == 0 {
-			return out, errors.New("no broker is in a group that elects a leader: haStatus tells of masters and slaves")
+			return out, errors.New("no broker is in a raft group: haStatus shows masters and slaves")
 		}
 		return out, errors.Join(errs...)
 	}
@@ -197,7 +197,7 @@ func (d changedAt) text(p *page) {
 }
 
 func transferLeader(f *flags) action {
-	addr := f.needAddress("broker-addr", "any member of the group, a `host:port`")
+	addr := f.needAddress("broker-addr", "any member of the raft group, a `host:port`")
 	peer := f.text("peer", "p", "", "the member that shall lead, n0 for instance; else who is furthest")
 	return func(ctx context.Context, t *tool) (any, error) {
 		leader, err := leaderOf(ctx, t, *addr)
@@ -213,7 +213,7 @@ func transferLeader(f *flags) action {
 
 func raftPeer(f *flags) action {
 	do := f.choice("add", "promote", "remove")
-	addr := f.needAddress("broker-addr", "any member of the group, a `host:port`")
+	addr := f.needAddress("broker-addr", "any member of the raft group, a `host:port`")
 	peer := f.need("peer", "p", "the member, n3 for instance")
 	at := f.text("peer-addr", "l", "", "to add: `host:port` of its log, as in dLegerPeers")
 	return func(ctx context.Context, t *tool) (any, error) {

@@ -108,7 +108,7 @@ func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 		Long: `Look after clusters and stores.
 
 Commands, flags and columns are those of the mqadmin of Apache RocketMQ 5, which also works; --json prints JSON instead of
-columns. Exit codes: 0 done; 1 refused, or something went wrong; 2 bad input, nothing was done; 130 interrupted.`,
+columns. Exit codes: 0 done; 1 rejected, or something went wrong; 2 bad input, nothing was done; 130 interrupted.`,
 		Version:       version.String(),
 		SilenceUsage:  true,
 		SilenceErrors: true,

@@ -33,7 +33,7 @@ func newStoreCmd(stdout io.Writer) *cobra.Command {
 	var f storeFlags
 	cmd := &cobra.Command{
 		Use:   "store",
-		Short: "Dump, verify, repair or convert a store that no broker has open; send again what was cut out of it",
+		Short: "Dump, verify, repair or convert a store that no broker has open; send again what was truncated from its log",
 		Args:  known,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return cmd.Help()
@@ -111,7 +111,8 @@ func newDumpCmd(stdout io.Writer, f *storeFlags) *cobra.Command {
 		Long: `Show what is in a store, right or wrong, as text or as JSON lines.
 
 Parts: ` + strings.Join(storetool.Parts(), ", ") + `. Without --part all but files, entries and keys.
-DIR may also be the rmq/broken of a store, or a file in there: then the messages are shown that were cut out of the log.`,
+DIR may also be the rmq/broken of a store, or a file in there:
+this shows the messages that were truncated from the log.`,
 		Args: oneDir,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			// --queue-id alone may be -1, its default, which means all queues.
@@ -152,7 +153,7 @@ DIR may also be the rmq/broken of a store, or a file in there: then the messages
 	fl.Int64Var(&o.FromOffset, "from-offset", 0, "only queue offsets from here on")
 	fl.Int64Var(&o.ToOffset, "to-offset", -1, "only queue offsets below this (default all)")
 	fl.Int64Var(&o.FromPos, "from-pos", 0, "only records and keys from this log position on; "+
-		"must be where a record begins, or what is before the next one shows as damage")
+		"must be where a record begins, or what is before the next one shows as corruption")
 	fl.Int64Var(&o.Limit, "limit", 0, "at most so many records, entries and keys (default all)")
 	fl.IntVar(&o.BodyBytes, "body", 0, "show so many bytes of each body")
 	return cmd
@@ -248,13 +249,14 @@ func newRepairCmd(stdout io.Writer, f *storeFlags) *cobra.Command {
 	}}
 	cmd := &cobra.Command{
 		Use:   "repair DIR",
-		Short: "Make a sound store out of a damaged one, into a copy unless told otherwise",
-		Long: `Make a sound store out of a damaged one, into a copy unless told otherwise.
+		Short: "Repair a corrupt store, into a copy unless told otherwise",
+		Long: `Repair a corrupt store, into a copy unless told otherwise.
 
 Fillers replace the corrupt records. All others keep their positions, message ids and queue offsets, and config stays as it
 is. The lost messages are named by topic, queue and offset; their bytes are kept in rmq/broken of the result.
 
-A node with a master, a slave or a group needs no repair while one of them has a sound copy: it fetches the records itself.`,
+A node with a master, a slave or a raft group needs no repair while a replica has an intact copy:
+it fetches the records itself.`,
 		Args: oneDir,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.InPlace && o.To != "" {
@@ -295,7 +297,7 @@ func printRepair(w io.Writer, r *storetool.RepairReport) {
 	fmt.Fprintf(w, "%s: log %d to %d, %d records, %d queues with %d entries, %d index entries\n",
 		r.Dir, r.Min, r.End, r.Records, r.Queues, r.QueueEntries, r.IndexEntries)
 	if r.Cut >= 0 {
-		fmt.Fprintf(w, "cut at %d: %s\n", r.Cut, r.CutReason)
+		fmt.Fprintf(w, "truncated at %d: %s\n", r.Cut, r.CutReason)
 	}
 	for _, x := range r.Filled {
 		fmt.Fprintf(w, "filled: %d to %d: %s\n", x.From, x.To, x.Reason)
@@ -311,7 +313,7 @@ func printRepair(w io.Writer, r *storetool.RepairReport) {
 			d.Records, d.Topic, d.Queue, d.MinOffset, d.MaxOffset, d.FirstPos, d.LastPos)
 	}
 	if len(r.Dropped) > 0 {
-		fmt.Fprintln(w, "they are sound: --salvage keeps them, but no queue has them, so Apache has probably truncated them")
+		fmt.Fprintln(w, "they are intact: --salvage keeps them, but no queue has them, so Apache has probably truncated them")
 	}
 	for _, q := range r.LostEnds {
 		fmt.Fprintf(w, "queue %s\n", q)

@@ -22,7 +22,7 @@ func topicInfoCommands() []command {
 		{"topicStatus", "Show the offsets of a topic's queues", topicStatus},
 		{"topicClusterList", "List the clusters of a topic", topicClusterList},
 		{"allocateMQ", "Show which consumer would get which queues", allocateMQ},
-		{"statsAll", "Show the traffic of topics and groups", statsAll},
+		{"statsAll", "Show the traffic of topics and consumer groups", statsAll},
 	}
 }
 

@@ -315,7 +315,7 @@ func (c *indexCursor) read() error {
 		// The entries of a slot form a chain, newest first. c.slots is the slot table as it was before this entry.
 		slot := e.Hash % c.s.o.MaxHashSlots
 		if e.Prev != c.slots[slot] {
-			c.fault(at+16, "entry %d points back to entry %d, its chain (slot %d) goes on at %d",
+			c.fault(at+16, "entry %d points back to entry %d, its chain (slot %d) continues at %d",
 				c.n, e.Prev, slot, c.slots[slot])
 		}
 		c.slots[slot] = c.n

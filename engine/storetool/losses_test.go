@@ -93,8 +93,8 @@ func TestRepairLosesExactly(t *testing.T) {
 	}{
 		"first record":   {full, zeros(0, 8), 0, 8, "zeros where"},
 		"last record":    {full, zeros(last+60, last+70), last, last + 1, "reads only to"},
-		"page":           {full, zeros(4096, 8192), 4096, 8192, "where good ones go on"},
-		"end of segment": {full, zeros(segBytes-4096, segBytes), segBytes - 4096, segBytes, "where good ones go on"},
+		"page":           {full, zeros(4096, 8192), 4096, 8192, "where good ones resume"},
+		"end of segment": {full, zeros(segBytes-4096, segBytes), segBytes - 4096, segBytes, "where good ones resume"},
 		"oldest segment": {full, remove(0), 0, segBytes, "retention has not removed"},
 		"middle segment": {full, remove(segBytes), segBytes, 2 * segBytes, "are missing"},
 		"newest segment": {full, remove(last), last - last%segBytes, full.end, "reads only to"},

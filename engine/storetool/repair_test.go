@@ -131,13 +131,13 @@ func TestDamage(t *testing.T) {
 		want   string // a line of verify's
 		left   int    // records that the repaired store has; any: all but that one
 	}{
-		"total size":          {name, off + 2, add(1), `fault record .*` + fmt.Sprint(off) + `: (record|no record).*where good ones go on`, any},
+		"total size":          {name, off + 2, add(1), `fault record .*` + fmt.Sprint(off) + `: (record|no record).*where good ones resume`, any},
 		"total size huge":     {name, off, add(0x7f), `fault record .*total size says`, any},
 		"magic":               {name, off + 4, add(1), `fault record .*no record magic: 0xdba320a7`, any},
 		"blank magic":         {name, off + 4, func(b []byte) { copy(b, "\xcb\xd4\x31\x94") }, `fault record .*a blank record says that \d+ bytes are left where there are`, any},
 		"body crc":            {name, off + 8, add(1), `fault record .*checksum does not match: body has`, any},
-		"queue id":            {name, off + 15, add(1), `fault offset .*queue offset is \d+ where Topic1/2 goes on at \d+`, any},
-		"queue offset":        {name, off + 27, add(1), `fault offset .*queue offset is \d+ where Topic1/1 goes on at ` + fmt.Sprint(rec.QueueOffset), any},
+		"queue id":            {name, off + 15, add(1), `fault offset .*queue offset is \d+ where Topic1/2 continues at \d+`, any},
+		"queue offset":        {name, off + 27, add(1), `fault offset .*queue offset is \d+ where Topic1/1 continues at ` + fmt.Sprint(rec.QueueOffset), any},
 		"physical offset":     {name, off + 35, add(1), `fault record .*physical offset is ` + fmt.Sprint(pos+1), any},
 		"sysflag host":        {name, off + 39, func(b []byte) { b[0] ^= 0x10 }, `fault record .*record lengths disagree`, any},
 		"store time":          {name, off + 56, add(1), `note  time`, whole},

@@ -156,7 +156,7 @@ func (p *planner) record(pos int64, rec *message.Record) error {
 		q.room = p.voids.room
 		return nil
 	}
-	why := fmt.Errorf("queue offset is %d where %s/%d goes on at %d", offset, rec.Topic, rec.QueueID, want)
+	why := fmt.Errorf("queue offset is %d where %s/%d continues at %d", offset, rec.Topic, rec.QueueID, want)
 	q.suspect = &damage{from: pos, to: end, err: why}
 	q.claim = offset
 	if !possible {

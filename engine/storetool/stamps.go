@@ -322,7 +322,7 @@ func (s *Store) loadJournal() (*journal, error) {
 		blocks = append(blocks, block{kind, payload})
 		if kind == layout.BlockOfCommit {
 			if n < 9 {
-				return nil, fmt.Errorf("commit at %d is cut short", at)
+				return nil, fmt.Errorf("commit at %d is truncated", at)
 			}
 			committed = len(blocks)
 			j.covered = int64(binary.BigEndian.Uint64(payload))
@@ -363,7 +363,7 @@ func (s *Store) loadJournal() (*journal, error) {
 //	ItemEntries  kind (1), index (4), first offset (8), count (4), entries (20 each)
 //	ItemRow      kind (1), index (4), flags (1), row (56)
 func (j *journal) apply(defs *[]*journalQueue, b []byte) error {
-	cut := errors.New("an item is cut short")
+	cut := errors.New("an item is truncated")
 	for len(b) > 0 {
 		kind := b[0]
 		if len(b) < 5 {

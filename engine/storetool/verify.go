@@ -191,7 +191,7 @@ func (v *verifier) record(pos int64, raw []byte, r *message.Record) error {
 			return err
 		}
 		if !ok {
-			v.at(Fault, KindOffset, pos, "queue offset is %d where %s/%d goes on at %d",
+			v.at(Fault, KindOffset, pos, "queue offset is %d where %s/%d continues at %d",
 				r.QueueOffset, r.Topic, r.QueueID, want)
 		}
 	case r.QueueOffset != 0:
@@ -235,7 +235,7 @@ func (v *verifier) damage(d damage) error {
 		kind = KindHole
 	}
 	v.at(Fault, kind, d.from,
-		"%v: no record in the %d bytes up to %d, where good ones go on",
+		"%v: no record in the %d bytes up to %d, where good ones resume",
 		d.err, d.to-d.from, d.to)
 	v.queues.voids.add(d.from, d.to)
 	v.queues.damaged.add(d.from, d.to)
@@ -254,7 +254,7 @@ func (v *verifier) tail(t tail) {
 	unflushed := v.s.promised() <= t.end
 	if v.s.unclean() && unflushed {
 		sev = Note
-		why = "; a broker was killed, and the next start cuts it off"
+		why = "; a broker was killed, and the next start truncates it"
 	}
 	v.at(sev, KindTail, t.end, "%v: %d bytes up to %d after the last record are not zeros%s",
 		t.err, t.used-t.end, t.used, why)
@@ -277,7 +277,7 @@ func (v *verifier) stamps() {
 	s := v.s
 	if s.holder != 0 {
 		v.stamp(Note, KindInUse, "lock",
-			"process %d has the store open: what it is writing may look like damage", s.holder)
+			"process %d has the store open: what it is writing may look like corruption", s.holder)
 	}
 	if s.manifestErr != nil {
 		v.stamp(Fault, KindStamp, "rmq/manifest", "%v", s.manifestErr)
@@ -386,7 +386,7 @@ func (v *verifier) against(t tail) {
 	closed := st.Clean && !s.aborted
 	longer := st.Flushed < t.end && t.used == t.end
 	if closed && longer && !blankOnly(s, st.Flushed, t.end) {
-		v.stamp(Fault, KindStamp, "rmq/state", "the store was closed at %d, but the log goes on to %d", st.Flushed, t.end)
+		v.stamp(Fault, KindStamp, "rmq/state", "the store was closed at %d, but the log continues to %d", st.Flushed, t.end)
 	}
 }
 

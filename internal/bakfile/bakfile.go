@@ -129,7 +129,7 @@ type checkError struct {
 }
 
 func (e *checkError) Error() string {
-	return fmt.Sprintf("%s is damaged: %v: put a good copy there, or take the file away to start without it",
+	return fmt.Sprintf("%s is corrupt: %v: put a good copy there, or take the file away to start without it",
 		e.path, e.err)
 }
 

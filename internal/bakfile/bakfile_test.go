@@ -80,12 +80,12 @@ func TestLoadFallsBack(t *testing.T) {
 		{none, "1", "1", "topics.json is missing or empty", "", false},
 		{"", "1", "1", "topics.json is missing or empty", "", true},
 		{"\n ", "1", "1", "topics.json is missing or empty", "", true},
-		{"x", "1", "1", "topics.json is damaged: strconv.Atoi", "", true},
+		{"x", "1", "1", "topics.json is corrupt: strconv.Atoi", "", true},
 		{"2", "x", "2", "", "", false},
 		{"", "", "", "", "", false},
-		{none, "x", "", "", "topics.json.bak is damaged", false},
-		{"x", "y", "", "", "topics.json.bak is damaged", false},
-		{"x", none, "", "", "topics.json is damaged: strconv.Atoi: parsing \"x\": invalid syntax: put a good copy there", false},
+		{none, "x", "", "", "topics.json.bak is corrupt", false},
+		{"x", "y", "", "", "topics.json.bak is corrupt", false},
+		{"x", none, "", "", "topics.json is corrupt: strconv.Atoi: parsing \"x\": invalid syntax: put a good copy there", false},
 	} {
 		fsys := vfstest.NewHeap()
 		for n, text := range map[string]string{name: c.file, name + ".bak": c.bak} {

@@ -276,7 +276,7 @@ func (w *watched) pair() (*tls.Certificate, error) {
 			return nil, err
 		}
 		// Most clients do not verify it: a refusal to start would hurt more.
-		w.Logger.Warn("clients that verify the certificate are going to refuse it", "err", err)
+		w.Logger.Warn("clients that verify the certificate will reject it", "err", err)
 	}
 	return &pair, nil
 }

@@ -171,7 +171,7 @@ func decryptCBC(block cipher.Block, err error, iv, data []byte) ([]byte, error) 
 	}
 	size := block.BlockSize()
 	if len(iv) != size || len(data) == 0 || len(data)%size != 0 {
-		return nil, errors.New("it is damaged")
+		return nil, errors.New("it is corrupt")
 	}
 	cipher.NewCBCDecrypter(block, iv).CryptBlocks(data, data)
 	pad := int(data[len(data)-1])

@@ -16,7 +16,7 @@ import (
 // copySuffix ends the name of the second epoch file. Nothing else has its content, so there are two.
 const copySuffix = ".copy"
 
-var errRecord = errors.New("not an epoch file, or a damaged one")
+var errRecord = errors.New("not an epoch file, or a corrupt one")
 
 func recordPath(root string) string {
 	return path.Join(root, "rmq", recordName)
@@ -72,7 +72,7 @@ func loadRecord(fsys vfs.FS, root string) (record, error) {
 		return r, nil
 	}
 	return record{}, fmt.Errorf("%s: %w: put a good copy there; "+
-		"or, if this broker has no master and no slaves, go on without it, which loses no message: "+
+		"or, if this broker has no master and no slaves, continue without it, which loses no message: "+
 		"'mv %s %s.damaged'; or move the whole directory away and let the node be filled from its peer",
 		name, err, name, name)
 }

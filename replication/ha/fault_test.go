@@ -132,11 +132,11 @@ func TestForgedPeers(t *testing.T) {
 	require.ErrorIs(t, x.send(m, 1), replication.ErrNoReplica)
 	end := m.s.Written()
 	hellos := map[string]func(*Hello){
-		"cluster":       func(h *Hello) { h.Cluster = "other" },
-		"segments of":   func(h *Hello) { h.SegmentBytes = 1 << 20 },
-		"both sides":    func(h *Hello) { h.ID = m.o.ID },
-		"differ before": func(h *Hello) { h.Epochs, h.End, h.CheckLen = m.s.rec.Epochs, end, 8 },
-		"is not cut":    func(h *Hello) { h.Epochs, h.End = m.s.rec.Epochs, end+100 },
+		"cluster":          func(h *Hello) { h.Cluster = "other" },
+		"segments of":      func(h *Hello) { h.SegmentBytes = 1 << 20 },
+		"both sides":       func(h *Hello) { h.ID = m.o.ID },
+		"differ before":    func(h *Hello) { h.Epochs, h.End, h.CheckLen = m.s.rec.Epochs, end, 8 },
+		"is not truncated": func(h *Hello) { h.Epochs, h.End = m.s.rec.Epochs, end+100 },
 	}
 	for what, change := range hellos {
 		f := newForger(t, m, change)

@@ -199,7 +199,7 @@ func (c *peerConn) expect(t FrameType) (Header, []byte, error) {
 	switch {
 	case err != nil:
 	case h.Type == FrameRefuse:
-		err = fmt.Errorf("it refuses: %s", body)
+		err = fmt.Errorf("it rejects the request: %s", body)
 	case h.Type != t:
 		err = fmt.Errorf("%v where %v is expected", h.Type, t)
 	}
@@ -308,7 +308,7 @@ func (s *Service) writeVerified(ctx context.Context, c *peerConn, b []byte) (err
 		return err
 	}
 	if s.logged.Due(fmt.Sprint("corrupt ", bad.Offset)) {
-		s.o.Logger.Error("a peer sends a damaged record: this node takes nothing from there on",
+		s.o.Logger.Error("corruption: a peer sends a damaged record: this node takes nothing from there on",
 			"peer", c.conn.RemoteAddr(), "pos", bad.Offset, "err", bad.Err,
 			"fix", "upgrade the peer, which then repairs its log, or run this release's 'mqadmin store repair' there")
 	}

@@ -99,9 +99,9 @@ type Header struct {
 // Errors for bytes that are not a valid frame.
 var (
 	ErrNotOurs  = errors.New("not a frame of the replication stream")
-	ErrDamaged  = errors.New("frame is damaged")
+	ErrDamaged  = errors.New("frame is corrupt")
 	ErrTooLong  = errors.New("frame is longer than its type may be")
-	ErrShort    = errors.New("frame is cut short")
+	ErrShort    = errors.New("frame is truncated")
 	ErrUnknown  = errors.New("unknown type of frame")
 	ErrNegative = errors.New("frame with a negative position")
 )

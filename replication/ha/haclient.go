@@ -168,7 +168,7 @@ func (s *Service) session(ctx context.Context, addr string) error {
 	}
 	greeting, _, err := c.read()
 	if err != nil || greeting.Type != FrameGreeting {
-		return fmt.Errorf("no greeting, %w: what answers there is no replication port of a master, "+
+		return fmt.Errorf("no greeting, %w: that address is not the replication port of a master, "+
 			"which is its haListenPort, listenPort + 1 unless set; check haMasterAddress",
 			cmp.Or(err, ErrNotOurs))
 	}
@@ -193,7 +193,7 @@ func (s *Service) session(ctx context.Context, addr string) error {
 	}
 	switch h.Type {
 	case FrameRefuse:
-		return fmt.Errorf("the master refuses: %s", body)
+		return fmt.Errorf("the master rejects this slave: %s", body)
 	case FrameWelcome:
 	default:
 		return fmt.Errorf("%v where a welcome is expected", h.Type)
@@ -302,7 +302,7 @@ func (s *Service) obey(
 	switch w.Do {
 	case StepTruncate:
 		s.o.Logger.Warn("this broker has messages that the master does not have: "+
-			"they are cut out of its log, a copy is kept",
+			"its log is truncated, and a copy of what is cut out is kept",
 			"from", w.Pos, "bytes", me.End-w.Pos, "master", w.ID,
 			"fix", "mqadmin store replay sends them again")
 		if err := s.Retract(ctx, w.Pos); err != nil {
@@ -311,7 +311,7 @@ func (s *Service) obey(
 		rec.Epochs = rec.Epochs.upTo(w.Pos)
 	case StepRestart:
 		s.o.Logger.Warn("the master no longer has the messages that come next here: "+
-			"this slave empties its log and goes on from the master's oldest",
+			"this slave empties its log and resumes from the master's oldest",
 			"ends", me.End, "begins", w.Pos, "master", w.ID)
 		if want.Own < s.Written() {
 			if err := s.Retract(ctx, want.Own); err != nil {
@@ -464,7 +464,7 @@ func (hc *HAClient) take(ctx context.Context, h Header, body []byte) error {
 		s.mu.Unlock()
 		return nil
 	case FrameRefuse:
-		return fmt.Errorf("the master refuses: %s", body)
+		return fmt.Errorf("the master rejects this slave: %s", body)
 	default:
 		return fmt.Errorf("%v in a stream", h.Type)
 	}

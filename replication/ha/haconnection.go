@@ -212,7 +212,7 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 	case got.Ahead && role == replication.Leader:
 		got = refuse(aheadFix(me, peer),
 			"%s holds the log up to %d, %s, its master in the same epoch %d, up to %d: "+
-				"the master has lost what comes after, and it is not cut from the slave",
+				"the master has lost what comes after, and the slave's log is not truncated",
 			peer.ID, peer.End, me.ID, me.Epochs.Last(), me.End)
 	}
 
@@ -306,7 +306,7 @@ func (s *Service) replicate(ctx context.Context, c *peerConn, peer side, pos int
 	}
 	if old != nil {
 		s.o.Logger.Warn("a slave has connected again: its older connection is closed, both count once",
-			"id", peer.ID, "fix", "if this goes on, two nodes have one id")
+			"id", peer.ID, "fix", "if this repeats, two nodes have one id")
 		old.close()
 	}
 
@@ -455,7 +455,7 @@ func (s *Service) sendMeta(ctx context.Context, c *peerConn) error {
 				d.doc = d.make()
 			}
 			if len(d.doc) > MaxMetaBytes {
-				s.o.Logger.Error("a table is too large for the slaves: they keep what they have of it",
+				s.o.Logger.Error("a metadata table is too large for the slaves: they keep what they have of it",
 					"table", d.name, "bytes", len(d.doc), "limit", MaxMetaBytes)
 				continue
 			}
@@ -515,7 +515,7 @@ func (s *Service) reconcile(
 	}
 	s.o.Logger.Info("the slaves have reported: this log has every message that they have", "end", s.Written())
 	if d := s.Recovery().Dropped; d != nil && !d.PowerCut && s.Written() < d.To {
-		s.o.Logger.Error("no slave has the damaged end of the log: the messages in this range are lost",
+		s.o.Logger.Error("corruption: no slave has the damaged end of the log: the messages in this range are lost",
 			"from", s.Written(), "to", d.To)
 	}
 	return s.leadLocked(false)

@@ -254,7 +254,7 @@ func decide(m, s side) outcome {
 	case forgot(m, s, pos):
 		return refuse(aheadFix(m, s),
 			"%s holds the log up to %d, in epoch %d in which %s led and of which it knows nothing: "+
-				"an older copy of the directory of %s was put back, and what comes after %d is not cut from the slave",
+				"an older copy of the directory of %s was put back, and the slave's log is not truncated at %d",
 			s.ID, s.End, s.Epochs.Last(), m.ID, m.ID, pos)
 	// The logs part before the oldest message of one of them: there is no place at which to cut the slave's.
 	case pos < m.Min, pos < s.Min:

@@ -64,7 +64,7 @@ func (d *docs) since(seq int64) (all []document) {
 // this node begins to lead.
 func (s *Service) SaveMeta(ctx context.Context, name string, doc []byte) error {
 	if len(name) == 0 || len(name) > 255 || len(doc) > MaxMetaBytes {
-		return fmt.Errorf("document %q of %d bytes: names have 1 to 255, documents at most %d",
+		return fmt.Errorf("metadata table %q of %d bytes: names have 1 to 255, tables at most %d",
 			name, len(doc), MaxMetaBytes)
 	}
 

@@ -207,7 +207,7 @@ func (c *peerConn) beat() {
 	s := c.s
 	silence := s.hops.now() - c.heard.Load()
 	if silence > int64(s.o.Housekeeping) {
-		s.o.Logger.Warn("replication connection closed: no answer from the other side",
+		s.o.Logger.Warn("replication connection closed: no response from the other side",
 			"remote", c.conn.RemoteAddr(), "for", s.o.Housekeeping)
 		c.close()
 		return

@@ -102,8 +102,8 @@ func (s *Service) Promote(ctx context.Context, acceptLoss bool) (replication.Pro
 	r := s.report()
 	if errors.Is(endErr, engine.ErrRepairing) {
 		r.MayLose = -1
-		return r, fmt.Errorf("this node's log is damaged at %d, and the master that may have a sound copy does not answer: "+
-			"start the master, accept the loss, or promote another: %w", end, endErr)
+		return r, fmt.Errorf("this node's log is corrupt at %d, and the master that may have an intact copy "+
+			"does not respond: start the master, accept the loss, or promote another: %w", end, endErr)
 	}
 	if r.MayLose != 0 && !acceptLoss {
 		return r, &LossError{r, s.lastSeen.bye}

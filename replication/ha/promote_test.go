@@ -391,7 +391,7 @@ func TestBelowTheLogStart(t *testing.T) {
 	sameLog(t, m, s)
 	require.NoError(t, x.send(m, 50))
 	caughtUp(t, m, s)
-	require.Contains(t, s.log.String(), "goes on from the master's oldest")
+	require.Contains(t, s.log.String(), "resumes from the master's oldest")
 	s.kill(0)
 	s.open()
 	caughtUp(t, m, s)

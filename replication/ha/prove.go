@@ -32,7 +32,7 @@ func (c *peerConn) prove(greeting Header) error {
 		case err != nil:
 			return reply, err
 		case h.Type == FrameRefuse:
-			return reply, fmt.Errorf("it refuses this node: %s", body)
+			return reply, fmt.Errorf("it rejects this node: %s", body)
 		case h.Type != FrameKey:
 			return reply, fmt.Errorf("%v where a proof is expected", h.Type)
 		}

@@ -270,7 +270,7 @@ func (s *Service) begin(follower bool) error {
 	}
 
 	if s.mode != s.o.Mode && !s.o.Slave {
-		log.Warn("this pair is in dual write and stays so, though brokerRole is ASYNC_MASTER here",
+		log.Warn("this master and its slave stay in dual write, though brokerRole is ASYNC_MASTER here",
 			"fix", "set brokerRole=SYNC_MASTER; "+
 				"to end dual write, start this broker with that once, and then with ASYNC_MASTER")
 	}
@@ -712,7 +712,7 @@ func (s *Service) audit(remote net.Addr, id, what, fix string) {
 	if !s.logged.Due(host + " " + id + " " + what) {
 		return
 	}
-	s.o.Logger.Warn("replication connection refused",
+	s.o.Logger.Warn("replication connection rejected",
 		"node", s.o.ID, "remote", remote, "peer", id, "difference", what, "fix", fix)
 }
 

@@ -108,7 +108,7 @@ func loadIdentity(o *Options) (identity, error) {
 
 	if known {
 		if id.Group != o.Group {
-			return id, fmt.Errorf("%s belongs to group %q, dLegerGroup is %q: "+
+			return id, fmt.Errorf("%s belongs to raft group %q, dLegerGroup is %q: "+
 				"correct the name, or name another storePathRootDir", dir, id.Group, o.Group)
 		}
 		if id.ID != "" && memberName(id.ID) != o.SelfID {
@@ -293,7 +293,7 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 
 	what := "total power loss: the longest log leads, messages that were only in page caches are lost"
 	if n.id.Lost != "" {
-		what = "no majority of the group is intact: the longest log leads, messages that no member has are lost"
+		what = "no majority of the raft group is intact: the longest log leads, messages that no member has are lost"
 	}
 	n.o.Logger.Warn(what, "group", n.o.Group, "id", n.id.ID, "longest", longest.Name)
 	if longest.Name == n.o.SelfID {
@@ -349,7 +349,7 @@ func (n *Node) reportDropped(others map[string]*peerInfo) {
 		to = max(to, o.DroppedTo)
 	}
 	if from := n.Written(); from < to {
-		n.o.Logger.Error("no member has the damaged end of the log: the messages in this range are lost",
+		n.o.Logger.Error("corruption: no member has the damaged end of the log: the messages in this range are lost",
 			"from", from, "to", to)
 	}
 }
@@ -379,7 +379,7 @@ func (n *Node) disinherit(s *peerInfo) {
 	if h == nil || s.Name != h.Name || !longer(*h, s.heir()) {
 		return
 	}
-	n.o.Logger.Warn("the longest log of the group is gone: the longest that is left leads",
+	n.o.Logger.Warn("the longest log of the raft group is gone: the longest that is left leads",
 		"group", n.o.Group, "lostBy", s.Name)
 	n.heir.Store(nil)
 }
@@ -405,7 +405,7 @@ func (n *Node) learnMembers(others map[string]*peerInfo) ([]raft.Server, error) 
 	} else {
 		for name := range n.o.Peers {
 			if name != n.o.SelfID && others[name] == nil {
-				return nil, fmt.Errorf("%s has lost the membership of group %s: it waits for %s",
+				return nil, fmt.Errorf("%s has lost the membership of raft group %s: it waits for %s",
 					n.o.SelfID, n.o.Group, name)
 			}
 		}

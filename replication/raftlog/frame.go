@@ -117,7 +117,7 @@ func (h *Header) put(b []byte) {
 // Errors for bytes that are not a valid frame.
 var (
 	ErrNoFrame     = errors.New("no frame begins here")
-	ErrFrameDamage = errors.New("frame is damaged")
+	ErrFrameDamage = errors.New("frame is corrupt")
 	errFramePos    = errors.New("frame carries the position of another place")
 )
 

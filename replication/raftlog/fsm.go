@@ -55,7 +55,7 @@ func parseMeta(b []byte) (m meta, ok bool, err error) {
 		nameEnd += int(binary.BigEndian.Uint16(b[8:]))
 	}
 	if len(b) < nameEnd {
-		return m, true, fmt.Errorf("%w: a document of %d bytes", errWire, len(b))
+		return m, true, fmt.Errorf("%w: a metadata table of %d bytes", errWire, len(b))
 	}
 
 	m = meta{
@@ -93,7 +93,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		case raft.LogCommand:
 			m, ok, err := parseMeta(l.Data)
 			if err != nil {
-				f.n.o.Logger.Error("a table in the log cannot be read", "index", l.Index, "error", err)
+				f.n.o.Logger.Error("a metadata table in the log cannot be read", "index", l.Index, "error", err)
 			} else if ok {
 				f.keep(m)
 			}
@@ -150,7 +150,7 @@ type snapshotDoc struct {
 func (f *fsm) load(b []byte) error {
 	var d snapshotDoc
 	if err := json.Unmarshal(b, &d); err != nil {
-		return fmt.Errorf("documents of the snapshot: %w", err)
+		return fmt.Errorf("metadata of the snapshot: %w", err)
 	}
 	f.mu.Lock()
 	maps.Copy(f.docs, d.Docs)
@@ -205,9 +205,9 @@ func (n *Node) SaveMeta(ctx context.Context, name string, doc []byte) error {
 
 	limit := bodyLimit(n.Store) - int64(len(metaMagic)+metaHeadBytes+len(name))
 	if len(name) > math.MaxUint16 || int64(len(doc)) > limit {
-		return fmt.Errorf("table %.100s of %d bytes: the log of group %s has room for %d bytes, "+
+		return fmt.Errorf("metadata table %.100s of %d bytes: the log of raft group %s has room for %d bytes, "+
 			"other members keep what they have of it: "+
-			"remove entries that are not used, or move to a group with a larger mappedFileSizeCommitLog",
+			"remove entries that are not used, or move to a raft group with a larger mappedFileSizeCommitLog",
 			name, len(doc), n.o.Group, max(limit, 0))
 	}
 

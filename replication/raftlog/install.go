@@ -32,7 +32,7 @@ func (n *Node) install(ctx context.Context, from hello, s *snapshotOffer) (snaps
 		}
 
 		n.o.Logger.Warn("the leader no longer has the messages that come next here: "+
-			"this log is emptied and goes on after a snapshot",
+			"this log is emptied and resumes after a snapshot",
 			"leader", from.From, "index", s.Index)
 
 		c := raft.DecodeConfiguration(s.Configuration)

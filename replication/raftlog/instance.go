@@ -270,7 +270,7 @@ func (n *Node) recount(ctx context.Context) error {
 		return nil
 	}
 
-	n.o.Logger.Warn("raft is started again after the end of its log was cut",
+	n.o.Logger.Warn("raft is started again after its log was truncated",
 		"counts", in.raft.LastIndex(), "last", last)
 	if err := n.restartRaft(nil); err != nil && ctx.Err() == nil {
 		n.fatal(err)

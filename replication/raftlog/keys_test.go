@@ -70,7 +70,7 @@ func TestKeys(t *testing.T) {
 		require.ErrorContains(t, err, tc.want.Error(), name)
 		require.ErrorContains(t, err, sharedkey.Fix, name)
 		if tc.called != nil {
-			require.Eventually(t, func() bool { return strings.Contains(log.String(), "raft connection refused") }, patience, time.Millisecond, name)
+			require.Eventually(t, func() bool { return strings.Contains(log.String(), "raft connection rejected") }, patience, time.Millisecond, name)
 			require.Contains(t, log.String(), "node a ("+a.o.Addr+"): "+tc.want.Error(), name)
 		}
 	}

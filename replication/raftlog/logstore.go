@@ -377,7 +377,7 @@ func (s *LogStore) undo() error {
 		return nil
 	}
 	if err := s.cut(from); err != nil {
-		return fmt.Errorf("cut the entries from %d on, which were refused: %w", from, err)
+		return fmt.Errorf("truncate the entries from %d on, which were rejected: %w", from, err)
 	}
 	s.refused.Store(0)
 	return nil
@@ -528,7 +528,7 @@ func (s *LogStore) DeleteRange(low, high uint64) error {
 	case low <= commit && (s.doubted.Load() == 0 || low < s.doubted.Load()):
 		return fmt.Errorf("entries from %d on are to be deleted, but %d is committed: "+
 			"this node or its leader has lost what was committed; "+
-			"stop it, and compare the logs of the group", low, commit)
+			"stop it, and compare the logs of the raft group", low, commit)
 	}
 	if err := s.cut(low); err != nil {
 		return fmt.Errorf("delete entries from %d on: %w", low, err)

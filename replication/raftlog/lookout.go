@@ -37,12 +37,12 @@ func (n *Node) lookout(ctx context.Context) error {
 		loggedAt = now
 		switch {
 		case who == "":
-			n.o.Logger.Info("all members of the group can be reached again", "group", n.o.Group)
+			n.o.Logger.Info("all members of the raft group can be reached again", "group", n.o.Group)
 		case majority:
-			n.o.Logger.Warn("members of the group cannot be reached: start them again",
+			n.o.Logger.Warn("members of the raft group cannot be reached: start them again",
 				"group", n.o.Group, "missing", who, "why", why)
 		default:
-			n.o.Logger.Error("no majority of the group can be reached: it takes no messages until more members run",
+			n.o.Logger.Error("no majority of the raft group can be reached: it takes no messages until more members run",
 				"group", n.o.Group, "missing", who, "why", why)
 		}
 	}

@@ -362,11 +362,11 @@ func (n *Node) askIn(mine peerInfo) (bool, error) {
 		request := join{n.id.ID, mine.Addr}
 		err := p.askWithin(2*changeTimeout, kindJoin, request, &ok)
 		if err != nil {
-			return false, fmt.Errorf("%s is not let into group %s: %w", n.id.ID, n.o.Group, err)
+			return false, fmt.Errorf("%s is not let into raft group %s: %w", n.id.ID, n.o.Group, err)
 		}
-		return false, fmt.Errorf("%s has been let into group %s and catches up", n.id.ID, n.o.Group)
+		return false, fmt.Errorf("%s has been let into raft group %s and catches up", n.id.ID, n.o.Group)
 	}
-	return false, fmt.Errorf("%s waits for a leader of group %s to let it in", n.id.ID, n.o.Group)
+	return false, fmt.Errorf("%s waits for a leader of raft group %s to let it in", n.id.ID, n.o.Group)
 }
 
 // askAll queries the state of every other peer. Those that do not answer are not among the results.
@@ -440,7 +440,7 @@ func (n *Node) bootstrap(mine peerInfo, others map[string]*peerInfo) (bool, erro
 	// With different lists two groups could form side by side.
 	for name, s := range others {
 		if !maps.Equal(s.Peers, n.o.Peers) {
-			return false, fmt.Errorf("dLegerPeers of %s is %s, of %s %s: make them equal, no group is started before",
+			return false, fmt.Errorf("dLegerPeers of %s is %s, of %s %s: make them equal, no raft group is started before",
 				n.o.SelfID, peerList(n.o.Peers), name, peerList(s.Peers))
 		}
 	}
@@ -454,7 +454,7 @@ func (n *Node) bootstrap(mine peerInfo, others map[string]*peerInfo) (bool, erro
 	}
 	n.mu.Unlock()
 	if len(missing) > 0 {
-		return false, fmt.Errorf("group %s is started once all of %s have been seen; %v not yet",
+		return false, fmt.Errorf("raft group %s is started once all of %s have been seen; %v not yet",
 			n.o.Group, peerList(n.o.Peers), missing)
 	}
 
@@ -469,7 +469,7 @@ func (n *Node) bootstrap(mine peerInfo, others map[string]*peerInfo) (bool, erro
 			since:    &n.storing,
 		}
 		if err := raft.BootstrapCluster(conf, logs, n.votes, n.snaps, nil, c); err != nil {
-			return false, fmt.Errorf("start group %s: %w", n.o.Group, err)
+			return false, fmt.Errorf("start raft group %s: %w", n.o.Group, err)
 		}
 	}
 	return false, n.become(memberID(n.o.SelfID, 1))
@@ -509,7 +509,7 @@ func (n *Node) enterAnew(group *peerInfo) (bool, error) {
 			next++
 		}
 		if s.Addr != n.o.Peers[n.o.SelfID] {
-			return false, fmt.Errorf("group %s knows %s at %s, dLegerPeers gives it %s: "+
+			return false, fmt.Errorf("raft group %s knows %s at %s, dLegerPeers gives it %s: "+
 				"correct the file, or remove the member and add it again (mqadmin raftPeer)",
 				n.o.Group, s.ID, s.Addr, n.o.Peers[n.o.SelfID])
 		}
@@ -517,7 +517,7 @@ func (n *Node) enterAnew(group *peerInfo) (bool, error) {
 
 	_, listed := group.Peers[n.o.SelfID]
 	if !known && !listed {
-		return false, fmt.Errorf("group %s exists and %s is not a member: mqadmin raftPeer add", n.o.Group, n.o.SelfID)
+		return false, fmt.Errorf("raft group %s exists and %s is not a member: mqadmin raftPeer add", n.o.Group, n.o.SelfID)
 	}
 	if !known {
 		next = 2 // it may have been removed on the way in
@@ -537,7 +537,7 @@ func (n *Node) notice() {
 		inLog[name] = string(s.Address)
 	}
 	if !maps.Equal(inLog, n.o.Peers) {
-		n.o.Logger.Warn("dLegerPeers differs from the membership that the group has agreed on, which rules: "+
+		n.o.Logger.Warn("dLegerPeers differs from the membership that the raft group has agreed on, which rules: "+
 			"bring the file up to date",
 			"file", peerList(n.o.Peers), "group", peerList(inLog))
 	}
@@ -612,7 +612,7 @@ func (n *Node) letIn(j join) error {
 	}
 
 	if !known && !n.logs.members.returns(name) {
-		return fmt.Errorf("%s is not a member of group %s: mqadmin raftPeer add", name, n.o.Group)
+		return fmt.Errorf("%s is not a member of raft group %s: mqadmin raftPeer add", name, n.o.Group)
 	}
 	return n.change(t, func(r *raft.Raft) raft.Future {
 		return r.AddNonvoter(raft.ServerID(j.ID), raft.ServerAddress(j.Addr), 0, changeTimeout)
@@ -675,7 +675,7 @@ func (n *Node) PromotePeer(_ context.Context, id string) error {
 	lag, ok := n.lag(s)
 	switch {
 	case !ok:
-		return fmt.Errorf("%s at %s does not answer: start it, and promote it once it has caught up (mqadmin raftStatus)",
+		return fmt.Errorf("%s at %s does not respond: start it, and promote it once it has caught up (mqadmin raftStatus)",
 			s.ID, s.Address)
 	case lag > n.o.Window:
 		return fmt.Errorf("%s has not caught up, it lags by %d bytes: try again once it has (mqadmin raftStatus)",
@@ -712,7 +712,7 @@ func (t *leadership) member(id string) (raft.Server, error) {
 			return s, nil
 		}
 	}
-	return raft.Server{}, fmt.Errorf("%s is not a member of the group: they are %s", id, memberList(servers))
+	return raft.Server{}, fmt.Errorf("%s is not a member of the raft group: they are %s", id, memberList(servers))
 }
 
 // lag returns by how many bytes a peer lags; false if it is not connected.

@@ -136,7 +136,7 @@ func (o *Options) Validate() error {
 	}
 
 	if o.Group == "" {
-		complain("dLegerGroup is empty: name the group")
+		complain("dLegerGroup is empty: name the raft group")
 	}
 	if o.Engine.Dir == "" {
 		complain("storePathRootDir is empty: name a directory")
@@ -415,7 +415,7 @@ func (n *Node) SubmitVector(as []*engine.Append) {
 // Late implements [replication.Log].
 func (n *Node) Late(pos int64) error {
 	if n.committed.Load() < pos {
-		return fmt.Errorf("no majority of the group has the record yet: %w", replication.ErrNotEnoughReplicas)
+		return fmt.Errorf("no majority of the raft group has the record yet: %w", replication.ErrNotEnoughReplicas)
 	}
 	return engine.ErrIndeterminate
 }
@@ -489,7 +489,7 @@ func (n *Node) Status() replication.Status {
 			st.Why = "an election is running: no leader is known"
 			now := in.servers()
 			if len(now) > 0 && !hasMember(now, st.ID) {
-				st.Why = fmt.Sprintf("%s was removed from group %s, whose members are %s: "+
+				st.Why = fmt.Sprintf("%s was removed from raft group %s, whose members are %s: "+
 					"stop it, or let it in again (mqadmin raftPeer add)",
 					st.ID, n.o.Group, memberList(now))
 			}

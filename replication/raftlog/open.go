@@ -109,7 +109,7 @@ func (n *Node) checkIdentity() error {
 		n.id.ID = listed
 		return n.forget(n.id.file.name + " was corrupt, missing or older than the log")
 	case unknown != nil:
-		return n.forget("no file has the membership of the group any more")
+		return n.forget("no file has the membership of the raft group any more")
 	}
 	return nil
 }

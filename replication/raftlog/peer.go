@@ -102,7 +102,7 @@ func (p *peer) failed(err error) {
 		p.net.o.Logger.Info("raft peer is not ready",
 			"peer", p.id, "addr", p.addr, "why", refused.why)
 	case errors.As(err, &refused):
-		p.net.o.Logger.Error("raft peer refuses this node",
+		p.net.o.Logger.Error("raft peer rejects this node",
 			"peer", p.id, "addr", p.addr, "why", refused.why)
 	default:
 		p.net.o.Logger.Debug("raft peer cannot be reached", "peer", p.id, "addr", p.addr, "error", err)

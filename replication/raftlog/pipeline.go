@@ -169,7 +169,7 @@ func (c *bufferedConn) readBody(id uint64, b []byte) ([]byte, error) {
 	}
 
 	if h.id != id {
-		return nil, fmt.Errorf("%w: answer %d, expected %d", errWire, h.id, id)
+		return nil, fmt.Errorf("%w: response %d, expected %d", errWire, h.id, id)
 	}
 	if int(h.length) > cap(b) {
 		b = make([]byte, h.length)

@@ -158,7 +158,7 @@ func (p *proposer) submit(ctx context.Context, as []*engine.Append) (n int, err 
 		case n == len(as):
 			return n, nil
 		case as[n].NoWait:
-			return n, fmt.Errorf("%w: %d bytes wait for a majority of the group", engine.ErrBusy, p.window)
+			return n, fmt.Errorf("%w: %d bytes wait for a majority of the raft group", engine.ErrBusy, p.window)
 		}
 		if err := p.waitWindow(ctx, t, need); err != nil {
 			return n, err
@@ -230,7 +230,7 @@ func (p *proposer) waitWindow(ctx context.Context, t *leadership, need int64) er
 	case t.ctx.Err() != nil:
 		return p.n.notLeader()
 	case ctx.Err() != nil:
-		return fmt.Errorf("%w: %d bytes wait for a majority of the group: %w",
+		return fmt.Errorf("%w: %d bytes wait for a majority of the raft group: %w",
 			engine.ErrBusy, p.window, context.Cause(ctx))
 	}
 	return err

@@ -49,7 +49,7 @@ func refuseOthers(o *engine.Options) error {
 	if len(segments) > 0 {
 		return &ForeignError{
 			Path: commitLog,
-			What: "a commit log that no group keeps; enableDLegerCommitLog=true would hide its messages",
+			What: "a commit log that no raft group keeps; enableDLegerCommitLog=true would hide its messages",
 			Fix:  "nothing was changed; start without enableDLegerCommitLog, or name another storePathRootDir",
 		}
 	}

@@ -15,7 +15,7 @@ import (
 func (n *Node) Reigns() ([]replication.Reign, error) {
 	rs, err := n.logs.reigns()
 	if errors.Is(err, raft.ErrLogNotFound) {
-		err = fmt.Errorf("the log was cut while its terms were read: ask again: %w", err)
+		err = fmt.Errorf("the log was truncated while its terms were read: ask again: %w", err)
 	}
 	return rs, err
 }

@@ -477,7 +477,7 @@ func TestOldReplica(t *testing.T) {
 
 	c.rot(other.o.SelfID, at[3].Pos, 1)
 	_, err = r.read(t.Context(), pos, len(sound))
-	require.ErrorContains(t, err, "damaged")
+	require.ErrorContains(t, err, "corrupt")
 }
 
 // other is a node that is not n.

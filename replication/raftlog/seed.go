@@ -223,7 +223,7 @@ func (n *Node) joinSeed(seed *peerInfo, others map[string]*peerInfo) (bool, erro
 		}
 	}
 	if len(missing) > 0 {
-		return false, fmt.Errorf("group %s is started once all of %s have been seen; %v not yet",
+		return false, fmt.Errorf("raft group %s is started once all of %s have been seen; %v not yet",
 			n.o.Group, peerList(n.o.Peers), missing)
 	}
 
@@ -233,7 +233,7 @@ func (n *Node) joinSeed(seed *peerInfo, others map[string]*peerInfo) (bool, erro
 		Voter: true,
 	}
 	if !slices.Contains(seed.Servers, self) {
-		return false, fmt.Errorf("the store of %s was converted for a group without %s at %s: "+
+		return false, fmt.Errorf("the store of %s was converted for a raft group without %s at %s: "+
 			"correct dLegerPeers, or convert it again", seed.Name, n.o.SelfID, self.Addr)
 	}
 	return false, n.become(self.ID)

@@ -60,7 +60,7 @@ func TestSeedForOtherPeers(t *testing.T) {
 	c.addID("n2")
 	c.start("n0")
 	c.start("n1")
-	c.awaitWhy(c.start("n2"), "was converted for a group without n2")
+	c.awaitWhy(c.start("n2"), "was converted for a raft group without n2")
 }
 
 // Proves that a snapshot does not wait for a message when its entry is the no-op or barrier of a new leader.

@@ -32,7 +32,7 @@ func (n *network) accept(ctx context.Context) error {
 			return nil
 		}
 		if err != nil {
-			n.o.Logger.Warn("connections of the group cannot be accepted", "addr", n.o.Addr, "error", err)
+			n.o.Logger.Warn("connections of the raft group cannot be accepted", "addr", n.o.Addr, "error", err)
 			if !run.Sleep(ctx, maxRedial, nil) {
 				return nil
 			}
@@ -45,7 +45,7 @@ func (n *network) accept(ctx context.Context) error {
 		// A connection is a guest until its peer has proven itself, and may be closed for a newer one.
 		leave, closed := n.guests.Admit(c)
 		if closed != nil && n.told.Due(replication.TooManyGuests) {
-			n.o.Logger.Warn("raft connection refused",
+			n.o.Logger.Warn("raft connection rejected",
 				"node", n.o.Name, "from", closed.RemoteAddr(),
 				"error", replication.TooManyGuests+": "+replication.TooManyGuestsFix)
 		}
@@ -83,7 +83,7 @@ func (n *network) serve(ctx context.Context, c net.Conn, known func()) {
 			if errors.As(err, &refused) && refused.early {
 				level = slog.LevelInfo
 			}
-			n.o.Logger.Log(ctx, level, "raft connection refused",
+			n.o.Logger.Log(ctx, level, "raft connection rejected",
 				"node", n.o.Name, "from", from, "error", err)
 		}
 		return
@@ -234,7 +234,7 @@ func (n *network) serveData(ctx context.Context, c net.Conn, r *bufio.Reader, h 
 		}
 		q, err := n.take(ctx, rh, body, h)
 		if err != nil {
-			n.o.Logger.Warn("entries of another member are refused", "from", h.From, "error", err)
+			n.o.Logger.Warn("entries of another member are rejected", "from", h.From, "error", err)
 			break
 		}
 		queue <- q // answerData drains it to the end

@@ -52,7 +52,7 @@ const (
 )
 
 // errSidecar is returned for an entry that cannot be read, and cannot be restored from its frame.
-var errSidecar = errors.New("sidecar entry is damaged")
+var errSidecar = errors.New("sidecar entry is corrupt")
 
 // sidecar finds frames by their index: the newest entries in memory, older ones in a file for each segment
 // of the log, rmq/raft/index/<start of the segment>. Missing or damaged entries are rebuilt from the headers

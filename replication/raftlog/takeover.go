@@ -284,7 +284,7 @@ func (n *Node) successor(t *leadership, id string) (raft.Server, error) {
 		}
 	}
 	if least < 0 {
-		return best, errors.New("no other voter of the group answers: none can lead instead")
+		return best, errors.New("no other voter of the raft group responds: none can lead instead")
 	}
 	return best, nil
 }

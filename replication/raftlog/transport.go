@@ -285,13 +285,13 @@ func (n *network) refusal(h *hello) (why string, early bool) {
 	who := fmt.Sprintf("node %s (%s)", h.Name, h.Addr)
 	switch {
 	case h.Group != n.o.Group:
-		return fmt.Sprintf("%s is of group %q, this is %s of group %q: check dLegerGroup and dLegerPeers of both",
+		return fmt.Sprintf("%s is of raft group %q, this is %s of raft group %q: check dLegerGroup and dLegerPeers of both",
 			who, h.Group, n.o.Name, n.o.Group), false
 	case h.SegmentBytes != n.o.SegmentBytes:
-		return fmt.Sprintf("%s has mappedFileSizeCommitLog %d, %s has %d: it must be the same on all nodes of a group",
+		return fmt.Sprintf("%s has mappedFileSizeCommitLog %d, %s has %d: it must be the same on all nodes of a raft group",
 			who, h.SegmentBytes, n.o.Name, n.o.SegmentBytes), false
 	case h.Format != n.o.Format:
-		return fmt.Sprintf("%s writes log format %d, %s writes %d: run the same release on all nodes of a group",
+		return fmt.Sprintf("%s writes log format %d, %s writes %d: run the same release on all nodes of a raft group",
 			who, h.Format, n.o.Name, n.o.Format), false
 	case h.Name == n.o.Name:
 		return fmt.Sprintf("%s has the id of the node that it calls, %s at %s: give each its own dLegerSelfId",
@@ -329,7 +329,7 @@ type refusedError struct {
 }
 
 func (e *refusedError) Error() string {
-	return "refused: " + e.why
+	return "rejected: " + e.why
 }
 
 // dial opens a connection to a peer.

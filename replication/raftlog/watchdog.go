@@ -37,8 +37,8 @@ func (n *Node) watchdog(ctx context.Context) error {
 		case errors.As(refusal, &still):
 			n.hang(still)
 		case stalled > n.o.times.stall:
-			n.hang(fmt.Errorf("the log stands still: its disk takes nothing, or has no room: "+
-				"check that of %s; this node goes on by itself", n.o.dir()))
+			n.hang(fmt.Errorf("the log is stalled: its disk takes nothing, or has no room: "+
+				"check that of %s; this node resumes by itself", n.o.dir()))
 		default:
 			n.hang(nil)
 		}
@@ -64,7 +64,7 @@ func (n *Node) hang(err error) {
 	case err == nil && was != nil:
 		n.hangs.Store(nil)
 		n.net.hangs.Store(false)
-		n.o.Logger.Info("the log goes on: this node takes part again", "group", n.o.Group, "id", n.id.ID)
+		n.o.Logger.Info("the log resumes: this node takes part again", "group", n.o.Group, "id", n.id.ID)
 	case err != nil && was == nil:
 		n.hangs.Store(&err)
 		n.net.hangs.Store(true)

@@ -51,14 +51,14 @@ func TestRobustBadPeers(t *testing.T) {
 		n, _ := strays(t, nil, []string{"--dLegerGroup=other"})
 		n[0].start(t)
 		n[1].start(t)
-		says(t, n[0], "refuses this node", "n0", `group \"RaftNode00\"`, `\"other\"`, "check dLegerGroup")
-		says(t, n[1], "refuses this node", "n1", "check dLegerGroup")
+		says(t, n[0], "rejects this node", "n0", `group \"RaftNode00\"`, `\"other\"`, "check dLegerGroup")
+		says(t, n[1], "rejects this node", "n1", "check dLegerGroup")
 	})
 	t.Run("another segment size", func(t *testing.T) {
 		n, _ := strays(t, nil, []string{"--mapped-file-size-commit-log=33554432"})
 		n[0].start(t)
 		n[1].start(t)
-		says(t, n[0], "refuses this node", "mappedFileSizeCommitLog 67108864", "33554432", "the same on all nodes")
+		says(t, n[0], "rejects this node", "mappedFileSizeCommitLog 67108864", "33554432", "the same on all nodes")
 	})
 	t.Run("other members", func(t *testing.T) {
 		n, peers := strays(t, nil, nil, nil)
@@ -74,15 +74,15 @@ func TestRobustBadPeers(t *testing.T) {
 		n[1].Args = append(n[1].Args, "--dLegerSelfId=n0", "--dLegerPeers="+swapped)
 		n[0].start(t)
 		n[1].start(t)
-		says(t, n[1], "refuses this node", "has the id of the node that it calls, n0", "give each its own dLegerSelfId")
+		says(t, n[1], "rejects this node", "has the id of the node that it calls, n0", "give each its own dLegerSelfId")
 	})
 	t.Run("kinds of stores", func(t *testing.T) {
 		n, _ := strays(t, nil)
 		store := filepath.Join(n[0].Dir, "store")
 		for _, kind := range []struct{ dir, flag, want string }{
-			{"commitlog", "", "a store that belongs to no group"},
+			{"commitlog", "", "a store that belongs to no raft group"},
 			{"dledger-n0", "", "a log of Apache's DLedger, which is not read here"},
-			{"raft-n0", "--enableDLegerCommitLog=false", "the log of a node of a group"},
+			{"raft-n0", "--enableDLegerCommitLog=false", "the log of a member of a raft group"},
 		} {
 			require.NoError(t, os.RemoveAll(store))
 			require.NoError(t, os.MkdirAll(filepath.Join(store, kind.dir), 0o755))
@@ -106,7 +106,7 @@ func TestRobustBadPeers(t *testing.T) {
 		n[0].terminate(t)
 		line := refusal(t, "mqbroker", n[0].Dir, append(n[0].Args[:len(n[0].Args):len(n[0].Args)], "--dLegerGroup=other")...)
 		t.Log(line)
-		require.Contains(t, line, `belongs to group "RaftNode00", dLegerGroup is "other"`)
+		require.Contains(t, line, `belongs to raft group "RaftNode00", dLegerGroup is "other"`)
 		store := filepath.Join(n[0].Dir, "store")
 		require.NoError(t, os.Rename(filepath.Join(store, "raft-n0"), filepath.Join(store, "raft-n1")))
 		line = refusal(t, "mqbroker", n[0].Dir, append(n[0].Args, "--dLegerSelfId=n1", "--dLegerPeers="+"n1"+peers[0][2:])...)
@@ -148,8 +148,8 @@ func TestRobustBadSlaves(t *testing.T) {
 	tr.stopProducing(t)
 	ha := "--haMasterAddress=" + at(master.host, master.port+1)
 	for name, bad := range map[string]struct{ flags, slave []string }{
-		"another segment size": {[]string{"--mapped-file-size-commit-log=33554432"}, []string{"the master refuses", "segments of 33554432 bytes", "67108864", "mappedFileSizeCommitLog"}},
-		"another name":         {[]string{"--brokerName=broker-z"}, []string{"the master refuses", "DefaultCluster/broker-z", "DefaultCluster/broker-a", "check brokerClusterName, brokerName and haMasterAddress"}},
+		"another segment size": {[]string{"--mapped-file-size-commit-log=33554432"}, []string{"the master rejects this slave", "segments of 33554432 bytes", "67108864", "mappedFileSizeCommitLog"}},
+		"another name":         {[]string{"--brokerName=broker-z"}, []string{"the master rejects this slave", "DefaultCluster/broker-z", "DefaultCluster/broker-a", "check brokerClusterName, brokerName and haMasterAddress"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := c.add(t, hostB, 0, slaveConf, append(bad.flags, ha)...)
@@ -174,7 +174,7 @@ func TestRobustBadSlaves(t *testing.T) {
 		alone.Kill()
 		n := c.add(t, hostB, 0, slaveConf, ha, "--store-path-root-dir="+alone.Dir+"/store")
 		n.start(t)
-		says(t, n, "the master refuses", "which is another one", "move the directory of broker-a:1 away and start it empty")
+		says(t, n, "the master rejects this slave", "which is another one", "move the directory of broker-a:1 away and start it empty")
 		require.Equal(t, had, n.positions(t)["written"], "nothing was cut")
 		n.terminate(t)
 	})

@@ -76,8 +76,8 @@ func TestRobustForeignStores(t *testing.T) {
 		args []string
 		want []string
 	}{
-		"a plain store as a group's":                        {plain.Store, asGroup(plain.Store), []string{"RaftNode00 n0", "commitlog", "belongs to no group", "enableDLegerCommitLog=false", "storePathRootDir"}},
-		"a plain store with its log elsewhere as a group's": {apart.Store, asGroup(apart.Store), []string{"RaftNode00 n0", "belongs to no group", "enableDLegerCommitLog=false", "storePathRootDir"}},
+		"a plain store as a group's":                        {plain.Store, asGroup(plain.Store), []string{"RaftNode00 n0", "commitlog", "belongs to no raft group", "enableDLegerCommitLog=false", "storePathRootDir"}},
+		"a plain store with its log elsewhere as a group's": {apart.Store, asGroup(apart.Store), []string{"RaftNode00 n0", "belongs to no raft group", "enableDLegerCommitLog=false", "storePathRootDir"}},
 		"a group's as a plain store":                        {member.Store, asPlain(member.Store), []string{"broker-a 0", "raft-n0", "enableDLegerCommitLog=true", "dLegerSelfId=n0"}},
 		"the inside of a group's as a plain store":          {member.Store, asPlain(member.Store + "/raft-n0"), []string{"broker-a 0", "raft-n0", "enableDLegerCommitLog=true"}},
 		"the log of a group's as that of a plain store":     {member.Store, asPlain(t.TempDir()+"/new", "--store-path-commit-log="+member.Store+"/raft-n0/commitlog"), []string{"broker-a 0", "raft-n0"}},

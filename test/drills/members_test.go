@@ -39,7 +39,7 @@ func TestDrillMembers(t *testing.T) {
 	labtest.Eventually(t, time.Minute, "n3 is added", func() bool { _, err := change("add", "-p", "n3", "-l", raft); return err == nil })
 	out, err := change("promote", "-p", "n3")
 	require.Error(t, err)
-	require.Contains(t, out, "n3#1 at "+raft+" does not answer: start it")
+	require.Contains(t, out, "n3#1 at "+raft+" does not respond: start it")
 	fourth.start(t)
 	labtest.Eventually(t, time.Minute, "n3 is promoted", func() bool { _, err := change("promote", "-p", "n3"); return err == nil })
 	tr.awaitAcked(t, "", 100)
@@ -54,7 +54,7 @@ func TestDrillMembers(t *testing.T) {
 	tr.awaitAcked(t, "", 100)
 	labtest.Eventually(t, time.Minute, "the removed one knows it", func() bool {
 		out, err := mqadmin(t, "raftStatus", "-b", leader.addr(), "-n", c.nameServers())
-		return err == nil && strings.Contains(out, leader.ID+"#1 was removed from group RaftNode00")
+		return err == nil && strings.Contains(out, leader.ID+"#1 was removed from raft group RaftNode00")
 	})
 	leader.terminate(t)
 	tr.awaitAcked(t, "", 100)

@@ -159,7 +159,7 @@ var (
 		"Milliseconds to create or change topics on request.",
 		"invocation_status", "is_system")
 	descGroupCreate = metrics.DescIn("milliseconds", "rocketmq_consumer_group_create_execution_time",
-		"Milliseconds to create or change groups on request.",
+		"Milliseconds to create or change consumer groups on request.",
 		"invocation_status", "is_system")
 )
 

@@ -20,7 +20,8 @@ func (svc *Service) checkGroup(c *protocol.SubscriptionGroupConfig) error {
 		return err
 	}
 	if c.RetryQueueNums < 0 || c.RetryQueueNums > maxTopicQueues {
-		return reject.Invalidf("retryQueueNums %d of group %s is not in 0 to %d", c.RetryQueueNums, c.GroupName, maxTopicQueues)
+		return reject.Invalidf("retryQueueNums %d of consumer group %s is not in 0 to %d",
+			c.RetryQueueNums, c.GroupName, maxTopicQueues)
 	}
 
 	var current map[string]string
@@ -36,7 +37,7 @@ func (svc *Service) checkGroup(c *protocol.SubscriptionGroupConfig) error {
 func (svc *Service) updateGroup(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	var c protocol.SubscriptionGroupConfig
 	if err := protocol.DecodeBody(x.Req.Body, &c); err != nil {
-		return fmt.Errorf("group: %w", err)
+		return fmt.Errorf("consumer group: %w", err)
 	}
 	if err := svc.checkGroup(&c); err != nil {
 		return err
@@ -48,11 +49,11 @@ func (svc *Service) updateGroup(x *rpc.Exchange, _ *rpc.NoHeader) error {
 func (svc *Service) updateGroupList(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	var b protocol.SubscriptionGroupList
 	if err := protocol.DecodeBody(x.Req.Body, &b); err != nil {
-		return fmt.Errorf("groups: %w", err)
+		return fmt.Errorf("consumer groups: %w", err)
 	}
 	for i, c := range b.GroupConfigList {
 		if c == nil {
-			return reject.Invalidf("group %d of the list is null", i)
+			return reject.Invalidf("consumer group %d of the list is null", i)
 		}
 		if err := svc.checkGroup(c); err != nil {
 			return err

@@ -146,5 +146,5 @@ func (svc *Service) viewMessage(x *rpc.Exchange, h *protocol.ViewMessageHeader) 
 // noMessage is the empty answer to a query for messages, see once.
 func noMessage(*rpc.Exchange) error {
 	return reject.Errorf(protocol.ResponseQueryNotFound,
-		"can not find message here: the leader of the group has it, if there is one")
+		"can not find message here: the leader of the raft group has it, if there is one")
 }

@@ -43,7 +43,7 @@ func (svc *Service) relay(x *rpc.Exchange, group, clientID string, req *protocol
 	resp, err := ch.Conn.Call(ctx, req)
 	if errors.Is(err, remoting.ErrTimeout) || errors.Is(err, context.DeadlineExceeded) {
 		return reject.Errorf(protocol.ResponseConsumeMsgTimeout,
-			"consumer <%s> <%s> timeout: no answer within %s", group, clientID, relayWait)
+			"consumer <%s> <%s> timeout: no response within %s", group, clientID, relayWait)
 	}
 	if err != nil {
 		return reject.Errorf(protocol.ResponseSystemError,
@@ -131,7 +131,7 @@ func (svc *Service) ConsumerStatus(x *rpc.Exchange, h *protocol.GetConsumerStatu
 		}
 		table, err := svc.statusOf(ch, h)
 		if err != nil {
-			svc.Log.Warn("a consumer did not answer the question for its status",
+			svc.Log.Warn("a consumer did not respond to a request for its status",
 				"group", h.Group, "client", ch.ClientID, "err", err)
 			continue
 		}

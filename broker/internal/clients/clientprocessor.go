@@ -162,7 +162,7 @@ func (svc *Service) consumerHeartbeat(ch ClientChannel, d *protocol.ConsumerData
 		defer cancel()
 		_, err := svc.meta.Topics.CreateRetry(ctx, group.GroupName, group.RetryQueueNums, order, d.UnitMode)
 		if err != nil {
-			svc.Log.Error("the retry topic of a group cannot be saved, trying again",
+			svc.Log.Error("the retry topic of a consumer group cannot be saved, trying again",
 				"group", group.GroupName, "err", err)
 		}
 	}

@@ -151,7 +151,7 @@ func (m *ConsumerOffsetManager) loadTable(table map[string]map[int32]int64, set 
 	for key, queues := range table {
 		topic, group, ok := cutOffsetKey(key)
 		if !ok {
-			m.log.Warn("consumer offset without a topic or a group is dropped", "key", key)
+			m.log.Warn("consumer offset without a topic or a consumer group is dropped", "key", key)
 			continue
 		}
 		g := m.group(group, topic)

@@ -130,7 +130,7 @@ func (m *ConsumerOffsetManager) clamp(end func(topic string, queue int32) int64)
 		}
 	})
 	if back > 0 {
-		m.log.Warn("consumer groups were ahead of the log: they go on at the end of their queues", "queues", back)
+		m.log.Warn("consumer groups were ahead of the log: they resume at the end of their queues", "queues", back)
 		m.changedWhole()
 	}
 }

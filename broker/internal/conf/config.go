@@ -316,7 +316,7 @@ func keys(o LoadOptions) *config.Keys[Config] {
 			replaced := c.OwnFormat() && g.path != used[i]
 			if replaced && r.Set(g.key) {
 				r.Note(g.key,
-					"it is not used: a member of a group keeps its whole store below storePathRootDir, in "+
+					"it is not used: a member of a raft group keeps its whole store below storePathRootDir, in "+
 						c.StoreDir()+", since guides give all members of a host the same path here")
 				r.Unset(g.key)
 			}
@@ -536,11 +536,11 @@ func (c *Config) reviewStore(r *config.Review) {
 
 	if c.SyncFlushTimeout >= replyBefore {
 		r.Note("syncFlushTimeout",
-			"stock clients give up after 3000 ms: they will report a timeout where this broker still waits for the disk")
+			"Apache's clients give up after 3000 ms: they will report a timeout where this broker still waits for the disk")
 	}
 	if c.SlaveTimeout >= replyBefore {
 		r.Note("slaveTimeout",
-			"stock clients give up after 3000 ms: they will report a timeout where this broker still waits for a slave")
+			"Apache's clients give up after 3000 ms: they will report a timeout where this broker still waits for a slave")
 	}
 	if c.MemoryLimit != 0 && c.MemoryLimit < minMemory {
 		r.Refuse("memoryLimit", fmt.Sprintf("use %d (128M) or more, or 0 for none", minMemory))

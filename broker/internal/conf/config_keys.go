@@ -73,9 +73,9 @@ var inert = []config.Inert{
 		controllerAddr syncBrokerMetadataPeriod checkSyncStateSetPeriod syncControllerMetadataPeriod
 		controllerHeartBeatTimeoutMills brokerElectionPriority disappearTimeAfterStart fetchControllerAddrByDnsLookup
 		sendHeartbeatTimeoutMillis`)},
-	{Why: "registrations and tables travel whole",
+	{Why: "registrations and metadata are always sent whole",
 		Keys: Names(`enableSplitMetadata splitMetadataSize forwardTimeout cleanOfflineBrokerInterval`)},
-	{Why: "the commit log is the log of the group, its times and windows are fixed, see raft-… in storePathRootDir",
+	{Why: "the commit log is the raft group's log, its times and windows are fixed, see raft-… in storePathRootDir",
 		Keys: Names(`
 		storePathDLedgerCommitLog enableBatchPush isEnableBatchPush heartBeatTimeIntervalMs maxHeartBeatLeak
 		minVoteIntervalMs maxVoteIntervalMs minTakeLeadershipVoteIntervalMs maxTakeLeadershipVoteIntervalMs
@@ -170,7 +170,7 @@ var inert = []config.Inert{
 		aclCacheExpiredSecond aclCacheMaxNum aclCacheRefreshSecond statefulAuthenticationCacheExpiredSecond
 		statefulAuthenticationCacheMaxNum statefulAuthorizationCacheExpiredSecond statefulAuthorizationCacheMaxNum
 		userCacheExpiredSecond userCacheMaxNum userCacheRefreshSecond`)},
-	{Why: "users and policies lie beside topics and groups, in users.json", Keys: Names(`
+	{Why: "users and policies are stored beside topics and consumer groups, in users.json", Keys: Names(`
 		authConfigPath authenticationMetadataProvider authorizationMetadataProvider configName`)},
 	{Why: "there is one way to check users, and one to check their rights", Keys: Names(`
 		authenticationProvider authenticationStrategy authorizationProvider authorizationStrategy`)},
@@ -190,13 +190,13 @@ var inert = []config.Inert{
 		subscriptionExpiredTimeout useStaticSubscription`)},
 	{Why: "consumers in broadcast mode keep their offsets themselves", Keys: Names(`
 		broadcastOffsetExpireMaxSecond broadcastOffsetExpireSecond enableBroadcastOffsetStore`)},
-	{Why: "each group says so for itself", Keys: Names(`
+	{Why: "each consumer group has its own setting", Keys: Names(`
 		notifyConsumerIdsChangedEnable`)},
-	{Why: "producers, system topics and system groups are always kept", Keys: Names(`
+	{Why: "producers, system topics and system consumer groups are always kept", Keys: Names(`
 		enableRegisterProducer validateSystemTopicWhenUpdateTopic enableCreateSysGroup`)},
 	{Why: "topics may always be MIXED", Keys: Names(`
 		enableMixedMessageType`)},
-	{Why: "a broker that stops always answers what it has taken", Keys: Names(`
+	{Why: "a broker that stops always responds to the requests that it has accepted", Keys: Names(`
 		enableShutdownGracefully shutdownWaitTimeSeconds enableReconnectForGoAway`)},
 	{Why: "no history of offsets is kept", Keys: Names(`
 		flushConsumerOffsetHistoryInterval`)},

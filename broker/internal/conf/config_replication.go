@@ -126,7 +126,7 @@ func (c *Config) reviewRoles(r *config.Review) {
 		// The default of 1 is raised too, but only a value that the user has set gets a notice.
 		if c.InSyncReplicas < 2 {
 			if r.Set("inSyncReplicas") {
-				r.Note("inSyncReplicas", "1 counts as 2: SYNC_MASTER promises a copy on a slave")
+				r.Note("inSyncReplicas", "1 counts as 2: SYNC_MASTER guarantees a copy on a slave")
 			}
 			c.InSyncReplicas = 2
 		}
@@ -223,24 +223,24 @@ func (c *Config) reviewDLeger(r *config.Review) {
 		return
 	}
 	if !plainName.MatchString(c.DLegerGroup) {
-		r.Refuse("dLegerGroup", "name the group, as brokerName does")
+		r.Refuse("dLegerGroup", "name the raft group, as brokerName does")
 	} else if c.DLegerGroup != c.BrokerName {
 		r.Note("dLegerGroup",
-			fmt.Sprintf("clients know the group as brokerName=%s: all its members need the same", c.BrokerName))
+			fmt.Sprintf("clients know the raft group as brokerName=%s: all its members need the same", c.BrokerName))
 	}
 	c.reviewSelf(r, ids)
 	if n := len(ids); n > 0 && n%2 == 0 {
 		r.Note("dLegerPeers", fmt.Sprintf(
-			"a group of %d stands the loss of %d, no more than one of %d does: add a member, or leave one out",
+			"a raft group of %d tolerates the loss of %d, no more than one of %d does: add a member, or leave one out",
 			n, (n-1)/2, n-1))
 	}
 
 	if c.Authentication && c.NodeCredentials == "" {
 		r.Refuse("innerClientAuthenticationCredentials",
-			"with authenticationEnabled=true the members would refuse each other's requests without it: "+
+			"with authenticationEnabled=true the members would reject each other's requests without it: "+
 				"set it at all members and name servers")
 	}
 	if r.Set("brokerRole") && c.BrokerRole != roleAsyncMaster {
-		r.Note("brokerRole", "the group elects who leads: it changes nothing")
+		r.Note("brokerRole", "the raft group elects its leader: it changes nothing")
 	}
 }

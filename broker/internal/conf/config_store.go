@@ -39,9 +39,9 @@ func (c *Config) OtherCopy() string {
 	repair := fmt.Sprintf("'mqadmin store repair %s --in-place' names the corrupt messages and keeps all others", dir)
 	switch {
 	case c.Mode().Properties().Plugin(), c.HasMembers() && len(c.Peers()) == 1:
-		return "restore it from a backup, or go on without it: " + repair
+		return "restore it from a backup, or continue without it: " + repair
 	case c.HasMembers():
-		return fmt.Sprintf("while a majority of the group runs, move %s away and start this node again: "+
+		return fmt.Sprintf("while a majority of the raft group runs, move %s away and start this node again: "+
 			"the leader refills it and no message is lost; without a majority %s", dir, repair)
 	case c.BrokerRole == RoleSlave:
 		return fmt.Sprintf("or, since this slave knows no master to fetch from, move %s away and start it again: "+

@@ -288,7 +288,7 @@ func TestConfigErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"brokerRole=SLAVE": "brokerId is 0: a SLAVE needs a brokerId from 1 on, 0 is the master",
 		"enableDLedgerCommitLog=true\ndLedgerPeers=n0-a:1;n0-b:2": "broker.conf:2: dLegerPeers is n0-a:1;n0-b:2: use n0-host:port;n1-host:port;… with different numbers and addresses",
-		"enableDLegerCommitLog=true\ndLegerPeers=n0-a:1;n1-b:2\npreferredLeaderId=n3": "dLegerGroup is empty: name the group, as brokerName does\n" +
+		"enableDLegerCommitLog=true\ndLegerPeers=n0-a:1;n1-b:2\npreferredLeaderId=n3": "dLegerGroup is empty: name the raft group, as brokerName does\n" +
 			"dLegerSelfId is empty: use one of dLegerPeers: n0, n1\nbroker.conf:3: preferredLeaderId is n3: use one of dLegerPeers: n0, n1",
 		"enableDLegerCommitLog=true\ndLegerGroup=g\ndLegerSelfId=n0\ndLegerPeers=n0-a:10909;n1-b:2;n2-c:3": "broker.conf:4: dLegerPeers is n0-a:10909;n1-b:2;n2-c:3: listenPort=10911 takes this port and 10909: give n0 another one",
 		"enableDLegerCommitLog=true\ndLegerGroup=g\ndLegerSelfId=n7\ndLegerPeers=n0-a:1;n1-b:2;n2-c:3":     "broker.conf:3: dLegerSelfId is n7: use one of dLegerPeers: n0, n1, n2",
@@ -336,8 +336,8 @@ func TestConfigNotices(t *testing.T) {
 		"diskSpaceWarningLevelRatio=95":     "diskSpaceWarningLevelRatio: 95 counts as 90, the range is 35 to 90",
 		"diskSpaceCleanForciblyRatio=1":     "diskSpaceCleanForciblyRatio: 1 counts as 30, the range is 30 to 85",
 		"registerNameServerPeriod=5000":     "registerNameServerPeriod: 5000 counts as 10000, the range is 10000 to 60000",
-		"syncFlushTimeout=5000":             "syncFlushTimeout: stock clients give up after 3000 ms: they will report a timeout where this broker still waits for the disk",
-		"slaveTimeout=3000":                 "slaveTimeout: stock clients give up after 3000 ms: they will report a timeout where this broker still waits for a slave",
+		"syncFlushTimeout=5000":             "syncFlushTimeout: Apache's clients give up after 3000 ms: they will report a timeout where this broker still waits for the disk",
+		"slaveTimeout=3000":                 "slaveTimeout: Apache's clients give up after 3000 ms: they will report a timeout where this broker still waits for a slave",
 		"slaveTimeout=2999":                 "",
 		"haSlaveFallbehindMax=1M":           "haSlaveFallbehindMax: read as haMaxGapNotInSync=1M",
 		"inSyncReplicas=2":                  "inSyncReplicas: ASYNC_MASTER waits for no slave: use SYNC_MASTER",
@@ -360,12 +360,12 @@ func TestConfigNotices(t *testing.T) {
 func TestConfigReplicationNotices(t *testing.T) {
 	const group = "brokerName=g\nenableDLegerCommitLog=true\ndLegerSelfId=n0\n"
 	for text, want := range map[string]string{
-		"brokerRole=SYNC_MASTER\ninSyncReplicas=1":                          "broker.conf:2: inSyncReplicas: 1 counts as 2: SYNC_MASTER promises a copy on a slave",
+		"brokerRole=SYNC_MASTER\ninSyncReplicas=1":                          "broker.conf:2: inSyncReplicas: 1 counts as 2: SYNC_MASTER guarantees a copy on a slave",
 		"brokerRole=SYNC_MASTER\ninSyncReplicas=3":                          "",
-		group + "dLegerGroup=g\ndLegerPeers=n0-a:1;n1-b:2":                  "broker.conf:5: dLegerPeers: a group of 2 stands the loss of 0, no more than one of 1 does: add a member, or leave one out",
-		group + "dLegerGroup=h\ndLegerPeers=n0-a:1":                         "broker.conf:4: dLegerGroup: clients know the group as brokerName=g: all its members need the same",
-		group + "dLegerGroup=g\ndLegerPeers=n0-a:1\nbrokerRole=SYNC_MASTER": "broker.conf:6: brokerRole: the group elects who leads: it changes nothing",
-		group + "dLegerGroup=g\ndLegerPeers=n0-a:1\nstorePathCommitLog=/x": "broker.conf:6: storePathCommitLog: it is not used: a member of a group keeps its whole store below storePathRootDir, " +
+		group + "dLegerGroup=g\ndLegerPeers=n0-a:1;n1-b:2":                  "broker.conf:5: dLegerPeers: a raft group of 2 tolerates the loss of 0, no more than one of 1 does: add a member, or leave one out",
+		group + "dLegerGroup=h\ndLegerPeers=n0-a:1":                         "broker.conf:4: dLegerGroup: clients know the raft group as brokerName=g: all its members need the same",
+		group + "dLegerGroup=g\ndLegerPeers=n0-a:1\nbrokerRole=SYNC_MASTER": "broker.conf:6: brokerRole: the raft group elects its leader: it changes nothing",
+		group + "dLegerGroup=g\ndLegerPeers=n0-a:1\nstorePathCommitLog=/x": "broker.conf:6: storePathCommitLog: it is not used: a member of a raft group keeps its whole store below storePathRootDir, " +
 			"in /h/store/raft-n0, since guides give all members of a host the same path here",
 		group + "dLegerGroup=g\ndLegerPeers=n0-a:1\nstorePathCommitLog=/h/store/raft-n0/commitlog": "",
 	} {

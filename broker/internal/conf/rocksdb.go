@@ -42,11 +42,11 @@ var rocksParts = []rocksPart{
 	{
 		key:  "configManagerVersion",
 		on:   "v2",
-		what: "topics, groups and offsets",
+		what: "topics, consumer groups and offsets",
 		dirs: []string{"config/rdb"},
 		// Apache's rocksDBConfigToJson reports success for v2, and exports nothing.
 		wayOut: "start this broker as a slave of Apache's, on a copy of the store without config/rdb, " +
-			"and go on with the slave's store",
+			"and continue with the slave's store",
 		copied: true,
 	},
 	{

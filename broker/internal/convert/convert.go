@@ -269,7 +269,7 @@ func (v *conversion) copyRecord(r *message.Record) (err error) {
 		v.moved = append(v.moved, movedRecord{r.PhysicalOffset, pos})
 	case tablelog.Topic:
 		if err := v.noteTable(r, pos); err != nil {
-			return fmt.Errorf("the table at %d: %w", r.PhysicalOffset, err)
+			return fmt.Errorf("the metadata record at %d: %w", r.PhysicalOffset, err)
 		}
 	}
 	if sent := &v.tables.timer.Sent; sent.Pos == r.PhysicalOffset && sent.Topic == m.Topic {

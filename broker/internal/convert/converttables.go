@@ -149,7 +149,7 @@ func (v *conversion) writeTables() (err error) {
 			err = v.writeTable(f.Queue, text)
 		}
 		if err != nil {
-			return fmt.Errorf("table %s: %w", f.Name, err)
+			return fmt.Errorf("metadata table %s: %w", f.Name, err)
 		}
 	}
 	if text := v.tables.deletions.text(); text != nil {

@@ -197,9 +197,9 @@ func (svc *Service) Barred(group, topic string) *reject.Error {
 	case g == nil && !svc.Leads():
 		// The request has created the group here, and the leader's table has replaced that since.
 	case g == nil:
-		return reject.New(protocol.ResponseSubscriptionGroupNotExist, "the group "+group+" has been deleted")
+		return reject.New(protocol.ResponseSubscriptionGroupNotExist, "consumer group "+group+" has been deleted")
 	case !g.ConsumeEnable, svc.Groups.Forbidden(group, topic), t != nil && t.Perm&protocol.PermRead == 0:
-		return reject.New(protocol.ResponseNoPermission, "the group "+group+" may no longer read the topic "+topic)
+		return reject.New(protocol.ResponseNoPermission, "consumer group "+group+" may no longer read the topic "+topic)
 	}
 	return nil
 }

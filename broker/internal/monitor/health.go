@@ -13,7 +13,7 @@ import (
 // The next process would wait for it too, and this one resumes by itself.
 func (svc *Service) Alive() []string {
 	if err := svc.Poison.Load(); err != nil {
-		why := fmt.Sprintf("the store cannot go on: %v: start the broker again, it recovers what is on the disk", *err)
+		why := fmt.Sprintf("the store has failed: %v: start the broker again, it recovers what is on the disk", *err)
 		return []string{why}
 	}
 	return nil
@@ -34,7 +34,7 @@ func unready(st replication.Status) []string {
 	case st.Role == replication.ReadOnly:
 		return []string{"no messages are taken: " + st.Why}
 	case syncMaster && !slices.ContainsFunc(st.Peers, inSync):
-		return []string{"no slave is in sync, so that sends answer SLAVE_NOT_AVAILABLE: start one, or see mqadmin haStatus"}
+		return []string{"no slave is in sync, so sends fail with SLAVE_NOT_AVAILABLE: start one, or see mqadmin haStatus"}
 	case st.Role == replication.Follower && st.Quiet < 0:
 		return []string{"this slave has not found its master yet"}
 	case st.Role == replication.Follower && st.Quiet > quietMaster:

@@ -106,7 +106,7 @@ var (
 	descExpiry = metrics.Desc("rmq_certificate_expiry_timestamp_seconds",
 		"When the certificate of this server expires, in seconds since 1970. Absent where it signs its own.")
 	descPassedOver = metrics.Desc("rmq_undeliverable_messages_total",
-		"Stored messages that readers passed over because they are damaged, or delayed and cannot be delivered.")
+		"Stored messages that readers skipped because they are corrupt, or delayed and cannot be delivered.")
 	descSendFailed = metrics.Desc("rmq_sends_failed_total", "Sends that were not stored.")
 )
 

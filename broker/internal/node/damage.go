@@ -136,7 +136,7 @@ func (n *Node) passOver(q *engine.ReadQuery, pos, count int64, err error) bool {
 	total := d.Passed.Add(count)
 	if len(d.seen) <= 100 || now.Sub(d.logged) >= time.Second {
 		d.logged = now
-		n.Log.Error("a stored message is damaged and no other node has it: consumers go on after it. "+
+		n.Log.Error("corruption: a stored message is damaged and no other node has it: consumers resume after it. "+
 			"If you have a copy of the file, put it back while the broker is stopped, "+
 			"and read the message again with mqadmin resetOffsetByTime -q QUEUE -o OFFSET",
 			"topic", q.Topic, "queue", q.QueueID, "offset", q.Offset, "count", count,

@@ -72,7 +72,7 @@ func (svc *Service) updateOffset(x *rpc.Exchange, h *updateOffsetHeader) error {
 	case isLite && !svc.isMember(x, h.ConsumerGroup):
 		// They copy the figures of 208, which are no positions for such a group.
 		return reject.Errorf(protocol.ResponseIllegalOperation,
-			"the group %s has a position in each lite topic of %s, and no offset: "+
+			"consumer group %s has a position in each lite topic of %s, and no offset: "+
 				"use resetOffsetByTime, or cloneGroupOffset of rmq's mqadmin", h.ConsumerGroup, h.Topic)
 	}
 
@@ -168,7 +168,7 @@ func (svc *Service) cloneOffset(_ *rpc.Exchange, h *protocol.CloneGroupOffsetHea
 			continue
 		}
 		if !h.Offline && !svc.Subscribes(h.SrcGroup, topic) {
-			svc.Log.Warn("clone offsets: the group is online and does not subscribe to the topic",
+			svc.Log.Warn("clone offsets: the consumer group is online and does not subscribe to the topic",
 				"group", h.SrcGroup, "topic", topic)
 			continue
 		}

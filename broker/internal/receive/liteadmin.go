@@ -171,7 +171,8 @@ func (svc *Service) boundGroup(name string) (*protocol.SubscriptionGroupConfig, 
 		return nil, metadata.NoGroup(name)
 	}
 	if g.LiteParent() == "" {
-		return nil, reject.Invalidf("the group %s consumes no lite topics: it has no attribute %s", name, protocol.AttrLiteTopic)
+		return nil, reject.Invalidf("consumer group %s consumes no lite topics: it has no attribute %s",
+			name, protocol.AttrLiteTopic)
 	}
 	return g, nil
 }
@@ -183,7 +184,8 @@ func (svc *Service) liteClientInfo(x *rpc.Exchange, h *protocol.LiteClientHeader
 		return err
 	}
 	if g.LiteParent() != h.ParentTopic {
-		return reject.Invalidf("the group %s is bound to the topic %s, not to %.255s", h.Group, g.LiteParent(), h.ParentTopic)
+		return reject.Invalidf("consumer group %s is bound to the topic %s, not to %.255s",
+			h.Group, g.LiteParent(), h.ParentTopic)
 	}
 
 	info := protocol.LiteClientInfo{

@@ -51,7 +51,7 @@ func (s *liteTopics) MoveAll(
 func (s *liteTopics) wholeIndex(topic string) (*lite.Index, error) {
 	x := s.Index(topic)
 	if x == nil {
-		return nil, reject.Invalidf("the group is bound to the topic %s, which has no lite topics: "+
+		return nil, reject.Invalidf("the consumer group is bound to the topic %s, which has no lite topics: "+
 			"see mqadmin updateTopic -a +message.type=LITE", topic)
 	}
 	if s.catchUp(x) != nil {

@@ -52,9 +52,11 @@ func (svc *Service) liteGroup(name, topic, client string) (*protocol.Subscriptio
 	g := svc.meta.Groups.FindWith(name, map[string]string{protocol.AttrLiteTopic: topic})
 	switch {
 	case g == nil:
-		return nil, reject.Errorf(protocol.ResponseSubscriptionGroupNotExist, "there is no such group: create it with %s", fix)
+		return nil, reject.Errorf(protocol.ResponseSubscriptionGroupNotExist,
+			"there is no such consumer group: create it with %s", fix)
 	case g.LiteParent() != topic:
-		return nil, reject.Invalidf("the group %s is not bound to the topic %s: use another group, or %s", name, topic, fix)
+		return nil, reject.Invalidf("consumer group %s is not bound to the topic %s: use another one, or %s",
+			name, topic, fix)
 	case !svc.Lites.subs.HasRoom(lite.Binding{Group: name, Topic: topic}, client):
 		return nil, reject.Errorf(protocol.ResponseSystemBusy,
 			"the broker has its limit of %d consumers of lite topics: give each more lite topics", lite.MaxClients)
@@ -116,10 +118,10 @@ func (svc *Service) changeSubscription(conn *remoting.Conn, s *protocol.LiteSubs
 	switch {
 	case adds && !group.ConsumeEnable:
 		return reject.Errorf(protocol.ResponseNoPermission,
-			"the group %s may not consume: see mqadmin updateSubGroup -s true", s.Group)
+			"consumer group %s may not consume: see mqadmin updateSubGroup -s true", s.Group)
 	case s.Action == protocol.LitePartialAdd && group.LiteWildcard() && len(r.Names) > 0:
 		return reject.Errorf(protocol.ResponseIllegalOperation,
-			"the group %s gets all lite topics (%s), and subscribes to none", s.Group, protocol.AttrLiteWildcard)
+			"consumer group %s gets all lite topics (%s), and subscribes to none", s.Group, protocol.AttrLiteWildcard)
 	case adds && group.LiteWildcard():
 		// A wildcard group gets every lite topic, so there is nothing to record.
 		return nil

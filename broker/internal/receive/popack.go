@@ -18,7 +18,7 @@ import (
 
 // errTaken answers a receipt for a message that the client no longer has.
 var errTaken = reject.Errorf(protocol.ResponseNoMessage,
-	"the message was given out again since, or is not known to the group: this receipt does not count any more")
+	"the message was redelivered since, or is unknown to the consumer group: this receipt is no longer valid")
 
 // Receipt returns the time at which a message was delivered, in ms, from its extraInfo.
 func Receipt(extraInfo string) (taken int64, err error) {
@@ -159,7 +159,7 @@ func (svc *Service) batchAck(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	}
 	if done < all || all == 0 {
 		return reject.Errorf(protocol.ResponseNoMessage,
-			"%d of %d messages were acknowledged: the others were given out again since, or are not known to the group",
+			"%d of %d messages were acknowledged: the others were redelivered since, or are unknown to the consumer group",
 			done, all)
 	}
 	return nil

@@ -97,7 +97,7 @@ func (m *requestModes) get(group, topic string) protocol.RequestMode {
 func (svc *Service) setRequestMode(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	var r protocol.RequestMode
 	if err := protocol.DecodeBody(x.Req.Body, &r); err != nil {
-		return fmt.Errorf("mode of a group: %w", err)
+		return fmt.Errorf("mode of a consumer group: %w", err)
 	}
 	switch {
 	case r.Mode != protocol.ModePull && r.Mode != protocol.ModePop:
@@ -125,7 +125,7 @@ const assignWait = time.Second
 func (svc *Service) queryAssignment(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	var q protocol.QueryAssignmentBody
 	if err := protocol.DecodeBody(x.Req.Body, &q); err != nil {
-		return fmt.Errorf("member of a group: %w", err)
+		return fmt.Errorf("member of a consumer group: %w", err)
 	}
 	queues, err := svc.queuesOf(q.Topic)
 	if err != nil {

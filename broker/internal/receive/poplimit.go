@@ -37,7 +37,7 @@ func (s *PopState) CountOpen() {
 			continue
 		}
 		if s.limit.warned.Due(group) {
-			s.svc.Log.Warn("a group gets no new messages until it acknowledges those that it has: "+
+			s.svc.Log.Warn("a consumer group gets no new messages until it acknowledges those that it has: "+
 				"check its consumers, or raise maxUnackedMessagesPerGroup",
 				"group", group, "unacknowledged", open, "limit", limit)
 		}
@@ -57,7 +57,7 @@ func (p *popCall) overLimit() *reject.Error {
 	}
 
 	remark := fmt.Sprintf(
-		"the group %s has %d messages that are not acknowledged, the limit is %d (maxUnackedMessagesPerGroup): "+
+		"consumer group %s has %d unacknowledged messages, the limit is %d (maxUnackedMessagesPerGroup): "+
 			"acknowledge them to get new ones",
 		p.h.ConsumerGroup, open, p.s.svc.Conf().MaxUnacked)
 	return reject.New(protocol.ResponsePollingFull, remark)

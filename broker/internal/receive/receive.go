@@ -89,7 +89,7 @@ func New(
 		Reset:      func() { _ = svc.Pops.takeIn(nil, true) }, // an empty text has no damage
 		LogOnly:    true,
 		Gap:        svc.Pops.Table.Gap,
-		LossEffect: "groups that pop go back to their committed offsets: messages come again, none is skipped",
+		LossEffect: "pop consumer groups go back to their committed offsets: messages come again, none is skipped",
 	})
 	svc.tables.Register(tables.Spec{
 		Name:      ModesName,

@@ -44,7 +44,7 @@ func (svc *Service) watchConfig(ctx context.Context) error {
 		if waiting != nil {
 			if err := svc.adoptSharedConfig(waiting); err != nil {
 				if logged.Due(err.Error()) {
-					svc.Log.Error("this member cannot make a change that its group has made to its configuration", "err", err)
+					svc.Log.Error("this member cannot make a change that its raft group has made to its configuration", "err", err)
 				}
 			}
 		}

@@ -133,7 +133,7 @@ func (svc *Service) putInForce(
 	case kept:
 		return "kept in " + keptFile(next.Get()) + ": " + unsaved.Error(), err
 	case next.Get().Elects() && !slices.ContainsFunc(changes, own):
-		return "the group keeps the change, the configuration of this member does not: " + unsaved.Error(), err
+		return "the raft group keeps the change, the configuration of this member does not: " + unsaved.Error(), err
 	}
 	return "changed until the broker stops: " + unsaved.Error(), err
 }

@@ -122,7 +122,7 @@ func (svc *Service) loadSharedConfig() {
 		return err
 	})
 	if err != nil {
-		svc.Log.Warn("this member does not know which changes of the configuration it has made with its group: "+
+		svc.Log.Warn("this member does not know which configuration changes of its raft group it has made: "+
 			"it makes them again",
 			"err", err)
 	}
@@ -151,11 +151,11 @@ func (svc *Service) WithShared(s *conf.Settings) *conf.Settings {
 
 	next, changes, _, err := s.Update(missing)
 	if err != nil {
-		svc.Log.Error("changes that the group made to its configuration are not in force here", "err", err)
+		svc.Log.Error("changes that the raft group made to its configuration are not in force here", "err", err)
 		return s
 	}
 	for _, c := range changes {
-		svc.Log.Warn("the group has changed a key since this member was configured, and its value counts: "+
+		svc.Log.Warn("the raft group has changed a key since this member was configured, and its value counts: "+
 			"correct the configuration",
 			"key", c.Key, "configured", c.Old, "in force", c.New)
 	}
@@ -241,7 +241,7 @@ func (svc *Service) noteShared(changes map[string]sharedChange) {
 		}
 	}
 	if err := svc.tables.SaveOwn(sharedConfigName, made.encode()); err != nil {
-		svc.Log.Warn("a change of the group's configuration is in force and not saved: it is made again after a restart",
+		svc.Log.Warn("a change of the raft group's configuration is in force and not saved: it is made again after a restart",
 			"err", err)
 	}
 }
@@ -276,7 +276,7 @@ func (svc *Service) share(settings []config.Setting, relayed bool) (remark strin
 	case relayed: // the leader sends it to the others
 		return "", true
 	case st.Role != replication.Follower || st.Client == "":
-		return "only this member has changed, as the group has no leader: make the change again when it has one", false
+		return "only this member has changed, as the raft group has no leader: make the change again when it has one", false
 	}
 
 	// Only the leader can write the log, so a follower passes the change to it.
@@ -327,11 +327,11 @@ func (svc *Service) shareAsLeader(
 			_, err := svc.tellConfig(ctx, p.Client, values)
 			switch {
 			case errors.As(err, &refused):
-				lacking[i] = fmt.Sprintf("%s refuses it: %v", p.ID, err)
+				lacking[i] = fmt.Sprintf("%s rejects it: %v", p.ID, err)
 			case err != nil && logErr == nil:
-				lacking[i] = p.ID + " does not answer, and changes when it is back"
+				lacking[i] = p.ID + " does not respond, and changes when it is back"
 			case err != nil:
-				lacking[i] = p.ID + " does not answer"
+				lacking[i] = p.ID + " does not respond"
 			}
 		})
 	}
@@ -344,7 +344,7 @@ func (svc *Service) shareAsLeader(
 	remark = fmt.Sprintf("%d of %d members of the group have changed", members-len(lacking), members)
 	if logErr != nil {
 		lacking = append(lacking, fmt.Sprintf(
-			"the log of the group does not have the change, make it again when a majority runs: %v", logErr))
+			"the log of the raft group does not have the change, make it again when a majority runs: %v", logErr))
 	}
 	parts := append([]string{remark}, lacking...)
 	return strings.Join(parts, "; "), len(lacking) == 0

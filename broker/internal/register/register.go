@@ -322,7 +322,7 @@ func (r *Registrar) session(ctx context.Context, t *nameServer, ok func()) error
 
 		// A refusal leaves the connection intact, so the session goes on.
 		if errors.As(err, new(*protocol.RemoteError)) {
-			r.Log.Error("name server refuses the registration", "addr", t.addr, "err", err)
+			r.Log.Error("name server rejects the registration", "addr", t.addr, "err", err)
 		} else if err != nil {
 			return err
 		}

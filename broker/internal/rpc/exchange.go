@@ -61,7 +61,7 @@ func (x *Exchange) Body(v any) error {
 	x.Resp.Body = protocol.EncodeBody(v)
 	if n := len(x.Resp.Body); n > MaxBodyBytes {
 		return reject.Errorf(protocol.ResponseSystemError,
-			"the answer has %d bytes, a frame has room for %d: ask for less", n, MaxBodyBytes)
+			"the response has %d bytes, a frame has room for %d: ask for less", n, MaxBodyBytes)
 	}
 	return nil
 }
@@ -79,7 +79,7 @@ const MaxBodyBytes = protocol.MaxFrameBytes - 64<<10
 func (x *Exchange) Table(body []byte, ext any) error {
 	if len(body) > MaxBodyBytes {
 		return reject.Errorf(protocol.ResponseSystemError,
-			"the table has %d bytes, a frame has room for %d: ask for it in pages", len(body), MaxBodyBytes)
+			"the metadata has %d bytes, a frame has room for %d: ask for it in pages", len(body), MaxBodyBytes)
 	}
 	x.Resp.Body = body
 	return x.Ext(ext)

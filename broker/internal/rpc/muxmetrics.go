@@ -14,7 +14,7 @@ import (
 var (
 	descWatermark = metrics.Desc("rocketmq_processor_watermark", "Requests that wait for a worker.", "processor")
 	descRPC       = metrics.DescIn("milliseconds", "rocketmq_rpc_latency",
-		"Milliseconds from a request to its answer.",
+		"Milliseconds from a request to its response.",
 		"protocol_type", "request_code", "response_code", "is_long_polling", "result")
 	descQueueWait = metrics.Desc("rmq_processor_queue_wait_seconds",
 		"How long the first waiting request has waited.",
@@ -22,11 +22,11 @@ var (
 	descQueueRoom = metrics.Desc("rmq_processor_queue_capacity", "How many requests may wait.", "processor")
 	descConns     = metrics.Desc("rmq_connections", "Open connections of clients and tools.")
 	descLimited   = metrics.Desc("rmq_limited_total",
-		"What limits against careless clients have refused: connections, requests and frames.",
+		"Connections, requests and frames rejected by the limits on clients.",
 		"what")
 	descUnserved = metrics.Desc("rmq_unserved_requests_total", "Requests of codes that are not served.")
 	descPanics   = metrics.Desc("rmq_request_panics_total",
-		"Requests refused because of a fault of this program; the log has the stack.")
+		"Requests rejected because of a bug in this program; the log has the stack.")
 )
 
 // Collect emits the metrics of connections, requests and executors.

@@ -55,7 +55,7 @@ func (svc *Service) raftGroup() (replication.Group, error) {
 		return nil, svc.notInMode("change of leader or members")
 	}
 	return nil, reject.Errorf(protocol.ResponseSystemError,
-		"%s is in no group that elects a leader (enableDLegerCommitLog=false): of a master and slaves, promote a slave",
+		"%s is not in a raft group (enableDLegerCommitLog=false): with master-slave, promote a slave",
 		svc.Conf().NodeName())
 }
 

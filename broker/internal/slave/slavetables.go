@@ -127,7 +127,7 @@ func (svc *Service) followTables(ctx context.Context) error {
 			}
 			lack++
 			if st.Role == replication.Follower && lack == tableLack {
-				svc.Log.Warn("this slave has no topics, groups and offsets: "+
+				svc.Log.Warn("this slave has no topics, consumer groups and offsets: "+
 					"the address at which its master serves clients is unknown; "+
 					"set namesrvAddr to the name servers that the master registers with",
 					"haMasterAddress", svc.Conf().HAMasterAddress)
@@ -144,7 +144,7 @@ func (svc *Service) followTables(ctx context.Context) error {
 
 		err := svc.takeTables(ctx, st.Client, seen)
 		if err != nil && !failing && ctx.Err() == nil {
-			svc.Log.Warn("cannot fetch topics, groups and offsets from the master, trying again",
+			svc.Log.Warn("cannot fetch topics, consumer groups and offsets from the master, trying again",
 				"master", st.Client, "err", err)
 		}
 		svc.tablesCome.Store(err == nil)
@@ -193,7 +193,7 @@ func (svc *Service) GuessMaster(ctx context.Context) {
 
 	// A name server may have supplied the address meanwhile.
 	if svc.Role().Client == "" {
-		svc.Log.Info("the master answers clients beside its replication port",
+		svc.Log.Info("the master serves clients beside its replication port",
 			"haMasterAddress", c.HAMasterAddress, "master", addr)
 		svc.HAMaster.Store(&c.HAMasterAddress)
 		svc.Can.Promoter.Follow("", addr)

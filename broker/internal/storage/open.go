@@ -94,7 +94,7 @@ func checkStoreKind(c *conf.Config, fsys vfs.FS) error {
 	want := "a store of its own (enableDLegerCommitLog=false)"
 	group := c.OwnFormat()
 	if group {
-		want = "the log of a group (enableDLegerCommitLog=true)"
+		want = "the log of a raft group (enableDLegerCommitLog=true)"
 	}
 	raft := has[conf.RaftDirPrefix]
 	switch {
@@ -106,22 +106,22 @@ func checkStoreKind(c *conf.Config, fsys vfs.FS) error {
 			"run 'mqadmin store convert' again, or remove that directory to start without the messages")
 	case !group && raft != "":
 		fix := fmt.Sprintf(
-			"set enableDLegerCommitLog=true with dLegerSelfId=%s and the group's dLegerGroup and dLegerPeers, "+
+			"set enableDLegerCommitLog=true with dLegerSelfId=%s and the raft group's dLegerGroup and dLegerPeers, "+
 				"or name another storePathRootDir",
 			strings.TrimPrefix(raft, conf.RaftDirPrefix))
-		return refuse(raft+", the log of a node of a group", want, fix)
+		return refuse(raft+", the log of a member of a raft group", want, fix)
 	case !group && logOfGroup(fsys, c.StorePathCommitLog):
 		return &StoreKindError{
 			Node: c.NodeName(),
 			Dir:  c.StorePathCommitLog,
-			Has:  "the log of a node of a group",
+			Has:  "the log of a member of a raft group",
 			Want: want,
-			Fix: "set enableDLegerCommitLog=true with the group's dLegerGroup, dLegerSelfId and dLegerPeers, " +
+			Fix: "set enableDLegerCommitLog=true with the raft group's dLegerGroup, dLegerSelfId and dLegerPeers, " +
 				"or name another storePathCommitLog",
 		}
 	case group && raft == "" && has[plainStore] != "":
-		return refuse(has[plainStore]+", a store that belongs to no group", want,
-			"set enableDLegerCommitLog=false to go on with this store, or "+convertHint(c.StorePathRootDir))
+		return refuse(has[plainStore]+", a store that belongs to no raft group", want,
+			"set enableDLegerCommitLog=false to continue with this store, or "+convertHint(c.StorePathRootDir))
 	}
 	if err := checkLogPath(c, fsys); err != nil {
 		return err
@@ -303,7 +303,7 @@ func pairOptions(c *conf.Config, o engine.Options) ha.Options {
 // convertHint is the way out for a store that a member of a group cannot open.
 func convertHint(source string) string {
 	return "name another storePathRootDir in the file of a member of a raft group, and run " +
-		"'mqadmin store convert " + source + " -c FILE', which takes over messages, topics, groups and offsets"
+		"'mqadmin store convert " + source + " -c FILE', which takes over messages, topics, consumer groups and offsets"
 }
 
 // ConvertingDir is below storePathRootDir from the start of a conversion until it has succeeded. No broker starts

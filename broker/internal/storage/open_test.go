@@ -86,14 +86,14 @@ func TestStoreKind(t *testing.T) {
 	for _, tc := range []struct{ dirs, conf, want string }{
 		{"", "", ""},
 		{"commitlog config", "", ""},
-		{"raft-n0", "brokerName=b", "b 0: /h/store holds raft-n0, the log of a node of a group, and a store of its own (enableDLegerCommitLog=false) was to be opened: " +
-			"set enableDLegerCommitLog=true with dLegerSelfId=n0 and the group's dLegerGroup and dLegerPeers, or name another storePathRootDir"},
+		{"raft-n0", "brokerName=b", "b 0: /h/store holds raft-n0, the log of a member of a raft group, and a store of its own (enableDLegerCommitLog=false) was to be opened: " +
+			"set enableDLegerCommitLog=true with dLegerSelfId=n0 and the raft group's dLegerGroup and dLegerPeers, or name another storePathRootDir"},
 		{"dledger-n1 commitlog", "brokerName=b", "holds dledger-n1, a log of Apache's DLedger, which is not read here"},
 		{"dledger-n0", group, "holds dledger-n0, a log of Apache's DLedger, which is not read here"},
-		{"commitlog", group, "g n0: /h/store holds commitlog, a store that belongs to no group, and the log of a group (enableDLegerCommitLog=true) was to be opened: " +
-			"set enableDLegerCommitLog=false to go on with this store, or name another storePathRootDir in the file of a member"},
-		{"checkpoint consumequeue", group, "g n0: /h/store holds checkpoint, a store that belongs to no group"},
-		{"../g/raft-n0/rmq/raft", "brokerName=b\nstorePathCommitLog=/h/g/raft-n0/commitlog", "b 0: /h/g/raft-n0/commitlog holds the log of a node of a group, and a store of its own"},
+		{"commitlog", group, "g n0: /h/store holds commitlog, a store that belongs to no raft group, and the log of a raft group (enableDLegerCommitLog=true) was to be opened: " +
+			"set enableDLegerCommitLog=false to continue with this store, or name another storePathRootDir in the file of a member"},
+		{"checkpoint consumequeue", group, "g n0: /h/store holds checkpoint, a store that belongs to no raft group"},
+		{"../g/raft-n0/rmq/raft", "brokerName=b\nstorePathCommitLog=/h/g/raft-n0/commitlog", "b 0: /h/g/raft-n0/commitlog holds the log of a member of a raft group, and a store of its own"},
 		{"raft-n0 commitlog", group, ""},
 		{"raft-n1", group, ""},
 	} {

@@ -94,9 +94,9 @@ func (svc *Service) AboutScrubber(t map[string]string) {
 // Corruption and the scrubber.
 var (
 	descRepaired = metrics.Desc("rmq_corruptions_repaired_total",
-		"Corrupt ranges of the log, queues and other files that were repaired from a sound copy.")
+		"Corrupt ranges of the log, queues and other files that were repaired from an intact copy.")
 	descLostRanges = metrics.Desc("rmq_corruptions_lost_total",
-		"Corrupt ranges of the log of which no replica had a sound copy. Their messages are lost.")
+		"Corrupt ranges of the log of which no replica had an intact copy. Their messages are lost.")
 	descUnrepaired = metrics.Desc("rmq_corruptions_unrepaired",
 		"Corruption that remains: what the last cycle of the scrubber has left, or 1 while readers wait for a repair.")
 	descScrubBytes = metrics.Desc("rmq_scrub_read_bytes_total", "Bytes that the scrubber has read.")

@@ -49,7 +49,7 @@ func (f *ConfigFile) Refusal(orEdit string) error {
 	if !f.corrupt() || errors.Is(f.Err, ErrEmptyFile) {
 		return nil
 	}
-	return fmt.Errorf("%s is damaged: %w: put a good copy there, take the file away to start without it, or, %s",
+	return fmt.Errorf("%s is corrupt: %w: put a good copy there, take the file away to start without it, or, %s",
 		f.Path, f.Err, orEdit)
 }
 

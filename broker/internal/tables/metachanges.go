@@ -66,7 +66,7 @@ func (l *FileMetaLog) readChanges(name string, document []byte) []byte {
 		return nil
 	}
 	return joinLines(text, func(err error) {
-		l.log.Warn("a damaged change of a table is left out", "file", l.changesPath(name), "err", err)
+		l.log.Warn("a corrupt change of a metadata table is skipped", "file", l.changesPath(name), "err", err)
 	})
 }
 

@@ -50,7 +50,7 @@ func (l *Log) ApplyDocuments() {
 
 	for _, name := range order {
 		if err := l.TakeDocument(name, queued[name]); err != nil {
-			l.node.Log.Error("a table that the leader sent cannot be read; its next one replaces it",
+			l.node.Log.Error("a metadata table that the leader sent cannot be read; its next one replaces it",
 				"name", name, "err", err)
 		}
 	}
@@ -130,7 +130,7 @@ func (l *Log) MeetOldNodes(stopping bool) {
 		}
 		err := l.sendDocument(ctx, t, encode)
 		if err != nil && !errors.Is(err, replication.ErrNotLeader) {
-			l.node.Log.Warn("a table cannot be sent to nodes of an earlier release; they get it with its next change",
+			l.node.Log.Warn("a metadata table cannot be sent to nodes of an earlier release; they get it with its next change",
 				"table", t.name, "err", err)
 		}
 	}

@@ -241,7 +241,7 @@ func (l *Log) logHasAll() bool {
 
 // fitLog returns the texts for a file that is newer than the log.
 func (l *Log) fitLog(t *keptTable, text []byte) (texts [][]byte, err error) {
-	l.node.Log.Warn("the log has lost its newest records of a table: the file has their changes, and replaces it",
+	l.node.Log.Warn("the log has lost its newest records of a metadata table: the file has their changes, and replaces it",
 		"table", t.name)
 	if t.spec.Fit != nil {
 		text, err = t.spec.Fit(text)

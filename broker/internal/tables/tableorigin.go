@@ -98,7 +98,7 @@ func ReadTableFile(name string, doc []byte) (text []byte, from *Origin, err erro
 	_, ownFile := SplitSum(doc)
 	switch {
 	case from != nil && from.Table != "" && from.Table != name:
-		return nil, nil, fmt.Errorf("%w: it has the table %s", ErrChecksum, from.Table)
+		return nil, nil, fmt.Errorf("%w: it has the metadata table %s", ErrChecksum, from.Table)
 	case from != nil:
 		return text, from, nil
 	case ownFile != nil || originTraces.Match(doc[max(len(doc)-originBytes, 0):]):

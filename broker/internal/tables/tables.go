@@ -206,7 +206,7 @@ func (l *Log) append(ctx context.Context, t *keptTable, text []byte, whole bool)
 		t.keep(text)
 	}
 	if whole && t.UnderWay() && len(text) > largeTable && l.trouble.Due("slow "+t.name) {
-		l.node.Log.Warn("a table of metadata takes longer than slaveTimeout to reach the disk or the replicas: "+
+		l.node.Log.Warn("a metadata table takes longer than slaveTimeout to reach the disk or the replicas: "+
 			"sends and changes wait until it has arrived",
 			"table", t.name, "bytes", len(text), "slaveTimeout", l.node.Conf().SlaveTimeout)
 	}
@@ -258,7 +258,7 @@ func (l *Log) Follow() (complete bool) {
 					"table", t.name, "err", err)
 			}
 		case err != nil:
-			l.node.Log.Error("a table in the log cannot be read: "+
+			l.node.Log.Error("a metadata table in the log cannot be read: "+
 				"this node keeps what it has of it until the leader writes it whole again",
 				"table", t.name, "err", err)
 		}

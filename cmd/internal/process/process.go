@@ -238,7 +238,7 @@ func serve(l *Loaded, file string, log *daemon.Log, stdout io.Writer) (code int,
 		select {
 		case <-hangups:
 			if err := log.Reopen(); err != nil {
-				log.Error("the log file cannot be opened again: the old one goes on", "err", err)
+				log.Error("the log file cannot be opened again: logging continues in the old one", "err", err)
 			} else {
 				log.Info("log file opened again after SIGHUP")
 			}

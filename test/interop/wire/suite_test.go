@@ -144,7 +144,7 @@ func TestTimerClientsWait(t *testing.T) {
 	arrived(2, late)
 	late = send(80 * time.Second)
 	require.NoError(t, c.Admin().UpdateBrokerConfig(t.Context(), r.addr(), map[string]string{"timerHandOver": "true"}))
-	labtest.Eventually(t, 3*time.Minute, "what waits is written again", func() bool { return strings.Contains(r.node.Output(), "stand at the end of the timer topic") })
+	labtest.Eventually(t, 3*time.Minute, "what waits is written again", func() bool { return strings.Contains(r.node.Output(), "are at the end of the timer topic") })
 	r.stop(t)
 	for _, name := range []string{"timerwheel", "timerlog"} {
 		require.NoError(t, os.RemoveAll(filepath.Join(r.store, name)))

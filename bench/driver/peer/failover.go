@@ -166,8 +166,8 @@ func (d *Driver) outage(
 	served, ok := s.Served(gone)
 	for ; !ok; served, ok = s.Served(gone) {
 		if time.Duration(s.Clock()-killed) > patience {
-			return 0, fmt.Errorf("%s acknowledged nothing for %v after its leader was killed: %s",
-				d.Name(), patience, cmp.Or(s.TakeFailure(), "no response"))
+			why := cmp.Or(r.failure.Load(), new(errors.New("no response")))
+			return 0, fmt.Errorf("%s acknowledged nothing for %v after its leader was killed: %w", d.Name(), patience, *why)
 		}
 		if !run.Sleep(ctx, 20*time.Millisecond, nil) {
 			return 0, context.Cause(ctx)
@@ -191,8 +191,9 @@ type reconnecting struct {
 	client   Client
 	group    *run.Group // of the messages
 	producer Producer
-	failed   atomic.Bool // a message has failed since the last Send
-	lastSend time.Time   // when the last Send returned
+	failed   atomic.Bool           // a message has failed since the last Send
+	failure  atomic.Pointer[error] // the latest of a message that was sent; nil: none
+	lastSend time.Time             // when the last Send returned
 }
 
 // errSkipped fails a message that fell due while the client was blocked.
@@ -222,6 +223,7 @@ func (r *reconnecting) Send(topic string, _ int32, body []byte, done func(error)
 	}
 	m := NewMessage(r.group, func(err error) {
 		if err != nil {
+			r.failure.Store(&err)
 			r.failed.Store(true)
 		}
 		done(err)

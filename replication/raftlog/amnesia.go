@@ -420,6 +420,11 @@ func (n *Node) learnMembers(others map[string]*peerInfo) ([]raft.Server, error) 
 // enterAgain takes the next incarnation; the log stays, and the leader repairs it. After a power cut a member without a
 // vote keeps its identity: no commit has relied on the entries that it has forgotten.
 func (n *Node) enterAgain(mine peerInfo, group *peerInfo) (bool, error) {
+	if n.entering() && !n.forgetful() {
+		// It has its next incarnation already, and the leader that is to let it in did not respond this time.
+		return n.takePart(mine)
+	}
+
 	next := incarnation(n.id.ID) + 1
 	mute := false
 	for _, s := range group.Servers {

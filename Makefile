@@ -20,7 +20,7 @@ COUNT       ?= 6
 BENCHTIME   ?= 1s
 TOOL         = $(GO) tool -modfile=tools/go.mod
 
-.PHONY: help help-all build programs install package package-test man bench-quick report growth bench-grpc topics test race race-short vet api compat-stores lint fmt fmt-check tidy tidy-check generate proto fuzz fuzz-smoke metamorphic mutate \
+.PHONY: help help-all build programs install package package-test man bench-quick report growth bench-grpc topics test test-long race race-short vet api compat-stores lint fmt fmt-check tidy tidy-check generate proto fuzz fuzz-smoke metamorphic mutate \
 	crash guides bench bench-process bench-compare bench-against browser e2e cover clean ci clean-tree go-version
 
 # The targets that `make help` lists, in this order.
@@ -69,8 +69,18 @@ man: build ## manual pages of mqadmin, into bin/man
 bench-quick: build ## probe the machine, run the smoke matrix, print the table, write report.html under results/
 	$(BIN)/rmqbench run --quick
 
-test: go-version vet ## every fast test, at most 5 minutes on 2 cores
-	$(GO) test $(GOFLAGS_TEST) ./...
+# Sweeps, long random runs, and tests that need a browser or many real clusters. CI runs them after the others.
+LONG  = EveryCallFails PowerCutAtEveryCall QueuePowerCut QueueJournalOutlivesKills StockCheckpointIsBehind CopiesModel
+LONG += BadRequests RegisterManyTopics Chaos RandomLives ConvertRecorded FifthMode ConsoleInBrowser HTMLPicture
+LONG += Replicas ClientsOfApplications CompareAnswer ExitCodes EqualRunsSeldomFail IntervalsCoverWhatTheySay
+empty       :=
+LONG_TESTS   = '^Test($(subst $(empty) $(empty),|,$(strip $(LONG))))$$'
+
+test: go-version ## every fast test, at most 4 minutes on 2 cores
+	$(GO) test $(GOFLAGS_TEST) -skip $(LONG_TESTS) ./...
+
+test-long: go-version ## the tests that make test leaves out
+	$(GO) test $(GOFLAGS_TEST) -run $(LONG_TESTS) $$(git grep -lE "^func Test($$(echo $(LONG) | tr ' ' '|'))\(" -- '*_test.go' | xargs -n1 dirname | sort -u | sed 's|^|./|')
 
 vet: go-version
 	$(GO) vet ./...
@@ -240,4 +250,4 @@ clean: ## remove what was built
 clean-tree:
 	@[ -z "$$(git status --porcelain)" ] || { echo "the working tree is not clean:"; git status --short; exit 1; }
 
-ci: fmt-check vet api tidy-check generate lint race-short fuzz-smoke explore-short drills-short soak-short robust-short corruption-short conformance guides interop-store interop-short package-test clean-tree ## what CI runs after the tests
+ci: fmt-check vet test-long api tidy-check generate lint race-short fuzz-smoke explore-short drills-short soak-short robust-short corruption-short conformance guides interop-store interop-short package-test clean-tree ## what CI runs after the tests

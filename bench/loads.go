@@ -153,7 +153,7 @@ func (w *Workload) validatePops(complain func(format string, args ...any)) {
 		complain("%s with --driver=%s: its consumers do not pop, use grpc or wire", flag, c.Driver)
 	case ack != "" && c.Consumers == 0:
 		complain("--ack with --consumers=0: no consumer would acknowledge, use --consumers=1 or more")
-	case c.Repl != "none" && c.Extra["target"] == "":
+	case c.Mode().Replicated() && c.Extra["target"] == "":
 		complain("%s with --repl=%s: use --repl=none, or name a running cluster with --target", flag, c.Repl)
 	case Lite(c):
 		complain("%s with lite topics: use --topic-kind=ordinary", flag)

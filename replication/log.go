@@ -14,7 +14,7 @@ import (
 // Mode selects how a log is kept on other machines.
 type Mode int
 
-// The built-in modes. [Register] returns further ones.
+// The built-in modes. [Register] adds further ones.
 const (
 	None  Mode = iota // on this machine only
 	Async             // on slaves, some time later

@@ -12,6 +12,7 @@ import (
 
 // Node is what a mode of your own gets to open one copy of the log.
 type Node struct {
+	Mode Mode // for [Status]
 	// Engine has the options of the store. Add what the mode needs, such as AckMarks, and pass them to [engine.Open].
 	Engine engine.Options
 	Events Events
@@ -38,9 +39,9 @@ type Opener func(ctx context.Context, n Node) (Log, error)
 
 var openers sync.Map // Mode → Opener
 
-// Register adds a mode to this program. Its brokers select it with replicationMode=NAME. The result is the mode's value
-// for [Status]. Call it before the configuration is loaded. It panics if the description is invalid or the name is taken.
-func Register(m modes.Mode, open Opener) Mode {
+// Register adds a mode to this program. Its brokers select it with replicationMode=NAME. Call it before the
+// configuration is loaded. It panics if the description is invalid or the name is taken.
+func Register(m modes.Mode, open Opener) {
 	if err := modes.Add(m); err != nil {
 		panic(err)
 	}
@@ -49,7 +50,6 @@ func Register(m modes.Mode, open Opener) Mode {
 		panic("replication mode " + m.Name + ": register a new name once, with a function that opens the log")
 	}
 	openers.Store(mode, open)
-	return mode
 }
 
 // Opener returns the function that m was registered with. It is nil for the built-in modes, and for those that this

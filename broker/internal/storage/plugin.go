@@ -20,6 +20,7 @@ func (svc *Service) openPlugin(
 	events replication.Events,
 ) (node.Store, error) {
 	n := replication.Node{
+		Mode: c.Mode(),
 		Engine: o,
 		Events: events,
 		Logger: svc.Log,
@@ -55,7 +56,7 @@ func (svc *Service) openPlugin(
 		err = fmt.Errorf("replicationMode=%s: its log, a %T, cannot be read: embed the *engine.Store", c.Mode(), log)
 	case log.Status().Mode != c.Mode():
 		// The broker would take the guarantees of that other mode for granted.
-		err = fmt.Errorf("replicationMode=%s: its log reports the mode %s: put the result of Register into its Status",
+		err = fmt.Errorf("replicationMode=%s: its log reports the mode %s: put Node.Mode into its Status",
 			c.Mode(), log.Status().Mode)
 	default:
 		return s, nil

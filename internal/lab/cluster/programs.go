@@ -2,10 +2,12 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"rmq/internal/run"
@@ -60,6 +62,10 @@ func AddModes(ctx context.Context, broker string) error {
 	cmd := exec.CommandContext(ctx, broker, "--replication-modes")
 	cmd.WaitDelay = time.Second
 	out, err := cmd.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		why, _, _ := strings.Cut(string(exit.Stderr), "\n") // a panic of Register continues with its stack
+		err = fmt.Errorf("%w: %.300s", err, why)
+	}
 	if err == nil {
 		err = modes.AddDescribed(string(out))
 	}

@@ -19,6 +19,12 @@ func (b *Broker) ServeConn(conn net.Conn) error {
 	return b.mux.Server.ServeInProcess(conn, rpc.ListenerMain)
 }
 
+// Connect returns a remoting connection to this broker within the process, for a front end with another protocol. Access
+// control judges its requests by from, the address of the client. The front end must enforce TLS itself.
+func (b *Broker) Connect(from net.Addr) (net.Conn, error) {
+	return b.mux.Server.Connect(from, rpc.ListenerMain)
+}
+
 // Leads reports whether this node takes messages for its name.
 func (b *Broker) Leads() bool { return b.node.Leads() }
 

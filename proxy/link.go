@@ -15,9 +15,8 @@ func (s *Server) connect(ctx context.Context, c *client, addr string) (l *remoti
 	if addr != "" {
 		l, err = s.dial(ctx, c, addr)
 	} else {
-		near, far := net.Pipe()
-		brokerEnd := &inside{Conn: far, from: net.TCPAddrFromAddrPort(c.from)}
-		if err = s.broker.ServeConn(brokerEnd); err != nil {
+		var near net.Conn
+		if near, err = s.broker.Connect(net.TCPAddrFromAddrPort(c.from)); err != nil {
 			return nil, err
 		}
 		l, err = s.out.Attach(near)
@@ -48,15 +47,6 @@ func (s *Server) dial(ctx context.Context, c *client, addr string) (*remoting.Co
 	}
 	return l, nil
 }
-
-// inside is the broker's end of a connection within the process. It has the address of the client.
-type inside struct {
-	net.Conn
-	from net.Addr
-}
-
-// RemoteAddr returns the address of the client.
-func (i *inside) RemoteAddr() net.Addr { return i.from }
 
 // fromBroker takes the requests that brokers send to clients.
 type fromBroker struct{ s *Server }

@@ -34,7 +34,8 @@ var floors = map[string]int{
 }
 
 // brokerOrder lists the packages below broker/internal. They share the floor of the broker, and each imports only those
-// before it. None can hold the Broker, which imports them.
+// before it. A package that is not listed comes after them all: it needs a place once another one imports it. None can
+// hold the Broker, which imports them.
 var brokerOrder = strings.Fields(`
 	reject names shardmap stats conf node metrics rpc longpoll feature
 	tables metadata register clients delay pull receive produce progress reconfig storage slave admin monitor convert`)
@@ -44,10 +45,13 @@ const brokerParts = "rmq/broker/internal/"
 // placeInBroker returns the place of a package in brokerOrder. The broker itself comes last.
 func placeInBroker(p string) int {
 	if name, ok := strings.CutPrefix(p, brokerParts); ok {
-		return slices.Index(brokerOrder, name)
+		if i := slices.Index(brokerOrder, name); i >= 0 {
+			return i
+		}
+		return len(brokerOrder)
 	}
 	if p == "rmq/broker" {
-		return len(brokerOrder)
+		return len(brokerOrder) + 1
 	}
 	return -1
 }
@@ -137,9 +141,6 @@ func complaints(p pkg) []string {
 		return []string{p.path + " stands on no floor: add it to the table, or put it where it belongs"}
 	}
 	place := placeInBroker(p.path)
-	if place < 0 && strings.HasPrefix(p.path, brokerParts) {
-		return []string{p.path + " has no place in brokerOrder"}
-	}
 	var bad []string
 	for _, dep := range p.deps {
 		if under(dep, "rmq") {
@@ -148,7 +149,7 @@ func complaints(p pkg) []string {
 			case under(dep, testOnly...):
 				bad = append(bad, fmt.Sprintf("%s reaches %s, which is for tests", p.path, dep))
 			case place >= 0 && placeInBroker(dep) >= 0:
-				if placeInBroker(dep) > place {
+				if placeInBroker(dep) >= place {
 					bad = append(bad, fmt.Sprintf("%s reaches %s, which comes after it in brokerOrder", p.path, dep))
 				}
 			case ok && f >= floor:
@@ -216,7 +217,9 @@ func TestFloorsNoticesEachKind(t *testing.T) {
 		{pkg{path: "rmq/bench/driver/embedded", deps: []string{"rmq/engine", "rmq/bench"}}, ""},
 		{pkg{path: "rmq/broker/internal/pull", deps: []string{"rmq/broker/internal/node"}}, ""},
 		{pkg{path: "rmq/broker/internal/node", deps: []string{"rmq/broker/internal/pull"}}, "comes after it"},
-		{pkg{path: "rmq/broker/internal/newpart"}, "has no place"},
+		{pkg{path: "rmq/broker/internal/newpart", deps: []string{"rmq/broker/internal/admin"}}, ""},
+		{pkg{path: "rmq/broker/internal/admin", deps: []string{"rmq/broker/internal/newpart"}}, "comes after it"},
+		{pkg{path: "rmq/broker/internal/newpart", deps: []string{"rmq/broker/internal/another"}}, "comes after it"},
 		{pkg{path: "rmq/newroom"}, "stands on no floor"},
 		{pkg{path: "rmq/engine", deps: []string{"rmq/results"}}, "(floor 2) reaches rmq/results (floor 3)"},
 		{pkg{path: "rmq/results", deps: []string{"rmq/engine/format"}}, "must not reach rmq/engine/format"},

@@ -122,7 +122,7 @@ func (e *evidence) cells(t *testing.T, name, state, why string) []string {
 		why += strings.Join(quoted(e.tests), ", ")
 		require.False(t, state == "done" && len(e.tests) == 0, "%s is done and names no test in %s", name, evidenceFile)
 	}
-	require.NotEmpty(t, why, "%s: %s needs a line with its test in %s", name, state, evidenceFile)
+	require.NotEmpty(t, why, "%s: %s needs a line with its test in %s; that of a key begins with its program, as in broker.listenPort", name, state, evidenceFile)
 	return []string{"`" + name + "`", state, why}
 }
 

@@ -25,7 +25,8 @@ type Feature interface {
 	Load() error
 	// Run starts goroutines in g, which ends after the last request.
 	Run(g *run.Group)
-	// Serve starts goroutines in g, which ends first when the broker stops.
+	// Serve starts goroutines in g, which ends first when the broker stops. An error ends the whole group, and with it
+	// all changes of role: open a port in Load, which may fail, and accept its connections here.
 	Serve(g *run.Group)
 
 	// SetMaster starts or stops the work that only a leader does. It also stops for a handover of the lead.

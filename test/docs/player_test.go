@@ -195,7 +195,7 @@ func (g *guide) play(t *testing.T, programs string, patience time.Duration) erro
 		// hosts on the same disk.
 		sh.say(t, "\n"+`screen=`+sh.dir+`/screen
 nohup() { if [ /dev/stdout -ef $screen ]; then command nohup "$@" >>nohup.out 2>&1; else command nohup "$@"; fi; }
-scp() { cp "${@:1:$#-1}" "`+base+`/${!#%%:*}/opt/${!##*:}"; }
+scp() { cp "${@:1:$#-1}" "`+base+`/${!#%%:*}/${!##*:}"; }
 set -e; cd ~/rocketmq; PATH=$PWD/bin:$PATH`)
 		t.Cleanup(func() {
 			if text, err := os.ReadFile(filepath.Join(sh.dir, "opt/rocketmq/nohup.out")); err == nil && t.Failed() {

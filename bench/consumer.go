@@ -117,7 +117,7 @@ func (p *partRun) auditGroups(v *results.Verify, acked *ledger.Set) {
 		g.Missing = acked.Without(&sets[i]) // includes the damaged ones
 		v.Undelivered += g.Missing
 		if g.Missing > 0 && v.Note == "" {
-			v.Note = fmt.Sprintf("consumer group %d did not get %d messages, %d came damaged",
+			v.Note = fmt.Sprintf("consumer group %d did not get %d messages, %d came corrupt",
 				i+1, g.Missing, g.Damaged)
 		}
 	}

@@ -743,7 +743,7 @@ func (p *partRun) notes(r *results.Result, c Counters) {
 		add("%d messages were sent late: %d were in flight, which is the most", r.Counts.Delayed, r.Load.Outstanding)
 	}
 	if r.Counts.Unfinished > 0 {
-		add("%d messages had no answer %v after the end and count at their age", r.Counts.Unfinished, p.wl.Grace)
+		add("%d messages had no response %v after the end and count at their age", r.Counts.Unfinished, p.wl.Grace)
 	}
 	if c.Unprepared > 0 {
 		add("%d segments were used before they had been prepared", c.Unprepared)

@@ -574,7 +574,7 @@ func compareCell(x, y *CellSummary, m Metric, paired bool, opt CompareOptions) *
 	case opt.Stricter && x.Class.SurvivesLike(y.Class):
 		warn("%s (%s) and %s (%s) survive the same failures", x.Class, x.Class.Means(), y.Class, y.Class.Means())
 	case opt.Stricter && y.Class.StricterThan(x.Class):
-		warn("B promises more: %s (%s) instead of %s (%s)", y.Class, y.Class.Means(), x.Class, x.Class.Means())
+		warn("B guarantees more: %s (%s) instead of %s (%s)", y.Class, y.Class.Means(), x.Class, x.Class.Means())
 	default:
 		cc.Ratio.Verdict = NotComparable
 		cc.Ratio.Indicative = false

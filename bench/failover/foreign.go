@@ -67,7 +67,7 @@ func (t *foreign) brokers(ctx context.Context) (map[int64]string, error) {
 		return nil, err
 	}
 	if len(info.BrokerAddrTable) > 1 {
-		return nil, fmt.Errorf("--target=%s knows %d broker names: events befall one group only",
+		return nil, fmt.Errorf("--target=%s knows %d broker names: events are injected into one only",
 			t.o.Target, len(info.BrokerAddrTable))
 	}
 	for _, b := range info.BrokerAddrTable {

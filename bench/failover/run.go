@@ -178,7 +178,7 @@ func (o *Options) procedure() []string {
 	}
 
 	notes := []string{
-		"a pair has no election: `mqadmin promote` promotes the slave as soon as the master's process has ended, " +
+		"master-slave has no election: `mqadmin promote` promotes the slave as soon as the master's process has ended, " +
 			"and the start of that command is in the times; a hand-over is the same with the master alive",
 	}
 	if modes.Named(o.Repl).WaitsForSlave() {

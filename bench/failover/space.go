@@ -65,7 +65,7 @@ func (o *Options) fit(u vfs.Usage, nodes int) (note string, err error) {
 	fits := (have/int64(nodes) - 2*segment - overshootBytes) * 100 / (100 + besidePercent)
 	if fits < 2*o.Log || fits <= 0 {
 		err := fmt.Errorf("the disk of %s has room for %s until it is %d %% full, "+
-			"where brokers are about to refuse messages; %d nodes with %s of log, segments of %s take %s: "+
+			"where brokers are about to reject messages; %d nodes with %s of log, segments of %s take %s: "+
 			"free some, or lower --log, --max-log and --segment, or name another --dir",
 			o.DataDir, size(have), refuseAt,
 			nodes, size(2*o.Log), size(segment), size(need(2*o.Log)))

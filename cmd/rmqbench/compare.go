@@ -28,7 +28,7 @@ With --fail-if-slower=5% it exits 1 when B is shown to be slower by more than th
 and 3 when the runs cannot tell, as with fewer than six repetitions.
 
 With --by=FACTOR=LEVEL it compares within one run: B is what has that level, A is the rest, or what has the second
-level of two: --by=repl=raft,sync. B is then ranked also where it promises more durability than A.`,
+level of two: --by=repl=raft,sync. B is then ranked also where it guarantees more durability than A.`,
 		Args: args(cobra.RangeArgs(1, 2), "two directories of runs, or one with --by"),
 		RunE: func(_ *cobra.Command, dirs []string) error {
 			done, err := unpack(dirs)

@@ -63,7 +63,7 @@ func newFailoverCmd(stdout, stderr io.Writer) *cobra.Command {
 		Short: "Measure how long clients go without when a node fails",
 		Long: `Measure how long clients go without when a node fails.
 
-Starts brokers of ours, writes a log, puts clients of several kinds and consumers on it, and lets events befall the
+Starts rmq brokers, writes a log, puts clients of several kinds and consumers on it, and injects events at the
 node that leads, in random order. Tells the time to the next acknowledgement, the unavailable window by due time and
 what became of every message; at the end all of it is read back.`,
 		Example: `  rmqbench failover --repl=raft --trials=100 --rate=50%
@@ -104,7 +104,7 @@ what became of every message; at the end all of it is read back.`,
 	fl.StringVar(&f.freeze, "freeze", "5s", "length of a freeze")
 	fl.StringVar(&f.delay, "delay", "50ms", "delay of a slow replica, each way")
 	fl.StringVar(&f.timeout, "timeout", "10s",
-		"after which a message that is not acknowledged has failed; with --driver 1m, after which a group has")
+		"after which a message that is not acknowledged has failed; with --driver 1m, after which a cluster has")
 	fl.BoolVar(&f.noConsumers, "no-consumers", false, "no consumers that follow all queues")
 	fl.StringVar(&f.faultsDir, "faults-dir", "",
 		"programs whose links can be cut, for partition and slow (default bin/faults beside this program)")
@@ -112,9 +112,9 @@ what became of every message; at the end all of it is read back.`,
 		"NameServer of a cluster that runs on this machine already, with one broker name, "+
 			"instead of brokers started here; --repl and --flush say what it is")
 	fl.StringVar(&f.driver, "driver", "",
-		"several systems instead, in groups of three nodes: "+
+		"several systems instead, in clusters of three nodes: "+
 			"some of kafka, nats, rabbitmq, rocketmq (its controller mode), rocketmq-dledger, ours. "+
-			"The leader is killed, once in each of --trials new groups; --flush, --size and --timeout apply")
+			"The leader is killed, once in each of --trials new clusters; --flush, --size and --timeout apply")
 	f.addTo(fl)
 	fl.StringVar(&f.javaClient, "java-client", "",
 		"command of an unmodified Java client, words separated by blanks; "+
@@ -269,7 +269,7 @@ func runFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writer
 	}
 	if n := run.Broken(); n > 0 {
 		text := "audit: " + strconv.FormatInt(n, 10) +
-			" messages were lost, damaged or read and then gone against what the replication promises"
+			" messages were lost, corrupt or read and then gone against the guarantee of the replication mode"
 		return &exitError{exitFailed, errors.New(text)}
 	}
 	return nil

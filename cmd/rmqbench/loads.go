@@ -28,7 +28,7 @@ func (f *runFlags) namedLoad(cells []results.Cell, err error) ([]results.Cell, e
 	}
 	parse := func(flag, s string) (string, error) {
 		if _, ok := namedLoads[s]; !ok {
-			return "", usage("--%s=%s is unknown: use waiting (64 clients that wait for each answer), "+
+			return "", usage("--%s=%s is unknown: use waiting (64 synchronous producers), "+
 				"streaming (4 connections with 256 messages in flight each), or --producers and --window", flag, s)
 		}
 		return s, nil

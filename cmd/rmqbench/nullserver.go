@@ -11,7 +11,7 @@ func newNullServerCmd() *cobra.Command {
 	var addr string
 	cmd := &cobra.Command{
 		Use:    "null-server",
-		Short:  "Answer sends without storing them",
+		Short:  "Acknowledge sends without storing them",
 		Hidden: true,
 		Args:   args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -51,7 +51,7 @@ func newPowerCutCmd(stdout, stderr io.Writer) *cobra.Command {
 
 Starts each system on a drive of its own, sends it messages, cuts the power of all its nodes at once, starts the same processes again and reads everything back. The drive has a write cache: what was written and not flushed may be gone, in any order.
 
-A system that loses what it promises to keep is played three times before the table says so. Needs root and /dev/fuse.`,
+A system that breaks its guarantee is run three times before the table says so. Needs root and /dev/fuse.`,
 		Example: `  rmqbench powercut --driver=ours,kafka,nats --flush=async,sync
   rmqbench powercut --driver=ours --repl=none,group --trials=10`,
 		Args: args(cobra.NoArgs, "no arguments, only flags"),
@@ -75,7 +75,7 @@ A system that loses what it promises to keep is played three times before the ta
 	fl.StringVar(&f.dir, "dir", "", "directory for the drive (default <out>/data)")
 	fl.StringVar(&f.out, "out", "", "directory of the run (default results/powercut-<time>)")
 	fl.BoolVar(&f.add, "add", false,
-		"keep the power cuts that --out holds, and replace only the rows that are played now")
+		"keep the power cuts that --out holds, and replace only the rows that are measured now")
 	return cmd
 }
 

@@ -89,7 +89,7 @@ func (p *progress) result(s bench.Progress) {
 	said := fmt.Sprintf("%s at full speed, p99 %s", rate, p99)
 	switch {
 	case s.RatePerS == 0 && s.Part == results.PartClosed:
-		said = "no answer"
+		said = "no response"
 	case s.Part == results.PartOpen && s.RatePerS < 0.99*s.OfferedPerS:
 		said = fmt.Sprintf("took %s of %s", results.FormatCount(s.RatePerS), results.FormatRate(s.OfferedPerS))
 	case s.Part == results.PartOpen:

@@ -146,7 +146,7 @@ the latencies come.`,
 	fl.StringVar(&f.producers, "producers", "64", "factor: logical producers")
 	fl.StringVar(&f.window, "window", "1", "factor: messages in flight per producer in the closed loop")
 	fl.StringVar(&f.load, "load", "",
-		"factor: instead of producers and window: waiting (64 clients that wait for each answer), "+
+		"factor: instead of producers and window: waiting (64 synchronous producers), "+
 			"streaming (4 connections with 256 messages in flight each, which the clients batch)")
 	fl.StringVar(&f.rate, "rate", "",
 		"factor: max (closed loop), 50% (of it, open loop), or messages per second; empty: max, then 50%")
@@ -159,9 +159,9 @@ the latencies come.`,
 	fl.StringVar(&f.driver, "driver", "",
 		"factor, `names` with commas: "+
 			"embedded (the engine in this process; the default where nothing is replicated), "+
-			"wire (our brokers under requests that rmqbench encodes, which measures servers alone; "+
+			"wire (rmq under requests that rmqbench encodes, which measures servers alone; "+
 			"the default as soon as a cell is replicated), "+
-			"ours (our brokers under our Go client, as applications use them), "+
+			"ours (rmq under its Go client, as applications use it), "+
 			"grpc (rmq's gRPC port, or Apache's proxy, as the clients of RocketMQ 5 use it), "+
 			strings.Join(peerNames(), ", ")+" (others, installed with make peers), "+
 			"null (the harness alone), null-server (the harness and the wire)")
@@ -231,7 +231,7 @@ the latencies come.`,
 	fl.BoolVar(&f.noProbe, "no-probe", false, "do not measure the limits of the machine")
 	fl.StringVar(&f.probeBudget, "probe-budget", "25s", "time for measuring the limits of the machine")
 	fl.StringVar(&f.against, "against", "",
-		"another build of rmqbench: both measure the matrix in turns, and this one is compared with it")
+		"another build of rmqbench: both measure the matrix in interleaved rounds, and this one is compared with it")
 	fl.StringVar(&f.cpuProfile, "cpuprofile", "", "write a CPU profile of the whole run to this file")
 	fl.BoolVar(&f.profileBroker, "profile-broker", false,
 		"write a CPU profile of the broker that rmqbench starts, in its last measurement, to <out>/broker.pprof")
@@ -648,7 +648,7 @@ func keptPromises(st *results.Store) error {
 		return &exitError{exitFailed, err}
 	}
 	if early {
-		err := errors.New("messages were acknowledged before the flush that their acknowledgement promises")
+		err := errors.New("messages were acknowledged before the flush that their acknowledgement guarantees")
 		return &exitError{exitFailed, err}
 	}
 	return nil

@@ -126,6 +126,6 @@ func TestTextOfBrokenRun(t *testing.T) {
 	require.NoError(t, err)
 	var b bytes.Buffer
 	require.NoError(t, r.Text(&b))
-	require.Contains(t, b.String(), "broken: 3 messages had no answer")
+	require.Contains(t, b.String(), "broken: 3 messages had no response")
 	require.NotContains(t, b.String(), "Works")
 }

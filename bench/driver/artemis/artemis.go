@@ -303,7 +303,7 @@ func (p *producer) Send(m *peer.Message) {
 			return err
 		}
 		if _, ok := state.(*amqp.StateAccepted); !ok {
-			return fmt.Errorf("refused by the server: %T", state)
+			return fmt.Errorf("rejected by the server: %T", state)
 		}
 		return nil
 	})

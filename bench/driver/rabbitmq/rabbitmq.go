@@ -305,7 +305,7 @@ type producer struct {
 	exchange string
 }
 
-var errRefused = errors.New("refused by the server (basic.nack)")
+var errRefused = errors.New("rejected by the server (basic.nack)")
 
 func (p *producer) Send(m *peer.Message) {
 	key := peer.QueueName(m.Topic, m.Queue)

@@ -38,7 +38,7 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 		if err := s.pullAll(ctx, a); err != nil {
 			return err
 		}
-		a.NoScan("the cluster is not ours: its log was not scanned")
+		a.NoScan("rmqbench did not start the cluster: its log was not scanned")
 		return nil
 	}
 	if s.cell.Restart != nil {
@@ -210,7 +210,7 @@ func ReadQueue(
 				return nil
 			}
 			for ; head.QueueOffset < m.QueueOffset; head.QueueOffset++ {
-				reader.Missing(head.QueueOffset, fmt.Errorf("not in the answer"))
+				reader.Missing(head.QueueOffset, fmt.Errorf("not in the response"))
 			}
 			reader.Body(m.QueueOffset, m.Body)
 			head.QueueOffset++

@@ -1,7 +1,8 @@
 # rmq: build, test, measure. `make help` lists the common targets, `make help-all` all of them.
 
 GO          ?= go
-GOFLAGS_TEST = -p 4 -timeout 15m # for tests that hang: a slow machine is no fault
+# The timeout is for tests that hang: a slow machine is no fault. Compiler and linker are a fifth faster with GOGC.
+GOFLAGS_TEST = -p 4 -timeout 15m -toolexec 'env GOGC=400'
 BIN          = bin
 STARTED      = $(notdir $(wildcard cmd/mq*))
 PREFIX      ?= /usr/local
@@ -69,18 +70,23 @@ man: build ## manual pages of mqadmin, into bin/man
 bench-quick: build ## probe the machine, run the smoke matrix, print the table, write report.html under results/
 	$(BIN)/rmqbench run --quick
 
-# Sweeps, long random runs, and tests that need a browser or many real clusters. CI runs them after the others.
-LONG  = EveryCallFails PowerCutAtEveryCall QueuePowerCut QueueJournalOutlivesKills StockCheckpointIsBehind CopiesModel
-LONG += BadRequests RegisterManyTopics Chaos RandomLives ConvertRecorded FifthMode ConsoleInBrowser HTMLPicture
-LONG += Replicas ClientsOfApplications CompareAnswer ExitCodes EqualRunsSeldomFail IntervalsCoverWhatTheySay
-empty       :=
-LONG_TESTS   = '^Test($(subst $(empty) $(empty),|,$(strip $(LONG))))$$'
+# Left to test-long, which CI runs: packages whose tests measure real servers, and sweeps and long random runs of the others.
+LONG_PACKAGES = bench/driver/embedded bench/driver/wire bench/failover bench/probe cmd/rmqbench test/plugin
+LONG_TESTS    = EveryCallFails PowerCutAtEveryCall QueuePowerCut QueueJournalOutlivesKills StockCheckpointIsBehind CopiesModel
+LONG_TESTS   += RandomDamage BadRequests RegisterManyTopics Chaos RandomLives ConvertRecorded ConsoleInBrowser Guides
+LONG_TESTS   += HTMLPicture CompareAnswer ExitCodes EqualRunsSeldomFail IntervalsCoverWhatTheySay
+empty        :=
+either        = ($(subst $(empty) $(empty),|,$(strip $(1))))
+LONG          = Test$(call either,$(LONG_TESTS))
+IS_LONG       = '^rmq/$(call either,$(LONG_PACKAGES))(/|$$)'
 
 test: go-version ## every fast test, at most 4 minutes on 2 cores
-	$(GO) test $(GOFLAGS_TEST) -skip $(LONG_TESTS) ./...
+	$(GO) test $(GOFLAGS_TEST) -skip '^$(LONG)$$' $$($(GO) list ./... | grep -vE $(IS_LONG))
 
 test-long: go-version ## the tests that make test leaves out
-	$(GO) test $(GOFLAGS_TEST) -run $(LONG_TESTS) $$(git grep -lE "^func Test($$(echo $(LONG) | tr ' ' '|'))\(" -- '*_test.go' | xargs -n1 dirname | sort -u | sed 's|^|./|')
+	$(GO) test $(GOFLAGS_TEST) $(LONG_PACKAGES:%=./%/...)
+	$(GO) test $(GOFLAGS_TEST) -run '^$(LONG)$$' \
+		$$(git grep -lE '^func $(LONG)\(' -- '*_test.go' | xargs -n1 dirname | sort -u | sed 's|^|rmq/|' | grep -vE $(IS_LONG))
 
 vet: go-version
 	$(GO) vet ./...

@@ -165,7 +165,7 @@ func TestGroupsAreAudited(t *testing.T) {
 		require.False(t, r.Verify.OK())
 		require.Zero(t, r.Verify.Lost, "all are in the log")
 		require.Contains(t, r.Verify.Said(), "100 not delivered of ")
-		require.Equal(t, "consumer group 2 did not get 100 messages, 0 came damaged", r.Verify.Note)
+		require.Equal(t, "consumer group 2 did not get 100 messages, 0 came corrupt", r.Verify.Note)
 		require.Zero(t, r.Groups[0].Missing)
 		require.True(t, r.Backlog.AfterLoad)
 	})

@@ -88,7 +88,7 @@ func (r *Result) causes(cpus int) []string {
 		said = append(said, fmt.Sprintf("%s failed: %s", countOf(n, "send"), r.mostFailed()))
 	}
 	if n := r.Counts.Unfinished; n > 0 {
-		said = append(said, fmt.Sprintf("%s had no answer", countOf(n, "message")))
+		said = append(said, fmt.Sprintf("%s had no response", countOf(n, "message")))
 	}
 
 	capacity := float64(cpus) * r.spanS()

@@ -29,8 +29,8 @@ func TestLoadNotTaken(t *testing.T) {
 		"hardly any": {func(r *results.Result) {
 			overload(r, 0.0002)
 			r.Resources.DevFlushes, r.Latency.Service = results.Ptr(int64(200)), results.Latency{}
-		}, "had no answer"},
-		"half of it": {func(r *results.Result) { overload(r, 0.5) }, "had no answer"},
+		}, "had no response"},
+		"half of it": {func(r *results.Result) { overload(r, 0.5) }, "had no response"},
 		"refused": {func(r *results.Result) {
 			overload(r, 0.9)
 			r.Counts.Failed, r.Counts.Unfinished = map[string]int64{"SYSTEM_BUSY": r.Counts.Unfinished}, 0

@@ -252,7 +252,12 @@ type footprint struct {
 var heapAlloc = regexp.MustCompile(`# HeapAlloc = (\d+)`)
 
 func (b *broker) footprint() (f footprint) {
-	page, err := b.node.Page(b.ctx, "/debug/pprof/heap?debug=1&gc=1")
+	// A broker that has just started opens its HTTP port after the others.
+	var page []byte
+	err := b.node.Await(b.ctx, time.Minute, func() (err error) {
+		page, err = b.node.Page(b.ctx, "/debug/pprof/heap?debug=1&gc=1")
+		return err
+	})
 	if !b.ok(err) {
 		return f
 	}

@@ -1,6 +1,7 @@
 package message
 
 import (
+	"bytes"
 	"fmt"
 	"strconv"
 )
@@ -100,6 +101,10 @@ func (p Properties) DeliveryTime() (t DeliveryTime, err error) {
 // alone returns why a message with these properties cannot be in a batch, or "" if it can. The messages of a batch are
 // all stored at once, so none can be delayed.
 func (p Properties) alone() string {
+	// The name of each such property has an L, and the usual properties have none: this spares a batch a pass over them.
+	if bytes.IndexByte(p, 'L') < 0 {
+		return ""
+	}
 	t, err := p.DeliveryTime()
 	switch {
 	case err != nil:

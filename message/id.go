@@ -27,10 +27,19 @@ func AppendRawID(dst, host []byte, pos int64) []byte {
 	for _, b := range host {
 		dst = append(dst, hexUpper[b>>4], hexUpper[b&15])
 	}
-	for shift := 60; shift >= 0; shift -= 4 {
-		dst = append(dst, hexUpper[uint64(pos)>>shift&15])
-	}
-	return dst
+	dst = binary.BigEndian.AppendUint64(dst, hexDigits(uint32(pos>>32)))
+	return binary.BigEndian.AppendUint64(dst, hexDigits(uint32(pos)))
+}
+
+// hexDigits returns the eight hexadecimal digits of v, one in each byte. The response to a batch has an id for each message.
+func hexDigits(v uint32) uint64 {
+	const each = 0x0101010101010101
+	x := uint64(v)
+	x = (x | x<<16) & 0x0000FFFF0000FFFF
+	x = (x | x<<8) & 0x00FF00FF00FF00FF
+	x = (x | x<<4) & (0x0F * each)
+	letters := (x + 6*each) >> 4 & each // 1 in the bytes from 10 on
+	return x + '0'*each + letters*('A'-'9'-1)
 }
 
 // AppendID appends the text of id. An IPv4-mapped address (::ffff:1.2.3.4) stays IPv6: unmap it first, as

@@ -87,6 +87,11 @@ func (r *Reader) I64() int64 {
 // with seed 0. Invalid UTF-8 counts as U+FFFD, as Java decodes it.
 func StringHash(seed int32, text []byte) int32 {
 	h := seed
+	// Four ASCII characters in one step: their products do not wait for each other.
+	for len(text) >= 4 && text[0]|text[1]|text[2]|text[3] < utf8.RuneSelf {
+		h = 31*31*31*31*h + 31*31*31*int32(text[0]) + 31*31*int32(text[1]) + 31*int32(text[2]) + int32(text[3])
+		text = text[4:]
+	}
 	for i := 0; i < len(text); {
 		if c := text[i]; c < utf8.RuneSelf {
 			h = 31*h + int32(c)

@@ -73,6 +73,9 @@ const (
 // keepRecord is the largest buffer that an idle sendOp keeps. Larger ones are borrowed for one send.
 const keepRecord = 16 << 10
 
+// keepIDs is the same for the ids of a response: those of a full batch of small messages.
+const keepIDs = 128 << 10
+
 func (svc *Service) newSendPool() sync.Pool {
 	return sync.Pool{New: func() any {
 		op := &sendOp{}
@@ -115,7 +118,7 @@ func (op *sendOp) release() {
 	if cap(op.rec) > keepRecord {
 		op.rec = nil
 	}
-	if cap(op.ids) > keepRecord {
+	if cap(op.ids) > keepIDs {
 		op.ids = nil
 	}
 	svc.sendPool.Put(op)
@@ -665,8 +668,11 @@ func (op *sendOp) answer(dst []byte) []byte {
 // appendIDs appends the offset message ids of the stored records, joined by commas.
 func (op *sendOp) appendIDs(dst []byte) []byte {
 	id := message.ID{Host: op.cs.svc.StoreHost, Pos: op.Result.Pos}
+	start := len(dst)
 	dst = message.AppendID(dst, id)
 	if op.Result.Count > 1 {
+		const posDigits = 16
+		host := dst[start : len(dst)-posDigits] // the same for all
 		for rec := op.Record; ; {
 			n := message.RecordSize(rec)
 			rec = rec[n:]
@@ -674,7 +680,8 @@ func (op *sendOp) appendIDs(dst []byte) []byte {
 				break
 			}
 			id.Pos += int64(n)
-			dst = message.AppendID(append(dst, ','), id)
+			dst = append(append(dst, ','), host...)
+			dst = message.AppendRawID(dst, nil, id.Pos)
 		}
 	}
 	return dst

@@ -58,13 +58,13 @@ func (in *inbox) shrink() {
 	}
 }
 
-// grow makes room for a frame of n bytes. It at most doubles the room for the bytes that have already arrived: a
-// length word alone must not cost memory.
-func (in *inbox) grow(n int) {
+// grow makes room for a frame of n bytes. It multiplies the room for the bytes that have already arrived by at most
+// factor: a length word alone must not cost memory. Each step copies those bytes.
+func (in *inbox) grow(n, factor int) {
 	if n <= len(in.b) {
 		return
 	}
-	big := buffers.Get(min(n, 2*len(in.b)))
+	big := buffers.Get(min(n, factor*len(in.b)))
 	b := (*big)[:cap(*big)]
 	copy(b, in.b[:in.end])
 	in.shrink()
@@ -103,7 +103,7 @@ var outboxes = sync.Pool{New: func() any {
 }}
 
 // keepOutBytes is the largest buffer that an outbox takes back to the pool.
-const keepOutBytes = 256 << 10
+const keepOutBytes = 1 << 20
 
 func getOutbox() *outbox { return outboxes.Get().(*outbox) }
 

@@ -132,7 +132,7 @@ func (c *Conn) serve() error {
 				if in.big == nil && !c.enter(4+n) {
 					return io.ErrClosedPipe
 				}
-				in.grow(4 + n)
+				in.grow(4+n, c.growth())
 			}
 			// If others wait for memory, read no further than the end of this frame: then it is their turn.
 			roomBeyond := in.big != nil && 4+n < len(in.b)
@@ -166,6 +166,15 @@ func (c *Conn) serve() error {
 			}
 		}
 	}
+}
+
+// growth returns the factor by which the inbox may grow in one step. A batch of sends fits after one, and at a client, which
+// has chosen its peer, so does the response to a large pull.
+func (c *Conn) growth() int {
+	if c.ep.holdReaders {
+		return 4
+	}
+	return 32
 }
 
 // maxHeaderBytes is the longest header of a request. It is far more than the properties of a message may have, so that

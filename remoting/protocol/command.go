@@ -202,7 +202,12 @@ func (c *Command) MarkOneway() { c.Flag |= flagOneway }
 
 // Clone copies c with all that it aliases.
 func (c *Command) Clone() *Command {
-	n := len(c.Remark) + len(c.Body)
+	// A large body gets memory of its own, which need not be cleared before the copy.
+	large := len(c.Body) > 4<<10
+	n := len(c.Remark)
+	if !large {
+		n += len(c.Body)
+	}
 	for _, f := range c.Ext {
 		n += len(f.Key) + len(f.Value)
 	}
@@ -223,7 +228,11 @@ func (c *Command) Clone() *Command {
 		d.Ext[i] = Field{keep(f.Key), keep(f.Value)}
 	}
 	d.Remark = keep(c.Remark)
-	d.Body = keep(c.Body)
+	if large {
+		d.Body = slices.Clip(slices.Clone(c.Body))
+	} else {
+		d.Body = keep(c.Body)
+	}
 	return &d
 }
 

@@ -46,6 +46,7 @@ type ProducerOptions struct {
 	// AutoBatch makes Send and SendAsync collect messages while a request is under way, and send them together in
 	// the next one. A single message goes at once, each message has its own result, and messages for a chosen queue
 	// are stored in the order in which they were sent. Timeout then counts from the moment a message leaves.
+	// Messages for any queue of a topic with several queues have up to four requests under way.
 	// Messages with a delay always go alone.
 	AutoBatch bool
 	// Trace records when each message was sent, for `mqadmin queryMsgTraceById`.
@@ -97,15 +98,20 @@ type Producer struct {
 	faults faultTable
 	trace  *tracer // nil: none
 	group  *run.Group
-	slots  chan struct{}  // one token for each asynchronous send under way
-	ended  chan *sending  // never full: no more sends than slots
+	room   chan struct{}  // wakes a SendAsync that waits because of MaxInFlight
+	ended  chan *sending  // lists of sends, linked by next; never full: no more lists than sends in flight
 	live   sync.WaitGroup // asynchronous sends
 
-	mu     sync.Mutex
-	used   map[string]bool        // topics sent to
-	lanes  map[MessageQueue]*lane // for AutoBatch; the key with queue -1 and no broker means any queue of the topic
-	met    map[string]bool        // request topics whose brokers have had a heartbeat from this client
-	closed bool
+	mu       sync.Mutex
+	inFlight int                    // sends of SendAsync whose callback has not begun
+	used     map[string]bool        // topics sent to
+	lanes    map[MessageQueue]*lane // for AutoBatch; the key with queue -1 and no broker means any queue of the topic
+	met      map[string]bool        // request topics whose brokers have had a heartbeat from this client
+	closed   bool
+
+	// Most sends go where the previous one went, and these spare them the maps.
+	lastTopic string
+	lastLane  *lane
 }
 
 // SendStatus reports how safely a message was stored.
@@ -161,7 +167,7 @@ func (c *Client) NewProducer(o ProducerOptions) (*Producer, error) {
 	p := &Producer{
 		c:     c,
 		opt:   o,
-		slots: make(chan struct{}, o.MaxInFlight),
+		room:  make(chan struct{}, 1),
 		ended: make(chan *sending, o.MaxInFlight),
 		used:  map[string]bool{},
 		lanes: map[MessageQueue]*lane{},
@@ -304,6 +310,7 @@ type sending struct {
 	err      error
 	ended    chan<- *sending // gets the sending when res and err are set
 	callback SendCallback    // nil if the caller waits for ended
+	next     *sending        // the next one whose callback is due
 
 	last    MessageQueue // of the previous attempt
 	unknown error        // of the first attempt that may have stored the message
@@ -429,7 +436,10 @@ func (p *Producer) planned(s *sending, opts []SendOption) (*sending, error) {
 	if p.closed {
 		return nil, ErrClosed
 	}
-	p.used[s.msg.Topic] = true
+	if s.msg.Topic != p.lastTopic {
+		p.used[s.msg.Topic] = true
+		p.lastTopic = s.msg.Topic
+	}
 	return s, nil
 }
 

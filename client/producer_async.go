@@ -3,8 +3,11 @@ package client
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"rmq/internal/buffers"
+	"rmq/internal/run"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -24,15 +27,8 @@ func (p *Producer) SendAsync(ctx context.Context, m *Message, done SendCallback,
 		return err
 	}
 
-	// There is usually a free slot. Try that alone first, because a select with two cases takes longer.
-	select {
-	case p.slots <- struct{}{}:
-	default:
-		select {
-		case p.slots <- struct{}{}:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	if err := p.enter(ctx); err != nil {
+		return err
 	}
 
 	var l *lane
@@ -42,7 +38,7 @@ func (p *Producer) SendAsync(ctx context.Context, m *Message, done SendCallback,
 		err = p.begin()
 	}
 	if err != nil {
-		<-p.slots
+		p.leave(1)
 		return err
 	}
 
@@ -63,6 +59,38 @@ func (p *Producer) SendAsync(ctx context.Context, m *Message, done SendCallback,
 	return nil
 }
 
+// enter counts a send against MaxInFlight, and waits for room.
+func (p *Producer) enter(ctx context.Context) error {
+	for waited := false; ; waited = true {
+		p.mu.Lock()
+		free := p.opt.MaxInFlight - p.inFlight
+		if free > 0 {
+			p.inFlight++
+		}
+		p.mu.Unlock()
+		if free > 0 {
+			if waited && free > 1 {
+				run.Wake(p.room) // one call of leave may have made room for several
+			}
+			return nil
+		}
+
+		select {
+		case <-p.room:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// leave undoes enter for n sends.
+func (p *Producer) leave(n int) {
+	p.mu.Lock()
+	p.inFlight -= n
+	p.mu.Unlock()
+	run.Wake(p.room)
+}
+
 // begin counts a send that Close waits for.
 func (p *Producer) begin() error {
 	p.mu.Lock()
@@ -81,12 +109,39 @@ func (p *Producer) end(s *sending, res *SendResult, err error) {
 	p.live.Done()
 }
 
+// endAll is end for the sends of one request, which have their outcomes. Their callbacks cost one hand-over together.
+func (p *Producer) endAll(parts []*sending) {
+	var due *sending
+	last := &due
+	for _, s := range parts {
+		if s.callback == nil {
+			s.ended <- s
+			continue
+		}
+		*last = s
+		last = &s.next
+	}
+	if due != nil {
+		p.ended <- due
+	}
+	p.live.Add(-len(parts))
+}
+
 // callbacks runs callbacks until the producer is closed and all sends have ended.
 func (p *Producer) callbacks(context.Context) error {
-	for s := range p.ended {
-		<-p.slots
-		done := s.callback
-		done(s.outcome())
+	for first := range p.ended {
+		// Make room first, because a callback may send.
+		n := 0
+		for s := first; s != nil; s = s.next {
+			n++
+		}
+		p.leave(n)
+
+		for s := first; s != nil; {
+			done, next := s.callback, s.next
+			done(s.outcome())
+			s = next
+		}
 	}
 	return nil
 }
@@ -99,21 +154,20 @@ type async struct {
 
 	lane  *lane      // nil: s goes alone, see [ProducerOptions].AutoBatch
 	parts []*sending // the sends that were joined into s, or s alone
-	lent  *[]byte    // pooled buffer with the body of a batch
+	size  int        // of the body of a batch
+	lent  *[]byte    // pooled buffer with that body, once an attempt other than the first needs it
 
 	// The first attempt, if startNow has made it.
-	call  remoting.Call
-	queue MessageQueue
-	addr  string
-	began time.Time
-	owed  *pulse
+	call   remoting.Call
+	queue  MessageQueue
+	queues int // that the topic had then
+	addr   string
+	began  time.Time
+	owed   *pulse
 }
 
-// start makes the first attempt, in a goroutine only if it has to wait for something. a may be nil.
+// start makes the first attempt, in a goroutine only if it has to wait for something.
 func (a *async) start() {
-	if a == nil {
-		return
-	}
 	if a.p.group.Context().Err() != nil {
 		err := fmt.Errorf("send to topic %s: %w before its turn came", a.s.msg.Topic, ErrClosed)
 		a.finish(nil, err)
@@ -123,8 +177,16 @@ func (a *async) start() {
 		a.join()
 	}
 	if !a.startNow() {
-		a.p.group.Go("send", a.slowly)
+		a.goSlowly("send")
 	}
+}
+
+// goSlowly makes the remaining attempts in a goroutine. Later requests of the lane wait for them.
+func (a *async) goSlowly(name string) {
+	if a.lane != nil {
+		a.lane.depth.Store(1)
+	}
+	a.p.group.Go(name, a.slowly)
 }
 
 // startNow sends the first attempt if that needs no look-up and no dialling.
@@ -151,6 +213,7 @@ func (a *async) startNow() bool {
 	a.s.last = q
 	a.s.attempts--
 	a.queue = q
+	a.queues = len(r.publish)
 	a.addr = addr
 	a.began = time.Now()
 	h := a.p.header(a.s, q)
@@ -159,6 +222,10 @@ func (a *async) startNow() bool {
 		Timeout: a.p.opt.AttemptTimeout,
 		Done:    a.answered,
 		Build: func(dst []byte, opaque int32) []byte {
+			if len(a.parts) > 1 {
+				dst = protocol.AppendSendRequest(dst, code, opaque, 0, a.p.c.opt.Serialize, h, a.size)
+				return a.appendItems(slices.Grow(dst, a.size))
+			}
 			dst = protocol.AppendSendRequest(dst, code, opaque, 0, a.p.c.opt.Serialize, h, len(a.s.body))
 			return append(dst, a.s.body...)
 		},
@@ -178,6 +245,10 @@ func (a *async) answered(call *remoting.Call) {
 	a.owed.paid()
 	res, err := a.p.answer(a.s, a.queue, a.addr, call.Response, call.Err, time.Since(a.began))
 
+	if err == nil && a.lane != nil {
+		a.lane.succeeded(a.queues)
+	}
+
 	// A leader hint earns one more attempt, unless the message may already be stored.
 	hinted := err != nil && a.p.c.followHint(a.queue.BrokerName, a.addr, call.Response)
 	hinted = hinted && !saysUnknown(err)
@@ -187,7 +258,7 @@ func (a *async) answered(call *remoting.Call) {
 
 	again := a.p.judge(a.s, err) || hinted
 	if again && time.Now().Before(a.deadline) {
-		a.p.group.Go("send again", a.slowly)
+		a.goSlowly("send again")
 		return
 	}
 	a.finish(a.p.verdict(a.s, res, err))
@@ -197,6 +268,10 @@ func (a *async) answered(call *remoting.Call) {
 func (a *async) slowly(ctx context.Context) error {
 	ctx, cancel := context.WithDeadline(ctx, a.deadline)
 	defer cancel()
+	if len(a.parts) > 1 {
+		a.lent = buffers.Get(a.size)
+		a.s.body = a.appendItems((*a.lent)[:0])
+	}
 	for {
 		res, err := a.p.attempt(ctx, a.s)
 		again := a.p.judge(a.s, err)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/internal/buffers"
@@ -14,18 +15,31 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// maxBatchBytes bounds the body of a request with several messages.
-const maxBatchBytes = 256 << 10
+const (
+	// maxBatchBytes bounds the body of a request with several messages. With its header it fits into buffers of 256 KiB.
+	maxBatchBytes = 255 << 10
+	// maxDepth bounds the requests that a lane has under way.
+	maxDepth = 4
+)
 
 // lane gathers the messages of one queue, or those of a topic that may go to any of its queues. Messages wait while a
-// request is under way, then they go together. A lane has one request at a time, which keeps the messages in order
-// even when the request is repeated.
+// request is under way, then they go together.
+//
+// A lane of one queue has one request at a time, which keeps the messages in order even when the request is repeated. The
+// requests of a lane of several queues go to one queue after the other, and have no order among them. There a full batch
+// does not wait for the response to the previous one.
 type lane struct {
-	p *Producer
+	p   *Producer
+	key MessageQueue
+	// depth is the number of requests that may be under way. It is 1 until a first attempt succeeds, and again when one fails.
+	depth atomic.Int32
 
 	mu       sync.Mutex
-	underWay bool       // a request of this lane has not ended yet
+	underWay int        // requests that have not ended yet
 	waiting  []*sending // oldest first
+	bytes    int        // of those, in a batch
+	due      bool       // a request has ended since the last one began, so the next need not be full
+	starting bool       // a goroutine is starting requests; only one does, so that they leave in order
 }
 
 // autoBatches reports whether m may share a request with others. Brokers refuse delayed and retried messages in
@@ -60,11 +74,16 @@ func (p *Producer) laneOf(ctx context.Context, s *sending) (*lane, error) {
 		return nil, ErrClosed
 	}
 	p.live.Add(1)
+	if p.lastLane != nil && p.lastLane.key == key {
+		return p.lastLane, nil
+	}
 	l := p.lanes[key]
 	if l == nil {
-		l = &lane{p: p}
+		l = &lane{p: p, key: key}
+		l.depth.Store(1)
 		p.lanes[key] = l
 	}
+	p.lastLane = l
 	return l, nil
 }
 
@@ -99,12 +118,29 @@ func (p *Producer) sendTogether(ctx context.Context, s *sending) (*SendResult, e
 func (l *lane) add(s *sending) {
 	l.mu.Lock()
 	l.waiting = append(l.waiting, s)
-	var next *async
-	if !l.underWay {
-		next = l.next()
+	l.bytes += s.itemBytes()
+	l.startAndUnlock()
+}
+
+// startAndUnlock starts the requests that may leave now. The caller holds mu.
+func (l *lane) startAndUnlock() {
+	if !l.starting {
+		l.starting = true
+		for a := l.next(); a != nil; a = l.next() {
+			l.mu.Unlock()
+			a.start()
+			l.mu.Lock()
+		}
+		l.starting = false
 	}
 	l.mu.Unlock()
-	next.start()
+}
+
+// succeeded notes that the first attempt of a request has succeeded, in a topic with so many queues.
+func (l *lane) succeeded(queues int) {
+	if l.key.QueueID < 0 {
+		l.depth.Store(int32(min(queues, maxDepth)))
+	}
 }
 
 // leave removes s from the lane and reports whether it was still waiting.
@@ -116,14 +152,16 @@ func (l *lane) leave(s *sending) bool {
 		return false
 	}
 	l.waiting = slices.Delete(l.waiting, i, i+1)
+	l.bytes -= s.itemBytes()
 	return true
 }
 
-// next makes a request of the messages that have waited longest, or returns nil if there are none.
+// next makes a request of the messages that have waited longest, or returns nil if none may leave now.
 // The caller holds mu.
 func (l *lane) next() *async {
-	l.underWay = len(l.waiting) > 0
-	if !l.underWay {
+	limit := min(maxBatchBytes, l.p.opt.MaxMessageBytes)
+	gathering := l.underWay > 0 && !l.due && l.bytes < limit
+	if len(l.waiting) == 0 || gathering || l.underWay >= int(l.depth.Load()) {
 		return nil
 	}
 
@@ -132,12 +170,11 @@ func (l *lane) next() *async {
 	size := first.itemBytes()
 	for !first.alone && n < len(l.waiting) {
 		s := l.waiting[n]
-		size += s.itemBytes()
 		sameHeader := s.sysFlag == first.sysFlag && s.msg.NoWait == first.msg.NoWait
-		tooLarge := size > min(maxBatchBytes, l.p.opt.MaxMessageBytes)
-		if s.alone || !sameHeader || tooLarge {
+		if s.alone || !sameHeader || size+s.itemBytes() > limit {
 			break
 		}
+		size += s.itemBytes()
 		n++
 	}
 
@@ -146,9 +183,13 @@ func (l *lane) next() *async {
 		s:        first,
 		lane:     l,
 		parts:    l.waiting[:n:n],
+		size:     size,
 		deadline: time.Now().Add(l.p.opt.Timeout),
 	}
 	l.waiting = l.waiting[n:]
+	l.bytes -= size
+	l.underWay++
+	l.due = false
 	return a
 }
 
@@ -157,26 +198,22 @@ func (s *sending) itemBytes() int {
 	return message.BatchItemBytes + len(s.body) + len(s.props)
 }
 
-// join makes one send of all parts.
-func (a *async) join() {
-	first := a.parts[0]
-	size := 0
-	for _, s := range a.parts {
-		size += s.itemBytes()
-	}
-
-	a.lent = buffers.Get(size)
-	body := (*a.lent)[:0]
+// appendItems appends the body of the batch. The first attempt has it written straight into its request.
+func (a *async) appendItems(dst []byte) []byte {
 	for _, s := range a.parts {
 		// This cannot fail: appendProperties has checked the length of the properties.
-		body, _ = message.AppendBatchItem(body, s.msg.Flag, s.body, s.props)
+		dst, _ = message.AppendBatchItem(dst, s.msg.Flag, s.body, s.props)
 	}
+	return dst
+}
 
+// join makes one send of all parts, still without its body.
+func (a *async) join() {
+	first := a.parts[0]
 	a.s = &sending{
 		plan:     first.plan,
 		msg:      first.msg,
 		batch:    true,
-		body:     body,
 		sysFlag:  first.sysFlag,
 		attempts: first.attempts,
 		began:    first.began,
@@ -199,10 +236,11 @@ func (l *lane) ended(a *async, res *SendResult, err error) {
 			s.alone = true
 		}
 		l.waiting = append(a.parts, l.waiting...)
+		l.bytes += a.size
 	}
-	next := l.next()
-	l.mu.Unlock()
-	next.start()
+	l.underWay--
+	l.due = len(l.waiting) > 0
+	l.startAndUnlock()
 
 	if a.lent != nil {
 		buffers.Put(a.lent)
@@ -235,6 +273,7 @@ func (l *lane) ended(a *async, res *SendResult, err error) {
 		if l.p.trace != nil {
 			l.p.trace.sent(l.p.opt.Group, s, own)
 		}
-		l.p.end(s, own, err)
+		s.res, s.err = own, err
 	}
+	l.p.endAll(a.parts)
 }

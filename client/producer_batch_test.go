@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"rmq/remoting/protocol"
@@ -210,4 +213,80 @@ func TestAutoBatchGivesUp(t *testing.T) {
 	require.Len(t, b.all("T"), 11)
 	_, err = p.Send(t.Context(), text("T", "late"), q)
 	require.ErrorIs(t, err, ErrClosed)
+}
+
+// Proves that full batches do not wait for each other where they go to different queues, that a single queue still gets one at
+// a time and in order, and that each message has its own result although a request is repeated.
+func TestAutoBatchPipelines(t *testing.T) {
+	for queues, depth := range map[int32]int{1: 1, 2: 2, 8: maxDepth} {
+		t.Run(fmt.Sprint(queues, " queues"), func(t *testing.T) {
+			c := newFakeCluster(t, 1, "broker-a").createTopic("T", queues)
+			b := c.broker("broker-a")
+			p := newProducer(t, c.client(), autoBatch, func(o *ProducerOptions) {
+				o.MaxInFlight = 4096
+				o.Timeout = patience
+			})
+			for range 2 { // the first one has to dial
+				_, err := p.Send(t.Context(), text("T", "warm"))
+				require.NoError(t, err)
+			}
+
+			gate := make(chan struct{})
+			release := sync.OnceFunc(func() { close(gate) })
+			defer release()
+			var batches atomic.Int32
+			b.setIntercept(func(req *protocol.Command) *protocol.Command {
+				<-gate
+				if protocol.RequestCode(req.Code) == protocol.RequestSendBatchMessage && batches.Add(1) == 2 {
+					return protocol.NewResponse(req, protocol.ResponseSystemBusy, "not now")
+				}
+				return nil
+			})
+			all := bodies(3000)
+			for i := range all {
+				all[i] += strings.Repeat(".", 1000)
+			}
+			outcomes := sendEach(t, p, all)
+			l := p.lanes[MessageQueue{Topic: "T", QueueID: -1}]
+			l.mu.Lock()
+			underWay := l.underWay
+			l.mu.Unlock()
+			require.Equal(t, depth, underWay)
+			release()
+
+			places := map[string]*SendResult{}
+			for range all {
+				r := <-outcomes
+				require.NoError(t, r.err)
+				places[r.body] = r.res
+			}
+			stored := slices.DeleteFunc(b.all("T"), func(m *MessageExt) bool { return string(m.Body) == "warm" })
+			require.Len(t, stored, len(all))
+			for i, m := range stored {
+				res := places[string(m.Body)]
+				require.Equal(t, []any{m.UniqueKey(), m.Queue, m.QueueOffset}, []any{res.ID, res.Queue, res.QueueOffset})
+				if queues == 1 {
+					require.Equal(t, all[i], string(m.Body))
+				}
+			}
+		})
+	}
+}
+
+// Proves that the end of one batch lets all callers go on that wait because of MaxInFlight.
+func TestAutoBatchMakesRoomForAll(t *testing.T) {
+	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
+	p := newProducer(t, c.client(), autoBatch, func(o *ProducerOptions) { o.MaxInFlight = 8 })
+	var callers sync.WaitGroup
+	for range 64 {
+		callers.Add(1)
+		callers.Go(func() {
+			assert.NoError(t, p.SendAsync(t.Context(), text("T", "x"), func(_ *SendResult, err error) {
+				assert.NoError(t, err)
+				callers.Done()
+			}))
+		})
+	}
+	callers.Wait()
+	require.Len(t, c.broker("broker-a").all("T"), 64)
 }

@@ -10,6 +10,7 @@ import (
 	"rmq/broker/internal/rpc"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
+	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -219,4 +220,27 @@ func TestDelayOffsetsVersion(t *testing.T) {
 		b.delay.Schedule.Advance(3, int64(i))
 	}
 	require.Equal(t, before+2, b.delay.Schedule.Data.Counter)
+}
+
+// Proves that by default a consumer gets as many messages as it asks for, up to a limit in bytes.
+func TestLargePulls(t *testing.T) {
+	_, p := startSmall(t)
+	for range 1200 {
+		p.send("T", 0, string(make([]byte, 1000)))
+	}
+	p.dispatched()
+	pull := func(count int32) (records, size int) {
+		req := request(protocol.RequestPullMessage, "consumerGroup", "G", "topic", "T", "queueId", "0", "queueOffset", "0",
+			"maxMsgNums", strconv.Itoa(int(count)), "sysFlag", "4", "subscription", "*", "commitOffset", "0",
+			"suspendTimeoutMillis", "0", "subVersion", "0")
+		body := p.call(req).Body
+		for rest := body; len(rest) > 0; rest = rest[message.RecordSize(rest):] {
+			records++
+		}
+		return records, len(body)
+	}
+	records, _ := pull(500)
+	require.Equal(t, 500, records)
+	_, size := pull(5000)
+	require.InDelta(t, 1<<20-1000, size, 1000)
 }

@@ -687,7 +687,7 @@ func (b *fakeBroker) all(topic string) (out []*MessageExt) {
 	for q, entries := range b.queues {
 		for _, pos := range entries {
 			if q.Topic == topic {
-				m, _, err := decodeMessage(slices.Clone(b.log[pos:pos+message.RecordSize(b.log[pos:])]), b.name)
+				m, err := decodeMessage(slices.Clone(b.log[pos:pos+message.RecordSize(b.log[pos:])]), b.name)
 				require.NoError(b.c.t, err)
 				out = append(out, m)
 			}

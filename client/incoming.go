@@ -138,7 +138,7 @@ func (c *Client) consumeDirectly(ctx context.Context, req *protocol.Command) *pr
 	if m == nil {
 		return noConsumer(req, group)
 	}
-	msg, _, err := decodeMessage(req.Body, req.GetString("brokerName"))
+	msg, err := decodeMessage(req.Body, req.GetString("brokerName"))
 	if err != nil {
 		remark := "the message to consume cannot be read: " + err.Error()
 		return protocol.NewResponse(req, protocol.ResponseSystemError, remark)

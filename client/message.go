@@ -104,10 +104,12 @@ func (m *Message) check(maxBytes int) error {
 	}
 
 	// Tags and keys travel as properties, where the bytes 1 and 2 separate names and values.
-	for _, v := range append([]string{m.Tags, m.ShardingKey}, m.Keys...) {
-		if strings.ContainsAny(v, "\x01\x02") {
-			what := fmt.Sprintf("%q holds a separator", v)
-			return &LimitError{"tag or key", what, "leave out the characters 1 and 2"}
+	for _, texts := range [...][]string{{m.Tags, m.ShardingKey}, m.Keys} {
+		for _, v := range texts {
+			if v != "" && strings.ContainsAny(v, "\x01\x02") {
+				what := fmt.Sprintf("%q holds a separator", v)
+				return &LimitError{"tag or key", what, "leave out the characters 1 and 2"}
+			}
 		}
 	}
 	for name, value := range m.Properties {
@@ -192,21 +194,20 @@ func checkName(what, name string, limit int) error {
 		problem := fmt.Sprintf("%q has %d characters, more than the limit of %d", name, len(name), limit)
 		return &LimitError{what, problem, "choose a shorter name"}
 	}
-	illegal := func(r rune) bool {
-		digit := '0' <= r && r <= '9'
-		letter := 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z'
-		return !digit && !letter && !strings.ContainsRune("%|-_", r)
-	}
-	if strings.ContainsFunc(name, illegal) {
-		return &LimitError{what, fmt.Sprintf("%q is illegal", name), "use letters, digits and any of % | - _"}
+	for _, c := range []byte(name) {
+		digit := '0' <= c && c <= '9'
+		letter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
+		if !digit && !letter && c != '%' && c != '|' && c != '-' && c != '_' {
+			return &LimitError{what, fmt.Sprintf("%q is illegal", name), "use letters, digits and any of % | - _"}
+		}
 	}
 	return nil
 }
 
 // MessageExt is a stored message as a consumer gets it (org.apache.rocketmq.common.message.MessageExt).
 //
-// Body and Properties may share the bytes of the answer that brought several messages: copy them to
-// keep one for long. Several goroutines may read it.
+// The messages of one response share their memory, which stays until none of them is used: copy what you need of one to
+// keep it for long. Several goroutines may read it.
 type MessageExt struct {
 	Topic       string // for a retried message, the topic to which it was first sent
 	Queue       MessageQueue
@@ -287,53 +288,77 @@ func (m *MessageExt) Record() []byte { return m.raw }
 // DecodeMessages decodes records that follow each other in b. The messages alias b. With an error it also returns
 // the messages before the bad one. brokerName completes [MessageExt.Queue].
 func DecodeMessages(b []byte, brokerName string) ([]*MessageExt, error) {
-	var out []*MessageExt
-	for len(b) > 0 {
-		m, n, err := decodeMessage(b, brokerName)
-		if err != nil {
-			return out, fmt.Errorf("message %d of the response: %w", len(out), err)
+	// All messages share one allocation. The count ends with the first record whose size cannot be right.
+	count := 0
+	for rest := b; len(rest) > 0; {
+		count++
+		n := message.RecordSize(rest)
+		if n < message.MinRecordBytes || n > len(rest) {
+			break
+		}
+		rest = rest[n:]
+	}
+	if count == 0 {
+		return nil, nil
+	}
+
+	all := make([]MessageExt, count)
+	out := make([]*MessageExt, 0, count)
+	queue := MessageQueue{BrokerName: brokerName}
+	for i := range all {
+		m := &all[i]
+		if err := m.decode(b, &queue); err != nil {
+			return out, fmt.Errorf("message %d of the response: %w", i, err)
 		}
 		out = append(out, m)
-		b = b[n:]
+		b = b[m.StoreBytes:]
 	}
 	return out, nil
 }
 
-// decodeMessage decodes the first record in b, verifies its checksums, and also returns its size in bytes.
-func decodeMessage(b []byte, brokerName string) (*MessageExt, int, error) {
+// decodeMessage decodes the first record in b.
+func decodeMessage(b []byte, brokerName string) (*MessageExt, error) {
+	m := &MessageExt{}
+	if err := m.decode(b, &MessageQueue{BrokerName: brokerName}); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+// decode fills m from the first record in b, and verifies its checksums. queue is that of the previous record, whose topic
+// is mostly the same; decode updates it.
+func (m *MessageExt) decode(b []byte, queue *MessageQueue) error {
 	var r message.Record
 	if err := message.ParseRecord(b, &r); err != nil {
-		return nil, 0, err
+		return err
 	}
 	if err := r.CheckCRC(); err != nil {
-		return nil, 0, err
+		return err
 	}
+	if queue.Topic != string(r.Topic) {
+		queue.Topic = string(r.Topic)
+	}
+	queue.QueueID = r.QueueID
 
-	m := &MessageExt{
-		Topic:           string(r.Topic),
-		QueueOffset:     r.QueueOffset,
-		CommitLogOffset: r.PhysicalOffset,
-		Body:            r.Body,
-		Properties:      r.Properties.WithoutChecksum(),
-		Flag:            r.Flag,
-		SysFlag:         r.SysFlag,
-		BornTime:        time.UnixMilli(r.BornTimestamp),
-		StoreTime:       time.UnixMilli(r.StoreTimestamp),
-		BornHost:        message.Host(r.BornHost),
-		StoreHost:       message.Host(r.StoreHost),
-		ReconsumeTimes:  int(r.ReconsumeTimes),
-		StoreBytes:      int(r.Size),
-		raw:             b[:r.Size],
-	}
-	m.Queue = MessageQueue{
-		Topic:      m.Topic,
-		BrokerName: brokerName,
-		QueueID:    r.QueueID,
-	}
+	m.Topic = queue.Topic
+	m.Queue = *queue
+	m.QueueOffset = r.QueueOffset
+	m.CommitLogOffset = r.PhysicalOffset
+	m.Body = r.Body
+	m.Properties = r.Properties.WithoutChecksum()
+	m.Flag = r.Flag
+	m.SysFlag = r.SysFlag
+	m.BornTime = time.UnixMilli(r.BornTimestamp)
+	m.StoreTime = time.UnixMilli(r.StoreTimestamp)
+	m.BornHost = message.Host(r.BornHost)
+	m.StoreHost = message.Host(r.StoreHost)
+	m.ReconsumeTimes = int(r.ReconsumeTimes)
+	m.StoreBytes = int(r.Size)
+	m.raw = b[:r.Size]
 	if r.SysFlag.Has(message.FlagCompressed) {
 		m.unpack()
 	}
-	return m, int(r.Size), nil
+	return nil
 }
 
 // maxUnpacked bounds a body after decompression. It is many times the size that brokers accept.

@@ -22,9 +22,10 @@ type PullConsumerOptions struct {
 	Since time.Time
 	// PollBatch is the largest number of messages that Poll returns. Default 32.
 	PollBatch int
-	// PullBatch is the largest number of messages of one request to a broker. Default 32.
+	// PullBatch is the largest number of messages of one request to a broker, which also bounds their bytes. Default 1024,
+	// or 32 if MaxCachedMessages is set. A consumer of many queues asks for fewer.
 	PullBatch int
-	// MaxCachedMessages is the largest number of messages of a queue that wait for Poll. Default 256.
+	// MaxCachedMessages pauses the pulls of a queue while so many of its messages wait for Poll. Default 1024.
 	MaxCachedMessages int
 	// ManualCommit stores offsets only in Commit. Otherwise they are stored every CommitInterval (5 s)
 	// and at Close.
@@ -36,11 +37,21 @@ type PullConsumerOptions struct {
 	ErrorDelay        time.Duration // pause after a pull that failed; default 1 s
 }
 
+// The queues of a consumer share maxReadAhead messages, so that its memory does not grow with the size of its pulls times
+// the number of its queues. Each queue gets at least smallPull.
+const (
+	maxReadAhead = 32 << 10
+	smallPull    = 32
+)
+
 // EnsureDefaults fills what is unset.
 func (o *PullConsumerOptions) EnsureDefaults() {
 	o.PollBatch = cmp.Or(o.PollBatch, 32)
-	o.PullBatch = cmp.Or(o.PullBatch, 32)
-	o.MaxCachedMessages = cmp.Or(o.MaxCachedMessages, 256)
+	if o.MaxCachedMessages == 0 {
+		o.MaxCachedMessages = 1024
+		o.PullBatch = cmp.Or(o.PullBatch, 1024)
+	}
+	o.PullBatch = cmp.Or(o.PullBatch, smallPull)
 	o.CommitInterval = cmp.Or(o.CommitInterval, 5*time.Second)
 	o.RebalanceInterval = cmp.Or(o.RebalanceInterval, 20*time.Second)
 	o.ErrorDelay = cmp.Or(o.ErrorDelay, time.Second)
@@ -84,7 +95,7 @@ type PullConsumer struct {
 
 	mu       sync.Mutex
 	queues   map[MessageQueue]*fetch
-	turn     int // rotates the queue with which collect begins
+	filled   []*fetch // those that have messages for Poll, in the order of their turns
 	subs     map[string]*subscription
 	assigned bool // Assign was called
 	balanced bool // the "rebalance" goroutine was started
@@ -99,6 +110,7 @@ type fetch struct {
 	next    int64         // offset of the next pull
 	pos     int64         // after the last message that Poll returned
 	paused  bool
+	listed  bool               // it is in PullConsumer.filled
 	moved   int                // counts seeks
 	again   context.CancelFunc // cancels the current pull
 	stop    context.CancelFunc // ends the "fetch" goroutine
@@ -251,7 +263,7 @@ func (p *PullConsumer) Poll(ctx context.Context) ([]*MessageExt, error) {
 	}
 }
 
-// collect takes up to PollBatch cached messages. It begins with another queue each time, so that none starves.
+// collect takes up to PollBatch cached messages. The queues take turns, so that none starves.
 func (p *PullConsumer) collect() ([]*MessageExt, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -260,27 +272,45 @@ func (p *PullConsumer) collect() ([]*MessageExt, error) {
 	}
 
 	var out []*MessageExt
-	order := slices.SortedFunc(maps.Keys(p.queues), MessageQueue.Compare)
-	p.turn++
-	for i := range order {
-		q := order[(p.turn+i)%len(order)]
-		f := p.queues[q]
+	for len(p.filled) > 0 && len(out) < p.opt.PollBatch {
+		f := p.filled[0]
+		p.filled[0] = nil
+		p.filled = p.filled[1:]
+		f.listed = false
 		n := min(len(f.buf), p.opt.PollBatch-len(out))
-		if n == 0 || f.paused {
-			continue
+		if n == 0 || f.paused || p.queues[f.q] != f {
+			continue // it was moved, paused or dropped since it was listed
 		}
 
-		out = append(out, f.buf[:n]...)
+		if out == nil {
+			out = f.buf[:n:n]
+		} else {
+			out = append(out, f.buf[:n]...)
+		}
 		f.buf = f.buf[n:]
-		f.pos = f.next
 		if len(f.buf) > 0 {
 			f.pos = f.buf[0].QueueOffset
-			run.Wake(p.ready) // for another caller
+		} else {
+			f.pos = f.next
+			f.buf = nil // an idle queue must not keep its last response in memory
 		}
 		p.store.update(f.q, f.pos, false)
 		run.Wake(f.changed)
+		p.offer(f)
+	}
+	if len(p.filled) > 0 {
+		run.Wake(p.ready) // for another caller
 	}
 	return out, nil
+}
+
+// offer gives f a turn in Poll, if it has messages. The caller holds mu.
+func (p *PullConsumer) offer(f *fetch) {
+	if len(f.buf) > 0 && !f.paused && !f.listed {
+		f.listed = true
+		p.filled = append(p.filled, f)
+		run.Wake(p.ready)
+	}
 }
 
 // Seek makes Poll continue at offset in an assigned queue. It drops the messages that were read ahead.
@@ -355,9 +385,9 @@ func (p *PullConsumer) setPaused(paused bool, queues []MessageQueue) {
 		if f := p.queues[q]; f != nil {
 			f.paused = paused
 			run.Wake(f.changed)
+			p.offer(f)
 		}
 	}
-	run.Wake(p.ready)
 }
 
 // Assigned returns the queues that the consumer reads now, in order.
@@ -418,18 +448,24 @@ func (p *PullConsumer) setQueues(
 	queues []MessageQueue,
 	sub func(MessageQueue) *subscription,
 ) error {
+	wanted := map[MessageQueue]bool{}
+	for _, q := range queues {
+		wanted[q] = true
+	}
 	for _, q := range p.Assigned() {
-		if !slices.Contains(queues, q) {
+		if !wanted[q] {
 			p.drop(ctx, q)
 		}
+		delete(wanted, q)
 	}
 
 	// A queue whose start offset cannot be read does not keep the others from starting.
 	var errs []error
 	for _, q := range queues {
-		if slices.Contains(p.Assigned(), q) {
+		if !wanted[q] {
 			continue
 		}
+		delete(wanted, q)
 		start, err := p.store.read(ctx, q)
 		if errors.Is(err, ErrNotFound) {
 			start, err = p.c.startOffset(ctx, p.opt.Group, q, p.opt.From, p.opt.Since)
@@ -534,7 +570,8 @@ func (p *PullConsumer) nextPull(
 		f.again()
 		f.again = nil
 	}
-	if f.paused || len(f.buf) >= p.opt.MaxCachedMessages {
+	share := max(maxReadAhead/max(len(p.queues), 1), smallPull)
+	if f.paused || len(f.buf) >= min(p.opt.MaxCachedMessages, share) {
 		return nil, nil, 0
 	}
 	pull, f.again = context.WithCancel(ctx)
@@ -542,7 +579,7 @@ func (p *PullConsumer) nextPull(
 		group:    p.opt.Group,
 		queue:    f.q,
 		offset:   f.next,
-		max:      p.opt.PullBatch,
+		max:      min(p.opt.PullBatch, share),
 		sub:      f.sub,
 		carrySub: true,
 		suspend:  pollSuspend,
@@ -577,9 +614,7 @@ func (p *PullConsumer) fetched(f *fetch, res *PullResult, msgs []*MessageExt, mo
 		f.pos = f.next
 		p.store.update(f.q, f.pos, false)
 	}
-	if len(f.buf) > 0 {
-		run.Wake(p.ready)
-	}
+	p.offer(f)
 }
 
 // commits stores offsets every CommitInterval.

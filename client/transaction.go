@@ -155,7 +155,7 @@ func (c *Client) checkTransaction(conn *remoting.Conn) requestHandler {
 		err := protocol.DecodeExt(req, &h)
 		var m *MessageExt
 		if err == nil {
-			m, _, err = decodeMessage(req.Body, h.BrokerName)
+			m, err = decodeMessage(req.Body, h.BrokerName)
 		}
 		if err != nil {
 			c.opt.Logger.Warn("check of a transaction not understood", "broker", h.BrokerName, "err", err)

@@ -51,12 +51,7 @@ func (s *session) newClients(ctx context.Context, ops []*bench.Op) (*clients, er
 		route:    s.lead.route.Load(),
 	}
 	for range s.lanes {
-		c, err := product.New(product.Options{
-			NameServers: s.nameServers(),
-			TLS:         s.driver.TLS,
-			Credentials: s.driver.Credentials,
-			Serialize:   s.serialize,
-		})
+		c, err := s.newClient()
 		if err != nil {
 			return nil, err
 		}
@@ -90,6 +85,16 @@ func (s *session) newClients(ctx context.Context, ops []*bench.Op) (*clients, er
 		}
 	}
 	return n, nil
+}
+
+// newClient returns a client with connections of its own.
+func (s *session) newClient() (*product.Client, error) {
+	return product.New(product.Options{
+		NameServers: s.nameServers(),
+		TLS:         s.driver.TLS,
+		Credentials: s.driver.Credentials,
+		Serialize:   s.serialize,
+	})
 }
 
 // nameServers returns the cluster's name servers in the format of package client.
@@ -169,14 +174,19 @@ func (n *clients) answered(m *clientMessage, err error) {
 
 // closeClients ends all clients at once. A second call does nothing.
 func (s *session) closeClients() error {
+	all := s.clients
+	s.clients = nil
+	return closeClients(all)
+}
+
+func closeClients(all []*product.Client) error {
 	g := run.New(context.Background(), "wire/clients")
-	for _, c := range s.clients {
+	for _, c := range all {
 		g.Go(c.ID(), func(ctx context.Context) error {
 			ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 			defer cancel()
 			return c.Close(ctx)
 		})
 	}
-	s.clients = nil
 	return g.Wait()
 }

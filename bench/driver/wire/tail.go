@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/bench"
+	product "rmq/client"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
 	"rmq/message"
@@ -24,9 +25,10 @@ type tail struct {
 	consumed  []atomic.Int64        // messages of each group
 	failed    atomic.Pointer[error] // the first error that ended a consumer
 	stopped   atomic.Bool
-	g         *run.Group       // moves, or the consumers that pop; nil without either
-	wake      chan struct{}    // wakes moves
-	conns     []*remoting.Conn // by lane.number
+	g         *run.Group        // moves, or the consumers that pop; nil without either
+	wake      chan struct{}     // wakes moves
+	conns     []*remoting.Conn  // by lane.number
+	clients   []*product.Client // of consumers that read through package client
 
 	mu       sync.Mutex
 	stranded []*follower // whose pull has failed
@@ -72,17 +74,24 @@ func (s *session) Consume(ctx context.Context) error {
 		consumed: make([]atomic.Int64, bench.Groups(s.cell.Cell)),
 	}
 	s.tail.Store(t)
-	if s.follows() || s.pops() {
+	if s.follows() || s.pops() || s.driver.Clients {
 		t.g = run.New(s.ctx, "wire/tail")
 	}
 	join := t.join
-	if s.pops() {
+	switch {
+	case s.pops():
 		join = t.startPops
+	case s.driver.Clients:
+		join = t.startClients
 	}
 	for group := range t.consumed {
 		if err := join(ctx, group, consumers); err != nil {
 			return err
 		}
+	}
+
+	if len(t.clients) > 0 {
+		return nil // they follow the leader by themselves
 	}
 
 	// Start moves last: it reads t.conns, which join has been filling.
@@ -97,18 +106,20 @@ func (s *session) Consume(ctx context.Context) error {
 	return nil
 }
 
+// member returns the name of a consumer group, and a function that makes the recorder of one of its consumers.
+func (t *tail) member(group int) (name []byte, newTake func() func([]byte)) {
+	if len(t.consumed) == 1 {
+		return consumerGroup, t.s.cell.Consumer
+	}
+	return fmt.Appendf(nil, "%s-%d", consumerGroup, group+1), func() func([]byte) {
+		return t.s.cell.GroupConsumer(group)
+	}
+}
+
 // join connects the consumers of a group and shares the queues among them.
 func (t *tail) join(ctx context.Context, group, consumers int) error {
 	s := t.s
-	name := consumerGroup
-	newTake := s.cell.Consumer
-	if len(t.consumed) > 1 {
-		name = fmt.Appendf(nil, "%s-%d", consumerGroup, group+1)
-		newTake = func() func([]byte) {
-			return s.cell.GroupConsumer(group)
-		}
-	}
-
+	name, newTake := t.member(group)
 	lanes := make([]*lane, consumers)
 	for i := range lanes {
 		conn, err := s.client.Dial(ctx, s.broker(i))
@@ -398,4 +409,5 @@ func (t *tail) stop() {
 		_ = t.g.Wait() // t.failed has an error that matters
 	}
 	closeConns(t.conns)
+	_ = closeClients(t.clients) // their offsets are of no use
 }

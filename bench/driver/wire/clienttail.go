@@ -1,0 +1,83 @@
+package wire
+
+import (
+	"context"
+	"fmt"
+
+	product "rmq/client"
+)
+
+// startClients starts the consumers of one group as applications run them: each is a pull consumer of package client with
+// its default options. Queues are assigned, so that no group has to form first.
+func (t *tail) startClients(ctx context.Context, group, consumers int) error {
+	name, newTake := t.member(group)
+	var queues []product.MessageQueue
+	for i := range consumers {
+		c, err := t.s.newClient()
+		if err != nil {
+			return err
+		}
+		t.clients = append(t.clients, c)
+		if i == 0 {
+			if queues, err = t.s.allQueues(ctx, c); err != nil {
+				return err
+			}
+		}
+		p, err := c.NewPullConsumer(product.PullConsumerOptions{Group: string(name), From: product.FromFirst})
+		if err != nil {
+			return err
+		}
+
+		l := &lane{group: group, take: newTake()}
+		var share []product.MessageQueue
+		followers := map[product.MessageQueue]*follower{}
+		for j := i; j < len(queues); j += consumers {
+			q := queues[j]
+			share = append(share, q)
+			followers[q] = &follower{lane: l, head: pullHead(q.Topic, q.QueueID)}
+			t.followers = append(t.followers, followers[q])
+		}
+		if err := p.Assign(ctx, share...); err != nil {
+			return fmt.Errorf("assign queues to consumer group %s: %w", name, err)
+		}
+		t.g.Go(c.ID(), func(ctx context.Context) error {
+			t.poll(ctx, p, l, followers)
+			return nil
+		})
+	}
+	return nil
+}
+
+// allQueues lists the queues of all topics of the load.
+func (s *session) allQueues(ctx context.Context, c *product.Client) (all []product.MessageQueue, err error) {
+	if err := s.routed(ctx, c); err != nil {
+		return nil, err
+	}
+	for _, topic := range s.cell.Topics {
+		queues, err := c.Admin().Queues(ctx, topic)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, queues...)
+	}
+	return all, nil
+}
+
+// poll consumes until ctx ends. Poll has no other error while its consumer is open: it retries pulls that fail.
+func (t *tail) poll(ctx context.Context, p *product.PullConsumer, l *lane, followers map[product.MessageQueue]*follower) {
+	for {
+		msgs, err := p.Poll(ctx)
+		if err != nil || ctx.Err() != nil {
+			return
+		}
+		l.mu.Lock()
+		for i, m := range msgs {
+			l.take(m.Body)
+			if last := i == len(msgs)-1 || msgs[i+1].Queue != m.Queue; last {
+				followers[m.Queue].head.QueueOffset = m.QueueOffset + 1
+			}
+		}
+		l.mu.Unlock()
+		t.consumed[l.group].Add(int64(len(msgs)))
+	}
+}

@@ -45,7 +45,7 @@ func TestEachGateFails(t *testing.T) {
 		"clock step":       {"clock step", "sync", func(r *results.Result) { r.Resources.ClockStepUS = results.Ptr(-1000.0 - 501*r.MeasuredS) }},
 		"full disk":        {"free disk", "sync", func(r *results.Result) { r.Resources.FreeDiskFrac = results.Ptr(0.14) }},
 		"errors":           {"errors", "sync", func(r *results.Result) { r.Counts.Failed = map[string]int64{"FLUSH_DISK_TIMEOUT": 1} }},
-		"no response":        {"errors", "sync", func(r *results.Result) { r.Counts.Unfinished, r.Counts.Acked = 1, r.Counts.Acked-1 }},
+		"no response":      {"errors", "sync", func(r *results.Result) { r.Counts.Unfinished, r.Counts.Acked = 1, r.Counts.Acked-1 }},
 		"early ack":        {"early acks", "sync", func(r *results.Result) { r.Resources.EarlyAcks = results.Ptr(int64(1)) }},
 		"out of range":     {"samples in range", "sync", func(r *results.Result) { r.Counts.OutOfRange = 1 }},
 		"lost":             {"verify", "sync", func(r *results.Result) { r.Verify.Lost = 1 }},

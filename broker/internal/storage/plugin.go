@@ -20,7 +20,7 @@ func (svc *Service) openPlugin(
 	events replication.Events,
 ) (node.Store, error) {
 	n := replication.Node{
-		Mode: c.Mode(),
+		Mode:   c.Mode(),
 		Engine: o,
 		Events: events,
 		Logger: svc.Log,

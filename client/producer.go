@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/internal/run"
@@ -101,6 +102,8 @@ type Producer struct {
 	room   chan struct{}  // wakes a SendAsync that waits because of MaxInFlight
 	ended  chan *sending  // lists of sends, linked by next; never full: no more lists than sends in flight
 	live   sync.WaitGroup // asynchronous sends
+
+	requests atomic.Int32 // that the lanes have under way
 
 	mu       sync.Mutex
 	inFlight int                    // sends of SendAsync whose callback has not begun

@@ -20,6 +20,9 @@ const (
 	maxBatchBytes = 255 << 10
 	// maxDepth bounds the requests that a lane has under way.
 	maxDepth = 4
+	// busyRequests is the number of requests, over all lanes, from which each lane keeps to one. More would only fill the
+	// connections up to their limit of unsent bytes.
+	busyRequests = 16
 )
 
 // lane gathers the messages of one queue, or those of a topic that may go to any of its queues. Messages wait while a
@@ -160,9 +163,14 @@ func (l *lane) leave(s *sending) bool {
 // The caller holds mu.
 func (l *lane) next() *async {
 	limit := min(maxBatchBytes, l.p.opt.MaxMessageBytes)
-	gathering := l.underWay > 0 && !l.due && l.bytes < limit
-	if len(l.waiting) == 0 || gathering || l.underWay >= int(l.depth.Load()) {
+	if len(l.waiting) == 0 {
 		return nil
+	}
+	if l.underWay > 0 {
+		gathering := !l.due && l.bytes < limit
+		if gathering || l.underWay >= int(l.depth.Load()) || l.p.requests.Load() >= busyRequests {
+			return nil
+		}
 	}
 
 	first := l.waiting[0]
@@ -189,6 +197,7 @@ func (l *lane) next() *async {
 	l.waiting = l.waiting[n:]
 	l.bytes -= size
 	l.underWay++
+	l.p.requests.Add(1)
 	l.due = false
 	return a
 }
@@ -239,6 +248,7 @@ func (l *lane) ended(a *async, res *SendResult, err error) {
 		l.bytes += a.size
 	}
 	l.underWay--
+	l.p.requests.Add(-1)
 	l.due = len(l.waiting) > 0
 	l.startAndUnlock()
 

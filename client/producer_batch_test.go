@@ -290,3 +290,34 @@ func TestAutoBatchMakesRoomForAll(t *testing.T) {
 	callers.Wait()
 	require.Len(t, c.broker("broker-a").all("T"), 64)
 }
+
+// Proves that a producer of many topics does not pipeline its connection full, which would fail sends.
+func TestAutoBatchManyLanes(t *testing.T) {
+	const topics, each = 24, 12
+	c := newFakeCluster(t, 1, "broker-a")
+	p := newProducer(t, c.client(), autoBatch, func(o *ProducerOptions) {
+		o.CompressBytes = -1
+		o.Timeout = patience
+	})
+	for i := range 2 * topics {
+		topic := fmt.Sprint("T", i/2)
+		c.createTopic(topic, 8)
+		_, err := p.Send(t.Context(), text(topic, "warm"))
+		require.NoError(t, err)
+	}
+
+	held, release := holdFirst(c.broker("broker-a"))
+	defer release()
+	outcomes := make(chan error, topics*each)
+	body := make([]byte, maxBatchBytes/2-1000)
+	for i := range topics * each {
+		m := &Message{Topic: fmt.Sprint("T", i/each), Body: body}
+		require.NoError(t, p.SendAsync(t.Context(), m, func(_ *SendResult, err error) { outcomes <- err }))
+	}
+	<-held
+	require.EqualValues(t, busyRequests+topics-busyRequests/maxDepth, p.requests.Load())
+	release()
+	for range topics * each {
+		require.NoError(t, <-outcomes)
+	}
+}

@@ -94,6 +94,7 @@ func TestBreaks(t *testing.T) {
 			user := map[string]string{"b/b.go": "package b\n\nimport \"m/a\"\n\nfunc Use(x a.Box) {}\n"}
 			old := maps.Clone(user)
 			old["a/a.go"] = released
+			old["tool/main.go"] = "package main\n\nfunc main() {}\n" // it is gone in every case, which breaks no importer
 			maps.Copy(user, c.files)
 			got := breaks(t, write(t, old), write(t, user))
 			if c.want == "" {

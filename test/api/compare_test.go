@@ -30,6 +30,16 @@ func (m module) apidiff(t *testing.T, args ...string) []string {
 	return strings.Split(strings.TrimSpace(string(out)), "\n")
 }
 
+// programs lists the main packages of m.
+func (m module) programs(t *testing.T) []string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-e", "-f", `{{if eq .Name "main"}}{{.ImportPath}}{{end}}`, "./...")
+	cmd.Dir = m.dir
+	out, err := cmd.Output()
+	require.NoError(t, err)
+	return strings.Fields(string(out))
+}
+
 // move is a type that another package has now, while its old name is an alias of it.
 type move struct{ pkg, name, to string }
 
@@ -59,6 +69,9 @@ func breaks(t *testing.T, before, now module) []string {
 				found[strings.TrimPrefix(m.pkg, now.path+"/")+"."+strings.TrimPrefix(line, "- ")] = true
 			}
 		}
+	}
+	for _, program := range before.programs(t) {
+		delete(found, "package "+program+": removed") // nothing could import it
 	}
 	maps.DeleteFunc(found, func(_ string, broken bool) bool { return !broken })
 	return slices.Sorted(maps.Keys(found))

@@ -232,8 +232,10 @@ public class ConsumeTest extends ProducerTest {
             producer.send(m);
             producer.send(new Message(topic, "T", "early".getBytes(StandardCharsets.UTF_8)));
             Cluster.await("both", 30_000, () -> box.size() == 2);
-            List<String> bodies = Cluster.bodies(box);
-            assertEquals(java.util.Arrays.asList("early", "late"), bodies);
+            // The queue has the order. Listeners that get both messages of one pull run at the same time.
+            java.util.TreeMap<Long, String> stored = new java.util.TreeMap<>();
+            box.forEach(got -> stored.put(got.getQueueOffset(), new String(got.getBody(), StandardCharsets.UTF_8)));
+            assertEquals(java.util.Arrays.asList("early", "late"), new java.util.ArrayList<>(stored.values()));
             long took = System.currentTimeMillis() - sent;
             assertTrue("delivered after " + took, took >= 4_500 && took < 25_000);
         } finally {

@@ -102,14 +102,14 @@ func (p *Producer) begin() error {
 	return nil
 }
 
-// end hands the outcome of s to the callbacks goroutine, or to the caller that waits for it.
+// end is endAll for one send.
 func (p *Producer) end(s *sending, res *SendResult, err error) {
 	s.res, s.err = res, err
-	s.ended <- s
-	p.live.Done()
+	p.endAll([]*sending{s})
 }
 
-// endAll is end for the sends of one request, which have their outcomes. Their callbacks cost one hand-over together.
+// endAll hands the outcomes of the sends of one request to the callers that wait for them, or to the callbacks goroutine.
+// Their callbacks cost one hand-over together.
 func (p *Producer) endAll(parts []*sending) {
 	var due *sending
 	last := &due
@@ -155,7 +155,6 @@ type async struct {
 	lane  *lane      // nil: s goes alone, see [ProducerOptions].AutoBatch
 	parts []*sending // the sends that were joined into s, or s alone
 	size  int        // of the body of a batch
-	lent  *[]byte    // pooled buffer with that body, once an attempt other than the first needs it
 
 	// The first attempt, if startNow has made it.
 	call   remoting.Call
@@ -269,8 +268,9 @@ func (a *async) slowly(ctx context.Context) error {
 	ctx, cancel := context.WithDeadline(ctx, a.deadline)
 	defer cancel()
 	if len(a.parts) > 1 {
-		a.lent = buffers.Get(a.size)
-		a.s.body = a.appendItems((*a.lent)[:0])
+		lent := buffers.Get(a.size)
+		defer buffers.Put(lent)
+		a.s.body = a.appendItems((*lent)[:0])
 	}
 	for {
 		res, err := a.p.attempt(ctx, a.s)

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/buffers"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -252,9 +251,6 @@ func (l *lane) ended(a *async, res *SendResult, err error) {
 	l.due = len(l.waiting) > 0
 	l.startAndUnlock()
 
-	if a.lent != nil {
-		buffers.Put(a.lent)
-	}
 	if apart {
 		return
 	}

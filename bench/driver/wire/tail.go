@@ -25,7 +25,7 @@ type tail struct {
 	consumed  []atomic.Int64        // messages of each group
 	failed    atomic.Pointer[error] // the first error that ended a consumer
 	stopped   atomic.Bool
-	g         *run.Group        // moves, or the consumers that pop; nil without either
+	g         *run.Group        // moves, or the consumers that pop or poll; nil without any
 	wake      chan struct{}     // wakes moves
 	conns     []*remoting.Conn  // by lane.number
 	clients   []*product.Client // of consumers that read through package client

@@ -112,22 +112,23 @@ func (n *node) close() {
 
 // kill takes the node away as kill -9 does, or as a power cut if seed is not zero.
 func (n *node) kill(seed uint64) {
+	if n.s != nil {
+		n.hangUp() // first: a peer must not hear of an epoch or a byte that the image lacks
+	}
 	img := n.heap.KillImage()
 	if seed != 0 {
 		img = n.heap.CrashImage(seed)
-	}
-	if n.s != nil {
-		n.hangUp()
 	}
 	n.close()
 	n.heap = img
 }
 
-// hangUp ends the connections of a node abruptly, and refuses new ones.
+// hangUp ends the connections of a node abruptly, and refuses new ones, also those that it dials or has just accepted.
 func (n *node) hangUp() {
 	_ = n.s.listener.Close()
 	n.s.mu.Lock()
 	defer n.s.mu.Unlock()
+	n.s.closed = true
 	for c := range n.s.conns {
 		c.close()
 	}

@@ -74,7 +74,7 @@ type Sender interface {
 	// Encode makes m the message of op and returns the bytes that it will take in the log. m and
 	// its slices are valid during the call only.
 	Encode(op *Op, m *message.Message) (int, error)
-	// Send hands ops over, in this order. Each completes exactly once. ops is valid during the call
+	// Send hands over the ops that were encoded since the last call, in that order. Each completes exactly once. ops is valid during the call
 	// only. Send waits while the target takes no more.
 	Send(ops []*Op)
 }

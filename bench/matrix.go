@@ -103,10 +103,10 @@ func (p *Plan) boundBytes() {
 	for _, c := range p.Cells {
 		w.Cell = c
 		if c.Stores() && frac != nil {
-			// Use only the space above the share that is kept free, but at least an eighth: a crowded disk
-			// merely disturbs a result, while a part that is cut short breaks it.
+			// Use only the space above the share that is kept free, but at least an eighth beside the segments: a
+			// crowded disk merely disturbs a result, while a part that is cut short breaks it.
 			room := float64(have) * (1 - keptFree/max(*frac, keptFree))
-			room = max(room, float64(have)/8)
+			room = max(room, float64(min(have, w.NeedBytes()+have/8)))
 
 			// NeedBytes adds an eighth to each byte of log, on every node.
 			spare := int64((room - float64(w.NeedBytes())) / 1.125)

@@ -356,8 +356,9 @@ func (b *Broker) arrive(a *engine.Arrival) {
 		b.node.WakeRoles()
 	}
 	b.delay.Arrive(a)
-	b.pull.Holds.Arrive(a)
-	b.receive.Arrive(a)
+	pulls := b.pull.Holds.Arrive(a)
+	pops := b.receive.Arrive(a)
+	a.Enough = !pulls && !pops
 }
 
 // Replication returns the role of this node and how far its log has come. The broker must have started.

@@ -17,7 +17,7 @@ import (
 type MessageQueue = protocol.MessageQueue
 
 // Message is a message to send. The fields are read during the call and not kept, except that
-// an asynchronous send keeps Body until it is done.
+// an asynchronous send keeps Body until it is done (but see ProducerOptions.AutoBatch).
 type Message struct {
 	Topic string
 	Body  []byte // 1 byte to ProducerOptions.MaxMessageBytes
@@ -82,6 +82,11 @@ func (m *Message) check(maxBytes int) error {
 	if err := checkTopic(m.Topic); err != nil {
 		return err
 	}
+	return m.checkContent(maxBytes)
+}
+
+// checkContent is check without the topic.
+func (m *Message) checkContent(maxBytes int) error {
 	if len(m.Body) == 0 {
 		return &LimitError{"message body", "is empty", "brokers store bodies of 1 byte or more"}
 	}
@@ -130,7 +135,7 @@ func (m *Message) check(maxBytes int) error {
 // propertiesRoom is the number of property bytes that most messages need beside unique key, tag and sharding key.
 const propertiesRoom = 48
 
-// appendProperties appends the property string of m to the empty dst.
+// appendProperties appends the property string of m to the empty dst. The unique key comes first.
 func (m *Message) appendProperties(dst []byte, uniqueKey string) ([]byte, error) {
 	// The size is an estimate, so that most messages need at most one allocation.
 	size := len(message.PropUniqKey) + len(uniqueKey) + len(m.Tags) + len(m.ShardingKey) + 2*len(m.LiteTopic)

@@ -48,7 +48,7 @@ type ProducerOptions struct {
 	// the next one. A single message goes at once, each message has its own result, and messages for a chosen queue
 	// are stored in the order in which they were sent. Timeout then counts from the moment a message leaves.
 	// Messages for any queue of a topic with several queues have up to four requests under way.
-	// Messages with a delay always go alone.
+	// Messages with a delay always go alone. The Body of the others is copied, and may be reused when the call returns.
 	AutoBatch bool
 	// Trace records when each message was sent, for `mqadmin queryMsgTraceById`.
 	Trace bool
@@ -100,21 +100,19 @@ type Producer struct {
 	trace  *tracer // nil: none
 	group  *run.Group
 	room   chan struct{}  // wakes a SendAsync that waits because of MaxInFlight
-	ended  chan *sending  // lists of sends, linked by next; never full: no more lists than sends in flight
-	live   sync.WaitGroup // asynchronous sends
+	ended  chan ending    // never full: there are no more of them than sends in flight
+	live   sync.WaitGroup // asynchronous sends, and batches
 
-	requests atomic.Int32 // that the lanes have under way
+	inFlight atomic.Int64         // sends of SendAsync whose callback has not begun
+	requests atomic.Int32         // that the lanes have under way
+	closed   atomic.Bool          // set under mu
+	lastLane atomic.Pointer[lane] // most sends go where the previous one went, and this spares them the map
 
-	mu       sync.Mutex
-	inFlight int                    // sends of SendAsync whose callback has not begun
-	used     map[string]bool        // topics sent to
-	lanes    map[MessageQueue]*lane // for AutoBatch; the key with queue -1 and no broker means any queue of the topic
-	met      map[string]bool        // request topics whose brokers have had a heartbeat from this client
-	closed   bool
-
-	// Most sends go where the previous one went, and these spare them the maps.
-	lastTopic string
-	lastLane  *lane
+	mu        sync.Mutex
+	used      map[string]bool        // topics sent to
+	lastTopic string                 // one of them
+	lanes     map[MessageQueue]*lane // for AutoBatch; the key with queue -1 and no broker means any queue of the topic
+	met       map[string]bool        // request topics whose brokers have had a heartbeat from this client
 }
 
 // SendStatus reports how safely a message was stored.
@@ -171,7 +169,7 @@ func (c *Client) NewProducer(o ProducerOptions) (*Producer, error) {
 		c:     c,
 		opt:   o,
 		room:  make(chan struct{}, 1),
-		ended: make(chan *sending, o.MaxInFlight),
+		ended: make(chan ending, o.MaxInFlight),
 		used:  map[string]bool{},
 		lanes: map[MessageQueue]*lane{},
 	}
@@ -201,12 +199,11 @@ func (c *Client) NewProducer(o ProducerOptions) (*Producer, error) {
 // from the brokers. Closing twice does nothing.
 func (p *Producer) Close(ctx context.Context) error {
 	p.mu.Lock()
-	if p.closed {
-		p.mu.Unlock()
+	again := p.closed.Swap(true)
+	p.mu.Unlock()
+	if again {
 		return nil
 	}
-	p.closed = true
-	p.mu.Unlock()
 
 	stop := context.AfterFunc(ctx, p.group.Cancel)
 	defer stop()
@@ -239,12 +236,12 @@ func (p *Producer) Queues(ctx context.Context, topic string) ([]MessageQueue, er
 // the message is not stored. After an [*UnknownOutcomeError] it may be; there is a result too if the broker reported
 // the place.
 func (p *Producer) Send(ctx context.Context, m *Message, opts ...SendOption) (*SendResult, error) {
+	if p.opt.autoBatches(m) {
+		return p.sendTogether(ctx, m, opts)
+	}
 	s, err := p.prepare(m, opts)
 	if err != nil {
 		return nil, err
-	}
-	if p.opt.autoBatches(m) {
-		return p.sendTogether(ctx, s)
 	}
 	return p.run(ctx, s)
 }
@@ -305,15 +302,12 @@ type sending struct {
 	began    time.Time
 	untraced bool // the broker wants no traces
 
-	own   Message // a copy that msg points to once the caller may change the original
-	alone bool    // a broker has refused a batch that contained this message
+	own Message // a copy that msg points to once the caller may change the original
 
-	// The outcome of a send that does not go through Producer.run.
+	// The outcome of an asynchronous send, and where it goes.
 	res      *SendResult
 	err      error
-	ended    chan<- *sending // gets the sending when res and err are set
-	callback SendCallback    // nil if the caller waits for ended
-	next     *sending        // the next one whose callback is due
+	callback SendCallback
 
 	last    MessageQueue // of the previous attempt
 	unknown error        // of the first attempt that may have stored the message
@@ -332,15 +326,15 @@ func (s *sending) detach() {
 	s.msg = &s.own
 }
 
-// outcome returns the result of a finished send and recycles s, which must not be used afterwards.
-func (s *sending) outcome() (*SendResult, error) {
-	res, err := s.res, s.err
+// callBack implements [ender].
+func (s *sending) callBack() {
+	done, res, err := s.callback, s.res, s.err
 	*s = sending{props: s.props[:0]}
 	sendings.Put(s)
-	return res, err
+	done(res, err)
 }
 
-// prepare checks and encodes m, and compresses a large body if that makes it smaller.
+// prepare checks and encodes m.
 func (p *Producer) prepare(m *Message, opts []SendOption) (*sending, error) {
 	if err := m.check(p.opt.MaxMessageBytes); err != nil {
 		return nil, err
@@ -350,24 +344,30 @@ func (p *Producer) prepare(m *Message, opts []SendOption) (*sending, error) {
 	s := sendings.Get().(*sending)
 	s.msg = m
 	s.id = p.c.keys.next(now)
-	s.body = m.Body
 	s.began = now
 	var err error
 	if s.props, err = m.appendProperties(s.props, s.id); err != nil {
 		return nil, err
 	}
-
-	if p.opt.CompressBytes >= 0 && len(m.Body) >= p.opt.CompressBytes {
-		packed, err := protocol.Compress(nil, m.Body, p.opt.Compression)
-		if err != nil {
-			return nil, fmt.Errorf("compress a body of %d bytes: %w", len(m.Body), err)
-		}
-		if len(packed) < len(m.Body) {
-			s.body = packed
-			s.sysFlag = p.opt.Compression.SysFlag(0)
-		}
+	if s.body, s.sysFlag, err = p.pack(m.Body); err != nil {
+		return nil, err
 	}
 	return p.planned(s, opts)
+}
+
+// pack compresses a large body if that makes it smaller.
+func (p *Producer) pack(body []byte) (_ []byte, sysFlag int32, _ error) {
+	if p.opt.CompressBytes < 0 || len(body) < p.opt.CompressBytes {
+		return body, 0, nil
+	}
+	packed, err := protocol.Compress(nil, body, p.opt.Compression)
+	if err != nil {
+		return nil, 0, fmt.Errorf("compress a body of %d bytes: %w", len(body), err)
+	}
+	if len(packed) >= len(body) {
+		return body, 0, nil
+	}
+	return packed, p.opt.Compression.SysFlag(0), nil
 }
 
 // prepareBatch checks msgs and encodes them into one body.
@@ -427,8 +427,8 @@ func (p *Producer) planned(s *sending, opts []SendOption) (*sending, error) {
 		o(&s.plan)
 	}
 	s.attempts = 1
-	if s.plan.selector == nil && !s.batch {
-		s.attempts += max(p.opt.Retries, 0)
+	if !s.batch {
+		s.attempts = p.attempts(s.plan)
 	}
 	if s.plan.selector == nil && s.msg.LiteTopic != "" {
 		s.plan.selector = liteSelector // retries go to the same broker
@@ -436,7 +436,7 @@ func (p *Producer) planned(s *sending, opts []SendOption) (*sending, error) {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.closed {
+	if p.closed.Load() {
 		return nil, ErrClosed
 	}
 	if s.msg.Topic != p.lastTopic {
@@ -444,6 +444,14 @@ func (p *Producer) planned(s *sending, opts []SendOption) (*sending, error) {
 		p.lastTopic = s.msg.Topic
 	}
 	return s, nil
+}
+
+// attempts returns how often a send is tried.
+func (p *Producer) attempts(plan sendPlan) int {
+	if plan.selector != nil {
+		return 1
+	}
+	return 1 + max(p.opt.Retries, 0)
 }
 
 // run makes the attempts of a send.
@@ -648,7 +656,7 @@ func retryable(err error) bool {
 
 // verdict returns the result of a send: a refusal does not undo an earlier attempt that may have been stored.
 func (p *Producer) verdict(s *sending, res *SendResult, err error) (*SendResult, error) {
-	// A batch that AutoBatch made has no id. Its messages are traced one by one in lane.ended.
+	// A batch that AutoBatch made has no id. Its messages are traced one by one in batch.end.
 	if p.trace != nil && s.id != "" {
 		p.trace.sent(p.opt.Group, s, res)
 	}

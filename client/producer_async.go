@@ -3,10 +3,8 @@ package client
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
-	"rmq/internal/buffers"
 	"rmq/internal/run"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -22,33 +20,39 @@ type SendCallback func(res *SendResult, err error)
 // After an error nothing was sent and done is not called: m is illegal, or ctx has ended. The time
 // limit of the send is ProducerOptions.Timeout. ctx has no effect on it once SendAsync has returned.
 func (p *Producer) SendAsync(ctx context.Context, m *Message, done SendCallback, opts ...SendOption) error {
+	if err := p.enter(ctx); err != nil {
+		return err
+	}
+	var err error
+	if p.opt.autoBatches(m) {
+		_, err = p.gather(ctx, m, opts, part{callback: orNothing(done)})
+	} else {
+		err = p.startAlone(m, opts, orNothing(done))
+	}
+	if err != nil {
+		p.leave(1)
+	}
+	return err
+}
+
+// orNothing returns done, or a callback without effect in place of nil.
+func orNothing(done SendCallback) SendCallback {
+	if done == nil {
+		return func(*SendResult, error) {}
+	}
+	return done
+}
+
+// startAlone starts a send in a request of its own.
+func (p *Producer) startAlone(m *Message, opts []SendOption, done SendCallback) error {
 	s, err := p.prepare(m, opts)
 	if err != nil {
 		return err
 	}
-
-	if err := p.enter(ctx); err != nil {
+	if err := p.begin(); err != nil {
 		return err
 	}
-
-	var l *lane
-	if p.opt.autoBatches(m) {
-		l, err = p.laneOf(ctx, s)
-	} else {
-		err = p.begin()
-	}
-	if err != nil {
-		p.leave(1)
-		return err
-	}
-
-	s.ended = p.ended
 	s.callback = done
-	if l != nil {
-		l.add(s)
-		return nil
-	}
-
 	s.detach() // retries read the topic again
 	a := &async{
 		p:        p,
@@ -61,14 +65,13 @@ func (p *Producer) SendAsync(ctx context.Context, m *Message, done SendCallback,
 
 // enter counts a send against MaxInFlight, and waits for room.
 func (p *Producer) enter(ctx context.Context) error {
-	for waited := false; ; waited = true {
-		p.mu.Lock()
-		free := p.opt.MaxInFlight - p.inFlight
+	for waited := false; ; {
+		n := p.inFlight.Load()
+		free := int64(p.opt.MaxInFlight) - n
 		if free > 0 {
-			p.inFlight++
-		}
-		p.mu.Unlock()
-		if free > 0 {
+			if !p.inFlight.CompareAndSwap(n, n+1) {
+				continue
+			}
 			if waited && free > 1 {
 				run.Wake(p.room) // one call of leave may have made room for several
 			}
@@ -77,6 +80,7 @@ func (p *Producer) enter(ctx context.Context) error {
 
 		select {
 		case <-p.room:
+			waited = true
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -85,63 +89,38 @@ func (p *Producer) enter(ctx context.Context) error {
 
 // leave undoes enter for n sends.
 func (p *Producer) leave(n int) {
-	p.mu.Lock()
-	p.inFlight -= n
-	p.mu.Unlock()
+	p.inFlight.Add(-int64(n))
 	run.Wake(p.room)
 }
 
-// begin counts a send that Close waits for.
+// begin counts a send, or a batch, that Close waits for.
 func (p *Producer) begin() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.closed {
+	if p.closed.Load() {
 		return ErrClosed
 	}
 	p.live.Add(1)
 	return nil
 }
 
-// end is endAll for one send.
-func (p *Producer) end(s *sending, res *SendResult, err error) {
-	s.res, s.err = res, err
-	p.endAll([]*sending{s})
+// ender is a request that has ended.
+type ender interface {
+	// callBack runs its callbacks and recycles it.
+	callBack()
 }
 
-// endAll hands the outcomes of the sends of one request to the callers that wait for them, or to the callbacks goroutine.
-// Their callbacks cost one hand-over together.
-func (p *Producer) endAll(parts []*sending) {
-	var due *sending
-	last := &due
-	for _, s := range parts {
-		if s.callback == nil {
-			s.ended <- s
-			continue
-		}
-		*last = s
-		last = &s.next
-	}
-	if due != nil {
-		p.ended <- due
-	}
-	p.live.Add(-len(parts))
+// ending hands a request over to the callbacks goroutine.
+type ending struct {
+	request ender
+	sends   int // that have a callback
 }
 
 // callbacks runs callbacks until the producer is closed and all sends have ended.
 func (p *Producer) callbacks(context.Context) error {
-	for first := range p.ended {
-		// Make room first, because a callback may send.
-		n := 0
-		for s := first; s != nil; s = s.next {
-			n++
-		}
-		p.leave(n)
-
-		for s := first; s != nil; {
-			done, next := s.callback, s.next
-			done(s.outcome())
-			s = next
-		}
+	for e := range p.ended {
+		p.leave(e.sends) // first, because a callback may send
+		e.request.callBack()
 	}
 	return nil
 }
@@ -152,9 +131,7 @@ type async struct {
 	s        *sending
 	deadline time.Time // for all attempts together
 
-	lane  *lane      // nil: s goes alone, see [ProducerOptions].AutoBatch
-	parts []*sending // the sends that were joined into s, or s alone
-	size  int        // of the body of a batch
+	batch *batch // that s sends; nil: s goes alone, see [ProducerOptions].AutoBatch
 
 	// The first attempt, if startNow has made it.
 	call   remoting.Call
@@ -172,9 +149,6 @@ func (a *async) start() {
 		a.finish(nil, err)
 		return
 	}
-	if len(a.parts) > 1 {
-		a.join()
-	}
 	if !a.startNow() {
 		a.goSlowly("send")
 	}
@@ -182,8 +156,8 @@ func (a *async) start() {
 
 // goSlowly makes the remaining attempts in a goroutine. Later requests of the lane wait for them.
 func (a *async) goSlowly(name string) {
-	if a.lane != nil {
-		a.lane.depth.Store(1)
+	if a.batch != nil {
+		a.batch.lane.depth.Store(1)
 	}
 	a.p.group.Go(name, a.slowly)
 }
@@ -221,13 +195,16 @@ func (a *async) startNow() bool {
 		Timeout: a.p.opt.AttemptTimeout,
 		Done:    a.answered,
 		Build: func(dst []byte, opaque int32) []byte {
-			if len(a.parts) > 1 {
-				dst = protocol.AppendSendRequest(dst, code, opaque, 0, a.p.c.opt.Serialize, h, a.size)
-				return a.appendItems(slices.Grow(dst, a.size))
-			}
 			dst = protocol.AppendSendRequest(dst, code, opaque, 0, a.p.c.opt.Serialize, h, len(a.s.body))
+			if a.batch != nil {
+				return dst
+			}
 			return append(dst, a.s.body...)
 		},
+	}
+	if a.batch != nil {
+		a.batch.refs.Add(1)
+		a.call.Body = a.batch
 	}
 	a.owed = a.p.c.owe(q.BrokerName, addr)
 	if err := conn.Start(&a.call); err != nil {
@@ -244,8 +221,8 @@ func (a *async) answered(call *remoting.Call) {
 	a.owed.paid()
 	res, err := a.p.answer(a.s, a.queue, a.addr, call.Response, call.Err, time.Since(a.began))
 
-	if err == nil && a.lane != nil {
-		a.lane.succeeded(a.queues)
+	if err == nil && a.batch != nil {
+		a.batch.lane.succeeded(a.queues)
 	}
 
 	// A leader hint earns one more attempt, unless the message may already be stored.
@@ -267,11 +244,6 @@ func (a *async) answered(call *remoting.Call) {
 func (a *async) slowly(ctx context.Context) error {
 	ctx, cancel := context.WithDeadline(ctx, a.deadline)
 	defer cancel()
-	if len(a.parts) > 1 {
-		lent := buffers.Get(a.size)
-		defer buffers.Put(lent)
-		a.s.body = a.appendItems((*lent)[:0])
-	}
 	for {
 		res, err := a.p.attempt(ctx, a.s)
 		again := a.p.judge(a.s, err)
@@ -284,9 +256,11 @@ func (a *async) slowly(ctx context.Context) error {
 
 // finish delivers the outcome, through the lane if the send has one.
 func (a *async) finish(res *SendResult, err error) {
-	if a.lane != nil {
-		a.lane.ended(a, res, err)
+	if a.batch != nil {
+		a.batch.lane.ended(a.batch, res, err)
 		return
 	}
-	a.p.end(a.s, res, err)
+	a.s.res, a.s.err = res, err
+	a.p.ended <- ending{a.s, 1}
+	a.p.live.Done()
 }

@@ -1,285 +1,259 @@
 package client
 
 import (
-	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/buffers"
 	"rmq/message"
-	"rmq/remoting/protocol"
+	"rmq/remoting"
 )
 
-const (
-	// maxBatchBytes bounds the body of a request with several messages. With its header it fits into buffers of 256 KiB.
-	maxBatchBytes = 255 << 10
-	// maxDepth bounds the requests that a lane has under way.
-	maxDepth = 4
-	// busyRequests is the number of requests, over all lanes, from which each lane keeps to one. More would only fill the
-	// connections up to their limit of unsent bytes.
-	busyRequests = 16
-)
+// maxBatchBytes bounds the body of a request with several messages. With its header it fits into buffers of 256 KiB.
+const maxBatchBytes = 255 << 10
 
-// lane gathers the messages of one queue, or those of a topic that may go to any of its queues. Messages wait while a
-// request is under way, then they go together.
+// batch is the messages that AutoBatch sends in one request. Each is encoded once, into the bytes that the connection
+// writes. Beside these bytes and its key a message has only a part, so that little memory is touched for it.
 //
-// A lane of one queue has one request at a time, which keeps the messages in order even when the request is repeated. The
-// requests of a lane of several queues go to one queue after the other, and have no order among them. There a full batch
-// does not wait for the response to the previous one.
-type lane struct {
-	p   *Producer
-	key MessageQueue
-	// depth is the number of requests that may be under way. It is 1 until a first attempt succeeds, and again when one fails.
-	depth atomic.Int32
+// A batch belongs to its lane while it waits, then to its request, then to the callbacks goroutine.
+type batch struct {
+	lane   *lane
+	header batchHeader
+	alone  bool // its message was in a batch that a broker has refused
 
-	mu       sync.Mutex
-	underWay int        // requests that have not ended yet
-	waiting  []*sending // oldest first
-	bytes    int        // of those, in a batch
-	due      bool       // a request has ended since the last one began, so the next need not be full
-	starting bool       // a goroutine is starting requests; only one does, so that they leave in order
+	items    *[]byte // the body of the request; from package buffers
+	keys     []byte  // the unique keys of the messages, back to back
+	parts    []part
+	watchers int // parts that have one
+	run      keyRun
+
+	call   async
+	send   sending
+	msg    Message // the fields that the header of the request needs
+	ranges [1]remoting.Range
+	// refs counts the owner, and the connection while it has the items. That can outlast a request that timed out.
+	refs atomic.Int32
+
+	res *SendResult // of the request
+	err error
 }
 
-// autoBatches reports whether m may share a request with others. Brokers refuse delayed and retried messages in
-// a batch.
-func (o *ProducerOptions) autoBatches(m *Message) bool {
-	return o.AutoBatch &&
-		m.DelayLevel == 0 &&
-		m.DeliverAt.IsZero() &&
-		!strings.HasPrefix(m.Topic, message.RetryPrefix)
+// batchHeader is what the messages of a request have in common.
+type batchHeader struct {
+	sysFlag int32
+	noWait  bool
 }
 
-// laneOf returns the lane in which s waits for its turn. If s has a selector, laneOf chooses the queue now.
-// From here on Close waits for s.
-func (p *Producer) laneOf(ctx context.Context, s *sending) (*lane, error) {
-	key := MessageQueue{Topic: s.msg.Topic, QueueID: -1}
-	if s.plan.selector != nil {
-		ctx, cancel := context.WithTimeout(ctx, p.opt.Timeout)
-		defer cancel()
-		q, err := p.choose(ctx, s)
-		if err != nil {
-			return nil, err
-		}
-		ToQueue(q)(&s.plan)
-		key = q
-	}
-
-	s.detach() // s waits in its lane
-
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closed {
-		return nil, ErrClosed
-	}
-	p.live.Add(1)
-	if p.lastLane != nil && p.lastLane.key == key {
-		return p.lastLane, nil
-	}
-	l := p.lanes[key]
-	if l == nil {
-		l = &lane{p: p, key: key}
-		l.depth.Store(1)
-		p.lanes[key] = l
-	}
-	p.lastLane = l
-	return l, nil
+// part says where the outcome of one message goes.
+type part struct {
+	callback SendCallback // nil: a caller of Send waits
+	watcher  *watcher     // nil for a callback without a trace
 }
 
-// sendTogether implements [Producer.Send] for a message that may share a request with others.
-func (p *Producer) sendTogether(ctx context.Context, s *sending) (*SendResult, error) {
-	l, err := p.laneOf(ctx, s)
-	if err != nil {
-		return nil, err
-	}
-
-	// A caller that gives up may reuse the body while it is still being sent.
-	if ctx.Done() != nil {
-		s.body = slices.Clone(s.body)
-	}
-	ended := make(chan *sending, 1)
-	s.ended = ended
-	l.add(s)
-	select {
-	case <-ended:
-		return s.outcome()
-	case <-ctx.Done():
-	}
-
-	if l.leave(s) {
-		p.live.Done()
-		return nil, fmt.Errorf("send to topic %s: %w before its turn came", s.msg.Topic, ctx.Err())
-	}
-	return nil, &UnknownOutcomeError{"send", "topic " + s.msg.Topic, ctx.Err()}
+// watcher gets the outcome of a message as soon as its request ends, whatever callbacks are due before.
+type watcher struct {
+	ended chan struct{} // closed when res and err are set; nil if nobody waits
+	res   *SendResult
+	err   error
+	trace *sending // nil: none is written
 }
 
-// add sends s now, or with others when a request has ended.
-func (l *lane) add(s *sending) {
-	l.mu.Lock()
-	l.waiting = append(l.waiting, s)
-	l.bytes += s.itemBytes()
-	l.startAndUnlock()
-}
-
-// startAndUnlock starts the requests that may leave now. The caller holds mu.
-func (l *lane) startAndUnlock() {
-	if !l.starting {
-		l.starting = true
-		for a := l.next(); a != nil; a = l.next() {
-			l.mu.Unlock()
-			a.start()
-			l.mu.Lock()
-		}
-		l.starting = false
+// traced keeps what the trace of m needs.
+func (to *part) traced(m *Message) {
+	if to.watcher == nil {
+		to.watcher = &watcher{}
 	}
-	l.mu.Unlock()
+	s := &sending{msg: m, began: time.Now()}
+	s.detach()
+	to.watcher.trace = s
 }
 
-// succeeded notes that the first attempt of a request has succeeded, in a topic with so many queues.
-func (l *lane) succeeded(queues int) {
-	if l.key.QueueID < 0 {
-		l.depth.Store(int32(min(queues, maxDepth)))
+// batches recycles batches with their keys and parts.
+var batches = sync.Pool{New: func() any { return &batch{} }}
+
+func newBatch(l *lane, h batchHeader, room int) *batch {
+	b := batches.Get().(*batch)
+	b.lane = l
+	b.header = h
+	b.items = buffers.Get(room)
+	*b.items = (*b.items)[:0]
+	b.refs.Store(1)
+	return b
+}
+
+// Ranges implements [remoting.Payload].
+func (b *batch) Ranges() []remoting.Range { return b.ranges[:] }
+
+// Release implements [remoting.Payload]. The owner calls it too.
+func (b *batch) Release() {
+	if b.refs.Add(-1) > 0 {
+		return
+	}
+	buffers.Put(b.items)
+	clear(b.parts)
+	*b = batch{keys: b.keys[:0], parts: b.parts[:0]}
+	batches.Put(b)
+}
+
+func (b *batch) size() int { return len(*b.items) }
+
+// keyBytes is the length of each unique key.
+func (b *batch) keyBytes() int { return len(b.lane.p.c.keys.blank) }
+
+// add appends a message. props begin with a blank unique key, which add fills in.
+func (b *batch) add(flag int32, body []byte, props message.Properties, to part) {
+	if need := b.size() + message.BatchItemBytes + len(body) + len(props); need > cap(*b.items) {
+		larger := buffers.Get(need)
+		*larger = append((*larger)[:0], *b.items...)
+		buffers.Put(b.items)
+		b.items = larger
+	}
+
+	at := len(b.keys)
+	b.keys = b.lane.p.c.keys.appendNext(b.keys, &b.run)
+	copy(props[len(message.PropUniqKey)+1:], b.keys[at:])
+	*b.items, _ = message.AppendBatchItem(*b.items, flag, body, props) // appendProperties has checked their length
+	b.addPart(to)
+}
+
+func (b *batch) addPart(to part) {
+	b.parts = append(b.parts, to)
+	if to.watcher != nil {
+		b.watchers++
 	}
 }
 
-// leave removes s from the lane and reports whether it was still waiting.
-func (l *lane) leave(s *sending) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	i := slices.Index(l.waiting, s)
+// remove takes the message of w out, and reports whether b had it.
+func (b *batch) remove(w *watcher) bool {
+	i := slices.IndexFunc(b.parts, func(p part) bool { return p.watcher == w })
 	if i < 0 {
 		return false
 	}
-	l.waiting = slices.Delete(l.waiting, i, i+1)
-	l.bytes -= s.itemBytes()
+	at := 0
+	for range i {
+		at += message.RecordSize((*b.items)[at:]) // an item begins with its size too
+	}
+	*b.items = slices.Delete(*b.items, at, at+message.RecordSize((*b.items)[at:]))
+	b.keys = slices.Delete(b.keys, i*b.keyBytes(), (i+1)*b.keyBytes())
+	b.parts = slices.Delete(b.parts, i, i+1)
+	b.watchers--
 	return true
 }
 
-// next makes a request of the messages that have waited longest, or returns nil if none may leave now.
-// The caller holds mu.
-func (l *lane) next() *async {
-	limit := min(maxBatchBytes, l.p.opt.MaxMessageBytes)
-	if len(l.waiting) == 0 {
-		return nil
+// split returns a batch for each message.
+func (b *batch) split() []*batch {
+	singles := make([]*batch, len(b.parts))
+	items := *b.items
+	for i, to := range b.parts {
+		n := message.RecordSize(items)
+		one := newBatch(b.lane, b.header, n)
+		one.alone = true
+		*one.items = append(*one.items, items[:n]...)
+		one.keys = append(one.keys, b.keys[i*b.keyBytes():][:b.keyBytes()]...)
+		one.addPart(to)
+		singles[i] = one
+		items = items[n:]
 	}
-	if l.underWay > 0 {
-		gathering := !l.due && l.bytes < limit
-		if gathering || l.underWay >= int(l.depth.Load()) || l.p.requests.Load() >= busyRequests {
-			return nil
+	return singles
+}
+
+// start sends the request. A single message goes as such, not as a batch.
+func (b *batch) start() {
+	l := b.lane
+	b.msg.Topic = l.key.Topic
+	s := &b.send
+	*s = sending{
+		plan:     l.plan,
+		msg:      &b.msg,
+		batch:    len(b.parts) > 1,
+		body:     *b.items,
+		sysFlag:  b.header.sysFlag,
+		attempts: l.p.attempts(l.plan),
+	}
+	if !s.batch {
+		b.msg.Flag, s.body, s.props = message.FirstBatchItem(*b.items)
+	} else if b.header.noWait {
+		s.props = message.AppendProperty(s.props, message.PropWait, "false")
+	}
+	b.ranges[0].Bytes = s.body
+	b.call.p, b.call.s, b.call.batch = l.p, s, b
+	b.call.start()
+}
+
+// end gives the outcome of the request to the watchers, and hands b over for its callbacks.
+func (b *batch) end(res *SendResult, err error) {
+	b.res, b.err = res, err
+	p := b.lane.p
+	waited := 0
+	for i := 0; b.watchers > 0; i++ {
+		w := b.parts[i].watcher
+		if w == nil {
+			continue
 		}
-	}
-
-	first := l.waiting[0]
-	n := 1
-	size := first.itemBytes()
-	for !first.alone && n < len(l.waiting) {
-		s := l.waiting[n]
-		sameHeader := s.sysFlag == first.sysFlag && s.msg.NoWait == first.msg.NoWait
-		if s.alone || !sameHeader || size+s.itemBytes() > limit {
-			break
-		}
-		size += s.itemBytes()
-		n++
-	}
-
-	a := &async{
-		p:        l.p,
-		s:        first,
-		lane:     l,
-		parts:    l.waiting[:n:n],
-		size:     size,
-		deadline: time.Now().Add(l.p.opt.Timeout),
-	}
-	l.waiting = l.waiting[n:]
-	l.bytes -= size
-	l.underWay++
-	l.p.requests.Add(1)
-	l.due = false
-	return a
-}
-
-// itemBytes returns the size of s in the body of a batch.
-func (s *sending) itemBytes() int {
-	return message.BatchItemBytes + len(s.body) + len(s.props)
-}
-
-// appendItems appends the body of the batch. The first attempt has it written straight into its request.
-func (a *async) appendItems(dst []byte) []byte {
-	for _, s := range a.parts {
-		// This cannot fail: appendProperties has checked the length of the properties.
-		dst, _ = message.AppendBatchItem(dst, s.msg.Flag, s.body, s.props)
-	}
-	return dst
-}
-
-// join makes one send of all parts, still without its body.
-func (a *async) join() {
-	first := a.parts[0]
-	a.s = &sending{
-		plan:     first.plan,
-		msg:      first.msg,
-		batch:    true,
-		sysFlag:  first.sysFlag,
-		attempts: first.attempts,
-		began:    first.began,
-	}
-	if first.msg.NoWait {
-		a.s.props = message.AppendProperty(a.s.props, message.PropWait, "false")
-	}
-}
-
-// ended runs when the request a has ended. It starts the next one of the lane, then gives each message its result.
-func (l *lane) ended(a *async, res *SendResult, err error) {
-	// One illegal message makes the broker refuse the whole batch. Each message then goes again, alone.
-	apart := len(a.parts) > 1 &&
-		hasCode(err, protocol.ResponseMessageIllegal) &&
-		!errors.As(err, new(*UnknownOutcomeError))
-
-	l.mu.Lock()
-	if apart {
-		for _, s := range a.parts {
-			s.alone = true
-		}
-		l.waiting = append(a.parts, l.waiting...)
-		l.bytes += a.size
-	}
-	l.underWay--
-	l.p.requests.Add(-1)
-	l.due = len(l.waiting) > 0
-	l.startAndUnlock()
-
-	if apart {
-		return
-	}
-	if len(a.parts) == 1 {
-		l.p.end(a.s, res, err)
-		return
-	}
-
-	// The result of a batch has the first queue offset, and the offset ids joined with commas.
-	ids := ""
-	var results []SendResult // one allocation for all
-	if res != nil {
-		ids = res.OffsetID
-		results = make([]SendResult, len(a.parts))
-	}
-	for i, s := range a.parts {
-		var own *SendResult
+		b.watchers--
+		w.err = err
 		if res != nil {
-			own = &results[i]
-			*own = *res
-			own.ID = s.id
-			own.OffsetID, ids, _ = strings.Cut(ids, ",")
-			own.QueueOffset += int64(i)
-			s.untraced = a.s.untraced
+			w.res = &b.results(i, 1)[0]
 		}
-		if l.p.trace != nil {
-			l.p.trace.sent(l.p.opt.Group, s, own)
+		if w.trace != nil {
+			w.trace.untraced = b.send.untraced
+			p.trace.sent(p.opt.Group, w.trace, w.res)
 		}
-		s.res, s.err = own, err
+		if w.ended != nil {
+			waited++
+			close(w.ended)
+		}
 	}
-	l.p.endAll(a.parts)
+	if waited == len(b.parts) {
+		b.Release()
+		return
+	}
+	p.ended <- ending{b, len(b.parts) - waited}
+}
+
+// resultsAtOnce is the number of results that share an allocation. A caller that keeps one keeps them all.
+const resultsAtOnce = 64
+
+// callBack implements [ender].
+func (b *batch) callBack() {
+	var results []SendResult
+	for i, to := range b.parts {
+		var res *SendResult
+		if b.res != nil {
+			if len(results) == 0 {
+				results = b.results(i, min(resultsAtOnce, len(b.parts)-i))
+			}
+			res, results = &results[0], results[1:]
+		}
+		if to.callback != nil {
+			to.callback(res, b.err)
+		}
+	}
+	b.Release()
+}
+
+// results returns those of n messages from the one with index first. The result of the request has the first queue offset,
+// and the offset ids, all of one length, joined with commas.
+func (b *batch) results(first, n int) []SendResult {
+	keyBytes := b.keyBytes()
+	keys := string(b.keys[first*keyBytes:][:n*keyBytes])
+	ids := b.res.OffsetID
+	idBytes := strings.IndexByte(ids, ',')
+	if idBytes < 0 {
+		idBytes = len(ids)
+	}
+
+	results := make([]SendResult, n)
+	for i := range results {
+		r := &results[i]
+		*r = *b.res
+		r.ID = keys[i*keyBytes:][:keyBytes]
+		at := min((first+i)*(idBytes+1), len(ids))
+		r.OffsetID = ids[at:min(at+idBytes, len(ids))]
+		r.QueueOffset += int64(first + i)
+	}
+	return results
 }

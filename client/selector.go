@@ -14,6 +14,23 @@ type sendPlan struct {
 	selector QueueSelector // nil: queues in turn
 }
 
+// selectorOf returns the selector for m with these options, nil if queues are taken in turn.
+func selectorOf(m *Message, opts []SendOption) QueueSelector {
+	if len(opts) > 0 {
+		plan := &sendPlan{}
+		for _, o := range opts {
+			o(plan)
+		}
+		if plan.selector != nil {
+			return plan.selector
+		}
+	}
+	if m.LiteTopic != "" {
+		return liteSelector
+	}
+	return nil
+}
+
 // ToQueue sends to one queue. There is no retry elsewhere.
 func ToQueue(q MessageQueue) SendOption {
 	return BySelector(func([]MessageQueue, *Message) (MessageQueue, error) {

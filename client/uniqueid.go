@@ -20,6 +20,7 @@ import (
 // Safe for concurrent use; unique per process as long as no more than 65536 are made in a millisecond.
 type uniqueIDs struct {
 	fixed   []byte // address, process id and random number, in hexadecimal
+	blank   string // as long as a key
 	counter atomic.Uint32
 	month   atomic.Pointer[monthSpan]
 	mu      sync.Mutex // serializes changes of month
@@ -35,25 +36,48 @@ func newUniqueIDs(ip netip.Addr) *uniqueIDs {
 	_, _ = rand.Read(r[:]) // never fails: it ends the process instead
 	raw = append(raw, r[:]...)
 	fixed := strings.ToUpper(hex.EncodeToString(raw))
-	return &uniqueIDs{fixed: []byte(fixed)}
+	return &uniqueIDs{fixed: []byte(fixed), blank: fixed + "000000000000"}
 }
 
 // next returns a new unique key for a message made at now.
 func (u *uniqueIDs) next(now time.Time) string {
+	run := u.reserve(now, 1)
+	return string(u.appendNext(make([]byte, 0, maxUniqueKey), &run))
+}
+
+// keyRun is keys with one time and consecutive counters, so that the messages of a batch need not each read the clock.
+type keyRun struct {
+	millis     [8]byte // in hexadecimal
+	next       uint16
+	left, size int
+}
+
+// maxKeyRun bounds a run. Runs grow with their batch, since unused counters are lost.
+const maxKeyRun = 64
+
+func (u *uniqueIDs) reserve(now time.Time, n int) keyRun {
 	m := u.month.Load()
 	if m == nil || !now.Before(m.end) || now.Before(m.start) {
 		m = u.turn(now)
 	}
-
-	millis := now.Sub(m.start).Milliseconds()
-	var tail [6]byte
-	binary.BigEndian.PutUint32(tail[:], uint32(millis))
-	binary.BigEndian.PutUint16(tail[4:], uint16(u.counter.Add(1)))
-	id := append(make([]byte, 0, maxUniqueKey), u.fixed...)
-	for _, b := range tail {
-		id = append(id, upperHex[b>>4], upperHex[b&15])
+	run := keyRun{next: uint16(u.counter.Add(uint32(n)) - uint32(n) + 1), left: n, size: n}
+	millis := uint32(now.Sub(m.start).Milliseconds())
+	for i := range run.millis {
+		run.millis[i] = upperHex[millis>>(28-4*i)&15]
 	}
-	return string(id)
+	return run
+}
+
+// appendNext appends the next key of run, and begins a new run if that one is used up.
+func (u *uniqueIDs) appendNext(dst []byte, run *keyRun) []byte {
+	if run.left == 0 {
+		*run = u.reserve(time.Now(), min(2*run.size+1, maxKeyRun))
+	}
+	n := run.next
+	run.next++
+	run.left--
+	dst = append(append(dst, u.fixed...), run.millis[:]...)
+	return append(dst, upperHex[n>>12], upperHex[n>>8&15], upperHex[n>>4&15], upperHex[n&15])
 }
 
 // maxUniqueKey is the length of a key with an IPv6 address.

@@ -1,12 +1,15 @@
 package engine
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 
+	"rmq/engine/format"
 	"rmq/internal/run"
 	"rmq/message"
 )
@@ -28,6 +31,7 @@ type Dispatcher struct {
 	trouble  func(error)                                               // called when derived files cannot be written, and with nil when they can again
 	repair   func(ctx context.Context, pos int64, n int) error         // [Store.Repair]; nil: corruption poisons the store
 	taken    func(q *ConsumeQueue, pos int64, r *message.Record) error // called for a record whose offset q has already
+	scanner  message.Scanner
 	watches  watches
 	arrive   func(*Arrival) // nil: there is no listener
 	arrival  Arrival
@@ -49,6 +53,8 @@ type dispatchItem struct {
 	q    *ConsumeQueue
 	tags int64 // the hash in its queue entry
 	keys indexKeys
+	// follows is set if the item before it is of the same queue, as in a message batch. Such a run is applied together.
+	follows bool
 }
 
 func newDispatcher(l *CommitLog, queues *queueTable, index *indexService) *Dispatcher {
@@ -190,15 +196,26 @@ func (d *Dispatcher) add(pos int64, r *message.Record) {
 	it.rec = *r
 	it.q = nil
 	it.hash = 0
+	it.follows = false
 	d.l.coverage.note(pos, r)
 	if r.IsFiller() {
 		d.fillers.Add(1)
 	}
+	uniq, keys, tags := d.scanner.Scan(r.Properties)
 	if r.SysFlag.ConsumesOffset() {
-		it.hash = d.queues.hash(r.Topic, r.QueueID)
+		it.tags = d.l.codeOfTags(r, tags)
+		if d.n > 0 {
+			before := &d.batch[d.n-1]
+			it.hash = before.hash
+			it.follows = before.rec.QueueID == r.QueueID && before.rec.SysFlag.ConsumesOffset() &&
+				bytes.Equal(before.rec.Topic, r.Topic)
+		}
+		if !it.follows {
+			it.hash = d.queues.hash(r.Topic, r.QueueID)
+		}
 	}
 	if d.index != nil {
-		it.keys = d.index.keysOf(r)
+		it.keys = d.index.hashed(r, uniq, keys)
 	}
 	d.n++
 	if d.n == len(d.batch) {
@@ -216,34 +233,52 @@ func (d *Dispatcher) applyBatch() {
 
 	done := 0
 	for done < len(items) && d.err == nil {
-		d.apply(&items[done])
-		if d.err == nil {
-			done++
+		q := d.enqueue(&items[done])
+		if d.err != nil {
+			break
+		}
+		done++
+		if done < len(items) && items[done].follows && d.replay == nil {
+			done += q.extend(items[done:])
 		}
 	}
+	items = items[:done]
+	if done == 0 {
+		return
+	}
+	if d.index != nil {
+		d.err = cmp.Or(d.index.put(items), d.err)
+	}
+	d.lastTime.Store(items[done-1].rec.StoreTimestamp)
 
 	// Wake consumers after the whole batch, so that one that waits for the first record gets the others with it.
 	if d.arrive != nil {
-		for i := range items[:done] {
-			d.announce(&items[i])
+		enough := false
+		for i := range items {
+			if it := &items[i]; !enough || !it.follows {
+				enough = d.announce(it)
+			}
 		}
 	}
 }
 
-// announce calls the listener if the queue of the record is watched. Readers can find the entry already.
-func (d *Dispatcher) announce(it *dispatchItem) {
+// announce calls the listener if the queue of the record is watched, and reports whether the readable records of that
+// queue need no more calls. Readers can find the entry already.
+func (d *Dispatcher) announce(it *dispatchItem) (enough bool) {
 	r := &it.rec
-	if r.SysFlag.ConsumesOffset() && d.watches.any(it.hash) {
-		d.arrival = Arrival{
-			Topic:       r.Topic,
-			QueueID:     r.QueueID,
-			QueueOffset: r.QueueOffset,
-			TagsHash:    it.tags,
-			StoreTime:   r.StoreTimestamp,
-			Properties:  r.Properties,
-		}
-		d.arrive(&d.arrival)
+	if !r.SysFlag.ConsumesOffset() || !d.watches.any(it.hash) {
+		return true
 	}
+	d.arrival = Arrival{
+		Topic:       r.Topic,
+		QueueID:     r.QueueID,
+		QueueOffset: r.QueueOffset,
+		TagsHash:    it.tags,
+		StoreTime:   r.StoreTimestamp,
+		Properties:  r.Properties,
+	}
+	d.arrive(&d.arrival)
+	return d.arrival.Enough
 }
 
 // touch brings the queues and index slots of the items into the processor's cache. No branch in its loops waits for a
@@ -264,41 +299,27 @@ func (d *Dispatcher) touch(items []dispatchItem) {
 	d.touched = sum
 }
 
-// apply puts one record into its queue and the index.
-func (d *Dispatcher) apply(it *dispatchItem) {
+// enqueue puts one record into its queue, which it returns; nil if the record is in none.
+func (d *Dispatcher) enqueue(it *dispatchItem) *ConsumeQueue {
 	r := &it.rec
-	if r.SysFlag.ConsumesOffset() {
-		q := d.queues.confirm(it.q, it.hash, r.Topic, r.QueueID) // touch has guessed by the hash alone
-		e := d.l.queueEntry(it.pos, r)
-		var err error
-		if r.QueueOffset < q.max() {
-			if d.err = d.taken(q, it.pos, r); d.err != nil {
-				return
-			}
-		}
-		if d.replay != nil {
-			err = d.replay.put(q, queueClaim{r.QueueOffset, e})
-		} else {
-			if r.QueueOffset == 0 && d.l.o.Format == "" {
-				q.beginAgain(e.Offset + int64(e.Size))
-			}
-			err = q.put(r.QueueOffset, e.Offset, e.Size, e.TagsHash)
-			if isGap(err) {
-				err = q.putAfterGap(r.QueueOffset, e.Offset, e.Size, e.TagsHash)
-			}
-		}
-		if err != nil {
-			d.err = err
-			return
-		}
-		it.tags = e.TagsHash
+	if !r.SysFlag.ConsumesOffset() {
+		return nil
 	}
-
-	if d.index != nil {
-		if err := d.index.put(r, it.keys); err != nil {
-			d.err = err
-			return
+	q := d.queues.confirm(it.q, it.hash, r.Topic, r.QueueID) // touch has guessed by the hash alone
+	if r.QueueOffset < q.max() {
+		if d.err = d.taken(q, it.pos, r); d.err != nil {
+			return q
 		}
 	}
-	d.lastTime.Store(r.StoreTimestamp)
+	if d.replay != nil {
+		d.err = d.replay.put(q, queueClaim{r.QueueOffset, format.CQEntry{Offset: it.pos, Size: r.Size, TagsHash: it.tags}})
+		return q
+	}
+	if r.QueueOffset == 0 && d.l.o.Format == "" {
+		q.beginAgain(it.pos + int64(r.Size))
+	}
+	if d.err = q.put(r.QueueOffset, it.pos, r.Size, it.tags); isGap(d.err) {
+		d.err = q.putAfterGap(r.QueueOffset, it.pos, r.Size, it.tags)
+	}
+	return q
 }

@@ -31,6 +31,9 @@ type Arrival struct {
 	TagsHash    int64
 	StoreTime   int64 // milliseconds
 	Properties  message.Properties
+	// Enough is for the listener to set if nothing waits for this queue any more. It may then be spared the calls for
+	// records of the queue that are readable already.
+	Enough bool
 }
 
 // FlushEvent is one sync of log bytes.

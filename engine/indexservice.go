@@ -216,14 +216,18 @@ type indexKeys struct {
 	hash       int32 // of the first key
 }
 
-// keysOf returns the keys of a record for put. A rolled-back transaction has no keys. Only the
-// dispatcher calls it.
+// keysOf returns the keys of a record for put. Only the dispatcher calls it.
 func (x *indexService) keysOf(r *message.Record) indexKeys {
-	var k indexKeys
+	uniq, keys, _ := r.Properties.Scan()
+	return x.hashed(r, uniq, keys)
+}
+
+// hashed is keysOf for a caller that has scanned the properties of r. A rolled-back transaction has no keys.
+func (x *indexService) hashed(r *message.Record, uniq, keys []byte) indexKeys {
 	if r.SysFlag.Transaction() == message.FlagRollback {
-		return k
+		return indexKeys{}
 	}
-	k.uniq, k.keys, _ = r.Properties.Scan()
+	k := indexKeys{uniq: uniq, keys: keys}
 	if len(k.uniq) == 0 && len(k.keys) == 0 {
 		return k
 	}
@@ -258,17 +262,23 @@ func (x *indexService) touch(items []dispatchItem) (sum int64) {
 	return sum
 }
 
-// put indexes the unique key and the keys of a record, unless the index has the record already.
-func (x *indexService) put(r *message.Record, k indexKeys) error {
-	if len(k.uniq) == 0 && len(k.keys) == 0 {
-		return nil
-	}
+// put indexes the unique keys and the keys of records, except those that the index has already.
+func (x *indexService) put(items []dispatchItem) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.rebuild != nil {
-		return nil // it will reach the record
+	for i := range items {
+		it := &items[i]
+		if x.rebuild != nil {
+			return nil // it will reach the records
+		}
+		if len(it.keys.uniq) == 0 && len(it.keys.keys) == 0 {
+			continue
+		}
+		if err := x.absorb(x.putLocked(&it.rec, it.keys)); err != nil {
+			return err
+		}
 	}
-	return x.absorb(x.putLocked(r, k))
+	return nil
 }
 
 // putAgain is put for a rebuild.

@@ -24,7 +24,9 @@ import (
 const testIndexDir = "store/index"
 
 // keyedRecord is a record as the dispatcher hands it to the index.
-func putRecord(x *indexService, r *message.Record) error { return x.put(r, x.keysOf(r)) }
+func putRecord(x *indexService, r *message.Record) error {
+	return x.put([]dispatchItem{{rec: *r, keys: x.keysOf(r)}})
+}
 
 func keyedRecord(topic string, pos, millis int64, uniq, keys string) *message.Record {
 	var p message.Properties

@@ -334,6 +334,11 @@ func (l *CommitLog) enterUnit(r *logReader, b []byte, pos int64, check bool) (in
 // tagsCode returns the third field of a record's queue entry: the hash of its tag, or, in the topics
 // of delayed and timed messages, the time at which it is due.
 func (l *CommitLog) tagsCode(r *message.Record) int64 {
+	return l.codeOfTags(r, r.Properties.Get(message.PropTags))
+}
+
+// codeOfTags is tagsCode for a caller that has found the tags of r.
+func (l *CommitLog) codeOfTags(r *message.Record, tags []byte) int64 {
 	switch string(r.Topic) {
 	case message.TopicSchedule:
 		if level := r.Properties.DelayLevel(); level > 0 {
@@ -344,7 +349,7 @@ func (l *CommitLog) tagsCode(r *message.Record) int64 {
 			return tag
 		}
 	}
-	if tags := r.Properties.Get(message.PropTags); len(tags) > 0 {
+	if len(tags) > 0 {
 		return message.TagHash(tags)
 	}
 	return 0

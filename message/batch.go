@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"iter"
-
-	"rmq/internal/binenc"
 )
 
 // BatchError reports where the items of a message batch cannot be read, or why they may not be stored.
@@ -64,6 +62,9 @@ func AppendBatchRecordsFunc(
 		return dst, 0, &BatchError{Item: -1, What: why}
 	}
 
+	var form recordForm
+	formErr := form.init(outer, 0, outer.Properties)
+
 	// A batch is stored whole or not at all: after an error, the records appended so far are cut off again.
 	start := len(dst)
 	n := 0
@@ -75,8 +76,10 @@ func AppendBatchRecordsFunc(
 		if complaint != "" {
 			return dst[:start], 0, &BatchError{Item: n, What: complaint}
 		}
-		var err error
-		dst, err = appendRecord(dst, outer, flag, 0, body, edit(props), outer.Properties)
+		err := formErr
+		if err == nil {
+			dst, err = form.append(dst, flag, body, edit(props))
+		}
 		if err != nil {
 			return dst[:start], 0, &BatchError{Item: n, Err: err}
 		}
@@ -126,21 +129,48 @@ func BatchProperties(items []byte) iter.Seq[Properties] {
 	}
 }
 
+// BatchBodies yields the number and the body of each item of a batch, up to the first item that cannot be read.
+func BatchBodies(items []byte) iter.Seq2[int, []byte] {
+	return func(yield func(int, []byte) bool) {
+		for n, rest := 0, items; len(rest) > 0; n++ {
+			size, _, body, _, complaint := batchItem(rest)
+			if complaint != "" || !yield(n, body) {
+				return
+			}
+			rest = rest[size:]
+		}
+	}
+}
+
+// FirstBatchItem returns the parts of the first item of a batch that [AppendBatchItem] has made.
+func FirstBatchItem(items []byte) (flag int32, body []byte, props Properties) {
+	_, flag, body, props, _ = batchItem(items)
+	return flag, body, props
+}
+
 // batchItem parses the first item in b. complaint is the reason why the item cannot be read, or "".
 func batchItem(b []byte) (size int, flag int32, body []byte, props Properties, complaint string) {
-	r := binenc.NewReader(b)
-	size = int(r.I32())
-	r.Bytes(8) // magic and checksum, not used by producers
-	flag = r.I32()
-	body = r.Bytes(int(r.I32()))
-	props = Properties(r.Bytes(int(r.I16())))
-	switch {
-	case r.Err() != nil:
-		complaint = "it is truncated"
-	case size != r.Offset():
-		complaint = "its size is not the sum of its parts"
+	// Magic and checksum are not used by producers.
+	const offFlag, offBodyLen, offBody = 12, 16, 20
+	const truncated = "it is truncated"
+	be := binary.BigEndian
+	if len(b) < BatchItemBytes {
+		return 0, 0, nil, nil, truncated
 	}
-	return size, flag, body, props, complaint
+	n := int(be.Uint32(b[offBodyLen:]))
+	if n < 0 || n > len(b)-BatchItemBytes {
+		return 0, 0, nil, nil, truncated
+	}
+	body, rest := b[offBody:offBody+n:offBody+n], b[offBody+n:]
+	n = int(int16(be.Uint16(rest)))
+	if n < 0 || n > len(rest)-2 {
+		return 0, 0, nil, nil, truncated
+	}
+	size = BatchItemBytes + len(body) + n
+	if size != int(be.Uint32(b)) {
+		return 0, 0, nil, nil, "its size is not the sum of its parts"
+	}
+	return size, int32(be.Uint32(b[offFlag:])), body, rest[2 : 2+n : 2+n], ""
 }
 
 // AppendBatchItem appends one item as [AppendBatchRecords] reads it.

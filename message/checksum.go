@@ -57,11 +57,25 @@ func crcSlot(rec []byte) []byte {
 
 // putCRC writes decimal digits, the least significant one first.
 func putCRC(slot []byte, crc uint32) {
-	for i := range slot {
-		slot[i] = '0' + byte(crc%10)
-		crc /= 10
-	}
+	// By pairs of digits, whose divisions mostly do not wait for each other.
+	_ = slot[9]
+	low, high := crc%10_000, crc/10_000
+	mid, top := high%10_000, high/10_000
+	le := binary.LittleEndian
+	le.PutUint16(slot, digitPairs[low%100])
+	le.PutUint16(slot[2:], digitPairs[low/100])
+	le.PutUint16(slot[4:], digitPairs[mid%100])
+	le.PutUint16(slot[6:], digitPairs[mid/100])
+	le.PutUint16(slot[8:], digitPairs[top])
 }
+
+// digitPairs has the two digits of each number below 100, the ones in the low byte.
+var digitPairs = func() (pairs [100]uint16) {
+	for n := range pairs {
+		pairs[n] = uint16('0'+n%10) | uint16('0'+n/10)<<8
+	}
+	return pairs
+}()
 
 // HasChecksum reports whether r ends with a checksum over the whole record.
 func (r *Record) HasChecksum() bool {

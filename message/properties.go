@@ -2,6 +2,7 @@ package message
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"strconv"
@@ -109,19 +110,80 @@ func (p Properties) Each(f func(name, value []byte) bool) {
 	}
 }
 
+// AfterUniqKey returns the properties that follow the unique key, if p begins with one.
+func (p Properties) AfterUniqKey() (rest Properties, ok bool) {
+	seg, rest := p.next()
+	if !isUniqKey(seg) {
+		return nil, false
+	}
+	return rest, true
+}
+
+func isUniqKey(seg []byte) bool {
+	return len(seg) > 9 && seg[8] == nameEnd && string(seg[:8]) == PropUniqKey
+}
+
 // Scan finds the unique key, the keys and the tags in one pass; nil for what is absent.
 func (p Properties) Scan() (uniq, keys, tags []byte) {
+	return p.scan(nil)
+}
+
+// Scanner scans the properties of one record after the other. Those of one producer mostly differ only in their keys and
+// their checksum, and a Scanner recognises what follows the keys. The zero value is ready.
+type Scanner struct {
+	tail             []byte // of the last properties that were scanned to their end: what followed the last key
+	tagsFrom, tagsTo int    // in tail; equal if it has none
+}
+
+// Scan is [Properties.Scan] for the properties of a record.
+func (s *Scanner) Scan(p Properties) (uniq, keys, tags []byte) {
+	if bare := p.WithoutChecksum(); len(bare) < len(p) && !bare.open() && noSeparator(p[len(p)-11:]) {
+		p = bare
+	}
+	return p.scan(s)
+}
+
+// noSeparator reports whether the first ten bytes of b surely end no property. That holds for digits.
+func noSeparator(b []byte) bool {
+	const bit = 0x2020202020202020
+	return binary.LittleEndian.Uint64(b)&binary.LittleEndian.Uint64(b[2:])&bit == bit
+}
+
+// scan implements Scan. s may be nil.
+func (p Properties) scan(s *Scanner) (uniq, keys, tags []byte) {
+	var tail Properties
+	tagsFrom, tagsTo := 0, 0 // of the first tags in tail
 	for len(p) > 0 {
+		at := len(tail) - len(p)
 		var seg []byte
 		seg, p = p.next()
 		switch {
-		case len(seg) > 9 && seg[8] == nameEnd && string(seg[:8]) == PropUniqKey:
+		case isUniqKey(seg):
 			uniq = seg[9:]
 		case len(seg) > 5 && seg[4] == nameEnd && string(seg[:4]) == PropKeys:
 			keys = seg[5:]
 		case len(seg) > 5 && seg[4] == nameEnd && string(seg[:4]) == PropTags:
-			tags = seg[5:]
+			if tags == nil { // the first counts, as for Get
+				tags = seg[5:]
+			}
+			if tail != nil && tagsTo == 0 {
+				tagsFrom, tagsTo = at+5, at+len(seg)
+			}
+			continue
+		default:
+			continue
 		}
+
+		if s != nil && bytes.Equal(p, s.tail) {
+			if tags == nil && s.tagsTo > 0 {
+				tags = p[s.tagsFrom:s.tagsTo]
+			}
+			return uniq, keys, tags
+		}
+		tail, tagsFrom, tagsTo = p, 0, 0
+	}
+	if s != nil && tail != nil {
+		*s = Scanner{append(s.tail[:0], tail...), tagsFrom, tagsTo}
 	}
 	return uniq, keys, tags
 }

@@ -91,66 +91,50 @@ type Message struct {
 // physical offset and store time are left zero for [StampRecord]. The host bits of SysFlag follow
 // the addresses. Errors: [*LimitError], [ErrHost].
 func AppendRecord(dst []byte, m *Message) ([]byte, error) {
-	return appendRecord(dst, m, m.Flag, m.PreparedTransactionOffset, m.Body, m.Properties, nil)
+	var form recordForm
+	if err := form.init(m, m.PreparedTransactionOffset, nil); err != nil {
+		return dst, err
+	}
+	return form.append(dst, m.Flag, m.Body, m.Properties)
 }
 
-// appendRecord appends a record of m with the given flag, body and properties; more are properties
-// that come after props.
-func appendRecord(
-	dst []byte,
-	m *Message,
-	userFlag int32,
-	prepared int64,
-	body []byte,
-	props, more Properties,
-) ([]byte, error) {
+// recordForm is what the records of a batch have in common, encoded once.
+type recordForm struct {
+	head     [maxHeadBytes]byte // up to the body; its sizes, checksum and flag are left open
+	headLen  int
+	topic    string
+	topicLen int        // bytes for its length
+	more     Properties // come after those of each record
+	crcSlot  bool
+}
+
+// maxHeadBytes is the size of the fields before the body, with two IPv6 hosts.
+const maxHeadBytes = offBornHost + hostBytesV6 + 8 + hostBytesV6 + 4 + 8 + 4
+
+// init takes everything from m but its flag, body and properties.
+func (f *recordForm) init(m *Message, prepared int64, more Properties) error {
 	born := m.BornHost.Addr().Unmap()
 	store := m.StoreHost.Addr().Unmap()
 	if !born.IsValid() || !store.IsValid() {
-		return dst, ErrHost
+		return ErrHost
 	}
 
 	// Only a long topic gets a V2 record, because older brokers cannot read one.
 	magic := MagicV1
-	topicLen := 1
+	f.topicLen = 1
 	if len(m.Topic) > MaxTopicBytesV1 {
 		if !m.V2 {
-			return dst, &LimitError{"topic", len(m.Topic), MaxTopicBytesV1, "shorten it, or store V2 records"}
+			return &LimitError{"topic", len(m.Topic), MaxTopicBytesV1, "shorten it, or store V2 records"}
 		}
 		if len(m.Topic) > MaxTopicBytesV2 {
-			return dst, &LimitError{"topic", len(m.Topic), MaxTopicBytesV2, "shorten it"}
+			return &LimitError{"topic", len(m.Topic), MaxTopicBytesV2, "shorten it"}
 		}
 		magic = MagicV2
-		topicLen = 2
+		f.topicLen = 2
 	}
-
-	// A checksum that the message already has would be wrong for this record.
-	if m.CRCSlot {
-		props = props.without(PropCRC)
-		more = more.without(PropCRC)
-	}
-
-	// The length is computed and checked first, so that dst is unchanged after an error and grows only once.
-	propLen := len(props) + len(more)
-	joint := len(more) > 0 && props.open() // the end of the last property before more is missing
-	if joint {
-		propLen++
-	}
-	last := props
-	if len(more) > 0 {
-		last = more
-	}
-	slotLen := crcSlotBytes
-	if last.open() {
-		slotLen++
-	}
-	slot := m.CRCSlot && propLen+slotLen <= MaxPropertiesBytes
-	if slot {
-		propLen += slotLen
-	}
-	if propLen > MaxPropertiesBytes {
-		return dst, &LimitError{"properties", propLen, MaxPropertiesBytes, "send fewer or shorter ones"}
-	}
+	f.topic = m.Topic
+	f.crcSlot = m.CRCSlot
+	f.more = f.withoutCRC(more)
 
 	flag := m.SysFlag &^ (FlagBornHostV6 | FlagStoreHostV6)
 	if born.Is6() {
@@ -159,45 +143,81 @@ func appendRecord(
 	if store.Is6() {
 		flag |= FlagStoreHostV6
 	}
-	fixed := offBornHost + flag.bornBytes() + 8 + flag.storeBytes() + 4 + 8 // up to the length of the body
-	total := fixed + 4 + len(body) + topicLen + len(m.Topic) + 2 + propLen
+
+	// The store fills in queue offset, position and store time.
+	be := binary.BigEndian
+	be.PutUint32(f.head[offMagic:], uint32(magic))
+	be.PutUint32(f.head[offQueueID:], uint32(m.QueueID))
+	be.PutUint32(f.head[offSysFlag:], uint32(flag))
+	be.PutUint64(f.head[offBornTime:], uint64(m.BornTimestamp))
+	h := appendHost(f.head[:offBornHost], born, m.BornHost.Port())
+	h = be.AppendUint64(h, 0)
+	h = appendHost(h, store, m.StoreHost.Port())
+	h = be.AppendUint32(h, uint32(m.ReconsumeTimes))
+	h = be.AppendUint64(h, uint64(prepared))
+	f.headLen = len(h) + 4
+	return nil
+}
+
+// withoutCRC drops a checksum that a message already has. It would be wrong for the new record.
+func (f *recordForm) withoutCRC(p Properties) Properties {
+	if !f.crcSlot || len(p) == 0 {
+		return p
+	}
+	return p.without(PropCRC)
+}
+
+// append appends one record.
+func (f *recordForm) append(dst []byte, flag int32, body []byte, props Properties) ([]byte, error) {
+	props = f.withoutCRC(props)
+
+	// The length is computed and checked first, so that dst is unchanged after an error and grows only once.
+	propLen := len(props) + len(f.more)
+	joint := len(f.more) > 0 && props.open() // the end of the last property before more is missing
+	if joint {
+		propLen++
+	}
+	last := props
+	if len(f.more) > 0 {
+		last = f.more
+	}
+	slotLen := crcSlotBytes
+	if last.open() {
+		slotLen++
+	}
+	slot := f.crcSlot && propLen+slotLen <= MaxPropertiesBytes
+	if slot {
+		propLen += slotLen
+	}
+	if propLen > MaxPropertiesBytes {
+		return dst, &LimitError{"properties", propLen, MaxPropertiesBytes, "send fewer or shorter ones"}
+	}
+	total := f.headLen + len(body) + f.topicLen + len(f.topic) + 2 + propLen
 	if total > math.MaxInt32 {
 		return dst, &LimitError{"record", total, math.MaxInt32, "send a smaller body"}
 	}
 
 	be := binary.BigEndian
-	dst = slices.Grow(dst, total)
-	dst = be.AppendUint32(dst, uint32(total))
-	dst = be.AppendUint32(dst, uint32(magic))
 	bodyCRC := crc32.ChecksumIEEE(body)
-	dst = be.AppendUint32(dst, bodyCRC&math.MaxInt32)
-	dst = be.AppendUint32(dst, uint32(m.QueueID))
-	dst = be.AppendUint32(dst, uint32(userFlag))
-	dst = be.AppendUint64(dst, 0) // queue offset; the store fills in the three zeros
-	dst = be.AppendUint64(dst, 0) // position
-	dst = be.AppendUint32(dst, uint32(flag))
-	dst = be.AppendUint64(dst, uint64(m.BornTimestamp))
-	dst = appendHost(dst, born, m.BornHost.Port())
-	dst = be.AppendUint64(dst, 0) // store time
-	dst = appendHost(dst, store, m.StoreHost.Port())
-	dst = be.AppendUint32(dst, uint32(m.ReconsumeTimes))
-	dst = be.AppendUint64(dst, uint64(prepared))
-
-	dst = be.AppendUint32(dst, uint32(len(body)))
+	dst = append(slices.Grow(dst, total), f.head[:f.headLen]...)
+	head := dst[len(dst)-f.headLen:]
+	be.PutUint32(head[offTotal:], uint32(total))
+	be.PutUint32(head[offCRC:], bodyCRC&math.MaxInt32)
+	be.PutUint32(head[offFlag:], uint32(flag))
+	be.PutUint32(head[f.headLen-4:], uint32(len(body)))
 	dst = append(dst, body...)
-	if topicLen == 2 {
-		dst = be.AppendUint16(dst, uint16(len(m.Topic)))
-	} else {
-		dst = append(dst, byte(len(m.Topic)))
+	if f.topicLen == 2 {
+		dst = append(dst, byte(len(f.topic)>>8))
 	}
-	dst = append(dst, m.Topic...)
+	dst = append(dst, byte(len(f.topic)))
+	dst = append(dst, f.topic...)
 
 	dst = be.AppendUint16(dst, uint16(propLen))
 	dst = append(dst, props...)
 	if joint {
 		dst = append(dst, valueEnd)
 	}
-	dst = append(dst, more...)
+	dst = append(dst, f.more...)
 	if slot {
 		if last.open() {
 			dst = append(dst, valueEnd)

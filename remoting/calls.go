@@ -14,7 +14,10 @@ type Call struct {
 	Request *protocol.Command // encoded by Start, which sets its Opaque
 	// Build, if not nil, appends the whole frame instead; its opaque must be the one given. It runs under the
 	// connection's lock: it encodes and does nothing else.
-	Build   func(dst []byte, opaque int32) []byte
+	Build func(dst []byte, opaque int32) []byte
+	// Body, if not nil, ends the frame of Build, whose head counts its bytes. Its ranges are in memory, and large ones are
+	// not copied. It is released in any case, perhaps after Done.
+	Body    Payload
 	Timeout time.Duration // 0: the CallTimeout of the client or server
 	// Done runs once, if Start returned nil: on the reader goroutine, or on the clock's when time is up. It must not
 	// block.
@@ -152,11 +155,18 @@ func failAll(head *Call, err error) {
 // Requests that are started together leave together: from Done or Serve when the bytes read have been worked off,
 // from elsewhere when the flusher gets to it. No allocations once the connection is warm.
 func (c *Conn) Start(call *Call) error {
-	if err := c.enqueue(call); err != nil {
-		return err
+	body := call.Body // read first: Done may run before Start returns
+	err := c.enqueue(call)
+	if err == nil {
+		if n := len(c.out.payloads); n > 0 && c.out.payloads[n-1].at == len(c.out.buf) {
+			body = nil // the outbox has it
+		}
+		c.kick()
 	}
-	c.kick()
-	return nil
+	if body != nil {
+		body.Release()
+	}
+	return err
 }
 
 // enqueue puts the request into the outbox and leaves the connection locked if that went well.
@@ -182,7 +192,7 @@ func (c *Conn) enqueue(call *Call) error {
 		c.mu.Unlock()
 		return fmt.Errorf("%w: %d calls outstanding to %s", ErrBusy, maxCalls, c.remote)
 	}
-	if err := c.put(call.Request, call.Build, opaque); err != nil {
+	if err := c.put(call, opaque); err != nil {
 		c.calls.take(opaque)
 		// kick unlocks c.mu, and schedules a writer for the outbox that put may have borrowed.
 		c.kick()
@@ -192,14 +202,25 @@ func (c *Conn) enqueue(call *Call) error {
 }
 
 // put appends the frame of a request to the outbox. c.mu is held. It refuses a frame that would make the peer hang up.
-func (c *Conn) put(req *protocol.Command, build func([]byte, int32) []byte, opaque int32) error {
+func (c *Conn) put(call *Call, opaque int32) error {
 	o := c.outbox()
 	before := len(o.buf)
-	if build != nil {
-		o.buf = build(o.buf, opaque)
+	if call.Build != nil {
+		o.buf = call.Build(o.buf, opaque)
 	} else {
-		req.Opaque = opaque
-		o.buf = protocol.AppendCommand(o.buf, req)
+		call.Request.Opaque = opaque
+		o.buf = protocol.AppendCommand(o.buf, call.Request)
+	}
+
+	apart := 0 // bytes of the frame that stay in the payload
+	if call.Body != nil {
+		ranges := call.Body.Ranges()
+		copyIt, size := copied(ranges)
+		if copyIt || c.signer != nil { // the signature covers the body
+			o.buf = appendRanges(o.buf, ranges)
+		} else {
+			apart = size
+		}
 	}
 
 	if c.signer != nil && len(o.buf)-before <= protocol.MaxFrameBytes {
@@ -212,11 +233,14 @@ func (c *Conn) put(req *protocol.Command, build func([]byte, int32) []byte, opaq
 	}
 
 	// The signature adds bytes, so the final check of the length comes after it.
-	n := len(o.buf) - before
+	n := len(o.buf) - before + apart
 	if n > protocol.MaxFrameBytes {
 		o.buf = o.buf[:before]
 		return fmt.Errorf("request of %d bytes to %s: %w: peers take %d",
 			n, c.remote, protocol.ErrTooLarge, protocol.MaxFrameBytes)
+	}
+	if apart > 0 {
+		o.payloads = append(o.payloads, placed{at: len(o.buf), payload: call.Body})
 	}
 	c.queued(n)
 	return nil
@@ -353,7 +377,7 @@ func (c *Conn) Oneway(req *protocol.Command) error {
 	}
 	c.calls.last++
 	req.MarkOneway()
-	err := c.put(req, nil, c.calls.last)
+	err := c.put(&Call{Request: req}, c.calls.last)
 	c.kick()
 	return err
 }

@@ -209,9 +209,7 @@ func (c *Conn) EndPayload(dst []byte, p Payload) {
 	copyIt, size := copied(ranges)
 	if copyIt || c.closed {
 		if !c.closed {
-			for _, r := range ranges {
-				dst = append(dst, r.Bytes...)
-			}
+			dst = appendRanges(dst, ranges)
 		}
 		o.buf = dst
 		c.queued(n + size)

@@ -62,6 +62,14 @@ func copied(ranges []Range) (yes bool, size int) {
 	return size <= copyBytes || size <= copyManyBytes && scattered, size
 }
 
+// appendRanges appends ranges that are in memory.
+func appendRanges(dst []byte, ranges []Range) []byte {
+	for _, r := range ranges {
+		dst = append(dst, r.Bytes...)
+	}
+	return dst
+}
+
 // span is a run of bytes to write: b, or n bytes of file from offset. The payload it ends is released after it.
 type span struct {
 	b      []byte

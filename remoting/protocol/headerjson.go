@@ -152,6 +152,9 @@ func (s *scanner) text() []byte {
 // plain returns the index of the next quote or backslash from i on, or the end.
 func (s *scanner) plain(i int) int {
 	b := s.b
+	for i+8 <= len(b) && !quoteOrBackslash(word(b[i:])) {
+		i += 8
+	}
 	for i < len(b) && b[i] != '"' && b[i] != '\\' {
 		i++
 	}
@@ -510,6 +513,10 @@ func appendQuoted[T ~[]byte | ~string](dst []byte, text T) []byte {
 	dst = append(dst, '"')
 	start := 0
 	for i := 0; i < len(text); {
+		if i+8 <= len(text) && needsNoEscape(word(text[i:])) {
+			i += 8
+			continue
+		}
 		ch := text[i]
 		if ch >= ' ' && ch < utf8.RuneSelf && ch != '"' && ch != '\\' {
 			i++

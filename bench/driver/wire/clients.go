@@ -19,13 +19,17 @@ type clients struct {
 	s         *session
 	producers []*product.Producer
 	messages  []clientMessage // by slot
-	route     int64           // the newest route on which the session has found a leader
-	next      int             // number of the worker's next message
+	// contents are what is sent. AutoBatch copies a message in SendAsync, so its callers use the same few again: those of one
+	// vector. Otherwise there is one for each slot.
+	contents []product.Message
+	encoded  int   // messages since the last Send
+	plain    bool  // the load has no tags, keys or lite topics
+	route    int64 // the newest route on which the session has found a leader
+	next     int   // number of the worker's next message
 }
 
 // clientMessage is the driver's side of one message in flight through package client.
 type clientMessage struct {
-	product.Message
 	op   *bench.Op
 	size int64 // its approximate bytes in the log
 	done product.SendCallback
@@ -48,6 +52,7 @@ func (s *session) newClients(ctx context.Context, ops []*bench.Op) (*clients, er
 	n := &clients{
 		s:        s,
 		messages: make([]clientMessage, len(ops)),
+		contents: make([]product.Message, len(ops)),
 		route:    s.lead.route.Load(),
 	}
 	for range s.lanes {
@@ -125,20 +130,29 @@ func (s *session) routed(ctx context.Context, c *product.Client) error {
 
 // Encode implements [bench.Sender]. The client chooses the queue.
 func (n *clients) Encode(op *bench.Op, m *message.Message) (int, error) {
-	c := &n.messages[op.Slot]
+	c := n.content(op, n.encoded)
+	n.encoded++
 	c.Topic = m.Topic
 	c.Flag = m.Flag
 	c.Body = append(c.Body[:0], m.Body...)
-	_, keys, tags := m.Properties.Scan()
-	if len(keys)+len(tags) > 0 {
+	if !n.plain {
+		_, keys, tags := m.Properties.Scan()
 		c.Tags = string(tags)
 		c.Keys = strings.Fields(string(keys))
+		c.LiteTopic = string(m.Properties.Get(message.PropLiteTopic))
+		n.plain = len(keys)+len(tags) == 0 && c.LiteTopic == "" // all messages of a load have the same properties
 	}
-	if name := m.Properties.Get(message.PropLiteTopic); name != nil {
-		c.LiteTopic = string(name)
+	size := recordBytes(m)
+	n.messages[op.Slot].size = size
+	return int(size), nil
+}
+
+// content returns the message of op, which has this place in its vector.
+func (n *clients) content(op *bench.Op, place int) *product.Message {
+	if n.s.batches() {
+		return &n.contents[place]
 	}
-	c.size = recordBytes(m)
-	return int(c.size), nil
+	return &n.contents[op.Slot]
 }
 
 // Send implements [bench.Sender].
@@ -150,7 +164,8 @@ func (n *clients) Send(ops []*bench.Op) {
 		}
 	}
 
-	for _, op := range ops {
+	n.encoded = 0
+	for i, op := range ops {
 		lane := n.next
 		if n.s.cell.BySlot {
 			lane = op.Slot
@@ -158,7 +173,7 @@ func (n *clients) Send(ops []*bench.Op) {
 		n.next++
 		m := &n.messages[op.Slot]
 		producer := n.producers[lane%len(n.producers)]
-		if err := producer.SendAsync(n.s.ctx, &m.Message, m.done); err != nil {
+		if err := producer.SendAsync(n.s.ctx, n.content(op, i), m.done); err != nil {
 			n.answered(m, err)
 		}
 	}

@@ -1,6 +1,7 @@
 package produce
 
 import (
+	"bytes"
 	"fmt"
 
 	"rmq/broker/internal/node"
@@ -17,8 +18,12 @@ func (svc *Service) encodeBatch(op *sendOp) *reject.Error {
 	}
 
 	size := message.BatchRecordsBytes(&d.Message, d.Body)
-	for range message.BatchProperties(d.Body) {
+	empty := -1
+	for n, body := range message.BatchBodies(d.Body) {
 		size += int64(svc.uniqKeys.propertyBytes()) // the message may lack one
+		if len(body) == 0 && empty < 0 {
+			empty = n
+		}
 	}
 	// Count the bytes before they are allocated, because many connections may encode batches at once.
 	defer svc.SendBytes.Add(-size)
@@ -27,9 +32,16 @@ func (svc *Service) encodeBatch(op *sendOp) *reject.Error {
 		return no
 	}
 
+	// The messages of a batch mostly differ only in their unique keys. What follows the key is then looked at once.
+	var plain message.Properties
 	edit := func(own message.Properties) message.Properties {
+		rest, keyed := own.AfterUniqKey()
+		if keyed && bytes.Equal(rest, plain) {
+			return own
+		}
 		seen := node.ScanProps(own)
 		if seen.Uniq && !seen.OfBroker {
+			plain = rest
 			return own
 		}
 		op.item = svc.appendOwn(op, op.item[:0], own, &seen)
@@ -37,11 +49,8 @@ func (svc *Service) encodeBatch(op *sendOp) *reject.Error {
 	}
 	var err error
 	op.Record, _, err = message.AppendBatchRecordsFunc(op.room(int(size)), &d.Message, d.Body, edit)
-	for rec, n := op.Record, 0; err == nil && len(rec) > 0; n++ {
-		if !message.HasBody(rec) {
-			err = &message.BatchError{Item: n, What: "it has no body: send at least one byte"}
-		}
-		rec = rec[message.RecordSize(rec):]
+	if err == nil && empty >= 0 {
+		err = &message.BatchError{Item: empty, What: "it has no body: send at least one byte"}
 	}
 	return notEncoded(err)
 }

@@ -191,8 +191,9 @@ func (s *PullRequestHold) pick(q *heldQueue, woken *heldPull, match func(h *held
 // everyPull is the match function that selects all pulls.
 func everyPull(*heldPull) bool { return true }
 
-// Arrive wakes the pulls that match a new record. It runs on the dispatcher of the store and does not block.
-func (s *PullRequestHold) Arrive(a *engine.Arrival) {
+// Arrive wakes the pulls that match a new record, and reports whether others still wait for its queue. It runs on the
+// dispatcher of the store and does not block.
+func (s *PullRequestHold) Arrive(a *engine.Arrival) (waiting bool) {
 	s.Mu.Lock()
 	var woken *heldPull
 	// This does not call wakeQueue, because passing the topic as a string would copy it.
@@ -204,9 +205,11 @@ func (s *PullRequestHold) Arrive(a *engine.Arrival) {
 			h.passed = true
 			return h.Takes(a)
 		})
+		waiting = q.Head != nil
 	}
 	s.Mu.Unlock()
 	s.wakeAll(woken)
+	return waiting
 }
 
 // wakeQueue wakes the matching pulls of one queue.

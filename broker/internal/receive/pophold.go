@@ -261,9 +261,9 @@ func (s *popHolds) run(p *popCall) {
 	}
 }
 
-// arrive wakes one call of each group whose filter matches a new message. It runs on the dispatcher of the store and
-// does not block.
-func (s *popHolds) arrive(a *engine.Arrival) {
+// arrive wakes one call of each group whose filter matches a new message, and reports whether others still wait for its
+// topic. It runs on the dispatcher of the store and does not block.
+func (s *popHolds) arrive(a *engine.Arrival) (waiting bool) {
 	s.Mu.Lock()
 	var woken []*popCall
 	if t := s.topics[string(a.Topic)]; t != nil {
@@ -276,12 +276,14 @@ func (s *popHolds) arrive(a *engine.Arrival) {
 				woken = append(woken, p)
 			}
 		}
+		waiting = len(t.groups) > 0
 	}
 	s.Mu.Unlock()
 
 	for _, p := range woken {
 		s.run(p)
 	}
+	return waiting
 }
 
 // sweep answers calls that have timed out, and wakes those for which messages are due for redelivery.

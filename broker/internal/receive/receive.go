@@ -158,10 +158,10 @@ func (svc *Service) Run(g *run.Group) {
 	g.Go("lite topics", svc.Lites.run)
 }
 
-// Arrive is called for new records in watched queues. It does not block.
-func (svc *Service) Arrive(a *engine.Arrival) {
-	svc.PopHolds.arrive(a)
+// Arrive is called for new records in watched queues. It reports whether pops still wait, and does not block.
+func (svc *Service) Arrive(a *engine.Arrival) (waiting bool) {
 	svc.Lites.arrive(a)
+	return svc.PopHolds.arrive(a)
 }
 
 // TakeOver implements [feature.Feature].

@@ -32,7 +32,7 @@
 //	message selector
 //		messages; the choice of a queue
 //	producer producer_* request trace
-//		sends; producer_batch has those of AutoBatch
+//		sends; producer_lane and producer_batch have those of AutoBatch
 //	transaction recall
 //		sends with an outcome to come; timed messages taken back
 //	pullconsumer

@@ -337,7 +337,7 @@ func (m *MessageExt) decode(b []byte, queue *MessageQueue) error {
 	if err := message.ParseRecord(b, &r); err != nil {
 		return err
 	}
-	if err := r.CheckCRC(); err != nil {
+	if err := r.CheckOneCRC(); err != nil {
 		return err
 	}
 	if queue.Topic != string(r.Topic) {

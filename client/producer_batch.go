@@ -248,12 +248,13 @@ func (b *batch) results(first, n int) []SendResult {
 
 	results := make([]SendResult, n)
 	for i := range results {
+		// Field by field: those that stay empty then cost the garbage collector nothing.
 		r := &results[i]
-		*r = *b.res
+		r.Status, r.Queue, r.Region = b.res.Status, b.res.Queue, b.res.Region
 		r.ID = keys[i*keyBytes:][:keyBytes]
 		at := min((first+i)*(idBytes+1), len(ids))
 		r.OffsetID = ids[at:min(at+idBytes, len(ids))]
-		r.QueueOffset += int64(first + i)
+		r.QueueOffset = b.res.QueueOffset + int64(first+i)
 	}
 	return results
 }

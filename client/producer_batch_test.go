@@ -321,3 +321,84 @@ func TestAutoBatchManyLanes(t *testing.T) {
 		require.NoError(t, <-outcomes)
 	}
 }
+
+// Proves that a caller may change a message, body included, as soon as SendAsync has returned, that the keys of a long batch
+// are all different, and that a message which leaves a batch takes nothing else with it.
+func TestAutoBatchCopies(t *testing.T) {
+	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
+	b := c.broker("broker-a")
+	p := newProducer(t, c.client(), autoBatch)
+	held, release := holdFirst(b)
+	defer release()
+	all := bodies(500)
+	outcomes := make(chan sent, len(all))
+	m := &Message{Topic: "T"}
+	for i, body := range all {
+		m.Body, m.Tags, m.Flag = append(m.Body[:0], body...), body, int32(i)
+		require.NoError(t, p.SendAsync(t.Context(), m, func(res *SendResult, err error) { outcomes <- sent{body, res, err} }))
+		<-held
+		if i%100 == 1 {
+			gone, cancel := context.WithCancel(t.Context())
+			cancel()
+			_, err := p.Send(gone, text("T", "gives up"))
+			require.ErrorContains(t, err, "before its turn came")
+		}
+	}
+	clear(m.Body)
+	release()
+
+	var results []sent
+	for range all {
+		results = append(results, <-outcomes)
+	}
+	stored := b.all("T")
+	require.Len(t, stored, len(all))
+	keys := map[string]bool{}
+	for i, m := range stored {
+		require.NoError(t, results[i].err)
+		res := results[i].res
+		require.Equal(t, []any{all[i], all[i], int32(i)}, []any{string(m.Body), m.Tags(), m.Flag})
+		require.Equal(t, []any{m.UniqueKey(), m.OffsetID(), m.QueueOffset}, []any{res.ID, res.OffsetID, res.QueueOffset})
+		made, err := UniqueKeyTime(res.ID, time.Now())
+		require.NoError(t, err)
+		require.WithinDuration(t, time.Now(), made, patience)
+		keys[res.ID] = true
+	}
+	require.Len(t, keys, len(all))
+}
+
+// Proves that a callback may wait for a Send of its own producer, although both share requests.
+func TestAutoBatchSendInCallback(t *testing.T) {
+	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
+	p := newProducer(t, c.client(), autoBatch)
+	const n = 50
+	errs := make(chan error, n)
+	for range n {
+		require.NoError(t, p.SendAsync(t.Context(), text("T", "outer"), func(*SendResult, error) {
+			_, err := p.Send(t.Context(), text("T", "inner"))
+			errs <- err
+		}))
+	}
+	for range n {
+		require.NoError(t, <-errs)
+	}
+	require.Len(t, c.broker("broker-a").all("T"), 2*n)
+}
+
+// Proves that an illegal message is rejected at once, also in a lane that exists, and uses up nothing of MaxInFlight.
+func TestAutoBatchRejects(t *testing.T) {
+	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
+	p := newProducer(t, c.client(), autoBatch, func(o *ProducerOptions) { o.MaxInFlight = 1 })
+	require.NoError(t, (<-sendEach(t, p, []string{"first"})).err)
+	for _, m := range []*Message{
+		text("no good", "x"), text("", "x"), text("T", ""),
+		{Topic: "T", Body: []byte("x"), Tags: strings.Repeat("t", 40_000)},
+	} {
+		for _, opts := range [][]SendOption{nil, {ToQueue(theQueue)}} {
+			err := p.SendAsync(t.Context(), m, func(*SendResult, error) { t.Error("called back") }, opts...)
+			require.ErrorAs(t, err, new(*LimitError))
+		}
+	}
+	require.NoError(t, (<-sendEach(t, p, []string{"last"})).err)
+	require.Equal(t, []string{"T"}, p.topics())
+}

@@ -22,10 +22,11 @@ type PullConsumerOptions struct {
 	Since time.Time
 	// PollBatch is the largest number of messages that Poll returns. Default 32.
 	PollBatch int
-	// PullBatch is the largest number of messages of one request to a broker, which also bounds their bytes. Default 1024,
+	// PullBatch is the largest number of messages of one request to a broker, which also bounds their bytes. Default 4096,
 	// or 32 if MaxCachedMessages is set. A consumer of many queues asks for fewer.
 	PullBatch int
-	// MaxCachedMessages pauses the pulls of a queue while so many of its messages wait for Poll. Default 1024.
+	// MaxCachedMessages pauses the pulls of a queue while so many of its messages wait for Poll, or 8 MiB of them.
+	// Default 4096.
 	MaxCachedMessages int
 	// ManualCommit stores offsets only in Commit. Otherwise they are stored every CommitInterval (5 s)
 	// and at Close.
@@ -42,14 +43,16 @@ type PullConsumerOptions struct {
 const (
 	maxReadAhead = 32 << 10
 	smallPull    = 32
+	// maxCachedBytes pauses the pulls of a queue.
+	maxCachedBytes = 8 << 20
 )
 
 // EnsureDefaults fills what is unset.
 func (o *PullConsumerOptions) EnsureDefaults() {
 	o.PollBatch = cmp.Or(o.PollBatch, 32)
 	if o.MaxCachedMessages == 0 {
-		o.MaxCachedMessages = 1024
-		o.PullBatch = cmp.Or(o.PullBatch, 1024)
+		o.MaxCachedMessages = 4096
+		o.PullBatch = cmp.Or(o.PullBatch, 4096)
 	}
 	o.PullBatch = cmp.Or(o.PullBatch, smallPull)
 	o.CommitInterval = cmp.Or(o.CommitInterval, 5*time.Second)
@@ -107,6 +110,7 @@ type fetch struct {
 	q       MessageQueue
 	sub     *subscription
 	buf     []*MessageExt // pulled, and not yet returned by Poll
+	bytes   int           // of their records
 	next    int64         // offset of the next pull
 	pos     int64         // after the last message that Poll returned
 	paused  bool
@@ -287,6 +291,7 @@ func (p *PullConsumer) collect() ([]*MessageExt, error) {
 		} else {
 			out = append(out, f.buf[:n]...)
 		}
+		f.bytes -= storeBytes(f.buf[:n])
 		f.buf = f.buf[n:]
 		if len(f.buf) > 0 {
 			f.pos = f.buf[0].QueueOffset
@@ -302,6 +307,13 @@ func (p *PullConsumer) collect() ([]*MessageExt, error) {
 		run.Wake(p.ready) // for another caller
 	}
 	return out, nil
+}
+
+func storeBytes(msgs []*MessageExt) (n int) {
+	for _, m := range msgs {
+		n += m.StoreBytes
+	}
+	return n
 }
 
 // offer gives f a turn in Poll, if it has messages. The caller holds mu.
@@ -329,7 +341,7 @@ func (p *PullConsumer) Seek(q MessageQueue, offset int64) error {
 // seek drops the messages that were read ahead, cancels the current pull and continues at offset.
 // The caller holds PullConsumer.mu.
 func (f *fetch) seek(offset int64) {
-	f.buf = nil
+	f.buf, f.bytes = nil, 0
 	f.next = offset
 	f.pos = offset
 	f.moved++
@@ -571,7 +583,7 @@ func (p *PullConsumer) nextPull(
 		f.again = nil
 	}
 	share := max(maxReadAhead/max(len(p.queues), 1), smallPull)
-	if f.paused || len(f.buf) >= min(p.opt.MaxCachedMessages, share) {
+	if f.paused || f.bytes >= maxCachedBytes || len(f.buf) >= min(p.opt.MaxCachedMessages, share) {
 		return nil, nil, 0
 	}
 	pull, f.again = context.WithCancel(ctx)
@@ -600,7 +612,7 @@ func (p *PullConsumer) fetched(f *fetch, res *PullResult, msgs []*MessageExt, mo
 	if res.Status == PullOffsetIllegal {
 		p.c.opt.Logger.Warn("offset moved",
 			"group", p.opt.Group, "queue", f.q, "from", f.next, "to", res.Next)
-		f.buf = nil
+		f.buf, f.bytes = nil, 0
 		f.next = res.Next
 		f.pos = res.Next
 		p.store.update(f.q, f.pos, false)
@@ -608,6 +620,7 @@ func (p *PullConsumer) fetched(f *fetch, res *PullResult, msgs []*MessageExt, mo
 	}
 
 	f.buf = append(f.buf, msgs...)
+	f.bytes += storeBytes(msgs)
 	f.next = max(f.next, res.Next)
 	// With nothing left for Poll, the position can pass the messages that the subscription filtered out.
 	if len(f.buf) == 0 && f.pos < f.next {

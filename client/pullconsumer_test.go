@@ -202,3 +202,26 @@ func TestFileOffsetsTryAgain(t *testing.T) {
 	require.NoError(t, s.persist(t.Context(), false))
 	require.FileExists(t, s.path)
 }
+
+// Proves that a pull consumer stops reading ahead at its limit of bytes, long before that of messages, and goes on after Poll.
+func TestPullBoundsBytes(t *testing.T) {
+	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
+	prod := newProducer(t, c.client(), func(o *ProducerOptions) { o.CompressBytes = -1 })
+	const n = 2 * maxCachedBytes >> 20
+	for range n {
+		_, err := prod.Send(t.Context(), &Message{Topic: "T", Body: make([]byte, 1<<20)})
+		require.NoError(t, err)
+	}
+	p := newPuller(t, c.client(), func(o *PullConsumerOptions) { o.PullBatch = 1 })
+	require.NoError(t, p.Assign(t.Context(), theQueue))
+	var f *fetch
+	require.Eventually(t, func() bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		f = p.queues[theQueue]
+		return len(f.buf) == n/2
+	}, patience, time.Millisecond)
+	pull, _, _ := p.nextPull(t.Context(), f)
+	require.Nil(t, pull)
+	require.Len(t, poll(t, p, n), n)
+}

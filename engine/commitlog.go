@@ -36,6 +36,7 @@ type CommitLog struct {
 	alloc  *mappedfile.Allocator
 	queues *queueTable
 	chunks *chunkList
+	pages  *recycler
 	acks   ackRing
 	delays message.DelayLevels
 
@@ -91,6 +92,7 @@ func newCommitLog(o *Options, files *mappedfile.MappedFileQueue, queues *queueTa
 		wake:      make(chan struct{}, 1),
 		flushKick: make(chan struct{}, 1),
 	}
+	l.pages = newRecycler(l)
 	l.acks.marks = o.AckMarks
 	l.acks.verdict = o.Verdict
 	l.acks.blocked = make(chan struct{}, 1)
@@ -125,6 +127,7 @@ func (l *CommitLog) startAt(end, flushed, shown, known int64) {
 	l.acks.local = end
 	l.acks.mu.Unlock()
 	l.kickedTo.Store(end)
+	l.pages.next = end // what was written before may not be in the page cache at all
 }
 
 // room is the reason why a record could not be placed.

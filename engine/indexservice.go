@@ -293,6 +293,14 @@ func (x *indexService) putAgain(r *message.Record) error {
 }
 
 func (x *indexService) putLocked(r *message.Record, k indexKeys) error {
+	// The usual record is new, has only a unique key, and fits into the open file.
+	if n := len(x.files); n > 0 && len(k.keys) == 0 && len(k.uniq) > 0 {
+		f := x.files[n-1]
+		if f.head.Count > 1 && f.head.EndOffset < r.PhysicalOffset && f.slots != nil && !f.full() {
+			return f.put(k.hash, r.PhysicalOffset, r.StoreTimestamp)
+		}
+	}
+
 	// A crash can leave some keys of a record in the index. Those are counted and skipped, the others are added.
 	have, err := x.entriesOf(r.PhysicalOffset)
 	if err != nil || have < 0 {

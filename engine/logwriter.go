@@ -216,7 +216,7 @@ func (l *CommitLog) writePiece(c *chunk, pos, end int64) error {
 	}
 	l.writes.Add(1)
 	l.writeBytes.Add(pad - pos)
-	return m.WritevAt(bufs, pos)
+	return l.pages.write(m, bufs, pos, pad-pos)
 }
 
 // syncTo makes everything below to durable.

@@ -229,7 +229,9 @@ func (s *Store) takeEntries(
 		from = fromCache
 	}
 
-	for _, e := range entries {
+	unfiltered := query.Match == nil && query.Accept == nil
+	r.ahead = nil // it was read for other entries
+	for i, e := range entries {
 		none := len(r.pieces) == 0
 		slot := queueSlot{q, r.NextOffset}
 		pastEnd := e.Offset+int64(e.Size) > end && !e.IsFiller()
@@ -262,6 +264,9 @@ func (s *Store) takeEntries(
 			return true, nil
 		}
 
+		if unfiltered && from != fromMemory && len(r.ahead) == 0 {
+			s.readRun(r, entries[i:], query.MaxBytes-r.Bytes)
+		}
 		if !scan.trusted {
 			if s.addDoubted(r, slot, e, from) != nil {
 				return true, q.damaged(slot.offset, errNotInLog)

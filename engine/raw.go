@@ -152,6 +152,7 @@ func (s *Store) ReadRaw(pos int64, limit int, upto Upto) (*RawResult, error) {
 	} else {
 		buf := getReadBuffer(int(n))
 		r.Cold = true
+		s.log.pages.reading(pos)
 		r.read.pooled = append(r.read.pooled, buf)
 		r.Bytes = (*buf)[:n]
 		readSlots <- struct{}{}

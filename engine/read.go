@@ -73,6 +73,9 @@ type ReadResult struct {
 	pooled []*[]byte
 	rest   []byte         // the unused part of one of the pooled buffers
 	rec    message.Record // being verified
+
+	ahead    []byte // records that were read together and are not verified yet; part of a pooled buffer
+	aheadPos int64
 }
 
 // Count returns the number of records.
@@ -302,7 +305,14 @@ func (s *Store) addRange(r *ReadResult, at queueSlot, pos int64, n int, from sou
 			What:   fmt.Sprintf("a record of %d bytes does not fit before the end of the segment", n),
 		}
 	}
+	if b := r.takeAhead(pos, n); b != nil && s.checkRead(r, at, pos, b) == nil {
+		r.add(b, Range{m, pos, n})
+		return nil
+	}
 	b := r.room(n)
+	if at.q != nil { // a look-up of one record is not followed by the next
+		s.log.pages.reading(pos)
+	}
 
 	// A record from the cache that fails its check is read again from the file: only that read reports damage.
 	cached := from == fromCache && s.cache.read(s.log, m, pos, b)

@@ -292,6 +292,7 @@ func (s *Store) start() {
 
 	s.group = run.New(context.Background(), "engine")
 	s.group.Go("allocator", l.alloc.Run)
+	s.group.Go("recycler", l.pages.run)
 
 	s.disp.arrive = s.o.Events.Arrive
 	s.disp.trouble = func(err error) {
@@ -596,6 +597,7 @@ func (s *Store) Stats() Stats {
 		RemovedBytes:       s.removed.Load(),
 		ForcedBytes:        s.forced.Load(),
 		QueueRebuilds:      s.queues.rebuilds.Load(),
+		RecycledBytes:      l.pages.released.Load(),
 		TailCacheBytes:     l.chunks.bytes(),
 	}
 	if h := s.heal; h != nil {

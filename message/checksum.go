@@ -116,6 +116,18 @@ func (r *Record) CheckCRC() error {
 		ErrCRC, slot[len(PropCRC)+1:crcSlotBytes-1], string(digits))
 }
 
+// CheckOneCRC is [Record.CheckCRC] that reads a sound record only once: the checksum over the whole covers the body too.
+func (r *Record) CheckOneCRC() error {
+	if r.HasChecksum() && len(r.raw) >= crcSlotBytes {
+		var digits [crcSlotBytes - len(PropCRC) - 2]byte
+		putCRC(digits[:], recordCRC(r.raw))
+		if string(digits[:]) == string(r.raw[len(r.raw)-1-len(digits):len(r.raw)-1]) {
+			return nil
+		}
+	}
+	return r.CheckCRC()
+}
+
 // maxSlotTypos is the number of bytes in which the end of a record may differ from the right checksum property, and
 // still counts as that property.
 const maxSlotTypos = 2

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/auth"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -214,5 +215,35 @@ func TestPayloadShortFile(t *testing.T) {
 		require.ErrorIs(t, err, remoting.ErrClosed)
 		require.ErrorContains(t, <-why, "EOF")
 		require.EqualValues(t, 1, p.released.Load())
+	}
+}
+
+// Proves that the body of a call arrives whole and is released once: copied, gathered, signed, or rejected for its size.
+func TestCallBody(t *testing.T) {
+	data, _ := randomFile(t, protocol.MaxFrameBytes)
+	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: echo}})
+	for _, keys := range []auth.Credentials{{}, {AccessKey: "user", SecretKey: "secret"}} {
+		conn, err := newClient(t, remoting.ClientOptions{Credentials: keys}).Conn(soon(t), addr)
+		require.NoError(t, err)
+		for _, size := range []int{100, 8 << 20, 17 << 10, len(data)} {
+			p := &payload{ranges: pieces(data[:size], 2)}
+			same := make(chan bool, 1)
+			err := conn.Start(&remoting.Call{
+				Body: p,
+				Build: func(dst []byte, opaque int32) []byte {
+					req := request("")
+					req.Opaque = opaque
+					return protocol.AppendHead(dst, req, size)
+				},
+				Done: func(c *remoting.Call) { same <- c.Err == nil && bytes.Equal(c.Response.Body, data[:size]) },
+			})
+			if size == len(data) {
+				require.ErrorIs(t, err, protocol.ErrTooLarge)
+			} else {
+				require.NoError(t, err)
+				require.True(t, <-same, "%d bytes", size)
+			}
+			require.Eventually(t, func() bool { return p.released.Load() == 1 }, time.Minute, time.Millisecond)
+		}
 	}
 }

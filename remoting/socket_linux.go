@@ -70,7 +70,7 @@ func (s *socket) read() (int, error) {
 func (s *socket) stepRead(fd uintptr) bool {
 	in := s.c.borrow()
 	for {
-		n, err := unix.Read(int(fd), in.b[in.end:])
+		n, err := sysRead(int(fd), in.b[in.end:])
 		s.c.stats.reads.Add(1)
 		switch {
 		case err == nil && n == 0:
@@ -148,9 +148,9 @@ func (s *socket) pump(fd int) (blocked bool, err error) {
 			// With MSG_MORE the kernel joins these bytes with the next ones, such as a head with its file.
 			n, err = unix.SendmsgBuffers(fd, iov, nil, nil, unix.MSG_MORE|unix.MSG_NOSIGNAL)
 		case len(iov) == 1:
-			n, err = unix.Write(fd, iov[0])
+			n, err = sysWrite(fd, iov[0])
 		default:
-			n, err = unix.Writev(fd, iov)
+			n, err = sysWritev(fd, iov)
 		}
 
 		s.c.stats.writes.Add(1)

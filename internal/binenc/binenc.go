@@ -87,10 +87,16 @@ func (r *Reader) I64() int64 {
 // with seed 0. Invalid UTF-8 counts as U+FFFD, as Java decodes it.
 func StringHash(seed int32, text []byte) int32 {
 	h := seed
-	// Four ASCII characters in one step: their products do not wait for each other.
-	for len(text) >= 4 && text[0]|text[1]|text[2]|text[3] < utf8.RuneSelf {
-		h = 31*31*31*31*h + 31*31*31*int32(text[0]) + 31*31*int32(text[1]) + 31*int32(text[2]) + int32(text[3])
-		text = text[4:]
+	// Eight ASCII characters in one step. Neighbours are joined within the word: into pairs, fours, and all eight.
+	for ; len(text) >= 8; text = text[8:] {
+		w := binary.LittleEndian.Uint64(text)
+		if w&0x8080808080808080 != 0 {
+			break
+		}
+		const pow4 = 31 * 31 * 31 * 31
+		w = w&0x00FF00FF00FF00FF*31 + w>>8&0x00FF00FF00FF00FF
+		w = w&0x0000FFFF0000FFFF*(31*31) + w>>16&0x0000FFFF0000FFFF
+		h = int32(uint32(h)*(pow4*pow4%(1<<32)) + uint32(w)*pow4 + uint32(w>>32))
 	}
 	for i := 0; i < len(text); {
 		if c := text[i]; c < utf8.RuneSelf {

@@ -85,6 +85,7 @@ func FuzzReader(f *testing.F) {
 // The hash of any text is the one over its UTF-16 units.
 func FuzzStringHash(f *testing.F) {
 	f.Add("a订😀")
+	f.Add("7F00000100002A9F18B4AAC2\x7f\x7f\x7f\x7f\x7f\x7f\x7f\x7f and then 订 in the middle")
 	f.Add("\xff\xed\xa0\x80")
 	f.Fuzz(func(t *testing.T, text string) {
 		var want int32

@@ -1,0 +1,75 @@
+package engine
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/internal/vfs"
+)
+
+// Proves that pages are released only while writes are slow and the log grows fast, never those that are unflushed or kept,
+// and not while a consumer reads that far back.
+func TestRecycler(t *testing.T) {
+	const body = 1 << 20
+	var now atomic.Int64
+	now.Store(time.Now().UnixNano())
+	s := open(t, Options{
+		FS: vfs.OS, Dir: t.TempDir(), SegmentBytes: 20 << 20, TailCache: 2 << 20, MaxHashSlots: 64, MaxIndexEntries: 1024,
+		FlushInterval: time.Hour, MaxUnflushed: 1 << 30, Retention: RetentionOptions{Disabled: true},
+		Clock: func() time.Time { return time.Unix(0, now.Load()) },
+	})
+	defer func() { require.NoError(t, s.Close()) }()
+
+	// The test takes the place of the goroutine that releases.
+	pages := newRecycler(s.log)
+	pages.kept = recycleStep
+	var cpu, cost atomic.Int64
+	pages.cpu = func() time.Duration { return time.Duration(cpu.Add(cost.Load())) }
+	s.log.writeMu.Lock()
+	s.log.pages = pages
+	s.log.writeMu.Unlock()
+
+	rec := record("T", 0, make([]byte, body), "k")
+	slow := func(nsPerByte float64, pause time.Duration) bool {
+		cost.Store(int64(nsPerByte * body))
+		for i := range 2*recycleStep/body + 2 {
+			if i == recycleStep/body+1 && len(pages.kick) > 0 {
+				<-pages.kick // of a step that began at another cost
+			}
+			now.Add(int64(pause))
+			_, err := s.Append(t.Context(), rec)
+			require.NoError(t, err)
+		}
+		require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Visible()))
+		return len(pages.kick) > 0
+	}
+	require.False(t, slow(0.5, time.Millisecond), "pages are cheap")
+	require.False(t, slow(2.5, time.Second), "the writer has time")
+	require.True(t, slow(2.5, 3*time.Millisecond))
+
+	pages.release()
+	require.Zero(t, s.Stats().RecycledBytes, "nothing is flushed")
+	require.NoError(t, s.Flush(t.Context()))
+
+	r, err := s.Get("T", 0, 0, 1, body)
+	require.NoError(t, err)
+	r.Release()
+	pages.release()
+	require.Zero(t, s.Stats().RecycledBytes, "a consumer is at the beginning")
+
+	now.Add(int64(readerGrace))
+	r, err = s.Lookup(0)
+	require.NoError(t, err)
+	r.Release()
+	pages.release()
+	flushed := s.Stats().Flushed
+	require.Equal(t, flushed-flushed%recycleStep-pages.kept, s.Stats().RecycledBytes)
+
+	r, err = s.Get("T", 0, 1, 1, body)
+	require.NoError(t, err)
+	require.Equal(t, 1, r.Count(), "it comes from the disk")
+	r.Release()
+}

@@ -1,0 +1,12 @@
+//go:build race
+
+package remoting
+
+import "golang.org/x/sys/unix"
+
+// These calls tell the race detector that a read follows a write.
+var (
+	sysRead   = unix.Read
+	sysWrite  = unix.Write
+	sysWritev = unix.Writev
+)

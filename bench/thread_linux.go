@@ -3,6 +3,8 @@ package bench
 import (
 	"time"
 
+	"rmq/internal/vfs"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -22,11 +24,7 @@ func nanosleep(d time.Duration) {
 
 // threadCPU is the CPU time of the calling thread in ns, 0 if not offered.
 func threadCPU() int64 {
-	var ts unix.Timespec
-	if unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &ts) != nil {
-		return 0
-	}
-	return ts.Nano()
+	return int64(vfs.ThreadCPU())
 }
 
 // processCPU is the CPU time of this process in ns, 0 if not offered.

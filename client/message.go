@@ -117,6 +117,9 @@ func (m *Message) checkContent(maxBytes int) error {
 			}
 		}
 	}
+	if len(m.Properties) == 0 {
+		return nil // even a loop over no map has a cost
+	}
 	for name, value := range m.Properties {
 		switch {
 		case name == "" || value == "":

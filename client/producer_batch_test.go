@@ -50,6 +50,19 @@ func sendEach(t *testing.T, p *Producer, bodies []string, opts ...SendOption) <-
 	return out
 }
 
+// underWay returns the number of requests of p, once its lanes have started all that may leave.
+func underWay(t *testing.T, p *Producer) int {
+	t.Helper()
+	for _, l := range p.lanes {
+		require.Eventually(t, func() bool {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			return !l.starting
+		}, patience, time.Millisecond)
+	}
+	return int(p.requests.Load())
+}
+
 func bodies(n int) (all []string) {
 	for i := range n {
 		all = append(all, fmt.Sprint("m", i))
@@ -247,11 +260,7 @@ func TestAutoBatchPipelines(t *testing.T) {
 				all[i] += strings.Repeat(".", 1000)
 			}
 			outcomes := sendEach(t, p, all)
-			l := p.lanes[MessageQueue{Topic: "T", QueueID: -1}]
-			l.mu.Lock()
-			underWay := l.underWay
-			l.mu.Unlock()
-			require.Equal(t, depth, underWay)
+			require.Equal(t, depth, underWay(t, p))
 			release()
 
 			places := map[string]*SendResult{}
@@ -315,7 +324,8 @@ func TestAutoBatchManyLanes(t *testing.T) {
 		require.NoError(t, p.SendAsync(t.Context(), m, func(_ *SendResult, err error) { outcomes <- err }))
 	}
 	<-held
-	require.EqualValues(t, busyRequests+topics-busyRequests/maxDepth, p.requests.Load())
+	require.GreaterOrEqual(t, underWay(t, p), topics, "each lane has one")
+	require.LessOrEqual(t, underWay(t, p), busyRequests+topics)
 	release()
 	for range topics * each {
 		require.NoError(t, <-outcomes)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -20,14 +21,16 @@ const (
 	// busyRequests is the number of requests, over all lanes, from which each lane keeps to one. More would only fill the
 	// connections up to their limit of unsent bytes.
 	busyRequests = 16
+	// pipelineBytes is the least size of a batch that leaves while another is under way.
+	pipelineBytes = 8 << 10
 )
 
 // lane gathers the messages of one queue, or those of a topic that may go to any of its queues. Messages wait while a
 // request is under way, then they go together.
 //
 // A lane of one queue has one request at a time, which keeps the messages in order even when the request is repeated. The
-// requests of a lane of several queues go to one queue after the other, and have no order among them. There a full batch
-// does not wait for the response to the previous one.
+// requests of a lane of several queues go to one queue after the other, and have no order among them. There a batch does not
+// wait for the response to the previous one once it is as large.
 type lane struct {
 	p    *Producer
 	key  MessageQueue
@@ -136,8 +139,24 @@ func (p *Producer) gather(ctx context.Context, m *Message, opts []SendOption, to
 		return nil, err
 	}
 	b.add(m.Flag, body, props, to)
+	if to.callback != nil && l.underWay == 0 && !l.starting {
+		// More asynchronous sends tend to follow at once. They would wait for the response to this one if it left now.
+		l.starting = true
+		l.mu.Unlock()
+		p.group.Go("start", l.startSoon)
+		return l, nil
+	}
 	l.startAndUnlock()
 	return l, nil
+}
+
+// startSoon starts the requests that gather has left to it.
+func (l *lane) startSoon(context.Context) error {
+	runtime.Gosched()
+	l.mu.Lock()
+	l.starting = false
+	l.startAndUnlock()
+	return nil
 }
 
 // batchFor returns the batch that takes a message of size bytes. From its first message on, Close waits for a batch.
@@ -224,7 +243,7 @@ func (l *lane) next() *batch {
 		return nil
 	}
 	if l.underWay > 0 {
-		gathering := !l.due && len(l.waiting) == 1
+		gathering := !l.due && len(l.waiting) == 1 && l.waiting[0].size() < max(l.lastSize, pipelineBytes)
 		if gathering || l.underWay >= int(l.depth.Load()) || l.p.requests.Load() >= busyRequests {
 			return nil
 		}

@@ -191,6 +191,9 @@ func (d *Dispatcher) advance(pos, end int64) error {
 
 // add takes one record into the batch.
 func (d *Dispatcher) add(pos int64, r *message.Record) {
+	if d.n == 0 {
+		d.touchAhead(pos, int64(r.Size))
+	}
 	it := &d.batch[d.n]
 	it.pos = pos
 	it.rec = *r
@@ -215,12 +218,28 @@ func (d *Dispatcher) add(pos int64, r *message.Record) {
 		}
 	}
 	if d.index != nil {
-		it.keys = d.index.hashed(r, uniq, keys)
+		d.index.hash(&it.keys, r, uniq, keys)
 	}
 	d.n++
 	if d.n == len(d.batch) {
 		d.applyBatch()
 	}
+}
+
+// touchAhead brings the ends of the next records into the processor's cache, if they are as long as the one at pos. Another
+// processor has written them, and the walk would wait for each in turn, since its length leads to the next.
+func (d *Dispatcher) touchAhead(pos, size int64) {
+	c := d.reader.c
+	const line = 64
+	if c == nil || size < 2*line {
+		return
+	}
+	b := c.buf[:c.filled.Load()]
+	var sum byte
+	for n, at := 0, pos-c.start+size; n < dispatchBatch && at+line < int64(len(b)); n, at = n+1, at+size {
+		sum += b[at-2*line] + b[at-line] + b[at] + b[at+line]
+	}
+	d.touched += int64(sum)
 }
 
 // applyBatch puts the batch into queues and index, in log order, up to the first error.

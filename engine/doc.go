@@ -18,6 +18,7 @@
 //	store options errors events       open, close, tuning; errors; events
 //	lock manifest invariants_*        one process for a directory; its identity; checks of test builds
 //	append commitlog chunk            an append in its three steps, acks; the memory in front of the log
+//	recycle                           the page cache behind it
 //	logwriter                         from that memory to the disk: writes, syncs, write-back
 //	frame raw                         frames of several records; for replication: verbatim writes, truncation, reset
 //	walk logcursor dispatch           stepping through records; feeding queues and index

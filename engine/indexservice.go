@@ -217,30 +217,27 @@ type indexKeys struct {
 }
 
 // keysOf returns the keys of a record for put. Only the dispatcher calls it.
-func (x *indexService) keysOf(r *message.Record) indexKeys {
+func (x *indexService) keysOf(r *message.Record) (k indexKeys) {
 	uniq, keys, _ := r.Properties.Scan()
-	return x.hashed(r, uniq, keys)
+	x.hash(&k, r, uniq, keys)
+	return k
 }
 
-// hashed is keysOf for a caller that has scanned the properties of r. A rolled-back transaction has no keys.
-func (x *indexService) hashed(r *message.Record, uniq, keys []byte) indexKeys {
-	if r.SysFlag.Transaction() == message.FlagRollback {
-		return indexKeys{}
-	}
-	k := indexKeys{uniq: uniq, keys: keys}
-	if len(k.uniq) == 0 && len(k.keys) == 0 {
-		return k
+// hash fills k for a caller that has scanned the properties of r. A rolled-back transaction has no keys.
+func (x *indexService) hash(k *indexKeys, r *message.Record, uniq, keys []byte) {
+	if len(uniq) == 0 && len(keys) == 0 || r.SysFlag.Transaction() == message.FlagRollback {
+		*k = indexKeys{}
+		return
 	}
 
 	if !bytes.Equal(x.topic, r.Topic) {
 		x.topic = append(x.topic[:0], r.Topic...)
 		x.prefix = format.IndexTopicHash(r.Topic)
 	}
-	k.prefix = x.prefix
-	if len(k.uniq) > 0 {
-		k.hash = format.IndexKeyHash(k.prefix, k.uniq)
+	k.uniq, k.keys, k.prefix, k.hash = uniq, keys, x.prefix, 0
+	if len(uniq) > 0 {
+		k.hash = format.IndexKeyHash(x.prefix, uniq)
 	}
-	return k
 }
 
 // touch brings the slots that items will need into the processor's cache. The sum only keeps the loads from being
@@ -274,7 +271,7 @@ func (x *indexService) put(items []dispatchItem) error {
 		if len(it.keys.uniq) == 0 && len(it.keys.keys) == 0 {
 			continue
 		}
-		if err := x.absorb(x.putLocked(&it.rec, it.keys)); err != nil {
+		if err := x.absorb(x.putLocked(&it.rec, &it.keys)); err != nil {
 			return err
 		}
 	}
@@ -289,10 +286,10 @@ func (x *indexService) putAgain(r *message.Record) error {
 	if x.rebuild.corrupt != nil || len(k.uniq) == 0 && len(k.keys) == 0 {
 		return nil
 	}
-	return x.absorb(x.putLocked(r, k))
+	return x.absorb(x.putLocked(r, &k))
 }
 
-func (x *indexService) putLocked(r *message.Record, k indexKeys) error {
+func (x *indexService) putLocked(r *message.Record, k *indexKeys) error {
 	// The usual record is new, has only a unique key, and fits into the open file.
 	if n := len(x.files); n > 0 && len(k.keys) == 0 && len(k.uniq) > 0 {
 		f := x.files[n-1]

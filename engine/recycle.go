@@ -6,10 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"rmq/engine/mappedfile"
 	"rmq/internal/run"
+	"rmq/internal/vfs"
 )
 
 const (
@@ -22,8 +21,8 @@ const (
 	// A step is slow only if it keeps the writer busy for more than one part in slowShare of its time.
 	slowShare = 8
 	// recycleGain is the number of steps that one slow step releases. The cache still grows by the slow ones.
-	recycleGain = 8
-	keptCached  = 128 << 20        // the newest flushed bytes stay in the page cache, for consumers that nearly keep up
+	recycleGain = 16
+	keptCached  = 64 << 20         // the newest flushed bytes stay in the page cache, for consumers that nearly keep up
 	readerGrace = 10 * time.Second // nothing is released for so long after a read of older bytes
 )
 
@@ -48,17 +47,10 @@ type recycler struct {
 }
 
 func newRecycler(l *CommitLog) *recycler {
-	return &recycler{l: l, cpu: threadCPU, kept: keptCached, kick: make(chan struct{}, 1)}
+	return &recycler{l: l, cpu: vfs.ThreadCPU, kept: keptCached, kick: make(chan struct{}, 1)}
 }
 
-func threadCPU() time.Duration {
-	var ts unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &ts) // without that clock every write is free
-	return time.Duration(ts.Nano())
-}
-
-// write writes n bytes of the log at pos, and now and then measures the cost. It takes CPU time, since a busy machine makes
-// any write wait. The caller holds writeMu.
+// write writes n bytes of the log at pos, and now and then measures the cost. The caller holds writeMu.
 func (r *recycler) write(m *mappedfile.MappedFile, bufs [][]byte, pos, n int64) error {
 	if n < sampleBytes || pos >= r.samplePos && pos < r.samplePos+sampleGap {
 		return m.WritevAt(bufs, pos)

@@ -26,6 +26,7 @@
 //	reader writer buffer         incoming frames; who writes when; borrowed memory
 //	account forwarded turns      limits by address and user; memory for large frames, in turns
 //	socket_linux tls stream      TCP by its descriptor, the same with TLS; anything else by net.Conn
+//	syscalls_*                   the reads and writes of a descriptor
 //
 // # TLS
 //

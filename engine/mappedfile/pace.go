@@ -48,6 +48,12 @@ func (p *pace) room() int64 {
 
 // wait returns how long filling should pause, given the bytes filled and the end of the log.
 func (p *pace) wait(filled, appended int64, now time.Time) time.Duration {
+	// A young store would write a second file of zeros that it may never need, or need for syncs too large to gain from them.
+	if p.syncs != nil && p.start-appended > p.size-p.size/8 {
+		p.seen = appended
+		return paceLook
+	}
+
 	calm := now.Sub(p.append) > paceCalm
 	if appended != p.seen {
 		if calm {

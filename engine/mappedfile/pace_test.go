@@ -22,7 +22,7 @@ func TestPace(t *testing.T) {
 		most float64 // of filling
 		sync int64   // bytes appended a sync; 0: the file must be full
 	}{
-		{"no appends", size, 0, disk, 1 << 10},
+		{"no appends", size / 2, 0, disk, 1 << 10},
 		{"a lone producer", size, 2 << 20, 1.4*(2<<20) + paceFloor, 1 << 10},
 		{"steady", size, 100 << 20, 1.4*100<<20 + paceFloor, 32 << 10},
 		{"the log is near its end", size / 8, 50 << 20, 8*1.4*50<<20 + paceFloor, 32 << 10},
@@ -50,6 +50,17 @@ func TestPace(t *testing.T) {
 			require.LessOrEqual(t, float64(filled)/now.Sub(began).Seconds(), 1.01*c.most)
 		})
 	}
+}
+
+// Proves that nothing is filled while the log has most of its file left, unless the file has to be filled.
+func TestPaceWaitsForNeed(t *testing.T) {
+	now := time.Unix(0, 0)
+	p := pace{start: 1 << 30, size: 1 << 30, syncs: func() int64 { return 0 }}
+	require.Positive(t, p.wait(fillStep, 0, now))
+	require.Positive(t, p.wait(fillStep, 100<<20, now.Add(time.Minute)))
+	require.False(t, p.due(100<<20, now.Add(time.Minute)))
+	require.Zero(t, p.wait(fillStep, 200<<20, now.Add(2*time.Minute)))
+	require.Zero(t, (&pace{start: 1 << 30, size: 1 << 30}).wait(fillStep, 0, now))
 }
 
 // TestPaceAfterCalm proves that what was filled while nothing was appended is no reason to pause for long, nor the calm one to hurry.

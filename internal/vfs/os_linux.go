@@ -580,3 +580,13 @@ func Unlinked(f File) bool {
 	var st unix.Stat_t
 	return ok && unix.Fstat(int(fd), &st) == nil && st.Nlink == 0
 }
+
+// ThreadCPU returns the CPU time of the calling thread, 0 without such a clock. Unlike the wall clock it gives the cost of a
+// call on a busy machine. The caller has locked its thread.
+func ThreadCPU() time.Duration {
+	var ts unix.Timespec
+	if unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &ts) != nil {
+		return 0
+	}
+	return time.Duration(ts.Nano())
+}

@@ -30,7 +30,6 @@ type clients struct {
 
 // clientMessage is the driver's side of one message in flight through package client.
 type clientMessage struct {
-	op   *bench.Op
 	size int64 // its approximate bytes in the log
 	done product.SendCallback
 }
@@ -84,9 +83,8 @@ func (s *session) newClients(ctx context.Context, ops []*bench.Op) (*clients, er
 
 	for i, op := range ops {
 		m := &n.messages[i]
-		m.op = op
 		m.done = func(_ *product.SendResult, err error) {
-			n.answered(m, err)
+			n.answered(op, m.size, err)
 		}
 	}
 	return n, nil
@@ -174,17 +172,17 @@ func (n *clients) Send(ops []*bench.Op) {
 		m := &n.messages[op.Slot]
 		producer := n.producers[lane%len(n.producers)]
 		if err := producer.SendAsync(n.s.ctx, n.content(op, i), m.done); err != nil {
-			n.answered(m, err)
+			n.answered(op, m.size, err)
 		}
 	}
 }
 
 // answered records the outcome of a message.
-func (n *clients) answered(m *clientMessage, err error) {
+func (n *clients) answered(op *bench.Op, size int64, err error) {
 	if err != nil && n.s.follows() {
 		n.s.lead.lose(n.s.lead.route.Load())
 	}
-	n.s.complete(m.op, m.size, err)
+	n.s.complete(op, size, err)
 }
 
 // closeClients ends all clients at once. A second call does nothing.

@@ -3,9 +3,9 @@ package bench
 import (
 	"time"
 
-	"rmq/internal/vfs"
-
 	"golang.org/x/sys/unix"
+
+	"rmq/internal/vfs"
 )
 
 // exactTimers makes the kernel wake this thread on time instead of up to 50 µs later. The

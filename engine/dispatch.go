@@ -231,7 +231,7 @@ func (d *Dispatcher) add(pos int64, r *message.Record) {
 func (d *Dispatcher) touchAhead(pos, size int64) {
 	c := d.reader.c
 	const line = 64
-	if c == nil || size < 2*line {
+	if c == nil || pos < c.start || size < 2*line {
 		return
 	}
 	b := c.buf[:c.filled.Load()]

@@ -423,15 +423,10 @@ func (p *Producer) prepareBatch(msgs []*Message, opts []SendOption) (*sending, e
 
 // planned applies opts to s, sets its number of attempts, and marks its topic as in use.
 func (p *Producer) planned(s *sending, opts []SendOption) (*sending, error) {
-	for _, o := range opts {
-		o(&s.plan)
-	}
-	s.attempts = 1
-	if !s.batch {
-		s.attempts = p.attempts(s.plan)
-	}
-	if s.plan.selector == nil && s.msg.LiteTopic != "" {
-		s.plan.selector = liteSelector // retries go to the same broker
+	s.plan = p.planOf(s.msg, opts)
+	s.attempts = s.plan.attempts
+	if s.batch {
+		s.attempts = 1
 	}
 
 	p.mu.Lock()
@@ -444,14 +439,6 @@ func (p *Producer) planned(s *sending, opts []SendOption) (*sending, error) {
 		p.lastTopic = s.msg.Topic
 	}
 	return s, nil
-}
-
-// attempts returns how often a send is tried.
-func (p *Producer) attempts(plan sendPlan) int {
-	if plan.selector != nil {
-		return 1
-	}
-	return 1 + max(p.opt.Retries, 0)
 }
 
 // run makes the attempts of a send.
@@ -679,11 +666,7 @@ func (p *Producer) choose(ctx context.Context, s *sending) (MessageQueue, error)
 		}
 		return r.inTurn(s.last.BrokerName, usable), nil
 	}
-	q, err := s.plan.selector(r.publish, s.msg)
-	if err != nil {
-		return q, fmt.Errorf("queue of topic %s: %w", s.msg.Topic, err)
-	}
-	return q, nil
+	return s.plan.selector.among(r, s.msg)
 }
 
 // note records the latency of a broker for AvoidSlow.

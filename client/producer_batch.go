@@ -43,8 +43,9 @@ type batch struct {
 
 // batchHeader is what the messages of a request have in common.
 type batchHeader struct {
-	sysFlag int32
-	noWait  bool
+	sysFlag  int32
+	noWait   bool
+	attempts int
 }
 
 // part says where the outcome of one message goes.
@@ -171,7 +172,7 @@ func (b *batch) start() {
 		batch:    len(b.parts) > 1,
 		body:     *b.items,
 		sysFlag:  b.header.sysFlag,
-		attempts: l.p.attempts(l.plan),
+		attempts: b.header.attempts,
 	}
 	if !s.batch {
 		b.msg.Flag, s.body, s.props = message.FirstBatchItem(*b.items)

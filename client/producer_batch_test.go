@@ -412,3 +412,23 @@ func TestAutoBatchRejects(t *testing.T) {
 	require.NoError(t, (<-sendEach(t, p, []string{"last"})).err)
 	require.Equal(t, []string{"T"}, p.topics())
 }
+
+// Proves that a message of a lite topic is retried with AutoBatch as it is without, and one for a chosen queue is not.
+func TestAutoBatchRetriesLite(t *testing.T) {
+	for _, batching := range []bool{false, true} {
+		c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
+		p := newProducer(t, c.client(), func(o *ProducerOptions) { o.AutoBatch = batching })
+		var sends atomic.Int32
+		c.broker("broker-a").setIntercept(func(req *protocol.Command) *protocol.Command {
+			if protocol.RequestCode(req.Code) == protocol.RequestSendMessageV2 && sends.Add(1)%2 == 1 {
+				return protocol.NewResponse(req, protocol.ResponseSystemBusy, "not now")
+			}
+			return nil
+		})
+		m := &Message{Topic: "T", Body: []byte("x"), LiteTopic: "session"}
+		_, err := p.Send(t.Context(), m)
+		require.NoError(t, err, "AutoBatch: %v", batching)
+		_, err = p.Send(t.Context(), m, ToQueue(theQueue))
+		require.ErrorContains(t, err, "not now")
+	}
+}

@@ -56,9 +56,8 @@ func (o *ProducerOptions) autoBatches(m *Message) bool {
 }
 
 // laneOf returns the lane in which m waits for its turn. If there is a selector, laneOf chooses the queue now.
-func (p *Producer) laneOf(ctx context.Context, m *Message, opts []SendOption) (*lane, error) {
+func (p *Producer) laneOf(ctx context.Context, m *Message, selector QueueSelector) (*lane, error) {
 	key := MessageQueue{Topic: m.Topic, QueueID: -1}
-	selector := selectorOf(m, opts)
 	if selector != nil {
 		var err error
 		if key, err = p.selectQueue(ctx, m, selector); err != nil {
@@ -102,12 +101,9 @@ func (p *Producer) selectQueue(ctx context.Context, m *Message, selector QueueSe
 			return MessageQueue{}, err
 		}
 	}
-	q, err := selector(r.publish, m)
-	if err != nil {
-		return q, fmt.Errorf("queue of topic %s: %w", m.Topic, err)
-	}
+	q, err := selector.among(r, m)
 	q.Topic = m.Topic
-	return q, nil
+	return q, err
 }
 
 // gather copies m into a batch of its lane, which it returns. The outcome goes to the callback, or else to the waiter.
@@ -124,7 +120,8 @@ func (p *Producer) gather(ctx context.Context, m *Message, opts []SendOption, to
 	if err != nil {
 		return nil, err
 	}
-	l, err := p.laneOf(ctx, m, opts)
+	plan := p.planOf(m, opts)
+	l, err := p.laneOf(ctx, m, plan.selector)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +130,7 @@ func (p *Producer) gather(ctx context.Context, m *Message, opts []SendOption, to
 	}
 
 	l.mu.Lock()
-	b, err := l.batchFor(batchHeader{sysFlag, m.NoWait}, message.BatchItemBytes+len(body)+len(props))
+	b, err := l.batchFor(batchHeader{sysFlag, m.NoWait, plan.attempts}, message.BatchItemBytes+len(body)+len(props))
 	if err != nil {
 		l.mu.Unlock()
 		return nil, err

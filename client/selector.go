@@ -1,6 +1,10 @@
 package client
 
-import "rmq/message"
+import (
+	"fmt"
+
+	"rmq/message"
+)
 
 // QueueSelector chooses among the queues of a topic, which come in the same order every time: by broker
 // name, then number. The slice belongs to the client. An error ends the send.
@@ -12,23 +16,36 @@ type SendOption func(*sendPlan)
 // sendPlan has the options of one send.
 type sendPlan struct {
 	selector QueueSelector // nil: queues in turn
+	attempts int           // that may be made
 }
 
-// selectorOf returns the selector for m with these options, nil if queues are taken in turn.
-func selectorOf(m *Message, opts []SendOption) QueueSelector {
+// planOf returns the plan for m with these options.
+func (p *Producer) planOf(m *Message, opts []SendOption) sendPlan {
+	var plan sendPlan
 	if len(opts) > 0 {
-		plan := &sendPlan{}
+		set := &sendPlan{} // it escapes, so only a send with options pays for it
 		for _, o := range opts {
-			o(plan)
+			o(set)
 		}
-		if plan.selector != nil {
-			return plan.selector
+		plan = *set
+	}
+	plan.attempts = 1
+	if plan.selector == nil {
+		plan.attempts += max(p.opt.Retries, 0)
+		if m.LiteTopic != "" {
+			plan.selector = liteSelector // retries go to the same broker
 		}
 	}
-	if m.LiteTopic != "" {
-		return liteSelector
+	return plan
+}
+
+// among returns the queue of a route that s chooses for m.
+func (s QueueSelector) among(r *topicRoute, m *Message) (MessageQueue, error) {
+	q, err := s(r.publish, m)
+	if err != nil {
+		return q, fmt.Errorf("queue of topic %s: %w", m.Topic, err)
 	}
-	return nil
+	return q, nil
 }
 
 // ToQueue sends to one queue. There is no retry elsewhere.

@@ -24,11 +24,10 @@ type batch struct {
 	header batchHeader
 	alone  bool // its message was in a batch that a broker has refused
 
-	items    *[]byte // the body of the request; from package buffers
-	keys     []byte  // the unique keys of the messages, back to back
-	parts    []part
-	watchers int // parts that have one
-	run      keyRun
+	items *[]byte // the body of the request; from package buffers
+	keys  []byte  // the unique keys of the messages, back to back
+	parts []part
+	run   keyRun
 
 	call   async
 	send   sending
@@ -117,14 +116,7 @@ func (b *batch) add(flag int32, body []byte, props message.Properties, to part) 
 	b.keys = b.lane.p.c.keys.appendNext(b.keys, &b.run)
 	copy(props[len(message.PropUniqKey)+1:], b.keys[at:])
 	*b.items, _ = message.AppendBatchItem(*b.items, flag, body, props) // appendProperties has checked their length
-	b.addPart(to)
-}
-
-func (b *batch) addPart(to part) {
 	b.parts = append(b.parts, to)
-	if to.watcher != nil {
-		b.watchers++
-	}
 }
 
 // remove takes the message of w out, and reports whether b had it.
@@ -140,7 +132,6 @@ func (b *batch) remove(w *watcher) bool {
 	*b.items = slices.Delete(*b.items, at, at+message.RecordSize((*b.items)[at:]))
 	b.keys = slices.Delete(b.keys, i*b.keyBytes(), (i+1)*b.keyBytes())
 	b.parts = slices.Delete(b.parts, i, i+1)
-	b.watchers--
 	return true
 }
 
@@ -154,7 +145,7 @@ func (b *batch) split() []*batch {
 		one.alone = true
 		*one.items = append(*one.items, items[:n]...)
 		one.keys = append(one.keys, b.keys[i*b.keyBytes():][:b.keyBytes()]...)
-		one.addPart(to)
+		one.parts = append(one.parts, to)
 		singles[i] = one
 		items = items[n:]
 	}
@@ -189,12 +180,11 @@ func (b *batch) end(res *SendResult, err error) {
 	b.res, b.err = res, err
 	p := b.lane.p
 	waited := 0
-	for i := 0; b.watchers > 0; i++ {
-		w := b.parts[i].watcher
+	for i, to := range b.parts {
+		w := to.watcher
 		if w == nil {
 			continue
 		}
-		b.watchers--
 		w.err = err
 		if res != nil {
 			w.res = &b.results(i, 1)[0]

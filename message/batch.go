@@ -119,22 +119,20 @@ func BatchRecordsBytes(outer *Message, items []byte) int64 {
 // BatchProperties yields the properties of each item of a batch, up to the first item that cannot be read.
 func BatchProperties(items []byte) iter.Seq[Properties] {
 	return func(yield func(Properties) bool) {
-		for rest := items; len(rest) > 0; {
-			size, _, _, props, complaint := batchItem(rest)
-			if complaint != "" || !yield(props) {
+		for _, props := range BatchItems(items) {
+			if !yield(props) {
 				return
 			}
-			rest = rest[size:]
 		}
 	}
 }
 
-// BatchBodies yields the number and the body of each item of a batch, up to the first item that cannot be read.
-func BatchBodies(items []byte) iter.Seq2[int, []byte] {
-	return func(yield func(int, []byte) bool) {
-		for n, rest := 0, items; len(rest) > 0; n++ {
-			size, _, body, _, complaint := batchItem(rest)
-			if complaint != "" || !yield(n, body) {
+// BatchItems yields the body and the properties of each item of a batch, up to the first item that cannot be read.
+func BatchItems(items []byte) iter.Seq2[[]byte, Properties] {
+	return func(yield func([]byte, Properties) bool) {
+		for rest := items; len(rest) > 0; {
+			size, _, body, props, complaint := batchItem(rest)
+			if complaint != "" || !yield(body, props) {
 				return
 			}
 			rest = rest[size:]

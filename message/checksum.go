@@ -118,10 +118,10 @@ func (r *Record) CheckCRC() error {
 
 // CheckOneCRC is [Record.CheckCRC] that reads a sound record only once: the checksum over the whole covers the body too.
 func (r *Record) CheckOneCRC() error {
-	if r.HasChecksum() && len(r.raw) >= crcSlotBytes {
+	if slot := crcSlot(r.raw); slot != nil {
 		var digits [crcSlotBytes - len(PropCRC) - 2]byte
 		putCRC(digits[:], recordCRC(r.raw))
-		if string(digits[:]) == string(r.raw[len(r.raw)-1-len(digits):len(r.raw)-1]) {
+		if string(digits[:]) == string(slot) {
 			return nil
 		}
 	}

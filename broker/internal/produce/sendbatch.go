@@ -18,13 +18,14 @@ func (svc *Service) encodeBatch(op *sendOp) *reject.Error {
 	}
 
 	size := message.BatchRecordsBytes(&d.Message, d.Body)
-	empty := -1
-	for n, body := range message.BatchBodies(d.Body) {
-		size += int64(svc.uniqKeys.propertyBytes()) // the message may lack one
+	count, empty := 0, -1
+	for body := range message.BatchItems(d.Body) {
 		if len(body) == 0 && empty < 0 {
-			empty = n
+			empty = count
 		}
+		count++
 	}
+	size += int64(count) * int64(svc.uniqKeys.propertyBytes()) // each message may lack one
 	// Count the bytes before they are allocated, because many connections may encode batches at once.
 	defer svc.SendBytes.Add(-size)
 	waiting := svc.SendBytes.Add(size)

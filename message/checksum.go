@@ -3,8 +3,9 @@ package message
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math"
+
+	"rmq/internal/ieee"
 )
 
 // emptySlot is the checksum property before [StampRecord] fills in its digits.
@@ -25,7 +26,7 @@ func renewCRC(rec []byte) {
 
 // recordCRC returns the checksum over a whole record, except for the property at its end that stores the checksum.
 func recordCRC(rec []byte) uint32 {
-	return crc32.ChecksumIEEE(rec[:len(rec)-crcSlotBytes]) & math.MaxInt32
+	return ieee.Checksum(rec[:len(rec)-crcSlotBytes]) & math.MaxInt32
 }
 
 // crcSlot returns the ten digits of the checksum property at the end of a record, or nil if it has none.

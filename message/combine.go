@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"math"
+
+	"rmq/internal/ieee"
 )
 
 // A record has two checksums that cover its body. The one over the whole record is computed under the store's append
@@ -11,7 +13,7 @@ import (
 // slot, and [StampRecord] combines it with those of the bytes around the body.
 
 // longBody is the length from which combining costs less than a second pass over the body.
-const longBody = 768
+const longBody = 2048
 
 // hintBytes is the length of a body's CRC in a slot: a letter for each four bits, so that it is never taken for digits.
 const hintBytes = 8
@@ -39,8 +41,8 @@ func combinedCRC(rec, slot []byte) (uint32, bool) {
 
 	from := bodyAt(rec) + 4
 	n := be.Uint32(rec[from-4:])
-	crc := shiftCRC(crc32.ChecksumIEEE(rec[:from]), n) ^ bodyCRC
-	return crc32.Update(crc, crc32.IEEETable, rec[from+int(n):len(rec)-crcSlotBytes]) & math.MaxInt32, true
+	crc := shiftCRC(ieee.Checksum(rec[:from]), n) ^ bodyCRC
+	return ieee.Update(crc, rec[from+int(n):len(rec)-crcSlotBytes]) & math.MaxInt32, true
 }
 
 // shiftCRC returns the part that the CRC of some bytes has in the CRC of them and n more: crc times x to the power of 8n.

@@ -5,12 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"net/netip"
 	"slices"
 
 	"rmq/internal/binenc"
+	"rmq/internal/ieee"
 )
 
 // Magic numbers and sizes of a record.
@@ -198,7 +198,7 @@ func (f *recordForm) append(dst []byte, flag int32, body []byte, props Propertie
 	}
 
 	be := binary.BigEndian
-	bodyCRC := crc32.ChecksumIEEE(body)
+	bodyCRC := ieee.Checksum(body)
 	dst = append(slices.Grow(dst, total), f.head[:f.headLen]...)
 	head := dst[len(dst)-f.headLen:]
 	be.PutUint32(head[offTotal:], uint32(total))
@@ -277,7 +277,7 @@ func Host(b []byte) netip.AddrPort {
 // BodyCRC is the checksum that a record carries of its body: CRC-32 without the sign bit, 0 for
 // an empty body.
 func BodyCRC(body []byte) uint32 {
-	return crc32.ChecksumIEEE(body) & math.MaxInt32
+	return ieee.Checksum(body) & math.MaxInt32
 }
 
 // StampRecord writes queue offset, position and store time into one encoded record, and the

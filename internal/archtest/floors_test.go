@@ -15,7 +15,7 @@ import (
 // floors says on which floor a package lives; imports go down only. The longest prefix counts, and
 // every package needs a line, so that a new one is placed on purpose.
 var floors = map[string]int{
-	"rmq/internal/binenc": -1, "rmq/internal/buffers": -1, "rmq/internal/vfs": -1, "rmq/internal/run": -1, "rmq/internal/watermark": -1, "rmq/internal/config": -1, "rmq/internal/diskstats": -1, "rmq/internal/version": -1, "rmq/internal/sharedkey": -1,
+	"rmq/internal/binenc": -1, "rmq/internal/buffers": -1, "rmq/internal/ieee": -1, "rmq/internal/vfs": -1, "rmq/internal/run": -1, "rmq/internal/watermark": -1, "rmq/internal/config": -1, "rmq/internal/diskstats": -1, "rmq/internal/version": -1, "rmq/internal/sharedkey": -1,
 	"rmq/internal/columns": -1, "rmq/internal/texttable": -1, "rmq/engine/internal/layout": 0,
 	"rmq/message": 0, "rmq/engine/format": 0, "rmq/remoting/protocol": 0, "rmq/filter": 0,
 	"rmq/internal/bakfile": 0, "rmq/internal/certs": 0, "rmq/internal/daemon": 1, "rmq/internal/vfs/powercut": 0,
@@ -67,6 +67,7 @@ var never = map[string][]string{
 	"rmq/internal/config":    {"rmq"},
 	"rmq/internal/daemon":    {"github.com"},
 	"rmq/internal/diskstats": {"rmq"},
+	"rmq/internal/ieee":      {"rmq"},
 	"rmq/internal/run":       {"rmq"},
 	"rmq/internal/sharedkey": {"rmq"},
 	"rmq/internal/vfs":       {"rmq"},

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -328,7 +329,7 @@ func TestPullFromFile(t *testing.T) {
 // is long.
 func TestGather(t *testing.T) {
 	b, p := startSmall(t)
-	for _, topic := range []string{"T", "U", "big"} {
+	for _, topic := range []string{"T", "U", "big", "mixed"} {
 		p.ask(topicRequest(topic), nil) // else the log gets the table of topics between two messages
 	}
 	for range 4 {
@@ -338,6 +339,12 @@ func TestGather(t *testing.T) {
 	p.send("T", 0, "small")
 	for range 10 {
 		p.send("big", 0, string(make([]byte, 10<<10)))
+	}
+	for _, n := range []int{1, 7, 2, 7} {
+		for range n {
+			p.send("mixed", 0, strings.Repeat("m", 10<<10))
+		}
+		p.send("U", 0, "between")
 	}
 	p.dispatched()
 	gather := func(topic string) []remoting.Range {
@@ -365,6 +372,11 @@ func TestGather(t *testing.T) {
 	ranges = gather("big")
 	require.Len(t, ranges, 1)
 	require.Nil(t, ranges[0].Bytes)
+	var fromFile []bool
+	for _, r := range gather("mixed") {
+		fromFile = append(fromFile, r.Bytes == nil)
+	}
+	require.Equal(t, []bool{false, true, false, true}, fromFile)
 }
 
 // Pulls and sends at once: a consumer that waits for the next message gets each of them in order, once.

@@ -15,7 +15,6 @@ import (
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/engine"
-	"rmq/engine/mappedfile"
 	"rmq/filter"
 	"rmq/message"
 	"rmq/remoting"
@@ -91,7 +90,6 @@ type PullOp struct {
 	err      error // of the read; records before it are still in result
 	resp     protocol.PullResponse
 	ranges   []remoting.Range // the body of the answer, see gather
-	file     segmentFile      // the file of a range that is sent with sendfile
 	names    []byte           // scratch of note
 }
 
@@ -105,21 +103,6 @@ func (svc *Service) newPullPool() sync.Pool {
 		return op
 	}
 	return sync.Pool{New: newOp}
-}
-
-// segmentFile adapts a segment of the log to [remoting.File].
-type segmentFile struct {
-	*mappedfile.MappedFile
-}
-
-// Fd implements remoting.File.
-func (f *segmentFile) Fd() (uintptr, bool) {
-	return f.File().Fd()
-}
-
-// ReadAt implements remoting.File; off is a position in the file.
-func (f *segmentFile) ReadAt(p []byte, off int64) (int, error) {
-	return f.MappedFile.ReadAt(p, f.Start()+off)
 }
 
 // ServePull answers a pull (11, 361) on the reader of its connection when the records are in memory,
@@ -662,71 +645,12 @@ func (op *PullOp) send(r *engine.ReadResult) {
 	c.EndPayload(head, op)
 }
 
-// sendfileBytes is the length from which a run of records is sent straight from its file, with sendfile.
-const sendfileBytes = 64 << 10
-
-// Gather fills op.ranges with the records and returns their size in bytes. Records that form one long run in a file
-// become one range of that file. Others become as few ranges of memory as possible.
-func (op *PullOp) Gather(r *engine.ReadResult) (size int) {
-	op.ranges = op.ranges[:0]
-	size = r.Bytes
-	var first, last engine.Range
-	one := true // the records so far form one run in one file
-	r.EachRange(func(rec []byte, at engine.Range) {
-		switch {
-		case first.File == nil:
-			first = at
-		case at.File != first.File || at.Pos != last.Pos+int64(last.Len):
-			one = false
-		}
-		last = at
-
-		// A record without a body was stored when such messages were still accepted, or by another broker.
-		if !message.HasBody(rec) {
-			one = false
-			with := message.AppendEmptyBody(nil, rec)
-			size += len(with) - len(rec)
-			op.ranges = append(op.ranges, remoting.Range{Bytes: slices.Clip(with)})
-			return
-		}
-
-		if n := len(op.ranges); n > 0 {
-			// Records that are adjacent in memory become one range. In the newest part of the log most are.
-			prev := op.ranges[n-1].Bytes
-			end := len(prev)
-			adjacent := cap(prev) > end && &prev[:end+1][end] == &rec[0]
-			if adjacent {
-				op.ranges[n-1].Bytes = prev[:end+len(rec)]
-				return
-			}
-		}
-		op.ranges = append(op.ranges, remoting.Range{Bytes: rec})
-	})
-
-	if !one || r.Bytes < sendfileBytes {
-		return size
-	}
-	if _, ok := first.File.File().Fd(); ok {
-		op.file = segmentFile{first.File}
-		op.ranges = append(op.ranges[:0], remoting.Range{
-			File:   &op.file,
-			Offset: first.Pos - first.File.Start(),
-			Len:    r.Bytes,
-		})
-	}
-	return size
-}
-
-// Ranges implements remoting.Payload.
-func (op *PullOp) Ranges() []remoting.Range { return op.ranges }
-
 // Release implements remoting.Payload: it releases the records and returns op to the pool.
 func (op *PullOp) Release() {
 	op.Result.Release()
 	clear(op.ranges)
 	op.ranges = op.ranges[:0]
 	op.PullParams = PullParams{}
-	op.file = segmentFile{}
 	op.suspend = 0
 	op.query = engine.ReadQuery{}
 	op.resp = protocol.PullResponse{}

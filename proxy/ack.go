@@ -27,15 +27,54 @@ func (s *Server) settle(
 		req.Remove("topic")
 		req.Add("topic", topic)
 	}
-	resp, st := s.callLeader(ctx, c, topic, r.broker, true, req)
+	resp, st := s.atHolder(ctx, c, topic, r.broker, func(addr string) (*protocol.Command, error) {
+		return c.call(ctx, addr, req)
+	})
+	return r, resp, st
+}
+
+// atHolder is atLeader for a request about a received message.
+func (s *Server) atHolder(
+	ctx context.Context,
+	c *client,
+	topic, broker string,
+	ask func(addr string) (*protocol.Command, error),
+) (*protocol.Command, *v2.Status) {
+	resp, st := s.atLeader(ctx, c, topic, broker, true, ask)
+	if resp != nil || !isUnrouted(st) {
+		return resp, st
+	}
 
 	// A broker leaves the route when the topic is deleted there. Only its own answer ends the client's retries.
-	if addr := s.lastLeader(r.broker); resp == nil && addr != "" && isUnrouted(st) {
-		if answer, err := c.call(ctx, addr, req); err == nil {
-			return r, answer, statusOf(answer, nil)
+	if addr := s.lastLeader(broker); addr != "" {
+		if answer, err := ask(addr); err == nil {
+			return answer, statusOf(answer, nil)
 		}
 	}
-	return r, resp, st
+	return nil, st
+}
+
+// ack acknowledges one message, if possible in one request with those of the client's other calls.
+func (s *Server) ack(ctx context.Context, c *client, group, topic, handle string) *v2.Status {
+	r, ok := parseReceipt(handle)
+	if !ok || !r.isPlain() {
+		_, _, st := s.settle(ctx, c, group, topic, handle, func(r *receipt) *protocol.Command {
+			return r.ack(group, topic, false)
+		})
+		return st
+	}
+
+	_, st := s.atHolder(ctx, c, topic, r.broker, func(addr string) (*protocol.Command, error) {
+		send := func(req *protocol.Command) (*protocol.Command, error) {
+			return c.call(ctx, addr, req)
+		}
+		if addr != "" {
+			// Another node may be Apache's, which needs more of a receipt than batchAck sends.
+			return send(r.ack(group, topic, false))
+		}
+		return c.acks.ack(ctx, ackKey{group, topic}, r, send)
+	})
+	return st
 }
 
 // AckMessage implements v2.MessagingServiceServer.
@@ -53,21 +92,11 @@ func (s *Server) AckMessage(ctx context.Context, req *v2.AckMessageRequest) (*v2
 
 	// One request for all messages has only one outcome. If it fails, each message is acknowledged on its own.
 	together := s.ackTogether(ctx, c, group, topic, req.Entries)
-	ack := func(r *receipt) *protocol.Command {
-		return r.ack(group, topic, false)
-	}
 	for _, e := range req.Entries {
-		if together {
-			resp.Status = statusOK
-			resp.Entries = append(resp.Entries, &v2.AckMessageResultEntry{
-				MessageId:     e.MessageId,
-				ReceiptHandle: e.ReceiptHandle,
-				Status:        statusOK,
-			})
-			continue
+		st := statusOK
+		if !together {
+			st = s.ack(ctx, c, group, topic, e.ReceiptHandle)
 		}
-
-		_, _, st := s.settle(ctx, c, group, topic, e.ReceiptHandle, ack)
 		resp.Entries = append(resp.Entries, &v2.AckMessageResultEntry{
 			MessageId:     e.MessageId,
 			ReceiptHandle: e.ReceiptHandle,
@@ -95,35 +124,19 @@ func (s *Server) ackTogether(
 		return false
 	}
 
-	// One request names one broker, and this one covers only plain messages of the topic itself.
-	body := protocol.BatchAckBody{}
-	for _, e := range all {
+	receipts := make([]*receipt, len(all))
+	for i, e := range all {
 		r, ok := parseReceipt(e.ReceiptHandle)
-		if !ok || r.back || r.lite != "" {
+		receipts[i] = r
+		// One request names one broker.
+		if !ok || !r.isPlain() || r.broker != receipts[0].broker {
 			return false
 		}
-		if body.BrokerName != "" && r.broker != body.BrokerName {
-			return false
-		}
-		body.BrokerName = r.broker
-		body.Acks = append(body.Acks, protocol.BatchAck{
-			ConsumerGroup: group,
-			Topic:         topic,
-			StartOffset:   r.offset,
-			QueueID:       r.queue,
-			PopTime:       r.popped,
-			BitSet:        firstBit,
-		})
 	}
 
-	ack := protocol.NewRequest(protocol.RequestBatchAckMessage)
-	ack.Body = protocol.EncodeBody(body)
-	_, st := s.callLeader(ctx, c, topic, body.BrokerName, true, ack)
+	_, st := s.callLeader(ctx, c, topic, receipts[0].broker, true, batchAck(group, topic, receipts))
 	return st.Code == v2.Code_OK
 }
-
-// firstBit is a bit set with only its first bit, in Base64. It names the message at StartOffset.
-const firstBit = "AQ=="
 
 // ChangeInvisibleDuration implements v2.MessagingServiceServer. The answer always has a receipt, because clients take
 // it even when the request has failed.

@@ -39,6 +39,7 @@ type client struct {
 	place      *share        // of limits.clients
 	places     int64         // that it takes there; under the lock of the server
 	large      chan struct{} // has an element for each of its pops of a large batch
+	acks       gatherer
 
 	signing     sync.Mutex
 	credentials auth.Credentials

@@ -18,6 +18,7 @@
 //	leader nodes         finding the leader of a broker; the addresses that a client gets
 //	send transaction     producers
 //	receive deliver ack  consumers
+//	gather               concurrent acknowledgements of a client as one request
 //	message receipt      a stored message in the form of this interface, and the handle that acknowledges it
 //	lite                 consumers of lite topics
 //	status refusals      outcomes of remoting requests as codes of this interface, and in the log

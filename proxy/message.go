@@ -6,7 +6,6 @@ import (
 	"compress/zlib"
 	"crypto/md5"
 	"encoding/base64"
-	"encoding/hex"
 	"io"
 	"slices"
 	"strconv"
@@ -49,17 +48,25 @@ func bodyOf(m *message.Record, limit int) ([]byte, v2.Encoding) {
 	return plain, v2.Encoding_IDENTITY
 }
 
+// digestOf returns the MD5 sum of a body, in the upper case that clients compare with.
+func digestOf(body []byte) string {
+	const digits = "0123456789ABCDEF"
+	var out [2 * md5.Size]byte
+	for i, b := range md5.Sum(body) {
+		out[2*i] = digits[b>>4]
+		out[2*i+1] = digits[b&0xF]
+	}
+	return string(out[:])
+}
+
 // messageOf converts a stored message to the form that a client with the namespace gets. limit bounds its unpacked
 // body. The result may alias m.
 func messageOf(m *message.Record, namespace string, limit int) *v2.Message {
 	body, encoding := bodyOf(m, limit)
-	sum := md5.Sum(body)
-	checksum := strings.ToUpper(hex.EncodeToString(sum[:]))
 	p := &v2.SystemProperties{
-		MessageId:      m.ID().String(),
 		BodyEncoding:   encoding,
 		MessageType:    v2.MessageType_NORMAL,
-		BodyDigest:     &v2.Digest{Type: v2.DigestType_MD5, Checksum: checksum},
+		BodyDigest:     &v2.Digest{Type: v2.DigestType_MD5, Checksum: digestOf(body)},
 		BornTimestamp:  millis(m.BornTimestamp),
 		BornHost:       message.Host(m.BornHost).String(),
 		StoreTimestamp: millis(m.StoreTimestamp),
@@ -74,6 +81,9 @@ func messageOf(m *message.Record, namespace string, limit int) *v2.Message {
 	}
 
 	readProperties(m, out)
+	if p.MessageId == "" {
+		p.MessageId = m.ID().String()
+	}
 
 	// A message from a retry topic appears under its original topic. A dead letter names it.
 	topic := text(m.Topic)

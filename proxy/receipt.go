@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"fmt"
 	"strconv"
 	"strings"
 
@@ -23,22 +22,42 @@ type receipt struct {
 	lite      string // the lite topic of the message; its offset is that in the parent
 }
 
+// usualHandleBytes is enough for most receipt handles.
+const usualHandleBytes = 128
+
 // String returns the receipt handle.
 func (r *receipt) String() string {
+	b := r.appendExtraInfo(make([]byte, 0, usualHandleBytes))
+	b = strconv.AppendInt(append(b, ' '), r.pos, 10)
 	if r.lite != "" {
-		return fmt.Sprintf("%s %d %s", r.extraInfo(), r.pos, r.lite)
+		b = append(append(b, ' '), r.lite...)
 	}
-	return fmt.Sprintf("%s %d", r.extraInfo(), r.pos)
+	return string(b)
 }
 
 // extraInfo returns the receipt in the form that brokers take.
 func (r *receipt) extraInfo() string {
-	kind := 0
+	return string(r.appendExtraInfo(make([]byte, 0, usualHandleBytes)))
+}
+
+// appendExtraInfo appends the fields up to the offset, see parseReceipt.
+func (r *receipt) appendExtraInfo(b []byte) []byte {
+	var kind int64
 	if r.back {
 		kind = 1
 	}
-	return fmt.Sprintf("%d %d %d %d %d %s %d %d",
-		r.first, r.popped, r.invisible, r.revive, kind, r.broker, r.queue, r.offset)
+	for _, n := range [...]int64{r.first, r.popped, r.invisible, int64(r.revive), kind} {
+		b = append(strconv.AppendInt(b, n, 10), ' ')
+	}
+	b = append(b, r.broker...)
+	b = strconv.AppendInt(append(b, ' '), int64(r.queue), 10)
+	return strconv.AppendInt(append(b, ' '), r.offset, 10)
+}
+
+// isPlain reports whether the message is in the topic itself, not in a retry topic or a lite topic. Only such messages
+// can be acknowledged in a batch.
+func (r *receipt) isPlain() bool {
+	return !r.back && r.lite == ""
 }
 
 // parseReceipt parses a receipt handle. Its fields are separated by spaces:
@@ -46,12 +65,17 @@ func (r *receipt) extraInfo() string {
 //	0      1       2          3       4     5       6      7       8    9
 //	first  popped  invisible  revive  back  broker  queue  offset  pos  [lite]
 func parseReceipt(text string) (*receipt, bool) {
-	f := strings.Split(text, " ")
 	var n [9]int64
-	lite := ""
-	if len(f) == len(n)+1 {
-		lite = f[len(n)]
-	} else if len(f) != len(n) {
+	var f [len(n) + 1]string
+	fields := 0
+	for field := range strings.SplitSeq(text, " ") {
+		if fields == len(f) {
+			return nil, false
+		}
+		f[fields] = field
+		fields++
+	}
+	if fields < len(n) {
 		return nil, false
 	}
 
@@ -76,7 +100,7 @@ func parseReceipt(text string) (*receipt, bool) {
 		queue:     int32(n[6]),
 		offset:    n[7],
 		pos:       n[8],
-		lite:      lite,
+		lite:      f[len(n)],
 	}, true
 }
 

@@ -2,7 +2,6 @@ package pop
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"sync"
 )
@@ -378,7 +377,7 @@ func (q *Queue) Ack(offset, taken int64) bool {
 	}
 
 	q.end(m)
-	q.line(fmt.Appendf(nil, "a %d\n", offset))
+	q.lineEnded(offset)
 	return true
 }
 
@@ -388,7 +387,7 @@ func (q *Queue) Drop(offset int64) {
 	defer q.mu.Unlock()
 	if m := q.find(offset); m != nil && m.ready {
 		q.end(m)
-		q.line(fmt.Appendf(nil, "a %d\n", offset))
+		q.lineEnded(offset)
 	}
 }
 

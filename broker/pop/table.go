@@ -147,7 +147,16 @@ func (q *Queue) line(what []byte) {
 	if q.removed {
 		return
 	}
-	q.t.note(append(q.appendHead(nil), what...))
+	const usualBytes = 256 // stays on the stack
+	head := q.appendHead(make([]byte, 0, usualBytes))
+	q.t.note(append(head, what...))
+}
+
+// lineEnded notes that the message at offset has ended. q.mu must be held.
+func (q *Queue) lineEnded(offset int64) {
+	var room [len("a -9223372036854775808\n")]byte
+	what := strconv.AppendInt(append(room[:0], "a "...), offset, 10)
+	q.line(append(what, '\n'))
 }
 
 // note keeps lines for the next call of Changes, and reports the change.
@@ -163,7 +172,12 @@ func (q *Queue) appendHead(dst []byte) []byte {
 	if q.IsLite() {
 		return fmt.Appendf(dst, "l %s %s %x %d\n", q.Group, q.Topic, q.Lite, q.next)
 	}
-	return fmt.Appendf(dst, "q %s %s %d %d\n", q.Group, q.Topic, q.ID, q.next)
+	// Each acknowledgement writes a head, and fmt would take most of its time.
+	dst = append(append(dst, "q "...), q.Group...)
+	dst = append(append(dst, ' '), q.Topic...)
+	dst = strconv.AppendInt(append(dst, ' '), int64(q.ID), 10)
+	dst = strconv.AppendInt(append(dst, ' '), q.next, 10)
+	return append(dst, '\n')
 }
 
 // appendOpen appends the t lines for messages. all yields them in the order of their offsets.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -111,6 +112,48 @@ func TestConsume(t *testing.T) {
 	require.Equal(t, v2.Code_OK, u.ack("g", "t", got[1]))
 	_, st := u.receive("g", "t", 0, nil)
 	require.Equal(t, v2.Code_MESSAGE_NOT_FOUND, st.Code)
+}
+
+// Proves that concurrent acknowledgements each get their own outcome, and that the accepted ones outlive a restart.
+func TestConcurrentAcks(t *testing.T) {
+	t.Parallel()
+	place := newPlace(t)
+	r := place.start(t)
+	u := r.user(t, "c1")
+	const count = 32
+	for i := range count {
+		u.send(note("t", fmt.Sprint("id-", i), "a"))
+	}
+	var got []*v2.Message
+	for len(got) < count {
+		more, _ := u.receive("g", "t", eventually/2, nil)
+		require.NotEmpty(t, more)
+		got = append(got, more...)
+	}
+
+	// A second delivery makes the first receipt outdated.
+	u.hide("g", "t", got[0], 0)
+	again, _ := u.receive("g", "t", eventually/2, nil)
+	require.Len(t, again, 1)
+	want := slices.Repeat([]v2.Code{v2.Code_OK}, count)
+	want[0] = v2.Code_INVALID_RECEIPT_HANDLE
+	codes := make([]v2.Code, count)
+	var calls sync.WaitGroup
+	for i, m := range got {
+		calls.Go(func() { codes[i] = u.ack("g", "t", m) })
+	}
+	calls.Wait()
+	require.Equal(t, want, codes)
+
+	// Only a message that is not acknowledged can be hidden.
+	r.stop(t)
+	u = place.start(t).user(t, "c1")
+	for _, m := range got[1:] {
+		_, code := u.hide("g", "t", m, time.Minute)
+		require.Equal(t, v2.Code_INVALID_RECEIPT_HANDLE, code)
+	}
+	_, code := u.hide("g", "t", again[0], time.Minute)
+	require.Equal(t, v2.Code_OK, code)
 }
 
 // Proves that messages of an ordered group come one batch after the other, and that a message that was given up is a dead letter.

@@ -463,13 +463,15 @@ func (p *partRun) sample(ctx context.Context, session Session) error {
 		next := p.win.boundary(seen)
 		untilNext := time.Duration(next - p.clock.now())
 		wait := max(100*time.Microsecond, min(untilNext, sampleCheck))
-		if pause(ctx, wait) != nil {
-			return nil //nolint:nilerr // the part ends: no more samples
-		}
+		ended := pause(ctx, wait) != nil
+		// The part may end right after its last boundary, which still needs a snapshot.
 		now := p.clock.now()
 		if now >= next {
 			p.snapshot(session)
 			seen = now
+		}
+		if ended {
+			return nil
 		}
 
 		if time.Since(told) >= progressEvery {

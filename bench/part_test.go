@@ -325,3 +325,20 @@ func TestHotPathAllocates(t *testing.T) {
 	require.Zero(t, allocs)
 	require.NoError(t, w.err)
 }
+
+// The end of the load can overtake the sampler. Its counters would then lack the last second.
+func TestLastBoundaryGetsItsSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fakeTarget{}
+		w := &Workload{Cell: testCell(), Duration: time.Second, Workers: 1}
+		p := &partRun{wl: w, part: results.PartClosed, driver: f, clock: newClock(), dir: t.TempDir()}
+		require.NoError(t, p.makeWorkers(f, []string{"a"}))
+		p.schedule()
+
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		time.Sleep(time.Duration(p.win.t1.Load()))
+		require.NoError(t, p.sample(ctx, f))
+		require.Len(t, p.snaps, 2, "one at the start, one for the boundary")
+	})
+}

@@ -78,6 +78,15 @@ func (r *Result) spanS() float64 {
 	return r.MeasuredS
 }
 
+// OverMeasured scales a counter of [Resources] from the time that it covers to the measured time, so that it can be divided
+// by a number of messages.
+func (r *Result) OverMeasured(counter float64) float64 {
+	if r.Resources.SpanS <= 0 || r.MeasuredS <= 0 {
+		return counter
+	}
+	return counter * r.MeasuredS / r.Resources.SpanS
+}
+
 // FailedGates lists the gates that failed.
 func (r *Result) FailedGates() []Gate {
 	return r.gatesWith(GateFailed)
@@ -426,7 +435,7 @@ func (r *Result) GroupSize() (float64, bool) {
 	if r.Resources.EngineFlushes == nil || *r.Resources.EngineFlushes == 0 {
 		return 0, false
 	}
-	return float64(r.Counts.Acked) / float64(*r.Resources.EngineFlushes), true
+	return float64(r.Counts.Acked) / r.OverMeasured(float64(*r.Resources.EngineFlushes)), true
 }
 
 // share is part / whole, nil where either is not known.

@@ -459,22 +459,30 @@ func (s *CellSummary) fillCost() {
 		}
 		return new(float64(*v))
 	}
+	perMillionOfSpan := func(f func(*Result) *float64) *float64 {
+		return perMillion(func(r *Result) *float64 {
+			if v := f(r); v != nil {
+				return new(r.OverMeasured(*v))
+			}
+			return nil
+		})
+	}
 
-	s.CPUSPerM = perMillion(func(r *Result) *float64 { return r.Resources.EngineCPUS })
+	s.CPUSPerM = perMillionOfSpan(func(r *Result) *float64 { return r.Resources.EngineCPUS })
 	s.BytesPerM = perMillion(func(r *Result) *float64 {
 		return asFloat(r.Resources.DevFinalBytes)
 	})
-	s.FlushesPerM = perMillion(func(r *Result) *float64 {
+	s.FlushesPerM = perMillionOfSpan(func(r *Result) *float64 {
 		return asFloat(r.Resources.EngineFlushes)
 	})
-	s.TargetCPUSPerM = perMillion(func(r *Result) *float64 { return r.Resources.TargetCPUS })
-	s.ClientCPUSPerM = perMillion(func(r *Result) *float64 {
+	s.TargetCPUSPerM = perMillionOfSpan(func(r *Result) *float64 { return r.Resources.TargetCPUS })
+	s.ClientCPUSPerM = perMillionOfSpan(func(r *Result) *float64 {
 		if r.Resources.TargetCPUS == nil {
 			return nil // client and target share one process
 		}
 		return r.Resources.ProcCPUS
 	})
-	s.TargetCallsPerM = perMillion(func(r *Result) *float64 {
+	s.TargetCallsPerM = perMillionOfSpan(func(r *Result) *float64 {
 		return asFloat(r.Resources.TargetSyscalls)
 	})
 

@@ -124,3 +124,19 @@ func TestCostIsThatOfTheTarget(t *testing.T) {
 	require.InDelta(t, 15, *s.ClientCPUSPerM, 1e-9)
 	require.InDelta(t, 1e9, *s.BytesPerM, 1)
 }
+
+// Counters that cover half of the measured time must not halve the cost of a message.
+func TestCostAllowsForTheSpanOfCounters(t *testing.T) {
+	run := load(t, write(t, resultstest.Options{Cells: oneCell, Reps: 1, Edit: func(rep *results.Rep) {
+		rep.Closed.Counts.Acked = 2_000_000
+		res := &rep.Closed.Resources
+		res.SpanS = rep.Closed.MeasuredS / 2
+		res.TargetCPUS = results.Ptr(4.0)
+		res.EngineFlushes = results.Ptr(int64(1000))
+		res.DevFinalBytes = results.Ptr(int64(2e9))
+	}}))
+	s := run.Summarize().Part(results.PartClosed)[0]
+	require.InDelta(t, 4, *s.TargetCPUSPerM, 1e-9)
+	require.InDelta(t, 1000, s.GroupSize, 1e-9)
+	require.InDelta(t, 1e9, *s.BytesPerM, 1, "it covers the whole run")
+}

@@ -398,19 +398,19 @@ func (t *systemsTable) remarks() []string {
 // perFlush prints the number of acknowledged messages for each flush that reached the device, or "–" where no flush
 // was promised.
 func (v *cellView) perFlush() string {
-	var acked, flushes int64
+	var acked, flushes float64
 	for _, rep := range v.Runs.Reps {
 		for _, p := range rep.Parts() {
 			if p.Part == v.any().Part && p.Resources.DevFlushes != nil {
-				acked += p.Counts.Acked
-				flushes += *p.Resources.DevFlushes
+				acked += float64(p.Counts.Acked)
+				flushes += p.OverMeasured(float64(*p.Resources.DevFlushes))
 			}
 		}
 	}
 	if v.Cell.Flush != "sync" || flushes == 0 {
 		return "–"
 	}
-	return results.FormatSig3(float64(acked) / float64(flushes))
+	return results.FormatSig3(acked / flushes)
 }
 
 // busy is the share of all cores from which on the CPU limits the rate.

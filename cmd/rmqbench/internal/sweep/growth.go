@@ -111,7 +111,7 @@ func handled(r *results.Result) float64 {
 
 var (
 	cpuPerMessage = figure{
-		of:     func(r *results.Result) float64 { return *r.Resources.TargetCPUS / handled(r) * 1e6 },
+		of:     func(r *results.Result) float64 { return r.OverMeasured(*r.Resources.TargetCPUS) / handled(r) * 1e6 },
 		format: results.FormatUS,
 	}
 	handledPerS = figure{

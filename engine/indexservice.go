@@ -248,13 +248,16 @@ func (x *indexService) touch(items []dispatchItem) (sum int64) {
 	if len(x.files) == 0 {
 		return 0
 	}
-	slots := x.files[len(x.files)-1].slots
-	if len(slots) == 0 {
+	f := x.files[len(x.files)-1]
+	if len(f.slots) == 0 || f.full() { // a full file is finished without mu
 		return 0
 	}
 	for i := range items {
-		slot := uint(items[i].keys.hash) % uint(len(slots))
-		sum += int64(slots[slot])
+		// A read of memory that was never written costs a page fault, and the write after it a second one.
+		slot := uint(items[i].keys.hash) % uint(len(f.slots))
+		if page := slot / slotPage; f.changed[page/64]>>(page%64)&1 != 0 {
+			sum += int64(f.slots[slot])
+		}
 	}
 	return sum
 }

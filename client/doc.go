@@ -35,7 +35,7 @@
 //		sends; producer_lane and producer_batch have those of AutoBatch
 //	transaction recall
 //		sends with an outcome to come; timed messages taken back
-//	pullconsumer
+//	pullconsumer readahead
 //		a consumer that polls
 //	pushconsumer pushconsumer_* processqueue
 //		a consumer with a handler, at once or in order

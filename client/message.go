@@ -333,8 +333,7 @@ func decodeMessage(b []byte, brokerName string) (*MessageExt, error) {
 	return m, nil
 }
 
-// decode fills m from the first record in b, and verifies its checksums. queue is that of the previous record, whose topic
-// is mostly the same; decode updates it.
+// decode fills m from the first record in b, and verifies its checksums.
 func (m *MessageExt) decode(b []byte, queue *MessageQueue) error {
 	var r message.Record
 	if err := message.ParseRecord(b, &r); err != nil {
@@ -343,6 +342,13 @@ func (m *MessageExt) decode(b []byte, queue *MessageQueue) error {
 	if err := r.CheckOneCRC(); err != nil {
 		return err
 	}
+	m.fill(b, &r, queue)
+	return nil
+}
+
+// fill fills m from r, the first record in b. queue is that of the previous record, whose topic is mostly the same; fill
+// updates it.
+func (m *MessageExt) fill(b []byte, r *message.Record, queue *MessageQueue) {
 	if queue.Topic != string(r.Topic) {
 		queue.Topic = string(r.Topic)
 	}
@@ -366,7 +372,6 @@ func (m *MessageExt) decode(b []byte, queue *MessageQueue) error {
 	if r.SysFlag.Has(message.FlagCompressed) {
 		m.unpack()
 	}
-	return nil
 }
 
 // maxUnpacked bounds a body after decompression. It is many times the size that brokers accept.

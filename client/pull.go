@@ -46,6 +46,9 @@ type PullResult struct {
 	Min, Max int64 // of the queue
 
 	suggested int64 // id of the broker to pull from next
+	// These take the place of Messages if the request was for Poll. found also counts what the subscription does not want.
+	pulled *pulled
+	found  int
 }
 
 // How long a broker may hold a pull, and how much longer its answer may take.
@@ -98,6 +101,7 @@ type pullRequest struct {
 	commit    int64         // with hasOffset: store this offset too
 	hasOffset bool
 	brokerID  int64 // id of the node to pull from, if the route has it
+	forPoll   bool  // see pulled
 }
 
 // pull sends one pull and waits for its answer. Only a master stores r.commit. The pull moves to another broker if
@@ -146,7 +150,7 @@ func (c *Client) pullOnce(ctx context.Context, r *pullRequest) (*PullResult, err
 		}
 	}
 
-	res, err := parsePull(resp, r.queue.BrokerName)
+	res, err := parsePull(resp, r)
 	if err != nil {
 		return nil, fmt.Errorf("pull of %s from %s: %w", r.queue, addr, err)
 	}
@@ -207,8 +211,8 @@ func (c *Client) sendPull(
 	return resp, nil
 }
 
-// parsePull decodes the answer to a pull. brokerName completes the queue of each message.
-func parsePull(resp *protocol.Command, brokerName string) (*PullResult, error) {
+// parsePull decodes the answer to r.
+func parsePull(resp *protocol.Command, r *pullRequest) (*PullResult, error) {
 	res := &PullResult{}
 	switch protocol.ResponseCode(resp.Code) {
 	case protocol.ResponseSuccess:
@@ -235,15 +239,24 @@ func parsePull(resp *protocol.Command, brokerName string) (*PullResult, error) {
 		return res, nil
 	}
 
-	msgs, err := DecodeMessages(resp.Body, brokerName)
+	var next int64
+	var err error
+	if r.forPoll {
+		res.pulled = new(pulled)
+		*res.pulled, res.found, next, err = verifyPulled(resp.Body, r.queue, r.sub)
+	} else {
+		res.Messages, err = DecodeMessages(resp.Body, r.queue.BrokerName)
+		if n := len(res.Messages); n > 0 {
+			next = res.Messages[n-1].QueueOffset + 1
+		}
+	}
 	if err != nil {
-		if len(msgs) == 0 {
+		if res.found+len(res.Messages) == 0 {
 			return nil, err
 		}
 		// Return the messages before the bad record. The next pull gets that record alone.
-		res.Next = msgs[len(msgs)-1].QueueOffset + 1
+		res.Next = next
 	}
-	res.Messages = msgs
 	return res, nil
 }
 

@@ -109,10 +109,9 @@ type PullConsumer struct {
 type fetch struct {
 	q       MessageQueue
 	sub     *subscription
-	buf     []*MessageExt // pulled, and not yet returned by Poll
-	bytes   int           // of their records
-	next    int64         // offset of the next pull
-	pos     int64         // after the last message that Poll returned
+	ahead   readAhead
+	next    int64 // offset of the next pull
+	pos     int64 // after the last message that Poll returned
 	paused  bool
 	listed  bool               // it is in PullConsumer.filled
 	moved   int                // counts seeks
@@ -254,7 +253,13 @@ func (p *PullConsumer) install(topic string, s *subscription) error {
 // It waits until there are some or ctx ends.
 func (p *PullConsumer) Poll(ctx context.Context) ([]*MessageExt, error) {
 	for {
-		if msgs, err := p.collect(); err != nil || len(msgs) > 0 {
+		var room [4]pulled
+		parts, err := p.collect(room[:0])
+		if err != nil || len(parts) > 0 {
+			var msgs []*MessageExt
+			for i := range parts {
+				msgs = parts[i].appendMessages(msgs)
+			}
 			return msgs, err
 		}
 		select {
@@ -267,37 +272,29 @@ func (p *PullConsumer) Poll(ctx context.Context) ([]*MessageExt, error) {
 	}
 }
 
-// collect takes up to PollBatch cached messages. The queues take turns, so that none starves.
-func (p *PullConsumer) collect() ([]*MessageExt, error) {
+// collect appends up to PollBatch cached records to out. The queues take turns, so that none starves.
+func (p *PullConsumer) collect(out []pulled) ([]pulled, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		return nil, ErrClosed
 	}
 
-	var out []*MessageExt
-	for len(p.filled) > 0 && len(out) < p.opt.PollBatch {
+	for left := p.opt.PollBatch; len(p.filled) > 0 && left > 0; {
 		f := p.filled[0]
 		p.filled[0] = nil
 		p.filled = p.filled[1:]
 		f.listed = false
-		n := min(len(f.buf), p.opt.PollBatch-len(out))
+		n := min(f.ahead.count, left)
 		if n == 0 || f.paused || p.queues[f.q] != f {
 			continue // it was moved, paused or dropped since it was listed
 		}
 
-		if out == nil {
-			out = f.buf[:n:n]
-		} else {
-			out = append(out, f.buf[:n]...)
-		}
-		f.bytes -= storeBytes(f.buf[:n])
-		f.buf = f.buf[n:]
-		if len(f.buf) > 0 {
-			f.pos = f.buf[0].QueueOffset
-		} else {
-			f.pos = f.next
-			f.buf = nil // an idle queue must not keep its last response in memory
+		out = f.ahead.take(out, n)
+		left -= n
+		f.pos = f.next
+		if f.ahead.count > 0 {
+			f.pos, _ = f.ahead.offsets()
 		}
 		p.store.update(f.q, f.pos, false)
 		run.Wake(f.changed)
@@ -309,16 +306,9 @@ func (p *PullConsumer) collect() ([]*MessageExt, error) {
 	return out, nil
 }
 
-func storeBytes(msgs []*MessageExt) (n int) {
-	for _, m := range msgs {
-		n += m.StoreBytes
-	}
-	return n
-}
-
 // offer gives f a turn in Poll, if it has messages. The caller holds mu.
 func (p *PullConsumer) offer(f *fetch) {
-	if len(f.buf) > 0 && !f.paused && !f.listed {
+	if f.ahead.count > 0 && !f.paused && !f.listed {
 		f.listed = true
 		p.filled = append(p.filled, f)
 		run.Wake(p.ready)
@@ -341,7 +331,7 @@ func (p *PullConsumer) Seek(q MessageQueue, offset int64) error {
 // seek drops the messages that were read ahead, cancels the current pull and continues at offset.
 // The caller holds PullConsumer.mu.
 func (f *fetch) seek(offset int64) {
-	f.buf, f.bytes = nil, 0
+	f.ahead = readAhead{}
 	f.next = offset
 	f.pos = offset
 	f.moved++
@@ -553,8 +543,8 @@ func (p *PullConsumer) fetch(ctx context.Context, f *fetch) {
 		began := time.Now()
 		res, err := p.c.pull(pull, req)
 		if err == nil {
-			p.stats.pulled(f.q.Topic, len(res.Messages), time.Since(began), time.Now())
-			p.fetched(f, res, req.sub.keep(res.Messages), moved)
+			p.stats.pulled(f.q.Topic, res.found, time.Since(began), time.Now())
+			p.fetched(f, res, moved)
 			continue
 		}
 		// A pull that was cancelled, by a seek or because the queue was dropped, has not failed.
@@ -583,7 +573,7 @@ func (p *PullConsumer) nextPull(
 		f.again = nil
 	}
 	share := max(maxReadAhead/max(len(p.queues), 1), smallPull)
-	if f.paused || f.bytes >= maxCachedBytes || len(f.buf) >= min(p.opt.MaxCachedMessages, share) {
+	if f.paused || f.ahead.bytes >= maxCachedBytes || f.ahead.count >= min(p.opt.MaxCachedMessages, share) {
 		return nil, nil, 0
 	}
 	pull, f.again = context.WithCancel(ctx)
@@ -596,12 +586,13 @@ func (p *PullConsumer) nextPull(
 		carrySub: true,
 		suspend:  pollSuspend,
 		brokerID: f.broker,
+		forPoll:  true,
 	}
 	return pull, req, f.moved
 }
 
 // fetched caches the result of a pull that began when f.moved had the value moved.
-func (p *PullConsumer) fetched(f *fetch, res *PullResult, msgs []*MessageExt, moved int) {
+func (p *PullConsumer) fetched(f *fetch, res *PullResult, moved int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if f.moved != moved {
@@ -612,18 +603,19 @@ func (p *PullConsumer) fetched(f *fetch, res *PullResult, msgs []*MessageExt, mo
 	if res.Status == PullOffsetIllegal {
 		p.c.opt.Logger.Warn("offset moved",
 			"group", p.opt.Group, "queue", f.q, "from", f.next, "to", res.Next)
-		f.buf, f.bytes = nil, 0
+		f.ahead = readAhead{}
 		f.next = res.Next
 		f.pos = res.Next
 		p.store.update(f.q, f.pos, false)
 		return
 	}
 
-	f.buf = append(f.buf, msgs...)
-	f.bytes += storeBytes(msgs)
+	if res.pulled != nil {
+		f.ahead.add(*res.pulled)
+	}
 	f.next = max(f.next, res.Next)
 	// With nothing left for Poll, the position can pass the messages that the subscription filtered out.
-	if len(f.buf) == 0 && f.pos < f.next {
+	if f.ahead.count == 0 && f.pos < f.next {
 		f.pos = f.next
 		p.store.update(f.q, f.pos, false)
 	}
@@ -731,11 +723,10 @@ func (p *PullConsumer) runningInfo() *protocol.ConsumerRunningInfo {
 	for q, f := range p.queues {
 		i := protocol.ProcessQueueInfo{
 			CommitOffset:   f.pos,
-			CachedMsgCount: int32(len(f.buf)),
+			CachedMsgCount: int32(f.ahead.count),
 		}
-		if len(f.buf) > 0 {
-			i.CachedMsgMinOffset = f.buf[0].QueueOffset
-			i.CachedMsgMaxOffset = f.buf[len(f.buf)-1].QueueOffset
+		if f.ahead.count > 0 {
+			i.CachedMsgMinOffset, i.CachedMsgMaxOffset = f.ahead.offsets()
 		}
 		info.MQTable[q] = i
 	}

@@ -219,7 +219,7 @@ func TestPullBoundsBytes(t *testing.T) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		f = p.queues[theQueue]
-		return len(f.buf) == n/2
+		return f.ahead.count == n/2
 	}, patience, time.Millisecond)
 	pull, _, _ := p.nextPull(t.Context(), f)
 	require.Nil(t, pull)

@@ -1,0 +1,85 @@
+package client
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+
+	"rmq/message"
+	"rmq/remoting/protocol"
+)
+
+// drawResponse returns the body of a response from offset next on, with any tags and compression, and at times a corrupt byte.
+func drawResponse(t *rapid.T, next *int64) (body []byte) {
+	host := netip.MustParseAddrPort("127.0.0.1:1")
+	for range rapid.IntRange(1, 6).Draw(t, "records") {
+		m := message.Message{Topic: "T", BornHost: host, StoreHost: host, CRCSlot: true}
+		m.Body = rapid.SliceOfN(rapid.Byte(), 1, 40).Draw(t, "body")
+		m.Properties = message.AppendProperty(m.Properties, message.PropTags, rapid.SampledFrom([]string{"Aa", "BB"}).Draw(t, "tag"))
+		var err error
+		if rapid.IntRange(0, 5).Draw(t, "compressed") == 5 {
+			m.SysFlag = message.FlagCompressed
+			m.Body, err = protocol.Compress(nil, m.Body, protocol.CompressionZlib)
+			require.NoError(t, err)
+		}
+		at := len(body)
+		body, err = message.AppendRecord(body, &m)
+		require.NoError(t, err)
+		message.StampRecord(body[at:], *next, int64(at), 1)
+		*next++
+	}
+	if rapid.IntRange(0, 3).Draw(t, "corrupt") == 3 {
+		body[rapid.IntRange(0, len(body)-1).Draw(t, "byte")] ^= 0x40
+	}
+	return body
+}
+
+// Proves that Poll gets the messages that decoding and filtering each response at once would give, however it splits them.
+func TestReadAheadMatchesDecoding(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		sub := newSubscription("T", Tags(rapid.SampledFrom([]string{"*", "Aa"}).Draw(t, "expression")), time.Now())
+		var ahead readAhead
+		var want []*MessageExt
+		var offset int64
+		t.Repeat(map[string]func(*rapid.T){
+			"pull": func(t *rapid.T) {
+				body := drawResponse(t, &offset)
+				all, wantErr := DecodeMessages(body, theQueue.BrokerName)
+				p, sound, next, err := verifyPulled(body, theQueue, sub)
+				require.Equal(t, wantErr, err)
+				require.Len(t, all, sound)
+				if sound > 0 {
+					require.Equal(t, all[sound-1].QueueOffset+1, next)
+				}
+				ahead.add(p)
+				want = append(want, sub.keep(all)...)
+			},
+			"poll": func(t *rapid.T) {
+				if len(want) == 0 {
+					t.Skip()
+				}
+				first, last := ahead.offsets()
+				require.Equal(t, want[0].QueueOffset, first)
+				require.Equal(t, want[len(want)-1].QueueOffset, last)
+				n := rapid.IntRange(1, len(want)).Draw(t, "n")
+				var got []*MessageExt
+				for _, p := range ahead.take(nil, n) {
+					got = p.appendMessages(got)
+				}
+				require.Equal(t, want[:n], got)
+				want = want[n:]
+			},
+			"": func(t *rapid.T) {
+				bytes := 0
+				for _, m := range want {
+					bytes += m.StoreBytes
+				}
+				require.Equal(t, bytes, ahead.bytes)
+				require.Len(t, want, ahead.count)
+			},
+		})
+	})
+}

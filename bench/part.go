@@ -471,7 +471,7 @@ func (p *partRun) sample(ctx context.Context, session Session) error {
 			seen = now
 		}
 		if ended {
-			return nil
+			return nil //nolint:nilerr // the part ends: no more samples
 		}
 
 		if time.Since(told) >= progressEvery {

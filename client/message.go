@@ -336,14 +336,19 @@ func decodeMessage(b []byte, brokerName string) (*MessageExt, error) {
 // decode fills m from the first record in b, and verifies its checksums.
 func (m *MessageExt) decode(b []byte, queue *MessageQueue) error {
 	var r message.Record
-	if err := message.ParseRecord(b, &r); err != nil {
-		return err
-	}
-	if err := r.CheckOneCRC(); err != nil {
+	if err := parseVerified(b, &r); err != nil {
 		return err
 	}
 	m.fill(b, &r, queue)
 	return nil
+}
+
+// parseVerified reads the first record in b into r, and verifies its checksums.
+func parseVerified(b []byte, r *message.Record) error {
+	if err := message.ParseRecord(b, r); err != nil {
+		return err
+	}
+	return r.CheckOneCRC()
 }
 
 // fill fills m from r, the first record in b. queue is that of the previous record, whose topic is mostly the same; fill

@@ -45,10 +45,9 @@ type PullResult struct {
 	Next     int64 // offset to go on from
 	Min, Max int64 // of the queue
 
-	suggested int64 // id of the broker to pull from next
-	// These take the place of Messages if the request was for Poll. found also counts what the subscription does not want.
-	pulled *pulled
-	found  int
+	suggested int64   // id of the broker to pull from next
+	found     int     // sound records in the response, also those that the subscription does not want
+	pulled    *pulled // takes the place of Messages if the request was for Poll
 }
 
 // How long a broker may hold a pull, and how much longer its answer may take.
@@ -246,12 +245,12 @@ func parsePull(resp *protocol.Command, r *pullRequest) (*PullResult, error) {
 		*res.pulled, res.found, next, err = verifyPulled(resp.Body, r.queue, r.sub)
 	} else {
 		res.Messages, err = DecodeMessages(resp.Body, r.queue.BrokerName)
-		if n := len(res.Messages); n > 0 {
-			next = res.Messages[n-1].QueueOffset + 1
+		if res.found = len(res.Messages); res.found > 0 {
+			next = res.Messages[res.found-1].QueueOffset + 1
 		}
 	}
 	if err != nil {
-		if res.found+len(res.Messages) == 0 {
+		if res.found == 0 {
 			return nil, err
 		}
 		// Return the messages before the bad record. The next pull gets that record alone.

@@ -32,10 +32,7 @@ func verifyPulled(body []byte, q MessageQueue, sub *subscription) (p pulled, sou
 	compressed := false
 	var r message.Record
 	for at := 0; at < len(body); at += int(r.Size) {
-		if err = message.ParseRecord(body[at:], &r); err == nil {
-			err = r.CheckOneCRC()
-		}
-		if err != nil {
+		if err = parseVerified(body[at:], &r); err != nil {
 			err = fmt.Errorf("message %d of the response: %w", sound, err)
 			break
 		}

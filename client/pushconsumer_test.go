@@ -432,7 +432,8 @@ func TestPushSurvivesForgetfulBrokers(t *testing.T) {
 	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
 	prod := newProducer(t, c.client())
 	s := newSink(nil)
-	startConsumer(t, c.client(), "T", Expression{}, s.handle)
+	// Only one handler at a time keeps the order that is checked below.
+	startConsumer(t, c.client(), "T", Expression{}, s.handle, func(o *PushConsumerOptions) { o.Concurrency = 1 })
 	sendAll(t, prod, "T", 0, 3)
 	s.wait(t, 3)
 	b := c.broker("broker-a")

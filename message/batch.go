@@ -95,6 +95,9 @@ func AppendBatchRecordsFunc(
 // BatchItemBytes is the size of an item of a batch without its body and properties.
 const BatchItemBytes = 4*5 + 2
 
+// Offsets in an item. Its magic and checksum are not used by producers.
+const itemOffFlag, itemOffBodyLen, itemOffBody = 12, 16, 20
+
 // BatchRecordsBytes returns an upper bound for the bytes that [AppendBatchRecords] appends. A record is larger than its
 // item: ten times for a small message.
 func BatchRecordsBytes(outer *Message, items []byte) int64 {
@@ -148,18 +151,16 @@ func FirstBatchItem(items []byte) (flag int32, body []byte, props Properties) {
 
 // batchItem parses the first item in b. complaint is the reason why the item cannot be read, or "".
 func batchItem(b []byte) (size int, flag int32, body []byte, props Properties, complaint string) {
-	// Magic and checksum are not used by producers.
-	const offFlag, offBodyLen, offBody = 12, 16, 20
 	const truncated = "it is truncated"
 	be := binary.BigEndian
 	if len(b) < BatchItemBytes {
 		return 0, 0, nil, nil, truncated
 	}
-	n := int(be.Uint32(b[offBodyLen:]))
+	n := int(be.Uint32(b[itemOffBodyLen:]))
 	if n < 0 || n > len(b)-BatchItemBytes {
 		return 0, 0, nil, nil, truncated
 	}
-	body, rest := b[offBody:offBody+n:offBody+n], b[offBody+n:]
+	body, rest := b[itemOffBody:itemOffBody+n:itemOffBody+n], b[itemOffBody+n:]
 	n = int(int16(be.Uint16(rest)))
 	if n < 0 || n > len(rest)-2 {
 		return 0, 0, nil, nil, truncated
@@ -168,7 +169,7 @@ func batchItem(b []byte) (size int, flag int32, body []byte, props Properties, c
 	if size != int(be.Uint32(b)) {
 		return 0, 0, nil, nil, "its size is not the sum of its parts"
 	}
-	return size, int32(be.Uint32(b[offFlag:])), body, rest[2 : 2+n : 2+n], ""
+	return size, int32(be.Uint32(b[itemOffFlag:])), body, rest[2 : 2+n : 2+n], ""
 }
 
 // AppendBatchItem appends one item as [AppendBatchRecords] reads it.

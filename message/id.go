@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -48,6 +49,34 @@ func AppendID(dst []byte, id ID) []byte {
 	var raw [hostBytesV6]byte
 	host := appendHost(raw[:0], id.Host.Addr(), id.Host.Port())
 	return AppendRawID(dst, host, id.Pos)
+}
+
+// AppendIDs appends the ids of records that follow each other from first on and have these sizes, joined by commas.
+func AppendIDs(dst []byte, first ID, sizes []int32) []byte {
+	if len(sizes) == 0 {
+		return dst
+	}
+	start := len(dst)
+	dst = append(AppendID(dst, first), ',')
+	each := len(dst) - start
+	dst = slices.Grow(dst, (len(sizes)-1)*each)[:start+len(sizes)*each]
+	ids := dst[start:]
+	for n := each; n < len(ids); n *= 2 {
+		copy(ids[n:], ids[:n])
+	}
+
+	// All are copies of the first now, and differ from it only in the digits of their position.
+	be, pos := binary.BigEndian, first.Pos
+	for _, size := range sizes[:len(sizes)-1] {
+		pos += int64(size)
+		ids = ids[each:]
+		digits := ids[each-17 : each-1]
+		if pos>>32 != first.Pos>>32 {
+			be.PutUint64(digits, hexDigits(uint32(pos>>32)))
+		}
+		be.PutUint64(digits[8:], hexDigits(uint32(pos)))
+	}
+	return dst[:len(dst)-1]
 }
 
 // String is the text of id, "" without a host.

@@ -205,12 +205,7 @@ func (f *recordForm) append(dst []byte, flag int32, body []byte, props Propertie
 	be.PutUint32(head[offCRC:], bodyCRC&math.MaxInt32)
 	be.PutUint32(head[offFlag:], uint32(flag))
 	be.PutUint32(head[f.headLen-4:], uint32(len(body)))
-	dst = append(dst, body...)
-	if f.topicLen == 2 {
-		dst = append(dst, byte(len(f.topic)>>8))
-	}
-	dst = append(dst, byte(len(f.topic)))
-	dst = append(dst, f.topic...)
+	dst = f.appendTopic(append(dst, body...))
 
 	dst = be.AppendUint16(dst, uint16(propLen))
 	dst = append(dst, props...)
@@ -229,6 +224,14 @@ func (f *recordForm) append(dst []byte, flag int32, body []byte, props Propertie
 		}
 	}
 	return dst, nil
+}
+
+// appendTopic appends the topic with its length.
+func (f *recordForm) appendTopic(dst []byte) []byte {
+	if f.topicLen == 2 {
+		dst = append(dst, byte(len(f.topic)>>8))
+	}
+	return append(append(dst, byte(len(f.topic))), f.topic...)
 }
 
 // open reports whether the end of the last property is missing.

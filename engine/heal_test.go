@@ -524,6 +524,29 @@ func TestScrubberYieldsToAppends(t *testing.T) {
 	})
 }
 
+// A regular cycle waits before a segment that is filled quickly, and reads it once the log has calmed down.
+func TestScrubberLeavesFastSegmentAlone(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		o, _ := healing(vfstest.NewHeap())
+		o.SegmentBytes, o.MaxMessageBytes, o.MaxPending, o.MaxUnflushed = 64<<20, 2<<20, 4<<20, 64<<20
+		o.Scrub.Enabled = true
+		s := open(t, o)
+		rec := record("T", 0, make([]byte, 1<<20), "k")
+		const every = time.Second / (scrubFastLog>>20 + 4)
+		for range (scrubDelay + scrubCalm) / every {
+			_, err := s.Append(t.Context(), rec)
+			require.NoError(t, err)
+			require.NoError(t, s.Flush(t.Context()))
+			time.Sleep(every) // virtual
+		}
+		require.False(t, s.ScrubStatus().Current.Began.IsZero())
+		require.Zero(t, s.ScrubStatus().Current.Bytes)
+		time.Sleep(time.Minute) // virtual
+		require.Positive(t, s.ScrubStatus().Last.Bytes)
+		require.NoError(t, s.Close())
+	})
+}
+
 // The operator's consent to a loss also holds for the data that an interrupted cycle has passed.
 func TestAcceptLossAfterInterruptedCycle(t *testing.T) {
 	bubble(t, func(t *testing.T) {

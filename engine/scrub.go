@@ -56,6 +56,7 @@ type ScrubStatus struct {
 const (
 	scrubRate      = 8 << 20
 	scrubBusyRate  = 1 << 20         // of a regular cycle beside appends, whose syncs share the disk with it
+	scrubFastLog   = 8 << 20         // bytes a second from which a regular cycle leaves the newest segment alone
 	scrubCalm      = time.Second     // without an append, after which the log counts as idle
 	scrubStep      = 256 << 10       // bytes of one read; a sync may have to wait for it
 	scrubDelay     = 3 * time.Second // after a start, which has other things to read
@@ -74,6 +75,9 @@ type scrubber struct {
 	urgent bool        // an operator has asked for this cycle
 	seen   int64       // the end of the log at the last read
 	grew   time.Time   // when that has changed last
+	lap    int64       // the end of the log when its speed was judged
+	lapAt  time.Time   // when that was
+	fast   bool        // it grew by more than scrubFastLog then
 	yields atomic.Bool // it reads at scrubBusyRate
 
 	giveUpNext atomic.Bool // the next cycle accepts losses
@@ -156,6 +160,7 @@ func (sc *scrubber) rate() int64 {
 // run runs cycles until ctx ends.
 func (sc *scrubber) run(ctx context.Context) error {
 	sc.seen = sc.s.Written()
+	sc.lap, sc.lapAt = sc.seen, time.Now()
 	for pause := scrubDelay; ; {
 		t := time.NewTimer(pause)
 		select {
@@ -205,17 +210,38 @@ func (sc *scrubber) pace(ctx context.Context, n int) error {
 	if time.Since(sc.saved) >= scrubSaveEvery {
 		sc.save()
 	}
-	if end := sc.s.Written(); end != sc.seen {
-		sc.seen, sc.grew = end, time.Now()
-	}
-	waitedFor := sc.urgent || len(sc.asked) > 0
-	sc.yields.Store(!waitedFor && time.Since(sc.grew) < scrubCalm)
+	sc.look()
+	sc.yields.Store(!sc.waitedFor() && time.Since(sc.grew) < scrubCalm)
 	sc.debt += time.Duration(float64(n) / float64(sc.rate()) * float64(time.Second))
 	if sc.debt >= 10*time.Millisecond {
 		run.Sleep(ctx, sc.debt, nil)
 		sc.debt = 0
 	}
 	return context.Cause(ctx)
+}
+
+func (sc *scrubber) waitedFor() bool { return sc.urgent || len(sc.asked) > 0 }
+
+// look notes the end of the log.
+func (sc *scrubber) look() {
+	end, now := sc.s.Written(), time.Now()
+	if end != sc.seen {
+		sc.seen, sc.grew = end, now
+	}
+	if took := now.Sub(sc.lapAt); took >= scrubCalm/8 {
+		sc.fast = float64(end-sc.lap) > scrubFastLog*took.Seconds()
+		sc.lap, sc.lapAt = end, now
+	}
+}
+
+// giveWay waits while the segment at pos is filled quickly, which is soon over. A read past the page cache holds the lock of its
+// file while it waits for the busy disk, and appends would wait with it.
+func (sc *scrubber) giveWay(ctx context.Context, pos int64) {
+	for sc.look(); sc.fast && !sc.waitedFor() && sc.s.Written() < sc.s.log.segmentEnd(pos); sc.look() {
+		if !run.Sleep(ctx, scrubCalm/4, nil) {
+			return
+		}
+	}
 }
 
 // count adds a result to the cycle.
@@ -279,6 +305,7 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 	cells := newCellWalk(s)
 	segment := int64(-1)
 	for ctx.Err() == nil {
+		sc.giveWay(ctx, pos)
 		limit := s.Flushed()
 		if pos = max(pos, s.first()); pos >= min(end, limit) {
 			return

@@ -31,6 +31,9 @@ type Append struct {
 	// which then get consecutive queue offsets and stay in one segment. It is copied before
 	// it is stamped, so appends may share it.
 	Record []byte
+	// Batch takes the place of Record if it is set. Its records are written straight into the log, without Options.Stamp, and
+	// its items are no longer needed when the call that submits it returns. A [Frame] takes none.
+	Batch *message.CheckedBatch
 	// Done runs when the record may be acked or has failed. Calls come one at a time, in log
 	// order, and without the append lock. They can hold up the goroutine that writes or syncs the
 	// log, so Done must not block nor call a blocking method of the store.
@@ -50,6 +53,14 @@ type Append struct {
 	queue *ConsumeQueue // nil when the record consumes no queue offset
 	end   int64         // log position after the last record
 	next  *Append       // in its ackBatch
+}
+
+// Bytes returns the size of its records.
+func (a *Append) Bytes() int {
+	if a.Batch != nil {
+		return a.Batch.Bytes()
+	}
+	return len(a.Record)
 }
 
 // waiter is an Append that a goroutine waits for.

@@ -156,11 +156,11 @@ func (l *CommitLog) prepare(a *Append) error {
 
 // check reads the heads of the records and computes the hash of their queue.
 func (l *CommitLog) check(a *Append) error {
-	size := int64(len(a.Record))
+	size := int64(a.Bytes())
 	if limit := l.o.maxRecordBytes(); size > limit {
 		return &TooLargeError{size, limit}
 	}
-	p, err := message.Peek(a.Record)
+	p, err := a.peek()
 	if err != nil {
 		return err
 	}
@@ -176,6 +176,10 @@ func (l *CommitLog) check(a *Append) error {
 	if p.SysFlag.ConsumesOffset() {
 		a.hash = l.queues.hash(p.Topic, p.QueueID)
 	}
+	if a.Batch != nil {
+		a.Result.Count = int32(len(a.Batch.Sizes()))
+		return nil
+	}
 
 	// The records of a batch get consecutive offsets of one queue and share one acknowledgement.
 	for rest := a.Record[p.Size:]; len(rest) > 0; a.Result.Count++ {
@@ -190,6 +194,17 @@ func (l *CommitLog) check(a *Append) error {
 		rest = rest[q.Size:]
 	}
 	return nil
+}
+
+// peek returns the head of the first record.
+func (a *Append) peek() (message.Head, error) {
+	switch {
+	case a.Batch == nil:
+		return message.Peek(a.Record)
+	case a.Batch.Bytes() == 0:
+		return message.Head{}, message.ErrShort // it has not passed its check
+	}
+	return a.Batch.Head(), nil
 }
 
 // findQueue finds the queue of a record that has been checked. a.queue may hold a guess.
@@ -250,7 +265,7 @@ func (l *CommitLog) place(a *Append, millis int64) (room, int64, error) {
 	if l.verbatim {
 		return roomAdopt, l.tail.Load(), nil
 	}
-	need := int64(len(a.Record))
+	need := int64(a.Bytes())
 	if why, at := l.makeRoom(need); why != roomOK {
 		return why, at, nil
 	}
@@ -259,52 +274,37 @@ func (l *CommitLog) place(a *Append, millis int64) (room, int64, error) {
 	c := l.chunkFor(start, need)
 	from := c.filled.Load()
 	rec := c.buf[from : from+need]
-	copy(rec, a.Record)
 
 	// Store times never decrease, even if the clock does: OffsetByTime searches them.
 	l.lastTime = max(l.lastTime, millis)
-	l.stamp(a, rec, start)
+	l.put(a, rec, start)
 	l.extend(c, need)
 	l.queueAck(a, start+need)
 	return roomOK, 0, nil
 }
 
-// stamp assigns the queue offsets of a. It writes them, the position start and the store time into rec, which is the
-// copy of a in the log. Called with mu held.
-func (l *CommitLog) stamp(a *Append, rec []byte, start int64) {
-	a.Result.Pos = start
-	a.Result.StoreTime = l.lastTime
-	if a.Result.Count == 1 {
-		var queueOffset int64
-		if a.queue != nil {
-			queueOffset = a.queue.next
-			a.queue.next++
-		}
-		a.Result.QueueOffset = queueOffset
-		l.o.Stamp(rec, queueOffset, start, l.lastTime)
-	} else {
-		l.stampBatch(a, rec, start)
-	}
-	l.records.Add(int64(a.Result.Count))
-	l.recordBytes.Add(int64(len(rec)))
-}
-
-// stampBatch stamps the records of a batch one by one. Called with mu held.
-func (l *CommitLog) stampBatch(a *Append, rec []byte, pos int64) {
-	var next int64
+// put assigns the queue offsets of a, and writes its stamped records into rec, which is at start in the log. Called with mu held.
+func (l *CommitLog) put(a *Append, rec []byte, start int64) {
+	res := &a.Result
+	res.Pos, res.StoreTime, res.QueueOffset = start, l.lastTime, 0
+	step := int64(0)
 	if a.queue != nil {
-		next = a.queue.next
-		a.queue.next += int64(a.Result.Count)
+		res.QueueOffset, step = a.queue.next, 1
+		a.queue.next += int64(res.Count)
 	}
-	a.Result.QueueOffset = next
-	for len(rec) > 0 {
+	l.records.Add(int64(res.Count))
+	l.recordBytes.Add(int64(len(rec)))
+
+	if a.Batch != nil {
+		a.Batch.Put(rec, res.QueueOffset, start, l.lastTime)
+		return
+	}
+	copy(rec, a.Record)
+	for next := res.QueueOffset; len(rec) > 0; next += step {
 		n := message.RecordSize(rec)
-		l.o.Stamp(rec[:n], next, pos, l.lastTime)
+		l.o.Stamp(rec[:n], next, start, l.lastTime)
 		rec = rec[n:]
-		pos += int64(n)
-		if a.queue != nil {
-			next++
-		}
+		start += int64(n)
 	}
 }
 

@@ -32,6 +32,8 @@ type Dispatcher struct {
 	repair   func(ctx context.Context, pos int64, n int) error         // [Store.Repair]; nil: corruption poisons the store
 	taken    func(q *ConsumeQueue, pos int64, r *message.Record) error // called for a record whose offset q has already
 	scanner  message.Scanner
+	siblings message.Siblings
+	sameRun  siblingRun
 	watches  watches
 	arrive   func(*Arrival) // nil: there is no listener
 	arrival  Arrival
@@ -63,7 +65,7 @@ func newDispatcher(l *CommitLog, queues *queueTable, index *indexService) *Dispa
 		queues: queues,
 		index:  index,
 	}
-	d.reader = logReader{l: l, turn: d.applyBatch, checkFiles: l.o.Replicas != nil}
+	d.reader = logReader{l: l, turn: d.applyBatch, siblings: d.addSiblings, checkFiles: l.o.Replicas != nil}
 	l.dispatchedTime = &d.lastTime
 	return d
 }
@@ -242,8 +244,13 @@ func (d *Dispatcher) touchAhead(pos, size int64) {
 	d.touched += int64(sum)
 }
 
-// applyBatch puts the batch into queues and index, in log order, up to the first error.
+// applyBatch stores the batch, and then wakes consumers, so that one that waits for the first record gets the others with it.
 func (d *Dispatcher) applyBatch() {
+	d.announceAll(d.storeBatch())
+}
+
+// storeBatch puts the batch into queues and index, in log order, up to the first error. It returns the items before that.
+func (d *Dispatcher) storeBatch() []dispatchItem {
 	items := d.batch[:d.n]
 	d.n = 0
 	if len(items) > 1 {
@@ -263,20 +270,23 @@ func (d *Dispatcher) applyBatch() {
 	}
 	items = items[:done]
 	if done == 0 {
-		return
+		return nil
 	}
 	if d.index != nil {
 		d.err = cmp.Or(d.index.put(items), d.err)
 	}
 	d.lastTime.Store(items[done-1].rec.StoreTimestamp)
+	return items
+}
 
-	// Wake consumers after the whole batch, so that one that waits for the first record gets the others with it.
-	if d.arrive != nil {
-		enough := false
-		for i := range items {
-			if it := &items[i]; !enough || !it.follows {
-				enough = d.announce(it)
-			}
+func (d *Dispatcher) announceAll(items []dispatchItem) {
+	if d.arrive == nil {
+		return
+	}
+	enough := false
+	for i := range items {
+		if it := &items[i]; !enough || !it.follows {
+			enough = d.announce(it)
 		}
 	}
 }

@@ -21,7 +21,7 @@
 //	recycle                           the page cache behind it
 //	logwriter                         from that memory to the disk: writes, syncs, write-back
 //	frame raw                         frames of several records; for replication: verbatim writes, truncation, reset
-//	walk logcursor dispatch           stepping through records; feeding queues and index
+//	walk logcursor dispatch*          stepping through records; feeding queues and index
 //	consumequeue queuetable queue*    one queue; all queues; their checkpoints, journal, truncation and expiry
 //	removebefore                      removing the messages of deleted topics, alike on all copies of a log
 //	indexfile indexservice index*     one index file; all of them; their checksums and repair

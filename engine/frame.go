@@ -25,6 +25,9 @@ type Frame struct {
 // the result, and clears the rest.
 func (s *Store) Check(a *Append) error {
 	a.Err = nil
+	if a.Batch != nil {
+		return fmt.Errorf("a frame takes encoded records, not Append.Batch: %w", ErrUnsupported)
+	}
 	return s.log.prepare(a)
 }
 
@@ -129,8 +132,7 @@ func (l *CommitLog) placeFrame(f *Frame, need, millis int64) (room, int64, error
 	}
 	for _, a := range f.As {
 		rec := b[n : n+len(a.Record)]
-		copy(rec, a.Record)
-		l.stamp(a, rec, f.Pos+int64(n))
+		l.put(a, rec, f.Pos+int64(n))
 		n += len(rec)
 	}
 

@@ -2,8 +2,10 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
+	"math"
 
 	"rmq/engine/format"
 	"rmq/internal/vfs"
@@ -118,6 +120,9 @@ type logReader struct {
 	rec   message.Record // of the walk
 	stop  int64          // the walk ends at the first frame outside a unit at or after it; 0: no such limit
 	unit  unitRange      // the unit that the walk is in, or was in last
+	// siblings, if set, may take records from the bytes b that follow the visited one at pos. It returns their length, and
+	// they get no visit.
+	siblings func(pos int64, rec *message.Record, b []byte) int
 
 	checkFiles bool // bytes from a file are verified, also by a walk that does not ask for it
 	inUnit     bool // the walk may begin at a record inside a unit
@@ -304,10 +309,22 @@ func (l *CommitLog) walk(
 			if !visit(pos, rec) {
 				return pos, nil
 			}
+			if r.siblings != nil && !check {
+				n += r.siblings(pos, rec, r.onlyRecords(b[n:], pos+int64(n)))
+			}
 		}
 		pos += int64(n)
 	}
 	return pos, nil
+}
+
+// onlyRecords returns the front of b, the bytes at pos, in which a record needs neither the framing nor a check of r.stop.
+func (r *logReader) onlyRecords(b []byte, pos int64) []byte {
+	end := r.unit.end
+	if _, plain := r.l.o.Framing.(Plain); plain {
+		end = cmp.Or(r.stop, math.MaxInt64)
+	}
+	return b[:max(min(end-pos, int64(len(b))), 0)]
 }
 
 var errNoUnit = errors.New("record stands in no frame")

@@ -1,0 +1,114 @@
+package engine
+
+import (
+	"rmq/engine/format"
+	"rmq/internal/binenc"
+	"rmq/message"
+)
+
+// siblingRun is records that follow a dispatched one as its [message.Siblings]. They need no parsing, and share all that
+// queue and index want to know, except for their sizes and the hashes of their keys.
+type siblingRun struct {
+	model  *message.Record
+	pos    int64 // of the first
+	tags   int64
+	uniq   []byte // of the model
+	sizes  []int32
+	hashes []int32
+}
+
+// maxRun bounds the time for which a run holds the lock of its queue and that of the index.
+const maxRun = 1024
+
+// addSiblings dispatches the siblings of r, which add has just taken, from the start of b. It returns their bytes.
+func (d *Dispatcher) addSiblings(pos int64, r *message.Record, b []byte) int {
+	if d.replay != nil || r.PhysicalOffset != pos || !r.SysFlag.ConsumesOffset() || !d.siblings.Begin(r, b) {
+		return 0
+	}
+	uniq, keys, tags := d.scanner.Scan(r.Properties)
+	if len(keys) > 0 || r.IsFiller() {
+		d.siblings.Pause()
+		return 0
+	}
+	run := &d.sameRun
+	*run = siblingRun{r, pos + int64(r.Size), d.l.codeOfTags(r, tags), uniq, run.sizes[:0], run.hashes[:0]}
+	stem := binenc.StringHash(format.IndexTopicHash(r.Topic), uniq[:len(uniq)-message.KeyEndBytes])
+	for at := 0; len(run.sizes) < maxRun; {
+		if len(run.sizes)%dispatchBatch == 0 {
+			d.touchAhead(run.pos+int64(at), int64(r.Size))
+		}
+		rec := d.siblings.Next(b[at:])
+		if rec == nil {
+			break
+		}
+		run.sizes = append(run.sizes, int32(len(rec)))
+		run.hashes = append(run.hashes, format.IndexKeyHash(stem, d.siblings.KeyEnd(rec)))
+		at += len(rec)
+	}
+	if len(run.sizes) == 0 {
+		return 0
+	}
+
+	before := d.storeBatch()
+	hash := d.queues.hash(r.Topic, r.QueueID)
+	bytes := 0
+	if d.err == nil {
+		bytes = d.queues.confirm(nil, hash, r.Topic, r.QueueID).extendRun(run)
+	}
+	if bytes == 0 {
+		d.siblings.Pause()
+	} else if d.index != nil {
+		d.err = d.index.putRun(run)
+	}
+	d.announceAll(before)
+	d.announceRun(hash, b[:bytes])
+	return bytes
+}
+
+// announceRun is announce for the records of the run, which are in b.
+func (d *Dispatcher) announceRun(hash uint64, b []byte) {
+	if d.arrive == nil || !d.watches.any(hash) {
+		return
+	}
+	it := dispatchItem{hash: hash, tags: d.sameRun.tags}
+	for len(b) > 0 && message.ParseRecord(b, &it.rec) == nil && !d.announce(&it) {
+		b = b[it.rec.Size:]
+	}
+}
+
+// extendRun adds the entries of run and returns their bytes in the log. It returns 0 unless they simply follow the last one.
+func (q *ConsumeQueue) extendRun(run *siblingRun) int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	next := q.mark.Load()
+	if q.minPos < 0 || next != run.model.QueueOffset+1 || q.end != run.pos {
+		return 0
+	}
+	pos := run.pos
+	for _, size := range run.sizes {
+		q.add(next, pos, size, run.tags)
+		pos += int64(size)
+		next++
+	}
+	q.end = pos
+	q.mark.Advance(next)
+	return int(pos - run.pos)
+}
+
+// putRun is put for the records of a run.
+func (x *indexService) putRun(run *siblingRun) error {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	r := message.Record{PhysicalOffset: run.pos, StoreTimestamp: run.model.StoreTimestamp}
+	k := indexKeys{uniq: run.uniq} // of a unique key only the hash is read
+	for i := 0; i < len(run.sizes) && x.rebuild == nil; i++ {
+		k.hash = run.hashes[i]
+		if err := x.putLocked(&r, &k); err != nil {
+			if err = x.absorb(err); err != nil {
+				return err
+			}
+		}
+		r.PhysicalOffset += int64(run.sizes[i])
+	}
+	return nil
+}

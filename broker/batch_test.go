@@ -2,6 +2,8 @@ package broker
 
 import (
 	"bytes"
+	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -99,6 +101,40 @@ func TestBatchHeaderStaysOutOfMessages(t *testing.T) {
 	for _, timed := range []string{"DELAY\x013", "TIMER_DELAY_SEC\x013"} {
 		require.Contains(t, p.refused(batchOf(t, timed, ""), protocol.ResponseMessageIllegal), "delivery time")
 	}
+}
+
+// Proves that large batches, which the store encodes, are stored like small ones and keep their order among them, and that each
+// id of a response names its message. A property of the broker's in one message sends the batch the other way.
+func TestLargeBatchesAmongSmallOnes(t *testing.T) {
+	_, p := startSmall(t, "maxMessageSize=65536")
+	var want, ids []string
+	for _, c := range []struct {
+		count int
+		last  string
+	}{{2, ""}, {90, ""}, {1, ""}, {90, "CLUSTER\x01other\x02"}, {90, ""}} {
+		own := make([]string, c.count)
+		for i := range own {
+			own[i] = fmt.Sprintf("UNIQ_KEY\x017F00000100002A9F7F000001%08X\x02TAGS\x01A\x02", len(want))
+			want = append(want, own[i]+string(p.b.produce.BrokerProps))
+		}
+		own[c.count-1] += c.last
+		resp := p.call(batchOf(t, "KEYS\x01header\x02", own...))
+		p.require(resp, protocol.ResponseSuccess)
+		require.Equal(t, strconv.Itoa(len(ids)), resp.GetString("queueOffset"))
+		ids = append(ids, strings.Split(resp.GetString("msgId"), ",")...)
+	}
+	p.dispatched()
+
+	for next := 0; next < len(want); {
+		records := p.pull("G", "T", 0, int64(next), "A", 0).records
+		require.NotEmpty(t, records)
+		for _, r := range records {
+			require.Equal(t, want[next], string(r.Properties))
+			require.Equal(t, ids[next], message.ID{Host: p.b.produce.StoreHost, Pos: r.PhysicalOffset}.String())
+			next++
+		}
+	}
+	require.Eventually(t, func() bool { return p.b.produce.SendBytes.Load() == 0 }, eventually, time.Millisecond)
 }
 
 // Proves that the messages of a batch choose its queue by their priority, and that the header does not.

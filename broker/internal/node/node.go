@@ -46,7 +46,9 @@ type Node struct {
 
 	Store Store
 	Can   abilities
-	Tasks *run.Group // owns the goroutines that run until the store closes
+	// TakesBatches is set if Store passes each append to its engine before SubmitFront returns, and reads no records.
+	TakesBatches bool
+	Tasks        *run.Group // owns the goroutines that run until the store closes
 
 	Peers    *remoting.Client // calls other brokers
 	Leader   *remoting.Client // calls the leader for a client, and gives up early; nil if the mode elects none

@@ -107,6 +107,7 @@ func (op *sendOp) release() {
 	op.draft = node.Draft{}
 	op.resp = protocol.SendResponse{}
 	op.Record = nil
+	op.dropBatch()
 	op.NoWait = true
 	op.expired = false
 	op.state.Store(0)
@@ -208,6 +209,9 @@ func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
 	// All sends of one read from the connection go to the store together, see SubmitGathered.
 	cs.ops = append(cs.ops, op)
 	cs.vec = append(cs.vec, &op.Append)
+	if op.Batch != nil {
+		cs.SubmitGathered() // its items are still in the request
+	}
 }
 
 // checkSend validates a send, in the same order as Apache, up to the lookup of the topic. It returns a nil topic if
@@ -362,7 +366,7 @@ func (svc *Service) prepareSend(
 
 	var no *reject.Error
 	if d.Batch {
-		no = svc.encodeBatch(op)
+		no = svc.encodeBatch(op, topic)
 	} else {
 		no = encodeMessage(op)
 	}
@@ -473,7 +477,7 @@ func (cs *sendConn) submit(ops []*sendOp, vec []*engine.Append) {
 	bytes := int64(0)
 	cs.Mu.Lock()
 	for _, op := range ops {
-		bytes += int64(len(op.Record))
+		bytes += int64(op.Bytes())
 		cs.inflight.push(op)
 	}
 	cs.Mu.Unlock()
@@ -540,7 +544,7 @@ func (op *sendOp) finish(taken bool) {
 	cs.Mu.Unlock()
 
 	left := svc.Sending.Add(-1)
-	svc.SendBytes.Add(-int64(len(op.Record)))
+	svc.SendBytes.Add(-int64(op.Bytes()))
 	op.count(taken)
 
 	if !expired && !op.oneway {
@@ -603,7 +607,7 @@ func (cs *sendConn) expire(now time.Time, limit node.SendLimits) {
 		if op.state.Load()&opPlaced != 0 {
 			code := protocol.ResponseFlushDiskTimeout
 			patience := limit.Disk
-			late := cs.svc.Store.Late(op.Result.Pos + int64(len(op.Record)))
+			late := cs.svc.Store.Late(op.Result.Pos + int64(op.Bytes()))
 			if errors.Is(late, replication.ErrReplicaTimeout) {
 				code = protocol.ResponseFlushSlaveTimeout
 				patience = limit.Replica
@@ -668,23 +672,18 @@ func (op *sendOp) answer(dst []byte) []byte {
 // appendIDs appends the offset message ids of the stored records, joined by commas.
 func (op *sendOp) appendIDs(dst []byte) []byte {
 	id := message.ID{Host: op.cs.svc.StoreHost, Pos: op.Result.Pos}
-	start := len(dst)
-	dst = message.AppendID(dst, id)
-	if op.Result.Count > 1 {
-		const posDigits = 16
-		host := dst[start : len(dst)-posDigits] // the same for all
-		for rec := op.Record; ; {
-			n := message.RecordSize(rec)
-			rec = rec[n:]
-			if len(rec) == 0 {
-				break
-			}
-			id.Pos += int64(n)
-			dst = append(append(dst, ','), host...)
-			dst = message.AppendRawID(dst, nil, id.Pos)
-		}
+	if op.Result.Count <= 1 {
+		return message.AppendID(dst, id)
 	}
-	return dst
+	if op.Batch != nil {
+		return message.AppendIDs(dst, id, op.Batch.Sizes())
+	}
+	var room [256]int32
+	sizes := room[:0]
+	for rec := op.Record; len(rec) > 0; rec = rec[sizes[len(sizes)-1]:] {
+		sizes = append(sizes, int32(message.RecordSize(rec)))
+	}
+	return message.AppendIDs(dst, id, sizes)
 }
 
 // refuseSend answers a send that does not reach the store.

@@ -3,6 +3,7 @@ package produce
 import (
 	"bytes"
 	"fmt"
+	"sync"
 
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
@@ -10,11 +11,46 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// encodeBatch makes one record for each message of a batch.
-func (svc *Service) encodeBatch(op *sendOp) *reject.Error {
+// directBytes is the size from which a batch is written straight into the log. It then takes the append lock on its own, which
+// smaller ones share with the other sends of their connection.
+const directBytes = 4 << 10
+
+var checkedBatches = sync.Pool{New: func() any { return new(message.CheckedBatch) }}
+
+// checkBatch sets op.Batch if the store can make the records of the draft by itself.
+func (svc *Service) checkBatch(op *sendOp, topic *protocol.TopicConfig) {
+	d := &op.draft
+	if !svc.TakesBatches || len(d.Body) < directBytes || topic.MessageType() == protocol.TypeLite {
+		return
+	}
+	op.Batch = checkedBatches.Get().(*message.CheckedBatch)
+	if !op.Batch.Check(&d.Message, d.Body, storedAsSent) {
+		op.dropBatch()
+	}
+}
+
+// storedAsSent reports whether the broker has nothing to change in the properties of a message.
+func storedAsSent(own message.Properties) bool {
+	seen := node.ScanProps(own)
+	return seen.Uniq && !seen.OfBroker
+}
+
+func (op *sendOp) dropBatch() {
+	if op.Batch != nil {
+		checkedBatches.Put(op.Batch)
+		op.Batch = nil
+	}
+}
+
+// encodeBatch makes one record for each message of a batch, or leaves that to the store.
+func (svc *Service) encodeBatch(op *sendOp, topic *protocol.TopicConfig) *reject.Error {
 	d := &op.draft
 	if d.Seen.When.Level > 0 || d.Seen.When.Timed {
 		return notEncoded(&message.BatchError{Item: -1, What: "it has a delivery time: send its messages one by one"})
+	}
+	if svc.checkBatch(op, topic); op.Batch != nil {
+		size := int64(op.Bytes())
+		return svc.roomForBatch(size, svc.SendBytes.Load()+size)
 	}
 
 	size := message.BatchRecordsBytes(&d.Message, d.Body)

@@ -20,6 +20,7 @@ import (
 	"rmq/internal/vfs"
 	"rmq/remoting/protocol"
 	"rmq/replication"
+	"rmq/replication/ha"
 )
 
 // Options say how a store is opened, and where its events go. See [broker.Options] for the first three.
@@ -113,6 +114,7 @@ func (svc *Service) OpenStore(ctx context.Context) error {
 	if svc.opening.Wrap != nil {
 		svc.Store = svc.opening.Wrap(store)
 	}
+	_, svc.TakesBatches = svc.Store.(*ha.Service)
 	svc.FirstRole(svc.Store.Status())
 	svc.Can, err = node.AbilitiesOf(svc.Store, store, inner)
 	return err

@@ -21,6 +21,7 @@ type pulled struct {
 type pulledRecord struct {
 	offset   int64 // in its queue
 	at, size int32
+	sibling  bool // of the record before it, see [message.Siblings]
 }
 
 // verifyPulled returns the records of body that sub wants, the number of sound ones, and the queue offset after those.
@@ -31,7 +32,8 @@ func verifyPulled(body []byte, q MessageQueue, sub *subscription) (p pulled, sou
 	p.records = make([]pulledRecord, 0, len(body)/max(message.RecordSize(body), message.MinRecordBytes)+1)
 	compressed := false
 	var r message.Record
-	for at := 0; at < len(body); at += int(r.Size) {
+	var siblings message.Siblings
+	for at := 0; at < len(body); {
 		if err = parseVerified(body[at:], &r); err != nil {
 			err = fmt.Errorf("message %d of the response: %w", sound, err)
 			break
@@ -39,9 +41,21 @@ func verifyPulled(body []byte, q MessageQueue, sub *subscription) (p pulled, sou
 		sound++
 		next = r.QueueOffset + 1
 		// Brokers compare only the hashes of tags, which can collide.
-		if sub.tags == nil || sub.wants(r.Properties.Get(message.PropTags)) {
-			p.records = append(p.records, pulledRecord{r.QueueOffset, int32(at), r.Size})
+		wanted := sub.tags == nil || sub.wants(r.Properties.Get(message.PropTags))
+		if wanted {
+			p.records = append(p.records, pulledRecord{r.QueueOffset, int32(at), r.Size, false})
 			compressed = compressed || r.SysFlag.Has(message.FlagCompressed)
+		}
+		at += int(r.Size)
+
+		if compressed || !wanted || !siblings.Begin(&r, body[at:]) {
+			continue
+		}
+		for rec := siblings.Next(body[at:]); rec != nil && rec.Sound(); rec = siblings.Next(body[at:]) {
+			p.records = append(p.records, pulledRecord{next, int32(at), int32(len(rec)), true})
+			sound++
+			next++
+			at += len(rec)
 		}
 	}
 	if compressed {
@@ -61,9 +75,18 @@ func (p *pulled) appendMessages(dst []*MessageExt) []*MessageExt {
 	var r message.Record
 	for i, place := range p.records {
 		b := p.body[place.at:][:place.size]
-		_ = message.ParseRecord(b, &r) // verifyPulled has parsed it before
-		all[i].fill(b, &r, &queue)
-		dst = append(dst, &all[i])
+		m := &all[i]
+		if place.sibling && i > 0 {
+			*m = all[i-1]
+			m.Body, m.Properties = message.Sibling(b).Parts(&r)
+			m.QueueOffset++
+			m.CommitLogOffset += int64(m.StoreBytes)
+			m.StoreBytes, m.raw = len(b), b
+		} else {
+			_ = message.ParseRecord(b, &r) // verifyPulled has parsed it before
+			m.fill(b, &r, &queue)
+		}
+		dst = append(dst, m)
 	}
 	return dst
 }

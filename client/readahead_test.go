@@ -1,6 +1,7 @@
 package client
 
 import (
+	"fmt"
 	"net/netip"
 	"testing"
 	"time"
@@ -15,12 +16,18 @@ import (
 // drawResponse returns the body of a response from offset next on, with any tags and compression, and at times a corrupt byte.
 func drawResponse(t *rapid.T, next *int64) (body []byte) {
 	host := netip.MustParseAddrPort("127.0.0.1:1")
-	for range rapid.IntRange(1, 6).Draw(t, "records") {
+	batch := rapid.Bool().Draw(t, "batch") // its records are siblings, unless their tags differ
+	for range rapid.IntRange(1, 9).Draw(t, "records") {
 		m := message.Message{Topic: "T", BornHost: host, StoreHost: host, CRCSlot: true}
 		m.Body = rapid.SliceOfN(rapid.Byte(), 1, 40).Draw(t, "body")
-		m.Properties = message.AppendProperty(m.Properties, message.PropTags, rapid.SampledFrom([]string{"Aa", "BB"}).Draw(t, "tag"))
+		tags, rare := []string{"Aa", "BB"}, 5
+		if batch {
+			m.Properties = message.AppendProperty(m.Properties, message.PropUniqKey, fmt.Sprintf("7F000001%08X", *next))
+			tags, rare = []string{"Aa", "Aa", "Aa", "Aa", "BB"}, 30
+		}
+		m.Properties = message.AppendProperty(m.Properties, message.PropTags, rapid.SampledFrom(tags).Draw(t, "tag"))
 		var err error
-		if rapid.IntRange(0, 5).Draw(t, "compressed") == 5 {
+		if rapid.IntRange(0, rare).Draw(t, "compressed") == rare {
 			m.SysFlag = message.FlagCompressed
 			m.Body, err = protocol.Compress(nil, m.Body, protocol.CompressionZlib)
 			require.NoError(t, err)

@@ -12,12 +12,16 @@ const (
 	readBytes = 64 << 10
 	// idleBytes is the most that a reader keeps of a cut frame while it waits for the rest.
 	idleBytes = 4 << 10
+	// A response of minOwnBytes to maxOwnBytes that its caller keeps is read into memory of its own, not copied there.
+	minOwnBytes = 16 << 10
+	maxOwnBytes = 4 << 20
 )
 
 // inbox has the bytes read and not yet served, and the command parsed last. A reader borrows one while bytes flow.
 type inbox struct {
-	b          []byte // base, or big's memory
-	start, end int    // b[start:end] is not yet served
+	b          []byte // base, big's memory, or that of one frame if own is set
+	own        bool
+	start, end int // b[start:end] is not yet served
 	req        protocol.Command
 	base       []byte  // readBytes long
 	big        *[]byte // borrowed for a frame that does not fit into base; else nil
@@ -53,9 +57,16 @@ func (in *inbox) compact() {
 func (in *inbox) shrink() {
 	if in.big != nil {
 		buffers.Put(in.big)
-		in.big = nil
-		in.b = in.base
 	}
+	in.b, in.big, in.own = in.base, nil, false
+}
+
+// isolate moves the frame of n bytes that has begun to arrive into memory that nothing else is going to use.
+func (in *inbox) isolate(n int) {
+	b := buffers.Uncleared(n)
+	copy(b, in.b[:in.end])
+	in.shrink()
+	in.b, in.own = b, true
 }
 
 // grow makes room for a frame of n bytes. It multiplies the room for the bytes that have already arrived by at most

@@ -29,6 +29,8 @@ type Call struct {
 	opaque   int32
 	deadline int64 // on the coarse clock
 	next     *Call // in a list of calls that failed together
+	keeps    bool  // Done keeps the response
+	ownBody  bool  // the body of the response stays valid after Done
 }
 
 // maxCalls limits the outstanding calls of one connection.
@@ -272,6 +274,8 @@ func (c *Conn) answered(resp *protocol.Command) {
 		}
 		return
 	}
+	c.keeps = call.keeps && len(resp.Body) >= minOwnBytes && !c.ep.holdReaders
+	call.ownBody = c.in.own
 	call.Response = resp
 	call.Err = nil
 	call.Done(call)
@@ -289,9 +293,17 @@ type waiter struct {
 
 func newWaiter() any {
 	w := &waiter{ready: make(chan struct{}, 1)}
+	w.call.keeps = true
 	w.call.Done = func(call *Call) {
-		if call.Response != nil {
-			w.resp = call.Response.Clone()
+		switch resp := call.Response; {
+		case resp == nil:
+		case call.ownBody:
+			body := resp.Body
+			resp.Body = nil
+			w.resp = resp.Clone()
+			w.resp.Body = body
+		default:
+			w.resp = resp.Clone()
 		}
 		w.ready <- struct{}{}
 	}

@@ -1,9 +1,12 @@
 package remoting_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"net"
+	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -50,6 +53,38 @@ func TestAnswersOutOfOrder(t *testing.T) {
 	for range n {
 		require.Empty(t, <-got)
 	}
+}
+
+// Proves that responses stay as they came while later ones arrive, whether they were copied or read into memory of their own,
+// and that calls which keep nothing may share the connection.
+func TestKeptResponses(t *testing.T) {
+	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: echo}})
+	c, err := newClient(t, remoting.ClientOptions{}).Conn(soon(t), addr)
+	require.NoError(t, err)
+	sizes := []int{100 << 10, 16 << 10, 600 << 10, 20 << 10, 4 << 10, 70 << 10, 30 << 10, 4<<20 + 1, 17 << 10, 1}
+	var wg sync.WaitGroup
+	for g := range 3 {
+		wg.Go(func() {
+			var want, kept [][]byte
+			for i, size := range slices.Repeat(sizes, 2) {
+				body := bytes.Repeat([]byte{byte(g), byte(i), 0xEE}, size)[:size]
+				resp, err := c.Call(t.Context(), request(string(body)))
+				if !assert.NoError(t, err) {
+					return
+				}
+				want, kept = append(want, body), append(kept, resp.Body)
+			}
+			assert.True(t, slices.EqualFunc(want, kept, bytes.Equal))
+		})
+	}
+	for _, size := range sizes {
+		body, same := strings.Repeat("x", size), make(chan bool, 1)
+		require.NoError(t, c.Start(&remoting.Call{Request: request(body), Timeout: time.Minute, Done: func(call *remoting.Call) {
+			same <- call.Err == nil && string(call.Response.Body) == body
+		}}))
+		require.True(t, <-same, size)
+	}
+	wg.Wait()
 }
 
 // Proves that many goroutines can call over one connection.

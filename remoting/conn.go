@@ -51,6 +51,7 @@ type Conn struct {
 
 	in    *inbox // the reader's; nil while it waits
 	full  bool   // the reader's: it filled the inbox and has not flushed
+	keeps bool   // the reader's: the last response was large and its caller has kept it, as with pulls
 	small []byte // at most idleBytes: a cut frame while the reader waits
 
 	unsent  atomic.Int64 // bytes queued and not with the kernel

@@ -51,7 +51,7 @@ func (c *Conn) readAll() error {
 			}
 		}
 
-		full := c.in.end == len(c.in.b)
+		full := c.in.end == len(c.in.b) && !c.in.own
 		err = c.serve()
 		c.ep.handler.Drained(c)
 		if err != nil {
@@ -128,6 +128,9 @@ func (c *Conn) serve() error {
 		if len(b) < 4+n {
 			in.compact()
 			c.leave(in)
+			if c.keeps && !in.own && minOwnBytes <= 4+n && 4+n <= maxOwnBytes {
+				in.isolate(4 + n)
+			}
 			if in.end == len(in.b) {
 				if in.big == nil && !c.enter(4+n) {
 					return io.ErrClosedPipe
@@ -172,7 +175,7 @@ func (c *Conn) serve() error {
 // has chosen its peer, so does the response to a large pull.
 func (c *Conn) growth() int {
 	if c.ep.holdReaders {
-		return 4
+		return 8
 	}
 	return 32
 }
@@ -259,10 +262,18 @@ func (c *Conn) borrow() *inbox {
 	return c.in
 }
 
+// room returns the part of the inbox that the next read fills. Of a frame that is likely to be isolated it reads only the start.
+func (c *Conn) room(in *inbox) []byte {
+	if c.keeps && !in.own && in.end < idleBytes {
+		return in.b[in.end:idleBytes]
+	}
+	return in.b[in.end:]
+}
+
 // unborrow returns the inbox before a wait, unless it contains more of a cut frame than c.small can keep.
 func (c *Conn) unborrow() {
 	in := c.in
-	if in == nil || in.end > idleBytes {
+	if in == nil || in.end > idleBytes || in.own {
 		return
 	}
 	if in.end > 0 {

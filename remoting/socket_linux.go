@@ -70,7 +70,7 @@ func (s *socket) read() (int, error) {
 func (s *socket) stepRead(fd uintptr) bool {
 	in := s.c.borrow()
 	for {
-		n, err := sysRead(int(fd), in.b[in.end:])
+		n, err := sysRead(int(fd), s.c.room(in))
 		s.c.stats.reads.Add(1)
 		switch {
 		case err == nil && n == 0:
@@ -126,7 +126,24 @@ func (s *socket) waitWrite(fd uintptr) bool {
 
 // pump writes until everything is out, or the kernel takes no more.
 func (s *socket) pump(fd int) (blocked bool, err error) {
+	if len(s.out.payloads) > 0 {
+		return s.pumpPayloads(fd)
+	}
+	var room [1][]byte
+	return s.pumpThrough(fd, room[:])
+}
+
+// pumpPayloads keeps a large frame off the stack of a caller that writes one request. Each garbage collection would shrink
+// that stack while it waits for the response.
+//
+//go:noinline
+func (s *socket) pumpPayloads(fd int) (blocked bool, err error) {
 	var room [maxGather][]byte
+	return s.pumpThrough(fd, room[:])
+}
+
+// pumpThrough is pump with room for the ranges of one write.
+func (s *socket) pumpThrough(fd int, room [][]byte) (blocked bool, err error) {
 	for {
 		iov, file, more := s.out.next(room[:0])
 		if len(iov) == 0 && file == nil {

@@ -152,8 +152,10 @@ func (s *scanner) text() []byte {
 // plain returns the index of the next quote or backslash from i on, or the end.
 func (s *scanner) plain(i int) int {
 	b := s.b
-	for i+8 <= len(b) && !quoteOrBackslash(word(b[i:])) {
-		i += 8
+	for start := i; i+8 <= len(b) && !quoteOrBackslash(word(b[i:])); {
+		if i += 8; i-start >= longText {
+			return i + indexQuoteOrBackslash(b[i:])
+		}
 	}
 	for i < len(b) && b[i] != '"' && b[i] != '\\' {
 		i++
@@ -512,7 +514,7 @@ const hexUpper = "0123456789ABCDEF"
 func appendQuoted[T ~[]byte | ~string](dst []byte, text T) []byte {
 	dst = append(dst, '"')
 	start := 0
-	for i := 0; i < len(text); {
+	for i := unescaped(text); i < len(text); {
 		if i+8 <= len(text) && needsNoEscape(word(text[i:])) {
 			i += 8
 			continue

@@ -1,5 +1,7 @@
 package protocol
 
+import "bytes"
+
 // Long strings of a header, above all the ids in the response to a batch, are searched eight bytes at a time.
 
 const (
@@ -26,4 +28,42 @@ func quoteOrBackslash(w uint64) bool {
 // needsNoEscape reports whether all bytes of w are ASCII that a JSON string may have as it is.
 func needsNoEscape(w uint64) bool {
 	return w&highBits|below(w, ' ') == 0 && !quoteOrBackslash(w)
+}
+
+// longText is the length from which a string is searched in larger steps.
+const longText = 64
+
+// unescaped returns a number of bytes at the start of text that need no escape. It is for long texts, and may miss the last few.
+func unescaped[T ~[]byte | ~string](text T) (n int) {
+	// Each term has the high bit of a byte set if the byte is no control character, quote or backslash, given that it is ASCII.
+	plain := func(w uint64) uint64 {
+		const toHigh = 0x7F * everyByte
+		return (w + (0x80-' ')*everyByte) & (w ^ '"'*everyByte + toHigh) & (w ^ '\\'*everyByte + toHigh) &^ w
+	}
+	for ; len(text) >= 32; text, n = text[32:], n+32 {
+		if plain(word(text))&plain(word(text[8:]))&plain(word(text[16:]))&plain(word(text[24:]))&highBits != highBits {
+			break
+		}
+	}
+	return n
+}
+
+// indexQuoteOrBackslash returns the index of the first of either in b, or its length.
+func indexQuoteOrBackslash(b []byte) (n int) {
+	// In steps, or a text with many backslashes would be searched up to its quote for each of them.
+	const step = 16 * longText
+	for ; n < len(b); n += step {
+		part := b[n:min(n+step, len(b))]
+		quote := bytes.IndexByte(part, '"')
+		if quote >= 0 {
+			part = part[:quote]
+		}
+		if i := bytes.IndexByte(part, '\\'); i >= 0 {
+			return n + i
+		}
+		if quote >= 0 {
+			return n + quote
+		}
+	}
+	return len(b)
 }

@@ -19,6 +19,10 @@ type chunk struct {
 	filled atomic.Int64 // bytes that belong to the log; grows under the append lock
 	refs   atomic.Int32
 	pool   *chunkPool
+
+	// What was known when the records were placed, so that nobody has to bring each into the processor's cache again.
+	outlines atomic.Pointer[outline] // the newest
+	bodies   atomic.Int64            // bytes from the start in which every record has a body
 }
 
 // end returns the log position after the last published byte of c.

@@ -277,14 +277,20 @@ func (l *CommitLog) place(a *Append, millis int64) (room, int64, error) {
 
 	// Store times never decrease, even if the clock does: OffsetByTime searches them.
 	l.lastTime = max(l.lastTime, millis)
-	l.put(a, rec, start)
+	if l.put(a, rec, start) && c.bodies.Load() == from {
+		c.bodies.Store(from + need)
+	}
+	if a.Batch != nil {
+		c.outline(start, a.Batch)
+	}
 	l.extend(c, need)
 	l.queueAck(a, start+need)
 	return roomOK, 0, nil
 }
 
-// put assigns the queue offsets of a, and writes its stamped records into rec, which is at start in the log. Called with mu held.
-func (l *CommitLog) put(a *Append, rec []byte, start int64) {
+// put assigns the queue offsets of a, and writes its stamped records into rec, which is at start in the log. It reports whether
+// each has a body. Called with mu held.
+func (l *CommitLog) put(a *Append, rec []byte, start int64) (bodies bool) {
 	res := &a.Result
 	res.Pos, res.StoreTime, res.QueueOffset = start, l.lastTime, 0
 	step := int64(0)
@@ -297,15 +303,18 @@ func (l *CommitLog) put(a *Append, rec []byte, start int64) {
 
 	if a.Batch != nil {
 		a.Batch.Put(rec, res.QueueOffset, start, l.lastTime)
-		return
+		return true
 	}
 	copy(rec, a.Record)
+	bodies = true
 	for next := res.QueueOffset; len(rec) > 0; next += step {
 		n := message.RecordSize(rec)
 		l.o.Stamp(rec[:n], next, start, l.lastTime)
+		bodies = bodies && message.HasBody(rec[:n])
 		rec = rec[n:]
 		start += int64(n)
 	}
+	return bodies
 }
 
 // extend publishes need more bytes of c. Called with mu held.

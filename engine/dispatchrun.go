@@ -33,17 +33,10 @@ func (d *Dispatcher) addSiblings(pos int64, r *message.Record, b []byte) int {
 	run := &d.sameRun
 	*run = siblingRun{r, pos + int64(r.Size), d.l.codeOfTags(r, tags), uniq, run.sizes[:0], run.hashes[:0]}
 	stem := binenc.StringHash(format.IndexTopicHash(r.Topic), uniq[:len(uniq)-message.KeyEndBytes])
-	for at := 0; len(run.sizes) < maxRun; {
-		if len(run.sizes)%dispatchBatch == 0 {
-			d.touchAhead(run.pos+int64(at), int64(r.Size))
-		}
-		rec := d.siblings.Next(b[at:])
-		if rec == nil {
-			break
-		}
-		run.sizes = append(run.sizes, int32(len(rec)))
-		run.hashes = append(run.hashes, format.IndexKeyHash(stem, d.siblings.KeyEnd(rec)))
-		at += len(rec)
+	if members := d.reader.c.membersFrom(run.pos); members != nil {
+		run.take(members, stem, len(b))
+	} else {
+		d.findSiblings(b, stem)
 	}
 	if len(run.sizes) == 0 {
 		return 0
@@ -63,6 +56,73 @@ func (d *Dispatcher) addSiblings(pos int64, r *message.Record, b []byte) int {
 	d.announceAll(before)
 	d.announceRun(hash, b[:bytes])
 	return bytes
+}
+
+// findSiblings fills the run from the start of b. stem is the hash of a unique key up to its end.
+func (d *Dispatcher) findSiblings(b []byte, stem int32) {
+	run := &d.sameRun
+	for at := 0; len(run.sizes) < maxRun; {
+		if len(run.sizes)%dispatchBatch == 0 {
+			d.touchAhead(run.pos+int64(at), int64(run.model.Size))
+		}
+		rec := d.siblings.Next(b[at:])
+		if rec == nil {
+			return
+		}
+		run.sizes = append(run.sizes, int32(len(rec)))
+		run.hashes = append(run.hashes, format.IndexKeyHash(stem, d.siblings.KeyEnd(rec)))
+		at += len(rec)
+	}
+}
+
+// take is findSiblings for records that are known already, as far as they fit into so many bytes.
+func (run *siblingRun) take(members []message.Member, stem int32, bytes int) {
+	for i := range members[:min(len(members), maxRun)] {
+		m := &members[i]
+		if bytes -= int(m.Size); bytes < 0 {
+			return
+		}
+		run.sizes = append(run.sizes, m.Size)
+		run.hashes = append(run.hashes, format.IndexKeyHash(stem, m.KeyEnd[:]))
+	}
+}
+
+// outline describes a batch in a chunk, whose records have the same properties except for the ends of their unique keys.
+type outline struct {
+	pos     int64
+	members []message.Member
+	older   *outline
+}
+
+// outline notes the batch that is being placed at pos. Called with the append lock held.
+func (c *chunk) outline(pos int64, b *message.CheckedBatch) {
+	if len(b.Sizes()) < dispatchBatch {
+		return
+	}
+	if members := b.Members(); members != nil {
+		c.outlines.Store(&outline{pos, members, c.outlines.Load()})
+	}
+}
+
+// membersFrom returns the records of a batch from pos on, if that is not its first. c may be nil.
+func (c *chunk) membersFrom(pos int64) []message.Member {
+	if c == nil {
+		return nil
+	}
+	for o := c.outlines.Load(); o != nil; o = o.older {
+		if o.pos >= pos {
+			continue
+		}
+		at := o.pos
+		for i := range o.members {
+			if at == pos {
+				return o.members[i:]
+			}
+			at += int64(o.members[i].Size)
+		}
+		break
+	}
+	return nil
 }
 
 // announceRun is announce for the records of the run, which are in b.

@@ -16,6 +16,7 @@ import (
 // batcher makes batches as clients send them: unique keys that end in a counter, and tags that change now and then.
 type batcher struct {
 	rng  *rand.Rand
+	most int // messages of a batch
 	all  []sent
 	tags []string // of each in all
 }
@@ -27,10 +28,10 @@ func (b *batcher) add(t *testing.T, store func(outer *message.Message, items []b
 	}
 	first, tag := len(b.all), "A"
 	var items []byte
-	for range 1 + b.rng.IntN(18) {
+	for range 1 + b.rng.IntN(b.most) {
 		m := sent{topic: outer.Topic, queue: outer.QueueID, key: fmt.Sprintf("7F000001%08X", len(b.all))}
 		m.body = fmt.Append(nil, b.rng.Int64()>>b.rng.IntN(60))
-		if b.rng.IntN(30) == 0 {
+		if b.rng.IntN(2*b.most) == 0 {
 			tag = "B"
 		}
 		props := message.AppendProperty(message.Properties(nil), message.PropUniqKey, m.key)
@@ -82,6 +83,7 @@ func requireRuns(t *testing.T, s *Store) {
 func TestBatchesAreDispatchedAsRuns(t *testing.T) {
 	heap := vfstest.NewHeap()
 	o := small(heap, "/s")
+	o.MaxMessageBytes = 12 << 10
 	var mu sync.Mutex
 	var heard []string
 	o.Events.Arrive = func(a *Arrival) {
@@ -91,8 +93,8 @@ func TestBatchesAreDispatchedAsRuns(t *testing.T) {
 	}
 	s := open(t, o)
 	s.Watch("Topic0", 0)
-	b := batcher{rng: rand.New(rand.NewPCG(1, 1))}
-	for range 100 {
+	b := batcher{rng: rand.New(rand.NewPCG(1, 1)), most: 60}
+	for range 40 {
 		b.add(t, direct(t, s))
 	}
 	check(t, s, b.all)
@@ -120,12 +122,39 @@ func TestBatchesAreDispatchedAsRuns(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
+// Proves that a batch is dispatched whole though it is longer than a run and than a step of the dispatcher, and that its records
+// are known to have bodies until one without a body joins them.
+func TestLongRuns(t *testing.T) {
+	o := Options{FS: vfstest.NewHeap(), Dir: "/s", SegmentBytes: 16 << 20, MaxHashSlots: 1 << 14, MaxIndexEntries: 1 << 12}
+	s := open(t, o)
+	b := batcher{rng: rand.New(rand.NewPCG(3, 1)), most: 4 * maxRun}
+	for range 6 {
+		b.add(t, direct(t, s))
+	}
+	check(t, s, b.all)
+
+	haveBodies := func(res Result) bool {
+		r, err := s.Lookup(res.Pos)
+		require.NoError(t, err)
+		defer r.Release()
+		return r.HaveBodies()
+	}
+	require.True(t, haveBodies(b.all[len(b.all)-1].res))
+	none, err := s.Append(t.Context(), record("T", 0, nil, "k"))
+	require.NoError(t, err)
+	require.False(t, haveBodies(none))
+	require.NoError(t, s.Close())
+	s = open(t, o)
+	require.False(t, haveBodies(none))
+	require.NoError(t, s.Close())
+}
+
 // Proves that a run ends with its frame, and that a frame takes only encoded records.
 func TestRunsInFrames(t *testing.T) {
 	s := open(t, framed(vfstest.NewHeap(), nil))
 	s.SetConfirm(math.MaxInt64)
 	require.ErrorIs(t, s.Check(&Append{Batch: new(message.CheckedBatch)}), ErrUnsupported)
-	b := batcher{rng: rand.New(rand.NewPCG(2, 1))}
+	b := batcher{rng: rand.New(rand.NewPCG(2, 1)), most: 18}
 	for range 60 {
 		b.add(t, func(outer *message.Message, items []byte) Result {
 			done := make(chan struct{})

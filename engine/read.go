@@ -83,6 +83,17 @@ func (r *ReadResult) Count() int {
 	return len(r.pieces)
 }
 
+// HaveBodies reports whether all records are known to have a body, without reading them. That is the case for those that were
+// appended a moment ago.
+func (r *ReadResult) HaveBodies() bool {
+	for _, c := range r.chunks {
+		if filled := c.filled.Load(); c.bodies.Load() < filled {
+			return false
+		}
+	}
+	return len(r.pooled) == 0
+}
+
 // Each calls f with every record, as it is on disk.
 func (r *ReadResult) Each(f func(rec []byte)) {
 	for _, p := range r.pieces {

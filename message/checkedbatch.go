@@ -16,6 +16,8 @@ type CheckedBatch struct {
 	items []byte
 	sizes []int32 // of the records
 	bytes int
+	// keyAt is the distance of the end of the unique key from the end of each item. It is 0 unless all have the same properties.
+	keyAt int
 
 	topic []byte // with its length
 	end   []byte // what follows the properties of an item, from the byte that ends the last of them
@@ -48,7 +50,9 @@ func (b *CheckedBatch) Check(outer *Message, items []byte, plain func(Properties
 				return false
 			}
 			uniq, _, _ := props.Scan()
-			pattern.learn(props, uniq)
+			if b.keyAt = 0; pattern.learn(props, uniq) && len(sizes) == 0 {
+				b.keyAt = len(pattern.after) + KeyEndBytes
+			}
 			beside = f.headLen + len(b.topic) + 2 + n
 		}
 		sizes = append(sizes, int32(beside+len(body)))
@@ -86,6 +90,27 @@ func (b *CheckedBatch) Bytes() int { return b.bytes }
 
 // Sizes returns the size of each record.
 func (b *CheckedBatch) Sizes() []int32 { return b.sizes }
+
+// Member is all that queue and index need to know of a record, if they know its model.
+type Member struct {
+	Size   int32
+	KeyEnd [KeyEndBytes]byte
+}
+
+// Members describes the records, or returns nil if their properties differ in more than the end of the unique key.
+func (b *CheckedBatch) Members() []Member {
+	if b.keyAt == 0 {
+		return nil
+	}
+	all, end := make([]Member, len(b.sizes)), 0
+	// Record and item differ in size by the same number of bytes.
+	added := int(b.sizes[0]) - int(binary.BigEndian.Uint32(b.items))
+	for i, size := range b.sizes {
+		end += int(size) - added
+		all[i] = Member{size, [KeyEndBytes]byte(b.items[end-b.keyAt:])}
+	}
+	return all
+}
 
 // Put writes the stamped records into dst, which has Bytes. The first one gets queueOffset and pos.
 func (b *CheckedBatch) Put(dst []byte, queueOffset, pos, storeMillis int64) {

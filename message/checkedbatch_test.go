@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -90,11 +91,27 @@ func TestCheckedBatchMatchesRecords(t *testing.T) {
 		b.Put(got, 5, 1<<33, 99)
 		require.Equal(t, want, got)
 		require.Equal(t, sizes, b.Sizes())
+		requireMembers(t, b.Members(), want)
 		head, err := Peek(want)
 		require.NoError(t, err)
 		require.Equal(t, head, b.Head())
 	})
 	require.Positive(t, passed)
+}
+
+// requireMembers checks that each record has the properties of the first one, with the end of the key that its member names.
+func requireMembers(t *rapid.T, members []Member, recs []byte) {
+	var first, r Record
+	require.NoError(t, ParseRecord(recs, &first))
+	key := first.Properties.Get(PropUniqKey)
+	for _, m := range members {
+		require.NoError(t, ParseRecord(recs, &r))
+		require.Equal(t, r.Size, m.Size)
+		own := slices.Concat(key[:len(key)-KeyEndBytes], m.KeyEnd[:])
+		require.Equal(t, bytes.Replace(first.Properties.WithoutChecksum(), key, own, 1), []byte(r.Properties.WithoutChecksum()))
+		recs = recs[r.Size:]
+	}
+	require.True(t, members == nil || len(recs) == 0)
 }
 
 // Proves that parsing a sibling would give its model with another body and key, whatever bit of the log is wrong.

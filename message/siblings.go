@@ -133,7 +133,7 @@ func (r Sibling) Sound() bool {
 // Parts returns the body of r, and its properties without the checksum. model is the one that r was compared with, or
 // another sibling of it.
 func (r Sibling) Parts(model *Record) (body []byte, props Properties) {
-	head := bodyAt(r) + 4
+	head := bodyAt(model.raw) + 4
 	tail := int(model.Size) - head - len(model.Body)
 	end := len(r) - crcSlotBytes
 	return r[head : len(r)-tail], Properties(r[len(r)-len(model.Properties) : end : end])

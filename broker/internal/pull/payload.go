@@ -17,10 +17,11 @@ const sendfileBytes = 64 << 10
 func (op *PullOp) Gather(r *engine.ReadResult) (size int) {
 	op.ranges = op.ranges[:0]
 	size = r.Bytes
+	bodies := r.HaveBodies()
 	var run fileRun
 	r.EachRange(func(rec []byte, at engine.Range) {
 		// A record without a body was stored when such messages were still accepted, or by another broker.
-		if !message.HasBody(rec) {
+		if !bodies && !message.HasBody(rec) {
 			op.endRun(&run)
 			with := message.AppendEmptyBody(nil, rec)
 			size += len(with) - len(rec)

@@ -135,6 +135,12 @@ func (m *Message) checkContent(maxBytes int) error {
 	return nil
 }
 
+// bare reports whether m has the properties of a message that sets none.
+func (m *Message) bare() bool {
+	return len(m.Tags)|len(m.Keys)|len(m.ShardingKey)|len(m.LiteTopic)|len(m.Properties)|m.DelayLevel == 0 &&
+		!m.NoWait && m.DeliverAt.IsZero()
+}
+
 // propertiesRoom is the number of property bytes that most messages need beside unique key, tag and sharding key.
 const propertiesRoom = 48
 

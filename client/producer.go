@@ -47,7 +47,7 @@ type ProducerOptions struct {
 	// AutoBatch makes Send and SendAsync collect messages while a request is under way, and send them together in
 	// the next one. A single message goes at once, each message has its own result, and messages for a chosen queue
 	// are stored in the order in which they were sent. Timeout then counts from the moment a message leaves.
-	// Messages for any queue of a topic with several queues have up to four requests under way, and no order.
+	// Messages for any queue of a topic with several queues have up to two requests under way, and no order.
 	// Messages with a delay always go alone. The Body of the others is copied, and may be reused when the call returns.
 	AutoBatch bool
 	// Trace records when each message was sent, for `mqadmin queryMsgTraceById`.
@@ -99,8 +99,8 @@ type Producer struct {
 	faults faultTable
 	trace  *tracer // nil: none
 	group  *run.Group
-	room   chan struct{}  // wakes a SendAsync that waits because of MaxInFlight
-	ended  chan ending    // never full: there are no more of them than sends in flight
+	room   chan struct{} // wakes a SendAsync that waits because of MaxInFlight
+	ended  endings
 	live   sync.WaitGroup // asynchronous sends, and batches
 
 	inFlight atomic.Int64         // sends of SendAsync whose callback has not begun
@@ -169,7 +169,7 @@ func (c *Client) NewProducer(o ProducerOptions) (*Producer, error) {
 		c:     c,
 		opt:   o,
 		room:  make(chan struct{}, 1),
-		ended: make(chan ending, o.MaxInFlight),
+		ended: endings{wake: make(chan struct{}, 1)},
 		used:  map[string]bool{},
 		lanes: map[MessageQueue]*lane{},
 	}
@@ -208,7 +208,7 @@ func (p *Producer) Close(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, p.group.Cancel)
 	defer stop()
 	p.live.Wait()
-	close(p.ended)
+	close(p.ended.wake)
 	err := p.group.Wait()
 	if p.trace != nil {
 		p.trace.flush(ctx)

@@ -104,27 +104,6 @@ func (p *Producer) begin() error {
 	return nil
 }
 
-// ender is a request that has ended.
-type ender interface {
-	// callBack runs its callbacks and recycles it.
-	callBack()
-}
-
-// ending hands a request over to the callbacks goroutine.
-type ending struct {
-	request ender
-	sends   int // that have a callback
-}
-
-// callbacks runs callbacks until the producer is closed and all sends have ended.
-func (p *Producer) callbacks(context.Context) error {
-	for e := range p.ended {
-		p.leave(e.sends) // first, because a callback may send
-		e.request.callBack()
-	}
-	return nil
-}
-
 // async is a send under way that no goroutine waits for.
 type async struct {
 	p        *Producer
@@ -261,6 +240,6 @@ func (a *async) finish(res *SendResult, err error) {
 		return
 	}
 	a.s.res, a.s.err = res, err
-	a.p.ended <- ending{a.s, 1}
+	a.p.ended.push(ending{a.s, 1})
 	a.p.live.Done()
 }

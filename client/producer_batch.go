@@ -12,8 +12,11 @@ import (
 	"rmq/remoting"
 )
 
-// maxBatchBytes bounds the body of a request with several messages. With its header it fits into buffers of 256 KiB.
-const maxBatchBytes = 255 << 10
+// maxBatchBytes bounds the body of a request with several messages. With its header it fits into buffers of 512 KiB.
+const maxBatchBytes = 511 << 10
+
+// maxBatchMessages keeps the records of a batch, each of which is larger than its item, within a buffer of the broker's log.
+const maxBatchMessages = 3072
 
 // batch is the messages that AutoBatch sends in one request. Each is encoded once, into the bytes that the connection
 // writes. Beside these bytes and its key a message has only a part, so that little memory is touched for it.
@@ -24,8 +27,8 @@ type batch struct {
 	header batchHeader
 	alone  bool // its message was in a batch that a broker has refused
 
-	items *[]byte // the body of the request; from package buffers
-	keys  []byte  // the unique keys of the messages, back to back
+	items *[]byte   // the body of the request; from package buffers
+	keys  []keyTail // of the messages
 	parts []part
 	run   keyRun
 
@@ -112,10 +115,12 @@ func (b *batch) add(flag int32, body []byte, props message.Properties, to part) 
 		b.items = larger
 	}
 
-	at := len(b.keys)
-	b.keys = b.lane.p.c.keys.appendNext(b.keys, &b.run)
-	copy(props[len(message.PropUniqKey)+1:], b.keys[at:])
-	*b.items, _ = message.AppendBatchItem(*b.items, flag, body, props) // appendProperties has checked their length
+	items, _ := message.AppendBatchItem(*b.items, flag, body, props) // appendProperties has checked their length
+	*b.items = (*b.items)[:len(items)]                               // the same memory: no write barrier
+	keyEnd := len(items) - len(props) + len(message.PropUniqKey) + 1 + b.keyBytes()
+	end := b.lane.p.c.keys.nextTail(&b.run)
+	*(*keyTail)(items[keyEnd-len(end):]) = end
+	b.keys = append(b.keys, end)
 	b.parts = append(b.parts, to)
 }
 
@@ -130,7 +135,7 @@ func (b *batch) remove(w *watcher) bool {
 		at += message.RecordSize((*b.items)[at:]) // an item begins with its size too
 	}
 	*b.items = slices.Delete(*b.items, at, at+message.RecordSize((*b.items)[at:]))
-	b.keys = slices.Delete(b.keys, i*b.keyBytes(), (i+1)*b.keyBytes())
+	b.keys = slices.Delete(b.keys, i, i+1)
 	b.parts = slices.Delete(b.parts, i, i+1)
 	return true
 }
@@ -144,7 +149,7 @@ func (b *batch) split() []*batch {
 		one := newBatch(b.lane, b.header, n)
 		one.alone = true
 		*one.items = append(*one.items, items[:n]...)
-		one.keys = append(one.keys, b.keys[i*b.keyBytes():][:b.keyBytes()]...)
+		one.keys = append(one.keys, b.keys[i])
 		one.parts = append(one.parts, to)
 		singles[i] = one
 		items = items[n:]
@@ -202,7 +207,7 @@ func (b *batch) end(res *SendResult, err error) {
 		b.Release()
 		return
 	}
-	p.ended <- ending{b, len(b.parts) - waited}
+	p.ended.push(ending{b, len(b.parts) - waited})
 }
 
 // resultsAtOnce is the number of results that share an allocation. A caller that keeps one keeps them all.
@@ -230,7 +235,7 @@ func (b *batch) callBack() {
 // and the offset ids, all of one length, joined with commas.
 func (b *batch) results(first, n int) []SendResult {
 	keyBytes := b.keyBytes()
-	keys := string(b.keys[first*keyBytes:][:n*keyBytes])
+	keys := b.lane.p.c.keys.join(b.keys[first:][:n])
 	ids := b.res.OffsetID
 	idBytes := strings.IndexByte(ids, ',')
 	if idBytes < 0 {

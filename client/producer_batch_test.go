@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net/netip"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -155,6 +157,23 @@ func TestAutoBatchParts(t *testing.T) {
 	release()
 	callers.Wait()
 	require.Equal(t, 4, b.count(protocol.RequestSendMessageV2)-before)
+}
+
+// Proves that a message counts as bare exactly if it has no properties of its own, whichever field is set.
+func TestBareMessages(t *testing.T) {
+	keys := newUniqueIDs(netip.IPv6Loopback())
+	for _, field := range reflect.VisibleFields(reflect.TypeFor[Message]()) {
+		var m Message
+		for _, value := range []any{"x", []byte("x"), []string{"x"}, int32(1), 1, true, time.Now(), map[string]string{"x": "x"}} {
+			if v := reflect.ValueOf(value); v.Type() == field.Type {
+				reflect.ValueOf(&m).Elem().FieldByIndex(field.Index).Set(v)
+			}
+		}
+		require.NotZero(t, m, field.Name)
+		props, err := m.appendProperties(nil, keys.blank)
+		require.NoError(t, err)
+		require.Equal(t, bytes.Equal(props, keys.bare), m.bare(), field.Name)
+	}
 }
 
 // Proves that a message which the broker refuses costs no other one that shared its request.

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// maxDepth bounds the requests that a lane has under way.
-	maxDepth = 4
+	// maxDepth bounds the requests that a lane has under way. More would be smaller, and each has a cost of its own.
+	maxDepth = 2
 	// busyRequests is the number of requests, over all lanes, from which each lane keeps to one. More would only fill the
 	// connections up to their limit of unsent bytes.
-	busyRequests = 16
+	busyRequests = 8
 	// pipelineBytes is the least size of a batch that leaves while another is under way.
 	pipelineBytes = 8 << 10
 )
@@ -108,6 +108,9 @@ func (p *Producer) selectQueue(ctx context.Context, m *Message, selector QueueSe
 
 // gather copies m into a batch of its lane, which it returns. The outcome goes to the callback, or else to the waiter.
 func (p *Producer) gather(ctx context.Context, m *Message, opts []SendOption, to part) (*lane, error) {
+	if m.bare() && len(m.Body) > 0 && len(m.Body) <= p.opt.MaxMessageBytes {
+		return p.gatherChecked(ctx, m, p.c.keys.bare, opts, to)
+	}
 	if err := m.checkContent(p.opt.MaxMessageBytes); err != nil {
 		return nil, err
 	}
@@ -116,6 +119,11 @@ func (p *Producer) gather(ctx context.Context, m *Message, opts []SendOption, to
 	if err != nil {
 		return nil, err
 	}
+	return p.gatherChecked(ctx, m, props, opts, to)
+}
+
+// gatherChecked is gather for a legal message with these properties.
+func (p *Producer) gatherChecked(ctx context.Context, m *Message, props []byte, opts []SendOption, to part) (*lane, error) {
 	body, sysFlag, err := p.pack(m.Body)
 	if err != nil {
 		return nil, err
@@ -164,7 +172,8 @@ func (l *lane) batchFor(h batchHeader, size int) (*batch, error) {
 	}
 	if n := len(l.waiting); n > 0 {
 		b := l.waiting[n-1]
-		if !b.alone && b.header == h && b.size()+size <= min(maxBatchBytes, l.p.opt.MaxMessageBytes) {
+		fits := b.size()+size <= min(maxBatchBytes, l.p.opt.MaxMessageBytes) && len(b.parts) < maxBatchMessages
+		if fits && !b.alone && b.header == h {
 			return b, nil
 		}
 		l.lastSize = b.size()

@@ -21,6 +21,7 @@ import (
 type uniqueIDs struct {
 	fixed   []byte // address, process id and random number, in hexadecimal
 	blank   string // as long as a key
+	bare    []byte // the properties of a message that sets none, with blank as its key
 	counter atomic.Uint32
 	month   atomic.Pointer[monthSpan]
 	mu      sync.Mutex // serializes changes of month
@@ -36,13 +37,29 @@ func newUniqueIDs(ip netip.Addr) *uniqueIDs {
 	_, _ = rand.Read(r[:]) // never fails: it ends the process instead
 	raw = append(raw, r[:]...)
 	fixed := strings.ToUpper(hex.EncodeToString(raw))
-	return &uniqueIDs{fixed: []byte(fixed), blank: fixed + "000000000000"}
+	u := &uniqueIDs{fixed: []byte(fixed), blank: fixed + "000000000000"}
+	u.bare, _ = new(Message).appendProperties(nil, u.blank) // they are far below the limit
+	return u
 }
 
 // next returns a new unique key for a message made at now.
 func (u *uniqueIDs) next(now time.Time) string {
 	run := u.reserve(now, 1)
-	return string(u.appendNext(make([]byte, 0, maxUniqueKey), &run))
+	return u.join([]keyTail{u.nextTail(&run)})
+}
+
+// keyTail is the part in which the keys of a process differ: time and counter.
+type keyTail [12]byte
+
+// join returns the keys with these tails, back to back.
+func (u *uniqueIDs) join(tails []keyTail) string {
+	var keys strings.Builder
+	keys.Grow(len(tails) * len(u.blank))
+	for i := range tails {
+		keys.Write(u.fixed)
+		keys.Write(tails[i][:])
+	}
+	return keys.String()
 }
 
 // keyRun is keys with one time and consecutive counters, so that the messages of a batch need not each read the clock.
@@ -68,20 +85,19 @@ func (u *uniqueIDs) reserve(now time.Time, n int) keyRun {
 	return run
 }
 
-// appendNext appends the next key of run, and begins a new run if that one is used up.
-func (u *uniqueIDs) appendNext(dst []byte, run *keyRun) []byte {
+// nextTail returns the tail of the next key of run, and begins a new run if that one is used up.
+func (u *uniqueIDs) nextTail(run *keyRun) (tail keyTail) {
 	if run.left == 0 {
 		*run = u.reserve(time.Now(), min(2*run.size+1, maxKeyRun))
 	}
 	n := run.next
 	run.next++
 	run.left--
-	dst = append(append(dst, u.fixed...), run.millis[:]...)
-	return append(dst, upperHex[n>>12], upperHex[n>>8&15], upperHex[n>>4&15], upperHex[n&15])
+	*(*[8]byte)(tail[:]) = run.millis
+	binary.BigEndian.PutUint32(tail[8:], uint32(upperHex[n>>12])<<24|uint32(upperHex[n>>8&15])<<16|
+		uint32(upperHex[n>>4&15])<<8|uint32(upperHex[n&15]))
+	return tail
 }
-
-// maxUniqueKey is the length of a key with an IPv6 address.
-const maxUniqueKey = 56
 
 const upperHex = "0123456789ABCDEF"
 

@@ -3,6 +3,8 @@ package engine
 import (
 	"sync"
 	"sync/atomic"
+
+	"rmq/message"
 )
 
 const (
@@ -22,6 +24,7 @@ type chunk struct {
 
 	// What was known when the records were placed, so that nobody has to bring each into the processor's cache again.
 	outlines atomic.Pointer[outline] // the newest
+	members  *[]message.Member       // the memory of all outlines; under the append lock
 	bodies   atomic.Int64            // bytes from the start in which every record has a body
 }
 
@@ -45,8 +48,13 @@ func (c *chunk) acquire() bool {
 
 // release drops a reference. The last one returns the buffer to the pool.
 func (c *chunk) release() {
-	if c.refs.Add(-1) == 0 {
-		c.pool.put(c.buf)
+	if c.refs.Add(-1) > 0 {
+		return
+	}
+	c.pool.put(c.buf)
+	if c.members != nil {
+		*c.members = (*c.members)[:0]
+		memberLists.Put(c.members)
 	}
 }
 

@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"sync"
+
 	"rmq/engine/format"
 	"rmq/internal/binenc"
 	"rmq/message"
@@ -99,10 +101,17 @@ func (c *chunk) outline(pos int64, b *message.CheckedBatch) {
 	if len(b.Sizes()) < dispatchBatch {
 		return
 	}
-	if members := b.Members(); members != nil {
-		c.outlines.Store(&outline{pos, members, c.outlines.Load()})
+	if c.members == nil {
+		c.members = memberLists.Get().(*[]message.Member)
+	}
+	before := len(*c.members)
+	if *c.members = b.AppendMembers(*c.members); len(*c.members) > before {
+		c.outlines.Store(&outline{pos, (*c.members)[before:], c.outlines.Load()})
 	}
 }
+
+// memberLists recycles chunk.members.
+var memberLists = sync.Pool{New: func() any { return new([]message.Member) }}
 
 // membersFrom returns the records of a batch from pos on, if that is not its first. c may be nil.
 func (c *chunk) membersFrom(pos int64) []message.Member {

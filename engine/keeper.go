@@ -16,7 +16,7 @@ import (
 )
 
 // keeper records the progress of the store. It writes the state file every second or 64 MiB of
-// flushed log, and a checkpoint of the derived files every CheckpointBytes or CheckpointPeriod.
+// flushed log, and a checkpoint of the derived files every CheckpointBytes, CheckpointPeriod or checkpointEntries.
 type keeper struct {
 	s          *Store
 	boot       string
@@ -31,6 +31,7 @@ type keeper struct {
 	next    uint32                // checksum of the page that is being written
 	lastRun time.Time             // of the last checkpoint
 	last    int64                 // dispatched position of the last checkpoint
+	held    int64                 // the fewest bytes of queue entries in memory since then
 	// times are the store times of dispatched positions, for the conservative stamps of the
 	// stock checkpoint file.
 	times []timeAt
@@ -52,6 +53,10 @@ const (
 	keeperTick      = 100 * time.Millisecond // between two checks of what is due
 	retryTrouble    = time.Second            // pause after a derived file could not be written
 )
+
+// checkpointEntries is the bytes of new queue entries in memory that make a checkpoint due. Small messages get there long before
+// CheckpointBytes.
+const checkpointEntries = 24 << 20
 
 func newKeeper(s *Store) *keeper {
 	return &keeper{
@@ -137,6 +142,9 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 func (k *keeper) run(ctx context.Context) error {
 	lastState := time.Now()
 	lastLook := lastState
+	k.mu.Lock()
+	k.held = k.s.queues.pendingBytes()
+	k.mu.Unlock()
 	var retryAt time.Time // zero unless the last attempt has failed
 	for range run.Ticks(ctx, keeperTick) {
 		l := k.s.log
@@ -167,7 +175,9 @@ func (k *keeper) run(ctx context.Context) error {
 			err = k.saveState(false)
 		}
 		lag := l.dispatched.Load() - k.last
-		checkpointDue := lag >= k.s.o.CheckpointBytes ||
+		held := k.s.queues.pendingBytes()
+		k.held = min(k.held, held)
+		checkpointDue := lag >= k.s.o.CheckpointBytes || held-k.held >= checkpointEntries ||
 			lag > 0 && time.Since(k.lastRun) >= l.tuned.Load().CheckpointPeriod
 		k.mu.Unlock()
 
@@ -280,6 +290,7 @@ func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 	if err := s.queues.checkpoint(ctx); err != nil {
 		return err
 	}
+	k.held = s.queues.pendingBytes()
 
 	if s.index != nil {
 		// After a clean stop, or while the clock does not advance, the index time of the stock page covers files that

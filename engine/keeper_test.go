@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -161,4 +162,24 @@ func indexedBelow(t *testing.T, o *Options, img *vfstest.Heap, stamp int64, name
 		}
 	}
 	return have
+}
+
+// Proves that the queue entries of small messages leave memory long before the log is due for a checkpoint.
+func TestEntriesMakeCheckpointDue(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := open(t, Options{FS: vfstest.NewHeap(), Dir: "/s", SegmentBytes: 16 << 20, IndexDisabled: true})
+		rec, err := message.AppendRecord(nil, &message.Message{Topic: "T", BornHost: bornHost, StoreHost: storeHost})
+		require.NoError(t, err)
+		const each = 8192
+		batch := bytes.Repeat(rec, each)
+		most := int64(0)
+		for range 5 * checkpointEntries / 4 / (each * format.CQEntryBytes) {
+			_, err := s.Append(t.Context(), batch)
+			require.NoError(t, err)
+			time.Sleep(keeperTick) // virtual
+			most = max(most, s.queues.pendingBytes())
+		}
+		require.InEpsilon(t, checkpointEntries, most, 0.05)
+		require.NoError(t, s.Close())
+	})
 }

@@ -97,19 +97,19 @@ type Member struct {
 	KeyEnd [KeyEndBytes]byte
 }
 
-// Members describes the records, or returns nil if their properties differ in more than the end of the unique key.
-func (b *CheckedBatch) Members() []Member {
+// AppendMembers appends one for each record, or none if their properties differ in more than the end of the unique key.
+func (b *CheckedBatch) AppendMembers(dst []Member) []Member {
 	if b.keyAt == 0 {
-		return nil
+		return dst
 	}
-	all, end := make([]Member, len(b.sizes)), 0
+	dst, end := slices.Grow(dst, len(b.sizes)), 0
 	// Record and item differ in size by the same number of bytes.
 	added := int(b.sizes[0]) - int(binary.BigEndian.Uint32(b.items))
-	for i, size := range b.sizes {
+	for _, size := range b.sizes {
 		end += int(size) - added
-		all[i] = Member{size, [KeyEndBytes]byte(b.items[end-b.keyAt:])}
+		dst = append(dst, Member{size, [KeyEndBytes]byte(b.items[end-b.keyAt:])})
 	}
-	return all
+	return dst
 }
 
 // Put writes the stamped records into dst, which has Bytes. The first one gets queueOffset and pos.

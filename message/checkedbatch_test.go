@@ -91,7 +91,7 @@ func TestCheckedBatchMatchesRecords(t *testing.T) {
 		b.Put(got, 5, 1<<33, 99)
 		require.Equal(t, want, got)
 		require.Equal(t, sizes, b.Sizes())
-		requireMembers(t, b.Members(), want)
+		requireMembers(t, b.AppendMembers(nil), want)
 		head, err := Peek(want)
 		require.NoError(t, err)
 		require.Equal(t, head, b.Head())

@@ -69,7 +69,8 @@ func TestKeptResponses(t *testing.T) {
 			for i, size := range slices.Repeat(sizes, 2) {
 				body := bytes.Repeat([]byte{byte(g), byte(i), 0xEE}, size)[:size]
 				resp, err := c.Call(t.Context(), request(string(body)))
-				if !assert.NoError(t, err) {
+				if err != nil {
+					t.Error(err)
 					return
 				}
 				want, kept = append(want, body), append(kept, resp.Body)

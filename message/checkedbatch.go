@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
-
-	"rmq/internal/ieee"
 )
 
 // CheckedBatch is a message batch whose records are yet to be written. A log that takes one writes them in their place, which
@@ -130,7 +128,7 @@ func (b *CheckedBatch) Put(dst []byte, queueOffset, pos, storeMillis int64) {
 		h := (*[maxHeadBytes]byte)(rec) // no record with a body and a checksum is shorter
 		*h = head
 		be.PutUint32(h[offTotal:], uint32(size))
-		be.PutUint32(h[offCRC:], ieee.Checksum(body)&math.MaxInt32)
+		be.PutUint32(h[offCRC:], BodyCRC(body))
 		be.PutUint32(h[offFlag:], be.Uint32(items[itemOffFlag:]))
 		be.PutUint64(h[offQueue:], uint64(queueOffset))
 		be.PutUint64(h[offPhysical:], uint64(pos+int64(at)))

@@ -119,14 +119,17 @@ func (r *Record) CheckCRC() error {
 
 // CheckOneCRC is [Record.CheckCRC] that reads a sound record only once: the checksum over the whole covers the body too.
 func (r *Record) CheckOneCRC() error {
-	if slot := crcSlot(r.raw); slot != nil {
-		var digits [crcSlotBytes - len(PropCRC) - 2]byte
-		putCRC(digits[:], recordCRC(r.raw))
-		if string(digits[:]) == string(slot) {
-			return nil
-		}
+	if crcSlot(r.raw) != nil && hasRightCRC(r.raw) {
+		return nil
 	}
 	return r.CheckCRC()
+}
+
+// hasRightCRC reports whether the slot at the end of rec has the checksum over the whole.
+func hasRightCRC(rec []byte) bool {
+	var digits [crcEndBytes - 1]byte
+	putCRC(digits[:], recordCRC(rec))
+	return digits == [crcEndBytes - 1]byte(rec[len(rec)-crcEndBytes:])
 }
 
 // maxSlotTypos is the number of bytes in which the end of a record may differ from the right checksum property, and

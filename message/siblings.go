@@ -124,11 +124,7 @@ func (s *Siblings) KeyEnd(r Sibling) []byte {
 type Sibling []byte
 
 // Sound reports whether the checksum over the whole record is right.
-func (r Sibling) Sound() bool {
-	var digits [crcEndBytes - 1]byte
-	putCRC(digits[:], recordCRC(r))
-	return digits == [crcEndBytes - 1]byte(r[len(r)-crcEndBytes:])
-}
+func (r Sibling) Sound() bool { return hasRightCRC(r) }
 
 // Parts returns the body of r, and its properties without the checksum. model is the one that r was compared with, or
 // another sibling of it.

@@ -48,7 +48,7 @@ func (c *chunk) acquire() bool {
 
 // release drops a reference. The last one returns the buffer to the pool.
 func (c *chunk) release() {
-	if c.refs.Add(-1) > 0 {
+	if c.refs.Add(-1) != 0 {
 		return
 	}
 	c.pool.put(c.buf)

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"testing"
@@ -9,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/monitor"
+	"rmq/internal/vfs"
+	"rmq/internal/vfs/vfstest"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -373,4 +377,47 @@ func mustInt(t *testing.T, s string) int64 {
 	n, err := strconv.ParseInt(s, 10, 64)
 	require.NoError(t, err)
 	return n
+}
+
+// Offsets and keys cover every acknowledged message although the dispatcher is behind. One that is stuck is waited for once.
+func TestRequestsAwaitDispatch(t *testing.T) {
+	for _, stuck := range []bool{false, true} {
+		t.Run(fmt.Sprint("stuck=", stuck), func(t *testing.T) {
+			t.Parallel()
+			fs := vfstest.NewFaulty(vfstest.NewHeap())
+			p := connect(t, startBroker(t, Options{Settings: settings(t, "/store"), FS: fs}))
+			gate := vfstest.NewGate()
+			defer gate.Open()
+			fs.Add(vfstest.Rule{Op: vfs.OpCreate, Match: "*/index/*", Stall: gate}) // the first key makes the file
+			p.send("T", 0, "x", message.PropKeys, "first")
+			<-gate.Arrived()
+			p.send("T", 0, "x", message.PropKeys, "second")
+
+			at := []string{"topic", "T", "queueId", "0"}
+			if stuck {
+				require.EqualValues(t, 1, p.offset(protocol.RequestGetMaxOffset, at...))
+				for range 1000 { // a wait for each would outlast the time limit of the tests
+					p.offset(protocol.RequestGetMaxOffset, at...)
+				}
+				return
+			}
+			ask := func(req *protocol.Command) <-chan *protocol.Command {
+				answer := make(chan *protocol.Command, 1)
+				require.NoError(t, p.conn.Start(&remoting.Call{Request: req, Done: func(c *remoting.Call) {
+					if c.Err == nil {
+						answer <- c.Response.Clone()
+					}
+					close(answer)
+				}}))
+				return answer
+			}
+			end := ask(request(protocol.RequestGetMaxOffset, at...))
+			found := ask(request(protocol.RequestQueryMessage, "topic", "T", "key", "second", "maxNum", "1",
+				"beginTimestamp", "0", "endTimestamp", fmt.Sprint(int64(math.MaxInt64))))
+			p.offset(protocol.RequestGetMinOffset, at...) // both have reached the broker
+			gate.Open()
+			require.Equal(t, "2", (<-end).GetString("offset"))
+			require.NoError(t, (<-found).Err())
+		})
+	}
 }

@@ -112,6 +112,7 @@ func TestRefused(t *testing.T) {
 	require.NoError(t, p.conn.Oneway(req))
 	p.send("U", 0, "behind the one-way request")
 	require.Equal(t, unknown+1, b.mux.Unknown.Load())
+	p.dispatched()
 	_, high, _ := b.node.Store.QueueRange("T", 0)
 	require.Equal(t, int64(1), high)
 	require.Less(t, end, b.node.Store.Max())

@@ -62,7 +62,7 @@ func New(
 func (svc *Service) Routes(m *rpc.Mux) {
 	query := m.Family(rpc.FamilyQuery)
 	maySearch := auth.Topic("topic", auth.Sub|auth.Get)
-	query(protocol.RequestQueryMessage, maySearch, m.Once(rpc.Handle(svc.queryMessage), noMessage))
+	query(protocol.RequestQueryMessage, maySearch, m.Once(m.Current(rpc.Handle(svc.queryMessage)), noMessage))
 	query(protocol.RequestViewMessageByID, auth.TopicIfNamed("topic", auth.Sub|auth.Get), rpc.Handle(svc.viewMessage))
 
 	svc.topicRoutes(m)
@@ -86,11 +86,11 @@ func (svc *Service) topicRoutes(m *rpc.Mux) {
 	admin(protocol.RequestDeleteTopicList, auth.DeleteTopics, m.Relayed(rpc.Handle(svc.deleteTopicList)))
 	admin(protocol.RequestGetAllTopicConfig, mayList, rpc.Handle(svc.allTopics))
 	admin(protocol.RequestGetTopicConfig, mayReadTopic, rpc.Handle(svc.topicConfig))
-	admin(protocol.RequestGetTopicStatsInfo, mayGet, rpc.Handle(svc.topicStats))
+	admin(protocol.RequestGetTopicStatsInfo, mayGet, m.Current(rpc.Handle(svc.topicStats)))
 	admin(protocol.RequestGetSystemTopicListFromBroker, mayList, rpc.Handle(svc.systemTopics))
 	admin(protocol.RequestQueryTopicConsumeByWho, mayGet, rpc.Handle(svc.consumedByWho))
 	admin(protocol.RequestQueryConsumeTimeSpan, rpc.GroupAndTopic("group", auth.Get), m.Once(rpc.Handle(svc.consumeTimeSpan), noTimeSpan))
-	admin(protocol.RequestQueryConsumeQueue, mayReadQueue, rpc.Handle(svc.queryConsumeQueue))
+	admin(protocol.RequestQueryConsumeQueue, mayReadQueue, m.Current(rpc.Handle(svc.queryConsumeQueue)))
 	admin(protocol.RequestCleanUnusedTopic, mayClean, m.Leading(rpc.Handle(svc.cleanUnusedTopics)))
 	admin(protocol.RequestCleanExpiredConsumeQueue, mayClean, rpc.Handle(svc.cleanExpiredQueues))
 	admin(protocol.RequestDeleteExpiredCommitLog, mayClean, rpc.Handle(svc.deleteExpired))
@@ -111,10 +111,10 @@ func (svc *Service) groupRoutes(m *rpc.Mux) {
 	admin(protocol.RequestDeleteSubscriptionGroup, auth.Group("groupName", auth.Delete), m.Leading(rpc.Handle(svc.deleteGroup)))
 	admin(protocol.RequestUpdateAndGetGroupForbidden, mayUpdate, m.Leading(rpc.Handle(svc.groupForbidden)))
 	admin(protocol.RequestQuerySubscriptionByConsumer, rpc.GroupAndTopic("group", auth.Get), rpc.Handle(svc.subscription))
-	admin(protocol.RequestGetConsumeStats, mayReadStats, rpc.Handle(svc.consumeStats))
+	admin(protocol.RequestGetConsumeStats, mayReadStats, m.Current(rpc.Handle(svc.consumeStats)))
 	admin(protocol.RequestGetMessageState, rpc.GroupAndTopic("consumerGroup", auth.Get), rpc.Handle(svc.messageState))
-	admin(protocol.RequestGetBrokerConsumeStats, auth.Cluster(auth.Get), rpc.Handle(svc.brokerConsumeStats))
-	admin(protocol.RequestInvokeBrokerToResetOffset, mayUpdate, m.ByLeader(rpc.Handle(svc.resetOffset)))
+	admin(protocol.RequestGetBrokerConsumeStats, auth.Cluster(auth.Get), m.Current(rpc.Handle(svc.brokerConsumeStats)))
+	admin(protocol.RequestInvokeBrokerToResetOffset, mayUpdate, m.ByLeader(m.Current(rpc.Handle(svc.resetOffset))))
 }
 
 func (svc *Service) clientRoutes(m *rpc.Mux) {

@@ -58,9 +58,9 @@ func (svc *Service) Routes(m *rpc.Mux) {
 		rpc.GroupAndTopic("compareGroup", auth.Get),
 	)
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestGetMaxOffset, mayRead, rpc.Handle(svc.maxOffset))
+	admin(protocol.RequestGetMaxOffset, mayRead, m.Current(rpc.Handle(svc.maxOffset)))
 	admin(protocol.RequestGetMinOffset, mayRead, rpc.Handle(svc.minOffset))
-	admin(protocol.RequestSearchOffsetByTimestamp, mayRead, rpc.Handle(svc.searchOffset))
+	admin(protocol.RequestSearchOffsetByTimestamp, mayRead, m.Current(rpc.Handle(svc.searchOffset)))
 	admin(protocol.RequestGetEarliestMsgStoreTime, mayRead, rpc.Handle(svc.earliestStoreTime))
 	admin(protocol.RequestCloneGroupOffset, mayClone, m.Leading(rpc.Handle(svc.cloneOffset)))
 	admin(protocol.RequestQueryCorrectionOffset, mayCorrect, rpc.Handle(svc.correctionOffset))

@@ -20,9 +20,10 @@ type Mux struct {
 	Executors [families]*executor
 	Server    *remoting.Server // nil until the ports are open
 
-	openers []func(c *Conn) any // by slot
-	Conns   sync.Map            // *Conn → struct{}
-	Unknown atomic.Int64        // requests with a code that is not served
+	openers []func(c *Conn) any   // by slot
+	Conns   sync.Map              // *Conn → struct{}
+	Unknown atomic.Int64          // requests with a code that is not served
+	stuckAt atomic.Pointer[int64] // the dispatched position when a wait for it last timed out
 }
 
 // New returns a mux with the requests that belong to no feature.

@@ -1,0 +1,37 @@
+package rpc
+
+import (
+	"context"
+	"time"
+
+	"rmq/remoting"
+	"rmq/remoting/protocol"
+)
+
+// dispatchWait bounds the wait of [Mux.Current]. Stock clients give up at 3 s.
+const dispatchWait = 2 * time.Second
+
+// Current wraps a processor that reads consume queues or the key index, so that it sees the messages that were acknowledged
+// before its request. Tools that skip a message if they find its key would otherwise send it twice.
+func (mux *Mux) Current(f Processor) Processor {
+	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+		mux.awaitDispatch()
+		return f(c, req)
+	}
+}
+
+// awaitDispatch waits until the visible log is dispatched. A dispatcher that is stuck, as on a full disk, costs one wait and
+// no more: an operator needs these requests most then.
+func (mux *Mux) awaitDispatch() {
+	from := mux.Store.Dispatched()
+	visible := mux.Store.Stats().Visible
+	if stuck := mux.stuckAt.Load(); from >= visible || stuck != nil && *stuck == from {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), dispatchWait)
+	defer cancel()
+	if mux.Store.WaitDispatchedPos(ctx, visible) != nil {
+		reached := mux.Store.Dispatched()
+		mux.stuckAt.Store(&reached)
+	}
+}

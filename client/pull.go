@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"rmq/remoting/protocol"
@@ -156,6 +157,9 @@ func (c *Client) pullOnce(ctx context.Context, r *pullRequest) (*PullResult, err
 	return res, nil
 }
 
+// pullCommands recycles requests with the memory of their fields.
+var pullCommands = sync.Pool{New: func() any { return new(protocol.Command) }}
+
 // sendPull sends r to the broker with the given address and id, and returns its raw answer.
 func (c *Client) sendPull(
 	ctx context.Context,
@@ -174,7 +178,10 @@ func (c *Client) sendPull(
 		flags |= protocol.PullCommitOffset
 	}
 
-	req := protocol.NewRequest(protocol.RequestPullMessage)
+	req := pullCommands.Get().(*protocol.Command)
+	defer pullCommands.Put(req)
+	req.Reset()
+	req.Code, req.Language, req.Version = int32(protocol.RequestPullMessage), protocol.Go, protocol.Version
 	req.Serialize = c.opt.Serialize
 	req.Add("consumerGroup", r.group)
 	req.Add("topic", r.queue.Topic)

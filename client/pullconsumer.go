@@ -531,8 +531,20 @@ func (p *PullConsumer) drop(ctx context.Context, q MessageQueue) {
 // fetch reads one queue ahead of Poll until ctx ends.
 func (p *PullConsumer) fetch(ctx context.Context, f *fetch) {
 	for ctx.Err() == nil {
-		pull, req, moved := p.nextPull(ctx, f)
-		if pull == nil {
+		pull, cancel := context.WithCancel(ctx)
+		p.mu.Lock()
+		f.again = cancel
+		p.mu.Unlock()
+		p.fetchUntilSeek(pull, f)
+		cancel()
+	}
+}
+
+// fetchUntilSeek pulls until ctx ends, which it does when the consumer seeks elsewhere.
+func (p *PullConsumer) fetchUntilSeek(ctx context.Context, f *fetch) {
+	for ctx.Err() == nil {
+		req, moved := p.nextPull(f)
+		if req == nil {
 			select {
 			case <-ctx.Done():
 			case <-f.changed:
@@ -541,14 +553,14 @@ func (p *PullConsumer) fetch(ctx context.Context, f *fetch) {
 		}
 
 		began := time.Now()
-		res, err := p.c.pull(pull, req)
+		res, err := p.c.pull(ctx, req)
 		if err == nil {
 			p.stats.pulled(f.q.Topic, res.found, time.Since(began), time.Now())
 			p.fetched(f, res, moved)
 			continue
 		}
 		// A pull that was cancelled, by a seek or because the queue was dropped, has not failed.
-		if pull.Err() == nil {
+		if ctx.Err() == nil {
 			p.c.opt.Logger.Warn("pull failed",
 				"group", p.opt.Group, "queue", f.q, "err", err)
 			// The pull may have gone to a slave that has died since the master suggested it.
@@ -560,23 +572,14 @@ func (p *PullConsumer) fetch(ctx context.Context, f *fetch) {
 	}
 }
 
-// nextPull returns the context and the arguments of the next pull, and the number of seeks so far. The context ends
-// when the consumer seeks elsewhere. It is nil if there is nothing to pull now.
-func (p *PullConsumer) nextPull(
-	ctx context.Context,
-	f *fetch,
-) (pull context.Context, req *pullRequest, moved int) {
+// nextPull returns the arguments of the next pull, and the number of seeks so far. req is nil if there is nothing to pull now.
+func (p *PullConsumer) nextPull(f *fetch) (req *pullRequest, moved int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if f.again != nil {
-		f.again()
-		f.again = nil
-	}
 	share := max(maxReadAhead/max(len(p.queues), 1), smallPull)
 	if f.paused || f.ahead.bytes >= maxCachedBytes || f.ahead.count >= min(p.opt.MaxCachedMessages, share) {
-		return nil, nil, 0
+		return nil, 0
 	}
-	pull, f.again = context.WithCancel(ctx)
 	req = &pullRequest{
 		group:    p.opt.Group,
 		queue:    f.q,
@@ -588,7 +591,7 @@ func (p *PullConsumer) nextPull(
 		brokerID: f.broker,
 		forPoll:  true,
 	}
-	return pull, req, f.moved
+	return req, f.moved
 }
 
 // fetched caches the result of a pull that began when f.moved had the value moved.

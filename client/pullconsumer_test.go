@@ -221,7 +221,7 @@ func TestPullBoundsBytes(t *testing.T) {
 		f = p.queues[theQueue]
 		return f.ahead.count == n/2
 	}, patience, time.Millisecond)
-	pull, _, _ := p.nextPull(t.Context(), f)
+	pull, _ := p.nextPull(f)
 	require.Nil(t, pull)
 	require.Len(t, poll(t, p, n), n)
 }

@@ -12,6 +12,8 @@ TRIALS      ?= 100
 
 # The target vet looks at more, and once: each kind of test build would look at every dependency anew.
 export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -vet=off
+# What is tested and measured is built like what is packaged. With cgo a broker cannot set its timer slack.
+export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
 REF         ?= HEAD
@@ -56,7 +58,7 @@ install: build man ## programs, manual pages and systemd units below PREFIX=/usr
 
 package: build ## tar.gz, .deb, .rpm, container image, list of parts and checksums, into dist/
 	rm -rf dist && mkdir -p dist
-	for arch in $(ARCHS); do CGO_ENABLED=0 GOOS=linux GOARCH=$$arch $(GO) build -buildvcs=auto -trimpath -ldflags='-s -w' -o dist/programs/$$arch/ ./cmd/... || exit 1; done
+	for arch in $(ARCHS); do GOOS=linux GOARCH=$$arch $(GO) build -buildvcs=auto -trimpath -ldflags='-s -w' -o dist/programs/$$arch/ ./cmd/... || exit 1; done
 	cd tools/package && $(GO) run . -version "$$(../../$(BIN)/mqbroker --version | cut -d' ' -f2)" -date "$$(git log -1 --format=%ct)" -source ../.. -programs ../../dist/programs -out ../../dist
 	rm -r dist/programs
 
@@ -92,7 +94,7 @@ vet: go-version
 	$(GO) vet ./...
 
 # Sweeps over every call of the disk say nothing under the race detector, and StopUnderLoad needs clients at full speed.
-RACE         = $(GO) test -race -short -p 4 -timeout 20m -skip 'EveryCall|PowerCut|OutlivesKills|StopUnderLoad|WritesAgainUnderLoad$(RACE_SKIP)'
+RACE         = CGO_ENABLED=1 $(GO) test -race -short -p 4 -timeout 20m -skip 'EveryCall|PowerCut|OutlivesKills|StopUnderLoad|WritesAgainUnderLoad$(RACE_SKIP)'
 
 race: ## the tests of what has goroutines, under the race detector
 	$(RACE) $$($(GO) list ./internal/... | grep -v archtest) \

@@ -1,4 +1,4 @@
 // Package daemon provides what a long-running process of ours has beside its work: a log, a health page,
-// a pid file by which it is stopped, and limits for its memory. It does not depend on brokers or
-// name servers.
+// a pid file by which it is stopped, limits for its memory, and its timer slack. It does not depend on
+// brokers or name servers.
 package daemon

@@ -178,6 +178,7 @@ func start(
 		// Leave a quarter for memory that the garbage collector does not manage.
 		debug.SetMemoryLimit(limit / 4 * 3)
 	}
+	daemon.RelaxTimers()
 
 	// The name server starts first, because the broker registers with it.
 	var ns *namesrv.NameServer

@@ -1,0 +1,23 @@
+package daemon
+
+import (
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	defaultSlack = 50 * time.Microsecond // the kernel's
+	timerSlack   = 250 * time.Microsecond
+)
+
+// RelaxTimers lets the kernel end the sleeps of all threads up to 250 µs late. While a program writes files, Go's monitor thread
+// sleeps 20 µs at a time, and in a virtual machine these wake-ups take about a twelfth of a broker's CPU time.
+//
+// A slack that the operator has set stays. So does that of a program built with cgo, where Go cannot reach all threads.
+func RelaxTimers() {
+	if slack, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err == nil && slack == int(defaultSlack) {
+		_, _, _ = syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0)
+	}
+}

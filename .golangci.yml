@@ -29,7 +29,9 @@ linters:
       rules:
         ground:
           files: ["**/internal/binenc/*.go", "**/internal/buffers/*.go", "**/internal/vfs/*.go", "**/internal/run/*.go", "**/internal/watermark/*.go", "**/internal/config/*.go", "!$test"]
-          deny: [{pkg: "rmq/", desc: "the ground floor imports nothing of ours"}]
+          list-mode: lax
+          allow: ["rmq/internal/host"]
+          deny: [{pkg: "rmq/", desc: "the ground floor imports only package host"}]
         daemons:
           files: ["**/internal/bakfile/*.go", "**/internal/daemon/*.go", "!$test"]
           deny:

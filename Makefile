@@ -7,6 +7,7 @@ BIN          = bin
 STARTED      = $(notdir $(wildcard cmd/mq*))
 PREFIX      ?= /usr/local
 ARCHS       ?= amd64 arm64
+OSES        ?= linux darwin windows
 FUZZ        ?= .
 TRIALS      ?= 100
 
@@ -54,16 +55,17 @@ install: build man ## programs, manual pages and systemd units below PREFIX=/usr
 	install -m 755 $(addprefix $(BIN)/,$(STARTED) rmqbench tools.sh) $(DESTDIR)$(PREFIX)/bin
 	install -m 755 $(addprefix $(BIN)/programs/,$(STARTED)) $(DESTDIR)$(PREFIX)/libexec/rmq
 	install -m 644 $(BIN)/man/* $(DESTDIR)$(PREFIX)/share/man/man1
-	cp -r conf deploy $(DESTDIR)$(PREFIX)/share/doc/rmq
+	cp -RL conf deploy $(DESTDIR)$(PREFIX)/share/doc/rmq
 
-package: build ## tar.gz, .deb, .rpm, container image, list of parts and checksums, into dist/
+package: build ## archives for Linux, macOS and Windows, .deb, .rpm, container image, list of parts and checksums, into dist/; OSES=linux ARCHS=amd64 takes some
 	rm -rf dist && mkdir -p dist
-	for arch in $(ARCHS); do GOOS=linux GOARCH=$$arch $(GO) build -buildvcs=auto -trimpath -ldflags='-s -w' -o dist/programs/$$arch/ ./cmd/... || exit 1; done
+	for os in $(sort linux $(OSES)); do for arch in $(ARCHS); do \
+		GOOS=$$os GOARCH=$$arch $(GO) build -buildvcs=auto -trimpath -ldflags='-s -w' -o dist/programs/$$os-$$arch/ ./cmd/... || exit 1; done; done
 	cd tools/package && $(GO) run . -version "$$(../../$(BIN)/mqbroker --version | cut -d' ' -f2)" -date "$$(git log -1 --format=%ct)" -source ../.. -programs ../../dist/programs -out ../../dist
 	rm -r dist/programs
 
 package-test: ## install the packages of this machine's architecture and run what is in them
-	$(MAKE) package ARCHS=$$($(GO) env GOARCH)
+	$(MAKE) package OSES=linux ARCHS=$$($(GO) env GOARCH)
 	cd tools/package && $(GO) vet . && $(GO) test -count 1 .
 
 man: build ## manual pages of mqadmin, into bin/man
@@ -83,7 +85,8 @@ LONG          = Test$(call either,$(LONG_TESTS))
 IS_LONG       = '^rmq/$(call either,$(LONG_PACKAGES))(/|$$)'
 
 test: go-version ## every fast test, at most 4 minutes on 2 cores
-	$(GO) test $(GOFLAGS_TEST) -skip '^$(LONG)$$' $$($(GO) list ./... | grep -vE $(IS_LONG))
+	$(if $(SYSTEM_PACKAGES),@echo "make test: the tests of other packages need Linux and are skipped")
+	$(GO) test $(GOFLAGS_TEST) -skip '^$(LONG)$$' $(or $(SYSTEM_PACKAGES),$$($(GO) list ./... | grep -vE $(IS_LONG)))
 
 test-long: go-version ## the tests that make test leaves out
 	$(GO) test $(GOFLAGS_TEST) $(LONG_PACKAGES:%=./%/...)
@@ -183,6 +186,8 @@ crash: ## TRIALS=100 SIGKILLs and 100 power cuts per flush and write mode
 -include test/drills/drills.mk
 -include test/explore/explore.mk
 -include bench/peers/peers.mk
+-include test/k8s/k8s.mk
+-include test/portable/portable.mk
 
 # What `make report` measures: full speed in REPS rounds, latencies at equal loads in one, then a power cut of each system.
 SYSTEMS      ?= kafka,nats,rabbitmq,rocketmq,ours

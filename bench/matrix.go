@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/host"
 	"rmq/internal/vfs"
 	"rmq/results"
 )
@@ -708,7 +709,7 @@ func (r *matrixRun) part(
 	}
 	if !p.Keep {
 		defer func() {
-			err = errors.Join(err, os.RemoveAll(dir))
+			err = errors.Join(err, host.RemoveAll(dir))
 			runtime.GC() // the next part must not pay for this one's garbage
 		}()
 	}

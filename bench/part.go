@@ -6,18 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
-	"golang.org/x/sys/unix"
 
 	"rmq/internal/diskstats"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/run"
+	"rmq/internal/vfs"
 	"rmq/message"
 	"rmq/results"
 )
@@ -275,10 +274,7 @@ func (p *partRun) settle(ctx context.Context) (note string, err error) {
 	if p.wl.Settle <= 0 {
 		return "", nil
 	}
-	if d, err := os.Open(p.dir); err == nil {
-		_ = unix.Syncfs(int(d.Fd())) // only makes the wait below shorter
-		_ = d.Close()                // read only
-	}
+	_ = vfs.OS.SyncFS(p.dir) // only makes the wait below shorter
 
 	quietSince := time.Now()
 	last := p.disk.Read()

@@ -20,6 +20,7 @@ import (
 
 // A send costs the broker no allocation, from the bytes on the socket to the answer; nor does a batch.
 func TestSendAllocatesNothing(t *testing.T) {
+	labtest.NeedsTuned(t)
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir(), "mappedFileSizeCommitLog=67108864"), Logger: slog.New(slog.DiscardHandler)})
 	p := connect(t, b)
 	p.send("T", 0, "x")
@@ -62,6 +63,7 @@ func ownConn(tb testing.TB, b *Broker) (own *rpc.Conn) {
 
 // A pull of a used connection costs at most two allocations.
 func TestPullAllocatesLittle(t *testing.T) {
+	labtest.NeedsTuned(t)
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir()), Logger: slog.New(slog.DiscardHandler)})
 	p := connect(t, b)
 	for range 40 {

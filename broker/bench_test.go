@@ -10,9 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/require"
-	"golang.org/x/sys/unix"
-
+	"rmq/internal/host"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -159,7 +157,5 @@ func BenchmarkTransaction(b *testing.B) {
 
 func cpuTime(tb testing.TB) int64 {
 	tb.Helper()
-	var u unix.Rusage
-	require.NoError(tb, unix.Getrusage(unix.RUSAGE_SELF, &u))
-	return u.Utime.Nano() + u.Stime.Nano()
+	return int64(host.ProcessCPU())
 }

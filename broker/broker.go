@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"rmq/broker/internal/admin"
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/delay"
@@ -32,6 +30,7 @@ import (
 	"rmq/broker/internal/tables"
 	"rmq/broker/tablelog"
 	"rmq/engine"
+	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/remoting"
@@ -221,7 +220,7 @@ func (b *Broker) start(ctx context.Context) (err error) {
 
 	// A predecessor that was just killed may still have the ports open.
 	portTaken := func(err error) bool {
-		return errors.Is(err, unix.EADDRINUSE)
+		return host.IsAddrInUse(err)
 	}
 	tryPorts := func() error {
 		return b.portsFree(ctx)

@@ -63,7 +63,11 @@ func (b *Broker) denies(cs *rpc.Conn, right *auth.Right, req *protocol.Command) 
 		return c.CheckNode(req, "")
 	}
 	admins := auth.AnonymousAdmins{From: c.AnonymousAdminFrom, Nodes: b.trustedNodes}
-	return admins.Check(right, req, cs.Peer.Addr())
+	no := admins.Check(right, req, cs.Peer.Addr())
+	if no != nil && c.FromNode(req) {
+		return nil // a node may send everything, as where users are required
+	}
+	return no
 }
 
 // asStockSlave reports whether req is a request for a master's tables from an address in haStockPeers. Apache's slaves

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/auth"
 	"rmq/broker/internal/rpc"
 	"rmq/internal/lab/labtest"
 	"rmq/remoting"
@@ -67,6 +68,19 @@ func TestStrangersChangeNothing(t *testing.T) {
 	far.ask(changes[0], nil)
 	connectFrom(t, b, "2001:db8::1").ask(changes[1], nil)
 	connectFrom(t, b, "198.51.100.1").refused(changes[0], protocol.ResponseNoPermission)
+}
+
+// Proves that the node secret lets a tool on another host make changes while there are no users, and another secret does not.
+func TestNodeSecretChanges(t *testing.T) {
+	b, _ := startSmall(t, `innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"right"}`)
+	change := func(secret string) *protocol.Command {
+		req := withBody(request(protocol.RequestUpdateAndCreateSubscriptionGroup), `{"groupName":"G"}`)
+		auth.NewSigner(auth.Credentials{AccessKey: "node", SecretKey: secret}).Sign(req)
+		return req
+	}
+	far := connectFrom(t, b, "192.0.2.7")
+	far.refused(change("wrong"), protocol.ResponseNoPermission)
+	far.ask(change("right"), nil)
 }
 
 // farListener makes the connections of a port come from another host.

@@ -2,14 +2,13 @@ package client
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
+	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/remoting/protocol"
 )
@@ -157,7 +156,7 @@ func (c *Client) whoLeads(
 					tables[i] = info.Table
 				}
 				silent[i] = err != nil &&
-					!errors.Is(err, syscall.ECONNREFUSED) &&
+					!host.IsRefused(err) &&
 					!hasCode(err, protocol.ResponseServiceNotAvailable)
 				return nil // a node that does not answer is not the leader
 			})

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -97,10 +98,18 @@ func (c *Client) NewPushConsumer(o PushConsumerOptions) (*PushConsumer, error) {
 		return p, nil
 	}
 
-	path := filepath.Join(o.OffsetDir, c.offsetOwner(), o.Group, "offsets.json")
+	path := filepath.Join(o.OffsetDir, fileName(c.offsetOwner()), fileName(o.Group), "offsets.json")
 	var err error
 	p.store, err = openFileOffsets(path)
 	return p, err
+}
+
+// fileName replaces what Windows rejects in a group or in an IPv6 address. Neither has a comma or a plus of its own.
+func fileName(name string) string {
+	if runtime.GOOS != "windows" {
+		return name
+	}
+	return strings.NewReplacer(":", ",", "|", "+").Replace(name)
 }
 
 // offsetOwner names the directory of broadcast offsets: the client id without the parts that change between runs.

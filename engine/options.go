@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -157,6 +158,7 @@ const (
 // EnsureDefaults sets the options that were left zero to their defaults.
 func (o *Options) EnsureDefaults() {
 	o.FS = vfs.Watch(cmp.Or(o.FS, vfs.OS))
+	vfs.ToSlash(&o.Dir, &o.CommitLogDir, &o.QueueDir, &o.IndexDir)
 	o.CommitLogDir = cmp.Or(o.CommitLogDir, path.Join(o.Dir, "commitlog"))
 	o.QueueDir = cmp.Or(o.QueueDir, path.Join(o.Dir, "consumequeue"))
 	o.IndexDir = cmp.Or(o.IndexDir, path.Join(o.Dir, "index"))
@@ -202,6 +204,15 @@ func (o *Options) Validate() error {
 	}
 	if o.Dir == "" {
 		complain("storePathRootDir is empty: name a directory")
+	}
+	for _, dir := range []string{o.Dir, o.CommitLogDir, o.QueueDir, o.IndexDir} {
+		if len(filepath.VolumeName(dir)) > len("C:") {
+			complain("%s is a network path: use a directory on a local drive", dir)
+			break
+		}
+	}
+	if o.Write != WritePwrite && !vfs.CanMap {
+		complain("writeMode is %s, which Windows does not have: use pwrite", o.Write)
 	}
 	if o.SegmentBytes < minSegmentBytes || o.SegmentBytes > maxSegmentBytes || o.SegmentBytes%4096 != 0 {
 		complain("mappedFileSizeCommitLog is %d: use a multiple of 4096 from %d to %d",

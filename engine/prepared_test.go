@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sys/unix"
 
+	"rmq/internal/vfs"
 	"rmq/message"
 )
 
@@ -40,10 +40,10 @@ func TestAppendReadsNothing(t *testing.T) {
 			files, err := filepath.Glob(dir + "/commitlog/*")
 			require.NoError(t, err)
 			for _, name := range files {
-				f, err := os.Open(name)
+				f, err := vfs.OS.OpenFile(name, os.O_RDONLY, 0)
 				require.NoError(t, err)
 				require.NoError(t, f.Sync())
-				require.NoError(t, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
+				require.NoError(t, f.DropCache(0, 0))
 				require.NoError(t, f.Close())
 			}
 			body := make([]byte, 16<<10)

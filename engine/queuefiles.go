@@ -168,11 +168,11 @@ func (c *queueFiles) count() int {
 
 // topicDir and queueDir name the directories of a queue.
 func (t *queueTable) topicDir(topic string) string {
-	return t.o.Dir + "/" + topic
+	return t.o.Dir + "/" + t.o.TopicDirs.Name(topic)
 }
 
 func (t *queueTable) queueDir(q *ConsumeQueue) string {
-	return t.o.Dir + "/" + q.topic + "/" + strconv.Itoa(int(q.id))
+	return t.topicDir(q.topic) + "/" + strconv.Itoa(int(q.id))
 }
 
 // filePath returns the path of the file of q that begins at byte start.

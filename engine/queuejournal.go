@@ -572,7 +572,7 @@ func (t *queueTable) checkTopics(queues []*ConsumeQueue) (there map[string]bool,
 	}
 	there = make(map[string]bool, len(entries))
 	for _, e := range entries {
-		there[e.Name()] = true
+		there[t.o.TopicDirs.Topic(e.Name())] = true
 	}
 	for _, q := range queues {
 		if q.first < q.limit && !there[q.topic] {

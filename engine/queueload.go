@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/layout"
 )
 
 // load finds the queues: through the journal when there is a valid one, else by listing the
@@ -53,7 +54,12 @@ func (t *queueTable) load(ctx context.Context) error {
 
 // loadQueues loads the queues of the store, or notes in ld that they must be rebuilt from the log.
 func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error {
+	dirs, err := layout.ReadTopicDirs(s.o.FS, s.o.QueueDir)
+	if err != nil {
+		return err
+	}
 	o := queueTableOptions{
+		TopicDirs:     dirs,
 		FS:            s.o.FS,
 		Dir:           s.o.QueueDir,
 		FileBytes:     s.o.QueueFileBytes,
@@ -71,7 +77,7 @@ func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error 
 
 	// Corruption does not stop a start. A wrong file size in a foreign store does: the options may not fit the store.
 	// In our own they were checked against the manifest.
-	err := t.load(ctx)
+	err = t.load(ctx)
 	wrongSize := !foreign && errors.As(err, new(*queueSizeError))
 	switch {
 	case wrongSize || isUnreadable(err):
@@ -109,7 +115,8 @@ func (t *queueTable) list(ctx context.Context) error {
 			t.o.Logger.Warn("not a topic directory: left alone", "path", t.o.Dir+"/"+topic.Name())
 			continue
 		}
-		dir := t.topicDir(topic.Name())
+		name := t.o.TopicDirs.Topic(topic.Name())
+		dir := t.topicDir(name)
 		queues, err := t.o.FS.ReadDir(dir)
 		if err != nil {
 			return err
@@ -124,7 +131,7 @@ func (t *queueTable) list(ctx context.Context) error {
 				t.o.Logger.Warn("not a queue directory: left alone", "path", dir+"/"+e.Name())
 				continue
 			}
-			q := t.get([]byte(topic.Name()), int32(id))
+			q := t.get([]byte(name), int32(id))
 			if err := t.listQueue(q); err != nil {
 				return err
 			}
@@ -338,7 +345,8 @@ func (t *queueTable) removeOrphans() error {
 		if !topic.IsDir() {
 			continue
 		}
-		dir := t.topicDir(topic.Name())
+		name := t.o.TopicDirs.Topic(topic.Name())
+		dir := t.topicDir(name)
 		queues, err := t.o.FS.ReadDir(dir)
 		if err != nil {
 			return err
@@ -348,7 +356,7 @@ func (t *queueTable) removeOrphans() error {
 			if err != nil || !e.IsDir() {
 				continue
 			}
-			if t.lookup(topic.Name(), int32(id)) != nil {
+			if t.lookup(name, int32(id)) != nil {
 				continue
 			}
 			if err := t.o.FS.RemoveAll(dir + "/" + e.Name()); err != nil {

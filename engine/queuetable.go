@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 )
 
@@ -21,6 +22,7 @@ type queueTableOptions struct {
 	Dir       string // <root>/consumequeue
 	FileBytes int64  // a multiple of 20
 	Logger    *slog.Logger
+	TopicDirs *layout.TopicDirs
 
 	// JournalDir is the directory of the journal, which has the entries that are not yet in the classic files.
 	// "": there is no journal, and every checkpoint writes the classic files.

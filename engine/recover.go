@@ -10,6 +10,8 @@ import (
 	"math"
 	"os"
 	"path"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"rmq/engine/format"
@@ -212,7 +214,8 @@ func makingDir(o *Options) string {
 	from := path.Join(rmqDir(o.Dir), "missing")
 	to := path.Join(o.CommitLogDir, "missing")
 	err := o.FS.Rename(from, to)
-	if mappedfile.IsOtherMount(err) {
+	otherDrive := !strings.EqualFold(filepath.VolumeName(from), filepath.VolumeName(to)) // on Windows
+	if mappedfile.IsOtherMount(err) || otherDrive {
 		return path.Join(o.CommitLogDir, making)
 	}
 	return path.Join(rmqDir(o.Dir), making)

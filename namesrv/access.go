@@ -37,7 +37,11 @@ func (n *NameServer) denies(c *remoting.Conn, right *auth.Right, req *protocol.C
 	case slices.Contains(ofRoutes, protocol.RequestCode(req.Code)):
 		admins.Nodes = n.routes.owners
 	}
-	return admins.Check(right, req, c.RemoteAddr().Addr())
+	no = admins.Check(right, req, c.RemoteAddr().Addr())
+	if no != nil && keys.Requires() && cfg.CheckNode(req, n.nonce(c)) == nil {
+		return nil // a node may send everything, as where users are required
+	}
+	return no
 }
 
 // ofRoutes lists the changes that tools may request from the host of a master, or of a member of a raft group, that

@@ -111,6 +111,16 @@ func TestStrangersChangeNothing(t *testing.T) {
 	require.NoError(t, call(t, c, changes()[0]).Err())
 }
 
+// Proves that the node secret lets a tool on another host make changes while there are no users, and another secret does not.
+func TestNodeSecretChanges(t *testing.T) {
+	f := newFixture(t, `innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"right"}`, nil)
+	for secret, want := range map[string]protocol.ResponseCode{"wrong": protocol.ResponseNoPermission, "right": protocol.ResponseSuccess} {
+		req := request(protocol.RequestDeleteTopicInNameServer, "", "topic", "A")
+		auth.NewSigner(auth.Credentials{AccessKey: "node", SecretKey: secret}).Sign(req)
+		require.EqualValues(t, want, call(t, f.dialFrom("192.0.2.7"), req).Code, secret)
+	}
+}
+
 // Proves that access control does not begin while nobody could make users, or while no broker could register; and that it holds from the next
 // request on.
 func TestAccessBeginsLater(t *testing.T) {

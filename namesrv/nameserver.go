@@ -12,11 +12,11 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"rmq/auth"
 	"rmq/internal/certs"
+	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/remoting"
@@ -33,6 +33,9 @@ type Options struct {
 	ConfigFile string
 	// Changed is called with the configuration after a change at run time. It may be nil and must not block.
 	Changed func(c *Config)
+	// Missing is called when a client asks for a topic without a route, which is then looked up again. It may be nil. It
+	// delays the other requests of that client.
+	Missing func(topic string)
 	FS      vfs.FS       // nil: the real one
 	Logger  *slog.Logger // nil: none
 }
@@ -47,6 +50,7 @@ type NameServer struct {
 	fs         vfs.FS
 	configFile string
 	changed    func(*Config)
+	missing    func(topic string)
 
 	settings    atomic.Pointer[Settings]
 	configuring sync.Mutex // one change of settings at a time
@@ -83,7 +87,7 @@ func Start(ctx context.Context, o Options) (*NameServer, error) {
 
 	c := o.Settings.Get()
 	taken := func(err error) bool {
-		return errors.Is(err, syscall.EADDRINUSE)
+		return host.IsAddrInUse(err)
 	}
 	err = run.AfterKill(ctx, taken, func() (err error) {
 		addr := net.JoinHostPort(c.BindAddress, strconv.Itoa(c.ListenPort))
@@ -122,6 +126,7 @@ func build(ctx context.Context, o Options) (*NameServer, error) {
 		fs:         o.FS,
 		configFile: o.ConfigFile,
 		changed:    o.Changed,
+		missing:    o.Missing,
 		routes:     NewRouteInfoManager(o.Logger, time.Now),
 		kv:         kv,
 		metrics:    newMetrics(),

@@ -257,6 +257,10 @@ func (n *NameServer) routeInfo(
 		return refuse(req, errors.New("name server not ready"))
 	}
 	route, ok := n.routes.Route(h.Topic)
+	if !ok && n.missing != nil && *peerOf(c) != aTool {
+		n.missing(h.Topic)
+		route, ok = n.routes.Route(h.Topic)
+	}
 	if !ok {
 		remark := "No topic route info in name server for the topic: " + h.Topic
 		return protocol.NewResponse(req, protocol.ResponseTopicNotExist, remark)

@@ -19,7 +19,7 @@ import (
 	"rmq/internal/certs/certtest"
 	"rmq/internal/lab/labtest"
 	"rmq/message"
-	"rmq/proxy/v2"
+	v2 "rmq/proxy/v2"
 	"rmq/remoting/protocol"
 )
 
@@ -51,6 +51,7 @@ func (u *user) trySend(topic string) *v2.Status {
 
 // Proves that each call is judged by its own address and password, whatever an earlier call with the same client id had.
 func TestClientChanges(t *testing.T) {
+	labtest.NeedsLinux(t, "all of 127.0.0.0/8 on loopback")
 	t.Parallel()
 	r := newPlace(t, withUsers...).start(t)
 	r.allow(t, "127.0.0.77")
@@ -67,6 +68,7 @@ func TestClientChanges(t *testing.T) {
 // Proves that another broker judges a forwarded request by the client's address. Where brokers cannot prove who they are, it wants both
 // addresses allowed, so that nobody gains by naming one.
 func TestForwardedAddress(t *testing.T) {
+	labtest.NeedsLinux(t, "all of 127.0.0.0/8 on loopback")
 	t.Parallel()
 	const node = `{"accessKey":"node","secretKey":"node-secret-1"}`
 	for _, c := range []struct {

@@ -12,14 +12,14 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/grpclog"
 	"google.golang.org/grpc/keepalive"
 
 	"rmq/broker"
+	"rmq/internal/host"
 	"rmq/internal/run"
-	"rmq/proxy/v2"
+	v2 "rmq/proxy/v2"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -89,7 +89,7 @@ func Start(ctx context.Context, b *broker.Broker, log *slog.Logger) (*Server, er
 
 	addr := net.JoinHostPort(c.BindAddress, strconv.Itoa(c.GRPCPort))
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
-	if errors.Is(err, unix.EADDRINUSE) {
+	if host.IsAddrInUse(err) {
 		log.Info("another process has the port for clients of RocketMQ 5 (gRPC), which are not served here: "+
 			"set grpcServerPort to a free one, or to 0",
 			"port", c.GRPCPort)

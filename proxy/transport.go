@@ -7,10 +7,10 @@ import (
 	"io"
 	"net"
 
-	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/credentials"
 
 	"rmq/internal/certs"
+	"rmq/internal/host"
 )
 
 // transport accepts connections with TLS and without on one port: the official clients disagree about the default.
@@ -81,7 +81,7 @@ func (t *transport) logRefusal(conn net.Conn, err error) {
 		why = "it does not speak TLS: turn TLS on in the client, or set tls.server.mode=permissive here"
 	case errors.Is(err, certs.ErrOff):
 		why = "it wants TLS: turn TLS off in the client, or set tls.server.mode=permissive here"
-	case errors.Is(err, io.EOF), errors.Is(err, unix.ECONNRESET), errors.Is(err, net.ErrClosed):
+	case errors.Is(err, io.EOF), host.IsReset(err), errors.Is(err, net.ErrClosed):
 		return // a probe of the port
 	default:
 		why = err.Error()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -21,6 +22,7 @@ import (
 // Proves that an address gets as many connections as the limit says, that further ones are closed with one line in the log, that
 // other addresses do not notice, and that there is room again as soon as one has gone.
 func TestConnectionsAnAddress(t *testing.T) {
+	labtest.NeedsLinux(t, "all of 127.0.0.0/8 on loopback")
 	var log bytes.Buffer
 	s, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: echo}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	s.Limit(remoting.ClientLimits{Conns: 2})

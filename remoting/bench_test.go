@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sys/unix"
 
 	"rmq/internal/certs/certtest"
+	"rmq/internal/host"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -125,13 +125,6 @@ func BenchmarkEcho(b *testing.B) {
 	b.Run("TLS/conns=4/window=64", func(b *testing.B) { benchmarkSecured(b, nullHandler{}, protocol.Binary, 4, 64, server, client) })
 }
 
-// processorTime is what this process used so far.
-func processorTime(b *testing.B) time.Duration {
-	var u unix.Rusage
-	require.NoError(b, unix.Getrusage(unix.RUSAGE_SELF, &u))
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
-
 func benchmarkEcho(b *testing.B, h remoting.Handler, s11n protocol.Serialize, conns, window int) {
 	benchmarkSecured(b, h, s11n, conns, window, nil, nil)
 }
@@ -155,7 +148,7 @@ func benchmarkSecured(b *testing.B, h remoting.Handler, s11n protocol.Serialize,
 		all = append(all, c)
 	}
 	left.Store(int64(b.N))
-	before, cpu := s.Stats(), processorTime(b)
+	before, cpu := s.Stats(), host.ProcessCPU()
 	b.ReportAllocs()
 	b.ResetTimer()
 	for _, c := range all {
@@ -180,7 +173,7 @@ func benchmarkSecured(b *testing.B, h remoting.Handler, s11n protocol.Serialize,
 		require.NoError(b, <-done)
 	}
 	b.StopTimer()
-	cpu = processorTime(b) - cpu
+	cpu = host.ProcessCPU() - cpu
 	require.NoError(b, cl.Close())
 	require.NoError(b, s.Close())
 	after := s.Stats()
@@ -225,7 +218,7 @@ func benchmarkBare(b *testing.B, conns, window int) {
 			}
 		}
 	}
-	cpu := processorTime(b)
+	cpu := host.ProcessCPU()
 	b.ResetTimer()
 	var wg sync.WaitGroup
 	n := b.N/conns + 1
@@ -239,7 +232,7 @@ func benchmarkBare(b *testing.B, conns, window int) {
 	wg.Wait()
 	b.StopTimer()
 	b.ReportMetric(float64(n*conns)/b.Elapsed().Seconds(), "req/s")
-	b.ReportMetric(float64((processorTime(b)-cpu).Nanoseconds())/float64(n*conns), "cpu-ns/req")
+	b.ReportMetric(float64((host.ProcessCPU()-cpu).Nanoseconds())/float64(n*conns), "cpu-ns/req")
 }
 
 // BenchmarkCall is the blocking call, one at a time and many at once on one connection.

@@ -295,13 +295,18 @@ func TestShutdownGivesUp(t *testing.T) {
 	<-c.Done()
 }
 
+// setOption calls set, whose descriptor has another type on Windows.
+func setOption[FD ~int | ~uintptr](set func(FD, int, int, int) error, fd uintptr, option, value int) error {
+	return set(FD(fd), syscall.SOL_SOCKET, option, value)
+}
+
 // Proves that Shutdown does not wait for a peer that has reset its connection while an answer was on its way.
 func TestShutdownAfterReset(t *testing.T) {
 	conns := make(chan *remoting.Conn, 1)
 	s, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{opened: func(c *remoting.Conn) { conns <- c }}})
 	d := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
 		return raw.Control(func(fd uintptr) {
-			assert.NoError(t, syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 1)) // the least there is
+			assert.NoError(t, setOption(syscall.SetsockoptInt, fd, syscall.SO_RCVBUF, 1)) // the least there is
 		})
 	}}
 	peer, err := d.DialContext(t.Context(), "tcp", addr)

@@ -25,7 +25,8 @@
 //	conn calls payload           the API of a connection: answers, requests, bodies that are not copied
 //	reader writer buffer         incoming frames; who writes when; borrowed memory
 //	account forwarded turns      limits by address and user; memory for large frames, in turns
-//	socket_linux tls stream      TCP by its descriptor, the same with TLS; anything else by net.Conn
+//	socket_linux sealed_linux    TCP by its descriptor, and the same with TLS
+//	stream socket_plain tls      any net.Conn; TCP on other systems and with the build tag plain; the handshake
 //	syscalls_*                   the reads and writes of a descriptor
 //
 // # TLS

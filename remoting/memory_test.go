@@ -33,6 +33,7 @@ func heapAfterGC() uint64 {
 // Proves that connections that were used and are idle now own no buffers: at both ends together below 4 KiB of heap and
 // 2 × 8 KiB of stack each.
 func TestIdleConnectionsAreCheap(t *testing.T) {
+	labtest.NeedsTuned(t)
 	const n = 1000
 	s, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: echo}})
 	cl := newClient(t, remoting.ClientOptions{})
@@ -60,6 +61,7 @@ func TestIdleConnectionsAreCheap(t *testing.T) {
 // Proves that a request and its answer allocate nothing once the connection is warm: Start, Serve, Begin, End, Done and
 // everything between.
 func TestNoAllocations(t *testing.T) {
+	labtest.NeedsTuned(t)
 	if raceEnabled {
 		t.Log("SKIPPED: pools drop what they get under the race detector")
 		return
@@ -106,6 +108,7 @@ func TestNoAllocations(t *testing.T) {
 
 // Proves that 64 requests in flight leave and arrive together: at most 0.2 system calls a message at the server.
 func TestSystemCalls(t *testing.T) {
+	labtest.NeedsTuned(t)
 	const conns, window = 4, 64
 	n := 1000
 	if raceEnabled {

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/auth"
+	"rmq/internal/lab/labtest"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -59,6 +60,7 @@ func randomFile(t testing.TB, n int) ([]byte, descriptor) {
 // Proves by counting system calls, and those that moved a file, that each shape of payload leaves the way it should, that
 // its bytes are right, and that it is released once.
 func TestPayloadChoice(t *testing.T) {
+	labtest.NeedsTuned(t)
 	data, file := randomFile(t, 2<<20)
 	inFile := func(sizes ...int) (out []remoting.Range) {
 		at := int64(7)

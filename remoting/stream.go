@@ -8,7 +8,7 @@ import (
 // streamBytes is the most written at once, so that a peer that reads slowly is seen to read.
 const streamBytes = 64 << 10
 
-// stream drives any net.Conn that is not TCP, such as the pipes of tests. Its reader waits with a small
+// stream drives any net.Conn: the pipes of tests, and TCP without the tuned socket. Its reader waits with a small
 // buffer of its own, and its writer may wait for the peer.
 type stream struct {
 	conn net.Conn

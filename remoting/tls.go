@@ -7,13 +7,8 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"sync"
-	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"rmq/internal/certs"
 	"rmq/remoting/protocol"
@@ -22,9 +17,6 @@ import (
 const (
 	// handshakeTimeout bounds a TLS handshake, from its first byte on.
 	handshakeTimeout = 10 * time.Second
-	// maxSealed limits the ciphertext that waits to be written: the records that the writer seals at once, and answers
-	// to requests for new keys.
-	maxSealed = 2 * streamBytes
 	// refusal is the opaque of the frame that gives a client the reason why its connection ends. No request has it.
 	refusal = -1
 )
@@ -83,7 +75,8 @@ func (c *Conn) refusePlain() {
 	o := getOutbox()
 	defer o.release()
 	o.buf = protocol.AppendCommand(o.buf, resp)
-	_, _ = c.tr.write(o, false) // the connection ends either way
+	_, isTCP := c.tr.(*socket)
+	_, _ = c.tr.write(o, isTCP) // an empty socket has room for it; the connection ends either way
 }
 
 // refused returns the reason in a frame of refusePlain, nil for any other answer.
@@ -112,10 +105,8 @@ func (c *Conn) secure(ctx context.Context, head []byte, timeout time.Duration, s
 	if !ok {
 		return errors.New("TLS needs a TCP connection")
 	}
-	w := &wire{TCPConn: sock.conn, c: c, head: head, raw: sock.raw}
-	w.readStep = w.stepRead
-	w.waitStep = w.stepWait
-	t := start(w)
+	below, above := sock.belowTLS(head)
+	t := start(below)
 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -124,193 +115,8 @@ func (c *Conn) secure(ctx context.Context, head []byte, timeout time.Duration, s
 	}
 
 	c.mu.Lock()
-	w.open = true
-	c.tr = &sealed{conn: t, wire: w, sock: sock, c: c}
+	c.tr = above(t)
 	c.writing = false
 	c.flushLocked() // sends the frames queued until now, and unlocks c.mu
 	return nil
-}
-
-// sealed moves the bytes of a TLS connection. As on a plain [socket], all that has arrived is served before its
-// answers leave, a reader waits without a buffer of ours, and a writer can try without waiting.
-type sealed struct {
-	conn *tls.Conn
-	wire *wire
-	sock *socket
-	c    *Conn
-	out  *outbox // the writer's: records that the kernel has not taken
-}
-
-func (s *sealed) read() (n int, err error) {
-	in := s.c.borrow()
-	for in.end < len(in.b) {
-		k, err := s.conn.Read(in.b[in.end:])
-		in.end += k
-		n += k
-		switch {
-		case err == nil:
-		case n > 0:
-			return n, nil // the next read brings the error again
-		case errors.Is(err, errNothing):
-			s.c.idle()
-			if err := s.wire.wait(); err != nil {
-				return 0, err
-			}
-			// idle may have returned the inbox.
-			in = s.c.borrow()
-		default:
-			return 0, err
-		}
-	}
-	return n, nil
-}
-
-func (s *sealed) write(o *outbox, wait bool) (blocked bool, err error) {
-	if !o.started {
-		if err := o.spread(false); err != nil {
-			return false, err
-		}
-	}
-	for {
-		if s.out == nil {
-			if err := s.seal(o); err != nil {
-				return false, err
-			}
-		}
-		if s.out == nil {
-			return false, nil
-		}
-		if blocked, err := s.sock.write(s.out, wait); blocked || err != nil {
-			return blocked, err
-		}
-		s.out.release()
-		s.out = nil
-	}
-}
-
-// seal encrypts the next streamBytes of o.
-func (s *sealed) seal(o *outbox) error {
-	var room [1][]byte
-	plain := 0
-	for plain < streamBytes {
-		iov, _, _ := o.next(room[:0])
-		if len(iov) == 0 {
-			break
-		}
-		b := iov[0]
-		n, err := s.conn.Write(b[:min(len(b), streamBytes-plain)])
-		if err != nil {
-			return err
-		}
-		o.wrote(n)
-		plain += n
-	}
-
-	s.out = s.wire.take()
-	if s.out != nil {
-		// The socket subtracts ciphertext from unsent, so count the records in place of the plain bytes.
-		s.c.unsent.Add(int64(len(s.out.buf) - plain))
-	}
-	return nil
-}
-
-// wire is the net.Conn below a tls.Conn. It waits for the peer during the handshake only: afterwards Read returns
-// errNothing where it would wait, and Write gathers records for [sealed] to send. An answer to a request for new keys
-// leaves with the next frame; the peer does not need it earlier.
-type wire struct {
-	*net.TCPConn
-	raw  syscall.RawConn
-	c    *Conn
-	head []byte
-	open bool // the handshake is over
-
-	readStep func(fd uintptr) bool // method values, made once
-	waitStep func(fd uintptr) bool
-	readTo   []byte
-	readN    int
-	readErr  error
-
-	mu  sync.Mutex // the reader writes as well: it answers a request for new keys
-	out *outbox
-}
-
-// errNothing means that no bytes have arrived. A tls.Conn goes on after an error that is temporary.
-var errNothing net.Error = nothing{}
-
-type nothing struct{}
-
-func (nothing) Error() string   { return "nothing to read" }
-func (nothing) Timeout() bool   { return true }
-func (nothing) Temporary() bool { return true }
-
-func (w *wire) Read(b []byte) (int, error) {
-	if len(w.head) > 0 {
-		n := copy(b, w.head)
-		w.head = w.head[n:]
-		return n, nil
-	}
-	if !w.open {
-		return w.TCPConn.Read(b)
-	}
-	w.readTo = b
-	err := w.raw.Read(w.readStep)
-	w.readTo = nil
-	if err != nil {
-		return 0, err
-	}
-	return w.readN, w.readErr
-}
-
-func (w *wire) stepRead(fd uintptr) bool {
-	for {
-		n, err := unix.Read(int(fd), w.readTo)
-		w.c.stats.reads.Add(1)
-		w.readN = max(n, 0)
-		w.readErr = err
-		switch {
-		case err == nil && n == 0:
-			w.readErr = io.EOF
-		case errors.Is(err, unix.EAGAIN):
-			w.readErr = errNothing
-		case errors.Is(err, unix.EINTR):
-			continue
-		}
-		return true
-	}
-}
-
-// wait returns when there is something to read.
-func (w *wire) wait() error { return w.raw.Read(w.waitStep) }
-
-// stepWait checks the socket itself: the runtime reports bytes that arrive during a wait, not those that are already
-// there.
-func (w *wire) stepWait(fd uintptr) bool {
-	state := [1]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
-	n, err := unix.Poll(state[:], 0)
-	return n > 0 || err != nil
-}
-
-func (w *wire) Write(b []byte) (int, error) {
-	if !w.open {
-		return w.TCPConn.Write(b)
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.out == nil {
-		w.out = getOutbox()
-	}
-	if len(w.out.buf)+len(b) > maxSealed {
-		return 0, errors.New("the peer asks for new keys and reads nothing")
-	}
-	w.out.buf = append(w.out.buf, b...)
-	return len(b), nil
-}
-
-// take returns the records written so far, nil if there are none.
-func (w *wire) take() *outbox {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	o := w.out
-	w.out = nil
-	return o
 }

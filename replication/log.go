@@ -122,6 +122,8 @@ type Status struct {
 	Why     string // read-only: the reason and the way out
 	// Quiet is the time since a slave's last frame from its master; negative: it has had none.
 	Quiet time.Duration
+	// Refilling is set at a follower that has lost its log or a part of it, until it has its vote again.
+	Refilling bool
 }
 
 // Hops sums up, for reports, the time that replicated appends have spent in each step since the node was opened.

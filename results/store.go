@@ -16,6 +16,7 @@ import (
 	"sync"
 	"syscall"
 
+	"rmq/internal/host"
 	"rmq/replication/modes"
 )
 
@@ -56,7 +57,7 @@ func Create(dir string, m *Manifest) (*Store, error) {
 	s := &Store{dir: dir}
 	if err := s.WriteManifest(m); err != nil {
 		if made != "" {
-			_ = os.RemoveAll(made) // only the directories created just now, which hold no results
+			_ = host.RemoveAll(made) // only the directories created just now, which hold no results
 		}
 		return nil, notWritable(dir, err)
 	}

@@ -12,6 +12,7 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/wire"
 	"rmq/bench/internal/stream"
+	"rmq/internal/host"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/run"
 	"rmq/remoting"
@@ -562,7 +563,7 @@ func (e *clusterRun) close() error {
 		e.t = nil
 	}
 	if !e.r.o.Keep {
-		err = errors.Join(err, os.RemoveAll(e.dir))
+		err = errors.Join(err, host.RemoveAll(e.dir))
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmq/bench/driver/wire"
+	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
 	"rmq/remoting"
@@ -138,9 +139,9 @@ func (t *foreign) Strike(ctx context.Context, event string) (began time.Time, er
 		return began, err
 	case results.FailFreeze:
 		t.thaw = time.AfterFunc(t.o.Freeze, func() {
-			_ = struck.Signal(syscall.SIGCONT) // a stopped process cannot exit meanwhile
+			_ = struck.Signal(host.SIGCONT) // a stopped process cannot exit meanwhile
 		})
-		return began, struck.Signal(syscall.SIGSTOP)
+		return began, struck.Signal(host.SIGSTOP)
 	}
 	return began, fmt.Errorf("event %q is unknown", event)
 }
@@ -193,7 +194,7 @@ func (t *foreign) startAgain(ctx context.Context) error {
 // an event.
 func (t *foreign) Stop() (err error) {
 	if t.thaw != nil && t.thaw.Stop() {
-		_ = t.struck.Signal(syscall.SIGCONT) // the run has ended within a freeze
+		_ = t.struck.Signal(host.SIGCONT) // the run has ended within a freeze
 	}
 	if t.ended {
 		err = t.startAgain(context.Background())

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
-	"golang.org/x/sys/unix"
 
 	"rmq/internal/diskstats"
 	"rmq/internal/run"
@@ -143,12 +142,7 @@ func (h hostFiles) host() results.Host {
 		return r
 	}
 
-	cpu := firstCPU(fs)
-	r.CPUModel = strings.TrimSpace(cpu.ModelName)
-	r.Microcode = cpu.Microcode
-	r.FreqMHz = cpu.CPUMHz
-	r.Virtualisation = h.virtualisation(cpu.Flags)
-
+	h.describeCPU(fs, &r)
 	mem, _ := fs.Meminfo()
 	r.RAMBytes = orZero(mem.MemTotalBytes)
 	r.SwapBytes = orZero(mem.SwapTotalBytes)
@@ -163,20 +157,6 @@ func (h hostFiles) host() results.Host {
 	return r
 }
 
-// firstCPU returns the first entry of /proc/cpuinfo; an empty one if there is none.
-func firstCPU(fs procfs.FS) procfs.CPUInfo {
-	// On arm64 the file has no model, clock or microcode. Its features never include "hypervisor", so
-	// they would make a virtual machine look like hardware.
-	if runtime.GOARCH == "arm64" {
-		return procfs.CPUInfo{}
-	}
-	cpus, err := fs.CPUInfo()
-	if err != nil || len(cpus) == 0 {
-		return procfs.CPUInfo{}
-	}
-	return cpus[0]
-}
-
 // sysctl returns a kernel setting, "" if it cannot be read.
 func sysctl(fs procfs.FS, name string) string {
 	words, _ := fs.SysctlStrings(name)
@@ -189,18 +169,6 @@ func orZero(n *uint64) int64 {
 		return 0
 	}
 	return int64(*n)
-}
-
-// ntpState describes whether the kernel's clock is synchronised; "" if that cannot be read.
-func ntpState() string {
-	var t unix.Timex
-	if _, err := unix.Adjtimex(&t); err != nil {
-		return ""
-	}
-	if t.Status&unix.STA_UNSYNC != 0 {
-		return "not synchronised"
-	}
-	return "synchronised"
 }
 
 // virtualisation names the hypervisor, as far as the firmware tables or the CPU flags reveal it.
@@ -306,12 +274,7 @@ func (h hostFiles) disk(dir string) results.Disk {
 	if abs, err := filepath.Abs(dir); err == nil {
 		d.Dir = abs
 	}
-	var fs unix.Statfs_t
-	if err := unix.Statfs(dir, &fs); err == nil {
-		d.TotalBytes = int64(fs.Blocks) * fs.Bsize
-		d.FreeBytes = int64(fs.Bavail) * fs.Bsize
-		d.FSFeatures = []string{"block=" + strconv.FormatInt(fs.Bsize, 10)}
-	}
+	describeFS(&d)
 
 	real := d.Dir
 	if r, err := filepath.EvalSymlinks(d.Dir); err == nil {

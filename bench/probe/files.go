@@ -1,3 +1,5 @@
+//go:build linux
+
 package probe
 
 import (
@@ -20,17 +22,6 @@ const (
 	recordBytes = 1 << 10
 	blockBytes  = 1 << 20
 )
-
-// SpaceError reports that a directory has less free space than a probe needs.
-type SpaceError struct {
-	Dir        string
-	Need, Have int64 // bytes
-}
-
-func (e *SpaceError) Error() string {
-	return fmt.Sprintf("probe: %s has %d MiB free and %d MiB are needed: free some space or name another directory",
-		e.Dir, e.Have>>20, e.Need>>20)
-}
 
 // tmpfsMagic and ramfsMagic are the statfs types of file systems that live in memory.
 const (

@@ -1,3 +1,5 @@
+//go:build linux
+
 package probe
 
 import (
@@ -7,13 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rmq/results"
-)
-
-// Verdicts of the large-folio step. The note of [results.LimitFolioBytes] begins with one of them.
-const (
-	FoliosPresent    = "present"
-	FoliosAbsent     = "absent"
-	FoliosUnverified = "unverified"
 )
 
 // folioExcess is the least excess a flush must show for the trap to count as present.

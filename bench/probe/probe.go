@@ -1,3 +1,5 @@
+//go:build linux
+
 package probe
 
 import (
@@ -13,41 +15,8 @@ import (
 	"rmq/results"
 )
 
-// Names of limits that only the probe gives, beside those of [results].
-const (
-	// LimitDeviceFlushes counts flush commands seen at the device per fdatasync. Zero on a disk means
-	// that it has no volatile write cache, or that a lower layer drops the flushes.
-	LimitDeviceFlushes = "flush.device"
-	// LimitWriteBackFirst is the first pass of [results.LimitWriteBack], in B/s: the page cache
-	// it fills may be memory that a virtual machine has to fetch from its host first.
-	LimitWriteBackFirst = "write.back.first"
-)
-
-// LimitAppendPadded names [results.LimitAppend] with zeros written up to the end of the page.
-func LimitAppendPadded(state string) string {
-	return results.LimitAppend(state) + ".padded"
-}
-
-// DefaultBudget bounds the time of [Run], DriftBudget that of [Drift].
-const (
-	DefaultBudget = 25 * time.Second
-	DriftBudget   = 4 * time.Second
-
-	// cleanupShare of the budget is kept back for removing the files.
-	cleanupShare = 0.06
-)
-
-// Options set where and for how long to probe. The zero value of all but Dir is usable.
-type Options struct {
-	// Dir is on the file system to probe. It must exist; a directory is made inside and removed.
-	Dir string
-	// Budget is the wall time for everything, clean-up included.
-	Budget time.Duration
-	// Progress, if set, is called before each step, from the goroutine that called Run.
-	Progress func(step string, i, n int)
-	// Seed chooses the random offsets.
-	Seed int64
-}
+// cleanupShare of the budget is kept back for removing the files.
+const cleanupShare = 0.06
 
 // Run measures the limits of this machine and of the file system that holds Options.Dir.
 //

@@ -10,15 +10,16 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"syscall"
+
+	"rmq/internal/host"
 )
 
 func main() {
 	self, err := os.Executable()
-	broker := filepath.Join(filepath.Dir(self), "mqbroker")
+	broker := filepath.Join(filepath.Dir(self), "mqbroker"+host.ExeSuffix)
 	if err == nil {
 		args := append([]string{broker, "--mqproxy"}, os.Args[1:]...)
-		err = syscall.Exec(broker, args, os.Environ())
+		err = host.Exec(broker, args, os.Environ())
 	}
 	fmt.Fprintf(os.Stderr, "mqproxy: start %s, which must be beside this program: %v\n", broker, err)
 	os.Exit(2)

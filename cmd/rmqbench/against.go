@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"rmq/cmd/rmqbench/internal/sweep"
+	"rmq/internal/host"
 	"rmq/results"
 	"rmq/results/report"
 )
@@ -106,7 +107,7 @@ measuring:
 			return err
 		}
 	}
-	if err := os.RemoveAll(scratch); err != nil {
+	if err := host.RemoveAll(scratch); err != nil {
 		return err
 	}
 

@@ -15,6 +15,7 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/peer"
 	"rmq/bench/driver/rocketmq"
+	"rmq/internal/host"
 	"rmq/internal/texttable"
 	"rmq/results"
 )
@@ -84,7 +85,7 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 			return err
 		}
 		defer func() {
-			_ = os.RemoveAll(dir) // the servers' remaining files
+			_ = host.RemoveAll(dir) // the servers' remaining files
 		}()
 	}
 

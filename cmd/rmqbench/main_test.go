@@ -78,8 +78,8 @@ func TestScripts(t *testing.T) {
 			return nil
 		},
 		Condition: func(cond string) (bool, error) {
-			var st syscall.Statfs_t
-			return cond == "tmpfs" && syscall.Statfs("/dev/shm", &st) == nil && st.Type == vfs.Tmpfs && st.Bavail*uint64(st.Bsize) > 1<<30, nil
+			u, err := vfs.OS.Usage("/dev/shm")
+			return cond == "tmpfs" && err == nil && u.Type == vfs.Tmpfs && u.Avail > 1<<30, nil
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
 			// synth DIR SPEED [disturbed]: writes a made-up run.

@@ -1,15 +1,12 @@
 package main
 
 import (
-	"errors"
 	"os"
 	osexec "os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
-	"syscall"
-
-	"golang.org/x/sys/unix"
 
 	"rmq/bench"
 	"rmq/bench/driver/artemis"
@@ -20,6 +17,7 @@ import (
 	"rmq/bench/driver/pulsar"
 	"rmq/bench/driver/rabbitmq"
 	"rmq/bench/driver/rocketmq"
+	"rmq/internal/host"
 	"rmq/results"
 )
 
@@ -112,6 +110,9 @@ func aloneOnLoopback(cells []results.Cell, more ...string) error {
 			"which reaches no running cluster: measure that one apart")
 	}
 
+	if runtime.GOOS != "linux" {
+		return usage("--driver: servers of others run in a network namespace, which only Linux has: start them yourself and use --target")
+	}
 	unshare, err := osexec.LookPath("unshare")
 	if err != nil {
 		return usage("--driver: servers of others run in a network of their own: install unshare (util-linux)")
@@ -135,23 +136,5 @@ func aloneOnLoopback(cells []results.Cell, more ...string) error {
 	args = append(args, "--", self)
 	args = append(args, os.Args[1:]...)
 	env := append(os.Environ(), aloneVar+"=1")
-	return syscall.Exec(unshare, args, env)
-}
-
-// loopbackUp brings up the loopback device, which is down in a new network namespace.
-func loopbackUp() (err error) {
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		err = errors.Join(err, unix.Close(fd))
-	}()
-
-	lo, err := unix.NewIfreq("lo")
-	if err != nil {
-		return err
-	}
-	lo.SetUint16(unix.IFF_UP | unix.IFF_RUNNING)
-	return unix.IoctlIfreq(fd, unix.SIOCSIFFLAGS, lo)
+	return host.Exec(unshare, args, env)
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"rmq/bench/driver/peer"
 	"rmq/bench/driver/rocketmq"
@@ -284,12 +283,7 @@ func readCPUTimes() (t cpuTimes) {
 	const ticks = 100 // a second
 	t.busy = (user + nice + system) / ticks
 	t.all = t.busy + (idle+wait)/ticks
-	for _, who := range []int{unix.RUSAGE_SELF, unix.RUSAGE_CHILDREN} {
-		var used unix.Rusage
-		_ = unix.Getrusage(who, &used) // it fails only for other arguments
-		nanos := used.Utime.Nano() + used.Stime.Nano()
-		t.own += time.Duration(nanos).Seconds()
-	}
+	t.own = familyCPU().Seconds()
 	return t
 }
 
@@ -320,7 +314,7 @@ func newMachine(dir string) (*machine, error) {
 	if err := m.boot(); err != nil {
 		return nil, err
 	}
-	if err := unix.Mount(m.id, kernelBootID, "", unix.MS_BIND, ""); err != nil {
+	if err := bindMount(m.id, kernelBootID); err != nil {
 		return nil, fmt.Errorf("give the machine a boot id of its own: %w", err)
 	}
 	return m, nil
@@ -336,7 +330,7 @@ func (m *machine) boot() error {
 }
 
 func (m *machine) close() {
-	_ = unix.Unmount(kernelBootID, 0) // it ends with this process
+	_ = unmount(kernelBootID) // it ends with this process
 	_ = os.Remove(m.id)
 	_ = os.Remove(m.dir) // unless it holds something else
 }

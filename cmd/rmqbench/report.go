@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmq/internal/host"
 	"rmq/results"
 	"rmq/results/report"
 )
@@ -126,7 +127,7 @@ func publishRun(stderr io.Writer, dir, path string) error {
 		return err
 	}
 	defer func() {
-		_ = os.RemoveAll(archived) // a copy
+		_ = host.RemoveAll(archived) // a copy
 	}()
 	archive := bytes.NewReader(packed.Bytes())
 	if err := results.Unpack(archive, archived); err != nil {
@@ -200,7 +201,7 @@ func unpack(dirs []string) (done func(), err error) {
 	var made []string
 	done = func() {
 		for _, dir := range made {
-			_ = os.RemoveAll(dir) // a copy
+			_ = host.RemoveAll(dir) // a copy
 		}
 	}
 	for i, path := range dirs {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"runtime/pprof"
 	"slices"
 	"strconv"
@@ -447,7 +448,9 @@ func runBench(
 	}
 
 	p.Env = probe.CollectEnv
-	if !f.noProbe {
+	if !f.noProbe && runtime.GOOS != "linux" {
+		fmt.Fprintln(stderr, "rmqbench: the limits of the machine are not measured: the probe needs Linux")
+	} else if !f.noProbe {
 		budget, _ := parseDuration("probe-budget", f.probeBudget) // plan has checked it
 		p.Probe = func(ctx context.Context, dir string, progress func(string, int, int)) (results.Probe, error) {
 			return probe.Run(ctx, probe.Options{

@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -76,7 +77,7 @@ var remote = regexp.MustCompile(`^([A-Za-z][A-Za-z0-9+.-]*://|[^/]+:)`)
 // localPath refuses a path on another host. It would become a folder of that name on the local disk, and the wrong disk
 // would be measured.
 func localPath(flag, path string) error {
-	if !remote.MatchString(path) {
+	if !remote.MatchString(path) || filepath.VolumeName(path) != "" {
 		return nil
 	}
 	if _, err := os.Stat(path); err == nil {

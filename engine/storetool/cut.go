@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"path"
+	"path/filepath"
 	"strings"
 
 	"rmq/engine"
@@ -37,7 +38,7 @@ func OpenCuts(o Options) ([]*Store, error) {
 	only := ""
 	switch {
 	case !st.IsDir():
-		dir, only = path.Split(o.Dir)
+		dir, only = path.Split(filepath.ToSlash(o.Dir))
 		dir = path.Clean(dir)
 	case path.Base(dir) != "broken":
 		dir = path.Join(dir, "rmq", "broken")

@@ -51,7 +51,7 @@ func (v *queueView) dir(topic string, id int32) string {
 	if v.files != nil {
 		return v.files.dir
 	}
-	return path.Join(v.s.o.QueueDir, topic, strconv.Itoa(int(id)))
+	return path.Join(v.s.o.QueueDir, v.s.topicDirs.Name(topic), strconv.Itoa(int(id)))
 }
 
 // removed reports whether a broker has removed the entries of a queue below n although the log still holds their

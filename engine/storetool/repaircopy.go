@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -29,7 +30,7 @@ func (r *repairer) copy(ctx context.Context) (err error) {
 	if to == "" {
 		to = strings.TrimRight(r.s.o.Dir, "/") + "-repaired"
 	}
-	to = path.Clean(to)
+	to = path.Clean(filepath.ToSlash(to))
 	if _, err := r.fs.Stat(to); !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s %w: name another directory with --to", to, ErrExists)
 	}

@@ -9,12 +9,12 @@ import (
 	"hash/crc32"
 	"os"
 	"path"
-	"strconv"
 
 	"rmq/engine"
 	"rmq/engine/format"
 	"rmq/engine/internal/layout"
 	"rmq/internal/binenc"
+	"rmq/internal/host"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -117,12 +117,16 @@ func (s *Store) loadStamps() error {
 
 // ownerRuns reports whether another process with the id in our abort file exists.
 func ownerRuns(abort []byte) bool {
-	var pid int
-	if _, err := fmt.Sscanf(string(abort), "rmq %d", &pid); err != nil || pid == os.Getpid() {
-		return false
+	pid := owner(abort)
+	return pid != os.Getpid() && host.Exists(pid)
+}
+
+// owner returns the process id in our abort file, 0 for any other content.
+func owner(abort []byte) (pid int) {
+	if _, err := fmt.Sscanf(string(abort), "rmq %d", &pid); err != nil {
+		return 0
 	}
-	_, err := os.Stat("/proc/" + strconv.Itoa(pid))
-	return err == nil
+	return pid
 }
 
 // format returns the name of the framing of the log, "" for a plain one. A framed log must never pass for plain.

@@ -1,7 +1,6 @@
 package storetool
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
@@ -16,6 +15,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -69,11 +69,12 @@ func (inputError) Is(err error) bool {
 
 // Store is a store directory opened for inspection. Not for concurrent use.
 type Store struct {
-	o      Options
-	disk   *badDisk     // is o.FS
-	units  engine.Units // o.Framing, if it has units
-	delays message.DelayLevels
-	layout []Finding // about the names and sizes of files
+	topicDirs *layout.TopicDirs
+	o         Options
+	disk      *badDisk     // is o.FS
+	units     engine.Units // o.Framing, if it has units
+	delays    message.DelayLevels
+	layout    []Finding // about the names and sizes of files
 
 	logDirs  []string // more than one only in a store of Apache
 	dledger  bool     // the store is that of a member of Apache's DLedger
@@ -131,6 +132,7 @@ type queueFiles struct {
 func Open(o Options) (*Store, error) {
 	disk := &badDisk{cmp.Or(o.FS, vfs.OS), map[string]int64{}}
 	o.FS = disk
+	vfs.ToSlash(&o.Dir, &o.CommitLogDir, &o.QueueDir, &o.IndexDir)
 	o.CommitLogDir = cmp.Or(o.CommitLogDir, path.Join(o.Dir, "commitlog"))
 	o.QueueDir = cmp.Or(o.QueueDir, path.Join(o.Dir, "consumequeue"))
 	o.IndexDir = cmp.Or(o.IndexDir, path.Join(o.Dir, "index"))
@@ -380,6 +382,9 @@ func (s *Store) loadQueues() error {
 	if err != nil {
 		return err
 	}
+	if s.topicDirs, err = layout.ReadTopicDirs(s.o.FS, s.o.QueueDir); err != nil {
+		return err
+	}
 	counts := map[int64]int{}
 	for _, t := range topics {
 		dir := path.Join(s.o.QueueDir, t.Name())
@@ -408,7 +413,7 @@ func (s *Store) loadQueues() error {
 				counts[f.size]++
 			}
 			s.queues = append(s.queues, &queueFiles{
-				topic: t.Name(),
+				topic: s.topicDirs.Topic(t.Name()),
 				id:    int32(id),
 				dir:   name,
 				files: files,
@@ -550,35 +555,6 @@ func (s *Store) tagsCode(r *message.Record) int64 {
 	}
 	if tags := r.Properties.Get(message.PropTags); len(tags) > 0 {
 		return message.TagHash(tags)
-	}
-	return 0
-}
-
-// lockHolder returns the process that holds the fcntl lock of a store, or 0. It reads the kernel's list and does not
-// open the file: if this process held the lock, closing any descriptor of the file would release it.
-func lockHolder(fsys vfs.FS, name string) int {
-	st, err := fsys.Stat(name)
-	if err != nil {
-		return 0
-	}
-	ino, ok := inode(st)
-	if !ok {
-		return 0
-	}
-	locks, err := os.ReadFile("/proc/locks")
-	if err != nil {
-		return 0
-	}
-
-	// "1: POSIX  ADVISORY  WRITE 4711 08:01:1234 0 0"
-	for line := range bytes.Lines(locks) {
-		f := strings.Fields(string(line))
-		writeLock := len(f) >= 6 && f[1] == "POSIX" && f[3] == "WRITE"
-		if writeLock && strings.HasSuffix(f[5], ino) {
-			if pid, err := strconv.Atoi(f[4]); err == nil && mayHaveOpen(pid, st) {
-				return pid
-			}
-		}
 	}
 	return 0
 }

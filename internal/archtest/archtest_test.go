@@ -113,11 +113,11 @@ func TestGoroutinesHaveOwners(t *testing.T) {
 	}
 }
 
-// Proves that nothing below cmd writes to standard output, which belongs to results.
+// Proves that nothing below cmd writes to standard output, which belongs to results. Package host only hands it to a child.
 func TestOnlyCommandsPrint(t *testing.T) {
 	fset := token.NewFileSet()
 	for _, name := range programs(t) {
-		if under(name, "cmd", "internal/crashtest", "test") {
+		if under(name, "cmd", "internal/crashtest", "test", "internal/host/process_windows.go") {
 			continue
 		}
 		f, err := parser.ParseFile(fset, filepath.Join(root, name), nil, parser.SkipObjectResolution)

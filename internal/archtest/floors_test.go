@@ -15,6 +15,7 @@ import (
 // floors says on which floor a package lives; imports go down only. The longest prefix counts, and
 // every package needs a line, so that a new one is placed on purpose.
 var floors = map[string]int{
+	"rmq/internal/host": -2, "rmq/internal/freeport": -1, "rmq/internal/scratch": 6, "rmq/rmqtest": 7,
 	"rmq/internal/binenc": -1, "rmq/internal/buffers": -1, "rmq/internal/ieee": -1, "rmq/internal/vfs": -1, "rmq/internal/run": -1, "rmq/internal/watermark": -1, "rmq/internal/config": -1, "rmq/internal/diskstats": -1, "rmq/internal/version": -1, "rmq/internal/sharedkey": -1,
 	"rmq/internal/columns": -1, "rmq/internal/texttable": -1, "rmq/engine/internal/layout": 0,
 	"rmq/message": 0, "rmq/engine/format": 0, "rmq/remoting/protocol": 0, "rmq/filter": 0,
@@ -66,11 +67,8 @@ var never = map[string][]string{
 	"rmq/internal/certs":     {"github.com"},
 	"rmq/internal/config":    {"rmq"},
 	"rmq/internal/daemon":    {"github.com"},
-	"rmq/internal/diskstats": {"rmq"},
 	"rmq/internal/ieee":      {"rmq"},
-	"rmq/internal/run":       {"rmq"},
 	"rmq/internal/sharedkey": {"rmq"},
-	"rmq/internal/vfs":       {"rmq"},
 	"rmq/internal/version":   {"rmq"},
 	"rmq/internal/watermark": {"rmq"},
 	"rmq/message":            {"rmq/internal/vfs", "rmq/internal/run", "rmq/internal/watermark", "rmq/engine"},
@@ -97,7 +95,7 @@ var only = map[string][]string{
 	"github.com/twmb/franz-go": {"rmq/bench/driver/kafka", "rmq/cmd/rmqbench"},
 	"github.com/nats-io":       {"rmq/bench/driver/nats", "rmq/cmd/rmqbench"},
 	"github.com/apache":        {},
-	"google.golang.org/grpc":   {"rmq/proxy", "rmq/cmd/mqbroker", "rmq/internal/lab/grpcclient", "rmq/bench/driver/grpc", "rmq/cmd/rmqbench"},
+	"google.golang.org/grpc":   {"rmq/proxy", "rmq/cmd/mqbroker", "rmq/cmd/mqadmin", "rmq/rmqtest", "rmq/internal/lab/grpcclient", "rmq/bench/driver/grpc", "rmq/cmd/rmqbench"},
 	"github.com/rabbitmq":      {"rmq/bench/driver/rabbitmq", "rmq/cmd/rmqbench"},
 	"github.com/Azure":         {"rmq/bench/driver/artemis", "rmq/cmd/rmqbench"},
 	"github.com/hanwen":        {"rmq/internal/lab/drive", "rmq/cmd/rmqbench"},
@@ -229,7 +227,7 @@ func TestFloorsNoticesEachKind(t *testing.T) {
 		{pkg{path: "rmq/cmd/rmqbench", deps: []string{"rmq/internal/crashtest"}}, "for tests"},
 		{pkg{path: "rmq/cmd/mqbroker", deps: []string{"github.com/nats-io/nats.go"}}, "which is for rmq/bench/driver/nats"},
 		{pkg{path: "rmq/message", imports: []string{"net"}}, "must not import net"},
-		{pkg{path: "rmq/internal/run", deps: []string{"rmq/internal/vfs"}}, "must not reach rmq/internal/vfs"},
+		{pkg{path: "rmq/internal/watermark", deps: []string{"rmq/internal/vfs"}}, "must not reach rmq/internal/vfs"},
 	} {
 		got := strings.Join(complaints(c.pkg), "\n")
 		if c.want == "" {

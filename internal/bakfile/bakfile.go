@@ -13,6 +13,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 
 	"rmq/internal/vfs"
 )
@@ -40,7 +41,7 @@ func saveAs(fsys vfs.FS, name string, b []byte, perm os.FileMode) error {
 }
 
 func save(fsys vfs.FS, name string, b []byte, perm os.FileMode) error {
-	dir := path.Dir(name)
+	dir := path.Dir(filepath.ToSlash(name))
 	tmp := name + ".tmp"
 	if err := makeDir(fsys, dir); err != nil {
 		return err

@@ -20,10 +20,10 @@ import (
 	"net"
 	"os"
 	"sync"
-	"syscall"
 	"time"
 
 	"rmq/internal/config"
+	"rmq/internal/host"
 )
 
 // Files name the PEM files of one side.
@@ -119,7 +119,7 @@ func Explain(err error) error {
 		return fmt.Errorf("not finished in time: %w", err)
 	case errors.As(err, &header):
 		return fmt.Errorf("the peer does not speak TLS: %w", err)
-	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
+	case errors.Is(err, io.EOF), host.IsReset(err):
 		return fmt.Errorf("the peer hung up: TLS may be off there (tls.server.mode), "+
 			"or it does not accept this side's certificate: %w", err)
 	}
@@ -174,7 +174,7 @@ func (w *watched) stamps() (s [3]stamp) {
 			s[i] = stamp{
 				changed: info.ModTime(),
 				bytes:   info.Size(),
-				inode:   info.Sys().(*syscall.Stat_t).Ino,
+				inode:   host.Inode(info),
 			}
 		}
 	}

@@ -524,6 +524,9 @@ func (r *Review) Fail(err error) {
 // Absolute makes the path of key absolute, so that it can be found again from another directory, and notes the
 // result.
 func (r *Review) Absolute(key string, path *string) {
+	defer func() {
+		*path = filepath.ToSlash(*path) // its users take it apart with package path
+	}()
 	if strings.Contains(*path, "${") {
 		r.Refuse(key, "variables are not replaced here: write the path out")
 		return

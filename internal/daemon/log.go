@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+
+	"rmq/internal/host"
 )
 
 // Log is the log of a process. Its Logger may be used by any number of goroutines.
@@ -97,7 +99,7 @@ func openRotated(name string, maxBytes int64, keep int) (*rotatedFile, error) {
 }
 
 func (r *rotatedFile) open() error {
-	f, err := os.OpenFile(r.name, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	f, err := host.OpenFile(r.name, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
 	if err != nil {
 		return err
 	}

@@ -9,10 +9,13 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"rmq/internal/host"
 )
 
 // Process is a running daemon, as described by its pid file.
@@ -49,10 +52,10 @@ type PIDFile struct {
 	path string
 }
 
-// WritePID records that this process runs in a role and listens on host ("" for all) and port.
+// WritePID records that this process runs in a role and listens on bind ("" for all) and port.
 // configFile is the file that it was started with, or "". Call it once the process listens, so that
 // no other process can have the same file.
-func WritePID(home, role, host string, port int, configFile string) (*PIDFile, error) {
+func WritePID(home, role, bind string, port int, configFile string) (*PIDFile, error) {
 	dir, err := RunDir(home)
 	if err != nil {
 		return nil, err
@@ -67,8 +70,13 @@ func WritePID(home, role, host string, port int, configFile string) (*PIDFile, e
 	}
 
 	name := role + "-"
-	if host != "" {
-		name += host + "-"
+	if bind != "" {
+		// Windows rejects the colons of an IPv6 address in a file name.
+		if runtime.GOOS == "windows" {
+			name += strings.ReplaceAll(bind, ":", "_") + "-"
+		} else {
+			name += bind + "-"
+		}
 	}
 	name = filepath.Join(dir, name+strconv.Itoa(port)+".pid")
 	f, err := lockFile(name)
@@ -76,7 +84,7 @@ func WritePID(home, role, host string, port int, configFile string) (*PIDFile, e
 		return nil, fmt.Errorf("write pid file: %w", err)
 	}
 
-	address := net.JoinHostPort(host, strconv.Itoa(port))
+	address := net.JoinHostPort(bind, strconv.Itoa(port))
 	text := fmt.Sprintf("%d\nconfig=%s\naddress=%s\n", os.Getpid(), configFile, address)
 	// Readers take the file for stale until the lock is held, so it is locked first and written then.
 	if err = f.Truncate(0); err == nil {
@@ -92,11 +100,11 @@ func WritePID(home, role, host string, port int, configFile string) (*PIDFile, e
 // process in it.
 func lockFile(name string) (*os.File, error) {
 	for try := 0; ; try++ {
-		f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+		f, err := host.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
 		if err != nil {
 			return nil, err
 		}
-		locked, err := lock(f, syscall.LOCK_EX)
+		locked, err := host.TryLock(f, true)
 
 		// Another process may have removed the file between the open and the lock. The lock counts only if name
 		// still leads to the file that is open here.
@@ -130,15 +138,6 @@ func lockFile(name string) (*os.File, error) {
 			time.Sleep(10 * time.Millisecond)
 		}
 	}
-}
-
-// lock takes the lock of an open file, LOCK_EX or LOCK_SH, unless another process holds it.
-func lock(f *os.File, how int) (taken bool, err error) {
-	err = syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB)
-	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return false, nil
-	}
-	return err == nil, err
 }
 
 // AddHTTP records the address of this process's pages.
@@ -189,7 +188,7 @@ func Processes(home, role string) ([]Process, error) {
 
 // readPID reads a pid file, and removes it if its process is gone.
 func readPID(name, role string) (p Process, running bool, err error) {
-	f, err := os.OpenFile(name, os.O_RDWR, 0)
+	f, err := host.OpenFile(name, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, false, nil
 	}
@@ -199,7 +198,7 @@ func readPID(name, role string) (p Process, running bool, err error) {
 	defer func() { _ = f.Close() }() // only read
 
 	// A running daemon keeps its file locked, so a lock that succeeds proves that the file is stale.
-	stale, err := lock(f, syscall.LOCK_SH)
+	stale, err := host.TryLock(f, false)
 	if err != nil {
 		return p, false, fmt.Errorf("lock %s: %w", name, err)
 	}
@@ -234,7 +233,7 @@ func readPID(name, role string) (p Process, running bool, err error) {
 
 // removeStale removes a file whose process is gone, unless another process does.
 func removeStale(f *os.File, name string) error {
-	if taken, err := lock(f, syscall.LOCK_EX); err != nil || !taken {
+	if taken, err := host.TryLock(f, true); err != nil || !taken {
 		return err
 	}
 	mine, err := f.Stat()
@@ -269,7 +268,7 @@ func (p *Process) Terminate() error {
 	if running, err := p.running(); err != nil || !running {
 		return err
 	}
-	if err := handle.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
+	if err := host.Signal(handle, syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("stop process %d: %w", p.PID, err)
 	}
 	return nil

@@ -6,7 +6,6 @@ import (
 
 	"github.com/prometheus/procfs"
 	"github.com/prometheus/procfs/blockdevice"
-	"golang.org/x/sys/unix"
 )
 
 // Device names the block device below a directory by its numbers. For file systems without a block device of their
@@ -15,15 +14,6 @@ type Device struct{ Major, Minor uint32 }
 
 // Counts are counters since boot; nil where the kernel keeps none.
 type Counts struct{ ReadBytes, WriteBytes, Writes, Flushes *int64 }
-
-// Of finds the device of a directory.
-func Of(dir string) Device {
-	var st unix.Stat_t
-	if unix.Stat(dir, &st) != nil {
-		return Device{}
-	}
-	return Device{unix.Major(st.Dev), unix.Minor(st.Dev)}
-}
 
 // String is MAJOR:MINOR, the name of the device in sysfs.
 func (d Device) String() string {

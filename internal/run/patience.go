@@ -2,10 +2,10 @@ package run
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"syscall"
 	"time"
+
+	"rmq/internal/host"
 )
 
 // ListenError names the setting to change when a process cannot listen at an address.
@@ -16,9 +16,9 @@ type ListenError struct {
 
 func (e *ListenError) Error() string {
 	switch {
-	case errors.Is(e.Err, syscall.EADDRINUSE):
+	case host.IsAddrInUse(e.Err):
 		return fmt.Sprintf("%v: end the process that uses this port, or set another one in %s", e.Err, e.Port)
-	case errors.Is(e.Err, syscall.EACCES):
+	case host.IsPortForbidden(e.Err):
 		return fmt.Sprintf("%v: ports below 1024 are for root: set a higher one in %s", e.Err, e.Port)
 	default:
 		return fmt.Sprintf("%v: set an address of this host in %s", e.Err, e.Host)

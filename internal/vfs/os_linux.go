@@ -1,17 +1,14 @@
+//go:build !plain
+
 package vfs
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
-	"unsafe"
 
 	"github.com/edsrzf/mmap-go"
 	"golang.org/x/sys/unix"
@@ -21,24 +18,8 @@ import (
 // must then be multiples of 4096 ([AlignedBuffer]).
 const ODirect = unix.O_DIRECT
 
-// pageBytes is the unit of mappings. Every platform that we build for has 4 KiB pages.
-const pageBytes = 4096
-
-// OS is the real file system.
-var OS FS = osFS{}
-
-// AlignedBuffer returns n zero bytes whose address is a multiple of 4096, as [ODirect] needs.
-func AlignedBuffer(n int) []byte {
-	b := make([]byte, n+pageBytes)
-	skip := 0
-	addr := uintptr(unsafe.Pointer(&b[0]))
-	if r := int(addr % pageBytes); r != 0 {
-		skip = pageBytes - r
-	}
-	return b[skip : skip+n : skip+n]
-}
-
-type osFS struct{}
+// Tuned reports whether [OS] uses the calls that only Linux has.
+const Tuned = true
 
 func (osFS) OpenFile(name string, flag int, perm os.FileMode) (File, error) {
 	var fd int
@@ -52,34 +33,6 @@ func (osFS) OpenFile(name string, flag int, perm os.FileMode) (File, error) {
 	f := &osFile{name: name, fd: fd}
 	f.refs.Store(1)
 	return f, nil
-}
-
-func (osFS) Stat(name string) (os.FileInfo, error) {
-	return os.Stat(name)
-}
-
-func (osFS) ReadDir(name string) ([]os.DirEntry, error) {
-	return os.ReadDir(name)
-}
-
-func (osFS) MkdirAll(name string, perm os.FileMode) error {
-	return os.MkdirAll(name, perm)
-}
-
-func (osFS) Remove(name string) error {
-	return os.Remove(name)
-}
-
-func (osFS) RemoveAll(name string) error {
-	return os.RemoveAll(name)
-}
-
-func (osFS) Rename(from, to string) error {
-	return os.Rename(from, to)
-}
-
-func (osFS) Chtimes(name string, mtime time.Time) error {
-	return os.Chtimes(name, mtime, mtime)
 }
 
 func (osFS) SyncDir(name string) error {
@@ -124,15 +77,6 @@ func (osFS) Usage(name string) (Usage, error) {
 		Avail: int64(st.Bavail) * st.Bsize,
 		Type:  st.Type,
 	}, nil
-}
-
-// retry repeats a system call that a signal interrupted.
-func retry(f func() error) error {
-	for {
-		if err := f(); err != unix.EINTR { //nolint:errorlint // a bare errno from the system call
-			return err
-		}
-	}
 }
 
 // osFile holds a bare descriptor. Each call takes a reference, so that a Close at the same time
@@ -383,210 +327,4 @@ func (f *osFile) Map(n int64, writable bool) (Mapping, error) {
 		return nil, err
 	}
 	return m, nil
-}
-
-type osMapping struct {
-	name string
-	mm   mmap.MMap
-}
-
-func (m *osMapping) Bytes() []byte { return m.mm }
-
-func (m *osMapping) Sync(off, n int64) error {
-	from := off &^ (pageBytes - 1)
-	to := min(off+n, int64(len(m.mm)))
-	if to <= from {
-		return nil
-	}
-	// The kernel rounds the length up to whole pages; only the start has to be aligned.
-	err := retry(func() error {
-		return unix.Msync(m.mm[from:to], unix.MS_SYNC)
-	})
-	if err != nil {
-		return &os.PathError{Op: "msync", Path: m.name, Err: err}
-	}
-	return nil
-}
-
-func (m *osMapping) Close() error {
-	if m.mm == nil {
-		return nil
-	}
-	if err := m.mm.Unmap(); err != nil {
-		return &os.PathError{Op: "munmap", Path: m.name, Err: err}
-	}
-	return nil
-}
-
-// lockTable holds the locks of this process. The kernel gives a second record lock of the same
-// process freely, and forgets all of them when any descriptor of the file is closed, so a second
-// taker must be refused before it opens anything.
-var lockTable = struct {
-	sync.Mutex
-	held map[inode]bool
-}{held: map[inode]bool{}}
-
-type inode struct{ dev, ino uint64 }
-
-func (osFS) Lock(name string) (io.Closer, error) {
-	lockTable.Lock()
-	defer lockTable.Unlock()
-
-	fail := func(err error) (io.Closer, error) {
-		return nil, &os.PathError{Op: "lock", Path: name, Err: err}
-	}
-
-	// Check the table before opening the file: closing a second descriptor would drop this process's lock.
-	var st unix.Stat_t
-	err := retry(func() error {
-		return unix.Stat(name, &st)
-	})
-	if err == nil && lockTable.held[inode{st.Dev, st.Ino}] {
-		return nil, &LockedError{Path: name, PID: os.Getpid()}
-	}
-
-	isDir := err == nil && st.Mode&unix.S_IFMT == unix.S_IFDIR
-	flag := unix.O_RDWR | unix.O_CREAT | unix.O_CLOEXEC
-	if isDir {
-		flag = unix.O_RDONLY | unix.O_DIRECTORY | unix.O_CLOEXEC
-	}
-	var fd int
-	err = retry(func() (err error) {
-		fd, err = unix.Open(name, flag, 0o644)
-		return err
-	})
-	if err != nil {
-		return fail(err)
-	}
-
-	err = retry(func() error {
-		return unix.Fstat(fd, &st)
-	})
-	if err != nil {
-		_ = unix.Close(fd) // nothing was written
-		return fail(err)
-	}
-	id := inode{st.Dev, st.Ino}
-	if lockTable.held[id] {
-		// A file that we have locked was renamed to name between the stat and the open. Closing the
-		// descriptor would drop that lock, so it stays open.
-		return nil, &LockedError{Path: name, PID: os.Getpid()}
-	}
-
-	take := takeFile
-	if isDir {
-		take = takeDir
-	}
-	pid, err := take(fd, id)
-	if err == unix.EAGAIN || err == unix.EACCES { //nolint:errorlint // a bare errno
-		_ = unix.Close(fd) // we hold nothing on it
-		return nil, &LockedError{Path: name, PID: pid}
-	}
-	if err != nil {
-		_ = unix.Close(fd) // the error above is the one to report
-		return fail(err)
-	}
-	lockTable.held[id] = true
-	return &osLock{name: name, id: id, fd: fd}, nil
-}
-
-// takeFile locks byte 0 and writes [LockText]. If another process holds the lock, it returns that pid with the error.
-func takeFile(fd int, _ inode) (pid int, err error) {
-	want := unix.Flock_t{Type: unix.F_WRLCK, Len: 1}
-	err = retry(func() error {
-		return unix.FcntlFlock(uintptr(fd), unix.F_SETLK, &want)
-	})
-	if err != nil {
-		holder := unix.Flock_t{Type: unix.F_WRLCK, Len: 1}
-		if unix.FcntlFlock(uintptr(fd), unix.F_GETLK, &holder) == nil && holder.Type != unix.F_UNLCK {
-			pid = int(holder.Pid)
-		}
-		return pid, err
-	}
-	if _, err := unix.Pwrite(fd, []byte(LockText), 0); err != nil {
-		return 0, err
-	}
-	return 0, retry(func() error {
-		return unix.Fsync(fd)
-	})
-}
-
-// takeDir locks a directory. With EAGAIN it returns the pid of the holder, if /proc shows it.
-func takeDir(fd int, id inode) (pid int, err error) {
-	err = retry(func() error {
-		return unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB)
-	})
-	switch {
-	case errors.Is(err, unix.EAGAIN):
-		return flockHolder(id), err
-	case errors.Is(err, unix.EBADF), errors.Is(err, unix.ENOLCK), errors.Is(err, unix.EOPNOTSUPP):
-		// A network file system may refuse to lock a read-only descriptor. lockTable and the store's
-		// lock file still apply.
-		return 0, nil
-	}
-	return 0, err
-}
-
-// flockHolder looks for the owner of a flock: "1: FLOCK ADVISORY WRITE <pid> <maj>:<min>:<ino> 0 EOF".
-func flockHolder(id inode) (pid int) {
-	b, err := os.ReadFile("/proc/locks")
-	if err != nil {
-		return 0
-	}
-
-	inoSuffix := ":" + strconv.FormatUint(id.ino, 10)
-	dev := fmt.Sprintf("%02x:%02x:", unix.Major(id.dev), unix.Minor(id.dev))
-	for line := range strings.Lines(string(b)) {
-		f := strings.Fields(line)
-		if len(f) < 6 || f[1] != "FLOCK" || !strings.HasSuffix(f[5], inoSuffix) {
-			continue
-		}
-		n, err := strconv.Atoi(f[4])
-		if err != nil {
-			continue
-		}
-		// The first lock on this inode number counts, unless a later one matches the device too.
-		if pid == 0 || strings.HasPrefix(f[5], dev) {
-			pid = n
-		}
-	}
-	return pid
-}
-
-type osLock struct {
-	name string
-	id   inode
-	fd   int // -1 after Close; guarded by lockTable
-}
-
-func (l *osLock) Close() error {
-	lockTable.Lock()
-	defer lockTable.Unlock()
-	if l.fd < 0 {
-		return nil
-	}
-	delete(lockTable.held, l.id)
-	err := unix.Close(l.fd)
-	l.fd = -1
-	if err != nil {
-		return &os.PathError{Op: "unlock", Path: l.name, Err: err}
-	}
-	return nil
-}
-
-// Unlinked reports whether no directory has a name for f any more.
-func Unlinked(f File) bool {
-	fd, ok := f.Fd()
-	var st unix.Stat_t
-	return ok && unix.Fstat(int(fd), &st) == nil && st.Nlink == 0
-}
-
-// ThreadCPU returns the CPU time of the calling thread, 0 without such a clock. Unlike the wall clock it gives the cost of a
-// call on a busy machine. The caller has locked its thread.
-func ThreadCPU() time.Duration {
-	var ts unix.Timespec
-	if unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &ts) != nil {
-		return 0
-	}
-	return time.Duration(ts.Nano())
 }

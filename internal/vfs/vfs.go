@@ -1,6 +1,8 @@
 // Package vfs is the file system that everything which stores bytes goes through.
 //
 // [OS] is the real one. [Watched] wraps it and reports calls that do not return.
+// On Linux, OS uses the calls that only Linux has (os_linux.go). Other systems, and Linux with the build tag plain, get
+// one that is built on package os (plain.go).
 // Package vfstest has the kinds for tests, and tests all kinds side by side.
 package vfs
 
@@ -30,7 +32,7 @@ type FS interface {
 	Chtimes(name string, mtime time.Time) error
 	// SyncDir makes the entries of directory name durable.
 	SyncDir(name string) error
-	// SyncFS makes everything on the file system that holds name durable (syncfs).
+	// SyncFS makes directory name and everything below it on its file system durable. On Linux that is one syncfs.
 	SyncFS(name string) error
 	// Usage reports the space of the file system that holds name.
 	Usage(name string) (Usage, error)

@@ -10,6 +10,7 @@ import (
 
 	"rmq/bench/driver/wire"
 	"rmq/engine"
+	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/vfs/powercut"
@@ -79,7 +80,7 @@ func journal(n *cluster.Node) string {
 func (x *trial) countCopies() {
 	followers := x.followers()
 	for _, n := range followers {
-		check(x.T, n.Signal(syscall.SIGSTOP))
+		check(x.T, n.Signal(host.SIGSTOP))
 	}
 	time.Sleep(200 * time.Millisecond) // how long a leader that does not wait acknowledges alone
 	if x.class == results.ClassD3f || x.class == results.ClassD5 {

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"runtime"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/internal/host"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
@@ -192,11 +192,7 @@ func TestStreamAllocates(t *testing.T) {
 // BenchmarkIdle says what a pair that does nothing costs: percent of one core, of the whole process, both nodes.
 func BenchmarkIdle(b *testing.B) {
 	diskPair(b, replication.Sync, engine.SyncFlush)
-	cpu := func() time.Duration {
-		var r syscall.Rusage
-		require.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &r))
-		return time.Duration(r.Utime.Nano() + r.Stime.Nano())
-	}
+	cpu := host.ProcessCPU
 	began, before := time.Now(), cpu()
 	for b.Loop() {
 		time.Sleep(time.Second)

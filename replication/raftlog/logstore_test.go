@@ -24,12 +24,12 @@ import (
 
 const nodeDir = "/store/raft-n0"
 
-var host = netip.MustParseAddrPort("10.0.0.1:10911")
+var testHost = netip.MustParseAddrPort("10.0.0.1:10911")
 
 // record is one message.
 func record(topic string, queue int32, body []byte) []byte {
 	rec, err := message.AppendRecord(nil, &message.Message{
-		Topic: topic, QueueID: queue, BornTimestamp: 1_700_000_000_000, BornHost: host, StoreHost: host, Body: body,
+		Topic: topic, QueueID: queue, BornTimestamp: 1_700_000_000_000, BornHost: testHost, StoreHost: testHost, Body: body,
 	})
 	if err != nil {
 		panic(err)

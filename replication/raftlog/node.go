@@ -42,6 +42,7 @@ type Options struct {
 	SelfID string            // dLegerSelfId, one of Peers
 	Peers  map[string]string // dLegerPeers: id → host:port at which a node listens to the others
 	Client string            // host:port at which clients reach this node; it is sent to the others
+	Listen string            // host:port at which this node listens to the others; "": its own entry in Peers
 	// Preferred is the id of the peer that leads when it can (preferredLeaderId); "": none is preferred.
 	Preferred string
 	// Keys prove that nodes belong together; nil: any node is believed.
@@ -68,7 +69,7 @@ type Options struct {
 	Fatal func(error)
 
 	Dial     func(ctx context.Context, id, addr string) (net.Conn, error) // nil: TCP. For tests: partitions
-	Listener net.Listener                                                 // nil: listens at its own address
+	Listener net.Listener                                                 // nil: listens at Listen
 	// Secure receives each accepted connection before a byte of it is read, and returns the connection to use; nil:
 	// the same. It ends when the connection is closed, or at its deadline.
 	Secure func(ctx context.Context, conn net.Conn) (net.Conn, error)
@@ -106,6 +107,7 @@ func (o *Options) EnsureDefaults() {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	// Watch the file system here, so that the engine also notices calls that hang on this package's files.
 	o.Engine.FS = vfs.Watch(cmp.Or(o.Engine.FS, vfs.OS))
+	vfs.ToSlash(&o.Engine.Dir)
 	if o.Dial == nil {
 		o.Dial = func(ctx context.Context, _, addr string) (net.Conn, error) {
 			var d net.Dialer
@@ -328,7 +330,7 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 	addr := n.o.Peers[n.o.SelfID]
 	if n.o.Listener == nil {
 		var lc net.ListenConfig
-		n.o.Listener, err = lc.Listen(ctx, "tcp", addr)
+		n.o.Listener, err = lc.Listen(ctx, "tcp", cmp.Or(n.o.Listen, addr))
 	}
 
 	store := n.o.storeOptions()
@@ -506,6 +508,9 @@ func (n *Node) Status() replication.Status {
 	default:
 		st.Role = replication.Follower
 		st.Client = n.net.clientOf(leader)
+		st.Refilling = incarnation(st.ID) > 1 && !slices.ContainsFunc(servers, func(s raft.Server) bool {
+			return string(s.ID) == st.ID && s.Suffrage == raft.Voter
+		})
 		st.Why = ""
 	}
 	return st

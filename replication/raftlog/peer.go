@@ -10,10 +10,11 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"rmq/internal/host"
 )
 
 // peer returns the peer of an id, and starts to keep its control connection.
@@ -84,7 +85,7 @@ func (p *peer) failed(err error) {
 	}
 
 	p.mu.Lock()
-	gone := p.met && errors.Is(err, syscall.ECONNREFUSED)
+	gone := p.met && host.IsRefused(err)
 	if gone {
 		p.met = false
 	}

@@ -3,7 +3,6 @@ package script
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -13,12 +12,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -74,7 +73,7 @@ func occupy(ts *testscript.TestScript, _ bool, args []string) {
 		wanted = listenPort + 7
 	}
 	l, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", "127.0.0.1:"+strconv.Itoa(wanted))
-	if wanted != 0 && errors.Is(err, syscall.EADDRINUSE) { // another process has it: that will do
+	if wanted != 0 && host.IsAddrInUse(err) { // another process has it: that will do
 		ts.Setenv(args[0], strconv.Itoa(wanted))
 		return
 	}

@@ -7,15 +7,16 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/Azure/go-amqp"
-	"golang.org/x/sys/unix"
 
 	"rmq/bench"
 	"rmq/bench/driver/peer"
+	"rmq/internal/vfs"
 	"rmq/results"
 )
 
@@ -119,7 +120,7 @@ func bufferTimeout(dir string, sync bool) (best time.Duration, err error) {
 		writes = 250  // in each try
 		block  = 4096 // bytes of a write
 	)
-	f, err := os.CreateTemp(dir, "journal-test-")
+	f, err := vfs.OS.OpenFile(filepath.Join(dir, "journal-test"), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return 0, err
 	}
@@ -138,7 +139,7 @@ func bufferTimeout(dir string, sync bool) (best time.Duration, err error) {
 			if !sync {
 				continue
 			}
-			if err := unix.Fdatasync(int(f.Fd())); err != nil {
+			if err := f.SyncData(); err != nil {
 				return 0, err
 			}
 		}

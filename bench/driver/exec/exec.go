@@ -14,11 +14,11 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"rmq/bench"
 	"rmq/bench/driver/peer"
+	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/results"
 )
@@ -97,7 +97,7 @@ func Connect(ctx context.Context, program, addr string, c results.Cell) (_ *Clie
 	cmd := exec.CommandContext(context.WithoutCancel(ctx), program)
 	cmd.Stderr = os.Stderr
 	// A process group of its own keeps Ctrl-C from the program. It ends with the request close.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.SysProcAttr = host.OwnGroup()
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err

@@ -8,10 +8,10 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"rmq/bench"
+	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/results"
 )
@@ -149,7 +149,7 @@ func (d *Driver) serve(ctx context.Context, c bench.Config) (*Server, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if s := d.servers[set]; s != nil {
-		if s.signal(syscall.SIGCONT) == nil {
+		if s.signal(host.SIGCONT) == nil {
 			return s, nil
 		}
 		// One of its processes has ended: replace the whole server.

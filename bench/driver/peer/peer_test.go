@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -20,6 +19,7 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/null"
 	"rmq/bench/driver/peer"
+	"rmq/internal/host"
 	"rmq/results"
 )
 
@@ -507,7 +507,7 @@ func (c *stalled) Send(m *peer.Message) {
 		c.bursts.Add(1)
 	}
 	c.sent = time.Now()
-	if c.noticed.IsZero() && syscall.Kill(c.leader, 0) != nil {
+	if c.noticed.IsZero() && !host.Exists(c.leader) {
 		c.noticed = time.Now()
 	}
 	if !c.noticed.IsZero() && c.connected.Sub(c.noticed) < stallFor {

@@ -13,6 +13,7 @@ import (
 
 	"rmq/bench"
 	"rmq/internal/run"
+	"rmq/internal/vfs"
 	"rmq/results"
 )
 
@@ -65,7 +66,7 @@ func (d *Driver) PowerCut(
 	}()
 
 	// Make the configuration as durable as on a server that was installed long ago. Topics and messages come later.
-	if err := syncFiles(power.Path()); err != nil {
+	if err := vfs.OS.SyncFS(power.Path()); err != nil {
 		return r, err
 	}
 	const topic = "powercut"

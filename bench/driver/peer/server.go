@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
 )
 
@@ -135,7 +136,7 @@ func (s *Server) signal(sig syscall.Signal) error {
 // freeze suspends the processes until the next load and marks them as warm.
 func (s *Server) freeze() {
 	s.warm = true
-	_ = s.signal(syscall.SIGSTOP) // if one has ended, the next load starts all anew
+	_ = s.signal(host.SIGSTOP) // if one has ended, the next load starts all anew
 }
 
 // diskUsage returns the space that the files below a directory take, without their holes.
@@ -146,9 +147,7 @@ func diskUsage(dir string) (bytes int64) {
 			return nil //nolint:nilerr // it is gone
 		}
 		if info, err := e.Info(); err == nil {
-			if st, ok := info.Sys().(*syscall.Stat_t); ok {
-				bytes += st.Blocks * 512
-			}
+			bytes += host.Allocated(info)
 		}
 		return nil
 	})
@@ -170,5 +169,5 @@ func (s *Server) stop() error {
 	if s.keep {
 		return nil
 	}
-	return os.RemoveAll(s.Dir)
+	return host.RemoveAll(s.Dir)
 }

@@ -5,15 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"strconv"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"rmq/bench"
 	"rmq/internal/run"
+	"rmq/internal/vfs"
 	"rmq/message"
 	"rmq/results"
 )
@@ -162,19 +160,7 @@ func (s *session) Sync(ctx context.Context) error {
 	if s.server == nil {
 		return nil
 	}
-	return syncFiles(s.server.Dir)
-}
-
-// syncFiles syncs the whole file system that contains dir.
-func syncFiles(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		_ = d.Close()
-	}() // read only
-	return unix.Syncfs(int(d.Fd()))
+	return vfs.OS.SyncFS(s.server.Dir)
 }
 
 // Verify implements [bench.Session]: it reads all topics. The server stays up unless it is to be killed, since a new

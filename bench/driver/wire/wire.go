@@ -10,12 +10,12 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"rmq/auth"
 	"rmq/bench"
 	product "rmq/client"
+	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
 	"rmq/remoting"
@@ -143,7 +143,7 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err 
 	}
 
 	// A running cluster that other cells measure must not take anything from the one that is started here.
-	if err := d.signal(syscall.SIGSTOP); err != nil {
+	if err := d.signal(host.SIGSTOP); err != nil {
 		return nil, err
 	}
 	if d.Null {
@@ -488,7 +488,7 @@ func (s *session) Close() error {
 		s.cluster = nil
 	}
 	if s.target == "" {
-		errs = append(errs, s.driver.signal(syscall.SIGCONT))
+		errs = append(errs, s.driver.signal(host.SIGCONT))
 	}
 	return errors.Join(errs...)
 }

@@ -35,6 +35,8 @@ func unready(st replication.Status) []string {
 		return []string{"no messages are taken: " + st.Why}
 	case syncMaster && !slices.ContainsFunc(st.Peers, inSync):
 		return []string{"no slave is in sync, so sends fail with SLAVE_NOT_AVAILABLE: start one, or see mqadmin haStatus"}
+	case st.Refilling:
+		return []string{"this member is copying the log and has no vote yet: do not stop another one meanwhile"}
 	case st.Role == replication.Follower && st.Quiet < 0:
 		return []string{"this slave has not found its master yet"}
 	case st.Role == replication.Follower && st.Quiet > quietMaster:

@@ -41,3 +41,11 @@ func TestUnready(t *testing.T) {
 		require.Equal(t, c.want == "", text == "", text)
 	}
 }
+
+// Proves that a rolling restart waits for a member that is refilled: until then the group cannot spare another one.
+func TestRefillingIsNotReady(t *testing.T) {
+	st := replication.Status{Mode: replication.Raft, Role: replication.Follower}
+	require.Empty(t, unready(st))
+	st.Refilling = true
+	require.Len(t, unready(st), 1)
+}

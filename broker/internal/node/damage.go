@@ -8,9 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"rmq/engine"
+	"rmq/internal/vfs"
 	"rmq/replication"
 )
 
@@ -108,14 +107,14 @@ func (n *Node) damagesRecord(err error) bool {
 		dir := path.Clean(n.Store.Options().CommitLogDir)
 		return path.Clean(corrupt.Path) == dir || path.Dir(corrupt.Path) == dir
 	}
-	return errors.Is(err, unix.EIO)
+	return errors.Is(err, vfs.ErrIO)
 }
 
 // passOver decides whether a reader skips count records, from the first of q on, which is at pos. It counts and logs
 // them once.
 func (n *Node) passOver(q *engine.ReadQuery, pos, count int64, err error) bool {
 	patience := time.Duration(0)
-	if errors.Is(err, unix.EIO) {
+	if errors.Is(err, vfs.ErrIO) {
 		patience = cmp.Or(n.Env.DiskPatience, DiskPatience)
 	}
 

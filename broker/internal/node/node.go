@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,12 +11,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/stats"
 	"rmq/engine"
 	"rmq/internal/config"
+	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/remoting"
@@ -185,11 +185,7 @@ func ResolveIP(host string) (netip.Addr, error) {
 
 // hostMemory returns the bytes of memory of this machine, or limit if that is set and lower.
 func hostMemory(limit int64) int64 {
-	var info unix.Sysinfo_t
-	total := int64(4 << 30)
-	if unix.Sysinfo(&info) == nil {
-		total = int64(info.Totalram * uint64(info.Unit))
-	}
+	total := cmp.Or(host.Memory(), 4<<30)
 	if limit > 0 {
 		total = min(total, limit)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -23,7 +24,7 @@ func checkLogPath(c *conf.Config, fsys vfs.FS) error {
 	queues, _ := fsys.ReadDir(c.StorePathConsumeQueue) // a new store has none
 
 	switch usual := path.Join(c.StorePathRootDir, "commitlog"); {
-	case strings.Contains(dir, ":/"):
+	case strings.Contains(strings.TrimPrefix(dir, filepath.VolumeName(dir)), ":/"):
 		return fmt.Errorf("storePathCommitLog is %s, a list of directories, and a commit log has one here: "+
 			"move all its files into one, and name that", dir)
 	case hasSegments(fsys, usual):

@@ -216,6 +216,8 @@ func (svc *Service) openGroup(
 		}
 		ro.Listener = l
 		ro.Secure = nil // it needs a TCP socket
+	} else {
+		ro.Listen = thisHost(ctx).memberAddress(ro.Peers[ro.SelfID], c.BindAddress)
 	}
 	return raftlog.Open(ctx, ro)
 }

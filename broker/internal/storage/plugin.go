@@ -31,7 +31,7 @@ func (svc *Service) openPlugin(
 	// Both sides keep TCP's keep-alive, so a mode without heartbeats still notices a host that has vanished.
 	if n.Listen == nil {
 		n.Listen = func(ctx context.Context, addr string) (net.Listener, error) {
-			return new(net.ListenConfig).Listen(ctx, "tcp", addr)
+			return new(net.ListenConfig).Listen(ctx, "tcp", thisHost(ctx).memberAddress(addr, c.BindAddress))
 		}
 	}
 	if n.Dial == nil {

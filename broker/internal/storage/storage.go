@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"sync"
 
-	"golang.org/x/sys/unix"
-
 	"rmq/auth"
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/metadata"
@@ -16,6 +14,7 @@ import (
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/tables"
 	"rmq/engine"
+	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/remoting/protocol"
@@ -97,7 +96,7 @@ func (svc *Service) OpenStore(ctx context.Context) error {
 	// A predecessor that was just killed may still have the directory locked or a port open.
 	var store node.Store
 	taken := func(err error) bool {
-		return errors.As(err, new(*vfs.LockedError)) || errors.Is(err, unix.EADDRINUSE)
+		return errors.As(err, new(*vfs.LockedError)) || host.IsAddrInUse(err)
 	}
 	err := run.AfterKill(ctx, taken, func() (err error) {
 		store, err = svc.opening.Open(ctx, o, events)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,12 +20,14 @@ import (
 type Flags struct {
 	File   string // -c; "" for none
 	Text   []byte // the content of File
+	Dir    string // --config-dir; "" for none
 	Strict bool   // an unknown key is an error
-	// Settings are the keys that were given as flags, in order.
+	// Settings are the keys in Dir, and then those that were given as flags, in order.
 	Settings []config.Setting
 	// Java are the keys that Java's options in the environment set. The file overrides them.
 	Java []config.Setting
 
+	fromDir  int             // the number of Settings that Dir has given
 	userHome *config.Setting // -Duser.home; nil if it is not set
 	notices  []config.Notice // about arguments that have no effect
 	printAll bool            // -p
@@ -66,6 +69,7 @@ func parse(d *Daemon, args []string) (*Flags, *pflag.FlagSet, error) {
 	})
 
 	set.StringVarP(&f.File, "config-file", "c", "", "property file")
+	set.StringVar(&f.Dir, "config-dir", "", "directory with a file for each key, such as mounted secrets; overrides -c")
 	set.BoolVarP(&f.printAll, "print-config-item", "p", false, "print all keys with their values and origins, and end")
 	set.BoolVarP(&f.printTop, "print-important-config", "m", false, "print the important ones, and end")
 	set.BoolVarP(&f.help, "help", "h", false, "print this, and end")
@@ -95,7 +99,7 @@ func parse(d *Daemon, args []string) (*Flags, *pflag.FlagSet, error) {
 	}
 	if err := set.Parse(args); err != nil {
 		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
-			known := []string{"configFile", "printConfigItem", "printImportantConfig", "strictConfig"}
+			known := []string{"configFile", "configDir", "printConfigItem", "printImportantConfig", "strictConfig"}
 			given := unknown.GetSpecifiedName()
 			near := config.Nearest(given, append(known, keys...))
 			if near != "" && len(given) > 1 {
@@ -181,8 +185,15 @@ func gluedValue(set *pflag.FlagSet, word string) bool {
 	return err == nil || strings.ContainsAny(word, "./:")
 }
 
-// Read loads the current content of the file of -c, if there is one, into f.Text.
-func (f *Flags) Read() (err error) {
+// Read loads the current content of the file of -c into f.Text, and that of --config-dir into f.Settings.
+func (f *Flags) Read() error {
+	inDir, err := readDir(f.Dir)
+	if err != nil {
+		return fmt.Errorf("read --config-dir: %w", err)
+	}
+	f.Settings = slices.Concat(inDir, f.Settings[f.fromDir:])
+	f.fromDir = len(inDir)
+
 	if f.File == "" {
 		return nil
 	}
@@ -190,6 +201,40 @@ func (f *Flags) Read() (err error) {
 		return fmt.Errorf("read -c: %w", err)
 	}
 	return nil
+}
+
+// maxValueBytes bounds a file of --config-dir.
+const maxValueBytes = 64 << 10
+
+// readDir returns a setting for each file in dir: the name is the key, and the content without blanks around it is the
+// value. It skips names that begin with a dot, under which Kubernetes keeps the versions of a volume.
+func readDir(dir string) (all []config.Setting, err error) {
+	if dir == "" {
+		return nil, nil
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), ".") {
+			continue
+		}
+		name := filepath.Join(dir, e.Name())
+		info, err := os.Stat(name)
+		if err != nil {
+			return nil, err
+		}
+		if !info.Mode().IsRegular() || info.Size() > maxValueBytes {
+			return nil, fmt.Errorf("%s is not a file of at most %d bytes: keep only the values of keys there", name, maxValueBytes)
+		}
+		value, err := config.ReadText(name)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, config.Setting{Key: e.Name(), Value: strings.TrimSpace(string(value)), From: config.Origin(name)})
+	}
+	return all, nil
 }
 
 // usage returns the text of --help. d must have at least one key, which serves as the example.

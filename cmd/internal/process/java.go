@@ -78,18 +78,18 @@ func javaValue(key, value string) string {
 // an upgrade would start without the messages.
 func (f *Flags) Getenv(data, key string) (func(name string) string, []config.Notice) {
 	if f.userHome == nil || f.userHome.Value == "" {
-		return os.Getenv, nil
+		return withHome(userHome()), nil
 	}
 	home := f.userHome.Value
 	wanted := filepath.Join(home, data)
-	earlier := filepath.Join(os.Getenv("HOME"), data)
+	earlier := filepath.Join(userHome(), data)
 
 	var notices []config.Notice
 	if entries, _ := os.ReadDir(earlier); len(entries) > 0 && earlier != wanted {
 		used, unused := wanted, earlier
 		if _, err := os.Stat(wanted); err != nil {
 			used, unused = earlier, wanted
-			home = os.Getenv("HOME")
+			home = userHome()
 		}
 		notices = append(notices, config.Notice{
 			Key:  f.userHome.Key,
@@ -97,10 +97,21 @@ func (f *Flags) Getenv(data, key string) (func(name string) string, []config.Not
 			From: f.userHome.From,
 		})
 	}
+	return withHome(home), notices
+}
+
+// userHome returns HOME, or on Windows the profile of the user; "" if there is none.
+func userHome() string {
+	home, _ := os.UserHomeDir() // empty after an error
+	return home
+}
+
+// withHome returns os.Getenv with home as the value of HOME.
+func withHome(home string) func(name string) string {
 	return func(name string) string {
 		if name == "HOME" {
-			return home
+			return filepath.ToSlash(home)
 		}
 		return os.Getenv(name)
-	}, notices
+	}
 }

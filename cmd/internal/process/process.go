@@ -31,6 +31,7 @@ import (
 	"rmq/console"
 	"rmq/internal/config"
 	"rmq/internal/daemon"
+	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/internal/version"
 	"rmq/internal/vfs"
@@ -60,7 +61,7 @@ func startCode(err error) int {
 func mayPass(err error) bool {
 	if l, ok := errors.AsType[*run.ListenError](err); ok {
 		// A port that only root may open stays forbidden.
-		return !errors.Is(l, syscall.EACCES)
+		return !host.IsPortForbidden(l)
 	}
 	if _, ok := errors.AsType[*net.DNSError](err); ok {
 		return true
@@ -100,6 +101,8 @@ type Loaded struct {
 	Config  *daemon.Config
 	Home    string // ROCKETMQ_HOME
 	Notices []config.Notice
+	// LogToStderr makes [Running.Boot] the first line on stdout.
+	LogToStderr bool
 	// Strange is set if the file cannot be meant for this program. The program then does not start.
 	Strange error
 	Print   func(dst []byte, importantOnly bool) []byte // a property file
@@ -178,7 +181,11 @@ func Main(d *Daemon, args []string, stdout, stderr io.Writer) int {
 		return refuse(l.Strange)
 	}
 
-	log, err := daemon.OpenLog(l.Config, stdout)
+	logTo := stdout
+	if l.LogToStderr {
+		logTo = stderr
+	}
+	log, err := daemon.OpenLog(l.Config, logTo)
 	if err != nil {
 		refuse(err)
 		return startCode(err)
@@ -195,7 +202,7 @@ func Main(d *Daemon, args []string, stdout, stderr io.Writer) int {
 
 // serve starts the daemon, waits for its end and cleans up.
 func serve(l *Loaded, file string, log *daemon.Log, stdout io.Writer) (code int, err error) {
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+	ctx, stop := daemon.UntilStop()
 	defer stop()
 	// A terminal that closes, or a reader of the output that goes away, does not end a daemon.
 	signal.Ignore(syscall.SIGPIPE)
@@ -206,7 +213,7 @@ func serve(l *Loaded, file string, log *daemon.Log, stdout io.Writer) (code int,
 	for _, n := range l.Notices {
 		log.Warn("configuration", "notice", n.String())
 	}
-	r, err := l.Start(ctx, log)
+	r, err := startPatiently(ctx, l, log)
 	if err != nil {
 		return startCode(err), err
 	}
@@ -276,6 +283,28 @@ func serve(l *Loaded, file string, log *daemon.Log, stdout io.Writer) (code int,
 		log.Info("stopped")
 	}
 	return code, err
+}
+
+// nameWait is how long a supervised start waits for its own host name. It outlasts DNS servers that remember for 30 s or a
+// minute that a name was unknown.
+const nameWait = 90 * time.Second
+
+// startPatiently starts the daemon. Under a supervisor it waits for a name that does not resolve yet, as that of a new pod:
+// Kubernetes would count an exit as a crash, and delay each further start.
+func startPatiently(ctx context.Context, l *Loaded, log *daemon.Log) (*Running, error) {
+	end := time.Now().Add(nameWait)
+	for first := true; ; first = false {
+		r, err := l.Start(ctx, log)
+		if !errors.As(err, new(*net.DNSError)) || os.Getenv(Supervised) == "" || time.Now().After(end) {
+			return r, err
+		}
+		if first {
+			log.Warn("waiting for DNS", "err", err, "atMost", nameWait)
+		}
+		if !run.Sleep(ctx, 500*time.Millisecond, nil) {
+			return nil, err
+		}
+	}
 }
 
 // shutdown stops r, and gives it r.Drain to finish its work.

@@ -94,7 +94,10 @@ func TestMayPass(t *testing.T) {
 		var out bytes.Buffer
 		want := map[bool]int{true: ExitFailed, false: ExitRefused}[c.pass]
 		t.Setenv(Supervised, "yes")
-		require.Equal(t, want, Main(fake(t.TempDir(), nil, c.err), nil, &out, &out), "%v", c.err)
+		require.Equal(t, want, startCode(c.err), "%v", c.err)
+		if !errors.As(c.err, new(*net.DNSError)) { // a start waits for DNS first
+			require.Equal(t, want, Main(fake(t.TempDir(), nil, c.err), nil, &out, &out), "%v", c.err)
+		}
 		t.Setenv(Supervised, "")
 		require.Equal(t, ExitRefused, Main(fake(t.TempDir(), nil, c.err), nil, &out, &out), "%v", c.err)
 	}

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"syscall"
+
+	"rmq/internal/host"
 )
 
 // Adopted is a process of this machine that is not our child.
@@ -21,13 +23,13 @@ type Adopted struct {
 }
 
 // Signal sends a signal and does not wait.
-func (p *Adopted) Signal(s syscall.Signal) error { return syscall.Kill(p.PID, s) }
+func (p *Adopted) Signal(s syscall.Signal) error { return host.Kill(p.PID, s) }
 
 // SignalAll sends a signal to processes of this machine.
 func SignalAll(pids []int, s syscall.Signal) error {
 	var errs []error
 	for _, pid := range pids {
-		if err := syscall.Kill(pid, s); err != nil {
+		if err := host.Kill(pid, s); err != nil {
 			errs = append(errs, fmt.Errorf("process %d: %w", pid, err))
 		}
 	}
@@ -76,7 +78,7 @@ func (p *Adopted) StartAgain(ctx context.Context, log string) error {
 	cmd := exec.CommandContext(ctx, "/bin/sh", args...)
 	cmd.Env = p.env
 	cmd.Dir = p.dir
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.SysProcAttr = host.OwnSession()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("start %s again: %w: %s", p.args[0], err, out)
 	}

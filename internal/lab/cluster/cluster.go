@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"rmq/internal/host"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -432,7 +433,7 @@ func (c *Cluster) StopNodes() error {
 	}
 	for _, n := range c.Nodes {
 		if n.Running() {
-			_ = n.Signal(syscall.SIGCONT) // it may have been frozen
+			_ = n.Signal(host.SIGCONT)    // it may have been frozen
 			_ = n.Signal(syscall.SIGTERM) // it may have ended
 			asked = append(asked, n.Process)
 		}

@@ -53,7 +53,8 @@ func (n *Node) configure(lines ...string) error {
 	}
 	name := filepath.Join(n.Dir, n.program+".conf")
 	n.Args = []string{"-c", name}
-	return os.WriteFile(name, []byte(strings.Join(lines, "\n")+"\n"), 0o644)
+	// A backslash in a path of Windows would begin an escape.
+	return os.WriteFile(name, []byte(filepath.ToSlash(strings.Join(lines, "\n")+"\n")), 0o644)
 }
 
 // Launch starts the program of a node that does not run, with more arguments than its own. It does not wait until the

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"rmq/internal/host"
 	"rmq/internal/run"
 )
 
@@ -32,7 +33,7 @@ type Process struct {
 	err    error // set once done is closed
 }
 
-// Launch starts cmd and appends what it prints to NAME.log in dir. The child is killed if this process dies.
+// Launch starts cmd and appends what it prints to NAME.log in dir. On Linux the child is killed if this process dies.
 func Launch(dir, name string, cmd *exec.Cmd) (*Process, error) {
 	p := &Process{
 		Name: name,
@@ -51,7 +52,7 @@ func Launch(dir, name string, cmd *exec.Cmd) (*Process, error) {
 	if cmd.Stdout == nil {
 		cmd.Stdout = out
 	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
+	cmd.SysProcAttr = host.Dependent()
 
 	started := make(chan error, 1)
 	p.reaper = run.New(context.Background(), "process/"+name)
@@ -140,7 +141,7 @@ func (p *Process) ExitCode() int {
 }
 
 // Signal sends a signal and does not wait. SIGSTOP freezes the process until SIGCONT.
-func (p *Process) Signal(s syscall.Signal) error { return p.cmd.Process.Signal(s) }
+func (p *Process) Signal(s syscall.Signal) error { return host.Signal(p.cmd.Process, s) }
 
 // Kill ends the process with SIGKILL and returns when it is gone.
 func (p *Process) Kill() {
@@ -151,7 +152,7 @@ func (p *Process) Kill() {
 
 // Stop sends SIGTERM and waits for the end as [Process.AwaitEnd] does.
 func (p *Process) Stop(patience time.Duration) error {
-	_ = p.cmd.Process.Signal(syscall.SIGTERM) // it may have ended
+	_ = p.Signal(syscall.SIGTERM) // it may have ended
 	return p.AwaitEnd(patience)
 }
 

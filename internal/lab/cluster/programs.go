@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/freeport"
+	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -47,7 +49,13 @@ func (p Programs) Path(name string) (string, error) {
 		}
 		dir = filepath.Dir(self)
 	}
-	path := filepath.Join(dir, name)
+	path := filepath.Join(dir, name+host.ExeSuffix)
+	if built := filepath.Join(dir, "programs", name+host.ExeSuffix); host.ExeSuffix != "" {
+		// Windows does not run the start scripts of make build.
+		if _, err := os.Stat(built); err == nil {
+			return built, nil
+		}
+	}
 	if _, err := os.Stat(path); err != nil {
 		return "", fmt.Errorf("%s is not there: build it with `make build`, or name a running cluster with --target",
 			path)
@@ -208,6 +216,11 @@ func Pull(
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+}
+
+// FreePorts is [freeport.Take].
+func FreePorts(ctx context.Context, n int, hosts ...string) (int, error) {
+	return freeport.Take(ctx, n, hosts...)
 }
 
 // Pause waits for d, or until ctx ends, which is an error.

@@ -15,4 +15,6 @@
 //	serve.go    the process that serves the FUSE file system, and cleans up
 //	image.go    the image, and what a cut takes from it
 //	remains.go  removes drives whose process was killed
+//	loss.go     the report of a cut
+//	other.go    other systems than Linux have no drive
 package drive

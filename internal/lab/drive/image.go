@@ -1,3 +1,5 @@
+//go:build linux
+
 package drive
 
 import (
@@ -15,12 +17,6 @@ const sectorBytes = 512
 // superblock is the number of sectors at the beginning that a cut never tears. ext4 has two sectors there that it
 // replaces in place, and does not mount when one of them is older than the other.
 const superblock = 8
-
-// Loss describes the effect of a power cut.
-type Loss struct {
-	Cached int64 // bytes written since the last flush
-	Lost   int64 // of them, bytes that have their older contents again
-}
 
 // image is the contents of a drive. Before a sector is written for the first time after a flush, its old contents are
 // saved to a second file, so that a cut can bring them back. Both files are sparse. Safe for concurrent use.

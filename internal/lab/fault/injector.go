@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
 	"rmq/results"
@@ -47,9 +48,9 @@ func (x *Injector) Strike(ctx context.Context, event string) (began time.Time, e
 		err = n.Signal(syscall.SIGTERM)
 		x.later.Go("after", func(ctx context.Context) error { return x.goOn(ctx, n) })
 	case results.FailFreeze:
-		err = n.Signal(syscall.SIGSTOP)
+		err = n.Signal(host.SIGSTOP)
 		x.later.Go("thaw", func(ctx context.Context) error {
-			return errors.Join(cluster.Pause(ctx, x.Freeze), n.Signal(syscall.SIGCONT))
+			return errors.Join(cluster.Pause(ctx, x.Freeze), n.Signal(host.SIGCONT))
 		})
 	case results.FailHandover:
 		x.later.Go("handover", func(ctx context.Context) error {

@@ -1,8 +1,11 @@
-// Package grpcclient is a client of the gRPC port for tests and benchmarks, which choose each call and its moment.
+// Package grpcclient is a client of the gRPC port for tests, checks and benchmarks, which choose each call and its moment.
 package grpcclient
 
 import (
 	"context"
+	"crypto/hmac"
+	"crypto/sha1"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -24,6 +28,7 @@ type Client struct {
 	ID      string
 	Timeout time.Duration // of a call, beside its polling time; set it before the first call
 	broker  string        // the name in its receives
+	access  Access
 	conns   []*grpc.ClientConn
 	current atomic.Int64
 }
@@ -33,15 +38,29 @@ const callTime = 3 * time.Second
 
 // New makes a client. broker is the name of the broker that it receives from.
 func New(id, broker string, addrs ...string) (*Client, error) {
-	c := &Client{ID: id, Timeout: callTime, broker: broker}
+	return Access{}.New(id, broker, addrs...)
+}
+
+// Access is what a protected port requires of a client.
+type Access struct {
+	TLS                  *tls.Config // nil: none
+	AccessKey, SecretKey string      // "": calls are not signed
+}
+
+// New is [New] for a client with this access.
+func (a Access) New(id, broker string, addrs ...string) (*Client, error) {
+	c := &Client{ID: id, Timeout: callTime, broker: broker, access: a}
 	const again = 20 * time.Millisecond
 	soon := grpc.WithConnectParams(grpc.ConnectParams{
 		Backoff:           backoff.Config{BaseDelay: again, Multiplier: 1, MaxDelay: again},
 		MinConnectTimeout: callTime,
 	})
-	plain := grpc.WithTransportCredentials(insecure.NewCredentials())
+	transport := insecure.NewCredentials()
+	if a.TLS != nil {
+		transport = credentials.NewTLS(a.TLS)
+	}
 	for _, addr := range addrs {
-		conn, err := grpc.NewClient("passthrough:"+addr, plain, soon, grpc.WithNoProxy())
+		conn, err := grpc.NewClient("passthrough:"+addr, grpc.WithTransportCredentials(transport), soon, grpc.WithNoProxy())
 		if err != nil {
 			c.Vanish()
 			return nil, err
@@ -60,6 +79,13 @@ func (c *Client) Vanish() {
 
 // named adds the headers of the client to the context of a call.
 func (c *Client) named(ctx context.Context) context.Context {
+	if a := c.access; a.AccessKey != "" {
+		date := time.Now().UTC().Format("20060102T150405Z")
+		mac := hmac.New(sha1.New, []byte(a.SecretKey))
+		mac.Write([]byte(date))
+		signature := fmt.Sprintf("MQv2-HMAC-SHA1 Credential=%s, SignedHeaders=x-mq-date-time, Signature=%X", a.AccessKey, mac.Sum(nil))
+		ctx = metadata.AppendToOutgoingContext(ctx, "x-mq-date-time", date, "authorization", signature)
+	}
 	return metadata.AppendToOutgoingContext(ctx, "x-mq-client-id", c.ID, "x-mq-language", "JAVA", "x-mq-client-version", "5.2.1")
 }
 

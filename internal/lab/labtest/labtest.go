@@ -8,11 +8,15 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
+
+	"rmq/internal/host"
+	"rmq/internal/vfs"
 )
 
 // Main builds our programs into a new directory, whose name it stores in *dir. It then runs the tests of a package,
@@ -30,7 +34,7 @@ func run(m *testing.M, dir *string) (code int, err error) {
 	if *dir, err = os.MkdirTemp("", "programs"); err != nil {
 		return 1, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(*dir)) }()
+	defer func() { err = errors.Join(err, host.RemoveAll(*dir)) }()
 
 	if err := Programs(context.Background(), *dir); err != nil {
 		return 1, err
@@ -93,4 +97,20 @@ func (x *Text) String() string {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.b.String()
+}
+
+// NeedsTuned skips a test of the costs of Linux's own path, where files and sockets are plain.
+func NeedsTuned(t testing.TB) {
+	t.Helper()
+	if !vfs.Tuned {
+		t.Skip("it counts the costs of the path that is tuned for Linux")
+	}
+}
+
+// NeedsLinux skips a test that uses what only Linux has.
+func NeedsLinux(t testing.TB, what string) {
+	t.Helper()
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has " + what)
+	}
 }

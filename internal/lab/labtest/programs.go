@@ -7,8 +7,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"time"
 
-	"golang.org/x/sys/unix"
+	"rmq/internal/host"
 )
 
 // BuildFlag is the flag with which [Programs] builds. Without debug information the linker is faster.
@@ -27,13 +28,24 @@ func Programs(ctx context.Context, dir string) error {
 	if err := os.MkdirAll(shared, 0o755); err != nil {
 		return err
 	}
-	lock, err := os.Open(shared)
+	lock, err := host.OpenFile(shared+".lock", os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = lock.Close() }() // nothing is written
-	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
-		return fmt.Errorf("lock %s: %w", shared, err)
+	for {
+		taken, err := host.TryLock(lock, true)
+		if err != nil {
+			return fmt.Errorf("lock %s: %w", shared, err)
+		}
+		if taken {
+			break
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(20 * time.Millisecond):
+		}
 	}
 
 	build := exec.CommandContext(ctx, "go", "build", BuildFlag, "-o", shared+"/", "rmq/cmd/...")

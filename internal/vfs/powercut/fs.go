@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"sync"
-	"syscall"
 
+	"rmq/internal/host"
 	"rmq/internal/vfs"
 )
 
@@ -116,7 +116,7 @@ func inoOf(name string) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return info.Sys().(*syscall.Stat_t).Ino, nil
+	return host.Inode(info), nil
 }
 
 func sideName(side string, ino uint64) string {
@@ -129,7 +129,7 @@ func (f *FS) track(name string) (*inode, error) {
 	if err != nil {
 		return nil, err
 	}
-	ino := info.Sys().(*syscall.Stat_t).Ino
+	ino := host.Inode(info)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if n := f.inodes[ino]; n != nil {

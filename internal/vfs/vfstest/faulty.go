@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"rmq/internal/host"
 	"rmq/internal/vfs"
 )
 
@@ -222,7 +223,7 @@ func (f *Faulty) hit(c Call) *Rule {
 		time.Sleep(hit.Delay)
 	}
 	if hit.Kill {
-		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL) // of this process: it cannot be refused
+		_ = host.Kill(os.Getpid(), syscall.SIGKILL) // of this process: it cannot be refused
 		select {}
 	}
 	if hit.Stall != nil {

@@ -15,6 +15,7 @@ import (
 
 	"rmq/bench"
 	"rmq/client"
+	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
 	"rmq/remoting/protocol"
@@ -82,7 +83,7 @@ func (sc scenario) measure(ctx context.Context, o *Options, dir string) (err err
 		return err
 	}
 	defer func() {
-		err = errors.Join(err, os.RemoveAll(data))
+		err = errors.Join(err, host.RemoveAll(data))
 	}()
 	b, err := startBroker(ctx, filepath.Dir(o.Program), data)
 	if err != nil {

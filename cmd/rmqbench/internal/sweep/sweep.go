@@ -15,9 +15,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
+	"rmq/internal/host"
 	"rmq/internal/texttable"
 	"rmq/results"
 )
@@ -105,7 +105,7 @@ func (s *Sweep) measure(ctx context.Context, o *Options, log io.Writer) error {
 		// An interrupted measurement may have left a run. Any other directory of that name is the user's.
 		dir := filepath.Join(o.Out, p.name)
 		if _, err := results.Open(dir); err == nil {
-			if err := os.RemoveAll(dir); err != nil {
+			if err := host.RemoveAll(dir); err != nil {
 				return err
 			}
 		}
@@ -131,7 +131,7 @@ func Child(ctx context.Context, program string, args ...string) error {
 	c.Stderr = &stderr
 	// A process group of its own keeps Ctrl-C from the program. It gets one interrupt, from Cancel; a second one would
 	// end it at once.
-	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	c.SysProcAttr = host.OwnGroup()
 	c.Cancel = func() error {
 		return c.Process.Signal(os.Interrupt)
 	}

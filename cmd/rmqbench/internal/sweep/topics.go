@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmq/bench"
+	"rmq/internal/host"
 	"rmq/results"
 )
 
@@ -219,7 +220,7 @@ func (r topicRun) measure(ctx context.Context, o *Options, dir string) error {
 	failed := Child(limited, o.Program, append(args, strings.Fields(topicsLoad)...)...)
 
 	// A run that was killed leaves its stores behind.
-	if err := os.RemoveAll(filepath.Join(dir, "data")); err != nil || ctx.Err() != nil {
+	if err := host.RemoveAll(filepath.Join(dir, "data")); err != nil || ctx.Err() != nil {
 		return errors.Join(err, context.Cause(ctx))
 	}
 	if failed != nil && limited.Err() != nil {

@@ -1,4 +1,5 @@
-package cluster
+// Package freeport finds ports for servers that start beside many others, as in tests.
+package freeport
 
 import (
 	"context"
@@ -24,10 +25,10 @@ var own struct {
 	next int          // the next port to try; wraps round at the end of the block
 }
 
-// FreePorts returns the first of n consecutive ports on which nothing listens on any of the hosts; without hosts, on
+// Take returns the first of n consecutive ports on which nothing listens on any of the hosts; without hosts, on
 // 127.0.0.1. No other process gets them as long as this one lives. This one gets them again only after the rest of
 // its block of some hundred ports.
-func FreePorts(ctx context.Context, n int, hosts ...string) (int, error) {
+func Take(ctx context.Context, n int, hosts ...string) (int, error) {
 	if len(hosts) == 0 {
 		hosts = []string{"127.0.0.1"}
 	}

@@ -1,3 +1,5 @@
+//go:build unix
+
 package storetool
 
 import (
@@ -10,8 +12,6 @@ import (
 
 // nextData skips a hole of a sparse file. It returns the first offset in [pos, to] that may hold other bytes than
 // zeros.
-//
-//nolint:unparam // the error is for systems whose seek can fail
 func nextData(f vfs.File, pos, to int64) (int64, error) {
 	fd, ok := f.Fd()
 	if !ok || pos >= to {

@@ -1,11 +1,44 @@
 package storetool
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
+
+	"rmq/internal/vfs"
 )
+
+// lockHolder returns the process that holds the fcntl lock of a store, or 0. It reads the kernel's list and does not
+// open the file: if this process held the lock, closing any descriptor of the file would release it.
+func lockHolder(fsys vfs.FS, name string) int {
+	st, err := fsys.Stat(name)
+	if err != nil {
+		return 0
+	}
+	ino, ok := inode(st)
+	if !ok {
+		return 0
+	}
+	locks, err := os.ReadFile("/proc/locks")
+	if err != nil {
+		return 0
+	}
+
+	// "1: POSIX  ADVISORY  WRITE 4711 08:01:1234 0 0"
+	for line := range bytes.Lines(locks) {
+		f := strings.Fields(string(line))
+		writeLock := len(f) >= 6 && f[1] == "POSIX" && f[3] == "WRITE"
+		if writeLock && strings.HasSuffix(f[5], ino) {
+			if pid, err := strconv.Atoi(f[4]); err == nil && mayHaveOpen(pid, st) {
+				return pid
+			}
+		}
+	}
+	return 0
+}
 
 // inode returns the end of a file's name in /proc/locks: ":<inode>".
 func inode(st os.FileInfo) (string, bool) {

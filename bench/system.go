@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
-	"golang.org/x/sys/unix"
 
 	"rmq/internal/diskstats"
+	"rmq/internal/host"
 )
 
 // hostCPU returns the times of all cores together from /proc/stat, in seconds; nil where they are missing.
@@ -134,12 +134,11 @@ func rssBytes() int64 {
 
 // freeSpace returns the space that an ordinary user can still write below dir, and its share of the file system.
 func freeSpace(dir string) (bytes int64, frac *float64) {
-	var st unix.Statfs_t
-	if unix.Statfs(dir, &st) != nil || st.Blocks == 0 {
+	total, _, avail, err := host.Space(dir)
+	if err != nil || total == 0 {
 		return math.MaxInt64, nil
 	}
-	f := float64(st.Bavail) / float64(st.Blocks)
-	return int64(st.Bavail) * st.Bsize, &f
+	return avail, new(float64(avail) / float64(total))
 }
 
 // snapshot is everything that is counted, at one moment.
@@ -191,10 +190,7 @@ func takeSnapshot(c *clock, d diskstats.Device, dir string, target func() Counte
 	}
 	s.hostCPU, s.steal = hostCPU()
 	_, s.freeFrac = freeSpace(dir)
-	var ru unix.Rusage
-	if unix.Getrusage(unix.RUSAGE_SELF, &ru) == nil {
-		s.ctx = ru.Nvcsw + ru.Nivcsw
-	}
+	s.ctx = host.ContextSwitches()
 
 	// The indexes below follow metricNames.
 	ms := make([]metrics.Sample, len(metricNames))
@@ -239,3 +235,12 @@ func pausesBetween(a, b *metrics.Float64Histogram) (p50, most float64) {
 	}
 	return p50, most
 }
+
+// threadCPU is the CPU time of the calling thread in ns, 0 if not offered.
+func threadCPU() int64 { return int64(host.ThreadCPU()) }
+
+// processCPU is the CPU time of this process in ns, 0 if not offered.
+func processCPU() int64 { return int64(host.ProcessCPU()) }
+
+// monotonic is a time in ns that is comparable across the processes of a host.
+func monotonic() int64 { return int64(host.Monotonic()) }

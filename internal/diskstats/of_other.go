@@ -1,0 +1,6 @@
+//go:build !linux
+
+package diskstats
+
+// Of returns no device: only Linux has the counters.
+func Of(string) Device { return Device{} }

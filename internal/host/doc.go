@@ -1,0 +1,10 @@
+// Package host hides how Linux, macOS and Windows differ outside the store: processes, signals, clocks, file locks and the
+// errors of sockets. Package vfs does the same for the store's files.
+//
+// # Files
+//
+//	errors        the errors of sockets, which have other numbers on Windows
+//	file_*        opening, locking and identifying files; free space
+//	process_*     signals, children, and whether a process runs
+//	machine_*     memory, boot id and clocks
+package host

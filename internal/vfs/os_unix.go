@@ -1,0 +1,66 @@
+//go:build unix
+
+package vfs
+
+import (
+	"os"
+
+	"github.com/edsrzf/mmap-go"
+	"golang.org/x/sys/unix"
+)
+
+// CanMap reports whether the files of [OS] can be mapped.
+const CanMap = true
+
+func (osFS) Rename(from, to string) error {
+	return os.Rename(from, to)
+}
+
+// retry repeats a system call that a signal interrupted.
+func retry(f func() error) error {
+	for {
+		if err := f(); err != unix.EINTR { //nolint:errorlint // a bare errno from the system call
+			return err
+		}
+	}
+}
+
+type osMapping struct {
+	name string
+	mm   mmap.MMap
+}
+
+func (m *osMapping) Bytes() []byte { return m.mm }
+
+func (m *osMapping) Sync(off, n int64) error {
+	from := off &^ int64(os.Getpagesize()-1)
+	to := min(off+n, int64(len(m.mm)))
+	if to <= from {
+		return nil
+	}
+	// The kernel rounds the length up to whole pages; only the start has to be aligned.
+	err := retry(func() error {
+		return unix.Msync(m.mm[from:to], unix.MS_SYNC)
+	})
+	if err != nil {
+		return &os.PathError{Op: "msync", Path: m.name, Err: err}
+	}
+	return nil
+}
+
+func (m *osMapping) Close() error {
+	if m.mm == nil {
+		return nil
+	}
+	if err := m.mm.Unmap(); err != nil {
+		return &os.PathError{Op: "munmap", Path: m.name, Err: err}
+	}
+	return nil
+}
+
+// Unlinked reports whether no directory has a name for f any more.
+func Unlinked(f File) bool {
+	fd, ok := f.Fd()
+	var st unix.Stat_t
+	return ok && unix.Fstat(int(fd), &st) == nil && st.Nlink == 0
+}

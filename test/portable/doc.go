@@ -1,0 +1,2 @@
+// Package portable runs the programs for Windows under Wine: make wine-test.
+package portable

@@ -16,12 +16,13 @@ import (
 	"strconv"
 	"syscall"
 
+	"github.com/spf13/pflag"
+
 	"rmq/broker"
 	"rmq/cmd/internal/process"
 	"rmq/engine"
 	"rmq/internal/config"
 	"rmq/internal/daemon"
-	"rmq/internal/run"
 	"rmq/namesrv"
 	"rmq/proxy"
 	"rmq/replication/modes"
@@ -39,8 +40,15 @@ const withNamesrv = "--with-namesrv"
 const listModes = "--replication-modes"
 
 const summary = "Stores messages and hands them out. " +
-	withNamesrv + " runs a name server in the same process, at the address of -n or at 127.0.0.1:9876. " +
+	withNamesrv + " runs a name server in the same process, on the port of -n or on 9876. " +
 	listModes + " prints the values of replicationMode that this build has, as JSON."
+
+// mode has the flags that are not keys.
+type mode struct {
+	withNamesrv bool
+	dev         dev
+	proxy       proxyFlags
+}
 
 func realMain(args []string, stdout, stderr io.Writer) int {
 	if slices.Equal(args, []string{listModes}) {
@@ -51,37 +59,40 @@ func realMain(args []string, stdout, stderr io.Writer) int {
 	isBoth := func(arg string) bool {
 		return arg == withNamesrv || arg == "--withNamesrv"
 	}
-	both := slices.ContainsFunc(args, isBoth)
-
+	m := &mode{withNamesrv: slices.ContainsFunc(args, isBoth)}
 	args = slices.DeleteFunc(slices.Clone(args), isBoth)
 
-	var px proxyFlags
 	d := &process.Daemon{
 		Name:    "mqbroker",
 		Summary: summary,
 		Keys:    broker.KeyNames(),
 		Load: func(f *process.Flags) (*process.Loaded, error) {
-			return load(f, &px, both)
+			return load(f, m)
 		},
-		Flags:   px.add,
+		Flags: func(set *pflag.FlagSet, f *process.Flags) {
+			set.BoolVar(&m.dev.on, "dev", false, "for development and tests: with a name server, on free ports of loopback, "+
+				"with a temporary store and topics made on first use; the first line has the addresses")
+			m.proxy.add(set, f)
+		},
 		Aliases: proxyAliases,
 	}
 	return process.Main(d, args, stdout, stderr)
 }
 
-// read builds the settings from the flags, the environment and the file. both is set by --with-namesrv.
-func read(f *process.Flags, px *proxyFlags, both bool) (*broker.Settings, []config.Notice, error) {
+// read builds the settings from the flags, the environment and the file.
+func read(f *process.Flags, m *mode) (*broker.Settings, []config.Notice, error) {
+	px := &m.proxy
 	getenv, aboutHome := f.Getenv("store", "storePathRootDir")
 	o := broker.LoadOptions{
 		File:   f.File,
 		Text:   f.Text,
 		Flags:  slices.Concat(px.over, f.Settings),
-		Env:    slices.Concat(f.Java, px.under),
+		Env:    slices.Concat(f.Java, px.under, m.dev.defaults),
 		Strict: f.Strict,
 		Getenv: getenv,
 	}
 	settings, notices, err := broker.LoadConfig(o)
-	if err == nil && both && len(settings.Get().NamesrvAddr) == 0 {
+	if err == nil && m.withNamesrv && len(settings.Get().NamesrvAddr) == 0 {
 		o.Flags = append(slices.Clone(o.Flags), config.Setting{
 			Key:   "namesrvAddr",
 			Value: "127.0.0.1:9876",
@@ -102,11 +113,12 @@ func read(f *process.Flags, px *proxyFlags, both bool) (*broker.Settings, []conf
 }
 
 // load reads the configuration and returns a broker that is ready to start.
-func load(f *process.Flags, px *proxyFlags, both bool) (*process.Loaded, error) {
-	if err := px.read(f); err != nil {
+func load(f *process.Flags, m *mode) (*process.Loaded, error) {
+	m.withNamesrv = m.withNamesrv || m.dev.on
+	if err := errors.Join(m.proxy.read(f), m.dev.prepare()); err != nil {
 		return nil, err
 	}
-	settings, notices, err := read(f, px, both)
+	settings, notices, err := read(f, m)
 	if err != nil {
 		return nil, err
 	}
@@ -126,16 +138,18 @@ func load(f *process.Flags, px *proxyFlags, both bool) (*process.Loaded, error) 
 		Notices: notices,
 		Strange: settings.Understood(),
 		Print:   settings.Append,
+
+		LogToStderr: m.dev.on,
 		Start: func(ctx context.Context, log *daemon.Log) (*process.Running, error) {
-			r, b, err := start(ctx, settings, file, both, px.wanted(), log)
+			r, b, err := start(ctx, settings, file, m, log)
 			if err != nil {
-				return nil, err
+				return nil, errors.Join(err, m.dev.remove())
 			}
 			r.Reload = func() error {
 				if err := f.Read(); err != nil {
 					return err
 				}
-				next, _, err := read(f, px, both)
+				next, _, err := read(f, m)
 				if err != nil {
 					return err
 				}
@@ -156,13 +170,13 @@ func (e *diskFailure) Error() string {
 func (e *diskFailure) Unwrap() error { return e.err }
 func (e *diskFailure) ExitCode() int { return 5 }
 
-// start starts the broker and its gRPC proxy and, if both is set, a name server. If one of them fails to start, it
-// stops those that are already running. proxyWanted is set if the command line asks for the proxy.
+// start starts the broker and its gRPC proxy and, if m asks for it, a name server. If one of them fails to start, it
+// stops those that are already running.
 func start(
 	ctx context.Context,
 	settings *broker.Settings,
 	file string,
-	both, proxyWanted bool,
+	m *mode,
 	log *daemon.Log,
 ) (*process.Running, *broker.Broker, error) {
 	c := settings.Get()
@@ -182,9 +196,10 @@ func start(
 
 	// The name server starts first, because the broker registers with it.
 	var ns *namesrv.NameServer
-	if both {
+	if m.withNamesrv {
 		var err error
-		if ns, err = startNamesrv(ctx, c, log); err != nil {
+		o := namesrv.Options{Missing: m.dev.topics.Create, Logger: log.With("part", "namesrv")}
+		if ns, err = startNamesrv(ctx, c, o); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -194,6 +209,7 @@ func start(
 		Settings:    settings,
 		ConfigFile:  file,
 		KeepChanges: true,
+		FS:          m.dev.fs(c),
 		Logger:      log.Logger,
 		MemoryLimit: limit,
 		Fatal: func(err error) {
@@ -249,9 +265,13 @@ func start(
 			if ns != nil {
 				err = errors.Join(err, ns.Shutdown(ctx))
 			}
-			return err
+			return errors.Join(err, m.dev.remove())
 		},
 	}
+	if err := m.dev.started(ctx, r, b, grpc); err != nil {
+		return nil, nil, errors.Join(err, r.Shutdown(ctx))
+	}
+	proxyWanted := m.proxy.wanted()
 	switch {
 	case grpc != nil && proxyWanted:
 		r.Boot += "\n" + proxyBoot
@@ -312,61 +332,4 @@ func ports(c *broker.Config, grpc *proxy.Server) string {
 		}
 	}
 	return c.Listening(c.BindAddress, c.Authentication, clients, nodes)
-}
-
-// startNamesrv runs a name server at the first of the broker's name server addresses.
-func startNamesrv(
-	ctx context.Context,
-	c *broker.Config,
-	log *daemon.Log,
-) (*namesrv.NameServer, error) {
-	host, port, err := net.SplitHostPort(c.NamesrvAddr[0])
-	if err != nil {
-		return nil, err
-	}
-
-	// The name server keeps its files in the broker's store, and uses the broker's TLS settings.
-	from := config.FromFlag("with-namesrv")
-	dir := filepath.Join(c.StorePathRootDir, "namesrv")
-	flags := []config.Setting{
-		{Key: "listenPort", Value: port, From: from},
-		{Key: "bindAddress", Value: host, From: from},
-		{Key: "kvConfigPath", Value: filepath.Join(dir, "kvConfig.json"), From: from},
-		{Key: "configStorePath", Value: filepath.Join(dir, "namesrv.properties"), From: from},
-	}
-	tlsKeys := map[string]string{
-		"tls.server.mode":             c.TLSMode,
-		"tls.config.file":             c.TLSConfigFile,
-		"tls.test.mode.enable":        strconv.FormatBool(c.TLSTestMode),
-		"tls.server.certPath":         c.TLSCert,
-		"tls.server.keyPath":          c.TLSKey,
-		"tls.server.keyPassword":      c.TLSKeyPassword,
-		"tls.server.trustCertPath":    c.TLSTrust,
-		"tls.server.need.client.auth": c.TLSNeedClientAuth,
-		"tls.server.authClient":       strconv.FormatBool(c.TLSAuthClient),
-	}
-	for key, value := range tlsKeys {
-		flags = append(flags, config.Setting{
-			Key:   key,
-			Value: value,
-			From:  from,
-		})
-	}
-	settings, _, err := namesrv.LoadConfig(namesrv.LoadOptions{Flags: flags})
-	if err != nil {
-		return nil, err
-	}
-
-	n, err := namesrv.Start(ctx, namesrv.Options{
-		Settings:   settings,
-		ConfigFile: settings.Get().ConfigStorePath,
-		Logger:     log.With("part", "namesrv"),
-	})
-	if l, ok := errors.AsType[*run.ListenError](err); ok {
-		// The error names the settings to change. Here the user chose both with -n.
-		l.Host = "-n (namesrvAddr)"
-		l.Port = "-n (namesrvAddr)"
-		return nil, fmt.Errorf("name server: %w", err)
-	}
-	return n, err
 }

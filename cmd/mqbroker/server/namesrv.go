@@ -1,0 +1,83 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"rmq/broker"
+	"rmq/internal/config"
+	"rmq/internal/run"
+	"rmq/namesrv"
+)
+
+// startNamesrv runs a name server on the port of the broker's first name server address. It completes o.
+func startNamesrv(
+	ctx context.Context,
+	c *broker.Config,
+	o namesrv.Options,
+) (*namesrv.NameServer, error) {
+	host, port, err := net.SplitHostPort(c.NamesrvAddr[0])
+	if err != nil {
+		return nil, err
+	}
+
+	// It is as reachable as the broker, whose clients need it. Another address of loopback stands for a host of its own.
+	ip, _ := netip.ParseAddr(host)
+	everywhere := c.BindAddress == "" || c.BindAddress == "0.0.0.0" || c.BindAddress == "::"
+	if everywhere && (!ip.IsLoopback() || host == "127.0.0.1" || host == "::1") {
+		host = c.BindAddress
+	}
+
+	// The name server keeps its files in the broker's store, and is protected like the broker.
+	from := config.FromFlag("with-namesrv")
+	dir := filepath.Join(c.StorePathRootDir, "namesrv")
+	flags := []config.Setting{
+		{Key: "listenPort", Value: port, From: from},
+		{Key: "bindAddress", Value: host, From: from},
+		{Key: "kvConfigPath", Value: filepath.Join(dir, "kvConfig.json"), From: from},
+		{Key: "configStorePath", Value: filepath.Join(dir, "namesrv.properties"), From: from},
+	}
+	shared := map[string]string{
+		"tls.server.mode":             c.TLSMode,
+		"tls.config.file":             c.TLSConfigFile,
+		"tls.test.mode.enable":        strconv.FormatBool(c.TLSTestMode),
+		"tls.server.certPath":         c.TLSCert,
+		"tls.server.keyPath":          c.TLSKey,
+		"tls.server.keyPassword":      c.TLSKeyPassword,
+		"tls.server.trustCertPath":    c.TLSTrust,
+		"tls.server.need.client.auth": c.TLSNeedClientAuth,
+		"tls.server.authClient":       strconv.FormatBool(c.TLSAuthClient),
+
+		"innerClientAuthenticationCredentials": c.NodeCredentials,
+		"formerNodeCredentials":                c.FormerNode,
+		"anonymousAdminFrom":                   strings.Join(c.AnonymousAdminFrom, ";"),
+	}
+	for key, value := range shared {
+		flags = append(flags, config.Setting{
+			Key:   key,
+			Value: value,
+			From:  from,
+		})
+	}
+	settings, _, err := namesrv.LoadConfig(namesrv.LoadOptions{Flags: flags})
+	if err != nil {
+		return nil, err
+	}
+
+	o.Settings = settings
+	o.ConfigFile = settings.Get().ConfigStorePath
+	n, err := namesrv.Start(ctx, o)
+	if l, ok := errors.AsType[*run.ListenError](err); ok {
+		// The error names the settings to change. Here the user chose both with -n.
+		l.Host = "-n (namesrvAddr)"
+		l.Port = "-n (namesrvAddr)"
+		return nil, fmt.Errorf("name server: %w", err)
+	}
+	return n, err
+}

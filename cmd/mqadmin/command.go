@@ -44,7 +44,7 @@ type family struct {
 // families returns all commands that work on a cluster, in the order of the help.
 func families() []family {
 	return []family{
-		{"cluster", "Clusters and brokers:", slices.Concat(clusterCommands(), brokerCommands(), replicaCommands())},
+		{"cluster", "Clusters and brokers:", slices.Concat(clusterCommands(), brokerCommands(), replicaCommands(), setupCommands())},
 		{"namesrv", "Name servers:", namesrvCommands()},
 		{"topic", "Topics:", slices.Concat(topicCommands(), topicInfoCommands())},
 		{"group", "Consumer groups, producers and offsets:",
@@ -62,6 +62,8 @@ type tool struct {
 	out    io.Writer // for results
 	json   bool      // --json was given
 	stderr io.Writer // for notes
+
+	options client.Options // of admin
 }
 
 func (t *tool) client() *client.Client {
@@ -115,10 +117,11 @@ func newClusterCmd(c command, group string, stdout, stderr io.Writer) *cobra.Com
 		namesrv = cmp.Or(namesrv, defaultNamesrv)
 		return at.with(cmd.Context(), namesrv, func(admin *client.Admin) error {
 			t := &tool{
-				admin:  admin,
-				out:    stdout,
-				stderr: stderr,
-				json:   asJSON,
+				options: at.used,
+				admin:   admin,
+				out:     stdout,
+				stderr:  stderr,
+				json:    asJSON,
 			}
 			res, err := act(cmd.Context(), t)
 			// Some brokers may have answered before the error.

@@ -17,6 +17,8 @@ type reach struct {
 	keys    string // --credentials
 	tlsFile string // --tls-config-file
 	tls     bool   // --tls
+
+	used client.Options // of the client that with has made
 }
 
 func (a *reach) flags(fl *pflag.FlagSet) {
@@ -56,6 +58,7 @@ func (a *reach) with(ctx context.Context, namesrv string, f func(admin *client.A
 		return usage("--namesrv-addr=%s: %v", namesrv, err)
 	}
 
+	a.used = o
 	err = f(cl.Admin())
 
 	// Give the client a second to close, even if the user has interrupted the command.

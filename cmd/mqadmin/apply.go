@@ -1,0 +1,293 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+	"go.yaml.in/yaml/v3"
+
+	"rmq/internal/config"
+	"rmq/internal/overview"
+	"rmq/internal/run"
+	"rmq/remoting/protocol"
+)
+
+func setupCommands() []command {
+	return []command{
+		{"apply", "Create or change the topics, consumer groups and users of a YAML file, at all brokers", apply},
+		{"checkRoundTrip", "Send a message through every broker and receive it, by remoting and by gRPC", checkRoundTrip},
+	}
+}
+
+// declared is the file of apply.
+type declared struct {
+	Brokers []string        `yaml:"brokers"` // names that must have a master
+	Topics  []declaredTopic `yaml:"topics"`
+	Groups  []declaredGroup `yaml:"consumerGroups"`
+	Users   []declaredUser  `yaml:"users"`
+}
+
+type declaredTopic struct {
+	Name       string            `yaml:"name"`
+	Queues     *int              `yaml:"queues"` // at each broker
+	Attributes map[string]string `yaml:"attributes"`
+}
+
+type declaredGroup struct {
+	Name    string `yaml:"name"`
+	Ordered *bool  `yaml:"ordered"`
+	Retries *int   `yaml:"retries"`
+}
+
+// readDeclared reads the file of apply, and the passwords that it refers to.
+func readDeclared(file string) (*declared, error) {
+	text, err := config.ReadText(file)
+	if err != nil {
+		return nil, usage("%v", err)
+	}
+	var d declared
+	in := yaml.NewDecoder(bytes.NewReader(text))
+	in.KnownFields(true)
+	if err := in.Decode(&d); err != nil && !errors.Is(err, io.EOF) {
+		return nil, usage("%s: %v: the fields are in docs/OPERATIONS.md", file, err)
+	}
+
+	unnamed := slices.ContainsFunc(d.Topics, func(x declaredTopic) bool { return x.Name == "" }) ||
+		slices.ContainsFunc(d.Groups, func(x declaredGroup) bool { return x.Name == "" }) ||
+		slices.ContainsFunc(d.Users, func(x declaredUser) bool { return x.Name == "" })
+	if unnamed {
+		return nil, usage("%s: give each topic, consumer group and user a name", file)
+	}
+	for i := range d.Users {
+		if err := d.Users[i].readPassword(); err != nil {
+			return nil, usage("%s: %v", file, err)
+		}
+	}
+	return &d, nil
+}
+
+func apply(f *flags) action {
+	cluster := f.need("cluster-name", "c", "name of the cluster")
+	file := f.need("filename", "f", "YAML file with brokers, topics, consumerGroups and users")
+	wait := f.Duration("wait", 0, "try again for this long while the cluster starts or elects, such as 5m")
+	return func(ctx context.Context, t *tool) (any, error) {
+		d, err := readDeclared(*file)
+		if err != nil {
+			return nil, err
+		}
+		var masters []overview.Node
+		err = t.patiently(ctx, *wait, func() (err error) {
+			if masters, err = clusterMasters(ctx, t, *cluster, d.Brokers); err != nil {
+				return err
+			}
+			return d.apply(ctx, t, masters)
+		})
+		if err != nil {
+			return nil, err
+		}
+
+		result := &done{}
+		r := &report{data: result}
+		for _, m := range masters {
+			result.Brokers = append(result.Brokers, m.Addr)
+			r.and("applied %s to %s at %s", *file, m.Name, m.Addr)
+		}
+		return r, nil
+	}
+}
+
+// patiently calls try until it succeeds, wait is over, or its error cannot pass by itself.
+func (t *tool) patiently(ctx context.Context, wait time.Duration, try func() error) error {
+	end := time.Now().Add(wait)
+	var noted string
+	for {
+		err := try()
+		if err == nil || isFinal(err) || time.Now().After(end) {
+			return err
+		}
+		if why := oneLine(err); why != noted {
+			t.note("waiting: %s", why)
+			noted = why
+		}
+		if !run.Sleep(ctx, time.Second/2, nil) {
+			return err
+		}
+	}
+}
+
+// isFinal reports whether err is bad input, or a rejection that a new leader would repeat.
+func isFinal(err error) bool {
+	if rejected, ok := errors.AsType[*protocol.RemoteError](err); ok {
+		away := rejected.Code == protocol.ResponseServiceNotAvailable || rejected.Code == protocol.ResponseSystemBusy
+		return !away && !strings.Contains(err.Error(), "[UNKNOWN_OUTCOME]")
+	}
+	return errors.As(err, new(*usageError))
+}
+
+// clusterMasters returns the masters of a cluster by name. Each of its brokers must have one, and so must those of expected.
+func clusterMasters(ctx context.Context, t *tool, cluster string, expected []string) ([]overview.Node, error) {
+	nodes, err := overview.Nodes(ctx, t.admin, cluster)
+	if err != nil {
+		return nil, err
+	}
+	var masters []overview.Node
+	for _, n := range nodes {
+		expected = append(slices.Clip(expected), n.Name)
+		if n.ID == protocol.MasterID {
+			masters = append(masters, n)
+		}
+	}
+	for _, name := range expected {
+		if !slices.ContainsFunc(masters, func(m overview.Node) bool { return m.Name == name }) {
+			return nil, fmt.Errorf("%s has no master in cluster %s", name, cluster)
+		}
+	}
+	if len(masters) == 0 {
+		return nil, fmt.Errorf("cluster %s has no brokers", cluster)
+	}
+	return masters, nil
+}
+
+// call runs a command with these flags, and prints nothing.
+func (t *tool) call(ctx context.Context, setup func(*flags) action, args ...string) error {
+	f := &flags{FlagSet: pflag.NewFlagSet("", pflag.ContinueOnError)}
+	act := setup(f)
+	if err := f.Parse(args); err != nil {
+		return usage("%v", err)
+	}
+	_, err := act(ctx, t)
+	return err
+}
+
+// apply makes the changes. It can be repeated after an error.
+func (d *declared) apply(ctx context.Context, t *tool, masters []overview.Node) error {
+	has := make([]metadata, len(masters))
+	for i, m := range masters {
+		if err := has[i].addTopics(ctx, t, m.Addr, false); err != nil {
+			return err
+		}
+		// Each broker has topics of its own name and of the cluster's.
+		for _, own := range []string{m.Name, m.Cluster, m.Cluster + "_REPLY_TOPIC", checkName} {
+			delete(has[i].Topics, own)
+		}
+	}
+	model := slices.IndexFunc(has, func(m metadata) bool { return len(m.Topics) > 0 })
+
+	// Clients come to a broker as soon as it has a topic, so its users and consumer groups come first.
+	for i, m := range masters {
+		isNew := model >= 0 && len(has[i].Topics) == 0
+		if err := d.applyUsers(ctx, t, m.Addr); err != nil {
+			return err
+		}
+		if isNew {
+			if err := errors.Join(sameUsers(ctx, t, masters[model], m), copyGroups(ctx, t, masters[model].Addr, m.Addr)); err != nil {
+				return err
+			}
+		}
+		if err := d.applyGroups(ctx, t, m.Addr); err != nil {
+			return err
+		}
+		if isNew {
+			if err := copyTopics(ctx, t, has[model].Topics, m); err != nil {
+				return err
+			}
+		}
+		if err := d.applyTopics(ctx, t, m.Addr, &has[i], has); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *declared) applyGroups(ctx context.Context, t *tool, addr string) error {
+	for _, g := range d.Groups {
+		args := []string{"-b", addr, "-g", g.Name}
+		if g.Ordered != nil {
+			args = append(args, "-o", strconv.FormatBool(*g.Ordered))
+		}
+		if g.Retries != nil {
+			args = append(args, "-r", strconv.Itoa(*g.Retries))
+		}
+		if err := t.call(ctx, updateSubGroup, args...); err != nil {
+			return fmt.Errorf("consumer group %s: %w", g.Name, err)
+		}
+	}
+	return nil
+}
+
+// applyTopics gives the broker at addr the declared topics. here is what it had before, and all what each broker had.
+func (d *declared) applyTopics(ctx context.Context, t *tool, addr string, here *metadata, all []metadata) error {
+	for _, topic := range d.Topics {
+		pinned := slices.ContainsFunc(all, func(m metadata) bool { return keepsOrder(m.Topics[topic.Name]) })
+		if pinned && here.Topics[topic.Name] == nil {
+			continue
+		}
+
+		args := []string{"-b", addr, "-t", topic.Name}
+		if topic.Queues != nil {
+			args = append(args, "-r", strconv.Itoa(*topic.Queues), "-w", strconv.Itoa(*topic.Queues))
+		}
+		// Fewer queues to read would hide the messages in the others.
+		if old := here.Topics[topic.Name]; old != nil && topic.Queues != nil && *topic.Queues < int(old.ReadQueueNums) {
+			args = append(args, "-r", strconv.Itoa(int(old.ReadQueueNums)))
+		}
+		var changes []string
+		for _, key := range slices.Sorted(maps.Keys(topic.Attributes)) {
+			changes = append(changes, "+"+key+"="+topic.Attributes[key])
+		}
+		args = append(args, "-a", strings.Join(changes, ","))
+		if err := t.call(ctx, updateTopic, args...); err != nil {
+			return fmt.Errorf("topic %s: %w", topic.Name, err)
+		}
+	}
+	return nil
+}
+
+// keepsOrder reports whether producers choose the queue of this topic by a key. One more broker would give the keys other
+// queues, and their messages another order. c may be nil.
+func keepsOrder(c *protocol.TopicConfig) bool {
+	if c == nil {
+		return false
+	}
+	kind := strings.ToUpper(c.Attributes["message.type"])
+	return c.Order || kind == "FIFO" || kind == "LITE"
+}
+
+// copyGroups gives the broker at to the consumer groups of the one at from.
+func copyGroups(ctx context.Context, t *tool, from, to string) error {
+	var m metadata
+	if err := m.addGroups(ctx, t, from); err != nil || len(m.Groups) == 0 {
+		return err
+	}
+	for _, g := range m.Groups {
+		g.Attributes = setAttributes(g.Attributes)
+	}
+	return t.admin.CreateGroups(ctx, to, slices.Collect(maps.Values(m.Groups)))
+}
+
+// copyTopics gives a new broker the topics that can take more queues.
+func copyTopics(ctx context.Context, t *tool, topics map[string]*protocol.TopicConfig, to overview.Node) error {
+	var copies []*protocol.TopicConfig
+	for _, name := range slices.Sorted(maps.Keys(topics)) {
+		c := *topics[name]
+		if keepsOrder(&c) {
+			t.note("%s does not get the ordered topic %s: more queues would reorder its messages", to.Name, name)
+			continue
+		}
+		c.Attributes = setAttributes(c.Attributes)
+		copies = append(copies, &c)
+	}
+	if len(copies) == 0 {
+		return nil
+	}
+	return t.admin.CreateTopics(ctx, to.Addr, copies)
+}

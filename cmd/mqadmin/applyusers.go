@@ -1,0 +1,142 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"rmq/internal/config"
+	"rmq/internal/overview"
+	"rmq/remoting/protocol"
+)
+
+// declaredUser is a user in the file of apply.
+type declaredUser struct {
+	Name         string          `yaml:"name"`
+	PasswordFile string          `yaml:"passwordFile"`
+	Super        bool            `yaml:"super"`
+	Allow        []declaredRight `yaml:"allow"`
+
+	password string
+}
+
+type declaredRight struct {
+	Resources []string `yaml:"resources"`
+	Actions   []string `yaml:"actions"`
+}
+
+func (u *declaredUser) readPassword() error {
+	text, err := config.ReadText(u.PasswordFile)
+	if err != nil {
+		return fmt.Errorf("the passwordFile of user %s: %w", u.Name, err)
+	}
+	if u.password = strings.TrimSpace(string(text)); u.password == "" {
+		return fmt.Errorf("the passwordFile of user %s is empty: write the password into %s", u.Name, u.PasswordFile)
+	}
+	return nil
+}
+
+// userNames returns the users of the broker at addr.
+func userNames(ctx context.Context, t *tool, addr string) (all []string, err error) {
+	var users []protocol.UserInfo
+	err = t.ask(ctx, addr, protocol.RequestAuthListUser, &protocol.ListUsersHeader{}, nil, &users)
+	for _, u := range users {
+		all = append(all, u.Username)
+	}
+	return all, err
+}
+
+// sameUsers returns an error if a user of model would be rejected by the new broker. Passwords cannot be read, so users
+// cannot be copied.
+func sameUsers(ctx context.Context, t *tool, model, added overview.Node) error {
+	want, err := userNames(ctx, t, model.Addr)
+	if err != nil {
+		return err
+	}
+	have, err := userNames(ctx, t, added.Addr)
+	if err != nil {
+		return err
+	}
+	missing := slices.DeleteFunc(want, func(name string) bool { return slices.Contains(have, name) || name == checkName })
+	if len(missing) > 0 {
+		return usage("%s gets no topics, because it lacks users of %s: declare %s under users",
+			added.Name, model.Name, strings.Join(missing, ", "))
+	}
+	return nil
+}
+
+func (d *declared) applyUsers(ctx context.Context, t *tool, addr string) error {
+	if len(d.Users) == 0 {
+		return nil
+	}
+	have, err := userNames(ctx, t, addr)
+	if err != nil {
+		return err
+	}
+	for _, u := range d.Users {
+		code := protocol.RequestAuthCreateUser
+		if slices.Contains(have, u.Name) {
+			code = protocol.RequestAuthUpdateUser
+		}
+		info := &protocol.UserInfo{Password: u.password, UserType: protocol.UserNormal}
+		if u.Super {
+			info.UserType = protocol.UserSuper
+		}
+		err := t.ask(ctx, addr, code, &protocol.UserHeader{Username: u.Name}, info, nil)
+		if err == nil {
+			err = u.applyPolicies(ctx, t, addr)
+		}
+		if err != nil {
+			return fmt.Errorf("user %s: %w", u.Name, err)
+		}
+	}
+	return nil
+}
+
+// applyPolicies leaves the user with the declared policies only. It adds before it deletes, so that a right which stays
+// is never missing.
+func (u *declaredUser) applyPolicies(ctx context.Context, t *tool, addr string) error {
+	actions := map[string][]string{} // by resource
+	for _, a := range u.Allow {
+		for _, resource := range a.Resources {
+			actions[resource] = append(actions[resource], a.Actions...)
+		}
+	}
+	policy := protocol.PolicyInfo{PolicyType: protocol.PolicyCustom}
+	for resource, list := range actions {
+		policy.Entries = append(policy.Entries, protocol.PolicyEntryInfo{Resource: resource, Actions: list, Decision: "Allow"})
+	}
+	subject := subjectOf(u.Name)
+	if len(actions) > 0 {
+		acl := &protocol.ACLInfo{Policies: []protocol.PolicyInfo{policy}}
+		if err := t.ask(ctx, addr, protocol.RequestAuthCreateACL, &protocol.ACLHeader{Subject: subject}, acl, nil); err != nil {
+			return err
+		}
+	}
+
+	var now protocol.ACLInfo
+	if err := t.ask(ctx, addr, protocol.RequestAuthGetACL, &protocol.ACLHeader{Subject: subject}, nil, &now); err != nil {
+		return err
+	}
+	for _, row := range aclRows([]protocol.ACLInfo{now}) {
+		stays := slices.ContainsFunc(policy.Entries, func(e protocol.PolicyEntryInfo) bool {
+			return sameResource(e.Resource, row.Resource)
+		})
+		if stays && row.Type == protocol.PolicyCustom {
+			continue
+		}
+		header := &protocol.ACLHeader{Subject: subject, PolicyType: row.Type, Resource: row.Resource}
+		if err := t.ask(ctx, addr, protocol.RequestAuthDeleteACL, header, nil, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sameResource compares two resources as a broker does: the case of the type, as in topic:orders, does not count.
+func sameResource(a, b string) bool {
+	typeA, nameA, _ := strings.Cut(a, ":")
+	typeB, nameB, _ := strings.Cut(b, ":")
+	return strings.EqualFold(typeA, typeB) && nameA == nameB
+}

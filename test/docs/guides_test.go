@@ -1,3 +1,5 @@
+//go:build linux
+
 package docs
 
 import (
@@ -34,6 +36,7 @@ func programs(t *testing.T) string {
 // pages are those whose commands are played.
 var pages = []string{
 	"README.md", "docs/DEPLOY.md", "docs/OPERATIONS.md", "docs/TROUBLESHOOTING.md", "docs/MESSAGING.md", "docs/SECURITY.md",
+	"docs/DEVELOPING.md",
 	"docs/zh/README.md", "docs/zh/deploy.md",
 }
 

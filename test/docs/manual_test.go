@@ -54,3 +54,15 @@ func TestManual(t *testing.T) {
 		}
 	}
 }
+
+// Proves that the example of package rmqtest in the manual is the test that runs.
+func TestGoExample(t *testing.T) {
+	page, err := os.ReadFile("../../docs/DEVELOPING.md")
+	require.NoError(t, err)
+	_, example, found := strings.Cut(string(page), "```go\n")
+	require.True(t, found)
+	example, _, _ = strings.Cut(example, "```")
+	test, err := os.ReadFile("../../rmqtest/example_test.go")
+	require.NoError(t, err)
+	assert.Contains(t, string(test), example)
+}

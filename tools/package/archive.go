@@ -2,6 +2,7 @@ package main
 
 import (
 	"archive/tar"
+	"archive/zip"
 	"bytes"
 	"compress/gzip"
 	"errors"
@@ -17,8 +18,8 @@ import (
 )
 
 // archive writes the tar.gz, which runs from wherever it is unpacked.
-func (r *release) archive(arch string, entries []entry) (string, error) {
-	top := fmt.Sprintf("rmq-%s-linux-%s", r.fileVersion(), arch)
+func (r *release) archive(platform string, entries []entry) (string, error) {
+	top := "rmq-" + r.fileVersion() + "-" + platform
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
 	w := tar.NewWriter(z)
@@ -37,6 +38,28 @@ func (r *release) archive(arch string, entries []entry) (string, error) {
 	return top + ".tar.gz", os.WriteFile(filepath.Join(r.out, top+".tar.gz"), b.Bytes(), 0o644)
 }
 
+// zip writes the archive for Windows.
+func (r *release) zip(platform string, entries []entry) (string, error) {
+	top := "rmq-" + r.fileVersion() + "-" + platform
+	var b bytes.Buffer
+	w := zip.NewWriter(&b)
+	for _, e := range entries {
+		h := &zip.FileHeader{Name: path.Join(top, e.path), Method: zip.Deflate, Modified: r.date}
+		h.SetMode(e.mode)
+		f, err := w.CreateHeader(h)
+		if err == nil {
+			_, err = f.Write(e.text)
+		}
+		if err != nil {
+			return "", err
+		}
+	}
+	if err := w.Close(); err != nil {
+		return "", err
+	}
+	return top + ".zip", os.WriteFile(filepath.Join(r.out, top+".zip"), b.Bytes(), 0o644)
+}
+
 // installable writes a .deb or an .rpm.
 func (r *release) installable(format, arch string, entries []entry) (string, error) {
 	dir, err := os.MkdirTemp("", "rmq-package-")
@@ -49,6 +72,7 @@ func (r *release) installable(format, arch string, entries []entry) (string, err
 		Maintainer: "rmq maintainers", Homepage: "", License: "Apache-2.0",
 		Description: "Message broker with the architecture and wire protocol of RocketMQ\n name server, broker, tools for operators, and a benchmark",
 	}
+	info.Scripts.PostInstall = filepath.Join(r.source, "deploy", "postinstall.sh")
 	for _, e := range entries {
 		if e.root == "" {
 			continue

@@ -3,9 +3,11 @@ package main
 import (
 	"archive/tar"
 	"bytes"
+	"encoding/json"
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 	"time"
@@ -91,7 +93,7 @@ func (r *release) imageConfig(img v1.Image, arch string) *v1.ConfigFile {
 	c.Config = v1.Config{
 		User: "65532:65532", WorkingDir: "/var/lib/rmq", Cmd: []string{"mqbroker", "--with-namesrv", "-c", "/etc/rmq/broker.conf"},
 		Env:          []string{"PATH=/usr/bin", "ROCKETMQ_HOME=/var/lib/rmq", "HOME=/var/lib/rmq"},
-		ExposedPorts: map[string]struct{}{"9876/tcp": {}, "10909/tcp": {}, "10911/tcp": {}, "10912/tcp": {}},
+		ExposedPorts: map[string]struct{}{"8081/tcp": {}, "9876/tcp": {}, "10909/tcp": {}, "10911/tcp": {}, "10912/tcp": {}},
 		Volumes:      map[string]struct{}{"/var/lib/rmq": {}},
 		Healthcheck:  &v1.HealthConfig{Test: []string{"CMD", "/usr/bin/mqadmin", "ready"}, Interval: 10 * time.Second, Timeout: 5 * time.Second, StartPeriod: time.Minute, Retries: 3},
 		Labels:       map[string]string{"org.opencontainers.image.title": "rmq", "org.opencontainers.image.version": r.version, "org.opencontainers.image.licenses": "Apache-2.0"},
@@ -99,7 +101,8 @@ func (r *release) imageConfig(img v1.Image, arch string) *v1.ConfigFile {
 	return c
 }
 
-// writeImages packs an OCI layout with an image for each architecture. docker load, podman load and skopeo read it.
+// writeImages packs an OCI layout with an image for each architecture. ctr import, docker load, podman load and
+// skopeo read it.
 func (r *release) writeImages(images []platformImage) (string, error) {
 	index := mutate.IndexMediaType(empty.Index, types.OCIImageIndex)
 	for _, img := range images {
@@ -117,8 +120,11 @@ func (r *release) writeImages(images []platformImage) (string, error) {
 		return "", err
 	}
 	if err := p.AppendIndex(index, layout.WithAnnotations(map[string]string{
-		"org.opencontainers.image.ref.name": r.version, "io.containerd.image.name": "rmq:" + strings.ReplaceAll(r.version, "+", "-"),
+		"org.opencontainers.image.ref.name": r.tag(), "io.containerd.image.name": imageName + ":" + r.tag(),
 	})); err != nil {
+		return "", err
+	}
+	if err := r.writeDockerManifest(dir, images[0]); err != nil {
 		return "", err
 	}
 	var b bytes.Buffer
@@ -149,4 +155,25 @@ func (r *release) writeImages(images []platformImage) (string, error) {
 	}
 	name := "rmq-" + r.fileVersion() + "-image.tar"
 	return name, os.WriteFile(filepath.Join(r.out, name), b.Bytes(), 0o644)
+}
+
+// writeDockerManifest adds the manifest.json that docker load needs unless Docker keeps its images in containerd. It can
+// name only one architecture.
+func (r *release) writeDockerManifest(dir string, img v1.Image) error {
+	m, err := img.Manifest()
+	if err != nil {
+		return err
+	}
+	blob := func(d v1.Descriptor) string {
+		return path.Join("blobs", d.Digest.Algorithm, d.Digest.Hex)
+	}
+	only := tarball.Descriptor{Config: blob(m.Config), RepoTags: []string{imageName + ":" + r.tag()}}
+	for _, layer := range m.Layers {
+		only.Layers = append(only.Layers, blob(layer))
+	}
+	text, err := json.Marshal(tarball.Manifest{only})
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, "manifest.json"), text, 0o644)
 }

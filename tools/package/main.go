@@ -1,6 +1,6 @@
-// Command package makes what users install: for each architecture a tar.gz, a .deb and an .rpm, one container image for
-// all of them, a list of what the programs are made of (CycloneDX), and checksums. The programs are built already, in a
-// directory for each architecture. The same commit gives the same bytes.
+// Command package makes what users install: an archive for each platform; for Linux also a .deb, an .rpm and one container
+// image for all architectures; a list of what the programs are made of (CycloneDX); and checksums. The programs are built
+// already, in a directory for each platform. The same commit gives the same bytes.
 package main
 
 import (
@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -23,7 +24,7 @@ import (
 type release struct {
 	version  string
 	source   string // the checkout
-	programs string // a directory for each architecture
+	programs string // a directory for each platform, such as linux-amd64
 	out      string
 	date     time.Time // of every file
 }
@@ -41,7 +42,7 @@ func main() {
 	r := release{}
 	flag.StringVar(&r.version, "version", "", "version of the programs")
 	flag.StringVar(&r.source, "source", ".", "checkout with conf, deploy and docs")
-	flag.StringVar(&r.programs, "programs", "", "directory that has the programs in amd64 and arm64")
+	flag.StringVar(&r.programs, "programs", "", "directory that has the programs in linux-amd64, darwin-arm64 and so on")
 	flag.StringVar(&r.out, "out", "dist", "where the packages go")
 	date := flag.Int64("date", 0, "seconds since 1970 that every file carries")
 	flag.Parse()
@@ -63,16 +64,23 @@ func (r *release) make() error {
 	var made []string
 	var images []platformImage
 	for _, d := range dirs {
-		arch := d.Name()
-		files, err := r.entries(arch)
+		system, arch, _ := strings.Cut(d.Name(), "-")
+		files, err := r.entries(d.Name())
 		if err != nil {
 			return err
 		}
-		name, err := r.archive(arch, files)
+		pack := r.archive
+		if system == "windows" {
+			pack = r.zip
+		}
+		name, err := pack(d.Name(), files)
 		if err != nil {
 			return err
 		}
 		made = append(made, name)
+		if system != "linux" {
+			continue
+		}
 		for _, format := range []string{"deb", "rpm"} {
 			if name, err = r.installable(format, arch, files); err != nil {
 				return err
@@ -87,8 +95,7 @@ func (r *release) make() error {
 	}
 	for _, write := range []func() (string, error){
 		func() (string, error) { return r.writeImages(images) },
-		// The programs are made of the same modules on every architecture.
-		func() (string, error) { return r.parts(filepath.Join(r.programs, dirs[0].Name())) },
+		r.parts,
 	} {
 		name, err := write()
 		if err != nil {
@@ -99,14 +106,14 @@ func (r *release) make() error {
 	return r.checksums(made)
 }
 
-// entries lists everything that users get.
-func (r *release) entries(arch string) ([]entry, error) {
+// entries lists everything that the users of a platform get.
+func (r *release) entries(platform string) ([]entry, error) {
 	var all []entry
 	add := func(e entry) {
 		e.mode = cmp.Or(e.mode, 0o644)
 		all = append(all, e)
 	}
-	bin := filepath.Join(r.programs, arch)
+	bin := filepath.Join(r.programs, platform)
 	programs, err := os.ReadDir(bin)
 	if err != nil {
 		return nil, err
@@ -119,14 +126,17 @@ func (r *release) entries(arch string) ([]entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	add(entry{path: "bin/tools.sh", root: "/usr/share/rmq/bin/tools.sh", mode: 0o755, text: examples})
+	hasShell := !strings.HasPrefix(platform, "windows")
+	if hasShell {
+		add(entry{path: "bin/tools.sh", root: "/usr/share/rmq/bin/tools.sh", mode: 0o755, text: examples})
+	}
 	for _, p := range programs {
 		text, err := os.ReadFile(filepath.Join(bin, p.Name()))
 		if err != nil {
 			return nil, err
 		}
 		program := entry{path: "bin/" + p.Name(), root: "/usr/bin/" + p.Name(), mode: 0o755, text: text}
-		if strings.HasPrefix(p.Name(), "mq") { // as make build has them
+		if hasShell && strings.HasPrefix(p.Name(), "mq") { // as make build has them
 			add(entry{path: program.path, mode: 0o755, text: start})
 			program.path = "bin/programs/" + p.Name()
 		}
@@ -141,6 +151,10 @@ func (r *release) entries(arch string) ([]entry, error) {
 		{from: "deploy/conf", to: "deploy/conf", root: "/etc/rmq", conf: true},
 		{from: "deploy/systemd", to: "deploy/systemd", root: "/usr/lib/systemd/system"},
 		{from: "deploy/monitoring", to: "deploy/monitoring", root: "/usr/share/doc/rmq/monitoring"},
+		{from: "deploy/sysusers.conf", to: "deploy/sysusers.conf", root: "/usr/lib/sysusers.d/rmq.conf"},
+		{from: "deploy/helm", to: "deploy/helm", root: "/usr/share/doc/rmq/deploy/helm"},
+		{from: "deploy/k8s", to: "deploy/k8s", root: "/usr/share/doc/rmq/deploy/k8s"},
+		{from: "deploy/compose.yaml", to: "deploy/compose.yaml", root: "/usr/share/doc/rmq/deploy/compose.yaml"},
 		{from: "docs", to: "docs", root: "/usr/share/doc/rmq/docs"},
 		{from: "README.md", to: "README.md", root: "/usr/share/doc/rmq/README.md"},
 		{from: "CHANGELOG.md", to: "CHANGELOG.md", root: "/usr/share/doc/rmq/CHANGELOG.md"},
@@ -159,7 +173,7 @@ func (r *release) entries(arch string) ([]entry, error) {
 			if err != nil {
 				return err
 			}
-			add(entry{path: path.Join(t.to, filepath.ToSlash(below)), root: path.Join(t.root, filepath.ToSlash(below)), conf: t.conf, text: text})
+			add(entry{path: path.Join(t.to, filepath.ToSlash(below)), root: path.Join(t.root, filepath.ToSlash(below)), conf: t.conf, text: r.withTag(d.Name(), text)})
 			return nil
 		})
 		if err != nil {
@@ -228,3 +242,24 @@ func (r *release) checksums(names []string) error {
 
 // fileVersion is the version as file names and packages take it: "0.1.0+1f0c9ab12de4.dirty".
 func (r *release) fileVersion() string { return strings.ReplaceAll(r.version, "/", "-") }
+
+// imageName is the name of the image. Without a host, Kubernetes would look for it at a public registry.
+const imageName = "localhost/rmq"
+
+// tag is the version as the tag of an image takes it.
+func (r *release) tag() string { return strings.ReplaceAll(r.fileVersion(), "+", "-") }
+
+// withTag makes the image of this release the default of the chart, the manifest and the Compose file.
+func (r *release) withTag(name string, text []byte) []byte {
+	switch name {
+	case "Chart.yaml":
+		return fmt.Appendf(text, "appVersion: %q\n", r.tag())
+	case "raft.yaml":
+		return bytes.ReplaceAll(text, []byte(imageName+":latest"), []byte(imageName+":"+r.tag()))
+	case "compose.yaml":
+		return requiredVersion.ReplaceAllLiteral(text, []byte("${RMQ_VERSION:-"+r.tag()+"}"))
+	}
+	return text
+}
+
+var requiredVersion = regexp.MustCompile(`\$\{RMQ_VERSION:\?[^}]*\}`)

@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strconv"
 	"strings"
@@ -21,9 +22,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/layout"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
@@ -190,6 +193,11 @@ func TestDeb(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	if _, err := exec.LookPath("systemd-sysusers"); err == nil && os.Geteuid() == 0 {
+		if users, _ := os.ReadFile(filepath.Join(dir, "etc/passwd")); !bytes.Contains(users, []byte("rmq:")) {
+			t.Errorf("the user of the units is not in %q: %s", users, out)
+		}
+	}
 	f, err := elf.Open(filepath.Join(dir, "usr/bin/mqbroker"))
 	must(t, err)
 	if libs, err := f.ImportedLibraries(); err != nil || len(libs) > 0 {
@@ -212,6 +220,8 @@ func TestDeb(t *testing.T) {
 				command = strings.Fields(value)
 			case "Environment":
 				r.env = append(r.env, value)
+			case "DynamicUser":
+				t.Errorf("%s has %s, which moves its data from /var/lib/rmq to /var/lib/private", unit, line)
 			case "StateDirectory":
 				must(t, os.MkdirAll(filepath.Join(dir, "var/lib", value), 0o755))
 			}
@@ -341,6 +351,9 @@ func TestImage(t *testing.T) {
 	if c.Config.User != fmt.Sprintf("%d:%d", containerUser, containerUser) {
 		t.Errorf("it runs as %q", c.Config.User)
 	}
+	if _, ok := c.Config.ExposedPorts["8081/tcp"]; !ok {
+		t.Errorf("the gRPC port is not among %v", c.Config.ExposedPorts)
+	}
 	server := freePort(t)
 	r := &root{dir: dir, uid: containerUser, env: c.Config.Env}
 	r.serve(t, append(c.Config.Cmd, "--bindAddress=127.0.0.1", "--brokerIP1=127.0.0.1", "--listenPort="+freePort(t), "--namesrvAddr=127.0.0.1:"+server)...)
@@ -351,19 +364,37 @@ func TestImage(t *testing.T) {
 	}
 }
 
+// Proves that the image is found by the manifest.json that docker load reads, under the name that the Compose file of the
+// archive has.
+func TestDockerManifest(t *testing.T) {
+	compose, err := exec.Command("tar", "xzOf", the(t, "*-linux-"+runtime.GOARCH+".tar.gz"), "--wildcards", "*/deploy/compose.yaml").Output()
+	must(t, err)
+	found := regexp.MustCompile(`image: (\S+):\$\{RMQ_VERSION:-(\S+)\}`).FindSubmatch(compose)
+	if found == nil {
+		t.Fatalf("no default image in %s", compose)
+	}
+	tag, err := name.NewTag(fmt.Sprintf("%s:%s", found[1], found[2]))
+	must(t, err)
+	img, err := tarball.ImageFromPath(the(t, "*-image.tar"), &tag)
+	must(t, err)
+	files := mutate.Extract(img)
+	defer files.Close()
+	dir := t.TempDir()
+	must(t, extract(tar.NewReader(files), dir))
+	_, err = os.Stat(filepath.Join(dir, "usr/bin/mqbroker"))
+	must(t, err)
+}
+
 // Proves that Kubernetes knows every field of the manifests.
 func TestKubernetes(t *testing.T) {
 	text, err := os.ReadFile("../../deploy/k8s/raft.yaml")
 	must(t, err)
-	common, err := os.ReadFile("../../deploy/k8s/common.yaml")
-	must(t, err)
-	text = append(append(text, "\n---\n"...), common...)
 	kinds := map[string]func() any{
-		"Service": func() any { return new(corev1.Service) }, "Secret": func() any { return new(corev1.Secret) },
+		"Service": func() any { return new(corev1.Service) }, "ConfigMap": func() any { return new(corev1.ConfigMap) },
 		"StatefulSet": func() any { return new(appsv1.StatefulSet) }, "PodDisruptionBudget": func() any { return new(policyv1.PodDisruptionBudget) },
 	}
 	seen := 0
-	for _, doc := range strings.Split(string(text), "\n---\n") {
+	for _, doc := range strings.Split(string(text), "\n---\n")[1:] {
 		var kind struct{ Kind string }
 		must(t, yaml.Unmarshal([]byte(doc), &kind))
 		make := kinds[kind.Kind]
@@ -375,7 +406,7 @@ func TestKubernetes(t *testing.T) {
 		}
 		seen++
 	}
-	if seen != 7 {
-		t.Errorf("%d objects, want 7", seen)
+	if seen != 14 {
+		t.Errorf("%d objects, want 14", seen)
 	}
 }

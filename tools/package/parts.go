@@ -13,14 +13,14 @@ import (
 )
 
 // parts writes which modules the programs are made of, as the programs say themselves.
-func (r *release) parts(programs string) (string, error) {
-	found, err := os.ReadDir(programs)
+func (r *release) parts() (string, error) {
+	found, err := filepath.Glob(filepath.Join(r.programs, "*", "*"))
 	if err != nil {
 		return "", err
 	}
 	var all []cdx.Component
-	for _, f := range found {
-		info, err := buildinfo.ReadFile(filepath.Join(programs, f.Name()))
+	for _, program := range found {
+		info, err := buildinfo.ReadFile(program)
 		if err != nil {
 			return "", err
 		}

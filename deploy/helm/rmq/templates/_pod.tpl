@@ -1,0 +1,140 @@
+{{/* What the spec of every pod has. Takes the root. */}}
+{{- define "rmq.pod" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext:
+  {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- end -}}
+
+{{/* Where a pod may run. Takes the values of its kind, and the label app of the pods that it avoids, if any. */}}
+{{- define "rmq.placement" -}}
+{{- $v := index . 0 -}}
+{{- with $v.nodeSelector }}
+nodeSelector: {{ toJson . }}
+{{- end }}
+{{- with $v.tolerations }}
+tolerations: {{ toJson . }}
+{{- end }}
+{{- if not (index . 1) }}
+{{- else if $v.affinity }}
+affinity: {{ toJson $v.affinity }}
+{{- else }}
+affinity:
+  podAntiAffinity:
+    preferredDuringSchedulingIgnoredDuringExecution:
+      - weight: 100
+        podAffinityTerm:
+          topologyKey: kubernetes.io/hostname
+          labelSelector:
+            matchLabels: {app: {{ index . 1 }}}
+{{- end }}
+{{- end -}}
+
+{{/* What every container has. It ends within the list volumeMounts. Takes the root. */}}
+{{- define "rmq.container" -}}
+{{- $tag := include "rmq.text" .Values.image.tag | default .Chart.AppVersion -}}
+image: {{ printf "%s:%s" .Values.image.repository (required "set image.tag to the tag of the image that you have loaded or pushed" $tag) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+env:
+  - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+  - {name: RMQ_SUPERVISED, value: "yes"}
+  # With these two, mqadmin needs no flags in this pod.
+  - {name: NAMESRV_ADDR, value: {{ include "rmq.nameServers" . | quote }}}
+  - {name: ROCKETMQ_HOME, value: /run/rmq}
+volumeMounts:
+  - {name: home, mountPath: /run/rmq}
+  - {name: tools, mountPath: /run/rmq/conf, readOnly: true}
+  {{- if .Values.tls.secret }}
+  - {name: tls, mountPath: /etc/rmq/tls, readOnly: true}
+  {{- end }}
+{{- end -}}
+
+{{/* The volumes of rmq.container. Takes the root. */}}
+{{- define "rmq.volumes" -}}
+- name: home
+  emptyDir: {}
+- name: tools
+  secret:
+    secretName: {{ include "rmq.nodeSecret" . | quote }}
+    items: [{key: innerClientAuthenticationCredentials, path: tools.yml}]
+{{- with .Values.tls.secret }}
+- name: tls
+  secret: {secretName: {{ quote . }}}
+{{- end }}
+{{- end -}}
+
+{{/* The probes of a server. After a crash a broker checks its log before it responds, for up to half an hour. */}}
+{{- define "rmq.probes" -}}
+startupProbe:
+  httpGet: {path: /healthz, port: http}
+  periodSeconds: 1
+  failureThreshold: 1800
+livenessProbe:
+  httpGet: {path: /healthz, port: http}
+  timeoutSeconds: 5
+  failureThreshold: 6
+readinessProbe:
+  httpGet: {path: /readyz, port: http}
+  periodSeconds: 1
+  timeoutSeconds: 5
+  failureThreshold: 5
+{{- end -}}
+
+{{/*
+A Service that leads to one pod, ready or not. Takes the root, the name of the pod, the suffix of the Service's name and its type.
+It ends before its ports.
+*/}}
+{{- define "rmq.podService" -}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ index . 1 }}{{ index . 2 }}
+  labels:
+    {{- include "rmq.labels" (index . 0) | nindent 4 }}
+spec:
+  type: {{ index . 3 }}
+  publishNotReadyAddresses: true
+  selector: {statefulset.kubernetes.io/pod-name: {{ index . 1 }}}
+{{- end -}}
+
+{{/* What a StatefulSet needs beside it: its headless Service, which Prometheus also uses, and its budget. Takes the root, its name, and its HTTP port. */}}
+{{- define "rmq.beside" -}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ index . 1 }}
+  labels:
+    {{- include "rmq.labels" (index . 0) | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app: {{ index . 1 }}}
+  ports:
+    - {name: http, port: {{ index . 2 }}}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ index . 1 }}
+  labels:
+    {{- include "rmq.labels" (index . 0) | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: {{ index . 1 }}}
+{{- end -}}
+
+{{/* The flags of mqadmin for a cluster that may require TLS. Takes the root. */}}
+{{- define "rmq.adminFlags" -}}
+--cluster-name={{ .Values.clusterName }}{{ if .Values.tls.secret }}, --tls-config-file=/etc/rmq/chart/tls.properties{{ end }}
+{{- end -}}

@@ -1,0 +1,130 @@
+//go:build k8s
+
+package k8s
+
+import (
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"go.yaml.in/yaml/v3"
+
+	"rmq/broker"
+	"rmq/namesrv"
+)
+
+func render(t *testing.T, values string) (string, error) {
+	t.Helper()
+	helm := filepath.Join(os.Getenv("K8S_HOME"), "conda", "bin", "helm")
+	cmd := exec.CommandContext(t.Context(), helm, "template", "shop", "../../deploy/helm/rmq", "--set=image.tag=1", "-f", "-")
+	cmd.Stdin = strings.NewReader(values)
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+type object struct {
+	Kind     string
+	Metadata struct{ Name string }
+	Data     map[string]string
+	Spec     struct {
+		Ports []struct {
+			NodePort int `yaml:"nodePort"`
+		}
+		Groups []any
+	}
+}
+
+func objects(t *testing.T, values string) (all []object) {
+	t.Helper()
+	out, err := render(t, values)
+	require.NoError(t, err, out)
+	for in := yaml.NewDecoder(strings.NewReader(out)); ; {
+		var o object
+		err := in.Decode(&o)
+		if errors.Is(err, io.EOF) {
+			return all
+		}
+		require.NoError(t, err)
+		all = append(all, o)
+	}
+}
+
+// Proves that the servers accept each file of the chart in every mode, that values arrive as they were written, and that no
+// two Services want the same node port.
+func TestChartFiles(t *testing.T) {
+	for mode, pods := range map[string]int{"none": 1, "async": 2, "sync": 2, "raft": 3} {
+		brokers, nodePorts := 0, map[int]bool{}
+		for _, o := range objects(t, `
+replication: `+mode+`
+groups: 2
+users: [{name: shop, secret: shop}]
+external: {remoting: {host: mq.example}}
+broker: {config: {mappedFileSizeCommitLog: 1073741824, regionId: 'a\b: {c}', autoCreateTopicEnable: false}}
+`) {
+			for _, p := range o.Spec.Ports {
+				require.False(t, p.NodePort != 0 && nodePorts[p.NodePort], "node port %d", p.NodePort)
+				nodePorts[p.NodePort] = true
+			}
+			for name, text := range o.Data {
+				switch {
+				case name == "namesrv.conf":
+					_, _, err := namesrv.LoadConfig(namesrv.LoadOptions{File: name, Text: []byte(text), Strict: true})
+					require.NoError(t, err, text)
+				case strings.HasSuffix(name, ".conf"):
+					text += "\ninnerClientAuthenticationCredentials={\"accessKey\":\"a\",\"secretKey\":\"b\"}"
+					s, notices, err := broker.LoadConfig(broker.LoadOptions{File: name, Text: []byte(text), Strict: true})
+					require.NoError(t, err, text)
+					assert.Empty(t, notices)
+					c := s.Get()
+					assert.EqualValues(t, 1<<30, c.FileSizeCommitLog)
+					assert.Equal(t, `a\b: {c}`, c.RegionID)
+					assert.False(t, c.AutoCreateTopic)
+					assert.True(t, c.Authorization)
+					if c.BrokerRole != "SLAVE" {
+						assert.Equal(t, mode == "sync", c.BrokerRole == "SYNC_MASTER")
+					}
+					assert.Equal(t, mode == "raft", c.DLeger)
+					brokers++
+				}
+			}
+		}
+		assert.Equal(t, 2*pods, brokers, mode)
+	}
+}
+
+// Proves that the objects for Prometheus and Grafana have the alerts and the dashboard.
+func TestChartMonitoring(t *testing.T) {
+	byName := map[string]object{}
+	for _, o := range objects(t, "monitoring: {serviceMonitor: true, alerts: true, dashboard: true}") {
+		byName[o.Kind+"/"+o.Metadata.Name] = o
+	}
+	assert.Contains(t, byName, "ServiceMonitor/shop-rmq")
+	assert.NotEmpty(t, byName["PrometheusRule/shop-rmq"].Spec.Groups)
+	dashboard, err := os.ReadFile("../../deploy/monitoring/dashboard.json")
+	require.NoError(t, err)
+	assert.JSONEq(t, string(dashboard), byName["ConfigMap/shop-rmq-dashboard"].Data["rmq.json"])
+}
+
+// Proves that a value which would have no effect, or would show a secret, is rejected by its name.
+func TestChartRejects(t *testing.T) {
+	for values, want := range map[string]string{
+		"replicas: 5":                                  "replicas",
+		"replication: dledger":                         "replication",
+		"groups: 0":                                    "groups",
+		"topics: [{name: a b}]":                        "name",
+		"broker: {config: {flushDiskType: x}}":         "broker.config.flushDiskType is set by the chart",
+		"namesrv: {config: {listenPort: 1}}":           "namesrv.config.listenPort is set by the chart",
+		"broker: {config: {formerNodeCredentials: x}}": "readable in a ConfigMap",
+		"external: {grpc: {nodePort: 30081}}":          "set external.grpc.type=NodePort",
+	} {
+		out, err := render(t, values)
+		require.Error(t, err, values)
+		assert.Contains(t, out, want)
+	}
+}

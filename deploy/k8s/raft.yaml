@@ -94,6 +94,7 @@ spec:
         checksum/config: 27f1bf121d2c5596a793dff7e48740b64ac3d2dec487809109696adcb4695c60
         prometheus.io/port: "9883"
         prometheus.io/scrape: "true"
+        rmq/tls-stage: "0"
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -329,6 +330,7 @@ spec:
         checksum/config: 9c03f6d1c4992954b2da1d3f178d738b1882b710386466e45fa29f8d09e5d62f
         prometheus.io/port: "10918"
         prometheus.io/scrape: "true"
+        rmq/tls-stage: "0"
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

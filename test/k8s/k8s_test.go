@@ -99,7 +99,9 @@ func lifeOfAGroup(k kube) {
 	k.helmTest()
 	l.audit()
 
-	for flag, want := range map[string]string{"groups=1": "would stop rmq-b", "replication=sync": "cannot change"} {
+	for flag, want := range map[string]string{
+		"groups=1": "would stop rmq-b", "replication=sync": "cannot change", "tls.secret=rmq": "one stage at a time", "consoleSecret=typo": "no Secret typo",
+	} {
 		out, err := k.try("", "helm", "-n", k.space, "upgrade", "rmq", k.chart(), "--set=groups=2", "--set="+flag)
 		require.Error(k, err)
 		assert.Contains(k, out, want)
@@ -127,8 +129,10 @@ func protectedPair(k kube) {
 	k.kubectl("create", "secret", "generic", "certs", "--from-file="+dir, "--from-file=ca.crt="+dir+"/tls.crt")
 	k.kubectl("create", "secret", "generic", "admin", "--from-literal=password=first password")
 	k.kubectl("create", "secret", "generic", "shop", "--from-literal=password=second password")
+	k.kubectl("create", "secret", "generic", "console", "--from-literal=passwords=ops:third-password")
 	k.helm("install", `
 replication: sync
+consoleSecret: console
 tls: {secret: certs}
 topics: [{name: Orders}, {name: Wages}]
 users:
@@ -153,6 +157,11 @@ external: {grpc: {type: NodePort, nodePort: 30082}, remoting: {host: `+firstNode
 		assert.Equal(k, c.fails != "", err != nil, "%s: %s", c.args, out)
 		assert.Contains(k, out, c.fails)
 	}
+
+	console := "http://" + k.kubectl("get", "pod", "rmq-0", "-o", "jsonpath={.status.podIP}") + ":10918/"
+	page := k.must("", "on", "plane", "curl", "-sf", "--noproxy", "*", "-u", "ops:third-password", console)
+	assert.Contains(k, page, "broker-a")
+	assert.NotContains(k, page, "access denied")
 	k.settle()
 }
 

@@ -1,6 +1,8 @@
 # Included by the Makefile at the top. macOS, Windows, and the plain path that they take.
 
 CROSS ?= darwin/arm64 darwin/amd64 windows/amd64 windows/arm64
+# No file is for one pair of system and architecture, so these two have vet see them all.
+VETTED ?= darwin/arm64 windows/amd64
 # What has files or sockets of its own.
 PLAIN_PACKAGES = ./internal/vfs/... ./internal/certs ./engine ./engine/mappedfile ./engine/storetool ./remoting ./broker
 
@@ -15,9 +17,9 @@ SYSTEM_PACKAGES := $(PACKAGES_$(shell $(GO) env GOHOSTOS 2>/dev/null))
 
 # Without optimisation the compiler is faster, and finds the same errors.
 cross: go-version ## build and vet for macOS and Windows
-	@set -e; for target in $(CROSS); do echo "build and vet $$target"; export GOOS=$${target%/*} GOARCH=$${target#*/}; \
+	@set -e; for target in $(CROSS); do echo "$$target"; export GOOS=$${target%/*} GOARCH=$${target#*/}; \
 		GOGC=400 $(GO) build -gcflags='all=-N -l -dwarf=false' -ldflags=-w -o $(BIN)/cross/$$GOOS-$$GOARCH/ ./cmd/...; \
-		GOGC=400 $(GO) vet -gcflags='all=-N -l -dwarf=false' ./...; done
+		case " $(VETTED) " in *" $$target "*) GOGC=400 $(GO) vet -gcflags='all=-N -l -dwarf=false' ./...;; esac; done
 
 test-plain: go-version ## the tests of engine and broker on Linux, with the files and sockets of macOS and Windows
 	$(GO) test $(GOFLAGS_TEST) -tags plain -skip '^$(LONG)$$' $(PLAIN_PACKAGES)

@@ -46,6 +46,8 @@ users: []
 #   secret: shop # a Secret with the key password
 #   super: false
 #   allow: [{resources: ["Topic:Orders", "Group:*"], actions: [Pub, Sub]}]
+# With users the console needs a login: a Secret with the key passwords, whose lines are name:password.
+consoleSecret: ""
 
 # A Secret whose keys are keys of the configuration, with at least innerClientAuthenticationCredentials.
 # Empty: the chart generates one, and keeps it through upgrades and after helm uninstall.

@@ -24,6 +24,15 @@ A key that the chart sets is rejected, since one of the two values would have no
 {{- end -}}
 {{- end -}}
 
+{{/* How far TLS is turned on, from 0 to 3. Pods that are one stage apart still reach each other. Takes the root. */}}
+{{- define "rmq.tlsStage" -}}
+{{- if not .Values.tls.secret }}0
+{{- else if eq .Values.tls.mode "enforcing" }}3
+{{- else if eq (toString .Values.broker.config.useTLS) "true" }}2
+{{- else }}1
+{{- end -}}
+{{- end -}}
+
 {{/* A value as text. Helm would print a large number with an exponent. */}}
 {{- define "rmq.text" -}}
 {{- if kindIs "string" . }}{{ . }}{{ else }}{{ toJson . }}{{ end -}}
@@ -63,6 +72,9 @@ A key that the chart sets is rejected, since one of the two values would have no
 {{- end -}}
 {{- if $v.tls.secret -}}
 {{- $own = merge (dict "tls.client.trustCertPath" "/etc/rmq/tls/ca.crt") $own -}}
+{{- end -}}
+{{- if $v.consoleSecret -}}
+{{- $_ := set $own "consolePasswordFile" "/etc/rmq/console/passwords" -}}
 {{- end -}}
 {{- if $v.users -}}
 {{- $own = merge (dict "authenticationEnabled" true "authorizationEnabled" true) $own -}}

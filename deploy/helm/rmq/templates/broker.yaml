@@ -54,7 +54,7 @@ spec:
         app.kubernetes.io/component: broker
         {{- include "rmq.labels" $ | nindent 8 }}
       annotations:
-        {{- dict "checksum/config" (sha256sum $files) "prometheus.io/scrape" "true" "prometheus.io/port" "10918" | merge (dict) $v.podAnnotations | toYaml | nindent 8 }}
+        {{- dict "checksum/config" (sha256sum $files) "rmq/tls-stage" (include "rmq.tlsStage" $) "prometheus.io/scrape" "true" "prometheus.io/port" "10918" | merge (dict) $v.podAnnotations | toYaml | nindent 8 }}
     spec:
       {{- include "rmq.pod" $ | nindent 6 }}
       {{- include "rmq.placement" (list $v $group.name) | trim | nindent 6 }}
@@ -66,6 +66,9 @@ spec:
             - {name: config, mountPath: /etc/rmq/chart, readOnly: true}
             - {name: secret, mountPath: /etc/rmq/secret, readOnly: true}
             - {name: store, mountPath: /var/lib/rmq}
+            {{- if $.Values.consoleSecret }}
+            - {name: console, mountPath: /etc/rmq/console, readOnly: true}
+            {{- end }}
           ports:
             - {name: grpc, containerPort: 8081}
             - {name: http, containerPort: 10918}
@@ -81,6 +84,10 @@ spec:
           configMap: {name: {{ $group.name }}}
         - name: secret
           secret: {secretName: {{ include "rmq.nodeSecret" $ | quote }}}
+        {{- with $.Values.consoleSecret }}
+        - name: console
+          secret: {secretName: {{ quote . }}}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: store

@@ -41,7 +41,7 @@ spec:
         app.kubernetes.io/component: namesrv
         {{- include "rmq.labels" . | nindent 8 }}
       annotations:
-        {{- dict "checksum/config" (sha256sum $file) "prometheus.io/scrape" "true" "prometheus.io/port" "9883" | merge (dict) $v.podAnnotations | toYaml | nindent 8 }}
+        {{- dict "checksum/config" (sha256sum $file) "rmq/tls-stage" (include "rmq.tlsStage" .) "prometheus.io/scrape" "true" "prometheus.io/port" "9883" | merge (dict) $v.podAnnotations | toYaml | nindent 8 }}
     spec:
       {{- include "rmq.pod" . | nindent 6 }}
       {{- include "rmq.placement" (list $v $name) | trim | nindent 6 }}

@@ -8,9 +8,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"rmq/proxy/v2"
+	v2 "rmq/proxy/v2"
 	"rmq/remoting/protocol"
 )
 
@@ -55,6 +56,7 @@ type routes struct {
 	mu      sync.Mutex
 	of      map[string]*route
 	leaders map[string]string // by the name of a broker, see lastLeader
+	server  atomic.Int32      // the name server to ask first, modulo their number
 	turn    uint32            // counts sends, for the round robin over queues; accessed atomically
 }
 
@@ -201,11 +203,15 @@ func (s *Server) routeOf(data *protocol.TopicRouteData, mine *protocol.TopicConf
 	return r
 }
 
-// routeData returns the answer of the first name server that can be reached.
+// routeData returns the answer of the first name server that can be reached. One that has failed is asked last from then on,
+// and none gets all of routeWait: the host of one may be gone, as when a pod is replaced.
 func (s *Server) routeData(ctx context.Context, c *client, topic string) (*protocol.TopicRouteData, error) {
 	err := errNoTopic
 	yes := true
-	for _, addr := range s.broker.Config().NamesrvAddr {
+	servers := s.broker.Config().NamesrvAddr
+	first := int(s.routes.server.Load())
+	for i := range servers {
+		at := (first + i) % len(servers)
 		req := protocol.NewRequest(protocol.RequestGetRouteInfoByTopic)
 		protocol.EncodeExt(req, protocol.GetRouteInfoHeader{
 			Topic:                  topic,
@@ -213,9 +219,12 @@ func (s *Server) routeData(ctx context.Context, c *client, topic string) (*proto
 			FollowsLeader:          &yes,
 		})
 		c.sign(req)
-		resp, failure := s.out.Call(ctx, addr, req)
+		share, cancel := context.WithTimeout(ctx, routeWait/time.Duration(min(len(servers), 2)))
+		resp, failure := s.out.Call(share, servers[at], req)
+		cancel()
 		if failure != nil {
 			err = failure
+			s.routes.server.Store(int32(at + 1))
 			continue
 		}
 

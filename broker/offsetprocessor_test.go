@@ -391,7 +391,7 @@ func TestRequestsAwaitDispatch(t *testing.T) {
 			fs.Add(vfstest.Rule{Op: vfs.OpCreate, Match: "*/index/*", Stall: gate}) // the first key makes the file
 			p.send("T", 0, "x", message.PropKeys, "first")
 			<-gate.Arrived()
-			p.send("T", 0, "x", message.PropKeys, "second")
+			p.send("T", 0, "y", message.PropKeys, "second")
 
 			at := []string{"topic", "T", "queueId", "0"}
 			if stuck {
@@ -414,10 +414,16 @@ func TestRequestsAwaitDispatch(t *testing.T) {
 			end := ask(request(protocol.RequestGetMaxOffset, at...))
 			found := ask(request(protocol.RequestQueryMessage, "topic", "T", "key", "second", "maxNum", "1",
 				"beginTimestamp", "0", "endTimestamp", fmt.Sprint(int64(math.MaxInt64))))
-			p.offset(protocol.RequestGetMinOffset, at...) // both have reached the broker
+			pulled := ask(pullRequest("G", "T", 0, 1, "*", 0))
+			atEnd := ask(pullRequest("G", "T", 0, 2, "*", 0))
+			peeked := ask(request(protocol.RequestPeekMessage, "consumerGroup", "H", "topic", "T", "queueId", "0", "maxMsgNums", "2"))
+			p.offset(protocol.RequestGetMinOffset, at...) // all have reached the broker
 			gate.Open()
 			require.Equal(t, "2", (<-end).GetString("offset"))
 			require.NoError(t, (<-found).Err())
+			require.Equal(t, []string{"y"}, parsePulled(t, <-pulled).bodies())
+			require.EqualValues(t, protocol.ResponsePullNotFound, (<-atEnd).Code, "the offset is not moved back")
+			require.Contains(t, string((<-peeked).Body), "second")
 		})
 	}
 }

@@ -89,7 +89,7 @@ func (svc *Service) topicRoutes(m *rpc.Mux) {
 	admin(protocol.RequestGetTopicStatsInfo, mayGet, m.Current(rpc.Handle(svc.topicStats)))
 	admin(protocol.RequestGetSystemTopicListFromBroker, mayList, rpc.Handle(svc.systemTopics))
 	admin(protocol.RequestQueryTopicConsumeByWho, mayGet, rpc.Handle(svc.consumedByWho))
-	admin(protocol.RequestQueryConsumeTimeSpan, rpc.GroupAndTopic("group", auth.Get), m.Once(rpc.Handle(svc.consumeTimeSpan), noTimeSpan))
+	admin(protocol.RequestQueryConsumeTimeSpan, rpc.GroupAndTopic("group", auth.Get), m.Once(m.Current(rpc.Handle(svc.consumeTimeSpan)), noTimeSpan))
 	admin(protocol.RequestQueryConsumeQueue, mayReadQueue, m.Current(rpc.Handle(svc.queryConsumeQueue)))
 	admin(protocol.RequestCleanUnusedTopic, mayClean, m.Leading(rpc.Handle(svc.cleanUnusedTopics)))
 	admin(protocol.RequestCleanExpiredConsumeQueue, mayClean, rpc.Handle(svc.cleanExpiredQueues))
@@ -112,7 +112,7 @@ func (svc *Service) groupRoutes(m *rpc.Mux) {
 	admin(protocol.RequestUpdateAndGetGroupForbidden, mayUpdate, m.Leading(rpc.Handle(svc.groupForbidden)))
 	admin(protocol.RequestQuerySubscriptionByConsumer, rpc.GroupAndTopic("group", auth.Get), rpc.Handle(svc.subscription))
 	admin(protocol.RequestGetConsumeStats, mayReadStats, m.Current(rpc.Handle(svc.consumeStats)))
-	admin(protocol.RequestGetMessageState, rpc.GroupAndTopic("consumerGroup", auth.Get), rpc.Handle(svc.messageState))
+	admin(protocol.RequestGetMessageState, rpc.GroupAndTopic("consumerGroup", auth.Get), m.Current(rpc.Handle(svc.messageState)))
 	admin(protocol.RequestGetBrokerConsumeStats, auth.Cluster(auth.Get), m.Current(rpc.Handle(svc.brokerConsumeStats)))
 	admin(protocol.RequestInvokeBrokerToResetOffset, mayUpdate, m.ByLeader(m.Current(rpc.Handle(svc.resetOffset))))
 }

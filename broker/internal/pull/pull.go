@@ -78,6 +78,7 @@ type PullOp struct {
 	PullParams
 	owner   *Service
 	suspend time.Duration // how long it may be held; 0: not at all
+	early   bool          // its queue may still lack messages that were acknowledged before it came
 
 	match    func(tagsHash int64) bool // the methods wants, accepts and lookup, bound once
 	accept   func(rec []byte) bool
@@ -158,7 +159,12 @@ func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
 	}
 
 	// The reader of the connection must not wait for a disk, so it reads from memory only.
-	if op.read(true) {
+	behind := svc.Store.Dispatched() < svc.Store.Max()
+	done := op.read(true)
+	op.early = done && behind && op.endsAtQueueEnd()
+	if op.early {
+		op.Result.Release()
+	} else if done {
 		op.finish()
 		return
 	}
@@ -167,6 +173,13 @@ func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
 		f = rpc.FamilyLitePull
 	}
 	svc.mux.Executors[f].Offer(op)
+}
+
+// endsAtQueueEnd reports whether the response would say that the queue has nothing at the offset, or would move the offset
+// back. A pull that is held needs no such care: the dispatcher wakes it.
+func (op *PullOp) endsAtQueueEnd() bool {
+	end := op.Result.MaxOffset
+	return !op.later && op.err == nil && (op.offset > end || op.offset == end && op.suspend == 0)
 }
 
 // checkPull validates a pull, in the same order as Apache, and fills in its group, topic and filter.
@@ -401,6 +414,9 @@ func (op *PullOp) Run() {
 			cs.pullPanicked(opaque, ser, p)
 		}
 	}()
+	if op.early {
+		cs.svc.mux.AwaitDispatch()
+	}
 	op.read(false)
 	op.finish()
 }
@@ -652,6 +668,7 @@ func (op *PullOp) Release() {
 	op.ranges = op.ranges[:0]
 	op.PullParams = PullParams{}
 	op.suspend = 0
+	op.early = false
 	op.query = engine.ReadQuery{}
 	op.resp = protocol.PullResponse{}
 	op.err = nil

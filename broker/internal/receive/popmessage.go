@@ -91,6 +91,9 @@ func (svc *Service) servePop(call *popCall) *protocol.Command {
 	if no := call.check(); no != nil {
 		return no.Answer(call.req)
 	}
+	if call.h.PollTime <= 0 {
+		svc.mux.AwaitDispatch() // it is not held, so the dispatcher cannot wake it
+	}
 	call.Run()
 	return nil
 }

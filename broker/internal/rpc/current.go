@@ -15,16 +15,16 @@ const dispatchWait = 2 * time.Second
 // before its request. Tools that skip a message if they find its key would otherwise send it twice.
 func (mux *Mux) Current(f Processor) Processor {
 	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-		mux.awaitDispatch()
+		mux.AwaitDispatch()
 		return f(c, req)
 	}
 }
 
-// awaitDispatch waits until the visible log is dispatched. A dispatcher that is stuck, as on a full disk, costs one wait and
+// AwaitDispatch waits until the visible log is dispatched. A dispatcher that is stuck, as on a full disk, costs one wait and
 // no more: an operator needs these requests most then.
-func (mux *Mux) awaitDispatch() {
+func (mux *Mux) AwaitDispatch() {
 	from := mux.Store.Dispatched()
-	visible := mux.Store.Stats().Visible
+	visible := mux.Store.Max()
 	if stuck := mux.stuckAt.Load(); from >= visible || stuck != nil && *stuck == from {
 		return
 	}

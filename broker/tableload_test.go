@@ -312,7 +312,7 @@ func TestExportBlocksNoChange(t *testing.T) {
 	gate := vfstest.NewGate()
 	var exporting sync.WaitGroup
 	defer func() { gate.Open(); exporting.Wait() }()
-	disk.Add(vfstest.Rule{Op: vfs.OpRename, Match: "/store/config/topics.json*", Stall: gate})
+	disk.Add(vfstest.Rule{Op: vfs.OpRename, Match: "*/config/topics.json*", Stall: gate})
 	p.require(p.call(topicRequest("A")), protocol.ResponseSuccess)
 	exporting.Go(func() { _ = b.tables.Export(b.tables.Table(metadata.TopicsName)) })
 	<-gate.Arrived()

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/host"
 	"rmq/internal/vfs"
 	"rmq/internal/watermark"
 	"rmq/message"
@@ -251,7 +252,7 @@ func (o *Options) bootID() string {
 	if o.BootID != "" {
 		return o.BootID
 	}
-	return vfs.BootID()
+	return host.BootID()
 }
 
 // Mark is a position that only advances, for [Options.AckMarks]. The zero value is at 0. Advance moves it, Load reads it.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"rmq/engine/mappedfile"
+	"rmq/internal/host"
 	"rmq/internal/run"
-	"rmq/internal/vfs"
 )
 
 const (
@@ -47,7 +47,7 @@ type recycler struct {
 }
 
 func newRecycler(l *CommitLog) *recycler {
-	return &recycler{l: l, cpu: vfs.ThreadCPU, kept: keptCached, kick: make(chan struct{}, 1)}
+	return &recycler{l: l, cpu: host.ThreadCPU, kept: keptCached, kick: make(chan struct{}, 1)}
 }
 
 // write writes n bytes of the log at pos, and now and then measures the cost. The caller holds writeMu.

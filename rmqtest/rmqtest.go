@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"rmq/broker"
+	"rmq/internal/companion"
 	"rmq/internal/config"
 	"rmq/internal/scratch"
 	"rmq/namesrv"
@@ -49,8 +50,7 @@ func Start(tb testing.TB, settings ...string) *Server {
 func start(tb testing.TB, settings []string) (*Server, error) {
 	tb.Helper()
 	ctx := tb.Context()
-	dir := tb.TempDir()
-	loaded, err := load(ctx, dir, settings)
+	loaded, err := load(ctx, tb.TempDir(), settings)
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func start(tb testing.TB, settings []string) (*Server, error) {
 	log := slog.New(slog.NewTextHandler(tb.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 
 	var topics scratch.Topics
-	ns, err := startNameServer(ctx, c, dir, namesrv.Options{Missing: topics.Create, FS: scratch.FS, Logger: log})
+	ns, err := companion.Start(ctx, c, noEnv, namesrv.Options{Missing: topics.Create, FS: scratch.FS, Logger: log})
 	if err != nil {
 		return nil, err
 	}
@@ -110,23 +110,6 @@ func load(ctx context.Context, dir string, settings []string) (*broker.Settings,
 }
 
 func noEnv(string) string { return "" }
-
-func startNameServer(ctx context.Context, c *broker.Config, dir string, o namesrv.Options) (*namesrv.NameServer, error) {
-	host, port, err := net.SplitHostPort(c.NamesrvAddr[0])
-	if err != nil {
-		return nil, err
-	}
-	o.Settings, _, err = namesrv.LoadConfig(namesrv.LoadOptions{Getenv: noEnv, Flags: []config.Setting{
-		{Key: "bindAddress", Value: host},
-		{Key: "listenPort", Value: port},
-		{Key: "kvConfigPath", Value: filepath.Join(dir, "kvConfig.json")},
-		{Key: "configStorePath", Value: filepath.Join(dir, "namesrv.properties")},
-	}})
-	if err != nil {
-		return nil, err
-	}
-	return namesrv.Start(ctx, o)
-}
 
 // atCleanup has the cleanup of tb call stop.
 func atCleanup(tb testing.TB, stop func(context.Context) error) {

@@ -332,15 +332,15 @@ func findPolicies(
 
 // policiesFor returns the policies in a for a resource, or for all if none is named.
 func policiesFor(a protocol.ACLInfo, resource string) []aclRow {
-	wanted, err := auth.ParseResource(resource)
 	rows := aclRows([]protocol.ACLInfo{a})
-	return slices.DeleteFunc(rows, func(r aclRow) bool {
-		has, _ := auth.ParseResource(r.Resource) // the server has parsed it before
-		if resource == "" {
-			return false
-		}
-		return err != nil || has != wanted || r.Type != protocol.PolicyCustom
-	})
+	return slices.DeleteFunc(rows, func(r aclRow) bool { return resource != "" && !r.isFor(resource) })
+}
+
+// isFor reports whether r is a custom policy for a resource, however its type is spelled.
+func (r aclRow) isFor(resource string) bool {
+	wanted, err := auth.ParseResource(resource)
+	has, _ := auth.ParseResource(r.Resource) // the server has parsed it before
+	return err == nil && has == wanted && r.Type == protocol.PolicyCustom
 }
 
 func getACL(f *flags) action {

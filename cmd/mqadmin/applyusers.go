@@ -120,10 +120,8 @@ func (u *declaredUser) applyPolicies(ctx context.Context, t *tool, addr string) 
 		return err
 	}
 	for _, row := range aclRows([]protocol.ACLInfo{now}) {
-		stays := slices.ContainsFunc(policy.Entries, func(e protocol.PolicyEntryInfo) bool {
-			return sameResource(e.Resource, row.Resource)
-		})
-		if stays && row.Type == protocol.PolicyCustom {
+		stays := slices.ContainsFunc(policy.Entries, func(e protocol.PolicyEntryInfo) bool { return row.isFor(e.Resource) })
+		if stays {
 			continue
 		}
 		header := &protocol.ACLHeader{Subject: subject, PolicyType: row.Type, Resource: row.Resource}
@@ -132,11 +130,4 @@ func (u *declaredUser) applyPolicies(ctx context.Context, t *tool, addr string) 
 		}
 	}
 	return nil
-}
-
-// sameResource compares two resources as a broker does: the case of the type, as in topic:orders, does not count.
-func sameResource(a, b string) bool {
-	typeA, nameA, _ := strings.Cut(a, ":")
-	typeB, nameB, _ := strings.Cut(b, ":")
-	return strings.EqualFold(typeA, typeB) && nameA == nameB
 }

@@ -115,9 +115,9 @@ func newClusterCmd(c command, group string, stdout, stderr io.Writer) *cobra.Com
 		}
 
 		namesrv = cmp.Or(namesrv, defaultNamesrv)
-		return at.with(cmd.Context(), namesrv, func(admin *client.Admin) error {
+		return at.with(cmd.Context(), namesrv, func(admin *client.Admin, o client.Options) error {
 			t := &tool{
-				options: at.used,
+				options: o,
 				admin:   admin,
 				out:     stdout,
 				stderr:  stderr,

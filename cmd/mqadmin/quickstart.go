@@ -35,7 +35,7 @@ func newQuickstartCmd(stdout io.Writer) *cobra.Command {
 				return usage("say producer or consumer, not %q", args[0])
 			}
 			servers := cmp.Or(namesrv, defaultNamesrv)
-			return at.with(cmd.Context(), servers, func(admin *client.Admin) error {
+			return at.with(cmd.Context(), servers, func(admin *client.Admin, _ client.Options) error {
 				return do(cmd.Context(), admin.Client(), stdout)
 			})
 		},

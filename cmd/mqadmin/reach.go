@@ -17,8 +17,6 @@ type reach struct {
 	keys    string // --credentials
 	tlsFile string // --tls-config-file
 	tls     bool   // --tls
-
-	used client.Options // of the client that with has made
 }
 
 func (a *reach) flags(fl *pflag.FlagSet) {
@@ -47,8 +45,8 @@ func (a *reach) options(namesrv string) (client.Options, error) {
 	}, nil
 }
 
-// with runs f with a client of the cluster that is registered at the name servers.
-func (a *reach) with(ctx context.Context, namesrv string, f func(admin *client.Admin) error) error {
+// with runs f with a client of the cluster that is registered at the name servers, and with its options.
+func (a *reach) with(ctx context.Context, namesrv string, f func(*client.Admin, client.Options) error) error {
 	o, err := a.options(namesrv)
 	if err != nil {
 		return err
@@ -58,8 +56,7 @@ func (a *reach) with(ctx context.Context, namesrv string, f func(admin *client.A
 		return usage("--namesrv-addr=%s: %v", namesrv, err)
 	}
 
-	a.used = o
-	err = f(cl.Admin())
+	err = f(cl.Admin(), o)
 
 	// Give the client a second to close, even if the user has interrupted the command.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)

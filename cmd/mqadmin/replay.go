@@ -87,7 +87,7 @@ interrupted replay can be started again.`,
 				return err
 			}
 			namesrv = cmp.Or(namesrv, os.Getenv("NAMESRV_ADDR"), defaultNamesrv)
-			return at.with(cmd.Context(), namesrv, func(admin *client.Admin) error {
+			return at.with(cmd.Context(), namesrv, func(admin *client.Admin, _ client.Options) error {
 				r.admin = admin
 				return r.run(cmd.Context(), yes, cmd.InOrStdin())
 			})

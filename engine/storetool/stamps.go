@@ -153,7 +153,7 @@ func (s *Store) loadAcked() error {
 		return err
 	}
 	be := binary.BigEndian
-	sum := crc32.ChecksumIEEE(append([]byte(vfs.BootID()), b[:16]...))
+	sum := crc32.ChecksumIEEE(append([]byte(host.BootID()), b[:16]...))
 	if be.Uint32(b[16:]) == sum && int64(be.Uint64(b)) >= s.state.Seq {
 		s.acked = int64(be.Uint64(b[8:]))
 	}

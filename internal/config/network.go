@@ -15,3 +15,6 @@ func ParseNetwork(text string) (netip.Prefix, error) {
 	}
 	return p, err
 }
+
+// IsWildcard reports whether a bindAddress stands for all addresses of the host.
+func IsWildcard(bind string) bool { return bind == "" || bind == "0.0.0.0" || bind == "::" }

@@ -17,6 +17,7 @@ func Memory() int64 {
 }
 
 // BootID identifies the current boot of this machine, or is "" if the system has no such id.
+// A new id means that the page cache may have been lost.
 func BootID() string {
 	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	return strings.TrimSpace(string(b))

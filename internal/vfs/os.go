@@ -58,11 +58,3 @@ func ToSlash(paths ...*string) {
 		*p = filepath.ToSlash(*p)
 	}
 }
-
-// BootID identifies the current boot of this machine, or is "" if the system has no such id.
-// A new id means that the page cache may have been lost.
-func BootID() string { return host.BootID() }
-
-// ThreadCPU returns the CPU time of the calling thread, 0 without such a clock. Unlike the wall clock it gives the cost of a
-// call on a busy machine. The caller has locked its thread.
-func ThreadCPU() time.Duration { return host.ThreadCPU() }

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/engine"
-	"rmq/internal/vfs"
+	"rmq/internal/host"
 )
 
 // identity is the name of this node in the group: its id with an incarnation, n0#1. It is kept in rmq/raft/identity.
@@ -88,7 +88,7 @@ func memberID(name string, incarnation int) string {
 func loadIdentity(o *Options) (identity, error) {
 	boot := o.BootID
 	if boot == "" {
-		boot = vfs.BootID()
+		boot = host.BootID()
 	}
 
 	dir := o.ownDir()
@@ -171,7 +171,7 @@ func (id *identity) opened(o *Options) error {
 func (id *identity) become(member string, o *Options) error {
 	boot := o.BootID
 	if boot == "" {
-		boot = vfs.BootID()
+		boot = host.BootID()
 	}
 	// While raft runs the id stays the same, and is read without a lock.
 	if id.ID != member {

@@ -375,8 +375,7 @@ func (c *Config) complete(o LoadOptions) {
 	})
 	fill(&c.BrokerIP1, func() string {
 		// Clients cannot connect to a wildcard address.
-		switch c.BindAddress {
-		case "", "0.0.0.0", "::":
+		if config.IsWildcard(c.BindAddress) {
 			return o.LocalIP()
 		}
 		return c.BindAddress

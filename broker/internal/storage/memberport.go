@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"rmq/internal/config"
 )
 
 // hostNet has the facts about this host's network that memberAddress needs.
@@ -33,7 +35,7 @@ func (h hostNet) memberAddress(entry, bind string) string {
 		selects = bind == "" || ip.IsLoopback() || isOwn(ip)
 	case name == "localhost":
 		selects = true
-	case bind != "" && bind != "0.0.0.0" && bind != "::":
+	case !config.IsWildcard(bind):
 		selects = slices.ContainsFunc(h.lookup(name), isOwn)
 	}
 	if selects {

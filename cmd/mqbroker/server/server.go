@@ -21,6 +21,7 @@ import (
 	"rmq/broker"
 	"rmq/cmd/internal/process"
 	"rmq/engine"
+	"rmq/internal/companion"
 	"rmq/internal/config"
 	"rmq/internal/daemon"
 	"rmq/namesrv"
@@ -199,7 +200,7 @@ func start(
 	if m.withNamesrv {
 		var err error
 		o := namesrv.Options{Missing: m.dev.topics.Create, Logger: log.With("part", "namesrv")}
-		if ns, err = startNamesrv(ctx, c, o); err != nil {
+		if ns, err = companion.Start(ctx, c, nil, o); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -1,4 +1,5 @@
-package server
+// Package companion runs a name server in the process of a broker, for mqbroker --with-namesrv and package rmqtest.
+package companion
 
 import (
 	"context"
@@ -16,12 +17,9 @@ import (
 	"rmq/namesrv"
 )
 
-// startNamesrv runs a name server on the port of the broker's first name server address. It completes o.
-func startNamesrv(
-	ctx context.Context,
-	c *broker.Config,
-	o namesrv.Options,
-) (*namesrv.NameServer, error) {
+// Start runs a name server on the port of the broker's first name server address. It completes o.
+// getenv gives the environment; nil is that of the process.
+func Start(ctx context.Context, c *broker.Config, getenv func(string) string, o namesrv.Options) (*namesrv.NameServer, error) {
 	host, port, err := net.SplitHostPort(c.NamesrvAddr[0])
 	if err != nil {
 		return nil, err
@@ -29,8 +27,7 @@ func startNamesrv(
 
 	// It is as reachable as the broker, whose clients need it. Another address of loopback stands for a host of its own.
 	ip, _ := netip.ParseAddr(host)
-	everywhere := c.BindAddress == "" || c.BindAddress == "0.0.0.0" || c.BindAddress == "::"
-	if everywhere && (!ip.IsLoopback() || host == "127.0.0.1" || host == "::1") {
+	if config.IsWildcard(c.BindAddress) && (!ip.IsLoopback() || host == "127.0.0.1" || host == "::1") {
 		host = c.BindAddress
 	}
 
@@ -65,7 +62,7 @@ func startNamesrv(
 			From:  from,
 		})
 	}
-	settings, _, err := namesrv.LoadConfig(namesrv.LoadOptions{Flags: flags})
+	settings, _, err := namesrv.LoadConfig(namesrv.LoadOptions{Flags: flags, Getenv: getenv})
 	if err != nil {
 		return nil, err
 	}

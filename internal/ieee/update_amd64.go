@@ -16,10 +16,13 @@ func Update(crc uint32, b []byte) uint32 {
 	return ^fold(^crc, b, &factors)
 }
 
+// wide tells fold that the processor multiplies in registers of 32 bytes, as Intel's do from Ice Lake on and AMD's from Zen 3.
+var wide = cpu.X86.HasAVX2 && hasVPCLMULQDQ()
+
 // foldBelow is the length from which hash/crc32 takes over.
 var foldBelow = func() int {
 	switch {
-	case !cpu.X86.HasAVX2 || !cpu.X86.HasPCLMULQDQ || !hasVPCLMULQDQ():
+	case !cpu.X86.HasAVX || !cpu.X86.HasPCLMULQDQ:
 		return 0
 	case cpu.X86.HasAVX512VPCLMULQDQ:
 		return 1024 // it folds 64 bytes a step from there

@@ -42,6 +42,8 @@ TEXT ·fold(SB), NOSPLIT, $0-44
 
 	CMPQ        CX, $48
 	JB          by16
+	CMPB        ·wide(SB), $0
+	JE          halves
 	VINSERTI128 $1, (SI), Y0, Y0
 	ADDQ        $16, SI
 	SUBQ        $16, CX
@@ -87,6 +89,33 @@ narrow:
 	VEXTRACTI128 $1, Y0, X1
 	FOLD(X0, X7, X1, X4)
 	VZEROUPPER
+	JMP by16
+
+	// The same four chains in registers of 16 bytes.
+halves:
+	VMOVDQU (SI), X1
+	VMOVDQU 16(SI), X2
+	VMOVDQU 32(SI), X3
+	ADDQ    $48, SI
+	SUBQ    $48, CX
+	VMOVDQU 32(DX), X5
+
+by64:
+	CMPQ CX, $64
+	JB   joinHalves
+	FOLD(X0, X5, (SI), X4)
+	FOLD(X1, X5, 16(SI), X4)
+	FOLD(X2, X5, 32(SI), X4)
+	FOLD(X3, X5, 48(SI), X4)
+	ADDQ $64, SI
+	SUBQ $64, CX
+	JMP  by64
+
+joinHalves:
+	VMOVDQU 48(DX), X6
+	FOLD(X0, X6, X2, X4)
+	FOLD(X1, X6, X3, X4)
+	FOLD(X0, X7, X1, X4)
 
 by16:
 	TESTQ CX, CX

@@ -36,7 +36,8 @@ type Client struct {
 	group   *run.Group
 	started time.Time
 
-	lost    atomic.Int64  // when a connection last ended, in Unix nanoseconds
+	lost atomic.Int64 // when a connection last ended, in Unix nanoseconds
+
 	beat    chan struct{} // triggers a heartbeat
 	beating sync.Mutex    // allows one round of heartbeats at a time
 
@@ -213,14 +214,18 @@ func (c *Client) heartbeatSoon() {
 
 // heartbeats sends a heartbeat every HeartbeatInterval, and after heartbeatSoon, until ctx ends.
 func (c *Client) heartbeats(ctx context.Context) error {
+	// A heartbeat may open a connection, which asks for the next one. A broker that stops would get thousands a second.
+	const afterFailure = 100 * time.Millisecond
 	return periodically(ctx, c.opt.HeartbeatInterval, c.beat, func() {
-		c.heartbeat(ctx)
+		if !c.heartbeat(ctx) {
+			run.Sleep(ctx, afterFailure, nil)
+		}
 	})
 }
 
 // heartbeat sends the groups of this client to every broker in the routes, to slaves only if there are consumers
-// (MQClientInstance.sendHeartbeatToAllBroker). It returns when all have answered or failed.
-func (c *Client) heartbeat(ctx context.Context) {
+// (MQClientInstance.sendHeartbeatToAllBroker). It waits for all, and reports whether none has failed.
+func (c *Client) heartbeat(ctx context.Context) (ok bool) {
 	c.beating.Lock()
 	defer c.beating.Unlock()
 
@@ -238,22 +243,25 @@ func (c *Client) heartbeat(ctx context.Context) {
 		data.ConsumerDataSet = append(data.ConsumerDataSet, m.heartbeat())
 	}
 	if len(producers)+len(consumers) == 0 {
-		return
+		return true
 	}
 
 	body := protocol.EncodeBody(data)
 	// Call the brokers at once, so that one that hangs does not delay the others.
 	round := run.New(ctx, "heartbeat")
+	var failed atomic.Bool
 	for _, addr := range c.routes.addrs(len(consumers) > 0) {
 		round.Go(addr, func(ctx context.Context) error {
 			_, err := c.call(ctx, addr, protocol.RequestHeartBeat, nil, body)
 			if err != nil && ctx.Err() == nil {
+				failed.Store(true)
 				c.opt.Logger.Warn("heartbeat failed", "broker", addr, "err", err)
 			}
 			return nil
 		})
 	}
 	_ = round.Wait() // its goroutines report to the log
+	return !failed.Load()
 }
 
 // unregister removes a group of this client at every broker. The caller must have taken the group out of the client.

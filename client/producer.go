@@ -542,8 +542,11 @@ func (p *Producer) answer(
 		if errors.Is(err, remoting.ErrBusy) {
 			return nil, fmt.Errorf("send to %s: %w", addr, err)
 		}
-		// The request may have reached the broker.
 		s.broken = addr
+		if errors.Is(err, remoting.ErrNotSent) {
+			return nil, fmt.Errorf("send to %s: %w", addr, err)
+		}
+		// The request may have reached the broker.
 		return nil, &UnknownOutcomeError{"send", addr, err}
 	}
 

@@ -458,3 +458,28 @@ func TestProducerClose(t *testing.T) {
 	_, err = cl.NewProducer(ProducerOptions{Group: "more"})
 	require.ErrorIs(t, err, ErrClosed)
 }
+
+// Proves that a broker which stops, and so ends each connection with its first response, gets no flood of heartbeats.
+func TestHeartbeatsToAStoppingBroker(t *testing.T) {
+	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
+	p := newProducer(t, c.client())
+	_, err := p.Send(t.Context(), text("T", "x"))
+	require.NoError(t, err)
+
+	beats := make(chan time.Time, 1000)
+	c.broker("broker-a").setIntercept(func(req *protocol.Command) *protocol.Command {
+		if protocol.RequestCode(req.Code) != protocol.RequestHeartBeat {
+			return nil
+		}
+		select {
+		case beats <- time.Now():
+		default:
+		}
+		resp := protocol.NewResponse(req, protocol.ResponseServiceNotAvailable, "shutting down")
+		resp.Add(protocol.ExtClosing, "true")
+		return resp
+	})
+	<-beats
+	second := <-beats // on a new connection, which asks for the third
+	require.GreaterOrEqual(t, (<-beats).Sub(second), 100*time.Millisecond)
+}

@@ -364,6 +364,20 @@ func TestPanicInHandler(t *testing.T) {
 	require.Panics(t, func() { c.Panicked(request("x"), remoting.Fatal{Value: "the log is wrong"}) })
 }
 
+// Proves that a request which found no connection says so, and one that lost its connection does not.
+func TestNotSent(t *testing.T) {
+	srv, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, _ *protocol.Command) { _ = c.Close() }}})
+	cl := newClient(t, remoting.ClientOptions{})
+	_, err := cl.Call(soon(t), addr, request("read, and never answered"))
+	require.ErrorIs(t, err, remoting.ErrClosed)
+	require.NotErrorIs(t, err, remoting.ErrNotSent)
+
+	require.NoError(t, srv.Close())
+	_, err = cl.Call(soon(t), addr, request("nobody listens"))
+	require.ErrorIs(t, err, remoting.ErrNotSent)
+	require.ErrorContains(t, err, "connect to "+addr)
+}
+
 // Proves that a client asks nothing more on a connection that its server is about to close: what it has asked is answered, then the connection
 // ends, and the next request goes by another one.
 func TestServerIsClosing(t *testing.T) {

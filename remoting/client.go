@@ -232,13 +232,15 @@ func (cl *Client) Call(ctx context.Context, addr string, req *protocol.Command) 
 	for again := true; ; again = false {
 		c, err := cl.Conn(ctx, addr)
 		if err != nil {
-			return nil, err
+			return nil, unsent(ctx, err)
 		}
 		resp, sent, err := c.call(ctx, req)
-		if err != nil && !sent && again && errors.Is(err, ErrClosed) {
-			continue
+		if err == nil || sent {
+			return resp, err
 		}
-		return resp, err
+		if !again || !errors.Is(err, ErrClosed) {
+			return nil, unsent(ctx, err)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package remoting
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -10,6 +11,8 @@ var (
 	// ErrClosed means that the connection, or its owner, is closed. The peer may or may not have
 	// carried out the requests that it has not answered.
 	ErrClosed = errors.New("remoting: connection closed")
+	// ErrNotSent is beside the cause in the errors of [Client.Call] for a request that found no open connection.
+	ErrNotSent = errors.New("remoting: request not sent")
 	// ErrTimeout means that no answer came in time. The peer may still carry out the request.
 	ErrTimeout = errors.New("remoting: no response in time")
 	// ErrBusy means that the connection has too many calls outstanding or too many bytes unsent; nothing was sent.
@@ -24,6 +27,21 @@ var (
 	// ErrTLS closes a connection that begins with a TLS handshake on a port without TLS.
 	ErrTLS = errors.New("remoting: TLS handshake on a plain port: turn TLS off at the peer (tls.enable=false)")
 )
+
+// unsent marks the error of a request that never left. The two errors that callers may compare with == stay as they are.
+func unsent(ctx context.Context, err error) error {
+	if err == ctx.Err() || err == ErrClosed { //nolint:errorlint // see above
+		return err
+	}
+	return notSent{err}
+}
+
+// notSent adds [ErrNotSent] to an error, and keeps its text.
+type notSent struct{ error }
+
+func (e notSent) Unwrap() error { return e.error }
+
+func (notSent) Is(target error) bool { return target == ErrNotSent }
 
 // FrameError is a frame that breaks the rules of the wire; its connection is closed without an answer.
 type FrameError struct {

@@ -491,16 +491,36 @@ func (x *indexCheck) record(pos int64, r *message.Record) error {
 }
 
 // step moves to the next entry, and checks that entries are in log order.
+//
+// A kill between the creation of a file and the write of its head leaves a file that ends at position 0. Apache's
+// recovery then indexes all that it replays into that file again. Those entries are skipped.
 func (x *indexCheck) step() error {
-	x.c.last = x.c.e.Offset
-	if err := x.c.advance(); err != nil {
-		return err
+	c := x.c
+	reached := c.e.Offset
+	for again := false; ; {
+		c.last = c.e.Offset
+		if err := c.advance(); err != nil || !c.ok {
+			return err
+		}
+		switch {
+		case c.e.Offset >= c.last:
+		case c.n == 1 && c.e.Offset == c.head.BeginOffset:
+			again = true
+			c.add(Finding{
+				Severity: Note,
+				Kind:     KindIndex,
+				Path:     c.file.path,
+				Offset:   -1,
+				Pos:      c.e.Offset,
+				Text:     fmt.Sprintf("the records up to position %d are in the index twice: a broker was killed while it made this file", reached),
+			})
+		default:
+			c.add(x.extra(fmt.Sprintf("stands for position %d, after one for %d", c.e.Offset, c.last)))
+		}
+		if !again || c.e.Offset >= reached {
+			return nil
+		}
 	}
-	if c := x.c; c.ok && c.e.Offset < c.last {
-		text := fmt.Sprintf("stands for position %d, after one for %d", c.e.Offset, c.last)
-		c.add(x.extra(text))
-	}
-	return nil
 }
 
 // extra returns a fault about the current entry.

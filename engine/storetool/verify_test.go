@@ -202,6 +202,24 @@ func TestVerifyKilled(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
+// Index files that begin again at an earlier position are what Apache makes after a kill: a note, and no fault.
+func TestVerifyIndexedAgain(t *testing.T) {
+	h, _ := made(t, 400)
+	files, err := h.ReadDir("store/index")
+	require.NoError(t, err)
+	for i, f := range files[:2] {
+		b, err := readFile(h, "store/index/"+f.Name())
+		require.NoError(t, err)
+		again, err := h.OpenFile(fmt.Sprintf("store/index/1999010100000000%d", i), os.O_WRONLY|os.O_CREATE, 0o644)
+		require.NoError(t, err)
+		_, err = again.WriteAt(b, 0)
+		require.NoError(t, errors.Join(err, again.Close()))
+	}
+	r := verify(t, Options{FS: h, Dir: "store"})
+	require.Zero(t, r.Faults, lines(r))
+	require.Contains(t, lines(r), "are in the index twice: a broker was killed while it made this file")
+}
+
 // The directories that Apache wrote have no faults, and what the killed one lacks is told.
 func TestVerifyApache(t *testing.T) {
 	for name, notes := range map[string]bool{"apache-4.9.8-clean": false, "apache-5.3.3-killed": true} {

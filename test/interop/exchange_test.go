@@ -147,6 +147,21 @@ func TestKillsInTurn(t *testing.T) {
 	})
 }
 
+// TestKilledMakingIndexFile proves that nothing is lost, and nothing taken for a fault, when a kill leaves an index file
+// without its head. Apache then indexes again all that it replays.
+func TestKilledMakingIndexFile(t *testing.T) {
+	each(t, func(t *testing.T, l line, s sizes) {
+		dir := t.TempDir()
+		puts := l.run(t, dir, s, seedArg(t), propCRC(l), "put="+n(600)).Puts
+		files, err := filepath.Glob(filepath.Join(dir, "index", "*"))
+		require.NoError(t, err)
+		blank := make([]byte, format.IndexFileBytes(s.Slots, s.Entries))
+		require.NoError(t, os.WriteFile(files[len(files)-1], blank, 0o644))
+		require.NoError(t, os.WriteFile(filepath.Join(dir, "abort"), nil, 0o644))
+		oursToApache(t, l, s, dir, puts, true)
+	})
+}
+
 // oursToApache lets Apache open dir, which our engine wrote last, and append to it. All that we
 // acked must be there, whether we were killed or stopped; on a copy we must answer the same as Apache, before and after its appends.
 func oursToApache(t *testing.T, l line, s sizes, dir string, acked []compat.Record, killed bool) {

@@ -319,6 +319,10 @@ func TestPopOthers(t *testing.T) {
 	require.True(t, (<-told).HasMsg)
 	p.dispatched()
 
+	// The last ack below must not fit the first pop, so the two need different times.
+	firstTaken, err := receive.Receipt(first[0].receipt)
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return time.Now().UnixMilli() > firstTaken }, eventually, time.Millisecond)
 	second := p.pop(popRequest("g", "t", time.Minute, 0))
 	require.Len(t, second, 9)
 	taken, err := receive.Receipt(second[0].receipt)

@@ -205,6 +205,8 @@ func (m *modelStore) fillDisk(t *rapid.T) (free func()) {
 	m.fs.SetCapacity(u.Total - u.Free)
 	return func() {
 		m.fs.SetCapacity(u.Total)
+		// A dispatcher that has met the full disk may report it only now. It has done so once it has caught up.
+		m.dispatch(t)
 		for end := time.Now().Add(modelWait); m.s.Refusal() != nil; time.Sleep(time.Millisecond) {
 			if time.Now().After(end) {
 				t.Fatalf("there is room, but appends are refused: %v", m.s.Refusal())

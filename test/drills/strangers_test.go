@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -119,6 +120,13 @@ func strangers(t *trial, leader, node *node, addr string, list map[string]strang
 	tr := newTraffic(t, cl, topic)
 	tr.produce(t)
 	tr.awaitAcked(t, "", 50)
+	// Segments and index files stay open, and the faster the machine, the more of them the traffic makes.
+	files := func() int {
+		index, err := filepath.Glob(filepath.Join(node.Store, "index", "*"))
+		require.NoError(t, err)
+		return len(index) + len(segmentsOf(t, node))
+	}
+	had := files()
 	before := node.usage(t)
 	var hanging []net.Conn
 	for what, s := range list {
@@ -156,6 +164,7 @@ func strangers(t *trial, leader, node *node, addr string, list map[string]strang
 	tr.noFailures(t, "strangers have spoken to "+addr)
 	tr.readBack(t)
 	closeClient(t, cl)
+	before.descriptors += files() - had
 	node.awaitUsage(t, before, 64<<20) // what the traffic leaves behind; a stranger who is believed asks for 2 GiB
 }
 

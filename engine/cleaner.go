@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,6 +24,7 @@ import (
 type RetentionOptions struct {
 	Disabled       bool          // nothing is removed, and no disk level refuses appends
 	ReservedHours  int           `prop:"fileReservedTime"`            // 0: 72; age at which a segment is expired
+	ReservedBytes  int64         `prop:"fileReservedSize"`            // 0: no limit; older segments go whatever their age
 	DeleteWhen     string        `prop:"deleteWhen"`                  // "": 04; local hours, separated by ;
 	MaxUsedPercent int           `prop:"diskMaxUsedSpaceRatio"`       // 0: 75; above: expired segments go at once
 	ForcePercent   int           `prop:"diskSpaceCleanForciblyRatio"` // 0: 85; above: segments go whatever their age
@@ -36,6 +38,7 @@ type RetentionOptions struct {
 const (
 	firstClean   = 60 * time.Second // for this long after the start, only a disk level or a request removes segments
 	manualRounds = 20               // rounds that one call of DeleteExpired is good for
+	neverExpires = 200 * 365 * 24   // hours
 )
 
 func (o *RetentionOptions) ensureDefaults() {
@@ -61,6 +64,9 @@ func (o *RetentionOptions) validate() error {
 	if o.ReservedHours < 0 || o.BatchMax < 0 {
 		errs = append(errs, fmt.Errorf("fileReservedTime is %d and deleteFileBatchMax %d: neither can be negative",
 			o.ReservedHours, o.BatchMax))
+	}
+	if o.ReservedBytes < 0 {
+		errs = append(errs, fmt.Errorf("fileReservedSize is %d: use a size, or 0 for no limit", o.ReservedBytes))
 	}
 	if o.Interval < 0 || o.Pause < 0 {
 		errs = append(errs, errors.New("cleanResourceInterval and deleteCommitLogFilesInterval must not be negative"))
@@ -96,6 +102,7 @@ func parseDeleteWhen(s string) (hours [24]bool, err error) {
 type segmentAge struct {
 	Start, End int64
 	Mtime      time.Time // of the last write
+	Ahead      bool      // it is only prepared: the log has not reached it
 }
 
 // cleanPlan is the plan of one round of retention.
@@ -118,7 +125,33 @@ type cleanPlan struct {
 // by hand. It takes expired segments from the oldest on, and stops at the first that is not
 // expired. Above ForcePercent or WarnPercent it takes them at any age, unless ForceDisabled.
 // It takes BatchMax segments at most (org.apache.rocketmq.store.DefaultMessageStore.CleanCommitLogService).
-func planClean(
+// At any hour it takes those beyond ReservedBytes.
+func planClean(now time.Time, files []segmentAge, usage []vfs.Usage, limit int64, manual bool, o RetentionOptions) cleanPlan {
+	p := planByAge(now, files, usage, limit, manual, o)
+	if n := beyondSize(files, limit, o); n > p.Delete {
+		p.Delete = n
+		p.Forced = false
+		p.Reason = fmt.Sprintf("beyond fileReservedSize=%d", o.ReservedBytes)
+	}
+	return p
+}
+
+// beyondSize counts the oldest segments without which the full ones still hold ReservedBytes.
+func beyondSize(files []segmentAge, limit int64, o RetentionOptions) (n int) {
+	if i := slices.IndexFunc(files, func(f segmentAge) bool { return f.Ahead }); i >= 0 {
+		files = files[:i]
+	}
+	for o.ReservedBytes > 0 && n < min(o.BatchMax, len(files)) {
+		if end := files[n].End; end > limit || files[len(files)-1].Start-end < o.ReservedBytes {
+			break
+		}
+		n++
+	}
+	return n
+}
+
+// planByAge is planClean without ReservedBytes.
+func planByAge(
 	now time.Time,
 	files []segmentAge,
 	usage []vfs.Usage,
@@ -300,7 +333,7 @@ func (c *Cleaner) wait(ctx context.Context, due <-chan time.Time) bool {
 	}
 }
 
-// round makes a plan and carries it out. With levelsOnly it deletes only segments that a disk level forces out.
+// round makes a plan and carries it out. With levelsOnly it deletes only segments that a disk level or the size forces out.
 func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 	o := *c.o.Load()
 	files, err := c.t.segments()
@@ -318,15 +351,20 @@ func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 		c.manual.Add(-1)
 	}
 
-	plan := planClean(c.clock(), files, usage, c.t.limit(), manual, o)
-	if levelsOnly && plan.Percent <= o.ForcePercent {
-		plan.Delete = 0
-	} else if want := planClean(c.clock(), files, usage, endOf(files), manual, o); want.Delete > plan.Delete {
+	if levelsOnly && fullest(usage) <= o.ForcePercent {
+		o.ReservedHours = neverExpires
+		o.ForceDisabled = true
+	}
+	planUpTo := func(limit int64) cleanPlan {
+		return planClean(c.clock(), files, usage, limit, manual, o)
+	}
+	plan := planUpTo(c.t.limit())
+	if want := planUpTo(endOf(files)); want.Delete > plan.Delete {
 		// Only the limit keeps more segments from going, and a checkpoint may raise it. If the checkpoint fails, go on
 		// with the first plan: on a full disk its segments make the room that the checkpoint needs.
 		err := c.t.catchUp(ctx)
 		if err == nil {
-			plan = planClean(c.clock(), files, usage, c.t.limit(), manual, o)
+			plan = planUpTo(c.t.limit())
 		} else if plan.Delete == 0 {
 			return err
 		}
@@ -516,6 +554,7 @@ func (t storeTarget) segments() ([]segmentAge, error) {
 			Start: m.Start(),
 			End:   m.End(),
 			Mtime: st.ModTime(),
+			Ahead: m.Start() > t.s.Max(),
 		})
 	}
 	return list, nil

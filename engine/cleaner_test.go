@@ -39,6 +39,9 @@ func TestPlanClean(t *testing.T) {
 	day := time.Date(2026, 3, 14, 12, 0, 0, 0, time.Local)
 	night := time.Date(2026, 3, 14, 4, 30, 0, 0, time.Local)
 	const noLimit = 1 << 40
+	keepBytes := func(n int64) func(*RetentionOptions) {
+		return func(o *RetentionOptions) { o.ReservedBytes = n }
+	}
 	for _, c := range []struct {
 		name   string
 		now    time.Time
@@ -60,6 +63,10 @@ func TestPlanClean(t *testing.T) {
 		{name: "up to a hold", now: night, hours: []int{100, 100, 100, 0}, limit: 199, want: cleanPlan{Delete: 1, Percent: 10, Reason: "older than 72 h"}},
 		{name: "hold at a border", now: night, hours: []int{100, 100, 100, 0}, limit: 200, want: cleanPlan{Delete: 2, Percent: 10, Reason: "older than 72 h"}},
 		{name: "held whole", now: night, hours: []int{100, 100}, limit: 0, want: cleanPlan{Percent: 10}},
+		{name: "size", now: day, hours: make([]int, 5), limit: noLimit, change: keepBytes(200), want: cleanPlan{Delete: 2, Percent: 10, Reason: "beyond fileReservedSize=200"}},
+		{name: "never below the size", now: day, hours: make([]int, 5), limit: noLimit, change: keepBytes(301), want: cleanPlan{Percent: 10}},
+		{name: "size, up to a hold", now: day, hours: make([]int, 5), limit: 100, change: keepBytes(1), want: cleanPlan{Delete: 1, Percent: 10, Reason: "beyond fileReservedSize=1"}},
+		{name: "age takes more than size", now: night, hours: []int{100, 100, 0}, limit: noLimit, change: keepBytes(100), want: cleanPlan{Delete: 2, Percent: 10, Reason: "older than 72 h"}},
 		{name: "batch", now: night, hours: make([]int, 30), usage: []vfs.Usage{disk(86)}, limit: noLimit, want: cleanPlan{Forced: true, Delete: 10, Percent: 86, Reason: "disk 86 % full, above diskSpaceCleanForciblyRatio=85"}},
 		{name: "several hours", now: day, hours: []int{100, 0}, limit: noLimit, change: func(o *RetentionOptions) { o.DeleteWhen = "04; 12;" }, want: cleanPlan{Delete: 1, Percent: 10, Reason: "older than 72 h"}},
 		{name: "by hand", now: day, hours: []int{100, 1, 0}, limit: noLimit, manual: true, want: cleanPlan{Delete: 1, Percent: 10, Reason: "older than 72 h, asked for"}},

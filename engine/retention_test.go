@@ -206,3 +206,21 @@ func TestDiskLevels(t *testing.T) {
 	require.Positive(t, s.Min())
 	require.NoError(t, s.Close())
 }
+
+// Proves that the size of the log is kept from the start of a store on, when age does not count yet, and that no less stays.
+func TestRetentionBySize(t *testing.T) {
+	o := small(vfstest.NewHeap(), "/s")
+	o.Retention.Disabled = true // rounds are run by hand
+	s := open(t, o)
+	fill(t, s, 7, 250)
+	require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Visible()))
+	require.NoError(t, s.Flush(t.Context()))
+	require.NoError(t, s.WaitPrepared(t.Context()))
+	expire(t, s, 100)
+
+	seg := o.SegmentBytes
+	c := nightCleaner(s, RetentionOptions{ReservedBytes: 2 * seg, BatchMax: 100}, func(e CleanEvent) { require.False(t, e.Forced) })
+	require.NoError(t, c.round(t.Context(), true))
+	require.Equal(t, s.Max()-s.Max()%seg-2*seg, s.Min())
+	require.NoError(t, s.Close())
+}

@@ -34,10 +34,10 @@ func (s *Service) keep(ctx context.Context, now time.Time) (more bool, err error
 		s.forget(now)
 	}
 
-	// On a full disk retention removes files whatever their age. Their messages are lost, the others go on.
+	// On a full disk, or beyond fileReservedSize, retention removes files whatever their age. Their messages are lost, the others go on.
 	first, _, ok := s.o.Store.QueueRange(message.TopicTimer, 0)
 	if ok && first > s.low {
-		s.o.Logger.Warn("timed messages that waited were removed with the oldest files of a full disk",
+		s.o.Logger.Warn("timed messages that waited were removed with the oldest files of a full disk, or beyond fileReservedSize",
 			"entries", first-s.low)
 		s.low = first
 		s.index.forget(first)

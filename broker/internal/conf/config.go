@@ -106,6 +106,7 @@ type Config struct {
 	// Retention.
 	DeleteWhen            string        `prop:"deleteWhen,important,live"` // local hours, separated by ;
 	FileReservedTime      time.Duration `prop:"fileReservedTime,important,live,unit=h,min=1"`
+	FileReservedSize      config.Size   `prop:"fileReservedSize,live"` // of the log; 0: no limit
 	DiskMaxUsed           int           `prop:"diskMaxUsedSpaceRatio,important,live,max=100"`
 	DiskCleanForcibly     int           `prop:"diskSpaceCleanForciblyRatio,live,max=100"`
 	DiskWarning           int           `prop:"diskSpaceWarningLevelRatio,live,max=100"`
@@ -636,6 +637,7 @@ func (c *Config) EngineOptions() engine.Options {
 		},
 		Retention: engine.RetentionOptions{
 			ReservedHours:  int(c.FileReservedTime / time.Hour),
+			ReservedBytes:  int64(c.FileReservedSize),
 			DeleteWhen:     c.DeleteWhen,
 			MaxUsedPercent: c.DiskMaxUsed,
 			ForcePercent:   c.DiskCleanForcibly,

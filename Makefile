@@ -24,7 +24,7 @@ COUNT       ?= 6
 BENCHTIME   ?= 1s
 TOOL         = $(GO) tool -modfile=tools/go.mod
 
-.PHONY: help help-all build programs install package package-test man bench-quick report growth bench-grpc topics test test-long race race-short vet api compat-stores lint fmt fmt-check tidy tidy-check generate proto fuzz fuzz-smoke metamorphic mutate \
+.PHONY: help help-all build programs install package package-test man bench-quick growth bench-grpc topics test test-long race race-short vet api compat-stores lint fmt fmt-check tidy tidy-check generate proto fuzz fuzz-smoke metamorphic mutate \
 	crash guides bench bench-process bench-compare bench-against browser e2e cover clean ci clean-tree go-version
 
 # The targets that `make help` lists, in this order.
@@ -75,7 +75,7 @@ bench-quick: build ## probe the machine, run the smoke matrix, print the table, 
 	$(BIN)/rmqbench run --quick
 
 # Left to test-long, which CI runs: packages whose tests measure real servers, and sweeps and long random runs of the others.
-LONG_PACKAGES = bench/driver/embedded bench/driver/wire bench/failover bench/probe cmd/rmqbench test/plugin
+LONG_PACKAGES = bench/driver/embedded bench/driver/wire bench/failover bench/probe cmd/rmqbench test/hosts test/plugin
 LONG_TESTS    = EveryCallFails PowerCutAtEveryCall QueuePowerCut QueueJournalOutlivesKills StockCheckpointIsBehind CopiesModel
 LONG_TESTS   += RandomDamage BadRequests RegisterManyTopics Chaos RandomLives ConvertRecorded ConsoleInBrowser Guides
 LONG_TESTS   += HTMLPicture CompareAnswer ExitCodes EqualRunsSeldomFail IntervalsCoverWhatTheySay
@@ -88,16 +88,26 @@ test: go-version ## every fast test, at most 4 minutes on 2 cores
 	$(if $(SYSTEM_PACKAGES),@echo "make test: the tests of other packages need Linux and are skipped")
 	$(GO) test $(GOFLAGS_TEST) -skip '^$(LONG)$$' $(or $(SYSTEM_PACKAGES),$$($(GO) list ./... | grep -vE $(IS_LONG)))
 
-test-long: go-version ## the tests that make test leaves out
+test-long: go-version sshd ## the tests that make test leaves out
 	$(GO) test $(GOFLAGS_TEST) $(LONG_PACKAGES:%=./%/...)
 	$(GO) test $(GOFLAGS_TEST) -run '^$(LONG)$$' \
 		$$(git grep -lE '^func $(LONG)\(' -- '*_test.go' | xargs -n1 dirname | sort -u | sed 's|^|rmq/|' | grep -vE $(IS_LONG))
+
+.PHONY: sshd hosts-test
+sshd: # for the tests across hosts, which need root anyway; no service is started
+	@[ "$$(id -u)" != 0 ] || ! command -v apt-get >/dev/null || { [ -x /usr/sbin/sshd ] && command -v ssh ip >/dev/null; } || \
+		{ [ -x /usr/sbin/sshd ] || { mkdir -p /etc/ssh && touch /etc/ssh/sshd_not_to_be_run; }; \
+		apt-get update -qq && apt-get install -y -qq --no-install-recommends openssh-server openssh-client iproute2 >/dev/null; }
+
+hosts-test: go-version sshd ## rmqbench through a real sshd in network namespaces, and with a link between replicas (needs root)
+	RMQ_HOSTS=all $(GO) test -count=1 ./test/hosts
 
 vet: go-version
 	$(GO) vet ./...
 
 # Sweeps over every call of the disk say nothing under the race detector, and StopUnderLoad needs clients at full speed.
-RACE         = CGO_ENABLED=1 $(GO) test -race -short -p 4 -timeout 20m -skip 'EveryCall|PowerCut|OutlivesKills|StopUnderLoad|WritesAgainUnderLoad$(RACE_SKIP)'
+# ManyLargeSends tests sizes: with shadow memory it touches 1.4 GiB, and beside other packages its calls time out.
+RACE         = CGO_ENABLED=1 $(GO) test -race -short -p 4 -timeout 20m -skip 'EveryCall|PowerCut|OutlivesKills|StopUnderLoad|WritesAgainUnderLoad|ManyLargeSends$(RACE_SKIP)'
 
 race: ## the tests of what has goroutines, under the race detector
 	$(RACE) $$($(GO) list ./internal/... | grep -v archtest) \
@@ -120,6 +130,7 @@ fmt-check:
 tidy: ## put go.mod in order
 	$(GO) mod tidy
 	$(GO) -C examples/chain mod tidy
+	$(GO) -C tools/pulsar mod tidy
 
 generate: ## run the go:generate lines
 	$(GO) generate ./...
@@ -131,6 +142,7 @@ proto: ## generate the code of proxy/v2 with protoc, which Debian has in protobu
 tidy-check:
 	$(GO) mod tidy -diff
 	$(GO) -C examples/chain mod tidy -diff
+	$(GO) -C tools/pulsar mod tidy -diff
 
 api: go-version ## compare the exported Go API with that of each release in RELEASED; fails on a break
 	@for commit in $(RELEASED); do git cat-file -e $$commit^{commit} 2>/dev/null || { echo "make api: this tree has no commit $$commit to compare with: run 'git fetch --unshallow', or use a full clone"; exit 1; }; done
@@ -186,26 +198,11 @@ crash: ## TRIALS=100 SIGKILLs and 100 power cuts per flush and write mode
 -include test/drills/drills.mk
 -include test/explore/explore.mk
 -include bench/peers/peers.mk
+-include bench/report.mk
 -include test/k8s/k8s.mk
 -include test/portable/portable.mk
 
-# What `make report` measures: full speed in REPS rounds, latencies at equal loads in one, then a power cut of each system.
-SYSTEMS      ?= kafka,nats,rabbitmq,rocketmq,ours
-CUT_SYSTEMS  ?= kafka,nats,rabbitmq,artemis,pulsar,rocketmq,ours
-REPS         ?= 6
-DURATION     ?= 3s
-REPORT_FLAGS ?= --load=waiting,streaming --rate=max,1000,4000 --schedule-reps=1 --flush=async,sync --repl=none,group --warmup=1s --settle=500ms --segment=64MiB
-CUT_FLAGS    ?= --flush=async,sync --repl=none,group --duration=3s
-PAGE         ?= docs/PERFORMANCE.md
-comma        := ,
-
-report: build ## measure all systems side by side, cut their power, and write a summary into docs/PERFORMANCE.md, with pictures and the run, in about 75 minutes on a machine that does nothing else; REPS=1 is a first look, SYSTEMS=kafka,ours takes some, RUN=DIR a run that is there
-	@for p in $(if $(RUN),,$(sort $(filter-out ours,$(subst $(comma), ,$(SYSTEMS) $(CUT_SYSTEMS))))); do \
-		[ -e $(PEERS_DIR)/$$p ] || $(MAKE) peer-$$p || echo "make report: $$p is left out"; done
-	@run='$(RUN)'; [ -n "$$run" ] || { run=results/systems-$$(date -u +%Y%m%dT%H%M%SZ); \
-		$(BIN)/rmqbench run --driver=$(SYSTEMS) $(REPORT_FLAGS) --duration=$(DURATION) --reps=$(REPS) --out $$run; \
-		$(BIN)/rmqbench powercut --driver=$(CUT_SYSTEMS) $(CUT_FLAGS) --out $$run || echo "make report: no power cuts"; }; \
-		$(BIN)/rmqbench report $$run --publish $(PAGE)
+comma := ,
 
 growth: build ## what a message costs a broker with ten times the topics, connections, messages in flight, consumer groups and log, in about 15 minutes
 	$(BIN)/rmqbench sweep growth

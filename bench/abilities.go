@@ -20,6 +20,11 @@ type DriverAbilities struct {
 	// Keeps returns the name of a cell's server that stays until the run ends, and the disk space that it takes
 	// meanwhile. Cells may share a server.
 	Keeps func(c results.Cell) (server string, bytes int64)
+	// Settings returns what the system's documentation recommends for the throughput or the latency of a cell, beside the
+	// defaults. Each setting is a set of extra factors, and leaves the durability class as it is.
+	Settings func(c results.Cell) []map[string]string
+	// Referee returns the tool that can make the load of a cell at full speed; nil if there is none.
+	Referee func(c results.Cell) *Referee
 }
 
 // SessionAbilities declares the optional features of a [Session]. A session returns them from a method Abilities,

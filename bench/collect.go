@@ -1,10 +1,206 @@
 package bench
 
 import (
+	"fmt"
+	"math"
 	"sort"
+	"strings"
+	"time"
 
 	"rmq/results"
 )
+
+// collect builds the result from the recordings. first and last are from before the load and after the final sync.
+func (p *partRun) collect(first, last snapshot) *Outcome {
+	w := p.wl
+	all := p.all
+	t0, t1 := p.win.t0.Load(), p.win.t1.Load()
+	dur := seconds(t1 - t0)
+	at0, at1 := p.near(t0), p.near(t1)
+	if at0 == at1 {
+		// The phase was shorter than the time between two snapshots.
+		at0, at1 = &first, &last
+	}
+
+	out := &Outcome{}
+	r := &results.Result{
+		Part:      p.part,
+		Started:   p.clock.origin.Add(time.Duration(t0)).Round(0),
+		MeasuredS: dur,
+		AskedS:    w.Duration.Seconds(),
+		Load: results.Load{
+			Mode:        p.part,
+			Producers:   w.Cell.Producers,
+			Window:      w.Cell.Window,
+			Outstanding: w.outstanding(p.part),
+		},
+		Counts: all.counts,
+		Target: p.can.Target,
+	}
+	out.Result = r
+	external := w.Cell.Extra["target"] != "" || strings.HasPrefix(w.Cell.Driver, "exec:")
+	r.Claimed = external && p.target.Config["flushDiskType"] == ""
+	if p.part == results.PartOpen {
+		r.Load.Arrival = w.Cell.Arrival
+		r.Load.RatePerS = p.rate
+		r.Load.RateFrom = p.from
+		r.Load.Window = max(1, r.Load.Outstanding/w.Cell.Producers)
+		r.Throughput.OfferedPerS = float64(all.counts.Due) / dur
+		q := results.Summarize(all.wque)
+		pace := results.Summarize(all.pacing)
+		r.Latency.Queueing = &q
+		r.Pacing = &pace
+	}
+
+	// With asynchronous replication the clock runs until the slave has caught up.
+	r.Replication = p.replication(at0, at1, &first, &last)
+	clock := dur
+	if r.Replication != nil && r.Replication.ClockS > 0 {
+		clock = r.Replication.ClockS
+	}
+	r.Throughput.AckedPerS = float64(all.inWindow) / clock
+	r.Throughput.BodyBytesPerS = r.Throughput.AckedPerS * float64(w.Cell.SizeBytes)
+	r.Latency.Response = results.Summarize(all.resp)
+	r.Latency.Service = results.Summarize(all.wsvc)
+	if all.failed.TotalCount() > 0 {
+		f := results.Summarize(all.failed)
+		r.Latency.Failed = &f
+	}
+
+	p.addConsumed(r, dur)
+	r.Backlog = p.backlog
+	r.Resources = p.resources(at0, at1, &first, &last)
+	if span := seconds(at1.at - at0.at); span > 0 {
+		r.Throughput.LogBytesPerS = float64(r.Resources.LogBytes) / span
+	}
+
+	var dropped int
+	r.Events, dropped = p.events.list(t0)
+	if dropped > 0 {
+		r.Notes = append(r.Notes, fmt.Sprintf("%d events beyond the first %d were not kept", dropped, maxEvents))
+	}
+	r.Worst = p.worst(all)
+	p.loadPhases(all)
+	p.notes(r, last.target)
+	out.Hists, out.Rows = p.series(all)
+	out.overTime(w.Cell)
+	return out
+}
+
+// loadPhases appends the warm-up, measure and drain phases.
+func (p *partRun) loadPhases(all *recorder) {
+	base := p.workers[0].base
+	t0, t1 := p.win.t0.Load(), p.win.t1.Load()
+	note := ""
+	if warm := time.Duration(t0 - base); warm < p.wl.Warmup-time.Millisecond {
+		note = fmt.Sprintf("shortened from %v: its share of --max-bytes was written", p.wl.Warmup)
+	}
+	steady := steadiness(all.done, t0, t1)
+	p.phases = append(p.phases,
+		results.Phase{
+			Name:   results.PhaseWarmup,
+			StartS: float64(base),
+			EndS:   float64(t0),
+			Note:   note,
+		},
+		results.Phase{
+			Name:   results.PhaseMeasure,
+			StartS: float64(t0),
+			EndS:   float64(t1),
+			Note:   steady,
+		},
+		results.Phase{
+			Name:   results.PhaseDrain,
+			StartS: float64(t1),
+			EndS:   float64(p.clock.now()),
+		},
+	)
+}
+
+// steadiness compares the rates of the first and the last third of the measured phase. It returns a note if they differ
+// by more than unsteady, else "".
+func steadiness(done []interval, t0, t1 int64) string {
+	var rates []float64
+	for _, iv := range done {
+		measured := iv.start >= t0 && iv.end <= t1
+		length := iv.end - iv.start
+		if measured && length > second/2 {
+			rates = append(rates, float64(iv.acked)/seconds(length))
+		}
+	}
+
+	n := len(rates) / 3
+	if n == 0 {
+		return ""
+	}
+	a := results.Median(rates[:n])
+	b := results.Median(rates[len(rates)-n:])
+	if a <= 0 || math.Abs(b/a-1) <= unsteady {
+		return ""
+	}
+	return fmt.Sprintf("not_steady: the rate moved by %+.0f %% from the first third to the last", 100*(b/a-1))
+}
+
+// notes adds the caveats of a measurement to its result.
+func (p *partRun) notes(r *results.Result, c Counters) {
+	add := func(format string, args ...any) {
+		r.Notes = append(r.Notes, fmt.Sprintf(format, args...))
+	}
+	if why := p.win.cut.Load(); why != nil {
+		add("measured %.1f s of %v: %s", r.MeasuredS, p.wl.Duration, *why)
+	}
+	if p.part == results.PartClosed && r.Latency.Service.N > 0 {
+		// Little's law: the mean number in flight is the rate times the mean service time.
+		n := r.Throughput.AckedPerS * r.Latency.Service.Mean / 1e6
+		want := float64(r.Load.Outstanding)
+		if math.Abs(n/want-1) > littleSlack {
+			add("%.0f of %d messages were in flight on average; the others waited in the load generator",
+				n, r.Load.Outstanding)
+		}
+	}
+	if r.Counts.Delayed > 0 {
+		add("%d messages were sent late: %d were in flight, which is the most", r.Counts.Delayed, r.Load.Outstanding)
+	}
+	if retain := p.wl.Cell.Bytes(results.FactorRetain); retain > c.LogBytes && p.ready == nil { // a share does not know the whole log
+		add("no steady state: the log reached %s, and retention begins at %s", results.FormatBytes(float64(c.LogBytes)), results.FormatSize(retain))
+	}
+	if r.Counts.Unfinished > 0 {
+		add("%d messages had no response %v after the end and count at their age", r.Counts.Unfinished, p.wl.Grace)
+	}
+	if c.Unprepared > 0 {
+		add("%d segments were used before they had been prepared", c.Unprepared)
+	}
+}
+
+// worst returns the slowest messages, slowest first, each with the longest event that overlaps it.
+func (p *partRun) worst(all *recorder) []results.Sample {
+	t0 := p.win.t0.Load()
+	ws := append(worstHeap(nil), all.worst...)
+	sortWorst(ws)
+	out := make([]results.Sample, 0, len(ws))
+	for _, s := range ws {
+		phase := results.PhaseMeasure
+		if s.late {
+			phase = results.PhaseDrain
+		}
+		out = append(out, results.Sample{
+			TS:         seconds(s.due - t0),
+			Phase:      phase,
+			ResponseUS: us(s.resp),
+			ServiceUS:  us(s.svc),
+			QueueingUS: us(s.que),
+			Worker:     s.worker,
+			Seq:        s.seq,
+			Cause:      p.events.cause(s.due, s.due+s.resp),
+		})
+	}
+	return out
+}
+
+// us converts nanoseconds to microseconds.
+func us(ns int64) float64 {
+	return float64(ns) / 1e3
+}
 
 // sortWorst puts the slowest message first and breaks ties by sequence. ws is no heap afterwards.
 func sortWorst(ws worstHeap) {
@@ -45,6 +241,7 @@ func (p *partRun) resources(a, b, first, last *snapshot) results.Resources {
 		SpanS:         span,
 		GenCores:      float64(len(p.workers)),
 		ProcCPUS:      &proc,
+		ProcWaitS:     diffF(a.procWait, b.procWait),
 		HostCPUS:      diffF(a.hostCPU, b.hostCPU),
 		StealS:        diffF(a.steal, b.steal),
 		AllocBytes:    int64(b.allocB - a.allocB),
@@ -312,7 +509,8 @@ func (p *partRun) series(all *recorder) ([]results.Hist, []results.Row) {
 			row.P50 = us(iv.resp.ValueAtPercentile(50))
 			row.P99 = us(iv.resp.ValueAtPercentile(99))
 			row.Max = us(iv.resp.Max())
-			if row.Phase == results.PhaseMeasure {
+			// The warm-up before a backlog is consumed is what the producers' latency is compared with.
+			if row.Phase == results.PhaseMeasure || row.Phase == results.PhaseWarmup && p.backlog != nil {
 				add(results.HistResponse, results.Hist{
 					TS:   row.TS,
 					DurS: dur,
@@ -351,6 +549,7 @@ func (p *partRun) systemRow(row *results.Row, iv interval, open bool) {
 		row.Offered = float64(b.sent-a.sent) / span
 		row.Backlog = b.sent - b.acked
 	}
+	row.Consumed = float64(b.consumed-a.consumed) / span
 	row.CPU = float64(b.procCPU-a.procCPU) / 1e9 / span
 	row.DevWrite = perS(diff(a.disk.WriteBytes, b.disk.WriteBytes))
 	row.DevRead = perS(diff(a.disk.ReadBytes, b.disk.ReadBytes))

@@ -28,6 +28,7 @@ type consumer struct {
 	damaged  int64
 	e2e      *hdrhistogram.Histogram // ns from due time to arrival
 	inWindow int64                   // messages that arrived during the measured phase
+	fresh    atomic.Int64            // those among them that were no duplicates
 	outside  int64                   // samples beyond the histogram
 	ended    atomic.Bool             // the result has been collected: take ignores further messages
 }
@@ -53,14 +54,13 @@ func (c *consumer) take(body []byte) {
 	}
 
 	seq, err := ledger.ParsePayload(body, c.p.runID)
-	switch {
-	case err != nil:
+	if err != nil {
 		c.damaged++
 		return
-	case c.seqs.Has(seq):
+	}
+	first := c.isFirst(seq)
+	if !first {
 		c.twice.Add(1)
-	default:
-		c.seqs.Add(seq)
 	}
 	c.got.Add(1)
 
@@ -70,6 +70,9 @@ func (c *consumer) take(body []byte) {
 	t0, t1 := c.p.win.t0.Load(), c.p.win.t1.Load()
 	if now >= t0 && now < t1 {
 		c.inWindow++
+		if first {
+			c.fresh.Add(1)
+		}
 	}
 	measured := due >= t0 && due < t1
 	if measured && c.e2e.RecordValue(max(0, now-due)) != nil {
@@ -77,13 +80,43 @@ func (c *consumer) take(body []byte) {
 	}
 }
 
-// addConsumed adds the consumers' recordings to the result. Consumers that still run record nothing from here on.
-func (p *partRun) addConsumed(r *results.Result, dur float64) {
+// isFirst records the delivery of a message, and reports whether it is no duplicate.
+func (c *consumer) isFirst(seq int64) bool {
+	if c.p.tally != nil {
+		return c.p.tally.Received(c.group, seq)
+	}
+	if c.seqs.Has(seq) {
+		return false
+	}
+	c.seqs.Add(seq)
+	return true
+}
+
+// deliveredInWindow returns the distinct messages that the slowest group got during the measured phase; false without consumers.
+func (p *partRun) deliveredInWindow() (int64, bool) {
+	return p.slowest(func(c *consumer) int64 { return c.fresh.Load() })
+}
+
+// slowest adds up a count over the consumers of each group, and returns the least sum; false without consumers.
+func (p *partRun) slowest(count func(*consumer) int64) (int64, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.consumers) == 0 {
+	got := make([]int64, Groups(p.wl.Cell))
+	for _, c := range p.consumers {
+		got[c.group] += count(c)
+	}
+	return slices.Min(got), len(p.consumers) > 0
+}
+
+// addConsumed adds the consumers' recordings to the result. Consumers that still run record nothing from here on.
+func (p *partRun) addConsumed(r *results.Result, dur float64) {
+	delivered, ok := p.deliveredInWindow()
+	if !ok {
 		return
 	}
+	r.Throughput.DeliveredPerS = new(float64(delivered) / dur)
+	p.mu.Lock()
+	defer p.mu.Unlock()
 
 	all := results.NewHistogram()
 	for _, c := range p.consumers {
@@ -102,19 +135,29 @@ func (p *partRun) addConsumed(r *results.Result, dur float64) {
 // auditGroups records what each consumer group received, and adds to v the acknowledged messages that it
 // missed. The consumers must have stopped.
 func (p *partRun) auditGroups(v *results.Verify, acked *ledger.Set) {
-	p.groups = make([]results.GroupRead, Groups(p.wl.Cell))
-	sets := make([]ledger.Set, len(p.groups))
+	sets := make([]ledger.Set, Groups(p.wl.Cell))
+	for _, c := range p.consumers {
+		sets[c.group].Union(&c.seqs)
+	}
+	missing := make([]int64, len(sets))
+	for i := range sets {
+		missing[i] = acked.Without(&sets[i])
+	}
+	p.recordGroups(v, missing)
+}
+
+// recordGroups records the deliveries of each group. missing includes the damaged messages.
+func (p *partRun) recordGroups(v *results.Verify, missing []int64) {
+	p.groups = make([]results.GroupRead, len(missing))
 	for _, c := range p.consumers {
 		g := &p.groups[c.group]
 		g.Read += c.got.Load()
 		g.Twice += c.twice.Load()
 		g.Damaged += c.damaged
-		sets[c.group].Union(&c.seqs)
 	}
-
 	for i := range p.groups {
 		g := &p.groups[i]
-		g.Missing = acked.Without(&sets[i]) // includes the damaged ones
+		g.Missing = missing[i]
 		v.Undelivered += g.Missing
 		if g.Missing > 0 && v.Note == "" {
 			v.Note = fmt.Sprintf("consumer group %d did not get %d messages, %d came corrupt",
@@ -133,13 +176,8 @@ func (p *partRun) stored() (n int64) {
 
 // leastConsumed returns the number of distinct messages that the slowest group has received.
 func (p *partRun) leastConsumed() int64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	got := make([]int64, Groups(p.wl.Cell))
-	for _, c := range p.consumers {
-		got[c.group] += c.got.Load() - c.twice.Load()
-	}
-	return slices.Min(got)
+	n, _ := p.slowest(func(c *consumer) int64 { return c.got.Load() - c.twice.Load() })
+	return n
 }
 
 // backlogCheck is the interval at which drain polls the progress of the consumers.

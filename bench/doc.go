@@ -16,9 +16,10 @@
 // Response is the headline. A target that stalls cannot hide it, because the due times come from a
 // [Pacer] that depends only on the number of the message.
 //
-// Files: workload and matrix define the cells and their order, and part measures one part of a repetition.
-// worker sends with the due times of pacer and the topics of chooser, recorder keeps the times, and collect builds
-// the result. driver is the interface of a target, and abilities has its optional parts.
+// Files: workload and matrix define the cells and their order, check rejects a plan, resume goes on with one, and search
+// chooses the setting of a cell. part measures a task: worker sends with the due times of pacer and the topics of chooser,
+// recorder keeps the times, collect builds the result, and steady has what retention adds. split, merge and usage spread a
+// task over machines. driver is the interface of a target, and abilities has its optional parts.
 //
 // See DESIGN.md.
 package bench

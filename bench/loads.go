@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"time"
 
 	"rmq/internal/lab/ledger"
 	"rmq/results"
@@ -179,3 +180,25 @@ func (p *partRun) payload() (*Payload, error) {
 	}
 	return ledger.NewPayloadOf(p.runID, text), nil
 }
+
+// validateLink checks the network between replicas.
+func (w *Workload) validateLink(complain func(format string, args ...any)) {
+	c := w.Cell
+	if !c.Linked() {
+		return
+	}
+	if d := c.Duration(results.FactorLinkDelay); d > maxLinkDelay || d <= 0 && c.Extra[results.FactorLinkDelay] != "" {
+		complain("--link-delay=%s is out of range: use 0 to %v", c.Extra[results.FactorLinkDelay], maxLinkDelay)
+	}
+	if rate := c.Extra[results.FactorLinkRate]; rate != "" && c.Bytes(results.FactorLinkRate) < minLinkRate {
+		complain("--link-rate=%s is out of range: use %s or more, or 0 for no limit", rate, results.FormatSize(minLinkRate))
+	}
+	if !c.Networked() || c.Extra["target"] != "" {
+		complain("--link-delay and --link-rate need brokers that rmqbench starts: use --driver=wire without --target")
+	}
+}
+
+const (
+	maxLinkDelay = time.Second
+	minLinkRate  = 128 << 10 // bytes a second
+)

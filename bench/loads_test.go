@@ -110,7 +110,7 @@ func fanOutPart(t *testing.T, f *fanOut) *results.Result {
 	}
 	out, err := p.do(t.Context())
 	require.NoError(t, err)
-	return out.res
+	return out.Result
 }
 
 // Proves that a backlog lies in the queues before any consumer begins, that it is drained while messages come on their
@@ -152,7 +152,7 @@ func TestDrainCountsWhatIsStored(t *testing.T) {
 func TestConsumersMustRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeTarget{send: func(ops []*Op) { after(time.Millisecond, ops) }, verify: func(a *Auditor) error { return nil }}
-		r := runPart(t, f, results.PartClosed, 0, func(w *Workload) { w.Cell.Consumers = 1 }).res
+		r := runPart(t, f, results.PartClosed, 0, func(w *Workload) { w.Cell.Consumers = 1 }).Result
 		require.Equal(t, r.Verify.Acked, r.Verify.Undelivered)
 	})
 }

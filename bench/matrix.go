@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/fnv"
 	"io"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -17,7 +16,6 @@ import (
 	"time"
 
 	"rmq/internal/host"
-	"rmq/internal/vfs"
 	"rmq/results"
 )
 
@@ -32,6 +30,8 @@ type Plan struct {
 	OutDir  string // of the run; must not hold one yet
 	DataDir string // for the stores; "" is OutDir/data
 	Keep    bool   // leave the stores
+	// Resume goes on with the run in OutDir, if there is one. It must be of the same plan.
+	Resume bool
 
 	RunID, Label, Version string
 	Command               []string
@@ -45,6 +45,12 @@ type Plan struct {
 	// ServerWarmup is the length of an unmeasured load for servers that compile their code while they run; see
 	// DriverAbilities.Cold.
 	ServerWarmup time.Duration
+	// Search is the measured time of each try in the search for the best setting of a cell; 0: drivers keep their
+	// defaults. See DriverAbilities.Settings and Referee. The search leaves the factors in Pinned as the cells have them.
+	Search time.Duration
+	Pinned []string
+	// Elsewhere measures the parts on other machines; nil: the Drivers measure them in this process.
+	Elsewhere Elsewhere
 	// Probe, Drift and Env measure and describe the machine; nil skips them.
 	Probe func(ctx context.Context, dir string, progress func(step string, i, n int)) (results.Probe, error)
 	Drift func(ctx context.Context, dir string) (results.ProbeRun, error)
@@ -53,6 +59,14 @@ type Plan struct {
 	Progress func(Progress)
 	// Sleep waits on the caller's thread between due times. nil: nanosleep.
 	Sleep func(time.Duration)
+}
+
+// Elsewhere is a set of machines that measure.
+type Elsewhere interface {
+	// Measure measures a part, as [Task.Run] does.
+	Measure(ctx context.Context, t Task, progress func(Progress)) (*Outcome, error)
+	// Machines describes them, with their probes once those are taken.
+	Machines() []results.Machine
 }
 
 // UsageError is an error that the user can fix: one line, naming the fix.
@@ -68,170 +82,6 @@ func usagef(format string, args ...any) error {
 	return &UsageError{fmt.Errorf(format, args...)}
 }
 
-// probeBytes estimates the size of the probe's scratch files.
-const probeBytes = 2 << 30
-
-// dataDir returns DataDir, or its default.
-func (p *Plan) dataDir() string {
-	if p.DataDir != "" {
-		return p.DataDir
-	}
-	return filepath.Join(p.OutDir, "data")
-}
-
-// AutoBytes as Workload.MaxBytes allows as much as a fast log writes in the time, as far as the disk has room.
-const AutoBytes = -1
-
-const (
-	fastestLog = 1500 << 20 // bytes a second
-	leastLog   = 256 << 20  // bytes; AutoBytes never allows less
-	keptFree   = 0.2        // of the disk: below 15 % a result counts as disturbed
-)
-
-// boundBytes turns AutoBytes into a number.
-func (p *Plan) boundBytes() {
-	if p.Base.MaxBytes != AutoBytes {
-		return
-	}
-
-	loadTime := p.Base.Duration + p.Base.Warmup
-	most := int64(loadTime.Seconds() * fastestLog)
-
-	w := p.Base
-	w.MaxBytes = leastLog
-	have, frac := freeSpace(existing(p.dataDir()))
-	have = max(0, have-p.keptBytes())
-	for _, c := range p.Cells {
-		w.Cell = c
-		if c.Stores() && frac != nil {
-			// Use only the space above the share that is kept free, but at least an eighth beside the segments: a
-			// crowded disk merely disturbs a result, while a part that is cut short breaks it.
-			room := float64(have) * (1 - keptFree/max(*frac, keptFree))
-			room = max(room, float64(min(have, w.NeedBytes()+have/8)))
-
-			// NeedBytes adds an eighth to each byte of log, on every node.
-			spare := int64((room - float64(w.NeedBytes())) / 1.125)
-			most = min(most, leastLog+spare/int64(w.Nodes()))
-		}
-	}
-	p.Base.MaxBytes = max(most, leastLog)
-}
-
-// Check looks for problems that would stop the run, before anything is written. Errors are *UsageError.
-func (p *Plan) Check() error {
-	if err := p.leaveOut(); err != nil {
-		return err
-	}
-	p.boundBytes()
-	if p.Reps < 1 {
-		return usagef("--reps=%d measures nothing: use 1 or more", p.Reps)
-	}
-	if p.ScheduleReps < 0 {
-		return usagef("--schedule-reps=%d is out of range: use 1 or more, or 0 for all of --reps", p.ScheduleReps)
-	}
-	if len(p.Cells) == 0 {
-		return usagef("the matrix is empty: give every factor a value")
-	}
-
-	// The parts run one after the other and remove their stores, so the run needs room for the largest one.
-	need := int64(0)
-	if p.Probe != nil {
-		need = probeBytes
-	}
-	stores := false
-	seen := map[string]bool{}
-	for _, c := range p.Cells {
-		w := p.Base
-		w.Cell = c
-		if err := w.Validate(); err != nil {
-			return &UsageError{err}
-		}
-		if p.Drivers[c.Driver] == nil {
-			known := slices.Sorted(maps.Keys(p.Drivers))
-			return usagef("--driver=%s is unknown: use %s", c.Driver, strings.Join(known, ", "))
-		}
-		first := p.Cells[0].Driver
-		mixed := (first == "embedded") != (c.Driver == "embedded")
-		if mixed && c.Driver != "null" && first != "null" {
-			return usagef("--driver=%s,%s: measure them apart, with and without a network never share a table",
-				first, c.Driver)
-		}
-		if id := c.ID(); seen[id] {
-			return usagef("the matrix holds %s twice: name every level once", id)
-		}
-		seen[c.ID()] = true
-		if c.Stores() {
-			stores = true
-			need = max(need, w.NeedBytes())
-		}
-	}
-
-	earlier := filepath.Join(p.OutDir, results.ManifestFile)
-	if _, err := os.Stat(earlier); err == nil {
-		return usagef("%s already holds a run: choose another --out or remove it", p.OutDir)
-	}
-	need += p.keptBytes()
-	if !stores && p.Probe == nil {
-		return nil
-	}
-	if err := holdsStore(p.dataDir()); err != nil {
-		return err
-	}
-
-	// The directory may not exist yet: existing returns the one in which it will be created.
-	have, _ := freeSpace(existing(p.dataDir()))
-	if have < need {
-		what := "--max-bytes"
-		hasBacklog := func(c results.Cell) bool {
-			return c.Extra[FactorBacklog] != ""
-		}
-		if slices.ContainsFunc(p.Cells, hasBacklog) {
-			what = "--backlog"
-		}
-		return usagef("%s has %s free and the run needs %s: free some space, name another --dir or lower %s",
-			existing(p.dataDir()),
-			results.FormatBytes(float64(have)),
-			results.FormatBytes(float64(need)),
-			what)
-	}
-	return nil
-}
-
-// keptBytes returns the disk space of all servers that stay until the run ends.
-func (p *Plan) keptBytes() (sum int64) {
-	seen := map[string]bool{}
-	for _, c := range p.Cells {
-		if keeps := driverAbilities(p.Drivers[c.Driver]).Keeps; keeps != nil {
-			server, bytes := keeps(c)
-			if !seen[server] {
-				sum += bytes
-			}
-			seen[server] = true
-		}
-	}
-	return sum
-}
-
-// leaveOut moves the cells that their driver cannot measure to Absent. It is an error if none is left.
-func (p *Plan) leaveOut() error {
-	p.Cells = slices.DeleteFunc(slices.Clone(p.Cells), func(c results.Cell) bool {
-		can := driverAbilities(p.Drivers[c.Driver]).Can
-		if can == nil {
-			return false
-		}
-		err := can(c)
-		if err != nil {
-			absent := results.Absent{Cell: c, Why: err.Error()}
-			p.Absent = append(p.Absent, absent)
-		}
-		return err != nil
-	})
-	if len(p.Cells) == 0 && len(p.Absent) > 0 {
-		return usagef("%s", p.Absent[0].Why)
-	}
-	return nil
-}
-
 // closeDrivers ends the servers that drivers have kept.
 func (p *Plan) closeDrivers() error {
 	var errs []error
@@ -243,79 +93,6 @@ func (p *Plan) closeDrivers() error {
 	return errors.Join(errs...)
 }
 
-// existing returns dir or its nearest ancestor that exists.
-func existing(dir string) string {
-	for {
-		if st, err := os.Stat(dir); err == nil && st.IsDir() {
-			return dir
-		}
-		up := filepath.Dir(dir)
-		if up == dir {
-			return dir
-		}
-		dir = up
-	}
-}
-
-// holdsStore refuses a data directory that is itself a store, naming the process that uses it.
-func holdsStore(dir string) error {
-	for _, name := range []string{"commitlog", "consumequeue", "rmq"} {
-		st, err := os.Stat(filepath.Join(dir, name))
-		if err != nil || !st.IsDir() {
-			continue
-		}
-
-		lock := filepath.Join(dir, "lock")
-		if _, err := os.Stat(lock); err == nil {
-			l, err := vfs.OS.Lock(lock)
-			if locked, ok := errors.AsType[*vfs.LockedError](err); ok {
-				return usagef(
-					"%s is a store in use by process %d: choose another --dir, each cell gets a fresh store in it",
-					dir, locked.PID)
-			} else if err == nil {
-				_ = l.Close() // taken only as a test
-			}
-		}
-		return usagef("%s already holds a store (%s): choose another --dir, each cell gets a fresh store in it",
-			dir, name)
-	}
-	return nil
-}
-
-// makeDataDir creates the data directory and locks it against another run. undo takes both back.
-func (p *Plan) makeDataDir() (undo func(), err error) {
-	dir := p.dataDir()
-	stay := existing(filepath.Clean(dir))
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, usagef("--dir: %v: choose a directory that can be written", err)
-	}
-
-	name := filepath.Join(dir, lockFile)
-	l, err := vfs.OS.Lock(name)
-	var locked *vfs.LockedError
-	switch {
-	case errors.As(err, &locked):
-		return nil, usagef("%s is in use by the benchmark of process %d: wait for it or choose another --dir",
-			dir, locked.PID)
-	case err != nil:
-		return nil, usagef("--dir: %v: choose a directory that can be written", err)
-	}
-
-	return func() {
-		_ = os.Remove(name) // still locked, so it is ours
-		_ = l.Close()       // nothing was written through it
-
-		// Remove the directories that were created above, as far as they are empty.
-		d := filepath.Clean(dir)
-		for d != stay && os.Remove(d) == nil {
-			d = filepath.Dir(d)
-		}
-	}, nil
-}
-
-// lockFile is the file in the data directory that a run keeps locked.
-const lockFile = ".rmqbench.lock"
-
 // Run measures the plan and leaves its results in OutDir. When ctx ends, the results so far are kept
 // and marked incomplete, and Run returns the store with the cause. It returns a *UsageError before
 // anything is written.
@@ -324,7 +101,21 @@ func Run(ctx context.Context, p Plan) (_ *results.Store, err error) {
 		return nil, err
 	}
 	p.defaults()
+	earlier, err := p.resumed()
+	if err != nil {
+		return nil, err
+	}
 	m := p.manifest()
+	create := results.Create
+	if earlier != nil {
+		m = earlier.Manifest
+		if m.Complete {
+			return results.Open(p.OutDir)
+		}
+		m.Resumed = append(m.Resumed, time.Now())
+		m.Reason = "running"
+		create = func(dir string, _ *results.Manifest) (*results.Store, error) { return results.Open(dir) }
+	}
 
 	// An unusable --dir must fail before anything is written. The default one is inside OutDir, so it has to wait
 	// for Create.
@@ -335,7 +126,7 @@ func Run(ctx context.Context, p Plan) (_ *results.Store, err error) {
 			return nil, err
 		}
 	}
-	st, err := results.Create(p.OutDir, m)
+	st, err := create(p.OutDir, m)
 	if err != nil {
 		if undo != nil {
 			undo()
@@ -353,6 +144,7 @@ func Run(ctx context.Context, p Plan) (_ *results.Store, err error) {
 		p:        &p,
 		store:    st,
 		manifest: m,
+		earlier:  earlier,
 		began:    time.Now(),
 		total:    p.estimate(),
 	}
@@ -373,12 +165,6 @@ func Run(ctx context.Context, p Plan) (_ *results.Store, err error) {
 
 // defaults fills in the optional fields that the caller has left empty.
 func (p *Plan) defaults() {
-	if p.Base.Workers == 0 {
-		p.Base.Workers = max(1, runtime.GOMAXPROCS(0)/2)
-	}
-	if p.Sleep == nil {
-		p.Sleep = nanosleep
-	}
 	if p.Progress == nil {
 		p.Progress = func(Progress) {}
 	}
@@ -422,7 +208,11 @@ func (p *Plan) manifest() *results.Manifest {
 		"other users of the host and of its disk",
 		"write cache of the disk below the device",
 		"CPU frequency and where the hypervisor runs our cores",
-		"generator and engine share the cores",
+	}
+	if p.Elsewhere == nil {
+		m.NotControlled = append(m.NotControlled, "generator and engine share the cores")
+	} else {
+		m.Machines = p.Elsewhere.Machines()
 	}
 	return m
 }
@@ -454,17 +244,18 @@ const partOverhead = 3 * time.Second
 func (p *Plan) estimate() time.Duration {
 	var d time.Duration
 	for _, c := range p.Cells {
-		rate, _ := ParseRate(c.Rate) // Check has validated it
-		per := p.Base.Duration + p.Base.Warmup + p.Base.Settle + partOverhead
-		blocks := time.Duration(p.blocks(c))
-		if rate.Closed {
-			d += per * blocks
-		}
-		if rate.Open {
-			d += per * blocks
-		}
+		d += p.estimateRep(c) * time.Duration(p.blocks(c))
 	}
 	return d
+}
+
+// estimateRep returns the expected length of one repetition of a cell.
+func (p *Plan) estimateRep(c results.Cell) time.Duration {
+	per := p.Base.Duration + p.Base.Warmup + p.Base.Settle + partOverhead
+	if rate, _ := ParseRate(c.Rate); rate.Closed && rate.Open { // Check has validated it
+		return 2 * per
+	}
+	return per
 }
 
 // matrixRun is a run in progress.
@@ -472,11 +263,13 @@ type matrixRun struct {
 	p        *Plan
 	store    *results.Store
 	manifest *results.Manifest
+	earlier  *results.Run // what a resumed run had measured; nil for a new one
 	env      *results.Env
 	probe    *results.Probe
 	began    time.Time
 	total    time.Duration      // estimated, without the probe
 	step     int                // repetitions begun, for progress
+	trials   int                // of searches, so far
 	done     time.Duration      // the share of total that is done
 	loadFrom time.Time          // start of the first part, moved forward by the time spent probing
 	full     map[string]float64 // see fullSpeed; of the block that runs
@@ -485,7 +278,10 @@ type matrixRun struct {
 // all measures every block, and probes the machine after the first cell and at the end.
 func (r *matrixRun) all(ctx context.Context) error {
 	p := r.p
-	if p.Env != nil {
+	if err := r.takeOver(); err != nil {
+		return err
+	}
+	if p.Env != nil && r.env == nil {
 		e := p.Env(ctx, p.dataDir())
 		e.Target = results.Target{Name: "rmq", Version: p.Version}
 		r.env = &e
@@ -504,7 +300,7 @@ func (r *matrixRun) all(ctx context.Context) error {
 	for block, order := range r.manifest.Order {
 		r.full = map[string]float64{}
 		for pos, i := range order {
-			if r.manifest.IsAbsent(p.Cells[i]) {
+			if r.manifest.IsAbsent(p.Cells[i]) || r.measuredEarlier(i, block) {
 				continue
 			}
 			if err := r.rep(ctx, p.Cells[i], block, pos); err != nil {
@@ -522,13 +318,15 @@ func (r *matrixRun) all(ctx context.Context) error {
 			}
 
 			// Probe after the first cell, so that the user has a result at once.
-			firstCell := block == 0 && pos == 0
-			if firstCell && p.Probe != nil {
+			if r.probe == nil && p.Probe != nil {
 				probe, err := r.takeProbe(ctx)
 				if err != nil {
 					return err
 				}
 				r.probe = &probe
+				if p.Elsewhere != nil {
+					r.manifest.Machines = p.Elsewhere.Machines()
+				}
 				if err := r.store.WriteProbe(r.probe); err != nil {
 					return err
 				}
@@ -628,36 +426,43 @@ func (r *matrixRun) rep(ctx context.Context, c results.Cell, block, pos int) err
 	}
 	var hists []results.Hist
 	var rows []results.Row
-	save := func(out *outcome) error {
-		out.res.Judge(c, r.env, r.probe)
-		hists = append(hists, out.hists...)
-		rows = append(rows, out.rows...)
+	var setting map[string]string
+	save := func(out *Outcome) error {
+		out.Result.Setting = setting
+		out.Result.Judge(c, r.env, r.probe)
+		hists = append(hists, out.Hists...)
+		rows = append(rows, out.Rows...)
 		return r.store.WriteRep(rep, hists, rows)
 	}
 
 	cold := driverAbilities(p.Drivers[c.Driver]).Cold
 	if cold != nil && p.ServerWarmup > 0 && cold(c) {
 		warm := w
+		warm.Cell = c.With(r.manifest.SearchOf(c).Setting())
 		warm.Duration = p.ServerWarmup
 		warm.unmeasured = true
-		if _, err := r.part(ctx, warm, rep, results.PartClosed, 0, ""); err != nil {
+		if _, err := r.part(ctx, rep, Task{Workload: warm, Part: results.PartClosed, Again: true}); err != nil {
 			return err
 		}
 	}
+	if setting, err = r.setting(ctx, w, rep); err != nil {
+		return err
+	}
+	w.Cell = c.With(setting)
 
 	openRate := rate.PerS
 	from := "given"
 	if rate.Closed {
-		out, err := r.part(ctx, w, rep, results.PartClosed, 0, "")
+		out, err := r.part(ctx, rep, Task{Workload: w, Part: results.PartClosed, Again: rate.Open})
 		if err != nil {
 			return err
 		}
-		rep.Closed = out.res
+		rep.Closed = out.Result
 		// Save now: an interrupted open loop must not cost the result of the closed one.
 		if err := save(out); err != nil {
 			return err
 		}
-		openRate = rate.Fraction * r.fullSpeed(c, out.res.Throughput.AckedPerS)
+		openRate = rate.Fraction * r.fullSpeed(c, out.Result.RatePerS())
 		from = fmt.Sprintf("%g%% of closed", 100*rate.Fraction)
 	}
 
@@ -668,11 +473,11 @@ func (r *matrixRun) rep(ctx context.Context, c results.Cell, block, pos int) err
 		// Next to nothing was acknowledged. The result has the reason, and the next block tries again.
 		return nil
 	}
-	out, err := r.part(ctx, w, rep, results.PartOpen, openRate, from)
+	out, err := r.part(ctx, rep, Task{Workload: w, Part: results.PartOpen, RatePerS: openRate, RateFrom: from})
 	if err != nil {
 		return err
 	}
-	rep.Open = out.res
+	rep.Open = out.Result
 	return save(out)
 }
 
@@ -687,75 +492,86 @@ func (r *matrixRun) fullSpeed(c results.Cell, measured float64) float64 {
 	return r.full[id]
 }
 
-// part measures one part in a fresh directory. rate is that of an open loop, and from describes its origin.
-func (r *matrixRun) part(
-	ctx context.Context,
-	w Workload,
-	rep *results.Rep,
-	part results.Part,
-	rate float64,
-	from string,
-) (_ *outcome, err error) {
+// repDir begins the names of the directories of a repetition.
+func (r *matrixRun) repDir(rep *results.Rep) string {
+	return fmt.Sprintf("%s-%s-%d-", r.p.RunID, rep.Cell.ID(), rep.Block)
+}
+
+// inDir calls f with a fresh directory for one part of a repetition.
+func (r *matrixRun) inDir(rep *results.Rep, part string, f func(dir string) error) (err error) {
+	p := r.p
+	dir := filepath.Join(p.dataDir(), r.repDir(rep)+part)
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	err = f(dir)
+	if !p.Keep {
+		err = errors.Join(err, host.RemoveAll(dir))
+		runtime.GC() // the next part must not pay for this one's garbage
+	}
+	return err
+}
+
+// progress returns the function that reports the progress of a part which begins now.
+func (r *matrixRun) progress(rep *results.Rep) func(Progress) {
+	began := time.Now()
+	return func(s Progress) {
+		s.Step = r.step
+		s.Steps = len(r.p.Cells) * r.p.Reps
+		s.Block = rep.Block
+		s.Cell = rep.Cell.ID()
+		s.ETA = r.eta(time.Since(began))
+		r.p.Progress(s)
+	}
+}
+
+// part gives a task its ids and measures it.
+func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Outcome, err error) {
 	p := r.p
 	if err := ctx.Err(); err != nil {
 		return nil, context.Cause(ctx)
 	}
 
+	w := &t.Workload
 	id := rep.Cell.ID()
-	name := fmt.Sprintf("%s-%s-%d-%s", p.RunID, id, rep.Block, part)
-	dir := filepath.Join(p.dataDir(), name)
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, err
+	name := string(t.Part)
+	report := r.progress(rep)
+	if t.Trial {
+		r.trials++
+		name = "try" + strconv.Itoa(r.trials)
+		report = whileSearching(report, w.Cell, rep.Cell)
 	}
-	if !p.Keep {
-		defer func() {
-			err = errors.Join(err, host.RemoveAll(dir))
-			runtime.GC() // the next part must not pay for this one's garbage
-		}()
+	// A run that was killed may have left its topics on a shared server.
+	attempt := int64(len(r.manifest.Resumed))
+	t.RunID = uint64(seedOf(attempt, p.RunID, id, strconv.Itoa(rep.Block), name, strconv.FormatBool(w.unmeasured)))
+	t.Seed = uint64(seedOf(rep.Seed, string(t.Part)))
+	driver := p.Drivers[rep.Cell.Driver]
+	if p.Elsewhere != nil {
+		out, err = p.Elsewhere.Measure(ctx, t, report)
+	} else {
+		err = r.inDir(rep, name, func(dir string) (err error) {
+			out, err = t.Run(ctx, driver, dir, Hooks{Progress: report, Sleep: p.Sleep})
+			return err
+		})
 	}
-
-	target := &results.Target{}
-	asked, _ := ParseRate(w.Cell.Rate) // Check has validated it
-	began := time.Now()
-	runID := seedOf(0, p.RunID, id, strconv.Itoa(rep.Block), string(part), strconv.FormatBool(w.unmeasured))
-	openFollows := part == results.PartClosed && asked.Open
-	run := &partRun{
-		wl:     &w,
-		part:   part,
-		rate:   rate,
-		from:   from,
-		driver: p.Drivers[rep.Cell.Driver],
-		dir:    dir,
-		sleep:  p.Sleep,
-		target: target,
-		again:  w.unmeasured || openFollows,
-		runID:  uint64(runID),
-		seed:   uint64(seedOf(rep.Seed, string(part))),
-		report: func(s Progress) {
-			s.Step = r.step
-			s.Steps = len(p.Cells) * p.Reps
-			s.Block = rep.Block
-			s.Cell = id
-			s.ETA = r.eta(time.Since(began))
-			p.Progress(s)
-		},
-	}
-	out, err := run.do(ctx)
 
 	// If the driver has Can, any failure becomes a row with its reason, and the run goes on.
-	choosy := driverAbilities(run.driver).Can != nil
+	choosy := driverAbilities(driver).Can != nil && p.Elsewhere == nil
 	if choosy && err != nil && !errors.As(err, new(*UnsupportedError)) {
 		why := strings.ReplaceAll(err.Error(), "\n", "; ")
 		err = &UnsupportedError{fmt.Sprintf("%s: %s", rep.Cell.Driver, why)}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cell %s, block %d, %s loop: %w", id, rep.Block, part, err)
+		return nil, fmt.Errorf("cell %s, block %d, %s loop: %w", id, rep.Block, t.Part, err)
+	}
+	if t.Trial {
+		return out, nil
 	}
 	r.done += w.Duration + w.Warmup + w.Settle + partOverhead
 
 	// The environment keeps the first configuration that a target reports, less the settings that vary by cell.
-	if r.env != nil && len(target.Config) > 0 && r.env.Target.Config == nil {
-		r.env.Target.Config = target.Config
+	if r.env != nil && len(out.Config) > 0 && r.env.Target.Config == nil {
+		r.env.Target.Config = out.Config
 		levels := map[string]func(results.Cell) string{
 			"flushDiskType": func(c results.Cell) string { return c.Flush },
 			"write":         func(c results.Cell) string { return c.Write },

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,6 +28,7 @@ const (
 	progressEvery = 250 * time.Millisecond
 	warmupShare   = 4    // of the bytes that a part may write, one in so many may go into warm-up
 	littleSlack   = 0.10 // how far the mean in flight (Little's law) may differ from the window without a note
+	lastFree      = 0.03 // of the disk: below it a steady part ends, which has no bound of bytes
 	unsteady      = 0.10 // how far the rate may drift during the measured phase without a note
 )
 
@@ -47,7 +46,10 @@ type partRun struct {
 	sleep   func(time.Duration)
 	target  *results.Target // filled with the effective configuration
 	can     SessionAbilities
-	again   bool // another part of the same cell is next
+	again   bool                        // another part of the same cell is next
+	trial   bool                        // see Task
+	ready   func(context.Context) error // see Hooks
+	tally   *ledger.Tally               // nil unless the cell is steady
 	clock   *clock
 	win     *window
 	events  *eventLog
@@ -68,15 +70,8 @@ type partRun struct {
 	now       string                  // the phase, for progress
 }
 
-// outcome is the result of a part, with its histograms and its series.
-type outcome struct {
-	res   *results.Result
-	hists []results.Hist
-	rows  []results.Row
-}
-
 // do runs the part through all its phases but teardown.
-func (p *partRun) do(ctx context.Context) (_ *outcome, err error) {
+func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	p.clock = newClock()
 	p.events = &eventLog{clock: p.clock}
 	if p.wl.Cell.Stores() {
@@ -84,6 +79,9 @@ func (p *partRun) do(ctx context.Context) (_ *outcome, err error) {
 	}
 	w := p.wl
 	topics := p.topicNames()
+	if Steady(w.Cell) {
+		p.tally = ledger.NewTally(w.senders(p.part), Groups(w.Cell))
+	}
 
 	endPhase := p.phase(results.PhasePrepare)
 	session, err := p.open(ctx, topics)
@@ -117,6 +115,11 @@ func (p *partRun) do(ctx context.Context) (_ *outcome, err error) {
 		return nil, err
 	}
 
+	if p.ready != nil {
+		if err := p.ready(ctx); err != nil {
+			return nil, err
+		}
+	}
 	p.schedule()
 	first := p.snapshot(session)
 	draining := run.New(ctx, "bench/drain")
@@ -143,7 +146,7 @@ func (p *partRun) do(ctx context.Context) (_ *outcome, err error) {
 	}
 	p.all = mergeRecorders(p.workers)
 	if w.unmeasured {
-		return &outcome{}, nil
+		return &Outcome{}, nil
 	}
 	p.report(p.finished())
 
@@ -161,6 +164,9 @@ func (p *partRun) do(ctx context.Context) (_ *outcome, err error) {
 	// Take the counters before the log is read back: that is not part of the load.
 	last := p.snapshot(session)
 	out := p.collect(first, last)
+	if p.trial {
+		return out, nil
+	}
 
 	endPhase = p.phase(results.PhaseVerify)
 	v, err := p.verify(ctx, session)
@@ -168,9 +174,9 @@ func (p *partRun) do(ctx context.Context) (_ *outcome, err error) {
 		return nil, err
 	}
 	endPhase("")
-	out.res.Verify = v
-	out.res.Groups = p.groups
-	p.finishPhases(out.res)
+	out.Result.Verify = v
+	out.Result.Groups = p.groups
+	p.finishPhases(out.Result)
 	return out, nil
 }
 
@@ -259,13 +265,18 @@ func (p *partRun) tell(rate, p99 float64) {
 // finished returns the headline of the part, which is reported before the log is synced and read back.
 func (p *partRun) finished() Progress {
 	dur := seconds(p.win.t1.Load() - p.win.t0.Load())
+	var delivered *float64
+	if n, ok := p.deliveredInWindow(); ok {
+		delivered = new(float64(n) / dur)
+	}
 	return Progress{
-		OfferedPerS: float64(p.all.counts.Due) / dur,
-		Part:        p.part,
-		Phase:       PhaseMeasured,
-		Elapsed:     time.Duration(p.clock.now()),
-		RatePerS:    float64(p.all.inWindow) / dur,
-		P99US:       us(p.all.resp.ValueAtPercentile(99)),
+		DeliveredPerS: delivered,
+		OfferedPerS:   float64(p.all.counts.Due) / dur,
+		Part:          p.part,
+		Phase:         PhaseMeasured,
+		Elapsed:       time.Duration(p.clock.now()),
+		RatePerS:      float64(p.all.inWindow) / dur,
+		P99US:         us(p.all.resp.ValueAtPercentile(99)),
 	}
 }
 
@@ -351,6 +362,11 @@ func (p *partRun) makeWorkers(session Session, topics []string) error {
 			sleep:     p.sleep,
 			msg:       message.Message{Properties: properties(w.Tags, w.Keys)},
 		}
+		if p.tally != nil {
+			wk.tally = p.tally
+			wk.ackedSeqs = nil
+			wk.lanes = 0
+		}
 		if Lite(w.Cell) {
 			wk.msg.Properties = message.AppendProperty(wk.msg.Properties, message.PropLiteTopic, liteTemplate)
 		}
@@ -374,6 +390,9 @@ func (p *partRun) schedule() {
 	n := len(p.workers)
 	base := p.clock.now() + int64(10*time.Millisecond)
 	p.win = newWindow(base+int64(w.Warmup), int64(w.Duration))
+	if p.tally != nil {
+		p.win.step = max(1, (int64(w.Duration)/second+steadyRows-1)/steadyRows) * second
+	}
 	for _, wk := range p.workers {
 		wk.win = p.win
 		wk.base = base
@@ -385,7 +404,7 @@ func (p *partRun) schedule() {
 				wk.minSleep = maxSleep
 			}
 		}
-		if w.MaxBytes > 0 && w.Cell.Stores() {
+		if w.MaxBytes > 0 && w.Cell.Stores() && p.tally == nil {
 			wk.maxBytes = w.MaxBytes / int64(n)
 			wk.warmBytes = wk.maxBytes / warmupShare
 		}
@@ -463,7 +482,11 @@ func (p *partRun) sample(ctx context.Context, session Session) error {
 		// The part may end right after its last boundary, which still needs a snapshot.
 		now := p.clock.now()
 		if now >= next {
-			p.snapshot(session)
+			s := p.snapshot(session)
+			if p.tally != nil && s.freeFrac != nil && *s.freeFrac < lastFree {
+				p.win.endWarmup(now - 1)
+				p.win.stop(now, "the disk is nearly full: retention did not keep up")
+			}
 			seen = now
 		}
 		if ended {
@@ -510,6 +533,7 @@ func (p *partRun) published() (due, sent, acked int64) {
 func (p *partRun) snapshot(session Session) snapshot {
 	s := takeSnapshot(p.clock, p.disk, p.dir, session.Counters)
 	s.due, s.sent, s.acked = p.published()
+	s.consumed = p.leastConsumed()
 	p.mu.Lock()
 	p.snaps = append(p.snaps, s)
 	p.mu.Unlock()
@@ -533,6 +557,9 @@ func abs(v int64) int64 {
 
 // verify reads everything back and audits it. It returns nil for a driver that stores nothing.
 func (p *partRun) verify(ctx context.Context, session Session) (*results.Verify, error) {
+	if p.tally != nil {
+		return p.verifyPassed(), nil
+	}
 	workers := int64(len(p.workers))
 	lanes := p.can.Lanes
 	run := p.can.Run
@@ -588,192 +615,4 @@ func (p *partRun) finishPhases(r *results.Result) {
 		ph.EndS = (ph.EndS - float64(t0)) / 1e9
 		r.Phases = append(r.Phases, ph)
 	}
-}
-
-// collect builds the result from the recordings. first and last are from before the load and after the final sync.
-func (p *partRun) collect(first, last snapshot) *outcome {
-	w := p.wl
-	all := p.all
-	t0, t1 := p.win.t0.Load(), p.win.t1.Load()
-	dur := seconds(t1 - t0)
-	at0, at1 := p.near(t0), p.near(t1)
-	if at0 == at1 {
-		// The phase was shorter than the time between two snapshots.
-		at0, at1 = &first, &last
-	}
-
-	out := &outcome{}
-	r := &results.Result{
-		Part:      p.part,
-		Started:   p.clock.origin.Add(time.Duration(t0)).Round(0),
-		MeasuredS: dur,
-		AskedS:    w.Duration.Seconds(),
-		Load: results.Load{
-			Mode:        p.part,
-			Producers:   w.Cell.Producers,
-			Window:      w.Cell.Window,
-			Outstanding: w.outstanding(p.part),
-		},
-		Counts: all.counts,
-		Target: p.can.Target,
-	}
-	out.res = r
-	external := w.Cell.Extra["target"] != "" || strings.HasPrefix(w.Cell.Driver, "exec:")
-	r.Claimed = external && p.target.Config["flushDiskType"] == ""
-	if p.part == results.PartOpen {
-		r.Load.Arrival = w.Cell.Arrival
-		r.Load.RatePerS = p.rate
-		r.Load.RateFrom = p.from
-		r.Load.Window = max(1, r.Load.Outstanding/w.Cell.Producers)
-		r.Throughput.OfferedPerS = float64(all.counts.Due) / dur
-		q := results.Summarize(all.wque)
-		pace := results.Summarize(all.pacing)
-		r.Latency.Queueing = &q
-		r.Pacing = &pace
-	}
-
-	// With asynchronous replication the clock runs until the slave has caught up.
-	r.Replication = p.replication(at0, at1, &first, &last)
-	clock := dur
-	if r.Replication != nil && r.Replication.ClockS > 0 {
-		clock = r.Replication.ClockS
-	}
-	r.Throughput.AckedPerS = float64(all.inWindow) / clock
-	r.Throughput.BodyBytesPerS = r.Throughput.AckedPerS * float64(w.Cell.SizeBytes)
-	r.Latency.Response = results.Summarize(all.resp)
-	r.Latency.Service = results.Summarize(all.wsvc)
-	if all.failed.TotalCount() > 0 {
-		f := results.Summarize(all.failed)
-		r.Latency.Failed = &f
-	}
-
-	p.addConsumed(r, dur)
-	r.Backlog = p.backlog
-	r.Resources = p.resources(at0, at1, &first, &last)
-	if span := seconds(at1.at - at0.at); span > 0 {
-		r.Throughput.LogBytesPerS = float64(r.Resources.LogBytes) / span
-	}
-
-	var dropped int
-	r.Events, dropped = p.events.list(t0)
-	if dropped > 0 {
-		r.Notes = append(r.Notes, fmt.Sprintf("%d events beyond the first %d were not kept", dropped, maxEvents))
-	}
-	r.Worst = p.worst(all)
-	p.loadPhases(all)
-	p.notes(r, last.target)
-	out.hists, out.rows = p.series(all)
-	return out
-}
-
-// loadPhases appends the warm-up, measure and drain phases.
-func (p *partRun) loadPhases(all *recorder) {
-	base := p.workers[0].base
-	t0, t1 := p.win.t0.Load(), p.win.t1.Load()
-	note := ""
-	if warm := time.Duration(t0 - base); warm < p.wl.Warmup-time.Millisecond {
-		note = fmt.Sprintf("shortened from %v: its share of --max-bytes was written", p.wl.Warmup)
-	}
-	steady := steadiness(all.done, t0, t1)
-	p.phases = append(p.phases,
-		results.Phase{
-			Name:   results.PhaseWarmup,
-			StartS: float64(base),
-			EndS:   float64(t0),
-			Note:   note,
-		},
-		results.Phase{
-			Name:   results.PhaseMeasure,
-			StartS: float64(t0),
-			EndS:   float64(t1),
-			Note:   steady,
-		},
-		results.Phase{
-			Name:   results.PhaseDrain,
-			StartS: float64(t1),
-			EndS:   float64(p.clock.now()),
-		},
-	)
-}
-
-// steadiness compares the rates of the first and the last third of the measured phase. It returns a note if they differ
-// by more than unsteady, else "".
-func steadiness(done []interval, t0, t1 int64) string {
-	var rates []float64
-	for _, iv := range done {
-		measured := iv.start >= t0 && iv.end <= t1
-		length := iv.end - iv.start
-		if measured && length > second/2 {
-			rates = append(rates, float64(iv.acked)/seconds(length))
-		}
-	}
-
-	n := len(rates) / 3
-	if n == 0 {
-		return ""
-	}
-	a := results.Median(rates[:n])
-	b := results.Median(rates[len(rates)-n:])
-	if a <= 0 || math.Abs(b/a-1) <= unsteady {
-		return ""
-	}
-	return fmt.Sprintf("not_steady: the rate moved by %+.0f %% from the first third to the last", 100*(b/a-1))
-}
-
-// notes adds the caveats of a measurement to its result.
-func (p *partRun) notes(r *results.Result, c Counters) {
-	add := func(format string, args ...any) {
-		r.Notes = append(r.Notes, fmt.Sprintf(format, args...))
-	}
-	if why := p.win.cut.Load(); why != nil {
-		add("measured %.1f s of %v: %s", r.MeasuredS, p.wl.Duration, *why)
-	}
-	if p.part == results.PartClosed && r.Latency.Service.N > 0 {
-		// Little's law: the mean number in flight is the rate times the mean service time.
-		n := r.Throughput.AckedPerS * r.Latency.Service.Mean / 1e6
-		want := float64(r.Load.Outstanding)
-		if math.Abs(n/want-1) > littleSlack {
-			add("%.0f of %d messages were in flight on average; the others waited in the load generator",
-				n, r.Load.Outstanding)
-		}
-	}
-	if r.Counts.Delayed > 0 {
-		add("%d messages were sent late: %d were in flight, which is the most", r.Counts.Delayed, r.Load.Outstanding)
-	}
-	if r.Counts.Unfinished > 0 {
-		add("%d messages had no response %v after the end and count at their age", r.Counts.Unfinished, p.wl.Grace)
-	}
-	if c.Unprepared > 0 {
-		add("%d segments were used before they had been prepared", c.Unprepared)
-	}
-}
-
-// worst returns the slowest messages, slowest first, each with the longest event that overlaps it.
-func (p *partRun) worst(all *recorder) []results.Sample {
-	t0 := p.win.t0.Load()
-	ws := append(worstHeap(nil), all.worst...)
-	sortWorst(ws)
-	out := make([]results.Sample, 0, len(ws))
-	for _, s := range ws {
-		phase := results.PhaseMeasure
-		if s.late {
-			phase = results.PhaseDrain
-		}
-		out = append(out, results.Sample{
-			TS:         seconds(s.due - t0),
-			Phase:      phase,
-			ResponseUS: us(s.resp),
-			ServiceUS:  us(s.svc),
-			QueueingUS: us(s.que),
-			Worker:     s.worker,
-			Seq:        s.seq,
-			Cause:      p.events.cause(s.due, s.due+s.resp),
-		})
-	}
-	return out
-}
-
-// us converts nanoseconds to microseconds.
-func us(ns int64) float64 {
-	return float64(ns) / 1e3
 }

@@ -68,14 +68,14 @@ func testCell() results.Cell {
 }
 
 // runPart runs one part against f in the time of the bubble.
-func runPart(t *testing.T, f *fakeTarget, part results.Part, rate float64, change func(*Workload)) *outcome {
+func runPart(t *testing.T, f *fakeTarget, part results.Part, rate float64, change func(*Workload)) *Outcome {
 	t.Helper()
 	out, err := tryPart(t.Context(), t.TempDir(), f, part, rate, change)
 	require.NoError(t, err)
 	return out
 }
 
-func tryPart(ctx context.Context, dir string, f *fakeTarget, part results.Part, rate float64, change func(*Workload)) (*outcome, error) {
+func tryPart(ctx context.Context, dir string, f *fakeTarget, part results.Part, rate float64, change func(*Workload)) (*Outcome, error) {
 	w := &Workload{Cell: testCell(), Duration: 2 * time.Second, Warmup: time.Second, Grace: 10 * time.Second, Seed: 1, Workers: 1}
 	if change != nil {
 		change(w)
@@ -100,7 +100,7 @@ func TestStallIsCharged(t *testing.T) {
 			}
 			after(100*time.Microsecond, ops)
 		}
-		r := runPart(t, f, results.PartOpen, 1000, nil).res
+		r := runPart(t, f, results.PartOpen, 1000, nil).Result
 		require.EqualValues(t, 2000, r.Counts.Due)
 		require.EqualValues(t, 2000, r.Counts.Acked)
 		require.Zero(t, r.Counts.Delayed)
@@ -128,7 +128,7 @@ func TestWindowFullDelays(t *testing.T) {
 			}
 			after(100*time.Microsecond, ops)
 		}
-		r := runPart(t, f, results.PartOpen, 1000, func(w *Workload) { w.OpenWindow = 8 }).res
+		r := runPart(t, f, results.PartOpen, 1000, func(w *Workload) { w.OpenWindow = 8 }).Result
 		require.EqualValues(t, 2000, r.Counts.Acked)
 		require.InDelta(t, 530, float64(r.Counts.Delayed), 50)
 		require.InDelta(t, 490_000, r.Latency.Queueing.Max, 15_000)
@@ -154,7 +154,7 @@ func TestUnfinishedIsCensored(t *testing.T) {
 				o.Complete()
 			}
 		}
-		r := runPart(t, f, results.PartOpen, 1000, func(w *Workload) { w.OpenWindow = 100 }).res
+		r := runPart(t, f, results.PartOpen, 1000, func(w *Workload) { w.OpenWindow = 100 }).Result
 		require.EqualValues(t, 2000, r.Counts.Due)
 		require.Equal(t, r.Counts.Due, r.Counts.Acked+r.Counts.Unfinished)
 		require.InDelta(t, 1000, float64(r.Counts.Unfinished), 15)
@@ -169,7 +169,7 @@ func TestClosedLoop(t *testing.T) {
 		t.Run(fmt.Sprintf("workers=%d", workers), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := &fakeTarget{send: func(ops []*Op) { after(time.Millisecond, ops) }}
-				r := runPart(t, f, results.PartClosed, 0, func(w *Workload) { w.Workers = workers }).res
+				r := runPart(t, f, results.PartClosed, 0, func(w *Workload) { w.Workers = workers }).Result
 				require.InEpsilon(t, 8000, r.Throughput.AckedPerS, 0.01)
 				require.InDelta(t, 1000, r.Latency.Service.P50, 2)
 				require.Equal(t, r.Latency.Service, r.Latency.Response)
@@ -193,7 +193,7 @@ func TestFailuresAreApart(t *testing.T) {
 			}
 			after(time.Millisecond, ops)
 		}
-		r := runPart(t, f, results.PartOpen, 1000, nil).res
+		r := runPart(t, f, results.PartOpen, 1000, nil).Result
 		require.Equal(t, map[string]int64{"no space": 200}, r.Counts.Failed)
 		require.EqualValues(t, 1800, r.Counts.Acked)
 		require.EqualValues(t, 1800, r.Latency.Response.N)
@@ -211,7 +211,7 @@ func TestSeries(t *testing.T) {
 			out := runPart(t, f, results.PartOpen, 1000, func(w *Workload) { w.Warmup, w.Workers = 1500*time.Millisecond, workers })
 			var starts []float64
 			var phases []string
-			for _, row := range out.rows {
+			for _, row := range out.Rows {
 				starts, phases = append(starts, row.TS), append(phases, row.Phase)
 				if row.DurS > 0.4 {
 					require.InEpsilon(t, 1000, row.Acked, 0.03, "row at %v", row.TS)
@@ -221,13 +221,13 @@ func TestSeries(t *testing.T) {
 			require.Equal(t, []float64{-1.5, -1, 0, 1}, starts)
 			require.Equal(t, []string{"warm-up", "warm-up", "measure", "measure"}, phases)
 			var parts int64
-			for _, h := range out.hists {
+			for _, h := range out.Hists {
 				if h.Name == results.HistResponse && !h.Whole {
 					parts += h.H.TotalCount()
 				}
 			}
-			require.InDelta(t, float64(out.res.Counts.Acked), float64(parts), 4, "all but the last, acknowledged in the drain")
-			require.Equal(t, out.res.Counts.Acked, results.FindHist(out.hists, results.PartOpen, results.HistResponse).TotalCount())
+			require.InDelta(t, float64(out.Result.Counts.Acked), float64(parts), 4, "all but the last, acknowledged in the drain")
+			require.Equal(t, out.Result.Counts.Acked, results.FindHist(out.Hists, results.PartOpen, results.HistResponse).TotalCount())
 		})
 	}
 }
@@ -237,7 +237,7 @@ func TestSeries(t *testing.T) {
 func TestMaxBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeTarget{send: func(ops []*Op) { after(time.Millisecond, ops) }}
-		r := runPart(t, f, results.PartClosed, 0, func(w *Workload) { w.MaxBytes = 8000 * 164 }).res // one second's worth
+		r := runPart(t, f, results.PartClosed, 0, func(w *Workload) { w.MaxBytes = 8000 * 164 }).Result // one second's worth
 		require.InDelta(t, 0.75, r.MeasuredS, 0.02)
 		require.InEpsilon(t, 8000, r.Throughput.AckedPerS, 0.02)
 		require.Contains(t, r.Notes[0], "--max-bytes")
@@ -291,7 +291,7 @@ func TestVerifyGetsTheAcked(t *testing.T) {
 			}
 			return nil
 		}
-		r := runPart(t, f, results.PartOpen, 1000, nil).res
+		r := runPart(t, f, results.PartOpen, 1000, nil).Result
 		require.EqualValues(t, 1, r.Verify.Lost)
 		require.EqualValues(t, n, r.Verify.Acked)
 		r.Judge(testCell(), nil, nil)

@@ -19,14 +19,15 @@ const (
 // window is the measured phase, [t0, t1) on the part's clock. Its end is never postponed, but it is
 // pulled in when the part has written all the bytes that it may.
 type window struct {
-	t0  atomic.Int64
-	t1  atomic.Int64
-	dur int64
-	cut atomic.Pointer[string] // why the end was pulled in
+	t0   atomic.Int64
+	t1   atomic.Int64
+	dur  int64
+	step int64                  // the length of an interval
+	cut  atomic.Pointer[string] // why the end was pulled in
 }
 
 func newWindow(t0, dur int64) *window {
-	w := &window{dur: dur}
+	w := &window{dur: dur, step: second}
 	w.t0.Store(t0)
 	w.t1.Store(t0 + dur)
 	return w
@@ -111,7 +112,7 @@ func newRecorder(open bool, win *window, base int64) *recorder {
 	return r
 }
 
-// boundary returns the first end of an interval after now. Seconds are counted from the start of
+// boundary returns the first end of an interval after now. Steps are counted from the start of
 // the measured phase; its start and its end are boundaries themselves.
 func (w *window) boundary(now int64) int64 {
 	t0, t1 := w.t0.Load(), w.t1.Load()
@@ -119,10 +120,10 @@ func (w *window) boundary(now int64) int64 {
 		return neverEnds
 	}
 	if now < t0 {
-		return t0 - (t0-now-1)/second*second
+		return t0 - (t0-now-1)/w.step*w.step
 	}
-	wholeSeconds := (now - t0) / second
-	return min(t0+(wholeSeconds+1)*second, t1)
+	whole := (now - t0) / w.step
+	return min(t0+(whole+1)*w.step, t1)
 }
 
 // tick closes every interval that has ended by now. The window may have been pulled in since the

@@ -1,8 +1,11 @@
 package bench
 
 import (
+	"cmp"
+	"fmt"
 	"math"
 	"os"
+	"path/filepath"
 	"runtime"
 	"runtime/metrics"
 	"strconv"
@@ -72,6 +75,22 @@ func ownWrites() *int64 {
 		return nil
 	}
 	return diff(&io.CancelledWriteBytes, signed(&io.WriteBytes))
+}
+
+// waitedForCPU returns the seconds for which the threads of this process were runnable and had no core; nil if the kernel
+// does not count them.
+func waitedForCPU() (sum *float64) {
+	threads, _ := filepath.Glob("/proc/self/task/*/schedstat") // the pattern is right
+	for _, name := range threads {
+		// procfs reads this file only for whole processes.
+		text, _ := os.ReadFile(name) // the thread may have ended
+		var ran, waited int64
+		if _, err := fmt.Sscan(string(text), &ran, &waited); err == nil {
+			sum = cmp.Or(sum, new(0.0))
+			*sum += seconds(waited)
+		}
+	}
+	return sum
 }
 
 // swapPages returns the pages that the host has swapped in and out since it booted; nil if they are not reported.
@@ -147,6 +166,7 @@ type snapshot struct {
 	wall time.Time
 
 	procCPU    int64    // ns
+	procWait   *float64 // seconds; see waitedForCPU
 	hostCPU    *float64 // busy seconds of all cores
 	steal      *float64 // seconds
 	disk       diskstats.Counts
@@ -165,6 +185,7 @@ type snapshot struct {
 	target     Counters
 
 	due, sent, acked int64 // messages of all workers
+	consumed         int64 // by the slowest consumer group
 }
 
 var metricNames = []metrics.Sample{
@@ -180,6 +201,7 @@ func takeSnapshot(c *clock, d diskstats.Device, dir string, target func() Counte
 		at:         c.now(),
 		wall:       time.Now(),
 		procCPU:    processCPU(),
+		procWait:   waitedForCPU(),
 		disk:       d.Read(),
 		ownWrites:  ownWrites(),
 		dirty:      dirtyBytes(),

@@ -43,7 +43,7 @@ func (n *naming) Abilities() SessionAbilities {
 	}}
 }
 
-func (n *naming) run(t *testing.T, change func(*Workload)) (*outcome, error) {
+func (n *naming) run(t *testing.T, change func(*Workload)) (*Outcome, error) {
 	w := &Workload{Cell: testCell(), Duration: time.Second, Grace: time.Second, Seed: 1, Workers: 1}
 	w.Cell.Topics, w.Cell.Queues = 101, 1
 	change(w)
@@ -110,7 +110,7 @@ func TestRestartIsAPhase(t *testing.T) {
 		out, err := n.run(t, func(w *Workload) { w.Kill = true })
 		require.NoError(t, err)
 		took := map[string]float64{}
-		for _, p := range out.res.Phases {
+		for _, p := range out.Result.Phases {
 			took[p.Name] = p.EndS - p.StartS
 		}
 		require.InDelta(t, 7, took[PhaseRestart], 1e-6)

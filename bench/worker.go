@@ -75,7 +75,8 @@ type worker struct {
 	lanes int        // number of connections, if the slot selects one; 0: round robin
 	taken [][]uint16 // the connection of each message, in pieces of takenPiece
 
-	ackedSeqs *ledger.Set // nil when nothing will be read back
+	ackedSeqs *ledger.Set   // nil when nothing will be read back
+	tally     *ledger.Tally // replaces it in a steady cell
 
 	makeNs int64 // spent building and recording messages
 	sends  int64 // vectors handed over
@@ -265,11 +266,9 @@ func (w *worker) drain() int {
 		o.busy = false
 		w.rec.tick(o.acked)
 		w.rec.add(o, w.id)
+		w.book(o)
 		if o.Err == nil {
 			stored++
-			if w.ackedSeqs != nil {
-				w.ackedSeqs.Add(o.seq)
-			}
 		}
 		w.free = append(w.free, o)
 		o = next
@@ -280,6 +279,16 @@ func (w *worker) drain() int {
 		w.pub.stored.Add(stored)
 	}
 	return n
+}
+
+// book records the outcome of a message for the audit.
+func (w *worker) book(o *Op) {
+	switch {
+	case w.tally != nil:
+		w.tally.Answered(o.seq, o.Err == nil)
+	case w.ackedSeqs != nil && o.Err == nil:
+		w.ackedSeqs.Add(o.seq)
+	}
 }
 
 // fill sends n more messages as fast as the target takes them, before the load begins. It records only which of
@@ -295,8 +304,8 @@ func (w *worker) fill(ctx context.Context, n int64) error {
 			next := o.next
 			o.next = nil
 			o.busy = false
+			w.book(o)
 			if o.Err == nil {
-				w.ackedSeqs.Add(o.seq)
 				acked++
 			} else {
 				w.refusal = o.Err
@@ -562,18 +571,7 @@ func mergeRecorders(ws []*worker) *recorder {
 			all.wque.Merge(r.wque)
 			all.pacing.Merge(r.pacing)
 		}
-		a := &all.counts
-		b := &r.counts
-		a.Due += b.Due
-		a.Acked += b.Acked
-		a.Delayed += b.Delayed
-		a.Unfinished += b.Unfinished
-		a.OutOfRange += b.OutOfRange
-		a.BelowZero += b.BelowZero
-		for k, v := range b.Failed {
-			addFailed(a.Failed, k, v)
-		}
-
+		addCounts(&all.counts, r.counts)
 		all.inWindow += r.inWindow
 		all.allAcked += r.allAcked
 

@@ -150,6 +150,8 @@ func (w *Workload) Validate() error {
 	w.validateLoads(complain)
 	w.validatePops(complain)
 	w.validateTopics(complain)
+	w.validateSteady(complain)
+	w.validateLink(complain)
 	if c.Entropy < 0 || c.Entropy > 1 || math.IsNaN(c.Entropy) {
 		complain("--entropy=%v is out of range: use 0 to 1", c.Entropy)
 	}
@@ -174,7 +176,7 @@ func (w *Workload) Validate() error {
 	}
 	least := minRounds * inFlightBytes
 	tooFewBytes := w.MaxBytes > 0 && w.MaxBytes < least
-	if errs == nil && c.Stores() && tooFewBytes {
+	if errs == nil && c.Stores() && tooFewBytes && !Steady(c) {
 		leastMiB := (least + 1<<20 - 1) >> 20
 		complain("--max-bytes=%s ends before anything is measured: use %dMiB or more for %d messages of %s in flight",
 			results.FormatSize(w.MaxBytes), leastMiB, inFlight, results.FormatSize(int64(c.SizeBytes)))
@@ -271,6 +273,11 @@ func (w *Workload) NeedBytes() int64 {
 		data = int64(loadS * 2e9) // more bytes a second than any log that was measured
 	}
 
+	if retain := w.Cell.Bytes(results.FactorRetain); retain > 0 {
+		// Retention runs about once a second, and deleted files take a moment to go.
+		data = min(int64(loadS*2e9), retain+2*fastestLog)
+		seg = RetainedSegment(retain)
+	}
 	data += w.backlogMessages() * w.recordBytes()
 	if w.EveryTopic || Lite(w.Cell) {
 		data += int64(w.Cell.Topics) * (HeaderBytes + recordOverhead)

@@ -30,7 +30,7 @@ func Metrics() []Metric {
 			Part:  PartClosed,
 			Label: "throughput",
 			Unit:  "msg/s",
-			pick:  func(r *Result) float64 { return r.Throughput.AckedPerS },
+			pick:  func(r *Result) float64 { return r.RatePerS() },
 		},
 		{
 			Name:  "p50",

@@ -11,6 +11,7 @@ const (
 	nameVerify      = "verify"
 	nameErrors      = "errors"
 	nameSustained   = "load taken"
+	nameBacklog     = "backlog"
 	nameEarlyAcks   = "early acks"
 	nameFlushes     = "durability class"
 	nameMeasured    = "measured time"
@@ -57,6 +58,9 @@ func (r *Result) Judge(c Cell, env *Env, probe *Probe) {
 	if env != nil {
 		fsType = env.Disk.FSType
 		cpus = env.Host.CPUs
+	}
+	if len(r.Hosts) > 0 {
+		cpus = 0 // each host has its own
 	}
 
 	stock := r.Replication != nil && r.Replication.Stock
@@ -163,8 +167,13 @@ func gatesOf(c Cell, r *Result, fsType string, cpus int, probe *Probe) []Gate {
 		used := share(res.GenCPUS, res.GenCores*span)
 		l.fraction(nameGenerator, used, gateGenCPU, "thread CPU times not offered")
 	}
-	l.fraction(nameStealTime, share(res.StealS, capacity), gateSteal, "/proc/stat offers no steal time")
-	l.fraction(nameForeignCPU, share(res.ForeignCPUS, capacity), gateForeign, "host CPU times not offered")
+	steal, foreign := share(res.StealS, capacity), share(res.ForeignCPUS, capacity)
+	if len(r.Hosts) > 0 {
+		steal = r.worstHost(func(h HostUse) *float64 { return h.StealS })
+		foreign = r.worstHost(func(h HostUse) *float64 { return h.ForeignCPUS })
+	}
+	l.fraction(nameStealTime, steal, gateSteal, "/proc/stat offers no steal time")
+	l.fraction(nameForeignCPU, foreign, gateForeign, "host CPU times not offered")
 	if c.Stores() {
 		foreignWritesGate(&l, r, probe)
 	}
@@ -197,13 +206,14 @@ func gatesOf(c Cell, r *Result, fsType string, cpus int, probe *Probe) []Gate {
 	}
 
 	sustainedGate(&l, r, cpus)
+	backlogGate(&l, c, r)
 	errorsGate(&l, r, cpus)
 	outside := r.Counts.OutOfRange
 	l.add(nameRange, fmt.Sprintf("%d outside", outside), "0 outside", outside == 0)
 
 	// A driver that stores nothing has no messages to read back and no flushes to count.
 	if c.Stores() {
-		verifyGate(&l, r.Verify)
+		verifyGate(&l, c, r.Verify)
 		earlyAcksGate(&l, c, r)
 		flushGate(&l, c, r, fsType)
 		deviceBytesGate(&l, c, r, fsType)
@@ -272,7 +282,7 @@ func pacingGate(l *gateList, r *Result) {
 }
 
 // verifyGate checks the outcome of reading the messages back.
-func verifyGate(l *gateList, v *Verify) {
+func verifyGate(l *gateList, c Cell, v *Verify) {
 	const limit = "nothing lost, doubled, damaged or reordered"
 	if v == nil {
 		l.unverified(nameVerify, limit, "not read back")
@@ -287,7 +297,7 @@ func verifyGate(l *gateList, v *Verify) {
 		if v.NoScan == "" && v.ByQueue != v.ByScan {
 			g.Note += "; the two counts differ"
 		}
-	} else if v.Expired > 0 {
+	} else if v.Expired > 0 && c.Extra[FactorRetain] == "" {
 		g.Note = fmt.Sprintf("retention removed %d messages before they were read back: give the broker more disk",
 			v.Expired)
 	} else if v.NoScan != "" {

@@ -16,8 +16,8 @@ const (
 	// GradeDisturbed means that something else used the machine, or that the load came late. The number counts; the
 	// spread over repetitions shows how far to trust it.
 	GradeDisturbed Grade = "disturbed"
-	// GradeNotSustained means that the target did not take the offered load, or answered nothing. Its rate is valid,
-	// but its latencies are not: they grow with the length of the test. It takes part in no comparison.
+	// GradeNotSustained means that the target did not take the offered load, answered nothing, or let the backlog of its
+	// consumers grow. Its rate is valid, but its latencies are not: they grow with the length of the test. It takes part in no comparison.
 	GradeNotSustained Grade = "not sustained"
 	// GradeBroken means that the number is false: messages were lost or damaged, sends failed, promised flushes did not
 	// happen, or less than half of the requested time was measured. It takes part in no comparison.
@@ -32,7 +32,7 @@ func gradeOf(gates []Gate) Grade {
 		case g.Status != GateFailed:
 		case g.Breaks:
 			return GradeBroken
-		case g.Name == nameSustained:
+		case g.notSustained():
 			grade = GradeNotSustained
 		case grade == GradeClean:
 			grade = GradeDisturbed
@@ -96,6 +96,7 @@ var gateTitles = []struct{ name, title string }{
 	{nameErrors, "failed sends"},
 	{nameEarlyAcks, "acks before the promised flush"},
 	{nameSustained, "load taken"},
+	{nameBacklog, "consumers keep up"},
 	{nameFlushes, "flushes at the device"},
 	{nameMeasured, "time measured"},
 	{nameForeignCPU, "CPU of other processes"},

@@ -2,8 +2,8 @@ package results
 
 import "fmt"
 
-// Join makes one run at dir from the blocks of several, in the order given. Cells, seed and environment come from the
-// first. It reassembles a run that took turns with others, a block at a time.
+// Join makes one run at dir from the blocks of several, in the order given. Cells, seed, environment and probe come from
+// the first. It reassembles a run that took turns with others, a block at a time.
 func Join(dir string, parts []*Store) (*Store, error) {
 	var out *Store
 	var all *Manifest
@@ -24,6 +24,11 @@ func Join(dir string, parts []*Store) (*Store, error) {
 			}
 			if run.Env != nil {
 				if err := out.WriteEnv(run.Env); err != nil {
+					return nil, err
+				}
+			}
+			if run.Probe != nil {
+				if err := out.WriteProbe(run.Probe); err != nil {
 					return nil, err
 				}
 			}

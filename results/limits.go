@@ -2,7 +2,6 @@ package results
 
 import (
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
 )
@@ -30,7 +29,7 @@ func limitsOf(c Cell, r *Result, env *Env, probe *Probe) Limits {
 			Unit:  "us",
 		})
 	}
-	l.Bottleneck, l.Why = attribute(c, r, env, l)
+	l.Bottleneck, l.Why = attribute(c.With(r.Setting), r, env, l)
 	return l
 }
 
@@ -102,7 +101,7 @@ func limitLines(c Cell, r *Result, env *Env, probe *Probe) []LimitLine {
 	if v, ok := probe.FsyncPerSec(); ok && singleSyncs {
 		add(LimitSync(StateWritten, 1), "single syncs", AxisRate, v, "msg/s", acked)
 	}
-	if c.Networked() {
+	if c.Networked() && len(r.Hosts) == 0 {
 		if v, ok := probe.LoopbackRPS(); ok {
 			add(LimitLoopbackRate, "loopback, pipelined", AxisRate, v, "msg/s", acked)
 		}
@@ -134,121 +133,4 @@ func (e *Env) DirtyBackgroundBytes() (float64, bool) {
 	}
 	v := get("vm.dirty_background_ratio") / 100 * float64(e.Host.RAMBytes)
 	return v, v > 0
-}
-
-// attribute names the bottleneck and gives the reason in a few words. It names one only if a measurement shows it.
-func attribute(c Cell, r *Result, env *Env, l Limits) (Bottleneck, string) {
-	res := r.Resources
-	if r.MeasuredS <= 0 || r.Throughput.AckedPerS <= 0 {
-		return BottleneckNone, "nothing was acknowledged"
-	}
-	offered := r.Throughput.OfferedPerS
-	if r.Part == PartOpen && offered > 0 && r.Throughput.AckedPerS >= 0.995*offered {
-		return BottleneckNone, "kept the offered rate"
-	}
-
-	// The generator comes first: if it cannot offer more, the result shows nothing about the limits of the target.
-	generator := share(res.GenCPUS, res.GenCores*r.spanS())
-	if generator != nil && *generator > gateGenCPU {
-		return BottleneckGenerator, fmt.Sprintf("generator used %s of its CPU", percent(*generator))
-	}
-	if c.Driver == "null" {
-		return BottleneckGenerator, "nothing but the harness runs"
-	}
-
-	for _, line := range l.Lines {
-		switch {
-		case line.Fraction < limitReached || line.Unreliable:
-		case line.Axis == AxisFlushes,
-			strings.HasPrefix(line.Name, "group."),
-			strings.HasPrefix(line.Name, "sync."):
-			return BottleneckFlush, fmt.Sprintf("%s of %s", percent(line.Fraction), line.Label)
-		case line.Axis == AxisDevWrite:
-			return BottleneckDisk, fmt.Sprintf("%s of %s", percent(line.Fraction), line.Label)
-		case line.Name == LimitLoopbackRate:
-			return BottleneckNetwork, fmt.Sprintf("%s of %s", percent(line.Fraction), line.Label)
-		}
-	}
-
-	var cpu, host, foreign *float64
-	if env != nil {
-		capacity := float64(env.Host.CPUs) * r.spanS()
-		cpu = share(res.ProcCPUS, capacity)
-		host = share(res.HostCPUS, capacity)
-		foreign = share(res.ForeignCPUS, capacity)
-		if cpu != nil && res.TargetCPUS != nil {
-			*cpu += *res.TargetCPUS / capacity
-		}
-	}
-	if cpu != nil && *cpu >= limitReached {
-		word := BottleneckEngineCPU
-		if c.Networked() {
-			word = BottleneckBrokerCPU
-		}
-		return word, fmt.Sprintf("%s of the host's CPU", percent(*cpu))
-	}
-	hostBusy := host != nil && *host >= limitReached
-	othersBusy := foreign != nil && *foreign > gateForeign
-	if cpu != nil && hostBusy && othersBusy {
-		why := fmt.Sprintf("other processes used %s of the host's CPU, this run %s", percent(*foreign), percent(*cpu))
-		return BottleneckOthers, why
-	}
-
-	if part, ok := atReplicas(c, r); ok && part >= replicaShare {
-		why := fmt.Sprintf("%s of the way to an ack is to a replica, and its append and sync", percent(part))
-		return BottleneckReplica, why
-	}
-
-	// Little's law holds in every closed loop. The window is the bottleneck only where each message is as fast as the
-	// device allows, so that more of them in flight would raise the rate.
-	n := r.Throughput.AckedPerS * r.Latency.Service.Mean / 1e6
-	full := math.Abs(n-float64(r.Load.Outstanding)) <= 0.1*float64(r.Load.Outstanding)
-	if full && asFastAsTheDevice(c, r, l) {
-		return BottleneckWindow, fmt.Sprintf("%.0f in flight = rate × latency", n)
-	}
-
-	if cpu == nil {
-		return BottleneckUnknown, "CPU time not offered"
-	}
-	return BottleneckUnknown, fmt.Sprintf("%s of CPU used, no probed limit reached", percent(*cpu))
-}
-
-// replicaShare is the share of an ack's time from which on the replica counts as the bottleneck.
-const replicaShare = 0.5
-
-// atReplicas returns the share of the mean time of an ack that goes to sending to a replica and to its append and sync.
-// It applies to cells whose acks wait for a replica. The hops overlap with the leader's own disk, so the share is an
-// upper bound.
-func atReplicas(c Cell, r *Result) (float64, bool) {
-	if r.Replication == nil || !c.Mode().Waits() {
-		return 0, false
-	}
-	mean := map[string]float64{}
-	for _, h := range r.Replication.Hops {
-		mean[h.Name] = h.MeanUS
-	}
-	ack := mean["ack"]
-	if ack <= 0 {
-		return 0, false
-	}
-
-	remote := mean["send"] + mean["remoteAppend"] + mean["remoteFlush"]
-	if remote <= mean["append"]+mean["localFlush"] {
-		return 0, true // the leader's own disk takes longest
-	}
-	return min(1, remote/ack), true
-}
-
-// asFastAsTheDevice reports whether the median service time is near that of one probed flush. Without synchronous
-// flush it reports whether only one message was in flight.
-func asFastAsTheDevice(c Cell, r *Result, l Limits) bool {
-	if c.Flush != "sync" {
-		return r.Load.Outstanding == 1
-	}
-	for _, line := range l.Lines {
-		if line.Axis == AxisLatency {
-			return r.Latency.Service.P50 <= 2.5*line.Value
-		}
-	}
-	return false
 }

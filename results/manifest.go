@@ -38,6 +38,12 @@ type Manifest struct {
 	Modes []modes.Mode `json:"modes,omitempty"`
 
 	Absent []Absent `json:"absent,omitempty"`
+	// Searches has the settings that were tried for each cell, once they have been.
+	Searches []*Search `json:"searches,omitempty"`
+	// Machines lists the hosts of a run that used several. env.json and probe.json then describe the first of them.
+	Machines []Machine `json:"machines,omitempty"`
+	// Resumed has the times at which a stopped run went on.
+	Resumed []time.Time `json:"resumed,omitempty"`
 	// Config is every effective setting by name, those of the target's configuration included.
 	Config map[string]string `json:"config,omitempty"`
 	// NotControlled lists the influences on the numbers that the run did not keep constant.

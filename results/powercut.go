@@ -21,7 +21,9 @@ type PowerCuts struct {
 	Command []string  `json:"command"`
 	Seed    int64     `json:"seed"`
 	LoadS   float64   `json:"load_s"` // before each cut
-	Systems []*Cut    `json:"systems"`
+	// SettleS is the load before LoadS, after which everything was synced; 0 in runs that cut the power of new topics.
+	SettleS float64 `json:"settle_s,omitempty"`
+	Systems []*Cut  `json:"systems"`
 	// Added lists the commands of later runs whose rows were merged into this one.
 	Added [][]string `json:"added,omitempty"`
 }
@@ -37,11 +39,13 @@ type Cut struct {
 
 // CutTrial counts the messages after one cut of all nodes.
 type CutTrial struct {
-	Acked   int     `json:"acked"`
-	Missing int     `json:"missing"` // acknowledged, and not there afterwards
-	Twice   int     `json:"twice"`
-	BackS   float64 `json:"back_s"` // until the next acknowledgement; 0: it did not come back
-	Why     string  `json:"why,omitempty"`
+	Acked   int `json:"acked"`
+	Missing int `json:"missing"` // acknowledged, and not there afterwards
+	// LostS is the time from the acknowledgement of the oldest missing message to the last one before the cut.
+	LostS float64 `json:"lost_s,omitempty"`
+	Twice int     `json:"twice"`
+	BackS float64 `json:"back_s"` // until the next acknowledgement; 0: it did not come back
+	Why   string  `json:"why,omitempty"`
 	// ForeignCPU is the share of all cores that other processes used meanwhile, 0 to 1.
 	ForeignCPU float64 `json:"foreign_cpu,omitempty"`
 }
@@ -53,6 +57,12 @@ func (p *PowerCuts) Put(c *Cut) {
 		return
 	}
 	p.Systems = append(p.Systems, c)
+}
+
+// Has reports whether the system and setting of a cell have a row with at least n trials, or with the reason for fewer.
+func (p *PowerCuts) Has(c Cell, n int) bool {
+	i := p.index(c)
+	return i >= 0 && (len(p.Systems[i].Trials) >= n || p.Systems[i].Absent != "")
 }
 
 // index returns the index of the row with the system and the setting of a cell, or -1.
@@ -68,12 +78,13 @@ func (c *Cut) Promised() bool {
 	return all == "yes"
 }
 
-// Total adds up the trials.
+// Total adds up the trials. Its LostS is the largest.
 func (c *Cut) Total() (sum CutTrial) {
 	for _, t := range c.Trials {
 		sum.Acked += t.Acked
 		sum.Missing += t.Missing
 		sum.Twice += t.Twice
+		sum.LostS = max(sum.LostS, t.LostS)
 	}
 	return sum
 }

@@ -50,12 +50,15 @@ type Result struct {
 	Claimed bool `json:"durability_claimed,omitempty"`
 	// Target is the system under load where a run measures several; nil where the driver reports none.
 	Target *Target `json:"target,omitempty"`
+	// Setting has the extra factors that a [Search] has chosen for the cell.
+	Setting map[string]string `json:"setting,omitempty"`
 
 	Counts     Counts     `json:"counts"`
 	Throughput Throughput `json:"throughput"`
 	Latency    Latencies  `json:"latency_us"`
 	Pacing     *Latency   `json:"pacing_error_us,omitempty"`
 	Backlog    *Backlog   `json:"backlog,omitempty"` // nil where consumers ran from the start
+	Trend      *Trend     `json:"trend,omitempty"`   // nil unless retention ran
 	Phases     []Phase    `json:"phases,omitempty"`
 	Events     []Event    `json:"events,omitempty"`
 	Worst      []Sample   `json:"worst,omitempty"` // the 100 slowest, slowest first
@@ -65,6 +68,7 @@ type Result struct {
 	// Replication is nil where the log is on one node only.
 	Replication *Replication `json:"replication,omitempty"`
 	Resources   Resources    `json:"resources"`
+	Hosts       []HostUse    `json:"hosts,omitempty"` // empty where one machine did everything
 	Limits      Limits       `json:"limits"`
 	Gates       []Gate       `json:"gates"`
 	Grade       Grade        `json:"grade,omitempty"`
@@ -111,11 +115,13 @@ func (c Counts) FailedTotal() int64 {
 
 // Throughput of the measured phase.
 type Throughput struct {
-	OfferedPerS   float64 `json:"offered_per_s"`
-	AckedPerS     float64 `json:"acked_per_s"` // headline
-	ConsumedPerS  float64 `json:"consumed_per_s,omitempty"`
-	BodyBytesPerS float64 `json:"body_bytes_per_s"`
-	LogBytesPerS  float64 `json:"log_bytes_per_s,omitempty"`
+	OfferedPerS  float64 `json:"offered_per_s"`
+	AckedPerS    float64 `json:"acked_per_s"`
+	ConsumedPerS float64 `json:"consumed_per_s,omitempty"` // by all consumer groups together
+	// DeliveredPerS counts the distinct messages of the slowest consumer group; see [Result.Delivered].
+	DeliveredPerS *float64 `json:"delivered_per_s,omitempty"`
+	BodyBytesPerS float64  `json:"body_bytes_per_s"`
+	LogBytesPerS  float64  `json:"log_bytes_per_s,omitempty"`
 }
 
 // Latencies of acknowledged messages. Response is the headline: from the due time to the ack.
@@ -150,6 +156,9 @@ type Backlog struct {
 	DrainS       float64 `json:"drain_s"`              // until every group had reached the end of the queues
 	ConsumedPerS float64 `json:"consumed_per_s"`       // by the slowest group, meanwhile
 	AfterLoad    bool    `json:"after_load,omitempty"` // the groups caught up only after the load had ended
+	// The p99 of the producers' responses before the consumers began, and until they had caught up.
+	P99BeforeUS float64 `json:"p99_before_us,omitempty"`
+	P99DuringUS float64 `json:"p99_during_us,omitempty"`
 }
 
 // Names of phases.
@@ -273,6 +282,7 @@ type Resources struct {
 	GenCores    float64  `json:"gen_cores,omitempty"`    // cores given to the generator
 	EngineCPUS  *float64 `json:"engine_cpu_s,omitempty"` // of the target: its processes, or this one less the generator
 	ProcCPUS    *float64 `json:"proc_cpu_s,omitempty"`   // user + system of all processes that make the load
+	ProcWaitS   *float64 `json:"proc_wait_s,omitempty"`  // that the threads of the load were runnable and had no core
 	HostCPUS    *float64 `json:"host_cpu_s,omitempty"`   // of the machine, idle excluded
 	ForeignCPUS *float64 `json:"foreign_cpu_s,omitempty"`
 	StealS      *float64 `json:"steal_s,omitempty"`
@@ -415,7 +425,8 @@ const (
 	BottleneckUnknown   Bottleneck = "unknown" // nothing that was measured shows one
 	BottleneckLock      Bottleneck = "lock"    // the word for unknown in runs of 0.1.0
 	BottleneckWindow    Bottleneck = "window"
-	BottleneckNone      Bottleneck = "none" // an open loop that kept its schedule, or no evidence
+	BottleneckLinger    Bottleneck = "linger" // the client's wait for more messages
+	BottleneckNone      Bottleneck = "none"   // an open loop that kept its schedule, or no evidence
 )
 
 // Limits relates a result to the probe.

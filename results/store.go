@@ -180,7 +180,7 @@ type seriesHead struct {
 	Schema int `json:"schema"`
 }
 
-// AppendHistory adds lines to history.jsonl.
+// AppendHistory adds lines to history.jsonl, except those that it has already.
 func (s *Store) AppendHistory(lines []HistoryLine) error {
 	path := filepath.Join(s.dir, HistoryFile)
 	old, err := os.ReadFile(path)
@@ -189,11 +189,14 @@ func (s *Store) AppendHistory(lines []HistoryLine) error {
 	}
 
 	b := bytes.NewBuffer(old)
-	enc := json.NewEncoder(b)
 	for _, l := range lines {
 		l.Schema = SchemaVersion
-		if err := enc.Encode(l); err != nil {
+		line, err := json.Marshal(l)
+		if err != nil {
 			return err
+		}
+		if !bytes.Contains(old, line) {
+			b.Write(append(line, '\n'))
 		}
 	}
 	return s.writeFile(HistoryFile, b.Bytes())

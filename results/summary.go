@@ -5,8 +5,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"sort"
-	"strconv"
 	"strings"
 )
 
@@ -35,7 +33,11 @@ type CellSummary struct {
 	// mark them so, and they take part in no comparison.
 	OnlyInvalid bool `json:"only_invalid,omitempty"`
 
-	Rate    Estimate `json:"acked_per_s"`
+	// Unranked says why a comparable throughput must still not be ranked against other systems; see [CellSummary.Ranked].
+	Unranked string `json:"unranked,omitempty"`
+
+	Rate    Estimate `json:"throughput_per_s"` // see [Result.RatePerS]
+	Acked   Estimate `json:"acked_per_s"`
 	LogRate float64  `json:"log_bytes_per_s,omitempty"` // median
 	Offered float64  `json:"offered_per_s,omitempty"`
 	// Unanswered counts the messages without an answer, of all counted repetitions.
@@ -103,11 +105,17 @@ func (s *CellSummary) Comparable() bool {
 	return !s.OnlyInvalid && s.Grade != GradeNotSustained
 }
 
+// Ranked reports whether the cell may take a place among other systems: it saturated its target, and got about as much
+// from it as the target's own tool.
+func (s *CellSummary) Ranked() bool {
+	return s.Comparable() && s.Unranked == ""
+}
+
 // NotTaken describes which part of the load was not taken, and why:
 // "took 10 of 50 k msg/s; the leader changed after 2.6 s".
 func (s *CellSummary) NotTaken() string {
 	for _, g := range s.Failed {
-		if g.Name == nameSustained {
+		if g.notSustained() {
 			return strings.Trim(g.Value+"; "+g.Note, "; ")
 		}
 	}
@@ -122,9 +130,17 @@ func (r *Run) Summarize() *Summary {
 	s := new(Summary)
 	for _, c := range r.Cells {
 		for _, p := range []Part{PartClosed, PartOpen} {
-			if cs := summarizeCell(c, p); cs != nil {
-				s.Cells = append(s.Cells, cs)
+			cs := summarizeCell(c, p)
+			if cs == nil {
+				continue
 			}
+			if search := r.Manifest.SearchOf(c.Cell); p == PartClosed && search != nil {
+				cs.Unranked = search.Referee.Objection()
+			}
+			if cs.Bottleneck.OfLoad() {
+				cs.Unranked = fmt.Sprintf("not saturated, limited by the %s: %s", cs.Bottleneck, cs.Why)
+			}
+			s.Cells = append(s.Cells, cs)
 		}
 	}
 	return s
@@ -237,7 +253,8 @@ func (s *CellSummary) fill() {
 	s.Claimed = first.Claimed
 	s.InFly = first.Load.Outstanding
 
-	s.Rate = estimate(func(r *Result) float64 { return r.Throughput.AckedPerS })
+	s.Rate = estimate((*Result).RatePerS)
+	s.Acked = estimate(func(r *Result) float64 { return r.Throughput.AckedPerS })
 	s.LogRate = med(func(r *Result) float64 { return r.Throughput.LogBytesPerS })
 	if s.Part == PartOpen {
 		s.Offered = med(func(r *Result) float64 { return r.Throughput.OfferedPerS })
@@ -284,6 +301,8 @@ func (s *CellSummary) fill() {
 			BuildS:       of(func(b *Backlog) float64 { return b.BuildS }),
 			DrainS:       of(func(b *Backlog) float64 { return b.DrainS }),
 			ConsumedPerS: of(func(b *Backlog) float64 { return b.ConsumedPerS }),
+			P99BeforeUS:  of(func(b *Backlog) float64 { return b.P99BeforeUS }),
+			P99DuringUS:  of(func(b *Backlog) float64 { return b.P99DuringUS }),
 			// The median of zeros and ones is above a half when most repetitions were late.
 			AfterLoad: of(late) > 0.5,
 		}
@@ -572,336 +591,4 @@ func mostCommon(m map[string]int) string {
 		}
 	}
 	return best
-}
-
-// Effect is the change of a number by one step of one factor, all other factors equal.
-type Effect struct {
-	Factor   string `json:"factor"`
-	From     string `json:"from"`
-	To       string `json:"to"`
-	Metric   Metric `json:"metric"`
-	Where    string `json:"where"` // the levels of the other factors that vary; "" when none does
-	Ratio    Ratio  `json:"ratio"`
-	FromID   string `json:"from_id"`
-	ToID     string `json:"to_id"`
-	FromSide Class  `json:"from_class"`
-	ToSide   Class  `json:"to_class"`
-	// Cells counts the settings of the other factors in a main effect, and Least and Most are the
-	// range of their ratios. All are zero for the effect at one setting.
-	Cells int     `json:"cells,omitempty"`
-	Least float64 `json:"least,omitempty"`
-	Most  float64 `json:"most,omitempty"`
-
-	logs map[int]float64 // log-ratio by block
-}
-
-// SameClass reports whether both sides promise the same. Where they do not, the ratio is a price,
-// not a rank.
-func (e *Effect) SameClass() bool { return e.FromSide == e.ToSide }
-
-// Effects compares, within each block, every level of every factor with that factor's first level, and every
-// replication mode with all modes before it, all other factors equal. Invalid repetitions take no part. The p values
-// are corrected over all of the effects together.
-func (r *Run) Effects(s *Summary, m Metric, band float64) []*Effect {
-	varying := varyingFactors(r.Manifest.Cells)
-	var es []*Effect
-	part := s.Part(m.Part)
-	cells := make([]Cell, len(part))
-	for i, c := range part {
-		cells[i] = c.Cell
-	}
-
-	for _, step := range stepsBetween(cells, varying) {
-		f := step.factor
-		from, to := part[step.from], part[step.to]
-		if !from.Comparable() || !to.Comparable() {
-			continue
-		}
-		a, b, blocks := pairs(from, to, m)
-		es = append(es, &Effect{
-			Factor:   f,
-			From:     level(from.Cell, f),
-			To:       level(to.Cell, f),
-			Metric:   m,
-			Where:    where(to.Cell, varying, f),
-			Ratio:    PairedRatio(a, b, band),
-			FromID:   from.ID,
-			ToID:     to.ID,
-			FromSide: from.Class,
-			ToSide:   to.Class,
-			logs:     logRatios(a, b, blocks),
-		})
-	}
-
-	// Many effects at once: without a correction some of them would differ by chance.
-	correct(es)
-	return es
-}
-
-// step leads from one cell to another that differs in one factor; from and to are indexes.
-type step struct {
-	factor   string
-	from, to int
-}
-
-// stepsBetween lists the steps whose effects a report judges.
-func stepsBetween(cells []Cell, varying []string) []step {
-	var steps []step
-	for _, f := range varying {
-		before := map[string][]int{} // earlier cells, by the levels of all other factors
-		for to, c := range cells {
-			key := otherLevels(c, f)
-			from := before[key]
-			before[key] = append(from, to)
-
-			// Each step between replication modes has a price of its own. Other factors start from their first level.
-			if f != "repl" {
-				from = from[:min(1, len(from))]
-			}
-			for _, i := range from {
-				steps = append(steps, step{factor: f, from: i, to: to})
-			}
-		}
-	}
-	return steps
-}
-
-// RepsForVerdict returns how many repetitions a matrix needs for a verdict on each single step between its cells.
-func RepsForVerdict(cells []Cell) int {
-	steps := stepsBetween(cells, varyingFactors(cells))
-	return needed(true, max(1, len(steps)))
-}
-
-// TurnsForVerdict returns how many turns two builds need for a verdict on each cell, given the number of cells.
-func TurnsForVerdict(cells int) int {
-	return needed(true, max(1, cells))
-}
-
-// otherLevels returns a key that is equal for cells that differ at most in the factor except.
-func otherLevels(c Cell, except string) string {
-	var b strings.Builder
-	names := c.Factors()
-	for name := range defaultLevels {
-		if c.Extra[name] == "" {
-			names = append(names, Factor{name, defaultLevels[name]})
-		}
-	}
-	sort.Slice(names, func(i, j int) bool {
-		return names[i].Name < names[j].Name
-	})
-
-	for _, f := range names {
-		if f.Name != except && f.Level != "" {
-			b.WriteString(f.Name + "=" + f.Level + "\x00")
-		}
-	}
-	return b.String()
-}
-
-// MainEffects condenses effects to one for each step of each factor within each pair of durability classes. That
-// effect is the mean log-ratio over the settings of the other factors, block by block, over the blocks that all of
-// them have.
-func MainEffects(es []*Effect) []*Effect {
-	type key struct {
-		factor   string
-		from, to string
-		metric   string
-		a, b     Class
-	}
-	groups := map[key][]*Effect{}
-	var order []key
-	for _, e := range es {
-		if e.Ratio.Verdict == NotComparable {
-			continue
-		}
-		k := key{
-			factor: e.Factor,
-			from:   e.From,
-			to:     e.To,
-			metric: e.Metric.Name,
-			a:      e.FromSide,
-			b:      e.ToSide,
-		}
-		if groups[k] == nil {
-			order = append(order, k)
-		}
-		groups[k] = append(groups[k], e)
-	}
-
-	var out []*Effect
-	for _, k := range order {
-		g := groups[k]
-		if len(g) == 1 {
-			// Copy it: the correction below must not change the caller's effect.
-			one := *g[0]
-			out = append(out, &one)
-			continue
-		}
-
-		m := &Effect{
-			Factor:   k.factor,
-			From:     k.from,
-			To:       k.to,
-			Metric:   g[0].Metric,
-			FromID:   g[0].FromID,
-			ToID:     g[0].ToID,
-			FromSide: k.a,
-			ToSide:   k.b,
-			Cells:    len(g),
-		}
-		var means []float64
-		for block := range g[0].logs {
-			sum := 0.0
-			n := 0
-			for _, e := range g {
-				if l, ok := e.logs[block]; ok {
-					sum += l
-					n++
-				}
-			}
-			// A block that lacks a setting would shift the mean by that setting, not by the factor.
-			if n == len(g) {
-				means = append(means, sum/float64(n))
-			}
-		}
-		if len(means) == 0 {
-			continue
-		}
-
-		sort.Float64s(means)
-		m.Ratio = ratioOfLogs(means, g[0].Ratio.Band)
-		m.Least = math.Inf(1)
-		m.Most = 0
-		for _, e := range g {
-			m.Least = min(m.Least, e.Ratio.Value)
-			m.Most = max(m.Most, e.Ratio.Value)
-		}
-		out = append(out, m)
-	}
-	correct(out)
-	return out
-}
-
-// correct applies Holm's correction within each metric.
-func correct(es []*Effect) {
-	byMetric := map[string][]*Ratio{}
-	for _, e := range es {
-		byMetric[e.Metric.Name] = append(byMetric[e.Metric.Name], &e.Ratio)
-	}
-	for _, rs := range byMetric {
-		holmOver(rs)
-	}
-}
-
-// logRatios returns log(b/a) by block, for the pairs in which both values are positive.
-func logRatios(a, b []float64, blocks []int) map[int]float64 {
-	ls := map[int]float64{}
-	for i, k := range blocks {
-		if a[i] > 0 && b[i] > 0 {
-			ls[k] = math.Log(b[i] / a[i])
-		}
-	}
-	return ls
-}
-
-// pairs lines up two cells by block, oriented so that a larger b is better.
-func pairs(from, to *CellSummary, m Metric) (a, b []float64, blocks []int) {
-	for k := range from.byBlock {
-		if to.byBlock[k] != nil {
-			blocks = append(blocks, k)
-		}
-	}
-	sort.Ints(blocks)
-	for _, k := range blocks {
-		a = append(a, m.goodness(from.byBlock[k]))
-		b = append(b, m.goodness(to.byBlock[k]))
-	}
-	return a, b, blocks
-}
-
-// varyingFactors names the factors in which any cell differs from the first.
-func varyingFactors(cells []Cell) []string {
-	if len(cells) == 0 {
-		return nil
-	}
-	varies := map[string]bool{}
-	var names []string
-	for _, c := range cells {
-		for _, f := range c.Factors() {
-			if !slices.Contains(names, f.Name) {
-				names = append(names, f.Name)
-			}
-		}
-		for _, f := range differing(cells[0], c) {
-			varies[f] = true
-		}
-	}
-	return slices.DeleteFunc(names, func(f string) bool {
-		return !varies[f]
-	})
-}
-
-// VaryingFactors names the factors with more than one level, in the order of the matrix.
-func (r *Run) VaryingFactors() []string {
-	return varyingFactors(r.Manifest.Cells)
-}
-
-// defaultLevels are the levels of extra factors in cells that do not name them.
-var defaultLevels = map[string]string{
-	"batch":   "1",
-	"header":  "json",
-	"target":  "own",
-	"groups":  "1",
-	"backlog": "0B",
-	"payload": "random",
-}
-
-// level returns the level of a factor in a cell, or the default of an extra factor that the cell does not name.
-func level(c Cell, factor string) string {
-	for _, f := range c.Factors() {
-		if f.Name == factor {
-			return f.Level
-		}
-	}
-	if factor == "connections" { // by default one for each producer
-		return strconv.Itoa(c.Producers)
-	}
-	return defaultLevels[factor]
-}
-
-// Level is the cell's level of a factor as text, "" when it has no such factor.
-func (c Cell) Level(factor string) string {
-	return level(c, factor)
-}
-
-// differing names the factors in which two cells differ.
-func differing(a, b Cell) []string {
-	var out []string
-	for _, f := range append(a.Factors(), b.Factors()...) {
-		if !slices.Contains(out, f.Name) && level(a, f.Name) != level(b, f.Name) {
-			out = append(out, f.Name)
-		}
-	}
-
-	// With one producer for each connection, the two are the same factor.
-	oneEach := func(c Cell) bool {
-		return level(c, "connections") == level(c, "producers")
-	}
-	if slices.Contains(out, "connections") && oneEach(a) && oneEach(b) {
-		out = slices.DeleteFunc(out, func(f string) bool {
-			return f == "producers"
-		})
-	}
-	return out
-}
-
-// where lists the cell's levels of the varying factors but one: "flush sync, topics 256".
-func where(c Cell, varying []string, except string) string {
-	var parts []string
-	for _, f := range varying {
-		if f != except {
-			parts = append(parts, f+" "+level(c, f))
-		}
-	}
-	return strings.Join(parts, ", ")
 }

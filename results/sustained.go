@@ -30,9 +30,18 @@ func (r *Result) sustained() bool {
 	if r.Part == PartClosed {
 		return r.Throughput.AckedPerS > 0
 	}
-	due := r.Throughput.OfferedPerS * r.MeasuredS
-	late := due - r.Answered()
-	return late <= max((1-takenShare)*due, r.Throughput.OfferedPerS*takenMoment.Seconds())
+	offered := r.Throughput.OfferedPerS
+	return tolerable(offered*r.MeasuredS-r.Answered(), offered, r.MeasuredS)
+}
+
+// tolerable reports whether so many messages may still be on their way after some seconds at a rate.
+func tolerable(behind, perS, seconds float64) bool {
+	return behind <= perS*max((1-takenShare)*seconds, takenMoment.Seconds())
+}
+
+// notSustained reports whether a failure of the gate means that a load was not sustained.
+func (g Gate) notSustained() bool {
+	return g.Name == nameSustained || g.Name == nameBacklog
 }
 
 // sustainedGate compares the offered load with the messages answered in time.

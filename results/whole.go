@@ -38,14 +38,16 @@ func (r *Run) Whole() *Run {
 	return whole
 }
 
+// Has reports whether a cell has a whole repetition in a block.
+func (c *CellRuns) Has(block int) bool {
+	return slices.ContainsFunc(c.Reps, func(rep *Rep) bool { return rep.Block == block && !rep.half() })
+}
+
 // finished reports whether a block has a whole repetition of every cell that is not absent.
 func (r *Run) finished(block int) bool {
-	whole := func(rep *Rep) bool {
-		return rep.Block == block && !rep.half()
-	}
 	for _, i := range r.Manifest.Order[block] {
 		c := r.Cells[i]
-		if !r.Manifest.IsAbsent(c.Cell) && !slices.ContainsFunc(c.Reps, whole) {
+		if !r.Manifest.IsAbsent(c.Cell) && !c.Has(block) {
 			return false
 		}
 	}

@@ -4,13 +4,14 @@
 PEERS    ?= kafka nats rabbitmq artemis pulsar rocketmq
 PEERS_DIR = $(CURDIR)/$(BIN)/peers
 NATS      = v2.15.3
+NATS_CLI  = v0.5.0
 RABBITMQ  = 4.2.4
 
-.PHONY: peers $(PEERS:%=peer-%)
+.PHONY: peers peer-perftest $(PEERS:%=peer-%)
 
 peers: $(PEERS:%=peer-%) ## the servers of others that `rmqbench run --driver=kafka,nats,…` starts, into bin/peers; PEERS='kafka nats' takes some
 
-peer-kafka peer-artemis peer-pulsar peer-rocketmq: peer-%:
+peer-kafka peer-artemis peer-pulsar peer-rocketmq peer-perftest: peer-%:
 	@command -v mvn >/dev/null && command -v java >/dev/null || { echo "make peers: $* needs a JDK (17 or later) and Maven"; exit 1; }
 	rm -rf $(PEERS_DIR)/$*
 	mvn -q -B -f bench/peers/pom.xml -P $* dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=$(PEERS_DIR)/$*
@@ -22,8 +23,9 @@ peer-pulsar-client: go-version
 
 peer-nats: go-version
 	GOBIN=$(PEERS_DIR)/nats $(GO) install github.com/nats-io/nats-server/v2@$(NATS)
+	GOBIN=$(PEERS_DIR)/nats $(GO) install github.com/nats-io/natscli/nats@$(NATS_CLI)
 
-peer-rabbitmq:
+peer-rabbitmq: peer-perftest
 	@command -v micromamba >/dev/null || { echo "make peers: rabbitmq needs micromamba, which installs it with its Erlang from conda-forge"; exit 1; }
 	rm -rf $(PEERS_DIR)/rabbitmq
 	micromamba create -q -y -p $(PEERS_DIR)/rabbitmq -c conda-forge rabbitmq-server=$(RABBITMQ)

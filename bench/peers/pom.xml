@@ -57,6 +57,17 @@
       </dependencies>
     </profile>
     <profile>
+      <!-- the benchmark tool of RabbitMQ -->
+      <id>perftest</id>
+      <dependencies>
+        <dependency>
+          <groupId>com.rabbitmq</groupId>
+          <artifactId>perf-test</artifactId>
+          <version>2.22.1</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>artemis</id>
       <dependencies>
         <dependency>

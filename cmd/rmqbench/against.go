@@ -173,7 +173,7 @@ func turnRates(a, b *side) string {
 		name := strings.ToUpper(filepath.Base(s.dir))
 		rep := run.Cells[0].Reps[0]
 		if rep.Closed != nil {
-			words = append(words, name+" "+results.FormatRate(rep.Closed.Throughput.AckedPerS))
+			words = append(words, name+" "+results.FormatRate(rep.Closed.RatePerS()))
 		} else if rep.Open != nil {
 			words = append(words, name+" p99 "+results.FormatUS(rep.Open.Latency.Response.P99))
 		}

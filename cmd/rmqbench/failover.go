@@ -53,6 +53,7 @@ type failoverFlags struct {
 	dir        string
 	label      string
 	driver     string
+	page       string
 	access
 }
 
@@ -79,6 +80,9 @@ what became of every message; at the end all of it is read back.`,
 					f.timeout = "1m"
 				}
 				return peersFailover(cmd.Context(), &f, stdout, stderr)
+			}
+			if f.page != "" {
+				return usage("--page takes a comparison of systems: add --driver, such as --driver=kafka,ours")
 			}
 			return runFailover(cmd.Context(), &f, stdout, stderr)
 		},
@@ -115,6 +119,7 @@ what became of every message; at the end all of it is read back.`,
 		"several systems instead, in clusters of three nodes: "+
 			"some of kafka, nats, rabbitmq, rocketmq (its controller mode), rocketmq-dledger, ours. "+
 			"The leader is killed, once in each of --trials new clusters; --flush, --size and --timeout apply")
+	fl.StringVar(&f.page, "page", "", "with --driver: Markdown `file` whose generated section \"failover\" gets the table")
 	f.addTo(fl)
 	fl.StringVar(&f.javaClient, "java-client", "",
 		"command of an unmodified Java client, words separated by blanks; "+

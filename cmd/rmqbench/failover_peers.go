@@ -15,9 +15,11 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/peer"
 	"rmq/bench/driver/rocketmq"
+	"rmq/bench/probe"
 	"rmq/internal/host"
 	"rmq/internal/texttable"
 	"rmq/results"
+	"rmq/results/report"
 )
 
 // peersFailover measures, for several systems, how long clients get no acknowledgement when the leader is killed.
@@ -39,6 +41,11 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 	patience, err := parseDuration("timeout", f.timeout)
 	if err != nil {
 		return err
+	}
+	if f.page != "" {
+		if _, err := needSection("page", f.page, failoverSection); err != nil {
+			return err
+		}
 	}
 	home, err := peersHome()
 	if err != nil {
@@ -145,5 +152,24 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 	for _, r := range remarks {
 		fmt.Fprintln(stdout, r)
 	}
+	if err == nil && f.page != "" {
+		err = publishFailover(ctx, stderr, f.page, rows, remarks)
+	}
 	return errors.Join(err, failed)
+}
+
+const failoverSection = "failover"
+
+// publishFailover writes the table, the command and the machine into a page.
+func publishFailover(ctx context.Context, stderr io.Writer, path string, rows [][]string, remarks []string) error {
+	page, err := needSection("page", path, failoverSection)
+	if err != nil {
+		return err
+	}
+	env := probe.CollectEnv(ctx, filepath.Dir(path))
+	about := fmt.Sprintf("Taken on %s by `%s`; clients and all nodes share %d cores (%s).",
+		time.Now().UTC().Format(time.DateOnly), strings.Join(commandLine(), " "), env.Host.CPUs, env.Host.CPUModel)
+	return writeFile(stderr, path, inSection(page, failoverSection, func(w io.Writer) error {
+		return report.TextTable(w, rows, about, remarks)
+	}))
 }

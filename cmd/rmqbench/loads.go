@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -16,34 +17,106 @@ import (
 
 // namedLoads are the levels of --load. They bring out the differences between systems: some are made for clients that
 // wait, others for clients that do not.
-var namedLoads = map[string]struct{ producers, window int }{
-	"waiting":   {64, 1},
-	"streaming": {4, 256},
+var namedLoads = map[string]results.Cell{
+	"waiting":    {Producers: 64, Window: 1},
+	"streaming":  {Producers: 4, Window: 256},
+	"end-to-end": {Producers: 4, Window: 256, Consumers: 2, Rate: "10000"},
+	"catch-up": {
+		Producers: 4, Window: 256, Consumers: 2, Rate: "10000",
+		Extra: map[string]string{bench.FactorBacklog: "1GiB", bench.FactorCache: "dropped"},
+	},
 }
 
-// namedLoad multiplies cells by the levels of --load, each of which is a number of producers with a window.
+// consumingLoad reports whether a level of --load has consumers.
+func consumingLoad(levels string) bool {
+	names, _ := list("load", levels) // cells reports the error
+	return slices.ContainsFunc(names, func(name string) bool { return namedLoads[name].Consumers > 0 })
+}
+
+// namedLoad multiplies cells by the levels of --load. --rate, --consumers and --backlog replace those of a level.
 func (f *runFlags) namedLoad(cells []results.Cell, err error) ([]results.Cell, error) {
 	if f.load == "" {
 		return cells, err
 	}
-	parse := func(flag, s string) (string, error) {
-		if _, ok := namedLoads[s]; !ok {
-			return "", usage("--%s=%s is unknown: use waiting (64 synchronous producers), "+
-				"streaming (4 connections with 256 messages in flight each), or --producers and --window", flag, s)
+	parse := func(flag, s string) (results.Cell, error) {
+		load, ok := namedLoads[s]
+		if !ok {
+			return load, usage("--%s=%s is unknown: use waiting (64 synchronous producers), "+
+				"streaming (4 connections with 256 messages in flight each), end-to-end, catch-up, or --producers and --window", flag, s)
 		}
-		return s, nil
+		return load, nil
 	}
-	return cross(cells, err, "load", f.load, parse, func(c *results.Cell, v string) {
-		c.Producers = namedLoads[v].producers
-		c.Window = namedLoads[v].window
+	return cross(cells, err, "load", f.load, parse, func(c *results.Cell, load results.Cell) {
+		c.Producers = load.Producers
+		c.Window = load.Window
+		c.Consumers = load.Consumers
+		c.Rate = load.Rate
+		*c = c.With(load.Extra)
 	})
 }
 
-// imply sets the values that follow from other flags: groups, backlogs and acks need consumers, and very many topics
+// defaultSearch is the time for each try of --search=auto.
+const defaultSearch = 2 * time.Second
+
+// chooseSearch works out what --search comes to.
+func (f *runFlags) chooseSearch(drivers []string) (err error) {
+	// With --linger the user has chosen what there is to choose for the clients that linger.
+	undecided := func(d string) bool { return slices.Contains(peerNames(), d) && (!f.ownLinger || !f.lingers(d)) }
+	switch {
+	case f.search != "auto":
+		f.searchFor, err = parseDuration("search", f.search)
+	case slices.ContainsFunc(drivers, undecided) && f.against == "":
+		f.searchFor = defaultSearch
+	}
+	if f.searchFor > 0 && f.searchFor < 100*time.Millisecond {
+		return usage("--search=%s measures nothing: use 100ms or more, or 0s for no search", f.search)
+	}
+	return err
+}
+
+// production multiplies cells by the levels of retention and of the network between replicas. A cell without replicas
+// has no such network, and is measured once.
+func (f *runFlags) production(cells []results.Cell, err error) ([]results.Cell, error) {
+	setSize := func(factor string) func(*results.Cell, int64) {
+		return func(c *results.Cell, v int64) {
+			if v != 0 {
+				setExtra(c, factor, results.FormatSize(v))
+			}
+		}
+	}
+	cells, err = cross(cells, err, "retain", f.retain, parseSize, setSize(results.FactorRetain))
+	links, err := cross([]results.Cell{{}}, err, "link-delay", f.linkDelay, parseDuration, func(c *results.Cell, v time.Duration) {
+		if v != 0 {
+			setExtra(c, results.FactorLinkDelay, strings.Replace(v.String(), "µ", "u", 1))
+		}
+	})
+	links, err = cross(links, err, "link-rate", f.linkRate, parseSize, setSize(results.FactorLinkRate))
+	if err != nil {
+		return nil, err
+	}
+
+	var out []results.Cell
+	for _, c := range cells {
+		if !c.Mode().Replicated() {
+			out = append(out, c)
+			continue
+		}
+		for _, link := range links {
+			out = append(out, c.With(link.Extra))
+		}
+	}
+	if slices.ContainsFunc(links, results.Cell.Linked) && !slices.ContainsFunc(out, results.Cell.Linked) {
+		return nil, usage("--link-delay and --link-rate are between replicas: use --repl=async, sync or raft")
+	}
+	return out, nil
+}
+
+// imply sets the values that follow from other flags: groups, backlogs, acks and retention need consumers, and very many topics
 // are lite topics.
 func (f *runFlags) imply(fl *pflag.FlagSet) {
-	needsConsumers := f.groups != "1" || f.backlog != "0" || f.ack != ""
-	if !fl.Changed("consumers") && f.consumers == "0" && needsConsumers {
+	needsConsumers := f.groups != "1" || f.backlog != "0" || f.ack != "" || f.retain != "0"
+	f.ownConsumers = fl.Changed("consumers")
+	if !f.ownConsumers && f.consumers == "0" && needsConsumers {
 		f.consumers = "1"
 	}
 

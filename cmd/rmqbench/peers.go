@@ -96,7 +96,7 @@ func startsPeers(cells []results.Cell) bool {
 const aloneVar = "RMQBENCH_ALONE"
 
 // aloneOnLoopback replaces this process by the same program in a network that has nothing but loopback, because some
-// servers listen on all addresses regardless of their configuration. more holds further flags of unshare.
+// servers listen on all addresses regardless of their configuration, and a link with a delay adds devices. more holds further flags of unshare.
 func aloneOnLoopback(cells []results.Cell, more ...string) error {
 	if os.Getenv(aloneVar) != "" {
 		return loopbackUp()
@@ -110,12 +110,16 @@ func aloneOnLoopback(cells []results.Cell, more ...string) error {
 			"which reaches no running cluster: measure that one apart")
 	}
 
+	what := "--driver: servers of others run"
+	if !startsPeers(cells) && slices.ContainsFunc(cells, results.Cell.Linked) {
+		what = "--link-delay, --link-rate: the brokers run"
+	}
 	if runtime.GOOS != "linux" {
-		return usage("--driver: servers of others run in a network namespace, which only Linux has: start them yourself and use --target")
+		return usage("%s in a network namespace, which only Linux has: start them yourself and use --target", what)
 	}
 	unshare, err := osexec.LookPath("unshare")
 	if err != nil {
-		return usage("--driver: servers of others run in a network of their own: install unshare (util-linux)")
+		return usage("%s in a network of their own: install unshare (util-linux)", what)
 	}
 	self, err := os.Executable()
 	if err != nil {
@@ -129,8 +133,7 @@ func aloneOnLoopback(cells []results.Cell, more ...string) error {
 	// Try unshare first. After Exec this program could no longer explain a refusal.
 	try := osexec.Command(unshare, append(args[1:], "true")...) //nolint:noctx // it ends at once
 	if out, err := try.CombinedOutput(); err != nil {
-		return usage("--driver: servers of others run in a network of their own, and this host allows none: "+
-			"run as root (%s)", out)
+		return usage("%s in a network of their own, and this host allows none: run as root (%s)", what, out)
 	}
 
 	args = append(args, "--", self)

@@ -72,6 +72,10 @@ func (f *runFlags) plan() (bench.Plan, error) {
 	if p.ServerWarmup, err = parseDuration("server-warmup", f.serverWarmup); err != nil {
 		return p, err
 	}
+	p.Search = f.searchFor
+	if f.ownLinger {
+		p.Pinned = []string{results.FactorLinger}
+	}
 	p.Reps = f.reps
 	p.ScheduleReps = f.scheduleReps
 	p.Label = f.label
@@ -133,9 +137,12 @@ func (f *runFlags) cells() ([]results.Cell, error) {
 
 	// From here on a default level adds nothing to a cell, so that its ID matches runs that predate the factor.
 	cells, err = cross(cells, err, "consumers", f.consumers, parseInt, func(c *results.Cell, v int) {
-		c.Consumers = v
+		if f.ownConsumers || c.Consumers == 0 { // a named load has its own
+			c.Consumers = v
+		}
 	})
 	cells, err = f.loads(cells, err)
+	cells, err = f.production(cells, err)
 	cells, err = f.topicKinds(cells, err)
 	cells, err = cross(cells, err, "batch", f.batch, parseInt, func(c *results.Cell, v int) {
 		if v != 1 {
@@ -201,7 +208,8 @@ func (f *runFlags) lingering(cells []results.Cell) ([]results.Cell, error) {
 		}
 		for _, d := range waits {
 			// A client that waits for each answer has nothing to send together: it would only be late.
-			if c.Window <= 1 && d > 0 && !f.ownLinger {
+			// A search tries the lingers by itself.
+			if (c.Window <= 1 || f.searchFor > 0) && d > 0 && !f.ownLinger {
 				continue
 			}
 			c := c

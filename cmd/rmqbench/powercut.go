@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -36,7 +37,13 @@ type cutFlags struct {
 	trials  int
 	seed    int64
 	add     bool
+	resume  bool
 }
+
+const (
+	defaultCutLoad = "40s"
+	settling       = 5 * time.Second // see peer.Driver.Settle
+)
 
 // doubtful is the least number of trials for a system that has lost messages that it promises to keep.
 const doubtful = 3
@@ -48,7 +55,7 @@ func newPowerCutCmd(stdout, stderr io.Writer) *cobra.Command {
 		Short: "Cut the power of several systems, and count what is left",
 		Long: `Cut the power of several systems, and count what is left.
 
-Starts each system on a drive of its own, sends it messages, cuts the power of all its nodes at once, starts the same processes again and reads everything back. The drive has a write cache: what was written and not flushed may be gone, in any order.
+Starts each system on a drive of its own, sends it messages until it has settled and for --duration more, cuts the power of all its nodes at once, starts the same processes again and reads everything back. The drive has a write cache: what was written and not flushed may be gone, in any order.
 
 A system that breaks its guarantee is run three times before the table says so. Needs root and /dev/fuse.`,
 		Example: `  rmqbench powercut --driver=ours,kafka,nats --flush=async,sync
@@ -66,7 +73,7 @@ A system that breaks its guarantee is run three times before the table says so. 
 	fl.StringVar(&f.flush, "flush", "async,sync", "when a message is acknowledged: async (page cache), sync (disk)")
 	fl.StringVar(&f.repl, "repl", "none", "none, or group: three nodes, which lose their power together")
 	fl.IntVar(&f.trials, "trials", 1, "power cuts of each system at each setting")
-	fl.StringVar(&f.load, "duration", "5s", "load before the cut")
+	fl.StringVar(&f.load, "duration", defaultCutLoad, "load before the cut, after the system has settled; the kernel writes back within about 30s")
 	fl.StringVar(&f.size, "size", "1KiB", "message body")
 	fl.StringVar(&f.timeout, "timeout", "3m", "after which a system counts as one that does not come back")
 	fl.StringVar(&f.disk, "disk", "8GiB", "size of the drive; takes no more room than what is written to it")
@@ -75,13 +82,19 @@ A system that breaks its guarantee is run three times before the table says so. 
 	fl.StringVar(&f.out, "out", "", "directory of the run (default results/powercut-<time>)")
 	fl.BoolVar(&f.add, "add", false,
 		"keep the power cuts that --out holds, and replace only the rows that are measured now")
+	fl.BoolVar(&f.resume, "resume", false, "keep the power cuts that --out holds, if any, and measure only the missing rows")
 	return cmd
 }
 
 // begin returns the run that takes the rows: a new one, or with --add the one in --out.
 func (f *cutFlags) begin(command []string, load time.Duration) (*results.PowerCuts, error) {
-	if !f.add {
+	if f.resume && f.out == "" {
+		return nil, usage("--resume needs the --out of the power cuts that it goes on with")
+	}
+	run, err := results.ReadPowerCuts(f.out)
+	if !f.add && (!f.resume || errors.Is(err, results.ErrNoRun)) {
 		return &results.PowerCuts{
+			SettleS: min(settling, load).Seconds(),
 			Started: time.Now(),
 			Version: version.String(),
 			Command: command,
@@ -89,15 +102,17 @@ func (f *cutFlags) begin(command []string, load time.Duration) (*results.PowerCu
 			LoadS:   load.Seconds(),
 		}, nil
 	}
-	run, err := results.ReadPowerCuts(f.out)
 	if err != nil {
 		return nil, usage("--add needs the --out of earlier power cuts: %v", err)
 	}
-	if run.LoadS != load.Seconds() {
+	// Further rows are measured as the earlier ones were.
+	if run.LoadS != load.Seconds() && f.load != defaultCutLoad {
 		return nil, usage("--duration=%v differs from that of the power cuts in %s: use --duration=%gs",
 			load, f.out, run.LoadS)
 	}
-	run.Added = append(run.Added, command)
+	if f.add {
+		run.Added = append(run.Added, command)
+	}
 	return run, nil
 }
 
@@ -173,6 +188,8 @@ func runPowerCuts(ctx context.Context, f *cutFlags, stdout, stderr io.Writer) er
 		return err
 	}
 
+	load = time.Duration(run.LoadS * float64(time.Second))
+
 	if why := drive.Missing(); why != "" {
 		return usage("%s", why)
 	}
@@ -197,6 +214,9 @@ func runPowerCuts(ctx context.Context, f *cutFlags, stdout, stderr io.Writer) er
 	defer machine.close()
 
 	for i, c := range cells {
+		if f.resume && run.Has(c, f.trials) {
+			continue
+		}
 		class, _ := results.DurabilityClass(c, "", false)
 		installed := filepath.Join(home, systems[i].Name())
 		cut := &results.Cut{
@@ -214,7 +234,10 @@ func runPowerCuts(ctx context.Context, f *cutFlags, stdout, stderr io.Writer) er
 			before := readCPUTimes()
 			seed := uint64(f.seed) + uint64(n)
 			d := peer.New(systems[i], home)
-			r, err := machine.play(ctx, d, c, disk, seed, load, patience)
+			d.Settle = time.Duration(run.SettleS * float64(time.Second))
+			// After whole seconds the cut would always come just after a periodic flush.
+			late := time.Duration(rand.New(rand.NewPCG(seed, 0)).Int64N(int64(min(d.Settle, time.Second)) + 1))
+			r, err := machine.play(ctx, d, c, disk, seed, load+late, patience)
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
@@ -230,6 +253,7 @@ func runPowerCuts(ctx context.Context, f *cutFlags, stdout, stderr io.Writer) er
 			cut.Trials = append(cut.Trials, results.CutTrial{
 				Acked:      r.Acked,
 				Missing:    r.Missing,
+				LostS:      r.Lost.Seconds(),
 				Twice:      r.Twice,
 				BackS:      r.Back.Seconds(),
 				Why:        r.Why,

@@ -95,6 +95,9 @@ func (p *progress) result(s bench.Progress) {
 	case s.Part == results.PartOpen:
 		said = fmt.Sprintf("%s as offered, p99 %s", rate, p99)
 	}
+	if got := s.DeliveredPerS; got != nil && *got < 0.99*s.RatePerS {
+		said += "; consumers got " + results.FormatRate(*got)
+	}
 	elapsed := time.Since(p.began).Round(time.Second)
 	fmt.Fprintf(p.w, "%5s %s: %s\n", elapsed, s.Cell, said)
 }
@@ -128,6 +131,9 @@ func describe(s bench.Progress, total time.Duration) string {
 		name = ""
 	}
 	line += fmt.Sprintf("cell %d of %d%s, %s loop: %s", s.Step, s.Steps, name, s.Part, s.Phase)
+	if s.Detail != "" {
+		line += " (" + s.Detail + ")"
+	}
 	if s.RatePerS > 0 {
 		line += "  " + results.FormatRate(s.RatePerS)
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -35,7 +36,7 @@ func TestPageFromItsRun(t *testing.T) {
 	cut := &results.Cut{Cell: cells[0], Class: results.ClassD1, Target: results.Target{Name: "rmq"}, Trials: []results.CutTrial{{Acked: 9, BackS: 1}}}
 	require.NoError(t, (&results.PowerCuts{Systems: []*results.Cut{cut}}).Write(st.Dir()))
 	docs := t.TempDir()
-	require.NoError(t, publishRun(io.Discard, st.Dir(), filepath.Join(docs, "PAGE.md")))
+	require.NoError(t, publication{page: filepath.Join(docs, "PAGE.md")}.write(io.Discard, st.Dir()))
 	page, err := os.ReadFile(filepath.Join(docs, "PAGE.md"))
 	require.NoError(t, err)
 	require.Contains(t, string(page), "| shown")
@@ -44,37 +45,99 @@ func TestPageFromItsRun(t *testing.T) {
 	// A page without markers is replaced as a whole.
 	path := filepath.Join(docs, "PAGE.md")
 	require.NoError(t, os.WriteFile(path, []byte("older\n"), 0o644))
-	require.NoError(t, publishRun(io.Discard, st.Dir(), path))
+	require.NoError(t, publication{page: path}.write(io.Discard, st.Dir()))
 	samePage(t, docs, "PAGE.md", "page", nil)
 
 	// One with markers keeps its prose.
 	const begin, end = "before\n<!-- begin generated: benchmarks -->\n", "<!-- end generated: benchmarks -->\nafter\n"
 	require.NoError(t, os.WriteFile(path, []byte(begin+"older\n"+end), 0o644))
-	require.NoError(t, publishRun(io.Discard, st.Dir(), path))
+	require.NoError(t, publication{page: path}.write(io.Discard, st.Dir()))
 	page, err = os.ReadFile(path)
 	require.NoError(t, err)
 	require.Regexp(t, "(?s)^"+begin+".*Apache Kafka 4.4.0.*"+end+"$", string(page))
 	samePage(t, docs, "PAGE.md", summarySection, []byte(begin+end))
 
+	// A second section has a run of its own, and the overview of two pages is made from both runs.
+	section := func(name string) string {
+		return "<!-- begin generated: " + name + " -->\n<!-- end generated: " + name + " -->\n"
+	}
+	readme := filepath.Join(docs, "README.md")
+	second := publication{page: path, section: "again", overview: readme}
+	require.ErrorContains(t, second.write(io.Discard, st.Dir()), "add the lines <!-- begin generated: again -->")
+	require.NoError(t, os.WriteFile(path, []byte(section("overview")+string(page)+section("again")), 0o644))
+	require.NoError(t, os.WriteFile(readme, []byte(section("overview")), 0o644))
+	require.NoError(t, second.write(io.Discard, st.Dir()))
+	require.FileExists(t, filepath.Join(docs, "again-run.tar.gz"))
+	for _, name := range []string{path, readme} {
+		page, err = os.ReadFile(name)
+		require.NoError(t, err)
+		require.Contains(t, string(page), "Of 6 comparisons", "throughput and two latencies, in each run")
+	}
+
 	// One that has lost a marker is left alone.
 	require.NoError(t, os.WriteFile(path, []byte(begin), 0o644))
-	require.ErrorContains(t, publishRun(io.Discard, st.Dir(), path), "end generated: benchmarks")
+	require.ErrorContains(t, publication{page: path}.write(io.Discard, st.Dir()), "end generated: benchmarks")
 	page, err = os.ReadFile(path)
 	require.NoError(t, err)
 	require.Equal(t, begin, string(page))
 }
 
-// Proves the same of the published comparison.
+// Proves the same of each section of the manual that has a run, and of the overviews.
 func TestPublishedPage(t *testing.T) {
-	const docs = "../../docs"
-	st, err := os.Stat(filepath.Join(docs, "benchmarks-run"+results.ArchiveSuffix))
+	const root = "../.."
+	runs, err := filepath.Glob(filepath.Join(root, "docs", "*"+runSuffix))
 	require.NoError(t, err)
-	require.Less(t, st.Size(), int64(5_000_000), "everybody who clones the repository gets it")
-	page, err := os.ReadFile(filepath.Join(docs, "PERFORMANCE.md"))
-	require.NoError(t, err)
-	prose, err := report.ReplaceSection(page, summarySection, nil)
-	require.NoError(t, err)
-	samePage(t, docs, "PERFORMANCE.md", summarySection, prose)
+	require.NotEmpty(t, runs)
+	sections := []string{overviewSection}
+	for _, run := range runs {
+		sections = append(sections, strings.TrimSuffix(filepath.Base(run), runSuffix))
+	}
+
+	// The copies have only the prose.
+	out := t.TempDir()
+	pages := []string{"docs/PERFORMANCE.md", "README.md"}
+	require.NoError(t, os.Mkdir(filepath.Join(out, "docs"), 0o755))
+	for _, name := range pages {
+		page, err := os.ReadFile(filepath.Join(root, name))
+		require.NoError(t, err)
+		for _, section := range sections {
+			if prose, err := report.ReplaceSection(page, section, nil); err == nil {
+				page = prose
+			}
+		}
+		require.NoError(t, os.WriteFile(filepath.Join(out, name), page, 0o644))
+	}
+	for i, run := range runs {
+		st, err := os.Stat(run)
+		require.NoError(t, err)
+		require.Less(t, st.Size(), int64(5_000_000), "everybody who clones the repository gets it")
+		dirs := []string{run}
+		done, err := unpack(dirs)
+		t.Cleanup(done)
+		require.NoError(t, err)
+		p := publication{page: filepath.Join(out, pages[0]), section: sections[i+1], overview: filepath.Join(out, pages[1])}
+		require.NoError(t, p.write(io.Discard, dirs[0]))
+	}
+	sameFiles(t, root, out)
+}
+
+// sameFiles compares the pages and pictures below made with those of the same names below kept.
+func sameFiles(t *testing.T, kept, made string) {
+	t.Helper()
+	var kinds []string
+	require.NoError(t, fs.WalkDir(os.DirFS(made), ".", func(name string, d fs.DirEntry, err error) error {
+		kinds = append(kinds, filepath.Ext(name))
+		if err != nil || d.IsDir() || strings.HasSuffix(name, results.ArchiveSuffix) { // another version of Go may compress it otherwise
+			return err
+		}
+		got, err := os.ReadFile(filepath.Join(made, name))
+		require.NoError(t, err)
+		want, err := os.ReadFile(filepath.Join(kept, name))
+		require.NoError(t, err)
+		require.Equal(t, string(want), string(got), "%s is not what its run gives: `make report RUN=ARCHIVE` writes it again", name)
+		return nil
+	}))
+	require.Subset(t, kinds, []string{".md", ".svg", ".gz"}, "the page, its pictures, the run")
 }
 
 // samePage makes a page and its pictures from the run beside it and compares them with those that are there. The files
@@ -90,18 +153,6 @@ func samePage(t *testing.T, docs, name, stem string, prose []byte) {
 	if prose != nil {
 		require.NoError(t, os.WriteFile(filepath.Join(out, name), prose, 0o644))
 	}
-	require.NoError(t, publishRun(io.Discard, dirs[0], filepath.Join(out, name)))
-	made, err := os.ReadDir(out)
-	require.NoError(t, err)
-	require.Greater(t, len(made), 2, "the page, its pictures, the run")
-	for _, f := range made {
-		if strings.HasSuffix(f.Name(), results.ArchiveSuffix) {
-			continue // another version of Go may compress it otherwise
-		}
-		got, err := os.ReadFile(filepath.Join(out, f.Name()))
-		require.NoError(t, err)
-		want, err := os.ReadFile(filepath.Join(docs, f.Name()))
-		require.NoError(t, err)
-		require.Equal(t, string(want), string(got), "%s is not what the run gives: `make report RUN=%s` writes it again", f.Name(), archive)
-	}
+	require.NoError(t, publication{page: filepath.Join(out, name)}.write(io.Discard, dirs[0]))
+	sameFiles(t, docs, out)
 }

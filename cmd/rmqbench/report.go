@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,7 +16,8 @@ import (
 )
 
 func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
-	var html, md, publish string
+	var html, md string
+	var publish publication
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "report DIR",
@@ -32,8 +31,11 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if publish != "" {
-				return publishRun(stderr, dirs[0], publish)
+			if publish.page != "" {
+				return publish.write(stderr, dirs[0])
+			}
+			if publish.section != "" || publish.overview != "" {
+				return usage("--section and --overview need --publish=PAGE.md")
 			}
 
 			show, err := openReport(dirs[0], html, packed)
@@ -59,140 +61,15 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 	cmd.Flags().StringVar(&html, "html", "", "write one self-contained page to this file")
 	cmd.Flags().StringVar(&md, "md", "", "write Markdown to this file")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	cmd.Flags().StringVar(&publish, "publish", "",
+	cmd.Flags().StringVar(&publish.page, "publish", "",
 		"write the comparison of systems as a page of the documentation, "+
 			"with pictures and the run as an archive beside it; of an interrupted run the rounds that it finished; "+
 			"a page with a generated section \""+summarySection+"\" gets a summary there")
+	cmd.Flags().StringVar(&publish.section, "section", "",
+		"with --publish: the generated section that gets the summary, of a run of rmq alone too; "+
+			"a section \""+overviewSection+"\" of the page is made from all its runs")
+	cmd.Flags().StringVar(&publish.overview, "overview", "", "with --publish: another `page` that gets the section \""+overviewSection+"\", such as README.md")
 	return cmd
-}
-
-// archiveBytes bounds the archive of a published run, because every clone of the repository gets it.
-const archiveBytes = 4_900_000
-
-// summarySection is the generated section that takes the summary of a run. The files beside its page have its name.
-const summarySection = "benchmarks"
-
-// pageWithSummary returns the page at path if it has a summarySection; nil if it has none or does not exist.
-func pageWithSummary(path string) ([]byte, error) {
-	page, err := os.ReadFile(path)
-	if err == nil {
-		_, err = report.ReplaceSection(page, summarySection, nil)
-	}
-	switch {
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, report.ErrNoSection):
-		return nil, nil
-	case err != nil:
-		return nil, usage("--publish=%s: %v", path, err)
-	}
-	return page, nil
-}
-
-// writeSummary writes page with the summary of a run in its summarySection.
-func writeSummary(w io.Writer, page []byte, r *report.Renderer, beside report.Beside) error {
-	var summary bytes.Buffer
-	if err := r.PublishSummary(&summary, beside); err != nil {
-		return err
-	}
-	page, err := report.ReplaceSection(page, summarySection, summary.Bytes())
-	if err != nil {
-		return err
-	}
-	_, err = w.Write(page)
-	return err
-}
-
-// publishRun writes the page of a run at path, a Markdown file, and its pictures and the run itself beside it. If the
-// file has a summarySection, only that is replaced.
-func publishRun(stderr io.Writer, dir, path string) error {
-	name, ok := strings.CutSuffix(path, ".md")
-	if !ok {
-		return usage("--publish=%s is no Markdown file: use a name such as docs/PERFORMANCE.md", path)
-	}
-	page, err := pageWithSummary(path)
-	if err != nil {
-		return err
-	}
-	st, err := results.Open(dir)
-	if err != nil {
-		return &exitError{exitUsage, err}
-	}
-	var packed bytes.Buffer
-	if err := st.Archive(&packed, archiveBytes); err != nil {
-		return &exitError{exitUsage, err}
-	}
-
-	// Make the page from the archive instead of from dir, so that anybody can make it again.
-	archived, err := os.MkdirTemp("", "rmqbench-")
-	if err != nil {
-		return err
-	}
-	defer func() {
-		_ = host.RemoveAll(archived) // a copy
-	}()
-	archive := bytes.NewReader(packed.Bytes())
-	if err := results.Unpack(archive, archived); err != nil {
-		return err
-	}
-	r, err := report.Open(archived)
-	if err != nil {
-		return &exitError{exitUsage, err}
-	}
-	if r, err = r.Whole(); err != nil {
-		return err
-	}
-
-	short := strings.ToLower(filepath.Base(name))
-	if page != nil {
-		short = summarySection
-	}
-	beside := report.Beside{
-		Rates:  short + ".svg",
-		Curves: short + "-latency.svg",
-		Run:    short + "-run" + results.ArchiveSuffix,
-	}
-	var curves bytes.Buffer
-	if err := r.Curves(&curves); err != nil {
-		return err
-	}
-	if curves.Len() == 0 {
-		beside.Curves = ""
-	}
-
-	// The page comes first, so that a run that cannot be published leaves no files behind.
-	err = writeFile(stderr, path, func(w io.Writer) error {
-		if page != nil {
-			return writeSummary(w, page, r, beside)
-		}
-		return r.PublishPage(w, beside)
-	})
-	if errors.Is(err, report.ErrNotPublishable) {
-		return usage("%s: %v", dir, err)
-	}
-	if err != nil {
-		return err
-	}
-
-	at := func(name string) string {
-		return filepath.Join(filepath.Dir(path), name)
-	}
-	if beside.Curves != "" {
-		write := copyOf(curves.Bytes())
-		if err := writeFile(stderr, at(beside.Curves), write); err != nil {
-			return err
-		}
-	}
-	return errors.Join(
-		writeFile(stderr, at(beside.Rates), r.Picture),
-		writeFile(stderr, at(beside.Run), copyOf(packed.Bytes())),
-	)
-}
-
-// copyOf returns a function for writeFile that writes b.
-func copyOf(b []byte) func(io.Writer) error {
-	return func(w io.Writer) error {
-		_, err := w.Write(b)
-		return err
-	}
 }
 
 // unpack replaces each archive in dirs by a temporary folder with its content. done removes those folders; call it also

@@ -23,6 +23,7 @@ import (
 	"rmq/bench/driver/null"
 	"rmq/bench/driver/wire"
 	"rmq/bench/probe"
+	"rmq/cmd/rmqbench/internal/hosts"
 	"rmq/internal/version"
 	"rmq/replication/modes"
 	"rmq/results"
@@ -70,6 +71,14 @@ type runFlags struct {
 	serverWarmup string // for other systems
 	load         string // replaces producers and window
 	path         string // through the engine
+	retain       string
+	linkDelay    string
+	linkRate     string
+	search       string
+
+	hosts       string
+	loadHosts   string
+	hostTimeout string
 
 	duration     string
 	warmup       string
@@ -93,6 +102,7 @@ type runFlags struct {
 	workload      string
 	quick         bool
 	keep          bool
+	resume        bool
 	noProbe       bool
 	tags          bool
 	messageKeys   bool
@@ -101,10 +111,12 @@ type runFlags struct {
 
 	broker string
 
-	notes        []string // for the manifest
-	ownProducers bool     // --producers or --workload was given
-	ownSize      bool     // --size or --workload was given
-	ownLinger    bool     // --linger was given
+	notes        []string      // for the manifest
+	ownProducers bool          // --producers or --workload was given
+	ownSize      bool          // --size or --workload was given
+	ownLinger    bool          // --linger was given
+	ownConsumers bool          // --consumers was given
+	searchFor    time.Duration // what --search comes to
 }
 
 func newRunCmd(stdout, stderr io.Writer) *cobra.Command {
@@ -121,6 +133,9 @@ the latencies come.`,
   rmqbench run --flush=sync,async --topics=1,256 --reps=6 --out results/mine
   rmqbench --flush=sync --repl=raft
   rmqbench run --flush=async,sync --repl=none,async,sync,raft --window=64
+  rmqbench run --repl=async,sync,raft --link-delay=0,1ms,30ms
+  rmqbench run --driver=ours,kafka --load=streaming --retain=4GiB --rate=max --duration=10m --reps=1
+  rmqbench run --flush=sync --repl=raft --hosts=a,b,c --load-hosts=d,e
   rmqbench run --against=old/rmqbench --duration=2s`,
 		Args: args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -148,7 +163,9 @@ the latencies come.`,
 	fl.StringVar(&f.window, "window", "1", "factor: messages in flight per producer in the closed loop")
 	fl.StringVar(&f.load, "load", "",
 		"factor: instead of producers and window: waiting (64 synchronous producers), "+
-			"streaming (4 connections with 256 messages in flight each, which the clients batch)")
+			"streaming (4 connections with 256 messages in flight each, which the clients batch), "+
+			"end-to-end (4 connections and 2 consumers at --rate=10000), "+
+			"catch-up (the same, and the consumers begin with a --backlog=1GiB on disk)")
 	fl.StringVar(&f.rate, "rate", "",
 		"factor: max (closed loop), 50% (of it, open loop), or messages per second; empty: max, then 50%")
 	fl.StringVar(&f.write, "write", "pwrite", "factor: write path of the engine: pwrite, mmap, mmap-warmed")
@@ -179,6 +196,14 @@ the latencies come.`,
 		"factor: bodies that wait in the queues when the consumers begin, such as 1GiB")
 	fl.BoolVar(&f.dropCache, "drop-cache", false,
 		"take the backlog out of the page cache before the consumers begin, so that they read from the disk")
+	fl.StringVar(&f.retain, "retain", "0",
+		"factor: steady state: each node keeps so much, such as 4GiB, and consumers audit the messages as they pass; 0: nothing is deleted")
+	fl.StringVar(&f.linkDelay, "link-delay", "0", "factor: round trip between replicas, such as 0,1ms,30ms")
+	fl.StringVar(&f.linkRate, "link-rate", "0", "factor: bytes a second between two replicas, such as 100MiB; 0: no limit")
+	fl.StringVar(&f.hosts, "hosts", "",
+		"`machines` for the brokers, with commas: a destination of ssh, k8s:NAMESPACE/POD or local, each optionally with =ADDRESS for the others")
+	fl.StringVar(&f.loadHosts, "load-hosts", "", "`machines` for producers and consumers, as in --hosts (default local)")
+	fl.StringVar(&f.hostTimeout, "host-timeout", "20s", "after which a silent host is lost, and cleans up by itself")
 	fl.StringVar(&f.batch, "batch", "1", "factor: wire: messages a request")
 	fl.StringVar(&f.header, "header", "json", "factor: wire: header encoding: json, binary")
 	fl.StringVar(&f.target, "target", "own",
@@ -192,7 +217,10 @@ the latencies come.`,
 			"and they are stopped (SIGSTOP) while something else is measured")
 	fl.StringVar(&f.linger, "linger", "0s,5ms",
 		"factor: kafka, pulsar, exec: how long the client waits for more messages to send together; "+
-			"with --window=1 only 0s, unless it is given")
+			"by default the search chooses it, and without a search --window=1 has only 0s")
+	fl.StringVar(&f.search, "search", "auto",
+		"time for each try in the search for the best settings of each system, and for its own benchmark tool as referee; "+
+			"0s: no search; auto: 2s where other systems are measured, unless --linger has chosen for all of them")
 	fl.StringVar(&f.serverWarmup, "server-warmup", "30s",
 		"load before the first measurement of a Java server of others, which compiles its code meanwhile")
 	fl.StringVar(&f.path, "path", "whole",
@@ -226,7 +254,8 @@ the latencies come.`,
 	fl.BoolVar(&f.messageKeys, "with-keys", false, "give each message a key beside its unique one")
 
 	fl.StringVar(&f.out, "out", "", "directory of the run (default results/<time>)")
-	fl.StringVar(&f.dir, "dir", "", "directory for the stores, on the disk to measure (default <out>/data)")
+	fl.StringVar(&f.dir, "dir", "", "directory for the stores, on the disk to measure (default <out>/data; on other hosts ~/.cache/rmqbench/data)")
+	fl.BoolVar(&f.resume, "resume", false, "go on with the run in --out, if there is one")
 	fl.BoolVar(&f.keep, "keep", false, "leave the stores")
 	fl.StringVar(&f.label, "label", "", "name of the run in reports")
 	fl.BoolVar(&f.noProbe, "no-probe", false, "do not measure the limits of the machine")
@@ -279,6 +308,8 @@ func (f *runFlags) chooseDriver() {
 		f.batch != "1" ||
 		f.header != "json" ||
 		f.kill ||
+		f.acrossHosts() ||
+		consumingLoad(f.load) ||
 		strings.Contains(f.topicKind, bench.TopicsLite)
 	if needsBroker {
 		f.driver = "wire"
@@ -319,6 +350,10 @@ func (f *runFlags) checkBrokerFlags(drivers []string) error {
 		return usage("--credentials with --driver=grpc: its calls are not signed, use a broker without users")
 	case f.grpcAddr != "" && f.target == "own":
 		return usage("--grpc-endpoint needs the name server of its cluster: add --target=HOST:9876")
+	case f.retain != "0" && f.target != "own":
+		return usage("--retain with --target: the retention of a running cluster is its operator's, leave one of them out")
+	case f.resume && (f.out == "" || f.against != ""):
+		return usage("--resume needs the --out of the run that it goes on with, and no --against")
 	case f.profileBroker && (f.target != "own" || !slices.ContainsFunc(drivers, atBrokers)):
 		return usage("--profile-broker needs a broker that rmqbench starts: use --driver=wire, ours or grpc without --target")
 	}
@@ -393,12 +428,21 @@ func runBench(
 	if err := f.askTargets(ctx, cmd, drivers); err != nil {
 		return err
 	}
+	if err := f.chooseSearch(drivers); err != nil {
+		return err
+	}
 	if !cmd.Flags().Changed("segment") {
 		f.fitSegment()
 	}
 	p, err := f.plan()
 	if err != nil {
 		return err
+	}
+	var spread hosts.Options
+	if f.acrossHosts() {
+		if spread, err = f.hostOptions(cmd, p.Cells); err != nil {
+			return err
+		}
 	}
 	if f.against != "" {
 		f.tellReps(cmd, results.TurnsForVerdict(len(p.Cells)), stderr)
@@ -408,6 +452,7 @@ func runBench(
 	p.OutDir = f.out
 	p.DataDir = f.dir
 	p.Keep = f.keep
+	p.Resume = f.resume
 	if p.OutDir == "" {
 		p.OutDir = filepath.Join("results", runStamp())
 	}
@@ -435,7 +480,7 @@ func runBench(
 	}
 
 	// aloneOnLoopback starts this program anew. Print nothing before it, or it would appear twice.
-	if startsPeers(p.Cells) {
+	if startsPeers(p.Cells) || slices.ContainsFunc(p.Cells, results.Cell.Linked) {
 		if err := aloneOnLoopback(p.Cells); err != nil {
 			return err
 		}
@@ -467,6 +512,17 @@ func runBench(
 				Budget: min(probe.DriftBudget, budget/4),
 			})
 		}
+	}
+	if f.acrossHosts() {
+		fleet, err := f.useHosts(ctx, spread, &p)
+		if err != nil {
+			return err
+		}
+		defer func() {
+			if err := fleet.Close(); err != nil {
+				fmt.Fprintln(stderr, "rmqbench:", oneLine(err))
+			}
+		}()
 	}
 	if f.cpuProfile != "" {
 		stop, err := startProfile(f.cpuProfile)
@@ -666,7 +722,8 @@ func tookAnything(st *results.Store) error {
 	}
 	cells := run.Summarize().Cells
 	sustained := func(s *results.CellSummary) bool {
-		return s.Grade != results.GradeNotSustained
+		// At full speed the rate of consumers that fall behind is a figure too.
+		return s.Grade != results.GradeNotSustained || s.Part == results.PartClosed && s.Rate.Median > 0
 	}
 	if len(cells) == 0 || slices.ContainsFunc(cells, sustained) {
 		return nil
@@ -685,6 +742,7 @@ func effective(cmd *cobra.Command) map[string]string {
 	unlessDefault := []string{
 		"dir", "workload", "connections", "groups", "backlog", "payload", "load", "schedule-reps", "tls",
 		"tls-config-file", "topic-kind", "every-topic", "kill", "patience", "drop-cache", "ack", "grpc-endpoint",
+		"retain", "link-delay", "link-rate", "search", "hosts", "load-hosts",
 	}
 
 	m := map[string]string{}

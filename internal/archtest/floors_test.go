@@ -28,7 +28,7 @@ var floors = map[string]int{
 	"rmq/replication/modes": 0, "rmq/replication": 3, "rmq/replication/ha": 4, "rmq/replication/raftlog": 4,
 	"rmq/broker/tablelog": 4, "rmq/broker/pop": 4, "rmq/broker/lite": 4, "rmq/broker/timer": 4, "rmq/broker/transaction": 4, "rmq/broker": 5, "rmq/namesrv": 4,
 	"rmq/internal/overview": 4, "rmq/console": 5, "rmq/proxy": 6, "rmq/proxy/v2": 0,
-	"rmq/internal/lab/drive": 0, "rmq/internal/lab/memnet": 0, "rmq/internal/lab/grpcclient": 1, "rmq/internal/lab/cluster": 4, "rmq/internal/lab/ledger": 4, "rmq/internal/lab/fault": 5, "rmq/internal/lab/fault/report": 6,
+	"rmq/internal/lab/drive": 0, "rmq/internal/lab/wan": 0, "rmq/internal/lab/memnet": 0, "rmq/internal/lab/grpcclient": 1, "rmq/internal/lab/cluster": 4, "rmq/internal/lab/ledger": 4, "rmq/internal/lab/fault": 5, "rmq/internal/lab/fault/report": 6,
 	"rmq/bench/probe": 4, "rmq/bench": 5, "rmq/bench/internal/stream": 5, "rmq/bench/driver": 6, "rmq/bench/failover": 7,
 	"rmq/bench/driver/exec": 7, "rmq/bench/driver/grpc": 7, "rmq/bench/driver/artemis": 7, "rmq/bench/driver/kafka": 7, "rmq/bench/driver/nats": 7, "rmq/bench/driver/pulsar": 8, "rmq/bench/driver/rabbitmq": 7, "rmq/bench/driver/rocketmq": 7,
 	"rmq/cmd/internal/zone": 7, "rmq/cmd/internal": 8, "rmq/cmd/rmqbench/internal": 8, "rmq/cmd": 9, "rmq/cmd/mqbroker/server": 9, "rmq/cmd/mqbroker": 10,
@@ -94,6 +94,7 @@ var never = map[string][]string{
 var only = map[string][]string{
 	"github.com/twmb/franz-go": {"rmq/bench/driver/kafka", "rmq/cmd/rmqbench"},
 	"github.com/nats-io":       {"rmq/bench/driver/nats", "rmq/cmd/rmqbench"},
+	"github.com/synadia-io":    {"rmq/bench/driver/nats", "rmq/cmd/rmqbench"},
 	"github.com/apache":        {},
 	"google.golang.org/grpc":   {"rmq/proxy", "rmq/cmd/mqbroker", "rmq/cmd/mqadmin", "rmq/rmqtest", "rmq/internal/lab/grpcclient", "rmq/bench/driver/grpc", "rmq/cmd/rmqbench"},
 	"github.com/rabbitmq":      {"rmq/bench/driver/rabbitmq", "rmq/cmd/rmqbench"},

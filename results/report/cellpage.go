@@ -222,7 +222,7 @@ func limitNote(s *results.CellSummary) string {
 // strips returns the rows of the chart of repetitions.
 func (v *cellView) strips() (rows []strip) {
 	if s := v.Closed; s != nil {
-		rows = append(rows, v.strip(s, "rate, closed", ackedPerS, s.Rate, results.AxisRate, results.FormatRate))
+		rows = append(rows, v.strip(s, "rate, closed", (*results.Result).RatePerS, s.Rate, results.AxisRate, results.FormatRate))
 	}
 
 	s := v.latencies()
@@ -509,7 +509,7 @@ func typical(s *results.CellSummary) *results.Rep {
 		if s.Part == results.PartOpen {
 			return r.Open.Latency.Response.P99
 		}
-		return r.Closed.Throughput.AckedPerS
+		return r.Closed.RatePerS()
 	}
 	target := s.Rate.Median
 	if s.Part == results.PartOpen {

@@ -26,7 +26,7 @@ func (r *Renderer) rateChart() chart {
 			name = v.Name
 		}
 		s := v.any()
-		strips = append(strips, v.strip(s, name, ackedPerS, s.Rate, "", results.FormatCount))
+		strips = append(strips, v.strip(s, name, (*results.Result).RatePerS, s.Rate, "", results.FormatCount))
 	}
 	if len(strips) == 0 {
 		return chart{}
@@ -41,8 +41,6 @@ func (r *Renderer) rateChart() chart {
 	}
 	return c
 }
-
-func ackedPerS(r *results.Result) float64 { return r.Throughput.AckedPerS }
 
 // strip collects one number of a cell over all repetitions, invalid ones included. f reads it from a result, and est is
 // its estimate. axis selects the limits to draw, "" for none.

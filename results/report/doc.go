@@ -15,11 +15,13 @@
 //	terminal markdown html width  the writers
 //	report run                    a run prepared for reports; the order of its page
 //	grid choices systems screen   its answer: the matrix, the best choices, tables of systems, a single cell
+//	tried steady hosts            the search for settings and its referees; drift over time; the machines
 //	loadcurve systemcurves        latency over load
 //	sentences figures             its words and numbers
 //	tables cellpage               its details; the part of each cell
 //	compare failover powercut     the pages of other commands
 //	publish summary picture       the comparison of systems for the documentation
+//	matrix overview               a run of rmq alone for it; where rmq wins and loses
 //	section                       generated sections of a page
 //	charts chartrows lines        pictures
 //	axis svg                      their scales and shapes

@@ -224,7 +224,7 @@ func (r *Renderer) exportBenchstat(w io.Writer) error {
 			fmt.Fprintf(&b, "BenchmarkSend/%s %d %.0f msg/s %.0f p50-ns %.0f p99-ns\n",
 				exportName(v.Cell),
 				max(1, rate.Counts.Acked),
-				rate.Throughput.AckedPerS,
+				rate.RatePerS(),
 				lat.Latency.Response.P50*1e3,
 				lat.Latency.Response.P99*1e3)
 		}

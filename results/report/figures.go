@@ -31,8 +31,10 @@ func orDash(s string) string {
 func taken(s *results.CellSummary) string {
 	got := results.FormatCount(s.Rate.Median)
 	switch {
-	case s.Rate.Median == 0 && s.Part == results.PartClosed:
+	case s.Acked.Median == 0 && s.Part == results.PartClosed:
 		return "no response"
+	case s.Part == results.PartClosed && s.Grade == results.GradeNotSustained:
+		return got + " of " + results.FormatCount(s.Acked.Median) // consumers, of producers
 	case s.Part == results.PartOpen && s.Rate.Median < 0.99*s.Offered:
 		return got + " of " + results.FormatCount(s.Offered)
 	}

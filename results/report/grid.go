@@ -362,7 +362,7 @@ func (r *Renderer) legend() string {
 		target := v.Cell.Level("target")
 		return v.Cell.Mode().Replicated() && (target == "own" || target == "")
 	}
-	if slices.ContainsFunc(r.cells, replicatedHere) {
+	if slices.ContainsFunc(r.cells, replicatedHere) && len(r.run.Manifest.Machines) == 0 {
 		text += ". All nodes share this machine"
 	}
 	return text + "."

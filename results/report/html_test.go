@@ -96,7 +96,12 @@ func TestHTMLRawDataLinks(t *testing.T) {
 	require.NoError(t, err)
 	r, err := report.New(s)
 	require.NoError(t, err)
-	require.NoError(t, s.AppendHistory(r.History()))
+	for range 2 { // as when a complete run is resumed
+		require.NoError(t, s.AppendHistory(r.History()))
+	}
+	history, err := os.ReadFile(filepath.Join(s.Dir(), results.HistoryFile))
+	require.NoError(t, err)
+	require.Equal(t, len(r.History()), bytes.Count(history, []byte("\n")))
 	var b bytes.Buffer
 	require.NoError(t, r.HTML(&b, report.HTMLOptions{LinkBase: "run"}))
 	n := 0

@@ -21,7 +21,7 @@ type Line struct {
 // RateLines writes lines as a self-contained SVG image. Both axes are logarithmic; factor names the horizontal one.
 func RateLines(w io.Writer, factor string, lines []Line) error {
 	const (
-		width, height = 860.0, 420.0
+		width, height = imageWidth, 420.0
 		left, right   = 58.0, 250.0 // margins; the right one holds the key
 		top, bottom   = 28.0, 42.0
 		keyH          = 20.0 // of one line of the key
@@ -43,7 +43,7 @@ func RateLines(w io.Writer, factor string, lines []Line) error {
 	y0, y1 := height-bottom, top
 	xs := logScale(1, most, x0, x1)
 	ys := logScale(slowest, fastest, y0, y1)
-	s := newImage(width, height, "Throughput over "+factor)
+	s := newImage(height, "Throughput over "+factor)
 	s.text("axis", "start", 0, top-14, "throughput (msg/s)")
 	for _, y := range ys.ticks(7) {
 		s.line("grid", x0, ys.at(y), x1, ys.at(y))

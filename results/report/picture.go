@@ -14,7 +14,7 @@ import (
 // Two loads are drawn side by side.
 func (r *Renderer) Picture(w io.Writer) error {
 	const (
-		width = 860.0
+		width = imageWidth
 		rowH  = 24.0
 		headH = 26.0
 		gap   = 18.0 // below a block
@@ -52,7 +52,7 @@ func (r *Renderer) Picture(w io.Writer) error {
 	}
 	h += top
 
-	s := newImage(width, h, "Throughput (msg/s) of each system")
+	s := newImage(h, "Throughput (msg/s) of each system")
 	each := (width - left) / float64(columns)
 	if columns == 2 {
 		for i, load := range loads {
@@ -128,8 +128,12 @@ func (t *systemsTable) bars(s *svg, names []string, x, y, width, rowH float64) {
 	}
 }
 
+// imageWidth is that of every image.
+const imageWidth = 860.0
+
 // newImage opens a chart that is a file of its own, so it carries its style.
-func newImage(w, h float64, title string) *svg {
+func newImage(h float64, title string) *svg {
+	const w = imageWidth
 	attrs := fmt.Sprintf(`xmlns="http://www.w3.org/2000/svg" width="%s" height="%s"`, num(w), num(h))
 	s := newSVG(w, h, "chart", title, attrs)
 	s.b.WriteString("<style>" + chartStyle() + "</style>")

@@ -44,6 +44,12 @@ func (p *PowerCuts) page(title string, f form) *block {
 		"A system that has synced nothing by then loses everything, "+
 		"so a share of lost messages holds only for a load of that length.",
 		seconds(p.run.LoadS))
+	if p.run.SettleS > 0 {
+		how = fmt.Sprintf("Each system takes load for %s, and everything is synced. "+
+			"After %s more, all its nodes lose their power at once, with messages in flight. "+
+			"Lost: from the oldest missing message to the cut, at most. A system that lost the whole time may lose more of a longer one.",
+			seconds(p.run.SettleS), seconds(p.run.LoadS))
+	}
 	const columns = "Missing: acknowledged, and not there afterwards. " +
 		"Back: until the system acknowledged again without an operator, at most. " +
 		"Guarantee: only where an acknowledgement guarantees that messages survive this."
@@ -100,12 +106,17 @@ func backText(c *results.Cut) string {
 }
 
 // shownLegend explains the words that shown returns.
-const shownLegend = "**power cut** is what is left after all nodes have lost their power: " +
-	"*shown* where every acknowledged message was there, " +
-	"*claimed* where the guarantee was not tested, " +
-	"and what was lost where an acknowledgement guarantees nothing for this case.\n" +
-	"That is a share of the few seconds of load before the cut: " +
-	"it shows how often a system flushes, not how much of a long log it loses."
+func shownLegend(cuts *results.PowerCuts) string {
+	const words = "**power cut** is what is left after all nodes have lost their power: " +
+		"*shown* where every acknowledged message was there, " +
+		"*claimed* where the guarantee was not tested, " +
+		"and what was lost where an acknowledgement guarantees nothing for this case.\n"
+	if cuts.SettleS > 0 {
+		return words + "That is the time from the oldest missing message to the cut, which came " + seconds(cuts.LoadS) + " after a sync of everything."
+	}
+	return words + "That is a share of the few seconds of load before the cut: " +
+		"it shows how often a system flushes, not how much of a long log it loses."
+}
 
 // shown returns in words whether a power cut confirmed the promise of a class. cut is nil where none was made.
 func shown(class results.Class, cut *results.Cut) string {
@@ -121,6 +132,9 @@ func shown(class results.Class, cut *results.Cut) string {
 	sum, back := readBack(cut)
 	if sum.Missing > 0 {
 		lost := "lost " + results.FormatSig3(100*float64(sum.Missing)/float64(sum.Acked)) + " %"
+		if sum.LostS > 0 {
+			lost = "lost " + results.FormatUS(sum.LostS*1e6)
+		}
 		if promised {
 			return "BROKEN: " + lost
 		}
@@ -167,6 +181,9 @@ func (p *PowerCuts) table(f form) *table {
 		row.left("an ack means", c.Class.Means())
 		row.right("acked", results.FormatCount(float64(c.Total().Acked)))
 		row.right("missing", missing)
+		if sum, _ := readBack(c); sum.LostS > 0 {
+			row.right("lost", results.FormatUS(sum.LostS*1e6))
+		}
 		if twice {
 			row.right("twice", fmt.Sprint(c.Total().Twice))
 		}

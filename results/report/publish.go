@@ -122,9 +122,13 @@ func (r *Renderer) batching() string {
 	if !slices.ContainsFunc(r.cells, manyInFlight) {
 		return ""
 	}
-	return "With many messages in flight the clients of rmq, RocketMQ, Kafka and Pulsar send batches; " +
-		"*linger* is how long they wait for more.\n" +
-		"NATS gets single publishes and RabbitMQ quorum queues, although both have faster ways for this load."
+	text := "With many messages in flight the clients of rmq, RocketMQ, Kafka and Pulsar send batches; " +
+		"*linger* is how long they wait for more."
+	slower := r.measured("nats") || r.measured("rabbitmq")
+	if slower && len(r.run.Manifest.Searches) == 0 {
+		text += "\nNATS gets single publishes and RabbitMQ quorum queues, although both have faster ways for this load."
+	}
+	return text
 }
 
 // promise is a durability class with its tables, one for each load.
@@ -158,8 +162,10 @@ func (p *promise) block(all []*promise) *block {
 			b.add(titled(p.class.Means()+", "+t.load, t.table()))
 		}
 		for _, s := range t.systems {
-			if s.why != "" && !slices.Contains(whys, s.why) {
-				whys = append(whys, s.why)
+			for _, why := range []string{s.why, s.unranked()} {
+				if why != "" && !slices.Contains(whys, why) {
+					whys = append(whys, why)
+				}
 			}
 		}
 	}
@@ -286,7 +292,7 @@ func recommendations(tables []*systemsTable) *block {
 		out := &table{}
 		for _, t := range tables {
 			ranked := slices.DeleteFunc(slices.Clone(t.systems), func(s system) bool {
-				return !s.usable()
+				return !s.ranked()
 			})
 			if t.load != load || len(ranked) == 0 {
 				continue
@@ -301,6 +307,10 @@ func recommendations(tables []*systemsTable) *block {
 			if len(ranked) > 1 {
 				row.left("next", ranked[1].name+", "+taken(ranked[1].cell.any()))
 			}
+			// Its figure is a lower bound, and must not be hidden when even that is ahead.
+			if first := t.systems[0]; !first.ranked() && first.usable() {
+				row.left("faster, but not ranked", first.name+", "+taken(first.cell.any()))
+			}
 		}
 		b.add(titled(load, out))
 	}
@@ -309,9 +319,10 @@ func recommendations(tables []*systemsTable) *block {
 
 // Beside holds the names of the files beside a published page.
 type Beside struct {
-	Rates  string // the image of [Renderer.Picture]
-	Curves string // the image of [Renderer.Curves]; "" where that draws nothing
-	Run    string // the archive with the run; "" without one
+	Rates    string // the image of [Renderer.Picture]
+	Curves   string // the image of [Renderer.Curves]; "" where that draws nothing
+	OverTime string // the image of [Renderer.OverTime]; "" where that draws nothing
+	Run      string // the archive with the run; "" without one
 }
 
 // Publish is [Renderer.PublishPage] for a page that has one picture beside it.
@@ -319,13 +330,19 @@ func (r *Renderer) Publish(w io.Writer, picture string) error {
 	return r.PublishPage(w, Beside{Rates: picture})
 }
 
-// publishable returns why the run, which has these tables, cannot be published; nil if it can.
+// publishable returns why the run, which has these tables, cannot be published as a comparison; nil if it can.
 func (r *Renderer) publishable(tables []*systemsTable) error {
+	if len(tables) == 0 && r.run.Manifest.Complete {
+		return fmt.Errorf("%w: it compares no systems, use rmqbench run --driver=ours,kafka,nats", ErrNotPublishable)
+	}
+	return r.finished()
+}
+
+// finished returns why the run has no figures to publish; nil if it has.
+func (r *Renderer) finished() error {
 	switch {
 	case !r.run.Manifest.Complete:
 		return fmt.Errorf("%w: it is incomplete (%s)", ErrNotPublishable, orUnknown(r.run.Manifest.Reason))
-	case len(tables) == 0:
-		return fmt.Errorf("%w: it compares no systems, use rmqbench run --driver=ours,kafka,nats", ErrNotPublishable)
 	case len(r.sound()) == 0:
 		return fmt.Errorf("%w: every measurement is broken", ErrNotPublishable)
 	}
@@ -362,6 +379,11 @@ func (r *Renderer) PublishPage(w io.Writer, beside Beside) error {
 	}
 	for _, p := range all {
 		page.add(p.block(all))
+	}
+
+	page.add(r.triedBlock(), r.steadyBlock(forMarkdown))
+	if beside.OverTime != "" {
+		page.add(markup("![" + steadyTitle + "](" + beside.OverTime + ")"))
 	}
 
 	// The same folder may hold power cuts of these systems. The page then shows whether they keep their promises.
@@ -411,9 +433,9 @@ func (r *Renderer) method(archive string) *block {
 
 	// These sentences apply to some runs only; lines drops those that stay empty.
 	var cuts, latencies, segments, run string
-	again := commands{{line: strings.Join(m.Command, " ")}}
+	again := r.again()
 	if r.cuts != nil {
-		cuts = shownLegend
+		cuts = shownLegend(r.cuts)
 		for _, args := range append([][]string{r.cuts.Command}, r.cuts.Added...) {
 			again = append(again, command{line: strings.Join(args, " ")})
 		}
@@ -438,7 +460,8 @@ func (r *Renderer) method(archive string) *block {
 		"**of rmq** is a system's throughput as a share of rmq's.",
 		"**msg/flush** is how many messages were acknowledged for each flush at the device.",
 		"**limited by** is what limited the throughput, as far as counters show it: "+
-			"the CPU of the server or of the client, the disk, or other processes.",
+			"the CPU of the server or of the client, the disk, other processes, or the window, the linger or the generator of the load.",
+		"A system that the load has not saturated, or that gets more from its own tool, is **not ranked**.",
 		cuts,
 		latencies,
 		r.loadedThrough(),

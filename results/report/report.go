@@ -73,11 +73,12 @@ func render(st *results.Store, run *results.Run) (*Renderer, error) {
 
 	for i, c := range run.Cells {
 		v := &cellView{
-			Num:  i + 1,
-			Cell: c.Cell,
-			ID:   c.Cell.ID(),
-			Runs: c,
-			Name: shortName(c.Cell, r.varying),
+			Num:    i + 1,
+			Cell:   c.Cell,
+			ID:     c.Cell.ID(),
+			Runs:   c,
+			Name:   shortName(c.Cell, r.varying),
+			Search: run.Manifest.SearchOf(c.Cell),
 		}
 		v.Closed = closed[v.ID]
 		v.Open = open[v.ID]
@@ -141,7 +142,7 @@ func (r *Renderer) History() []results.HistoryLine {
 			l.Commit = r.run.Env.Toolchain.Commit
 		}
 		if v.Closed != nil {
-			l.AckedPerS = v.Closed.Rate.Median
+			l.AckedPerS = v.Closed.Acked.Median
 			if v.Closed.Limit != nil {
 				l.FractionUsed = v.Closed.Limit.Fraction
 			}
@@ -186,6 +187,7 @@ type cellView struct {
 	Runs   *results.CellRuns
 	Closed *results.CellSummary // nil when the part did not run
 	Open   *results.CellSummary
+	Search *results.Search // nil without one
 }
 
 func (v *cellView) ran() bool {
@@ -243,7 +245,19 @@ func phrase(factor, level string) string {
 	case "groups":
 		return plural("consumer group")
 	case "backlog":
-		return level + " backlog"
+		return noneOr(level) + " backlog"
+	case results.FactorRetain:
+		if level == "0B" {
+			return "no retention"
+		}
+		return level + " retained"
+	case results.FactorLinkDelay:
+		return noneOr(level) + " link delay"
+	case results.FactorLinkRate:
+		if level == "0B" {
+			return "no link limit"
+		}
+		return level + "/s link"
 	case "queues":
 		return plural("queue") + " a topic"
 	case "size":
@@ -267,6 +281,14 @@ func phrase(factor, level string) string {
 		return "target " + level
 	}
 	return factor + " " + level
+}
+
+// noneOr returns "no" for a level of zero.
+func noneOr(level string) string {
+	if level == "0B" || level == "0s" {
+		return "no"
+	}
+	return level
 }
 
 // driverName returns the name of a driver in reports, so that a system has one name everywhere.
@@ -427,7 +449,16 @@ func (r *Renderer) RepeatCommand(c results.Cell) string {
 	flag("path", c.Extra["path"])
 	flag("topic-kind", c.Extra["topic_kind"])
 
-	if c.Driver == "kafka" || c.Driver == "pulsar" {
+	flag("retain", c.Extra[results.FactorRetain])
+	flag("link-delay", c.Extra[results.FactorLinkDelay])
+	flag("link-rate", c.Extra[results.FactorLinkRate])
+	if c.Extra["cache"] != "" {
+		args = append(args, "--drop-cache")
+	}
+
+	if m.SearchOf(c) != nil && c.Extra["linger"] == "" {
+		flag("search", cmp.Or(m.Config["search"], "2s"))
+	} else if c.Driver == "kafka" || c.Driver == "pulsar" {
 		// Without the flag these clients get a cell for each of two waits.
 		flag("linger", cmp.Or(c.Extra["linger"], "0s"))
 	} else {
@@ -450,7 +481,12 @@ func (r *Renderer) RepeatCommand(c results.Cell) string {
 	flag("duration", seconds(m.DurS))
 	flag("warmup", seconds(m.WarmupS))
 	flag("reps", fmt.Sprint(m.Reps))
-	flag("max-bytes", results.FormatSize(m.MaxBytes))
+	if len(m.Machines) == 0 {
+		flag("max-bytes", results.FormatSize(m.MaxBytes))
+	}
+	for _, name := range []string{"hosts", "load-hosts"} {
+		flag(name, m.Config[name]) // the name of a host needs no quotes
+	}
 	flag("seed", fmt.Sprint(m.Seed))
 	if dir := m.Config["dir"]; dir != "" {
 		flag("dir", quoted(dir))

@@ -91,6 +91,7 @@ func (r *Renderer) answer(f form) *block {
 	}
 	page := titled(r.title(), works, disturbed)
 	page.add(r.headline(f), group("", r.promises()))
+	page.add(r.triedBlock(), r.steadyBlock(f), r.hostsBlock())
 
 	var said []sentence
 	if len(r.cells) > 1 {

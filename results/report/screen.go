@@ -20,7 +20,7 @@ func (v *cellView) screen() *block {
 		c.Window)
 
 	var more []string
-	for _, f := range []string{"connections", "consumers", "groups", "backlog", "payload"} {
+	for _, f := range []string{"connections", "consumers", "groups", "backlog", "payload", results.FactorRetain, results.FactorLinkDelay, results.FactorLinkRate} {
 		l := c.Level(f)
 		consumes := f == "consumers" && l != "0"
 		if c.Extra[f] != "" || consumes {
@@ -99,6 +99,9 @@ func (v *cellView) addCost(f *facts) {
 	for _, p := range v.parts() {
 		if p.Backlog != nil {
 			f.add("backlog", backlogText(p))
+			if b := p.Backlog; b.P99DuringUS > 0 {
+				f.add("", fmt.Sprintf("p99 of the producers %s before it, %s meanwhile", usText(b.P99BeforeUS), usText(b.P99DuringUS)))
+			}
 		}
 	}
 }

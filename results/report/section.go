@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 )
 
@@ -43,4 +44,16 @@ func ReplaceSection(page []byte, name string, text []byte) ([]byte, error) {
 
 	// Without the empty lines, Markdown would read a marker as a row of a table next to it.
 	return slices.Concat(page[:starts[0]], []byte("\n"), bytes.Trim(text, "\n"), []byte("\n\n"), page[ends[0]:]), nil
+}
+
+// TextTable writes a Markdown table, a sentence and a list. The first row has the heads, and the first column the names.
+func TextTable(w io.Writer, rows [][]string, about string, remarks []string) error {
+	t := &table{unpadded: true}
+	for _, cells := range rows[1:] {
+		row := t.row()
+		for i, head := range rows[0] {
+			row.set(head, i == 0, cells[i])
+		}
+	}
+	return forMarkdown.write(w, titled("", t, markup(about), listOf("", remarks)))
 }

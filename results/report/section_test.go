@@ -1,6 +1,8 @@
 package report
 
 import (
+	"bytes"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -29,4 +31,11 @@ func TestReplaceSection(t *testing.T) {
 		require.ErrorContains(t, err, "once", page)
 		require.NotErrorIs(t, err, ErrNoSection, page)
 	}
+}
+
+func TestTextTable(t *testing.T) {
+	var b bytes.Buffer
+	rows := [][]string{{"system", "lost"}, {"a|b", "0"}}
+	require.NoError(t, TextTable(&b, rows, "By `this`.", []string{"c did not start"}))
+	require.Equal(t, "| system | lost |\n|:--|--:|\n| a\\|b | 0 |\n\nBy `this`.\n\n- c did not start", strings.TrimSpace(b.String()))
 }

@@ -30,12 +30,24 @@ func (r *Renderer) PublishSummary(w io.Writer, beside Beside) error {
 		}
 		section.add(summaryTable(tables, load))
 	}
+	if beside.OverTime != "" {
+		section.add(markup("!["+steadyTitle+"]("+beside.OverTime+")"), plain(steadyLead), steadyTable(r.steadyParts()))
+	}
 	section.add(r.summaryLegend(beside), setups(tables), r.caveats(tables))
 	return forMarkdown.write(w, section)
 }
 
 // summarySetup names the load and the machine.
 func (r *Renderer) summarySetup() string {
+	where := "Clients and all nodes share one machine: " + r.machine()
+	if n := len(r.run.Manifest.Machines); n > 0 {
+		where = fmt.Sprintf("It ran on %s, the first of them: %s", count(n, "host"), r.machine())
+	}
+	return fmt.Sprintf("Load: %s.\n%s.", strings.Join(r.fixedFactors(), ", "), where)
+}
+
+// machine describes the machine in a few words.
+func (r *Renderer) machine() string {
 	wanted := []string{"CPU", "RAM", "virtualisation"}
 	var machine []string
 	env := r.envTable()
@@ -44,8 +56,7 @@ func (r *Renderer) summarySetup() string {
 			machine = append(machine, row[1])
 		}
 	}
-	return fmt.Sprintf("Load: %s.\nClients and all nodes share one machine: %s.",
-		strings.Join(r.fixedFactors(), ", "), orUnknown(strings.Join(machine, ", ")))
+	return orUnknown(strings.Join(machine, ", "))
 }
 
 // summaryTable joins the tables of one load, and keeps their main columns.
@@ -86,7 +97,9 @@ func (r *Renderer) summaryLegend(beside Beside) markup {
 	if beside.Curves != "" {
 		said = append(said, "[A chart]("+beside.Curves+") shows latency over load.")
 	}
-	if r.cuts != nil {
+	if r.cuts != nil && r.cuts.SettleS > 0 {
+		said = append(said, shownLegend(r.cuts))
+	} else if r.cuts != nil {
 		said = append(said,
 			fmt.Sprintf("**power cut**: all nodes lose power %s after the first message; "+
 				"*shown* means that every acknowledged message survived.", seconds(r.cuts.LoadS)),
@@ -177,6 +190,9 @@ func (r *Renderer) caveats(tables []*systemsTable) *block {
 	for _, t := range tables {
 		for _, s := range t.systems {
 			said = append(said, mdText(s.why))
+			if why := s.unranked(); why != "" {
+				said = append(said, mdText(upperFirst(t.heading())+": "+why+"."))
+			}
 		}
 	}
 	for _, s := range r.troubles() {

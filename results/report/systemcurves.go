@@ -182,7 +182,7 @@ func (r *Renderer) Curves(w io.Writer) error {
 	}
 
 	const (
-		width   = 860.0
+		width   = imageWidth
 		chartH  = 250.0
 		titleH  = 42.0
 		columns = 2
@@ -194,7 +194,7 @@ func (r *Renderer) Curves(w io.Writer) error {
 	keys := r.drawKeys(sizer, tables, 0, width) + 10
 	h := keys + float64(rows)*(titleH+chartH)
 
-	s := newImage(width, h, "Latency over load, all systems")
+	s := newImage(h, "Latency over load, all systems")
 	r.drawKeys(s, tables, 0, width)
 	f.w = width / columns
 	f.h = chartH

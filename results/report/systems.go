@@ -27,7 +27,6 @@ type systemsTable struct {
 	class     results.Class
 	load      string    // names the load; "" where the run has only one
 	schedules []float64 // messages a second, the same for all systems; empty where each has its own
-	cpus      float64   // of the machine; 0: not known
 	systems   []system
 	cuts      *results.PowerCuts // see Renderer
 }
@@ -67,9 +66,9 @@ func (v *cellView) system() string {
 
 // settings returns the settings that decide the meaning and the cost of an acknowledgement.
 func (v *cellView) settings() map[string]string {
-	c := v.Cell
+	c := v.Cell.With(v.Search.Setting())
 	if t := v.target(); t != nil {
-		return t.Config
+		return maps.Clone(t.Config)
 	}
 	if c.Driver != "ours" {
 		return nil
@@ -80,7 +79,7 @@ func (v *cellView) settings() map[string]string {
 		key, value, _ := strings.Cut(c.Mode().Key(), "=")
 		config[key] = value
 	}
-	if c.Window > 1 {
+	if c.AutoBatch() {
 		config["AutoBatch"] = "true"
 	}
 	return config
@@ -183,7 +182,6 @@ func (r *Renderer) systems() []*systemsTable {
 			tables = append(tables, &systemsTable{
 				class: class,
 				load:  load,
-				cpus:  r.cpus(),
 				cuts:  r.cuts,
 			})
 		}
@@ -211,7 +209,7 @@ func (r *Renderer) systems() []*systemsTable {
 	for _, t := range tables {
 		t.tellApart()
 		slices.SortStableFunc(t.systems, func(a, b system) int {
-			return cmp.Compare(b.rate(), a.rate())
+			return cmp.Compare(b.score(), a.score())
 		})
 		if r.equalLoads() {
 			t.schedules = schedulesOf(t.systems)
@@ -281,6 +279,25 @@ func (s system) rate() float64 {
 	return s.cell.rate().Median
 }
 
+// byLatency reports whether a system has consumers and a given load, so that only its latency can be compared.
+func (s system) byLatency() bool {
+	return s.cell != nil && s.cell.Closed == nil && s.cell.Open.E2EP99 > 0 && s.cell.Open.Backlog == nil
+}
+
+// score orders the systems of a table, the best first: by throughput, by the rate at which a backlog is consumed, or by
+// the inverse of the latency to the consumer.
+func (s system) score() float64 {
+	switch {
+	case s.byLatency() && !s.usable():
+		return 0
+	case s.byLatency():
+		return 1 / s.cell.Open.E2EP99
+	case s.cell != nil && s.cell.Closed == nil && s.cell.Open.Backlog != nil:
+		return s.cell.Open.Backlog.ConsumedPerS
+	}
+	return s.rate()
+}
+
 // settingsText prints settings as key=value, sorted by key.
 func settingsText(config map[string]string) string {
 	var said []string
@@ -304,7 +321,7 @@ func (t *systemsTable) table() *table {
 	// Shares refer to the fastest row of rmq.
 	ours := 0.0
 	for _, s := range t.systems {
-		if s.usable() && s.cell.ours() {
+		if s.ranked() && s.cell.ours() {
 			ours = max(ours, s.rate())
 		}
 	}
@@ -325,7 +342,10 @@ func (t *systemsTable) table() *table {
 			rate += " BROKEN"
 		}
 		share := "–"
-		if ours > 0 && s.usable() {
+		switch {
+		case s.usable() && !s.ranked():
+			share = "not ranked"
+		case ours > 0 && s.ranked():
 			share = ratioText(s.rate()/ours) + " ×"
 		}
 		row.right("msg/s", rate)
@@ -345,12 +365,18 @@ func (t *systemsTable) table() *table {
 		row.right("server CPU", cpuText(v))
 		row.right("client CPU", optText(v.ClientCPUSPerM, results.FormatUS))
 		row.right("msg/flush", s.cell.perFlush())
-		row.left("limited by", s.cell.limitedBy(t.cpus))
+		row.left("limited by", s.cell.limitedBy())
 		if lat.E2EP50 > 0 {
 			row.right("to consumer p99", usText(lat.E2EP99))
 		}
-		if lat.Backlog != nil {
-			row.right("drained", results.FormatRate(lat.Backlog.ConsumedPerS))
+		if b := lat.Backlog; b != nil {
+			row.right("drained", results.FormatRate(b.ConsumedPerS))
+			if b.P99DuringUS > 0 {
+				row.right("p99 before, during", usText(b.P99BeforeUS)+", "+usText(b.P99DuringUS))
+			}
+		}
+		if referee := s.cell.refereeText(); referee != "" {
+			row.right("of its own tool", referee)
 		}
 		if t.cuts != nil {
 			row.left("power cut", shown(t.class, t.cuts.Of(s.of)))
@@ -362,6 +388,19 @@ func (t *systemsTable) table() *table {
 // usable reports whether the system has a rate that may be set against others.
 func (s system) usable() bool {
 	return s.cell != nil && s.cell.usable()
+}
+
+// ranked reports whether the system may take a place among the others.
+func (s system) ranked() bool {
+	return s.cell != nil && s.cell.any().Ranked()
+}
+
+// unranked returns a sentence on why a usable figure takes no place; "" if it does.
+func (s system) unranked() string {
+	if !s.usable() || s.ranked() {
+		return ""
+	}
+	return s.name + " is not ranked: " + s.cell.any().Unranked
 }
 
 // latenciesAt returns p50 and p99 on a schedule, or why there are none.
@@ -391,6 +430,7 @@ func (t *systemsTable) remarks() []string {
 			add(s.name + ": " + settingsText(s.settings))
 		}
 		add(s.why)
+		add(s.unranked())
 	}
 	return out
 }
@@ -413,66 +453,27 @@ func (v *cellView) perFlush() string {
 	return results.FormatSig3(acked / flushes)
 }
 
-// busy is the share of all cores from which on the CPU limits the rate.
-const busy = 0.8
-
-// cpus returns the number of cores of the machine, 0 where it was not recorded.
-func (r *Renderer) cpus() float64 {
-	if r.run.Env == nil {
-		return 0
-	}
-	return float64(r.run.Env.Host.CPUs)
-}
-
 // limitedBy returns the bottleneck of a cell in the word that the whole page uses. A comparison of systems uses the
 // words of its tables.
 func (r *Renderer) limitedBy(v *cellView) string {
 	if r.comparesSystems() {
-		return v.limitedBy(r.cpus())
+		return v.limitedBy()
 	}
 	return string(v.any().Bottleneck)
 }
 
-// limitedBy names the bottleneck in a table of systems: client, server, disk, other processes, nothing or
-// unknown.
-func (v *cellView) limitedBy(cpus float64) string {
-	var client, server, host float64 // CPU seconds
-	var span float64                 // seconds that they cover
-	for _, rep := range v.Runs.Reps {
-		for _, p := range rep.Parts() {
-			res := p.Resources
-			counted := res.ProcCPUS != nil && res.TargetCPUS != nil && res.HostCPUS != nil
-			if p.Part != v.any().Part || !counted {
-				continue
-			}
-			client += *res.ProcCPUS
-			server += *res.TargetCPUS
-			host += *res.HostCPUS
-			span += res.SpanS
-		}
-	}
+// bottleneckWords has the shorter words that a table of systems uses for some bottlenecks.
+var bottleneckWords = map[results.Bottleneck]string{
+	results.BottleneckFlush:     "disk",
+	results.BottleneckDisk:      "disk",
+	results.BottleneckBrokerCPU: "server",
+	results.BottleneckClientCPU: "client",
+	results.BottleneckOthers:    "other processes",
+	results.BottleneckNone:      "nothing",
+}
 
-	switch v.any().Bottleneck {
-	case results.BottleneckFlush, results.BottleneckDisk:
-		return "disk"
-	case results.BottleneckGenerator:
-		return "client"
-	case results.BottleneckOthers:
-		return "other processes"
-	case results.BottleneckNone:
-		return "nothing"
-	}
-
-	// No limit of the probe was near. If the processors were busy, the side that used most of them kept the rate down.
-	known := span > 0 && cpus > 0
-	if known && host >= busy*span*cpus {
-		if client+server < host/2 {
-			return "other processes"
-		}
-		if client > server {
-			return "client"
-		}
-		return "server"
-	}
-	return "unknown"
+// limitedBy names the bottleneck in a table of systems.
+func (v *cellView) limitedBy() string {
+	b := v.any().Bottleneck
+	return cmp.Or(bottleneckWords[b], string(b))
 }

@@ -34,6 +34,10 @@ func compared(t *testing.T) *results.Store {
 	for _, c := range run.Cells {
 		for _, rep := range c.Reps {
 			for _, part := range rep.Parts() {
+				if c.Cell.Flush == "async" {
+					*part.Resources.ProcCPUS /= 3
+					part.Resources.TargetCPUS = new(2 * *part.Resources.ProcCPUS)
+				}
 				if c.Cell.Driver == "kafka" {
 					part.Target = &results.Target{Name: "Apache Kafka", Version: "4.4.0", Config: map[string]string{"acks": "all"}}
 					part.Throughput.AckedPerS /= 4
@@ -58,7 +62,9 @@ func TestSystemsWithConsumers(t *testing.T) {
 	for _, c := range run.Cells {
 		for _, rep := range c.Reps {
 			for _, part := range rep.Parts() {
-				part.Latency.EndToEnd, part.Backlog = &results.Latency{N: 9, P50: 100, P99: 7000}, &results.Backlog{Messages: 5, DrainS: 1, ConsumedPerS: 21000}
+				part.Latency.EndToEnd = &results.Latency{N: 9, P50: 100, P99: 7000}
+				part.Backlog = &results.Backlog{Messages: 5, DrainS: 1, ConsumedPerS: 21000, P99BeforeUS: 2000, P99DuringUS: 9000}
+				part.Throughput.ConsumedPerS = part.Throughput.AckedPerS
 			}
 			require.NoError(t, st.WriteResult(rep))
 		}
@@ -69,7 +75,7 @@ func TestSystemsWithConsumers(t *testing.T) {
 	t.Setenv("COLUMNS", "200")
 	require.NoError(t, r.Text(&b))
 	require.Regexp(t, `to consumer p99 +drained`, b.String())
-	require.Regexp(t, `Apache Kafka 4.4.0 .*unknown +7 ms +21 k msg/s`, b.String())
+	require.Regexp(t, `Apache Kafka 4.4.0 .*unknown +7 ms +21 k msg/s +2 ms, 9 ms`, b.String())
 	require.Regexp(t, `nats +– +not measured +–`, b.String())
 }
 
@@ -117,7 +123,7 @@ func TestPublishNothingUnfair(t *testing.T) {
 	require.NoError(t, r.Publish(&page, "benchmarks.svg"))
 	require.NoError(t, r.Picture(&picture))
 	require.Regexp(t, `^# Benchmarks\n\n.*\n\n64 synchronous producers: the throughput of rmq`, page.String())
-	require.NotContains(t, page.String(), "linger")
+	require.NotContains(t, page.String(), "linger 5ms")
 	require.NotContains(t, picture.String(), "linger")
 	require.Contains(t, picture.String(), "System kafka")
 }

@@ -48,8 +48,8 @@ func (r *Renderer) settingsTable() *table {
 func grade(v *cellView) string {
 	worst := v.parts()[0]
 	for _, s := range v.parts() {
-		// A part that has lost repetitions is shown rather than one that has lost none.
-		lostMore := s.Valid < s.Reps && worst.Valid == worst.Reps
+		// A part that has lost repetitions is shown rather than one that has lost none, unless that one has no figure.
+		lostMore := s.Valid < s.Reps && worst.Valid == worst.Reps && worst.Comparable()
 		if rank(s.Grade) > rank(worst.Grade) || lostMore {
 			worst = s
 		}

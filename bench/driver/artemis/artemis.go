@@ -42,7 +42,8 @@ func (system) Setting(c results.Cell) (peer.Setting, error) {
 			Why: "artemis has no group of three: it copies to one backup, which takes over as a whole; use --repl=none",
 		}
 	}
-	return peer.Setting{Flush: c.Flush, Nodes: 1}, nil
+	// It keeps no message that its consumers have acknowledged, so retention needs no configuration.
+	return peer.Setting{Flush: c.Flush, Nodes: 1, Retain: peer.Retain(c)}, nil
 }
 
 func (system) Describe(home string, c results.Cell) results.Target {

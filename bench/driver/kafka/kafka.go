@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"rmq/bench"
 	"rmq/bench/driver/peer"
 	"rmq/internal/lab/cluster"
 	"rmq/results"
@@ -39,7 +40,7 @@ func (system) Missing(home string) string {
 // Setting implements [peer.System]. It leaves Flush empty, because Kafka sets that for each topic.
 func (s system) Setting(c results.Cell) (peer.Setting, error) {
 	nodes, err := peer.Nodes(s.Name(), c)
-	return peer.Setting{Nodes: nodes}, err
+	return peer.Setting{Nodes: nodes, Retain: peer.Retain(c), Network: peer.Delay(c)}, err
 }
 
 func (system) Describe(home string, c results.Cell) results.Target {
@@ -55,6 +56,9 @@ func (system) Describe(home string, c results.Cell) results.Target {
 	if c.Flush == "sync" {
 		t.Config["flush.messages"] = "1"
 	}
+	if size := c.Extra[factorBatchSize]; size != "" {
+		t.Config["batch.size"] = size
+	}
 	if c.Mode().Replicated() {
 		t.Config["replication.factor"] = "3"
 		t.Config["min.insync.replicas"] = "2"
@@ -62,14 +66,30 @@ func (system) Describe(home string, c results.Cell) results.Target {
 	return t
 }
 
+// factorBatchSize is the most bytes of a batch; without it the client's 1 MB.
+const factorBatchSize = "batch_size"
+
+// Settings implements [peer.Tunable]. Kafka's documentation trades latency for throughput by linger.ms and batch.size.
+// Smaller batches change the partition more often, which lets the partitions of a topic sync and replicate side by side.
+func (system) Settings(c results.Cell) []map[string]string {
+	if !bench.Pipelined(c) {
+		return nil
+	}
+	all := []map[string]string{{peer.FactorLinger: "1ms"}, {peer.FactorLinger: "5ms"}}
+	if c.SizeBytes <= 16<<10 {
+		all = append(all, map[string]string{peer.FactorLinger: "1ms", factorBatchSize: "64KiB"})
+	}
+	return all
+}
+
 // Start implements [peer.System]. Each node is broker and controller in one.
 func (system) Start(ctx context.Context, s *peer.Server) error {
-	port, err := peer.Ports(ctx, 2*s.Nodes)
+	port, err := peer.Ports(ctx, 3*s.Nodes)
 	if err != nil {
 		return err
 	}
 
-	// Node i has port 2i for clients and 2i+1 for its controller.
+	// Node i has port 2i for clients and 2i+1 for its controller. The ports for replicas behind a link follow.
 	at := func(i int) string {
 		return "127.0.0.1:" + strconv.Itoa(port+i)
 	}
@@ -92,25 +112,41 @@ func (system) Start(ctx context.Context, s *peer.Server) error {
 	for i := range s.Nodes {
 		name := "n" + strconv.Itoa(i)
 		copies := strconv.Itoa(s.Nodes)
-		conf, err := s.Write(name+".properties",
+		lines := []string{
 			"process.roles=broker,controller",
-			"node.id="+strconv.Itoa(i),
-			"controller.quorum.voters="+strings.Join(voters, ","),
-			"listeners=PLAINTEXT://"+at(2*i)+",CONTROLLER://"+at(2*i+1),
-			"advertised.listeners=PLAINTEXT://"+at(2*i),
+			"node.id=" + strconv.Itoa(i),
+			"controller.quorum.voters=" + strings.Join(voters, ","),
+			"listeners=PLAINTEXT://" + at(2*i) + ",CONTROLLER://" + at(2*i+1),
+			"advertised.listeners=PLAINTEXT://" + at(2*i),
 			"controller.listener.names=CONTROLLER",
 			"inter.broker.listener.name=PLAINTEXT",
-			"log.dirs="+s.Dir+"/"+name,
-			"offsets.topic.replication.factor="+copies,
-			"transaction.state.log.replication.factor="+copies,
+			"log.dirs=" + s.Dir + "/" + name,
+			"offsets.topic.replication.factor=" + copies,
+			"transaction.state.log.replication.factor=" + copies,
 			"transaction.state.log.min.isr=1",
-			"share.coordinator.state.topic.replication.factor="+copies,
+			"share.coordinator.state.topic.replication.factor=" + copies,
 			"share.coordinator.state.topic.min.isr=1",
 			// Three nodes on few cores are slow to register.
 			"initial.broker.registration.timeout.ms=300000",
 			// Removed topics must soon make room for the next measurement.
 			"log.segment.delete.delay.ms=1000",
-		)
+		}
+		// Of two lines for one key the later one counts.
+		if s.Network.RoundTrip > 0 {
+			replicas := strconv.Itoa(port + 2*s.Nodes + i)
+			lines = append(lines,
+				"listeners=PLAINTEXT://"+at(2*i)+",CONTROLLER://"+at(2*i+1)+",REPLICAS://127.0.0.1:"+replicas,
+				"advertised.listeners=PLAINTEXT://"+at(2*i)+",REPLICAS://"+s.PeerHost(i)+":"+replicas,
+				"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,REPLICAS:PLAINTEXT",
+				"inter.broker.listener.name=REPLICAS",
+				// Its default buffers would limit a long link. The kernel's grow, as they do for the other systems.
+				"socket.send.buffer.bytes=-1", "socket.receive.buffer.bytes=-1", "replica.socket.receive.buffer.bytes=-1",
+			)
+		}
+		if s.Retain > 0 {
+			lines = append(lines, "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=1000")
+		}
+		conf, err := s.Write(name+".properties", lines...)
 		if err != nil {
 			return err
 		}
@@ -171,6 +207,11 @@ func (k *client) MakeTopics(ctx context.Context, topics []string) error {
 	}
 	if k.cell.Flush == "sync" {
 		set("flush.messages", "1")
+	}
+	if bench.Steady(k.cell) {
+		each := peer.RetainEach(k.cell)
+		set("retention.bytes", strconv.FormatInt(each, 10))
+		set("segment.bytes", strconv.FormatInt(bench.RetainedSegment(each), 10))
 	}
 
 	// The controller bounds the records of one request.
@@ -234,13 +275,17 @@ func (k *client) RemoveTopics(ctx context.Context, topics []string) error {
 // Producer implements [peer.Client]. The client chooses the partition of each message, and fills one batch after the
 // other.
 func (k *client) Producer(context.Context) (peer.Producer, error) {
-	c, err := kgo.NewClient(
+	options := []kgo.Opt{
 		kgo.SeedBrokers(k.seeds...),
 		kgo.RequiredAcks(kgo.AllISRAcks()),
 		kgo.ProducerLinger(peer.Linger(k.cell)),
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.MaxBufferedRecords(1<<16),
-	)
+		kgo.MaxBufferedRecords(1 << 16),
+	}
+	if size := k.cell.Bytes(factorBatchSize); size > 0 {
+		options = append(options, kgo.ProducerBatchMaxBytes(int32(size)))
+	}
+	c, err := kgo.NewClient(options...)
 	if err != nil {
 		return nil, err
 	}

@@ -42,7 +42,7 @@ func (system) Missing(home string) string {
 
 func (s system) Setting(c results.Cell) (peer.Setting, error) {
 	nodes, err := peer.Nodes(s.Name(), c)
-	return peer.Setting{Flush: c.Flush, Nodes: nodes}, err
+	return peer.Setting{Flush: c.Flush, Nodes: nodes, Retain: peer.Retain(c), Network: peer.Delay(c)}, err
 }
 
 // interval returns JetStream's sync_interval for a flush mode.
@@ -70,6 +70,9 @@ func (system) Describe(home string, c results.Cell) results.Target {
 	if c.Mode().Replicated() {
 		t.Config["replicas"] = "3"
 	}
+	if batched(c) {
+		t.Config["allow_batched"] = "true"
+	}
 	return t
 }
 
@@ -83,9 +86,12 @@ func (system) Start(ctx context.Context, s *peer.Server) error {
 	at := func(i int) string {
 		return "127.0.0.1:" + strconv.Itoa(port+i)
 	}
+	route := func(i int) string {
+		return s.PeerHost(i) + ":" + strconv.Itoa(port+2*i+1)
+	}
 	var routes, clients []string
 	for i := range s.Nodes {
-		routes = append(routes, "nats://"+at(2*i+1))
+		routes = append(routes, "nats://"+route(i))
 		clients = append(clients, "nats://"+at(2*i))
 	}
 
@@ -98,8 +104,8 @@ func (system) Start(ctx context.Context, s *peer.Server) error {
 				filepath.Join(s.Dir, name), interval(s.Flush)),
 		}
 		if s.Nodes > 1 {
-			group := fmt.Sprintf("cluster { name: bench, listen: %q, routes: [ %s ] }",
-				at(2*i+1), strings.Join(routes, ", "))
+			group := fmt.Sprintf("cluster { name: bench, listen: %q, advertise: %q, routes: [ %s ] }",
+				at(2*i+1), route(i), strings.Join(routes, ", "))
 			lines = append(lines, group)
 		}
 		conf, err := s.Write(name+".conf", lines...)
@@ -137,6 +143,8 @@ type client struct {
 	cell results.Cell
 	conn *nats.Conn
 	js   jetstream.JetStream
+
+	producers int // made so far
 }
 
 // stream returns the name of the stream for a queue. A stream writes and syncs its messages one after the other, so
@@ -160,6 +168,11 @@ func (c *client) MakeTopics(ctx context.Context, topics []string) error {
 				Subjects: []string{peer.QueueName(t, q)},
 				Storage:  jetstream.FileStorage,
 				Replicas: copies,
+
+				AllowBatchPublish: batched(c.cell),
+			}
+			if bench.Steady(c.cell) {
+				conf.MaxBytes = peer.RetainEach(c.cell)
 			}
 			if bench.Lite(c.cell) {
 				conf.Subjects[0] += ".*"
@@ -241,6 +254,10 @@ func (c *client) Producer(context.Context) (peer.Producer, error) {
 		return nil, err
 	}
 	js, err := jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(1<<17))
+	if err == nil && batched(c.cell) {
+		c.producers++
+		return newBatcher(conn, js, c.cell, c.producers-1), nil
+	}
 	return &producer{conn, js}, err
 }
 
@@ -250,12 +267,16 @@ type producer struct {
 	js   jetstream.JetStream
 }
 
-func (p *producer) Send(m *peer.Message) {
-	subject := peer.QueueName(m.Topic, m.Queue)
+// subject returns the subject of a message in one queue of its topic.
+func subject(m *peer.Message, queue int32) string {
 	if m.Lite != "" {
-		subject += "." + m.Lite
+		return peer.QueueName(m.Topic, queue) + "." + m.Lite
 	}
-	answer, err := p.js.PublishAsync(subject, m.Body)
+	return peer.QueueName(m.Topic, queue)
+}
+
+func (p *producer) Send(m *peer.Message) {
+	answer, err := p.js.PublishAsync(subject(m, m.Queue), m.Body)
 	if err != nil {
 		m.Done(err)
 		return

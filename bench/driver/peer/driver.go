@@ -12,6 +12,7 @@ import (
 
 	"rmq/bench"
 	"rmq/internal/host"
+	"rmq/internal/lab/wan"
 	"rmq/internal/run"
 	"rmq/results"
 )
@@ -19,7 +20,11 @@ import (
 // Driver implements [bench.Driver] for one system.
 type Driver struct {
 	System
-	Keep bool   // keep the files of the servers after they have ended
+	Keep bool // keep the files of the servers after they have ended
+	// Settle is the load before a power cut after which a system has its topic, its roles and its first files. Everything
+	// is synced then, as the kernel would have done for a system that has run for long.
+	Settle time.Duration
+
 	home string // where this system is installed
 	cuts bool   // the power of its servers will be cut; see Server.Retains
 
@@ -41,14 +46,13 @@ func unsupported(format string, args ...any) error {
 	return &bench.UnsupportedError{Why: fmt.Sprintf(format, args...)}
 }
 
-// Abilities declares the four methods that follow.
+// Abilities declares the four methods that follow, and the settings and the referee of the system.
 func (d *Driver) Abilities() bench.DriverAbilities {
-	return bench.DriverAbilities{
-		Can:    d.Can,
-		Shared: d.Shared,
-		Keeps:  d.Keeps,
-		Cold:   d.Cold,
+	can := bench.DriverAbilities{Can: d.Can, Shared: d.Shared, Keeps: d.Keeps, Cold: d.Cold, Referee: d.referee}
+	if t, ok := d.System.(Tunable); ok {
+		can.Settings = t.Settings
 	}
+	return can
 }
 
 // Can returns the reason why a cell cannot be measured, or nil if it can.
@@ -63,8 +67,15 @@ func (d *Driver) Can(c results.Cell) error {
 		// The owner of an external cluster is responsible for its installation and settings.
 		return nil
 	}
-	if _, err := d.Setting(c); err != nil {
+	switch set, err := d.Setting(c); {
+	case err != nil:
 		return err
+	case set.Retain != Retain(c):
+		return unsupported("--retain: rmqbench cannot limit what %s keeps: leave the flag out", d.Name())
+	case set.Network.RoundTrip != Network(c).RoundTrip:
+		return unsupported("--link-delay: rmqbench cannot put a link between the nodes of %s: use 0", d.Name())
+	case set.Network != Network(c):
+		return unsupported("--link-rate: the nodes of %s would share their limited links: use 0", d.Name())
 	}
 	if missing := d.Missing(d.home); missing != "" {
 		return unsupported("%s is not installed (%s): run `make peers`", d.Name(), missing)
@@ -164,7 +175,10 @@ func (d *Driver) serve(ctx context.Context, c bench.Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	name := fmt.Sprintf("%s-%s%d%s", d.Name(), set.Flush, set.Nodes, set.Repl)
+	name := fmt.Sprintf("%s-%s%d%s%s", d.Name(), set.Flush, set.Nodes, set.Repl, set.Variant)
+	if set.Retain > 0 || set.Network != (wan.Shape{}) {
+		name += fmt.Sprintf("-%d-%d-%d", set.Retain, set.Network.RoundTrip, set.Network.BytesPerS)
+	}
 	s := &Server{
 		Setting: set,
 		Home:    d.home,
@@ -172,8 +186,12 @@ func (d *Driver) serve(ctx context.Context, c bench.Config) (*Server, error) {
 		Retains: d.cuts,
 		keep:    d.Keep,
 	}
-	if err := os.MkdirAll(s.Dir, 0o755); err != nil {
+	// A run that was killed may have left the directory.
+	if err := errors.Join(host.RemoveAll(s.Dir), os.MkdirAll(s.Dir, 0o755)); err != nil {
 		return nil, err
+	}
+	if s.links, err = wan.Open(set.Network, set.Nodes); err != nil {
+		return nil, errors.Join(err, host.RemoveAll(s.Dir))
 	}
 
 	d.servers[set] = s
@@ -246,7 +264,7 @@ func (d *Driver) Close() error {
 
 // load opens the session of a [Loader], on a server of the driver or on an external cluster.
 func (d *Driver) load(ctx context.Context, l Loader, c bench.Config) (bench.Session, error) {
-	h := &held{driver: d, cell: c}
+	h := &held{driver: d, cell: c, expiry: run.New(context.WithoutCancel(ctx), "expire")}
 	addr := c.Cell.Extra["target"]
 	var frozen []int
 	if addr == "" {
@@ -270,6 +288,15 @@ func (d *Driver) load(ctx context.Context, l Loader, c bench.Config) (bench.Sess
 	if err != nil {
 		return nil, errors.Join(err, h.rest())
 	}
+	if e, ok := d.System.(Expiring); ok && h.server != nil && h.server.Retain > 0 {
+		server := h.server
+		h.expiry.Go("expire", func(ctx context.Context) error {
+			for range run.Ticks(ctx, time.Second) {
+				e.Expire(server)
+			}
+			return nil
+		})
+	}
 	return h, nil
 }
 
@@ -279,6 +306,7 @@ type held struct {
 	driver *Driver
 	cell   bench.Config
 	server *Server // nil for an external cluster, and once closed
+	expiry *run.Group
 }
 
 func (h *held) Abilities() bench.SessionAbilities {
@@ -296,5 +324,6 @@ func (h *held) Close() error {
 func (h *held) rest() error {
 	s := h.server
 	h.server = nil
-	return h.driver.rest(s, h.cell)
+	h.expiry.Cancel()
+	return errors.Join(h.expiry.Wait(), h.driver.rest(s, h.cell))
 }

@@ -11,7 +11,8 @@ import (
 	"rmq/internal/run"
 )
 
-// Following is a system whose messages can be read while others are sent.
+// Following is a system whose messages can be read while others are sent. A [Client] that implements it too takes the
+// place of its system.
 type Following interface {
 	// Follow runs one consumer of a group, from the first message until ctx ends. The other consumers of the group take
 	// the rest of the messages; where the system does not share a topic among them, each reads its own queues.
@@ -58,7 +59,10 @@ func (s *session) Consume(context.Context) error {
 					take(body)
 					c.got[group].Add(1)
 				}
-				system := s.driver.System.(Following)
+				system, ok := s.client.(Following)
+				if !ok {
+					system = s.driver.System.(Following)
+				}
 				err := system.Follow(ctx, s.driver.home, s.addr, groupName(group), queues, counted)
 				if ctx.Err() != nil {
 					return nil //nolint:nilerr // the consumer was cancelled

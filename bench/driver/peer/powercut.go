@@ -28,6 +28,7 @@ type Power interface {
 type Remains struct {
 	Acked   int
 	Missing int           // acknowledged, and not there afterwards
+	Lost    time.Duration // from the acknowledgement of the oldest missing message to the last one
 	Twice   int           // extra copies of messages
 	Back    time.Duration // from the return of the power to the next acknowledgement; 0: it never came
 	Why     string        // why it did not come back, or its messages could not be read; otherwise ""
@@ -35,14 +36,16 @@ type Remains struct {
 
 const (
 	cutProducers = 8
-	cutWindow    = 8                // messages in flight for each of them
+	cutWindow    = 8 // messages in flight for each of them
+	// cutBytesPerS bounds a settled load. A fast system would otherwise fill its drive, and be idle at the cut.
+	cutBytesPerS = 10 << 20
 	cutRead      = 2 * time.Minute  // for reading everything back, elections included
 	cutAnswer    = 10 * time.Second // for one attempt to get an acknowledgement after the cut
 	cutRest      = 15 * time.Second // without a change, after which the missing messages count as lost
 )
 
-// PowerCut starts a system on a drive, sends it messages for some time, cuts the power while they are in flight, starts
-// the same processes again, and reads everything back.
+// PowerCut starts a system on a drive, lets it settle under load, sends it messages for some more time, cuts the power
+// while they are in flight, starts the same processes again, and reads everything back.
 //
 // Like a service manager, it restarts a process that ends meanwhile: some end when another one is not ready yet. It
 // gives up after patience, or when most nodes end again and again.
@@ -65,7 +68,7 @@ func (d *Driver) PowerCut(
 		err = errors.Join(err, d.Close())
 	}()
 
-	// Make the configuration as durable as on a server that was installed long ago. Topics and messages come later.
+	// Make the configuration as durable as on a server that was installed long ago.
 	if err := vfs.OS.SyncFS(power.Path()); err != nil {
 		return r, err
 	}
@@ -79,8 +82,12 @@ func (d *Driver) PowerCut(
 	}() // its server has gone
 
 	sent := &ledgerOfCut{
-		acked: map[uint64]bool{},
+		acked: map[uint64]time.Time{},
 		first: make(chan struct{}),
+	}
+	if d.Settle > 0 {
+		sent.began = time.Now()
+		sent.gap = time.Second * time.Duration(max(c.SizeBytes, 1<<10)) / cutBytesPerS
 	}
 	g := run.New(ctx, "powercut")
 	var connecting sync.WaitGroup
@@ -114,9 +121,14 @@ func (d *Driver) PowerCut(
 		return r, errors.Join(silent, g.Wait())
 	}
 
+	if d.Settle > 0 {
+		run.Sleep(ctx, d.Settle, nil)
+		err = vfs.OS.SyncFS(power.Path())
+	}
+
 	// Cut the power first and stop the producers afterwards, so that messages are in flight at the cut.
 	run.Sleep(ctx, load, nil)
-	err = srv.outage(power)
+	err = errors.Join(err, srv.outage(power))
 	g.Cancel()
 	err = errors.Join(err, g.Wait(), context.Cause(ctx))
 	if err != nil {
@@ -171,13 +183,21 @@ func (d *Driver) PowerCut(
 	}
 }
 
-// count sets Missing and Twice by comparing the seen messages with the acknowledged ones.
-func (r *Remains) count(acked map[uint64]bool, seen map[uint64]int) {
+// count compares the seen messages with the acknowledged ones.
+func (r *Remains) count(acked map[uint64]time.Time, seen map[uint64]int) {
 	r.Missing = 0
 	r.Twice = 0
-	for n := range acked {
+	r.Lost = 0
+	var last time.Time
+	for _, at := range acked {
+		if at.After(last) {
+			last = at
+		}
+	}
+	for n, at := range acked {
 		if seen[n] == 0 {
 			r.Missing++
+			r.Lost = max(r.Lost, last.Sub(at), time.Millisecond)
 		}
 	}
 	for _, times := range seen {
@@ -194,8 +214,11 @@ func oneLine(err error) string {
 type ledgerOfCut struct {
 	next  atomic.Uint64
 	mu    sync.Mutex
-	acked map[uint64]bool
+	acked map[uint64]time.Time
 	first chan struct{} // closed by the first acknowledgement
+
+	began time.Time
+	gap   time.Duration // between two messages, on average and at least
 }
 
 // ack keeps the number of an acknowledged message.
@@ -205,7 +228,7 @@ func (l *ledgerOfCut) ack(n uint64) {
 	if len(l.acked) == 0 {
 		close(l.first)
 	}
-	l.acked[n] = true
+	l.acked[n] = time.Now()
 }
 
 // count returns the number of acknowledged messages.
@@ -216,7 +239,7 @@ func (l *ledgerOfCut) count() int {
 }
 
 // all returns the acknowledged numbers. The map is not a copy, so the producers must have stopped.
-func (l *ledgerOfCut) all() map[uint64]bool {
+func (l *ledgerOfCut) all() map[uint64]time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.acked
@@ -244,6 +267,9 @@ func (l *ledgerOfCut) send(
 		}
 
 		n := l.next.Add(1)
+		if early := time.Until(l.began.Add(time.Duration(n) * l.gap)); l.gap > 0 && early > 0 {
+			run.Sleep(ctx, early, nil)
+		}
 		m := NewMessage(g, nil)
 		m.Topic = topic
 		m.Queue = int32(n % uint64(max(c.Queues, 1)))

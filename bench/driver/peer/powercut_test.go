@@ -173,7 +173,24 @@ func TestPowerCut(t *testing.T) {
 				return
 			}
 			require.Equal(t, [2]int{queues * c.takes, c.twice}, [2]int{r.Missing, r.Twice}, r.Why)
+			require.Equal(t, c.takes > 0, r.Lost > 0)
 			require.Positive(t, r.Back)
 		})
 	}
+}
+
+// Proves that a settled system has had its load before the time until the cut begins, that this load is bounded, and that
+// its loss is a time.
+func TestPowerCutAfterSettling(t *testing.T) {
+	s := &stored{system: &system{}, store: &client{queues: map[string][][]byte{}}, dir: t.TempDir(), reads: reading{lacks: "powercut/0"}}
+	d := peer.New(s, t.TempDir())
+	d.Settle = 300 * time.Millisecond
+	began := time.Now()
+	r, err := d.PowerCut(t.Context(), results.Cell{Driver: "fake", Flush: "sync", Repl: "none", Queues: 1, SizeBytes: 10 << 10}, s, 0, 200*time.Millisecond)
+	require.NoError(t, err)
+	took := time.Since(began)
+	require.Greater(t, took, d.Settle)
+	require.Less(t, float64(r.Acked), 1024*took.Seconds()+64, "10 MiB a second")
+	require.Positive(t, r.Lost)
+	require.Less(t, r.Lost, took)
 }

@@ -15,6 +15,7 @@ import (
 
 	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/wan"
 )
 
 // startTimeout is enough for three nodes on few, shared cores. A process that ends is reported at once.
@@ -30,6 +31,7 @@ type Server struct {
 	// be read after a power cut.
 	Retains bool
 
+	links     wan.Links
 	processes []*cluster.Process
 	commands  map[string]*exec.Cmd // by the names of processes
 	warm      bool                 // it has served a load
@@ -50,6 +52,9 @@ func (s *Server) Launch(name string, cmd *exec.Cmd) (*cluster.Process, error) {
 	s.commands[name] = cmd
 	return p, nil
 }
+
+// PeerHost returns the IP address at which the other nodes reach the ports that node i has on 127.0.0.1.
+func (s *Server) PeerHost(i int) string { return s.links.Host(i) }
 
 // Finished waits for a process that ends by itself, such as one that formats a disk, and forgets it.
 func (s *Server) Finished(p *cluster.Process) error {
@@ -166,8 +171,10 @@ func (s *Server) stop() error {
 	for _, p := range s.processes {
 		p.Kill()
 	}
+	err := s.links.Close()
+	s.links = nil
 	if s.keep {
-		return nil
+		return err
 	}
-	return host.RemoveAll(s.Dir)
+	return errors.Join(err, host.RemoveAll(s.Dir))
 }

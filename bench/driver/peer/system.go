@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rmq/bench"
+	"rmq/internal/lab/wan"
 	"rmq/results"
 )
 
@@ -42,7 +43,36 @@ type Setting struct {
 	Flush string // async, sync; "" if it is set for each topic
 	Nodes int    // that hold a message
 	Repl  string // how they copy it, if the system has several ways
+
+	Retain  int64     // bytes of messages that a node keeps; 0: all
+	Network wan.Shape // between the nodes; see [Server.PeerHost]
+	Variant string    // anything else that takes another server
 }
+
+// Retain returns the bytes of messages that a node keeps, 0 for all.
+func Retain(c results.Cell) int64 { return c.Bytes(results.FactorRetain) }
+
+// RetainEach returns the share of [Retain] of one queue, for systems that limit each.
+func RetainEach(c results.Cell) int64 {
+	return max(Retain(c)/int64(c.Topics*c.Queues), 1<<20)
+}
+
+// Network returns the link between the replicas of a cell.
+func Network(c results.Cell) wan.Shape {
+	return wan.Shape{RoundTrip: c.Duration(results.FactorLinkDelay), BytesPerS: c.Bytes(results.FactorLinkRate)}
+}
+
+// Delay is [Network] without a bandwidth limit. That applies to the connections which a node accepts. They are the link
+// between two replicas only where one node leads all queues.
+func Delay(c results.Cell) wan.Shape { return wan.Shape{RoundTrip: Network(c).RoundTrip} }
+
+// Tunable is a system whose documentation names settings for throughput or latency; see [bench.DriverAbilities].Settings.
+type Tunable interface {
+	Settings(c results.Cell) []map[string]string
+}
+
+// Expiring is a system that needs help to keep no more than Setting.Retain. Expire is called once a second under load.
+type Expiring interface{ Expire(s *Server) }
 
 // Client accesses one system as its users do.
 type Client interface {
@@ -79,10 +109,9 @@ func Nodes(name string, c results.Cell) (int, error) {
 
 // FactorLinger is the key in [results.Cell].Extra of the time that a client waits for more messages to send together.
 // Without it that time is 0.
-const FactorLinger = "linger"
+const FactorLinger = results.FactorLinger
 
 // Linger is the level of FactorLinger.
 func Linger(c results.Cell) time.Duration {
-	d, _ := time.ParseDuration(c.Extra[FactorLinger]) // it was made from a duration
-	return d
+	return c.Duration(FactorLinger)
 }

@@ -45,7 +45,19 @@ func (system) Setting(c results.Cell) (peer.Setting, error) {
 				"use --repl=none, or --target for a cluster that runs",
 		}
 	}
-	return peer.Setting{Flush: c.Flush, Nodes: 1}, nil
+	set := peer.Setting{Flush: c.Flush, Nodes: 1, Retain: peer.Retain(c)}
+	if set.Retain > 0 {
+		set.Variant = strconv.FormatInt(peer.RetainEach(c)>>20, 10) // MiB of each queue
+	}
+	return set, nil
+}
+
+// Settings implements [peer.Tunable]: batching, with the delays of its Java client and of its Go client.
+func (system) Settings(c results.Cell) []map[string]string {
+	if !bench.Pipelined(c) {
+		return nil
+	}
+	return []map[string]string{{peer.FactorLinger: "1ms"}, {peer.FactorLinger: "10ms"}}
 }
 
 func (system) Describe(home string, c results.Cell) results.Target {
@@ -99,12 +111,12 @@ func (system) Start(ctx context.Context, s *peer.Server) error {
 	if s.Retains {
 		retention = "-1"
 	}
-	conf, err := s.Write("standalone.conf",
-		"defaultRetentionTimeInMinutes="+retention,
-		"defaultRetentionSizeInMB="+retention,
+	lines := []string{
+		"defaultRetentionTimeInMinutes=" + retention,
+		"defaultRetentionSizeInMB=" + retention,
 		"clusterName=standalone",
-		"brokerServicePort="+strconv.Itoa(port),
-		"webServicePort="+strconv.Itoa(port+1),
+		"brokerServicePort=" + strconv.Itoa(port),
+		"webServicePort=" + strconv.Itoa(port+1),
 		"bindAddress=127.0.0.1",
 		"advertisedAddress=127.0.0.1",
 		"managedLedgerDefaultEnsembleSize=1",
@@ -123,8 +135,18 @@ func (system) Start(ctx context.Context, s *peer.Server) error {
 		"managedLedgerMinLedgerRolloverTimeMinutes=240",
 		"brokerDeleteInactiveTopicsMode=delete_when_subscriptions_caught_up",
 		"journalMaxGroupWaitMSec=1",
-		"journalSyncData="+strconv.FormatBool(s.Flush == "sync"),
-	)
+		"journalSyncData=" + strconv.FormatBool(s.Flush == "sync"),
+	}
+	// Of two lines for one key the later one counts. Pulsar deletes only ledgers that all subscriptions have consumed.
+	if s.Retain > 0 {
+		segment := bench.RetainedSegment(s.Retain)
+		lines = append(lines,
+			"defaultRetentionTimeInMinutes=-1", "defaultRetentionSizeInMB="+s.Variant, "retentionCheckIntervalInSeconds=2",
+			"managedLedgerMinLedgerRolloverTimeMinutes=0", "gcWaitTime=5000", "logSizeLimit="+strconv.FormatInt(segment, 10),
+			"journalMaxBackups=0", "journalMaxSizeMB="+strconv.FormatInt(max(segment>>20, 64), 10), "flushInterval=5000",
+		)
+	}
+	conf, err := s.Write("standalone.conf", lines...)
 	if err != nil {
 		return err
 	}

@@ -1,5 +1,5 @@
 // Package rabbitmq starts RabbitMQ and loads its quorum queues through amqp091-go. Consumers acknowledge each message,
-// and every group has queues of its own, which an exchange fills.
+// and every group has queues of its own, which an exchange fills. Streams are loaded through their own protocol.
 package rabbitmq
 
 import (
@@ -40,7 +40,7 @@ func (system) Missing(home string) string {
 
 func (s system) Setting(c results.Cell) (peer.Setting, error) {
 	nodes, err := peer.Nodes(s.Name(), c)
-	return peer.Setting{Flush: c.Flush, Nodes: nodes}, err
+	return peer.Setting{Flush: c.Flush, Nodes: nodes, Retain: peer.Retain(c)}, err
 }
 
 func (system) Describe(home string, c results.Cell) results.Target {
@@ -50,7 +50,7 @@ func (system) Describe(home string, c results.Cell) results.Target {
 	if err == nil && len(dirs) > 0 {
 		version = strings.TrimPrefix(filepath.Base(dirs[0]), "rabbit-")
 	}
-	return results.Target{
+	t := results.Target{
 		Name:    "RabbitMQ",
 		Version: version,
 		Config: map[string]string{
@@ -59,6 +59,11 @@ func (system) Describe(home string, c results.Cell) results.Target {
 			"wal_sync_method": syncMethod(c.Flush),
 		},
 	}
+	if streamed(c) {
+		t.Config["x-queue-type"] = "stream"
+		delete(t.Config, "wal_sync_method")
+	}
+	return t
 }
 
 // syncMethod returns the wal_sync_method for a flush mode. It applies to the log of the quorum queues before a message
@@ -71,8 +76,8 @@ func syncMethod(flush string) string {
 }
 
 func (system) Start(ctx context.Context, s *peer.Server) error {
-	// epmd has the first port. Node i has 1+2i for clients and 2+2i for the other nodes.
-	port, err := peer.Ports(ctx, 1+2*s.Nodes)
+	// epmd has the first port. Node i has 1+2i for clients and 2+2i for the other nodes; see also streamPort.
+	port, err := peer.Ports(ctx, 1+4*s.Nodes)
 	if err != nil {
 		return err
 	}
@@ -104,7 +109,7 @@ func (system) Start(ctx context.Context, s *peer.Server) error {
 	if err != nil {
 		return err
 	}
-	plugins, err := s.Write("enabled_plugins", "[].")
+	plugins, err := s.Write("enabled_plugins", "[rabbitmq_stream].")
 	if err != nil {
 		return err
 	}
@@ -119,6 +124,8 @@ func (system) Start(ctx context.Context, s *peer.Server) error {
 		name := "n" + strconv.Itoa(i)
 		lines := []string{
 			"listeners.tcp.1 = 127.0.0.1:" + strconv.Itoa(port+1+2*i),
+			"stream.listeners.tcp.1 = 127.0.0.1:" + strconv.Itoa(streamPort(port+1+2*i, s.Nodes)),
+			"stream.advertised_host = 127.0.0.1",
 			"log.console = true",
 			"log.file = false",
 			"disk_free_limit.absolute = 1GB",
@@ -181,6 +188,9 @@ func (system) Start(ctx context.Context, s *peer.Server) error {
 }
 
 func (system) Connect(_ context.Context, _, addr string, c results.Cell) (peer.Client, error) {
+	if streamed(c) {
+		return connectStreams(addr, c)
+	}
 	r := &client{cell: c, urls: urls(addr)}
 	if c.Consumers > 0 {
 		r.exchange = "amq.direct"
@@ -256,6 +266,9 @@ func (r *client) MakeTopics(ctx context.Context, topics []string) error {
 			return context.Cause(ctx)
 		}
 		args := amqp.Table{"x-queue-type": "quorum"}
+		if bench.Steady(r.cell) {
+			args["x-max-length-bytes"] = peer.RetainEach(r.cell)
+		}
 		_, err := ch.QueueDeclare(queue, true, false, false, false, args)
 		if err == nil && r.exchange != "" {
 			err = ch.QueueBind(queue, key, r.exchange, false, nil)

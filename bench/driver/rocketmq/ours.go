@@ -49,7 +49,7 @@ func (Ours) Start(ctx context.Context, s *peer.Server) error {
 	}
 	var err error
 	if s.Nodes > 1 {
-		if member, err = raft(ctx, s.Nodes); err != nil {
+		if member, err = raft(ctx, s); err != nil {
 			return err
 		}
 	}

@@ -5,11 +5,13 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"rmq/bench"
 	"rmq/bench/driver/peer"
@@ -59,11 +61,56 @@ func (s System) Setting(c results.Cell) (peer.Setting, error) {
 			Why: "rocketmq-dledger acknowledges from the page cache of a majority, whatever flushDiskType says: " +
 				"use --flush=async",
 		}
-	case c.Mode().HasSlaves():
-		return peer.Setting{Flush: c.Flush, Nodes: 2, Repl: c.Repl}, nil
 	}
-	nodes, err := peer.Nodes(s.Name(), c)
-	return peer.Setting{Flush: c.Flush, Nodes: nodes}, err
+	set := peer.Setting{Flush: c.Flush, Nodes: 2, Network: peer.Network(c)}
+	if !s.DLedger {
+		set.Retain = peer.Retain(c)
+	}
+	if c.Mode().HasSlaves() {
+		set.Repl = c.Repl
+		return set, nil
+	}
+	var err error
+	set.Nodes, err = peer.Nodes(s.Name(), c)
+	return set, err
+}
+
+// Settings implements [peer.Tunable]. They are those of the client that loads it.
+func (System) Settings(c results.Cell) []map[string]string {
+	return wire.Driver{Clients: true}.Settings(c)
+}
+
+// Expire implements [peer.Expiring]. Apache RocketMQ limits its log by age alone, so the segments beyond the size are
+// made old. The broker then deletes them itself.
+func (System) Expire(s *peer.Server) {
+	logs, _ := filepath.Glob(filepath.Join(s.Dir, "*", "commitlog")) // the pattern is right
+	long := time.Now().Add(-24 * time.Hour)
+	for _, dir := range logs {
+		segments, _ := os.ReadDir(dir) // the next call tries again
+		const prepared = 2
+		kept := int(s.Retain/bench.RetainedSegment(s.Retain)) + prepared
+		for _, old := range segments[:max(0, len(segments)-kept)] {
+			_ = os.Chtimes(filepath.Join(dir, old.Name()), long, long) // it may be gone
+		}
+	}
+}
+
+// retention returns the configuration with which a broker deletes old segments within a second, at any hour.
+func retention(retain int64) []string {
+	if retain == 0 {
+		return nil
+	}
+	var hours []string
+	for h := range 24 {
+		hours = append(hours, fmt.Sprintf("%02d", h))
+	}
+	return []string{
+		"mappedFileSizeCommitLog=" + strconv.FormatInt(bench.RetainedSegment(retain), 10),
+		// A flush covers one segment. With small ones it would fall behind the deletion, and then stop for good.
+		"flushIntervalCommitLog=" + strconv.FormatInt(max(500*bench.RetainedSegment(retain)>>30, 1), 10),
+		"fileReservedTime=23", "deleteWhen=" + strings.Join(hours, ";"),
+		"cleanResourceInterval=1000", "deleteFileBatchMax=1000", "deleteCommitLogFilesInterval=1",
+	}
 }
 
 // role is the brokerRole of a master: sync waits for its slave.
@@ -100,6 +147,9 @@ func (s System) Describe(home string, c results.Cell) results.Target {
 	case c.Mode().Replicated():
 		t.Config["brokerRole"] = role(c.Repl)
 	}
+	if c.AutoBatch() {
+		t.Config["AutoBatch"] = "true"
+	}
 	return t
 }
 
@@ -122,7 +172,7 @@ func (s System) Start(ctx context.Context, srv *peer.Server) error {
 	switch {
 	case s.DLedger:
 		var err error
-		if more, err = raft(ctx, srv.Nodes); err != nil {
+		if more, err = raft(ctx, srv); err != nil {
 			return err
 		}
 	case srv.Nodes == 3:
@@ -164,7 +214,12 @@ func (s System) Start(ctx context.Context, srv *peer.Server) error {
 	}
 
 	brokerConf := func(i int) []string {
-		return append(more(i), "sendMessageThreadPoolNums=16", "waitTimeMillsInSendQueue=3000")
+		return slices.Concat(more(i), retention(srv.Retain), []string{
+			"sendMessageThreadPoolNums=16", "waitTimeMillsInSendQueue=3000",
+			// By default a pull brings 32 messages, whatever the consumer asks for.
+			"maxTransferCountOnMessageInMemory=4096", "maxTransferBytesOnMessageInMemory=4194304",
+			"maxTransferCountOnMessageInDisk=4096", "maxTransferBytesOnMessageInDisk=4194304",
+		})
 	}
 	command := func(kind, conf string) *exec.Cmd {
 		heap := "1g"
@@ -181,14 +236,14 @@ func (s System) Start(ctx context.Context, srv *peer.Server) error {
 }
 
 // raft returns the lines that make each broker a member of one group.
-func raft(ctx context.Context, nodes int) (func(i int) []string, error) {
-	first, err := peer.Ports(ctx, nodes)
+func raft(ctx context.Context, s *peer.Server) (func(i int) []string, error) {
+	first, err := peer.Ports(ctx, s.Nodes)
 	if err != nil {
 		return nil, err
 	}
 	var members []string
-	for i := range nodes {
-		members = append(members, fmt.Sprintf("n%d-127.0.0.1:%d", i, first+i))
+	for i := range s.Nodes {
+		members = append(members, fmt.Sprintf("n%d-%s:%d", i, s.PeerHost(i), first+i))
 	}
 	return func(i int) []string {
 		return []string{
@@ -251,7 +306,7 @@ func start(
 			"brokerClusterName=DefaultCluster",
 			"brokerName=broker",
 			"brokerIP1=127.0.0.1",
-			"brokerIP2=127.0.0.1",
+			"brokerIP2=" + s.PeerHost(i),
 			"bindAddress=127.0.0.1",
 			"listenPort=" + strconv.Itoa(port),
 			"haListenPort=" + strconv.Itoa(port+1),

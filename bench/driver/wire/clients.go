@@ -23,6 +23,7 @@ type clients struct {
 	// vector. Otherwise there is one for each slot.
 	contents []product.Message
 	encoded  int   // messages since the last Send
+	batches  bool  // as the session says, which is too slow for each message
 	plain    bool  // the load has no tags, keys or lite topics
 	route    int64 // the newest route on which the session has found a leader
 	next     int   // number of the worker's next message
@@ -40,10 +41,9 @@ const (
 	closeTimeout  = 10 * time.Second
 )
 
-// batches reports whether the clients batch the messages that wait for an answer. A client with one message in flight
-// has nothing to batch.
+// batches reports whether the clients batch the messages that wait for an answer.
 func (s *session) batches() bool {
-	return s.driver.Clients && s.cell.Cell.Window > 1
+	return s.driver.Clients && s.cell.Cell.AutoBatch()
 }
 
 // newClients connects as many clients as the worker has connections.
@@ -52,6 +52,7 @@ func (s *session) newClients(ctx context.Context, ops []*bench.Op) (*clients, er
 		s:        s,
 		messages: make([]clientMessage, len(ops)),
 		contents: make([]product.Message, len(ops)),
+		batches:  s.batches(),
 		route:    s.lead.route.Load(),
 	}
 	for range s.lanes {
@@ -68,7 +69,7 @@ func (s *session) newClients(ctx context.Context, ops []*bench.Op) (*clients, er
 
 		p, err := c.NewProducer(product.ProducerOptions{
 			Group:         string(producerGroup),
-			AutoBatch:     s.batches(),
+			AutoBatch:     n.batches,
 			MaxInFlight:   len(ops),
 			Timeout:       clientTimeout,
 			CompressBytes: -1,
@@ -147,7 +148,7 @@ func (n *clients) Encode(op *bench.Op, m *message.Message) (int, error) {
 
 // content returns the message of op, which has this place in its vector.
 func (n *clients) content(op *bench.Op, place int) *product.Message {
-	if n.s.batches() {
+	if n.batches {
 		return &n.contents[place]
 	}
 	return &n.contents[op.Slot]

@@ -11,6 +11,7 @@ import (
 
 	"rmq/bench"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/wan"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -28,25 +29,36 @@ type loaded struct {
 	stock    bool              // external, and not of our brokers
 }
 
+// SpecOf returns the cluster that a cell is measured on.
+func SpecOf(c results.Cell, segmentBytes int64) Spec {
+	spec := Spec{
+		Flush: c.Flush, Write: c.Write, Repl: c.Repl, SegmentBytes: segmentBytes,
+		Network: wan.Shape{RoundTrip: c.Duration(results.FactorLinkDelay), BytesPerS: c.Bytes(results.FactorLinkRate)},
+		// The load must go straight to the leader, also after a change of leader.
+		Conf: []string{"writeForwardingEnable=false"},
+	}
+	if retain := c.Bytes(results.FactorRetain); retain > 0 {
+		spec.SegmentBytes = bench.RetainedSegment(retain)
+		spec.Conf = append(spec.Conf, "fileReservedSize="+strconv.FormatInt(retain, 10),
+			// The defaults are for segments of 1 GiB. Metadata holds its segment until it is next written.
+			"flushConsumerOffsetInterval=1000",
+			"cleanResourceInterval=1000", "deleteFileBatchMax=1000", "deleteCommitLogFilesInterval=1")
+	}
+	return spec
+}
+
 // startOwn starts brokers of ours in an empty directory.
 func startOwn(ctx context.Context, d Driver, c bench.Config) (*loaded, error) {
-	// The load must go straight to the leader, also after a change of leader.
-	conf := []string{"writeForwardingEnable=false"}
+	spec := SpecOf(c.Cell, c.SegmentBytes)
+	spec.Pages = d.Profile != ""
 	if d.GRPC != nil {
 		port, err := cluster.FreePorts(ctx, 1)
 		if err != nil {
 			return nil, err
 		}
-		conf = append(conf, "grpcServerPort="+strconv.Itoa(port))
+		spec.Conf = append(spec.Conf, "grpcServerPort="+strconv.Itoa(port))
 	}
-	own, err := Start(ctx, d, c.Dir, Spec{
-		Flush:        c.Cell.Flush,
-		Write:        c.Cell.Write,
-		Repl:         c.Cell.Repl,
-		SegmentBytes: c.SegmentBytes,
-		Conf:         conf,
-		Pages:        d.Profile != "",
-	})
+	own, err := Start(ctx, d, c.Dir, spec)
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +170,7 @@ func (d Driver) brokerConfig(ctx context.Context, addr string) map[string]string
 	return config
 }
 
-// count adds the usage of the null server or of an external cluster to c. For brokers of ours see countOwn.
+// count adds the usage of the null server or of an external cluster to c. For brokers of ours see [Count].
 func (cl *loaded) count(c *bench.Counters) {
 	for _, pid := range cl.pids {
 		c.AddProcess(pid)
@@ -192,9 +204,9 @@ func value(n *int64) int64 {
 	return *n
 }
 
-// countOwn adds the usage of all processes of c to the counters, and the figures that its brokers report. Flushes,
-// writes, stalls and lag are taken from the leader alone.
-func countOwn(c *Cluster, client *remoting.Client, to *bench.Counters, leader string) {
+// Count adds the usage of the processes of c on this machine to the counters, and the figures that its brokers report.
+// Flushes, writes, stalls and lag are taken from the leader alone.
+func Count(c *Cluster, client *remoting.Client, to *bench.Counters, leader string) {
 	to.AddProcess(c.NameServerPID())
 	ctx, cancel := context.WithTimeout(context.Background(), countTimeout)
 	defer cancel()

@@ -322,6 +322,9 @@ func (t *tail) caughtUp(ctx context.Context, n int64) error {
 	if t == nil {
 		return nil
 	}
+	if bench.Steady(t.s.cell.Cell) && !t.s.pops() {
+		return t.atEnds(ctx) // retention may have overtaken them, which the audit reports
+	}
 	err := t.await(ctx, func() (bool, string) {
 		have := t.consumed[0].Load()
 		for i := range t.consumed {
@@ -335,7 +338,15 @@ func (t *tail) caughtUp(ctx context.Context, n int64) error {
 
 	// Another node has led, so the count may include messages that were stored but not acknowledged. Wait for the end
 	// of each queue as well.
-	addr, _, err := t.s.leader(ctx)
+	return t.atEnds(ctx)
+}
+
+// atEnds returns when every consumer has reached the end of its queues.
+func (t *tail) atEnds(ctx context.Context) (err error) {
+	addr := t.s.cluster.brokers[0]
+	if t.s.follows() {
+		addr, _, err = t.s.leader(ctx)
+	}
 	for i := 0; err == nil && i < len(t.followers); i++ {
 		f := t.followers[i]
 		var end int64

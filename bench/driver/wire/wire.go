@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -75,9 +76,17 @@ func (d Driver) Name() string {
 	return "wire"
 }
 
-// Abilities declares Shared.
+// Abilities declares Shared and Settings.
 func (d Driver) Abilities() bench.DriverAbilities {
-	return bench.DriverAbilities{Shared: d.Shared}
+	return bench.DriverAbilities{Shared: d.Shared, Settings: d.Settings}
+}
+
+// Settings returns the other level of AutoBatch, where the clients have several messages in flight.
+func (d Driver) Settings(c results.Cell) []map[string]string {
+	if !d.Clients || !bench.Pipelined(c) {
+		return nil
+	}
+	return []map[string]string{{results.FactorAutoBatch: strconv.FormatBool(!c.AutoBatch())}}
 }
 
 // Shared reports whether the cluster of a cell runs already, and so may hold topics of others.
@@ -348,7 +357,7 @@ func (s *session) Counters() bench.Counters {
 	s.cluster.count(&c)
 	if s.cluster.own != nil {
 		leader := s.lead.addr.Load().(string)
-		countOwn(s.cluster.own, s.client, &c, leader)
+		Count(s.cluster.own, s.client, &c, leader)
 	}
 	return c
 }
@@ -426,8 +435,10 @@ func (s *session) CaughtUp(ctx context.Context) error {
 		return nil
 	}
 
+	least := int64(math.MaxInt64)
 	for end := time.Now().Add(openTimeout); ; {
 		var behind []string
+		var lags int64
 		for _, addr := range s.cluster.brokers {
 			var info protocol.HARuntimeInfo
 			req := protocol.NewRequest(protocol.RequestGetBrokerHAStatus)
@@ -440,6 +451,7 @@ func (s *session) CaughtUp(ctx context.Context) error {
 			for _, c := range info.HAConnectionInfo {
 				if c.SlaveAckOffset < info.MasterCommitLogMaxOffset {
 					lag := info.MasterCommitLogMaxOffset - c.SlaveAckOffset
+					lags += lag
 					behind = append(behind, fmt.Sprintf("%s of %s by %d bytes", c.Addr, addr, lag))
 				}
 			}
@@ -447,6 +459,10 @@ func (s *session) CaughtUp(ctx context.Context) error {
 
 		if len(behind) == 0 {
 			return nil
+		}
+		if lags < least { // behind a slow link it can take long
+			least = lags
+			end = time.Now().Add(openTimeout)
 		}
 		if time.Now().After(end) {
 			return fmt.Errorf("slaves are behind after %v: %s", openTimeout, strings.Join(behind, ", "))

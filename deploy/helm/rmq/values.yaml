@@ -74,6 +74,12 @@ monitoring:
   dashboard: false # a ConfigMap with the label grafana_dashboard
   labels: {} # of all three, for the selectors of Prometheus and Grafana
 
+# Pods for rmqbench --hosts and --load-hosts, named NAME-bench-0 and so on. They have the brokers' storage class and nodes.
+bench:
+  pods: 0
+  storage: 20Gi
+  resources: {}
+
 podSecurityContext: # on OpenShift set the three ids to null
   runAsNonRoot: true
   runAsUser: 65532

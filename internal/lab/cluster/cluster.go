@@ -5,14 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
 	"rmq/internal/host"
+	"rmq/internal/lab/wan"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -28,7 +26,24 @@ type Spec struct {
 	Conf         []string // more lines for the configuration of every broker
 	NameServers  int      // 0: one
 	Pages        bool     // brokers serve HTTP
+
+	Network   wan.Shape  // between the replicas
+	Placement *Placement // nil: all nodes run on this machine
 }
+
+// Placement puts each broker on a machine of its own, and the name server beside the first. Every machine starts the
+// same cluster, and launches only its own nodes.
+type Placement struct {
+	Hosts  []string // IP addresses
+	Ports  []int    // the first of [PlacedPorts] free ports on each host
+	Here   int      // the index of this machine
+	Admins []string // the IP addresses of all machines that take part
+}
+
+const portsEach = 5 // of a broker: fast port, (unused), broker, high availability, HTTP
+
+// PlacedPorts is the number of ports that a host needs: name server, broker, member of a group.
+const PlacedPorts = 1 + portsEach + 1
 
 // Nodes returns the number of brokers that keep the log.
 func (s Spec) Nodes() int {
@@ -52,6 +67,7 @@ type Cluster struct {
 	dir    string
 	client *remoting.Client
 	links  []*Link
+	wan    wan.Links
 }
 
 const noLeader = "none says that it leads"
@@ -73,8 +89,10 @@ func Start(ctx context.Context, p Programs, dir string, spec Spec) (*Cluster, er
 // Launch starts all nodes of a cluster that [New] has laid out, and waits as [Start] does.
 func (c *Cluster) Launch(ctx context.Context) error {
 	for _, n := range slices.Concat(c.NameServers, c.Nodes) {
-		if err := n.Launch(ctx); err != nil {
-			return err
+		if !n.elsewhere {
+			if err := n.Launch(ctx); err != nil {
+				return err
+			}
 		}
 		// The name servers come first and must answer before a broker starts.
 		code := protocol.RequestGetBrokerClusterInfo
@@ -86,11 +104,22 @@ func (c *Cluster) Launch(ctx context.Context) error {
 			// A slave looks its master up at the name server, so the master must be up before the slave starts.
 			code = protocol.RequestGetBrokerRuntimeInfo
 		}
-		if err := awaitAnswer(ctx, n.Process, n.Addr, code); err != nil {
+		if err := c.awaitAnswer(ctx, n, code); err != nil {
 			return err
 		}
 	}
 	return c.AwaitInSync(ctx)
+}
+
+// awaitAnswer returns when a node responds to a request, on whichever machine it runs.
+func (c *Cluster) awaitAnswer(ctx context.Context, n *Node, code protocol.RequestCode) error {
+	if !n.elsewhere {
+		return awaitAnswer(ctx, n.Process, n.Addr, code)
+	}
+	return c.await(ctx, n.program+" at "+n.Addr, func() (bool, string) {
+		err := Ask(ctx, c.client, n.Addr, protocol.NewRequest(code), nil)
+		return err == nil, fmt.Sprint(err)
+	})
 }
 
 // New chooses ports and writes the configuration of every node to dir. It starts none of them.
@@ -107,144 +136,6 @@ func New(ctx context.Context, p Programs, dir string, spec Spec) (_ *Cluster, er
 		return nil, errors.Join(err, c.Stop())
 	}
 	return c, nil
-}
-
-// layOut makes the nodes and their links, and writes their configuration. It takes one run of ports:
-//
-//	| name servers | 5 for each broker | 1 for each member of a group | n×n links |
-func (c *Cluster) layOut(ctx context.Context) error {
-	const each = 5 // fast port, (unused), broker, high availability, HTTP
-	n := c.Spec.Nodes()
-	servers := max(1, c.Spec.NameServers)
-	first, err := FreePorts(ctx, servers+n*each+n+n*n)
-	if err != nil {
-		return err
-	}
-	addr := func(p int) string { return "127.0.0.1:" + strconv.Itoa(p) }
-
-	var known []string
-	for i := range servers {
-		dir := filepath.Join(c.dir, "namesrv"+strconv.Itoa(i))
-		ns := c.Programs.Node("mqnamesrv", dir, addr(first+i))
-		err := ns.configure(
-			"bindAddress=127.0.0.1",
-			"listenPort="+strconv.Itoa(first+i),
-			"httpPort=0",
-			"kvConfigPath="+filepath.Join(ns.Dir, "kvConfig.json"),
-		)
-		if err != nil {
-			return err
-		}
-		c.NameServers = append(c.NameServers, ns)
-		known = append(known, ns.Addr)
-	}
-	c.NameServer = known[0]
-
-	port := first + servers
-	members := port + each*n // ports of a group
-	var peers []string
-	for i := range n {
-		id := modes.NodeID(i)
-		dir := c.dir
-		if n > 1 {
-			dir = filepath.Join(c.dir, id)
-		}
-		node := c.Programs.Node("mqbroker", dir, addr(port+2+each*i))
-		node.ID = id
-		node.Peer = addr(port + 3 + each*i)
-		node.Store = filepath.Join(dir, "store")
-		node.Raft = c.Spec.Mode().Format() != ""
-		if c.Spec.Mode().HasMembers() {
-			node.Peer = addr(members + i)
-		}
-		peers = append(peers, node.Peer)
-		if c.Spec.Pages {
-			node.HTTP = addr(port + 4 + each*i)
-		}
-		c.Nodes = append(c.Nodes, node)
-	}
-
-	// Links and configurations name the other nodes, so they come after all nodes have their addresses.
-	if c.Spec.Links {
-		if err := c.makeLinks(ctx, members+n); err != nil {
-			return err
-		}
-	}
-	for i, node := range c.Nodes {
-		if err := node.configure(c.config(i, port+2+each*i, known, peers)...); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// makeLinks puts a link on every way between two nodes, on ports from first on, and makes the nodes dial the links.
-func (c *Cluster) makeLinks(ctx context.Context, first int) error {
-	for i, from := range c.Nodes {
-		var dial []string
-		for j, to := range c.Nodes {
-			if i == j {
-				continue
-			}
-			port := first + i*len(c.Nodes) + j
-			l, err := NewLink(ctx, "127.0.0.1:"+strconv.Itoa(port), to.Peer)
-			if err != nil {
-				return err
-			}
-			l.From = from.ID
-			l.To = to.ID
-			c.links = append(c.links, l)
-			dial = append(dial, to.Peer+"="+l.Addr())
-		}
-		from.Env = append(from.Env, DialVariable+"="+strings.Join(dial, ","))
-		from.Faults = true
-	}
-	return nil
-}
-
-// Links are the ways from and to a node, or all of them for "".
-func (c *Cluster) Links(id string) (ls []*Link) {
-	for _, l := range c.links {
-		if id == "" || l.From == id || l.To == id {
-			ls = append(ls, l)
-		}
-	}
-	return ls
-}
-
-// config returns the lines of the configuration of broker i.
-func (c *Cluster) config(i, port int, nameServers, peers []string) []string {
-	node := c.Nodes[i]
-	lines := []string{
-		"brokerClusterName=DefaultCluster",
-		"brokerName=" + group,
-		"brokerIP1=127.0.0.1",
-		"brokerIP2=127.0.0.1",
-		"bindAddress=127.0.0.1",
-		"listenPort=" + strconv.Itoa(port),
-		"haListenPort=" + strconv.Itoa(port+1),
-		"namesrvAddr=" + strings.Join(nameServers, ";"),
-		"storePathRootDir=" + node.Store,
-		// A run reads its messages back afterwards. Retention must not remove them because the disk is shared.
-		"diskMaxUsedSpaceRatio=95",
-		"cleanFileForciblyEnable=false",
-		"fileReservedTime=8760",
-		"flushDiskType=" + strings.ToUpper(c.Spec.Flush) + "_FLUSH",
-	}
-	if c.Spec.Write != "" {
-		lines = append(lines, "writeMode="+c.Spec.Write)
-	}
-	// Always set httpPort: the usual HTTP port may belong to another node.
-	if node.HTTP == "" {
-		lines = append(lines, "httpPort=0")
-	} else {
-		lines = append(lines, "httpAddress=127.0.0.1", "httpPort="+strconv.Itoa(port+2))
-	}
-	lines = append(lines, c.Spec.Mode().Keys(group, i, peers)...)
-	if c.Spec.SegmentBytes > 0 {
-		lines = append(lines, "mappedFileSizeCommitLog="+strconv.FormatInt(c.Spec.SegmentBytes, 10))
-	}
-	return append(lines, c.Spec.Conf...)
 }
 
 // Status fetches the state of a node's log. It returns false if the node does not answer before ctx ends, or reports
@@ -267,7 +158,7 @@ func (c *Cluster) lead(ctx context.Context) (*Node, replication.Status) {
 	var best *Node
 	var of replication.Status
 	for _, n := range c.Nodes {
-		if !n.Running() {
+		if !n.up() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -312,7 +203,7 @@ func (c *Cluster) AwaitInSync(ctx context.Context) error {
 		want := len(c.Nodes) - 1
 		have := 0
 		for _, n := range c.Nodes {
-			if n != leader && !n.Running() {
+			if n != leader && !n.up() {
 				want--
 			}
 		}
@@ -339,13 +230,24 @@ func (c *Cluster) CaughtUp(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	return c.await(ctx, "replicas to catch up", func() (bool, string) {
-		_, s := c.lead(ctx)
-		behind := slices.ContainsFunc(s.Peers, func(p replication.Peer) bool {
-			return p.Quiet >= 0 && p.Written < end && !c.ended(p)
+	// Behind a slow link that can take long, so wait for as long as they get further.
+	var held int64
+	for before := int64(-1); ; before = held {
+		err := c.await(ctx, "replicas to catch up", func() (bool, string) {
+			_, s := c.lead(ctx)
+			behind := false
+			for _, p := range s.Peers {
+				if p.Quiet >= 0 && p.Written < end && !c.ended(p) {
+					behind = true
+					held = max(held, p.Written)
+				}
+			}
+			return !behind && len(s.Peers) > 0, fmt.Sprintf("they hold %+v, the leader had %d", s.Peers, end)
 		})
-		return !behind && len(s.Peers) > 0, fmt.Sprintf("they hold %+v, the leader had %d", s.Peers, end)
-	})
+		if err == nil || held == before || c.Spec.Network.BytesPerS == 0 {
+			return err
+		}
+	}
 }
 
 // Dispatched waits until the queues of a node have all that its log holds.
@@ -363,7 +265,7 @@ func (c *Cluster) Dispatched(ctx context.Context, n *Node) error {
 // ended reports whether the process of a peer has ended. A new leader does not report that.
 func (c *Cluster) ended(p replication.Peer) bool {
 	return slices.ContainsFunc(c.Nodes, func(n *Node) bool {
-		return n.Addr == p.Client && !n.Running()
+		return n.Addr == p.Client && !n.up()
 	})
 }
 
@@ -423,7 +325,7 @@ func (c *Cluster) Restart(ctx context.Context) error {
 func (c *Cluster) StopNodes() error {
 	var errs []error
 	var asked []*Process
-	if mode := c.Spec.Mode(); mode.Replicated() && !mode.Elects {
+	if mode := c.Spec.Mode(); mode.Replicated() && !mode.Elects && c.Spec.Placement == nil {
 		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 		leader, _ := c.lead(ctx)
 		cancel()
@@ -444,6 +346,15 @@ func (c *Cluster) StopNodes() error {
 	return errors.Join(errs...)
 }
 
+// Kill ends all processes at once, for a cluster whose files are of no more use. [Cluster.Stop] must follow.
+func (c *Cluster) Kill() {
+	for _, n := range slices.Concat(c.Nodes, c.NameServers) {
+		if n.Running() {
+			n.Kill()
+		}
+	}
+}
+
 // Stop ends all processes. A second call does nothing.
 func (c *Cluster) Stop() error {
 	errs := []error{c.StopNodes()}
@@ -455,7 +366,9 @@ func (c *Cluster) Stop() error {
 	for _, l := range c.links {
 		errs = append(errs, l.Close())
 	}
+	errs = append(errs, c.wan.Close())
 	c.links = nil
+	c.wan = nil
 	if c.client != nil {
 		errs = append(errs, c.client.Close())
 	}

@@ -7,5 +7,6 @@
 //	link.go     a TCP proxy that cuts, delays or silences a connection between two nodes
 //	node.go     a place where a program of ours runs, stops and runs again
 //	cluster.go  name servers and the brokers around one log
+//	layout.go   their addresses and configuration, on one machine or several
 //	logs.go     compares the logs of replicas byte by byte
 package cluster

@@ -28,8 +28,9 @@ type Node struct {
 
 	*Process // the last one that was started; nil before
 
-	program  string
-	programs Programs
+	program   string
+	programs  Programs
+	elsewhere bool // another machine runs it; see [Placement]
 }
 
 // Node is a place for one of our programs that listens on addr.
@@ -79,6 +80,9 @@ func (n *Node) Launch(ctx context.Context, more ...string) error {
 
 // Running reports whether the process of the node is there, frozen or not.
 func (n *Node) Running() bool { return n.Process != nil && n.Process.Running() }
+
+// up reports whether the node is expected to respond.
+func (n *Node) up() bool { return n.elsewhere || n.Running() }
 
 // PID is its process, 0 while there is none.
 func (n *Node) PID() int {

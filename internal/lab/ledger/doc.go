@@ -8,4 +8,5 @@
 //	payload.go  bodies that identify their message
 //	books.go    the senders' record, and the findings of one reading of a store
 //	audit.go    the judge of a benchmark, which reads queues and the log
+//	tally.go    the judge of a load that outlasts retention
 package ledger

@@ -213,6 +213,7 @@ func (r topicRun) measure(ctx context.Context, o *Options, dir string) error {
 		"--reps=1",
 		"--server-warmup=0s",
 		"--linger=0s",
+		"--search=0s", // a try would make all topics once more
 		"--settle=200ms",
 		"--segment=64MiB",
 		"--no-probe",

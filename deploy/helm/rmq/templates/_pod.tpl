@@ -36,10 +36,14 @@ affinity:
 {{- end }}
 {{- end -}}
 
+{{- define "rmq.image" -}}
+{{- $tag := include "rmq.text" .Values.image.tag | default .Chart.AppVersion -}}
+{{- printf "%s:%s" .Values.image.repository (required "set image.tag to the tag of the image that you have loaded or pushed" $tag) | quote -}}
+{{- end -}}
+
 {{/* What every container has. It ends within the list volumeMounts. Takes the root. */}}
 {{- define "rmq.container" -}}
-{{- $tag := include "rmq.text" .Values.image.tag | default .Chart.AppVersion -}}
-image: {{ printf "%s:%s" .Values.image.repository (required "set image.tag to the tag of the image that you have loaded or pushed" $tag) | quote }}
+image: {{ include "rmq.image" . }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false

@@ -1,0 +1,259 @@
+package bench
+
+import (
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"rmq/internal/vfs"
+	"rmq/results"
+)
+
+// probeBytes estimates the size of the probe's scratch files.
+const probeBytes = 2 << 30
+
+// dataDir returns DataDir, or its default.
+func (p *Plan) dataDir() string {
+	if p.DataDir != "" {
+		return p.DataDir
+	}
+	return filepath.Join(p.OutDir, "data")
+}
+
+// AutoBytes as Workload.MaxBytes allows as much as a fast log writes in the time, as far as the disk has room.
+const AutoBytes = -1
+
+const (
+	fastestLog = 1500 << 20 // bytes a second
+	leastLog   = 256 << 20  // bytes; AutoBytes never allows less
+	keptFree   = 0.2        // of the disk: below 15 % a result counts as disturbed
+)
+
+// boundBytes turns AutoBytes into a number.
+func (p *Plan) boundBytes() {
+	if p.Base.MaxBytes != AutoBytes {
+		return
+	}
+	if p.Elsewhere != nil {
+		p.Base.MaxBytes = 0 // hosts that ended at different moments would each have the target to themselves for a while
+		return
+	}
+
+	loadTime := p.Base.Duration + p.Base.Warmup
+	most := int64(loadTime.Seconds() * fastestLog)
+
+	w := p.Base
+	w.MaxBytes = leastLog
+	have, frac := freeSpace(existing(p.dataDir()))
+	have = max(0, have-p.keptBytes())
+	for _, c := range p.Cells {
+		w.Cell = c
+		if c.Stores() && frac != nil && !Steady(c) {
+			// Use only the space above the share that is kept free, but at least an eighth beside the segments: a
+			// crowded disk merely disturbs a result, while a part that is cut short breaks it.
+			room := float64(have) * (1 - keptFree/max(*frac, keptFree))
+			room = max(room, float64(min(have, w.NeedBytes()+have/8)))
+
+			// NeedBytes adds an eighth to each byte of log, on every node.
+			spare := int64((room - float64(w.NeedBytes())) / 1.125)
+			most = min(most, leastLog+spare/int64(w.Nodes()))
+		}
+	}
+	p.Base.MaxBytes = max(most, leastLog)
+}
+
+// Check looks for problems that would stop the run, before anything is written. Errors are *UsageError.
+func (p *Plan) Check() error {
+	if err := p.leaveOut(); err != nil {
+		return err
+	}
+	p.boundBytes()
+	if p.Reps < 1 {
+		return usagef("--reps=%d measures nothing: use 1 or more", p.Reps)
+	}
+	if p.ScheduleReps < 0 {
+		return usagef("--schedule-reps=%d is out of range: use 1 or more, or 0 for all of --reps", p.ScheduleReps)
+	}
+	if len(p.Cells) == 0 {
+		return usagef("the matrix is empty: give every factor a value")
+	}
+
+	// The parts run one after the other and remove their stores, so the run needs room for the largest one.
+	need := int64(0)
+	if p.Probe != nil {
+		need = probeBytes
+	}
+	stores := false
+	seen := map[string]bool{}
+	for _, c := range p.Cells {
+		w := p.Base
+		w.Cell = c
+		if err := w.Validate(); err != nil {
+			return &UsageError{err}
+		}
+		if p.Drivers[c.Driver] == nil {
+			known := slices.Sorted(maps.Keys(p.Drivers))
+			return usagef("--driver=%s is unknown: use %s", c.Driver, strings.Join(known, ", "))
+		}
+		first := p.Cells[0].Driver
+		mixed := (first == "embedded") != (c.Driver == "embedded")
+		if mixed && c.Driver != "null" && first != "null" {
+			return usagef("--driver=%s,%s: measure them apart, with and without a network never share a table",
+				first, c.Driver)
+		}
+		if id := c.ID(); seen[id] {
+			return usagef("the matrix holds %s twice: name every level once", id)
+		}
+		seen[c.ID()] = true
+		if c.Stores() {
+			stores = true
+			need = max(need, w.NeedBytes())
+		}
+	}
+
+	earlier := filepath.Join(p.OutDir, results.ManifestFile)
+	if _, err := os.Stat(earlier); err == nil && !p.Resume {
+		return usagef("%s already holds a run: choose another --out or remove it, or go on with --resume", p.OutDir)
+	}
+	if p.Elsewhere != nil {
+		return nil // the stores are not here
+	}
+	need += p.keptBytes()
+	if !stores && p.Probe == nil {
+		return nil
+	}
+	if err := holdsStore(p.dataDir()); err != nil {
+		return err
+	}
+
+	// The directory may not exist yet: existing returns the one in which it will be created.
+	have, _ := freeSpace(existing(p.dataDir()))
+	if have < need {
+		what := "--max-bytes"
+		hasBacklog := func(c results.Cell) bool {
+			return c.Extra[FactorBacklog] != ""
+		}
+		if slices.ContainsFunc(p.Cells, hasBacklog) {
+			what = "--backlog"
+		} else if slices.ContainsFunc(p.Cells, Steady) {
+			what = "--retain"
+		}
+		return usagef("%s has %s free and the run needs %s: free some space, name another --dir or lower %s",
+			existing(p.dataDir()),
+			results.FormatBytes(float64(have)),
+			results.FormatBytes(float64(need)),
+			what)
+	}
+	return nil
+}
+
+// keptBytes returns the disk space of all servers that stay until the run ends.
+func (p *Plan) keptBytes() (sum int64) {
+	seen := map[string]bool{}
+	for _, c := range p.Cells {
+		if keeps := driverAbilities(p.Drivers[c.Driver]).Keeps; keeps != nil {
+			server, bytes := keeps(c)
+			if !seen[server] {
+				sum += bytes
+			}
+			seen[server] = true
+		}
+	}
+	return sum
+}
+
+// leaveOut moves the cells that their driver cannot measure to Absent. It is an error if none is left.
+func (p *Plan) leaveOut() error {
+	p.Cells = slices.DeleteFunc(slices.Clone(p.Cells), func(c results.Cell) bool {
+		can := driverAbilities(p.Drivers[c.Driver]).Can
+		if can == nil {
+			return false
+		}
+		err := can(c)
+		if err != nil {
+			absent := results.Absent{Cell: c, Why: err.Error()}
+			p.Absent = append(p.Absent, absent)
+		}
+		return err != nil
+	})
+	if len(p.Cells) == 0 && len(p.Absent) > 0 {
+		return usagef("%s", p.Absent[0].Why)
+	}
+	return nil
+}
+
+// existing returns dir or its nearest ancestor that exists.
+func existing(dir string) string {
+	for {
+		if st, err := os.Stat(dir); err == nil && st.IsDir() {
+			return dir
+		}
+		up := filepath.Dir(dir)
+		if up == dir {
+			return dir
+		}
+		dir = up
+	}
+}
+
+// holdsStore refuses a data directory that is itself a store, naming the process that uses it.
+func holdsStore(dir string) error {
+	for _, name := range []string{"commitlog", "consumequeue", "rmq"} {
+		st, err := os.Stat(filepath.Join(dir, name))
+		if err != nil || !st.IsDir() {
+			continue
+		}
+
+		lock := filepath.Join(dir, "lock")
+		if _, err := os.Stat(lock); err == nil {
+			l, err := vfs.OS.Lock(lock)
+			if locked, ok := errors.AsType[*vfs.LockedError](err); ok {
+				return usagef(
+					"%s is a store in use by process %d: choose another --dir, each cell gets a fresh store in it",
+					dir, locked.PID)
+			} else if err == nil {
+				_ = l.Close() // taken only as a test
+			}
+		}
+		return usagef("%s already holds a store (%s): choose another --dir, each cell gets a fresh store in it",
+			dir, name)
+	}
+	return nil
+}
+
+// makeDataDir creates the data directory and locks it against another run. undo takes both back.
+func (p *Plan) makeDataDir() (undo func(), err error) {
+	dir := p.dataDir()
+	stay := existing(filepath.Clean(dir))
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return nil, usagef("--dir: %v: choose a directory that can be written", err)
+	}
+
+	name := filepath.Join(dir, lockFile)
+	l, err := vfs.OS.Lock(name)
+	var locked *vfs.LockedError
+	switch {
+	case errors.As(err, &locked):
+		return nil, usagef("%s is in use by the benchmark of process %d: wait for it or choose another --dir",
+			dir, locked.PID)
+	case err != nil:
+		return nil, usagef("--dir: %v: choose a directory that can be written", err)
+	}
+
+	return func() {
+		_ = os.Remove(name) // still locked, so it is ours
+		_ = l.Close()       // nothing was written through it
+
+		// Remove the directories that were created above, as far as they are empty.
+		d := filepath.Clean(dir)
+		for d != stay && os.Remove(d) == nil {
+			d = filepath.Dir(d)
+		}
+	}, nil
+}
+
+// lockFile is the file in the data directory that a run keeps locked.
+const lockFile = ".rmqbench.lock"

@@ -1,0 +1,240 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"rmq/results"
+)
+
+// PhaseSearch is reported while the settings of a cell are tried. Progress.Detail names the setting, or the referee.
+const PhaseSearch = "search"
+
+const (
+	// contender is the share of the best score from which on a setting is tried once more.
+	contender = 0.5
+	// refereeTurns bounds the turns of a referee and rmqbench. A single low figure on a noisy machine is no objection.
+	refereeTurns = 3
+)
+
+// Referee is the benchmark tool of a system's own makers.
+type Referee struct {
+	Tool string
+	// Measure has the tool send the load of c for its warm-up and then for d, and returns the throughput during d. It ends
+	// early after maxBytes of bodies, unless that is 0.
+	Measure func(ctx context.Context, c Config, d time.Duration, maxBytes int64) (perS float64, err error)
+}
+
+// Pipelined reports whether the connections of a cell have several messages in flight, which a client could send together.
+func Pipelined(c results.Cell) bool {
+	rate, _ := ParseRate(c.Rate) // an invalid cell is not measured
+	return c.Window > 1 || !rate.Closed
+}
+
+// setting returns the extra factors with which a cell is measured. The first repetition searches for them.
+func (r *matrixRun) setting(ctx context.Context, w Workload, rep *results.Rep) (map[string]string, error) {
+	if found := r.manifest.SearchOf(rep.Cell); found != nil || r.p.Search <= 0 {
+		return found.Setting(), nil
+	}
+	can := driverAbilities(r.p.Drivers[rep.Cell.Driver])
+	s := &search{run: r, rep: rep, Search: results.Search{Cell: rep.Cell.ID()}}
+	s.Tries = candidates(can, rep.Cell, r.p.Pinned)
+	s.task = Task{Workload: w, Part: results.PartClosed, Again: true, Trial: true}
+	s.task.Workload.Duration = r.p.Search
+	s.task.Workload.Warmup = min(w.Warmup, r.p.Search/2)
+	s.task.Workload.Kill = false
+	s.task.Workload.Cell = rep.Cell.With(map[string]string{FactorBacklog: "", FactorCache: ""})
+	if rate, _ := ParseRate(rep.Cell.Rate); !rate.Closed { // Check has validated it
+		s.task.Part = results.PartOpen
+		s.task.RatePerS = rate.PerS
+	}
+
+	began := time.Now()
+	if len(s.Tries) > 1 {
+		if err := s.choose(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if can.Referee != nil && s.task.Part == results.PartClosed && r.p.Elsewhere == nil && !Steady(rep.Cell) {
+		// The tools only produce, so rmqbench leaves its consumers out too.
+		producers := &s.task.Workload.Cell
+		*producers = producers.With(map[string]string{FactorGroups: ""})
+		producers.Consumers = 0
+		if referee := can.Referee(producers.With(s.Setting())); referee != nil {
+			if err := s.consult(ctx, referee); err != nil {
+				return nil, err
+			}
+		}
+	}
+	r.loadFrom = r.loadFrom.Add(time.Since(began)) // later blocks take no time for it
+	if len(s.Tries) == 1 && s.Referee == nil {
+		return nil, nil
+	}
+	r.manifest.Searches = append(r.manifest.Searches, &s.Search)
+	return s.Setting(), r.store.WriteManifest(r.manifest)
+}
+
+// candidates returns the defaults of a driver and the settings that it declares, without the pinned factors.
+func candidates(can DriverAbilities, c results.Cell, pinned []string) []results.Try {
+	tries := []results.Try{{}}
+	if can.Settings == nil {
+		return tries
+	}
+	for _, setting := range can.Settings(c) {
+		setting = maps.Clone(setting)
+		maps.DeleteFunc(setting, func(factor, _ string) bool { return slices.Contains(pinned, factor) })
+		if !slices.ContainsFunc(tries, func(t results.Try) bool { return maps.Equal(t.Setting, setting) }) {
+			tries = append(tries, results.Try{Setting: setting})
+		}
+	}
+	return tries
+}
+
+// search is the search for one cell, while it runs.
+type search struct {
+	results.Search
+	run  *matrixRun
+	rep  *results.Rep
+	task Task
+}
+
+// measure measures one setting briefly.
+func (s *search) measure(ctx context.Context, setting map[string]string) (*results.Result, error) {
+	t := s.task
+	t.Workload.Cell = t.Workload.Cell.With(setting)
+	out, err := s.run.part(ctx, s.rep, t)
+	if err != nil {
+		return nil, err
+	}
+	out.Result.Judge(t.Workload.Cell, s.run.env, s.run.probe)
+	return out.Result, nil
+}
+
+// choose tries every setting, and then in reverse order those near the best. If none works, the defaults win: the
+// measurement then shows what is wrong.
+func (s *search) choose(ctx context.Context) error {
+	for i := range s.Tries {
+		if err := s.try(ctx, &s.Tries[i]); err != nil {
+			return err
+		}
+	}
+	best := score(s.Tries[s.best()])
+	var near []int
+	for i, t := range slices.Backward(s.Tries) {
+		if score(t) > 0 && score(t) >= contender*best {
+			near = append(near, i)
+		}
+	}
+	for _, i := range near {
+		if len(near) == 1 {
+			break
+		}
+		if err := s.try(ctx, &s.Tries[i]); err != nil {
+			return err
+		}
+	}
+	s.Won = s.best()
+	return nil
+}
+
+// try adds one measurement to t.
+func (s *search) try(ctx context.Context, t *results.Try) error {
+	r, err := s.measure(ctx, t.Setting)
+	if cannot, ok := errors.AsType[*UnsupportedError](err); ok && ctx.Err() == nil {
+		t.Why = cannot.Why
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	t.PerS = append(t.PerS, r.RatePerS())
+	if r.Part == results.PartOpen {
+		// Both are reported, so a setting must not buy one with the other.
+		t.P99US = append(t.P99US, max(r.Latency.Response.P99, cmp.Or(r.Latency.EndToEnd, &r.Latency.Response).P99))
+	}
+	// At full speed consumers that fall behind have lowered the rate already.
+	if r.Grade == results.GradeBroken || r.Grade == results.GradeNotSustained && r.Part == results.PartOpen {
+		t.Why = string(r.Grade)
+		for _, g := range r.FailedGates() {
+			if g.Breaks {
+				t.Why += fmt.Sprintf(": %s %s", g.Title(), cmp.Or(g.Note, g.Value))
+			}
+		}
+	}
+	return nil
+}
+
+// score rates a try: by its latency at a fixed rate, else by its throughput. More is better, and 0 cannot win.
+// The better of two measurements counts: a server that is still cold, or a disturbance, only ever makes one worse.
+func score(t results.Try) float64 {
+	switch {
+	case t.Why != "" || len(t.PerS) == 0:
+		return 0
+	case len(t.P99US) > 0:
+		return 1 / max(slices.Min(t.P99US), 1)
+	}
+	return slices.Max(t.PerS)
+}
+
+func (s *search) best() (best int) {
+	for i, t := range s.Tries {
+		if score(t) > score(s.Tries[best]) {
+			best = i
+		}
+	}
+	return best
+}
+
+// consult has the referee and rmqbench load the server in turns, until rmqbench has got enough or the turns are over.
+func (s *search) consult(ctx context.Context, referee *Referee) error {
+	verdict := &results.Referee{Tool: referee.Tool}
+	s.Referee = verdict
+	w := s.task.Workload
+	for turn := 0; turn == 0 || turn < refereeTurns && verdict.Objection() != ""; turn++ {
+		s.run.progress(s.rep)(Progress{Part: results.PartClosed, Phase: PhaseSearch, Detail: referee.Tool})
+		var perS float64
+		err := s.run.inDir(s.rep, "referee", func(dir string) (err error) {
+			topic := fmt.Sprintf("Referee%016X", rand.Uint64())
+			c := Config{Cell: w.Cell.With(s.Setting()), Dir: dir, Topics: []string{topic}, Workers: 1, Again: true}
+			perS, err = referee.Measure(ctx, c, w.Duration, w.MaxBytes)
+			return err
+		})
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		var ours *results.Result
+		if err == nil {
+			ours, err = s.measure(ctx, s.Setting())
+		}
+		if err != nil {
+			verdict.Why = strings.ReplaceAll(err.Error(), "\n", "; ")
+			return context.Cause(ctx)
+		}
+		verdict.ToolPerS = append(verdict.ToolPerS, perS)
+		verdict.OursPerS = append(verdict.OursPerS, ours.RatePerS())
+	}
+	return nil
+}
+
+// whileSearching makes all progress of a try that of the search, so that its figure is not taken for a result.
+func whileSearching(report func(Progress), tried, cell results.Cell) func(Progress) {
+	var levels []string
+	for _, f := range tried.Factors() {
+		if f.Level != cell.Level(f.Name) {
+			levels = append(levels, f.Name+"="+f.Level)
+		}
+	}
+	return func(s Progress) {
+		s.Phase = PhaseSearch
+		s.Detail = cmp.Or(strings.Join(levels, ", "), "defaults")
+		report(s)
+	}
+}

@@ -1,0 +1,63 @@
+package bench
+
+import (
+	"context"
+	"runtime"
+	"time"
+
+	"rmq/results"
+)
+
+// Task is one part of one repetition of a cell. It is plain data, so that another machine can measure it.
+type Task struct {
+	Workload Workload
+	Part     results.Part
+	RatePerS float64 // of an open loop
+	RateFrom string  // where that rate comes from
+	RunID    uint64  // in every body, and in the names of topics on a shared server
+	Seed     uint64
+	Again    bool // the same server is measured next
+	Trial    bool // a try of a search: nothing is read back
+}
+
+// Hooks connect a task with its caller. Each may be nil.
+type Hooks struct {
+	Progress func(Progress)
+	// Ready is called when topics, connections and backlog are there. The load begins when it returns.
+	Ready func(ctx context.Context) error
+	// Sleep is [Plan].Sleep.
+	Sleep func(time.Duration)
+}
+
+// Outcome is the result of a part, with its histograms and its series.
+type Outcome struct {
+	Result *results.Result
+	Hists  []results.Hist
+	Rows   []results.Row
+	Config map[string]string // the effective configuration of the target
+}
+
+// Run measures the task in dir, an empty directory of its own. The result is not judged yet.
+func (t Task) Run(ctx context.Context, d Driver, dir string, h Hooks) (*Outcome, error) {
+	if t.Workload.Workers == 0 {
+		t.Workload.Workers = defaultWorkers()
+	}
+	p := &partRun{
+		wl: &t.Workload, part: t.Part, rate: t.RatePerS, from: t.RateFrom, runID: t.RunID, seed: t.Seed, again: t.Again, trial: t.Trial,
+		driver: d, dir: dir, target: &results.Target{}, report: h.Progress, sleep: h.Sleep, ready: h.Ready,
+	}
+	if p.report == nil {
+		p.report = func(Progress) {}
+	}
+	if p.sleep == nil {
+		p.sleep = nanosleep
+	}
+	out, err := p.do(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out.Config = p.target.Config
+	return out, nil
+}
+
+func defaultWorkers() int { return max(1, runtime.GOMAXPROCS(0)/2) }

@@ -1,0 +1,128 @@
+package main
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"rmq/bench"
+	"rmq/bench/driver/wire"
+	"rmq/cmd/rmqbench/internal/hosts"
+	"rmq/results"
+)
+
+func newAgentCmd() *cobra.Command {
+	var idle bool
+	cmd := &cobra.Command{
+		Use:    "agent",
+		Short:  "Serve the rmqbench of another machine over standard input and output",
+		Hidden: true,
+		Args:   args(cobra.NoArgs, "no arguments"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			// A broken connection must not end the agent before it has cleaned up.
+			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
+			defer stop()
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+			if idle {
+				<-ctx.Done()
+				return nil
+			}
+			drivers := map[string]bench.Driver{"wire": wire.Driver{}, "ours": wire.Driver{Clients: true}}
+			if err := addPeers(drivers, nil, false); err != nil {
+				return err
+			}
+			return hosts.Serve(ctx, cmd.InOrStdin(), cmd.OutOrStdout(), drivers)
+		},
+	}
+	cmd.Flags().BoolVar(&idle, "idle", false, "only wait for a signal: the command of a pod that waits for agents")
+	return cmd
+}
+
+// acrossHosts reports whether other machines take part.
+func (f *runFlags) acrossHosts() bool { return f.hosts != "" || f.loadHosts != "" }
+
+// hostOptions checks the flags of a run across hosts against its cells.
+func (f *runFlags) hostOptions(cmd *cobra.Command, cells []results.Cell) (o hosts.Options, err error) {
+	parse := func(flag, s string) (hosts.Host, error) {
+		h, err := hosts.Parse(s)
+		if err != nil {
+			err = usage("--%s: %v", flag, err)
+		}
+		return h, err
+	}
+	o = hosts.Options{Dir: f.dir, Loads: []hosts.Host{{Name: hosts.Local}}}
+	if f.hosts != "" {
+		o.Nodes, err = levels("hosts", f.hosts, parse)
+	}
+	if f.loadHosts != "" && err == nil {
+		o.Loads, err = levels("load-hosts", f.loadHosts, parse)
+	}
+	if err == nil {
+		o.Patience, err = parseDuration("host-timeout", f.hostTimeout)
+	}
+	if err != nil {
+		return o, err
+	}
+	if o.Patience < time.Second {
+		return o, usage("--host-timeout=%s is out of range: use 1s or more", f.hostTimeout)
+	}
+
+	for _, name := range []string{
+		"against", "broker", "kill", "keep", "max-bytes", "payload", "link-delay", "link-rate", "profile-broker", "target-pids",
+		"tls", "tls-config-file", "credentials",
+	} {
+		if cmd.Flags().Changed(name) {
+			return o, usage("--%s works on one machine only: leave it out, or --hosts and --load-hosts", name)
+		}
+	}
+	for _, c := range cells {
+		own := c.Extra[wire.FactorTarget] == ""
+		switch {
+		case own && len(o.Nodes) == 0:
+			return o, usage("--load-hosts needs brokers: add --hosts, or --target for a cluster that runs")
+		case !own && len(o.Nodes) > 0:
+			return o, usage("--hosts with --target: that cluster runs already, use --load-hosts alone")
+		case own && !overWire(c.Driver):
+			return o, usage("--hosts with --driver=%s: agents start only rmq, use wire or ours; "+
+				"start another system yourself and use --target with --load-hosts", c.Driver)
+		case !overWire(c.Driver) && !slices.Contains(peerNames(), c.Driver):
+			return o, usage("--load-hosts with --driver=%s: it loads from this machine only", c.Driver)
+		case own && c.Mode().Nodes > len(o.Nodes):
+			return o, usage("--repl=%s needs %d hosts and --hosts names %d: add some, or name one twice", c.Repl, c.Mode().Nodes, len(o.Nodes))
+		}
+	}
+	return o, nil
+}
+
+// useHosts has other machines measure a plan. The caller closes the fleet.
+func (f *runFlags) useHosts(ctx context.Context, o hosts.Options, p *bench.Plan) (*hosts.Fleet, error) {
+	// Reject a wrong plan before any host is touched.
+	trial := *p
+	trial.Elsewhere = &hosts.Fleet{}
+	if err := trial.Check(); err != nil {
+		return nil, err
+	}
+	fleet, err := hosts.Open(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+
+	p.Elsewhere = fleet
+	p.DataDir = ""
+	p.Env = func(context.Context, string) results.Env { return fleet.Machines()[0].Env }
+	p.Probe = nil
+	p.Drift = nil
+	if !f.noProbe && len(o.Nodes) > 0 {
+		budget, _ := parseDuration("probe-budget", f.probeBudget) // plan has checked it
+		p.Probe = func(ctx context.Context, _ string, progress func(string, int, int)) (results.Probe, error) {
+			progress("all nodes", 0, 1)
+			return fleet.Probe(ctx, budget)
+		}
+	}
+	return fleet, nil
+}

@@ -1,0 +1,231 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"rmq/internal/host"
+	"rmq/results"
+	"rmq/results/report"
+)
+
+// archiveBytes bounds the archive of a published run, because every clone of the repository gets it. A page has several
+// sections, so the run of one keeps less detail if it then fits into sectionBytes.
+const (
+	archiveBytes = 4_900_000
+	sectionBytes = 950_000
+)
+
+const (
+	// summarySection is the generated section that takes the summary of a run, unless another is named. The files beside
+	// the page have the name of the section.
+	summarySection = "benchmarks"
+	// overviewSection says where rmq wins and loses in all runs of the page.
+	overviewSection = "overview"
+	runSuffix       = "-run" + results.ArchiveSuffix
+)
+
+var sectionName = regexp.MustCompile(`^[a-z0-9][a-z0-9-]*$`)
+
+// publication has the flags of report that write documentation.
+type publication struct{ page, section, overview string }
+
+// pageWith returns the page at path if it has a generated section; nil if it has none or does not exist.
+func pageWith(path, section string) ([]byte, error) {
+	page, err := os.ReadFile(path)
+	if err == nil {
+		_, err = report.ReplaceSection(page, section, nil)
+	}
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, report.ErrNoSection):
+		return nil, nil
+	case err != nil:
+		return nil, usage("--publish=%s: %v", path, err)
+	}
+	return page, nil
+}
+
+// needSection returns the page that a flag names, which must have a generated section.
+func needSection(flag, path, section string) ([]byte, error) {
+	page, err := pageWith(path, section)
+	if page == nil && err == nil {
+		err = usage("--%s: %s has no such section: add the lines <!-- begin generated: %s --> and <!-- end generated: %[3]s -->",
+			flag, path, section)
+	}
+	return page, err
+}
+
+// inSection returns a function for writeFile that writes page with the output of render in a section.
+func inSection(page []byte, section string, render func(io.Writer) error) func(io.Writer) error {
+	return func(w io.Writer) error {
+		var text bytes.Buffer
+		if err := render(&text); err != nil {
+			return err
+		}
+		page, err := report.ReplaceSection(page, section, text.Bytes())
+		if err != nil {
+			return err
+		}
+		return copyOf(page)(w)
+	}
+}
+
+// check rejects flags that name something which is not there. It returns the page if that has the section.
+func (p publication) check() (page []byte, err error) {
+	if !strings.HasSuffix(p.page, ".md") {
+		return nil, usage("--publish=%s is no Markdown file: use a name such as docs/PERFORMANCE.md", p.page)
+	}
+	if p.section != "" && (!sectionName.MatchString(p.section) || p.section == overviewSection) {
+		return nil, usage("--section=%s cannot name a run: use small letters, digits and dashes, and not %s", p.section, overviewSection)
+	}
+	if p.section == "" {
+		page, err = pageWith(p.page, summarySection)
+	} else {
+		page, err = needSection("section", p.page, p.section)
+	}
+	if err == nil && p.overview != "" {
+		_, err = needSection("overview", p.overview, overviewSection)
+	}
+	return page, err
+}
+
+// write publishes the run in dir, with its pictures and its archive beside the page. If the page has the section, only
+// that is replaced.
+func (p publication) write(stderr io.Writer, dir string) error {
+	page, err := p.check()
+	if err != nil {
+		return err
+	}
+	st, err := results.Open(dir)
+	if err != nil {
+		return &exitError{exitUsage, err}
+	}
+	var packed bytes.Buffer
+	if p.section == "" || st.Archive(&packed, sectionBytes) != nil {
+		if err := st.Archive(&packed, archiveBytes); err != nil {
+			return &exitError{exitUsage, err}
+		}
+	}
+
+	// Make the page from the archive instead of from dir, so that anybody can make it again.
+	r, done, err := openArchive(packed.Bytes())
+	defer done()
+	if err != nil {
+		return err
+	}
+	stem := cmp.Or(p.section, summarySection)
+	if page == nil {
+		stem = strings.ToLower(strings.TrimSuffix(filepath.Base(p.page), ".md"))
+	}
+	beside := report.Beside{Run: stem + runSuffix}
+	files := map[string][]byte{beside.Run: packed.Bytes()}
+	render := r.PublishMatrix
+	if r.ComparesSystems() || p.section == "" {
+		for _, picture := range []struct {
+			name *string
+			file string
+			draw func(io.Writer) error
+		}{
+			{&beside.Rates, stem + ".svg", r.Picture},
+			{&beside.Curves, stem + "-latency.svg", r.Curves},
+			{&beside.OverTime, stem + "-time.svg", r.OverTime},
+		} {
+			var image bytes.Buffer
+			if err := picture.draw(&image); err != nil {
+				return err
+			}
+			if image.Len() > 0 {
+				*picture.name = picture.file
+				files[picture.file] = image.Bytes()
+			}
+		}
+		render = func(w io.Writer) error { return r.PublishSummary(w, beside) }
+	}
+	whole := func(w io.Writer) error { return r.PublishPage(w, beside) }
+	if page != nil {
+		whole = inSection(page, stem, render)
+	}
+
+	// The page comes first, so that a run that cannot be published leaves no files behind.
+	err = writeFile(stderr, p.page, whole)
+	if errors.Is(err, report.ErrNotPublishable) {
+		return usage("%s: %v", dir, err)
+	}
+	for _, name := range []string{beside.Curves, beside.OverTime, beside.Rates, beside.Run} {
+		if err == nil && name != "" {
+			err = writeFile(stderr, filepath.Join(filepath.Dir(p.page), name), copyOf(files[name]))
+		}
+	}
+	if err != nil || page == nil {
+		return err
+	}
+	return p.writeOverviews(stderr)
+}
+
+// openArchive returns the whole blocks of a packed run. done removes its files; call it also after an error.
+func openArchive(packed []byte) (r *report.Renderer, done func(), err error) {
+	dir, err := os.MkdirTemp("", "rmqbench-")
+	if err != nil {
+		return nil, func() {}, err
+	}
+	done = func() { _ = host.RemoveAll(dir) } // a copy
+	if err := results.Unpack(bytes.NewReader(packed), dir); err != nil {
+		return nil, done, err
+	}
+	if r, err = report.Open(dir); err != nil {
+		return nil, done, &exitError{exitUsage, err}
+	}
+	r, err = r.Whole()
+	return r, done, err
+}
+
+// writeOverviews makes the overview from the archives of all sections of the page, for the pages that have one.
+func (p publication) writeOverviews(stderr io.Writer) error {
+	entries, err := os.ReadDir(filepath.Dir(p.page))
+	if err != nil {
+		return err
+	}
+	var runs []*report.Renderer
+	for _, e := range entries {
+		section, isRun := strings.CutSuffix(e.Name(), runSuffix)
+		if page, _ := pageWith(p.page, section); !isRun || page == nil { // a wrong section has no run
+			continue
+		}
+		packed, err := os.ReadFile(filepath.Join(filepath.Dir(p.page), e.Name()))
+		if err != nil {
+			return err
+		}
+		r, done, err := openArchive(packed)
+		defer done()
+		if err != nil {
+			return err
+		}
+		runs = append(runs, r)
+	}
+
+	for _, path := range []string{p.page, p.overview} {
+		page, err := pageWith(path, overviewSection)
+		if page != nil {
+			err = writeFile(stderr, path, inSection(page, overviewSection, func(w io.Writer) error { return report.Overview(w, runs) }))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyOf returns a function for writeFile that writes b.
+func copyOf(b []byte) func(io.Writer) error {
+	return func(w io.Writer) error {
+		_, err := w.Write(b)
+		return err
+	}
+}

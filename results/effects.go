@@ -1,0 +1,252 @@
+package results
+
+import (
+	"math"
+	"sort"
+	"strings"
+)
+
+// Effect is the change of a number by one step of one factor, all other factors equal.
+type Effect struct {
+	Factor   string `json:"factor"`
+	From     string `json:"from"`
+	To       string `json:"to"`
+	Metric   Metric `json:"metric"`
+	Where    string `json:"where"` // the levels of the other factors that vary; "" when none does
+	Ratio    Ratio  `json:"ratio"`
+	FromID   string `json:"from_id"`
+	ToID     string `json:"to_id"`
+	FromSide Class  `json:"from_class"`
+	ToSide   Class  `json:"to_class"`
+	// Cells counts the settings of the other factors in a main effect, and Least and Most are the
+	// range of their ratios. All are zero for the effect at one setting.
+	Cells int     `json:"cells,omitempty"`
+	Least float64 `json:"least,omitempty"`
+	Most  float64 `json:"most,omitempty"`
+
+	logs map[int]float64 // log-ratio by block
+}
+
+// SameClass reports whether both sides promise the same. Where they do not, the ratio is a price,
+// not a rank.
+func (e *Effect) SameClass() bool { return e.FromSide == e.ToSide }
+
+// Effects compares, within each block, every level of every factor with that factor's first level, and every
+// replication mode with all modes before it, all other factors equal. Invalid repetitions take no part. The p values
+// are corrected over all of the effects together.
+func (r *Run) Effects(s *Summary, m Metric, band float64) []*Effect {
+	varying := varyingFactors(r.Manifest.Cells)
+	var es []*Effect
+	part := s.Part(m.Part)
+	cells := make([]Cell, len(part))
+	for i, c := range part {
+		cells[i] = c.Cell
+	}
+
+	for _, step := range stepsBetween(cells, varying) {
+		f := step.factor
+		from, to := part[step.from], part[step.to]
+		if !from.Comparable() || !to.Comparable() {
+			continue
+		}
+		a, b, blocks := pairs(from, to, m)
+		es = append(es, &Effect{
+			Factor:   f,
+			From:     level(from.Cell, f),
+			To:       level(to.Cell, f),
+			Metric:   m,
+			Where:    where(to.Cell, varying, f),
+			Ratio:    PairedRatio(a, b, band),
+			FromID:   from.ID,
+			ToID:     to.ID,
+			FromSide: from.Class,
+			ToSide:   to.Class,
+			logs:     logRatios(a, b, blocks),
+		})
+	}
+
+	// Many effects at once: without a correction some of them would differ by chance.
+	correct(es)
+	return es
+}
+
+// step leads from one cell to another that differs in one factor; from and to are indexes.
+type step struct {
+	factor   string
+	from, to int
+}
+
+// stepsBetween lists the steps whose effects a report judges.
+func stepsBetween(cells []Cell, varying []string) []step {
+	var steps []step
+	for _, f := range varying {
+		before := map[string][]int{} // earlier cells, by the levels of all other factors
+		for to, c := range cells {
+			key := otherLevels(c, f)
+			from := before[key]
+			before[key] = append(from, to)
+
+			// Each step between replication modes has a price of its own. Other factors start from their first level.
+			if f != "repl" {
+				from = from[:min(1, len(from))]
+			}
+			for _, i := range from {
+				steps = append(steps, step{factor: f, from: i, to: to})
+			}
+		}
+	}
+	return steps
+}
+
+// RepsForVerdict returns how many repetitions a matrix needs for a verdict on each single step between its cells.
+func RepsForVerdict(cells []Cell) int {
+	steps := stepsBetween(cells, varyingFactors(cells))
+	return needed(true, max(1, len(steps)))
+}
+
+// TurnsForVerdict returns how many turns two builds need for a verdict on each cell, given the number of cells.
+func TurnsForVerdict(cells int) int {
+	return needed(true, max(1, cells))
+}
+
+// otherLevels returns a key that is equal for cells that differ at most in the factor except.
+func otherLevels(c Cell, except string) string {
+	var b strings.Builder
+	names := c.Factors()
+	for name := range defaultLevels {
+		if c.Extra[name] == "" {
+			names = append(names, Factor{name, defaultLevels[name]})
+		}
+	}
+	sort.Slice(names, func(i, j int) bool {
+		return names[i].Name < names[j].Name
+	})
+
+	for _, f := range names {
+		if f.Name != except && f.Level != "" {
+			b.WriteString(f.Name + "=" + f.Level + "\x00")
+		}
+	}
+	return b.String()
+}
+
+// MainEffects condenses effects to one for each step of each factor within each pair of durability classes. That
+// effect is the mean log-ratio over the settings of the other factors, block by block, over the blocks that all of
+// them have.
+func MainEffects(es []*Effect) []*Effect {
+	type key struct {
+		factor   string
+		from, to string
+		metric   string
+		a, b     Class
+	}
+	groups := map[key][]*Effect{}
+	var order []key
+	for _, e := range es {
+		if e.Ratio.Verdict == NotComparable {
+			continue
+		}
+		k := key{
+			factor: e.Factor,
+			from:   e.From,
+			to:     e.To,
+			metric: e.Metric.Name,
+			a:      e.FromSide,
+			b:      e.ToSide,
+		}
+		if groups[k] == nil {
+			order = append(order, k)
+		}
+		groups[k] = append(groups[k], e)
+	}
+
+	var out []*Effect
+	for _, k := range order {
+		g := groups[k]
+		if len(g) == 1 {
+			// Copy it: the correction below must not change the caller's effect.
+			one := *g[0]
+			out = append(out, &one)
+			continue
+		}
+
+		m := &Effect{
+			Factor:   k.factor,
+			From:     k.from,
+			To:       k.to,
+			Metric:   g[0].Metric,
+			FromID:   g[0].FromID,
+			ToID:     g[0].ToID,
+			FromSide: k.a,
+			ToSide:   k.b,
+			Cells:    len(g),
+		}
+		var means []float64
+		for block := range g[0].logs {
+			sum := 0.0
+			n := 0
+			for _, e := range g {
+				if l, ok := e.logs[block]; ok {
+					sum += l
+					n++
+				}
+			}
+			// A block that lacks a setting would shift the mean by that setting, not by the factor.
+			if n == len(g) {
+				means = append(means, sum/float64(n))
+			}
+		}
+		if len(means) == 0 {
+			continue
+		}
+
+		sort.Float64s(means)
+		m.Ratio = ratioOfLogs(means, g[0].Ratio.Band)
+		m.Least = math.Inf(1)
+		m.Most = 0
+		for _, e := range g {
+			m.Least = min(m.Least, e.Ratio.Value)
+			m.Most = max(m.Most, e.Ratio.Value)
+		}
+		out = append(out, m)
+	}
+	correct(out)
+	return out
+}
+
+// correct applies Holm's correction within each metric.
+func correct(es []*Effect) {
+	byMetric := map[string][]*Ratio{}
+	for _, e := range es {
+		byMetric[e.Metric.Name] = append(byMetric[e.Metric.Name], &e.Ratio)
+	}
+	for _, rs := range byMetric {
+		holmOver(rs)
+	}
+}
+
+// logRatios returns log(b/a) by block, for the pairs in which both values are positive.
+func logRatios(a, b []float64, blocks []int) map[int]float64 {
+	ls := map[int]float64{}
+	for i, k := range blocks {
+		if a[i] > 0 && b[i] > 0 {
+			ls[k] = math.Log(b[i] / a[i])
+		}
+	}
+	return ls
+}
+
+// pairs lines up two cells by block, oriented so that a larger b is better.
+func pairs(from, to *CellSummary, m Metric) (a, b []float64, blocks []int) {
+	for k := range from.byBlock {
+		if to.byBlock[k] != nil {
+			blocks = append(blocks, k)
+		}
+	}
+	sort.Ints(blocks)
+	for _, k := range blocks {
+		a = append(a, m.goodness(from.byBlock[k]))
+		b = append(b, m.goodness(to.byBlock[k]))
+	}
+	return a, b, blocks
+}

@@ -1,0 +1,147 @@
+package results
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// varyingFactors names the factors in which any cell differs from the first.
+func varyingFactors(cells []Cell) []string {
+	if len(cells) == 0 {
+		return nil
+	}
+	varies := map[string]bool{}
+	var names []string
+	for _, c := range cells {
+		for _, f := range c.Factors() {
+			if !slices.Contains(names, f.Name) {
+				names = append(names, f.Name)
+			}
+		}
+		for _, f := range differing(cells[0], c) {
+			varies[f] = true
+		}
+	}
+	return slices.DeleteFunc(names, func(f string) bool {
+		return !varies[f]
+	})
+}
+
+// VaryingFactors names the factors with more than one level, in the order of the matrix.
+func (r *Run) VaryingFactors() []string {
+	return varyingFactors(r.Manifest.Cells)
+}
+
+// defaultLevels are the levels of extra factors in cells that do not name them.
+var defaultLevels = map[string]string{
+	"batch":   "1",
+	"header":  "json",
+	"target":  "own",
+	"groups":  "1",
+	"backlog": "0B",
+	"payload": "random",
+
+	FactorLinkDelay: "0s",
+	FactorLinkRate:  "0B",
+	FactorRetain:    "0B",
+}
+
+// level returns the level of a factor in a cell, or the default of an extra factor that the cell does not name.
+func level(c Cell, factor string) string {
+	for _, f := range c.Factors() {
+		if f.Name == factor {
+			return f.Level
+		}
+	}
+	if factor == "connections" { // by default one for each producer
+		return strconv.Itoa(c.Producers)
+	}
+	return defaultLevels[factor]
+}
+
+// Level is the cell's level of a factor as text, "" when it has no such factor.
+func (c Cell) Level(factor string) string {
+	return level(c, factor)
+}
+
+// differing names the factors in which two cells differ.
+func differing(a, b Cell) []string {
+	var out []string
+	for _, f := range append(a.Factors(), b.Factors()...) {
+		if !slices.Contains(out, f.Name) && level(a, f.Name) != level(b, f.Name) {
+			out = append(out, f.Name)
+		}
+	}
+
+	// With one producer for each connection, the two are the same factor.
+	oneEach := func(c Cell) bool {
+		return level(c, "connections") == level(c, "producers")
+	}
+	if slices.Contains(out, "connections") && oneEach(a) && oneEach(b) {
+		out = slices.DeleteFunc(out, func(f string) bool {
+			return f == "producers"
+		})
+	}
+	return out
+}
+
+// where lists the cell's levels of the varying factors but one: "flush sync, topics 256".
+func where(c Cell, varying []string, except string) string {
+	var parts []string
+	for _, f := range varying {
+		if f != except {
+			parts = append(parts, f+" "+level(c, f))
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// Factors in Cell.Extra that the judgement of a result depends on.
+const (
+	FactorLinger    = "linger"     // how long a client waits for more messages to send together
+	FactorLinkDelay = "link_delay" // the round trip between replicas
+	FactorLinkRate  = "link_rate"  // bytes a second on the link of each replica
+	FactorRetain    = "retain"     // bytes of messages that a node keeps
+	FactorAutoBatch = "auto_batch" // true, false; see [Cell.AutoBatch]
+)
+
+// AutoBatch reports whether package client batches messages. By default it does where a producer has several in flight.
+func (c Cell) AutoBatch() bool {
+	if level := c.Extra[FactorAutoBatch]; level != "" {
+		return level == "true"
+	}
+	return c.Window > 1
+}
+
+// Duration returns the level of a factor that is a time, 0 if the cell lacks it.
+func (c Cell) Duration(factor string) time.Duration {
+	d, _ := time.ParseDuration(c.Extra[factor]) // a plan with another text is rejected
+	return d
+}
+
+// Bytes returns the level of a factor that is a size, 0 if the cell lacks it.
+func (c Cell) Bytes(factor string) int64 {
+	n, _ := ParseSize(c.Extra[factor]) // a plan with another text is rejected
+	return n
+}
+
+// Linked reports whether the replicas of a cell have an emulated network between them.
+func (c Cell) Linked() bool {
+	return c.Extra[FactorLinkDelay] != "" || c.Extra[FactorLinkRate] != ""
+}
+
+// With returns the cell with these extra factors set. An empty level removes its factor.
+func (c Cell) With(levels map[string]string) Cell {
+	if len(levels) == 0 {
+		return c
+	}
+	extra := map[string]string{}
+	maps.Copy(extra, c.Extra)
+	maps.Copy(extra, levels)
+	maps.DeleteFunc(extra, func(_, level string) bool { return level == "" })
+	c.Extra = extra
+	return c
+}

@@ -1,0 +1,47 @@
+package report
+
+import (
+	"fmt"
+
+	"rmq/results"
+)
+
+// hostsBlock shows the machines of a run across several.
+func (r *Renderer) hostsBlock() *block {
+	t := &table{spare: []string{"address", "file system"}}
+	for _, m := range r.run.Manifest.Machines {
+		row := t.row()
+		row.left("host", m.Name)
+		row.left("runs", map[string]string{results.RoleNode: "a broker", results.RoleLoad: "load"}[m.Role])
+		row.left("address", m.Address)
+		row.right("cores", fmt.Sprint(m.Env.Host.CPUs))
+		row.right("CPU used", r.mostCPU(m))
+		row.left("file system", orDash(m.Env.Disk.FSType))
+		if m.Probe != nil {
+			if sync, ok := m.Probe.Find(results.LimitSync(results.StateWritten, 1)); ok {
+				row.right("one fsync", limitValue(sync.Value, sync.Unit))
+			}
+		}
+	}
+	return (&block{id: "hosts", title: "Hosts", lead: "CPU used is the largest share of its cores in any measurement."}).add(t)
+}
+
+// mostCPU returns the largest share of a machine's cores that its broker or its load has used.
+func (r *Renderer) mostCPU(m results.Machine) string {
+	most := -1.0
+	for _, v := range r.cells {
+		for _, rep := range v.Runs.Reps {
+			for _, part := range rep.Parts() {
+				for _, h := range part.Hosts {
+					if h.Name == m.Name && h.Role == m.Role && h.SpanS > 0 && h.CPUs > 0 {
+						most = max(most, h.OwnCPUS/h.SpanS/float64(h.CPUs))
+					}
+				}
+			}
+		}
+	}
+	if most < 0 {
+		return "–"
+	}
+	return results.FormatPercent(most)
+}

@@ -1,0 +1,99 @@
+package report
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"rmq/replication/modes"
+	"rmq/results"
+)
+
+// ComparesSystems reports whether the run has other systems than rmq.
+func (r *Renderer) ComparesSystems() bool { return r.comparesSystems() }
+
+// PublishMatrix writes a run of rmq alone as a section of a page: throughput by setting, with a column for each link delay.
+func (r *Renderer) PublishMatrix(w io.Writer) error {
+	if err := r.finished(); err != nil {
+		return err
+	}
+	section := titled("", lines(r.conditions(), r.summarySetup()), listOf("", r.run.Manifest.Notes),
+		plain("Throughput (msg/s) and its spread:"), r.delayTable())
+	if shares, cheap := r.dualWrite(); !shares.empty() {
+		section.add(plain("Synchronous dual write as a share of asynchronous replication:"), shares, plain(cheap))
+	}
+	var troubles []string
+	for _, s := range r.troubles() {
+		troubles = append(troubles, s.Text)
+	}
+	return forMarkdown.write(w, section.add(listOf("", troubles), r.again()))
+}
+
+// again names the command of the run.
+func (r *Renderer) again() commands {
+	return commands{{line: strings.Join(r.run.Manifest.Command, " ")}}
+}
+
+// without returns the varying factors less some.
+func (r *Renderer) without(factors ...string) []string {
+	return slices.DeleteFunc(slices.Clone(r.varying), func(f string) bool { return slices.Contains(factors, f) })
+}
+
+// byDelay fills a table that has a row for each name and a column for each link delay.
+type byDelay struct {
+	table
+	rows map[string]*row
+}
+
+func (t *byDelay) put(name string, c results.Cell, value string) {
+	if t.rows[name] == nil {
+		t.rows[name] = t.row()
+		t.rows[name].left("setting", name)
+	}
+	t.rows[name].right(phrase(results.FactorLinkDelay, c.Level(results.FactorLinkDelay)), value)
+}
+
+func (r *Renderer) delayTable() *table {
+	t := byDelay{table{unpadded: true}, map[string]*row{}}
+	for _, v := range r.cells {
+		if !v.ran() {
+			continue
+		}
+		text := taken(v.any())
+		if v.broken() {
+			text = "BROKEN"
+		} else if spread := countSpread(v.rate()); spread != "" {
+			text += " (" + spread + ")"
+		}
+		t.put(shortName(v.Cell, r.without(results.FactorLinkDelay)), v.Cell, text)
+	}
+	return &t.table
+}
+
+// cheapShare is the share from which on synchronous dual write costs "about 10 %", as RocketMQ's guides have it.
+const cheapShare = 0.85
+
+// dualWrite sets each cell with a sync slave against that with an async one, and says where the difference is small.
+func (r *Renderer) dualWrite() (shares *table, cheap string) {
+	t := byDelay{table{unpadded: true}, map[string]*row{}}
+	var where []string
+	for _, v := range r.cells {
+		other := v.Cell
+		other.Repl = modes.Async
+		async := r.byID[other.ID()]
+		if v.Cell.Repl != modes.Sync || async == nil || !v.ran() || !async.ran() || !v.usable() || !async.usable() {
+			continue
+		}
+		share := v.rate().Median / async.rate().Median
+		t.put(shortName(v.Cell, r.without("repl", results.FactorLinkDelay)), v.Cell, ratioText(share))
+		if share >= cheapShare {
+			where = append(where, shortName(v.Cell, r.without("repl")))
+		}
+	}
+	const claim = "RocketMQ's guides say that it costs about 10 %%. Here it costs at most %.0f %% %s."
+	if len(where) == 0 {
+		return &t.table, fmt.Sprintf(claim, 100*(1-cheapShare), "in no setting")
+	}
+	return &t.table, fmt.Sprintf(claim, 100*(1-cheapShare), "with: "+strings.Join(where, "; "))
+}

@@ -1,0 +1,103 @@
+package report_test
+
+import (
+	"bytes"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/results"
+	"rmq/results/report"
+	"rmq/results/resultstest"
+)
+
+// rates writes a run in which each cell has the rate of a function, give or take a hundredth.
+func rates(t *testing.T, cells []results.Cell, rate func(results.Cell) float64, edit func(*results.Manifest)) *report.Renderer {
+	t.Helper()
+	st, err := resultstest.Write(filepath.Join(t.TempDir(), "run"), resultstest.Options{Cells: cells, DurS: 3, Edit: func(r *results.Rep) {
+		r.Closed.Throughput.AckedPerS = rate(r.Cell) * (1 + float64(r.Block-1)/100)
+		r.Closed.Resources.ProcCPUS, r.Closed.Resources.TargetCPUS = new(2.0), new(3.9)
+		if r.Cell.Driver == "kafka" {
+			r.Closed.Target = &results.Target{Name: "Apache Kafka"}
+		}
+	}})
+	require.NoError(t, err)
+	run, err := st.Load()
+	require.NoError(t, err)
+	edit(run.Manifest)
+	require.NoError(t, st.WriteManifest(run.Manifest))
+	r, err := report.New(st)
+	require.NoError(t, err)
+	return r
+}
+
+func atFullSpeed(driver string, size int) results.Cell {
+	c := resultstest.Matrix([]string{"async"}, []int{1}, []int{64})[0]
+	c.Driver, c.Rate, c.SizeBytes = driver, "max", size
+	return c
+}
+
+// Proves that the overview names every loss, also against a system that is not ranked, and counts no win within the spread or
+// against such a system; and that the report shows what was tried.
+func TestOverview(t *testing.T) {
+	kafka := map[int]float64{100: 50e3, 200: 99.5e3, 300: 120e3, 400: 50e3, 500: 130e3}
+	var cells []results.Cell
+	for size := 100; size <= 500; size += 100 {
+		cells = append(cells, atFullSpeed("ours", size), atFullSpeed("kafka", size))
+	}
+	r := rates(t, cells, func(c results.Cell) float64 {
+		if c.Driver == "kafka" {
+			return kafka[c.SizeBytes]
+		}
+		return 100e3
+	}, func(m *results.Manifest) {
+		for _, size := range []int{400, 500} {
+			m.Searches = append(m.Searches, &results.Search{
+				Cell: atFullSpeed("kafka", size).ID(), Won: 1,
+				Tries:   []results.Try{{PerS: []float64{40e3}}, {Setting: map[string]string{"linger": "1ms"}, PerS: []float64{50e3}}},
+				Referee: &results.Referee{Tool: "its tool", ToolPerS: []float64{200e3}, OursPerS: []float64{kafka[size]}},
+			})
+		}
+	})
+
+	var b bytes.Buffer
+	require.NoError(t, report.Overview(&b, []*report.Renderer{r}))
+	require.Contains(t, b.String(), "Of 5 comparisons with other brokers rmq loses 2 and wins 1; in 2 it leads")
+	require.Regexp(t, `(?s)loses:.*300B bodies .*Apache Kafka, 120 k msg/s.*500B bodies .*130 k msg/s.*wins:.*100B bodies: 2.00 times`, b.String())
+
+	b.Reset()
+	t.Setenv("COLUMNS", "200")
+	require.NoError(t, r.Text(&b))
+	require.Regexp(t, `Apache Kafka +50 k .*not ranked .* 0.25 ×`, b.String())
+	require.Contains(t, b.String(), "Apache Kafka is not ranked: rmqbench got only 0.25 of the 200 k msg/s that its tool got")
+	require.Contains(t, b.String(), "400B bodies: linger=1ms (50 k msg/s); defaults (40 k msg/s). Its own tool")
+}
+
+// Proves that a run of rmq alone has a column for each link delay, and says where synchronous dual write is cheap.
+func TestPublishMatrix(t *testing.T) {
+	var cells []results.Cell
+	for _, repl := range []string{"async", "sync"} {
+		for _, delay := range []string{"", "30ms"} {
+			c := atFullSpeed("ours", 1024)
+			c.Repl = repl
+			cells = append(cells, c.With(map[string]string{results.FactorLinkDelay: delay}))
+		}
+	}
+	r := rates(t, cells, func(c results.Cell) float64 {
+		switch {
+		case c.Repl == "async":
+			return 100e3
+		case c.Linked():
+			return 2e3
+		}
+		return 90e3
+	}, func(*results.Manifest) {})
+
+	var b bytes.Buffer
+	require.NoError(t, r.PublishMatrix(&b))
+	require.Contains(t, b.String(), "| setting | no link delay | 30ms link delay |")
+	require.Regexp(t, `\| sync slave \| 90 k \(.*\) \| 2 k \(`, b.String())
+	require.Contains(t, b.String(), "| 0.90 | 0.02 |")
+	require.Contains(t, b.String(), "at most 15 % with: no link delay.")
+}

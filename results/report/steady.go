@@ -1,0 +1,136 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"math"
+
+	"rmq/results"
+)
+
+// steadyPart is a part that was measured while retention ran, in its repetition nearest to the median.
+type steadyPart struct {
+	name   string
+	cell   *cellView
+	sum    *results.CellSummary
+	result *results.Result
+	rows   []results.Row // of the measured phase
+}
+
+func (r *Renderer) steadyParts() (all []steadyPart) {
+	for v, s := range r.parts {
+		rep := typical(s)
+		p := steadyPart{name: v.Name, cell: v, sum: s, result: rep.Part(s.Part)}
+		if p.result.Trend == nil {
+			continue
+		}
+		if len(v.parts()) > 1 {
+			p.name += ", " + partWord(s.Part)
+		}
+		rows, _ := r.partRows(rep, s.Part) // Open has checked the file
+		for _, row := range rows {
+			if row.Phase == results.PhaseMeasure {
+				p.rows = append(p.rows, row)
+			}
+		}
+		all = append(all, p)
+	}
+	return all
+}
+
+const steadyLead = "Retention ran, and consumers audited every message. The first third of the time against the last."
+
+// steadyBlock says whether throughput and p99 drift while retention runs.
+func (r *Renderer) steadyBlock(f form) *block {
+	parts := r.steadyParts()
+	b := (&block{id: "steady", title: "Over time", lead: steadyLead}).add(steadyTable(parts))
+	if f == forHTML && len(parts) > 0 {
+		s := newSVG(imageWidth, steadyHeight(parts), "chart", steadyTitle, "")
+		drawSteady(s, parts)
+		b.add(chart{picture: s.close(), wide: true})
+	}
+	return b
+}
+
+func steadyTable(parts []steadyPart) *table {
+	t := &table{}
+	for _, p := range parts {
+		trend := p.result.Trend
+		row := t.row()
+		row.left("setting", p.name)
+		row.right("acked msg/s", results.FormatCount(trend.FirstPerS)+" → "+results.FormatCount(trend.LastPerS))
+		row.right("p99", usText(trend.FirstP99US)+" → "+usText(trend.LastP99US))
+		row.left("drift", cmp.Or(trend.Drift(), "none"))
+	}
+	return t
+}
+
+const (
+	steadyTitle = "Throughput and p99 over time"
+	panelH      = 190.0
+	keyH        = 18.0
+)
+
+func steadyHeight(parts []steadyPart) float64 { return 2*panelH + 30 + keyH*float64(len(parts)) }
+
+// OverTime writes throughput and p99 of the steady cells as a self-contained SVG image; nothing for a run without any.
+func (r *Renderer) OverTime(w io.Writer) error {
+	parts := r.steadyParts()
+	if len(parts) == 0 {
+		return nil
+	}
+	s := newImage(steadyHeight(parts), steadyTitle)
+	drawSteady(s, parts)
+	_, err := io.WriteString(w, string(s.close())+"\n")
+	return err
+}
+
+// drawSteady draws a panel for throughput and one for p99, with a line for each part.
+func drawSteady(s *svg, parts []steadyPart) {
+	const x0, x1 = 64.0, imageWidth - 20
+	var end, fastest float64
+	p99 := extent{lo: math.Inf(1), hi: 1}
+	for _, p := range parts {
+		for _, row := range p.rows {
+			end = max(end, row.TS+row.DurS)
+			fastest = max(fastest, row.Acked)
+			if row.P99 > 0 {
+				p99.cover(row.P99)
+			}
+		}
+	}
+	xs := scale{hi: max(end, 1), from: x0, to: x1}
+	class := func(i int) string { return fmt.Sprintf("system of%d", i%systemColours) }
+
+	for n, panel := range []struct {
+		title  string
+		ys     scale
+		value  func(results.Row) float64
+		format func(float64) string
+	}{
+		{"acknowledged msg/s", linearScale(fastest, panelH-10, 24), func(r results.Row) float64 { return r.Acked }, results.FormatCount},
+		{"p99", logScale(min(p99.lo, p99.hi), p99.hi, 2*panelH-10, panelH+24), func(r results.Row) float64 { return cmp.Or(r.P99, math.NaN()) }, results.FormatUS},
+	} {
+		s.text("axis", "start", 0, float64(n)*panelH+12, panel.title)
+		for _, y := range panel.ys.ticks(5) {
+			s.line("grid", x0, panel.ys.at(y), x1, panel.ys.at(y))
+			s.text("tick", "end", x0-6, panel.ys.at(y)+3.5, panel.format(y))
+		}
+		for i, p := range parts {
+			var line []point
+			for _, row := range p.rows {
+				line = append(line, point{xs.at(row.TS + row.DurS/2), panel.ys.at(panel.value(row))})
+			}
+			s.path(class(i), line)
+		}
+	}
+	for _, x := range xs.ticks(8) {
+		s.text("tick", "middle", xs.at(x), 2*panelH+6, seconds(x))
+	}
+	for i, p := range parts {
+		y := 2*panelH + 30 + keyH*float64(i)
+		s.path(class(i), []point{{x0, y}, {x0 + 22, y}})
+		s.text("label", "start", x0+28, y+4, p.name)
+	}
+}

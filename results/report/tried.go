@@ -1,0 +1,74 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"rmq/results"
+)
+
+const triedLead = "Each setting was measured briefly: for its throughput, or at a given load for its p99. The first has won."
+
+// triedBlock shows the searches of a run.
+func (r *Renderer) triedBlock() *block {
+	var items []string
+	for _, v := range r.cells {
+		if v.Search == nil {
+			continue
+		}
+		said := slices.DeleteFunc([]string{triesText(v.Search), refereeSentence(v.Search.Referee)}, func(s string) bool { return s == "" })
+		items = append(items, upperFirst(v.Name)+": "+strings.Join(said, ". ")+".")
+	}
+	return (&block{id: "tried", title: "Settings that were tried", lead: triedLead}).add(listOf("- ", items))
+}
+
+// triesText lists the tries of a search, the winner first; "" if there was nothing to choose.
+func triesText(s *results.Search) string {
+	if len(s.Tries) < 2 {
+		return ""
+	}
+	var said []string
+	for i, t := range s.Tries {
+		figure := t.Why
+		switch {
+		case figure != "":
+		case len(t.P99US) > 0:
+			figure = "p99 " + usText(slices.Min(t.P99US))
+		case len(t.PerS) > 0:
+			figure = results.FormatRate(slices.Max(t.PerS))
+		}
+		at := len(said)
+		if i == s.Won {
+			at = 0
+		}
+		said = slices.Insert(said, at, cmp.Or(settingsText(t.Setting), "defaults")+" ("+figure+")")
+	}
+	return strings.Join(said, "; ")
+}
+
+// refereeSentence sets a system's own tool against rmqbench. r may be nil.
+func refereeSentence(r *results.Referee) string {
+	if r == nil {
+		return ""
+	}
+	if _, ok := r.Share(); !ok {
+		return fmt.Sprintf("Its own tool, %s, has no figure: %s", r.Tool, r.Why)
+	}
+	return fmt.Sprintf("Its own tool, %s, got %s and rmqbench %s",
+		r.Tool, results.FormatRate(results.Median(r.ToolPerS)), results.FormatRate(results.Median(r.OursPerS)))
+}
+
+// refereeText returns what rmqbench got as a share of the system's own tool; "" where none was asked.
+func (v *cellView) refereeText() string {
+	if v.Search == nil || v.Search.Referee == nil {
+		return ""
+	}
+	share, ok := v.Search.Referee.Share()
+	if !ok {
+		return "unchecked"
+	}
+	return ratioText(math.Floor(share*100)/100) + " ×" // 0.899 must not look like enough
+}

@@ -1,0 +1,72 @@
+package results
+
+import (
+	"fmt"
+	"math"
+)
+
+// Search records how the setting of a cell was chosen, and what the system's own tool says about it.
+type Search struct {
+	Cell    string   `json:"cell"` // its ID
+	Tries   []Try    `json:"tries"`
+	Won     int      `json:"won"` // index into Tries
+	Referee *Referee `json:"referee,omitempty"`
+}
+
+// Try is one setting of a search. It was measured once, or twice if it came near the best.
+type Try struct {
+	Setting map[string]string `json:"setting,omitempty"` // extra factors; none: the driver's defaults
+	PerS    []float64         `json:"per_s,omitempty"`   // throughput
+	P99US   []float64         `json:"p99_us,omitempty"`  // at a fixed rate, where it decides; the worse of response and delivery
+	Why     string            `json:"why,omitempty"`     // it cannot win: it failed, or its load was not sustained
+}
+
+// Referee compares rmqbench with the benchmark tool of the system's own makers, on the same server and in turns.
+type Referee struct {
+	Tool     string    `json:"tool"`
+	ToolPerS []float64 `json:"tool_per_s,omitempty"`
+	OursPerS []float64 `json:"rmqbench_per_s,omitempty"`
+	Why      string    `json:"why,omitempty"` // the tool has no figure
+}
+
+// RefereeShare is the least share of the tool's throughput that rmqbench must get.
+const RefereeShare = 0.9
+
+// Share returns rmqbench's throughput as a share of the tool's; false if that is not known. r may be nil.
+func (r *Referee) Share() (float64, bool) {
+	if r == nil || len(r.OursPerS) == 0 || len(r.ToolPerS) == 0 {
+		return 0, false
+	}
+	return Median(r.OursPerS) / Median(r.ToolPerS), true
+}
+
+// Objection returns why the figure of rmqbench does not do the system justice, "" if it does. r may be nil.
+func (r *Referee) Objection() string {
+	share, ok := r.Share()
+	if !ok || share >= RefereeShare {
+		return ""
+	}
+	return fmt.Sprintf("rmqbench got only %.2f of the %s that %s got", math.Floor(share*100)/100, FormatRate(Median(r.ToolPerS)), r.Tool)
+}
+
+// SearchOf returns the search for a cell, nil if there was none.
+func (m *Manifest) SearchOf(c Cell) *Search {
+	if len(m.Searches) == 0 {
+		return nil
+	}
+	id := c.ID()
+	for _, s := range m.Searches {
+		if s != nil && s.Cell == id {
+			return s
+		}
+	}
+	return nil
+}
+
+// Setting returns the extra factors that have won. s may be nil.
+func (s *Search) Setting() map[string]string {
+	if s == nil || s.Won < 0 || s.Won >= len(s.Tries) {
+		return nil
+	}
+	return s.Tries[s.Won].Setting
+}

@@ -1,7 +1,7 @@
 # Included by the Makefile at the top. Measures the generated sections of PAGE. Each has a run of its own below
 # REPORT_DIR, which resumes after a stop, and is published as soon as it is complete.
 
-RUN_SECTIONS  = benchmarks end-to-end batching steady modes
+RUN_SECTIONS  = benchmarks streaming end-to-end batching steady modes
 SECTIONS     ?= $(if $(RUN),$(or $(filter $(RUN_SECTIONS),$(patsubst %-run.tar.gz,%,$(notdir $(RUN)))),benchmarks),$(RUN_SECTIONS) topics failover)
 SYSTEMS      ?= kafka,nats,rabbitmq,rocketmq,ours
 CUT_SYSTEMS  ?= $(SYSTEMS)$(if $(filter file,$(origin SYSTEMS)),$(comma)artemis$(comma)pulsar)
@@ -9,7 +9,7 @@ REPS         ?= 6
 DURATION     ?= 3s
 CLASSES       = --flush=async,sync --repl=none,group
 ROUNDS        = --duration=$(DURATION) --reps=$(REPS) --warmup=1s --settle=500ms
-REPORT_FLAGS ?= --load=waiting,streaming --rate=max,1000,4000 --schedule-reps=1 $(CLASSES) --segment=64MiB
+REPORT_FLAGS ?= --load=waiting --rate=max,1000,4000 --schedule-reps=1 $(CLASSES) --segment=64MiB
 CUT_FLAGS    ?= $(CLASSES)
 REPORT_DIR   ?= results/systems
 PAGE         ?= docs/PERFORMANCE.md
@@ -18,6 +18,7 @@ PAGE         ?= docs/PERFORMANCE.md
 among = $(subst $(empty) $(empty),$(comma),$(filter $(1),$(subst $(comma), ,$(SYSTEMS))))
 
 FLAGS_benchmarks = --driver=$(SYSTEMS) $(ROUNDS) $(REPORT_FLAGS)
+FLAGS_streaming  = --driver=$(SYSTEMS) $(ROUNDS) --load=streaming --rate=max $(CLASSES) --segment=64MiB
 FLAGS_end-to-end = --driver=$(SYSTEMS) $(ROUNDS) --load=end-to-end $(CLASSES) --segment=64MiB
 FLAGS_batching   = --driver=$(call among,kafka ours) $(ROUNDS) --rate=max --flush=async --producers=4 --window=256,4096 --size=100B,1KiB --consumers=0,2
 FLAGS_steady     = --driver=$(call among,kafka rocketmq ours) --load=streaming --rate=max --flush=async --retain=8GiB --duration=10m --reps=1

@@ -28,26 +28,33 @@ type entry struct {
 }
 
 // judge returns the contest among entries; false without rmq or without a rival. Any rival can beat rmq: an unranked
-// figure is too low, if anything.
-func judge(entries []entry, lowerWins bool, format func(float64) string) (c contest, ok bool) {
+// figure is too low, if anything. A failure of rmq is a loss, and that of a rival is no proof of a win.
+func judge(entries []entry, failed []system, lowerWins bool, format func(float64) string) (c contest, ok bool) {
 	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(b.value.Median, a.value.Median) })
 	if lowerWins {
 		slices.Reverse(entries)
 	}
 	i := slices.IndexFunc(entries, func(e entry) bool { return e.cell.ours() })
 	j := slices.IndexFunc(entries, func(e entry) bool { return !e.cell.ours() })
-	if i < 0 || j < 0 {
+	if j < 0 {
 		return c, false
 	}
-	ours := entries[i].value
 	rival := entries[j].value
-	c = contest{ours: format(ours.Median), rival: entries[j].name + ", " + format(rival.Median), lead: ours.Median / rival.Median}
+	c.rival = entries[j].name + ", " + format(rival.Median)
+	if i < 0 {
+		c.ours = "failed"
+		return c, slices.ContainsFunc(failed, func(s system) bool { return s.of.Driver == "ours" || s.of.Driver == "wire" })
+	}
+	ours := entries[i].value
+	c.ours = format(ours.Median)
+	c.lead = ours.Median / rival.Median
 	apart := ours.Interval.Lo > rival.Interval.Hi
 	if lowerWins {
 		c.lead = 1 / c.lead
 		apart = ours.Interval.Hi < rival.Interval.Lo
 	}
-	c.proven = apart && min(len(ours.Values), len(rival.Values)) > 1 && !slices.ContainsFunc(entries, func(e entry) bool { return !e.ranked })
+	allRanked := len(failed) == 0 && !slices.ContainsFunc(entries, func(e entry) bool { return !e.ranked })
+	c.proven = apart && allRanked && min(len(ours.Values), len(rival.Values)) > 1
 	return c, true
 }
 
@@ -86,30 +93,39 @@ func (t *systemsTable) figures() []figure {
 	return all
 }
 
+// entries returns the systems that have a figure, and those whose measurement of it was broken or did not take place.
+func (t *systemsTable) entries(f figure) (entries []entry, failed []system) {
+	for _, s := range t.systems {
+		v := f.cell(s)
+		if v == nil || v.broken() {
+			failed = append(failed, s)
+			continue
+		}
+		var values []float64
+		for _, rep := range v.any().Counted() {
+			values = append(values, f.of(rep.Part(v.any().Part)))
+		}
+		e := results.EstimateOf(values)
+		if e.Median <= 0 {
+			failed = append(failed, s)
+			continue
+		}
+		// A load that was not sustained has lost on latency, which is no reason to doubt the others.
+		entries = append(entries, entry{s, e, v.any().Ranked() || v.Closed == nil && !v.ours()})
+	}
+	return entries, failed
+}
+
 // contests returns those of all tables of the run.
 func (r *Renderer) contests() (all []contest) {
 	for _, t := range r.published() {
 		for _, f := range t.figures() {
-			var entries []entry
-			for _, s := range t.systems {
-				v := f.cell(s)
-				if v == nil || v.broken() {
-					continue
-				}
-				var values []float64
-				for _, rep := range v.any().Counted() {
-					values = append(values, f.of(rep.Part(v.any().Part)))
-				}
-				// A load that was not sustained has lost on latency, which is no reason to doubt the others.
-				if e := results.EstimateOf(values); e.Median > 0 {
-					entries = append(entries, entry{s, e, v.any().Ranked() || v.Closed == nil && !v.ours()})
-				}
-			}
+			entries, failed := t.entries(f)
 			format := results.FormatRate
 			if f.lowerWins {
 				format = usText
 			}
-			if c, ok := judge(entries, f.lowerWins, format); ok {
+			if c, ok := judge(entries, failed, f.lowerWins, format); ok {
 				c.what = f.name + ", " + wholeLoad(entries[0].of, f.lowerWins && len(t.schedules) > 0)
 				c.class = t.class
 				all = append(all, c)

@@ -16,6 +16,11 @@ import (
 func rates(t *testing.T, cells []results.Cell, rate func(results.Cell) float64, edit func(*results.Manifest)) *report.Renderer {
 	t.Helper()
 	st, err := resultstest.Write(filepath.Join(t.TempDir(), "run"), resultstest.Options{Cells: cells, DurS: 3, Edit: func(r *results.Rep) {
+		if r.Cell.Rate != "max" {
+			r.Closed = nil
+			return
+		}
+		r.Open = nil
 		r.Closed.Throughput.AckedPerS = rate(r.Cell) * (1 + float64(r.Block-1)/100)
 		r.Closed.Resources.ProcCPUS, r.Closed.Resources.TargetCPUS = new(2.0), new(3.9)
 		if r.Cell.Driver == "kafka" {
@@ -67,11 +72,51 @@ func TestOverview(t *testing.T) {
 	require.Regexp(t, `(?s)loses:.*300B bodies .*Apache Kafka, 120 k msg/s.*500B bodies .*130 k msg/s.*wins:.*100B bodies: 2.00 times`, b.String())
 
 	b.Reset()
+	require.NoError(t, r.PublishSummary(&b, report.Beside{}))
+	require.Regexp(t, `\| 400B bodies \| rmq .*\n\|  \| Apache Kafka \| 50 k .*\| not ranked \|`, b.String())
+
+	b.Reset()
 	t.Setenv("COLUMNS", "200")
 	require.NoError(t, r.Text(&b))
 	require.Regexp(t, `Apache Kafka +50 k .*not ranked .* 0.25 ×`, b.String())
 	require.Contains(t, b.String(), "Apache Kafka is not ranked: rmqbench got only 0.25 of the 200 k msg/s that its tool got")
 	require.Contains(t, b.String(), "400B bodies: linger=1ms (50 k msg/s); defaults (40 k msg/s). Its own tool")
+}
+
+// Proves that a comparison in which rmq has no figure is a loss, and that one in which a rival has none is no win.
+func TestOverviewOfFailures(t *testing.T) {
+	cells := []results.Cell{atFullSpeed("kafka", 100)}
+	for _, size := range []int{200, 300} {
+		cells = append(cells, atFullSpeed("ours", size), atFullSpeed("kafka", size))
+	}
+	r := rates(t, cells, func(c results.Cell) float64 {
+		if c.Driver == "kafka" {
+			return 50e3
+		}
+		return map[int]float64{200: 0, 300: 100e3}[c.SizeBytes]
+	}, func(m *results.Manifest) {
+		m.Absent = []results.Absent{{Cell: atFullSpeed("ours", 100), Why: "no start"}, {Cell: atFullSpeed("nats", 300), Why: "no start"}}
+	})
+
+	var b bytes.Buffer
+	require.NoError(t, report.Overview(&b, []*report.Renderer{r}))
+	require.Contains(t, b.String(), "Of 3 comparisons with other brokers rmq loses 2 and wins 0")
+	require.Regexp(t, `100B bodies .*\| failed \| Apache Kafka, 50 k`, b.String())
+}
+
+// Proves that a row has the settings of its throughput, although the search chose others for a fixed rate.
+func TestSettingsOfARow(t *testing.T) {
+	full := atFullSpeed("ours", 100)
+	scheduled := full
+	scheduled.Rate = "1000"
+	r := rates(t, []results.Cell{full, scheduled, atFullSpeed("kafka", 100)}, func(results.Cell) float64 { return 50e3 }, func(m *results.Manifest) {
+		batching := results.Try{Setting: map[string]string{results.FactorAutoBatch: "true"}}
+		m.Searches = []*results.Search{{Cell: scheduled.ID(), Tries: []results.Try{batching}}}
+	})
+
+	var b bytes.Buffer
+	require.NoError(t, r.PublishSummary(&b, report.Beside{}))
+	require.Contains(t, b.String(), "- rmq: always `flushDiskType=ASYNC_FLUSH`\n")
 }
 
 // Proves that a run of rmq alone has a column for each link delay, and says where synchronous dual write is cheap.

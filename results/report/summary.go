@@ -24,16 +24,11 @@ func (r *Renderer) PublishSummary(w io.Writer, beside Beside) error {
 		listOf("", r.run.Manifest.Notes),
 		markup("![Throughput of each system, one chart for each durability class]("+beside.Rates+")"),
 	)
-	for _, load := range loadsOf(tables) {
-		if load != "" {
-			section.add(plain(upperFirst(load) + ":"))
-		}
-		section.add(summaryTable(tables, load))
-	}
+	section.add(summaryTables(tables))
 	if beside.OverTime != "" {
 		section.add(markup("!["+steadyTitle+"]("+beside.OverTime+")"), plain(steadyLead), steadyTable(r.steadyParts()))
 	}
-	section.add(r.summaryLegend(beside), setups(tables), r.caveats(tables))
+	section.add(r.summaryLegend(beside), setups(tables), r.caveats(tables), r.again())
 	return forMarkdown.write(w, section)
 }
 
@@ -59,20 +54,34 @@ func (r *Renderer) machine() string {
 	return orUnknown(strings.Join(machine, ", "))
 }
 
-// summaryTable joins the tables of one load, and keeps their main columns.
-func summaryTable(tables []*systemsTable, load string) *table {
-	details := []string{"of rmq", "client CPU", "msg/flush", "limited by"}
+// summaryTables has a table for each load, or one for all loads if they have the same durability class.
+func summaryTables(tables []*systemsTable) *block {
+	if len(tables) > 1 && len(promises(tables)) == 1 {
+		return titled("", plain("An ack means: "+tables[0].class.Means()+"."),
+			summaryTable(tables, "load", func(t *systemsTable) string { return t.load }))
+	}
+	b := titled("")
+	for _, load := range loadsOf(tables) {
+		if load != "" {
+			b.add(plain(upperFirst(load) + ":"))
+		}
+		some := slices.DeleteFunc(slices.Clone(tables), func(t *systemsTable) bool { return t.load != load })
+		b.add(summaryTable(some, "an ack means", func(t *systemsTable) string { return "**" + t.class.Means() + "**" }))
+	}
+	return b
+}
+
+// summaryTable joins tables, and keeps their main columns. The first column has the name of each.
+func summaryTable(tables []*systemsTable, head string, nameOf func(*systemsTable) string) *table {
+	details := []string{"client CPU", "msg/flush"}
 	out := &table{unpadded: true}
 	for _, t := range tables {
-		if t.load != load {
-			continue
-		}
 		full := t.table()
-		class := "**" + t.class.Means() + "**"
+		name := nameOf(t)
 		for i := range full.rows {
 			row := out.row()
-			row.left("an ack means", class)
-			class = "" // only the first row of a class names it
+			row.left(head, name)
+			name = "" // only the first row has it
 			for _, c := range full.columns {
 				if !slices.Contains(details, c.head) {
 					row.set(c.head, c.left, c.cell(i))

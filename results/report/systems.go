@@ -191,8 +191,8 @@ func (r *Renderer) systems() []*systemsTable {
 		if v.ran() {
 			s := row(v.any().Class, v.Cell)
 			s.name = v.system()
-			s.settings = v.settings()
 			s.take(v)
+			s.settings = s.cell.settings() // a search may have chosen others for each schedule
 		}
 	}
 

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -323,7 +324,10 @@ func (t *tail) caughtUp(ctx context.Context, n int64) error {
 		return nil
 	}
 	if bench.Steady(t.s.cell.Cell) && !t.s.pops() {
-		return t.atEnds(ctx) // retention may have overtaken them, which the audit reports
+		if err := t.passed(ctx, n); err != nil {
+			return err
+		}
+		return t.atEnds(ctx)
 	}
 	err := t.await(ctx, func() (bool, string) {
 		have := t.consumed[0].Load()
@@ -339,6 +343,23 @@ func (t *tail) caughtUp(ctx context.Context, n int64) error {
 	// Another node has led, so the count may include messages that were stored but not acknowledged. Wait for the end
 	// of each queue as well.
 	return t.atEnds(ctx)
+}
+
+// passed returns when the offsets of the consumers have passed n messages for each group, or have stalled: the audit then
+// reports what is missing. Offsets also count the messages that retention has removed. The ends of the queues would not
+// do, because Apache's broker adds a message to its queue many seconds after the acknowledgement.
+func (t *tail) passed(ctx context.Context, n int64) error {
+	err := t.await(ctx, func() (bool, string) {
+		var sum int64
+		for _, f := range t.followers {
+			sum += f.at()
+		}
+		return sum >= n*int64(len(t.consumed)), fmt.Sprintf("consumers have passed %d messages", sum)
+	})
+	if errors.Is(err, errStalled) {
+		return nil
+	}
+	return err
 }
 
 // atEnds returns when every consumer has reached the end of its queues.
@@ -363,6 +384,8 @@ func (t *tail) atEnds(ctx context.Context) (err error) {
 	return err
 }
 
+var errStalled = errors.New("no progress")
+
 // await polls ask until it returns true. It fails if a consumer fails, or if why stays the same for openTimeout.
 func (t *tail) await(ctx context.Context, ask func() (ok bool, why string)) error {
 	last := ""
@@ -379,7 +402,7 @@ func (t *tail) await(ctx context.Context, ask func() (ok bool, why string)) erro
 			return *err
 		}
 		if time.Now().After(end) {
-			return fmt.Errorf("%s for %v", why, openTimeout)
+			return fmt.Errorf("%s: %w for %v", why, errStalled, openTimeout)
 		}
 		if err := cluster.Pause(ctx, 5*time.Millisecond); err != nil {
 			return err

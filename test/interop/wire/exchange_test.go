@@ -112,6 +112,18 @@ func (l *ledger) check(t *testing.T, c *client.Client, killed bool) {
 	}
 }
 
+// awaitMetadataFiles waits until Apache's files have the topic and the group. rmq keeps metadata in its log, and writes
+// these files one after the other, up to five seconds later.
+func awaitMetadataFiles(t *testing.T, store string) {
+	t.Helper()
+	for file, name := range map[string]string{"topics.json": exchangeTopic, "subscriptionGroup.json": exchangeGroup} {
+		require.Eventually(t, func() bool {
+			text, err := os.ReadFile(filepath.Join(store, "config", file))
+			return err == nil && strings.Contains(string(text), name)
+		}, time.Minute, 50*time.Millisecond, "%s has %s", file, name)
+	}
+}
+
 // TestBrokersExchangeTheStore proves that a store directory goes from one kind of broker to the other and
 // back, after a clean stop and after kill -9: messages, queues, keys, offsets and topics are there.
 func TestBrokersExchangeTheStore(t *testing.T) {
@@ -146,12 +158,7 @@ func TestBrokersExchangeTheStore(t *testing.T) {
 				l.add(t, c, fmt.Sprintf("%s%d", s.name, turn), 200)
 				l.check(t, c, false)
 				if killed {
-					if turn == 0 { // the file of topics is up to five seconds old
-						require.Eventually(t, func() bool {
-							text, err := os.ReadFile(filepath.Join(store, "config", "topics.json"))
-							return err == nil && strings.Contains(string(text), exchangeTopic)
-						}, time.Minute, 50*time.Millisecond)
-					}
+					awaitMetadataFiles(t, store)
 					b.Kill()
 				} else {
 					b.stop(t)

@@ -14,6 +14,10 @@ CUT_FLAGS    ?= $(CLASSES)
 REPORT_DIR   ?= results/systems
 PAGE         ?= docs/PERFORMANCE.md
 
+# A report keeps the programs that it began with. A run resumes only with the same version, and publishing a section
+# changes the tree, and so the version of the next build.
+MEASURE = $(REPORT_DIR)/bin/rmqbench
+
 # among is those of SYSTEMS that are in a list.
 among = $(subst $(empty) $(empty),$(comma),$(filter $(1),$(subst $(comma), ,$(SYSTEMS))))
 
@@ -33,16 +37,18 @@ report: $(SECTIONS:%=report-%) ## measure and publish the generated sections of 
 report-peers: build
 	@for p in $(if $(RUN),,$(sort $(filter-out ours,$(subst $(comma), ,$(SYSTEMS) $(CUT_SYSTEMS))))); do \
 		[ -e $(PEERS_DIR)/$$p ] || $(MAKE) peer-$$p || echo "make report: $$p is left out"; done
+	@[ -n '$(RUN)' ] || [ -x $(MEASURE) ] || { new=$(REPORT_DIR)/bin.new; rm -rf $$new && mkdir -p $$new && \
+		cp $(BIN)/rmqbench $(BIN)/programs/* $$new && ln -s $(PEERS_DIR) $$new/peers && mv $$new $(REPORT_DIR)/bin; }
 
 $(RUN_SECTIONS:%=report-%): report-%: report-peers
-	$(if $(RUN),,$(BIN)/rmqbench run $(FLAGS_$*) --resume --out $(REPORT_DIR)/$*)
-	$(if $(RUN)$(filter-out benchmarks,$*),,$(BIN)/rmqbench powercut --driver=$(CUT_SYSTEMS) $(CUT_FLAGS) --resume --out $(REPORT_DIR)/$* || \
+	$(if $(RUN),,$(MEASURE) run $(FLAGS_$*) --resume --out $(REPORT_DIR)/$*)
+	$(if $(RUN)$(filter-out benchmarks,$*),,$(MEASURE) powercut --driver=$(CUT_SYSTEMS) $(CUT_FLAGS) --resume --out $(REPORT_DIR)/$* || \
 		{ [ $$? != 130 ] && echo "make report: no power cuts"; })
 	$(BIN)/rmqbench report $(or $(RUN),$(REPORT_DIR)/$*) --publish $(PAGE) $(if $(filter file,$(origin PAGE)),--section=$* --overview=README.md,$(if $(filter-out benchmarks,$*),--section=$*))
 
 report-topics: report-peers
-	$(BIN)/rmqbench sweep topics --page=$(PAGE) --budget=1h --out=$(REPORT_DIR)/topics
+	$(MEASURE) sweep topics --page=$(PAGE) --budget=1h --out=$(REPORT_DIR)/topics
 
 report-failover: report-peers
-	[ -e $(REPORT_DIR)/failover.done ] || $(BIN)/rmqbench failover --driver=$(subst rocketmq,rocketmq$(comma)rocketmq-dledger,$(SYSTEMS)) --trials=3 --page=$(PAGE)
+	[ -e $(REPORT_DIR)/failover.done ] || $(MEASURE) failover --driver=$(subst rocketmq,rocketmq$(comma)rocketmq-dledger,$(SYSTEMS)) --trials=3 --page=$(PAGE)
 	@mkdir -p $(REPORT_DIR) && touch $(REPORT_DIR)/failover.done

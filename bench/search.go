@@ -17,12 +17,12 @@ import (
 // PhaseSearch is reported while the settings of a cell are tried. Progress.Detail names the setting, or the referee.
 const PhaseSearch = "search"
 
-const (
-	// contender is the share of the best score from which on a setting is tried once more.
-	contender = 0.5
-	// refereeTurns bounds the turns of a referee and rmqbench. A single low figure on a noisy machine is no objection.
-	refereeTurns = 3
-)
+// contenders has, for each further round of a search, the share of the best score that a setting needs to take part.
+// A wrong choice only hurts a system with several good settings, so those are measured most often.
+var contenders = []float64{0.5, 0.7, 0.7}
+
+// refereeTurns bounds the turns of a referee and rmqbench. A single low figure on a noisy machine is no objection.
+const refereeTurns = 3
 
 // Referee is the benchmark tool of a system's own makers.
 type Referee struct {
@@ -117,7 +117,7 @@ func (s *search) measure(ctx context.Context, setting map[string]string) (*resul
 	return out.Result, nil
 }
 
-// choose tries every setting, and then in reverse order those near the best. If none works, the defaults win: the
+// choose tries every setting, and then those near the best in further rounds. If none works, the defaults win: the
 // measurement then shows what is wrong.
 func (s *search) choose(ctx context.Context) error {
 	for i := range s.Tries {
@@ -125,23 +125,34 @@ func (s *search) choose(ctx context.Context) error {
 			return err
 		}
 	}
-	best := score(s.Tries[s.best()])
-	var near []int
-	for i, t := range slices.Backward(s.Tries) {
-		if score(t) > 0 && score(t) >= contender*best {
-			near = append(near, i)
-		}
-	}
-	for _, i := range near {
-		if len(near) == 1 {
+	for round, share := range contenders {
+		near := s.near(share)
+		if len(near) < 2 {
 			break
 		}
-		if err := s.try(ctx, &s.Tries[i]); err != nil {
-			return err
+		if round%2 == 0 {
+			slices.Reverse(near) // a machine that drifts must not favour one end
+		}
+		for _, t := range near {
+			if err := s.try(ctx, t); err != nil {
+				return err
+			}
 		}
 	}
 	s.Won = s.best()
 	return nil
+}
+
+// near returns the tries that reach a share of the best score.
+func (s *search) near(share float64) (near []*results.Try) {
+	best := score(s.Tries[s.best()])
+	for i, t := range s.Tries {
+		cold := i == 0 && len(t.PerS) == 1 // the first try meets code that a JVM has yet to compile
+		if score(t) > 0 && (cold || score(t) >= share*best) {
+			near = append(near, &s.Tries[i])
+		}
+	}
+	return near
 }
 
 // try adds one measurement to t.
@@ -173,15 +184,14 @@ func (s *search) try(ctx context.Context, t *results.Try) error {
 }
 
 // score rates a try: by its latency at a fixed rate, else by its throughput. More is better, and 0 cannot win.
-// The better of two measurements counts: a server that is still cold, or a disturbance, only ever makes one worse.
 func score(t results.Try) float64 {
 	switch {
 	case t.Why != "" || len(t.PerS) == 0:
 		return 0
 	case len(t.P99US) > 0:
-		return 1 / max(slices.Min(t.P99US), 1)
+		return 1 / max(t.MedianP99US(), 1)
 	}
-	return slices.Max(t.PerS)
+	return t.MedianPerS()
 }
 
 func (s *search) best() (best int) {

@@ -18,6 +18,7 @@ type tunable struct {
 	settings []map[string]string
 	tool     func() (float64, error) // its referee; may be nil
 	opened   []results.Cell
+	first    time.Duration // replaces the time of a response in the first session, unless 0
 }
 
 func (f *tunable) Open(_ context.Context, c Config) (Session, error) {
@@ -28,6 +29,9 @@ func (f *tunable) Open(_ context.Context, c Config) (Session, error) {
 	wait := time.Millisecond + c.Cell.Duration(results.FactorLinger)
 	if c.Cell.Extra["fast"] != "" {
 		wait = wait * 2 / 5
+	}
+	if f.first > 0 && len(f.opened) == 1 {
+		wait = f.first
 	}
 	return &fakeTarget{send: func(ops []*Op) { after(wait, ops) }}, nil
 }
@@ -75,13 +79,26 @@ func TestSearchFindsTheBest(t *testing.T) {
 			search, sum := searched(t, f, func(p *Plan) { p.Cells[0].Rate = rate })
 			require.Equal(t, fast, search.Setting())
 			require.Equal(t, "no such mode", search.Tries[3].Why)
-			require.Len(t, f.opened, 4+2)
+			require.Len(t, f.opened, 4+2+2)
 			require.InDelta(t, 400, sum.P50.Median, 10)
 			for _, rep := range sum.Counted() {
 				require.Equal(t, fast, rep.Parts()[0].Setting)
 			}
 		})
 	}
+}
+
+// Proves that one try does not decide a search: neither a lucky one, nor that of a cold server.
+func TestSearchOutlastsOneOddTry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fast := map[string]string{"fast": "yes"}
+		search, _ := searched(t, &tunable{settings: []map[string]string{fast}, first: 350 * time.Microsecond}, nil)
+		require.Equal(t, fast, search.Setting())
+
+		slower := map[string]string{results.FactorLinger: "1ms"}
+		search, _ = searched(t, &tunable{settings: []map[string]string{slower}, first: 10 * time.Millisecond}, nil)
+		require.Empty(t, search.Setting())
+	})
 }
 
 // Proves that a linger which the user has pinned stays, and that the cell which it caps is named and not ranked.

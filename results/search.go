@@ -3,6 +3,7 @@ package results
 import (
 	"fmt"
 	"math"
+	"slices"
 )
 
 // Search records how the setting of a cell was chosen, and what the system's own tool says about it.
@@ -13,12 +14,26 @@ type Search struct {
 	Referee *Referee `json:"referee,omitempty"`
 }
 
-// Try is one setting of a search. It was measured once, or twice if it came near the best.
+// Try is one setting of a search. It was measured once, or up to four times if it came near the best.
 type Try struct {
 	Setting map[string]string `json:"setting,omitempty"` // extra factors; none: the driver's defaults
 	PerS    []float64         `json:"per_s,omitempty"`   // throughput
 	P99US   []float64         `json:"p99_us,omitempty"`  // at a fixed rate, where it decides; the worse of response and delivery
 	Why     string            `json:"why,omitempty"`     // it cannot win: it failed, or its load was not sustained
+}
+
+// MedianPerS returns the median throughput, 0 without any. Of two middle values it takes the better one, because the
+// first measurement may have met a cold server.
+func (t Try) MedianPerS() float64 { return nthSmallest(t.PerS, len(t.PerS)/2) }
+
+// MedianP99US is the same for the p99.
+func (t Try) MedianP99US() float64 { return nthSmallest(t.P99US, (len(t.P99US)-1)/2) }
+
+func nthSmallest(values []float64, n int) float64 {
+	if len(values) == 0 {
+		return 0
+	}
+	return slices.Sorted(slices.Values(values))[n]
 }
 
 // Referee compares rmqbench with the benchmark tool of the system's own makers, on the same server and in turns.

@@ -94,6 +94,7 @@ func (t *systemsTable) figures() []figure {
 }
 
 // entries returns the systems that have a figure, and those whose measurement of it was broken or did not take place.
+// A system whose own tool got more than rmqbench has that figure too.
 func (t *systemsTable) entries(f figure) (entries []entry, failed []system) {
 	for _, s := range t.systems {
 		v := f.cell(s)
@@ -112,6 +113,12 @@ func (t *systemsTable) entries(f figure) (entries []entry, failed []system) {
 		}
 		// A load that was not sustained has lost on latency, which is no reason to doubt the others.
 		entries = append(entries, entry{s, e, v.any().Ranked() || v.Closed == nil && !v.ours()})
+
+		// A referee only produces, and only at full speed.
+		if search := v.Search; search != nil && search.Referee.Objection() != "" && v.Cell.Consumers == 0 {
+			s.name += " with " + search.Referee.Tool
+			entries = append(entries, entry{system: s, value: results.EstimateOf(search.Referee.ToolPerS)})
+		}
 	}
 	return entries, failed
 }

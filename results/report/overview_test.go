@@ -43,12 +43,12 @@ func atFullSpeed(driver string, size int) results.Cell {
 	return c
 }
 
-// Proves that the overview names every loss, also against a system that is not ranked, and counts no win within the spread or
+// Proves that the overview names every loss, also against a system that is not ranked or its tool, and counts no win within the spread or
 // against such a system; and that the report shows what was tried.
 func TestOverview(t *testing.T) {
-	kafka := map[int]float64{100: 50e3, 200: 99.5e3, 300: 120e3, 400: 50e3, 500: 130e3}
+	kafka := map[int]float64{100: 50e3, 200: 99.5e3, 300: 120e3, 400: 50e3, 500: 130e3, 600: 50e3}
 	var cells []results.Cell
-	for size := 100; size <= 500; size += 100 {
+	for size := 100; size <= 600; size += 100 {
 		cells = append(cells, atFullSpeed("ours", size), atFullSpeed("kafka", size))
 	}
 	r := rates(t, cells, func(c results.Cell) float64 {
@@ -57,19 +57,19 @@ func TestOverview(t *testing.T) {
 		}
 		return 100e3
 	}, func(m *results.Manifest) {
-		for _, size := range []int{400, 500} {
+		for size, tool := range map[int]float64{400: 200e3, 500: 130e3, 600: 80e3} {
 			m.Searches = append(m.Searches, &results.Search{
 				Cell: atFullSpeed("kafka", size).ID(), Won: 1,
 				Tries:   []results.Try{{PerS: []float64{40e3}}, {Setting: map[string]string{"linger": "1ms"}, PerS: []float64{50e3}}},
-				Referee: &results.Referee{Tool: "its tool", ToolPerS: []float64{200e3}, OursPerS: []float64{kafka[size]}},
+				Referee: &results.Referee{Tool: "its tool", ToolPerS: []float64{tool}, OursPerS: []float64{50e3}},
 			})
 		}
 	})
 
 	var b bytes.Buffer
 	require.NoError(t, report.Overview(&b, []*report.Renderer{r}))
-	require.Contains(t, b.String(), "Of 5 comparisons with other brokers rmq loses 2 and wins 1; in 2 it leads")
-	require.Regexp(t, `(?s)loses:.*300B bodies .*Apache Kafka, 120 k msg/s.*500B bodies .*130 k msg/s.*wins:.*100B bodies: 2.00 times`, b.String())
+	require.Contains(t, b.String(), "Of 6 comparisons with other brokers rmq loses 3 and wins 1; in 2 it leads")
+	require.Regexp(t, `(?s)loses:.*300B bodies .*Apache Kafka, 120 k msg/s.*400B bodies .*Kafka with its tool, 200 k msg/s.*500B bodies .*130 k msg/s.*wins:.*100B bodies: 2.00 times`, b.String())
 
 	b.Reset()
 	require.NoError(t, r.PublishSummary(&b, report.Beside{}))

@@ -36,9 +36,9 @@ func triesText(s *results.Search) string {
 		switch {
 		case figure != "":
 		case len(t.P99US) > 0:
-			figure = "p99 " + usText(slices.Min(t.P99US))
+			figure = "p99 " + usText(t.MedianP99US())
 		case len(t.PerS) > 0:
-			figure = results.FormatRate(slices.Max(t.PerS))
+			figure = results.FormatRate(t.MedianPerS())
 		}
 		at := len(said)
 		if i == s.Won {

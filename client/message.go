@@ -221,7 +221,8 @@ func checkName(what, name string, limit int) error {
 // MessageExt is a stored message as a consumer gets it (org.apache.rocketmq.common.message.MessageExt).
 //
 // The messages of one response share their memory, which stays until none of them is used: copy what you need of one to
-// keep it for long. Several goroutines may read it.
+// keep it for long. Several goroutines may read it. A process reuses up to 16 MiB of large responses, each after the garbage
+// collector has found it unused.
 type MessageExt struct {
 	Topic       string // for a retried message, the topic to which it was first sent
 	Queue       MessageQueue

@@ -61,9 +61,9 @@ func (in *inbox) shrink() {
 	in.b, in.big, in.own = in.base, nil, false
 }
 
-// isolate moves the frame of n bytes that has begun to arrive into memory that nothing else is going to use.
+// isolate moves the frame of n bytes that has begun to arrive into memory that its caller may keep.
 func (in *inbox) isolate(n int) {
-	b := buffers.Uncleared(n)
+	b := buffers.Give(n)
 	copy(b, in.b[:in.end])
 	in.shrink()
 	in.b, in.own = b, true

@@ -1,11 +1,9 @@
-// Package buffers lends memory for bytes that are needed for a moment.
+// Package buffers recycles memory: it lends bytes that are needed for a moment, and gives those that a caller may keep.
 package buffers
 
 import (
 	"math/bits"
-	"strings"
 	"sync"
-	"unsafe"
 )
 
 // pools[k] has buffers of 1<<k bytes. A garbage collection frees those that were not borrowed for a while.
@@ -27,13 +25,4 @@ func Get(n int) *[]byte {
 func Put(b *[]byte) {
 	class := bits.Len(uint(cap(*b))) - 1
 	pools[class].Put(b)
-}
-
-// Uncleared returns n > 0 new bytes with any contents, for a caller that overwrites all of them and never returns them.
-func Uncleared(n int) []byte {
-	// A Builder is the only way to memory that the runtime has not cleared.
-	var b strings.Builder
-	b.Grow(n)
-	b.WriteByte(0)
-	return unsafe.Slice(unsafe.StringData(b.String()), n)
 }

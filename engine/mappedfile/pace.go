@@ -6,7 +6,7 @@ const (
 	paceFloor = 4 << 20     // bytes a second that are filled during appends, however slow those are
 	paceCalm  = time.Second // after so long without an append the disk is free, and filling runs at full speed
 	paceGroup = 64 << 10    // above so many bytes in a sync of the log, zeros cost more than they save
-	paceLook  = time.Second // the interval over which the bytes in a sync are averaged
+	paceLook  = time.Second // the longest interval over which the bytes in a sync are averaged
 )
 
 // pace keeps the filling of a new file just ahead of the log that will need it. Filling faster would hurt: the same
@@ -48,6 +48,11 @@ func (p *pace) room() int64 {
 
 // wait returns how long filling should pause, given the bytes filled and the end of the log.
 func (p *pace) wait(filled, appended int64, now time.Time) time.Duration {
+	// A fast log passes through a small file before paceLook is over.
+	if p.syncs != nil && (now.Sub(p.looked) >= paceLook || appended-p.at >= p.size/8) {
+		p.look(filled, appended, now)
+	}
+
 	// A young store would write a second file of zeros that it may never need, or need for syncs too large to gain from them.
 	if p.syncs != nil && p.start-appended > p.size-p.size/8 {
 		p.seen = appended
@@ -66,9 +71,6 @@ func (p *pace) wait(filled, appended int64, now time.Time) time.Duration {
 		calm = false
 	}
 
-	if p.syncs != nil && now.Sub(p.looked) >= paceLook {
-		p.look(filled, appended, now)
-	}
 	if calm {
 		return 0
 	}

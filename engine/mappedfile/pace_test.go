@@ -52,6 +52,21 @@ func TestPace(t *testing.T) {
 	}
 }
 
+// Proves that the size of syncs decides also where the log passes through a file in less than a second.
+func TestPaceJudgesShortLivedFiles(t *testing.T) {
+	const size = 64 << 20
+	for sync, fills := range map[int64]bool{16 << 10: true, 512 << 10: false} {
+		var end, filled int64
+		p := pace{start: size, size: size, syncs: func() int64 { return end / sync }}
+		for now := time.Unix(0, 0); end < size/2; now, end = now.Add(time.Millisecond), end+128<<10 {
+			if p.wait(filled, end, now) == 0 {
+				filled += fillStep
+			}
+		}
+		require.Equal(t, fills, filled > 0, "%d bytes filled beside syncs of %d", filled, sync)
+	}
+}
+
 // Proves that nothing is filled while the log has most of its file left, unless the file has to be filled.
 func TestPaceWaitsForNeed(t *testing.T) {
 	now := time.Unix(0, 0)

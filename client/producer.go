@@ -46,7 +46,7 @@ type ProducerOptions struct {
 	MaxInFlight int
 	// AutoBatch makes Send and SendAsync collect messages while a request is under way, and send them together in
 	// the next one. A single message goes at once, each message has its own result, and messages for a chosen queue
-	// are stored in the order in which they were sent. Timeout then counts from the moment a message leaves.
+	// are stored, and called back, in the order in which they were sent. Timeout then counts from the moment a message leaves.
 	// Messages for any queue of a topic with several queues have up to two requests under way, and no order.
 	// Messages with a delay always go alone. The Body of the others is copied, and may be reused when the call returns.
 	AutoBatch bool

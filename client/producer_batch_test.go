@@ -247,6 +247,28 @@ func TestAutoBatchGivesUp(t *testing.T) {
 	require.ErrorIs(t, err, ErrClosed)
 }
 
+// Proves that the callbacks of a queue keep the order of its messages when a request ends as soon as it starts.
+func TestAutoBatchCallbackOrder(t *testing.T) {
+	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
+	p := newProducer(t, c.client(), autoBatch)
+	held, release := holdFirst(c.broker("broker-a"))
+	defer release()
+	all := bodies(3)
+	var order []string
+	for _, body := range all {
+		require.NoError(t, p.SendAsync(t.Context(), text("T", body), func(*SendResult, error) {
+			order = append(order, body)
+			release() // Close unregisters over the same connection
+		}))
+		<-held
+	}
+
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	require.NoError(t, p.Close(ended))
+	require.Equal(t, all, order)
+}
+
 // Proves that full batches do not wait for each other where they go to different queues, that a single queue still gets one at
 // a time and in order, and that each message has its own result although a request is repeated.
 func TestAutoBatchPipelines(t *testing.T) {

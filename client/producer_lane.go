@@ -270,13 +270,17 @@ func (l *lane) next() *batch {
 	return b
 }
 
-// ended runs when the request of b has ended. It starts the next one of the lane, then gives each message its result.
+// ended runs when the request of b has ended. It gives each message its result, then starts the next request of the lane. That
+// one may end at once, and its callbacks must not overtake these.
 func (l *lane) ended(b *batch, res *SendResult, err error) {
 	// One illegal message makes the broker refuse the whole batch. Each message then goes again, alone.
 	var singles []*batch
 	if len(b.parts) > 1 && hasCode(err, protocol.ResponseMessageIllegal) && !errors.As(err, new(*UnknownOutcomeError)) {
 		singles = b.split()
 		l.p.live.Add(len(singles))
+		b.Release()
+	} else {
+		b.end(res, err)
 	}
 
 	l.mu.Lock()
@@ -285,11 +289,5 @@ func (l *lane) ended(b *batch, res *SendResult, err error) {
 	l.p.requests.Add(-1)
 	l.due = len(l.waiting) > 0
 	l.startAndUnlock()
-
-	if singles == nil {
-		b.end(res, err)
-	} else {
-		b.Release()
-	}
 	l.p.live.Done()
 }

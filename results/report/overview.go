@@ -174,7 +174,11 @@ func Overview(w io.Writer, runs []*Renderer) error {
 		of += d.Of
 	}
 	distinct := func(all []string) string {
-		return strings.Join(slices.Compact(slices.Sorted(slices.Values(all))), " and ")
+		all = slices.Compact(slices.Sorted(slices.Values(all)))
+		if last := len(all) - 1; last > 0 {
+			return strings.Join(all[:last], ", ") + " and " + all[last]
+		}
+		return strings.Join(all, "")
 	}
 
 	losses := &table{unpadded: true}

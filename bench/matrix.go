@@ -515,9 +515,13 @@ func (r *matrixRun) inDir(rep *results.Rep, part string, f func(dir string) erro
 // progress returns the function that reports the progress of a part which begins now.
 func (r *matrixRun) progress(rep *results.Rep) func(Progress) {
 	began := time.Now()
+	steps := 0
+	for _, block := range r.manifest.Order {
+		steps += len(block)
+	}
 	return func(s Progress) {
 		s.Step = r.step
-		s.Steps = len(r.p.Cells) * r.p.Reps
+		s.Steps = steps
 		s.Block = rep.Block
 		s.Cell = rep.Cell.ID()
 		s.ETA = r.eta(time.Since(began))

@@ -70,8 +70,15 @@ func TestSchedulesInFewerBlocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := testPlan(t, &fakeTarget{send: func(ops []*Op) { after(time.Millisecond, ops) }})
 		p.Cells[0].Rate, p.Cells[1].Rate, p.ScheduleReps = "max", "100", 1
+		var last Progress
+		p.Progress = func(s Progress) {
+			if s.Steps > 0 {
+				last = s
+			}
+		}
 		st, err := Run(t.Context(), p)
 		require.NoError(t, err)
+		require.Equal(t, [2]int{4, 4}, [2]int{last.Step, last.Steps})
 		run, err := st.Load()
 		require.NoError(t, err)
 		require.True(t, run.Manifest.Complete)

@@ -25,8 +25,9 @@ type Driver struct {
 	// is synced then, as the kernel would have done for a system that has run for long.
 	Settle time.Duration
 
-	home string // where this system is installed
-	cuts bool   // the power of its servers will be cut; see Server.Retains
+	home  string // where this system is installed
+	cuts  bool   // the power of its servers will be cut; see Server.Retains
+	kills bool   // their leader will be killed
 
 	mu      sync.Mutex          // guards servers
 	servers map[Setting]*Server // running or frozen
@@ -160,7 +161,7 @@ func (d *Driver) serve(ctx context.Context, c bench.Config) (*Server, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if s := d.servers[set]; s != nil {
-		if s.signal(host.SIGCONT) == nil {
+		if s.thaw(ctx) == nil {
 			return s, nil
 		}
 		// One of its processes has ended: replace the whole server.
@@ -184,6 +185,7 @@ func (d *Driver) serve(ctx context.Context, c bench.Config) (*Server, error) {
 		Home:    d.home,
 		Dir:     filepath.Join(dir, name),
 		Retains: d.cuts,
+		Rests:   !d.cuts && !d.kills,
 		keep:    d.Keep,
 	}
 	// A run that was killed may have left the directory.

@@ -19,5 +19,12 @@ func NoMemoryAside(t *testing.T) {
 	t.Cleanup(func() { freeAside = before })
 }
 
+// ShortStall makes a power cut give up on a silent reader at once.
+func ShortStall(t *testing.T) {
+	before := cutStall
+	cutStall = 10 * time.Millisecond
+	t.Cleanup(func() { cutStall = before })
+}
+
 // Stop ends the processes of a server that a test has started itself.
 func (s *Server) Stop() error { return s.stop() }

@@ -55,6 +55,7 @@ func (d *Driver) Failover(
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return o, err
 	}
+	d.kills = true
 	config := bench.Config{Cell: c, Dir: filepath.Join(dir, "part")}
 	srv, err := d.serve(ctx, config)
 	if err != nil {

@@ -30,6 +30,7 @@ type system struct {
 	pids    []int
 	states  []string // of the process whenever something else is measured
 	missing string
+	rests   bool // Server.Rests of the last start
 }
 
 func (s *system) Name() string          { return "fake" }
@@ -51,6 +52,7 @@ func (s *system) Start(ctx context.Context, srv *peer.Server) error {
 		return err
 	}
 	s.pids = append(s.pids, p.PID())
+	s.rests = srv.Rests
 	return srv.AllPrinted(ctx, "ready")
 }
 
@@ -155,6 +157,7 @@ func TestServerServesAllBlocks(t *testing.T) {
 	st, err := bench.Run(t.Context(), plan(t, s, "fake", "null"))
 	require.NoError(t, err)
 	require.Len(t, s.pids, 1)
+	require.True(t, s.rests)
 	require.NotEmpty(t, s.states)
 	for _, state := range s.states {
 		require.Equal(t, "T", state)
@@ -477,6 +480,7 @@ func (s stalling) Start(ctx context.Context, srv *peer.Server) error {
 		return err
 	}
 	s.leader.Store(int64(p.PID()))
+	s.rests = srv.Rests
 	_, err = srv.Launch("n0", exec.CommandContext(context.WithoutCancel(ctx), "sleep", "60"))
 	return err
 }
@@ -526,6 +530,7 @@ func TestFailoverTimesTheGap(t *testing.T) {
 	o, err := d.Failover(t.Context(), results.Cell{Flush: "async", Repl: "raft", SizeBytes: 64, Queues: 1}, t.TempDir(), time.Minute)
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, o.Next, stallFor)
+	require.False(t, s.rests, "a failover needs the timeouts of the system")
 	require.Zero(t, s.bursts.Load())
 	require.Zero(t, o.Lost)
 }

@@ -44,6 +44,9 @@ const (
 	cutRest      = 15 * time.Second // without a change, after which the missing messages count as lost
 )
 
+// cutStall is the time without a message after which a read begins again. Tests shorten it.
+var cutStall = 20 * time.Second
+
 // PowerCut starts a system on a drive, lets it settle under load, sends it messages for some more time, cuts the power
 // while they are in flight, starts the same processes again, and reads everything back.
 //
@@ -342,6 +345,9 @@ func (d *Driver) readBack(
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, cutRead)
 	defer cancel()
+	// A reader that began during an election may wait for ever, where a new one gets everything.
+	stalled := time.AfterFunc(cutStall, cancel)
+	defer stalled.Stop()
 	client, err := d.Connect(ctx, d.home, addr, c)
 	if err != nil {
 		return err
@@ -349,6 +355,7 @@ func (d *Driver) readBack(
 
 	pass := map[uint64]int{}
 	err = client.Read(ctx, topic, func(_ int32, _ int64, body []byte) {
+		stalled.Reset(cutStall)
 		if len(body) < 8 {
 			return
 		}
@@ -356,5 +363,8 @@ func (d *Driver) readBack(
 		pass[n]++
 		seen[n] = max(seen[n], pass[n])
 	})
+	if err != nil && !stalled.Stop() {
+		err = fmt.Errorf("no message for %v: %w", cutStall, err)
+	}
 	return errors.Join(err, client.Close())
 }

@@ -63,6 +63,7 @@ func (s *stored) Connect(context.Context, string, string, results.Cell) (peer.Cl
 type reading struct {
 	takesOut bool   // a message is gone once it was read
 	lacks    string // this queue cannot be read
+	stalls   *int   // so many readers get nothing, however long they wait
 }
 
 type reader struct {
@@ -70,7 +71,12 @@ type reader struct {
 	reading
 }
 
-func (r reader) Read(_ context.Context, topic string, take func(queue int32, offset int64, body []byte)) error {
+func (r reader) Read(ctx context.Context, topic string, take func(queue int32, offset int64, body []byte)) error {
+	if r.stalls != nil && *r.stalls > 0 {
+		*r.stalls--
+		<-ctx.Done()
+		return ctx.Err()
+	}
 	return peer.EachQueue(2, func(q int32) error {
 		name := fmt.Sprint(topic, "/", q)
 		if name == r.lacks {
@@ -177,6 +183,19 @@ func TestPowerCut(t *testing.T) {
 			require.Positive(t, r.Back)
 		})
 	}
+}
+
+// Proves that a reader which stalls is replaced, and does not count as the loss of all messages.
+func TestPowerCutReadsAgainAfterAStall(t *testing.T) {
+	peer.ShortStall(t)
+	s := &stored{system: &system{}, store: &client{queues: map[string][][]byte{}}, dir: t.TempDir(), reads: reading{stalls: new(2)}}
+	cell := results.Cell{Driver: "fake", Flush: "sync", Repl: "none", Queues: 2, SizeBytes: 64}
+	r, err := peer.New(s, t.TempDir()).PowerCut(t.Context(), cell, s, 20*time.Millisecond, time.Minute)
+	require.NoError(t, err)
+	require.Zero(t, *s.reads.stalls)
+	require.Empty(t, r.Why)
+	require.Positive(t, r.Acked)
+	require.Zero(t, r.Missing)
 }
 
 // Proves that a settled system has had its load before the time until the cut begins, that this load is bounded, and that

@@ -36,13 +36,15 @@ func TestSettingsOfRivals(t *testing.T) {
 		{artemis.System, "none", "etc/broker.xml", []string{"sync-non-transactional>true<", "datasync>false<", `buffer-timeout>[1-9]\d*<`}},
 		// The master does not acknowledge alone.
 		{rocketmq.System{}, "raft", "broker-*.conf", []string{"minInSyncReplicas=2", "allAckInSyncStateSet=true"}},
+		// A freeze costs no route and no role.
+		{rocketmq.System{}, "sync", "broker-*.conf", []string{"clientChannelMaxIdleTimeSeconds=0", `haHousekeepingInterval=\d{9}`}},
 		// Messages without a subscription outlast the restart after a power cut.
 		{pulsar.System, "none", "standalone.conf", []string{"RetentionTimeInMinutes=-1", "RetentionSizeInMB=-1"}},
 	} {
 		t.Run(c.system.Name(), func(t *testing.T) {
 			setting, err := c.system.Setting(results.Cell{Flush: "async", Repl: c.repl})
 			require.NoError(t, err)
-			s := &peer.Server{Setting: setting, Dir: t.TempDir(), Retains: true}
+			s := &peer.Server{Setting: setting, Dir: t.TempDir(), Retains: true, Rests: true}
 			t.Cleanup(func() { require.NoError(t, s.Stop()) })
 			t.Log(c.system.Start(t.Context(), s))
 			files, err := filepath.Glob(filepath.Join(s.Dir, c.file))

@@ -30,11 +30,14 @@ type Server struct {
 	// Retains makes a server keep messages that no consumer has subscribed to, also across a restart, so that they can
 	// be read after a power cut.
 	Retains bool
+	// Rests is set if the server is frozen between loads and meets no fault. Its nodes must not take that for a failure.
+	Rests bool
 
 	links     wan.Links
 	processes []*cluster.Process
 	commands  map[string]*exec.Cmd // by the names of processes
 	warm      bool                 // it has served a load
+	frozen    time.Time            // when it was last frozen
 	keep      bool                 // keep Dir after the processes have ended
 	dark      bool                 // their power was cut, and none was started since
 }
@@ -136,12 +139,6 @@ func (s *Server) signal(sig syscall.Signal) error {
 		errs = append(errs, p.Signal(sig))
 	}
 	return errors.Join(errs...)
-}
-
-// freeze suspends the processes until the next load and marks them as warm.
-func (s *Server) freeze() {
-	s.warm = true
-	_ = s.signal(host.SIGSTOP) // if one has ended, the next load starts all anew
 }
 
 // diskUsage returns the space that the files below a directory take, without their holes.

@@ -113,6 +113,18 @@ func retention(retain int64) []string {
 	}
 }
 
+// noTimeouts are lines for name server and brokers that keep routes, connections and roles over a freeze of up to a week.
+// Otherwise the controller elects, up to two minutes after the thaw, and the master rejects messages until its slaves
+// have joined again.
+var noTimeouts = []string{
+	"serverChannelMaxIdleTimeSeconds=0",
+	"clientChannelMaxIdleTimeSeconds=0",
+	"scanNotActiveBrokerInterval=604800000",
+	"controllerHeartBeatTimeoutMills=604800000",
+	"haMaxTimeSlaveNotCatchup=604800000",
+	"haHousekeepingInterval=604800000",
+}
+
 // role is the brokerRole of a master: sync waits for its slave.
 func role(repl string) string {
 	if modes.Named(repl).Waits() {
@@ -213,8 +225,13 @@ func (s System) Start(ctx context.Context, srv *peer.Server) error {
 		}
 	}
 
+	var resting []string
+	if srv.Rests {
+		resting = noTimeouts
+	}
+	servers = append(servers, resting...)
 	brokerConf := func(i int) []string {
-		return slices.Concat(more(i), retention(srv.Retain), []string{
+		return slices.Concat(more(i), resting, retention(srv.Retain), []string{
 			"sendMessageThreadPoolNums=16", "waitTimeMillsInSendQueue=3000",
 			// By default a pull brings 32 messages, whatever the consumer asks for.
 			"maxTransferCountOnMessageInMemory=4096", "maxTransferBytesOnMessageInMemory=4194304",
@@ -338,12 +355,12 @@ func processAt(addr string) string {
 }
 
 // Load implements [peer.Loader].
-func (System) Load(ctx context.Context, addr string, frozen []int, c bench.Config) (bench.Session, error) {
+func (s System) Load(ctx context.Context, addr string, frozen []int, c bench.Config) (bench.Session, error) {
 	c.Cell.Extra = maps.Clone(c.Cell.Extra)
 	if c.Cell.Extra == nil {
 		c.Cell.Extra = map[string]string{}
 	}
 	c.Cell.Extra[wire.FactorTarget] = addr
-	d := wire.Driver{Pause: frozen, Clients: true}
+	d := wire.Driver{Pause: frozen, KeepsRoles: !s.DLedger, Clients: true}
 	return d.Open(ctx, c)
 }

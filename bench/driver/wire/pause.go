@@ -45,7 +45,11 @@ func (s *session) find(ctx context.Context) (err error) {
 
 	ctx, cancel := context.WithTimeout(ctx, wakeTimeout)
 	defer cancel()
-	for wait := afterPause; ; wait = time.Second {
+	wait := afterPause
+	if s.driver.KeepsRoles {
+		wait = 0
+	}
+	for ; ; wait = time.Second {
 		if end := cluster.Pause(ctx, wait); end != nil {
 			return errors.Join(end, err)
 		}

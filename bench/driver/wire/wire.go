@@ -42,6 +42,8 @@ type Driver struct {
 	// Pause holds the process ids of the running target cluster. The processes are stopped (SIGSTOP) while something
 	// else is measured, since an idle JVM takes its share of the cores. Their usage counts as the target's.
 	Pause []int
+	// KeepsRoles is set if that cluster elects nobody after a pause, and so needs no time to recover.
+	KeepsRoles bool
 	// TLS configures all connections to brokers and name servers; nil: they are plain.
 	TLS *tls.Config
 	// Credentials sign all requests to them.

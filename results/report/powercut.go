@@ -62,15 +62,16 @@ func (p *PowerCuts) page(title string, f form) *block {
 	)
 }
 
-// readBack adds up the trials after which a system came back. The others are not evidence of a loss: an operator may
-// still recover the messages.
+// readBack adds up the trials after which a system came back and could be read. The others are not evidence of a loss:
+// an operator may still recover the messages.
 func readBack(c *results.Cut) (sum results.CutTrial, trials int) {
-	stayedDown := func(t results.CutTrial) bool {
-		return t.BackS == 0
-	}
-	back := results.Cut{Trials: slices.DeleteFunc(slices.Clone(c.Trials), stayedDown)}
+	back := results.Cut{Trials: slices.DeleteFunc(slices.Clone(c.Trials), unread)}
 	return back.Total(), len(back.Trials)
 }
+
+func stayedDown(t results.CutTrial) bool { return t.BackS == 0 }
+
+func unread(t results.CutTrial) bool { return stayedDown(t) || t.Why != "" }
 
 // kept returns in a word whether a system kept the promise of its acknowledgements, or "–" where they promise nothing
 // for this case.
@@ -90,7 +91,7 @@ func kept(c *results.Cut) string {
 // backText returns the longest time that a system took until it acknowledged again. If it did not always come back,
 // it returns how often it did.
 func backText(c *results.Cut) string {
-	_, back := readBack(c)
+	back := len(slices.DeleteFunc(slices.Clone(c.Trials), stayedDown))
 	if back == 0 {
 		return "never"
 	}
@@ -141,8 +142,10 @@ func shown(class results.Class, cut *results.Cut) string {
 		return lost
 	}
 	switch {
-	case back < len(cut.Trials):
+	case slices.ContainsFunc(cut.Trials, stayedDown):
 		return "did not come back"
+	case back < len(cut.Trials):
+		return "not readable"
 	case promised:
 		return "shown"
 	}

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"rmq/replication/modes"
-	"rmq/results"
 )
 
 // PublishSummary writes the comparison of systems as a short section for a page that has other contents too, see
@@ -220,7 +219,16 @@ func (r *Renderer) caveats(tables []*systemsTable) *block {
 	return (&block{lead: "Caveats:"}).add(lines(items...))
 }
 
-// cutCaveats gives the outcome of power cuts that have no row, and the reason why a system did not come back.
+// brief shortens the error of a server to one line of a page.
+func brief(text string) string {
+	const most = 160
+	if words := []rune(strings.Join(strings.Fields(text), " ")); len(words) > most {
+		return string(words[:most]) + "…"
+	}
+	return text
+}
+
+// cutCaveats gives the outcome of power cuts that have no row, and the reason why a system could not be read afterwards.
 func (r *Renderer) cutCaveats() (said []string) {
 	var names []string
 	outcomes := map[string][]string{}
@@ -233,11 +241,8 @@ func (r *Renderer) cutCaveats() (said []string) {
 			outcomes[name] = append(outcomes[name], fmt.Sprintf("%s (%s)", shown(c.Class, c), c.Class.Means()))
 		}
 
-		down := slices.IndexFunc(c.Trials, func(t results.CutTrial) bool {
-			return t.BackS == 0
-		})
-		if down >= 0 {
-			said = append(said, fmt.Sprintf("%s, %s: %s", name, c.Class.Means(), mdText(c.Trials[down].Why)))
+		if down := slices.IndexFunc(c.Trials, unread); down >= 0 {
+			said = append(said, fmt.Sprintf("%s, %s: %s", name, c.Class.Means(), mdText(brief(c.Trials[down].Why))))
 		}
 	}
 	for _, name := range names {

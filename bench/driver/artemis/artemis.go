@@ -105,7 +105,7 @@ func (system) Start(ctx context.Context, s *peer.Server) error {
 		return err
 	}
 
-	// `artemis create` switches the audit log off too. It would have a line for each message.
+	// The audit log would have a line for each message. It is off, as after `artemis create`.
 	cmd := s.Java(ctx, "1g", "--add-opens=java.base/java.nio=ALL-UNNAMED",
 		"-Dorg.slf4j.simpleLogger.log.org.apache.activemq.audit=off",
 		"org.apache.activemq.artemis.core.server.embedded.Main", s.Dir)

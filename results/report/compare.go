@@ -98,16 +98,19 @@ func differTable(c *results.Comparison) *table {
 	return t
 }
 
+// shorten cuts s after most runes, and marks the cut.
+func shorten(s string, most int) string {
+	if r := []rune(s); len(r) > most {
+		return string(r[:most]) + "…"
+	}
+	return s
+}
+
 // differText names the first options that differ; the other formats have all.
 func differText(c *results.Comparison) string {
 	const most = 8     // options
 	const longest = 30 // runes of a value
-	short := func(s string) string {
-		if r := []rune(s); len(r) > longest {
-			return string(r[:longest]) + "…"
-		}
-		return s
-	}
+	short := func(s string) string { return shorten(s, longest) }
 
 	var parts []string
 	rows := differences(c)

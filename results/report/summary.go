@@ -221,11 +221,7 @@ func (r *Renderer) caveats(tables []*systemsTable) *block {
 
 // brief shortens the error of a server to one line of a page.
 func brief(text string) string {
-	const most = 160
-	if words := []rune(strings.Join(strings.Fields(text), " ")); len(words) > most {
-		return string(words[:most]) + "…"
-	}
-	return text
+	return shorten(strings.Join(strings.Fields(text), " "), 160)
 }
 
 // cutCaveats gives the outcome of power cuts that have no row, and the reason why a system could not be read afterwards.

@@ -108,7 +108,7 @@ func (d *Driver) Cold(c results.Cell) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := d.servers[set]
-	return s == nil || !s.warm
+	return s == nil || !s.warm()
 }
 
 // described returns the target of a run. For an external cluster it has only the kind and the address.
@@ -275,7 +275,7 @@ func (d *Driver) load(ctx context.Context, l Loader, c bench.Config) (bench.Sess
 			return nil, err
 		}
 		addr = h.server.Addr
-		if h.server.warm && h.server.Nodes > 1 {
+		if h.server.warm() && h.server.Nodes > 1 {
 			frozen = h.server.pids()
 		}
 	}

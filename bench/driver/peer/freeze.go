@@ -18,10 +18,12 @@ const (
 
 // freeze suspends the processes until the next load and marks them as warm.
 func (s *Server) freeze() {
-	s.warm = true
 	s.frozen = time.Now()
 	_ = s.signal(host.SIGSTOP) // if one has ended, the next load starts all anew
 }
+
+// warm reports whether the server has served a load.
+func (s *Server) warm() bool { return !s.frozen.IsZero() }
 
 // thaw resumes the processes, and waits until they are idle: a JVM first runs every periodic task that it has missed. It
 // fails if a process has ended.

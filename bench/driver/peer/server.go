@@ -36,7 +36,6 @@ type Server struct {
 	links     wan.Links
 	processes []*cluster.Process
 	commands  map[string]*exec.Cmd // by the names of processes
-	warm      bool                 // it has served a load
 	frozen    time.Time            // when it was last frozen
 	keep      bool                 // keep Dir after the processes have ended
 	dark      bool                 // their power was cut, and none was started since

@@ -245,11 +245,23 @@ func TestPoison(t *testing.T) {
 	p := connect(t, b)
 	p.send("T", 0, "x")
 	p.dispatched()
-	fs.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/00000000000000000000", Err: syscall.EIO})
-	remark := p.require(p.call(sendRequest("T", 0, "lost")), protocol.ResponseServiceNotAvailable)
-	require.True(t, strings.HasPrefix(remark, reject.UnknownOutcome), remark)
+
+	// The broker appends the metadata of the new topic in the background, and its sync may be the one that fails.
+	// So the failure waits until the message, which is larger than any such record, is in the log.
+	gate := vfstest.NewGate()
+	defer gate.Open()
+	fs.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/00000000000000000000", Stall: gate, Err: syscall.EIO})
+	const size = 64 << 10
+	done := make(chan error, 1)
+	require.NoError(t, p.conn.Start(sendCall(sendRequest("T", 0, strings.Repeat("x", size)), done)))
+	require.Eventually(t, func() bool { return b.node.Store.Stats().RecordBytes > size }, eventually, time.Millisecond)
+	gate.Open()
+	var rejected *protocol.RemoteError
+	require.ErrorAs(t, <-done, &rejected)
+	require.Equal(t, protocol.ResponseServiceNotAvailable, rejected.Code)
+	require.True(t, strings.HasPrefix(rejected.Remark, reject.UnknownOutcome), rejected.Remark)
 	require.ErrorIs(t, <-fatal, syscall.EIO)
-	remark = p.require(p.call(sendRequest("T", 0, "later")), protocol.ResponseServiceNotAvailable)
+	remark := p.require(p.call(sendRequest("T", 0, "later")), protocol.ResponseServiceNotAvailable)
 	require.NotContains(t, remark, reject.UnknownOutcome)
 	require.Len(t, p.pull("G", "T", 0, 0, "*", 0).records, 1, "reads go on")
 	require.ErrorIs(t, stopBroker(b), syscall.EIO)

@@ -17,6 +17,9 @@ type DriverAbilities struct {
 	// Cold reports whether the server of a cell compiles its code while it runs and has had no load yet.
 	// Its first load is then not measured.
 	Cold func(c results.Cell) bool
+	// Compiles reports whether the sessions of a cell have Counters.CompileNanos. The cell is then measured only once
+	// that has nearly stopped growing.
+	Compiles func(c results.Cell) bool
 	// Keeps returns the name of a cell's server that stays until the run ends, and the disk space that it takes
 	// meanwhile. Cells may share a server.
 	Keeps func(c results.Cell) (server string, bytes int64)

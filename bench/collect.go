@@ -294,6 +294,15 @@ func (p *partRun) resources(a, b, first, last *snapshot) results.Resources {
 	return res
 }
 
+// compileSeconds returns the CPU time that the compilers of the target took. A thread that has ended takes its time along.
+func compileSeconds(a, b *snapshot) float64 {
+	ns := diff(a.target.CompileNanos, b.target.CompileNanos)
+	if ns == nil {
+		return 0
+	}
+	return seconds(max(0, *ns))
+}
+
 // targetUse adds the resources that the target's processes used, and returns their CPU seconds.
 func (p *partRun) targetUse(res *results.Resources, a, b *snapshot) (cpu float64) {
 	ns := diff(a.target.CPUNanos, b.target.CPUNanos)
@@ -304,6 +313,7 @@ func (p *partRun) targetUse(res *results.Resources, a, b *snapshot) (cpu float64
 	cpu = float64(*ns) / 1e9
 	res.TargetCPUS = results.Ptr(cpu)
 	res.EngineCPUS = results.Ptr(cpu)
+	res.CompileCPUS = compileSeconds(a, b)
 	res.TargetSyscalls = diff(a.target.Syscalls, b.target.Syscalls)
 	for i := range p.snaps {
 		t := &p.snaps[i].target

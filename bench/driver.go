@@ -45,6 +45,8 @@ type Config struct {
 	ConsumersWait bool
 	// Again is true if the same cell is measured next: a server that is warm by then must keep running.
 	Again bool
+	// WarmUp is true if the load only warms the server up.
+	WarmUp bool
 	// Restart is nil unless Session.Verify has to kill the servers. Verify then passes it a function that starts them
 	// again and returns when they acknowledge a message. Such servers are not used again.
 	Restart func(ctx context.Context, start func(ctx context.Context) error) error
@@ -99,6 +101,7 @@ type Counters struct {
 
 	// Of processes that the driver started; nil when the target is in this one, or is external.
 	CPUNanos     *int64 // user and system
+	CompileNanos *int64 // the part of it in which JVMs compiled
 	RSSBytes     *int64
 	RSSAnonBytes *int64 // without the page cache
 	DiskBytes    *int64 // dirtied or written

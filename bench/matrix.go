@@ -43,7 +43,7 @@ type Plan struct {
 	// Absent are cells that no driver can measure; Check moves them here.
 	Absent []results.Absent
 	// ServerWarmup is the length of an unmeasured load for servers that compile their code while they run; see
-	// DriverAbilities.Cold.
+	// DriverAbilities.Cold. It also bounds the wait for their compilers; see DriverAbilities.Compiles.
 	ServerWarmup time.Duration
 	// Search is the measured time of each try in the search for the best setting of a cell; 0: drivers keep their
 	// defaults. See DriverAbilities.Settings and Referee. The search leaves the factors in Pinned as the cells have them.
@@ -435,20 +435,16 @@ func (r *matrixRun) rep(ctx context.Context, c results.Cell, block, pos int) err
 		return r.store.WriteRep(rep, hists, rows)
 	}
 
-	cold := driverAbilities(p.Drivers[c.Driver]).Cold
-	if cold != nil && p.ServerWarmup > 0 && cold(c) {
-		warm := w
-		warm.Cell = c.With(r.manifest.SearchOf(c).Setting())
-		warm.Duration = p.ServerWarmup
-		warm.unmeasured = true
-		if _, err := r.part(ctx, rep, Task{Workload: warm, Part: results.PartClosed, Again: true}); err != nil {
-			return err
-		}
+	if err := r.warmNew(ctx, rep, w); err != nil {
+		return err
 	}
 	if setting, err = r.setting(ctx, w, rep); err != nil {
 		return err
 	}
 	w.Cell = c.With(setting)
+	if err := r.awaitCompilers(ctx, rep, w, p.ServerWarmup); err != nil {
+		return err
+	}
 
 	openRate := rate.PerS
 	from := "given"
@@ -540,9 +536,13 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	id := rep.Cell.ID()
 	name := string(t.Part)
 	report := r.progress(rep)
-	if t.Trial {
+	if t.Trial || w.unmeasured {
 		r.trials++
 		name = "try" + strconv.Itoa(r.trials)
+	}
+	if w.unmeasured {
+		report = whileWarming(report)
+	} else if t.Trial {
 		report = whileSearching(report, w.Cell, rep.Cell)
 	}
 	// A run that was killed may have left its topics on a shared server.
@@ -568,7 +568,7 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	if err != nil {
 		return nil, fmt.Errorf("cell %s, block %d, %s loop: %w", id, rep.Block, t.Part, err)
 	}
-	if t.Trial {
+	if t.Trial || w.unmeasured {
 		return out, nil
 	}
 	r.done += w.Duration + w.Warmup + w.Settle + partOverhead

@@ -146,7 +146,8 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	}
 	p.all = mergeRecorders(p.workers)
 	if w.unmeasured {
-		return &Outcome{}, nil
+		last := p.snapshot(session)
+		return &Outcome{compiling: compileSeconds(&first, &last) / seconds(last.at-first.at)}, nil
 	}
 	p.report(p.finished())
 
@@ -197,9 +198,10 @@ func (p *partRun) open(ctx context.Context, topics []string) (session Session, e
 		ConsumersWait: w.backlogMessages() > 0,
 		BySlot:        w.bySlot(p.part),
 		Again:         p.again,
+		WarmUp:        w.unmeasured,
 	}
 	c.Cell.Producers = Connections(w.Cell) // drivers open one for each
-	if w.Kill && !w.unmeasured {
+	if w.Kill {
 		c.Restart = p.restart
 	}
 

@@ -24,6 +24,28 @@ var contenders = []float64{0.5, 0.7, 0.7}
 // refereeTurns bounds the turns of a referee and rmqbench. A single low figure on a noisy machine is no objection.
 const refereeTurns = 3
 
+// trialTopics bounds the topics of a try and of a server's warm-up. Each makes topics of its own, and a thousand take
+// some systems half a minute.
+const trialTopics = 100
+
+// trial returns the load of a try or of a server's warm-up.
+func trial(w Workload, d time.Duration) Workload {
+	w.Duration = d
+	w.Kill = false
+	w.Cell.Topics = min(w.Cell.Topics, trialTopics)
+	return w
+}
+
+// trialTask returns the first part of a cell as a trial.
+func trialTask(w Workload, d time.Duration) Task {
+	t := Task{Workload: trial(w, d), Part: results.PartClosed, Again: true, Trial: true}
+	if rate, _ := ParseRate(w.Cell.Rate); !rate.Closed { // Check has validated it
+		t.Part = results.PartOpen
+		t.RatePerS = rate.PerS
+	}
+	return t
+}
+
 // Referee is the benchmark tool of a system's own makers.
 type Referee struct {
 	Tool string
@@ -46,15 +68,9 @@ func (r *matrixRun) setting(ctx context.Context, w Workload, rep *results.Rep) (
 	can := driverAbilities(r.p.Drivers[rep.Cell.Driver])
 	s := &search{run: r, rep: rep, Search: results.Search{Cell: rep.Cell.ID()}}
 	s.Tries = candidates(can, rep.Cell, r.p.Pinned)
-	s.task = Task{Workload: w, Part: results.PartClosed, Again: true, Trial: true}
-	s.task.Workload.Duration = r.p.Search
-	s.task.Workload.Warmup = min(w.Warmup, r.p.Search/2)
-	s.task.Workload.Kill = false
-	s.task.Workload.Cell = rep.Cell.With(map[string]string{FactorBacklog: "", FactorCache: ""})
-	if rate, _ := ParseRate(rep.Cell.Rate); !rate.Closed { // Check has validated it
-		s.task.Part = results.PartOpen
-		s.task.RatePerS = rate.PerS
-	}
+	w.Warmup = min(w.Warmup, r.p.Search/2)
+	w.Cell = rep.Cell.With(map[string]string{FactorBacklog: "", FactorCache: ""})
+	s.task = trialTask(w, r.p.Search)
 
 	began := time.Now()
 	if len(s.Tries) > 1 {

@@ -88,6 +88,18 @@ func TestSearchFindsTheBest(t *testing.T) {
 	}
 }
 
+// Proves that the tries for a cell with many topics make few, and that the cell itself has all, with the best setting.
+func TestSearchMakesFewTopics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &tunable{settings: []map[string]string{{"fast": "yes"}}}
+		searched(t, f, func(p *Plan) { p.Cells[0].Topics = 1000 })
+		require.Equal(t, trialTopics, f.opened[0].Topics)
+		measured := f.opened[len(f.opened)-1]
+		require.Equal(t, 1000, measured.Topics)
+		require.Equal(t, "yes", measured.Extra["fast"])
+	})
+}
+
 // Proves that one try does not decide a search: neither a lucky one, nor that of a cold server.
 func TestSearchOutlastsOneOddTry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -35,6 +35,8 @@ type Outcome struct {
 	Hists  []results.Hist
 	Rows   []results.Row
 	Config map[string]string // the effective configuration of the target
+
+	compiling float64 // cores that the compilers of the target took during a warm-up
 }
 
 // Run measures the task in dir, an empty directory of its own. The result is not judged yet.

@@ -290,6 +290,7 @@ type Resources struct {
 
 	// These describe the processes of the target, when it does not run in this one.
 	TargetCPUS            *float64 `json:"target_cpu_s,omitempty"`
+	CompileCPUS           float64  `json:"compile_cpu_s,omitempty"` // the part of it in which JVMs compiled
 	TargetRSSMaxBytes     int64    `json:"target_rss_max_bytes,omitempty"`
 	TargetRSSAnonMaxBytes int64    `json:"target_rss_anon_max_bytes,omitempty"` // without the page cache
 	TargetSyscalls        *int64   `json:"target_syscalls,omitempty"`           // that read or write

@@ -125,6 +125,19 @@ func (s *CellSummary) NotTaken() string {
 // Counted lists the repetitions that the summary is made of.
 func (s *CellSummary) Counted() []*Rep { return s.counted }
 
+// CompilingCores is the CPU use of a JVM's compilers from which on its figures are not those of a server that has run for long.
+const CompilingCores = 0.2
+
+// compiling returns the median of the cores that the compilers of the target took.
+func (s *CellSummary) compiling() float64 {
+	var cores []float64
+	for _, rep := range s.counted {
+		r := rep.Part(s.Part)
+		cores = append(cores, orZero(share(&r.Resources.CompileCPUS, r.spanS())))
+	}
+	return Median(cores)
+}
+
 // Summarize condenses a run. Cells keep the order of the matrix, the closed part first.
 func (r *Run) Summarize() *Summary {
 	s := new(Summary)
@@ -139,6 +152,9 @@ func (r *Run) Summarize() *Summary {
 			}
 			if cs.Bottleneck.OfLoad() {
 				cs.Unranked = fmt.Sprintf("not saturated, limited by the %s: %s", cs.Bottleneck, cs.Why)
+			}
+			if cores := cs.compiling(); cores >= CompilingCores {
+				cs.Unranked = fmt.Sprintf("not warm, its JVM compiled with %.1f cores: raise --server-warmup", cores)
 			}
 			s.Cells = append(s.Cells, cs)
 		}

@@ -6,3 +6,6 @@ import "syscall"
 func Dependent() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 }
+
+// SetNice sets the scheduling priority of one thread. Only a privileged process may lower the value.
+func SetNice(thread, nice int) error { return syscall.Setpriority(syscall.PRIO_PROCESS, thread, nice) }

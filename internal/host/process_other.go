@@ -2,7 +2,13 @@
 
 package host
 
-import "syscall"
+import (
+	"errors"
+	"syscall"
+)
 
 // Dependent is [OwnGroup]: only Linux kills a child when its parent ends.
 func Dependent() *syscall.SysProcAttr { return OwnGroup() }
+
+// SetNice would set the scheduling priority of one thread, which only Linux has.
+func SetNice(int, int) error { return errors.ErrUnsupported }

@@ -49,7 +49,7 @@ func unsupported(format string, args ...any) error {
 
 // Abilities declares the four methods that follow, and the settings and the referee of the system.
 func (d *Driver) Abilities() bench.DriverAbilities {
-	can := bench.DriverAbilities{Can: d.Can, Shared: d.Shared, Keeps: d.Keeps, Cold: d.Cold, Referee: d.referee}
+	can := bench.DriverAbilities{Can: d.Can, Shared: d.Shared, Keeps: d.Keeps, Cold: d.Cold, Compiles: d.compiles, Referee: d.referee}
 	if t, ok := d.System.(Tunable); ok {
 		can.Settings = t.Settings
 	}
@@ -96,9 +96,12 @@ func (d *Driver) Keeps(c results.Cell) (server string, bytes int64) {
 	return fmt.Sprint(d.Name(), set), keptDisk
 }
 
+// compiles reports whether the server of a cell is a JVM of this driver.
+func (d *Driver) compiles(c results.Cell) bool { return d.JIT() && c.Extra["target"] == "" }
+
 // Cold reports whether the server of a cell has yet to compile its code.
 func (d *Driver) Cold(c results.Cell) bool {
-	if !d.JIT() || c.Extra["target"] != "" {
+	if !d.compiles(c) {
 		return false
 	}
 	set, err := d.Setting(c)
@@ -162,6 +165,7 @@ func (d *Driver) serve(ctx context.Context, c bench.Config) (*Server, error) {
 	defer d.mu.Unlock()
 	if s := d.servers[set]; s != nil {
 		if s.thaw(ctx) == nil {
+			s.watchCompilers(c.WarmUp)
 			return s, nil
 		}
 		// One of its processes has ended: replace the whole server.
@@ -204,6 +208,7 @@ func (d *Driver) serve(ctx context.Context, c bench.Config) (*Server, error) {
 		}
 		return nil, unsupported("%s does not start: %v", d.Name(), err)
 	}
+	s.watchCompilers(c.WarmUp)
 	return s, nil
 }
 
@@ -315,6 +320,14 @@ func (h *held) Abilities() bench.SessionAbilities {
 	can := bench.AbilitiesOf(h.Session)
 	can.Target = new(h.driver.described(h.cell.Cell))
 	return can
+}
+
+func (h *held) Counters() bench.Counters {
+	c := h.Session.Counters()
+	if h.server != nil {
+		h.server.compilers.count(&c)
+	}
+	return c
 }
 
 // Close implements [bench.Session]. The server stays and is frozen.

@@ -35,6 +35,7 @@ type Server struct {
 
 	links     wan.Links
 	processes []*cluster.Process
+	compilers compilers
 	commands  map[string]*exec.Cmd // by the names of processes
 	frozen    time.Time            // when it was last frozen
 	keep      bool                 // keep Dir after the processes have ended

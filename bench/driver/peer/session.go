@@ -125,6 +125,7 @@ func (s *session) Counters() bench.Counters {
 		for _, p := range s.server.processes {
 			c.AddProcess(p.PID())
 		}
+		s.server.compilers.count(&c)
 	}
 	if apart, ok := s.client.(Apart); ok {
 		var own bench.Counters

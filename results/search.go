@@ -2,8 +2,10 @@ package results
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
+	"strings"
 )
 
 // Search records how the setting of a cell was chosen, and what the system's own tool says about it.
@@ -20,6 +22,15 @@ type Try struct {
 	PerS    []float64         `json:"per_s,omitempty"`   // throughput
 	P99US   []float64         `json:"p99_us,omitempty"`  // at a fixed rate, where it decides; the worse of response and delivery
 	Why     string            `json:"why,omitempty"`     // it cannot win: it failed, or its load was not sustained
+}
+
+// SettingText prints a setting as key=value, sorted by key.
+func SettingText(setting map[string]string) string {
+	var said []string
+	for _, k := range slices.Sorted(maps.Keys(setting)) {
+		said = append(said, k+"="+setting[k])
+	}
+	return strings.Join(said, ", ")
 }
 
 // MedianPerS returns the median throughput, 0 without any. Of two middle values it takes the better one, because the

@@ -54,6 +54,7 @@ type failoverFlags struct {
 	label      string
 	driver     string
 	page       string
+	overview   string
 	access
 }
 
@@ -71,6 +72,9 @@ what became of every message; at the end all of it is read back.`,
   rmqbench failover --repl=raft --flush=sync --events=kill,stop --rate=2000`,
 		Args: args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := f.checkPages(); err != nil {
+				return err
+			}
 			if f.driver != "" {
 				if f.wantsTLS() {
 					return usage("--tls with --driver=%s: its connections are plain", f.driver)
@@ -80,9 +84,6 @@ what became of every message; at the end all of it is read back.`,
 					f.timeout = "1m"
 				}
 				return peersFailover(cmd.Context(), &f, stdout, stderr)
-			}
-			if f.page != "" {
-				return usage("--page takes a comparison of systems: add --driver, such as --driver=kafka,ours")
 			}
 			return runFailover(cmd.Context(), &f, stdout, stderr)
 		},
@@ -119,7 +120,8 @@ what became of every message; at the end all of it is read back.`,
 		"several systems instead, in clusters of three nodes: "+
 			"some of kafka, nats, rabbitmq, rocketmq (its controller mode), rocketmq-dledger, ours. "+
 			"The leader is killed, once in each of --trials new clusters; --flush, --size and --timeout apply")
-	fl.StringVar(&f.page, "page", "", "with --driver: Markdown `file` whose generated section \"failover\" gets the table")
+	fl.StringVar(&f.page, "page", "", "Markdown `file` whose generated section \"failover-loaded\" gets the result; with --driver its section \"failover\"")
+	fl.StringVar(&f.overview, "overview", "", overviewUsage)
 	f.addTo(fl)
 	fl.StringVar(&f.javaClient, "java-client", "",
 		"command of an unmodified Java client, words separated by blanks; "+
@@ -275,7 +277,7 @@ func runFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writer
 	if n := run.Broken(); n > 0 {
 		text := "audit: " + strconv.FormatInt(n, 10) +
 			" messages were lost, corrupt or read and then gone against the guarantee of the replication mode"
-		return &exitError{exitFailed, errors.New(text)}
+		err = &exitError{exitFailed, errors.New(text)}
 	}
-	return nil
+	return errors.Join(err, f.publish(ctx, stderr, r.Headlined()))
 }

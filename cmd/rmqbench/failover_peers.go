@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,7 +17,6 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/peer"
 	"rmq/bench/driver/rocketmq"
-	"rmq/bench/probe"
 	"rmq/internal/host"
 	"rmq/internal/texttable"
 	"rmq/results"
@@ -41,11 +42,6 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 	patience, err := parseDuration("timeout", f.timeout)
 	if err != nil {
 		return err
-	}
-	if f.page != "" {
-		if _, err := needSection("page", f.page, failoverSection); err != nil {
-			return err
-		}
 	}
 	home, err := peersHome()
 	if err != nil {
@@ -97,6 +93,7 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 	}
 
 	rows := [][]string{{"system", "next acknowledgement", "least .. most", "acknowledged", "lost"}}
+	medians := map[string]float64{} // by system
 	var remarks []string
 	var failed error
 	for i, c := range cells {
@@ -136,7 +133,8 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 			continue
 		}
 		t := groups[i].Describe(filepath.Join(home, name), c)
-		median := results.FormatUS(results.Median(next))
+		medians[t.Name] = results.Median(next)
+		median := results.FormatUS(medians[t.Name])
 		least := results.FormatUS(slices.Min(next))
 		most := results.FormatUS(slices.Max(next))
 		rows = append(rows, []string{
@@ -152,24 +150,20 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 	for _, r := range remarks {
 		fmt.Fprintln(stdout, r)
 	}
-	if err == nil && f.page != "" {
-		err = publishFailover(ctx, stderr, f.page, rows, remarks)
+	if err == nil {
+		err = f.publish(ctx, stderr, report.Headlined{Headline: failoverHeadline(medians), Rows: rows, Remarks: remarks})
 	}
 	return errors.Join(err, failed)
 }
 
-const failoverSection = "failover"
-
-// publishFailover writes the table, the command and the machine into a page.
-func publishFailover(ctx context.Context, stderr io.Writer, path string, rows [][]string, remarks []string) error {
-	page, err := needSection("page", path, failoverSection)
-	if err != nil {
-		return err
+// failoverHeadline names the two fastest systems.
+func failoverHeadline(medians map[string]float64) string {
+	var said []string
+	for _, system := range slices.SortedFunc(maps.Keys(medians), func(a, b string) int { return cmp.Compare(medians[a], medians[b]) }) {
+		said = append(said, system+" after "+results.FormatUS(medians[system]))
 	}
-	env := probe.CollectEnv(ctx, filepath.Dir(path))
-	about := fmt.Sprintf("Taken on %s by `%s`; clients and all nodes share %d cores (%s).",
-		time.Now().UTC().Format(time.DateOnly), strings.Join(commandLine(), " "), env.Host.CPUs, env.Host.CPUModel)
-	return writeFile(stderr, path, inSection(page, failoverSection, func(w io.Writer) error {
-		return report.TextTable(w, rows, about, remarks)
-	}))
+	if len(said) == 0 {
+		return ""
+	}
+	return "When the leader of a nearly idle group is killed, the first to acknowledge again is " + strings.Join(said[:min(2, len(said))], ", then ") + "."
 }

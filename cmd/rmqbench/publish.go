@@ -90,10 +90,22 @@ func (p publication) check() (page []byte, err error) {
 	} else {
 		page, err = needSection("section", p.page, p.section)
 	}
-	if err == nil && p.overview != "" {
-		_, err = needSection("overview", p.overview, overviewSection)
+	return page, cmp.Or(err, p.checkOverview())
+}
+
+// overviewUsage is that of --overview beside --page.
+const overviewUsage = "Markdown `file` that gets a copy of the generated section \"overview\" of --page"
+
+// checkOverview rejects a file for the overview that would not get one.
+func (p publication) checkOverview() error {
+	if p.overview == "" {
+		return nil
 	}
-	return page, err
+	if p.page == "" {
+		return usage("--overview=%s repeats a part of a page: add --page", p.overview)
+	}
+	_, err := needSection("overview", p.overview, overviewSection)
+	return err
 }
 
 // write publishes the run in dir, with its pictures and its archive beside the page. If the page has the section, only
@@ -186,7 +198,7 @@ func openArchive(packed []byte) (r *report.Renderer, done func(), err error) {
 	return r, done, err
 }
 
-// writeOverviews makes the overview from the archives of all sections of the page, for the pages that have one.
+// writeOverviews makes the overview from the archives and the headlines of the page, for the pages that have one.
 func (p publication) writeOverviews(stderr io.Writer) error {
 	entries, err := os.ReadDir(filepath.Dir(p.page))
 	if err != nil {
@@ -210,10 +222,21 @@ func (p publication) writeOverviews(stderr io.Writer) error {
 		runs = append(runs, r)
 	}
 
+	own, err := os.ReadFile(p.page)
+	if err != nil {
+		return err
+	}
+	var headlines []string
+	for _, section := range []string{"topics", loadedFailoverSection, failoverSection} {
+		if line := report.Headline(own, section); line != "" {
+			headlines = append(headlines, line)
+		}
+	}
+
 	for _, path := range []string{p.page, p.overview} {
 		page, err := pageWith(path, overviewSection)
 		if page != nil {
-			err = writeFile(stderr, path, inSection(page, overviewSection, func(w io.Writer) error { return report.Overview(w, runs) }))
+			err = writeFile(stderr, path, inSection(page, overviewSection, func(w io.Writer) error { return report.Overview(w, runs, headlines) }))
 		}
 		if err != nil {
 			return err

@@ -64,7 +64,8 @@ func TestPageFromItsRun(t *testing.T) {
 	readme := filepath.Join(docs, "README.md")
 	second := publication{page: path, section: "again", overview: readme}
 	require.ErrorContains(t, second.write(io.Discard, st.Dir()), "add the lines <!-- begin generated: again -->")
-	require.NoError(t, os.WriteFile(path, []byte(section("overview")+string(page)+section("again")), 0o644))
+	require.NoError(t, os.WriteFile(path, []byte(section("overview")+string(page)+section("again")+
+		strings.Replace(section("failover"), "\n", "\n\nA headline.\n\nIts table.\n", 1)), 0o644))
 	require.NoError(t, os.WriteFile(readme, []byte(section("overview")), 0o644))
 	require.NoError(t, second.write(io.Discard, st.Dir()))
 	require.FileExists(t, filepath.Join(docs, "again-run.tar.gz"))
@@ -72,6 +73,7 @@ func TestPageFromItsRun(t *testing.T) {
 		page, err = os.ReadFile(name)
 		require.NoError(t, err)
 		require.Contains(t, string(page), "Of 6 comparisons", "throughput and two latencies, in each run")
+		require.Contains(t, string(page), "\n\nA headline.\n\n<!-- end generated: overview")
 	}
 
 	// One that has lost a marker is left alone.

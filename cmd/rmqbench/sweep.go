@@ -47,6 +47,7 @@ func newSweepCmd(stdout, stderr io.Writer) *cobra.Command {
 // newOneSweepCmd returns the command of a sweep. It has a flag for each option that the sweep has a default for.
 func newOneSweepCmd(s *sweep.Sweep, stdout, stderr io.Writer) *cobra.Command {
 	o := s.Defaults
+	var overview string
 	cmd := &cobra.Command{
 		Use:   s.Name,
 		Short: s.Short,
@@ -57,11 +58,18 @@ func newOneSweepCmd(s *sweep.Sweep, stdout, stderr io.Writer) *cobra.Command {
 			if err := checkSweep(s, &o, cmd.Flags()); err != nil {
 				return err
 			}
+			pages := publication{page: o.Page, overview: overview}
+			if err := pages.checkOverview(); err != nil {
+				return err
+			}
 			if o.Program, err = os.Executable(); err != nil {
 				return err
 			}
 			o.Out = cmp.Or(o.Out, filepath.Join("results", s.Name+"-"+runStamp()))
-			return s.Run(cmd.Context(), &o, stdout, stderr)
+			if err := s.Run(cmd.Context(), &o, stdout, stderr); err != nil || o.Page == "" {
+				return err
+			}
+			return pages.writeOverviews(stderr)
 		},
 	}
 
@@ -97,6 +105,7 @@ func newOneSweepCmd(s *sweep.Sweep, stdout, stderr io.Writer) *cobra.Command {
 			"time for topic creation, for the first messages and for the restart, each; a system stops where it needs more")
 		fl.StringVar(&o.Page, "page", "", "Markdown `file` whose generated section \"topics\" gets the main tables; "+
 			"topics.svg goes beside it")
+		fl.StringVar(&overview, "overview", "", overviewUsage)
 	}
 	fl.DurationVar(&o.Budget, "budget", cmp.Or(o.Budget, 24*time.Hour),
 		"no point begins after this time; 0s only prints the tables")

@@ -68,6 +68,15 @@ func TestFailoverText(t *testing.T) {
 	require.NotContains(t, page.String(), "http://", "it fetches nothing")
 }
 
+// Proves that the headline has the slowest client, and a loss.
+func TestFailoverHeadline(t *testing.T) {
+	f := madeUp()
+	f.Trials[2].Clients[0].Lost = 4
+	h := report.NewFailover(f, nil).Headlined()
+	require.Regexp(t, `median of 109 ms; 4 acknowledged messages lost in 6 trials`, h.Headline)
+	require.Len(t, h.Rows, 3)
+}
+
 // Proves that a loss stands first among the notes.
 func TestFailoverLoss(t *testing.T) {
 	f := madeUp()

@@ -41,7 +41,9 @@ func (m *markdown) part(p part, level int) {
 	case text:
 		m.WriteString(mdText(p.text) + "\n\n")
 	case markup:
-		m.WriteString(string(p) + "\n\n")
+		if p != "" {
+			m.WriteString(string(p) + "\n\n")
+		}
 	case list:
 		for _, s := range p.items {
 			fmt.Fprintf(m, "- %s\n", mdText(s.Text))

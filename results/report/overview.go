@@ -112,7 +112,7 @@ func (t *systemsTable) entries(f figure) (entries []entry, failed []system) {
 			continue
 		}
 		// A load that was not sustained has lost on latency, which is no reason to doubt the others.
-		entries = append(entries, entry{s, e, v.any().Ranked() || v.Closed == nil && !v.ours()})
+		entries = append(entries, entry{s, e, v.any().Ranked() || v.Closed == nil && !v.ours() && v.any().Unranked == ""})
 
 		// A referee only produces, and only at full speed.
 		if search := v.Search; search != nil && search.Referee.Objection() != "" && v.Cell.Consumers == 0 {
@@ -161,7 +161,8 @@ func wholeLoad(c results.Cell, scheduled bool) string {
 
 // Overview writes where rmq loses and where it wins in some runs, on which machine, and how disturbed they were.
 // Every loss is named; a win counts only if it is beyond the spread and every system in its table is ranked.
-func Overview(w io.Writer, runs []*Renderer) error {
+// The headlines, in Markdown, come last.
+func Overview(w io.Writer, runs []*Renderer, headlines []string) error {
 	var contests []contest
 	var machines, days []string
 	var touched, of int
@@ -211,11 +212,16 @@ func Overview(w io.Writer, runs []*Renderer) error {
 		wins = append(wins, fmt.Sprintf("%s: %s times as good as the best other, in %d of the durability classes.", what, by, len(leads[what])))
 	}
 
+	last := markup(strings.Join(headlines, "\n"))
+	if len(runs) == 0 {
+		return forMarkdown.write(w, titled("", last))
+	}
 	return forMarkdown.write(w, titled("",
 		lines(fmt.Sprintf("Measured on %s, with clients and all nodes on one machine: %s.", distinct(days), distinct(machines)),
 			fmt.Sprintf("Other work disturbed %d of %d measurements.", touched, of),
 			fmt.Sprintf("Of %d comparisons with other brokers rmq loses %d and wins %d; in %d it leads within the spread, in a single run, or against a system that is not ranked.",
 				len(contests), losses.rows, len(contests)-losses.rows-open, open)),
 		(&block{lead: "Where rmq loses:"}).add(losses),
-		(&block{lead: "Where rmq wins:"}).add(listOf("", wins))))
+		(&block{lead: "Where rmq wins:"}).add(listOf("", wins)),
+		last))
 }

@@ -67,7 +67,7 @@ func TestOverview(t *testing.T) {
 	})
 
 	var b bytes.Buffer
-	require.NoError(t, report.Overview(&b, []*report.Renderer{r}))
+	require.NoError(t, report.Overview(&b, []*report.Renderer{r}, nil))
 	require.Contains(t, b.String(), "Of 6 comparisons with other brokers rmq loses 3 and wins 1; in 2 it leads")
 	require.Regexp(t, `(?s)loses:.*300B bodies .*Apache Kafka, 120 k msg/s.*400B bodies .*Kafka with its tool, 200 k msg/s.*500B bodies .*130 k msg/s.*wins:.*100B bodies: 2.00 times`, b.String())
 
@@ -99,7 +99,7 @@ func TestOverviewOfFailures(t *testing.T) {
 	})
 
 	var b bytes.Buffer
-	require.NoError(t, report.Overview(&b, []*report.Renderer{r}))
+	require.NoError(t, report.Overview(&b, []*report.Renderer{r}, nil))
 	require.Contains(t, b.String(), "Of 3 comparisons with other brokers rmq loses 2 and wins 0")
 	require.Regexp(t, `100B bodies .*\| failed \| Apache Kafka, 50 k`, b.String())
 }

@@ -196,7 +196,7 @@ func (p *PowerCuts) table(f form) *table {
 			row.right("cuts", fmt.Sprint(len(c.Trials)))
 		}
 		if f != forTerminal {
-			row.left("settings", settingsText(c.Target.Config))
+			row.left("settings", results.SettingText(c.Target.Config))
 		}
 	}
 	return t
@@ -228,7 +228,7 @@ func (p *PowerCuts) remarks(f form) (out []string) {
 	for _, c := range p.run.Systems {
 		var texts []string
 		if f == forTerminal && len(c.Trials) > 0 {
-			texts = append(texts, settingsText(c.Target.Config))
+			texts = append(texts, results.SettingText(c.Target.Config))
 		}
 		for _, t := range c.Trials {
 			texts = append(texts, t.Why)

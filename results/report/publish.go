@@ -200,14 +200,14 @@ func (p *promise) settings() *table {
 
 		row := out.row()
 		row.left("system", name)
-		row.left("always", orDash(settingsText(common)))
+		row.left("always", orDash(results.SettingText(common)))
 		for _, t := range p.tables {
 			own := byLoad[t.load]
 			maps.DeleteFunc(own, func(key, _ string) bool {
 				return common[key] != ""
 			})
 			if len(p.tables) > 1 {
-				row.left("for "+t.load, orDash(settingsText(own)))
+				row.left("for "+t.load, orDash(results.SettingText(own)))
 			}
 		}
 	}
@@ -303,7 +303,7 @@ func recommendations(tables []*systemsTable) *block {
 			row.left("what can be lost", t.class.Loses())
 			row.left("fastest", ranked[0].name)
 			row.right("msg/s", taken(ranked[0].cell.any()))
-			row.left("with", settingsText(ranked[0].settings))
+			row.left("with", results.SettingText(ranked[0].settings))
 			if len(ranked) > 1 {
 				row.left("next", ranked[1].name+", "+taken(ranked[1].cell.any()))
 			}

@@ -2,6 +2,7 @@ package report
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -21,6 +22,23 @@ var ErrNoSection = errors.New("the page has no such generated section")
 // It returns [ErrNoSection] if the page has neither marker. A lone, repeated or misplaced marker is another error,
 // because a guess at the extent of the section could delete what somebody has written.
 func ReplaceSection(page []byte, name string, text []byte) ([]byte, error) {
+	from, to, err := findSection(page, name)
+	if err != nil {
+		return nil, err
+	}
+	// Without the empty lines, Markdown would read a marker as a row of a table next to it.
+	return slices.Concat(page[:from], []byte("\n"), bytes.Trim(text, "\n"), []byte("\n\n"), page[to:]), nil
+}
+
+// Headline returns the first line of a generated section; "" if the page has no such section, or it is empty.
+func Headline(page []byte, name string) string {
+	from, to, _ := findSection(page, name)
+	line, _, _ := bytes.Cut(bytes.TrimSpace(page[from:to]), []byte("\n"))
+	return string(line)
+}
+
+// findSection returns the extent of the text between the markers of a section.
+func findSection(page []byte, name string) (from, to int, err error) {
 	begin := "<!-- begin generated: " + name + " -->"
 	end := "<!-- end generated: " + name + " -->"
 
@@ -36,24 +54,30 @@ func ReplaceSection(page []byte, name string, text []byte) ([]byte, error) {
 		at += len(line)
 	}
 	if len(starts) == 0 && len(ends) == 0 {
-		return nil, fmt.Errorf("%w: add the lines %s and %s", ErrNoSection, begin, end)
+		return 0, 0, fmt.Errorf("%w: add the lines %s and %s", ErrNoSection, begin, end)
 	}
 	if len(starts) != 1 || len(ends) != 1 || ends[0] < starts[0] {
-		return nil, fmt.Errorf("the page needs the line %s once, and after it the line %s once", begin, end)
+		return 0, 0, fmt.Errorf("the page needs the line %s once, and after it the line %s once", begin, end)
 	}
-
-	// Without the empty lines, Markdown would read a marker as a row of a table next to it.
-	return slices.Concat(page[:starts[0]], []byte("\n"), bytes.Trim(text, "\n"), []byte("\n\n"), page[ends[0]:]), nil
+	return starts[0], ends[0], nil
 }
 
-// TextTable writes a Markdown table, a sentence and a list. The first row has the heads, and the first column the names.
-func TextTable(w io.Writer, rows [][]string, about string, remarks []string) error {
+// Headlined is a generated section that has no archive. The overview repeats its [Headline].
+type Headlined struct {
+	Headline string
+	Rows     [][]string // the first row has the heads, and the first column the names
+	About    string     // Markdown
+	Remarks  []string
+}
+
+// Markdown writes the section.
+func (h Headlined) Markdown(w io.Writer) error {
 	t := &table{unpadded: true}
-	for _, cells := range rows[1:] {
+	for _, cells := range h.Rows[1:] {
 		row := t.row()
-		for i, head := range rows[0] {
+		for i, head := range h.Rows[0] {
 			row.set(head, i == 0, cells[i])
 		}
 	}
-	return forMarkdown.write(w, titled("", t, markup(about), listOf("", remarks)))
+	return forMarkdown.write(w, titled("", plain(cmp.Or(h.Headline, "Nothing was measured.")), t, markup(h.About), listOf("", h.Remarks)))
 }

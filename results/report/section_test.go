@@ -33,9 +33,9 @@ func TestReplaceSection(t *testing.T) {
 	}
 }
 
-func TestTextTable(t *testing.T) {
+func TestHeadlined(t *testing.T) {
 	var b bytes.Buffer
 	rows := [][]string{{"system", "lost"}, {"a|b", "0"}}
-	require.NoError(t, TextTable(&b, rows, "By `this`.", []string{"c did not start"}))
-	require.Equal(t, "| system | lost |\n|:--|--:|\n| a\\|b | 0 |\n\nBy `this`.\n\n- c did not start", strings.TrimSpace(b.String()))
+	require.NoError(t, Headlined{"None lost.", rows, "By `this`.", []string{"c did not start"}}.Markdown(&b))
+	require.Equal(t, "None lost.\n\n| system | lost |\n|:--|--:|\n| a\\|b | 0 |\n\nBy `this`.\n\n- c did not start", strings.TrimSpace(b.String()))
 }

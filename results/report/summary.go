@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"rmq/replication/modes"
+	"rmq/results"
 )
 
 // PublishSummary writes the comparison of systems as a short section for a page that has other contents too, see
@@ -154,7 +155,7 @@ func setups(tables []*systemsTable) markup {
 					return scope(o) != scope(s)
 				}
 				if common := takeCommon(slices.DeleteFunc(slices.Clone(rows[name]), others)); len(common) > 0 {
-					parts = append(parts, scope(s)+" `"+settingsText(common)+"`")
+					parts = append(parts, scope(s)+" `"+results.SettingText(common)+"`")
 				}
 			}
 		}

@@ -298,15 +298,6 @@ func (s system) score() float64 {
 	return s.rate()
 }
 
-// settingsText prints settings as key=value, sorted by key.
-func settingsText(config map[string]string) string {
-	var said []string
-	for _, k := range slices.Sorted(maps.Keys(config)) {
-		said = append(said, k+"="+config[k])
-	}
-	return strings.Join(said, ", ")
-}
-
 // title names the promise of the table, the failure that loses messages, and the load.
 func (t *systemsTable) title() string {
 	text := fmt.Sprintf("%s: %s", upperFirst(t.class.Means()), t.class.Loses())
@@ -427,7 +418,7 @@ func (t *systemsTable) remarks() []string {
 	}
 	for _, s := range t.systems {
 		if len(s.settings) > 0 {
-			add(s.name + ": " + settingsText(s.settings))
+			add(s.name + ": " + results.SettingText(s.settings))
 		}
 		add(s.why)
 		add(s.unranked())

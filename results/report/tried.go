@@ -44,7 +44,7 @@ func triesText(s *results.Search) string {
 		if i == s.Won {
 			at = 0
 		}
-		said = slices.Insert(said, at, cmp.Or(settingsText(t.Setting), "defaults")+" ("+figure+")")
+		said = slices.Insert(said, at, cmp.Or(results.SettingText(t.Setting), "defaults")+" ("+figure+")")
 	}
 	return strings.Join(said, "; ")
 }

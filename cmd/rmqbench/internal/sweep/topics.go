@@ -22,7 +22,7 @@ var topicsSweep = &Sweep{
 	Short: "Throughput and memory from one topic to a million",
 	Long: "Measure throughput, p99 latency, memory and the restart after kill -9 from one topic to a million, " +
 		"for rmq and for the other brokers that make peers has installed. " +
-		"Each point is a new single server under rmqbench run " + topicsLoad + ". " +
+		"Each point is a new single server under rmqbench run " + topicsLoad + ", with its best settings. " +
 		"--reps rounds compare the most lite topics with one topic; every other point is one run.",
 	Rows: systemIDs(),
 	Defaults: Options{
@@ -32,7 +32,7 @@ var topicsSweep = &Sweep{
 		Duration:     2 * time.Second,
 		Most:         slices.Max(decades),
 		Seed:         1,
-		ServerWarmup: 10 * time.Second,
+		ServerWarmup: 30 * time.Second,
 		Patience:     45 * time.Second,
 	},
 	points: topicPoints,
@@ -46,6 +46,8 @@ const (
 	stoppedFile = "stopped.txt"
 	// patientSteps bounds a run in multiples of the patience: three steps that rmqbench bounds, and reading back.
 	patientSteps = 4
+	// searchLimit is what a run of another broker gets on top of that, for its search and its referee.
+	searchLimit = 3 * time.Minute
 )
 
 // system is one line of the curve.
@@ -53,7 +55,6 @@ type system struct {
 	id, name string
 	driver   string
 	lite     bool
-	jit      bool // its server compiles its code while it runs
 	colour   int
 	most     int    // the most topics that its documentation advises; 0: no bound
 	advice   string // shown for more topics than that
@@ -72,22 +73,15 @@ var (
 			id:     "kafka",
 			name:   "Kafka",
 			driver: "kafka",
-			jit:    true,
 			colour: 1,
 			most:   50_000,
 			advice: "its documentation expects a broker to crash at 50,000 partitions, " +
 				"with the kernel's default of mapped areas",
 		},
-		{
-			id:     "rocketmq",
-			name:   "RocketMQ, ordinary topics",
-			driver: "rocketmq",
-			jit:    true,
-			colour: 4,
-		},
+		{id: "rocketmq", name: "RocketMQ, ordinary topics", driver: "rocketmq", colour: 4},
 		{
 			id:     "rabbitmq",
-			name:   "RabbitMQ, quorum queues",
+			name:   "RabbitMQ",
 			driver: "rabbitmq",
 			colour: 3,
 			most:   5_000,
@@ -189,14 +183,14 @@ func (s *system) end(o *Options) (topics int, why string) {
 // that rmq failed the read-back.
 func (r topicRun) measure(ctx context.Context, o *Options, dir string) error {
 	warm := min(warmup, o.Duration)
-	if r.system.jit {
-		warm = o.ServerWarmup
-	}
 	kind := "ordinary"
 	if r.system.lite {
 		kind = bench.TopicsLite
 	}
 	limit := patientSteps*o.Patience + warm + o.Duration
+	if !r.system.ours() {
+		limit += o.ServerWarmup + searchLimit
+	}
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
@@ -209,11 +203,9 @@ func (r topicRun) measure(ctx context.Context, o *Options, dir string) error {
 		fmt.Sprint("--duration=", o.Duration),
 		fmt.Sprint("--warmup=", warm),
 		fmt.Sprint("--patience=", o.Patience),
+		fmt.Sprint("--server-warmup=", o.ServerWarmup),
 		"--out=" + dir,
 		"--reps=1",
-		"--server-warmup=0s",
-		"--linger=0s",
-		"--search=0s", // a try would make all topics once more
 		"--settle=200ms",
 		"--segment=64MiB",
 		"--no-probe",
@@ -237,6 +229,7 @@ func (r topicRun) measure(ctx context.Context, o *Options, dir string) error {
 // outcome is the result of a run, or the reason why it has none.
 type outcome struct {
 	result  *results.Result
+	search  *results.Search // nil if there was nothing to try
 	env     *results.Env
 	stopped string
 }
@@ -269,7 +262,7 @@ func (r topicRun) read(o *Options) *outcome {
 	if result.Counts.Acked == 0 {
 		return &outcome{stopped: "it acknowledged nothing while it was measured"}
 	}
-	return &outcome{result: result, env: run.Env}
+	return &outcome{result: result, search: run.Manifest.SearchOf(run.Cells[0].Reps[0].Cell), env: run.Env}
 }
 
 // corruption describes the faults that reading back has found, "" if there are none. r may be nil.

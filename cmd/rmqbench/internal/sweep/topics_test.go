@@ -16,14 +16,21 @@ import (
 )
 
 // makeUp writes the run of a point.
-func makeUp(t *testing.T, o *Options, p topicRun, perS float64) {
+func makeUp(t *testing.T, o *Options, p topicRun, perS float64, searches ...*results.Search) {
 	t.Helper()
 	cells := resultstest.Matrix([]string{"async"}, []int{p.topics}, []int{4})
-	_, err := resultstest.Write(filepath.Join(o.Out, p.String()), resultstest.Options{Cells: cells, Reps: 1, Edit: func(r *results.Rep) {
+	store, err := resultstest.Write(filepath.Join(o.Out, p.String()), resultstest.Options{Cells: cells, Reps: 1, Edit: func(r *results.Rep) {
 		r.Closed.Throughput.AckedPerS = perS
 		r.Closed.Phases = []results.Phase{{Name: bench.PhaseRestart, StartS: 3, EndS: 4.5}}
 	}})
 	require.NoError(t, err)
+	run, err := store.Load()
+	require.NoError(t, err)
+	for _, s := range searches {
+		s.Cell = cells[0].ID()
+	}
+	run.Manifest.Searches = searches
+	require.NoError(t, store.WriteManifest(run.Manifest))
 }
 
 // Proves that the page compares turn by turn and says where each system stopped, and that no point is measured which is there or
@@ -48,7 +55,10 @@ func TestCurve(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(stopped, stoppedFile), []byte("too slow\n"), 0o644))
 	require.NoError(t, topicsSweep.measure(t.Context(), o, io.Discard))
 
-	makeUp(t, o, topicRun{rabbit, 1000, 0}, 5e3)
+	makeUp(t, o, topicRun{rabbit, 1000, 0}, 5e3, &results.Search{
+		Tries: []results.Try{{}, {Setting: map[string]string{"queue": "stream"}}}, Won: 1,
+		Referee: &results.Referee{Tool: "its tool", ToolPerS: []float64{10e3}, OursPerS: []float64{5e3}},
+	})
 	// Another broker that cannot be started is tried once, and is no error.
 	o.Only = append(o.Only, nats.id)
 	var log strings.Builder
@@ -57,15 +67,17 @@ func TestCurve(t *testing.T) {
 	page, err := os.ReadFile(o.Page)
 	require.NoError(t, err)
 	for _, want := range []string{
+		"topics -->\n\nWith 10 lite topics a broker has 0.25 of the throughput",
 		"| one ordinary topic | 0.25 (0.25–0.25) |",
 		"| one lite topic | 0.50 (0.50–0.50) |",
 		"| rmq, ordinary topics | 200 k | ✗ | ✗ |",
 		"| rmq, ordinary topics | 10 | ✗ too slow |",
-		"| RabbitMQ, quorum queues |  |  |  | 5 k | ✗ | ✗ | ✗ |",
+		"The search chose for RabbitMQ: `queue=stream` at 1,000.\nRabbitMQ at 1,000: rmqbench got only 0.50 of the 10 k msg/s that its tool got.\n",
+		"| RabbitMQ |  |  |  | 5 k | ✗ | ✗ | ✗ |",
 		" | 1.50 s | ",
 		"Before.\n",
 		"After.\n",
-		"| RabbitMQ, quorum queues | 10,000 | ✗ not tried: ",
+		"| RabbitMQ | 10,000 | ✗ not tried: ",
 	} {
 		require.Contains(t, string(page), want)
 	}

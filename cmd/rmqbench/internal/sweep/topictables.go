@@ -60,9 +60,10 @@ func grouped(n int) string {
 // curve holds all measurements of one system.
 type curve struct {
 	*system
-	at  map[int][]*results.Result // the rounds, by the number of topics
-	end int                       // smallest number of topics that it cannot handle; 0: not known
-	why string
+	at       map[int][]*results.Result // the rounds, by the number of topics
+	searches map[int]*results.Search
+	end      int // smallest number of topics that it cannot handle; 0: not known
+	why      string
 }
 
 // readCurves reads all runs, and describes the machine and the versions. A system that was never tried has no curve.
@@ -71,7 +72,7 @@ func readCurves(o *Options) (curves []curve, about string) {
 	machine := "one machine"
 	var versions []string
 	for _, s := range systems {
-		c := curve{system: s, at: map[int][]*results.Result{}}
+		c := curve{system: s, at: map[int][]*results.Result{}, searches: map[int]*results.Search{}}
 		tried := false
 		for _, topics := range decades {
 			for round := range o.Reps {
@@ -81,6 +82,7 @@ func readCurves(o *Options) (curves []curve, about string) {
 					continue
 				}
 				c.at[topics] = append(c.at[topics], got.result)
+				c.searches[topics] = got.search
 				runs++
 				if len(got.result.FailedGates()) > 0 {
 					disturbed++
@@ -99,12 +101,43 @@ func readCurves(o *Options) (curves []curve, about string) {
 		}
 	}
 
-	about = fmt.Sprintf("Each point is a new, untuned single server under `rmqbench run %s`.\n"+
+	about = fmt.Sprintf("Each point is a new single server under `rmqbench run %s`.\n"+
 		"Clients and servers share %s; %d of %d runs were disturbed.\n", topicsLoad, machine, disturbed, runs)
 	if len(versions) > 0 {
 		about += "The other brokers are " + strings.Join(versions, ", ") + ".\n"
 	}
+	for _, c := range curves {
+		about += c.settings()
+	}
 	return curves, about
+}
+
+// settings returns a line with the settings that have won over the defaults, and one for each objection of a referee.
+func (c curve) settings() string {
+	var won, objections []string
+	where := map[string][]string{}
+	for _, topics := range decades {
+		search := c.searches[topics]
+		if search == nil {
+			continue
+		}
+		if text := results.SettingText(search.Setting()); text != "" {
+			if where[text] == nil {
+				won = append(won, text)
+			}
+			where[text] = append(where[text], grouped(topics))
+		}
+		if why := search.Referee.Objection(); why != "" {
+			objections = append(objections, fmt.Sprintf("%s at %s: %s.\n", c.name, grouped(topics), why))
+		}
+	}
+	for i, text := range won {
+		won[i] = fmt.Sprintf("`%s` at %s", text, strings.Join(where[text], " / "))
+	}
+	if len(won) == 0 {
+		return strings.Join(objections, "")
+	}
+	return fmt.Sprintf("The search chose for %s: %s.\n", c.name, strings.Join(won, "; ")) + strings.Join(objections, "")
 }
 
 // topicTables returns all tables, and writes the main ones to Options.Page.
@@ -114,7 +147,8 @@ func topicTables(o *Options) ([]table, error) {
 		return nil, fmt.Errorf("%s holds no run of this sweep", o.Out)
 	}
 
-	tables := []table{liteRatios(o)}
+	ratios, headline := liteRatios(o)
+	tables := []table{ratios}
 	for _, f := range topicFigures {
 		tables = append(tables, overTopics(f, curves))
 	}
@@ -123,11 +157,11 @@ func topicTables(o *Options) ([]table, error) {
 	if o.Page == "" {
 		return tables, nil
 	}
-	return tables, writePage(o.Page, curves, tables[0], tables[1], atMost(curves), limits(curves))
+	return tables, writePage(o.Page, headline, curves, tables[0], tables[1], atMost(curves), limits(curves))
 }
 
-// liteRatios compares the most lite topics with one topic.
-func liteRatios(o *Options) table {
+// liteRatios compares the most lite topics with one topic. The headline has the lower of the two ratios.
+func liteRatios(o *Options) (_ table, headline string) {
 	// The ratios are paired, so a round counts only if all its runs have a result.
 	var ordinary, one, many []*results.Result
 	for round := range o.Reps {
@@ -147,7 +181,7 @@ func liteRatios(o *Options) table {
 	title := fmt.Sprintf("%s lite topics against one topic, in %d interleaved rounds", grouped(o.Most), len(many))
 	t := newTable(title, "against", "throughput, ratio", "p99 latency, ratio")
 	if len(many) == 0 {
-		return t
+		return t, "The most lite topics were not compared with one topic."
 	}
 	t.add("one ordinary topic", throughput.ratio(ordinary, many), p99.ratio(ordinary, many))
 	t.add("one lite topic", throughput.ratio(one, many), p99.ratio(one, many))
@@ -161,7 +195,12 @@ func liteRatios(o *Options) table {
 		}
 	}
 	t.note = aboutRatios + "The index of lite topics caught up at most " + results.FormatUS(lagUS) + " after the load.\n"
-	return t
+
+	share := func(few []*results.Result) float64 {
+		return results.PairedRatio(throughput.all(few), throughput.all(many), results.DefaultBand).Value
+	}
+	return t, fmt.Sprintf("With %s lite topics a broker has %.2f of the throughput that it has with one topic.",
+		grouped(o.Most), min(share(ordinary), share(one)))
 }
 
 // overTopics returns the table of one figure. A cell that was not measured is empty.
@@ -250,7 +289,7 @@ func WithSection(path string, text []byte) ([]byte, error) {
 }
 
 // writePage puts the tables into a page, and the picture of the curves beside it.
-func writePage(path string, curves []curve, tables ...table) error {
+func writePage(path, headline string, curves []curve, tables ...table) error {
 	const picture = "topics.svg"
 	var lines []report.Line
 	for _, c := range curves {
@@ -269,7 +308,7 @@ func writePage(path string, curves []curve, tables ...table) error {
 		return err
 	}
 
-	section := fmt.Appendf(nil, "![Throughput over the number of topics](%s)\n%s", picture, markdown(tables))
+	section := fmt.Appendf(nil, "%s\n\n![Throughput over the number of topics](%s)\n%s", headline, picture, markdown(tables))
 	page, err := WithSection(path, section)
 	if err != nil {
 		return err

@@ -32,7 +32,7 @@ FLAGS_modes      = --driver=ours $(ROUNDS) --load=waiting,streaming --rate=max -
 
 .PHONY: report report-peers report-topics report-failover $(RUN_SECTIONS:%=report-%)
 
-report: $(SECTIONS:%=report-%) ## measure and publish the generated sections of docs/PERFORMANCE.md, in about 4 hours on a machine that does nothing else; it resumes until REPORT_DIR is removed; SECTIONS=steady, SYSTEMS=kafka,ours and REPS=1 take a part, RUN=DIR publishes a run that is there
+report: $(SECTIONS:%=report-%) ## measure and publish the generated sections of docs/PERFORMANCE.md, in about 6 hours on a machine that does nothing else; it resumes until REPORT_DIR is removed; SECTIONS=steady, SYSTEMS=kafka,ours and REPS=1 take a part, RUN=DIR publishes a run that is there
 
 .NOTPARALLEL: report
 

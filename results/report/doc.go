@@ -19,7 +19,7 @@
 //	loadcurve systemcurves        latency over load
 //	sentences figures             its words and numbers
 //	tables cellpage               its details; the part of each cell
-//	compare failover powercut     the pages of other commands
+//	compare failover* powercut    the pages of other commands
 //	publish summary picture       the comparison of systems for the documentation
 //	matrix overview               a run of rmq alone for it; where rmq wins and loses
 //	section                       generated sections of a page

@@ -22,7 +22,7 @@ var topicsSweep = &Sweep{
 	Short: "Throughput and memory from one topic to a million",
 	Long: "Measure throughput, p99 latency, memory and the restart after kill -9 from one topic to a million, " +
 		"for rmq and for the other brokers that make peers has installed. " +
-		"Each point is a new single server under rmqbench run " + topicsLoad + ", with its best settings. " +
+		"Each point is a new single server under rmqbench run " + topicsLoad + ", with its best settings; RabbitMQ has quorum queues. " +
 		"--reps rounds compare the most lite topics with one topic; every other point is one run.",
 	Rows: systemIDs(),
 	Defaults: Options{
@@ -54,6 +54,7 @@ const (
 type system struct {
 	id, name string
 	driver   string
+	flags    []string // more of rmqbench run
 	lite     bool
 	colour   int
 	most     int    // the most topics that its documentation advises; 0: no bound
@@ -81,7 +82,8 @@ var (
 		{id: "rocketmq", name: "RocketMQ, ordinary topics", driver: "rocketmq", colour: 4},
 		{
 			id:     "rabbitmq",
-			name:   "RabbitMQ",
+			name:   "RabbitMQ, quorum queues",
+			flags:  []string{"--search=0s"}, // it would choose streams, which the driver cannot read back after a kill
 			driver: "rabbitmq",
 			colour: 3,
 			most:   5_000,
@@ -210,7 +212,7 @@ func (r topicRun) measure(ctx context.Context, o *Options, dir string) error {
 		"--segment=64MiB",
 		"--no-probe",
 	}
-	failed := Child(limited, o.Program, append(args, strings.Fields(topicsLoad)...)...)
+	failed := Child(limited, o.Program, slices.Concat(args, r.system.flags, strings.Fields(topicsLoad))...)
 
 	// A run that was killed leaves its stores behind.
 	if err := host.RemoveAll(filepath.Join(dir, "data")); err != nil || ctx.Err() != nil {

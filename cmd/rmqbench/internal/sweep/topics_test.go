@@ -72,12 +72,12 @@ func TestCurve(t *testing.T) {
 		"| one lite topic | 0.50 (0.50–0.50) |",
 		"| rmq, ordinary topics | 200 k | ✗ | ✗ |",
 		"| rmq, ordinary topics | 10 | ✗ too slow |",
-		"The search chose for RabbitMQ: `queue=stream` at 1,000.\nRabbitMQ at 1,000: rmqbench got only 0.50 of the 10 k msg/s that its tool got.\n",
-		"| RabbitMQ |  |  |  | 5 k | ✗ | ✗ | ✗ |",
+		"The search chose for RabbitMQ, quorum queues: `queue=stream` at 1,000.\nRabbitMQ, quorum queues at 1,000: rmqbench got only 0.50 of the 10 k msg/s that its tool got.\n",
+		"| RabbitMQ, quorum queues |  |  |  | 5 k | ✗ | ✗ | ✗ |",
 		" | 1.50 s | ",
 		"Before.\n",
 		"After.\n",
-		"| RabbitMQ | 10,000 | ✗ not tried: ",
+		"| RabbitMQ, quorum queues | 10,000 | ✗ not tried: ",
 	} {
 		require.Contains(t, string(page), want)
 	}

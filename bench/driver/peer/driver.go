@@ -47,7 +47,7 @@ func unsupported(format string, args ...any) error {
 	return &bench.UnsupportedError{Why: fmt.Sprintf(format, args...)}
 }
 
-// Abilities declares the four methods that follow, and the settings and the referee of the system.
+// Abilities declares the five methods that follow, and the settings and the referee of the system.
 func (d *Driver) Abilities() bench.DriverAbilities {
 	can := bench.DriverAbilities{Can: d.Can, Shared: d.Shared, Keeps: d.Keeps, Cold: d.Cold, Compiles: d.compiles, Referee: d.referee}
 	if t, ok := d.System.(Tunable); ok {

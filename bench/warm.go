@@ -16,6 +16,11 @@ const (
 	coldWarmups = 10
 )
 
+// LongestWarmup is the most time under load that a new server gets before its first measurement, with that Plan.ServerWarmup.
+func LongestWarmup(serverWarmup time.Duration) time.Duration {
+	return (1 + coldWarmups + 1) * serverWarmup // at full speed, until it has compiled, and again after the search
+}
+
 // warmNew loads a server that has had no load yet, at full speed for Plan.ServerWarmup and then until it has compiled.
 func (r *matrixRun) warmNew(ctx context.Context, rep *results.Rep, w Workload) error {
 	cold := driverAbilities(r.p.Drivers[w.Cell.Driver]).Cold

@@ -46,7 +46,7 @@ const (
 	stoppedFile = "stopped.txt"
 	// patientSteps bounds a run in multiples of the patience: three steps that rmqbench bounds, and reading back.
 	patientSteps = 4
-	// searchLimit is what a run of another broker gets on top of that, for its search and its referee.
+	// searchLimit is what a run of another broker gets on top of that and its warm-up, for its search and its referee.
 	searchLimit = 3 * time.Minute
 )
 
@@ -191,7 +191,7 @@ func (r topicRun) measure(ctx context.Context, o *Options, dir string) error {
 	}
 	limit := patientSteps*o.Patience + warm + o.Duration
 	if !r.system.ours() {
-		limit += o.ServerWarmup + searchLimit
+		limit += bench.LongestWarmup(o.ServerWarmup) + searchLimit
 	}
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -233,6 +233,7 @@ type outcome struct {
 	result  *results.Result
 	search  *results.Search // nil if there was nothing to try
 	env     *results.Env
+	caveat  string // why a report would not rank the result
 	stopped string
 }
 
@@ -264,7 +265,12 @@ func (r topicRun) read(o *Options) *outcome {
 	if result.Counts.Acked == 0 {
 		return &outcome{stopped: "it acknowledged nothing while it was measured"}
 	}
-	return &outcome{result: result, search: run.Manifest.SearchOf(run.Cells[0].Reps[0].Cell), env: run.Env}
+	return &outcome{
+		result: result,
+		search: run.Manifest.SearchOf(run.Cells[0].Reps[0].Cell),
+		env:    run.Env,
+		caveat: run.Summarize().Cells[0].Unranked,
+	}
 }
 
 // corruption describes the faults that reading back has found, "" if there are none. r may be nil.

@@ -62,6 +62,7 @@ type curve struct {
 	*system
 	at       map[int][]*results.Result // the rounds, by the number of topics
 	searches map[int]*results.Search
+	caveats  map[int]string
 	end      int // smallest number of topics that it cannot handle; 0: not known
 	why      string
 }
@@ -72,7 +73,7 @@ func readCurves(o *Options) (curves []curve, about string) {
 	machine := "one machine"
 	var versions []string
 	for _, s := range systems {
-		c := curve{system: s, at: map[int][]*results.Result{}, searches: map[int]*results.Search{}}
+		c := curve{system: s, at: map[int][]*results.Result{}, searches: map[int]*results.Search{}, caveats: map[int]string{}}
 		tried := false
 		for _, topics := range decades {
 			for round := range o.Reps {
@@ -83,6 +84,7 @@ func readCurves(o *Options) (curves []curve, about string) {
 				}
 				c.at[topics] = append(c.at[topics], got.result)
 				c.searches[topics] = got.search
+				c.caveats[topics] = got.caveat
 				runs++
 				if len(got.result.FailedGates()) > 0 {
 					disturbed++
@@ -112,11 +114,14 @@ func readCurves(o *Options) (curves []curve, about string) {
 	return curves, about
 }
 
-// settings returns a line with the settings that have won over the defaults, and one for each objection of a referee.
+// settings returns a line with the settings that have won over the defaults, and one for each point that a report would not rank.
 func (c curve) settings() string {
 	var won, objections []string
 	where := map[string][]string{}
 	for _, topics := range decades {
+		if why := c.caveats[topics]; why != "" {
+			objections = append(objections, fmt.Sprintf("%s at %s: %s.\n", c.name, grouped(topics), why))
+		}
 		search := c.searches[topics]
 		if search == nil {
 			continue
@@ -126,9 +131,6 @@ func (c curve) settings() string {
 				won = append(won, text)
 			}
 			where[text] = append(where[text], grouped(topics))
-		}
-		if why := search.Referee.Objection(); why != "" {
-			objections = append(objections, fmt.Sprintf("%s at %s: %s.\n", c.name, grouped(topics), why))
 		}
 	}
 	for i, text := range won {

@@ -174,6 +174,10 @@ func (s *search) near(share float64) (near []*results.Try) {
 // try adds one measurement to t.
 func (s *search) try(ctx context.Context, t *results.Try) error {
 	r, err := s.measure(ctx, t.Setting)
+	if err == nil && r.RatePerS() == 0 {
+		// A try is short. One stall, such as a consumer that starts late, must not rule out the best setting.
+		r, err = s.measure(ctx, t.Setting)
+	}
 	if cannot, ok := errors.AsType[*UnsupportedError](err); ok && ctx.Err() == nil {
 		t.Why = cannot.Why
 		return nil

@@ -100,6 +100,16 @@ func TestSearchMakesFewTopics(t *testing.T) {
 	})
 }
 
+// Proves that the best setting wins although nothing was acknowledged in its first try.
+func TestSearchRepeatsAStalledTry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &tunable{settings: []map[string]string{{results.FactorLinger: "5ms"}}, first: time.Second}
+		search, _ := searched(t, f, nil)
+		require.Empty(t, search.Setting())
+		require.NotContains(t, search.Tries[0].PerS, 0.0)
+	})
+}
+
 // Proves that one try does not decide a search: neither a lucky one, nor that of a cold server.
 func TestSearchOutlastsOneOddTry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

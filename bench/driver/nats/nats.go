@@ -388,7 +388,8 @@ func (system) Follow(
 			defer one.Unlock()
 			take(m.Data())
 		}
-		reading, err := consumer.Consume(handle, jetstream.PullMaxMessages(4096))
+		// With the default heartbeat a lost pull request is repeated after 30 s, later than a run waits for its consumers.
+		reading, err := consumer.Consume(handle, jetstream.PullMaxMessages(4096), jetstream.PullHeartbeat(time.Second))
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}

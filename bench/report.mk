@@ -42,8 +42,9 @@ report-peers: build
 	@[ -n '$(RUN)' ] || [ -x $(MEASURE) ] || { new=$(REPORT_DIR)/bin.new; rm -rf $$new && mkdir -p $$new && \
 		cp $(BIN)/rmqbench $(BIN)/programs/* $$new && ln -s $(PEERS_DIR) $$new/peers && mv $$new $(REPORT_DIR)/bin; }
 
+# A complete run also ends with 1 if a system has failed its audit. That is a result; publishing rejects an incomplete run.
 $(RUN_SECTIONS:%=report-%): report-%: report-peers
-	$(if $(RUN),,$(MEASURE) run $(FLAGS_$*) --resume --out $(REPORT_DIR)/$*)
+	$(if $(RUN),,$(MEASURE) run $(FLAGS_$*) --resume --out $(REPORT_DIR)/$* || [ $$? = 1 ])
 	$(if $(RUN)$(filter-out benchmarks,$*),,$(MEASURE) powercut --driver=$(CUT_SYSTEMS) $(CUT_FLAGS) --resume --out $(REPORT_DIR)/$* || \
 		{ [ $$? != 130 ] && echo "make report: no power cuts"; })
 	$(BIN)/rmqbench report $(or $(RUN),$(REPORT_DIR)/$*) --publish $(PAGE) $(if $(filter file,$(origin PAGE)),--section=$* --overview=README.md,$(if $(filter-out benchmarks,$*),--section=$*))

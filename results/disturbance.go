@@ -2,6 +2,7 @@ package results
 
 import (
 	"fmt"
+	"math"
 	"strings"
 )
 
@@ -17,6 +18,7 @@ type Disturbance struct {
 func (r *Run) Disturbance() Disturbance {
 	var d Disturbance
 	worst := map[string]Gate{}
+	severest := map[string]float64{}
 	for _, c := range r.Cells {
 		for _, rep := range c.Reps {
 			for _, res := range rep.Parts() {
@@ -26,9 +28,10 @@ func (r *Run) Disturbance() Disturbance {
 				}
 				d.Touched++
 				for _, g := range res.FailedGates() {
-					w, known := worst[g.Name]
-					if !known || g.Amount > w.Amount {
+					most, known := severest[g.Name]
+					if severity := res.severity(g); !known || severity > most {
 						worst[g.Name] = g
+						severest[g.Name] = severity
 					}
 				}
 			}
@@ -43,6 +46,25 @@ func (r *Run) Disturbance() Disturbance {
 	return d
 }
 
+// severity orders the failures of one gate; more is worse. A gate stores an Amount only where its value is a share.
+func (r *Result) severity(g Gate) float64 {
+	switch res := r.Resources; {
+	case g.Name == namePacing && r.Pacing != nil:
+		return r.Pacing.P99
+	case g.Name == nameDeviceBytes:
+		return orZero(r.WriteAmplification())
+	case g.Name == nameFreeDisk:
+		return -orZero(res.FreeDiskFrac)
+	case g.Name == nameSwap && res.SwapInOut != nil:
+		return float64(*res.SwapInOut)
+	case g.Name == nameClock:
+		return math.Abs(orZero(res.ClockStepUS))
+	case g.Name == nameRange:
+		return float64(r.Counts.OutOfRange)
+	}
+	return g.Amount
+}
+
 // Said describes the first causes: "CPU of other processes up to 38 % and 2 other causes". It returns "" if there are
 // none.
 func (d Disturbance) Said() string {
@@ -50,7 +72,11 @@ func (d Disturbance) Said() string {
 	var said []string
 	for _, g := range d.Causes[:min(most, len(d.Causes))] {
 		value := strings.TrimPrefix(g.Value, "p99 ")
-		said = append(said, g.Title()+" up to "+value)
+		bound := " up to "
+		if g.Name == nameFreeDisk {
+			bound = " down to "
+		}
+		said = append(said, g.Title()+bound+value)
 	}
 	text := strings.Join(said, ", ")
 	if more := len(d.Causes) - most; more > 0 {

@@ -11,7 +11,7 @@ import (
 )
 
 // Picture writes the rates of all systems as a self-contained SVG image: bars, with a scale for each promise and load.
-// Two loads are drawn side by side.
+// Two loads are drawn side by side. Under a given load with consumers the bars are latencies, as all rates are the same.
 func (r *Renderer) Picture(w io.Writer) error {
 	const (
 		width = imageWidth
@@ -52,7 +52,7 @@ func (r *Renderer) Picture(w io.Writer) error {
 	}
 	h += top
 
-	s := newImage(h, "Throughput (msg/s) of each system")
+	s := newImage(h, pictured(tables, "Throughput (msg/s)")+" of each system")
 	each := (width - left) / float64(columns)
 	if columns == 2 {
 		for i, load := range loads {
@@ -85,6 +85,24 @@ func (r *Renderer) Picture(w io.Writer) error {
 	return err
 }
 
+// pictured names the figure of the bars; throughput is its name for a rate.
+func pictured(tables []*systemsTable, throughput string) string {
+	for _, t := range tables {
+		if slices.ContainsFunc(t.systems, system.byLatency) {
+			return "Latency to the consumer (p99)"
+		}
+	}
+	return throughput
+}
+
+// bar returns the figure that the picture has for a system, and its text.
+func (s system) bar() (float64, string) {
+	if s.byLatency() {
+		return s.cell.Open.E2EP99, usText(s.cell.Open.E2EP99)
+	}
+	return s.rate(), results.FormatRate(s.rate())
+}
+
 // names returns the systems of a promise that have a figure, the fastest under the first load first.
 func (p *promise) names() (names []string) {
 	for _, t := range p.tables {
@@ -97,13 +115,14 @@ func (p *promise) names() (names []string) {
 	return names
 }
 
-// bars draws the rate of each system in the row of its name.
+// bars draws the figure of each system in the row of its name.
 func (t *systemsTable) bars(s *svg, names []string, x, y, width, rowH float64) {
 	const right = 112.0 // for the figures
 	most := 0.0
 	for _, sys := range t.systems {
 		if sys.usable() {
-			most = max(most, sys.rate())
+			figure, _ := sys.bar()
+			most = max(most, figure)
 		}
 	}
 
@@ -122,9 +141,10 @@ func (t *systemsTable) bars(s *svg, names []string, x, y, width, rowH float64) {
 			class = "swatch1"
 		}
 		at := y + rowH*float64(slices.Index(names, sys.name))
-		end := along.at(sys.rate())
+		figure, text := sys.bar()
+		end := along.at(figure)
 		s.rect(class, x, at+4, math.Max(1, end-x), rowH-8, 2)
-		s.text("value", "start", end+8, at+rowH/2+4, results.FormatRate(sys.rate()))
+		s.text("value", "start", end+8, at+rowH/2+4, text)
 	}
 }
 

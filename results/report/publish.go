@@ -364,7 +364,7 @@ func (r *Renderer) PublishPage(w io.Writer, beside Beside) error {
 			"Systems share a table only where an acknowledgement guarantees the same."),
 		markup(r.conditions()),
 		listOf("", r.run.Manifest.Notes),
-		markup("![Throughput of each system, one chart for each guarantee]("+beside.Rates+")"),
+		markup("!["+pictured(tables, "Throughput")+" of each system, one chart for each guarantee]("+beside.Rates+")"),
 	)
 	if beside.Curves != "" {
 		page.add(

@@ -22,7 +22,7 @@ func (r *Renderer) PublishSummary(w io.Writer, beside Beside) error {
 	section := titled("",
 		lines(r.conditions(), r.summarySetup()),
 		listOf("", r.run.Manifest.Notes),
-		markup("![Throughput of each system, one chart for each durability class]("+beside.Rates+")"),
+		markup("!["+pictured(tables, "Throughput")+" of each system, one chart for each durability class]("+beside.Rates+")"),
 	)
 	section.add(summaryTables(tables))
 	if beside.OverTime != "" {

@@ -79,6 +79,28 @@ func TestSystemsWithConsumers(t *testing.T) {
 	require.Regexp(t, `nats +– +not measured +–`, b.String())
 }
 
+// Proves that the picture of a given load with consumers has their latency, not the rate that all systems share.
+func TestPictureOfEndToEndLatency(t *testing.T) {
+	st := compared(t)
+	run, err := st.Load()
+	require.NoError(t, err)
+	for _, c := range run.Cells {
+		for _, rep := range c.Reps {
+			rep.Closed = nil
+			rep.Open.Latency.EndToEnd = &results.Latency{N: 9, P50: 100, P99: 7000}
+			rep.Open.Throughput.ConsumedPerS = rep.Open.Throughput.AckedPerS
+			require.NoError(t, st.WriteResult(rep))
+		}
+	}
+	r, err := report.New(st)
+	require.NoError(t, err)
+	var b bytes.Buffer
+	require.NoError(t, r.Picture(&b))
+	require.Contains(t, b.String(), "Latency to the consumer (p99) of each system")
+	require.Contains(t, b.String(), ">7 ms<")
+	require.NotContains(t, b.String(), "msg/s")
+}
+
 // Proves the screen and the Markdown of a run that compares systems: a table for each durability class, the fastest
 // first, with a row for what could not be measured.
 func TestSystems(t *testing.T) {

@@ -81,7 +81,7 @@ func (s *Store) archive(w io.Writer, keep detail) error {
 			continue // not every run has all of them
 		}
 		if err == nil {
-			err = add(name, b)
+			err = add(name, withoutDataDir(b, run.Env))
 		}
 		if err != nil {
 			return err
@@ -103,6 +103,17 @@ func (s *Store) archive(w io.Writer, keep detail) error {
 		}
 	}
 	return errors.Join(out.Close(), packed.Close())
+}
+
+// withoutDataDir shortens the directory of the stores to "data" in a JSON file. Archives are published, and that path
+// often has the name of a user.
+func withoutDataDir(file []byte, env *Env) []byte {
+	if env == nil || !filepath.IsAbs(env.Disk.Dir) {
+		return file
+	}
+	quoted, _ := json.Marshal(env.Disk.Dir) // a string always has an encoding
+	dir := string(quoted[:len(quoted)-1])
+	return []byte(strings.NewReplacer(dir+`"`, `"data"`, dir+"/", `"data/`).Replace(string(file)))
 }
 
 // detailed returns a file of a repetition, reduced to the detail that the archive keeps.

@@ -59,3 +59,21 @@ func TestForeignArchive(t *testing.T) {
 		require.ErrorContains(t, results.Unpack(&b, t.TempDir()), "is no file of a run")
 	}
 }
+
+// Proves that an archive does not reveal where the stores were.
+func TestArchiveHidesTheDataDir(t *testing.T) {
+	st, err := resultstest.Write(filepath.Join(t.TempDir(), "run"), resultstest.Options{Reps: 1, DurS: 1})
+	require.NoError(t, err)
+	run, err := st.Load()
+	require.NoError(t, err)
+	run.Env.Disk.Dir = filepath.Join(t.TempDir(), "stores")
+	require.NoError(t, st.WriteEnv(run.Env))
+
+	var packed bytes.Buffer
+	require.NoError(t, st.Archive(&packed, 1<<30))
+	dir := t.TempDir()
+	require.NoError(t, results.Unpack(&packed, dir))
+	unpacked, err := results.Open(dir)
+	require.NoError(t, err)
+	require.Equal(t, "data", load(t, unpacked).Env.Disk.Dir)
+}

@@ -33,6 +33,8 @@ FLAGS_modes      = --driver=ours $(ROUNDS) --load=waiting,streaming --rate=max -
 .PHONY: report report-peers report-topics report-failover $(RUN_SECTIONS:%=report-%)
 
 report: $(SECTIONS:%=report-%) ## measure and publish the generated sections of docs/PERFORMANCE.md, in about 6 hours on a machine that does nothing else; it resumes until REPORT_DIR is removed; SECTIONS=steady, SYSTEMS=kafka,ours and REPS=1 take a part, RUN=DIR publishes a run that is there
+	@for s in $(if $(RUN),,$(SECTIONS)); do [ ! -e $(REPORT_DIR)/$$s.failed ] || \
+		{ echo "make report: a system has failed its audit in the section $$s; $(PAGE) names it"; exit 1; }; done
 
 .NOTPARALLEL: report
 
@@ -42,9 +44,11 @@ report-peers: build
 	@[ -n '$(RUN)' ] || [ -x $(MEASURE) ] || { new=$(REPORT_DIR)/bin.new; rm -rf $$new && mkdir -p $$new && \
 		cp $(BIN)/rmqbench $(BIN)/programs/* $$new && ln -s $(PEERS_DIR) $$new/peers && mv $$new $(REPORT_DIR)/bin; }
 
-# A complete run also ends with 1 if a system has failed its audit. That is a result; publishing rejects an incomplete run.
+# A complete run also ends with 1 if a system has failed its audit. That is a result: it is published, and the report
+# fails after its last section. Publishing rejects an incomplete run.
 $(RUN_SECTIONS:%=report-%): report-%: report-peers
-	$(if $(RUN),,$(MEASURE) run $(FLAGS_$*) --resume --out $(REPORT_DIR)/$* || [ $$? = 1 ])
+	$(if $(RUN),,rm -f $(REPORT_DIR)/$*.failed; $(MEASURE) run $(FLAGS_$*) --resume --out $(REPORT_DIR)/$* || \
+		{ [ $$? = 1 ] && touch $(REPORT_DIR)/$*.failed; })
 	$(if $(RUN)$(filter-out benchmarks,$*),,$(MEASURE) powercut --driver=$(CUT_SYSTEMS) $(CUT_FLAGS) --resume --out $(REPORT_DIR)/$* || \
 		{ [ $$? != 130 ] && echo "make report: no power cuts"; })
 	$(BIN)/rmqbench report $(or $(RUN),$(REPORT_DIR)/$*) --publish $(PAGE) $(if $(filter file,$(origin PAGE)),--section=$* --overview=README.md,$(if $(filter-out benchmarks,$*),--section=$*))

@@ -231,9 +231,7 @@ func (r topicRun) measure(ctx context.Context, o *Options, dir string) error {
 // outcome is the result of a run, or the reason why it has none.
 type outcome struct {
 	result  *results.Result
-	search  *results.Search // nil if there was nothing to try
-	env     *results.Env
-	caveat  string // why a report would not rank the result
+	run     *results.Run // of one cell
 	stopped string
 }
 
@@ -265,12 +263,7 @@ func (r topicRun) read(o *Options) *outcome {
 	if result.Counts.Acked == 0 {
 		return &outcome{stopped: "it acknowledged nothing while it was measured"}
 	}
-	return &outcome{
-		result: result,
-		search: run.Manifest.SearchOf(run.Cells[0].Reps[0].Cell),
-		env:    run.Env,
-		caveat: run.Summarize().Cells[0].Unranked,
-	}
+	return &outcome{result: result, run: run}
 }
 
 // corruption describes the faults that reading back has found, "" if there are none. r may be nil.

@@ -60,11 +60,10 @@ func grouped(n int) string {
 // curve holds all measurements of one system.
 type curve struct {
 	*system
-	at       map[int][]*results.Result // the rounds, by the number of topics
-	searches map[int]*results.Search
-	caveats  map[int]string
-	end      int // smallest number of topics that it cannot handle; 0: not known
-	why      string
+	at   map[int][]*results.Result // the rounds, by the number of topics
+	runs map[int]*results.Run      // of the last round
+	end  int                       // smallest number of topics that it cannot handle; 0: not known
+	why  string
 }
 
 // readCurves reads all runs, and describes the machine and the versions. A system that was never tried has no curve.
@@ -73,7 +72,7 @@ func readCurves(o *Options) (curves []curve, about string) {
 	machine := "one machine"
 	var versions []string
 	for _, s := range systems {
-		c := curve{system: s, at: map[int][]*results.Result{}, searches: map[int]*results.Search{}, caveats: map[int]string{}}
+		c := curve{system: s, at: map[int][]*results.Result{}, runs: map[int]*results.Run{}}
 		tried := false
 		for _, topics := range decades {
 			for round := range o.Reps {
@@ -83,13 +82,12 @@ func readCurves(o *Options) (curves []curve, about string) {
 					continue
 				}
 				c.at[topics] = append(c.at[topics], got.result)
-				c.searches[topics] = got.search
-				c.caveats[topics] = got.caveat
+				c.runs[topics] = got.run
 				runs++
 				if len(got.result.FailedGates()) > 0 {
 					disturbed++
 				}
-				if e := got.env; e != nil {
+				if e := got.run.Env; e != nil {
 					machine = fmt.Sprintf("%d cores (%s) and %s", e.Host.CPUs, e.Host.CPUModel, e.Disk.FSType)
 				}
 				if t := got.result.Target; t != nil && !slices.Contains(versions, t.Name+" "+t.Version) {
@@ -119,10 +117,14 @@ func (c curve) settings() string {
 	var won, objections []string
 	where := map[string][]string{}
 	for _, topics := range decades {
-		if why := c.caveats[topics]; why != "" {
+		run := c.runs[topics]
+		if run == nil {
+			continue
+		}
+		if why := run.Summarize().Cells[0].Unranked; why != "" {
 			objections = append(objections, fmt.Sprintf("%s at %s: %s.\n", c.name, grouped(topics), why))
 		}
-		search := c.searches[topics]
+		search := run.Manifest.SearchOf(run.Cells[0].Reps[0].Cell)
 		if search == nil {
 			continue
 		}

@@ -67,10 +67,10 @@ func (w *Workload) senders(part results.Part) int {
 }
 
 // bySlot reports whether each connection keeps the same number of messages in flight. That applies to a closed loop
-// with connections as a factor and without batches.
+// without batches. In turn they would scatter each acknowledged batch over all connections, which no application does,
+// and which cost Kafka's client two fifths of its throughput.
 func (w *Workload) bySlot(part results.Part) bool {
-	extra := w.Cell.Extra
-	return part == results.PartClosed && extra[FactorConnections] != "" && extra["batch"] == ""
+	return part == results.PartClosed && w.Cell.Extra["batch"] == ""
 }
 
 // validateLoads checks the factors above.

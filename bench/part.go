@@ -368,6 +368,7 @@ func (p *partRun) makeWorkers(session Session, topics []string) error {
 			wk.tally = p.tally
 			wk.ackedSeqs = nil
 			wk.lanes = 0
+			wk.outruns = p.outruns
 		}
 		if Lite(w.Cell) {
 			wk.msg.Properties = message.AppendProperty(wk.msg.Properties, message.PropLiteTopic, liteTemplate)

@@ -73,3 +73,23 @@ func TestSteadyAudit(t *testing.T) {
 		require.Regexp(t, `^p99 \+\d+ %$`, r.Trend.Drift())
 	})
 }
+
+// Proves that producers at full speed do not let retention overtake a slow consumer, and that each connection keeps its
+// own messages in flight.
+func TestSteadyProducersWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fanOut{}
+		f.send = func(ops []*Op) { after(quickly(), ops) }
+		w := Workload{Cell: testCell(), Duration: 10 * time.Second, Grace: 10 * time.Second, Workers: 1}
+		w.Cell.Consumers, w.Cell.SizeBytes = 1, 4096
+		w.Cell = w.Cell.With(map[string]string{results.FactorRetain: "16MiB"})
+		out, err := Task{Workload: w, Part: results.PartClosed, RunID: 5}.Run(t.Context(), following{f}, t.TempDir(), Hooks{Sleep: time.Sleep})
+		require.NoError(t, err)
+		r := out.Result
+		require.InDelta(t, 2000, r.RatePerS(), 30)
+		require.Less(t, (r.Throughput.AckedPerS-r.RatePerS())*10*4096, float64(8<<20), "the backlog")
+		require.True(t, r.Verify.OK(), r.Verify.Said())
+		require.Zero(t, r.Verify.Expired)
+		require.True(t, f.c.BySlot)
+	})
+}

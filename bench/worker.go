@@ -14,10 +14,11 @@ import (
 )
 
 const (
-	maxVector  = 256                   // messages handed over in one call
-	maxSleep   = 50 * time.Microsecond // between checks of the schedule, see nanosleep
-	parkCheck  = 20 * time.Millisecond // how long a worker of a closed loop waits before it checks the clock
-	drainSleep = 200 * time.Microsecond
+	maxVector   = 256                   // messages handed over in one call
+	maxSleep    = 50 * time.Microsecond // between checks of the schedule, see nanosleep
+	parkCheck   = 20 * time.Millisecond // how long a worker of a closed loop waits before it checks the clock
+	drainSleep  = 200 * time.Microsecond
+	outrunCheck = time.Millisecond
 
 	sampledSends = 16 // the CPU time of Send is measured for one vector in this many
 )
@@ -51,6 +52,7 @@ type worker struct {
 	maxBytes  int64         // of this worker; 0: no bound
 	warmBytes int64         // of these, at most so many before measuring
 	sleep     func(time.Duration)
+	outruns   func() bool // closed loop: whether the consumers are so far behind that it must wait; may be nil
 
 	ops      []Op
 	free     []*Op // not in flight
@@ -357,12 +359,21 @@ func (w *worker) runClosed(ctx context.Context) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 
+	var checked int64 // when outruns was last false
 	for ctx.Err() == nil && w.err == nil {
 		began := w.clock.now()
 		if began >= w.win.t1.Load() {
 			break
 		}
 		w.drain()
+		if w.outruns != nil && began-checked >= int64(outrunCheck) {
+			if w.outruns() {
+				w.rec.tick(w.clock.now())
+				time.Sleep(outrunCheck)
+				continue
+			}
+			checked = began
+		}
 		if len(w.free) == 0 {
 			w.rec.tick(w.clock.now())
 			w.in.wait(timer)

@@ -25,11 +25,7 @@ func RetainedSegment(retain int64) int64 {
 // outruns reports whether the slowest consumer group is behind by a third of what is kept. Producers at full speed then
 // wait for it: once retention overtakes a consumer, a run measures how the system collapses, not what it sustains.
 func (p *partRun) outruns() bool {
-	var stored int64
-	for _, w := range p.workers {
-		stored += w.pub.stored.Load()
-	}
-	return 3*(stored-p.leastConsumed())*p.wl.recordBytes() >= p.wl.Cell.Bytes(results.FactorRetain)
+	return 3*(p.stored()-p.leastConsumed())*p.wl.recordBytes() >= p.wl.Cell.Bytes(results.FactorRetain)
 }
 
 // verifyPassed returns the outcome of the tally.

@@ -578,6 +578,7 @@ func TestVerifier(t *testing.T) {
 			r := sm.records[rng.IntN(len(sm.records))]
 			if round > 5 {
 				b[r.Pos+rng.Int64N(min(int64(r.Size), 100<<(round%2*5)))] ^= 1 << rng.IntN(8)
+				b = append(b, make([]byte, 16<<10)...) // a length that has grown shows only when the stream has come so far
 			}
 			v, err := s.NewVerifier(t.Context())
 			for len(b) > 0 && err == nil {

@@ -166,16 +166,17 @@ func (s *Service) Save() error {
 	if next == nil || next.Log > s.o.Safe() {
 		return nil
 	}
-	if err := s.o.Save(next.encode()); err != nil {
-		return err
-	}
+	err := s.o.Save(next.encode())
 
+	// After a failure the newest state is next, not this one again. A master without its slave fails for as long as that is
+	// away, and retention may meanwhile remove the deliveries that an old state lacks.
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.dirty = s.dirty || err != nil
 	if s.next == next {
 		s.next = nil
 	}
-	return nil
+	return err
 }
 
 // State returns the present progress.

@@ -102,6 +102,10 @@ sshd: # for the tests across hosts, which need root anyway; no service is starte
 hosts-test: go-version sshd ## rmqbench through a real sshd in network namespaces, and with a link between replicas (needs root)
 	RMQ_HOSTS=all $(GO) test -count=1 ./test/hosts
 
+.PHONY: bucket-test
+bucket-test: go-version peer-seaweedfs ## the tests of buckets against SeaweedFS
+	$(GO) test -tags seaweedfs -count=1 ./internal/lab/seaweed
+
 vet: go-version
 	$(GO) vet ./...
 
@@ -260,4 +264,4 @@ clean: ## remove what was built
 clean-tree:
 	@[ -z "$$(git status --porcelain)" ] || { echo "the working tree is not clean:"; git status --short; exit 1; }
 
-ci: fmt-check vet test-long api tidy-check generate lint race-short fuzz-smoke explore-short drills-short soak-short robust-short corruption-short conformance guides interop-store interop-short test-plain cross chart-test package-test k8s-short clean-tree ## what CI runs after the tests
+ci: fmt-check vet test-long api tidy-check generate lint race-short fuzz-smoke explore-short drills-short soak-short robust-short corruption-short conformance bucket-test guides interop-store interop-short test-plain cross chart-test package-test k8s-short clean-tree ## what CI runs after the tests

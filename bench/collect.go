@@ -251,6 +251,7 @@ func (p *partRun) resources(a, b, first, last *snapshot) results.Resources {
 		EngineFlushes: diff(a.target.Flushes, b.target.Flushes),
 		EngineWrites:  diff(a.target.Writes, b.target.Writes),
 		EarlyAcks:     diff(first.target.EarlyAcks, last.target.EarlyAcks),
+		Bucket:        b.target.Bucket.Since(a.target.Bucket),
 		PrepareBytes:  b.target.PreparedBytes - a.target.PreparedBytes,
 		DevWriteBytes: diff(a.disk.WriteBytes, b.disk.WriteBytes),
 		DevWrites:     diff(a.disk.Writes, b.disk.Writes),

@@ -109,7 +109,8 @@ type Counters struct {
 	// ClientNanos is the CPU time of other processes that help to generate the load; nil if there are none.
 	ClientNanos *int64
 
-	Replicas *Replicas // nil where that is not known
+	Bucket   *results.Bucket // nil without one
+	Replicas *Replicas       // nil where that is not known
 }
 
 // Replicas is the state of the nodes that hold one log.

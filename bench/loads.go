@@ -198,6 +198,23 @@ func (w *Workload) validateLink(complain func(format string, args ...any)) {
 	}
 }
 
+// validateTier checks the factor tier.
+func (w *Workload) validateTier(complain func(format string, args ...any)) {
+	c := w.Cell
+	level := c.Extra[results.FactorTier]
+	switch _, _, err := results.ParseTier(level); {
+	case err != nil:
+		complain("%v", err)
+	case level == "":
+	case c.Driver != "wire" && c.Driver != "ours" && c.Driver != "grpc" || c.Extra["target"] != "":
+		complain("--tier=%s needs brokers of rmq that rmqbench starts: use --driver=wire without --target", level)
+	case Lite(c):
+		complain("--tier=%s with lite topics: they are not read from a bucket, use --topic-kind=ordinary", level)
+	case w.Kill || c.Linked():
+		complain("--tier=%s with --kill or a link between replicas: measure them apart", level)
+	}
+}
+
 const (
 	maxLinkDelay = time.Second
 	minLinkRate  = 128 << 10 // bytes a second

@@ -152,6 +152,7 @@ func (w *Workload) Validate() error {
 	w.validateTopics(complain)
 	w.validateSteady(complain)
 	w.validateLink(complain)
+	w.validateTier(complain)
 	if c.Entropy < 0 || c.Entropy > 1 || math.IsNaN(c.Entropy) {
 		complain("--entropy=%v is out of range: use 0 to 1", c.Entropy)
 	}
@@ -273,6 +274,7 @@ func (w *Workload) NeedBytes() int64 {
 		data = int64(loadS * 2e9) // more bytes a second than any log that was measured
 	}
 
+	written := data
 	if retain := w.Cell.Bytes(results.FactorRetain); retain > 0 {
 		// Retention runs about once a second, and deleted files take a moment to go.
 		data = min(int64(loadS*2e9), retain+2*fastestLog)
@@ -281,6 +283,9 @@ func (w *Workload) NeedBytes() int64 {
 	data += w.backlogMessages() * w.recordBytes()
 	if w.EveryTopic || Lite(w.Cell) {
 		data += int64(w.Cell.Topics) * (HeaderBytes + recordOverhead)
+	}
+	if w.Cell.Extra[results.FactorTier] != "" {
+		data += (min(written, int64(loadS*fastestLog)) + w.backlogMessages()*w.recordBytes()) / int64(w.Nodes()) // the bucket is on this disk too
 	}
 	queues := int64(ordinaryTopics(w.Cell)) * int64(w.Cell.Queues) * 4096
 	return int64(w.Nodes()) * (data + data/8 + 2*seg + queues)

@@ -57,7 +57,7 @@ func TestUpdateTopicRefused(t *testing.T) {
 		{"T", []string{"attributes", "+queue.type=RocksDBCQ"}, 1, "value is not in set: RocksDBCQ, use one of SimpleCQ"},
 		{"T", []string{"attributes", "+cleanup.policy=COMPACTION"}, 1, "deletes by age only"},
 		{"T", []string{"attributes", "+lite.topic.expiration=soon"}, 1, "not a number"},
-		{"T", []string{"attributes", "+reserve.time=720"}, 1, "keep their messages for fileReservedTime"},
+		{"T", []string{"attributes", "+reserve.time=720"}, 1, "above fileReservedTime=72"},
 		{"T", []string{"attributes", "+message.type=a-b"}, 1, "kv string format wrong"},
 		{"Old", []string{"attributes", "+queue.type=SimpleCQ"}, 1, "attempt to update an unchangeable attribute. key: queue.type"},
 		{"Old", []string{"attributes", "-reserve.time"}, 1, "attempt to delete a nonexistent key: reserve.time"},

@@ -28,6 +28,7 @@ import (
 	"rmq/broker/internal/slave"
 	"rmq/broker/internal/storage"
 	"rmq/broker/internal/tables"
+	"rmq/broker/internal/tiering"
 	"rmq/broker/tablelog"
 	"rmq/engine"
 	"rmq/internal/host"
@@ -64,7 +65,7 @@ type Options struct {
 	Clock        func() time.Time // nil: time.Now
 	// Open opens the storage, which reports changes of its role to events. nil: as configured.
 	Open func(ctx context.Context, o engine.Options, events replication.Events) (Store, error)
-	// Wrap puts a store of the program's own around the one that was opened, such as a tier. The broker keeps all that the
+	// Wrap puts a store of the program's own around the one that was opened. The broker keeps all that the
 	// inner one can do beyond [Store]: its flush, its retention pin, its repairs, promotions. It may be nil.
 	Wrap func(s Store) Store
 	// MemoryLimit limits the memory of the process, in bytes, unless memoryLimit is set; 0: no limit.
@@ -100,6 +101,7 @@ type Broker struct {
 	produce  *produce.Service
 	progress *progress.Service
 	reconfig *reconfig.Service
+	tiering  *tiering.Service
 	storage  *storage.Service
 	admin    *admin.Service
 	monitor  *monitor.Service
@@ -176,6 +178,8 @@ func assemble(o Options) *Broker {
 	b.produce = add(b, produce.New(n, b.mux, b.meta, b.register, b.clients, b.delay, b.receive))
 	b.progress = add(b, progress.New(n, b.meta, b.clients, b.pull, b.receive))
 	b.reconfig = add(b, reconfig.New(n, b.mux, b.tables, b.meta, b.register, changes))
+	b.tiering = add(b, tiering.New(n, b.tables, b.meta))
+	opening.Tier = b.tiering
 	b.storage = add(b, storage.New(n, b.tables, b.meta, b.receive, opening))
 	b.admin = add(b, admin.New(n, b.mux, b.meta, b.clients, b.pull, b.receive, b.progress))
 	b.monitor = add(b, monitor.New(n, monitor.Observed{

@@ -459,8 +459,12 @@ func (a *Admin) query(
 	defer cancel()
 
 	var found []*MessageExt
+	var limits string
 	err := a.eachBroker(ctx, h.Topic, func(addr, brokerName string) error {
 		resp, err := a.c.call(ctx, addr, protocol.RequestQueryMessage, h, nil)
+		if r, ok := errors.AsType[*protocol.RemoteError](err); ok && strings.HasPrefix(r.Remark, protocol.RemarkNotSearched) {
+			limits += "; " + brokerName + ": " + r.Remark
+		}
 		if hasCode(err, protocol.ResponseQueryNotFound) {
 			return nil
 		}
@@ -486,7 +490,7 @@ func (a *Admin) query(
 		return found, err
 	}
 	if len(found) == 0 {
-		return nil, fmt.Errorf("message of topic %s with key %s: %w", h.Topic, h.Key, ErrNotFound)
+		return nil, fmt.Errorf("message of topic %s with key %s: %w%s", h.Topic, h.Key, ErrNotFound, limits)
 	}
 	slices.SortStableFunc(found, func(x, y *MessageExt) int {
 		return x.StoreTime.Compare(y.StoreTime)

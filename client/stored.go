@@ -1,11 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"rmq/internal/run"
@@ -92,7 +94,7 @@ func (a *Admin) viewMessage(
 ) (*MessageExt, error) {
 	h := &protocol.ViewMessageHeader{Offset: id.Pos}
 	resp, err := a.call(ctx, addr, protocol.RequestViewMessageByID, h, nil)
-	if hasCode(err, protocol.ResponseSystemError) {
+	if hasCode(err, protocol.ResponseSystemError) && !isUnreadable(err) {
 		return nil, fmt.Errorf("message %s: %w: %w", id, ErrNotFound, err)
 	}
 	if err != nil {
@@ -115,13 +117,28 @@ func (a *Admin) Message(ctx context.Context, topic, id string) (*MessageExt, err
 	if topic == "" {
 		return a.MessageByOffsetID(ctx, id)
 	}
+	var unreadable error
 	// A unique key may parse as an offset id. Its address is then meaningless, so locate tries registered brokers.
 	if at, err := message.ParseID(id); err == nil {
-		if m, _, err := a.locate(ctx, at); err == nil {
+		m, _, err := a.locate(ctx, at)
+		if err == nil {
 			return m, nil
 		}
+		if isUnreadable(err) {
+			unreadable = err
+		}
 	}
-	return a.MessageByUniqueKey(ctx, topic, id)
+	m, err := a.MessageByUniqueKey(ctx, topic, id)
+	if err != nil {
+		return nil, cmp.Or(unreadable, err)
+	}
+	return m, nil
+}
+
+// isUnreadable reports whether a broker may have a message, and waits for its bucket or a repair.
+func isUnreadable(err error) bool {
+	r, ok := errors.AsType[*protocol.RemoteError](err)
+	return ok && strings.HasPrefix(r.Remark, protocol.RemarkNotReadable)
 }
 
 // ResumeTransaction makes a broker check a transaction again from the start. After too many checks its message is in

@@ -118,7 +118,7 @@ type cleanPlan struct {
 // planClean decides one round. It is a pure function of its arguments.
 //
 // files has all segments, oldest first. Segments below limit may be deleted. Above it are the last
-// segment, the one being written, those that a Hold pins, and those that the consume queues on disk do not
+// segment, the one being written, those that a Hold pins or the archive lacks, and those that the consume queues on disk do not
 // cover. usage has each disk concerned. now is in the time zone of deleteWhen.
 //
 // A round begins when the hour is one of deleteWhen, when a disk is above MaxUsedPercent, or
@@ -235,16 +235,17 @@ type cleanTarget interface {
 // Cleaner removes old segments and refuses appends on a disk that is too full. It works on the
 // goroutine "cleaner".
 type Cleaner struct {
-	o      atomic.Pointer[RetentionOptions]
-	t      cleanTarget
-	clock  func() time.Time
-	event  func(CleanEvent)
-	log    *slog.Logger
-	manual atomic.Int32  // rounds that are left of a request by hand
-	warned bool          // the log has a warning that the disk is above MaxUsedPercent
-	kick   chan struct{} // capacity 1: starts a round at once
-	level  int           // used percentage of the disk at the last call of judge
-	passed passed        // keeps a jump of the wall clock from expiring segments
+	o        atomic.Pointer[RetentionOptions]
+	t        cleanTarget
+	clock    func() time.Time
+	event    func(CleanEvent)
+	log      *slog.Logger
+	manual   atomic.Int32  // rounds that are left of a request by hand
+	warned   bool          // the log has a warning that the disk is above MaxUsedPercent
+	kick     chan struct{} // capacity 1: starts a round at once
+	archived bool          // removed segments are in an archive, so none is lost early
+	level    int           // used percentage of the disk at the last call of judge
+	passed   passed        // keeps a jump of the wall clock from expiring segments
 }
 
 func newCleaner(
@@ -419,7 +420,7 @@ func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 				Age:     age,
 				Reason:  plan.Reason,
 				Percent: plan.Percent,
-				Forced:  plan.Forced && age < time.Duration(o.ReservedHours)*time.Hour,
+				Forced:  plan.Forced && !c.archived && age < time.Duration(o.ReservedHours)*time.Hour,
 			})
 		}
 		if err := c.t.forget(files[i].End); err != nil {
@@ -589,6 +590,9 @@ func (t storeTarget) limitLocked() int64 {
 	tail := s.log.tail.Load()
 	tailSegment := tail - tail%s.o.SegmentBytes
 	limit := min(s.keeper.last, s.log.flushed.Load(), tailSegment)
+	if s.o.Archive != nil {
+		limit = min(limit, s.o.Archive.Shared())
+	}
 	return s.holds.lowest(limit)
 }
 

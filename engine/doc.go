@@ -33,6 +33,7 @@
 //	scrub sums checksums              the scrubber; checksums of records that have none
 //	acked segments ownfiles           how far the log was acknowledged; missing segments; corrupt small files
 //	read queueread readcache watch    reads by position, key, time and queue offset; waiting for arrivals
+//	archive                           a copy of the older log outside the store
 //	cleaner passed standstill         retention and disk levels; a clock that jumps; a disk that hangs
 //
 // # The life of a queue entry

@@ -127,6 +127,8 @@ type Options struct {
 	// a replica, and replace it by fillers if all replicas have answered and none has a sound copy. A single node has
 	// [NoReplicas]. nil: corruption is reported and stays as it is.
 	Replicas func() []Replica
+	// Archive has the older part of the log; nil: nothing has.
+	Archive Archive
 	// Dropping is called by [Open] before it truncates an end of the log that may have been acknowledged. An owner with
 	// replicas records here that this node must catch up before it counts again. An error ends Open. nil: nothing is
 	// called.

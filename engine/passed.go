@@ -3,6 +3,7 @@ package engine
 import (
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -14,8 +15,9 @@ const clockSlack = time.Minute
 
 // passed measures the time that has really passed. A wrong time server, or a host that wakes up with another date, can
 // set the wall clock days ahead for a moment, and by that clock every segment would expire. The running time of this
-// process is certain. Not for concurrent use.
+// process is certain. Safe for concurrent use.
 type passed struct {
+	mu      sync.Mutex
 	began   time.Time     // with the reading of the monotonic clock
 	base    time.Time     // the wall clock at began, as far as it is trusted
 	doubted time.Duration // how long the process had run when the clock was first seen ahead; 0: it is not ahead
@@ -23,6 +25,8 @@ type passed struct {
 
 // now returns the time by which segments age. It is never later than wall.
 func (p *passed) now(wall time.Time, log *slog.Logger) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	wall = wall.Round(0) // without the monotonic clock, by which nothing would be ahead
 	if p.began.IsZero() {
 		p.began = time.Now()

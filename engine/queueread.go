@@ -241,6 +241,10 @@ func (s *Store) takeEntries(
 		}
 
 		gone := e.IsFiller() || e.Offset < low
+		if gone && !e.IsFiller() && s.o.Archive != nil {
+			overtaken(r, query)
+			return true, nil
+		}
 		skip := gone || query.Match != nil && !query.Match(e.TagsHash)
 		switch {
 		case skip && !scan.trusted && !s.confirms(slot, e):
@@ -277,6 +281,10 @@ func (s *Store) takeEntries(
 			}
 			if errors.Is(err, ErrOffsetTooSmall) {
 				// Retention has removed the segment since low was read.
+				if s.o.Archive != nil {
+					overtaken(r, query)
+					return true, nil
+				}
 				r.NextOffset++
 				continue
 			}

@@ -16,6 +16,8 @@ import (
 type LogPoint struct {
 	Pos  int64 `json:"pos"`
 	Time int64 `json:"time"` // Unix milliseconds; no record before Pos has a later store time
+	// ByAge is set if the time decides, so that a record whose time cannot be read does not precede the point.
+	ByAge bool `json:"-"`
 }
 
 // Follows reports whether the record at pos, with this store time, precedes p.
@@ -101,8 +103,8 @@ func (s *Store) removeBefore(q *ConsumeQueue, point LogPoint, whole, partly *[]q
 		r := &ReadResult{}
 		defer r.Release()
 		err := s.addRange(r, queueSlot{q, offset}, e.Offset, int(e.Size), fromFile)
-		if errors.Is(err, ErrOffsetTooSmall) || IsDamage(err) {
-			return true, nil // the record is gone or has no time to trust: the position decides
+		if gone := errors.Is(err, ErrOffsetTooSmall); gone || IsDamage(err) {
+			return gone || !point.ByAge, nil // the record has no time to trust
 		}
 		return err == nil && point.Follows(e.Offset, message.StoreTime(r.pieces[0].b)), err
 	}

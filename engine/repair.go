@@ -108,7 +108,11 @@ func (r *repair) findSources(ctx context.Context) {
 	memory := s.memoryCopy()
 	r.sources = []*donor{{memory, r.limit}, {s.diskCopy(), r.limit}}
 	anchors := r.anchors(memory)
-	for _, replica := range s.o.Replicas() {
+	replicas := s.o.Replicas()
+	if s.o.Archive != nil && r.from < s.o.Archive.Shared() {
+		replicas = append(slices.Clone(replicas), s.o.Archive)
+	}
+	for _, replica := range replicas {
 		fetch := func(pos int64, n int) ([]byte, error) {
 			ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 			defer cancel()

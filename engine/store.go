@@ -326,6 +326,7 @@ func (s *Store) start() {
 	s.group.Go("keeper", s.keeper.run)
 	s.cleaner = newCleaner(storeTarget{s}, s.o.Retention, s.o.Clock, s.cleaned)
 	s.cleaner.log = s.o.Logger
+	s.cleaner.archived = s.o.Archive != nil
 	s.group.Go("cleaner", s.runCleaner)
 	s.group.Go("standstill", s.watchDisk)
 	s.group.Go("touch", s.touchDisk)

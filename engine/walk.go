@@ -124,6 +124,9 @@ type logReader struct {
 	// they get no visit.
 	siblings func(pos int64, rec *message.Record, b []byte) int
 
+	// other, if set, gets each frame that is not a record; of a blank only its head.
+	other func(pos int64, b []byte)
+
 	checkFiles bool // bytes from a file are verified, also by a walk that does not ask for it
 	inUnit     bool // the walk may begin at a record inside a unit
 }
@@ -292,8 +295,14 @@ func (l *CommitLog) walk(
 			if segmentEnd > end {
 				return pos, nil
 			}
+			if r.other != nil {
+				r.other(pos, b[:min(len(b), blankBytes)])
+			}
 			pos = segmentEnd
 			continue
+		}
+		if kind == FrameOther && r.other != nil {
+			r.other(pos, b[:min(len(b), n)])
 		}
 		if kind == FrameRecord {
 			if check {

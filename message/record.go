@@ -430,6 +430,11 @@ type Record struct {
 	raw []byte // the whole record
 }
 
+// Bytes returns the bytes that r was parsed from.
+func (r *Record) Bytes() []byte {
+	return r.raw[:r.Size]
+}
+
 // ParseRecord reads the record at the start of b into r, without copying and without checking
 // checksums ([Record.CheckCRC]).
 //

@@ -47,6 +47,7 @@ var defaultLevels = map[string]string{
 	FactorLinkDelay: "0s",
 	FactorLinkRate:  "0B",
 	FactorRetain:    "0B",
+	FactorTier:      TierOff,
 }
 
 // level returns the level of a factor in a cell, or the default of an extra factor that the cell does not name.

@@ -12,6 +12,7 @@ const (
 	nameErrors      = "errors"
 	nameSustained   = "load taken"
 	nameBacklog     = "backlog"
+	nameUpload      = "upload"
 	nameEarlyAcks   = "early acks"
 	nameFlushes     = "durability class"
 	nameMeasured    = "measured time"
@@ -207,6 +208,7 @@ func gatesOf(c Cell, r *Result, fsType string, cpus int, probe *Probe) []Gate {
 
 	sustainedGate(&l, r, cpus)
 	backlogGate(&l, c, r)
+	uploadGate(&l, r)
 	errorsGate(&l, r, cpus)
 	outside := r.Counts.OutOfRange
 	l.add(nameRange, fmt.Sprintf("%d outside", outside), "0 outside", outside == 0)

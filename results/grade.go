@@ -97,6 +97,7 @@ var gateTitles = []struct{ name, title string }{
 	{nameEarlyAcks, "acks before the promised flush"},
 	{nameSustained, "load taken"},
 	{nameBacklog, "consumers keep up"},
+	{nameUpload, "the upload keeps up"},
 	{nameFlushes, "flushes at the device"},
 	{nameMeasured, "time measured"},
 	{nameForeignCPU, "CPU of other processes"},

@@ -301,10 +301,11 @@ type Resources struct {
 	GCPauseP50US float64 `json:"gc_pause_p50_us,omitempty"`
 	GCPauseMaxUS float64 `json:"gc_pause_max_us,omitempty"`
 
-	LogBytes        int64    `json:"log_bytes,omitempty"`     // that records took in the log
-	EngineFlushes   *int64   `json:"flushes,omitempty"`       // syncs that the engine made
-	EngineWrites    *int64   `json:"writes,omitempty"`        // write calls that the engine made
-	EarlyAcks       *int64   `json:"early_acks,omitempty"`    // acks before their flush, by the engine; of the whole load
+	LogBytes        int64    `json:"log_bytes,omitempty"`  // that records took in the log
+	EngineFlushes   *int64   `json:"flushes,omitempty"`    // syncs that the engine made
+	EngineWrites    *int64   `json:"writes,omitempty"`     // write calls that the engine made
+	EarlyAcks       *int64   `json:"early_acks,omitempty"` // acks before their flush, by the engine; of the whole load
+	Bucket          *Bucket  `json:"bucket,omitempty"`
 	PrepareBytes    int64    `json:"prepare_bytes,omitempty"` // zeros written ahead; not in DevWriteBytes/LogBytes
 	DevWriteBytes   *int64   `json:"dev_write_bytes,omitempty"`
 	DevWrites       *int64   `json:"dev_writes,omitempty"`

@@ -79,6 +79,7 @@ type CellSummary struct {
 	E2EP99          float64  `json:"e2e_p99_us,omitempty"`
 	Backlog         *Backlog `json:"backlog,omitempty"` // medians
 
+	Bucket      *BucketSummary      `json:"bucket,omitempty"`
 	Replication *ReplicationSummary `json:"replication,omitempty"` // nil where the log is on one node only
 
 	Failed     []Gate   `json:"failed_gates,omitempty"`     // one per name
@@ -269,6 +270,7 @@ func (s *CellSummary) fill() {
 	s.Claimed = first.Claimed
 	s.InFly = first.Load.Outstanding
 
+	s.Bucket = s.summarizeBucket()
 	s.Rate = estimate((*Result).RatePerS)
 	s.Acked = estimate(func(r *Result) float64 { return r.Throughput.AckedPerS })
 	s.LogRate = med(func(r *Result) float64 { return r.Throughput.LogBytesPerS })

@@ -41,7 +41,7 @@ func tolerable(behind, perS, seconds float64) bool {
 
 // notSustained reports whether a failure of the gate means that a load was not sustained.
 func (g Gate) notSustained() bool {
-	return g.Name == nameSustained || g.Name == nameBacklog
+	return g.Name == nameSustained || g.Name == nameBacklog || g.Name == nameUpload
 }
 
 // sustainedGate compares the offered load with the messages answered in time.

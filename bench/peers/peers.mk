@@ -6,8 +6,9 @@ PEERS_DIR = $(CURDIR)/$(BIN)/peers
 NATS      = v2.15.3
 NATS_CLI  = v0.5.0
 RABBITMQ  = 4.2.4
+SEAWEEDFS = 4.18
 
-.PHONY: peers peer-perftest $(PEERS:%=peer-%)
+.PHONY: peers peer-perftest peer-seaweedfs $(PEERS:%=peer-%)
 
 peers: $(PEERS:%=peer-%) ## the servers of others that `rmqbench run --driver=kafka,nats,…` starts, into bin/peers; PEERS='kafka nats' takes some
 
@@ -29,6 +30,13 @@ peer-rabbitmq: peer-perftest
 	@command -v micromamba >/dev/null || { echo "make peers: rabbitmq needs micromamba, which installs it with its Erlang from conda-forge"; exit 1; }
 	rm -rf $(PEERS_DIR)/rabbitmq
 	micromamba create -q -y -p $(PEERS_DIR)/rabbitmq -c conda-forge rabbitmq-server=$(RABBITMQ)
+
+peer-seaweedfs: $(PEERS_DIR)/seaweedfs/bin/weed ## the S3 server of `rmqbench run --tier=s3` and of the tests of buckets
+
+$(PEERS_DIR)/seaweedfs/bin/weed:
+	@command -v micromamba >/dev/null || { echo "make peer-seaweedfs: it needs micromamba, which installs it from conda-forge"; exit 1; }
+	rm -rf $(PEERS_DIR)/seaweedfs
+	micromamba create -q -y -p $(PEERS_DIR)/seaweedfs -c conda-forge seaweedfs=$(SEAWEEDFS)
 
 .PHONY: bench-apache bench-dledger
 

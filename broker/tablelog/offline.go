@@ -3,12 +3,23 @@ package tablelog
 // WholeRecords returns the records of a whole table, for a log that is written without a broker. Only Host, Queue and
 // PartBytes of o count.
 func WholeRecords(o Options, text []byte) ([][]byte, error) {
-	as, _, err := New(o).records(text, true)
-	records := make([][]byte, len(as))
-	for i, a := range as {
-		records[i] = a.Record
+	return Records(o, 0, [][]byte{text})
+}
+
+// Records is WholeRecords for a whole table and changes to it. The first record gets the queue offset first.
+func Records(o Options, first int64, texts [][]byte) (records [][]byte, err error) {
+	t := New(o)
+	for i, text := range texts {
+		as, _, err := t.records(text, i == 0)
+		if err != nil {
+			return nil, err
+		}
+		for _, a := range as {
+			records = append(records, a.Record)
+		}
+		t.whole = first
 	}
-	return records, err
+	return records, nil
 }
 
 // Joiner joins the records of one table into texts, for a log that is read without a broker.

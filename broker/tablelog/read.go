@@ -106,6 +106,23 @@ func (t *Table) Verify() error {
 	return s.lost
 }
 
+// Before returns the table as it was when its queue ended at end: the newest whole text, and the changes since. It does
+// not change what this node has read.
+func (t *Table) Before(end int64) (texts [][]byte, err error) {
+	low, _, _ := t.o.Store.QueueRange(Topic, t.o.Queue)
+	s, err := t.readNewest(low, end)
+	if err != nil {
+		return nil, err
+	}
+	if s.lost != nil {
+		return nil, s.lost
+	}
+	for _, x := range s.texts {
+		texts = append(texts, x.Bytes)
+	}
+	return texts, nil
+}
+
 // readNewest reads from the newest whole table that the log has in full.
 func (t *Table) readNewest(low, high int64) (*span, error) {
 	for end := high; ; {

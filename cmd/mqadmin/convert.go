@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -34,16 +33,11 @@ Queue offsets, store times and unique keys stay. Offset message ids change, and 
 			if err != nil {
 				return err
 			}
-			text, err := os.ReadFile(file)
+			member, err := readBrokerConfig(file)
 			if err != nil {
-				return usage("read -c: %v", err)
-			}
-			settings, _, err := broker.LoadConfig(broker.LoadOptions{File: file, Text: text})
-			if err != nil {
-				return usage("%v", err)
+				return err
 			}
 
-			member := settings.Get()
 			r, err := broker.Convert(cmd.Context(), broker.ConvertOptions{
 				Source: source,
 				Member: member,

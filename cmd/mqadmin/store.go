@@ -33,7 +33,7 @@ func newStoreCmd(stdout io.Writer) *cobra.Command {
 	var f storeFlags
 	cmd := &cobra.Command{
 		Use:   "store",
-		Short: "Dump, verify, repair or convert a store that no broker has open; send again what was truncated from its log",
+		Short: "Dump, verify, repair, convert or restore a store that no broker has open; send again what was truncated from its log",
 		Args:  known,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return cmd.Help()
@@ -55,6 +55,7 @@ func newStoreCmd(stdout io.Writer) *cobra.Command {
 		newRepairCmd(stdout, &f),
 		newReplayCmd(stdout, &f),
 		newConvertCmd(stdout, &f),
+		newRestoreCmd(stdout),
 	)
 	return cmd
 }
@@ -162,18 +163,34 @@ this shows the messages that were truncated from the log.`,
 func newVerifyCmd(stdout io.Writer, f *storeFlags) *cobra.Command {
 	var asJSON bool
 	var limit int
+	var bucket bucketFlags
 	cmd := &cobra.Command{
-		Use:   "verify DIR",
-		Short: "Check everything in a store; exit 1 if there are faults",
-		Long: `Check everything in a store; exit 1 if there are faults.
+		Use:   "verify DIR | -c FILE",
+		Short: "Check everything in a store or a bucket; exit 1 if there are faults",
+		Long: `Check everything in a store or a bucket; exit 1 if there are faults.
 
 Records of the log against their checksums and places, queues and index against the log, the checkpoint and our own files
 against all of them, and the files of metadata and replication against their checksums. A fault breaks a rule; a note is worth
-knowing and allowed, such as what a killed broker leaves behind, or fillers in place of lost messages.`,
-		Args: oneDir,
+knowing and allowed, such as what a killed broker leaves behind, or fillers in place of lost messages.
+
+With -c it downloads and checks all that a restore would use in the bucket of that broker, which may run meanwhile.`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case bucket.file != "" && len(args) > 0:
+				return usage("verify checks a directory or a bucket: give DIR or -c FILE")
+			case bucket.file != "":
+				return nil
+			case bucket.head != "":
+				return usage("--head names a head in a bucket: give -c FILE")
+			}
+			return oneDir(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if limit < 1 {
 				return usage("--max-findings=%d: use at least 1", limit)
+			}
+			if bucket.file != "" {
+				return verifyBucket(cmd.Context(), stdout, &bucket, limit, asJSON)
 			}
 			opt, err := f.options(args[0])
 			if err != nil {
@@ -210,6 +227,7 @@ knowing and allowed, such as what a killed broker leaves behind, or fillers in p
 
 	cmd.Flags().BoolVar(&asJSON, "json", false, "one JSON object")
 	cmd.Flags().IntVar(&limit, "max-findings", 1000, "findings shown; all are counted")
+	bucket.add(cmd, "configuration `FILE` of a broker whose bucket is checked")
 	return cmd
 }
 

@@ -73,7 +73,7 @@ func (f *runFlags) hostOptions(cmd *cobra.Command, cells []results.Cell) (o host
 	}
 
 	for _, name := range []string{
-		"against", "broker", "kill", "keep", "max-bytes", "payload", "link-delay", "link-rate", "profile-broker", "target-pids",
+		"against", "broker", "kill", "keep", "max-bytes", "payload", "tier", "link-delay", "link-rate", "profile-broker", "target-pids",
 		"tls", "tls-config-file", "credentials",
 	} {
 		if cmd.Flags().Changed(name) {

@@ -74,7 +74,7 @@ func (f *runFlags) chooseSearch(drivers []string) (err error) {
 	return err
 }
 
-// production multiplies cells by the levels of retention and of the network between replicas. A cell without replicas
+// production multiplies cells by the levels of retention, of the bucket and of the network between replicas. A cell without replicas
 // has no such network, and is measured once.
 func (f *runFlags) production(cells []results.Cell, err error) ([]results.Cell, error) {
 	setSize := func(factor string) func(*results.Cell, int64) {
@@ -85,6 +85,11 @@ func (f *runFlags) production(cells []results.Cell, err error) ([]results.Cell, 
 		}
 	}
 	cells, err = cross(cells, err, "retain", f.retain, parseSize, setSize(results.FactorRetain))
+	cells, err = cross(cells, err, "tier", f.tier, func(_, s string) (string, error) { return s, nil }, func(c *results.Cell, v string) {
+		if v != results.TierOff {
+			setExtra(c, results.FactorTier, v)
+		}
+	})
 	links, err := cross([]results.Cell{{}}, err, "link-delay", f.linkDelay, parseDuration, func(c *results.Cell, v time.Duration) {
 		if v != 0 {
 			setExtra(c, results.FactorLinkDelay, strings.Replace(v.String(), "µ", "u", 1))

@@ -200,7 +200,8 @@ func TestFlagsForOthers(t *testing.T) {
 	f := runFlags{
 		driver: "exec:mine,nats,kafka,rocketmq,ours", write: "mmap", linger: "5ms", ownLinger: true, tags: true,
 		flush: "async", repl: "none", topics: "1", queues: "8", size: "1KiB", producers: "1", window: "1", arrival: "uniform", keys: "uniform",
-		entropy: "1", consumers: "0", groups: "1", backlog: "0", retain: "0", linkDelay: "0", linkRate: "0", batch: "1", header: "json", target: "own", path: "whole",
+		entropy: "1", consumers: "0", groups: "1", backlog: "0", retain: "0", tier: "off",
+		linkDelay: "0", linkRate: "0", batch: "1", header: "json", target: "own", path: "whole",
 	}
 	cells, err := f.cells()
 	require.NoError(t, err)

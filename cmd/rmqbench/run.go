@@ -72,6 +72,7 @@ type runFlags struct {
 	load         string // replaces producers and window
 	path         string // through the engine
 	retain       string
+	tier         string
 	linkDelay    string
 	linkRate     string
 	search       string
@@ -198,6 +199,8 @@ the latencies come.`,
 		"take the backlog out of the page cache before the consumers begin, so that they read from the disk")
 	fl.StringVar(&f.retain, "retain", "0",
 		"factor: steady state: each node keeps so much, such as 4GiB, and consumers audit the messages as they pass; 0: nothing is deleted")
+	fl.StringVar(&f.tier, "tier", results.TierOff,
+		"factor: the bucket: off, dir, s3 (make peer-seaweedfs), or s3+50ms with a delay; a --backlog is then read from it")
 	fl.StringVar(&f.linkDelay, "link-delay", "0", "factor: round trip between replicas, such as 0,1ms,30ms")
 	fl.StringVar(&f.linkRate, "link-rate", "0", "factor: bytes a second between two replicas, such as 100MiB; 0: no limit")
 	fl.StringVar(&f.hosts, "hosts", "",
@@ -463,6 +466,9 @@ func runBench(
 	if f.profileBroker {
 		f.wire.Profile = filepath.Join(p.OutDir, "broker.pprof")
 		f.wire.ProfileFor = p.Base.Duration
+	}
+	if f.wire.PeersDir, err = peersHome(); err != nil {
+		return err
 	}
 	overGRPC := f.wire
 	overGRPC.GRPC = grpc.Dial
@@ -742,7 +748,7 @@ func effective(cmd *cobra.Command) map[string]string {
 	unlessDefault := []string{
 		"dir", "workload", "connections", "groups", "backlog", "payload", "load", "schedule-reps", "tls",
 		"tls-config-file", "topic-kind", "every-topic", "kill", "patience", "drop-cache", "ack", "grpc-endpoint",
-		"retain", "link-delay", "link-rate", "search", "hosts", "load-hosts",
+		"retain", "tier", "link-delay", "link-rate", "search", "hosts", "load-hosts",
 	}
 
 	m := map[string]string{}

@@ -19,16 +19,16 @@ var floors = map[string]int{
 	"rmq/internal/binenc": -1, "rmq/internal/buffers": -1, "rmq/internal/ieee": -1, "rmq/internal/vfs": -1, "rmq/internal/run": -1, "rmq/internal/watermark": -1, "rmq/internal/config": -1, "rmq/internal/diskstats": -1, "rmq/internal/version": -1, "rmq/internal/sharedkey": -1,
 	"rmq/internal/columns": -1, "rmq/internal/texttable": -1, "rmq/engine/internal/layout": 0,
 	"rmq/message": 0, "rmq/engine/format": 0, "rmq/remoting/protocol": 0, "rmq/filter": 0,
-	"rmq/internal/bakfile": 0, "rmq/internal/certs": 0, "rmq/internal/daemon": 1, "rmq/internal/vfs/powercut": 0,
+	"rmq/internal/objectstore": 0, "rmq/internal/bakfile": 0, "rmq/internal/certs": 0, "rmq/internal/daemon": 1, "rmq/internal/vfs/powercut": 0,
 	"rmq/engine/mappedfile": 1, "rmq/auth": 1,
 	"rmq/engine":           2,
 	"rmq/remoting":         2,
 	"rmq/client":           3,
 	"rmq/engine/storetool": 3, "rmq/results": 3, "rmq/results/report": 4,
 	"rmq/replication/modes": 0, "rmq/replication": 3, "rmq/replication/ha": 4, "rmq/replication/raftlog": 4,
-	"rmq/broker/tablelog": 4, "rmq/broker/pop": 4, "rmq/broker/lite": 4, "rmq/broker/timer": 4, "rmq/broker/transaction": 4, "rmq/broker": 5, "rmq/namesrv": 4,
+	"rmq/broker/tablelog": 4, "rmq/broker/tier": 4, "rmq/broker/pop": 4, "rmq/broker/lite": 4, "rmq/broker/timer": 4, "rmq/broker/transaction": 4, "rmq/broker": 5, "rmq/namesrv": 4,
 	"rmq/internal/overview": 4, "rmq/console": 5, "rmq/proxy": 6, "rmq/proxy/v2": 0,
-	"rmq/internal/lab/drive": 0, "rmq/internal/lab/wan": 0, "rmq/internal/lab/memnet": 0, "rmq/internal/lab/grpcclient": 1, "rmq/internal/lab/cluster": 4, "rmq/internal/lab/ledger": 4, "rmq/internal/lab/fault": 5, "rmq/internal/lab/fault/report": 6,
+	"rmq/internal/lab/drive": 0, "rmq/internal/lab/wan": 0, "rmq/internal/lab/memnet": 0, "rmq/internal/lab/grpcclient": 1, "rmq/internal/lab/cluster": 4, "rmq/internal/lab/ledger": 4, "rmq/internal/lab/seaweed": 5, "rmq/internal/lab/fault": 5, "rmq/internal/lab/fault/report": 6,
 	"rmq/bench/probe": 4, "rmq/bench": 5, "rmq/bench/internal/stream": 5, "rmq/bench/driver": 6, "rmq/bench/failover": 7,
 	"rmq/bench/driver/exec": 7, "rmq/bench/driver/grpc": 7, "rmq/bench/driver/artemis": 7, "rmq/bench/driver/kafka": 7, "rmq/bench/driver/nats": 7, "rmq/bench/driver/pulsar": 8, "rmq/bench/driver/rabbitmq": 7, "rmq/bench/driver/rocketmq": 7,
 	"rmq/cmd/internal/zone": 7, "rmq/cmd/internal": 8, "rmq/cmd/rmqbench/internal": 8, "rmq/cmd": 9, "rmq/cmd/mqbroker/server": 9, "rmq/cmd/mqbroker": 10,
@@ -39,7 +39,7 @@ var floors = map[string]int{
 // hold the Broker, which imports them.
 var brokerOrder = strings.Fields(`
 	reject names shardmap stats conf node metrics rpc longpoll feature
-	tables metadata register clients delay pull receive produce progress reconfig storage slave admin monitor convert`)
+	tables metadata register clients delay pull receive produce progress reconfig tiering storage slave admin monitor convert restore`)
 
 const brokerParts = "rmq/broker/internal/"
 
@@ -58,7 +58,7 @@ func placeInBroker(p string) int {
 }
 
 // testOnly are rooms that no program links.
-var testOnly = []string{"rmq/broker/internal/brokertest", "rmq/internal/archtest", "rmq/internal/certs/certtest", "rmq/internal/crashtest", "rmq/internal/lab/labtest", "rmq/internal/vfs/powercut", "rmq/internal/vfs/vfstest", "rmq/replication/conformance", "rmq/results/resultstest", "rmq/test"}
+var testOnly = []string{"rmq/broker/internal/brokertest", "rmq/internal/archtest", "rmq/internal/certs/certtest", "rmq/internal/crashtest", "rmq/internal/lab/labtest", "rmq/internal/objectstore/s3test", "rmq/internal/vfs/powercut", "rmq/internal/vfs/vfstest", "rmq/replication/conformance", "rmq/results/resultstest", "rmq/test"}
 
 // never are packages that must not be reached by any detour, though the floors would allow it.
 var never = map[string][]string{

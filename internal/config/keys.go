@@ -63,6 +63,7 @@ type key struct {
 	important bool // printed by -m
 	live      bool // may be changed at run time
 	secret    bool // its value is not shown
+	url       bool // a user and password in its value are not shown
 }
 
 var (
@@ -80,7 +81,8 @@ var (
 // Fields without the tag are not settings. Types are string, bool, int, int64, [Size],
 // time.Duration (whose unit is ms, s or h) and []string (separated by ;). A number ranges from min to
 // max: without both it is 0 or more; without max there is no upper limit. important keys are printed
-// by -m, live ones may be changed at run time, the values of secret ones appear in no output and no message.
+// by -m, live ones may be changed at run time, the values of secret ones appear in no output and no message,
+// nor does the user of a url.
 // It panics if the tags or spec contradict themselves.
 func KeysOf[T any](spec Spec[T]) *Keys[T] {
 	k := &Keys[T]{
@@ -199,6 +201,8 @@ func parseTag(f reflect.StructField, tag string) (*key, error) {
 			e.live = true
 		case "secret":
 			e.secret = true
+		case "url":
+			e.url = true
 		case "oneof":
 			e.oneOf = strings.Split(value, "|")
 		case "unit":
@@ -336,6 +340,9 @@ const hidden = "******"
 func (e *key) show(text string) string {
 	if e != nil && e.secret && text != "" {
 		return hidden
+	}
+	if at := strings.LastIndexByte(text, '@'); e != nil && e.url && at >= 0 {
+		return hidden + text[at:]
 	}
 	return text
 }

@@ -54,6 +54,12 @@ func (e *HeaderError) Error() string {
 // Unwrap returns the kind of the error.
 func (e *HeaderError) Unwrap() error { return e.Err }
 
+// RemarkNotSearched begins the remark of a query by key that has left out messages in a bucket. A time follows.
+const RemarkNotSearched = "keys are indexed only on the disk, not in the bucket: nothing was searched before "
+
+// RemarkNotReadable begins the remark of a query by offset id whose message may exist, but cannot be read now.
+const RemarkNotReadable = "the message at "
+
 // RemoteError is an answer other than success, as an error.
 type RemoteError struct {
 	Code   ResponseCode

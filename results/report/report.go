@@ -251,6 +251,8 @@ func phrase(factor, level string) string {
 			return "no retention"
 		}
 		return level + " retained"
+	case results.FactorTier:
+		return "tier " + level
 	case results.FactorLinkDelay:
 		return noneOr(level) + " link delay"
 	case results.FactorLinkRate:
@@ -450,6 +452,7 @@ func (r *Renderer) RepeatCommand(c results.Cell) string {
 	flag("topic-kind", c.Extra["topic_kind"])
 
 	flag("retain", c.Extra[results.FactorRetain])
+	flag("tier", c.Extra[results.FactorTier])
 	flag("link-delay", c.Extra[results.FactorLinkDelay])
 	flag("link-rate", c.Extra[results.FactorLinkRate])
 	if c.Extra["cache"] != "" {

@@ -20,7 +20,7 @@ func (v *cellView) screen() *block {
 		c.Window)
 
 	var more []string
-	for _, f := range []string{"connections", "consumers", "groups", "backlog", "payload", results.FactorRetain, results.FactorLinkDelay, results.FactorLinkRate} {
+	for _, f := range []string{"connections", "consumers", "groups", "backlog", "payload", results.FactorRetain, results.FactorTier, results.FactorLinkDelay, results.FactorLinkRate} {
 		l := c.Level(f)
 		consumes := f == "consumers" && l != "0"
 		if c.Extra[f] != "" || consumes {
@@ -92,6 +92,9 @@ func (v *cellView) addCost(f *facts) {
 		f.add("replicas", fmt.Sprintf("%d nodes; at most %s not synced and %s not copied; caught up %s after the end",
 			q.Nodes, bytesText(q.UnflushedMaxBytes), bytesText(q.LagMaxBytes), results.FormatUS(q.CatchUpS*1e6)))
 	}
+	if s.Bucket != nil {
+		f.add("bucket", bucketText(s.Bucket))
+	}
 	if s.E2EP50 > 0 {
 		f.add("consumed", fmt.Sprintf("%s, p50 %s and p99 %s after the due time",
 			results.FormatRate(s.ConsumedPerS), usText(s.E2EP50), usText(s.E2EP99)))
@@ -104,6 +107,18 @@ func (v *cellView) addCost(f *facts) {
 			}
 		}
 	}
+}
+
+// bucketText describes the requests that a bucket has cost.
+func bucketText(b *results.BucketSummary) string {
+	text := "nothing uploaded"
+	if b.PutsPerGiB > 0 {
+		text = results.FormatSig3(b.PutsPerGiB) + " PUTs a GiB"
+	}
+	if b.FetchedPerByte >= 0.01 {
+		text += ", " + results.FormatSig3(b.FetchedPerByte) + " bytes fetched for a byte of a body"
+	}
+	return text
 }
 
 // backlogText describes how long consumers took for the messages that had waited.

@@ -130,6 +130,9 @@ func (r *Renderer) targetTable() *table {
 		if s.Backlog != nil {
 			row.left("backlog", backlogText(s))
 		}
+		if s.Bucket != nil {
+			row.left("bucket", bucketText(s.Bucket))
+		}
 	}
 	return t
 }

@@ -151,7 +151,7 @@ var whyNot = []reason{
 	{"not planned: broker container", among(902, 903)},
 	{"not planned: static topics", among(513, 513)},
 	{"not planned: acting master", among(905, 905)},
-	{"not planned: tiered and cold storage", among(2001, 2004)},
+	{"not planned: limits on cold reads by consumer group", among(2001, 2004)},
 	{"not planned: there is no RocksDB store", among(354, 355)},
 	{"Apache does not serve it either: ACK_MESSAGE names the lite topic", oneOf("ACK_LITE_MESSAGE")},
 	{"there are no pop records beside the log: exportPopRecord of mqadmin gets code 3", oneOf("POP_ROLLBACK")},

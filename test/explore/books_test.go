@@ -60,6 +60,7 @@ type books struct {
 	newest  int64          // epoch of the leaders that clients have met
 	split   bool           // clients went from a leader to an older one: a pair had two masters
 	shocks  []shock
+	led     time.Time // when a leader was last met
 }
 
 // failure is a broken promise.
@@ -230,6 +231,7 @@ func (b *books) meet() {
 		return
 	}
 	b.note(leader)
+	b.led = time.Now()
 	lead := leader.status()
 	all := true
 	for _, m := range b.w.nodes {
@@ -407,6 +409,7 @@ func (b *books) follow(ctx context.Context) {
 // settle brings every node back, and waits until they are well and everything delayed has come.
 func (w *world) settle() error {
 	w.load.stop()
+	w.bucket.away.Store(false)
 	if w.cutOff != nil {
 		w.setCutOff(w.cutOff, false)
 	}

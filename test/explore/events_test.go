@@ -3,6 +3,7 @@
 package explore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -104,6 +105,16 @@ var all = []event{
 	}},
 	{"promote other", noOther, (*world).promote},
 	{"corrupt", func(*world) string { return "" }, (*world).corrupt},
+	{"fill", func(w *world) string { return cmp.Or(noBucket(w), noLeader(w)) }, (*world).fill},
+	{"switch bucket", noBucket, func(w *world) error { // away, or back
+		w.bucket.away.Store(!w.bucket.away.Load())
+		return nil
+	}},
+	{"wait for deletions", noBucket, func(w *world) error {
+		w.load.stop()
+		time.Sleep(15*time.Minute + time.Duration(w.rng.IntN(60))*time.Millisecond)
+		return nil
+	}},
 	{"wait", func(*world) string { return "" }, func(*world) error {
 		time.Sleep(12 * time.Second)
 		return nil

@@ -26,12 +26,13 @@ type switches struct {
 	small    bool // segments of 64 KiB
 	slow     bool // each sync of a drive takes 30 ms
 	load     bool // a producer goes on sending
+	tier     bool // the log goes into a bucket, and soon leaves the disks
 }
 
 // values returns s as numbers, for covering pairs of them.
 func (s switches) values() []int {
 	v := []int{int(s.topology)}
-	for _, on := range []bool{s.sync, s.calm, s.small, s.slow, s.load} {
+	for _, on := range []bool{s.sync, s.calm, s.small, s.slow, s.load, s.tier} {
 		n := 0
 		if on {
 			n = 1
@@ -46,7 +47,7 @@ func (s switches) String() string {
 	for _, w := range []struct {
 		name string
 		on   bool
-	}{{"sync", s.sync}, {"calm", s.calm}, {"small", s.small}, {"slow", s.slow}, {"load", s.load}} {
+	}{{"sync", s.sync}, {"calm", s.calm}, {"small", s.small}, {"slow", s.slow}, {"load", s.load}, {"tier", s.tier}} {
 		if w.on {
 			words = append(words, w.name)
 		}
@@ -61,12 +62,12 @@ func parseSwitches(text string) (switches, error) {
 			return s, nil
 		}
 	}
-	return switches{}, fmt.Errorf("switches %q: the first is single, async, dual or raft, then any of +sync+calm+small+slow+load in this order", text)
+	return switches{}, fmt.Errorf("switches %q: the first is single, async, dual or raft, then any of +sync+calm+small+slow+load+tier in this order", text)
 }
 
 func allSwitches() (all []switches) {
-	for i := range 4 << 5 {
-		all = append(all, switches{topology(i >> 5), i&16 != 0, i&8 != 0, i&4 != 0, i&2 != 0, i&1 != 0})
+	for i := range 4 << 6 {
+		all = append(all, switches{topology(i >> 6), i&32 != 0, i&16 != 0, i&8 != 0, i&4 != 0, i&2 != 0, i&1 != 0})
 	}
 	return all
 }

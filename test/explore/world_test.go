@@ -7,9 +7,11 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,6 +46,7 @@ type world struct {
 	load     actor          // a producer
 	stays    actor          // a consumer
 	pops     *poppers
+	bucket   bucket
 }
 
 // machine is a node with its drive, which outlives its processes.
@@ -58,6 +61,7 @@ type machine struct {
 	faulty   *vfstest.Faulty               // the drive as the process sees it
 	sectors  []vfstest.Rule                // bad ones; each start meets them anew
 	broker   atomic.Pointer[broker.Broker] // nil: it does not run
+	over     *atomic.Bool                  // the process has ended
 	boot     int
 	logHit   bool      // its log has been corrupted
 	rebooted bool      // the next process is the first after a power cut
@@ -68,7 +72,10 @@ type machine struct {
 func newWorld(set switches, seed uint64) *world {
 	w := &world{set: set, rng: rand.New(rand.NewPCG(seed, 1)), net: memnet.New(), promoted: map[*machine]bool{}}
 	w.books = &books{w: w, seen: map[string]int{}, stays: map[string]int{}}
+	w.books.led = time.Now()
 	w.clients, w.pops = newClients(w), newPoppers(w)
+	w.bucket.disk = vfstest.NewHeap()
+	w.bucket.disk.SetClock(time.Now)
 	count := 1
 	switch set.topology {
 	case async, dual:
@@ -98,6 +105,9 @@ func (m *machine) settings() (*broker.Settings, error) {
 	if m.w.set.small {
 		values["mappedFileSizeCommitLog"] = "65536"
 	}
+	if m.w.set.tier {
+		maps.Copy(values, tierKeys)
+	}
 	switch m.w.set.topology {
 	case dual:
 		values["brokerRole"] = "SYNC_MASTER"
@@ -122,22 +132,27 @@ func (m *machine) start() error {
 	if err != nil {
 		return err
 	}
-	if m.w.set.topology == raft && m.w.leader() == nil { // the last one has lost its majority
-		m.w.books.shock(time.Now(), progressPeriod)
+	if m.w.set.topology == raft && m.w.leader() == nil { // the last one has lost its majority, and has written nothing down since
+		m.w.books.shock(time.Now(), time.Since(m.w.books.led)+progressPeriod)
 	}
 	m.host = m.w.net.Host(m.addr)
 	m.faulty = vfstest.NewFaulty(m.disk, m.sectors...)
 	if m.w.set.slow {
 		m.faulty.Add(vfstest.Rule{Op: vfs.OpSync, Delay: 30 * time.Millisecond})
 	}
+	m.over = new(atomic.Bool)
 	b, err := broker.New(broker.Options{
-		Settings: s, FS: m.faulty, Dial: m.host.Dial, Listen: m.host.Listen, Logger: m.w.log.of(m.name),
+		Settings: s, FS: mounted{m.faulty, &m.w.bucket, m.over}, Dial: m.host.Dial, Listen: m.host.Listen, Logger: m.w.log.of(m.name),
 		BootID: fmt.Sprintf("%s-%d", m.name, m.boot), Rebooted: m.rebooted,
 	})
 	if err != nil {
 		return err
 	}
 	if err := b.Start(context.Background()); err != nil {
+		// A store that has not used its bucket yet takes an outage for a wrong setting.
+		if strings.HasPrefix(err.Error(), "the bucket cannot be used") && m.w.bucket.away.Swap(false) {
+			return m.start()
+		}
 		return fmt.Errorf("%s does not start: %w", m.name, err)
 	}
 	m.broker.Store(b)
@@ -176,6 +191,7 @@ func (m *machine) cut() {
 // drive as it was.
 func (m *machine) end(image func(*vfstest.Heap) *vfstest.Heap) {
 	m.host.Down()
+	m.over.Store(true)
 	m.disk = image(m.disk)
 	zombie := m.broker.Swap(nil)
 	m.w.ended = append(m.w.ended, m)

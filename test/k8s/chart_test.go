@@ -64,6 +64,7 @@ func TestChartFiles(t *testing.T) {
 replication: `+mode+`
 groups: 2
 users: [{name: shop, secret: shop}]
+bucket: {endpoint: "https://s3.example", name: archive, secret: keys, hours: 100}
 external: {remoting: {host: mq.example}}
 broker: {config: {mappedFileSizeCommitLog: 1073741824, regionId: 'a\b: {c}', autoCreateTopicEnable: false}}
 `) {
@@ -86,6 +87,7 @@ broker: {config: {mappedFileSizeCommitLog: 1073741824, regionId: 'a\b: {c}', aut
 					assert.Equal(t, `a\b: {c}`, c.RegionID)
 					assert.False(t, c.AutoCreateTopic)
 					assert.True(t, c.Authorization)
+					assert.Equal(t, "archive", c.ObjectStoreBucket)
 					if c.BrokerRole != "SLAVE" {
 						assert.Equal(t, mode == "sync", c.BrokerRole == "SYNC_MASTER")
 					}
@@ -116,6 +118,8 @@ func TestChartRejects(t *testing.T) {
 	for values, want := range map[string]string{
 		"replicas: 5":                                  "replicas",
 		"replication: dledger":                         "replication",
+		"bucket: {endpoint: s3.example, name: a}":      "bucket.secret is empty",
+		"bucket: {restore: true}":                      "set bucket.endpoint",
 		"groups: 0":                                    "groups",
 		"topics: [{name: a b}]":                        "name",
 		"broker: {config: {flushDiskType: x}}":         "broker.config.flushDiskType is set by the chart",

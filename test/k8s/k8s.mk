@@ -23,7 +23,7 @@ chart-test: manifests ## lint the chart, and render it with good and bad values
 	$(HELM) lint --strict --set image.tag=latest $(CHART)
 	$(K8S) -run '^TestChart' ./test/k8s
 
-k8s-test: k8s-install ## the chart on a real Kubernetes under load: replacement, upgrade, drain, lost volume, users, TLS; needs root and cgroups v1
+k8s-test: k8s-install ## the chart on a real Kubernetes under load: replacement, upgrade, drain, lost volume, restore, users, TLS; needs root and cgroups v1
 	$(MAKE) package OSES=linux ARCHS=$$($(GO) env GOARCH)
 	$(K8S) -v -timeout 30m -run '^TestCluster$(ONLY)' ./test/k8s
 

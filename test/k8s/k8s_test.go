@@ -24,6 +24,7 @@ func TestCluster(t *testing.T) {
 	}
 	t.Run("Protected", func(t *testing.T) { protectedPair(k.in(t, "protected")) })
 	t.Run("Single", func(t *testing.T) { singleBroker(k.in(t, "single")) })
+	t.Run("Restore", func(t *testing.T) { restoredGroup(k.in(t, "restore")) })
 	t.Run("Bench", func(t *testing.T) { benchInPods(k.in(t, "bench")) })
 	t.Run("Plain", func(t *testing.T) {
 		k := k

@@ -40,9 +40,10 @@ type setting struct {
 	follower  bool // broker-a is a raft group, and clients call a follower
 	second    bool // topics are at broker-b as well
 	elsewhere bool // topics are only at broker-b; gRPC clients call broker-a
+	bucket    bool // messages leave the disk before they are received
 }
 
-// The last two settings pair each of the others with all.
+// The last two settings pair each of the others but the bucket with all.
 var settings = []setting{
 	{name: "plain"},
 	{name: "namespace", namespace: "shop"},
@@ -52,6 +53,7 @@ var settings = []setting{
 	{name: "follower", follower: true},
 	{name: "two brokers", second: true},
 	{name: "other broker", second: true, elsewhere: true},
+	{name: "bucket", bucket: true},
 	{name: "all", namespace: "shop", tls: true, users: true, forwarder: true, follower: true, second: true},
 	{name: "all at other broker", namespace: "shop", tls: true, users: true, forwarder: true, follower: true, second: true, elsewhere: true},
 }
@@ -68,6 +70,9 @@ type cluster struct {
 	app     *client.Client
 	holders []*named // the brokers that get topics
 	grpc    string   // the endpoint of gRPC clients
+
+	padded   sync.Once    // creates the topic of evict
+	evicting sync.RWMutex // evict shares it; the writer keeps its messages on the disk
 }
 
 // named is a broker with all its nodes.
@@ -121,6 +126,13 @@ func (s setting) start(t *testing.T) *cluster {
 		"namesrvAddr": options.NameServers, "mappedFileSizeCommitLog": "4M", "maxHashSlotNum": "1000", "maxIndexNum": "4000",
 		"messageDelayLevel": "1s", "autoCreateTopicEnable": "false",
 	})
+	if s.bucket {
+		maps.Copy(keys, map[string]string{
+			"tieredStoreFilePath": t.TempDir(), "tieredStoreGroupCommitSize": "32768", "tieredStoreGroupCommitTimeout": "50",
+			"mappedFileSizeCommitLog": "65536", "maxMessageSize": "16384", "fileReservedSize": "1", "cleanResourceInterval": "10",
+			"deleteCommitLogFilesInterval": "1", "flushConsumerOffsetInterval": "50", "flushIntervalCommitLog": "10",
+		})
+	}
 	if s.users {
 		keys["authenticationEnabled"] = "true"
 		keys["authorizationEnabled"] = "true"

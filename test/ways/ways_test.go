@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -100,6 +101,7 @@ type cell struct {
 	ctx context.Context
 	way string
 	wish
+	created string // the group of the last call of create
 }
 
 func (c *cluster) cell(t *testing.T, way, feature string) *cell {
@@ -113,6 +115,7 @@ func (c *cluster) cell(t *testing.T, way, feature string) *cell {
 func (c *cell) create(kind string) {
 	c.t.Helper()
 	group := protocol.NewSubscriptionGroupConfig(c.stored(c.group))
+	c.created = c.group
 	group.RetryMaxTimes = 1
 	group.ConsumeMessageOrderly = c.ordered
 	if c.lite != "" {
@@ -155,18 +158,54 @@ func (c *cell) sendEach(notes ...note) (sent []note) {
 }
 
 func (c *cell) consumer() consumer {
+	if c.bucket && c.lite == "" {
+		// A new group would skip messages that are in the bucket already.
+		if c.group != c.created {
+			require.NoError(c.t, c.admin.CreateGroup(c.ctx, c.holders[0].leader, protocol.NewSubscriptionGroupConfig(c.group)))
+		}
+		_, err := c.admin.ResetOffsets(c.ctx, c.topic, c.group, time.UnixMilli(1), true)
+		require.NoError(c.t, err)
+	}
 	return ways[c.way](c, c.wish)
 }
 
 // next returns the next messages, one to n of them.
 func (c *cell) next(receive consumer, n int32) []delivery {
 	c.t.Helper()
+	if c.bucket && c.lite == "" { // lite topics have only the disk
+		c.evict()
+	}
 	for {
 		if got := receive(n); len(got) > 0 {
 			return got
 		}
 		require.NoError(c.t, c.ctx.Err(), "no message has come")
 	}
+}
+
+// evict fills the log until all messages so far are only in the bucket.
+func (c *cell) evict() {
+	c.t.Helper()
+	padding := *c
+	padding.wish = wish{topic: "padding", group: "padding"}
+	c.padded.Do(func() { padding.create("") })
+	c.evicting.RLock()
+	defer c.evicting.RUnlock()
+	position := func(key string) int64 {
+		info, err := c.admin.RuntimeInfo(c.ctx, c.holders[0].leader)
+		require.NoError(c.t, err)
+		pos, err := strconv.ParseInt(info[key], 10, 64)
+		require.NoError(c.t, err)
+		return pos
+	}
+	end := position("commitLogMaxOffset")
+	c.eventually("the messages have left the disk", func() bool {
+		// Padding that outruns the upload would make each wait longer than the one before.
+		if position("tierBehindBytes") < 64<<10 {
+			remotingProducer{&padding}.send(note{body: strings.Repeat(".", 3000)})
+		}
+		return position("commitLogMinOffset") >= end
+	})
 }
 
 // expect receives and acknowledges until the messages have come, each once and as it was sent, and returns them in that order.

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"encoding/json"
+	"encoding/pem"
 	"io"
 	"io/fs"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 	"github.com/google/go-containerregistry/pkg/v1/types"
+	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
 type platformImage struct {
@@ -28,8 +30,18 @@ type platformImage struct {
 // containerUser is the user that a container runs as, and that owns its data.
 const containerUser = 65532
 
-// image holds the programs and their configuration, and nothing else. Without arguments it runs a broker and a name
-// server; with the name of a program, that one.
+// publicRoots returns Mozilla's certificate authorities, without those that it trusts only in part.
+func publicRoots() (text []byte) {
+	for root := range bundle.Roots() {
+		if root.Constraint == nil {
+			text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate})...)
+		}
+	}
+	return text
+}
+
+// image holds the programs, their configuration, and the certificates that a public bucket needs. Without arguments it
+// runs a broker and a name server; with the name of a program, that one.
 func (r *release) image(arch string, entries []entry) (platformImage, error) {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
@@ -49,7 +61,7 @@ func (r *release) image(arch string, entries []entry) (platformImage, error) {
 		mode  int64
 		owner int
 	}{
-		{"etc/", 0o755, 0}, {"etc/rmq/", 0o755, 0}, {"tmp/", 0o1777, 0}, {"usr/", 0o755, 0}, {"usr/bin/", 0o755, 0},
+		{"etc/", 0o755, 0}, {"etc/rmq/", 0o755, 0}, {"etc/ssl/", 0o755, 0}, {"tmp/", 0o1777, 0}, {"usr/", 0o755, 0}, {"usr/bin/", 0o755, 0},
 		{"var/", 0o755, 0}, {"var/lib/", 0o755, 0}, {"var/lib/rmq/", 0o755, containerUser},
 	} {
 		if err := dir(d.name, d.mode, d.owner); err != nil {
@@ -57,6 +69,9 @@ func (r *release) image(arch string, entries []entry) (platformImage, error) {
 		}
 	}
 	if err := file("etc/passwd", 0o644, []byte("root:x:0:0::/:/sbin/nologin\nrmq:x:65532:65532::/var/lib/rmq:/sbin/nologin\n")); err != nil {
+		return platformImage{}, err
+	}
+	if err := file("etc/ssl/cert.pem", 0o644, publicRoots()); err != nil {
 		return platformImage{}, err
 	}
 	for _, e := range entries {

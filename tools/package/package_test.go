@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"context"
+	"crypto/x509"
 	"debug/elf"
 	"encoding/json"
 	"errors"
@@ -353,6 +354,9 @@ func TestImage(t *testing.T) {
 	}
 	if _, ok := c.Config.ExposedPorts["8081/tcp"]; !ok {
 		t.Errorf("the gRPC port is not among %v", c.Config.ExposedPorts)
+	}
+	if roots, err := os.ReadFile(filepath.Join(dir, "etc/ssl/cert.pem")); !x509.NewCertPool().AppendCertsFromPEM(roots) {
+		t.Errorf("a public bucket needs certificate authorities: %v", err)
 	}
 	server := freePort(t)
 	r := &root{dir: dir, uid: containerUser, env: c.Config.Env}

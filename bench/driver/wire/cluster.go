@@ -25,6 +25,7 @@ type loaded struct {
 	config   map[string]string // as its first master reports it
 	own      *Cluster          // nil for the null server and an external cluster
 	null     *cluster.Process  // the null server; else nil
+	bucket   bucket            // of own
 	pids     []int             // of the brokers of an external cluster on this machine
 	stock    bool              // external, and not of our brokers
 }
@@ -39,12 +40,19 @@ func SpecOf(c results.Cell, segmentBytes int64) Spec {
 	}
 	if retain := c.Bytes(results.FactorRetain); retain > 0 {
 		spec.SegmentBytes = bench.RetainedSegment(retain)
-		spec.Conf = append(spec.Conf, "fileReservedSize="+strconv.FormatInt(retain, 10),
-			// The defaults are for segments of 1 GiB. Metadata holds its segment until it is next written.
-			"flushConsumerOffsetInterval=1000",
-			"cleanResourceInterval=1000", "deleteFileBatchMax=1000", "deleteCommitLogFilesInterval=1")
+		spec.Conf = append(spec.Conf, retaining(retain)...)
 	}
 	return spec
+}
+
+// retaining returns the keys of a broker that keeps so many bytes on its disk.
+func retaining(bytes int64) []string {
+	return []string{
+		"fileReservedSize=" + strconv.FormatInt(bytes, 10),
+		// The defaults are for segments of 1 GiB. Metadata holds its segment until it is next written.
+		"flushConsumerOffsetInterval=1000",
+		"cleanResourceInterval=1000", "deleteFileBatchMax=1000", "deleteCommitLogFilesInterval=1",
+	}
 }
 
 // startOwn starts brokers of ours in an empty directory.
@@ -58,13 +66,18 @@ func startOwn(ctx context.Context, d Driver, c bench.Config) (*loaded, error) {
 		}
 		spec.Conf = append(spec.Conf, "grpcServerPort="+strconv.Itoa(port))
 	}
-	own, err := Start(ctx, d, c.Dir, spec)
+	bucket, err := d.startBucket(ctx, c, &spec)
 	if err != nil {
 		return nil, err
+	}
+	own, err := Start(ctx, d, c.Dir, spec)
+	if err != nil {
+		return nil, errors.Join(err, bucket.stop())
 	}
 
 	cl := &loaded{
 		own:      own,
+		bucket:   bucket,
 		topology: fmt.Sprintf("namesrv, %d brokers", len(own.Nodes)),
 	}
 	if len(own.Nodes) == 1 {
@@ -72,7 +85,7 @@ func startOwn(ctx context.Context, d Driver, c bench.Config) (*loaded, error) {
 	}
 	leader, err := own.Leader(ctx)
 	if err != nil {
-		return nil, errors.Join(err, own.Stop())
+		return nil, errors.Join(err, cl.stop())
 	}
 	cl.brokers = []string{leader.Addr}
 	cl.config = d.brokerConfig(ctx, leader.Addr)
@@ -175,6 +188,12 @@ func (cl *loaded) count(c *bench.Counters) {
 	for _, pid := range cl.pids {
 		c.AddProcess(pid)
 	}
+	if s := cl.bucket.server; s != nil {
+		// The bucket stands for other machines, so it is neither the broker's cost nor a disturbance.
+		var used bench.Counters
+		used.AddProcess(s.PID())
+		c.ClientNanos = used.CPUNanos
+	}
 	if cl.null != nil {
 		c.AddProcess(cl.null.PID())
 	}
@@ -187,7 +206,7 @@ const countTimeout = 2 * time.Second
 func (cl *loaded) stop() error {
 	var errs []error
 	if cl.own != nil {
-		errs = append(errs, cl.own.Stop())
+		errs = append(errs, cl.own.Stop(), cl.bucket.stop())
 	}
 	if cl.null != nil {
 		errs = append(errs, cl.null.Stop(openTimeout))
@@ -242,6 +261,7 @@ func Count(c *Cluster, client *remoting.Client, to *bench.Counters, leader strin
 			to.EarlyAcks = results.Ptr(*v + value(to.EarlyAcks))
 		}
 		if n.Addr == leader {
+			to.Bucket = bucketOf(table)
 			to.Flushes = number("logFlushTimes")
 			to.Writes = number("logWriteTimes")
 			if v := number("logUnpreparedSegments"); v != nil {

@@ -69,6 +69,10 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 	if err := own.StopNodes(); err != nil {
 		return err
 	}
+	if readsCold(s.cell.Cell) {
+		a.NoScan("only the end of the log is on the disk")
+		return nil
+	}
 	if err := s.scan(ctx, a, leader); err != nil {
 		return err
 	}
@@ -143,7 +147,10 @@ func (s *session) pullAll(ctx context.Context, a *bench.Auditor) error {
 					}
 					conns[broker] = conn
 				}
-				reader := a.Queue(topic, queue)
+				var reader QueueReader = a.Queue(topic, queue)
+				if readsCold(s.cell.Cell) {
+					reader = struct{ QueueReader }{reader} // not Expiring: what has left the disk must be in the bucket
+				}
 				if err := ReadQueue(ctx, conns[broker], topic, queue, 0, reader); err != nil {
 					return fmt.Errorf("pull %s/%d from %s: %w", topic, queue, broker, err)
 				}

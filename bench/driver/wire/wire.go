@@ -37,6 +37,8 @@ type Driver struct {
 	Broker string
 	// FaultsDir holds the mqbroker whose links can be cut (make build-faults), for [Spec.Links].
 	FaultsDir string
+	// PeersDir has SeaweedFS, for [results.FactorTier].
+	PeersDir string
 	// BrokerConf holds extra lines for the broker's configuration.
 	BrokerConf []string
 	// Pause holds the process ids of the running target cluster. The processes are stopped (SIGSTOP) while something
@@ -389,6 +391,12 @@ func (s *session) Sync(ctx context.Context) error {
 	}
 	if bench.Lite(s.cell.Cell) && s.cell.Event != nil {
 		s.cell.Event(bench.EventLiteIndex, "caught up", time.Since(began))
+	}
+
+	if readsCold(s.cell.Cell) && s.tail.Load() == nil {
+		if err := s.awaitCold(ctx); err != nil {
+			return err
+		}
 	}
 
 	brokers := s.cluster.brokers

@@ -98,6 +98,24 @@ func TestBrokerKeepsWhatItAcknowledges(t *testing.T) {
 	}
 }
 
+// Proves that a backlog is read from the bucket, and that the requests are counted.
+func TestBacklogInBucket(t *testing.T) {
+	t.Parallel()
+	const backlog = 96 << 20
+	p := plan(t, wire.Driver{BinDir: programs, BrokerConf: []string{"tieredStoreGroupCommitSize=8M"}},
+		results.Cell{Flush: "async", Topics: 1, Producers: 1, Window: 16, Rate: "100", Consumers: 1, Extra: map[string]string{
+			results.FactorTier: results.TierDir, bench.FactorBacklog: results.FormatSize(backlog),
+		}})
+	p.Cells[0].SizeBytes = 64 << 10
+	p.Base.MaxBytes = 2 * backlog
+	for _, r := range measured(t, p) {
+		require.True(t, r.Verify.OK(), "%+v", r.Verify)
+		require.Zero(t, r.Verify.Expired)
+		require.Equal(t, []results.GroupRead{{Read: r.Verify.Acked}}, r.Groups)
+		require.Positive(t, r.Resources.Bucket.GetBytes)
+	}
+}
+
 // Proves that a broker which is killed after the load comes back with every message, also with a backlog that has left the page cache.
 func TestKilledBroker(t *testing.T) {
 	t.Parallel()

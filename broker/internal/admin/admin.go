@@ -64,6 +64,7 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	maySearch := auth.Topic("topic", auth.Sub|auth.Get)
 	query(protocol.RequestQueryMessage, maySearch, m.Once(m.Current(rpc.Handle(svc.queryMessage)), noMessage))
 	query(protocol.RequestViewMessageByID, auth.TopicIfNamed("topic", auth.Sub|auth.Get), rpc.Handle(svc.viewMessage))
+	m.ReadsAtOffset(protocol.RequestViewMessageByID)
 
 	svc.topicRoutes(m)
 	svc.groupRoutes(m)

@@ -52,10 +52,13 @@ func (svc *Service) wantedTopic(
 		}
 	}
 	attributes, err := metadata.AlterAttributes(current, changes)
+	if err == nil {
+		c.Attributes = attributes
+		err = svc.meta.CheckRetention(current, c)
+	}
 	if err != nil {
 		return nil, reject.Errorf(protocol.ResponseSystemError, "topic %s: %s", c.TopicName, err)
 	}
-	c.Attributes = attributes
 	return c, nil
 }
 
@@ -182,32 +185,37 @@ func (svc *Service) topicStats(x *rpc.Exchange, h *protocol.TopicStatsHeader) er
 			LastUpdateTimestamp: svc.StoreTime(h.Topic, id, high-1, 0),
 		}
 		if h.Storage {
-			t.Bytes += svc.queueBytes(h.Topic, id, low, high)
+			t.Bytes += svc.queueBytes(h.Topic, id)
 		}
 	}
 	if h.Storage {
-		t.RetentionMillis = svc.Conf().FileReservedTime.Milliseconds()
+		t.RetentionMillis = svc.meta.Retention(h.Topic).Milliseconds()
 	}
 	return x.Body(t)
 }
 
-// queueBytes returns the size of the messages of a queue from low to high. It estimates that of a long queue from
+// queueBytes returns the size of the messages of a queue. It estimates that of a long queue from
 // samples, so that its cost is bounded.
-func (svc *Service) queueBytes(topic string, id int32, low, high int64) int64 {
+func (svc *Service) queueBytes(topic string, id int32) int64 {
 	const (
 		samples       = 8
 		sampleEntries = 128
 	)
+	low, high, _ := svc.Local().QueueRange(topic, id)
 	step := max((high-low)/samples, sampleEntries)
 	var bytes, count float64
 	for from := low; from < high; from += step {
-		entries, _ := svc.Store.Entries(topic, id, from, int(min(high-from, sampleEntries))) // retention may interfere
+		entries, _ := svc.Local().Entries(topic, id, from, int(min(high-from, sampleEntries))) // retention may interfere
 		for _, e := range entries {
 			bytes += float64(e.Size)
 			count++
 		}
 	}
-	return int64(math.Round(bytes / max(count, 1) * float64(high-low)))
+	size := int64(math.Round(bytes / max(count, 1) * float64(high-low)))
+	if svc.Tier != nil {
+		size += svc.Tier.ColdBytes(topic, id)
+	}
+	return size
 }
 
 // systemTopics answers 305.

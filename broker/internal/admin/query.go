@@ -3,8 +3,10 @@ package admin
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"rmq/auth"
+	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/message"
@@ -41,6 +43,11 @@ func (svc *Service) queryMessage(x *rpc.Exchange, h *protocol.QueryMessageHeader
 	if len(x.Resp.Body) == 0 {
 		x.Resp.Code = int32(protocol.ResponseQueryNotFound)
 		x.Resp.SetRemark("can not find message, maybe time range not correct")
+	}
+	if svc.Start() < svc.Store.Min() {
+		if since := svc.Earliest(); h.BeginTimestamp < since {
+			x.Resp.SetRemark(protocol.RemarkNotSearched + time.UnixMilli(since).UTC().Format(time.RFC3339))
+		}
 	}
 	return x.Ext(protocol.QueryMessageResponse{
 		IndexLastUpdateTimestamp: svc.Clock().UnixMilli(),
@@ -91,7 +98,7 @@ func (svc *Service) meant(h *protocol.QueryMessageHeader, pos int64) (yes bool) 
 
 		uniq, keys, _ := m.Properties.Scan()
 		inRange := m.StoreTimestamp >= h.BeginTimestamp && m.StoreTimestamp <= h.EndTimestamp
-		if string(m.Topic) != h.Topic || !inRange || svc.meta.Deletions.Covers(&m) {
+		if string(m.Topic) != h.Topic || !inRange || svc.meta.Deletions.Covers(&m) || svc.meta.Expired(&m) {
 			yes = false
 			return
 		}
@@ -138,7 +145,7 @@ func (svc *Service) viewMessage(x *rpc.Exchange, h *protocol.ViewMessageHeader) 
 	}
 	_, err := svc.record(x, h.Offset, "")
 	if err != nil || len(x.Resp.Body) == 0 {
-		return reject.Errorf(protocol.ResponseSystemError, "can not find message by the offset, %d", h.Offset)
+		return metadata.NoMessageAt(h.Offset, err)
 	}
 	return nil
 }

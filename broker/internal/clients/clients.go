@@ -246,7 +246,7 @@ func (svc *Service) BeginsAtZero(topic string, queueID int32) bool {
 		// Without an offset the client would request the end of the queue, and skip a message that arrives before that.
 		return true
 	}
-	if !ok || low > begins || low == high {
+	if !ok || low > begins || low == high || svc.Cold(topic, queueID, low) {
 		return false
 	}
 	first, err := svc.Store.Entries(topic, queueID, low, 1)

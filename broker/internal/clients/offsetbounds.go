@@ -37,6 +37,13 @@ type takeover struct {
 	long  bool      // it may have happened long ago
 }
 
+// BoundsAt returns the document [BoundsName] for a log that has lost its messages after pos. It applies to a node that
+// begins to lead until a time.
+func BoundsAt(pos int64, until time.Time) []byte {
+	doc, _ := json.Marshal([]takeover{{Until: until, Pos: pos}}) // it has only a time and a number
+	return doc
+}
+
 // bind gives the queues their bounds if this log may lack messages that consumers have received, or may have lacked
 // them under a recent earlier process. inherited is the end of the log when this node began to lead.
 func (svc *Service) bind(inherited int64) {

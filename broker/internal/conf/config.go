@@ -115,6 +115,22 @@ type Config struct {
 	DeleteFilesInterval   time.Duration `prop:"deleteCommitLogFilesInterval,live,unit=ms,min=1"`
 	DeleteFileBatchMax    int           `prop:"deleteFileBatchMax,live,min=1"`
 
+	// The bucket.
+	ObjectStoreEndpoint   string        `prop:"objectStoreEndpoint,url"`
+	ObjectStoreBucket     string        `prop:"objectStoreBucket"`
+	ObjectStoreAccessKey  string        `prop:"objectStoreAccessKey,secret"`
+	ObjectStoreSecretKey  string        `prop:"objectStoreSecretKey,secret"`
+	ObjectStoreRegion     string        `prop:"objectStoreRegion"`
+	ObjectStoreAddressing string        `prop:"objectStoreAddressing,oneof=auto|host|path"`
+	ObjectStorePrefix     string        `prop:"objectStorePrefix"`
+	ObjectStoreUploads    int           `prop:"objectStoreUploads,min=1,max=16"`
+	TierPath              string        `prop:"tieredStoreFilePath"` // a directory in place of a bucket
+	TierLevel             string        `prop:"tieredStorageLevel,oneof=DISABLE|NOT_IN_DISK|NOT_IN_MEM|FORCE"`
+	TierReservedTime      time.Duration `prop:"tieredStoreFileReservedTime,live,unit=h,min=1"` // of topics without reserve.time
+	TierObjectBytes       config.Size   `prop:"tieredStoreGroupCommitSize,min=4096,max=256M"`
+	TierHeadPeriod        time.Duration `prop:"tieredStoreGroupCommitTimeout,unit=ms,min=10"`
+	TierCacheBytes        config.Size   `prop:"tieredStoreCacheSize,min=16M"`
+
 	// Requests: how many at once, how many waiting, for how long.
 	SendThreads        int           `prop:"sendMessageThreadPoolNums,important,live,min=1,max=65536"`
 	PullThreads        int           `prop:"pullMessageThreadPoolNums,important,live,min=1,max=65536"`
@@ -401,6 +417,7 @@ func (c *Config) FastPort() int {
 func (c *Config) review(r *config.Review) {
 	c.reviewIdentity(r)
 	c.reviewStore(r)
+	c.reviewTier(r)
 	c.reviewReplication(r)
 	c.reviewTLS(r)
 	c.reviewAbsent(r)

@@ -131,7 +131,7 @@ var inert = []config.Inert{
 	{Why: "replies go to the clients that wait for them and are not stored", Keys: Names(`
 		storeReplyMessageEnable replyThreadPoolQueueCapacity
 		processReplyMessageThreadPoolNums`)},
-	{Why: "compaction topics, tiered and cold storage are not kept", Keys: Names(`
+	{Why: "there are no compaction topics, plug-ins or limits on cold reads by group; see objectStoreEndpoint for tiered storage", Keys: Names(`
 		enableCompaction compactionMappedFileSize compactionCqMappedFileSize compactionScheduleInternal maxOffsetMapSize
 		compactionThreadNum coldDataFlowControlEnable coldDataScanEnable dataReadAheadEnable
 		accessMessageInMemoryHotRatio messageStorePlugIn

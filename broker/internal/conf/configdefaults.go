@@ -65,6 +65,15 @@ func DefaultConfig() Config {
 		MaxLiteTopics:        20_000,
 		MaxLiteSubscriptions: 2_000_000,
 
+		// The bucket.
+		ObjectStoreAddressing: "auto",
+		ObjectStoreUploads:    1,
+		TierLevel:             "NOT_IN_DISK",
+		TierReservedTime:      72 * time.Hour,
+		TierObjectBytes:       64 << 20,
+		TierHeadPeriod:        time.Minute,
+		TierCacheBytes:        32 << 20,
+
 		// Retention.
 		DeleteWhen:            "04",
 		FileReservedTime:      72 * time.Hour,

@@ -7,6 +7,8 @@ import (
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/broker/timer"
+	"rmq/engine"
+	"rmq/engine/format"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -20,7 +22,7 @@ const rewriteShare = 2
 // newTimer makes the service that delivers timed messages.
 func (svc *Service) newTimer() (*timer.Service, error) {
 	s := timer.New(timer.Options{
-		Store:     svc.Sound(),
+		Store:     timerStore{svc.Sound(), svc.Local()},
 		Read:      svc.Read,
 		Queue:     svc.meta.HomeOf,
 		Deleted:   svc.meta.Deletions.Covers,
@@ -54,6 +56,37 @@ func (svc *Service) newTimer() (*timer.Service, error) {
 	}
 
 	return s, svc.loadCheckpoint(s)
+}
+
+// timerStore reads only waiting messages from the bucket, so that other timers do not depend on it.
+type timerStore struct {
+	timer.Store
+	local node.Store
+}
+
+// of returns the store that has a topic.
+func (s timerStore) of(topic string) interface {
+	Entries(topic string, queueID int32, from int64, limit int) ([]format.CQEntry, error)
+	QueueRange(topic string, queueID int32) (low, high int64, ok bool)
+} {
+	if topic == message.TopicTimer {
+		return s.Store
+	}
+	return s.local
+}
+
+func (s timerStore) Entries(topic string, queueID int32, from int64, limit int) ([]format.CQEntry, error) {
+	return s.of(topic).Entries(topic, queueID, from, limit)
+}
+
+func (s timerStore) QueueRange(topic string, queueID int32) (low, high int64, ok bool) {
+	return s.of(topic).QueueRange(topic, queueID)
+}
+
+// OffsetByTime counts all messages in the bucket as old. They are then written to the log again in their order, which
+// takes far fewer requests than reading each when it is due.
+func (s timerStore) OffsetByTime(topic string, queueID int32, millis int64, bound engine.TimeBound) (int64, error) {
+	return s.local.OffsetByTime(topic, queueID, millis, bound)
 }
 
 // rewriteAge returns the age at which a waiting message is written to the log again. On a disk so full that retention

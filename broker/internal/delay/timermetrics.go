@@ -48,9 +48,12 @@ func (svc *Service) Collect(m metrics.Scrape) {
 		waiting += n
 	}
 	m.Gauge(descTimerWaiting, float64(waiting), "local", "disk")
-	for i, n := range svc.Timer.Ahead() {
-		seconds := int(timer.AheadBounds[i].Seconds())
-		m.Gauge(descTimerAhead, float64(n), "local", "disk", strconv.Itoa(seconds))
+	// A scrape must not wait for the bucket. Waiting messages stay there only until they are written again.
+	if svc.Tier == nil || !svc.Cold(message.TopicTimer, 0, svc.Timer.State().Low) {
+		for i, n := range svc.Timer.Ahead() {
+			seconds := int(timer.AheadBounds[i].Seconds())
+			m.Gauge(descTimerAhead, float64(n), "local", "disk", strconv.Itoa(seconds))
+		}
 	}
 
 	n := 0
@@ -69,7 +72,11 @@ func (svc *Service) Collect(m metrics.Scrape) {
 
 	m.Gauge(descTimerUnread, float64(p.Unread), "local", "disk")
 	behind := int64(0)
-	if p.Unread > 0 {
+	switch {
+	case p.Unread == 0:
+	case svc.Cold(message.TopicTimer, 0, p.Read):
+		behind = svc.Tier.TimeNear(message.TopicTimer, 0, p.Read)
+	default:
 		behind = svc.StoreTime(message.TopicTimer, 0, p.Read, 0)
 	}
 	now := svc.Clock().UnixMilli()

@@ -248,7 +248,7 @@ func (d *deletions) takeOver() {
 			// The topic may have new messages, so the point stays.
 			next, _ := d.svc.Can.Remover.QueuesOf(c.topic)
 			for id := range next {
-				next[id], _, _ = d.svc.Store.QueueRange(c.topic, id)
+				next[id], _, _ = d.svc.Local().QueueRange(c.topic, id)
 			}
 			recreated = append(recreated, &Deletion{
 				topic:     c.topic,
@@ -267,12 +267,12 @@ func (d *deletions) takeOver() {
 // Maintain is the periodic work: it repeats a commit that has failed, and prunes the table.
 func (d *deletions) Maintain() {
 	if d.svc.Writes() {
-		d.Prune(d.svc.Store.Min())
+		d.Prune(d.svc.Start())
 	}
 	d.logFailure(d.Commit())
 }
 
-// Prune drops the entries of topics that do not exist, and whose messages are before the start of the log.
+// Prune drops the entries of topics that do not exist, and whose messages are before the start of the log and its bucket.
 func (d *deletions) Prune(start int64) {
 	d.applying.Lock()
 	defer d.applying.Unlock()

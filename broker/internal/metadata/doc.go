@@ -8,6 +8,6 @@
 //		the managers
 //	configtable configload
 //		the table under topics and consumer groups; reading its file
-//	deletions
-//		the table of deleted topics
+//	deletions retention
+//		the table of deleted topics; the retention of each topic
 package metadata

@@ -160,8 +160,8 @@ func (o *ManagerOptions) Conf() *conf.Config {
 	return o.Settings.Load().Get()
 }
 
-// Lookup reads the message at a position that a client has given. It hides the broker's tables and the messages of
-// deleted topics from clients.
+// Lookup reads the message at a position that a client has given. It hides the broker's tables, expired messages
+// and those of deleted topics from clients.
 func (svc *Service) Lookup(pos int64) (*engine.ReadResult, error) {
 	r, err := svc.Store.Lookup(pos)
 	if err != nil {
@@ -176,6 +176,8 @@ func (svc *Service) Lookup(pos int64) (*engine.ReadResult, error) {
 			err = engine.ErrNotFound
 		case svc.Deletions.Covers(&m):
 			err = ErrDeleted
+		case svc.Expired(&m):
+			err = fmt.Errorf("the message is older than the reserve.time of its topic: %w", engine.ErrNotFound)
 		}
 	})
 	if err != nil {
@@ -252,4 +254,12 @@ func (svc *Service) UsersDigest(ctx context.Context) (string, error) {
 		}
 	}
 	return svc.Users.Table().Digest(), nil
+}
+
+// NoMessageAt returns the response to a lookup that has failed with err, which may be nil.
+func NoMessageAt(pos int64, err error) error {
+	if errors.Is(err, engine.ErrRepairing) {
+		return reject.Errorf(protocol.ResponseSystemError, "%s%d: %v", protocol.RemarkNotReadable, pos, err)
+	}
+	return reject.Errorf(protocol.ResponseSystemError, "can not find message by the offset, %d", pos)
 }

@@ -44,19 +44,6 @@ func numberIn(least, most int64) func(string) error {
 	}
 }
 
-// attrReserveTime is the retention of one topic in hours, which Apache's tiered store reads.
-const attrReserveTime = "reserve.time"
-
-// onlyBrokerRetention accepts the reserve.time -1, which leaves retention to the broker. A topic may still have another
-// value from Apache or from an earlier release, and can drop it.
-func onlyBrokerRetention(value string) error {
-	if value == "-1" {
-		return nil
-	}
-	return fmt.Errorf("value %s is not supported: all topics of a broker keep their messages for fileReservedTime; "+
-		"set that, or put the topic on a broker of its own", value)
-}
-
 // maxLiteExpiration is 30 days in minutes, as with Apache.
 const maxLiteExpiration = 30 * 24 * 60
 
@@ -74,9 +61,9 @@ var topicAttributes = map[string]topicAttribute{
 		check: oneOf(nil,
 			"UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "MIXED", protocol.TypeLite, protocol.TypePriority),
 	},
-	attrReserveTime: {
+	AttrReserveTime: {
 		mutable: true,
-		check:   onlyBrokerRetention,
+		check:   checkReserveTime,
 	},
 	protocol.AttrLiteExpiration: {
 		mutable: true,
@@ -135,7 +122,6 @@ func AlterAttributes(now, changes map[string]string) (map[string]string, error) 
 			return nil, fmt.Errorf("attempt to delete a nonexistent key: %s", key)
 		case !known:
 			keys := slices.Sorted(maps.Keys(topicAttributes))
-			keys = slices.DeleteFunc(keys, func(k string) bool { return k == attrReserveTime })
 			return nil, fmt.Errorf("unsupported key: %s, use one of %s", key, strings.Join(keys, ", "))
 		case now != nil && !a.mutable:
 			return nil, fmt.Errorf("attempt to update an unchangeable attribute. key: %s", key)

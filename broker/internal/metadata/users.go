@@ -168,7 +168,7 @@ func (svc *Service) Allows(c *remoting.Conn, req *protocol.Command, pos int64, o
 		return nil // no request can read or store it
 	}
 	if err != nil {
-		return reject.Errorf(protocol.ResponseSystemError, "can not find message by the offset, %d", pos)
+		return NoMessageAt(pos, err)
 	}
 
 	var no *auth.Refusal

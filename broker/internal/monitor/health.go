@@ -55,6 +55,9 @@ func (svc *Service) Notes() (notes []string) {
 			notes = append(notes, svc.Reconfig.Describe(&d))
 		}
 	}
+	if why := svc.Unreached.Load(); why != nil {
+		notes = append(notes, (*why).Error())
+	}
 	return notes
 }
 

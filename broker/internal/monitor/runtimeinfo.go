@@ -146,6 +146,15 @@ func (svc *Service) aboutStore(t map[string]string) {
 	t["logUnpreparedSegments"] = decimal(s.UnpreparedSegments)
 	t["logStalls"] = decimal(s.Stalls)
 	t["logOrderViolations"] = decimal(s.OrderViolations) // acknowledged before it was as safe as promised; always 0
+	if svc.Tier != nil {
+		st := svc.Tier.Stats()
+		t["tierPutTimes"] = decimal(st.Requests.Puts.Load())
+		t["tierPutBytes"] = decimal(st.Requests.PutBytes.Load())
+		t["tierGetTimes"] = decimal(st.Requests.Gets.Load())
+		t["tierGetBytes"] = decimal(st.Requests.GetBytes.Load())
+		t["tierBehindBytes"] = decimal(st.BehindBytes)
+		t["tierLossMillis"] = decimal(svc.LossMillis(&st))
+	}
 
 	t["pageCacheLockTimeMills"] = "0" // no append holds the lock over I/O
 	t["earliestMessageTimeStamp"] = decimal(svc.Earliest())

@@ -19,6 +19,7 @@ type abilities struct {
 	}
 	Holder  interface{ Hold(pos int64) *engine.Hold }
 	Tuner   interface{ Tune(engine.Options) error }
+	Ager    interface{ RetentionTime() time.Time }
 	Scanner interface {
 		Scan(ctx context.Context, pos int64, f func(pos int64, rec *message.Record) bool) (int64, error)
 	}
@@ -57,6 +58,7 @@ func AbilitiesOf(layers ...any) (can abilities, err error) {
 	all := find(&can.Flusher, layers) &&
 		find(&can.Holder, layers) &&
 		find(&can.Tuner, layers) &&
+		find(&can.Ager, layers) &&
 		find(&can.Scanner, layers) &&
 		find(&can.State, layers) &&
 		find(&can.Remover, layers) &&

@@ -54,6 +54,10 @@ func (d *damage) at(pos int64, now time.Time) *unreadable {
 // what it can, so read skips the record. While the store waits for a replica, read fails with [engine.ErrRepairing].
 func (n *Node) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
 	err := n.Store.Read(r, q)
+	if why := n.Unreached.Load(); why != nil && r.Status == engine.ReadOffsetTooSmall {
+		r.NextOffset = q.Offset
+		return *why
+	}
 	if err == nil || !n.damagesRecord(err) {
 		return err
 	}

@@ -45,6 +45,7 @@ type Node struct {
 	Stats      *stats.BrokerStats
 
 	Store Store
+	Tier  Tier // nil without a bucket
 	Can   abilities
 	// TakesBatches is set if Store passes each append to its engine before SubmitFront returns, and reads no records.
 	TakesBatches bool
@@ -59,8 +60,10 @@ type Node struct {
 
 	Damage       damage
 	StoreTrouble Trouble
-	Poison       atomic.Pointer[error] // the first fatal error of the store
-	Failed       chan struct{}         // receives once, when poison is set
+	// Unreached is set while the log says that it has a bucket, and this node has none. It matches [engine.ErrRepairing].
+	Unreached atomic.Pointer[error]
+	Poison    atomic.Pointer[error] // the first fatal error of the store
+	Failed    chan struct{}         // receives once, when poison is set
 
 	roles  roles
 	oldest atomic.Pointer[oldest]

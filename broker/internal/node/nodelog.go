@@ -37,9 +37,10 @@ func (n *Node) StoreInternal(d *Draft) *reject.Error {
 	return no
 }
 
-// Earliest returns the store time of the oldest message in milliseconds, -1 without any.
+// Earliest returns the store time of the oldest message on the disk in milliseconds, -1 without any.
 func (n *Node) Earliest() int64 {
-	low := n.Store.Min()
+	store := n.Local()
+	low := store.Min()
 	if at := n.storedAt(low); at >= 0 {
 		return at
 	}
@@ -50,12 +51,12 @@ func (n *Node) Earliest() int64 {
 
 	// The log of a raft group has other entries than messages. The oldest message is the first of some queue.
 	first := int64(-1)
-	for _, q := range n.Store.Queues() {
-		from, _, ok := n.Store.QueueRange(q.Topic, q.ID)
+	for _, q := range store.Queues() {
+		from, _, ok := store.QueueRange(q.Topic, q.ID)
 		if !ok {
 			continue
 		}
-		entries, err := n.Store.Entries(q.Topic, q.ID, from, 1)
+		entries, err := store.Entries(q.Topic, q.ID, from, 1)
 		if err != nil || len(entries) == 0 {
 			continue
 		}
@@ -86,7 +87,7 @@ type oldest struct {
 
 // storedAt returns the store time of the message at a position of the log, -1 if there is none.
 func (n *Node) storedAt(pos int64) int64 {
-	r, err := n.Store.Lookup(pos)
+	r, err := n.Local().Lookup(pos)
 	if r == nil {
 		return -1
 	}
@@ -136,9 +137,9 @@ func (n *Node) OffsetByTime(topic string, queueID int32, millis int64, bound eng
 
 // EndsAt returns the offset at which a queue ended when the log ended at pos.
 func (n *Node) EndsAt(pos int64, topic string, queue int32) int64 {
-	low, high, _ := n.Store.QueueRange(topic, queue)
+	low, high, _ := n.Local().QueueRange(topic, queue)
 	atOrAfterPos := func(i int) bool {
-		e, err := n.Store.Entries(topic, queue, low+int64(i), 1)
+		e, err := n.Local().Entries(topic, queue, low+int64(i), 1)
 		if err != nil || len(e) == 0 {
 			return true
 		}

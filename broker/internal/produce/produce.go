@@ -108,6 +108,7 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	m.RegisterHot(protocol.RequestSendReplyMessageV2, rpc.FamilySend, auth.Send, reply)
 
 	m.Register(protocol.RequestConsumerSendMsgBack, rpc.FamilySend, auth.Group("group", auth.Sub), svc.sendBack)
+	m.ReadsAtOffset(protocol.RequestConsumerSendMsgBack)
 	recall := m.ByLeader(rpc.Handle(svc.recallMessage))
 	m.Register(protocol.RequestRecallMessage, rpc.FamilySend, auth.Topic("topic", auth.Pub), recall)
 

@@ -109,7 +109,7 @@ func (svc *Service) endNow(c *remoting.Conn, req *protocol.Command) bool {
 		return false
 	}
 	outcome := message.SysFlag(h.CommitOrRollback)
-	if outcome != message.FlagCommit && outcome != message.FlagRollback {
+	if outcome != message.FlagCommit && outcome != message.FlagRollback || svc.ColdAt(h.CommitLogOffset) {
 		return false
 	}
 

@@ -70,7 +70,15 @@ func (svc *Service) IsConsumed(group, topic string, queueID int32, offset int64)
 // StoreTimeFrom returns the store time of the oldest message from offset on, 0 if there is none.
 func (svc *Service) StoreTimeFrom(topic string, queueID int32, offset int64) int64 {
 	low, _, _ := svc.Store.QueueRange(topic, queueID)
-	return svc.StoreTime(topic, queueID, max(offset, low), 0)
+	offset = max(offset, low)
+	if svc.Cold(topic, queueID, offset) {
+		// A scrape must not wait for the bucket: it carries the alert that the bucket is away.
+		if near := svc.Tier.TimeNear(topic, queueID, offset); near > 0 {
+			return near
+		}
+		offset, _, _ = svc.Local().QueueRange(topic, queueID)
+	}
+	return svc.StoreTime(topic, queueID, offset, 0)
 }
 
 // consumeTimestampDefault is the default age of the first message for members that begin at a time. They may be set to
@@ -105,7 +113,11 @@ func (svc *Service) beginOf(group, topic string, queueID int32) int64 {
 		return low // it is not known where they would begin: count all there is
 	case from == protocol.ConsumeFromTimestamp:
 		since := svc.Clock().Add(-consumeTimestampDefault).UnixMilli()
-		at, err := svc.OffsetByTime(topic, queueID, since, engine.LowerBound)
+		search := svc.OffsetByTime
+		if svc.Cold(topic, queueID, low) {
+			search = svc.Local().OffsetByTime // a scrape must not wait for the bucket
+		}
+		at, err := search(topic, queueID, since, engine.LowerBound)
 		if err == nil {
 			return at
 		}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"rmq/broker/internal/longpoll"
-	"rmq/broker/internal/rpc"
 	"rmq/engine"
 	"rmq/remoting/protocol"
 )
@@ -258,11 +257,7 @@ func (s *PullRequestHold) wakeAll(h *heldPull) {
 
 // wake submits h to its pull executor, or refuses it if the executor is full.
 func (s *PullRequestHold) wake(h *heldPull) {
-	f := rpc.FamilyPull
-	if h.lite {
-		f = rpc.FamilyLitePull
-	}
-	s.svc.mux.Executors[f].Offer(h)
+	s.svc.mux.Executors[h.family()].Offer(h)
 }
 
 // Sweep wakes the pulls whose wait is over, and forgets idle queues.

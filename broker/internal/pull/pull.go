@@ -168,11 +168,18 @@ func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
 		op.finish()
 		return
 	}
-	f := rpc.FamilyPull
-	if op.lite {
-		f = rpc.FamilyLitePull
+	svc.mux.Executors[op.family()].Offer(op)
+}
+
+// family returns the executor for a read that may wait.
+func (p *PullParams) family() rpc.Family {
+	switch {
+	case p.cs.svc.Cold(p.Topic.TopicName, p.queueID, p.offset):
+		return rpc.FamilyCold
+	case p.lite:
+		return rpc.FamilyLitePull
 	}
-	svc.mux.Executors[f].Offer(op)
+	return rpc.FamilyPull
 }
 
 // endsAtQueueEnd reports whether the response would say that the queue has nothing at the offset, or would move the offset
@@ -396,7 +403,7 @@ func (op *PullOp) onDisk() bool {
 	if !svc.FarBack(svc.Store.Min()) {
 		return false // not even the oldest record is that far back
 	}
-	entries, err := svc.Store.Entries(op.Topic.TopicName, op.queueID, op.offset, 1)
+	entries, err := svc.Local().Entries(op.Topic.TopicName, op.queueID, op.offset, 1)
 	if err != nil || len(entries) == 0 {
 		return false
 	}

@@ -52,8 +52,10 @@ type popCall struct {
 	began  time.Time
 	poll   longpoll.Poll
 	ids    []int32 // the queues, in the order in which they are read
+	ranked bool    // that is the order of priority
 	wants  popWish
-	places int // that it takes while it waits; under the lock of popHolds
+	cold   bool // the next run is on the executor for reads from the bucket
+	places int  // that it takes while it waits; under the lock of popHolds
 
 	// The result of one run, see reset.
 	begun   bool          // the group was new to a queue
@@ -213,6 +215,8 @@ func (p *popCall) Run() {
 	default:
 	}
 	svc := p.s.svc
+	onCold := p.cold
+	p.cold = false
 	// The leader may have changed while the call was held.
 	if no := p.s.NotReady(); no != nil {
 		p.refuseWith(no)
@@ -233,44 +237,64 @@ func (p *popCall) Run() {
 		return
 	}
 
+	if !onCold && p.readsCold() {
+		p.cold = true
+		svc.mux.Executors[rpc.FamilyCold].Offer(p)
+		return
+	}
+
 	p.reset()
 	p.repeat()
 	var failure error
 	for _, id := range p.ids {
+		count := p.count
+		rest := p.rest
 		if err := p.take(id); err != nil {
 			failure = err
 			svc.pull.PullTrouble.Log(svc.Log, "pop",
 				"topic", p.h.Topic, "queue", id, "group", p.h.ConsumerGroup, "err", err)
 		}
-		if p.filled() {
+		// A read from the bucket may be short. Lower priorities must not fill the response then.
+		if short := p.count > count && p.rest > rest; p.filled() || p.ranked && short {
 			break
 		}
 	}
 
+	// Save the start of a new group even without messages. The next leader would otherwise skip those that arrive until it
+	// takes over.
 	newGroup := p.begun && p.wants == toTake
-	switch {
-	case p.count > 0 || newGroup:
-		// Save the start of a new group even without messages. The next leader would otherwise skip those that arrive
-		// until it takes over.
-	case failure != nil:
-		p.refuseWith(reject.New(protocol.ResponseSystemError, "store getMessage failed: "+failure.Error()))
-		return
-	default:
-		svc.PopHolds.hold(p)
-		return
-	}
-
-	if !p.save() {
+	if (p.count > 0 || newGroup) && !p.save() {
 		return
 	}
 	if p.count == 0 {
-		svc.PopHolds.hold(p)
+		p.endEmpty(failure)
 		return
 	}
 	for _, q := range p.queues {
 		p.s.progress(q)
 	}
 	p.answer()
+}
+
+// endEmpty ends a run without messages. After a failed read the call does not wait: its timeout would say that there are none.
+func (p *popCall) endEmpty(failure error) {
+	if failure != nil {
+		p.refuseWith(reject.New(protocol.ResponseSystemError, "store getMessage failed: "+failure.Error()))
+		return
+	}
+	p.s.svc.PopHolds.hold(p)
+}
+
+// readsCold reports whether the group may be so far behind in a queue that it reads from the bucket.
+func (p *popCall) readsCold() bool {
+	svc := p.s.svc
+	return svc.Tier != nil && slices.ContainsFunc(p.ids, func(id int32) bool {
+		offset, _, _ := svc.Store.QueueRange(p.h.Topic, id)
+		if q := p.s.Table.Find(p.key(id)); q != nil {
+			offset = max(offset, q.Low())
+		}
+		return svc.Cold(p.h.Topic, id, offset)
+	})
 }
 
 // filled reports whether the answer takes no more messages.
@@ -377,7 +401,7 @@ func (p *popCall) listQueues() {
 	}
 	n := p.filter.Topic.ReadQueueNums
 	p.ids = p.ids[:0]
-	if p.byPriority() {
+	if p.ranked = p.byPriority(); p.ranked {
 		for id := n - 1; id >= 0; id-- {
 			p.ids = append(p.ids, id)
 		}

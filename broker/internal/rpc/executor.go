@@ -29,6 +29,7 @@ const (
 	FamilyHeartbeat
 	FamilyTransaction
 	FamilyAdmin
+	FamilyCold // requests that wait for the bucket, so that they take no worker of the others
 	families
 )
 
@@ -44,6 +45,7 @@ func (f Family) String() string {
 		FamilyHeartbeat:   "heartbeat",
 		FamilyTransaction: "endTransaction",
 		FamilyAdmin:       "admin",
+		FamilyCold:        "cold",
 	}[f]
 }
 
@@ -394,6 +396,7 @@ func (mux *Mux) SizeExecutors(c *conf.Config) {
 		FamilyHeartbeat:   {many, c.HeartbeatQueue, heartbeatWait},
 		FamilyTransaction: {c.TransactionThreads, c.TransactionQueue, transactionWait},
 		FamilyAdmin:       {many / 2, c.AdminQueue, adminWait},
+		FamilyCold:        {4 * many, c.PullQueue, pullWait},
 	}
 
 	for f, e := range sizes {

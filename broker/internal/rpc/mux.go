@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"fmt"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,6 +49,7 @@ type Route struct {
 	// now tries to answer on the reader. If it returns false, process serves the request.
 	now     func(c *remoting.Conn, req *protocol.Command) bool
 	Refusal *reject.Error
+	byPos   bool // the field "offset" of the request is a position of the log, which may be in the bucket
 	slowly  bool // not served on the fast port
 	Right   auth.Right
 	latency rpcLatency
@@ -139,6 +141,11 @@ func (mux *Mux) RegisterHot(
 func (mux *Mux) RefuseCode(code protocol.RequestCode, why string) {
 	no := reject.New(protocol.ResponseRequestCodeNotSupported, why)
 	mux.Routes.set(code, &Route{Right: auth.Anyone, Refusal: no})
+}
+
+// ReadsAtOffset declares that a registered request reads the message at the position in its field "offset".
+func (mux *Mux) ReadsAtOffset(code protocol.RequestCode) {
+	mux.Routes.Find(int32(code)).byPos = true
 }
 
 // Intercept attaches an interceptor to the routes that it selects. Interceptors run in the order of these calls.
@@ -257,6 +264,11 @@ func (mux *Mux) Dispatch(cs *Conn, r *Route, req *protocol.Command) {
 		// r.now has answered. It would bypass the After interceptors, so it is not tried if there are any.
 	default:
 		e := mux.Executors[r.Family]
+		if r.byPos && mux.Tier != nil {
+			if pos, err := strconv.ParseInt(req.GetString("offset"), 10, 64); err == nil && mux.ColdAt(pos) {
+				e = mux.Executors[FamilyCold]
+			}
+		}
 		var audit func(*protocol.Command)
 		if r.Family == FamilyAdmin {
 			audit = cs.User.Audit(mux.Log, &r.Right, c.RemoteAddr(), req)

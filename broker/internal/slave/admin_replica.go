@@ -25,6 +25,10 @@ func (svc *Service) promote(x *rpc.Exchange, h *protocol.PromoteHeader) error {
 		return reject.Errorf(protocol.ResponseSystemError, "%s elects its leader: use transferLeader", svc.Conf().NodeName())
 	}
 
+	if why := svc.Unreached.Load(); why != nil {
+		return reject.New(protocol.ResponseSystemError, (*why).Error())
+	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), changeWait)
 	defer cancel()
 	r, err := log.Promote(ctx, h.AcceptLoss)

@@ -73,8 +73,8 @@ func checkStoreKind(c *conf.Config, fsys vfs.FS) error {
 		switch name {
 		case "commitlog":
 			has[plainStore] = name
-		case ConvertingDir:
-			has[ConvertingDir] = name
+		case ConvertingDir, RestoringDir:
+			has[name] = name
 		case "consumequeue", "checkpoint":
 			if has[plainStore] == "" {
 				has[plainStore] = name
@@ -101,6 +101,8 @@ func checkStoreKind(c *conf.Config, fsys vfs.FS) error {
 	case has[DLedgerDirPrefix] != "":
 		return refuse(has[DLedgerDirPrefix]+", a log of Apache's DLedger, which is not read here", want,
 			convertHint(c.StorePathRootDir))
+	case has[RestoringDir] != "":
+		return refuse(RestoringDir+", the rest of a restore that has not ended", want, "run 'mqadmin store restore' again")
 	case has[ConvertingDir] != "" && raft == "":
 		return refuse(ConvertingDir+", the rest of a conversion that has not ended", want,
 			"run 'mqadmin store convert' again, or remove that directory to start without the messages")
@@ -311,6 +313,9 @@ func convertHint(source string) string {
 // ConvertingDir is below storePathRootDir from the start of a conversion until it has succeeded. No broker starts
 // beside it, because a group would begin without the messages.
 const ConvertingDir = "converting"
+
+// RestoringDir is the same for a restore from a bucket.
+const RestoringDir = "restoring"
 
 // lookupAt is ha.Options.Lookup: it reads a record by position from a broker that cannot send bytes of its log.
 func (svc *Service) lookupAt(ctx context.Context, addr string, pos int64) ([]byte, error) {

@@ -13,6 +13,7 @@ import (
 	"rmq/broker/internal/receive"
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/tables"
+	"rmq/broker/internal/tiering"
 	"rmq/engine"
 	"rmq/internal/host"
 	"rmq/internal/run"
@@ -28,6 +29,7 @@ type Options struct {
 	Wrap     func(s node.Store) node.Store
 	GatesOff []string
 
+	Tier   *tiering.Service
 	Arrive func(a *engine.Arrival)
 	Yield  func(handover func() error) error
 }
@@ -81,6 +83,11 @@ func (svc *Service) OpenStore(ctx context.Context) error {
 	o.Scrub.Others = svc.scrubOwn
 	o.Events.Arrive = svc.opening.Arrive
 	o.Events.Poison = svc.Fail
+	archive, err := svc.opening.Tier.Archive()
+	if err != nil {
+		return err
+	}
+	o.Archive = archive
 	var inner any // the engine, whatever wraps it
 	o.Events.Opened = func(s *engine.Store) { inner = s }
 	events := replication.Events{
@@ -98,7 +105,7 @@ func (svc *Service) OpenStore(ctx context.Context) error {
 	taken := func(err error) bool {
 		return errors.As(err, new(*vfs.LockedError)) || host.IsAddrInUse(err)
 	}
-	err := run.AfterKill(ctx, taken, func() (err error) {
+	err = run.AfterKill(ctx, taken, func() (err error) {
 		store, err = svc.opening.Open(ctx, o, events)
 		return err
 	})
@@ -115,6 +122,13 @@ func (svc *Service) OpenStore(ctx context.Context) error {
 	}
 	_, svc.TakesBatches = svc.Store.(*ha.Service)
 	svc.FirstRole(svc.Store.Status())
-	svc.Can, err = node.AbilitiesOf(svc.Store, store, inner)
-	return err
+	if svc.Can, err = node.AbilitiesOf(svc.Store, store, inner); err != nil {
+		return err
+	}
+	if s, ok := inner.(*engine.Store); ok {
+		svc.opening.Tier.Attach(s)
+	} else if archive != nil {
+		return errors.New("the store hides its engine from the bucket: pass the options that Open gets on to engine.Open")
+	}
+	return nil
 }

@@ -4,8 +4,8 @@
 //
 //	tablespec tables saver tableseal
 //		what a table declares; writing and following; gathering changes; encryption
-//	tableload tablecopies
-//		how a start joins file and log; exports and their repair
+//	tableload tablecopies tablecut
+//		how a start joins file and log; exports and their repair; all tables as of one position
 //	tablefile tableorigin configfile ownfiles
 //		the files below config, their checksums, and the files of this node alone
 //	metalog metachanges olddocuments

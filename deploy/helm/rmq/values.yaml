@@ -26,6 +26,16 @@ broker:
   tolerations: []
   affinity: {} # empty: the pods of a group prefer different nodes
 
+# Object storage for old messages, see docs/TIERING.md.
+bucket:
+  endpoint: "" # such as https://s3.eu-west-1.amazonaws.com; empty: none
+  name: ""
+  secret: "" # a Secret with the keys accessKey and secretKey, and ca.crt if the endpoint has a private authority
+  region: ""
+  prefix: ""
+  hours: 72 # the retention of topics without the attribute reserve.time
+  restore: false # helm install fills new volumes from the bucket; an upgrade ignores it
+
 namesrv:
   replicas: 2
   resources:

@@ -19,6 +19,7 @@ interop-short: ## the part of it that CI runs, three tests at a time: most of th
 	RMQ_INTEROP_SHORT=1 $(MAKE) --no-print-directory interop-wire INTEROP_FLAGS='-parallel 3 $(INTEROP_FLAGS)'
 
 interop-wire: build
+	@$(MAKE) --no-print-directory peer-seaweedfs || echo "interop: the restore from SeaweedFS is LEFT OUT"
 	@if command -v java >/dev/null && command -v javac >/dev/null && command -v mvn >/dev/null; then \
 		$(MAKE) --no-print-directory $(WIRE_LINES:%=$(WIRE_JAVA)/target/%/classpath) $(if $(RMQ_INTEROP_SHORT),,$(WIRE_JAVA)/target/proxy55/classpath) $(FIVE:%=$(WIRE_FIVE)/target/%) $(if $(RMQ_INTEROP_SHORT),,$(WIRE_JAVA)/target/cpp) && \
 		echo go test -tags interop -count=1 -timeout 60m $(INTEROP_FLAGS) ./test/interop/wire $(INTEROP_ARGS) && \

@@ -96,6 +96,26 @@ groups:
         annotations:
           summary: "{{ $labels.node_id }} has not verified all its data for three days"
           action: "Run mqadmin scrub -c CLUSTER for its progress. Set scrubEnable=true, or raise scrubBytesPerSecond."
+      - alert: RmqBucketBehind
+        expr: rmq_tier_loss_seconds > 300
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "If {{ $labels.node_id }} lost all its disks now, the last {{ $value | humanizeDuration }} would be gone"
+          action: "Its log says why uploads fail; if none does, the bucket is too slow. Sends are rejected when the disk is full."
+      - alert: RmqBucketFails
+        expr: increase(rmq_tier_failures_total[5m]) > 10
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests of {{ $labels.node_id }} to its bucket fail, and consumers of old messages may wait"
+          action: "Its log names the request and the cause. mqadmin store verify -c FILE finds missing and corrupt objects."
+      - alert: RmqBucketTwin
+        expr: rmq_tier_twin > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "A copy of {{ $labels.node_id }} has written to its bucket, so expired objects are not deleted"
+          action: "Stop the copy for good, delete the objects in the directory heads that the log names, and restart this broker."
       - alert: RmqCertificateExpires
         expr: rmq_certificate_expiry_timestamp_seconds - time() < 14 * 86400 or rocketmq_namesrv_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

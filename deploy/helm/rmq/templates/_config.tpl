@@ -13,7 +13,7 @@ A key that the chart sets is rejected, since one of the two values would have no
 {{- if hasKey $own $key -}}
 {{- fail (printf "%s.%s is set by the chart: see values.yaml for the value that decides it" (index $ 1) $key) -}}
 {{- end -}}
-{{- if has $key (list "innerClientAuthenticationCredentials" "formerNodeCredentials" "initAuthenticationUser" "tls.server.keyPassword") -}}
+{{- if has $key (list "innerClientAuthenticationCredentials" "formerNodeCredentials" "initAuthenticationUser" "tls.server.keyPassword" "objectStoreAccessKey" "objectStoreSecretKey") -}}
 {{- fail (printf "%s.%s would be readable in a ConfigMap: put it into the Secret of nodeSecret" (index $ 1) $key) -}}
 {{- end -}}
 {{- end -}}
@@ -72,6 +72,18 @@ A key that the chart sets is rejected, since one of the two values would have no
 {{- end -}}
 {{- if $v.tls.secret -}}
 {{- $own = merge (dict "tls.client.trustCertPath" "/etc/rmq/tls/ca.crt") $own -}}
+{{- end -}}
+{{- with $v.bucket -}}
+{{- if .endpoint -}}
+{{- $_ := required "bucket.secret is empty: name a Secret with the keys accessKey and secretKey" .secret -}}
+{{- $own = merge (dict
+  "objectStoreEndpoint" .endpoint
+  "objectStoreBucket" (required "bucket.name is empty: name an existing bucket" .name)
+  "objectStoreRegion" .region
+  "objectStorePrefix" .prefix
+  "tieredStoreFileReservedTime" .hours
+) $own -}}
+{{- end -}}
 {{- end -}}
 {{- if $v.consoleSecret -}}
 {{- $_ := set $own "consolePasswordFile" "/etc/rmq/console/passwords" -}}

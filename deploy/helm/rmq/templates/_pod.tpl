@@ -41,7 +41,7 @@ affinity:
 {{- printf "%s:%s" .Values.image.repository (required "set image.tag to the tag of the image that you have loaded or pushed" $tag) | quote -}}
 {{- end -}}
 
-{{/* What every container has. It ends within the list volumeMounts. Takes the root. */}}
+{{/* What every container has. It ends within the list volumeMounts. Takes the root, with bucketKeys for a broker. */}}
 {{- define "rmq.container" -}}
 image: {{ include "rmq.image" . }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -55,11 +55,19 @@ env:
   # With these two, mqadmin needs no flags in this pod.
   - {name: NAMESRV_ADDR, value: {{ include "rmq.nameServers" . | quote }}}
   - {name: ROCKETMQ_HOME, value: /run/rmq}
+  {{- if and .bucketKeys .Values.bucket.endpoint }}
+  - {name: AWS_ACCESS_KEY_ID, valueFrom: {secretKeyRef: {name: {{ quote .Values.bucket.secret }}, key: accessKey}}}
+  - {name: AWS_SECRET_ACCESS_KEY, valueFrom: {secretKeyRef: {name: {{ quote .Values.bucket.secret }}, key: secretKey}}}
+  - {name: SSL_CERT_DIR, value: /etc/rmq/bucket}
+  {{- end }}
 volumeMounts:
   - {name: home, mountPath: /run/rmq}
   - {name: tools, mountPath: /run/rmq/conf, readOnly: true}
   {{- if .Values.tls.secret }}
   - {name: tls, mountPath: /etc/rmq/tls, readOnly: true}
+  {{- end }}
+  {{- if and .bucketKeys .Values.bucket.endpoint }}
+  - {name: bucket, mountPath: /etc/rmq/bucket, readOnly: true}
   {{- end }}
 {{- end -}}
 
@@ -75,6 +83,23 @@ volumeMounts:
 - name: tls
   secret: {secretName: {{ quote . }}}
 {{- end }}
+{{- end -}}
+
+{{/* The volume of rmq.container with bucketKeys. Takes the root. */}}
+{{- define "rmq.bucketVolume" -}}
+- name: bucket
+  secret: {secretName: {{ quote .Values.bucket.secret }}, optional: true, items: [{key: ca.crt, path: ca.crt}]}
+{{- end -}}
+
+{{/* The spec of the claim for a store. Takes the values of brokers. */}}
+{{- define "rmq.claim" -}}
+accessModes: [ReadWriteOnce]
+{{- with .storageClass }}
+storageClassName: {{ quote . }}
+{{- end }}
+resources:
+  requests:
+    storage: {{ .storage }}
 {{- end -}}
 
 {{/* The probes of a server. After a crash a broker checks its log before it responds, for up to half an hour. */}}

@@ -62,7 +62,7 @@ spec:
       containers:
         - name: broker
           command: [mqbroker, --strict-config, -c, /etc/rmq/chart/$(POD_NAME).conf, --config-dir=/etc/rmq/secret]
-          {{- include "rmq.container" $ | nindent 10 }}
+          {{- include "rmq.container" (dict "Values" $.Values "Release" $.Release "Chart" $.Chart "bucketKeys" true) | nindent 10 }}
             - {name: config, mountPath: /etc/rmq/chart, readOnly: true}
             - {name: secret, mountPath: /etc/rmq/secret, readOnly: true}
             - {name: store, mountPath: /var/lib/rmq}
@@ -84,6 +84,9 @@ spec:
           configMap: {name: {{ $group.name }}}
         - name: secret
           secret: {secretName: {{ include "rmq.nodeSecret" $ | quote }}}
+        {{- if $.Values.bucket.endpoint }}
+        {{- include "rmq.bucketVolume" $ | nindent 8 }}
+        {{- end }}
         {{- with $.Values.consoleSecret }}
         - name: console
           secret: {secretName: {{ quote . }}}
@@ -92,11 +95,5 @@ spec:
     - metadata:
         name: store
       spec:
-        accessModes: [ReadWriteOnce]
-        {{- with $v.storageClass }}
-        storageClassName: {{ quote . }}
-        {{- end }}
-        resources:
-          requests:
-            storage: {{ $v.storage }}
+        {{- include "rmq.claim" $v | nindent 8 }}
 {{- end }}

@@ -20,7 +20,7 @@
 {{- end }}
 {{- end }}
 {{- if and .Release.IsUpgrade (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
-{{- range list .Values.nodeSecret .Values.tls.secret .Values.consoleSecret | compact }}
+{{- range list .Values.nodeSecret .Values.tls.secret .Values.consoleSecret .Values.bucket.secret | compact }}
 {{- if not (lookup "v1" "Secret" $.Release.Namespace .) }}
 {{- fail (printf "there is no Secret %s, and no pod would start: create it first" .) }}
 {{- end }}

@@ -14,7 +14,8 @@ import org.apache.rocketmq.common.message.MessageExt;
  * <p>One line a message, "GOT broker queue offset keys"; a group that has no offsets begins at the first message. It
  * ends with "END n" once WANT messages came, or none for IDLE_SECONDS (20), the first for a minute: a client that starts
  * while its brokers change waits for its next look at them. The property poll sets the interval at
- * which it asks for the route, in milliseconds, 30,000 as in every client unless set.
+ * which it asks for the route, in milliseconds, 30,000 as in every client unless set. The message with the key in the
+ * property fail is sent back once.
  */
 public final class Read {
     private Read() {
@@ -37,7 +38,8 @@ public final class Read {
                 got.incrementAndGet();
             }
             last.set(System.currentTimeMillis());
-            return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+            boolean fails = msgs.stream().anyMatch(m -> m.getReconsumeTimes() == 0 && System.getProperty("fail", "").equals(m.getKeys()));
+            return fails ? ConsumeConcurrentlyStatus.RECONSUME_LATER : ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
         try {
             consumer.start();

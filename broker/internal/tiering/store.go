@@ -1,0 +1,49 @@
+package tiering
+
+import (
+	"rmq/broker/internal/node"
+	"rmq/broker/tier"
+	"rmq/engine"
+	"rmq/engine/format"
+)
+
+// store is a [node.Store] whose reads reach into the bucket.
+type store struct {
+	node.Store
+	tier *tier.Tier
+}
+
+func (s *store) Read(r *engine.ReadResult, q *engine.ReadQuery) error { return s.tier.Read(r, q) }
+
+func (s *store) Lookup(pos int64) (*engine.ReadResult, error) { return s.tier.Lookup(pos) }
+
+func (s *store) Entries(topic string, queueID int32, from int64, limit int) ([]format.CQEntry, error) {
+	return s.tier.Entries(topic, queueID, from, limit)
+}
+
+func (s *store) QueueRange(topic string, queueID int32) (low, high int64, ok bool) {
+	return s.tier.QueueRange(topic, queueID)
+}
+
+func (s *store) OffsetByTime(topic string, queueID int32, millis int64, bound engine.TimeBound) (int64, error) {
+	return s.tier.OffsetByTime(topic, queueID, millis, bound)
+}
+
+func (s *store) StoreTime(topic string, queueID int32, offset int64) (int64, error) {
+	return s.tier.StoreTime(topic, queueID, offset)
+}
+
+// bucket implements [node.Tier].
+type bucket struct {
+	*tier.Tier
+	local node.Store
+}
+
+func (b bucket) Local() node.Store { return b.local }
+
+func (b bucket) Start() int64 {
+	if m := b.Manifest(); m != nil {
+		return min(m.Sum().From, b.local.Min())
+	}
+	return b.local.Min()
+}

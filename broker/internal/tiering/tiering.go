@@ -1,0 +1,334 @@
+// Package tiering connects a broker to its bucket, see package tier.
+package tiering
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"rmq/broker/internal/conf"
+	"rmq/broker/internal/feature"
+	"rmq/broker/internal/metadata"
+	"rmq/broker/internal/node"
+	"rmq/broker/internal/reject"
+	"rmq/broker/internal/tables"
+	"rmq/broker/tablelog"
+	"rmq/broker/tier"
+	"rmq/engine"
+	"rmq/internal/objectstore"
+	"rmq/internal/run"
+	"rmq/internal/vfs"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+	"rmq/replication/ha"
+)
+
+// The table with the manifest of the bucket.
+const (
+	TableName  = "bucketManifest"
+	TableQueue = 12
+)
+
+// Service uploads the log while this node leads, and extends the reads of its store to the bucket.
+type Service struct {
+	feature.Base
+	*node.Node
+	tables *tables.Log
+	meta   *metadata.Service
+
+	bucket     objectstore.Bucket // nil without a bucket
+	tier       *tier.Tier         // likewise
+	complained run.Seldom
+
+	mu     sync.Mutex
+	resign context.CancelFunc // ends the work of the leader; nil: it is not under way
+	epoch  int64              // of that work
+	hold   *engine.Hold       // see followWithout
+}
+
+// New makes the feature and registers its table.
+func New(n *node.Node, log *tables.Log, meta *metadata.Service) *Service {
+	svc := &Service{Node: n, tables: log, meta: meta}
+	log.Register(tables.Spec{
+		Name:       TableName,
+		Queue:      TableQueue,
+		Apply:      func(text []byte, _ bool) error { return svc.follow(text) },
+		Reset:      func() { _ = svc.follow([]byte("{}")) }, // that text has no damage
+		Confirmed:  true,
+		Progress:   true,
+		LossEffect: "the newest objects in the bucket are uploaded again",
+	})
+	return svc
+}
+
+// OpenBucket returns the bucket of a configuration, without sending a request. Call [CloseBucket] after its use.
+func OpenBucket(c *conf.Config, fsys vfs.FS) (objectstore.Bucket, error) {
+	if c.TierPath != "" {
+		return objectstore.Dir{FS: fsys, Root: c.TierPath}, nil
+	}
+	if c.ObjectStoreEndpoint == "" {
+		return nil, errors.New("the configuration has no bucket: set objectStoreEndpoint or tieredStoreFilePath")
+	}
+	s3, err := objectstore.OpenS3(objectstore.S3Options{
+		Endpoint:   c.ObjectStoreEndpoint,
+		Bucket:     c.ObjectStoreBucket,
+		Region:     c.ObjectStoreRegion,
+		Addressing: c.ObjectStoreAddressing,
+		AccessKey:  c.ObjectStoreAccessKey,
+		SecretKey:  c.ObjectStoreSecretKey,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("objectStoreEndpoint is %s: %w", c.ObjectStoreEndpoint, err)
+	}
+	return s3, nil
+}
+
+// CloseBucket closes the connections of a bucket, which may be nil.
+func CloseBucket(b objectstore.Bucket) {
+	if c, ok := b.(io.Closer); ok {
+		_ = c.Close() // they are idle
+	}
+}
+
+// Promotes is [tier.Options.Promotes] for a configuration. A single node counts too: it may be a master without a slave.
+func Promotes(c *conf.Config) bool {
+	return !c.Elects()
+}
+
+// Archive returns the tier for the options of the store that is about to be opened, or nil.
+func (svc *Service) Archive() (_ engine.Archive, err error) {
+	c := svc.Conf()
+	if !c.Tiered() {
+		return nil, nil
+	}
+	if svc.bucket, err = OpenBucket(c, svc.Env.FS); err != nil {
+		return nil, err
+	}
+	o := tier.Options{
+		Bucket:      svc.bucket,
+		Prefix:      c.BucketPrefix(),
+		Rule:        svc.rule,
+		Hidden:      svc.hidden,
+		Commit:      svc.commit,
+		Tables:      svc.tablesAt,
+		TableQueue:  TableQueue,
+		Promotes:    Promotes(c),
+		ObjectBytes: int64(c.TierObjectBytes),
+		Uploads:     c.ObjectStoreUploads,
+		HeadPeriod:  c.TierHeadPeriod,
+		CacheBytes:  int64(c.TierCacheBytes),
+		Logger:      svc.Log,
+	}
+	if limit := svc.Env.MemoryLimit; limit > 0 {
+		o.ObjectBytes = min(o.ObjectBytes, limit/16/int64(o.Uploads))
+		o.CacheBytes = min(o.CacheBytes, limit/8)
+	}
+	svc.tier = tier.New(o)
+	return svc.tier, nil
+}
+
+// Attach puts the tier, if there is one, around the store of the node, whose engine is inner.
+func (svc *Service) Attach(inner *engine.Store) {
+	if svc.tier == nil {
+		return
+	}
+	svc.tier.Attach(inner, svc.Store, svc.Tasks)
+	svc.Tier = bucket{svc.tier, svc.Store}
+	svc.Store = &store{svc.Store, svc.tier}
+}
+
+// rule implements [tier.Options.Rule]. Offsets go on in a topic that is created again, so they tell its messages from
+// those of the deleted one.
+func (svc *Service) rule(topic string, queue int32) (first int64, retention time.Duration) {
+	deleted := svc.meta.Deletions.Get(topic)
+	switch {
+	case deleted == nil:
+	case deleted.Recreated:
+		first = deleted.First[queue]
+	default:
+		return 0, 0
+	}
+	return first, svc.meta.Retention(topic)
+}
+
+// hidden implements [tier.Options.Hidden]. The index of lite topics covers only the local log.
+func (svc *Service) hidden(topic string) bool {
+	if topic == tablelog.Topic {
+		return true
+	}
+	c := svc.meta.Topics.Get(topic)
+	return c != nil && c.MessageType() == protocol.TypeLite
+}
+
+// commit implements [tier.Options.Commit].
+func (svc *Service) commit(manifest []byte) error {
+	err := svc.tables.Share(TableName, manifest)
+	switch {
+	case !svc.Writes():
+		return svc.NotLeader() // a save is then left out without an error
+	case svc.Elects():
+		return err
+	}
+	// A master goes on without its slave. One that lacks the commit does not rely on it either.
+	return reject.UnlessStored(err)
+}
+
+// tablesAt implements [tier.Options.Tables].
+func (svc *Service) tablesAt(queues []engine.QueueOffset) (all []tier.Table, err error) {
+	ends := map[int32]int64{}
+	for _, q := range queues {
+		if q.Topic == tablelog.Topic {
+			ends[q.Queue] = q.Next
+		}
+	}
+	texts, err := svc.tables.Before(ends)
+	delete(texts, TableQueue) // a head has a newer one
+	for _, queue := range slices.Sorted(maps.Keys(texts)) {
+		all = append(all, tier.Table{Queue: queue, Texts: texts[queue]})
+	}
+	return all, err
+}
+
+// Load implements [feature.Feature].
+func (svc *Service) Load() error {
+	var m *tier.Manifest
+	err := svc.tables.Load(TableName, func(text []byte) (err error) {
+		m, err = tier.ParseManifest(text)
+		return err
+	})
+	switch {
+	case err != nil:
+		return err
+	case svc.tier == nil:
+		return svc.checkUnused(m)
+	}
+	svc.tier.Adopt(m)
+	if m != nil {
+		return nil // a store that has used its bucket starts during an outage too, see Run
+	}
+	if err := svc.tier.Probe(svc.Tasks.Context()); err != nil {
+		return fmt.Errorf("the bucket cannot be used: %w", err)
+	}
+	return nil
+}
+
+// checkUnused returns an error if a broker without a bucket would hide messages that m names.
+func (svc *Service) checkUnused(m *tier.Manifest) error {
+	switch {
+	case m == nil:
+	case svc.Conf().TierLevel != conf.TierDisabled:
+		return errors.New("this store has messages in a bucket, and none is configured: give this node the objectStore keys " +
+			"or the tieredStoreFilePath of the others and restart it, or set tieredStorageLevel=DISABLE to go on without those messages")
+	case svc.complained.Due("disabled"):
+		svc.Log.Warn("tieredStorageLevel is DISABLE: consumers skip the messages in the bucket, and nothing is uploaded", "bytes", m.Sum().Bytes)
+	}
+	return nil
+}
+
+// follow takes the manifest that another node has committed.
+func (svc *Service) follow(text []byte) error {
+	m, err := tier.ParseManifest(text)
+	switch {
+	case err != nil:
+		return err
+	case svc.tier != nil:
+		svc.tier.Adopt(m)
+	default:
+		svc.followWithout(m)
+	}
+	return nil
+}
+
+// followWithout is follow on a node that has not got the keys yet. It may come to lead, so it keeps the log that is not
+// uploaded, and moves no consumer past what is.
+func (svc *Service) followWithout(m *tier.Manifest) {
+	svc.mu.Lock()
+	defer svc.mu.Unlock()
+	if svc.hold == nil {
+		svc.hold = svc.Can.Holder.Hold(math.MaxInt64)
+	}
+	err := svc.checkUnused(m)
+	if err == nil {
+		svc.hold.Release()
+		svc.Unreached.Store(nil)
+		return
+	}
+	svc.hold.Move(m.End)
+	svc.Unreached.Store(new(fmt.Errorf("%w%.0w", err, engine.ErrRepairing)))
+	if svc.complained.Due("unused") {
+		svc.Log.Error("the leader uploads the log, and this node would not", "err", err)
+	}
+}
+
+// Run implements [feature.Feature].
+func (svc *Service) Run(g *run.Group) {
+	if svc.tier == nil {
+		return
+	}
+	svc.tier.Run(g)
+	if svc.tier.Manifest() == nil {
+		return // Load has probed the bucket
+	}
+	g.Go("tier-probe", func(ctx context.Context) error {
+		if err := svc.tier.Probe(ctx); err != nil && ctx.Err() == nil {
+			svc.Log.Error("the bucket cannot be used: the log stays on the disk, and reads of old messages may fail", "err", err)
+		}
+		return nil
+	})
+}
+
+// SetMaster implements [feature.Feature]. It does not wait for the work to end: a failover must not wait for a bucket.
+func (svc *Service) SetMaster(master bool) {
+	svc.mu.Lock()
+	defer svc.mu.Unlock()
+	svc.assign(master, svc.Role().Epoch)
+}
+
+// RoleChanged implements [feature.Feature].
+func (svc *Service) RoleChanged(st replication.Status) {
+	svc.mu.Lock()
+	defer svc.mu.Unlock()
+	svc.assign(svc.resign != nil, st.Epoch)
+}
+
+// assign starts, restarts or ends the work of the leader. Called with mu held.
+func (svc *Service) assign(master bool, epoch int64) {
+	if svc.resign != nil && (!master || epoch != svc.epoch) {
+		svc.resign()
+		svc.resign = nil
+	}
+	if svc.tier == nil || !master || svc.resign != nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(svc.Tasks.Context())
+	svc.resign = cancel
+	svc.epoch = epoch
+	svc.Tasks.TryGo("tier-lead", func(context.Context) error {
+		// The duty comes a moment before the right to change metadata.
+		for !svc.Writes() && run.Sleep(ctx, 10*time.Millisecond, nil) {
+		}
+		svc.tier.Lead(ctx, svc.generation(epoch))
+		return nil
+	})
+}
+
+// generation returns the number by which a leader outranks its predecessors in the bucket. A master also takes a new
+// epoch when it starts, as does a copy of its directory, so only promotions count.
+func (svc *Service) generation(epoch int64) int64 {
+	if svc.Elects() {
+		return epoch
+	}
+	return epoch / ha.PromotionStep
+}
+
+// Close implements [feature.Feature].
+func (svc *Service) Close() error {
+	CloseBucket(svc.bucket)
+	return nil
+}

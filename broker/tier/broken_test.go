@@ -1,0 +1,98 @@
+package tier
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/engine"
+	"rmq/internal/vfs"
+	"rmq/internal/vfs/vfstest"
+)
+
+// sealAll moves the clock on until all objects of open chains have a page.
+func (n *testNode) sealAll() {
+	n.t.Helper()
+	n.settle()
+	n.pass(pageAge)
+	n.eventually("pages are made", func() bool {
+		return !slices.ContainsFunc(n.Manifest().Chains, func(c Chain) bool { return !c.Closed && len(c.Objects) > 0 })
+	})
+}
+
+// Proves that the loss of the newest object, page or list makes its own readers wait, and that later messages are read,
+// get pages and expire.
+func TestLostPart(t *testing.T) {
+	for _, dir := range []string{dataDir, pagesDir, listsDir} {
+		t.Run(dir, func(t *testing.T) {
+			w := newWorld(t)
+			w.rules.Store("padding", time.Hour)
+			n := w.start(vfstest.NewHeap())
+			n.send("A", 0, 3, 100)
+			if n.settle(); dir != dataDir {
+				n.sealAll()
+			}
+			for _, key := range w.keys(dir + "7d/") {
+				require.NoError(t, w.bucket.Delete(t.Context(), key))
+			}
+			n.send("A", 0, 10, 100)
+			n.send("B", 0, 30, 1000)
+			n.evict()
+			check := func() {
+				n = n.restart()
+				var r engine.ReadResult
+				require.ErrorIs(t, n.Read(&r, &engine.ReadQuery{Topic: "A", Offset: 1, MaxCount: 8, MaxBytes: 1 << 20}), engine.ErrRepairing)
+				require.EqualValues(t, 1, r.NextOffset)
+				n.requireQueue(engine.QueueName{Topic: "A"}, 3)
+				n.requireQueue(engine.QueueName{Topic: "B"}, 0)
+			}
+			check()
+			n.sealAll()
+			check()
+
+			w.pass(8 * day)
+			n.age("the class is empty", func() bool { return len(w.keys("/7d/")) == 0 })
+			n.age("the manifest is empty", func() bool { return n.Manifest().Sum().Bytes == 0 })
+			n.awaitLow("A", 13)
+		})
+	}
+}
+
+// Proves that a slave which is promoted with a manifest of two days ago reads its messages, although the master has
+// replaced the list and deleted a page meanwhile.
+func TestStaleManifest(t *testing.T) {
+	w := newWorld(t)
+	for _, topic := range []string{"kept", "brief", "padding"} {
+		w.rules.Store(topic, day)
+	}
+	master := w.start(vfstest.NewHeap())
+	master.send("brief", 0, 5, 100)
+	master.sealAll()
+	master.send("kept", 0, 20, 100)
+	master.evict()
+	master.sealAll()
+	w.rules.Store("kept", 30*day)
+	master.stop()
+	m := master.Manifest().clone()
+	m.Base++
+	disk := master.disk.KillImage()
+	require.NoError(t, vfs.ReplaceFile(disk, manifestFile, m.Encode()))
+
+	master = master.restart()
+	first := w.keys(pagesDir)[0]
+	w.pass(2 * day)
+	master.age("the first page is deleted", func() bool { return len(w.keys(first)) == 0 })
+	master.rounds(8)
+	master.stop()
+
+	slave := w.start(disk, func(o *Options, _ *engine.Options) { o.Promotes = true })
+	slave.model = master.model
+	slave.requireQueue(engine.QueueName{Topic: "kept"}, 0)
+	slave.send("brief", 0, 5, 100)
+	slave.evict()
+	slave.sealAll()
+	slave.awaitLow("brief", 5)
+	slave.requireQueue(engine.QueueName{Topic: "brief"}, 5)
+}

@@ -47,6 +47,9 @@ func TestRestoreFromSeaweedFS(t *testing.T) {
 	p.do("ack message=%s group=Grpc", p.receive("Grpc", 30)["message"])
 	p.do("close group=Grpc")
 	require.Equal(t, map[string]int{"consumed": 1}, javaKeys(t, client54, g.ns, "Orders", "Remoting", 1))
+	// Java's consumer may shut down between its listener and the commit.
+	orders := client.MessageQueue{Topic: "Orders", BrokerName: "broker-a"}
+	require.NoError(t, g.c.CommitOffset(t.Context(), "Remoting", orders, 1))
 	p.do("send topic=Orders body=bad key=bad")
 	p.do("send topic=Orders body=good key=good")
 

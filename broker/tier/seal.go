@@ -50,15 +50,11 @@ func (l *leader) lastPage(ctx context.Context, c *Chain) (pages []Ref, index *in
 	if len(c.Lists) == 0 {
 		return nil, new(indexReader), nil
 	}
-	list, err := l.dir.directory(ctx, &c.Lists[len(c.Lists)-1])
-	if err == nil && len(list.Children) == 0 {
-		err = errNoChildren
-	}
-	if err != nil {
+	if pages, err = pagesIn(l.dir.directory(ctx, &c.Lists[len(c.Lists)-1])); err != nil {
 		return nil, nil, err
 	}
-	_, index, err = l.dir.readIndex(ctx, &list.Children[len(list.Children)-1])
-	return list.Children, index, err
+	_, index, err = l.dir.readIndex(ctx, &pages[len(pages)-1])
+	return pages, index, err
 }
 
 // seal moves the first n objects of a chain into a page, or else sets apart what prevents that.

@@ -110,17 +110,21 @@ func (t *Tier) seekChain(ctx context.Context, m *Manifest, c *Chain, w want, lim
 
 var errNoChildren = errors.New("a list or page lacks an entry that it should have")
 
+// pagesIn returns the pages in the directory of a list, which has at least one, or the error of its read.
+func pagesIn(list *directory, err error) ([]Ref, error) {
+	if err != nil {
+		return nil, err
+	}
+	if len(list.Children) == 0 {
+		return nil, errNoChildren
+	}
+	return list.Children, nil
+}
+
 // seekPages searches the pages of lists. It may return an empty run. It leaves out what is lost, and notes that in lost.
 func (t *Tier) seekPages(ctx context.Context, m *Manifest, lists []Ref, w want, limit int, lost *error) ([]Run, error) {
 	pagesOf := func(list *Ref) ([]Ref, error) {
-		d, err := t.directory(ctx, m, list)
-		if err == nil && len(d.Children) == 0 {
-			err = errNoChildren
-		}
-		if err != nil {
-			return nil, err
-		}
-		return d.Children, nil
+		return pagesIn(t.directory(ctx, m, list))
 	}
 	pageReaches := func(page *Ref) (bool, error) {
 		runs, err := t.runsIn(ctx, m, page, w, 1)

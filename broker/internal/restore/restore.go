@@ -61,7 +61,7 @@ func withHead(ctx context.Context, o Options, f func(objectstore.Bucket, *tier.H
 	return s, f(bucket, h)
 }
 
-// badInput makes an error for which nothing was tried match [storetool.ErrInput], without changing its text.
+// badInput marks an error in the input as [storetool.ErrInput], without changing its text.
 func badInput(err error) error {
 	return fmt.Errorf("%w%.0w", err, storetool.ErrInput)
 }

@@ -14,7 +14,6 @@ CUT_FLAGS    ?= $(CLASSES)
 LOADED_FLAGS ?= --events=kill --trials=40 --log=1GiB
 REPORT_DIR   ?= results/systems
 PAGE         ?= docs/PERFORMANCE.md
-PAGES         = --page=$(PAGE) $(if $(filter file,$(origin PAGE)),--overview=README.md)
 
 # A report keeps the programs that it began with. A run resumes only with the same version, and publishing a section
 # changes the tree, and so the version of the next build.
@@ -51,13 +50,13 @@ $(RUN_SECTIONS:%=report-%): report-%: report-peers
 		{ [ $$? = 1 ] && touch $(REPORT_DIR)/$*.failed; })
 	$(if $(RUN)$(filter-out benchmarks,$*),,$(MEASURE) powercut --driver=$(CUT_SYSTEMS) $(CUT_FLAGS) --resume --out $(REPORT_DIR)/$* || \
 		{ [ $$? != 130 ] && echo "make report: no power cuts"; })
-	$(BIN)/rmqbench report $(or $(RUN),$(REPORT_DIR)/$*) --publish $(PAGE) $(if $(filter file,$(origin PAGE)),--section=$* --overview=README.md,$(if $(filter-out benchmarks,$*),--section=$*))
+	$(BIN)/rmqbench report $(or $(RUN),$(REPORT_DIR)/$*) --publish $(PAGE) $(if $(filter file,$(origin PAGE)),--section=$*,$(if $(filter-out benchmarks,$*),--section=$*))
 
 report-topics: report-peers
-	$(MEASURE) sweep topics $(PAGES) --budget=2h --out=$(REPORT_DIR)/topics
+	$(MEASURE) sweep topics --page=$(PAGE) --budget=2h --out=$(REPORT_DIR)/topics
 
 report-failover: report-peers
 	[ -e $(REPORT_DIR)/failover-loaded.done ] || { rm -rf $(REPORT_DIR)/failover-loaded && \
-		$(MEASURE) failover $(LOADED_FLAGS) --out=$(REPORT_DIR)/failover-loaded $(PAGES) && touch $(REPORT_DIR)/failover-loaded.done; }
-	[ -e $(REPORT_DIR)/failover.done ] || $(MEASURE) failover --driver=$(subst rocketmq,rocketmq$(comma)rocketmq-dledger,$(SYSTEMS)) --trials=3 $(PAGES)
+		$(MEASURE) failover $(LOADED_FLAGS) --out=$(REPORT_DIR)/failover-loaded --page=$(PAGE) && touch $(REPORT_DIR)/failover-loaded.done; }
+	[ -e $(REPORT_DIR)/failover.done ] || $(MEASURE) failover --driver=$(subst rocketmq,rocketmq$(comma)rocketmq-dledger,$(SYSTEMS)) --trials=3 --page=$(PAGE)
 	@mkdir -p $(REPORT_DIR) && touch $(REPORT_DIR)/failover.done

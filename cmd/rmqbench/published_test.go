@@ -84,7 +84,7 @@ func TestPageFromItsRun(t *testing.T) {
 	require.Equal(t, begin, string(page))
 }
 
-// Proves the same of each section of the manual that has a run, and of the overviews.
+// Proves the same of each section of the manual that has a run, and of the overview.
 func TestPublishedPage(t *testing.T) {
 	const root = "../.."
 	runs, err := filepath.Glob(filepath.Join(root, "docs", "*"+runSuffix))
@@ -95,20 +95,17 @@ func TestPublishedPage(t *testing.T) {
 		sections = append(sections, strings.TrimSuffix(filepath.Base(run), runSuffix))
 	}
 
-	// The copies have only the prose.
+	// The copy has only the prose.
+	const name = "docs/PERFORMANCE.md"
 	out := t.TempDir()
-	pages := []string{"docs/PERFORMANCE.md", "README.md"}
 	require.NoError(t, os.Mkdir(filepath.Join(out, "docs"), 0o755))
-	for _, name := range pages {
-		page, err := os.ReadFile(filepath.Join(root, name))
+	page, err := os.ReadFile(filepath.Join(root, name))
+	require.NoError(t, err)
+	for _, section := range sections {
+		page, err = report.ReplaceSection(page, section, nil)
 		require.NoError(t, err)
-		for _, section := range sections {
-			if prose, err := report.ReplaceSection(page, section, nil); err == nil {
-				page = prose
-			}
-		}
-		require.NoError(t, os.WriteFile(filepath.Join(out, name), page, 0o644))
 	}
+	require.NoError(t, os.WriteFile(filepath.Join(out, name), page, 0o644))
 	for i, run := range runs {
 		st, err := os.Stat(run)
 		require.NoError(t, err)
@@ -117,7 +114,7 @@ func TestPublishedPage(t *testing.T) {
 		done, err := unpack(dirs)
 		t.Cleanup(done)
 		require.NoError(t, err)
-		p := publication{page: filepath.Join(out, pages[0]), section: sections[i+1], overview: filepath.Join(out, pages[1])}
+		p := publication{page: filepath.Join(out, name), section: sections[i+1]}
 		require.NoError(t, p.write(io.Discard, dirs[0]))
 	}
 	sameFiles(t, root, out)

@@ -17,7 +17,7 @@ type contest struct {
 	ours   string
 	rival  string  // with its figure
 	lead   float64 // above 1: rmq is better
-	proven bool    // both have a spread, these do not overlap, and every system is ranked
+	proven bool    // rmq is beyond the spread of every rival, and every system is ranked
 }
 
 // entry is the figure of one system in a contest.
@@ -48,14 +48,27 @@ func judge(entries []entry, failed []system, lowerWins bool, format func(float64
 	ours := entries[i].value
 	c.ours = format(ours.Median)
 	c.lead = ours.Median / rival.Median
-	apart := ours.Interval.Lo > rival.Interval.Hi
 	if lowerWins {
 		c.lead = 1 / c.lead
-		apart = ours.Interval.Hi < rival.Interval.Lo
 	}
-	allRanked := len(failed) == 0 && !slices.ContainsFunc(entries, func(e entry) bool { return !e.ranked })
-	c.proven = apart && allRanked && min(len(ours.Values), len(rival.Values)) > 1
+
+	// A rival with a worse median can have a wider spread, so the best one alone proves nothing.
+	leavesDoubt := func(e entry) bool {
+		return !e.ranked || !e.cell.ours() && !beyondSpread(ours, e.value, lowerWins)
+	}
+	c.proven = len(failed) == 0 && !slices.ContainsFunc(entries, leavesDoubt)
 	return c, true
+}
+
+// beyondSpread reports whether the whole spread of a is better than that of b. A single value has no spread.
+func beyondSpread(a, b results.Estimate, lowerWins bool) bool {
+	if min(len(a.Values), len(b.Values)) < 2 {
+		return false
+	}
+	if lowerWins {
+		return a.Interval.Hi < b.Interval.Lo
+	}
+	return a.Interval.Lo > b.Interval.Hi
 }
 
 // figure is something that the systems of a table are compared by.
@@ -160,7 +173,7 @@ func wholeLoad(c results.Cell, scheduled bool) string {
 }
 
 // Overview writes where rmq loses and where it wins in some runs, on which machine, and how disturbed they were.
-// Every loss is named; a win counts only if it is beyond the spread and every system in its table is ranked.
+// Every loss is named; a win counts only if it is beyond the spread of every rival and all systems are ranked.
 // The headlines, in Markdown, come last.
 func Overview(w io.Writer, runs []*Renderer, headlines []string) error {
 	var contests []contest

@@ -23,8 +23,8 @@ func rates(t *testing.T, cells []results.Cell, rate func(results.Cell) float64, 
 		r.Open = nil
 		r.Closed.Throughput.AckedPerS = rate(r.Cell) * (1 + float64(r.Block-1)/100)
 		r.Closed.Resources.ProcCPUS, r.Closed.Resources.TargetCPUS = new(2.0), new(3.9)
-		if r.Cell.Driver == "kafka" {
-			r.Closed.Target = &results.Target{Name: "Apache Kafka"}
+		if name := map[string]string{"kafka": "Apache Kafka", "nats": "NATS JetStream"}[r.Cell.Driver]; name != "" {
+			r.Closed.Target = &results.Target{Name: name}
 		}
 	}})
 	require.NoError(t, err)
@@ -102,6 +102,25 @@ func TestOverviewOfFailures(t *testing.T) {
 	require.NoError(t, report.Overview(&b, []*report.Renderer{r}, nil))
 	require.Contains(t, b.String(), "Of 3 comparisons with other brokers rmq loses 2 and wins 0")
 	require.Regexp(t, `100B bodies .*\| failed \| Apache Kafka, 50 k`, b.String())
+}
+
+// Proves that a lead is no win while it is within the spread of any rival, even of one with a lower median.
+func TestOverviewOfAWideSpread(t *testing.T) {
+	for kafkaBest, want := range map[float64]string{90e3: "wins 1; in 0", 110e3: "wins 0; in 1"} {
+		cells := []results.Cell{atFullSpeed("ours", 100), atFullSpeed("nats", 100), atFullSpeed("kafka", 100)}
+		next := map[string]float64{"ours": 100e3, "nats": 80e3, "kafka": kafkaBest}
+		r := rates(t, cells, func(c results.Cell) float64 {
+			rate := next[c.Driver]
+			if c.Driver == "kafka" {
+				next["kafka"] = 40e3 // only its first round is fast
+			}
+			return rate
+		}, func(*results.Manifest) {})
+
+		var b bytes.Buffer
+		require.NoError(t, report.Overview(&b, []*report.Renderer{r}, nil))
+		require.Contains(t, b.String(), "loses 0 and "+want)
+	}
 }
 
 // Proves that a row has the settings of its throughput, although the search chose others for a fixed rate.

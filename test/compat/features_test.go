@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -35,17 +36,30 @@ type sampleBroker struct {
 	*broker.Broker
 }
 
-// bodies sends a request, and returns the bodies of the messages in the answer.
-func (b *sampleBroker) bodies(code protocol.RequestCode, header any) (all []string) {
+// records sends a request, and returns the records in the response.
+func (b *sampleBroker) records(code protocol.RequestCode, header any) (all []message.Record) {
 	resp, err := b.c.Admin().Invoke(b.t.Context(), b.addr, code, header, nil)
 	require.NoError(b.t, err)
 	for rest := resp.Body; len(rest) > 0; {
 		var r message.Record
 		require.NoError(b.t, message.ParseRecord(rest, &r))
-		all = append(all, string(r.Body))
+		all = append(all, r)
 		rest = rest[r.Size:]
 	}
 	return all
+}
+
+// bodies is like records, and returns only their bodies.
+func (b *sampleBroker) bodies(code protocol.RequestCode, header any) (all []string) {
+	for _, r := range b.records(code, header) {
+		all = append(all, string(r.Body))
+	}
+	return all
+}
+
+// fromStart is the header of a pop that gets the oldest messages of a topic.
+func fromStart(topic string) protocol.PopMessageHeader {
+	return protocol.PopMessageHeader{ConsumerGroup: "Newcomers", Topic: topic, MaxMsgNums: 32, InvisibleTime: 60_000}
 }
 
 // featureChecks require the state that released/features.go has left.
@@ -76,5 +90,24 @@ var featureChecks = map[string]func(t *testing.T, b *sampleBroker){
 			ClientID: "c1", ConsumerGroup: "Chatters", Topic: "Chats", MaxMsgNum: 32, InvisibleTime: 60_000, PollTime: 20_000,
 		})
 		require.Equal(t, []string{"new"}, got)
+	},
+	"checksum": func(t *testing.T, b *sampleBroker) {
+		got := b.records(protocol.RequestPopMessage, fromStart("Checked"))
+		require.Len(t, got, 1)
+		require.True(t, got[0].HasChecksum())
+	},
+	"deleted": func(t *testing.T, b *sampleBroker) {
+		require.Equal(t, []string{"new"}, b.bodies(protocol.RequestPopMessage, fromStart("Recreated")))
+
+		_, err := b.c.Admin().Route(t.Context(), "Deleted")
+		require.Error(t, err)
+		topic := &protocol.TopicConfig{TopicName: "Deleted", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, TopicFilterType: "SINGLE_TAG"}
+		require.NoError(t, b.c.Admin().CreateTopic(t.Context(), b.addr, topic, ""))
+		for _, name := range []string{"Deleted", "Recreated"} {
+			query := protocol.QueryMessageHeader{Topic: name, Key: "old", MaxNum: 1, EndTimestamp: math.MaxInt64}
+			resp, err := b.c.Admin().Invoke(t.Context(), b.addr, protocol.RequestQueryMessage, query, nil)
+			require.NoError(t, err)
+			require.EqualValues(t, protocol.ResponseQueryNotFound, resp.Code, name)
+		}
 	},
 }

@@ -50,6 +50,8 @@ type expected struct {
 		Offset       int64
 	}
 	Features []string // see featureChecks
+
+	inBucket bool // the messages have left the disk, so no query by key finds them
 }
 
 // verifyAll checks that 'mqadmin store verify' finds no fault in any store of a sample.
@@ -87,6 +89,10 @@ func TestReleasedStores(t *testing.T) {
 			case "killed":
 				require.FileExists(t, dir+"/broker/abort")
 				want.checkBrokers(t, dir)
+			case "repaired":
+				want.checkRepaired(t, dir)
+			case "bucket":
+				want.checkBucket(t, dir)
 			default:
 				want.checkBrokers(t, dir)
 			}
@@ -195,8 +201,9 @@ func holds(is, was any) bool {
 
 const patience = time.Minute
 
-// checkBrokers starts the nodes of a sample over their directories, and asks each that can lead.
-func (e *expected) checkBrokers(t *testing.T, dir string) {
+// checkBrokers starts the nodes of a sample over their directories, and asks each that can lead. It returns the last
+// leader, which runs until the test ends.
+func (e *expected) checkBrokers(t *testing.T, dir string) *sampleBroker {
 	t.Helper()
 	ctx := t.Context()
 	quiet := slog.New(slog.DiscardHandler)
@@ -279,9 +286,11 @@ func (e *expected) checkBrokers(t *testing.T, dir string) {
 	}
 
 	// These checks consume, so only the last leader gets them. In a pair that is the former slave.
+	last := &sampleBroker{t, c, leader(), nodes[leader()]}
 	for _, name := range e.Features {
-		featureChecks[name](t, &sampleBroker{t, c, leader(), nodes[leader()]})
+		featureChecks[name](t, last)
 	}
+	return last
 }
 
 // checkLeader asks the broker that leads for everything that the sample holds.
@@ -302,6 +311,9 @@ func (e *expected) checkLeader(t *testing.T, c *client.Client, addr string) {
 		require.Equal(t, []string{m.Key}, got.Keys())
 		require.Equal(t, m.Tag, got.Tags())
 		require.True(t, bytes.Equal(m.Body, got.Body), m.Key)
+		if e.inBucket {
+			continue
+		}
 		byKey, err := c.Admin().MessagesByKey(ctx, m.Topic, m.Key, 10, time.Time{}, time.Time{})
 		require.NoError(t, err, m.Key)
 		require.Len(t, byKey, 1, m.Key)

@@ -31,7 +31,12 @@ var features = []feature{
 	}, (*session).users},
 	{"pop", []string{"96aa08e", "78ad959"}, nil, (*session).pop},
 	{"lite", []string{"96aa08e", "78ad959"}, nil, (*session).lite},
+	{"checksum", before04, nil, (*session).checksum},
+	{"deleted", before04, nil, (*session).deleted},
 }
+
+// before04 are the releases before 0.4.
+var before04 = []string{"96aa08e", "78ad959", "6f888b8"}
 
 // has returns the features of the release.
 func (w *writer) has() []feature {
@@ -49,14 +54,14 @@ func (w *writer) featureKeys() map[string]string {
 	return keys
 }
 
-// useFeatures leaves state of each feature at the broker that leads.
-func (w *writer) useFeatures(ctx context.Context, leader string, e *Expected) error {
+// useFeatures leaves state of each feature at the broker that leads, and then takes the steps.
+func (w *writer) useFeatures(ctx context.Context, leader string, e *Expected, steps []step) error {
 	cl, err := remoting.NewClient(ctx, remoting.ClientOptions{})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = cl.Close() }()
-	s := &session{invoke: func(req *protocol.Command) (*protocol.Command, error) {
+	s := &session{addr: leader, invoke: func(req *protocol.Command) (*protocol.Command, error) {
 		return cl.Call(ctx, leader, req)
 	}}
 	for _, f := range w.has() {
@@ -66,11 +71,20 @@ func (w *writer) useFeatures(ctx context.Context, leader string, e *Expected) er
 		}
 		e.Features = append(e.Features, f.name)
 	}
-	return nil
+	for _, take := range steps {
+		if err := take(ctx, s); err != nil {
+			return err
+		}
+	}
+	return s.err
 }
+
+// step leaves state that only one sample has.
+type step func(ctx context.Context, s *session) error
 
 // session sends requests until the first one fails.
 type session struct {
+	addr   string
 	invoke func(req *protocol.Command) (*protocol.Command, error)
 	err    error
 }
@@ -154,6 +168,23 @@ func (s *session) lite() {
 	s.acknowledge("consumerGroup=Chatters topic=Chats liteTopic=a", resp, 0)
 	s.send("Chats", "other", "__LITE_TOPIC", "b")
 	s.send("Chats", "new", "__LITE_TOPIC", "a")
+}
+
+// checksum leaves a record that ends with a checksum, as all records of a broker do.
+func (s *session) checksum() {
+	s.topic("Checked", "")
+	s.send("Checked", "checked", "KEYS", "checked")
+}
+
+// deleted leaves a topic that was deleted, and one that was then created again. The log keeps their old messages.
+func (s *session) deleted() {
+	for _, topic := range []string{"Deleted", "Recreated"} {
+		s.topic(topic, "")
+		s.send(topic, "old", "KEYS", "old")
+		s.call(protocol.RequestDeleteTopicInBroker, "", "topic="+topic)
+	}
+	s.topic("Recreated", "")
+	s.send("Recreated", "new", "KEYS", "new")
 }
 
 // acknowledge acknowledges the message at offset of the answer to a pop from the start of queue 0.

@@ -100,7 +100,7 @@ func run(release, out string) error {
 		return err
 	}
 	w := &writer{release: release, work: work}
-	for name, write := range map[string]func(dir string) (*Expected, error){
+	samples := map[string]func(dir string) (*Expected, error){
 		"engine": w.engine, "benchmark": w.benchmark,
 		"stopped": func(dir string) (*Expected, error) {
 			return w.brokers(dir, syscall.SIGTERM, map[string]map[string]string{"broker": {}})
@@ -112,7 +112,12 @@ func run(release, out string) error {
 			return w.brokers(dir, syscall.SIGTERM, map[string]map[string]string{"master": {"brokerRole": "SYNC_MASTER"}, "slave": {"brokerRole": "SLAVE", "brokerId": "1"}})
 		},
 		"group": w.group,
-	} {
+	}
+	if !slices.Contains(before04, release) {
+		samples["repaired"] = w.repaired
+		samples["bucket"] = w.bucket
+	}
+	for name, write := range samples {
 		dir := filepath.Join(work, name)
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			return err
@@ -205,7 +210,7 @@ func freePort() (int, error) {
 }
 
 // brokers starts a name server and brokers with those keys, writes through them, and ends them with a signal.
-func (w *writer) brokers(dir string, end syscall.Signal, nodes map[string]map[string]string) (*Expected, error) {
+func (w *writer) brokers(dir string, end syscall.Signal, nodes map[string]map[string]string, steps ...step) (*Expected, error) {
 	port, err := freePort()
 	if err != nil {
 		return nil, err
@@ -251,7 +256,7 @@ func (w *writer) brokers(dir string, end syscall.Signal, nodes map[string]map[st
 		}
 		running = append(running, cmd)
 	}
-	if err := w.send(namesrv, e); err != nil {
+	if err := w.send(namesrv, e, steps); err != nil {
 		return nil, err
 	}
 	for len(running) > 0 {
@@ -299,7 +304,7 @@ func stop(cmd *exec.Cmd, how syscall.Signal) error {
 }
 
 // send writes the messages and offsets of a sample to the broker that leads.
-func (w *writer) send(namesrv string, e *Expected) error {
+func (w *writer) send(namesrv string, e *Expected, steps []step) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*wait)
 	defer cancel()
 	c, err := client.New(client.Options{NameServers: namesrv, RouteInterval: 100 * time.Millisecond})
@@ -356,7 +361,7 @@ func (w *writer) send(namesrv string, e *Expected) error {
 		}
 		e.Offsets = append(e.Offsets, Offset{group, q.Topic, q.QueueID, at})
 	}
-	if err := w.useFeatures(ctx, leader, e); err != nil {
+	if err := w.useFeatures(ctx, leader, e, steps); err != nil {
 		return err
 	}
 	time.Sleep(6 * time.Second) // brokers save offsets every five seconds, and followers fetch them

@@ -312,19 +312,23 @@ func (f *osFile) Map(n int64, writable bool) (Mapping, error) {
 	if writable {
 		prot = mmap.RDWR
 	}
-	m := &osMapping{name: f.name}
-	err := f.call("mmap", func(fd int) error {
+	mm, err := f.mapRegion(0, n, prot)
+	if err != nil {
+		return nil, err
+	}
+	return &osMapping{name: f.name, mm: mm}, nil
+}
+
+func (f *osFile) mapRegion(off, n int64, prot int) (mm mmap.MMap, err error) {
+	err = f.call("mmap", func(fd int) error {
 		// mmap-go takes an *os.File, which owns and closes its descriptor, so it gets a duplicate.
 		dup, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
 		if err != nil {
 			return err
 		}
 		tmp := os.NewFile(uintptr(dup), f.name)
-		m.mm, err = mmap.MapRegion(tmp, int(n), prot, 0, 0)
+		mm, err = mmap.MapRegion(tmp, int(n), prot, 0, off)
 		return errors.Join(err, tmp.Close())
 	})
-	if err != nil {
-		return nil, err
-	}
-	return m, nil
+	return mm, err
 }

@@ -53,3 +53,22 @@ func mapFile(f *os.File, n int64, writable bool) (Mapping, error) {
 	mm, err := mmap.MapRegion(f, int(n), prot, 0, 0)
 	return &osMapping{name: f.Name(), mm: mm}, err
 }
+
+func (f *plainFile) View(off, n int64) (View, error) {
+	if err := f.checkOpen(); err != nil {
+		return nil, err
+	}
+	mm, err := mmap.MapRegion(f.File, int(n), mmap.RDONLY, 0, off)
+	if err != nil {
+		return nil, &os.PathError{Op: "mmap", Path: f.Name(), Err: err}
+	}
+	return newView(f.Name(), mm), nil
+}
+
+func (v *osView) Resident(int64) bool { return false }
+
+func (v *osView) Request(extents []Extent) {
+	_ = v.adviseEach(extents, unix.MADV_WILLNEED) // Load reports what cannot be read
+}
+
+func (v *osView) Load(extents []Extent) error { return v.loadByLocking(extents) }

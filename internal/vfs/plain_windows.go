@@ -18,6 +18,8 @@ const CanMap = false
 
 func mapFile(*os.File, int64, bool) (Mapping, error) { return nil, errors.ErrUnsupported }
 
+func (*plainFile) View(_, _ int64) (View, error) { return nil, errors.ErrUnsupported }
+
 // unixErrors has the errors that callers branch on.
 var unixErrors = map[syscall.Errno]syscall.Errno{
 	windows.ERROR_DISK_FULL:           syscall.ENOSPC,

@@ -69,6 +69,8 @@ type File interface {
 	DropCache(off, n int64) error
 	// Map maps [0, n) shared, read-only or writable. Kinds without mappings return errors.ErrUnsupported.
 	Map(n int64, writable bool) (Mapping, error)
+	// View maps [off, off+n) for reading; off is a multiple of the page size. Its errors are those of Map.
+	View(off, n int64) (View, error)
 	// Fd is the descriptor, and whether there is one.
 	Fd() (uintptr, bool)
 }

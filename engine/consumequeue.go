@@ -339,7 +339,7 @@ func (q *ConsumeQueue) readStored(offset int64, dst []format.CQEntry) (n int, tr
 
 		// The entries are in a file, which is read without the lock.
 		b := buf[:block.bytes()]
-		trusted, err := q.readBlock(block, sum, cuts, b)
+		trusted, err := q.readRecent(block, sum, cuts, b)
 		q.mu.Lock()
 		same := cuts == q.cuts
 		q.mu.Unlock()

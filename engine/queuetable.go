@@ -54,6 +54,7 @@ type queueTable struct {
 	turn     chan struct{} // capacity 1: one rebuild at a time, apart from those under maint
 	patience time.Duration // a reader's wait for a rebuild
 	held     heldBlocks
+	recent   recentBlocks
 	rebuilds atomic.Int64
 
 	seed   maphash.Seed

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -162,6 +163,14 @@ func (l *chunkList) find(pos int64) *chunk {
 		}
 	}
 	return nil
+}
+
+// start returns the position of the oldest byte in memory, math.MaxInt64 if there is none.
+func (l *chunkList) start() int64 {
+	if list := *l.list.Load(); len(list) > 0 {
+		return list[0].start
+	}
+	return math.MaxInt64
 }
 
 // bytes returns the size of all buffers in the list, filled or not.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/engine/internal/logmap"
 	"rmq/engine/mappedfile"
 	"rmq/internal/watermark"
 	"rmq/message"
@@ -33,6 +34,7 @@ type CommitLog struct {
 	tuned  atomic.Pointer[Options] // o with the changes of Tune
 	units  Units                   // nil: records are not grouped into units
 	files  *mappedfile.MappedFileQueue
+	mapped *logmap.Cache
 	alloc  *mappedfile.Allocator
 	queues *queueTable
 	chunks *chunkList
@@ -82,10 +84,11 @@ type CommitLog struct {
 }
 
 // newCommitLog returns a log without positions. Recovery sets them with startAt.
-func newCommitLog(o *Options, files *mappedfile.MappedFileQueue, queues *queueTable) *CommitLog {
+func newCommitLog(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.Cache, queues *queueTable) *CommitLog {
 	l := &CommitLog{
 		o:         o,
 		files:     files,
+		mapped:    mapped,
 		queues:    queues,
 		chunks:    newChunkList(int(min(chunkBytes, o.SegmentBytes)), o.TailCache),
 		scratch:   make([]byte, 2*pageBytes),

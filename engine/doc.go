@@ -32,7 +32,8 @@
 //	replica logcopy verifier          other copies of the log; reading and verifying any copy; verifying a stream
 //	scrub sums checksums              the scrubber; checksums of records that have none
 //	acked segments ownfiles           how far the log was acknowledged; missing segments; corrupt small files
-//	read queueread readcache watch    reads by position, key, time and queue offset; waiting for arrivals
+//	read queueread watch              reads by position, key, time and queue offset; waiting for arrivals
+//	readmapped readrun                records in files: through a mapping (internal/logmap); by pread
 //	archive                           a copy of the older log outside the store
 //	cleaner passed standstill         retention and disk levels; a clock that jumps; a disk that hangs
 //
@@ -57,6 +58,7 @@
 //	acks         completes appends when further marks advance, with Options.AckMarks
 //	dispatcher   feeds queues and index
 //	allocator    prepares the next segment
+//	unmapper     ends the mappings that no reader uses
 //	keeper       state file and checkpoints
 //	cleaner      retention and disk levels
 //	healer       repairs the log, with Options.Replicas; so do the next two

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"rmq/engine/internal/logmap"
 	"rmq/engine/mappedfile"
 )
 
@@ -26,6 +27,8 @@ var (
 	ErrOffsetTooLarge = errors.New("offset is after the end of the log")
 	// ErrCold is returned by a read from memory when the record is only in a file.
 	ErrCold = errors.New("not in memory")
+	// ErrRevoked is returned by [ReadResult.Use] when borrowed records must be read again.
+	ErrRevoked = logmap.ErrRevoked
 	// ErrUnsupported is returned for a kind of record that the engine does not store.
 	ErrUnsupported = errors.New("not supported")
 )

@@ -28,7 +28,7 @@ func longLog(tb testing.TB, segments int64) *CommitLog {
 	files, err := mappedfile.Open(mappedfile.Options{FS: o.FS, Dir: o.CommitLogDir, FileBytes: o.SegmentBytes})
 	require.NoError(tb, err)
 	tb.Cleanup(func() { require.NoError(tb, files.Close()) })
-	l := newCommitLog(&o, files, newQueueTable(queueTableOptions{FS: o.FS, Dir: "/q"}))
+	l := newCommitLog(&o, files, nil, newQueueTable(queueTableOptions{FS: o.FS, Dir: "/q"}))
 	end := files.Next()
 	l.startAt(end, end, end, end)
 	return l

@@ -22,6 +22,9 @@ type logCopy struct {
 	ahead int // bytes that a read takes at least; it grows with each
 	most  int // the limit of ahead; 0: MaxReplicaRead
 
+	mapped    []byte // bytes of the copy that need no read
+	mappedPos int64
+
 	rec       message.Record // being verified
 	bytesRead int
 
@@ -38,6 +41,9 @@ func (c *logCopy) bytes(pos int64, n int, limit int64) []byte {
 	want := min(int64(n), limit-pos)
 	if c.err != nil || want <= 0 {
 		return nil
+	}
+	if end := c.mappedPos + int64(len(c.mapped)); pos >= c.mappedPos && pos+want <= end {
+		return c.mapped[pos-c.mappedPos : min(end, limit)-c.mappedPos]
 	}
 	if end := c.start + int64(len(c.buf)); pos < c.start || pos+want > end {
 		c.ahead = min(max(2*c.ahead, 2*pageBytes), cmp.Or(c.most, MaxReplicaRead))

@@ -67,6 +67,32 @@ func ParseWriteMode(s string) (WriteMode, error) {
 	return 0, fmt.Errorf("unknown write mode %q: use pwrite, mmap or mmap-warmed", s)
 }
 
+// ReadMode is the way in which records beyond the tail cache are read.
+type ReadMode int
+
+// The read modes.
+const (
+	ReadMmap  ReadMode = iota // through read-only mappings; Windows uses pread instead
+	ReadPread                 // positioned reads into buffers
+)
+
+func (m ReadMode) String() string {
+	if m == ReadPread {
+		return "pread"
+	}
+	return "mmap"
+}
+
+// ParseReadMode accepts mmap and pread.
+func ParseReadMode(s string) (ReadMode, error) {
+	for _, m := range []ReadMode{ReadMmap, ReadPread} {
+		if s == m.String() {
+			return m, nil
+		}
+	}
+	return 0, fmt.Errorf("unknown read mode %q: use mmap or pread", s)
+}
+
 // Options configure a store. The zero value is usable but for Dir. Names in the tags are the Java
 // property names. Sizes are bytes.
 type Options struct {
@@ -91,6 +117,7 @@ type Options struct {
 	FlushThorough   time.Duration `prop:"flushCommitLogThoroughInterval"` // 0: 10 s; flush whatever there is
 	MessageDelay    string        `prop:"messageDelayLevel"`              // "": 1s 5s 10s 30s 1m 2m … 2h
 	Write           WriteMode
+	Read            ReadMode
 	MaxUnflushed    int64 // W under async flush: appends wait at this many bytes not yet on disk; 0: 1 GiB
 	MaxPending      int64 // bytes with an offset but not yet written; 0: 64 MiB
 	TailCache       int64 // the newest log bytes kept in memory for readers; 0: 16 MiB
@@ -180,6 +207,9 @@ func (o *Options) EnsureDefaults() {
 	o.FlushLeastPages = cmp.Or(o.FlushLeastPages, 4)
 	o.FlushThorough = cmp.Or(o.FlushThorough, 10*time.Second)
 	o.MessageDelay = cmp.Or(o.MessageDelay, message.DefaultDelayLevels)
+	if !vfs.CanMap {
+		o.Read = ReadPread
+	}
 	o.MaxUnflushed = cmp.Or(o.MaxUnflushed, 1<<30)
 	o.MaxPending = cmp.Or(o.MaxPending, 64<<20)
 	o.TailCache = cmp.Or(o.TailCache, 16<<20)

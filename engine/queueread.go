@@ -28,6 +28,13 @@ type ReadQuery struct {
 	// Consecutive ends the read at the first offset that yields no record, so record i is the one at Offset+i. It is
 	// for readers that count. If that is the first offset, NextOffset says how far the gap goes.
 	Consecutive bool
+	// Borrow leaves records in the mapping of their segment instead of copying them. Touch them only inside
+	// [ReadResult.Use], whose rules also apply to Accept. The result keeps no file open, so Range.File must not be used.
+	Borrow bool
+}
+
+func (q *ReadQuery) accepts(rec []byte) bool {
+	return q.Accept == nil || q.Accept(rec)
 }
 
 // Get reads up to maxCount records of maxBytes in all from a queue, beginning at offset. The first
@@ -51,6 +58,14 @@ func (s *Store) Get(topic string, queueID int32, offset int64, maxCount, maxByte
 // Read is [Store.Get] with a filter and into a result of the caller's, which is new or released:
 // records that are still in memory come without an allocation. Errors as with Get.
 func (s *Store) Read(r *ReadResult, query *ReadQuery) error {
+	if query.Borrow {
+		return s.readBorrowed(r, query)
+	}
+	defer r.loan.Reset() // the records are copies
+	return s.readQueue(r, query)
+}
+
+func (s *Store) readQueue(r *ReadResult, query *ReadQuery) error {
 	r.Status = ReadFound
 	r.NextOffset = query.Offset
 	r.LastPos = -1
@@ -221,15 +236,8 @@ func (s *Store) takeEntries(
 ) (full bool, err error) {
 	low := s.Min()
 	end := s.log.written.Load()
-	from := fromFile
-	switch {
-	case query.InMemory:
-		from = fromMemory
-	case dense(entries):
-		from = fromCache
-	}
-
-	unfiltered := query.Match == nil && query.Accept == nil
+	maps := s.maps(query)
+	loaded := 0   // entries that loadRecords has dealt with
 	r.ahead = nil // it was read for other entries
 	for i, e := range entries {
 		none := len(r.pieces) == 0
@@ -268,14 +276,14 @@ func (s *Store) takeEntries(
 			return true, nil
 		}
 
-		if unfiltered && from != fromMemory && len(r.ahead) == 0 {
-			s.readRun(r, entries[i:], query.MaxBytes-r.Bytes)
+		if maps && i >= loaded {
+			loaded = i + s.loadRecords(r, q, query, entries[i:])
 		}
-		if !scan.trusted {
-			if s.addDoubted(r, slot, e, from) != nil {
+		accepted, err := s.addEntry(r, slot, query, entries[i:], scan.trusted)
+		if err != nil {
+			if !scan.trusted {
 				return true, q.damaged(slot.offset, errNotInLog)
 			}
-		} else if err := s.addRepaired(r, slot, e, from); err != nil {
 			if errors.Is(err, ErrCold) {
 				return true, coldEnd(r)
 			}
@@ -296,7 +304,7 @@ func (s *Store) takeEntries(
 		r.NextOffset++
 		r.LastPos = e.Offset
 
-		if query.Accept != nil && !query.Accept(r.pieces[len(r.pieces)-1].b) {
+		if !accepted {
 			r.drop()
 			if none {
 				r.Status = ReadNoMatch
@@ -313,6 +321,35 @@ func (s *Store) takeEntries(
 		}
 	}
 	return false, nil
+}
+
+// addEntry adds the record of the first entry to r, and reports whether query.Accept wants it.
+func (s *Store) addEntry(
+	r *ReadResult,
+	slot queueSlot,
+	query *ReadQuery,
+	entries []format.CQEntry,
+	trusted bool,
+) (accepted bool, err error) {
+	if !r.loan.Empty() {
+		if added, accepted := s.addMapped(r, slot, entries[0], query); added {
+			return accepted, nil
+		}
+	}
+
+	from := fromFile
+	switch {
+	case query.InMemory:
+		from = fromMemory
+	case query.Match == nil && query.Accept == nil && len(r.ahead) == 0 && r.loan.Empty():
+		s.readRun(r, entries, query.MaxBytes-r.Bytes)
+	}
+	if trusted {
+		err = s.addRepaired(r, slot, entries[0], from)
+	} else {
+		err = s.addDoubted(r, slot, entries[0], from)
+	}
+	return err == nil && query.accepts(r.pieces[len(r.pieces)-1].b), err
 }
 
 // maxPassed bounds the bytes that one read skips because of ReadQuery.Accept.

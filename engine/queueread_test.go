@@ -98,7 +98,7 @@ func TestReadTogether(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 32, r.Count())
 	r.Release()
-	require.LessOrEqual(t, fs.Count(vfs.OpRead)-before, int64(3), "two files of the queue, one part of the log")
+	require.LessOrEqual(t, fs.Count(vfs.OpRead)-before, int64(4), "two files of the queue, and a part of the log for each")
 }
 
 // TestReadAllocatesNothing proves that a read of new records into a used result allocates nothing.

@@ -273,8 +273,8 @@ func (l *CommitLog) dropAfter(pos int64) []ackBatch {
 }
 
 // forgetChunks invalidates the cached chunks after a truncation. It drops them before it counts the cut: a reader that
-// sees the new count must find none of them, or it would take removed bytes for their replacement. For the same
-// reason the caller lowers written first: a [readCache] reads files up to there. The caller holds mu.
+// sees the new count must find none of them, or it would take removed bytes for their replacement.
+// The caller holds mu.
 func (l *CommitLog) forgetChunks() {
 	l.chunks.clear()
 	l.coverage.wanted.Clear()

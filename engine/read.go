@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/logmap"
 	"rmq/engine/mappedfile"
 	"rmq/message"
 )
@@ -58,7 +59,7 @@ type piece struct {
 }
 
 // ReadResult holds records without copying them where it can. It must be released once; the
-// bytes that Each hands out are valid until then. One user at a time.
+// bytes that Each hands out are valid until then, except with ReadQuery.Borrow. One user at a time.
 type ReadResult struct {
 	Status     ReadStatus
 	NextOffset int64 // where to read next
@@ -73,6 +74,7 @@ type ReadResult struct {
 	pooled []*[]byte
 	rest   []byte         // the unused part of one of the pooled buffers
 	rec    message.Record // being verified
+	loan   logmap.Loan    // of the records that are in a mapping
 
 	ahead    []byte // records that were read together and are not verified yet; part of a pooled buffer
 	aheadPos int64
@@ -91,7 +93,7 @@ func (r *ReadResult) HaveBodies() bool {
 			return false
 		}
 	}
-	return len(r.pooled) == 0
+	return len(r.pooled) == 0 && !r.Borrowed()
 }
 
 // Each calls f with every record, as it is on disk.
@@ -139,23 +141,42 @@ func (r *ReadResult) Release() {
 	for _, c := range r.chunks {
 		c.release()
 	}
-	for _, m := range r.files {
-		m.Release()
-	}
+	r.releaseFiles()
+	r.loan.Reset()
 	for _, b := range r.pooled {
 		putReadBuffer(b)
 	}
 
 	clear(r.pieces)
 	clear(r.chunks)
-	clear(r.files)
 	clear(r.pooled)
 	*r = ReadResult{
 		pieces: r.pieces[:0],
 		chunks: r.chunks[:0],
-		files:  r.files[:0],
+		files:  r.files,
 		pooled: r.pooled[:0],
+		loan:   r.loan,
 	}
+}
+
+// holdFile keeps m open until r is released. It returns false if m is gone.
+func (r *ReadResult) holdFile(m *mappedfile.MappedFile) bool {
+	if n := len(r.files); n > 0 && r.files[n-1] == m {
+		return true
+	}
+	if !m.Acquire() {
+		return false
+	}
+	r.files = append(r.files, m)
+	return true
+}
+
+func (r *ReadResult) releaseFiles() {
+	for _, m := range r.files {
+		m.Release()
+	}
+	clear(r.files)
+	r.files = r.files[:0]
 }
 
 // room returns n bytes that live as long as r. Reads share buffers, so that a slow answer keeps only the bytes
@@ -211,7 +232,6 @@ type source int
 const (
 	fromMemory source = iota // memory only
 	fromFile                 // memory, else the file
-	fromCache                // like fromFile, through the readCache: the records next to it are wanted, too
 )
 
 // queueSlot is the place in a queue that a record is read for. Without a queue any record will do.
@@ -277,14 +297,8 @@ func (s *Store) addDoubted(r *ReadResult, at queueSlot, e format.CQEntry, from s
 // or returns [ErrCold] if from does not allow that.
 func (s *Store) addRange(r *ReadResult, at queueSlot, pos int64, n int, from source) error {
 	m := s.files.Find(pos)
-	if m == nil {
+	if m == nil || !r.holdFile(m) {
 		return ErrOffsetTooSmall
-	}
-	if len(r.files) == 0 || r.files[len(r.files)-1] != m {
-		if !m.Acquire() {
-			return ErrOffsetTooSmall
-		}
-		r.files = append(r.files, m)
 	}
 
 	// Consecutive records are mostly in one chunk, so try the one that r has acquired last.
@@ -323,13 +337,6 @@ func (s *Store) addRange(r *ReadResult, at queueSlot, pos int64, n int, from sou
 	b := r.room(n)
 	if at.q != nil { // a look-up of one record is not followed by the next
 		s.log.pages.reading(pos)
-	}
-
-	// A record from the cache that fails its check is read again from the file: only that read reports damage.
-	cached := from == fromCache && s.cache.read(s.log, m, pos, b)
-	if cached && s.checkRead(r, at, pos, b) == nil {
-		r.add(b, Range{m, pos, n})
-		return nil
 	}
 
 	readSlots <- struct{}{}

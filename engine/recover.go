@@ -147,6 +147,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 		Making:    makingDir(o),
 		FileBytes: o.SegmentBytes,
 		Writer:    s.writerFunc(),
+		Changing:  s.unmap,
 	})
 	if err != nil {
 		return nil, err
@@ -198,7 +199,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 			return nil, err
 		}
 	}
-	s.log = newCommitLog(o, s.files, s.queues)
+	s.log = newCommitLog(&s.o, s.files, &s.mapped, s.queues)
 	s.disp = newDispatcher(s.log, s.queues, s.index)
 	s.disp.taken = s.yieldLostOffsets
 	return ld, nil

@@ -112,6 +112,7 @@ func (r *recycler) release() {
 			return
 		}
 		end := min(to, m.End())
+		l.mapped.Unload(r.next, end)
 		if m.File().DropCache(r.next-m.Start(), end-r.next) == nil { // it is only advice
 			r.released.Add(end - r.next)
 		}

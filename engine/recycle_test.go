@@ -54,8 +54,9 @@ func TestRecycler(t *testing.T) {
 	require.Zero(t, s.Stats().RecycledBytes, "nothing is flushed")
 	require.NoError(t, s.Flush(t.Context()))
 
-	r, err := s.Get("T", 0, 0, 1, body)
+	r, err := s.Get("T", 0, 0, 2, body)
 	require.NoError(t, err)
+	require.Positive(t, s.Stats().MappedBytes)
 	r.Release()
 	pages.release()
 	require.Zero(t, s.Stats().RecycledBytes, "a consumer is at the beginning")
@@ -67,6 +68,9 @@ func TestRecycler(t *testing.T) {
 	pages.release()
 	flushed := s.Stats().Flushed
 	require.Equal(t, flushed-flushed%recycleStep-pages.kept, s.Stats().RecycledBytes)
+	if canEvict(t, s) {
+		require.False(t, residency(t, s)(0), "the consumer's mapping keeps the page")
+	}
 
 	r, err = s.Get("T", 0, 1, 1, body)
 	require.NoError(t, err)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmq/engine/internal/layout"
+	"rmq/engine/internal/logmap"
 	"rmq/engine/mappedfile"
 	"rmq/internal/run"
 )
@@ -27,7 +28,7 @@ type Store struct {
 	lock       io.Closer
 	files      *mappedfile.MappedFileQueue
 	log        *CommitLog
-	cache      readCache
+	mapped     logmap.Cache
 	queues     *queueTable
 	index      *indexService // nil when disabled
 	disp       *Dispatcher
@@ -120,6 +121,7 @@ func openQuiet(ctx context.Context, o Options) (*Store, error) {
 
 	s := &Store{o: o, asked: make(chan struct{}, 1)}
 	s.sums.s = s
+	s.mapped.Acquire = s.acquireSegment
 	if o.Replicas != nil {
 		s.scrub = newScrubber(s)
 		s.heal = &healer{s: s, wake: make(chan struct{}, 1)}
@@ -293,6 +295,7 @@ func (s *Store) start() {
 	s.group = run.New(context.Background(), "engine")
 	s.group.Go("allocator", l.alloc.Run)
 	s.group.Go("recycler", l.pages.run)
+	s.group.Go("unmapper", s.mapped.Run)
 
 	s.disp.arrive = s.o.Events.Arrive
 	s.disp.trouble = func(err error) {
@@ -599,6 +602,7 @@ func (s *Store) Stats() Stats {
 		ForcedBytes:        s.forced.Load(),
 		QueueRebuilds:      s.queues.rebuilds.Load(),
 		RecycledBytes:      l.pages.released.Load(),
+		MappedBytes:        s.mapped.Bytes(),
 		TailCacheBytes:     l.chunks.bytes(),
 	}
 	if h := s.heal; h != nil {

@@ -71,7 +71,6 @@ func TestReadsGoOnAfterDamage(t *testing.T) {
 	for _, at := range []int{0, 5, 6, 7, 19} {
 		overwrite(t, heap, log, places[at].Pos+92, []byte{0xFF})
 	}
-	s.cache = readCache{} // it still has the messages as they were
 	got, lost = readOn(t, s, "T")
 	require.Equal(t, []int64{1, 2, 3, 4, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18}, got)
 	require.Equal(t, [][2]int64{{0, 1}, {5, 8}, {19, 20}}, lost)

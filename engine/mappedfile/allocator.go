@@ -342,7 +342,7 @@ func (a *Allocator) make(ctx context.Context, start int64) (err error) {
 		return fileErr("sync", made, err)
 	}
 
-	m := newFile(q.o.FS, f, name, start, q.o.FileBytes, q.o.Writer)
+	m := newFile(&q.o, f, name, start)
 	m.prepared = prepared
 	// Only a synced file goes into the log: after a crash a segment there has its full size.
 	placed, err = q.place(m, made)

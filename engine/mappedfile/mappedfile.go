@@ -43,12 +43,11 @@ type MappedFile struct {
 	start, size int64
 	path        string
 	f           vfs.File
-	fs          vfs.FS
+	o           *Options
 	prepared    bool // zeros were written to all of it
 
-	mu   sync.Mutex // guards w
-	w    Writer     // nil until the first use
-	make WriterFunc // creates w
+	mu sync.Mutex // guards w
+	w  Writer     // nil until the first use
 
 	syncing  sync.Mutex // one sync at a time
 	unsynced error      // of the first sync that failed
@@ -58,14 +57,13 @@ type MappedFile struct {
 }
 
 // newFile takes over the open file f. The result has the one reference that belongs to the queue.
-func newFile(fs vfs.FS, f vfs.File, name string, start, size int64, mk WriterFunc) *MappedFile {
+func newFile(o *Options, f vfs.File, name string, start int64) *MappedFile {
 	m := &MappedFile{
 		start: start,
-		size:  size,
+		size:  o.FileBytes,
 		path:  name,
 		f:     f,
-		fs:    fs,
-		make:  mk,
+		o:     o,
 	}
 	m.refs.Store(1)
 	return m
@@ -113,6 +111,7 @@ func (m *MappedFile) Release() {
 }
 
 func (m *MappedFile) close() error {
+	defer m.o.Changing(m, m.start, m.End())()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var err error
@@ -128,7 +127,7 @@ func (m *MappedFile) writer() (Writer, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.w == nil {
-		w, err := m.make(m.f, m.size)
+		w, err := m.o.Writer(m.f, m.size)
 		if err != nil {
 			return nil, fileErr("map", m.path, err)
 		}
@@ -183,6 +182,7 @@ func (m *MappedFile) File() vfs.File { return m.f }
 // Rewrite writes p at absolute offset off through the file itself, bypassing the Writer. The next sync writes these
 // pages even if their content has not changed.
 func (m *MappedFile) Rewrite(p []byte, off int64) error {
+	defer m.o.Changing(m, off, off+int64(len(p)))()
 	_, err := m.f.WriteAt(p, off-m.start)
 	return fileErr("write", m.path, err)
 }

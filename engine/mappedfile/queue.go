@@ -22,6 +22,9 @@ type Options struct {
 	FileBytes int64      // the size of each file
 	Writer    WriterFunc // nil: [Pwrite]
 	ReadOnly  bool
+	// Changing is called before the bytes [from, to) of m are overwritten or closed, and done afterwards. An owner that
+	// maps the files unmaps them here. It may be nil.
+	Changing func(m *MappedFile, from, to int64) (done func())
 }
 
 // SizeError is a file whose length is not the configured one.
@@ -67,6 +70,9 @@ type MappedFileQueue struct {
 func Open(o Options) (*MappedFileQueue, error) {
 	if o.Writer == nil {
 		o.Writer = Pwrite
+	}
+	if o.Changing == nil {
+		o.Changing = func(*MappedFile, int64, int64) func() { return func() {} }
 	}
 	q := &MappedFileQueue{o: o}
 	q.files.Store(&[]*MappedFile{})
@@ -139,7 +145,7 @@ func Open(o Options) (*MappedFileQueue, error) {
 		if err != nil {
 			return fail(err)
 		}
-		m := newFile(o.FS, f, name, start, o.FileBytes, o.Writer)
+		m := newFile(&q.o, f, name, start)
 		files = append(files, m)
 	}
 	q.files.Store(&files)

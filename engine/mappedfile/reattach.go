@@ -14,7 +14,7 @@ import (
 
 // Detached reports whether the open file is no longer the one at its path: it was deleted, moved or replaced.
 func (m *MappedFile) Detached() bool {
-	_, err := m.fs.Stat(m.path)
+	_, err := m.o.FS.Stat(m.path)
 	return errors.Is(err, fs.ErrNotExist) || vfs.Unlinked(m.f)
 }
 
@@ -54,7 +54,7 @@ func (q *MappedFileQueue) Reattach(m *MappedFile, end int64) error {
 	if err != nil {
 		return errors.Join(err, f.Close(), fsys.Remove(made))
 	}
-	files[i] = newFile(fsys, f, m.path, m.start, m.size, q.o.Writer)
+	files[i] = newFile(&q.o, f, m.path, m.start)
 	q.files.Store(&files)
 	m.Release()
 	return fsys.SyncDir(q.o.Dir)

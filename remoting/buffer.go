@@ -94,6 +94,7 @@ func (in *inbox) release() {
 type outbox struct {
 	buf      []byte
 	payloads []placed
+	borrowed borrowed // the last of them, in EndBorrowed
 
 	// The writer's progress.
 	started bool // spread has run

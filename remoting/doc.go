@@ -13,6 +13,7 @@
 // writes the whole outbox with one system call:
 //   - the reader, at the end of what it had read, so that the answers of a batch leave together;
 //   - a caller of [Conn.Call], who would wait anyway;
+//   - a caller of [Conn.EndBorrowed], whose bytes nobody else may touch;
 //   - one of the endpoint's flushers, which yields once so that more can gather.
 //
 // None of them waits for the peer. When the kernel takes no more, a goroutine is started for this connection that
@@ -22,7 +23,7 @@
 //
 //	server client endpoint       the two sides, and what they share: connections, clock, flushers
 //	handler errors panics        the interface to the program; errors; panics of a handler
-//	conn calls payload           the API of a connection: answers, requests, bodies that are not copied
+//	conn calls payload borrowed  the API of a connection: answers, requests, bodies that are not copied
 //	reader writer buffer         incoming frames; who writes when; borrowed memory
 //	account forwarded turns      limits by address and user; memory for large frames, in turns
 //	socket_linux sealed_linux    TCP by its descriptor, and the same with TLS

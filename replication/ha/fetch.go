@@ -282,10 +282,14 @@ func (s *Service) isOpen() bool {
 	}
 }
 
-// readVerified is [engine.Store.ReadVerified] for a stream, which waits for a repair instead of failing.
+// readVerified is [engine.Store.BorrowVerified] for a stream, which waits for a repair instead of failing.
 func (s *Service) readVerified(ctx context.Context, pos int64, n int, upto engine.Upto) (*engine.RawResult, error) {
+	read := s.BorrowVerified
+	if s.pace.perSecond > 0 {
+		read = s.ReadVerified // borrowed bytes might be unmapped during the wait for their turn
+	}
 	for {
-		r, err := s.ReadVerified(ctx, pos, n, upto)
+		r, err := read(ctx, pos, n, upto)
 		if !errors.Is(err, engine.ErrRepairing) || !run.Sleep(ctx, announcePeriod, nil) {
 			return r, err
 		}

@@ -398,7 +398,7 @@ func (s *Service) send(ctx context.Context, c *peerConn, pos int64) error {
 		c.writing.Lock()
 		c.sent.Store(end) // under the lock, so that no heartbeat names this position before its bytes are sent
 		c.times.add(end, began)
-		err = c.writeLocked(c.dataHeader(pos), r.Bytes)
+		err = c.writeData(c.dataHeader(pos), r)
 		c.writing.Unlock()
 		r.Release()
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmq/engine"
+	"rmq/internal/borrow"
 )
 
 // peerConn is a connection to another node, of either kind. Any goroutine may write frames; one
@@ -100,7 +101,8 @@ func (c *peerConn) writeLocked(h Header, body []byte) error {
 }
 
 // writeRaw sends head and body with one call. Called with writing held.
-func (c *peerConn) writeRaw(head, body []byte) error {
+// from has the result from which body may be borrowed.
+func (c *peerConn) writeRaw(head, body []byte, from ...*engine.RawResult) error {
 	c.wrote = c.s.hops.now()
 	if len(body) == 0 {
 		_, err := c.conn.Write(head)
@@ -109,9 +111,17 @@ func (c *peerConn) writeRaw(head, body []byte) error {
 
 	c.bufs = [2][]byte{head, body}
 	c.iov = c.bufs[:]
-	_, err := c.iov.WriteTo(c.conn)
+	err := borrow.Write(c.conn, &c.iov, from)
 	c.bufs = [2][]byte{}
 	return err
+}
+
+// writeData is writeLocked for bytes of the log, which may be borrowed.
+func (c *peerConn) writeData(h Header, r *engine.RawResult) error {
+	if err := r.Use(func() { c.head = AppendHeader(c.head[:0], h, r.Bytes) }); err != nil {
+		return err
+	}
+	return c.writeRaw(c.head, r.Bytes, r)
 }
 
 // writeJSON sends a frame whose body is v.

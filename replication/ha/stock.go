@@ -148,7 +148,7 @@ func (s *Service) sendStock(ctx context.Context, c *peerConn, pos int64) error {
 		c.sent.Store(end)
 		c.times.add(end, s.hops.now())
 		head := appendStockHeader(c.head[:0], pos, n)
-		err = c.writeRaw(head, r.Bytes)
+		err = c.writeRaw(head, r.Bytes, r)
 		c.writing.Unlock()
 		r.Release()
 		if err != nil {

@@ -227,6 +227,21 @@ func (s *LogStore) Frame(index, term uint64) (*engine.RawResult, error) {
 	return s.read(index, e)
 }
 
+// borrowFrame is Frame without a copy, see [engine.Store.BorrowRaw]. It leaves every failure to an ordinary read.
+func (s *LogStore) borrowFrame(index, term uint64) (*engine.RawResult, error) {
+	e, err := s.named(index, term)
+	if err != nil {
+		return nil, err
+	}
+	if r, err := s.engine.BorrowRaw(e.pos, int(e.len), engine.UptoWritten); err == nil {
+		if r.Use(func() { err = e.verify(index, r) }) == nil && err == nil {
+			return r, nil
+		}
+		r.Release()
+	}
+	return s.read(index, e)
+}
+
 // named returns the entry of index if it has this term.
 func (s *LogStore) named(index, term uint64) (entry, error) {
 	e, err := s.entry(index)

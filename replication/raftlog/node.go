@@ -377,7 +377,7 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 type logFrames struct{ n *Node }
 
 func (l logFrames) Frame(index, term uint64) (*engine.RawResult, error) {
-	return l.n.logs.Frame(index, term)
+	return l.n.logs.borrowFrame(index, term)
 }
 
 func (l logFrames) DurableIndex() uint64 {

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/engine"
+	"rmq/internal/borrow"
 )
 
 const (
@@ -72,8 +73,14 @@ func (n *network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, er
 		g.pinned = append(g.pinned, r)
 		g.bytes += int64(len(r.Bytes))
 		kind := e.Type
-		if filled(r.Bytes) {
-			kind = raft.LogCommand // whatever it was, the follower stores it verbatim
+		err = r.Use(func() {
+			if filled(r.Bytes) {
+				kind = raft.LogCommand // whatever it was, the follower stores it verbatim
+			}
+		})
+		if err != nil {
+			g.release()
+			return nil, err
 		}
 		w.entries = append(w.entries, wireEntry{
 			index: e.Index,
@@ -253,7 +260,7 @@ func (t *transport) AppendEntries(
 		return err
 	}
 
-	_, err = g.bufs.WriteTo(c.Conn)
+	err = borrow.Write(c.Conn, &g.bufs, g.pinned)
 	g.release()
 	if err == nil {
 		p.bytesOut.Add(g.bytes)
@@ -407,7 +414,7 @@ func (l *pipeline) AppendEntries(
 		req:   q,
 		resp:  resp,
 	}
-	if _, err := g.bufs.WriteTo(l.c.Conn); err != nil {
+	if err := borrow.Write(l.c.Conn, &g.bufs, g.pinned); err != nil {
 		// A part of the request may have been written, so the connection is of no further use.
 		l.fail()
 		return nil, err

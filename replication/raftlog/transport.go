@@ -24,7 +24,7 @@ import (
 
 // frames is the part of the log that the transport uses.
 type frames interface {
-	// Frame returns the bytes of a frame; an error if that entry is not there any more.
+	// Frame returns the bytes of a frame, which may be borrowed; an error if that entry is not there any more.
 	Frame(index, term uint64) (*engine.RawResult, error)
 	DurableIndex() uint64
 	WaitDurable(ctx context.Context, index uint64) error

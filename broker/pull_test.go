@@ -296,8 +296,7 @@ func TestCommitOnPull(t *testing.T) {
 	require.Len(t, p.pull("G", "T", 0, 0, "*", 0).records, 2)
 }
 
-// What has left memory is read from the file, and looks the same; a long run of a file leaves by
-// sendfile.
+// What has left memory is read from the file, and looks the same.
 func TestPullFromFile(t *testing.T) {
 	dir := t.TempDir()
 	big := make([]byte, 8<<10)
@@ -325,8 +324,7 @@ func TestPullFromFile(t *testing.T) {
 	}
 }
 
-// How records leave: as one run of memory when they are neighbours there, as a run of the file when that
-// is long.
+// How records leave: as one run of memory when they are neighbours there.
 func TestGather(t *testing.T) {
 	b, p := startSmall(t)
 	for _, topic := range []string{"T", "U", "big", "mixed"} {
@@ -356,27 +354,14 @@ func TestGather(t *testing.T) {
 		op.Result.Each(func(rec []byte) { all = append(all, rec...) })
 		var got []byte
 		for _, r := range op.Ranges() {
-			if r.Bytes == nil {
-				r.Bytes = make([]byte, r.Len)
-				_, err := r.File.ReadAt(r.Bytes, r.Offset)
-				require.NoError(t, err)
-			}
 			got = append(got, r.Bytes...)
 		}
 		require.Equal(t, all, got)
 		return append([]remoting.Range(nil), op.Ranges()...)
 	}
-	ranges := gather("T")
-	require.Len(t, ranges, 2)
-	require.NotNil(t, ranges[0].Bytes)
-	ranges = gather("big")
-	require.Len(t, ranges, 1)
-	require.Nil(t, ranges[0].Bytes)
-	var fromFile []bool
-	for _, r := range gather("mixed") {
-		fromFile = append(fromFile, r.Bytes == nil)
-	}
-	require.Equal(t, []bool{false, true, false, true}, fromFile)
+	require.Len(t, gather("T"), 2)
+	require.Len(t, gather("big"), 1)
+	require.Len(t, gather("mixed"), 4)
 }
 
 // Pulls and sends at once: a consumer that waits for the next message gets each of them in order, once.

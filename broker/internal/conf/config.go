@@ -91,6 +91,7 @@ type Config struct {
 	RecallMessage         bool          `prop:"recallMessageEnable,live"`
 	RecallUnwriteable     bool          `prop:"allowRecallWhenBrokerNotWriteable,live"`
 	WriteMode             string        `prop:"writeMode,oneof=pwrite|mmap|mmap-warmed"`
+	ReadMode              string        `prop:"readMode,oneof=mmap|pread"`
 	MaxUnflushed          config.Size   `prop:"maxUnflushedBytes,min=16M"` // the most that ASYNC_FLUSH loses in a power cut
 	MemoryLimit           config.Size   `prop:"memoryLimit,important"`     // of the process, 128 MiB or more; 0: none
 
@@ -622,9 +623,10 @@ func (c *Config) reviewAbsent(r *config.Review) {
 // EngineOptions returns the options of the store. Under a memoryLimit the buffers of the engine take at most a quarter
 // of the limit. Unflushed bytes in the page cache take at most another quarter, or maxUnflushedBytes if that is lower.
 func (c *Config) EngineOptions() engine.Options {
-	// The oneof tags of both keys have rejected any name that does not parse.
+	// The oneof tags of these keys have rejected any name that does not parse.
 	flush, _ := engine.ParseFlushMode(c.FlushDiskType)
 	write, _ := engine.ParseWriteMode(c.WriteMode)
+	read, _ := engine.ParseReadMode(c.ReadMode)
 
 	o := engine.Options{
 		Dir:              c.StoreDir(),
@@ -644,6 +646,7 @@ func (c *Config) EngineOptions() engine.Options {
 		FlushThorough:    c.FlushThorough,
 		MessageDelay:     c.MessageDelayLevel,
 		Write:            write,
+		Read:             read,
 		CheckpointPeriod: c.CheckpointPeriod,
 		MaxUnflushed:     int64(c.MaxUnflushed),
 		MaxPending:       min(64<<20, int64(c.MaxUnflushed)),

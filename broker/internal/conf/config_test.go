@@ -100,6 +100,7 @@ flushCommitLogLeastPages=0
 flushCommitLogThoroughInterval=12
 messageDelayLevel=1s 2s
 writeMode=mmap
+readMode=pread
 maxUnflushedBytes=100M
 flushConsumeQueueThoroughInterval=13
 fileReservedTime=14
@@ -116,7 +117,7 @@ deleteCommitLogFilesInterval=18
 	require.Equal(t, engine.Options{
 		Dir: "/d", CommitLogDir: "/log", QueueDir: "/cq", IndexDir: "/ix", Cluster: "c", SegmentBytes: 64 << 20, QueueFileBytes: 2000,
 		MaxHashSlots: 7, MaxIndexEntries: 8, IndexDisabled: true, MaxMessageBytes: 9, Flush: engine.SyncFlush, FlushInterval: 10 * time.Millisecond,
-		FlushLeastPages: 1, FlushThorough: 12 * time.Millisecond, MessageDelay: "1s 2s", Write: engine.WriteMmap, MaxUnflushed: 100 << 20,
+		FlushLeastPages: 1, FlushThorough: 12 * time.Millisecond, MessageDelay: "1s 2s", Write: engine.WriteMmap, Read: engine.ReadPread, MaxUnflushed: 100 << 20,
 		MaxPending: 64 << 20, TailCache: 16 << 20, CheckpointPeriod: 13 * time.Millisecond,
 		Scrub: engine.ScrubOptions{Enabled: true},
 		Retention: engine.RetentionOptions{

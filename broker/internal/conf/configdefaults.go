@@ -59,6 +59,7 @@ func DefaultConfig() Config {
 		TimerMaxDelay:        72 * time.Hour,
 		RecallUnwriteable:    true,
 		WriteMode:            "pwrite",
+		ReadMode:             "mmap",
 		MaxUnflushed:         1 << 30,
 
 		// Lite topics.

@@ -99,6 +99,7 @@ var (
 	descFlushTime = metrics.Desc("rmq_log_flush_seconds_total", "Time spent in syncs of the log.")
 	descWrites    = metrics.Desc("rmq_log_writes_total", "Calls that wrote to the log.")
 	descStalls    = metrics.Desc("rmq_log_stalls_total", "Appends that had to wait.")
+	descMapped    = metrics.Desc("rmq_log_mapped_bytes", "Bytes of the log that are mapped for readers; their cached pages count as RSS.")
 )
 
 // Failures.
@@ -222,6 +223,7 @@ func (svc *Service) collectStorage(m metrics.Scrape) {
 	m.Show(prometheus.MustNewConstMetric(descFlushTime, prometheus.CounterValue, flushSeconds))
 	m.Counter(descWrites, s.Writes)
 	m.Counter(descStalls, s.Stalls)
+	m.Gauge(descMapped, float64(s.MappedBytes))
 	m.Counter(descRemoved, s.RemovedBytes-s.ForcedBytes, "false")
 	m.Counter(descRemoved, s.ForcedBytes, "true")
 

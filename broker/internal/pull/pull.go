@@ -365,6 +365,7 @@ func (op *PullOp) read(inMemory bool) bool {
 		MaxCount: max(min(int(op.count), count), 1),
 		MaxBytes: min(bytes, maxPullBytes),
 		InMemory: inMemory,
+		Borrow:   true,
 	}
 	if op.Codes != nil {
 		op.query.Match = op.match
@@ -523,11 +524,11 @@ func (op *PullOp) finish() {
 	}
 
 	op.resp.SuggestBrokerID = suggest
-	op.note(code, next)
 	if code == protocol.ResponseSuccess {
 		op.send(r)
 		return
 	}
+	op.note(code, next)
 	op.end(code, r.Status.String())
 	op.Release()
 }
@@ -659,13 +660,30 @@ func (op *PullOp) end(code protocol.ResponseCode, remark string) {
 	c.End(answer)
 }
 
-// send answers with the records. The connection releases op when they have been written.
+// send answers with the records, and sees to the release of op.
 func (op *PullOp) send(r *engine.ReadResult) {
-	size := op.Gather(r)
 	c := op.cs.Wire
-	status := r.Status.String()
-	head := protocol.AppendPullResponse(c.Begin(), op.opaque, op.ser, protocol.ResponseSuccess, status, &op.resp, size)
-	c.EndPayload(head, op)
+	if !r.Borrowed() {
+		c.EndPayload(op.beginFound(r), op)
+		return
+	}
+	err := r.Use(func() {
+		head := op.beginFound(r)
+		c.EndBorrowed(head, op.ranges)
+	})
+	if err != nil {
+		op.again(err.Error())
+		return
+	}
+	op.Release()
+}
+
+// beginFound gathers the records, and begins their response on the connection.
+func (op *PullOp) beginFound(r *engine.ReadResult) []byte {
+	const code = protocol.ResponseSuccess
+	size := op.Gather(r)
+	op.note(code, r.NextOffset)
+	return protocol.AppendPullResponse(op.cs.Wire.Begin(), op.opaque, op.ser, code, r.Status.String(), &op.resp, size)
 }
 
 // Release implements remoting.Payload: it releases the records and returns op to the pool.

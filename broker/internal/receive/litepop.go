@@ -258,7 +258,7 @@ func (p *liteCall) fresh(
 	if err != nil {
 		return nil, err
 	}
-	size := len(p.body)
+	size := p.body.bytes
 	for _, m := range all {
 		rec, err := p.s.record(q, m.Offset)
 		if err != nil {
@@ -320,7 +320,8 @@ func (p *liteCall) add(x *lite.Index, q *pop.Queue, t *pop.Take, records [][]byt
 
 		more := message.AppendProperty(message.Properties(nil), message.PropLiteQueue, queue)
 		more = message.AppendProperty(more, message.PropLiteOffset, number)
-		p.body = message.AppendRecordWith(p.body, records[i], more)
+		room := make([]byte, 0, len(records[i])+len(more))
+		p.body.add(message.AppendRecordWith(room, records[i], more))
 		p.given = append(p.given, delivery{q, t.Offsets[i], t.Now})
 		p.counts = append(p.counts, strconv.Itoa(int(before)))
 		p.count++

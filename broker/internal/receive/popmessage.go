@@ -64,7 +64,7 @@ type popCall struct {
 	given   []delivery    // the messages that were taken
 	alone   bool          // the answer has a message that no other may accompany
 	beyond  int           // bytes of the next batch, if it does not fit into the answer
-	body    []byte
+	body    popBody
 	count   int32    // messages in body
 	starts  []string // the parts of StartOffsetInfo
 	offsets []string // the parts of MsgOffsetInfo
@@ -299,19 +299,17 @@ func (p *popCall) readsCold() bool {
 
 // filled reports whether the answer takes no more messages.
 func (p *popCall) filled() bool {
-	return p.count >= p.h.MaxMsgNums || len(p.body) >= maxPopBytes || p.alone || p.beyond > 0
+	return p.count >= p.h.MaxMsgNums || p.body.bytes >= maxPopBytes || p.alone || p.beyond > 0
 }
 
-// hasRoomFor reports whether records fit into the answer, and makes room for them. Only a single message may exceed
-// maxPopBytes.
+// hasRoomFor reports whether records fit into the answer. Only a single message may exceed maxPopBytes.
 func (p *popCall) hasRoomFor(records [][]byte) bool {
 	size := sizeOf(records)
 	limited := p.h.MaxBytes > 0 || p.count > 0
-	if limited && len(p.body)+size > cmp.Or(int(p.h.MaxBytes), maxPopBytes) {
+	if limited && p.body.bytes+size > cmp.Or(int(p.h.MaxBytes), maxPopBytes) {
 		p.beyond = size
 		return false
 	}
-	p.body = slices.Grow(p.body, size)
 	return true
 }
 
@@ -330,16 +328,20 @@ func (p *popCall) answerBeyond() {
 	p.conn.Reply(p.req, resp)
 }
 
-// save waits until the deliveries of the call are in the log. If that fails, it takes them back and refuses the call:
-// the messages are due at once, and have not used up a delivery.
+// save waits until the deliveries of the call are in the log. If that fails, it takes them back.
 func (p *popCall) save() bool {
 	err := p.s.save()
-	if err == nil {
-		return true
+	if err != nil {
+		p.takeBack(reject.Of(err))
 	}
+	return err == nil
+}
 
+// takeBack rejects a call that has taken messages. They are due at once, and have not used up a delivery.
+func (p *popCall) takeBack(no *reject.Error) {
+	p.body.release()
 	// If this node no longer leads, the next leader makes them due, see takeOver.
-	if p.s.NotReady() == nil {
+	if p.wants == toTake && p.s.NotReady() == nil {
 		now := p.s.svc.Clock().UnixMilli()
 		for _, d := range p.given {
 			d.q.Change(d.offset, d.taken, now, true)
@@ -350,8 +352,7 @@ func (p *popCall) save() bool {
 			}
 		}
 	}
-	p.refuseWith(reject.Of(err))
-	return false
+	p.refuseWith(no)
 }
 
 // reset clears the result of the previous run, and takes the time for this one.
@@ -362,7 +363,7 @@ func (p *popCall) reset() {
 	p.given = nil
 	p.alone = false
 	p.beyond = 0
-	p.body = nil
+	p.body.release()
 	p.count = 0
 	p.rest = 0
 	p.starts = nil
@@ -452,12 +453,18 @@ func (p *popCall) take(id int32) error {
 	t := p.newTake(q, now)
 	room := int(p.h.MaxMsgNums - p.count)
 	records, left, err := p.again(q, &t, room)
-	var read engine.ReadResult
-	defer read.Release()
+	read := &engine.ReadResult{}
+	defer func(before int32) {
+		if p.count > before {
+			p.body.reads = append(p.body.reads, read)
+		} else {
+			read.Release()
+		}
+	}(p.count)
 	// An ordered queue brings no new message until those that come again have ended.
 	waits := p.h.Order && len(records) > 0
 	if err == nil && !left && !waits {
-		records, err = p.fresh(q, &t, &read, records)
+		records, err = p.fresh(q, &t, read, records)
 	}
 
 	// The messages that were read before an error still go out.
@@ -502,7 +509,7 @@ func (p *popCall) again(
 	n int,
 ) (records [][]byte, left bool, err error) {
 	last := p.s.lastDelivery(q.Group)
-	size := len(p.body)
+	size := p.body.bytes
 	ready := q.Ready(n + 1)
 	for _, m := range ready {
 		if len(records) == n || size >= maxPopBytes {
@@ -567,7 +574,7 @@ func (p *popCall) redelivery(q *pop.Queue, m pop.Again, last int32) ([]byte, err
 	return rec, nil
 }
 
-// fresh appends messages that the group was never given. They are valid until r is released.
+// fresh appends messages that the group was never given. They are borrowed from r.
 func (p *popCall) fresh(
 	q *pop.Queue,
 	t *pop.Take,
@@ -584,7 +591,8 @@ func (p *popCall) fresh(
 		QueueID:  q.ID,
 		Offset:   t.Next,
 		MaxCount: room,
-		MaxBytes: maxPopBytes - len(p.body),
+		MaxBytes: maxPopBytes - p.body.bytes,
+		Borrow:   true,
 	}
 	if p.filter.Codes != nil || p.filter.Selector != nil || p.s.svc.meta.Deletions.MayCover(q.Topic) {
 		query.MaxScan = popScan
@@ -601,20 +609,21 @@ func (p *popCall) fresh(
 		return records, nil
 	}
 
-	size := len(p.body) + sizeOf(records)
-	r.Each(func(rec []byte) {
-		size += len(rec)
-	})
-	if len(records) > 0 && size > maxPopBytes {
+	if len(records) > 0 && p.body.bytes+sizeOf(records)+r.Bytes > maxPopBytes {
 		return records, nil // the next pop gets them
 	}
 
+	offsets := t.Offsets
+	err = r.Use(func() {
+		r.Each(func(rec []byte) { offsets = append(offsets, offsetOf(rec)) })
+	})
+	if err != nil {
+		return records, err
+	}
+	t.Offsets = offsets
 	t.Next = r.NextOffset
 	p.rest += max(r.MaxOffset-r.NextOffset, 0)
-	r.Each(func(rec []byte) {
-		t.Offsets = append(t.Offsets, offsetOf(rec))
-		records = append(records, rec)
-	})
+	r.Each(func(rec []byte) { records = append(records, rec) })
 	return records, nil
 }
 
@@ -658,7 +667,7 @@ func (p *popCall) add(q *pop.Queue, t *pop.Take, records [][]byte, before []int3
 		}
 		offset := strconv.FormatInt(t.Offsets[i], 10)
 		offsets = append(offsets, offset)
-		p.body = append(p.body, rec...)
+		p.body.add(rec)
 		p.given = append(p.given, delivery{q, t.Offsets[i], t.Now})
 		if before[i] > 0 {
 			count := fmt.Sprintf("0 qo%d%%%s %d", q.ID, offset, before[i])
@@ -697,17 +706,19 @@ func (p *popCall) answer() {
 func (p *popCall) send(h any) {
 	resp := protocol.NewResponse(p.req, protocol.ResponseSuccess, "FOUND")
 	protocol.EncodeExt(resp, h)
-	resp.Body = p.body
 
 	svc := p.s.svc
 	stats := svc.Stats.Group([]byte(p.h.ConsumerGroup), []byte(p.h.Topic))
 	count := int64(p.count)
-	bytes := int64(len(p.body))
+	bytes := int64(p.body.bytes)
 	svc.Stats.Pulled(stats, p.queues[0].ID, count, bytes, time.Since(p.began))
 	if p.h.Hold != "" && p.wants == toTake {
 		p.s.note(p.conn, p.queues, p.popTime)
 	}
-	p.conn.Reply(p.req, resp)
+	if err := p.body.reply(p.conn, p.req, resp); err != nil {
+		p.takeBack(reject.New(protocol.ResponseSystemBusy, err.Error()))
+	}
+	p.body.release()
 }
 
 // Refuse implements job: the client may ask again.

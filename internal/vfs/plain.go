@@ -140,6 +140,8 @@ func (f *plainFile) SyncData() error { return f.Sync() }
 func (f *plainFile) StartWriteback(_, _ int64) error { return f.checkOpen() }
 func (f *plainFile) DropCache(_, _ int64) error      { return f.checkOpen() }
 
+func (f *plainFile) Direct() (DirectFile, error) { return nil, errors.ErrUnsupported }
+
 func (f *plainFile) checkOpen() error {
 	_, err := f.Seek(0, io.SeekCurrent)
 	return err

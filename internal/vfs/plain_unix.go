@@ -72,3 +72,5 @@ func (v *osView) Request(extents []Extent) {
 }
 
 func (v *osView) Load(extents []Extent) error { return v.loadByLocking(extents) }
+
+func (m *osMapping) Advise(Extent, Advice) {}

@@ -71,15 +71,38 @@ type File interface {
 	Map(n int64, writable bool) (Mapping, error)
 	// View maps [off, off+n) for reading; off is a multiple of the page size. Its errors are those of Map.
 	View(off, n int64) (View, error)
+	// Direct opens the file once more, for writes past the page cache.
+	Direct() (DirectFile, error)
 	// Fd is the descriptor, and whether there is one.
 	Fd() (uintptr, bool)
 }
+
+// DirectFile writes past the page cache.
+type DirectFile interface {
+	// WritePages writes whole pages from an [AlignedBuffer]. With durable these pages, and no others, survive a power
+	// cut when it returns. Otherwise they need a sync of the file.
+	WritePages(p []byte, off int64, durable bool) error
+	io.Closer
+}
+
+// Advice describes the use of a part of a mapping. It changes no byte, and may be ignored.
+type Advice int
+
+// The kinds of advice.
+const (
+	SmallPages Advice = iota // a fault brings one page
+	HugePages                // a fault brings a huge page
+	WillRead                 // start to read the pages
+	WillWrite                // make them writable now, and so dirty
+	Unused                   // remove them from the page tables
+)
 
 // Mapping is a shared mapping of a file. Bytes must not be touched after Close.
 type Mapping interface {
 	Bytes() []byte
 	// Sync flushes the page-aligned range that covers [off, off+n) with msync.
 	Sync(off, n int64) error
+	Advise(e Extent, a Advice)
 	io.Closer
 }
 

@@ -6,7 +6,7 @@ import (
 	"runtime/debug"
 )
 
-// Extent is the bytes [From, To) of a [View].
+// Extent is the bytes [From, To) of a [View] or a [Mapping].
 type Extent struct{ From, To int64 }
 
 // View is a read-only mapping of a part of a file. Safe for concurrent use, except for Close.

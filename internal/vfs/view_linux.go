@@ -31,14 +31,14 @@ func (v *osView) Resident(off int64) bool {
 // requestBytes is the kernel's default read-ahead. It may ignore the rest of a longer request.
 const requestBytes = 128 << 10
 
-func (v *osView) Request(extents []Extent) {
+func (m *osMapping) Request(extents []Extent) {
 	parts := make([]Extent, 0, adviceVector)
 	for _, e := range extents {
 		for from := e.From &^ (pageBytes - 1); from < e.To; from += requestBytes {
 			parts = append(parts, Extent{from, min(from+requestBytes, e.To)})
 		}
 	}
-	_ = v.advise(parts, unix.MADV_WILLNEED) // Load reports what cannot be read
+	_ = m.advise(parts, unix.MADV_WILLNEED) // Load reports what cannot be read
 }
 
 func (v *osView) Load(extents []Extent) error {
@@ -51,26 +51,40 @@ func (v *osView) Load(extents []Extent) error {
 	return nil
 }
 
+func (m *osMapping) Advise(e Extent, a Advice) {
+	if a == WillRead {
+		m.Request([]Extent{e})
+		return
+	}
+	advice := [...]int{
+		SmallPages: unix.MADV_RANDOM,
+		HugePages:  unix.MADV_HUGEPAGE,
+		WillWrite:  unix.MADV_POPULATE_WRITE,
+		Unused:     unix.MADV_DONTNEED,
+	}
+	_ = unix.Madvise(m.pages(e), advice[a]) // only advice
+}
+
 // adviceVector is the number of extents in one call.
 const adviceVector = 128
 
 // advise gives advice for many extents with one call where the kernel allows that.
-func (v *osView) advise(extents []Extent, advice int) error {
+func (m *osMapping) advise(extents []Extent, advice int) error {
 	if len(extents) == 1 || ownProcess() < 0 {
-		return v.adviseEach(extents, advice)
+		return m.adviseEach(extents, advice)
 	}
 	var iov [adviceVector]unix.Iovec
 	for part := range slices.Chunk(extents, len(iov)) {
 		want := 0
 		for i, e := range part {
-			b := v.pages(e)
+			b := m.pages(e)
 			iov[i].Base = &b[0]
 			iov[i].SetLen(len(b))
 			want += len(b)
 		}
 		// A short count has no error number. The single calls find it.
 		if processMadvise(ownProcess(), iov[:len(part)], advice) != want {
-			if err := v.adviseEach(part, advice); err != nil {
+			if err := m.adviseEach(part, advice); err != nil {
 				return err
 			}
 		}

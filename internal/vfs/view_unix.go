@@ -28,9 +28,9 @@ func (m *osMapping) Unload(e Extent) {
 }
 
 // adviseEach gives advice with one call for each extent.
-func (v *osView) adviseEach(extents []Extent, advice int) error {
+func (m *osMapping) adviseEach(extents []Extent, advice int) error {
 	for _, e := range extents {
-		if err := retry(func() error { return unix.Madvise(v.pages(e), advice) }); err != nil {
+		if err := retry(func() error { return unix.Madvise(m.pages(e), advice) }); err != nil {
 			return err
 		}
 	}

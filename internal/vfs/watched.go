@@ -232,3 +232,26 @@ func (m *watchedMapping) Sync(off, n int64) error {
 		return m.Mapping.Sync(off, n)
 	})
 }
+
+func (m *watchedMapping) Advise(e Extent, a Advice) {
+	defer m.f.w.end(m.f.w.begin(OpWrite, m.f.Name()))
+	m.Mapping.Advise(e, a)
+}
+
+func (f *watchedFile) Direct() (DirectFile, error) {
+	d, err := f.File.Direct()
+	if err != nil {
+		return nil, err
+	}
+	return &watchedDirect{d, f}, nil
+}
+
+type watchedDirect struct {
+	DirectFile
+	f *watchedFile
+}
+
+func (d *watchedDirect) WritePages(p []byte, off int64, durable bool) error {
+	defer d.f.w.end(d.f.w.begin(OpWrite, d.f.Name()))
+	return d.DirectFile.WritePages(p, off, durable)
+}

@@ -612,3 +612,26 @@ func (x *cutFile) Map(n int64, writable bool) (vfs.Mapping, error) {
 	}
 	return x.File.Map(n, writable)
 }
+
+// Direct implements [vfs.File].
+func (x *cutFile) Direct() (vfs.DirectFile, error) {
+	d, err := x.File.Direct()
+	if err != nil {
+		return nil, err
+	}
+	return cutDirect{d, x}, nil
+}
+
+type cutDirect struct {
+	vfs.DirectFile
+	x *cutFile
+}
+
+// WritePages syncs the whole file for a durable write, as a drive without forced unit access does.
+func (d cutDirect) WritePages(p []byte, off int64, durable bool) error {
+	err := d.x.change(off, int64(len(p)), -1, func() error { return d.DirectFile.WritePages(p, off, false) })
+	if err != nil || !durable {
+		return err
+	}
+	return d.x.SyncData()
+}

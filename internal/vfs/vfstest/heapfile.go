@@ -437,6 +437,8 @@ type heapMapping struct {
 
 func (m *heapMapping) Bytes() []byte { return m.bytes }
 
+func (m *heapMapping) Advise(vfs.Extent, vfs.Advice) {}
+
 func (m *heapMapping) Sync(off, n int64) error {
 	m.h.mu.Lock()
 	defer m.h.mu.Unlock()

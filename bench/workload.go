@@ -17,7 +17,7 @@ import (
 // Levels of factors that are words.
 var (
 	Flushes  = []string{"async", "sync"}
-	Writes   = []string{"pwrite", "mmap", "mmap-warmed"}
+	Writes   = []string{"pwrite", "mmap", "mmap-warmed", "direct"}
 	Arrivals = []string{"uniform", "poisson"}
 	Headers  = []string{"json", "binary"}
 	Repls    = modes.Names() // the built-in ones

@@ -78,7 +78,8 @@ type CommitLog struct {
 	flushes, flushNanos            atomic.Int64
 	rolls, stalls, violations      atomic.Int64
 
-	kickedTo atomic.Int64 // written position at which the writer last woke the flusher for write-back
+	syncedEarly atomic.Int64 // ns in writeDurably since the last flush
+	kickedTo    atomic.Int64 // written position at which the writer last woke the flusher for write-back
 
 	dispatchedTime *atomic.Int64 // store time of the newest dispatched record
 }

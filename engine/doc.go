@@ -19,7 +19,7 @@
 //	lock manifest invariants_*        one process for a directory; its identity; checks of test builds
 //	append commitlog chunk            an append in its three steps, acks; the memory in front of the log
 //	recycle                           the page cache behind it
-//	logwriter                         from that memory to the disk: writes, syncs, write-back
+//	logwriter writemode               from that memory to the disk: writes, syncs, write-back
 //	frame raw                         frames of several records; for replication: verbatim writes, truncation, reset
 //	walk logcursor dispatch*          stepping through records; feeding queues and index
 //	consumequeue queuetable queue*    one queue; all queues; their checkpoints, journal, truncation and expiry

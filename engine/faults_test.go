@@ -126,7 +126,7 @@ func (h *history) audit(t *testing.T, cut *vfstest.Heap, o engine.Options, name 
 func TestPoison(t *testing.T) {
 	for _, op := range []vfs.Op{vfs.OpWrite, vfs.OpSync} {
 		modes(t, func(t *testing.T, flush engine.FlushMode, write engine.WriteMode) {
-			if op == vfs.OpWrite && write != engine.WritePwrite {
+			if op == vfs.OpWrite && write != engine.WritePwrite && write != engine.WriteDirect {
 				t.Skip("stores into a mapping cannot fail")
 			}
 			base := vfstest.NewHeap()

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"time"
 
+	"rmq/engine/mappedfile"
 	"rmq/internal/run"
 )
 
@@ -176,7 +177,7 @@ func (l *CommitLog) writeRange(from, to int64) error {
 			continue
 		}
 		pos = max(pos, c.start)
-		if err := l.writePiece(c, pos, end); err != nil {
+		if err := l.writePiece(c, pos, end, end == to); err != nil {
 			return err
 		}
 		pos = end
@@ -194,7 +195,7 @@ func (l *CommitLog) writeRange(from, to int64) error {
 //	 +-----------------+-----------+------------+
 //	 | from the chunk  | copied    | zeros      |
 //	 +-----------------+-----------+------------+
-func (l *CommitLog) writePiece(c *chunk, pos, end int64) error {
+func (l *CommitLog) writePiece(c *chunk, pos, end int64, last bool) error {
 	m := l.files.Find(pos)
 	if m == nil {
 		panic(fmt.Sprintf("BUG: no segment holds offset %d", pos))
@@ -216,7 +217,21 @@ func (l *CommitLog) writePiece(c *chunk, pos, end int64) error {
 	}
 	l.writes.Add(1)
 	l.writeBytes.Add(pad - pos)
-	return l.pages.write(m, bufs, pos, pad-pos)
+	switch {
+	case l.o.Write != WriteDirect:
+		return l.pages.write(m, bufs, pos, pad-pos)
+	case last && l.o.Flush == SyncFlush && !l.o.SyncAside:
+		return l.writeDurably(m, bufs, pos)
+	}
+	return m.WritevAt(bufs, pos)
+}
+
+// writeDurably is a write that may do the work of the sync after it, so its time counts as that of the sync.
+func (l *CommitLog) writeDurably(m *mappedfile.MappedFile, bufs [][]byte, pos int64) error {
+	began := time.Now()
+	err := m.WritevBeforeSync(bufs, pos)
+	l.syncedEarly.Add(int64(time.Since(began)))
+	return err
 }
 
 // syncTo makes everything below to durable.
@@ -230,12 +245,16 @@ func (l *CommitLog) syncTo(to int64) error {
 	low, _ := l.files.Min() // a log that began elsewhere may have been flushed below it
 	first := l.files.Find(max(from, low))
 	for m := first; m != nil && m.Start() < to; m = l.files.Find(m.End()) {
-		if err := m.Sync(); err != nil {
+		err := m.Sync()
+		if err == nil && m.End() <= to {
+			err = m.EndWrites()
+		}
+		if err != nil {
 			return err
 		}
 	}
 
-	took := time.Since(began)
+	took := time.Since(began) + time.Duration(l.syncedEarly.Swap(0))
 	l.flushes.Add(1)
 	l.flushNanos.Add(int64(took))
 	l.flushed.Advance(to)

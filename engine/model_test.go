@@ -539,7 +539,8 @@ func drawModelStore(t *rapid.T) *modelStore {
 	m.o.Flush = rapid.SampledFrom([]FlushMode{AsyncFlush, SyncFlush}).Draw(t, "flush")
 	m.o.SyncAside = rapid.Bool().Draw(t, "sync aside")
 	m.o.Hidden = rapid.Bool().Draw(t, "hidden")
-	m.o.Write = rapid.SampledFrom([]WriteMode{WritePwrite, WriteMmap, WriteMmapWarmed}).Draw(t, "write")
+	m.o.Write = rapid.SampledFrom([]WriteMode{WritePwrite, WriteMmap, WriteMmapWarmed, WriteDirect}).Draw(t, "write")
+	m.o.Read = rapid.SampledFrom([]ReadMode{ReadMmap, ReadPread}).Draw(t, "read")
 	m.o.TailCache = rapid.SampledFrom([]int64{1, 32 << 10}).Draw(t, "tail cache")
 	m.o.MaxIndexEntries = rapid.SampledFrom([]int32{8, 128}).Draw(t, "index entries")
 	m.o.directEntries = rapid.SampledFrom([]int{0, 1, 3}).Draw(t, "direct entries")
@@ -924,6 +925,7 @@ var variants = []variant{
 	{name: "sync aside", change: func(o *Options) { o.Flush, o.SyncAside = SyncFlush, true }},
 	{name: "mmap", change: func(o *Options) { o.Write = WriteMmap }},
 	{name: "mmap sync", change: func(o *Options) { o.Write, o.Flush = WriteMmap, SyncFlush }},
+	{name: "direct sync", change: func(o *Options) { o.Write, o.Flush = WriteDirect, SyncFlush }},
 	{name: "mmap warmed", change: func(o *Options) { o.Write = WriteMmapWarmed }},
 	{name: "large segments", change: func(o *Options) { o.SegmentBytes = 1 << 20 }},
 	{name: "small everything", change: func(o *Options) {

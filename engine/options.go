@@ -43,30 +43,6 @@ func ParseFlushMode(s string) (FlushMode, error) {
 	return 0, fmt.Errorf("unknown flush mode %q: use async or sync", s)
 }
 
-// WriteMode is the way in which bytes get into a segment.
-type WriteMode int
-
-// The write modes.
-const (
-	WritePwrite     WriteMode = iota // positioned writes of whole append buffers
-	WriteMmap                        // stores into a shared mapping of an allocated file, the classic way
-	WriteMmapWarmed                  // the same into a file written with zeros page by page, its best state
-)
-
-func (m WriteMode) String() string {
-	return [...]string{"pwrite", "mmap", "mmap-warmed"}[m]
-}
-
-// ParseWriteMode accepts pwrite, mmap and mmap-warmed.
-func ParseWriteMode(s string) (WriteMode, error) {
-	for _, m := range []WriteMode{WritePwrite, WriteMmap, WriteMmapWarmed} {
-		if s == m.String() {
-			return m, nil
-		}
-	}
-	return 0, fmt.Errorf("unknown write mode %q: use pwrite, mmap or mmap-warmed", s)
-}
-
 // ReadMode is the way in which records beyond the tail cache are read.
 type ReadMode int
 
@@ -244,7 +220,9 @@ func (o *Options) Validate() error {
 			break
 		}
 	}
-	if o.Write != WritePwrite && !vfs.CanMap {
+	if o.Write < 0 || int(o.Write) >= len(writeModes) {
+		complain("write mode %d is unknown: use one of the constants", o.Write)
+	} else if o.Write != WritePwrite && !vfs.CanMap {
 		complain("writeMode is %s, which Windows does not have: use pwrite", o.Write)
 	}
 	if o.SegmentBytes < minSegmentBytes || o.SegmentBytes > maxSegmentBytes || o.SegmentBytes%4096 != 0 {

@@ -23,7 +23,7 @@ import (
 func modes(t *testing.T, test func(t *testing.T, flush engine.FlushMode, write engine.WriteMode)) {
 	t.Helper()
 	for _, flush := range []engine.FlushMode{engine.AsyncFlush, engine.SyncFlush} {
-		for _, write := range []engine.WriteMode{engine.WritePwrite, engine.WriteMmap, engine.WriteMmapWarmed} {
+		for _, write := range []engine.WriteMode{engine.WritePwrite, engine.WriteMmap, engine.WriteMmapWarmed, engine.WriteDirect} {
 			t.Run(flush.String()+"/"+write.String(), func(t *testing.T) { test(t, flush, write) })
 		}
 	}

@@ -141,12 +141,16 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 		}
 	}
 
+	making := makingDir(o)
+	if err := o.checkDirect(making); err != nil {
+		return nil, err
+	}
 	s.files, err = mappedfile.Open(mappedfile.Options{
 		FS:        o.FS,
 		Dir:       o.CommitLogDir,
-		Making:    makingDir(o),
+		Making:    making,
 		FileBytes: o.SegmentBytes,
-		Writer:    s.writerFunc(),
+		Writer:    o.writeWay().writer,
 		Changing:  s.unmap,
 	})
 	if err != nil {

@@ -233,30 +233,6 @@ func (o *Options) repairCommand() string {
 	return command
 }
 
-// writerFunc returns the writer of segments that Options.Write selects.
-func (s *Store) writerFunc() mappedfile.WriterFunc {
-	switch s.o.Write {
-	case WriteMmap:
-		return mappedfile.Mmap
-	case WriteMmapWarmed:
-		return mappedfile.MmapTouched
-	}
-	return mappedfile.Pwrite
-}
-
-// fill returns the way in which the allocator fills new segments with zeros.
-func (s *Store) fill() mappedfile.Fill {
-	switch {
-	case s.o.PrepareDisabled || s.o.Write == WriteMmap:
-		return mappedfile.FillNone
-	case s.o.Write == WriteMmapWarmed:
-		return mappedfile.FillBuffered
-	case s.o.Flush == SyncFlush:
-		return mappedfile.FillDirect
-	}
-	return mappedfile.FillNone
-}
-
 // maxUnflushed returns W, the number of acknowledged bytes that a power cut may take under async flush.
 func (s *Store) maxUnflushed() int64 {
 	if s.o.Flush == SyncFlush {
@@ -270,7 +246,7 @@ func (s *Store) maxUnflushed() int64 {
 func (s *Store) start() {
 	l := s.log
 	o := mappedfile.AllocatorOptions{
-		Fill:     s.fill(),
+		Fill:     s.o.writeWay().fill,
 		Appended: l.tail.Load,
 		OnError:  s.onSpace,
 		Logger:   s.o.Logger,

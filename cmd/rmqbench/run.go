@@ -169,7 +169,7 @@ the latencies come.`,
 			"catch-up (the same, and the consumers begin with a --backlog=1GiB on disk)")
 	fl.StringVar(&f.rate, "rate", "",
 		"factor: max (closed loop), 50% (of it, open loop), or messages per second; empty: max, then 50%")
-	fl.StringVar(&f.write, "write", "pwrite", "factor: write path of the engine: pwrite, mmap, mmap-warmed")
+	fl.StringVar(&f.write, "write", "pwrite", "factor: write path of the engine: pwrite, mmap, mmap-warmed, direct")
 	fl.StringVar(&f.arrival, "arrival", "uniform", "factor: schedule of the open loop: uniform, poisson")
 	fl.StringVar(&f.keys, "keys", "uniform", "factor: choice of topics: uniform, rr, zipf:0.99")
 	fl.StringVar(&f.entropy, "entropy", "1", "factor: random share of the body, 0 to 1")

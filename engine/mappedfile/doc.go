@@ -8,5 +8,5 @@
 // org.apache.rocketmq.store.MappedFileQueue.
 //
 // A [Writer] puts bytes into a file: with positioned writes by default, or, for comparison,
-// with stores into a shared mapping.
+// with stores into a shared mapping or with direct I/O.
 package mappedfile

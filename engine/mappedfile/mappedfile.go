@@ -46,8 +46,9 @@ type MappedFile struct {
 	o           *Options
 	prepared    bool // zeros were written to all of it
 
-	mu sync.Mutex // guards w
-	w  Writer     // nil until the first use
+	mu    sync.Mutex // guards w and ended
+	w     Writer     // nil until the first use
+	ended bool       // see EndWrites
 
 	syncing  sync.Mutex // one sync at a time
 	unsynced error      // of the first sync that failed
@@ -112,14 +113,31 @@ func (m *MappedFile) Release() {
 
 func (m *MappedFile) close() error {
 	defer m.o.Changing(m, m.start, m.End())()
+	return errors.Join(m.EndWrites(), m.f.Close())
+}
+
+// EndWrites frees the Writer of a file that is full and synced, and with it any mapping, descriptor and buffer. A later
+// write makes a new one. It must not run beside a write.
+func (m *MappedFile) EndWrites() (err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var err error
+	m.ended = true
 	if m.w != nil {
 		err = m.w.Close()
 		m.w = nil
 	}
-	return errors.Join(err, m.f.Close())
+	return fileErr("close", m.path, err)
+}
+
+// syncer returns the Writer for a sync. After EndWrites it makes none.
+func (m *MappedFile) syncer() (Writer, error) {
+	m.mu.Lock()
+	ended := m.ended && m.w == nil
+	m.mu.Unlock()
+	if ended {
+		return pwriter{m.f}, nil
+	}
+	return m.writer()
 }
 
 // writer returns the file's Writer, and creates it on first use.
@@ -146,10 +164,22 @@ func (m *MappedFile) WritevAt(bufs [][]byte, off int64) error {
 	return fileErr("write", m.path, w.WritevAt(bufs, off-m.start))
 }
 
+// WritevBeforeSync is WritevAt for the last write before a Sync. A [Direct] writer then needs only one call for both.
+func (m *MappedFile) WritevBeforeSync(bufs [][]byte, off int64) error {
+	w, err := m.writer()
+	if err != nil {
+		return err
+	}
+	if direct, ok := w.(*directWriter); ok {
+		return fileErr("write", m.path, direct.write(bufs, off-m.start, true))
+	}
+	return fileErr("write", m.path, w.WritevAt(bufs, off-m.start))
+}
+
 // Sync makes everything written so far durable. After one failure it always fails: the kernel may have marked pages
 // clean that are not on the disk, so a later sync would prove nothing.
 func (m *MappedFile) Sync() error {
-	w, err := m.writer()
+	w, err := m.syncer()
 	if err != nil {
 		return err
 	}
@@ -163,7 +193,7 @@ func (m *MappedFile) Sync() error {
 
 // StartWriteback starts the write-back of [from, to).
 func (m *MappedFile) StartWriteback(from, to int64) error {
-	w, err := m.writer()
+	w, err := m.syncer()
 	if err != nil {
 		return err
 	}
@@ -183,6 +213,11 @@ func (m *MappedFile) File() vfs.File { return m.f }
 // pages even if their content has not changed.
 func (m *MappedFile) Rewrite(p []byte, off int64) error {
 	defer m.o.Changing(m, off, off+int64(len(p)))()
+	m.mu.Lock() // no Writer begins meanwhile
+	defer m.mu.Unlock()
+	if direct, ok := m.w.(*directWriter); ok {
+		return fileErr("write", m.path, direct.rewrite(p, off-m.start))
+	}
 	_, err := m.f.WriteAt(p, off-m.start)
 	return fileErr("write", m.path, err)
 }

@@ -1,8 +1,6 @@
 package mappedfile
 
 import (
-	"runtime"
-
 	"rmq/internal/vfs"
 )
 
@@ -10,7 +8,7 @@ import (
 // except Sync and StartWriteback, which may run beside WritevAt.
 type Writer interface {
 	// WritevAt writes the buffers one after the other from pos. When it returns nil the bytes
-	// are in the page cache: they survive the end of the process.
+	// are in the page cache or with the drive: they survive the end of the process.
 	WritevAt(bufs [][]byte, pos int64) error
 	// Sync makes all bytes written before the call durable.
 	Sync() error
@@ -45,58 +43,21 @@ func (w pwriter) StartWriteback(pos, n int64) error {
 
 func (w pwriter) Close() error { return nil }
 
-// Mmap copies into a shared writable mapping and syncs by fdatasync, as the original broker does.
-// The blocks must have been allocated before: a hole on a full disk would kill the process.
-func Mmap(f vfs.File, size int64) (Writer, error) {
-	m, err := f.Map(size, true)
-	if err != nil {
-		return nil, err
-	}
-	return &mapWriter{f: f, m: m}, nil
-}
-
-// MmapTouched is [Mmap] with every page of the mapping made resident first.
-func MmapTouched(f vfs.File, size int64) (Writer, error) {
-	m, err := f.Map(size, true)
-	if err != nil {
-		return nil, err
-	}
-	touch(m.Bytes())
-	return &mapWriter{f: f, m: m}, nil
-}
-
-// touch reads one byte of every page.
-func touch(b []byte) {
-	sum := byte(0)
-	for i := 0; i < len(b); i += 4096 {
-		sum += b[i]
-	}
-	runtime.KeepAlive(sum)
-}
-
-// mapWriter is the Writer of [Mmap]. Its Close ends the mapping and leaves the file open.
-type mapWriter struct {
-	f vfs.File
-	m vfs.Mapping
-}
-
-func (w *mapWriter) WritevAt(bufs [][]byte, pos int64) error {
-	dst := w.m.Bytes()[pos:]
+func bytesOf(bufs [][]byte) (n int64) {
 	for _, b := range bufs {
-		n := copy(dst, b)
-		dst = dst[n:]
+		n += int64(len(b))
 	}
-	return nil
+	return n
 }
 
-func (w *mapWriter) Sync() error {
-	return w.f.SyncData()
+// copyAll copies the buffers to dst, one after the other, and returns the number of bytes.
+func copyAll(dst []byte, bufs [][]byte) (n int) {
+	for _, b := range bufs {
+		n += copy(dst[n:], b)
+	}
+	return n
 }
 
-func (w *mapWriter) StartWriteback(pos, n int64) error {
-	return w.f.StartWriteback(pos, n)
-}
-
-func (w *mapWriter) Close() error {
-	return w.m.Close()
+func alignUp(n, step int64) int64 {
+	return (n + step - 1) / step * step
 }

@@ -34,7 +34,7 @@ func TestKilledChildLosesNothing(t *testing.T) {
 	exe, err := os.Executable()
 	require.NoError(t, err)
 	for _, flush := range []engine.FlushMode{engine.AsyncFlush, engine.SyncFlush} {
-		for _, write := range []engine.WriteMode{engine.WritePwrite, engine.WriteMmap, engine.WriteMmapWarmed} {
+		for _, write := range []engine.WriteMode{engine.WritePwrite, engine.WriteMmap, engine.WriteMmapWarmed, engine.WriteDirect} {
 			t.Run(flush.String()+"/"+write.String(), func(t *testing.T) {
 				testKills(t, exe, flush, write, Trials(t, 3))
 			})

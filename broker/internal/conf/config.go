@@ -90,7 +90,7 @@ type Config struct {
 	TimerHandOver         bool          `prop:"timerHandOver,live"` // to a broker of Apache
 	RecallMessage         bool          `prop:"recallMessageEnable,live"`
 	RecallUnwriteable     bool          `prop:"allowRecallWhenBrokerNotWriteable,live"`
-	WriteMode             string        `prop:"writeMode,oneof=pwrite|mmap|mmap-warmed"`
+	WriteMode             string        `prop:"writeMode,oneof=pwrite|mmap|mmap-warmed|direct"`
 	ReadMode              string        `prop:"readMode,oneof=mmap|pread"`
 	MaxUnflushed          config.Size   `prop:"maxUnflushedBytes,min=16M"` // the most that ASYNC_FLUSH loses in a power cut
 	MemoryLimit           config.Size   `prop:"memoryLimit,important"`     // of the process, 128 MiB or more; 0: none

@@ -1,0 +1,103 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"slices"
+
+	"rmq/engine/mappedfile"
+)
+
+// WriteMode is the way in which bytes get into a segment.
+type WriteMode int
+
+// The write modes.
+const (
+	WritePwrite     WriteMode = iota // positioned writes of whole append buffers
+	WriteMmap                        // stores into a shared mapping, the classic way
+	WriteMmapWarmed                  // the same into a file whose zeros are in the page cache already
+	WriteDirect                      // writes past the page cache (O_DIRECT); Linux only
+)
+
+// writeWay is a write mode under one flush mode.
+type writeWay struct {
+	writer mappedfile.WriterFunc
+	fill   mappedfile.Fill
+}
+
+type writeModeInfo struct {
+	name        string
+	async, sync writeWay
+}
+
+var writeModes = []writeModeInfo{
+	WritePwrite: {
+		name:  "pwrite",
+		async: writeWay{mappedfile.Pwrite, mappedfile.FillNone},
+		sync:  writeWay{mappedfile.Pwrite, mappedfile.FillDirect},
+	},
+	WriteMmap: {
+		name:  "mmap",
+		async: writeWay{mappedfile.Mmap, mappedfile.FillNone},
+		sync:  writeWay{mappedfile.MmapSynced, mappedfile.FillDirect},
+	},
+	WriteMmapWarmed: {
+		name:  "mmap-warmed",
+		async: writeWay{mappedfile.MmapTouched, mappedfile.FillBuffered},
+		sync:  writeWay{mappedfile.MmapTouched, mappedfile.FillBuffered},
+	},
+	WriteDirect: {
+		name:  "direct",
+		async: writeWay{mappedfile.Direct, mappedfile.FillNone},
+		sync:  writeWay{mappedfile.Direct, mappedfile.FillDirect},
+	},
+}
+
+func (m WriteMode) String() string {
+	return writeModes[m].name
+}
+
+// ParseWriteMode accepts pwrite, mmap, mmap-warmed and direct.
+func ParseWriteMode(s string) (WriteMode, error) {
+	i := slices.IndexFunc(writeModes, func(m writeModeInfo) bool { return m.name == s })
+	if i < 0 {
+		return 0, fmt.Errorf("unknown write mode %q: use pwrite, mmap, mmap-warmed or direct", s)
+	}
+	return WriteMode(i), nil
+}
+
+// writeWay returns how segments are prepared and written.
+func (o *Options) writeWay() writeWay {
+	way := writeModes[o.Write].async
+	if o.Flush == SyncFlush {
+		way = writeModes[o.Write].sync
+	}
+	if o.PrepareDisabled {
+		way.fill = mappedfile.FillNone
+	}
+	return way
+}
+
+// checkDirect rejects WriteDirect on a file system without direct I/O. It tries a file in dir.
+func (o *Options) checkDirect(dir string) error {
+	if o.Write != WriteDirect {
+		return nil
+	}
+	if err := o.FS.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	name := path.Join(dir, "direct")
+	f, err := o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+	if err != nil {
+		return err
+	}
+	d, err := f.Direct()
+	if err == nil {
+		err = d.Close()
+	} else {
+		err = fmt.Errorf("writeMode is direct, and %s has no direct I/O (%w): use pwrite", o.CommitLogDir, err)
+	}
+	return errors.Join(err, f.Close(), o.FS.Remove(name))
+}

@@ -40,6 +40,7 @@ type CommitLog struct {
 	chunks *chunkList
 	pages  *recycler
 	acks   ackRing
+	pace   dispatchPace
 	delays message.DelayLevels
 
 	// The positions of the log; the package comment defines them.
@@ -97,6 +98,8 @@ func newCommitLog(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.
 		flushKick: make(chan struct{}, 1),
 	}
 	l.pages = newRecycler(l)
+	l.pace.l = l
+	l.pace.wake = make(chan struct{}, 1)
 	l.acks.marks = o.AckMarks
 	l.acks.verdict = o.Verdict
 	l.acks.blocked = make(chan struct{}, 1)
@@ -288,6 +291,7 @@ func (l *CommitLog) place(a *Append, millis int64) (room, int64, error) {
 		c.outline(start, a.Batch)
 	}
 	l.extend(c, need)
+	l.pace.placed(a.hash)
 	l.queueAck(a, start+need)
 	return roomOK, 0, nil
 }

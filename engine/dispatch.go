@@ -67,6 +67,7 @@ func newDispatcher(l *CommitLog, queues *queueTable, index *indexService) *Dispa
 	}
 	d.reader = logReader{l: l, turn: d.applyBatch, siblings: d.addSiblings, checkFiles: l.o.Replicas != nil}
 	l.dispatchedTime = &d.lastTime
+	l.pace.watches = &d.watches
 	return d
 }
 
@@ -109,6 +110,7 @@ func (d *Dispatcher) runForward(ctx, forward context.Context) {
 				retrying = false
 				d.trouble(nil)
 			}
+			d.l.pace.pause(forward)
 			continue
 		case ctx.Err() != nil:
 			return

@@ -139,6 +139,7 @@ func (l *CommitLog) placeFrame(f *Frame, need, millis int64) (room, int64, error
 	// Seal before extend: the bytes of a chunk must not change once they are published.
 	f.Seal(b, f.Pos)
 	l.extend(c, need)
+	l.pace.hurry()
 	for _, a := range f.As {
 		end := a.Result.Pos + int64(len(a.Record))
 		l.queueAck(a, end)
@@ -165,6 +166,7 @@ func (l *CommitLog) placeVerbatim(pos int64, b []byte) (room, int64, error) {
 	c := l.chunkFor(pos, need)
 	copy(c.buf[c.filled.Load():], b)
 	l.extend(c, need)
+	l.pace.hurry()
 	l.rawBytes.Add(need)
 	l.verbatim = true
 	return roomOK, 0, nil

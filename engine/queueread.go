@@ -74,6 +74,9 @@ func (s *Store) readQueue(r *ReadResult, query *ReadQuery) error {
 	}
 
 	q := s.queues.lookup(query.Topic, query.QueueID)
+	if q == nil || query.Offset >= q.max() {
+		s.log.pace.hurry() // the reader may poll
+	}
 	if q == nil {
 		r.Status = ReadNoQueue
 		r.NextOffset = 0

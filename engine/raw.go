@@ -91,6 +91,7 @@ func (l *CommitLog) placeRaw(pos int64, b []byte) (int, room, int64, error) {
 	copy(c.buf[c.filled.Load():], b[:n])
 	c.filled.Add(n)
 	l.tail.Store(tail + n)
+	l.pace.hurry()
 	l.rawBytes.Add(n)
 
 	// The queue offsets are in the bytes. Before the next append of its own, this node must read them.

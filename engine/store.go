@@ -494,12 +494,12 @@ func (s *Store) WaitVisible(ctx context.Context, pos int64) error {
 // WaitDispatched returns when the queue holds n entries.
 func (s *Store) WaitDispatched(ctx context.Context, topic string, queueID int32, n int64) error {
 	q := s.queues.get([]byte(topic), queueID)
-	return q.waitMax(ctx, n)
+	return s.log.pace.during(func() error { return q.waitMax(ctx, n) })
 }
 
 // WaitDispatchedPos returns when queues and index have every record below pos.
 func (s *Store) WaitDispatchedPos(ctx context.Context, pos int64) error {
-	return s.log.dispatched.Wait(ctx, pos)
+	return s.log.pace.during(func() error { return s.log.dispatched.Wait(ctx, pos) })
 }
 
 // WaitPrepared returns when the allocator has finished with the segment in use and with the next one.

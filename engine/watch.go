@@ -23,6 +23,7 @@ func (w *watches) any(hash uint64) bool {
 // Each call is undone by one of Unwatch.
 func (s *Store) Watch(topic string, queueID int32) {
 	s.watchSlot(topic, queueID).Add(1)
+	s.log.pace.hurry()
 }
 
 // Unwatch undoes one call of Watch.

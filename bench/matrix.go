@@ -579,6 +579,7 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 		levels := map[string]func(results.Cell) string{
 			"flushDiskType": func(c results.Cell) string { return c.Flush },
 			"write":         func(c results.Cell) string { return c.Write },
+			"readMode":      func(c results.Cell) string { return c.Level(results.FactorRead) },
 		}
 		for name, level := range levels {
 			differs := func(c results.Cell) bool {

@@ -89,6 +89,7 @@ func (w *Workload) Validate() error {
 
 	oneOf("flush", c.Flush, Flushes)
 	oneOf("write", c.Write, Writes)
+	oneOf("read", c.Level(results.FactorRead), []string{"mmap", "pread"})
 	oneOf("arrival", c.Arrival, Arrivals)
 	oneOf("repl", c.Repl, modes.Names())
 
@@ -98,6 +99,9 @@ func (w *Workload) Validate() error {
 	}
 	if c.Mode().Plugin() && c.Driver == "embedded" {
 		complain("--repl=%s with --driver=embedded: the mode is in the program of --broker, use wire", c.Repl)
+	}
+	if c.Extra[results.FactorRead] != "" && (c.Extra["target"] != "" || !c.Stores()) {
+		complain("--read needs a store that rmqbench opens: use --driver=wire without --target, or set readMode at the broker")
 	}
 	between("consumers", c.Consumers, 0, MaxConsumers)
 	if !c.Networked() && c.Extra["target"] != "" {

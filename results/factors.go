@@ -48,6 +48,7 @@ var defaultLevels = map[string]string{
 	FactorLinkRate:  "0B",
 	FactorRetain:    "0B",
 	FactorTier:      TierOff,
+	FactorRead:      "mmap",
 }
 
 // level returns the level of a factor in a cell, or the default of an extra factor that the cell does not name.
@@ -108,6 +109,9 @@ const (
 	FactorRetain    = "retain"     // bytes of messages that a node keeps
 	FactorAutoBatch = "auto_batch" // true, false; see [Cell.AutoBatch]
 )
+
+// FactorRead is the read mode of the engine, in Cell.Extra unless it is the default.
+const FactorRead = "read"
 
 // AutoBatch reports whether package client batches messages. By default it does where a producer has several in flight.
 func (c Cell) AutoBatch() bool {

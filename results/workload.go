@@ -24,7 +24,7 @@ func (c Cell) Workload() string {
 
 	extra := map[string]string{}
 	for name, level := range c.Extra {
-		if name != "target" && name != "linger" {
+		if name != "target" && name != "linger" && name != FactorRead {
 			extra[name] = level
 		}
 	}

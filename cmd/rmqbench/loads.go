@@ -183,6 +183,7 @@ func (f *runFlags) leftOut(drivers []string) (notes []string) {
 			left bool
 		}{
 			{"--write", f.write != "pwrite"},
+			{"--read", strings.Contains(f.read, "pread")},
 			{"--with-tags", f.tags && !tagged},
 			{"--with-keys", f.messageKeys && !tagged},
 			{"--linger", f.ownLinger && !f.lingers(d)},

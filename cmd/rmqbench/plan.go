@@ -141,6 +141,11 @@ func (f *runFlags) cells() ([]results.Cell, error) {
 			c.Consumers = v
 		}
 	})
+	cells, err = cross(cells, err, "read", f.read, word, func(c *results.Cell, v string) {
+		if v != "mmap" {
+			setExtra(c, results.FactorRead, v)
+		}
+	})
 	cells, err = f.loads(cells, err)
 	cells, err = f.production(cells, err)
 	cells, err = f.topicKinds(cells, err)

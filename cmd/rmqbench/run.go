@@ -39,6 +39,7 @@ type runFlags struct {
 	flush     string
 	repl      string
 	write     string
+	read      string
 	topics    string
 	queues    string
 	size      string
@@ -170,6 +171,7 @@ the latencies come.`,
 	fl.StringVar(&f.rate, "rate", "",
 		"factor: max (closed loop), 50% (of it, open loop), or messages per second; empty: max, then 50%")
 	fl.StringVar(&f.write, "write", "pwrite", "factor: write path of the engine: pwrite, mmap, mmap-warmed, direct")
+	fl.StringVar(&f.read, "read", "mmap", "factor: read path beyond the tail cache, as with --load=catch-up: mmap, pread")
 	fl.StringVar(&f.arrival, "arrival", "uniform", "factor: schedule of the open loop: uniform, poisson")
 	fl.StringVar(&f.keys, "keys", "uniform", "factor: choice of topics: uniform, rr, zipf:0.99")
 	fl.StringVar(&f.entropy, "entropy", "1", "factor: random share of the body, 0 to 1")
@@ -748,7 +750,7 @@ func effective(cmd *cobra.Command) map[string]string {
 	unlessDefault := []string{
 		"dir", "workload", "connections", "groups", "backlog", "payload", "load", "schedule-reps", "tls",
 		"tls-config-file", "topic-kind", "every-topic", "kill", "patience", "drop-cache", "ack", "grpc-endpoint",
-		"retain", "tier", "link-delay", "link-rate", "search", "hosts", "load-hosts",
+		"retain", "tier", "link-delay", "link-rate", "search", "hosts", "load-hosts", "read",
 	}
 
 	m := map[string]string{}

@@ -234,6 +234,8 @@ func phrase(factor, level string) string {
 		return level + " flush"
 	case "write":
 		return level + " writes"
+	case results.FactorRead:
+		return level + " reads"
 	case "topics":
 		return plural("topic")
 	case "producers":
@@ -422,6 +424,7 @@ func (r *Renderer) RepeatCommand(c results.Cell) string {
 	flag("flush", c.Flush)
 	flag("repl", c.Repl)
 	flag("write", c.Write)
+	flag("read", c.Extra[results.FactorRead])
 	flag("topics", fmt.Sprint(c.Topics))
 	if c.Queues != 0 {
 		flag("queues", fmt.Sprint(c.Queues))

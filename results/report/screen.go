@@ -20,7 +20,10 @@ func (v *cellView) screen() *block {
 		c.Window)
 
 	var more []string
-	for _, f := range []string{"connections", "consumers", "groups", "backlog", "payload", results.FactorRetain, results.FactorTier, results.FactorLinkDelay, results.FactorLinkRate} {
+	for _, f := range []string{
+		results.FactorRead, "connections", "consumers", "groups", "backlog", "payload",
+		results.FactorRetain, results.FactorTier, results.FactorLinkDelay, results.FactorLinkRate,
+	} {
 		l := c.Level(f)
 		consumes := f == "consumers" && l != "0"
 		if c.Extra[f] != "" || consumes {

@@ -41,12 +41,17 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (bench.Session, error)
 	if err != nil {
 		return nil, err
 	}
+	read, err := engine.ParseReadMode(c.Cell.Level(results.FactorRead))
+	if err != nil {
+		return nil, err
+	}
 
 	o := engine.Options{
 		FS:           vfs.OS,
 		Dir:          c.Dir,
 		Flush:        flush,
 		Write:        write,
+		Read:         read,
 		SegmentBytes: c.SegmentBytes,
 		Events:       listener(c.Event),
 	}
@@ -226,6 +231,7 @@ func (s *session) Config() map[string]string {
 	return map[string]string{
 		"flushDiskType":                     o.Flush.String(),
 		"write":                             o.Write.String(),
+		"readMode":                          o.Read.String(),
 		"mappedFileSizeCommitLog":           strconv.FormatInt(o.SegmentBytes, 10),
 		"mappedFileSizeConsumeQueue":        strconv.FormatInt(o.QueueFileBytes, 10),
 		"maxHashSlotNum":                    strconv.Itoa(int(o.MaxHashSlots)),

@@ -38,6 +38,9 @@ func SpecOf(c results.Cell, segmentBytes int64) Spec {
 		// The load must go straight to the leader, also after a change of leader.
 		Conf: []string{"writeForwardingEnable=false"},
 	}
+	if read := c.Extra[results.FactorRead]; read != "" {
+		spec.Conf = append(spec.Conf, "readMode="+read)
+	}
 	if retain := c.Bytes(results.FactorRetain); retain > 0 {
 		spec.SegmentBytes = bench.RetainedSegment(retain)
 		spec.Conf = append(spec.Conf, retaining(retain)...)

@@ -361,7 +361,9 @@ func (s *Service) giveBack(ctx context.Context, c *peerConn, pos int64) error {
 		}
 		h := c.header(FrameData)
 		h.Pos = pos
-		err = c.write(h, r.Bytes)
+		c.writing.Lock()
+		err = c.writeData(h, r)
+		c.writing.Unlock()
 		pos += int64(len(r.Bytes))
 		r.Release()
 		if err != nil {

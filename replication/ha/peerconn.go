@@ -113,12 +113,16 @@ func (c *peerConn) writeRaw(head, body []byte, from ...*engine.RawResult) error 
 	c.iov = c.bufs[:]
 	err := borrow.Write(c.conn, &c.iov, from)
 	c.bufs = [2][]byte{}
+	if err != nil && len(from) > 0 {
+		c.close() // the socket may be sound, and nothing may follow half a frame
+	}
 	return err
 }
 
 // writeData is writeLocked for bytes of the log, which may be borrowed.
 func (c *peerConn) writeData(h Header, r *engine.RawResult) error {
 	if err := r.Use(func() { c.head = AppendHeader(c.head[:0], h, r.Bytes) }); err != nil {
+		c.close() // no heartbeat may name the position of bytes that never left
 		return err
 	}
 	return c.writeRaw(c.head, r.Bytes, r)

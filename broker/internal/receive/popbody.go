@@ -7,7 +7,7 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// popBody is the records of a response. They stay where they were read until it is sent.
+// popBody is the records of a response. Those in a mapping stay there until it is sent.
 type popBody struct {
 	records []remoting.Range
 	bytes   int
@@ -30,4 +30,19 @@ func (b *popBody) release() {
 		r.Release()
 	}
 	*b = popBody{}
+}
+
+// appendRecords appends the records of r. Unless they are in a mapping it copies them: a pop waits for its save, and r
+// would keep whole append buffers, and every record that a filter has rejected.
+func appendRecords(records [][]byte, r *engine.ReadResult) [][]byte {
+	if r.Borrowed() {
+		r.Each(func(rec []byte) { records = append(records, rec) })
+		return records
+	}
+	copies := r.AppendTo(make([]byte, 0, r.Bytes))
+	r.Each(func(rec []byte) {
+		records = append(records, copies[:len(rec)])
+		copies = copies[len(rec):]
+	})
+	return records
 }

@@ -455,7 +455,7 @@ func (p *popCall) take(id int32) error {
 	records, left, err := p.again(q, &t, room)
 	read := &engine.ReadResult{}
 	defer func(before int32) {
-		if p.count > before {
+		if p.count > before && read.Borrowed() {
 			p.body.reads = append(p.body.reads, read)
 		} else {
 			read.Release()
@@ -574,7 +574,7 @@ func (p *popCall) redelivery(q *pop.Queue, m pop.Again, last int32) ([]byte, err
 	return rec, nil
 }
 
-// fresh appends messages that the group was never given. They are borrowed from r.
+// fresh appends messages that the group was never given. They are borrowed from r if that is borrowed.
 func (p *popCall) fresh(
 	q *pop.Queue,
 	t *pop.Take,
@@ -623,8 +623,7 @@ func (p *popCall) fresh(
 	t.Offsets = offsets
 	t.Next = r.NextOffset
 	p.rest += max(r.MaxOffset-r.NextOffset, 0)
-	r.Each(func(rec []byte) { records = append(records, rec) })
-	return records, nil
+	return appendRecords(records, r), nil
 }
 
 // offsetOf returns the queue offset of a record.

@@ -62,7 +62,7 @@ func (f *plainFile) View(off, n int64) (View, error) {
 	if err != nil {
 		return nil, &os.PathError{Op: "mmap", Path: f.Name(), Err: err}
 	}
-	return newView(f.Name(), mm), nil
+	return newView(f, off, mm), nil
 }
 
 func (v *osView) Resident(int64) bool { return false }
@@ -71,6 +71,18 @@ func (v *osView) Request(extents []Extent) {
 	_ = v.adviseEach(extents, unix.MADV_WILLNEED) // Load reports what cannot be read
 }
 
-func (v *osView) Load(extents []Extent) error { return v.loadByLocking(extents) }
+// Load locks the pages for a moment, because mlock returns when they are in memory.
+func (v *osView) Load(extents []Extent) error {
+	for _, e := range extents {
+		err := unix.Mlock(v.pages(e))
+		_ = unix.Munlock(v.pages(e)) // a failed call may have locked a part
+		if err != nil {
+			if err := v.read(e); err != nil { // the cause may be only the limit of locked memory
+				return err
+			}
+		}
+	}
+	return nil
+}
 
 func (m *osMapping) Advise(Extent, Advice) {}

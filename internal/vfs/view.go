@@ -19,7 +19,7 @@ type View interface {
 	Resident(off int64) bool
 	// Request starts to read the pages of all extents, and no others.
 	Request(extents []Extent)
-	// Load waits, in a system call, until the pages of all extents are mapped.
+	// Load waits, in a system call, until the pages of all extents are in memory.
 	Load(extents []Extent) error
 	// Unload removes pages from the page tables, so that [File.DropCache] can release them.
 	Unload(e Extent)

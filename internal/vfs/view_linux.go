@@ -18,14 +18,36 @@ func (f *osFile) View(off, n int64) (View, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newView(f.name, mm), nil
+	return newView(f, off, mm), nil
 }
 
 func (v *osView) Resident(off int64) bool {
-	var state byte
-	page := v.pages(Extent{off, off + 1})
-	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&page[0])), 1, uintptr(unsafe.Pointer(&state)))
-	return errno == 0 && state&1 != 0
+	return v.allResident(Extent{off, off + 1})
+}
+
+func (v *osView) allResident(e Extent) bool {
+	var states [256]byte
+	size := os.Getpagesize()
+	for b := range slices.Chunk(v.pages(e), len(states)*size) {
+		_, _, errno := unix.Syscall(unix.SYS_MINCORE,
+			uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), uintptr(unsafe.Pointer(&states)))
+		if errno != 0 || slices.ContainsFunc(states[:(len(b)+size-1)/size], func(s byte) bool { return s&1 == 0 }) {
+			return false
+		}
+	}
+	return true
+}
+
+// loadByReading is Load for a kernel that has no call for it.
+func (v *osView) loadByReading(extents []Extent) error {
+	for _, e := range extents {
+		if !v.allResident(e) {
+			if err := v.read(e); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // requestBytes is the kernel's default read-ahead. It may ignore the rest of a longer request.
@@ -44,7 +66,7 @@ func (m *osMapping) Request(extents []Extent) {
 func (v *osView) Load(extents []Extent) error {
 	switch err := v.advise(extents, unix.MADV_POPULATE_READ); {
 	case errors.Is(err, unix.EINVAL): // before Linux 5.14
-		return v.loadByLocking(extents)
+		return v.loadByReading(extents)
 	case err != nil:
 		return &os.PathError{Op: "madvise", Path: v.name, Err: err}
 	}

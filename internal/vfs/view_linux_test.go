@@ -21,7 +21,7 @@ func TestViewLoad(t *testing.T) {
 	for from := int64(4000); from < size; from += 5 * pageBytes { // more than one vector
 		extents = append(extents, Extent{from, from + 200})
 	}
-	for name, load := range map[string]func(*osView, []Extent) error{"default": (*osView).Load, "mlock": (*osView).loadByLocking} {
+	for name, load := range map[string]func(*osView, []Extent) error{"default": (*osView).Load, "old": (*osView).loadByReading} {
 		t.Run(name, func(t *testing.T) {
 			f, err := OS.OpenFile(path.Join(t.TempDir(), "f"), os.O_RDWR|os.O_CREATE, 0o600)
 			require.NoError(t, err)

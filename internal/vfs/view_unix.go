@@ -3,6 +3,7 @@
 package vfs
 
 import (
+	"io"
 	"os"
 
 	"github.com/edsrzf/mmap-go"
@@ -10,12 +11,15 @@ import (
 )
 
 // osView is the View of a real file.
-type osView struct{ osMapping }
+type osView struct {
+	osMapping
+	file *io.SectionReader // the same bytes
+}
 
-func newView(name string, mm mmap.MMap) *osView {
+func newView(f File, off int64, mm mmap.MMap) *osView {
 	// Without this advice a fault reads the pages around it too, which a sparse reader never needs.
 	_ = unix.Madvise(mm, unix.MADV_RANDOM)
-	return &osView{osMapping{name: name, mm: mm}}
+	return &osView{osMapping{name: f.Name(), mm: mm}, io.NewSectionReader(f, off, int64(len(mm)))}
 }
 
 // pages returns the bytes of e from the start of its first page. The kernel rounds the end by itself.
@@ -37,20 +41,9 @@ func (m *osMapping) adviseEach(extents []Extent, advice int) error {
 	return nil
 }
 
-// lockBytes is well below the smallest usual RLIMIT_MEMLOCK, 64 KiB.
-const lockBytes = 16 << 10
-
-// loadByLocking is Load for a system that has no call for it: mlock returns when the pages are in memory.
-func (v *osView) loadByLocking(extents []Extent) error {
-	for _, e := range extents {
-		for from := e.From; from < e.To; from += lockBytes {
-			b := v.pages(Extent{from, min(from+lockBytes, e.To)})
-			err := unix.Mlock(b)
-			_ = unix.Munlock(b) // a failed call may have locked a part
-			if err != nil {
-				return &os.PathError{Op: "mlock", Path: v.name, Err: err}
-			}
-		}
-	}
-	return nil
+// read brings the pages of e into the page cache by reading them.
+func (v *osView) read(e Extent) error {
+	n := e.To - e.From
+	_, err := io.CopyN(io.Discard, io.NewSectionReader(v.file, e.From, n), n)
+	return err
 }

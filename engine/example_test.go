@@ -2,6 +2,7 @@ package engine_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"net/netip"
@@ -52,16 +53,22 @@ func writeAndRead(ctx context.Context, dir string) (err error) {
 	if err := s.WaitDispatched(ctx, "Orders", 0, res.QueueOffset+1); err != nil {
 		return err
 	}
-	r, err := s.Get("Orders", 0, res.QueueOffset, 32, 64<<10)
-	if err != nil {
+	// Borrow reads without a copy. Without it, or with Get, the records need no Use and are valid until Release.
+	var r engine.ReadResult
+	defer r.Release()
+	query := engine.ReadQuery{Topic: "Orders", Offset: res.QueueOffset, MaxCount: 32, MaxBytes: 64 << 10, Borrow: true}
+	if err := s.Read(&r, &query); err != nil {
 		return err
 	}
-	defer r.Release() // its records are valid until then
-	r.Each(func(rec []byte) {
-		var m message.Record
-		if err = message.ParseRecord(rec, &m); err == nil {
-			fmt.Printf("%s, queue %d, offset %d: %s\n", m.Topic, m.QueueID, m.QueueOffset, m.Body)
-		}
+	var text []byte
+	revoked := r.Use(func() {
+		r.Each(func(rec []byte) {
+			var m message.Record
+			if err = message.ParseRecord(rec, &m); err == nil {
+				text = fmt.Appendf(text, "%s, queue %d, offset %d: %s\n", m.Topic, m.QueueID, m.QueueOffset, m.Body)
+			}
+		})
 	})
-	return err
+	fmt.Printf("%s", text)
+	return errors.Join(err, revoked)
 }

@@ -68,12 +68,34 @@ func (s *Store) loadRecords(r *ReadResult, q *ConsumeQueue, query *ReadQuery, en
 		return n
 	}
 
+	if end, dense := denseUntil(q, r.NextOffset, now, n); dense {
+		last := now[len(now)-1]
+		s.loadSpans(&r.loan, now, logmap.Ahead(nextRoom[:0], last.End, min(end, s.log.segmentEnd(last.Pos))))
+		return n
+	}
 	var following [entriesAtOnce]format.CQEntry
 	k := max(n, min(query.MaxCount, entriesAtOnce))
 	k, _, _ = q.readStored(r.NextOffset+int64(n), following[:k]) // the next read gets the error
 	next, _ := s.spansInFiles(nextRoom[:0], query, following[:k], query.MaxCount, query.MaxBytes)
 	s.loadSpans(&r.loan, now, next)
 	return n
+}
+
+// denseUntil returns the end of q in the log, and reports whether both the spans and the rest of q are dense. The spans
+// alone may be one batch of a sparse queue. They are the wanted ones of so many entries from offset on.
+func denseUntil(q *ConsumeQueue, offset int64, spans []logmap.Span, entries int) (end int64, dense bool) {
+	records := int64(len(spans))
+	var size int64
+	for _, s := range spans {
+		size += s.End - s.Pos
+	}
+	if !logmap.Dense(records, size, spans[records-1].End-spans[0].Pos) {
+		return 0, false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	reads := (q.mark.Load() - offset) / int64(entries)
+	return q.end, logmap.Dense(reads*records, reads*size, q.end-spans[0].Pos)
 }
 
 // spansInFiles appends the places of the first matching records, up to count and bytes, except for those in the tail
@@ -95,7 +117,7 @@ func (s *Store) spansInFiles(
 		if i > 0 && (count < 0 || bytes < 0) {
 			return spans, i
 		}
-		if e.Offset < cached && e.Offset <= written-int64(e.Size) {
+		if e.Offset < cached && e.Offset <= written-int64(e.Size) && int64(e.Size) <= s.o.maxRecordBytes() {
 			spans = append(spans, spanOf(e))
 		}
 	}
@@ -196,13 +218,8 @@ func (s *Store) mapRaw(pos int64, limit int, upto Upto, verify bool) *RawResult 
 	if verify {
 		span = logmap.Span{Pos: max(pos-verifyMargin, m.Start()), End: min(pos+n+verifyMargin, last)}
 	}
-	// The end of the read-ahead moves in steps, so that short frames do not each request one more page.
-	var next []logmap.Span
-	if span.End < last {
-		next = append(next, logmap.Span{Pos: span.End, End: min(span.End-span.End%readAhead+2*readAhead, last)})
-	}
 	r := &RawResult{Range: Range{Pos: pos, Len: int(n)}, Cold: true}
-	s.loadSpans(&r.read.loan, []logmap.Span{span}, next)
+	s.loadSpans(&r.read.loan, []logmap.Span{span}, logmap.Ahead(nil, span.End, last))
 
 	var err error
 	read := r.read.loan.Read(span, func(b []byte) {

@@ -3,8 +3,10 @@ package engine
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -154,16 +156,39 @@ func TestReadModes(t *testing.T) {
 	}
 }
 
-// Proves that a sparse queue on the disk costs the pages of one pull and of the next, and no others.
+// Proves that a sparse queue on the disk costs the pages of one pull and of the next, and no others, and that a dense one
+// is read far ahead.
 func TestColdPullRequestsItsPages(t *testing.T) {
 	labtest.NeedsTuned(t)
-	b := newBacklog(t, 32, 32*100)
+	t.Run("sparse", func(t *testing.T) {
+		b := newBacklog(t, 32, 3200)
+		var pages []int64
+		for i := range 64 {
+			at := b.records[i*b.queues]
+			pages = append(pages, pagesOf(at.Pos, at.Pos+int64(at.Size))...)
+		}
+		b.requireColdPull(t, pages)
+	})
+	t.Run("dense", func(t *testing.T) { newBacklog(t, 2, 3200).requireColdPull(t, pagesOf(0, 2<<20)) })
+}
+
+func pagesOf(from, to int64) (pages []int64) {
+	size := int64(os.Getpagesize())
+	for pos := from - from%size; pos < to; pos += size {
+		pages = append(pages, pos)
+	}
+	return pages
+}
+
+// requireColdPull requires that the first pull reads exactly these pages from the disk.
+func (b *backlog) requireColdPull(t *testing.T, want []int64) {
+	want = slices.Compact(want)
 	if !canEvict(t, b.Store) {
 		t.Skip("the temporary directory is in memory")
 	}
 	resident := residency(t, b.Store)
 	cached := func() (pages []int64) {
-		for pos := int64(0); pos < b.Max(); pos += pageBytes {
+		for _, pos := range pagesOf(0, b.Max()) {
 			if resident(pos) {
 				pages = append(pages, pos)
 			}
@@ -173,13 +198,6 @@ func TestColdPullRequestsItsPages(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return b.files.Find(0).File().DropCache(0, 0) == nil && len(cached()) == 0
 	}, time.Minute, time.Millisecond)
-	var want []int64
-	for i := range 64 {
-		at := b.records[i*b.queues]
-		for pos := at.Pos - at.Pos%pageBytes; pos < at.Pos+int64(at.Size); pos += pageBytes {
-			want = append(want, pos)
-		}
-	}
 
 	// The reader is stopped before it waits for its first page. All of them arrive nevertheless.
 	gate := vfstest.NewGate()
@@ -266,8 +284,12 @@ func TestPageVanishesWhileTouched(t *testing.T) {
 // Proves that a borrower never sees a change of the log and does not delay it, and that a copy outlives it.
 func TestChangesRevokeBorrowedRecords(t *testing.T) {
 	for name, change := range map[string]func(b *backlog) error{
-		"repair":     func(b *backlog) error { return b.overwrite(b.records[3].Pos+500, []byte("x"), 0) },
-		"truncation": func(b *backlog) error { return b.Retract(t.Context(), b.records[3].Pos) },
+		"repair":               func(b *backlog) error { return b.overwrite(b.records[3].Pos+500, []byte("x"), 0) },
+		"truncation":           func(b *backlog) error { return b.Retract(t.Context(), b.records[3].Pos) },
+		"cut in the last page": func(b *backlog) error { return os.Truncate(b.segmentPath(0), b.records[32].Pos-2) },
+		"cut and grown": func(b *backlog) error {
+			return errors.Join(os.Truncate(b.segmentPath(0), 0), os.Truncate(b.segmentPath(0), 64<<10))
+		},
 		"length restored": func(b *backlog) error {
 			require.NoError(t, os.Truncate(b.segmentPath(0), 0))
 			return b.restoreSize(0)
@@ -276,7 +298,7 @@ func TestChangesRevokeBorrowedRecords(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBacklog(t, 1, 100, func(o *Options) { o.SegmentBytes = 64 << 10 })
 			borrowed, copied := b.pull(t, 0, true), b.pull(t, 0, false)
-			raw, err := b.BorrowRaw(0, 10_000, UptoWritten)
+			raw, err := b.BorrowRaw(0, int(b.records[32].Pos), UptoWritten)
 			require.NoError(t, err)
 			defer raw.Release()
 			require.NoError(t, change(b))

@@ -114,7 +114,6 @@ func (s *Store) restoreSize(pos int64) error {
 	}
 	s.o.Logger.Warn("a segment has the wrong length: it is restored",
 		"path", m.Path(), "bytes", info.Size(), "want", s.o.SegmentBytes)
-	defer s.unmap(m, m.Start(), m.End())() // a borrowed page that faults now would read as zeros
 	return m.File().Truncate(s.o.SegmentBytes)
 }
 

@@ -46,6 +46,8 @@ type window struct {
 	file       Segment
 	start, end int64 // in the log
 	idle       atomic.Int32
+	// The pages that were requested last, with their read-ahead. Readers may mix their values, which costs only time.
+	requestedFrom, requestedTo atomic.Int64
 
 	mu   sync.RWMutex // read-locked while the bytes are touched
 	view vfs.View     // nil once revoked

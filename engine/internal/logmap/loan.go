@@ -1,6 +1,7 @@
 package logmap
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"time"
@@ -25,6 +26,21 @@ const (
 	staysLoaded = 10 * time.Millisecond
 )
 
+// Dense reports whether so many records of this total size in a stretch of the log are read fastest with their gaps.
+func Dense(records, size, stretch int64) bool {
+	return stretch-size <= max(records*pageBytes, min(denseShare*size, records*maxGapBytes))
+}
+
+// Ahead appends the span to request for a dense reader at pos, up to limit. Its end moves in steps, so that the disk
+// gets few large reads.
+func Ahead(spans []Span, pos, limit int64) []Span {
+	const step = 1 << 20
+	if pos >= limit {
+		return spans
+	}
+	return append(spans, Span{pos, min(pos-pos%step+2*step, limit)})
+}
+
 // Loan is a reader's access to loaded bytes. The zero value has none. Not for concurrent use.
 type Loan struct {
 	parts   []part
@@ -36,6 +52,10 @@ type Loan struct {
 type part struct {
 	w          *window
 	first, end int
+	// The last byte that was read and is not zero. If another process truncates the file, the rest of that page reads as
+	// zeros, and so do all later ones once the file grows again. Neither raises a fault.
+	lastAt   int64
+	lastByte byte
 }
 
 // Reset ends the loan, and keeps its memory for the next one.
@@ -55,8 +75,10 @@ func (c *Cache) Load(l *Loan, now, next []Span) {
 	c.plan(l, now)
 	end, extents := len(l.parts), len(l.extents)
 	c.plan(l, next)
-	for _, p := range l.parts[begin:] {
-		l.request(p)
+	if parts := l.parts[begin:]; len(parts) > 0 && !l.requested(parts[0], parts[len(parts)-1]) {
+		for _, p := range parts {
+			l.request(p)
+		}
 	}
 
 	if begin == 0 {
@@ -83,7 +105,7 @@ func (c *Cache) plan(l *Loan, spans []Span) {
 		e := vfs.Extent{From: s.Pos - w.start, To: s.End - w.start}
 		if p.end > p.first {
 			last := &l.extents[p.end-1]
-			if e.From-last.To <= max(pageBytes, min(denseShare*(s.End-s.Pos), maxGapBytes)) {
+			if Dense(1, e.To-e.From, e.To-last.To) {
 				last.To = max(last.To, e.To)
 				continue
 			}
@@ -91,6 +113,20 @@ func (c *Cache) plan(l *Loan, spans []Span) {
 		l.extents = append(l.extents, e)
 		p.end++
 	}
+}
+
+// requested reports whether the last request of the window has covered the parts from first to last. If not, it notes
+// them as the last request. Small reads share one [Ahead] span, whose pages are not resident while they are being read.
+func (l *Loan) requested(first, last part) bool {
+	w := first.w
+	from := l.extents[first.first].From
+	to := last.w.start + l.extents[last.end-1].To
+	if w.requestedTo.Load() == to && w.requestedFrom.Load() < from {
+		return true
+	}
+	w.requestedFrom.Store(from)
+	w.requestedTo.Store(to)
+	return false
 }
 
 // request starts the reads of p, unless both of its ends are in memory. A wrong guess costs only time, in load.
@@ -117,23 +153,36 @@ func (l *Loan) load(p part) bool {
 // Read calls f with the bytes of s, which the last Load was given. It returns false if the loan lacks them, or if f
 // has ended at an unreadable page. Afterwards the bytes may be touched only inside [Loan.Use].
 func (l *Loan) Read(s Span, f func(b []byte)) bool {
-	for _, p := range slices.Backward(l.parts) {
+	for i := range slices.Backward(l.parts) {
+		p := &l.parts[i]
 		w := p.w
 		from, to := s.Pos-w.start, s.End-w.start
 		if !w.takes(s) || !covers(l.extents[p.first:p.end], from, to) {
 			continue
 		}
-		return w.read(from, to, f)
+		return p.read(from, to, f)
 	}
 	return false
 }
 
-func (w *window) read(from, to int64, f func(b []byte)) bool {
-	if !w.enter() {
+func (p *part) read(from, to int64, f func(b []byte)) bool {
+	if !p.w.enter() {
 		return false
 	}
-	defer w.leave()
-	return vfs.CatchFault(func() { f(w.view.Bytes()[from:to]) }) == nil
+	defer p.w.leave()
+	return vfs.CatchFault(func() {
+		b := p.w.view.Bytes()[from:to]
+		if n := len(bytes.TrimRight(b, "\x00")); n > 0 && from+int64(n) > p.lastAt {
+			p.lastAt = from + int64(n-1)
+			p.lastByte = b[n-1]
+		}
+		f(b)
+	}) == nil
+}
+
+// truncated reports whether bytes of p have become zeros. Its window is entered.
+func (p part) truncated() bool {
+	return p.lastByte != 0 && p.w.view.Bytes()[p.lastAt] != p.lastByte
 }
 
 // covers reports whether one of the ascending extents contains [from, to).
@@ -165,7 +214,13 @@ func (l *Loan) Use(f func()) error {
 	if reload {
 		l.loaded = time.Now()
 	}
-	if vfs.CatchFault(f) != nil {
+	whole := false
+	err := vfs.CatchFault(func() {
+		if whole = !slices.ContainsFunc(l.parts, part.truncated); whole {
+			f()
+		}
+	})
+	if err != nil || !whole {
 		return ErrRevoked
 	}
 	return nil

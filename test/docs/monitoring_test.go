@@ -83,7 +83,8 @@ func exported(t *testing.T) map[string][]string {
 		known[m.name] = append(m.labels, "cluster", "node_id", "node_type")
 	}
 	process := collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})
-	for _, m := range slices.Concat(ofNamesrv, describe(t, version.Metric()), describe(t, process)) {
+	goRuntime := collectors.NewGoCollector()
+	for _, m := range slices.Concat(ofNamesrv, describe(t, version.Metric()), describe(t, process), describe(t, goRuntime)) {
 		known[m.name] = m.labels
 	}
 	return known

@@ -44,14 +44,21 @@ func (c *Conn) EndBorrowed(dst []byte, body []Range) {
 	blocked, err = c.writeBorrowed(o)
 }
 
-// ReplyBorrowed is ReplyPayload with a body as for [Conn.EndBorrowed].
+// ReplyBorrowed is Reply with a body as for [Conn.EndBorrowed].
 func (c *Conn) ReplyBorrowed(req, resp *protocol.Command, body []Range) {
 	if req.IsOneway() {
 		return
 	}
 	answer(req, resp)
 	_, size := copied(body)
-	c.EndBorrowed(protocol.AppendHead(c.Begin(), resp, size), body)
+	dst := c.Begin()
+	at := len(dst)
+	dst = protocol.AppendHead(dst, resp, size)
+	if n := len(dst) - at + size; n > protocol.MaxFrameBytes {
+		c.End(appendTooLong(dst[:at], req, n))
+		return
+	}
+	c.EndBorrowed(dst, body)
 }
 
 // endCopied is End with a copy of body after dst.

@@ -80,3 +80,13 @@ func TestBorrowedPageIsUnreadable(t *testing.T) {
 	}
 	require.Eventually(t, func() bool { return s.Stats().Conns == 0 }, time.Minute, time.Millisecond)
 }
+
+// Proves that a borrowed body beyond the largest frame becomes an error response.
+func TestBorrowedBodyIsTooLong(t *testing.T) {
+	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+		c.ReplyBorrowed(req, protocol.NewResponse(req, protocol.ResponseSuccess, ""), pieces(make([]byte, protocol.MaxFrameBytes), 1))
+	}}})
+	resp, err := newClient(t, remoting.ClientOptions{}).Call(soon(t), addr, request(""))
+	require.NoError(t, err)
+	require.Contains(t, string(resp.Remark), "ask for less")
+}

@@ -254,11 +254,15 @@ func (c *Conn) Reply(req, resp *protocol.Command) {
 	at := len(dst)
 	dst = protocol.AppendCommand(dst, resp)
 	if n := len(dst) - at; n > protocol.MaxFrameBytes {
-		remark := fmt.Sprintf("the response has %d bytes, a frame at most %d: ask for less at once",
-			n, protocol.MaxFrameBytes)
-		dst = protocol.AppendCommand(dst[:at], protocol.NewResponse(req, protocol.ResponseSystemError, remark))
+		dst = appendTooLong(dst[:at], req, n)
 	}
 	c.End(dst)
+}
+
+// appendTooLong appends the error that replaces a response of n bytes.
+func appendTooLong(dst []byte, req *protocol.Command, n int) []byte {
+	remark := fmt.Sprintf("the response has %d bytes, a frame at most %d: ask for less at once", n, protocol.MaxFrameBytes)
+	return protocol.AppendCommand(dst, protocol.NewResponse(req, protocol.ResponseSystemError, remark))
 }
 
 // ReplyPayload is Reply with p for a body; p is released in any case.

@@ -43,7 +43,7 @@ func TestSlowClientBesideRepair(t *testing.T) {
 			segment := first.Range.File
 			first.Release()
 
-			conn, err := net.Dial("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(int(p.b.node.Conf().ListenPort))))
+			conn, err := net.Dial("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(p.b.node.Conf().ListenPort)))
 			require.NoError(t, err)
 			defer conn.Close()
 			require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))

@@ -203,14 +203,17 @@ func (b *backlog) requireColdPull(t *testing.T, want []int64) {
 	gate := vfstest.NewGate()
 	defer gate.Open()
 	b.disk.Add(vfstest.Rule{Op: vfs.OpRead, Match: "*commitlog*", Stall: gate})
-	pulled := make(chan *ReadResult, 1)
-	go func() { pulled <- b.pull(t, 0, true) }()
+	var r ReadResult
+	pulled := make(chan error, 1)
+	go func() { pulled <- b.Read(&r, &ReadQuery{Topic: "T", MaxCount: 32, MaxBytes: 1 << 20, Borrow: true}) }()
 	<-gate.Arrived()
 	require.Eventually(t, func() bool { return len(cached()) >= len(want) }, time.Minute, time.Millisecond)
 	query := ReadQuery{Topic: "T", MaxCount: 32, MaxBytes: 1 << 20, Borrow: true, InMemory: true}
 	require.ErrorIs(t, b.Read(&ReadResult{}, &query), ErrCold, "the reader of a connection touches no mapping")
 	gate.Open()
-	b.requirePulled(t, 0, <-pulled)
+	require.NoError(t, <-pulled)
+	defer r.Release()
+	b.requirePulled(t, 0, &r)
 	require.Equal(t, want, cached())
 }
 

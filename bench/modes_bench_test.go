@@ -13,7 +13,7 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/embedded"
 	"rmq/bench/driver/wire"
-	"rmq/internal/vfs"
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
@@ -43,8 +43,8 @@ func BenchmarkWrite(b *testing.B) {
 	for _, flush := range bench.Flushes {
 		for _, write := range bench.Writes {
 			b.Run(fmt.Sprintf("flush=%s/write=%s", flush, write), func(b *testing.B) {
-				if write == "direct" && !vfs.Tuned {
-					b.Skip("direct I/O needs Linux")
+				if write == "direct" && !labtest.HasDirectIO(b) {
+					b.Skip("the temporary directory has no direct I/O")
 				}
 				measure(b, embedded.Driver{},
 					results.Cell{Flush: flush, Repl: "none", Write: write, Topics: 1, Producers: 64, Window: 1})

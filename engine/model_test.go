@@ -18,6 +18,7 @@ import (
 	"pgregory.net/rapid"
 
 	"rmq/engine/format"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -953,6 +954,9 @@ func TestMetamorphic(t *testing.T) {
 		for _, kind := range []string{"heap", "disk"} {
 			if kind == "disk" && v.kill {
 				continue // a kill is an image of a heap
+			}
+			if kind == "disk" && v.name == "direct sync" && !labtest.HasDirectIO(t) {
+				continue
 			}
 			got := transcript(t, v, kind, seed)
 			if want == "" {

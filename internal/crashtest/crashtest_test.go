@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"rmq/engine"
+	"rmq/internal/lab/labtest"
 )
 
 func TestMain(m *testing.M) {
@@ -35,6 +36,9 @@ func TestKilledChildLosesNothing(t *testing.T) {
 	require.NoError(t, err)
 	for _, flush := range []engine.FlushMode{engine.AsyncFlush, engine.SyncFlush} {
 		for _, write := range []engine.WriteMode{engine.WritePwrite, engine.WriteMmap, engine.WriteMmapWarmed, engine.WriteDirect} {
+			if write == engine.WriteDirect && !labtest.HasDirectIO(t) {
+				continue
+			}
 			t.Run(flush.String()+"/"+write.String(), func(t *testing.T) {
 				testKills(t, exe, flush, write, Trials(t, 3))
 			})

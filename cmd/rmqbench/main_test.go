@@ -198,7 +198,7 @@ func TestSegmentsFitTheRun(t *testing.T) {
 // Proves that flags reach the servers of others, and that a run says which do not.
 func TestFlagsForOthers(t *testing.T) {
 	f := runFlags{
-		driver: "exec:mine,nats,kafka,rocketmq,ours", write: "mmap", linger: "5ms", ownLinger: true, tags: true,
+		driver: "exec:mine,nats,kafka,rocketmq,ours", write: "mmap", read: "mmap", linger: "5ms", ownLinger: true, tags: true,
 		flush: "async", repl: "none", topics: "1", queues: "8", size: "1KiB", producers: "1", window: "1", arrival: "uniform", keys: "uniform",
 		entropy: "1", consumers: "0", groups: "1", backlog: "0", retain: "0", tier: "off",
 		linkDelay: "0", linkRate: "0", batch: "1", header: "json", target: "own", path: "whole",

@@ -63,39 +63,3 @@ func (m *Manifest) closeObject(chain, object int) {
 	}
 	m.Chains[i].Objects = append(m.Chains[i].Objects, ref)
 }
-
-// outlived reports whether ref is older than any topic of its class was kept. That decides where no index does.
-func (t *Tier) outlived(class string, ref *Ref) bool {
-	return slices.ContainsFunc(classes, func(c retentionClass) bool {
-		return c.name == class && ref.Newest < t.o.now().Add(-c.longest).UnixMilli()
-	})
-}
-
-// expireClosed moves the objects of a closed chain into the trash when their time is over.
-func (l *leader) expireClosed(ctx context.Context, chain int, c *Chain) error {
-	var gone []Ref
-	for _, o := range c.Objects {
-		if len(gone) == maxTrash || !l.outlived(c.Class, &o) {
-			break
-		}
-		// An operator may have brought the object back, and a retention may have been raised.
-		keeper, lost, err := l.keeperOf(ctx, &o)
-		if err != nil && !lost {
-			return err
-		}
-		if keeper == nil {
-			gone = append(gone, o)
-		}
-	}
-	if len(gone) == 0 {
-		return nil
-	}
-	_, err := l.commit(ctx, func(m *Manifest) {
-		for _, o := range gone {
-			m.Chains[chain].Objects = slices.DeleteFunc(m.Chains[chain].Objects, func(r Ref) bool { return r.Key == o.Key })
-			m.Trash = append(m.Trash, Mention{Key: o.Key, Seq: m.Seq})
-		}
-	})
-	l.headWanted.Store(true)
-	return err
-}

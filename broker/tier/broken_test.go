@@ -1,13 +1,18 @@
 package tier
 
 import (
+	"context"
+	"io"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/internal/objectstore"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -95,4 +100,67 @@ func TestStaleManifest(t *testing.T) {
 	slave.sealAll()
 	slave.awaitLow("brief", 5)
 	slave.requireQueue(engine.QueueName{Topic: "brief"}, 5)
+}
+
+// faulty is a bucket that fails the requests for some keys.
+type faulty struct {
+	objectstore.Bucket
+	gets, deletes sync.Map // a part of a key → error
+}
+
+func (w *world) faulty() *faulty {
+	f := &faulty{Bucket: w.bucket}
+	w.bucket = f
+	return f
+}
+
+func faultOf(faults *sync.Map, key string) error {
+	for part, err := range faults.Range {
+		if strings.Contains(key, part.(string)) {
+			return err.(error)
+		}
+	}
+	return nil
+}
+
+func (f *faulty) Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+	if err := faultOf(&f.gets, key); err != nil {
+		return nil, err
+	}
+	return f.Bucket.Get(ctx, key, off, n)
+}
+
+func (f *faulty) Delete(ctx context.Context, key string) error {
+	if err := faultOf(&f.deletes, key); err != nil {
+		return err
+	}
+	return f.Bucket.Delete(ctx, key)
+}
+
+// Proves that a page or list which cannot be read for a while does not expire, although its keeper is deleted and its
+// class is outlived.
+func TestUnreadablePartStays(t *testing.T) {
+	for _, dir := range []string{pagesDir, listsDir} {
+		for _, fault := range []error{io.ErrUnexpectedEOF, errChecksum, objectstore.ErrNotFound} {
+			t.Run(dir+fault.Error(), func(t *testing.T) {
+				w := newWorld(t)
+				bucket := w.faulty()
+				w.rules.Store("deleted", 7*day)
+				n := w.start(vfstest.NewHeap())
+				n.send("raised", 0, 5, 100)
+				n.send("deleted", 0, 1, 100)
+				n.evict()
+				n.sealAll()
+
+				bucket.gets.Store(dir, fault)
+				w.rules.Store("raised", 365*day)
+				w.rules.Store("deleted", time.Duration(0))
+				w.pass(8 * day)
+				n.rounds(6)
+				require.Positive(t, n.Stats().Failures)
+				bucket.gets.Clear()
+				n.restart().requireQueue(engine.QueueName{Topic: "raised"}, 0)
+			})
+		}
+	}
 }

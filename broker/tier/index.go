@@ -169,6 +169,18 @@ func (r remote) readIndex(ctx context.Context, ref *Ref) (*directory, *indexRead
 	return d, x, r.getSpans(ctx, ref.Key, spans, func(_ int, b []byte) { x.blocks = append(x.blocks, b) })
 }
 
+// eachRun calls f with the runs of an object or page, past the cache, and returns its directory.
+func (r remote) eachRun(ctx context.Context, ref *Ref, f func(*Run)) (*directory, error) {
+	d, index, err := r.readIndex(ctx, ref)
+	if err != nil {
+		return nil, err
+	}
+	for run := index.take(); run != nil; run = index.take() {
+		f(run)
+	}
+	return d, index.err
+}
+
 // peek returns the next run, or nil at the end and after an error.
 func (x *indexReader) peek() *Run {
 	for len(x.runs) == 0 && len(x.blocks) > 0 && x.err == nil {

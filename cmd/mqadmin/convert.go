@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"slices"
 
@@ -41,6 +42,7 @@ Queue offsets, store times and unique keys stay. Offset message ids change, and 
 			r, err := broker.Convert(cmd.Context(), broker.ConvertOptions{
 				Source: source,
 				Member: member,
+				Logger: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 				Progress: func(done, all int64) {
 					fmt.Fprintf(stdout, "%d of %d GiB\n", done>>30, all>>30)
 				},
@@ -69,6 +71,12 @@ func printConverted(w io.Writer, r *broker.Converted) {
 	}
 	if r.Stale {
 		fmt.Fprintf(w, "left out: old records after the end of the log at %d, which no queue refers to\n", r.End)
+	}
+	if r.TornBytes > 0 {
+		fmt.Fprintf(w, "left out: %d bytes of an incomplete write after the end of the log at %d\n", r.TornBytes, r.End)
+	}
+	for _, topic := range slices.Sorted(maps.Keys(r.Unlisted)) {
+		fmt.Fprintf(w, "copied: %s of %s without a consume queue, which was lost or deleted\n", count(int(r.Unlisted[topic]), "record"), topic)
 	}
 	if r.KeptChanges != "" {
 		fmt.Fprintf(w, "left out: the keys in %s, which were changed at run time: put them into the files of all members\n",

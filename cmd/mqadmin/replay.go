@@ -165,6 +165,13 @@ func (r *replay) count(ctx context.Context) error {
 		return err
 	}
 
+	var skipped int64
+	for _, cut := range r.cuts {
+		skipped += cut.SkippedBytes()
+	}
+	if skipped > 0 {
+		fmt.Fprintf(r.out, "left out: %d corrupt or missing bytes, which 'mqadmin store dump' shows\n", skipped)
+	}
 	if len(r.plan) == 0 {
 		fmt.Fprintln(r.out, "no messages to send again")
 	}

@@ -312,6 +312,9 @@ it fetches the records itself.`,
 }
 
 func printRepair(w io.Writer, r *storetool.RepairReport) {
+	for _, name := range r.Unreadable {
+		fmt.Fprintf(w, "unreadable: parts of %s; keep the original, and repair it again if the disk recovers\n", name)
+	}
 	fmt.Fprintf(w, "%s: log %d to %d, %d records, %d queues with %d entries, %d index entries\n",
 		r.Dir, r.Min, r.End, r.Records, r.Queues, r.QueueEntries, r.IndexEntries)
 	if r.Cut >= 0 {

@@ -1,6 +1,7 @@
 package storetool
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -15,10 +16,67 @@ import (
 const pageBytes = 4096
 
 // badDisk is a file system whose unreadable pages read as zeros, so that one bad sector does not hide the rest of a
-// store. Every result that rests on it must report bad.
+// store. Every result that rests on it must report bad, and call confirm before it becomes final.
 type badDisk struct {
 	vfs.FS
 	bad map[string]int64 // by file, the offset of the first unreadable page
+
+	doubted  map[extent]uint32 // checksums of the reads that gave zeros or corrupt records
+	unsteady error             // set once two reads of an extent have differed
+}
+
+// extent is a range of a file.
+type extent struct {
+	name string
+	off  int64
+	n    int
+}
+
+func newBadDisk(fsys vfs.FS) *badDisk {
+	return &badDisk{FS: cmp.Or(fsys, vfs.OS), bad: map[string]int64{}, doubted: map[extent]uint32{}}
+}
+
+// confirm repeats the doubted reads past the page cache, and forgets them. It returns an error if one gives other bytes
+// now: the data was not gone, only unreadable for a while.
+func (d *badDisk) confirm() error {
+	inOrder := func(a, b extent) int {
+		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.off, b.off))
+	}
+	for _, x := range slices.SortedFunc(maps.Keys(d.doubted), inOrder) {
+		b, err := d.readRange(x, true)
+		if err != nil {
+			return err
+		}
+		d.note(x, b)
+	}
+	clear(d.doubted)
+	return d.unsteady
+}
+
+// note records that a read of x gave b.
+func (d *badDisk) note(x extent, b []byte) {
+	sum := castagnoli(b)
+	if was, seen := d.doubted[x]; seen && was != sum {
+		d.unsteady = fmt.Errorf("two reads of %s at %d gave different bytes: check the disk, and run the command again", x.name, x.off)
+	}
+	d.doubted[x] = sum
+}
+
+// readRange returns the bytes of x that its file has.
+func (d *badDisk) readRange(x extent, uncached bool) ([]byte, error) {
+	f, err := d.OpenFile(x.name, os.O_RDONLY, 0)
+	if err != nil {
+		return nil, err
+	}
+	if uncached {
+		_ = f.DropCache(x.off, int64(x.n)) // at worst the cache responds
+	}
+	b := make([]byte, x.n)
+	n, err := f.ReadAt(b, x.off)
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return b[:n], errors.Join(err, f.Close())
 }
 
 // OpenFile implements [vfs.FS].
@@ -50,9 +108,53 @@ type badFile struct {
 	name string
 }
 
-// ReadAt implements [io.ReaderAt].
+// ReadAt implements [io.ReaderAt]. Its errors are [io.EOF] at the true end of the file, or an [*os.PathError].
 func (f badFile) ReadAt(b []byte, off int64) (int, error) {
+	n, err := f.readAround(b, off)
+	if err != nil && !errors.Is(err, io.EOF) {
+		if !errors.As(err, new(*os.PathError)) {
+			err = &os.PathError{Op: "read", Path: f.name, Err: err}
+		}
+		return n, err
+	}
+	for page := range slices.Chunk(b[:n], pageBytes) {
+		if allZero(page) {
+			f.doubt(b[:n], off)
+			break
+		}
+	}
+	return n, err
+}
+
+// doubt marks the bytes b, which were read at off, for [badDisk.confirm].
+func (f badFile) doubt(b []byte, off int64) {
+	if len(b) > 0 {
+		f.disk.note(extent{f.name, off, len(b)}, b)
+	}
+}
+
+// readFull continues a read that ends before the file does.
+func (f badFile) readFull(b []byte, off int64) (int, error) {
 	n, err := f.File.ReadAt(b, off)
+	if n == len(b) || err != nil && !errors.Is(err, io.EOF) {
+		return n, err
+	}
+	st, err := f.Stat()
+	switch {
+	case err != nil:
+		return n, err
+	case off+int64(n) >= st.Size():
+		return n, io.EOF
+	case n == 0:
+		return 0, io.ErrUnexpectedEOF
+	}
+	more, err := f.readFull(b[n:], off+int64(n))
+	return n + more, err
+}
+
+// readAround reads zeros in place of unreadable pages.
+func (f badFile) readAround(b []byte, off int64) (int, error) {
+	n, err := f.readFull(b, off)
 	if !errors.Is(err, vfs.ErrIO) {
 		return n, err
 	}
@@ -64,10 +166,11 @@ func (f badFile) ReadAt(b []byte, off int64) (int, error) {
 	end := min(off+int64(len(b)), st.Size())
 	for at := off; at < end; {
 		page := b[at-off : min(end, at-at%pageBytes+pageBytes)-off]
-		_, err := f.File.ReadAt(page, at)
+		_, err := f.readFull(page, at)
 		switch {
 		case errors.Is(err, vfs.ErrIO):
 			clear(page)
+			f.doubt(page, at)
 			if first, known := f.disk.bad[f.name]; !known || at < first {
 				f.disk.bad[f.name] = at
 			}

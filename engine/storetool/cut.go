@@ -3,7 +3,9 @@ package storetool
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"path/filepath"
 	"strings"
@@ -11,7 +13,6 @@ import (
 	"rmq/engine"
 	"rmq/engine/format"
 	"rmq/engine/internal/layout"
-	"rmq/internal/vfs"
 	"rmq/message"
 )
 
@@ -27,7 +28,7 @@ const (
 // o.Dir is the root of the store, its rmq/broken, or one file in there. The store may be in use.
 // Errors: [ErrNoStore] if there is no such copy, or an error of the file system.
 func OpenCuts(o Options) ([]*Store, error) {
-	disk := &badDisk{cmp.Or(o.FS, vfs.OS), map[string]int64{}}
+	disk := newBadDisk(o.FS)
 	o.FS = disk
 	st, err := o.FS.Stat(o.Dir)
 	if err != nil {
@@ -65,6 +66,9 @@ func OpenCuts(o Options) ([]*Store, error) {
 		digits, _, _ := strings.Cut(rest, "-")
 		start, err := format.ParseFileName(digits)
 		info, statErr := e.Info()
+		if statErr != nil && !errors.Is(statErr, fs.ErrNotExist) {
+			return nil, statErr
+		}
 		if err != nil || statErr != nil || !info.Mode().IsRegular() {
 			continue
 		}
@@ -102,7 +106,12 @@ func (s *Store) Records(ctx context.Context, f func(r *message.Record) error) er
 	if s.corrupt {
 		return nil
 	}
-	_, err := s.walk(ctx, s.begin(), visitor{
+	s.skipped = 0
+	t, err := s.walk(ctx, s.begin(), visitor{
+		damaged: func(d damage) error {
+			s.skipped += d.to - d.from
+			return nil
+		},
 		record: func(_ int64, _ []byte, r *message.Record) error {
 			if r.IsFiller() {
 				return nil
@@ -110,7 +119,16 @@ func (s *Store) Records(ctx context.Context, f func(r *message.Record) error) er
 			return f(r)
 		},
 	})
+	if err == nil && s.holder == 0 { // a running broker writes over zeros
+		s.skipped += max(t.used, s.promised()) - t.end
+		err = s.disk.confirm()
+	}
 	return cmp.Or(err, s.disk.err())
+}
+
+// SkippedBytes returns the length of the corrupt or missing ranges that the last call of [Store.Records] has passed over.
+func (s *Store) SkippedBytes() int64 {
+	return s.skipped
 }
 
 // chooseFraming takes the framing of the log from the manifest.

@@ -2,7 +2,9 @@ package storetool
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"strings"
 
@@ -79,7 +81,7 @@ func (s *Store) findLog() error {
 			s.o.Dir, len(members), members[0]))
 	case usual && s.dledger:
 		s.logDirs = members
-		if s.isDir(s.o.CommitLogDir) {
+		if _, err := s.o.FS.Stat(s.o.CommitLogDir); !errors.Is(err, fs.ErrNotExist) {
 			s.logDirs = append(s.logDirs, s.o.CommitLogDir)
 		}
 	case s.isDir(s.o.CommitLogDir):

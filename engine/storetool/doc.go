@@ -9,4 +9,5 @@
 //
 // log.go walks the log. verify.go drives the checks in queues.go, index.go and sums.go. A repair finds the holes in
 // repairplan.go, closes them and names the loss in repairfill.go, and moves files in repaircopy.go.
+// leftout.go has the evidence on which a copy may lack a record, and baddisk.go confirms the reads behind it.
 package storetool

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 
 	"rmq/engine"
 	"rmq/engine/format"
@@ -25,15 +24,20 @@ type LiveReport struct {
 	Empty []engine.QueueOffset
 	// Shortened has the next offsets of the other queues whose last messages are lost.
 	Shortened []engine.QueueOffset
+	// Unlisted counts, by topic, the records that were passed on although their queue is missing or empty. The queue is
+	// lost, or the topic was deleted and nothing proves it.
+	Unlisted map[string]int64
+	// TornBytes is the length of the incomplete write that a crash has left after End.
+	TornBytes int64
 }
 
 // liveQueue is the extent of a queue by its entries, and the progress of the walk in it.
 type liveQueue struct {
-	low      int64 // records below this offset have expired or were deleted
-	high     int64 // the next offset
-	firstPos int64 // of the record of the first entry; math.MaxInt64: there is no entry
-	lastPos  int64 // of the record of the last entry
-	next     int64 // the offset after the last live record; 0: there was none
+	low     int64 // records below this offset have expired or were deleted
+	high    int64 // the next offset
+	zeroPos int64 // of the record of entry 0, if the log confirms it
+	lastPos int64 // of the record of the last entry
+	next    int64 // the offset after the last live record; 0: there was none
 }
 
 // liveWalk is one run of Live.
@@ -42,6 +46,9 @@ type liveWalk struct {
 	queues map[queueKey]*liveQueue
 	known  int64 // the log has been intact up to here, by the queues and the state
 	report LiveReport
+
+	ours      bool             // rmq has written to the store, so topics.json and the queue files may lag behind the log
+	recreated map[string]int64 // see findRecreated
 }
 
 // Span returns the start of the first segment of the log, and the end of the last.
@@ -63,7 +70,7 @@ func (s *Store) Bytes() (int64, error) {
 
 // Live calls f, in log order, with each record that a broker would serve after a start on this store. The record is
 // valid until f returns. Unlike [Store.Records] it leaves out the messages of deleted topics, and does not skip
-// corruption.
+// corruption. Corrupt or missing consume queues cost no record.
 //
 // Errors: [ErrInUse], an [*engine.CorruptionError], or the first one of f.
 func (s *Store) Live(ctx context.Context, f func(r *message.Record) error) (*LiveReport, error) {
@@ -73,9 +80,12 @@ func (s *Store) Live(ctx context.Context, f func(r *message.Record) error) (*Liv
 	w := &liveWalk{
 		s:      s,
 		queues: map[queueKey]*liveQueue{},
-		report: LiveReport{Deleted: map[string]int64{}},
+		report: LiveReport{Deleted: map[string]int64{}, Unlisted: map[string]int64{}},
+
+		ours:      s.oursLast || s.manifest != nil,
+		recreated: map[string]int64{},
 	}
-	if err := errors.Join(s.tooNew(), w.measure()); err != nil {
+	if err := errors.Join(s.tooNew(), s.checkStart(), w.measure(), w.findZeros(ctx), w.findRecreated(ctx)); err != nil {
 		return nil, err
 	}
 
@@ -100,7 +110,13 @@ func (s *Store) Live(ctx context.Context, f func(r *message.Record) error) (*Liv
 		return nil, w.corruption(end.end, end.err)
 	}
 	w.report.End = end.end
+	if s.unclean() {
+		w.report.TornBytes = end.used - end.end
+	}
 	for key, q := range w.queues {
+		if err := w.checkAbsent(key, q, max(q.next, q.high-1)); err != nil {
+			return nil, err
+		}
 		next := engine.QueueOffset{Topic: key.topic, Queue: key.id, Next: q.high}
 		switch {
 		case q.next == 0 && q.high > 0:
@@ -109,6 +125,9 @@ func (s *Store) Live(ctx context.Context, f func(r *message.Record) error) (*Liv
 			w.report.Shortened = append(w.report.Shortened, next)
 		}
 	}
+	if err := cmp.Or(s.disk.confirm(), s.disk.err()); err != nil {
+		return nil, err
+	}
 	return &w.report, nil
 }
 
@@ -116,7 +135,7 @@ func (s *Store) Live(ctx context.Context, f func(r *message.Record) error) (*Liv
 func (w *liveWalk) queue(key queueKey) *liveQueue {
 	q := w.queues[key]
 	if q == nil {
-		q = &liveQueue{firstPos: math.MaxInt64}
+		q = &liveQueue{}
 		w.queues[key] = q
 	}
 	return q
@@ -139,8 +158,9 @@ func (w *liveWalk) measure() error {
 			return err
 		}
 		for _, o := range saved {
-			q := w.queue(queueKey{o.Topic, o.Queue})
-			q.low = max(q.low, o.Next)
+			if key := (queueKey{o.Topic, o.Queue}); s.journal == nil || s.journal.queues[key] == nil {
+				w.queue(key).low = o.Next
+			}
 		}
 	}
 	if s.state != nil {
@@ -148,38 +168,33 @@ func (w *liveWalk) measure() error {
 	}
 
 	for key, q := range w.queues {
-		if err := w.measureQueue(q, s.queueView(key.topic, key.id)); err != nil {
+		if err := w.measureQueue(key, q); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// measureQueue reads the first and the last entry of a queue.
-func (w *liveWalk) measureQueue(q *liveQueue, v *queueView) (err error) {
-	from := q.low
+// measureQueue finds the end of a queue: in the journal, which has checksums, or else in its files.
+func (w *liveWalk) measureQueue(key queueKey, q *liveQueue) (err error) {
+	s := w.s
+	v := s.queueView(key.topic, key.id)
 	tail := q.low
 	if v.files != nil && len(v.files.files) > 0 {
 		files := v.files.files
-		from = max(from, files[0].start/format.CQEntryBytes)
 		// The last file may be prepared and still empty.
 		tail = max(tail, files[max(len(files)-2, 0)].start/format.CQEntryBytes)
 	}
-	if q.high, err = v.end(tail); err != nil || q.high <= from {
+	if s.journal != nil && s.journal.queues[key] != nil {
+		q.high = s.journal.queues[key].n
+	} else {
+		q.high, err = v.end(tail)
+	}
+	if err != nil || q.high <= q.low {
 		return err
 	}
-
-	err = v.each(from, q.high, func(_ int64, b []byte) error {
-		for ; len(b) > 0; b = b[format.CQEntryBytes:] {
-			if e, _ := format.ParseCQEntry(b); e.Valid() && !e.IsFiller() {
-				q.firstPos = e.Offset
-				return errStop
-			}
-		}
-		return nil
-	})
-	if err != nil && !errors.Is(err, errStop) {
-		return err
+	if s.state != nil && !s.unclean() {
+		return nil // the state has the end of the log, and no queue is ahead of it
 	}
 
 	last, err := v.entry(q.high - 1)
@@ -211,27 +226,25 @@ func (w *liveWalk) live(r *message.Record) (bool, error) {
 	key := queueKey{string(r.Topic), r.QueueID}
 	q := w.queue(key)
 
-	// A queue without entries was deleted, unless a crash came before the record reached it.
-	beforeFirst := r.PhysicalOffset < q.firstPos
-	if q.firstPos == math.MaxInt64 {
-		beforeFirst = w.dispatched(r)
-	}
-	if beforeFirst || r.QueueOffset < q.low {
+	w.ours = w.ours || key.topic == message.TopicTables
+
+	switch {
+	case q.next == 0 && w.deleted(key, q, r):
 		w.report.Deleted[key.topic]++
 		return false, nil
+	case r.QueueOffset < q.next:
+		w.report.Repeated++
+		return false, w.checkRepeated(key, q, r)
+	case r.QueueOffset > q.next:
+		if err := w.checkAbsent(key, q, r.QueueOffset-1); err != nil {
+			return false, err
+		}
 	}
-
-	if r.QueueOffset >= q.next {
-		q.next = r.QueueOffset + 1
-		return true, nil
+	if q.high == 0 && w.dispatched(r) {
+		w.report.Unlisted[key.topic]++
 	}
-	e, err := w.s.queueView(key.topic, key.id).entry(r.QueueOffset)
-	if err == nil && (!e.Valid() || e.Offset >= r.PhysicalOffset) {
-		err = w.corruption(r.PhysicalOffset, fmt.Errorf("queue %d of %s goes back from offset %d to %d",
-			key.id, key.topic, q.next-1, r.QueueOffset))
-	}
-	w.report.Repeated++
-	return false, err
+	q.next = r.QueueOffset + 1
+	return true, nil
 }
 
 // dispatched reports whether the queues on the disk are sure to cover a record.
@@ -248,9 +261,10 @@ func (w *liveWalk) dispatched(r *message.Record) bool {
 	return r.PhysicalOffset < w.known || r.StoreTimestamp <= s.page.Logics
 }
 
-// damaged ends the walk at a range without records: with an error if the log has been intact there.
+// damaged ends the walk at a range without records: with an error unless the log is proven to end there.
 func (w *liveWalk) damaged(d damage) error {
-	if d.from < w.known || w.known == 0 {
+	closed := w.s.state != nil && !w.s.unclean() && d.from >= w.known
+	if !closed && !w.s.staleAfter(d, w.known) {
 		return w.corruption(d.from, d.err)
 	}
 	w.report.Stale = true

@@ -21,6 +21,7 @@ type damage struct {
 	zeros    bool // nothing but zeros
 	// before and after are the beginnings of the sound frames next to it, blanks apart; nil if there is none.
 	before, after []byte
+	lastTime      int64 // store time of the last record before it
 }
 
 // visitor is called with the content of the log, front to back. Nil members are not called. An error ends
@@ -64,6 +65,8 @@ type walker struct {
 	units   engine.Units // nil unless the visitor asks for them
 	unitEnd int64        // of the last unit that was verified
 	last    []byte       // the beginning of the last good unit, or frame
+
+	lastTime int64 // store time of the last good record
 }
 
 // headBytes covers the header of any frame.
@@ -158,6 +161,9 @@ func (w *walker) segment(pos, segEnd int64) error {
 			if w.open == nil {
 				w.open = &damage{from: pos, err: err}
 			}
+			if f, ok := w.f.(badFile); ok {
+				f.doubt(w.buf[:w.n], w.start-w.seg.start)
+			}
 			if pos, err = w.resync(pos+1, have); err != nil {
 				return err
 			}
@@ -209,6 +215,9 @@ func (w *walker) segment(pos, segEnd int64) error {
 		if !inUnit {
 			w.last = append(w.last[:0], head...)
 		}
+		if kind == engine.FrameRecord {
+			w.lastTime = rec.StoreTimestamp
+		}
 		if kind == engine.FrameRecord && w.v.record != nil {
 			if err := w.v.record(pos, raw, &rec); err != nil {
 				return err
@@ -228,6 +237,7 @@ func (w *walker) settle(pos int64, head []byte) error {
 	d := *w.open
 	w.open = nil
 	d.to = pos
+	d.lastTime = w.lastTime
 	d.before = bytes.Clone(w.last)
 	d.after = bytes.Clone(head)
 	if w.v.damaged == nil {
@@ -328,7 +338,11 @@ func (w *walker) frame(pos, have int64, r *message.Record) ([]byte, engine.Frame
 			// Recovery cuts a torn record. If a good frame follows, a broker has kept the record and gone on.
 			size := n
 			var next message.Record
-			if _, _, err := w.frame(pos+int64(size), have, &next); err != nil {
+			_, _, err := w.frame(pos+int64(size), have, &next)
+			if errors.As(err, new(*os.PathError)) {
+				return nil, 0, err
+			}
+			if err != nil {
 				return nil, 0, engine.ErrTorn
 			}
 			// Reading the next frame may have refilled the buffer, which r aliases.
@@ -471,6 +485,15 @@ func (w *walker) resync(pos, have int64) (int64, error) {
 		pos++
 	}
 	return -1, nil
+}
+
+// readLog returns n bytes of the log at pos, or fewer if their file ends or is missing.
+func (s *Store) readLog(pos, n int64) ([]byte, error) {
+	name, off := s.segmentAt(pos)
+	if off < 0 {
+		return nil, nil
+	}
+	return s.disk.readRange(extent{name, off, int(n)}, false)
 }
 
 // lastUsed returns the end of the last non-zero byte at or after pos, or pos if there is none.

@@ -82,6 +82,7 @@ type RepairReport struct {
 
 	Filled       []Filled       `json:"filled,omitempty"`
 	LostMessages []LostMessages `json:"lostMessages,omitempty"` // as far as queues and corrupt bytes name them
+	Unreadable   []string       `json:"unreadable,omitempty"`   // files whose unreadable pages are zeros in the copy
 
 	Queues       int   `json:"queues"`
 	QueueEntries int64 `json:"queueEntries"`
@@ -461,6 +462,9 @@ func (r *repairer) derive(ctx context.Context) error {
 	rep, err := engine.Derive(ctx, r.engineOptions(root))
 	if err == nil && rep.CutBytes > 0 {
 		err = fmt.Errorf("the log still ends at %d (%s): what follows is in %v", rep.End, rep.CutReason, rep.Broken)
+	}
+	if err == nil && rep.End < r.end && !blankOnly(r.s, rep.End, r.end) {
+		err = fmt.Errorf("the log reads only to %d of %d: check the disk, and run the command again", rep.End, r.end)
 	}
 	if err != nil {
 		return fmt.Errorf("rebuild queues and index: %w", err)

@@ -1,6 +1,7 @@
 package storetool
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,6 +79,11 @@ func (r *repairer) copy(ctx context.Context) (err error) {
 		}
 	}
 
+	if err := r.confirm(); err != nil {
+		return err
+	}
+	r.rep.Unreadable = r.s.disk.files()
+
 	// Sync before the rename, so that a crash cannot leave an incomplete copy under the final name.
 	if err := r.fs.SyncFS(r.root); err != nil {
 		return err
@@ -91,6 +97,16 @@ func (r *repairer) copy(ctx context.Context) (err error) {
 	r.place(to)
 	r.rep.Dir = to
 	return r.fs.SyncDir(path.Dir(to))
+}
+
+// confirm returns an error unless the reads so far justify a loss.
+func (r *repairer) confirm() error {
+	err := r.s.disk.confirm()
+	// The next read may succeed, and a write to a bad page may not.
+	if bad := r.s.disk.files(); len(bad) > 0 && r.o.InPlace {
+		return fmt.Errorf("%s: %w: repair into a copy, on another disk with --to", bad[0], vfs.ErrIO)
+	}
+	return err
 }
 
 // place sets the directories of the result.
@@ -268,9 +284,8 @@ func (r *repairer) inPlace(ctx context.Context) error {
 	r.rep.Dir = o.Dir
 	withIndex := r.withIndex()
 
-	// The next read may succeed, and a write to a bad page may not.
-	if bad := r.s.disk.files(); len(bad) > 0 {
-		return fmt.Errorf("%s: %w: repair into a copy, on another disk with --to", bad[0], vfs.ErrIO)
+	if err := r.confirm(); err != nil {
+		return err
 	}
 	if err := r.strangers(r.fs.Rename); err != nil {
 		return err
@@ -366,7 +381,7 @@ func (r *repairer) cutInPlace(ctx context.Context) error {
 		// which the log begins.
 		if seg.start >= cut && i > 0 {
 			used, err := r.s.usedIn(seg.start, seg.start+seg.have)
-			if err != nil {
+			if err = cmp.Or(err, r.confirm()); err != nil {
 				return err
 			}
 			if used == seg.start && seg.size <= size {
@@ -393,6 +408,9 @@ func (r *repairer) cutInPlace(ctx context.Context) error {
 
 		from := max(cut, seg.start)
 		if err := r.keep(ctx, cutPrefix, from, seg.start+size); err != nil {
+			return err
+		}
+		if err := r.confirm(); err != nil {
 			return err
 		}
 		if err := r.zero(seg, from); err != nil {

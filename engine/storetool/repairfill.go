@@ -35,7 +35,7 @@ func (r *repairer) fill(ctx context.Context) error {
 	o := r.s.o
 	o.FS = r.fs
 	o.CommitLogDir = r.logDir
-	files := engine.Options{FS: r.fs, CommitLogDir: r.logDir, SegmentBytes: o.SegmentBytes}
+	files := engine.Options{FS: r.s.disk, CommitLogDir: r.logDir, SegmentBytes: o.SegmentBytes}
 	size := o.SegmentBytes
 	for _, d := range r.holes {
 		h := engine.Hole{From: d.from, To: d.to, SegmentBytes: size, Before: d.before, After: d.after}
@@ -51,6 +51,9 @@ func (r *repairer) fill(ctx context.Context) error {
 			return [][]byte{all}, nil
 		}
 		h.Write = func(pos int64, b []byte) error {
+			if err := r.confirm(); err != nil {
+				return err
+			}
 			if err := r.writeLog(pos, b); err != nil || !message.IsBlank(b) {
 				return err
 			}

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -106,8 +104,7 @@ func (p *planner) damaged(d damage) {
 	if r.rep.Cut >= 0 {
 		return
 	}
-	// Apache does not erase what it truncates, so records after the end of its queues are stale.
-	if !r.s.oursLast && !r.o.Salvage && p.known > 0 && d.from >= p.known {
+	if !r.o.Salvage && r.s.staleAfter(d, p.known) {
 		r.rep.Cut = d.from
 		r.rep.CutReason = d.err.Error()
 		return
@@ -233,21 +230,15 @@ type claim struct {
 
 // readClaims notes the claims of the corrupt records in the first part of a hole.
 func (r *repairer) readClaims(d damage) error {
-	name, off := r.s.segmentAt(d.from)
-	if off < 0 || d.zeros {
+	if d.zeros {
 		return nil
 	}
-	f, err := r.s.o.FS.OpenFile(name, os.O_RDONLY, 0)
+	b, err := r.s.readLog(d.from, min(d.to-d.from, 8*readAhead))
 	if err != nil {
 		return err
 	}
-	b := make([]byte, min(d.to-d.from, 8*readAhead))
-	n, err := f.ReadAt(b, off)
-	_ = f.Close() // read only
-	if err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
 
+	n := len(b)
 	var rec message.Record
 	for i := range n {
 		pos := d.from + int64(i)

@@ -100,6 +100,7 @@ type Store struct {
 	holder      int                        // process that has it open, 0: none
 	corrupt     bool                       // cut, and the original of a range that was repaired or filled
 	cut         bool                       // a copy of a part of the log, see OpenCuts
+	skipped     int64                      // see SkippedBytes
 }
 
 // file is one file of a queue of files.
@@ -130,7 +131,7 @@ type queueFiles struct {
 // Open reads the layout of a store directory. It writes nothing. Errors: [ErrNoStore], a
 // [*SizeError] when a size has to be given, or one of the file system.
 func Open(o Options) (*Store, error) {
-	disk := &badDisk{cmp.Or(o.FS, vfs.OS), map[string]int64{}}
+	disk := newBadDisk(o.FS)
 	o.FS = disk
 	vfs.ToSlash(&o.Dir, &o.CommitLogDir, &o.QueueDir, &o.IndexDir)
 	o.CommitLogDir = cmp.Or(o.CommitLogDir, path.Join(o.Dir, "commitlog"))

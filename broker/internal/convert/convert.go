@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"net/netip"
 	"path"
 	"path/filepath"
@@ -20,6 +21,7 @@ import (
 	"rmq/broker/tablelog"
 	"rmq/engine"
 	"rmq/engine/storetool"
+	"rmq/internal/evidence"
 	"rmq/internal/vfs"
 	"rmq/message"
 	"rmq/replication"
@@ -35,6 +37,8 @@ type ConvertOptions struct {
 	Member *conf.Config
 	// Progress is called after each GiB with the bytes that are converted and those of the whole log. It may be nil.
 	Progress func(done, all int64)
+	// Logger gets a line for the records that are left out, and for each file that its backup replaces. It may be nil.
+	Logger *slog.Logger
 }
 
 // Converted describes the result of [broker.Convert].
@@ -57,7 +61,9 @@ func Run(ctx context.Context, o ConvertOptions, specs []tables.Spec) (*Converted
 	if err != nil {
 		return nil, err
 	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	v := &conversion{
+		specs:  specs,
 		o:      o,
 		fs:     source.Options().FS,
 		source: source,
@@ -68,11 +74,17 @@ func Run(ctx context.Context, o ConvertOptions, specs []tables.Spec) (*Converted
 	if err := v.check(); err != nil {
 		return nil, inputError{err}
 	}
-	if err := v.loadTables(specs); err != nil {
+	if err := v.loadTables(); err != nil {
 		return nil, err
 	}
 	if err := v.run(ctx); err != nil {
 		return nil, err
+	}
+	for topic, n := range v.result.Deleted {
+		evidence.LeaveOut.Record(o.Logger, n).Info("records left out", "why", "their topic was deleted", "topic", topic)
+	}
+	if n := v.result.Repeated; n > 0 {
+		evidence.LeaveOut.Record(o.Logger, n).Info("records left out", "why", "earlier records have their queue offsets")
 	}
 	return &v.result, nil
 }
@@ -89,6 +101,7 @@ type conversion struct {
 	o      ConvertOptions
 	fs     vfs.FS
 	source *storetool.Store
+	specs  []tables.Spec
 	seed   *raftlog.Seed
 	host   netip.AddrPort // the store host of the new records
 	result Converted
@@ -227,6 +240,9 @@ func (v *conversion) write(ctx context.Context, root string) (err error) {
 		v.next[topicQueue{q.Topic, q.Queue}] = q.Next
 	}
 
+	if err := v.confirmTables(); err != nil {
+		return err
+	}
 	if err := v.writeTables(); err != nil {
 		return err
 	}

@@ -1,11 +1,13 @@
 package convert
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/delay"
@@ -25,7 +27,8 @@ type sourceTables struct {
 	tags  map[int32]int64 // of the last record of each table
 
 	timer      timer.State
-	timerMoved bool // timer.Log is a position of the new log
+	timerCheck []byte // the file, as it was read
+	timerMoved bool   // timer.Log is a position of the new log
 
 	deletions      movedDeletions
 	deletionsQueue int32
@@ -44,13 +47,13 @@ type unchangedFS struct{ vfs.FS }
 func (unchangedFS) Rename(_, _ string) error { return nil }
 
 // loadTables reads the files below config of the source.
-func (v *conversion) loadTables(specs []tables.Spec) error {
+func (v *conversion) loadTables() error {
 	dir := path.Join(v.source.Options().Dir, "config")
-	files := tables.NewFileMetaLog(unchangedFS{v.fs}, dir, nil)
+	files := tables.NewFileMetaLog(unchangedFS{v.fs}, dir, v.o.Logger)
 	v.tables.tags = map[int32]int64{}
 
 	var timerDoc []byte
-	for _, t := range specs {
+	for _, t := range v.specs {
 		if t.Name == metadata.DeletionsName {
 			v.tables.deletionsQueue = t.Queue
 		}
@@ -72,6 +75,7 @@ func (v *conversion) loadTables(specs []tables.Spec) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	v.tables.timerCheck = check
 	if delay.OwnCheckpoint(check) || timerDoc != nil && delay.CheckApachePage(check) != nil {
 		check = nil
 	}
@@ -82,6 +86,19 @@ func (v *conversion) loadTables(specs []tables.Spec) error {
 	kept := path.Join(dir, names.KeptChangesName)
 	if _, err := v.fs.Stat(kept); err == nil {
 		v.result.KeptChanges = kept
+	}
+	return nil
+}
+
+// confirmTables reads the files again. After one bad read an older backup would replace a sound file.
+func (v *conversion) confirmTables() error {
+	again := &conversion{fs: v.fs, source: v.source, specs: v.specs}
+	if err := again.loadTables(); err != nil {
+		return err
+	}
+	same := func(a, b sourceFile) bool { return bytes.Equal(a.text, b.text) }
+	if !slices.EqualFunc(v.tables.files, again.tables.files, same) || !bytes.Equal(v.tables.timerCheck, again.tables.timerCheck) {
+		return fmt.Errorf("two reads of %s/config gave different bytes: check the disk, and run the command again", v.source.Options().Dir)
 	}
 	return nil
 }

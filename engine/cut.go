@@ -13,6 +13,7 @@ import (
 	"rmq/engine/format"
 	"rmq/engine/internal/layout"
 	"rmq/engine/mappedfile"
+	"rmq/internal/evidence"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -105,6 +106,7 @@ func (s *Store) zeroTails(end int64, tails []segmentTail, reason error) error {
 	if err := s.sums.forget(end, math.MaxInt64); err != nil {
 		return err
 	}
+	before := s.report.CutBytes
 	for _, t := range tails {
 		if t.kept != "" {
 			s.report.Broken = append(s.report.Broken, t.kept)
@@ -119,7 +121,7 @@ func (s *Store) zeroTails(end int64, tails []segmentTail, reason error) error {
 		if reason != nil {
 			s.report.CutReason = reason.Error()
 		}
-		s.o.Logger.Warn("removed the end of the log",
+		evidence.Truncate.Record(s.o.Logger, s.report.CutBytes-before).Warn("removed the end of the log",
 			"from", end, "bytes", s.report.CutBytes, "messages", s.report.CutRecords,
 			"why", s.report.CutReason, "copies", s.report.Broken)
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/evidence"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/message"
@@ -16,7 +17,8 @@ import (
 
 const (
 	readerPatience = time.Second            // a reader's wait for a repair
-	repairPause    = 250 * time.Millisecond // between two attempts of a repair
+	repairPause    = 250 * time.Millisecond // between two attempts of a repair, at first
+	maxRepairPause = 2 * time.Second
 	maxRepairJobs  = 256
 )
 
@@ -30,18 +32,33 @@ type healer struct {
 	// walked is where the last walk from the start of a segment has stopped, and cuts belongs to it.
 	walked, cuts int64
 
-	mu   sync.Mutex // guards jobs and their fields
-	jobs []*repairJob
+	mu         sync.Mutex // guards the next fields, and those of the jobs
+	jobs       []*repairJob
+	unexported map[int64]time.Time // when an export has first met the bad sector at a position
 
 	repairs, repairedBytes atomic.Int64
 	losses, lostBytes      atomic.Int64
 	logged                 run.Seldom
 }
 
+func newHealer(s *Store) *healer {
+	return &healer{
+		s:          s,
+		wake:       make(chan struct{}, 1),
+		unexported: map[int64]time.Time{},
+	}
+}
+
+// backOff returns the pause before the next attempt of a repair that has failed since then.
+func backOff(since time.Time) time.Duration {
+	return min(max(time.Since(since)/32, repairPause), maxRepairPause)
+}
+
 // repairJob is a range that a reader needs sound.
 type repairJob struct {
 	from, to int64
 	since    time.Time
+	doubt    doubt
 	giveUp   bool
 	err      error         // of the last attempt
 	tried    chan struct{} // closed after the next attempt
@@ -199,7 +216,7 @@ func (h *healer) run(ctx context.Context) error {
 			h.attempt(ctx, j)
 		}
 		if len(jobs) > 0 {
-			run.Sleep(ctx, repairPause, h.wake)
+			run.Sleep(ctx, backOff(jobs[len(jobs)-1].since), h.wake)
 			continue
 		}
 		select {
@@ -216,13 +233,12 @@ func (h *healer) attempt(ctx context.Context, j *repairJob) {
 	was := *j
 	h.mu.Unlock()
 
-	// A bad sector that no replica can fill keeps the sound copies of its neighbours, and of the rest of its segment,
-	// from being written. So a node with replicas gives it up, and until then its readers wait.
-	replicated := len(h.s.o.Replicas()) > 0
-	sectorGone := replicated && time.Since(was.since) >= sectorPatience
-	err := h.heal(ctx, &was, sectorGone)
+	lasted := was.doubt.hasLasted()
+	err := h.heal(ctx, &was, lasted)
+	was.doubt.note(err)
 	path := h.s.segmentPath(was.from)
-	unreadable := errors.Is(err, vfs.ErrIO) && !errors.Is(err, ErrRepairing) && (!replicated || sectorGone)
+	// A node with replicas gives a bad sector up, and until then its readers wait.
+	unreadable := isBadSector(err) && (lasted || len(h.s.o.Replicas()) == 0)
 	switch {
 	case err == nil || errors.Is(err, ErrOffsetTooSmall):
 		err = nil
@@ -239,6 +255,7 @@ func (h *healer) attempt(ctx context.Context, j *repairJob) {
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	j.doubt = was.doubt
 	if j.from != was.from || j.to != was.to || j.giveUp != was.giveUp {
 		return // add has woken the next round
 	}
@@ -252,7 +269,7 @@ func (h *healer) attempt(ctx context.Context, j *repairJob) {
 
 // heal repairs every hole that overlaps j, and those before it in its segment. Only a walk from the start of the
 // segment finds the true frames: a body may contain anything.
-func (h *healer) heal(ctx context.Context, j *repairJob, sectorGone bool) error {
+func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
 	s, l := h.s, h.s.log
 	from, to, giveUp := j.from, j.to, j.giveUp
 	cuts := l.cuts.Load()
@@ -292,8 +309,7 @@ func (h *healer) heal(ctx context.Context, j *repairJob, sectorGone bool) error 
 			mayFill: next < limit || giveUp || !l.endsRaw(),
 			giveUp:  giveUp,
 			file:    file,
-
-			sectorGone: sectorGone && next-pos <= MaxReplicaRead,
+			lasted:  lasted,
 		}
 		if err := r.run(ctx); err != nil {
 			return err
@@ -323,7 +339,7 @@ func (h *healer) repaired(from, to int64, source string, cause error) {
 func (h *healer) lost(from, to int64, messages, kept []string, cause error) {
 	h.losses.Add(1)
 	h.lostBytes.Add(to - from)
-	h.s.o.Logger.Error("corruption: the log is damaged and no replica has an intact copy: "+
+	evidence.Fill.Record(h.s.o.Logger, to-from).Error("corruption: the log is damaged and no replica has an intact copy: "+
 		"the messages in this range are lost",
 		"path", h.s.segmentPath(from), "from", from, "to", to, "messages", messages, "kept", kept, "why", cause)
 }
@@ -392,11 +408,12 @@ func (s *Store) afterFiller(pos, end int64) (next int64, ok bool) {
 }
 
 // walkReadable is walkSound that also passes over bad sectors of which no replica has the records. The healer has named
-// them, and one such page must not stop every scan.
+// them, and one such page must not stop every scan. mayPass, unless it is nil, decides for each of them.
 func (s *Store) walkReadable(
 	ctx context.Context,
 	r *logReader,
 	pos, end int64,
+	mayPass func(from, to int64) bool,
 	visit func(pos int64, rec *message.Record) bool,
 ) (int64, error) {
 	for {
@@ -421,9 +438,15 @@ func (s *Store) walkReadable(
 			}
 			pos = frame.end
 		}
+		if pos >= end {
+			return pos, nil
+		}
 		next, _ := file.nextSound(file.afterCorrupt(pos, end), end, end)
-		if file.err != nil || next-pos > MaxReplicaRead {
+		if file.err != nil || next-pos > MaxReplicaRead || !s.fileCopy().showsData(s.first(), next) {
 			return pos, err // more than a few sectors: the disk may come back
+		}
+		if mayPass != nil && !mayPass(pos, next) {
+			return pos, fmt.Errorf("%w: %w", ErrRepairing, err)
 		}
 		pos = next
 	}

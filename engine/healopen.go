@@ -2,10 +2,12 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"time"
 
 	"rmq/engine/format"
@@ -14,10 +16,6 @@ import (
 	"rmq/internal/vfs"
 	"rmq/message"
 )
-
-// sectorPatience is how long a node with replicas reads a bad sector again before it gives up the only copy of its
-// records.
-const sectorPatience = 10 * time.Second
 
 // promised returns the position up to which the last process may have acknowledged the log, as far as that is known.
 // The log was whole below it, so whatever is wrong there is corruption and not a torn write.
@@ -48,6 +46,9 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 	if ld.closedAt(pos) {
 		return false, nil
 	}
+	if sound, err := s.misread(pos, promised, cause); sound || err != nil {
+		return sound, err
+	}
 	file := s.fileCopy()
 	last, err := s.lastWritten(file, pos, promised)
 	unreadable := errors.Is(cause, vfs.ErrIO)
@@ -56,6 +57,9 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 	}
 	limit := max(s.files.Next(), promised)
 	next, follows := file.nextSound(file.afterCorrupt(pos, limit), last, limit)
+	if file.err != nil {
+		return false, file.err
+	}
 	// Apache leaves stale records after the end of its log. Its queues tell them from those after a hole.
 	if s.report.Adopted && !unreadable && s.queues.maxPos() <= next {
 		return false, nil
@@ -78,8 +82,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 	if !follows {
 		to = max(promised, pos+1)
 	}
-	// A node with replicas must start. It gives up a few bad sectors that no replica has, but not a whole disk.
-	mayGiveUp := !alone && to-pos <= MaxReplicaRead
+	var failing doubt
 	for began := time.Now(); ; {
 		r := &repair{
 			s:       s,
@@ -88,24 +91,31 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 			limit:   limit,
 			cause:   cause,
 			mayFill: follows && !torn,
-			file:    file,
+			file:    s.fileCopy(),
+			lasted:  failing.hasLasted(),
 
-			sectorGone: mayGiveUp && time.Since(began) >= sectorPatience,
+			filesMissing: len(ld.missing) > 0,
 		}
 		err = r.run(ctx)
+		// An end that cannot be read is truncated only if a replica is proven to reach as far.
+		mayDrop := !r.mayFill && (r.ownUnknown == nil || r.replicaReaches(to))
+		if err != nil && !r.mayFill && !mayDrop {
+			err = r.ownUnknown
+		}
+		failing.note(err)
 		switch {
 		case ctx.Err() != nil:
 			return false, context.Cause(ctx)
 		case err == nil || r.reached > pos:
 			return true, nil
-		case !r.mayFill && (!alone || r.unreadable == nil):
+		case mayDrop:
 			reached := max(last, promised)
 			if !alone && !follows && pos < promised {
 				reached = promised // a misdirected page goes on beyond the end, and no replica has that part
 			}
 			s.report.Dropped = &Dropped{From: pos, To: reached, Reason: cause, PowerCut: powerCut}
 			return false, nil
-		case mayGiveUp && !r.sectorGone && errors.Is(err, vfs.ErrIO): // the next read may succeed
+		case isBadSector(err) && !alone && !r.lasted: // the next read may succeed
 		case !errors.Is(err, ErrRepairing):
 			return false, err
 		}
@@ -116,10 +126,36 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 				"path", s.segmentPath(pos), "from", pos, "to", to, "why", cause, "err", err,
 				"fix", "start the replica; or stop this node and give the corrupt messages up with '"+s.o.repairCommand()+" --in-place'")
 		}
-		if !run.Sleep(ctx, repairPause, nil) {
+		if !run.Sleep(ctx, backOff(began), nil) {
 			return false, context.Cause(ctx)
 		}
 	}
+}
+
+// misread reports whether the frame at pos is sound although the scan has stopped there. Zeros look like the end of the
+// log, so they count only if they stay, and if the disk returns data elsewhere.
+func (s *Store) misread(pos, promised int64, cause error) (bool, error) {
+	if errors.As(cause, new(*FileError)) || s.report.Adopted {
+		return false, nil
+	}
+	for range surveys {
+		file := s.fileCopy()
+		if _, err := file.frameAt(pos, s.files.Next()); err == nil {
+			return true, nil
+		}
+	}
+	if file := s.fileCopy(); pos >= promised && pos > s.first() && !file.showsData(s.first(), pos) {
+		return false, cmp.Or[error](file.err, &CorruptionError{Path: s.segmentPath(pos), Offset: pos, What: "the log reads as zeros"})
+	}
+	return false, nil
+}
+
+// replicaReaches reports whether a replica has a sound frame, of any history, with the byte before end.
+func (r *repair) replicaReaches(end int64) bool {
+	return slices.ContainsFunc(r.sources[ownSources:], func(src *donor) bool {
+		at, _ := src.verify(src.frameBefore(end-1, r.s.first(), r.limit), end, r.limit)
+		return at >= end
+	})
 }
 
 // asBadSector makes an I/O error of the recovery at pos a [CorruptionError], so that the refusal has the cure.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"fmt"
 
 	"rmq/message"
 )
@@ -29,6 +28,7 @@ type logCopy struct {
 	bytesRead int
 
 	badPage error // the first I/O error that was replaced by zeros
+	sawData bool  // a read has returned a byte that is not zero
 }
 
 // headBytes covers the header of any frame, and with it the fields that contradict a corrupt length.
@@ -58,6 +58,7 @@ func (c *logCopy) bytes(pos int64, n int, limit int64) []byte {
 			c.forget()
 			return nil
 		}
+		c.sawData = c.sawData || len(trimZeros(c.buf)) > 0
 	}
 	return c.buf[pos-c.start : min(int64(len(c.buf)), limit-c.start)]
 }
@@ -170,6 +171,17 @@ func (l *CommitLog) hasFiller(frame []byte, pos int64) (found bool) {
 		found = found || rec.IsFiller()
 	})
 	return found
+}
+
+// blankMayHide reports whether the blank at pos may replace lost records: the next frame would have fitted into it, or
+// bytes follow its head.
+func (c *logCopy) blankMayHide(pos, limit int64) bool {
+	end := c.l.segmentEnd(pos)
+	if len(trimZeros(c.bytes(pos+blankBytes, headBytes, pos+blankBytes+headBytes))) > 0 {
+		return true
+	}
+	next, err := c.frameAt(end, limit)
+	return err != nil || next.blank || int64(len(next.b))+blankBytes <= end-pos
 }
 
 // verify walks from pos, where a frame begins, until it has passed to. It returns where it has stopped, and why if
@@ -331,22 +343,4 @@ func (s *Store) memoryCopy() *logCopy {
 		return nil
 	}
 	return &logCopy{l: s.log, name: "memory", read: read}
-}
-
-// replicaCopy returns the copy of a replica. fetch is its ReadAt.
-func (s *Store) replicaCopy(name string, fetch func(pos int64, n int) ([]byte, error)) *logCopy {
-	read := func(pos int64, b []byte) error {
-		for len(b) > 0 {
-			n := min(len(b), MaxReplicaRead)
-			got, err := fetch(pos, n)
-			if err != nil {
-				return fmt.Errorf("%s: %w", name, err)
-			}
-			clear(b[copy(b[:n], got):n])
-			b = b[n:]
-			pos += int64(n)
-		}
-		return nil
-	}
-	return &logCopy{l: s.log, name: name, read: read}
 }

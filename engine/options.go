@@ -132,6 +132,9 @@ type Options struct {
 	Replicas func() []Replica
 	// Archive has the older part of the log; nil: nothing has.
 	Archive Archive
+	// Unreachable returns an error if a copy that this node cannot read may have pos, such as an archive that is switched
+	// off. Corrupt records there are not given up. nil: there is no such copy.
+	Unreachable func(pos int64) error
 	// Dropping is called by [Open] before it truncates an end of the log that may have been acknowledged. An owner with
 	// replicas records here that this node must catch up before it counts again. An error ends Open. nil: nothing is
 	// called.

@@ -266,7 +266,7 @@ func (s *Store) addRepaired(r *ReadResult, at queueSlot, e format.CQEntry, from 
 	if err := s.repairRange(e.Offset, int(e.Size)); err != nil {
 		return err
 	}
-	return s.addRange(r, at, e.Offset, int(e.Size), fromFile)
+	return s.unlessUnsteady(s.addRange(r, at, e.Offset, int(e.Size), fromFile), at, e.Offset)
 }
 
 // addDoubted adds the record of an entry that may be corrupt, so it verifies bytes from memory too. It leaves the parsed
@@ -404,12 +404,12 @@ func (s *Store) Lookup(pos int64) (*ReadResult, error) {
 
 	// A corrupt head looks like a wrong position, so both go to the repair. Memory needs none.
 	n, err := s.addAt(r, pos)
-	suspect := errors.Is(err, ErrNotFound) || IsDamage(err) || isUnreadable(err)
-	if suspect && !s.inMemory(pos) {
+	if isSuspect(err) && !s.inMemory(pos) {
 		if err := s.repairRange(pos, n); err != nil {
 			return r, err
 		}
 		_, err = s.addAt(r, pos)
+		err = s.unlessUnsteady(err, queueSlot{}, pos)
 	}
 	if err == nil && r.rec.IsFiller() {
 		r.drop()
@@ -658,5 +658,5 @@ func (s *Store) Scan(ctx context.Context, pos int64, f func(pos int64, rec *mess
 	visit := func(at int64, r *message.Record) bool {
 		return ctx.Err() == nil && f(at, r)
 	}
-	return s.walkReadable(ctx, reader, pos, s.log.visible.Load(), visit)
+	return s.walkReadable(ctx, reader, pos, s.log.visible.Load(), nil, visit)
 }

@@ -2,13 +2,12 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
-	"time"
 
 	"rmq/engine/internal/layout"
+	"rmq/internal/evidence"
 	"rmq/message"
 )
 
@@ -17,8 +16,7 @@ import (
 //	... sound | corrupt ... corrupt | sound ...
 //	          from                  to
 //
-// It takes each frame from the first copy that has it. What no copy has is lost, but only once every replica has
-// answered.
+// It takes each frame from the first copy that has it. What no copy has is lost, with the proof of [repair.survey].
 type repair struct {
 	s        *Store
 	from, to int64
@@ -29,26 +27,16 @@ type repair struct {
 	giveUp   bool  // also if a replica does not answer, or the disk cannot be read
 	// unreadable is an I/O error inside the hole. Such bytes are not given up unasked: the next read may succeed.
 	unreadable error
-	// sectorGone gives such bytes up once every replica has answered.
-	sectorGone bool
+	// ownUnknown is the reason for which a survey could not rule out that this node has the records.
+	ownUnknown   error
+	lasted       bool // bad pages and zeros have lasted for sectorPatience
+	filesMissing bool // this node's zeros are those of segments that the start has created
 
 	file    *logCopy
 	sources []*donor
 	pending []byte // sound frames that are not written yet
 	reached int64  // the hole is closed up to here
 }
-
-// donor is a copy from which a repair may take frames.
-type donor struct {
-	*logCopy
-	shared int64 // its history is known to be ours up to here
-}
-
-// replicaTimeout bounds one request to a replica.
-const replicaTimeout = 3 * time.Second
-
-// errNoCopy ends a repair that may not fill.
-var errNoCopy = errors.New("no replica has an intact copy")
 
 // run closes the hole. Frames that it has found stay repaired after an error.
 func (r *repair) run(ctx context.Context) error {
@@ -73,15 +61,31 @@ func (r *repair) run(ctx context.Context) error {
 	}
 
 	for at < r.to && ctx.Err() == nil {
-		f, name, ok := r.find(at)
+		f, name, ok := r.findOriginal(at)
 		if !ok {
-			err := finish()
-			if err == nil {
-				at, err = r.fill(at, before)
+			f, name, ok = r.findStandIn(at, evidence.Unknown)
+		}
+		var lost loss
+		if !ok {
+			var err error
+			lost, err = r.survey(at)
+			switch evidence.Of(err) {
+			case evidence.Here:
+				continue
+			case evidence.Unknown:
+				return cmp.Or(finish(), err)
+			case evidence.Gone:
+				f, name, ok = r.findStandIn(at, evidence.Gone)
 			}
-			if err != nil {
+		}
+		if !ok {
+			if err := finish(); err != nil {
 				return err
 			}
+			if err := r.fill(at, lost, before); err != nil {
+				return err
+			}
+			at = lost.to
 			begun, r.reached = at, at
 			before = nil
 			continue
@@ -102,111 +106,43 @@ func (r *repair) run(ctx context.Context) error {
 	return errors.Join(finish(), context.Cause(ctx))
 }
 
-// findSources lists the other copies, and finds out which of them have our history.
-func (r *repair) findSources(ctx context.Context) {
-	s := r.s
-	memory := s.memoryCopy()
-	r.sources = []*donor{{memory, r.limit}, {s.diskCopy(), r.limit}}
-	anchors := r.anchors(memory)
-	replicas := s.o.Replicas()
-	if s.o.Archive != nil && r.from < s.o.Archive.Shared() {
-		replicas = append(slices.Clone(replicas), s.o.Archive)
-	}
-	for _, replica := range replicas {
-		fetch := func(pos int64, n int) ([]byte, error) {
-			ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
-			defer cancel()
-			return replica.ReadAt(ctx, pos, n)
-		}
-		src := &donor{logCopy: s.replicaCopy(replica.Name(), fetch)}
-		for _, a := range anchors {
-			if bytes.HasPrefix(src.bytes(a.pos, len(a.head), r.limit), a.head) {
-				src.shared = r.limit
-				break
-			}
-		}
-		src.bytes(r.from, headBytes, r.limit) // a replica that is not asked cannot be missed
-		if h, ok := replica.(History); ok && src.err == nil {
-			src.shared = max(src.shared, h.Shared())
-		}
-		r.traceLineage(src, anchors)
-		r.sources = append(r.sources, src)
-	}
-}
-
-// traceLineage extends the history that src shares to its last frame in the hole that precedes an anchor.
-func (r *repair) traceLineage(src *donor, anchors []anchor) {
-	lineage, ok := r.s.log.o.Framing.(Lineage)
-	for pos := max(r.from, src.shared); ok; {
-		if pos, ok = src.nextSound(pos, r.to, r.limit); !ok {
-			return
-		}
-		f, _ := src.frameAt(pos, r.limit) // nextSound has seen it
-		precedes := func(a anchor) bool { return lineage.Precedes(f.b, a.head) }
-		if !f.blank && slices.ContainsFunc(anchors, precedes) {
-			src.shared = f.end
-		}
-		pos = f.end
-	}
-}
-
-// anchor is the head of a sound frame. A log that has it at the same position has the same history before it: a record
-// carries the times and hosts of its birth, a unit its term.
-type anchor struct {
-	pos  int64
-	head []byte
-}
-
-// anchors returns frames after the hole, some of them far apart, since a replica may have corruption nearby too.
-func (r *repair) anchors(memory *logCopy) (found []anchor) {
-	l := r.s.log
-	add := func(c *logCopy, from int64) {
-		pos, ok := c.nextSound(from, min(from+MaxReplicaRead, r.limit), r.limit)
-		if !ok {
-			return
-		}
-		// Blanks and fillers are the same in every history.
-		if f, err := c.frameAt(pos, r.limit); err == nil && !f.blank && !l.hasFiller(f.b, pos) {
-			found = append(found, anchor{pos, bytes.Clone(f.b[:min(len(f.b), headBytes)])})
-		}
-	}
-	for _, from := range []int64{r.to, r.to + 2*pageBytes, r.to + MaxReplicaRead, l.segmentEnd(r.to)} {
-		add(r.file, from)
-	}
-	if chunks := *l.chunks.list.Load(); len(chunks) > 0 {
-		add(memory, max(chunks[0].start, r.from))
-	}
-	if last := r.s.heal.last; last.pos >= r.from && last.head != nil && r.cuts == 0 {
-		found = append(found, last)
-	}
-	return found
-}
-
-// find returns a sound frame for the position, and the name of the copy that has it.
-func (r *repair) find(pos int64) (soundFrame, string, bool) {
-	l := r.s.log
-	var last soundFrame // the last resort
-	var lastName string
+// findOriginal returns a sound frame for the position, and the name of the copy that has it. It passes over the blanks
+// and fillers of replicas: they may stand for records that the replica has lost, and that another copy has.
+func (r *repair) findOriginal(pos int64) (soundFrame, string, bool) {
 	for i, src := range r.sources {
-		if r.endIsGone(src, pos) {
-			continue
-		}
-		f, err := src.frameAt(pos, r.limit)
-		if err != nil || f.end > src.shared && !r.resembles(f, pos) {
-			continue
-		}
-		// A replica's blank or filler may stand for records that it has lost, and that another copy has.
-		if i < ownSources || !f.blank && !l.hasFiller(f.b, pos) {
+		if f, ok := r.take(src, pos); ok && (i < ownSources || !f.blank && !r.s.log.hasFiller(f.b, pos)) {
 			return f, src.name, true
 		}
-		if f.end <= r.to {
-			last, lastName = f, src.name
+	}
+	f, ok := r.merge(pos, false)
+	if !ok {
+		f, ok = r.merge(pos, true)
+	}
+	return f, "parts of several copies", ok
+}
+
+// findStandIn returns the blank or the filler that a replica has at pos, if outcome allows to take it.
+func (r *repair) findStandIn(pos int64, outcome evidence.Outcome) (soundFrame, string, bool) {
+	for _, src := range r.sources[ownSources:] {
+		f, ok := r.take(src, pos)
+		if !ok || f.end > r.to {
+			continue
+		}
+		f.b = bytes.Clone(f.b)
+		if outcome == evidence.Gone || f.blank && r.waitsFor(pos, pos+blankBytes) == nil && !src.blankMayHide(pos, r.limit) {
+			return f, src.name, true
 		}
 	}
-	if f, ok := r.merge(pos); ok {
-		return f, "parts of several copies", true
+	return soundFrame{}, "", false
+}
+
+// take returns the frame that src has at pos, if it is sound and of our history.
+func (r *repair) take(src *donor, pos int64) (soundFrame, bool) {
+	if r.endIsGone(src, pos) {
+		return soundFrame{}, false
 	}
-	return last, lastName, last.b != nil && r.waitsFor() == nil
+	f, err := src.frameAt(pos, r.limit)
+	return f, err == nil && (f.end <= src.shared || r.resembles(f, pos))
 }
 
 // endIsGone reports whether the record that src has at pos passes its checks only because a bad or wrong page has taken
@@ -218,9 +154,6 @@ func (r *repair) endIsGone(src *donor, pos int64) bool {
 	}
 	return Torn(&src.rec) && f.end%pageBytes == 0 || r.s.lostChecksum(src.logCopy, pos, &src.rec)
 }
-
-// ownSources is the number of sources that are not replicas. They come first.
-const ownSources = 2
 
 // resembles reports whether our corrupt bytes at pos can only be those of f. Two frames of different histories differ
 // both in their header and after it.
@@ -243,21 +176,8 @@ func (r *repair) resembles(f soundFrame, pos int64) bool {
 	return wrong <= 1
 }
 
-// waitsFor returns the error of a replica that has not answered, unless the operator has given it up.
-func (r *repair) waitsFor() error {
-	if r.giveUp {
-		return nil
-	}
-	for _, src := range r.sources[ownSources:] {
-		if src.err != nil {
-			return src.err
-		}
-	}
-	return nil
-}
-
-// copies returns the n bytes at pos of our file and of each replica with the same history.
-func (r *repair) copies(pos int64, n int) (all [][]byte) {
+// copies returns the n bytes at pos of our file and of each replica with the same history, or with any.
+func (r *repair) copies(pos int64, n int, anyHistory bool) (all [][]byte) {
 	add := func(c *logCopy) {
 		if b := c.bytes(pos, n, r.limit); len(b) >= n {
 			all = append(all, bytes.Clone(b[:n]))
@@ -265,63 +185,58 @@ func (r *repair) copies(pos int64, n int) (all [][]byte) {
 	}
 	add(r.file)
 	for _, src := range r.sources[ownSources:] {
-		if pos+int64(n) <= src.shared {
+		if anyHistory || pos+int64(n) <= src.shared {
 			add(src.logCopy)
 		}
 	}
 	return all
 }
 
-// merge builds the frame at pos from copies that are all corrupt, at different places.
-func (r *repair) merge(pos int64) (f soundFrame, ok bool) {
+// merge builds the frame at pos from copies that are all corrupt, at different places. No later frame vouches for the
+// history of the last one, so with anyHistory it takes all copies, and requires the result to resemble our own bytes.
+func (r *repair) merge(pos int64, anyHistory bool) (f soundFrame, ok bool) {
 	l := r.s.log
 	room := min(r.to, l.segmentEnd(pos)) - pos
+	if anyHistory {
+		room = min(r.limit, l.segmentEnd(pos)) - pos
+	}
 	sound := func(b []byte) bool {
 		var err error
 		f, _, err = l.parseSound(b, pos, &r.file.rec)
-		return err == nil && !f.blank && (l.units != nil || r.file.rec.HasChecksum() || !Torn(&r.file.rec))
+		if err != nil || f.blank || l.hasFiller(f.b, pos) {
+			return false
+		}
+		covered := l.units != nil || r.file.rec.HasChecksum()
+		if anyHistory {
+			return covered && r.resembles(f, pos)
+		}
+		return covered || !Torn(&r.file.rec)
 	}
 	// Each copy has its own idea of the length.
 	tried := map[int]bool{}
-	for _, head := range r.copies(pos, int(min(room, blankBytes))) {
+	for _, head := range r.copies(pos, int(min(room, blankBytes)), anyHistory) {
 		n := message.RecordSize(head)
-		if n < blankBytes || int64(n) > min(room, maxMergeBytes) || tried[n] {
+		if n < blankBytes || message.IsBlank(head) || int64(n) > min(room, maxMergeBytes) || tried[n] {
 			continue
 		}
 		tried[n] = true
-		if combine(r.copies(pos, n), sound) {
+		if combine(r.copies(pos, n, anyHistory), sound) {
 			return f, true
 		}
 	}
 	return soundFrame{}, false
 }
 
-// fill replaces the lost records from pos on by fillers, up to the next frame that any copy has, and returns its
-// position. before is the frame before pos, if that was repaired.
-func (r *repair) fill(pos int64, before []byte) (int64, error) {
+// fill replaces the records from pos on, which a survey has proven gone, by fillers. before is the frame before pos, if
+// that was repaired.
+func (r *repair) fill(pos int64, gone loss, before []byte) error {
 	s, l := r.s, r.s.log
 	filler, can := l.o.Framing.(Filler)
-	to := r.to
-	from := max(r.file.afterCorrupt(pos, r.limit), pos+l.minFrameBytes())
-	var after []byte
-	for _, src := range append([]*donor{{r.file, r.limit}}, r.sources...) {
-		if at, ok := src.nextSound(from, min(to+1, src.shared), r.limit); ok {
-			to = at
-			f, _ := src.frameAt(at, r.limit) // nextSound has seen it
-			after = bytes.Clone(f.b)
-		}
-	}
-	switch away := r.waitsFor(); {
-	case away != nil:
-		return pos, fmt.Errorf("%w: %w", ErrRepairing, away)
-	case r.file.err != nil:
-		return pos, r.file.err
-	case r.unreadable != nil && !r.giveUp && !r.sectorGone:
-		return pos, r.unreadable
-	case !r.mayFill || !can:
-		return pos, errNoCopy
+	if !r.mayFill || !can {
+		return errNoCopy
 	}
 
+	to, after := gone.to, gone.after
 	if message.IsBlank(after) {
 		after = nil
 		if f, err := r.file.frameAt(l.segmentEnd(to), r.limit); err == nil && !f.blank {
@@ -334,7 +249,7 @@ func (r *repair) fill(pos int64, before []byte) (int64, error) {
 	lost := s.describeLoss(r.file, pos, to)
 	kept, err := r.keep(pos, to)
 	if err != nil && !IsFull(err) && r.unreadable == nil {
-		return pos, err
+		return err
 	}
 	err = filler.Fill(Hole{
 		From:         pos,
@@ -342,16 +257,14 @@ func (r *repair) fill(pos int64, before []byte) (int64, error) {
 		SegmentBytes: l.o.SegmentBytes,
 		Before:       before,
 		After:        after,
-		Copies: func(pos int64, n int) ([][]byte, error) {
-			return r.copies(pos, n), r.file.err
-		},
-		Write: r.write,
+		Copies:       r.steadyCopies,
+		Write:        r.write,
 	})
 	if err != nil {
-		return pos, err
+		return err
 	}
 	r.report(pos, to, true, lost, kept)
-	return to, nil
+	return nil
 }
 
 // report names the losses in [from, to), which is sound again: the ranges between its messages that have fillers. If

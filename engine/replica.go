@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,8 +27,9 @@ const MaxReplicaRead = 1 << 20
 type Replica interface {
 	// Name identifies the replica in log lines.
 	Name() string
-	// ReadAt returns the result of [ReadSegments] on that replica. An error means that the replica did not answer, and
-	// may have the bytes. It must work while Open runs, on both sides. Calls do not overlap.
+	// ReadAt returns the result of [ReadSegments] on that replica. An error means that the replica may have the bytes.
+	// The store then requests none (n is 0), to tell a bad page from an unreachable replica. ReadAt must work while Open
+	// runs, on both sides. Calls do not overlap.
 	ReadAt(ctx context.Context, pos int64, n int) ([]byte, error)
 }
 
@@ -49,21 +51,26 @@ type Lineage interface {
 // NoReplicas is the [Options.Replicas] of a store that is the only copy of its log.
 func NoReplicas() []Replica { return nil }
 
-// ReadSegments returns the n bytes at pos of the log of o, unverified, with zeros for bytes that the files lack or
-// cannot deliver. It reads the files by name, so it works whether the store is closed, opening or open.
+// ReadSegments returns the n bytes at pos of the log of o, unverified, with zeros for bytes that the files lack. It reads
+// the files by name, so it works whether the store is closed, opening or open.
+//
+// A page that cannot be read is an I/O error. The result then still has the other pages.
 func ReadSegments(o Options, pos int64, n int) ([]byte, error) {
 	if pos < 0 || n < 0 || n > MaxReplicaRead || pos+int64(n) < 0 {
 		return nil, fmt.Errorf("%d bytes at %d: ask for at most %d, at a position from 0 on", n, pos, MaxReplicaRead)
 	}
 	o.EnsureDefaults()
 	b := make([]byte, n)
+	var badPage error
 	for rest := b; len(rest) > 0; {
 		start := pos - pos%o.SegmentBytes
 		part := rest[:min(int64(len(rest)), start+o.SegmentBytes-pos)]
 		f, err := o.FS.OpenFile(path.Join(o.CommitLogDir, format.FileName(start)), os.O_RDONLY, 0)
 		switch {
 		case err == nil:
-			_, err = readAround(f, part, pos-start)
+			var bad error
+			bad, err = readAround(f, part, pos-start)
+			badPage = cmp.Or(badPage, bad)
 			_ = f.Close() // it was only read
 		case errors.Is(err, fs.ErrNotExist):
 			err = nil
@@ -74,7 +81,7 @@ func ReadSegments(o Options, pos int64, n int) ([]byte, error) {
 		rest = rest[len(part):]
 		pos += int64(len(part))
 	}
-	return b, nil
+	return b, badPage
 }
 
 // readAround fills b from f at off, with zeros beyond the end of the file and for each page that gives an I/O error.
@@ -83,8 +90,7 @@ func readAround(f io.ReaderAt, b []byte, off int64) (badPage, err error) {
 	n, err := f.ReadAt(b, off)
 	switch {
 	case err == nil || errors.Is(err, io.EOF):
-		clear(b[n:])
-		return nil, nil
+		return nil, clearAfterEnd(f, b[n:], off+int64(n))
 	case !errors.Is(err, vfs.ErrIO):
 		return nil, err
 	}
@@ -93,7 +99,9 @@ func readAround(f io.ReaderAt, b []byte, off int64) (badPage, err error) {
 		n, err := f.ReadAt(page, off)
 		switch {
 		case err == nil || errors.Is(err, io.EOF):
-			clear(page[n:])
+			if err := clearAfterEnd(f, page[n:], off+int64(n)); err != nil {
+				return nil, err
+			}
 		case errors.Is(err, vfs.ErrIO):
 			clear(page)
 			if badPage == nil {
@@ -106,6 +114,20 @@ func readAround(f io.ReaderAt, b []byte, off int64) (badPage, err error) {
 		off += int64(len(page))
 	}
 	return badPage, nil
+}
+
+// clearAfterEnd zeroes the rest of a read that has ended at off. That is an error unless f ends there.
+func clearAfterEnd(f io.ReaderAt, rest []byte, off int64) error {
+	clear(rest)
+	file, ok := f.(vfs.File)
+	if len(rest) == 0 || !ok {
+		return nil
+	}
+	info, err := file.Stat()
+	if err == nil && info.Size() > off {
+		err = fmt.Errorf("%s has %d bytes, but a read ends at %d: %w", file.Name(), info.Size(), off, ErrRepairing)
+	}
+	return err
 }
 
 // Hole is a range of whole frames (units, if the framing has them) of which no replica has a sound copy.

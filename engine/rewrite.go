@@ -37,8 +37,11 @@ func (s *Store) writeAgain(from, end int64) error {
 		if _, err := m.ReadAt(b, from); err != nil {
 			return err
 		}
-		if err := m.Rewrite(b, from); err != nil {
-			return err
+		// The disk has zeros wherever nothing was written, and those of a failing read must not replace the log.
+		if data := trimZeros(b); len(data) > 0 {
+			if err := m.Rewrite(data, from); err != nil {
+				return err
+			}
 		}
 		from += int64(len(b))
 	}

@@ -124,7 +124,7 @@ func openQuiet(ctx context.Context, o Options) (*Store, error) {
 	s.mapped.Acquire = s.acquireSegment
 	if o.Replicas != nil {
 		s.scrub = newScrubber(s)
-		s.heal = &healer{s: s, wake: make(chan struct{}, 1)}
+		s.heal = newHealer(s)
 	}
 	lock, err := acquireLocks(o.FS, o.Dir, o.CommitLogDir, o.QueueDir)
 	if err != nil {

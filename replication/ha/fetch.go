@@ -1,6 +1,7 @@
 package ha
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -117,7 +118,7 @@ func (l *peerLog) ReadAt(ctx context.Context, pos int64, n int) ([]byte, error) 
 			return b, nil
 		}
 	}
-	if l.s.o.Lookup == nil || l.peer.Client == "" || !errors.Is(err, errNoFetch) {
+	if n == 0 || l.s.o.Lookup == nil || l.peer.Client == "" || !errors.Is(err, errNoFetch) {
 		return nil, err
 	}
 
@@ -246,6 +247,10 @@ func (s *Service) serveFetch(c *peerConn, h Header, peer side) error {
 		return nil
 	}
 	data.Pos = h.Pos
+	// Zeros may come from a failing disk. A response without bytes proves that this log does not have the range.
+	if s.isOpen() && (h.Pos >= s.Written() || h.End <= s.Begin()) && len(bytes.Trim(b, "\x00")) == 0 {
+		b = nil
+	}
 	return c.write(data, b)
 }
 

@@ -243,7 +243,7 @@ func (r *replica) readByFrames(ctx context.Context, pos int64, n int) ([]byte, e
 	}
 	logs := r.n.logs
 	b, err := engine.ReadSegments(logs.engine.Options(), pos, n)
-	if err != nil {
+	if err != nil && !isCorrupt(err) || b == nil {
 		return nil, err
 	}
 	before, err := logs.below(pos)

@@ -1,0 +1,190 @@
+package engine
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// donor is a copy from which a repair may take frames.
+type donor struct {
+	*logCopy
+	shared int64 // its history is known to be ours up to here
+
+	replica  Replica // nil for the copies of this node
+	archive  bool    // it verifies its own reads, so its zeros are never those of a failing disk
+	hasLog   bool    // it has responded with bytes, be they zeros
+	badPages []int64 // that it cannot read; they are zeros in the copy
+	failures int     // of requests
+}
+
+const (
+	// ownSources is the number of sources that are not replicas. They come first.
+	ownSources = 2
+	// replicaTimeout bounds one request to a replica.
+	replicaTimeout = 3 * time.Second
+	// maxFailures bounds the failed requests that locate a replica's bad pages. With more it counts as unreachable.
+	maxFailures = 64
+)
+
+// findSources lists the other copies, and finds out which of them have our history.
+func (r *repair) findSources(ctx context.Context) {
+	s := r.s
+	r.sources = []*donor{
+		{logCopy: s.memoryCopy(), shared: r.limit},
+		{logCopy: s.diskCopy(), shared: r.limit},
+	}
+	for _, replica := range s.o.Replicas() {
+		r.sources = append(r.sources, s.newDonor(ctx, replica))
+	}
+	if end := s.archiveEnd(); r.from < end {
+		src := s.newDonor(ctx, s.o.Archive)
+		src.archive = true
+		src.shared = end
+		r.sources = append(r.sources, src)
+	}
+	r.compareHistories()
+}
+
+// compareHistories finds out how far each replica has our history.
+func (r *repair) compareHistories() {
+	anchors := r.anchors(r.sources[0].logCopy)
+	for _, src := range r.sources[ownSources:] {
+		for _, a := range anchors {
+			if !src.archive && bytes.HasPrefix(src.bytes(a.pos, len(a.head), r.limit), a.head) {
+				src.shared = r.limit
+				break
+			}
+		}
+		src.bytes(r.from, headBytes, r.limit) // a replica that is not asked cannot be missed
+		if h, ok := src.replica.(History); ok && src.err == nil {
+			src.shared = max(src.shared, h.Shared())
+		}
+		r.traceLineage(src, anchors)
+	}
+}
+
+// newDonor returns the copy of a replica.
+func (s *Store) newDonor(ctx context.Context, replica Replica) *donor {
+	d := &donor{logCopy: &logCopy{l: s.log, name: replica.Name()}, replica: replica}
+	d.read = func(pos int64, b []byte) error {
+		for part := range slices.Chunk(b, MaxReplicaRead) {
+			if err := d.readAround(ctx, pos, part); err != nil {
+				return fmt.Errorf("%s: %w", d.name, err)
+			}
+			pos += int64(len(part))
+		}
+		return nil
+	}
+	return d
+}
+
+// readAround fills b from the replica. One bad page fails a whole request, so it halves a failed one until the page is
+// found: the records next to it may be those that this node lacks.
+func (d *donor) readAround(ctx context.Context, pos int64, b []byte) error {
+	end := pos + int64(len(b))
+	first := d.pageOf(pos)
+	pages := (end - first + pageBytes - 1) / pageBytes
+	if !d.cannotRead(pos, end) {
+		err := d.request(ctx, pos, b)
+		if err == nil {
+			return nil
+		}
+		// A request for no bytes needs no disk, so it fails only if the replica is unreachable.
+		d.failures++
+		if d.archive || d.failures > maxFailures || errors.Is(err, context.DeadlineExceeded) || d.request(ctx, pos, nil) != nil {
+			return err
+		}
+		if pages == 1 {
+			d.badPages = append(d.badPages, first)
+			d.badPage = err
+		}
+	}
+	if pages == 1 {
+		clear(b)
+		return nil
+	}
+
+	half := first + pages/2*pageBytes - pos
+	if err := d.readAround(ctx, pos, b[:half]); err != nil {
+		return err
+	}
+	return d.readAround(ctx, pos+half, b[half:])
+}
+
+// request fills b with one call of the replica.
+func (d *donor) request(ctx context.Context, pos int64, b []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
+	defer cancel()
+	got, err := d.replica.ReadAt(ctx, pos, len(b))
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return ctx.Err()
+	case err != nil:
+		return err
+	}
+	d.hasLog = d.hasLog || len(got) > 0
+	clear(b[copy(b, got):])
+	return nil
+}
+
+// pageOf returns the start of the page of pos. Pages are counted from the start of their segment.
+func (d *donor) pageOf(pos int64) int64 {
+	return pos - pos%d.l.o.SegmentBytes%pageBytes
+}
+
+// cannotRead reports whether a bad page of the replica overlaps [from, to).
+func (d *donor) cannotRead(from, to int64) bool {
+	return slices.ContainsFunc(d.badPages, func(page int64) bool { return page < to && from < page+pageBytes })
+}
+
+// traceLineage extends the history that src shares to its last frame in the hole that precedes an anchor.
+func (r *repair) traceLineage(src *donor, anchors []anchor) {
+	lineage, ok := r.s.log.o.Framing.(Lineage)
+	for pos := max(r.from, src.shared); ok; {
+		if pos, ok = src.nextSound(pos, r.to, r.limit); !ok {
+			return
+		}
+		f, _ := src.frameAt(pos, r.limit) // nextSound has seen it
+		precedes := func(a anchor) bool { return lineage.Precedes(f.b, a.head) }
+		if !f.blank && slices.ContainsFunc(anchors, precedes) {
+			src.shared = f.end
+		}
+		pos = f.end
+	}
+}
+
+// anchor is the head of a sound frame. A log that has it at the same position has the same history before it: a record
+// carries the times and hosts of its birth, a unit its term.
+type anchor struct {
+	pos  int64
+	head []byte
+}
+
+// anchors returns frames after the hole, some of them far apart, since a replica may have corruption nearby too.
+func (r *repair) anchors(memory *logCopy) (found []anchor) {
+	l := r.s.log
+	add := func(c *logCopy, from int64) {
+		pos, ok := c.nextSound(from, min(from+MaxReplicaRead, r.limit), r.limit)
+		if !ok {
+			return
+		}
+		// Blanks and fillers are the same in every history.
+		if f, err := c.frameAt(pos, r.limit); err == nil && !f.blank && !l.hasFiller(f.b, pos) {
+			found = append(found, anchor{pos, bytes.Clone(f.b[:min(len(f.b), headBytes)])})
+		}
+	}
+	for _, from := range []int64{r.to, r.to + 2*pageBytes, r.to + MaxReplicaRead, l.segmentEnd(r.to)} {
+		add(r.file, from)
+	}
+	if chunks := *l.chunks.list.Load(); len(chunks) > 0 {
+		add(memory, max(chunks[0].start, r.from))
+	}
+	if last := r.s.heal.last; last.pos >= r.from && last.head != nil && r.cuts == 0 {
+		found = append(found, last)
+	}
+	return found
+}

@@ -1,0 +1,215 @@
+package engine
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"rmq/internal/evidence"
+	"rmq/internal/vfs"
+	"rmq/message"
+)
+
+// A copy in which a repair finds no sound frame counts as follows:
+//
+//	it is unreachable, or cannot read any of its log    unknown, until an operator gives the records up
+//	a few pages give I/O errors, and others can be read unknown for sectorPatience, then gone
+//	it returns nothing but zeros, wherever it is read   the same
+//	its bytes are corrupt in each of several surveys    gone
+
+const (
+	// sectorPatience outlasts the minute that the failover of a storage path can take.
+	sectorPatience = 75 * time.Second
+	// surveys is the number of times that each copy is read before a loss counts, since a read may return wrong bytes.
+	surveys = 4
+)
+
+var (
+	errNoCopy = errors.New("no replica has an intact copy")
+	// errDoubt marks the failures that count as a loss once they have lasted for sectorPatience.
+	errDoubt    = errors.New("its disk may recover")
+	errUnsteady = errors.New("two reads of the same bytes differ: check the disk")
+)
+
+// doubt measures for how long every attempt has ended at bad pages or zeros.
+type doubt struct{ since time.Time }
+
+// note takes the result of an attempt. A wait for an unreachable replica does not count.
+func (d *doubt) note(err error) {
+	switch {
+	case !errors.Is(err, errDoubt) && !isBadSector(err):
+		d.since = time.Time{}
+	case d.since.IsZero():
+		d.since = time.Now()
+	}
+}
+
+func (d *doubt) hasLasted() bool {
+	return !d.since.IsZero() && time.Since(d.since) >= sectorPatience
+}
+
+// isBadSector reports whether a repair has ended at an I/O error of this node, with no replica left to wait for.
+func isBadSector(err error) bool {
+	return errors.Is(err, vfs.ErrIO) && !errors.Is(err, ErrRepairing)
+}
+
+// loss is the extent of the frames that no copy has.
+type loss struct {
+	to    int64
+	after []byte // the sound frame at to, or nil
+}
+
+// survey reads all copies again for a frame at pos that the repair has not found. Pass the error to [evidence.Of].
+func (r *repair) survey(pos int64) (loss, error) {
+	lost := loss{to: r.to}
+	var unknown error
+	// At the end of the log the caller truncates if a replica is unreachable, so this node's reads must be repeated anyway.
+	for round := 0; round < surveys && (unknown == nil || !r.mayFill); round++ {
+		if round > 0 {
+			r.readAgain()
+			r.compareHistories()
+			if _, _, ok := r.findOriginal(pos); ok {
+				return lost, nil
+			}
+		}
+		r.narrow(&lost, pos)
+		r.unreadable = cmp.Or(r.unreadable, r.file.unreadable(pos, lost.to))
+		r.ownUnknown = cmp.Or(r.ownUnknown, r.ownDoubt(pos))
+		unknown = cmp.Or(unknown, r.waitsFor(pos, lost.to), r.ownUnknown)
+	}
+	return lost, cmp.Or(unknown, evidence.Proven(errNoCopy))
+}
+
+// everyCopy returns this node's file and all sources.
+func (r *repair) everyCopy() []*donor {
+	return append([]*donor{{logCopy: r.file, shared: r.limit}}, r.sources...)
+}
+
+// readAgain drops all bytes that were read from the copies.
+func (r *repair) readAgain() {
+	for _, src := range r.everyCopy() {
+		src.forget()
+		src.sawData = false
+	}
+}
+
+// narrow ends a loss that begins at pos at the next frame that any copy has.
+func (r *repair) narrow(lost *loss, pos int64) {
+	from := max(r.file.afterCorrupt(pos, r.limit), pos+r.s.log.minFrameBytes())
+	for _, src := range r.everyCopy() {
+		if at, ok := src.nextSound(from, min(lost.to+1, src.shared), r.limit); ok {
+			f, _ := src.frameAt(at, r.limit) // nextSound has seen it
+			*lost = loss{at, bytes.Clone(f.b)}
+		}
+	}
+}
+
+// ownDoubt returns the reason for which this node's disk may still have the frame at pos, or nil.
+func (r *repair) ownDoubt(pos int64) error {
+	works := r.file.showsData(r.s.first(), pos)
+	switch {
+	case r.file.err != nil:
+		return r.file.err
+	case r.giveUp:
+	case r.unreadable != nil:
+		// A bad sector keeps the sound copies of its neighbours from being written, so a node with replicas gives it up.
+		if !r.lasted || !works || r.to-r.from > MaxReplicaRead || len(r.s.o.Replicas()) == 0 {
+			return r.unreadable
+		}
+	case !works && !r.lasted && !r.filesMissing:
+		return fmt.Errorf("%w: this node reads only zeros, and %w", ErrRepairing, errDoubt)
+	}
+	return nil
+}
+
+// waitsFor returns the reason for which another copy may still have frames in [from, to), or nil.
+func (r *repair) waitsFor(from, to int64) error {
+	if r.giveUp {
+		return nil
+	}
+	var away, doubted error
+	if r.s.o.Unreachable != nil {
+		away = r.s.o.Unreachable(from)
+	}
+	for _, src := range r.sources[ownSources:] {
+		works := src.archive || src.showsData(r.s.first(), from)
+		switch bad := src.cannotRead(from, to); {
+		case src.err != nil:
+			away = src.err
+		case len(src.badPages) > 0 && !works:
+			away = fmt.Errorf("%s: %w", src.name, src.badPage)
+		case r.lasted:
+		case bad:
+			doubted = fmt.Errorf("%s: %w, and %w", src.name, src.badPage, errDoubt)
+		case src.hasLog && !works:
+			doubted = fmt.Errorf("%s reads only zeros, and %w", src.name, errDoubt)
+		}
+	}
+	if err := cmp.Or(away, doubted); err != nil {
+		return fmt.Errorf("%w: %w", ErrRepairing, err)
+	}
+	return nil
+}
+
+// showsData reports whether the copy returns anything but zeros, in what was read or between first and pos.
+func (c *logCopy) showsData(first, pos int64) bool {
+	segment := pos - pos%c.l.o.SegmentBytes
+	for _, at := range []int64{pos - 2*pageBytes, segment, segment - c.l.o.SegmentBytes, first} {
+		if at = max(at, first); !c.sawData {
+			c.bytes(at, 2*pageBytes, at+2*pageBytes)
+		}
+	}
+	return c.sawData
+}
+
+// steadyCopies is [Hole.Copies]. A filler drops the records that the result lacks, so it needs the proof of a loss too.
+func (r *repair) steadyCopies(pos int64, n int) ([][]byte, error) {
+	all := r.copies(pos, n, false)
+	for range surveys - 1 {
+		r.readAgain()
+		if !slices.EqualFunc(all, r.copies(pos, n, false), bytes.Equal) {
+			return nil, fmt.Errorf("%w: %w", ErrRepairing, errUnsteady)
+		}
+	}
+	r.unreadable = cmp.Or(r.unreadable, r.file.unreadable(pos, pos+int64(n)))
+	return all, cmp.Or(r.waitsFor(pos, pos+int64(n)), r.ownDoubt(pos))
+}
+
+// recordOutcome looks for the record of a slot at pos in verified frames. It is gone only if they have other content.
+func (s *Store) recordOutcome(slot queueSlot, pos int64) evidence.Outcome {
+	file := s.fileCopy()
+	limit := s.log.written.Load()
+	outcome := evidence.Gone
+	for at := file.frameBefore(pos, s.first(), limit); at <= pos; {
+		f, err := file.frameAt(at, limit)
+		switch {
+		case errors.Is(err, message.ErrShort), errors.Is(err, ErrOffsetTooSmall):
+			return evidence.Gone // pos is outside the log
+		case err != nil:
+			return evidence.Unknown
+		}
+		s.log.eachRecord(f.b, at, func(_ []byte, rec *message.Record) {
+			if rec.PhysicalOffset == pos && !rec.IsFiller() && slot.check(rec) == nil {
+				outcome = evidence.Here
+			}
+		})
+		at = f.end
+	}
+	return outcome
+}
+
+// unlessUnsteady returns err, the failure of a read after a repair, if the record is gone. Readers skip it then.
+func (s *Store) unlessUnsteady(err error, slot queueSlot, pos int64) error {
+	if s.heal == nil || !isSuspect(err) || s.recordOutcome(slot, pos) == evidence.Gone {
+		return err
+	}
+	return fmt.Errorf("%s at %d: %w: %w", s.segmentPath(pos), pos, ErrRepairing, errUnsteady)
+}
+
+// isSuspect reports whether corruption can explain the error of a read.
+func isSuspect(err error) bool {
+	return err != nil && (errors.Is(err, ErrNotFound) || IsDamage(err) || isUnreadable(err))
+}

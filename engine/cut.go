@@ -243,12 +243,16 @@ var recordMagics = [][]byte{
 }
 
 // countRecords counts the records in [from, to) that are valid at their own offset.
-func (s *Store) countRecords(m *mappedfile.MappedFile, from, to int64) (n int64) {
+func (s *Store) countRecords(m *mappedfile.MappedFile, from, to int64) int64 {
 	b := make([]byte, min(to, m.End())-from)
 	if _, err := m.ReadAt(b, from); err != nil {
 		return 0
 	}
+	return s.countSound(b, from)
+}
 
+// countSound is countRecords for b, the bytes at from.
+func (s *Store) countSound(b []byte, from int64) (n int64) {
 	var r message.Record
 	for i := 0; i+8 < len(b); {
 		word := b[i+4 : i+8]

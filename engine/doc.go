@@ -27,7 +27,7 @@
 //	indexfile indexservice index*     one index file; all of them; their checksums and repair
 //	keeper state checkpointfile       the store's record of its own progress
 //	recover cut mend rewrite retract  the end of the log after a crash; cutting it; replacing damaged records
-//	heal healopen                     when corruption is repaired: while the store runs; at its start
+//	heal healopen logend              when corruption is repaired: while the store runs; at its start; in the last frame
 //	repair combine fill               from which copy; from parts of several; what replaces a loss
 //	donor lossproof                   reading a replica for a repair; the evidence that records are gone
 //	replica logcopy verifier          other copies of the log; reading and verifying any copy; verifying a stream

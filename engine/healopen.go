@@ -37,7 +37,7 @@ func (ld *loaded) closedAt(pos int64) bool {
 //
 //	                        sound frames follow    none follows
 //	may be a torn write     repair, else drop      truncate
-//	corruption              repair, else fill      repair, else drop
+//	corruption              repair, else fill      repair, else salvage, else drop
 func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause error, again bool) (bool, error) {
 	if again {
 		return false, fmt.Errorf("%s: the repaired bytes at %d read back wrong: %w", s.segmentPath(pos), pos, cause)
@@ -97,6 +97,9 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 			filesMissing: len(ld.missing) > 0,
 		}
 		err = r.run(ctx)
+		if errors.Is(err, errNoCopy) && !follows && r.reached <= pos {
+			err = r.salvageEnd()
+		}
 		// An end that cannot be read is truncated only if a replica is proven to reach as far.
 		mayDrop := !r.mayFill && (r.ownUnknown == nil || r.replicaReaches(to))
 		if err != nil && !r.mayFill && !mayDrop {
@@ -114,7 +117,10 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 				reached = promised // a misdirected page goes on beyond the end, and no replica has that part
 			}
 			s.report.Dropped = &Dropped{From: pos, To: reached, Reason: cause, PowerCut: powerCut}
-			return false, nil
+			if alone || follows {
+				return false, nil
+			}
+			return false, s.offerDropped(pos, reached)
 		case isBadSector(err) && !alone && !r.lasted: // the next read may succeed
 		case !errors.Is(err, ErrRepairing):
 			return false, err

@@ -155,10 +155,13 @@ func (r *repair) endIsGone(src *donor, pos int64) bool {
 	return Torn(&src.rec) && f.end%pageBytes == 0 || r.s.lostChecksum(src.logCopy, pos, &src.rec)
 }
 
+// identityBytes at the start of a frame have its position, and the time or term of its origin.
+const identityBytes = 64
+
 // resembles reports whether our corrupt bytes at pos can only be those of f. Two frames of different histories differ
 // both in their header and after it.
 func (r *repair) resembles(f soundFrame, pos int64) bool {
-	const header = 64
+	const header = identityBytes
 	own := r.file.bytes(pos, len(f.b), r.limit)
 	if len(own) < len(f.b) {
 		return false

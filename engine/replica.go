@@ -52,7 +52,8 @@ type Lineage interface {
 func NoReplicas() []Replica { return nil }
 
 // ReadSegments returns the n bytes at pos of the log of o, unverified, with zeros for bytes that the files lack. It reads
-// the files by name, so it works whether the store is closed, opening or open.
+// the files by name, so it works whether the store is closed, opening or open. A corrupt end that the start has
+// truncated is included until the log grows again.
 //
 // A page that cannot be read is an I/O error. The result then still has the other pages.
 func ReadSegments(o Options, pos int64, n int) ([]byte, error) {
@@ -60,6 +61,12 @@ func ReadSegments(o Options, pos int64, n int) ([]byte, error) {
 		return nil, fmt.Errorf("%d bytes at %d: ask for at most %d, at a position from 0 on", n, pos, MaxReplicaRead)
 	}
 	o.EnsureDefaults()
+	b, err := readSegments(&o, pos, n)
+	return b, cmp.Or(err, overlayDropped(&o, pos, b))
+}
+
+// readSegments is ReadSegments without a truncated end.
+func readSegments(o *Options, pos int64, n int) ([]byte, error) {
 	b := make([]byte, n)
 	var badPage error
 	for rest := b; len(rest) > 0; {

@@ -309,6 +309,47 @@ func TestAllLoseTails(t *testing.T) {
 	c.everything(c.leader(), append(sent[:57], "after"))
 }
 
+// Proves that a last frame which is corrupt at all members loses only the records that none of them has, although they
+// start one after the other.
+func TestLastFrameCorruptEverywhere(t *testing.T) {
+	t.Parallel()
+	const bodyBytes = 1000
+	for name, tc := range map[string]struct {
+		spoil func(c *cluster, member int, frame, end int64)
+		kept  int
+	}{
+		"in different records": {func(c *cluster, i int, frame, _ int64) { c.rot(c.ids[i], frame+int64(i)*bodyBytes+500, 1) }, 3},
+		"in the header":        {func(c *cluster, i int, frame, _ int64) { c.rot(c.ids[i], frame+int64(i)*20+2, 1) }, 3},
+		"in the same record":   {func(c *cluster, i int, _, end int64) { c.zero(c.ids[i], end-500, end) }, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c, sent, _ := filledCluster(t, engine.SyncFlush)
+			var batch []byte
+			for i := range 3 {
+				sent = append(sent, strings.Repeat(strconv.Itoa(i), bodyBytes))
+				batch = append(batch, record("t", 0, []byte(sent[len(sent)-1]))...)
+			}
+			last, err := c.leader().Append(t.Context(), batch)
+			require.NoError(t, err)
+			c.caughtUp()
+			for _, n := range append(c.followers(), c.leader()) { // so that no election adds a frame
+				c.stop(n.o.SelfID)
+			}
+			for i := range c.ids {
+				tc.spoil(c, i, last.Pos-HeaderBytes, last.Pos+int64(len(batch)))
+			}
+
+			c.startAll()
+			c.send("t", 0, "after")
+			c.caughtUp()
+			for _, id := range c.ids {
+				require.Equal(t, append(sent[:len(sent)-3+tc.kept], "after"), c.readable(c.node(id)), id)
+			}
+		})
+	}
+}
+
 // Proves that the loss is named up to the end of the longest log before the corruption, also if a member that had less
 // has most left.
 func TestLaggingMemberNamesLoss(t *testing.T) {

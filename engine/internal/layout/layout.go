@@ -12,6 +12,7 @@ const (
 	Manifest  = "manifest"
 	State     = "state"
 	Acked     = "acked"
+	Dropped   = "dropped"
 	Scrub     = "scrub"
 	Sums      = "sums" // a directory
 	Journal   = "queues.journal"

@@ -1,0 +1,119 @@
+package engine
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io/fs"
+	"path"
+	"slices"
+
+	"rmq/engine/internal/layout"
+	"rmq/internal/vfs"
+)
+
+// A start does not wait for other nodes because the last frame is corrupt: it truncates the frame, and the node catches
+// up. But that frame may be corrupt on all of them. So each keeps its copy in <root>/rmq/dropped until its log grows, and
+// serves it as if it were still in the log. The node that starts last then sees all copies, and merges them.
+//
+//	0           8
+//	+-----------+-----------------+
+//	| position  | corrupt bytes   |
+//	+-----------+-----------------+
+
+const droppedHeadBytes = 8
+
+func droppedPath(o *Options) string {
+	return path.Join(rmqDir(o.Dir), layout.Dropped)
+}
+
+// offerDropped keeps the corrupt end [from, to) of the log for the other nodes, before it is truncated.
+func (s *Store) offerDropped(from, to int64) error {
+	to = min(to, from+maxMergeBytes)
+	file := s.fileCopy()
+	b := trimZeros(file.bytes(from, int(to-from), to))
+	if len(b) == 0 {
+		return file.err
+	}
+	head := binary.BigEndian.AppendUint64(nil, uint64(from))
+	return vfs.ReplaceFile(s.o.FS, droppedPath(&s.o), append(head, b...))
+}
+
+// loadDropped returns the content of the file; b is nil if there is none.
+func loadDropped(o *Options) (from int64, b []byte, err error) {
+	b, err = vfs.ReadFile(o.FS, droppedPath(o))
+	switch {
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return 0, nil, err
+	case len(b) <= droppedHeadBytes:
+		return 0, nil, nil
+	}
+	return int64(binary.BigEndian.Uint64(b)), b[droppedHeadBytes:], nil
+}
+
+// overlayDropped copies the dropped end of the log into b, the bytes at pos, unless another frame has taken its place.
+func overlayDropped(o *Options, pos int64, b []byte) error {
+	if o.Dir == "" || len(b) == 0 {
+		return nil
+	}
+	from, dropped, err := loadDropped(o)
+	if err != nil || from < 0 || from >= pos+int64(len(b)) || from+int64(len(dropped)) <= pos {
+		return err
+	}
+	head, err := readSegments(o, from, blankBytes)
+	if err == nil && len(trimZeros(head)) == 0 {
+		copy(b[max(from-pos, 0):], dropped[max(pos-from, 0):])
+	}
+	return err
+}
+
+// withdrawDropped removes the file once the log has grown over its position.
+func (s *Store) withdrawDropped(ctx context.Context) error {
+	from, b, err := loadDropped(&s.o)
+	if err != nil {
+		from = s.Written()
+	}
+	if b == nil && err == nil || s.Written() == from && s.log.written.Wait(ctx, from+1) != nil {
+		return nil
+	}
+	if err := s.o.FS.Remove(droppedPath(&s.o)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.o.Logger.Warn("cannot remove the copy of a truncated frame", "err", err)
+	}
+	return nil
+}
+
+// salvageEnd keeps the sound records of a unit at the end of the log, which a survey has proven corrupt in every copy.
+// It returns errNoCopy if the unit is to be truncated instead.
+func (r *repair) salvageEnd() error {
+	l := r.s.log
+	if l.units == nil {
+		return errNoCopy
+	}
+	head := bytes.Clone(r.file.bytes(r.from, headBytes, r.from+headBytes))
+	n, err := l.units.Unit(head, r.from)
+	end := r.from + int64(n)
+	if err != nil || n == 0 || n > maxMergeBytes || end > min(r.limit, l.segmentEnd(r.from)) {
+		return errNoCopy
+	}
+
+	// A replica with a sound frame from here on has gone on without this one, or is going to supply it.
+	answered := false
+	for _, src := range r.sources[ownSources:] {
+		if _, goesOn := src.nextSound(r.from, max(end, r.to)+1, r.limit); goesOn {
+			return errNoCopy
+		}
+		answered = answered || src.hasLog
+		if bytes.HasPrefix(src.bytes(r.from, identityBytes, end), head[:min(len(head), identityBytes)]) {
+			src.shared = max(src.shared, end)
+		}
+	}
+	hasRecords := func(b []byte) bool { return r.s.countSound(b, r.from) > 0 }
+	if !answered || !slices.ContainsFunc(r.copies(r.from, n, false), hasRecords) {
+		return errNoCopy
+	}
+
+	r.mayFill = true
+	defer func() { r.mayFill = false }()
+	return r.fill(r.from, loss{to: end}, nil)
+}

@@ -30,6 +30,7 @@ type ReadQuery struct {
 	Consecutive bool
 	// Borrow leaves records in the mapping of their segment instead of copying them. Touch them only inside
 	// [ReadResult.Use], whose rules also apply to Accept. The result keeps no file open, so Range.File must not be used.
+	// Match may be called ahead of the read and repeatedly, so it must have no state.
 	Borrow bool
 }
 

@@ -51,8 +51,9 @@ func (s *Store) readBorrowed(r *ReadResult, query *ReadQuery) error {
 }
 
 // maps reports whether the query reads files through mappings. For the copy of a single record pread needs fewer calls.
+// Loading ahead calls Match more than once for an entry, which only Borrow allows.
 func (s *Store) maps(query *ReadQuery) bool {
-	return s.o.Read == ReadMmap && !query.InMemory && (query.Borrow || query.MaxCount > 1)
+	return s.o.Read == ReadMmap && !query.InMemory && (query.Borrow || query.MaxCount > 1 && query.Match == nil)
 }
 
 // loadRecords loads the records that r is about to take from these entries, the first of which is at r.NextOffset. It

@@ -362,3 +362,25 @@ func TestQueueBlocksAreReadOnce(t *testing.T) {
 	}
 	require.LessOrEqual(t, reads(), 1)
 }
+
+// Without Borrow, Match sees each entry once, so it may count them.
+func TestMatchWithState(t *testing.T) {
+	o := small(vfs.OS, t.TempDir())
+	s := open(t, o)
+	for range 10 {
+		_, err := s.Append(t.Context(), record("T", 0, []byte("body"), "k"))
+		require.NoError(t, err)
+	}
+	require.NoError(t, s.Close())
+
+	s = open(t, o)
+	calls := 0
+	var r ReadResult
+	require.NoError(t, s.Read(&r, &ReadQuery{Topic: "T", MaxCount: 10, MaxBytes: 1 << 20, Match: func(int64) bool {
+		calls++
+		return calls%2 == 0
+	}}))
+	require.Equal(t, [2]int{10, 5}, [2]int{calls, r.Count()})
+	r.Release()
+	require.NoError(t, s.Close())
+}

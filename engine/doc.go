@@ -29,6 +29,7 @@
 //	recover cut mend rewrite retract  the end of the log after a crash; cutting it; replacing damaged records
 //	heal healopen logend              when corruption is repaired: while the store runs; at its start; in the last frame
 //	repair combine fill               from which copy; from parts of several; what replaces a loss
+//	refetch                           taking lost records back
 //	donor lossproof                   reading a replica for a repair; the evidence that records are gone
 //	replica logcopy verifier          other copies of the log; reading and verifying any copy; verifying a stream
 //	scrub sums checksums              the scrubber; checksums of records that have none

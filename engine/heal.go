@@ -27,14 +27,17 @@ const (
 type healer struct {
 	s    *Store
 	wake chan struct{}
-	last anchor // the newest frame when the store opened; nothing else vouches for the end of an idle log
+	turn chan struct{} // held by a repair, since calls to a replica must not overlap
+	last anchor        // the newest frame when the store opened; nothing else vouches for the end of an idle log
 
 	// walked is where the last walk from the start of a segment has stopped, and cuts belongs to it.
 	walked, cuts int64
 
-	mu         sync.Mutex // guards the next fields, and those of the jobs
-	jobs       []*repairJob
-	unexported map[int64]time.Time // when an export has first met the bad sector at a position
+	mu           sync.Mutex // guards the next fields, and those of the jobs
+	jobs         []*repairJob
+	unexported   map[int64]time.Time // when an export has first met the bad sector at a position
+	filled       []int64             // the first frames of recent losses
+	refetchPause time.Duration
 
 	repairs, repairedBytes atomic.Int64
 	losses, lostBytes      atomic.Int64
@@ -45,9 +48,21 @@ func newHealer(s *Store) *healer {
 	return &healer{
 		s:          s,
 		wake:       make(chan struct{}, 1),
+		turn:       make(chan struct{}, 1),
 		unexported: map[int64]time.Time{},
 	}
 }
+
+func (h *healer) takeTurn(ctx context.Context) error {
+	select {
+	case h.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (h *healer) endTurn() { <-h.turn }
 
 // backOff returns the pause before the next attempt of a repair that has failed since then.
 func backOff(since time.Time) time.Duration {
@@ -221,6 +236,8 @@ func (h *healer) run(ctx context.Context) error {
 		}
 		select {
 		case <-h.wake:
+		case <-h.nextRefetch():
+			_ = h.s.Refetch(ctx) // the next round tries again
 		case <-ctx.Done():
 		}
 	}
@@ -270,6 +287,10 @@ func (h *healer) attempt(ctx context.Context, j *repairJob) {
 // heal repairs every hole that overlaps j, and those before it in its segment. Only a walk from the start of the
 // segment finds the true frames: a body may contain anything.
 func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
+	if err := h.takeTurn(ctx); err != nil {
+		return err
+	}
+	defer h.endTurn()
 	s, l := h.s, h.s.log
 	from, to, giveUp := j.from, j.to, j.giveUp
 	cuts := l.cuts.Load()
@@ -290,7 +311,9 @@ func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
 		switch {
 		case cause == nil:
 			h.walked = 0 // the next corruption may be anywhere
-			s.retireLost()
+			if !giveUp { // a replica that comes back can refill only a segment that exists
+				s.retireLost()
+			}
 			return nil
 		case file.err != nil:
 			return file.err

@@ -266,6 +266,7 @@ func (r *repair) fill(pos int64, gone loss, before []byte) error {
 	if err != nil {
 		return err
 	}
+	s.heal.noteFilled(pos)
 	r.report(pos, to, true, lost, kept)
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"sync"
 	"sync/atomic"
@@ -80,6 +81,9 @@ type scrubber struct {
 	fast   bool        // it grew by more than scrubFastLog then
 	yields atomic.Bool // it reads at scrubBusyRate
 
+	refetched int64          // the end of the last run of fillers that this cycle has requested
+	settled   map[int64]bool // blanks for which all other copies have responded without records
+
 	giveUpNext atomic.Bool // the next cycle accepts losses
 	giveUp     bool        // this one does
 
@@ -89,7 +93,7 @@ type scrubber struct {
 
 // newScrubber returns a scrubber that resumes the cycle of the last process.
 func newScrubber(s *Store) *scrubber {
-	sc := &scrubber{s: s, asked: make(chan struct{}, 1)}
+	sc := &scrubber{s: s, asked: make(chan struct{}, 1), settled: map[int64]bool{}}
 	b, _ := vfs.ReadFile(s.o.FS, sc.path()) // without the file a new cycle begins
 	if body, ok := vfs.Unseal(b); !ok || json.Unmarshal(body, &sc.status) != nil {
 		sc.status = ScrubStatus{}
@@ -300,6 +304,8 @@ func (sc *scrubber) cycle(ctx context.Context) {
 func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 	s := sc.s
 	s.sums.expire()
+	sc.refetched = 0
+	maps.DeleteFunc(sc.settled, func(pos int64, _ bool) bool { return sc.urgent || pos < s.Min() })
 	disk := s.diskCopy()
 	disk.most = scrubStep
 	cells := newCellWalk(s)
@@ -322,7 +328,7 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 		}
 		from := pos
 		var err error
-		if pos, err = sc.step(disk, cells, pos, min(end, pos+scrubStep), limit); err != nil {
+		if pos, err = sc.step(ctx, disk, cells, pos, min(end, pos+scrubStep), limit); err != nil {
 			pos = sc.repair(ctx, pos, limit, err)
 			disk.err = nil
 			disk.forget()
@@ -344,7 +350,7 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 
 // step verifies frames from pos until it has passed to, or the end of the segment. After an error the position is that
 // of the corruption.
-func (sc *scrubber) step(disk *logCopy, cells *cellWalk, pos, to, limit int64) (int64, error) {
+func (sc *scrubber) step(ctx context.Context, disk *logCopy, cells *cellWalk, pos, to, limit int64) (int64, error) {
 	l := sc.s.log
 	for to = min(to, l.segmentEnd(pos)); pos < to; {
 		f, err := disk.frameAt(pos, limit)
@@ -353,6 +359,12 @@ func (sc *scrubber) step(disk *logCopy, cells *cellWalk, pos, to, limit int64) (
 		}
 		if err != nil {
 			return pos, err
+		}
+		if pos >= sc.refetched && (f.blank || l.isFilled(f.b, pos)) {
+			sc.refetch(ctx, pos, f.blank)
+			if cells.stale() {
+				return max(f.end, sc.refetched), nil
+			}
 		}
 		// Units have checksums of their own.
 		if l.units == nil {
@@ -365,6 +377,19 @@ func (sc *scrubber) step(disk *logCopy, cells *cellWalk, pos, to, limit int64) (
 		pos = f.end
 	}
 	return pos, nil
+}
+
+// refetch requests the records that the frame at pos may have replaced. Many sound segments end with a long blank, so
+// regular cycles do not repeat the request for one.
+func (sc *scrubber) refetch(ctx context.Context, pos int64, blank bool) {
+	if sc.settled[pos] {
+		return
+	}
+	var err error
+	sc.refetched, err = sc.s.heal.refetch(ctx, pos)
+	if err == nil && blank && pos%sc.s.o.SegmentBytes > 0 && sc.refetched == sc.s.log.segmentEnd(pos) {
+		sc.settled[pos] = true
+	}
 }
 
 // repair deals with the corruption that the disk has at pos, and returns the position of a frame after it.

@@ -27,6 +27,12 @@ func (Framing) Precedes(frame, later []byte) bool {
 	return a.Term == b.Term || a.Term == prevTerm(&b)
 }
 
+// Filled reports whether the frame at the start of b is marked with [Header.Filled]. The engine requests such frames
+// from the other members again.
+func (Framing) Filled(b []byte) bool {
+	return filled(b)
+}
+
 // Fill implements [engine.Filler]. It keeps every header and every record that is sound in any copy, and puts fillers
 // in place of the other records. A frame that cannot be restored exactly is marked ([Header.Filled]). Where headers are
 // lost too, new ones keep the number of entries, see [stretch].

@@ -428,6 +428,32 @@ func TestLostEverywhere(t *testing.T) {
 	require.Equal(t, c.high(c.leader(), "t", 0), c.high(n, "t", 0))
 }
 
+// Proves that frames which were given up, headers included, come back from a member that returns with them.
+func TestFilledFramesReturn(t *testing.T) {
+	t.Parallel()
+	c, sent, at := filledCluster(t, engine.SyncFlush)
+	n, away := c.followers()[0], c.followers()[1].o.SelfID
+	end := n.Visible()
+	sound := c.log(away, end)
+	c.stop(away)
+	for _, id := range []string{n.o.SelfID, c.leader().o.SelfID} {
+		c.zero(id, at[3].Pos+1000, at[6].Pos+1000)
+	}
+	require.ErrorIs(t, n.Repair(t.Context(), at[3].Pos, 1), engine.ErrRepairing)
+	require.NoError(t, n.AcceptLoss(t.Context()))
+	require.Len(t, c.readable(n), len(sent)-4)
+	_, err := n.logs.Hash(1, n.logs.Committed()) // the index takes the bounds of the filled frames
+	require.NoError(t, err)
+
+	c.start(away)
+	require.NoError(t, n.Refetch(t.Context()))
+	c.everything(n, sent)
+	require.Equal(t, sound, c.log(n.o.SelfID, end))
+	c.stop(n.o.SelfID)
+	c.start(n.o.SelfID)
+	c.same()
+}
+
 // Proves that members start if a document is lost on all of them together with a change of the term. The fillers then
 // have another term than the index of the segment remembers.
 func TestLostChangeOfTerm(t *testing.T) {

@@ -1,0 +1,284 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"rmq/engine/format"
+	"rmq/message"
+)
+
+// A filler is not final. A replica may come back, get its file from a backup, or read again what it could not. So the
+// store requests filled ranges again: soon after the loss with growing pauses, and in each cycle of the scrubber.
+
+const (
+	firstRefetch = 5 * time.Second
+	lastRefetch  = time.Hour // the longest pause; then the scrubber takes over
+)
+
+// filledUnits is a framing whose units can be filled without having a filler record.
+type filledUnits interface {
+	Filled(unit []byte) bool
+}
+
+// isFilled reports whether a sound frame at pos was written in place of a lost one.
+func (l *CommitLog) isFilled(frame []byte, pos int64) bool {
+	if units, ok := l.o.Framing.(filledUnits); ok {
+		return units.Filled(frame)
+	}
+	return l.hasFiller(frame, pos)
+}
+
+// Refetch requests the records that were lost recently from replicas and archive again. The store does that by itself
+// from time to time. Call it when an [Archive] has become readable, so that no reader skips them first.
+func (s *Store) Refetch(ctx context.Context) (err error) {
+	h := s.heal
+	if h == nil {
+		return nil
+	}
+	h.mu.Lock()
+	filled := slices.Clone(h.filled)
+	h.mu.Unlock()
+	for _, pos := range filled {
+		_, failed := h.refetch(ctx, pos)
+		err = cmp.Or(err, failed)
+	}
+	return err
+}
+
+// noteFilled schedules requests for the frames that were filled from pos on.
+func (h *healer) noteFilled(pos int64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.filled) < maxRepairJobs {
+		h.filled = append(h.filled, pos)
+	}
+	h.refetchPause = firstRefetch
+}
+
+// nextRefetch returns a channel that fires when the next round is due, or nil.
+func (h *healer) nextRefetch() <-chan time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.filled) == 0 || h.refetchPause > lastRefetch {
+		h.filled = nil
+		return nil
+	}
+	due := time.After(h.refetchPause)
+	h.refetchPause *= 2
+	return due
+}
+
+// refetch replaces the run of filled frames and blanks at from by the originals, as far as another copy has them. It
+// returns the end of the run. After an error a copy may have more.
+func (h *healer) refetch(ctx context.Context, from int64) (int64, error) {
+	s, l := h.s, h.s.log
+	if err := h.takeTurn(ctx); err != nil {
+		return from, err
+	}
+	defer h.endTurn()
+	r := &refetch{repair: repair{s: s, from: from, cuts: l.cuts.Load(), limit: s.Dispatched(), file: s.fileCopy()}}
+	if !r.measure() || len(s.o.Replicas()) == 0 && from >= s.archiveEnd() {
+		return r.to, nil
+	}
+	// Reads from the tail cache are not verified, so they would return the fillers in place of the records.
+	if r.to > l.chunks.start() {
+		return r.to, ErrRepairing
+	}
+
+	r.findSources(ctx)
+	err := r.restore(ctx)
+	if r.withheld > 0 && h.logged.Due("withheld") {
+		s.o.Logger.Warn("another node has lost messages whose queue offsets are no longer theirs",
+			"from", from, "to", r.to, "fix", "read them there with 'mqadmin store dump', and send them again")
+	}
+	if r.restored > 0 {
+		h.repairs.Add(1)
+		h.repairedBytes.Add(r.restored)
+		s.o.Logger.Warn("lost messages are restored from another copy",
+			"path", s.segmentPath(from), "from", from, "to", r.to, "bytes", r.restored, "source", r.source,
+			"fix", "move consumer groups that have skipped them back with 'mqadmin resetOffsetByTime'")
+	}
+	return r.to, cmp.Or(err, r.waitsFor(from, r.to))
+}
+
+// refetch is a repair whose hole has been filled.
+type refetch struct {
+	repair
+	restored int64  // bytes
+	source   string // of the last of them
+	withheld int    // records that cannot get their queue offsets back
+}
+
+// measure sets r.to to the end of the run, and reports whether the run may replace any record.
+func (r *refetch) measure() (found bool) {
+	l := r.s.log
+	for r.to = r.from; r.to < r.limit; {
+		f, err := r.file.frameAt(r.to, r.limit)
+		if err != nil && l.units != nil {
+			return false // only a whole run is replaced
+		}
+		if err != nil || !f.blank && !l.isFilled(f.b, r.to) {
+			break
+		}
+		found = found || !f.blank || l.units == nil && r.file.blankMayHide(r.to, r.limit)
+		r.to = f.end
+	}
+	return found
+}
+
+// restore writes the originals over the run. An interruption leaves corruption, which is repaired like any other.
+func (r *refetch) restore(ctx context.Context) error {
+	// The bounds and numbers of filled units may be made up, so they fit only each other.
+	for at := r.from; r.s.log.units != nil && at < r.to; {
+		f, ok := r.original(at)
+		if !ok {
+			return nil
+		}
+		at = f.end
+	}
+
+	done := r.from // the run is rewritten up to here
+	for at := r.from; at < r.to && ctx.Err() == nil; {
+		f, ok := r.original(at)
+		if !ok {
+			at = r.nextCandidate(at)
+			continue
+		}
+		if at > done {
+			if err := r.fillGap(done, at); err != nil {
+				return err
+			}
+		}
+		if err := r.put(ctx, f, at); err != nil {
+			return err
+		}
+		at, done = f.end, f.end
+	}
+	if done == r.from {
+		return nil
+	}
+	return r.fillGap(done, r.to)
+}
+
+// put adds the original frame at pos to the pending bytes. Its queue entries come first: they are harmless without it.
+func (r *refetch) put(ctx context.Context, f soundFrame, pos int64) (err error) {
+	l := r.s.log
+	l.eachRecord(f.b, pos, func(_ []byte, rec *message.Record) {
+		err = cmp.Or(err, r.s.restoreEntry(ctx, rec))
+	})
+	if err != nil {
+		return err
+	}
+	r.pending = append(r.pending, f.b...)
+	r.restored += int64(len(f.b))
+	return r.flush(pos+int64(len(f.b)), f.blank || f.end == l.segmentEnd(pos))
+}
+
+// fillGap writes the pending bytes, which end at from, and new fillers from there up to to.
+func (r *refetch) fillGap(from, to int64) error {
+	l := r.s.log
+	filler, can := l.o.Framing.(Filler)
+	switch err := r.flush(from, true); {
+	case err != nil || from == to:
+		return err
+	case !can || l.units != nil:
+		return ErrRepairing // a replica has gone away meanwhile
+	}
+	return filler.Fill(Hole{From: from, To: to, SegmentBytes: l.o.SegmentBytes, Before: r.frameEndingAt(from), Write: r.write})
+}
+
+// original returns the frame that was lost at pos, if a replica has it and its records can get their offsets back.
+func (r *refetch) original(pos int64) (soundFrame, bool) {
+	l := r.s.log
+	for _, src := range r.sources[ownSources:] {
+		f, err := src.frameAt(pos, r.limit)
+		if err != nil || f.end > min(src.shared, r.to) || f.blank && l.units == nil || l.isFilled(f.b, pos) {
+			continue
+		}
+		before := r.withheld
+		l.eachRecord(f.b, pos, func(_ []byte, rec *message.Record) {
+			if _, _, err := r.s.slotOf(rec); err != nil {
+				r.withheld++
+			}
+		})
+		r.source = src.name
+		return f, r.withheld == before
+	}
+	return soundFrame{}, false
+}
+
+// nextCandidate returns the first position after pos at which any replica has a sound frame, or r.to.
+func (r *refetch) nextCandidate(pos int64) int64 {
+	next := r.to
+	for _, src := range r.sources[ownSources:] {
+		from := src.afterCorrupt(pos, r.limit)
+		if f, err := src.frameAt(pos, r.limit); err == nil {
+			from = f.end
+		}
+		if at, ok := src.nextSound(from, min(next, src.shared), r.limit); ok {
+			next = at
+		}
+	}
+	return next
+}
+
+var errOffsetReused = errors.New("its queue offset belongs to a later message")
+
+// slotOf returns the queue of a lost record, and whether its entry has to be written. That is so if the queue was built
+// from the log while fillers had the record's place.
+func (s *Store) slotOf(rec *message.Record) (q *ConsumeQueue, vacant bool, err error) {
+	if !rec.SysFlag.ConsumesOffset() {
+		return nil, false, nil
+	}
+	if q = s.queues.lookup(string(rec.Topic), rec.QueueID); q == nil {
+		return nil, false, errOffsetReused
+	}
+	var e [1]format.CQEntry
+	n, err := q.read(rec.QueueOffset, e[:])
+	switch {
+	case errors.Is(err, ErrOffsetTooSmall):
+		return q, false, nil
+	case err != nil:
+		return q, false, err
+	case n == 0 || e[0].Offset > rec.PhysicalOffset:
+		return q, false, errOffsetReused
+	}
+	return q, e[0].Offset != rec.PhysicalOffset || e[0].Size != rec.Size, nil
+}
+
+// restoreEntry gives a lost record its entry back, if the queue lacks it.
+func (s *Store) restoreEntry(ctx context.Context, rec *message.Record) error {
+	q, vacant, err := s.slotOf(rec)
+	if !vacant {
+		return err
+	}
+	t := s.queues
+	t.maint.Lock()
+	defer t.maint.Unlock()
+	if rec.QueueOffset >= q.memoryFrom() {
+		if err := t.flushClassicLocked(ctx); err != nil {
+			return err
+		}
+	}
+
+	q.mu.Lock()
+	b := &queueRebuild{s: s, q: q, locked: true, cuts: q.cuts}
+	block := t.blockAt(rec.QueueOffset).below(q.base)
+	q.mu.Unlock()
+	if rec.QueueOffset >= block.to || rec.QueueOffset < q.min() {
+		return nil // the queue was truncated or deleted meanwhile
+	}
+	stored := b.load(block)
+	if stored.err != nil {
+		return stored.err
+	}
+	entries := slices.Clone(stored.entries)
+	copy(entries[(rec.QueueOffset-block.from)*format.CQEntryBytes:], format.AppendCQEntry(nil, s.EntryOf(rec)))
+	b.unsure = !stored.trusted
+	b.save(block, stored, entries)
+	return b.unsaved
+}

@@ -21,7 +21,7 @@ import (
 // knownPeer is a node that has a copy of this log.
 type knownPeer struct {
 	ID     string `json:"id"`
-	Addr   string `json:"addr"`             // its replication port
+	Addr   string `json:"addr"`             // its replication port; "": not known yet
 	Client string `json:"client,omitempty"` // where clients reach it
 	Host   string `json:"host,omitempty"`   // the address from which it was seen
 	// Until is the position from which on it has nothing; 0: not known. Without it a slave that was given up long ago
@@ -32,6 +32,27 @@ type knownPeer struct {
 // mayHave reports whether p may have the byte at pos.
 func (p knownPeer) mayHave(pos int64) bool {
 	return p.Until == 0 || pos < p.Until
+}
+
+// addEarlierSlaves makes peers of the slaves in a file of a release up to 0.3, which has only their ids.
+func (r *record) addEarlierSlaves() {
+	if r.Seq > 0 || len(r.Peers) > 0 || r.Role == roleFollower {
+		return
+	}
+	for _, id := range r.Slaves {
+		r.Peers = append(r.Peers, knownPeer{ID: id})
+	}
+}
+
+// noteAddress completes such a peer at its first hello. That cannot wait for the store, which may wait for a repair.
+func (s *Service) noteAddress(c *peerConn, peer side) {
+	admitted := c.keyed || s.knows(c, peer)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	unaddressed := func(p knownPeer) bool { return p.ID == peer.ID && p.Addr == "" }
+	if admitted && peer.Listen != "" && slices.ContainsFunc(s.rec.Peers, unaddressed) {
+		s.rec.Peers = s.withPeer(s.rec.Peers, c, &peer.Hello)
+	}
 }
 
 // withPeer returns peers with the other side of c, which h describes, as one that may have all of the log.
@@ -67,7 +88,7 @@ func (s *Service) replicas() (all []engine.Replica) {
 	for _, p := range s.rec.Peers {
 		p.Until = cmp.Or(s.left[p.ID], p.Until)
 		l := &peerLog{s: s, peer: p, addrs: []string{p.Addr}}
-		if p.Addr == s.rec.Leader {
+		if p.Addr != "" && p.Addr == s.rec.Leader {
 			hasMaster = true
 			l.addrs = s.masterAddrs()
 		}
@@ -136,6 +157,9 @@ func (l *peerLog) ReadAt(ctx context.Context, pos int64, n int) ([]byte, error) 
 
 // fetch reads from the peer's replication port.
 func (l *peerLog) fetch(ctx context.Context, addr string, pos int64, n int) ([]byte, error) {
+	if addr == "" {
+		return nil, errors.New("it has not connected since the upgrade of this node")
+	}
 	s := l.s
 	conn, err := s.o.Dial(ctx, addr)
 	if err != nil {

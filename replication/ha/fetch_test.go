@@ -71,6 +71,28 @@ func TestBothRepairAtTheirStart(t *testing.T) {
 	}
 }
 
+// Proves that a master waits for a slave which its epoch file names without an address, as that of release 0.3 does.
+func TestUpgradedMasterWaitsForSlave(t *testing.T) {
+	m := master(t, nil)
+	s := slave(t, m, "a:1", nil)
+	caughtUp(t, m, s)
+	require.NoError(t, newSender(1).send(m, 300))
+	caughtUp(t, m, s)
+	s.close()
+	m.close()
+	rec, err := loadRecord(m.heap, "/s")
+	require.NoError(t, err)
+	rec.Peers, rec.Seq = nil, 0
+	require.NoError(t, saveRecord(m.heap, "/s", rec))
+	m.spoil(50, 100)
+
+	m.open()
+	require.ErrorIs(t, m.s.Repair(t.Context(), 0, 1), engine.ErrRepairing)
+	s.open()
+	require.Eventually(t, func() bool { return m.s.Stats().Repairs > 0 }, time.Minute, time.Millisecond)
+	require.Zero(t, m.s.Stats().Losses)
+}
+
 // Proves that a master that has lost the end of its log does not lead while its slave is away, and gets the
 // messages back from it.
 func TestLostEndComesBack(t *testing.T) {

@@ -121,6 +121,7 @@ func (s *Service) serve(ctx context.Context, c *peerConn, known func()) error {
 	}
 
 	peer := side{hello, h.Group}
+	s.noteAddress(c, peer)
 	if h.Type == FrameFetch && (c.keyed || s.isPeer(c, peer.ID)) {
 		return s.serveFetch(c, h, peer)
 	}

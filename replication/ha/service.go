@@ -135,6 +135,7 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 	if rec.Slaves == nil {
 		rec.Slaves = rec.Replicas // older versions kept only these
 	}
+	rec.addEarlierSlaves()
 	s.rec = rec
 	s.epochs.Store(&rec.Epochs)
 

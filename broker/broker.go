@@ -31,6 +31,7 @@ import (
 	"rmq/broker/internal/tiering"
 	"rmq/broker/tablelog"
 	"rmq/engine"
+	"rmq/internal/evidence"
 	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
@@ -135,7 +136,7 @@ func New(o Options) (*Broker, error) {
 
 	c := o.Settings.Get()
 	o.FS = cmp.Or(o.FS, vfs.OS)
-	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.Logger = evidence.Counting(cmp.Or(o.Logger, slog.New(slog.DiscardHandler)))
 	if o.Clock == nil {
 		o.Clock = time.Now
 	}
@@ -277,6 +278,9 @@ func (b *Broker) start(ctx context.Context) (err error) {
 func (b *Broker) load(ctx context.Context) error {
 	b.reconfig.Restore()
 	b.tables.Open(ctx)
+	if err := b.tiering.LoadManifest(ctx); err != nil {
+		return err
+	}
 	for _, f := range b.features {
 		if err := f.Load(); err != nil {
 			return err

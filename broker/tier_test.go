@@ -589,9 +589,6 @@ func TestTierRepairsGroup(t *testing.T) {
 	}
 
 	nodes = startNodes(t, all)
-	for _, b := range nodes {
-		until(t, "the bucket counts as a copy", func() bool { return b.node.Store.Options().Archive.Shared() > page+8192 })
-	}
 	for _, s := range all {
 		f, err := os.OpenFile(path.Join(s.Get().StorePathCommitLog, fmt.Sprintf("%020d", page&^65535)), os.O_RDWR, 0)
 		require.NoError(t, err)

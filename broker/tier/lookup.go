@@ -107,6 +107,14 @@ func (t *Tier) Lookup(pos int64) (*engine.ReadResult, error) {
 	return r, err
 }
 
+// Uploaded returns the position up to which a repair can read the log from the bucket, see [engine.Archive].
+func (t *Tier) Uploaded() int64 {
+	if m := t.manifest.Load(); m != nil {
+		return m.End
+	}
+	return 0
+}
+
 // ReadAt implements [engine.Archive]. Bytes that the bucket does not have are zeros.
 func (t *Tier) ReadAt(ctx context.Context, pos int64, n int) ([]byte, error) {
 	m := t.manifest.Load()

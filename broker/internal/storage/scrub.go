@@ -10,6 +10,7 @@ import (
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/rpc"
 	"rmq/engine"
+	"rmq/internal/evidence"
 	"rmq/remoting/protocol"
 )
 
@@ -99,6 +100,8 @@ var (
 		"Corrupt ranges of the log of which no replica had an intact copy. Their messages are lost.")
 	descUnrepaired = metrics.Desc("rmq_corruptions_unrepaired",
 		"Corruption that remains: what the last cycle of the scrubber has left, or 1 while readers wait for a repair.")
+	descFinalActs = metrics.Desc("rmq_final_acts_total",
+		"Data that the broker has deleted, overwritten or skipped, in the unit of each act (see DURABILITY.md).", "act")
 	descScrubBytes = metrics.Desc("rmq_scrub_read_bytes_total", "Bytes that the scrubber has read.")
 	descScrubAge   = metrics.Desc("rmq_scrub_age_seconds",
 		"Time since the last complete cycle of the scrubber began; without one, since the broker started.")
@@ -110,6 +113,9 @@ func (svc *Service) Collect(m metrics.Scrape) {
 	m.Counter(descRepaired, st.Repaired)
 	m.Counter(descLostRanges, st.Lost)
 	m.Counter(descScrubBytes, read)
+	for act := range evidence.Acts {
+		m.Counter(descFinalActs, act.Total(svc.Log), act.String())
+	}
 
 	unrepaired := st.Last.Unrepaired
 	if st.Waiting != "" {

@@ -88,6 +88,7 @@ func (svc *Service) OpenStore(ctx context.Context) error {
 		return err
 	}
 	o.Archive = archive
+	o.Unreachable = svc.opening.Tier.Unreachable
 	var inner any // the engine, whatever wraps it
 	o.Events.Opened = func(s *engine.Store) { inner = s }
 	events := replication.Events{

@@ -10,6 +10,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/broker/internal/conf"
@@ -45,6 +46,9 @@ type Service struct {
 	bucket     objectstore.Bucket // nil without a bucket
 	tier       *tier.Tier         // likewise
 	complained run.Seldom
+
+	engine *engine.Store
+	inLog  atomic.Pointer[tier.Manifest] // as of the start; without a bucket, the newest
 
 	mu     sync.Mutex
 	resign context.CancelFunc // ends the work of the leader; nil: it is not under way
@@ -138,6 +142,7 @@ func (svc *Service) Attach(inner *engine.Store) {
 	if svc.tier == nil {
 		return
 	}
+	svc.engine = inner
 	svc.tier.Attach(inner, svc.Store, svc.Tasks)
 	svc.Tier = bucket{svc.tier, svc.Store}
 	svc.Store = &store{svc.Store, svc.tier}
@@ -197,18 +202,10 @@ func (svc *Service) tablesAt(queues []engine.QueueOffset) (all []tier.Table, err
 
 // Load implements [feature.Feature].
 func (svc *Service) Load() error {
-	var m *tier.Manifest
-	err := svc.tables.Load(TableName, func(text []byte) (err error) {
-		m, err = tier.ParseManifest(text)
-		return err
-	})
-	switch {
-	case err != nil:
-		return err
-	case svc.tier == nil:
+	m := svc.inLog.Load()
+	if svc.tier == nil {
 		return svc.checkUnused(m)
 	}
-	svc.tier.Adopt(m)
 	if m != nil {
 		return nil // a store that has used its bucket starts during an outage too, see Run
 	}
@@ -240,6 +237,7 @@ func (svc *Service) follow(text []byte) error {
 	case svc.tier != nil:
 		svc.tier.Adopt(m)
 	default:
+		svc.inLog.Store(m)
 		svc.followWithout(m)
 	}
 	return nil

@@ -42,7 +42,18 @@ func (e *LostError) Error() string {
 func (t *Table) Read() (texts []Text, gone bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	before := t.progress
+	texts, gone, err = t.read()
+	if unread := t.unread; unread != nil {
+		t.progress = before
+		t.unread = nil
+		return nil, false, unread
+	}
+	return texts, gone, err
+}
 
+// read is Read, except that it goes on without entries that it cannot read.
+func (t *Table) read() (texts []Text, gone bool, err error) {
 	low, high, _ := t.o.Store.QueueRange(Topic, t.o.Queue)
 	known := t.known(low, high)
 	if known && t.next >= high {

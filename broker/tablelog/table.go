@@ -3,6 +3,7 @@ package tablelog
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/netip"
 	"sync"
 
@@ -44,7 +45,15 @@ const (
 type Table struct {
 	o Options
 
-	mu    sync.Mutex     // held over the I/O of a read or a write
+	mu sync.Mutex // held over the I/O of a read or a write
+	progress
+	late []*write // writes that have not ended, oldest first; progress does not include them
+
+	unread error // of a queue entry; the next Read returns it, because what was concluded without the entry may be wrong
+}
+
+// progress is how far this node has read or written a table.
+type progress struct {
 	next  int64          // the first record that this node has not read or written; none: unknown
 	last  format.CQEntry // the record before that
 	whole int64          // queue offset of the newest whole table; none: there is none
@@ -52,16 +61,14 @@ type Table struct {
 	size  int64          // bytes of that text
 	added int64          // bytes of the changes after it
 	lost  bool           // a record from that table on is lost, so readers lack a part of the table
-	late  []*write       // writes that have not ended, oldest first; the fields above do not include them
 }
 
 // New returns a table that has read nothing yet.
 func New(o Options) *Table {
 	o.PartBytes = cmp.Or(o.PartBytes, defaultPart)
 	return &Table{
-		o:     o,
-		next:  none,
-		whole: none,
+		o:        o,
+		progress: progress{next: none, whole: none},
 	}
 }
 
@@ -88,7 +95,7 @@ func (t *Table) Mark() (Mark, bool) {
 }
 
 // Resume continues after the record m. The caller has the table up to that record from elsewhere.
-// It returns false if the log does not have the record.
+// It returns false if the log does not have the record. The result, like that of Ahead, holds only if the next Read succeeds.
 func (t *Table) Resume(m Mark) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -123,8 +130,22 @@ func (t *Table) Ahead(m Mark) bool {
 	if m.Next <= high || low == high {
 		return m.Next > high
 	}
-	e, err := t.o.Store.Entries(Topic, t.o.Queue, high-1, 1)
-	return err == nil && len(e) == 1 && e[0].Offset < m.Pos
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e, ok := t.entry(high - 1)
+	return ok && e.Offset < m.Pos
+}
+
+// entry returns the queue entry at offset. It notes a failure that does not prove the entry gone.
+func (t *Table) entry(offset int64) (format.CQEntry, bool) {
+	e, err := t.o.Store.Entries(Topic, t.o.Queue, offset, 1)
+	if err != nil && !errors.Is(err, engine.ErrOffsetTooSmall) && !errors.Is(err, engine.ErrNotFound) {
+		t.unread = err
+	}
+	if err != nil || len(e) != 1 {
+		return format.CQEntry{}, false
+	}
+	return e[0], true
 }
 
 // Skip skips all records that are in the log now, because the caller has a newer table from elsewhere.
@@ -151,8 +172,8 @@ func (t *Table) known(low, high int64) bool {
 	case t.next == low:
 		return true // there is nothing before it to compare
 	}
-	e, err := t.o.Store.Entries(Topic, t.o.Queue, t.next-1, 1)
-	return err == nil && len(e) == 1 && e[0] == t.last
+	e, ok := t.entry(t.next - 1)
+	return ok && e == t.last
 }
 
 // found records the offset and position of the newest whole table, or none if the log no longer has it.
@@ -161,10 +182,9 @@ func (t *Table) found(whole, low int64) {
 	if whole < low {
 		return
 	}
-	e, err := t.o.Store.Entries(Topic, t.o.Queue, whole, 1)
-	if err == nil && len(e) == 1 {
+	if e, ok := t.entry(whole); ok {
 		t.whole = whole
-		t.pos = e[0].Offset
+		t.pos = e.Offset
 	}
 }
 
@@ -174,9 +194,8 @@ func (t *Table) pass(low, next int64) {
 	if next <= low {
 		return
 	}
-	e, err := t.o.Store.Entries(Topic, t.o.Queue, next-1, 1)
-	if err == nil && len(e) == 1 {
-		t.last = e[0]
+	if e, ok := t.entry(next - 1); ok {
+		t.last = e
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/engine/format"
 	"rmq/internal/vfs/vfstest"
 )
 
@@ -20,6 +21,15 @@ type troubled struct {
 	room int              // appends that it still takes
 	held []*engine.Append // taken, and not in the log yet
 	slow bool
+
+	failsAt int // the call of Entries that fails, counted from 1
+}
+
+func (l *troubled) Entries(topic string, queueID int32, from int64, limit int) ([]format.CQEntry, error) {
+	if l.failsAt--; l.failsAt == 0 {
+		return nil, engine.ErrRepairing
+	}
+	return l.log.Entries(topic, queueID, from, limit)
 }
 
 func (l *troubled) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
@@ -135,5 +145,24 @@ func TestAbandoned(t *testing.T) {
 		require.NoError(t, l.WaitDispatchedPos(t.Context(), l.Max()))
 		require.True(t, idle.Old())
 		require.Equal(t, want, idle.Abandoned())
+	}
+}
+
+// Proves that a queue entry which cannot be read neither makes a table count as gone, nor releases its segment.
+func TestUnreadableEntry(t *testing.T) {
+	l, table := newTroubled(t, 100)
+	require.NoError(t, table().Write(t.Context(), []byte("A"), true))
+	require.NoError(t, l.WaitDispatchedPos(t.Context(), l.Max()))
+	for call := 1; l.failsAt <= 0; call++ {
+		l.failsAt = call
+		reader := table()
+		texts, gone, err := reader.Read()
+		if err != nil {
+			texts, gone, err = reader.Read()
+		}
+		require.NoError(t, err)
+		require.Len(t, texts, 1)
+		_, held := reader.Begin()
+		require.True(t, held && !gone, "call %d", call)
 	}
 }

@@ -194,10 +194,18 @@ func (s *LogStore) getLog(index uint64, l *raft.Log) error {
 		Type:  e.kind.logType(),
 	}
 	// A membership is known without a read, also if no member has a sound copy of its frame any more.
-	if data := s.members.at(index); data != nil && (e.kind == FrameConfig || s.isFilled(index)) {
-		l.Type = raft.LogConfiguration
-		l.Data = data
-		return nil
+	if data := s.members.at(index); data != nil {
+		isMembership := e.kind == FrameConfig
+		if !isMembership {
+			if isMembership, err = s.isFilled(index); err != nil {
+				return err
+			}
+		}
+		if isMembership {
+			l.Type = raft.LogConfiguration
+			l.Data = data
+			return nil
+		}
 	}
 	// Only memberships and documents are read back: senders take the frames of messages from Frame.
 	if e.kind != FrameConfig && e.kind != FrameMeta {

@@ -66,9 +66,18 @@ func (m *memberLog) loadFile(s *LogStore) (complete bool, err error) {
 func (m *memberLog) load(s *LogStore) error {
 	m.saved = len(m.list)
 	// An entry that no member could supply is known from the file only, so the file's version stays.
+	var unread error
 	m.list = slices.DeleteFunc(m.list, func(c membership) bool {
-		return c.Index >= m.from && !s.isFilled(c.Index)
+		if c.Index < m.from {
+			return false
+		}
+		filled, err := s.isFilled(c.Index)
+		unread = errors.Join(unread, err)
+		return !filled
 	})
+	if unread != nil {
+		return unread
+	}
 	if len(m.list) < m.saved {
 		m.saved = -1
 	}

@@ -159,17 +159,20 @@ func (s *LogStore) headerOnce(pos, end int64) (*Header, error) {
 }
 
 // isFilled reports whether the frame of index has fillers in place of its content.
-func (s *LogStore) isFilled(index uint64) bool {
+func (s *LogStore) isFilled(index uint64) (bool, error) {
+	var r *engine.RawResult
 	e, err := s.entry(index)
-	if err != nil {
-		return false
+	if err == nil {
+		r, err = s.read(index, e)
 	}
-	r, err := s.read(index, e)
-	if err != nil {
-		return false
+	switch {
+	case errors.Is(err, raft.ErrLogNotFound):
+		return false, nil
+	case err != nil:
+		return false, err
 	}
 	defer r.Release()
-	return filled(r.Bytes)
+	return filled(r.Bytes), nil
 }
 
 // reindex takes the entries of the segment with pos from its frames again.
@@ -196,11 +199,11 @@ func (l patientLog) GetLog(index uint64, log *raft.Log) error {
 	var waiting run.Seldom
 	for {
 		err := l.timedLog.GetLog(index, log)
-		if !isCorrupt(err) && !errors.Is(err, engine.ErrRepairing) {
+		if err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, engine.ErrClosed) {
 			return err
 		}
 		if waiting.Due("") {
-			l.n.o.Logger.Warn("raft waits for a copy of a corrupt entry: start the other members", "error", err)
+			l.n.o.Logger.Warn("raft waits for an entry that is corrupt or unreadable: check the disk, and start the other members", "error", err)
 		}
 		if !run.Sleep(l.n.group.Context(), repairPause, nil) {
 			// The node is closing: this instance applies nothing that is kept.

@@ -238,7 +238,7 @@ var errOldPeer = errors.New("it runs an older release, which repairs only a stor
 // readByFrames is ReadAt for a peer of an older release. The result has this node's own bytes, with the peer's version
 // of each frame that is corrupt here. A frame that the peer does not supply is an error, so nothing is given up as lost.
 func (r *replica) readByFrames(ctx context.Context, pos int64, n int) ([]byte, error) {
-	if !r.n.net.isOpen() {
+	if !r.n.net.isOpen() || n == 0 { // its errors must not pass for bad pages
 		return nil, errOldPeer
 	}
 	logs := r.n.logs

@@ -78,7 +78,7 @@ bench-quick: build ## probe the machine, run the smoke matrix, print the table, 
 LONG_PACKAGES = bench/driver/embedded bench/driver/wire bench/failover bench/probe cmd/rmqbench test/hosts test/plugin
 LONG_TESTS    = EveryCallFails PowerCutAtEveryCall QueuePowerCut QueueJournalOutlivesKills StockCheckpointIsBehind CopiesModel
 LONG_TESTS   += RandomDamage BadRequests RegisterManyTopics Chaos RandomLives ConvertRecorded ConsoleInBrowser Guides
-LONG_TESTS   += HTMLPicture CompareAnswer ExitCodes EqualRunsSeldomFail IntervalsCoverWhatTheySay
+LONG_TESTS   += HTMLPicture CompareAnswer ExitCodes EqualRunsSeldomFail IntervalsCoverWhatTheySay OwnDiskMisreads
 empty        :=
 either        = ($(subst $(empty) $(empty),|,$(strip $(1))))
 LONG          = Test$(call either,$(LONG_TESTS))

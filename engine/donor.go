@@ -173,7 +173,7 @@ func (r *repair) anchors(memory *logCopy) (found []anchor) {
 			return
 		}
 		// Blanks and fillers are the same in every history.
-		if f, err := c.frameAt(pos, r.limit); err == nil && !f.blank && !l.hasFiller(f.b, pos) {
+		if f, err := c.frameAt(pos, r.limit); err == nil && !f.blank && !l.isFilled(f.b, pos) {
 			found = append(found, anchor{pos, bytes.Clone(f.b[:min(len(f.b), headBytes)])})
 		}
 	}

@@ -25,19 +25,19 @@ const (
 // healer repairs the log of a running store, on one goroutine. Readers verify by themselves, and come here only with
 // corruption.
 type healer struct {
-	s    *Store
-	wake chan struct{}
-	turn chan struct{} // held by a repair, since calls to a replica must not overlap
-	last anchor        // the newest frame when the store opened; nothing else vouches for the end of an idle log
+	s       *Store
+	wake    chan struct{}
+	newLoss chan struct{} // wakes runRefetch
+	turn    chan struct{} // held by a repair, since calls to a replica must not overlap
+	last    anchor        // the newest frame when the store opened; nothing else vouches for the end of an idle log
 
 	// walked is where the last walk from the start of a segment has stopped, and cuts belongs to it.
 	walked, cuts int64
 
-	mu           sync.Mutex // guards the next fields, and those of the jobs
-	jobs         []*repairJob
-	unexported   map[int64]time.Time // when an export has first met the bad sector at a position
-	filled       []int64             // the first frames of recent losses
-	refetchPause time.Duration
+	mu         sync.Mutex // guards the next fields, and those of the jobs
+	jobs       []*repairJob
+	unexported map[int64]time.Time // when an export has first met the bad sector at a position
+	filled     []int64             // the first frames of recent losses
 
 	repairs, repairedBytes atomic.Int64
 	losses, lostBytes      atomic.Int64
@@ -49,6 +49,7 @@ func newHealer(s *Store) *healer {
 		s:          s,
 		wake:       make(chan struct{}, 1),
 		turn:       make(chan struct{}, 1),
+		newLoss:    make(chan struct{}, 1),
 		unexported: map[int64]time.Time{},
 	}
 }
@@ -236,8 +237,6 @@ func (h *healer) run(ctx context.Context) error {
 		}
 		select {
 		case <-h.wake:
-		case <-h.nextRefetch():
-			_ = h.s.Refetch(ctx) // the next round tries again
 		case <-ctx.Done():
 		}
 	}

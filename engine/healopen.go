@@ -82,6 +82,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 	if !follows {
 		to = max(promised, pos+1)
 	}
+	endIsKnown := pos < promised && (s.report.Closed || !s.report.Rebooted)
 	var failing doubt
 	for began := time.Now(); ; {
 		r := &repair{
@@ -101,7 +102,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 			err = r.salvageEnd()
 		}
 		// An end that cannot be read is truncated only if a replica is proven to reach as far.
-		mayDrop := !r.mayFill && (r.ownUnknown == nil || r.replicaReaches(to))
+		mayDrop := !r.mayFill && (r.ownUnknown == nil || endIsKnown && r.replicaReaches(to))
 		if err != nil && !r.mayFill && !mayDrop {
 			err = r.ownUnknown
 		}

@@ -199,3 +199,24 @@ func TestExportWaitsAtBadSector(t *testing.T) {
 		require.NoError(t, s.Close())
 	})
 }
+
+// Expiry on a disk that can read neither a queue nor the log does not take the queue's entries for expired ones.
+func TestExpiryWhileNothingReads(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		sm := newSample(t, 'a', true)
+		faulty := vfstest.NewFaulty(sm.stopped)
+		o, _ := healing(faulty)
+		s := open(t, o)
+		end := o.SegmentBytes
+		require.NoError(t, storeTarget{s}.retire(segmentAge{End: end}))
+		faulty.Add(vfstest.Rule{Op: vfs.OpRead, Err: vfs.ErrIO})
+		require.ErrorIs(t, s.queues.deleteBefore(end), ErrRepairing)
+		faulty.Clear()
+		for _, r := range sm.records {
+			if r.Pos >= end {
+				awaitRecord(t, s, r, "after the fault")
+			}
+		}
+		require.NoError(t, s.Close())
+	})
+}

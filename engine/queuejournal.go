@@ -505,7 +505,9 @@ func (t *queueTable) loadJournal(ctx context.Context) (err error) {
 	}
 
 	var defs []*ConsumeQueue
-	apply := func(_ int64, kind uint32, payload []byte) error {
+	var applied int64
+	apply := func(at int64, kind uint32, payload []byte) error {
+		applied = at + layout.BlockHeadBytes + int64(len(payload))
 		switch kind {
 		case layout.BlockOfItems:
 			return t.applyItems(&defs, payload)
@@ -516,6 +518,9 @@ func (t *queueTable) loadJournal(ctx context.Context) (err error) {
 	}
 	if err := j.each(ctx, end, apply); err != nil {
 		return err
+	}
+	if applied != end {
+		return fmt.Errorf("%s: %w, then start again", j.path, errUnsteady)
 	}
 	there, err := t.checkTopics(defs)
 	if err != nil {

@@ -34,6 +34,10 @@ func (t *queueTable) load(ctx context.Context) error {
 				return err
 			}
 			if !errors.Is(err, fs.ErrNotExist) {
+				// The manifest beside it was sound a moment ago. If it is not now, the disk fails and the journal may be intact.
+				if _, failing := loadManifest(t.o.FS, t.root()); failing != nil {
+					return fmt.Errorf("%s: %w, then start again", t.o.JournalDir, errUnsteady)
+				}
 				t.o.Logger.Warn("queue journal unreadable: the queues are found by their files and the log", "err", err)
 			}
 			if err := t.journal.destroy(); err != nil {

@@ -294,7 +294,9 @@ func (b *queueRebuild) withoutRecord(old format.CQEntry) (format.CQEntry, error)
 	switch {
 	case old.IsFiller(), inOrder && (old.Offset < low || hasHole || !b.expired):
 		return old, nil
-	case b.expired:
+	case b.mustNotGuess():
+		return old, fmt.Errorf("neither queue %s/%d nor the log at %d can be read: %w", b.q.topic, b.q.id, b.hole, ErrRepairing)
+	case b.expired && b.passed == nil:
 		return format.CQEntry{Offset: min(b.after, low-1), Size: message.MinRecordBytes}, nil
 	case hasHole:
 		b.lost++
@@ -302,6 +304,16 @@ func (b *queueRebuild) withoutRecord(old format.CQEntry) (format.CQEntry, error)
 	}
 	b.lost++
 	return format.CQFiller, nil
+}
+
+// mustNotGuess reports whether the record may be in a part of the log that the disk cannot read for now. Readers would
+// skip an entry that is made up, and expiry would remove it.
+func (b *queueRebuild) mustNotGuess() bool {
+	s := b.s
+	if b.passed == nil || s.heal == nil || s.group == nil {
+		return false
+	}
+	return !b.locked || !s.fileCopy().showsData(s.first(), b.hole)
 }
 
 // save writes the entries of a block if the file has others, and records their checksum. It returns false if the queue

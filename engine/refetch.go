@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/internal/run"
 	"rmq/message"
 )
 
@@ -56,20 +57,32 @@ func (h *healer) noteFilled(pos int64) {
 	if len(h.filled) < maxRepairJobs {
 		h.filled = append(h.filled, pos)
 	}
-	h.refetchPause = firstRefetch
+	run.Wake(h.newLoss)
 }
 
-// nextRefetch returns a channel that fires when the next round is due, or nil.
-func (h *healer) nextRefetch() <-chan time.Time {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if len(h.filled) == 0 || h.refetchPause > lastRefetch {
-		h.filled = nil
-		return nil
+// runRefetch requests the recent losses again, until ctx ends.
+func (h *healer) runRefetch(ctx context.Context) error {
+	var pause time.Duration
+	var due <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-h.newLoss:
+			pause = firstRefetch
+		case <-due:
+			_ = h.s.Refetch(ctx) // the next round tries again
+			pause *= 2
+		}
+		due = time.After(pause)
+
+		h.mu.Lock()
+		if pause > lastRefetch && len(h.newLoss) == 0 {
+			h.filled = nil
+			due = nil
+		}
+		h.mu.Unlock()
 	}
-	due := time.After(h.refetchPause)
-	h.refetchPause *= 2
-	return due
 }
 
 // refetch replaces the run of filled frames and blanks at from by the originals, as far as another copy has them. It
@@ -127,6 +140,9 @@ func (r *refetch) measure() (found bool) {
 		found = found || !f.blank || l.units == nil && r.file.blankMayHide(r.to, r.limit)
 		r.to = f.end
 	}
+	if found && l.units != nil {
+		return !l.isFilled(r.frameEndingAt(r.from), r.from)
+	}
 	return found
 }
 
@@ -182,11 +198,12 @@ func (r *refetch) put(ctx context.Context, f soundFrame, pos int64) (err error) 
 func (r *refetch) fillGap(from, to int64) error {
 	l := r.s.log
 	filler, can := l.o.Framing.(Filler)
-	switch err := r.flush(from, true); {
-	case err != nil || from == to:
-		return err
-	case !can || l.units != nil:
+	if from < to && (!can || l.units != nil) {
+		r.restored = 0
 		return ErrRepairing // a replica has gone away meanwhile
+	}
+	if err := r.flush(from, true); err != nil || from == to {
+		return err
 	}
 	return filler.Fill(Hole{From: from, To: to, SegmentBytes: l.o.SegmentBytes, Before: r.frameEndingAt(from), Write: r.write})
 }

@@ -92,7 +92,7 @@ func (r *repair) run(ctx context.Context) error {
 		}
 
 		used = name
-		filled = filled || r.s.log.hasFiller(f.b, at)
+		filled = filled || r.s.log.isFilled(f.b, at)
 		r.pending = append(r.pending, f.b...)
 		if !f.blank {
 			before = append(before[:0], f.b...)
@@ -110,7 +110,7 @@ func (r *repair) run(ctx context.Context) error {
 // and fillers of replicas: they may stand for records that the replica has lost, and that another copy has.
 func (r *repair) findOriginal(pos int64) (soundFrame, string, bool) {
 	for i, src := range r.sources {
-		if f, ok := r.take(src, pos); ok && (i < ownSources || !f.blank && !r.s.log.hasFiller(f.b, pos)) {
+		if f, ok := r.take(src, pos); ok && (i < ownSources || !f.blank && !r.s.log.isFilled(f.b, pos)) {
 			return f, src.name, true
 		}
 	}
@@ -206,7 +206,7 @@ func (r *repair) merge(pos int64, anyHistory bool) (f soundFrame, ok bool) {
 	sound := func(b []byte) bool {
 		var err error
 		f, _, err = l.parseSound(b, pos, &r.file.rec)
-		if err != nil || f.blank || l.hasFiller(f.b, pos) {
+		if err != nil || f.blank || l.isFilled(f.b, pos) {
 			return false
 		}
 		covered := l.units != nil || r.file.rec.HasChecksum()
@@ -374,7 +374,7 @@ func (r *repair) flush(end int64, all bool) error {
 		return nil
 	}
 	// The corrupt bytes are evidence of what the disk did, but not worth a failed repair.
-	if from == r.from {
+	if from == r.from && r.unreadable == nil {
 		_, _ = r.keep(from, from+n)
 	}
 	err := r.write(from, r.pending[:n])

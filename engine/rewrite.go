@@ -1,5 +1,11 @@
 package engine
 
+import (
+	"bytes"
+
+	"rmq/engine/mappedfile"
+)
+
 // confirmedOnDisk returns the position below which an earlier process has synced the log. Without a state file it uses
 // the stock checkpoint and whole segments, as Apache does.
 func (s *Store) confirmedOnDisk(ld *loaded, end int64) int64 {
@@ -37,13 +43,29 @@ func (s *Store) writeAgain(from, end int64) error {
 		if _, err := m.ReadAt(b, from); err != nil {
 			return err
 		}
-		// The disk has zeros wherever nothing was written, and those of a failing read must not replace the log.
-		if data := trimZeros(b); len(data) > 0 {
-			if err := m.Rewrite(data, from); err != nil {
-				return err
-			}
+		if err := rewriteData(m, b, from); err != nil {
+			return err
 		}
 		from += int64(len(b))
+	}
+	return nil
+}
+
+// rewriteData writes the pages of b, the bytes at pos, that are not all zeros. The disk has zeros wherever nothing was
+// written, and those of a failing read must not replace the log.
+func rewriteData(m *mappedfile.MappedFile, b []byte, pos int64) error {
+	begin := 0 // of the pages that are yet to be written
+	for at := 0; begin < len(b); {
+		end := min(len(b), at+pageBytes-int((pos-m.Start()+int64(at))%pageBytes))
+		if bytes.Equal(b[at:end], zeroPage[:end-at]) {
+			if data := trimZeros(b[begin:at]); len(data) > 0 {
+				if err := m.Rewrite(data, pos+int64(begin)); err != nil {
+					return err
+				}
+			}
+			begin = end
+		}
+		at = end
 	}
 	return nil
 }

@@ -280,6 +280,7 @@ func (s *Store) start() {
 	if s.heal != nil {
 		s.disp.repair = s.Repair
 		s.group.Go("healer", s.heal.run)
+		s.group.Go("refetch", s.heal.runRefetch)
 		s.group.Go("dropped end", s.withdrawDropped)
 		s.group.Go("scrubber", s.scrub.run)
 		s.group.Go("acked", s.keeper.acked.run)

@@ -28,6 +28,12 @@ func ReadFile(fsys FS, name string) ([]byte, error) {
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}
+	if err == nil && n < len(b) {
+		// Callers replace a file that is cut short, so the read must not only look like one.
+		if st, err = f.Stat(); err == nil && st.Size() == int64(len(b)) {
+			err = fmt.Errorf("%s has %d bytes, but a read ends at %d: check the disk", name, len(b), n)
+		}
+	}
 	return b[:n], errors.Join(err, f.Close())
 }
 

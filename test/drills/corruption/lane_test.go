@@ -419,6 +419,15 @@ func lastLine(text string) string {
 	return text[strings.LastIndexByte(text, '\n')+1:]
 }
 
+// longestWait is patience, plus the time for which brokers read a bad sector again that may be the last copy.
+func (x *run) longestWait() time.Duration {
+	const sectorPatience = 75 * time.Second
+	if x.unreadable && x.allNodes() {
+		return patience + sectorPatience
+	}
+	return patience
+}
+
 // until repeats f until it succeeds. The run fails after patience, and at once if a broker ends.
 func (x *run) until(what string, f func() error) {
 	began := time.Now()
@@ -432,7 +441,7 @@ func (x *run) until(what string, f func() error) {
 		if err == nil {
 			return
 		}
-		if time.Since(began) > patience {
+		if time.Since(began) > x.longestWait() {
 			failf("no end of the wait for %s: %w", what, err)
 		}
 		time.Sleep(min(20*time.Millisecond+time.Since(began)/8, time.Second))

@@ -165,11 +165,13 @@ func (x *index) refill(scan func(chunk int64, f func(entry)) error) error {
 	return nil
 }
 
-// oldest returns a lower bound for the offsets of all entries that wait.
-func (x *index) oldest() int64 {
+// oldest returns a lower bound for the offsets of all entries that wait, except the stale ones.
+func (x *index) oldest(stale func(entry) bool) int64 {
 	first := int64(math.MaxInt64)
 	for _, e := range x.near {
-		first = min(first, e.offset)
+		if e.offset < first && !stale(e) {
+			first = e.offset
+		}
 	}
 	i := slices.IndexFunc(x.chunks, func(e entry) bool {
 		return e != never

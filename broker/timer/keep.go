@@ -3,11 +3,12 @@ package timer
 import (
 	"context"
 	"errors"
-	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
 	"rmq/engine"
+	"rmq/internal/evidence"
 	"rmq/message"
 )
 
@@ -27,27 +28,18 @@ func (s *Service) keep(ctx context.Context, now time.Time) (more bool, err error
 	// Search once in keepPeriod, and sooner if the clock was set back or a hand-over is under way.
 	recent := now.Sub(s.checked) < keepPeriod && !now.Before(s.checked)
 	soon := recent && over == s.told
-	if soon || len(s.late) > 0 {
+	if soon {
 		return false, nil
 	}
 	if s.known == 0 {
 		s.forget(now)
 	}
 
-	// On a full disk, or beyond fileReservedSize, retention removes files whatever their age. Their messages are lost, the others go on.
-	first, _, ok := s.o.Store.QueueRange(message.TopicTimer, 0)
-	if ok && first > s.low {
-		s.o.Logger.Warn("timed messages that waited were removed with the oldest files of a full disk, or beyond fileReservedSize",
-			"entries", first-s.low)
-		s.low = first
-		s.index.forget(first)
-	}
-	oldest := min(s.index.oldest(), s.read)
-	if oldest > s.low {
-		s.low = oldest
-		s.index.forget(oldest)
-		s.progress()
-	}
+	oldest := max(min(s.index.oldest(s.elsewhere), s.read), s.low)
+	first, _, _ := s.o.Store.QueueRange(message.TopicTimer, 0)
+	first = min(first, s.read)
+	s.removed(oldest, first)
+	s.moveLow(max(oldest, first))
 
 	// Records before end are written again: the old ones, and for a hand-over all that had been read when it began.
 	cutoff := now.Add(-s.o.Rewrite()).UnixMilli()
@@ -60,13 +52,17 @@ func (s *Service) keep(ctx context.Context, now time.Time) (more bool, err error
 	case !over:
 	case s.handed == 0:
 		s.handed = max(s.read, 1)
-	case low >= s.handed && !s.told:
+	case low >= s.handed && !s.told && !s.waitsInGap():
 		s.told = true
 		s.o.Logger.Info("all pending timed messages are at the end of the timer topic: " +
 			"stop this broker now, and Apache's broker can resume from there")
 	}
 	end = max(end, s.handed, s.redone)
 	end = min(end, s.read)
+	young := low >= end
+	if young && s.dense != low+1 {
+		end = min(s.localLow(), s.read)
+	}
 	if low >= end {
 		s.checked = now
 		return false, nil
@@ -74,25 +70,24 @@ func (s *Service) keep(ctx context.Context, now time.Time) (more bool, err error
 
 	chunk := low / chunkEntries
 	upto := min((chunk+1)*chunkEntries, end)
+	notDue := entry{key: (now.UnixMilli() + 1) << 1}
 	var wait []entry
-	err = s.waitingOf(chunk, func(e entry) {
-		if e.offset < upto && e.due() > now.UnixMilli() {
+	s.waitingOf(chunk, notDue, func(e entry) {
+		if e.offset < upto && !e.before(notDue) {
 			wait = append(wait, e)
 		}
 	})
-	if n := len(s.late); err == nil && n > 0 {
-		// The scan added these, and the index has them already.
-		s.late = nil
-		err = fmt.Errorf("%d timed messages cannot be read to write them again", n)
-	}
-	if err != nil {
-		return false, err
+	// The next leader downloads all records from low on, so a few that wait among many delivered ones leave the bucket
+	// early. Copies of more would push others off the disk, and be uploaded without end.
+	if young && int64(len(wait))*sparse > upto-low {
+		s.dense = low + 1
+		return true, nil
 	}
 
 	written := map[int64]struct{}{}
 	for at := 0; at < len(wait); at += readBatch {
 		batch := wait[at:min(at+readBatch, len(wait))]
-		if err := s.rewrite(ctx, batch, written); err != nil {
+		if err := s.rewrite(ctx, batch, notDue, written); err != nil {
 			return false, err
 		}
 	}
@@ -101,57 +96,99 @@ func (s *Service) keep(ctx context.Context, now time.Time) (more bool, err error
 	for pos := range written {
 		delete(s.done, pos)
 	}
-	s.low = upto
-	s.index.forget(upto)
-	s.progress()
+	s.moveLow(upto)
 	return true, nil
 }
 
-// rewrite appends the records of entries to the timer topic once more, and notes their positions in written.
-func (s *Service) rewrite(ctx context.Context, wait []entry, written map[int64]struct{}) error {
+// sparse is the number of records for each waiting one from which on a part of the queue counts as mostly delivered.
+const sparse = 4
+
+// localLow returns the offset before which the records are in a bucket.
+func (s *Service) localLow() int64 {
+	if tiered, ok := s.o.Store.(interface {
+		LocalLow(topic string, queueID int32) int64
+	}); ok {
+		return tiered.LocalLow(message.TopicTimer, 0)
+	}
+	return 0
+}
+
+// moveLow records that no message before an offset waits, except in open gaps.
+func (s *Service) moveLow(low int64) {
+	s.low = low
+	s.index.forget(low)
+	n := len(s.gaps) + len(s.unmatched)
+	s.gaps = slices.DeleteFunc(s.gaps, func(g gap) bool { return !g.open() && g.To <= low })
+	// The copies from the last gap need their recalls until they have been read.
+	_, high, _ := s.o.Store.QueueRange(message.TopicTimer, 0)
+	if !s.waitsInGap() && s.read >= high && s.now.Sub(s.retryAt) >= keepPeriod {
+		clear(s.unmatched)
+	}
+	s.regapped = s.regapped || len(s.gaps)+len(s.unmatched) < n
+	s.progress()
+}
+
+// removed reports that retention has taken the records in [from, to), among which messages waited.
+func (s *Service) removed(from, to int64) {
+	if from < to {
+		s.o.Skipped(from, goneError{to - from, "timed messages that waited were removed with the oldest files of a full disk, " +
+			"or beyond fileReservedSize"})
+	}
+}
+
+// rewrite appends the records of entries to the timer topic once more, and notes their positions in written. See
+// scanChunk for first.
+func (s *Service) rewrite(ctx context.Context, wait []entry, first entry, written map[int64]struct{}) error {
 	var moves []*move
 	for _, e := range wait {
-		var r engine.ReadResult
-		err := s.o.Read(&r, &engine.ReadQuery{
-			Topic:    message.TopicTimer,
-			Offset:   e.offset,
-			MaxCount: 1,
-			MaxBytes: readBytes,
-		})
-		if err == nil && r.Count() == 0 {
-			s.o.Skipped(e.offset, engine.ErrNotFound)
+		if s.elsewhere(e) {
+			continue
 		}
-
-		r.Each(func(rec []byte) {
+		_, err := s.readEach(e.offset, 1, func(offset int64, rec []byte) {
 			var m message.Record
-			if err = message.ParseRecord(rec, &m); err != nil {
+			if err := message.ParseRecord(rec, &m); err != nil {
+				s.o.Skipped(offset, err)
 				return
 			}
-			if s.o.Deleted(&m) {
-				// A copy would come after the deletion, and so count as a message of a new topic of that name.
-				s.left(topicOf(&m))
-				return
-			}
-
-			// The copy has the position of its original, so that Service.delivered can match the two after a restart.
-			m.PreparedTransactionOffset = m.PhysicalOffset
-			times, _ := strconv.Atoi(string(m.Properties.Get(propRolled)))
-			set := []string{propRolled, strconv.Itoa(times + 1)}
-			var copied []byte
-			copied, err = again(&m, message.TopicTimer, 0, s.o.StoreHost, set)
-			moves = append(moves, &move{
-				Append: engine.Append{Record: copied},
-				entry:  e,
-				topic:  topicOf(&m),
-				from:   m.PhysicalOffset,
-			})
+			moves = s.appendCopy(moves, &m, e)
 		})
-		r.Release()
-		if err != nil {
-			return err
+		switch evidence.Of(err) {
+		case evidence.Unknown:
+			s.postpone(e.offset, s.gapEnd(e.offset), first, err)
+		case evidence.Gone:
+			s.o.Skipped(e.offset, err)
+		case evidence.Here:
 		}
 	}
+	return s.putCopies(ctx, moves, written)
+}
 
+// appendCopy appends the move of a waiting record to the end of the timer topic.
+func (s *Service) appendCopy(moves []*move, m *message.Record, e entry) []*move {
+	if s.o.Deleted(m) {
+		// A copy would come after the deletion, and so count as a message of a new topic of that name.
+		s.left(topicOf(m))
+		return moves
+	}
+
+	// The copy has the position of its original, so that Service.delivered can match the two after a restart.
+	m.PreparedTransactionOffset = m.PhysicalOffset
+	times, _ := strconv.Atoi(string(m.Properties.Get(propRolled)))
+	copied, err := again(m, message.TopicTimer, 0, s.o.StoreHost, []string{propRolled, strconv.Itoa(times + 1)})
+	if err != nil {
+		s.o.Skipped(e.offset, err) // its delivery would need even more room for properties
+		return moves
+	}
+	return append(moves, &move{
+		Append: engine.Append{Record: copied},
+		entry:  e,
+		topic:  topicOf(m),
+		from:   m.PhysicalOffset,
+	})
+}
+
+// putCopies stores the moves of appendCopy, and notes the positions of their originals in written.
+func (s *Service) putCopies(ctx context.Context, moves []*move, written map[int64]struct{}) error {
 	return s.put(ctx, moves, func(m *move, done bool) {
 		if done {
 			s.left(m.topic)

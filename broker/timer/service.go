@@ -14,6 +14,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/internal/evidence"
 	"rmq/internal/run"
 	"rmq/message"
 )
@@ -44,7 +45,8 @@ type Options struct {
 	Stored func(err error) bool
 	// Refused reports whether this error means that the record will never be in the log.
 	Refused func(err error) bool
-	// Skipped is called for a message that can never be delivered.
+	// Skipped is called for a message that can never be delivered. If err has a method Count() int64, it is about
+	// that many from queueOffset on.
 	Skipped func(queueOffset int64, err error)
 	// Delivered is called with the due time of each message that was stored in its topic. It may be nil.
 	Delivered func(due time.Time)
@@ -74,8 +76,6 @@ const (
 	defaultBatch  = 16384
 	deliverBytes  = 8 << 20
 	retryPause    = 100 * time.Millisecond
-	latePause     = time.Second // before a message that could not be read is tried again
-	maxLate       = 1000        // with more unreadable messages, deliver returns an error
 	savePeriod    = time.Second
 	longWait      = time.Minute     // the longest pause that Step returns: the clock may be set meanwhile
 	notePeriod    = 5 * time.Second // the longest sleep, so that the state keeps up with a log that grows
@@ -96,7 +96,11 @@ type Service struct {
 	apache  int64            // see State.Apache
 	counted map[string]Count // since the last call of progress, by topic
 	recalls map[string]int64 // the due times of recalled messages, by their keys
-	late    []lateEntry
+
+	gaps      []gap            // in order
+	regapped  bool             // they have changed since the state was marked for saving
+	retryAt   time.Time        // of the open ones
+	unmatched map[string]int64 // like recalls, for messages that may be in a gap
 
 	rolledEnd int64 // an Apache broker may have written the records before this offset again
 
@@ -111,6 +115,8 @@ type Service struct {
 	first  entry
 
 	gone    entry     // entries before it may have been delivered before this node began
+	goneEnd int64     // their offsets are below this one
+	dense   int64     // the offset after a record in the bucket from which on most messages wait
 	now     time.Time // of the last step
 	redone  int64     // the offset after the records that were written again before this node began
 	handed  int64     // waiting records before this offset are written again for an Apache broker
@@ -138,18 +144,6 @@ type Service struct {
 	counting  sync.Mutex // guards the fields below, for Ahead
 	ahead     [len(AheadBounds)]int64
 	countNext time.Time
-}
-
-// lateEntry is a due entry whose record could not be read.
-type lateEntry struct {
-	entry
-	again time.Time
-}
-
-// retryLater makes an entry due again after latePause.
-func (s *Service) retryLater(e entry) {
-	at := s.o.Clock().Add(latePause)
-	s.late = append(s.late, lateEntry{entry: e, again: at})
 }
 
 // New makes a service that delivers nothing yet.
@@ -197,7 +191,6 @@ func (s *Service) SetMaster(master bool) {
 	// Another node may deliver from now on. Without an index, the next Step begins from the newest state.
 	s.index = nil
 	s.recalls = nil
-	s.late = nil
 	s.done = nil
 }
 
@@ -280,11 +273,11 @@ func (s *Service) Step(ctx context.Context) (next time.Duration, err error) {
 		s.progress()
 		return savePeriod, nil
 	}
-	if err := s.index.refill(s.waitingOf); err != nil {
-		// The index may have only a part of the chunk, so it is built again.
-		s.index = nil
-		return 0, err
-	}
+	after := entry{s.index.far.key, s.index.far.offset + 1}
+	_ = s.index.refill(func(chunk int64, f func(entry)) error {
+		s.waitingOf(chunk, after, f)
+		return nil // what cannot be read has become a gap
+	})
 
 	now := s.o.Clock()
 	s.now = now
@@ -293,19 +286,23 @@ func (s *Service) Step(ctx context.Context) (next time.Duration, err error) {
 		err := s.deliver(ctx, due)
 		s.progress()
 		// With a steady load something is due all the time. The upkeep below must not wait for a pause.
-		upkeepDue := now.Sub(s.checked) >= keepPeriod || len(s.recalls) > 0
+		upkeepDue := now.Sub(s.checked) >= keepPeriod || len(s.recalls) > 0 || s.waitsInGap()
 		if err != nil || !upkeepDue || s.index.dueBy(now.UnixMilli()) {
 			return 0, err
 		}
 	}
 
-	if len(s.late) == 0 {
-		// Recalls come before their messages, which are now gone too.
-		s.recalls = nil
+	// Recalls come before their messages, which are now gone too.
+	for key, due := range s.recalls {
+		s.keepRecall(key, due)
 	}
+	s.recalls = nil
 	s.progress()
 	if more {
 		return 0, nil
+	}
+	if closed, err := s.retryGaps(ctx); closed || err != nil {
+		return 0, err
 	}
 	if s.known > 0 && s.read >= s.known {
 		s.forget(now)
@@ -322,46 +319,22 @@ func (s *Service) Step(ctx context.Context) (next time.Duration, err error) {
 	if e, ok := s.index.first(); ok {
 		next = min(next, time.UnixMilli(e.due()).Sub(now))
 	}
-	for _, l := range s.late {
-		next = min(next, l.again.Sub(now))
+	if s.waitsInGap() {
+		next = min(next, s.retryAt.Sub(now))
 	}
 	return max(next, 0), nil
 }
 
 // takeIn reads some of the records that have arrived, and reports whether there are more.
 func (s *Service) takeIn() (more bool) {
-	low, high, ok := s.o.Store.QueueRange(message.TopicTimer, 0)
+	_, high, ok := s.o.Store.QueueRange(message.TopicTimer, 0)
 	at := s.read
 	if !ok || at >= high || s.index.full() {
 		return false
 	}
 
-	at = max(at, low)
 	for end := min(high, at+chunkEntries); at < end; {
-		var r engine.ReadResult
-		err := s.o.Read(&r, &engine.ReadQuery{
-			Topic:       message.TopicTimer,
-			Offset:      at,
-			MaxCount:    int(min(end-at, readBatch)),
-			MaxBytes:    readBytes,
-			Consecutive: true,
-		})
-		if r.Count() == 0 {
-			status := r.Status
-			next := r.NextOffset
-			r.Release()
-			if err == nil && next > at {
-				s.o.Skipped(at, fmt.Errorf("the record is corrupt or gone: %s", status))
-				at = next
-				continue
-			}
-			// A record that cannot be read now counts as due. Once it can be read, restore finds its real time.
-			s.retryLater(entryOf(1, at))
-			at++
-			continue
-		}
-
-		r.Each(func(rec []byte) {
+		next, err := s.readEach(at, end-at, func(at int64, rec []byte) {
 			var m message.Record
 			err := message.ParseRecord(rec, &m)
 			if err != nil || m.Properties.TimerTag() == 0 {
@@ -374,9 +347,16 @@ func (s *Service) takeIn() (more bool) {
 				s.index.add(entryOf(m.Properties.TimerTag(), at))
 				s.count(topicOf(&m), Count{In: 1})
 			}
-			at++
 		})
-		r.Release()
+		switch evidence.Of(err) {
+		case evidence.Unknown:
+			next = s.nextKnown(at, high)
+			s.postpone(at, next, unseen, err)
+		case evidence.Gone:
+			s.o.Skipped(at, err)
+		case evidence.Here:
+		}
+		at = next
 	}
 	s.read = at
 	return at < high
@@ -392,14 +372,6 @@ func topicOf(m *message.Record) string {
 
 // takeDue removes and returns the entries that are due, up to a batch.
 func (s *Service) takeDue(now time.Time) (due []entry) {
-	s.late = slices.DeleteFunc(s.late, func(l lateEntry) bool {
-		if l.again.After(now) {
-			return false
-		}
-		due = append(due, l.entry)
-		return true
-	})
-
 	for len(due) < s.o.Batch {
 		e, ok := s.index.first()
 		if !ok || e.due() > now.UnixMilli() {
@@ -431,8 +403,8 @@ func (s *Service) deliver(ctx context.Context, due []entry) error {
 	})
 
 	var moves []*move
-	var firstErr error
 	bytes := 0
+	due = slices.DeleteFunc(due, s.elsewhere)
 	for len(due) > 0 {
 		// Consecutive entries share one read.
 		count := 1
@@ -457,61 +429,43 @@ func (s *Service) deliver(ctx context.Context, due []entry) error {
 			bytes += len(m.Record)
 		})
 		if err != nil {
-			// The error is about the first entry alone. The others do not wait for it.
-			firstErr = errors.Join(firstErr, err)
-			s.retryLater(due[0])
-			n = 1
+			due = s.postponeDue(due, err)
 		}
 		due = due[n:]
 	}
+	return s.put(ctx, moves, s.moved)
+}
 
-	if err := s.put(ctx, moves, s.moved); err != nil {
-		return err
+// postponeDue opens a gap at the first of the due entries, which cannot be read. It returns those outside the gap.
+func (s *Service) postponeDue(due []entry, why error) []entry {
+	first := due[0]
+	from, to := first.offset, s.gapEnd(first.offset)
+	for _, e := range due {
+		if e.offset >= from && e.offset < to && e.before(first) {
+			first = e
+		}
 	}
-	if len(s.late) > maxLate {
-		return fmt.Errorf("%d timed messages cannot be read: %w", len(s.late), firstErr)
-	}
-	return nil
+	s.postpone(from, to, first, why)
+	return slices.DeleteFunc(due, s.elsewhere)
 }
 
 // readRun reads the records of consecutive entries of the queue, as many as one read returns, and returns their number.
 // It calls f with each message that is to be stored.
 func (s *Service) readRun(run []entry, f func(m *move)) (n int, err error) {
-	if s.low > run[0].offset {
-		return 1, nil // it was written again
-	}
-
-	var r engine.ReadResult
-	defer r.Release()
 	at := run[0].offset
-	err = s.o.Read(&r, &engine.ReadQuery{
-		Topic:       message.TopicTimer,
-		Offset:      at,
-		MaxCount:    len(run),
-		Consecutive: true,
-		MaxBytes:    readBytes,
-	})
-	if r.Count() == 0 {
-		if err == nil && r.NextOffset > at {
-			// The read has skipped records that are lost for good. They count as read.
-			s.o.Skipped(at, fmt.Errorf("the record is corrupt or gone: %s", r.Status))
-			skipped := min(r.NextOffset-at, int64(len(run)))
-			return int(skipped), nil
-		}
-		return 0, errors.Join(err, fmt.Errorf("offset %d: %s", at, r.Status))
-	}
-
-	r.Each(func(rec []byte) {
-		e := run[n]
-		n++
-		m, err := s.restore(rec, e)
+	next, err := s.readEach(at, int64(len(run)), func(offset int64, rec []byte) {
+		m, err := s.restore(rec, run[offset-at])
 		if err != nil {
-			s.o.Skipped(e.offset, err)
+			s.o.Skipped(offset, err)
 		} else if m != nil {
 			f(m)
 		}
 	})
-	return n, nil
+	if evidence.Of(err) == evidence.Gone {
+		s.o.Skipped(at, err)
+		err = nil
+	}
+	return int(next - at), err
 }
 
 // restore builds the record that a timed message has in its own topic. It returns nil if nothing is to be stored.
@@ -526,7 +480,7 @@ func (s *Service) restore(rec []byte, e entry) (*move, error) {
 
 	tag := r.Properties.TimerTag()
 	if late := entryOf(tag, e.offset); late.key > e.key {
-		// The record could not be read when it arrived, and counted as due. Now it waits for its real time.
+		// The record decides, should its entry in the queue have an earlier time.
 		s.index.add(late)
 		return nil, nil
 	}
@@ -569,14 +523,10 @@ const (
 
 // recalled reports whether a message that is due now was recalled. Brokers before 5.3.2 wrote the UNIQ_KEY alone.
 func (s *Service) recalled(topic, uniq []byte, due int64) bool {
-	if len(s.recalls) == 0 {
-		return false
+	in := func(recalls map[string]int64) bool {
+		return len(recalls) > 0 && (recalls[string(topic)+"+"+string(uniq)] == due || recalls[string(uniq)] == due)
 	}
-	at, ok := s.recalls[string(topic)+"+"+string(uniq)]
-	if !ok {
-		at, ok = s.recalls[string(uniq)]
-	}
-	return ok && at == due
+	return in(s.recalls) || in(s.unmatched)
 }
 
 // put appends messages, and waits until they are safe. It calls ended for each: done is true if the message is in the

@@ -341,7 +341,7 @@ func TestRewriteUnreadable(t *testing.T) {
 	w.failing = true
 	_, _ = w.Step(t.Context())
 	w.failing = false
-	w.clock.Add(latePause.Milliseconds())
+	w.clock.Add(time.Second.Milliseconds())
 	w.run()
 	w.clock.Add((2 * time.Hour).Milliseconds())
 	w.run()

@@ -1,6 +1,7 @@
 package timer
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/internal/evidence"
 	"rmq/message"
 )
 
@@ -22,7 +24,9 @@ type State struct {
 	Low   int64    `json:"low"`
 	Read  int64    `json:"read"`
 	First [2]int64 `json:"first"`          // see entry
-	Late  []int64  `json:"late,omitempty"` // due, but the record could not be read yet
+	Late  []int64  `json:"late,omitempty"` // due and unreadable; only earlier releases write it
+	// Gaps has the records that could not be read. It is not changed once it is set.
+	Gaps *gapState `json:"gaps,omitempty"`
 	// Log is the end of the log at that time. The state is valid for a log that is at least as long. Later deliveries
 	// are found by reading on from there.
 	Log int64 `json:"log"`
@@ -108,7 +112,12 @@ func (s *Service) progress() {
 	if s.wouldRepeat(first, end) {
 		return
 	}
-	moved := s.state.Low != s.low || s.state.Read != s.read
+	low := s.state.Low
+	if s.state.Gaps != nil {
+		low = s.state.Gaps.Low
+	}
+	moved := low != s.low || s.state.Read != s.read || s.regapped
+	s.regapped = false
 	// The next leader scans the log from State.Log on, so other messages make a new state worth saving, too.
 	grown := end-s.noted >= rescanBytes
 	if s.state.Log == 0 || len(s.uncounted) > 0 || moved || grown {
@@ -119,7 +128,7 @@ func (s *Service) progress() {
 		s.state.wait(topic, n)
 	}
 	clear(s.uncounted)
-	if !ok && s.index.far == never && len(s.late) == 0 {
+	if !ok && s.index.far == never && !s.waitsInGap() {
 		// Nothing waits. This also drops the counts of messages that were damaged while they waited.
 		s.state.Waiting = nil
 	}
@@ -128,9 +137,7 @@ func (s *Service) progress() {
 	s.state.Read = s.read
 	s.state.First = [2]int64{first.key, first.offset}
 	s.state.Late = nil
-	for _, l := range s.late {
-		s.state.Late = append(s.state.Late, l.offset)
-	}
+	s.noteGaps()
 	s.state.Log = end
 	s.state.Sent = s.sent
 }
@@ -146,7 +153,8 @@ func (s *Service) progress() {
 func (s *Service) wouldRepeat(first entry, end int64) bool {
 	return len(s.recalls) > 0 ||
 		end < s.end ||
-		first.before(s.index.popped) || first.before(s.gone) ||
+		first.before(s.index.popped) ||
+		first.before(s.gone) && s.low < s.goneEnd ||
 		s.low < s.redone ||
 		s.read < s.known
 }
@@ -256,7 +264,7 @@ func (s *Service) logHasSent(st *State) bool {
 		return true
 	}
 	e, err := s.o.Store.Entries(c.Topic, c.Queue, c.Offset, 1)
-	if errors.Is(err, engine.ErrRepairing) {
+	if err != nil && !errors.Is(err, engine.ErrNotFound) {
 		return true // begin waits for the answer
 	}
 	return err == nil && len(e) == 1 && e[0].Offset == c.Pos
@@ -267,7 +275,8 @@ func (s *Service) begin(ctx context.Context) error {
 	s.mu.Lock()
 	s.settle()
 	if c := s.state.Sent; c.Topic != "" {
-		if _, err := s.o.Store.Entries(c.Topic, c.Queue, c.Offset, 1); errors.Is(err, engine.ErrRepairing) {
+		_, err := s.o.Store.Entries(c.Topic, c.Queue, c.Offset, 1)
+		if err != nil && !errors.Is(err, engine.ErrNotFound) && !errors.Is(err, engine.ErrOffsetTooSmall) {
 			s.mu.Unlock()
 			return err
 		}
@@ -278,6 +287,8 @@ func (s *Service) begin(ctx context.Context) error {
 	st := s.state.clone()
 	s.mu.Unlock()
 
+	s.loadGaps(&st, high)
+
 	// The state may reach beyond either end of the queue.
 	s.read = max(min(st.Read, high), low)
 	s.low = min(max(st.Low, low), s.read)
@@ -285,7 +296,6 @@ func (s *Service) begin(ctx context.Context) error {
 	s.rolledEnd = s.endOfRolled()
 	s.noted = st.Log
 	began := time.Now()
-	s.late = nil
 	s.counted = map[string]Count{}
 	s.known = high
 
@@ -296,16 +306,16 @@ func (s *Service) begin(ctx context.Context) error {
 	s.first = st.first()
 	s.before = s.read
 	s.gone = s.first
-	redone, err := s.endOfCopied(s.low, high)
-	if err != nil {
-		return err
+	s.goneEnd = high
+	s.redone = s.endOfCopied(s.low, high)
+	if st.Log > 0 && (len(st.Waiting) > 0 || st.Read < low) {
+		s.removed(st.Low, s.low)
 	}
-	s.redone = redone
 
 	s.index = newIndex(s.o.Memory, s.low)
 	waiting := int64(0)
 	for chunk := s.low / chunkEntries; chunk*chunkEntries < s.read; chunk++ {
-		err := s.scanChunk(chunk, func(e entry, pos int64) {
+		s.scanChunk(chunk, anyDue, func(e entry, pos int64) {
 			if c, done := s.done[pos]; done {
 				s.left(c.topic)
 				s.found(e, c)
@@ -314,15 +324,9 @@ func (s *Service) begin(ctx context.Context) error {
 			s.index.add(e)
 			waiting++
 		})
-		if err != nil || ctx.Err() != nil {
+		if err := ctx.Err(); err != nil {
 			return err
 		}
-	}
-	for _, offset := range st.Late {
-		s.late = append(s.late, lateEntry{
-			entry: entryOf(1, offset),
-			again: s.o.Clock(),
-		})
 	}
 
 	if s.read > 0 {
@@ -341,6 +345,9 @@ type copied struct {
 
 // forget drops from done the delivered messages that are due by now. Nothing looks for them again.
 func (s *Service) forget(now time.Time) {
+	if s.waitsInGap() {
+		return // closeGap does
+	}
 	maps.DeleteFunc(s.done, func(_ int64, c copied) bool {
 		return !c.waits && c.due <= now.UnixMilli()
 	})
@@ -362,10 +369,9 @@ func (s *Service) delivered(ctx context.Context, st *State) error {
 		if empty || errors.Is(err, engine.ErrNotFound) {
 			return nil
 		}
-		if err != nil {
-			return err
+		if err == nil {
+			from = first[0].Offset
 		}
-		from = first[0].Offset
 	}
 
 	note := func(pos int64, r *message.Record) bool {
@@ -396,7 +402,8 @@ func (s *Service) found(e entry, c copied) {
 }
 
 // endOfCopied returns the offset after the last record that was written again since the state was saved, 0 for none.
-func (s *Service) endOfCopied(low, high int64) (end int64, repairing error) {
+// Entries that cannot be read may make it too high.
+func (s *Service) endOfCopied(low, high int64) int64 {
 	last := int64(-1)
 	for pos, c := range s.done {
 		if c.waits {
@@ -404,17 +411,14 @@ func (s *Service) endOfCopied(low, high int64) (end int64, repairing error) {
 		}
 	}
 	if last < 0 {
-		return 0, nil
+		return 0
 	}
 
 	n := sort.Search(int(high-low), func(i int) bool {
 		e, err := s.o.Store.Entries(message.TopicTimer, 0, low+int64(i), 1)
-		if errors.Is(err, engine.ErrRepairing) {
-			repairing = err
-		}
-		return err != nil || len(e) == 0 || e[0].Offset > last
+		return err == nil && (len(e) == 0 || e[0].Offset > last)
 	})
-	return low + int64(n), repairing
+	return low + int64(n)
 }
 
 // isCopy reports whether a record was made from one of the timer topic, whose position it then names.
@@ -425,9 +429,9 @@ func isCopy(r *message.Record) bool {
 	return r.Properties.Get(propDequeued) != nil || r.Properties.Get(propRolled) != nil
 }
 
-// waitingOf calls f with the entries of a chunk that may wait.
-func (s *Service) waitingOf(chunk int64, f func(entry)) error {
-	return s.scanChunk(chunk, func(e entry, pos int64) {
+// waitingOf calls f with the entries of a chunk that may wait. See scanChunk for first.
+func (s *Service) waitingOf(chunk int64, first entry, f func(entry)) {
+	s.scanChunk(chunk, first, func(e entry, pos int64) {
 		if _, done := s.done[pos]; !done {
 			f(e)
 		}
@@ -436,57 +440,64 @@ func (s *Service) waitingOf(chunk int64, f func(entry)) error {
 
 // scanChunk calls f with the entries of a chunk that have been read, and the positions of their records. It leaves out
 // entries that were delivered, or written again, according to the state that this node began with.
-func (s *Service) scanChunk(chunk int64, f func(e entry, pos int64)) error {
+// Those that cannot be read become a gap, in which the entries from first on wait.
+func (s *Service) scanChunk(chunk int64, first entry, f func(e entry, pos int64)) {
 	from := max(chunk*chunkEntries, s.low)
 	end := min((chunk+1)*chunkEntries, s.read)
 	for from < end {
-		entries, err := s.o.Store.Entries(message.TopicTimer, 0, from, int(end-from))
-		if err != nil {
-			return err
+		g := s.nextGap(from)
+		if from >= g.From {
+			from = g.To
+			continue
 		}
-		if len(entries) == 0 {
-			return nil
+		var err error
+		if from, err = s.scanEntries(from, min(end, g.From), f); err == nil {
+			continue
 		}
-
-		for _, e := range entries {
-			tag := s.tagOf(e, from)
-			candidate := entryOf(tag, from)
-			delivered := from < s.before && candidate.before(s.first)
-			if tag != 0 && !delivered {
-				f(candidate, e.Offset)
-			}
-			from++
+		if low, _, _ := s.o.Store.QueueRange(message.TopicTimer, 0); low > from {
+			s.removed(from, min(low, end))
+			from = low
+		} else {
+			s.postpone(from, s.gapEnd(from), first, err)
 		}
 	}
-	return nil
+}
+
+// scanEntries is scanChunk for one read of [from, end). It returns the offset that it has reached.
+func (s *Service) scanEntries(from, end int64, f func(e entry, pos int64)) (int64, error) {
+	entries, err := s.o.Store.Entries(message.TopicTimer, 0, from, int(end-from))
+	if err != nil || len(entries) == 0 {
+		return from, cmp.Or(err, errUnreadable)
+	}
+	for _, e := range entries {
+		tag, err := s.tagOf(e, from)
+		if evidence.Of(err) == evidence.Unknown {
+			return from, err
+		}
+		candidate := entryOf(tag, from)
+		delivered := from < s.before && candidate.before(s.first)
+		if tag != 0 && !delivered {
+			f(candidate, e.Offset)
+		}
+		from++
+	}
+	return from, nil
 }
 
 // oldestTag is the earliest time that cannot be mistaken for the hash of a tag.
 const oldestTag = 1 << 32
 
-// tagOf returns the time at which the record of a queue entry is due, 0 if the record cannot be read. The queues of an
+// tagOf returns the time at which the record of a queue entry is due, 0 if it does not wait. The queues of an
 // Apache broker do not have the time, so tagOf then reads it from the record.
-func (s *Service) tagOf(e format.CQEntry, offset int64) (tag int64) {
+func (s *Service) tagOf(e format.CQEntry, offset int64) (tag int64, err error) {
 	hasTime := e.TagsHash >= oldestTag || e.TagsHash <= -oldestTag
 	// A slave and a conversion build their own queues, which have the time for Apache's records too.
 	mayBeRolled := offset < s.rolledEnd && max(e.TagsHash, -e.TagsHash) >= s.apache
 	if hasTime && !mayBeRolled {
-		return e.TagsHash
+		return e.TagsHash, nil
 	}
 
-	var r engine.ReadResult
-	defer r.Release()
-	query := engine.ReadQuery{
-		Topic:    message.TopicTimer,
-		Offset:   offset,
-		MaxCount: 1,
-		MaxBytes: readBytes,
-	}
-	if err := s.o.Read(&r, &query); err != nil {
-		s.retryLater(entryOf(1, offset))
-		return 0
-	}
-	r.Each(func(rec []byte) {
+	_, err = s.readEach(offset, 1, func(_ int64, rec []byte) {
 		var m message.Record
 		if message.ParseRecord(rec, &m) != nil {
 			return
@@ -497,5 +508,5 @@ func (s *Service) tagOf(e format.CQEntry, offset int64) (tag int64) {
 			tag = due
 		}
 	})
-	return tag
+	return tag, err
 }

@@ -3,12 +3,13 @@ package transaction
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
+	"math"
+	"slices"
 	"strconv"
 
 	"rmq/engine"
-	"rmq/internal/run"
+	"rmq/internal/evidence"
 	"rmq/message"
 )
 
@@ -50,7 +51,8 @@ func (s *Service) read(
 	return res.NextOffset, nil
 }
 
-// begin loads the transactions that earlier masters left open. No transaction ends before that.
+// begin loads the transactions that earlier masters left open. No transaction ends before that. Records that
+// cannot be read hold up only their own transactions, see load.
 func (s *Service) begin(ctx context.Context, r *leadership) error {
 	// The queues must have all records of earlier masters.
 	if err := s.o.Store.WaitDispatchedPos(ctx, r.since); err != nil {
@@ -63,6 +65,7 @@ func (s *Service) begin(ctx context.Context, r *leadership) error {
 	if !ok {
 		from = low
 	}
+	saved := from
 	from = min(max(from, low), high)
 	ops, opEnd, _ := s.o.Store.QueueRange(OpTopic, 0)
 	if at, ok := s.o.Broker.Progress(OpTopic); ok {
@@ -76,37 +79,129 @@ func (s *Service) begin(ctx context.Context, r *leadership) error {
 		low:  from,
 	}
 	r.marks = []mark{first}
+	r.unreadOps = []span{{ops, opEnd}}
+	r.unreadHalves = []span{{from, high}}
+	r.doubt = r.since
+	r.from = from
+	r.early = map[int64]bool{}
 	s.mu.Unlock()
 
-	// The window counts every half message before from as finished. For Apache's copies it matters which of them have
-	// an op record, see beginOpen.
-	before := map[int64]bool{}
-	for ops < opEnd {
-		next, err := s.read(OpTopic, ops, opEnd-ops, func(rec *message.Record) {
+	s.load(ctx, r)
+	lost := from - saved
+	for half := range r.early {
+		if half >= saved {
+			lost--
+		}
+	}
+	s.dropped(saved, lost)
+	return ctx.Err()
+}
+
+// span is the range [from, to) of a queue.
+type span struct{ from, to int64 }
+
+// load reads the records of earlier masters that could not be read so far.
+func (s *Service) load(ctx context.Context, r *leadership) {
+	s.mu.Lock()
+	unreadOps, unreadHalves := r.unreadOps, r.unreadHalves
+	s.mu.Unlock()
+
+	var ops, halves []span
+	for _, unread := range unreadOps {
+		ops = append(ops, s.loadOps(ctx, r, unread)...)
+	}
+	for _, unread := range unreadHalves {
+		halves = append(halves, s.eachOpen(ctx, r, unread, func(rec *message.Record) { s.loadOpen(r, rec) })...)
+	}
+	doubt := int64(0)
+	if len(ops) > 0 {
+		doubt = s.boundOfOps(ops[len(ops)-1].to)
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r.unreadOps = ops
+	r.unreadHalves = halves
+	r.doubt = min(r.doubt, doubt)
+}
+
+// loadOps finishes the half messages that a range of op records names, and returns the parts that it cannot read.
+func (s *Service) loadOps(ctx context.Context, r *leadership, ops span) (unread []span) {
+	for at := ops.from; at < ops.to; {
+		if ctx.Err() != nil {
+			return append(unread, span{at, ops.to})
+		}
+		next, err := s.read(OpTopic, at, ops.to-at, func(rec *message.Record) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			for half := range opOffsets(rec) {
-				if half < from {
-					before[half] = true
+				if half < r.from {
+					r.early[half] = true
 				} else {
 					r.add(half)
 				}
 			}
 		})
 		if err != nil {
-			return err
+			next = s.passOver(OpTopic, at, ops.to, err)
+			unread = append(unread, span{at, next})
 		}
-		ops = next
+		at = next
 	}
+	return unread
+}
 
-	return s.beginOpen(ctx, r, high, func(half int64) bool {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if before[half] {
-			return true
-		}
-		return half >= from && r.has(half)
+// tiered is a [Store] whose older records are in a bucket.
+type tiered interface {
+	LocalLow(topic string, queueID int32) int64
+	Min() int64
+}
+
+// boundOfOps returns a position after all op records before an offset.
+func (s *Service) boundOfOps(end int64) int64 {
+	bound := int64(math.MaxInt64)
+	_, _ = s.read(OpTopic, end, 1, func(rec *message.Record) { bound = rec.PhysicalOffset }) // there may be none
+	if t, ok := s.o.Store.(tiered); ok && end <= t.LocalLow(OpTopic, 0) {
+		bound = min(bound, t.Min())
+	}
+	return bound
+}
+
+// inDoubt reports whether a half message may only seem to be open. A check could then commit it a second time.
+func (s *Service) inDoubt(r *leadership, half *message.Record) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return half.PhysicalOffset < r.doubt || slices.ContainsFunc(r.unreadHalves, func(u span) bool {
+		return half.QueueOffset >= u.from && half.QueueOffset < u.to
 	})
+}
+
+// unreadAfter reports whether a half message after an offset is not loaded yet.
+func (s *Service) unreadAfter(r *leadership, offset int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(r.unreadHalves, func(u span) bool { return u.to > offset+1 })
+}
+
+// passOver returns the offset after the unreadable records from at on, end at most.
+func (s *Service) passOver(topic string, at, end int64, why error) int64 {
+	next := evidence.NextKnown(at, end, func(offset int64) bool {
+		_, err := s.read(topic, offset, 1, func(*message.Record) {})
+		return err == nil
+	})
+	if s.complain.Due(topic) {
+		s.o.Logger.Warn("half messages or their outcomes cannot be read: they wait, and other transactions go on",
+			"topic", topic, "offset", at, "records", next-at, "err", why)
+	}
+	return next
+}
+
+// dropped reports half messages from an offset on that are proven gone, and have no known outcome.
+func (s *Service) dropped(offset, count int64) {
+	if count > 0 {
+		evidence.DropWaiting.Record(s.o.Logger, count).Error("half messages without a known outcome are lost",
+			"offset", offset, "why", "retention has removed them, or they were given up")
+	}
 }
 
 // opOffsets yields the half messages that an op record names: one with 4.9, a list with 5.x.
@@ -124,97 +219,76 @@ func opOffsets(rec *message.Record) func(yield func(int64) bool) {
 	}
 }
 
-// beginOpen goes through the half messages before end that have no op record, and leaves one copy of each transaction
-// open. hasOp reports whether a half message has an op record.
-func (s *Service) beginOpen(
-	ctx context.Context,
-	r *leadership,
-	end int64,
-	hasOp func(half int64) bool,
-) error {
-	return s.eachOpen(ctx, r, end, true, func(rec *message.Record) {
-		p := placeOf(rec)
-		isCopy := p.first != p.at
-		apacheCopy := isCopy && rec.Properties.Get(propFirst) == nil
-		if apacheCopy && hasOp(p.first) {
-			// With Apache, the op record of the first half message covers its copies too.
-			s.finish(r, p, true, nil)
-			return
-		}
+// loadOpen takes in a half message of an earlier master that has no op record. It leaves one copy of each transaction open.
+func (s *Service) loadOpen(r *leadership, rec *message.Record) {
+	p := placeOf(rec)
+	isCopy := p.first != p.at
+	apacheCopy := isCopy && rec.Properties.Get(propFirst) == nil
 
-		s.mu.Lock()
-		older, twice := r.moved[p.first]
-		if !twice && p.first >= 0 && isCopy && !r.has(p.first) {
-			older = p.first
-			twice = true
-		}
-		if isCopy {
-			r.moved[p.first] = p.at
-		}
-		// Prepared counts the half messages of this master as they arrive.
-		if !twice && rec.PhysicalOffset < r.since {
-			s.of(p.topic).Half++
-		}
-		s.mu.Unlock()
+	s.mu.Lock()
+	// The window counts every half message before r.from as finished, with or without an op record.
+	firstHasOp := r.early[p.first] || p.first >= r.from && r.has(p.first)
+	older, twice := r.moved[p.first]
+	if !twice && p.first >= 0 && isCopy && !r.has(p.first) {
+		older = p.first
+		twice = true
+	}
+	switch {
+	case apacheCopy && firstHasOp, twice && older > p.at:
+		// With Apache, the op record of the first half message covers its copies too. Or a newer copy was readable first.
+		older = p.at
+		twice = true
+	case isCopy:
+		r.moved[p.first] = p.at
+	}
+	// Prepared counts the half messages of this master as they arrive.
+	if !twice && rec.PhysicalOffset < r.since {
+		s.of(p.topic).Half++
+	}
+	s.mu.Unlock()
 
-		if twice {
-			// A crash came between this copy and the op record of the older one.
-			old := place{
-				first: p.first,
-				at:    older,
-				topic: p.topic,
-			}
-			s.finish(r, old, true, nil)
-		}
-	})
+	if twice {
+		// A crash came between a copy and the op record of the older one.
+		s.finish(r, place{first: p.first, at: older, topic: p.topic}, true, nil)
+	}
 }
 
-// eachOpen calls f with the open half messages before end. It finishes those that are lost. It skips those that cannot be
-// read now, unless patient is set and they are being repaired.
-func (s *Service) eachOpen(
-	ctx context.Context,
-	r *leadership,
-	end int64,
-	patient bool,
-	f func(rec *message.Record),
-) error {
-	for at := int64(0); ctx.Err() == nil; {
+// eachOpen calls f with the open half messages of a range. It finishes those that are proven gone, and returns the parts
+// that it cannot read.
+func (s *Service) eachOpen(ctx context.Context, r *leadership, halves span, f func(rec *message.Record)) (unread []span) {
+	at, end := halves.from, halves.to
+	for ctx.Err() == nil {
 		s.mu.Lock()
 		at = r.open(at)
 		n := r.run(at, min(readCount, end-at))
 		s.mu.Unlock()
 		if at >= end {
-			return nil
+			return unread
 		}
 
 		got := map[int64]bool{}
 		next, err := s.read(HalfTopic, at, n, func(rec *message.Record) {
-			got[rec.QueueOffset] = true
-			f(rec)
+			// In place of lost records a read may return later ones, which need not be open.
+			if rec.QueueOffset < at+n {
+				got[rec.QueueOffset] = true
+				f(rec)
+			}
 		})
-		if patient && errors.Is(err, engine.ErrRepairing) {
-			// It may be a second copy of a transaction, and each copy could be committed.
-			if s.complain.Due("repair") {
-				s.o.Logger.Warn("a half message waits for its repair, no transaction ends until then", "err", err)
-			}
-			run.Sleep(ctx, tick, nil)
-			continue
-		}
 		if err != nil {
-			if s.complain.Due("read") {
-				s.o.Logger.Warn("a half message cannot be read, the others are looked at",
-					"topic", HalfTopic, "offset", at, "err", err)
-			}
-			at++
+			next = s.passOver(HalfTopic, at, end, err)
+			unread = append(unread, span{at, next})
+			at = next
 			continue
 		}
 
 		// The read has skipped these records, so they are lost.
+		next = min(next, at+n)
+		s.dropped(at, next-at-int64(len(got)))
 		for ; at < next; at++ {
 			if !got[at] {
 				s.finish(r, place{first: at, at: at}, true, nil)
 			}
 		}
 	}
-	return ctx.Err()
+	return append(unread, span{at, end})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/engine"
+	"rmq/internal/evidence"
 	"rmq/internal/run"
 	"rmq/message"
 )
@@ -35,6 +36,7 @@ func (s *Service) run(ctx context.Context, r *leadership) error {
 	close(r.ready)
 
 	last := time.Now()
+	retry := last
 	for {
 		o := s.o.Broker.Settings()
 		untilPass := max(o.Interval-time.Since(last), time.Millisecond)
@@ -45,6 +47,10 @@ func (s *Service) run(ctx context.Context, r *leadership) error {
 		case <-time.After(min(tick, untilPass)):
 		}
 
+		if began := time.Now(); !began.Before(retry) {
+			s.load(ctx, r)
+			retry = time.Now().Add(evidence.Backoff(time.Since(began)))
+		}
 		s.save(r, progressDelay)
 		if time.Since(last) >= o.Interval {
 			s.pass(ctx, r)
@@ -133,7 +139,7 @@ func (s *Service) pass(ctx context.Context, r *leadership) {
 		jobs = nil
 	}
 	bytes := 0
-	_ = s.eachOpen(ctx, r, end, false, func(half *message.Record) {
+	s.eachOpen(ctx, r, span{0, end}, func(half *message.Record) {
 		j := s.look(ctx, r, half, end)
 		if j == nil {
 			return
@@ -152,7 +158,7 @@ func (s *Service) pass(ctx context.Context, r *leadership) {
 // transaction.
 func (s *Service) look(ctx context.Context, r *leadership, half *message.Record, end int64) *job {
 	fate := s.fate(r, half, end)
-	if fate == wait {
+	if fate == wait || s.inDoubt(r, half) {
 		return nil
 	}
 

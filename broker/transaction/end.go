@@ -96,7 +96,7 @@ func (s *Service) end(ctx context.Context, e *End, dst []byte) (rec []byte, err 
 
 	// The first outcome wins.
 	if s.find(r, &p) {
-		return dst, s.again(ctx, e, &half)
+		return dst, s.again(ctx, r, e, &half)
 	}
 	// After a crash between a commit and its op record the transaction looks open. Only the index has the commit.
 	if s.mayLackOpRecord(r, &half) {
@@ -234,13 +234,15 @@ func (s *Service) validate(e *End, half *message.Record) error {
 }
 
 // again returns the answer to a producer whose transaction has already ended: an error if the outcome was different.
-func (s *Service) again(ctx context.Context, e *End, half *message.Record) error {
+func (s *Service) again(ctx context.Context, r *leadership, e *End, half *message.Record) error {
 	committed, err := s.committed(ctx, half)
 	switch {
 	case err != nil:
 		return err
 	case committed && !e.Commit:
 		return fmt.Errorf("%w: it was committed", ErrEnded)
+	case !committed && e.Commit && s.unreadAfter(r, half.QueueOffset):
+		return ErrBusy // it may be open in a copy
 	case !committed && e.Commit:
 		return fmt.Errorf("%w: it was rolled back, or given up after too many checks", ErrEnded)
 	}
@@ -291,7 +293,7 @@ func (s *Service) committed(ctx context.Context, half *message.Record) (bool, er
 	var repairing error // a record that cannot be read yet may be the committed message
 	isOutcome := func(pos int64) bool {
 		is, err := s.outcomeOf(pos, uniq, half)
-		if errors.Is(err, engine.ErrRepairing) {
+		if mayExist(err) {
 			repairing = err
 		}
 		return is

@@ -13,6 +13,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/run"
+	"rmq/internal/vfs"
 	"rmq/message"
 )
 
@@ -147,6 +148,12 @@ type leadership struct {
 	moved map[int64]int64 // the offset of the newest copy of a half message, by that of the first one
 	ops   []int64         // finished half messages that have no op record yet
 	marks []mark          // oldest first
+
+	// The records of earlier masters that are not loaded yet.
+	unreadOps, unreadHalves []span
+	doubt                   int64          // a half message before this position may have its op record in unreadOps
+	from                    int64          // the saved progress in HalfTopic
+	early                   map[int64]bool // the half messages before from that have an op record
 }
 
 // mark is the state at one time. The op records of half messages from half on come after op.
@@ -206,7 +213,7 @@ func (s *Service) SetMaster(master bool) {
 		moved: map[int64]int64{},
 	}
 	s.master = r
-	// beginOpen counts the open transactions anew.
+	// loadOpen counts the open transactions anew.
 	for _, c := range s.topics {
 		c.Half = 0
 	}
@@ -377,7 +384,7 @@ func number(rec *message.Record, name string) (int64, bool) {
 // lookup parses the record at a position into rec, which is valid until release is called. release is never nil.
 func (s *Service) lookup(pos int64, rec *message.Record) (release func(), err error) {
 	res, err := s.o.Store.Lookup(pos)
-	if errors.Is(err, engine.ErrRepairing) {
+	if mayExist(err) {
 		if res != nil {
 			res.Release()
 		}
@@ -397,6 +404,11 @@ func (s *Service) lookup(pos int64, rec *message.Record) (release func(), err er
 		return func() {}, fmt.Errorf("%w: %w", ErrNotFound, err)
 	}
 	return res.Release, nil
+}
+
+// mayExist reports whether a read by position has failed without showing that there is no record.
+func mayExist(err error) bool {
+	return errors.Is(err, engine.ErrRepairing) || errors.Is(err, vfs.ErrIO) || errors.As(err, new(*engine.FileError))
 }
 
 // append stores records and waits for them. Those that were not stored have an error.

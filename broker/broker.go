@@ -59,7 +59,8 @@ type Options struct {
 	Rebooted bool
 	// GatesOff are guards of a group's log to switch off, see [raftlog.Options]. For tests that plant faults.
 	GatesOff []string
-	// DiskPatience is the wait before readers skip a record that gives an I/O error. 0: a minute. For tests.
+	// DiskPatience is the wait before readers skip a record that gives an I/O error. 0: they wait for
+	// mqadmin scrub --accept-loss. For tests.
 	DiskPatience time.Duration
 	Meta         MetaLog
 	Logger       *slog.Logger     // nil: silent

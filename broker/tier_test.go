@@ -298,7 +298,7 @@ func TestTierSettings(t *testing.T) {
 	p = connect(t, b)
 	p.send("T", 0, "lost")
 	p.evict()
-	require.Equal(t, protocol.ResponsePullOffsetMoved, p.pull("G", "T", 0, 0, "*", 0).code)
+	require.Contains(t, p.refused(pullRequest("G", "T", 0, 0, "*", 0), protocol.ResponseSystemError), "DISABLE")
 	p.send("T", 0, "new")
 	require.NoError(t, stopBroker(b))
 

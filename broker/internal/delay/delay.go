@@ -45,7 +45,6 @@ func New(n *node.Node, log *tables.Log, meta *metadata.Service) *Service {
 		version:       n.StateVersion,
 		period:        n.SavePeriod,
 		arrived:       make(chan struct{}, 1),
-		read:          n.Read,
 		undeliverable: n.Undeliverable,
 		home:          meta.HomeOf,
 	}
@@ -103,7 +102,7 @@ func (svc *Service) Routes(m *rpc.Mux) {
 // Load implements [feature.Feature].
 func (svc *Service) Load() (err error) {
 	s := svc.Schedule
-	s.store = svc.Store
+	s.store = svc.Sound()
 	s.host = svc.StoreHost
 	s.deleted = svc.meta.Deletions.Covers
 	if s.delays, err = message.ParseDelayLevels(svc.Conf().MessageDelayLevel); err != nil {

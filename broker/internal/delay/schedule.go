@@ -1,6 +1,7 @@
 package delay
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,6 +20,7 @@ import (
 	"rmq/broker/internal/tables"
 	"rmq/broker/timer"
 	"rmq/engine"
+	"rmq/internal/evidence"
 	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -29,8 +31,8 @@ const DelayOffsetName = "delayOffset"
 
 // ScheduleService delivers messages with a delay level. They wait in [message.TopicSchedule], in the
 // queue of their level. When they are due, it stores them again in their own topic and queue
-// (org.apache.rocketmq.broker.schedule.ScheduleMessageService). Order within a level is kept. After a crash
-// a message may come twice, since progress is saved at intervals.
+// (org.apache.rocketmq.broker.schedule.ScheduleMessageService). Order within a level is kept, except for messages
+// that cannot be read, see [span]. After a crash a message may come twice, since progress is saved at intervals.
 //
 // It runs on a master only, see [ScheduleService.SetMaster]. Goroutine: schedule.
 type ScheduleService struct {
@@ -44,18 +46,19 @@ type ScheduleService struct {
 	period        func(configured time.Duration) time.Duration // of saves
 	delays        []time.Duration                              // of level i+1
 	arrived       chan struct{}
-	read          func(r *engine.ReadResult, q *engine.ReadQuery) error  // of the store, past damaged records
-	deleted       func(r *message.Record) bool                           // reports whether the topic of a message was deleted
-	undeliverable func(topic string, queue int, offset int64, err error) // reports a message that is given up
-	home          func(topic string, queue int32) int32                  // see timer.Options
+	deleted       func(r *message.Record) bool                                  // reports whether the topic of a message was deleted
+	undeliverable func(topic string, queue int, offset, count int64, err error) // reports messages that are given up
+	home          func(topic string, queue int32) int32                         // see timer.Options
 
-	seen [][]arrival // of level i+1, for the goroutine that delivers
+	seen   [][]arrival // of level i+1, for the goroutine that delivers
+	stalls []stall     // likewise
 
 	mu      sync.Mutex
-	offsets []int64 // of level i+1: the first not delivered
-	dirty   bool    // offsets have changed since the last save
+	offsets []int64        // of level i+1: the first not delivered
+	ahead   map[int][]span // by level, in order
+	dirty   bool           // offsets have changed since the last save
 	Data    protocol.DataVersion
-	steps   int // calls of advance
+	steps   int // calls of finish
 	master  bool
 	group   *run.Group // while it runs
 }
@@ -113,10 +116,13 @@ func (s *ScheduleService) delayed(level int, offset int64) time.Duration {
 type delayOffsets struct {
 	DataVersion protocol.DataVersion `json:"dataVersion"`
 	OffsetTable map[string]int64     `json:"offsetTable"`
+	// Apache and earlier releases ignore Ahead, and deliver those messages again.
+	Ahead map[int][]span `json:"deliveredAhead,omitempty"`
 }
 
 func (s *ScheduleService) load() error {
 	s.offsets = make([]int64, len(s.delays))
+	s.ahead = map[int][]span{}
 	return s.meta.Load(DelayOffsetName, s.adopt)
 }
 
@@ -140,6 +146,9 @@ func (s *ScheduleService) adopt(doc []byte) error {
 		if err == nil && n >= 1 && n <= len(s.offsets) {
 			s.offsets[n-1] = offset
 		}
+	}
+	for level := range s.offsets {
+		s.setAhead(level, f.Ahead[level+1])
 	}
 	return nil
 }
@@ -166,7 +175,7 @@ func (s *ScheduleService) Save() error {
 
 // encode returns the progress as a document. Called with mu held.
 func (s *ScheduleService) encode() []byte {
-	f := delayOffsets{DataVersion: s.Data, OffsetTable: map[string]int64{}}
+	f := delayOffsets{DataVersion: s.Data, OffsetTable: map[string]int64{}, Ahead: s.ahead}
 	for i, offset := range s.offsets {
 		if offset > 0 {
 			f.OffsetTable[strconv.Itoa(i+1)] = offset
@@ -245,6 +254,7 @@ func (s *ScheduleService) Arrive() {
 func (s *ScheduleService) deliver(ctx context.Context) error {
 	s.clamp()
 	s.seen = make([][]arrival, len(s.delays))
+	s.stalls = make([]stall, len(s.delays))
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	saved := s.clock()
@@ -268,10 +278,9 @@ func (s *ScheduleService) deliver(ctx context.Context) error {
 			if err != nil {
 				if now := s.clock(); now.Sub(warned[level]) >= warnPeriod {
 					warned[level] = now
-					s.log.Warn("a delayed message cannot be delivered yet, the ones after it in its level wait",
-						"level", level+1, "err", err)
+					s.log.Warn("a delayed message cannot be delivered yet, trying again", "level", level+1, "err", err)
 				}
-				next = deliverRetry
+				next = min(next, deliverRetry)
 			}
 			wait = min(wait, next)
 		}
@@ -289,47 +298,47 @@ func (s *ScheduleService) deliver(ctx context.Context) error {
 	}
 }
 
-// clamp moves each offset that is outside its queue to the nearer end of the queue.
+// clamp moves progress that is beyond the end of its queue back to there.
 func (s *ScheduleService) clamp() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, offset := range s.offsets {
-		low, high, ok := s.store.QueueRange(message.TopicSchedule, int32(i))
-		if !ok {
-			low, high = 0, 0
-		}
-		in := min(max(offset, low), high)
-		if in != offset {
+		_, high, _ := s.store.QueueRange(message.TopicSchedule, int32(i))
+		if in := min(max(offset, 0), high); in != offset {
 			s.log.Warn("delay offset corrected", "level", i+1, "was", offset, "is", in)
 			s.offsets[i] = in
 			s.dirty = true
 		}
+		spans := s.ahead[i+1]
+		for j, done := range spans {
+			spans[j] = span{min(done.From, high), min(done.To, high)}
+			s.dirty = s.dirty || spans[j] != done
+		}
+		s.setAhead(i, spans)
 	}
 }
 
 // nothingDue is the wait of a level without messages.
 const nothingDue = time.Duration(1<<63 - 1)
 
-// deliverLevel delivers the due messages of one level, and returns the time until the next one is due.
-func (s *ScheduleService) deliverLevel(ctx context.Context, level int) (time.Duration, error) {
+// errRemoved is the reason for delayed messages before the start of their queue.
+var errRemoved = errors.New("retention has removed it while it waited: raise fileReservedSize or fileReservedTime, or enlarge the disk")
+
+// deliverRange delivers the due messages in [offset, end) of a level. It returns the offset of the first that still
+// waits, and the time until that is due.
+func (s *ScheduleService) deliverRange(ctx context.Context, level int, offset, end int64) (int64, time.Duration, error) {
 	queue := int32(level)
-	for ctx.Err() == nil {
-		s.mu.Lock()
-		offset := s.offsets[level]
-		s.mu.Unlock()
-		low, high, ok := s.store.QueueRange(message.TopicSchedule, queue)
-		if !ok || offset >= high {
-			return nothingDue, nil
-		}
-		if offset < low { // the messages are no longer in the log
-			s.Advance(level, low)
+	for offset < end && ctx.Err() == nil {
+		if low, _, _ := s.store.QueueRange(message.TopicSchedule, queue); offset < low {
+			low = min(low, end)
+			s.undeliverable(message.TopicSchedule, level, offset, low-offset, errRemoved)
+			s.finish(level, offset, low)
+			offset = low
 			continue
 		}
-
-		s.note(level, offset, high)
-		entries, err := s.store.Entries(message.TopicSchedule, queue, offset, DeliverBatch)
+		entries, err := s.store.Entries(message.TopicSchedule, queue, offset, int(min(end-offset, DeliverBatch)))
 		if err != nil {
-			return 0, err
+			return offset, deliverRetry, fmt.Errorf("%w at offset %d: %w", errUnreadable, offset, err)
 		}
 
 		// The queue entries of a level have the due time where others have the hash of a tag.
@@ -349,33 +358,23 @@ func (s *ScheduleService) deliverLevel(ctx context.Context, level int) (time.Dur
 			due++
 		}
 		if due == 0 {
-			return next, nil
+			return offset, next, nil
 		}
-		if err := s.deliverRun(ctx, level, offset, due); err != nil {
-			return 0, err
+		if offset, err = s.deliverRun(ctx, level, offset, due); err != nil {
+			return offset, deliverRetry, err
 		}
 	}
-	return nothingDue, nil
+	return offset, nothingDue, nil
 }
 
-// Advance sets the first offset of a level that is not delivered.
+// Advance records that the messages of a level before an offset wait no more.
 func (s *ScheduleService) Advance(level int, offset int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.offsets[level] = offset
-	s.dirty = true
-	s.steps++
-	if s.steps%max(s.conf().DelayOffsetStep, 1) == 0 {
-		s.Data = s.Data.Next(s.version(), s.clock().UnixMilli())
-	}
+	s.finish(level, 0, offset)
 }
 
-// deliverRun stores up to count messages of a level again, from offset on, and moves its offset past
-// those that were stored.
-func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int64, count int) error {
-	var r engine.ReadResult
-	defer r.Release()
-	err := s.read(&r, &engine.ReadQuery{
+// read reads up to count consecutive messages. Without a message and an error, those before r.NextOffset are gone.
+func (s *ScheduleService) read(r *engine.ReadResult, level int, offset int64, count int) error {
+	err := s.store.Read(r, &engine.ReadQuery{
 		Topic:       message.TopicSchedule,
 		QueueID:     int32(level),
 		Offset:      offset,
@@ -383,12 +382,27 @@ func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int6
 		MaxBytes:    deliverBytes,
 		Consecutive: true,
 	})
+	if r.Count() > 0 || err == nil && r.NextOffset > offset {
+		return nil
+	}
+	return fmt.Errorf("%w at offset %d: %w", errUnreadable, offset, cmp.Or(err, errors.New(r.Status.String())))
+}
+
+// deliverRun stores up to count messages of a level again, from offset on. It returns the offset after those that wait
+// no more.
+func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int64, count int) (int64, error) {
+	var r engine.ReadResult
+	defer r.Release()
+	if err := s.read(&r, level, offset, count); err != nil {
+		return offset, err
+	}
 	if r.Count() == 0 {
-		if err == nil && r.NextOffset > offset { // the log does not hold them any more, or they are damaged
-			s.Advance(level, r.NextOffset)
-			return nil
-		}
-		return errors.Join(err, fmt.Errorf("level %d at %d: %s", level+1, offset, r.Status))
+		end := min(r.NextOffset, offset+int64(count))
+		// The alert is raised where the records are given up.
+		evidence.DropWaiting.Record(s.log, end-offset).Error("delayed messages are corrupt or gone",
+			"level", level+1, "offset", offset, "why", r.Status)
+		s.finish(level, offset, end)
+		return end, nil
 	}
 
 	// A record that cannot be restored keeps its place as an empty append, so that put moves the offset past it.
@@ -397,7 +411,7 @@ func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int6
 	r.Each(func(rec []byte) {
 		encoded, err := s.restore(rec)
 		if err != nil {
-			s.undeliverable(message.TopicSchedule, level, offset+int64(len(as)), err)
+			s.undeliverable(message.TopicSchedule, level, offset+int64(len(as)), 1, err)
 			encoded = nil
 		}
 		as = append(as, &engine.Append{
@@ -407,17 +421,19 @@ func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int6
 			},
 		})
 	})
-	return s.put(ctx, level, offset, as, done)
+	next, err := s.put(ctx, level, offset, as, done)
+	s.finish(level, offset, next)
+	return next, err
 }
 
-// put stores the appends that have a record, waits for them, and advances the offset of the level.
+// put stores the appends that have a record, waits for them, and returns the offset of the first to try again.
 func (s *ScheduleService) put(
 	ctx context.Context,
 	level int,
 	offset int64,
 	as []*engine.Append,
 	done <-chan struct{},
-) error {
+) (int64, error) {
 	kept := slices.DeleteFunc(slices.Clone(as), func(a *engine.Append) bool {
 		return a.Record == nil
 	})
@@ -441,17 +457,15 @@ func (s *ScheduleService) put(
 			switch {
 			case why == nil || reject.Stored(why): // it is in the log, even if other nodes lack it
 			case reject.NeverStored(why):
-				s.undeliverable(message.TopicSchedule, level, offset, why)
+				s.undeliverable(message.TopicSchedule, level, offset, 1, why)
 			default:
-				s.Advance(level, offset)
-				return why
+				return offset, why
 			}
 			k++
 		}
 		offset++
 	}
-	s.Advance(level, offset)
-	return nil
+	return offset, nil
 }
 
 // restore returns the record of a delayed message for its real topic and queue. Its properties stay as they are, the

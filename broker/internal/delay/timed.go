@@ -1,6 +1,7 @@
 package delay
 
 import (
+	"errors"
 	"time"
 
 	"rmq/broker/internal/node"
@@ -16,13 +17,13 @@ import (
 // TimerName is the document with the progress of timed messages.
 const TimerName = "timerProgress"
 
-// rewriteShare divides fileReservedTime into the age at which a waiting message is written to the log again.
+// rewriteShare divides the retention into the age at which a waiting message is written to the log again.
 const rewriteShare = 2
 
 // newTimer makes the service that delivers timed messages.
 func (svc *Service) newTimer() (*timer.Service, error) {
 	s := timer.New(timer.Options{
-		Store:     timerStore{svc.Sound(), svc.Local()},
+		Store:     timerStore{svc.Sound(), svc.Local(), svc.Store},
 		Read:      svc.Read,
 		Queue:     svc.meta.HomeOf,
 		Deleted:   svc.meta.Deletions.Covers,
@@ -36,7 +37,11 @@ func (svc *Service) newTimer() (*timer.Service, error) {
 		Stored:  reject.Stored,
 		Refused: reject.NeverStored,
 		Skipped: func(offset int64, err error) {
-			svc.Undeliverable(message.TopicTimer, 0, offset, err)
+			count := int64(1)
+			if many, ok := errors.AsType[countedError](err); ok {
+				count = many.Count()
+			}
+			svc.Undeliverable(message.TopicTimer, 0, offset, count, err)
 		},
 		Stopped: func() (taking, delivering bool) {
 			c := svc.Conf()
@@ -58,10 +63,17 @@ func (svc *Service) newTimer() (*timer.Service, error) {
 	return s, svc.loadCheckpoint(s)
 }
 
+// countedError is about several messages, see [timer.Options.Skipped].
+type countedError interface {
+	error
+	Count() int64
+}
+
 // timerStore reads only waiting messages from the bucket, so that other timers do not depend on it.
 type timerStore struct {
 	timer.Store
 	local node.Store
+	whole node.Store // with the bucket
 }
 
 // of returns the store that has a topic.
@@ -83,17 +95,43 @@ func (s timerStore) QueueRange(topic string, queueID int32) (low, high int64, ok
 	return s.of(topic).QueueRange(topic, queueID)
 }
 
-// OffsetByTime counts all messages in the bucket as old. They are then written to the log again in their order, which
-// takes far fewer requests than reading each when it is due.
+// LocalLow returns the first offset of a queue that is on the disk.
+func (s timerStore) LocalLow(topic string, queueID int32) int64 {
+	low, _, _ := s.local.QueueRange(topic, queueID)
+	return low
+}
+
+// OffsetByTime finds the old messages even if a part of the queue cannot be read: it then returns the offset after the
+// last one that it knows to be old.
 func (s timerStore) OffsetByTime(topic string, queueID int32, millis int64, bound engine.TimeBound) (int64, error) {
-	return s.local.OffsetByTime(topic, queueID, millis, bound)
+	end, err := s.whole.OffsetByTime(topic, queueID, millis, bound)
+	if err == nil || errors.Is(err, engine.ErrNotFound) {
+		return end, err
+	}
+	low, high, _ := s.whole.QueueRange(topic, queueID)
+	for end = low; low < high; {
+		mid := low + (high-low)/2
+		switch stored, err := s.whole.StoreTime(topic, queueID, mid); {
+		case err != nil:
+			low = mid + 1
+		case stored < millis:
+			low = mid + 1
+			end = low
+		default:
+			high = mid
+		}
+	}
+	return end, nil
 }
 
 // rewriteAge returns the age at which a waiting message is written to the log again. On a disk so full that retention
-// will soon remove files early, the older half of the log counts as old.
+// will soon remove files early, the older half of the log counts as old, unless a bucket keeps it.
 func (svc *Service) rewriteAge() time.Duration {
 	c := svc.Conf()
-	age := c.FileReservedTime / rewriteShare
+	age := c.DefaultRetention() / rewriteShare
+	if c.Tiered() {
+		return age
+	}
 
 	const margin = 5 // percent of the disk
 	u, err := svc.Env.FS.Usage(c.StorePathCommitLog)

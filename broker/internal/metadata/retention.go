@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -69,6 +70,12 @@ func (svc *Service) Retention(topic string) time.Duration {
 		return min(own, broker.FileReservedTime)
 	}
 	return min(broker.DefaultRetention(), forEver*time.Hour)
+}
+
+// BucketRetention returns the time for which a bucket keeps the messages of a topic, even if it is switched off.
+func (svc *Service) BucketRetention(topic string) time.Duration {
+	broker := svc.Conf()
+	return cmp.Or(reserveTime(svc.Topics.Get(topic)), min(max(broker.TierReservedTime, broker.FileReservedTime), forEver*time.Hour))
 }
 
 // Expired reports whether a record is older than the reserve.time of its topic. The log may still have it.

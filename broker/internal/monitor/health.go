@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"rmq/broker/internal/node"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -55,8 +56,11 @@ func (svc *Service) Notes() (notes []string) {
 			notes = append(notes, svc.Reconfig.Describe(&d))
 		}
 	}
-	if why := svc.Unreached.Load(); why != nil {
-		notes = append(notes, (*why).Error())
+	if b := svc.Absent.Load(); b != nil {
+		notes = append(notes, b.Err.Error())
+	}
+	if svc.Damage.WaitsForDisk() {
+		notes = append(notes, node.DiskFails)
 	}
 	return notes
 }

@@ -9,12 +9,15 @@ import (
 	"time"
 
 	"rmq/engine"
+	"rmq/internal/evidence"
+	"rmq/internal/run"
 	"rmq/internal/vfs"
+	"rmq/message"
 	"rmq/replication"
 )
 
-// DiskPatience is the wait before a record that gives an I/O error is skipped. If the whole disk fails, consumers must
-// not race through their queues.
+// DiskPatience is the wait before a record of the metadata that gives an I/O error is skipped, because a broker cannot
+// start without its metadata. Readers of messages wait for the disk or an operator.
 const DiskPatience = time.Minute
 
 // damage tracks stored messages that cannot be delivered. Safe for concurrent use.
@@ -26,11 +29,15 @@ type damage struct {
 	mu     sync.Mutex
 	seen   map[int64]*unreadable // by position in the log
 	logged time.Time
+	waited time.Time // when a reader last had to wait at an I/O error
+
+	complain run.Seldom
 }
 
 // unreadable is a record that cannot be read.
 type unreadable struct {
 	since  time.Time // when a reader first met it
+	last   time.Time // when one last did
 	passed bool      // it has been skipped and counted
 }
 
@@ -47,16 +54,29 @@ func (d *damage) at(pos int64, now time.Time) *unreadable {
 		u = &unreadable{since: now}
 		d.seen[pos] = u
 	}
+	if now.Sub(u.last) > DiskPatience {
+		u.since = now // the record may have been readable in between
+	}
+	u.last = now
 	return u
+}
+
+// DiskFails describes the state that [damage.WaitsForDisk] reports.
+const DiskFails = "readers wait at messages that the disk cannot read: repair the disk, or give them up with mqadmin scrub --accept-loss"
+
+// WaitsForDisk reports whether a reader has had to wait at an I/O error within the last minute.
+func (d *damage) WaitsForDisk() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return time.Since(d.waited) < time.Minute
 }
 
 // Read wraps the store's Read for readers that must not stop at a damaged record forever. The store has repaired
 // what it can, so read skips the record. While the store waits for a replica, read fails with [engine.ErrRepairing].
 func (n *Node) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
 	err := n.Store.Read(r, q)
-	if why := n.Unreached.Load(); why != nil && r.Status == engine.ReadOffsetTooSmall {
-		r.NextOffset = q.Offset
-		return *why
+	if err == nil && r.Status == engine.ReadOffsetTooSmall {
+		return n.belowStore(r, q)
 	}
 	if err == nil || !n.damagesRecord(err) {
 		return err
@@ -117,17 +137,16 @@ func (n *Node) damagesRecord(err error) bool {
 // passOver decides whether a reader skips count records, from the first of q on, which is at pos. It counts and logs
 // them once.
 func (n *Node) passOver(q *engine.ReadQuery, pos, count int64, err error) bool {
-	patience := time.Duration(0)
-	if errors.Is(err, vfs.ErrIO) {
-		patience = cmp.Or(n.Env.DiskPatience, DiskPatience)
-	}
-
 	d := &n.Damage
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	now := time.Now()
 	u := d.at(pos, now)
-	if now.Sub(u.since) < patience {
+	if errors.Is(err, vfs.ErrIO) && !n.outwaited(q.Topic, now.Sub(u.since)) {
+		d.waited = now
+		if d.complain.Due("disk") {
+			n.Log.Error(DiskFails, "topic", q.Topic, "queue", q.QueueID, "offset", q.Offset, "err", err)
+		}
 		return false
 	}
 	if u.passed {
@@ -137,22 +156,41 @@ func (n *Node) passOver(q *engine.ReadQuery, pos, count int64, err error) bool {
 	// Log the first 100 records, then at most one a second.
 	u.passed = true
 	total := d.Passed.Add(count)
+	log := evidence.SkipRecord.Record(n.Log, count)
 	if len(d.seen) <= 100 || now.Sub(d.logged) >= time.Second {
 		d.logged = now
-		n.Log.Error("corruption: a stored message is damaged and no other node has it: consumers resume after it. "+
+		log.Error("corruption: a stored message is damaged and no other node has it: consumers resume after it. "+
 			"If you have a copy of the file, put it back while the broker is stopped, "+
 			"and read the message again with mqadmin resetOffsetByTime -q QUEUE -o OFFSET",
-			"topic", q.Topic, "queue", q.QueueID, "offset", q.Offset, "count", count,
+			"topic", q.Topic, "queue", q.QueueID, "offset", q.Offset,
 			"pos", pos, "passedOverSinceStart", total, "err", err)
 	}
 	return true
 }
 
-// Undeliverable reports a delayed or timed message that can never be stored in its topic.
-func (n *Node) Undeliverable(topic string, queue int, offset int64, err error) {
-	n.Damage.Passed.Add(1)
-	n.Log.Error("a delayed message cannot be delivered, the ones after it are",
+// outwaited reports whether readers skip a record that has given I/O errors for so long. Such an error proves no loss.
+func (n *Node) outwaited(topic string, waited time.Duration) bool {
+	skips := n.Env.DiskPatience > 0 || topic == message.TopicTables
+	return skips && waited >= cmp.Or(n.Env.DiskPatience, DiskPatience)
+}
+
+// Undeliverable reports count delayed or timed messages from offset on that can never be stored in their topics.
+func (n *Node) Undeliverable(topic string, queue int, offset, count int64, err error) {
+	n.Damage.Passed.Add(count)
+	evidence.DropWaiting.Record(n.Log, count).Error("a delayed message cannot be delivered, the ones after it are",
 		"topic", topic, "queue", queue, "offset", offset, "err", err)
+}
+
+// Missed reports that a consumer group passes over count messages from offset on, which are proven gone.
+func (n *Node) Missed(act evidence.Act, group, topic string, queue int32, offset, count int64) {
+	if count <= 0 {
+		return
+	}
+	log := act.Record(n.Log, count)
+	if n.Damage.complain.Due(group + "@" + topic) {
+		log.Warn("a consumer group has lost unconsumed messages", "group", group, "topic", topic, "queue", queue, "offset", offset,
+			"why", "retention has removed them, or they were given up")
+	}
 }
 
 // ClientAddrs returns the client addresses of the leader and the peers in st.

@@ -6,8 +6,8 @@
 //		the shared value; its ports and connections
 //	noderole
 //		the role that the log reports, and how far the broker has taken it up
-//	store abilities tier
-//		the interface of the store; what a store can do beyond it; its bucket
+//	store abilities tier absent
+//		the interface of the store; what a store can do beyond it; its bucket; a bucket that it does not use
 //	nodelog damage draft
 //		reads and appends of the broker itself; reads past lost records; a message on its way into the log
 package node

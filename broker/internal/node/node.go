@@ -62,8 +62,9 @@ type Node struct {
 	StoreTrouble Trouble
 	// Unreached is set while the log says that it has a bucket, and this node has none. It matches [engine.ErrRepairing].
 	Unreached atomic.Pointer[error]
-	Poison    atomic.Pointer[error] // the first fatal error of the store
-	Failed    chan struct{}         // receives once, when poison is set
+	Absent    atomic.Pointer[AbsentBucket] // set with Unreached, and also while the bucket is switched off
+	Poison    atomic.Pointer[error]        // the first fatal error of the store
+	Failed    chan struct{}                // receives once, when poison is set
 
 	roles  roles
 	oldest atomic.Pointer[oldest]

@@ -1,12 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sort"
 
 	"rmq/broker/internal/reject"
 	"rmq/engine"
+	"rmq/engine/format"
 	"rmq/internal/vfs"
 	"rmq/message"
 	"rmq/remoting"
@@ -128,6 +130,9 @@ func (n *Node) StoreTime(topic string, queueID int32, offset, otherwise int64) i
 
 // OffsetByTime searches a queue by store time. For a queue without messages it returns the queue's end.
 func (n *Node) OffsetByTime(topic string, queueID int32, millis int64, bound engine.TimeBound) (int64, error) {
+	if err := n.absentSince(topic, queueID, millis); err != nil {
+		return 0, err
+	}
 	low, high, ok := n.Store.QueueRange(topic, queueID)
 	if !ok || low >= high {
 		return high, nil
@@ -156,7 +161,7 @@ func (n *Node) FarBack(pos int64) bool {
 	return behind > cached
 }
 
-// soundStore reads past damaged records.
+// soundStore reads past damaged records, and waits at those of an absent bucket.
 type soundStore struct {
 	Store
 	node *Node
@@ -176,4 +181,33 @@ func (s soundStore) Scan(ctx context.Context, pos int64, f func(int64, *message.
 // Read is [engine.Store.Read], past damaged records.
 func (s soundStore) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
 	return s.node.Read(r, q)
+}
+
+// QueueRange is [Node.QueueRange].
+func (s soundStore) QueueRange(topic string, queue int32) (low, high int64, ok bool) {
+	return s.node.QueueRange(topic, queue)
+}
+
+// LocalLow returns the first offset of a queue that is on the disk.
+func (s soundStore) LocalLow(topic string, queue int32) int64 {
+	low, _, _ := s.node.Local().QueueRange(topic, queue)
+	return low
+}
+
+// Entries is [engine.Store.Entries].
+func (s soundStore) Entries(topic string, queue int32, from int64, limit int) ([]format.CQEntry, error) {
+	entries, err := s.Store.Entries(topic, queue, from, limit)
+	if errors.Is(err, engine.ErrOffsetTooSmall) {
+		err = cmp.Or(s.node.absentAt(topic, queue, from), err)
+	}
+	return entries, err
+}
+
+// Lookup is [engine.Store.Lookup].
+func (s soundStore) Lookup(pos int64) (*engine.ReadResult, error) {
+	r, err := s.Store.Lookup(pos)
+	if b := s.node.Absent.Load(); b != nil && pos >= b.From && errors.Is(err, engine.ErrOffsetTooSmall) {
+		err = b.Err
+	}
+	return r, err
 }

@@ -1,6 +1,8 @@
 package node
 
-import "rmq/broker/tier"
+import (
+	"rmq/broker/tier"
+)
 
 // Tier is the bucket of a node, see package tier. None of these methods waits for it; the reads of [Node.Store] may.
 type Tier interface {
@@ -23,6 +25,9 @@ func (n *Node) Local() Store {
 
 // Start returns the position before which no message can be read.
 func (n *Node) Start() int64 {
+	if b := n.Absent.Load(); b != nil {
+		return min(b.From, n.Store.Min())
+	}
 	if n.Tier == nil {
 		return n.Store.Min()
 	}

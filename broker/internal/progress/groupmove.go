@@ -63,7 +63,7 @@ func (svc *Service) positionOf(group, topic string, queueID int32) pop.Position 
 	if q := svc.receive.Pops.Current(group, topic, queueID); q != nil {
 		return q.Position()
 	}
-	return pop.Position{Next: svc.ProgressOf(group, topic, queueID).Next}
+	return pop.Position{Next: svc.storedProgress(group, topic, queueID).Next}
 }
 
 // moveQueue sets the progress of a group that pulls or pops a queue. Held pops notice it at their next sweep.

@@ -127,7 +127,7 @@ func (svc *Service) maxOffset(x *rpc.Exchange, h *protocol.QueueHeader) error {
 
 // minOffset answers 31.
 func (svc *Service) minOffset(x *rpc.Exchange, h *protocol.QueueHeader) error {
-	low, _, _ := svc.Store.QueueRange(h.Topic, h.QueueID)
+	low, _, _ := svc.QueueRange(h.Topic, h.QueueID)
 	return x.Ext(protocol.OffsetResponse{Offset: low})
 }
 

@@ -14,8 +14,17 @@ import (
 
 // ProgressOf returns the progress of a group in a queue. Without a committed offset it counts from where the group
 // began or would begin, because a group that hangs at its first message lags too. Requests for a committed offset
-// never get that answer.
+// never get that answer. Messages that retention has removed do not count as lag.
 func (svc *Service) ProgressOf(group, topic string, queueID int32) clients.Progress {
+	low, _, _ := svc.QueueRange(topic, queueID)
+	p := svc.storedProgress(group, topic, queueID)
+	p.Next = max(p.Next, min(low, p.End))
+	p.Pulled = max(p.Pulled, p.Next)
+	return p
+}
+
+// storedProgress is ProgressOf without regard to retention.
+func (svc *Service) storedProgress(group, topic string, queueID int32) clients.Progress {
 	g := []byte(group)
 	t := []byte(topic)
 	_, end, _ := svc.Store.QueueRange(topic, queueID)
@@ -64,7 +73,7 @@ func (svc *Service) IsConsumed(group, topic string, queueID int32, offset int64)
 	if q := svc.receive.Pops.Current(group, topic, queueID); q != nil {
 		return q.Acknowledged(offset), nil
 	}
-	return offset < svc.ProgressOf(group, topic, queueID).Next, nil
+	return offset < svc.storedProgress(group, topic, queueID).Next, nil
 }
 
 // StoreTimeFrom returns the store time of the oldest message from offset on, 0 if there is none.
@@ -87,7 +96,7 @@ const consumeTimestampDefault = 30 * time.Minute
 
 // beginOf returns the first offset of a group in a queue without a committed one.
 func (svc *Service) beginOf(group, topic string, queueID int32) int64 {
-	low, high, _ := svc.Store.QueueRange(topic, queueID)
+	low, high, _ := svc.QueueRange(topic, queueID)
 	members := svc.clients.Consumers.Find(group)
 	if members != nil && members.Broadcast() {
 		return high // each member keeps its own offsets

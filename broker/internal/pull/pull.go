@@ -16,6 +16,7 @@ import (
 	"rmq/broker/internal/rpc"
 	"rmq/engine"
 	"rmq/filter"
+	"rmq/internal/evidence"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -614,6 +615,13 @@ func (op *PullOp) note(code protocol.ResponseCode, next int64) {
 	group := op.names[:len(op.Group.GroupName)]
 	topic := op.names[len(op.Group.GroupName):]
 
+	if status := op.Result.Status; next > op.offset && (status == engine.ReadOffsetTooSmall || status == engine.ReadRemoving) {
+		// A new group has lost nothing, and a repeated pull nothing more.
+		if pulled, ok := svc.clients.Offsets.PullOffset(group, topic, op.queueID); ok {
+			from := max(op.offset, pulled)
+			svc.Missed(evidence.MoveOffset, op.Group.GroupName, op.Topic.TopicName, op.queueID, from, next-from)
+		}
+	}
 	if !svc.clients.Offsets.NotePull(group, topic, op.queueID, next) {
 		svc.clients.NoteBegin(group, topic, op.queueID, op.offset)
 	}

@@ -107,7 +107,7 @@ func (h *Inheritance) each(
 	from int64,
 	f func(r *message.Record) error,
 ) (end int64, err error) {
-	low, high, _ := h.Svc.Store.QueueRange(q.topic, q.id)
+	low, high, _ := h.Svc.QueueRange(q.topic, q.id)
 	for offset := max(from, low); offset < high && err == nil; offset++ {
 		err = errors.Join(ctx.Err(), h.with(q, offset, f))
 	}

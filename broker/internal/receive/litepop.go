@@ -11,6 +11,7 @@ import (
 	"rmq/broker/internal/rpc"
 	"rmq/broker/lite"
 	"rmq/broker/pop"
+	"rmq/internal/evidence"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -278,7 +279,8 @@ func (p *liteCall) fresh(
 		}
 		t.Next = m.Offset + 1
 		if rec == nil {
-			continue // retention has removed it, or it is damaged
+			p.s.svc.Missed(evidence.MoveOffset, q.Group, q.Topic, q.ID, m.Offset, 1)
+			continue
 		}
 		t.Offsets = append(t.Offsets, m.Offset)
 		records = append(records, rec)

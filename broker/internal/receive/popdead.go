@@ -8,6 +8,7 @@ import (
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
 	"rmq/broker/pop"
+	"rmq/internal/evidence"
 	"rmq/message"
 )
 
@@ -90,8 +91,12 @@ func (s *PopState) setAside(q *pop.Queue, offset int64, why error) {
 func (s *PopState) Bury(q *pop.Queue, offset int64, times int32) error {
 	svc := s.svc
 	rec, err := s.record(q, offset)
-	if err != nil || rec == nil {
+	if err != nil {
 		return err
+	}
+	if rec == nil {
+		svc.Missed(evidence.DropWaiting, q.Group, q.Topic, q.ID, offset, 1)
+		return nil
 	}
 	var m message.Record
 	if err := message.ParseRecord(rec, &m); err != nil {

@@ -15,6 +15,7 @@ import (
 	"rmq/broker/internal/rpc"
 	"rmq/broker/pop"
 	"rmq/engine"
+	"rmq/internal/evidence"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -569,7 +570,8 @@ func (p *popCall) redelivery(q *pop.Queue, m pop.Again, last int32) ([]byte, err
 	case err != nil:
 		p.s.setAside(q, m.Offset, err)
 	case rec == nil:
-		q.Drop(m.Offset) // retention has removed it
+		p.s.svc.Missed(evidence.DropWaiting, q.Group, q.Topic, q.ID, m.Offset, 1)
+		q.Drop(m.Offset)
 	}
 	return rec, nil
 }
@@ -607,6 +609,10 @@ func (p *popCall) fresh(
 	switch r.Status {
 	case engine.ReadNoQueue, engine.ReadNoMessage:
 		return records, nil
+	case engine.ReadOffsetTooSmall, engine.ReadRemoving:
+		if p.wants == toTake {
+			p.s.svc.Missed(evidence.MoveOffset, q.Group, q.Topic, q.ID, t.Next, r.NextOffset-t.Next)
+		}
 	}
 
 	if len(records) > 0 && p.body.bytes+sizeOf(records)+r.Bytes > maxPopBytes {
@@ -742,7 +748,7 @@ func (s *PopState) record(q *pop.Queue, offset int64) ([]byte, error) {
 	return s.svc.RecordAt(q.Topic, q.ID, offset)
 }
 
-// RecordAt reads one message, nil if the log does not have it any more.
+// RecordAt reads one message, nil if it is proven gone.
 func (svc *Service) RecordAt(topic string, id int32, offset int64) ([]byte, error) {
 	var r engine.ReadResult
 	defer r.Release()
@@ -754,13 +760,11 @@ func (svc *Service) RecordAt(topic string, id int32, offset int64) ([]byte, erro
 		MaxBytes: maxPopBytes,
 	})
 	if r.Count() == 0 {
-		// The error matters only if the queue still has the offset.
-		low, _, ok := svc.Store.QueueRange(topic, id)
-		inQueue := ok && offset >= low
-		if err != nil && inQueue {
-			return nil, err
+		inQueue := offset >= r.MinOffset && offset < r.MaxOffset
+		if err == nil && inQueue && r.NextOffset <= offset {
+			err = fmt.Errorf("message %d of %s/%d cannot be read: %s", offset, topic, id, r.Status)
 		}
-		return nil, nil
+		return nil, err
 	}
 
 	var rec []byte

@@ -93,7 +93,7 @@ func (s *PopState) queue(
 	}
 
 	next, known := s.svc.clients.Offsets.Query([]byte(group), []byte(topic), id)
-	low, high, _ := s.svc.Store.QueueRange(topic, id)
+	low, high, _ := s.svc.QueueRange(topic, id)
 	if !known {
 		next = high
 		if fromFirst || s.svc.clients.BeginsAtZero(topic, id) {

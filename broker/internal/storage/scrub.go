@@ -118,7 +118,7 @@ func (svc *Service) Collect(m metrics.Scrape) {
 	}
 
 	unrepaired := st.Last.Unrepaired
-	if st.Waiting != "" {
+	if st.Waiting != "" || svc.Damage.WaitsForDisk() {
 		unrepaired = max(unrepaired, 1)
 	}
 	m.Gauge(descUnrepaired, float64(unrepaired))

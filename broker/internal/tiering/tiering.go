@@ -217,13 +217,13 @@ func (svc *Service) Load() error {
 
 // checkUnused returns an error if a broker without a bucket would hide messages that m names.
 func (svc *Service) checkUnused(m *tier.Manifest) error {
+	svc.Absent.Store(svc.absent(m))
 	switch {
 	case m == nil:
 	case svc.Conf().TierLevel != conf.TierDisabled:
-		return errors.New("this store has messages in a bucket, and none is configured: give this node the objectStore keys " +
-			"or the tieredStoreFilePath of the others and restart it, or set tieredStorageLevel=DISABLE to go on without those messages")
+		return errNoKeys
 	case svc.complained.Due("disabled"):
-		svc.Log.Warn("tieredStorageLevel is DISABLE: consumers skip the messages in the bucket, and nothing is uploaded", "bytes", m.Sum().Bytes)
+		svc.Log.Warn("tieredStorageLevel is DISABLE: the messages in the bucket wait, and nothing is uploaded", "bytes", m.Sum().Bytes)
 	}
 	return nil
 }

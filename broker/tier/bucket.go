@@ -148,7 +148,7 @@ func (r remote) name(key string) string {
 // not mounted. r is the directory of the broker.
 func (r remote) checkMarker(ctx context.Context, m *Manifest) error {
 	_, err := r.getWhole(ctx, storesDir+m.Store, 1024)
-	if errors.Is(err, objectstore.ErrNotFound) {
+	if errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, objectstore.ErrNoDirectory) {
 		return fmt.Errorf("%s is missing, so this is not where the store has uploaded to: "+
 			"configure the former bucket, objectStorePrefix and names of cluster and broker, or copy all objects here", r.name(storesDir+m.Store))
 	}

@@ -1,6 +1,7 @@
 package objectstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"iter"
 	"os"
 	"path"
+	"strings"
 
 	"rmq/internal/vfs"
 )
@@ -70,7 +72,7 @@ func (d Dir) Get(_ context.Context, key string, off, n int64) (io.ReadCloser, er
 	name := path.Join(d.Root, key)
 	f, err := d.FS.OpenFile(name, os.O_RDONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s: %w", name, ErrNotFound)
+		return nil, cmp.Or(d.checkMounted(key), fmt.Errorf("%s: %w", name, ErrNotFound))
 	}
 	if err != nil {
 		return nil, err
@@ -86,6 +88,17 @@ func (d Dir) Get(_ context.Context, key string, off, n int64) (io.ReadCloser, er
 		io.Reader
 		io.Closer
 	}{io.NewSectionReader(f, off, n), f}, nil
+}
+
+// checkMounted fails unless the top directory of key exists. Delete never removes a directory.
+func (d Dir) checkMounted(key string) error {
+	top, _, _ := strings.Cut(path.Dir(key), "/")
+	dir := path.Join(d.Root, top)
+	_, err := d.FS.Stat(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s: %w", dir, ErrNoDirectory)
+	}
+	return err
 }
 
 // List implements [Bucket].
@@ -127,7 +140,7 @@ func (d Dir) Delete(_ context.Context, key string) error {
 	name := path.Join(d.Root, key)
 	err := d.FS.Remove(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return d.checkMounted(key)
 	}
 	if err != nil {
 		return err

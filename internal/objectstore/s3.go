@@ -6,15 +6,16 @@ import (
 	"crypto/md5"
 	"encoding/base64"
 	"errors"
-	"fmt"
 	"io"
 	"iter"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
@@ -25,16 +26,29 @@ type S3Options struct {
 	Region   string // "": from an endpoint of Amazon, else us-east-1
 	// Addressing puts the bucket into the "host" name or the "path". Anything else chooses by the endpoint.
 	Addressing string
-	// Without these the keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. No metadata address is ever asked.
+
+	// The keys come from the first of these three sources that is set, else from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY
+	// and AWS_SESSION_TOKEN. No metadata address is ever asked.
 	AccessKey, SecretKey string
+	CredentialsFile      string // in the format of ~/.aws/credentials; it is read again while it is in use
+	TokenFile            string // a web identity, which STSEndpoint exchanges for keys of RoleARN
+	STSEndpoint, RoleARN string
+
+	Encryption string // by the server: "AES256" or "aws:kms". Anything else leaves it to the bucket
+	KMSKeyID   string // "": the default key
 }
 
 // S3 is a [Bucket] of a server that speaks the protocol of Amazon S3.
 type S3 struct {
-	core      *minio.Core
-	transport *http.Transport
-	bucket    string
-	name      string
+	Log *slog.Logger // for advice; nil: none. Set it before the first request
+
+	core       *minio.Core
+	transport  http.RoundTripper
+	bucket     string
+	name       string
+	keySource  string
+	encryption encrypt.ServerSide
+	versioned  sync.Once
 }
 
 // ParseEndpoint checks [S3Options.Endpoint].
@@ -51,42 +65,71 @@ func ParseEndpoint(endpoint string) (*url.URL, error) {
 
 // OpenS3 returns a bucket, without sending a request.
 func OpenS3(o S3Options) (*S3, error) {
-	u, err := ParseEndpoint(o.Endpoint)
-	if err != nil {
-		return nil, err
-	}
-	secure := u.Scheme == "https"
-	transport, err := minio.DefaultTransport(secure)
+	transport, err := minio.DefaultTransport(true) // the bucket or the token service may need TLS
 	if err != nil {
 		return nil, err
 	}
 	transport.MaxIdleConnsPerHost = 64 // read-ahead has that many requests under way
 	transport.WriteBufferSize = 64 << 10
+	return openS3(o, transport)
+}
 
-	keys := credentials.NewStaticV4(o.AccessKey, o.SecretKey, "")
-	if o.AccessKey == "" {
-		keys = credentials.NewEnvAWS()
+// openS3 returns a bucket that sends all requests through transport, those for keys too.
+func openS3(o S3Options, transport http.RoundTripper) (*S3, error) {
+	u, err := ParseEndpoint(o.Endpoint)
+	if err != nil {
+		return nil, err
 	}
-	lookups := map[string]minio.BucketLookupType{"host": minio.BucketLookupDNS, "path": minio.BucketLookupPath}
+	keys, keySource, err := o.keys(transport)
+	if err != nil {
+		return nil, err
+	}
 	core, err := minio.NewCore(u.Host, &minio.Options{
 		Creds:        keys,
-		Secure:       secure,
-		Transport:    transport,
+		Secure:       u.Scheme == "https",
+		Transport:    checkedListings{transport},
 		Region:       cmp.Or(o.Region, s3utils.GetRegionFromURL(*u), "us-east-1"), // without one the client would request it
-		BucketLookup: lookups[o.Addressing],
+		BucketLookup: o.lookup(u.Hostname()),
 		MaxRetries:   1,
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &S3{core: core, transport: transport, bucket: o.Bucket, name: u.String() + "/" + o.Bucket}, nil
+
+	// The client replaces an endpoint of Amazon by one from its own table of regions. Its endpoint for acceleration is
+	// only a host name that it leaves alone, but not allowed for a bucket with a dot.
+	core.SetS3EnableDualstack(strings.Contains(u.Host, ".dualstack."))
+	if !strings.Contains(o.Bucket, ".") && !s3utils.IsAmazonExpressRegionalEndpoint(*u) {
+		core.SetS3TransferAccelerate(u.Host)
+	}
+
+	s := &S3{core: core, transport: transport, bucket: o.Bucket, name: u.String() + "/" + o.Bucket, keySource: keySource}
+	switch o.Encryption {
+	case "AES256":
+		s.encryption = encrypt.NewSSE()
+	case "aws:kms":
+		s.encryption, err = encrypt.NewSSEKMS(o.KMSKeyID, nil)
+	}
+	return s, err
+}
+
+// lookup returns the addressing for a host. The client knows that of Amazon, Google and Aliyun, but not that of COS.
+func (o *S3Options) lookup(host string) minio.BucketLookupType {
+	switch {
+	case o.Addressing == "path":
+		return minio.BucketLookupPath
+	case o.Addressing == "host", strings.HasSuffix(host, ".myqcloud.com"), strings.HasSuffix(host, ".tencentcos.cn"):
+		return minio.BucketLookupDNS
+	}
+	return minio.BucketLookupAuto
 }
 
 func (s *S3) String() string { return s.name }
 
 // Close closes the idle connections.
 func (s *S3) Close() error {
-	s.transport.CloseIdleConnections()
+	client := http.Client{Transport: s.transport}
+	client.CloseIdleConnections()
 	return nil
 }
 
@@ -107,8 +150,14 @@ func (s *S3) Put(ctx context.Context, key string, body Body) error {
 		return err
 	}
 	digest := base64.StdEncoding.EncodeToString(sum.Sum(nil))
-	_, err := s.core.PutObject(ctx, s.bucket, key, body.Open(), body.Size, digest, "",
-		minio.PutObjectOptions{DisableMultipart: true, DisableContentSha256: true})
+	info, err := s.core.PutObject(ctx, s.bucket, key, body.Open(), body.Size, digest, "",
+		minio.PutObjectOptions{DisableMultipart: true, DisableContentSha256: true, ServerSideEncryption: s.encryption})
+	if info.VersionID != "" && info.VersionID != "null" && s.Log != nil {
+		s.versioned.Do(func() {
+			s.Log.Warn("the bucket keeps versions, so deletions free no space", "bucket", s.name,
+				"fix", "make sure that a lifecycle rule expires noncurrent versions and delete markers")
+		})
+	}
 	return s.describe("PUT", key, err)
 }
 
@@ -120,8 +169,25 @@ func (s *S3) Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, 
 			return nil, err
 		}
 	}
-	body, _, _, err := s.core.GetObject(ctx, s.bucket, key, o)
-	return body, s.describe("GET", key, err)
+	describe := func(err error) error {
+		return s.describe("GET", key, err)
+	}
+	body, info, header, err := s.core.GetObject(ctx, s.bucket, key, o)
+	if serverCode(err) == "InvalidRange" {
+		return http.NoBody, nil // the object ends before off
+	}
+	if err != nil {
+		return nil, describe(err)
+	}
+
+	due := info.Size
+	if n > 0 {
+		if due, err = bytesDue(header, off, n); err != nil {
+			_ = body.Close() // it was not even read
+			return nil, describe(err)
+		}
+	}
+	return &checkedBody{body, due, describe}, nil
 }
 
 // List implements [Bucket].
@@ -146,36 +212,4 @@ func (s *S3) Delete(ctx context.Context, key string) error {
 		return nil
 	}
 	return err
-}
-
-// advice has the remedy for the error codes that a wrong setting causes.
-var advice = map[string]string{
-	"NoSuchBucket":                 "create the bucket, or correct objectStoreBucket",
-	"InvalidBucketName":            "correct objectStoreBucket",
-	"InvalidAccessKeyId":           "correct objectStoreAccessKey",
-	"SignatureDoesNotMatch":        "correct objectStoreSecretKey",
-	"AccessDenied":                 "check objectStoreAccessKey and objectStoreSecretKey, which need the rights to put, get, list and delete",
-	"AuthorizationHeaderMalformed": "correct objectStoreRegion",
-	"PermanentRedirect":            "correct objectStoreEndpoint and objectStoreRegion",
-	"RequestTimeTooSkewed":         "set the clock of this machine",
-}
-
-// describe returns err as one line. For a known code it omits the server's own text, which may quote the access key.
-func (s *S3) describe(method, key string, err error) error {
-	if err == nil {
-		return nil
-	}
-	request := method + " " + s.name + "/" + key
-	if network, ok := errors.AsType[*url.Error](err); ok {
-		return fmt.Errorf("%s: %w: check objectStoreEndpoint and the network", request, network.Err)
-	}
-	switch response := minio.ToErrorResponse(err); {
-	case response.Code == "NoSuchKey":
-		return fmt.Errorf("%s: %w", request, ErrNotFound)
-	case advice[response.Code] != "":
-		return fmt.Errorf("%s: %s: %s", request, response.Code, advice[response.Code])
-	case response.StatusCode != 0:
-		return fmt.Errorf("%s: status %d, %.60q: %.200q", request, response.StatusCode, response.Code, response.Message)
-	}
-	return fmt.Errorf("%s: %w", request, err)
 }

@@ -132,6 +132,14 @@ type Config struct {
 	TierHeadPeriod        time.Duration `prop:"tieredStoreGroupCommitTimeout,unit=ms,min=10"`
 	TierCacheBytes        config.Size   `prop:"tieredStoreCacheSize,min=16M"`
 
+	// Keys of the bucket that change, and encryption by its server.
+	ObjectStoreCredentialsFile string `prop:"objectStoreCredentialsFile"`
+	ObjectStoreTokenFile       string `prop:"objectStoreWebIdentityTokenFile"`
+	ObjectStoreSTSEndpoint     string `prop:"objectStoreStsEndpoint,url"`
+	ObjectStoreRoleARN         string `prop:"objectStoreRoleArn"`
+	ObjectStoreEncryption      string `prop:"objectStoreEncryption"`
+	ObjectStoreKMSKeyID        string `prop:"objectStoreKmsKeyId"`
+
 	// Requests: how many at once, how many waiting, for how long.
 	SendThreads        int           `prop:"sendMessageThreadPoolNums,important,live,min=1,max=65536"`
 	PullThreads        int           `prop:"pullMessageThreadPoolNums,important,live,min=1,max=65536"`

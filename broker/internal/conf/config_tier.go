@@ -36,12 +36,44 @@ func (c *Config) BucketPrefix() string {
 	return path.Join(c.ObjectStorePrefix, c.BrokerClusterName, c.BrokerName) + "/"
 }
 
+// reviewBucketAccess checks the source of the bucket's credentials, and its encryption.
+func (c *Config) reviewBucketAccess(r *config.Review) {
+	r.Absolute("objectStoreCredentialsFile", &c.ObjectStoreCredentialsFile)
+	r.Absolute("objectStoreWebIdentityTokenFile", &c.ObjectStoreTokenFile)
+	switch {
+	case c.ObjectStoreCredentialsFile != "" && c.ObjectStoreAccessKey != "":
+		r.Refuse("objectStoreCredentialsFile", "objectStoreAccessKey is set too: use one of them")
+	case c.ObjectStoreTokenFile == "":
+		if c.ObjectStoreSTSEndpoint+c.ObjectStoreRoleARN != "" {
+			r.Refuse("objectStoreWebIdentityTokenFile", "objectStoreStsEndpoint or objectStoreRoleArn is set: name the file with the token")
+		}
+	case c.ObjectStoreCredentialsFile+c.ObjectStoreAccessKey != "":
+		r.Refuse("objectStoreWebIdentityTokenFile", "objectStoreAccessKey or objectStoreCredentialsFile is set too: use one of them")
+	default:
+		if _, err := objectstore.ParseEndpoint(c.ObjectStoreSTSEndpoint); err != nil {
+			r.Refuse("objectStoreStsEndpoint", "a web identity needs the token service: "+err.Error())
+		}
+	}
+
+	switch c.ObjectStoreEncryption {
+	case "aws:kms":
+	case "", "AES256":
+		if c.ObjectStoreKMSKeyID != "" {
+			r.Refuse("objectStoreKmsKeyId", "it would not be used: set objectStoreEncryption=aws:kms")
+		}
+	default:
+		r.Refuse("objectStoreEncryption", "use AES256 or aws:kms, or nothing for the default of the bucket")
+	}
+}
+
 // reviewTier checks the keys of the bucket.
 func (c *Config) reviewTier(r *config.Review) {
 	r.Absolute("tieredStoreFilePath", &c.TierPath)
+	c.reviewBucketAccess(r)
 	switch {
 	case c.ObjectStoreEndpoint == "":
-		if c.ObjectStoreBucket+c.ObjectStoreAccessKey+c.ObjectStoreSecretKey+c.ObjectStoreRegion != "" {
+		keys := c.ObjectStoreAccessKey + c.ObjectStoreSecretKey + c.ObjectStoreCredentialsFile + c.ObjectStoreTokenFile
+		if c.ObjectStoreBucket+c.ObjectStoreRegion+c.ObjectStoreEncryption+keys != "" {
 			r.Refuse("objectStoreEndpoint", "other objectStore keys are set, and nothing would be uploaded: name the server, or remove them")
 		}
 	case c.TierPath != "":

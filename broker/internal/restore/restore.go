@@ -48,6 +48,7 @@ func withHead(ctx context.Context, o Options, f func(objectstore.Bucket, *tier.H
 		return s, badInput(err)
 	}
 	defer tiering.CloseBucket(bucket)
+	bucket = objectstore.Retrying{Bucket: bucket}
 	h, err := tier.FindHead(ctx, bucket, o.Config.BucketPrefix(), o.Head, tiering.Promotes(o.Config))
 	if err != nil {
 		return s, err

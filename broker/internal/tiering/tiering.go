@@ -86,6 +86,13 @@ func OpenBucket(c *conf.Config, fsys vfs.FS) (objectstore.Bucket, error) {
 		Addressing: c.ObjectStoreAddressing,
 		AccessKey:  c.ObjectStoreAccessKey,
 		SecretKey:  c.ObjectStoreSecretKey,
+
+		CredentialsFile: c.ObjectStoreCredentialsFile,
+		TokenFile:       c.ObjectStoreTokenFile,
+		STSEndpoint:     c.ObjectStoreSTSEndpoint,
+		RoleARN:         c.ObjectStoreRoleARN,
+		Encryption:      c.ObjectStoreEncryption,
+		KMSKeyID:        c.ObjectStoreKMSKeyID,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("objectStoreEndpoint is %s: %w", c.ObjectStoreEndpoint, err)
@@ -113,6 +120,9 @@ func (svc *Service) Archive() (_ engine.Archive, err error) {
 	}
 	if svc.bucket, err = OpenBucket(c, svc.Env.FS); err != nil {
 		return nil, err
+	}
+	if s3, ok := svc.bucket.(*objectstore.S3); ok {
+		s3.Log = svc.Log
 	}
 	o := tier.Options{
 		Bucket:      svc.bucket,

@@ -314,7 +314,7 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 	n.id.Entering = false
 	n.mu.Unlock()
 	n.resolved.Store(true)
-	n.gap.Store(true)
+	n.net.gaps.cause()
 	n.heir.Store(&longest)
 	return false, n.become(member)
 }
@@ -352,11 +352,6 @@ func (n *Node) reportDropped(others map[string]*peerInfo) {
 		n.o.Logger.Error("corruption: no member has the damaged end of the log: the messages in this range are lost",
 			"from", from, "to", to)
 	}
-}
-
-// MayLack reports, once, whether this log may lack acked messages because too many members have lost power.
-func (n *Node) MayLack() bool {
-	return n.gap.Swap(false)
 }
 
 // mayLead returns an error for a log that ends at this entry if the longest log, which must lead, is longer. The node

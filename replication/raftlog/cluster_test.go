@@ -74,6 +74,7 @@ func startCluster(tb testing.TB, flush engine.FlushMode, size int, adapt func(id
 	c := newCluster(tb, flush, size)
 	c.adapt = adapt
 	c.startAll()
+	c.sameOrigin()
 	c.send("t", 0, "first")
 	c.caughtUp()
 	return c

@@ -20,6 +20,8 @@
 //	instance takeover pace                  start and stop of the library; elections; timeouts
 //	watchdog lookout                        disks that hang, snapshots, duties of a leader; members that are away
 //	membership members amnesia              how a node joins; memberships in the log; identities, and nodes that may have forgotten
+//	origin lineage strangers                the identity of a log; two logs compared in a greeting; members with another log
+//	gap                                     leaders whose log may lack acknowledged entries
 //	logstore logstart sidecar frame         entries; where the log begins, and its opening; index files; the bytes of a frame
 //	seed                                    a group that begins with messages
 //	replica repair fill stretch             corruption: the logs of other members; raft's own reads; frames that all have lost

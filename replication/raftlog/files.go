@@ -136,6 +136,7 @@ func (n *Node) CheckFiles() (repaired int, err error) {
 
 	checks := []func() ([]string, error){
 		n.id.file.check,
+		n.origin.file.check,
 		n.votes.check,
 		n.logs.startFile.check,
 		n.logs.members.file.check,

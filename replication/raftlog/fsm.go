@@ -92,9 +92,12 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			f.n.configured(raft.DecodeConfiguration(l.Data), l.Index)
 		case raft.LogCommand:
 			m, ok, err := parseMeta(l.Data)
-			if err != nil {
+			switch {
+			case err != nil:
 				f.n.o.Logger.Error("a metadata table in the log cannot be read", "index", l.Index, "error", err)
-			} else if ok {
+			case m.name == originDoc:
+				f.n.applyOrigin(m.doc, l.Index)
+			case ok:
 				f.keep(m)
 			}
 		}
@@ -152,6 +155,8 @@ func (f *fsm) load(b []byte) error {
 	if err := json.Unmarshal(b, &d); err != nil {
 		return fmt.Errorf("metadata of the snapshot: %w", err)
 	}
+	f.n.applyOrigin(d.Docs[originDoc], 0)
+	delete(d.Docs, originDoc)
 	f.mu.Lock()
 	maps.Copy(f.docs, d.Docs)
 	f.mu.Unlock()
@@ -171,6 +176,9 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	doc := snapshotDoc{maps.Clone(f.docs)}
+	if o := f.n.origin.get(); o.ID != "" {
+		doc.Docs[originDoc] = o.encode()
+	}
 	return &fsmSnapshot{f.n, doc}, nil
 }
 

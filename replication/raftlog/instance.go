@@ -366,6 +366,7 @@ func (n *Node) reportRole() {
 	n.told = true
 	if st.Leader != "" {
 		n.inherited()
+		n.net.gaps.noteLeader()
 	}
 	close(n.news)
 	n.news = make(chan struct{})

@@ -499,7 +499,7 @@ func (s *LogStore) storeFrame(l *raft.Log) (sync bool, err error) {
 	if err := s.engine.WriteFrame(context.Background(), h.Pos, l.Data); err != nil {
 		if errors.Is(err, engine.ErrOffsetTooSmall) || errors.Is(err, engine.ErrOffsetTooLarge) {
 			err = fmt.Errorf("this node's log lies differently from its leader's, segment size or history differ: "+
-				"move the node's directory away and start it empty: %w", err)
+				"check that no member runs on the directory of another raft group, and keep all directories: %w", err)
 		}
 		return false, err
 	}

@@ -21,7 +21,19 @@ func (n *Node) lookout(ctx context.Context) error {
 	var before string // the members that were missing at the last tick
 	var logged string // the members in the last log line
 	var loggedAt time.Time
+	var advised run.Seldom
 	for now := range run.Ticks(ctx, lookoutPeriod) {
+		if n.lineage(false).Led {
+			n.net.gaps.noteLeader() // a flagged vote may arrive after the election
+		}
+		if advice := n.estranged(); advice != "" {
+			if advised.Due(advice) {
+				n.o.Logger.Error("raft group rejects this member's log", "group", n.o.Group, "why", advice)
+				n.poke()
+			}
+			continue
+		}
+
 		missing, why, majority := n.missing()
 		who := strings.Join(missing, ", ")
 

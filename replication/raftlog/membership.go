@@ -33,9 +33,10 @@ type peerInfo struct {
 	LastIndex   uint64
 	LastTerm    uint64
 	Leader      string
-	Candidate   bool  // it is requesting votes
-	Corrupt     bool  // its log has corruption that waits for a repair
-	DroppedTo   int64 `json:",omitempty"` // where its log ended before the start truncated a corrupt end
+	Origin      string `json:",omitempty"`
+	Candidate   bool   // it is requesting votes
+	Corrupt     bool   // its log has corruption that waits for a repair
+	DroppedTo   int64  `json:",omitempty"` // where its log ended before the start truncated a corrupt end
 	Servers     []member
 	ConfigIndex uint64
 	Peers       map[string]string // as configured
@@ -80,6 +81,7 @@ func (n *Node) look() (peerInfo, error) {
 		Client:   n.o.Client,
 		Amnesia:  n.forgetful() || n.entering(),
 		Resolved: n.resolved.Load(),
+		Origin:   n.origin.get().ID,
 		Peers:    n.o.Peers,
 	}
 	var err error
@@ -143,9 +145,9 @@ func (n *Node) handle(ctx context.Context, from hello, k kind, body []byte) (any
 		n.noteFresh(&s)
 		n.disinherit(&s)
 		mine, err := n.look()
-		if s.Amnesia && mine.Leader == "" {
-			// The other node may have been in the majority that acked messages which this node lacks.
-			n.gap.Store(true)
+		if s.Amnesia && mine.Leader == "" && from.Lineage == nil {
+			// An older release does not flag its votes. It may have been in the majority that acked what this node lacks.
+			n.net.gaps.pending.raise()
 		}
 		return mine, err
 	case kindJoin:
@@ -255,7 +257,7 @@ func (n *Node) tryAdmit() (done bool, err error) {
 	if n.net.self() != "" && !n.forgetful() {
 		if n.entering() && !n.isMember() {
 			// The nodes that would let it in may have forgotten too.
-			if others := n.askAll(mine); !led(others) {
+			if others, err := oneOrigin(n.askAll(mine)); err == nil && !led(others) {
 				return n.remember(mine, others)
 			}
 		}
@@ -264,7 +266,10 @@ func (n *Node) tryAdmit() (done bool, err error) {
 
 	// A new node, or one whose acknowledgements may be lost. The others decide: if they have a group, it enters that
 	// one under a new identity, so that it cannot vote twice in a term.
-	others := n.askAll(mine)
+	others, err := oneOrigin(n.askAll(mine))
+	if err != nil {
+		return false, err
+	}
 	group := found(others)
 	switch {
 	case n.forgetful():
@@ -418,10 +423,13 @@ func (n *Node) askAll(mine peerInfo) map[string]*peerInfo {
 
 // found returns the answer with the newest log of those from an existing group, nil if there is none.
 func found(others map[string]*peerInfo) *peerInfo {
-	var best *peerInfo
+	var best, leader *peerInfo
 	for _, s := range others {
 		if s.Fresh || len(s.Servers) == 0 {
 			continue
+		}
+		if s.Leader != "" && s.Leader == s.ID && s.Origin != "" && (leader == nil || s.Term > leader.Term) {
+			leader = s
 		}
 		if best == nil {
 			best = s
@@ -431,6 +439,9 @@ func found(others map[string]*peerInfo) *peerInfo {
 		if s.LastTerm > best.LastTerm || longerInTerm {
 			best = s
 		}
+	}
+	if leader != nil && best.Origin == "" {
+		return leader // the newer log may be a stranger's
 	}
 	return best
 }

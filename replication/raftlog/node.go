@@ -207,7 +207,7 @@ func peerList(peers map[string]string) string {
 //
 // Its goroutines: propose and reap (proposer), roles (follows raft's state and reports it), observe (wakes it),
 // admit (until the node is a member), watchdog, snapshots, duties (of a leader), pace (timeouts), lookout (for members
-// that are away), short ones for single calls, and those of network, LogStore and the library.
+// that are away), origin (until it has one), short ones for single calls, and those of network, LogStore and the library.
 type Node struct {
 	*engine.Store
 	o     Options
@@ -227,6 +227,10 @@ type Node struct {
 
 	replicas replicaSet
 
+	origin      originStore
+	strangers   strangers
+	lastLineage atomic.Pointer[lineage]
+
 	raftMu   sync.Mutex // held while raft is started or stopped
 	instance atomic.Pointer[instance]
 
@@ -241,7 +245,6 @@ type Node struct {
 	struck  map[string]time.Time // when the process of a leader was last seen to be gone
 
 	resolved  atomic.Bool              // it goes on though it has forgotten
-	gap       atomic.Bool              // see MayLack
 	heir      atomic.Pointer[heir]     // whose log is to lead then
 	hangs     atomic.Pointer[error]    // why the log makes no progress, nil while it does
 	changing  sync.Mutex               // one change of the membership at a time
@@ -310,6 +313,9 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 	}
 	n.prop = newProposer(n, o.Window)
 	n.net.setID(n.id.ID)
+	if n.id.Resolved {
+		n.net.gaps.cause()
+	}
 	close(opened)
 
 	n.group.Go("propose", n.prop.propose)
@@ -321,6 +327,7 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 	n.group.Go("duties", n.duties)
 	n.group.Go("pace", n.pace)
 	n.group.Go("lookout", n.lookout)
+	n.group.Go("origin", n.seekOrigin)
 	return n, nil
 }
 
@@ -358,6 +365,7 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 		MayLead:      n.mayLead,
 		Lost:         n.lostPeer,
 		Met:          n.poke,
+		Screen:       n,
 		gates:        n.o.gates,
 		hops:         &n.hops,
 	})
@@ -472,7 +480,7 @@ func (n *Node) Status() replication.Status {
 
 	in := n.instance.Load()
 	if in == nil {
-		st.Why = cmp.Or(st.Why, "raft does not run yet")
+		st.Why = cmp.Or(n.estranged(), st.Why, "raft does not run yet")
 		return st
 	}
 	st.Epoch = int64(in.raft.CurrentTerm())
@@ -487,6 +495,7 @@ func (n *Node) Status() replication.Status {
 
 	switch st.Leader {
 	case "":
+		st.Why = cmp.Or(n.estranged(), st.Why)
 		if st.Why == "" {
 			st.Why = "an election is running: no leader is known"
 			now := in.servers()

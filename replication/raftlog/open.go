@@ -40,6 +40,9 @@ func (n *Node) identify() (err error) {
 	if err := refuseDiffering(n.o.Engine.FS, n.o.ownDir()); err != nil {
 		return err
 	}
+	if err := n.origin.load(&n.o); err != nil {
+		return err
+	}
 	n.id, err = loadIdentity(&n.o)
 	return err
 }
@@ -75,7 +78,6 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 		n.logs.doubted.Store(n.snaps.covered() + 1)
 	}
 	n.resolved.Store(n.id.Resolved)
-	n.gap.Store(n.id.Resolved)
 	n.heir.Store(n.id.Heir)
 
 	n.fsm = newFSM(n)
@@ -85,6 +87,9 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 	}
 	if err != nil {
 		return errors.Join(err, n.closeStores())
+	}
+	if n.origin.get().ID == "" || b == nil {
+		n.searchOrigin(b != nil)
 	}
 	return nil
 }

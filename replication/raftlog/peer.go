@@ -99,6 +99,9 @@ func (p *peer) failed(err error) {
 	var refused *refusedError
 	switch {
 	case !news:
+	case errors.As(err, &refused) && refused.stranger:
+		p.net.o.Logger.Warn("raft peer has a log of another origin",
+			"peer", p.id, "addr", p.addr, "why", refused.why)
 	case errors.As(err, &refused) && refused.early:
 		p.net.o.Logger.Info("raft peer is not ready",
 			"peer", p.id, "addr", p.addr, "why", refused.why)

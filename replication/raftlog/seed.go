@@ -17,7 +17,7 @@ import (
 
 // A group can begin with messages. One member, the seed, has them in its log; the others start empty.
 //
-//	snapshot              data … data              membership
+//	snapshot              data … data, origin      membership
 //	voters: the seed      all of term 1            voters: all peers
 //
 // The membership comes last. A member with a part of the log is therefore not a voter in its own view, and never a
@@ -170,7 +170,7 @@ func (s *Seed) EndFrame() (end int64, err error) {
 	return s.end, nil
 }
 
-// Finish appends the membership, and makes the directory that of a member. empty has the next offsets of queues without
+// Finish appends the origin and the membership, and makes the directory that of a member. empty has the next offsets of queues without
 // messages. Close must follow.
 func (s *Seed) Finish(ctx context.Context, empty []engine.QueueOffset) error {
 	n := s.n
@@ -185,8 +185,22 @@ func (s *Seed) Finish(ctx context.Context, empty []engine.QueueOffset) error {
 		return err
 	}
 
-	members := &raft.Log{
+	// Each seed begins a history of its own, even if two are made of one source.
+	doc := meta{name: originDoc, doc: newOrigin().encode()}
+	entry := &raft.Log{
 		Index: s.header.Index + 1,
+		Term:  seedTerm,
+		Type:  raft.LogCommand,
+		Data:  doc.append(nil, metaMagic),
+	}
+	if err := n.logs.StoreLog(entry); err != nil {
+		return err
+	}
+	n.applyOrigin(doc.doc, entry.Index)
+	n.logs.Commit(entry.Index)
+
+	members := &raft.Log{
+		Index: entry.Index + 1,
 		Term:  seedTerm,
 		Type:  raft.LogConfiguration,
 		Data:  raft.EncodeConfiguration(firstMembership(n.o.Peers)),

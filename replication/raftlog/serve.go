@@ -70,6 +70,9 @@ func (n *network) serve(ctx context.Context, c net.Conn, known func()) {
 	var r *bufio.Reader
 	var h hello
 	if err == nil {
+		if n.o.Screen != nil {
+			defer n.o.Screen.unwatch(c)
+		}
 		r = bufio.NewReader(c)
 		h, err = n.welcome(c, r)
 	}
@@ -140,6 +143,11 @@ func (n *network) welcome(c net.Conn, r *bufio.Reader) (hello, error) {
 		reply.Tables = true
 		reply.Bytes = true
 		reply.Refused, reply.Early = n.refusal(&h)
+		// A stranger may also have other incarnations in its membership, and its origin is the better explanation.
+		addressed := h.Group == n.o.Group && h.Name != n.o.Name && memberName(h.To) == n.o.Name
+		if n.o.Screen != nil && (addressed || reply.Refused == "") {
+			n.o.Screen.screenCaller(c, &h, &reply)
+		}
 	}
 
 	head := header{kind: kindHello, flags: flagResponse}
@@ -147,7 +155,7 @@ func (n *network) welcome(c net.Conn, r *bufio.Reader) (hello, error) {
 		return h, err
 	}
 	if reply.Refused != "" {
-		return h, &refusedError{reply.Refused, reply.Early}
+		return h, &refusedError{why: reply.Refused, early: reply.Early}
 	}
 	return h, c.SetDeadline(time.Time{})
 }
@@ -623,11 +631,12 @@ func (n *network) handle(ctx context.Context, k kind, body []byte, h hello) ([]b
 		return nil, err
 	}
 
+	gap := n.gaps.caused.isSet()
 	switch r := r.(type) {
 	case *raft.RequestVoteResponse:
-		return json.Marshal(voteReply{r.Term, r.Granted})
+		return json.Marshal(voteReply{r.Term, r.Granted, gap})
 	case *raft.RequestPreVoteResponse:
-		return json.Marshal(voteReply{r.Term, r.Granted})
+		return json.Marshal(voteReply{r.Term, r.Granted, gap})
 	}
 	return []byte("{}"), nil
 }

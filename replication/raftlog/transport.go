@@ -75,6 +75,8 @@ type netOptions struct {
 	Lost func(id raft.ServerID)
 	// Met is called when a peer has sent its address for clients.
 	Met func()
+	// Screen checks the log of each peer, also before Opened is closed; nil: any will do.
+	Screen screen
 
 	gates *gates
 	hops  *replication.HopTimers
@@ -91,6 +93,7 @@ type network struct {
 	group  *run.Group
 	id     atomic.Pointer[string] // this node's id with its incarnation; "" while it has none
 	guests replication.Guests
+	gaps   gaps
 	sink   atomic.Pointer[transport] // of the running instance of raft; nil if none runs
 	muted  atomic.Bool               // for good, see fatal
 	hangs  atomic.Bool               // while the disk does, see hang
@@ -227,6 +230,9 @@ func (n *network) drop(c net.Conn) {
 	n.mu.Lock()
 	delete(n.open, c)
 	n.mu.Unlock()
+	if n.o.Screen != nil {
+		n.o.Screen.unwatch(c)
+	}
 }
 
 // retain forgets peers that are not in keep.
@@ -326,6 +332,8 @@ type refusedError struct {
 	// early is set if the refusal will pass: the called node has no identity yet, or a new one that the caller is about
 	// to receive.
 	early bool
+	// stranger is set if the logs have different origins.
+	stranger bool
 }
 
 func (e *refusedError) Error() string {
@@ -354,7 +362,7 @@ func (n *network) dial(
 		_ = c.SetDeadline(time.Unix(1, 0))
 	})
 	defer stop()
-	reply, err := n.greet(c, n.hello(id, l))
+	reply, err := n.introduce(c, n.hello(id, l))
 	if err == nil && !stop() {
 		err = ctx.Err()
 	}
@@ -363,6 +371,19 @@ func (n *network) dial(
 		return nil, helloReply{}, err
 	}
 	return c, reply, nil
+}
+
+// introduce is greet with a comparison of the two logs.
+func (n *network) introduce(c net.Conn, h hello) (helloReply, error) {
+	if n.o.Screen == nil {
+		return n.greet(c, h)
+	}
+	h.Lineage = n.o.Screen.lineage(h.Lane.mayRead())
+	reply, err := n.greet(c, h)
+	if err != nil && !reply.Stranger {
+		return reply, err
+	}
+	return reply, n.o.Screen.screenCallee(c, &h, &reply)
 }
 
 // keyPurpose keeps a proof from being used on another kind of connection.
@@ -421,7 +442,7 @@ func askHello(c net.Conn, k kind, v any) (reply helloReply, err error) {
 		return reply, err
 	}
 	if reply.Refused != "" {
-		return reply, &refusedError{reply.Refused, reply.Early}
+		return reply, &refusedError{why: reply.Refused, early: reply.Early}
 	}
 	return reply, nil
 }
@@ -574,6 +595,9 @@ func (t *transport) askVote(
 		return h, reply, err
 	}
 	h, err = t.ask(id, addr, k, q, &reply)
+	if reply.Gap {
+		t.net.gaps.pending.raise()
+	}
 	return h, reply, err
 }
 

@@ -40,7 +40,7 @@ func VerifyFiles(fsys vfs.FS, root string) map[string]error {
 		bad[name] = fs.ErrNotExist
 	}
 
-	docs := []string{startName, membersName}
+	docs := []string{startName, membersName, originName}
 	snapshots, _ := fsys.ReadDir(path.Join(dir, snapshotDir)) // there may be none
 	for _, e := range snapshots {
 		if path.Ext(e.Name()) != ".tmp" {

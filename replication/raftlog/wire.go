@@ -259,6 +259,11 @@ const (
 	laneRepair  lane = "repair"  // bytes of the log; older releases take it for the control lane
 )
 
+// mayRead reports whether the node that dials may read its log meanwhile. A rebuild of the index may be waiting for the repair.
+func (l lane) mayRead() bool {
+	return l != laneRepair
+}
+
 // hello opens a connection. Group, constants and the addressee must agree.
 type hello struct {
 	Lane         lane   `json:"lane"`
@@ -270,6 +275,8 @@ type hello struct {
 	Client       string `json:"client"`
 	SegmentBytes int64  `json:"segmentBytes"`
 	Format       int    `json:"format"`
+
+	Lineage *lineage `json:"lineage,omitempty"` // nil: a release up to 93a815b8
 
 	Key *sharedkey.Message `json:"key,omitempty"` // the first; nil: this node has no keys
 }
@@ -286,6 +293,9 @@ type helloReply struct {
 	// Bytes is set by nodes that serve kindBytes on the repair lane.
 	Bytes bool `json:"bytes,omitempty"`
 
+	Lineage  *lineage `json:"lineage,omitempty"`  // nil: one of the two runs an older release
+	Stranger bool     `json:"stranger,omitempty"` // the reason of Refused is that the logs have different origins
+
 	Key *sharedkey.Message `json:"key,omitempty"` // nil: no key is asked for
 }
 
@@ -300,6 +310,7 @@ type voteRequest struct {
 type voteReply struct {
 	Term    uint64
 	Granted bool
+	Gap     bool `json:",omitempty"` // see gap.go
 }
 
 // snapshotOffer is an InstallSnapshot; its data, metadata only, is small.

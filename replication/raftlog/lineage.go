@@ -1,0 +1,182 @@
+package raftlog
+
+import (
+	"hash/crc64"
+	"net"
+)
+
+// lineage describes a log in the first messages of a connection. Two origins decide whether the logs belong together.
+// The other fields serve where one is missing: in a directory of an older release, or after the loss of files.
+type lineage struct {
+	origin
+	First    uint64 `json:"first,omitempty"`    // the oldest entry of the log
+	Mark     mark   `json:"mark,omitzero"`      // a recent committed entry; zero: none, or the store is not open yet
+	Searched uint64 `json:"searched,omitempty"` // see originStore.searched
+	Led      bool   `json:"led,omitempty"`      // the node has a leader
+	Matched  bool   `json:"matched,omitempty"`  // in a response: this log has the mark of the request
+}
+
+// mark identifies a committed entry.
+type mark struct {
+	Index uint64 `json:"index"`
+	Term  uint64 `json:"term"`
+	End   int64  `json:"end"`
+	Sum   uint64 `json:"sum,omitempty"` // [LogStore.Hash] of the entry; 0: it is the last before the log
+}
+
+// kinship is the result of comparing two logs.
+type kinship uint8
+
+const (
+	undecided kinship = iota // nothing speaks against one history
+	related
+	unrelated
+)
+
+// markSearch bounds the search for an entry with content. Those of elections can be equal in unrelated logs.
+const markSearch = 64
+
+func markOf(h *Header) mark {
+	var b [HeaderBytes]byte
+	h.put(b[:])
+	return mark{Index: h.Index, Term: h.Term, End: h.End(), Sum: crc64.Checksum(b[:], hashTable)}
+}
+
+// contradicts reports whether m has the lower index and yet comes later. In one log index, term and position grow together.
+func (m mark) contradicts(later mark) bool {
+	return m.Index < later.Index && (m.Term > later.Term || m.End > later.End)
+}
+
+// covers reports whether the log of h can check m.
+func (h *lineage) covers(m mark) bool {
+	return m.Sum != 0 && h.First <= m.Index && m.Index <= h.Mark.Index
+}
+
+// passed reports whether the log of h has committed the index of o's entry, and has not found an origin there.
+func (h *lineage) passed(o origin) bool {
+	return h.Searched > 0 && h.Searched <= o.Index && o.Index <= h.Mark.Index
+}
+
+// compare decides what it can without reading a log.
+func (h *lineage) compare(other *lineage) kinship {
+	switch {
+	case h.ID != "" && h.ID == other.ID:
+		return related
+	case h.ID != "" && other.ID != "", h.Mark.contradicts(other.Mark), other.Mark.contradicts(h.Mark):
+		return unrelated
+	case h.covers(other.Mark), other.covers(h.Mark):
+		return undecided // the entry is better evidence than a missing origin
+	case h.passed(other.origin), other.passed(h.origin):
+		return unrelated
+	}
+	return undecided
+}
+
+// soundHeader returns the header of an entry, or nil if it is missing, corrupt or filled: those prove no difference.
+func (s *LogStore) soundHeader(index uint64) *Header {
+	e, err := s.entry(index)
+	if err != nil {
+		return nil
+	}
+	h, err := s.headerOnce(e.pos, e.end())
+	if err != nil || h == nil || h.Index != index || h.Filled {
+		return nil
+	}
+	return h
+}
+
+// recentContent returns the newest sound header of messages or a document up to the entry last, or nil.
+func (s *LogStore) recentContent(last uint64) *Header {
+	for back := range min(last, markSearch) {
+		if h := s.soundHeader(last - back); h != nil && (h.Type == FrameData || h.Type == FrameMeta) {
+			return h
+		}
+	}
+	return nil
+}
+
+// surelyCommitted is Committed without the entries in doubt, except those that a later frame shows as confirmed.
+func (s *LogStore) surelyCommitted() uint64 {
+	last := s.Committed()
+	doubted := s.doubted.Load()
+	if doubted == 0 || last < doubted {
+		return last
+	}
+	if h := s.recentContent(last); h != nil {
+		if confirmed, err := s.below(h.Hint); err == nil {
+			return max(confirmed, doubted-1)
+		}
+	}
+	return doubted - 1
+}
+
+// check compares the entry index of another log, which is committed there and has the hash sum, with this log.
+func (s *LogStore) check(index, sum uint64) kinship {
+	if sum == 0 || index > s.surelyCommitted() {
+		return undecided
+	}
+	switch h := s.soundHeader(index); {
+	case h == nil:
+		return undecided
+	case markOf(h).Sum == sum:
+		return related
+	}
+	return unrelated
+}
+
+// lineage describes this node's log. Without read it repeats the last mark, and touches neither index nor log.
+func (n *Node) lineage(read bool) *lineage {
+	var h lineage
+	if read && n.net.isOpen() {
+		start := n.logs.Start()
+		h.First = start.Index + 1
+		if header := n.logs.recentContent(n.logs.surelyCommitted()); header != nil {
+			h.Mark = markOf(header)
+		} else if start.Index > 0 {
+			h.Mark = mark{Index: start.Index, Term: start.Term, End: start.Pos}
+		}
+		n.lastLineage.Store(new(h))
+	} else if last := n.lastLineage.Load(); last != nil {
+		h = *last
+	}
+
+	// After the mark: an origin is set before its entry counts as committed.
+	h.origin = n.origin.get()
+	h.Searched = n.origin.searched.Load()
+	if in := n.instance.Load(); in != nil {
+		_, leader := in.raft.LeaderWithID()
+		h.Led = leader != ""
+	}
+	return &h
+}
+
+// compareOld compares this log with that of an older release, which sends no lineage but serves hashes. c is a new
+// control connection.
+func (n *Node) compareOld(c net.Conn, mine *lineage) (kinship, error) {
+	var theirs hashReply
+	// The end of its committed entries is not known, so step back further and further.
+	for index, step := mine.Mark.Index, uint64(1); index >= max(mine.First, 1); step *= 16 {
+		if err := writeJSON(c, header{kind: kindHash}, hashQuery{index, index}); err != nil {
+			return undecided, err
+		}
+		var scratch [headerBytes]byte
+		h, err := readHeader(c, &scratch)
+		if err == nil {
+			err = readJSON(c, h, &theirs)
+		}
+		oldest := max(mine.First, theirs.First)
+		if index > mine.Index {
+			oldest = max(oldest, mine.Index) // no other history has the entry of the origin
+		}
+		switch {
+		case err != nil:
+			return undecided, err
+		case theirs.Known:
+			return n.logs.check(index, theirs.Sum), nil
+		case index <= oldest:
+			return undecided, nil
+		}
+		index -= min(step, index-oldest)
+	}
+	return undecided, nil
+}

@@ -1,8 +1,11 @@
 package raftlog
 
 import (
+	"cmp"
 	"hash/crc64"
+	"io"
 	"net"
+	"time"
 )
 
 // lineage describes a log in the first messages of a connection. Two origins decide whether the logs belong together.
@@ -153,30 +156,51 @@ func (n *Node) lineage(read bool) *lineage {
 // compareOld compares this log with that of an older release, which sends no lineage but serves hashes. c is a new
 // control connection.
 func (n *Node) compareOld(c net.Conn, mine *lineage) (kinship, error) {
-	var theirs hashReply
+	if mine.Mark.Sum == 0 {
+		return undecided, nil
+	}
+	var peer peerInfo
+	if err := askAlone(c, kindPeek, peerInfo{}, &peer); err != nil {
+		return undecided, err
+	}
+
 	// The end of its committed entries is not known, so step back further and further.
-	for index, step := mine.Mark.Index, uint64(1); index >= max(mine.First, 1); step *= 16 {
-		if err := writeJSON(c, header{kind: kindHash}, hashQuery{index, index}); err != nil {
+	for index, step := min(mine.Mark.Index, peer.LastIndex), uint64(1); index >= mine.First; step *= 8 {
+		if h := n.logs.recentContent(index); h != nil {
+			index = h.Index
+		}
+		var theirs hashReply
+		if err := askAlone(c, kindHash, hashQuery{index, index}, &theirs); err != nil {
 			return undecided, err
 		}
-		var scratch [headerBytes]byte
-		h, err := readHeader(c, &scratch)
-		if err == nil {
-			err = readJSON(c, h, &theirs)
+		if theirs.Known {
+			return n.logs.check(index, theirs.Sum), nil
 		}
 		oldest := max(mine.First, theirs.First)
-		if index > mine.Index {
-			oldest = max(oldest, mine.Index) // no other history has the entry of the origin
-		}
-		switch {
-		case err != nil:
-			return undecided, err
-		case theirs.Known:
-			return n.logs.check(index, theirs.Sum), nil
-		case index <= oldest:
-			return undecided, nil
+		if index <= oldest {
+			break
 		}
 		index -= min(step, index-oldest)
 	}
 	return undecided, nil
+}
+
+// askAlone sends a request on a control connection that has no other user yet. An error of the peer leaves reply unchanged.
+func askAlone(c net.Conn, k kind, query, reply any) error {
+	if err := c.SetDeadline(time.Now().Add(deadAfter)); err != nil {
+		return err
+	}
+	if err := writeJSON(c, header{kind: k}, query); err != nil {
+		return err
+	}
+	var scratch [headerBytes]byte
+	h, err := readHeader(c, &scratch)
+	switch {
+	case err != nil:
+	case h.flags&flagError != 0:
+		_, err = io.CopyN(io.Discard, c, int64(h.length))
+	default:
+		err = readJSON(c, h, reply)
+	}
+	return cmp.Or(err, c.SetDeadline(time.Time{}))
 }

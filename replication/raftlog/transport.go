@@ -362,28 +362,22 @@ func (n *network) dial(
 		_ = c.SetDeadline(time.Unix(1, 0))
 	})
 	defer stop()
-	reply, err := n.introduce(c, n.hello(id, l))
+	h := n.hello(id, l)
+	if n.o.Screen != nil {
+		h.Lineage = n.o.Screen.lineage(l.mayRead())
+	}
+	reply, err := n.greet(c, h)
 	if err == nil && !stop() {
 		err = ctx.Err()
+	}
+	if n.o.Screen != nil && (err == nil || reply.Stranger) {
+		err = n.o.Screen.screenCallee(c, &h, &reply)
 	}
 	if err != nil {
 		n.drop(c)
 		return nil, helloReply{}, err
 	}
 	return c, reply, nil
-}
-
-// introduce is greet with a comparison of the two logs.
-func (n *network) introduce(c net.Conn, h hello) (helloReply, error) {
-	if n.o.Screen == nil {
-		return n.greet(c, h)
-	}
-	h.Lineage = n.o.Screen.lineage(h.Lane.mayRead())
-	reply, err := n.greet(c, h)
-	if err != nil && !reply.Stranger {
-		return reply, err
-	}
-	return reply, n.o.Screen.screenCallee(c, &h, &reply)
 }
 
 // keyPurpose keeps a proof from being used on another kind of connection.

@@ -124,6 +124,8 @@ type Status struct {
 	Quiet time.Duration
 	// Refilling is set at a follower that has lost its log or a part of it, until it has its vote again.
 	Refilling bool
+	// Foreign is set at a member whose log has another origin than that of its raft group. Clients must not read it.
+	Foreign bool
 }
 
 // Hops sums up, for reports, the time that replicated appends have spent in each step since the node was opened.

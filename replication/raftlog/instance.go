@@ -366,6 +366,7 @@ func (n *Node) reportRole() {
 	n.told = true
 	if st.Leader != "" {
 		n.inherited()
+		n.strangers.outvoted.Store(false)
 		n.net.gaps.noteLeader()
 	}
 	close(n.news)
@@ -377,6 +378,7 @@ func (n *Node) reportRole() {
 		last.Leader == st.Leader &&
 		last.Epoch == st.Epoch &&
 		last.Client == st.Client &&
+		last.Foreign == st.Foreign &&
 		last.Why == st.Why
 	if n.o.Events.Role != nil && !same {
 		n.o.Events.Role(st)

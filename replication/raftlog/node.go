@@ -481,6 +481,7 @@ func (n *Node) Status() replication.Status {
 	in := n.instance.Load()
 	if in == nil {
 		st.Why = cmp.Or(n.estranged(), st.Why, "raft does not run yet")
+		st.Foreign = n.strangers.outvoted.Load()
 		return st
 	}
 	st.Epoch = int64(in.raft.CurrentTerm())
@@ -496,6 +497,7 @@ func (n *Node) Status() replication.Status {
 	switch st.Leader {
 	case "":
 		st.Why = cmp.Or(n.estranged(), st.Why)
+		st.Foreign = n.strangers.outvoted.Load()
 		if st.Why == "" {
 			st.Why = "an election is running: no leader is known"
 			now := in.servers()

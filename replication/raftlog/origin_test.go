@@ -71,6 +71,8 @@ func (c *cluster) requireStranger() {
 	}
 	c.kill("n1", false, 0)
 	require.Empty(c.tb, c.node("n0").estranged())
+	require.False(c.tb, c.node("n0").Status().Foreign)
+	require.True(c.tb, stranger.Status().Foreign)
 }
 
 // Proves that a member of the former group is rejected, whether the new one was converted or began empty.
@@ -152,6 +154,30 @@ func TestOriginNeverSplitsGroup(t *testing.T) {
 	n.origin.known.Store(nil)
 	require.False(t, n.allLackOrigin(t.Context()))
 	require.Equal(t, want, n.origin.get().ID)
+}
+
+// Proves that a peer which sends no lineage, as older releases do, is recognised by the hashes of its entries.
+func TestCompareWithOlderRelease(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, engine.SyncFlush, 3)
+	c.adapt = calmly
+	c.writeReleased("n0", "sound", 2, 200)
+	c.writeReleased("n1", "sound", 2, 9, meta{name: "never committed"})
+	c.writeReleased("n2", "other", 2, 9, meta{name: "never committed"})
+	n := c.start("n0")
+	for name, want := range map[string]kinship{"n1": related, "n2": unrelated} {
+		c.start(name)
+		conn, err := c.dial(t.Context(), "n0", name, c.peers[name])
+		require.NoError(t, err)
+		h := n.net.hello(raft.ServerID(name), laneControl)
+		h.Name = "unsuspected"
+		_, err = n.net.greet(conn, h)
+		require.NoError(t, err)
+		got, err := n.compareOld(conn, n.lineage(true))
+		require.NoError(t, err)
+		require.Equal(t, want, got, name)
+		require.NoError(t, conn.Close())
+	}
 }
 
 // Proves what follows for logs without a common entry.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -18,6 +19,10 @@ const strangerMemory = 3 * time.Second
 
 // strangers remembers the results of these checks. The zero value is ready.
 type strangers struct {
+	// outvoted is set once a majority with a leader has rejected this node. It outlasts their elections, in which
+	// consumers would turn to this node, and ends when this node has a leader.
+	outvoted atomic.Bool
+
 	mu     sync.Mutex
 	byName map[string]stranger
 	// unchecked has the connections that were accepted for lack of evidence, with the origin of the peer.
@@ -195,6 +200,7 @@ func (n *Node) estranged() string {
 	if 2*led <= len(n.o.Peers) {
 		return what + ": check storePathRootDir of each member, and keep all directories"
 	}
+	n.strangers.outvoted.Store(true)
 	return what + ", which are the majority and have a leader: " +
 		"start this member on its right directory, or move this one away and start it empty"
 }

@@ -53,6 +53,8 @@ type Registrar struct {
 	Answered func(resp *protocol.Command)
 	// Way reports whether producers may send to the leader by way of this node. It is nil outside a group.
 	Way func() bool
+	// Foreign reports whether this node has the messages of another raft group, and must not be in routes. It may be nil.
+	Foreign func() bool
 
 	tls    *tls.Config     // nil: plain text
 	dialer remoting.Dialer // nil: TCP
@@ -256,7 +258,7 @@ func (r *Registrar) keep(ctx context.Context, t *nameServer) error {
 		r.announce()
 		r.mu.Unlock()
 
-		if !reported {
+		if !reported && !errors.Is(err, errForeign) {
 			r.Log.Warn("no connection to a name server, trying again", "addr", t.addr, "err", err)
 			reported = true
 		}
@@ -274,6 +276,9 @@ func (r *Registrar) keep(ctx context.Context, t *nameServer) error {
 
 // session registers over one connection until that breaks. It calls ok after the first registration.
 func (r *Registrar) session(ctx context.Context, t *nameServer, ok func()) error {
+	if r.foreign() {
+		return errForeign
+	}
 	conn, err := r.client.Conn(ctx, t.addr)
 	if err != nil {
 		return err
@@ -315,6 +320,9 @@ func (r *Registrar) session(ctx context.Context, t *nameServer, ok func()) error
 		case <-t.kick:
 			err = r.registerChanged(ctx, t, conn)
 		case <-beat.C:
+			if r.foreign() {
+				return r.withdraw(ctx, t.addr)
+			}
 			if t.beats {
 				err = r.heartbeat(conn)
 			}
@@ -327,6 +335,22 @@ func (r *Registrar) session(ctx context.Context, t *nameServer, ok func()) error
 			return err
 		}
 	}
+}
+
+var errForeign = errors.New("this member stays out of routes while its log has another origin")
+
+func (r *Registrar) foreign() bool {
+	return r.Foreign != nil && r.Foreign()
+}
+
+// withdraw ends a session with errForeign. Consumers would read from this node whenever the leader is away.
+func (r *Registrar) withdraw(ctx context.Context, addr string) error {
+	ctx, cancel := context.WithTimeout(ctx, unregisterLimit)
+	defer cancel()
+	if err := r.unregister(ctx, addr); err != nil {
+		return err
+	}
+	return errForeign
 }
 
 // bind protects signed requests to a name server against replay on another connection. Apache's name servers do not

@@ -26,6 +26,7 @@ func New(n *node.Node, meta *metadata.Service) *Service {
 	svc.Registrar = &Registrar{
 		Conf:     n.Conf,
 		Identity: svc.Identity,
+		Foreign:  func() bool { return svc.Role().Foreign },
 		dialer:   n.Dialer(),
 		orders:   meta.ApplyOrder,
 		Log:      n.Log,

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -357,4 +358,28 @@ func TestNameServerAddedAndRemoved(t *testing.T) {
 	second.await("SELF_TEST_TOPIC")
 	require.NoError(t, b.Reload(settings(t, dir, port, "namesrvAddr="+second.addr)))
 	require.Eventually(t, func() bool { known, all := b.NameServers(); return known == 1 && all == 1 }, eventually, time.Millisecond)
+}
+
+// Proves that a member leaves the routes while its log is foreign, and returns afterwards.
+func TestForeignMemberLeavesRoutes(t *testing.T) {
+	t.Parallel()
+	ns := startNamesrv(t, "")
+	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
+	conf := *b.node.Conf()
+	conf.NamesrvAddr = []string{ns.addr}
+	var foreign atomic.Bool
+	r := &Registrar{Conf: func() *Config { return &conf }, Identity: b.register.Identity, Topics: b.Topics, Log: b.node.Log}
+	r.Foreign = foreign.Load
+	require.NoError(t, r.Start(t.Context()))
+	defer func() { require.NoError(t, r.Stop(t.Context())) }()
+	for _, want := range []int{1, 0, 1} {
+		foreign.Store(want == 0)
+		require.Eventually(t, func() bool {
+			known, _ := r.Registered()
+			return known == want
+		}, time.Minute, time.Millisecond)
+	}
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	require.True(t, ns.gone)
 }

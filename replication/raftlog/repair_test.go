@@ -158,6 +158,7 @@ func filledCluster(t *testing.T, flush engine.FlushMode) (c *cluster, sent []str
 		o.AfterTotalPowerLoss = LongestLog
 	}
 	c.startAll()
+	c.sameOrigin()
 	for i := range 60 {
 		sent = append(sent, fmt.Sprint(i, " ", strings.Repeat("x", 3000)))
 		at = append(at, c.send("t", 0, sent[i]))

@@ -17,26 +17,79 @@ import (
 
 var errChecksum = errors.New("fail their checksum")
 
-// isBroken reports whether an error of a read is about the object, rather than the way to it.
+// isBroken reports whether an error of a read looks like a fault of the object. The network may still be the cause, so
+// it justifies nothing final.
 func isBroken(err error) bool {
 	return slices.ContainsFunc([]error{objectstore.ErrNotFound, errChecksum, io.EOF, io.ErrUnexpectedEOF}, func(e error) bool {
 		return errors.Is(err, e)
 	})
 }
 
-// insist repeats a read that finds an object broken, because the network may be the cause. lost is set if it stays so.
-func (l *leader) insist(ctx context.Context, read func() error) (lost bool, err error) {
-	for range 3 {
-		if err = read(); !isBroken(err) {
-			return false, err
-		}
-	}
-	return l.root().checkMarker(ctx, l.current()) == nil, err
+// gap is a part of the bucket that a search could not read.
+type gap struct {
+	from int64 // its position in the log
+	err  error
 }
 
-// setApart logs why a part of a chain is closed, and commits that change.
-func (l *leader) setApart(ctx context.Context, why error, change func(m *Manifest)) error {
-	l.failed(ctx, "an object in the bucket is missing or corrupt: its consumers wait, and later messages are not affected", why)
+// gaps lets a search pass over unreadable parts, so that they hold up only the readers that may need them.
+type gaps []gap
+
+// maxGaps ends a search during an outage, which would otherwise request every page.
+const maxGaps = 8
+
+// skip notes that the read of ref has failed, if the search should go on without it.
+func (g *gaps) skip(ctx context.Context, ref *Ref, err error) bool {
+	switch {
+	case err == nil, errors.Is(err, errCrowded), ctx == noWait && errors.Is(err, errLoading):
+		return false
+	case !isBroken(err) && len(*g) >= maxGaps:
+		return false
+	}
+	*g = append(*g, gap{ref.From, err})
+	return true
+}
+
+func (g *gaps) dropBefore(pos int64) {
+	*g = slices.DeleteFunc(*g, func(x gap) bool { return x.from < pos })
+}
+
+// before returns the error of a gap that may have messages before the runs that were found, or nil.
+func (g *gaps) before(found []Run) error {
+	for _, x := range *g {
+		if len(found) == 0 || x.from < found[0].from {
+			return x.err
+		}
+	}
+	return nil
+}
+
+// The failed attempts at a page after which the part that prevents it is set apart. With their pauses they take seconds
+// for a broken part, and minutes for any other error, which may be an outage.
+const (
+	brokenAttempts = 3
+	otherAttempts  = 12
+)
+
+// readsOthers returns nil if the bucket serves a read of another key, so that a failed one is not part of an outage.
+func (l *leader) readsOthers(ctx context.Context) error {
+	m := l.current()
+	if _, err := l.root().getWhole(ctx, storesDir+m.Store, 1); err == nil {
+		return nil
+	}
+	if err := l.root().checkMarker(ctx, m); err != nil {
+		return err
+	}
+	return l.probeRights(ctx)
+}
+
+// setApart counts a failed read of a key, and returns its error. If that lasts, it commits the change that closes the part.
+func (l *leader) setApart(ctx context.Context, key string, why error, change func(m *Manifest)) error {
+	l.attempts[key]++
+	if n := l.attempts[key]; n < brokenAttempts || n < otherAttempts && !isBroken(why) || l.readsOthers(ctx) != nil {
+		return why
+	}
+	delete(l.attempts, key)
+	l.failed(ctx, "an object in the bucket is unreadable, and its consumers wait: bring it back, or run 'mqadmin bucket give-up'", why)
 	_, err := l.commit(ctx, change)
 	return err
 }

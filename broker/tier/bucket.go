@@ -1,6 +1,7 @@
 package tier
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,11 +9,13 @@ import (
 	"hash/crc32"
 	"io"
 	"iter"
+	"path"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"rmq/internal/binenc"
+	"rmq/internal/evidence"
 	"rmq/internal/objectstore"
 )
 
@@ -139,6 +142,19 @@ func (r remote) delete(ctx context.Context, key string) error {
 	return r.bucket.Delete(ctx, r.dir+key)
 }
 
+// proveMissing returns the error of a read of key, marked as proof if the object was not found and a listing lacks it too.
+func (r remote) proveMissing(ctx context.Context, key string, readErr error) error {
+	if !errors.Is(readErr, objectstore.ErrNotFound) {
+		return readErr
+	}
+	for o, err := range r.list(ctx, path.Dir(key)+"/") {
+		if err != nil || o.Key == key {
+			return cmp.Or(err, readErr)
+		}
+	}
+	return evidence.Proven(readErr)
+}
+
 // name returns a key as an operator finds it.
 func (r remote) name(key string) string {
 	return r.bucket.String() + "/" + r.dir + key
@@ -150,7 +166,17 @@ func (r remote) checkMarker(ctx context.Context, m *Manifest) error {
 	_, err := r.getWhole(ctx, storesDir+m.Store, 1024)
 	if errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, objectstore.ErrNoDirectory) {
 		return fmt.Errorf("%s is missing, so this is not where the store has uploaded to: "+
-			"configure the former bucket, objectStorePrefix and names of cluster and broker, or copy all objects here", r.name(storesDir+m.Store))
+			"configure the former bucket, objectStorePrefix and names of cluster and broker, or copy all objects here; "+
+			"if that bucket is lost, run 'mqadmin bucket renew'", r.name(storesDir+m.Store))
+	}
+	if err == nil || errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	// One unreadable key must not stop the uploads.
+	for o, listErr := range r.list(ctx, storesDir) {
+		if listErr == nil && o.Key == storesDir+m.Store {
+			return nil
+		}
 	}
 	return err
 }

@@ -22,8 +22,9 @@ var noWait = func() context.Context {
 }()
 
 const (
-	// failurePause is the time for which a failed request stands for its repetitions.
-	failurePause = 250 * time.Millisecond
+	// failurePause is the time for which a failed request stands for its repetitions. It doubles with each failure.
+	failurePause    = 250 * time.Millisecond
+	maxFailurePause = 2 * time.Second
 	// itemBytes is the memory of an item without its value.
 	itemBytes = 384
 	// maxLoading bounds the items under way, and with them goroutines and connections.
@@ -62,6 +63,7 @@ type item struct {
 
 	bytes    int64
 	since    time.Time     // when it was requested, then when it arrived
+	pause    time.Duration // for which a failure stands
 	inLoaded *list.Element // nil while it is on its way
 	inAhead  *list.Element
 	next     *batch // the read-ahead that the first reader of this item begins
@@ -88,25 +90,28 @@ func (c *cache) request(key itemKey) (it *item, isNew bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	it = c.items[key]
+	pause := failurePause
 	switch {
 	case it == nil:
 	case it.inLoaded == nil:
 		return it, false, nil
-	case it.err == nil || time.Since(it.since) < failurePause:
+	case it.err == nil || time.Since(it.since) < it.pause:
 		c.loaded.MoveToBack(it.inLoaded)
 		return it, false, nil
 	default:
+		pause = min(2*it.pause, maxFailurePause)
 		c.remove(it)
 	}
 	if it = c.add(key); it == nil {
 		return nil, false, errCrowded
 	}
+	it.pause = pause
 	return it, true, nil
 }
 
 // add makes room for a new item, or returns nil. One item alone may exceed the limit. Called with mu held.
 func (c *cache) add(key itemKey) *item {
-	it := &item{key: key, done: make(chan struct{}), bytes: key.span.Len + itemBytes, since: time.Now()}
+	it := &item{key: key, done: make(chan struct{}), bytes: key.span.Len + itemBytes, since: time.Now(), pause: failurePause}
 	c.evict(c.limit - it.bytes)
 	if c.bytes > 0 && c.bytes+it.bytes > c.limit || c.loading >= maxLoading {
 		return nil

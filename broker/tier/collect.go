@@ -1,19 +1,15 @@
 package tier
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"path"
 	"slices"
 	"strings"
 	"time"
-)
 
-// A twin is another broker with the same history up to some point: a copy of the directory, a restore beside the
-// original, or a master that goes on after its slave was promoted. Keys are random, so twins overwrite nothing. But each
-// would take the other's objects for orphans, and may expire shared ones first. So a leader deletes no data while there is
-// a head that its manifest does not know, and responds to a new one with a head of its own.
+	"rmq/internal/evidence"
+)
 
 // orphanAge is the age at which an object that nothing names is deleted, and the head of a replaced master.
 const orphanAge = 24 * time.Hour
@@ -21,54 +17,91 @@ const orphanAge = 24 * time.Hour
 // collector deletes from the bucket.
 type collector struct {
 	*leader
-	foreign string    // the newest unknown head at the last round
-	swept   time.Time // when orphans were looked for
+	foreign string          // the newest unknown head at the last round
+	swept   time.Time       // when orphans were looked for
+	checked bool            // the queues were compared with the last head of an earlier leader
+	lacks   map[string]Lack // of the unknown heads at the last round
+
+	indexed  map[string]bool // the keys in the trash whose runs youngest covers
+	youngest map[string]Run  // of each topic
 }
 
-// collect does one round.
+// collect does one round. A key that cannot be deleted holds up no other.
 func (c *collector) collect(ctx context.Context) error {
 	safe := c.safeSeq()
-	alone, err := c.lookForTwins(ctx)
-	if err != nil || safe == 0 {
+	heads, err := c.listHeads(ctx)
+	if err != nil {
 		return err
+	}
+	failure := c.checkQueueEnds(ctx, heads)
+	alone, err := c.lookForTwins(ctx, heads)
+	if failure = cmp.Or(failure, err); safe == 0 {
+		return failure
 	}
 
 	// The heads go first, so that each one that exists can be restored.
-	m := c.current()
 	gone := map[string]bool{}
-	for _, h := range m.Heads {
-		if h.Seq < safe {
-			if err := c.dir.delete(ctx, h.Key); err != nil {
-				return err
-			}
-			gone[h.Key] = true
+	failure = cmp.Or(failure, c.deleteHeads(ctx, 0, safe, gone))
+	for _, x := range c.current().Trash {
+		if x.Seq <= safe {
+			gone[x.Key], err = c.deleteTrash(ctx, x, alone)
+			failure = cmp.Or(failure, err)
 		}
 	}
-	for _, x := range m.Trash {
-		if x.Seq > safe {
-			continue
-		}
-		// Beside a twin the objects become orphans, for a sweep after it has gone.
-		if alone {
-			if err = c.deleteTrash(ctx, x); err != nil {
-				break
-			}
-		}
-		gone[x.Key] = true
-	}
-	if len(gone) > 0 {
-		isGone := func(x Mention) bool { return gone[x.Key] }
-		_, commitErr := c.commit(ctx, func(m *Manifest) {
-			m.Heads = slices.DeleteFunc(m.Heads, isGone)
-			m.Trash = slices.DeleteFunc(m.Trash, isGone)
-		})
-		err = errors.Join(err, commitErr)
+	if err := c.forget(ctx, gone); err != nil {
+		return err
 	}
 
-	if now := c.o.now(); err == nil && alone && now.Sub(c.swept) >= orphanAge {
+	if now := c.o.now(); alone && now.Sub(c.swept) >= orphanAge {
 		c.swept = now
-		return c.sweep(ctx)
+		if err := c.sweep(ctx); err != nil {
+			c.swept = now.Add(time.Hour - orphanAge) // it lists all objects, so it is not repeated sooner
+			return err
+		}
 	}
+	return failure
+}
+
+// deleteHeads deletes the heads of the commits [from, to), and notes them in gone.
+func (c *collector) deleteHeads(ctx context.Context, from, to int64, gone map[string]bool) (failure error) {
+	failures := 0
+	for _, h := range c.current().Heads {
+		if h.Seq < from || h.Seq >= to || failures == maxGaps {
+			continue
+		}
+		err := c.dir.delete(ctx, h.Key)
+		if gone[h.Key] = err == nil; err != nil {
+			failure = err
+			failures++
+		}
+	}
+	return failure
+}
+
+// keptHeads is the number of its newest heads that a leader keeps for the whole of grace.
+const keptHeads = 16
+
+// thinHeads deletes heads early if they come so fast that their keys would fill the manifest.
+func (c *collector) thinHeads(ctx context.Context) error {
+	heads := c.current().Heads
+	if len(heads) < 2*keptHeads || heads[len(heads)-2*keptHeads].Seq < c.firstSeq {
+		return nil
+	}
+	gone := map[string]bool{}
+	err := c.deleteHeads(ctx, c.firstSeq, heads[len(heads)-keptHeads].Seq, gone)
+	return cmp.Or(err, c.forget(ctx, gone))
+}
+
+// forget takes deleted keys out of the manifest.
+func (c *collector) forget(ctx context.Context, gone map[string]bool) error {
+	isGone := func(x Mention) bool { return gone[x.Key] }
+	if m := c.current(); !slices.ContainsFunc(m.Heads, isGone) && !slices.ContainsFunc(m.Trash, isGone) {
+		return nil
+	}
+	_, err := c.commit(ctx, func(m *Manifest) {
+		m.Heads = slices.DeleteFunc(m.Heads, isGone)
+		m.Trash = slices.DeleteFunc(m.Trash, isGone)
+	})
 	return err
 }
 
@@ -86,89 +119,37 @@ func (c *collector) safeSeq() int64 {
 	return c.heads[0].seq
 }
 
-// lookForTwins reports whether all heads are of this history.
-func (c *collector) lookForTwins(ctx context.Context) (alone bool, err error) {
-	var newest, twin string
-	for o, err := range c.dir.list(ctx, headsDir) {
-		if err != nil {
-			return false, err
-		}
-		generation := generationOf(o.Key)
-		replaced := c.o.Promotes && generation < c.generation
-		switch {
-		case c.current().knows(o.Key):
-		case generation < 0 || replaced:
-			// The rest of an interrupted write, or the last heads of a master that its successor has not heard of.
-			if c.o.now().Sub(o.Modified) >= orphanAge {
-				if err := c.dir.delete(ctx, o.Key); err != nil {
-					return false, err
-				}
-			} else if generation >= 0 {
-				newest = max(newest, o.Key)
-			}
-		default:
-			newest = max(newest, o.Key)
-			twin = o.Key
-		}
-	}
-
-	if newest != c.foreign && newest != "" {
-		c.headWanted.Store(true)
-	}
-	c.foreign = newest
-	c.twin.Store(twin != "")
-	if twin != "" && c.complained.Due("twin") {
-		c.o.Logger.Warn("a copy of this store, or a restore of it, has written to the bucket: no expired object is deleted. "+
-			"If this store is an older backup, 'mqadmin store restore' brings back more. "+
-			"To give up what the other has, delete everything in the directory heads, and restart this broker",
-			"head", c.dir.name(twin))
-	}
-	return newest == "", nil
-}
-
-// deleteTrash deletes an object, or a page after its objects.
-func (c *collector) deleteTrash(ctx context.Context, x Mention) error {
-	if x.Page != nil {
-		d, err := c.dir.directory(ctx, x.Page)
-		if isBroken(err) {
-			return c.dir.delete(ctx, x.Key) // an earlier leader has come so far, or the objects become orphans
-		}
-		if err != nil {
-			return err
-		}
-		for _, o := range d.Children {
-			if err := c.dir.delete(ctx, o.Key); err != nil {
-				return err
-			}
-		}
-	}
-	return c.dir.delete(ctx, x.Key)
-}
-
-// sweep deletes the objects that a leader wrote and did not commit.
-func (c *collector) sweep(ctx context.Context) error {
+// sweep deletes the objects that a leader wrote and did not commit. Those that an unreadable page may name stay.
+func (c *collector) sweep(ctx context.Context) (failure error) {
 	m := c.current()
+	deleted := 0
+	defer func() { c.logDeleted(deleted, "the manifest does not name them", "") }()
 	for _, dir := range []string{dataDir, pagesDir, listsDir} {
 		for o, err := range c.dir.list(ctx, dir) {
-			if err != nil {
+			if err = cmp.Or(err, ctx.Err()); err != nil {
 				return err
 			}
-			var from, to, generation int64
-			_, notOurs := fmt.Sscanf(path.Base(o.Key), "%d-%d-%d-", &from, &to, &generation)
+			from, to, generation, ours := parseKey(o.Key)
 			// An object that begins at the end of the manifest may be under way, whatever the clocks say.
-			if notOurs != nil || from >= m.End || generation > c.generation || c.o.now().Sub(o.Modified) < orphanAge {
+			if !ours || from >= m.End || generation > c.generation || c.o.now().Sub(o.Modified) < orphanAge {
 				continue
 			}
 			named, err := c.names(ctx, m, o.Key, from, to)
 			if err == nil && !named {
-				err = c.dir.delete(ctx, o.Key)
+				if err = c.dir.delete(ctx, o.Key); err == nil {
+					deleted++
+				}
 			}
-			if err != nil {
-				return err
-			}
+			failure = cmp.Or(failure, err)
 		}
 	}
-	return nil
+	return failure
+}
+
+func (c *collector) logDeleted(n int, why, key string) {
+	if n > 0 {
+		evidence.DeleteObject.Record(c.o.Logger, int64(n)).Info("objects deleted from the bucket", "why", why, "at", c.dir.name(key))
+	}
 }
 
 // names reports whether m, or a head before it, may name the key of an object with a range of the log.

@@ -7,7 +7,6 @@ import (
 	"hash/crc32"
 	"io"
 	"iter"
-	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -25,6 +24,8 @@ const (
 	runBytes = 256 << 10
 	// runTime ends a run too, because messages expire run by run.
 	runTime = time.Minute
+	// joinBytes of metadata may join an object of any class.
+	joinBytes = 4 << 10
 )
 
 // cut is a range of the log in memory, on its way into objects. Its buffers serve one range after the other.
@@ -83,32 +84,42 @@ func (c *cut) reserve(n int) error {
 	return nil
 }
 
-// read fills the cut with the log from a position on, and returns where it ends.
-func (c *cut) read(ctx context.Context, t *Tier, from, stop int64) (to int64, err error) {
+// reset empties the cut, and keeps its buffers.
+func (c *cut) reset() {
 	c.arena = c.arena[:0]
 	c.frames = c.frames[:0]
 	c.queues = []*cutQueue{{}}
 	c.numbers = map[string]map[int32]*cutQueue{}
+}
+
+// add appends a frame, for which the arena has room. rec is nil unless it is a record.
+func (c *cut) add(pos int64, b []byte, rec *message.Record) {
+	f := frame{pos: pos, offset: -1, at: uint32(len(c.arena)), size: uint32(len(b)), queue: -1}
+	if rec != nil {
+		f.time = rec.StoreTimestamp
+		f.queue = 0
+		// Metadata is restored from heads. Objects have it only for repairs, and do not stay for it.
+		if rec.SysFlag.ConsumesOffset() && string(rec.Topic) != message.TopicTables {
+			f.offset = rec.QueueOffset
+			f.queue = c.queueOf(rec).number
+		}
+	}
+	c.queues[max(f.queue, 0)].count++
+	c.arena = append(c.arena, b...)
+	c.frames = append(c.frames, f)
+}
+
+// read fills the cut with the log from a position on, and returns where it ends.
+func (c *cut) read(ctx context.Context, t *Tier, from, stop int64) (to int64, err error) {
+	c.reset()
 	failure := c.reserve(int(stop - from))
 	news := false
 	to, err = t.store.Export(ctx, from, stop, func(pos int64, b []byte, rec *message.Record) {
 		if failure = cmp.Or(failure, c.reserve(len(b))); failure != nil {
 			return
 		}
-		f := frame{pos: pos, offset: -1, at: uint32(len(c.arena)), size: uint32(len(b)), queue: -1}
-		if rec != nil {
-			news = news || !t.isManifest(rec)
-			f.time = rec.StoreTimestamp
-			f.queue = 0
-			// Metadata is restored from heads. Objects have it only for repairs, and do not stay for it.
-			if rec.SysFlag.ConsumesOffset() && string(rec.Topic) != message.TopicTables {
-				f.offset = rec.QueueOffset
-				f.queue = c.queueOf(rec).number
-			}
-		}
-		c.queues[max(f.queue, 0)].count++
-		c.arena = append(c.arena, b...)
-		c.frames = append(c.frames, f)
+		news = news || rec != nil && !t.isManifest(rec)
+		c.add(pos, b, rec)
 	})
 	if err = errors.Join(err, failure); err != nil {
 		return from, err
@@ -194,24 +205,39 @@ func (c *cut) objects(t *Tier) iter.Seq2[string, *object] {
 		if len(c.frames) == 0 {
 			return
 		}
-		byClass := map[string][]*cutQueue{}
+		var byClass [len(classes)][]*cutQueue
+		shortest := len(classes)
 		for _, q := range c.queues[1:] {
 			_, retention := t.o.Rule(q.Topic, q.ID)
-			class := classOf(retention)
-			byClass[class] = append(byClass[class], q)
+			rank := rankOf(retention)
+			byClass[rank] = append(byClass[rank], q)
+			shortest = min(shortest, rank)
 		}
-		// What is in no queue joins another object instead of costing a request.
-		names := slices.Sorted(maps.Keys(byClass))
-		if len(names) == 0 {
-			names = []string{classOf(0)}
+		// What is in no queue joins the shortest-lived object instead of costing a request, unless its space costs more.
+		_, usual := t.o.Rule("", 0)
+		switch {
+		case shortest == len(classes):
+			shortest = 0
+		case shortest > rankOf(usual) && c.sizeOf(c.queues[:1]) > max(c.sizeOf(byClass[shortest]), joinBytes):
+			shortest = rankOf(usual)
 		}
-		byClass[names[0]] = append(byClass[names[0]], c.queues[0])
-		for _, class := range names {
-			if !yield(class, c.layOut(byClass[class], t.o.now().UnixMilli())) {
+		byClass[shortest] = append(byClass[shortest], c.queues[0])
+		for rank, queues := range byClass {
+			if len(queues) > 0 && !yield(classes[rank].name, c.layOut(queues, t.o.now().UnixMilli())) {
 				return
 			}
 		}
 	}
+}
+
+// sizeOf returns the bytes of the frames of some queues.
+func (c *cut) sizeOf(queues []*cutQueue) (bytes int64) {
+	for _, q := range queues {
+		for _, i := range q.frames {
+			bytes += int64(c.frames[i].size)
+		}
+	}
+	return bytes
 }
 
 // layOut makes the object with the frames of some queues. now stands in for store times if it has no record.
@@ -288,6 +314,19 @@ func (c *cut) addRuns(index *indexWriter, q *cutQueue) {
 	if !r.empty() {
 		index.add(&r)
 	}
+}
+
+// name gives the object its range of the log, and a key.
+func (o *object) name(class string, from, to, generation int64) {
+	o.ref.From, o.ref.To = from, to
+	o.ref.Key = newKey(dataDir, class, from, to, generation)
+}
+
+// put writes the object under its key.
+func (o *object) put(ctx context.Context, dir remote) error {
+	body, revoke := o.body()
+	defer revoke()
+	return dir.put(ctx, o.ref.Key, body)
 }
 
 // body returns the content of the object, which is gathered from the arena. An HTTP client may still read after its request

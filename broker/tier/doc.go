@@ -15,8 +15,11 @@
 //	tier manifest bucket     the state of a node; the table in the log; requests and their counters
 //	index places             where the runs of each queue are in an object or page; where each position of the log is
 //	lead upload cut head     the work of the leader; moving the log into the bucket; one object; heads
-//	seal expire collect      making pages; dropping them; deleting what nothing names
-//	broken                   going on after an object is lost
+//	upkeep seal expire       the leader's other work and its retries; making pages; dropping them
+//	trash collect            reviving or deleting what has expired; deleting heads and what nothing names
+//	compare                  the store against the heads: twins, promotions, ends of queues
+//	broken                   going on while an object is unreadable
+//	giveup salvage renew     for operators: giving an object up; saving the rest of it; replacing a lost bucket
 //	read seek floor lookup   reads by queue offset; their search; the first offset of each queue; reads by position
 //	cache ahead              the bounded cache; read-ahead
 //	verify                   checking a bucket without a broker

@@ -3,11 +3,9 @@ package tier
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
 	"rmq/internal/evidence"
-	"rmq/internal/objectstore"
 )
 
 // maxTrash bounds the manifest when much expires at once. The rest waits for a later round.
@@ -80,7 +78,7 @@ func (l *leader) expire(ctx context.Context) (err error) {
 // another topic may have been raised since.
 func (l *leader) expireList(ctx context.Context, chain int, c *Chain, at int) (failure error) {
 	d, err := l.dir.directory(ctx, &c.Lists[at])
-	if errors.Is(err, objectstore.ErrNotFound) && l.outlived(&c.Lists[at]) {
+	if err != nil && l.outlived(&c.Lists[at]) && evidence.Of(l.dir.proveMissing(ctx, c.Lists[at].Key, err)) == evidence.Gone {
 		// Its pages become orphans.
 		if err = l.replaceList(ctx, chain, c.Class, at, nil, func(*Manifest) {}); err == nil {
 			l.logExpired(c.Class, c.Lists[at:at+1])
@@ -130,7 +128,11 @@ func (l *leader) expireList(ctx context.Context, chain int, c *Chain, at int) (f
 func (l *leader) expireClosed(ctx context.Context, chain int, c *Chain) (failure error) {
 	var expired []Ref
 	for _, o := range c.Objects {
+		if l.keeps(l.keepers[o.Key]) {
+			continue
+		}
 		keeper, err := l.keeperOf(ctx, &o)
+		l.keepers[o.Key] = keeper
 		if err == nil && keeper == nil && len(expired) < maxTrash {
 			expired = append(expired, o)
 		}

@@ -22,6 +22,7 @@ type floors struct {
 type floor struct {
 	low       int64
 	retention time.Duration // by which it was found
+	amended   int64         // [Manifest.Amended] at that time
 
 	// Of the run with that message; zero if the bucket had none, and low was the first offset of the local queue.
 	oldest, newest int64
@@ -43,8 +44,8 @@ func (t *Tier) floorOf(topic string, queue int32, localLow int64) (f floor, fres
 	t.floors.mu.RLock()
 	f, ok := t.floors.of[engine.QueueName{Topic: topic, ID: queue}]
 	t.floors.mu.RUnlock()
-	switch {
-	case !ok || f.low < w.offset || f.retention < retention:
+	switch m := t.manifest.Load(); {
+	case !ok || f.low < w.offset || f.retention < retention || m != nil && m.Amended != f.amended:
 		return floor{low: w.offset}, false
 	case f.low >= localLow:
 		return floor{low: localLow}, true
@@ -65,7 +66,7 @@ func (t *Tier) findFloor(ctx context.Context, topic string, queue int32, localLo
 		return f, err
 	}
 
-	f = floor{low: localLow, retention: retention}
+	f = floor{low: localLow, retention: retention, amended: m.Amended}
 	if len(runs) > 0 && runs[0].First < localLow {
 		r := &runs[0]
 		f.low = max(r.First, w.offset)

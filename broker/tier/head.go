@@ -36,6 +36,17 @@ type Head struct {
 	Key      string // below the prefix of the broker
 	Manifest *Manifest
 	State
+
+	others []string // the newest head of each other store of the broker
+}
+
+// Restored returns the manifest for a store that is restored from h, and whose log begins at pos.
+func (h *Head) Restored(pos int64, now time.Time) *Manifest {
+	m := h.Manifest.clone()
+	m.End = pos
+	m.Restorable = h.Time
+	m.Restored = &Restoration{Pos: pos, Time: now.UnixMilli(), Declined: h.others}
+	return m
 }
 
 // snapshot is a compressed State.
@@ -73,15 +84,31 @@ func headKey(generation, pos, seq int64) string {
 	return fmt.Sprintf("%s%020d-%020d-%020d-%s", headsDir, generation, pos, seq, randomName())
 }
 
-// generationOf returns the generation in the key of a head, or -1 for any other key.
-func generationOf(key string) (generation int64) {
-	var pos, seq int64
+// parseHeadKey is the reverse of headKey. The generation of any other key is -1.
+func parseHeadKey(key string) (generation, pos int64) {
+	var seq int64
 	var random string
 	_, err := fmt.Sscanf(key, headsDir+"%d-%d-%d-%s", &generation, &pos, &seq, &random)
 	if err != nil || path.Ext(random) != "" {
-		return -1
+		return -1, 0
 	}
+	return generation, pos
+}
+
+func generationOf(key string) int64 {
+	generation, _ := parseHeadKey(key)
 	return generation
+}
+
+// storeOf returns the store in a key below the directory of the broker.
+func storeOf(key string) string {
+	store, _, _ := strings.Cut(key, "/")
+	return store
+}
+
+// newestFirst orders the heads of one store.
+func newestFirst(a, b objectstore.Object) int {
+	return strings.Compare(b.Key, a.Key)
 }
 
 func encodeHead(m *Manifest, s *snapshot) []byte {
@@ -129,17 +156,61 @@ func FindHead(ctx context.Context, bucket objectstore.Bucket, prefix, key string
 		return nil, fmt.Errorf("%w: %s has no head with a marker in "+storesDir+
 			": check objectStorePrefix, brokerClusterName and brokerName", ErrNoHead, r.name(""))
 	}
-	if key != "" {
-		i := slices.IndexFunc(heads, func(o objectstore.Object) bool { return o.Key == key })
-		if i < 0 {
-			return nil, fmt.Errorf("%w: there is no head %s; the newest is %s", ErrNoHead, key, heads[0].Key)
-		}
-		return r.readHead(ctx, heads[i])
+	var h *Head
+	switch i := slices.IndexFunc(heads, func(o objectstore.Object) bool { return o.Key == key }); {
+	case key == "":
+		h, err = r.chooseHead(ctx, heads, promotes)
+	case i < 0:
+		err = fmt.Errorf("%w: there is no head %s; the newest is %s", ErrNoHead, key, heads[0].Key)
+	default:
+		h, err = r.readHead(ctx, heads[i])
 	}
+	if err != nil {
+		return nil, err
+	}
+	for i, o := range heads {
+		if store := storeOf(o.Key); store != h.Manifest.Store && (i == 0 || store != storeOf(heads[i-1].Key)) {
+			h.others = append(h.others, o.Key)
+		}
+	}
+	return h, nil
+}
 
-	// Each round reads the newest head of a history, and drops the others of it.
-	var newest *Head
-	var histories []string
+// chooseHead returns the newest head of the only history that counts.
+func (r remote) chooseHead(ctx context.Context, heads []objectstore.Object, promotes bool) (*Head, error) {
+	tips, err := r.readTips(ctx, slices.Clone(heads), promotes)
+	if err != nil {
+		return nil, err
+	}
+	rivals := slices.DeleteFunc(slices.Clone(tips), func(h *Head) bool {
+		return slices.ContainsFunc(tips, h.yieldsTo)
+	})
+	if len(rivals) == 1 {
+		return rivals[0], nil
+	}
+	var choices []string
+	for _, h := range tips {
+		choices = append(choices, fmt.Sprintf("--head=%s (%s, %d MiB, %d messages ever)",
+			h.Key, time.UnixMilli(h.Time).UTC().Format(time.RFC3339), h.Manifest.Sum().Bytes>>20, h.messages()))
+	}
+	return nil, fmt.Errorf("%d brokers of this name have written to %s: choose one of %s", len(tips), r.name(""), strings.Join(choices, ", "))
+}
+
+// messages returns the number of messages that the store of h has ever had.
+func (h *Head) messages() int64 {
+	all, _ := h.beyond(nil)
+	return all.Messages
+}
+
+// yieldsTo reports whether h does not compete with another history: it is of a start on an empty disk that never got a
+// message, or an operator has chosen the other since h was written.
+func (h *Head) yieldsTo(other *Head) bool {
+	restored := other.Manifest.Restored
+	return h.messages() == 0 && other.messages() > 0 || restored != nil && slices.Contains(restored.Declined, h.Key)
+}
+
+// readTips reads the newest head of each history. It changes heads.
+func (r remote) readTips(ctx context.Context, heads []objectstore.Object, promotes bool) (tips []*Head, err error) {
 	for len(heads) > 0 {
 		tip := heads[0]
 		h, err := r.readHead(ctx, tip)
@@ -149,19 +220,17 @@ func FindHead(ctx context.Context, bucket objectstore.Bucket, prefix, key string
 			}
 			return nil, err
 		}
+		m := h.Manifest
 		heads = slices.DeleteFunc(heads[1:], func(o objectstore.Object) bool {
-			key, sameStore := strings.CutPrefix(o.Key, h.Manifest.Store+"/")
-			replaced := promotes && generationOf(key) < h.Manifest.Generation && !o.Modified.After(tip.Modified)
-			return sameStore && (h.Manifest.knows(key) || replaced)
+			key, sameStore := strings.CutPrefix(o.Key, m.Store+"/")
+			generation, pos := parseHeadKey(key)
+			// Earlier releases have not recorded what a promotion inherited.
+			unrecorded := m.Inherited == nil && generation < m.Generation && pos <= m.End && !o.Modified.After(tip.Modified)
+			return sameStore && (m.knows(key) || promotes && (m.covers(key) || unrecorded))
 		})
-		newest = h
-		histories = append(histories, fmt.Sprintf("--head=%s (%s, %d MiB)",
-			h.Key, time.UnixMilli(h.Time).UTC().Format(time.RFC3339), h.Manifest.Sum().Bytes>>20))
+		tips = append(tips, h)
 	}
-	if len(histories) > 1 {
-		return nil, fmt.Errorf("%d brokers of this name have written to %s: choose one of %s", len(histories), r.name(""), strings.Join(histories, ", "))
-	}
-	return newest, nil
+	return tips, nil
 }
 
 // listHeads lists the heads of all stores of a broker; those of one store newest first.
@@ -183,7 +252,7 @@ func (r remote) listHeads(ctx context.Context) (heads []objectstore.Object, err 
 			}
 		}
 	}
-	slices.SortFunc(heads, func(a, b objectstore.Object) int { return strings.Compare(b.Key, a.Key) })
+	slices.SortFunc(heads, newestFirst)
 	return heads, nil
 }
 

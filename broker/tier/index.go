@@ -24,6 +24,7 @@ type Run struct {
 	child int    // of a page: which of its objects has the run
 	span  Span   // in that object
 	key   string // of that object; set by a search
+	from  int64  // the position at which that object begins; likewise
 }
 
 func (r *Run) empty() bool { return r.First == r.Next }

@@ -19,10 +19,17 @@ type leader struct {
 	*Tier
 	dir        remote
 	generation int64
+	firstSeq   int64  // of its commits
+	restart    func() // ends this leader, and lets another begin on this node
 
 	committing  sync.Mutex   // held over a commit
 	commitBytes atomic.Int64 // of the last manifest
 	headWanted  atomic.Bool  // a head is due although the log has nothing new
+	headLost    atomic.Bool  // the bucket lacks the newest head
+
+	// Of the goroutine for the upkeep, by key:
+	attempts map[string]int  // see setApart
+	keepers  map[string]*Run // of the objects in closed chains
 
 	mu    sync.Mutex
 	heads []writtenHead // of this leader, oldest first
@@ -30,6 +37,7 @@ type leader struct {
 
 // writtenHead is a head that is in the bucket.
 type writtenHead struct {
+	key string
 	seq int64
 	at  time.Time
 }
@@ -40,7 +48,16 @@ func (t *Tier) Lead(ctx context.Context, epoch int64) {
 	defer t.leading.Unlock()
 	defer t.twin.Store(false)
 
-	l := &leader{Tier: t}
+	for ctx.Err() == nil {
+		t.leadStore(ctx, epoch)
+	}
+}
+
+// leadStore is Lead for one directory in the bucket, see [Tier.Renew].
+func (t *Tier) leadStore(ctx context.Context, epoch int64) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	l := &leader{Tier: t, restart: cancel, attempts: map[string]int{}, keepers: map[string]*Run{}}
 	if !l.retry(ctx, uploadFailure, func() error { return l.begin(ctx, epoch) }) {
 		return
 	}
@@ -72,7 +89,7 @@ func (l *leader) begin(ctx context.Context, epoch int64) error {
 	if m == nil {
 		m = &Manifest{Version: formatVersion, Store: randomName(), End: l.store.Begin()}
 		l.warnOfOthers(ctx)
-		if err := l.root().put(ctx, storesDir+m.Store, objectstore.Bytes(m.Encode())); err != nil {
+		if err := l.putMarker(ctx, m); err != nil {
 			return err
 		}
 		l.unsure.Store(m)
@@ -84,7 +101,11 @@ func (l *leader) begin(ctx context.Context, epoch int64) error {
 	// The commit comes before any request, so that a node that has lost a part of its log serves reads during an outage.
 	_, err := l.commit(ctx, func(m *Manifest) {
 		m.Base = max(m.Base, m.Generation-epoch)
+		if m.Base+epoch > m.Generation && l.o.Promotes && l.o.PromotedAt != nil {
+			m.inherit(m.Generation, l.o.PromotedAt())
+		}
 		m.Generation = m.Base + epoch
+		l.firstSeq = m.Seq
 		l.generation = m.Generation
 		if begin := l.store.Begin(); m.End < begin {
 			l.o.Logger.Warn("the bucket lacks a part of the log that this node does not have: "+
@@ -94,6 +115,10 @@ func (l *leader) begin(ctx context.Context, epoch int64) error {
 		}
 	})
 	return err
+}
+
+func (l *leader) putMarker(ctx context.Context, m *Manifest) error {
+	return l.root().put(ctx, storesDir+m.Store, objectstore.Bytes(m.Encode()))
 }
 
 // warnOfOthers tells an operator who has started an empty broker by mistake where the messages are.
@@ -107,14 +132,15 @@ func (l *leader) warnOfOthers(ctx context.Context) {
 	}
 }
 
-// commit changes the manifest, and returns the new one when the log has it. It fails only if ctx ends. It repeats the
+// commit changes the manifest, and returns the new one when the log has it. It fails only if this leader ends. It repeats the
 // same text, so it does not matter whether a failed attempt has reached the log.
 func (l *leader) commit(ctx context.Context, change func(m *Manifest)) (*Manifest, error) {
 	l.committing.Lock()
 	defer l.committing.Unlock()
 	current := l.manifest.Load()
 	base := cmp.Or(l.unsure.Load(), current)
-	if base == nil || ctx.Err() != nil {
+	// After a renewal, objects that are still under way belong to the former directory.
+	if base == nil || ctx.Err() != nil || l.remote(base).dir != l.dir.dir {
 		return nil, errDeposed
 	}
 	m := base.clone()
@@ -140,32 +166,4 @@ var errDeposed = errors.New("this node no longer leads")
 // current returns the newest manifest, or an empty one if the log has been truncated under a deposed leader.
 func (l *leader) current() *Manifest {
 	return cmp.Or(l.manifest.Load(), &Manifest{})
-}
-
-const (
-	// upkeepPeriod is the time between two rounds of expiry and deletion.
-	upkeepPeriod = 5 * time.Minute
-	// grace is the time from a head to the deletion of what it no longer names. Readers on other nodes finish in it, and
-	// a twin, which looks once in upkeepPeriod, shows itself.
-	grace = 2 * upkeepPeriod
-)
-
-// runUpkeep makes pages, and removes what has expired.
-func (l *leader) runUpkeep(ctx context.Context) error {
-	const what = "the upkeep of the bucket has failed, trying again: nothing is lost, but expired objects stay"
-	c := collector{leader: l}
-	var last time.Time
-	for pause := l.o.tick; run.Sleep(ctx, pause, nil); {
-		err := l.sealDue(ctx)
-		if now := l.o.now(); now.Sub(last).Abs() >= upkeepPeriod {
-			last = now
-			err = errors.Join(err, c.collect(ctx), l.expire(ctx))
-		}
-		pause = l.o.tick
-		if err != nil {
-			l.failed(ctx, what, err)
-			pause *= 25
-		}
-	}
-	return nil
 }

@@ -17,8 +17,8 @@ func overlapping(refs []Ref, from, to int64) []Ref {
 	return refs[:sort.Search(len(refs), func(i int) bool { return refs[i].From >= to })]
 }
 
-// refsAt returns the lists, pages and objects that have a part of [from, to) of the log.
-func (t *Tier) refsAt(ctx context.Context, m *Manifest, from, to int64) (above, objects []Ref, err error) {
+// refsAt returns the lists, pages and objects that have a part of [from, to) of the log; with an error, those that it found.
+func (t *Tier) refsAt(ctx context.Context, m *Manifest, from, to int64) (above, objects []Ref, failure error) {
 	for _, c := range m.Chains {
 		refs := overlapping(c.Lists, from, to)
 		for range 2 {
@@ -27,7 +27,8 @@ func (t *Tier) refsAt(ctx context.Context, m *Manifest, from, to int64) (above, 
 			for i := range refs {
 				d, err := t.directory(ctx, m, &refs[i])
 				if err != nil {
-					return nil, nil, err
+					failure = err
+					continue
 				}
 				below = append(below, overlapping(d.Children, from, to)...)
 			}
@@ -35,41 +36,45 @@ func (t *Tier) refsAt(ctx context.Context, m *Manifest, from, to int64) (above, 
 		}
 		objects = slices.Concat(objects, refs, overlapping(c.Objects, from, to))
 	}
-	return above, objects, nil
+	return above, objects, failure
 }
 
 // eachPlace calls f with the places of the frames that have a part of [from, to), object by object.
+// It goes on after an error, because the objects of all classes share a range.
 func (t *Tier) eachPlace(ctx context.Context, m *Manifest, from, to int64, f func(key string, places []place) error) error {
-	_, objects, err := t.refsAt(ctx, m, from, to)
-	if err != nil {
-		return err
-	}
+	_, objects, failure := t.refsAt(ctx, m, from, to)
 	for _, o := range objects {
-		d, err := t.directory(ctx, m, &o)
+		places, err := t.placesIn(ctx, m, &o, from, to)
+		if err == nil {
+			err = f(o.Key, places)
+		}
+		failure = cmp.Or(failure, err)
+	}
+	return failure
+}
+
+// placesIn returns the places of the frames of an object that have a part of [from, to).
+func (t *Tier) placesIn(ctx context.Context, m *Manifest, o *Ref, from, to int64) (found []place, err error) {
+	d, err := t.directory(ctx, m, o)
+	if err != nil {
+		return nil, err
+	}
+	for _, block := range d.Places[sort.Search(len(d.Places), func(i int) bool { return d.Places[i].To > from }):] {
+		const growth = 5
+		places, err := part(ctx, t, m, itemKey{o.Key, block.Span}, growth, parsePlaceBlock)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		var found []place
-		for _, block := range d.Places[sort.Search(len(d.Places), func(i int) bool { return d.Places[i].To > from }):] {
-			const growth = 5
-			places, err := part(ctx, t, m, itemKey{o.Key, block.Span}, growth, parsePlaceBlock)
-			if err != nil {
-				return err
-			}
-			for _, p := range places {
-				if p.pos < to && p.pos+p.span.Len > from {
-					found = append(found, p)
-				}
-			}
-			if block.To >= to {
-				break
+		for _, p := range places {
+			if p.pos < to && p.pos+p.span.Len > from {
+				found = append(found, p)
 			}
 		}
-		if err := f(o.Key, found); err != nil {
-			return err
+		if block.To >= to {
+			break
 		}
 	}
-	return nil
+	return found, nil
 }
 
 // Lookup implements [Reader].
@@ -78,8 +83,11 @@ func (t *Tier) Lookup(pos int64) (*engine.ReadResult, error) {
 	m := t.manifest.Load()
 	// Before the first frame of a log that begins inside a segment the store finds nothing, rather than nothing left.
 	gone := errors.Is(err, engine.ErrOffsetTooSmall) || errors.Is(err, engine.ErrNotFound) && pos < t.store.Begin()
-	if !gone || m == nil || pos < 0 {
+	if !gone || t.unused() || pos < 0 {
 		return r, err
+	}
+	if m == nil {
+		return r, &Error{errNoManifest}
 	}
 	if pos >= m.End {
 		return r, &Error{fmt.Errorf("this node's manifest ends at %d", m.End)}
@@ -88,7 +96,7 @@ func (t *Tier) Lookup(pos int64) (*engine.ReadResult, error) {
 	ctx, cancel := t.patient()
 	defer cancel()
 	failure := t.eachPlace(ctx, m, pos, pos+1, func(key string, places []place) error {
-		if len(places) == 0 || places[0].pos != pos || !places[0].record {
+		if r.Count() > 0 || len(places) == 0 || places[0].pos != pos || !places[0].record {
 			return nil
 		}
 		// The record may be a whole run too, so it is cached like one.

@@ -4,7 +4,11 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"math"
+	"path"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 )
@@ -28,6 +32,20 @@ type Manifest struct {
 	Chains []Chain   `json:"chains,omitempty"`
 	Heads  []Mention `json:"heads,omitempty"` // each is committed before it is written, so an unknown one is a twin's
 	Trash  []Mention `json:"trash,omitempty"` // what has expired, and older heads may still name
+
+	// Amended is the last commit that brought messages back or gave them up. First offsets from before it are stale.
+	Amended int64 `json:"amended,omitempty"`
+	// Inherited has a position for each generation that a promotion has ended. This history has its messages up to there.
+	Inherited map[int64]int64 `json:"inherited,omitempty"`
+	Restored  *Restoration    `json:"restored,omitempty"` // the last one
+}
+
+// Restoration records a restore, so that every node learns of it.
+type Restoration struct {
+	Pos  int64 `json:"pos"`  // at which the new log begins
+	Time int64 `json:"time"` // ms
+	// Declined has the newest head of each other store of this broker name, against which the operator has decided.
+	Declined []string `json:"declined,omitempty"`
 }
 
 // Chain has the objects of one class of retention, oldest first.
@@ -63,7 +81,7 @@ type Span struct {
 type Mention struct {
 	Key  string `json:"key"`
 	Seq  int64  `json:"seq"`            // of the commit that added it
-	Page *Ref   `json:"page,omitempty"` // set for a page, whose objects go with it
+	Page *Ref   `json:"page,omitempty"` // set for what may be revived; the objects of a page go with it
 }
 
 // storesDir has a marker for each store of a broker, so that a restore finds them without listing all objects.
@@ -110,6 +128,7 @@ func (m *Manifest) clone() *Manifest {
 	c := *m
 	c.Heads = slices.Clone(m.Heads)
 	c.Trash = slices.Clone(m.Trash)
+	c.Inherited = maps.Clone(m.Inherited)
 	c.Chains = slices.Clone(m.Chains)
 	for i, chain := range c.Chains {
 		c.Chains[i].Lists = slices.Clone(chain.Lists)
@@ -118,7 +137,7 @@ func (m *Manifest) clone() *Manifest {
 	return &c
 }
 
-// chain returns the open chain of a class, which it adds if it is missing. A chain keeps its number for ever.
+// chain returns the first open chain of a class, which it adds if it is missing. A chain keeps its number for ever.
 func (m *Manifest) chain(class string) *Chain {
 	i := slices.IndexFunc(m.Chains, func(c Chain) bool { return c.Class == class && !c.Closed })
 	if i < 0 {
@@ -158,6 +177,17 @@ func newKey(dir, class string, from, to, generation int64) string {
 	return fmt.Sprintf("%s%s/%020d-%d-%d-%s", dir, class, from, to, generation, randomName())
 }
 
+// parseKey is the reverse of newKey.
+func parseKey(key string) (from, to, generation int64, ok bool) {
+	_, err := fmt.Sscanf(path.Base(key), "%d-%d-%d-", &from, &to, &generation)
+	return from, to, generation, err == nil
+}
+
+// classIn returns the class in the key of an object, a page or a list.
+func classIn(key string) string {
+	return path.Base(path.Dir(key))
+}
+
 // randomName has 80 bits.
 func randomName() string {
 	return strings.ToLower(rand.Text()[:16])
@@ -169,16 +199,13 @@ type retentionClass struct {
 	longest time.Duration
 }
 
-var classes = []retentionClass{{"1d", day}, {"7d", 7 * day}, {"30d", 30 * day}, {"90d", 90 * day}, {"366d", 366 * day}}
+var classes = [...]retentionClass{
+	{"1d", day}, {"7d", 7 * day}, {"30d", 30 * day}, {"90d", 90 * day}, {"366d", 366 * day}, {"longer", math.MaxInt64},
+}
 
 const day = 24 * time.Hour
 
-// classOf rounds a retention up, so that the topics in one object expire at similar times.
-func classOf(retention time.Duration) string {
-	for _, c := range classes {
-		if retention <= c.longest {
-			return c.name
-		}
-	}
-	return "longer"
+// rankOf rounds a retention up to the number of its class, so that the topics in one object expire at similar times.
+func rankOf(retention time.Duration) int {
+	return sort.Search(len(classes), func(i int) bool { return retention <= classes[i].longest })
 }

@@ -64,6 +64,8 @@ type coldRead struct {
 	many     bool // the reader is likely to go on
 }
 
+var errNoManifest = errors.New("this node has not read the manifest yet")
+
 // beginCold prepares a read at offset. It returns [engine.ErrOffsetTooSmall] if the queue begins later, at c.offset.
 func (t *Tier) beginCold(ctx context.Context, topic string, queue int32, offset int64) (c coldRead, err error) {
 	// The manifest is loaded last: retention has removed nothing that it lacks.
@@ -76,7 +78,7 @@ func (t *Tier) beginCold(ctx context.Context, topic string, queue int32, offset 
 	case offset < f.low:
 		return c, engine.ErrOffsetTooSmall
 	case c.m == nil:
-		return c, &Error{errors.New("this node has not read the manifest yet")}
+		return c, &Error{errNoManifest}
 	}
 	return c, nil
 }

@@ -15,8 +15,8 @@ const (
 	pageAge        = 6 * time.Hour
 )
 
-// sealDue makes the pages that are due.
-func (l *leader) sealDue(ctx context.Context) error {
+// sealDue makes the pages that are due. A chain that fails holds up no other.
+func (l *leader) sealDue(ctx context.Context) (failure error) {
 	for i := 0; i < len(l.current().Chains); {
 		c := l.current().Chains[i]
 		n := dueObjects(c.Objects, l.o.now())
@@ -25,10 +25,14 @@ func (l *leader) sealDue(ctx context.Context) error {
 			continue
 		}
 		if err := l.seal(ctx, i, &c, n); err != nil {
-			return err
+			failure = err
+			i++
 		}
 	}
-	return nil
+	if failure == nil {
+		clear(l.attempts)
+	}
+	return failure
 }
 
 // dueObjects returns how many of the oldest objects form the next page, 0 if none is due.
@@ -62,27 +66,15 @@ func (l *leader) seal(ctx context.Context, chain int, c *Chain, n int) error {
 	if err := l.root().checkMarker(ctx, l.current()); err != nil {
 		return err
 	}
-	var pages []Ref
-	var before *indexReader
-	lost, err := l.insist(ctx, func() (err error) {
-		pages, before, err = l.lastPage(ctx, c)
-		return err
-	})
-	if lost {
-		return l.setApart(ctx, err, func(m *Manifest) { m.closeLists(chain) })
+	pages, before, err := l.lastPage(ctx, c)
+	if err != nil {
+		return l.setApart(ctx, c.Lists[len(c.Lists)-1].Key, err, func(m *Manifest) { m.closeLists(chain) })
 	}
 	objects := make([]*indexReader, n)
-	for i := 0; i < n && err == nil; i++ {
-		lost, err = l.insist(ctx, func() (err error) {
-			_, objects[i], err = l.dir.readIndex(ctx, &c.Objects[i])
-			return err
-		})
-		if lost {
-			return l.setApart(ctx, err, func(m *Manifest) { m.closeObject(chain, i) })
+	for i := range objects {
+		if _, objects[i], err = l.dir.readIndex(ctx, &c.Objects[i]); err != nil {
+			return l.setApart(ctx, c.Objects[i].Key, err, func(m *Manifest) { m.closeObject(chain, i) })
 		}
-	}
-	if err != nil {
-		return err
 	}
 
 	var index indexWriter

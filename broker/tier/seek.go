@@ -1,6 +1,7 @@
 package tier
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,79 +34,117 @@ func (w *want) reachedBy(r *Run) bool {
 
 // seek returns the first run with a wanted message, and up to limit-1 that follow it without a hole. It returns none if
 // there is none before the local log.
-func (t *Tier) seek(ctx context.Context, m *Manifest, w want, limit int) (best []Run, err error) {
-	// A topic changes its class with its retention, so any chain may have the run.
-	var failure error
-	for i := range m.Chains {
-		runs, err := t.seekChain(ctx, m, &m.Chains[i], w, limit)
-		switch {
-		case err != nil:
-			failure = err
-		case len(runs) == 0:
-		case runs[0].First <= w.offset:
-			return runs, nil
-		case best == nil || runs[0].First < best[0].First:
-			best = runs
-		}
+func (t *Tier) seek(ctx context.Context, m *Manifest, w want, limit int) ([]Run, error) {
+	best, err := t.seekChains(ctx, m, w, limit)
+	if len(best) > 0 && best[0].First <= w.offset {
+		return best, nil
 	}
-	if failure != nil {
-		return nil, failure
+	localLow, _, _ := t.local.QueueRange(w.topic, w.queue)
+	if err != nil && !t.tooOldBefore(ctx, m, w, best, localLow) {
+		return nil, err
 	}
 	// The manifest of a node that was just refilled is older than its log, and proves nothing.
 	if begin := t.store.Begin(); best == nil && m.End < begin {
 		return nil, fmt.Errorf("this node's manifest ends at %d, before its log begins at %d", m.End, begin)
 	}
+	if w.offset >= localLow {
+		return best, nil
+	}
+
+	// A retention that was too short for a while has taken messages from the local queue, although the log still has them.
+	for _, c := range m.Chains {
+		to := m.End
+		if best != nil {
+			to = best[0].from
+		}
+		var g gaps
+		runs, err := t.seekObjects(ctx, m, overlapping(c.Objects, t.store.Begin(), to), w, limit, &g)
+		if err = cmp.Or(err, g.before(runs)); err != nil && !isBroken(err) {
+			return nil, err
+		}
+		best = earlier(best, runs)
+	}
 	return best, nil
 }
 
-// seekChain is seek in one chain. After a part that is lost, only a run with the very offset counts.
-func (t *Tier) seekChain(ctx context.Context, m *Manifest, c *Chain, w want, limit int) ([]Run, error) {
-	var failure error
-	offset := w.offset
-	found := func(runs []Run) ([]Run, error) {
-		if failure != nil && runs[0].First > offset {
-			return nil, failure
-		}
-		return runs, nil
+// earlier returns the result of a search that begins at the lower offset.
+func earlier(a, b []Run) []Run {
+	if len(b) > 0 && (len(a) == 0 || b[0].First < a[0].First) {
+		return b
 	}
-	for {
-		runs, err := t.seekPages(ctx, m, c.Lists, w, limit, &failure)
-		if err != nil {
-			return nil, err
-		}
-		if len(runs) == 0 {
-			break
-		}
-		if !runs[0].empty() {
-			return found(runs)
-		}
-		w.offset = runs[0].Next // the pages with the messages before it have expired
-	}
+	return a
+}
 
-	begin := t.store.Begin()
-	candidate := func(o *Ref) bool { return o.From < begin && o.Newest >= w.since }
-	for i := range c.Objects {
-		if !candidate(&c.Objects[i]) {
-			continue
+// seekChains returns the first runs that can be found, and an error if an unreadable part may have earlier ones.
+func (t *Tier) seekChains(ctx context.Context, m *Manifest, w want, limit int) (best []Run, err error) {
+	// A topic changes its class with its retention, so any chain may have the run.
+	var all gaps
+	for i := range m.Chains {
+		var g gaps
+		runs, err := t.seekChain(ctx, m, &m.Chains[i], w, limit, &g)
+		if len(runs) > 0 && runs[0].First <= w.offset {
+			return runs, nil
 		}
-		runs, err := t.runsIn(noWait, m, &c.Objects[i], w, limit)
 		if err != nil {
-			// Request the next indexes too, so that the search does not wait for one after the other.
-			for j := i + 1; j < min(i+16, len(c.Objects)) && candidate(&c.Objects[j]); j++ {
-				_, _ = t.runsIn(noWait, m, &c.Objects[j], w, 1)
-			}
-			runs, err = t.runsIn(ctx, m, &c.Objects[i], w, limit)
+			all = append(all, gap{from: -1, err: err})
 		}
+		all = append(all, g...)
+		best = earlier(best, runs)
+	}
+	return best, all.before(best)
+}
+
+// tooOldBefore reports whether the messages before found, or without it before localLow, are proven older than w wants.
+// It does not matter then which of them an unreadable part has.
+func (t *Tier) tooOldBefore(ctx context.Context, m *Manifest, w want, found []Run, localLow int64) bool {
+	last := want{topic: w.topic, queue: w.queue, offset: localLow - 1}
+	if len(found) > 0 {
+		last.offset = found[0].First - 1
+	}
+	if ctx.Err() != nil || last.offset < w.offset {
+		return false
+	}
+	runs, _ := t.seekChains(ctx, m, last, 1) // a run is verified whatever else has failed
+	return len(runs) > 0 && runs[0].Newest < w.since
+}
+
+// seekChain is seek in one chain. It notes in g what it cannot read.
+func (t *Tier) seekChain(ctx context.Context, m *Manifest, c *Chain, w want, limit int, g *gaps) ([]Run, error) {
+	for {
+		var inPages gaps
+		runs, err := t.seekPages(ctx, m, c.Lists, w, limit, &inPages)
+		*g = append(*g, inPages...)
 		switch {
-		case isBroken(err):
-			failure = err
 		case err != nil:
 			return nil, err
-		case len(runs) > 0:
-			return found(runs)
+		case len(runs) == 0:
+			return t.seekObjects(ctx, m, overlapping(c.Objects, 0, t.store.Begin()), w, limit, g)
+		case !runs[0].empty():
+			return runs, nil
+		}
+		w.offset = runs[0].Next // the messages before it have expired, or were given up
+	}
+}
+
+// seekObjects searches objects that have no page, one by one.
+func (t *Tier) seekObjects(ctx context.Context, m *Manifest, objects []Ref, w want, limit int, g *gaps) ([]Run, error) {
+	for i := range objects {
+		if objects[i].Newest < w.since {
+			continue
+		}
+		runs, err := t.runsIn(noWait, m, &objects[i], w, limit)
+		if err != nil {
+			// Request the next indexes too, so that the search does not wait for one after the other.
+			for j := i + 1; j < min(i+16, len(objects)); j++ {
+				_, _ = t.runsIn(noWait, m, &objects[j], w, 1)
+			}
+			runs, err = t.runsIn(ctx, m, &objects[i], w, limit)
+		}
+		if len(runs) > 0 || err != nil && !g.skip(ctx, &objects[i], err) {
+			return runs, err
 		}
 	}
-	return nil, failure
+	return nil, nil
 }
 
 var errNoChildren = errors.New("a list or page lacks an entry that it should have")
@@ -121,8 +160,8 @@ func pagesIn(list *directory, err error) ([]Ref, error) {
 	return list.Children, nil
 }
 
-// seekPages searches the pages of lists. It may return an empty run. It leaves out what is lost, and notes that in lost.
-func (t *Tier) seekPages(ctx context.Context, m *Manifest, lists []Ref, w want, limit int, lost *error) ([]Run, error) {
+// seekPages searches the pages of lists. It may return an empty run. It notes in g what it cannot read.
+func (t *Tier) seekPages(ctx context.Context, m *Manifest, lists []Ref, w want, limit int, g *gaps) ([]Run, error) {
 	pagesOf := func(list *Ref) ([]Ref, error) {
 		return pagesIn(t.directory(ctx, m, list))
 	}
@@ -134,15 +173,14 @@ func (t *Tier) seekPages(ctx context.Context, m *Manifest, lists []Ref, w want, 
 		pages, err := pagesOf(list)
 		for i := range slices.Backward(pages) {
 			var yes bool
-			if yes, err = pageReaches(&pages[i]); !isBroken(err) {
+			if yes, err = pageReaches(&pages[i]); !g.skip(ctx, &pages[i], err) {
 				return yes, err
 			}
-			*lost = err
 		}
 		return false, err
 	}
 
-	list, err := firstReaching(lists, w.since, listReaches, lost)
+	list, err := firstReaching(ctx, lists, w.since, listReaches, g)
 	if list == nil {
 		return nil, err
 	}
@@ -150,7 +188,7 @@ func (t *Tier) seekPages(ctx context.Context, m *Manifest, lists []Ref, w want, 
 	if err != nil {
 		return nil, err
 	}
-	page, err := firstReaching(pages, w.since, pageReaches, lost)
+	page, err := firstReaching(ctx, pages, w.since, pageReaches, g)
 	if page == nil {
 		return nil, err
 	}
@@ -159,7 +197,7 @@ func (t *Tier) seekPages(ctx context.Context, m *Manifest, lists []Ref, w want, 
 
 // firstReaching returns the first of refs for which reaches is true, or nil. It is true for all later ones too. Each call
 // may cost requests, so the likely results are tried first: the oldest that is new enough, and none.
-func firstReaching(refs []Ref, since int64, reaches func(*Ref) (bool, error), lost *error) (*Ref, error) {
+func firstReaching(ctx context.Context, refs []Ref, since int64, reaches func(*Ref) (bool, error), g *gaps) (*Ref, error) {
 	for len(refs) > 0 && refs[0].Newest < since {
 		refs = refs[1:]
 	}
@@ -173,8 +211,7 @@ func firstReaching(refs []Ref, since int64, reaches func(*Ref) (bool, error), lo
 			i = high - 1
 		}
 		switch yes, err := reaches(&refs[i]); {
-		case isBroken(err):
-			*lost = err
+		case g.skip(ctx, &refs[i], err):
 			refs = slices.Concat(refs[:i], refs[i+1:])
 			high--
 		case err != nil:
@@ -182,6 +219,7 @@ func firstReaching(refs []Ref, since int64, reaches func(*Ref) (bool, error), lo
 		case yes:
 			high = i
 		default:
+			g.dropBefore(refs[i].From) // they do not reach it either
 			low = i + 1
 		}
 	}
@@ -214,11 +252,11 @@ func (t *Tier) runsIn(ctx context.Context, m *Manifest, ref *Ref, w want, limit 
 		}
 		switch {
 		case len(d.Children) == 0:
-			r.key = ref.Key
+			r.key, r.from = ref.Key, ref.From
 		case r.child >= len(d.Children):
 			return nil, errNoChildren
 		default:
-			r.key = d.Children[r.child].Key
+			r.key, r.from = d.Children[r.child].Key, d.Children[r.child].From
 		}
 		found = append(found, r)
 	}

@@ -44,6 +44,8 @@ type Options struct {
 	TableQueue int32
 	// Promotes is set if a node may begin to lead without the last commits of its predecessor.
 	Promotes bool
+	// PromotedAt returns the end of the log at the last promotion, below 0 if there was none. It may be nil.
+	PromotedAt func() int64
 
 	ObjectBytes int64         // of the log in one cut; 0: 64 MiB
 	Uploads     int           // cuts under way at once, each in memory; 0: 1
@@ -79,6 +81,7 @@ type Tier struct {
 	requests   Requests
 	complained run.Seldom
 	leading    sync.Mutex // held by Lead
+	orders     chan order // of operators, for the leader
 }
 
 // New returns a tier that covers nothing yet, for the options of a store that is about to be opened.
@@ -91,7 +94,7 @@ func New(o Options) *Tier {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.tick = cmp.Or(o.tick, min(200*time.Millisecond, o.HeadPeriod))
 	o.listPages = cmp.Or(o.listPages, 256)
-	t := &Tier{o: o, cache: newCache(o.CacheBytes)}
+	t := &Tier{o: o, cache: newCache(o.CacheBytes), orders: make(chan order)}
 	t.floors.of = map[engine.QueueName]floor{}
 	t.floors.wake = make(chan struct{}, 1)
 	return t
@@ -167,6 +170,11 @@ func (t *Tier) Probe(ctx context.Context) error {
 	if m := t.manifest.Load(); m != nil {
 		return t.root().checkMarker(ctx, m)
 	}
+	return t.probeRights(ctx)
+}
+
+// probeRights sends one request of each kind.
+func (t *Tier) probeRights(ctx context.Context) error {
 	for _, err := range t.root().list(ctx, storesDir) {
 		if err != nil {
 			return err
@@ -177,7 +185,8 @@ func (t *Tier) Probe(ctx context.Context) error {
 	if err := t.root().put(ctx, key, objectstore.Bytes(nil)); err != nil {
 		return err
 	}
-	return t.root().delete(ctx, key)
+	_, err := t.root().getWhole(ctx, key, 1)
+	return cmp.Or(err, t.root().delete(ctx, key))
 }
 
 // root returns the directory of the broker.

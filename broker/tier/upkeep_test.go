@@ -14,8 +14,8 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/objectstore"
-	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
+	"rmq/message"
 )
 
 // Proves that the first offset follows the retention of each topic, that objects stay for their longest-lived topic, also
@@ -203,47 +203,6 @@ func TestTwins(t *testing.T) {
 	n.restart().requireAll()
 }
 
-// Proves that an old master that goes on does not harm its promoted slave, which removes its leftovers a day after it has
-// stopped.
-func TestReplacedMaster(t *testing.T) {
-	w := newWorld(t)
-	w.rules.Store("T", 365*day)
-	old := w.start(vfstest.NewHeap())
-	old.send("T", 0, 30, 100)
-	old.settle()
-	old.stop()
-	m := old.Manifest().clone()
-	m.Base++ // as a promotion does
-	disk := old.disk.KillImage()
-	require.NoError(t, vfs.ReplaceFile(disk, manifestFile, m.Encode()))
-	promoted := w.start(disk, func(o *Options, _ *engine.Options) { o.Promotes = true })
-	promoted.model[engine.QueueName{Topic: "T"}] = slices.Clone(old.model[engine.QueueName{Topic: "T"}])
-	old = old.restart(func(o *Options, _ *engine.Options) { o.Promotes = true })
-	for _, x := range []*testNode{old, promoted} {
-		x.send("T", 0, 20, 100+w.rng.IntN(100))
-		x.evict()
-		x.settle()
-	}
-	old.rounds(8)
-	require.True(t, old.Stats().Twin)
-	require.False(t, promoted.Stats().Twin)
-	old.requireAll()
-
-	old.stop()
-	promoted.send("T", 0, 1, 10)
-	promoted.settle()
-	h, err := FindHead(t.Context(), w.bucket, prefix, "", true)
-	require.NoError(t, err)
-	require.Equal(t, int64(1), h.Manifest.Generation)
-	w.pass(2 * day)
-	promoted.age("the objects of the old master are gone", func() bool {
-		m := promoted.Manifest()
-		_, objects, err := promoted.refsAt(t.Context(), m, 0, m.End)
-		return err == nil && len(w.keys(dataDir)) == len(objects)
-	})
-	promoted.requireAll()
-}
-
 // Proves that a verification notices a changed byte anywhere in any object, and a missing one.
 func TestVerifyFinds(t *testing.T) {
 	w := newWorld(t)
@@ -277,6 +236,38 @@ func TestVerifyFinds(t *testing.T) {
 		require.NoError(t, w.bucket.Put(t.Context(), key, objectstore.Bytes(b)))
 	}
 	require.Zero(t, faults())
+}
+
+// Proves that keys which cannot read fail the first start.
+func TestProbeReads(t *testing.T) {
+	bucket := newWorld(t).faulty()
+	bucket.gets.Store(prefix, errDenied)
+	require.ErrorIs(t, New(Options{Bucket: bucket, Prefix: prefix}).Probe(t.Context()), errDenied)
+}
+
+// Proves that metadata does not fill the longest class, and that fast heads do not fill the manifest.
+func TestMetadataStaysSmall(t *testing.T) {
+	w := newWorld(t)
+	w.rules.Store("year", 365*day)
+	n := w.start(vfstest.NewHeap(), slowHeads, func(o *Options, _ *engine.Options) { o.ObjectBytes = 1 << 20 })
+	n.settle()
+	for size, topics := range map[int][]string{3000: {"year", "T"}, 6000: {"year"}} {
+		_, err := n.append(message.TopicTables, 0, strings.Repeat(".", size), "")
+		require.NoError(t, err)
+		for _, topic := range topics {
+			n.send(topic, 0, 1, 10)
+		}
+		n.flush()
+	}
+	require.Less(t, sumOf(n.Manifest().chain("366d").Objects).Bytes, int64(3000))
+
+	n = n.restart(func(o *Options, _ *engine.Options) { o.HeadPeriod = time.Millisecond })
+	for range 3 * keptHeads {
+		n.send("T", 0, 1, 10)
+		n.settle()
+	}
+	w.eventually("old heads go", func() bool { return len(n.Manifest().Heads) < 3*keptHeads })
+	w.verify("")
 }
 
 // FuzzBlocks proves that no bytes make a parser panic, and that an index which parses is written to the same runs.

@@ -83,6 +83,11 @@ func (u *uploader) free() {
 // complete, and an idle broker writes nothing.
 func (u *uploader) headDue(ctx context.Context) bool {
 	now := u.o.now()
+	if u.headLost.Swap(false) {
+		u.quiet = -1
+		u.headPos.Store(0)
+		u.restorable.Store(0)
+	}
 	if u.quiet >= 0 && !u.changed {
 		next, err := u.store.Scan(ctx, u.quiet, func(_ int64, rec *message.Record) bool {
 			u.changed = !u.isManifest(rec)
@@ -105,6 +110,8 @@ func (t *Tier) isManifest(rec *message.Record) bool {
 	return rec.QueueID == t.o.TableQueue && string(rec.Topic) == message.TopicTables
 }
 
+var errInsideRecord = errors.New("the log ends inside a record")
+
 // upload writes the cuts that the log has from a position on, as many at once as allowed, and commits them.
 func (u *uploader) upload(ctx context.Context, from int64) error {
 	if err := u.root().checkMarker(ctx, u.current()); err != nil {
@@ -121,7 +128,7 @@ func (u *uploader) upload(ctx context.Context, from int64) error {
 			break
 		}
 		if end, failure = u.cuts[i].read(ctx, u.Tier, begin, stop); end == begin {
-			failure = cmp.Or(failure, errors.New("the log ends inside a record"))
+			failure = cmp.Or(failure, errInsideRecord)
 			break
 		}
 		to := end
@@ -150,20 +157,12 @@ func (u *uploader) upload(ctx context.Context, from int64) error {
 func (u *uploader) put(ctx context.Context, c *cut, from, to int64) (map[string]Ref, error) {
 	refs := map[string]Ref{}
 	for class, object := range c.objects(u.Tier) {
-		ref := object.ref
-		ref.From = from
-		ref.To = to
-		ref.Key = newKey(dataDir, class, from, to, u.generation)
+		object.name(class, from, to, u.generation)
 		// The same key again, so that a lost response leaves no orphan.
-		put := func() error {
-			body, revoke := object.body()
-			defer revoke()
-			return u.dir.put(ctx, ref.Key, body)
-		}
-		if !u.retry(ctx, uploadFailure, put) {
+		if !u.retry(ctx, uploadFailure, func() error { return object.put(ctx, u.dir) }) {
 			return nil, errDeposed
 		}
-		refs[class] = ref
+		refs[class] = object.ref
 	}
 	return refs, nil
 }
@@ -194,6 +193,6 @@ func (u *uploader) writeHead(ctx context.Context) error {
 	u.restorable.Store(s.time)
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.heads = append(u.heads, writtenHead{seq: m.Seq, at: u.o.now()})
+	u.heads = append(u.heads, writtenHead{key: key, seq: m.Seq, at: u.o.now()})
 	return nil
 }

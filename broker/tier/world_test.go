@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net/netip"
 	"strings"
@@ -17,6 +18,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/crashtest"
+	"rmq/internal/evidence"
 	"rmq/internal/objectstore"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
@@ -115,6 +117,7 @@ func (w *world) start(disk *vfstest.Heap, tune ...func(*Options, *engine.Options
 		Hidden:      func(topic string) bool { return topic == message.TopicTables },
 		Tables:      func([]engine.QueueOffset) ([]Table, error) { return nil, nil },
 		ObjectBytes: 4 << 10, HeadPeriod: 20 * time.Millisecond, Patience: time.Minute,
+		Logger:  evidence.Counting(slog.New(slog.DiscardHandler)),
 		Uploads: 1 + w.rng.IntN(3),
 		now:     w.now, tick: time.Millisecond, listPages: 2,
 	}

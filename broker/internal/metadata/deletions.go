@@ -24,7 +24,7 @@ import (
 //
 // Removing is idempotent. A node repeats it at each start, because its queues may have been rebuilt from the log.
 
-// The table of deletions is kept in the log only. Earlier releases ignore it.
+// The table of deletions is kept in the log, and with a bucket in a file too. Earlier releases ignore it.
 const (
 	DeletionsName  = "deletedTopics"
 	deletionsTable = "deletedTopicTable"

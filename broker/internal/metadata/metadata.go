@@ -75,6 +75,9 @@ func New(n *node.Node, log *tables.Log) *Service {
 		Reset:     func() { _ = svc.Deletions.takeIn([]byte("{}"), true) }, // that text has no damage
 		Confirmed: true,
 		LogOnly:   true,
+		Backed:    func() bool { return n.Conf().Tiered() }, // deleted messages stay in the bucket for longer than in the log
+		Progress:  true,                                     // a file that is ahead of the log deletes nothing
+		Eager:     true,
 	})
 	return svc
 }

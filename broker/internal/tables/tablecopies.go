@@ -80,7 +80,8 @@ func (l *Log) exportLocked(t *keptTable) error {
 
 // snapshot returns the table with its origin, or nil if the file needs no change. Called with t.file.mu held.
 func (t *keptTable) snapshot() (from Origin, doc []byte) {
-	if t.spec.LogOnly || t.spec.OwnFile {
+	backed := t.spec.Backed != nil && t.spec.Backed()
+	if t.spec.LogOnly && !backed || t.spec.OwnFile {
 		return from, nil
 	}
 

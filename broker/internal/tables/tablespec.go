@@ -23,6 +23,8 @@ type Spec struct {
 	ConfirmedWhole bool
 	// LogOnly is set if the table has no file, because no other broker would read it.
 	LogOnly bool
+	// Backed reports whether a LogOnly table needs a file all the same, for a downgrade that lets its records expire.
+	Backed func() bool
 	// OwnFile is set if the feature writes the file itself, because that has more than the log.
 	OwnFile bool
 	// Secret is set if the table is encrypted in the log.

@@ -12,6 +12,9 @@ type PromoteResponse struct {
 	LastSeen int64 `ext:"lastSeen"` // end of the old master's log, from its last frame
 	AgeMS    int64 `ext:"ageMs"`    // how long ago that was; -1: never
 	MayLose  int64 `ext:"mayLose"`  // bytes that may be lost; -1: unknown
+
+	// Bucket is a remark for the operator if the bucket has, or may have, messages that the new master lacks.
+	Bucket string `ext:"bucket"`
 }
 
 // ConfigHeader is the header of GET_BROKER_CONFIG and GET_NAMESRV_CONFIG. Apache's have none.

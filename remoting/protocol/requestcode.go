@@ -199,6 +199,8 @@ const (
 	RequestForwardFor      RequestCode = 930030 // FORWARD_FOR
 	RequestCancelPop       RequestCode = 930031 // CANCEL_POP
 	RequestScrub           RequestCode = 930040 // SCRUB
+	RequestGiveUpObject    RequestCode = 930050 // GIVE_UP_OBJECT
+	RequestRenewBucket     RequestCode = 930051 // RENEW_BUCKET
 )
 
 var requestCodeNames = map[RequestCode]string{
@@ -334,6 +336,8 @@ var requestCodeNames = map[RequestCode]string{
 	RequestForwardFor:                           "FORWARD_FOR",
 	RequestCancelPop:                            "CANCEL_POP",
 	RequestScrub:                                "SCRUB",
+	RequestGiveUpObject:                         "GIVE_UP_OBJECT",
+	RequestRenewBucket:                          "RENEW_BUCKET",
 	RequestDeleteTopicList:                      "DELETE_TOPIC_LIST",
 	RequestResetMasterFlushOffset:               "RESET_MASTER_FLUSH_OFFSET",
 	RequestControllerAlterSyncStateSet:          "CONTROLLER_ALTER_SYNC_STATE_SET",

@@ -482,6 +482,8 @@ func TestRestore(t *testing.T) {
 				require.NoError(t, err)
 				_, err = Restore(t.Context(), BucketOptions{Config: all[0].Get()})
 				require.ErrorIs(t, err, storetool.ErrExists)
+				// The other members of a raft group lack this file, and must move consumers back too.
+				require.NoError(t, os.Remove(path.Join(all[0].Get().MetaDir(), "consumerBounds.json")))
 				nodes = startNodes(t, all)
 				return connect(t, nodes[0])
 			}

@@ -36,6 +36,8 @@ type Service struct {
 
 	leavings  rpc.Slot[leavings]
 	Inherited int64 // the end of the log when this node began to lead
+
+	restored restoration
 }
 
 // New makes the feature and registers its tables.

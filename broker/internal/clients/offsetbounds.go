@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
+	"sync"
 	"time"
 
 	"rmq/broker/internal/names"
@@ -44,15 +45,52 @@ func BoundsAt(pos int64, until time.Time) []byte {
 	return doc
 }
 
+// RestoreTime is the time after a restore within which a new leader moves running consumers back to the end of their queues.
+const RestoreTime = time.Hour
+
+// restoration is the last restore from a bucket, which every node learns from the log.
+type restoration struct {
+	mu sync.Mutex // held over bind
+	takeover
+	bound bool // bind has run
+}
+
+// Restored records that a restore has begun the log at pos.
+func (svc *Service) Restored(pos int64, at time.Time) {
+	r := &svc.restored
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.Pos == pos {
+		return
+	}
+	r.takeover = takeover{Until: at.Add(RestoreTime), Pos: pos}
+	// A member that is elected as soon as it is filled reads its metadata after bind.
+	if now := svc.Clock(); r.bound && now.Before(r.Until) {
+		b := &bounds{until: now.Add(boundTime), takeovers: []takeover{r.takeover}, end: svc.EndsAt}
+		if old := svc.Offsets.bounded(); old != nil {
+			b.takeovers = append(b.takeovers, old.takeovers...)
+		}
+		svc.Offsets.bounds.Store(b)
+	}
+}
+
 // bind gives the queues their bounds if this log may lack messages that consumers have received, or may have lacked
 // them under a recent earlier process. inherited is the end of the log when this node began to lead.
 func (svc *Service) bind(inherited int64) {
+	r := &svc.restored
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.bound = true
+
 	var takeovers []takeover
 	parse := func(doc []byte) error {
 		return json.Unmarshal(doc, &takeovers)
 	}
 	if err := svc.tables.Load(BoundsName, parse); err != nil {
 		svc.Log.Warn("consumers that were away may pass over messages", "err", err)
+	}
+	if len(takeovers) == 0 || takeovers[0].Pos != r.Pos {
+		takeovers = slices.Insert(takeovers, 0, r.takeover) // without a restore it has expired
 	}
 	now := svc.Clock()
 	takeovers = slices.DeleteFunc(takeovers, func(t takeover) bool {
@@ -76,7 +114,7 @@ func (svc *Service) bind(inherited int64) {
 
 	// A node that dies right after its promotion has saved no takeover, so add one for the last promotion. It does no
 	// harm to groups that have come back since: they have committed beyond that position.
-	promoted := svc.promotedAt()
+	promoted := svc.PromotedAt()
 	atPromotion := func(t takeover) bool {
 		return t.Pos == promoted
 	}
@@ -96,8 +134,8 @@ func (svc *Service) bind(inherited int64) {
 	}
 }
 
-// promotedAt returns the end of the log at the last promotion of a slave, below 0 if there was none.
-func (svc *Service) promotedAt() int64 {
+// PromotedAt returns the end of the log at the last promotion of a slave, below 0 if there was none.
+func (svc *Service) PromotedAt() int64 {
 	log := svc.Can.Chronicle
 	if log == nil || svc.Elects() {
 		return -1

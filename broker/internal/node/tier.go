@@ -1,16 +1,19 @@
 package node
 
 import (
+	"context"
+
 	"rmq/broker/tier"
 )
 
-// Tier is the bucket of a node, see package tier. None of these methods waits for it; the reads of [Node.Store] may.
+// Tier is the bucket of a node, see package tier. Only Compare waits for it; the reads of [Node.Store] may.
 type Tier interface {
 	// Local returns the store without the bucket.
 	Local() Store
 	// Start returns the position of the oldest message in the bucket or the log.
 	Start() int64
 	Stats() tier.Stats
+	Compare(ctx context.Context) (tier.Lack, error)
 	ColdBytes(topic string, queue int32) int64
 	TimeNear(topic string, queue int32, offset int64) int64
 }

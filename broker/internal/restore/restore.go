@@ -166,9 +166,6 @@ func (r *restoration) checkRetention(h *tier.Head) error {
 // messages must not find new ones.
 const gapBytes = 1 << 40
 
-// boundTime is the time within which the broker must start for running consumers to be moved back to the end of their queues.
-const boundTime = time.Hour
-
 func (r *restoration) run(ctx context.Context, h *tier.Head) (err error) {
 	c := r.c
 	if err := errors.Join(r.fs.MkdirAll(r.mark(), 0o700), r.fs.SyncFS(c.StorePathRootDir)); err != nil {
@@ -206,8 +203,9 @@ func (r *restoration) write(ctx context.Context, h *tier.Head) error {
 	if err := write(ctx, h, start, records); err != nil {
 		return err
 	}
+	// Brokers of earlier releases do not take the bound from the manifest.
 	files := tables.NewFileMetaLog(r.fs, c.MetaDir(), nil)
-	if err := files.Save(clients.BoundsName, clients.BoundsAt(start, time.Now().Add(boundTime))); err != nil {
+	if err := files.Save(clients.BoundsName, clients.BoundsAt(start, time.Now().Add(clients.RestoreTime))); err != nil {
 		return err
 	}
 	return r.fs.SyncFS(c.StorePathRootDir)
@@ -241,9 +239,7 @@ func (r *restoration) records(h *tier.Head, start int64) (all []record, err erro
 	}
 	// Nothing reads the host of these records, and the name of the broker may not resolve yet.
 	host := netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
-	m := *h.Manifest
-	m.End = start
-	m.Restorable = h.Time
+	m := h.Restored(start, time.Now())
 	for _, t := range append(h.Tables, tier.Table{Queue: tiering.TableQueue, Texts: [][]byte{m.Encode()}}) {
 		o := tablelog.Options{Host: host, Queue: t.Queue, PartBytes: tables.TablePartBytes(int64(r.c.FileSizeCommitLog))}
 		records, err := tablelog.Records(o, next[t.Queue], t.Texts)

@@ -31,6 +31,10 @@ func (svc *Service) promote(x *rpc.Exchange, h *protocol.PromoteHeader) error {
 
 	ctx, cancel := context.WithTimeout(context.Background(), changeWait)
 	defer cancel()
+	bucket, hasMore := svc.compareBucket(ctx)
+	if hasMore && !h.AcceptLoss {
+		return reject.New(protocol.ResponseSystemError, bucket+"; to promote this node without them, use --accept-loss")
+	}
 	r, err := log.Promote(ctx, h.AcceptLoss)
 	if err != nil {
 		return err
@@ -41,7 +45,27 @@ func (svc *Service) promote(x *rpc.Exchange, h *protocol.PromoteHeader) error {
 		LastSeen: r.LastSeen,
 		AgeMS:    r.AgeMS,
 		MayLose:  r.MayLose,
+		Bucket:   bucket,
 	})
+}
+
+// bucketWait bounds the comparison with the bucket, whose outage must not prevent a failover. The new master repeats it.
+const bucketWait = time.Second
+
+// compareBucket returns a remark for the operator, unless this node is known to have all messages of its bucket.
+func (svc *Service) compareBucket(ctx context.Context) (remark string, hasMore bool) {
+	if svc.Tier == nil || svc.Leads() {
+		return "", false
+	}
+	ctx, cancel := context.WithTimeout(ctx, bucketWait)
+	defer cancel()
+	switch lack, err := svc.Tier.Compare(ctx); {
+	case err != nil:
+		return "the bucket cannot be read, and may have messages that this node lacks: " + err.Error(), false
+	case lack.Messages > 0:
+		return lack.String(), true
+	}
+	return "", false
 }
 
 // notInMode rejects an operation that the configured replication mode lacks.

@@ -11,7 +11,7 @@ import (
 func (svc *Service) LoadManifest(ctx context.Context) error {
 	var m *tier.Manifest
 	err := svc.tables.Load(TableName, func(text []byte) (err error) {
-		m, err = tier.ParseManifest(text)
+		m, err = svc.parse(text)
 		return err
 	})
 	if err != nil {

@@ -42,8 +42,16 @@ type bucket struct {
 func (b bucket) Local() node.Store { return b.local }
 
 func (b bucket) Start() int64 {
-	if m := b.Manifest(); m != nil {
-		return min(m.Sum().From, b.local.Min())
+	start := b.local.Min()
+	m := b.Manifest()
+	if m == nil {
+		return start
 	}
-	return b.local.Min()
+	// The trash counts too: the pages of a deleted topic would be revived if its deletion were forgotten.
+	for _, x := range m.Trash {
+		if x.Page != nil {
+			start = min(start, x.Page.From)
+		}
+	}
+	return min(start, m.Sum().From)
 }

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/broker/internal/clients"
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/metadata"
@@ -40,8 +41,9 @@ const (
 type Service struct {
 	feature.Base
 	*node.Node
-	tables *tables.Log
-	meta   *metadata.Service
+	tables  *tables.Log
+	meta    *metadata.Service
+	clients *clients.Service
 
 	bucket     objectstore.Bucket // nil without a bucket
 	tier       *tier.Tier         // likewise
@@ -57,8 +59,8 @@ type Service struct {
 }
 
 // New makes the feature and registers its table.
-func New(n *node.Node, log *tables.Log, meta *metadata.Service) *Service {
-	svc := &Service{Node: n, tables: log, meta: meta}
+func New(n *node.Node, log *tables.Log, meta *metadata.Service, members *clients.Service) *Service {
+	svc := &Service{Node: n, tables: log, meta: meta, clients: members}
 	log.Register(tables.Spec{
 		Name:       TableName,
 		Queue:      TableQueue,
@@ -133,6 +135,7 @@ func (svc *Service) Archive() (_ engine.Archive, err error) {
 		Tables:      svc.tablesAt,
 		TableQueue:  TableQueue,
 		Promotes:    Promotes(c),
+		PromotedAt:  svc.clients.PromotedAt,
 		ObjectBytes: int64(c.TierObjectBytes),
 		Uploads:     c.ObjectStoreUploads,
 		HeadPeriod:  c.TierHeadPeriod,
@@ -225,6 +228,15 @@ func (svc *Service) Load() error {
 	return nil
 }
 
+// parse reads a manifest, and passes on the restore that it records.
+func (svc *Service) parse(text []byte) (*tier.Manifest, error) {
+	m, err := tier.ParseManifest(text)
+	if m != nil && m.Restored != nil {
+		svc.clients.Restored(m.Restored.Pos, time.UnixMilli(m.Restored.Time))
+	}
+	return m, err
+}
+
 // checkUnused returns an error if a broker without a bucket would hide messages that m names.
 func (svc *Service) checkUnused(m *tier.Manifest) error {
 	svc.Absent.Store(svc.absent(m))
@@ -240,7 +252,7 @@ func (svc *Service) checkUnused(m *tier.Manifest) error {
 
 // follow takes the manifest that another node has committed.
 func (svc *Service) follow(text []byte) error {
-	m, err := tier.ParseManifest(text)
+	m, err := svc.parse(text)
 	switch {
 	case err != nil:
 		return err

@@ -35,6 +35,7 @@ bucket:
   prefix: ""
   hours: 72 # the retention of topics without the attribute reserve.time
   restore: false # helm install fills new volumes from the bucket; an upgrade ignores it
+  heads: {} # by broker name, if the restore asks for a --head: {broker-a: KEY}
 
 namesrv:
   replicas: 2

@@ -114,8 +114,8 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "A copy of {{ $labels.node_id }} has written to its bucket, so expired objects are not deleted"
-          action: "Stop the copy for good, delete the objects in the directory heads that the log names, and restart this broker."
+          summary: "A copy or former master of {{ $labels.node_id }} has written to its bucket, so expired objects are not deleted"
+          action: "Its log says what a restore would bring back. To give that up, stop the copy, delete the objects in the directory heads that the log names, and restart this broker."
       - alert: RmqCertificateExpires
         expr: rmq_certificate_expiry_timestamp_seconds - time() < 14 * 86400 or rocketmq_namesrv_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

@@ -59,6 +59,9 @@ spec:
       containers:
         - name: restore
           command: [mqadmin, store, restore, -c, /etc/rmq/chart/{{ $first }}.conf]
+          {{- with get ($.Values.bucket.heads | default dict) $group.brokerName }}
+          args: [--head, {{ quote . }}]
+          {{- end }}
           resources: {{ toJson $.Values.broker.resources }}
           {{- include "rmq.container" (dict "Values" $.Values "Release" $.Release "Chart" $.Chart "bucketKeys" true) | nindent 10 }}
             - {name: config, mountPath: /etc/rmq/chart, readOnly: true}

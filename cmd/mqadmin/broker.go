@@ -34,6 +34,7 @@ func brokerCommands() []command {
 		{"deleteExpiredCommitLog", "Delete files of the log past their time",
 			clean("expired log files", (*client.Admin).DeleteExpiredCommitLog)},
 		{"scrub", "Show or start the check of all stored data for corruption", scrub},
+		{"bucket", "Give up a lost object of the bucket, or replace a lost bucket", bucket},
 		{"haStatus", "Show how the replicas of a broker keep up", haStatus},
 	}
 }

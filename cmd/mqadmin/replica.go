@@ -239,6 +239,7 @@ type promoted struct {
 	LastSeen int64  `json:"lastSeen"`
 	AgeMS    int64  `json:"ageMs"`
 	MayLose  int64  `json:"mayLose"`
+	Bucket   string `json:"bucket,omitempty"`
 }
 
 func (r promoted) text(p *page) {
@@ -259,6 +260,9 @@ func (r promoted) text(p *page) {
 	default:
 		p.line("#MayLose\t%d bytes", r.MayLose)
 	}
+	if r.Bucket != "" {
+		p.line("#Bucket\t%s", r.Bucket)
+	}
 	p.line("Stop the old master, or start it as a slave: until it hears of the new epoch both take messages.")
 }
 
@@ -277,6 +281,7 @@ func promote(f *flags) action {
 			LastSeen: r.LastSeen,
 			AgeMS:    r.AgeMS,
 			MayLose:  r.MayLose,
+			Bucket:   r.Bucket,
 		}, nil
 	}
 }

@@ -49,7 +49,8 @@ func newRestoreCmd(stdout io.Writer) *cobra.Command {
 		Long: `Make a new store from the bucket of a broker that has lost all its disks.
 
 FILE is the configuration of a single node, a master, or one member of a raft group. The result goes to its storePathRootDir.
-Then start all nodes: the others start empty, and are filled. While any node has its disk, start that one instead.
+Then start all nodes: the others start empty, and are filled.
+While any node has its disk, start that one first: 'mqadmin promote' and its log report if the bucket has more.
 
 Topics, consumer groups, offsets, users and pending messages are as of the newest head, which is about a minute old at most.
 Messages stay in the bucket and keep their ids. Those of lite topics are lost. The bucket is only read.`,

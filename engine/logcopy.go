@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 
+	"rmq/internal/resume"
 	"rmq/message"
 )
 
@@ -223,7 +224,7 @@ func (c *logCopy) nextSound(from, to, limit int64) (int64, bool) {
 			continue
 		}
 		i := 0
-		for i < n && !c.l.mayBegin(b[i:], pos+int64(i)) {
+		for i < n && !c.l.mayBegin(b[i:], pos+int64(i)) && !resume.Carries(b[i:], pos+int64(i)) {
 			i++
 		}
 		pos += int64(i)
@@ -231,36 +232,31 @@ func (c *logCopy) nextSound(from, to, limit int64) (int64, bool) {
 			if _, err := c.frameAt(pos, limit); err == nil {
 				return pos, true
 			}
-			pos++
+			pos = c.resumable(pos, limit).Skip(pos)
 		}
 	}
 	return to, false
 }
 
-// afterCorrupt returns where the search for a sound frame begins after the corrupt one at pos. It skips that frame if
-// its length can be trusted, because a producer may have put something into a body that looks like a frame.
+// afterCorrupt returns where the search for a sound frame begins after the corrupt one at pos.
 func (c *logCopy) afterCorrupt(pos, limit int64) int64 {
-	l := c.l
-	b := c.bytes(pos, headBytes, limit)
-	n := message.RecordSize(b)
-	if l.units != nil {
-		if _, err := l.units.Unit(b, pos); err != nil || !l.mayBegin(b, pos) {
-			return pos + 1
-		}
+	return c.resumable(pos, limit).After(pos)
+}
+
+// resumable returns the segment of pos for the rule that passes over corrupt frames.
+func (c *logCopy) resumable(pos, limit int64) resume.Log {
+	log := resume.Log{
+		Limit: min(limit, c.l.segmentEnd(pos)),
+		Bytes: func(pos int64, n int) []byte { return c.bytes(pos, n, limit) },
+		Sound: func(pos int64) bool {
+			_, err := c.frameAt(pos, limit)
+			return err == nil
+		},
 	}
-	end := pos + int64(n)
-	if n < int(l.minFrameBytes()) || n > maxMergeBytes || end > min(limit, l.segmentEnd(pos)) {
-		return pos + 1
+	if c.l.units != nil {
+		log.Unit = c.l.units.Unit
 	}
-	if l.units == nil && message.ParseRecord(c.bytes(pos, n, limit), &c.rec) != nil {
-		return pos + 1
-	}
-	// A misdirected page has sound lengths too, of another place.
-	ownPlace := l.units == nil && c.rec.PhysicalOffset == pos
-	if _, err := c.frameAt(end, limit); err != nil && !ownPlace {
-		return pos + 1
-	}
-	return end
+	return log
 }
 
 // mayBegin reports whether the 8 or more bytes in b look like the start of a frame.

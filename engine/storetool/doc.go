@@ -7,7 +7,8 @@
 // opinion. Repair uses the same reader to find the corrupt records, replaces them by fillers, and lets the engine derive
 // queues and index from the result ([engine.Derive]). Nothing is ever deleted because it could not be read.
 //
-// log.go walks the log. verify.go drives the checks in queues.go, index.go and sums.go. A repair finds the holes in
+// log.go walks the log, and passes corruption by the rule of the engine (package resume).
+// verify.go drives the checks in queues.go, index.go and sums.go. A repair finds the holes in
 // repairplan.go, closes them and names the loss in repairfill.go, and moves files in repaircopy.go.
 // leftout.go has the evidence on which a copy may lack a record, and baddisk.go confirms the reads behind it.
 package storetool

@@ -2,6 +2,7 @@ package storetool
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"os"
 
 	"rmq/engine"
+	"rmq/internal/resume"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -161,10 +163,7 @@ func (w *walker) segment(pos, segEnd int64) error {
 			if w.open == nil {
 				w.open = &damage{from: pos, err: err}
 			}
-			if f, ok := w.f.(badFile); ok {
-				f.doubt(w.buf[:w.n], w.start-w.seg.start)
-			}
-			if pos, err = w.resync(pos+1, have); err != nil {
+			if pos, err = w.afterCorrupt(pos, have); err != nil {
 				return err
 			}
 			if pos < 0 {
@@ -414,31 +413,60 @@ func (w *walker) at(pos, have int64, need int) ([]byte, error) {
 	return w.buf[:n], nil
 }
 
-// magics are the bytes of message.MagicV1 and message.MagicV2.
-var magics = [][]byte{
-	{0xDA, 0xA3, 0x20, 0xA7},
-	{0xDA, 0xA3, 0x20, 0xAB},
-}
-
 // candidate returns the first offset in b, which is at pos, at which a record or a unit may begin, or else len(b).
 func (w *walker) candidate(b []byte, pos int64) int {
-	at := len(b)
-	if w.units == nil {
-		for _, m := range magics {
-			if k := bytes.Index(b[4:], m); k >= 0 {
-				at = min(at, k)
+	for i := 0; i+8 <= len(b); i++ {
+		const span = pageBytes + resume.PeekBytes
+		switch {
+		case i%pageBytes == 0 && len(b) >= i+span && allZero(b[i:i+span]):
+			i += pageBytes - 1
+		case message.IsRecord(b[i:]) || resume.Carries(b[i:], pos+int64(i)):
+			return i
+		case w.units != nil:
+			if n, _ := w.units.Unit(b[i:], pos+int64(i)); n > 0 {
+				return i
 			}
 		}
-		return at
 	}
-	for i := 0; i+8 <= len(b); i++ {
-		if i%pageBytes == 0 && len(b) >= i+pageBytes+8 && allZero(b[i:i+pageBytes+8]) {
-			i += pageBytes - 1
-		} else if n, _ := w.units.Unit(b[i:], pos+int64(i)); n > 0 {
-			return i
-		}
+	return len(b)
+}
+
+// pass returns the position after the corrupt bytes at pos, by a rule of package resume.
+func (w *walker) pass(rule func(resume.Log, int64) int64, pos, have int64) (next int64, failed error) {
+	log := resume.Log{
+		Limit: have,
+		Bytes: func(pos int64, n int) []byte {
+			b, err := w.at(pos, have, n)
+			failed = cmp.Or(failed, err)
+			return b
+		},
+		Sound: func(pos int64) bool {
+			w.unitEnd = 0
+			_, _, err := w.frame(pos, have, &message.Record{})
+			if errors.As(err, new(*os.PathError)) {
+				failed = err
+			}
+			return err == nil
+		},
 	}
-	return at
+	if w.units != nil {
+		log.Unit = w.units.Unit
+	}
+	next = rule(log, pos)
+	w.unitEnd = 0
+	return next, failed
+}
+
+// afterCorrupt is resync after the corrupt frame at pos.
+func (w *walker) afterCorrupt(pos, have int64) (int64, error) {
+	if f, ok := w.f.(badFile); ok {
+		f.doubt(w.buf[:w.n], w.start-w.seg.start)
+	}
+	pos, err := w.pass(resume.Log.After, pos, have)
+	if err != nil {
+		return 0, err
+	}
+	return w.resync(pos, have)
 }
 
 // resync returns the position of the next intact record or unit in the file, or -1 if there is none.
@@ -467,7 +495,7 @@ func (w *walker) resync(pos, have int64) (int64, error) {
 
 		at := w.candidate(b, pos)
 		if at == len(b) {
-			pos += int64(max(len(b)-7, 1)) // keep seven bytes: a size and a magic may cross the end of b
+			pos += int64(max(len(b)-resume.PeekBytes+1, 1)) // the head of a record may cross the end of b
 			continue
 		}
 
@@ -482,7 +510,9 @@ func (w *walker) resync(pos, have int64) (int64, error) {
 		if errors.As(err, new(*os.PathError)) {
 			return 0, err
 		}
-		pos++
+		if pos, err = w.pass(resume.Log.Skip, pos, have); err != nil {
+			return 0, err
+		}
 	}
 	return -1, nil
 }

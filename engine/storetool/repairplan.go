@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"rmq/engine/format"
+	"rmq/internal/resume"
 	"rmq/message"
 )
 
@@ -238,11 +239,10 @@ func (r *repairer) readClaims(d damage) error {
 		return err
 	}
 
-	n := len(b)
+	log := resume.InRecords(b, d.from)
 	var rec message.Record
-	for i := range n {
-		pos := d.from + int64(i)
-		if message.IsRecord(b[i:n]) && message.ParseRecord(b[i:n], &rec) == nil && rec.PhysicalOffset == pos && queued(&rec) {
+	for pos := d.from; pos < log.Limit; pos = log.After(pos) {
+		if message.ParseRecord(b[pos-d.from:], &rec) == nil && rec.PhysicalOffset == pos && queued(&rec) {
 			r.claims = append(r.claims, claim{queueKey{string(rec.Topic), rec.QueueID}, rec.QueueOffset, pos})
 		}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"rmq/auth"
 	"rmq/broker/internal/convert"
+	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/restore"
 	"rmq/broker/internal/rpc"
 	"rmq/engine/storetool"
@@ -73,4 +74,14 @@ func Rights() map[protocol.RequestCode]auth.Right {
 // blank returns a broker that cannot start. It has the routes and tables of every broker.
 func blank() *Broker {
 	return assemble(Options{})
+}
+
+// CheckTopicAttributes returns an error if a new topic cannot have these attributes. Their keys have no sign.
+func CheckTopicAttributes(attributes map[string]string) error {
+	changes := map[string]string{}
+	for key, value := range attributes {
+		changes["+"+key] = value
+	}
+	_, err := metadata.AlterAttributes(nil, changes)
+	return err
 }

@@ -1,11 +1,9 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strconv"
@@ -13,8 +11,9 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
-	"go.yaml.in/yaml/v3"
 
+	"rmq/broker"
+	"rmq/cmd/internal/yamldocs"
 	"rmq/internal/config"
 	"rmq/internal/overview"
 	"rmq/internal/run"
@@ -54,11 +53,16 @@ func readDeclared(file string) (*declared, error) {
 	if err != nil {
 		return nil, usage("%v", err)
 	}
-	var d declared
-	in := yaml.NewDecoder(bytes.NewReader(text))
-	in.KnownFields(true)
-	if err := in.Decode(&d); err != nil && !errors.Is(err, io.EOF) {
+	docs, err := yamldocs.All[declared](text)
+	if err != nil {
 		return nil, usage("%s: %v: the fields are in docs/OPERATIONS.md", file, err)
+	}
+	var d declared
+	for _, doc := range docs {
+		d.Brokers = append(d.Brokers, doc.Brokers...)
+		d.Topics = append(d.Topics, doc.Topics...)
+		d.Groups = append(d.Groups, doc.Groups...)
+		d.Users = append(d.Users, doc.Users...)
 	}
 
 	unnamed := slices.ContainsFunc(d.Topics, func(x declaredTopic) bool { return x.Name == "" }) ||
@@ -72,7 +76,45 @@ func readDeclared(file string) (*declared, error) {
 			return nil, usage("%s: %v", file, err)
 		}
 	}
+	if err := d.check(); err != nil {
+		return nil, usage("%s: %v", file, err)
+	}
 	return &d, nil
+}
+
+// check finds the entries that a broker would reject after those before them were applied.
+func (d *declared) check() error {
+	const most = 1 << 16
+	seen := listed{}
+	for _, x := range d.Topics {
+		if err := seen.add("topic", x.Name); err != nil {
+			return err
+		}
+		if n := x.Queues; n != nil && (*n < 1 || *n > most) {
+			return fmt.Errorf("topic %s has %d queues: use 1 to %d", x.Name, *n, most)
+		}
+		if err := broker.CheckTopicAttributes(x.Attributes); err != nil {
+			return fmt.Errorf("topic %s: %w", x.Name, err)
+		}
+	}
+	for _, x := range d.Groups {
+		if err := seen.add("group", x.Name); err != nil {
+			return err
+		}
+		if n := x.Retries; n != nil && (*n < -1 || *n > most) {
+			return fmt.Errorf("consumer group %s has %d retries: use -1 to %d", x.Name, *n, most)
+		}
+	}
+	for _, x := range d.Users {
+		acl := protocol.ACLInfo{Subject: subjectOf(x.Name)}
+		if len(x.Allow) > 0 {
+			acl.Policies = []protocol.PolicyInfo{x.policy()}
+		}
+		if err := seen.addUser(protocol.UserInfo{Username: x.Name, Password: x.password}, acl); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func apply(f *flags) action {

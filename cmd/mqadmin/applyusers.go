@@ -94,9 +94,8 @@ func (d *declared) applyUsers(ctx context.Context, t *tool, addr string) error {
 	return nil
 }
 
-// applyPolicies leaves the user with the declared policies only. It adds before it deletes, so that a right which stays
-// is never missing.
-func (u *declaredUser) applyPolicies(ctx context.Context, t *tool, addr string) error {
+// policy returns the declared rights of the user.
+func (u *declaredUser) policy() protocol.PolicyInfo {
 	actions := map[string][]string{} // by resource
 	for _, a := range u.Allow {
 		for _, resource := range a.Resources {
@@ -107,8 +106,15 @@ func (u *declaredUser) applyPolicies(ctx context.Context, t *tool, addr string) 
 	for resource, list := range actions {
 		policy.Entries = append(policy.Entries, protocol.PolicyEntryInfo{Resource: resource, Actions: list, Decision: "Allow"})
 	}
+	return policy
+}
+
+// applyPolicies leaves the user with the declared policies only. It adds before it deletes, so that a right which stays
+// is never missing.
+func (u *declaredUser) applyPolicies(ctx context.Context, t *tool, addr string) error {
+	policy := u.policy()
 	subject := subjectOf(u.Name)
-	if len(actions) > 0 {
+	if len(policy.Entries) > 0 {
 		acl := &protocol.ACLInfo{Policies: []protocol.PolicyInfo{policy}}
 		if err := t.ask(ctx, addr, protocol.RequestAuthCreateACL, &protocol.ACLHeader{Subject: subject}, acl, nil); err != nil {
 			return err

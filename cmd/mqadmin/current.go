@@ -161,28 +161,6 @@ func (s settings[T]) merged(
 	return all, nil
 }
 
-// read returns the entries of a file, and their names. table is the name of the list in a file of exportMetadata.
-func (s settings[T]) read(file, table string) (names []string, entries []entry, err error) {
-	// Report a field of the wrong type before any broker is changed.
-	if _, err := readList[*T](file, table); err != nil {
-		return nil, nil, err
-	}
-	if entries, err = readList[entry](file, table); err != nil {
-		return nil, nil, err
-	}
-
-	names = make([]string, len(entries))
-	for i, e := range entries {
-		maps.DeleteFunc(e, func(_ string, value json.RawMessage) bool {
-			return len(value) == 0 || string(value) == "null"
-		})
-		if json.Unmarshal(e[s.noun+"Name"], &names[i]) != nil || names[i] == "" {
-			return nil, nil, usage("%s: %s %d has no %sName", file, s.noun, i+1, s.noun)
-		}
-	}
-	return names, entries, nil
-}
-
 // update applies the flags of a command to one configuration.
 type update struct {
 	*flags

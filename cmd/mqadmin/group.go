@@ -180,7 +180,7 @@ func updateSubGroupList(f *flags) action {
 	to := f.needTarget("at")
 	file := f.need("filename", "f", "file of exportMetadata, or a JSON list of such consumer groups")
 	return func(ctx context.Context, t *tool) (any, error) {
-		names, entries, err := groupSettings.read(*file, "subscriptionGroupTable")
+		names, entries, err := groupSettings.read(t, *file, "subscriptionGroupTable")
 		if err != nil {
 			return nil, err
 		}

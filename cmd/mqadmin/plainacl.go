@@ -3,11 +3,14 @@ package main
 import (
 	"context"
 	"fmt"
+	"reflect"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"rmq/auth"
+	"rmq/cmd/internal/yamldocs"
 	"rmq/internal/config"
 	"rmq/remoting/protocol"
 )
@@ -16,6 +19,7 @@ import (
 type plainACL struct {
 	White    []string       `yaml:"globalWhiteRemoteAddresses"`
 	Accounts []plainAccount `yaml:"accounts"`
+	Version  yaml.Node      `yaml:"dataVersion"` // Apache's broker adds it
 }
 
 // plainAccount also takes a list for whiteRemoteAddress, as some guides write it.
@@ -23,14 +27,56 @@ type plainAccount struct{ auth.PlainAccount }
 
 // UnmarshalYAML implements yaml.Unmarshaler.
 func (a *plainAccount) UnmarshalYAML(n *yaml.Node) error {
+	known := fieldNames(reflect.TypeFor[auth.PlainAccount](), "yaml")
 	// The content of a mapping is key, value, key, value.
 	for i := 1; i < len(n.Content); i += 2 {
+		if key := n.Content[i-1]; key.Value != "<<" && !slices.Contains(known, key.Value) {
+			return fmt.Errorf("line %d: %w", key.Line, unknownField(key.Value, known))
+		}
 		var list []string
 		if n.Content[i-1].Value == "whiteRemoteAddress" && n.Content[i].Decode(&list) == nil {
 			n.Content[i] = &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: strings.Join(list, ",")}
 		}
 	}
 	return n.Decode(&a.PlainAccount)
+}
+
+// readPlainACL reads all documents of a file.
+func readPlainACL(file string) (all plainACL, err error) {
+	text, err := config.ReadText(file)
+	if err != nil {
+		return all, &usageError{err}
+	}
+	docs, err := yamldocs.All[plainACL](text)
+	if err != nil {
+		return all, usage("%s: is it a plain_acl.yml? %v", file, err)
+	}
+	for _, doc := range docs {
+		all.White = append(all.White, doc.White...)
+		all.Accounts = append(all.Accounts, doc.Accounts...)
+	}
+	if len(all.Accounts) == 0 {
+		return all, usage("%s: is it a plain_acl.yml? It has no accounts", file)
+	}
+	return all, nil
+}
+
+// checkExisting returns an error if the broker at addr has one of users with other settings. Creating a user that exists
+// changes nothing.
+func checkExisting(ctx context.Context, t *tool, addr string, users []protocol.UserInfo) error {
+	have, err := userNames(ctx, t, addr)
+	if err != nil && !isDenied(err) {
+		return err
+	}
+	for _, u := range users {
+		if !slices.Contains(have, u.Username) {
+			continue
+		}
+		if err := t.ask(ctx, addr, protocol.RequestAuthCreateUser, &protocol.UserHeader{Username: u.Username}, &u, nil); err != nil {
+			return fmt.Errorf("user %s: %w", u.Username, err)
+		}
+	}
+	return nil
 }
 
 // imported is the result of importing a plain_acl.yml.
@@ -56,18 +102,12 @@ func importACL(f *flags) action {
 	to := f.needTarget("at")
 	name := f.need("filename", "f", "the plain_acl.yml")
 	return func(ctx context.Context, t *tool) (any, error) {
-		text, err := config.ReadText(*name)
+		old, err := readPlainACL(*name)
 		if err != nil {
-			return nil, &usageError{err}
-		}
-		var old plainACL
-		if err := yaml.Unmarshal(text, &old); err != nil {
-			return nil, usage("%s: is it a plain_acl.yml? %v", *name, err)
-		}
-		if len(old.Accounts) == 0 {
-			return nil, usage("%s: is it a plain_acl.yml? It has no accounts", *name)
+			return nil, err
 		}
 
+		seen := listed{}
 		var users []protocol.UserInfo
 		var acls []protocol.ACLInfo
 		left := []string{}
@@ -77,12 +117,18 @@ func importACL(f *flags) action {
 		}
 		for _, a := range old.Accounts {
 			u, acl, no := a.Convert()
+			if err := seen.addUser(u, acl); err != nil {
+				return nil, usage("%s: %v", *name, err)
+			}
 			users = append(users, u)
 			acls = append(acls, acl)
 			left = append(left, no...)
 		}
 
 		res, err := perBroker(ctx, t, to.masters, "%s", func(addr string) error {
+			if err := checkExisting(ctx, t, addr, users); err != nil {
+				return err
+			}
 			for i, u := range users {
 				userHeader := &protocol.UserHeader{Username: u.Username}
 				err := t.ask(ctx, addr, protocol.RequestAuthCreateUser, userHeader, &u, nil)

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,7 +11,6 @@ import (
 	"strings"
 
 	"rmq/client"
-	"rmq/internal/config"
 	"rmq/internal/overview"
 	"rmq/remoting/protocol"
 )
@@ -246,7 +243,7 @@ func updateTopicList(f *flags) action {
 	to := f.needTarget("at")
 	file := f.need("filename", "f", "file of exportMetadata, or a JSON list of such topics")
 	return func(ctx context.Context, t *tool) (any, error) {
-		names, entries, err := topicSettings.read(*file, "topicConfigTable")
+		names, entries, err := topicSettings.read(t, *file, "topicConfigTable")
 		if err != nil {
 			return nil, err
 		}
@@ -259,41 +256,14 @@ func updateTopicList(f *flags) action {
 			}
 			for _, c := range topics {
 				c.Attributes = setAttributes(c.Attributes)
+				if c.WriteQueueNums > c.ReadQueueNums {
+					t.note("at %s topic %s gets %d queues to write and %d to read: "+
+						"messages in the others wait until readQueueNums is raised", addr, c.TopicName, c.WriteQueueNums, c.ReadQueueNums)
+				}
 			}
 			return t.admin.CreateTopics(ctx, addr, topics)
 		})
 	}
-}
-
-// readList reads a JSON array from a file, or the table of that name in a file of exportMetadata.
-func readList[T any](file, table string) ([]T, error) {
-	text, err := config.ReadText(file)
-	if err != nil {
-		return nil, usage("%v", err)
-	}
-
-	var list []T
-	isExport := bytes.HasPrefix(bytes.TrimSpace(text), []byte("{"))
-	if !isExport {
-		err = protocol.DecodeBody(text, &list)
-	} else {
-		tables := map[string]json.RawMessage{}
-		byName := map[string]T{}
-		err = protocol.DecodeBody(text, &tables)
-		if err == nil && tables[table] != nil {
-			err = protocol.DecodeBody(tables[table], &byName)
-		}
-		for _, name := range slices.Sorted(maps.Keys(byName)) {
-			list = append(list, byName[name])
-		}
-	}
-	if err != nil {
-		return nil, usage("%s: %v", file, err)
-	}
-	if len(list) == 0 {
-		return nil, usage("%s: the list is empty", file)
-	}
-	return list, nil
 }
 
 // setAttributes turns attributes into changes that set them: it adds "+" to every name that has no sign.
@@ -389,22 +359,58 @@ func updateOrderConf(f *flags) action {
 
 func deleteTopicList(f *flags) action {
 	cluster := f.need("cluster-name", "c", "cluster to delete them from")
-	file := f.need("filename", "f", "file with the name of one topic on each line")
+	file := f.need("filename", "f", "file with the name of one topic on each line; # begins a comment")
 	return func(ctx context.Context, t *tool) (any, error) {
-		text, err := config.ReadText(*file)
+		topics, err := readTopicNames(*file)
 		if err != nil {
-			return nil, usage("%v", err)
+			return nil, err
 		}
-		topics := strings.Fields(string(text))
-		if len(topics) == 0 {
-			return nil, usage("%s: the list is empty", *file)
+		missing, err := checkDeletable(ctx, t, *cluster, topics)
+		if err != nil {
+			return nil, err
+		}
+		// A missing topic is no error, and may have a route: an interrupted run can be repeated.
+		for _, topic := range missing {
+			t.note("topic %s does not exist in cluster %s", topic, *cluster)
 		}
 		if err := t.admin.DeleteTopics(ctx, *cluster, topics); err != nil {
 			return nil, err
 		}
-		data := map[string]any{"topics": len(topics), "cluster": *cluster}
-		return newReport(data, "delete %d topics from cluster [%s] success.", len(topics), *cluster), nil
+		n := len(topics) - len(missing)
+		data := map[string]any{"topics": n, "cluster": *cluster}
+		return newReport(data, "delete %d topics from cluster [%s] success.", n, *cluster), nil
 	}
+}
+
+// checkDeletable rejects system topics, and returns the topics that no master has. The right to delete is enough: it
+// leaves out the checks for which this user may not read.
+func checkDeletable(ctx context.Context, t *tool, cluster string, topics []string) (missing []string, err error) {
+	masters, err := clusterMasters(ctx, t, cluster, nil)
+	if err != nil {
+		return nil, err
+	}
+	system, err := t.admin.SystemTopics(ctx)
+	if err != nil && !isDenied(err) {
+		return nil, err
+	}
+	for _, topic := range topics {
+		if slices.Contains(system, topic) || strings.HasPrefix(topic, "rmq_sys_") {
+			return nil, usage("%s is a system topic, so nothing is deleted: take it off the list", topic)
+		}
+	}
+
+	missing = slices.Clone(topics)
+	for _, m := range masters {
+		has, err := topicSettings.all(ctx, t.admin, m.Addr)
+		if isDenied(err) {
+			return nil, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		missing = slices.DeleteFunc(missing, func(topic string) bool { return has[topic] != nil })
+	}
+	return missing, nil
 }
 
 func deleteTopic(f *flags) action {

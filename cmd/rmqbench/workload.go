@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"rmq/bench"
+	"rmq/cmd/internal/yamldocs"
 	"rmq/internal/config"
 )
 
@@ -73,7 +74,7 @@ func readWorkload(path string) (*ombWorkload, error) {
 		return nil, usage("--workload: %v: name a workload file of the OpenMessaging Benchmark", err)
 	}
 	var doc yaml.Node
-	if err := yaml.Unmarshal(text, &doc); err != nil {
+	if err := yamldocs.One(text, &doc); err != nil {
 		return nil, usage("--workload=%s: %s", path, yamlError(err))
 	}
 	if len(doc.Content) == 0 || doc.Content[0].Kind != yaml.MappingNode {

@@ -106,7 +106,7 @@ func fromWindows(s string) string {
 }
 
 // ReadText reads a file that people write, such as one with passwords. It returns UTF-8 with plain blanks, and without
-// a byte order mark or other invisible characters.
+// a byte order mark or other invisible characters. A bare CR ends a line, and becomes LF.
 func ReadText(name string) ([]byte, error) {
 	text, err := os.ReadFile(name)
 	if err != nil {
@@ -117,6 +117,11 @@ func ReadText(name string) ([]byte, error) {
 	}
 	if !utf8.Valid(text) {
 		text = []byte(fromWindows(string(text)))
+	}
+	for i, c := range text {
+		if c == '\r' && !bytes.HasPrefix(text[i+1:], []byte("\n")) {
+			text[i] = '\n'
+		}
 	}
 	return bytes.Map(func(r rune) rune {
 		if r > 0x80 && isBlank(r) {

@@ -9,9 +9,8 @@ import (
 	"path/filepath"
 	"regexp"
 
-	"go.yaml.in/yaml/v3"
-
 	"rmq/auth"
+	"rmq/cmd/internal/yamldocs"
 	"rmq/internal/config"
 )
 
@@ -50,7 +49,7 @@ func Load(name string) (auth.Credentials, error) {
 	const form = "write the lines accessKey: NAME and secretKey: PASSWORD"
 	text = fullWidthColon.ReplaceAll(text, []byte("$1: "))
 	// Drop the parser's error: it names Go types, and may contain the password.
-	if yaml.Unmarshal(text, &keys) != nil {
+	if yamldocs.One(text, &keys) != nil {
 		return auth.Credentials{}, fmt.Errorf("credentials: %s cannot be read: %s", name, form)
 	}
 

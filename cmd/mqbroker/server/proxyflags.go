@@ -116,7 +116,7 @@ func (p *proxyFlags) readFile() error {
 	if p.file == "" {
 		return nil
 	}
-	text, err := os.ReadFile(p.file)
+	text, err := config.ReadText(p.file)
 	if err != nil {
 		return fmt.Errorf("read -pc: %w", err)
 	}

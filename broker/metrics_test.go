@@ -56,6 +56,7 @@ func TestMetrics(t *testing.T) {
 		"rocketmq_topic_number", "rocketmq_consumer_group_number", "rocketmq_throughput_in_total", "rocketmq_throughput_out_total",
 		"rocketmq_consumer_lag_latency", "rocketmq_consumer_inflight_messages", "rocketmq_consumer_queueing_latency", "rocketmq_consumer_ready_messages",
 		"rocketmq_storage_size", "rocketmq_storage_flush_behind_bytes", "rocketmq_storage_dispatch_behind_bytes", "rocketmq_storage_message_reserve_time",
+		"rmq_disk_dir_used_ratio",
 		"rmq_disk_used_ratio", "rmq_disk_free_bytes", "rmq_replication_in_sync_replicas", "rmq_replication_connected_replicas",
 		"rmq_log_position_bytes", "rmq_log_max_unflushed_bytes", "rmq_replication_epoch",
 		"rmq_replication_confirm_bytes", "rmq_processor_queue_wait_seconds", "process_resident_memory_bytes",

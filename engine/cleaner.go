@@ -39,6 +39,8 @@ const (
 	firstClean   = 60 * time.Second // for this long after the start, only a disk level or a request removes segments
 	manualRounds = 20               // rounds that one call of DeleteExpired is good for
 	neverExpires = 200 * 365 * 24   // hours
+
+	maxWarnPercent = 90
 )
 
 func (o *RetentionOptions) ensureDefaults() {
@@ -56,7 +58,7 @@ func (o *RetentionOptions) ensureDefaults() {
 	}
 	clamp(&o.MaxUsedPercent, 10, 95)
 	clamp(&o.ForcePercent, 30, 85)
-	clamp(&o.WarnPercent, 35, 90)
+	clamp(&o.WarnPercent, 35, maxWarnPercent)
 }
 
 func (o *RetentionOptions) validate() error {
@@ -119,11 +121,11 @@ type cleanPlan struct {
 //
 // files has all segments, oldest first. Segments below limit may be deleted. Above it are the last
 // segment, the one being written, those that a Hold pins or the archive lacks, and those that the consume queues on disk do not
-// cover. usage has each disk concerned. now is in the time zone of deleteWhen.
+// cover. usage has each disk concerned, that of the log last. now is in the time zone of deleteWhen.
 //
 // A round begins when the hour is one of deleteWhen, when a disk is above MaxUsedPercent, or
 // by hand. It takes expired segments from the oldest on, and stops at the first that is not
-// expired. Above ForcePercent or WarnPercent it takes them at any age, unless ForceDisabled.
+// expired. While the disk of the log is above ForcePercent or WarnPercent it takes them at any age, unless ForceDisabled.
 // It takes BatchMax segments at most (org.apache.rocketmq.store.DefaultMessageStore.CleanCommitLogService).
 // At any hour it takes those beyond ReservedBytes.
 func planClean(now time.Time, files []segmentAge, usage []vfs.Usage, limit int64, manual bool, o RetentionOptions) cleanPlan {
@@ -168,13 +170,15 @@ func planByAge(
 	hours, err := parseDeleteWhen(o.DeleteWhen)
 	inTime := err == nil && hours[now.Hour()]
 	crowded := p.Percent > o.MaxUsedPercent
-	force := !o.ForceDisabled && (p.Refuse || p.Percent > o.ForcePercent)
+	// Deleting a segment makes room on its own disk only.
+	own := usedPercent(usage[len(usage)-1])
+	force := !o.ForceDisabled && own > min(o.WarnPercent, o.ForcePercent)
 	reason := ""
 	switch {
-	case force && p.Refuse:
-		reason = p.Reason
+	case force && own > o.WarnPercent:
+		reason = fmt.Sprintf("disk %d %% full, above diskSpaceWarningLevelRatio=%d", own, o.WarnPercent)
 	case force:
-		reason = fmt.Sprintf("disk %d %% full, above diskSpaceCleanForciblyRatio=%d", p.Percent, o.ForcePercent)
+		reason = fmt.Sprintf("disk %d %% full, above diskSpaceCleanForciblyRatio=%d", own, o.ForcePercent)
 	case crowded:
 		reason = fmt.Sprintf("older than %d h, disk %d %% full", o.ReservedHours, p.Percent)
 	case inTime:
@@ -204,11 +208,12 @@ func planByAge(
 	return p
 }
 
-// usedPercent returns the used share of a disk for an ordinary user, rounded up, as Apache and df do.
+// usedPercent returns the used share of a disk for an ordinary user, rounded up, as Apache and df do. It returns 0 for
+// impossible figures.
 func usedPercent(u vfs.Usage) int {
 	used := u.Total - u.Free
 	all := used + u.Avail
-	if all > 0 && used > 0 {
+	if all > 0 && used > 0 && u.Free >= 0 {
 		return int((used*100 + all - 1) / all)
 	}
 	return 0
@@ -218,6 +223,8 @@ func usedPercent(u vfs.Usage) int {
 type cleanTarget interface {
 	// segments lists all segments, oldest first.
 	segments() ([]segmentAge, error)
+	// dirs names the disks of usage.
+	dirs() []string
 	usage() ([]vfs.Usage, error)
 	// limit returns the position below which segments may be removed.
 	limit() int64
@@ -241,7 +248,7 @@ type Cleaner struct {
 	event    func(CleanEvent)
 	log      *slog.Logger
 	manual   atomic.Int32  // rounds that are left of a request by hand
-	warned   bool          // the log has a warning that the disk is above MaxUsedPercent
+	warned   string        // the directory whose disk the last warning named; "": none is above MaxUsedPercent
 	kick     chan struct{} // capacity 1: starts a round at once
 	archived bool          // removed segments are in an archive, so none is lost early
 	level    int           // used percentage of the disk at the last call of judge
@@ -341,7 +348,7 @@ func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 	if err != nil {
 		return err
 	}
-	files = c.passed.rejuvenate(files, c.clock(), c.log)
+	files = c.passed.rejuvenate(dated(files, c.clock()), c.clock(), c.log)
 	usage, err := c.t.usage()
 	if err != nil {
 		return err
@@ -379,30 +386,23 @@ func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 			err = errors.Join(err, c.look())
 		}()
 	}
-	if full := plan.Percent > o.MaxUsedPercent; full != c.warned {
-		c.warned = full
-		if full {
-			c.log.Warn("the disk fills up: expired messages go at once, others as soon as it is fuller",
-				"used%", plan.Percent, "diskMaxUsedSpaceRatio", o.MaxUsedPercent,
-				"diskSpaceCleanForciblyRatio", o.ForcePercent, "forced", !o.ForceDisabled)
-		}
-	}
+	c.warn(usage, &o)
 
-	for i := range plan.Delete {
-		if i > 0 {
-			if !run.Sleep(ctx, o.Pause, nil) {
-				return nil
+	end := plan.Delete
+	for i := 0; i < end; i++ {
+		if i > 0 && !run.Sleep(ctx, o.Pause, nil) {
+			return nil
+		}
+		// Messages that have not expired go only if a second reading shows that the disk still needs it.
+		if plan.Forced {
+			if usage, err = c.t.usage(); err != nil {
+				return err
 			}
-			// Messages that have not expired go only as long as the disk needs it, and by now it may have room enough.
-			if plan.Forced {
-				if usage, err = c.t.usage(); err != nil {
-					return err
-				}
-				plan = planClean(c.clock(), files[i:], usage, c.t.limit(), manual, o)
-				if plan.Delete == 0 {
-					break
-				}
+			plan = planClean(c.clock(), files[i:], usage, c.t.limit(), manual, o)
+			if plan.Delete == 0 {
+				break
 			}
+			end = min(end, i+plan.Delete)
 		}
 
 		err := c.t.retire(files[i])
@@ -428,6 +428,36 @@ func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 		}
 	}
 	return nil
+}
+
+// dated replaces each time of zero in files by that of the next segment, or by now. A file system that has lost the time
+// of a file is no evidence of its age.
+func dated(files []segmentAge, now time.Time) []segmentAge {
+	later := now
+	for i := len(files) - 1; i >= 0; i-- {
+		if files[i].Mtime.Unix() <= 0 {
+			files[i].Mtime = later
+		}
+		later = files[i].Mtime
+	}
+	return files
+}
+
+// warn logs once that a disk is above MaxUsedPercent. That of the log comes first, because only it costs messages.
+func (c *Cleaner) warn(usage []vfs.Usage, o *RetentionOptions) {
+	for i, u := range slices.Backward(usage) {
+		if usedPercent(u) <= o.MaxUsedPercent {
+			continue
+		}
+		if dir := c.t.dirs()[i]; dir != c.warned {
+			c.warned = dir
+			c.log.Warn("the disk fills up", "dir", dir, "used%", usedPercent(u), "diskMaxUsedSpaceRatio", o.MaxUsedPercent,
+				"diskSpaceCleanForciblyRatio", o.ForcePercent, "forced", !o.ForceDisabled && i == len(usage)-1,
+				"diskSpaceWarningLevelRatio", o.WarnPercent)
+		}
+		return
+	}
+	c.warned = ""
 }
 
 // judge refuses appends above the warning level, and lets them go on below it.
@@ -474,9 +504,13 @@ type DiskLevelError struct {
 }
 
 func (e *DiskLevelError) Error() string {
+	fix := "free space"
+	if e.Percent <= maxWarnPercent {
+		fix += fmt.Sprintf(" or raise diskSpaceWarningLevelRatio, to %d at most", maxWarnPercent)
+	}
 	return fmt.Sprintf("the disk of %s is %d %% full, appends are rejected above %d %%: need %d free bytes, have %d: "+
-		"free space or raise diskSpaceWarningLevelRatio; writes resume by themselves",
-		e.Path, e.Percent, e.Limit, e.Need, e.Have)
+		"%s; writes resume by themselves",
+		e.Path, e.Percent, e.Limit, e.Need, e.Have, fix)
 }
 
 // locate fills in the disk of e, given the usage of the directories of the store.

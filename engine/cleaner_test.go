@@ -73,6 +73,8 @@ func TestPlanClean(t *testing.T) {
 		{name: "at the first level nothing yet", now: day, hours: []int{100, 0}, usage: []vfs.Usage{disk(75)}, limit: noLimit, want: cleanPlan{Percent: 75}},
 		{name: "above the first level, expired ones", now: day, hours: []int{100, 1, 0}, usage: []vfs.Usage{disk(76)}, limit: noLimit, want: cleanPlan{Delete: 1, Percent: 76, Reason: "older than 72 h, disk 76 % full"}},
 		{name: "the fuller disk counts", now: day, hours: []int{100, 1, 0}, usage: []vfs.Usage{disk(5), disk(76)}, limit: noLimit, want: cleanPlan{Delete: 1, Percent: 76, Reason: "older than 72 h, disk 76 % full"}},
+		{name: "another disk forces nothing", now: day, hours: []int{1, 1, 0}, usage: []vfs.Usage{disk(87), disk(20)}, limit: noLimit,
+			want: cleanPlan{Percent: 87}},
 		{name: "at the second level still by age", now: day, hours: []int{1, 1, 0}, usage: []vfs.Usage{disk(85)}, limit: noLimit, want: cleanPlan{Percent: 85}},
 		{name: "above the second level, any", now: day, hours: []int{1, 1, 0}, usage: []vfs.Usage{disk(86)}, limit: noLimit, want: cleanPlan{Forced: true, Delete: 2, Percent: 86, Reason: "disk 86 % full, above diskSpaceCleanForciblyRatio=85"}},
 		{name: "above it, not without leave", now: day, hours: []int{100, 1, 0}, usage: []vfs.Usage{disk(86)}, limit: noLimit, change: func(o *RetentionOptions) { o.ForceDisabled = true }, want: cleanPlan{Delete: 1, Percent: 86, Reason: "older than 72 h, disk 86 % full"}},
@@ -149,6 +151,7 @@ func (f *fakeTarget) usage() ([]vfs.Usage, error) {
 	return []vfs.Usage{disk(f.percent)}, nil
 }
 
+func (f *fakeTarget) dirs() []string                { return []string{"log"} }
 func (f *fakeTarget) limit() int64                  { return f.at }
 func (f *fakeTarget) catchUp(context.Context) error { f.at = max(f.at, f.behind); return nil }
 func (f *fakeTarget) forget(pos int64) error        { f.forgot = append(f.forgot, pos); return nil }
@@ -380,4 +383,24 @@ func TestCleanerWaitsOnSteadyFullDisk(t *testing.T) {
 		f.percent++
 		require.Equal(t, levelPeriod, untilRound(), "fuller")
 	})
+}
+
+// Proves that a segment without a time is not expired, and that a round which began on a full disk takes only expired
+// segments once there is room.
+func TestCleanerNeedsEvidence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var o RetentionOptions
+		o.ensureDefaults()
+		f := &fakeTarget{files: aged(time.Now(), 100, 100, 1, 1, 0), percent: 86, frees: 2, at: 1 << 40}
+		f.files[2].Mtime = time.Unix(0, 0)
+		require.NoError(t, newCleaner(f, o, time.Now, nil).round(t.Context(), false))
+		require.Equal(t, []int64{0, 100}, f.retired)
+	})
+}
+
+// Proves that a full disk gets only advice that can work.
+func TestFullDiskAdvice(t *testing.T) {
+	require.NotContains(t, (&DiskLevelError{Percent: 92, Limit: 90}).Error(), "raise")
+	require.ErrorContains(t, &DiskLevelError{Percent: 82, Limit: 80}, "raise diskSpaceWarningLevelRatio")
+	require.ErrorContains(t, &SpaceError{Need: 1, Have: 2, NoInodes: true}, "no free inode")
 }

@@ -221,7 +221,7 @@ func (o *Options) spaceFor(err error) error {
 		return err
 	}
 	u, _ := o.FS.Usage(o.Dir) // the figure is only for the text
-	return &SpaceError{Path: o.Dir, Need: derivedSpace, Have: u.Avail, Err: err}
+	return &SpaceError{Path: o.Dir, Need: derivedSpace, Have: u.Avail, Err: err, NoInodes: u.NoInodes}
 }
 
 // saveState writes the state file. Called with mu held, or before anything runs.

@@ -185,14 +185,8 @@ func spaceErr(fsys vfs.FS, name string, need int64, err error) error {
 	if err == nil || !mappedfile.IsFull(err) {
 		return err
 	}
-	u, uerr := fsys.Usage(name)
-	space := &SpaceError{
-		Path: name,
-		Need: need,
-		Have: u.Avail,
-		Err:  err,
-	}
-	return errors.Join(space, uerr)
+	u := vfs.UsageNear(fsys, name)
+	return &SpaceError{Path: name, Need: need, Have: u.Avail, Err: err, NoInodes: u.NoInodes}
 }
 
 // readFiles reads entries from offset on out of the classic files, and returns the number of bytes. It stops at the end

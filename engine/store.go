@@ -15,6 +15,7 @@ import (
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/logmap"
 	"rmq/engine/mappedfile"
+	"rmq/internal/evidence"
 	"rmq/internal/run"
 )
 
@@ -539,7 +540,7 @@ func (s *Store) cleaned(e CleanEvent) {
 		s.forced.Add(e.End - e.Segment)
 		level = slog.LevelWarn
 	}
-	s.o.Logger.Log(context.Background(), level, "messages removed",
+	evidence.DeleteSegment.Record(s.o.Logger, 1).Log(context.Background(), level, "messages removed",
 		"segment", s.segmentPath(e.Segment), "from", e.Segment, "to", e.End,
 		"age", e.Age.Round(time.Second), "used%", e.Percent, "forced", e.Forced, "why", e.Reason)
 	if s.o.Events.Clean != nil {

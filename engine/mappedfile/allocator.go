@@ -40,11 +40,20 @@ type SpaceError struct {
 	Path       string
 	Need, Have int64
 	Err        error
+	NoInodes   bool // the disk has no free inode
 }
 
 func (e *SpaceError) Error() string {
-	return fmt.Sprintf("no space for %s: need %d bytes, have %d: "+
-		"free space or move the store; writes resume by themselves", e.Path, e.Need, e.Have)
+	why := fmt.Sprintf("need %d bytes, have %d: free space", e.Need, e.Have)
+	switch {
+	case e.NoInodes:
+		why = "the disk has no free inode: delete files on it"
+	case errors.Is(e.Err, syscall.EDQUOT):
+		why = "the disk quota is used up: raise it, delete files"
+	case e.Have >= e.Need:
+		why += ", check inodes and quotas"
+	}
+	return fmt.Sprintf("no space for %s: %s or move the store; writes resume by themselves", e.Path, why)
 }
 
 func (e *SpaceError) Unwrap() error { return e.Err }
@@ -388,12 +397,13 @@ func (a *Allocator) spaceErr(name string, err error) error {
 	if !IsFull(err) {
 		return err
 	}
-	u, _ := a.q.o.FS.Usage(path.Dir(name)) // the figure is only for the text
+	u := vfs.UsageNear(a.q.o.FS, path.Dir(name))
 	return &SpaceError{
-		Path: name,
-		Need: a.q.o.FileBytes,
-		Have: u.Avail,
-		Err:  err,
+		Path:     name,
+		Need:     a.q.o.FileBytes,
+		Have:     u.Avail,
+		NoInodes: u.NoInodes,
+		Err:      err,
 	}
 }
 

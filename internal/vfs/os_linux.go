@@ -76,6 +76,8 @@ func (osFS) Usage(name string) (Usage, error) {
 		Free:  int64(st.Bfree) * st.Bsize,
 		Avail: int64(st.Bavail) * st.Bsize,
 		Type:  st.Type,
+
+		NoInodes: st.Files > 0 && st.Ffree == 0,
 	}, nil
 }
 

@@ -9,6 +9,7 @@ package vfs
 import (
 	"io"
 	"os"
+	"path"
 	"syscall"
 	"time"
 )
@@ -113,6 +114,19 @@ type Usage struct {
 	Avail int64 // the part of Free that an ordinary user may take
 	// Type is the statfs magic, 0 where unknown; [Tmpfs] is the one that matters.
 	Type int64
+	// NoInodes is set if no file can be created, whatever Avail is.
+	NoInodes bool
+}
+
+// UsageNear returns the usage of the disk of name, which need not exist, or zeros. It is for the text of an error.
+func UsageNear(fsys FS, name string) Usage {
+	for {
+		u, err := fsys.Usage(name)
+		if !os.IsNotExist(err) || path.Dir(name) == name {
+			return u
+		}
+		name = path.Dir(name)
+	}
 }
 
 // Tmpfs is the statfs type of a file system that lives in memory.

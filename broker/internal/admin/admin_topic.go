@@ -10,6 +10,7 @@ import (
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/evidence"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -329,7 +330,10 @@ func (svc *Service) cleanUnusedTopics(_ *rpc.Exchange, _ *rpc.NoHeader) error {
 			continue
 		}
 		last = q.Topic
-		svc.Log.Info("queues of a topic that does not exist are removed", "topic", q.Topic)
+		if _, hasMessages := svc.Can.Remover.QueuesOf(q.Topic); hasMessages {
+			evidence.DeleteTopic.Record(svc.Log, 1).Warn("queues of a topic that does not exist are removed",
+				"why", "cleanUnusedTopic was requested", "topic", q.Topic)
+		}
 		unused = append(unused, q.Topic)
 	}
 	return svc.Can.Remover.RemoveTopics(unused)

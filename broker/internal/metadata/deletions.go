@@ -12,6 +12,7 @@ import (
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/tables"
 	"rmq/engine"
+	"rmq/internal/evidence"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -160,6 +161,11 @@ func (d *deletions) Commit() error {
 		return c == nil || c.Before.Pos < before.Pos
 	})
 	changed, err := d.svc.Can.Remover.RemoveBefore(points)
+	if len(changed) > 0 {
+		const named = 8
+		evidence.DeleteTopic.Record(d.log, int64(len(changed))).Info("messages of deleted topics removed",
+			"why", "the log has the deletion", "topics", changed[:min(len(changed), named)])
+	}
 	d.svc.OnEmptied(changed)
 	if err != nil {
 		return err

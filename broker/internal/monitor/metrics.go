@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -84,7 +85,8 @@ var (
 	descCanWork = metrics.Desc("rmq_ready", "1: this broker takes work; 0: /readyz says why not.")
 	descDiffers = metrics.Desc("rmq_config_differences",
 		"Settings that must be equal at the nodes with the same messages, and are not: /readyz names them.")
-	descDiskUsed = metrics.Desc("rmq_disk_used_ratio", "How full the disk of the log is, from 0 to 1, as retention counts it.")
+	descDiskUsed = metrics.Desc("rmq_disk_used_ratio", "How full the fullest disk of the store is, from 0 to 1, as retention counts it.")
+	descDirUsed  = metrics.Desc("rmq_disk_dir_used_ratio", "How full the disk of each directory of the store is, from 0 to 1.", "dir")
 	descDiskFree = metrics.Desc("rmq_disk_free_bytes", "Bytes that may still be written to the disk of the log.")
 	descRemoved  = metrics.Desc("rmq_log_removed_bytes_total", "Bytes of messages that retention has removed.", "forced")
 	descServers  = metrics.Desc("rmq_name_servers", "Name servers, by whether they know this broker.", "known")
@@ -227,9 +229,28 @@ func (svc *Service) collectStorage(m metrics.Scrape) {
 	m.Counter(descRemoved, s.RemovedBytes-s.ForcedBytes, "false")
 	m.Counter(descRemoved, s.ForcedBytes, "true")
 
-	if u, err := svc.Env.FS.Usage(svc.Conf().StorePathCommitLog); err == nil {
-		m.Gauge(descDiskUsed, node.UsedRatio(u))
-		m.Gauge(descDiskFree, float64(u.Avail))
+	svc.collectDisks(m)
+}
+
+// collectDisks emits the usage of the disks. One that gives no figures has no series, so that it does not look empty.
+func (svc *Service) collectDisks(m metrics.Scrape) {
+	c := svc.Conf()
+	dirs := []string{c.StorePathRootDir, c.StorePathConsumeQueue, c.StorePathCommitLog}
+	slices.Sort(dirs)
+	var ratios []float64
+	for _, dir := range slices.Compact(dirs) {
+		u, err := svc.Env.FS.Usage(dir)
+		if err != nil || u.Total <= 0 {
+			continue
+		}
+		ratios = append(ratios, node.UsedRatio(u))
+		m.Gauge(descDirUsed, node.UsedRatio(u), dir)
+		if dir == c.StorePathCommitLog {
+			m.Gauge(descDiskFree, float64(u.Avail))
+		}
+	}
+	if len(ratios) > 0 {
+		m.Gauge(descDiskUsed, slices.Max(ratios))
 	}
 }
 

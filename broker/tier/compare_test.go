@@ -19,7 +19,9 @@ func (n *testNode) split() (master *testNode, promote func() *testNode) {
 	n.stop()
 	m := n.Manifest().clone()
 	m.Base++ // as a promotion does
-	end, disk, model := n.store.Max(), n.disk.KillImage(), maps.Clone(n.model)
+	end := n.store.Max()
+	disk := n.disk.KillImage()
+	model := maps.Clone(n.model)
 	require.NoError(n.t, vfs.ReplaceFile(disk, manifestFile, m.Encode()))
 	return n.restart(promotes), func() *testNode {
 		slave := n.start(disk, promotes, func(o *Options, _ *engine.Options) { o.PromotedAt = func() int64 { return end } })

@@ -318,7 +318,8 @@ func (c *cut) addRuns(index *indexWriter, q *cutQueue) {
 
 // name gives the object its range of the log, and a key.
 func (o *object) name(class string, from, to, generation int64) {
-	o.ref.From, o.ref.To = from, to
+	o.ref.From = from
+	o.ref.To = to
 	o.ref.Key = newKey(dataDir, class, from, to, generation)
 }
 

@@ -72,14 +72,16 @@ type wreck struct {
 	*leader
 	ref Ref
 
-	// Its place. Each is -1 where that level does not have it; all are if it is in the trash.
-	chain, list, page, child int
-	pages                    []Ref // of that list
+	location
+	pages []Ref // of its list
 
 	cause error
 	bytes []byte   // of an object, unverified
 	sound [][]byte // the verified records in them
 }
+
+// location is the way from the manifest to a key. Each step is -1 where that level does not have it.
+type location struct{ chain, list, page, child int }
 
 // locate finds a key below the manifest.
 func (w *wreck) locate(ctx context.Context, key string) (failure error) {
@@ -109,7 +111,7 @@ func (w *wreck) locate(ctx context.Context, key string) (failure error) {
 		if c.Class != classIn(key) {
 			continue
 		}
-		w.chain, w.page, w.child = i, -1, -1
+		w.location = location{chain: i, list: -1, page: -1, child: -1}
 		if w.list = find(c.Lists); w.list >= 0 || find(c.Objects) >= 0 {
 			return nil
 		}
@@ -123,7 +125,7 @@ func (w *wreck) locate(ctx context.Context, key string) (failure error) {
 			return nil
 		}
 	}
-	w.chain, w.list, w.page, w.child = -1, -1, -1, -1
+	w.location = location{chain: -1, list: -1, page: -1, child: -1}
 	for _, x := range m.Trash {
 		if x.Key == key && x.Page != nil {
 			w.ref = *x.Page
@@ -190,7 +192,8 @@ func (w *wreck) assess(ctx context.Context) (Loss, error) {
 	case err == nil && !w.isObject():
 		return Loss{}, fmt.Errorf("%s can be read again, and is not given up", loss.Object)
 	case err != nil || len(loss.Runs) > 0:
-		loss.Oldest, loss.Newest = w.ref.Oldest, w.ref.Newest
+		loss.Oldest = w.ref.Oldest
+		loss.Newest = w.ref.Newest
 	}
 	return loss, nil
 }

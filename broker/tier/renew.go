@@ -15,7 +15,8 @@ func (t *Tier) Renew(ctx context.Context, accept bool) (Loss, error) {
 }
 
 func (l *leader) renew(ctx context.Context, accept bool) (Loss, error) {
-	m, root := l.current(), l.root()
+	m := l.current()
+	root := l.root()
 	if err := l.probeRights(ctx); err != nil {
 		return Loss{}, fmt.Errorf("the bucket cannot be used: %w", err)
 	}
@@ -86,7 +87,8 @@ func (l *leader) coldLoss(m *Manifest) Loss {
 	}
 	slices.SortFunc(loss.Runs, func(a, b Run) int { return a.compareQueue(b.Topic, b.Queue) })
 	if sum := m.Sum(); len(loss.Runs) > 0 {
-		loss.Oldest, loss.Newest = sum.Oldest, sum.Newest
+		loss.Oldest = sum.Oldest
+		loss.Newest = sum.Newest
 	}
 	return loss
 }

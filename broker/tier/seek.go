@@ -252,11 +252,13 @@ func (t *Tier) runsIn(ctx context.Context, m *Manifest, ref *Ref, w want, limit 
 		}
 		switch {
 		case len(d.Children) == 0:
-			r.key, r.from = ref.Key, ref.From
+			r.key = ref.Key
+			r.from = ref.From
 		case r.child >= len(d.Children):
 			return nil, errNoChildren
 		default:
-			r.key, r.from = d.Children[r.child].Key, d.Children[r.child].From
+			r.key = d.Children[r.child].Key
+			r.from = d.Children[r.child].From
 		}
 		found = append(found, r)
 	}

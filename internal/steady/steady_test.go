@@ -1,0 +1,34 @@
+package steady
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/internal/steady/steadytest"
+)
+
+// Proves that a step in either direction is ignored until it has lasted, and that one which is taken back leaves no trace.
+func TestSteps(t *testing.T) {
+	for _, step := range []time.Duration{24 * time.Hour, -time.Hour} {
+		var wall steadytest.Clock
+		c := New(wall.Now, slog.New(slog.DiscardHandler))
+		behindAfter := func(d time.Duration) time.Duration {
+			wall.Pass(d)
+			return wall.Now().Round(0).Sub(c.Now()).Round(time.Minute)
+		}
+		wall.Step(step)
+		require.Equal(t, step, behindAfter(0))
+		require.Equal(t, step, behindAfter(time.Minute))
+		wall.Step(-step)
+		require.Zero(t, behindAfter(Patience))
+
+		wall.Step(step)
+		require.Equal(t, step, c.Ignored())
+		require.Equal(t, step, behindAfter(Patience/2))
+		require.Zero(t, behindAfter(Patience/2))
+		require.Zero(t, c.Ignored())
+	}
+}

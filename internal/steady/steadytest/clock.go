@@ -1,0 +1,25 @@
+// Package steadytest has a clock that steps as a machine's does.
+package steadytest
+
+import (
+	"sync/atomic"
+	"time"
+	"unsafe"
+)
+
+// Clock is the machine's clock with two shifts. The zero value has none. Safe for concurrent use.
+type Clock struct{ passed, stepped atomic.Int64 }
+
+// Pass lets time pass.
+func (c *Clock) Pass(d time.Duration) { c.passed.Add(int64(d)) }
+
+// Step moves the wall reading alone, by whole seconds.
+func (c *Clock) Step(d time.Duration) { c.stepped.Add(int64(d / time.Second)) }
+
+// Now returns the time.
+func (c *Clock) Now() time.Time {
+	t := time.Now().Add(time.Duration(c.passed.Load()))
+	// Package time cannot make such a value. Its first word has the wall seconds above 30 bits of nanoseconds.
+	*(*int64)(unsafe.Pointer(&t)) += c.stepped.Load() << 30
+	return t
+}

@@ -11,6 +11,7 @@ import (
 
 	"rmq/engine/internal/logmap"
 	"rmq/engine/mappedfile"
+	"rmq/internal/steady"
 	"rmq/internal/watermark"
 	"rmq/message"
 )
@@ -82,7 +83,9 @@ type CommitLog struct {
 	syncedEarly atomic.Int64 // ns in writeDurably since the last flush
 	kickedTo    atomic.Int64 // written position at which the writer last woke the flusher for write-back
 
-	dispatchedTime *atomic.Int64 // store time of the newest dispatched record
+	dispatchedTime *atomic.Int64           // store time of the newest dispatched record
+	now            func() time.Time        // for store times
+	setback        atomic.Pointer[setback] // nil: there was none
 }
 
 // newCommitLog returns a log without positions. Recovery sets them with startAt.
@@ -96,6 +99,9 @@ func newCommitLog(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.
 		scratch:   make([]byte, 2*pageBytes),
 		wake:      make(chan struct{}, 1),
 		flushKick: make(chan struct{}, 1),
+	}
+	if l.now = o.StoreClock; l.now == nil {
+		l.now = steady.New(o.Clock, o.Logger).Now
 	}
 	l.pages = newRecycler(l)
 	l.pace.l = l
@@ -437,7 +443,7 @@ func (l *CommitLog) submit(ctx context.Context, a *Append) error {
 		return err
 	}
 	for {
-		millis := l.o.Clock().UnixMilli()
+		millis := l.now().UnixMilli()
 		l.mu.Lock()
 		why, at, err := l.place(a, millis)
 		l.mu.Unlock()
@@ -458,7 +464,7 @@ func (l *CommitLog) submitMany(ctx context.Context, as []*Append) (int, error) {
 
 	// Each round places as many records as fit under one hold of the append lock, then waits for room without it.
 	for n := 0; n < len(as); {
-		millis := l.o.Clock().UnixMilli()
+		millis := l.now().UnixMilli()
 		l.mu.Lock()
 		var (
 			why room
@@ -616,7 +622,9 @@ func (l *CommitLog) adopt(tail int64) error {
 			q := l.queues.get(r.Topic, r.QueueID)
 			next[q] = r.QueueOffset + 1
 		}
-		newest = max(newest, r.StoreTimestamp)
+		if !r.IsFiller() {
+			newest = r.StoreTimestamp
+		}
 		return true
 	}
 	end, err := l.walk(reader, from, tail, false, note)
@@ -636,7 +644,7 @@ func (l *CommitLog) adopt(tail int64) error {
 		return err
 	}
 	l.adoptNext()
-	l.lastTime = max(l.lastTime, newest)
+	l.resumeTime(newest)
 	for q, n := range next {
 		q.next = max(q.next, n)
 	}

@@ -277,7 +277,10 @@ func (d *Dispatcher) storeBatch() []dispatchItem {
 	if d.index != nil {
 		d.err = cmp.Or(d.index.put(items), d.err)
 	}
-	d.lastTime.Store(items[done-1].rec.StoreTimestamp)
+	last := &items[done-1].rec
+	if before := d.lastTime.Swap(last.StoreTimestamp); before > last.StoreTimestamp {
+		d.l.noteSetback(last, before)
+	}
 	return items
 }
 

@@ -37,6 +37,7 @@
 //	read queueread watch              reads by position, key, time and queue offset; waiting for arrivals
 //	readmapped readrun                records in files: through a mapping (internal/logmap); by pread
 //	archive                           a copy of the older log outside the store
+//	storetime                         store times that are ahead of the clock
 //	cleaner passed standstill         retention and disk levels; a clock that jumps; a disk that hangs
 //
 // # The life of a queue entry

@@ -101,4 +101,6 @@ type Stats struct {
 	Fillers                int64 // met by dispatch: records that were lost, also on another node
 	QueueRebuilds          int64 // runs of corrupt queue entries that were rebuilt from the log
 	IndexRebuilds          int64 // rebuilds of a corrupt key index while the store ran
+
+	LastStoreTime int64 // of the newest dispatched record, ms
 }

@@ -95,7 +95,7 @@ func (l *CommitLog) placeUnit(
 		return &TooLargeError{need, limit}
 	}
 	for {
-		millis := l.o.Clock().UnixMilli()
+		millis := l.now().UnixMilli()
 		l.mu.Lock()
 		why, at, err := place(millis)
 		l.mu.Unlock()

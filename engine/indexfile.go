@@ -521,7 +521,7 @@ func (x *indexFile) query(dst []int64, hash int32, limit int, begin, end int64) 
 		}
 		t := x.head.BeginTime + int64(e.SecondsDiff)*1000
 		// The difference was cut to seconds: the true time is up to 999 ms later.
-		inRange := t+999 >= begin && t <= end
+		inRange := t+999 >= begin && t <= end || x.setBack()
 		if e.Hash == hash && inRange {
 			dst = append(dst, e.Offset)
 		}
@@ -535,5 +535,10 @@ func (x *indexFile) query(dst []int64, hash int32, limit int, begin, end int64) 
 
 // overlaps reports whether the store times of the file overlap [begin, end], in milliseconds.
 func (x *indexFile) overlaps(begin, end int64) bool {
-	return begin <= x.head.EndTime && end >= x.head.BeginTime
+	return begin <= x.head.EndTime && end >= x.head.BeginTime || x.setBack()
+}
+
+// setBack reports whether store times were set back to before the file began. Its entries cannot express such times.
+func (x *indexFile) setBack() bool {
+	return x.head.EndTime < x.head.BeginTime
 }

@@ -90,9 +90,12 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 		k.saved.Start = max(start, ld.state.Start)
 		k.saved.LastTime = ld.state.LastTime
 		k.saved.IndexEnd = ld.state.IndexEnd
+		k.saved.Setback = ld.state.Setback
+		s.log.setback.CompareAndSwap(nil, ld.state.Setback)
 		s.disp.lastTime.Store(max(s.disp.lastTime.Load(), ld.state.LastTime))
 	}
-	s.log.lastTime = max(s.log.lastTime, s.disp.lastTime.Load())
+	s.log.resumeTime(s.disp.lastTime.Load())
+	s.log.warnOfLongStop()
 
 	abortPath := path.Join(s.o.Dir, abortName)
 	if err := vfs.ReplaceFile(s.o.FS, abortPath, abortText()); err != nil {
@@ -360,6 +363,7 @@ func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 	}
 	k.saved.Dispatched = pos
 	k.saved.LastTime = millis
+	k.saved.Setback = l.setback.Load()
 	if err := k.saveState(stop >= stopClean); err != nil {
 		return err
 	}

@@ -582,7 +582,7 @@ const (
 )
 
 // OffsetByTime finds the queue offset of the record stored at millis, by binary search over store
-// times, which never decrease along a queue.
+// times, which never decrease along a queue. Those that were reset count as the time of their reset.
 func (s *Store) OffsetByTime(topic string, queueID int32, millis int64, bound TimeBound) (int64, error) {
 	q := s.queues.lookup(topic, queueID)
 	if q == nil {
@@ -591,6 +591,7 @@ func (s *Store) OffsetByTime(topic string, queueID int32, millis int64, bound Ti
 	first := q.min()
 	isBefore := func(offset int64, e format.CQEntry) (bool, error) {
 		t, err := s.storeTime(queueSlot{q, offset}, e)
+		t = s.log.setback.Load().bound(e.Offset, t)
 		switch {
 		case errors.Is(err, ErrOffsetTooSmall):
 			return true, nil // expired meanwhile

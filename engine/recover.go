@@ -626,7 +626,9 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 			}
 		}
 		s.report.Records++
-		found.newest = max(found.newest, r.StoreTimestamp)
+		if !r.IsFiller() {
+			found.newest = r.StoreTimestamp // not the largest: the times may have been set back
+		}
 
 		// Records of one unit become visible together. Once one is hidden, all that follow it are.
 		whole := max(at+int64(r.Size), reader.unit.end)

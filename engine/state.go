@@ -42,9 +42,10 @@ type storeState struct {
 
 	// Earlier releases lack the next members, and drop them.
 
-	First  *int64 `json:"first,omitempty"`  // start of the oldest segment that retention has not begun to remove
-	Bare   *int64 `json:"bare,omitempty"`   // the records from here to Dispatched have a checksum over the whole
-	Logics *int64 `json:"logics,omitempty"` // the time for the queues in the stock checkpoint
+	First   *int64   `json:"first,omitempty"`  // start of the oldest segment that retention has not begun to remove
+	Bare    *int64   `json:"bare,omitempty"`   // the records from here to Dispatched have a checksum over the whole
+	Logics  *int64   `json:"logics,omitempty"` // the time for the queues in the stock checkpoint
+	Setback *setback `json:"setback,omitempty"`
 	// Copies of members of the manifest, from which a corrupt one is written again.
 	Format         string `json:"format,omitempty"`
 	SegmentBytes   int64  `json:"segmentBytes,omitempty"`

@@ -568,6 +568,7 @@ func (s *Store) Stats() Stats {
 		WriteBytes:         l.writeBytes.Load(),
 		Flushes:            l.flushes.Load(),
 		FlushNanos:         l.flushNanos.Load(),
+		LastStoreTime:      s.disp.lastTime.Load(),
 		Rolls:              l.rolls.Load(),
 		UnpreparedSegments: l.alloc.Unprepared(),
 		PreparedBytes:      l.alloc.FilledBytes(),

@@ -96,6 +96,21 @@ func (t *Table) DoubtSince(since, due int64) {
 	}
 }
 
+// Redate counts the invisible times from now, ms, for the deliveries that a clock which was ahead has dated later.
+// It is for a node that takes over, and notes no change: the next one does the same.
+func (t *Table) Redate(now int64) {
+	for _, q := range t.All() {
+		q.mu.Lock()
+		for i := range q.open {
+			if m := &q.open[i]; m.invisible() && m.taken > now && m.due >= m.taken {
+				m.due -= m.taken - now
+				q.date(m)
+			}
+		}
+		q.mu.Unlock()
+	}
+}
+
 // Touch notes a change without content, so that the next save writes a record.
 func (t *Table) Touch() {
 	t.note([]byte("\n"))

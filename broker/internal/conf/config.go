@@ -100,6 +100,9 @@ type Config struct {
 	MaxLiteTopics        int  `prop:"maxLmqConsumeQueueNum,live"` // with enableLmqQuota
 	MaxLiteSubscriptions int  `prop:"maxLiteSubscriptionCount,live"`
 
+	// The way back after a clock that was ahead.
+	ResetStoreTime bool `prop:"resetStoreTime"`
+
 	// The scrubber.
 	ScrubEnable         bool        `prop:"scrubEnable,live"`
 	ScrubBytesPerSecond config.Size `prop:"scrubBytesPerSecond,live"` // 0: by the size of the log
@@ -659,6 +662,7 @@ func (c *Config) EngineOptions() engine.Options {
 		MaxUnflushed:     int64(c.MaxUnflushed),
 		MaxPending:       min(64<<20, int64(c.MaxUnflushed)),
 		TailCache:        16 << 20,
+		ResetStoreTime:   c.ResetStoreTime,
 		Scrub: engine.ScrubOptions{
 			Enabled:        c.ScrubEnable,
 			BytesPerSecond: int64(c.ScrubBytesPerSecond),

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/node"
+	"rmq/internal/steady"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -61,6 +62,23 @@ func (svc *Service) Notes() (notes []string) {
 	}
 	if svc.Damage.WaitsForDisk() {
 		notes = append(notes, node.DiskFails)
+	}
+	notes = append(notes, svc.clockNotes()...)
+	return notes
+}
+
+// clockNotes describes a wall clock that disagrees with the time that has passed, or with the log.
+func (svc *Service) clockNotes() (notes []string) {
+	if step := svc.Steady.Ignored(); step != 0 {
+		notes = append(notes, fmt.Sprintf("the wall clock has stepped by %v, which is ignored for %v: correct it if it is wrong",
+			step, steady.Patience))
+	}
+	if !svc.Serving.Load() || svc.Conf().ResetStoreTime {
+		return notes
+	}
+	if ahead := time.UnixMilli(svc.Store.Stats().LastStoreTime).Sub(svc.Clock()); ahead > time.Minute {
+		notes = append(notes, fmt.Sprintf("store times are %v ahead of the clock: correct it, or restart each node with resetStoreTime=true",
+			ahead.Round(time.Second)))
 	}
 	return notes
 }

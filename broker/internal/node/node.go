@@ -17,6 +17,7 @@ import (
 	"rmq/internal/config"
 	"rmq/internal/host"
 	"rmq/internal/run"
+	"rmq/internal/steady"
 	"rmq/internal/vfs"
 	"rmq/remoting"
 )
@@ -38,7 +39,9 @@ type Node struct {
 	Env        Environment
 	Settings   atomic.Pointer[conf.Settings]
 	Log        *slog.Logger
-	Clock      func() time.Time
+	Clock      func() time.Time // that of Steady
+	Steady     *steady.Clock
+	Wall       func() time.Time // with its steps, as in the times of files
 	TLS        conf.Encryption
 	StoreHost  netip.AddrPort // the address in records and message ids
 	HostMemory int64          // bytes, see the function hostMemory
@@ -72,10 +75,16 @@ type Node struct {
 
 // New returns a node without a configuration and a store.
 func New(o Environment, log *slog.Logger, clock func() time.Time) *Node {
+	if clock == nil {
+		clock = time.Now
+	}
+	steadied := steady.New(clock, log)
 	return &Node{
 		Env:        o,
 		Log:        log,
-		Clock:      clock,
+		Clock:      steadied.Now,
+		Steady:     steadied,
+		Wall:       clock,
 		HostMemory: hostMemory(o.MemoryLimit),
 		Loaded:     make(chan struct{}),
 		Failed:     make(chan struct{}, 1),

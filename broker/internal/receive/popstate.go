@@ -211,6 +211,7 @@ func (s *PopState) takeOver() {
 	})
 	now := s.svc.Clock()
 	s.led.Store(now.UnixMilli())
+	s.Table.Redate(now.UnixMilli())
 	due := now.Add(PopDoubt).UnixMilli()
 	s.Table.DoubtSince(s.lastWritten()-PopAnswer.Milliseconds(), due)
 }

@@ -1,0 +1,73 @@
+package engine
+
+import (
+	"time"
+
+	"rmq/message"
+)
+
+// Store times never decrease, so one record from a clock that was ahead dates all later ones. A step of the clock while
+// the store is open is ignored, see package steady. Across a start or a change of leader either clock may be the wrong
+// one, and times that are too early would make messages expire. So only Options.ResetStoreTime sets store times back.
+
+// setback is the place in the log at which store times last came back from the future.
+type setback struct {
+	Pos  int64 `json:"pos"`  // of a record soon after it
+	Time int64 `json:"time"` // of that record, ms
+	From int64 `json:"from"` // the latest store time before it, ms
+}
+
+// bound returns the time that searches take for a record, so that times ascend. b may be nil.
+func (b *setback) bound(pos, storeTime int64) int64 {
+	if b != nil && pos < b.Pos {
+		return min(storeTime, b.Time)
+	}
+	return storeTime
+}
+
+// latest returns the latest store time before b, which may be nil.
+func (b *setback) latest() int64 {
+	if b == nil {
+		return 0
+	}
+	return b.From
+}
+
+// ahead returns by how much a store time is ahead of the clock, or 0 if clocks may well differ by that.
+func (l *CommitLog) ahead(storeTime int64) time.Duration {
+	if d := time.UnixMilli(storeTime).Sub(l.now()); d > clockSlack {
+		return d.Round(time.Second)
+	}
+	return 0
+}
+
+// resumeTime continues the store times after records that this process has not stamped. Called with mu held, or before
+// the first append.
+func (l *CommitLog) resumeTime(newest int64) {
+	l.lastTime = max(l.lastTime, newest)
+	switch ahead := l.ahead(l.lastTime); {
+	case ahead == 0:
+	case l.o.ResetStoreTime:
+		l.lastTime = l.now().UnixMilli()
+		l.o.Logger.Warn("store times are set back to the clock", "by", ahead, "why", "resetStoreTime=true")
+	default:
+		l.o.Logger.Warn("store times are ahead of the clock: new messages are dated in the future", "ahead", ahead,
+			"fix", "correct the clock; if it is right, restart each node with resetStoreTime=true")
+	}
+}
+
+// warnOfLongStop warns at a start by whose clock the whole log has expired. A step ahead looks like a long stop.
+func (l *CommitLog) warnOfLongStop() {
+	age := l.now().Sub(time.UnixMilli(l.lastTime))
+	if r := &l.o.Retention; l.lastTime > 0 && !r.Disabled && age.Hours() > float64(r.ReservedHours) {
+		l.o.Logger.Warn("by the clock all messages are older than fileReservedTime", "newest", time.UnixMilli(l.lastTime),
+			"fix", "if the clock is wrong, stop the broker and correct it")
+	}
+}
+
+// noteSetback is called by the dispatcher with a record whose store time is lower than one before it.
+func (l *CommitLog) noteSetback(r *message.Record, before int64) {
+	if l.ahead(before) > 0 && !r.IsFiller() {
+		l.setback.Store(&setback{Pos: r.PhysicalOffset, Time: r.StoreTimestamp, From: max(before, l.setback.Load().latest())})
+	}
+}

@@ -262,7 +262,7 @@ func (b *books) note(leader *machine) {
 // read returns the messages of a queue as the leader gives them out.
 func (b *books) read(m *machine, topic string, queue int) (all []message.Record, err error) {
 	for offset := int64(0); ; {
-		part, next, err := b.w.clients.pull(m, "auditor", topic, queue, offset)
+		part, next, err := b.w.clients.Pull(m, "auditor", topic, queue, offset)
 		if err != nil {
 			return nil, err
 		}
@@ -322,7 +322,7 @@ func stamp(millis int64) string { return time.UnixMilli(millis).UTC().Format("15
 // auditTables looks for what operators were told to be there.
 func (b *books) auditTables(leader *machine) error {
 	for kind, code := range map[string]protocol.RequestCode{"topic": protocol.RequestGetAllTopicConfig, "group": protocol.RequestGetAllSubscriptionGroupConfig} {
-		resp, err := b.w.clients.call(leader, request(code))
+		resp, err := b.w.clients.Call(leader, request(code))
 		if err != nil {
 			return broken("unreadable", "%ss of %s: %v", kind, leader.name, err)
 		}
@@ -339,7 +339,7 @@ func (b *books) auditTables(leader *machine) error {
 func (b *books) consume(m *machine) (n int, err error) {
 	for queue := range queues {
 		id := strconv.Itoa(queue)
-		resp, err := b.w.clients.call(m, request(protocol.RequestQueryConsumerOffset, "consumerGroup", group, "topic", topic, "queueId", id))
+		resp, err := b.w.clients.Call(m, request(protocol.RequestQueryConsumerOffset, "consumerGroup", group, "topic", topic, "queueId", id))
 		if err != nil {
 			return n, err
 		}
@@ -350,7 +350,7 @@ func (b *books) consume(m *machine) (n int, err error) {
 			}
 		}
 		for {
-			all, next, err := b.w.clients.pull(m, group, topic, queue, from)
+			all, next, err := b.w.clients.Pull(m, group, topic, queue, from)
 			if err != nil {
 				return n, err
 			}
@@ -363,7 +363,7 @@ func (b *books) consume(m *machine) (n int, err error) {
 			n += len(all)
 			from = next
 		}
-		if _, err := b.w.clients.call(m, request(protocol.RequestUpdateConsumerOffset, "consumerGroup", group, "topic", topic, "queueId", id,
+		if _, err := b.w.clients.Call(m, request(protocol.RequestUpdateConsumerOffset, "consumerGroup", group, "topic", topic, "queueId", id,
 			"commitOffset", strconv.FormatInt(from, 10))); err != nil {
 			return n, err
 		}
@@ -383,7 +383,7 @@ func (b *books) follow(ctx context.Context) {
 		}
 		b.note(leader)
 		for queue := range queues {
-			all, to, err := b.w.clients.pull(leader, member, topic, queue, next[queue])
+			all, to, err := b.w.clients.Pull(leader, member, topic, queue, next[queue])
 			if err != nil {
 				continue
 			}
@@ -400,7 +400,7 @@ func (b *books) follow(ctx context.Context) {
 		}
 		committed = now
 		for queue := range queues {
-			_, _ = b.w.clients.call(leader, request(protocol.RequestUpdateConsumerOffset, "consumerGroup", member, "topic", topic, // it comes again
+			_, _ = b.w.clients.Call(leader, request(protocol.RequestUpdateConsumerOffset, "consumerGroup", member, "topic", topic, // it comes again
 				"queueId", strconv.Itoa(queue), "commitOffset", strconv.FormatInt(next[queue], 10)))
 		}
 	}

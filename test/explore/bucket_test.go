@@ -98,7 +98,7 @@ func noBucket(w *world) string {
 func (w *world) fill() error {
 	leader := w.leader()
 	for range 14 {
-		if _, err := w.clients.call(leader, sendRequest("Padding", 0, strings.Repeat(".", 15000), 0, nil)); err != nil {
+		if _, err := w.clients.Call(leader, sendRequest("Padding", 0, strings.Repeat(".", 15000), 0, nil)); err != nil {
 			w.log.note("the padding: %v", err) // a node may be on its way out
 			break
 		}

@@ -8,7 +8,6 @@
 //	corrupt_test.go  damage of files
 //	bucket_test.go   the bucket that nodes upload to
 //	books_test.go    what was promised, and whether it was kept
-//	client_test.go   requests of clients
 //	pop_test.go      consumers of RocketMQ 5
 //	story_test.go    one story from its begin to its judgement, and the shortest that fails
 //	explore_test.go  which stories are played

@@ -171,7 +171,7 @@ func (w *world) send(kind string, queue int, wait time.Duration, props []string)
 	if leader == nil {
 		return e
 	}
-	resp, err := w.clients.call(leader, sendRequest(topic, queue, e.body, 0, props))
+	resp, err := w.clients.Call(leader, sendRequest(topic, queue, e.body, 0, props))
 	w.books.answer(e, resp, err)
 	return e
 }
@@ -184,14 +184,14 @@ func (w *world) transaction(outcome message.SysFlag) {
 	if leader == nil {
 		return
 	}
-	resp, err := w.clients.call(leader, sendRequest(topic, 0, e.body, message.FlagPrepared, []string{"TRAN_MSG", "true", "PGROUP", "PG", "UNIQ_KEY", e.body}))
+	resp, err := w.clients.Call(leader, sendRequest(topic, 0, e.body, message.FlagPrepared, []string{"TRAN_MSG", "true", "PGROUP", "PG", "UNIQ_KEY", e.body}))
 	w.books.answer(e, resp, err)
 	if e.told < alone {
 		return
 	}
 	half := e.told
 	e.told = unknown
-	end, err := w.clients.call(leader, request(protocol.RequestEndTransaction, "producerGroup", "PG", "tranStateTableOffset", resp.GetString("queueOffset"),
+	end, err := w.clients.Call(leader, request(protocol.RequestEndTransaction, "producerGroup", "PG", "tranStateTableOffset", resp.GetString("queueOffset"),
 		"commitLogOffset", strconv.FormatInt(e.pos, 10), "commitOrRollback", strconv.Itoa(int(outcome)), "msgId", e.body))
 	if err == nil && end.Code == int32(protocol.ResponseSuccess) {
 		e.told = half
@@ -202,14 +202,14 @@ func (w *world) transaction(outcome message.SysFlag) {
 func (w *world) administer() error {
 	leader := w.leader()
 	name := fmt.Sprintf("made-%d", len(w.books.entries))
-	resp, err := w.clients.call(leader, request(protocol.RequestUpdateAndCreateTopic, "topic", name, "defaultTopic", "TBW102", "readQueueNums", "1",
+	resp, err := w.clients.Call(leader, request(protocol.RequestUpdateAndCreateTopic, "topic", name, "defaultTopic", "TBW102", "readQueueNums", "1",
 		"writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false"))
 	if err == nil && resp.Code == int32(protocol.ResponseSuccess) {
 		w.books.table("topic", name, leader)
 	}
 	req := request(protocol.RequestUpdateAndCreateSubscriptionGroup)
 	req.Body = []byte(`{"groupName":"` + name + `"}`)
-	resp, err = w.clients.call(leader, req)
+	resp, err = w.clients.Call(leader, req)
 	if err == nil && resp.Code == int32(protocol.ResponseSuccess) {
 		w.books.table("group", name, leader)
 	}
@@ -227,7 +227,7 @@ func (w *world) promote() error {
 	m := w.other()
 	if w.set.topology == raft {
 		if leader := w.leader(); leader != nil {
-			resp, err := w.clients.call(leader, request(protocol.RequestTransferLeader, "peer", m.name))
+			resp, err := w.clients.Call(leader, request(protocol.RequestTransferLeader, "peer", m.name))
 			w.log.note("the lead is given to %s: %v %v", m.name, resp, err)
 		}
 		return nil
@@ -236,7 +236,7 @@ func (w *world) promote() error {
 	w.books.mu.Lock()
 	w.promoted[m] = true
 	w.books.mu.Unlock()
-	resp, err := w.clients.call(m, request(protocol.RequestPromoteReplica, "acceptLoss", "true"))
+	resp, err := w.clients.Call(m, request(protocol.RequestPromoteReplica, "acceptLoss", "true"))
 	w.log.note("%s is promoted: %v %v", m.name, resp, err)
 	return nil
 }

@@ -1,6 +1,6 @@
 # Included by the Makefile at the top.
 
-# The linker flag lets time pass behind a mutex, see clock_test.go.
+# The linker flag lets time pass behind a mutex, see test/virtual/clock.go.
 EXPLORER := go test -tags explore -ldflags=-checklinkname=0 -count=1 -run TestExplore
 
 .PHONY: explore explore-short

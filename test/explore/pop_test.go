@@ -136,7 +136,7 @@ func (p *poppers) faithful(ctx context.Context, rng *rand.Rand) {
 				GroupName: popGroup, ConsumeType: protocol.ConsumePassively, MessageModel: protocol.Clustering, ConsumeFromWhere: protocol.ConsumeFromLastOffset,
 				SubscriptionDataSet: []protocol.SubscriptionData{{Topic: topic, SubString: "*", ExpressionType: protocol.ExpressionTag, TagsSet: []string{}, CodeSet: []int32{}}},
 			}}})
-			_, _ = p.w.clients.call(leader, req) // the next one comes soon
+			_, _ = p.w.clients.Call(leader, req) // the next one comes soon
 		}
 		has = slices.DeleteFunc(has, func(h hand) bool {
 			return !now.Before(h.acked) && p.ack(leader, h)
@@ -155,7 +155,7 @@ func (p *poppers) faithful(ctx context.Context, rng *rand.Rand) {
 		}
 	}
 	if leader := p.w.leader(); leader != nil {
-		_, _ = p.w.clients.call(leader, request(protocol.RequestUnregisterClient, "clientID", id, "consumerGroup", popGroup)) // else its connection says so
+		_, _ = p.w.clients.Call(leader, request(protocol.RequestUnregisterClient, "clientID", id, "consumerGroup", popGroup)) // else its connection says so
 	}
 }
 
@@ -189,7 +189,7 @@ func (p *poppers) pop(leader *machine, invisible, poll time.Duration, more ...st
 		"consumerGroup", popGroup, "topic", topic, "queueId", "-1", "maxMsgNums", "8", "invisibleTime", strconv.FormatInt(invisible.Milliseconds(), 10),
 		"pollTime", strconv.FormatInt(poll.Milliseconds(), 10), "bornTime", strconv.FormatInt(time.Now().UnixMilli(), 10), "initMode", "1",
 	}, more...)...)
-	resp, err := p.w.clients.call(leader, req)
+	resp, err := p.w.clients.Call(leader, req)
 	if err != nil {
 		return nil, err
 	}
@@ -262,7 +262,7 @@ func (p *poppers) came(h hand) int {
 
 // ack acknowledges a message, and reports whether that is known to be done with, one way or the other.
 func (p *poppers) ack(leader *machine, h hand) bool {
-	resp, err := p.w.clients.call(leader, request(protocol.RequestAckMessage, "consumerGroup", popGroup, "topic", topic, "queueId", strconv.Itoa(int(h.queue)),
+	resp, err := p.w.clients.Call(leader, request(protocol.RequestAckMessage, "consumerGroup", popGroup, "topic", topic, "queueId", strconv.Itoa(int(h.queue)),
 		"offset", strconv.FormatInt(h.offset, 10), "extraInfo", h.receipt))
 	switch {
 	case err != nil:
@@ -294,7 +294,7 @@ func (p *poppers) hide(leader *machine, h hand, d time.Duration) {
 	times := s.times
 	s.hidden = nil // from now on it may come
 	p.mu.Unlock()
-	resp, err := p.w.clients.call(leader, request(protocol.RequestChangeMessageInvisibleTime, "consumerGroup", popGroup, "topic", topic, "queueId", strconv.Itoa(int(h.queue)),
+	resp, err := p.w.clients.Call(leader, request(protocol.RequestChangeMessageInvisibleTime, "consumerGroup", popGroup, "topic", topic, "queueId", strconv.Itoa(int(h.queue)),
 		"offset", strconv.FormatInt(h.offset, 10), "extraInfo", h.receipt, "invisibleTime", strconv.FormatInt(d.Milliseconds(), 10)))
 	var e *entry
 	if err == nil && resp.Code == int32(protocol.ResponseSuccess) {

@@ -22,11 +22,17 @@ import (
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
+	"rmq/test/virtual"
 )
 
 const (
 	clientPort = 10911
 	haPort     = 10912
+)
+
+var (
+	request     = virtual.Request
+	sendRequest = virtual.SendRequest
 )
 
 // world is the nodes of one broker name, and a machine with their clients.
@@ -39,7 +45,7 @@ type world struct {
 	promoted map[*machine]bool // slaves that an operator has promoted and of which not all nodes have heard; under the lock of the books
 	cutOff   *machine          // whose links are cut
 	bad      *machine          // whose drive corrupts files
-	clients  *clients
+	clients  *virtual.Client
 	books    *books
 	log      logBuffer
 	zombies  sync.WaitGroup // brokers that were killed and have not noticed yet
@@ -73,7 +79,8 @@ func newWorld(set switches, seed uint64) *world {
 	w := &world{set: set, rng: rand.New(rand.NewPCG(seed, 1)), net: memnet.New(), promoted: map[*machine]bool{}}
 	w.books = &books{w: w, seen: map[string]int{}, stays: map[string]int{}}
 	w.books.led = time.Now()
-	w.clients, w.pops = newClients(w), newPoppers(w)
+	w.clients = virtual.NewClient(w.net.Host("10.0.0.9"), nil)
+	w.pops = newPoppers(w)
 	w.bucket.disk = vfstest.NewHeap()
 	w.bucket.disk.SetClock(time.Now)
 	count := 1
@@ -202,6 +209,9 @@ func (m *machine) end(image func(*vfstest.Heap) *vfstest.Heap) {
 	})
 }
 
+// ClientAddr implements [virtual.Node].
+func (m *machine) ClientAddr() string { return m.addr + ":" + strconv.Itoa(clientPort) }
+
 func (m *machine) runs() bool { return m.broker.Load() != nil }
 
 // status is the role of a node, and how far its log has come. One that does not run is a follower without a log.
@@ -242,7 +252,7 @@ func (w *world) setCutOff(m *machine, yes bool) {
 			w.net.Cut(a, w.net.Host(other.addr), yes)
 		}
 	}
-	w.net.Cut(a, w.clients.host, yes)
+	w.net.Cut(a, w.clients.Host, yes)
 	w.cutOff = nil
 	if yes {
 		w.cutOff = m
@@ -262,7 +272,7 @@ func (w *world) close() {
 			m.end(func(h *vfstest.Heap) *vfstest.Heap { return h })
 		}
 	}
-	w.clients.close()
+	w.clients.Close()
 	w.zombies.Wait()
 }
 

@@ -1,6 +1,6 @@
-//go:build explore
+//go:build explore || sweep
 
-package explore
+package virtual
 
 import (
 	"slices"
@@ -21,7 +21,7 @@ func init() {
 	for _, name := range []string{"sync.Mutex.Lock", "sync.RWMutex.RLock", "sync.RWMutex.Lock"} {
 		i := slices.Index(reasons[:], name)
 		if i < 0 {
-			panic("explore: this runtime has another name for " + name)
+			panic("virtual: this runtime has another name for " + name)
 		}
 		idle[i] = true
 	}

@@ -201,6 +201,7 @@ crash: ## TRIALS=100 SIGKILLs and 100 power cuts per flush and write mode
 -include test/interop/wire/interop.mk
 -include test/drills/drills.mk
 -include test/explore/explore.mk
+-include test/sweep/sweep.mk
 -include bench/peers/peers.mk
 -include bench/report.mk
 -include test/k8s/k8s.mk
@@ -264,4 +265,4 @@ clean: ## remove what was built
 clean-tree:
 	@[ -z "$$(git status --porcelain)" ] || { echo "the working tree is not clean:"; git status --short; exit 1; }
 
-ci: fmt-check vet test-long api tidy-check generate lint race-short fuzz-smoke explore-short drills-short soak-short robust-short corruption-short conformance bucket-test guides interop-store interop-short test-plain cross chart-test package-test k8s-short clean-tree ## what CI runs after the tests
+ci: fmt-check vet test-long api tidy-check generate lint race-short fuzz-smoke explore-short sweep-short drills-short soak-short robust-short corruption-short conformance bucket-test guides interop-store interop-short test-plain cross chart-test package-test k8s-short clean-tree ## what CI runs after the tests

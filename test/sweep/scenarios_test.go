@@ -19,7 +19,7 @@ type scenario struct {
 	act func(w *world)
 	// removes is a directory of the first node, or of the bucket, from which a clean run must remove the oldest file.
 	removes string
-	// pinned matches the faults that are part of every sample, because they have lost messages before.
+	// pinned matches the faults that are part of every sample.
 	pinned string
 }
 
@@ -47,7 +47,7 @@ var scenarios = []*scenario{
 	}},
 
 	// Truncation at a start.
-	{name: "truncate-single", nodes: single, prepare: tornEnd},
+	{name: "truncate-single", nodes: single, prepare: tornEnd, pinned: `read:/store/commitlog/131072:\d,zeros,once|/65536:1,zeros,minute`},
 	{name: "truncate-pair", nodes: pair, prepare: tornEnd},
 	{name: "truncate-raft", nodes: raft, prepare: tornEnd},
 
@@ -69,7 +69,7 @@ var scenarios = []*scenario{
 	},
 
 	// Moving the offset of a consumer group.
-	{name: "offset-disk", nodes: single, prepare: backlog, pinned: `mapped:.*/commitlog/0:1,.*,once`},
+	{name: "offset-disk", nodes: single, prepare: backlog, pinned: `(read|mapped):/store/commitlog/0:1,.*,once`},
 	{name: "offset-bucket", nodes: single, keys: coldKeys, prepare: func(w *world) {
 		w.send("T", 30)
 		w.evict()
@@ -78,7 +78,7 @@ var scenarios = []*scenario{
 	// The progress of timers, delay levels, transactions and pop.
 	{name: "waiting-disk", nodes: single, prepare: waiting(backlog)},
 	{name: "waiting-pair", nodes: pair, prepare: waiting(backlog)},
-	{name: "waiting-bucket", nodes: single, keys: coldKeys, prepare: waiting((*world).evict)},
+	{name: "waiting-bucket", nodes: single, keys: coldKeys, prepare: waiting((*world).evict), pinned: `/rmq/acked:1,short,minute`},
 	{name: "waiting-keyless", nodes: raft, keys: "fileReservedSize=1", prepare: (*world).stop, act: keylessLeader},
 
 	// Leaving records out of a copy.

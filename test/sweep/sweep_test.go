@@ -153,6 +153,7 @@ func (s *scenario) cells(t *testing.T, seed uint64) (cells []cell) {
 			}
 		}
 	}
+	require.Equal(t, s.pinned != "", slices.ContainsFunc(cells, func(c cell) bool { return c.pinned }), "no cell matches %s", s.pinned)
 	t.Logf("%d reads, %d cells", len(w.in.reads), len(cells))
 	return cells
 }

@@ -201,6 +201,7 @@ func (n *node) stop() {
 func (w *world) start() {
 	for _, n := range w.nodes {
 		n.start()
+		time.Sleep(time.Millisecond) // so that raft members draw their timeouts in the same order in each run
 	}
 }
 

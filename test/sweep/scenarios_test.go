@@ -41,7 +41,7 @@ var scenarios = []*scenario{
 	// Fillers. Only the last node, or the bucket, has a sound copy of a segment.
 	{name: "fill-pair", nodes: pair, prepare: corruptAllButLast, pinned: `n1:read:.*/commitlog/65536:1,error,minute`},
 	{name: "fill-raft", nodes: raft, prepare: corruptAllButLast, act: ledByFirst},
-	{name: "fill-bucket", nodes: single, keys: bucketKeys, prepare: func(w *world) {
+	{name: "fill-bucket", nodes: single, keys: bucketKeys, pinned: `list:.*/prepared:1,error,once`, prepare: func(w *world) {
 		backlog(w)
 		w.nodes[0].zeroSegment()
 	}},
@@ -84,5 +84,8 @@ var scenarios = []*scenario{
 	// Leaving records out of a copy.
 	{name: "convert", nodes: single, prepare: waiting(deletedTopic), act: convert, pinned: `read:/store/consumequeue/T/.*,zeros,once`},
 	{name: "repair-copy", nodes: single, prepare: corruptRecord, act: repair(storetool.RepairOptions{To: "/repaired"})},
-	{name: "repair-in-place", nodes: single, prepare: corruptRecord, act: repair(storetool.RepairOptions{InPlace: true})},
+	{
+		name: "repair-in-place", nodes: single, prepare: corruptRecord, act: repair(storetool.RepairOptions{InPlace: true}),
+		pinned: `read:/store/commitlog/0:\d,zeros,thrice`,
+	},
 }

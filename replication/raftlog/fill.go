@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"rmq/engine"
+	"rmq/internal/resume"
 	"rmq/message"
 )
 
@@ -164,6 +165,22 @@ func soundRecord(copies [][]byte, from, to int, pos int64) []byte {
 	return nil
 }
 
+// corruptBytes returns the number of bytes to pass where soundRecord has found none: at least 1, and the body of a corrupt
+// record, which may look like a record.
+func corruptBytes(copies [][]byte, from, to int, pos int64) int {
+	least := 1
+	for _, b := range copies {
+		b = b[from:to]
+		if !message.IsRecord(b) && !resume.Carries(b, pos) {
+			continue
+		}
+		if n := int(resume.InRecords(b, pos).After(pos) - pos); n > 1 && (least == 1 || n < least) {
+			least = n
+		}
+	}
+	return least
+}
+
 // endIsGone reports whether r has no checksum over the whole because a bad page has taken its end, and not because an
 // earlier release wrote it. Brokers end the last property.
 func endIsGone(r *message.Record) bool {
@@ -214,7 +231,7 @@ func salvage(frame []byte, copies [][]byte, pos int64) (records int32, err error
 	for at := done; at < len(frame); {
 		rec := soundRecord(copies, at, len(frame), pos+int64(at))
 		if rec == nil {
-			at++
+			at += corruptBytes(copies, at, len(frame), pos+int64(at))
 			continue
 		}
 		millis = message.StoreTime(rec)
@@ -327,14 +344,14 @@ func (f *filler) nextSound(pos *int64) (size int, h Header, err error) {
 				size = max(size, min(message.RecordSize(b), maxLargeBody))
 			}
 		}
-		if copies, err = f.copies(*pos, size); err != nil {
+		if copies, err = f.copies(*pos, max(size, engine.MaxReplicaRead/2)); err != nil {
 			return 0, h, err
 		}
 		if rec := soundRecord(copies, 0, len(copies[0]), *pos); rec != nil {
 			return len(rec), h, nil
 		}
 		size = 0
-		*pos++
+		*pos += int64(corruptBytes(copies, 0, len(copies[0]), *pos))
 	}
 	return 0, h, nil
 }

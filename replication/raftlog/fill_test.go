@@ -177,3 +177,34 @@ func TestRecordWithoutItsEnd(t *testing.T) {
 		}
 	}
 }
+
+// Proves that the body of a corrupt record is not kept as a record, with and without the header of its frame.
+func TestFillSkipsBodies(t *testing.T) {
+	const outerPos = 2 * HeaderBytes
+	inner := record("Other", 0, []byte("never sent"))
+	message.StampRecord(inner, 0, outerPos+88+200, 1000)
+	outer := record("t", 0, slices.Concat(make([]byte, 200), inner, make([]byte, 200)))
+	message.StampRecord(outer, 0, outerPos, 1000)
+	sound := record("t", 0, []byte("sound"))
+	message.StampRecord(sound, 1, outerPos+int64(len(outer)), 1000)
+
+	log := slices.Concat(make([]byte, outerPos), outer, sound, make([]byte, HeaderBytes))
+	end := int64(len(log) - HeaderBytes)
+	before := Header{Type: FrameNoop, Index: 1, Term: 1}
+	before.seal(log[:HeaderBytes], 0)
+	data := Header{Type: FrameData, Index: 2, Term: 1, PrevTerm: 1, Messages: 2}
+	data.seal(log[HeaderBytes:end], HeaderBytes)
+	after := Header{Type: FrameNoop, Index: 3, Term: 1, PrevTerm: 1}
+	after.seal(log[end:], end)
+
+	for field, at := range map[string]int{"size": 2, "magic": 5, "body length": 86, "body": 100} {
+		for header := range byte(2) {
+			bad := slices.Clone(log)
+			bad[outerPos+at] ^= 1
+			bad[HeaderBytes+20] ^= header
+			got := fillCopies(t, [][]byte{bad}, before, after)
+			require.False(t, bytes.Contains(got, inner), field)
+			require.True(t, bytes.Contains(got, sound), field)
+		}
+	}
+}

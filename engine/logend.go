@@ -74,7 +74,7 @@ func (s *Store) withdrawDropped(ctx context.Context) error {
 	if err != nil {
 		from = s.Written()
 	}
-	if b == nil && err == nil || s.Written() == from && s.log.written.Wait(ctx, from+1) != nil {
+	if b == nil && err == nil || s.log.written.Wait(ctx, from+1) != nil {
 		return nil
 	}
 	if err := s.o.FS.Remove(droppedPath(&s.o)); err != nil && !errors.Is(err, fs.ErrNotExist) {

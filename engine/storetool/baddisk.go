@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"os"
+	"path"
 	"slices"
 
 	"rmq/internal/vfs"
@@ -51,6 +53,30 @@ func (d *badDisk) confirm() error {
 	}
 	clear(d.doubted)
 	return d.unsteady
+}
+
+// showsData returns an error if a directory has files, and all of them read as zeros or not at all. That is a disk which
+// fails as a whole, so reads that agree with each other prove nothing.
+func (d *badDisk) showsData(dir string) error {
+	entries, err := d.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	probe := newBadDisk(d.FS)
+	for _, e := range entries {
+		for x := (extent{name: path.Join(dir, e.Name()), n: readAhead}); !e.IsDir(); x.off += readAhead {
+			b, failed := probe.readRange(x, true)
+			if failed != nil || !allZero(b) {
+				return failed
+			}
+			if len(b) == 0 {
+				break
+			}
+			err = fmt.Errorf("all files in %s read as zeros or not at all: check the disk and run the command again, "+
+				"or restore or remove them", dir)
+		}
+	}
+	return err
 }
 
 // note records that a read of x gave b.

@@ -496,9 +496,12 @@ func (r *repairer) aside(what string) (string, error) {
 	millis := r.o.Clock().UnixMilli()
 	name := path.Join(dir, fmt.Sprintf("%s-%d", what, millis))
 	for i := 1; ; i++ {
-		if _, err := r.fs.Stat(name); errors.Is(err, fs.ErrNotExist) {
+		switch _, err := r.fs.Stat(name); {
+		case errors.Is(err, fs.ErrNotExist):
 			r.rep.Kept = append(r.rep.Kept, name)
 			return name, nil
+		case err != nil:
+			return "", err
 		}
 		base := strings.TrimSuffix(name, fmt.Sprintf(".%d", i-1))
 		name = fmt.Sprintf("%s.%d", base, i)

@@ -102,6 +102,12 @@ func (r *repairer) copy(ctx context.Context) (err error) {
 // confirm returns an error unless the reads so far justify a loss.
 func (r *repairer) confirm() error {
 	err := r.s.disk.confirm()
+	if len(r.holes) > 0 || r.rep.Cut >= 0 || r.end > r.begin {
+		err = cmp.Or(err, r.s.disk.showsData(r.s.o.CommitLogDir))
+	}
+	for _, dir := range []string{"rmq", "rmq/raft", "config"} {
+		err = cmp.Or(err, r.s.disk.showsData(path.Join(r.s.o.Dir, dir)))
+	}
 	// The next read may succeed, and a write to a bad page may not.
 	if bad := r.s.disk.files(); len(bad) > 0 && r.o.InPlace {
 		return fmt.Errorf("%s: %w: repair into a copy, on another disk with --to", bad[0], vfs.ErrIO)

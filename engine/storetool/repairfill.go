@@ -43,7 +43,7 @@ func (r *repairer) fill(ctx context.Context) error {
 			var all []byte
 			for len(all) < n {
 				b, err := engine.ReadSegments(files, pos+int64(len(all)), min(n-len(all), engine.MaxReplicaRead))
-				if b == nil { // bad pages are part of the hole
+				if err != nil {
 					return nil, err
 				}
 				all = append(all, b...)

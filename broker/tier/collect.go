@@ -3,6 +3,7 @@ package tier
 import (
 	"cmp"
 	"context"
+	"errors"
 	"path"
 	"slices"
 	"strings"
@@ -33,9 +34,11 @@ func (c *collector) collect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	failure := c.checkQueueEnds(ctx, heads)
+	unchecked := c.checkQueueEnds(ctx, heads)
 	alone, err := c.lookForTwins(ctx, heads)
-	if failure = cmp.Or(failure, err); safe == 0 {
+	failure := cmp.Or(unchecked, err)
+	// A head that has more than this store must stay restorable.
+	if safe == 0 || errors.Is(unchecked, errQueueBehind) {
 		return failure
 	}
 

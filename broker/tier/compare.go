@@ -3,6 +3,7 @@ package tier
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -55,6 +56,11 @@ func (t *Tier) compare(ctx context.Context, head objectstore.Object, pos int64) 
 	if err != nil {
 		return Lack{}, nil, err
 	}
+	return t.compareHead(ctx, h, pos)
+}
+
+// compareHead is compare for a head that was read.
+func (t *Tier) compareHead(ctx context.Context, h *Head, pos int64) (Lack, []engine.QueueOffset, error) {
 	if err := t.store.WaitDispatchedPos(ctx, pos); err != nil {
 		return Lack{}, nil, err
 	}
@@ -66,8 +72,8 @@ func (t *Tier) compare(ctx context.Context, head objectstore.Object, pos int64) 
 	return lack, longer, nil
 }
 
-// Compare returns what the newest head has beyond this node, which is about to be promoted. A node that has never got a
-// manifest is compared with each store of its broker name.
+// Compare returns what the newest head of any history has beyond this node, which is about to be promoted. A node that has
+// never got a manifest is compared with each store of its broker name.
 func (t *Tier) Compare(ctx context.Context) (Lack, error) {
 	heads, err := t.root().listHeads(ctx)
 	if err != nil {
@@ -79,8 +85,12 @@ func (t *Tier) Compare(ctx context.Context) (Lack, error) {
 			return Lack{}, t.root().checkMarker(ctx, m)
 		}
 	}
-	for _, head := range slices.CompactFunc(heads, func(a, b objectstore.Object) bool { return storeOf(a.Key) == storeOf(b.Key) }) {
-		if lack, _, err := t.compare(ctx, head, t.store.Max()); err != nil || lack.Messages > 0 {
+	tips, err := t.root().readTips(ctx, heads, true)
+	if err != nil {
+		return Lack{}, err
+	}
+	for _, h := range tips {
+		if lack, _, err := t.compareHead(ctx, h, t.store.Max()); err != nil || lack.Messages > 0 {
 			return lack, err
 		}
 	}
@@ -136,6 +146,8 @@ func (c *collector) inStore(head objectstore.Object) objectstore.Object {
 	return head
 }
 
+var errQueueBehind = errors.New("ends before its uploaded part, so no object is deleted")
+
 // checkQueueEnds compares the queues with the last head of an earlier leader, once. A queue whose messages have all left
 // the disk loses its end with the files of the queues, and would use offsets again that the bucket has.
 func (c *collector) checkQueueEnds(ctx context.Context, heads []objectstore.Object) error {
@@ -156,7 +168,7 @@ func (c *collector) checkQueueEnds(ctx context.Context, heads []objectstore.Obje
 		lack, longer, err = c.compare(ctx, c.inStore(heads[i]), c.store.Max())
 	}
 	if len(longer) > 0 {
-		return fmt.Errorf("queue %s/%d ends before offset %d, which is uploaded: %v", longer[0].Topic, longer[0].Queue, longer[0].Next, lack)
+		return fmt.Errorf("queue %s/%d %w (offset %d): %v", longer[0].Topic, longer[0].Queue, errQueueBehind, longer[0].Next, lack)
 	}
 	c.checked = err == nil
 	return err
@@ -217,18 +229,38 @@ func (c *collector) compareUnknown(ctx context.Context, heads []objectstore.Obje
 
 		// The ends of the queues at the promotion are known while the log has that position, and no later promotion hides it.
 		pos := c.store.Max()
-		_, replaced := c.current().Inherited[generation]
-		if replaced = replaced && generation == c.generation-1 && c.o.PromotedAt != nil; replaced {
+		replaced := c.o.Promotes && generation == c.generation-1 && c.o.PromotedAt != nil
+		if replaced {
 			pos = max(c.o.PromotedAt(), 0)
 		}
 		lack, _, err := c.compare(ctx, c.inStore(o), pos)
 		if err == nil && replaced && lack.Messages == 0 && pos >= c.store.Begin() {
-			_, err = c.commit(ctx, func(m *Manifest) { m.inherit(generation, end) })
-			c.headWanted.Store(true)
+			err = c.inheritIfAlone(ctx, heads, generation, end)
 		}
 		if failure = cmp.Or(failure, err); err == nil {
 			c.lacks[o.Key] = lack
 		}
 	}
 	return failure
+}
+
+// inheritIfAlone covers the unknown heads of a generation up to end, unless a twin has written any of them. The newest head
+// vouches only for its own history, and that of a restore sorts after all others.
+func (c *collector) inheritIfAlone(ctx context.Context, unknown []objectstore.Object, generation, end int64) error {
+	var heads []objectstore.Object
+	for _, o := range unknown {
+		if generationOf(o.Key) == generation && !c.current().covers(o.Key) {
+			heads = append(heads, c.inStore(o))
+		}
+	}
+	tips, err := c.root().readTips(ctx, heads, false)
+	if err != nil || len(tips) != 1 {
+		return err
+	}
+	if restored := tips[0].Manifest.Restored; restored != nil && restored.Pos > c.o.PromotedAt() {
+		return nil
+	}
+	_, err = c.commit(ctx, func(m *Manifest) { m.inherit(generation, end) })
+	c.headWanted.Store(true)
+	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/internal/objectstore"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -144,4 +145,29 @@ func TestLostHeads(t *testing.T) {
 	w.remove(headsDir)
 	w.pass(upkeepPeriod)
 	w.eventually("a head is written", func() bool { return len(w.keys(headsDir)) > 0 && n.Stats().Failures > 0 })
+}
+
+// Proves that the head of a restore beside the master, which sorts first, does not vouch for those of the master.
+func TestRehearsalHidesNoLack(t *testing.T) {
+	w := newWorld(t)
+	old := w.start(vfstest.NewHeap())
+	old.send("T", 0, 3, 100)
+	old, promote := old.split()
+	old.settle()
+	const restoredAt = 1 << 40
+	state, err := old.takeSnapshot(t.Context())
+	require.NoError(t, err)
+	m := old.Manifest()
+	rehearsal := objectstore.Bytes(encodeHead((&Head{Manifest: m}).Restored(restoredAt, w.now()), state))
+	require.NoError(t, old.remote(m).put(t.Context(), headKey(m.Generation, restoredAt, m.Seq), rehearsal))
+	old.send("T", 0, 9, 100)
+	old.settle()
+	old.stop()
+
+	slave := promote()
+	slave.rounds(3)
+	require.True(t, slave.Stats().Twin)
+	lack, err := slave.Compare(t.Context())
+	require.NoError(t, err)
+	require.EqualValues(t, 9, lack.Messages)
 }

@@ -187,7 +187,7 @@ func (w *wreck) assess(ctx context.Context) (Loss, error) {
 		}
 	})
 	switch {
-	case err != nil && w.child >= 0:
+	case err != nil && (w.child >= 0 || w.hasIndex()):
 		return Loss{}, err
 	case err == nil && !w.isObject():
 		return Loss{}, fmt.Errorf("%s can be read again, and is not given up", loss.Object)
@@ -196,6 +196,20 @@ func (w *wreck) assess(ctx context.Context) (Loss, error) {
 		loss.Newest = w.ref.Newest
 	}
 	return loss, nil
+}
+
+// hasIndex reports whether the bytes of the wreck have a sound index, so that a failure to read it is a passing one.
+func (w *wreck) hasIndex() bool {
+	d, err := parseSpan(w.bytes, w.ref.Dir, parseDirectory)
+	if err != nil {
+		return false
+	}
+	for _, block := range d.Index {
+		if _, err := parseSpan(w.bytes, block.Span, func(b []byte) ([]byte, error) { return b, nil }); err != nil {
+			return false
+		}
+	}
+	return true
 }
 
 func (w *wreck) assessRun(loss *Loss, r Run) {

@@ -3,8 +3,11 @@ package tier
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 
+	"rmq/engine"
 	"rmq/message"
 )
 
@@ -52,6 +55,9 @@ func (w *wreck) saveSound(ctx context.Context, c *cut) ([]Ref, error) {
 func (w *wreck) saveLog(ctx context.Context, c *cut) (objects []Ref, err error) {
 	for from := max(w.ref.From, w.store.Begin()); from < w.ref.To; {
 		to, err := c.read(ctx, w.Tier, from, min(from+w.o.ObjectBytes, w.ref.To))
+		if to == from && errors.Is(err, engine.ErrRepairing) {
+			return nil, fmt.Errorf("the log is corrupt there too; run 'mqadmin scrub --accept-loss' first: %w", err)
+		}
 		if to == from {
 			return nil, cmp.Or(err, errInsideRecord)
 		}

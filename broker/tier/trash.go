@@ -27,17 +27,17 @@ func (c *collector) examine(ctx context.Context, ref *Ref, each func(*Run)) (obj
 	if err == nil {
 		objects = d.Children
 	}
-	first := ref
-	if k.run != nil && len(objects) > 0 {
-		first = &objects[0] // a deletion begins there
-		if _, err = c.dir.directory(ctx, first); !errors.Is(err, objectstore.ErrNotFound) {
+	missing := ref
+	for i := 0; k.run != nil && i < len(objects); i++ {
+		missing = &objects[i] // one that is left is worth the page
+		if _, err = c.dir.directory(ctx, missing); !errors.Is(err, objectstore.ErrNotFound) {
 			return objects, k.run, nil
 		}
 	}
 	switch {
 	case err == nil:
 		return objects, k.run, nil
-	case evidence.Of(c.dir.proveMissing(ctx, first.Key, err)) == evidence.Gone:
+	case evidence.Of(c.dir.proveMissing(ctx, missing.Key, err)) == evidence.Gone:
 		// An earlier attempt has begun to delete it, unless the whole bucket is away.
 		return objects, nil, c.root().checkMarker(ctx, c.current())
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+
+	"rmq/internal/evidence"
 )
 
 // AppendRaw puts bytes verbatim at the tail of the log, which must be pos: the stream of another
@@ -432,6 +434,10 @@ func (s *Store) drop(ctx context.Context, visible, tail, pos int64) error {
 	}
 	s.queues.rebuilt()
 
+	if low := s.Min(); visible > low {
+		evidence.DeleteSegment.Record(s.o.Logger, (visible-low-1)/l.o.SegmentBytes+1).Info("segments deleted",
+			"from", low, "to", visible, "why", "the log begins elsewhere", "begin", pos)
+	}
 	if err := s.files.Restart(pos - pos%l.o.SegmentBytes); err != nil {
 		return err
 	}

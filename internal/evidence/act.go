@@ -14,13 +14,14 @@ const (
 	Truncate                 // bytes removed from the end of the log
 	DeleteSegment            // segments
 	DeleteTopic              // topics
-	ExpireObject             // objects that leave the manifest of the bucket
+	ExpireMessage            // messages beyond the retention of their topic
+	ExpireObject             // pages and objects that leave the manifest of the bucket
 	DeleteObject             // objects
 	GiveUpObject             // objects
 	SkipRecord               // records that a reader passes over
 	MoveOffset               // messages by which the broker moves a consumer group
 	DropWaiting              // timed, delayed, half and popped messages
-	LeaveOut                 // records that a copy of the store lacks
+	LeaveOut                 // records, or bad sectors, that a copy of the store lacks
 
 	// Acts is the number of acts, so that a loop can range over them.
 	Acts
@@ -31,6 +32,7 @@ var actNames = [Acts]string{
 	Truncate:      "truncate",
 	DeleteSegment: "delete_segment",
 	DeleteTopic:   "delete_topic",
+	ExpireMessage: "expire_message",
 	ExpireObject:  "expire_object",
 	DeleteObject:  "delete_object",
 	GiveUpObject:  "give_up_object",

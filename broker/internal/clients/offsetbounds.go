@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/names"
+	"rmq/internal/evidence"
 	"rmq/replication/ha"
 )
 
@@ -221,7 +222,8 @@ func (m *ConsumerOffsetManager) TakeBound(group, topic []byte, queueID int32, of
 	// The bound stays until the group pulls from it: this answer may get lost, and earlier commits are still under way.
 	// Those that a slave has taken may arrive even later: for them this counts as a reset.
 	q.set = m.clock().UnixMilli()
-	m.log.Warn("the log has lost messages that a consumer group had consumed: it resumes with those that replaced them",
+	log := evidence.MoveOffset.Record(m.log, offset-to)
+	log.Warn("the log has lost messages that a consumer group had consumed: it resumes with those that replaced them",
 		"group", string(group), "topic", string(topic), "queue", queueID, "at", to, "was", offset)
 	return to, true
 }

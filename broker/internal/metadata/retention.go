@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/engine"
+	"rmq/internal/evidence"
 	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -112,14 +113,34 @@ func (svc *Service) ExpireTopics(ctx context.Context) error {
 			points[c.TopicName] = engine.LogPoint{Pos: svc.Store.Dispatched(), Time: last, ByAge: true}
 		}
 		if len(points) == batch {
-			if _, err := svc.Can.Remover.RemoveBefore(points); err != nil {
+			if err := svc.expire(points); err != nil {
 				return err
 			}
 			clear(points)
 		}
 	}
+	return svc.expire(points)
+}
+
+// expire removes the messages of topics before their points, and records that.
+func (svc *Service) expire(points map[string]engine.LogPoint) error {
+	before := svc.sumOfFirstOffsets(points)
 	_, err := svc.Can.Remover.RemoveBefore(points)
+	if n := svc.sumOfFirstOffsets(points) - before; n > 0 {
+		evidence.ExpireMessage.Record(svc.Log, n).Info("messages expired", "topics", len(points), "why", "reserve.time")
+	}
 	return err
+}
+
+func (svc *Service) sumOfFirstOffsets(topics map[string]engine.LogPoint) (sum int64) {
+	for topic := range topics {
+		queues, _ := svc.Can.Remover.QueuesOf(topic)
+		for id := range queues {
+			low, _, _ := svc.Local().QueueRange(topic, id)
+			sum += low
+		}
+	}
+	return sum
 }
 
 // hasMessageUntil reports whether a queue of a topic may begin with a message of that time or earlier.

@@ -70,7 +70,7 @@ func (s *Store) mayLeaveOut(from, to int64) bool {
 		maps.DeleteFunc(h.unexported, func(pos int64, _ time.Time) bool { return pos < s.Min() })
 		h.unexported[from] = time.Now()
 	}
-	if !known || time.Since(since) < sectorPatience {
+	if !known || time.Since(since) < evidence.Patience {
 		return false
 	}
 	evidence.LeaveOut.Record(s.o.Logger, 1).Error("corruption: the archive lacks the records of a bad sector",

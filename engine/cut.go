@@ -22,6 +22,10 @@ import (
 // range before anything is appended. Segments of zeros after end stay as the next ones.
 func (s *Store) cut(end, tail int64, reason error) error {
 	tails, err := s.tailsAfter(end, tail)
+	// A store that does not heal cannot tell a torn end from an acknowledged one.
+	if err == nil && len(tails) > 0 && s.heal == nil && s.report.Adopted && s.o.Dropping != nil {
+		err = s.o.Dropping(Dropped{From: end, To: tails[len(tails)-1].to, Reason: reason})
+	}
 	if err == nil {
 		err = s.keepAside(tails)
 	}

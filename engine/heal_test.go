@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/internal/evidence"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -399,7 +400,7 @@ func TestBadSectorWithOneLostRecord(t *testing.T) {
 		faulty.Add(vfstest.Rule{Op: vfs.OpRead, Match: segmentName(0), Err: vfs.ErrIO, Sector: true})
 
 		require.ErrorIs(t, s.Repair(t.Context(), neighbour, 1), ErrRepairing)
-		time.Sleep(sectorPatience + 2*maxRepairPause) // virtual
+		time.Sleep(evidence.Patience + 2*maxRepairPause) // virtual
 		require.NoError(t, s.Repair(t.Context(), neighbour, 1))
 		found := scanAll(t, s)
 		require.Len(t, found, len(sm.records)-1)

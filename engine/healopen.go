@@ -12,6 +12,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/layout"
+	"rmq/internal/evidence"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/message"
@@ -142,10 +143,10 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 // misread reports whether the frame at pos is sound although the scan has stopped there. Zeros look like the end of the
 // log, so they count only if they stay, and if the disk returns data elsewhere.
 func (s *Store) misread(pos, promised int64, cause error) (bool, error) {
-	if errors.As(cause, new(*FileError)) || s.report.Adopted {
+	if errors.As(cause, new(*FileError)) {
 		return false, nil
 	}
-	for range surveys {
+	for range evidence.Reads {
 		file := s.fileCopy()
 		if _, err := file.frameAt(pos, s.files.Next()); err == nil {
 			return true, nil

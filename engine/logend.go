@@ -74,7 +74,8 @@ func (s *Store) withdrawDropped(ctx context.Context) error {
 	if err != nil {
 		from = s.Written()
 	}
-	if b == nil && err == nil || s.log.written.Wait(ctx, from+1) != nil {
+	exists := b != nil || err != nil
+	if grown := exists && s.log.written.Wait(ctx, from+1) == nil; !grown {
 		return nil
 	}
 	if err := s.o.FS.Remove(droppedPath(&s.o)); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -16,20 +16,13 @@ import (
 // A copy in which a repair finds no sound frame counts as follows:
 //
 //	it is unreachable, or cannot read any of its log    unknown, until an operator gives the records up
-//	a few pages give I/O errors, and others can be read unknown for sectorPatience, then gone
+//	a few pages give I/O errors, and others can be read unknown for evidence.Patience, then gone
 //	it returns nothing but zeros, wherever it is read   the same
 //	its bytes are corrupt in each of several surveys    gone
 
-const (
-	// sectorPatience outlasts the minute that the failover of a storage path can take.
-	sectorPatience = 75 * time.Second
-	// surveys is the number of times that each copy is read before a loss counts, since a read may return wrong bytes.
-	surveys = 4
-)
-
 var (
 	errNoCopy = errors.New("no replica has an intact copy")
-	// errDoubt marks the failures that count as a loss once they have lasted for sectorPatience.
+	// errDoubt marks the failures that count as a loss once they have lasted for evidence.Patience.
 	errDoubt    = errors.New("its disk may recover")
 	errUnsteady = errors.New("two reads of the same bytes differ: check the disk")
 )
@@ -48,7 +41,7 @@ func (d *doubt) note(err error) {
 }
 
 func (d *doubt) hasLasted() bool {
-	return !d.since.IsZero() && time.Since(d.since) >= sectorPatience
+	return !d.since.IsZero() && time.Since(d.since) >= evidence.Patience
 }
 
 // isBadSector reports whether a repair has ended at an I/O error of this node, with no replica left to wait for.
@@ -67,7 +60,7 @@ func (r *repair) survey(pos int64) (loss, error) {
 	lost := loss{to: r.to}
 	var unknown error
 	// At the end of the log the caller truncates if a replica is unreachable, so this node's reads must be repeated anyway.
-	for round := 0; round < surveys && (unknown == nil || !r.mayFill); round++ {
+	for round := 0; round < evidence.Reads && (unknown == nil || !r.mayFill); round++ {
 		if round > 0 {
 			r.readAgain()
 			r.compareHistories()
@@ -168,7 +161,7 @@ func (c *logCopy) showsData(first, pos int64) bool {
 // steadyCopies is [Hole.Copies]. A filler drops the records that the result lacks, so it needs the proof of a loss too.
 func (r *repair) steadyCopies(pos int64, n int) ([][]byte, error) {
 	all := r.copies(pos, n, false)
-	for range surveys - 1 {
+	for range evidence.Reads - 1 {
 		r.readAgain()
 		if !slices.EqualFunc(all, r.copies(pos, n, false), bytes.Equal) {
 			return nil, fmt.Errorf("%w: %w", ErrRepairing, errUnsteady)

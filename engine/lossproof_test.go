@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/evidence"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -175,7 +176,7 @@ func TestUnknownCopyIsAwaited(t *testing.T) {
 			s := open(t, o)
 			for range 2 {
 				require.ErrorIs(t, s.Repair(t.Context(), 0, 1), ErrRepairing)
-				time.Sleep(2 * sectorPatience) // virtual
+				time.Sleep(2 * evidence.Patience) // virtual
 			}
 			require.NoError(t, s.Close())
 		}

@@ -29,7 +29,7 @@ type repair struct {
 	unreadable error
 	// ownUnknown is the reason for which a survey could not rule out that this node has the records.
 	ownUnknown   error
-	lasted       bool // bad pages and zeros have lasted for sectorPatience
+	lasted       bool // bad pages and zeros have lasted for evidence.Patience
 	filesMissing bool // this node's zeros are those of segments that the start has created
 
 	file    *logCopy

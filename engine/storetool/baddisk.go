@@ -11,6 +11,7 @@ import (
 	"path"
 	"slices"
 
+	"rmq/internal/evidence"
 	"rmq/internal/vfs"
 )
 
@@ -44,7 +45,7 @@ func (d *badDisk) confirm() error {
 	inOrder := func(a, b extent) int {
 		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.off, b.off))
 	}
-	for _, x := range slices.SortedFunc(maps.Keys(d.doubted), inOrder) {
+	for _, x := range slices.Repeat(slices.SortedFunc(maps.Keys(d.doubted), inOrder), evidence.Reads-1) {
 		b, err := d.readRange(x, true)
 		if err != nil {
 			return err
@@ -72,12 +73,16 @@ func (d *badDisk) showsData(dir string) error {
 			if len(b) == 0 {
 				break
 			}
-			err = fmt.Errorf("all files in %s read as zeros or not at all: check the disk and run the command again, "+
-				"or restore or remove them", dir)
+			err = fmt.Errorf("%s: %w", dir, errOnlyZeros)
 		}
+	}
+	if len(probe.bad) > 0 {
+		return fmt.Errorf("no file in %s can be read: %w: check the disk, and run the command again", dir, vfs.ErrIO)
 	}
 	return err
 }
+
+var errOnlyZeros = errors.New("all files read as zeros")
 
 // note records that a read of x gave b.
 func (d *badDisk) note(x extent, b []byte) {

@@ -135,6 +135,8 @@ type repairer struct {
 	ends     map[queueKey]int64 // the next offset of each queue before the repair
 
 	lost []lostRun
+
+	outwaited bool // zeros in all files of a directory have lasted, see confirm
 }
 
 // Repair makes a sound store out of a corrupt one. Fillers replace the corrupt records, so all others keep their
@@ -459,10 +461,12 @@ func (r *repairer) derive(ctx context.Context) error {
 		return err
 	}
 
-	rep, err := engine.Derive(ctx, r.engineOptions(root))
-	if err == nil && rep.CutBytes > 0 {
-		err = fmt.Errorf("the log still ends at %d (%s): what follows is in %v", rep.End, rep.CutReason, rep.Broken)
+	o := r.engineOptions(root)
+	// The log is sound by now, so the engine must not truncate it after a bad read.
+	o.Dropping = func(d engine.Dropped) error {
+		return fmt.Errorf("the log still ends at %d (%v): check the disk, and run the command again", d.From, d.Reason)
 	}
+	rep, err := engine.Derive(ctx, o)
 	if err == nil && rep.End < r.end && !blankOnly(r.s, rep.End, r.end) {
 		err = fmt.Errorf("the log reads only to %d of %d: check the disk, and run the command again", rep.End, r.end)
 	}

@@ -11,6 +11,7 @@ import (
 	"path"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -530,9 +531,11 @@ func TestRepairSortsLosses(t *testing.T) {
 	name, _ := logFile(0)
 	require.NoError(t, writeInto(h, name, segBytes, 0, make([]byte, segBytes)))
 
-	r, err := Repair(t.Context(), Options{FS: h, Dir: "store"}, RepairOptions{})
-	require.NoError(t, err)
-	require.Equal(t, want, r.LostMessages)
+	synctest.Test(t, func(t *testing.T) { // a log of nothing but zeros is read again after a wait
+		r, err := Repair(t.Context(), Options{FS: h, Dir: "store"}, RepairOptions{})
+		require.NoError(t, err)
+		require.Equal(t, want, r.LostMessages)
+	})
 }
 
 // Proves that the search for the end of a queue closes the files that it opens.

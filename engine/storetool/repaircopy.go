@@ -14,6 +14,8 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/layout"
+	"rmq/internal/evidence"
+	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -79,7 +81,7 @@ func (r *repairer) copy(ctx context.Context) (err error) {
 		}
 	}
 
-	if err := r.confirm(); err != nil {
+	if err := r.confirm(ctx); err != nil {
 		return err
 	}
 	r.rep.Unreadable = r.s.disk.files()
@@ -100,17 +102,30 @@ func (r *repairer) copy(ctx context.Context) (err error) {
 }
 
 // confirm returns an error unless the reads so far justify a loss.
-func (r *repairer) confirm() error {
-	err := r.s.disk.confirm()
-	if len(r.holes) > 0 || r.rep.Cut >= 0 || r.end > r.begin {
-		err = cmp.Or(err, r.s.disk.showsData(r.s.o.CommitLogDir))
+func (r *repairer) confirm(ctx context.Context) error {
+	err := r.diskWorks()
+	if errors.Is(err, errOnlyZeros) {
+		if !r.outwaited && !run.Sleep(ctx, evidence.Patience, nil) {
+			return context.Cause(ctx)
+		}
+		r.outwaited = true
+		err = nil
 	}
-	for _, dir := range []string{"rmq", "rmq/raft", "config"} {
-		err = cmp.Or(err, r.s.disk.showsData(path.Join(r.s.o.Dir, dir)))
-	}
+	err = cmp.Or(err, r.s.disk.confirm())
 	// The next read may succeed, and a write to a bad page may not.
 	if bad := r.s.disk.files(); len(bad) > 0 && r.o.InPlace {
 		return fmt.Errorf("%s: %w: repair into a copy, on another disk with --to", bad[0], vfs.ErrIO)
+	}
+	return err
+}
+
+// diskWorks is [badDisk.showsData] for the directories whose files cannot be rebuilt.
+func (r *repairer) diskWorks() (err error) {
+	if len(r.holes) > 0 || r.rep.Cut >= 0 || r.end > r.begin {
+		err = r.s.disk.showsData(r.s.o.CommitLogDir)
+	}
+	for _, dir := range []string{"rmq", "rmq/raft", "config"} {
+		err = cmp.Or(err, r.s.disk.showsData(path.Join(r.s.o.Dir, dir)))
 	}
 	return err
 }
@@ -290,7 +305,7 @@ func (r *repairer) inPlace(ctx context.Context) error {
 	r.rep.Dir = o.Dir
 	withIndex := r.withIndex()
 
-	if err := r.confirm(); err != nil {
+	if err := r.confirm(ctx); err != nil {
 		return err
 	}
 	if err := r.strangers(r.fs.Rename); err != nil {
@@ -387,7 +402,7 @@ func (r *repairer) cutInPlace(ctx context.Context) error {
 		// which the log begins.
 		if seg.start >= cut && i > 0 {
 			used, err := r.s.usedIn(seg.start, seg.start+seg.have)
-			if err = cmp.Or(err, r.confirm()); err != nil {
+			if err = cmp.Or(err, r.confirm(ctx)); err != nil {
 				return err
 			}
 			if used == seg.start && seg.size <= size {
@@ -416,7 +431,7 @@ func (r *repairer) cutInPlace(ctx context.Context) error {
 		if err := r.keep(ctx, cutPrefix, from, seg.start+size); err != nil {
 			return err
 		}
-		if err := r.confirm(); err != nil {
+		if err := r.confirm(ctx); err != nil {
 			return err
 		}
 		if err := r.zero(seg, from); err != nil {

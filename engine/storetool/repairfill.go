@@ -51,7 +51,7 @@ func (r *repairer) fill(ctx context.Context) error {
 			return [][]byte{all}, nil
 		}
 		h.Write = func(pos int64, b []byte) error {
-			if err := r.confirm(); err != nil {
+			if err := r.confirm(ctx); err != nil {
 				return err
 			}
 			if err := r.writeLog(pos, b); err != nil || !message.IsBlank(b) {

@@ -4,7 +4,18 @@
 // every source that may have a copy.
 package evidence
 
-import "errors"
+import (
+	"errors"
+	"time"
+)
+
+const (
+	// Reads is the number of times that corrupt bytes are read before they count, since a read may return wrong ones.
+	Reads = 4
+	// Patience is the time for which a bad sector, or a disk that returns only zeros, must stay so before that counts. It
+	// outlasts the minute that the failover of a storage path can take.
+	Patience = 75 * time.Second
+)
 
 // Outcome is the result of looking for data in one source.
 type Outcome uint8

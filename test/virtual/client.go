@@ -92,7 +92,7 @@ var ErrCorrupt = errors.New("a record is corrupt")
 func (c *Client) Pull(m Node, group, topic string, queue int, offset int64) (all []message.Record, next int64, err error) {
 	flag := protocol.PullSubscription
 	resp, err := c.Call(m, Request(protocol.RequestPullMessage, "consumerGroup", group, "topic", topic, "queueId", strconv.Itoa(queue),
-		"queueOffset", strconv.FormatInt(offset, 10), "maxMsgNums", "32", "sysFlag", strconv.Itoa(int(flag)), "commitOffset", "0",
+		"queueOffset", strconv.FormatInt(offset, 10), "maxMsgNums", "32", "sysFlag", strconv.Itoa(flag), "commitOffset", "0",
 		"suspendTimeoutMillis", "0", "subscription", "*", "subVersion", "0"))
 	if err != nil {
 		return nil, offset, err

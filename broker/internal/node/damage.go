@@ -18,7 +18,7 @@ import (
 
 // DiskPatience is the wait before a record of the metadata that gives an I/O error is skipped, because a broker cannot
 // start without its metadata. Readers of messages wait for the disk or an operator.
-const DiskPatience = time.Minute
+const DiskPatience = evidence.Patience
 
 // damage tracks stored messages that cannot be delivered. Safe for concurrent use.
 type damage struct {

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"rmq/internal/evidence"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
 	"rmq/remoting"
@@ -421,9 +422,8 @@ func lastLine(text string) string {
 
 // longestWait is patience, plus the time for which brokers read a bad sector again that may be the last copy.
 func (x *run) longestWait() time.Duration {
-	const sectorPatience = 75 * time.Second
 	if x.unreadable && x.allNodes() {
-		return patience + sectorPatience
+		return patience + evidence.Patience
 	}
 	return patience
 }

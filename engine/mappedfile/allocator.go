@@ -234,15 +234,19 @@ func (a *Allocator) Await(ctx context.Context, off int64, urgent bool) error {
 
 // Run makes files until ctx ends. It is called once.
 func (a *Allocator) Run(ctx context.Context) error {
-	ended := ErrClosed
 	defer func() {
 		a.change(func() {
-			a.ended = ended
+			a.ended = ErrClosed
 		})
 	}()
-	if err := a.sweep(); err != nil {
-		ended = err
-		return err
+	for err := a.sweep(); err != nil; {
+		a.report(err)
+		if !run.Sleep(ctx, retryFull, nil) {
+			return nil
+		}
+		if err = a.sweep(); err == nil {
+			a.report(nil)
+		}
 	}
 
 	for {

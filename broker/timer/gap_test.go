@@ -22,7 +22,7 @@ type holed struct {
 
 // readable returns how many of count offsets can be read.
 func (h *holed) readable(topic string, at int64, count int) int {
-	if topic != message.TopicTimer || at >= h.to {
+	if topic != message.TopicTimer || at >= h.to || h.from == h.to {
 		return count
 	}
 	return min(count, int(max(h.from-at, 0)))
@@ -77,6 +77,9 @@ func TestGaps(t *testing.T) {
 				h.from = rapid.Int64Range(0, last).Draw(t, "from")
 				h.to = rapid.Int64Range(h.from+1, last+1).Draw(t, "to")
 				require.NoError(t, w.Save()) // deliveries after the last save may be repeated from a gap
+				if c := w.State().Sent; c.Topic == message.TopicTimer && c.Offset >= h.from {
+					h.to = min(h.to, c.Offset) // a start waits for the last copy while that is on the disk
+				}
 			}
 			send(1)
 			w.clock.Add(rapid.SampledFrom([]int64{1, 2000, 70_000, 700_000}).Draw(t, "pass"))
@@ -144,4 +147,34 @@ func TestSparseMessagesLeaveTheBucket(t *testing.T) {
 		w.run()
 	}
 	require.Equal(t, []int64{10, 11}, []int64{w.State().Low, w.State().Read})
+}
+
+// lostBefore is a store whose delivered messages before pos are in a lost object.
+type lostBefore struct {
+	*engine.Store
+	pos int64
+}
+
+func (l lostBefore) Min() int64 { return l.pos }
+
+func (l lostBefore) Entries(topic string, queue int32, at int64, limit int) ([]format.CQEntry, error) {
+	if topic != message.TopicTimer {
+		return nil, engine.ErrRepairing
+	}
+	return l.Store.Entries(topic, queue, at, limit)
+}
+
+// Proves that a start does not wait for the object with the last delivery.
+func TestLastDeliveryInLostObject(t *testing.T) {
+	w := newWorld(t)
+	defer w.store.Close()
+	for _, body := range []string{"before", "after"} {
+		w.start(0, 0)
+		w.send(body, w.clock.Load()+1)
+		w.clock.Add(time.Minute.Milliseconds())
+		w.run()
+		require.NoError(t, w.Save())
+		w.queue = lostBefore{w.store, w.store.Max()}
+	}
+	require.Equal(t, []string{"before", "after"}, w.arrived(0))
 }

@@ -274,7 +274,8 @@ func (s *Service) logHasSent(st *State) bool {
 func (s *Service) begin(ctx context.Context) error {
 	s.mu.Lock()
 	s.settle()
-	if c := s.state.Sent; c.Topic != "" {
+	// A copy that has left the disk was not truncated, and its object may be lost.
+	if c := s.state.Sent; c.Topic != "" && c.Pos >= s.o.Store.Min() {
 		_, err := s.o.Store.Entries(c.Topic, c.Queue, c.Offset, 1)
 		if err != nil && !errors.Is(err, engine.ErrNotFound) && !errors.Is(err, engine.ErrOffsetTooSmall) {
 			s.mu.Unlock()

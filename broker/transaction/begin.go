@@ -176,6 +176,13 @@ func (s *Service) inDoubt(r *leadership, half *message.Record) bool {
 	})
 }
 
+// outcomeUnread reports whether an op record that cannot be read may have ended the transaction of a half message.
+func (s *Service) outcomeUnread(r *leadership, half *message.Record) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return half.PhysicalOffset < r.doubt
+}
+
 // unreadAfter reports whether a half message after an offset is not loaded yet.
 func (s *Service) unreadAfter(r *leadership, offset int64) bool {
 	s.mu.Lock()

@@ -35,8 +35,10 @@ func TestUnreadableRecordsWaitAlone(t *testing.T) {
 	s := New(Options{Store: h, Broker: w, Clock: w.clock})
 	defer s.SetMaster(false)
 	w.prepare(t, "unreadable")
-	for _, body := range []string{"in doubt", "ended"} {
-		_, err := w.Append(t.Context(), s.opRecord(nil, w.prepare(t, body).QueueOffset))
+	var halves []engine.Result
+	for i, body := range []string{"in doubt", "ended"} {
+		halves = append(halves, w.prepare(t, body))
+		_, err := w.Append(t.Context(), s.opRecord(nil, halves[i].QueueOffset))
 		require.NoError(t, err)
 	}
 	w.prepare(t, "open")
@@ -61,6 +63,8 @@ func TestUnreadableRecordsWaitAlone(t *testing.T) {
 		s.SetMaster(true)
 		require.Equal(t, []string{"Uopen"}, checked())
 	}
+	_, err := s.End(t.Context(), &End{Group: "PG", Half: halves[0].QueueOffset, Pos: halves[0].Pos, Commit: true}, nil)
+	require.ErrorIs(t, err, ErrBusy, "it may have been rolled back")
 	h.lost.Store(false)
 	require.Equal(t, []string{"Uunreadable", "Uopen"}, checked())
 }

@@ -112,6 +112,9 @@ func (s *Service) end(ctx context.Context, e *End, dst []byte) (rec []byte, err 
 			return dst, nil
 		}
 	}
+	if e.Commit && s.outcomeUnread(r, &half) {
+		return dst, ErrBusy // it may have been rolled back
+	}
 
 	e.s = s
 	e.r = r

@@ -68,6 +68,7 @@ func (s *ScheduleService) deliverLevel(ctx context.Context, level int) (wait tim
 	case st.since.IsZero() || at > from:
 		st.since = time.Now()
 	case time.Since(st.since) >= orderPatience:
+		s.unmark(level, at)
 		s.resumeAfter(level, at, high)
 	}
 	return min(wait, next), cmp.Or(failure, err)
@@ -94,6 +95,13 @@ func (s *ScheduleService) resumeAfter(level int, from, end int64) {
 		return s.read(&r, level, offset, 1) == nil
 	})
 	s.finish(level, next, next)
+}
+
+// unmark removes the empty span at an offset that cannot be read either, or a long fault would leave one for each batch.
+func (s *ScheduleService) unmark(level int, offset int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.setAhead(level, slices.DeleteFunc(s.ahead[level+1], func(x span) bool { return x == span{offset, offset} }))
 }
 
 // finish records that the messages in [from, to) of a level wait no more.

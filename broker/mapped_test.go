@@ -37,7 +37,8 @@ func TestSlowClientBesideRepair(t *testing.T) {
 	for _, mode := range []string{"mmap", "pread"} {
 		t.Run(mode, func(t *testing.T) {
 			const pulls = 6
-			p, store := startWithBacklog(t, 45, "readMode="+mode)
+			// Metadata pins its segment until the log has grown by another one.
+			p, store := startWithBacklog(t, 85, "readMode="+mode)
 			first, err := store.ReadRaw(0, 1, engine.UptoWritten)
 			require.NoError(t, err)
 			segment := first.Range.File

@@ -168,6 +168,7 @@ func TestTierHangs(t *testing.T) {
 	b := startBroker(t, Options{Settings: tiered(t, s3, dir)})
 	p := connect(t, b)
 	bodies := p.sendNumbered("T", 10)
+	first := strconv.FormatInt(p.pull("tool", "T", 0, 0, "*", 0).records[0].PhysicalOffset, 10)
 	p.evict()
 	require.NoError(t, stopBroker(b))
 
@@ -183,7 +184,7 @@ func TestTierHangs(t *testing.T) {
 	require.Contains(t, got.remark, "in the bucket")
 	require.Zero(t, got.header.NextBeginOffset)
 	require.Contains(t, p.refused(popRequest("P", "T", time.Hour, 0, "initMode=0"), protocol.ResponseSystemError), "in the bucket")
-	require.Contains(t, p.refused(request(protocol.RequestViewMessageByID, "offset", "1"), protocol.ResponseSystemError), "in the bucket")
+	require.Contains(t, p.refused(request(protocol.RequestViewMessageByID, "offset", first), protocol.ResponseSystemError), "in the bucket")
 	require.Greater(t, metric(t, b, "rmq_tier_loss_seconds"), 2.0)
 	require.NoError(t, stopBroker(b))
 

@@ -121,7 +121,11 @@ func (r *repairer) confirm(ctx context.Context) error {
 
 // diskWorks is [badDisk.showsData] for the directories whose files cannot be rebuilt.
 func (r *repairer) diskWorks() (err error) {
-	if len(r.holes) > 0 || r.rep.Cut >= 0 || r.end > r.begin {
+	// Only a log that has never had a record is all zeros. After a failed repair in place nothing else shows its length.
+	_, statErr := r.fs.Stat(path.Join(r.s.o.Dir, "rmq", "derive"))
+	hasFailed := statErr == nil
+	const emptySegments = 2
+	if len(r.holes) > 0 || r.rep.Cut >= 0 || r.end > r.begin || len(r.s.segments) > emptySegments || hasFailed {
 		err = r.s.disk.showsData(r.s.o.CommitLogDir)
 	}
 	for _, dir := range []string{"rmq", "rmq/raft", "config"} {

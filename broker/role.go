@@ -171,6 +171,11 @@ func (b *Broker) reassign(from, to duty) {
 // yield gives the lead to another node by calling handover. It first stops delivering and saves the progress of the
 // deliveries; otherwise the next leader would repeat them. If handover fails, the deliveries resume.
 func (b *Broker) yield(handover func() error) error {
+	select {
+	case <-b.node.Loaded:
+	default:
+		return handover() // a member can be elected during its start, before it has anything to save
+	}
 	b.reassign(onDuty, yielding)
 
 	// A failed save does not stop the handover: at worst a message is delivered twice.

@@ -345,3 +345,13 @@ func TestOwnFilesAreRepaired(t *testing.T) {
 	require.Equal(t, 1, repaired)
 	require.Equal(t, sound, readText(t, disk, file))
 }
+
+// Proves that a member whose start has not loaded its metadata hands the lead over without saving any.
+func TestYieldDuringStart(t *testing.T) {
+	handedOver := false
+	require.NoError(t, blank().yield(func() error {
+		handedOver = true
+		return nil
+	}))
+	require.True(t, handedOver)
+}

@@ -33,6 +33,7 @@ type doubt struct{ since time.Time }
 // note takes the result of an attempt. A wait for an unreachable replica does not count.
 func (d *doubt) note(err error) {
 	switch {
+	case errors.Is(err, errUnsteady): // a replica has filled its own copy meanwhile
 	case !errors.Is(err, errDoubt) && !isBadSector(err):
 		d.since = time.Time{}
 	case d.since.IsZero():
@@ -102,7 +103,7 @@ func (r *repair) narrow(lost *loss, pos int64) {
 
 // ownDoubt returns the reason for which this node's disk may still have the frame at pos, or nil.
 func (r *repair) ownDoubt(pos int64) error {
-	works := r.file.showsData(r.s.first(), pos)
+	works := r.works(r.file, pos)
 	switch {
 	case r.file.err != nil:
 		return r.file.err
@@ -128,7 +129,7 @@ func (r *repair) waitsFor(from, to int64) error {
 		away = r.s.o.Unreachable(from)
 	}
 	for _, src := range r.sources[ownSources:] {
-		works := src.archive || src.showsData(r.s.first(), from)
+		works := src.archive || r.works(src.logCopy, from)
 		switch bad := src.cannotRead(from, to); {
 		case src.err != nil:
 			away = src.err
@@ -145,6 +146,11 @@ func (r *repair) waitsFor(from, to int64) error {
 		return fmt.Errorf("%w: %w", ErrRepairing, err)
 	}
 	return nil
+}
+
+// works reports whether a copy returns data before pos or after the hole.
+func (r *repair) works(c *logCopy, pos int64) bool {
+	return c.showsData(r.s.first(), pos) || c.showsData(r.to, r.to)
 }
 
 // showsData reports whether the copy returns anything but zeros, in what was read or between first and pos.

@@ -429,6 +429,16 @@ func TestLostEverywhere(t *testing.T) {
 	require.Equal(t, c.high(c.leader(), "t", 0), c.high(n, "t", 0))
 }
 
+// Proves that members which have all lost their first segment do not take each other's zeros for a failing disk.
+func TestFirstSegmentLostEverywhere(t *testing.T) {
+	t.Parallel()
+	c, _, _ := filledCluster(t, engine.SyncFlush)
+	for _, id := range c.ids {
+		c.zero(id, 0, mendSegment)
+	}
+	require.NoError(t, c.leader().Repair(t.Context(), 0, 1))
+}
+
 // Proves that frames which were given up, headers included, come back from a member that returns with them.
 func TestFilledFramesReturn(t *testing.T) {
 	t.Parallel()

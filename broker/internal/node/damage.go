@@ -156,14 +156,14 @@ func (n *Node) passOver(q *engine.ReadQuery, pos, count int64, err error) bool {
 	// Log the first 100 records, then at most one a second.
 	u.passed = true
 	total := d.Passed.Add(count)
-	log := evidence.SkipRecord.Record(n.Log, count)
+	evidence.SkipRecord.Record(n.Log, count) // scripts read the fields below in their order
 	if len(d.seen) <= 100 || now.Sub(d.logged) >= time.Second {
 		d.logged = now
-		log.Error("corruption: a stored message is damaged and no other node has it: consumers resume after it. "+
+		n.Log.Error("corruption: a stored message is damaged and no other node has it: consumers resume after it. "+
 			"If you have a copy of the file, put it back while the broker is stopped, "+
 			"and read the message again with mqadmin resetOffsetByTime -q QUEUE -o OFFSET",
-			"topic", q.Topic, "queue", q.QueueID, "offset", q.Offset,
-			"pos", pos, "passedOverSinceStart", total, "err", err)
+			"topic", q.Topic, "queue", q.QueueID, "offset", q.Offset, "count", count,
+			"pos", pos, "passedOverSinceStart", total, "err", err, "act", evidence.SkipRecord.String())
 	}
 	return true
 }

@@ -464,7 +464,7 @@ func (r *repairer) derive(ctx context.Context) error {
 	o := r.engineOptions(root)
 	// The log is sound by now, so the engine must not truncate it after a bad read.
 	o.Dropping = func(d engine.Dropped) error {
-		return fmt.Errorf("the log still ends at %d (%v): check the disk, and run the command again", d.From, d.Reason)
+		return fmt.Errorf("the log still ends at %d (%w): check the disk, and run the command again", d.From, d.Reason)
 	}
 	rep, err := engine.Derive(ctx, o)
 	if err == nil && rep.End < r.end && !blankOnly(r.s, rep.End, r.end) {

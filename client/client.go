@@ -102,6 +102,7 @@ func New(o Options) (*Client, error) {
 		CallTimeout: o.Timeout,
 		TLS:         o.TLS,
 		Credentials: o.Credentials,
+		Dialer:      o.Dialer,
 		Logger:      o.Logger,
 	})
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"rmq/auth"
 	"rmq/internal/config"
+	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 
@@ -37,6 +38,8 @@ type Options struct {
 	TLS *tls.Config
 	// Credentials sign every request, for brokers and name servers with access control. Default: none.
 	Credentials auth.Credentials
+	// Dialer opens the connections, such as through a proxy or a simulated network. Default: TCP.
+	Dialer remoting.Dialer
 
 	// Timeout bounds a request whose context has no deadline, and each request to a name server.
 	// Default 3 s.

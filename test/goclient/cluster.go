@@ -91,6 +91,12 @@ func (c *Cluster) subscribe(cl *client.Client, topic string, e client.Expression
 	}
 	p, err := cl.NewPushConsumer(o)
 	require.NoError(c.T, err)
+	// The client is older than the offset directory, so its own clean-up comes after the directory's removal.
+	c.T.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), c.Patience)
+		defer cancel()
+		require.NoError(c.T, p.Close(ctx))
+	})
 	require.NoError(c.T, p.Subscribe(topic, e))
 	require.NoError(c.T, p.Start(c.T.Context()))
 	return p

@@ -34,6 +34,8 @@ type Client struct {
 	warm    sync.Map // address → *remoting.Conn that was open at the last check
 	waiting sync.Map // correlation id → chan *MessageExt, of requests that wait for a reply
 	group   *run.Group
+	crews   crews
+	served  *crew // serves the requests of brokers
 	started time.Time
 
 	lost atomic.Int64 // when a connection last ended, in Unix nanoseconds
@@ -90,6 +92,8 @@ func New(o Options) (*Client, error) {
 		producers: map[string]*Producer{},
 		consumers: map[string]consumer{},
 	}
+	c.crews.init()
+	c.served = c.crews.newCrew("client")
 	c.routes.init()
 	c.leaders.wake = make(chan struct{}, 1)
 	c.held.init()
@@ -169,7 +173,8 @@ func (c *Client) Close(ctx context.Context) error {
 	}
 
 	c.group.Cancel()
-	errs = append(errs, c.group.Wait(), c.rpc.Close())
+	c.served.Cancel()
+	errs = append(errs, c.served.Wait(), c.group.Wait(), c.rpc.Close())
 	return errors.Join(errs...)
 }
 

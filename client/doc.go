@@ -27,6 +27,8 @@
 //
 //	client options errors call namesrv uniqueid
 //		the client itself; requests to brokers and name servers; unique keys
+//	crew
+//		the goroutines that run the application's code
 //	route fault leaderwatch
 //		the brokers of a topic; slow ones; a leader that falls silent
 //	message selector

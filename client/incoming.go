@@ -70,7 +70,7 @@ func (c *Client) later(conn *remoting.Conn, req *protocol.Command, f requestHand
 	}
 	req = req.Clone()
 	name := protocol.RequestCode(req.Code).String()
-	c.group.Go(name, func(ctx context.Context) error {
+	c.served.Go(name, func(ctx context.Context) error {
 		if resp := f(c, ctx, req); resp != nil {
 			conn.Reply(req, resp)
 		}

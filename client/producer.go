@@ -99,6 +99,7 @@ type Producer struct {
 	faults faultTable
 	trace  *tracer // nil: none
 	group  *run.Group
+	caller *crew         // runs the callbacks
 	room   chan struct{} // wakes a SendAsync that waits because of MaxInFlight
 	ended  endings
 	live   sync.WaitGroup // asynchronous sends, and batches
@@ -190,7 +191,8 @@ func (c *Client) NewProducer(o ProducerOptions) (*Producer, error) {
 		return nil, fmt.Errorf("producer group %s: %w", o.Group, ErrGroupInUse)
 	}
 	p.group = run.New(context.Background(), "producer "+o.Group)
-	p.group.Go("callbacks", p.callbacks)
+	p.caller = c.crews.newCrew("producer " + o.Group)
+	p.caller.Go("callbacks", p.callbacks)
 	c.producers[o.Group] = p
 	return p, nil
 }
@@ -209,7 +211,7 @@ func (p *Producer) Close(ctx context.Context) error {
 	defer stop()
 	p.live.Wait()
 	close(p.ended.wake)
-	err := p.group.Wait()
+	err := errors.Join(p.group.Wait(), p.caller.Wait())
 	if p.trace != nil {
 		p.trace.flush(ctx)
 	}

@@ -31,8 +31,8 @@ type PushConsumer struct {
 	store offsetStore
 	stats consumeStats
 
-	pulls *run.Group    // everything that brings messages; ends first
-	work  *run.Group    // handlers
+	pulls *crew         // everything that brings messages; ends first
+	work  *crew         // handlers
 	tasks taskQueue     // of a concurrent consumer
 	trace *tracer       // nil: none
 	slots chan struct{} // one token for each running ordered handler
@@ -79,8 +79,8 @@ func (c *Client) NewPushConsumer(o PushConsumerOptions) (*PushConsumer, error) {
 		slots:  make(chan struct{}, o.Concurrency),
 		subs:   map[string]*subscription{},
 		queues: map[MessageQueue]*assignedQueue{},
-		pulls:  run.New(context.Background(), "consumer "+o.Group),
-		work:   run.New(context.Background(), "consumer "+o.Group),
+		pulls:  c.crews.newCrew("consumer " + o.Group),
+		work:   c.crews.newCrew("consumer " + o.Group),
 	}
 	p.tasks.init()
 	if o.Trace {
@@ -246,7 +246,7 @@ func (c *Client) checkExpressions(ctx context.Context, group string, subs []*sub
 
 // Close stops pulling, waits for running handlers, stores offsets, gives locks back and leaves the group. When ctx
 // ends, the handlers' context ends too, but Close still waits for them. Messages that no handler has begun with are
-// delivered to other members. Closing twice does nothing.
+// delivered to other members, and so are those of a handler that calls Close. Closing twice does nothing.
 func (p *PushConsumer) Close(ctx context.Context) error {
 	p.mu.Lock()
 	running := !p.started.IsZero()
@@ -542,28 +542,21 @@ func (p *PushConsumer) startQueue(q MessageQueue, sub *subscription, start int64
 	p.mu.Unlock()
 	p.c.opt.Logger.Debug("queue taken", "group", p.opt.Group, "queue", q, "offset", start)
 
-	var both sync.WaitGroup
-	both.Add(1)
-	p.pulls.Go("pull", func(context.Context) error {
-		defer both.Done()
-		p.pull(ctx, aq)
-		return nil
-	})
+	// The last goroutine that uses the queue gives it up.
+	users := map[string]func(context.Context, *assignedQueue){"pull": p.pull}
 	if p.opt.Ordered {
-		both.Add(1)
-		p.pulls.Go("order", func(context.Context) error {
-			defer both.Done()
-			p.consumeInOrder(ctx, aq)
+		users["order"] = p.consumeInOrder
+	}
+	var ended atomic.Int32
+	for name, use := range users {
+		p.pulls.Go(name, func(context.Context) error {
+			use(ctx, aq)
+			if int(ended.Add(1)) == len(users) {
+				p.ended(ctx, aq)
+			}
 			return nil
 		})
 	}
-
-	// The queue is given up once neither of them uses it any more.
-	p.pulls.Go("end", func(ctx context.Context) error {
-		both.Wait()
-		p.ended(ctx, aq)
-		return nil
-	})
 }
 
 // commit stores offsets every CommitInterval.

@@ -2,11 +2,11 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"rmq/internal/run"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 
@@ -28,10 +28,16 @@ func (c *Client) newRequest(code protocol.RequestCode, header any, body []byte) 
 func (c *Client) invoke(ctx context.Context, addr string, req *protocol.Command) (*protocol.Command, error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
+	l := c.link(addr)
+	began, received := time.Now(), l.received()
 	resp, err := c.rpc.Call(ctx, addr, req)
 	if err != nil {
+		if errors.Is(err, context.DeadlineExceeded) && time.Since(began) >= c.patience() && l.received() == received {
+			c.suspect(l)
+		}
 		return nil, fmt.Errorf("%s to %s: %w", protocol.RequestCode(req.Code), addr, err)
 	}
+	l.silent.Store(false)
 	return resp, nil
 }
 
@@ -63,6 +69,8 @@ func (c *Client) callMaster(
 	header any,
 	body []byte,
 ) (*protocol.Command, error) {
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
 	for hint := 0; ; hint++ {
 		addr, err := c.masterOf(ctx, brokerName)
 		if err != nil {
@@ -90,24 +98,6 @@ func (c *Client) followHint(brokerName, addr string, resp *protocol.Command) boo
 	return true
 }
 
-// oneway sends a request without an answer.
-func (c *Client) oneway(
-	ctx context.Context,
-	addr string,
-	code protocol.RequestCode,
-	header any,
-	body []byte,
-) error {
-	req := c.newRequest(code, header, body)
-	req.MarkOneway()
-	ctx, cancel := c.bounded(ctx)
-	defer cancel()
-	if err := c.rpc.Oneway(ctx, addr, req); err != nil {
-		return fmt.Errorf("%s to %s: %w", code, addr, err)
-	}
-	return nil
-}
-
 // bounded gives ctx a deadline of Options.Timeout if it has none.
 func (c *Client) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 	return boundedBy(ctx, c.opt.Timeout)
@@ -119,32 +109,6 @@ func boundedBy(ctx context.Context, d time.Duration) (context.Context, context.C
 		return ctx, func() {}
 	}
 	return context.WithTimeout(ctx, d)
-}
-
-// conn returns the connection to addr, and dials it if necessary.
-func (c *Client) conn(ctx context.Context, addr string) (*remoting.Conn, error) {
-	conn, err := c.rpc.Conn(ctx, addr)
-	if err != nil {
-		c.warm.Delete(addr)
-		return nil, err
-	}
-	c.warm.Store(addr, conn)
-	return conn, nil
-}
-
-// warmConn returns the connection to addr if it is already open, else nil. It never blocks.
-func (c *Client) warmConn(addr string) *remoting.Conn {
-	v, ok := c.warm.Load(addr)
-	if !ok {
-		return nil
-	}
-	conn := v.(*remoting.Conn)
-	select {
-	case <-conn.Done():
-		return nil
-	default:
-		return conn
-	}
 }
 
 // decode decodes the body of an answer. It takes both results of a call, and passes an error on.

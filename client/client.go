@@ -31,8 +31,9 @@ type Client struct {
 	routes  routeTable
 	leaders leaderWatch
 	held    pullWatch
-	warm    sync.Map // address → *remoting.Conn that was open at the last check
-	waiting sync.Map // correlation id → chan *MessageExt, of requests that wait for a reply
+	links   sync.Map     // address → *link
+	probes  atomic.Int32 // links that may be silent
+	waiting sync.Map     // correlation id → chan *MessageExt, of requests that wait for a reply
 	group   *run.Group
 	crews   crews
 	served  *crew // serves the requests of brokers
@@ -40,8 +41,7 @@ type Client struct {
 
 	lost atomic.Int64 // when a connection last ended, in Unix nanoseconds
 
-	beat    chan struct{} // triggers a heartbeat
-	beating sync.Mutex    // allows one round of heartbeats at a time
+	beat chan struct{} // triggers a heartbeat
 
 	mu        sync.Mutex
 	producers map[string]*Producer // by group
@@ -65,7 +65,8 @@ type consumer interface {
 	offsets(topic string) map[MessageQueue]int64
 	runningInfo() *protocol.ConsumerRunningInfo
 	consumeDirectly(ctx context.Context, m *MessageExt) *protocol.ConsumeMessageDirectlyResult
-	Close(ctx context.Context) error
+	// stop is the first half of Close: it waits for the application's code. leave does the rest, on any goroutine.
+	stop(ctx context.Context) (leave func() error)
 }
 
 // instances numbers the clients of this process that have no Options.Instance.
@@ -154,10 +155,12 @@ func (c *Client) Close(ctx context.Context) error {
 	consumers := slices.Collect(maps.Values(c.consumers))
 	c.mu.Unlock()
 
-	var errs []error
+	// Stop all consumers first, so that a silent broker delays Close only once.
+	var leaving []func() error
 	for _, m := range consumers {
-		errs = append(errs, m.Close(ctx))
+		leaving = append(leaving, m.stop(ctx))
 	}
+	errs := []error{inParallel(ctx, leaving, func(leave func() error) error { return leave() })}
 
 	// The tracer's own producer closes last: the others flush their traces through it.
 	c.tracing.Lock()
@@ -213,86 +216,6 @@ func (c *Client) members() ([]*Producer, []consumer) {
 	return producers, consumers
 }
 
-// heartbeatSoon triggers a heartbeat and does not wait for it.
-func (c *Client) heartbeatSoon() {
-	run.Wake(c.beat)
-}
-
-// heartbeats sends a heartbeat every HeartbeatInterval, and after heartbeatSoon, until ctx ends.
-func (c *Client) heartbeats(ctx context.Context) error {
-	// A heartbeat may open a connection, which asks for the next one. A broker that stops would get thousands a second.
-	const afterFailure = 100 * time.Millisecond
-	return periodically(ctx, c.opt.HeartbeatInterval, c.beat, func() {
-		if !c.heartbeat(ctx) {
-			run.Sleep(ctx, afterFailure, nil)
-		}
-	})
-}
-
-// heartbeat sends the groups of this client to every broker in the routes, to slaves only if there are consumers
-// (MQClientInstance.sendHeartbeatToAllBroker). It waits for all, and reports whether none has failed.
-func (c *Client) heartbeat(ctx context.Context) (ok bool) {
-	c.beating.Lock()
-	defer c.beating.Unlock()
-
-	producers, consumers := c.members()
-	data := protocol.HeartbeatData{
-		ClientID:        c.id,
-		ProducerDataSet: []protocol.ProducerData{},
-		ConsumerDataSet: []protocol.ConsumerData{},
-	}
-	for _, p := range producers {
-		group := protocol.ProducerData{GroupName: p.opt.Group}
-		data.ProducerDataSet = append(data.ProducerDataSet, group)
-	}
-	for _, m := range consumers {
-		data.ConsumerDataSet = append(data.ConsumerDataSet, m.heartbeat())
-	}
-	if len(producers)+len(consumers) == 0 {
-		return true
-	}
-
-	body := protocol.EncodeBody(data)
-	// Call the brokers at once, so that one that hangs does not delay the others.
-	round := run.New(ctx, "heartbeat")
-	var failed atomic.Bool
-	for _, addr := range c.routes.addrs(len(consumers) > 0) {
-		round.Go(addr, func(ctx context.Context) error {
-			_, err := c.call(ctx, addr, protocol.RequestHeartBeat, nil, body)
-			if err != nil && ctx.Err() == nil {
-				failed.Store(true)
-				c.opt.Logger.Warn("heartbeat failed", "broker", addr, "err", err)
-			}
-			return nil
-		})
-	}
-	_ = round.Wait() // its goroutines report to the log
-	return !failed.Load()
-}
-
-// unregister removes a group of this client at every broker. The caller must have taken the group out of the client.
-func (c *Client) unregister(ctx context.Context, producerGroup, consumerGroup string) {
-	// Wait for a heartbeat that may still name the group. It could arrive later and register the group again.
-	c.beating.Lock()
-	defer c.beating.Unlock()
-
-	h := &protocol.UnregisterClientHeader{
-		ClientID:      c.id,
-		ProducerGroup: producerGroup,
-		ConsumerGroup: consumerGroup,
-	}
-	round := run.New(ctx, "unregister")
-	for _, addr := range c.routes.addrs(consumerGroup != "") {
-		round.Go(addr, func(ctx context.Context) error {
-			if _, err := c.call(ctx, addr, protocol.RequestUnregisterClient, h, nil); err != nil {
-				c.opt.Logger.Debug("unregister failed", "broker", addr, "err", err)
-			}
-			return nil
-		})
-	}
-	_ = round.Wait() // its goroutines report to the log
-}
-
 // pollRoutes keeps the routes of topics in use fresh (updateTopicRouteInfoFromNameServer).
 func (c *Client) pollRoutes(ctx context.Context) error {
 	return periodically(ctx, c.opt.RouteInterval, nil, func() {
@@ -317,11 +240,10 @@ func (c *Client) refreshRoutes(ctx context.Context) {
 		}
 	}
 
-	for topic := range topics {
+	_ = inParallel(ctx, slices.Collect(maps.Keys(topics)), func(topic string) error { // errors are logged
 		changed, err := c.refreshRoute(ctx, topic)
 		switch {
 		case ctx.Err() != nil:
-			return
 		case err != nil && !errors.Is(err, ErrNoRoute):
 			c.opt.Logger.Warn("route not refreshed", "topic", topic, "err", err)
 		case changed:
@@ -331,5 +253,22 @@ func (c *Client) refreshRoutes(ctx context.Context) {
 			}
 			c.heartbeatSoon()
 		}
+		return nil
+	})
+}
+
+// leaveGroup ends a consumer's membership: it commits, unlocks queues and unregisters, within Options.Timeout even if ctx
+// has ended. Each step leaves time for the next, so that a silent broker does not keep the others from their turn.
+func (c *Client) leaveGroup(ctx context.Context, group string, store offsetStore, commit, unlock []MessageQueue) (err error) {
+	began := time.Now()
+	until := func(sixths time.Duration, step func(context.Context)) {
+		ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), began.Add(c.opt.Timeout/6*sixths))
+		defer cancel()
+		step(ctx)
 	}
+	until(4, func(ctx context.Context) { err = store.persist(ctx, true, commit...) })
+	until(5, func(ctx context.Context) { c.unlock(ctx, group, unlock) })
+	c.removeConsumer(group)
+	until(6, func(ctx context.Context) { c.unregister(ctx, "", group) })
+	return err
 }

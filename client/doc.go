@@ -20,13 +20,15 @@
 //
 // # Locks
 //
-// The locks balancing and Client.beating come before PushConsumer.locking. These are held over requests; each mu is a
+// The locks balancing and link.beating come before PushConsumer.locking. These are held over requests; each mu is a
 // leaf.
 //
 // # Files
 //
 //	client options errors call namesrv uniqueid
 //		the client itself; requests to brokers and name servers; unique keys
+//	link heartbeat
+//		the state of each address, and calls to several brokers; registration
 //	crew
 //		the goroutines that run the application's code
 //	route fault leaderwatch

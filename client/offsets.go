@@ -102,6 +102,8 @@ func (c *Client) callQueue(
 	code protocol.RequestCode,
 	header any,
 ) (*protocol.Command, error) {
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
 	if c.routes.master(q.BrokerName) == "" {
 		if _, err := c.route(ctx, q.Topic); err != nil {
 			return nil, err
@@ -131,6 +133,8 @@ func (c *Client) callReplica(
 	code protocol.RequestCode,
 	header any,
 ) (*protocol.Command, error) {
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
 	resp, err := c.callQueue(ctx, q, code, header)
 	if !errors.Is(err, ErrNoBroker) {
 		return resp, err

@@ -2,14 +2,15 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"rmq/internal/bakfile"
 	"rmq/internal/vfs"
+	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 
@@ -69,6 +70,13 @@ func (t *offsetTable) forget(q MessageQueue) {
 	delete(t.fresh, q)
 }
 
+// queues returns those with an offset in memory.
+func (t *offsetTable) queues() []MessageQueue {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Keys(t.offsets))
+}
+
 // pick returns the fresh offsets of queues, or all of their offsets, and marks them as stored.
 func (t *offsetTable) pick(all bool, queues []MessageQueue) map[MessageQueue]int64 {
 	t.mu.Lock()
@@ -98,17 +106,17 @@ type brokerOffsets struct {
 	offsetTable
 	c       *Client
 	group   string
-	sending sync.Mutex              // keeps commits in the order in which they were picked
-	told    map[MessageQueue]string // the broker that got the last one-way commit; guarded by sending
+	brokers sync.Map // name → *commitLine
+}
+
+// commitLine is the commits for one broker name.
+type commitLine struct {
+	sending gate                            // keeps commits in the order in which they were picked
+	told    map[MessageQueue]*remoting.Conn // that carried the last one-way commit; guarded by sending
 }
 
 func newBrokerOffsets(c *Client, group string) *brokerOffsets {
-	return &brokerOffsets{
-		offsetTable: newOffsetTable(),
-		c:           c,
-		group:       group,
-		told:        map[MessageQueue]string{},
-	}
+	return &brokerOffsets{offsetTable: newOffsetTable(), c: c, group: group}
 }
 
 func (s *brokerOffsets) read(ctx context.Context, q MessageQueue) (int64, error) {
@@ -116,55 +124,57 @@ func (s *brokerOffsets) read(ctx context.Context, q MessageQueue) (int64, error)
 }
 
 func (s *brokerOffsets) persist(ctx context.Context, surely bool, queues ...MessageQueue) error {
-	s.sending.Lock()
-	defer s.sending.Unlock()
-	s.tellSuccessors(queues)
-	var errs []error
-	for q, o := range s.pick(surely, queues) {
-		var err error
-		if surely {
-			err = s.c.CommitOffset(ctx, s.group, q, o)
-		} else {
-			err = s.tell(ctx, q, o)
+	ctx, cancel := s.c.bounded(ctx)
+	defer cancel()
+	return eachBroker(ctx, queues, func(broker string, queues []MessageQueue) error {
+		v, _ := s.brokers.LoadOrStore(broker, &commitLine{newGate(), map[MessageQueue]*remoting.Conn{}})
+		line := v.(*commitLine)
+		if err := line.sending.enter(ctx); err != nil {
+			return fmt.Errorf("commit to broker %s: %w", broker, err)
 		}
-		if err != nil {
-			s.again(q)
-			errs = append(errs, fmt.Errorf("commit of %s at %d: %w", q, o, err))
+		defer line.sending.leave()
+		if !surely {
+			return s.tell(ctx, line, broker, queues)
 		}
-	}
-	return errors.Join(errs...)
+
+		offsets := s.pick(true, queues)
+		return inParallel(ctx, slices.Collect(maps.Keys(offsets)), func(q MessageQueue) error {
+			if err := s.c.CommitOffset(ctx, s.group, q, offsets[q]); err != nil {
+				s.again(q)
+				return fmt.Errorf("commit of %s at %d: %w", q, offsets[q], err)
+			}
+			return nil
+		})
+	})
 }
 
-// tellSuccessors marks offsets for sending again if they went to an earlier master. Such requests have no answer, and
-// a leader that died may have lost the newest offsets. The caller holds sending.
-func (s *brokerOffsets) tellSuccessors(queues []MessageQueue) {
-	for _, q := range queues {
-		last := s.told[q]
-		now := s.c.routes.master(q.BrokerName)
-		if last != "" && now != "" && now != last {
-			delete(s.told, q)
-			s.again(q)
-		}
-	}
-}
-
-// tell commits without waiting for an answer, as Java does every 5 s. While there is no master, a slave gets the
-// offset.
-func (s *brokerOffsets) tell(ctx context.Context, q MessageQueue, offset int64) error {
-	addr, err := s.c.masterOf(ctx, q.BrokerName)
+// tell commits without waiting for an answer, as Java does every 5 s. While there is no master, a slave gets the offsets.
+// An unchanged offset goes again over a new connection: a broker that has died may have lost the newest ones.
+func (s *brokerOffsets) tell(ctx context.Context, line *commitLine, broker string, queues []MessageQueue) error {
+	addr, err := s.c.masterOf(ctx, broker)
 	if err != nil {
-		addr, _ = s.c.routes.replica(q.BrokerName, protocol.MasterID)
-		if addr == "" {
+		if addr, _ = s.c.routes.replica(broker, protocol.MasterID); addr == "" {
 			return err
 		}
 	}
-
-	h := commitHeader(s.group, q, offset)
-	if err := s.c.oneway(ctx, addr, protocol.RequestUpdateConsumerOffset, h, nil); err != nil {
+	conn, err := s.c.conn(ctx, addr)
+	if err != nil {
 		return err
 	}
-	s.told[q] = addr
-	return nil
+
+	for _, q := range queues {
+		if line.told[q] != conn {
+			s.again(q)
+		}
+	}
+	for q, offset := range s.pick(false, queues) {
+		line.told[q] = conn
+		if failed := conn.Oneway(s.c.newRequest(protocol.RequestUpdateConsumerOffset, commitHeader(s.group, q, offset), nil)); failed != nil {
+			s.again(q)
+			err = fmt.Errorf("commit of %s at %d: %w", q, offset, failed)
+		}
+	}
+	return err
 }
 
 // fileOffsets stores in a file of this machine, for broadcast consumers (LocalFileOffsetStore): Java's

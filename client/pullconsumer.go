@@ -421,10 +421,14 @@ func (p *PullConsumer) Committed(ctx context.Context, q MessageQueue) (int64, er
 // Close ends the fetching, stores offsets unless ManualCommit is set, and leaves the group. Closing twice
 // does nothing.
 func (p *PullConsumer) Close(ctx context.Context) error {
+	return p.stop(ctx)()
+}
+
+func (p *PullConsumer) stop(ctx context.Context) (leave func() error) {
 	p.mu.Lock()
 	if p.closed {
 		p.mu.Unlock()
-		return nil
+		return noError
 	}
 	p.closed = true
 	p.mu.Unlock()
@@ -432,15 +436,13 @@ func (p *PullConsumer) Close(ctx context.Context) error {
 	p.group.Cancel()
 	err := p.group.Wait()
 
-	// The final requests get their own time limit, because ctx may have ended.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.c.opt.Timeout)
-	defer cancel()
+	var commit []MessageQueue
 	if !p.opt.ManualCommit {
-		err = errors.Join(err, p.Commit(ctx))
+		commit = p.store.queues()
 	}
-	p.c.removeConsumer(p.opt.Group)
-	p.c.unregister(ctx, "", p.opt.Group)
-	return err
+	return func() error {
+		return errors.Join(err, p.c.leaveGroup(ctx, p.opt.Group, p.store, commit, nil))
+	}
 }
 
 // setQueues makes the consumer read exactly these queues. sub returns the subscription for a new one.
@@ -454,27 +456,28 @@ func (p *PullConsumer) setQueues(
 	for _, q := range queues {
 		wanted[q] = true
 	}
+	var dropped []MessageQueue
 	for _, q := range p.Assigned() {
 		if !wanted[q] {
-			p.drop(ctx, q)
+			dropped = append(dropped, q)
 		}
 		delete(wanted, q)
 	}
+	return inParallel(ctx, []func() error{
+		func() error { p.drop(ctx, dropped); return nil },
+		func() error { return p.take(ctx, slices.Collect(maps.Keys(wanted)), sub) },
+	}, func(step func() error) error { return step() })
+}
 
-	// A queue whose start offset cannot be read does not keep the others from starting.
-	var errs []error
-	for _, q := range queues {
-		if !wanted[q] {
-			continue
-		}
-		delete(wanted, q)
+// take begins to read queues. One whose start offset cannot be read does not keep the others from starting.
+func (p *PullConsumer) take(ctx context.Context, queues []MessageQueue, sub func(MessageQueue) *subscription) error {
+	return p.c.eachQueue(ctx, queues, func(ctx context.Context, q MessageQueue) error {
 		start, err := p.store.read(ctx, q)
 		if errors.Is(err, ErrNotFound) {
 			start, err = p.c.startOffset(ctx, p.opt.Group, q, p.opt.From, p.opt.Since)
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("start of %s: %w", q, err))
-			continue
+			return fmt.Errorf("start of %s: %w", q, err)
 		}
 
 		f := &fetch{
@@ -484,11 +487,8 @@ func (p *PullConsumer) setQueues(
 			pos:     start,
 			changed: make(chan struct{}, 1),
 		}
-		if err := p.begin(f); err != nil {
-			return err
-		}
-	}
-	return errors.Join(errs...)
+		return p.begin(f)
+	})
 }
 
 // begin adds the queue of f and starts its "fetch" goroutine.
@@ -512,20 +512,24 @@ func (p *PullConsumer) begin(f *fetch) error {
 	return nil
 }
 
-// drop stops reading q, and stores its offset unless ManualCommit is set.
-func (p *PullConsumer) drop(ctx context.Context, q MessageQueue) {
+// drop stops reading queues, and stores their offsets unless ManualCommit is set.
+func (p *PullConsumer) drop(ctx context.Context, queues []MessageQueue) {
 	p.mu.Lock()
-	f := p.queues[q]
-	delete(p.queues, q)
+	for _, q := range queues {
+		p.queues[q].stop()
+		delete(p.queues, q)
+	}
 	p.mu.Unlock()
-	f.stop()
 	if !p.opt.ManualCommit {
-		if err := p.store.persist(ctx, true, q); err != nil {
-			p.c.opt.Logger.Warn("offset of a queue given up not stored",
-				"group", p.opt.Group, "queue", q, "err", err)
+		if err := p.store.persist(ctx, true, queues...); p.group.Context().Err() != nil {
+			return // Close stores them
+		} else if err != nil {
+			p.c.opt.Logger.Warn("offset of a queue given up not stored", "group", p.opt.Group, "err", err)
 		}
 	}
-	p.store.forget(q)
+	for _, q := range queues {
+		p.store.forget(q)
+	}
 }
 
 // fetch reads one queue ahead of Poll until ctx ends.
@@ -659,19 +663,23 @@ func (p *PullConsumer) rebalance(ctx context.Context) error {
 	p.mu.Unlock()
 
 	var want []MessageQueue
+	var errs []error
 	for topic := range subs {
 		mine, err := p.c.share(ctx, p.opt.Group, topic, Clustering, p.opt.Allocate)
 		if errors.Is(err, ErrNoRoute) {
 			continue
 		}
 		if err != nil {
-			return err
+			// This topic keeps its queues, and the others are rebalanced all the same.
+			errs = append(errs, err)
+			mine = slices.DeleteFunc(p.Assigned(), func(q MessageQueue) bool { return q.Topic != topic })
 		}
 		want = append(want, mine...)
 	}
-	return p.setQueues(ctx, want, func(q MessageQueue) *subscription {
+	err := p.setQueues(ctx, want, func(q MessageQueue) *subscription {
 		return subs[q.Topic]
 	})
+	return errors.Join(append(errs, err)...)
 }
 
 func (p *PullConsumer) topics() []string {

@@ -222,6 +222,8 @@ func (p *PushConsumer) join(ctx context.Context) error {
 	return ctx.Err()
 }
 
+var errAccepted = errors.New("a broker has accepted the expression")
+
 // checkExpressions has a broker compile each expression that is not a list of tags.
 func (c *Client) checkExpressions(ctx context.Context, group string, subs []*subscription) error {
 	for _, s := range subs {
@@ -231,13 +233,23 @@ func (c *Client) checkExpressions(ctx context.Context, group string, subs []*sub
 			continue
 		}
 
-		addr, _ := c.routes.replica(r.data.BrokerDatas[0].BrokerName, protocol.MasterID)
 		body := protocol.EncodeBody(protocol.CheckClientConfigBody{
 			ClientID:         c.id,
 			Group:            group,
 			SubscriptionData: s.data,
 		})
-		if _, err := c.call(ctx, addr, protocol.RequestCheckClientConfig, nil, body); err != nil {
+		// The first broker that responds decides.
+		round, enough := context.WithCancelCause(ctx)
+		err := inParallel(ctx, r.data.BrokerDatas, func(b protocol.BrokerData) error {
+			addr, _ := c.routes.replica(b.BrokerName, protocol.MasterID)
+			resp, err := c.call(round, addr, protocol.RequestCheckClientConfig, nil, body)
+			if resp != nil {
+				enough(cmp.Or(err, errAccepted))
+			}
+			return err
+		})
+		enough(err)
+		if err := context.Cause(round); !errors.Is(err, errAccepted) {
 			return fmt.Errorf("subscription to %s by %q: %w", s.data.Topic, s.data.SubString, err)
 		}
 	}
@@ -248,16 +260,22 @@ func (c *Client) checkExpressions(ctx context.Context, group string, subs []*sub
 // ends, the handlers' context ends too, but Close still waits for them. Messages that no handler has begun with are
 // delivered to other members, and so are those of a handler that calls Close. Closing twice does nothing.
 func (p *PushConsumer) Close(ctx context.Context) error {
+	return p.stop(ctx)()
+}
+
+func noError() error { return nil }
+
+func (p *PushConsumer) stop(ctx context.Context) (leave func() error) {
 	p.mu.Lock()
 	running := !p.started.IsZero()
 	if p.closed {
 		p.mu.Unlock()
-		return nil
+		return noError
 	}
 	p.closed = true
 	p.mu.Unlock()
 	if !running {
-		return nil
+		return noError
 	}
 
 	p.pulls.Cancel()
@@ -271,17 +289,14 @@ func (p *PushConsumer) Close(ctx context.Context) error {
 		p.trace.flush(ctx)
 	}
 
-	// The final requests get their own time limit, because ctx may have ended.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.c.opt.Timeout)
-	defer cancel()
 	queues := p.assigned()
-	err = errors.Join(err, p.store.persist(ctx, true, queues...))
+	var locked []MessageQueue
 	if p.opt.Ordered && p.opt.Model == Clustering {
-		p.c.unlock(ctx, p.opt.Group, queues)
+		locked = slices.Concat(queues, p.owed)
 	}
-	p.c.removeConsumer(p.opt.Group)
-	p.c.unregister(ctx, "", p.opt.Group)
-	return err
+	return func() error {
+		return errors.Join(err, p.c.leaveGroup(ctx, p.opt.Group, p.store, queues, locked))
+	}
 }
 
 // Assigned returns the queues that are assigned to the consumer now, in order.
@@ -422,9 +437,9 @@ func (p *PushConsumer) ended(ctx context.Context, aq *assignedQueue) {
 
 	// Store the offset before the lock goes back, so that the next owner starts from it.
 	aq.pq.drop()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.c.opt.Timeout)
-	defer cancel()
-	if err := p.store.persist(ctx, true, q); err != nil {
+	if err := p.store.persist(ctx, true, q); ctx.Err() != nil {
+		return
+	} else if err != nil {
 		p.c.opt.Logger.Warn("offset of a queue given up not stored",
 			"group", p.opt.Group, "queue", q, "err", err)
 	}
@@ -484,19 +499,17 @@ func (p *PushConsumer) claim(ctx context.Context, sub *subscription, want []Mess
 		p.locking.Unlock()
 	}
 
-	all = len(mine) == len(fresh)
-	for _, q := range mine {
+	err := p.c.eachQueue(ctx, mine, func(ctx context.Context, q MessageQueue) error {
 		start, err := p.startAt(ctx, q)
-		if err != nil {
-			if ctx.Err() == nil {
-				p.c.opt.Logger.Warn("no offset to start at",
-					"group", p.opt.Group, "queue", q, "err", err)
-			}
-			all = false
-			continue
+		if err == nil {
+			p.startQueue(q, sub, start)
 		}
-		p.startQueue(q, sub, start)
+		return err
+	})
+	if err != nil && ctx.Err() == nil {
+		p.c.opt.Logger.Warn("no offset to start at", "group", p.opt.Group, "topic", sub.data.Topic, "err", err)
 	}
+	all = len(mine) == len(fresh) && err == nil
 	if !all && p.opt.Ordered && p.opt.Model == Clustering {
 		p.giveUpLocks(ctx, fresh)
 	}
@@ -506,8 +519,6 @@ func (p *PushConsumer) claim(ctx context.Context, sub *subscription, want []Mess
 // giveUpLocks returns the locks of queues that could not be taken after all. An abandoned request may have won a
 // lock, which would keep other members out for a minute. Locks of other members are not affected.
 func (p *PushConsumer) giveUpLocks(ctx context.Context, queues []MessageQueue) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.c.opt.Timeout)
-	defer cancel()
 	p.locking.Lock()
 	defer p.locking.Unlock()
 	p.returnLocks(ctx, queues...)
@@ -552,7 +563,7 @@ func (p *PushConsumer) startQueue(q MessageQueue, sub *subscription, start int64
 		p.pulls.Go(name, func(context.Context) error {
 			use(ctx, aq)
 			if int(ended.Add(1)) == len(users) {
-				p.ended(ctx, aq)
+				p.ended(p.pulls.Context(), aq)
 			}
 			return nil
 		})

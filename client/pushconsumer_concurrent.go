@@ -187,7 +187,10 @@ func (p *PushConsumer) giveBack(ctx context.Context, m *MessageExt, level int) b
 		OriginTopic:       m.Topic,
 		MaxReconsumeTimes: ptr(int32(p.maxReconsume())),
 	}
-	_, err := p.c.callMaster(ctx, m.Queue.BrokerName, protocol.RequestConsumerSendMsgBack, h, nil)
+	err := errSilent
+	if !p.c.isSilent(m.Queue.BrokerName) { // or the wait would occupy one handler after the other
+		_, err = p.c.callMaster(ctx, m.Queue.BrokerName, protocol.RequestConsumerSendMsgBack, h, nil)
+	}
 	if err == nil {
 		return true
 	}
@@ -246,10 +249,13 @@ func (p *PushConsumer) resend(ctx context.Context, m *MessageExt, level, maxTime
 	}
 
 	// Any broker will do: one that is down must not hold the message back.
-	anyBroker := func(string) bool { return true }
+	responds := func(broker string) bool { return !p.c.isSilent(broker) }
 	var last error
 	for range 3 {
-		q := r.inTurn("", anyBroker)
+		q := r.inTurn("", responds)
+		if !responds(q.BrokerName) {
+			return errSilent
+		}
 		h := &protocol.SendHeader{
 			ProducerGroup:         []byte(innerGroup),
 			Topic:                 []byte(topic),

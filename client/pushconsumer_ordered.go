@@ -3,10 +3,11 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
+	"sync"
 	"time"
 
-	"rmq/internal/run"
 	"rmq/remoting/protocol"
 )
 
@@ -113,13 +114,17 @@ func (p *PushConsumer) exhausted(ctx context.Context, aq *assignedQueue, m *Mess
 
 // keepLocks renews the locks of all queues, which brokers forget after 60 s.
 func (p *PushConsumer) keepLocks(ctx context.Context) error {
-	return periodically(ctx, p.opt.LockInterval, nil, func() {
+	for pause := p.opt.LockInterval; sleep(ctx, pause); {
 		p.locking.Lock()
 		if len(p.owed) > 0 {
 			p.returnLocks(ctx)
 		}
 		queues := p.assigned()
 		got := p.c.lock(ctx, p.opt.Group, queues)
+		pause = p.opt.LockInterval
+		if len(got) < len(queues) || len(p.owed) > 0 {
+			pause = min(pause, p.opt.ErrorDelay)
+		}
 		p.locking.Unlock()
 
 		mine := map[MessageQueue]bool{}
@@ -138,65 +143,52 @@ func (p *PushConsumer) keepLocks(ctx context.Context) error {
 			}
 			aq.pq.setLocked(mine[q], now)
 		}
-	})
+	}
+	return nil
 }
 
 // lock locks queues at their brokers, and returns those that this client may now consume alone.
-func (c *Client) lock(ctx context.Context, group string, queues []MessageQueue) []MessageQueue {
-	byBroker := perBroker(queues)
-	got := make(chan []MessageQueue, len(byBroker))
-	round := run.New(ctx, "lock")
-	for broker, mine := range byBroker {
-		round.Go(broker, func(ctx context.Context) error {
-			body := protocol.EncodeBody(protocol.LockBatchBody{
-				ClientID:      c.id,
-				ConsumerGroup: group,
-				MQSet:         mine,
-			})
-			resp, err := c.callMaster(ctx, broker, protocol.RequestLockBatchMQ, nil, body)
-			locked, err := decode[protocol.LockBatchResponseBody](resp, err)
-			if err != nil {
-				if ctx.Err() == nil {
-					c.opt.Logger.Warn("queues not locked", "group", group, "broker", broker, "err", err)
-				}
-				return nil
-			}
-			got <- locked.LockOKMQSet
-			return nil
-		})
+func (c *Client) lock(ctx context.Context, group string, queues []MessageQueue) (locked []MessageQueue) {
+	var mu sync.Mutex
+	err := eachBroker(ctx, queues, func(_ string, queues []MessageQueue) error {
+		got, err := decode[protocol.LockBatchResponseBody](c.callLocks(ctx, protocol.RequestLockBatchMQ, group, queues))
+		if err == nil {
+			mu.Lock()
+			defer mu.Unlock()
+			locked = append(locked, got.LockOKMQSet...)
+		}
+		return err
+	})
+	if err != nil && ctx.Err() == nil {
+		c.opt.Logger.Warn("queues not locked", "group", group, "err", err)
 	}
-	_ = round.Wait() // its goroutines report to the log
-	close(got)
-
-	var out []MessageQueue
-	for qs := range got {
-		out = append(out, qs...)
-	}
-	return out
+	return locked
 }
 
 // unlock releases the locks of queues, and returns those whose broker has not answered.
 func (c *Client) unlock(ctx context.Context, group string, queues []MessageQueue) (left []MessageQueue) {
-	for broker, mine := range perBroker(queues) {
-		body := protocol.EncodeBody(protocol.LockBatchBody{
-			ClientID:      c.id,
-			ConsumerGroup: group,
-			MQSet:         mine,
-		})
-		if _, err := c.callMaster(ctx, broker, protocol.RequestUnlockBatchMQ, nil, body); err != nil {
-			c.opt.Logger.Warn("queues not unlocked: they are free in 60 s at the latest",
-				"group", group, "broker", broker, "err", err)
-			left = append(left, mine...)
+	var mu sync.Mutex
+	err := eachBroker(ctx, queues, func(_ string, queues []MessageQueue) error {
+		_, err := c.callLocks(ctx, protocol.RequestUnlockBatchMQ, group, queues)
+		if err != nil {
+			mu.Lock()
+			defer mu.Unlock()
+			left = append(left, queues...)
 		}
+		return err
+	})
+	if err != nil {
+		c.opt.Logger.Warn("queues not unlocked: they are free in 60 s at the latest", "group", group, "err", err)
 	}
 	return left
 }
 
-// perBroker groups queues by broker name.
-func perBroker(queues []MessageQueue) map[string][]MessageQueue {
-	out := map[string][]MessageQueue{}
-	for _, q := range queues {
-		out[q.BrokerName] = append(out[q.BrokerName], q)
+// callLocks locks or unlocks queues of one broker.
+func (c *Client) callLocks(ctx context.Context, code protocol.RequestCode, group string, queues []MessageQueue) (*protocol.Command, error) {
+	broker := queues[0].BrokerName
+	if c.isSilent(broker) {
+		return nil, fmt.Errorf("broker %s: %w", broker, errSilent)
 	}
-	return out
+	body := protocol.EncodeBody(protocol.LockBatchBody{ClientID: c.id, ConsumerGroup: group, MQSet: queues})
+	return c.callMaster(ctx, broker, code, nil, body)
 }

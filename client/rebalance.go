@@ -41,11 +41,20 @@ func (c *Client) groupMembers(ctx context.Context, r *topicRoute, group string) 
 		if addr == "" {
 			continue
 		}
+		if c.isSilent(b.BrokerName) {
+			err = errSilent
+			continue
+		}
 
 		h := &protocol.ConsumerGroupHeader{ConsumerGroup: group}
 		resp, callErr := c.call(ctx, addr, protocol.RequestGetConsumerListByGroup, h, nil)
 		var list *protocol.GetConsumerListResponseBody
 		list, err = decode[protocol.GetConsumerListResponseBody](resp, callErr)
+		if err == nil && !slices.Contains(list.ConsumerIDList, c.id) {
+			// It has restarted, or missed a heartbeat. Its list would take the queues of all other brokers away.
+			err = fmt.Errorf("broker %s does not list this client yet", b.BrokerName)
+			c.heartbeatSoon()
+		}
 		if err == nil {
 			slices.Sort(list.ConsumerIDList)
 			return list.ConsumerIDList, nil

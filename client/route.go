@@ -35,16 +35,18 @@ type routeTable struct {
 	topics  map[string]*topicRoute
 	brokers map[string]map[int64]string     // name → id → address
 	leaders map[string]string               // name → address that a broker pointed to
-	asking  map[string]*sync.Mutex          // see lock
+	asking  map[string]gate                 // see lock
 	asked   map[string]time.Time            // look-up of a leader or a route → when it was last made; see mayAsk
 	moved   func(brokerName, leader string) // called with the new leader; set once
+
+	refreshed time.Time // see masterOf, whose gate guards it
 }
 
 func (t *routeTable) init() {
 	t.topics = map[string]*topicRoute{}
 	t.brokers = map[string]map[int64]string{}
 	t.leaders = map[string]string{}
-	t.asking = map[string]*sync.Mutex{}
+	t.asking = map[string]gate{}
 	t.asked = map[string]time.Time{}
 }
 
@@ -199,13 +201,27 @@ func (t *routeTable) addrs(slaves bool) []string {
 	return slices.Sorted(maps.Keys(set))
 }
 
-// lock returns the mutex that serializes look-ups of the same topic or leader.
-func (t *routeTable) lock(topic string) *sync.Mutex {
+// userOf returns the broker name of the node at addr and one of its topics, or empty strings.
+func (t *routeTable) userOf(addr string) (topic, brokerName string) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for topic, r := range t.topics {
+		for _, b := range r.data.BrokerDatas {
+			if t.leaders[b.BrokerName] == addr || slices.Contains(slices.Collect(maps.Values(b.BrokerAddrs)), addr) {
+				return topic, b.BrokerName
+			}
+		}
+	}
+	return "", ""
+}
+
+// lock returns the gate that serializes look-ups of the same topic or leader.
+func (t *routeTable) lock(topic string) gate {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m := t.asking[topic]
 	if m == nil {
-		m = &sync.Mutex{}
+		m = newGate()
 		t.asking[topic] = m
 	}
 	return m
@@ -247,9 +263,13 @@ func (c *Client) routeIf(ctx context.Context, topic string, accept func(*topicRo
 		return r, nil
 	}
 
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
 	m := c.routes.lock(topic)
-	m.Lock()
-	defer m.Unlock()
+	if err := m.enter(ctx); err != nil {
+		return nil, fmt.Errorf("route of topic %s: %w", topic, err)
+	}
+	defer m.leave()
 	// Another goroutine may have fetched the route while this one waited for the lock.
 	if r := c.routes.get(topic); r != nil && accept(r) {
 		return r, nil
@@ -416,7 +436,16 @@ func (c *Client) masterOf(ctx context.Context, brokerName string) (string, error
 	if a := c.routes.master(brokerName); a != "" {
 		return a, nil
 	}
-	c.refreshRoutes(ctx)
+
+	// One caller refreshes, and those that have waited for it use the result.
+	began := time.Now()
+	if m := c.routes.lock("all routes"); m.enter(ctx) == nil {
+		if !c.routes.refreshed.After(began) {
+			c.refreshRoutes(ctx)
+			c.routes.refreshed = time.Now()
+		}
+		m.leave()
+	}
 	if a := c.routes.master(brokerName); a != "" {
 		return a, nil
 	}
@@ -465,8 +494,10 @@ func (c *Client) awaitLeader(
 
 	// One sender looks for the leader, and the others use the result.
 	m := c.routes.lock("leader of " + brokerName)
-	m.Lock()
-	defer m.Unlock()
+	if m.enter(ctx) != nil {
+		return false
+	}
+	defer m.leave()
 	if c.routes.master(brokerName) != tried || !c.routes.mayAsk(brokerName, firstElectionPoll) {
 		return ctx.Err() == nil
 	}
@@ -504,8 +535,10 @@ func (c *Client) hasSuccessor(ctx context.Context, topic, brokerName, dead strin
 
 	// One sender looks for the master, and the others use the result.
 	m := c.routes.lock("leader of " + brokerName)
-	m.Lock()
-	defer m.Unlock()
+	if m.enter(ctx) != nil {
+		return false
+	}
+	defer m.leave()
 	if c.routes.master(brokerName) == dead && c.routes.mayAsk(brokerName, firstElectionPoll) {
 		c.findMaster(ctx, topic, brokerName)
 	}
@@ -521,8 +554,10 @@ func (c *Client) leaderElsewhere(ctx context.Context, q MessageQueue, dead strin
 
 	// The pull of one queue looks for the leader, and the others use the result.
 	m := c.routes.lock("leader of " + q.BrokerName)
-	m.Lock()
-	defer m.Unlock()
+	if m.enter(ctx) != nil {
+		return false
+	}
+	defer m.leave()
 	if c.routes.master(q.BrokerName) == dead && c.routes.mayAsk(q.BrokerName, firstElectionPoll) {
 		leader := ""
 		if c.opt.LeaderProbe > 0 {

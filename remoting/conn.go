@@ -177,6 +177,9 @@ func (c *Conn) Done() <-chan struct{} { return c.done }
 // Unsent returns how many bytes are queued and have not gone out.
 func (c *Conn) Unsent() int64 { return max(0, c.unsent.Load()) }
 
+// Received returns how many bytes have arrived so far.
+func (c *Conn) Received() int64 { return c.stats.bytesIn.Load() }
+
 // Full reports whether the peer reads too slowly for the queued bytes. The connection then reads no requests until it
 // has caught up, and callers that answer outside Serve should delay long answers. Safe for concurrent use.
 func (c *Conn) Full() bool { return c.unsent.Load() > c.limit() }

@@ -1,0 +1,169 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"rmq/internal/run"
+	"rmq/remoting"
+	"rmq/remoting/protocol"
+)
+
+// link is the client's state for one address. Safe for concurrent use.
+type link struct {
+	addr string
+	conn atomic.Pointer[remoting.Conn] // the newest; it may be closed
+	// silent is set from a missed response until the next one. Work that spans several brokers skips a silent one.
+	silent  atomic.Bool
+	probing atomic.Bool
+	beating gate // held over a heartbeat, so that it cannot register a group again that has left
+}
+
+func (c *Client) link(addr string) *link {
+	l, ok := c.links.Load(addr)
+	if !ok {
+		l, _ = c.links.LoadOrStore(addr, &link{addr: addr, beating: newGate()})
+	}
+	return l.(*link)
+}
+
+// received changes whenever bytes arrive. It distinguishes a slow link from a silent peer.
+func (l *link) received() int64 {
+	if conn := l.conn.Load(); conn != nil {
+		return conn.Received()
+	}
+	return 0
+}
+
+// conn returns the connection to addr, and dials it if necessary.
+func (c *Client) conn(ctx context.Context, addr string) (*remoting.Conn, error) {
+	conn, err := c.rpc.Conn(ctx, addr)
+	if err == nil {
+		c.link(addr).conn.Store(conn)
+	}
+	return conn, err
+}
+
+// warmConn returns the connection to addr if it is already open, else nil. It never blocks.
+func (c *Client) warmConn(addr string) *remoting.Conn {
+	conn := c.link(addr).conn.Load()
+	if conn == nil {
+		return nil
+	}
+	select {
+	case <-conn.Done():
+		return nil
+	default:
+		return conn
+	}
+}
+
+// patience is the time without a response after which a broker counts as silent.
+func (c *Client) patience() time.Duration { return c.opt.Timeout / 3 }
+
+// isSilent reports whether the node that serves a broker name is silent.
+func (c *Client) isSilent(brokerName string) bool {
+	if c.probes.Load() == 0 {
+		return false
+	}
+	addr, _ := c.routes.replica(brokerName, protocol.MasterID)
+	return c.link(addr).silent.Load()
+}
+
+// suspect marks a broker as silent, and probes it until it responds or leaves the routes.
+func (c *Client) suspect(l *link) {
+	l.silent.Store(true)
+	if l.probing.Swap(true) {
+		return
+	}
+	c.probes.Add(1)
+	c.group.TryGo("probe", func(ctx context.Context) error {
+		for c.probe(ctx, l) && sleep(ctx, beatPause) {
+		}
+		l.probing.Store(false)
+		l.silent.Store(false)
+		c.probes.Add(-1)
+		return nil
+	})
+}
+
+// probe looks for the successor of a silent broker, and reports whether that broker is still silent.
+func (c *Client) probe(ctx context.Context, l *link) (silent bool) {
+	topic, broker := c.routes.userOf(l.addr)
+	if broker == "" {
+		return false
+	}
+	if c.routes.master(broker) == l.addr {
+		c.findMaster(ctx, topic, broker)
+	}
+	return errors.Is(c.heartbeatTo(ctx, l), context.DeadlineExceeded) && l.silent.Load()
+}
+
+// callsAtOnce bounds the goroutines of inParallel.
+const callsAtOnce = 64
+
+// inParallel calls f for each item, and joins the errors.
+func inParallel[T any](ctx context.Context, items []T, f func(T) error) error {
+	if len(items) == 1 {
+		return f(items[0])
+	}
+	errs := make([]error, len(items))
+	var next atomic.Int64
+	g := run.New(ctx, "client")
+	for range min(len(items), callsAtOnce) {
+		g.Go("call", func(context.Context) error {
+			for i := int(next.Add(1)) - 1; i < len(items); i = int(next.Add(1)) - 1 {
+				errs[i] = f(items[i])
+			}
+			return nil
+		})
+	}
+	_ = g.Wait() // the errors are in errs
+	return errors.Join(errs...)
+}
+
+// eachBroker calls f with the queues of each broker, side by side.
+func eachBroker(ctx context.Context, queues []MessageQueue, f func(brokerName string, queues []MessageQueue) error) error {
+	var names []string
+	byName := map[string][]MessageQueue{}
+	for _, q := range queues {
+		if byName[q.BrokerName] == nil {
+			names = append(names, q.BrokerName)
+		}
+		byName[q.BrokerName] = append(byName[q.BrokerName], q)
+	}
+	return inParallel(ctx, names, func(name string) error { return f(name, byName[name]) })
+}
+
+// eachQueue calls f for each queue, side by side and for at most Options.Timeout. Queues of a silent broker fail at once.
+func (c *Client) eachQueue(ctx context.Context, queues []MessageQueue, f func(context.Context, MessageQueue) error) error {
+	return eachBroker(ctx, queues, func(broker string, queues []MessageQueue) error {
+		return inParallel(ctx, queues, func(q MessageQueue) error {
+			if c.isSilent(broker) {
+				return fmt.Errorf("queue %s: %w", q, errSilent)
+			}
+			ctx, cancel := context.WithTimeout(ctx, c.opt.Timeout)
+			defer cancel()
+			return f(ctx, q)
+		})
+	})
+}
+
+// gate is a mutex that is held over requests, so the wait for it ends with a context.
+type gate chan struct{}
+
+func newGate() gate { return make(gate, 1) }
+
+func (g gate) enter(ctx context.Context) error {
+	select {
+	case g <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (g gate) leave() { <-g }

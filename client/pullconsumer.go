@@ -28,8 +28,8 @@ type PullConsumerOptions struct {
 	// MaxCachedMessages pauses the pulls of a queue while so many of its messages wait for Poll, or 8 MiB of them.
 	// Default 4096.
 	MaxCachedMessages int
-	// ManualCommit stores offsets only in Commit. Otherwise they are stored every CommitInterval (5 s)
-	// and at Close.
+	// ManualCommit stores offsets only in Commit. Otherwise those of finished messages (see Poll) are stored every
+	// CommitInterval (5 s) and at Close.
 	ManualCommit   bool
 	CommitInterval time.Duration
 	// Allocate shares queues out among the members of the group, after Subscribe.
@@ -99,6 +99,7 @@ type PullConsumer struct {
 	mu       sync.Mutex
 	queues   map[MessageQueue]*fetch
 	filled   []*fetch // those that have messages for Poll, in the order of their turns
+	polled   []*fetch // those with messages that Poll has returned and that are not finished
 	subs     map[string]*subscription
 	assigned bool // Assign was called
 	balanced bool // the "rebalance" goroutine was started
@@ -114,6 +115,7 @@ type fetch struct {
 	pos     int64 // after the last message that Poll returned
 	paused  bool
 	listed  bool               // it is in PullConsumer.filled
+	polled  bool               // it is in PullConsumer.polled
 	moved   int                // counts seeks
 	again   context.CancelFunc // cancels the current pull
 	stop    context.CancelFunc // ends the "fetch" goroutine
@@ -251,7 +253,11 @@ func (p *PullConsumer) install(topic string, s *subscription) error {
 
 // Poll returns messages that follow those it returned before, at least one, in order within each queue.
 // It waits until there are some or ctx ends.
+//
+// The messages count as finished at the next call of Poll, Commit or Close, from whichever goroutine. A program that makes these
+// calls while it still processes messages needs ManualCommit.
 func (p *PullConsumer) Poll(ctx context.Context) ([]*MessageExt, error) {
+	p.finish()
 	for {
 		var room [4]pulled
 		parts, err := p.collect(room[:0])
@@ -269,6 +275,25 @@ func (p *PullConsumer) Poll(ctx context.Context) ([]*MessageExt, error) {
 		case <-p.group.Context().Done():
 			return nil, ErrClosed
 		}
+	}
+}
+
+// finish moves the offsets to commit past all messages that Poll has returned.
+func (p *PullConsumer) finish() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, f := range p.polled {
+		f.polled = false
+		p.note(f)
+	}
+	clear(p.polled)
+	p.polled = p.polled[:0]
+}
+
+// note makes the position of f the offset to commit, unless messages before it are unfinished. The caller holds mu.
+func (p *PullConsumer) note(f *fetch) {
+	if !f.polled && p.queues[f.q] == f {
+		p.store.update(f.q, f.pos, false)
 	}
 }
 
@@ -296,7 +321,10 @@ func (p *PullConsumer) collect(out []pulled) ([]pulled, error) {
 		if f.ahead.count > 0 {
 			f.pos, _ = f.ahead.offsets()
 		}
-		p.store.update(f.q, f.pos, false)
+		if !f.polled {
+			f.polled = true
+			p.polled = append(p.polled, f)
+		}
 		run.Wake(f.changed)
 		p.offer(f)
 	}
@@ -410,6 +438,7 @@ func (p *PullConsumer) Queues(ctx context.Context, topic string) ([]MessageQueue
 
 // Commit stores the positions of all queues at the brokers. Every message that Poll has returned counts as consumed.
 func (p *PullConsumer) Commit(ctx context.Context) error {
+	p.finish()
 	return p.store.persist(ctx, true, p.Assigned()...)
 }
 
@@ -438,6 +467,7 @@ func (p *PullConsumer) stop(ctx context.Context) (leave func() error) {
 
 	var commit []MessageQueue
 	if !p.opt.ManualCommit {
+		p.finish()
 		commit = p.store.queues()
 	}
 	return func() error {
@@ -613,7 +643,7 @@ func (p *PullConsumer) fetched(f *fetch, res *PullResult, moved int) {
 		f.ahead = readAhead{}
 		f.next = res.Next
 		f.pos = res.Next
-		p.store.update(f.q, f.pos, false)
+		p.note(f)
 		return
 	}
 
@@ -624,7 +654,7 @@ func (p *PullConsumer) fetched(f *fetch, res *PullResult, moved int) {
 	// With nothing left for Poll, the position can pass the messages that the subscription filtered out.
 	if f.ahead.count == 0 && f.pos < f.next {
 		f.pos = f.next
-		p.store.update(f.q, f.pos, false)
+		p.note(f)
 	}
 	p.offer(f)
 }

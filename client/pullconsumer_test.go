@@ -55,6 +55,7 @@ func TestPullAssignSeekPoll(t *testing.T) {
 	at, err := p.Position(q0)
 	require.NoError(t, err)
 	require.EqualValues(t, 10, at)
+	require.NoError(t, p.Commit(t.Context()))
 	require.Eventually(t, func() bool { return c.broker("broker-a").committed("pullers", q0) == 10 }, patience, time.Millisecond)
 	require.NoError(t, p.Seek(q0, 7))
 	require.Equal(t, want[7:], poll(t, p, 3))
@@ -224,4 +225,16 @@ func TestPullBoundsBytes(t *testing.T) {
 	pull, _ := p.nextPull(f)
 	require.Nil(t, pull)
 	require.Len(t, poll(t, p, n), n)
+}
+
+// Proves that the messages of a Poll count as finished at the next one, and not when their queue is taken away.
+func TestPullCommitsFinishedOnly(t *testing.T) {
+	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
+	sendAll(t, newProducer(t, c.client()), "T", 0, 4)
+	p := newPuller(t, c.client(), func(o *PullConsumerOptions) { o.PollBatch = 2 })
+	require.NoError(t, p.Assign(t.Context(), theQueue))
+	poll(t, p, 4)
+	require.NoError(t, p.Assign(t.Context()))
+	require.NoError(t, p.Close(t.Context()))
+	require.EqualValues(t, 2, c.broker("broker-a").committed("pullers", theQueue))
 }

@@ -132,6 +132,8 @@ func (p *PushConsumer) settle(
 ) (again []*MessageExt) {
 	for _, m := range failed {
 		switch {
+		case ctx.Err() != nil:
+			continue // Close has interrupted the handler, so the next start gets the message again
 		case p.opt.Model == Broadcasting:
 			p.c.opt.Logger.Warn("message dropped: broadcasting consumer groups do not retry",
 				"group", p.opt.Group, "queue", m.Queue, "offset", m.QueueOffset, "id", m.ID())

@@ -45,8 +45,8 @@
 //		a consumer with a handler, at once or in order
 //	consumer_options consumestats
 //		the options of both consumers; their figures
-//	rebalance allocate subscription
-//		which member of a group reads which queue
+//	rebalance allocate subscription starts
+//		which member of a group reads which queue, and where it begins
 //	pull pullwatch offsets offsetstore
 //		the requests of both consumers for a queue
 //	incoming

@@ -146,7 +146,7 @@ func (c *Client) callReplica(
 	return c.call(ctx, addr, code, header, nil)
 }
 
-// ConsumeFrom is the start of a group in a queue without a committed offset.
+// ConsumeFrom is the start of a new consumer group. A queue that appears later is always read from its beginning.
 type ConsumeFrom int
 
 const (
@@ -183,9 +183,9 @@ func (c *Client) startOffset(
 ) (int64, error) {
 	retry := q.Topic == message.RetryPrefix+group
 	switch {
-	case from == FromFirst, from == FromLast && retry:
+	case from == FromFirst, retry:
 		return 0, nil
-	case from == FromLast, from == FromTime && retry:
+	case from == FromLast:
 		return c.MaxOffset(ctx, q)
 	default:
 		return c.OffsetAt(ctx, q, at)

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/internal/run"
@@ -17,7 +18,7 @@ import (
 // PullConsumerOptions configure a [PullConsumer]. Only Group must be set.
 type PullConsumerOptions struct {
 	Group string
-	// From is the start in a queue without an offset. Since is the time for FromTime.
+	// From is the start of a new consumer group, and in an assigned queue without an offset. Since is the time for FromTime.
 	From  ConsumeFrom
 	Since time.Time
 	// PollBatch is the largest number of messages that Poll returns. Default 32.
@@ -85,16 +86,18 @@ func (o *PullConsumerOptions) Validate() error {
 //
 // Goroutines: "commit", "rebalance" after Subscribe, and "fetch" for each queue.
 type PullConsumer struct {
-	c     *Client
-	opt   PullConsumerOptions
-	store *brokerOffsets
-	stats consumeStats
-	group *run.Group
-	since time.Time     // when the consumer was made
-	ready chan struct{} // messages wait for Poll
-	wake  chan struct{} // triggers a rebalance
+	c      *Client
+	opt    PullConsumerOptions
+	store  *brokerOffsets
+	starts starts
+	stats  consumeStats
+	group  *run.Group
+	since  time.Time     // when the consumer was made
+	ready  chan struct{} // messages wait for Poll
+	wake   chan struct{} // triggers a rebalance
 
-	balancing sync.Mutex // one change of the set of queues at a time
+	balancing gate        // one change of the set of queues at a time
+	balanced  atomic.Bool // a "rebalance" goroutine stays
 
 	mu       sync.Mutex
 	queues   map[MessageQueue]*fetch
@@ -102,7 +105,6 @@ type PullConsumer struct {
 	polled   []*fetch // those with messages that Poll has returned and that are not finished
 	subs     map[string]*subscription
 	assigned bool // Assign was called
-	balanced bool // the "rebalance" goroutine was started
 	closed   bool
 }
 
@@ -139,11 +141,14 @@ func (c *Client) NewPullConsumer(o PullConsumerOptions) (*PullConsumer, error) {
 		queues: map[MessageQueue]*fetch{},
 		subs:   map[string]*subscription{},
 		since:  time.Now(),
+
+		balancing: newGate(),
 	}
+	p.starts = starts{c: c, group: o.Group, from: o.From, since: o.Since, store: p.store, commit: !o.ManualCommit}
+	p.group = run.New(context.Background(), "pull consumer "+o.Group)
 	if err := c.addConsumer(o.Group, p); err != nil {
 		return nil, err
 	}
-	p.group = run.New(context.Background(), "pull consumer "+o.Group)
 	if !o.ManualCommit {
 		p.group.Go("commit", p.commits)
 	}
@@ -163,15 +168,21 @@ func (p *PullConsumer) Assign(ctx context.Context, queues ...MessageQueue) error
 	p.assigned = true
 	p.mu.Unlock()
 
-	for _, q := range queues {
-		if _, err := p.c.route(ctx, q.Topic); err != nil {
-			return err
-		}
+	ctx, cancel := p.c.bounded(ctx)
+	defer cancel()
+	err := inParallel(ctx, queues, func(q MessageQueue) error {
+		_, err := p.c.route(ctx, q.Topic)
+		return err
+	})
+	if err != nil {
+		return err
 	}
 	p.c.heartbeat(ctx)
 
-	p.balancing.Lock()
-	defer p.balancing.Unlock()
+	if err := p.balancing.enter(ctx); err != nil {
+		return err
+	}
+	defer p.balancing.leave()
 	return p.setQueues(ctx, queues, func(q MessageQueue) *subscription {
 		return newSubscription(q.Topic, Expression{}, time.Now())
 	})
@@ -179,6 +190,7 @@ func (p *PullConsumer) Assign(ctx context.Context, queues ...MessageQueue) error
 
 // Subscribe shares the topic's queues with the other members of the group, which must subscribe to the
 // same. It may be called several times for several topics. A second call for a topic replaces its expression.
+// When it returns, the positions in the topic are fixed: the consumer group gets every message that is sent from then on.
 func (p *PullConsumer) Subscribe(ctx context.Context, topic string, e Expression) error {
 	if err := checkTopic(topic); err != nil {
 		return err
@@ -191,6 +203,9 @@ func (p *PullConsumer) Subscribe(ctx context.Context, topic string, e Expression
 		return err
 	}
 
+	ctx, cancel := p.c.bounded(ctx)
+	defer cancel()
+
 	// Check first, so that an expression which brokers refuse does not replace one that works.
 	// A topic without a route may still be created: each rebalance looks for it again.
 	s := newSubscription(topic, e, time.Now())
@@ -201,23 +216,32 @@ func (p *PullConsumer) Subscribe(ctx context.Context, topic string, e Expression
 	if err := p.c.checkExpressions(ctx, p.opt.Group, []*subscription{s}); err != nil {
 		return err
 	}
+	first := p.starts.open(topic)
 	if err := p.install(topic, s); err != nil {
 		return err
 	}
 
 	// Heartbeat first: a rebalance shares the queues among the members that are registered at the broker.
 	p.c.heartbeat(ctx)
-	p.rebalanceSoon()
+	if first {
+		p.starts.fix(ctx, topic)
+	}
 
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closed {
+	taken := make(chan struct{})
+	started := p.group.TryGo("rebalance", func(ctx context.Context) error {
+		if p.rebalance(ctx) != nil {
+			p.rebalanceSoon()
+		}
+		close(taken)
+		if p.balanced.Swap(true) {
+			return nil
+		}
+		return p.rebalances(ctx)
+	})
+	if !started {
 		return ErrClosed
 	}
-	if !p.balanced {
-		p.balanced = true
-		p.group.Go("rebalance", p.rebalances)
-	}
+	run.Sleep(ctx, p.c.opt.Timeout, taken)
 	return nil
 }
 
@@ -502,12 +526,9 @@ func (p *PullConsumer) setQueues(
 // take begins to read queues. One whose start offset cannot be read does not keep the others from starting.
 func (p *PullConsumer) take(ctx context.Context, queues []MessageQueue, sub func(MessageQueue) *subscription) error {
 	return p.c.eachQueue(ctx, queues, func(ctx context.Context, q MessageQueue) error {
-		start, err := p.store.read(ctx, q)
-		if errors.Is(err, ErrNotFound) {
-			start, err = p.c.startOffset(ctx, p.opt.Group, q, p.opt.From, p.opt.Since)
-		}
+		start, stored, err := p.starts.at(ctx, q)
 		if err != nil {
-			return fmt.Errorf("start of %s: %w", q, err)
+			return err
 		}
 
 		f := &fetch{
@@ -517,12 +538,12 @@ func (p *PullConsumer) take(ctx context.Context, queues []MessageQueue, sub func
 			pos:     start,
 			changed: make(chan struct{}, 1),
 		}
-		return p.begin(f)
+		return p.begin(f, stored)
 	})
 }
 
 // begin adds the queue of f and starts its "fetch" goroutine.
-func (p *PullConsumer) begin(f *fetch) error {
+func (p *PullConsumer) begin(f *fetch, stored bool) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -535,6 +556,10 @@ func (p *PullConsumer) begin(f *fetch) error {
 	ctx, stop := context.WithCancel(p.group.Context())
 	f.stop = stop
 	p.queues[f.q] = f
+	// After Assign other consumers may read the queue too, and an idle one must not set their offset back.
+	if !stored || !p.assigned {
+		p.note(f)
+	}
 	p.group.Go("fetch", func(context.Context) error {
 		p.fetch(ctx, f)
 		return nil
@@ -668,10 +693,10 @@ func (p *PullConsumer) rebalanceSoon() {
 	run.Wake(p.wake)
 }
 
-// rebalances updates the consumer's share of the queues: at once, after rebalanceSoon, every RebalanceInterval, and
+// rebalances updates the consumer's share of the queues: after rebalanceSoon, every RebalanceInterval, and
 // one second after a failure.
 func (p *PullConsumer) rebalances(ctx context.Context) error {
-	for wait := time.Duration(0); ; {
+	for wait := p.opt.RebalanceInterval; ; {
 		if !run.Sleep(ctx, wait, p.wake) {
 			return nil
 		}
@@ -686,8 +711,10 @@ func (p *PullConsumer) rebalances(ctx context.Context) error {
 
 // rebalance makes the consumer read its share of every subscribed topic that has a route.
 func (p *PullConsumer) rebalance(ctx context.Context) error {
-	p.balancing.Lock()
-	defer p.balancing.Unlock()
+	if err := p.balancing.enter(ctx); err != nil {
+		return err
+	}
+	defer p.balancing.leave()
 	p.mu.Lock()
 	subs := maps.Clone(p.subs)
 	p.mu.Unlock()

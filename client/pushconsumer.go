@@ -26,10 +26,11 @@ import (
 // ordered consumer, and "expire" sends back messages that handlers keep too long. Each queue has "pull", and in an
 // ordered consumer also "order". A concurrent consumer has Concurrency "work" goroutines, which call the handler.
 type PushConsumer struct {
-	c     *Client
-	opt   PushConsumerOptions
-	store offsetStore
-	stats consumeStats
+	c      *Client
+	opt    PushConsumerOptions
+	store  offsetStore
+	starts starts
+	stats  consumeStats
 
 	pulls *crew         // everything that brings messages; ends first
 	work  *crew         // handlers
@@ -82,6 +83,7 @@ func (c *Client) NewPushConsumer(o PushConsumerOptions) (*PushConsumer, error) {
 		pulls:  c.crews.newCrew("consumer " + o.Group),
 		work:   c.crews.newCrew("consumer " + o.Group),
 	}
+	p.starts = starts{c: c, group: o.Group, from: o.From, since: o.Since, local: o.Model == Broadcasting, commit: o.Model == Clustering}
 	p.tasks.init()
 	if o.Trace {
 		var err error
@@ -93,6 +95,7 @@ func (c *Client) NewPushConsumer(o PushConsumerOptions) (*PushConsumer, error) {
 	// Only a clustering group retries: its failed messages come back through the retry topic.
 	if o.Model == Clustering {
 		p.store = newBrokerOffsets(c, o.Group)
+		p.starts.store = p.store
 		retryTopic := message.RetryPrefix + o.Group
 		p.subs[retryTopic] = newSubscription(retryTopic, Expression{}, time.Now())
 		return p, nil
@@ -101,6 +104,7 @@ func (c *Client) NewPushConsumer(o PushConsumerOptions) (*PushConsumer, error) {
 	path := filepath.Join(o.OffsetDir, fileName(c.offsetOwner()), fileName(o.Group), "offsets.json")
 	var err error
 	p.store, err = openFileOffsets(path)
+	p.starts.store = p.store
 	return p, err
 }
 
@@ -119,14 +123,25 @@ func (c *Client) offsetOwner() string {
 }
 
 // Subscribe subscribes to the messages of a topic that e selects. A second call for the topic replaces the
-// first. It may be called before and after Start.
+// first. It may be called before and after Start. After Start it fixes the positions in the topic as Start does.
 func (p *PushConsumer) Subscribe(topic string, e Expression) error {
 	if err := checkTopic(topic); err != nil {
 		return err
 	}
-	return p.change(func() {
+	first := false
+	err := p.change(func() {
+		first = !p.started.IsZero() && p.starts.open(topic)
 		p.subs[topic] = newSubscription(topic, e, time.Now())
 	})
+	if first {
+		ctx, cancel := p.c.bounded(p.pulls.Context())
+		defer cancel()
+		_, _ = p.c.route(ctx, topic) // for the heartbeat; fix handles a missing route
+		p.c.heartbeat(ctx)
+		p.starts.fix(ctx, topic)
+		p.takeShare(ctx)
+	}
+	return err
 }
 
 // Unsubscribe gives a topic up.
@@ -151,8 +166,9 @@ func (p *PushConsumer) change(f func()) error {
 	return nil
 }
 
-// Start joins the group and begins to consume. A topic without a route is not an error: the consumer keeps
-// looking for one. Errors: [ErrGroupInUse], [ErrStarted], [ErrClosed], an expression that brokers refuse.
+// Start joins the group and begins to consume. When it returns, the positions are fixed: the consumer group gets every message
+// that is sent from then on. A topic without a route and a broker that does not respond are no errors: the consumer keeps trying.
+// Errors: [ErrGroupInUse], [ErrStarted], [ErrClosed], an expression that brokers refuse.
 func (p *PushConsumer) Start(ctx context.Context) error {
 	p.mu.Lock()
 	switch {
@@ -171,14 +187,38 @@ func (p *PushConsumer) Start(ctx context.Context) error {
 	p.mu.Unlock()
 
 	// Join without mu: the heartbeat reads the subscriptions under it.
-	if err := p.join(ctx); err != nil {
+	bounded, cancel := p.c.bounded(ctx)
+	defer cancel()
+	if err := cmp.Or(p.join(bounded), ctx.Err()); err != nil {
 		p.c.removeConsumer(p.opt.Group)
 		p.mu.Lock()
 		p.started = time.Time{}
 		p.mu.Unlock()
 		return err
 	}
+	if err := p.launch(); err != nil {
+		return err
+	}
+	p.takeShare(bounded)
+	return nil
+}
 
+// takeShare rebalances, and waits for that until ctx ends.
+func (p *PushConsumer) takeShare(ctx context.Context) {
+	taken, done := context.WithCancel(p.pulls.Context())
+	defer done()
+	p.pulls.Go("rebalance", func(ctx context.Context) error {
+		defer done()
+		if !p.rebalance(ctx) {
+			p.rebalanceSoon()
+		}
+		return nil
+	})
+	run.Sleep(ctx, p.c.opt.Timeout, taken.Done())
+}
+
+// launch starts the goroutines of the consumer.
+func (p *PushConsumer) launch() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	// Close may have run during the join.
@@ -198,28 +238,34 @@ func (p *PushConsumer) Start(ctx context.Context) error {
 	}
 	p.pulls.Go("commit", p.commit)
 	p.pulls.Go("rebalance", p.rebalances)
-	p.rebalanceSoon()
 	return nil
 }
 
-// join registers the consumer at the brokers.
+// join registers the consumer at the brokers, and fixes its positions.
 func (p *PushConsumer) join(ctx context.Context) error {
-	for _, topic := range p.topics() {
-		if _, err := p.c.route(ctx, topic); err != nil {
-			if !errors.Is(err, ErrNoRoute) {
-				return err
-			}
-			if !strings.HasPrefix(topic, message.RetryPrefix) {
-				p.c.opt.Logger.Warn("subscribed topic has no route yet",
-					"group", p.opt.Group, "topic", topic)
-			}
+	topics := p.topics()
+	err := inParallel(ctx, topics, func(topic string) error {
+		_, err := p.c.route(ctx, topic)
+		if !errors.Is(err, ErrNoRoute) {
+			return err
 		}
+		if !strings.HasPrefix(topic, message.RetryPrefix) {
+			p.c.opt.Logger.Warn("subscribed topic has no route yet", "group", p.opt.Group, "topic", topic)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	if err := p.c.checkExpressions(ctx, p.opt.Group, p.subscriptions()); err != nil {
 		return err
 	}
+	topics = slices.DeleteFunc(topics, func(topic string) bool { return !p.starts.open(topic) })
 	p.c.heartbeat(ctx)
-	return ctx.Err()
+	return inParallel(ctx, topics, func(topic string) error {
+		p.starts.fix(ctx, topic)
+		return nil
+	})
 }
 
 var errAccepted = errors.New("a broker has accepted the expression")
@@ -500,12 +546,16 @@ func (p *PushConsumer) claim(ctx context.Context, sub *subscription, want []Mess
 	}
 
 	err := p.c.eachQueue(ctx, mine, func(ctx context.Context, q MessageQueue) error {
-		start, err := p.startAt(ctx, q)
+		start, _, err := p.starts.at(ctx, q)
 		if err == nil {
+			p.store.update(q, start, false)
 			p.startQueue(q, sub, start)
 		}
 		return err
 	})
+	if p.opt.Model == Broadcasting {
+		err = errors.Join(err, p.store.persist(ctx, false))
+	}
 	if err != nil && ctx.Err() == nil {
 		p.c.opt.Logger.Warn("no offset to start at", "group", p.opt.Group, "topic", sub.data.Topic, "err", err)
 	}
@@ -522,15 +572,6 @@ func (p *PushConsumer) giveUpLocks(ctx context.Context, queues []MessageQueue) {
 	p.locking.Lock()
 	defer p.locking.Unlock()
 	p.returnLocks(ctx, queues...)
-}
-
-// startAt returns the stored offset of q, or else the one that the option From selects.
-func (p *PushConsumer) startAt(ctx context.Context, q MessageQueue) (int64, error) {
-	o, err := p.store.read(ctx, q)
-	if errors.Is(err, ErrNotFound) {
-		return p.c.startOffset(ctx, p.opt.Group, q, p.opt.From, p.opt.Since)
-	}
-	return o, err
 }
 
 // startQueue assigns q to the consumer and starts its goroutines at the offset start.

@@ -1,0 +1,173 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"rmq/message"
+)
+
+const (
+	// clockMargin is how far the clock of a broker may be behind the client's without a skipped message.
+	clockMargin = 2 * time.Second
+	// settleTime lets a member that starts at the same moment store the rest of its positions.
+	settleTime = time.Second
+)
+
+var errSettling = errors.New("its first position is being fixed")
+
+// starts decides where a consumer begins in a queue without a stored offset. The option From applies only to the queues that a
+// topic has when a consumer group first subscribes to it. All others have appeared later, and are read from their beginning.
+// Safe for concurrent use.
+type starts struct {
+	c      *Client
+	group  string
+	from   ConsumeFrom
+	since  time.Time
+	store  offsetStore
+	local  bool // the store belongs to this member alone
+	commit bool // first positions are stored at the brokers
+
+	mu     sync.Mutex
+	topics map[string]*origin
+}
+
+// origin is the state of a topic at the time of the subscription.
+type origin struct {
+	at      time.Time
+	settled time.Time // from then on a queue without an offset is new; zero while fix runs
+	// first has the queues to which From applies, with their position or unfixed. It is nil if the route could not be read.
+	first map[MessageQueue]int64
+}
+
+const unfixed = -1
+
+// open notes a subscription, and reports whether the caller has to call fix for it.
+func (s *starts) open(topic string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.from == FromFirst || topic == message.RetryPrefix+s.group || s.topics[topic] != nil {
+		return false
+	}
+	if s.topics == nil {
+		s.topics = map[string]*origin{}
+	}
+	s.topics[topic] = &origin{at: time.Now()}
+	return true
+}
+
+// fix finds and stores the first positions in a topic. It covers the queues of other members too, which may never get to it.
+// A position that cannot be read now is searched by time later.
+func (s *starts) fix(ctx context.Context, topic string) {
+	var first map[MessageQueue]int64
+	var wait time.Duration
+	if r, err := s.c.route(ctx, topic); errors.Is(err, ErrNoRoute) {
+		first = map[MessageQueue]int64{}
+	} else if err == nil {
+		first, wait = s.positions(ctx, r.consume)
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	o := s.topics[topic]
+	o.first = first
+	o.settled = time.Now().Add(wait)
+}
+
+// positions returns origin.first, and the time until the topic has settled.
+func (s *starts) positions(ctx context.Context, queues []MessageQueue) (first map[MessageQueue]int64, wait time.Duration) {
+	var mu sync.Mutex
+	var missing []MessageQueue
+	first = map[MessageQueue]int64{}
+	for _, q := range queues {
+		first[q] = unfixed
+	}
+	resumed := false
+	readErr := s.c.eachQueue(ctx, queues, func(ctx context.Context, q MessageQueue) error {
+		offset, err := s.store.read(ctx, q)
+		mu.Lock()
+		defer mu.Unlock()
+		if errors.Is(err, ErrNotFound) {
+			missing = append(missing, q)
+			return nil
+		}
+		if err == nil {
+			first[q] = offset
+			resumed = resumed || offset > 0 || s.local // in a young queue a broker responds with 0 to any consumer group
+		}
+		return err
+	})
+	if resumed {
+		clear(first)
+		return first, settleTime
+	}
+
+	err := s.c.eachQueue(ctx, missing, func(ctx context.Context, q MessageQueue) error {
+		offset, err := s.c.startOffset(ctx, s.group, q, s.from, s.since)
+		if err != nil {
+			return err
+		}
+		mu.Lock()
+		first[q] = offset
+		mu.Unlock()
+		// Another member may have returned from its start meanwhile. Its earlier position must stay.
+		if _, err := s.store.read(ctx, q); !errors.Is(err, ErrNotFound) {
+			return err
+		}
+		return s.keep(ctx, q, offset)
+	})
+	if err = errors.Join(readErr, err); err != nil {
+		s.c.opt.Logger.Warn("first positions not stored yet", "group", s.group, "err", err)
+	}
+	return first, 0
+}
+
+func (s *starts) keep(ctx context.Context, q MessageQueue, offset int64) error {
+	if !s.commit {
+		return nil
+	}
+	return s.c.CommitOffset(ctx, s.group, q, offset)
+}
+
+// at returns the offset at which the consumer begins in q. stored is false if the consumer group still lacks that offset.
+func (s *starts) at(ctx context.Context, q MessageQueue) (offset int64, stored bool, err error) {
+	offset, err = s.store.read(ctx, q)
+	found := err == nil
+	if errors.Is(err, ErrNotFound) {
+		offset, err = s.choose(ctx, q)
+	}
+	if err != nil {
+		return 0, false, fmt.Errorf("start of %s: %w", q, err)
+	}
+	if found && (offset > 0 || !s.commit) {
+		return offset, true, nil
+	}
+	return offset, s.commit && s.keep(ctx, q, offset) == nil, nil
+}
+
+// choose returns the first position in a queue without an offset.
+func (s *starts) choose(ctx context.Context, q MessageQueue) (int64, error) {
+	s.mu.Lock()
+	if s.topics[q.Topic] == nil {
+		s.mu.Unlock()
+		return s.c.startOffset(ctx, s.group, q, s.from, s.since)
+	}
+	o := *s.topics[q.Topic]
+	s.mu.Unlock()
+
+	offset, known := o.first[q]
+	switch {
+	case o.settled.IsZero() || !s.local && time.Now().Before(o.settled):
+		return 0, errSettling
+	case known && offset != unfixed:
+		return offset, nil
+	case !known && o.first != nil:
+		return s.c.MinOffset(ctx, q)
+	case s.from == FromTime:
+		return s.c.OffsetAt(ctx, q, s.since)
+	}
+	return s.c.OffsetAt(ctx, q, o.at.Add(-clockMargin))
+}

@@ -20,8 +20,8 @@ import (
 // Client is one participant of a cluster; see the package comment. Safe for concurrent use.
 //
 // Goroutines: "routes" refreshes the routes of topics in use, and "heartbeat" sends heartbeats to the brokers.
-// "leaders" checks brokers that owe answers, and "held" those that hold pulls. A broker's request that may take long
-// runs in a goroutine of its own.
+// "leaders" checks brokers that owe answers, "held" those that hold pulls, "pulls" late pulls, and "probe" a silent broker.
+// A broker's request that may take long runs in a goroutine of its own.
 type Client struct {
 	opt     Options
 	id      string
@@ -31,6 +31,7 @@ type Client struct {
 	routes  routeTable
 	leaders leaderWatch
 	held    pullWatch
+	intake  intake
 	links   sync.Map     // address → *link
 	probes  atomic.Int32 // links that may be silent
 	waiting sync.Map     // correlation id → chan *MessageExt, of requests that wait for a reply
@@ -232,29 +233,33 @@ func (c *Client) refreshRoutes(ctx context.Context) {
 			topics[t] = true
 		}
 	}
-	wanted := map[string][]consumer{}
 	for _, m := range consumers {
 		for _, t := range m.topics() {
 			topics[t] = true
-			wanted[t] = append(wanted[t], m)
 		}
 	}
-
-	_ = inParallel(ctx, slices.Collect(maps.Keys(topics)), func(topic string) error { // errors are logged
-		changed, err := c.refreshRoute(ctx, topic)
-		switch {
-		case ctx.Err() != nil:
-		case err != nil && !errors.Is(err, ErrNoRoute):
-			c.opt.Logger.Warn("route not refreshed", "topic", topic, "err", err)
-		case changed:
-			// The route may have other queues to share out, and brokers that have had no heartbeat yet.
-			for _, m := range wanted[topic] {
-				m.rebalanceSoon()
-			}
-			c.heartbeatSoon()
-		}
+	_ = inParallel(ctx, slices.Collect(maps.Keys(topics)), func(topic string) error { // none fails
+		c.renewRoute(ctx, topic)
 		return nil
 	})
+}
+
+// renewRoute fetches the route of a topic. A new one may have other queues to share out, and brokers without a heartbeat.
+func (c *Client) renewRoute(ctx context.Context, topic string) {
+	changed, err := c.refreshRoute(ctx, topic)
+	if err != nil && ctx.Err() == nil && !errors.Is(err, ErrNoRoute) {
+		c.opt.Logger.Warn("route not refreshed", "topic", topic, "err", err)
+	}
+	if !changed {
+		return
+	}
+	_, consumers := c.members()
+	for _, m := range consumers {
+		if slices.Contains(m.topics(), topic) {
+			m.rebalanceSoon()
+		}
+	}
+	c.heartbeatSoon()
 }
 
 // leaveGroup ends a consumer's membership: it commits, unlocks queues and unregisters, within Options.Timeout even if ctx

@@ -79,6 +79,7 @@ type PushConsumerOptions struct {
 	PullBatch int
 	// Pulling a queue pauses when its cache reaches one of these limits: messages (default 1000), bytes of bodies
 	// (default 100 MiB), and, for concurrent consumers, distance between first and last offset (default 2000).
+	// All queues of a client share 64 MiB in any case.
 	MaxCachedMessages int
 	MaxCachedBytes    int
 	MaxSpan           int

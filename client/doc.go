@@ -21,7 +21,7 @@
 // # Locks
 //
 // The locks balancing and link.beating come before PushConsumer.locking. These are held over requests; each mu is a
-// leaf.
+// leaf, except that intake.mu comes after those of consumers.
 //
 // # Files
 //
@@ -49,6 +49,8 @@
 //		which member of a group reads which queue, and where it begins
 //	pull pullwatch offsets offsetstore
 //		the requests of both consumers for a queue
+//	intake intake_watch window
+//		the share of each queue in memory and links; late pulls; the bytes that a link carries
 //	incoming
 //		requests of brokers to this client
 //	admin admin_* stored deadletters

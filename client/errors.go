@@ -111,3 +111,13 @@ func saysUnknown(err error) bool {
 	var r *protocol.RemoteError
 	return errors.As(err, &r) && strings.HasPrefix(r.Remark, unknownOutcome)
 }
+
+// rejectsRoute reports whether a broker lacks the topic, queue or permission that the route of a request had.
+func rejectsRoute(err error) bool {
+	r, ok := errors.AsType[*protocol.RemoteError](err)
+	if !ok {
+		return false
+	}
+	// For a missing queue Apache's 4.9 has no code of its own.
+	return r.Code == protocol.ResponseTopicNotExist || r.Code == protocol.ResponseNoPermission || strings.Contains(r.Remark, "queueId[")
+}

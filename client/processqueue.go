@@ -18,6 +18,7 @@ import (
 //	                  ^ head: first()          ^ next
 type processQueue struct {
 	queue MessageQueue
+	tap   *tap // gets the memory of consumed responses back
 	// room gets a token when messages leave. The puller waits for it while the cache is full.
 	room chan struct{}
 
@@ -37,10 +38,18 @@ type processQueue struct {
 
 // slot is one cached message and its progress.
 type slot struct {
-	msg     *MessageExt
+	offset  int64
+	msg     *MessageExt // nil once it is done
+	from    *response
 	done    bool
 	taken   bool      // an ordered handler has it
 	started time.Time // when a handler got it; zero: none has it
+}
+
+// response is the memory that the messages of one pull share.
+type response struct {
+	bytes int
+	open  int // messages that are not done
 }
 
 func newProcessQueue(q MessageQueue, next int64, now time.Time) *processQueue {
@@ -54,19 +63,23 @@ func newProcessQueue(q MessageQueue, next int64, now time.Time) *processQueue {
 }
 
 // put adds the messages of a pull, except those that it has seen before, and returns the added ones.
-func (p *processQueue) put(msgs []*MessageExt) []*MessageExt {
+func (p *processQueue) put(msgs []*MessageExt, memory int) []*MessageExt {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	fresh := msgs[:0:0]
+	fresh := msgs[:0]
+	from := &response{bytes: memory}
 	for _, m := range msgs {
 		if m.QueueOffset < p.next {
 			continue
 		}
-		p.slots = append(p.slots, slot{msg: m})
+		p.slots = append(p.slots, slot{offset: m.QueueOffset, msg: m, from: from})
 		p.next = m.QueueOffset + 1
 		p.count++
 		p.bytes += len(m.Body)
 		fresh = append(fresh, m)
+	}
+	if from.open = len(fresh); from.open == 0 {
+		p.tap.release(memory)
 	}
 	return fresh
 }
@@ -76,9 +89,9 @@ func (p *processQueue) find(offset int64) *slot {
 	inUse := p.slots[p.head:]
 	i, ok := slices.BinarySearchFunc(inUse, offset, func(s slot, o int64) int {
 		switch {
-		case s.msg.QueueOffset < o:
+		case s.offset < o:
 			return -1
-		case s.msg.QueueOffset > o:
+		case s.offset > o:
 			return 1
 		}
 		return 0
@@ -111,6 +124,10 @@ func (p *processQueue) done(msgs []*MessageExt, note func(commit int64)) {
 	for _, m := range msgs {
 		if s := p.find(m.QueueOffset); s != nil && !s.done {
 			s.done = true
+			s.msg = nil
+			if s.from.open--; s.from.open == 0 {
+				p.tap.release(s.from.bytes)
+			}
 			p.count--
 			p.bytes -= len(m.Body)
 			changed = true
@@ -135,7 +152,7 @@ func (p *processQueue) done(msgs []*MessageExt, note func(commit int64)) {
 // first returns the lowest offset that is not consumed. The caller holds mu.
 func (p *processQueue) first() int64 {
 	if p.head < len(p.slots) {
-		return p.slots[p.head].msg.QueueOffset
+		return p.slots[p.head].offset
 	}
 	return p.next
 }

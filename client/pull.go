@@ -48,7 +48,7 @@ type PullResult struct {
 
 	suggested int64   // id of the broker to pull from next
 	found     int     // sound records in the response, also those that the subscription does not want
-	pulled    *pulled // takes the place of Messages if the request was for Poll
+	pulled    *pulled // takes the place of Messages for a consumer
 }
 
 // How long a broker may hold a pull, and how much longer its answer may take.
@@ -101,7 +101,7 @@ type pullRequest struct {
 	commit    int64         // with hasOffset: store this offset too
 	hasOffset bool
 	brokerID  int64 // id of the node to pull from, if the route has it
-	forPoll   bool  // see pulled
+	tap       *tap  // of a consumer, which gets PullResult.pulled
 }
 
 // pull sends one pull and waits for its answer. Only a master stores r.commit. The pull moves to another broker if
@@ -118,6 +118,19 @@ func (c *Client) pull(ctx context.Context, r *pullRequest) (*PullResult, error) 
 		case id != protocol.MasterID || !unreachable(err) || !c.leaderElsewhere(ctx, r.queue, addr):
 			return res, err
 		}
+	}
+}
+
+// pullMisrouted fetches the route of q again if the error of a pull suggests that it has changed.
+func (c *Client) pullMisrouted(ctx context.Context, q MessageQueue, err error) {
+	stale := rejectsRoute(err)
+	if !stale && !unreachable(err) || !c.routes.mayAsk("pulls of "+q.Topic+" at "+q.BrokerName, time.Second) {
+		return
+	}
+	if stale {
+		c.renewRoute(ctx, q.Topic)
+	} else {
+		c.findMaster(ctx, q.Topic, q.BrokerName)
 	}
 }
 
@@ -197,7 +210,16 @@ func (c *Client) sendPull(
 		req.Add("subscription", r.sub.data.SubString)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, r.suspend+pullOverhead)
+	caller := ctx
+	limit := r.suspend + pullOverhead
+	var cancel context.CancelFunc
+	if r.tap == nil {
+		ctx, cancel = context.WithTimeout(ctx, limit)
+	} else {
+		ctx, cancel = context.WithTimeout(ctx, maxCongestion)
+		r.tap.calling(pullCall{addr: addr, due: time.Now().Add(limit), cancel: cancel})
+		req.AddInt("maxMsgBytes", int64(r.tap.maxBytes))
+	}
 	defer cancel()
 	done := func(bool) {}
 	if r.suspend > 0 {
@@ -209,6 +231,8 @@ func (c *Client) sendPull(
 	why := context.Cause(ctx)
 	if err != nil && (why == errMoved || why == errSilent) { //nolint:errorlint // they are set as they are
 		err = why
+	} else if errors.Is(err, context.Canceled) && caller.Err() == nil {
+		err = context.DeadlineExceeded // see watchPulls
 	}
 	done(err == nil)
 	if err != nil {
@@ -247,7 +271,7 @@ func parsePull(resp *protocol.Command, r *pullRequest) (*PullResult, error) {
 
 	var next int64
 	var err error
-	if r.forPoll {
+	if r.tap != nil {
 		res.pulled = new(pulled)
 		*res.pulled, res.found, next, err = verifyPulled(resp.Body, r.queue, r.sub)
 	} else {

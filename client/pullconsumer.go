@@ -26,8 +26,8 @@ type PullConsumerOptions struct {
 	// PullBatch is the largest number of messages of one request to a broker, which also bounds their bytes. Default 4096,
 	// or 32 if MaxCachedMessages is set. A consumer of many queues asks for fewer.
 	PullBatch int
-	// MaxCachedMessages pauses the pulls of a queue while so many of its messages wait for Poll, or 8 MiB of them.
-	// Default 4096.
+	// MaxCachedMessages pauses the pulls of a queue while so many of its messages wait for Poll, or 8 MiB of them, unpacked.
+	// Default 4096. All queues of a client share 64 MiB.
 	MaxCachedMessages int
 	// ManualCommit stores offsets only in Commit. Otherwise those of finished messages (see Poll) are stored every
 	// CommitInterval (5 s) and at Close.
@@ -113,6 +113,7 @@ type fetch struct {
 	q       MessageQueue
 	sub     *subscription
 	ahead   readAhead
+	tap     *tap
 	next    int64 // offset of the next pull
 	pos     int64 // after the last message that Poll returned
 	paused  bool
@@ -329,7 +330,8 @@ func (p *PullConsumer) collect(out []pulled) ([]pulled, error) {
 		return nil, ErrClosed
 	}
 
-	for left := p.opt.PollBatch; len(p.filled) > 0 && left > 0; {
+	bytes := 0
+	for left := p.opt.PollBatch; len(p.filled) > 0 && left > 0 && bytes < maxCachedBytes; {
 		f := p.filled[0]
 		p.filled[0] = nil
 		p.filled = p.filled[1:]
@@ -339,7 +341,10 @@ func (p *PullConsumer) collect(out []pulled) ([]pulled, error) {
 			continue // it was moved, paused or dropped since it was listed
 		}
 
+		before := f.ahead.bytes
 		out = f.ahead.take(out, n)
+		f.tap.release(before - f.ahead.bytes)
+		bytes += before - f.ahead.bytes
 		left -= n
 		f.pos = f.next
 		if f.ahead.count > 0 {
@@ -383,7 +388,7 @@ func (p *PullConsumer) Seek(q MessageQueue, offset int64) error {
 // seek drops the messages that were read ahead, cancels the current pull and continues at offset.
 // The caller holds PullConsumer.mu.
 func (f *fetch) seek(offset int64) {
-	f.ahead = readAhead{}
+	f.discard()
 	f.next = offset
 	f.pos = offset
 	f.moved++
@@ -391,6 +396,12 @@ func (f *fetch) seek(offset int64) {
 		f.again()
 	}
 	run.Wake(f.changed)
+}
+
+// discard drops the messages that were read ahead. The caller holds PullConsumer.mu.
+func (f *fetch) discard() {
+	f.tap.release(f.ahead.bytes)
+	f.ahead = readAhead{}
 }
 
 // SeekToBegin makes Poll continue at the oldest message of the queue.
@@ -438,6 +449,9 @@ func (p *PullConsumer) setPaused(paused bool, queues []MessageQueue) {
 	for _, q := range queues {
 		if f := p.queues[q]; f != nil {
 			f.paused = paused
+			if paused && p.c.intake.crowded() {
+				f.seek(f.pos) // the other queues need its memory
+			}
 			run.Wake(f.changed)
 			p.offer(f)
 		}
@@ -555,6 +569,7 @@ func (p *PullConsumer) begin(f *fetch, stored bool) error {
 	}
 	ctx, stop := context.WithCancel(p.group.Context())
 	f.stop = stop
+	f.tap = p.c.newTap(p.opt.Group, f.q)
 	p.queues[f.q] = f
 	// After Assign other consumers may read the queue too, and an idle one must not set their offset back.
 	if !stored || !p.assigned {
@@ -562,6 +577,10 @@ func (p *PullConsumer) begin(f *fetch, stored bool) error {
 	}
 	p.group.Go("fetch", func(context.Context) error {
 		p.fetch(ctx, f)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		f.discard()
+		f.tap.close()
 		return nil
 	})
 	return nil
@@ -612,7 +631,7 @@ func (p *PullConsumer) fetchUntilSeek(ctx context.Context, f *fetch) {
 		}
 
 		began := time.Now()
-		res, err := p.c.pull(ctx, req)
+		res, err := p.c.pullThrough(ctx, req)
 		if err == nil {
 			p.stats.pulled(f.q.Topic, res.found, time.Since(began), time.Now())
 			p.fetched(f, res, moved)
@@ -648,7 +667,7 @@ func (p *PullConsumer) nextPull(f *fetch) (req *pullRequest, moved int) {
 		carrySub: true,
 		suspend:  pollSuspend,
 		brokerID: f.broker,
-		forPoll:  true,
+		tap:      f.tap,
 	}
 	return req, f.moved
 }
@@ -657,15 +676,19 @@ func (p *PullConsumer) nextPull(f *fetch) (req *pullRequest, moved int) {
 func (p *PullConsumer) fetched(f *fetch, res *PullResult, moved int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if f.moved != moved {
-		return // a seek has made the result obsolete
+	if f.moved != moved || f.paused && p.c.intake.crowded() {
+		// A seek has made the result obsolete, or other queues need the memory.
+		if res.pulled != nil {
+			f.tap.release(res.pulled.memory)
+		}
+		return
 	}
 
 	f.broker = res.suggested
 	if res.Status == PullOffsetIllegal {
 		p.c.opt.Logger.Warn("offset moved",
 			"group", p.opt.Group, "queue", f.q, "from", f.next, "to", res.Next)
-		f.ahead = readAhead{}
+		f.discard()
 		f.next = res.Next
 		f.pos = res.Next
 		p.note(f)

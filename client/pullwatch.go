@@ -152,11 +152,15 @@ func (c *Client) watchHeld(ctx context.Context) error {
 // askHolder checks that a broker answers and leads. If another node leads by now, pulls go there. If the broker does
 // not answer, pulls that were sent to it as a slave end with an error.
 func (c *Client) askHolder(ctx context.Context, h *holder) {
+	received := c.link(h.addr).received()
 	ask, cancel := context.WithTimeout(ctx, c.opt.LeaderProbe)
 	req := &protocol.RuntimeInfoHeader{RoleOnly: true}
 	resp, err := c.call(ask, h.addr, protocol.RequestGetBrokerRuntimeInfo, req, nil)
 	info, err := decode[protocol.KVTable](resp, err)
 	cancel()
+	if errors.Is(err, context.DeadlineExceeded) && c.link(h.addr).received() != received {
+		return // the response waits on a slow link
+	}
 	if err != nil && ctx.Err() == nil {
 		c.held.mu.Lock()
 		h.end(false, errSilent)

@@ -110,10 +110,10 @@ func TestProcessQueueCommitsNothingUnfinished(t *testing.T) {
 					msgs = append(msgs, m)
 					open[m.QueueOffset] = m
 				}
-				if len(p.put(msgs)) != len(msgs) {
+				if len(p.put(msgs, 0)) != len(msgs) {
 					t.Fatal("fresh messages were refused")
 				}
-				if len(p.put(msgs)) != 0 {
+				if len(p.put(msgs, 0)) != 0 {
 					t.Fatal("messages were taken twice")
 				}
 				continue
@@ -144,7 +144,7 @@ func TestProcessQueueTakesInOrder(t *testing.T) {
 	for o := int64(5); o < 9; o++ {
 		msgs = append(msgs, &MessageExt{QueueOffset: o})
 	}
-	p.put(msgs)
+	p.put(msgs, 0)
 	require.Equal(t, msgs[:2], p.take(2, now))
 	require.Equal(t, msgs[2:], p.take(5, now))
 	require.Empty(t, p.take(1, now))
@@ -157,7 +157,7 @@ func TestProcessQueueTakesInOrder(t *testing.T) {
 	commit, _ = done(p, msgs[1:]...)
 	require.EqualValues(t, 20, commit, "what was filtered behind them is through too")
 	p.drop()
-	p.put([]*MessageExt{{QueueOffset: 20}})
+	p.put([]*MessageExt{{QueueOffset: 20}}, 0)
 	p.skipTo(30, func(int64) { t.Error("the queue is dropped") })
 	_, ok = done(p, &MessageExt{QueueOffset: 20})
 	require.False(t, ok, "a dropped queue commits nothing")
@@ -167,7 +167,7 @@ func TestProcessQueueTakesInOrder(t *testing.T) {
 func TestProcessQueueFull(t *testing.T) {
 	p := newProcessQueue(MessageQueue{}, 0, time.Now())
 	a, b := &MessageExt{QueueOffset: 0, Body: make([]byte, 10)}, &MessageExt{QueueOffset: 2500, Body: make([]byte, 10)}
-	p.put([]*MessageExt{a, b})
+	p.put([]*MessageExt{a, b}, 0)
 	require.Equal(t, "messages", p.full(2, 100, 0))
 	require.Equal(t, "bytes", p.full(3, 20, 0))
 	require.Equal(t, "span", p.full(3, 100, 2000))

@@ -19,6 +19,8 @@ const (
 
 // pull brings the messages of one queue until ctx ends or the queue has to be acquired again.
 func (p *PushConsumer) pull(ctx context.Context, aq *assignedQueue) {
+	aq.pq.tap = p.c.newTap(p.opt.Group, aq.pq.queue)
+	defer aq.pq.tap.close()
 	next := aq.start
 	for ctx.Err() == nil {
 		if wait := p.pullDelay(aq); wait > 0 {
@@ -27,7 +29,7 @@ func (p *PushConsumer) pull(ctx context.Context, aq *assignedQueue) {
 		}
 
 		began := time.Now()
-		res, err := p.c.pull(ctx, p.pullRequest(aq, next))
+		res, err := p.c.pullThrough(ctx, p.pullRequest(aq, next))
 		now := time.Now()
 		if err != nil {
 			if ctx.Err() == nil {
@@ -42,7 +44,7 @@ func (p *PushConsumer) pull(ctx context.Context, aq *assignedQueue) {
 			p.moveTo(ctx, aq, res.Next)
 			return
 		}
-		p.stats.pulled(aq.pq.queue.Topic, len(res.Messages), now.Sub(began), now)
+		p.stats.pulled(aq.pq.queue.Topic, res.found, now.Sub(began), now)
 		p.take(aq, res)
 		next = max(next, res.Next)
 	}
@@ -59,6 +61,7 @@ func (p *PushConsumer) pullRequest(aq *assignedQueue, next int64) *pullRequest {
 		sub:      aq.sub,
 		suspend:  pushSuspend,
 		brokerID: aq.broker.Load(),
+		tap:      aq.pq.tap,
 	}
 	if p.opt.Model == Clustering {
 		r.commit, r.hasOffset = p.store.noted(aq.pq.queue)
@@ -69,11 +72,14 @@ func (p *PushConsumer) pullRequest(aq *assignedQueue, next int64) *pullRequest {
 
 // take caches the messages of a pull and passes them to the handlers.
 func (p *PushConsumer) take(aq *assignedQueue, res *PullResult) {
-	msgs := aq.sub.keep(res.Messages)
-	for _, m := range msgs {
-		m.restoreTopic(p.opt.Group)
+	var fresh []*MessageExt
+	if res.pulled != nil {
+		msgs := res.pulled.appendMessages(nil)
+		for _, m := range msgs {
+			m.restoreTopic(p.opt.Group)
+		}
+		fresh = aq.pq.put(msgs, res.pulled.memory)
 	}
-	fresh := aq.pq.put(msgs)
 	aq.pq.skipTo(res.Next, func(commit int64) {
 		p.store.update(aq.pq.queue, commit, true)
 	})

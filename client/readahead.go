@@ -3,6 +3,7 @@ package client
 import (
 	"fmt"
 	"slices"
+	"unsafe"
 
 	"rmq/message"
 )
@@ -14,7 +15,10 @@ type pulled struct {
 	body    []byte // of the response
 	records []pulledRecord
 	// unpacked has a message for each record if any is compressed, else it is nil. Queues then decompress side by side.
-	unpacked []*MessageExt
+	unpacked   []*MessageExt
+	compressed bool
+	// memory is the bytes of the whole response, which stay until its last message has gone.
+	memory int
 }
 
 // pulledRecord is a record in the body of a response.
@@ -30,7 +34,6 @@ func verifyPulled(body []byte, q MessageQueue, sub *subscription) (p pulled, sou
 	p = pulled{queue: q, body: body}
 	// The first record gives an estimate of their number.
 	p.records = make([]pulledRecord, 0, len(body)/max(message.RecordSize(body), message.MinRecordBytes)+1)
-	compressed := false
 	var r message.Record
 	var siblings message.Siblings
 	for at := 0; at < len(body); {
@@ -44,11 +47,11 @@ func verifyPulled(body []byte, q MessageQueue, sub *subscription) (p pulled, sou
 		wanted := sub.tags == nil || sub.wants(r.Properties.Get(message.PropTags))
 		if wanted {
 			p.records = append(p.records, pulledRecord{r.QueueOffset, int32(at), r.Size, false})
-			compressed = compressed || r.SysFlag.Has(message.FlagCompressed)
+			p.compressed = p.compressed || r.SysFlag.Has(message.FlagCompressed)
 		}
 		at += int(r.Size)
 
-		if compressed || !wanted || !siblings.Begin(&r, body[at:]) {
+		if p.compressed || !wanted || !siblings.Begin(&r, body[at:]) {
 			continue
 		}
 		for rec := siblings.Next(body[at:]); rec != nil && rec.Sound(); rec = siblings.Next(body[at:]) {
@@ -58,10 +61,37 @@ func verifyPulled(body []byte, q MessageQueue, sub *subscription) (p pulled, sou
 			at += len(rec)
 		}
 	}
-	if compressed {
-		p.unpacked = p.appendMessages(nil)
+	if len(p.records) > 0 {
+		p.memory = len(body) + len(p.records)*messageBytes
 	}
 	return p, sound, next, err
+}
+
+// messageBytes is the memory of a message beside its record.
+const messageBytes = int(unsafe.Sizeof(MessageExt{}))
+
+// unpack decompresses records until they fill room, at least one, and drops the rest. It returns the offset of the next pull,
+// which is next if all are kept.
+func (p *pulled) unpack(room int, next int64) int64 {
+	all := make([]MessageExt, len(p.records))
+	p.unpacked = make([]*MessageExt, 0, len(all))
+	queue := p.queue
+	var r message.Record
+	for i, place := range p.records {
+		if i > 0 && p.memory > room {
+			p.records = p.records[:i]
+			return place.offset
+		}
+		b := p.body[place.at:][:place.size]
+		_ = message.ParseRecord(b, &r) // verifyPulled has parsed it before
+		m := &all[i]
+		m.fill(b, &r, &queue)
+		if m.SysFlag.Has(message.FlagCompressed) && m.BodyErr == nil {
+			p.memory += cap(m.Body)
+		}
+		p.unpacked = append(p.unpacked, m)
+	}
+	return next
 }
 
 // appendMessages appends a message for each record.
@@ -91,26 +121,18 @@ func (p *pulled) appendMessages(dst []*MessageExt) []*MessageExt {
 	return dst
 }
 
-// bytes returns the size of the records.
-func (p *pulled) bytes() (n int) {
-	for _, r := range p.records {
-		n += int(r.size)
-	}
-	return n
-}
-
 // readAhead is the records of a queue that were pulled, and not yet returned by Poll. The zero value is empty.
 type readAhead struct {
 	responses []pulled // oldest first; none is empty
 	count     int
-	bytes     int
+	bytes     int // memory of the responses
 }
 
 func (a *readAhead) add(p pulled) {
 	if len(p.records) > 0 {
 		a.responses = append(a.responses, p)
 		a.count += len(p.records)
-		a.bytes += p.bytes()
+		a.bytes += p.memory
 	}
 }
 
@@ -126,10 +148,10 @@ func (a *readAhead) take(dst []pulled, n int) []pulled {
 			front.unpacked, rest.unpacked = rest.unpacked[:k], rest.unpacked[k:]
 		}
 		if len(rest.records) == 0 {
+			a.bytes -= rest.memory
 			*rest = pulled{} // an idle queue must not keep its last response in memory
 			a.responses = a.responses[1:]
 		}
-		a.bytes -= front.bytes()
 		dst = append(dst, front)
 		n -= k
 	}

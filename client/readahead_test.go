@@ -61,6 +61,9 @@ func TestReadAheadMatchesDecoding(t *testing.T) {
 				if sound > 0 {
 					require.Equal(t, all[sound-1].QueueOffset+1, next)
 				}
+				if p.compressed {
+					require.Equal(t, next, p.unpack(maxPullBytes, next))
+				}
 				ahead.add(p)
 				want = append(want, sub.keep(all)...)
 			},
@@ -84,7 +87,8 @@ func TestReadAheadMatchesDecoding(t *testing.T) {
 				for _, m := range want {
 					bytes += m.StoreBytes
 				}
-				require.Equal(t, bytes, ahead.bytes)
+				require.LessOrEqual(t, bytes, ahead.bytes)
+				require.Equal(t, bytes == 0, ahead.bytes == 0)
 				require.Len(t, want, ahead.count)
 			},
 		})

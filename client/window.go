@@ -1,0 +1,45 @@
+package client
+
+import "time"
+
+const (
+	minWindow   = 32 << 10
+	firstWindow = 256 << 10
+	maxWindow   = 16 << 20
+	// windowGrowth bounds a step up. Buffers on the way make a slow link look fast for its first bytes.
+	windowGrowth = 8
+)
+
+// window estimates how many bytes may be under way on a link: what it moves in a round trip and a tolerated delay. More would only
+// wait in buffers until their requests time out.
+type window struct {
+	bytes     int
+	delay     time.Duration // that is tolerated
+	roundTrip time.Duration // the shortest so far
+	moved     int64         // bytes of all requests that have ended
+}
+
+// windowMark is the state of a window at the start of a request.
+type windowMark struct {
+	at    time.Time
+	moved int64
+}
+
+func (w *window) mark(now time.Time) windowMark { return windowMark{now, w.moved} }
+
+// observe counts a request that has moved n bytes. It may lower the estimate only if the broker had no reason to hold it.
+func (w *window) observe(from windowMark, n int, now time.Time, mayShrink bool) {
+	took := max(now.Sub(from.at), time.Microsecond)
+	if w.roundTrip == 0 || took < w.roundTrip {
+		w.roundTrip = took
+	}
+	w.moved += int64(n)
+
+	target := min(w.roundTrip, 2*w.delay) + w.delay
+	estimate := float64(w.moved-from.moved) * min(float64(target)/float64(took), windowGrowth)
+	bytes := int(min(max(estimate, minWindow), maxWindow))
+	// A quick response with few bytes shows a light load, not a slow link.
+	if bytes > w.bytes || mayShrink && took > target {
+		w.bytes = bytes
+	}
+}

@@ -64,6 +64,7 @@ type assignedQueue struct {
 	arrived chan struct{}      // wakes an ordered consumer when messages arrive
 	leaving bool               // drop has called cancel; guarded by PushConsumer.mu
 	broker  atomic.Int64       // the id of the broker to pull from
+	turn    turn               // guarded by taskQueue.mu
 }
 
 // NewPushConsumer makes a consumer; it consumes from Start on.
@@ -84,7 +85,8 @@ func (c *Client) NewPushConsumer(o PushConsumerOptions) (*PushConsumer, error) {
 		work:   c.crews.newCrew("consumer " + o.Group),
 	}
 	p.starts = starts{c: c, group: o.Group, from: o.From, since: o.Since, local: o.Model == Broadcasting, commit: o.Model == Clustering}
-	p.tasks.init()
+	p.tasks.init(o.BatchSize)
+	p.tasks.share(o.Concurrency, 0)
 	if o.Trace {
 		var err error
 		if p.trace, err = c.traces(); err != nil {
@@ -159,6 +161,11 @@ func (p *PushConsumer) change(f func()) error {
 		return ErrClosed
 	}
 	f()
+	topics := len(p.subs)
+	if p.opt.Model == Clustering {
+		topics-- // the retry topic
+	}
+	p.tasks.share(p.opt.Concurrency, topics)
 	if !p.started.IsZero() {
 		p.c.heartbeatSoon()
 		p.rebalanceSoon()
@@ -483,6 +490,7 @@ func (p *PushConsumer) ended(ctx context.Context, aq *assignedQueue) {
 
 	// Store the offset before the lock goes back, so that the next owner starts from it.
 	aq.pq.drop()
+	p.tasks.drop(aq)
 	if err := p.store.persist(ctx, true, q); ctx.Err() != nil {
 		return
 	} else if err != nil {

@@ -5,74 +5,21 @@ import (
 	"errors"
 	"runtime/debug"
 	"strconv"
-	"sync"
 	"time"
 
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
-// task is a batch of messages for a concurrent handler.
-type task struct {
-	aq   *assignedQueue
-	msgs []*MessageExt
-}
-
-// taskQueue is a queue of tasks. Only the limits of the process queues bound its length. Safe for concurrent use.
-type taskQueue struct {
-	mu     sync.Mutex
-	ready  sync.Cond
-	tasks  []task // tasks[head:] are waiting
-	head   int
-	closed bool
-}
-
-func (t *taskQueue) init() {
-	t.ready.L = &t.mu
-}
-
-func (t *taskQueue) add(x task) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.tasks = append(t.tasks, x)
-	t.ready.Signal()
-}
-
-// next waits for a task. It returns false once the queue is closed, even if tasks remain.
-func (t *taskQueue) next() (task, bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for t.head == len(t.tasks) && !t.closed {
-		t.ready.Wait()
-	}
-	if t.closed {
-		return task{}, false
-	}
-
-	x := t.tasks[t.head]
-	t.tasks[t.head] = task{}
-	t.head++
-	if t.head > len(t.tasks)/2 {
-		t.tasks = append(t.tasks[:0], t.tasks[t.head:]...)
-		t.head = 0
-	}
-	return x, true
-}
-
-func (t *taskQueue) close() {
-	t.mu.Lock()
-	t.closed = true
-	t.mu.Unlock()
-	t.ready.Broadcast()
-}
-
 // workConcurrently gives batches to the handler.
 func (p *PushConsumer) workConcurrently(ctx context.Context) error {
+	var previous *assignedQueue
 	for {
-		t, ok := p.tasks.next()
+		t, ok := p.tasks.next(previous)
 		if !ok {
 			return nil
 		}
+		previous = t.aq
 		if !t.aq.pq.isDropped() {
 			p.consume(ctx, t)
 		}

@@ -89,11 +89,7 @@ func (p *PushConsumer) take(aq *assignedQueue, res *PullResult) {
 	case p.opt.Ordered:
 		run.Wake(aq.arrived)
 	default:
-		for len(fresh) > 0 {
-			n := min(p.opt.BatchSize, len(fresh))
-			p.tasks.add(task{aq, fresh[:n:n]})
-			fresh = fresh[n:]
-		}
+		p.tasks.add(task{aq, fresh})
 	}
 }
 

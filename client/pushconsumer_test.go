@@ -561,3 +561,20 @@ func TestPushFromSlave(t *testing.T) {
 		require.EqualValues(t, 5, end, "that of the slave's copy")
 	}
 }
+
+// Proves that a topic with a backlog, whose handlers all hang, leaves handlers for another topic.
+func TestPushTopicsTakeTurns(t *testing.T) {
+	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 2).createTopic("U", 1)
+	prod := newProducer(t, c.client())
+	s := newSink(func(m *MessageExt) error {
+		if m.Topic == "T" {
+			<-t.Context().Done()
+		}
+		return nil
+	})
+	require.NoError(t, startConsumer(t, c.client(), "T", Expression{}, s.handle).Subscribe("U", Expression{}))
+	sendAll(t, prod, "T", 0, 100)
+	s.wait(t, 18)
+	want := sendAll(t, prod, "U", 100, 105)
+	require.Subset(t, s.wait(t, 23), want)
+}

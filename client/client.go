@@ -244,15 +244,19 @@ func (c *Client) refreshRoutes(ctx context.Context) {
 	})
 }
 
-// renewRoute fetches the route of a topic. A new one may have other queues to share out, and brokers without a heartbeat.
+// renewRoute fetches the route of a topic again.
 func (c *Client) renewRoute(ctx context.Context, topic string) {
 	changed, err := c.refreshRoute(ctx, topic)
 	if err != nil && ctx.Err() == nil && !errors.Is(err, ErrNoRoute) {
 		c.opt.Logger.Warn("route not refreshed", "topic", topic, "err", err)
 	}
-	if !changed {
-		return
+	if changed {
+		c.routeChanged(topic)
 	}
+}
+
+// routeChanged follows a new route, which may have other queues to share out, and brokers without a heartbeat.
+func (c *Client) routeChanged(topic string) {
 	_, consumers := c.members()
 	for _, m := range consumers {
 		if slices.Contains(m.topics(), topic) {

@@ -114,10 +114,16 @@ func saysUnknown(err error) bool {
 
 // rejectsRoute reports whether a broker lacks the topic, queue or permission that the route of a request had.
 func rejectsRoute(err error) bool {
+	return hasCode(err, protocol.ResponseTopicNotExist, protocol.ResponseNoPermission) || rejectsQueue(err)
+}
+
+// rejectsQueue reports whether a broker lacks the queue of a request. No response code means just that.
+func rejectsQueue(err error) bool {
 	r, ok := errors.AsType[*protocol.RemoteError](err)
-	if !ok {
-		return false
-	}
-	// For a missing queue Apache's 4.9 has no code of its own.
-	return r.Code == protocol.ResponseTopicNotExist || r.Code == protocol.ResponseNoPermission || strings.Contains(r.Remark, "queueId[")
+	return ok && strings.Contains(r.Remark, "queueId[")
+}
+
+// isUnknown reports whether a message may be stored in spite of err.
+func isUnknown(err error) bool {
+	return err != nil && errors.As(err, new(*UnknownOutcomeError))
 }

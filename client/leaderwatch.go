@@ -30,8 +30,9 @@ type pulse struct {
 	back   atomic.Int64 // sends ended
 
 	// Only watchLeaders uses these.
-	seen  int64     // value of back at the last check
-	since time.Time // when a check first found that value while answers were owed; zero: none is owed
+	seen      int64     // value of back at the last check
+	since     time.Time // when a check first found that value while answers were owed; zero: none is owed
+	suspected bool      // during this silence
 }
 
 // owe counts a send to addr. The caller counts the answer with paid. The result is nil if leaders are not watched.
@@ -100,7 +101,12 @@ func (c *Client) lookAtPulses(ctx context.Context, now time.Time) (owed bool) {
 		case p.since.IsZero() || back != p.seen:
 			p.seen = back
 			p.since = now
+			p.suspected = false
 		case now.Sub(p.since) >= c.opt.LeaderProbe:
+			if !p.suspected && now.Sub(p.since) >= c.patience() {
+				p.suspected = true
+				c.suspect(c.link(p.addr))
+			}
 			c.leaveSilent(ctx, p)
 		}
 		owed = true

@@ -27,7 +27,8 @@ type ProducerOptions struct {
 	// the Timeout.
 	AttemptTimeout time.Duration
 	// Retries is the number of further attempts of a send, on other brokers if there are any. Default 2,
-	// negative: none. Batches, one-way sends and sends to a chosen queue are tried once.
+	// negative: none. Batches, one-way sends and sends to a chosen queue are tried once. An attempt that fails because the route
+	// has changed does not count.
 	Retries int
 	// RetryNotStored also tries another broker when one stored the message without the requested durability.
 	// The message is then stored twice.
@@ -40,7 +41,7 @@ type ProducerOptions struct {
 	MaxMessageBytes int
 	// NewTopicQueues is the number of queues of a topic that a broker creates on demand. Default 4.
 	NewTopicQueues int
-	// AvoidSlow avoids brokers for a while after they failed or took long.
+	// AvoidSlow avoids brokers for a while after they failed or took long. One that does not respond is avoided in any case.
 	AvoidSlow bool
 	// MaxInFlight bounds asynchronous sends without an answer; SendAsync waits for room. Default 1024.
 	MaxInFlight int
@@ -312,6 +313,7 @@ type sending struct {
 	callback SendCallback
 
 	last    MessageQueue // of the previous attempt
+	route   *topicRoute  // by which that queue was chosen
 	unknown error        // of the first attempt that may have stored the message
 	broken  string       // address of a connection that ended before its answer came
 }
@@ -445,15 +447,10 @@ func (p *Producer) planned(s *sending, opts []SendOption) (*sending, error) {
 
 // run makes the attempts of a send.
 func (p *Producer) run(ctx context.Context, s *sending) (*SendResult, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.opt.Timeout)
+	ctx, cancel := context.WithDeadline(ctx, s.began.Add(p.opt.Timeout))
 	defer cancel()
-	for {
-		res, err := p.attempt(ctx, s)
-		again := p.judge(s, err)
-		if !again || ctx.Err() != nil {
-			return p.verdict(s, res, err)
-		}
-	}
+	res, err := p.attempt(ctx, s)
+	return p.retry(ctx, s, res, err)
 }
 
 // attempt sends once. It follows the hints of a broker that is no longer the leader. As long as nothing has been
@@ -473,7 +470,8 @@ func (p *Producer) attempt(ctx context.Context, s *sending) (*SendResult, error)
 	await := 0
 	wait := func(tried string, dead bool) bool {
 		await++
-		return p.c.awaitLeader(ctx, s.msg.Topic, q.BrokerName, tried, dead, await-1)
+		elsewhere := s.plan.selector == nil && len(s.route.queuesAt(q.BrokerName)) < len(s.route.publish)
+		return !elsewhere && p.c.awaitLeader(ctx, s.msg.Topic, q.BrokerName, tried, dead, await-1)
 	}
 
 	for hint := 0; ; hint++ {
@@ -495,7 +493,10 @@ func (p *Producer) attempt(ctx context.Context, s *sending) (*SendResult, error)
 		began := time.Now()
 		// Dial first. If that fails, nothing was sent; a connection that breaks later leaves the outcome open.
 		if _, err := p.c.conn(ctx, addr); err != nil {
-			p.note(q.BrokerName, failureLatency)
+			p.note(q.BrokerName, time.Since(began), false, false)
+			if time.Since(began) >= p.c.patience() {
+				p.c.suspect(p.c.link(addr))
+			}
 			if wait(addr, true) {
 				continue
 			}
@@ -505,6 +506,9 @@ func (p *Producer) attempt(ctx context.Context, s *sending) (*SendResult, error)
 		owed := p.c.owe(q.BrokerName, addr)
 		resp, err := p.c.rpc.Call(ctx, addr, p.request(s, q))
 		owed.paid()
+		if errors.Is(err, remoting.ErrBusy) && sleep(ctx, busyDelay) {
+			continue // nothing was sent, and the connection has room again soon
+		}
 		res, err := p.answer(s, q, addr, resp, err, time.Since(began))
 		if err == nil {
 			return res, err
@@ -540,7 +544,7 @@ func (p *Producer) answer(
 		return nil, &LimitError{"message", what, "send less"}
 	}
 	if err != nil {
-		p.note(q.BrokerName, failureLatency)
+		p.note(q.BrokerName, took, false, false)
 		if errors.Is(err, remoting.ErrBusy) {
 			return nil, fmt.Errorf("send to %s: %w", addr, err)
 		}
@@ -552,7 +556,7 @@ func (p *Producer) answer(
 		return nil, &UnknownOutcomeError{"send", addr, err}
 	}
 
-	p.note(q.BrokerName, took)
+	p.note(q.BrokerName, took, true, resp.Code == int32(protocol.ResponseSuccess))
 	status, stored := statusOf(protocol.ResponseCode(resp.Code))
 	if err := resp.Err(); !stored {
 		if saysUnknown(err) {
@@ -602,83 +606,36 @@ func statusOf(code protocol.ResponseCode) (s SendStatus, stored bool) {
 	return 0, false
 }
 
-// judge records the error of an attempt and reports whether to make another.
-func (p *Producer) judge(s *sending, err error) (again bool) {
-	if err == nil {
-		return false
-	}
-	if errors.As(err, new(*UnknownOutcomeError)) {
-		if s.unknown == nil {
-			s.unknown = err
-		}
-		if code, ok := CodeOf(err); ok {
-			if _, stored := statusOf(code); stored && !p.opt.RetryNotStored {
-				return false
-			}
-		}
-	}
-	return s.attempts > 0 && retryable(err)
-}
-
-// retryable reports whether another broker may do better (DefaultMQProducer.retryResponseCodes).
-func retryable(err error) bool {
-	code, answered := CodeOf(err)
-	if !answered {
-		return !errors.As(err, new(*LimitError)) &&
-			!errors.Is(err, ErrNoRoute) &&
-			!errors.Is(err, context.Canceled) &&
-			!errors.Is(err, ErrClosed)
-	}
-	switch code {
-	case protocol.ResponseSystemError,
-		protocol.ResponseSystemBusy,
-		protocol.ResponseServiceNotAvailable,
-		protocol.ResponseNoPermission,
-		protocol.ResponseTopicNotExist,
-		protocol.ResponseNoBuyerID,
-		protocol.ResponseNotInCurrentUnit,
-		protocol.ResponseGoAway,
-		protocol.ResponseFlushDiskTimeout,
-		protocol.ResponseFlushSlaveTimeout,
-		protocol.ResponseSlaveNotAvailable:
-		return true
-	}
-	return false
-}
-
-// verdict returns the result of a send: a refusal does not undo an earlier attempt that may have been stored.
-func (p *Producer) verdict(s *sending, res *SendResult, err error) (*SendResult, error) {
-	// A batch that AutoBatch made has no id. Its messages are traced one by one in batch.end.
-	if p.trace != nil && s.id != "" {
-		p.trace.sent(p.opt.Group, s, res)
-	}
-	if err != nil && s.unknown != nil && !errors.As(err, new(*UnknownOutcomeError)) {
-		return nil, fmt.Errorf("%w; the attempt after it: %w", s.unknown, err)
-	}
-	return res, err
-}
-
 // choose picks the queue of the next attempt.
 func (p *Producer) choose(ctx context.Context, s *sending) (MessageQueue, error) {
 	r, err := p.c.publishRoute(ctx, s.msg.Topic, p.opt.NewTopicQueues)
 	if err != nil {
 		return MessageQueue{}, err
 	}
+	s.route = r
 	if s.plan.selector == nil {
-		now := time.Now()
-		usable := func(broker string) bool {
-			return !p.opt.AvoidSlow || p.faults.usable(broker, now)
-		}
-		return r.inTurn(s.last.BrokerName, usable), nil
+		return r.inTurn(s.last.BrokerName, p.usable), nil
 	}
 	return s.plan.selector.among(r, s.msg)
 }
 
-// note records the latency of a broker for AvoidSlow.
-func (p *Producer) note(brokerName string, latency time.Duration) {
-	if p.opt.AvoidSlow {
-		p.faults.note(brokerName, latency, time.Now())
+// usable reports whether a broker should get messages that may go to any.
+func (p *Producer) usable(brokerName string) bool {
+	return !p.c.isSilent(brokerName) && p.faults.usable(brokerName, time.Now())
+}
+
+// note records the outcome of an attempt. A broker that fails slowly leaves no time for another one, so it is always avoided.
+func (p *Producer) note(brokerName string, took time.Duration, answered, ok bool) {
+	switch {
+	case !ok && took >= p.opt.Timeout/2, p.opt.AvoidSlow && !answered:
+		took = failureLatency
+	case p.opt.AvoidSlow:
+	case !ok:
+		return
+	default:
+		took = 0
 	}
+	p.faults.note(brokerName, took, time.Now())
 }
 
 // header returns the request header of a send to q.

@@ -204,15 +204,16 @@ func (a *async) answered(call *remoting.Call) {
 		a.batch.lane.succeeded(a.queues)
 	}
 
-	// A leader hint earns one more attempt, unless the message may already be stored.
+	// A change of the leader earns one more attempt, unless the message may already be stored.
 	hinted := err != nil && a.p.c.followHint(a.queue.BrokerName, a.addr, call.Response)
-	hinted = hinted && !saysUnknown(err)
-	if hinted {
+	electing := a.s.plan.selector != nil && hasCode(err, protocol.ResponseServiceNotAvailable)
+	if (hinted || electing) && !saysUnknown(err) {
 		a.s.attempts = max(a.s.attempts, 1)
 	}
 
-	again := a.p.judge(a.s, err) || hinted
+	again := a.p.judge(a.s, err) || err != nil && a.s.misrouted(err)
 	if again && time.Now().Before(a.deadline) {
+		a.s.res, a.s.err = res, err
 		a.goSlowly("send again")
 		return
 	}
@@ -223,14 +224,12 @@ func (a *async) answered(call *remoting.Call) {
 func (a *async) slowly(ctx context.Context) error {
 	ctx, cancel := context.WithDeadline(ctx, a.deadline)
 	defer cancel()
-	for {
-		res, err := a.p.attempt(ctx, a.s)
-		again := a.p.judge(a.s, err)
-		if !again || ctx.Err() != nil {
-			a.finish(a.p.verdict(a.s, res, err))
-			return nil
-		}
+	res, err := a.s.res, a.s.err
+	if err == nil {
+		res, err = a.p.attempt(ctx, a.s)
 	}
+	a.finish(a.p.retry(ctx, a.s, res, err))
+	return nil
 }
 
 // finish delivers the outcome, through the lane if the send has one.

@@ -483,3 +483,12 @@ func TestHeartbeatsToAStoppingBroker(t *testing.T) {
 	second := <-beats // on a new connection, which asks for the third
 	require.GreaterOrEqual(t, (<-beats).Sub(second), 100*time.Millisecond)
 }
+
+// Proves that no send fails when its topic loses queues.
+func TestSendFollowsFewerQueues(t *testing.T) {
+	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 8)
+	p := newProducer(t, c.client(func(o *Options) { o.RouteInterval = time.Hour }), func(o *ProducerOptions) { o.Retries = -1 })
+	sendAll(t, p, "T", 0, 1)
+	c.createTopic("T", 2)
+	sendAll(t, p, "T", 1, 9)
+}

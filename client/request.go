@@ -77,6 +77,8 @@ func (p *Producer) meet(ctx context.Context, topic string) error {
 		return nil
 	}
 
+	ctx, cancel := context.WithTimeout(ctx, p.opt.Timeout)
+	defer cancel()
 	if _, err := p.Queues(ctx, topic); err != nil {
 		return err
 	}

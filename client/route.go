@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"sync"
@@ -27,6 +28,7 @@ type topicRoute struct {
 	consume  []MessageQueue // where messages may be read
 	template bool           // made from the default topic: the topic does not exist yet
 	turn     *atomic.Uint32 // round-robin counter; the topic's next route inherits it
+	replaced atomic.Bool    // the table has a newer one
 }
 
 // routeTable caches routes and the broker addresses in them. Safe for concurrent use.
@@ -97,6 +99,9 @@ func (t *routeTable) store(topic string, r *topicRoute) (changed bool, moved map
 	}
 
 	t.topics[topic] = r
+	if old != nil {
+		old.replaced.Store(true)
+	}
 	// forgetBrokers reads all routes, so call it only when a broker has left this one.
 	if old != nil && r.lacksBrokerOf(old) {
 		t.forgetBrokers()
@@ -357,6 +362,13 @@ func (r *topicRoute) writable() bool {
 	return len(r.publish) > 0
 }
 
+// queuesAt returns the queues of one broker that take messages.
+func (r *topicRoute) queuesAt(brokerName string) []MessageQueue {
+	from := sort.Search(len(r.publish), func(i int) bool { return r.publish[i].BrokerName >= brokerName })
+	to := sort.Search(len(r.publish), func(i int) bool { return r.publish[i].BrokerName > brokerName })
+	return r.publish[from:to]
+}
+
 // lacksMaster reports whether a broker would take messages if its master were in the route.
 func (r *topicRoute) lacksMaster() bool {
 	return slices.ContainsFunc(r.data.QueueDatas, func(q protocol.QueueData) bool {
@@ -463,7 +475,7 @@ const (
 // awaitLeader waits for the next leader of a broker that takes no messages, and reports whether to try again.
 //
 // tried is the address that refused ("" if there was none), dead means that nothing answers there, and round counts
-// the calls of one send. There is no further try if another broker has queues of the topic, if ctx has ended, or if
+// the calls of one send. There is no further try if ctx has ended, or if
 // only slaves are left, because those wait for an operator. Otherwise awaitLeader sleeps a moment, then queries the
 // other nodes and a name server for the leader. Without other nodes it queries a name server once, because a node may
 // have joined since.
@@ -473,13 +485,6 @@ func (c *Client) awaitLeader(
 	dead bool,
 	round int,
 ) bool {
-	r := c.routes.get(topic)
-	onOtherBroker := func(q MessageQueue) bool {
-		return q.BrokerName != brokerName
-	}
-	if r == nil || slices.ContainsFunc(r.publish, onOtherBroker) {
-		return false
-	}
 	if !c.routes.replicated(brokerName) {
 		return dead && round == 0 && c.hasSuccessor(ctx, topic, brokerName, tried)
 	}

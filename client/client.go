@@ -31,6 +31,7 @@ type Client struct {
 	routes  routeTable
 	leaders leaderWatch
 	held    pullWatch
+	room    sendRoom
 	intake  intake
 	links   sync.Map     // address → *link
 	probes  atomic.Int32 // links that may be silent

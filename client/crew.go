@@ -20,7 +20,8 @@ type crews struct {
 // crew is a [run.Group] whose goroutines may call its Wait.
 type crew struct {
 	*run.Group
-	all *crews
+	all       *crews
+	callsBack bool // it runs the callbacks of a producer
 
 	// Guarded by all.mu.
 	running int

@@ -21,7 +21,7 @@
 // # Locks
 //
 // The locks balancing and link.beating come before PushConsumer.locking. These are held over requests; each mu is a
-// leaf, except that intake.mu comes after those of consumers.
+// leaf, except that intake.mu comes after those of consumers, and lane.mu before Producer.mu, which comes before the rest.
 //
 // # Files
 //
@@ -36,7 +36,8 @@
 //	message selector
 //		messages; the choice of a queue
 //	producer producer_* request trace
-//		sends; producer_lane and producer_batch have those of AutoBatch
+//		sends. Those of SendAsync and AutoBatch pass producer_gather, producer_view (which lane), producer_room (back-pressure),
+//		producer_lane and producer_batch (when, and how many), producer_async and producer_callbacks
 //	transaction recall
 //		sends with an outcome to come; timed messages taken back
 //	pullconsumer readahead

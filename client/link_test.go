@@ -18,7 +18,9 @@ func (b *fakeBroker) freeze() {
 func TestStartBesideSilentBroker(t *testing.T) {
 	t.Parallel()
 	c := newFakeCluster(t, 1, "broker-a", "broker-b").createTopic("T", 4)
-	want := sendAll(t, newProducer(t, c.client()), "T", 0, 8)
+	prod := newProducer(t, c.client())
+	want := sendAll(t, prod, "T", 0, 8)
+	require.NoError(t, prod.Close(t.Context()))
 	a := c.broker("broker-a")
 	a.freeze()
 	s := newSink(nil)

@@ -16,8 +16,7 @@ import (
 // MessageQueue names one queue: topic, broker, number.
 type MessageQueue = protocol.MessageQueue
 
-// Message is a message to send. The fields are read during the call and not kept, except that
-// an asynchronous send keeps Body until it is done (but see ProducerOptions.AutoBatch).
+// Message is a message to send. The fields are read during the call and not kept.
 type Message struct {
 	Topic string
 	Body  []byte // 1 byte to ProducerOptions.MaxMessageBytes

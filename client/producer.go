@@ -21,7 +21,8 @@ import (
 // ProducerOptions configure a [Producer]. Only Group must be set.
 type ProducerOptions struct {
 	Group string
-	// Timeout bounds a send with all its attempts, when the context sets no earlier end. Default 3 s.
+	// Timeout bounds a send with all its attempts, from its call, when the context sets no earlier end. Default 3 s.
+	// Messages that share a request end with the oldest, so each gets at least half of it.
 	Timeout time.Duration
 	// AttemptTimeout bounds one attempt, so that a broker that hangs leaves time for another. Default:
 	// the Timeout.
@@ -44,12 +45,11 @@ type ProducerOptions struct {
 	// AvoidSlow avoids brokers for a while after they failed or took long. One that does not respond is avoided in any case.
 	AvoidSlow bool
 	// MaxInFlight bounds asynchronous sends without an answer; SendAsync waits for room. Default 1024.
+	// Callbacks that send, and a stalled broker beside healthy ones, may double their number.
 	MaxInFlight int
 	// AutoBatch makes Send and SendAsync collect messages while a request is under way, and send them together in
-	// the next one. A single message goes at once, each message has its own result, and messages for a chosen queue
-	// are stored, and called back, in the order in which they were sent. Timeout then counts from the moment a message leaves.
-	// Messages for any queue of a topic with several queues have up to two requests under way, and no order.
-	// Messages with a delay always go alone. The Body of the others is copied, and may be reused when the call returns.
+	// the next one. A single message goes at once, and each message has its own result. Batches adapt to the limit of the broker and
+	// to the link. Messages with a delay always go alone.
 	AutoBatch bool
 	// Trace records when each message was sent, for `mqadmin queryMsgTraceById`.
 	Trace bool
@@ -93,28 +93,39 @@ func (o *ProducerOptions) Validate() error {
 // Producer sends messages (org.apache.rocketmq.client.producer.DefaultMQProducer). Safe for concurrent use.
 //
 // Goroutines: "callbacks" runs the callbacks of asynchronous sends, in the order in which the sends
-// end; an asynchronous send that must look up a route or try again does so in one of its own.
+// end; an asynchronous send that must look up a route or try again does so in one of its own. "clock" finds stalled brokers.
 type Producer struct {
-	c      *Client
-	opt    ProducerOptions
-	faults faultTable
-	trace  *tracer // nil: none
-	group  *run.Group
-	caller *crew         // runs the callbacks
-	room   chan struct{} // wakes a SendAsync that waits because of MaxInFlight
-	ended  endings
-	live   sync.WaitGroup // asynchronous sends, and batches
+	c       *Client
+	opt     ProducerOptions
+	farFrom time.Duration // farRoundTrip, except in tests
+	faults  faultTable
+	trace   *tracer // nil: none
+	group   *run.Group
+	caller  *crew         // runs the callbacks
+	active  chan struct{} // wakes keepTime
+	ended   endings
+	live    sync.WaitGroup // asynchronous sends, and batches
 
-	inFlight atomic.Int64         // sends of SendAsync whose callback has not begun
-	requests atomic.Int32         // that the lanes have under way
-	closed   atomic.Bool          // set under mu
-	lastLane atomic.Pointer[lane] // most sends go where the previous one went, and this spares them the map
+	inFlight  atomic.Int64         // sends of SendAsync whose callback has not begun
+	requests  atomic.Int32         // that the lanes have under way
+	closed    atomic.Bool          // set under mu
+	uncalled  atomic.Int64         // of inFlight, those that have ended
+	lastView  atomic.Pointer[view] // most sends go where the previous one went, and this spares them the map
+	ordering  atomic.Bool          // some lane is that of a chosen queue
+	reentered atomic.Bool          // a callback has had to wait for room
+
+	// Set by keepTime.
+	clock        atomic.Int64 // nanoseconds since Client.started
+	stalledSends atomic.Int64
+	stalledBytes int64
 
 	mu        sync.Mutex
-	used      map[string]bool        // topics sent to
-	lastTopic string                 // one of them
-	lanes     map[MessageQueue]*lane // for AutoBatch; the key with queue -1 and no broker means any queue of the topic
-	met       map[string]bool        // request topics whose brokers have had a heartbeat from this client
+	used      map[string]bool // topics sent to
+	lastTopic string          // one of them
+	lanes     map[MessageQueue]*lane
+	views     map[string]*view   // by topic
+	outlets   map[string]*outlet // by broker name
+	met       map[string]bool    // request topics whose brokers have had a heartbeat from this client
 }
 
 // SendStatus reports how safely a message was stored.
@@ -168,12 +179,15 @@ func (c *Client) NewProducer(o ProducerOptions) (*Producer, error) {
 	}
 
 	p := &Producer{
-		c:     c,
-		opt:   o,
-		room:  make(chan struct{}, 1),
-		ended: endings{wake: make(chan struct{}, 1)},
-		used:  map[string]bool{},
-		lanes: map[MessageQueue]*lane{},
+		c:       c,
+		opt:     o,
+		farFrom: farRoundTrip,
+		outlets: map[string]*outlet{},
+		views:   map[string]*view{},
+		active:  make(chan struct{}, 1),
+		ended:   endings{wake: make(chan struct{}, 1)},
+		used:    map[string]bool{},
+		lanes:   map[MessageQueue]*lane{},
 	}
 	if o.Trace {
 		var err error
@@ -193,6 +207,8 @@ func (c *Client) NewProducer(o ProducerOptions) (*Producer, error) {
 	}
 	p.group = run.New(context.Background(), "producer "+o.Group)
 	p.caller = c.crews.newCrew("producer " + o.Group)
+	p.caller.callsBack = true
+	p.group.Go("clock", p.keepTime)
 	p.caller.Go("callbacks", p.callbacks)
 	c.producers[o.Group] = p
 	return p, nil
@@ -208,10 +224,12 @@ func (p *Producer) Close(ctx context.Context) error {
 		return nil
 	}
 
+	p.c.room.changed.broadcast()
 	stop := context.AfterFunc(ctx, p.group.Cancel)
 	defer stop()
 	p.live.Wait()
 	close(p.ended.wake)
+	p.group.Cancel()
 	err := errors.Join(p.group.Wait(), p.caller.Wait())
 	if p.trace != nil {
 		p.trace.flush(ctx)
@@ -239,7 +257,7 @@ func (p *Producer) Queues(ctx context.Context, topic string) ([]MessageQueue, er
 // the message is not stored. After an [*UnknownOutcomeError] it may be; there is a result too if the broker reported
 // the place.
 func (p *Producer) Send(ctx context.Context, m *Message, opts ...SendOption) (*SendResult, error) {
-	if p.opt.autoBatches(m) {
+	if p.opt.AutoBatch && m.batchable() && p.c.room.bytes.Load() < maxSendBytes {
 		return p.sendTogether(ctx, m, opts)
 	}
 	s, err := p.prepare(m, opts)
@@ -294,6 +312,7 @@ func (p *Producer) topics() []string {
 // sending is the state of one send: the encoded message and the attempts so far.
 type sending struct {
 	plan     sendPlan
+	lane     *lane    // nil: its caller makes the attempts
 	msg      *Message // the first, of a batch
 	batch    bool     // body has several messages
 	id       string   // the unique key; those of SendBatch are joined with commas
@@ -307,35 +326,16 @@ type sending struct {
 
 	own Message // a copy that msg points to once the caller may change the original
 
-	// The outcome of an asynchronous send, and where it goes.
-	res      *SendResult
-	err      error
-	callback SendCallback
-
 	last    MessageQueue // of the previous attempt
 	route   *topicRoute  // by which that queue was chosen
 	unknown error        // of the first attempt that may have stored the message
 	broken  string       // address of a connection that ended before its answer came
 }
 
-// sendings recycles a sending once its outcome has been taken, since programs send millions. The garbage collector
-// gets the others.
-var sendings = sync.Pool{
-	New: func() any { return &sending{} },
-}
-
 // detach copies the message, without its body, so that the caller may change the original while s is under way.
 func (s *sending) detach() {
 	s.own = *s.msg
 	s.msg = &s.own
-}
-
-// callBack implements [ender].
-func (s *sending) callBack() {
-	done, res, err := s.callback, s.res, s.err
-	*s = sending{props: s.props[:0]}
-	sendings.Put(s)
-	done(res, err)
 }
 
 // prepare checks and encodes m.
@@ -345,10 +345,7 @@ func (p *Producer) prepare(m *Message, opts []SendOption) (*sending, error) {
 	}
 
 	now := time.Now()
-	s := sendings.Get().(*sending)
-	s.msg = m
-	s.id = p.c.keys.next(now)
-	s.began = now
+	s := &sending{msg: m, id: p.c.keys.next(now), began: now}
 	var err error
 	if s.props, err = m.appendProperties(s.props, s.id); err != nil {
 		return nil, err
@@ -612,11 +609,23 @@ func (p *Producer) choose(ctx context.Context, s *sending) (MessageQueue, error)
 	if err != nil {
 		return MessageQueue{}, err
 	}
-	s.route = r
-	if s.plan.selector == nil {
-		return r.inTurn(s.last.BrokerName, p.usable), nil
+	q, err := p.chooseIn(r, s)
+	if err == nil && s.plan.selector != nil && s.lane == nil {
+		err = p.awaitEarlier(ctx, s.msg.Topic, q)
 	}
-	return s.plan.selector.among(r, s.msg)
+	return q, err
+}
+
+// chooseIn is choose for a known route. It does not wait.
+func (p *Producer) chooseIn(r *topicRoute, s *sending) (MessageQueue, error) {
+	s.route = r
+	switch {
+	case s.plan.selector != nil:
+		return s.plan.selector.among(r, s.msg)
+	case s.lane != nil && s.last.BrokerName == "":
+		return s.lane.queueIn(r), nil
+	}
+	return r.inTurn(s.last.BrokerName, p.usable), nil
 }
 
 // usable reports whether a broker should get messages that may go to any.

@@ -18,14 +18,22 @@ const maxBatchBytes = 511 << 10
 // maxBatchMessages keeps the records of a batch, each of which is larger than its item, within a buffer of the broker's log.
 const maxBatchMessages = 3072
 
-// batch is the messages that AutoBatch sends in one request. Each is encoded once, into the bytes that the connection
+// batch is the messages that a lane sends in one request. Each is encoded once, into the bytes that the connection
 // writes. Beside these bytes and its key a message has only a part, so that little memory is touched for it.
 //
 // A batch belongs to its lane while it waits, then to its request, then to the callbacks goroutine.
 type batch struct {
 	lane   *lane
 	header batchHeader
-	alone  bool // its message was in a batch that a broker has refused
+	outlet *outlet // that counts its bytes
+	plan   sendPlan
+	full   bool // it takes no more messages
+	// closes is the value of Producer.clock from which it takes no more. Its messages share the deadline of the first.
+	closes   int64
+	suspect  bool  // its messages were in a batch that a broker has rejected
+	accepted int64 // asynchronous sends that its end adds to lane.finished
+	blocks   bool  // see lane.blocked
+	began    windowMark
 
 	items *[]byte   // the body of the request; from package buffers
 	keys  []keyTail // of the messages
@@ -36,8 +44,9 @@ type batch struct {
 	send   sending
 	msg    Message // the fields that the header of the request needs
 	ranges [1]remoting.Range
-	// refs counts the owner, and the connection while it has the items. That can outlast a request that timed out.
-	refs atomic.Int32
+	// readers counts the request, and the connection while it has the items. That can outlast a request that timed out.
+	readers atomic.Int32
+	refs    atomic.Int32 // one for the items, and one for the callbacks
 
 	res *SendResult // of the request
 	err error
@@ -47,13 +56,15 @@ type batch struct {
 type batchHeader struct {
 	sysFlag  int32
 	noWait   bool
+	alone    bool // the request has one message
 	attempts int
 }
 
 // part says where the outcome of one message goes.
 type part struct {
-	callback SendCallback // nil: a caller of Send waits
-	watcher  *watcher     // nil for a callback without a trace
+	callback SendCallback  // nil: a caller of Send waits
+	watcher  *watcher      // nil for a callback without a trace
+	selector QueueSelector // chooses again if the queue is gone
 }
 
 // watcher gets the outcome of a message as soon as its request ends, whatever callbacks are due before.
@@ -83,19 +94,48 @@ func newBatch(l *lane, h batchHeader, room int) *batch {
 	b.header = h
 	b.items = buffers.Get(room)
 	*b.items = (*b.items)[:0]
-	b.refs.Store(1)
+	b.outlet = l.outlet.Load()
+	b.plan = l.plan
+	b.readers.Store(1)
+	b.refs.Store(2)
+	b.charge(cap(*b.items))
 	return b
 }
 
 // Ranges implements [remoting.Payload].
 func (b *batch) Ranges() []remoting.Range { return b.ranges[:] }
 
-// Release implements [remoting.Payload]. The owner calls it too.
+// Release implements [remoting.Payload].
 func (b *batch) Release() {
+	if b.readers.Add(-1) == 0 {
+		buffers.Put(b.items)
+		b.items, b.ranges[0].Bytes, b.send.body, b.send.props = nil, nil, nil, nil
+		b.unref()
+	}
+}
+
+// charge counts memory of the items.
+func (b *batch) charge(bytes int) {
+	b.lane.memory.Add(int64(bytes))
+	b.lane.p.c.room.bytes.Add(int64(bytes))
+}
+
+// dropItems frees the items at the end of the request, so that slow callbacks keep no bodies.
+func (b *batch) dropItems() {
+	b.charge(-cap(*b.items))
+	b.Release()
+}
+
+// discard recycles a batch without an outcome.
+func (b *batch) discard() {
+	b.dropItems()
+	b.unref()
+}
+
+func (b *batch) unref() {
 	if b.refs.Add(-1) > 0 {
 		return
 	}
-	buffers.Put(b.items)
 	clear(b.parts)
 	*b = batch{keys: b.keys[:0], parts: b.parts[:0]}
 	batches.Put(b)
@@ -106,15 +146,20 @@ func (b *batch) size() int { return len(*b.items) }
 // keyBytes is the length of each unique key.
 func (b *batch) keyBytes() int { return len(b.lane.p.c.keys.blank) }
 
-// add appends a message. props begin with a blank unique key, which add fills in.
-func (b *batch) add(flag int32, body []byte, props message.Properties, to part) {
-	if need := b.size() + message.BatchItemBytes + len(body) + len(props); need > cap(*b.items) {
+// grow makes room for n more bytes.
+func (b *batch) grow(n int) {
+	if need := b.size() + n; need > cap(*b.items) {
 		larger := buffers.Get(need)
 		*larger = append((*larger)[:0], *b.items...)
+		b.charge(cap(*larger) - cap(*b.items))
 		buffers.Put(b.items)
 		b.items = larger
 	}
+}
 
+// add appends a message. props begin with a blank unique key, which add fills in.
+func (b *batch) add(flag int32, body []byte, props message.Properties, to part) {
+	b.grow(message.BatchItemBytes + len(body) + len(props))
 	items, _ := message.AppendBatchItem(*b.items, flag, body, props) // appendProperties has checked their length
 	*b.items = (*b.items)[:len(items)]                               // the same memory: no write barrier
 	keyEnd := len(items) - len(props) + len(message.PropUniqKey) + 1 + b.keyBytes()
@@ -134,27 +179,12 @@ func (b *batch) remove(w *watcher) bool {
 	for range i {
 		at += message.RecordSize((*b.items)[at:]) // an item begins with its size too
 	}
-	*b.items = slices.Delete(*b.items, at, at+message.RecordSize((*b.items)[at:]))
+	size := message.RecordSize((*b.items)[at:])
+	b.outlet.queued.Add(-int64(size))
+	*b.items = slices.Delete(*b.items, at, at+size)
 	b.keys = slices.Delete(b.keys, i, i+1)
 	b.parts = slices.Delete(b.parts, i, i+1)
 	return true
-}
-
-// split returns a batch for each message.
-func (b *batch) split() []*batch {
-	singles := make([]*batch, len(b.parts))
-	items := *b.items
-	for i, to := range b.parts {
-		n := message.RecordSize(items)
-		one := newBatch(b.lane, b.header, n)
-		one.alone = true
-		*one.items = append(*one.items, items[:n]...)
-		one.keys = append(one.keys, b.keys[i])
-		one.parts = append(one.parts, to)
-		singles[i] = one
-		items = items[n:]
-	}
-	return singles
 }
 
 // start sends the request. A single message goes as such, not as a batch.
@@ -163,7 +193,8 @@ func (b *batch) start() {
 	b.msg.Topic = l.key.Topic
 	s := &b.send
 	*s = sending{
-		plan:     l.plan,
+		plan:     b.plan,
+		lane:     l,
 		msg:      &b.msg,
 		batch:    len(b.parts) > 1,
 		body:     *b.items,
@@ -184,6 +215,8 @@ func (b *batch) start() {
 func (b *batch) end(res *SendResult, err error) {
 	b.res, b.err = res, err
 	p := b.lane.p
+	b.outlet.queued.Add(-int64(b.size()))
+	b.dropItems()
 	waited := 0
 	for i, to := range b.parts {
 		w := to.watcher
@@ -204,10 +237,10 @@ func (b *batch) end(res *SendResult, err error) {
 		}
 	}
 	if waited == len(b.parts) {
-		b.Release()
+		b.unref()
 		return
 	}
-	p.ended.push(ending{b, len(b.parts) - waited})
+	p.callLater(b, len(b.parts)-waited)
 }
 
 // resultsAtOnce is the number of results that share an allocation. A caller that keeps one keeps them all.
@@ -215,6 +248,13 @@ const resultsAtOnce = 64
 
 // callBack implements [ender].
 func (b *batch) callBack() {
+	if len(b.parts) == 1 && b.res != nil {
+		b.res.ID = b.lane.p.c.keys.join(b.keys)
+		b.parts[0].callback(b.res, b.err)
+		b.unref()
+		return
+	}
+
 	var results []SendResult
 	for i, to := range b.parts {
 		var res *SendResult
@@ -228,7 +268,7 @@ func (b *batch) callBack() {
 			to.callback(res, b.err)
 		}
 	}
-	b.Release()
+	b.unref()
 }
 
 // results returns those of n messages from the one with index first. The result of the request has the first queue offset,

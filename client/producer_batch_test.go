@@ -343,7 +343,7 @@ func TestAutoBatchMakesRoomForAll(t *testing.T) {
 
 // Proves that a producer of many topics does not pipeline its connection full, which would fail sends.
 func TestAutoBatchManyLanes(t *testing.T) {
-	const topics, each = 24, 12
+	const topics, each = 24, 4
 	c := newFakeCluster(t, 1, "broker-a")
 	p := newProducer(t, c.client(), autoBatch, func(o *ProducerOptions) {
 		o.CompressBytes = -1

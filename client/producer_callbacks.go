@@ -13,6 +13,20 @@ type ender interface {
 	callBack()
 }
 
+// failure is a send that has ended without a request.
+type failure struct {
+	done SendCallback
+	err  error
+}
+
+func (f failure) callBack() { f.done(nil, f.err) }
+
+// callLater queues the callbacks of a request, which has so many.
+func (p *Producer) callLater(request ender, sends int) {
+	p.uncalled.Add(int64(sends))
+	p.ended.push(ending{request, sends})
+}
+
 // ending hands a request over to the callbacks goroutine.
 type ending struct {
 	request ender
@@ -51,6 +65,7 @@ func (p *Producer) callbacks(context.Context) error {
 	for range p.ended.wake {
 		for due = p.ended.swap(due); len(due) > 0; due = p.ended.swap(due) {
 			for _, e := range due {
+				p.uncalled.Add(-int64(e.sends))
 				p.leave(e.sends) // first, because a callback may send
 				e.request.callBack()
 			}

@@ -3,159 +3,195 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
+	"math/rand/v2"
 	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 const (
-	// maxDepth bounds the requests that a lane has under way. More would be smaller, and each has a cost of its own.
+	// maxDepth bounds the requests that a lane has under way to a near broker. More would be smaller, and each has a cost of its own.
 	maxDepth = 2
-	// busyRequests is the number of requests, over all lanes, from which each lane keeps to one. More would only fill the
-	// connections up to their limit of unsent bytes.
+	// busyRequests is the number of requests, over all lanes, from which each lane keeps to one at a near broker.
 	busyRequests = 8
-	// pipelineBytes is the least size of a batch that leaves while another is under way.
+	// pipelineBytes is the least size of a batch that leaves for a near broker while another is under way.
 	pipelineBytes = 8 << 10
 )
 
-// lane gathers the messages of one queue, or those of a topic that may go to any of its queues. Messages wait while a
-// request is under way, then they go together.
+// lane holds the messages of SendAsync and AutoBatch for one chosen queue, or for any queue of a topic at one broker.
 //
-// A lane of one queue has one request at a time, which keeps the messages in order even when the request is repeated. The
-// requests of a lane of several queues go to one queue after the other, and have no order among them. There a batch does not
-// wait for the response to the previous one once it is as large.
+// In the lane of a chosen queue no request leaves while an asynchronous message is under way. That keeps the order when a request
+// is repeated, and at Apache's broker, which serves a connection with several threads. Other requests have no order.
 type lane struct {
-	p    *Producer
-	key  MessageQueue
-	plan sendPlan // of its requests
-	// depth is the number of requests that may be under way. It is 1 until a first attempt succeeds, and again when one fails.
+	p       *Producer
+	key     MessageQueue
+	plan    sendPlan // of its requests
+	batches bool     // messages share requests
+	outlet  atomic.Pointer[outlet]
+	turn    atomic.Uint32 // among the queues of its broker
+	memory  atomic.Int64  // of its batches
+	backlog atomic.Int64  // len(waiting)
+	// depth is the number of requests that may be under way to a near broker. It is 1 until a first attempt succeeds, and again
+	// when one fails.
 	depth atomic.Int32
 
 	mu       sync.Mutex
 	underWay int      // requests that have not ended yet
-	waiting  []*batch // oldest first; the last one takes more messages
+	blocked  bool     // one of them must not be overtaken
+	waiting  []*batch // oldest first
 	lastSize int      // of the newest batch that takes no more: the next one begins with as much room
 	due      bool     // a request has ended since the last one began, so the next need not be full
 	starting bool     // a goroutine is starting requests; only one does, so that they leave in order
+	began    time.Time
+	pause    *time.Timer // between requests to a far broker
+	pausing  bool
+	wrapped  []byte // scratch
+
+	accepted, finished int64 // asynchronous sends so far
 }
 
-// autoBatches reports whether m may share a request with others. Brokers refuse delayed and retried messages in
-// a batch.
-func (o *ProducerOptions) autoBatches(m *Message) bool {
-	return o.AutoBatch &&
-		m.DelayLevel == 0 &&
-		m.DeliverAt.IsZero() &&
-		!strings.HasPrefix(m.Topic, message.RetryPrefix)
+func newLane(p *Producer, key MessageQueue, o *outlet) *lane {
+	l := &lane{p: p, key: key}
+	if l.chosen() {
+		ToQueue(key)(&l.plan)
+	}
+	l.batches = p.opt.AutoBatch || l.chosen()
+	l.outlet.Store(o)
+	l.turn.Store(rand.Uint32())
+	l.depth.Store(1)
+	return l
 }
 
-// laneOf returns the lane in which m waits for its turn. If there is a selector, laneOf chooses the queue now.
-func (p *Producer) laneOf(ctx context.Context, m *Message, selector QueueSelector) (*lane, error) {
-	key := MessageQueue{Topic: m.Topic, QueueID: -1}
-	if selector != nil {
-		var err error
-		if key, err = p.selectQueue(ctx, m, selector); err != nil {
-			return nil, err
-		}
-	}
-	if l := p.lastLane.Load(); l != nil && l.key == key {
-		return l, nil
-	}
+func (l *lane) chosen() bool { return l.key.QueueID != anyQueue }
 
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	l := p.lanes[key]
-	if l == nil {
-		if err := checkTopic(key.Topic); err != nil {
-			return nil, err
-		}
-		l = &lane{p: p, key: key}
-		if selector != nil {
-			ToQueue(key)(&l.plan)
-		}
-		l.depth.Store(1)
-		p.lanes[key] = l
-		p.used[key.Topic] = true
-	}
-	p.lastLane.Store(l)
-	return l, nil
+// usable reports whether the broker of l should get messages that may go to any.
+func (l *lane) usable() bool {
+	o := l.outlet.Load()
+	return !o.stalled.Load() && l.p.usable(o.broker)
 }
 
-// selectQueue returns the queue that selector chooses for m.
-func (p *Producer) selectQueue(ctx context.Context, m *Message, selector QueueSelector) (MessageQueue, error) {
-	r := p.c.routes.get(m.Topic)
-	if r == nil || !r.writable() {
-		if err := checkTopic(m.Topic); err != nil {
-			return MessageQueue{}, err
-		}
-		ctx, cancel := context.WithTimeout(ctx, p.opt.Timeout)
-		defer cancel()
-		var err error
-		if r, err = p.c.publishRoute(ctx, m.Topic, p.opt.NewTopicQueues); err != nil {
-			return MessageQueue{}, err
-		}
+// congested reports whether a further message would queue for too long. That of a stalled broker is accepted: its sender may
+// have messages for other brokers too.
+func (l *lane) congested() bool {
+	o := l.outlet.Load()
+	full := o.queued.Load() >= o.room.Load()
+	if n := l.backlog.Load(); n > 1 && l.chosen() {
+		// Each batch takes a round trip, however small it is.
+		took := o.took.Load()
+		full = full || n*took > int64(l.p.sendDelay()) || took == 0 && n >= busyRequests
 	}
-	q, err := selector.among(r, m)
-	q.Topic = m.Topic
-	return q, err
+	return full && !o.stalled.Load()
 }
 
-// gather copies m into a batch of its lane, which it returns. The outcome goes to the callback, or else to the waiter.
-func (p *Producer) gather(ctx context.Context, m *Message, opts []SendOption, to part) (*lane, error) {
-	if m.bare() && len(m.Body) > 0 && len(m.Body) <= p.opt.MaxMessageBytes {
-		return p.gatherChecked(ctx, m, p.c.keys.bare, opts, to)
+// batchBytes bounds the next batch. Several fit into the window, so that a slow link shows its progress.
+func (l *lane) batchBytes() int {
+	o := l.outlet.Load()
+	share := o.room.Load() / 4
+	if l.chosen() {
+		share *= 2
 	}
-	if err := m.checkContent(p.opt.MaxMessageBytes); err != nil {
-		return nil, err
-	}
-	var room [256]byte
-	props, err := m.appendProperties(room[:0], p.c.keys.blank)
-	if err != nil {
-		return nil, err
-	}
-	return p.gatherChecked(ctx, m, props, opts, to)
+	return min(int(min(o.limit.Load(), share)), l.p.opt.MaxMessageBytes)
 }
 
-// gatherChecked is gather for a legal message with these properties.
-func (p *Producer) gatherChecked(ctx context.Context, m *Message, props []byte, opts []SendOption, to part) (*lane, error) {
-	body, sysFlag, err := p.pack(m.Body)
-	if err != nil {
-		return nil, err
-	}
-	plan := p.planOf(m, opts)
-	l, err := p.laneOf(ctx, m, plan.selector)
-	if err != nil {
-		return nil, err
-	}
-	if p.trace != nil {
-		to.traced(m)
-	}
-
+// add queues a message, of whose timeout the time waited has passed.
+func (l *lane) add(h batchHeader, flag int32, body, props []byte, to part, waited time.Duration) error {
 	l.mu.Lock()
-	b, err := l.batchFor(batchHeader{sysFlag, m.NoWait, plan.attempts}, message.BatchItemBytes+len(body)+len(props))
+	if n := len(l.waiting); n > 0 && h.sysFlag == 0 && l.waiting[n-1].header.sysFlag != 0 && l.inOrder() {
+		h, body = l.disguise(h, body, len(props))
+	}
+	size := message.BatchItemBytes + len(body) + len(props)
+	b, err := l.batchFor(h, size)
 	if err != nil {
 		l.mu.Unlock()
-		return nil, err
+		return err
 	}
-	b.add(m.Flag, body, props, to)
-	if to.callback != nil && l.underWay == 0 && !l.starting {
-		// More asynchronous sends tend to follow at once. They would wait for the response to this one if it left now.
-		l.starting = true
-		l.mu.Unlock()
-		p.group.Go("start", l.startSoon)
-		return l, nil
+	b.add(flag, body, props, to)
+	b.outlet.queued.Add(int64(size))
+	if waited > 0 && time.Until(b.call.deadline) > l.p.opt.Timeout-waited {
+		b.call.deadline = time.Now().Add(l.p.opt.Timeout - waited)
+	}
+	if to.callback != nil {
+		l.accepted++
+		b.accepted++
+	}
+
+	if !h.alone && l.underWay == 0 && !l.starting && (to.callback != nil || b.outlet.far.Load()) {
+		// More sends tend to follow at once. They would have to wait if this one left now.
+		l.starting = l.p.group.TryGo("start", l.startSoon)
 	}
 	l.startAndUnlock()
-	return l, nil
+	return nil
 }
 
-// startSoon starts the requests that gather has left to it.
+// inOrder reports whether messages must not pass each other in the lane.
+func (l *lane) inOrder() bool { return l.chosen() || l.depth.Load() == 1 }
+
+// disguise lets a plain body join the compressed ones of the last batch. The caller holds mu.
+func (l *lane) disguise(h batchHeader, body []byte, propBytes int) (batchHeader, []byte) {
+	if len(body) > maxWrapBytes {
+		return h, body
+	}
+	last := l.waiting[len(l.waiting)-1]
+	packed := h
+	packed.sysFlag = last.header.sysFlag
+	var err error
+	l.wrapped, err = wrap(l.wrapped[:0], body, l.p.opt.Compression)
+	if err != nil || last.header != packed || !l.fits(last, message.BatchItemBytes+len(l.wrapped)+propBytes) {
+		return h, body
+	}
+	return packed, l.wrapped
+}
+
+// fits reports whether b takes another message of size bytes.
+func (l *lane) fits(b *batch, size int) bool {
+	return !b.full && b.size()+size <= l.batchBytes() && len(b.parts) < maxBatchMessages && l.p.clock.Load() < b.closes
+}
+
+// openBatches bounds the search for a batch with the right header.
+const openBatches = 4
+
+// batchFor returns the batch that takes a message of size bytes. From its first message on, Close waits for a batch.
+// The caller holds mu.
+func (l *lane) batchFor(h batchHeader, size int) (*batch, error) {
+	p := l.p
+	if p.closed.Load() {
+		return nil, ErrClosed
+	}
+	for i := len(l.waiting) - 1; i >= max(len(l.waiting)-openBatches, 0) && !h.alone; i-- {
+		b := l.waiting[i]
+		if b.header == h && l.fits(b, size) {
+			return b, nil
+		}
+		if b.header == h || l.inOrder() {
+			b.full = true
+			l.lastSize = b.size()
+			break
+		}
+	}
+	if err := p.begin(); err != nil {
+		return nil, err
+	}
+
+	if !h.alone {
+		size = max(size, min(l.lastSize, maxBatchBytes))
+	}
+	b := newBatch(l, h, size)
+	now := time.Now()
+	b.call.deadline = now.Add(p.opt.Timeout)
+	b.closes = int64(now.Sub(p.c.started) + p.opt.Timeout/2)
+	l.waiting = append(l.waiting, b)
+	l.backlog.Add(1)
+	run.Wake(p.active)
+	return b, nil
+}
+
+// startSoon starts the requests that add has left to it.
 func (l *lane) startSoon(context.Context) error {
 	runtime.Gosched()
 	l.mu.Lock()
@@ -164,63 +200,102 @@ func (l *lane) startSoon(context.Context) error {
 	return nil
 }
 
-// batchFor returns the batch that takes a message of size bytes. From its first message on, Close waits for a batch.
-// The caller holds mu.
-func (l *lane) batchFor(h batchHeader, size int) (*batch, error) {
-	if l.p.closed.Load() {
-		return nil, ErrClosed
-	}
-	if n := len(l.waiting); n > 0 {
-		b := l.waiting[n-1]
-		fits := b.size()+size <= min(maxBatchBytes, l.p.opt.MaxMessageBytes) && len(b.parts) < maxBatchMessages
-		if fits && !b.alone && b.header == h {
-			return b, nil
-		}
-		l.lastSize = b.size()
-	}
-	if err := l.p.begin(); err != nil {
-		return nil, err
-	}
-	b := newBatch(l, h, max(size, min(l.lastSize, maxBatchBytes)))
-	l.waiting = append(l.waiting, b)
-	return b, nil
-}
-
-// sendTogether implements [Producer.Send] for a message that may share a request with others.
-func (p *Producer) sendTogether(ctx context.Context, m *Message, opts []SendOption) (*SendResult, error) {
-	w := &watcher{ended: make(chan struct{})}
-	l, err := p.gather(ctx, m, opts, part{watcher: w})
-	if err != nil {
-		return nil, err
-	}
-	select {
-	case <-w.ended:
-		return w.res, w.err
-	case <-ctx.Done():
-	}
-	if l.leave(w) {
-		return nil, fmt.Errorf("send to topic %s: %w before its turn came", m.Topic, ctx.Err())
-	}
-	return nil, &UnknownOutcomeError{"send", "topic " + m.Topic, ctx.Err()}
-}
-
 // startAndUnlock starts the requests that may leave now. The caller holds mu.
 func (l *lane) startAndUnlock() {
-	if !l.starting {
-		for b := l.next(); b != nil; b = l.next() {
-			l.starting = true
-			l.mu.Unlock()
-			b.start()
-			l.mu.Lock()
-			l.starting = false
-		}
+	for !l.starting && len(l.waiting) > 0 && (l.underWay == 0 || l.mayFollow(l.waiting[0])) {
+		b := l.next()
+		l.starting = true
+		l.mu.Unlock()
+		b.start()
+		l.mu.Lock()
+		l.starting = false
 	}
 	l.mu.Unlock()
 }
 
+// mayFollow reports whether b may leave while other requests are under way. The caller holds mu.
+func (l *lane) mayFollow(b *batch) bool {
+	o := l.outlet.Load()
+	switch {
+	case l.blocked:
+		return false
+	case o.stalled.Load() && !l.chosen() && slices.ContainsFunc(l.p.viewOf(l.key.Topic).lanes, (*lane).usable):
+		return true // for another broker
+	case o.sent.Load() >= o.room.Load():
+		return false
+	case b.header.alone:
+		return true
+	case o.far.Load():
+		return b.full || l.paused(time.Duration(o.took.Load())/farDepth)
+	case b.full && !l.inOrder() && o.limit.Load() < maxBatchBytes:
+		return true // small batches need more depth
+	}
+	gathering := !l.due && len(l.waiting) == 1 && b.size() < max(l.lastSize, pipelineBytes)
+	return !gathering && l.underWay < int(l.depth.Load()) && l.p.requests.Load() < busyRequests
+}
+
+// paused reports whether d has passed since the last request began. If not, the lane resumes then. The caller holds mu.
+func (l *lane) paused(d time.Duration) bool {
+	if l.pausing {
+		return false
+	}
+	left := d - time.Since(l.began)
+	if left <= 0 {
+		return true
+	}
+	l.pausing = true
+	if l.pause != nil {
+		l.pause.Reset(left)
+		return false
+	}
+	l.pause = time.AfterFunc(left, func() {
+		l.mu.Lock()
+		l.pausing = false
+		l.startAndUnlock()
+	})
+	return false
+}
+
+// next takes the batch that has waited longest, or as much of it as may leave at once. The caller holds mu.
+func (l *lane) next() *batch {
+	b := l.waiting[0]
+	if limit := l.batchBytes(); b.size() > limit && len(b.parts) > 1 {
+		l.waiting = slices.Replace(l.waiting, 0, 1, b.chop(limit)...)
+		b = l.waiting[0]
+	}
+	l.waiting[0] = nil
+	if len(l.waiting) > 1 {
+		l.waiting = l.waiting[1:]
+	} else {
+		l.waiting = l.waiting[:0]
+		l.lastSize = b.size()
+	}
+	l.backlog.Store(int64(len(l.waiting)))
+
+	l.underWay++
+	l.p.requests.Add(1)
+	l.due = false
+	b.blocks = l.chosen() && slices.ContainsFunc(b.parts, func(to part) bool { return to.callback != nil })
+	l.blocked = b.blocks
+	l.began = time.Now()
+	b.began = b.outlet.begin(b.size(), l.began)
+	return b
+}
+
+// queueIn returns the queue for the first attempt of a request that may go to any.
+func (l *lane) queueIn(r *topicRoute) MessageQueue {
+	if l.key.BrokerName == "" {
+		return r.inTurn("", l.p.usable)
+	}
+	if own := r.queuesAt(l.key.BrokerName); len(own) > 0 && l.usable() {
+		return own[l.turn.Add(1)%uint32(len(own))]
+	}
+	return r.inTurn(l.key.BrokerName, l.p.usable)
+}
+
 // succeeded notes that the first attempt of a request has succeeded, in a topic with so many queues.
 func (l *lane) succeeded(queues int) {
-	if l.plan.selector == nil {
+	if !l.chosen() {
 		l.depth.Store(int32(min(queues, maxDepth)))
 	}
 }
@@ -235,7 +310,8 @@ func (l *lane) leave(w *watcher) bool {
 		}
 		if len(b.parts) == 0 {
 			l.waiting = slices.Delete(l.waiting, i, i+1)
-			b.Release()
+			l.backlog.Add(-1)
+			b.discard()
 			l.p.live.Done()
 		}
 		return true
@@ -243,51 +319,77 @@ func (l *lane) leave(w *watcher) bool {
 	return false
 }
 
-// next takes the batch that has waited longest, or returns nil if none may leave now. The caller holds mu.
-func (l *lane) next() *batch {
-	if len(l.waiting) == 0 {
-		return nil
-	}
-	if l.underWay > 0 {
-		gathering := !l.due && len(l.waiting) == 1 && l.waiting[0].size() < max(l.lastSize, pipelineBytes)
-		if gathering || l.underWay >= int(l.depth.Load()) || l.p.requests.Load() >= busyRequests {
-			return nil
+// await returns true once the asynchronous sends that l has accepted so far have ended, and false if ctx ends first.
+func (l *lane) await(ctx context.Context) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for target := l.accepted; l.finished < target; {
+		if ctx.Err() != nil {
+			return false
 		}
+		changed := l.p.c.room.changed.next()
+		l.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		l.mu.Lock()
 	}
-
-	b := l.waiting[0]
-	l.waiting[0] = nil
-	if len(l.waiting) > 1 {
-		l.waiting = l.waiting[1:]
-	} else {
-		l.waiting = l.waiting[:0]
-		l.lastSize = b.size()
-	}
-	l.underWay++
-	l.p.requests.Add(1)
-	l.due = false
-	b.call.deadline = time.Now().Add(l.p.opt.Timeout)
-	return b
+	return true
 }
 
 // ended runs when the request of b has ended. It gives each message its result, then starts the next request of the lane. That
 // one may end at once, and its callbacks must not overtake these.
 func (l *lane) ended(b *batch, res *SendResult, err error) {
-	// One illegal message makes the broker refuse the whole batch. Each message then goes again, alone.
-	var singles []*batch
-	if len(b.parts) > 1 && hasCode(err, protocol.ResponseMessageIllegal) && !errors.As(err, new(*UnknownOutcomeError)) {
-		singles = b.split()
-		l.p.live.Add(len(singles))
-		b.Release()
-	} else {
+	b.outlet.sent.Add(-int64(b.size()))
+	if b.outlet.broker == "" {
+		l.p.viewOf(l.key.Topic) // the lane may have a broker by now
+		b.outlet.observe(b.began, b.size(), err == nil)
+	}
+	if o := l.outlet.Load(); o.broker == b.send.last.BrokerName && o.broker != "" {
+		if o != b.outlet {
+			b.began = o.begin(0, b.began.at)
+		}
+		o.observe(b.began, b.size(), res != nil)
+	}
+
+	blocks := b.blocks
+	var finished int64
+	again := l.repeat(b, err)
+	if again == nil {
+		finished = b.accepted
 		b.end(res, err)
 	}
 
 	l.mu.Lock()
-	l.waiting = slices.Insert(l.waiting, 0, singles...)
+	l.waiting = slices.Insert(l.waiting, 0, again...)
+	l.backlog.Add(int64(len(again)))
+	l.finished += finished
+	l.blocked = l.blocked && !blocks
 	l.underWay--
 	l.p.requests.Add(-1)
 	l.due = len(l.waiting) > 0
 	l.startAndUnlock()
-	l.p.live.Done()
+	l.p.c.room.changed.broadcast()
+	if again == nil {
+		l.p.live.Done()
+	}
+}
+
+// repeat returns the batches that take the place of b after a rejection, or nil if err is the outcome of its messages.
+func (l *lane) repeat(b *batch, err error) []*batch {
+	o := l.outlet.Load()
+	illegal := hasCode(err, protocol.ResponseMessageIllegal)
+	switch {
+	case err == nil || isUnknown(err):
+	case illegal && len(b.parts) > 1:
+		o.rejected(b.size(), err)
+		b.suspect = true
+		return b.chop(min(l.batchBytes(), b.size()-1))
+	case illegal && b.suspect:
+		o.limit.Store(maxBatchBytes) // this message was the reason, not the size
+	case l.chosen() && (rejectsRoute(err) || errors.Is(err, ErrNoBroker)):
+		return b.reselect(l.p.c.routes.get(l.key.Topic))
+	}
+	return nil
 }

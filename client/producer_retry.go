@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"rmq/remoting/protocol"
@@ -32,6 +31,9 @@ func (p *Producer) retry(ctx context.Context, s *sending, res *SendResult, err e
 		if reroutes++; reroutes > maxReroutes || !s.misrouted(err) || !p.reroute(ctx, s, err) {
 			break
 		}
+		if s.lane != nil && s.lane.chosen() {
+			break // the lane chooses again, for each message
+		}
 		s.attempts++
 	}
 	return p.verdict(s, res, err)
@@ -52,7 +54,7 @@ func (p *Producer) reroute(ctx context.Context, s *sending, cause error) bool {
 	ctx, cancel := context.WithTimeout(ctx, p.opt.Timeout/2)
 	defer cancel()
 	// A broker rejects a queue a moment before its name server has the new route.
-	announced := rejectsQueue(cause) && slices.Contains(s.route.publish, s.last)
+	announced := rejectsQueue(cause) && s.route.takes(s.last)
 	for {
 		p.c.replaceRoute(ctx, s.msg.Topic, s.route)
 		if s.route.replaced.Load() || !announced || !sleep(ctx, electionPoll) {

@@ -26,6 +26,7 @@ func newProducer(t *testing.T, c *Client, change ...func(*ProducerOptions)) *Pro
 	}
 	p, err := c.NewProducer(o)
 	require.NoError(t, err)
+	p.farFrom = patience // a held response or a busy machine must not look like a long link
 	return p
 }
 

@@ -362,6 +362,12 @@ func (r *topicRoute) writable() bool {
 	return len(r.publish) > 0
 }
 
+// takes reports whether q is one of the queues that take messages.
+func (r *topicRoute) takes(q MessageQueue) bool {
+	_, ok := slices.BinarySearchFunc(r.publish, q, MessageQueue.Compare)
+	return ok
+}
+
 // queuesAt returns the queues of one broker that take messages.
 func (r *topicRoute) queuesAt(brokerName string) []MessageQueue {
 	from := sort.Search(len(r.publish), func(i int) bool { return r.publish[i].BrokerName >= brokerName })

@@ -7,7 +7,8 @@ import (
 )
 
 // QueueSelector chooses among the queues of a topic, which come in the same order every time: by broker
-// name, then number. The slice belongs to the client. An error ends the send.
+// name, then number. The slice belongs to the client. An error ends the send. If the topic loses the chosen queue,
+// the selector is called again, for an asynchronous send on another goroutine and with a copy of the message.
 type QueueSelector func(queues []MessageQueue, m *Message) (MessageQueue, error)
 
 // SendOption changes how one message is sent.

@@ -1,0 +1,166 @@
+package client
+
+import (
+	"context"
+	"regexp"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// farRoundTrip is the response time from which a broker counts as far away. Waiting for its response then costs more than a
+	// further request does.
+	farRoundTrip = 2 * time.Millisecond
+	// farDepth is the number of requests that a lane spreads over one response time of a far broker.
+	farDepth = 16
+	// limitMemory is how long a learned limit holds. The broker's may be raised.
+	limitMemory = time.Minute
+)
+
+// outlet is the way of a producer's lanes to one broker. Lanes without a route share the one of the name "". Safe for concurrent use.
+type outlet struct {
+	broker  string
+	farFrom time.Duration
+
+	queued  atomic.Int64 // bytes of messages without an outcome
+	sent    atomic.Int64 // of those, under way
+	stalled atomic.Bool  // messages are queued, and the broker has stored none for long
+	limit   atomic.Int64 // bytes of a batch that the broker takes
+
+	// Copies of the figures below, for each message.
+	room atomic.Int64 // window.bytes
+	took atomic.Int64 // the last response time
+	far  atomic.Bool
+
+	mu       sync.Mutex
+	window   window
+	progress time.Time // when a message was last stored; zero: none was queued at the last tick
+	learned  time.Time // when limit was lowered
+}
+
+// outletLocked returns the outlet to a broker. The caller holds mu.
+func (p *Producer) outletLocked(broker string) *outlet {
+	o := p.outlets[broker]
+	if o == nil {
+		first := min(max(firstWindow*p.opt.Timeout.Seconds()/3, firstWindow), maxWindow)
+		o = &outlet{broker: broker, farFrom: p.farFrom, window: window{bytes: int(first), delay: p.sendDelay()}}
+		o.room.Store(int64(first))
+		o.limit.Store(maxBatchBytes)
+		p.outlets[broker] = o
+	}
+	return o
+}
+
+// sendDelay is the time for which messages may queue in front of a link.
+func (p *Producer) sendDelay() time.Duration { return p.opt.Timeout / 6 }
+
+// begin counts a request of n bytes.
+func (o *outlet) begin(n int, now time.Time) windowMark {
+	o.sent.Add(int64(n))
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.window.mark(now)
+}
+
+// observe adapts the window to the outcome of a request of n bytes.
+func (o *outlet) observe(from windowMark, n int, stored bool) {
+	now := time.Now()
+	took := now.Sub(from.at)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if stored {
+		o.window.observe(from, n, now, true)
+		o.progress = now
+		o.took.Store(int64(took))
+		o.far.Store(o.window.roundTrip >= o.farFrom)
+		o.stalled.Store(false)
+	} else if took > 3*o.window.delay {
+		o.window.bytes = minWindow
+	}
+	o.room.Store(int64(o.window.bytes))
+}
+
+var statedLimit = regexp.MustCompile(`the limit is (\d+) \(maxMessageSize\)`)
+
+// rejected lowers the limit after the broker has rejected a batch of n bytes as illegal. Only rmq states its limit. Halving finds
+// that of other brokers, and it also isolates an illegal message.
+func (o *outlet) rejected(n int, err error) {
+	limit := n / 2
+	if m := statedLimit.FindStringSubmatch(err.Error()); m != nil {
+		if stated, err := strconv.Atoi(m[1]); err == nil && stated < n {
+			limit = stated
+		}
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.limit.Store(min(o.limit.Load(), int64(limit)))
+	o.learned = time.Now()
+}
+
+// tick updates stalled and limit, and reports whether o needs further ticks.
+func (o *outlet) tick(now time.Time, patience time.Duration, silent bool) (active bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if now.Sub(o.learned) > limitMemory {
+		o.limit.Store(maxBatchBytes)
+	}
+	switch {
+	case o.queued.Load() == 0:
+		o.progress = time.Time{}
+		o.stalled.Store(o.stalled.Load() && silent)
+		return o.stalled.Load()
+	case o.progress.IsZero():
+		o.progress = now
+	case now.Sub(o.progress) >= max(patience, 2*time.Duration(o.took.Load())):
+		o.stalled.Store(true)
+	}
+	return true
+}
+
+// keepTime ticks while messages are under way, so that no send has to read the clock or set a timer.
+func (p *Producer) keepTime(ctx context.Context) error {
+	period := min(max(p.opt.Timeout/30, time.Millisecond), 100*time.Millisecond)
+	defer p.excuse(0, 0)
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-p.active:
+		}
+		for sleep(ctx, period) && p.tick(time.Now()) {
+		}
+	}
+}
+
+// tick finds stalled brokers, and reports whether another tick is needed.
+func (p *Producer) tick(now time.Time) (active bool) {
+	p.clock.Store(int64(now.Sub(p.c.started)))
+	var stalled []*lane
+	anyStalled := false
+	p.mu.Lock()
+	for _, o := range p.outlets {
+		active = o.tick(now, min(p.opt.Timeout/3, time.Second), p.c.isSilent(o.broker)) || active
+		anyStalled = anyStalled || o.stalled.Load()
+	}
+	if anyStalled {
+		for _, l := range p.lanes {
+			if l.outlet.Load().stalled.Load() {
+				stalled = append(stalled, l)
+			}
+		}
+	}
+	p.mu.Unlock()
+
+	var sends, bytes int64
+	for _, l := range stalled {
+		l.mu.Lock()
+		sends += l.accepted - l.finished
+		bytes += l.memory.Load()
+		l.startAndUnlock()
+	}
+	p.excuse(sends, bytes)
+	p.c.room.changed.broadcast()
+	return active || p.inFlight.Load() > 0
+}

@@ -14,9 +14,24 @@
 // wants two consumers of one group makes two clients. Everything that can block takes a context
 // first. Goroutines belong to the client and end with it.
 //
-// Delivery is at least once. A send whose answer was lost, or that the broker stored without the
-// durability it was asked for, returns an [*UnknownOutcomeError]: the message may be there. Any
-// other error of a send means that it is not.
+// A send whose response was lost, or that the broker stored without the durability it was asked for, returns an
+// [*UnknownOutcomeError]: the message may be there. Any other error of a send means that it is not.
+//
+// # Guarantees
+//
+// These hold with default options, for every kind of producer and consumer. docs/CLIENT.md has their limits.
+//
+//  1. At least once. An offset is committed only for messages that the application has finished: its [Handler] has returned, or
+//     it has called Poll, Commit or Close after [PullConsumer.Poll]. Every position is fixed and stored when Start, Subscribe or
+//     Assign returns. A queue that appears later is read from its beginning.
+//  2. Order. Messages that one goroutine sends with one key ([ByShardingKey]) are stored in that order, with or without
+//     AutoBatch. The exception is a message with an unknown outcome, which may be stored after later ones.
+//  3. Every call ends within its timeout, counted from the call. Only the wait of [Producer.SendAsync] for room is back-pressure,
+//     which its context bounds. A callback or a handler may call anything.
+//  4. Memory is bounded for the whole client: 64 MiB for consumers, unpacked and with the responses on their way, and 64 MiB for
+//     producers. Pulls and batches shrink on a slow link.
+//  5. One sick broker, queue or topic holds up no other, at the start as well. A changed route costs a refresh, not a failed send.
+//  6. AutoBatch is no worse than plain sends. It learns the limit of the broker, and mixed sizes do not break its batches.
 //
 // # Locks
 //

@@ -55,14 +55,18 @@ func TestManual(t *testing.T) {
 	}
 }
 
-// Proves that the example of package rmqtest in the manual is the test that runs.
+// Proves that the Go examples in the manual are tests that run.
 func TestGoExample(t *testing.T) {
-	page, err := os.ReadFile("../../docs/DEVELOPING.md")
-	require.NoError(t, err)
-	_, example, found := strings.Cut(string(page), "```go\n")
-	require.True(t, found)
-	example, _, _ = strings.Cut(example, "```")
-	test, err := os.ReadFile("../../rmqtest/example_test.go")
-	require.NoError(t, err)
-	assert.Contains(t, string(test), example)
+	for name, source := range map[string]string{"DEVELOPING.md": "../../rmqtest/example_test.go", "CLIENT.md": "client_test.go"} {
+		page, err := os.ReadFile("../../docs/" + name)
+		require.NoError(t, err)
+		test, err := os.ReadFile(source)
+		require.NoError(t, err)
+		examples := strings.Split(string(page), "```go\n")[1:]
+		require.NotEmpty(t, examples, name)
+		for _, example := range examples {
+			example, _, _ = strings.Cut(example, "```")
+			assert.Contains(t, string(test), example)
+		}
+	}
 }

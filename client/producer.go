@@ -45,7 +45,7 @@ type ProducerOptions struct {
 	// AvoidSlow avoids brokers for a while after they failed or took long. One that does not respond is avoided in any case.
 	AvoidSlow bool
 	// MaxInFlight bounds asynchronous sends without an answer; SendAsync waits for room. Default 1024.
-	// Callbacks that send, and a stalled broker beside healthy ones, may double their number.
+	// Callbacks that send, and a slow broker beside healthy ones, may double their number.
 	MaxInFlight int
 	// AutoBatch makes Send and SendAsync collect messages while a request is under way, and send them together in
 	// the next one. A single message goes at once, and each message has its own result. Batches adapt to the limit of the broker and
@@ -257,7 +257,7 @@ func (p *Producer) Queues(ctx context.Context, topic string) ([]MessageQueue, er
 // the message is not stored. After an [*UnknownOutcomeError] it may be; there is a result too if the broker reported
 // the place.
 func (p *Producer) Send(ctx context.Context, m *Message, opts ...SendOption) (*SendResult, error) {
-	if p.opt.AutoBatch && m.batchable() && p.c.room.bytes.Load() < maxSendBytes {
+	if p.mayShare(m) {
 		return p.sendTogether(ctx, m, opts)
 	}
 	s, err := p.prepare(m, opts)
@@ -467,8 +467,11 @@ func (p *Producer) attempt(ctx context.Context, s *sending) (*SendResult, error)
 	await := 0
 	wait := func(tried string, dead bool) bool {
 		await++
-		elsewhere := s.plan.selector == nil && len(s.route.queuesAt(q.BrokerName)) < len(s.route.publish)
-		return !elsewhere && p.c.awaitLeader(ctx, s.msg.Topic, q.BrokerName, tried, dead, await-1)
+		if s.plan.selector == nil && s.attempts > 0 && len(s.route.queuesAt(q.BrokerName)) < len(s.route.publish) {
+			p.c.seekLeader(s.msg.Topic, q.BrokerName, tried, dead)
+			return false // another broker takes the message
+		}
+		return p.c.awaitLeader(ctx, s.msg.Topic, q.BrokerName, tried, dead, await-1)
 	}
 
 	for hint := 0; ; hint++ {

@@ -54,6 +54,7 @@ func (a *async) start() {
 // goSlowly makes the remaining attempts in a goroutine. Later requests of the lane wait for them.
 func (a *async) goSlowly(name string) {
 	a.batch.lane.depth.Store(1)
+	a.batch.lane.retrying.Add(1)
 	a.p.group.Go(name, a.slowly)
 }
 
@@ -138,7 +139,9 @@ func (a *async) slowly(ctx context.Context) error {
 	if err == nil {
 		res, err = a.p.attempt(ctx, a.s)
 	}
-	a.finish(a.p.retry(ctx, a.s, res, err))
+	res, err = a.p.retry(ctx, a.s, res, err)
+	a.batch.lane.retrying.Add(-1)
+	a.finish(res, err)
 	return nil
 }
 

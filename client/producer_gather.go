@@ -19,7 +19,8 @@ type SendCallback func(res *SendResult, err error)
 // the order in which sends end, so a slow one delays those after it.
 //
 // Messages for a chosen queue are stored in the order of their calls. The queue has one request under way, and the messages that
-// wait for it share the next one, also without AutoBatch. The first call for a topic waits for its route.
+// wait for it share the next one, also without AutoBatch; one with a delay takes a request of its own. The first call for a
+// topic waits for its route.
 //
 // SendAsync waits for room: while ProducerOptions.MaxInFlight sends are under way, while those of the client take 32 MiB, and
 // while a slow link could not carry one more in time.
@@ -37,6 +38,14 @@ func (p *Producer) SendAsync(ctx context.Context, m *Message, done SendCallback,
 // batchable reports whether m may share a request with others. Brokers reject delayed and retried messages in a batch.
 func (m *Message) batchable() bool {
 	return m.DelayLevel == 0 && m.DeliverAt.IsZero() && !strings.HasPrefix(m.Topic, message.RetryPrefix)
+}
+
+// mayShare reports whether Send puts m into a lane. It does not if m would have to wait for memory or a route first.
+func (p *Producer) mayShare(m *Message) bool {
+	if !p.opt.AutoBatch || !m.batchable() || p.c.room.bytes.Load() >= maxSendBytes {
+		return false
+	}
+	return (p.cachedView(m.Topic) != nil || checkTopic(m.Topic) == nil) && p.viewOf(m.Topic).settled()
 }
 
 // sendTogether implements [Producer.Send] for a message that may share a request with others.
@@ -107,6 +116,7 @@ func (p *Producer) gatherChecked(ctx context.Context, m *Message, props []byte, 
 
 	to.selector = plan.selector
 	h := batchHeader{sysFlag: sysFlag, noWait: m.NoWait, attempts: plan.attempts, alone: !l.batches || !m.batchable()}
+	h.alone = h.alone || waited > p.opt.Timeout/4 // its deadline would be that of all
 	if err = l.add(h, m.Flag, body, props, to, waited); err != nil && to.callback != nil {
 		p.leave(1)
 	}

@@ -20,6 +20,8 @@ const (
 	maxDepth = 2
 	// busyRequests is the number of requests, over all lanes, from which each lane keeps to one at a near broker.
 	busyRequests = 8
+	// After lateFactor times farRoundTrip a batch no longer waits for a near broker, which may have become slow.
+	lateFactor = 20
 	// pipelineBytes is the least size of a batch that leaves for a near broker while another is under way.
 	pipelineBytes = 8 << 10
 )
@@ -29,14 +31,17 @@ const (
 // In the lane of a chosen queue no request leaves while an asynchronous message is under way. That keeps the order when a request
 // is repeated, and at Apache's broker, which serves a connection with several threads. Other requests have no order.
 type lane struct {
-	p       *Producer
-	key     MessageQueue
-	plan    sendPlan // of its requests
-	batches bool     // messages share requests
-	outlet  atomic.Pointer[outlet]
-	turn    atomic.Uint32 // among the queues of its broker
-	memory  atomic.Int64  // of its batches
-	backlog atomic.Int64  // len(waiting)
+	p        *Producer
+	key      MessageQueue
+	plan     sendPlan // of its requests
+	batches  bool     // messages share requests
+	outlet   atomic.Pointer[outlet]
+	turn     atomic.Uint32 // among the queues of its broker
+	memory   atomic.Int64  // of its batches
+	backlog  atomic.Int64  // len(waiting)
+	retrying atomic.Int32  // requests that have a goroutine
+	// passed is set if newer messages of its keys went to other queues. Its own must not follow them there.
+	passed atomic.Bool
 	// depth is the number of requests that may be under way to a near broker. It is 1 until a first attempt succeeds, and again
 	// when one fails.
 	depth atomic.Int32
@@ -119,6 +124,7 @@ func (l *lane) add(h batchHeader, flag int32, body, props []byte, to part, waite
 	if to.callback != nil {
 		l.accepted++
 		b.accepted++
+		b.outlet.sends.Add(1)
 	}
 
 	if !h.alone && l.underWay == 0 && !l.starting && (to.callback != nil || b.outlet.far.Load()) {
@@ -225,13 +231,18 @@ func (l *lane) mayFollow(b *batch) bool {
 		return false
 	case b.header.alone:
 		return true
+	case l.key.BrokerName == "" && l.retrying.Load() > 0:
+		return false // it would wait for the same route, connection or leader
 	case o.far.Load():
 		return b.full || l.paused(time.Duration(o.took.Load())/farDepth)
 	case b.full && !l.inOrder() && o.limit.Load() < maxBatchBytes:
 		return true // small batches need more depth
 	}
 	gathering := !l.due && len(l.waiting) == 1 && b.size() < max(l.lastSize, pipelineBytes)
-	return !gathering && l.underWay < int(l.depth.Load()) && l.p.requests.Load() < busyRequests
+	if !gathering && l.underWay < int(l.depth.Load()) && l.p.requests.Load() < busyRequests {
+		return true
+	}
+	return l.paused(lateFactor * o.farFrom)
 }
 
 // paused reports whether d has passed since the last request began. If not, the lane resumes then. The caller holds mu.
@@ -319,13 +330,18 @@ func (l *lane) leave(w *watcher) bool {
 	return false
 }
 
-// await returns true once the asynchronous sends that l has accepted so far have ended, and false if ctx ends first.
-func (l *lane) await(ctx context.Context) bool {
+// await returns true once the asynchronous sends that l has accepted so far have ended, and false if ctx ends first. It passes a
+// retired lane whose broker has stalled.
+func (l *lane) await(ctx context.Context, retired bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for target := l.accepted; l.finished < target; {
 		if ctx.Err() != nil {
 			return false
+		}
+		if retired && l.outlet.Load().stalled.Load() {
+			l.passed.Store(true)
+			break
 		}
 		changed := l.p.c.room.changed.next()
 		l.mu.Unlock()
@@ -358,13 +374,16 @@ func (l *lane) ended(b *batch, res *SendResult, err error) {
 	again := l.repeat(b, err)
 	if again == nil {
 		finished = b.accepted
+		b.outlet.sends.Add(-finished)
 		b.end(res, err)
 	}
 
 	l.mu.Lock()
 	l.waiting = slices.Insert(l.waiting, 0, again...)
 	l.backlog.Add(int64(len(again)))
-	l.finished += finished
+	if l.finished += finished; l.finished == l.accepted {
+		l.passed.Store(false)
+	}
 	l.blocked = l.blocked && !blocks
 	l.underWay--
 	l.p.requests.Add(-1)
@@ -388,7 +407,7 @@ func (l *lane) repeat(b *batch, err error) []*batch {
 		return b.chop(min(l.batchBytes(), b.size()-1))
 	case illegal && b.suspect:
 		o.limit.Store(maxBatchBytes) // this message was the reason, not the size
-	case l.chosen() && (rejectsRoute(err) || errors.Is(err, ErrNoBroker)):
+	case l.chosen() && !l.passed.Load() && (rejectsRoute(err) || errors.Is(err, ErrNoBroker)):
 		return b.reselect(l.p.c.routes.get(l.key.Topic))
 	}
 	return nil

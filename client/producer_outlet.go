@@ -12,9 +12,11 @@ import (
 const (
 	// farRoundTrip is the response time from which a broker counts as far away. Waiting for its response then costs more than a
 	// further request does.
-	farRoundTrip = 2 * time.Millisecond
+	farRoundTrip = 500 * time.Microsecond
 	// farDepth is the number of requests that a lane spreads over one response time of a far broker.
-	farDepth = 16
+	farDepth = 8
+	// slowRate is the bytes a second that a link of unknown speed is expected to move.
+	slowRate = 128 << 10
 	// limitMemory is how long a learned limit holds. The broker's may be raised.
 	limitMemory = time.Minute
 )
@@ -25,7 +27,8 @@ type outlet struct {
 	farFrom time.Duration
 
 	queued  atomic.Int64 // bytes of messages without an outcome
-	sent    atomic.Int64 // of those, under way
+	sends   atomic.Int64 // asynchronous ones among those messages
+	sent    atomic.Int64 // bytes under way
 	stalled atomic.Bool  // messages are queued, and the broker has stored none for long
 	limit   atomic.Int64 // bytes of a batch that the broker takes
 
@@ -37,6 +40,7 @@ type outlet struct {
 	mu       sync.Mutex
 	window   window
 	progress time.Time // when a message was last stored; zero: none was queued at the last tick
+	transfer time.Time // until then a slow link may be busy with a large message
 	learned  time.Time // when limit was lowered
 }
 
@@ -44,7 +48,7 @@ type outlet struct {
 func (p *Producer) outletLocked(broker string) *outlet {
 	o := p.outlets[broker]
 	if o == nil {
-		first := min(max(firstWindow*p.opt.Timeout.Seconds()/3, firstWindow), maxWindow)
+		first := min(max(slowRate*p.sendDelay().Seconds(), 2*minWindow), maxWindow)
 		o = &outlet{broker: broker, farFrom: p.farFrom, window: window{bytes: int(first), delay: p.sendDelay()}}
 		o.room.Store(int64(first))
 		o.limit.Store(maxBatchBytes)
@@ -61,6 +65,9 @@ func (o *outlet) begin(n int, now time.Time) windowMark {
 	o.sent.Add(int64(n))
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if n > o.window.bytes/2 && o.transfer.IsZero() {
+		o.transfer = now.Add(min(time.Duration(n)*time.Second/slowRate, 5*o.window.delay))
+	}
 	return o.window.mark(now)
 }
 
@@ -73,6 +80,7 @@ func (o *outlet) observe(from windowMark, n int, stored bool) {
 	if stored {
 		o.window.observe(from, n, now, true)
 		o.progress = now
+		o.transfer = time.Time{}
 		o.took.Store(int64(took))
 		o.far.Store(o.window.roundTrip >= o.farFrom)
 		o.stalled.Store(false)
@@ -113,7 +121,7 @@ func (o *outlet) tick(now time.Time, patience time.Duration, silent bool) (activ
 		return o.stalled.Load()
 	case o.progress.IsZero():
 		o.progress = now
-	case now.Sub(o.progress) >= max(patience, 2*time.Duration(o.took.Load())):
+	case now.After(o.transfer) && now.Sub(o.progress) >= max(patience, 2*time.Duration(o.took.Load())):
 		o.stalled.Store(true)
 	}
 	return true

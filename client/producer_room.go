@@ -56,8 +56,11 @@ func (p *Producer) tryEnter(l *lane, inCallback bool) bool {
 	if inCallback {
 		extra = min(sends, 1<<32) + p.uncalled.Load()
 		bytes *= 2
-	} else if !l.outlet.Load().stalled.Load() {
+	} else if o := l.outlet.Load(); !o.stalled.Load() {
 		extra = min(p.stalledSends.Load(), sends)
+		if few := sends / 16; o.sends.Load()+p.uncalled.Load() < few {
+			extra = max(extra, few) // slower brokers have the rest
+		}
 		bytes += min(p.c.room.stalled.Load(), bytes)
 	}
 	for {

@@ -4,13 +4,14 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
 // anyQueue is the queue id in the key of a lane whose messages may go to any queue.
 const anyQueue = -1
 
-// view is the lanes of a topic under one route. It is immutable.
+// view is the lanes of a topic under one route.
 type view struct {
 	topic string
 	route *topicRoute // nil: not known yet
@@ -20,6 +21,8 @@ type view struct {
 	// retired has the queues of earlier routes. Until retiredEnd their lanes may have messages that move to the remaining queues.
 	retired    []MessageQueue
 	retiredEnd time.Time
+
+	missing atomic.Pointer[error] // see lookUp
 }
 
 // cachedView returns the view of the previous send if it is valid for topic, else nil.
@@ -99,7 +102,7 @@ func (v *view) anyLane() *lane {
 	for i := range v.lanes {
 		l := v.lanes[(first+i)%len(v.lanes)]
 		if l != previous && l.usable() {
-			if !l.congested() {
+			if !l.congested() && l.outlet.Load().sends.Load() <= int64(l.p.opt.MaxInFlight/2) {
 				return l
 			}
 			best = l
@@ -126,10 +129,10 @@ func (p *Producer) chosenLane(ctx context.Context, v *view, m *Message, selector
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(ctx, p.opt.Timeout)
 		defer cancel()
-		if r, err = p.c.publishRoute(ctx, m.Topic, p.opt.NewTopicQueues); err != nil {
+		if r, err = p.lookUp(ctx, v); err != nil {
 			return nil, 0, err
 		}
-		if err := p.awaitLanes(ctx, p.viewOf(m.Topic).retiring()...); err != nil {
+		if err := p.awaitLanes(ctx, true, p.viewOf(m.Topic).retiring()...); err != nil {
 			return nil, 0, err
 		}
 		waited = time.Since(began)
@@ -143,6 +146,30 @@ func (p *Producer) chosenLane(ctx context.Context, v *view, m *Message, selector
 	defer p.mu.Unlock()
 	p.ordering.Store(true)
 	return p.laneLocked(chosenKey(m.Topic, q)), waited, nil
+}
+
+// lookUp returns the route for sends to the topic of v. After a slow failure it goes on in the background and fails at once, so
+// that the caller can serve its other topics.
+func (p *Producer) lookUp(ctx context.Context, v *view) (*topicRoute, error) {
+	if err := v.missing.Load(); err != nil {
+		return nil, *err
+	}
+	fetch := func(ctx context.Context) (r *topicRoute, slow bool, err error) {
+		began := time.Now()
+		r, err = p.c.publishRoute(ctx, v.topic, p.opt.NewTopicQueues)
+		return r, err != nil && time.Since(began) > time.Second, err
+	}
+	r, slow, err := fetch(ctx)
+	if slow && v.missing.CompareAndSwap(nil, &err) {
+		p.group.TryGo("route", func(ctx context.Context) error {
+			for again := true; again && ctx.Err() == nil; {
+				_, again, _ = fetch(ctx)
+			}
+			v.missing.Store(nil)
+			return nil
+		})
+	}
+	return r, err
 }
 
 // chosenKey returns the key of the lane for a chosen queue. Any negative id leaves the choice to the broker.
@@ -159,19 +186,19 @@ func (p *Producer) awaitEarlier(ctx context.Context, topic string, q MessageQueu
 	if !p.ordering.Load() {
 		return nil
 	}
-	if err := p.awaitLanes(ctx, p.viewOf(topic).retiring()...); err != nil {
+	if err := p.awaitLanes(ctx, true, p.viewOf(topic).retiring()...); err != nil {
 		return err
 	}
-	return p.awaitLanes(ctx, chosenKey(topic, q))
+	return p.awaitLanes(ctx, false, chosenKey(topic, q))
 }
 
 // awaitLanes waits until the asynchronous sends that are in the lanes of queues now have ended.
-func (p *Producer) awaitLanes(ctx context.Context, queues ...MessageQueue) error {
+func (p *Producer) awaitLanes(ctx context.Context, retired bool, queues ...MessageQueue) error {
 	for _, q := range queues {
 		p.mu.Lock()
 		l := p.lanes[q]
 		p.mu.Unlock()
-		if l != nil && !l.await(ctx) {
+		if l != nil && !l.await(ctx, retired) {
 			return notItsTurn(q.Topic, ctx.Err())
 		}
 	}

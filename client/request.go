@@ -79,10 +79,18 @@ func (p *Producer) meet(ctx context.Context, topic string) error {
 
 	ctx, cancel := context.WithTimeout(ctx, p.opt.Timeout)
 	defer cancel()
-	if _, err := p.Queues(ctx, topic); err != nil {
+	r, err := p.c.publishRoute(ctx, topic, p.opt.NewTopicQueues)
+	if err != nil {
 		return err
 	}
-	p.c.heartbeat(ctx)
+	var masters []string
+	for _, b := range r.data.BrokerDatas {
+		if addr := p.c.routes.master(b.BrokerName); addr != "" {
+			masters = append(masters, addr)
+		}
+	}
+	p.c.toAll(ctx, masters, p.c.heartbeatTo)
+	p.c.heartbeatSoon() // a reply may come through any broker
 
 	p.mu.Lock()
 	defer p.mu.Unlock()

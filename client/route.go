@@ -537,6 +537,18 @@ func (c *Client) awaitLeader(
 	return ctx.Err() == nil
 }
 
+// seekLeader is awaitLeader in the background, for later sends.
+func (c *Client) seekLeader(topic, brokerName, tried string, dead bool) {
+	if c.routes.mayAsk("search for "+brokerName, time.Second) {
+		c.group.TryGo("leader", func(ctx context.Context) error {
+			ctx, cancel := c.bounded(ctx)
+			defer cancel()
+			c.awaitLeader(ctx, topic, brokerName, tried, dead, 0)
+			return nil
+		})
+	}
+}
+
 // hasSuccessor reports whether a dead broker without other nodes has been replaced by now. It queries a name server.
 func (c *Client) hasSuccessor(ctx context.Context, topic, brokerName, dead string) bool {
 	if dead == "" { // the route has lost its master since the queue was chosen

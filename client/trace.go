@@ -31,7 +31,7 @@ type tracer struct {
 	c        *Client
 	producer *Producer
 
-	sending sync.Mutex // one flush at a time
+	sending gate // one flush at a time
 	mu      sync.Mutex
 	waiting []traceRecord
 	dropped int // records that found no room since the last flush
@@ -54,7 +54,7 @@ func (c *Client) traces() (*tracer, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &tracer{c: c, producer: p}
+	t := &tracer{sending: newGate(), c: c, producer: p}
 	c.group.Go("traces", t.run)
 	c.trace = t
 	return t, nil
@@ -90,8 +90,12 @@ func (t *tracer) add(id string, keys []string, fields ...string) {
 
 // flush sends the waiting records. It drops those that cannot be sent.
 func (t *tracer) flush(ctx context.Context) {
-	t.sending.Lock()
-	defer t.sending.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, t.c.opt.Timeout)
+	defer cancel()
+	if t.sending.enter(ctx) != nil {
+		return
+	}
+	defer t.sending.leave()
 
 	t.mu.Lock()
 	records := t.waiting

@@ -72,7 +72,7 @@ type PushConsumerOptions struct {
 	Since time.Time
 
 	// Concurrency is the number of handlers that run at once. Default 20. Topics and queues take turns, and each of several
-	// topics leaves a tenth of the handlers to the others.
+	// leaves a tenth of the handlers to the others.
 	Concurrency int
 	// BatchSize is the largest number of messages for one call of the handler. Default 1.
 	BatchSize int

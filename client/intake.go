@@ -14,6 +14,7 @@ const (
 	maxIntakeBytes = 64 << 20
 	// maxPullBytes bounds one response, unpacked, unless it has a single message.
 	maxPullBytes = 4 << 20
+	maxUnpacking = 4
 	// pullDelay is the time for which responses may queue on a link. Commits and heartbeats wait behind them.
 	pullDelay = 500 * time.Millisecond
 )
@@ -23,7 +24,8 @@ const (
 // A pull of a backlog reserves both before it leaves. A pull at the end of a queue may be held for long, so it reserves
 // nothing and asks for little. A response that finds no room is dropped, and pulled again with a reservation.
 type intake struct {
-	watching sync.Once // starts watchPulls
+	watching  sync.Once // starts watchPulls
+	unpacking gate      // bounds the responses that are unpacked and not counted yet
 
 	mu      sync.Mutex
 	used    int // held and reserved bytes
@@ -38,6 +40,7 @@ type topicOfGroup struct{ topic, group string }
 type inlet struct {
 	window   window
 	reserved int
+	guess    int // at the response to the first pull of a queue
 	taps     map[*tap]struct{}
 }
 
@@ -53,6 +56,7 @@ type tap struct {
 	// The last response predicts the next: the size of a message, and whether more are waiting.
 	each    pullSize
 	backlog bool
+	first   bool // there is none yet
 
 	// The current pull.
 	count    int
@@ -70,6 +74,7 @@ func (c *Client) newTap(group string, q MessageQueue) *tap {
 	in := &c.intake
 	in.watching.Do(func() {
 		in.byTopic = map[topicOfGroup]int{}
+		in.unpacking = make(gate, maxUnpacking)
 		in.inlets = map[string]*inlet{}
 		c.group.TryGo("pulls", c.watchPulls)
 	})
@@ -77,10 +82,10 @@ func (c *Client) newTap(group string, q MessageQueue) *tap {
 	defer in.mu.Unlock()
 	l := in.inlets[q.BrokerName]
 	if l == nil {
-		l = &inlet{window: window{bytes: firstWindow, delay: pullDelay}, taps: map[*tap]struct{}{}}
+		l = &inlet{window: window{bytes: firstWindow, delay: pullDelay}, guess: firstWindow / 8, taps: map[*tap]struct{}{}}
 		in.inlets[q.BrokerName] = l
 	}
-	t := &tap{in: in, inlet: l, topic: topicOfGroup{q.Topic, group}, granted: make(chan struct{}, 1)}
+	t := &tap{in: in, inlet: l, topic: topicOfGroup{q.Topic, group}, first: true, backlog: true, granted: make(chan struct{}, 1)}
 	l.taps[t] = struct{}{}
 	return t
 }
@@ -133,9 +138,10 @@ func (t *tap) charge(bytes int) {
 	}
 }
 
-// fits reports whether bytes more may be held. A topic that holds nothing always gets a message, whatever others hold.
+// fits reports whether bytes more may be held. No topic takes all, and one that holds nothing always gets a message.
 func (t *tap) fits(bytes int) bool {
-	return t.in.used+bytes <= maxIntakeBytes || t.in.byTopic[t.topic] == 0
+	own := t.in.byTopic[t.topic]
+	return own == 0 || t.in.used+bytes <= maxIntakeBytes && own+bytes <= maxIntakeBytes/4*3
 }
 
 // room returns the memory for the next response, 0 if t has to wait. A queue never holds more than it leaves free, and the last
@@ -163,7 +169,7 @@ func (t *tap) grant() bool {
 	}
 
 	// All held pulls may get their responses at once.
-	t.maxBytes = l.window.bytes / 4
+	t.maxBytes = max(l.window.bytes/4, (l.window.bytes-l.reserved)/min(len(l.taps), 2))
 	if !t.backlog {
 		t.maxBytes = l.window.bytes / len(l.taps)
 	}
@@ -176,8 +182,11 @@ func (t *tap) grant() bool {
 	}
 
 	if t.backlog {
-		t.maxBytes = min(t.maxBytes, 2*t.count*t.each.stored)
 		t.reserved = pullSize{t.count * t.each.stored, t.count * t.each.memory}
+		if t.first {
+			t.reserved.stored = l.guess
+		}
+		t.maxBytes = min(t.maxBytes, 2*t.reserved.stored)
 		l.reserved += t.reserved.stored
 		t.charge(t.reserved.memory)
 	}
@@ -223,6 +232,8 @@ func (t *tap) settle(res *PullResult) (kept bool) {
 	in := t.in
 	now := time.Now()
 	if res != nil && res.pulled != nil && res.pulled.compressed {
+		in.unpacking <- struct{}{}
+		defer in.unpacking.leave()
 		in.mu.Lock()
 		room := max(t.reserved.memory, t.room())
 		in.mu.Unlock()
@@ -235,12 +246,17 @@ func (t *tap) settle(res *PullResult) (kept bool) {
 	t.unreserve()
 	t.call = pullCall{}
 	t.backlog = false
+	if t.first {
+		t.inlet.guess = max(t.inlet.guess/2, 1<<10)
+	}
+	t.first = false
 	if res == nil || res.pulled == nil || len(res.pulled.records) == 0 {
 		return true
 	}
 
 	p := res.pulled
 	t.inlet.window.observe(t.began, len(p.body), now, timed)
+	t.inlet.guess = max(t.inlet.guess, len(p.body))
 	t.each = pullSize{len(p.body) / res.found, p.memory / len(p.records)}
 	if !t.fits(p.memory) {
 		t.backlog = true
@@ -254,6 +270,9 @@ func (t *tap) settle(res *PullResult) (kept bool) {
 
 // pullThrough is the pull of a consumer. The caller releases the memory of res.pulled at r.tap.
 func (c *Client) pullThrough(ctx context.Context, r *pullRequest) (res *PullResult, err error) {
+	if r.tap.first {
+		r.suspend = 0 // it has a reservation, and the queue may be empty
+	}
 	for most := r.max; ; {
 		res = nil
 		if err = r.tap.acquire(ctx, most); err == nil {

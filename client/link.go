@@ -138,21 +138,26 @@ func eachBroker(ctx context.Context, queues []MessageQueue, f func(brokerName st
 	return inParallel(ctx, names, func(name string) error { return f(name, byName[name]) })
 }
 
-// eachQueue calls f for each queue, side by side and for at most Options.Timeout. Queues of a silent broker fail at once.
-func (c *Client) eachQueue(ctx context.Context, queues []MessageQueue, f func(context.Context, MessageQueue) error) error {
-	return eachBroker(ctx, queues, func(broker string, queues []MessageQueue) error {
-		return inParallel(ctx, queues, func(q MessageQueue) error {
-			if c.isSilent(broker) {
-				return fmt.Errorf("queue %s: %w", q, errSilent)
-			}
-			ctx, cancel := context.WithTimeout(ctx, c.opt.Timeout)
-			defer cancel()
-			return f(ctx, q)
-		})
+// everyQueue calls f for each queue, side by side.
+func everyQueue(ctx context.Context, queues []MessageQueue, f func(context.Context, MessageQueue) error) error {
+	return eachBroker(ctx, queues, func(_ string, queues []MessageQueue) error {
+		return inParallel(ctx, queues, func(q MessageQueue) error { return f(ctx, q) })
 	})
 }
 
-// gate is a mutex that is held over requests, so the wait for it ends with a context.
+// tryQueues is everyQueue for work that is repeated later. Each call gets Options.Timeout, and none goes to a silent broker.
+func (c *Client) tryQueues(ctx context.Context, queues []MessageQueue, f func(context.Context, MessageQueue) error) error {
+	return everyQueue(ctx, queues, func(ctx context.Context, q MessageQueue) error {
+		if c.isSilent(q.BrokerName) {
+			return fmt.Errorf("queue %s: %w", q, errSilent)
+		}
+		ctx, cancel := context.WithTimeout(ctx, c.opt.Timeout)
+		defer cancel()
+		return f(ctx, q)
+	})
+}
+
+// gate is a semaphore whose wait ends with a context. newGate makes a mutex that may be held over requests.
 type gate chan struct{}
 
 func newGate() gate { return make(gate, 1) }

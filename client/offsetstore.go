@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -126,7 +127,13 @@ func (s *brokerOffsets) read(ctx context.Context, q MessageQueue) (int64, error)
 func (s *brokerOffsets) persist(ctx context.Context, surely bool, queues ...MessageQueue) error {
 	ctx, cancel := s.c.bounded(ctx)
 	defer cancel()
-	return eachBroker(ctx, queues, func(broker string, queues []MessageQueue) error {
+	return eachBroker(ctx, queues, func(broker string, own []MessageQueue) error {
+		// A silent broker gets its offsets without a wait, so that a program can go on with the other brokers.
+		skip := len(own) < len(queues) && s.c.isSilent(broker)
+		if addr, _ := s.c.routes.replica(broker, protocol.MasterID); skip && s.c.warmConn(addr) == nil {
+			return fmt.Errorf("commit to broker %s: %w", broker, errSilent)
+		}
+
 		v, _ := s.brokers.LoadOrStore(broker, &commitLine{newGate(), map[MessageQueue]*remoting.Conn{}})
 		line := v.(*commitLine)
 		if err := line.sending.enter(ctx); err != nil {
@@ -134,10 +141,13 @@ func (s *brokerOffsets) persist(ctx context.Context, surely bool, queues ...Mess
 		}
 		defer line.sending.leave()
 		if !surely {
-			return s.tell(ctx, line, broker, queues)
+			return s.tell(ctx, line, broker, own)
+		}
+		if skip {
+			return fmt.Errorf("commit to broker %s: %w", broker, cmp.Or(s.tell(ctx, line, broker, own), errSilent))
 		}
 
-		offsets := s.pick(true, queues)
+		offsets := s.pick(true, own)
 		return inParallel(ctx, slices.Collect(maps.Keys(offsets)), func(q MessageQueue) error {
 			if err := s.c.CommitOffset(ctx, s.group, q, offsets[q]); err != nil {
 				s.again(q)

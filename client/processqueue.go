@@ -41,6 +41,7 @@ type slot struct {
 	offset  int64
 	msg     *MessageExt // nil once it is done
 	from    *response
+	bytes   int // of its body, which a handler may change
 	done    bool
 	taken   bool      // an ordered handler has it
 	started time.Time // when a handler got it; zero: none has it
@@ -72,7 +73,7 @@ func (p *processQueue) put(msgs []*MessageExt, memory int) []*MessageExt {
 		if m.QueueOffset < p.next {
 			continue
 		}
-		p.slots = append(p.slots, slot{offset: m.QueueOffset, msg: m, from: from})
+		p.slots = append(p.slots, slot{offset: m.QueueOffset, msg: m, from: from, bytes: len(m.Body)})
 		p.next = m.QueueOffset + 1
 		p.count++
 		p.bytes += len(m.Body)
@@ -129,7 +130,7 @@ func (p *processQueue) done(msgs []*MessageExt, note func(commit int64)) {
 				p.tap.release(s.from.bytes)
 			}
 			p.count--
-			p.bytes -= len(m.Body)
+			p.bytes -= s.bytes
 			changed = true
 		}
 	}

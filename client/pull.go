@@ -222,7 +222,7 @@ func (c *Client) sendPull(
 	}
 	defer cancel()
 	done := func(bool) {}
-	if r.suspend > 0 {
+	if r.suspend > 0 || r.tap != nil {
 		ctx, done = c.hold(ctx, r.queue.BrokerName, addr, id)
 	}
 	resp, err := c.rpc.Call(ctx, addr, req)

@@ -18,7 +18,7 @@ import (
 // PullConsumerOptions configure a [PullConsumer]. Only Group must be set.
 type PullConsumerOptions struct {
 	Group string
-	// From is the start of a new consumer group, and in an assigned queue without an offset. Since is the time for FromTime.
+	// From is the start of a new consumer group. Since is the time for FromTime.
 	From  ConsumeFrom
 	Since time.Time
 	// PollBatch is the largest number of messages that Poll returns. Default 32.
@@ -29,8 +29,8 @@ type PullConsumerOptions struct {
 	// MaxCachedMessages pauses the pulls of a queue while so many of its messages wait for Poll, or 8 MiB of them, unpacked.
 	// Default 4096. All queues of a client share 64 MiB.
 	MaxCachedMessages int
-	// ManualCommit stores offsets only in Commit. Otherwise those of finished messages (see Poll) are stored every
-	// CommitInterval (5 s) and at Close.
+	// ManualCommit stores offsets only in Commit, the first positions too. Otherwise those of finished messages (see Poll) are
+	// stored every CommitInterval (5 s) and at Close.
 	ManualCommit   bool
 	CommitInterval time.Duration
 	// Allocate shares queues out among the members of the group, after Subscribe.
@@ -159,7 +159,8 @@ func (c *Client) NewPullConsumer(o PullConsumerOptions) (*PullConsumer, error) {
 var errMode = errors.New("a pull consumer either subscribes or is assigned queues, not both: make another one")
 
 // Assign makes the consumer read these queues and no others, even if other consumers read them too. Queues that it
-// already reads keep their position; new ones begin at the group's offset.
+// already reads keep their position; new ones begin at the group's offset. After an error for some queues it reads
+// the others, and another call adds the rest.
 func (p *PullConsumer) Assign(ctx context.Context, queues ...MessageQueue) error {
 	p.mu.Lock()
 	if len(p.subs) > 0 {
@@ -184,6 +185,12 @@ func (p *PullConsumer) Assign(ctx context.Context, queues ...MessageQueue) error
 		return err
 	}
 	defer p.balancing.leave()
+	_ = inParallel(ctx, queues, func(q MessageQueue) error { // none fails
+		if !p.opt.ManualCommit && p.starts.open(q.Topic) {
+			p.starts.fix(ctx, q.Topic)
+		}
+		return nil
+	})
 	return p.setQueues(ctx, queues, func(q MessageQueue) *subscription {
 		return newSubscription(q.Topic, Expression{}, time.Now())
 	})
@@ -539,7 +546,11 @@ func (p *PullConsumer) setQueues(
 
 // take begins to read queues. One whose start offset cannot be read does not keep the others from starting.
 func (p *PullConsumer) take(ctx context.Context, queues []MessageQueue, sub func(MessageQueue) *subscription) error {
-	return p.c.eachQueue(ctx, queues, func(ctx context.Context, q MessageQueue) error {
+	each := p.c.tryQueues
+	if len(p.subscriptions()) == 0 {
+		each = everyQueue // no rebalance follows an Assign
+	}
+	return each(ctx, queues, func(ctx context.Context, q MessageQueue) error {
 		start, stored, err := p.starts.at(ctx, q)
 		if err != nil {
 			return err

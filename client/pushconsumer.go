@@ -198,6 +198,7 @@ func (p *PushConsumer) Start(ctx context.Context) error {
 	defer cancel()
 	if err := cmp.Or(p.join(bounded), ctx.Err()); err != nil {
 		p.c.removeConsumer(p.opt.Group)
+		p.c.unregister(bounded, "", p.opt.Group) // or the other members leave queues to this one
 		p.mu.Lock()
 		p.started = time.Time{}
 		p.mu.Unlock()
@@ -454,6 +455,7 @@ func (p *PushConsumer) rebalance(ctx context.Context) (settled bool) {
 		p.release(func(q MessageQueue) bool {
 			return q.Topic == topic && !slices.Contains(want, q)
 		})
+		p.tasks.setQueues(topic, len(want))
 		if !p.claim(ctx, sub, want) {
 			settled = false
 		}
@@ -491,7 +493,7 @@ func (p *PushConsumer) ended(ctx context.Context, aq *assignedQueue) {
 	// Store the offset before the lock goes back, so that the next owner starts from it.
 	aq.pq.drop()
 	p.tasks.drop(aq)
-	if err := p.store.persist(ctx, true, q); ctx.Err() != nil {
+	if err := p.commitLast(ctx, q); ctx.Err() != nil {
 		return
 	} else if err != nil {
 		p.c.opt.Logger.Warn("offset of a queue given up not stored",
@@ -508,6 +510,14 @@ func (p *PushConsumer) ended(ctx context.Context, aq *assignedQueue) {
 		p.returnLocks(ctx, q)
 	}
 	p.rebalanceSoon()
+}
+
+// commitLast stores the final offset of a queue. It need not wait for other commits, since the offset no longer changes.
+func (p *PushConsumer) commitLast(ctx context.Context, q MessageQueue) error {
+	if offset, ok := p.store.noted(q); ok && p.opt.Model == Clustering {
+		return p.c.CommitOffset(ctx, p.opt.Group, q, offset)
+	}
+	return p.store.persist(ctx, true, q)
 }
 
 // returnLocks gives back the locks of queues, and those that could not be given back earlier. It skips queues that
@@ -553,7 +563,7 @@ func (p *PushConsumer) claim(ctx context.Context, sub *subscription, want []Mess
 		p.locking.Unlock()
 	}
 
-	err := p.c.eachQueue(ctx, mine, func(ctx context.Context, q MessageQueue) error {
+	err := p.c.tryQueues(ctx, mine, func(ctx context.Context, q MessageQueue) error {
 		start, _, err := p.starts.at(ctx, q)
 		if err == nil {
 			p.store.update(q, start, false)

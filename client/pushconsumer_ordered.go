@@ -14,6 +14,7 @@ import (
 // consumeInOrder gives the messages of one queue to the handler in order, while the queue is locked for this
 // client (ConsumeMessageOrderlyService).
 func (p *PushConsumer) consumeInOrder(ctx context.Context, aq *assignedQueue) {
+	all, topic := gate(p.slots), gate(p.tasks.slotsOf(aq.pq.queue.Topic))
 	for ctx.Err() == nil {
 		if !p.mayConsume(aq) {
 			sleep(ctx, lockDelay)
@@ -30,13 +31,15 @@ func (p *PushConsumer) consumeInOrder(ctx context.Context, aq *assignedQueue) {
 		}
 
 		// Each queue has its own goroutine, so the slots keep the number of running handlers within Concurrency.
-		select {
-		case p.slots <- struct{}{}:
-		case <-ctx.Done():
+		if topic.enter(ctx) != nil {
 			return
 		}
-		rest := p.consumeBatch(aq, msgs)
-		<-p.slots
+		var rest time.Duration
+		if all.enter(ctx) == nil {
+			rest = p.consumeBatch(aq, msgs)
+			all.leave()
+		}
+		topic.leave()
 		if rest > 0 {
 			sleep(ctx, rest)
 		}

@@ -26,9 +26,11 @@ type taskQueue struct {
 
 // turn is a node in the tree of consumer, topics and queues.
 type turn struct {
-	running int     // handlers
-	waiting []*turn // children that have tasks, the longest waiting first
-	tasks   []task  // of a queue
+	running int           // handlers
+	waiting []*turn       // children that have tasks, the longest waiting first
+	tasks   []task        // of a queue
+	queues  int           // of a topic
+	slots   chan struct{} // of a topic: one token for each ordered handler
 }
 
 func (t *taskQueue) init(batchSize int) {
@@ -48,15 +50,33 @@ func (t *taskQueue) share(handlers, topics int) {
 	t.ready.Broadcast()
 }
 
+// topic returns the node of a topic. The caller holds mu.
+func (t *taskQueue) topic(name string) *turn {
+	if t.topics[name] == nil {
+		t.topics[name] = &turn{slots: make(chan struct{}, t.perTopic)}
+	}
+	return t.topics[name]
+}
+
+// setQueues notes how many queues of a topic are assigned. Each of several leaves handlers to the others, as topics do.
+func (t *taskQueue) setQueues(topic string, n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.topic(topic).queues = n
+}
+
+// slotsOf returns the semaphore for the ordered handlers of a topic.
+func (t *taskQueue) slotsOf(topic string) chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.topic(topic).slots
+}
+
 // add queues any number of messages.
 func (t *taskQueue) add(x task) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	name := x.aq.pq.queue.Topic
-	if t.topics[name] == nil {
-		t.topics[name] = &turn{}
-	}
-	topic, queue := t.topics[name], &x.aq.turn
+	topic, queue := t.topic(x.aq.pq.queue.Topic), &x.aq.turn
 	if len(topic.waiting) == 0 {
 		t.root.waiting = append(t.root.waiting, topic)
 	}
@@ -117,10 +137,14 @@ func (t *taskQueue) takeFrom(topic *turn) task {
 
 // pick removes the waiting child with the fewest handlers, and counts one more for it. It returns nil if all have reached limit.
 func (n *turn) pick(limit int) *turn {
+	perQueue := limit - limit/10
 	best := -1
 	for i := 0; i < len(n.waiting) && limit > 0; i++ {
-		if n.waiting[i].running < limit {
-			best, limit = i, n.waiting[i].running
+		child := n.waiting[i]
+		// Only one queue of a topic can be at its limit.
+		capped := child.queues > 1 && len(child.waiting) == 1 && child.waiting[0].running >= perQueue
+		if child.running < limit && !capped {
+			best, limit = i, child.running
 		}
 	}
 	if best < 0 {

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/message"
+	"rmq/remoting/protocol"
 )
 
 const (
@@ -37,8 +39,8 @@ type starts struct {
 
 // origin is the state of a topic at the time of the subscription.
 type origin struct {
-	at      time.Time
-	settled time.Time // from then on a queue without an offset is new; zero while fix runs
+	at    time.Time
+	fixed bool
 	// first has the queues to which From applies, with their position or unfixed. It is nil if the route could not be read.
 	first map[MessageQueue]int64
 }
@@ -63,30 +65,31 @@ func (s *starts) open(topic string) bool {
 // A position that cannot be read now is searched by time later.
 func (s *starts) fix(ctx context.Context, topic string) {
 	var first map[MessageQueue]int64
-	var wait time.Duration
 	if r, err := s.c.route(ctx, topic); errors.Is(err, ErrNoRoute) {
 		first = map[MessageQueue]int64{}
 	} else if err == nil {
-		first, wait = s.positions(ctx, r.consume)
+		first = s.positions(ctx, r.consume)
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o := s.topics[topic]
 	o.first = first
-	o.settled = time.Now().Add(wait)
+	o.fixed = true
 }
 
-// positions returns origin.first, and the time until the topic has settled.
-func (s *starts) positions(ctx context.Context, queues []MessageQueue) (first map[MessageQueue]int64, wait time.Duration) {
+// positions returns origin.first.
+func (s *starts) positions(ctx context.Context, queues []MessageQueue) (first map[MessageQueue]int64) {
 	var mu sync.Mutex
-	var missing []MessageQueue
+	var missing, zeros []MessageQueue
 	first = map[MessageQueue]int64{}
 	for _, q := range queues {
 		first[q] = unfixed
 	}
 	resumed := false
-	readErr := s.c.eachQueue(ctx, queues, func(ctx context.Context, q MessageQueue) error {
+	reading, cancel := context.WithTimeout(ctx, s.c.opt.Timeout/2) // a broker that hangs must leave time for the second step
+	defer cancel()
+	readErr := s.c.tryQueues(reading, queues, func(ctx context.Context, q MessageQueue) error {
 		offset, err := s.store.read(ctx, q)
 		mu.Lock()
 		defer mu.Unlock()
@@ -96,16 +99,20 @@ func (s *starts) positions(ctx context.Context, queues []MessageQueue) (first ma
 		}
 		if err == nil {
 			first[q] = offset
-			resumed = resumed || offset > 0 || s.local // in a young queue a broker responds with 0 to any consumer group
+			resumed = resumed || offset > 0 || s.local
+			zeros = append(zeros, q)
 		}
 		return err
 	})
-	if resumed {
+	if resumed || len(zeros) < len(queues) && s.anyStored(ctx, zeros) {
 		clear(first)
-		return first, settleTime
+		if len(missing) > 0 && !s.local {
+			sleep(ctx, settleTime)
+		}
+		return first
 	}
 
-	err := s.c.eachQueue(ctx, missing, func(ctx context.Context, q MessageQueue) error {
+	err := s.c.tryQueues(ctx, missing, func(ctx context.Context, q MessageQueue) error {
 		offset, err := s.c.startOffset(ctx, s.group, q, s.from, s.since)
 		if err != nil {
 			return err
@@ -122,7 +129,26 @@ func (s *starts) positions(ctx context.Context, queues []MessageQueue) (first ma
 	if err = errors.Join(readErr, err); err != nil {
 		s.c.opt.Logger.Warn("first positions not stored yet", "group", s.group, "err", err)
 	}
-	return first, 0
+	return first
+}
+
+// anyStored reports whether the offset 0 of any of the queues is a stored one. In a young queue a broker responds with 0 to any
+// consumer group, unless the request forbids that. Apache's 4.9 does so regardless, even for a queue that does not exist.
+func (s *starts) anyStored(ctx context.Context, queues []MessageQueue) bool {
+	const noQueue = 1 << 20
+	var stored atomic.Bool
+	_ = s.c.tryQueues(ctx, queues, func(ctx context.Context, q MessageQueue) error { // none fails
+		query := func(id int32) error {
+			h := &protocol.QueryOffsetHeader{ConsumerGroup: s.group, Topic: q.Topic, QueueID: id, SetZeroIfNotFound: ptr(false)}
+			_, err := s.c.callReplica(ctx, q, protocol.RequestQueryConsumerOffset, h)
+			return err
+		}
+		if query(q.QueueID) == nil && hasCode(query(noQueue), protocol.ResponseQueryNotFound) {
+			stored.Store(true)
+		}
+		return nil
+	})
+	return stored.Load()
 }
 
 func (s *starts) keep(ctx context.Context, q MessageQueue, offset int64) error {
@@ -160,7 +186,7 @@ func (s *starts) choose(ctx context.Context, q MessageQueue) (int64, error) {
 
 	offset, known := o.first[q]
 	switch {
-	case o.settled.IsZero() || !s.local && time.Now().Before(o.settled):
+	case !o.fixed:
 		return 0, errSettling
 	case known && offset != unfixed:
 		return offset, nil

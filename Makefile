@@ -117,7 +117,7 @@ race: ## the tests of what has goroutines, under the race detector
 	$(RACE) $$($(GO) list ./internal/... | grep -v archtest) \
 		./message ./engine/... ./remoting ./namesrv ./broker/... ./proxy ./client ./replication/... ./test/e2e ./cmd/mqnamesrv ./bench ./bench/driver/...
 
-race-short: RACE_SKIP = |Model|Metamorphic|Kill|Random|Reopen|ReadsNothing|Chaos
+race-short: RACE_SKIP = |Model|Metamorphic|Kill|Random|Reopen|ReadsNothing|Misreads|Chaos
 race-short: ## the same without models and random runs, for what a broker is made of; what CI runs
 	$(RACE) ./engine ./engine/mappedfile ./remoting ./namesrv ./broker/... ./proxy ./client ./replication/...
 

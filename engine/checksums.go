@@ -27,7 +27,7 @@ var (
 // checkRecord verifies rec, which was parsed from b, the bytes at pos.
 func (l *CommitLog) checkRecord(b []byte, pos int64, rec *message.Record) error {
 	err := l.o.Framing.Check(b, pos, rec)
-	if err != nil || l.o.Replicas == nil || rec.HasChecksum() {
+	if err != nil || rec.HasChecksum() {
 		return err
 	}
 	c := &l.coverage

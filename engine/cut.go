@@ -22,8 +22,8 @@ import (
 // range before anything is appended. Segments of zeros after end stay as the next ones.
 func (s *Store) cut(end, tail int64, reason error) error {
 	tails, err := s.tailsAfter(end, tail)
-	// A store that does not heal cannot tell a torn end from an acknowledged one.
-	if err == nil && len(tails) > 0 && s.heal == nil && s.report.Adopted && s.o.Dropping != nil {
+	// Nothing shows whether another broker has acknowledged its torn end. An owner that wants errors decides.
+	if err == nil && len(tails) > 0 && !s.o.heals() && s.report.Dropped == nil && s.report.Adopted && s.o.Dropping != nil {
 		err = s.o.Dropping(Dropped{From: end, To: tails[len(tails)-1].to, Reason: reason})
 	}
 	if err == nil {
@@ -154,10 +154,10 @@ func (s *Store) lastNonZero(m *mappedfile.MappedFile, from, to int64) (int64, er
 	return last, nil
 }
 
-// readLeniently reads bytes that are about to be overwritten. A store that heals does not fail at a bad page there, see
+// readLeniently reads bytes that are about to be overwritten. It does not fail at a bad page there, see
 // readAround.
 func (s *Store) readLeniently(m *mappedfile.MappedFile, b []byte, pos int64) (badPage, err error) {
-	if _, err = m.ReadAt(b, pos); s.heal != nil && errors.Is(err, vfs.ErrIO) {
+	if _, err = m.ReadAt(b, pos); errors.Is(err, vfs.ErrIO) {
 		return readAround(m.File(), b, pos-m.Start())
 	}
 	return nil, err

@@ -46,6 +46,7 @@ func TestCutIsZeroed(t *testing.T) {
 		t.Run(fmt.Sprintf("%v known=%v", c.flush, c.known), func(t *testing.T) {
 			base := vfstest.NewHeap()
 			o := small(base, "/s")
+			o.Replicas = nil // corruption stays
 			o.Flush = c.flush
 			s := open(t, o)
 			for i := range 6 {
@@ -194,6 +195,7 @@ func TestTornRecordFollowed(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			base := vfstest.NewHeap()
 			o := small(base, "/s")
+			o.Replicas = nil // corruption stays
 			s := open(t, o)
 			ends := []int64{0}
 			for _, key := range []string{"first", "torn", "last"} {

@@ -62,6 +62,7 @@ func TestDamagedHead(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			heap := vfstest.NewHeap()
 			o := small(heap, "/s")
+			o.Replicas = nil // corruption stays
 			s := open(t, o)
 			m := message.Message{
 				Topic: c.topic, QueueID: 3, SysFlag: c.sysFlag, BornTimestamp: 1_700_000_000_000, BornHost: bornHost, StoreHost: storeHost,

@@ -307,6 +307,7 @@ func TestOpenOnFullDisk(t *testing.T) {
 	killed := base.KillImage()
 	require.NoError(t, s.Close())
 	for how, img := range map[string]*vfstest.Heap{"closed": base, "killed": killed} {
+		require.NoError(t, img.Remove(path.Join(storeDir, "rmq", "acked"))) // a start would reuse its page
 		u, err := img.Usage("/")
 		require.NoError(t, err)
 		img.SetCapacity(u.Total - u.Free)
@@ -384,6 +385,7 @@ func TestOldCopiesOfCuts(t *testing.T) {
 func TestDamageNamesTheWayOut(t *testing.T) {
 	base := vfstest.NewHeap()
 	o := tiny(base, engine.SyncFlush, engine.WritePwrite)
+	o.Replicas = nil // corruption stays
 	s := open(t, o)
 	h := bodies(900)
 	h.add(t, s, 60)

@@ -65,7 +65,7 @@ func newDispatcher(l *CommitLog, queues *queueTable, index *indexService) *Dispa
 		queues: queues,
 		index:  index,
 	}
-	d.reader = logReader{l: l, turn: d.applyBatch, siblings: d.addSiblings, checkFiles: l.o.Replicas != nil}
+	d.reader = logReader{l: l, turn: d.applyBatch, siblings: d.addSiblings, checkFiles: l.o.heals()}
 	l.dispatchedTime = &d.lastTime
 	l.pace.watches = &d.watches
 	return d

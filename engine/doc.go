@@ -64,7 +64,7 @@
 //	unmapper     ends the mappings that no reader uses
 //	keeper       state file and checkpoints
 //	cleaner      retention and disk levels
-//	healer       repairs the log, with Options.Replicas; so do the next four
+//	healer       repairs the log
 //	refetch      requests recent losses again
 //	dropped end  removes rmq/dropped when the log grows
 //	scrubber     reads all stored data

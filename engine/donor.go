@@ -37,7 +37,7 @@ func (r *repair) findSources(ctx context.Context) {
 		{logCopy: s.memoryCopy(), shared: r.limit},
 		{logCopy: s.diskCopy(), shared: r.limit},
 	}
-	for _, replica := range s.o.Replicas() {
+	for _, replica := range s.o.replicas() {
 		r.sources = append(r.sources, s.newDonor(ctx, replica))
 	}
 	if end := s.archiveEnd(); r.from < end {

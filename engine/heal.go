@@ -86,7 +86,7 @@ type repairJob struct {
 // Errors: [ErrRepairing] if a replica is unreachable or ctx ends first; the repair then goes on in the background. A
 // [CorruptionError] if the disk cannot read bytes that no replica has.
 func (s *Store) Repair(ctx context.Context, pos int64, n int) error {
-	if s.heal == nil {
+	if !s.o.heals() {
 		return nil
 	}
 	to := pos + int64(max(n, 1))
@@ -117,9 +117,7 @@ func (s *Store) repairRange(pos int64, n int) error {
 
 // Unrepaired returns the oldest corruption that waits for its repair, if there is any.
 func (s *Store) Unrepaired() (Corruption, bool) {
-	if s.heal == nil {
-		return Corruption{}, false
-	}
+
 	h := s.heal
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -200,6 +198,9 @@ func (h *healer) add(from, to int64) *repairJob {
 
 // await has the range repaired, and returns the result of the next attempt.
 func (h *healer) await(ctx context.Context, from, to int64, giveUp bool) error {
+	if !h.s.o.heals() {
+		return &CorruptionError{Path: h.s.segmentPath(from), Offset: from, What: "it stays without Options.Replicas"}
+	}
 	h.mu.Lock()
 	j := h.add(from, to)
 	if j == nil {
@@ -254,7 +255,7 @@ func (h *healer) attempt(ctx context.Context, j *repairJob) {
 	was.doubt.note(err)
 	path := h.s.segmentPath(was.from)
 	// A node with replicas gives a bad sector up, and until then its readers wait.
-	unreadable := isBadSector(err) && (lasted || len(h.s.o.Replicas()) == 0)
+	unreadable := isBadSector(err) && (lasted || len(h.s.o.replicas()) == 0)
 	switch {
 	case err == nil || errors.Is(err, ErrOffsetTooSmall):
 		err = nil
@@ -384,7 +385,7 @@ func (s *Store) walkSound(
 				continue
 			}
 		}
-		if err == nil || s.heal == nil || at == repaired || errors.Is(err, ErrOffsetTooSmall) {
+		if err == nil || at == repaired || errors.Is(err, ErrOffsetTooSmall) {
 			return at, err
 		}
 		// A read of the walk covers more than the frame at which it has stopped.
@@ -440,7 +441,7 @@ func (s *Store) walkReadable(
 ) (int64, error) {
 	for {
 		at, err := s.walkSound(ctx, r, pos, end, visit)
-		if s.heal == nil || !IsDamage(err) || !errors.Is(err, vfs.ErrIO) {
+		if !IsDamage(err) || !errors.Is(err, vfs.ErrIO) {
 			return at, err
 		}
 

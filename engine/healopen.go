@@ -69,7 +69,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 	// A power cut leaves holes among the writes that no sync has covered. Under sync flush such a hole may as well be a
 	// page that the disk has lost after the acknowledgement. A node with replicas allows for that, at the price of
 	// catching up. One without can only truncate, and must not report a loss after every power cut.
-	alone := len(s.o.Replicas()) == 0
+	alone := len(s.o.replicas()) == 0
 	powerCut := torn && s.report.Rebooted && (s.o.Flush == AsyncFlush || hasHole(file, pos, next, holeBytes))
 	expected := powerCut && (s.o.Flush == AsyncFlush || alone)
 	if torn && !follows || expected {
@@ -92,7 +92,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 			to:      to,
 			limit:   limit,
 			cause:   cause,
-			mayFill: follows && !torn,
+			mayFill: follows && !torn && s.o.heals(),
 			file:    s.fileCopy(),
 			lasted:  failing.hasLasted(),
 
@@ -168,7 +168,7 @@ func (r *repair) replicaReaches(end int64) bool {
 
 // asBadSector makes an I/O error of the recovery at pos a [CorruptionError], so that the refusal has the cure.
 func (s *Store) asBadSector(pos int64, err error) error {
-	if s.heal == nil || !errors.Is(err, vfs.ErrIO) || IsDamage(err) {
+	if !errors.Is(err, vfs.ErrIO) || IsDamage(err) {
 		return err
 	}
 	return &CorruptionError{Path: s.segmentPath(pos), Offset: pos, What: "the disk cannot read it", Err: err}
@@ -275,7 +275,7 @@ func (s *Store) reportDropped(d Dropped) error {
 		return nil
 	}
 	what := "the end of the log is damaged or missing and is truncated: this node catches up before it counts again"
-	if len(s.o.Replicas()) == 0 {
+	if len(s.o.replicas()) == 0 {
 		what = "the end of the log is damaged or missing and is truncated: the messages in this range are lost"
 		s.heal.losses.Add(1)
 		s.heal.lostBytes.Add(d.To - d.From)
@@ -307,9 +307,7 @@ func (s *Store) startHealer(ld *loaded, end int64) {
 	} else {
 		c.bare.Store(end)
 	}
-	if s.heal == nil {
-		return
-	}
+
 	if len(s.files.Files()) > 0 {
 		s.soundTail(end, s.first())
 	}

@@ -22,7 +22,7 @@ type keeper struct {
 	boot       string
 	checkpoint *checkpointFile
 	state      *stateFile
-	acked      *ackedFile // nil without Options.Replicas
+	acked      *ackedFile
 
 	mu      sync.Mutex // guards the fields below, and is held over their I/O
 	saved   storeState
@@ -74,10 +74,8 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 		return err
 	}
 
-	if s.heal != nil {
-		if k.acked, err = openAcked(&s.o, s.log); err != nil {
-			return err
-		}
+	if k.acked, err = openAcked(&s.o, s.log); err != nil {
+		return err
 	}
 
 	start, ok := s.files.Min()
@@ -259,9 +257,7 @@ func (k *keeper) saveState(clean bool) error {
 		return err
 	}
 	k.saved = st
-	if k.acked != nil {
-		k.acked.record(k.state.seq)
-	}
+	k.acked.record(k.state.seq)
 	return nil
 }
 

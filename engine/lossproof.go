@@ -110,7 +110,7 @@ func (r *repair) ownDoubt(pos int64) error {
 	case r.giveUp:
 	case r.unreadable != nil:
 		// A bad sector keeps the sound copies of its neighbours from being written, so a node with replicas gives it up.
-		if !r.lasted || !works || r.to-r.from > MaxReplicaRead || len(r.s.o.Replicas()) == 0 {
+		if !r.lasted || !works || r.to-r.from > MaxReplicaRead || len(r.s.o.replicas()) == 0 {
 			return r.unreadable
 		}
 	case !works && !r.lasted && !r.filesMissing:
@@ -202,7 +202,7 @@ func (s *Store) recordOutcome(slot queueSlot, pos int64) evidence.Outcome {
 
 // unlessUnsteady returns err, the failure of a read after a repair, if the record is gone. Readers skip it then.
 func (s *Store) unlessUnsteady(err error, slot queueSlot, pos int64) error {
-	if s.heal == nil || !isSuspect(err) || s.recordOutcome(slot, pos) == evidence.Gone {
+	if !s.o.heals() || !isSuspect(err) || s.recordOutcome(slot, pos) == evidence.Gone {
 		return err
 	}
 	return fmt.Errorf("%s at %d: %w: %w", s.segmentPath(pos), pos, ErrRepairing, errUnsteady)

@@ -21,6 +21,7 @@ func TestMend(t *testing.T) {
 	heap := vfstest.NewHeap()
 	faulty := vfstest.NewFaulty(heap)
 	o := small(faulty, "/s")
+	o.Replicas = nil // corruption stays
 	o.Flush, o.TailCache = SyncFlush, 1
 	s := open(t, o)
 	all := fill(t, s, 1, 200)

@@ -274,3 +274,14 @@ func (o *Options) bootID() string {
 
 // Mark is a position that only advances, for [Options.AckMarks]. The zero value is at 0. Advance moves it, Load reads it.
 type Mark = watermark.Mark
+
+// heals reports the policy for corrupt records: true repairs or fills them, false reports them and leaves them as they are.
+func (o *Options) heals() bool { return o.Replicas != nil }
+
+// replicas returns the other copies of the log.
+func (o *Options) replicas() []Replica {
+	if o.Replicas == nil {
+		return nil
+	}
+	return o.Replicas()
+}

@@ -34,7 +34,8 @@ const storeDir = "/store"
 // tiny are options under which a few dozen messages roll segments and queue files.
 func tiny(fsys vfs.FS, flush engine.FlushMode, write engine.WriteMode) engine.Options {
 	return engine.Options{
-		FS: fsys, Dir: storeDir, Flush: flush, Write: write,
+		Replicas: engine.NoReplicas,
+		FS:       fsys, Dir: storeDir, Flush: flush, Write: write,
 		SegmentBytes: 8 << 10, QueueFileBytes: 200, MaxHashSlots: 16, MaxIndexEntries: 32,
 		MaxMessageBytes: 2 << 10, MaxUnflushed: 64 << 10, MaxPending: 64 << 10, TailCache: 16 << 10,
 		FlushInterval: time.Millisecond, FlushThorough: 5 * time.Millisecond,

@@ -310,7 +310,7 @@ func (b *queueRebuild) withoutRecord(old format.CQEntry) (format.CQEntry, error)
 // skip an entry that is made up, and expiry would remove it.
 func (b *queueRebuild) mustNotGuess() bool {
 	s := b.s
-	if b.passed == nil || s.heal == nil || s.group == nil {
+	if b.passed == nil || !s.o.heals() || s.group == nil {
 		return false
 	}
 	return !b.locked || !s.fileCopy().showsData(s.first(), b.hole)

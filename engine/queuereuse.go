@@ -13,7 +13,7 @@ import (
 // again when it leads.
 func (s *Store) yieldLostOffsets(q *ConsumeQueue, pos int64, rec *message.Record) error {
 	offset := rec.QueueOffset
-	if s.heal == nil || pos < q.endPos() || offset < q.min() {
+	if pos < q.endPos() || offset < q.min() {
 		return nil
 	}
 	t := s.queues

@@ -39,7 +39,7 @@ type RecoveryReport struct {
 	CutRecords int64 // whole records among them, valid at their own offset
 	CutReason  string
 	Broken     []string // files with copies of the bytes that were cut
-	Dropped    *Dropped // set if what was cut, or is missing, may have been acknowledged; needs Options.Replicas
+	Dropped    *Dropped // set if what was cut, or is missing, may have been acknowledged
 
 	QueuesRebuilt bool // from the log, because they could not be trusted
 	IndexRebuilt  bool
@@ -76,7 +76,7 @@ func abortText() []byte {
 func (s *Store) load(ctx context.Context) (*loaded, error) {
 	o := &s.o
 	man, err := openManifest(o)
-	if man == nil && s.heal != nil {
+	if man == nil && o.heals() {
 		man, err = s.restoreManifest(err)
 	}
 	if err != nil {
@@ -88,7 +88,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	switch {
 	case err == nil:
 		ld.aborted = true
-	case errors.Is(err, vfs.ErrIO) && s.heal != nil:
+	case errors.Is(err, vfs.ErrIO):
 		ld.aborted = true
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
@@ -96,7 +96,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	// Each broker has a file named abort while it runs, and ours has a text that identifies it. No other broker opens a
 	// framed log.
 	foreignAbort := ld.aborted && !bytes.HasPrefix(abort, []byte("rmq ")) && o.Format == ""
-	if s.heal != nil && (err != nil || len(bytes.Trim(abort, "0123456789 \n")) > 0) {
+	if err != nil || len(bytes.Trim(abort, "0123456789 \n")) > 0 {
 		foreignAbort = false // it is corrupt: Apache's is empty, or has a process id
 	}
 	foreign := man == nil || foreignAbort
@@ -113,7 +113,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 		}
 	}
 	if st := ld.state; st != nil {
-		pageGone := s.heal != nil && page == format.CheckpointPage{} // no broker that has stored anything leaves that
+		pageGone := page == format.CheckpointPage{} // no broker that has stored anything leaves that
 		// If the checkpoint has neither of our checksums, another program has written it since, or it is corrupt. So its
 		// time must not make the scan begin later than ours would.
 		if st.CheckpointSum != pageSum && st.NextSum != pageSum && o.Format == "" && !pageGone {
@@ -132,7 +132,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 			return nil, err
 		}
 	}
-	if s.heal != nil && man != nil {
+	if man != nil {
 		if !o.Rebooted {
 			ld.acked = loadAcked(o, ld.state)
 		}
@@ -236,7 +236,7 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	if ld.state != nil {
 		s.begins.Store(ld.state.Start)
 	}
-	if s.heal != nil && len(s.o.Replicas()) > 0 && len(s.files.Files()) > 0 && !rep.Adopted {
+	if len(s.o.replicas()) > 0 && len(s.files.Files()) > 0 && !rep.Adopted {
 		from = s.soundTail(from, s.first())
 	}
 	found, err := s.scan(ctx, ld, from)
@@ -382,8 +382,8 @@ func (s *Store) scanStart(ctx context.Context, ld *loaded) (int64, error) {
 		empty := ld.state.Flushed <= ld.state.Start
 		outside := ld.state.Flushed > high || ld.state.Flushed < low
 		// The scan deals with a lost end, if a replica can have it.
-		replicated := s.heal != nil && len(s.o.Replicas()) > 0
-		stale := s.heal != nil && ld.state.Flushed < low
+		replicated := len(s.o.replicas()) > 0
+		stale := ld.state.Flushed < low
 		if !empty && outside && !replicated && !stale {
 			return 0, &CorruptionError{
 				Path:   s.o.CommitLogDir,
@@ -610,7 +610,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	covered := ld.state != nil && ld.state.Bare != nil && *ld.state.Bare < pos // the record before has a checksum
 	visit := func(at int64, r *message.Record) bool {
 		has := r.HasChecksum()
-		if s.heal != nil && s.log.units == nil && covered && !has && s.lostChecksum(s.fileCopy(), at, r) {
+		if s.log.units == nil && covered && !has && s.lostChecksum(s.fileCopy(), at, r) {
 			tornErr = errChecksumGone
 			return false
 		}
@@ -646,7 +646,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 		end, reason = s.log.walk(reader, from, high, true, visit)
 		end = reader.unit.whole(end)
 		s.disp.applyBatch()
-		if s.heal == nil || s.disp.err != nil || ctx.Err() != nil {
+		if s.disp.err != nil || ctx.Err() != nil {
 			break
 		}
 		if errors.Is(tornErr, ErrTorn) || errors.Is(tornErr, errChecksumGone) {
@@ -674,7 +674,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 		reason = tornErr
 	}
 	// A read error is not the end of the log: nothing may be cut because it could not be read.
-	if errors.As(reason, new(*FileError)) && s.report.Dropped == nil && (s.heal == nil || !ld.closedAt(end)) {
+	if errors.As(reason, new(*FileError)) && s.report.Dropped == nil && !ld.closedAt(end) {
 		return found, s.asBadSector(end, reason)
 	}
 

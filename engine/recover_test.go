@@ -226,6 +226,7 @@ func TestAlienRecords(t *testing.T) {
 func TestAlienRecordUnderReaders(t *testing.T) {
 	base := vfstest.NewHeap()
 	o := small(base, "/s")
+	o.Replicas = nil // corruption stays
 	s := open(t, o)
 	rec := record("T", 0, []byte("one"), "k")
 	var res []Result

@@ -37,9 +37,7 @@ func (l *CommitLog) isFilled(frame []byte, pos int64) bool {
 // from time to time. Call it when an [Archive] has become readable, so that no reader skips them first.
 func (s *Store) Refetch(ctx context.Context) (err error) {
 	h := s.heal
-	if h == nil {
-		return nil
-	}
+
 	h.mu.Lock()
 	filled := slices.Clone(h.filled)
 	h.mu.Unlock()
@@ -94,7 +92,7 @@ func (h *healer) refetch(ctx context.Context, from int64) (int64, error) {
 	}
 	defer h.endTurn()
 	r := &refetch{repair: repair{s: s, from: from, cuts: l.cuts.Load(), limit: s.Dispatched(), file: s.fileCopy()}}
-	if !r.measure() || len(s.o.Replicas()) == 0 && from >= s.archiveEnd() {
+	if !r.measure() || !s.o.heals() || len(s.o.replicas()) == 0 && from >= s.archiveEnd() {
 		return r.to, nil
 	}
 	// Reads from the tail cache are not verified, so they would return the fillers in place of the records.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"path"
 	"sync"
@@ -19,8 +18,8 @@ import (
 	"rmq/message"
 )
 
-// ScrubOptions configure the scrubber, which reads all stored data in the background and repairs what is corrupt. It
-// needs Options.Replicas.
+// ScrubOptions configure the scrubber, which reads all stored data in the background and repairs what is corrupt. Without
+// Options.Replicas it only reports corrupt records.
 type ScrubOptions struct {
 	// Enabled runs a cycle after each start and then regularly. Without it only [Store.Scrub] starts one.
 	Enabled bool
@@ -107,12 +106,7 @@ func (sc *scrubber) path() string {
 
 // Scrub starts a cycle now. If one is under way, another follows it. It does not wait; see [Store.ScrubStatus]. With
 // acceptLoss that cycle gives up records that wait for an unreachable replica, or that the disk cannot read.
-//
-// Errors: [ErrUnsupported] without Options.Replicas.
 func (s *Store) Scrub(acceptLoss bool) error {
-	if s.scrub == nil {
-		return fmt.Errorf("a store without Options.Replicas has no scrubber: %w", ErrUnsupported)
-	}
 	if acceptLoss {
 		s.scrub.giveUpNext.Store(true)
 		s.heal.giveUpWaiting()
@@ -123,9 +117,6 @@ func (s *Store) Scrub(acceptLoss bool) error {
 
 // ScrubStatus returns the progress and the last result of the scrubber.
 func (s *Store) ScrubStatus() ScrubStatus {
-	if s.scrub == nil {
-		return ScrubStatus{}
-	}
 	st := s.scrub.change(func(*ScrubStatus) {})
 	st.BytesPerSecond = s.scrub.rate()
 	return st

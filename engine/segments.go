@@ -41,7 +41,7 @@ func (s *Store) restoreSegments(ld *loaded) (missing [][2]int64, err error) {
 	default:
 		first = starts[0]
 	}
-	if len(o.Replicas()) == 0 {
+	if len(o.replicas()) == 0 {
 		if first < starts[0] {
 			s.heal.lost(first, starts[0], nil, nil, errOldestGone)
 		}
@@ -159,9 +159,7 @@ func (s *Store) restoreName(m *mappedfile.MappedFile) error {
 
 // restoreNames is restoreName for the segments from pos on.
 func (s *Store) restoreNames(pos int64) {
-	if s.heal == nil {
-		return
-	}
+
 	for m := s.files.Find(max(pos, s.Min())); m != nil; m = s.files.Find(m.End()) {
 		if err := s.restoreName(m); err != nil && s.heal.logged.Due(m.Path()) {
 			s.o.Logger.Error("a segment is missing from its directory: the next start lacks its messages", "err", err)

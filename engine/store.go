@@ -20,10 +20,6 @@ import (
 )
 
 // Store is one open store directory. All methods are safe for concurrent use.
-//
-// Its goroutines are the writer, the flusher (async flush) or syncer (sync aside), the dispatcher, the allocator, the
-// keeper (state and checkpoints), the cleaner (retention), standstill and touch (a disk that hangs), acks (with
-// Options.AckMarks), and healer, scrubber and acked (with Options.Replicas). Close ends them in the order that a clean stop needs.
 type Store struct {
 	o          Options
 	lock       io.Closer
@@ -34,8 +30,8 @@ type Store struct {
 	index      *indexService // nil when disabled
 	disp       *Dispatcher
 	keeper     *keeper
-	heal       *healer   // nil without Options.Replicas
-	scrub      *scrubber // nil without Options.Replicas
+	heal       *healer
+	scrub      *scrubber
 	sums       logSums
 	overwrites atomic.Int64 // changes with each repair
 	begins     atomic.Int64 // the log has no frame before it
@@ -123,10 +119,8 @@ func openQuiet(ctx context.Context, o Options) (*Store, error) {
 	s := &Store{o: o, asked: make(chan struct{}, 1)}
 	s.sums.s = s
 	s.mapped.Acquire = s.acquireSegment
-	if o.Replicas != nil {
-		s.scrub = newScrubber(s)
-		s.heal = newHealer(s)
-	}
+	s.scrub = newScrubber(s)
+	s.heal = newHealer(s)
 	lock, err := acquireLocks(o.FS, o.Dir, o.CommitLogDir, o.QueueDir)
 	if err != nil {
 		return nil, err
@@ -278,14 +272,14 @@ func (s *Store) start() {
 	s.disp.trouble = func(err error) {
 		s.refuseAppends(refusedDispatch, s.o.spaceFor(err))
 	}
-	if s.heal != nil {
+	if s.o.heals() {
 		s.disp.repair = s.Repair
-		s.group.Go("healer", s.heal.run)
-		s.group.Go("refetch", s.heal.runRefetch)
-		s.group.Go("dropped end", s.withdrawDropped)
-		s.group.Go("scrubber", s.scrub.run)
-		s.group.Go("acked", s.keeper.acked.run)
 	}
+	s.group.Go("healer", s.heal.run)
+	s.group.Go("refetch", s.heal.runRefetch)
+	s.group.Go("dropped end", s.withdrawDropped)
+	s.group.Go("scrubber", s.scrub.run)
+	s.group.Go("acked", s.keeper.acked.run)
 	if !s.o.DispatchDisabled {
 		s.group.Go("dispatcher", s.disp.run)
 	}
@@ -585,10 +579,9 @@ func (s *Store) Stats() Stats {
 		MappedBytes:        s.mapped.Bytes(),
 		TailCacheBytes:     l.chunks.bytes(),
 	}
-	if h := s.heal; h != nil {
-		st.Repairs, st.RepairedBytes = h.repairs.Load(), h.repairedBytes.Load()
-		st.Losses, st.LostBytes = h.losses.Load(), h.lostBytes.Load()
-	}
+	h := s.heal
+	st.Repairs, st.RepairedBytes = h.repairs.Load(), h.repairedBytes.Load()
+	st.Losses, st.LostBytes = h.losses.Load(), h.lostBytes.Load()
 	if s.index != nil {
 		st.IndexRebuilds = s.index.rebuilds.Load()
 	}

@@ -289,7 +289,7 @@ func (l *CommitLog) walk(
 
 		// A blank fills the rest of the segment. The walk steps over it only if all of that is below end.
 		if kind == FrameBlank {
-			if check && l.o.Replicas != nil && pos+int64(n) != segmentEnd {
+			if check && pos+int64(n) != segmentEnd {
 				return pos, errBlankSize
 			}
 			if segmentEnd > end {

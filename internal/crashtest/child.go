@@ -36,6 +36,7 @@ func (c Config) Options() engine.Options {
 		Dir:              c.Dir,
 		Flush:            c.Flush,
 		Write:            c.Write,
+		Replicas:         engine.NoReplicas,
 		SegmentBytes:     1 << 20,
 		QueueFileBytes:   20_000,
 		MaxHashSlots:     1 << 10,

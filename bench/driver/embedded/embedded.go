@@ -54,6 +54,8 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (bench.Session, error)
 		Read:         read,
 		SegmentBytes: c.SegmentBytes,
 		Events:       listener(c.Event),
+		Replicas:     engine.NoReplicas,
+		Scrub:        engine.ScrubOptions{Enabled: true}, // as in a broker
 	}
 	// On a disk that is nearly full, retention would remove messages before they are read back.
 	o.Retention.Disabled = true

@@ -7,13 +7,15 @@ import (
 	"sync/atomic"
 
 	"rmq/internal/binenc"
+	"rmq/internal/watermark"
 	"rmq/message"
 )
 
 // coverage knows which records have no checksum over the whole of them: those of Apache and of earlier releases.
 type coverage struct {
 	// bare is the end of the newest such record that was dispatched. A later record that seems to have none has lost it.
-	bare atomic.Int64
+	bare       atomic.Int64
+	dispatched *watermark.Mark
 	// wanted has, by position, a verdict on such a record that other evidence shows to be corrupt.
 	wanted    sync.Map
 	hasWanted atomic.Bool
@@ -25,13 +27,13 @@ var (
 )
 
 // checkRecord verifies rec, which was parsed from b, the bytes at pos.
-func (l *CommitLog) checkRecord(b []byte, pos int64, rec *message.Record) error {
-	err := l.o.Framing.Check(b, pos, rec)
+func (l *logFormat) checkRecord(b []byte, pos int64, rec *message.Record) error {
+	err := l.framing.Check(b, pos, rec)
 	if err != nil || rec.HasChecksum() {
 		return err
 	}
-	c := &l.coverage
-	if pos >= c.bare.Load() && pos < l.dispatched.Load() && !rec.IsFiller() {
+	c := l.coverage
+	if pos >= c.bare.Load() && pos < c.dispatched.Load() && !rec.IsFiller() {
 		return errChecksumGone
 	}
 	if c.hasWanted.Load() && !rec.IsFiller() {

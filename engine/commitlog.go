@@ -17,7 +17,6 @@ import (
 )
 
 const (
-	blankBytes   = 8                // bytes that a record must leave free after it in its segment
 	writebackGap = 8 << 20          // written bytes after which write-back is started
 	stallNotice  = time.Millisecond // a longer wait for room counts as a stall
 )
@@ -29,11 +28,10 @@ const (
 // gathered records with one call, syncs them under sync flush, and releases the acks. That goroutine is the writer, or
 // a blocking Append that finds writeMu free (logwriter.go).
 type CommitLog struct {
-	coverage coverage
+	logFormat
 
 	o      *Options
 	tuned  atomic.Pointer[Options] // o with the changes of Tune
-	units  Units                   // nil: records are not grouped into units
 	files  *mappedfile.MappedFileQueue
 	mapped *logmap.Cache
 	alloc  *mappedfile.Allocator
@@ -49,7 +47,6 @@ type CommitLog struct {
 
 	tail    atomic.Int64 // appended; changes under mu
 	confirm atomic.Int64 // the ceiling of visible; see Store.SetConfirm
-	cuts    atomic.Int64 // counts truncations: bytes read before one may have been replaced
 
 	mu       sync.Mutex // the append lock
 	cur      *chunk     // takes the next record; nil: a new chunk does
@@ -109,7 +106,7 @@ func newCommitLog(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.
 	l.acks.marks = o.AckMarks
 	l.acks.verdict = o.Verdict
 	l.acks.blocked = make(chan struct{}, 1)
-	l.units, _ = o.Framing.(Units)
+	l.logFormat = newFormat(o.Framing, o.SegmentBytes, &l.dispatched)
 	l.delays, _ = message.ParseDelayLevels(o.MessageDelay) // Validate has checked it
 	l.confirm.Store(math.MaxInt64)
 	l.tuned.Store(o)
@@ -612,7 +609,7 @@ func (l *CommitLog) adopt(tail int64) error {
 	// The walk may read files, so it runs without the append lock.
 	cuts := l.cuts.Load()
 	from := l.dispatched.Load()
-	reader := &logReader{l: l}
+	reader := l.reader()
 	defer reader.close()
 
 	next := map[*ConsumeQueue]int64{}
@@ -627,7 +624,7 @@ func (l *CommitLog) adopt(tail int64) error {
 		}
 		return true
 	}
-	end, err := l.walk(reader, from, tail, false, note)
+	end, err := reader.walk(from, tail, false, note)
 	if err == nil && end < tail {
 		err = message.ErrShort // inside a blank
 	}

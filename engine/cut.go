@@ -15,7 +15,6 @@ import (
 	"rmq/engine/mappedfile"
 	"rmq/internal/evidence"
 	"rmq/internal/vfs"
-	"rmq/message"
 )
 
 // cut removes the bytes after end from the log. It saves them in broken/, then zeroes and syncs their
@@ -71,7 +70,7 @@ func (s *Store) tailReach() int64 {
 	if s.report.Adopted || s.report.Rebooted || s.report.Dropped != nil {
 		return s.o.SegmentBytes
 	}
-	return min(s.o.SegmentBytes, s.o.MaxPending+readAhead)
+	return min(s.o.SegmentBytes, s.o.MaxPending+maxRead)
 }
 
 // keepAside copies the tails into broken/. If it fails it leaves no copy.
@@ -240,46 +239,11 @@ func (s *Store) copyAside(prefix string, m *mappedfile.MappedFile, from, to int6
 	return name, nil
 }
 
-// recordMagics are the values of bytes 4 to 8 of a record.
-var recordMagics = [][]byte{
-	{0xDA, 0xA3, 0x20, 0xA7},
-	{0xDA, 0xA3, 0x20, 0xAB},
-}
-
 // countRecords counts the records in [from, to) that are valid at their own offset.
 func (s *Store) countRecords(m *mappedfile.MappedFile, from, to int64) int64 {
 	b := make([]byte, min(to, m.End())-from)
 	if _, err := m.ReadAt(b, from); err != nil {
 		return 0
 	}
-	return s.countSound(b, from)
-}
-
-// countSound is countRecords for b, the bytes at from.
-func (s *Store) countSound(b []byte, from int64) (n int64) {
-	var r message.Record
-	for i := 0; i+8 < len(b); {
-		word := b[i+4 : i+8]
-		if bytes.Equal(word, recordMagics[0]) || bytes.Equal(word, recordMagics[1]) {
-			pos := from + int64(i)
-			size, kind, err := s.o.Framing.Next(b[i:], pos, &r)
-			isRecord := err == nil && kind == FrameRecord
-			valid := isRecord && s.o.Framing.Check(b[i:i+size], pos, &r) == nil
-			if valid && !Torn(&r) {
-				n++
-				i += size
-				continue
-			}
-		}
-
-		// No valid record begins at i. The next one can only begin 4 bytes before a magic.
-		next := len(b)
-		for _, magic := range recordMagics {
-			if k := bytes.Index(b[i+5:], magic); k >= 0 {
-				next = min(next, i+5+k-4)
-			}
-		}
-		i = max(next, i+1)
-	}
-	return n
+	return s.log.countSound(b, from)
 }

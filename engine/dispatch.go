@@ -19,7 +19,7 @@ type Dispatcher struct {
 	l      *CommitLog
 	queues *queueTable
 	index  *indexService // nil when disabled
-	reader logReader
+	reader *logReader
 	// lastTime is the store time of the newest dispatched record.
 	lastTime atomic.Int64
 	fillers  atomic.Int64
@@ -65,7 +65,10 @@ func newDispatcher(l *CommitLog, queues *queueTable, index *indexService) *Dispa
 		queues: queues,
 		index:  index,
 	}
-	d.reader = logReader{l: l, turn: d.applyBatch, siblings: d.addSiblings, checkFiles: l.o.heals()}
+	d.reader = l.reader()
+	d.reader.turn = d.applyBatch
+	d.reader.siblings = d.addSiblings
+	d.reader.checkFiles = l.o.heals()
 	l.dispatchedTime = &d.lastTime
 	l.pace.watches = &d.watches
 	return d
@@ -139,9 +142,9 @@ func (d *Dispatcher) runForward(ctx, forward context.Context) {
 // awaitRepair has the log repaired where dispatch has stopped. It returns false if ctx has ended.
 func (d *Dispatcher) awaitRepair(ctx context.Context) bool {
 	pos := d.l.dispatched.Load()
-	err := d.repair(ctx, pos, readAhead)
+	err := d.repair(ctx, pos, maxRead)
 	d.turn.Lock()
-	d.reader.n = 0 // its buffer has the corrupt bytes
+	d.reader.forget() // its buffer has the corrupt bytes
 	d.turn.Unlock()
 	if err != nil || pos == d.stuck {
 		return run.Sleep(ctx, repairPause, nil)
@@ -174,7 +177,7 @@ func (d *Dispatcher) advance(pos, end int64) error {
 			d.add(at, r)
 			return d.err == nil
 		}
-		at, err := d.l.walk(&d.reader, pos, end, false, visit)
+		at, err := d.reader.walk(pos, end, false, visit)
 		d.applyBatch()
 		if d.err != nil {
 			return d.err
@@ -356,4 +359,37 @@ func (d *Dispatcher) enqueue(it *dispatchItem) *ConsumeQueue {
 		d.err = q.putAfterGap(r.QueueOffset, it.pos, r.Size, it.tags)
 	}
 	return q
+}
+
+// tagsCode returns the third field of a record's queue entry: the hash of its tag, or, in the topics
+// of delayed and timed messages, the time at which it is due.
+func (l *CommitLog) tagsCode(r *message.Record) int64 {
+	return l.codeOfTags(r, r.Properties.Get(message.PropTags))
+}
+
+// codeOfTags is tagsCode for a caller that has found the tags of r.
+func (l *CommitLog) codeOfTags(r *message.Record, tags []byte) int64 {
+	switch string(r.Topic) {
+	case message.TopicSchedule:
+		if level := r.Properties.DelayLevel(); level > 0 {
+			return r.StoreTimestamp + l.delays.Millis(level)
+		}
+	case message.TopicTimer:
+		if tag := r.Properties.TimerTag(); tag != 0 {
+			return tag
+		}
+	}
+	if len(tags) > 0 {
+		return message.TagHash(tags)
+	}
+	return 0
+}
+
+// queueEntry is the consume-queue entry of the record at pos.
+func (l *CommitLog) queueEntry(pos int64, r *message.Record) format.CQEntry {
+	return format.CQEntry{
+		Offset:   pos,
+		Size:     r.Size,
+		TagsHash: l.tagsCode(r),
+	}
 }

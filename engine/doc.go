@@ -21,7 +21,7 @@
 //	recycle                           the page cache behind it
 //	logwriter writemode               from that memory to the disk: writes, syncs, write-back
 //	frame raw                         frames of several records; for replication: verbatim writes, truncation, reset
-//	walk logcursor dispatch*          stepping through records; feeding queues and index
+//	walk cursor dispatch*             stepping through records; feeding queues and index
 //	consumequeue queuetable queue*    one queue; all queues; their checkpoints, journal, truncation and expiry
 //	removebefore                      removing the messages of deleted topics, alike on all copies of a log
 //	indexfile indexservice index*     one index file; all of them; their checksums and repair
@@ -31,11 +31,12 @@
 //	repair combine fill               from which copy; from parts of several; what replaces a loss
 //	refetch                           taking lost records back
 //	donor lossproof                   reading a replica for a repair; the evidence that records are gone
-//	replica logcopy verifier          other copies of the log; reading and verifying any copy; verifying a stream
+//	replica scanner verifier          other copies of the log; reading and verifying any copy; verifying a stream
 //	scrub sums checksums              the scrubber; checksums of records that have none
 //	acked segments ownfiles           how far the log was acknowledged; missing segments; corrupt small files
 //	read queueread watch              reads by position, key, time and queue offset; waiting for arrivals
 //	readmapped readrun                records in files: through a mapping (internal/logmap); by pread
+//	framing logformat sources         the frames of a log; the copies of this node
 //	archive                           a copy of the older log outside the store
 //	storetime                         store times that are ahead of the clock
 //	cleaner passed standstill         retention and disk levels; a clock that jumps; a disk that hangs

@@ -11,7 +11,7 @@ import (
 
 // donor is a copy from which a repair may take frames.
 type donor struct {
-	*logCopy
+	*scanner
 	shared int64 // its history is known to be ours up to here
 
 	replica  Replica // nil for the copies of this node
@@ -34,8 +34,8 @@ const (
 func (r *repair) findSources(ctx context.Context) {
 	s := r.s
 	r.sources = []*donor{
-		{logCopy: s.memoryCopy(), shared: r.limit},
-		{logCopy: s.diskCopy(), shared: r.limit},
+		{scanner: s.log.memoryCopy(), shared: r.limit},
+		{scanner: s.log.diskCopy(), shared: r.limit},
 	}
 	for _, replica := range s.o.replicas() {
 		r.sources = append(r.sources, s.newDonor(ctx, replica))
@@ -51,7 +51,7 @@ func (r *repair) findSources(ctx context.Context) {
 
 // compareHistories finds out how far each replica has our history.
 func (r *repair) compareHistories() {
-	anchors := r.anchors(r.sources[0].logCopy)
+	anchors := r.anchors(r.sources[0].scanner)
 	for _, src := range r.sources[ownSources:] {
 		for _, a := range anchors {
 			if !src.archive && bytes.HasPrefix(src.bytes(a.pos, len(a.head), r.limit), a.head) {
@@ -69,15 +69,15 @@ func (r *repair) compareHistories() {
 
 // newDonor returns the copy of a replica.
 func (s *Store) newDonor(ctx context.Context, replica Replica) *donor {
-	d := &donor{logCopy: &logCopy{l: s.log, name: replica.Name()}, replica: replica}
-	d.read = func(pos int64, b []byte) error {
+	d := &donor{scanner: s.log.scan(origin{name: replica.Name()}), replica: replica}
+	d.read = func(pos int64, b []byte) (int, error) {
 		for part := range slices.Chunk(b, MaxReplicaRead) {
 			if err := d.readAround(ctx, pos, part); err != nil {
-				return fmt.Errorf("%s: %w", d.name, err)
+				return 0, fmt.Errorf("%s: %w", d.name, err)
 			}
 			pos += int64(len(part))
 		}
-		return nil
+		return 0, nil
 	}
 	return d
 }
@@ -86,7 +86,7 @@ func (s *Store) newDonor(ctx context.Context, replica Replica) *donor {
 // found: the records next to it may be those that this node lacks.
 func (d *donor) readAround(ctx context.Context, pos int64, b []byte) error {
 	end := pos + int64(len(b))
-	first := d.pageOf(pos)
+	first := pos - pos%pageBytes
 	pages := (end - first + pageBytes - 1) / pageBytes
 	if !d.cannotRead(pos, end) {
 		err := d.request(ctx, pos, b)
@@ -131,11 +131,6 @@ func (d *donor) request(ctx context.Context, pos int64, b []byte) error {
 	return nil
 }
 
-// pageOf returns the start of the page of pos. Pages are counted from the start of their segment.
-func (d *donor) pageOf(pos int64) int64 {
-	return pos - pos%d.l.o.SegmentBytes%pageBytes
-}
-
 // cannotRead reports whether a bad page of the replica overlaps [from, to).
 func (d *donor) cannotRead(from, to int64) bool {
 	return slices.ContainsFunc(d.badPages, func(page int64) bool { return page < to && from < page+pageBytes })
@@ -165,9 +160,9 @@ type anchor struct {
 }
 
 // anchors returns frames after the hole, some of them far apart, since a replica may have corruption nearby too.
-func (r *repair) anchors(memory *logCopy) (found []anchor) {
+func (r *repair) anchors(memory *scanner) (found []anchor) {
 	l := r.s.log
-	add := func(c *logCopy, from int64) {
+	add := func(c *scanner, from int64) {
 		pos, ok := c.nextSound(from, min(from+MaxReplicaRead, r.limit), r.limit)
 		if !ok {
 			return

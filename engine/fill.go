@@ -43,7 +43,7 @@ func (Plain) Fill(h Hole) error {
 // EndsFilled reports whether a frame ends at to, and fillers overlap [from, to), which is within one segment. Another
 // copy of the log may still have the records there.
 func (s *Store) EndsFilled(from, to int64) (filled bool) {
-	c := s.fileCopy()
+	c := s.log.fileCopy()
 	at := c.frameBefore(from, s.first(), to)
 	for at < to {
 		f, err := c.frameAt(at, to)
@@ -60,7 +60,7 @@ func (s *Store) EndsFilled(from, to int64) (filled bool) {
 const maxNamed = 8
 
 // describeLoss names the messages in [from, to) of c, as far as their corrupt bytes allow.
-func (s *Store) describeLoss(c *logCopy, from, to int64) (names []string) {
+func (s *Store) describeLoss(c *scanner, from, to int64) (names []string) {
 	b := c.bytes(from, int(min(to-from, MaxReplicaRead)), to)
 	var rec message.Record
 	for i := 0; i < len(b) && len(names) < maxNamed; i++ {

@@ -100,7 +100,7 @@ func (s *Store) Repair(ctx context.Context, pos int64, n int) error {
 		return err
 	}
 
-	c := s.fileCopy()
+	c := s.log.fileCopy()
 	_, err := c.verify(c.frameBefore(pos, s.first(), limit), to, limit)
 	if err == nil || errors.Is(err, ErrOffsetTooSmall) {
 		return nil
@@ -303,7 +303,7 @@ func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
 		return err
 	}
 
-	file := s.fileCopy()
+	file := s.log.fileCopy()
 	for repaired := int64(-1); ctx.Err() == nil; {
 		var cause error
 		pos, cause = file.verify(pos, to, limit)
@@ -321,7 +321,7 @@ func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
 			return fmt.Errorf("the repaired bytes at %d read back wrong: %w", pos, cause)
 		}
 
-		next, _ := file.nextSound(file.afterCorrupt(pos, limit), limit, limit)
+		next := file.resume(pos, limit)
 		r := &repair{
 			s:       s,
 			from:    pos,
@@ -378,7 +378,7 @@ func (s *Store) walkSound(
 		return rec.IsFiller() || visit(at, rec)
 	}
 	for repaired := int64(-1); ; {
-		at, err := s.log.walk(r, pos, end, true, visitReal)
+		at, err := r.walk(pos, end, true, visitReal)
 		if err != nil && at == repaired {
 			if next, ok := s.afterFiller(at, end); ok {
 				pos = next
@@ -391,7 +391,7 @@ func (s *Store) walkSound(
 		// A read of the walk covers more than the frame at which it has stopped.
 		n := 1
 		if errors.As(err, new(*FileError)) {
-			n = int(min(end-at, readAhead))
+			n = int(min(end-at, maxRead))
 		}
 		soon, cancel := context.WithTimeout(ctx, readerPatience)
 		err = s.Repair(soon, at, n)
@@ -399,7 +399,7 @@ func (s *Store) walkSound(
 		if err != nil {
 			return at, err
 		}
-		r.n = 0
+		r.forget()
 		pos, repaired = at, at
 	}
 }
@@ -407,7 +407,7 @@ func (s *Store) walkSound(
 // afterFiller returns where a walk goes on that was to begin at pos, inside a sound frame: a record began there before
 // fillers replaced it. It returns false if pos is inside a message.
 func (s *Store) afterFiller(pos, end int64) (next int64, ok bool) {
-	c := s.fileCopy()
+	c := s.log.fileCopy()
 	for at := c.frameBefore(pos, s.first(), end); at < pos; at = next {
 		f, err := c.frameAt(at, end)
 		if err != nil {
@@ -446,7 +446,7 @@ func (s *Store) walkReadable(
 		}
 
 		// The walk reads ahead, so it has stopped before the sector. This copy reads around it.
-		file := s.fileCopy()
+		file := s.log.fileCopy()
 		for pos = at; pos < end; {
 			frame, bad := file.frameAt(pos, end)
 			if bad != nil {
@@ -464,8 +464,8 @@ func (s *Store) walkReadable(
 		if pos >= end {
 			return pos, nil
 		}
-		next, _ := file.nextSound(file.afterCorrupt(pos, end), end, end)
-		if file.err != nil || next-pos > MaxReplicaRead || !s.fileCopy().showsData(s.first(), next) {
+		next := file.resume(pos, end)
+		if file.err != nil || next-pos > MaxReplicaRead || !s.log.fileCopy().showsData(s.first(), next) {
 			return pos, err // more than a few sectors: the disk may come back
 		}
 		if mayPass != nil && !mayPass(pos, next) {
@@ -473,4 +473,14 @@ func (s *Store) walkReadable(
 		}
 		pos = next
 	}
+}
+
+// cursor returns a cursor over the files of the log.
+func (s *Store) cursor() *logCursor {
+	c := &logCursor{scanner: s.log.fileCopy()}
+	c.bounds = func() (low, first, high int64) { return s.Min(), s.first(), s.files.Next() }
+	if s.o.heals() && s.group != nil {
+		c.mend = func(pos int64) error { return s.repairRange(pos, 1) }
+	}
+	return c
 }

@@ -50,7 +50,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 	if sound, err := s.misread(pos, promised, cause); sound || err != nil {
 		return sound, err
 	}
-	file := s.fileCopy()
+	file := s.log.fileCopy()
 	last, err := s.lastWritten(file, pos, promised)
 	unreadable := errors.Is(cause, vfs.ErrIO)
 	if err != nil || last == pos && pos >= promised && !unreadable {
@@ -93,7 +93,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 			limit:   limit,
 			cause:   cause,
 			mayFill: follows && !torn && s.o.heals(),
-			file:    s.fileCopy(),
+			file:    s.log.fileCopy(),
 			lasted:  failing.hasLasted(),
 
 			filesMissing: len(ld.missing) > 0,
@@ -147,12 +147,12 @@ func (s *Store) misread(pos, promised int64, cause error) (bool, error) {
 		return false, nil
 	}
 	for range evidence.Reads {
-		file := s.fileCopy()
+		file := s.log.fileCopy()
 		if _, err := file.frameAt(pos, s.files.Next()); err == nil {
 			return true, nil
 		}
 	}
-	if file := s.fileCopy(); pos >= promised && pos > s.first() && !file.showsData(s.first(), pos) {
+	if file := s.log.fileCopy(); pos >= promised && pos > s.first() && !file.showsData(s.first(), pos) {
 		return false, cmp.Or[error](file.err, &CorruptionError{Path: s.segmentPath(pos), Offset: pos, What: "the log reads as zeros"})
 	}
 	return false, nil
@@ -175,7 +175,7 @@ func (s *Store) asBadSector(pos int64, err error) error {
 }
 
 // lastWritten returns the position after the last byte from pos on that is not zero, or pos.
-func (s *Store) lastWritten(file *logCopy, pos, promised int64) (int64, error) {
+func (s *Store) lastWritten(file *scanner, pos, promised int64) (int64, error) {
 	last := pos
 	for m := s.files.Find(pos); m != nil; m = s.files.Find(m.End()) {
 		from := max(pos, m.Start())
@@ -205,7 +205,7 @@ func trimZeros(b []byte) []byte {
 // looksTorn reports whether an interrupted write can have left the bytes in [pos, to). A process writes front to back,
 // so a kill leaves the beginning of one frame. A power cut leaves zeros up to the end of any sector, and a disk
 // can lose its power without a reboot of the machine.
-func (s *Store) looksTorn(file *logCopy, pos, to int64, follows bool) bool {
+func (s *Store) looksTorn(file *scanner, pos, to int64, follows bool) bool {
 	if !follows {
 		if _, err := file.frameAt(pos, to); errors.Is(err, message.ErrShort) {
 			return true
@@ -222,7 +222,7 @@ func (s *Store) looksTorn(file *logCopy, pos, to int64, follows bool) bool {
 const holeBytes = 64
 
 // hasHole reports whether a sector of [pos, to) ends with enough zeros, or has only zeros from pos on.
-func hasHole(file *logCopy, pos, to, enough int64) bool {
+func hasHole(file *scanner, pos, to, enough int64) bool {
 	for end := pos - pos%sectorBytes + sectorBytes; end < to+sectorBytes; end += sectorBytes {
 		from := max(pos, end-enough)
 		b := file.bytes(from, int(end-from), end)
@@ -236,7 +236,7 @@ func hasHole(file *logCopy, pos, to, enough int64) bool {
 // soundTail returns from if the last frame before it is sound, or else the position of an earlier frame. A scan that
 // begins at the end of the log would not notice that this end is missing.
 func (s *Store) soundTail(from, first int64) int64 {
-	file := s.fileCopy()
+	file := s.log.fileCopy()
 	for pos := from; pos > first; {
 		begin := file.frameBefore(pos-1, first, from)
 		at := begin
@@ -281,13 +281,13 @@ func (s *Store) reportDropped(d Dropped) error {
 		s.heal.lostBytes.Add(d.To - d.From)
 	}
 	s.o.Logger.Error(what, "path", s.segmentPath(d.From), "from", d.From, "to", d.To,
-		"messages", s.describeLoss(s.fileCopy(), d.From, d.To), "why", d.Reason)
+		"messages", s.describeLoss(s.log.fileCopy(), d.From, d.To), "why", d.Reason)
 	return nil
 }
 
 // lostChecksum reports whether the record at pos, which has no checksum although the one before it has, is corrupt at
 // its end. A wrong page there also takes the beginning of the next frame, and leaves no well-formed properties.
-func (s *Store) lostChecksum(file *logCopy, pos int64, r *message.Record) bool {
+func (s *Store) lostChecksum(file *scanner, pos int64, r *message.Record) bool {
 	if r.IsFiller() || len(r.Properties) == 0 || !Torn(r) && bytes.HasSuffix(r.Properties, []byte{2}) {
 		return false
 	}
@@ -300,7 +300,7 @@ func (s *Store) lostChecksum(file *logCopy, pos int64, r *message.Record) bool {
 
 // startHealer hands what the recovery has found over to the running store. end is the end of the log.
 func (s *Store) startHealer(ld *loaded, end int64) {
-	c := &s.log.coverage
+	c := s.log.coverage
 	c.wanted.Clear()
 	if ld.state != nil && ld.state.Bare != nil {
 		c.bare.Store(max(c.bare.Load(), *ld.state.Bare))
@@ -345,7 +345,7 @@ func (s *Store) restoreManifest(failed error) (*manifest, error) {
 
 // condemn makes the present bytes of the record at pos count as corrupt, although they pass its checks.
 func (s *Store) condemn(pos int64) {
-	if f, err := s.fileCopy().frameAt(pos, s.files.Next()); err == nil {
+	if f, err := s.log.fileCopy().frameAt(pos, s.files.Next()); err == nil {
 		s.log.coverage.want(pos, verdict{sum: sumOf(f.b)})
 	}
 }

@@ -141,7 +141,7 @@ func (s *Store) runIndexRebuilds(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		c := &logCursor{s: s}
+		c := s.cursor()
 		seen := s.log.dispatched.Load()
 		for done := false; !done && ctx.Err() == nil; {
 			// Each step takes more than has come since the last one, so that the rebuild ends under any load.

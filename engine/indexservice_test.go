@@ -618,8 +618,8 @@ func TestIndexHoleIsFilled(t *testing.T) {
 				require.NoError(t, s.WaitDispatchedPos(ctx, s.Max()))
 				if c.to > 0 {
 					require.NoError(t, s.index.truncate(ctx, c.from))
-					reader := &logReader{l: s.log}
-					_, err := s.log.walk(reader, min(c.to, s.Max()), s.Max(), true, func(_ int64, r *message.Record) bool {
+					reader := s.log.reader()
+					_, err := reader.walk(min(c.to, s.Max()), s.Max(), true, func(_ int64, r *message.Record) bool {
 						require.NoError(t, putRecord(s.index, r))
 						return true
 					})

@@ -31,7 +31,7 @@ func droppedPath(o *Options) string {
 // offerDropped keeps the corrupt end [from, to) of the log for the other nodes, before it is truncated.
 func (s *Store) offerDropped(from, to int64) error {
 	to = min(to, from+maxMergeBytes)
-	file := s.fileCopy()
+	file := s.log.fileCopy()
 	b := trimZeros(file.bytes(from, int(to-from), to))
 	if len(b) == 0 {
 		return file.err
@@ -109,7 +109,7 @@ func (r *repair) salvageEnd() error {
 			src.shared = max(src.shared, end)
 		}
 	}
-	hasRecords := func(b []byte) bool { return r.s.countSound(b, r.from) > 0 }
+	hasRecords := func(b []byte) bool { return r.s.log.countSound(b, r.from) > 0 }
 	if !answered || !slices.ContainsFunc(r.copies(r.from, n, false), hasRecords) {
 		return errNoCopy
 	}

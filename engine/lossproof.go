@@ -79,7 +79,7 @@ func (r *repair) survey(pos int64) (loss, error) {
 
 // everyCopy returns this node's file and all sources.
 func (r *repair) everyCopy() []*donor {
-	return append([]*donor{{logCopy: r.file, shared: r.limit}}, r.sources...)
+	return append([]*donor{{scanner: r.file, shared: r.limit}}, r.sources...)
 }
 
 // readAgain drops all bytes that were read from the copies.
@@ -129,7 +129,7 @@ func (r *repair) waitsFor(from, to int64) error {
 		away = r.s.o.Unreachable(from)
 	}
 	for _, src := range r.sources[ownSources:] {
-		works := src.archive || r.works(src.logCopy, from)
+		works := src.archive || r.works(src.scanner, from)
 		switch bad := src.cannotRead(from, to); {
 		case src.err != nil:
 			away = src.err
@@ -149,19 +149,8 @@ func (r *repair) waitsFor(from, to int64) error {
 }
 
 // works reports whether a copy returns data before pos or after the hole.
-func (r *repair) works(c *logCopy, pos int64) bool {
+func (r *repair) works(c *scanner, pos int64) bool {
 	return c.showsData(r.s.first(), pos) || c.showsData(r.to, r.to)
-}
-
-// showsData reports whether the copy returns anything but zeros, in what was read or between first and pos.
-func (c *logCopy) showsData(first, pos int64) bool {
-	segment := pos - pos%c.l.o.SegmentBytes
-	for _, at := range []int64{pos - 2*pageBytes, segment, segment - c.l.o.SegmentBytes, first} {
-		if at = max(at, first); !c.sawData {
-			c.bytes(at, 2*pageBytes, at+2*pageBytes)
-		}
-	}
-	return c.sawData
 }
 
 // steadyCopies is [Hole.Copies]. A filler drops the records that the result lacks, so it needs the proof of a loss too.
@@ -179,7 +168,7 @@ func (r *repair) steadyCopies(pos int64, n int) ([][]byte, error) {
 
 // recordOutcome looks for the record of a slot at pos in verified frames. It is gone only if they have other content.
 func (s *Store) recordOutcome(slot queueSlot, pos int64) evidence.Outcome {
-	file := s.fileCopy()
+	file := s.log.fileCopy()
 	limit := s.log.written.Load()
 	outcome := evidence.Gone
 	for at := file.frameBefore(pos, s.first(), limit); at <= pos; {

@@ -31,7 +31,7 @@ type queueRebuild struct {
 	was  journalRow // the queue at the start
 	cuts int32
 
-	log     logCursor
+	log     *logCursor
 	after   int64       // the records of the entries so far end here
 	expired bool        // retention may have taken the records that come next
 	ahead   *queueClaim // the record of the queue that the scan has found last
@@ -132,7 +132,6 @@ func entryOf(b []byte, i int64) format.CQEntry {
 // begin returns the offset of the first block to rebuild: the one after the nearest sound entry before target.
 func (b *queueRebuild) begin(target queueBlock) int64 {
 	t := b.q.t
-	b.log = logCursor{s: b.s}
 	from := target.from
 	pos := b.was.minPos
 	for from > b.was.low {
@@ -197,7 +196,7 @@ func (b *queueRebuild) entry(ctx context.Context, offset int64, old format.CQEnt
 		e, ok = b.s.entryInLog(queueSlot{b.q, offset}, old)
 	}
 	if ok {
-		b.log.read += int(e.Size)
+		b.log.bytesRead += int(e.Size)
 	} else {
 		if err := b.scanTo(ctx, offset); err != nil {
 			return e, err
@@ -313,7 +312,7 @@ func (b *queueRebuild) mustNotGuess() bool {
 	if b.passed == nil || !s.o.heals() || s.group == nil {
 		return false
 	}
-	return !b.locked || !s.fileCopy().showsData(s.first(), b.hole)
+	return !b.locked || !s.log.fileCopy().showsData(s.first(), b.hole)
 }
 
 // save writes the entries of a block if the file has others, and records their checksum. It returns false if the queue

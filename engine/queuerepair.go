@@ -73,7 +73,7 @@ func (q *ConsumeQueue) rebuildLocked(offset int64, dst []format.CQEntry, n int, 
 	if !ok || q.t.store == nil {
 		return n, err
 	}
-	b := &queueRebuild{s: q.t.store, q: q, cause: damage, locked: true}
+	b := &queueRebuild{s: q.t.store, log: q.t.store.cursor(), q: q, cause: damage, locked: true}
 	if err := b.run(context.Background()); err != nil {
 		return 0, err
 	}
@@ -162,7 +162,7 @@ func (s *Store) repairQueue(q *ConsumeQueue, damage *queueDamage, try int) error
 	done := make(chan error, 1)
 	started := s.group.TryGo("queue rebuild", func(ctx context.Context) error {
 		defer func() { <-turn }()
-		b := &queueRebuild{s: s, q: q, cause: damage}
+		b := &queueRebuild{s: s, log: s.cursor(), q: q, cause: damage}
 		done <- b.run(ctx)
 		return nil
 	})

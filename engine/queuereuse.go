@@ -24,7 +24,7 @@ func (s *Store) yieldLostOffsets(q *ConsumeQueue, pos int64, rec *message.Record
 		return err
 	}
 
-	file := s.fileCopy()
+	file := s.log.fileCopy()
 	for at := offset; at < q.max(); at++ {
 		var e [1]format.CQEntry
 		if _, err := q.readLocked(at, e[:]); err != nil {

@@ -211,7 +211,7 @@ func (sc *derivedScrub) rebuild(
 		return false, context.Cause(ctx)
 	}
 	b := &queueRebuild{
-		s:      sc.s,
+		s: sc.s, log: sc.s.cursor(),
 		q:      q,
 		cause:  q.damaged(block.from, cause),
 		onDisk: !errors.Is(cause, errNoSum),
@@ -228,7 +228,7 @@ func (sc *derivedScrub) rebuild(
 	if b.to > 0 {
 		sc.repaired++
 	}
-	return b.to > 0, errors.Join(err, b.unsaved, sc.paced(b.log.read))
+	return b.to > 0, errors.Join(err, b.unsaved, sc.paced(b.log.bytesRead))
 }
 
 // clearEnd removes the bytes after the last entry in the files of q, which Apache would take for more entries.

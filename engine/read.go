@@ -654,7 +654,8 @@ func (s *Store) StoreTime(topic string, queueID int32, offset int64) (int64, err
 // during the call of f. With Options.Replicas it repairs corruption, and passes over lost records and
 // bad sectors.
 func (s *Store) Scan(ctx context.Context, pos int64, f func(pos int64, rec *message.Record) bool) (int64, error) {
-	reader := &logReader{l: s.log, inUnit: true}
+	reader := s.log.reader()
+	reader.inUnit = true
 	defer reader.close()
 	visit := func(at int64, r *message.Record) bool {
 		return ctx.Err() == nil && f(at, r)

@@ -226,8 +226,8 @@ func (s *Store) mapRaw(pos int64, limit int, upto Upto, verify bool) *RawResult 
 	read := r.read.loan.Read(span, func(b []byte) {
 		r.Bytes = b[pos-span.Pos:][:n]
 		if verify {
-			c := s.fileCopy()
-			c.mapped, c.mappedPos = b, span.Pos
+			c := s.log.fileCopy()
+			c.borrow(span.Pos, b)
 			_, err = c.verify(c.frameBefore(pos, s.first(), written), pos+n, written)
 		}
 	})

@@ -491,7 +491,7 @@ func (s *Store) indexHole(
 	for _, m := range files[1:] {
 		ends = append(ends, m.Start())
 	}
-	reader := &logReader{l: s.log}
+	reader := s.log.reader()
 	defer reader.close()
 
 	// A hole ends at one of these places, so it is enough to check the records between each of them and the last key
@@ -512,7 +512,7 @@ func (s *Store) indexHole(
 			}
 			return hole < 0 && ctx.Err() == nil
 		}
-		_, err = s.log.walk(reader, max(before, low), end, false, findKeys)
+		_, err = reader.walk(max(before, low), end, false, findKeys)
 		switch {
 		case ctx.Err() != nil:
 			return -1, context.Cause(ctx)
@@ -593,7 +593,8 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 
 	confirmed := s.confirmed(ld, pos)
 	high := files[len(files)-1].End()
-	reader := &logReader{l: s.log, turn: s.disp.applyBatch}
+	reader := s.log.reader()
+	reader.turn = s.disp.applyBatch
 	defer reader.close()
 	s.disp.replay = &queueReplay{
 		checked:  s.log.units != nil,
@@ -610,7 +611,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	covered := ld.state != nil && ld.state.Bare != nil && *ld.state.Bare < pos // the record before has a checksum
 	visit := func(at int64, r *message.Record) bool {
 		has := r.HasChecksum()
-		if s.log.units == nil && covered && !has && s.lostChecksum(s.fileCopy(), at, r) {
+		if s.log.units == nil && covered && !has && s.lostChecksum(s.log.fileCopy(), at, r) {
 			tornErr = errChecksumGone
 			return false
 		}
@@ -643,7 +644,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	var end int64
 	var reason, healErr error
 	for from, healed := pos, int64(-1); ; from, healed = end, end {
-		end, reason = s.log.walk(reader, from, high, true, visit)
+		end, reason = reader.walk(from, high, true, visit)
 		end = reader.unit.whole(end)
 		s.disp.applyBatch()
 		if s.disp.err != nil || ctx.Err() != nil {
@@ -657,7 +658,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 			break
 		}
 		tornErr = nil
-		reader.n = 0
+		reader.forget()
 	}
 	if s.disp.err == nil {
 		s.disp.err = s.disp.replay.finish()
@@ -703,14 +704,14 @@ func (s *Store) writtenWhole(ld *loaded, pos int64, r *message.Record, high int6
 		return false, nil
 	}
 
-	ahead := &logReader{l: s.log}
+	ahead := s.log.reader()
 	defer ahead.close()
 	followed := false
 	stopAtFirst := func(int64, *message.Record) bool {
 		followed = true
 		return false
 	}
-	end, err := s.log.walk(ahead, next, high, true, stopAtFirst)
+	end, err := ahead.walk(next, high, true, stopAtFirst)
 	if errors.As(err, new(*FileError)) {
 		return false, err
 	}

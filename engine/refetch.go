@@ -20,19 +20,6 @@ const (
 	lastRefetch  = time.Hour // the longest pause; then the scrubber takes over
 )
 
-// filledUnits is a framing whose units can be filled without having a filler record.
-type filledUnits interface {
-	Filled(unit []byte) bool
-}
-
-// isFilled reports whether a sound frame at pos was written in place of a lost one.
-func (l *CommitLog) isFilled(frame []byte, pos int64) bool {
-	if units, ok := l.o.Framing.(filledUnits); ok {
-		return units.Filled(frame)
-	}
-	return l.hasFiller(frame, pos)
-}
-
 // Refetch requests the records that were lost recently from replicas and archive again. The store does that by itself
 // from time to time. Call it when an [Archive] has become readable, so that no reader skips them first.
 func (s *Store) Refetch(ctx context.Context) (err error) {
@@ -91,7 +78,7 @@ func (h *healer) refetch(ctx context.Context, from int64) (int64, error) {
 		return from, err
 	}
 	defer h.endTurn()
-	r := &refetch{repair: repair{s: s, from: from, cuts: l.cuts.Load(), limit: s.Dispatched(), file: s.fileCopy()}}
+	r := &refetch{repair: repair{s: s, from: from, cuts: l.cuts.Load(), limit: s.Dispatched(), file: s.log.fileCopy()}}
 	if !r.measure() || !s.o.heals() || len(s.o.replicas()) == 0 && from >= s.archiveEnd() {
 		return r.to, nil
 	}

@@ -32,7 +32,7 @@ type repair struct {
 	lasted       bool // bad pages and zeros have lasted for evidence.Patience
 	filesMissing bool // this node's zeros are those of segments that the start has created
 
-	file    *logCopy
+	file    *scanner
 	sources []*donor
 	pending []byte // sound frames that are not written yet
 	reached int64  // the hole is closed up to here
@@ -152,7 +152,7 @@ func (r *repair) endIsGone(src *donor, pos int64) bool {
 	if err != nil || f.blank || r.s.log.units != nil || src.rec.HasChecksum() {
 		return false
 	}
-	return Torn(&src.rec) && f.end%pageBytes == 0 || r.s.lostChecksum(src.logCopy, pos, &src.rec)
+	return Torn(&src.rec) && f.end%pageBytes == 0 || r.s.lostChecksum(src.scanner, pos, &src.rec)
 }
 
 // identityBytes at the start of a frame have its position, and the time or term of its origin.
@@ -181,7 +181,7 @@ func (r *repair) resembles(f soundFrame, pos int64) bool {
 
 // copies returns the n bytes at pos of our file and of each replica with the same history, or with any.
 func (r *repair) copies(pos int64, n int, anyHistory bool) (all [][]byte) {
-	add := func(c *logCopy) {
+	add := func(c *scanner) {
 		if b := c.bytes(pos, n, r.limit); len(b) >= n {
 			all = append(all, bytes.Clone(b[:n]))
 		}
@@ -189,7 +189,7 @@ func (r *repair) copies(pos int64, n int, anyHistory bool) (all [][]byte) {
 	add(r.file)
 	for _, src := range r.sources[ownSources:] {
 		if anyHistory || pos+int64(n) <= src.shared {
-			add(src.logCopy)
+			add(src.scanner)
 		}
 	}
 	return all
@@ -306,14 +306,6 @@ func (r *repair) report(from, to int64, filledHere bool, messages, kept []string
 	if !named {
 		r.s.heal.repaired(from, to, "parts of several copies", r.cause)
 	}
-}
-
-// minFrameBytes is a lower bound for the length of a frame.
-func (l *CommitLog) minFrameBytes() int64 {
-	if l.units != nil {
-		return blankBytes
-	}
-	return message.MinFillerBytes
 }
 
 // frameEndingAt returns the last frame before pos that is not a blank, or nil.

@@ -108,10 +108,10 @@ func (s *Store) hide(ctx context.Context, pos int64) error {
 
 // beginsAt verifies that a record begins at pos. It verifies nothing if pos is at or after end.
 func (l *CommitLog) beginsAt(pos, end int64) error {
-	reader := &logReader{l: l}
+	reader := l.reader()
 	defer reader.close()
 	stopAtFirst := func(int64, *message.Record) bool { return false }
-	_, err := l.walk(reader, pos, end, false, stopAtFirst)
+	_, err := reader.walk(pos, end, false, stopAtFirst)
 	return err
 }
 

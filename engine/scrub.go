@@ -297,7 +297,7 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 	s.sums.expire()
 	sc.refetched = 0
 	maps.DeleteFunc(sc.settled, func(pos int64, _ bool) bool { return sc.urgent || pos < s.Min() })
-	disk := s.diskCopy()
+	disk := s.log.diskCopy()
 	disk.most = scrubStep
 	cells := newCellWalk(s)
 	segment := int64(-1)
@@ -341,7 +341,7 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 
 // step verifies frames from pos until it has passed to, or the end of the segment. After an error the position is that
 // of the corruption.
-func (sc *scrubber) step(ctx context.Context, disk *logCopy, cells *cellWalk, pos, to, limit int64) (int64, error) {
+func (sc *scrubber) step(ctx context.Context, disk *scanner, cells *cellWalk, pos, to, limit int64) (int64, error) {
 	l := sc.s.log
 	for to = min(to, l.segmentEnd(pos)); pos < to; {
 		f, err := disk.frameAt(pos, limit)
@@ -391,13 +391,13 @@ func (sc *scrubber) repair(ctx context.Context, pos, limit int64, cause error) i
 	}
 	cuts := s.log.cuts.Load()
 	err := s.heal.await(ctx, pos, pos+1, sc.giveUp)
-	file := s.fileCopy()
+	file := s.log.fileCopy()
 	if err == nil {
 		// The log is sound for readers. If it is that only in the page cache, the disk gets it from there.
 		begin := file.frameBefore(pos, s.first(), limit)
 		var next int64
 		next, err = file.verify(begin, pos+1, limit)
-		if _, onDisk := s.diskCopy().verify(begin, next, limit); err == nil && onDisk != nil {
+		if _, onDisk := s.log.diskCopy().verify(begin, next, limit); err == nil && onDisk != nil {
 			// The window now has all of it, so the bytes that are verified again are those that are written.
 			b := bytes.Clone(file.bytes(begin, int(min(next-begin, maxMergeBytes)), next))
 			if _, err = file.verify(begin, next, next); err == nil {
@@ -415,6 +415,5 @@ func (sc *scrubber) repair(ctx context.Context, pos, limit int64, cause error) i
 		return pos
 	}
 	sc.count(0, cmp.Or(err, cause))
-	next, _ := file.nextSound(file.afterCorrupt(pos, limit), limit, limit)
-	return next
+	return file.resume(pos, limit)
 }

@@ -173,7 +173,7 @@ func (s *Store) retireLost() {
 	t := storeTarget{s}
 	for {
 		start := s.Min()
-		f, err := s.fileCopy().frameAt(start, s.Written())
+		f, err := s.log.fileCopy().frameAt(start, s.Written())
 		if err != nil || !f.blank || t.retire(segmentAge{Start: start, End: f.end}) != nil {
 			return
 		}

@@ -10,7 +10,7 @@ import (
 
 // Verifier verifies the byte stream of another log before it is written. Not for concurrent use.
 type Verifier struct {
-	l    *CommitLog
+	l    *logFormat
 	pos  int64  // where the next frame begins
 	next int64  // position of the next byte of the stream
 	part []byte // the bytes of that frame so far
@@ -25,8 +25,8 @@ func (s *Store) NewVerifier(ctx context.Context) (*Verifier, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := &Verifier{l: s.log, pos: pos, next: pos}
-	file := s.fileCopy()
+	v := &Verifier{l: &s.log.logFormat, pos: pos, next: pos}
+	file := s.log.fileCopy()
 	return v, errors.Join(v.Feed(file.bytes(pos, int(s.Written()-pos), s.Written())), file.err)
 }
 
@@ -74,7 +74,7 @@ func (v *Verifier) Feed(b []byte) error {
 //
 // Errors: those of [Store.Repair], or a [CorruptionError] without Options.Replicas.
 func (s *Store) WholeEnd(ctx context.Context) (int64, error) {
-	r := &logReader{l: s.log}
+	r := s.log.reader()
 	defer r.close()
 	visit := func(int64, *message.Record) bool { return true }
 	end, err := s.walkSound(ctx, r, s.Dispatched(), s.Written(), visit)

@@ -1,0 +1,122 @@
+package engine
+
+import (
+	"errors"
+	"io"
+
+	"rmq/internal/vfs"
+)
+
+// fileCopy returns the copy that readers get: the segments, through the page cache.
+func (l *CommitLog) fileCopy() *scanner {
+	c := l.scan(origin{name: "file"})
+	c.read = func(pos int64, b []byte) (int, error) {
+		m := l.files.Acquire(pos)
+		if m == nil {
+			if low, ok := l.files.Min(); ok && pos < low {
+				return 0, ErrOffsetTooSmall
+			}
+			clear(b)
+			return 0, nil
+		}
+		defer m.Release()
+		bad, err := readAround(m.File(), b, pos-m.Start())
+		if c.badPage == nil {
+			c.badPage = bad
+		}
+		return 0, err
+	}
+	return c
+}
+
+// diskCopy returns the copy on the device, past the page cache where the file system allows that.
+func (l *CommitLog) diskCopy() *scanner {
+	c := l.scan(origin{name: "disk"})
+	var aligned []byte
+	c.read = func(pos int64, b []byte) (_ int, err error) {
+		m := l.files.Acquire(pos)
+		if m == nil {
+			return 0, ErrOffsetTooSmall
+		}
+		defer m.Release()
+		aligned, err = readDirect(l.o.FS, m.Path(), b, pos-m.Start(), aligned)
+		return 0, err
+	}
+	return c
+}
+
+// memoryCopy returns the copy in the tail cache.
+func (l *CommitLog) memoryCopy() *scanner {
+	read := func(pos int64, b []byte) (int, error) {
+		clear(b)
+		end := pos + int64(len(b))
+		for _, listed := range *l.chunks.list.Load() {
+			from := max(pos, listed.start)
+			if from >= end {
+				break
+			}
+			if c := l.chunks.find(from); c != nil {
+				copy(b[from-pos:], c.buf[from-c.start:c.end()-c.start])
+				c.release()
+			}
+		}
+		return 0, nil
+	}
+	return l.scan(origin{name: "memory", read: read})
+}
+
+// logReader scans the log from the tail cache while the bytes are there, else from the files. A page that cannot be read is an
+// error. It must not read beyond the written position.
+type logReader struct {
+	*scanner
+	c *chunk // lent to the scanner
+}
+
+// reader returns a logReader, which the caller closes.
+func (l *CommitLog) reader() *logReader {
+	r := &logReader{}
+	r.scanner = l.scan(origin{read: l.readFile, ahead: maxRead, lend: func(pos int64) []byte {
+		r.close()
+		if r.c = l.chunks.find(pos); r.c == nil {
+			return nil
+		}
+		return r.c.buf[pos-r.c.start : r.c.filled.Load()]
+	}})
+	return r
+}
+
+// close releases the chunk in hand. The reader stays usable.
+func (r *logReader) close() {
+	if r.c != nil {
+		r.borrow(0, nil)
+		r.c.release()
+		r.c = nil
+	}
+}
+
+func (l *CommitLog) readFile(pos int64, b []byte) (int, error) {
+	m := l.files.Acquire(pos)
+	if m == nil {
+		return 0, ErrOffsetTooSmall
+	}
+	defer m.Release()
+	n, err := m.ReadAt(b, pos)
+	if errors.Is(err, vfs.ErrIO) {
+		// The error belongs to the frame that needs the bad page, which may be far ahead.
+		n = readUntilBad(m, b, pos)
+	}
+	return n, err
+}
+
+// readUntilBad fills b from pos on, page by page, and returns the number of bytes before the first that fails.
+func readUntilBad(f io.ReaderAt, b []byte, pos int64) (n int) {
+	for n < len(b) {
+		at := pos + int64(n)
+		page := b[n:min(len(b), n+int(pageBytes-at%pageBytes))]
+		if got, _ := f.ReadAt(page, at); got < len(page) { // the caller has the error
+			break
+		}
+		n += len(page)
+	}
+	return n
+}

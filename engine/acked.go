@@ -49,8 +49,8 @@ func ackedSum(b []byte, boot uint32) uint32 {
 }
 
 // loadAcked returns the position in the file, or 0 if there is none that counts.
-func loadAcked(o *Options, state *storeState) int64 {
-	b, err := vfs.ReadFile(o.FS, path.Join(rmqDir(o.Dir), layout.Acked))
+func loadAcked(o *Options, state *layout.StoreState) int64 {
+	b, err := vfs.ReadFile(o.FS, path.Join(layout.OwnDir(o.Dir), layout.Acked))
 	be := binary.BigEndian
 	if err != nil || len(b) != ackedBytes || be.Uint32(b[16:]) != ackedSum(b, bootSum(o)) {
 		return 0
@@ -63,7 +63,7 @@ func loadAcked(o *Options, state *storeState) int64 {
 
 // openAcked opens or creates the file.
 func openAcked(o *Options, l *CommitLog) (*ackedFile, error) {
-	f, err := o.FS.OpenFile(path.Join(rmqDir(o.Dir), layout.Acked), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	f, err := o.FS.OpenFile(path.Join(layout.OwnDir(o.Dir), layout.Acked), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
 		return nil, err
 	}

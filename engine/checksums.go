@@ -2,11 +2,10 @@ package engine
 
 import (
 	"errors"
-	"hash/crc32"
 	"sync"
 	"sync/atomic"
 
-	"rmq/internal/binenc"
+	"rmq/engine/internal/disk"
 	"rmq/internal/watermark"
 	"rmq/message"
 )
@@ -37,7 +36,7 @@ func (l *logFormat) checkRecord(b []byte, pos int64, rec *message.Record) error 
 		return errChecksumGone
 	}
 	if c.hasWanted.Load() && !rec.IsFiller() {
-		if v, ok := c.wanted.Load(pos); ok && !v.(verdict).passes(sumOf(b)) {
+		if v, ok := c.wanted.Load(pos); ok && !v.(verdict).passes(disk.Sum(b)) {
 			return errChanged
 		}
 	}
@@ -65,9 +64,4 @@ func (c *coverage) note(pos int64, rec *message.Record) {
 	if !rec.HasChecksum() {
 		c.bare.Store(max(c.bare.Load(), pos+int64(rec.Size)))
 	}
-}
-
-// sumOf is the checksum that the engine keeps beside records, queue entries and the index.
-func sumOf(b []byte) uint32 {
-	return crc32.Checksum(b, binenc.Castagnoli)
 }

@@ -8,10 +8,7 @@ import (
 	"rmq/message"
 )
 
-const (
-	pageBytes  = 4096
-	chunkBytes = 1 << 20
-)
+const chunkBytes = 1 << 20
 
 // chunk is a stretch of the log in memory: an append buffer first, then the hot tail for readers.
 // Records never cross chunks. Bytes below filled never change, so they are read without a lock;

@@ -18,8 +18,8 @@ import (
 	"rmq/internal/vfs/vfstest"
 )
 
-// disk is the usage of a disk of which percent are taken.
-func disk(percent int64) vfs.Usage {
+// usedBy is the usage of a disk of which percent are taken.
+func usedBy(percent int64) vfs.Usage {
 	return vfs.Usage{Total: 1000, Free: 1000 - 10*percent, Avail: 1000 - 10*percent}
 }
 
@@ -67,22 +67,22 @@ func TestPlanClean(t *testing.T) {
 		{name: "never below the size", now: day, hours: make([]int, 5), limit: noLimit, change: keepBytes(301), want: cleanPlan{Percent: 10}},
 		{name: "size, up to a hold", now: day, hours: make([]int, 5), limit: 100, change: keepBytes(1), want: cleanPlan{Delete: 1, Percent: 10, Reason: "beyond fileReservedSize=1"}},
 		{name: "age takes more than size", now: night, hours: []int{100, 100, 0}, limit: noLimit, change: keepBytes(100), want: cleanPlan{Delete: 2, Percent: 10, Reason: "older than 72 h"}},
-		{name: "batch", now: night, hours: make([]int, 30), usage: []vfs.Usage{disk(86)}, limit: noLimit, want: cleanPlan{Forced: true, Delete: 10, Percent: 86, Reason: "disk 86 % full, above diskSpaceCleanForciblyRatio=85"}},
+		{name: "batch", now: night, hours: make([]int, 30), usage: []vfs.Usage{usedBy(86)}, limit: noLimit, want: cleanPlan{Forced: true, Delete: 10, Percent: 86, Reason: "disk 86 % full, above diskSpaceCleanForciblyRatio=85"}},
 		{name: "several hours", now: day, hours: []int{100, 0}, limit: noLimit, change: func(o *RetentionOptions) { o.DeleteWhen = "04; 12;" }, want: cleanPlan{Delete: 1, Percent: 10, Reason: "older than 72 h"}},
 		{name: "by hand", now: day, hours: []int{100, 1, 0}, limit: noLimit, manual: true, want: cleanPlan{Delete: 1, Percent: 10, Reason: "older than 72 h, asked for"}},
-		{name: "at the first level nothing yet", now: day, hours: []int{100, 0}, usage: []vfs.Usage{disk(75)}, limit: noLimit, want: cleanPlan{Percent: 75}},
-		{name: "above the first level, expired ones", now: day, hours: []int{100, 1, 0}, usage: []vfs.Usage{disk(76)}, limit: noLimit, want: cleanPlan{Delete: 1, Percent: 76, Reason: "older than 72 h, disk 76 % full"}},
-		{name: "the fuller disk counts", now: day, hours: []int{100, 1, 0}, usage: []vfs.Usage{disk(5), disk(76)}, limit: noLimit, want: cleanPlan{Delete: 1, Percent: 76, Reason: "older than 72 h, disk 76 % full"}},
-		{name: "another disk forces nothing", now: day, hours: []int{1, 1, 0}, usage: []vfs.Usage{disk(87), disk(20)}, limit: noLimit,
+		{name: "at the first level nothing yet", now: day, hours: []int{100, 0}, usage: []vfs.Usage{usedBy(75)}, limit: noLimit, want: cleanPlan{Percent: 75}},
+		{name: "above the first level, expired ones", now: day, hours: []int{100, 1, 0}, usage: []vfs.Usage{usedBy(76)}, limit: noLimit, want: cleanPlan{Delete: 1, Percent: 76, Reason: "older than 72 h, disk 76 % full"}},
+		{name: "the fuller disk counts", now: day, hours: []int{100, 1, 0}, usage: []vfs.Usage{usedBy(5), usedBy(76)}, limit: noLimit, want: cleanPlan{Delete: 1, Percent: 76, Reason: "older than 72 h, disk 76 % full"}},
+		{name: "another disk forces nothing", now: day, hours: []int{1, 1, 0}, usage: []vfs.Usage{usedBy(87), usedBy(20)}, limit: noLimit,
 			want: cleanPlan{Percent: 87}},
-		{name: "at the second level still by age", now: day, hours: []int{1, 1, 0}, usage: []vfs.Usage{disk(85)}, limit: noLimit, want: cleanPlan{Percent: 85}},
-		{name: "above the second level, any", now: day, hours: []int{1, 1, 0}, usage: []vfs.Usage{disk(86)}, limit: noLimit, want: cleanPlan{Forced: true, Delete: 2, Percent: 86, Reason: "disk 86 % full, above diskSpaceCleanForciblyRatio=85"}},
-		{name: "above it, not without leave", now: day, hours: []int{100, 1, 0}, usage: []vfs.Usage{disk(86)}, limit: noLimit, change: func(o *RetentionOptions) { o.ForceDisabled = true }, want: cleanPlan{Delete: 1, Percent: 86, Reason: "older than 72 h, disk 86 % full"}},
-		{name: "at the third level appends go on", now: day, hours: []int{1, 0}, usage: []vfs.Usage{disk(90)}, limit: noLimit, want: cleanPlan{Forced: true, Delete: 1, Percent: 90, Reason: "disk 90 % full, above diskSpaceCleanForciblyRatio=85"}},
-		{name: "above the third level they stop", now: day, hours: []int{1, 0}, usage: []vfs.Usage{disk(91)}, limit: noLimit, want: cleanPlan{Forced: true, Delete: 1, Percent: 91, Refuse: true, Reason: "disk 91 % full, above diskSpaceWarningLevelRatio=90"}},
-		{name: "they stop with nothing to delete", now: day, hours: []int{0}, usage: []vfs.Usage{disk(99)}, limit: noLimit, want: cleanPlan{Percent: 99, Refuse: true, Reason: "disk 99 % full, above diskSpaceWarningLevelRatio=90"}},
-		{name: "forced, but not past a hold", now: day, hours: []int{1, 1, 0}, usage: []vfs.Usage{disk(95)}, limit: 150, want: cleanPlan{Forced: true, Delete: 1, Percent: 95, Refuse: true, Reason: "disk 95 % full, above diskSpaceWarningLevelRatio=90"}},
-		{name: "other figures", now: day, hours: []int{3, 1, 0}, usage: []vfs.Usage{disk(41)}, limit: noLimit, change: func(o *RetentionOptions) { o.ReservedHours, o.MaxUsedPercent = 2, 40 }, want: cleanPlan{Delete: 1, Percent: 41, Reason: "older than 2 h, disk 41 % full"}},
+		{name: "at the second level still by age", now: day, hours: []int{1, 1, 0}, usage: []vfs.Usage{usedBy(85)}, limit: noLimit, want: cleanPlan{Percent: 85}},
+		{name: "above the second level, any", now: day, hours: []int{1, 1, 0}, usage: []vfs.Usage{usedBy(86)}, limit: noLimit, want: cleanPlan{Forced: true, Delete: 2, Percent: 86, Reason: "disk 86 % full, above diskSpaceCleanForciblyRatio=85"}},
+		{name: "above it, not without leave", now: day, hours: []int{100, 1, 0}, usage: []vfs.Usage{usedBy(86)}, limit: noLimit, change: func(o *RetentionOptions) { o.ForceDisabled = true }, want: cleanPlan{Delete: 1, Percent: 86, Reason: "older than 72 h, disk 86 % full"}},
+		{name: "at the third level appends go on", now: day, hours: []int{1, 0}, usage: []vfs.Usage{usedBy(90)}, limit: noLimit, want: cleanPlan{Forced: true, Delete: 1, Percent: 90, Reason: "disk 90 % full, above diskSpaceCleanForciblyRatio=85"}},
+		{name: "above the third level they stop", now: day, hours: []int{1, 0}, usage: []vfs.Usage{usedBy(91)}, limit: noLimit, want: cleanPlan{Forced: true, Delete: 1, Percent: 91, Refuse: true, Reason: "disk 91 % full, above diskSpaceWarningLevelRatio=90"}},
+		{name: "they stop with nothing to delete", now: day, hours: []int{0}, usage: []vfs.Usage{usedBy(99)}, limit: noLimit, want: cleanPlan{Percent: 99, Refuse: true, Reason: "disk 99 % full, above diskSpaceWarningLevelRatio=90"}},
+		{name: "forced, but not past a hold", now: day, hours: []int{1, 1, 0}, usage: []vfs.Usage{usedBy(95)}, limit: 150, want: cleanPlan{Forced: true, Delete: 1, Percent: 95, Refuse: true, Reason: "disk 95 % full, above diskSpaceWarningLevelRatio=90"}},
+		{name: "other figures", now: day, hours: []int{3, 1, 0}, usage: []vfs.Usage{usedBy(41)}, limit: noLimit, change: func(o *RetentionOptions) { o.ReservedHours, o.MaxUsedPercent = 2, 40 }, want: cleanPlan{Delete: 1, Percent: 41, Reason: "older than 2 h, disk 41 % full"}},
 		{name: "clock set back keeps", now: night, hours: []int{-5, 0}, limit: noLimit, want: cleanPlan{Percent: 10}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -93,7 +93,7 @@ func TestPlanClean(t *testing.T) {
 			o.ensureDefaults()
 			require.NoError(t, o.validate())
 			if c.usage == nil {
-				c.usage = []vfs.Usage{disk(10)}
+				c.usage = []vfs.Usage{usedBy(10)}
 			}
 			require.Equal(t, c.want, planClean(c.now, aged(c.now, c.hours...), c.usage, c.limit, c.manual, o))
 		})
@@ -148,7 +148,7 @@ func (f *fakeTarget) segments() ([]segmentAge, error) { return f.files, f.broken
 func (f *fakeTarget) usage() ([]vfs.Usage, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return []vfs.Usage{disk(f.percent)}, nil
+	return []vfs.Usage{usedBy(f.percent)}, nil
 }
 
 func (f *fakeTarget) dirs() []string                { return []string{"log"} }

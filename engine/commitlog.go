@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/engine/internal/disk"
+	"rmq/engine/internal/layout"
 	"rmq/engine/internal/logmap"
 	"rmq/engine/mappedfile"
 	"rmq/internal/steady"
@@ -80,9 +82,9 @@ type CommitLog struct {
 	syncedEarly atomic.Int64 // ns in writeDurably since the last flush
 	kickedTo    atomic.Int64 // written position at which the writer last woke the flusher for write-back
 
-	dispatchedTime *atomic.Int64           // store time of the newest dispatched record
-	now            func() time.Time        // for store times
-	setback        atomic.Pointer[setback] // nil: there was none
+	dispatchedTime *atomic.Int64                  // store time of the newest dispatched record
+	now            func() time.Time               // for store times
+	setback        atomic.Pointer[layout.Setback] // nil: there was none
 }
 
 // newCommitLog returns a log without positions. Recovery sets them with startAt.
@@ -93,7 +95,7 @@ func newCommitLog(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.
 		mapped:    mapped,
 		queues:    queues,
 		chunks:    newChunkList(int(min(chunkBytes, o.SegmentBytes)), o.TailCache),
-		scratch:   make([]byte, 2*pageBytes),
+		scratch:   make([]byte, 2*disk.PageBytes),
 		wake:      make(chan struct{}, 1),
 		flushKick: make(chan struct{}, 1),
 	}

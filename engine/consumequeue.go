@@ -5,14 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"rmq/engine/format"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/disk"
 	"rmq/internal/watermark"
 )
 
@@ -356,7 +354,7 @@ func (q *ConsumeQueue) readStored(offset int64, dst []format.CQEntry) (n int, tr
 		case offset < q.low.Load():
 			// Retention has taken the entry meanwhile, so a missing file is not damage.
 			continue
-		case errors.Is(err, errQueueSum), isUnreadable(err):
+		case errors.Is(err, errQueueSum), disk.IsUnreadable(err):
 			return 0, false, q.damaged(offset, err)
 		case err != nil:
 			return 0, false, err
@@ -369,7 +367,7 @@ func (q *ConsumeQueue) readStored(offset int64, dst []format.CQEntry) (n int, tr
 func (q *ConsumeQueue) readBlock(block queueBlock, sum uint32, cuts int32, b []byte) (trusted bool, err error) {
 	_, err = q.t.readFiles(q, block.from, b)
 	if err == nil && sum != noSum {
-		if sumOf(b) == sum {
+		if disk.Sum(b) == sum {
 			return true, nil
 		}
 		err = errQueueSum
@@ -379,14 +377,6 @@ func (q *ConsumeQueue) readBlock(block queueBlock, sum uint32, cuts int32, b []b
 		return true, nil
 	}
 	return false, err
-}
-
-// isUnreadable reports whether err comes from a file that is missing or short, or from a bad sector.
-func isUnreadable(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) ||
-		errors.Is(err, io.ErrUnexpectedEOF) ||
-		errors.Is(err, io.EOF) ||
-		errors.Is(err, vfs.ErrIO)
 }
 
 // memoryFrom is the first offset whose entry is in memory.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"rmq/engine/internal/disk"
 	"rmq/message"
 )
 
@@ -53,7 +54,7 @@ func (c *logCursor) repair() (again bool, err error) {
 	if c.staysCorrupt() {
 		return false, nil
 	}
-	if err := c.mend(c.pos); err != nil && !isLoss(err) {
+	if err := c.mend(c.pos); err != nil && !disk.IsLoss(err) {
 		return false, err
 	}
 	c.repaired = c.pos + 1
@@ -85,3 +86,24 @@ func (c *logCursor) skip(ctx context.Context, end int64) error {
 
 // segmentEnd returns the end of the segment of c.pos.
 func (c *logCursor) segmentEnd() int64 { return c.l.segmentEnd(c.pos) }
+
+// sourceLog is what queues and key index need of the log, to rebuild themselves.
+type sourceLog interface {
+	// Scan returns a new cursor.
+	Scan() *logCursor
+	// RecordAt calls visit with the verified record of that size at pos. It does not repair. The error is ErrOffsetTooSmall if the
+	// record has expired, and a CorruptionError if other bytes are there.
+	RecordAt(pos int64, size int32, visit func(*message.Record)) error
+}
+
+// min returns the first position of the log.
+func (c *logCursor) min() int64 {
+	low, _, _ := c.bounds()
+	return low
+}
+
+// first returns the position of the first frame of the log.
+func (c *logCursor) first() int64 {
+	_, first, _ := c.bounds()
+	return first
+}

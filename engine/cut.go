@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/engine/mappedfile"
 	"rmq/internal/evidence"
@@ -157,7 +158,7 @@ func (s *Store) lastNonZero(m *mappedfile.MappedFile, from, to int64) (int64, er
 // readAround.
 func (s *Store) readLeniently(m *mappedfile.MappedFile, b []byte, pos int64) (badPage, err error) {
 	if _, err = m.ReadAt(b, pos); errors.Is(err, vfs.ErrIO) {
-		return readAround(m.File(), b, pos-m.Start())
+		return disk.ReadAround(m.File(), b, pos-m.Start())
 	}
 	return nil, err
 }
@@ -167,12 +168,12 @@ const brokenBytes = 1 << 30
 
 // brokenDir returns the directory that keeps copies of the bytes cut from the log.
 func (s *Store) brokenDir() string {
-	return path.Join(rmqDir(s.o.Dir), "broken")
+	return path.Join(layout.OwnDir(s.o.Dir), "broken")
 }
 
 // pruneBroken removes the oldest files of broken/ while they take more than brokenBytes.
 func (s *Store) pruneBroken() {
-	entries, err := readDirOrNone(s.o.FS, s.brokenDir())
+	entries, err := disk.ReadDirOrNone(s.o.FS, s.brokenDir())
 	var files []fs.FileInfo
 	total := int64(0)
 	for _, e := range entries {
@@ -208,11 +209,11 @@ func (s *Store) copyAside(prefix string, m *mappedfile.MappedFile, from, to int6
 	base := fmt.Sprintf("%s%s-%d", prefix, format.FileName(from), s.o.Clock().UnixMilli())
 	name := path.Join(dir, base)
 	if err := s.o.FS.MkdirAll(dir, 0o755); err != nil {
-		return "", spaceErr(s.o.FS, s.o.Dir, to-from, err)
+		return "", disk.SpaceErr(s.o.FS, s.o.Dir, to-from, err)
 	}
 	f, err := s.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
-		return "", spaceErr(s.o.FS, dir, to-from, err)
+		return "", disk.SpaceErr(s.o.FS, dir, to-from, err)
 	}
 
 	buf := make([]byte, min(1<<20, to-from))
@@ -230,10 +231,10 @@ func (s *Store) copyAside(prefix string, m *mappedfile.MappedFile, from, to int6
 	}
 	err = errors.Join(err, f.Close())
 	if err == nil {
-		err = errors.Join(s.o.FS.SyncDir(dir), s.o.FS.SyncDir(rmqDir(s.o.Dir)))
+		err = errors.Join(s.o.FS.SyncDir(dir), s.o.FS.SyncDir(layout.OwnDir(s.o.Dir)))
 	}
 	if err != nil {
-		err = spaceErr(s.o.FS, dir, to-from, err) // name the directory, because the file is removed
+		err = disk.SpaceErr(s.o.FS, dir, to-from, err) // name the directory, because the file is removed
 		return "", errors.Join(err, s.o.FS.Remove(name))
 	}
 	return name, nil

@@ -13,34 +13,6 @@
 //
 // appended ≥ written ≥ flushed holds always.
 //
-// # Files
-//
-//	store options errors events       open, close, tuning; errors; events
-//	lock manifest invariants_*        one process for a directory; its identity; checks of test builds
-//	append commitlog chunk            an append in its three steps, acks; the memory in front of the log
-//	recycle                           the page cache behind it
-//	logwriter writemode               from that memory to the disk: writes, syncs, write-back
-//	frame raw                         frames of several records; for replication: verbatim writes, truncation, reset
-//	walk cursor dispatch*             stepping through records; feeding queues and index
-//	consumequeue queuetable queue*    one queue; all queues; their checkpoints, journal, truncation and expiry
-//	removebefore                      removing the messages of deleted topics, alike on all copies of a log
-//	indexfile indexservice index*     one index file; all of them; their checksums and repair
-//	keeper state checkpointfile       the store's record of its own progress
-//	recover cut mend rewrite retract  the end of the log after a crash; cutting it; replacing damaged records
-//	heal healopen logend              when corruption is repaired: while the store runs; at its start; in the last frame
-//	repair combine fill               from which copy; from parts of several; what replaces a loss
-//	refetch                           taking lost records back
-//	donor lossproof                   reading a replica for a repair; the evidence that records are gone
-//	replica scanner verifier          other copies of the log; reading and verifying any copy; verifying a stream
-//	scrub sums checksums              the scrubber; checksums of records that have none
-//	acked segments ownfiles           how far the log was acknowledged; missing segments; corrupt small files
-//	read queueread watch              reads by position, key, time and queue offset; waiting for arrivals
-//	readmapped readrun                records in files: through a mapping (internal/logmap); by pread
-//	framing logformat sources         the frames of a log; the copies of this node
-//	archive                           a copy of the older log outside the store
-//	storetime                         store times that are ahead of the clock
-//	cleaner passed standstill         retention and disk levels; a clock that jumps; a disk that hangs
-//
 // # The life of a queue entry
 //
 // The dispatcher puts an entry into memory, where readers find it at once. Checkpoints move it on:

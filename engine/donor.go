@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"rmq/engine/internal/disk"
 )
 
 // donor is a copy from which a repair may take frames.
@@ -86,8 +88,8 @@ func (s *Store) newDonor(ctx context.Context, replica Replica) *donor {
 // found: the records next to it may be those that this node lacks.
 func (d *donor) readAround(ctx context.Context, pos int64, b []byte) error {
 	end := pos + int64(len(b))
-	first := pos - pos%pageBytes
-	pages := (end - first + pageBytes - 1) / pageBytes
+	first := pos - pos%disk.PageBytes
+	pages := (end - first + disk.PageBytes - 1) / disk.PageBytes
 	if !d.cannotRead(pos, end) {
 		err := d.request(ctx, pos, b)
 		if err == nil {
@@ -108,7 +110,7 @@ func (d *donor) readAround(ctx context.Context, pos int64, b []byte) error {
 		return nil
 	}
 
-	half := first + pages/2*pageBytes - pos
+	half := first + pages/2*disk.PageBytes - pos
 	if err := d.readAround(ctx, pos, b[:half]); err != nil {
 		return err
 	}
@@ -133,7 +135,7 @@ func (d *donor) request(ctx context.Context, pos int64, b []byte) error {
 
 // cannotRead reports whether a bad page of the replica overlaps [from, to).
 func (d *donor) cannotRead(from, to int64) bool {
-	return slices.ContainsFunc(d.badPages, func(page int64) bool { return page < to && from < page+pageBytes })
+	return slices.ContainsFunc(d.badPages, func(page int64) bool { return page < to && from < page+disk.PageBytes })
 }
 
 // traceLineage extends the history that src shares to its last frame in the hole that precedes an anchor.
@@ -172,7 +174,7 @@ func (r *repair) anchors(memory *scanner) (found []anchor) {
 			found = append(found, anchor{pos, bytes.Clone(f.b[:min(len(f.b), headBytes)])})
 		}
 	}
-	for _, from := range []int64{r.to, r.to + 2*pageBytes, r.to + MaxReplicaRead, l.segmentEnd(r.to)} {
+	for _, from := range []int64{r.to, r.to + 2*disk.PageBytes, r.to + MaxReplicaRead, l.segmentEnd(r.to)} {
 		add(r.file, from)
 	}
 	if chunks := *l.chunks.list.Load(); len(chunks) > 0 {

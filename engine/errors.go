@@ -4,8 +4,11 @@ import (
 	"errors"
 	"fmt"
 
+	"rmq/engine/internal/disk"
+	"rmq/engine/internal/layout"
 	"rmq/engine/internal/logmap"
 	"rmq/engine/mappedfile"
+	"rmq/internal/vfs"
 )
 
 // Errors that a caller may branch on.
@@ -13,24 +16,27 @@ var (
 	// ErrClosed is returned by every call after Close.
 	ErrClosed = mappedfile.ErrClosed
 	// ErrIndeterminate is returned when the wait ended after the record got its offset, so that it may exist.
-	ErrIndeterminate = errors.New("outcome unknown: the record may have been stored")
+	ErrIndeterminate = disk.ErrIndeterminate
 	// ErrBusy is returned when the store can take no more at the moment. The text names the cause.
-	ErrBusy = errors.New("store is busy")
+	ErrBusy = disk.ErrBusy
 	// ErrPoisoned is returned after a failed write or sync of the log. Nothing is acknowledged any more
 	// until the store is opened again.
-	ErrPoisoned = errors.New("store is poisoned")
+	ErrPoisoned = disk.ErrPoisoned
 	// ErrNotFound is returned for a record or queue that does not exist.
 	ErrNotFound = errors.New("not found")
 	// ErrOffsetTooSmall is returned for a position that is no longer in the log.
-	ErrOffsetTooSmall = errors.New("offset is before the log")
+	ErrOffsetTooSmall = disk.ErrOffsetTooSmall
 	// ErrOffsetTooLarge is returned for a position after the end of the log, or one that is not visible yet.
-	ErrOffsetTooLarge = errors.New("offset is after the end of the log")
+	ErrOffsetTooLarge = disk.ErrOffsetTooLarge
+	// ErrRepairing is returned while corruption waits for its repair, mostly because a replica is unreachable. The data is
+	// not lost: try again.
+	ErrRepairing = disk.ErrRepairing
 	// ErrCold is returned by a read from memory when the record is only in a file.
 	ErrCold = errors.New("not in memory")
 	// ErrRevoked is returned by [ReadResult.Use] when borrowed records must be read again.
 	ErrRevoked = logmap.ErrRevoked
 	// ErrUnsupported is returned for a kind of record that the engine does not store.
-	ErrUnsupported = errors.New("not supported")
+	ErrUnsupported = disk.ErrUnsupported
 )
 
 // FileError names the operation that failed and its file.
@@ -42,32 +48,6 @@ type SpaceError = mappedfile.SpaceError
 // IsFull reports whether err comes from a full disk or an exhausted quota.
 func IsFull(err error) bool {
 	return mappedfile.IsFull(err)
-}
-
-// CorruptionError is damage that recovery must not cut away by itself.
-type CorruptionError struct {
-	Path   string
-	Offset int64 // absolute
-	What   string
-	Err    error
-}
-
-func (e *CorruptionError) Error() string {
-	s := fmt.Sprintf("%s is corrupt at offset %d: %s", e.Path, e.Offset, e.What)
-	if e.Err != nil {
-		s += ": " + e.Err.Error()
-	}
-	return s
-}
-
-func (e *CorruptionError) Unwrap() error { return e.Err }
-
-// IsDamage reports whether err comes from damaged, missing or short files of a store, so that another copy of the log
-// is needed.
-func IsDamage(err error) bool {
-	return errors.As(err, new(*CorruptionError)) ||
-		errors.As(err, new(*mappedfile.GapError)) ||
-		errors.As(err, new(*mappedfile.SizeError))
 }
 
 // UnreadableError is returned for messages of a queue whose records in the log are damaged. Reading can go on at
@@ -96,4 +76,24 @@ type TooLargeError struct{ Size, Limit int64 }
 func (e *TooLargeError) Error() string {
 	return fmt.Sprintf("record of %d bytes is above the limit of %d: "+
 		"raise maxMessageSize or the segment size, or send less", e.Size, e.Limit)
+}
+
+// CorruptionError is corruption that recovery must not truncate by itself, with its Path and Offset.
+type CorruptionError = disk.CorruptionError
+
+// IsDamage reports whether err comes from corrupt, missing or short files of a store, so that another copy of the log is needed.
+func IsDamage(err error) bool { return disk.IsDamage(err) }
+
+// Errors of [Open] for a directory that does not fit.
+type (
+	MismatchError = layout.MismatchError // it was written with other options
+	FormatError   = layout.FormatError   // its log has another framing
+	VersionError  = layout.VersionError  // a newer release has written it
+	RefusedError  = layout.RefusedError  // it has parts that the engine does not support
+)
+
+// RefuseForeign returns a [*RefusedError] for parts of an Apache directory that locate messages in ways the engine does not
+// maintain: batch queues, RocksDB, extension units, light queues.
+func RefuseForeign(fsys vfs.FS, root, queueDir string) error {
+	return layout.RefuseForeign(fsys, root, queueDir)
 }

@@ -16,10 +16,10 @@ import (
 // Reboot makes the state of a store look as if an earlier start of the machine had written it: what
 // a power cut comes with. A store without a state is left alone.
 func Reboot(fsys vfs.FS, root string) (err error) {
-	if err := fsys.Remove(path.Join(rmqDir(root), layout.Acked)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := fsys.Remove(path.Join(layout.OwnDir(root), layout.Acked)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	f, err := fsys.OpenFile(path.Join(rmqDir(root), layout.State), os.O_RDWR, 0)
+	f, err := fsys.OpenFile(path.Join(layout.OwnDir(root), layout.State), os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -33,7 +33,7 @@ func Reboot(fsys vfs.FS, root string) (err error) {
 		if n < 8 {
 			continue
 		}
-		st := parseStateSlot(b[:n])
+		st := layout.ParseStateSlot(b[:n])
 		if st == nil {
 			continue
 		}

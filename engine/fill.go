@@ -1,10 +1,6 @@
 package engine
 
-import (
-	"fmt"
-
-	"rmq/message"
-)
+import "rmq/message"
 
 // Fill implements [Filler]. The part of a hole that reaches the end of a segment becomes a blank.
 func (Plain) Fill(h Hole) error {
@@ -25,8 +21,8 @@ func (Plain) Fill(h Hole) error {
 		}
 
 		n := h.To - pos
-		if n >= MaxReplicaRead+message.MinFillerBytes {
-			n = MaxReplicaRead
+		if n >= maxRead+message.MinFillerBytes {
+			n = maxRead
 		}
 		b := make([]byte, n)
 		if err := message.PutFillers(b, pos, millis); err != nil {
@@ -40,36 +36,23 @@ func (Plain) Fill(h Hole) error {
 	return nil
 }
 
-// EndsFilled reports whether a frame ends at to, and fillers overlap [from, to), which is within one segment. Another
-// copy of the log may still have the records there.
-func (s *Store) EndsFilled(from, to int64) (filled bool) {
-	c := s.log.fileCopy()
-	at := c.frameBefore(from, s.first(), to)
-	for at < to {
-		f, err := c.frameAt(at, to)
-		if err != nil {
-			return false
-		}
-		filled = filled || f.end > from && s.log.hasFiller(f.b, at)
-		at = f.end
-	}
-	return filled && at == to
+// Hole is a range of whole frames (units, if the framing has them) of which no replica has a sound copy.
+type Hole struct {
+	From, To     int64 // may span segments; To may be the start of a segment whose predecessor ends with a blank
+	SegmentBytes int64
+	// Before and After are the sound frames next to the hole, blanks apart. They are nil if the log has none.
+	Before, After []byte
+	// Copies reads the unverified bytes of a range within one segment: those of this node first, then those of each
+	// replica with the same history.
+	Copies func(pos int64, n int) ([][]byte, error)
+	// Write replaces bytes of the log within one segment.
+	Write func(pos int64, b []byte) error
 }
 
-// maxNamed bounds the messages that the log line about a loss names.
-const maxNamed = 8
-
-// describeLoss names the messages in [from, to) of c, as far as their corrupt bytes allow.
-func (s *Store) describeLoss(c *scanner, from, to int64) (names []string) {
-	b := c.bytes(from, int(min(to-from, MaxReplicaRead)), to)
-	var rec message.Record
-	for i := 0; i < len(b) && len(names) < maxNamed; i++ {
-		if !message.IsRecord(b[i:]) || message.ParseRecord(b[i:], &rec) != nil || rec.PhysicalOffset != from+int64(i) {
-			continue
-		}
-		if s.log.checkRecord(b[i:i+int(rec.Size)], rec.PhysicalOffset, &rec) != nil || s.log.units == nil {
-			names = append(names, fmt.Sprintf("%q/%d@%d", rec.Topic, rec.QueueID, rec.QueueOffset))
-		}
-	}
-	return names
+// Filler is a framing that can close a [Hole], so that the log is readable again and keeps its positions.
+type Filler interface {
+	Framing
+	// Fill writes valid frames over the hole, with fillers ([message.PutFillers]) in place of the lost records. A
+	// blank needs only its first 8 bytes. All replicas must get the same bytes for the same hole.
+	Fill(h Hole) error
 }

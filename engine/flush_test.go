@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/mappedfile"
 	"rmq/internal/vfs/vfstest"
 )
@@ -52,7 +53,7 @@ func TestFlushLeavesOldSegmentsAlone(t *testing.T) {
 	old := append([]*mappedfile.MappedFile{}, files...)
 	clear(files[1:18]) // who looks at one of them panics; the first says where the log begins
 	defer copy(files, old)
-	for _, from := range []int64{end - pageBytes, old[18].Start() + pageBytes} {
+	for _, from := range []int64{end - disk.PageBytes, old[18].Start() + disk.PageBytes} {
 		require.NotPanics(t, func() { require.NoError(t, l.flushFrom(from)) })
 		require.Equal(t, end, l.flushed.Load())
 	}
@@ -67,7 +68,7 @@ func BenchmarkFlush(b *testing.B) {
 			end := l.written.Load()
 			b.ReportAllocs()
 			for b.Loop() {
-				if err := l.flushFrom(end - pageBytes); err != nil {
+				if err := l.flushFrom(end - disk.PageBytes); err != nil {
 					b.Fatal(err)
 				}
 			}

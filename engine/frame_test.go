@@ -95,7 +95,7 @@ func box(tb testing.TB, s *Store, rng *rand.Rand, n int, done func(*Append)) (f 
 func quiet(*Append) {}
 
 // TestSyncAside proves that under sync flush with a syncer of its own an append is written while the
-// disk is stuck, and neither acked nor visible before the disk has it.
+// usedBy is stuck, and neither acked nor visible before the disk has it.
 func TestSyncAside(t *testing.T) {
 	fsys := vfstest.NewFaulty(vfstest.NewHeap())
 	gate := vfstest.NewGate()

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 
+	"rmq/engine/internal/disk"
 	"rmq/message"
 )
 
@@ -90,7 +91,7 @@ func Torn(r *message.Record) bool {
 // sectors that it touches.
 func zeroSector(b []byte, pos int64) bool {
 	for len(b) > 0 {
-		n := min(int64(len(b)), sectorBytes-pos%sectorBytes)
+		n := min(int64(len(b)), disk.SectorBytes-pos%disk.SectorBytes)
 		if b[0] == 0 && len(bytes.TrimLeft(b[:n], "\x00")) == 0 {
 			return true
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -57,10 +58,10 @@ func FuzzRecover(f *testing.F) {
 		for off := 0; off < len(log); off += seg {
 			b := make([]byte, seg)
 			copy(b, log[off:])
-			putFile(t, h, path.Join("/s/commitlog", format.FileName(int64(off))), string(b))
+			enginetest.PutFile(t, h, path.Join("/s/commitlog", format.FileName(int64(off))), string(b))
 		}
 		if aborted {
-			putFile(t, h, "/s/abort", "123")
+			enginetest.PutFile(t, h, "/s/abort", "123")
 		}
 		ctx := context.Background()
 		o := small(h, "/s")

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/internal/evidence"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
@@ -128,11 +129,11 @@ func flipBit(t *testing.T, heap vfs.FS, pos int64) {
 var corruptions = map[string]func(t *testing.T, heap vfs.FS, pos int64){
 	"bit": flipBit,
 	"zeroed page": func(t *testing.T, heap vfs.FS, pos int64) {
-		putLog(t, heap, pos-pos%pageBytes, zeroPage[:])
+		putLog(t, heap, pos-pos%disk.PageBytes, disk.ZeroPage[:])
 	},
 	"other page": func(t *testing.T, heap vfs.FS, pos int64) {
-		pos -= pos % pageBytes
-		putLog(t, heap, pos, logBytes(t, heap, (pos+5*pageBytes)%(12*pageBytes), pageBytes))
+		pos -= pos % disk.PageBytes
+		putLog(t, heap, pos, logBytes(t, heap, (pos+5*disk.PageBytes)%(12*disk.PageBytes), disk.PageBytes))
 	},
 	"truncation": func(t *testing.T, heap vfs.FS, pos int64) {
 		require.NoError(t, setLength(heap, segmentName(pos), pos%(16<<10)))
@@ -392,7 +393,7 @@ func TestBadSectorWithOneLostRecord(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		sm := newSample(t, 'a', true)
 		lost, neighbour := sm.records[0].Pos, sm.records[1].Pos
-		require.Less(t, neighbour, int64(pageBytes))
+		require.Less(t, neighbour, int64(disk.PageBytes))
 		faulty := vfstest.NewFaulty(sm.stopped.KillImage())
 		flipBit(t, sm.stopped, lost+50)
 		o, text := healing(faulty, &heapReplica{heap: sm.stopped})
@@ -415,7 +416,7 @@ func TestBadSectorWithOneLostRecord(t *testing.T) {
 func TestBadSectorAtStart(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		sm := newSample(t, 'a', true)
-		beyond := sm.end + pageBytes // in a segment that has no records yet
+		beyond := sm.end + disk.PageBytes // in a segment that has no records yet
 		require.NoError(t, setLength(sm.killed, segmentName(beyond), 16<<10))
 		for _, pos := range []int64{sm.records[120].Pos, sm.end - 1, beyond} {
 			for _, replicas := range [][]Replica{nil, {&heapReplica{heap: sm.stopped}}} {
@@ -652,10 +653,10 @@ func TestScanPassesBadSector(t *testing.T) {
 		faulty := vfstest.NewFaulty(sm.stopped.KillImage())
 		o, _ := healing(faulty)
 		s := open(t, o)
-		faulty.Add(vfstest.Rule{Op: vfs.OpRead, Match: segmentName(0), Err: vfs.ErrIO, Sector: true, Offset: pageBytes})
+		faulty.Add(vfstest.Rule{Op: vfs.OpRead, Match: segmentName(0), Err: vfs.ErrIO, Sector: true, Offset: disk.PageBytes})
 		found := scanAll(t, s)
 		for _, r := range sm.records {
-			hit := r.Pos < 2*pageBytes && r.Pos+int64(r.Size) > pageBytes
+			hit := r.Pos < 2*disk.PageBytes && r.Pos+int64(r.Size) > disk.PageBytes
 			require.Equal(t, !hit, found[r.Pos], "record at %d", r.Pos)
 		}
 		require.NoError(t, s.Close())

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/internal/evidence"
 	"rmq/internal/run"
@@ -185,21 +186,13 @@ func (s *Store) lastWritten(file *scanner, pos, promised int64) (int64, error) {
 			if file.err != nil {
 				return 0, file.err
 			}
-			if n := len(trimZeros(b)); n > 0 {
+			if n := len(disk.TrimZeros(b)); n > 0 {
 				last = from + int64(n)
 			}
 			from += int64(len(b))
 		}
 	}
 	return last, nil
-}
-
-// trimZeros returns b without the zeros at its end.
-func trimZeros(b []byte) []byte {
-	for len(b) >= pageBytes && bytes.Equal(b[len(b)-pageBytes:], zeroPage[:]) {
-		b = b[:len(b)-pageBytes]
-	}
-	return bytes.TrimRight(b, "\x00")
 }
 
 // looksTorn reports whether an interrupted write can have left the bytes in [pos, to). A process writes front to back,
@@ -223,10 +216,10 @@ const holeBytes = 64
 
 // hasHole reports whether a sector of [pos, to) ends with enough zeros, or has only zeros from pos on.
 func hasHole(file *scanner, pos, to, enough int64) bool {
-	for end := pos - pos%sectorBytes + sectorBytes; end < to+sectorBytes; end += sectorBytes {
+	for end := pos - pos%disk.SectorBytes + disk.SectorBytes; end < to+disk.SectorBytes; end += disk.SectorBytes {
 		from := max(pos, end-enough)
 		b := file.bytes(from, int(end-from), end)
-		if len(b) > 0 && len(trimZeros(b)) == 0 {
+		if len(b) > 0 && len(disk.TrimZeros(b)) == 0 {
 			return true
 		}
 	}
@@ -295,7 +288,7 @@ func (s *Store) lostChecksum(file *scanner, pos int64, r *message.Record) bool {
 	if _, err := file.frameAt(next, s.files.Next()); err == nil {
 		return false
 	}
-	return torn || len(trimZeros(file.bytes(next, blankBytes, next+blankBytes))) > 0
+	return torn || len(disk.TrimZeros(file.bytes(next, blankBytes, next+blankBytes))) > 0
 }
 
 // startHealer hands what the recovery has found over to the running store. end is the end of the log.
@@ -320,33 +313,33 @@ func (s *Store) startHealer(ld *loaded, end int64) {
 
 // restoreManifest writes the manifest again if it is corrupt or missing, and the state file or the log shows that the
 // directory is ours. failed is the error of openManifest, and the result if that is not so.
-func (s *Store) restoreManifest(failed error) (*manifest, error) {
+func (s *Store) restoreManifest(failed error) (*layout.StoreManifest, error) {
 	o := &s.o
-	name := path.Join(rmqDir(o.Dir), layout.Manifest)
-	m, err := loadManifest(o.FS, o.Dir)
+	name := path.Join(layout.OwnDir(o.Dir), layout.Manifest)
+	m, err := layout.LoadManifest(o.FS, o.Dir)
 	corrupt := errors.As(err, new(*CorruptionError)) || errors.Is(err, vfs.ErrIO)
 	missing := m == nil && err == nil
 	if !corrupt && !missing || errors.As(failed, new(*RefusedError)) {
 		return nil, failed
 	}
 	// The state or the log has to vouch for the options in its place.
-	state, _ := loadState(o.FS, rmqDir(o.Dir))
+	state, _ := layout.LoadState(o.FS, layout.OwnDir(o.Dir))
 	vouches := state != nil && state.Format == o.Format &&
 		state.SegmentBytes == o.SegmentBytes && state.QueueFileBytes == o.QueueFileBytes
 	if !vouches && !hasUnits(o) {
 		return nil, failed
 	}
 	o.Logger.Warn("the manifest is damaged or missing: it is written again", "path", name, "err", err)
-	if err := createManifest(o); err != nil {
+	if err := layout.CreateManifest(o.shape()); err != nil {
 		return nil, err
 	}
-	return openManifest(o)
+	return layout.OpenManifest(o.shape())
 }
 
 // condemn makes the present bytes of the record at pos count as corrupt, although they pass its checks.
 func (s *Store) condemn(pos int64) {
 	if f, err := s.log.fileCopy().frameAt(pos, s.files.Next()); err == nil {
-		s.log.coverage.want(pos, verdict{sum: sumOf(f.b)})
+		s.log.coverage.want(pos, verdict{sum: disk.Sum(f.b)})
 	}
 }
 
@@ -356,7 +349,7 @@ func hasUnits(o *Options) bool {
 	if !ok {
 		return false
 	}
-	entries, _ := readDirOrNone(o.FS, o.CommitLogDir) // without segments there is no proof
+	entries, _ := disk.ReadDirOrNone(o.FS, o.CommitLogDir) // without segments there is no proof
 	for _, e := range entries {
 		start, err := format.ParseFileName(e.Name())
 		info, statErr := e.Info()

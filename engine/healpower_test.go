@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/internal/disk"
+	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -53,8 +55,8 @@ func TestBitAfterPowerCut(t *testing.T) {
 		sm := newSample(t, 'a', true)
 		tried := 0
 		for _, r := range sm.records[90 : len(sm.records)-1] {
-			end := r.Pos - r.Pos%sectorBytes + sectorBytes
-			if end-8 < r.Pos || !bytes.Equal(logBytes(t, sm.killed, end-8, 8), zeroPage[:8]) {
+			end := r.Pos - r.Pos%disk.SectorBytes + disk.SectorBytes
+			if end-8 < r.Pos || !bytes.Equal(logBytes(t, sm.killed, end-8, 8), disk.ZeroPage[:8]) {
 				continue
 			}
 			tried++
@@ -77,7 +79,7 @@ func TestTornIndexSums(t *testing.T) {
 	s := open(t, o)
 	fill(t, s, 1, 100)
 	require.NoError(t, s.Close())
-	dir := path.Join(rmqDir(o.Dir), indexSumsDir)
+	dir := path.Join(layout.OwnDir(o.Dir), indexSumsDir)
 	files, err := heap.ReadDir(dir)
 	require.NoError(t, err)
 	name := path.Join(dir, files[0].Name())

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/internal/vfs"
 )
 
@@ -194,7 +195,7 @@ func (x *indexFile) corrupt(at int64, what string) error {
 // readAt fills b. A short file or a bad sector is a [CorruptionError].
 func (x *indexFile) readAt(b []byte, at int64) error {
 	_, err := x.f.ReadAt(b, at)
-	if isUnreadable(err) {
+	if disk.IsUnreadable(err) {
 		return &CorruptionError{Path: x.path, Offset: at, What: "index file unreadable", Err: err}
 	}
 	return err
@@ -475,7 +476,7 @@ func (x *indexFile) slot(slot int32) (int32, error) {
 	if err := x.readAt(b, x.slotPos(first)); err != nil {
 		return 0, err
 	}
-	if x.sums.slots != nil && x.sums.slots[slot/slotPage] != sumOf(b) {
+	if x.sums.slots != nil && x.sums.slots[slot/slotPage] != disk.Sum(b) {
 		return 0, x.corrupt(x.slotPos(first), "slots have a wrong checksum")
 	}
 	return int32(binary.BigEndian.Uint32(b[(slot-first)*format.IndexSlotBytes:])), nil

@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 )
 
-// index checks the files of the index, and waits for the rebuild if one is corrupt.
-func (sc *derivedScrub) index(ctx context.Context) error {
-	x := sc.s.index
+// scrub checks the files of the index, and waits for the rebuild if one is corrupt.
+func (x *indexService) scrub(ctx context.Context, sc *disk.Scrub) error {
 	x.mu.RLock()
 	files := slices.Clone(x.files)
 	x.mu.RUnlock()
@@ -18,7 +18,7 @@ func (sc *derivedScrub) index(ctx context.Context) error {
 	for _, f := range files {
 		c := &indexCheck{sc: sc, x: x, f: f}
 		err := c.run(ctx)
-		if isMissingData(err) {
+		if disk.IsMissingData(err) {
 			err = &CorruptionError{Path: f.path, What: "index file unreadable", Err: err}
 		}
 		if err == nil {
@@ -35,7 +35,7 @@ func (sc *derivedScrub) index(ctx context.Context) error {
 		}
 		x.mu.Unlock()
 		if valid {
-			sc.repaired++
+			sc.Repaired++
 			x.await(ctx)
 			return nil // the later files are new
 		}
@@ -46,7 +46,7 @@ func (sc *derivedScrub) index(ctx context.Context) error {
 // indexCheck checks one file by its checksums and by its structure: each entry links to the last one of its slot, and
 // the table has the ends of those chains. A file without checksums gets them if it passes.
 type indexCheck struct {
-	sc *derivedScrub
+	sc *disk.Scrub
 	x  *indexService
 	f  *indexFile
 
@@ -64,7 +64,7 @@ func (c *indexCheck) valid() bool {
 }
 
 func (c *indexCheck) read(off int64, n int) ([]byte, error) {
-	return c.sc.read(c.f.path, format.IndexFileBytes(c.f.nSlots, c.f.nMax), off, n)
+	return c.sc.Read(c.f.path, format.IndexFileBytes(c.f.nSlots, c.f.nMax), off, n)
 }
 
 func (c *indexCheck) run(ctx context.Context) error {
@@ -92,7 +92,7 @@ func (c *indexCheck) head() error {
 	c.saved = indexSums{covered: f.sums.covered, entries: slices.Clone(f.sums.entries)}
 	x.mu.RUnlock()
 
-	b, err := c.sc.readNow(f.path, format.IndexFileBytes(f.nSlots, f.nMax), 0, format.IndexHeaderBytes)
+	b, err := c.sc.ReadNow(f.path, format.IndexFileBytes(f.nSlots, f.nMax), 0, format.IndexHeaderBytes)
 	if err != nil {
 		return err
 	}
@@ -103,12 +103,12 @@ func (c *indexCheck) head() error {
 }
 
 func (c *indexCheck) entries(ctx context.Context) error {
-	const batch = derivedChunk / indexBlockBytes * sumEntries
+	const batch = disk.ScrubBytes / indexBlockBytes * sumEntries
 	f := c.f
 	c.slots = make([]int32, f.nSlots)
 	last := int64(0)
 	for n := int32(1); n < c.count; {
-		if err := c.sc.ended(ctx); err != nil {
+		if err := c.sc.Ended(ctx); err != nil {
 			return err
 		}
 		b, err := c.read(f.entryPos(n), int(min(batch, c.count-n))*format.IndexEntryBytes)
@@ -134,10 +134,10 @@ func (c *indexCheck) entries(ctx context.Context) error {
 
 // table compares the slots with those that the entries imply.
 func (c *indexCheck) table(ctx context.Context) error {
-	const batch = derivedChunk / format.IndexSlotBytes
+	const batch = disk.ScrubBytes / format.IndexSlotBytes
 	x, f := c.x, c.f
 	for at := int32(0); at < f.nSlots; at += batch {
-		if err := c.sc.ended(ctx); err != nil {
+		if err := c.sc.Ended(ctx); err != nil {
 			return err
 		}
 		want := c.slots[at:min(at+batch, f.nSlots)]
@@ -198,7 +198,7 @@ func (c *indexCheck) adopt() error {
 
 	// Later entries extend the checksums only if those cover all before them.
 	for n := c.count; n < f.written; n = c.found.covered + 1 {
-		b := c.sc.buf[:min(int(f.written-n), derivedChunk/format.IndexEntryBytes)*format.IndexEntryBytes]
+		b := c.sc.Buf[:min(int(f.written-n), disk.ScrubBytes/format.IndexEntryBytes)*format.IndexEntryBytes]
 		if err := f.readAt(b, f.entryPos(n)); err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -438,7 +439,7 @@ func (x *indexService) current() (*indexFile, error) {
 	f, err := createIndexFile(x.o.FS, x.newName(), x.o.Slots, x.o.MaxEntries, after)
 	if err != nil {
 		need := format.IndexFileBytes(x.o.Slots, x.o.MaxEntries)
-		return nil, spaceErr(x.o.FS, x.o.Dir, need, err)
+		return nil, disk.SpaceErr(x.o.FS, x.o.Dir, need, err)
 	}
 	x.files = append(x.files, f)
 	return f, nil
@@ -541,7 +542,7 @@ func (x *indexService) checkpointLocked() error {
 		}
 		// Entries go first: the slots and the head that are written below point to them.
 		if werr := f.writeEntries(); werr != nil {
-			err = errors.Join(err, spaceErr(x.o.FS, f.path, indexBufferBytes, werr))
+			err = errors.Join(err, disk.SpaceErr(x.o.FS, f.path, indexBufferBytes, werr))
 		}
 		if err == nil && (!f.full() || f.finished()) {
 			sums[f] = x.sumsToSave(f)
@@ -555,7 +556,7 @@ func (x *indexService) checkpointLocked() error {
 	for _, f := range full {
 		if err := f.finish(); err != nil {
 			need := int64(x.o.Slots) * format.IndexSlotBytes
-			return spaceErr(x.o.FS, f.path, need, err)
+			return disk.SpaceErr(x.o.FS, f.path, need, err)
 		}
 		x.mu.Lock()
 		// From now on queries read the slots from the file.
@@ -568,7 +569,7 @@ func (x *indexService) checkpointLocked() error {
 	}
 	if last != nil {
 		if err := last.sync(head); err != nil {
-			return spaceErr(x.o.FS, last.path, indexBufferBytes, err)
+			return disk.SpaceErr(x.o.FS, last.path, indexBufferBytes, err)
 		}
 	}
 

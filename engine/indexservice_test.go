@@ -16,6 +16,7 @@ import (
 	"pgregory.net/rapid"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -477,24 +478,24 @@ func TestIndexBesideCheckpoints(t *testing.T) {
 func TestCheckpointFile(t *testing.T) {
 	fs := vfstest.NewHeap()
 	require.NoError(t, fs.MkdirAll("store", 0o755))
-	c := newCheckpointFile(fs, "store")
-	page, sum, err := c.load()
+	c := layout.NewCheckpointFile(fs, "store")
+	page, sum, err := c.Load()
 	require.NoError(t, err)
 	require.Zero(t, page)
 	require.Zero(t, sum)
 	want := format.CheckpointPage{Physic: 1, Logics: 2, Index: 3, MasterFlushed: 4, Confirm: 5}
-	require.NoError(t, c.save(want))
-	page, sum, err = c.load()
+	require.NoError(t, c.Save(want))
+	page, sum, err = c.Load()
 	require.NoError(t, err)
 	require.Equal(t, want, page)
-	require.Equal(t, c.sum(want), sum)
+	require.Equal(t, c.Sum(want), sum)
 	require.Len(t, readWhole(t, fs, "store/checkpoint"), format.CheckpointBytes)
 	f, err := fs.OpenFile("store/checkpoint", 2, 0)
 	require.NoError(t, err)
 	_, err = f.WriteAt([]byte{9}, 15)
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
-	_, other, err := c.load()
+	_, other, err := c.Load()
 	require.NoError(t, err)
 	require.NotEqual(t, sum, other)
 }

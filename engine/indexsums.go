@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/internal/binenc"
 	"rmq/internal/vfs"
@@ -51,7 +52,7 @@ func (s *indexSums) extend(b []byte) {
 func (s *indexSums) matches(n int32, b []byte) bool {
 	for i := n - 1; i < s.covered && len(b) > 0; i += sumEntries {
 		size := int(min(sumEntries, s.covered-i)) * format.IndexEntryBytes
-		if size > len(b) || sumOf(b[:size]) != s.entries[i/sumEntries] {
+		if size > len(b) || disk.Sum(b[:size]) != s.entries[i/sumEntries] {
 			return false
 		}
 		b = b[size:]
@@ -62,7 +63,7 @@ func (s *indexSums) matches(n int32, b []byte) bool {
 // pageSums appends the checksums of the pages of slots in b.
 func pageSums(sums []uint32, b []byte) []uint32 {
 	for page := range slices.Chunk(b, slotPageBytes) {
-		sums = append(sums, sumOf(page))
+		sums = append(sums, disk.Sum(page))
 	}
 	return sums
 }
@@ -70,7 +71,7 @@ func pageSums(sums []uint32, b []byte) []uint32 {
 // emptySlotSums returns the checksums of a table of n empty slots.
 func emptySlotSums(n int32) []uint32 {
 	zeros := make([]byte, slotPageBytes)
-	sums := slices.Repeat([]uint32{sumOf(zeros)}, int(n/slotPage))
+	sums := slices.Repeat([]uint32{disk.Sum(zeros)}, int(n/slotPage))
 	return pageSums(sums, zeros[:n%slotPage*format.IndexSlotBytes])
 }
 

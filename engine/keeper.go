@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/layout"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 )
@@ -20,12 +21,12 @@ import (
 type keeper struct {
 	s          *Store
 	boot       string
-	checkpoint *checkpointFile
-	state      *stateFile
+	checkpoint *layout.CheckpointFile
+	state      *layout.StateFile
 	acked      *ackedFile
 
 	mu      sync.Mutex // guards the fields below, and is held over their I/O
-	saved   storeState
+	saved   layout.StoreState
 	page    format.CheckpointPage // the stock checkpoint on disk
 	sum     uint32                // checksum of page
 	next    uint32                // checksum of the page that is being written
@@ -62,7 +63,7 @@ func newKeeper(s *Store) *keeper {
 	return &keeper{
 		s:          s,
 		boot:       s.o.bootID(),
-		checkpoint: newCheckpointFile(s.o.FS, s.o.Dir),
+		checkpoint: layout.NewCheckpointFile(s.o.FS, s.o.Dir),
 	}
 }
 
@@ -70,7 +71,7 @@ func newKeeper(s *Store) *keeper {
 func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 	s := k.s
 	var err error
-	if k.state, err = openState(s.o.FS, rmqDir(s.o.Dir), ld.state); err != nil {
+	if k.state, err = layout.OpenState(s.o.FS, layout.OwnDir(s.o.Dir), ld.state); err != nil {
 		return err
 	}
 
@@ -99,19 +100,19 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 	if err := vfs.ReplaceFile(s.o.FS, abortPath, abortText()); err != nil {
 		return err
 	}
-	if err := s.o.FS.SyncDir(rmqDir(s.o.Dir)); err != nil {
+	if err := s.o.FS.SyncDir(layout.OwnDir(s.o.Dir)); err != nil {
 		return err
 	}
 
-	k.page, k.sum, err = k.checkpoint.load()
+	k.page, k.sum, err = k.checkpoint.Load()
 	if err != nil {
 		return err
 	}
 	k.next = k.sum
 	ownCrash := !s.report.Clean && ld.state != nil
-	if ownCrash && k.checkpoint.sum(k.page) == k.sum {
+	if ownCrash && k.checkpoint.Sum(k.page) == k.sum {
 		// The state is about to name this page alone. If a sync has failed, the disk may have the one before it.
-		if err := k.checkpoint.save(k.page); err != nil {
+		if err := k.checkpoint.Save(k.page); err != nil {
 			return err
 		}
 	}
@@ -253,11 +254,11 @@ func (k *keeper) saveState(clean bool) error {
 		st.IndexFiles = k.s.index.count()
 	}
 
-	if err := k.state.save(st); err != nil {
+	if err := k.state.Save(st); err != nil {
 		return err
 	}
 	k.saved = st
-	k.acked.record(k.state.seq)
+	k.acked.record(k.state.Seq)
 	return nil
 }
 
@@ -378,11 +379,11 @@ func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 // savePage writes the stock checkpoint. Meanwhile the state file has the checksums of the old and the new page,
 // so that neither counts as another broker's. Called with mu held.
 func (k *keeper) savePage(page format.CheckpointPage) error {
-	k.next = k.checkpoint.sum(page)
+	k.next = k.checkpoint.Sum(page)
 	if err := k.saveState(false); err != nil {
 		return err
 	}
-	if err := k.checkpoint.save(page); err != nil {
+	if err := k.checkpoint.Save(page); err != nil {
 		return err
 	}
 	k.sum = k.next
@@ -433,7 +434,7 @@ func (k *keeper) close() error {
 		err = k.acked.f.Close()
 	}
 	if k.state != nil {
-		err = errors.Join(err, k.state.close())
+		err = errors.Join(err, k.state.Close())
 	}
 	return err
 }

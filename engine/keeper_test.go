@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -91,7 +92,7 @@ func TestStockCheckpointIsBehind(t *testing.T) {
 // whether the page names the time of any.
 func pageHolds(t *testing.T, o *Options, img *vfstest.Heap, all []sent, name string) bool {
 	t.Helper()
-	page, _, err := newCheckpointFile(img, o.Dir).load()
+	page, _, err := layout.NewCheckpointFile(img, o.Dir).Load()
 	require.NoError(t, err, name)
 	read := map[string][]byte{}
 	at := func(dir string, off, size, fileBytes int64) []byte {

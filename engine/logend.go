@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 )
@@ -25,14 +26,14 @@ import (
 const droppedHeadBytes = 8
 
 func droppedPath(o *Options) string {
-	return path.Join(rmqDir(o.Dir), layout.Dropped)
+	return path.Join(layout.OwnDir(o.Dir), layout.Dropped)
 }
 
 // offerDropped keeps the corrupt end [from, to) of the log for the other nodes, before it is truncated.
 func (s *Store) offerDropped(from, to int64) error {
 	to = min(to, from+maxMergeBytes)
 	file := s.log.fileCopy()
-	b := trimZeros(file.bytes(from, int(to-from), to))
+	b := disk.TrimZeros(file.bytes(from, int(to-from), to))
 	if len(b) == 0 {
 		return file.err
 	}
@@ -62,7 +63,7 @@ func overlayDropped(o *Options, pos int64, b []byte) error {
 		return err
 	}
 	head, err := readSegments(o, from, blankBytes)
-	if err == nil && len(trimZeros(head)) == 0 {
+	if err == nil && len(disk.TrimZeros(head)) == 0 {
 		copy(b[max(from-pos, 0):], dropped[max(pos-from, 0):])
 	}
 	return err

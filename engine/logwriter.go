@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"time"
 
+	"rmq/engine/internal/disk"
 	"rmq/engine/mappedfile"
 	"rmq/internal/run"
 )
@@ -201,9 +202,9 @@ func (l *CommitLog) writePiece(c *chunk, pos, end int64, last bool) error {
 		panic(fmt.Sprintf("BUG: no segment holds offset %d", pos))
 	}
 
-	pageEnd := (end + blankBytes + pageBytes - 1) / pageBytes * pageBytes
+	pageEnd := (end + blankBytes + disk.PageBytes - 1) / disk.PageBytes * disk.PageBytes
 	pad := min(pageEnd, m.End())
-	whole := max(end/pageBytes*pageBytes, pos)
+	whole := max(end/disk.PageBytes*disk.PageBytes, pos)
 	scratch := l.scratch[:pad-whole]
 	n := copy(scratch, c.buf[whole-c.start:end-c.start])
 	clear(scratch[n:])
@@ -337,7 +338,7 @@ func (l *CommitLog) runFlusher(ctx context.Context) error {
 			begun = written
 		}
 
-		pages := (written - flushed) / pageBytes
+		pages := (written - flushed) / disk.PageBytes
 		enoughPages := pages >= int64(o.FlushLeastPages)
 		switch {
 		case written == flushed:

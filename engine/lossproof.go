@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"rmq/engine/internal/disk"
 	"rmq/internal/evidence"
 	"rmq/internal/vfs"
 	"rmq/message"
@@ -23,8 +24,7 @@ import (
 var (
 	errNoCopy = errors.New("no replica has an intact copy")
 	// errDoubt marks the failures that count as a loss once they have lasted for evidence.Patience.
-	errDoubt    = errors.New("its disk may recover")
-	errUnsteady = errors.New("two reads of the same bytes differ: check the disk")
+	errDoubt = errors.New("its disk may recover")
 )
 
 // doubt measures for how long every attempt has ended at bad pages or zeros.
@@ -33,7 +33,7 @@ type doubt struct{ since time.Time }
 // note takes the result of an attempt. A wait for an unreachable replica does not count.
 func (d *doubt) note(err error) {
 	switch {
-	case errors.Is(err, errUnsteady): // a replica has filled its own copy meanwhile
+	case errors.Is(err, disk.ErrUnsteady): // a replica has filled its own copy meanwhile
 	case !errors.Is(err, errDoubt) && !isBadSector(err):
 		d.since = time.Time{}
 	case d.since.IsZero():
@@ -159,7 +159,7 @@ func (r *repair) steadyCopies(pos int64, n int) ([][]byte, error) {
 	for range evidence.Reads - 1 {
 		r.readAgain()
 		if !slices.EqualFunc(all, r.copies(pos, n, false), bytes.Equal) {
-			return nil, fmt.Errorf("%w: %w", ErrRepairing, errUnsteady)
+			return nil, fmt.Errorf("%w: %w", ErrRepairing, disk.ErrUnsteady)
 		}
 	}
 	r.unreadable = cmp.Or(r.unreadable, r.file.unreadable(pos, pos+int64(n)))
@@ -194,10 +194,10 @@ func (s *Store) unlessUnsteady(err error, slot queueSlot, pos int64) error {
 	if !s.o.heals() || !isSuspect(err) || s.recordOutcome(slot, pos) == evidence.Gone {
 		return err
 	}
-	return fmt.Errorf("%s at %d: %w: %w", s.segmentPath(pos), pos, ErrRepairing, errUnsteady)
+	return fmt.Errorf("%s at %d: %w: %w", s.segmentPath(pos), pos, ErrRepairing, disk.ErrUnsteady)
 }
 
 // isSuspect reports whether corruption can explain the error of a read.
 func isSuspect(err error) bool {
-	return err != nil && (errors.Is(err, ErrNotFound) || IsDamage(err) || isUnreadable(err))
+	return err != nil && (errors.Is(err, ErrNotFound) || IsDamage(err) || disk.IsUnreadable(err))
 }

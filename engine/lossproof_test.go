@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/internal/disk"
 	"rmq/internal/evidence"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -20,12 +21,12 @@ import (
 )
 
 // diskReplica is another node whose disk may fail.
-type diskReplica struct{ disk vfs.FS }
+type diskReplica struct{ drive vfs.FS }
 
 func (diskReplica) Name() string { return "other" }
 
 func (r diskReplica) ReadAt(_ context.Context, pos int64, n int) ([]byte, error) {
-	return ReadSegments(small(r.disk, "/s"), pos, n)
+	return ReadSegments(small(r.drive, "/s"), pos, n)
 }
 
 // misreading is a disk on which the reads of the log from the nth on fail: so many of them, or all for a minute.
@@ -39,7 +40,7 @@ type misreading struct {
 
 type misreadFile struct {
 	vfs.File
-	disk *misreading
+	drive *misreading
 }
 
 func (m *misreading) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
@@ -60,11 +61,11 @@ func (m *misreading) fails() bool {
 }
 
 func (f misreadFile) ReadAt(b []byte, off int64) (int, error) {
-	if !f.disk.fails() {
+	if !f.drive.fails() {
 		return f.File.ReadAt(b, off)
 	}
 	clear(b)
-	switch f.disk.kind {
+	switch f.drive.kind {
 	case "zeros":
 		return len(b), nil
 	case "short":
@@ -74,13 +75,13 @@ func (f misreadFile) ReadAt(b []byte, off int64) (int, error) {
 }
 
 // eachMisread calls f with each fault at each read, until f makes fewer reads than that.
-func eachMisread(t *testing.T, f func(disk *misreading, what string)) {
+func eachMisread(t *testing.T, f func(drive *misreading, what string)) {
 	for _, kind := range []string{"error", "short", "zeros"} {
 		for _, times := range []int64{1, 3, 0} {
 			for nth := int64(0); ; nth++ {
-				disk := &misreading{kind: kind, nth: nth, times: times}
-				f(disk, fmt.Sprintf("%s, %d times from read %d on", kind, times, nth))
-				if disk.began.Load() == nil {
+				drive := &misreading{kind: kind, nth: nth, times: times}
+				f(drive, fmt.Sprintf("%s, %d times from read %d on", kind, times, nth))
+				if drive.began.Load() == nil {
 					require.Positive(t, nth)
 					break
 				}
@@ -109,11 +110,11 @@ func awaitRecord(t *testing.T, s *Store, rec Result, what string) {
 func TestReplicaMisreads(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		sm := newSample(t, 'a', true)
-		eachMisread(t, func(disk *misreading, what string) {
+		eachMisread(t, func(drive *misreading, what string) {
 			heap := sm.stopped.KillImage()
 			corruptions["zeroed page"](t, heap, sm.records[40].Pos)
-			disk.FS = sm.stopped
-			o, _ := healing(heap, diskReplica{disk})
+			drive.FS = sm.stopped
+			o, _ := healing(heap, diskReplica{drive})
 			s := open(t, o)
 			awaitRecord(t, s, sm.records[40], what)
 			require.Zero(t, s.Stats().Losses, what)
@@ -126,16 +127,16 @@ func TestReplicaMisreads(t *testing.T) {
 func TestOwnDiskMisreads(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		sm := newSample(t, 'a', true)
-		eachMisread(t, func(disk *misreading, what string) {
-			disk.FS = sm.killed.KillImage()
-			o, text := healing(disk)
+		eachMisread(t, func(drive *misreading, what string) {
+			drive.FS = sm.killed.KillImage()
+			o, text := healing(drive)
 			o.Read = ReadPread
 			if s, err := Open(t.Context(), o); err == nil {
 				require.Equal(t, sm.end, s.Written(), "%s\n%s", what, text)
 				awaitRecord(t, s, sm.records[40], what)
 				require.NoError(t, s.Close())
 			}
-			require.Equal(t, sumOf(logBytes(t, sm.stopped, 0, sm.end)), sumOf(logBytes(t, disk.FS, 0, sm.end)), "%s\n%s", what, text)
+			require.Equal(t, disk.Sum(logBytes(t, sm.stopped, 0, sm.end)), disk.Sum(logBytes(t, drive.FS, 0, sm.end)), "%s\n%s", what, text)
 		})
 	})
 }
@@ -145,12 +146,12 @@ func TestBadSectorAtReplica(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		sm := newSample(t, 'a', true)
 		beside, inside := sm.records[1], sm.records[12]
-		require.EqualValues(t, 1, inside.Pos/pageBytes)
+		require.EqualValues(t, 1, inside.Pos/disk.PageBytes)
 		heap := sm.stopped.KillImage()
 		flipBit(t, heap, beside.Pos+100)
 		flipBit(t, heap, inside.Pos+100)
 		o, _ := healing(heap, diskReplica{vfstest.NewFaulty(sm.stopped, vfstest.Rule{
-			Op: vfs.OpRead, Match: segmentName(0), Err: vfs.ErrIO, Sector: true, Offset: pageBytes,
+			Op: vfs.OpRead, Match: segmentName(0), Err: vfs.ErrIO, Sector: true, Offset: disk.PageBytes,
 		})})
 		s := open(t, o)
 		require.NoError(t, s.Repair(t.Context(), beside.Pos, 1))
@@ -190,7 +191,7 @@ func TestExportWaitsAtBadSector(t *testing.T) {
 		faulty := vfstest.NewFaulty(sm.stopped)
 		o, text := healing(faulty)
 		s := open(t, o)
-		faulty.Add(vfstest.Rule{Op: vfs.OpRead, Match: segmentName(0), Err: vfs.ErrIO, Sector: true, Offset: pageBytes})
+		faulty.Add(vfstest.Rule{Op: vfs.OpRead, Match: segmentName(0), Err: vfs.ErrIO, Sector: true, Offset: disk.PageBytes})
 		for _, want := range []error{ErrRepairing, ErrRepairing, nil} {
 			_, err := s.Export(t.Context(), 0, sm.end, func(int64, []byte, *message.Record) {})
 			require.ErrorIs(t, err, want)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/engine/internal/layout"
 	"rmq/internal/host"
 	"rmq/internal/vfs"
 	"rmq/internal/watermark"
@@ -284,4 +285,13 @@ func (o *Options) replicas() []Replica {
 		return nil
 	}
 	return o.Replicas()
+}
+
+func (o *Options) shape() *layout.Shape {
+	return &layout.Shape{
+		FS: o.FS, Dir: o.Dir, CommitLogDir: o.CommitLogDir, QueueDir: o.QueueDir,
+		Cluster: o.Cluster, Format: o.Format,
+		SegmentBytes: o.SegmentBytes, QueueFileBytes: o.QueueFileBytes,
+		MaxHashSlots: o.MaxHashSlots, MaxIndexEntries: o.MaxIndexEntries, IndexDisabled: o.IndexDisabled,
+	}
 }

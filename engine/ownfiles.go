@@ -2,9 +2,12 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"errors"
 	"path"
 
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 )
@@ -25,9 +28,9 @@ func (k *keeper) checkFiles() (repaired int, err error) {
 		}
 	}
 
-	m, _ := loadManifest(o.FS, o.Dir)
-	restore(path.Join(rmqDir(o.Dir), layout.Manifest), m != nil, func() error {
-		return createManifest(o)
+	m, _ := layout.LoadManifest(o.FS, o.Dir)
+	restore(path.Join(layout.OwnDir(o.Dir), layout.Manifest), m != nil, func() error {
+		return layout.CreateManifest(o.shape())
 	})
 
 	abortPath := path.Join(o.Dir, abortName)
@@ -36,20 +39,30 @@ func (k *keeper) checkFiles() (repaired int, err error) {
 		return vfs.ReplaceFile(o.FS, abortPath, abortText())
 	})
 
-	state, _ := loadState(o.FS, rmqDir(o.Dir))
-	restore(path.Join(rmqDir(o.Dir), layout.State), state != nil && state.Seq == k.state.seq, func() error {
-		f, err := openState(o.FS, rmqDir(o.Dir), &storeState{Seq: k.state.seq})
+	state, _ := layout.LoadState(o.FS, layout.OwnDir(o.Dir))
+	restore(path.Join(layout.OwnDir(o.Dir), layout.State), state != nil && state.Seq == k.state.Seq, func() error {
+		f, err := layout.OpenState(o.FS, layout.OwnDir(o.Dir), &layout.StoreState{Seq: k.state.Seq})
 		if err != nil {
 			return err
 		}
 		old := k.state
 		k.state = f
-		return errors.Join(old.close(), k.saveState(false), o.FS.SyncDir(rmqDir(o.Dir)))
+		return errors.Join(old.Close(), k.saveState(false), o.FS.SyncDir(layout.OwnDir(o.Dir)))
 	})
 
-	_, sum, _ := k.checkpoint.load()
-	restore(k.checkpoint.path, sum == k.sum, func() error {
-		return errors.Join(o.FS.RemoveAll(k.checkpoint.path), k.savePage(k.page))
+	_, sum, _ := k.checkpoint.Load()
+	restore(k.checkpoint.Path, sum == k.sum, func() error {
+		return errors.Join(o.FS.RemoveAll(k.checkpoint.Path), k.savePage(k.page))
 	})
 	return repaired, err
+}
+
+// scrubDerived verifies and repairs queues and index, and returns the number of repairs.
+func (s *Store) scrubDerived(ctx context.Context, pace func(bytes int) error) (int, error) {
+	sc := disk.NewScrub(s.o.FS, pace)
+	err := s.queues.scrub(ctx, sc)
+	if sc.Ended(ctx) == nil && s.index != nil {
+		err = errors.Join(err, s.index.scrub(ctx, sc))
+	}
+	return sc.Repaired, cmp.Or(sc.Ended(ctx), err)
 }

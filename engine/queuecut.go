@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 )
 
 // truncate drops every entry whose record begins at or after pos, from memory, journal and files,
@@ -369,7 +370,7 @@ func (t *queueTable) expireStrays(q *ConsumeQueue, minPos int64) error {
 		var unit [format.CQEntryBytes]byte
 		var e [1]format.CQEntry
 		lastOffset := (start+t.o.FileBytes)/format.CQEntryBytes - 1
-		if _, err := t.readFiles(q, lastOffset, unit[:]); err != nil && !isUnreadable(err) {
+		if _, err := t.readFiles(q, lastOffset, unit[:]); err != nil && !disk.IsUnreadable(err) {
 			return err
 		}
 		parseEntries(e[:], unit[:])

@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"rmq/engine/format"
-	"rmq/engine/mappedfile"
+	"rmq/engine/internal/disk"
 	"rmq/internal/vfs"
 )
 
@@ -180,15 +180,6 @@ func (t *queueTable) filePath(q *ConsumeQueue, start int64) string {
 	return t.queueDir(q) + "/" + format.FileName(start)
 }
 
-// spaceErr turns a full disk into a [SpaceError] that names the file.
-func spaceErr(fsys vfs.FS, name string, need int64, err error) error {
-	if err == nil || !mappedfile.IsFull(err) {
-		return err
-	}
-	u := vfs.UsageNear(fsys, name)
-	return &SpaceError{Path: name, Need: need, Have: u.Avail, Err: err, NoInodes: u.NoInodes}
-}
-
 // readFiles reads entries from offset on out of the classic files, and returns the number of bytes. It stops at the end
 // of the file that has offset.
 func (t *queueTable) readFiles(q *ConsumeQueue, offset int64, b []byte) (int, error) {
@@ -246,7 +237,7 @@ func (t *queueTable) createFile(q *ConsumeQueue, start, base int64, empty bool) 
 		}
 	}
 	if err != nil {
-		return nil, spaceErr(t.o.FS, name, t.o.FileBytes, err)
+		return nil, disk.SpaceErr(t.o.FS, name, t.o.FileBytes, err)
 	}
 
 	err = f.Truncate(t.o.FileBytes)
@@ -254,7 +245,7 @@ func (t *queueTable) createFile(q *ConsumeQueue, start, base int64, empty bool) 
 		err = writeFillers(f, base*format.CQEntryBytes-start)
 	}
 	if err != nil {
-		err = spaceErr(t.o.FS, name, t.o.FileBytes, err)
+		err = disk.SpaceErr(t.o.FS, name, t.o.FileBytes, err)
 		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil
@@ -421,7 +412,7 @@ func (t *queueTable) writeEntries(
 	}
 
 	if _, err = f.WriteAt(b, at-start); err != nil {
-		err = spaceErr(t.o.FS, f.Name(), int64(len(b)), err)
+		err = disk.SpaceErr(t.o.FS, f.Name(), int64(len(b)), err)
 	} else {
 		t.noteWritten(q, start)
 	}
@@ -470,7 +461,7 @@ func (t *queueTable) cleanTail(q *ConsumeQueue) error {
 			t.noteWritten(q, last)
 		}
 		if err = errors.Join(err, t.files.release(x)); err != nil {
-			return spaceErr(t.o.FS, dir, t.o.FileBytes, err)
+			return disk.SpaceErr(t.o.FS, dir, t.o.FileBytes, err)
 		}
 	}
 

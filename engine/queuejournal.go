@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/internal/binenc"
 	"rmq/internal/vfs"
@@ -93,7 +94,7 @@ func (j *queueJournal) endBlock() error {
 	binary.BigEndian.PutUint32(j.buf[8:], uint32(len(j.buf)-layout.BlockHeadBytes))
 	binary.BigEndian.PutUint32(j.buf[12:], journalCRC(j.buf))
 	if _, err := j.f.WriteAt(j.buf, j.at); err != nil {
-		return spaceErr(j.fs, j.path, int64(len(j.buf)), err)
+		return disk.SpaceErr(j.fs, j.path, int64(len(j.buf)), err)
 	}
 	j.at += int64(len(j.buf))
 	return nil
@@ -407,7 +408,7 @@ func (t *queueTable) rotateJournal(closed bool) (err error) {
 	making := j.path + ".new"
 	j.f, err = j.fs.OpenFile(making, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
-		return spaceErr(j.fs, making, journalBlock, err)
+		return disk.SpaceErr(j.fs, making, journalBlock, err)
 	}
 
 	// The new file numbers the queues afresh.
@@ -475,7 +476,7 @@ func (t *queueTable) reopen() error {
 func (t *queueTable) loadJournal(ctx context.Context) (err error) {
 	j := t.journal
 	defer func() {
-		if isUnreadable(err) {
+		if disk.IsUnreadable(err) {
 			err = fmt.Errorf("%w: %w", errJournal, err)
 		}
 		if err != nil {
@@ -520,7 +521,7 @@ func (t *queueTable) loadJournal(ctx context.Context) (err error) {
 		return err
 	}
 	if applied != end {
-		return fmt.Errorf("%s: %w, then start again", j.path, errUnsteady)
+		return fmt.Errorf("%s: %w, then start again", j.path, disk.ErrUnsteady)
 	}
 	there, err := t.checkTopics(defs)
 	if err != nil {

@@ -102,7 +102,7 @@ func TestQueueJournalBroken(t *testing.T) {
 	img := heap.KillImage()
 	require.NoError(t, s.Close())
 
-	j := newQueueJournal(img, rmqDir(o.Dir), o.QueueFileBytes)
+	j := newQueueJournal(img, layout.OwnDir(o.Dir), o.QueueFileBytes)
 	var err error
 	j.f, err = img.OpenFile(j.path, os.O_RDWR, 0)
 	require.NoError(t, err)

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 )
 
@@ -35,8 +36,8 @@ func (t *queueTable) load(ctx context.Context) error {
 			}
 			if !errors.Is(err, fs.ErrNotExist) {
 				// The manifest beside it was sound a moment ago. If it is not now, the disk fails and the journal may be intact.
-				if _, failing := loadManifest(t.o.FS, t.root()); failing != nil {
-					return fmt.Errorf("%s: %w, then start again", t.o.JournalDir, errUnsteady)
+				if _, failing := layout.LoadManifest(t.o.FS, t.root()); failing != nil {
+					return fmt.Errorf("%s: %w, then start again", t.o.JournalDir, disk.ErrUnsteady)
 				}
 				t.o.Logger.Warn("queue journal unreadable: the queues are found by their files and the log", "err", err)
 			}
@@ -68,7 +69,7 @@ func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error 
 		Dir:           s.o.QueueDir,
 		FileBytes:     s.o.QueueFileBytes,
 		Logger:        s.o.Logger,
-		JournalDir:    rmqDir(s.o.Dir),
+		JournalDir:    layout.OwnDir(s.o.Dir),
 		Foreign:       foreign,
 		DirectEntries: s.o.directEntries,
 	}
@@ -84,7 +85,7 @@ func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error 
 	err = t.load(ctx)
 	wrongSize := !foreign && errors.As(err, new(*queueSizeError))
 	switch {
-	case wrongSize || isUnreadable(err):
+	case wrongSize || disk.IsUnreadable(err):
 		s.o.Logger.Warn("consume queue file damaged", "err", err)
 		ld.queuesLost = true
 		s.report.QueuesRebuilt = true

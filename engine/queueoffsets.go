@@ -140,7 +140,7 @@ func LoadQueueOffsets(fsys vfs.FS, root string) ([]QueueOffset, error) {
 }
 
 func offsetsPath(root string) string {
-	return path.Join(rmqDir(root), offsetsName)
+	return path.Join(layout.OwnDir(root), offsetsName)
 }
 
 func loadOffsetsFile(fsys vfs.FS, root string) (offsetsFile, error) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/internal/vfs"
 )
 
@@ -105,11 +106,6 @@ func (s *Store) readQueue(r *ReadResult, query *ReadQuery) error {
 	return s.scanQueue(r, q, query)
 }
 
-// isLoss reports whether err is about corruption that no repair is going to remove.
-func isLoss(err error) bool {
-	return IsDamage(err) && !errors.Is(err, ErrRepairing)
-}
-
 // maxUnreadable is the largest number of messages that one error skips, because each of them is read to find out.
 const maxUnreadable = 64
 
@@ -127,7 +123,7 @@ func (s *Store) unreadable(q *ConsumeQueue, offset int64, err error) error {
 		good = e[0].IsFiller()
 		if !good {
 			probe := &ReadResult{}
-			good = !isLoss(s.addRepaired(probe, queueSlot{q, next}, e[0], fromFile))
+			good = !disk.IsLoss(s.addRepaired(probe, queueSlot{q, next}, e[0], fromFile))
 			probe.Release()
 		}
 		if good {
@@ -300,7 +296,7 @@ func (s *Store) takeEntries(
 				r.NextOffset++
 				continue
 			}
-			if isLoss(err) {
+			if disk.IsLoss(err) {
 				err = s.unreadable(q, r.NextOffset, err)
 			}
 			return true, err

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -180,7 +181,7 @@ func (b *queueRebuild) derive(ctx context.Context, block queueBlock, stored stor
 
 	switch {
 	case stored.sum == noSum:
-	case stored.sum == sumOf(entries):
+	case stored.sum == disk.Sum(entries):
 		b.unsure = false
 	case block.from < b.was.low:
 		// The corruption may be among the entries that nobody reads, but Apache would.
@@ -350,7 +351,7 @@ func (b *queueRebuild) save(block queueBlock, stored storedBlock, entries []byte
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if !b.unsure && q.cuts == b.cuts {
-		q.sums.set(block.number, sumOf(entries))
+		q.sums.set(block.number, disk.Sum(entries))
 	}
 	return true
 }
@@ -419,7 +420,7 @@ func (t *queueTable) replaceFile(q *ConsumeQueue, start int64) (err error) {
 	buf := make([]byte, queueCopyBytes)
 	for at := int64(0); old != nil && at < used; at += int64(len(buf)) {
 		b := buf[:min(int64(len(buf)), used-at)]
-		if _, err := readAround(old.f, b, at); err != nil {
+		if _, err := disk.ReadAround(old.f, b, at); err != nil {
 			return err
 		}
 		if _, err := x.f.WriteAt(b, at); err != nil {

@@ -4,119 +4,33 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"os"
 	"slices"
 
 	"rmq/engine/format"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/disk"
 )
 
-// scrubDerived reads all files of queues and index past the page cache, and repairs what is corrupt or missing. Entries
-// without a checksum are compared with the log and get one. It returns the number of repairs.
-//
-// pace is called with the number of bytes that were read, while no lock is held; its error ends the scrub. After an
-// error of one queue the others are still checked. It is safe beside everything but Close.
-func (s *Store) scrubDerived(ctx context.Context, pace func(bytes int) error) (repaired int, err error) {
-	sc := &derivedScrub{s: s, pace: pace, buf: vfs.AlignedBuffer(derivedChunk + 2*pageBytes)}
-	for _, q := range s.queues.all() {
-		if sc.ended(ctx) != nil {
-			break
-		}
-		if qerr := sc.queue(ctx, q); err == nil {
-			err = qerr
-		}
+// scrub reads all files of the queues, and repairs what is corrupt or missing. Entries without a checksum are compared with the log
+// and get one. After an error of one queue the others are still checked. It is safe beside everything but close.
+func (t *queueTable) scrub(ctx context.Context, pass *disk.Scrub) (err error) {
+	sc := queueScrub{pass}
+	for _, q := range t.all() {
+		err = cmp.Or(err, sc.queue(ctx, q))
 	}
-	if sc.ended(ctx) == nil {
-		err = errors.Join(err, sc.offsets())
+	if sc.Ended(ctx) != nil {
+		return err
 	}
-	if sc.ended(ctx) == nil && s.index != nil {
-		err = errors.Join(err, sc.index(ctx))
-	}
-	if end := sc.ended(ctx); end != nil {
-		err = end
-	}
-	return sc.repaired, err
+	return errors.Join(err, sc.offsets(t))
 }
 
-// derivedChunk is the most that a derivedScrub reads at once, in bytes.
-const derivedChunk = 256 << 10
-
-// derivedScrub is one pass of scrubDerived.
-type derivedScrub struct {
-	s        *Store
-	pace     func(bytes int) error
-	buf      []byte
-	repaired int
-	stopped  error // of pace
-}
-
-// ended returns the reason for which the pass must end, or nil.
-func (sc *derivedScrub) ended(ctx context.Context) error {
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return sc.stopped
-}
-
-// paced counts bytes that were read.
-func (sc *derivedScrub) paced(n int) error {
-	if sc.stopped == nil {
-		sc.stopped = sc.pace(n)
-	}
-	return sc.stopped
-}
-
-// read is readNow at the pace of the scrubber.
-func (sc *derivedScrub) read(name string, size, off int64, n int) ([]byte, error) {
-	b, err := sc.readNow(name, size, off, n)
-	if err != nil {
-		return nil, err
-	}
-	return b, sc.paced(n)
-}
-
-// readNow returns n bytes at off of the file with this name and size, from the disk if the file system allows it. They are
-// valid until the next call. It opens the file by name, because an open file outlives its deletion.
-func (sc *derivedScrub) readNow(name string, size, off int64, n int) ([]byte, error) {
-	fsys := sc.s.o.FS
-	f, err := fsys.OpenFile(name, os.O_RDONLY|vfs.ODirect, 0)
-	if err != nil && !isUnreadable(err) {
-		f, err = fsys.OpenFile(name, os.O_RDONLY, 0)
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }() // it is only read
-	st, err := f.Stat()
-	if err != nil {
-		return nil, err
-	}
-	if st.Size() != size {
-		return nil, errFileSize
-	}
-
-	skip := int(off % pageBytes)
-	b := sc.buf[:(skip+n+pageBytes-1)/pageBytes*pageBytes]
-	got, err := f.ReadAt(b, off-int64(skip))
-	if got < skip+n {
-		return nil, cmp.Or(err, io.ErrUnexpectedEOF)
-	}
-	return b[skip : skip+n], nil
-}
-
-var errFileSize = errors.New("the file has the wrong size")
-
-// isMissingData reports whether an error of readNow is corruption.
-func isMissingData(err error) bool {
-	return isUnreadable(err) || errors.Is(err, errFileSize)
-}
+type queueScrub struct{ *disk.Scrub }
 
 // queue checks the files of q.
-func (sc *derivedScrub) queue(ctx context.Context, q *ConsumeQueue) error {
+func (sc queueScrub) queue(ctx context.Context, q *ConsumeQueue) error {
 	t := q.t
-	blocks := derivedChunk / len(fillerBlock)
-	for at := int64(0); sc.ended(ctx) == nil; {
+	blocks := disk.ScrubBytes / len(fillerBlock)
+	for at := int64(0); sc.Ended(ctx) == nil; {
 		// A chunk is some blocks of one file. The last one has the entry after the end too, which must be zeros.
 		q.mu.Lock()
 		was := q.row()
@@ -135,8 +49,8 @@ func (sc *derivedScrub) queue(ctx context.Context, q *ConsumeQueue) error {
 		}
 
 		inFile := at*format.CQEntryBytes - start
-		b, readErr := sc.read(t.filePath(q, start), t.o.FileBytes, inFile, int(to-at)*format.CQEntryBytes)
-		if readErr != nil && !isMissingData(readErr) {
+		b, readErr := sc.Read(t.filePath(q, start), t.o.FileBytes, inFile, int(to-at)*format.CQEntryBytes)
+		if readErr != nil && !disk.IsMissingData(readErr) {
 			return readErr
 		}
 		if readErr != nil {
@@ -144,9 +58,9 @@ func (sc *derivedScrub) queue(ctx context.Context, q *ConsumeQueue) error {
 			// for a moment.
 			block := t.blockAt(at).below(was.base)
 			t.maint.Lock()
-			b, readErr = sc.readNow(t.filePath(q, start), t.o.FileBytes, inFile, block.bytes())
+			b, readErr = sc.ReadNow(t.filePath(q, start), t.o.FileBytes, inFile, block.bytes())
 			t.maint.Unlock()
-			if readErr != nil && !isMissingData(readErr) {
+			if readErr != nil && !disk.IsMissingData(readErr) {
 				return readErr
 			}
 			to = block.to
@@ -188,21 +102,21 @@ func checkBlock(entries []byte, sum uint32) error {
 	switch sum {
 	case noSum:
 		return errNoSum
-	case sumOf(entries):
+	case disk.Sum(entries):
 		return nil
 	}
 	return errQueueSum
 }
 
 // rebuild rebuilds a block that has failed its check, and reports whether the file has changed.
-func (sc *derivedScrub) rebuild(
+func (sc queueScrub) rebuild(
 	ctx context.Context,
 	q *ConsumeQueue,
 	cuts int32,
 	block queueBlock,
 	cause error,
 ) (bool, error) {
-	if err := sc.ended(ctx); err != nil {
+	if err := sc.Ended(ctx); err != nil {
 		return false, err
 	}
 	select {
@@ -211,7 +125,7 @@ func (sc *derivedScrub) rebuild(
 		return false, context.Cause(ctx)
 	}
 	b := &queueRebuild{
-		s: sc.s, log: sc.s.cursor(),
+		s: q.t.store, log: q.t.store.cursor(),
 		q:      q,
 		cause:  q.damaged(block.from, cause),
 		onDisk: !errors.Is(cause, errNoSum),
@@ -226,13 +140,13 @@ func (sc *derivedScrub) rebuild(
 	<-q.t.turn
 
 	if b.to > 0 {
-		sc.repaired++
+		sc.Repaired++
 	}
-	return b.to > 0, errors.Join(err, b.unsaved, sc.paced(b.log.bytesRead))
+	return b.to > 0, errors.Join(err, b.unsaved, sc.Paced(b.log.bytesRead))
 }
 
 // clearEnd removes the bytes after the last entry in the files of q, which Apache would take for more entries.
-func (sc *derivedScrub) clearEnd(q *ConsumeQueue, base int64) error {
+func (sc queueScrub) clearEnd(q *ConsumeQueue, base int64) error {
 	t := q.t
 	t.maint.Lock()
 	defer t.maint.Unlock()
@@ -242,7 +156,7 @@ func (sc *derivedScrub) clearEnd(q *ConsumeQueue, base int64) error {
 	if !same {
 		return nil // they are new entries
 	}
-	sc.repaired++
+	sc.Repaired++
 	t.rebuilds.Add(1)
 	t.o.Logger.Warn("corrupt bytes after the end of a consume queue were removed: check the disk",
 		"topic", q.topic, "queue", q.id)
@@ -253,19 +167,18 @@ func (sc *derivedScrub) clearEnd(q *ConsumeQueue, base int64) error {
 }
 
 // offsets checks the journal and the file of offsets. Memory has all that they have, so a corrupt one is written again.
-func (sc *derivedScrub) offsets() error {
-	t := sc.s.queues
+func (sc queueScrub) offsets(t *queueTable) error {
 	t.maint.Lock()
 	read, cause := t.checkOwnFiles()
 	var err error
 	if cause != nil {
-		sc.repaired++
+		sc.Repaired++
 		t.rebuilds.Add(1)
 		t.o.Logger.Warn("a corrupt file of the consume queues is written again: check the disk", "cause", cause)
 		err = t.rotateJournal(false)
 	}
 	t.maint.Unlock()
-	return errors.Join(err, sc.paced(read))
+	return errors.Join(err, sc.Paced(read))
 }
 
 // checkOwnFiles returns the size of the journal, and what is wrong with it or with the file of offsets. Called with
@@ -296,7 +209,7 @@ func (t *queueTable) checkOwnFiles() (size int, cause error) {
 			err = errJournal
 		}
 	}
-	if errors.Is(err, errJournal) || isUnreadable(err) {
+	if errors.Is(err, errJournal) || disk.IsUnreadable(err) {
 		return int(j.size), &CorruptionError{Path: j.path, What: "the journal cannot be read to its end", Err: err}
 	}
 	return int(j.size), nil

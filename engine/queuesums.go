@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/internal/binenc"
 )
@@ -124,7 +125,7 @@ func (t *queueTable) beginSums(w *queueWrite) {
 	w.firstBlock = block.number
 	w.sums = []uint32{w.q.sums.get(block.number)}
 	if w.first == w.limit {
-		w.sums[0] = sumOf(fillerBlock[:block.bytes()]) // see createFile
+		w.sums[0] = disk.Sum(fillerBlock[:block.bytes()]) // see createFile
 	}
 }
 
@@ -136,7 +137,7 @@ func (t *queueTable) addSums(w *queueWrite, b []byte) {
 		i := int(block.number - w.firstBlock)
 		switch {
 		case offset == block.from:
-			w.sums = append(w.sums[:i], sumOf(b[:n]))
+			w.sums = append(w.sums[:i], disk.Sum(b[:n]))
 		case w.sums[i] != noSum:
 			w.sums[i] = crc32.Update(w.sums[i], binenc.Castagnoli, b[:n])
 		}

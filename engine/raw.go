@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"rmq/internal/evidence"
+	"rmq/message"
 )
 
 // AppendRaw puts bytes verbatim at the tail of the log, which must be pos: the stream of another
@@ -491,4 +492,55 @@ func (h *holds) lowest(limit int64) int64 {
 		limit = min(limit, pos)
 	}
 	return limit
+}
+
+// NewVerifier returns a verifier for the bytes that continue the log. Nothing may be appended meanwhile.
+//
+// Errors: those of [Store.WholeEnd].
+func (s *Store) NewVerifier(ctx context.Context) (*Verifier, error) {
+	pos, err := s.WholeEnd(ctx)
+	if err != nil {
+		return nil, err
+	}
+	v := s.log.verifier(pos)
+	file := s.log.fileCopy()
+	return v, errors.Join(v.Feed(file.bytes(pos, int(s.Written()-pos), s.Written())), file.err)
+}
+
+// WholeEnd verifies the records that are not dispatched yet, and returns the end of the last whole one. The stream of
+// another log may have ended inside a record.
+//
+// Errors: those of [Store.Repair], or a [CorruptionError] without Options.Replicas.
+func (s *Store) WholeEnd(ctx context.Context) (int64, error) {
+	r := s.log.reader()
+	defer r.close()
+	visit := func(int64, *message.Record) bool { return true }
+	end, err := s.walkSound(ctx, r, s.Dispatched(), s.Written(), visit)
+	switch {
+	case err == nil || errors.Is(err, message.ErrShort):
+		return r.unit.whole(end), nil
+	case errors.Is(err, ErrRepairing) || IsDamage(err):
+		return end, err
+	}
+	return end, &CorruptionError{Path: s.segmentPath(end), Offset: end, What: "record unreadable", Err: err}
+}
+
+// ReadVerified is [Store.ReadRaw] for bytes that go to a replica: those from a file are verified first, and repaired
+// if they are corrupt.
+//
+// Errors: those of ReadRaw and [Store.Repair].
+func (s *Store) ReadVerified(ctx context.Context, pos int64, limit int, upto Upto) (*RawResult, error) {
+	if c := s.log.chunks.find(pos); c != nil {
+		defer c.release()
+		r, err := s.ReadRaw(pos, limit, upto)
+		if err != nil || !r.Cold {
+			return r, err
+		}
+		r.Release() // the chunk has just left the cache
+	}
+	limit = int(min(int64(limit), s.mark(upto)-pos))
+	if err := s.Repair(ctx, pos, limit); err != nil {
+		return nil, fmt.Errorf("read at %d: %w", pos, err)
+	}
+	return s.ReadRaw(pos, limit, upto)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/logmap"
 	"rmq/engine/mappedfile"
 	"rmq/message"
@@ -342,7 +343,7 @@ func (s *Store) addRange(r *ReadResult, at queueSlot, pos int64, n int, from sou
 	readSlots <- struct{}{}
 	_, err := m.ReadAt(b, pos)
 	<-readSlots
-	if err != nil && !isUnreadable(err) {
+	if err != nil && !disk.IsUnreadable(err) {
 		return err
 	}
 	if err == nil {
@@ -591,7 +592,7 @@ func (s *Store) OffsetByTime(topic string, queueID int32, millis int64, bound Ti
 	first := q.min()
 	isBefore := func(offset int64, e format.CQEntry) (bool, error) {
 		t, err := s.storeTime(queueSlot{q, offset}, e)
-		t = s.log.setback.Load().bound(e.Offset, t)
+		t = s.log.setback.Load().Bound(e.Offset, t)
 		switch {
 		case errors.Is(err, ErrOffsetTooSmall):
 			return true, nil // expired meanwhile
@@ -623,7 +624,7 @@ func (s *Store) storeTime(at queueSlot, e format.CQEntry) (int64, error) {
 	r := &ReadResult{}
 	defer r.Release()
 	if err := s.addRepaired(r, at, e, fromFile); err != nil {
-		if isLoss(err) {
+		if disk.IsLoss(err) {
 			err = s.unreadable(at.q, at.offset, err)
 		}
 		return 0, err

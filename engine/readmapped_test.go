@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/internal/disk"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -219,7 +220,7 @@ func (b *backlog) requireColdPull(t *testing.T, want []int64) {
 
 // Proves that corruption under a mapping is repaired, for every kind of reader.
 func TestMappedCorruptionIsRepaired(t *testing.T) {
-	const at = 5 * pageBytes
+	const at = 5 * disk.PageBytes
 	faults := map[string]func(t *testing.T, b *backlog){
 		"truncated": func(t *testing.T, b *backlog) { require.NoError(t, os.Truncate(b.segmentPath(0), at)) },
 		"bad sector": func(_ *testing.T, b *backlog) {
@@ -262,7 +263,7 @@ func TestMappedCorruptionIsRepaired(t *testing.T) {
 func TestPageVanishesWhileTouched(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		b := newBacklog(t, 1, 100, func(o *Options) { o.SegmentBytes = 64 << 10 })
-		truncate := func() { require.NoError(t, os.Truncate(b.segmentPath(0), 2*pageBytes)) }
+		truncate := func() { require.NoError(t, os.Truncate(b.segmentPath(0), 2*disk.PageBytes)) }
 		for _, borrow := range []bool{true, false} {
 			once := sync.OnceFunc(truncate)
 			query := ReadQuery{Topic: "T", MaxCount: 32, MaxBytes: 1 << 20, Borrow: borrow}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/layout"
 	"rmq/engine/mappedfile"
 	"rmq/internal/vfs"
 	"rmq/message"
@@ -48,7 +49,7 @@ type RecoveryReport struct {
 
 // loaded is the state that the files describe, before the log is scanned.
 type loaded struct {
-	state   *storeState // nil: missing, unreadable or out of date
+	state   *layout.StoreState // nil: missing, unreadable or out of date
 	page    format.CheckpointPage
 	aborted bool // the last owner did not close
 
@@ -75,7 +76,7 @@ func abortText() []byte {
 // ("foreign") is recovered by the rules of Apache.
 func (s *Store) load(ctx context.Context) (*loaded, error) {
 	o := &s.o
-	man, err := openManifest(o)
+	man, err := layout.OpenManifest(o.shape())
 	if man == nil && o.heals() {
 		man, err = s.restoreManifest(err)
 	}
@@ -102,13 +103,13 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	foreign := man == nil || foreignAbort
 
 	s.keeper = newKeeper(s)
-	page, pageSum, err := s.keeper.checkpoint.load()
+	page, pageSum, err := s.keeper.checkpoint.Load()
 	if err != nil {
 		return nil, err
 	}
 	ld.page = page
 	if man != nil {
-		if ld.state, err = loadState(o.FS, rmqDir(o.Dir)); err != nil && !foreign {
+		if ld.state, err = layout.LoadState(o.FS, layout.OwnDir(o.Dir)); err != nil && !foreign {
 			o.Logger.Warn("state file unreadable: recovering as if there were none", "err", err)
 		}
 	}
@@ -174,7 +175,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 		io := indexOptions{
 			FS:         o.FS,
 			Dir:        o.IndexDir,
-			SumsDir:    path.Join(rmqDir(o.Dir), indexSumsDir),
+			SumsDir:    path.Join(layout.OwnDir(o.Dir), indexSumsDir),
 			Slots:      o.MaxHashSlots,
 			MaxEntries: o.MaxIndexEntries,
 			Foreign:    foreign,
@@ -199,7 +200,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 
 	// The manifest comes last, so that it records only options with which the files could be opened.
 	if man == nil {
-		if err := createManifest(o); err != nil {
+		if err := layout.CreateManifest(o.shape()); err != nil {
 			return nil, err
 		}
 	}
@@ -216,14 +217,14 @@ const making = "prepared"
 // than the root has the directory inside its own. Close removes it from there, because Apache 4.9 does not start on it.
 func makingDir(o *Options) string {
 	// Linux compares the mounts before it looks for the file, so the rename of a missing file is enough.
-	from := path.Join(rmqDir(o.Dir), "missing")
+	from := path.Join(layout.OwnDir(o.Dir), "missing")
 	to := path.Join(o.CommitLogDir, "missing")
 	err := o.FS.Rename(from, to)
 	otherDrive := !strings.EqualFold(filepath.VolumeName(from), filepath.VolumeName(to)) // on Windows
 	if mappedfile.IsOtherMount(err) || otherDrive {
 		return path.Join(o.CommitLogDir, making)
 	}
-	return path.Join(rmqDir(o.Dir), making)
+	return path.Join(layout.OwnDir(o.Dir), making)
 }
 
 // recover finds the last good record, adds the missing entries to queues and index, and cuts the log after that record.
@@ -429,7 +430,7 @@ func (s *Store) scanStart(ctx context.Context, ld *loaded) (int64, error) {
 }
 
 // indexShrank reports whether the index has fewer records or files than the state file recorded.
-func (s *Store) indexShrank(state *storeState) bool {
+func (s *Store) indexShrank(state *layout.StoreState) bool {
 	return s.index.endOffset() < state.IndexEnd || s.index.count() < state.IndexFiles
 }
 

@@ -32,7 +32,7 @@ func (s *Store) End() LogPoint {
 	defer l.mu.Unlock()
 	return LogPoint{
 		Pos:  l.tail.Load(),
-		Time: max(l.lastTime, s.disp.lastTime.Load(), l.setback.Load().latest(), l.now().UnixMilli()),
+		Time: max(l.lastTime, s.disp.lastTime.Load(), l.setback.Load().Latest(), l.now().UnixMilli()),
 	}
 }
 

@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/internal/evidence"
 	"rmq/message"
@@ -152,7 +154,7 @@ func (r *repair) endIsGone(src *donor, pos int64) bool {
 	if err != nil || f.blank || r.s.log.units != nil || src.rec.HasChecksum() {
 		return false
 	}
-	return Torn(&src.rec) && f.end%pageBytes == 0 || r.s.lostChecksum(src.scanner, pos, &src.rec)
+	return Torn(&src.rec) && f.end%disk.PageBytes == 0 || r.s.lostChecksum(src.scanner, pos, &src.rec)
 }
 
 // identityBytes at the start of a frame have its position, and the time or term of its origin.
@@ -360,7 +362,7 @@ func (r *repair) flush(end int64, all bool) error {
 		if n < MaxReplicaRead {
 			return nil
 		}
-		n -= end % pageBytes
+		n -= end % disk.PageBytes
 	}
 	if n == 0 {
 		return nil
@@ -378,4 +380,38 @@ func (r *repair) flush(end int64, all bool) error {
 func (r *repair) write(pos int64, b []byte) error {
 	r.file.forget()
 	return r.s.overwrite(pos, b, r.cuts)
+}
+
+// EndsFilled reports whether a frame ends at to, and fillers overlap [from, to), which is within one segment. Another
+// copy of the log may still have the records there.
+func (s *Store) EndsFilled(from, to int64) (filled bool) {
+	c := s.log.fileCopy()
+	at := c.frameBefore(from, s.first(), to)
+	for at < to {
+		f, err := c.frameAt(at, to)
+		if err != nil {
+			return false
+		}
+		filled = filled || f.end > from && s.log.hasFiller(f.b, at)
+		at = f.end
+	}
+	return filled && at == to
+}
+
+// maxNamed bounds the messages that the log line about a loss names.
+const maxNamed = 8
+
+// describeLoss names the messages in [from, to) of c, as far as their corrupt bytes allow.
+func (s *Store) describeLoss(c *scanner, from, to int64) (names []string) {
+	b := c.bytes(from, int(min(to-from, MaxReplicaRead)), to)
+	var rec message.Record
+	for i := 0; i < len(b) && len(names) < maxNamed; i++ {
+		if !message.IsRecord(b[i:]) || message.ParseRecord(b[i:], &rec) != nil || rec.PhysicalOffset != from+int64(i) {
+			continue
+		}
+		if s.log.checkRecord(b[i:i+int(rec.Size)], rec.PhysicalOffset, &rec) != nil || s.log.units == nil {
+			names = append(names, fmt.Sprintf("%q/%d@%d", rec.Topic, rec.QueueID, rec.QueueOffset))
+		}
+	}
+	return names
 }

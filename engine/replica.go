@@ -5,19 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path"
 	"time"
 
 	"rmq/engine/format"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/disk"
 )
-
-// ErrRepairing is returned while corruption waits for its repair, mostly because a replica is unreachable. The data is
-// not lost: try again.
-var ErrRepairing = errors.New("corruption is not repaired yet")
 
 // MaxReplicaRead is the most that one [Replica.ReadAt] asks for, in bytes.
 const MaxReplicaRead = 1 << 20
@@ -76,7 +71,7 @@ func readSegments(o *Options, pos int64, n int) ([]byte, error) {
 		switch {
 		case err == nil:
 			var bad error
-			bad, err = readAround(f, part, pos-start)
+			bad, err = disk.ReadAround(f, part, pos-start)
 			badPage = cmp.Or(badPage, bad)
 			_ = f.Close() // it was only read
 		case errors.Is(err, fs.ErrNotExist):
@@ -89,73 +84,6 @@ func readSegments(o *Options, pos int64, n int) ([]byte, error) {
 		pos += int64(len(part))
 	}
 	return b, badPage
-}
-
-// readAround fills b from f at off, with zeros beyond the end of the file and for each page that gives an I/O error.
-// It returns the first such error as badPage.
-func readAround(f io.ReaderAt, b []byte, off int64) (badPage, err error) {
-	n, err := f.ReadAt(b, off)
-	switch {
-	case err == nil || errors.Is(err, io.EOF):
-		return nil, clearAfterEnd(f, b[n:], off+int64(n))
-	case !errors.Is(err, vfs.ErrIO):
-		return nil, err
-	}
-	for len(b) > 0 {
-		page := b[:min(int64(len(b)), pageBytes-off%pageBytes)]
-		n, err := f.ReadAt(page, off)
-		switch {
-		case err == nil || errors.Is(err, io.EOF):
-			if err := clearAfterEnd(f, page[n:], off+int64(n)); err != nil {
-				return nil, err
-			}
-		case errors.Is(err, vfs.ErrIO):
-			clear(page)
-			if badPage == nil {
-				badPage = err
-			}
-		default:
-			return nil, err
-		}
-		b = b[len(page):]
-		off += int64(len(page))
-	}
-	return badPage, nil
-}
-
-// clearAfterEnd zeroes the rest of a read that has ended at off. That is an error unless f ends there.
-func clearAfterEnd(f io.ReaderAt, rest []byte, off int64) error {
-	clear(rest)
-	file, ok := f.(vfs.File)
-	if len(rest) == 0 || !ok {
-		return nil
-	}
-	info, err := file.Stat()
-	if err == nil && info.Size() > off {
-		err = fmt.Errorf("%s has %d bytes, but a read ends at %d: %w", file.Name(), info.Size(), off, ErrRepairing)
-	}
-	return err
-}
-
-// Hole is a range of whole frames (units, if the framing has them) of which no replica has a sound copy.
-type Hole struct {
-	From, To     int64 // may span segments; To may be the start of a segment whose predecessor ends with a blank
-	SegmentBytes int64
-	// Before and After are the sound frames next to the hole, blanks apart. They are nil if the log has none.
-	Before, After []byte
-	// Copies reads the unverified bytes of a range within one segment: those of this node first, then those of each
-	// replica with the same history.
-	Copies func(pos int64, n int) ([][]byte, error)
-	// Write replaces bytes of the log within one segment.
-	Write func(pos int64, b []byte) error
-}
-
-// Filler is a framing that can close a [Hole], so that the log is readable again and keeps its positions.
-type Filler interface {
-	Framing
-	// Fill writes valid frames over the hole, with fillers ([message.PutFillers]) in place of the lost records. A
-	// blank needs only its first 8 bytes. All replicas must get the same bytes for the same hole.
-	Fill(h Hole) error
 }
 
 // Dropped describes the end of a log that Open truncates although it may have been acknowledged.

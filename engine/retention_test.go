@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -184,7 +185,7 @@ func TestDiskLevels(t *testing.T) {
 	require.NoError(t, s.WaitDispatchedPos(ctx, s.Visible()))
 	require.NoError(t, s.Checkpoint(ctx)) // segments that queues on disk do not cover stay
 	hold := s.Hold(0)
-	putFile(t, h, "/ballast", string(make([]byte, 64<<20))) // a tenth of it is room enough for all that follows
+	enginetest.PutFile(t, h, "/ballast", string(make([]byte, 64<<20))) // a tenth of it is room enough for all that follows
 	u, err := h.Usage("/")
 	require.NoError(t, err)
 	h.SetCapacity((u.Total - u.Free) * 100 / 92)

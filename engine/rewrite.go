@@ -3,6 +3,7 @@ package engine
 import (
 	"bytes"
 
+	"rmq/engine/internal/disk"
 	"rmq/engine/mappedfile"
 )
 
@@ -56,9 +57,9 @@ func (s *Store) writeAgain(from, end int64) error {
 func rewriteData(m *mappedfile.MappedFile, b []byte, pos int64) error {
 	begin := 0 // of the pages that are yet to be written
 	for at := 0; begin < len(b); {
-		end := min(len(b), at+pageBytes-int((pos-m.Start()+int64(at))%pageBytes))
-		if bytes.Equal(b[at:end], zeroPage[:end-at]) {
-			if data := trimZeros(b[begin:at]); len(data) > 0 {
+		end := min(len(b), at+disk.PageBytes-int((pos-m.Start()+int64(at))%disk.PageBytes))
+		if bytes.Equal(b[at:end], disk.ZeroPage[:end-at]) {
+			if data := disk.TrimZeros(b[begin:at]); len(data) > 0 {
 				if err := m.Rewrite(data, pos+int64(begin)); err != nil {
 					return err
 				}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 
+	"rmq/engine/internal/disk"
 	"rmq/internal/resume"
 	"rmq/message"
 )
@@ -72,7 +73,7 @@ func (c *scanner) at(pos, limit, need int64) (b []byte, lent bool, err error) {
 			return c.lent[:min(int64(len(c.lent)), limit-pos)], true, nil
 		}
 	}
-	c.ahead = min(max(2*c.ahead, 2*pageBytes), cmp.Or(c.most, maxRead))
+	c.ahead = min(max(2*c.ahead, 2*disk.PageBytes), cmp.Or(c.most, maxRead))
 	size := min(max(need, int64(c.ahead)), limit-pos)
 	if int64(cap(c.buf)) < size {
 		c.buf = make([]byte, size)
@@ -87,7 +88,7 @@ func (c *scanner) at(pos, limit, need int64) (b []byte, lent bool, err error) {
 	if int64(n) < need {
 		return nil, false, err
 	}
-	c.sawData = c.sawData || len(trimZeros(c.buf)) > 0
+	c.sawData = c.sawData || len(disk.TrimZeros(c.buf)) > 0
 	return c.buf, false, nil
 }
 
@@ -142,7 +143,7 @@ func (c *scanner) frameAt(pos, limit int64) (soundFrame, error) {
 // bytes follow its head.
 func (c *scanner) blankMayHide(pos, limit int64) bool {
 	end := c.l.segmentEnd(pos)
-	if len(trimZeros(c.bytes(pos+blankBytes, headBytes, pos+blankBytes+headBytes))) > 0 {
+	if len(disk.TrimZeros(c.bytes(pos+blankBytes, headBytes, pos+blankBytes+headBytes))) > 0 {
 		return true
 	}
 	next, err := c.frameAt(end, limit)
@@ -165,14 +166,11 @@ func (c *scanner) verify(pos, to, limit int64) (int64, error) {
 	return pos, nil
 }
 
-// zeroPage is for comparisons.
-var zeroPage [pageBytes]byte
-
 // nextSound returns the first position in [from, to) at which a sound frame begins and ends by limit. Frames carry
 // their position, so a copy of one in the body of a message or in a misdirected page does not count.
 func (c *scanner) nextSound(from, to, limit int64) (int64, bool) {
 	for pos := from; pos < to; {
-		b := c.bytes(pos, 2*pageBytes, limit)
+		b := c.bytes(pos, 2*disk.PageBytes, limit)
 		if len(b) < blankBytes {
 			if c.err != nil || len(b) == 0 {
 				break
@@ -182,8 +180,8 @@ func (c *scanner) nextSound(from, to, limit int64) (int64, bool) {
 		}
 
 		// The last bytes are looked at again with those that follow them.
-		n := int(min(int64(len(b)-blankBytes+1), pageBytes, to-pos))
-		if bytes.Equal(b[:n], zeroPage[:n]) && len(b) > n+blankBytes && b[n]|b[n+1]|b[n+2] == 0 {
+		n := int(min(int64(len(b)-blankBytes+1), disk.PageBytes, to-pos))
+		if bytes.Equal(b[:n], disk.ZeroPage[:n]) && len(b) > n+blankBytes && b[n]|b[n+1]|b[n+2] == 0 {
 			pos += int64(n)
 			continue
 		}
@@ -227,7 +225,7 @@ func (c *scanner) resumable(pos, limit int64) resume.Log {
 // reads only near pos, unless the log is corrupt there.
 func (c *scanner) frameBefore(pos, first, limit int64) int64 {
 	first = max(first, pos-pos%c.l.segmentBytes)
-	for window := int64(pageBytes); pos-window > first && c.err == nil; window *= 16 {
+	for window := int64(disk.PageBytes); pos-window > first && c.err == nil; window *= 16 {
 		if at, ok := c.nextSound(pos-window, pos+1, limit); ok {
 			return at
 		}
@@ -238,9 +236,9 @@ func (c *scanner) frameBefore(pos, first, limit int64) int64 {
 // showsData reports whether the copy returns anything but zeros, in what was read or between first and pos.
 func (c *scanner) showsData(first, pos int64) bool {
 	segment := pos - pos%c.l.segmentBytes
-	for _, at := range []int64{pos - 2*pageBytes, segment, segment - c.l.segmentBytes, first} {
+	for _, at := range []int64{pos - 2*disk.PageBytes, segment, segment - c.l.segmentBytes, first} {
 		if at = max(at, first); !c.sawData {
-			c.bytes(at, 2*pageBytes, at+2*pageBytes)
+			c.bytes(at, 2*disk.PageBytes, at+2*disk.PageBytes)
 		}
 	}
 	return c.sawData

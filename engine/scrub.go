@@ -101,7 +101,7 @@ func newScrubber(s *Store) *scrubber {
 }
 
 func (sc *scrubber) path() string {
-	return path.Join(rmqDir(sc.s.o.Dir), layout.Scrub)
+	return path.Join(layout.OwnDir(sc.s.o.Dir), layout.Scrub)
 }
 
 // Scrub starts a cycle now. If one is under way, another follows it. It does not wait; see [Store.ScrubStatus]. With
@@ -297,8 +297,8 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 	s.sums.expire()
 	sc.refetched = 0
 	maps.DeleteFunc(sc.settled, func(pos int64, _ bool) bool { return sc.urgent || pos < s.Min() })
-	disk := s.log.diskCopy()
-	disk.most = scrubStep
+	device := s.log.diskCopy()
+	device.most = scrubStep
 	cells := newCellWalk(s)
 	segment := int64(-1)
 	for ctx.Err() == nil {
@@ -315,14 +315,14 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 
 		if cells.stale() {
 			cells = newCellWalk(s)
-			disk.forget()
+			device.forget()
 		}
 		from := pos
 		var err error
-		if pos, err = sc.step(ctx, disk, cells, pos, min(end, pos+scrubStep), limit); err != nil {
+		if pos, err = sc.step(ctx, device, cells, pos, min(end, pos+scrubStep), limit); err != nil {
 			pos = sc.repair(ctx, pos, limit, err)
-			disk.err = nil
-			disk.forget()
+			device.err = nil
+			device.forget()
 			cells = newCellWalk(s)
 		}
 		if pos == from && err == nil {
@@ -334,17 +334,17 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 			st.Current.Repaired += after.Repairs - before.Repairs
 			st.Current.Lost += after.Losses - before.Losses
 		})
-		_ = sc.pace(ctx, disk.bytesRead) // the loop checks ctx
-		disk.bytesRead = 0
+		_ = sc.pace(ctx, device.bytesRead) // the loop checks ctx
+		device.bytesRead = 0
 	}
 }
 
 // step verifies frames from pos until it has passed to, or the end of the segment. After an error the position is that
 // of the corruption.
-func (sc *scrubber) step(ctx context.Context, disk *scanner, cells *cellWalk, pos, to, limit int64) (int64, error) {
+func (sc *scrubber) step(ctx context.Context, device *scanner, cells *cellWalk, pos, to, limit int64) (int64, error) {
 	l := sc.s.log
 	for to = min(to, l.segmentEnd(pos)); pos < to; {
-		f, err := disk.frameAt(pos, limit)
+		f, err := device.frameAt(pos, limit)
 		if errors.Is(err, message.ErrShort) {
 			break
 		}

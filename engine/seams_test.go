@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/internal/layout"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -114,7 +115,7 @@ func TestTruncateTo(t *testing.T) {
 	require.ErrorIs(t, s.TruncateTo(a[10].res.Pos), ErrOffsetTooSmall, "what is visible stays")
 	require.NoError(t, s.TruncateTo(cut))
 	require.Equal(t, cut, s.Appended())
-	kept, err := os.ReadDir(path.Join(rmqDir(s.o.Dir), "broken"))
+	kept, err := os.ReadDir(path.Join(layout.OwnDir(s.o.Dir), "broken"))
 	require.NoError(t, err)
 	require.NotEmpty(t, kept)
 	s.SetConfirm(1 << 60)

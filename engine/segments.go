@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/mappedfile"
 	"rmq/internal/vfs"
 )
@@ -17,7 +18,7 @@ import (
 // opened. It returns the ranges that were missing: they are zeros now, and are repaired like any other corruption.
 func (s *Store) restoreSegments(ld *loaded) (missing [][2]int64, err error) {
 	o, state := &s.o, ld.state
-	entries, err := readDirOrNone(o.FS, o.CommitLogDir)
+	entries, err := disk.ReadDirOrNone(o.FS, o.CommitLogDir)
 	if err != nil {
 		return nil, err
 	}
@@ -181,28 +182,4 @@ func (s *Store) retireLost() {
 			s.o.Logger.Error("retention", "err", err)
 		}
 	}
-}
-
-// readDirect is readAround on the named file, past the page cache where the file system allows that. It returns its
-// buffer for the next call.
-func readDirect(fsys vfs.FS, name string, b []byte, off int64, buf []byte) ([]byte, error) {
-	f, err := fsys.OpenFile(name, os.O_RDONLY|vfs.ODirect, 0)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		f, err = fsys.OpenFile(name, os.O_RDONLY, 0)
-	}
-	if err != nil {
-		return buf, err
-	}
-	defer func() {
-		_ = f.Close() // it was only read
-	}()
-
-	skip := int(off % pageBytes)
-	n := (skip + len(b) + pageBytes - 1) / pageBytes * pageBytes
-	if cap(buf) < n {
-		buf = vfs.AlignedBuffer(n)
-	}
-	_, err = readAround(f, buf[:n], off-int64(skip))
-	copy(b, buf[skip:n])
-	return buf, err
 }

@@ -2,8 +2,8 @@ package engine
 
 import (
 	"errors"
-	"io"
 
+	"rmq/engine/internal/disk"
 	"rmq/internal/vfs"
 )
 
@@ -20,7 +20,7 @@ func (l *CommitLog) fileCopy() *scanner {
 			return 0, nil
 		}
 		defer m.Release()
-		bad, err := readAround(m.File(), b, pos-m.Start())
+		bad, err := disk.ReadAround(m.File(), b, pos-m.Start())
 		if c.badPage == nil {
 			c.badPage = bad
 		}
@@ -39,7 +39,7 @@ func (l *CommitLog) diskCopy() *scanner {
 			return 0, ErrOffsetTooSmall
 		}
 		defer m.Release()
-		aligned, err = readDirect(l.o.FS, m.Path(), b, pos-m.Start(), aligned)
+		aligned, err = disk.ReadDirect(l.o.FS, m.Path(), b, pos-m.Start(), aligned)
 		return 0, err
 	}
 	return c
@@ -103,20 +103,7 @@ func (l *CommitLog) readFile(pos int64, b []byte) (int, error) {
 	n, err := m.ReadAt(b, pos)
 	if errors.Is(err, vfs.ErrIO) {
 		// The error belongs to the frame that needs the bad page, which may be far ahead.
-		n = readUntilBad(m, b, pos)
+		n = disk.ReadUntilBad(m, b, pos)
 	}
 	return n, err
-}
-
-// readUntilBad fills b from pos on, page by page, and returns the number of bytes before the first that fails.
-func readUntilBad(f io.ReaderAt, b []byte, pos int64) (n int) {
-	for n < len(b) {
-		at := pos + int64(n)
-		page := b[n:min(len(b), n+int(pageBytes-at%pageBytes))]
-		if got, _ := f.ReadAt(page, at); got < len(page) { // the caller has the error
-			break
-		}
-		n += len(page)
-	}
-	return n
 }

@@ -53,11 +53,6 @@ type Store struct {
 	err     error // of the first Close
 }
 
-// rmqDir is the directory of our own files below the root. Apache never looks there.
-func rmqDir(root string) string {
-	return path.Join(root, "rmq")
-}
-
 // Open opens the store in o.Dir, creating it if there is none, adopting it if Apache RocketMQ
 // wrote it, and recovering it if it was not closed cleanly. [Store.Recovery] reports what Open
 // found and did.
@@ -110,7 +105,7 @@ func openQuiet(ctx context.Context, o Options) (*Store, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	for _, dir := range []string{o.Dir, o.QueueDir, o.IndexDir, rmqDir(o.Dir)} {
+	for _, dir := range []string{o.Dir, o.QueueDir, o.IndexDir, layout.OwnDir(o.Dir)} {
 		if err := o.FS.MkdirAll(dir, 0o700); err != nil {
 			return nil, err
 		}
@@ -121,7 +116,7 @@ func openQuiet(ctx context.Context, o Options) (*Store, error) {
 	s.mapped.Acquire = s.acquireSegment
 	s.scrub = newScrubber(s)
 	s.heal = newHealer(s)
-	lock, err := acquireLocks(o.FS, o.Dir, o.CommitLogDir, o.QueueDir)
+	lock, err := layout.AcquireLocks(o.FS, o.Dir, o.CommitLogDir, o.QueueDir)
 	if err != nil {
 		return nil, err
 	}
@@ -191,7 +186,7 @@ func (o *Options) wayOut(err error) error {
 		gap    *mappedfile.GapError
 		size   *mappedfile.SizeError
 	)
-	manifestPath := path.Join(rmqDir(o.Dir), layout.Manifest)
+	manifestPath := path.Join(layout.OwnDir(o.Dir), layout.Manifest)
 	switch {
 	case o.Format != "":
 		return err

@@ -3,35 +3,13 @@ package engine
 import (
 	"time"
 
+	"rmq/engine/internal/layout"
 	"rmq/message"
 )
 
 // Store times never decrease, so one record from a clock that was ahead dates all later ones. A step of the clock while
 // the store is open is ignored, see package steady. Across a start or a change of leader either clock may be the wrong
 // one, and times that are too early would make messages expire. So only Options.ResetStoreTime sets store times back.
-
-// setback is the place in the log at which store times last came back from the future.
-type setback struct {
-	Pos  int64 `json:"pos"`  // of a record soon after it
-	Time int64 `json:"time"` // of that record, ms
-	From int64 `json:"from"` // the latest store time before it, ms
-}
-
-// bound returns the time that searches take for a record, so that times ascend. b may be nil.
-func (b *setback) bound(pos, storeTime int64) int64 {
-	if b != nil && pos < b.Pos {
-		return min(storeTime, b.Time)
-	}
-	return storeTime
-}
-
-// latest returns the latest store time before b, which may be nil.
-func (b *setback) latest() int64 {
-	if b == nil {
-		return 0
-	}
-	return b.From
-}
 
 // ahead returns by how much a store time is ahead of the clock, or 0 if clocks may well differ by that.
 func (l *CommitLog) ahead(storeTime int64) time.Duration {
@@ -68,6 +46,6 @@ func (l *CommitLog) warnOfLongStop() {
 // noteSetback is called by the dispatcher with a record whose store time is lower than one before it.
 func (l *CommitLog) noteSetback(r *message.Record, before int64) {
 	if l.ahead(before) > 0 && !r.IsFiller() {
-		l.setback.Store(&setback{Pos: r.PhysicalOffset, Time: r.StoreTimestamp, From: max(before, l.setback.Load().latest())})
+		l.setback.Store(&layout.Setback{Pos: r.PhysicalOffset, Time: r.StoreTimestamp, From: max(before, l.setback.Load().Latest())})
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/message"
 )
@@ -45,11 +46,11 @@ func (c cellSum) entry(start int64) []byte {
 	b := be.AppendUint64(nil, uint64(start))
 	b = be.AppendUint64(b, uint64(c.plain))
 	b = be.AppendUint64(b, uint64(c.weighted))
-	return be.AppendUint32(b, sumOf(b))[8:]
+	return be.AppendUint32(b, disk.Sum(b))[8:]
 }
 
 func (m *logSums) dir() string {
-	return path.Join(rmqDir(m.s.o.Dir), layout.Sums)
+	return path.Join(layout.OwnDir(m.s.o.Dir), layout.Sums)
 }
 
 // cell returns the start of the cell of pos. Cells are counted from the start of their segment.
@@ -98,7 +99,7 @@ func (m *logSums) forget(from, to int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	fsys := m.s.o.FS
-	entries, err := readDirOrNone(fsys, m.dir())
+	entries, err := disk.ReadDirOrNone(fsys, m.dir())
 	for _, e := range entries {
 		start, bad := format.ParseFileName(e.Name())
 		end := start + m.s.o.SegmentBytes
@@ -121,7 +122,7 @@ func (m *logSums) forget(from, to int64) error {
 func (m *logSums) expire() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	entries, _ := readDirOrNone(m.s.o.FS, m.dir()) // the next cycle tries again
+	entries, _ := disk.ReadDirOrNone(m.s.o.FS, m.dir()) // the next cycle tries again
 	for _, e := range entries {
 		if start, err := format.ParseFileName(e.Name()); err != nil || start < m.s.Min() {
 			_ = m.s.o.FS.Remove(path.Join(m.dir(), e.Name()))
@@ -164,7 +165,7 @@ func (w *cellWalk) add(f soundFrame, pos int64) (int64, error) {
 	}
 	if pos < s.log.coverage.bare.Load() && message.ParseRecord(f.b, &w.rec) == nil {
 		if !w.rec.HasChecksum() && !w.rec.IsFiller() {
-			sum := sumOf(f.b)
+			sum := disk.Sum(f.b)
 			w.records[pos] = sum
 			w.sum.plain += int64(sum)
 			w.sum.weighted += int64(sum) * (pos - w.start)

@@ -5,10 +5,9 @@ import (
 	"errors"
 	"math"
 
+	"rmq/engine/internal/disk"
 	"rmq/message"
 )
-
-const sectorBytes = 512
 
 // walking is the settings and the state of [scanner.walk].
 type walking struct {
@@ -81,7 +80,7 @@ func (c *scanner) walk(pos, end int64, check bool, visit func(pos int64, rec *me
 				if len(b) < headBytes {
 					n = 0 // too few bytes to contradict a corrupt length
 				}
-				need = max(n, len(b)+1, pageBytes)
+				need = max(n, len(b)+1, disk.PageBytes)
 				need = int(min(int64(need), limit-pos))
 				continue
 			}

@@ -1,6 +1,7 @@
 package archtest
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -19,7 +20,7 @@ var floors = map[string]int{
 	"rmq/internal/host": -2, "rmq/internal/freeport": -1, "rmq/internal/scratch": 6, "rmq/internal/companion": 6, "rmq/rmqtest": 7,
 	"rmq/internal/binenc": -1, "rmq/internal/buffers": -1, "rmq/internal/ieee": -1, "rmq/internal/vfs": -1, "rmq/internal/run": -1, "rmq/internal/watermark": -1, "rmq/internal/config": -1, "rmq/internal/diskstats": -1, "rmq/internal/version": -1, "rmq/internal/sharedkey": -1,
 	"rmq/internal/evidence": -1,
-	"rmq/internal/columns":  -1, "rmq/internal/texttable": -1, "rmq/engine/internal/layout": 0, "rmq/engine/internal/logmap": 0, "rmq/internal/borrow": 0,
+	"rmq/internal/columns":  -1, "rmq/internal/texttable": -1, "rmq/internal/borrow": 0,
 	"rmq/message": 0, "rmq/engine/format": 0, "rmq/remoting/protocol": 0, "rmq/filter": 0,
 	"rmq/internal/objectstore": 0, "rmq/internal/bakfile": 0, "rmq/internal/certs": 0, "rmq/internal/daemon": 1, "rmq/internal/vfs/powercut": 0,
 	"rmq/engine/mappedfile": 1, "rmq/internal/resume": 1, "rmq/auth": 1,
@@ -43,24 +44,27 @@ var brokerOrder = strings.Fields(`
 	reject names shardmap stats conf node metrics rpc longpoll feature
 	tables metadata register clients delay pull receive produce progress reconfig tiering storage slave admin monitor convert restore`)
 
-const brokerParts = "rmq/broker/internal/"
+// engineOrder is the same for engine/internal, so that no part can know the Store.
+var engineOrder = strings.Fields(`logmap disk layout frame keyindex queue commitlog repair`)
 
-// placeInBroker returns the place of a package in brokerOrder. The broker itself comes last.
-func placeInBroker(p string) int {
-	if name, ok := strings.CutPrefix(p, brokerParts); ok {
-		if i := slices.Index(brokerOrder, name); i >= 0 {
-			return i
+// placeOf returns the package that p is a part of, and the place of p in its order. That package itself comes last.
+func placeOf(p string) (whole string, place int) {
+	for whole, order := range map[string][]string{"rmq/broker": brokerOrder, "rmq/engine": engineOrder} {
+		name, part := strings.CutPrefix(p, whole+"/internal/")
+		switch i := slices.Index(order, name); {
+		case p == whole:
+			return whole, len(order) + 1
+		case part && i >= 0:
+			return whole, i
+		case part:
+			return whole, len(order)
 		}
-		return len(brokerOrder)
 	}
-	if p == "rmq/broker" {
-		return len(brokerOrder) + 1
-	}
-	return -1
+	return "", -1
 }
 
 // testOnly are rooms that no program links.
-var testOnly = []string{"rmq/broker/internal/brokertest", "rmq/internal/archtest", "rmq/internal/certs/certtest", "rmq/internal/crashtest", "rmq/internal/lab/labtest", "rmq/internal/objectstore/s3test", "rmq/internal/vfs/powercut", "rmq/internal/vfs/vfstest", "rmq/replication/conformance", "rmq/results/resultstest", "rmq/test"}
+var testOnly = []string{"rmq/engine/internal/enginetest", "rmq/broker/internal/brokertest", "rmq/internal/archtest", "rmq/internal/certs/certtest", "rmq/internal/crashtest", "rmq/internal/lab/labtest", "rmq/internal/objectstore/s3test", "rmq/internal/vfs/powercut", "rmq/internal/vfs/vfstest", "rmq/replication/conformance", "rmq/results/resultstest", "rmq/test"}
 
 // never are packages that must not be reached by any detour, though the floors would allow it.
 var never = map[string][]string{
@@ -142,17 +146,18 @@ func complaints(p pkg) []string {
 	if !ok {
 		return []string{p.path + " stands on no floor: add it to the table, or put it where it belongs"}
 	}
-	place := placeInBroker(p.path)
+	whole, place := placeOf(p.path)
 	var bad []string
 	for _, dep := range p.deps {
 		if under(dep, "rmq") {
 			f, ok := floorOf(dep)
+			depWhole, depPlace := placeOf(dep)
 			switch {
 			case under(dep, testOnly...):
 				bad = append(bad, fmt.Sprintf("%s reaches %s, which is for tests", p.path, dep))
-			case place >= 0 && placeInBroker(dep) >= 0:
-				if placeInBroker(dep) >= place {
-					bad = append(bad, fmt.Sprintf("%s reaches %s, which comes after it in brokerOrder", p.path, dep))
+			case place >= 0 && depWhole == whole:
+				if depPlace >= place {
+					bad = append(bad, fmt.Sprintf("%s reaches %s, which comes after it in %sOrder", p.path, dep, path.Base(whole)))
 				}
 			case ok && f >= floor:
 				bad = append(bad, fmt.Sprintf("%s (floor %d) reaches %s (floor %d)", p.path, floor, dep, f))
@@ -168,7 +173,7 @@ func complaints(p pkg) []string {
 		}
 	}
 	for _, imp := range p.imports {
-		if slices.Contains(neverDirect[p.path], imp) {
+		if slices.Contains(neverDirect[cmp.Or(whole, p.path)], imp) && path.Base(p.path) != "logmap" {
 			bad = append(bad, fmt.Sprintf("%s must not import %s", p.path, imp))
 		}
 	}
@@ -223,6 +228,7 @@ func TestFloorsNoticesEachKind(t *testing.T) {
 		{pkg{path: "rmq/broker/internal/admin", deps: []string{"rmq/broker/internal/newpart"}}, "comes after it"},
 		{pkg{path: "rmq/broker/internal/newpart", deps: []string{"rmq/broker/internal/another"}}, "comes after it"},
 		{pkg{path: "rmq/newroom"}, "stands on no floor"},
+		{pkg{path: "rmq/engine/internal/queue", deps: []string{"rmq/engine/internal/repair"}}, "after it in engineOrder"},
 		{pkg{path: "rmq/engine", deps: []string{"rmq/results"}}, "(floor 2) reaches rmq/results (floor 3)"},
 		{pkg{path: "rmq/results", deps: []string{"rmq/engine/format"}}, "must not reach rmq/engine/format"},
 		{pkg{path: "rmq/bench", deps: []string{"rmq/engine"}}, "must not reach rmq/engine"},

@@ -1,64 +1,55 @@
-package engine
+package layout
 
 import (
 	"errors"
 	"fmt"
 	"os"
-	"path"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/internal/layout"
+	"rmq/engine/internal/disk"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
 
-func manifestOptions(fsys vfs.FS) *Options {
-	o := &Options{FS: fsys, Dir: "/s", SegmentBytes: 64 << 10, QueueFileBytes: 4000, MaxHashSlots: 10, MaxIndexEntries: 20}
-	o.EnsureDefaults()
-	return o
-}
-
-func putFile(t *testing.T, fsys vfs.FS, name, text string) {
-	t.Helper()
-	require.NoError(t, fsys.MkdirAll(path.Dir(name), 0o755))
-	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
-	require.NoError(t, err)
-	_, err = f.WriteAt([]byte(text), 0)
-	require.NoError(t, err)
-	require.NoError(t, f.Close())
+func manifestOptions(fsys vfs.FS) *Shape {
+	return &Shape{
+		FS: fsys, Dir: "/s", CommitLogDir: "/s/commitlog", QueueDir: "/s/consumequeue",
+		SegmentBytes: 64 << 10, QueueFileBytes: 4000, MaxHashSlots: 10, MaxIndexEntries: 20,
+	}
 }
 
 // TestManifestRoundTrip proves that what is created is what is opened, and that no manifest is no error.
 func TestManifestRoundTrip(t *testing.T) {
 	h := vfstest.NewHeap()
 	o := manifestOptions(h)
-	m, err := openManifest(o)
+	m, err := OpenManifest(o)
 	require.NoError(t, err)
 	require.Nil(t, m)
 	require.NoError(t, h.MkdirAll("/s", 0o755))
-	require.NoError(t, createManifest(o))
-	m, err = openManifest(o)
+	require.NoError(t, CreateManifest(o))
+	m, err = OpenManifest(o)
 	require.NoError(t, err)
 	require.Regexp(t, `^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`, m.StoreUUID)
 	uuid := m.StoreUUID
 	m.StoreUUID = ""
-	require.Equal(t, &manifest{FormatVersion: 1, SegmentBytes: 64 << 10, QueueFileBytes: 4000, MaxHashSlots: 10, MaxIndexEntries: 20}, m)
+	require.Equal(t, &StoreManifest{FormatVersion: 1, SegmentBytes: 64 << 10, QueueFileBytes: 4000, MaxHashSlots: 10, MaxIndexEntries: 20}, m)
 	require.Empty(t, h.OpenFiles())
 
 	o.Cluster = "A" // given one later, it keeps it
-	m, err = openManifest(o)
+	m, err = OpenManifest(o)
 	require.NoError(t, err)
 	require.Equal(t, uuid, m.StoreUUID)
 	o.Cluster = "B"
-	_, err = openManifest(o)
+	_, err = OpenManifest(o)
 	require.ErrorContains(t, err, "cluster=A")
 	require.ErrorContains(t, err, "options say B")
 	o.Cluster = ""
-	_, err = openManifest(o)
+	_, err = OpenManifest(o)
 	require.NoError(t, err)
 }
 
@@ -67,13 +58,13 @@ func TestManifestOfMisreadName(t *testing.T) {
 	o := manifestOptions(vfstest.NewHeap())
 	require.NoError(t, o.FS.MkdirAll("/s", 0o755))
 	o.Cluster = "\u00e9\u009b\u0086\u00e7\u00be\u00a4" // the bytes of 集群
-	require.NoError(t, createManifest(o))
+	require.NoError(t, CreateManifest(o))
 	o.Cluster = "集群"
-	m, err := openManifest(o)
+	m, err := OpenManifest(o)
 	require.NoError(t, err)
 	require.NotEqual(t, o.Cluster, m.Cluster, "the earlier release must open it, too")
 	o.Cluster = "集"
-	_, err = openManifest(o)
+	_, err = OpenManifest(o)
 	require.Error(t, err)
 }
 
@@ -82,9 +73,9 @@ func TestManifestMismatch(t *testing.T) {
 	h := vfstest.NewHeap()
 	o := manifestOptions(h)
 	require.NoError(t, h.MkdirAll("/s", 0o755))
-	require.NoError(t, createManifest(o))
+	require.NoError(t, CreateManifest(o))
 	o.SegmentBytes, o.QueueFileBytes, o.MaxHashSlots, o.MaxIndexEntries = 128<<10, 6000, 11, 21
-	_, err := openManifest(o)
+	_, err := OpenManifest(o)
 	var m *MismatchError
 	require.ErrorAs(t, err, &m)
 	for _, want := range []string{
@@ -94,7 +85,7 @@ func TestManifestMismatch(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 	o.SegmentBytes, o.QueueFileBytes, o.IndexDisabled = 64<<10, 4000, true
-	_, err = openManifest(o)
+	_, err = OpenManifest(o)
 	require.NoError(t, err, "index sizes do not matter without an index")
 }
 
@@ -103,24 +94,24 @@ func TestManifestDamage(t *testing.T) {
 	h := vfstest.NewHeap()
 	o := manifestOptions(h)
 	require.NoError(t, h.MkdirAll("/s", 0o755))
-	require.NoError(t, saveManifest(h, "/s", &manifest{FormatVersion: layout.Version + 1}))
-	_, err := openManifest(o)
+	require.NoError(t, saveManifest(h, "/s", &StoreManifest{FormatVersion: Version + 1}))
+	_, err := OpenManifest(o)
 	var newer *VersionError
 	require.ErrorAs(t, err, &newer)
-	require.ErrorContains(t, err, fmt.Sprintf("format %d, this program knows up to %d", layout.Version+1, layout.Version))
+	require.ErrorContains(t, err, fmt.Sprintf("format %d, this program knows up to %d", Version+1, Version))
 
-	require.NoError(t, createManifest(o))
+	require.NoError(t, CreateManifest(o))
 	whole, err := vfs.ReadFile(h, "/s/rmq/manifest")
 	require.NoError(t, err)
 	for i := range whole {
 		bad := append([]byte{}, whole...)
 		bad[i] ^= 0x04
-		putFile(t, h, "/s/rmq/manifest", string(bad))
-		_, err := openManifest(o)
-		var corrupt *CorruptionError
+		enginetest.PutFile(t, h, "/s/rmq/manifest", string(bad))
+		_, err := OpenManifest(o)
+		var corrupt *disk.CorruptionError
 		require.ErrorAs(t, err, &corrupt, "byte %d", i)
-		putFile(t, h, "/s/rmq/manifest", string(whole[:i]))
-		_, err = openManifest(o)
+		enginetest.PutFile(t, h, "/s/rmq/manifest", string(whole[:i]))
+		_, err = OpenManifest(o)
 		require.ErrorAs(t, err, &corrupt, "length %d", i)
 	}
 }
@@ -130,13 +121,13 @@ func TestManifestPowerCut(t *testing.T) {
 	h := vfstest.NewHeap()
 	o := manifestOptions(h)
 	require.NoError(t, h.MkdirAll("/s", 0o755))
-	require.NoError(t, createManifest(o))
+	require.NoError(t, CreateManifest(o))
 	require.NoError(t, h.SyncFS("/"))
 	f := vfstest.NewFaulty(h)
 	clusters := map[string]bool{}
 	look := func() {
 		for seed := range uint64(20) {
-			m, err := loadManifest(h.CrashImage(seed), "/s")
+			m, err := LoadManifest(h.CrashImage(seed), "/s")
 			require.NoError(t, err)
 			require.NotNil(t, m)
 			clusters[m.Cluster] = true
@@ -144,7 +135,7 @@ func TestManifestPowerCut(t *testing.T) {
 	}
 	f.Before(func(vfstest.Call) { look() })
 	o.FS, o.Cluster = f, "A"
-	_, err := openManifest(o)
+	_, err := OpenManifest(o)
 	require.NoError(t, err)
 	require.Equal(t, map[string]bool{"": true, "A": true}, clusters)
 	clear(clusters)
@@ -158,18 +149,18 @@ func TestManifestFaults(t *testing.T) {
 		h := vfstest.NewHeap()
 		require.NoError(t, h.MkdirAll("/s", 0o755))
 		o := manifestOptions(h)
-		require.NoError(t, createManifest(o))
+		require.NoError(t, CreateManifest(o))
 		f := vfstest.NewFaulty(h)
 		hits := f.Add(vfstest.Rule{Nth: n, Err: syscall.EIO})
 		o.FS, o.Cluster = f, "A"
-		_, err := openManifest(o)
+		_, err := OpenManifest(o)
 		if hits() == 0 {
 			require.NoError(t, err)
 			require.Greater(t, n, 4)
 			return
 		}
 		require.ErrorIs(t, err, syscall.EIO, "call %d", n)
-		_, err = loadManifest(h, "/s")
+		_, err = LoadManifest(h, "/s")
 		require.NoError(t, err, "call %d", n)
 		require.Empty(t, h.OpenFiles())
 	}
@@ -192,8 +183,8 @@ func TestRefuseForeign(t *testing.T) {
 		{"epochFileCheckpoint", ""},
 	} {
 		h := vfstest.NewHeap()
-		putFile(t, h, "/s/"+c.file, "x")
-		_, err := openManifest(manifestOptions(h))
+		enginetest.PutFile(t, h, "/s/"+c.file, "x")
+		_, err := OpenManifest(manifestOptions(h))
 		if c.want == "" {
 			require.NoError(t, err, c.file)
 			continue
@@ -206,7 +197,7 @@ func TestRefuseForeign(t *testing.T) {
 	h := vfstest.NewHeap()
 	require.NoError(t, h.MkdirAll("/s/consumequeue_ext/T/0", 0o755))
 	require.NoError(t, h.MkdirAll("/s/batchconsumequeue", 0o755))
-	_, err := openManifest(manifestOptions(h))
+	_, err := OpenManifest(manifestOptions(h))
 	require.NoError(t, err, "empty directories are not in use")
 }
 
@@ -219,23 +210,23 @@ func TestAcquireLocks(t *testing.T) {
 			if name == "os" {
 				dir = t.TempDir()
 			}
-			a, err := acquireLocks(fsys, dir+"/a", dir+"/a/commitlog", dir+"/a/consumequeue", dir+"/a/commitlog")
+			a, err := AcquireLocks(fsys, dir+"/a", dir+"/a/commitlog", dir+"/a/consumequeue", dir+"/a/commitlog")
 			require.NoError(t, err)
 			var locked *vfs.LockedError
-			_, err = acquireLocks(fsys, dir+"/a", dir+"/other")
+			_, err = AcquireLocks(fsys, dir+"/a", dir+"/other")
 			require.ErrorAs(t, err, &locked)
 			require.Equal(t, dir+"/a/lock", locked.Path)
-			_, err = acquireLocks(fsys, dir+"/b", dir+"/a/commitlog")
+			_, err = AcquireLocks(fsys, dir+"/b", dir+"/a/commitlog")
 			require.ErrorAs(t, err, &locked)
 			require.Equal(t, dir+"/a/commitlog", locked.Path)
 			require.Equal(t, os.Getpid(), locked.PID)
-			_, err = acquireLocks(fsys, dir+"/b", dir+"/b/commitlog", dir+"/a/consumequeue")
+			_, err = AcquireLocks(fsys, dir+"/b", dir+"/b/commitlog", dir+"/a/consumequeue")
 			require.ErrorAs(t, err, &locked)
 
-			b, err := acquireLocks(fsys, dir+"/b", dir+"/b/commitlog")
+			b, err := AcquireLocks(fsys, dir+"/b", dir+"/b/commitlog")
 			require.NoError(t, err, "the refused attempts kept nothing")
 			require.NoError(t, errors.Join(a.Close(), b.Close()))
-			a, err = acquireLocks(fsys, dir+"/b", dir+"/a/commitlog")
+			a, err = AcquireLocks(fsys, dir+"/b", dir+"/a/commitlog")
 			require.NoError(t, err)
 			require.NoError(t, a.Close())
 			text, err := vfs.ReadFile(fsys, dir+"/a/lock")

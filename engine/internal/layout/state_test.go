@@ -1,11 +1,11 @@
-package engine
+package layout
 
 import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/internal/layout"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -16,14 +16,14 @@ func TestStatePowerCut(t *testing.T) {
 	h := vfstest.NewHeap()
 	f := vfstest.NewFaulty(h)
 	require.NoError(t, f.MkdirAll("/s/rmq", 0o755))
-	file, err := openState(f, "/s/rmq", nil)
+	file, err := OpenState(f, "/s/rmq", nil)
 	require.NoError(t, err)
-	require.NoError(t, file.save(storeState{Flushed: 1}))
+	require.NoError(t, file.Save(StoreState{Flushed: 1}))
 	require.NoError(t, h.SyncFS("/"))
 	saved := int64(1)
 	cut := func() {
 		for seed := range uint64(20) {
-			st, err := loadState(h.CrashImage(seed), "/s/rmq")
+			st, err := LoadState(h.CrashImage(seed), "/s/rmq")
 			require.NoError(t, err)
 			require.NotNil(t, st)
 			require.GreaterOrEqual(t, st.Flushed, saved)
@@ -32,19 +32,19 @@ func TestStatePowerCut(t *testing.T) {
 	}
 	f.Before(func(vfstest.Call) { cut() })
 	for i := int64(2); i < 10; i++ {
-		require.NoError(t, file.save(storeState{Flushed: i, Clean: i%2 == 0}))
+		require.NoError(t, file.Save(StoreState{Flushed: i, Clean: i%2 == 0}))
 		saved = i
 	}
 	cut()
-	require.NoError(t, file.close())
-	st, err := loadState(h, "/s/rmq")
+	require.NoError(t, file.Close())
+	st, err := LoadState(h, "/s/rmq")
 	require.NoError(t, err)
 	require.EqualValues(t, 9, st.Flushed)
 
-	file, err = openState(f, "/s/rmq", st)
+	file, err = OpenState(f, "/s/rmq", st)
 	require.NoError(t, err)
-	require.NoError(t, file.save(storeState{Flushed: 10}))
-	require.NoError(t, file.close())
+	require.NoError(t, file.Save(StoreState{Flushed: 10}))
+	require.NoError(t, file.Close())
 	require.Empty(t, h.OpenFiles())
 }
 
@@ -52,15 +52,15 @@ func TestStatePowerCut(t *testing.T) {
 // that no file is none.
 func TestStateDamage(t *testing.T) {
 	h := vfstest.NewHeap()
-	st, err := loadState(h, "/s/rmq")
+	st, err := LoadState(h, "/s/rmq")
 	require.NoError(t, err)
 	require.Nil(t, st)
 	require.NoError(t, h.MkdirAll("/s/rmq", 0o755))
-	file, err := openState(h, "/s/rmq", nil)
+	file, err := OpenState(h, "/s/rmq", nil)
 	require.NoError(t, err)
-	require.NoError(t, file.save(storeState{Flushed: 7}))
-	require.NoError(t, file.save(storeState{Flushed: 8}))
-	require.NoError(t, file.close())
+	require.NoError(t, file.Save(StoreState{Flushed: 7}))
+	require.NoError(t, file.Save(StoreState{Flushed: 8}))
+	require.NoError(t, file.Close())
 	whole, err := vfs.ReadFile(h, "/s/rmq/state")
 	require.NoError(t, err)
 	hurt := func(offs ...int) string {
@@ -72,16 +72,16 @@ func TestStateDamage(t *testing.T) {
 	}
 	seen := map[int64]bool{}
 	for off := 0; off < len(whole); off += 7 {
-		putFile(t, h, "/s/rmq/state", hurt(off))
-		st, err := loadState(h, "/s/rmq")
+		enginetest.PutFile(t, h, "/s/rmq/state", hurt(off))
+		st, err := LoadState(h, "/s/rmq")
 		require.NoError(t, err)
 		seen[st.Flushed] = true
 	}
 	require.Equal(t, map[int64]bool{7: true, 8: true}, seen)
-	putFile(t, h, "/s/rmq/state", hurt(9, layout.StateSlotBytes+9))
-	_, err = loadState(h, "/s/rmq")
+	enginetest.PutFile(t, h, "/s/rmq/state", hurt(9, StateSlotBytes+9))
+	_, err = LoadState(h, "/s/rmq")
 	require.ErrorIs(t, err, errStateDamaged)
-	putFile(t, h, "/s/rmq/state", "")
-	_, err = loadState(h, "/s/rmq")
+	enginetest.PutFile(t, h, "/s/rmq/state", "")
+	_, err = LoadState(h, "/s/rmq")
 	require.ErrorIs(t, err, errStateDamaged)
 }

@@ -1,4 +1,4 @@
-package engine
+package layout
 
 import (
 	"errors"
@@ -14,14 +14,14 @@ const lockName = "lock"
 // locks are the locks of one open store, in the order in which they were taken.
 type locks []io.Closer
 
-// acquireLocks locks root and the other directories that the store writes to, for this process.
+// AcquireLocks locks root and the other directories that the store writes to, for this process.
 // It creates missing ones for this user alone, because they will contain messages.
 //
 // The root is locked as Apache does, by an fcntl lock on its file "lock", so either broker keeps
 // the other one out. Two roots may name the same commit log or queue directory. Such a directory
 // must contain nothing but its own files, so the directory itself is locked and no file is left
 // in it. A directory in use yields a [*vfs.LockedError] with the holder's process id.
-func acquireLocks(fsys vfs.FS, root string, dirs ...string) (io.Closer, error) {
+func AcquireLocks(fsys vfs.FS, root string, dirs ...string) (io.Closer, error) {
 	var held locks
 	take := func(name string) error {
 		l, err := fsys.Lock(name)

@@ -1,4 +1,4 @@
-package engine
+package layout
 
 import (
 	"encoding/binary"
@@ -10,16 +10,15 @@ import (
 	"os"
 	"path"
 
-	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 )
 
-// storeState describes the log at one moment: <root>/rmq/state.
+// StoreState describes the log at one moment: <root>/rmq/state.
 //
 // The file has two slots of 2048 bytes, written in turn, so that a torn write leaves the other
 // one. A slot is its length (4 bytes), the CRC-32 of what follows (4), and JSON. The slot with
 // the higher sequence number counts.
-type storeState struct {
+type StoreState struct {
 	Seq        int64  `json:"seq"`
 	Start      int64  `json:"start"`             // the log begins here, or later
 	Flushed    int64  `json:"flushed"`           // on disk at least up to here
@@ -45,7 +44,7 @@ type storeState struct {
 	First   *int64   `json:"first,omitempty"`  // start of the oldest segment that retention has not begun to remove
 	Bare    *int64   `json:"bare,omitempty"`   // the records from here to Dispatched have a checksum over the whole
 	Logics  *int64   `json:"logics,omitempty"` // the time for the queues in the stock checkpoint
-	Setback *setback `json:"setback,omitempty"`
+	Setback *Setback `json:"setback,omitempty"`
 	// Copies of members of the manifest, from which a corrupt one is written again.
 	Format         string `json:"format,omitempty"`
 	SegmentBytes   int64  `json:"segmentBytes,omitempty"`
@@ -54,23 +53,23 @@ type storeState struct {
 
 var errStateDamaged = errors.New("no slot of the state file is whole")
 
-// loadState reads the newest whole slot; nil without error when there is no file.
-func loadState(fsys vfs.FS, dir string) (*storeState, error) {
-	b, err := vfs.ReadFile(fsys, path.Join(dir, layout.State))
+// LoadState reads the newest whole slot; nil without error when there is no file.
+func LoadState(fsys vfs.FS, dir string) (*StoreState, error) {
+	b, err := vfs.ReadFile(fsys, path.Join(dir, State))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	var best *storeState
+	var best *StoreState
 	for slot := range 2 {
-		off := slot * layout.StateSlotBytes
+		off := slot * StateSlotBytes
 		if off+8 > len(b) {
 			continue
 		}
-		end := min(len(b), off+layout.StateSlotBytes)
-		st := parseStateSlot(b[off:end])
+		end := min(len(b), off+StateSlotBytes)
+		st := ParseStateSlot(b[off:end])
 		if st == nil {
 			continue
 		}
@@ -79,13 +78,13 @@ func loadState(fsys vfs.FS, dir string) (*storeState, error) {
 		}
 	}
 	if best == nil {
-		return nil, fmt.Errorf("%s: %w", path.Join(dir, layout.State), errStateDamaged)
+		return nil, fmt.Errorf("%s: %w", path.Join(dir, State), errStateDamaged)
 	}
 	return best, nil
 }
 
-// parseStateSlot decodes one slot. It returns nil if the slot is not whole.
-func parseStateSlot(b []byte) *storeState {
+// ParseStateSlot decodes one slot. It returns nil if the slot is not whole.
+func ParseStateSlot(b []byte) *StoreState {
 	n := int(binary.BigEndian.Uint32(b))
 	if n <= 0 || n > len(b)-8 {
 		return nil
@@ -94,43 +93,43 @@ func parseStateSlot(b []byte) *storeState {
 	if crc32.ChecksumIEEE(body) != binary.BigEndian.Uint32(b[4:]) {
 		return nil
 	}
-	st := &storeState{}
+	st := &StoreState{}
 	if json.Unmarshal(body, st) != nil {
 		return nil
 	}
 	return st
 }
 
-// stateFile writes states. One user at a time.
-type stateFile struct {
+// StateFile writes states. One user at a time.
+type StateFile struct {
 	f   vfs.File
-	seq int64
+	Seq int64
 }
 
-// openState opens or creates the state file; the next write takes the slot after old's.
-func openState(fsys vfs.FS, dir string, old *storeState) (*stateFile, error) {
-	name := path.Join(dir, layout.State)
+// OpenState opens or creates the state file; the next write takes the slot after old's.
+func OpenState(fsys vfs.FS, dir string, old *StoreState) (*StateFile, error) {
+	name := path.Join(dir, State)
 	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
 		return nil, err
 	}
-	s := &stateFile{f: f}
+	s := &StateFile{f: f}
 	if old != nil {
-		s.seq = old.Seq
+		s.Seq = old.Seq
 	}
 	return s, nil
 }
 
-// save makes st durable.
-func (s *stateFile) save(st storeState) error {
-	s.seq++
-	st.Seq = s.seq
+// Save makes st durable.
+func (s *StateFile) Save(st StoreState) error {
+	s.Seq++
+	st.Seq = s.Seq
 	body, err := json.Marshal(st)
 	if err != nil {
 		return err
 	}
 
-	slot := make([]byte, layout.StateSlotBytes)
+	slot := make([]byte, StateSlotBytes)
 	if len(body) > len(slot)-8 {
 		return fmt.Errorf("BUG: state of %d bytes does not fit its slot", len(body))
 	}
@@ -138,12 +137,35 @@ func (s *stateFile) save(st storeState) error {
 	binary.BigEndian.PutUint32(slot[4:], crc32.ChecksumIEEE(body))
 	copy(slot[8:], body)
 
-	if _, err := s.f.WriteAt(slot, s.seq%2*layout.StateSlotBytes); err != nil {
+	if _, err := s.f.WriteAt(slot, s.Seq%2*StateSlotBytes); err != nil {
 		return err
 	}
 	return s.f.SyncData()
 }
 
-func (s *stateFile) close() error {
+func (s *StateFile) Close() error {
 	return s.f.Close()
+}
+
+// Setback is the place in the log at which store times last came back from the future.
+type Setback struct {
+	Pos  int64 `json:"pos"`  // of a record soon after it
+	Time int64 `json:"time"` // of that record, ms
+	From int64 `json:"from"` // the latest store time before it, ms
+}
+
+// Bound returns the time that searches take for a record, so that times ascend. b may be nil.
+func (b *Setback) Bound(pos, storeTime int64) int64 {
+	if b != nil && pos < b.Pos {
+		return min(storeTime, b.Time)
+	}
+	return storeTime
+}
+
+// Latest returns the latest store time before b, which may be nil.
+func (b *Setback) Latest() int64 {
+	if b == nil {
+		return 0
+	}
+	return b.From
 }

@@ -1,4 +1,4 @@
-package engine
+package layout
 
 import (
 	"crypto/rand"
@@ -7,22 +7,21 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path"
 	"strconv"
 	"strings"
 
-	"rmq/engine/internal/layout"
+	"rmq/engine/internal/disk"
 	"rmq/internal/config"
 	"rmq/internal/vfs"
 )
 
-// manifest identifies a store directory. The file <root>/rmq/manifest has one line with the CRC-32 of
+// StoreManifest identifies a store directory. The file <root>/rmq/manifest has one line with the CRC-32 of
 // the rest in eight hexadecimal digits, then JSON with the members below. It is written when
 // the store is made or adopted, and again when a store without a cluster gets one.
 //
 // A directory without a manifest is new or Apache's.
-type manifest struct {
+type StoreManifest struct {
 	FormatVersion   int    `json:"formatVersion"`
 	StoreUUID       string `json:"storeUuid"`
 	Cluster         string `json:"cluster,omitempty"`
@@ -82,16 +81,16 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("%s: %s is not supported: open the store with the broker that wrote it", e.Path, e.What)
 }
 
-// openManifest reads the manifest and checks it, and the directory, against the options. Nil
+// OpenManifest reads the manifest and checks it, and the directory, against the options. Nil
 // without error means there is none.
-func openManifest(o *Options) (*manifest, error) {
+func OpenManifest(o *Shape) (*StoreManifest, error) {
 	if err := refuseDLedger(o.FS, o.Dir); err != nil {
 		return nil, err
 	}
 	if err := RefuseForeign(o.FS, o.Dir, o.QueueDir); err != nil {
 		return nil, err
 	}
-	m, err := loadManifest(o.FS, o.Dir)
+	m, err := LoadManifest(o.FS, o.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -112,16 +111,16 @@ func openManifest(o *Options) (*manifest, error) {
 
 // refuseUnmarked checks a directory without a manifest against the format of the options. A log there is Apache's, and
 // so plain. A directory with the store of a raft member inside belongs to that member, and is not opened as plain.
-func refuseUnmarked(o *Options) error {
+func refuseUnmarked(o *Shape) error {
 	if o.Format != "" {
-		entries, err := readDirOrNone(o.FS, o.CommitLogDir)
+		entries, err := disk.ReadDirOrNone(o.FS, o.CommitLogDir)
 		if err == nil && len(entries) > 0 {
 			return &FormatError{Dir: o.Dir, Options: o.Format}
 		}
 		return err
 	}
 
-	entries, err := readDirOrNone(o.FS, o.Dir)
+	entries, err := disk.ReadDirOrNone(o.FS, o.Dir)
 	if err != nil {
 		return err
 	}
@@ -130,7 +129,7 @@ func refuseUnmarked(o *Options) error {
 			continue
 		}
 		dir := path.Join(o.Dir, e.Name())
-		m, err := loadManifest(o.FS, dir)
+		m, err := LoadManifest(o.FS, dir)
 		framed := m != nil && m.Format != ""
 		if err != nil || framed {
 			return errors.Join(err, &FormatError{Dir: dir, Stored: "raft"})
@@ -139,13 +138,13 @@ func refuseUnmarked(o *Options) error {
 	return nil
 }
 
-// createManifest makes the directory one of ours.
-func createManifest(o *Options) error {
+// CreateManifest makes the directory one of ours.
+func CreateManifest(o *Shape) error {
 	version := 1
 	if o.Format != "" {
-		version = layout.Version
+		version = Version
 	}
-	return saveManifest(o.FS, o.Dir, &manifest{
+	return saveManifest(o.FS, o.Dir, &StoreManifest{
 		FormatVersion:   version,
 		StoreUUID:       newUUID(),
 		Cluster:         o.Cluster,
@@ -158,7 +157,7 @@ func createManifest(o *Options) error {
 }
 
 // check compares the manifest with the options and reports every difference.
-func (m *manifest) check(o *Options) error {
+func (m *StoreManifest) check(o *Shape) error {
 	var errs []error
 	differ := func(key, stored, options, hint string) {
 		if stored != options {
@@ -197,10 +196,10 @@ func (m *manifest) check(o *Options) error {
 	return errors.Join(errs...)
 }
 
-// loadManifest reads <root>/rmq/manifest. Nil without error means there is none; a damaged one is
+// LoadManifest reads <root>/rmq/manifest. Nil without error means there is none; a damaged one is
 // a [*CorruptionError], one of a newer program a [*VersionError].
-func loadManifest(fsys vfs.FS, root string) (*manifest, error) {
-	name := path.Join(rmqDir(root), layout.Manifest)
+func LoadManifest(fsys vfs.FS, root string) (*StoreManifest, error) {
+	name := path.Join(OwnDir(root), Manifest)
 	b, err := vfs.ReadFile(fsys, name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -209,39 +208,39 @@ func loadManifest(fsys vfs.FS, root string) (*manifest, error) {
 		return nil, err
 	}
 
-	damaged := func(what string, err error) (*manifest, error) {
-		return nil, &CorruptionError{Path: name, What: what, Err: err}
+	damaged := func(what string, err error) (*StoreManifest, error) {
+		return nil, &disk.CorruptionError{Path: name, What: what, Err: err}
 	}
 	body, ok := vfs.Unseal(b)
 	if !ok {
 		return damaged("its checksum does not match", nil)
 	}
-	m := &manifest{}
+	m := &StoreManifest{}
 	if err := json.Unmarshal(body, m); err != nil {
 		return damaged("it does not parse", err)
 	}
-	if m.FormatVersion > layout.Version {
+	if m.FormatVersion > Version {
 		return nil, &VersionError{
 			Path: name,
 			Have: m.FormatVersion,
-			Know: layout.Version,
+			Know: Version,
 		}
 	}
 	return m, nil
 }
 
 // saveManifest replaces the manifest atomically.
-func saveManifest(fsys vfs.FS, root string, m *manifest) error {
+func saveManifest(fsys vfs.FS, root string, m *StoreManifest) error {
 	body, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return err
 	}
 	body = append(body, '\n')
-	dir := rmqDir(root)
+	dir := OwnDir(root)
 	if err := fsys.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	name := path.Join(dir, layout.Manifest)
+	name := path.Join(dir, Manifest)
 	if err := vfs.ReplaceFile(fsys, name, vfs.Seal(body)); err != nil {
 		return err
 	}
@@ -260,7 +259,7 @@ func newUUID() string {
 
 // refuseDLedger rejects the directory of a member of Apache's DLedger.
 func refuseDLedger(fsys vfs.FS, root string) error {
-	entries, err := readDirOrNone(fsys, root)
+	entries, err := disk.ReadDirOrNone(fsys, root)
 	if err != nil {
 		return err
 	}
@@ -297,7 +296,7 @@ func RefuseForeign(fsys vfs.FS, root, queueDir string) error {
 	}
 
 	// RocksDB and light queues use the directory of the classic queues, and are recognised by their names.
-	entries, err := readDirOrNone(fsys, queueDir)
+	entries, err := disk.ReadDirOrNone(fsys, queueDir)
 	if err != nil {
 		return err
 	}
@@ -315,18 +314,9 @@ func RefuseForeign(fsys vfs.FS, root, queueDir string) error {
 	return nil
 }
 
-// readDirOrNone lists a directory. A missing one counts as empty.
-func readDirOrNone(fsys vfs.FS, dir string) ([]os.DirEntry, error) {
-	entries, err := fsys.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return entries, err
-}
-
 // containsFiles reports whether there is a regular file somewhere below dir.
 func containsFiles(fsys vfs.FS, dir string) (bool, error) {
-	entries, err := readDirOrNone(fsys, dir)
+	entries, err := disk.ReadDirOrNone(fsys, dir)
 	if err != nil {
 		return false, err
 	}
@@ -340,4 +330,19 @@ func containsFiles(fsys vfs.FS, dir string) (bool, error) {
 		}
 	}
 	return false, nil
+}
+
+// OwnDir is the directory of our own files below the root. Apache never looks there.
+func OwnDir(root string) string {
+	return path.Join(root, "rmq")
+}
+
+// Shape is the options of a store that decide on its files.
+type Shape struct {
+	FS                            vfs.FS
+	Dir, CommitLogDir, QueueDir   string
+	Cluster, Format               string
+	SegmentBytes, QueueFileBytes  int64
+	MaxHashSlots, MaxIndexEntries int32
+	IndexDisabled                 bool
 }

@@ -29,7 +29,8 @@ func (c *Client) invoke(ctx context.Context, addr string, req *protocol.Command)
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
 	l := c.link(addr)
-	began, received := time.Now(), l.received()
+	began := time.Now()
+	received := l.received()
 	resp, err := c.rpc.Call(ctx, addr, req)
 	if err != nil {
 		if errors.Is(err, context.DeadlineExceeded) && time.Since(began) >= c.patience() && l.received() == received {

@@ -242,7 +242,8 @@ func (t *tap) settle(res *PullResult) (kept bool) {
 
 	in.mu.Lock()
 	defer in.unlock()
-	timed, slow := t.reserved.stored > 0, t.call.overtaken
+	timed := t.reserved.stored > 0
+	slow := t.call.overtaken
 	t.unreserve()
 	t.call = pullCall{}
 	t.backlog = false

@@ -124,7 +124,8 @@ func (a *async) answered(call *remoting.Call) {
 
 	again := a.p.judge(a.s, err) || err != nil && a.s.misrouted(err)
 	if again && time.Now().Before(a.deadline) {
-		a.res, a.err = res, err
+		a.res = res
+		a.err = err
 		a.goSlowly("send again")
 		return
 	}

@@ -51,7 +51,8 @@ func (p *Producer) excuse(sends, bytes int64) {
 // A callback must not wait for room that only later callbacks make, and should not delay them. So it counts only the sends
 // without an outcome, against twice the limits.
 func (p *Producer) tryEnter(l *lane, inCallback bool) bool {
-	sends, bytes := int64(p.opt.MaxInFlight), int64(maxSendBytes)
+	sends := int64(p.opt.MaxInFlight)
+	bytes := int64(maxSendBytes)
 	var extra int64
 	if inCallback {
 		extra = min(sends, 1<<32) + p.uncalled.Load()
@@ -82,7 +83,8 @@ func (p *Producer) enter(ctx context.Context, l *lane) (*lane, error) {
 
 	run.Wake(p.active)
 	since := p.clock.Load()
-	inCallback, checked := false, false
+	inCallback := false
+	checked := false
 	for {
 		changed := p.c.room.changed.next()
 		if p.closed.Load() {

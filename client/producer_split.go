@@ -41,7 +41,8 @@ func (b *batch) divide(pieceOf func(i int, item []byte) int) (pieces []*batch) {
 
 // chop replaces b with batches of at most limit bytes, or of one message.
 func (b *batch) chop(limit int) []*batch {
-	piece, size := 0, 0
+	piece := 0
+	size := 0
 	return b.divide(func(i int, item []byte) int {
 		if size += len(item); size > limit && i > 0 {
 			piece++

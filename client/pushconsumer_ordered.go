@@ -14,7 +14,8 @@ import (
 // consumeInOrder gives the messages of one queue to the handler in order, while the queue is locked for this
 // client (ConsumeMessageOrderlyService).
 func (p *PushConsumer) consumeInOrder(ctx context.Context, aq *assignedQueue) {
-	all, topic := gate(p.slots), gate(p.tasks.slotsOf(aq.pq.queue.Topic))
+	all := gate(p.slots)
+	topic := gate(p.tasks.slotsOf(aq.pq.queue.Topic))
 	for ctx.Err() == nil {
 		if !p.mayConsume(aq) {
 			sleep(ctx, lockDelay)

@@ -76,7 +76,8 @@ func (t *taskQueue) slotsOf(topic string) chan struct{} {
 func (t *taskQueue) add(x task) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	topic, queue := t.topic(x.aq.pq.queue.Topic), &x.aq.turn
+	topic := t.topic(x.aq.pq.queue.Topic)
+	queue := &x.aq.turn
 	if len(topic.waiting) == 0 {
 		t.root.waiting = append(t.root.waiting, topic)
 	}
@@ -144,7 +145,8 @@ func (n *turn) pick(limit int) *turn {
 		// Only one queue of a topic can be at its limit.
 		capped := child.queues > 1 && len(child.waiting) == 1 && child.waiting[0].running >= perQueue
 		if child.running < limit && !capped {
-			best, limit = i, child.running
+			best = i
+			limit = child.running
 		}
 	}
 	if best < 0 {

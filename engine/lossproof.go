@@ -180,7 +180,7 @@ func (s *Store) recordOutcome(slot queueSlot, pos int64) evidence.Outcome {
 			return evidence.Unknown
 		}
 		s.log.eachRecord(f.b, at, func(_ []byte, rec *message.Record) {
-			if rec.PhysicalOffset == pos && !rec.IsFiller() && slot.check(rec) == nil {
+			if rec.PhysicalOffset == pos && !rec.IsFiller() && slot.check(rec) == nil && pos+int64(rec.Size) <= s.Visible() {
 				outcome = evidence.Here
 			}
 		})

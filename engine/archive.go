@@ -78,30 +78,12 @@ func (s *Store) mayLeaveOut(from, to int64) bool {
 
 // QueueOffsetsAt returns the next offset that each queue had when the log ended at pos, which must be dispatched.
 func (s *Store) QueueOffsetsAt(pos int64) ([]QueueOffset, error) {
-	before := func(_ int64, e format.CQEntry) (bool, error) {
-		return e.Offset < pos, nil
-	}
-	var list []QueueOffset
-	for _, q := range s.queues.all() {
-		q.mu.Lock()
-		next, grown := q.mark.Load(), q.end > pos
-		q.mu.Unlock()
-		if grown {
-			var err error
-			if next, err = q.search(q.read, min(q.min(), next), next, before); err != nil {
-				return nil, err
-			}
-		}
-		if next > 0 && !q.unnamed {
-			list = append(list, QueueOffset{q.topic, q.id, next})
-		}
-	}
-	return list, nil
+	return s.queues.offsetsAt(pos)
 }
 
 // EntryOf returns the entry that a record has in its consume queue.
 func (s *Store) EntryOf(rec *message.Record) format.CQEntry {
-	return s.log.queueEntry(rec.PhysicalOffset, rec)
+	return s.queues.queueEntry(rec.PhysicalOffset, rec)
 }
 
 // RetentionTime returns the time by which messages age. It follows a jump ahead of the clock only after an hour.

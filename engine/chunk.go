@@ -177,3 +177,49 @@ func (l *chunkList) bytes() (n int64) {
 	}
 	return n
 }
+
+// outline describes a batch in a chunk, whose records have the same properties except for the ends of their unique keys.
+type outline struct {
+	pos     int64
+	members []message.Member
+	older   *outline
+}
+
+// outline notes the batch that is being placed at pos. Called with the append lock held.
+func (c *chunk) outline(pos int64, b *message.CheckedBatch) {
+	const few = 32
+	if len(b.Sizes()) < few {
+		return
+	}
+	if c.members == nil {
+		c.members = memberLists.Get().(*[]message.Member)
+	}
+	before := len(*c.members)
+	if *c.members = b.AppendMembers(*c.members); len(*c.members) > before {
+		c.outlines.Store(&outline{pos, (*c.members)[before:], c.outlines.Load()})
+	}
+}
+
+// memberLists recycles chunk.members.
+var memberLists = sync.Pool{New: func() any { return new([]message.Member) }}
+
+// membersFrom returns the records of a batch from pos on, if that is not its first. c may be nil.
+func (c *chunk) membersFrom(pos int64) []message.Member {
+	if c == nil {
+		return nil
+	}
+	for o := c.outlines.Load(); o != nil; o = o.older {
+		if o.pos >= pos {
+			continue
+		}
+		at := o.pos
+		for i := range o.members {
+			if at == pos {
+				return o.members[i:]
+			}
+			at += int64(o.members[i].Size)
+		}
+		break
+	}
+	return nil
+}

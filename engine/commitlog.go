@@ -42,7 +42,6 @@ type CommitLog struct {
 	pages  *recycler
 	acks   ackRing
 	pace   dispatchPace
-	delays message.DelayLevels
 
 	// The positions of the log; the package comment defines them.
 	written, flushed, ackable, visible, dispatched watermark.Mark
@@ -109,7 +108,6 @@ func newCommitLog(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.
 	l.acks.verdict = o.Verdict
 	l.acks.blocked = make(chan struct{}, 1)
 	l.logFormat = newFormat(o.Framing, o.SegmentBytes, &l.dispatched)
-	l.delays, _ = message.ParseDelayLevels(o.MessageDelay) // Validate has checked it
 	l.confirm.Store(math.MaxInt64)
 	l.tuned.Store(o)
 	return l
@@ -251,7 +249,7 @@ func (l *CommitLog) prepareMany(as []*Append) (int, error) {
 			a.queue = l.queues.likely(a.hash)
 		}
 		for _, a := range as {
-			if a.queue != nil && a.queue.id != a.head.QueueID {
+			if a.queue != nil && a.queue.ID() != a.head.QueueID {
 				a.queue = nil
 			}
 		}
@@ -648,4 +646,11 @@ func (l *CommitLog) adopt(tail int64) error {
 		q.next = max(q.next, n)
 	}
 	return nil
+}
+
+// raiseNext lets a queue without records continue at n, and reports whether that changed it.
+func (l *CommitLog) raiseNext(q *ConsumeQueue, n int64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return q.raiseNext(n, !l.verbatim)
 }

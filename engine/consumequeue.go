@@ -142,30 +142,6 @@ func (q *ConsumeQueue) put(queueOffset, pos int64, size int32, tags int64) error
 	return nil
 }
 
-// extend adds the entries of items under one hold of the lock, as long as they are records of q that simply follow its
-// last one. It returns their number.
-func (q *ConsumeQueue) extend(items []dispatchItem) int {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	next := q.mark.Load()
-	if q.minPos < 0 || next == 0 {
-		return 0
-	}
-	n := 0
-	for ; n < len(items); n++ {
-		it := &items[n]
-		end := it.pos + int64(it.rec.Size)
-		if !it.follows || it.rec.QueueOffset != next || end <= q.end {
-			break
-		}
-		q.add(next, it.pos, it.rec.Size, it.tags)
-		q.end = end
-		next++
-	}
-	q.mark.Advance(next)
-	return n
-}
-
 // beginAgain drops the entries of q for a new record with offset 0, which ends at end. Apache's broker writes such a
 // record when a topic was deleted and created again.
 func (q *ConsumeQueue) beginAgain(end int64) {
@@ -451,7 +427,7 @@ func (q *ConsumeQueue) cutPoint(pos int64) (n, end int64, err error) {
 // readToCut is readLocked for cutPoint. It does not compare entries with the log, which may have lost their records.
 func (q *ConsumeQueue) readToCut(offset int64, dst []format.CQEntry) (int, error) {
 	n, _, err := q.readStored(offset, dst)
-	if err == nil && q.t.store != nil && slices.ContainsFunc(dst[:n], func(e format.CQEntry) bool { return !e.Valid() }) {
+	if err == nil && q.t.o.Log != nil && slices.ContainsFunc(dst[:n], func(e format.CQEntry) bool { return !e.Valid() }) {
 		err = q.damaged(offset, errNotInLog)
 	}
 	return q.rebuildLocked(offset, dst, n, err)

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -9,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"rmq/engine/format"
 	"rmq/internal/run"
 	"rmq/message"
 )
@@ -25,15 +23,15 @@ type Dispatcher struct {
 	fillers  atomic.Int64
 	err      error // of a write to queues or index; nothing is applied while it is set
 	batch    [dispatchBatch]dispatchItem
-	n        int                                                       // items in batch
-	stuck    int64                                                     // where the last repair was needed
-	touched  int64                                                     // keeps the compiler from dropping the loads of touch
-	trouble  func(error)                                               // called when derived files cannot be written, and with nil when they can again
-	repair   func(ctx context.Context, pos int64, n int) error         // [Store.Repair]; nil: corruption poisons the store
-	taken    func(q *ConsumeQueue, pos int64, r *message.Record) error // called for a record whose offset q has already
+	keys     [dispatchBatch]indexKeys                          // of the same records
+	n        int                                               // items in batch
+	stuck    int64                                             // where the last repair was needed
+	touched  int64                                             // keeps the compiler from dropping the loads of touch
+	trouble  func(error)                                       // called when derived files cannot be written, and with nil when they can again
+	repair   func(ctx context.Context, pos int64, n int) error // [Store.Repair]; nil: corruption poisons the store
 	scanner  message.Scanner
 	siblings message.Siblings
-	sameRun  siblingRun
+	members  []message.Member // scratch of findSiblings
 	watches  watches
 	arrive   func(*Arrival) // nil: there is no listener
 	arrival  Arrival
@@ -46,18 +44,6 @@ type Dispatcher struct {
 // record misses the processor's caches in the queue table and in the index. The processor waits for the misses
 // of a batch at once.
 const dispatchBatch = 32
-
-// dispatchItem is a parsed record. Its bytes belong to the reader, which applies the batch before it releases them.
-type dispatchItem struct {
-	pos  int64
-	rec  message.Record
-	hash uint64 // of the queue
-	q    *ConsumeQueue
-	tags int64 // the hash in its queue entry
-	keys indexKeys
-	// follows is set if the item before it is of the same queue, as in a message batch. Such a run is applied together.
-	follows bool
-}
 
 func newDispatcher(l *CommitLog, queues *queueTable, index *indexService) *Dispatcher {
 	d := &Dispatcher{
@@ -201,31 +187,19 @@ func (d *Dispatcher) add(pos int64, r *message.Record) {
 	if d.n == 0 {
 		d.touchAhead(pos, int64(r.Size))
 	}
-	it := &d.batch[d.n]
-	it.pos = pos
-	it.rec = *r
-	it.q = nil
-	it.hash = 0
-	it.follows = false
 	d.l.coverage.note(pos, r)
 	if r.IsFiller() {
 		d.fillers.Add(1)
 	}
 	uniq, keys, tags := d.scanner.Scan(r.Properties)
-	if r.SysFlag.ConsumesOffset() {
-		it.tags = d.l.codeOfTags(r, tags)
-		if d.n > 0 {
-			before := &d.batch[d.n-1]
-			it.hash = before.hash
-			it.follows = before.rec.QueueID == r.QueueID && before.rec.SysFlag.ConsumesOffset() &&
-				bytes.Equal(before.rec.Topic, r.Topic)
-		}
-		if !it.follows {
-			it.hash = d.queues.hash(r.Topic, r.QueueID)
-		}
+	it := &d.batch[d.n]
+	var before *dispatchItem
+	if d.n > 0 {
+		before = &d.batch[d.n-1]
 	}
+	d.queues.set(it, before, pos, r, tags)
 	if d.index != nil {
-		d.index.hash(&it.keys, r, uniq, keys)
+		d.index.hash(&d.keys[d.n], &it.rec, uniq, keys)
 	}
 	d.n++
 	if d.n == len(d.batch) {
@@ -258,27 +232,24 @@ func (d *Dispatcher) applyBatch() {
 func (d *Dispatcher) storeBatch() []dispatchItem {
 	items := d.batch[:d.n]
 	d.n = 0
+	if d.err != nil {
+		return nil
+	}
 	if len(items) > 1 {
-		d.touch(items)
+		d.touched = d.queues.touch(items)
+		if d.index != nil {
+			d.touched += d.index.touch(d.keys[:len(items)])
+		}
 	}
 
-	done := 0
-	for done < len(items) && d.err == nil {
-		q := d.enqueue(&items[done])
-		if d.err != nil {
-			break
-		}
-		done++
-		if done < len(items) && items[done].follows && d.replay == nil {
-			done += q.extend(items[done:])
-		}
-	}
+	var done int
+	done, d.err = d.queues.putAll(items, d.replay)
 	items = items[:done]
 	if done == 0 {
 		return nil
 	}
 	if d.index != nil {
-		d.err = cmp.Or(d.index.put(items), d.err)
+		d.err = cmp.Or(d.index.put(d.keys[:done]), d.err)
 	}
 	last := &items[done-1].rec
 	if before := d.lastTime.Swap(last.StoreTimestamp); before > last.StoreTimestamp {
@@ -316,80 +287,4 @@ func (d *Dispatcher) announce(it *dispatchItem) (enough bool) {
 	}
 	d.arrive(&d.arrival)
 	return d.arrival.Enough
-}
-
-// touch brings the queues and index slots of the items into the processor's cache. No branch in its loops waits for a
-// load.
-func (d *Dispatcher) touch(items []dispatchItem) {
-	for i := range items {
-		items[i].q = d.queues.likely(items[i].hash)
-	}
-	sum := int64(0)
-	for i := range items {
-		if q := items[i].q; q != nil {
-			sum += q.mark.Load()
-		}
-	}
-	if d.index != nil {
-		sum += d.index.touch(items)
-	}
-	d.touched = sum
-}
-
-// enqueue puts one record into its queue, which it returns; nil if the record is in none.
-func (d *Dispatcher) enqueue(it *dispatchItem) *ConsumeQueue {
-	r := &it.rec
-	if !r.SysFlag.ConsumesOffset() {
-		return nil
-	}
-	q := d.queues.confirm(it.q, it.hash, r.Topic, r.QueueID) // touch has guessed by the hash alone
-	if r.QueueOffset < q.max() {
-		if d.err = d.taken(q, it.pos, r); d.err != nil {
-			return q
-		}
-	}
-	if d.replay != nil {
-		d.err = d.replay.put(q, queueClaim{r.QueueOffset, format.CQEntry{Offset: it.pos, Size: r.Size, TagsHash: it.tags}})
-		return q
-	}
-	if r.QueueOffset == 0 && d.l.o.Format == "" {
-		q.beginAgain(it.pos + int64(r.Size))
-	}
-	if d.err = q.put(r.QueueOffset, it.pos, r.Size, it.tags); isGap(d.err) {
-		d.err = q.putAfterGap(r.QueueOffset, it.pos, r.Size, it.tags)
-	}
-	return q
-}
-
-// tagsCode returns the third field of a record's queue entry: the hash of its tag, or, in the topics
-// of delayed and timed messages, the time at which it is due.
-func (l *CommitLog) tagsCode(r *message.Record) int64 {
-	return l.codeOfTags(r, r.Properties.Get(message.PropTags))
-}
-
-// codeOfTags is tagsCode for a caller that has found the tags of r.
-func (l *CommitLog) codeOfTags(r *message.Record, tags []byte) int64 {
-	switch string(r.Topic) {
-	case message.TopicSchedule:
-		if level := r.Properties.DelayLevel(); level > 0 {
-			return r.StoreTimestamp + l.delays.Millis(level)
-		}
-	case message.TopicTimer:
-		if tag := r.Properties.TimerTag(); tag != 0 {
-			return tag
-		}
-	}
-	if len(tags) > 0 {
-		return message.TagHash(tags)
-	}
-	return 0
-}
-
-// queueEntry is the consume-queue entry of the record at pos.
-func (l *CommitLog) queueEntry(pos int64, r *message.Record) format.CQEntry {
-	return format.CQEntry{
-		Offset:   pos,
-		Size:     r.Size,
-		TagsHash: l.tagsCode(r),
-	}
 }

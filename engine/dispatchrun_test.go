@@ -75,7 +75,7 @@ func direct(t *testing.T, s *Store) func(*message.Message, []byte) Result {
 func requireRuns(t *testing.T, s *Store) {
 	s.disp.turn.Lock()
 	defer s.disp.turn.Unlock()
-	require.Positive(t, cap(s.disp.sameRun.sizes))
+	require.Positive(t, cap(s.disp.members))
 }
 
 // Proves that the records of batches are found by offset, position and key while segments, queue files and index files roll:

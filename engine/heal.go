@@ -474,13 +474,3 @@ func (s *Store) walkReadable(
 		pos = next
 	}
 }
-
-// cursor returns a cursor over the files of the log.
-func (s *Store) cursor() *logCursor {
-	c := &logCursor{scanner: s.log.fileCopy()}
-	c.bounds = func() (low, first, high int64) { return s.Min(), s.first(), s.files.Next() }
-	if s.o.heals() && s.group != nil {
-		c.mend = func(pos int64) error { return s.repairRange(pos, 1) }
-	}
-	return c
-}

@@ -9,6 +9,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/internal/buffers"
 	"rmq/internal/vfs"
 )
 
@@ -247,7 +248,7 @@ func (x *indexFile) rebuildSlots(end, unsure int64) error {
 	x.sums = indexSums{slots: emptySlotSums(x.nSlots)}
 	x.sumsChanged = true
 
-	const batch = 64 * sumEntries
+	const batch = 64 * blockEntries
 	buf := make([]byte, batch*format.IndexEntryBytes)
 	for n := int32(1); n < count; {
 		k := min(int32(batch), count-n)
@@ -469,10 +470,10 @@ func (x *indexFile) slot(slot int32) (int32, error) {
 	if x.slots != nil {
 		return x.slots[slot], nil
 	}
-	buf := queueBufs.Get().(*[queueBufBytes]byte)
-	defer queueBufs.Put(buf)
+	buf := buffers.Get(slotPage * format.IndexSlotBytes)
+	defer buffers.Put(buf)
 	first := slot - slot%slotPage
-	b := buf[:min(slotPage, x.nSlots-first)*format.IndexSlotBytes]
+	b := (*buf)[:min(slotPage, x.nSlots-first)*format.IndexSlotBytes]
 	if err := x.readAt(b, x.slotPos(first)); err != nil {
 		return 0, err
 	}
@@ -487,10 +488,10 @@ func (x *indexFile) entry(n int32) (format.IndexEntry, error) {
 	if n >= x.written {
 		return format.ParseIndexEntry(x.buf[int(n-x.written)*format.IndexEntryBytes:])
 	}
-	buf := queueBufs.Get().(*[queueBufBytes]byte)
-	defer queueBufs.Put(buf)
-	first := n - (n-1)%sumEntries
-	b := buf[:min(sumEntries, x.written-first)*format.IndexEntryBytes]
+	buf := buffers.Get(indexBlockBytes)
+	defer buffers.Put(buf)
+	first := n - (n-1)%blockEntries
+	b := (*buf)[:min(blockEntries, x.written-first)*format.IndexEntryBytes]
 	if err := x.readAt(b, x.entryPos(first)); err != nil {
 		return format.IndexEntry{}, err
 	}

@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"math"
 	"slices"
+	"sync"
+	"time"
 
 	"rmq/internal/run"
 )
@@ -84,16 +86,15 @@ func (x *indexService) await(ctx context.Context) bool {
 	}
 }
 
-// queryRepaired is query, with a brief wait for a rebuild.
-func (s *Store) queryRepaired(topic, key string, limit int, begin, end int64) ([]int64, error) {
-	found, err := s.index.query(topic, key, limit, begin, end)
+// queryRepaired is query, with a wait for a rebuild until ctx ends.
+func (x *indexService) queryRepaired(ctx context.Context, topic, key string, limit int, begin, end int64) ([]int64, error) {
+	found, err := x.query(topic, key, limit, begin, end)
 	if !errors.Is(err, ErrRepairing) {
 		return found, err
 	}
-	ctx, cancel := context.WithTimeout(s.group.Context(), s.queues.patience)
-	defer cancel()
-	for try := 0; try < maxRebuilds && errors.Is(err, ErrRepairing) && s.index.await(ctx); try++ {
-		found, err = s.index.query(topic, key, limit, begin, end)
+	const maxRebuilds = 3
+	for try := 0; try < maxRebuilds && errors.Is(err, ErrRepairing) && x.await(ctx); try++ {
+		found, err = x.query(topic, key, limit, begin, end)
 	}
 	return found, err
 }
@@ -132,61 +133,67 @@ func (x *indexService) dropCorrupt() (*indexRebuild, error) {
 	return r, nil
 }
 
-// runIndexRebuilds is the goroutine that rebuilds the index.
-func (s *Store) runIndexRebuilds(ctx context.Context) error {
+// indexFeed is what a rebuild needs of the dispatcher.
+type indexFeed struct {
+	Log        sourceLog
+	Turn       sync.Locker // keeps the dispatcher and truncations out
+	Dispatched func() int64
+}
+
+// rebuildStep is the bytes of the log that a rebuild indexes in one turn, at least.
+const rebuildStep = 256 << 10
+
+// runIndexRebuilds is the goroutine that rebuilds the index. It calls rebuilt after each time.
+func (x *indexService) runIndexRebuilds(ctx context.Context, feed indexFeed, rebuilt func()) error {
 	var logged run.Seldom
 	for {
 		select {
-		case <-s.index.wake:
+		case <-x.wake:
 		case <-ctx.Done():
 			return nil
 		}
-		c := s.cursor()
-		seen := s.log.dispatched.Load()
+		c := feed.Log.Scan()
+		seen := feed.Dispatched()
 		for done := false; !done && ctx.Err() == nil; {
 			// Each step takes more than has come since the last one, so that the rebuild ends under any load.
-			now := s.log.dispatched.Load()
+			now := feed.Dispatched()
 			var err error
-			done, err = s.rebuildIndexStep(ctx, c, dispatchStep+2*max(0, now-seen))
+			done, err = x.rebuildIndexStep(ctx, feed, c, rebuildStep+2*max(0, now-seen))
 			seen = now
 			if errors.Is(err, errCorruptFrame) {
 				_, err = c.repair()
 			}
 			if err != nil && ctx.Err() == nil {
 				if logged.Due("") {
-					s.o.Logger.Error("the key index cannot be rebuilt yet: queries by key fail", "err", err)
+					x.o.Logger.Error("the key index cannot be rebuilt yet: queries by key fail", "err", err)
 				}
-				run.Sleep(ctx, retryTrouble, nil)
-				seen = s.log.dispatched.Load()
+				run.Sleep(ctx, time.Second, nil)
+				seen = feed.Dispatched()
 			}
 		}
-		// Until a checkpoint a crash would cost another rebuild. If this one fails, the keeper's does too, and reports it.
-		if ctx.Err() == nil && !s.log.poisoned() {
-			_ = s.Checkpoint(ctx)
-		}
+		rebuilt()
 	}
 }
 
 // rebuildIndexStep indexes about so many bytes of the log, and reports whether the index has reached the dispatcher. It
 // has the dispatcher's turn, which also keeps truncations out.
-func (s *Store) rebuildIndexStep(ctx context.Context, c *logCursor, bytes int64) (done bool, err error) {
-	s.disp.turn.Lock()
-	defer s.disp.turn.Unlock()
-	x := s.index
+func (x *indexService) rebuildIndexStep(ctx context.Context, feed indexFeed, c *logCursor, bytes int64) (done bool, err error) {
+	feed.Turn.Lock()
+	defer feed.Turn.Unlock()
 	r, err := x.dropCorrupt()
 	if r == nil || err != nil {
 		return r == nil, err
 	}
 
-	end := s.log.dispatched.Load()
-	c.pos = max(r.from, s.first())
+	end := feed.Dispatched()
+	c.pos = max(r.from, c.first())
 	c.forget()
 	for stop := min(end, c.pos+bytes); c.pos < stop; r.from = c.pos {
 		_, rec, err := c.next(stop)
 		switch {
 		case errors.Is(err, errCorruptFrame) && c.staysCorrupt():
 			err = c.skip(ctx, end)
-		case errors.Is(err, ErrOffsetTooSmall) && c.pos < s.Min():
+		case errors.Is(err, ErrOffsetTooSmall) && c.pos < c.min():
 			return false, nil // retention has overtaken the rebuild
 		case rec != nil:
 			err = x.putAgain(rec)

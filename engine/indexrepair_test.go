@@ -114,7 +114,7 @@ func TestIndexRebuildIsInterrupted(t *testing.T) {
 	x.durable = math.MaxInt64
 	x.mu.Unlock()
 	step := func(bytes int64) bool {
-		done, err := s.rebuildIndexStep(t.Context(), s.cursor(), bytes)
+		done, err := x.rebuildIndexStep(t.Context(), s.indexFeed(), derivedFrom{s}.Scan(), bytes)
 		require.NoError(t, err)
 		return done
 	}

@@ -103,7 +103,7 @@ func (c *indexCheck) head() error {
 }
 
 func (c *indexCheck) entries(ctx context.Context) error {
-	const batch = disk.ScrubBytes / indexBlockBytes * sumEntries
+	const batch = disk.ScrubBytes / indexBlockBytes * blockEntries
 	f := c.f
 	c.slots = make([]int32, f.nSlots)
 	last := int64(0)

@@ -17,6 +17,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/internal/binenc"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -212,6 +213,7 @@ func (x *indexService) newest() int64 {
 
 // indexKeys are the keys of a record. The slices point into the record.
 type indexKeys struct {
+	rec        *message.Record
 	uniq, keys []byte
 	prefix     int32 // Java's hash of the topic and a '#'
 	hash       int32 // of the first key
@@ -235,7 +237,7 @@ func (x *indexService) hash(k *indexKeys, r *message.Record, uniq, keys []byte) 
 		x.topic = append(x.topic[:0], r.Topic...)
 		x.prefix = format.IndexTopicHash(r.Topic)
 	}
-	k.uniq, k.keys, k.prefix, k.hash = uniq, keys, x.prefix, 0
+	*k = indexKeys{rec: r, uniq: uniq, keys: keys, prefix: x.prefix}
 	if len(uniq) > 0 {
 		k.hash = format.IndexKeyHash(x.prefix, uniq)
 	}
@@ -243,7 +245,7 @@ func (x *indexService) hash(k *indexKeys, r *message.Record, uniq, keys []byte) 
 
 // touch brings the slots that items will need into the processor's cache. The sum only keeps the loads from being
 // optimised away.
-func (x *indexService) touch(items []dispatchItem) (sum int64) {
+func (x *indexService) touch(items []indexKeys) (sum int64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if len(x.files) == 0 {
@@ -255,7 +257,7 @@ func (x *indexService) touch(items []dispatchItem) (sum int64) {
 	}
 	for i := range items {
 		// A read of memory that was never written costs a page fault, and the write after it a second one.
-		slot := uint(items[i].keys.hash) % uint(len(f.slots))
+		slot := uint(items[i].hash) % uint(len(f.slots))
 		if page := slot / slotPage; f.changed[page/64]>>(page%64)&1 != 0 {
 			sum += int64(f.slots[slot])
 		}
@@ -264,7 +266,7 @@ func (x *indexService) touch(items []dispatchItem) (sum int64) {
 }
 
 // put indexes the unique keys and the keys of records, except those that the index has already.
-func (x *indexService) put(items []dispatchItem) error {
+func (x *indexService) put(items []indexKeys) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for i := range items {
@@ -272,10 +274,10 @@ func (x *indexService) put(items []dispatchItem) error {
 		if x.rebuild != nil {
 			return nil // it will reach the records
 		}
-		if len(it.keys.uniq) == 0 && len(it.keys.keys) == 0 {
+		if len(it.uniq) == 0 && len(it.keys) == 0 {
 			continue
 		}
-		if err := x.absorb(x.putLocked(&it.rec, &it.keys)); err != nil {
+		if err := x.absorb(x.putLocked(it.rec, it)); err != nil {
 			return err
 		}
 	}
@@ -811,4 +813,23 @@ func indexNameTime(name string) (time.Time, bool) {
 	}
 	t, err := time.ParseInLocation("20060102150405.000", name[:seconds]+"."+name[seconds:], time.Local)
 	return t, err == nil
+}
+
+// putRun is put for the siblings that follow model, whose unique key is uniq.
+func (x *indexService) putRun(model *message.Record, uniq []byte, run []message.Member) error {
+	stem := binenc.StringHash(format.IndexTopicHash(model.Topic), uniq[:len(uniq)-message.KeyEndBytes])
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	r := message.Record{PhysicalOffset: model.PhysicalOffset + int64(model.Size), StoreTimestamp: model.StoreTimestamp}
+	k := indexKeys{uniq: uniq} // of a unique key only the hash is read
+	for i := 0; i < len(run) && x.rebuild == nil; i++ {
+		k.hash = format.IndexKeyHash(stem, run[i].KeyEnd[:])
+		if err := x.putLocked(&r, &k); err != nil {
+			if err = x.absorb(err); err != nil {
+				return err
+			}
+		}
+		r.PhysicalOffset += int64(run[i].Size)
+	}
+	return nil
 }

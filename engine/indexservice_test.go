@@ -26,7 +26,7 @@ const testIndexDir = "store/index"
 
 // keyedRecord is a record as the dispatcher hands it to the index.
 func putRecord(x *indexService, r *message.Record) error {
-	return x.put([]dispatchItem{{rec: *r, keys: x.keysOf(r)}})
+	return x.put([]indexKeys{x.keysOf(r)})
 }
 
 func keyedRecord(topic string, pos, millis int64, uniq, keys string) *message.Record {

@@ -20,7 +20,7 @@ import (
 const indexSumsDir = layout.IndexSums
 
 const (
-	indexBlockBytes = sumEntries * format.IndexEntryBytes
+	indexBlockBytes = blockEntries * format.IndexEntryBytes
 	slotPageBytes   = slotPage * format.IndexSlotBytes
 )
 
@@ -28,14 +28,14 @@ const (
 // are missing, and wrong ones cost a rebuild.
 type indexSums struct {
 	covered int32    // entries, from number 1 on
-	entries []uint32 // one for every sumEntries of those
+	entries []uint32 // one for every blockEntries of those
 	slots   []uint32 // one for every slotPage of the table on disk; nil if unknown
 }
 
 // extend covers the entries in b too.
 func (s *indexSums) extend(b []byte) {
 	for len(b) > 0 {
-		have := int(s.covered%sumEntries) * format.IndexEntryBytes
+		have := int(s.covered%blockEntries) * format.IndexEntryBytes
 		if have == 0 {
 			s.entries = append(s.entries, 0)
 		}
@@ -50,9 +50,9 @@ func (s *indexSums) extend(b []byte) {
 // matches reports whether the entries in b are right as far as they are covered. The first is number n and begins a
 // block.
 func (s *indexSums) matches(n int32, b []byte) bool {
-	for i := n - 1; i < s.covered && len(b) > 0; i += sumEntries {
-		size := int(min(sumEntries, s.covered-i)) * format.IndexEntryBytes
-		if size > len(b) || disk.Sum(b[:size]) != s.entries[i/sumEntries] {
+	for i := n - 1; i < s.covered && len(b) > 0; i += blockEntries {
+		size := int(min(blockEntries, s.covered-i)) * format.IndexEntryBytes
+		if size > len(b) || disk.Sum(b[:size]) != s.entries[i/blockEntries] {
 			return false
 		}
 		b = b[size:]
@@ -111,7 +111,7 @@ func (x *indexService) readSums(f *indexFile) (s indexSums, head format.IndexHea
 	head, err = format.ParseIndexHeader(r.Bytes(format.IndexHeaderBytes))
 	s.covered = r.I32()
 	pages := int(r.I32())
-	blocks := (int(s.covered) + sumEntries - 1) / sumEntries
+	blocks := (int(s.covered) + blockEntries - 1) / blockEntries
 	fits := s.covered >= 0 && s.covered < head.Count && len(r.Rest()) == 4*(blocks+pages) &&
 		(pages == 0 || pages == (int(f.nSlots)+slotPage-1)/slotPage)
 	if err != nil || r.Err() != nil || !fits {
@@ -203,3 +203,6 @@ func (x *indexService) removeStraySums() {
 		}
 	}
 }
+
+// blockEntries is the number of entries under one checksum.
+const blockEntries = 256

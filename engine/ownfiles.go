@@ -2,12 +2,9 @@ package engine
 
 import (
 	"bytes"
-	"cmp"
-	"context"
 	"errors"
 	"path"
 
-	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 )
@@ -55,14 +52,4 @@ func (k *keeper) checkFiles() (repaired int, err error) {
 		return errors.Join(o.FS.RemoveAll(k.checkpoint.Path), k.savePage(k.page))
 	})
 	return repaired, err
-}
-
-// scrubDerived verifies and repairs queues and index, and returns the number of repairs.
-func (s *Store) scrubDerived(ctx context.Context, pace func(bytes int) error) (int, error) {
-	sc := disk.NewScrub(s.o.FS, pace)
-	err := s.queues.scrub(ctx, sc)
-	if sc.Ended(ctx) == nil && s.index != nil {
-		err = errors.Join(err, s.index.scrub(ctx, sc))
-	}
-	return sc.Repaired, cmp.Or(sc.Ended(ctx), err)
 }

@@ -57,54 +57,6 @@ func (t *queueTable) load(ctx context.Context) error {
 	return nil
 }
 
-// loadQueues loads the queues of the store, or notes in ld that they must be rebuilt from the log.
-func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error {
-	dirs, err := layout.ReadTopicDirs(s.o.FS, s.o.QueueDir)
-	if err != nil {
-		return err
-	}
-	o := queueTableOptions{
-		TopicDirs:     dirs,
-		FS:            s.o.FS,
-		Dir:           s.o.QueueDir,
-		FileBytes:     s.o.QueueFileBytes,
-		Logger:        s.o.Logger,
-		JournalDir:    layout.OwnDir(s.o.Dir),
-		Foreign:       foreign,
-		DirectEntries: s.o.directEntries,
-	}
-	if ld.state != nil {
-		o.Commit = ld.state.QueueCommit
-	}
-	t := newQueueTable(o)
-	t.store = s
-	s.queues = t
-
-	// Corruption does not stop a start. A wrong file size in a foreign store does: the options may not fit the store.
-	// In our own they were checked against the manifest.
-	err = t.load(ctx)
-	wrongSize := !foreign && errors.As(err, new(*queueSizeError))
-	switch {
-	case wrongSize || disk.IsUnreadable(err):
-		s.o.Logger.Warn("consume queue file damaged", "err", err)
-		ld.queuesLost = true
-		s.report.QueuesRebuilt = true
-	case err != nil:
-		return err
-	case t.fromScan && ld.state != nil && t.count() > 0:
-		// Without the journal nothing shows that a queue has lost its first or last entries, and the whole log is read
-		// anyway. The files count only for the next offsets of queues whose records have all expired.
-		ld.queuesLost = true
-		low, _ := s.files.Min()
-		for _, q := range t.all() {
-			if q.end <= low {
-				q.low.Store(q.max())
-			}
-		}
-	}
-	return nil
-}
-
 // list finds the queues and files by their directories and checks the sizes.
 func (t *queueTable) list(ctx context.Context) error {
 	topics, err := t.o.FS.ReadDir(t.o.Dir)
@@ -372,4 +324,13 @@ func (t *queueTable) removeOrphans() error {
 	}
 	t.orphans = false
 	return nil
+}
+
+// emptyBefore marks the queues that end at or before pos in the log as empty.
+func (t *queueTable) emptyBefore(pos int64) {
+	for _, q := range t.all() {
+		if q.end <= pos {
+			q.low.Store(q.max())
+		}
+	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"path"
 	"slices"
@@ -21,79 +20,15 @@ type QueueOffset struct {
 	Next  int64  `json:"next"`
 }
 
-// DormantQueues lists the queues that have had messages, but none at or after pos in the log. A copy whose log begins
-// at pos does not have the next offsets of these queues. Without [Store.AdoptQueueOffsets] it would use their offsets
-// again once it leads, and consumers that have consumed the old messages would skip the new ones. pos is [Store.Min]
-// for a copy of the whole log.
-//
-// A queue that gets a message while the list is made may be in it or not. Both are right, because the copy finds the
-// message in the log. DormantQueues reads no file.
-func (s *Store) DormantQueues(pos int64) []QueueOffset {
-	var list []QueueOffset
-	for _, q := range s.queues.all() {
-		q.mu.Lock()
-		n := q.mark.Load()
-		dormant := n > 0 && q.end <= pos
-		if dormant && !q.unnamed {
-			list = append(list, QueueOffset{q.topic, q.id, n})
-		}
-		q.mu.Unlock()
-	}
-	slices.SortFunc(list, func(a, b QueueOffset) int {
-		return cmp.Or(
-			cmp.Compare(a.Topic, b.Topic),
-			cmp.Compare(a.Queue, b.Queue),
-		)
-	})
-	return list
-}
-
-// AdoptQueueOffsets takes over the list of [Store.DormantQueues] of another copy of the log. A queue without messages
-// continues at Next, if that is higher than its own next offset. The change is on disk when AdoptQueueOffsets returns.
-//
-// Queues with messages do not change, and no queue goes back, so no offset gets a second message. A queue that began
-// at 0 before the list came keeps its messages there. So adopt the list before the first append, and before this copy
-// may lead. The log takes precedence over the list: the next message from another copy keeps the offset it has there.
-//
-// Adopting a list again, or an older one, changes nothing. Safe beside appends. An impossible entry is an error, and
-// then nothing is adopted.
-func (s *Store) AdoptQueueOffsets(list []QueueOffset) error {
-	if s.closed.Load() {
-		return ErrClosed
-	}
-	for _, o := range list {
-		if !o.possible() {
-			return fmt.Errorf("next offset %d of queue %q/%d cannot be true: no queue offset was adopted",
-				o.Next, o.Topic, o.Queue)
-		}
-	}
-
-	// A truncation holds this lock, too, so none runs meanwhile.
-	s.keeper.mu.Lock()
-	defer s.keeper.mu.Unlock()
-	var raised []*ConsumeQueue
-	for _, o := range list {
-		q := s.queues.get([]byte(o.Topic), o.Queue)
-		if s.log.raiseNext(q, o.Next) {
-			raised = append(raised, q)
-		}
-	}
-	if len(raised) == 0 {
-		return nil
-	}
-	return s.queues.saveRows(raised)
-}
-
 // raiseNext lets a queue without entries continue at n, and reports whether that changed it.
-func (l *CommitLog) raiseNext(q *ConsumeQueue, n int64) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// The caller holds the append lock. assigning means that q.next is in use.
+func (q *ConsumeQueue) raiseNext(n int64, assigning bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
 	// A queue is not empty while it has records that are appended but not dispatched yet.
 	end := q.mark.Load()
-	appending := !l.verbatim && q.next != end
+	appending := assigning && q.next != end
 	if q.low.Load() < end || appending || n <= end {
 		return false
 	}
@@ -211,10 +146,10 @@ func (o QueueOffset) possible() bool {
 // saveOffsets writes the file if a queue has been emptied. On a full disk it leaves that to the next checkpoint:
 // retention, which makes room, must not wait for it, and the journal has the offsets too. Called with maint held.
 func (t *queueTable) saveOffsets() error {
-	if t.store == nil {
+	if t.o.Dispatched == nil {
 		return t.saveOffsetsAt(0)
 	}
-	return t.saveOffsetsAt(max(t.store.log.dispatched.Load(), t.offsetsPos))
+	return t.saveOffsetsAt(max(t.o.Dispatched(), t.offsetsPos))
 }
 
 // rewindOffsets is called before the log goes back. The file must not hide the records that take the place of the
@@ -322,4 +257,48 @@ func (t *queueTable) removeAgain(gone []queueExpiry, q *ConsumeQueue, low int64)
 	}
 	x, err := t.expire(q, e[0].Offset+1)
 	return append(gone, x), err
+}
+
+// dormant lists the queues that have had entries, but none at or after pos in the log.
+func (t *queueTable) dormant(pos int64) []QueueOffset {
+	var list []QueueOffset
+	for _, q := range t.all() {
+		q.mu.Lock()
+		n := q.mark.Load()
+		dormant := n > 0 && q.end <= pos
+		if dormant && !q.unnamed {
+			list = append(list, QueueOffset{q.topic, q.id, n})
+		}
+		q.mu.Unlock()
+	}
+	slices.SortFunc(list, func(a, b QueueOffset) int {
+		return cmp.Or(
+			cmp.Compare(a.Topic, b.Topic),
+			cmp.Compare(a.Queue, b.Queue),
+		)
+	})
+	return list
+}
+
+// offsetsAt returns the next offset that each queue had when the log ended at pos.
+func (t *queueTable) offsetsAt(pos int64) ([]QueueOffset, error) {
+	before := func(_ int64, e format.CQEntry) (bool, error) {
+		return e.Offset < pos, nil
+	}
+	var list []QueueOffset
+	for _, q := range t.all() {
+		q.mu.Lock()
+		next, grown := q.mark.Load(), q.end > pos
+		q.mu.Unlock()
+		if grown {
+			var err error
+			if next, err = q.search(q.read, min(q.min(), next), next, before); err != nil {
+				return nil, err
+			}
+		}
+		if next > 0 && !q.unnamed {
+			list = append(list, QueueOffset{q.topic, q.id, next})
+		}
+	}
+	return list, nil
 }

@@ -123,7 +123,7 @@ func (s *Store) unreadable(q *ConsumeQueue, offset int64, err error) error {
 		good = e[0].IsFiller()
 		if !good {
 			probe := &ReadResult{}
-			good = !disk.IsLoss(s.addRepaired(probe, queueSlot{q, next}, e[0], fromFile))
+			good = !disk.IsLoss(s.addRepaired(probe, q.slot(next), e[0], fromFile))
 			probe.Release()
 		}
 		if good {
@@ -134,8 +134,8 @@ func (s *Store) unreadable(q *ConsumeQueue, offset int64, err error) error {
 		return err
 	}
 	return &UnreadableError{
-		Topic:  q.topic,
-		Queue:  q.id,
+		Topic:  q.Topic(),
+		Queue:  q.ID(),
 		Offset: offset,
 		Next:   next,
 		Err:    err,
@@ -173,7 +173,7 @@ func (s *Store) scanQueue(r *ReadResult, q *ConsumeQueue, query *ReadQuery) erro
 			if r.NextOffset > from {
 				try = 0
 			}
-			if err = s.repairQueue(q, damage, try); err == nil {
+			if err = q.rebuild(damage, try); err == nil {
 				continue
 			}
 		}
@@ -241,7 +241,7 @@ func (s *Store) takeEntries(
 	r.ahead = nil // it was read for other entries
 	for i, e := range entries {
 		none := len(r.pieces) == 0
-		slot := queueSlot{q, r.NextOffset}
+		slot := q.slot(r.NextOffset)
 		pastEnd := e.Offset+int64(e.Size) > end && !e.IsFiller()
 		// An entry that points past the end of the log is damage, unless the log was cut since the entry was read.
 		if !e.Valid() || pastEnd && scan.cuts == s.log.cuts.Load() {
@@ -255,7 +255,7 @@ func (s *Store) takeEntries(
 		}
 		skip := gone || query.Match != nil && !query.Match(e.TagsHash)
 		switch {
-		case skip && !scan.trusted && !s.confirms(slot, e):
+		case skip && !scan.trusted && !slot.confirms(e):
 			return true, q.damaged(slot.offset, errNotInLog)
 		case gone:
 			r.NextOffset++

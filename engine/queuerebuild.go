@@ -23,7 +23,6 @@ import (
 // It works on one block at a time, and takes maint only to write it. It never changes the range of the queue, so
 // entries that a deletion, a truncation or retention has removed do not come back.
 type queueRebuild struct {
-	s      *Store
 	q      *ConsumeQueue
 	cause  *queueDamage
 	locked bool // the caller holds maint, so the log must not be repaired
@@ -139,15 +138,15 @@ func (b *queueRebuild) begin(target queueBlock) int64 {
 		before := t.blockAt(from - 1)
 		stored := b.load(before)
 		e := entryOf(stored.entries, from-1-before.from)
-		if !e.IsFiller() && (stored.trusted || stored.err == nil && b.s.confirms(queueSlot{b.q, from - 1}, e)) {
+		if !e.IsFiller() && (stored.trusted || stored.err == nil && b.q.slot(from-1).confirms(e)) {
 			pos = e.Offset
 			break
 		}
 		from = before.from
 	}
 	b.continueAt(max(pos, 0))
-	b.expired = b.after < b.s.Min()
-	b.log.pos = max(b.after, b.s.first())
+	b.expired = b.after < b.log.min()
+	b.log.pos = max(b.after, b.log.first())
 	return from
 }
 
@@ -192,11 +191,11 @@ func (b *queueRebuild) derive(ctx context.Context, block queueBlock, stored stor
 
 // entry returns the right entry at offset, where the file has old.
 func (b *queueRebuild) entry(ctx context.Context, offset int64, old format.CQEntry) (format.CQEntry, error) {
-	e, ok := old, false
+	e, err := old, errNotInLog
 	if old.Offset >= b.after {
-		e, ok = b.s.entryInLog(queueSlot{b.q, offset}, old)
+		e, err = b.q.slot(offset).entryInLog(old)
 	}
-	if ok {
+	if err == nil {
 		b.log.bytesRead += int(e.Size)
 	} else {
 		if err := b.scanTo(ctx, offset); err != nil {
@@ -233,7 +232,7 @@ func (b *queueRebuild) scanTo(ctx context.Context, offset int64) error {
 		case r.QueueID == q.id && string(r.Topic) == q.topic && r.SysFlag.ConsumesOffset():
 			// Older records have no checksum over their offset.
 			if r.QueueOffset < b.was.n {
-				b.ahead = &queueClaim{r.QueueOffset, b.s.log.queueEntry(pos, r)}
+				b.ahead = &queueClaim{r.QueueOffset, q.t.queueEntry(pos, r)}
 			}
 		}
 		if err != nil && !errors.Is(err, ErrOffsetTooSmall) {
@@ -265,14 +264,14 @@ func (b *queueRebuild) repairOrSkip(ctx context.Context) error {
 
 // skipMissing handles a position without a segment: one before the log, or after the end that a power cut has left.
 func (b *queueRebuild) skipMissing() {
-	if low := b.s.Min(); b.log.pos < low {
+	if low := b.log.min(); b.log.pos < low {
 		b.log.pos = low
 		b.expired = true
 		return
 	}
 	b.noteHole(b.log.pos)
 	b.passed = errCorruptFrame
-	b.log.pos = b.s.log.segmentEnd(b.log.pos)
+	b.log.pos = b.log.segmentEnd()
 }
 
 func (b *queueRebuild) noteHole(pos int64) {
@@ -288,7 +287,7 @@ func (b *queueRebuild) withoutRecord(old format.CQEntry) (format.CQEntry, error)
 		return old, b.passed
 	}
 	b.unsure = b.unsure || b.passed != nil
-	low := b.s.Min()
+	low := b.log.min()
 	inOrder := old.Valid() && old.Offset >= b.after && old.Offset <= b.ahead.entry.Offset-int64(old.Size)
 	hasHole := b.hole != unknownPos
 	switch {
@@ -309,11 +308,7 @@ func (b *queueRebuild) withoutRecord(old format.CQEntry) (format.CQEntry, error)
 // mustNotGuess reports whether the record may be in a part of the log that the disk cannot read for now. Readers would
 // skip an entry that is made up, and expiry would remove it.
 func (b *queueRebuild) mustNotGuess() bool {
-	s := b.s
-	if b.passed == nil || !s.o.heals() || s.group == nil {
-		return false
-	}
-	return !b.locked || !s.log.fileCopy().showsData(s.first(), b.hole)
+	return b.passed != nil && b.log.mend != nil && (!b.locked || !b.q.t.o.Log.Scan().showsData(b.log.first(), b.hole))
 }
 
 // save writes the entries of a block if the file has others, and records their checksum. It returns false if the queue

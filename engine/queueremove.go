@@ -1,13 +1,17 @@
 package engine
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"time"
+
+	"rmq/engine/format"
+	"rmq/message"
 )
 
 // sweepTime limits the time that one tick of the keeper spends on removing the files of deleted topics.
-const sweepTime = keeperTick / 2
+const sweepTime = 50 * time.Millisecond
 
 // remove empties the queues of topics, with one write to the journal for all.
 //
@@ -158,6 +162,93 @@ func (t *queueTable) sweepAll() error {
 	for {
 		if more, err := t.sweepOne(); !more || err != nil {
 			return err
+		}
+	}
+}
+
+// LogPoint is a point between two records. It means the same on all copies of a log.
+//
+// The position decides which records precede it. The time is a safeguard for a log that a tool has rewritten with other
+// positions: no record that was stored later precedes the point.
+type LogPoint struct {
+	Pos  int64 `json:"pos"`
+	Time int64 `json:"time"` // Unix milliseconds; no record before Pos has a later store time
+	// ByAge is set if the time decides, so that a record whose time cannot be read does not precede the point.
+	ByAge bool `json:"-"`
+}
+
+// Follows reports whether the record at pos, with this store time, precedes p.
+func (p LogPoint) Follows(pos, storeTime int64) bool {
+	return pos < p.Pos && storeTime <= p.Time
+}
+
+// removeBefore removes the entries before the point of each topic, and returns the topics that have lost any.
+func (t *queueTable) removeBefore(points map[string]LogPoint) (changed []string, err error) {
+	t.maint.Lock()
+	defer t.maint.Unlock()
+	var whole, partly []queueExpiry
+	for topic, point := range points {
+		before := len(whole) + len(partly)
+		for _, q := range t.ofTopic(topic) {
+			err = errors.Join(err, q.removeBefore(point, &whole, &partly))
+		}
+		if len(whole)+len(partly) > before {
+			changed = append(changed, topic)
+		}
+	}
+
+	if len(partly) > 0 {
+		err = errors.Join(err, t.removeGone(partly))
+	}
+	if len(whole) > 0 {
+		err = errors.Join(err, t.finishRemoval(whole))
+	}
+	if err != nil {
+		return changed, fmt.Errorf("remove the messages of deleted topics from their queues: %w", err)
+	}
+	return changed, nil
+}
+
+// removeBefore takes the entries before point out of q, and notes its files in whole or in partly. Called with maint
+// held.
+func (q *ConsumeQueue) removeBefore(point LogPoint, whole, partly *[]queueExpiry) error {
+	precedes := func(offset int64, e format.CQEntry) (bool, error) {
+		if e.Offset >= point.Pos {
+			return false, nil
+		}
+		follows := false
+		err := q.slot(offset).record(e, func(r *message.Record) { follows = point.Follows(e.Offset, r.StoreTimestamp) })
+		if gone := errors.Is(err, ErrOffsetTooSmall); gone || IsDamage(err) || errors.Is(err, errOtherPlace) {
+			return gone || !point.ByAge, nil // the record has no time to trust
+		}
+		return follows, err
+	}
+
+	// The loop repeats if the first message after the point arrives during the search.
+	for {
+		q.mu.Lock()
+		was := q.row()
+		q.mu.Unlock()
+		if was.low == was.n || was.minPos >= point.Pos {
+			return nil
+		}
+		first, err := q.search(q.readLocked, was.low, was.n, precedes)
+		if err != nil || first == was.low {
+			return err
+		}
+
+		if first < was.n {
+			var e [1]format.CQEntry
+			if _, err := q.readLocked(first, e[:]); err != nil {
+				return err
+			}
+			x, err := q.t.expire(q, e[0].Offset)
+			*partly = append(*partly, x)
+			return err
+		}
+		var done bool
+		if *whole, done = q.t.removeAll(*whole, q, was.n); done {
+			return nil
 		}
 	}
 }

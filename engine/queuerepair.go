@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"rmq/engine/format"
-	"rmq/message"
 )
 
 // queueDamage is returned for an entry that fails its checksum, cannot be read, or disagrees with the log. Readers of
@@ -52,10 +51,10 @@ func (q *ConsumeQueue) read(offset int64, dst []format.CQEntry) (int, error) {
 	for try := 0; ; try++ {
 		n, err := q.readConfirmed(offset, dst)
 		damage, ok := errors.AsType[*queueDamage](err)
-		if !ok || q.t.store == nil {
+		if !ok || q.t.o.Log == nil {
 			return n, err
 		}
-		if err := q.t.store.repairQueue(q, damage, try); err != nil {
+		if err := q.rebuild(damage, try); err != nil {
 			return 0, err
 		}
 	}
@@ -70,10 +69,10 @@ func (q *ConsumeQueue) readLocked(offset int64, dst []format.CQEntry) (int, erro
 // rebuildLocked passes on the result of a read, unless that has met corruption. Then it returns rebuilt entries.
 func (q *ConsumeQueue) rebuildLocked(offset int64, dst []format.CQEntry, n int, err error) (int, error) {
 	damage, ok := errors.AsType[*queueDamage](err)
-	if !ok || q.t.store == nil {
+	if !ok || q.t.o.Log == nil {
 		return n, err
 	}
-	b := &queueRebuild{s: q.t.store, log: q.t.store.cursor(), q: q, cause: damage, locked: true}
+	b := &queueRebuild{log: q.t.o.Log.Scan(), q: q, cause: damage, locked: true}
 	if err := b.run(context.Background()); err != nil {
 		return 0, err
 	}
@@ -86,11 +85,11 @@ func (q *ConsumeQueue) rebuildLocked(offset int64, dst []format.CQEntry, n int, 
 // readConfirmed is read without the rebuild. It stops before a corrupt entry, or returns [queueDamage] for the first.
 func (q *ConsumeQueue) readConfirmed(offset int64, dst []format.CQEntry) (int, error) {
 	n, trusted, err := q.readStored(offset, dst)
-	if err != nil || trusted || q.t.store == nil {
+	if err != nil || trusted || q.t.o.Log == nil {
 		return n, err
 	}
 	for i, e := range dst[:n] {
-		if q.t.store.confirms(queueSlot{q, offset + int64(i)}, e) {
+		if q.slot(offset + int64(i)).confirms(e) {
 			continue
 		}
 		if i == 0 {
@@ -101,58 +100,17 @@ func (q *ConsumeQueue) readConfirmed(offset int64, dst []format.CQEntry) (int, e
 	return n, nil
 }
 
-// confirms reports whether the log agrees with an entry that has no checksum.
-func (s *Store) confirms(at queueSlot, e format.CQEntry) bool {
-	if low := s.Min(); e.Valid() && !e.IsFiller() && e.Offset < low {
-		// The record is gone, so only the queue's first position can contradict the entry.
-		at.q.mu.Lock()
-		defer at.q.mu.Unlock()
-		return at.q.minPos <= e.Offset
-	}
-	right, ok := s.entryInLog(at, e)
-	return ok && right == e
-}
-
-// entryInLog reads the record that e points to. If it is the sound record of the slot, the result is its entry.
-func (s *Store) entryInLog(at queueSlot, e format.CQEntry) (format.CQEntry, bool) {
-	if !e.Valid() || e.IsFiller() {
-		return e, false
-	}
-	r := &ReadResult{}
-	defer r.Release()
-	if s.addDoubted(r, at, e, fromFile) != nil {
-		return e, false
-	}
-	if !tagFits(e.TagsHash, &r.rec) {
-		e.TagsHash = s.log.tagsCode(&r.rec)
-	}
-	return e, true
-}
-
-// tagFits reports whether tag is right for the due time of r although this store would not write it.
-func tagFits(tag int64, r *message.Record) bool {
-	switch string(r.Topic) {
-	case message.TopicSchedule:
-		// The delay levels may have been others. They are whole seconds, which no flipped bit preserves.
-		delay := tag - r.StoreTimestamp
-		return r.Properties.DelayLevel() > 0 && delay > 0 && delay%1000 == 0
-	case message.TopicTimer:
-		return tag == message.TagHash(r.Properties.Get(message.PropTags)) // as Apache writes it
-	}
-	return false
-}
-
-// repairQueue rebuilds a corrupt entry for a reader, which has tried that try times before. After a brief wait it
+// rebuild rebuilds a corrupt entry for a reader, which has tried that try times before. After a brief wait it
 // returns [ErrRepairing], and the rebuild goes on in the background.
-func (s *Store) repairQueue(q *ConsumeQueue, damage *queueDamage, try int) error {
+func (q *ConsumeQueue) rebuild(damage *queueDamage, try int) error {
 	waiting := fmt.Errorf("entry %d of queue %s/%d is being rebuilt from the log: %w",
 		damage.offset, q.topic, q.id, ErrRepairing)
 	if try >= maxRebuilds {
 		return waiting
 	}
-	timer := time.NewTimer(s.queues.patience)
+	timer := time.NewTimer(q.t.patience)
 	defer timer.Stop()
-	turn := s.queues.turn
+	turn := q.t.turn
 	select {
 	case turn <- struct{}{}:
 	case <-timer.C:
@@ -160,9 +118,9 @@ func (s *Store) repairQueue(q *ConsumeQueue, damage *queueDamage, try int) error
 	}
 
 	done := make(chan error, 1)
-	started := s.group.TryGo("queue rebuild", func(ctx context.Context) error {
+	started := q.t.group.TryGo("queue rebuild", func(ctx context.Context) error {
 		defer func() { <-turn }()
-		b := &queueRebuild{s: s, log: s.cursor(), q: q, cause: damage}
+		b := &queueRebuild{log: q.t.o.Log.Scan(), q: q, cause: damage}
 		done <- b.run(ctx)
 		return nil
 	})

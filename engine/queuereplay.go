@@ -116,3 +116,8 @@ func (q *ConsumeQueue) lose(offset int64, c queueClaim) {
 		q.closeGap(offset + 1)
 	}
 }
+
+// newReplay begins a replay; see the fields of that name.
+func newReplay(checked, complete bool) *queueReplay {
+	return &queueReplay{checked: checked, complete: complete, waiting: map[*ConsumeQueue][]queueClaim{}}
+}

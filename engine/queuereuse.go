@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"rmq/engine/format"
 	"rmq/message"
@@ -11,12 +12,12 @@ import (
 // yieldLostOffsets removes the last entries of q if rec, a new record at pos, has the offset of the first of them, and
 // their records are lost. A node that has built q from a log with fillers knows nothing of those offsets, and uses them
 // again when it leads.
-func (s *Store) yieldLostOffsets(q *ConsumeQueue, pos int64, rec *message.Record) error {
+func (q *ConsumeQueue) yieldLostOffsets(pos int64, rec *message.Record) error {
 	offset := rec.QueueOffset
 	if pos < q.endPos() || offset < q.min() {
 		return nil
 	}
-	t := s.queues
+	t := q.t
 	t.maint.Lock()
 	defer t.maint.Unlock()
 	var first [1]format.CQEntry
@@ -24,23 +25,75 @@ func (s *Store) yieldLostOffsets(q *ConsumeQueue, pos int64, rec *message.Record
 		return err
 	}
 
-	file := s.log.fileCopy()
 	for at := offset; at < q.max(); at++ {
 		var e [1]format.CQEntry
 		if _, err := q.readLocked(at, e[:]); err != nil {
 			return err
 		}
-		var old message.Record
-		b := file.bytes(e[0].Offset, int(e[0].Size), pos)
-		if message.ParseRecord(b, &old) == nil && s.check(b[:old.Size], e[0].Offset, &old) == nil && !old.IsFiller() {
-			return nil // that offset is taken indeed
+		taken := false
+		err := t.o.Log.RecordAt(e[0].Offset, e[0].Size, func(old *message.Record) { taken = !old.IsFiller() })
+		if taken || err != nil && !IsDamage(err) && !errors.Is(err, ErrOffsetTooSmall) {
+			return err
 		}
 	}
-	if file.err != nil && !errors.Is(file.err, ErrOffsetTooSmall) {
-		return file.err
-	}
 
-	s.o.Logger.Warn("the offsets of lost messages at the end of a queue are used again",
+	t.o.Logger.Warn("the offsets of lost messages at the end of a queue are used again",
 		"topic", q.topic, "queue", q.id, "offset", offset, "max", q.max())
 	return t.truncateSome(context.Background(), []*ConsumeQueue{q}, first[0].Offset)
+}
+
+var errOffsetReused = errors.New("its queue offset belongs to a later message")
+
+// slotOf returns the queue of a lost record, and whether its entry has to be written. That is so if the queue was built
+// from the log while fillers had the record's place.
+func (t *queueTable) slotOf(rec *message.Record) (q *ConsumeQueue, vacant bool, err error) {
+	if !rec.SysFlag.ConsumesOffset() {
+		return nil, false, nil
+	}
+	if q = t.lookup(string(rec.Topic), rec.QueueID); q == nil {
+		return nil, false, errOffsetReused
+	}
+	var e [1]format.CQEntry
+	n, err := q.read(rec.QueueOffset, e[:])
+	switch {
+	case errors.Is(err, ErrOffsetTooSmall):
+		return q, false, nil
+	case err != nil:
+		return q, false, err
+	case n == 0 || e[0].Offset > rec.PhysicalOffset:
+		return q, false, errOffsetReused
+	}
+	return q, e[0].Offset != rec.PhysicalOffset || e[0].Size != rec.Size, nil
+}
+
+// restoreEntry gives a lost record its entry back, if the queue lacks it.
+func (t *queueTable) restoreEntry(ctx context.Context, rec *message.Record) error {
+	q, vacant, err := t.slotOf(rec)
+	if !vacant {
+		return err
+	}
+	t.maint.Lock()
+	defer t.maint.Unlock()
+	if rec.QueueOffset >= q.memoryFrom() {
+		if err := t.flushClassicLocked(ctx); err != nil {
+			return err
+		}
+	}
+
+	q.mu.Lock()
+	b := &queueRebuild{q: q, locked: true, cuts: q.cuts}
+	block := t.blockAt(rec.QueueOffset).below(q.base)
+	q.mu.Unlock()
+	if rec.QueueOffset >= block.to || rec.QueueOffset < q.min() {
+		return nil // the queue was truncated or deleted meanwhile
+	}
+	stored := b.load(block)
+	if stored.err != nil {
+		return stored.err
+	}
+	entries := slices.Clone(stored.entries)
+	copy(entries[(rec.QueueOffset-block.from)*format.CQEntryBytes:], format.AppendCQEntry(nil, t.queueEntry(rec.PhysicalOffset, rec)))
+	b.unsure = !stored.trusted
+	b.save(block, stored, entries)
+	return b.unsaved
 }

@@ -125,7 +125,7 @@ func (sc queueScrub) rebuild(
 		return false, context.Cause(ctx)
 	}
 	b := &queueRebuild{
-		s: q.t.store, log: q.t.store.cursor(),
+		log:    q.t.o.Log.Scan(),
 		q:      q,
 		cause:  q.damaged(block.from, cause),
 		onDisk: !errors.Is(cause, errNoSum),

@@ -14,15 +14,21 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/layout"
+	"rmq/internal/run"
 	"rmq/internal/vfs"
+	"rmq/message"
 )
 
 type queueTableOptions struct {
-	FS        vfs.FS
-	Dir       string // <root>/consumequeue
-	FileBytes int64  // a multiple of 20
-	Logger    *slog.Logger
-	TopicDirs *layout.TopicDirs
+	FS         vfs.FS
+	Dir        string // <root>/consumequeue
+	FileBytes  int64  // a multiple of 20
+	Logger     *slog.Logger
+	TopicDirs  *layout.TopicDirs
+	Log        sourceLog    // from which corrupt entries are rebuilt; nil: they are errors
+	Dispatched func() int64 // the queues have the log up to there; may be nil
+	Plain      bool         // Apache's broker may have written the log
+	Delays     message.DelayLevels
 
 	// JournalDir is the directory of the journal, which has the entries that are not yet in the classic files.
 	// "": there is no journal, and every checkpoint writes the classic files.
@@ -44,13 +50,13 @@ type queueTableOptions struct {
 //
 // Lookups take no lock. Everything that does I/O runs under maint, one at a time; put and read run
 // beside it. Entries go from memory to the classic files, in parts through the journal, see
-// [queueTable.checkpoint]. It starts no goroutine.
+// [queueTable.checkpoint].
 type queueTable struct {
 	o     queueTableOptions
 	arena entryArena
 	files *queueFiles
 
-	store    *Store        // has the log from which corrupt entries are rebuilt; nil: they are errors
+	group    *run.Group    // runs the rebuilds of readers; set before the first read
 	turn     chan struct{} // capacity 1: one rebuild at a time, apart from those under maint
 	patience time.Duration // a reader's wait for a rebuild
 	held     heldBlocks
@@ -108,7 +114,7 @@ func newQueueTable(o queueTableOptions) *queueTable {
 		o:          o,
 		files:      newQueueFiles(o.FS, maxQueueFiles),
 		turn:       make(chan struct{}, 1),
-		patience:   readerPatience,
+		patience:   time.Second,
 		seed:       maphash.MakeSeed(),
 		strays:     map[*ConsumeQueue][]int64{},
 		topics:     map[string][]*ConsumeQueue{},
@@ -334,4 +340,9 @@ func (t *queueTable) close() error {
 		err = errors.Join(err, t.journal.close())
 	}
 	return err
+}
+
+// hashOf is hash for a topic as a string.
+func (t *queueTable) hashOf(topic string, id int32) uint64 {
+	return spread(maphash.String(t.seed, topic), id)
 }

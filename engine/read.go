@@ -1,13 +1,13 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"sync"
-	"time"
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
@@ -235,29 +235,6 @@ const (
 	fromFile                 // memory, else the file
 )
 
-// queueSlot is the place in a queue that a record is read for. Without a queue any record will do.
-type queueSlot struct {
-	q      *ConsumeQueue
-	offset int64
-}
-
-var errOtherPlace = errors.New("record is not the one that its queue has there")
-
-// check verifies that rec is the record of the place. Most records have no checksum over their head, so
-// only a comparison with the queue finds damage there.
-func (at queueSlot) check(rec *message.Record) error {
-	q := at.q
-	if q == nil {
-		return nil
-	}
-	sameQueue := rec.QueueID == q.id && string(rec.Topic) == q.topic
-	if sameQueue && rec.QueueOffset == at.offset && rec.SysFlag.ConsumesOffset() {
-		return nil
-	}
-	return fmt.Errorf("%w: offset %d of %s/%d is wanted, it says %d of %q/%d with system flags %#x",
-		errOtherPlace, at.offset, q.topic, q.id, rec.QueueOffset, rec.Topic, rec.QueueID, int32(rec.SysFlag))
-}
-
 // addRepaired adds the record of a trusted entry. If the log is corrupt there, it has it repaired and reads again.
 func (s *Store) addRepaired(r *ReadResult, at queueSlot, e format.CQEntry, from source) error {
 	err := s.addRange(r, at, e.Offset, int(e.Size), from)
@@ -276,8 +253,8 @@ func (s *Store) addDoubted(r *ReadResult, at queueSlot, e format.CQEntry, from s
 	if e.Size > readBufferBytes {
 		// A flipped bit must not cost a buffer of a gigabyte.
 		var head [blankBytes]byte
-		if s.readInto(e.Offset, head[:]) != nil || message.RecordSize(head[:]) != int(e.Size) {
-			return errNotInLog
+		if err := s.readInto(e.Offset, head[:]); err != nil || message.RecordSize(head[:]) != int(e.Size) {
+			return cmp.Or(err, errNotInLog)
 		}
 	}
 	if e.Offset > math.MaxInt64-int64(e.Size) {
@@ -487,72 +464,6 @@ func (s *Store) readInto(pos int64, dst []byte) error {
 	return err
 }
 
-// QueueName is one queue of a topic.
-type QueueName struct {
-	Topic string
-	ID    int32
-}
-
-// Queues lists all queues, by topic and number.
-func (s *Store) Queues() []QueueName {
-	var names []QueueName
-	for _, q := range s.queues.all() {
-		if q.max() > 0 {
-			names = append(names, QueueName{q.Topic(), q.ID()})
-		}
-	}
-	slices.SortFunc(names, func(a, b QueueName) int {
-		if a.Topic != b.Topic {
-			if a.Topic < b.Topic {
-				return -1
-			}
-			return 1
-		}
-		return int(a.ID) - int(b.ID)
-	})
-	return names
-}
-
-// RemoveTopic empties all queues of a topic and removes their files. The records stay in the log until
-// retention takes them; offsets are not used again, so a topic of the same name goes on after them
-// (Apache starts at 0 again, and finds the old records when it rebuilds its queues from the log).
-// Safe beside appends to the topic: records that come meanwhile may stay readable.
-// In a store of more than 1024 queues the files go in the background, and at the latest in Close.
-func (s *Store) RemoveTopic(topic string) error {
-	return s.RemoveTopics([]string{topic})
-}
-
-// RemoveTopics is RemoveTopic for many, with one sync for all.
-func (s *Store) RemoveTopics(topics []string) error {
-	if s.closed.Load() {
-		return ErrClosed
-	}
-	s.awaitQueues()
-	return s.queues.remove(topics...)
-}
-
-// removeWait bounds how long a removal waits for the queues to have everything.
-const removeWait = time.Second
-
-// RemoveExpiredQueues removes the files of queues, and of parts of them, whose records the log no
-// longer holds. Retention does it by itself.
-func (s *Store) RemoveExpiredQueues() error {
-	if s.closed.Load() {
-		return ErrClosed
-	}
-	return s.queues.deleteBefore(s.Min())
-}
-
-// QueueRange is the range [low, high) of queue offsets that can be read, false if there is no
-// such queue.
-func (s *Store) QueueRange(topic string, queueID int32) (low, high int64, ok bool) {
-	q := s.queues.lookup(topic, queueID)
-	if q == nil {
-		return 0, 0, false
-	}
-	return q.min(), q.max(), true
-}
-
 // QueryKey finds records by message key or unique key, stored from begin to end (milliseconds,
 // inclusive), at most limit of them, newest files first; positions ascend. Two keys may share a
 // hash, so the caller compares. While a corrupt index is rebuilt the error wraps [ErrRepairing].
@@ -560,7 +471,9 @@ func (s *Store) QueryKey(topic, key string, limit int, begin, end int64) ([]int6
 	if s.index == nil {
 		return nil, fmt.Errorf("messageIndexEnable is off: %w", ErrUnsupported)
 	}
-	found, err := s.queryRepaired(topic, key, limit, begin, end)
+	ctx, cancel := context.WithTimeout(s.group.Context(), s.queues.patience)
+	defer cancel()
+	found, err := s.index.queryRepaired(ctx, topic, key, limit, begin, end)
 	if err != nil {
 		return nil, err
 	}
@@ -591,7 +504,7 @@ func (s *Store) OffsetByTime(topic string, queueID int32, millis int64, bound Ti
 	}
 	first := q.min()
 	isBefore := func(offset int64, e format.CQEntry) (bool, error) {
-		t, err := s.storeTime(queueSlot{q, offset}, e)
+		t, err := s.storeTime(q.slot(offset), e)
 		t = s.log.setback.Load().Bound(e.Offset, t)
 		switch {
 		case errors.Is(err, ErrOffsetTooSmall):
@@ -647,7 +560,7 @@ func (s *Store) StoreTime(topic string, queueID int32, offset int64) (int64, err
 	if n == 0 {
 		return 0, ErrOffsetTooSmall
 	}
-	return s.storeTime(queueSlot{q, offset}, e[0])
+	return s.storeTime(q.slot(offset), e[0])
 }
 
 // Scan calls f with every record from pos on that is visible at the time of the call, checksums

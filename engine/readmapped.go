@@ -93,10 +93,9 @@ func denseUntil(q *ConsumeQueue, offset int64, spans []logmap.Span, entries int)
 	if !logmap.Dense(records, size, spans[records-1].End-spans[0].Pos) {
 		return 0, false
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	reads := (q.mark.Load() - offset) / int64(entries)
-	return q.end, logmap.Dense(reads*records, reads*size, q.end-spans[0].Pos)
+	end = q.endPos()
+	reads := (q.max() - offset) / int64(entries)
+	return end, logmap.Dense(reads*records, reads*size, end-spans[0].Pos)
 }
 
 // spansInFiles appends the places of the first matching records, up to count and bytes, except for those in the tail

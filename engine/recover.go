@@ -206,7 +206,6 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	}
 	s.log = newCommitLog(&s.o, s.files, &s.mapped, s.queues)
 	s.disp = newDispatcher(s.log, s.queues, s.index)
-	s.disp.taken = s.yieldLostOffsets
 	return ld, nil
 }
 
@@ -597,11 +596,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	reader := s.log.reader()
 	reader.turn = s.disp.applyBatch
 	defer reader.close()
-	s.disp.replay = &queueReplay{
-		checked:  s.log.units != nil,
-		complete: ld.state != nil || pos <= files[0].Start(),
-		waiting:  map[*ConsumeQueue][]queueClaim{},
-	}
+	s.disp.replay = newReplay(s.log.units != nil, ld.state != nil || pos <= files[0].Start())
 	defer func() {
 		s.disp.replay = nil
 	}()

@@ -3,11 +3,9 @@ package engine
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
-	"rmq/engine/format"
 	"rmq/internal/run"
 	"rmq/message"
 )
@@ -169,7 +167,7 @@ func (r *refetch) restore(ctx context.Context) error {
 func (r *refetch) put(ctx context.Context, f soundFrame, pos int64) (err error) {
 	l := r.s.log
 	l.eachRecord(f.b, pos, func(_ []byte, rec *message.Record) {
-		err = cmp.Or(err, r.s.restoreEntry(ctx, rec))
+		err = cmp.Or(err, r.s.queues.restoreEntry(ctx, rec))
 	})
 	if err != nil {
 		return err
@@ -203,7 +201,7 @@ func (r *refetch) original(pos int64) (soundFrame, bool) {
 		}
 		before := r.withheld
 		l.eachRecord(f.b, pos, func(_ []byte, rec *message.Record) {
-			if _, _, err := r.s.slotOf(rec); err != nil {
+			if _, _, err := r.s.queues.slotOf(rec); err != nil {
 				r.withheld++
 			}
 		})
@@ -226,61 +224,4 @@ func (r *refetch) nextCandidate(pos int64) int64 {
 		}
 	}
 	return next
-}
-
-var errOffsetReused = errors.New("its queue offset belongs to a later message")
-
-// slotOf returns the queue of a lost record, and whether its entry has to be written. That is so if the queue was built
-// from the log while fillers had the record's place.
-func (s *Store) slotOf(rec *message.Record) (q *ConsumeQueue, vacant bool, err error) {
-	if !rec.SysFlag.ConsumesOffset() {
-		return nil, false, nil
-	}
-	if q = s.queues.lookup(string(rec.Topic), rec.QueueID); q == nil {
-		return nil, false, errOffsetReused
-	}
-	var e [1]format.CQEntry
-	n, err := q.read(rec.QueueOffset, e[:])
-	switch {
-	case errors.Is(err, ErrOffsetTooSmall):
-		return q, false, nil
-	case err != nil:
-		return q, false, err
-	case n == 0 || e[0].Offset > rec.PhysicalOffset:
-		return q, false, errOffsetReused
-	}
-	return q, e[0].Offset != rec.PhysicalOffset || e[0].Size != rec.Size, nil
-}
-
-// restoreEntry gives a lost record its entry back, if the queue lacks it.
-func (s *Store) restoreEntry(ctx context.Context, rec *message.Record) error {
-	q, vacant, err := s.slotOf(rec)
-	if !vacant {
-		return err
-	}
-	t := s.queues
-	t.maint.Lock()
-	defer t.maint.Unlock()
-	if rec.QueueOffset >= q.memoryFrom() {
-		if err := t.flushClassicLocked(ctx); err != nil {
-			return err
-		}
-	}
-
-	q.mu.Lock()
-	b := &queueRebuild{s: s, q: q, locked: true, cuts: q.cuts}
-	block := t.blockAt(rec.QueueOffset).below(q.base)
-	q.mu.Unlock()
-	if rec.QueueOffset >= block.to || rec.QueueOffset < q.min() {
-		return nil // the queue was truncated or deleted meanwhile
-	}
-	stored := b.load(block)
-	if stored.err != nil {
-		return stored.err
-	}
-	entries := slices.Clone(stored.entries)
-	copy(entries[(rec.QueueOffset-block.from)*format.CQEntryBytes:], format.AppendCQEntry(nil, s.EntryOf(rec)))
-	b.unsure = !stored.trusted
-	b.save(block, stored, entries)
-	return b.unsaved
 }

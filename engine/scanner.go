@@ -82,7 +82,8 @@ func (c *scanner) at(pos, limit, need int64) (b []byte, lent bool, err error) {
 	if err == nil {
 		n = int(size)
 	}
-	c.start, c.buf = pos, c.buf[:n]
+	c.start = pos
+	c.buf = c.buf[:n]
 	c.failed = err
 	c.bytesRead += int(size)
 	if int64(n) < need {

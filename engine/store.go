@@ -259,6 +259,7 @@ func (s *Store) start() {
 	s.writer.Go("writer", l.runWriter)
 
 	s.group = run.New(context.Background(), "engine")
+	s.queues.group = s.group
 	s.group.Go("allocator", l.alloc.Run)
 	s.group.Go("recycler", l.pages.run)
 	s.group.Go("unmapper", s.mapped.Run)

@@ -44,7 +44,8 @@ func (u unitRange) whole(pos int64) int64 {
 // Here a frame is a record, a blank or the header of a unit. Package raftlog uses the word for a whole unit: a header
 // and a batch of records.
 func (c *scanner) walk(pos, end int64, check bool, visit func(pos int64, rec *message.Record) bool) (int64, error) {
-	l, rec := c.l, &c.rec
+	l := c.l
+	rec := &c.rec
 	seg := l.segmentBytes
 	need := 0
 	c.unit = unitRange{}

@@ -1,9 +1,6 @@
 package engine
 
-import (
-	"hash/maphash"
-	"sync/atomic"
-)
+import "sync/atomic"
 
 // watches counts the calls of Watch by the hash of the queue, so that the dispatcher loads only one counter for each
 // record.
@@ -32,6 +29,5 @@ func (s *Store) Unwatch(topic string, queueID int32) {
 }
 
 func (s *Store) watchSlot(topic string, queueID int32) *atomic.Int32 {
-	hash := spread(maphash.String(s.queues.seed, topic), queueID)
-	return s.disp.watches.slot(hash)
+	return s.disp.watches.slot(s.queues.hashOf(topic, queueID))
 }

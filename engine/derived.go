@@ -1,0 +1,112 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"rmq/engine/format"
+	"rmq/engine/internal/disk"
+	"rmq/engine/internal/layout"
+	"rmq/message"
+)
+
+// derivedFrom is the log as queues and index see it.
+type derivedFrom struct{ s *Store }
+
+func (d derivedFrom) Scan() *logCursor {
+	s := d.s
+	c := &logCursor{scanner: s.log.fileCopy()}
+	c.bounds = func() (low, first, high int64) { return s.Min(), s.first(), s.files.Next() }
+	if s.o.heals() && s.group != nil {
+		c.mend = func(pos int64) error { return s.repairRange(pos, 1) }
+	}
+	return c
+}
+
+func (d derivedFrom) RecordAt(pos int64, size int32, visit func(*message.Record)) error {
+	r := &ReadResult{}
+	defer r.Release()
+	err := d.s.addDoubted(r, queueSlot{}, format.CQEntry{Offset: pos, Size: size}, fromFile)
+	switch {
+	case err == nil:
+		visit(&r.rec)
+	case pos < d.s.Min():
+		return ErrOffsetTooSmall
+	case !errors.As(err, new(*FileError)) || disk.IsUnreadable(err):
+		return &CorruptionError{Path: d.s.segmentPath(pos), Offset: pos, What: err.Error()}
+	}
+	return err
+}
+
+// scrubDerived verifies and repairs queues and index, and returns the number of repairs.
+func (s *Store) scrubDerived(ctx context.Context, pace func(bytes int) error) (int, error) {
+	sc := disk.NewScrub(s.o.FS, pace)
+	err := s.queues.scrub(ctx, sc)
+	if sc.Ended(ctx) == nil && s.index != nil {
+		err = errors.Join(err, s.index.scrub(ctx, sc))
+	}
+	return sc.Repaired, cmp.Or(sc.Ended(ctx), err)
+}
+
+// loadQueues loads the queues of the store, or notes in ld that they must be rebuilt from the log.
+func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error {
+	dirs, err := layout.ReadTopicDirs(s.o.FS, s.o.QueueDir)
+	if err != nil {
+		return err
+	}
+	delays, _ := message.ParseDelayLevels(s.o.MessageDelay) // Validate has checked it
+	o := queueTableOptions{
+		Log:           derivedFrom{s},
+		Delays:        delays,
+		Dispatched:    s.Dispatched,
+		Plain:         s.o.Format == "",
+		TopicDirs:     dirs,
+		FS:            s.o.FS,
+		Dir:           s.o.QueueDir,
+		FileBytes:     s.o.QueueFileBytes,
+		Logger:        s.o.Logger,
+		JournalDir:    layout.OwnDir(s.o.Dir),
+		Foreign:       foreign,
+		DirectEntries: s.o.directEntries,
+	}
+	if ld.state != nil {
+		o.Commit = ld.state.QueueCommit
+	}
+	t := newQueueTable(o)
+	s.queues = t
+
+	// Corruption does not stop a start. A wrong file size in a foreign store does: the options may not fit the store.
+	// In our own they were checked against the manifest.
+	err = t.load(ctx)
+	wrongSize := !foreign && errors.As(err, new(*queueSizeError))
+	switch {
+	case wrongSize || disk.IsUnreadable(err):
+		s.o.Logger.Warn("consume queue file damaged", "err", err)
+		ld.queuesLost = true
+		s.report.QueuesRebuilt = true
+	case err != nil:
+		return err
+	case t.fromScan && ld.state != nil && t.count() > 0:
+		// Without the journal nothing shows that a queue has lost its first or last entries, and the whole log is read
+		// anyway. The files count only for the next offsets of queues whose records have all expired.
+		ld.queuesLost = true
+		low, _ := s.files.Min()
+		t.emptyBefore(low)
+	}
+	return nil
+}
+
+// runIndexRebuilds rebuilds the index whenever it has met corruption, until ctx ends.
+func (s *Store) runIndexRebuilds(ctx context.Context) error {
+	return s.index.runIndexRebuilds(ctx, s.indexFeed(), func() {
+		// Until a checkpoint a crash would cost another rebuild. If this one fails, the keeper's does too, and reports it.
+		if ctx.Err() == nil && !s.log.poisoned() {
+			_ = s.Checkpoint(ctx)
+		}
+	})
+}
+
+func (s *Store) indexFeed() indexFeed {
+	return indexFeed{Log: derivedFrom{s}, Turn: &s.disp.turn, Dispatched: s.log.dispatched.Load}
+}

@@ -49,8 +49,8 @@ func (s *Store) Export(ctx context.Context, pos, stop int64, f func(pos int64, b
 		}
 	}
 	reader := s.log.reader()
-	reader.stop = stop
-	reader.other = func(at int64, b []byte) { once(at, b, nil) }
+	reader.Stop = stop
+	reader.Other = func(at int64, b []byte) { once(at, b, nil) }
 	defer reader.close()
 	return s.walkReadable(ctx, reader, pos, s.log.visible.Load(), s.mayLeaveOut, func(at int64, rec *message.Record) bool {
 		once(at, rec.Bytes(), rec)

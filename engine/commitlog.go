@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/logmap"
 	"rmq/engine/mappedfile"
@@ -30,7 +31,7 @@ const (
 // gathered records with one call, syncs them under sync flush, and releases the acks. That goroutine is the writer, or
 // a blocking Append that finds writeMu free (logwriter.go).
 type CommitLog struct {
-	logFormat
+	frame.Format
 
 	o      *Options
 	tuned  atomic.Pointer[Options] // o with the changes of Tune
@@ -107,7 +108,7 @@ func newCommitLog(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.
 	l.acks.marks = o.AckMarks
 	l.acks.verdict = o.Verdict
 	l.acks.blocked = make(chan struct{}, 1)
-	l.logFormat = newFormat(o.Framing, o.SegmentBytes, &l.dispatched)
+	l.Format = frame.NewFormat(o.Framing, o.SegmentBytes, &l.dispatched)
 	l.confirm.Store(math.MaxInt64)
 	l.tuned.Store(o)
 	return l
@@ -358,9 +359,9 @@ func (l *CommitLog) makeRoom(need int64) (room, int64) {
 
 	// A record never spans two segments: a blank fills the rest of this one.
 	if start > tail {
-		c := l.chunkFor(tail, blankBytes)
+		c := l.chunkFor(tail, frame.BlankBytes)
 		message.PutBlank(c.buf[c.filled.Load():], int32(start-tail))
-		c.filled.Add(blankBytes)
+		c.filled.Add(frame.BlankBytes)
 		l.tail.Store(start)
 	}
 	if start%seg == 0 {
@@ -374,7 +375,7 @@ func (l *CommitLog) makeRoom(need int64) (room, int64) {
 func (l *CommitLog) startOf(need int64) int64 {
 	tail := l.tail.Load()
 	seg := l.o.SegmentBytes
-	if left := seg - tail%seg; need+blankBytes > left {
+	if left := seg - tail%seg; need+frame.BlankBytes > left {
 		return tail + left
 	}
 	return tail
@@ -607,7 +608,7 @@ func (l *CommitLog) adoptNext() {
 // message.ErrShort if the log ends inside a record.
 func (l *CommitLog) adopt(tail int64) error {
 	// The walk may read files, so it runs without the append lock.
-	cuts := l.cuts.Load()
+	cuts := l.Cuts.Load()
 	from := l.dispatched.Load()
 	reader := l.reader()
 	defer reader.close()
@@ -624,7 +625,7 @@ func (l *CommitLog) adopt(tail int64) error {
 		}
 		return true
 	}
-	end, err := reader.walk(from, tail, false, note)
+	end, err := reader.Walk(from, tail, false, note)
 	if err == nil && end < tail {
 		err = message.ErrShort // inside a blank
 	}
@@ -633,7 +634,7 @@ func (l *CommitLog) adopt(tail int64) error {
 	defer l.mu.Unlock()
 	// If the log has changed meanwhile, the result is stale and the caller tries again. If verbatim is off, another
 	// goroutine has adopted the offsets.
-	changed := l.tail.Load() != tail || l.cuts.Load() != cuts
+	changed := l.tail.Load() != tail || l.Cuts.Load() != cuts
 	if changed || !l.verbatim {
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/engine/mappedfile"
 	"rmq/internal/evidence"
@@ -71,7 +72,7 @@ func (s *Store) tailReach() int64 {
 	if s.report.Adopted || s.report.Rebooted || s.report.Dropped != nil {
 		return s.o.SegmentBytes
 	}
-	return min(s.o.SegmentBytes, s.o.MaxPending+maxRead)
+	return min(s.o.SegmentBytes, s.o.MaxPending+frame.MaxRead)
 }
 
 // keepAside copies the tails into broken/. If it fails it leaves no copy.
@@ -246,5 +247,5 @@ func (s *Store) countRecords(m *mappedfile.MappedFile, from, to int64) int64 {
 	if _, err := m.ReadAt(b, from); err != nil {
 		return 0
 	}
-	return s.log.countSound(b, from)
+	return s.log.CountSound(b, from)
 }

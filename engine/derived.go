@@ -7,6 +7,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/message"
 )
@@ -14,12 +15,12 @@ import (
 // derivedFrom is the log as queues and index see it.
 type derivedFrom struct{ s *Store }
 
-func (d derivedFrom) Scan() *logCursor {
+func (d derivedFrom) Scan() *frame.Cursor {
 	s := d.s
-	c := &logCursor{scanner: s.log.fileCopy()}
-	c.bounds = func() (low, first, high int64) { return s.Min(), s.first(), s.files.Next() }
+	c := &frame.Cursor{Scanner: s.log.fileCopy()}
+	c.Bounds = func() (low, first, high int64) { return s.Min(), s.first(), s.files.Next() }
 	if s.o.heals() && s.group != nil {
-		c.mend = func(pos int64) error { return s.repairRange(pos, 1) }
+		c.Mend = func(pos int64) error { return s.repairRange(pos, 1) }
 	}
 	return c
 }

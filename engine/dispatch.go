@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"rmq/engine/internal/frame"
 	"rmq/internal/run"
 	"rmq/message"
 )
@@ -52,9 +53,9 @@ func newDispatcher(l *CommitLog, queues *queueTable, index *indexService) *Dispa
 		index:  index,
 	}
 	d.reader = l.reader()
-	d.reader.turn = d.applyBatch
-	d.reader.siblings = d.addSiblings
-	d.reader.checkFiles = l.o.heals()
+	d.reader.Turn = d.applyBatch
+	d.reader.Siblings = d.addSiblings
+	d.reader.CheckFiles = l.o.heals()
 	l.dispatchedTime = &d.lastTime
 	l.pace.watches = &d.watches
 	return d
@@ -128,9 +129,9 @@ func (d *Dispatcher) runForward(ctx, forward context.Context) {
 // awaitRepair has the log repaired where dispatch has stopped. It returns false if ctx has ended.
 func (d *Dispatcher) awaitRepair(ctx context.Context) bool {
 	pos := d.l.dispatched.Load()
-	err := d.repair(ctx, pos, maxRead)
+	err := d.repair(ctx, pos, frame.MaxRead)
 	d.turn.Lock()
-	d.reader.forget() // its buffer has the corrupt bytes
+	d.reader.Forget() // its buffer has the corrupt bytes
 	d.turn.Unlock()
 	if err != nil || pos == d.stuck {
 		return run.Sleep(ctx, repairPause, nil)
@@ -158,17 +159,17 @@ const dispatchStep = 256 << 10
 // advance dispatches [pos, end).
 func (d *Dispatcher) advance(pos, end int64) error {
 	for pos < end {
-		d.reader.stop = pos + dispatchStep
+		d.reader.Stop = pos + dispatchStep
 		visit := func(at int64, r *message.Record) bool {
 			d.add(at, r)
 			return d.err == nil
 		}
-		at, err := d.reader.walk(pos, end, false, visit)
+		at, err := d.reader.Walk(pos, end, false, visit)
 		d.applyBatch()
 		if d.err != nil {
 			return d.err
 		}
-		at = d.reader.unit.whole(at)
+		at = d.reader.Unit.Whole(at)
 		d.l.dispatched.Advance(at)
 		if err != nil && !errors.Is(err, message.ErrShort) {
 			return err
@@ -187,7 +188,7 @@ func (d *Dispatcher) add(pos int64, r *message.Record) {
 	if d.n == 0 {
 		d.touchAhead(pos, int64(r.Size))
 	}
-	d.l.coverage.note(pos, r)
+	d.l.Coverage.Note(pos, r)
 	if r.IsFiller() {
 		d.fillers.Add(1)
 	}

@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 )
 
 // donor is a copy from which a repair may take frames.
 type donor struct {
-	*scanner
+	*frame.Scanner
 	shared int64 // its history is known to be ours up to here
 
 	replica  Replica // nil for the copies of this node
@@ -36,8 +37,8 @@ const (
 func (r *repair) findSources(ctx context.Context) {
 	s := r.s
 	r.sources = []*donor{
-		{scanner: s.log.memoryCopy(), shared: r.limit},
-		{scanner: s.log.diskCopy(), shared: r.limit},
+		{Scanner: s.log.memoryCopy(), shared: r.limit},
+		{Scanner: s.log.diskCopy(), shared: r.limit},
 	}
 	for _, replica := range s.o.replicas() {
 		r.sources = append(r.sources, s.newDonor(ctx, replica))
@@ -53,16 +54,16 @@ func (r *repair) findSources(ctx context.Context) {
 
 // compareHistories finds out how far each replica has our history.
 func (r *repair) compareHistories() {
-	anchors := r.anchors(r.sources[0].scanner)
+	anchors := r.anchors(r.sources[0].Scanner)
 	for _, src := range r.sources[ownSources:] {
 		for _, a := range anchors {
-			if !src.archive && bytes.HasPrefix(src.bytes(a.pos, len(a.head), r.limit), a.head) {
+			if !src.archive && bytes.HasPrefix(src.Bytes(a.pos, len(a.head), r.limit), a.head) {
 				src.shared = r.limit
 				break
 			}
 		}
-		src.bytes(r.from, headBytes, r.limit) // a replica that is not asked cannot be missed
-		if h, ok := src.replica.(History); ok && src.err == nil {
+		src.Bytes(r.from, frame.HeadBytes, r.limit) // a replica that is not asked cannot be missed
+		if h, ok := src.replica.(History); ok && src.Err == nil {
 			src.shared = max(src.shared, h.Shared())
 		}
 		r.traceLineage(src, anchors)
@@ -71,11 +72,11 @@ func (r *repair) compareHistories() {
 
 // newDonor returns the copy of a replica.
 func (s *Store) newDonor(ctx context.Context, replica Replica) *donor {
-	d := &donor{scanner: s.log.scan(origin{name: replica.Name()}), replica: replica}
-	d.read = func(pos int64, b []byte) (int, error) {
+	d := &donor{Scanner: s.log.Scan(frame.Source{Name: replica.Name()}), replica: replica}
+	d.Read = func(pos int64, b []byte) (int, error) {
 		for part := range slices.Chunk(b, MaxReplicaRead) {
 			if err := d.readAround(ctx, pos, part); err != nil {
-				return 0, fmt.Errorf("%s: %w", d.name, err)
+				return 0, fmt.Errorf("%s: %w", d.Name, err)
 			}
 			pos += int64(len(part))
 		}
@@ -102,7 +103,7 @@ func (d *donor) readAround(ctx context.Context, pos int64, b []byte) error {
 		}
 		if pages == 1 {
 			d.badPages = append(d.badPages, first)
-			d.badPage = err
+			d.BadPage = err
 		}
 	}
 	if pages == 1 {
@@ -142,15 +143,15 @@ func (d *donor) cannotRead(from, to int64) bool {
 func (r *repair) traceLineage(src *donor, anchors []anchor) {
 	lineage, ok := r.s.log.o.Framing.(Lineage)
 	for pos := max(r.from, src.shared); ok; {
-		if pos, ok = src.nextSound(pos, r.to, r.limit); !ok {
+		if pos, ok = src.NextSound(pos, r.to, r.limit); !ok {
 			return
 		}
-		f, _ := src.frameAt(pos, r.limit) // nextSound has seen it
-		precedes := func(a anchor) bool { return lineage.Precedes(f.b, a.head) }
-		if !f.blank && slices.ContainsFunc(anchors, precedes) {
-			src.shared = f.end
+		f, _ := src.FrameAt(pos, r.limit) // nextSound has seen it
+		precedes := func(a anchor) bool { return lineage.Precedes(f.B, a.head) }
+		if !f.Blank && slices.ContainsFunc(anchors, precedes) {
+			src.shared = f.End
 		}
-		pos = f.end
+		pos = f.End
 	}
 }
 
@@ -162,19 +163,19 @@ type anchor struct {
 }
 
 // anchors returns frames after the hole, some of them far apart, since a replica may have corruption nearby too.
-func (r *repair) anchors(memory *scanner) (found []anchor) {
+func (r *repair) anchors(memory *frame.Scanner) (found []anchor) {
 	l := r.s.log
-	add := func(c *scanner, from int64) {
-		pos, ok := c.nextSound(from, min(from+MaxReplicaRead, r.limit), r.limit)
+	add := func(c *frame.Scanner, from int64) {
+		pos, ok := c.NextSound(from, min(from+MaxReplicaRead, r.limit), r.limit)
 		if !ok {
 			return
 		}
 		// Blanks and fillers are the same in every history.
-		if f, err := c.frameAt(pos, r.limit); err == nil && !f.blank && !l.isFilled(f.b, pos) {
-			found = append(found, anchor{pos, bytes.Clone(f.b[:min(len(f.b), headBytes)])})
+		if f, err := c.FrameAt(pos, r.limit); err == nil && !f.Blank && !l.IsFilled(f.B, pos) {
+			found = append(found, anchor{pos, bytes.Clone(f.B[:min(len(f.B), frame.HeadBytes)])})
 		}
 	}
-	for _, from := range []int64{r.to, r.to + 2*disk.PageBytes, r.to + MaxReplicaRead, l.segmentEnd(r.to)} {
+	for _, from := range []int64{r.to, r.to + 2*disk.PageBytes, r.to + MaxReplicaRead, l.SegmentEnd(r.to)} {
 		add(r.file, from)
 	}
 	if chunks := *l.chunks.list.Load(); len(chunks) > 0 {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"rmq/engine/internal/frame"
 )
 
 // Frame is a unit on its way into a framed log: a header, followed by records or other bytes. Like a record, it never
@@ -91,7 +93,7 @@ func (l *CommitLog) placeUnit(
 	need int64,
 	place func(millis int64) (room, int64, error),
 ) error {
-	if limit := l.o.SegmentBytes - blankBytes; need > limit {
+	if limit := l.o.SegmentBytes - frame.BlankBytes; need > limit {
 		return &TooLargeError{need, limit}
 	}
 	for {

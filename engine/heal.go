@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/engine/internal/frame"
 	"rmq/internal/evidence"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
@@ -95,13 +96,13 @@ func (s *Store) Repair(ctx context.Context, pos int64, n int) error {
 	if pos >= min(to, limit) {
 		return nil
 	}
-	to = min(to, limit, s.log.segmentEnd(pos))
+	to = min(to, limit, s.log.SegmentEnd(pos))
 	if err := s.heal.failing(pos, to); err != nil {
 		return err
 	}
 
 	c := s.log.fileCopy()
-	_, err := c.verify(c.frameBefore(pos, s.first(), limit), to, limit)
+	_, err := c.Verify(c.FrameBefore(pos, s.first(), limit), to, limit)
 	if err == nil || errors.Is(err, ErrOffsetTooSmall) {
 		return nil
 	}
@@ -149,7 +150,7 @@ func (s *Store) first() int64 {
 
 // check verifies rec, which was parsed from b, the bytes that a file has at pos.
 func (s *Store) check(b []byte, pos int64, rec *message.Record) error {
-	return s.log.checkRecord(b, pos, rec)
+	return s.log.CheckRecord(b, pos, rec)
 }
 
 // failing returns the error of a job that overlaps the range and has failed, so that readers do not queue up for it.
@@ -293,7 +294,7 @@ func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
 	defer h.endTurn()
 	s, l := h.s, h.s.log
 	from, to, giveUp := j.from, j.to, j.giveUp
-	cuts := l.cuts.Load()
+	cuts := l.Cuts.Load()
 	limit := l.written.Load()
 	pos := max(from-from%s.o.SegmentBytes, s.first())
 	if h.cuts == cuts && pos < h.walked && h.walked <= from {
@@ -306,7 +307,7 @@ func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
 	file := s.log.fileCopy()
 	for repaired := int64(-1); ctx.Err() == nil; {
 		var cause error
-		pos, cause = file.verify(pos, to, limit)
+		pos, cause = file.Verify(pos, to, limit)
 		h.walked, h.cuts = pos, cuts
 		switch {
 		case cause == nil:
@@ -315,13 +316,13 @@ func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
 				s.retireLost()
 			}
 			return nil
-		case file.err != nil:
-			return file.err
+		case file.Err != nil:
+			return file.Err
 		case pos == repaired:
 			return fmt.Errorf("the repaired bytes at %d read back wrong: %w", pos, cause)
 		}
 
-		next := file.resume(pos, limit)
+		next := file.Resume(pos, limit)
 		r := &repair{
 			s:       s,
 			from:    pos,
@@ -338,7 +339,7 @@ func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
 			return err
 		}
 		repaired = pos
-		file.forget()
+		file.Forget()
 	}
 	return context.Cause(ctx)
 }
@@ -347,7 +348,7 @@ func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
 func (l *CommitLog) endsRaw() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.verbatim && l.units == nil && l.dispatched.Load() < l.written.Load()
+	return l.verbatim && l.Units == nil && l.dispatched.Load() < l.written.Load()
 }
 
 // repaired reports that [from, to) was replaced by the sound bytes of another copy.
@@ -378,7 +379,7 @@ func (s *Store) walkSound(
 		return rec.IsFiller() || visit(at, rec)
 	}
 	for repaired := int64(-1); ; {
-		at, err := r.walk(pos, end, true, visitReal)
+		at, err := r.Walk(pos, end, true, visitReal)
 		if err != nil && at == repaired {
 			if next, ok := s.afterFiller(at, end); ok {
 				pos = next
@@ -391,7 +392,7 @@ func (s *Store) walkSound(
 		// A read of the walk covers more than the frame at which it has stopped.
 		n := 1
 		if errors.As(err, new(*FileError)) {
-			n = int(min(end-at, maxRead))
+			n = int(min(end-at, frame.MaxRead))
 		}
 		soon, cancel := context.WithTimeout(ctx, readerPatience)
 		err = s.Repair(soon, at, n)
@@ -399,7 +400,7 @@ func (s *Store) walkSound(
 		if err != nil {
 			return at, err
 		}
-		r.forget()
+		r.Forget()
 		pos, repaired = at, at
 	}
 }
@@ -408,17 +409,17 @@ func (s *Store) walkSound(
 // fillers replaced it. It returns false if pos is inside a message.
 func (s *Store) afterFiller(pos, end int64) (next int64, ok bool) {
 	c := s.log.fileCopy()
-	for at := c.frameBefore(pos, s.first(), end); at < pos; at = next {
-		f, err := c.frameAt(at, end)
+	for at := c.FrameBefore(pos, s.first(), end); at < pos; at = next {
+		f, err := c.FrameAt(at, end)
 		if err != nil {
 			break
 		}
-		if next = f.end; next <= pos {
+		if next = f.End; next <= pos {
 			continue
 		}
 
 		ok = true
-		s.log.eachRecord(f.b, at, func(b []byte, rec *message.Record) {
+		s.log.EachRecord(f.B, at, func(b []byte, rec *message.Record) {
 			if from := rec.PhysicalOffset; from > pos {
 				next = min(next, from)
 			} else if from+int64(len(b)) > pos && !rec.IsFiller() {
@@ -448,24 +449,24 @@ func (s *Store) walkReadable(
 		// The walk reads ahead, so it has stopped before the sector. This copy reads around it.
 		file := s.log.fileCopy()
 		for pos = at; pos < end; {
-			frame, bad := file.frameAt(pos, end)
+			frame, bad := file.FrameAt(pos, end)
 			if bad != nil {
 				break
 			}
 			goOn := true
-			s.log.eachRecord(frame.b, pos, func(_ []byte, rec *message.Record) {
+			s.log.EachRecord(frame.B, pos, func(_ []byte, rec *message.Record) {
 				goOn = goOn && (rec.IsFiller() || visit(rec.PhysicalOffset, rec))
 			})
 			if !goOn {
 				return pos, nil
 			}
-			pos = frame.end
+			pos = frame.End
 		}
 		if pos >= end {
 			return pos, nil
 		}
-		next := file.resume(pos, end)
-		if file.err != nil || next-pos > MaxReplicaRead || !s.log.fileCopy().showsData(s.first(), next) {
+		next := file.Resume(pos, end)
+		if file.Err != nil || next-pos > MaxReplicaRead || !s.log.fileCopy().ShowsData(s.first(), next) {
 			return pos, err // more than a few sectors: the disk may come back
 		}
 		if mayPass != nil && !mayPass(pos, next) {

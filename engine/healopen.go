@@ -12,6 +12,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/internal/evidence"
 	"rmq/internal/run"
@@ -58,15 +59,15 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 		return false, err
 	}
 	limit := max(s.files.Next(), promised)
-	next, follows := file.nextSound(file.afterCorrupt(pos, limit), last, limit)
-	if file.err != nil {
-		return false, file.err
+	next, follows := file.NextSound(file.AfterCorrupt(pos, limit), last, limit)
+	if file.Err != nil {
+		return false, file.Err
 	}
 	// Apache leaves stale records after the end of its log. Its queues tell them from those after a hole.
 	if s.report.Adopted && !unreadable && s.queues.maxPos() <= next {
 		return false, nil
 	}
-	torn := pos >= promised && !unreadable && file.unreadable(pos, next) == nil && s.looksTorn(file, pos, next, follows)
+	torn := pos >= promised && !unreadable && file.Unreadable(pos, next) == nil && s.looksTorn(file, pos, next, follows)
 	// A power cut leaves holes among the writes that no sync has covered. Under sync flush such a hole may as well be a
 	// page that the disk has lost after the acknowledgement. A node with replicas allows for that, at the price of
 	// catching up. One without can only truncate, and must not report a loss after every power cut.
@@ -74,7 +75,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 	powerCut := torn && s.report.Rebooted && (s.o.Flush == AsyncFlush || hasHole(file, pos, next, holeBytes))
 	expected := powerCut && (s.o.Flush == AsyncFlush || alone)
 	if torn && !follows || expected {
-		return false, file.err
+		return false, file.Err
 	}
 	if alone && ld.state != nil && pos < ld.state.Flushed {
 		return false, nil // the start is refused: a backup or a mount may bring the bytes back
@@ -149,12 +150,12 @@ func (s *Store) misread(pos, promised int64, cause error) (bool, error) {
 	}
 	for range evidence.Reads {
 		file := s.log.fileCopy()
-		if _, err := file.frameAt(pos, s.files.Next()); err == nil {
+		if _, err := file.FrameAt(pos, s.files.Next()); err == nil {
 			return true, nil
 		}
 	}
-	if file := s.log.fileCopy(); pos >= promised && pos > s.first() && !file.showsData(s.first(), pos) {
-		return false, cmp.Or[error](file.err, &CorruptionError{Path: s.segmentPath(pos), Offset: pos, What: "the log reads as zeros"})
+	if file := s.log.fileCopy(); pos >= promised && pos > s.first() && !file.ShowsData(s.first(), pos) {
+		return false, cmp.Or[error](file.Err, &CorruptionError{Path: s.segmentPath(pos), Offset: pos, What: "the log reads as zeros"})
 	}
 	return false, nil
 }
@@ -162,7 +163,7 @@ func (s *Store) misread(pos, promised int64, cause error) (bool, error) {
 // replicaReaches reports whether a replica has a sound frame, of any history, with the byte before end.
 func (r *repair) replicaReaches(end int64) bool {
 	return slices.ContainsFunc(r.sources[ownSources:], func(src *donor) bool {
-		at, _ := src.verify(src.frameBefore(end-1, r.s.first(), r.limit), end, r.limit)
+		at, _ := src.Verify(src.FrameBefore(end-1, r.s.first(), r.limit), end, r.limit)
 		return at >= end
 	})
 }
@@ -176,15 +177,15 @@ func (s *Store) asBadSector(pos int64, err error) error {
 }
 
 // lastWritten returns the position after the last byte from pos on that is not zero, or pos.
-func (s *Store) lastWritten(file *scanner, pos, promised int64) (int64, error) {
+func (s *Store) lastWritten(file *frame.Scanner, pos, promised int64) (int64, error) {
 	last := pos
 	for m := s.files.Find(pos); m != nil; m = s.files.Find(m.End()) {
 		from := max(pos, m.Start())
 		limit := min(m.End(), max(from, promised)+s.tailReach())
 		for from < limit {
-			b := file.bytes(from, MaxReplicaRead, limit)
-			if file.err != nil {
-				return 0, file.err
+			b := file.Bytes(from, MaxReplicaRead, limit)
+			if file.Err != nil {
+				return 0, file.Err
 			}
 			if n := len(disk.TrimZeros(b)); n > 0 {
 				last = from + int64(n)
@@ -198,9 +199,9 @@ func (s *Store) lastWritten(file *scanner, pos, promised int64) (int64, error) {
 // looksTorn reports whether an interrupted write can have left the bytes in [pos, to). A process writes front to back,
 // so a kill leaves the beginning of one frame. A power cut leaves zeros up to the end of any sector, and a disk
 // can lose its power without a reboot of the machine.
-func (s *Store) looksTorn(file *scanner, pos, to int64, follows bool) bool {
+func (s *Store) looksTorn(file *frame.Scanner, pos, to int64, follows bool) bool {
 	if !follows {
-		if _, err := file.frameAt(pos, to); errors.Is(err, message.ErrShort) {
+		if _, err := file.FrameAt(pos, to); errors.Is(err, message.ErrShort) {
 			return true
 		}
 	}
@@ -215,10 +216,10 @@ func (s *Store) looksTorn(file *scanner, pos, to int64, follows bool) bool {
 const holeBytes = 64
 
 // hasHole reports whether a sector of [pos, to) ends with enough zeros, or has only zeros from pos on.
-func hasHole(file *scanner, pos, to, enough int64) bool {
+func hasHole(file *frame.Scanner, pos, to, enough int64) bool {
 	for end := pos - pos%disk.SectorBytes + disk.SectorBytes; end < to+disk.SectorBytes; end += disk.SectorBytes {
 		from := max(pos, end-enough)
-		b := file.bytes(from, int(end-from), end)
+		b := file.Bytes(from, int(end-from), end)
 		if len(b) > 0 && len(disk.TrimZeros(b)) == 0 {
 			return true
 		}
@@ -231,17 +232,17 @@ func hasHole(file *scanner, pos, to, enough int64) bool {
 func (s *Store) soundTail(from, first int64) int64 {
 	file := s.log.fileCopy()
 	for pos := from; pos > first; {
-		begin := file.frameBefore(pos-1, first, from)
+		begin := file.FrameBefore(pos-1, first, from)
 		at := begin
 		for at < from {
-			f, err := file.frameAt(at, from)
+			f, err := file.FrameAt(at, from)
 			if err != nil {
 				break
 			}
-			if !f.blank {
-				s.heal.last = anchor{at, bytes.Clone(f.b[:min(len(f.b), headBytes)])}
+			if !f.Blank {
+				s.heal.last = anchor{at, bytes.Clone(f.B[:min(len(f.B), frame.HeadBytes)])}
 			}
-			at = f.end
+			at = f.End
 		}
 		switch {
 		case at == from:
@@ -280,25 +281,25 @@ func (s *Store) reportDropped(d Dropped) error {
 
 // lostChecksum reports whether the record at pos, which has no checksum although the one before it has, is corrupt at
 // its end. A wrong page there also takes the beginning of the next frame, and leaves no well-formed properties.
-func (s *Store) lostChecksum(file *scanner, pos int64, r *message.Record) bool {
+func (s *Store) lostChecksum(file *frame.Scanner, pos int64, r *message.Record) bool {
 	if r.IsFiller() || len(r.Properties) == 0 || !Torn(r) && bytes.HasSuffix(r.Properties, []byte{2}) {
 		return false
 	}
 	next, torn := pos+int64(r.Size), Torn(r) // the next read of file may overwrite r
-	if _, err := file.frameAt(next, s.files.Next()); err == nil {
+	if _, err := file.FrameAt(next, s.files.Next()); err == nil {
 		return false
 	}
-	return torn || len(disk.TrimZeros(file.bytes(next, blankBytes, next+blankBytes))) > 0
+	return torn || len(disk.TrimZeros(file.Bytes(next, frame.BlankBytes, next+frame.BlankBytes))) > 0
 }
 
 // startHealer hands what the recovery has found over to the running store. end is the end of the log.
 func (s *Store) startHealer(ld *loaded, end int64) {
-	c := s.log.coverage
-	c.wanted.Clear()
+	c := s.log.Coverage
+	c.Wanted.Clear()
 	if ld.state != nil && ld.state.Bare != nil {
-		c.bare.Store(max(c.bare.Load(), *ld.state.Bare))
+		c.Bare.Store(max(c.Bare.Load(), *ld.state.Bare))
 	} else {
-		c.bare.Store(end)
+		c.Bare.Store(end)
 	}
 
 	if len(s.files.Files()) > 0 {
@@ -338,8 +339,8 @@ func (s *Store) restoreManifest(failed error) (*layout.StoreManifest, error) {
 
 // condemn makes the present bytes of the record at pos count as corrupt, although they pass its checks.
 func (s *Store) condemn(pos int64) {
-	if f, err := s.log.fileCopy().frameAt(pos, s.files.Next()); err == nil {
-		s.log.coverage.want(pos, verdict{sum: disk.Sum(f.b)})
+	if f, err := s.log.fileCopy().FrameAt(pos, s.files.Next()); err == nil {
+		s.log.Coverage.Want(pos, frame.Verdict{Sum: disk.Sum(f.B)})
 	}
 }
 
@@ -356,7 +357,7 @@ func hasUnits(o *Options) bool {
 		if err != nil || statErr != nil || info.Size() != o.SegmentBytes {
 			continue
 		}
-		head, _ := ReadSegments(*o, start, headBytes)
+		head, _ := ReadSegments(*o, start, frame.HeadBytes)
 		if n, err := units.Unit(head, start); n > 0 && err == nil {
 			return true
 		}

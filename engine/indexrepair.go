@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"rmq/engine/internal/frame"
 	"rmq/internal/run"
 )
 
@@ -135,7 +136,7 @@ func (x *indexService) dropCorrupt() (*indexRebuild, error) {
 
 // indexFeed is what a rebuild needs of the dispatcher.
 type indexFeed struct {
-	Log        sourceLog
+	Log        frame.Log
 	Turn       sync.Locker // keeps the dispatcher and truncations out
 	Dispatched func() int64
 }
@@ -160,8 +161,8 @@ func (x *indexService) runIndexRebuilds(ctx context.Context, feed indexFeed, reb
 			var err error
 			done, err = x.rebuildIndexStep(ctx, feed, c, rebuildStep+2*max(0, now-seen))
 			seen = now
-			if errors.Is(err, errCorruptFrame) {
-				_, err = c.repair()
+			if errors.Is(err, frame.ErrCorruptFrame) {
+				_, err = c.Repair()
 			}
 			if err != nil && ctx.Err() == nil {
 				if logged.Due("") {
@@ -177,7 +178,7 @@ func (x *indexService) runIndexRebuilds(ctx context.Context, feed indexFeed, reb
 
 // rebuildIndexStep indexes about so many bytes of the log, and reports whether the index has reached the dispatcher. It
 // has the dispatcher's turn, which also keeps truncations out.
-func (x *indexService) rebuildIndexStep(ctx context.Context, feed indexFeed, c *logCursor, bytes int64) (done bool, err error) {
+func (x *indexService) rebuildIndexStep(ctx context.Context, feed indexFeed, c *frame.Cursor, bytes int64) (done bool, err error) {
 	feed.Turn.Lock()
 	defer feed.Turn.Unlock()
 	r, err := x.dropCorrupt()
@@ -186,14 +187,14 @@ func (x *indexService) rebuildIndexStep(ctx context.Context, feed indexFeed, c *
 	}
 
 	end := feed.Dispatched()
-	c.pos = max(r.from, c.first())
-	c.forget()
-	for stop := min(end, c.pos+bytes); c.pos < stop; r.from = c.pos {
-		_, rec, err := c.next(stop)
+	c.Pos = max(r.from, c.First())
+	c.Forget()
+	for stop := min(end, c.Pos+bytes); c.Pos < stop; r.from = c.Pos {
+		_, rec, err := c.Next(stop)
 		switch {
-		case errors.Is(err, errCorruptFrame) && c.staysCorrupt():
-			err = c.skip(ctx, end)
-		case errors.Is(err, ErrOffsetTooSmall) && c.pos < c.min():
+		case errors.Is(err, frame.ErrCorruptFrame) && c.StaysCorrupt():
+			err = c.Skip(ctx, end)
+		case errors.Is(err, ErrOffsetTooSmall) && c.Pos < c.Min():
 			return false, nil // retention has overtaken the rebuild
 		case rec != nil:
 			err = x.putAgain(rec)
@@ -205,7 +206,7 @@ func (x *indexService) rebuildIndexStep(ctx context.Context, feed indexFeed, c *
 
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	done = c.pos >= end && r.corrupt == nil
+	done = c.Pos >= end && r.corrupt == nil
 	if done {
 		x.endRebuild()
 	}

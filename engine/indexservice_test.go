@@ -620,7 +620,7 @@ func TestIndexHoleIsFilled(t *testing.T) {
 				if c.to > 0 {
 					require.NoError(t, s.index.truncate(ctx, c.from))
 					reader := s.log.reader()
-					_, err := reader.walk(min(c.to, s.Max()), s.Max(), true, func(_ int64, r *message.Record) bool {
+					_, err := reader.Walk(min(c.to, s.Max()), s.Max(), true, func(_ int64, r *message.Record) bool {
 						require.NoError(t, putRecord(s.index, r))
 						return true
 					})

@@ -239,7 +239,7 @@ func (k *keeper) saveState(clean bool) error {
 	st.CheckpointSum = k.sum
 	st.NextSum = k.next
 	st.BootID = k.boot
-	st.Bare = new(l.coverage.bare.Load())
+	st.Bare = new(l.Coverage.Bare.Load())
 	st.Logics = new(k.page.Logics)
 	st.Format = k.s.o.Format
 	st.SegmentBytes = k.s.o.SegmentBytes

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 )
@@ -33,9 +34,9 @@ func droppedPath(o *Options) string {
 func (s *Store) offerDropped(from, to int64) error {
 	to = min(to, from+maxMergeBytes)
 	file := s.log.fileCopy()
-	b := disk.TrimZeros(file.bytes(from, int(to-from), to))
+	b := disk.TrimZeros(file.Bytes(from, int(to-from), to))
 	if len(b) == 0 {
-		return file.err
+		return file.Err
 	}
 	head := binary.BigEndian.AppendUint64(nil, uint64(from))
 	return vfs.ReplaceFile(s.o.FS, droppedPath(&s.o), append(head, b...))
@@ -62,7 +63,7 @@ func overlayDropped(o *Options, pos int64, b []byte) error {
 	if err != nil || from < 0 || from >= pos+int64(len(b)) || from+int64(len(dropped)) <= pos {
 		return err
 	}
-	head, err := readSegments(o, from, blankBytes)
+	head, err := readSegments(o, from, frame.BlankBytes)
 	if err == nil && len(disk.TrimZeros(head)) == 0 {
 		copy(b[max(from-pos, 0):], dropped[max(pos-from, 0):])
 	}
@@ -89,28 +90,28 @@ func (s *Store) withdrawDropped(ctx context.Context) error {
 // It returns errNoCopy if the unit is to be truncated instead.
 func (r *repair) salvageEnd() error {
 	l := r.s.log
-	if l.units == nil {
+	if l.Units == nil {
 		return errNoCopy
 	}
-	head := bytes.Clone(r.file.bytes(r.from, headBytes, r.from+headBytes))
-	n, err := l.units.Unit(head, r.from)
+	head := bytes.Clone(r.file.Bytes(r.from, frame.HeadBytes, r.from+frame.HeadBytes))
+	n, err := l.Units.Unit(head, r.from)
 	end := r.from + int64(n)
-	if err != nil || n == 0 || n > maxMergeBytes || end > min(r.limit, l.segmentEnd(r.from)) {
+	if err != nil || n == 0 || n > maxMergeBytes || end > min(r.limit, l.SegmentEnd(r.from)) {
 		return errNoCopy
 	}
 
 	// A replica with a sound frame from here on has gone on without this one, or is going to supply it.
 	answered := false
 	for _, src := range r.sources[ownSources:] {
-		if _, goesOn := src.nextSound(r.from, max(end, r.to)+1, r.limit); goesOn {
+		if _, goesOn := src.NextSound(r.from, max(end, r.to)+1, r.limit); goesOn {
 			return errNoCopy
 		}
 		answered = answered || src.hasLog
-		if bytes.HasPrefix(src.bytes(r.from, identityBytes, end), head[:min(len(head), identityBytes)]) {
+		if bytes.HasPrefix(src.Bytes(r.from, identityBytes, end), head[:min(len(head), identityBytes)]) {
 			src.shared = max(src.shared, end)
 		}
 	}
-	hasRecords := func(b []byte) bool { return r.s.log.countSound(b, r.from) > 0 }
+	hasRecords := func(b []byte) bool { return r.s.log.CountSound(b, r.from) > 0 }
 	if !answered || !slices.ContainsFunc(r.copies(r.from, n, false), hasRecords) {
 		return errNoCopy
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/engine/mappedfile"
 	"rmq/internal/run"
 )
@@ -202,7 +203,7 @@ func (l *CommitLog) writePiece(c *chunk, pos, end int64, last bool) error {
 		panic(fmt.Sprintf("BUG: no segment holds offset %d", pos))
 	}
 
-	pageEnd := (end + blankBytes + disk.PageBytes - 1) / disk.PageBytes * disk.PageBytes
+	pageEnd := (end + frame.BlankBytes + disk.PageBytes - 1) / disk.PageBytes * disk.PageBytes
 	pad := min(pageEnd, m.End())
 	whole := max(end/disk.PageBytes*disk.PageBytes, pos)
 	scratch := l.scratch[:pad-whole]

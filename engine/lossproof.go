@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/internal/evidence"
 	"rmq/internal/vfs"
 	"rmq/message"
@@ -70,7 +71,7 @@ func (r *repair) survey(pos int64) (loss, error) {
 			}
 		}
 		r.narrow(&lost, pos)
-		r.unreadable = cmp.Or(r.unreadable, r.file.unreadable(pos, lost.to))
+		r.unreadable = cmp.Or(r.unreadable, r.file.Unreadable(pos, lost.to))
 		r.ownUnknown = cmp.Or(r.ownUnknown, r.ownDoubt(pos))
 		unknown = cmp.Or(unknown, r.waitsFor(pos, lost.to), r.ownUnknown)
 	}
@@ -79,24 +80,24 @@ func (r *repair) survey(pos int64) (loss, error) {
 
 // everyCopy returns this node's file and all sources.
 func (r *repair) everyCopy() []*donor {
-	return append([]*donor{{scanner: r.file, shared: r.limit}}, r.sources...)
+	return append([]*donor{{Scanner: r.file, shared: r.limit}}, r.sources...)
 }
 
 // readAgain drops all bytes that were read from the copies.
 func (r *repair) readAgain() {
 	for _, src := range r.everyCopy() {
-		src.forget()
-		src.sawData = false
+		src.Forget()
+		src.SawData = false
 	}
 }
 
 // narrow ends a loss that begins at pos at the next frame that any copy has.
 func (r *repair) narrow(lost *loss, pos int64) {
-	from := max(r.file.afterCorrupt(pos, r.limit), pos+r.s.log.minFrameBytes())
+	from := max(r.file.AfterCorrupt(pos, r.limit), pos+r.s.log.MinFrameBytes())
 	for _, src := range r.everyCopy() {
-		if at, ok := src.nextSound(from, min(lost.to+1, src.shared), r.limit); ok {
-			f, _ := src.frameAt(at, r.limit) // nextSound has seen it
-			*lost = loss{at, bytes.Clone(f.b)}
+		if at, ok := src.NextSound(from, min(lost.to+1, src.shared), r.limit); ok {
+			f, _ := src.FrameAt(at, r.limit) // nextSound has seen it
+			*lost = loss{at, bytes.Clone(f.B)}
 		}
 	}
 }
@@ -105,8 +106,8 @@ func (r *repair) narrow(lost *loss, pos int64) {
 func (r *repair) ownDoubt(pos int64) error {
 	works := r.works(r.file, pos)
 	switch {
-	case r.file.err != nil:
-		return r.file.err
+	case r.file.Err != nil:
+		return r.file.Err
 	case r.giveUp:
 	case r.unreadable != nil:
 		// A bad sector keeps the sound copies of its neighbours from being written, so a node with replicas gives it up.
@@ -129,17 +130,17 @@ func (r *repair) waitsFor(from, to int64) error {
 		away = r.s.o.Unreachable(from)
 	}
 	for _, src := range r.sources[ownSources:] {
-		works := src.archive || r.works(src.scanner, from)
+		works := src.archive || r.works(src.Scanner, from)
 		switch bad := src.cannotRead(from, to); {
-		case src.err != nil:
-			away = src.err
+		case src.Err != nil:
+			away = src.Err
 		case len(src.badPages) > 0 && !works:
-			away = fmt.Errorf("%s: %w", src.name, src.badPage)
+			away = fmt.Errorf("%s: %w", src.Name, src.BadPage)
 		case r.lasted:
 		case bad:
-			doubted = fmt.Errorf("%s: %w, and %w", src.name, src.badPage, errDoubt)
+			doubted = fmt.Errorf("%s: %w, and %w", src.Name, src.BadPage, errDoubt)
 		case src.hasLog && !works:
-			doubted = fmt.Errorf("%s reads only zeros, and %w", src.name, errDoubt)
+			doubted = fmt.Errorf("%s reads only zeros, and %w", src.Name, errDoubt)
 		}
 	}
 	if err := cmp.Or(away, doubted); err != nil {
@@ -149,8 +150,8 @@ func (r *repair) waitsFor(from, to int64) error {
 }
 
 // works reports whether a copy returns data before pos or after the hole.
-func (r *repair) works(c *scanner, pos int64) bool {
-	return c.showsData(r.s.first(), pos) || c.showsData(r.to, r.to)
+func (r *repair) works(c *frame.Scanner, pos int64) bool {
+	return c.ShowsData(r.s.first(), pos) || c.ShowsData(r.to, r.to)
 }
 
 // steadyCopies is [Hole.Copies]. A filler drops the records that the result lacks, so it needs the proof of a loss too.
@@ -162,7 +163,7 @@ func (r *repair) steadyCopies(pos int64, n int) ([][]byte, error) {
 			return nil, fmt.Errorf("%w: %w", ErrRepairing, disk.ErrUnsteady)
 		}
 	}
-	r.unreadable = cmp.Or(r.unreadable, r.file.unreadable(pos, pos+int64(n)))
+	r.unreadable = cmp.Or(r.unreadable, r.file.Unreadable(pos, pos+int64(n)))
 	return all, cmp.Or(r.waitsFor(pos, pos+int64(n)), r.ownDoubt(pos))
 }
 
@@ -171,20 +172,20 @@ func (s *Store) recordOutcome(slot queueSlot, pos int64) evidence.Outcome {
 	file := s.log.fileCopy()
 	limit := s.log.written.Load()
 	outcome := evidence.Gone
-	for at := file.frameBefore(pos, s.first(), limit); at <= pos; {
-		f, err := file.frameAt(at, limit)
+	for at := file.FrameBefore(pos, s.first(), limit); at <= pos; {
+		f, err := file.FrameAt(at, limit)
 		switch {
 		case errors.Is(err, message.ErrShort), errors.Is(err, ErrOffsetTooSmall):
 			return evidence.Gone // pos is outside the log
 		case err != nil:
 			return evidence.Unknown
 		}
-		s.log.eachRecord(f.b, at, func(_ []byte, rec *message.Record) {
+		s.log.EachRecord(f.B, at, func(_ []byte, rec *message.Record) {
 			if rec.PhysicalOffset == pos && !rec.IsFiller() && slot.check(rec) == nil && pos+int64(rec.Size) <= s.Visible() {
 				outcome = evidence.Here
 			}
 		})
-		at = f.end
+		at = f.End
 	}
 	return outcome
 }

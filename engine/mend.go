@@ -64,7 +64,7 @@ func (s *Store) overwrite(pos int64, b []byte, cuts int64) error {
 	l := s.log
 	l.syncing.Lock()
 	defer l.syncing.Unlock()
-	if l.cuts.Load() != cuts {
+	if l.Cuts.Load() != cuts {
 		return errTruncated
 	}
 	m := s.files.Acquire(pos)

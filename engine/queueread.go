@@ -193,7 +193,7 @@ func (s *Store) scanEntries(r *ReadResult, q *ConsumeQueue, query *ReadQuery, sc
 		}
 
 		// Load the count before the entries, so that takeEntries notices any truncation that makes them stale.
-		scan.cuts = s.log.cuts.Load()
+		scan.cuts = s.log.Cuts.Load()
 		from := r.NextOffset
 		n, trusted, err := q.readStored(from, entries[:min(len(entries), scan.left)])
 		if errors.Is(err, ErrOffsetTooSmall) {
@@ -244,7 +244,7 @@ func (s *Store) takeEntries(
 		slot := q.slot(r.NextOffset)
 		pastEnd := e.Offset+int64(e.Size) > end && !e.IsFiller()
 		// An entry that points past the end of the log is damage, unless the log was cut since the entry was read.
-		if !e.Valid() || pastEnd && scan.cuts == s.log.cuts.Load() {
+		if !e.Valid() || pastEnd && scan.cuts == s.log.Cuts.Load() {
 			return true, q.damaged(slot.offset, fmt.Errorf("no record has %d bytes at %d", e.Size, e.Offset))
 		}
 

@@ -10,6 +10,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -31,7 +32,7 @@ type queueRebuild struct {
 	was  journalRow // the queue at the start
 	cuts int32
 
-	log     *logCursor
+	log     *frame.Cursor
 	after   int64       // the records of the entries so far end here
 	expired bool        // retention may have taken the records that come next
 	ahead   *queueClaim // the record of the queue that the scan has found last
@@ -145,15 +146,15 @@ func (b *queueRebuild) begin(target queueBlock) int64 {
 		from = before.from
 	}
 	b.continueAt(max(pos, 0))
-	b.expired = b.after < b.log.min()
-	b.log.pos = max(b.after, b.log.first())
+	b.expired = b.after < b.log.Min()
+	b.log.Pos = max(b.after, b.log.First())
 	return from
 }
 
 // continueAt sets the position from which the next scan starts.
 func (b *queueRebuild) continueAt(pos int64) {
 	b.after = pos
-	b.log.pos = pos
+	b.log.Pos = pos
 	b.expired = false
 	b.ahead = nil
 	b.hole = unknownPos
@@ -196,7 +197,7 @@ func (b *queueRebuild) entry(ctx context.Context, offset int64, old format.CQEnt
 		e, err = b.q.slot(offset).entryInLog(old)
 	}
 	if err == nil {
-		b.log.bytesRead += int(e.Size)
+		b.log.BytesRead += int(e.Size)
 	} else {
 		if err := b.scanTo(ctx, offset); err != nil {
 			return e, err
@@ -217,9 +218,9 @@ func (b *queueRebuild) scanTo(ctx context.Context, offset int64) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		pos, r, err := b.log.next(b.was.end)
+		pos, r, err := b.log.Next(b.was.end)
 		switch {
-		case errors.Is(err, errCorruptFrame):
+		case errors.Is(err, frame.ErrCorruptFrame):
 			err = b.repairOrSkip(ctx)
 		case errors.Is(err, ErrOffsetTooSmall):
 			err = nil
@@ -245,9 +246,9 @@ func (b *queueRebuild) scanTo(ctx context.Context, offset int64) error {
 // repairOrSkip handles corruption of the log. Even without a repair the scan goes on: the corrupt record is probably
 // of another queue.
 func (b *queueRebuild) repairOrSkip(ctx context.Context) error {
-	why := errCorruptFrame
+	why := frame.ErrCorruptFrame
 	if !b.locked {
-		again, err := b.log.repair()
+		again, err := b.log.Repair()
 		if again {
 			return nil
 		}
@@ -258,20 +259,20 @@ func (b *queueRebuild) repairOrSkip(ctx context.Context) error {
 	if !errors.Is(b.passed, ErrRepairing) {
 		b.passed = why
 	}
-	b.noteHole(b.log.pos)
-	return b.log.skip(ctx, b.was.end)
+	b.noteHole(b.log.Pos)
+	return b.log.Skip(ctx, b.was.end)
 }
 
 // skipMissing handles a position without a segment: one before the log, or after the end that a power cut has left.
 func (b *queueRebuild) skipMissing() {
-	if low := b.log.min(); b.log.pos < low {
-		b.log.pos = low
+	if low := b.log.Min(); b.log.Pos < low {
+		b.log.Pos = low
 		b.expired = true
 		return
 	}
-	b.noteHole(b.log.pos)
-	b.passed = errCorruptFrame
-	b.log.pos = b.log.segmentEnd()
+	b.noteHole(b.log.Pos)
+	b.passed = frame.ErrCorruptFrame
+	b.log.Pos = b.log.SegmentEnd()
 }
 
 func (b *queueRebuild) noteHole(pos int64) {
@@ -287,7 +288,7 @@ func (b *queueRebuild) withoutRecord(old format.CQEntry) (format.CQEntry, error)
 		return old, b.passed
 	}
 	b.unsure = b.unsure || b.passed != nil
-	low := b.log.min()
+	low := b.log.Min()
 	inOrder := old.Valid() && old.Offset >= b.after && old.Offset <= b.ahead.entry.Offset-int64(old.Size)
 	hasHole := b.hole != unknownPos
 	switch {
@@ -308,7 +309,7 @@ func (b *queueRebuild) withoutRecord(old format.CQEntry) (format.CQEntry, error)
 // mustNotGuess reports whether the record may be in a part of the log that the disk cannot read for now. Readers would
 // skip an entry that is made up, and expiry would remove it.
 func (b *queueRebuild) mustNotGuess() bool {
-	return b.passed != nil && b.log.mend != nil && (!b.locked || !b.q.t.o.Log.Scan().showsData(b.log.first(), b.hole))
+	return b.passed != nil && b.log.Mend != nil && (!b.locked || !b.q.t.o.Log.Scan().ShowsData(b.log.First(), b.hole))
 }
 
 // save writes the entries of a block if the file has others, and records their checksum. It returns false if the queue

@@ -142,7 +142,7 @@ func (sc queueScrub) rebuild(
 	if b.to > 0 {
 		sc.Repaired++
 	}
-	return b.to > 0, errors.Join(err, b.unsaved, sc.Paced(b.log.bytesRead))
+	return b.to > 0, errors.Join(err, b.unsaved, sc.Paced(b.log.BytesRead))
 }
 
 // clearEnd removes the bytes after the last entry in the files of q, which Apache would take for more entries.

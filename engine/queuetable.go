@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
@@ -25,7 +26,7 @@ type queueTableOptions struct {
 	FileBytes  int64  // a multiple of 20
 	Logger     *slog.Logger
 	TopicDirs  *layout.TopicDirs
-	Log        sourceLog    // from which corrupt entries are rebuilt; nil: they are errors
+	Log        frame.Log    // from which corrupt entries are rebuilt; nil: they are errors
 	Dispatched func() int64 // the queues have the log up to there; may be nil
 	Plain      bool         // Apache's broker may have written the log
 	Delays     message.DelayLevels

@@ -281,8 +281,8 @@ func (l *CommitLog) dropAfter(pos int64) []ackBatch {
 // The caller holds mu.
 func (l *CommitLog) forgetChunks() {
 	l.chunks.clear()
-	l.coverage.wanted.Clear()
-	l.cuts.Add(1)
+	l.Coverage.Wanted.Clear()
+	l.Cuts.Add(1)
 	l.cur = nil
 }
 
@@ -502,9 +502,9 @@ func (s *Store) NewVerifier(ctx context.Context) (*Verifier, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := s.log.verifier(pos)
+	v := s.log.NewVerifier(pos)
 	file := s.log.fileCopy()
-	return v, errors.Join(v.Feed(file.bytes(pos, int(s.Written()-pos), s.Written())), file.err)
+	return v, errors.Join(v.Feed(file.Bytes(pos, int(s.Written()-pos), s.Written())), file.Err)
 }
 
 // WholeEnd verifies the records that are not dispatched yet, and returns the end of the last whole one. The stream of
@@ -518,7 +518,7 @@ func (s *Store) WholeEnd(ctx context.Context) (int64, error) {
 	end, err := s.walkSound(ctx, r, s.Dispatched(), s.Written(), visit)
 	switch {
 	case err == nil || errors.Is(err, message.ErrShort):
-		return r.unit.whole(end), nil
+		return r.Unit.Whole(end), nil
 	case errors.Is(err, ErrRepairing) || IsDamage(err):
 		return end, err
 	}

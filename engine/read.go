@@ -11,6 +11,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/engine/internal/logmap"
 	"rmq/engine/mappedfile"
 	"rmq/message"
@@ -252,7 +253,7 @@ func (s *Store) addRepaired(r *ReadResult, at queueSlot, e format.CQEntry, from 
 func (s *Store) addDoubted(r *ReadResult, at queueSlot, e format.CQEntry, from source) error {
 	if e.Size > readBufferBytes {
 		// A flipped bit must not cost a buffer of a gigabyte.
-		var head [blankBytes]byte
+		var head [frame.BlankBytes]byte
 		if err := s.readInto(e.Offset, head[:]); err != nil || message.RecordSize(head[:]) != int(e.Size) {
 			return cmp.Or(err, errNotInLog)
 		}
@@ -376,7 +377,7 @@ func (s *Store) Lookup(pos int64) (*ReadResult, error) {
 	if pos < s.Min() {
 		return r, ErrOffsetTooSmall
 	}
-	if visible := s.log.visible.Load(); pos+blankBytes > visible {
+	if visible := s.log.visible.Load(); pos+frame.BlankBytes > visible {
 		return r, ErrOffsetTooLarge
 	}
 
@@ -398,7 +399,7 @@ func (s *Store) Lookup(pos int64) (*ReadResult, error) {
 
 // addAt adds the record at pos to an empty result. It also returns the number of bytes that it has read there.
 func (s *Store) addAt(r *ReadResult, pos int64) (int, error) {
-	var head [blankBytes]byte
+	var head [frame.BlankBytes]byte
 	if err := s.readInto(pos, head[:]); err != nil {
 		return len(head), err
 	}
@@ -569,7 +570,7 @@ func (s *Store) StoreTime(topic string, queueID int32, offset int64) (int64, err
 // bad sectors.
 func (s *Store) Scan(ctx context.Context, pos int64, f func(pos int64, rec *message.Record) bool) (int64, error) {
 	reader := s.log.reader()
-	reader.inUnit = true
+	reader.InUnit = true
 	defer reader.close()
 	visit := func(at int64, r *message.Record) bool {
 		return ctx.Err() == nil && f(at, r)

@@ -71,7 +71,7 @@ func (s *Store) loadRecords(r *ReadResult, q *ConsumeQueue, query *ReadQuery, en
 
 	if end, dense := denseUntil(q, r.NextOffset, now, n); dense {
 		last := now[len(now)-1]
-		s.loadSpans(&r.loan, now, logmap.Ahead(nextRoom[:0], last.End, min(end, s.log.segmentEnd(last.Pos))))
+		s.loadSpans(&r.loan, now, logmap.Ahead(nextRoom[:0], last.End, min(end, s.log.SegmentEnd(last.Pos))))
 		return n
 	}
 	var following [entriesAtOnce]format.CQEntry
@@ -226,8 +226,8 @@ func (s *Store) mapRaw(pos int64, limit int, upto Upto, verify bool) *RawResult 
 		r.Bytes = b[pos-span.Pos:][:n]
 		if verify {
 			c := s.log.fileCopy()
-			c.borrow(span.Pos, b)
-			_, err = c.verify(c.frameBefore(pos, s.first(), written), pos+n, written)
+			c.Borrow(span.Pos, b)
+			_, err = c.Verify(c.FrameBefore(pos, s.first(), written), pos+n, written)
 		}
 	})
 	if !read || err != nil {

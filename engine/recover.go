@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/engine/mappedfile"
 	"rmq/internal/vfs"
@@ -512,7 +513,7 @@ func (s *Store) indexHole(
 			}
 			return hole < 0 && ctx.Err() == nil
 		}
-		_, err = reader.walk(max(before, low), end, false, findKeys)
+		_, err = reader.Walk(max(before, low), end, false, findKeys)
 		switch {
 		case ctx.Err() != nil:
 			return -1, context.Cause(ctx)
@@ -594,9 +595,9 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	confirmed := s.confirmed(ld, pos)
 	high := files[len(files)-1].End()
 	reader := s.log.reader()
-	reader.turn = s.disp.applyBatch
+	reader.Turn = s.disp.applyBatch
 	defer reader.close()
-	s.disp.replay = newReplay(s.log.units != nil, ld.state != nil || pos <= files[0].Start())
+	s.disp.replay = newReplay(s.log.Units != nil, ld.state != nil || pos <= files[0].Start())
 	defer func() {
 		s.disp.replay = nil
 	}()
@@ -607,12 +608,12 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	covered := ld.state != nil && ld.state.Bare != nil && *ld.state.Bare < pos // the record before has a checksum
 	visit := func(at int64, r *message.Record) bool {
 		has := r.HasChecksum()
-		if s.log.units == nil && covered && !has && s.lostChecksum(s.log.fileCopy(), at, r) {
-			tornErr = errChecksumGone
+		if s.log.Units == nil && covered && !has && s.lostChecksum(s.log.fileCopy(), at, r) {
+			tornErr = frame.ErrChecksumGone
 			return false
 		}
 		covered = has
-		if s.log.units == nil && !has && Torn(r) {
+		if s.log.Units == nil && !has && Torn(r) {
 			var whole bool
 			whole, tornErr = s.writtenWhole(ld, at, r, high)
 			if tornErr == nil && !whole {
@@ -628,7 +629,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 		}
 
 		// Records of one unit become visible together. Once one is hidden, all that follow it are.
-		whole := max(at+int64(r.Size), reader.unit.end)
+		whole := max(at+int64(r.Size), reader.Unit.End)
 		if whole <= confirmed {
 			s.disp.add(at, r)
 			found.known = whole
@@ -640,13 +641,13 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	var end int64
 	var reason, healErr error
 	for from, healed := pos, int64(-1); ; from, healed = end, end {
-		end, reason = reader.walk(from, high, true, visit)
-		end = reader.unit.whole(end)
+		end, reason = reader.Walk(from, high, true, visit)
+		end = reader.Unit.Whole(end)
 		s.disp.applyBatch()
 		if s.disp.err != nil || ctx.Err() != nil {
 			break
 		}
-		if errors.Is(tornErr, ErrTorn) || errors.Is(tornErr, errChecksumGone) {
+		if errors.Is(tornErr, ErrTorn) || errors.Is(tornErr, frame.ErrChecksumGone) {
 			s.condemn(end)
 		}
 		goOn := false
@@ -654,7 +655,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 			break
 		}
 		tornErr = nil
-		reader.forget()
+		reader.Forget()
 	}
 	if s.disp.err == nil {
 		s.disp.err = s.disp.replay.finish()
@@ -707,7 +708,7 @@ func (s *Store) writtenWhole(ld *loaded, pos int64, r *message.Record, high int6
 		followed = true
 		return false
 	}
-	end, err := ahead.walk(next, high, true, stopAtFirst)
+	end, err := ahead.Walk(next, high, true, stopAtFirst)
 	if errors.As(err, new(*FileError)) {
 		return false, err
 	}

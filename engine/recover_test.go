@@ -250,7 +250,7 @@ func TestAlienRecordUnderReaders(t *testing.T) {
 	r.Release()
 	var damage *CorruptionError
 	require.ErrorAs(t, err, &damage)
-	require.ErrorIs(t, err, errWrongPosition)
+	require.ErrorContains(t, err, "position of another place")
 	r, err = s.Get("T", 0, 0, 2, 1<<20)
 	require.ErrorAs(t, err, &damage)
 	require.Equal(t, 1, r.Count(), "what stands before the damage is served")

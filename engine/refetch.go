@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"rmq/engine/internal/frame"
 	"rmq/internal/run"
 	"rmq/message"
 )
@@ -76,7 +77,7 @@ func (h *healer) refetch(ctx context.Context, from int64) (int64, error) {
 		return from, err
 	}
 	defer h.endTurn()
-	r := &refetch{repair: repair{s: s, from: from, cuts: l.cuts.Load(), limit: s.Dispatched(), file: s.log.fileCopy()}}
+	r := &refetch{repair: repair{s: s, from: from, cuts: l.Cuts.Load(), limit: s.Dispatched(), file: s.log.fileCopy()}}
 	if !r.measure() || !s.o.heals() || len(s.o.replicas()) == 0 && from >= s.archiveEnd() {
 		return r.to, nil
 	}
@@ -113,18 +114,18 @@ type refetch struct {
 func (r *refetch) measure() (found bool) {
 	l := r.s.log
 	for r.to = r.from; r.to < r.limit; {
-		f, err := r.file.frameAt(r.to, r.limit)
-		if err != nil && l.units != nil {
+		f, err := r.file.FrameAt(r.to, r.limit)
+		if err != nil && l.Units != nil {
 			return false // only a whole run is replaced
 		}
-		if err != nil || !f.blank && !l.isFilled(f.b, r.to) {
+		if err != nil || !f.Blank && !l.IsFilled(f.B, r.to) {
 			break
 		}
-		found = found || !f.blank || l.units == nil && r.file.blankMayHide(r.to, r.limit)
-		r.to = f.end
+		found = found || !f.Blank || l.Units == nil && r.file.BlankMayHide(r.to, r.limit)
+		r.to = f.End
 	}
-	if found && l.units != nil {
-		return !l.isFilled(r.frameEndingAt(r.from), r.from)
+	if found && l.Units != nil {
+		return !l.IsFilled(r.frameEndingAt(r.from), r.from)
 	}
 	return found
 }
@@ -132,12 +133,12 @@ func (r *refetch) measure() (found bool) {
 // restore writes the originals over the run. An interruption leaves corruption, which is repaired like any other.
 func (r *refetch) restore(ctx context.Context) error {
 	// The bounds and numbers of filled units may be made up, so they fit only each other.
-	for at := r.from; r.s.log.units != nil && at < r.to; {
+	for at := r.from; r.s.log.Units != nil && at < r.to; {
 		f, ok := r.original(at)
 		if !ok {
 			return nil
 		}
-		at = f.end
+		at = f.End
 	}
 
 	done := r.from // the run is rewritten up to here
@@ -155,7 +156,7 @@ func (r *refetch) restore(ctx context.Context) error {
 		if err := r.put(ctx, f, at); err != nil {
 			return err
 		}
-		at, done = f.end, f.end
+		at, done = f.End, f.End
 	}
 	if done == r.from {
 		return nil
@@ -164,24 +165,24 @@ func (r *refetch) restore(ctx context.Context) error {
 }
 
 // put adds the original frame at pos to the pending bytes. Its queue entries come first: they are harmless without it.
-func (r *refetch) put(ctx context.Context, f soundFrame, pos int64) (err error) {
+func (r *refetch) put(ctx context.Context, f frame.Sound, pos int64) (err error) {
 	l := r.s.log
-	l.eachRecord(f.b, pos, func(_ []byte, rec *message.Record) {
+	l.EachRecord(f.B, pos, func(_ []byte, rec *message.Record) {
 		err = cmp.Or(err, r.s.queues.restoreEntry(ctx, rec))
 	})
 	if err != nil {
 		return err
 	}
-	r.pending = append(r.pending, f.b...)
-	r.restored += int64(len(f.b))
-	return r.flush(pos+int64(len(f.b)), f.blank || f.end == l.segmentEnd(pos))
+	r.pending = append(r.pending, f.B...)
+	r.restored += int64(len(f.B))
+	return r.flush(pos+int64(len(f.B)), f.Blank || f.End == l.SegmentEnd(pos))
 }
 
 // fillGap writes the pending bytes, which end at from, and new fillers from there up to to.
 func (r *refetch) fillGap(from, to int64) error {
 	l := r.s.log
 	filler, can := l.o.Framing.(Filler)
-	if from < to && (!can || l.units != nil) {
+	if from < to && (!can || l.Units != nil) {
 		r.restored = 0
 		return ErrRepairing // a replica has gone away meanwhile
 	}
@@ -192,34 +193,34 @@ func (r *refetch) fillGap(from, to int64) error {
 }
 
 // original returns the frame that was lost at pos, if a replica has it and its records can get their offsets back.
-func (r *refetch) original(pos int64) (soundFrame, bool) {
+func (r *refetch) original(pos int64) (frame.Sound, bool) {
 	l := r.s.log
 	for _, src := range r.sources[ownSources:] {
-		f, err := src.frameAt(pos, r.limit)
-		if err != nil || f.end > min(src.shared, r.to) || f.blank && l.units == nil || l.isFilled(f.b, pos) {
+		f, err := src.FrameAt(pos, r.limit)
+		if err != nil || f.End > min(src.shared, r.to) || f.Blank && l.Units == nil || l.IsFilled(f.B, pos) {
 			continue
 		}
 		before := r.withheld
-		l.eachRecord(f.b, pos, func(_ []byte, rec *message.Record) {
+		l.EachRecord(f.B, pos, func(_ []byte, rec *message.Record) {
 			if _, _, err := r.s.queues.slotOf(rec); err != nil {
 				r.withheld++
 			}
 		})
-		r.source = src.name
+		r.source = src.Name
 		return f, r.withheld == before
 	}
-	return soundFrame{}, false
+	return frame.Sound{}, false
 }
 
 // nextCandidate returns the first position after pos at which any replica has a sound frame, or r.to.
 func (r *refetch) nextCandidate(pos int64) int64 {
 	next := r.to
 	for _, src := range r.sources[ownSources:] {
-		from := src.afterCorrupt(pos, r.limit)
-		if f, err := src.frameAt(pos, r.limit); err == nil {
-			from = f.end
+		from := src.AfterCorrupt(pos, r.limit)
+		if f, err := src.FrameAt(pos, r.limit); err == nil {
+			from = f.End
 		}
-		if at, ok := src.nextSound(from, min(next, src.shared), r.limit); ok {
+		if at, ok := src.NextSound(from, min(next, src.shared), r.limit); ok {
 			next = at
 		}
 	}

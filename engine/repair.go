@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/internal/evidence"
 	"rmq/message"
@@ -34,7 +35,7 @@ type repair struct {
 	lasted       bool // bad pages and zeros have lasted for evidence.Patience
 	filesMissing bool // this node's zeros are those of segments that the start has created
 
-	file    *scanner
+	file    *frame.Scanner
 	sources []*donor
 	pending []byte // sound frames that are not written yet
 	reached int64  // the hole is closed up to here
@@ -42,7 +43,7 @@ type repair struct {
 
 // run closes the hole. Frames that it has found stay repaired after an error.
 func (r *repair) run(ctx context.Context) error {
-	r.unreadable = r.file.unreadable(r.from, r.to)
+	r.unreadable = r.file.Unreadable(r.from, r.to)
 	r.findSources(ctx)
 	var before []byte // the frame before at, if it is known
 	var used string
@@ -94,26 +95,26 @@ func (r *repair) run(ctx context.Context) error {
 		}
 
 		used = name
-		filled = filled || r.s.log.isFilled(f.b, at)
-		r.pending = append(r.pending, f.b...)
-		if !f.blank {
-			before = append(before[:0], f.b...)
+		filled = filled || r.s.log.IsFilled(f.B, at)
+		r.pending = append(r.pending, f.B...)
+		if !f.Blank {
+			before = append(before[:0], f.B...)
 		}
 		// The rest of a blank is not written, so the pending bytes end with its head.
-		if err := r.flush(at+int64(len(f.b)), f.blank || f.end == r.s.log.segmentEnd(at)); err != nil {
+		if err := r.flush(at+int64(len(f.B)), f.Blank || f.End == r.s.log.SegmentEnd(at)); err != nil {
 			return err
 		}
-		at = f.end
+		at = f.End
 	}
 	return errors.Join(finish(), context.Cause(ctx))
 }
 
 // findOriginal returns a sound frame for the position, and the name of the copy that has it. It passes over the blanks
 // and fillers of replicas: they may stand for records that the replica has lost, and that another copy has.
-func (r *repair) findOriginal(pos int64) (soundFrame, string, bool) {
+func (r *repair) findOriginal(pos int64) (frame.Sound, string, bool) {
 	for i, src := range r.sources {
-		if f, ok := r.take(src, pos); ok && (i < ownSources || !f.blank && !r.s.log.isFilled(f.b, pos)) {
-			return f, src.name, true
+		if f, ok := r.take(src, pos); ok && (i < ownSources || !f.Blank && !r.s.log.IsFilled(f.B, pos)) {
+			return f, src.Name, true
 		}
 	}
 	f, ok := r.merge(pos, false)
@@ -124,37 +125,37 @@ func (r *repair) findOriginal(pos int64) (soundFrame, string, bool) {
 }
 
 // findStandIn returns the blank or the filler that a replica has at pos, if outcome allows to take it.
-func (r *repair) findStandIn(pos int64, outcome evidence.Outcome) (soundFrame, string, bool) {
+func (r *repair) findStandIn(pos int64, outcome evidence.Outcome) (frame.Sound, string, bool) {
 	for _, src := range r.sources[ownSources:] {
 		f, ok := r.take(src, pos)
-		if !ok || f.end > r.to {
+		if !ok || f.End > r.to {
 			continue
 		}
-		f.b = bytes.Clone(f.b)
-		if outcome == evidence.Gone || f.blank && r.waitsFor(pos, pos+blankBytes) == nil && !src.blankMayHide(pos, r.limit) {
-			return f, src.name, true
+		f.B = bytes.Clone(f.B)
+		if outcome == evidence.Gone || f.Blank && r.waitsFor(pos, pos+frame.BlankBytes) == nil && !src.BlankMayHide(pos, r.limit) {
+			return f, src.Name, true
 		}
 	}
-	return soundFrame{}, "", false
+	return frame.Sound{}, "", false
 }
 
 // take returns the frame that src has at pos, if it is sound and of our history.
-func (r *repair) take(src *donor, pos int64) (soundFrame, bool) {
+func (r *repair) take(src *donor, pos int64) (frame.Sound, bool) {
 	if r.endIsGone(src, pos) {
-		return soundFrame{}, false
+		return frame.Sound{}, false
 	}
-	f, err := src.frameAt(pos, r.limit)
-	return f, err == nil && (f.end <= src.shared || r.resembles(f, pos))
+	f, err := src.FrameAt(pos, r.limit)
+	return f, err == nil && (f.End <= src.shared || r.resembles(f, pos))
 }
 
 // endIsGone reports whether the record that src has at pos passes its checks only because a bad or wrong page has taken
 // its checksum. During a start nothing else knows that it must have one.
 func (r *repair) endIsGone(src *donor, pos int64) bool {
-	f, err := src.frameAt(pos, r.limit)
-	if err != nil || f.blank || r.s.log.units != nil || src.rec.HasChecksum() {
+	f, err := src.FrameAt(pos, r.limit)
+	if err != nil || f.Blank || r.s.log.Units != nil || src.Rec.HasChecksum() {
 		return false
 	}
-	return Torn(&src.rec) && f.end%disk.PageBytes == 0 || r.s.lostChecksum(src.scanner, pos, &src.rec)
+	return Torn(&src.Rec) && f.End%disk.PageBytes == 0 || r.s.lostChecksum(src.Scanner, pos, &src.Rec)
 }
 
 // identityBytes at the start of a frame have its position, and the time or term of its origin.
@@ -162,19 +163,19 @@ const identityBytes = 64
 
 // resembles reports whether our corrupt bytes at pos can only be those of f. Two frames of different histories differ
 // both in their header and after it.
-func (r *repair) resembles(f soundFrame, pos int64) bool {
+func (r *repair) resembles(f frame.Sound, pos int64) bool {
 	const header = identityBytes
-	own := r.file.bytes(pos, len(f.b), r.limit)
-	if len(own) < len(f.b) {
+	own := r.file.Bytes(pos, len(f.B), r.limit)
+	if len(own) < len(f.B) {
 		return false
 	}
-	own = own[:len(f.b)]
+	own = own[:len(f.B)]
 	if len(own) > header {
-		return bytes.Equal(own[:header], f.b[:header]) || bytes.Equal(own[header:], f.b[header:])
+		return bytes.Equal(own[:header], f.B[:header]) || bytes.Equal(own[header:], f.B[header:])
 	}
 	wrong := 0
 	for i := range own {
-		if own[i] != f.b[i] {
+		if own[i] != f.B[i] {
 			wrong++
 		}
 	}
@@ -183,15 +184,15 @@ func (r *repair) resembles(f soundFrame, pos int64) bool {
 
 // copies returns the n bytes at pos of our file and of each replica with the same history, or with any.
 func (r *repair) copies(pos int64, n int, anyHistory bool) (all [][]byte) {
-	add := func(c *scanner) {
-		if b := c.bytes(pos, n, r.limit); len(b) >= n {
+	add := func(c *frame.Scanner) {
+		if b := c.Bytes(pos, n, r.limit); len(b) >= n {
 			all = append(all, bytes.Clone(b[:n]))
 		}
 	}
 	add(r.file)
 	for _, src := range r.sources[ownSources:] {
 		if anyHistory || pos+int64(n) <= src.shared {
-			add(src.scanner)
+			add(src.Scanner)
 		}
 	}
 	return all
@@ -199,29 +200,29 @@ func (r *repair) copies(pos int64, n int, anyHistory bool) (all [][]byte) {
 
 // merge builds the frame at pos from copies that are all corrupt, at different places. No later frame vouches for the
 // history of the last one, so with anyHistory it takes all copies, and requires the result to resemble our own bytes.
-func (r *repair) merge(pos int64, anyHistory bool) (f soundFrame, ok bool) {
+func (r *repair) merge(pos int64, anyHistory bool) (f frame.Sound, ok bool) {
 	l := r.s.log
-	room := min(r.to, l.segmentEnd(pos)) - pos
+	room := min(r.to, l.SegmentEnd(pos)) - pos
 	if anyHistory {
-		room = min(r.limit, l.segmentEnd(pos)) - pos
+		room = min(r.limit, l.SegmentEnd(pos)) - pos
 	}
 	sound := func(b []byte) bool {
 		var err error
-		f, _, err = l.parseSound(b, pos, &r.file.rec)
-		if err != nil || f.blank || l.isFilled(f.b, pos) {
+		f, _, err = l.ParseSound(b, pos, &r.file.Rec)
+		if err != nil || f.Blank || l.IsFilled(f.B, pos) {
 			return false
 		}
-		covered := l.units != nil || r.file.rec.HasChecksum()
+		covered := l.Units != nil || r.file.Rec.HasChecksum()
 		if anyHistory {
 			return covered && r.resembles(f, pos)
 		}
-		return covered || !Torn(&r.file.rec)
+		return covered || !Torn(&r.file.Rec)
 	}
 	// Each copy has its own idea of the length.
 	tried := map[int]bool{}
-	for _, head := range r.copies(pos, int(min(room, blankBytes)), anyHistory) {
+	for _, head := range r.copies(pos, int(min(room, frame.BlankBytes)), anyHistory) {
 		n := message.RecordSize(head)
-		if n < blankBytes || message.IsBlank(head) || int64(n) > min(room, maxMergeBytes) || tried[n] {
+		if n < frame.BlankBytes || message.IsBlank(head) || int64(n) > min(room, maxMergeBytes) || tried[n] {
 			continue
 		}
 		tried[n] = true
@@ -229,7 +230,7 @@ func (r *repair) merge(pos int64, anyHistory bool) (f soundFrame, ok bool) {
 			return f, true
 		}
 	}
-	return soundFrame{}, false
+	return frame.Sound{}, false
 }
 
 // fill replaces the records from pos on, which a survey has proven gone, by fillers. before is the frame before pos, if
@@ -244,8 +245,8 @@ func (r *repair) fill(pos int64, gone loss, before []byte) error {
 	to, after := gone.to, gone.after
 	if message.IsBlank(after) {
 		after = nil
-		if f, err := r.file.frameAt(l.segmentEnd(to), r.limit); err == nil && !f.blank {
-			after = bytes.Clone(f.b)
+		if f, err := r.file.FrameAt(l.SegmentEnd(to), r.limit); err == nil && !f.Blank {
+			after = bytes.Clone(f.B)
 		}
 	}
 	if before == nil {
@@ -286,13 +287,13 @@ func (r *repair) report(from, to int64, filledHere bool, messages, kept []string
 		lost = false
 	}
 	for at := from; at < to; {
-		f, err := r.file.frameAt(at, r.limit)
+		f, err := r.file.FrameAt(at, r.limit)
 		if err != nil {
 			lost = true
 			break
 		}
 		records := 0
-		r.s.log.eachRecord(f.b, at, func(b []byte, rec *message.Record) {
+		r.s.log.EachRecord(f.B, at, func(b []byte, rec *message.Record) {
 			records++
 			if rec.IsFiller() {
 				lost = true
@@ -302,7 +303,7 @@ func (r *repair) report(from, to int64, filledHere bool, messages, kept []string
 			begin = rec.PhysicalOffset + int64(len(b))
 		})
 		lost = lost || filledHere && records == 0
-		at = f.end
+		at = f.End
 	}
 	closeAt(to)
 	if !named {
@@ -314,15 +315,15 @@ func (r *repair) report(from, to int64, filledHere bool, messages, kept []string
 func (r *repair) frameEndingAt(pos int64) (frame []byte) {
 	first := r.s.first()
 	for window := int64(1); frame == nil && pos-window/16 > first && window < 2*r.s.o.SegmentBytes; window *= 16 {
-		for at := r.file.frameBefore(max(pos-window, first), first, r.limit); at < pos; {
-			f, err := r.file.frameAt(at, r.limit)
+		for at := r.file.FrameBefore(max(pos-window, first), first, r.limit); at < pos; {
+			f, err := r.file.FrameAt(at, r.limit)
 			if err != nil {
 				break
 			}
-			if !f.blank {
-				frame = append(frame[:0], f.b...)
+			if !f.Blank {
+				frame = append(frame[:0], f.B...)
 			}
-			at = f.end
+			at = f.End
 		}
 	}
 	return frame
@@ -378,7 +379,7 @@ func (r *repair) flush(end int64, all bool) error {
 
 // write replaces bytes within one segment, durably.
 func (r *repair) write(pos int64, b []byte) error {
-	r.file.forget()
+	r.file.Forget()
 	return r.s.overwrite(pos, b, r.cuts)
 }
 
@@ -386,14 +387,14 @@ func (r *repair) write(pos int64, b []byte) error {
 // copy of the log may still have the records there.
 func (s *Store) EndsFilled(from, to int64) (filled bool) {
 	c := s.log.fileCopy()
-	at := c.frameBefore(from, s.first(), to)
+	at := c.FrameBefore(from, s.first(), to)
 	for at < to {
-		f, err := c.frameAt(at, to)
+		f, err := c.FrameAt(at, to)
 		if err != nil {
 			return false
 		}
-		filled = filled || f.end > from && s.log.hasFiller(f.b, at)
-		at = f.end
+		filled = filled || f.End > from && s.log.HasFiller(f.B, at)
+		at = f.End
 	}
 	return filled && at == to
 }
@@ -402,14 +403,14 @@ func (s *Store) EndsFilled(from, to int64) (filled bool) {
 const maxNamed = 8
 
 // describeLoss names the messages in [from, to) of c, as far as their corrupt bytes allow.
-func (s *Store) describeLoss(c *scanner, from, to int64) (names []string) {
-	b := c.bytes(from, int(min(to-from, MaxReplicaRead)), to)
+func (s *Store) describeLoss(c *frame.Scanner, from, to int64) (names []string) {
+	b := c.Bytes(from, int(min(to-from, MaxReplicaRead)), to)
 	var rec message.Record
 	for i := 0; i < len(b) && len(names) < maxNamed; i++ {
 		if !message.IsRecord(b[i:]) || message.ParseRecord(b[i:], &rec) != nil || rec.PhysicalOffset != from+int64(i) {
 			continue
 		}
-		if s.log.checkRecord(b[i:i+int(rec.Size)], rec.PhysicalOffset, &rec) != nil || s.log.units == nil {
+		if s.log.CheckRecord(b[i:i+int(rec.Size)], rec.PhysicalOffset, &rec) != nil || s.log.Units == nil {
 			names = append(names, fmt.Sprintf("%q/%d@%d", rec.Topic, rec.QueueID, rec.QueueOffset))
 		}
 	}

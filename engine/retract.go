@@ -68,7 +68,7 @@ func (s *Store) hide(ctx context.Context, pos int64) error {
 	l.confirm.Store(pos)
 	l.dispatched.Rewind(pos)
 	l.visible.Rewind(pos)
-	l.cuts.Add(1) // so that a reader with an entry of these records does not report damage
+	l.Cuts.Add(1) // so that a reader with an entry of these records does not report damage
 	if s.disp.again != nil {
 		s.disp.again()
 	}
@@ -111,7 +111,7 @@ func (l *CommitLog) beginsAt(pos, end int64) error {
 	reader := l.reader()
 	defer reader.close()
 	stopAtFirst := func(int64, *message.Record) bool { return false }
-	_, err := reader.walk(pos, end, false, stopAtFirst)
+	_, err := reader.Walk(pos, end, false, stopAtFirst)
 	return err
 }
 

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
@@ -232,7 +233,7 @@ func (sc *scrubber) look() {
 // giveWay waits while the segment at pos is filled quickly, which is soon over. A read past the page cache holds the lock of its
 // file while it waits for the busy disk, and appends would wait with it.
 func (sc *scrubber) giveWay(ctx context.Context, pos int64) {
-	for sc.look(); sc.fast && !sc.waitedFor() && sc.s.Written() < sc.s.log.segmentEnd(pos); sc.look() {
+	for sc.look(); sc.fast && !sc.waitedFor() && sc.s.Written() < sc.s.log.SegmentEnd(pos); sc.look() {
 		if !run.Sleep(ctx, scrubCalm/4, nil) {
 			return
 		}
@@ -298,7 +299,7 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 	sc.refetched = 0
 	maps.DeleteFunc(sc.settled, func(pos int64, _ bool) bool { return sc.urgent || pos < s.Min() })
 	device := s.log.diskCopy()
-	device.most = scrubStep
+	device.Most = scrubStep
 	cells := newCellWalk(s)
 	segment := int64(-1)
 	for ctx.Err() == nil {
@@ -315,14 +316,14 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 
 		if cells.stale() {
 			cells = newCellWalk(s)
-			device.forget()
+			device.Forget()
 		}
 		from := pos
 		var err error
 		if pos, err = sc.step(ctx, device, cells, pos, min(end, pos+scrubStep), limit); err != nil {
 			pos = sc.repair(ctx, pos, limit, err)
-			device.err = nil
-			device.forget()
+			device.Err = nil
+			device.Forget()
 			cells = newCellWalk(s)
 		}
 		if pos == from && err == nil {
@@ -334,38 +335,38 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 			st.Current.Repaired += after.Repairs - before.Repairs
 			st.Current.Lost += after.Losses - before.Losses
 		})
-		_ = sc.pace(ctx, device.bytesRead) // the loop checks ctx
-		device.bytesRead = 0
+		_ = sc.pace(ctx, device.BytesRead) // the loop checks ctx
+		device.BytesRead = 0
 	}
 }
 
 // step verifies frames from pos until it has passed to, or the end of the segment. After an error the position is that
 // of the corruption.
-func (sc *scrubber) step(ctx context.Context, device *scanner, cells *cellWalk, pos, to, limit int64) (int64, error) {
+func (sc *scrubber) step(ctx context.Context, device *frame.Scanner, cells *cellWalk, pos, to, limit int64) (int64, error) {
 	l := sc.s.log
-	for to = min(to, l.segmentEnd(pos)); pos < to; {
-		f, err := device.frameAt(pos, limit)
+	for to = min(to, l.SegmentEnd(pos)); pos < to; {
+		f, err := device.FrameAt(pos, limit)
 		if errors.Is(err, message.ErrShort) {
 			break
 		}
 		if err != nil {
 			return pos, err
 		}
-		if pos >= sc.refetched && (f.blank || l.isFilled(f.b, pos)) {
-			sc.refetch(ctx, pos, f.blank)
+		if pos >= sc.refetched && (f.Blank || l.IsFilled(f.B, pos)) {
+			sc.refetch(ctx, pos, f.Blank)
 			if cells.stale() {
-				return max(f.end, sc.refetched), nil
+				return max(f.End, sc.refetched), nil
 			}
 		}
 		// Units have checksums of their own.
-		if l.units == nil {
-			if at, err := cells.add(f, pos); errors.Is(err, errChanged) {
+		if l.Units == nil {
+			if at, err := cells.add(f, pos); errors.Is(err, frame.ErrChanged) {
 				return at, err
 			} else if err != nil {
 				sc.count(0, err)
 			}
 		}
-		pos = f.end
+		pos = f.End
 	}
 	return pos, nil
 }
@@ -378,7 +379,7 @@ func (sc *scrubber) refetch(ctx context.Context, pos int64, blank bool) {
 	}
 	var err error
 	sc.refetched, err = sc.s.heal.refetch(ctx, pos)
-	if err == nil && blank && pos%sc.s.o.SegmentBytes > 0 && sc.refetched == sc.s.log.segmentEnd(pos) {
+	if err == nil && blank && pos%sc.s.o.SegmentBytes > 0 && sc.refetched == sc.s.log.SegmentEnd(pos) {
 		sc.settled[pos] = true
 	}
 }
@@ -387,20 +388,20 @@ func (sc *scrubber) refetch(ctx context.Context, pos int64, blank bool) {
 func (sc *scrubber) repair(ctx context.Context, pos, limit int64, cause error) int64 {
 	s := sc.s
 	if errors.Is(cause, ErrOffsetTooSmall) {
-		return s.log.segmentEnd(pos)
+		return s.log.SegmentEnd(pos)
 	}
-	cuts := s.log.cuts.Load()
+	cuts := s.log.Cuts.Load()
 	err := s.heal.await(ctx, pos, pos+1, sc.giveUp)
 	file := s.log.fileCopy()
 	if err == nil {
 		// The log is sound for readers. If it is that only in the page cache, the disk gets it from there.
-		begin := file.frameBefore(pos, s.first(), limit)
+		begin := file.FrameBefore(pos, s.first(), limit)
 		var next int64
-		next, err = file.verify(begin, pos+1, limit)
-		if _, onDisk := s.log.diskCopy().verify(begin, next, limit); err == nil && onDisk != nil {
+		next, err = file.Verify(begin, pos+1, limit)
+		if _, onDisk := s.log.diskCopy().Verify(begin, next, limit); err == nil && onDisk != nil {
 			// The window now has all of it, so the bytes that are verified again are those that are written.
-			b := bytes.Clone(file.bytes(begin, int(min(next-begin, maxMergeBytes)), next))
-			if _, err = file.verify(begin, next, next); err == nil {
+			b := bytes.Clone(file.Bytes(begin, int(min(next-begin, maxMergeBytes)), next))
+			if _, err = file.Verify(begin, next, next); err == nil {
 				err = s.overwrite(begin, b, cuts)
 			}
 			if err == nil {
@@ -415,5 +416,5 @@ func (sc *scrubber) repair(ctx context.Context, pos, limit int64, cause error) i
 		return pos
 	}
 	sc.count(0, cmp.Or(err, cause))
-	return file.resume(pos, limit)
+	return file.Resume(pos, limit)
 }

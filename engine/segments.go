@@ -174,11 +174,11 @@ func (s *Store) retireLost() {
 	t := storeTarget{s}
 	for {
 		start := s.Min()
-		f, err := s.log.fileCopy().frameAt(start, s.Written())
-		if err != nil || !f.blank || t.retire(segmentAge{Start: start, End: f.end}) != nil {
+		f, err := s.log.fileCopy().FrameAt(start, s.Written())
+		if err != nil || !f.Blank || t.retire(segmentAge{Start: start, End: f.End}) != nil {
 			return
 		}
-		if err := t.forget(f.end); err != nil {
+		if err := t.forget(f.End); err != nil {
 			s.o.Logger.Error("retention", "err", err)
 		}
 	}

@@ -4,13 +4,14 @@ import (
 	"errors"
 
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/internal/vfs"
 )
 
 // fileCopy returns the copy that readers get: the segments, through the page cache.
-func (l *CommitLog) fileCopy() *scanner {
-	c := l.scan(origin{name: "file"})
-	c.read = func(pos int64, b []byte) (int, error) {
+func (l *CommitLog) fileCopy() *frame.Scanner {
+	c := l.Scan(frame.Source{Name: "file"})
+	c.Read = func(pos int64, b []byte) (int, error) {
 		m := l.files.Acquire(pos)
 		if m == nil {
 			if low, ok := l.files.Min(); ok && pos < low {
@@ -21,8 +22,8 @@ func (l *CommitLog) fileCopy() *scanner {
 		}
 		defer m.Release()
 		bad, err := disk.ReadAround(m.File(), b, pos-m.Start())
-		if c.badPage == nil {
-			c.badPage = bad
+		if c.BadPage == nil {
+			c.BadPage = bad
 		}
 		return 0, err
 	}
@@ -30,10 +31,10 @@ func (l *CommitLog) fileCopy() *scanner {
 }
 
 // diskCopy returns the copy on the device, past the page cache where the file system allows that.
-func (l *CommitLog) diskCopy() *scanner {
-	c := l.scan(origin{name: "disk"})
+func (l *CommitLog) diskCopy() *frame.Scanner {
+	c := l.Scan(frame.Source{Name: "disk"})
 	var aligned []byte
-	c.read = func(pos int64, b []byte) (_ int, err error) {
+	c.Read = func(pos int64, b []byte) (_ int, err error) {
 		m := l.files.Acquire(pos)
 		if m == nil {
 			return 0, ErrOffsetTooSmall
@@ -46,7 +47,7 @@ func (l *CommitLog) diskCopy() *scanner {
 }
 
 // memoryCopy returns the copy in the tail cache.
-func (l *CommitLog) memoryCopy() *scanner {
+func (l *CommitLog) memoryCopy() *frame.Scanner {
 	read := func(pos int64, b []byte) (int, error) {
 		clear(b)
 		end := pos + int64(len(b))
@@ -62,20 +63,20 @@ func (l *CommitLog) memoryCopy() *scanner {
 		}
 		return 0, nil
 	}
-	return l.scan(origin{name: "memory", read: read})
+	return l.Scan(frame.Source{Name: "memory", Read: read})
 }
 
 // logReader scans the log from the tail cache while the bytes are there, else from the files. A page that cannot be read is an
 // error. It must not read beyond the written position.
 type logReader struct {
-	*scanner
+	*frame.Scanner
 	c *chunk // lent to the scanner
 }
 
 // reader returns a logReader, which the caller closes.
 func (l *CommitLog) reader() *logReader {
 	r := &logReader{}
-	r.scanner = l.scan(origin{read: l.readFile, ahead: maxRead, lend: func(pos int64) []byte {
+	r.Scanner = l.Scan(frame.Source{Read: l.readFile, Ahead: frame.MaxRead, Lend: func(pos int64) []byte {
 		r.close()
 		if r.c = l.chunks.find(pos); r.c == nil {
 			return nil
@@ -88,7 +89,7 @@ func (l *CommitLog) reader() *logReader {
 // close releases the chunk in hand. The reader stays usable.
 func (r *logReader) close() {
 	if r.c != nil {
-		r.borrow(0, nil)
+		r.Borrow(0, nil)
 		r.c.release()
 		r.c = nil
 	}

@@ -11,6 +11,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/message"
 )
@@ -144,18 +145,18 @@ type cellWalk struct {
 
 // newCellWalk must be called before the walk reads anything. After a change of the log the walk compares nothing.
 func newCellWalk(s *Store) *cellWalk {
-	return &cellWalk{sums: &s.sums, cuts: s.log.cuts.Load(), writes: s.overwrites.Load()}
+	return &cellWalk{sums: &s.sums, cuts: s.log.Cuts.Load(), writes: s.overwrites.Load()}
 }
 
 // stale reports whether the log has changed since the walk began.
 func (w *cellWalk) stale() bool {
 	s := w.sums.s
-	return s.log.cuts.Load() != w.cuts || s.overwrites.Load() != w.writes
+	return s.log.Cuts.Load() != w.cuts || s.overwrites.Load() != w.writes
 }
 
 // add takes the sound frame at pos. With errChanged it returns the position of a record that differs from its recorded
 // checksum, which counts as corrupt from now on.
-func (w *cellWalk) add(f soundFrame, pos int64) (int64, error) {
+func (w *cellWalk) add(f frame.Sound, pos int64) (int64, error) {
 	s := w.sums.s
 	if !w.begun {
 		w.begun = true
@@ -163,20 +164,20 @@ func (w *cellWalk) add(f soundFrame, pos int64) (int64, error) {
 		w.next(pos)
 		w.whole = pos == w.start || pos == s.first()
 	}
-	if pos < s.log.coverage.bare.Load() && message.ParseRecord(f.b, &w.rec) == nil {
+	if pos < s.log.Coverage.Bare.Load() && message.ParseRecord(f.B, &w.rec) == nil {
 		if !w.rec.HasChecksum() && !w.rec.IsFiller() {
-			sum := disk.Sum(f.b)
+			sum := disk.Sum(f.B)
 			w.records[pos] = sum
 			w.sum.plain += int64(sum)
 			w.sum.weighted += int64(sum) * (pos - w.start)
 		}
 	}
-	if w.sums.cell(f.end) == w.start {
+	if w.sums.cell(f.End) == w.start {
 		return 0, nil
 	}
 
-	defer w.next(f.end)
-	if !w.whole || len(w.records) == 0 || f.end > s.Visible() {
+	defer w.next(f.End)
+	if !w.whole || len(w.records) == 0 || f.End > s.Visible() {
 		return 0, nil
 	}
 	want, err := w.sums.compare(w.start, w.sum, w.stale)
@@ -190,8 +191,8 @@ func (w *cellWalk) add(f soundFrame, pos int64) (int64, error) {
 	if moved := w.sum.weighted - want.weighted; diff != 0 && moved%diff == 0 {
 		at := w.start + moved/diff
 		if sum, ok := w.records[at]; ok {
-			s.log.coverage.want(at, verdict{sum: uint32(int64(sum) - diff), is: true})
-			return at, errChanged
+			s.log.Coverage.Want(at, frame.Verdict{Sum: uint32(int64(sum) - diff), Is: true})
+			return at, frame.ErrChanged
 		}
 	}
 	return 0, fmt.Errorf("%s: several records that begin in the %d bytes from %d on have changed since they were scrubbed: "+

@@ -1,14 +1,15 @@
-package engine
+package frame
 
 import (
 	"errors"
 
+	"rmq/engine/internal/disk"
 	"rmq/message"
 )
 
 // Verifier verifies the byte stream of another log before it is written. Not for concurrent use.
 type Verifier struct {
-	l    *logFormat
+	l    *Format
 	pos  int64  // where the next frame begins
 	next int64  // position of the next byte of the stream
 	part []byte // the bytes of that frame so far
@@ -30,22 +31,22 @@ func (v *Verifier) Feed(b []byte) error {
 		frame, had := b, len(v.part)
 		if had > 0 {
 			// Take no more than the frame needs, so that the frames after it are verified where they are.
-			need := max(message.RecordSize(v.part), had+headBytes)
+			need := max(message.RecordSize(v.part), had+HeadBytes)
 			v.part = append(v.part, b[:min(need-had, len(b))]...)
 			frame = v.part
 		}
-		f, _, err := v.l.parseSound(frame, v.pos, &v.rec)
+		f, _, err := v.l.ParseSound(frame, v.pos, &v.rec)
 		taken := len(frame) - had
 		switch {
-		case errors.Is(err, message.ErrShort) && v.pos+int64(len(frame)) < v.l.segmentEnd(v.pos):
+		case errors.Is(err, message.ErrShort) && v.pos+int64(len(frame)) < v.l.SegmentEnd(v.pos):
 			if had == 0 {
 				v.part = append(v.part, b...)
 			}
 		case err != nil:
-			return &CorruptionError{Path: "the stream", Offset: v.pos, What: "frame rejected", Err: err}
+			return &disk.CorruptionError{Path: "the stream", Offset: v.pos, What: "frame rejected", Err: err}
 		default:
-			taken = len(f.b) - had
-			v.pos = f.end
+			taken = len(f.B) - had
+			v.pos = f.End
 			v.part = v.part[:0]
 		}
 		b = b[taken:]
@@ -54,5 +55,5 @@ func (v *Verifier) Feed(b []byte) error {
 	return nil
 }
 
-// verifier returns one for the stream from pos on.
-func (l *logFormat) verifier(pos int64) *Verifier { return &Verifier{l: l, pos: pos, next: pos} }
+// NewVerifier returns one for the stream from pos on.
+func (l *Format) NewVerifier(pos int64) *Verifier { return &Verifier{l: l, pos: pos, next: pos} }

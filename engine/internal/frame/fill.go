@@ -1,4 +1,4 @@
-package engine
+package frame
 
 import "rmq/message"
 
@@ -11,7 +11,7 @@ func (Plain) Fill(h Hole) error {
 	for pos := h.From; pos < h.To; {
 		segmentEnd := pos - pos%h.SegmentBytes + h.SegmentBytes
 		if h.To >= segmentEnd {
-			var blank [blankBytes]byte
+			var blank [BlankBytes]byte
 			message.PutBlank(blank[:], int32(segmentEnd-pos))
 			if err := h.Write(pos, blank[:]); err != nil {
 				return err
@@ -21,8 +21,8 @@ func (Plain) Fill(h Hole) error {
 		}
 
 		n := h.To - pos
-		if n >= maxRead+message.MinFillerBytes {
-			n = maxRead
+		if n >= MaxRead+message.MinFillerBytes {
+			n = MaxRead
 		}
 		b := make([]byte, n)
 		if err := message.PutFillers(b, pos, millis); err != nil {

@@ -1,4 +1,4 @@
-package engine
+package frame
 
 import (
 	"cmp"
@@ -11,44 +11,44 @@ import (
 
 // walking is the settings and the state of [scanner.walk].
 type walking struct {
-	turn func()    // if set, runs before the bytes of the visited records become invalid
-	stop int64     // the walk ends at the first frame outside a unit at or after it; 0: no such limit
-	unit unitRange // the unit that the walk is in, or was in last
+	Turn func()    // if set, runs before the bytes of the visited records become invalid
+	Stop int64     // the walk ends at the first frame outside a unit at or after it; 0: no such limit
+	Unit UnitRange // the unit that the walk is in, or was in last
 	// siblings, if set, may take records from the bytes b that follow the visited one at pos. It returns their length, and
 	// they get no visit.
-	siblings func(pos int64, rec *message.Record, b []byte) int
+	Siblings func(pos int64, rec *message.Record, b []byte) int
 
 	// other, if set, gets each frame that is not a record; of a blank only its head.
-	other func(pos int64, b []byte)
+	Other func(pos int64, b []byte)
 
-	checkFiles bool // bytes from a file are verified, also by a walk that does not ask for it
-	inUnit     bool // the walk may begin at a record inside a unit
+	CheckFiles bool // bytes from a file are verified, also by a walk that does not ask for it
+	InUnit     bool // the walk may begin at a record inside a unit
 }
 
-// unitRange is the range [start, end) of a unit in the log.
-type unitRange struct{ start, end int64 }
+// UnitRange is the range [start, end) of a unit in the log.
+type UnitRange struct{ start, End int64 }
 
-// whole returns the start of the unit if pos is inside it, and pos otherwise.
-func (u unitRange) whole(pos int64) int64 {
-	if u.start < pos && pos < u.end {
+// Whole returns the start of the unit if pos is inside it, and pos otherwise.
+func (u UnitRange) Whole(pos int64) int64 {
+	if u.start < pos && pos < u.End {
 		return u.start
 	}
 	return pos
 }
 
-// walk calls visit for every record in [pos, end) until it returns false or a frame is not
+// Walk calls visit for every record in [pos, end) until it returns false or a frame is not
 // readable, and returns the position after the last frame that visit accepted. Blanks and frames
 // without a record are stepped over without a visit. With check set, checksums and positions are
 // verified, and the walk ends in front of a unit that is not whole.
 //
 // Here a frame is a record, a blank or the header of a unit. Package raftlog uses the word for a whole unit: a header
 // and a batch of records.
-func (c *scanner) walk(pos, end int64, check bool, visit func(pos int64, rec *message.Record) bool) (int64, error) {
+func (c *Scanner) Walk(pos, end int64, check bool, visit func(pos int64, rec *message.Record) bool) (int64, error) {
 	l := c.l
-	rec := &c.rec
+	rec := &c.Rec
 	seg := l.segmentBytes
 	need := 0
-	c.unit = unitRange{}
+	c.Unit = UnitRange{}
 	for pos < end {
 		segmentEnd := pos - pos%seg + seg
 		limit := min(end, segmentEnd)
@@ -59,26 +59,26 @@ func (c *scanner) walk(pos, end int64, check bool, visit func(pos int64, rec *me
 
 		// A unit is a run of records with one checksum. It counts as a whole or not at all, so the walk checks it on
 		// entering it, and does not stop for c.stop inside it.
-		outside := pos >= c.unit.end
-		if outside && c.stop > 0 && pos >= c.stop {
+		outside := pos >= c.Unit.End
+		if outside && c.Stop > 0 && pos >= c.Stop {
 			return pos, nil
 		}
-		check := check || c.checkFiles && !lent
+		check := check || c.CheckFiles && !lent
 		var n int
 		var kind FrameKind
-		if outside && l.units != nil {
+		if outside && l.Units != nil {
 			if n, err = l.unitAt(b, pos, check); err == nil && n > 0 {
-				c.unit = unitRange{pos, pos + int64(n)}
+				c.Unit = UnitRange{pos, pos + int64(n)}
 			}
 		}
 		if err == nil {
-			n, kind, err = l.framing.Next(b, pos, rec)
+			n, kind, err = l.Framing.Next(b, pos, rec)
 		}
 		if err != nil {
 			// If the frame is longer than b and the log has more of it, read again with a larger need.
 			logHasMore := int64(len(b)) < limit-pos
 			if errors.Is(err, message.ErrShort) && logHasMore && need <= len(b) {
-				if len(b) < headBytes {
+				if len(b) < HeadBytes {
 					n = 0 // too few bytes to contradict a corrupt length
 				}
 				need = max(n, len(b)+1, disk.PageBytes)
@@ -97,20 +97,20 @@ func (c *scanner) walk(pos, end int64, check bool, visit func(pos int64, rec *me
 			if segmentEnd > end {
 				return pos, nil
 			}
-			if c.other != nil {
-				c.other(pos, b[:min(len(b), blankBytes)])
+			if c.Other != nil {
+				c.Other(pos, b[:min(len(b), BlankBytes)])
 			}
 			pos = segmentEnd
 			continue
 		}
-		if kind == FrameOther && c.other != nil {
-			c.other(pos, b[:min(len(b), n)])
+		if kind == FrameOther && c.Other != nil {
+			c.Other(pos, b[:min(len(b), n)])
 		}
 		if kind == FrameRecord {
 			if check {
-				err := l.checkRecord(b[:n], pos, rec)
-				begunInside := c.inUnit && c.unit.end == 0
-				if err == nil && l.units != nil && pos+int64(n) > c.unit.end && !begunInside {
+				err := l.CheckRecord(b[:n], pos, rec)
+				begunInside := c.InUnit && c.Unit.End == 0
+				if err == nil && l.Units != nil && pos+int64(n) > c.Unit.End && !begunInside {
 					err = errNoUnit
 				}
 				if err != nil {
@@ -120,8 +120,8 @@ func (c *scanner) walk(pos, end int64, check bool, visit func(pos int64, rec *me
 			if !visit(pos, rec) {
 				return pos, nil
 			}
-			if c.siblings != nil && !check {
-				n += c.siblings(pos, rec, c.onlyRecords(b[n:], pos+int64(n)))
+			if c.Siblings != nil && !check {
+				n += c.Siblings(pos, rec, c.onlyRecords(b[n:], pos+int64(n)))
 			}
 		}
 		pos += int64(n)
@@ -130,10 +130,10 @@ func (c *scanner) walk(pos, end int64, check bool, visit func(pos int64, rec *me
 }
 
 // onlyRecords returns the front of b, the bytes at pos, in which a record needs neither the framing nor a check of c.stop.
-func (c *scanner) onlyRecords(b []byte, pos int64) []byte {
-	end := c.unit.end
-	if _, plain := c.l.framing.(Plain); plain {
-		end = cmp.Or(c.stop, math.MaxInt64)
+func (c *Scanner) onlyRecords(b []byte, pos int64) []byte {
+	end := c.Unit.End
+	if _, plain := c.l.Framing.(Plain); plain {
+		end = cmp.Or(c.Stop, math.MaxInt64)
 	}
 	return b[:max(min(end-pos, int64(len(b))), 0)]
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/internal/enginetest"
 	"rmq/message"
 )
 
@@ -24,7 +25,7 @@ func BenchmarkAppend(b *testing.B) {
 		}
 	}
 	b.Run("flush=async/size=1KiB/blocking", func(b *testing.B) { benchmarkBlocking(b, Options{}, 1024) })
-	topics := manyQueues(b) / 8
+	topics := enginetest.ManyQueues(b) / 8
 	b.Run(fmt.Sprintf("topics=%d/flush=async/size=1KiB/outstanding=64", topics), func(b *testing.B) {
 		benchmarkAppend(b, Options{}, 1024, 64, topics)
 	})

@@ -663,7 +663,7 @@ func (t storeTarget) retire(f segmentAge) error {
 func (t storeTarget) forget(pos int64) error {
 	err := t.s.queues.deleteBefore(pos)
 	if t.s.index != nil {
-		err = errors.Join(err, t.s.index.deleteBefore(pos))
+		err = errors.Join(err, t.s.index.DeleteBefore(pos))
 	}
 
 	// The state file counts the files of the index. With the old count the next start would rebuild the index.

@@ -8,6 +8,7 @@ import (
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
+	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
 	"rmq/message"
 )
@@ -45,7 +46,7 @@ func (s *Store) scrubDerived(ctx context.Context, pace func(bytes int) error) (i
 	sc := disk.NewScrub(s.o.FS, pace)
 	err := s.queues.scrub(ctx, sc)
 	if sc.Ended(ctx) == nil && s.index != nil {
-		err = errors.Join(err, s.index.scrub(ctx, sc))
+		err = errors.Join(err, s.index.Scrub(ctx, sc))
 	}
 	return sc.Repaired, cmp.Or(sc.Ended(ctx), err)
 }
@@ -100,7 +101,7 @@ func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error 
 
 // runIndexRebuilds rebuilds the index whenever it has met corruption, until ctx ends.
 func (s *Store) runIndexRebuilds(ctx context.Context) error {
-	return s.index.runIndexRebuilds(ctx, s.indexFeed(), func() {
+	return s.index.Run(ctx, s.indexFeed(), func() {
 		// Until a checkpoint a crash would cost another rebuild. If this one fails, the keeper's does too, and reports it.
 		if ctx.Err() == nil && !s.log.poisoned() {
 			_ = s.Checkpoint(ctx)
@@ -108,6 +109,6 @@ func (s *Store) runIndexRebuilds(ctx context.Context) error {
 	})
 }
 
-func (s *Store) indexFeed() indexFeed {
-	return indexFeed{Log: derivedFrom{s}, Turn: &s.disp.turn, Dispatched: s.log.dispatched.Load}
+func (s *Store) indexFeed() keyindex.Feed {
+	return keyindex.Feed{Log: derivedFrom{s}, Turn: &s.disp.turn, Dispatched: s.log.dispatched.Load}
 }

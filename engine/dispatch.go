@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"rmq/engine/internal/frame"
+	"rmq/engine/internal/keyindex"
 	"rmq/internal/run"
 	"rmq/message"
 )
@@ -17,14 +18,14 @@ import (
 type Dispatcher struct {
 	l      *CommitLog
 	queues *queueTable
-	index  *indexService // nil when disabled
+	index  *keyindex.Index // nil when disabled
 	reader *logReader
 	// lastTime is the store time of the newest dispatched record.
 	lastTime atomic.Int64
 	fillers  atomic.Int64
 	err      error // of a write to queues or index; nothing is applied while it is set
 	batch    [dispatchBatch]dispatchItem
-	keys     [dispatchBatch]indexKeys                          // of the same records
+	keys     [dispatchBatch]keyindex.Keys                      // of the same records
 	n        int                                               // items in batch
 	stuck    int64                                             // where the last repair was needed
 	touched  int64                                             // keeps the compiler from dropping the loads of touch
@@ -46,7 +47,7 @@ type Dispatcher struct {
 // of a batch at once.
 const dispatchBatch = 32
 
-func newDispatcher(l *CommitLog, queues *queueTable, index *indexService) *Dispatcher {
+func newDispatcher(l *CommitLog, queues *queueTable, index *keyindex.Index) *Dispatcher {
 	d := &Dispatcher{
 		l:      l,
 		queues: queues,
@@ -200,7 +201,7 @@ func (d *Dispatcher) add(pos int64, r *message.Record) {
 	}
 	d.queues.set(it, before, pos, r, tags)
 	if d.index != nil {
-		d.index.hash(&d.keys[d.n], &it.rec, uniq, keys)
+		d.index.Hash(&d.keys[d.n], &it.rec, uniq, keys)
 	}
 	d.n++
 	if d.n == len(d.batch) {
@@ -239,7 +240,7 @@ func (d *Dispatcher) storeBatch() []dispatchItem {
 	if len(items) > 1 {
 		d.touched = d.queues.touch(items)
 		if d.index != nil {
-			d.touched += d.index.touch(d.keys[:len(items)])
+			d.touched += d.index.Touch(d.keys[:len(items)])
 		}
 	}
 
@@ -250,7 +251,7 @@ func (d *Dispatcher) storeBatch() []dispatchItem {
 		return nil
 	}
 	if d.index != nil {
-		d.err = cmp.Or(d.index.put(d.keys[:done]), d.err)
+		d.err = cmp.Or(d.index.Put(d.keys[:done]), d.err)
 	}
 	last := &items[done-1].rec
 	if before := d.lastTime.Swap(last.StoreTimestamp); before > last.StoreTimestamp {

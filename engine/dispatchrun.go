@@ -31,7 +31,7 @@ func (d *Dispatcher) addSiblings(pos int64, r *message.Record, b []byte) int {
 	if bytes == 0 {
 		d.siblings.Pause()
 	} else if d.index != nil {
-		d.err = d.index.putRun(r, uniq, run)
+		d.err = d.index.PutRun(r, uniq, run)
 	}
 	d.announceAll(before)
 	d.announceRun(hash, code, b[:bytes])

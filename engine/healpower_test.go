@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -79,7 +80,7 @@ func TestTornIndexSums(t *testing.T) {
 	s := open(t, o)
 	fill(t, s, 1, 100)
 	require.NoError(t, s.Close())
-	dir := path.Join(layout.OwnDir(o.Dir), indexSumsDir)
+	dir := path.Join(layout.OwnDir(o.Dir), keyindex.SumsDir)
 	files, err := heap.ReadDir(dir)
 	require.NoError(t, err)
 	name := path.Join(dir, files[0].Name())

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
@@ -251,7 +252,7 @@ func (k *keeper) saveState(clean bool) error {
 	}
 	k.s.begins.Store(st.Start)
 	if k.s.index != nil {
-		st.IndexFiles = k.s.index.count()
+		st.IndexFiles = k.s.index.Count()
 	}
 
 	if err := k.state.Save(st); err != nil {
@@ -295,15 +296,15 @@ func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 	if s.index != nil {
 		// After a clean stop, or while the clock does not advance, the index time of the stock page covers files that
 		// this checkpoint is about to change. Lower it first.
-		if safe := s.index.safeIndexTime(); safe < k.page.Index {
+		if safe := s.index.SafeIndexTime(); safe < k.page.Index {
 			page := k.page
 			page.Index = safe
 			if err := k.savePage(page); err != nil {
 				return err
 			}
 		}
-		if err := s.index.checkpoint(ctx); err != nil {
-			if IsFull(err) && !errors.Is(err, errNotSynced) {
+		if err := s.index.Checkpoint(ctx); err != nil {
+			if IsFull(err) && !errors.Is(err, keyindex.ErrNotSynced) {
 				return err
 			}
 			// A second sync that succeeds would prove nothing, but the index can be rebuilt from the log.
@@ -318,7 +319,7 @@ func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 		}
 	}
 	if stop >= stopClean && s.index != nil {
-		if err := s.index.flushClassic(ctx); err != nil {
+		if err := s.index.FlushClassic(ctx); err != nil {
 			return err
 		}
 	}
@@ -341,8 +342,8 @@ func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 		Confirm: pos,
 	}
 	if s.index != nil {
-		page.Index = s.index.safeIndexTime()
-		k.saved.IndexEnd = s.index.durableEnd()
+		page.Index = s.index.SafeIndexTime()
+		k.saved.IndexEnd = s.index.DurableEnd()
 		if k.suspect {
 			k.saved.IndexEnd = math.MaxInt64 // the next open rebuilds the index
 		}
@@ -351,7 +352,7 @@ func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 		page.Physic = millis
 		page.Logics = millis
 		if s.index != nil {
-			page.Index = s.index.endTime()
+			page.Index = s.index.EndTime()
 		}
 	}
 

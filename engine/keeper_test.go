@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -147,7 +148,7 @@ func indexedBelow(t *testing.T, o *Options, img *vfstest.Heap, stamp int64, name
 	}
 	require.NoError(t, err, name)
 	for _, e := range entries {
-		b := readWhole(t, img, path.Join(o.IndexDir, e.Name()))
+		b := enginetest.ReadWhole(t, img, path.Join(o.IndexDir, e.Name()))
 		head, err := format.ParseIndexHeader(b)
 		if err != nil || head.EndTime > stamp {
 			continue

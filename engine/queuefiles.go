@@ -503,3 +503,6 @@ func (t *queueTable) listFiles(dir string) ([]int64, error) {
 	}
 	return starts, nil
 }
+
+// closeFiles empties the cache of open files. For tests.
+func (t *queueTable) closeFiles() error { return t.files.closeAll() }

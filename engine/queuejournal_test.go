@@ -1,20 +1,16 @@
 package engine
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
-	"os"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/format"
-	"rmq/engine/internal/layout"
 	"rmq/internal/run"
+	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
 
@@ -87,50 +83,47 @@ func journalUnderKills(t *testing.T, cut bool, direct int) {
 	require.NoError(t, s.Close())
 }
 
-// TestQueueJournalBroken proves that a store is whole although the entries in its journal do not follow
-// each other, as versions before this one could leave them: the queues are rebuilt from the
-// log, and the journal is rebuilt.
-func TestQueueJournalBroken(t *testing.T) {
-	heap := vfstest.NewHeap()
-	o := small(heap, "/s")
-	o.directEntries = 5
-	s := open(t, o)
-	all := fill(t, s, 1, 60)
-	require.NoError(t, s.WaitDispatchedPos(context.Background(), s.Visible())) // so that the journal knows a queue
-	require.NoError(t, s.Checkpoint(context.Background()))
-	all = append(all, fill(t, s, 2, 20)...)
-	img := heap.KillImage()
-	require.NoError(t, s.Close())
-
-	j := newQueueJournal(img, layout.OwnDir(o.Dir), o.QueueFileBytes)
-	var err error
-	j.f, err = img.OpenFile(j.path, os.O_RDWR, 0)
-	require.NoError(t, err)
-	st, err := j.f.Stat()
-	require.NoError(t, err)
-	j.at = st.Size()
-	j.commits = s.queues.lastCommit()
-	j.startBlock(layout.BlockOfItems)
-	j.buf = append(j.buf, layout.ItemEntries)
-	j.buf = binary.BigEndian.AppendUint32(j.buf, 0)
-	j.buf = binary.BigEndian.AppendUint64(j.buf, 1000)
-	j.buf = binary.BigEndian.AppendUint32(j.buf, 1)
-	j.buf = format.AppendCQEntry(j.buf, format.CQEntry{Offset: 1, Size: 1})
-	require.NoError(t, j.commit(1<<40, false))
-	require.NoError(t, j.close())
-
-	var text bytes.Buffer
-	o.FS, o.Logger = img, slog.New(slog.NewTextHandler(&text, nil))
-	s = open(t, o)
-	require.True(t, s.Recovery().QueuesRebuilt, "the journal was used")
-	require.Contains(t, text.String(), "entries do not follow each other")
-	check(t, s, all)
-	img2 := img.KillImage()
-	require.NoError(t, s.Close())
-
-	o.FS = img2
-	s = open(t, o)
-	require.False(t, s.Recovery().QueuesRebuilt, "the journal was not rebuilt")
-	check(t, s, all)
-	require.NoError(t, s.Close())
+// TestQueueSyncFails proves that no entry of a queue is lost when a sync of its files fails once, the next one succeeds, and the
+// power goes: after the error the system takes pages for written that are not on the disk. The front of the log has expired or
+// not, and the files are synced one by one or all at once.
+func TestQueueSyncFails(t *testing.T) {
+	for _, expired := range []bool{false, true} {
+		for name, x := range map[string]struct {
+			fileBytes int64
+			rule      vfstest.Rule
+		}{
+			"one by one":      {20000, vfstest.Rule{Op: vfs.OpSync, Match: "*/consumequeue/*", Nth: 1, Err: syscall.EIO}},
+			"all at once":     {200, vfstest.Rule{Op: vfs.OpSyncFS, Nth: 1, Err: syscall.EIO}},
+			"the second file": {20000, vfstest.Rule{Op: vfs.OpSync, Match: "*/consumequeue/*", Nth: 2, Err: syscall.EIO}},
+		} {
+			t.Run(fmt.Sprintf("%s, front expired %v", name, expired), func(t *testing.T) {
+				heap := vfstest.NewHeap()
+				faulty := vfstest.NewFaulty(heap)
+				o := expiring(faulty)
+				o.Flush, o.QueueFileBytes, o.MaxIndexEntries, o.directEntries, o.CheckpointBytes = SyncFlush, x.fileBytes, 4096, 20, 1<<40
+				s := open(t, o)
+				if expired {
+					send(t, s, "old", 0, 1)
+					expireAll(t, s)
+				}
+				all := fill(t, s, 1, 300)
+				require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Visible()))
+				require.NoError(t, s.Checkpoint(t.Context()))
+				all = append(all, fill(t, s, 2, 400)...)
+				require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Visible()))
+				faulty.Add(x.rule)
+				require.ErrorIs(t, s.Checkpoint(t.Context()), syscall.EIO)
+				require.NoError(t, s.Checkpoint(t.Context()))
+				cut := heap.CrashImage(3)
+				require.NoError(t, s.Close())
+				for _, fs := range []*vfstest.Heap{cut, heap} {
+					o.FS, o.Retention.Disabled = fs, true
+					s = open(t, o)
+					require.False(t, s.Recovery().QueuesRebuilt)
+					check(t, s, all)
+					require.NoError(t, s.Close())
+				}
+			})
+		}
+	}
 }

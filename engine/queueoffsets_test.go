@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/format"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -81,37 +80,6 @@ func TestDormantQueues(t *testing.T) {
 		require.Error(t, c.AdoptQueueOffsets([]QueueOffset{{"new", 0, 9}, {"../new", 0, 5}}))
 		require.Zero(t, send(t, c, "new", 0, 1), "a list that cannot be true is not taken in part")
 		require.NoError(t, c.Close())
-	}
-}
-
-// TestExpiredQueueBeginsAnywhere proves that a queue whose messages have all expired takes the next message of a log at the
-// offset that it has there, though another copy gave it out and the queue's file is still here, as those of system topics are.
-func TestExpiredQueueBeginsAnywhere(t *testing.T) {
-	ctx := t.Context()
-	for _, topic := range []string{"%RETRY%group", "SCHEDULE_TOPIC_XXXX"} {
-		for _, next := range []int64{0, 2, 5, 9, 70} { // it ended at 5
-			t.Run(fmt.Sprintf("%s at %d", topic, next), func(t *testing.T) {
-				o := queueTableOptions{FS: vfstest.NewHeap(), JournalDir: testJournalDir, DirectEntries: 1}
-				table := newTable(t, o)
-				q := table.get([]byte(topic), 0)
-				for n := range int64(5) {
-					require.NoError(t, q.put(n, 100*n, 100, 1))
-				}
-				require.NoError(t, table.checkpoint(ctx))
-				require.NoError(t, table.deleteBefore(500))
-				require.NoError(t, q.put(next, 500, 100, 2))
-				for range 2 {
-					var e [2]format.CQEntry
-					n, err := q.read(next, e[:])
-					require.NoError(t, err)
-					require.Equal(t, 1, n)
-					require.EqualValues(t, 500, e[0].Offset)
-					require.Equal(t, next, q.min())
-					require.NoError(t, table.checkpoint(ctx))
-					q = newTable(t, o).lookup(topic, 0) // after a kill
-				}
-			})
-		}
 	}
 }
 

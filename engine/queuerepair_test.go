@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -85,7 +86,7 @@ type fileHarm func(t *testing.T, fs *vfstest.Faulty, name string, at int64)
 
 func flipAt(delta int64, mask byte) fileHarm {
 	return func(t *testing.T, fs *vfstest.Faulty, name string, at int64) {
-		overwrite(t, fs, name, at+delta, []byte{readWhole(t, fs, name)[at+delta] ^ mask})
+		overwrite(t, fs, name, at+delta, []byte{enginetest.ReadWhole(t, fs, name)[at+delta] ^ mask})
 	}
 }
 
@@ -101,14 +102,14 @@ func (fx *derivedFixture) harms() map[string]fileHarm {
 		"size bit": flipAt(11, 1),
 		"tag bit":  flipAt(19, 2),
 		"zeros": func(t *testing.T, fs *vfstest.Faulty, name string, at int64) {
-			overwrite(t, fs, name, at, make([]byte, min(4096, len(readWhole(t, fs, name))-int(at))))
+			overwrite(t, fs, name, at, make([]byte, min(4096, len(enginetest.ReadWhole(t, fs, name))-int(at))))
 		},
 		"other place": func(t *testing.T, fs *vfstest.Faulty, name string, at int64) {
-			b := readWhole(t, fs, name)
+			b := enginetest.ReadWhole(t, fs, name)
 			overwrite(t, fs, name, at, b[at-20:min(len(b)-20, int(at)+400)])
 		},
 		"truncated": func(t *testing.T, fs *vfstest.Faulty, name string, at int64) {
-			writeFile(t, fs, name, readWhole(t, fs, name)[:at])
+			writeFile(t, fs, name, enginetest.ReadWhole(t, fs, name)[:at])
 		},
 		"deleted": func(t *testing.T, fs *vfstest.Faulty, name string, _ int64) {
 			require.NoError(t, fs.Remove(name))
@@ -116,7 +117,7 @@ func (fx *derivedFixture) harms() map[string]fileHarm {
 		"older": func(t *testing.T, fs *vfstest.Faulty, name string, _ int64) {
 			b, err := vfs.ReadFile(fx.older, name)
 			if err != nil {
-				b = make([]byte, len(readWhole(t, fs, name)))
+				b = make([]byte, len(enginetest.ReadWhole(t, fs, name)))
 			}
 			writeFile(t, fs, name, b)
 		},
@@ -145,15 +146,6 @@ func (fx *derivedFixture) open(t *testing.T, state string, harm func(fs *vfstest
 		harm(fs)
 	}
 	return s, fs
-}
-
-// forgetSums leaves the queues as an earlier release or Apache does.
-func forgetSums(s *Store) {
-	for _, q := range s.queues.all() {
-		q.mu.Lock()
-		q.sums.dropFrom(0)
-		q.mu.Unlock()
-	}
 }
 
 // consume reads T from the start, and returns the bodies and the offsets that were reported as lost.
@@ -248,7 +240,7 @@ func TestQueuesHeal(t *testing.T) {
 						}
 					})
 					if state == "no checksums" {
-						forgetSums(s)
+						s.queues.forgetSums()
 					}
 					readers[(h+2*f+st)%len(readers)](t, s)
 					if kind == "EIO" {
@@ -270,7 +262,7 @@ func TestQueuesHeal(t *testing.T) {
 					require.NoError(t, s.Close())
 					for n := range int64(3) {
 						name := fixtureQueueFile(n)
-						require.True(t, bytes.Equal(readWhole(t, fx.stopped, name), readWhole(t, fs, name)), name)
+						require.True(t, bytes.Equal(enginetest.ReadWhole(t, fx.stopped, name), enginetest.ReadWhole(t, fs, name)), name)
 					}
 				})
 			}

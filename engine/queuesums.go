@@ -247,3 +247,12 @@ func (q *ConsumeQueue) trimSums(row journalRow) {
 	q.sums.dropBelow(q.t.blockAt(row.first / format.CQEntryBytes).number)
 	q.sums.unsaved = false
 }
+
+// forgetSums leaves the queues as an earlier release or Apache does. For tests.
+func (t *queueTable) forgetSums() {
+	for _, q := range t.all() {
+		q.mu.Lock()
+		q.sums.dropFrom(0)
+		q.mu.Unlock()
+	}
+}

@@ -4,32 +4,15 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"runtime"
-	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 )
-
-// manyQueues is how many queues the benchmarks of many queues use: RMQ_BENCH_QUEUES, or 2,000.
-// The engine is designed for 80,000 (10,000 topics of 8 queues). Each queue has a file, so that
-// size takes minutes.
-func manyQueues(b *testing.B) int {
-	b.Helper()
-	text := os.Getenv("RMQ_BENCH_QUEUES")
-	if text == "" {
-		return 2_000
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 8 {
-		b.Fatalf("RMQ_BENCH_QUEUES=%s: give a number of queues, 8 or more", text)
-	}
-	return n
-}
 
 // benchTable makes a table with many queues on the real file system.
 func benchTable(b *testing.B, dir string, queues int, o queueTableOptions) (*queueTable, []*ConsumeQueue) {
@@ -55,7 +38,7 @@ func heapMiB() float64 {
 
 // BenchmarkQueuePut is the cost of one entry, to one queue and to many in random order.
 func BenchmarkQueuePut(b *testing.B) {
-	for _, queues := range []int{1, manyQueues(b)} {
+	for _, queues := range []int{1, enginetest.ManyQueues(b)} {
 		b.Run(fmt.Sprintf("queues=%d", queues), func(b *testing.B) {
 			table, list := benchTable(b, b.TempDir(), queues, queueTableOptions{})
 			order := make([]int32, 1<<20)
@@ -86,7 +69,7 @@ func BenchmarkQueuePut(b *testing.B) {
 
 // BenchmarkQueueGet is the cost of finding a queue among many.
 func BenchmarkQueueGet(b *testing.B) {
-	table, _ := benchTable(b, b.TempDir(), manyQueues(b), queueTableOptions{})
+	table, _ := benchTable(b, b.TempDir(), enginetest.ManyQueues(b), queueTableOptions{})
 	topic := []byte("topic-00000")
 	for b.Loop() {
 		if table.get(topic, 3) == nil {
@@ -99,7 +82,7 @@ func BenchmarkQueueGet(b *testing.B) {
 // gibibyte of log makes them: appended to the journal, as a snapshot of all that waits in memory, into classic files
 // that are new, and into classic files that are there. It also reports the memory.
 func BenchmarkQueueCheckpoint(b *testing.B) {
-	queues := manyQueues(b)
+	queues := enginetest.ManyQueues(b)
 	for _, mode := range []string{"journal", "snapshot", "create", "classic"} {
 		b.Run(mode, func(b *testing.B) {
 			dir := b.TempDir()
@@ -146,7 +129,7 @@ func BenchmarkQueueCheckpoint(b *testing.B) {
 // BenchmarkQueueLoad is the load of many queues after a kill, from the journal and from the
 // classic files.
 func BenchmarkQueueLoad(b *testing.B) {
-	queues := manyQueues(b)
+	queues := enginetest.ManyQueues(b)
 	dir := b.TempDir()
 	table, list := benchTable(b, dir, queues, queueTableOptions{})
 	for i := range 24 * queues {

@@ -1,12 +1,15 @@
 package engine
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	iofs "io/fs"
+	"log/slog"
 	"math"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +20,7 @@ import (
 	"pgregory.net/rapid"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -299,7 +303,7 @@ func (m *queueMachine) checkClassic(t *rapid.T) {
 				require.Equal(t, covered, start, "gap in files of %s", key)
 			}
 			covered = start + m.o.FileBytes
-			got := readWhole(t, m.fs, dir+"/"+e.Name())
+			got := enginetest.ReadWhole(t, m.fs, dir+"/"+e.Name())
 			var bytes []byte
 			for at := start / 20; at < covered/20; at++ {
 				switch entry, ok := m.history[key][at]; {
@@ -358,19 +362,6 @@ func (m *queueMachine) checkForeign(t *rapid.T) {
 		require.Equal(t, want.min, q.min(), key)
 	}
 	require.NoError(t, table.close())
-}
-
-func readWhole(t require.TestingT, fs vfs.FS, name string) []byte {
-	f, err := fs.OpenFile(name, 0, 0)
-	require.NoError(t, err)
-	st, err := f.Stat()
-	require.NoError(t, err)
-	b := make([]byte, st.Size())
-	if _, err := f.ReadAt(b, 0); !errors.Is(err, io.EOF) {
-		require.NoError(t, err)
-	}
-	require.NoError(t, f.Close())
-	return b
 }
 
 // TestQueueTableModel proves that whatever is put, checkpointed, truncated, expired, killed and
@@ -467,7 +458,7 @@ func TestQueueFillers(t *testing.T) {
 	q := table.get([]byte("TopicTest"), 3)
 	require.NoError(t, q.put(22, 4096, 124, 2598919))
 	require.NoError(t, table.flushClassic(context.Background()))
-	b := readWhole(t, fs, testQueueDir+"/TopicTest/3/00000000000000000400")
+	b := enginetest.ReadWhole(t, fs, testQueueDir+"/TopicTest/3/00000000000000000400")
 	require.Len(t, b, 400)
 	golden := "\x00\x00\x00\x00\x00\x00\x10\x00\x00\x00\x00\x7c\x00\x00\x00\x00\x00\x27\xa8\x07"
 	require.Equal(t, filler+filler+golden, string(b[:60]))
@@ -518,7 +509,7 @@ func TestQueueJournalDamage(t *testing.T) {
 		}
 	}
 	noted := table.maxPos()
-	size := len(readWhole(t, fs, testJournalDir+"/"+layout.Journal))
+	size := len(enginetest.ReadWhole(t, fs, testJournalDir+"/"+layout.Journal))
 	for at := 0; at < size; at += 7 {
 		img := fs.KillImage()
 		f, err := img.OpenFile(testJournalDir+"/"+layout.Journal, 2, 0)
@@ -604,7 +595,7 @@ func TestQueuePowerCut(t *testing.T) {
 					}
 					require.NoError(t, err, name)
 					for _, start := range starts {
-						b := readWhole(t, img, table.filePath(q, start))
+						b := enginetest.ReadWhole(t, img, table.filePath(q, start))
 						if from := max(0, q.max()*format.CQEntryBytes-start); from < int64(len(b)) {
 							require.Equal(t, make([]byte, len(b)-int(from)), b[from:], "%s, queue %d behind %d", name, id, q.max())
 						}
@@ -659,7 +650,7 @@ func FuzzQueueJournal(f *testing.F) {
 		require.NoError(f, table.get([]byte("T"), int32(i%3)).put(i/3, i*100, 100, i))
 	}
 	require.NoError(f, table.checkpoint(context.Background()))
-	f.Add(readWhole(f, fs, testJournalDir+"/"+layout.Journal), false)
+	f.Add(enginetest.ReadWhole(f, fs, testJournalDir+"/"+layout.Journal), false)
 	f.Fuzz(func(t *testing.T, b []byte, sign bool) {
 		fs := vfstest.NewHeap()
 		require.NoError(t, fs.MkdirAll(testQueueDir, 0o755))
@@ -914,5 +905,71 @@ func requireEntries(t *testing.T, q *ConsumeQueue, n int64) {
 	}
 	for i := range e {
 		require.Equal(t, format.CQEntry{Offset: int64(i) * 100, Size: 100, TagsHash: int64(i)}, e[i])
+	}
+}
+
+// TestQueueJournalBroken proves that a store is whole although the entries in its journal do not follow
+// each other, as versions before this one could leave them: the queues are rebuilt from the
+// log, and the journal is rebuilt.
+func TestQueueJournalBroken(t *testing.T) {
+	heap := vfstest.NewHeap()
+	table := newTable(t, queueTableOptions{FS: heap, JournalDir: testJournalDir})
+	require.NoError(t, table.get([]byte("T"), 0).put(0, 0, 100, 0))
+	require.NoError(t, table.checkpoint(t.Context()))
+	img := heap.KillImage()
+
+	j := newQueueJournal(img, testJournalDir, table.o.FileBytes)
+	var err error
+	j.f, err = img.OpenFile(j.path, os.O_RDWR, 0)
+	require.NoError(t, err)
+	st, err := j.f.Stat()
+	require.NoError(t, err)
+	j.at = st.Size()
+	j.commits = table.lastCommit()
+	j.startBlock(layout.BlockOfItems)
+	j.buf = append(j.buf, layout.ItemEntries)
+	j.buf = binary.BigEndian.AppendUint32(j.buf, 0)
+	j.buf = binary.BigEndian.AppendUint64(j.buf, 1000)
+	j.buf = binary.BigEndian.AppendUint32(j.buf, 1)
+	j.buf = format.AppendCQEntry(j.buf, format.CQEntry{Offset: 1, Size: 1})
+	require.NoError(t, j.commit(1<<40, false))
+	require.NoError(t, j.close())
+
+	var text bytes.Buffer
+	table = newTable(t, queueTableOptions{FS: img, JournalDir: testJournalDir, Logger: slog.New(slog.NewTextHandler(&text, nil))})
+	require.True(t, table.fromScan, "the journal was used")
+	require.Contains(t, text.String(), "entries do not follow each other")
+	require.NoError(t, table.checkpoint(t.Context()))
+	require.False(t, newTable(t, queueTableOptions{FS: img.KillImage(), JournalDir: testJournalDir}).fromScan, "it was not rebuilt")
+}
+
+// TestExpiredQueueBeginsAnywhere proves that a queue whose messages have all expired takes the next message of a log at the
+// offset that it has there, though another copy gave it out and the queue's file is still here, as those of system topics are.
+func TestExpiredQueueBeginsAnywhere(t *testing.T) {
+	ctx := t.Context()
+	for _, topic := range []string{"%RETRY%group", "SCHEDULE_TOPIC_XXXX"} {
+		for _, next := range []int64{0, 2, 5, 9, 70} { // it ended at 5
+			t.Run(fmt.Sprintf("%s at %d", topic, next), func(t *testing.T) {
+				o := queueTableOptions{FS: vfstest.NewHeap(), JournalDir: testJournalDir, DirectEntries: 1}
+				table := newTable(t, o)
+				q := table.get([]byte(topic), 0)
+				for n := range int64(5) {
+					require.NoError(t, q.put(n, 100*n, 100, 1))
+				}
+				require.NoError(t, table.checkpoint(ctx))
+				require.NoError(t, table.deleteBefore(500))
+				require.NoError(t, q.put(next, 500, 100, 2))
+				for range 2 {
+					var e [2]format.CQEntry
+					n, err := q.read(next, e[:])
+					require.NoError(t, err)
+					require.Equal(t, 1, n)
+					require.EqualValues(t, 500, e[0].Offset)
+					require.Equal(t, next, q.min())
+					require.NoError(t, table.checkpoint(ctx))
+					q = newTable(t, o).lookup(topic, 0) // after a kill
+				}
+			})
+		}
 	}
 }

@@ -474,7 +474,7 @@ func (s *Store) QueryKey(topic, key string, limit int, begin, end int64) ([]int6
 	}
 	ctx, cancel := context.WithTimeout(s.group.Context(), s.queues.patience)
 	defer cancel()
-	found, err := s.index.queryRepaired(ctx, topic, key, limit, begin, end)
+	found, err := s.index.Query(ctx, topic, key, limit, begin, end)
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/frame"
+	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
 	"rmq/engine/mappedfile"
 	"rmq/internal/vfs"
@@ -173,10 +174,10 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	}
 
 	if !o.IndexDisabled {
-		io := indexOptions{
+		io := keyindex.Options{
 			FS:         o.FS,
 			Dir:        o.IndexDir,
-			SumsDir:    path.Join(layout.OwnDir(o.Dir), indexSumsDir),
+			SumsDir:    path.Join(layout.OwnDir(o.Dir), keyindex.SumsDir),
 			Slots:      o.MaxHashSlots,
 			MaxEntries: o.MaxIndexEntries,
 			Foreign:    foreign,
@@ -186,14 +187,14 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 		if ld.state != nil {
 			io.Counted = &ld.state.Dispatched
 		}
-		s.index = newIndexService(io)
-		if err := s.index.load(ctx, s.report.Clean, page.Index); err != nil {
+		s.index = keyindex.New(io)
+		if err := s.index.Load(ctx, s.report.Clean, page.Index); err != nil {
 			if foreign {
 				return nil, err
 			}
 			o.Logger.Warn("index unreadable: it is rebuilt from the log", "err", err)
 			s.report.IndexRebuilt = true
-			if err := s.index.reset(ctx); err != nil {
+			if err := s.index.Reset(ctx); err != nil {
 				return nil, err
 			}
 		}
@@ -290,7 +291,7 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	// Queues and index may have records that the log has lost, after a power cut for example.
 	s.mended = rep.Adopted || rep.Dropped != nil || rep.QueuesRebuilt || rep.IndexRebuilt ||
 		s.queues.maxPos() > end ||
-		s.index != nil && s.index.endOffset() >= found.known
+		s.index != nil && s.index.EndOffset() >= found.known
 	if s.queues.maxPos() > end {
 		if err := s.queues.truncate(ctx, end); err != nil {
 			return err
@@ -298,7 +299,7 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	}
 	// An interrupted Retract leaves keys of hidden records, and the truncation that follows expects none.
 	if s.index != nil {
-		if err := s.index.truncate(ctx, found.known); err != nil {
+		if err := s.index.Truncate(ctx, found.known); err != nil {
 			return err
 		}
 	}
@@ -405,7 +406,7 @@ func (s *Store) scanStart(ctx context.Context, ld *loaded) (int64, error) {
 		from := min(ld.state.Dispatched, s.queues.trustedPos())
 		if s.index != nil && !s.report.IndexRebuilt && s.indexShrank(ld.state) {
 			s.report.IndexRebuilt = true
-			if err := s.index.reset(ctx); err != nil {
+			if err := s.index.Reset(ctx); err != nil {
 				return 0, err
 			}
 		}
@@ -426,12 +427,12 @@ func (s *Store) scanStart(ctx context.Context, ld *loaded) (int64, error) {
 	}
 	s.o.Logger.Warn("the index lacks keys: rebuilding it", "from", hole)
 	s.report.IndexRebuilt = true
-	return low, s.index.reset(ctx)
+	return low, s.index.Reset(ctx)
 }
 
 // indexShrank reports whether the index has fewer records or files than the state file recorded.
 func (s *Store) indexShrank(state *layout.StoreState) bool {
-	return s.index.endOffset() < state.IndexEnd || s.index.count() < state.IndexFiles
+	return s.index.EndOffset() < state.IndexEnd || s.index.Count() < state.IndexFiles
 }
 
 // foreignStart returns where the scan of a log that another broker wrote begins, by the rules of Apache.
@@ -484,11 +485,11 @@ func (s *Store) indexHole(
 	files []*mappedfile.MappedFile,
 	low, from int64,
 ) (int64, error) {
-	if s.index.count() == 0 {
+	if s.index.Count() == 0 {
 		return -1, nil
 	}
-	last := max(from, s.index.endOffset())
-	ends := s.index.begins()
+	last := max(from, s.index.EndOffset())
+	ends := s.index.Begins()
 	for _, m := range files[1:] {
 		ends = append(ends, m.Start())
 	}
@@ -501,14 +502,14 @@ func (s *Store) indexHole(
 		if end <= low || end > last {
 			continue
 		}
-		before, err := s.index.lastBefore(end)
+		before, err := s.index.LastBefore(end)
 		if err != nil {
 			return -1, err
 		}
 
 		hole := int64(-1)
 		findKeys := func(pos int64, r *message.Record) bool {
-			if pos > before && hasKeys(r) {
+			if pos > before && keyindex.HasKeys(r) {
 				hole = pos
 			}
 			return hole < 0 && ctx.Err() == nil
@@ -535,7 +536,7 @@ func (s *Store) rebuildDerived(ctx context.Context) error {
 		return err
 	}
 	if s.index != nil {
-		return s.index.reset(ctx)
+		return s.index.Reset(ctx)
 	}
 	return nil
 }

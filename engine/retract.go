@@ -83,14 +83,14 @@ func (s *Store) hide(ctx context.Context, pos int64) error {
 	}
 	err := s.queues.truncate(ctx, pos)
 	if err == nil && s.index != nil {
-		err = s.index.truncate(ctx, pos)
+		err = s.index.Truncate(ctx, pos)
 		if IsFull(err) {
 			s.o.Logger.Error("index removed, since the disk is full: the next start rebuilds it, "+
 				"until then messages before now are not found by key", "err", err)
 			k.suspect = true
-			err = s.index.reset(ctx)
+			err = s.index.Reset(ctx)
 		}
-		k.saved.IndexEnd = min(k.saved.IndexEnd, s.index.durableEnd())
+		k.saved.IndexEnd = min(k.saved.IndexEnd, s.index.DurableEnd())
 		if k.suspect {
 			k.saved.IndexEnd = math.MaxInt64
 		}

@@ -140,7 +140,7 @@ func TestRetractInterrupted(t *testing.T) {
 		o.FS = image
 		s := open(t, o)
 		require.NoError(t, s.Retract(t.Context(), cut))
-		require.Less(t, s.index.endOffset(), cut, "killed before sync %d", i)
+		require.Less(t, s.index.EndOffset(), cut, "killed before sync %d", i)
 		s.SetConfirm(1 << 60)
 		check(t, s, slices.Concat(kept, fill(t, s, 3, 10)))
 		require.NoError(t, s.Close())

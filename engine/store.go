@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/logmap"
 	"rmq/engine/mappedfile"
@@ -27,7 +28,7 @@ type Store struct {
 	log        *CommitLog
 	mapped     logmap.Cache
 	queues     *queueTable
-	index      *indexService // nil when disabled
+	index      *keyindex.Index // nil when disabled
 	disp       *Dispatcher
 	keeper     *keeper
 	heal       *healer
@@ -379,7 +380,7 @@ func (s *Store) release() error {
 		errs = append(errs, s.queues.close())
 	}
 	if s.index != nil {
-		errs = append(errs, s.index.close())
+		errs = append(errs, s.index.Close())
 	}
 	if s.log != nil {
 		s.log.chunks.clear()
@@ -579,7 +580,7 @@ func (s *Store) Stats() Stats {
 	st.Repairs, st.RepairedBytes = h.repairs.Load(), h.repairedBytes.Load()
 	st.Losses, st.LostBytes = h.losses.Load(), h.lostBytes.Load()
 	if s.index != nil {
-		st.IndexRebuilds = s.index.rebuilds.Load()
+		st.IndexRebuilds = s.index.Rebuilds.Load()
 	}
 	st.PendingBytes = st.Appended - st.Written
 	return st

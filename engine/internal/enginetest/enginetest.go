@@ -2,8 +2,11 @@
 package enginetest
 
 import (
+	"errors"
+	"io"
 	"os"
 	"path"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -20,4 +23,34 @@ func PutFile(t *testing.T, fsys vfs.FS, name, text string) {
 	_, err = f.WriteAt([]byte(text), 0)
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
+}
+
+// ReadWhole returns the content of a file.
+func ReadWhole(t require.TestingT, fs vfs.FS, name string) []byte {
+	f, err := fs.OpenFile(name, 0, 0)
+	require.NoError(t, err)
+	st, err := f.Stat()
+	require.NoError(t, err)
+	b := make([]byte, st.Size())
+	if _, err := f.ReadAt(b, 0); !errors.Is(err, io.EOF) {
+		require.NoError(t, err)
+	}
+	require.NoError(t, f.Close())
+	return b
+}
+
+// ManyQueues is how many queues the benchmarks of many queues use: RMQ_BENCH_QUEUES, or 2,000.
+// The engine is designed for 80,000 (10,000 topics of 8 queues). Each queue has a file, so that
+// size takes minutes.
+func ManyQueues(b *testing.B) int {
+	b.Helper()
+	text := os.Getenv("RMQ_BENCH_QUEUES")
+	if text == "" {
+		return 2_000
+	}
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 8 {
+		b.Fatalf("RMQ_BENCH_QUEUES=%s: give a number of queues, 8 or more", text)
+	}
+	return n
 }

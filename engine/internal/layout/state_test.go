@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/format"
 	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -84,4 +85,31 @@ func TestStateDamage(t *testing.T) {
 	enginetest.PutFile(t, h, "/s/rmq/state", "")
 	_, err = LoadState(h, "/s/rmq")
 	require.ErrorIs(t, err, errStateDamaged)
+}
+
+// TestCheckpointFile proves that the stock checkpoint reads back as written, is one page long, and
+// that its checksum tells a change from outside.
+func TestCheckpointFile(t *testing.T) {
+	fs := vfstest.NewHeap()
+	require.NoError(t, fs.MkdirAll("store", 0o755))
+	c := NewCheckpointFile(fs, "store")
+	page, sum, err := c.Load()
+	require.NoError(t, err)
+	require.Zero(t, page)
+	require.Zero(t, sum)
+	want := format.CheckpointPage{Physic: 1, Logics: 2, Index: 3, MasterFlushed: 4, Confirm: 5}
+	require.NoError(t, c.Save(want))
+	page, sum, err = c.Load()
+	require.NoError(t, err)
+	require.Equal(t, want, page)
+	require.Equal(t, c.Sum(want), sum)
+	require.Len(t, enginetest.ReadWhole(t, fs, "store/checkpoint"), format.CheckpointBytes)
+	f, err := fs.OpenFile("store/checkpoint", 2, 0)
+	require.NoError(t, err)
+	_, err = f.WriteAt([]byte{9}, 15)
+	require.NoError(t, err)
+	require.NoError(t, f.Close())
+	_, other, err := c.Load()
+	require.NoError(t, err)
+	require.NotEqual(t, sum, other)
 }

@@ -1,4 +1,4 @@
-package engine
+package keyindex
 
 import (
 	"context"
@@ -9,8 +9,8 @@ import (
 	"rmq/engine/internal/disk"
 )
 
-// scrub checks the files of the index, and waits for the rebuild if one is corrupt.
-func (x *indexService) scrub(ctx context.Context, sc *disk.Scrub) error {
+// Scrub checks the files of the index, and waits for the rebuild if one is corrupt.
+func (x *Index) Scrub(ctx context.Context, sc *disk.Scrub) error {
 	x.mu.RLock()
 	files := slices.Clone(x.files)
 	x.mu.RUnlock()
@@ -19,12 +19,12 @@ func (x *indexService) scrub(ctx context.Context, sc *disk.Scrub) error {
 		c := &indexCheck{sc: sc, x: x, f: f}
 		err := c.run(ctx)
 		if disk.IsMissingData(err) {
-			err = &CorruptionError{Path: f.path, What: "index file unreadable", Err: err}
+			err = &disk.CorruptionError{Path: f.path, What: "index file unreadable", Err: err}
 		}
 		if err == nil {
 			continue
 		}
-		if !IsDamage(err) {
+		if !disk.IsDamage(err) {
 			return err
 		}
 
@@ -47,7 +47,7 @@ func (x *indexService) scrub(ctx context.Context, sc *disk.Scrub) error {
 // the table has the ends of those chains. A file without checksums gets them if it passes.
 type indexCheck struct {
 	sc *disk.Scrub
-	x  *indexService
+	x  *Index
 	f  *indexFile
 
 	cuts      int       // of the index at the start

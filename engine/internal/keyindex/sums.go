@@ -1,4 +1,4 @@
-package engine
+package keyindex
 
 import (
 	"encoding/binary"
@@ -16,8 +16,8 @@ import (
 	"rmq/internal/vfs"
 )
 
-// indexSumsDir is the directory below <root>/rmq with a file of checksums for each index file, of the same name.
-const indexSumsDir = layout.IndexSums
+// SumsDir is the directory below <root>/rmq with a file of checksums for each index file, of the same name.
+const SumsDir = layout.IndexSums
 
 const (
 	indexBlockBytes = blockEntries * format.IndexEntryBytes
@@ -93,12 +93,12 @@ func (x *indexFile) encodeSums() []byte {
 	return vfs.Seal(b)
 }
 
-func (x *indexService) sumsPath(name string) string {
+func (x *Index) sumsPath(name string) string {
 	return path.Join(x.o.SumsDir, path.Base(name))
 }
 
 // readSums returns the saved checksums of f with the head that they belong to, and false if there are none.
-func (x *indexService) readSums(f *indexFile) (s indexSums, head format.IndexHeader, ok bool) {
+func (x *Index) readSums(f *indexFile) (s indexSums, head format.IndexHeader, ok bool) {
 	if x.o.SumsDir == "" {
 		return s, head, false
 	}
@@ -127,7 +127,7 @@ func (x *indexService) readSums(f *indexFile) (s indexSums, head format.IndexHea
 }
 
 // loadSums gives f its saved checksums, and verifies its head.
-func (x *indexService) loadSums(f *indexFile) error {
+func (x *Index) loadSums(f *indexFile) error {
 	sums, was, ok := x.readSums(f)
 	grown := was.Count < f.head.Count && was.BeginTime == f.head.BeginTime && was.BeginOffset == f.head.BeginOffset
 	switch {
@@ -154,7 +154,7 @@ func (x *indexService) loadSums(f *indexFile) error {
 }
 
 // sumsToSave returns the result of encodeSums, or nil if it is saved already. Called with io and mu held.
-func (x *indexService) sumsToSave(f *indexFile) []byte {
+func (x *Index) sumsToSave(f *indexFile) []byte {
 	if x.o.SumsDir == "" || f.head.Count <= 1 || !f.sumsChanged {
 		return nil
 	}
@@ -163,7 +163,7 @@ func (x *indexService) sumsToSave(f *indexFile) []byte {
 }
 
 // saveSums writes the result of sumsToSave. Called with io held.
-func (x *indexService) saveSums(f *indexFile, b []byte) {
+func (x *Index) saveSums(f *indexFile, b []byte) {
 	if b == nil {
 		return
 	}
@@ -182,7 +182,7 @@ func (x *indexService) saveSums(f *indexFile, b []byte) {
 }
 
 // removeSums removes the checksums of the index file with this name, before that is truncated or removed.
-func (x *indexService) removeSums(name string) {
+func (x *Index) removeSums(name string) {
 	if x.o.SumsDir == "" {
 		return
 	}
@@ -192,7 +192,7 @@ func (x *indexService) removeSums(name string) {
 }
 
 // removeStraySums removes the checksums of files that the index does not have.
-func (x *indexService) removeStraySums() {
+func (x *Index) removeStraySums() {
 	if x.o.SumsDir == "" {
 		return
 	}

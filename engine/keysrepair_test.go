@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/keyindex"
 	"rmq/internal/vfs/vfstest"
 )
 
@@ -84,7 +85,7 @@ func TestIndexHeals(t *testing.T) {
 func TestIndexGainsSums(t *testing.T) {
 	fx := newDerivedFixture(t)
 	s, fs := fx.open(t, "stopped", func(fs *vfstest.Faulty) {
-		require.NoError(t, fs.RemoveAll("/s/rmq/"+indexSumsDir))
+		require.NoError(t, fs.RemoveAll("/s/rmq/"+keyindex.SumsDir))
 	})
 	send(t, s, "other", 0, 1)
 	require.Zero(t, scrubNow(t, s))
@@ -108,13 +109,9 @@ func TestIndexRebuildIsInterrupted(t *testing.T) {
 	defer s.Close()
 
 	// The test takes the steps itself: the goroutine of the store is not woken.
-	x := s.index
-	x.mu.Lock()
-	x.rebuild = &indexRebuild{corrupt: x.files[0], done: make(chan struct{})}
-	x.durable = math.MaxInt64
-	x.mu.Unlock()
+	s.index.PretendCorrupt()
 	step := func(bytes int64) bool {
-		done, err := x.rebuildIndexStep(t.Context(), s.indexFeed(), derivedFrom{s}.Scan(), bytes)
+		done, err := s.index.RebuildStep(t.Context(), s.indexFeed(), derivedFrom{s}.Scan(), bytes)
 		require.NoError(t, err)
 		return done
 	}

@@ -1,4 +1,4 @@
-package engine
+package keyindex
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/internal/run"
 )
@@ -23,16 +24,16 @@ type indexRebuild struct {
 	done    chan struct{} // closed at the end
 }
 
-var errIndexRebuilding = fmt.Errorf("the key index is being rebuilt from the log: %w", ErrRepairing)
+var errIndexRebuilding = fmt.Errorf("the key index is being rebuilt from the log: %w", disk.ErrRepairing)
 
 // rebuildFrom starts a rebuild from the file f on, unless that is gone already. Called with mu held.
-func (x *indexService) rebuildFrom(f *indexFile, cause error) {
+func (x *Index) rebuildFrom(f *indexFile, cause error) {
 	if !slices.Contains(x.files, f) {
 		return
 	}
 	if x.rebuild == nil {
 		x.rebuild = &indexRebuild{done: make(chan struct{})}
-		x.rebuilds.Add(1)
+		x.Rebuilds.Add(1)
 		x.o.Logger.Warn("the key index is corrupt and is rebuilt from the log; queries by key wait: check the disk",
 			"path", f.path, "cause", cause)
 	}
@@ -44,11 +45,11 @@ func (x *indexService) rebuildFrom(f *indexFile, cause error) {
 }
 
 // absorb starts a rebuild if err is about a corrupt file of the index, and returns any other error. Called with mu held.
-func (x *indexService) absorb(err error) error {
+func (x *Index) absorb(err error) error {
 	if err == nil {
 		return nil
 	}
-	if corrupt, ok := errors.AsType[*CorruptionError](err); ok {
+	if corrupt, ok := errors.AsType[*disk.CorruptionError](err); ok {
 		for _, f := range x.files {
 			if f.path == corrupt.Path {
 				x.rebuildFrom(f, err)
@@ -64,7 +65,7 @@ func (x *indexService) absorb(err error) error {
 }
 
 // endRebuild is called with mu held.
-func (x *indexService) endRebuild() {
+func (x *Index) endRebuild() {
 	if x.rebuild != nil {
 		close(x.rebuild.done)
 		x.rebuild = nil
@@ -72,7 +73,7 @@ func (x *indexService) endRebuild() {
 }
 
 // await reports whether the index is complete before ctx ends.
-func (x *indexService) await(ctx context.Context) bool {
+func (x *Index) await(ctx context.Context) bool {
 	x.mu.RLock()
 	r := x.rebuild
 	x.mu.RUnlock()
@@ -87,14 +88,14 @@ func (x *indexService) await(ctx context.Context) bool {
 	}
 }
 
-// queryRepaired is query, with a wait for a rebuild until ctx ends.
-func (x *indexService) queryRepaired(ctx context.Context, topic, key string, limit int, begin, end int64) ([]int64, error) {
+// Query is query, with a wait for a rebuild until ctx ends.
+func (x *Index) Query(ctx context.Context, topic, key string, limit int, begin, end int64) ([]int64, error) {
 	found, err := x.query(topic, key, limit, begin, end)
-	if !errors.Is(err, ErrRepairing) {
+	if !errors.Is(err, disk.ErrRepairing) {
 		return found, err
 	}
 	const maxRebuilds = 3
-	for try := 0; try < maxRebuilds && errors.Is(err, ErrRepairing) && x.await(ctx); try++ {
+	for try := 0; try < maxRebuilds && errors.Is(err, disk.ErrRepairing) && x.await(ctx); try++ {
 		found, err = x.query(topic, key, limit, begin, end)
 	}
 	return found, err
@@ -102,7 +103,7 @@ func (x *indexService) queryRepaired(ctx context.Context, topic, key string, lim
 
 // dropCorrupt removes the files that a rebuild replaces, and returns the rebuild, or nil if there is none. Called under
 // the dispatcher's turn.
-func (x *indexService) dropCorrupt() (*indexRebuild, error) {
+func (x *Index) dropCorrupt() (*indexRebuild, error) {
 	x.mu.RLock()
 	r := x.rebuild
 	dropped := r == nil || r.corrupt == nil
@@ -134,8 +135,8 @@ func (x *indexService) dropCorrupt() (*indexRebuild, error) {
 	return r, nil
 }
 
-// indexFeed is what a rebuild needs of the dispatcher.
-type indexFeed struct {
+// Feed is what a rebuild needs of the dispatcher.
+type Feed struct {
 	Log        frame.Log
 	Turn       sync.Locker // keeps the dispatcher and truncations out
 	Dispatched func() int64
@@ -144,8 +145,8 @@ type indexFeed struct {
 // rebuildStep is the bytes of the log that a rebuild indexes in one turn, at least.
 const rebuildStep = 256 << 10
 
-// runIndexRebuilds is the goroutine that rebuilds the index. It calls rebuilt after each time.
-func (x *indexService) runIndexRebuilds(ctx context.Context, feed indexFeed, rebuilt func()) error {
+// Run is the goroutine that rebuilds the index. It calls rebuilt after each time.
+func (x *Index) Run(ctx context.Context, feed Feed, rebuilt func()) error {
 	var logged run.Seldom
 	for {
 		select {
@@ -159,7 +160,7 @@ func (x *indexService) runIndexRebuilds(ctx context.Context, feed indexFeed, reb
 			// Each step takes more than has come since the last one, so that the rebuild ends under any load.
 			now := feed.Dispatched()
 			var err error
-			done, err = x.rebuildIndexStep(ctx, feed, c, rebuildStep+2*max(0, now-seen))
+			done, err = x.RebuildStep(ctx, feed, c, rebuildStep+2*max(0, now-seen))
 			seen = now
 			if errors.Is(err, frame.ErrCorruptFrame) {
 				_, err = c.Repair()
@@ -176,9 +177,9 @@ func (x *indexService) runIndexRebuilds(ctx context.Context, feed indexFeed, reb
 	}
 }
 
-// rebuildIndexStep indexes about so many bytes of the log, and reports whether the index has reached the dispatcher. It
+// RebuildStep indexes about so many bytes of the log, and reports whether the index has reached the dispatcher. It
 // has the dispatcher's turn, which also keeps truncations out.
-func (x *indexService) rebuildIndexStep(ctx context.Context, feed indexFeed, c *frame.Cursor, bytes int64) (done bool, err error) {
+func (x *Index) RebuildStep(ctx context.Context, feed Feed, c *frame.Cursor, bytes int64) (done bool, err error) {
 	feed.Turn.Lock()
 	defer feed.Turn.Unlock()
 	r, err := x.dropCorrupt()
@@ -194,7 +195,7 @@ func (x *indexService) rebuildIndexStep(ctx context.Context, feed indexFeed, c *
 		switch {
 		case errors.Is(err, frame.ErrCorruptFrame) && c.StaysCorrupt():
 			err = c.Skip(ctx, end)
-		case errors.Is(err, ErrOffsetTooSmall) && c.Pos < c.Min():
+		case errors.Is(err, disk.ErrOffsetTooSmall) && c.Pos < c.Min():
 			return false, nil // retention has overtaken the rebuild
 		case rec != nil:
 			err = x.putAgain(rec)
@@ -211,4 +212,12 @@ func (x *indexService) rebuildIndexStep(ctx context.Context, feed indexFeed, c *
 		x.endRebuild()
 	}
 	return done, nil
+}
+
+// PretendCorrupt begins a rebuild of all files and does not wake its goroutine, for a test that takes the steps itself.
+func (x *Index) PretendCorrupt() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.rebuild = &indexRebuild{corrupt: x.files[0], done: make(chan struct{})}
+	x.durable = math.MaxInt64
 }

@@ -1,4 +1,4 @@
-package engine
+package keyindex
 
 import (
 	"bytes"
@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
-	"os"
 	"slices"
 	"strconv"
 	"testing"
@@ -16,7 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"rmq/engine/format"
-	"rmq/engine/internal/layout"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -25,8 +24,8 @@ import (
 const testIndexDir = "store/index"
 
 // keyedRecord is a record as the dispatcher hands it to the index.
-func putRecord(x *indexService, r *message.Record) error {
-	return x.put([]indexKeys{x.keysOf(r)})
+func putRecord(x *Index, r *message.Record) error {
+	return x.Put([]Keys{x.KeysOf(r)})
 }
 
 func keyedRecord(topic string, pos, millis int64, uniq, keys string) *message.Record {
@@ -43,8 +42,8 @@ func keyedRecord(topic string, pos, millis int64, uniq, keys string) *message.Re
 // indexMachine drives an index and a list of what was put into it.
 type indexMachine struct {
 	fs    *vfstest.Heap
-	o     indexOptions
-	x     *indexService
+	o     Options
+	x     *Index
 	log   []*message.Record
 	min   int64
 	saved int64 // IndexEnd of the last checkpoint, as a state file would hold it
@@ -59,10 +58,10 @@ func (m *indexMachine) open(t require.TestingT, clean bool) {
 		m.clock = m.clock.Add(time.Millisecond / 2) // two files in a millisecond need different names
 		return m.clock
 	}
-	m.x = newIndexService(m.o)
-	require.NoError(t, m.x.load(context.Background(), clean, m.stamp))
-	if m.x.endOffset() < m.saved {
-		require.NoError(t, m.x.reset(context.Background()))
+	m.x = New(m.o)
+	require.NoError(t, m.x.Load(context.Background(), clean, m.stamp))
+	if m.x.EndOffset() < m.saved {
+		require.NoError(t, m.x.Reset(context.Background()))
 		m.exact = false
 	}
 	m.replay(t)
@@ -95,14 +94,14 @@ func (m *indexMachine) put(t *rapid.T) {
 }
 
 func (m *indexMachine) checkpoint(t *rapid.T) {
-	require.NoError(t, m.x.checkpoint(context.Background()))
-	m.saved, m.stamp = m.x.durableEnd(), m.x.safeIndexTime()
+	require.NoError(t, m.x.Checkpoint(context.Background()))
+	m.saved, m.stamp = m.x.DurableEnd(), m.x.SafeIndexTime()
 }
 
 func (m *indexMachine) closeClean(t *rapid.T) {
 	m.checkpoint(t)
-	require.NoError(t, m.x.flushClassic(context.Background()))
-	require.NoError(t, m.x.close())
+	require.NoError(t, m.x.FlushClassic(context.Background()))
+	require.NoError(t, m.x.Close())
 	if m.exact {
 		m.checkBytes(t)
 	}
@@ -110,12 +109,12 @@ func (m *indexMachine) closeClean(t *rapid.T) {
 }
 
 func (m *indexMachine) kill(t *rapid.T) {
-	require.NoError(t, m.x.close())
+	require.NoError(t, m.x.Close())
 	m.open(t, false)
 }
 
 func (m *indexMachine) powerCut(t *rapid.T) {
-	require.NoError(t, m.x.close())
+	require.NoError(t, m.x.Close())
 	m.fs = m.fs.CrashImage(rapid.Uint64().Draw(t, "seed"))
 	require.NoError(t, m.fs.MkdirAll(testIndexDir, 0o755))
 	m.open(t, false)
@@ -130,9 +129,9 @@ func (m *indexMachine) truncate(t *rapid.T) {
 	if pos < m.min {
 		return
 	}
-	require.NoError(t, m.x.truncate(context.Background(), pos))
+	require.NoError(t, m.x.Truncate(context.Background(), pos))
 	m.log = m.log[:at]
-	m.saved, m.stamp = min(m.saved, m.x.durableEnd()), min(m.stamp, m.x.safeIndexTime())
+	m.saved, m.stamp = min(m.saved, m.x.DurableEnd()), min(m.stamp, m.x.SafeIndexTime())
 	m.exact = false
 }
 
@@ -142,10 +141,10 @@ func (m *indexMachine) expire(t *rapid.T) {
 	}
 	m.checkpoint(t) // the log goes only up to the last one
 	m.min = max(m.min, m.log[rapid.IntRange(0, len(m.log)-1).Draw(t, "to")].PhysicalOffset)
-	require.NoError(t, m.x.deleteBefore(m.min))
+	require.NoError(t, m.x.DeleteBefore(m.min))
 }
 
-// keysOf lists the keys of a record in the order of their entries.
+// KeysOf lists the keys of a record in the order of their entries.
 func keysOf(r *message.Record) []string {
 	uniq, keys, _ := r.Properties.Scan()
 	var list []string
@@ -259,7 +258,7 @@ func (m *indexMachine) checkBytes(t *rapid.T) {
 		require.Len(t, e.Name(), 17)
 		_, err := strconv.ParseInt(e.Name(), 10, 64)
 		require.NoError(t, err)
-		got := readWhole(t, m.fs, testIndexDir+"/"+e.Name())
+		got := enginetest.ReadWhole(t, m.fs, testIndexDir+"/"+e.Name())
 		for next--; next > 0 && next < len(stock.files)-1 && !bytes.Equal(stock.files[next], got); next-- {
 		}
 		require.GreaterOrEqual(t, next, 0)
@@ -274,7 +273,7 @@ func TestIndexModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &indexMachine{fs: vfstest.NewHeap(), exact: true, saved: -1, clock: time.Unix(1_700_000_000, 0)}
 		require.NoError(t, m.fs.MkdirAll(testIndexDir, 0o755))
-		m.o = indexOptions{
+		m.o = Options{
 			Dir:        testIndexDir,
 			Slots:      rapid.Int32Range(1, 40).Draw(t, "slots"),
 			MaxEntries: rapid.Int32Range(2, 40).Draw(t, "maxEntries"),
@@ -290,7 +289,7 @@ func TestIndexModel(t *testing.T) {
 			"expire":     m.expire,
 			"":           m.check,
 		})
-		require.NoError(t, m.x.close())
+		require.NoError(t, m.x.Close())
 		require.Empty(t, m.fs.OpenFiles())
 	})
 }
@@ -298,9 +297,9 @@ func TestIndexModel(t *testing.T) {
 // TestIndexTimes proves that a query sees the records of its time range and no others, as far as
 // the seconds of an entry can tell.
 func TestIndexTimes(t *testing.T) {
-	x := newIndexService(indexOptions{FS: vfstest.NewHeap(), Dir: testIndexDir, Slots: 10, MaxEntries: 100, Clock: time.Now})
+	x := New(Options{FS: vfstest.NewHeap(), Dir: testIndexDir, Slots: 10, MaxEntries: 100, Clock: time.Now})
 	require.NoError(t, x.o.FS.MkdirAll(testIndexDir, 0o755))
-	require.NoError(t, x.load(context.Background(), true, 0))
+	require.NoError(t, x.Load(context.Background(), true, 0))
 	const begin = int64(1_700_000_000_000)
 	for i := range int64(20) {
 		require.NoError(t, putRecord(x, keyedRecord("T", i*100, begin+i*2000, "", "k")))
@@ -316,7 +315,7 @@ func TestIndexTimes(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, got)
 	}
-	require.NoError(t, x.close())
+	require.NoError(t, x.Close())
 }
 
 // TestIndexSlots proves the slots of the golden hashes, the one of the smallest number among them.
@@ -334,7 +333,7 @@ func TestIndexSlots(t *testing.T) {
 	require.NoError(t, x.put(0, 0, 5)) // what -2^31 becomes
 	require.NoError(t, x.put(100, 50, 1006))
 	require.NoError(t, x.finish())
-	b := readWhole(t, fs, x.path)
+	b := enginetest.ReadWhole(t, fs, x.path)
 	require.Equal(t, uint32(2), binary.BigEndian.Uint32(b[40:]), "newest entry of slot 0")
 	require.Equal(t, []byte{0, 0, 0, 100, 0, 0, 0, 0, 0, 0, 0, 50, 0, 0, 0, 1, 0, 0, 0, 1}, b[440+40:440+60])
 	require.NoError(t, x.f.Close())
@@ -345,20 +344,20 @@ func TestIndexSlots(t *testing.T) {
 func TestIndexDescribesNothingUnsaved(t *testing.T) {
 	fs := vfstest.NewHeap()
 	require.NoError(t, fs.MkdirAll(testIndexDir, 0o755))
-	x := newIndexService(indexOptions{FS: fs, Dir: testIndexDir, Slots: 10, MaxEntries: 10, Clock: time.Now})
-	require.NoError(t, x.load(context.Background(), true, 0))
+	x := New(Options{FS: fs, Dir: testIndexDir, Slots: 10, MaxEntries: 10, Clock: time.Now})
+	require.NoError(t, x.Load(context.Background(), true, 0))
 	for i := range int64(25) {
 		require.NoError(t, putRecord(x, keyedRecord("T", i*100, 1_700_000_000_000+i*1000, "", "k")))
 		if i%4 == 3 {
-			require.NoError(t, x.checkpoint(context.Background()))
+			require.NoError(t, x.Checkpoint(context.Background()))
 		}
 	}
-	stamp := x.safeIndexTime()
+	stamp := x.SafeIndexTime()
 	entries, err := fs.ReadDir(testIndexDir)
 	require.NoError(t, err)
 	require.Len(t, entries, 3)
 	for i, e := range entries {
-		b := readWhole(t, fs, testIndexDir+"/"+e.Name())
+		b := enginetest.ReadWhole(t, fs, testIndexDir+"/"+e.Name())
 		head, err := format.ParseIndexHeader(b)
 		require.NoError(t, err)
 		used := int32(0)
@@ -373,7 +372,7 @@ func TestIndexDescribesNothingUnsaved(t *testing.T) {
 			require.Zero(t, used, "file %d", i)
 		}
 	}
-	require.NoError(t, x.close())
+	require.NoError(t, x.Close())
 }
 
 // TestIndexPowerCut proves that a power cut before any call of a checkpoint leaves an index that has
@@ -385,9 +384,9 @@ func TestIndexPowerCut(t *testing.T) {
 	fsys := vfstest.NewFaulty(base)
 	require.NoError(t, base.MkdirAll(testIndexDir, 0o755))
 	require.NoError(t, base.SyncFS("/"))
-	o := indexOptions{FS: fsys, Dir: testIndexDir, Slots: 4, MaxEntries: 60, Clock: time.Now}
-	x := newIndexService(o)
-	require.NoError(t, x.load(ctx, true, 0))
+	o := Options{FS: fsys, Dir: testIndexDir, Slots: 4, MaxEntries: 60, Clock: time.Now}
+	x := New(o)
+	require.NoError(t, x.Load(ctx, true, 0))
 	saved := int64(-1)
 	images := 0
 	cut := func(name string) {
@@ -397,15 +396,15 @@ func TestIndexPowerCut(t *testing.T) {
 			name := fmt.Sprintf("%s, seed %d, saved to %d", name, seed, saved)
 			o := o
 			o.FS = base.CrashImage(seed)
-			x := newIndexService(o)
-			require.NoError(t, x.load(ctx, false, 0), name)
-			require.GreaterOrEqual(t, x.endOffset(), saved, name)
-			for pos := int64(0); pos <= x.endOffset(); pos += 100 {
+			x := New(o)
+			require.NoError(t, x.Load(ctx, false, 0), name)
+			require.GreaterOrEqual(t, x.EndOffset(), saved, name)
+			for pos := int64(0); pos <= x.EndOffset(); pos += 100 {
 				found, err := x.query("T", fmt.Sprint(pos), 64, 0, math.MaxInt64)
 				require.NoError(t, err, name)
 				require.Equal(t, []int64{pos}, found, name)
 			}
-			require.NoError(t, x.close())
+			require.NoError(t, x.Close())
 		}
 	}
 	fsys.Before(func(c vfstest.Call) {
@@ -416,34 +415,34 @@ func TestIndexPowerCut(t *testing.T) {
 	for pos := int64(0); pos < 20000; pos += 100 {
 		require.NoError(t, putRecord(x, keyedRecord("T", pos, 1_700_000_000_000+pos, "", fmt.Sprint(pos))))
 		if pos%1700 == 0 {
-			require.NoError(t, x.checkpoint(ctx))
-			saved = x.durableEnd()
+			require.NoError(t, x.Checkpoint(ctx))
+			saved = x.DurableEnd()
 			cut("between")
 		}
 	}
 	fsys.Before(nil)
 	require.Greater(t, images, 100)
-	require.NoError(t, x.close())
+	require.NoError(t, x.Close())
 }
 
 // TestIndexPutAllocates proves that indexing a record costs no memory.
 func TestIndexPutAllocates(t *testing.T) {
-	x := newIndexService(indexOptions{FS: vfs.OS, Dir: t.TempDir(), Slots: 1000, MaxEntries: 1_000_000, Clock: time.Now})
-	require.NoError(t, x.load(context.Background(), true, 0))
+	x := New(Options{FS: vfs.OS, Dir: t.TempDir(), Slots: 1000, MaxEntries: 1_000_000, Clock: time.Now})
+	require.NoError(t, x.Load(context.Background(), true, 0))
 	r := keyedRecord("TopicTest", 0, 1_700_000_000_000, "AC1100011234", "Key1 Key2")
 	require.Zero(t, int(testing.AllocsPerRun(20000, func() {
 		r.PhysicalOffset += 100
 		require.NoError(t, putRecord(x, r))
 	})))
-	require.NoError(t, x.close())
+	require.NoError(t, x.Close())
 }
 
 // TestIndexBesideCheckpoints proves that puts, queries and checkpoints go on at the same time.
 func TestIndexBesideCheckpoints(t *testing.T) {
 	fs := vfstest.NewHeap()
 	require.NoError(t, fs.MkdirAll(testIndexDir, 0o755))
-	x := newIndexService(indexOptions{FS: fs, Dir: testIndexDir, Slots: 64, MaxEntries: 500, Clock: time.Now})
-	require.NoError(t, x.load(context.Background(), true, 0))
+	x := New(Options{FS: fs, Dir: testIndexDir, Slots: 64, MaxEntries: 500, Clock: time.Now})
+	require.NoError(t, x.Load(context.Background(), true, 0))
 	done := make(chan error, 1)
 	stop := make(chan struct{})
 	go func() {
@@ -454,7 +453,7 @@ func TestIndexBesideCheckpoints(t *testing.T) {
 				return
 			default:
 			}
-			if err := x.checkpoint(context.Background()); err != nil {
+			if err := x.Checkpoint(context.Background()); err != nil {
 				done <- err
 				return
 			}
@@ -470,40 +469,13 @@ func TestIndexBesideCheckpoints(t *testing.T) {
 	}
 	close(stop)
 	require.NoError(t, <-done)
-	require.NoError(t, x.close())
-}
-
-// TestCheckpointFile proves that the stock checkpoint reads back as written, is one page long, and
-// that its checksum tells a change from outside.
-func TestCheckpointFile(t *testing.T) {
-	fs := vfstest.NewHeap()
-	require.NoError(t, fs.MkdirAll("store", 0o755))
-	c := layout.NewCheckpointFile(fs, "store")
-	page, sum, err := c.Load()
-	require.NoError(t, err)
-	require.Zero(t, page)
-	require.Zero(t, sum)
-	want := format.CheckpointPage{Physic: 1, Logics: 2, Index: 3, MasterFlushed: 4, Confirm: 5}
-	require.NoError(t, c.Save(want))
-	page, sum, err = c.Load()
-	require.NoError(t, err)
-	require.Equal(t, want, page)
-	require.Equal(t, c.Sum(want), sum)
-	require.Len(t, readWhole(t, fs, "store/checkpoint"), format.CheckpointBytes)
-	f, err := fs.OpenFile("store/checkpoint", 2, 0)
-	require.NoError(t, err)
-	_, err = f.WriteAt([]byte{9}, 15)
-	require.NoError(t, err)
-	require.NoError(t, f.Close())
-	_, other, err := c.Load()
-	require.NoError(t, err)
-	require.NotEqual(t, sum, other)
+	require.NoError(t, x.Close())
 }
 
 // BenchmarkIndexPut is the cost of one record with one key, files of the usual size.
 func BenchmarkIndexPut(b *testing.B) {
-	x := newIndexService(indexOptions{FS: vfs.OS, Dir: b.TempDir(), Slots: 5_000_000, MaxEntries: 20_000_000, Clock: time.Now})
-	require.NoError(b, x.load(context.Background(), true, 0))
+	x := New(Options{FS: vfs.OS, Dir: b.TempDir(), Slots: 5_000_000, MaxEntries: 20_000_000, Clock: time.Now})
+	require.NoError(b, x.Load(context.Background(), true, 0))
 	r := keyedRecord("topic-00001", 0, 1_700_000_000_000, "7F0000010000000000000000", "")
 	key := r.Properties[len("UNIQ_KEY")+1:]
 	b.ReportAllocs()
@@ -517,154 +489,5 @@ func BenchmarkIndexPut(b *testing.B) {
 		require.NoError(b, putRecord(x, r))
 	}
 	b.StopTimer()
-	require.NoError(b, x.close())
-}
-
-// TestIndexWhileClockStands proves that what Apache keeps of our index after a kill has no gap when
-// all records have one store time, as they do while the clock is behind the last one: the files that
-// its checkpoint rule leaves hold every key up to where its dispatch goes on. Kills come after a clean
-// stop, without a checkpoint since and with one.
-func TestIndexWhileClockStands(t *testing.T) {
-	base := vfstest.NewHeap()
-	o := small(base, "/s")
-	now := time.UnixMilli(1_700_000_000_000)
-	o.Clock = func() time.Time { return now }
-	o.CheckpointPeriod = time.Hour
-	positions := []int64{}
-	put := func(s *Store, n int) {
-		for range n {
-			res, err := s.Append(context.Background(), record("T", 0, []byte("body"), "k"))
-			require.NoError(t, err)
-			positions = append(positions, res.Pos)
-		}
-		require.NoError(t, s.WaitDispatched(context.Background(), "T", 0, int64(len(positions))))
-	}
-	kept := func() {
-		t.Helper()
-		img := base.KillImage()
-		b := readWhole(t, img, "/s/checkpoint")
-		page, err := format.ParseCheckpointPage(b)
-		require.NoError(t, err)
-		entries, err := img.ReadDir("/s/index")
-		require.NoError(t, err)
-		have, end := 0, int64(-1)
-		for _, e := range entries {
-			b := readWhole(t, img, "/s/index/"+e.Name())
-			head, err := format.ParseIndexHeader(b)
-			require.NoError(t, err)
-			if head.EndTime > page.Index {
-				continue
-			}
-			have += int(head.Count) - 1
-			end = head.EndOffset
-			slots := 0
-			for i := range int(o.MaxHashSlots) {
-				if binary.BigEndian.Uint32(b[format.IndexHeaderBytes+4*i:]) != 0 {
-					slots++
-				}
-			}
-			require.Equal(t, int(head.UsedSlots), slots, "%s is kept, its slots are not all there", e.Name())
-		}
-		want := 0 // the record at the end is indexed again
-		for _, pos := range positions {
-			if pos < end {
-				want += 2
-			}
-		}
-		require.GreaterOrEqual(t, have, want, "keys up to %d of %d records", end, len(positions))
-	}
-
-	s := open(t, o)
-	put(s, 40)
-	kept()
-	require.NoError(t, s.Close())
-	kept()
-	for range 3 {
-		s = open(t, o)
-		put(s, 10)
-		kept()
-		put(s, 200)
-		kept()
-		require.NoError(t, s.Checkpoint(context.Background()))
-		kept()
-		put(s, 200)
-		kept()
-		require.NoError(t, s.Close())
-		kept()
-	}
-}
-
-// TestIndexHoleIsFilled proves that a directory of Apache's whose index lacks what stands before the
-// start of a segment, as its own recovery leaves it, or before an index file, is adopted with a whole
-// index; and that one without such a hole keeps its files.
-func TestIndexHoleIsFilled(t *testing.T) {
-	ctx := context.Background()
-	for _, clean := range []bool{true, false} {
-		for _, c := range []struct {
-			name     string
-			from, to int64 // log positions between which the index has nothing
-			rebuilt  bool
-		}{
-			{"whole", 0, 0, false},
-			{"in a file", 3*16<<10 - 5000, 3 * 16 << 10, true},
-			{"at the start", 0, 16 << 10, true},
-			{"no index", 0, math.MaxInt64, false},
-		} {
-			t.Run(fmt.Sprintf("%s, clean %t", c.name, clean), func(t *testing.T) {
-				fsys := vfstest.NewHeap()
-				o := small(fsys, "/s")
-				s := open(t, o)
-				all := fill(t, s, 7, 400)
-				require.Greater(t, s.Max(), int64(5*16<<10))
-				require.NoError(t, s.WaitDispatchedPos(ctx, s.Max()))
-				if c.to > 0 {
-					require.NoError(t, s.index.truncate(ctx, c.from))
-					reader := s.log.reader()
-					_, err := reader.Walk(min(c.to, s.Max()), s.Max(), true, func(_ int64, r *message.Record) bool {
-						require.NoError(t, putRecord(s.index, r))
-						return true
-					})
-					reader.close()
-					require.NoError(t, err)
-				}
-				if c.to == math.MaxInt64 {
-					require.NoError(t, s.index.reset(ctx))
-				}
-				require.NoError(t, s.Close())
-				require.NoError(t, fsys.RemoveAll("/s/rmq"))
-				if !clean {
-					f, err := fsys.OpenFile("/s/abort", os.O_RDWR|os.O_CREATE, 0o644)
-					require.NoError(t, err)
-					require.NoError(t, f.Close())
-				}
-				s = open(t, o)
-				defer func() { require.NoError(t, s.Close()) }()
-				require.True(t, s.Recovery().Adopted)
-				require.Equal(t, c.rebuilt, s.Recovery().IndexRebuilt)
-				if c.to < math.MaxInt64 {
-					check(t, s, all)
-				}
-			})
-		}
-	}
-}
-
-// TestIndexIgnoresOtherNames proves that a file whose name is a number, but not a time, is not taken for an index file.
-func TestIndexIgnoresOtherNames(t *testing.T) {
-	heap := vfstest.NewHeap()
-	o := small(heap, "/s")
-	s := open(t, o)
-	all := fill(t, s, 1, 20)
-	require.NoError(t, s.Close())
-	files, err := heap.ReadDir("/s/index")
-	require.NoError(t, err)
-	content := readWhole(t, heap, "/s/index/"+files[0].Name())
-	for _, name := range []string{"9", "99999999999999999"} {
-		require.NoError(t, vfs.ReplaceFile(heap, "/s/index/"+name, content))
-	}
-
-	s = open(t, o)
-	all = append(all, fill(t, s, 2, 2*int(o.MaxIndexEntries))...) // enough for another file
-	check(t, s, all)
-	require.NoError(t, s.Close())
+	require.NoError(b, x.Close())
 }

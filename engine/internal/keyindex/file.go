@@ -1,4 +1,4 @@
-package engine
+package keyindex
 
 import (
 	"encoding/binary"
@@ -173,7 +173,7 @@ func (x *indexFile) readHead() error {
 		return err
 	}
 	if x.head.Count > x.nMax {
-		return &CorruptionError{
+		return &disk.CorruptionError{
 			Path:   x.path,
 			Offset: 36,
 			What:   fmt.Sprintf("index count %d above %d", x.head.Count, x.nMax),
@@ -190,14 +190,14 @@ func (x *indexFile) full() bool {
 
 // corrupt returns the error for corruption at a byte of the file.
 func (x *indexFile) corrupt(at int64, what string) error {
-	return &CorruptionError{Path: x.path, Offset: at, What: what}
+	return &disk.CorruptionError{Path: x.path, Offset: at, What: what}
 }
 
 // readAt fills b. A short file or a bad sector is a [CorruptionError].
 func (x *indexFile) readAt(b []byte, at int64) error {
 	_, err := x.f.ReadAt(b, at)
 	if disk.IsUnreadable(err) {
-		return &CorruptionError{Path: x.path, Offset: at, What: "index file unreadable", Err: err}
+		return &disk.CorruptionError{Path: x.path, Offset: at, What: "index file unreadable", Err: err}
 	}
 	return err
 }
@@ -384,15 +384,15 @@ func (x *indexFile) sync(head format.IndexHeader) error {
 	return notSynced(x.f.SyncData())
 }
 
-// errNotSynced marks the error of a sync. The data may not be on disk, and the next sync would not write it.
-var errNotSynced = errors.New("not on disk")
+// ErrNotSynced marks the error of a sync. The data may not be on disk, and the next sync would not write it.
+var ErrNotSynced = errors.New("not on disk")
 
-// notSynced wraps the error of a sync in errNotSynced. nil stays nil.
+// notSynced wraps the error of a sync in ErrNotSynced. nil stays nil.
 func notSynced(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: %w", errNotSynced, err)
+	return fmt.Errorf("%w: %w", ErrNotSynced, err)
 }
 
 func (x *indexFile) writeHead(head format.IndexHeader) error {

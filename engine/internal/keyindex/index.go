@@ -1,4 +1,4 @@
-package engine
+package keyindex
 
 import (
 	"bytes"
@@ -22,7 +22,7 @@ import (
 	"rmq/message"
 )
 
-type indexOptions struct {
+type Options struct {
 	FS                vfs.FS
 	Dir               string // <root>/index
 	SumsDir           string // of the checksums; "": they are not saved
@@ -35,12 +35,12 @@ type indexOptions struct {
 	Counted *int64
 }
 
-// indexService finds records by key: hash files named by the time they were made, oldest first
+// Index finds records by key: hash files named by the time they were made, oldest first
 // (org.apache.rocketmq.store.index.IndexService). Only the dispatcher writes; queries may come from any goroutine.
 //
 // The dispatcher writes entries only. Checkpoints and their syncs run beside it, under io. Lock order: io, mu.
-type indexService struct {
-	o indexOptions
+type Index struct {
+	o Options
 
 	io sync.Mutex // one checkpoint or change of the files at a time
 
@@ -51,22 +51,22 @@ type indexService struct {
 	rebuild *indexRebuild // nil while the index is complete
 
 	wake     chan struct{} // capacity 1: a rebuild is due
-	rebuilds atomic.Int64
+	Rebuilds atomic.Int64
 
-	topic  []byte // the topic of the last call of keysOf
+	topic  []byte // the topic of the last call of KeysOf
 	prefix int32  // its hash
 }
 
-func newIndexService(o indexOptions) *indexService {
+func New(o Options) *Index {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	return &indexService{o: o, durable: -1, wake: make(chan struct{}, 1)}
+	return &Index{o: o, durable: -1, wake: make(chan struct{}, 1)}
 }
 
-// load opens the files. After a crash of this engine the slots of unfinished files are made again
+// Load opens the files. After a crash of this engine the slots of unfinished files are made again
 // from their entries; after a crash of another owner, files younger than the checkpoint are
 // dropped, as Apache does, and made again from the log. clean means that the last owner had
 // closed; stamp is indexMsgTimestamp of the checkpoint.
-func (x *indexService) load(ctx context.Context, clean bool, stamp int64) error {
+func (x *Index) Load(ctx context.Context, clean bool, stamp int64) error {
 	if err := x.o.FS.MkdirAll(x.o.Dir, 0o755); err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func (x *indexService) load(ctx context.Context, clean bool, stamp int64) error 
 
 // isIndexDamage reports whether err comes from a corrupt index file.
 func isIndexDamage(err error) bool {
-	return errors.As(err, new(*indexSizeError)) || errors.As(err, new(*CorruptionError))
+	return errors.As(err, new(*indexSizeError)) || errors.As(err, new(*disk.CorruptionError))
 }
 
 // isEmpty reports whether err comes from a file without bytes, as after a crash between its creation and
@@ -156,7 +156,7 @@ func isEmpty(err error) bool {
 }
 
 // remove removes a file with its checksums. One that is gone already is fine.
-func (x *indexService) remove(name string) error {
+func (x *Index) remove(name string) error {
 	x.removeSums(name)
 	if err := x.o.FS.Remove(name); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -165,7 +165,7 @@ func (x *indexService) remove(name string) error {
 }
 
 // drop removes files that are not open, newest first.
-func (x *indexService) drop(names []string) error {
+func (x *Index) drop(names []string) error {
 	for _, name := range slices.Backward(names) {
 		if err := x.remove(name); err != nil {
 			return err
@@ -176,7 +176,7 @@ func (x *indexService) drop(names []string) error {
 
 // dropEmpty removes the newest files while they have no durable entry. The file before them may not be full on disk,
 // and then takes the entries again.
-func (x *indexService) dropEmpty() error {
+func (x *Index) dropEmpty() error {
 	for n := len(x.files); n > 1 && x.files[n-1].head.Count <= 1; n-- {
 		f := x.files[n-1]
 		x.files = x.files[:n-1]
@@ -187,22 +187,22 @@ func (x *indexService) dropEmpty() error {
 	return nil
 }
 
-// count returns the number of files.
-func (x *indexService) count() int {
+// Count returns the number of files.
+func (x *Index) Count() int {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	return len(x.files)
 }
 
-// endOffset is the log position of the newest indexed record, -1 if there is none.
-func (x *indexService) endOffset() int64 {
+// EndOffset is the log position of the newest indexed record, -1 if there is none.
+func (x *Index) EndOffset() int64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	return x.newest()
 }
 
-// newest is endOffset with mu held. It skips files without entries.
-func (x *indexService) newest() int64 {
+// newest is EndOffset with mu held. It skips files without entries.
+func (x *Index) newest() int64 {
 	for i := len(x.files) - 1; i >= 0; i-- {
 		if x.files[i].head.Count > 1 {
 			return x.files[i].head.EndOffset
@@ -211,25 +211,25 @@ func (x *indexService) newest() int64 {
 	return -1
 }
 
-// indexKeys are the keys of a record. The slices point into the record.
-type indexKeys struct {
+// Keys are the keys of a record. The slices point into the record.
+type Keys struct {
 	rec        *message.Record
 	uniq, keys []byte
 	prefix     int32 // Java's hash of the topic and a '#'
 	hash       int32 // of the first key
 }
 
-// keysOf returns the keys of a record for put. Only the dispatcher calls it.
-func (x *indexService) keysOf(r *message.Record) (k indexKeys) {
+// KeysOf returns the keys of a record for put. Only the dispatcher calls it.
+func (x *Index) KeysOf(r *message.Record) (k Keys) {
 	uniq, keys, _ := r.Properties.Scan()
-	x.hash(&k, r, uniq, keys)
+	x.Hash(&k, r, uniq, keys)
 	return k
 }
 
-// hash fills k for a caller that has scanned the properties of r. A rolled-back transaction has no keys.
-func (x *indexService) hash(k *indexKeys, r *message.Record, uniq, keys []byte) {
+// Hash fills k for a caller that has scanned the properties of r. A rolled-back transaction has no keys.
+func (x *Index) Hash(k *Keys, r *message.Record, uniq, keys []byte) {
 	if len(uniq) == 0 && len(keys) == 0 || r.SysFlag.Transaction() == message.FlagRollback {
-		*k = indexKeys{}
+		*k = Keys{}
 		return
 	}
 
@@ -237,15 +237,15 @@ func (x *indexService) hash(k *indexKeys, r *message.Record, uniq, keys []byte) 
 		x.topic = append(x.topic[:0], r.Topic...)
 		x.prefix = format.IndexTopicHash(r.Topic)
 	}
-	*k = indexKeys{rec: r, uniq: uniq, keys: keys, prefix: x.prefix}
+	*k = Keys{rec: r, uniq: uniq, keys: keys, prefix: x.prefix}
 	if len(uniq) > 0 {
 		k.hash = format.IndexKeyHash(x.prefix, uniq)
 	}
 }
 
-// touch brings the slots that items will need into the processor's cache. The sum only keeps the loads from being
+// Touch brings the slots that items will need into the processor's cache. The sum only keeps the loads from being
 // optimised away.
-func (x *indexService) touch(items []indexKeys) (sum int64) {
+func (x *Index) Touch(items []Keys) (sum int64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if len(x.files) == 0 {
@@ -265,8 +265,8 @@ func (x *indexService) touch(items []indexKeys) (sum int64) {
 	return sum
 }
 
-// put indexes the unique keys and the keys of records, except those that the index has already.
-func (x *indexService) put(items []indexKeys) error {
+// Put indexes the unique keys and the keys of records, except those that the index has already.
+func (x *Index) Put(items []Keys) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for i := range items {
@@ -285,8 +285,8 @@ func (x *indexService) put(items []indexKeys) error {
 }
 
 // putAgain is put for a rebuild.
-func (x *indexService) putAgain(r *message.Record) error {
-	k := x.keysOf(r)
+func (x *Index) putAgain(r *message.Record) error {
+	k := x.KeysOf(r)
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.rebuild.corrupt != nil || len(k.uniq) == 0 && len(k.keys) == 0 {
@@ -295,7 +295,7 @@ func (x *indexService) putAgain(r *message.Record) error {
 	return x.absorb(x.putLocked(r, &k))
 }
 
-func (x *indexService) putLocked(r *message.Record, k *indexKeys) error {
+func (x *Index) putLocked(r *message.Record, k *Keys) error {
 	// The usual record is new, has only a unique key, and fits into the open file.
 	if n := len(x.files); n > 0 && len(k.keys) == 0 && len(k.uniq) > 0 {
 		f := x.files[n-1]
@@ -338,15 +338,15 @@ func (x *indexService) putLocked(r *message.Record, k *indexKeys) error {
 	return nil
 }
 
-// hasKeys reports whether a record is indexed.
-func hasKeys(r *message.Record) bool {
+// HasKeys reports whether a record is indexed.
+func HasKeys(r *message.Record) bool {
 	uniq, keys, _ := r.Properties.Scan()
 	hasAny := len(uniq) > 0 || len(bytes.Trim(keys, " ")) > 0
 	return hasAny && r.SysFlag.Transaction() != message.FlagRollback
 }
 
-// begins returns the log positions of the first records of the files.
-func (x *indexService) begins() (all []int64) {
+// Begins returns the log positions of the first records of the files.
+func (x *Index) Begins() (all []int64) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	for _, f := range x.files {
@@ -357,8 +357,8 @@ func (x *indexService) begins() (all []int64) {
 	return all
 }
 
-// lastBefore is the log position of the newest indexed record before pos, -1 if there is none.
-func (x *indexService) lastBefore(pos int64) (int64, error) {
+// LastBefore is the log position of the newest indexed record before pos, -1 if there is none.
+func (x *Index) LastBefore(pos int64) (int64, error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	for _, f := range slices.Backward(x.files) {
@@ -388,7 +388,7 @@ func (x *indexService) lastBefore(pos int64) (int64, error) {
 // entriesOf returns the number of entries of the record at pos, or -1 if younger records are indexed already. The
 // newest record of a crashed store may have only some of its entries: one file became full in the middle of
 // its keys, and the next one is gone. Called with mu held.
-func (x *indexService) entriesOf(pos int64) (int, error) {
+func (x *Index) entriesOf(pos int64) (int, error) {
 	have := 0
 	for i := len(x.files) - 1; i >= 0; i-- {
 		f := x.files[i]
@@ -416,7 +416,7 @@ func (x *indexService) entriesOf(pos int64) (int, error) {
 }
 
 // current returns the file that takes the next entry, and creates it if the newest is full. Called with mu held.
-func (x *indexService) current() (*indexFile, error) {
+func (x *Index) current() (*indexFile, error) {
 	var after *format.IndexHeader
 	if n := len(x.files); n > 0 {
 		last := x.files[n-1]
@@ -448,7 +448,7 @@ func (x *indexService) current() (*indexFile, error) {
 }
 
 // newName returns the path of a new file. Its name is the local time in 17 digits, and later than all existing names.
-func (x *indexService) newName() string {
+func (x *Index) newName() string {
 	t := x.o.Clock()
 	for {
 		digits := t.Format("20060102150405") + t.Format(".000")[1:]
@@ -469,9 +469,9 @@ func (x *indexService) newName() string {
 
 // query finds the positions of records of a topic with a key, stored from begin to end, newest
 // files first. If it meets corruption, it starts a rebuild. During one the error wraps [ErrRepairing].
-func (x *indexService) query(topic, key string, limit int, begin, end int64) ([]int64, error) {
+func (x *Index) query(topic, key string, limit int, begin, end int64) ([]int64, error) {
 	found, err := x.queryFiles(topic, key, limit, begin, end)
-	if IsDamage(err) {
+	if disk.IsDamage(err) {
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		return nil, cmp.Or(x.absorb(err), errIndexRebuilding)
@@ -479,7 +479,7 @@ func (x *indexService) query(topic, key string, limit int, begin, end int64) ([]
 	return found, err
 }
 
-func (x *indexService) queryFiles(topic, key string, limit int, begin, end int64) ([]int64, error) {
+func (x *Index) queryFiles(topic, key string, limit int, begin, end int64) ([]int64, error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if x.rebuild != nil {
@@ -502,9 +502,9 @@ func (x *indexService) queryFiles(topic, key string, limit int, begin, end int64
 	return found, nil
 }
 
-// checkpoint makes everything put before the call durable, but for the slot table of the file in
+// Checkpoint makes everything put before the call durable, but for the slot table of the file in
 // use. Files that have become full are finished. Puts and queries go on meanwhile.
-func (x *indexService) checkpoint(context.Context) error {
+func (x *Index) Checkpoint(context.Context) error {
 	x.io.Lock()
 	defer x.io.Unlock()
 	return x.checkpointLocked()
@@ -513,7 +513,7 @@ func (x *indexService) checkpoint(context.Context) error {
 // checkpointLocked writes the buffered entries and syncs the files. The caller holds io. mu is released during the
 // syncs, so that the dispatcher can go on: full files do not change any more, and the newest one is synced with the
 // head that it had at the start.
-func (x *indexService) checkpointLocked() error {
+func (x *Index) checkpointLocked() error {
 	x.mu.Lock()
 	var (
 		full    []*indexFile
@@ -597,8 +597,8 @@ func (x *indexService) checkpointLocked() error {
 	return nil
 }
 
-// flushClassic leaves all files as a clean exit of Apache would. Nothing may be put meanwhile.
-func (x *indexService) flushClassic(context.Context) error {
+// FlushClassic leaves all files as a clean exit of Apache would. Nothing may be put meanwhile.
+func (x *Index) FlushClassic(context.Context) error {
 	x.io.Lock()
 	defer x.io.Unlock()
 	if err := x.checkpointLocked(); err != nil {
@@ -613,7 +613,7 @@ func (x *indexService) flushClassic(context.Context) error {
 }
 
 // finish makes f durable in the classic layout, and saves its checksums. Called with io and mu held.
-func (x *indexService) finish(f *indexFile) error {
+func (x *Index) finish(f *indexFile) error {
 	if err := f.finish(); err != nil {
 		return err
 	}
@@ -622,21 +622,21 @@ func (x *indexService) finish(f *indexFile) error {
 	return nil
 }
 
-// durableEnd is the log position of the newest record of which the last checkpoint has made an
+// DurableEnd is the log position of the newest record of which the last checkpoint has made an
 // entry durable, -1 if there is none. It is math.MaxInt64 from the start of a rebuild to the checkpoint after it.
-func (x *indexService) durableEnd() int64 {
+func (x *Index) DurableEnd() int64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	return x.durable
 }
 
-// safeIndexTime returns the store time up to which the finished files have every key.
+// SafeIndexTime returns the store time up to which the finished files have every key.
 //
 // After a crash of ours, Apache keeps the files that end no later than this time. So the time must be before the end of
 // every file whose slots are not on disk. That end is taken from the file's head on disk, or else from the head that
 // the next checkpoint writes. Records in finished and unfinished files may have the same store time. The result is the
 // end of a file that is kept, because the records after it have to be indexed again.
-func (x *indexService) safeIndexTime() int64 {
+func (x *Index) SafeIndexTime() int64 {
 	x.io.Lock() // it guards headWritten
 	defer x.io.Unlock()
 	x.mu.RLock()
@@ -674,8 +674,8 @@ func (x *indexService) safeIndexTime() int64 {
 	return t
 }
 
-// endTime is the store time of the newest entry.
-func (x *indexService) endTime() int64 {
+// EndTime is the store time of the newest entry.
+func (x *Index) EndTime() int64 {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if n := len(x.files); n > 0 {
@@ -684,8 +684,8 @@ func (x *indexService) endTime() int64 {
 	return 0
 }
 
-// truncate drops the entries of records at or after pos.
-func (x *indexService) truncate(_ context.Context, pos int64) error {
+// Truncate drops the entries of records at or after pos.
+func (x *Index) Truncate(_ context.Context, pos int64) error {
 	x.io.Lock()
 	defer x.io.Unlock()
 	x.mu.Lock()
@@ -714,7 +714,7 @@ func (x *indexService) truncate(_ context.Context, pos int64) error {
 }
 
 // cutFiles is the part of truncate that changes the files. Called with io and mu held.
-func (x *indexService) cutFiles(pos int64) error {
+func (x *Index) cutFiles(pos int64) error {
 	// Go from the newest file back. An empty file after the newest entry is removed as well.
 	for x.newest() >= pos {
 		n := len(x.files)
@@ -749,8 +749,8 @@ func (x *indexService) cutFiles(pos int64) error {
 	return nil
 }
 
-// deleteBefore removes the files whose records are all before pos, except the newest file.
-func (x *indexService) deleteBefore(pos int64) error {
+// DeleteBefore removes the files whose records are all before pos, except the newest file.
+func (x *Index) DeleteBefore(pos int64) error {
 	x.io.Lock()
 	defer x.io.Unlock()
 	x.mu.Lock()
@@ -765,9 +765,9 @@ func (x *indexService) deleteBefore(pos int64) error {
 	return nil
 }
 
-// reset removes all files: the index is made again from the log.
-func (x *indexService) reset(context.Context) error {
-	if err := x.close(); err != nil {
+// Reset removes all files: the index is made again from the log.
+func (x *Index) Reset(context.Context) error {
+	if err := x.Close(); err != nil {
 		return err
 	}
 	if err := x.o.FS.MkdirAll(x.o.Dir, 0o755); err != nil {
@@ -789,8 +789,8 @@ func (x *indexService) reset(context.Context) error {
 	return x.o.FS.SyncDir(x.o.Dir)
 }
 
-// close closes all files and leaves the index empty. It writes nothing.
-func (x *indexService) close() error {
+// Close closes all files and leaves the index empty. It writes nothing.
+func (x *Index) Close() error {
 	x.io.Lock()
 	defer x.io.Unlock()
 	x.mu.Lock()
@@ -815,13 +815,13 @@ func indexNameTime(name string) (time.Time, bool) {
 	return t, err == nil
 }
 
-// putRun is put for the siblings that follow model, whose unique key is uniq.
-func (x *indexService) putRun(model *message.Record, uniq []byte, run []message.Member) error {
+// PutRun is put for the siblings that follow model, whose unique key is uniq.
+func (x *Index) PutRun(model *message.Record, uniq []byte, run []message.Member) error {
 	stem := binenc.StringHash(format.IndexTopicHash(model.Topic), uniq[:len(uniq)-message.KeyEndBytes])
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	r := message.Record{PhysicalOffset: model.PhysicalOffset + int64(model.Size), StoreTimestamp: model.StoreTimestamp}
-	k := indexKeys{uniq: uniq} // of a unique key only the hash is read
+	k := Keys{uniq: uniq} // of a unique key only the hash is read
 	for i := 0; i < len(run) && x.rebuild == nil; i++ {
 		k.hash = format.IndexKeyHash(stem, run[i].KeyEnd[:])
 		if err := x.putLocked(&r, &k); err != nil {

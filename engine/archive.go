@@ -78,12 +78,12 @@ func (s *Store) mayLeaveOut(from, to int64) bool {
 
 // QueueOffsetsAt returns the next offset that each queue had when the log ended at pos, which must be dispatched.
 func (s *Store) QueueOffsetsAt(pos int64) ([]QueueOffset, error) {
-	return s.queues.offsetsAt(pos)
+	return s.queues.OffsetsAt(pos)
 }
 
 // EntryOf returns the entry that a record has in its consume queue.
 func (s *Store) EntryOf(rec *message.Record) format.CQEntry {
-	return s.queues.queueEntry(rec.PhysicalOffset, rec)
+	return s.queues.EntryOf(rec.PhysicalOffset, rec)
 }
 
 // RetentionTime returns the time by which messages age. It follows a jump ahead of the clock only after an hour.

@@ -661,7 +661,7 @@ func (t storeTarget) retire(f segmentAge) error {
 }
 
 func (t storeTarget) forget(pos int64) error {
-	err := t.s.queues.deleteBefore(pos)
+	err := t.s.queues.DeleteBefore(pos)
 	if t.s.index != nil {
 		err = errors.Join(err, t.s.index.DeleteBefore(pos))
 	}

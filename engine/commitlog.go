@@ -13,6 +13,7 @@ import (
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/logmap"
+	"rmq/engine/internal/queue"
 	"rmq/engine/mappedfile"
 	"rmq/internal/steady"
 	"rmq/internal/watermark"
@@ -38,7 +39,7 @@ type CommitLog struct {
 	files  *mappedfile.MappedFileQueue
 	mapped *logmap.Cache
 	alloc  *mappedfile.Allocator
-	queues *queueTable
+	queues *queue.Table
 	chunks *chunkList
 	pages  *recycler
 	acks   ackRing
@@ -88,7 +89,7 @@ type CommitLog struct {
 }
 
 // newCommitLog returns a log without positions. Recovery sets them with startAt.
-func newCommitLog(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.Cache, queues *queueTable) *CommitLog {
+func newCommitLog(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.Cache, queues *queue.Table) *CommitLog {
 	l := &CommitLog{
 		o:         o,
 		files:     files,
@@ -185,7 +186,7 @@ func (l *CommitLog) check(a *Append) error {
 		return fmt.Errorf("inner batches: %w", ErrUnsupported)
 	}
 	if p.SysFlag.ConsumesOffset() {
-		a.hash = l.queues.hash(p.Topic, p.QueueID)
+		a.hash = l.queues.Hash(p.Topic, p.QueueID)
 	}
 	if a.Batch != nil {
 		a.Result.Count = int32(len(a.Batch.Sizes()))
@@ -224,8 +225,8 @@ func (l *CommitLog) findQueue(a *Append) error {
 		a.queue = nil
 		return nil
 	}
-	a.queue = l.queues.confirm(a.queue, a.hash, a.head.Topic, a.head.QueueID)
-	if a.queue.unnamed {
+	a.queue = l.queues.Confirm(a.queue, a.hash, a.head.Topic, a.head.QueueID)
+	if a.queue.Unnamed {
 		return fmt.Errorf("topic %q, queue %d cannot be a directory: %w", a.head.Topic, a.head.QueueID, ErrUnsupported)
 	}
 	return nil
@@ -247,7 +248,7 @@ func (l *CommitLog) prepareMany(as []*Append) (int, error) {
 	// Guess each queue by its hash, then load the guessed queues. findQueue verifies the guesses.
 	if len(as) > 1 {
 		for _, a := range as {
-			a.queue = l.queues.likely(a.hash)
+			a.queue = l.queues.Likely(a.hash)
 		}
 		for _, a := range as {
 			if a.queue != nil && a.queue.ID() != a.head.QueueID {
@@ -307,8 +308,8 @@ func (l *CommitLog) put(a *Append, rec []byte, start int64) (bodies bool) {
 	res.Pos, res.StoreTime, res.QueueOffset = start, l.lastTime, 0
 	step := int64(0)
 	if a.queue != nil {
-		res.QueueOffset, step = a.queue.next, 1
-		a.queue.next += int64(res.Count)
+		res.QueueOffset, step = a.queue.Next, 1
+		a.queue.Next += int64(res.Count)
 	}
 	l.records.Add(int64(res.Count))
 	l.recordBytes.Add(int64(len(rec)))
@@ -597,8 +598,8 @@ func (l *CommitLog) checkOrder() {
 // adoptNext takes the next queue offsets from the queues, which have the whole log by now.
 // Called with mu held, or before anything runs.
 func (l *CommitLog) adoptNext() {
-	for _, q := range l.queues.all() {
-		q.next = q.max()
+	for _, q := range l.queues.All() {
+		q.Next = q.Max()
 	}
 	l.verbatim = false
 }
@@ -617,7 +618,7 @@ func (l *CommitLog) adopt(tail int64) error {
 	newest := l.dispatchedTime.Load()
 	note := func(_ int64, r *message.Record) bool {
 		if r.SysFlag.ConsumesOffset() {
-			q := l.queues.get(r.Topic, r.QueueID)
+			q := l.queues.Get(r.Topic, r.QueueID)
 			next[q] = r.QueueOffset + 1
 		}
 		if !r.IsFiller() {
@@ -644,7 +645,7 @@ func (l *CommitLog) adopt(tail int64) error {
 	l.adoptNext()
 	l.resumeTime(newest)
 	for q, n := range next {
-		q.next = max(q.next, n)
+		q.Next = max(q.Next, n)
 	}
 	return nil
 }
@@ -653,5 +654,5 @@ func (l *CommitLog) adopt(tail int64) error {
 func (l *CommitLog) raiseNext(q *ConsumeQueue, n int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return q.raiseNext(n, !l.verbatim)
+	return q.RaiseNext(n, !l.verbatim)
 }

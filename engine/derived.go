@@ -10,6 +10,7 @@ import (
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
+	"rmq/engine/internal/queue"
 	"rmq/message"
 )
 
@@ -29,7 +30,7 @@ func (d derivedFrom) Scan() *frame.Cursor {
 func (d derivedFrom) RecordAt(pos int64, size int32, visit func(*message.Record)) error {
 	r := &ReadResult{}
 	defer r.Release()
-	err := d.s.addDoubted(r, queueSlot{}, format.CQEntry{Offset: pos, Size: size}, fromFile)
+	err := d.s.addDoubted(r, queue.Slot{}, format.CQEntry{Offset: pos, Size: size}, fromFile)
 	switch {
 	case err == nil:
 		visit(&r.rec)
@@ -44,7 +45,7 @@ func (d derivedFrom) RecordAt(pos int64, size int32, visit func(*message.Record)
 // scrubDerived verifies and repairs queues and index, and returns the number of repairs.
 func (s *Store) scrubDerived(ctx context.Context, pace func(bytes int) error) (int, error) {
 	sc := disk.NewScrub(s.o.FS, pace)
-	err := s.queues.scrub(ctx, sc)
+	err := s.queues.Scrub(ctx, sc)
 	if sc.Ended(ctx) == nil && s.index != nil {
 		err = errors.Join(err, s.index.Scrub(ctx, sc))
 	}
@@ -58,7 +59,7 @@ func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error 
 		return err
 	}
 	delays, _ := message.ParseDelayLevels(s.o.MessageDelay) // Validate has checked it
-	o := queueTableOptions{
+	o := queue.Options{
 		Log:           derivedFrom{s},
 		Delays:        delays,
 		Dispatched:    s.Dispatched,
@@ -75,13 +76,13 @@ func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error 
 	if ld.state != nil {
 		o.Commit = ld.state.QueueCommit
 	}
-	t := newQueueTable(o)
+	t := queue.NewTable(o)
 	s.queues = t
 
 	// Corruption does not stop a start. A wrong file size in a foreign store does: the options may not fit the store.
 	// In our own they were checked against the manifest.
-	err = t.load(ctx)
-	wrongSize := !foreign && errors.As(err, new(*queueSizeError))
+	err = t.Load(ctx)
+	wrongSize := !foreign && errors.As(err, new(*queue.SizeError))
 	switch {
 	case wrongSize || disk.IsUnreadable(err):
 		s.o.Logger.Warn("consume queue file damaged", "err", err)
@@ -89,12 +90,12 @@ func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error 
 		s.report.QueuesRebuilt = true
 	case err != nil:
 		return err
-	case t.fromScan && ld.state != nil && t.count() > 0:
+	case t.FromScan && ld.state != nil && t.Count() > 0:
 		// Without the journal nothing shows that a queue has lost its first or last entries, and the whole log is read
 		// anyway. The files count only for the next offsets of queues whose records have all expired.
 		ld.queuesLost = true
 		low, _ := s.files.Min()
-		t.emptyBefore(low)
+		t.EmptyBefore(low)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/keyindex"
+	"rmq/engine/internal/queue"
 	"rmq/internal/run"
 	"rmq/message"
 )
@@ -17,14 +18,14 @@ import (
 // Dispatcher feeds consume queues and index from the visible log, on one goroutine, in log order.
 type Dispatcher struct {
 	l      *CommitLog
-	queues *queueTable
+	queues *queue.Table
 	index  *keyindex.Index // nil when disabled
 	reader *logReader
 	// lastTime is the store time of the newest dispatched record.
 	lastTime atomic.Int64
 	fillers  atomic.Int64
 	err      error // of a write to queues or index; nothing is applied while it is set
-	batch    [dispatchBatch]dispatchItem
+	batch    [dispatchBatch]queue.Item
 	keys     [dispatchBatch]keyindex.Keys                      // of the same records
 	n        int                                               // items in batch
 	stuck    int64                                             // where the last repair was needed
@@ -37,9 +38,9 @@ type Dispatcher struct {
 	watches  watches
 	arrive   func(*Arrival) // nil: there is no listener
 	arrival  Arrival
-	turn     sync.Mutex   // held while records are dispatched
-	again    func()       // makes run reload the dispatched position; under turn
-	replay   *queueReplay // places records while a recovery reads the log
+	turn     sync.Mutex    // held while records are dispatched
+	again    func()        // makes run reload the dispatched position; under turn
+	replay   *queue.Replay // places records while a recovery reads the log
 }
 
 // dispatchBatch is the number of records that are parsed before they are applied. With many queues every
@@ -47,7 +48,7 @@ type Dispatcher struct {
 // of a batch at once.
 const dispatchBatch = 32
 
-func newDispatcher(l *CommitLog, queues *queueTable, index *keyindex.Index) *Dispatcher {
+func newDispatcher(l *CommitLog, queues *queue.Table, index *keyindex.Index) *Dispatcher {
 	d := &Dispatcher{
 		l:      l,
 		queues: queues,
@@ -195,13 +196,13 @@ func (d *Dispatcher) add(pos int64, r *message.Record) {
 	}
 	uniq, keys, tags := d.scanner.Scan(r.Properties)
 	it := &d.batch[d.n]
-	var before *dispatchItem
+	var before *queue.Item
 	if d.n > 0 {
 		before = &d.batch[d.n-1]
 	}
-	d.queues.set(it, before, pos, r, tags)
+	d.queues.Set(it, before, pos, r, tags)
 	if d.index != nil {
-		d.index.Hash(&d.keys[d.n], &it.rec, uniq, keys)
+		d.index.Hash(&d.keys[d.n], &it.Rec, uniq, keys)
 	}
 	d.n++
 	if d.n == len(d.batch) {
@@ -231,21 +232,21 @@ func (d *Dispatcher) applyBatch() {
 }
 
 // storeBatch puts the batch into queues and index, in log order, up to the first error. It returns the items before that.
-func (d *Dispatcher) storeBatch() []dispatchItem {
+func (d *Dispatcher) storeBatch() []queue.Item {
 	items := d.batch[:d.n]
 	d.n = 0
 	if d.err != nil {
 		return nil
 	}
 	if len(items) > 1 {
-		d.touched = d.queues.touch(items)
+		d.touched = d.queues.Touch(items)
 		if d.index != nil {
 			d.touched += d.index.Touch(d.keys[:len(items)])
 		}
 	}
 
 	var done int
-	done, d.err = d.queues.putAll(items, d.replay)
+	done, d.err = d.queues.PutAll(items, d.replay)
 	items = items[:done]
 	if done == 0 {
 		return nil
@@ -253,20 +254,20 @@ func (d *Dispatcher) storeBatch() []dispatchItem {
 	if d.index != nil {
 		d.err = cmp.Or(d.index.Put(d.keys[:done]), d.err)
 	}
-	last := &items[done-1].rec
+	last := &items[done-1].Rec
 	if before := d.lastTime.Swap(last.StoreTimestamp); before > last.StoreTimestamp {
 		d.l.noteSetback(last, before)
 	}
 	return items
 }
 
-func (d *Dispatcher) announceAll(items []dispatchItem) {
+func (d *Dispatcher) announceAll(items []queue.Item) {
 	if d.arrive == nil {
 		return
 	}
 	enough := false
 	for i := range items {
-		if it := &items[i]; !enough || !it.follows {
+		if it := &items[i]; !enough || !it.Follows {
 			enough = d.announce(it)
 		}
 	}
@@ -274,16 +275,16 @@ func (d *Dispatcher) announceAll(items []dispatchItem) {
 
 // announce calls the listener if the queue of the record is watched, and reports whether the readable records of that
 // queue need no more calls. Readers can find the entry already.
-func (d *Dispatcher) announce(it *dispatchItem) (enough bool) {
-	r := &it.rec
-	if !r.SysFlag.ConsumesOffset() || !d.watches.any(it.hash) {
+func (d *Dispatcher) announce(it *queue.Item) (enough bool) {
+	r := &it.Rec
+	if !r.SysFlag.ConsumesOffset() || !d.watches.any(it.Hash) {
 		return true
 	}
 	d.arrival = Arrival{
 		Topic:       r.Topic,
 		QueueID:     r.QueueID,
 		QueueOffset: r.QueueOffset,
-		TagsHash:    it.tags,
+		TagsHash:    it.Tags,
 		StoreTime:   r.StoreTimestamp,
 		Properties:  r.Properties,
 	}

@@ -1,6 +1,9 @@
 package engine
 
-import "rmq/message"
+import (
+	"rmq/engine/internal/queue"
+	"rmq/message"
+)
 
 // maxRun bounds the time for which a run holds the lock of its queue and that of the index.
 const maxRun = 1024
@@ -21,12 +24,12 @@ func (d *Dispatcher) addSiblings(pos int64, r *message.Record, b []byte) int {
 		return 0
 	}
 
-	code := d.queues.codeOfTags(r, tags)
+	code := d.queues.CodeOfTags(r, tags)
 	before := d.storeBatch()
-	hash := d.queues.hash(r.Topic, r.QueueID)
+	hash := d.queues.Hash(r.Topic, r.QueueID)
 	bytes := 0
 	if d.err == nil {
-		bytes = d.queues.confirm(nil, hash, r.Topic, r.QueueID).extendRun(r, code, run)
+		bytes = d.queues.Confirm(nil, hash, r.Topic, r.QueueID).ExtendRun(r, code, run)
 	}
 	if bytes == 0 {
 		d.siblings.Pause()
@@ -69,8 +72,8 @@ func (d *Dispatcher) announceRun(hash uint64, tags int64, b []byte) {
 	if d.arrive == nil || !d.watches.any(hash) {
 		return
 	}
-	it := dispatchItem{hash: hash, tags: tags}
-	for len(b) > 0 && message.ParseRecord(b, &it.rec) == nil && !d.announce(&it) {
-		b = b[it.rec.Size:]
+	it := queue.Item{Hash: hash, Tags: tags}
+	for len(b) > 0 && message.ParseRecord(b, &it.Rec) == nil && !d.announce(&it) {
+		b = b[it.Rec.Size:]
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/queue"
 	"rmq/engine/mappedfile"
 	"rmq/internal/vfs/vfstest"
 )
@@ -29,7 +30,7 @@ func longLog(tb testing.TB, segments int64) *CommitLog {
 	files, err := mappedfile.Open(mappedfile.Options{FS: o.FS, Dir: o.CommitLogDir, FileBytes: o.SegmentBytes})
 	require.NoError(tb, err)
 	tb.Cleanup(func() { require.NoError(tb, files.Close()) })
-	l := newCommitLog(&o, files, nil, newQueueTable(queueTableOptions{FS: o.FS, Dir: "/q"}))
+	l := newCommitLog(&o, files, nil, queue.NewTable(queue.Options{FS: o.FS, Dir: "/q"}))
 	end := files.Next()
 	l.startAt(end, end, end, end)
 	return l

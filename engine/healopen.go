@@ -64,7 +64,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 		return false, file.Err
 	}
 	// Apache leaves stale records after the end of its log. Its queues tell them from those after a hole.
-	if s.report.Adopted && !unreadable && s.queues.maxPos() <= next {
+	if s.report.Adopted && !unreadable && s.queues.MaxPos() <= next {
 		return false, nil
 	}
 	torn := pos >= promised && !unreadable && file.Unreadable(pos, next) == nil && s.looksTorn(file, pos, next, follows)

@@ -13,6 +13,7 @@ import (
 	"rmq/engine/format"
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
+	"rmq/engine/internal/queue"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 )
@@ -126,7 +127,7 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 			}
 		}
 	}
-	if ld.state == nil || s.mended || s.queues.journalMissing() {
+	if ld.state == nil || s.mended || s.queues.JournalMissing() {
 		return k.writeCheckpoint(ctx)
 	}
 
@@ -146,7 +147,7 @@ func (k *keeper) run(ctx context.Context) error {
 	lastState := time.Now()
 	lastLook := lastState
 	k.mu.Lock()
-	k.held = k.s.queues.pendingBytes()
+	k.held = k.s.queues.PendingBytes()
 	k.mu.Unlock()
 	var retryAt time.Time // zero unless the last attempt has failed
 	for range run.Ticks(ctx, keeperTick) {
@@ -169,7 +170,7 @@ func (k *keeper) run(ctx context.Context) error {
 		k.mu.Lock()
 		flushed := l.flushed.Load()
 		changed := flushed != k.saved.Flushed ||
-			k.s.queues.lastCommit() != k.saved.QueueCommit ||
+			k.s.queues.LastCommit() != k.saved.QueueCommit ||
 			k.s.o.Hidden && l.visible.Load() != k.saved.Confirm
 		stateDue := changed && (time.Since(lastState) >= stateEvery || flushed-k.saved.Flushed >= stateEveryBytes)
 		var err error
@@ -178,7 +179,7 @@ func (k *keeper) run(ctx context.Context) error {
 			err = k.saveState(false)
 		}
 		lag := l.dispatched.Load() - k.last
-		held := k.s.queues.pendingBytes()
+		held := k.s.queues.PendingBytes()
 		k.held = min(k.held, held)
 		checkpointDue := lag >= k.s.o.CheckpointBytes || held-k.held >= checkpointEntries ||
 			lag > 0 && time.Since(k.lastRun) >= l.tuned.Load().CheckpointPeriod
@@ -197,7 +198,7 @@ func (k *keeper) run(ctx context.Context) error {
 			k.trouble(err)
 		}
 
-		if err := k.s.queues.sweep(sweepTime); err != nil {
+		if err := k.s.queues.Sweep(queue.SweepTime); err != nil {
 			k.s.o.Logger.Warn("files of a deleted topic cannot be removed: they take room, and nobody reads them",
 				"err", err)
 		}
@@ -234,7 +235,7 @@ func (k *keeper) saveState(clean bool) error {
 	// Confirm first: it must not be ahead of what is flushed and visible at the same moment.
 	st.Confirm = l.visible.Load()
 	st.Closed = k.closed
-	st.QueueCommit = k.s.queues.lastCommit()
+	st.QueueCommit = k.s.queues.LastCommit()
 	st.Flushed = l.flushed.Load()
 	st.Clean = clean
 	st.CheckpointSum = k.sum
@@ -288,10 +289,10 @@ func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 	// Load the time before the position: an older time is always safe.
 	millis := s.disp.lastTime.Load()
 	pos := l.dispatched.Load()
-	if err := s.queues.checkpoint(ctx); err != nil {
+	if err := s.queues.Checkpoint(ctx); err != nil {
 		return err
 	}
-	k.held = s.queues.pendingBytes()
+	k.held = s.queues.PendingBytes()
 
 	if s.index != nil {
 		// After a clean stop, or while the clock does not advance, the index time of the stock page covers files that
@@ -314,7 +315,7 @@ func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 	}
 
 	if stop == stopWhole {
-		if err := s.queues.flushClassic(ctx); err != nil {
+		if err := s.queues.FlushClassic(ctx); err != nil {
 			return err
 		}
 	}
@@ -338,7 +339,7 @@ func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 	k.times = append(k.times, timeAt{pos, millis})
 	page := format.CheckpointPage{
 		Physic:  k.timeBelow(pos),
-		Logics:  k.timeBelow(s.queues.classicPos(pos)),
+		Logics:  k.timeBelow(s.queues.ClassicPos(pos)),
 		Confirm: pos,
 	}
 	if s.index != nil {

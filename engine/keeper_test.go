@@ -179,7 +179,7 @@ func TestEntriesMakeCheckpointDue(t *testing.T) {
 			_, err := s.Append(t.Context(), batch)
 			require.NoError(t, err)
 			time.Sleep(keeperTick) // virtual
-			most = max(most, s.queues.pendingBytes())
+			most = max(most, s.queues.PendingBytes())
 		}
 		require.InEpsilon(t, checkpointEntries, most, 0.05)
 		require.NoError(t, s.Close())

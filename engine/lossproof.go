@@ -10,6 +10,7 @@ import (
 
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
+	"rmq/engine/internal/queue"
 	"rmq/internal/evidence"
 	"rmq/internal/vfs"
 	"rmq/message"
@@ -168,7 +169,7 @@ func (r *repair) steadyCopies(pos int64, n int) ([][]byte, error) {
 }
 
 // recordOutcome looks for the record of a slot at pos in verified frames. It is gone only if they have other content.
-func (s *Store) recordOutcome(slot queueSlot, pos int64) evidence.Outcome {
+func (s *Store) recordOutcome(slot queue.Slot, pos int64) evidence.Outcome {
 	file := s.log.fileCopy()
 	limit := s.log.written.Load()
 	outcome := evidence.Gone
@@ -181,7 +182,7 @@ func (s *Store) recordOutcome(slot queueSlot, pos int64) evidence.Outcome {
 			return evidence.Unknown
 		}
 		s.log.EachRecord(f.B, at, func(_ []byte, rec *message.Record) {
-			if rec.PhysicalOffset == pos && !rec.IsFiller() && slot.check(rec) == nil && pos+int64(rec.Size) <= s.Visible() {
+			if rec.PhysicalOffset == pos && !rec.IsFiller() && slot.Check(rec) == nil && pos+int64(rec.Size) <= s.Visible() {
 				outcome = evidence.Here
 			}
 		})
@@ -191,7 +192,7 @@ func (s *Store) recordOutcome(slot queueSlot, pos int64) evidence.Outcome {
 }
 
 // unlessUnsteady returns err, the failure of a read after a repair, if the record is gone. Readers skip it then.
-func (s *Store) unlessUnsteady(err error, slot queueSlot, pos int64) error {
+func (s *Store) unlessUnsteady(err error, slot queue.Slot, pos int64) error {
 	if !s.o.heals() || !isSuspect(err) || s.recordOutcome(slot, pos) == evidence.Gone {
 		return err
 	}

@@ -212,7 +212,7 @@ func TestExpiryWhileNothingReads(t *testing.T) {
 		end := o.SegmentBytes
 		require.NoError(t, storeTarget{s}.retire(segmentAge{End: end}))
 		faulty.Add(vfstest.Rule{Op: vfs.OpRead, Err: vfs.ErrIO})
-		require.ErrorIs(t, s.queues.deleteBefore(end), ErrRepairing)
+		require.ErrorIs(t, s.queues.DeleteBefore(end), ErrRepairing)
 		faulty.Clear()
 		for _, r := range sm.records {
 			if r.Pos >= end {

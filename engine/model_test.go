@@ -157,7 +157,7 @@ func (m *modelStore) open(t *rapid.T) {
 	}
 	m.s = s
 	rep, was := s.Recovery(), m.visible
-	if s.queues.fromScan && !rep.New && !rep.Adopted && !m.alone {
+	if s.queues.FromScan && !rep.New && !rep.Adopted && !m.alone {
 		t.Fatalf("the queue journal was not used: %+v", rep)
 	}
 	m.alone = false

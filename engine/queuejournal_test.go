@@ -75,7 +75,7 @@ func journalUnderKills(t *testing.T, cut bool, direct int) {
 
 		heap, o.FS = img, img
 		s = open(t, o)
-		require.False(t, s.queues.fromScan, "round %d: the journal was not used", round)
+		require.False(t, s.queues.FromScan, "round %d: the journal was not used", round)
 		follow(t, s, master, master.Written(), false)
 		s.SetConfirm(s.Written())
 		check(t, s, all)

@@ -6,6 +6,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/queue"
 	"rmq/internal/vfs"
 )
 
@@ -75,8 +76,8 @@ func (s *Store) readQueue(r *ReadResult, query *ReadQuery) error {
 		return ErrClosed
 	}
 
-	q := s.queues.lookup(query.Topic, query.QueueID)
-	if q == nil || query.Offset >= q.max() {
+	q := s.queues.Lookup(query.Topic, query.QueueID)
+	if q == nil || query.Offset >= q.Max() {
 		s.log.pace.hurry() // the reader may poll
 	}
 	if q == nil {
@@ -85,7 +86,7 @@ func (s *Store) readQueue(r *ReadResult, query *ReadQuery) error {
 		return nil
 	}
 
-	r.MinOffset, r.MaxOffset = q.min(), q.max()
+	r.MinOffset, r.MaxOffset = q.Min(), q.Max()
 	switch {
 	case r.MaxOffset == 0:
 		r.Status = ReadNoMessage
@@ -116,14 +117,14 @@ func (s *Store) unreadable(q *ConsumeQueue, offset int64, err error) error {
 	next := offset + 1
 	good := false
 	for ; next <= offset+maxUnreadable; next++ {
-		n, _ := q.read(next, e[:]) // the reader that continues there gets the error
+		n, _ := q.Read(next, e[:]) // the reader that continues there gets the error
 		if n == 0 {
 			break
 		}
 		good = e[0].IsFiller()
 		if !good {
 			probe := &ReadResult{}
-			good = !disk.IsLoss(s.addRepaired(probe, q.slot(next), e[0], fromFile))
+			good = !disk.IsLoss(s.addRepaired(probe, q.Slot(next), e[0], fromFile))
 			probe.Release()
 		}
 		if good {
@@ -166,14 +167,14 @@ func (s *Store) scanQueue(r *ReadResult, q *ConsumeQueue, query *ReadQuery) erro
 		if err == nil {
 			return nil
 		}
-		if damage, ok := errors.AsType[*queueDamage](err); ok {
+		if damage, ok := errors.AsType[*queue.Damage](err); ok {
 			if query.InMemory {
 				return coldEnd(r)
 			}
 			if r.NextOffset > from {
 				try = 0
 			}
-			if err = q.rebuild(damage, try); err == nil {
+			if err = q.Rebuild(damage, try); err == nil {
 				continue
 			}
 		}
@@ -188,19 +189,19 @@ func (s *Store) scanQueue(r *ReadResult, q *ConsumeQueue, query *ReadQuery) erro
 func (s *Store) scanEntries(r *ReadResult, q *ConsumeQueue, query *ReadQuery, scan *queueScan) error {
 	var entries [entriesAtOnce]format.CQEntry
 	for len(r.pieces) < query.MaxCount && r.NextOffset < r.MaxOffset && scan.left > 0 {
-		if query.InMemory && r.NextOffset < q.memoryFrom() {
+		if query.InMemory && r.NextOffset < q.MemoryFrom() {
 			return coldEnd(r)
 		}
 
 		// Load the count before the entries, so that takeEntries notices any truncation that makes them stale.
 		scan.cuts = s.log.Cuts.Load()
 		from := r.NextOffset
-		n, trusted, err := q.readStored(from, entries[:min(len(entries), scan.left)])
+		n, trusted, err := q.ReadStored(from, entries[:min(len(entries), scan.left)])
 		if errors.Is(err, ErrOffsetTooSmall) {
 			// Retention or a deletion has overtaken this read.
 			if len(r.pieces) == 0 {
 				r.Status = ReadOffsetTooSmall
-				r.MinOffset = q.min()
+				r.MinOffset = q.Min()
 				r.NextOffset = r.MinOffset
 			}
 			return nil
@@ -241,11 +242,11 @@ func (s *Store) takeEntries(
 	r.ahead = nil // it was read for other entries
 	for i, e := range entries {
 		none := len(r.pieces) == 0
-		slot := q.slot(r.NextOffset)
+		slot := q.Slot(r.NextOffset)
 		pastEnd := e.Offset+int64(e.Size) > end && !e.IsFiller()
 		// An entry that points past the end of the log is damage, unless the log was cut since the entry was read.
 		if !e.Valid() || pastEnd && scan.cuts == s.log.Cuts.Load() {
-			return true, q.damaged(slot.offset, fmt.Errorf("no record has %d bytes at %d", e.Size, e.Offset))
+			return true, q.Damaged(slot.Offset, fmt.Errorf("no record has %d bytes at %d", e.Size, e.Offset))
 		}
 
 		gone := e.IsFiller() || e.Offset < low
@@ -255,8 +256,8 @@ func (s *Store) takeEntries(
 		}
 		skip := gone || query.Match != nil && !query.Match(e.TagsHash)
 		switch {
-		case skip && !scan.trusted && !slot.confirms(e):
-			return true, q.damaged(slot.offset, errNotInLog)
+		case skip && !scan.trusted && !slot.Confirms(e):
+			return true, q.Damaged(slot.Offset, queue.ErrNotInLog)
 		case gone:
 			r.NextOffset++
 			if none {
@@ -282,7 +283,7 @@ func (s *Store) takeEntries(
 		accepted, err := s.addEntry(r, slot, query, entries[i:], scan.trusted)
 		if err != nil {
 			if !scan.trusted {
-				return true, q.damaged(slot.offset, errNotInLog)
+				return true, q.Damaged(slot.Offset, queue.ErrNotInLog)
 			}
 			if errors.Is(err, ErrCold) {
 				return true, coldEnd(r)
@@ -326,7 +327,7 @@ func (s *Store) takeEntries(
 // addEntry adds the record of the first entry to r, and reports whether query.Accept wants it.
 func (s *Store) addEntry(
 	r *ReadResult,
-	slot queueSlot,
+	slot queue.Slot,
 	query *ReadQuery,
 	entries []format.CQEntry,
 	trusted bool,
@@ -367,14 +368,14 @@ func coldEnd(r *ReadResult) error {
 // at its end. [ErrNotFound] without such a queue, [ErrOffsetTooSmall] below its minimum. Corrupt entries are
 // rebuilt as in [Store.Get].
 func (s *Store) Entries(topic string, queueID int32, offset int64, limit int) ([]format.CQEntry, error) {
-	q := s.queues.lookup(topic, queueID)
+	q := s.queues.Lookup(topic, queueID)
 	if q == nil {
 		return nil, ErrNotFound
 	}
 	entries := make([]format.CQEntry, limit)
 	got := 0
 	for got < limit {
-		n, err := q.read(offset+int64(got), entries[got:])
+		n, err := q.Read(offset+int64(got), entries[got:])
 		if err != nil {
 			return nil, err
 		}

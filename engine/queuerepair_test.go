@@ -141,7 +141,7 @@ func (fx *derivedFixture) open(t *testing.T, state string, harm func(fs *vfstest
 	}
 	s := open(t, o)
 	t.Cleanup(func() { _ = s.Close() })
-	s.queues.patience = time.Minute // the machine may be busy
+	s.queues.Patience = time.Minute // the machine may be busy
 	if state == "running" {
 		harm(fs)
 	}
@@ -240,7 +240,7 @@ func TestQueuesHeal(t *testing.T) {
 						}
 					})
 					if state == "no checksums" {
-						s.queues.forgetSums()
+						s.queues.ForgetSums()
 					}
 					readers[(h+2*f+st)%len(readers)](t, s)
 					if kind == "EIO" {
@@ -342,7 +342,7 @@ func TestSlowRebuild(t *testing.T) {
 		require.NoError(t, fs.Remove(fixtureQueueFile(0)))
 		fs.Add(vfstest.Rule{Op: vfs.OpRead, Match: "*/commitlog/*", Nth: 1, Stall: gate})
 	})
-	s.queues.patience = time.Millisecond
+	s.queues.Patience = time.Millisecond
 	for range 2 {
 		_, err := s.Get("T", 0, 0, 1, 1<<20)
 		require.ErrorIs(t, err, ErrRepairing)

@@ -319,7 +319,7 @@ func (s *Store) ResetTo(pos int64) error {
 		return err
 	}
 	tail := l.tail.Load()
-	if tail != s.Min() || s.queues.maxPos() > 0 {
+	if tail != s.Min() || s.queues.MaxPos() > 0 {
 		return fmt.Errorf("reset to %d: the log holds %d to %d, only an empty one can begin elsewhere",
 			pos, s.Min(), tail)
 	}
@@ -427,13 +427,13 @@ func (s *Store) drop(ctx context.Context, visible, tail, pos int64) error {
 	}
 
 	// Expire all entries before the rebuild, so that each queue continues at its end.
-	if err := s.queues.deleteBefore(visible); err != nil && !IsFull(err) {
+	if err := s.queues.DeleteBefore(visible); err != nil && !IsFull(err) {
 		return err
 	}
 	if err := s.rebuildDerived(ctx); err != nil {
 		return err
 	}
-	s.queues.rebuilt()
+	s.queues.Rebuilt()
 
 	if low := s.Min(); visible > low {
 		evidence.DeleteSegment.Record(s.o.Logger, (visible-low-1)/l.o.SegmentBytes+1).Info("segments deleted",

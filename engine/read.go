@@ -13,6 +13,7 @@ import (
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/logmap"
+	"rmq/engine/internal/queue"
 	"rmq/engine/mappedfile"
 	"rmq/message"
 )
@@ -237,7 +238,7 @@ const (
 )
 
 // addRepaired adds the record of a trusted entry. If the log is corrupt there, it has it repaired and reads again.
-func (s *Store) addRepaired(r *ReadResult, at queueSlot, e format.CQEntry, from source) error {
+func (s *Store) addRepaired(r *ReadResult, at queue.Slot, e format.CQEntry, from source) error {
 	err := s.addRange(r, at, e.Offset, int(e.Size), from)
 	if err == nil || !IsDamage(err) {
 		return err
@@ -250,16 +251,16 @@ func (s *Store) addRepaired(r *ReadResult, at queueSlot, e format.CQEntry, from 
 
 // addDoubted adds the record of an entry that may be corrupt, so it verifies bytes from memory too. It leaves the parsed
 // record in r.rec.
-func (s *Store) addDoubted(r *ReadResult, at queueSlot, e format.CQEntry, from source) error {
+func (s *Store) addDoubted(r *ReadResult, at queue.Slot, e format.CQEntry, from source) error {
 	if e.Size > readBufferBytes {
 		// A flipped bit must not cost a buffer of a gigabyte.
 		var head [frame.BlankBytes]byte
 		if err := s.readInto(e.Offset, head[:]); err != nil || message.RecordSize(head[:]) != int(e.Size) {
-			return cmp.Or(err, errNotInLog)
+			return cmp.Or(err, queue.ErrNotInLog)
 		}
 	}
 	if e.Offset > math.MaxInt64-int64(e.Size) {
-		return errNotInLog
+		return queue.ErrNotInLog
 	}
 	if err := s.addRange(r, at, e.Offset, int(e.Size), from); err != nil {
 		return err
@@ -274,7 +275,7 @@ func (s *Store) addDoubted(r *ReadResult, at queueSlot, e format.CQEntry, from s
 // addRange adds the record of n bytes at pos, for a place in a queue. A record in memory needs no check: a trusted
 // entry was made from the same bytes. Otherwise addRange reads from a file and verifies checksum, position and place,
 // or returns [ErrCold] if from does not allow that.
-func (s *Store) addRange(r *ReadResult, at queueSlot, pos int64, n int, from source) error {
+func (s *Store) addRange(r *ReadResult, at queue.Slot, pos int64, n int, from source) error {
 	m := s.files.Find(pos)
 	if m == nil || !r.holdFile(m) {
 		return ErrOffsetTooSmall
@@ -314,7 +315,7 @@ func (s *Store) addRange(r *ReadResult, at queueSlot, pos int64, n int, from sou
 		return nil
 	}
 	b := r.room(n)
-	if at.q != nil { // a look-up of one record is not followed by the next
+	if at.Q != nil { // a look-up of one record is not followed by the next
 		s.log.pages.reading(pos)
 	}
 
@@ -340,7 +341,7 @@ func (s *Store) addRange(r *ReadResult, at queueSlot, pos int64, n int, from sou
 }
 
 // checkRead verifies that b, which was read from a file at pos, is the record of the place.
-func (s *Store) checkRead(r *ReadResult, at queueSlot, pos int64, b []byte) error {
+func (s *Store) checkRead(r *ReadResult, at queue.Slot, pos int64, b []byte) error {
 	size, kind, err := s.o.Framing.Next(b, pos, &r.rec)
 	if err != nil {
 		return err
@@ -351,7 +352,7 @@ func (s *Store) checkRead(r *ReadResult, at queueSlot, pos int64, b []byte) erro
 	if err := s.check(b, pos, &r.rec); err != nil {
 		return err
 	}
-	return at.check(&r.rec)
+	return at.Check(&r.rec)
 }
 
 // add appends the record b, which is at rng on disk. r must already hold the references that keep both valid.
@@ -388,7 +389,7 @@ func (s *Store) Lookup(pos int64) (*ReadResult, error) {
 			return r, err
 		}
 		_, err = s.addAt(r, pos)
-		err = s.unlessUnsteady(err, queueSlot{}, pos)
+		err = s.unlessUnsteady(err, queue.Slot{}, pos)
 	}
 	if err == nil && r.rec.IsFiller() {
 		r.drop()
@@ -413,7 +414,7 @@ func (s *Store) addAt(r *ReadResult, pos int64) (int, error) {
 		return len(head), fmt.Errorf("record at %d: %w", pos, ErrNotFound)
 	}
 
-	err := s.addRange(r, queueSlot{}, pos, n, fromFile)
+	err := s.addRange(r, queue.Slot{}, pos, n, fromFile)
 	if err == nil && !s.verified(pos, r) {
 		r.drop()
 		err = fmt.Errorf("record at %d: %w", pos, ErrNotFound)
@@ -472,7 +473,7 @@ func (s *Store) QueryKey(topic, key string, limit int, begin, end int64) ([]int6
 	if s.index == nil {
 		return nil, fmt.Errorf("messageIndexEnable is off: %w", ErrUnsupported)
 	}
-	ctx, cancel := context.WithTimeout(s.group.Context(), s.queues.patience)
+	ctx, cancel := context.WithTimeout(s.group.Context(), s.queues.Patience)
 	defer cancel()
 	found, err := s.index.Query(ctx, topic, key, limit, begin, end)
 	if err != nil {
@@ -499,19 +500,19 @@ const (
 // OffsetByTime finds the queue offset of the record stored at millis, by binary search over store
 // times, which never decrease along a queue. Those that were reset count as the time of their reset.
 func (s *Store) OffsetByTime(topic string, queueID int32, millis int64, bound TimeBound) (int64, error) {
-	q := s.queues.lookup(topic, queueID)
+	q := s.queues.Lookup(topic, queueID)
 	if q == nil {
 		return 0, ErrNotFound
 	}
-	first := q.min()
+	first := q.Min()
 	isBefore := func(offset int64, e format.CQEntry) (bool, error) {
-		t, err := s.storeTime(q.slot(offset), e)
+		t, err := s.storeTime(q.Slot(offset), e)
 		t = s.log.setback.Load().Bound(e.Offset, t)
 		switch {
 		case errors.Is(err, ErrOffsetTooSmall):
 			return true, nil // expired meanwhile
 		case errors.As(err, new(*UnreadableError)):
-			return false, errNoRecord
+			return false, queue.ErrNoRecord
 		case err != nil:
 			return false, err
 		case bound == UpperBound:
@@ -519,7 +520,7 @@ func (s *Store) OffsetByTime(topic string, queueID int32, millis int64, bound Ti
 		}
 		return t < millis, nil
 	}
-	found, err := q.search(q.read, first, q.max(), isBefore)
+	found, err := q.Search(q.Read, first, q.Max(), isBefore)
 	if err != nil {
 		return 0, err
 	}
@@ -531,7 +532,7 @@ func (s *Store) OffsetByTime(topic string, queueID int32, millis int64, bound Ti
 
 // storeTime returns the store time of the record of a trusted entry, in milliseconds. It returns ErrOffsetTooSmall if
 // the log no longer has the record.
-func (s *Store) storeTime(at queueSlot, e format.CQEntry) (int64, error) {
+func (s *Store) storeTime(at queue.Slot, e format.CQEntry) (int64, error) {
 	if e.IsFiller() || e.Offset < s.Min() {
 		return 0, ErrOffsetTooSmall
 	}
@@ -539,7 +540,7 @@ func (s *Store) storeTime(at queueSlot, e format.CQEntry) (int64, error) {
 	defer r.Release()
 	if err := s.addRepaired(r, at, e, fromFile); err != nil {
 		if disk.IsLoss(err) {
-			err = s.unreadable(at.q, at.offset, err)
+			err = s.unreadable(at.Q, at.Offset, err)
 		}
 		return 0, err
 	}
@@ -549,19 +550,19 @@ func (s *Store) storeTime(at queueSlot, e format.CQEntry) (int64, error) {
 // StoreTime returns the store time of the record at offset of a queue, in milliseconds. A lost record is an
 // [UnreadableError].
 func (s *Store) StoreTime(topic string, queueID int32, offset int64) (int64, error) {
-	q := s.queues.lookup(topic, queueID)
+	q := s.queues.Lookup(topic, queueID)
 	if q == nil {
 		return 0, ErrNotFound
 	}
 	var e [1]format.CQEntry
-	n, err := q.read(offset, e[:])
+	n, err := q.Read(offset, e[:])
 	if err != nil {
 		return 0, err
 	}
 	if n == 0 {
 		return 0, ErrOffsetTooSmall
 	}
-	return s.storeTime(q.slot(offset), e[0])
+	return s.storeTime(q.Slot(offset), e[0])
 }
 
 // Scan calls f with every record from pos on that is visible at the time of the call, checksums

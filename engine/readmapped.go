@@ -5,6 +5,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/logmap"
+	"rmq/engine/internal/queue"
 	"rmq/engine/mappedfile"
 )
 
@@ -76,7 +77,7 @@ func (s *Store) loadRecords(r *ReadResult, q *ConsumeQueue, query *ReadQuery, en
 	}
 	var following [entriesAtOnce]format.CQEntry
 	k := max(n, min(query.MaxCount, entriesAtOnce))
-	k, _, _ = q.readStored(r.NextOffset+int64(n), following[:k]) // the next read gets the error
+	k, _, _ = q.ReadStored(r.NextOffset+int64(n), following[:k]) // the next read gets the error
 	next, _ := s.spansInFiles(nextRoom[:0], query, following[:k], query.MaxCount, query.MaxBytes)
 	s.loadSpans(&r.loan, now, next)
 	return n
@@ -93,8 +94,8 @@ func denseUntil(q *ConsumeQueue, offset int64, spans []logmap.Span, entries int)
 	if !logmap.Dense(records, size, spans[records-1].End-spans[0].Pos) {
 		return 0, false
 	}
-	end = q.endPos()
-	reads := (q.max() - offset) / int64(entries)
+	end = q.EndPos()
+	reads := (q.Max() - offset) / int64(entries)
 	return end, logmap.Dense(reads*records, reads*size, end-spans[0].Pos)
 }
 
@@ -138,7 +139,7 @@ func (s *Store) loadSpans(loan *logmap.Loan, now, next []logmap.Span) {
 
 // addMapped adds the record of an entry if it is loaded and sound, and reports whether query.Accept wants it. It leaves
 // every other record to pread, so that corruption is reported and repaired in one place.
-func (s *Store) addMapped(r *ReadResult, at queueSlot, e format.CQEntry, query *ReadQuery) (added, accepted bool) {
+func (s *Store) addMapped(r *ReadResult, at queue.Slot, e format.CQEntry, query *ReadQuery) (added, accepted bool) {
 	var rec []byte
 	var file *mappedfile.MappedFile
 	var sound bool

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/queue"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -356,9 +357,9 @@ func TestBorrowBesideOverwrites(t *testing.T) {
 
 // Proves that a consumer reads each block of its queue's file once.
 func TestQueueBlocksAreReadOnce(t *testing.T) {
-	b := newBacklog(t, 1, sumEntries)
+	b := newBacklog(t, 1, queue.SumEntries)
 	reads := b.disk.Add(vfstest.Rule{Op: vfs.OpRead, Match: "*consumequeue*"})
-	for offset := 0; offset < sumEntries; offset += 32 {
+	for offset := 0; offset < queue.SumEntries; offset += 32 {
 		b.requirePulled(t, offset, b.pull(t, offset, true))
 	}
 	require.LessOrEqual(t, reads(), 1)

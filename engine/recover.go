@@ -18,6 +18,7 @@ import (
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
+	"rmq/engine/internal/queue"
 	"rmq/engine/mappedfile"
 	"rmq/internal/vfs"
 	"rmq/message"
@@ -242,7 +243,7 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 		from = s.soundTail(from, s.first())
 	}
 	found, err := s.scan(ctx, ld, from)
-	lacksEntries := isGap(err) || IsDamage(err)
+	lacksEntries := queue.IsGap(err) || IsDamage(err)
 	if lacksEntries && !rep.QueuesRebuilt {
 		// The queues lack entries that they should have, so none of them can be trusted. A second scan, from the
 		// beginning of the log, rebuilds all of them.
@@ -262,7 +263,7 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	if err != nil {
 		return err
 	}
-	s.queues.rebuilt()
+	s.queues.Rebuilt()
 
 	end := found.end
 	rep.Scanned = from
@@ -290,10 +291,10 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 
 	// Queues and index may have records that the log has lost, after a power cut for example.
 	s.mended = rep.Adopted || rep.Dropped != nil || rep.QueuesRebuilt || rep.IndexRebuilt ||
-		s.queues.maxPos() > end ||
+		s.queues.MaxPos() > end ||
 		s.index != nil && s.index.EndOffset() >= found.known
-	if s.queues.maxPos() > end {
-		if err := s.queues.truncate(ctx, end); err != nil {
+	if s.queues.MaxPos() > end {
+		if err := s.queues.Truncate(ctx, end); err != nil {
 			return err
 		}
 	}
@@ -306,7 +307,7 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	if err := s.expireQueues(); err != nil {
 		return err
 	}
-	if err := s.queues.restoreOffsets(end); err != nil {
+	if err := s.queues.RestoreOffsets(end); err != nil {
 		return err
 	}
 
@@ -340,7 +341,7 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 // expireQueues removes the queue entries of records that are no longer in the log.
 func (s *Store) expireQueues() error {
 	if m, ok := s.files.Min(); ok {
-		return s.queues.deleteBefore(m)
+		return s.queues.DeleteBefore(m)
 	}
 	return nil
 }
@@ -403,7 +404,7 @@ func (s *Store) scanStart(ctx context.Context, ld *loaded) (int64, error) {
 
 	if ld.state != nil {
 		// Our own store: continue after the last checkpoint, unless the index lost files since.
-		from := min(ld.state.Dispatched, s.queues.trustedPos())
+		from := min(ld.state.Dispatched, s.queues.TrustedPos())
 		if s.index != nil && !s.report.IndexRebuilt && s.indexShrank(ld.state) {
 			s.report.IndexRebuilt = true
 			if err := s.index.Reset(ctx); err != nil {
@@ -443,9 +444,9 @@ func (s *Store) foreignStart(
 	low int64,
 ) (int64, error) {
 	if s.report.IndexRebuilt {
-		return low, s.queues.recoverEnds(ctx)
+		return low, s.queues.RecoverEnds(ctx)
 	}
-	if err := s.queues.recoverEnds(ctx); err != nil {
+	if err := s.queues.RecoverEnds(ctx); err != nil {
 		s.o.Logger.Warn("consume queues unreadable: rebuilding them", "err", err)
 		return low, s.rebuildDerived(ctx)
 	}
@@ -453,7 +454,7 @@ func (s *Store) foreignStart(
 	// After a clean stop only the newest segment can have records that the queues lack.
 	if !ld.aborted {
 		for i := len(files) - 1; i > 0; i-- {
-			if files[i].Start() <= s.queues.maxPos() && s.readableFirst(files[i]) > 0 {
+			if files[i].Start() <= s.queues.MaxPos() && s.readableFirst(files[i]) > 0 {
 				return files[i].Start(), nil
 			}
 		}
@@ -529,10 +530,10 @@ func (s *Store) indexHole(
 
 // rebuildDerived empties queues and index, so that the scan rebuilds them.
 func (s *Store) rebuildDerived(ctx context.Context) error {
-	if s.queues.maxPos() > 0 {
+	if s.queues.MaxPos() > 0 {
 		s.report.QueuesRebuilt = true
 	}
-	if err := s.queues.reset(ctx); err != nil {
+	if err := s.queues.Reset(ctx); err != nil {
 		return err
 	}
 	if s.index != nil {
@@ -573,7 +574,7 @@ func (s *Store) confirmed(ld *loaded, pos int64) int64 {
 	if ld.state != nil {
 		pos = max(pos, ld.state.Confirm)
 	}
-	return max(pos, s.queues.maxPos()) // a record in a queue was visible
+	return max(pos, s.queues.MaxPos()) // a record in a queue was visible
 }
 
 // scan checks every record from pos on and adds it to queues and index, unless readers may not see it yet.
@@ -598,7 +599,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	reader := s.log.reader()
 	reader.Turn = s.disp.applyBatch
 	defer reader.close()
-	s.disp.replay = newReplay(s.log.Units != nil, ld.state != nil || pos <= files[0].Start())
+	s.disp.replay = queue.NewReplay(s.log.Units != nil, ld.state != nil || pos <= files[0].Start())
 	defer func() {
 		s.disp.replay = nil
 	}()
@@ -659,7 +660,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 		reader.Forget()
 	}
 	if s.disp.err == nil {
-		s.disp.err = s.disp.replay.finish()
+		s.disp.err = s.disp.replay.Finish()
 	}
 
 	switch {

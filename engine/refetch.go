@@ -168,7 +168,7 @@ func (r *refetch) restore(ctx context.Context) error {
 func (r *refetch) put(ctx context.Context, f frame.Sound, pos int64) (err error) {
 	l := r.s.log
 	l.EachRecord(f.B, pos, func(_ []byte, rec *message.Record) {
-		err = cmp.Or(err, r.s.queues.restoreEntry(ctx, rec))
+		err = cmp.Or(err, r.s.queues.RestoreEntry(ctx, rec))
 	})
 	if err != nil {
 		return err
@@ -202,7 +202,7 @@ func (r *refetch) original(pos int64) (frame.Sound, bool) {
 		}
 		before := r.withheld
 		l.EachRecord(f.B, pos, func(_ []byte, rec *message.Record) {
-			if _, _, err := r.s.queues.slotOf(rec); err != nil {
+			if _, _, err := r.s.queues.SlotOf(rec); err != nil {
 				r.withheld++
 			}
 		})

@@ -117,7 +117,7 @@ func TestRemoveTopicBesideReader(t *testing.T) {
 
 	last := send(5)
 	require.NoError(t, s.Checkpoint(t.Context()))
-	require.NoError(t, s.queues.closeFiles(), "as when many other files were read since")
+	require.NoError(t, s.queues.CloseFiles(), "as when many other files were read since")
 	r, err = s.Get("T", 0, last, 1, 1<<20)
 	require.NoError(t, err)
 	require.Equal(t, ReadFound, r.Status)

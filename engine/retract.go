@@ -81,7 +81,7 @@ func (s *Store) hide(ctx context.Context, pos int64) error {
 		l.dispatched.Advance(dispatched)
 		return err
 	}
-	err := s.queues.truncate(ctx, pos)
+	err := s.queues.Truncate(ctx, pos)
 	if err == nil && s.index != nil {
 		err = s.index.Truncate(ctx, pos)
 		if IsFull(err) {
@@ -117,7 +117,7 @@ func (l *CommitLog) beginsAt(pos, end int64) error {
 
 // rewind lowers the positions and times in the state file and the stock checkpoint to pos. Called with mu held.
 func (k *keeper) rewind(pos int64) error {
-	if err := k.s.queues.rewindOffsets(); err != nil {
+	if err := k.s.queues.RewindOffsets(); err != nil {
 		return err
 	}
 

@@ -15,6 +15,7 @@ import (
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/logmap"
+	"rmq/engine/internal/queue"
 	"rmq/engine/mappedfile"
 	"rmq/internal/evidence"
 	"rmq/internal/run"
@@ -27,7 +28,7 @@ type Store struct {
 	files      *mappedfile.MappedFileQueue
 	log        *CommitLog
 	mapped     logmap.Cache
-	queues     *queueTable
+	queues     *queue.Table
 	index      *keyindex.Index // nil when disabled
 	disp       *Dispatcher
 	keeper     *keeper
@@ -260,7 +261,7 @@ func (s *Store) start() {
 	s.writer.Go("writer", l.runWriter)
 
 	s.group = run.New(context.Background(), "engine")
-	s.queues.group = s.group
+	s.queues.Group = s.group
 	s.group.Go("allocator", l.alloc.Run)
 	s.group.Go("recycler", l.pages.run)
 	s.group.Go("unmapper", s.mapped.Run)
@@ -377,7 +378,7 @@ func (s *Store) release() error {
 		errs = append(errs, s.keeper.close())
 	}
 	if s.queues != nil {
-		errs = append(errs, s.queues.close())
+		errs = append(errs, s.queues.Close())
 	}
 	if s.index != nil {
 		errs = append(errs, s.index.Close())
@@ -487,8 +488,8 @@ func (s *Store) WaitVisible(ctx context.Context, pos int64) error {
 
 // WaitDispatched returns when the queue holds n entries.
 func (s *Store) WaitDispatched(ctx context.Context, topic string, queueID int32, n int64) error {
-	q := s.queues.get([]byte(topic), queueID)
-	return s.log.pace.during(func() error { return q.waitMax(ctx, n) })
+	q := s.queues.Get([]byte(topic), queueID)
+	return s.log.pace.during(func() error { return q.WaitMax(ctx, n) })
 }
 
 // WaitDispatchedPos returns when queues and index have every record below pos.
@@ -567,11 +568,11 @@ func (s *Store) Stats() Stats {
 		Checkpoints:        s.keeper.checkpoints.Load(),
 		OrderViolations:    l.violations.Load(),
 		MaxUnflushed:       s.maxUnflushed(),
-		Queues:             s.queues.count(),
+		Queues:             s.queues.Count(),
 		Fillers:            s.disp.fillers.Load(),
 		RemovedBytes:       s.removed.Load(),
 		ForcedBytes:        s.forced.Load(),
-		QueueRebuilds:      s.queues.rebuilds.Load(),
+		QueueRebuilds:      s.queues.Rebuilds.Load(),
 		RecycledBytes:      l.pages.released.Load(),
 		MappedBytes:        s.mapped.Bytes(),
 		TailCacheBytes:     l.chunks.bytes(),

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"rmq/engine/internal/queue"
+	"rmq/internal/vfs"
 )
 
 // End returns the point after all records that have a position.
@@ -21,8 +24,8 @@ func (s *Store) End() LogPoint {
 // QueuesOf returns the next offset of each queue of a topic that has had a message, and whether a queue still has one.
 // It knows only the records that are dispatched.
 func (s *Store) QueuesOf(topic string) (next map[int32]int64, hasMessages bool) {
-	for _, q := range s.queues.ofTopic(topic) {
-		low, high := q.min(), q.max()
+	for _, q := range s.queues.OfTopic(topic) {
+		low, high := q.Min(), q.Max()
 		if high == 0 {
 			continue
 		}
@@ -49,7 +52,7 @@ func (s *Store) RemoveBefore(points map[string]LogPoint) (changed []string, err 
 	}
 	s.awaitQueues()
 
-	return s.queues.removeBefore(points)
+	return s.queues.RemoveBefore(points)
 }
 
 // awaitQueues waits a moment for the dispatcher. Records of a topic that it has not reached, as on a full disk, would
@@ -72,8 +75,8 @@ type QueueName struct {
 // Queues lists all queues, by topic and number.
 func (s *Store) Queues() []QueueName {
 	var names []QueueName
-	for _, q := range s.queues.all() {
-		if q.max() > 0 {
+	for _, q := range s.queues.All() {
+		if q.Max() > 0 {
 			names = append(names, QueueName{q.Topic(), q.ID()})
 		}
 	}
@@ -104,7 +107,7 @@ func (s *Store) RemoveTopics(topics []string) error {
 		return ErrClosed
 	}
 	s.awaitQueues()
-	return s.queues.remove(topics...)
+	return s.queues.Remove(topics...)
 }
 
 // removeWait bounds how long a removal waits for the queues to have everything.
@@ -116,17 +119,17 @@ func (s *Store) RemoveExpiredQueues() error {
 	if s.closed.Load() {
 		return ErrClosed
 	}
-	return s.queues.deleteBefore(s.Min())
+	return s.queues.DeleteBefore(s.Min())
 }
 
 // QueueRange is the range [low, high) of queue offsets that can be read, false if there is no
 // such queue.
 func (s *Store) QueueRange(topic string, queueID int32) (low, high int64, ok bool) {
-	q := s.queues.lookup(topic, queueID)
+	q := s.queues.Lookup(topic, queueID)
 	if q == nil {
 		return 0, 0, false
 	}
-	return q.min(), q.max(), true
+	return q.Min(), q.Max(), true
 }
 
 // DormantQueues lists the queues that have had messages, but none at or after pos in the log. A copy whose log begins
@@ -137,7 +140,7 @@ func (s *Store) QueueRange(topic string, queueID int32) (low, high int64, ok boo
 // A queue that gets a message while the list is made may be in it or not. Both are right, because the copy finds the
 // message in the log. DormantQueues reads no file.
 func (s *Store) DormantQueues(pos int64) []QueueOffset {
-	return s.queues.dormant(pos)
+	return s.queues.Dormant(pos)
 }
 
 // AdoptQueueOffsets takes over the list of [Store.DormantQueues] of another copy of the log. A queue without messages
@@ -154,7 +157,7 @@ func (s *Store) AdoptQueueOffsets(list []QueueOffset) error {
 		return ErrClosed
 	}
 	for _, o := range list {
-		if !o.possible() {
+		if !o.Possible() {
 			return fmt.Errorf("next offset %d of queue %q/%d cannot be true: no queue offset was adopted",
 				o.Next, o.Topic, o.Queue)
 		}
@@ -165,7 +168,7 @@ func (s *Store) AdoptQueueOffsets(list []QueueOffset) error {
 	defer s.keeper.mu.Unlock()
 	var raised []*ConsumeQueue
 	for _, o := range list {
-		q := s.queues.get([]byte(o.Topic), o.Queue)
+		q := s.queues.Get([]byte(o.Topic), o.Queue)
 		if s.log.raiseNext(q, o.Next) {
 			raised = append(raised, q)
 		}
@@ -173,5 +176,28 @@ func (s *Store) AdoptQueueOffsets(list []QueueOffset) error {
 	if len(raised) == 0 {
 		return nil
 	}
-	return s.queues.saveRows(raised)
+	return s.queues.SaveRows(raised)
+}
+
+// Types of the consume queues.
+type (
+	ConsumeQueue = queue.ConsumeQueue // one queue of a topic
+	QueueOffset  = queue.QueueOffset  // the offset that the next message of a queue gets
+	LogPoint     = queue.LogPoint     // a point between two records that means the same on all copies of a log
+)
+
+// LoadQueueOffsets reads the saved offsets of the store in root, for queues without messages: no queue continues below
+// its offset. It returns nil and no error if there is no such file, and a [CorruptionError] if the file is damaged.
+func LoadQueueOffsets(fsys vfs.FS, root string) ([]QueueOffset, error) {
+	return queue.LoadQueueOffsets(fsys, root)
+}
+
+// SaveQueueOffsets writes the file that [LoadQueueOffsets] reads, for a store that is not open.
+func SaveQueueOffsets(fsys vfs.FS, root string, list []QueueOffset) error {
+	return queue.SaveQueueOffsets(fsys, root, list)
+}
+
+// AddQueueOffsets is [SaveQueueOffsets] that keeps the other content of a sound file, and so the deletions in it.
+func AddQueueOffsets(fsys vfs.FS, root string, list []QueueOffset) error {
+	return queue.AddQueueOffsets(fsys, root, list)
 }

@@ -29,5 +29,5 @@ func (s *Store) Unwatch(topic string, queueID int32) {
 }
 
 func (s *Store) watchSlot(topic string, queueID int32) *atomic.Int32 {
-	return s.disp.watches.slot(s.queues.hashOf(topic, queueID))
+	return s.disp.watches.slot(s.queues.HashOf(topic, queueID))
 }

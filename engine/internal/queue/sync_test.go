@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"context"
@@ -18,15 +18,15 @@ func TestQueueCutIsNotSynced(t *testing.T) {
 	ctx := context.Background()
 	heap := vfstest.NewHeap()
 	fs := vfstest.NewFaulty(heap)
-	table := newTable(t, queueTableOptions{FS: fs, FileBytes: 800})
-	q := table.get([]byte("T"), 0)
+	table := newTable(t, Options{FS: fs, FileBytes: 800})
+	q := table.Get([]byte("T"), 0)
 	for n := range int64(40) {
 		require.NoError(t, q.put(n, 100*n, 100, 1))
 	}
-	require.NoError(t, table.flushClassic(ctx))
+	require.NoError(t, table.FlushClassic(ctx))
 	fs.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/T/0/*", Nth: 1, Err: syscall.EIO})
-	require.ErrorIs(t, table.truncate(ctx, 2000), syscall.EIO)
-	require.NoError(t, table.flushClassic(ctx))
+	require.ErrorIs(t, table.Truncate(ctx, 2000), syscall.EIO)
+	require.NoError(t, table.FlushClassic(ctx))
 	b := enginetest.ReadWhole(t, heap.CrashImage(1), testQueueDir+"/T/0/00000000000000000000")
 	require.NotEqual(t, make([]byte, 400), b[:400])
 	require.Equal(t, make([]byte, 400), b[400:])

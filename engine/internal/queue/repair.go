@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"context"
@@ -8,27 +8,29 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
+	"rmq/engine/mappedfile"
 )
 
-// queueDamage is returned for an entry that fails its checksum, cannot be read, or disagrees with the log. Readers of
+// Damage is returned for an entry that fails its checksum, cannot be read, or disagrees with the log. Readers of
 // the store never see it: they rebuild the entry.
-type queueDamage struct {
+type Damage struct {
 	offset int64
 	err    error
 }
 
-func (e *queueDamage) Error() string { return e.err.Error() }
+func (e *Damage) Error() string { return e.err.Error() }
 
-func (e *queueDamage) Unwrap() error { return e.err }
+func (e *Damage) Unwrap() error { return e.err }
 
 var (
 	errQueueSum = errors.New("wrong checksum")
-	errNotInLog = errors.New("the entry disagrees with the log")
+	ErrNotInLog = errors.New("the entry disagrees with the log")
 )
 
-// damaged returns the error for a corrupt entry.
-func (q *ConsumeQueue) damaged(offset int64, err error) *queueDamage {
-	return &queueDamage{offset, &CorruptionError{
+// Damaged returns the error for a corrupt entry.
+func (q *ConsumeQueue) Damaged(offset int64, err error) *Damage {
+	return &Damage{offset, &disk.CorruptionError{
 		Path:   q.t.filePath(q, q.t.fileStart(offset)),
 		Offset: offset * format.CQEntryBytes,
 		What:   fmt.Sprintf("entry %d of queue %s/%d", offset, q.topic, q.id),
@@ -43,18 +45,18 @@ type entryReader func(offset int64, dst []format.CQEntry) (int, error)
 // or a truncation has changed the queue meanwhile.
 const maxRebuilds = 3
 
-// read fills dst with entries from offset on and returns how many, 0 at or after max; it may be fewer than there are.
+// Read fills dst with entries from offset on and returns how many, 0 at or after max; it may be fewer than there are.
 // A checksum or the log has confirmed each of them, after a rebuild if necessary.
 //
 // Errors: [ErrOffsetTooSmall] below min, [ErrRepairing] if the rebuild takes long. The caller holds no lock.
-func (q *ConsumeQueue) read(offset int64, dst []format.CQEntry) (int, error) {
+func (q *ConsumeQueue) Read(offset int64, dst []format.CQEntry) (int, error) {
 	for try := 0; ; try++ {
 		n, err := q.readConfirmed(offset, dst)
-		damage, ok := errors.AsType[*queueDamage](err)
+		damage, ok := errors.AsType[*Damage](err)
 		if !ok || q.t.o.Log == nil {
 			return n, err
 		}
-		if err := q.rebuild(damage, try); err != nil {
+		if err := q.Rebuild(damage, try); err != nil {
 			return 0, err
 		}
 	}
@@ -68,7 +70,7 @@ func (q *ConsumeQueue) readLocked(offset int64, dst []format.CQEntry) (int, erro
 
 // rebuildLocked passes on the result of a read, unless that has met corruption. Then it returns rebuilt entries.
 func (q *ConsumeQueue) rebuildLocked(offset int64, dst []format.CQEntry, n int, err error) (int, error) {
-	damage, ok := errors.AsType[*queueDamage](err)
+	damage, ok := errors.AsType[*Damage](err)
 	if !ok || q.t.o.Log == nil {
 		return n, err
 	}
@@ -82,33 +84,33 @@ func (q *ConsumeQueue) rebuildLocked(offset int64, dst []format.CQEntry, n int, 
 	return parseEntries(dst, b.result), nil
 }
 
-// readConfirmed is read without the rebuild. It stops before a corrupt entry, or returns [queueDamage] for the first.
+// readConfirmed is read without the rebuild. It stops before a corrupt entry, or returns [Damage] for the first.
 func (q *ConsumeQueue) readConfirmed(offset int64, dst []format.CQEntry) (int, error) {
-	n, trusted, err := q.readStored(offset, dst)
+	n, trusted, err := q.ReadStored(offset, dst)
 	if err != nil || trusted || q.t.o.Log == nil {
 		return n, err
 	}
 	for i, e := range dst[:n] {
-		if q.slot(offset + int64(i)).confirms(e) {
+		if q.Slot(offset + int64(i)).Confirms(e) {
 			continue
 		}
 		if i == 0 {
-			return 0, q.damaged(offset, errNotInLog)
+			return 0, q.Damaged(offset, ErrNotInLog)
 		}
 		return i, nil
 	}
 	return n, nil
 }
 
-// rebuild rebuilds a corrupt entry for a reader, which has tried that try times before. After a brief wait it
+// Rebuild rebuilds a corrupt entry for a reader, which has tried that try times before. After a brief wait it
 // returns [ErrRepairing], and the rebuild goes on in the background.
-func (q *ConsumeQueue) rebuild(damage *queueDamage, try int) error {
+func (q *ConsumeQueue) Rebuild(damage *Damage, try int) error {
 	waiting := fmt.Errorf("entry %d of queue %s/%d is being rebuilt from the log: %w",
-		damage.offset, q.topic, q.id, ErrRepairing)
+		damage.offset, q.topic, q.id, disk.ErrRepairing)
 	if try >= maxRebuilds {
 		return waiting
 	}
-	timer := time.NewTimer(q.t.patience)
+	timer := time.NewTimer(q.t.Patience)
 	defer timer.Stop()
 	turn := q.t.turn
 	select {
@@ -118,7 +120,7 @@ func (q *ConsumeQueue) rebuild(damage *queueDamage, try int) error {
 	}
 
 	done := make(chan error, 1)
-	started := q.t.group.TryGo("queue rebuild", func(ctx context.Context) error {
+	started := q.t.Group.TryGo("queue rebuild", func(ctx context.Context) error {
 		defer func() { <-turn }()
 		b := &queueRebuild{log: q.t.o.Log.Scan(), q: q, cause: damage}
 		done <- b.run(ctx)
@@ -126,12 +128,12 @@ func (q *ConsumeQueue) rebuild(damage *queueDamage, try int) error {
 	})
 	if !started {
 		<-turn
-		return ErrClosed
+		return mappedfile.ErrClosed
 	}
 	select {
 	case err := <-done:
 		if errors.Is(err, context.Canceled) {
-			return ErrClosed
+			return mappedfile.ErrClosed
 		}
 		return err
 	case <-timer.C:

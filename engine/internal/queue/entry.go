@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"cmp"
@@ -6,17 +6,18 @@ import (
 	"fmt"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/message"
 )
 
 // tagsCode returns the third field of a record's queue entry: the hash of its tag, or, in the topics
 // of delayed and timed messages, the time at which it is due.
-func (t *queueTable) tagsCode(r *message.Record) int64 {
-	return t.codeOfTags(r, r.Properties.Get(message.PropTags))
+func (t *Table) tagsCode(r *message.Record) int64 {
+	return t.CodeOfTags(r, r.Properties.Get(message.PropTags))
 }
 
-// codeOfTags is tagsCode for a caller that has found the tags of r.
-func (t *queueTable) codeOfTags(r *message.Record, tags []byte) int64 {
+// CodeOfTags is tagsCode for a caller that has found the tags of r.
+func (t *Table) CodeOfTags(r *message.Record, tags []byte) int64 {
 	switch string(r.Topic) {
 	case message.TopicSchedule:
 		if level := r.Properties.DelayLevel(); level > 0 {
@@ -33,8 +34,8 @@ func (t *queueTable) codeOfTags(r *message.Record, tags []byte) int64 {
 	return 0
 }
 
-// queueEntry is the consume-queue entry of the record at pos.
-func (t *queueTable) queueEntry(pos int64, r *message.Record) format.CQEntry {
+// EntryOf is the consume-queue entry of the record at pos.
+func (t *Table) EntryOf(pos int64, r *message.Record) format.CQEntry {
 	return format.CQEntry{
 		Offset:   pos,
 		Size:     r.Size,
@@ -42,49 +43,49 @@ func (t *queueTable) queueEntry(pos int64, r *message.Record) format.CQEntry {
 	}
 }
 
-// queueSlot is the place in a queue that a record is read for. Without a queue any record will do.
-type queueSlot struct {
-	q      *ConsumeQueue
-	offset int64
+// Slot is the place in a queue that a record is read for. Without a queue any record will do.
+type Slot struct {
+	Q      *ConsumeQueue
+	Offset int64
 }
 
 var errOtherPlace = errors.New("record is not the one that its queue has there")
 
-// check verifies that rec is the record of the place. Most records have no checksum over their head, so
+// Check verifies that rec is the record of the place. Most records have no checksum over their head, so
 // only a comparison with the queue finds damage there.
-func (at queueSlot) check(rec *message.Record) error {
-	q := at.q
+func (at Slot) Check(rec *message.Record) error {
+	q := at.Q
 	if q == nil {
 		return nil
 	}
 	sameQueue := rec.QueueID == q.id && string(rec.Topic) == q.topic
-	if sameQueue && rec.QueueOffset == at.offset && rec.SysFlag.ConsumesOffset() {
+	if sameQueue && rec.QueueOffset == at.Offset && rec.SysFlag.ConsumesOffset() {
 		return nil
 	}
 	return fmt.Errorf("%w: offset %d of %s/%d is wanted, it says %d of %q/%d with system flags %#x",
-		errOtherPlace, at.offset, q.topic, q.id, rec.QueueOffset, rec.Topic, rec.QueueID, int32(rec.SysFlag))
+		errOtherPlace, at.Offset, q.topic, q.id, rec.QueueOffset, rec.Topic, rec.QueueID, int32(rec.SysFlag))
 }
 
-// confirms reports whether the log agrees with an entry that has no checksum.
-func (at queueSlot) confirms(e format.CQEntry) bool {
+// Confirms reports whether the log agrees with an entry that has no checksum.
+func (at Slot) Confirms(e format.CQEntry) bool {
 	right, err := at.entryInLog(e)
-	if errors.Is(err, ErrOffsetTooSmall) {
+	if errors.Is(err, disk.ErrOffsetTooSmall) {
 		// The record is gone, so only the queue's first position can contradict the entry.
-		at.q.mu.Lock()
-		defer at.q.mu.Unlock()
-		return at.q.minPos <= e.Offset
+		at.Q.mu.Lock()
+		defer at.Q.mu.Unlock()
+		return at.Q.minPos <= e.Offset
 	}
 	return err == nil && right == e
 }
 
 // entryInLog reads the record that e points to. If it is the sound record of the slot, the result is its entry.
-func (at queueSlot) entryInLog(e format.CQEntry) (format.CQEntry, error) {
+func (at Slot) entryInLog(e format.CQEntry) (format.CQEntry, error) {
 	if !e.Valid() || e.IsFiller() {
-		return e, errNotInLog
+		return e, ErrNotInLog
 	}
 	err := at.record(e, func(r *message.Record) {
 		if !tagFits(e.TagsHash, r) {
-			e.TagsHash = at.q.t.tagsCode(r)
+			e.TagsHash = at.Q.t.tagsCode(r)
 		}
 	})
 	return e, err
@@ -104,14 +105,14 @@ func tagFits(tag int64, r *message.Record) bool {
 }
 
 // record calls visit with the record that e points to, if it is that of the slot.
-func (at queueSlot) record(e format.CQEntry, visit func(*message.Record)) (other error) {
-	err := at.q.t.o.Log.RecordAt(e.Offset, e.Size, func(r *message.Record) {
-		if other = at.check(r); other == nil {
+func (at Slot) record(e format.CQEntry, visit func(*message.Record)) (other error) {
+	err := at.Q.t.o.Log.RecordAt(e.Offset, e.Size, func(r *message.Record) {
+		if other = at.Check(r); other == nil {
 			visit(r)
 		}
 	})
 	return cmp.Or(err, other)
 }
 
-// slot returns a place in q.
-func (q *ConsumeQueue) slot(offset int64) queueSlot { return queueSlot{q, offset} }
+// Slot returns a place in q.
+func (q *ConsumeQueue) Slot(offset int64) Slot { return Slot{q, offset} }

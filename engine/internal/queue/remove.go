@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"errors"
@@ -7,24 +7,25 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/message"
 )
 
-// sweepTime limits the time that one tick of the keeper spends on removing the files of deleted topics.
-const sweepTime = 50 * time.Millisecond
+// SweepTime limits the time that one tick of the keeper spends on removing the files of deleted topics.
+const SweepTime = 50 * time.Millisecond
 
-// remove empties the queues of topics, with one write to the journal for all.
+// Remove empties the queues of topics, with one write to the journal for all.
 //
 // A small table then removes their files. In a large one that would take minutes for all topics, and the file of
 // offsets, which is written whole, would make the cost of each deletion grow with the table. There the keeper does both
 // later. Until then the store is in the state that a crash during a removal leaves, and the journal is authoritative.
-func (t *queueTable) remove(topics ...string) error {
+func (t *Table) Remove(topics ...string) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 
 	var gone []queueExpiry
 	for _, topic := range topics {
-		for _, q := range t.ofTopic(topic) {
+		for _, q := range t.OfTopic(topic) {
 			gone, _ = t.removeAll(gone, q, math.MaxInt64)
 		}
 	}
@@ -36,8 +37,8 @@ func (t *queueTable) remove(topics ...string) error {
 
 // removeAll empties q and appends its files to gone. It does nothing and returns false if q has an entry at the offset
 // below or later. Called with maint held.
-func (t *queueTable) removeAll(gone []queueExpiry, q *ConsumeQueue, below int64) ([]queueExpiry, bool) {
-	if q.unnamed {
+func (t *Table) removeAll(gone []queueExpiry, q *ConsumeQueue, below int64) ([]queueExpiry, bool) {
+	if q.Unnamed {
 		return gone, true
 	}
 	later := t.large()
@@ -60,7 +61,7 @@ func (t *queueTable) removeAll(gone []queueExpiry, q *ConsumeQueue, below int64)
 }
 
 // finishRemoval makes the results of removeAll durable. Called with maint held.
-func (t *queueTable) finishRemoval(gone []queueExpiry) error {
+func (t *Table) finishRemoval(gone []queueExpiry) error {
 	if t.large() {
 		return t.doom(gone)
 	}
@@ -79,12 +80,12 @@ func someOf(topics []string) string {
 }
 
 // large reports whether the files of deleted topics are removed later.
-func (t *queueTable) large() bool {
-	return t.journal != nil && t.count() > t.o.LargeQueues
+func (t *Table) large() bool {
+	return t.journal != nil && t.Count() > t.o.LargeQueues
 }
 
 // doom writes to the journal that queues are empty, and leaves their files to sweep.
-func (t *queueTable) doom(gone []queueExpiry) error {
+func (t *Table) doom(gone []queueExpiry) error {
 	if len(gone) == 0 {
 		return nil
 	}
@@ -102,14 +103,14 @@ func (t *queueTable) doom(gone []queueExpiry) error {
 }
 
 // doomLeftovers finds the removals that sweep had not finished before a crash. there has the directories of topics.
-func (t *queueTable) doomLeftovers(there map[string]bool) {
+func (t *Table) doomLeftovers(there map[string]bool) {
 	if !t.large() {
 		return
 	}
 	t.emptied = true
-	for _, q := range t.all() {
-		n := q.max()
-		emptied := n > 0 && q.min() == n && q.first == q.limit
+	for _, q := range t.All() {
+		n := q.Max()
+		emptied := n > 0 && q.Min() == n && q.first == q.limit
 		if emptied && there[q.topic] {
 			t.doomed = append(t.doomed, queueExpiry{
 				q:     q,
@@ -120,9 +121,9 @@ func (t *queueTable) doomLeftovers(there map[string]bool) {
 	}
 }
 
-// sweep removes files of deleted topics for some time. It releases maint after each queue, and stops if another
+// Sweep removes files of deleted topics for some time. It releases maint after each queue, and stops if another
 // goroutine has that lock.
-func (t *queueTable) sweep(patience time.Duration) error {
+func (t *Table) Sweep(patience time.Duration) error {
 	end := time.Now().Add(patience)
 	for time.Now().Before(end) && t.maint.TryLock() {
 		more, err := t.sweepOne()
@@ -136,7 +137,7 @@ func (t *queueTable) sweep(patience time.Duration) error {
 
 // sweepOne removes the directory of one queue, and reports whether there are more. It does not retry a removal that
 // fails: the queue is unsure, so its files are removed before the next write. Called with maint held.
-func (t *queueTable) sweepOne() (more bool, err error) {
+func (t *Table) sweepOne() (more bool, err error) {
 	// A broken journal may still have the queue with its files.
 	if len(t.doomed) == 0 || t.journal.broken {
 		return false, nil
@@ -158,7 +159,7 @@ func (t *queueTable) sweepOne() (more bool, err error) {
 }
 
 // sweepAll removes all files of deleted topics: another broker would take them for queues. Called with maint held.
-func (t *queueTable) sweepAll() error {
+func (t *Table) sweepAll() error {
 	for {
 		if more, err := t.sweepOne(); !more || err != nil {
 			return err
@@ -182,14 +183,14 @@ func (p LogPoint) Follows(pos, storeTime int64) bool {
 	return pos < p.Pos && storeTime <= p.Time
 }
 
-// removeBefore removes the entries before the point of each topic, and returns the topics that have lost any.
-func (t *queueTable) removeBefore(points map[string]LogPoint) (changed []string, err error) {
+// RemoveBefore removes the entries before the point of each topic, and returns the topics that have lost any.
+func (t *Table) RemoveBefore(points map[string]LogPoint) (changed []string, err error) {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 	var whole, partly []queueExpiry
 	for topic, point := range points {
 		before := len(whole) + len(partly)
-		for _, q := range t.ofTopic(topic) {
+		for _, q := range t.OfTopic(topic) {
 			err = errors.Join(err, q.removeBefore(point, &whole, &partly))
 		}
 		if len(whole)+len(partly) > before {
@@ -209,7 +210,7 @@ func (t *queueTable) removeBefore(points map[string]LogPoint) (changed []string,
 	return changed, nil
 }
 
-// removeBefore takes the entries before point out of q, and notes its files in whole or in partly. Called with maint
+// RemoveBefore takes the entries before point out of q, and notes its files in whole or in partly. Called with maint
 // held.
 func (q *ConsumeQueue) removeBefore(point LogPoint, whole, partly *[]queueExpiry) error {
 	precedes := func(offset int64, e format.CQEntry) (bool, error) {
@@ -217,8 +218,8 @@ func (q *ConsumeQueue) removeBefore(point LogPoint, whole, partly *[]queueExpiry
 			return false, nil
 		}
 		follows := false
-		err := q.slot(offset).record(e, func(r *message.Record) { follows = point.Follows(e.Offset, r.StoreTimestamp) })
-		if gone := errors.Is(err, ErrOffsetTooSmall); gone || IsDamage(err) || errors.Is(err, errOtherPlace) {
+		err := q.Slot(offset).record(e, func(r *message.Record) { follows = point.Follows(e.Offset, r.StoreTimestamp) })
+		if gone := errors.Is(err, disk.ErrOffsetTooSmall); gone || disk.IsDamage(err) || errors.Is(err, errOtherPlace) {
 			return gone || !point.ByAge, nil // the record has no time to trust
 		}
 		return follows, err
@@ -232,7 +233,7 @@ func (q *ConsumeQueue) removeBefore(point LogPoint, whole, partly *[]queueExpiry
 		if was.low == was.n || was.minPos >= point.Pos {
 			return nil
 		}
-		first, err := q.search(q.readLocked, was.low, was.n, precedes)
+		first, err := q.Search(q.readLocked, was.low, was.n, precedes)
 		if err != nil || first == was.low {
 			return err
 		}

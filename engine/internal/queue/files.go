@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"bytes"
@@ -167,22 +167,22 @@ func (c *queueFiles) count() int {
 }
 
 // topicDir and queueDir name the directories of a queue.
-func (t *queueTable) topicDir(topic string) string {
+func (t *Table) topicDir(topic string) string {
 	return t.o.Dir + "/" + t.o.TopicDirs.Name(topic)
 }
 
-func (t *queueTable) queueDir(q *ConsumeQueue) string {
+func (t *Table) queueDir(q *ConsumeQueue) string {
 	return t.topicDir(q.topic) + "/" + strconv.Itoa(int(q.id))
 }
 
 // filePath returns the path of the file of q that begins at byte start.
-func (t *queueTable) filePath(q *ConsumeQueue, start int64) string {
+func (t *Table) filePath(q *ConsumeQueue, start int64) string {
 	return t.queueDir(q) + "/" + format.FileName(start)
 }
 
 // readFiles reads entries from offset on out of the classic files, and returns the number of bytes. It stops at the end
 // of the file that has offset.
-func (t *queueTable) readFiles(q *ConsumeQueue, offset int64, b []byte) (int, error) {
+func (t *Table) readFiles(q *ConsumeQueue, offset int64, b []byte) (int, error) {
 	at := offset * format.CQEntryBytes
 	start := at - at%t.o.FileBytes
 	b = b[:min(int64(len(b)), start+t.o.FileBytes-at)]
@@ -198,7 +198,7 @@ func (t *queueTable) readFiles(q *ConsumeQueue, offset int64, b []byte) (int, er
 }
 
 // openFile acquires an existing file.
-func (t *queueTable) openFile(q *ConsumeQueue, start int64) (*queueFile, error) {
+func (t *Table) openFile(q *ConsumeQueue, start int64) (*queueFile, error) {
 	k := queueFileKey{q, start}
 	if x := t.files.acquire(k); x != nil {
 		return x, nil
@@ -212,7 +212,7 @@ func (t *queueTable) openFile(q *ConsumeQueue, start int64) (*queueFile, error) 
 
 // openToWrite acquires a file that the queue should have. It creates a lost one, whose entries readers then rebuild.
 // Called with maint held.
-func (t *queueTable) openToWrite(q *ConsumeQueue, start int64) (*queueFile, error) {
+func (t *Table) openToWrite(q *ConsumeQueue, start int64) (*queueFile, error) {
 	x, err := t.openFile(q, start)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return x, err
@@ -227,7 +227,7 @@ func (t *queueTable) openToWrite(q *ConsumeQueue, start int64) (*queueFile, erro
 
 // createFile makes the next file of a queue at its exact size, without blocks. With empty it is the first file of the
 // queue, and fillers take the places of the entries below base.
-func (t *queueTable) createFile(q *ConsumeQueue, start, base int64, empty bool) (f vfs.File, err error) {
+func (t *Table) createFile(q *ConsumeQueue, start, base int64, empty bool) (f vfs.File, err error) {
 	const flags = os.O_RDWR | os.O_CREATE | os.O_TRUNC
 	name := t.filePath(q, start)
 	f, err = t.o.FS.OpenFile(name, flags, 0o644)
@@ -281,8 +281,8 @@ type queueWrite struct {
 }
 
 // writeOut writes the pending entries of q, those there at the call, into its files. They stay in memory until
-// [queueTable.syncClassic] has made them durable. With cache the files stay open. Called with maint held.
-func (t *queueTable) writeOut(q *ConsumeQueue, cache bool) error {
+// [Table.syncClassic] has made them durable. With cache the files stay open. Called with maint held.
+func (t *Table) writeOut(q *ConsumeQueue, cache bool) error {
 	// Stale entries must go first, or they would follow the new ones in the file.
 	q.mu.Lock()
 	unsure := q.unsure
@@ -342,7 +342,7 @@ func (t *queueTable) writeOut(q *ConsumeQueue, cache bool) error {
 
 // settle completes the work of writeOut. After a sync, entries that are in the files leave memory. After an error they
 // stay, to be written again. Called with maint held.
-func (t *queueTable) settle(synced bool) {
+func (t *Table) settle(synced bool) {
 	for _, w := range t.written {
 		q := w.q
 		q.mu.Lock()
@@ -370,7 +370,7 @@ func (q *ConsumeQueue) markSynced(w queueWrite) {
 
 // writeEntries writes b at byte at of the queue, into the file that begins at start. It creates that file if it is not
 // among those from first to limit. With cache the file stays open.
-func (t *queueTable) writeEntries(
+func (t *Table) writeEntries(
 	q *ConsumeQueue,
 	b []byte,
 	start, at int64,
@@ -426,7 +426,7 @@ func (t *queueTable) writeEntries(
 
 // cleanTail removes the entries at or above base that a crash or another broker left in the files of q. It also removes
 // files whose removal a power cut has undone.
-func (t *queueTable) cleanTail(q *ConsumeQueue) error {
+func (t *Table) cleanTail(q *ConsumeQueue) error {
 	q.mu.Lock()
 	base := q.base
 	first, limit := q.first, q.limit
@@ -440,7 +440,7 @@ func (t *queueTable) cleanTail(q *ConsumeQueue) error {
 	}
 	for _, start := range starts {
 		// After a scan, files before first are strays before a gap. expireStrays removes those.
-		leftover := start < first && !t.fromScan
+		leftover := start < first && !t.FromScan
 		if start >= limit || first == limit || leftover {
 			if err := t.removeFile(q, start); err != nil {
 				return err
@@ -476,7 +476,7 @@ func (t *queueTable) cleanTail(q *ConsumeQueue) error {
 }
 
 // removeFile removes one file of a queue; one that is not there is fine.
-func (t *queueTable) removeFile(q *ConsumeQueue, start int64) error {
+func (t *Table) removeFile(q *ConsumeQueue, start int64) error {
 	err := t.files.drop(queueFileKey{q, start})
 	rerr := t.o.FS.Remove(t.filePath(q, start))
 	if rerr != nil && !errors.Is(rerr, fs.ErrNotExist) {
@@ -487,7 +487,7 @@ func (t *queueTable) removeFile(q *ConsumeQueue, start int64) error {
 }
 
 // listFiles returns the starts of the files in a queue's directory, sorted. It skips other files, with a warning.
-func (t *queueTable) listFiles(dir string) ([]int64, error) {
+func (t *Table) listFiles(dir string) ([]int64, error) {
 	entries, err := t.o.FS.ReadDir(dir)
 	if err != nil {
 		return nil, err
@@ -504,5 +504,5 @@ func (t *queueTable) listFiles(dir string) ([]int64, error) {
 	return starts, nil
 }
 
-// closeFiles empties the cache of open files. For tests.
-func (t *queueTable) closeFiles() error { return t.files.closeAll() }
+// CloseFiles empties the cache of open files. For tests.
+func (t *Table) CloseFiles() error { return t.files.closeAll() }

@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"fmt"
@@ -14,7 +14,7 @@ import (
 
 // manyTopics is a table that counts as large, with three entries in the files of each of the topics T0 to T3.
 type manyTopics struct {
-	*queueTable
+	*Table
 	t    *testing.T
 	heap *vfstest.Heap
 	pos  int64
@@ -28,25 +28,25 @@ func newManyTopics(t *testing.T) *manyTopics {
 	for i := range 12 {
 		m.send(fmt.Sprint("T", i%4))
 	}
-	require.NoError(t, m.flushClassic(t.Context()))
+	require.NoError(t, m.FlushClassic(t.Context()))
 	return m
 }
 
 // open loads the table as after a kill.
 func (m *manyTopics) open() {
-	if m.queueTable != nil {
-		require.NoError(m.t, m.close())
+	if m.Table != nil {
+		require.NoError(m.t, m.Close())
 	}
-	m.queueTable = newQueueTable(queueTableOptions{
+	m.Table = NewTable(Options{
 		FS: m.heap, Dir: testQueueDir, JournalDir: testJournalDir, FileBytes: 2 * format.CQEntryBytes, DirectEntries: 1, LargeQueues: 2,
 	})
-	require.NoError(m.t, m.load(m.t.Context()))
-	require.NoError(m.t, m.restoreOffsets(0))
+	require.NoError(m.t, m.Load(m.t.Context()))
+	require.NoError(m.t, m.RestoreOffsets(0))
 }
 
 func (m *manyTopics) send(topic string) {
-	q := m.get([]byte(topic), 0)
-	require.NoError(m.t, q.put(q.max(), m.pos, 100, 0))
+	q := m.Get([]byte(topic), 0)
+	require.NoError(m.t, q.put(q.Max(), m.pos, 100, 0))
 	m.pos += 100
 }
 
@@ -62,26 +62,26 @@ func (m *manyTopics) topicsOnDisk() (names []string) {
 // Proves that a large table removes the files of deleted topics later, whatever comes between, and that their queues stay empty.
 func TestDeletedTopicsGoLater(t *testing.T) {
 	for name, later := range map[string]func(m *manyTopics) error{
-		"keeper":     func(m *manyTopics) error { return m.sweep(time.Hour) },
-		"clean stop": func(m *manyTopics) error { return m.flushClassic(m.t.Context()) },
+		"keeper":     func(m *manyTopics) error { return m.Sweep(time.Hour) },
+		"clean stop": func(m *manyTopics) error { return m.FlushClassic(m.t.Context()) },
 		"kill": func(m *manyTopics) error {
 			m.open()
-			return m.sweep(time.Hour)
+			return m.Sweep(time.Hour)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newManyTopics(t)
-			require.NoError(t, m.remove("T1", "T2", "unknown"))
+			require.NoError(t, m.Remove("T1", "T2", "unknown"))
 			require.Len(t, m.topicsOnDisk(), 4)
 			require.NoError(t, later(m))
 			require.Equal(t, []string{"T0", "T3"}, m.topicsOnDisk())
-			require.NoError(t, m.checkpoint(t.Context()))
+			require.NoError(t, m.Checkpoint(t.Context()))
 			offsets, err := LoadQueueOffsets(m.heap, "store")
 			require.NoError(t, err)
 			require.ElementsMatch(t, []QueueOffset{{"T1", 0, 3}, {"T2", 0, 3}}, offsets)
 			m.open()
-			q := m.lookup("T1", 0)
-			require.Equal(t, [2]int64{3, 3}, [2]int64{q.min(), q.max()})
+			q := m.Lookup("T1", 0)
+			require.Equal(t, [2]int64{3, 3}, [2]int64{q.Min(), q.Max()})
 		})
 	}
 }
@@ -89,15 +89,15 @@ func TestDeletedTopicsGoLater(t *testing.T) {
 // Proves that a topic which comes back before its old files have gone keeps its new ones, and none of the old.
 func TestTopicComesBackBeforeTheSweep(t *testing.T) {
 	m := newManyTopics(t)
-	require.NoError(t, m.remove("T1"))
+	require.NoError(t, m.Remove("T1"))
 	pos := m.pos
 	m.send("T1")
-	require.NoError(t, m.checkpoint(t.Context()))
-	require.NoError(t, m.sweep(time.Hour))
+	require.NoError(t, m.Checkpoint(t.Context()))
+	require.NoError(t, m.Sweep(time.Hour))
 	m.open()
-	q := m.lookup("T1", 0)
+	q := m.Lookup("T1", 0)
 	var e [1]format.CQEntry
-	_, err := q.read(3, e[:])
+	_, err := q.Read(3, e[:])
 	require.NoError(t, err)
 	require.Equal(t, pos, e[0].Offset)
 	_, err = m.heap.Stat(m.filePath(q, 0))

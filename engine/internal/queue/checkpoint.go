@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"cmp"
@@ -13,7 +13,7 @@ import (
 )
 
 // noteWritten records that the next sync must include the file of q that begins at start.
-func (t *queueTable) noteWritten(q *ConsumeQueue, start int64) {
+func (t *Table) noteWritten(q *ConsumeQueue, start int64) {
 	if !t.syncAll {
 		t.touched[queueFileKey{q, start}] = struct{}{}
 		t.syncAll = len(t.touched) > maxTouchedFiles
@@ -22,7 +22,7 @@ func (t *queueTable) noteWritten(q *ConsumeQueue, start int64) {
 
 // noteCreated records that the next sync must include the directory of q. The first file of a queue may have new
 // directories above it, too.
-func (t *queueTable) noteCreated(q *ConsumeQueue, first bool) {
+func (t *Table) noteCreated(q *ConsumeQueue, first bool) {
 	if t.syncAll {
 		return
 	}
@@ -34,7 +34,7 @@ func (t *queueTable) noteCreated(q *ConsumeQueue, first bool) {
 }
 
 // noteRemoved records that the next sync must include the directory of q, which has lost a file.
-func (t *queueTable) noteRemoved(q *ConsumeQueue) {
+func (t *Table) noteRemoved(q *ConsumeQueue) {
 	if !t.syncAll {
 		t.newDirs[t.queueDir(q)] = struct{}{}
 		t.syncAll = len(t.newDirs) > maxTouchedFiles
@@ -42,7 +42,7 @@ func (t *queueTable) noteRemoved(q *ConsumeQueue) {
 }
 
 // clearSyncs empties the record of what the next sync must include.
-func (t *queueTable) clearSyncs() {
+func (t *Table) clearSyncs() {
 	t.touched = map[queueFileKey]struct{}{}
 	t.newDirs = map[string]struct{}{}
 	t.syncAll = false
@@ -52,11 +52,11 @@ func (t *queueTable) clearSyncs() {
 //
 // After a failed sync the kernel may count pages as written that are not on the disk, so a second sync would prove
 // nothing. All writes and truncations since the last good sync are therefore repeated.
-func (t *queueTable) syncClassic() error {
+func (t *Table) syncClassic() error {
 	err := t.syncTouched()
 	t.settle(err == nil)
 	if err != nil {
-		for _, q := range t.all() {
+		for _, q := range t.All() {
 			q.mu.Lock()
 			q.unsure = true
 			q.mu.Unlock()
@@ -66,7 +66,7 @@ func (t *queueTable) syncClassic() error {
 }
 
 // syncTouched syncs the classic files that were written: a few one by one, many by one sync of the file system.
-func (t *queueTable) syncTouched() error {
+func (t *Table) syncTouched() error {
 	if t.syncAll {
 		if err := t.o.FS.SyncFS(t.o.Dir); err != nil {
 			return err
@@ -97,7 +97,7 @@ func (t *queueTable) syncTouched() error {
 	return nil
 }
 
-// checkpoint makes durable every entry that was put before the call.
+// Checkpoint makes durable every entry that was put before the call.
 //
 // Without a journal they all go into the classic files. With one, a queue goes there when
 // DirectEntries wait, or when entries of all queues take more than PendingBytes: then the queues that
@@ -106,7 +106,7 @@ func (t *queueTable) syncTouched() error {
 //
 // The order is: classic files, sync, journal, sync. A readable journal therefore never claims more than the
 // classic files have.
-func (t *queueTable) checkpoint(ctx context.Context) error {
+func (t *Table) Checkpoint(ctx context.Context) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 	if err := t.checkpointLocked(ctx, t.o.PendingBytes, overflowTime); err != nil {
@@ -117,21 +117,21 @@ func (t *queueTable) checkpoint(ctx context.Context) error {
 
 // relieve writes entries out on the caller's goroutine when checkpoints fall behind, or when there are none yet, as in
 // recovery. It waits for a checkpoint that is running.
-func (t *queueTable) relieve() {
+func (t *Table) relieve() {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 	ceiling := pendingCeiling * t.o.PendingBytes
-	if t.pendingBytes() < t.relieveAt.Load() {
+	if t.PendingBytes() < t.relieveAt.Load() {
 		return
 	}
 	if err := t.checkpointLocked(context.Background(), ceiling, time.Hour); err != nil {
 		// The checkpoints meet the same error and report it; here it costs memory.
 		t.o.Logger.Warn("consume queues cannot be written: their entries stay in memory",
-			"err", err, "bytes", t.pendingBytes())
+			"err", err, "bytes", t.PendingBytes())
 	}
 
 	// If that freed too little, raise the threshold, or the very next put would try again.
-	if left := t.pendingBytes(); left >= ceiling {
+	if left := t.PendingBytes(); left >= ceiling {
 		ceiling = left + t.o.PendingBytes
 	}
 	t.relieveAt.Store(ceiling)
@@ -139,13 +139,13 @@ func (t *queueTable) relieve() {
 
 // checkpointLocked makes the entries in memory durable. It leaves at most limit bytes of them in memory, unless that
 // takes longer than patience.
-func (t *queueTable) checkpointLocked(ctx context.Context, limit int64, patience time.Duration) error {
+func (t *Table) checkpointLocked(ctx context.Context, limit int64, patience time.Duration) error {
 	if err := t.reopen(); err != nil {
 		return err
 	}
 
 	// Take the position before the queues are examined, so that the checkpoint includes every entry below it.
-	covered := t.maxPos()
+	covered := t.MaxPos()
 	direct, overflow := t.chooseOut(limit)
 	err := t.writeOutAll(ctx, direct, time.Time{})
 	if err == nil {
@@ -168,7 +168,7 @@ func (t *queueTable) checkpointLocked(ctx context.Context, limit int64, patience
 
 // writeOutAll writes the pending entries of queues into their files, up to a deadline unless it is
 // zero.
-func (t *queueTable) writeOutAll(ctx context.Context, queues []*ConsumeQueue, deadline time.Time) error {
+func (t *Table) writeOutAll(ctx context.Context, queues []*ConsumeQueue, deadline time.Time) error {
 	if len(queues) == 0 {
 		return nil
 	}
@@ -196,7 +196,7 @@ func (t *queueTable) writeOutAll(ctx context.Context, queues []*ConsumeQueue, de
 
 // chooseOut picks the queues whose entries go into their files now. out has those with many entries. overflow has those
 // that must go because more than limit bytes wait, oldest first.
-func (t *queueTable) chooseOut(limit int64) (out, overflow []*ConsumeQueue) {
+func (t *Table) chooseOut(limit int64) (out, overflow []*ConsumeQueue) {
 	type waiting struct {
 		q      *ConsumeQueue
 		oldest int64 // log position of its first entry in memory
@@ -207,9 +207,9 @@ func (t *queueTable) chooseOut(limit int64) (out, overflow []*ConsumeQueue) {
 		bytes int64
 		unit  [format.CQEntryBytes]byte
 		e     [1]format.CQEntry
-		full  = t.pendingBytes() >= limit
+		full  = t.PendingBytes() >= limit
 	)
-	for _, q := range t.all() {
+	for _, q := range t.All() {
 		q.mu.Lock()
 		n := q.mark.Load() - q.base
 		switch {
@@ -230,7 +230,7 @@ func (t *queueTable) chooseOut(limit int64) (out, overflow []*ConsumeQueue) {
 	}
 
 	// Blocks are a little larger than the entries in them, so this frees more than it counts.
-	excess := t.pendingBytes() - bytes - limit*3/4
+	excess := t.PendingBytes() - bytes - limit*3/4
 	if !full || excess < limit/4 {
 		return out, nil
 	}
@@ -248,9 +248,9 @@ func (t *queueTable) chooseOut(limit int64) (out, overflow []*ConsumeQueue) {
 	return out, overflow
 }
 
-// flushClassic writes everything put before the call into the classic files, durably, and leaves
+// FlushClassic writes everything put before the call into the classic files, durably, and leaves
 // them as a clean exit of Apache would.
-func (t *queueTable) flushClassic(ctx context.Context) error {
+func (t *Table) FlushClassic(ctx context.Context) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 	if err := t.flushClassicLocked(ctx); err != nil {
@@ -259,8 +259,8 @@ func (t *queueTable) flushClassic(ctx context.Context) error {
 	return nil
 }
 
-// flushClassicLocked is flushClassic with maint held.
-func (t *queueTable) flushClassicLocked(ctx context.Context) error {
+// flushClassicLocked is FlushClassic with maint held.
+func (t *Table) flushClassicLocked(ctx context.Context) error {
 	if err := t.reopen(); err != nil {
 		return err
 	}
@@ -269,9 +269,9 @@ func (t *queueTable) flushClassicLocked(ctx context.Context) error {
 	}
 
 	// Apache reads only the classic files, so they must lack no entry and contain no stale one.
-	covered := t.maxPos()
+	covered := t.MaxPos()
 	var out []*ConsumeQueue
-	for _, q := range t.all() {
+	for _, q := range t.All() {
 		q.mu.Lock()
 		waiting := q.base < q.mark.Load()
 		unsure := q.unsure
@@ -279,7 +279,7 @@ func (t *queueTable) flushClassicLocked(ctx context.Context) error {
 		switch {
 		case waiting:
 			out = append(out, q)
-		case unsure && !q.unnamed:
+		case unsure && !q.Unnamed:
 			if err := t.cleanTail(q); err != nil {
 				return err
 			}
@@ -287,7 +287,7 @@ func (t *queueTable) flushClassicLocked(ctx context.Context) error {
 	}
 
 	// A killed process may have removed files without a sync. Sync everything, so that they stay removed.
-	t.syncAll = t.syncAll || t.fromScan || t.orphans
+	t.syncAll = t.syncAll || t.FromScan || t.orphans
 	if t.orphans {
 		if err := t.removeOrphans(); err != nil {
 			return err

@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"context"
@@ -26,12 +26,12 @@ import (
 //
 // Any goroutine may read. Lock order: the table's maint, then mu; no I/O under mu.
 type ConsumeQueue struct {
-	next int64 // next offset to give out; guarded by the append lock
+	Next int64 // next offset to give out; guarded by the append lock
 
 	topic   string
-	t       *queueTable
+	t       *Table
 	id      int32
-	unnamed bool // the topic is not a valid directory name: the queue takes nothing
+	Unnamed bool // the topic is not a valid directory name: the queue takes nothing
 	// The padding keeps next apart from the fields below, which other goroutines write. The fields that put touches
 	// come first, in one cache line: with many queues, cache misses are the main cost.
 	_ [27]byte
@@ -64,23 +64,23 @@ func (q *ConsumeQueue) Topic() string { return q.topic }
 // ID is the queue's number within the topic.
 func (q *ConsumeQueue) ID() int32 { return q.id }
 
-// min returns the lowest offset that can be read.
-func (q *ConsumeQueue) min() int64 {
+// Min returns the lowest offset that can be read.
+func (q *ConsumeQueue) Min() int64 {
 	return q.low.Load()
 }
 
-// max returns the offset after the last entry.
-func (q *ConsumeQueue) max() int64 {
+// Max returns the offset after the last entry.
+func (q *ConsumeQueue) Max() int64 {
 	return q.mark.Load()
 }
 
-// waitMax returns when max is n or more.
-func (q *ConsumeQueue) waitMax(ctx context.Context, n int64) error {
+// WaitMax returns when max is n or more.
+func (q *ConsumeQueue) WaitMax(ctx context.Context, n int64) error {
 	return q.mark.Wait(ctx, n)
 }
 
-// endPos returns the end in the log of the queue's newest record.
-func (q *ConsumeQueue) endPos() int64 {
+// EndPos returns the end in the log of the queue's newest record.
+func (q *ConsumeQueue) EndPos() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.end
@@ -98,8 +98,8 @@ func (e *queueGapError) Error() string {
 	return fmt.Sprintf("queue %s/%d ends at %d but the next record has offset %d", e.Topic, e.ID, e.Want, e.Got)
 }
 
-// isGap reports whether err is a [queueGapError]. The test for nil comes first, because errors.As makes gap escape.
-func isGap(err error) bool {
+// IsGap reports whether err is a [queueGapError]. The test for nil comes first, because errors.As makes gap escape.
+func IsGap(err error) bool {
 	if err == nil {
 		return false
 	}
@@ -108,14 +108,14 @@ func isGap(err error) bool {
 }
 
 // put adds the entry of a record. Only the dispatcher calls it, in log order. When too many entries wait in memory it
-// first writes some to disk, under queueTable.maint.
+// first writes some to disk, under Table.maint.
 //
-// put skips a record that the queue has already: one that ends at or below endPos, as in Apache, or one whose offset
+// put skips a record that the queue has already: one that ends at or below EndPos, as in Apache, or one whose offset
 // is taken (but see beginAgain). A queue without entries begins at the offset of its first
 // record. A gap is a [queueGapError], except while the queues are being rebuilt from the log. Then filler entries
 // close it, so that every later record gets its own offset.
 func (q *ConsumeQueue) put(queueOffset, pos int64, size int32, tags int64) error {
-	if q.t.pendingBytes() >= q.t.relieveAt.Load() {
+	if q.t.PendingBytes() >= q.t.relieveAt.Load() {
 		q.t.relieve()
 	}
 
@@ -279,9 +279,9 @@ func (q *ConsumeQueue) closeGap(n int64) bool {
 	return true
 }
 
-// readStored is [ConsumeQueue.read] without the log. The entries are trusted if they come from memory or have a
-// checksum. A wrong checksum or an unreadable file is a [queueDamage]. Safe beside everything else.
-func (q *ConsumeQueue) readStored(offset int64, dst []format.CQEntry) (n int, trusted bool, err error) {
+// ReadStored is [ConsumeQueue.read] without the log. The entries are trusted if they come from memory or have a
+// checksum. A wrong checksum or an unreadable file is a [Damage]. Safe beside everything else.
+func (q *ConsumeQueue) ReadStored(offset int64, dst []format.CQEntry) (n int, trusted bool, err error) {
 	if len(dst) == 0 {
 		return 0, true, nil
 	}
@@ -291,7 +291,7 @@ func (q *ConsumeQueue) readStored(offset int64, dst []format.CQEntry) (n int, tr
 	// The loop repeats if the queue changed while its file was read.
 	for {
 		if offset < q.low.Load() {
-			return 0, false, fmt.Errorf("queue %s/%d at %d: %w", q.topic, q.id, offset, ErrOffsetTooSmall)
+			return 0, false, fmt.Errorf("queue %s/%d at %d: %w", q.topic, q.id, offset, disk.ErrOffsetTooSmall)
 		}
 
 		q.mu.Lock()
@@ -331,7 +331,7 @@ func (q *ConsumeQueue) readStored(offset int64, dst []format.CQEntry) (n int, tr
 			// Retention has taken the entry meanwhile, so a missing file is not damage.
 			continue
 		case errors.Is(err, errQueueSum), disk.IsUnreadable(err):
-			return 0, false, q.damaged(offset, err)
+			return 0, false, q.Damaged(offset, err)
 		case err != nil:
 			return 0, false, err
 		}
@@ -355,8 +355,8 @@ func (q *ConsumeQueue) readBlock(block queueBlock, sum uint32, cuts int32, b []b
 	return false, err
 }
 
-// memoryFrom is the first offset whose entry is in memory.
-func (q *ConsumeQueue) memoryFrom() int64 {
+// MemoryFrom is the first offset whose entry is in memory.
+func (q *ConsumeQueue) MemoryFrom() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.base
@@ -390,8 +390,8 @@ func parseEntries(dst []format.CQEntry, b []byte) int {
 // in log order. Called with maint held.
 func (q *ConsumeQueue) cutPoint(pos int64) (n, end int64, err error) {
 	var entries [256]format.CQEntry
-	low := q.min()
-	n = q.max()
+	low := q.Min()
+	n = q.Max()
 	cutting := true // until the first entry from the end that stays
 	for at := n; at > low; {
 		// Read the entries before at. One read may return fewer, at the end of a file for example.
@@ -426,9 +426,9 @@ func (q *ConsumeQueue) cutPoint(pos int64) (n, end int64, err error) {
 
 // readToCut is readLocked for cutPoint. It does not compare entries with the log, which may have lost their records.
 func (q *ConsumeQueue) readToCut(offset int64, dst []format.CQEntry) (int, error) {
-	n, _, err := q.readStored(offset, dst)
+	n, _, err := q.ReadStored(offset, dst)
 	if err == nil && q.t.o.Log != nil && slices.ContainsFunc(dst[:n], func(e format.CQEntry) bool { return !e.Valid() }) {
-		err = q.damaged(offset, errNotInLog)
+		err = q.Damaged(offset, ErrNotInLog)
 	}
 	return q.rebuildLocked(offset, dst, n, err)
 }
@@ -436,17 +436,17 @@ func (q *ConsumeQueue) readToCut(offset int64, dst []format.CQEntry) (int, error
 // seekPos returns the first offset in [low, high) whose record is at or after pos, high if there is none. Called with
 // maint held.
 func (q *ConsumeQueue) seekPos(low, high, pos int64) (int64, error) {
-	return q.search(q.readLocked, low, high, func(_ int64, e format.CQEntry) (bool, error) {
+	return q.Search(q.readLocked, low, high, func(_ int64, e format.CQEntry) (bool, error) {
 		return e.Offset < pos, nil
 	})
 }
 
-// errNoRecord is returned to search for an entry whose record is lost.
-var errNoRecord = errors.New("the entry has no record")
+// ErrNoRecord is returned to search for an entry whose record is lost.
+var ErrNoRecord = errors.New("the entry has no record")
 
-// search finds the first offset in [low, high) whose record is not before the searched place; high if there is
+// Search finds the first offset in [low, high) whose record is not before the searched place; high if there is
 // none. Entries without a record, such as fillers, may be anywhere.
-func (q *ConsumeQueue) search(
+func (q *ConsumeQueue) Search(
 	read entryReader,
 	low, high int64,
 	before func(offset int64, e format.CQEntry) (bool, error),
@@ -460,7 +460,7 @@ func (q *ConsumeQueue) search(
 		case n == 0:
 			return false, fmt.Errorf("BUG: queue %s/%d has no entry %d", q.topic, q.id, at)
 		case !e[0].Valid() || e[0].IsFiller():
-			return false, errNoRecord
+			return false, ErrNoRecord
 		}
 		return before(at, e[0])
 	}
@@ -470,12 +470,12 @@ func (q *ConsumeQueue) search(
 		mid := low + (high-low)/2
 		at := mid
 		left, err := compare(at)
-		for errors.Is(err, errNoRecord) && at > low {
+		for errors.Is(err, ErrNoRecord) && at > low {
 			at--
 			left, err = compare(at)
 		}
 		switch {
-		case left && err == nil, errors.Is(err, errNoRecord):
+		case left && err == nil, errors.Is(err, ErrNoRecord):
 			low = mid + 1
 		case err != nil:
 			return 0, err

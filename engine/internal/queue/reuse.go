@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/message"
 )
 
@@ -14,7 +15,7 @@ import (
 // again when it leads.
 func (q *ConsumeQueue) yieldLostOffsets(pos int64, rec *message.Record) error {
 	offset := rec.QueueOffset
-	if pos < q.endPos() || offset < q.min() {
+	if pos < q.EndPos() || offset < q.Min() {
 		return nil
 	}
 	t := q.t
@@ -25,38 +26,38 @@ func (q *ConsumeQueue) yieldLostOffsets(pos int64, rec *message.Record) error {
 		return err
 	}
 
-	for at := offset; at < q.max(); at++ {
+	for at := offset; at < q.Max(); at++ {
 		var e [1]format.CQEntry
 		if _, err := q.readLocked(at, e[:]); err != nil {
 			return err
 		}
 		taken := false
 		err := t.o.Log.RecordAt(e[0].Offset, e[0].Size, func(old *message.Record) { taken = !old.IsFiller() })
-		if taken || err != nil && !IsDamage(err) && !errors.Is(err, ErrOffsetTooSmall) {
+		if taken || err != nil && !disk.IsDamage(err) && !errors.Is(err, disk.ErrOffsetTooSmall) {
 			return err
 		}
 	}
 
 	t.o.Logger.Warn("the offsets of lost messages at the end of a queue are used again",
-		"topic", q.topic, "queue", q.id, "offset", offset, "max", q.max())
+		"topic", q.topic, "queue", q.id, "offset", offset, "max", q.Max())
 	return t.truncateSome(context.Background(), []*ConsumeQueue{q}, first[0].Offset)
 }
 
 var errOffsetReused = errors.New("its queue offset belongs to a later message")
 
-// slotOf returns the queue of a lost record, and whether its entry has to be written. That is so if the queue was built
+// SlotOf returns the queue of a lost record, and whether its entry has to be written. That is so if the queue was built
 // from the log while fillers had the record's place.
-func (t *queueTable) slotOf(rec *message.Record) (q *ConsumeQueue, vacant bool, err error) {
+func (t *Table) SlotOf(rec *message.Record) (q *ConsumeQueue, vacant bool, err error) {
 	if !rec.SysFlag.ConsumesOffset() {
 		return nil, false, nil
 	}
-	if q = t.lookup(string(rec.Topic), rec.QueueID); q == nil {
+	if q = t.Lookup(string(rec.Topic), rec.QueueID); q == nil {
 		return nil, false, errOffsetReused
 	}
 	var e [1]format.CQEntry
-	n, err := q.read(rec.QueueOffset, e[:])
+	n, err := q.Read(rec.QueueOffset, e[:])
 	switch {
-	case errors.Is(err, ErrOffsetTooSmall):
+	case errors.Is(err, disk.ErrOffsetTooSmall):
 		return q, false, nil
 	case err != nil:
 		return q, false, err
@@ -66,15 +67,15 @@ func (t *queueTable) slotOf(rec *message.Record) (q *ConsumeQueue, vacant bool, 
 	return q, e[0].Offset != rec.PhysicalOffset || e[0].Size != rec.Size, nil
 }
 
-// restoreEntry gives a lost record its entry back, if the queue lacks it.
-func (t *queueTable) restoreEntry(ctx context.Context, rec *message.Record) error {
-	q, vacant, err := t.slotOf(rec)
+// RestoreEntry gives a lost record its entry back, if the queue lacks it.
+func (t *Table) RestoreEntry(ctx context.Context, rec *message.Record) error {
+	q, vacant, err := t.SlotOf(rec)
 	if !vacant {
 		return err
 	}
 	t.maint.Lock()
 	defer t.maint.Unlock()
-	if rec.QueueOffset >= q.memoryFrom() {
+	if rec.QueueOffset >= q.MemoryFrom() {
 		if err := t.flushClassicLocked(ctx); err != nil {
 			return err
 		}
@@ -84,7 +85,7 @@ func (t *queueTable) restoreEntry(ctx context.Context, rec *message.Record) erro
 	b := &queueRebuild{q: q, locked: true, cuts: q.cuts}
 	block := t.blockAt(rec.QueueOffset).below(q.base)
 	q.mu.Unlock()
-	if rec.QueueOffset >= block.to || rec.QueueOffset < q.min() {
+	if rec.QueueOffset >= block.to || rec.QueueOffset < q.Min() {
 		return nil // the queue was truncated or deleted meanwhile
 	}
 	stored := b.load(block)
@@ -92,7 +93,7 @@ func (t *queueTable) restoreEntry(ctx context.Context, rec *message.Record) erro
 		return stored.err
 	}
 	entries := slices.Clone(stored.entries)
-	copy(entries[(rec.QueueOffset-block.from)*format.CQEntryBytes:], format.AppendCQEntry(nil, t.queueEntry(rec.PhysicalOffset, rec)))
+	copy(entries[(rec.QueueOffset-block.from)*format.CQEntryBytes:], format.AppendCQEntry(nil, t.EntryOf(rec.PhysicalOffset, rec)))
 	b.unsure = !stored.trusted
 	b.save(block, stored, entries)
 	return b.unsaved

@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"context"
@@ -11,9 +11,9 @@ import (
 	"rmq/engine/internal/disk"
 )
 
-// truncate drops every entry whose record begins at or after pos, from memory, journal and files,
+// Truncate drops every entry whose record begins at or after pos, from memory, journal and files,
 // where it leaves zeros. The dispatcher must not run.
-func (t *queueTable) truncate(ctx context.Context, pos int64) error {
+func (t *Table) Truncate(ctx context.Context, pos int64) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 	if err := t.truncateLocked(ctx, pos); err != nil {
@@ -34,15 +34,15 @@ type queueCut struct {
 
 // truncateLocked removes the entries of records from pos on. It changes memory first, so that readers stop seeing them,
 // then the journal, then the files. After a crash the journal then shows which entries to remove from the files.
-func (t *queueTable) truncateLocked(ctx context.Context, pos int64) error {
-	return t.truncateSome(ctx, t.all(), pos)
+func (t *Table) truncateLocked(ctx context.Context, pos int64) error {
+	return t.truncateSome(ctx, t.All(), pos)
 }
 
 // truncateSome is truncateLocked for these queues.
-func (t *queueTable) truncateSome(ctx context.Context, queues []*ConsumeQueue, pos int64) error {
+func (t *Table) truncateSome(ctx context.Context, queues []*ConsumeQueue, pos int64) error {
 	var cuts []queueCut
 	for _, q := range queues {
-		if q.unnamed || q.endPos() <= pos {
+		if q.Unnamed || q.EndPos() <= pos {
 			continue
 		}
 		// All cut points are found before anything changes: a file that cannot be read leaves the queues as they are.
@@ -88,7 +88,7 @@ func (t *queueTable) truncateSome(ctx context.Context, queues []*ConsumeQueue, p
 }
 
 // cutMemory takes the cut-off entries from readers and from memory.
-func (t *queueTable) cutMemory(c *queueCut) {
+func (t *Table) cutMemory(c *queueCut) {
 	q := c.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -119,7 +119,7 @@ func (t *queueTable) cutMemory(c *queueCut) {
 }
 
 // zeroFrom takes the cut-off entries out of the files: whole files go, the rest becomes zeros.
-func (t *queueTable) zeroFrom(c *queueCut) error {
+func (t *Table) zeroFrom(c *queueCut) error {
 	q := c.q
 	q.mu.Lock()
 	first, limit := q.first, q.limit
@@ -160,13 +160,13 @@ func (t *queueTable) zeroFrom(c *queueCut) error {
 	return nil
 }
 
-// deleteBefore removes the entries of records that are no longer in the log, which now begins at minPos.
+// DeleteBefore removes the entries of records that are no longer in the log, which now begins at minPos.
 // It deletes whole files and moves min to the first record that is left. A queue without records keeps its
 // next offset but no file, unless it belongs to a system topic. The removed part of the log should be
 // below the last checkpoint: the next offset of a queue that no checkpoint has is lost with it.
 //
 // Readers and the journal get the new state before a file is removed.
-func (t *queueTable) deleteBefore(minPos int64) error {
+func (t *Table) DeleteBefore(minPos int64) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 	if err := t.deleteBeforeLocked(minPos); err != nil {
@@ -182,20 +182,20 @@ type queueExpiry struct {
 	dead         bool // the whole directory is removed
 }
 
-// deleteBeforeLocked is deleteBefore with maint held.
-func (t *queueTable) deleteBeforeLocked(minPos int64) error {
+// deleteBeforeLocked is DeleteBefore with maint held.
+func (t *Table) deleteBeforeLocked(minPos int64) error {
 	var gone []queueExpiry
-	for _, q := range t.all() {
+	for _, q := range t.All() {
 		if err := t.expireStrays(q, minPos); err != nil {
 			return err
 		}
-		hadEntries := q.min() < q.max()
+		hadEntries := q.Min() < q.Max()
 		x, err := t.expire(q, minPos)
 		if err != nil {
 			return err
 		}
 		if !t.emptied && hadEntries {
-			t.emptied = q.min() == q.max()
+			t.emptied = q.Min() == q.Max()
 		}
 		if x.dead || x.first < x.limit {
 			gone = append(gone, x)
@@ -206,7 +206,7 @@ func (t *queueTable) deleteBeforeLocked(minPos int64) error {
 
 // removeGone writes the new state of the queues to the journal, then removes their files. Readers see that state
 // already. Called with maint held.
-func (t *queueTable) removeGone(gone []queueExpiry) error {
+func (t *Table) removeGone(gone []queueExpiry) error {
 	if err := t.saveOffsets(); err != nil {
 		return err
 	}
@@ -236,7 +236,7 @@ func (t *queueTable) removeGone(gone []queueExpiry) error {
 }
 
 // expire moves the minimum of q and returns the files that are no longer needed.
-func (t *queueTable) expire(q *ConsumeQueue, minPos int64) (queueExpiry, error) {
+func (t *Table) expire(q *ConsumeQueue, minPos int64) (queueExpiry, error) {
 	// Work from a snapshot: the files are searched without the lock, and entries keep arriving.
 	q.mu.Lock()
 	was := q.row()
@@ -245,7 +245,7 @@ func (t *queueTable) expire(q *ConsumeQueue, minPos int64) (queueExpiry, error) 
 
 	x := queueExpiry{q: q}
 	switch {
-	case q.unnamed || was.minPos >= minPos || minPos == 0:
+	case q.Unnamed || was.minPos >= minPos || minPos == 0:
 		return x, nil
 	case low == n && was.first == was.limit && was.base == n: // it is empty
 		return x, nil
@@ -322,7 +322,7 @@ func (q *ConsumeQueue) emptyKeepingFiles() {
 }
 
 // removeExpired removes the files that x names.
-func (t *queueTable) removeExpired(x queueExpiry) error {
+func (t *Table) removeExpired(x queueExpiry) error {
 	q := x.q
 	if !x.dead {
 		// List the directory instead of starting at x.first: a power cut may have undone the removal of older files.
@@ -364,7 +364,7 @@ func (t *queueTable) removeExpired(x queueExpiry) error {
 
 // expireStrays removes files before a gap once their last record has left the log. Such files appear when a power cut
 // undoes the removal of some files but not of later ones.
-func (t *queueTable) expireStrays(q *ConsumeQueue, minPos int64) error {
+func (t *Table) expireStrays(q *ConsumeQueue, minPos int64) error {
 	for len(t.strays[q]) > 0 {
 		start := t.strays[q][0]
 		var unit [format.CQEntryBytes]byte
@@ -403,10 +403,10 @@ func systemTopic(topic string) bool {
 	return strings.HasPrefix(topic, "rmq_sys_")
 }
 
-// reset takes all entries out of the queues and destroys their files, so that they can be rebuilt from the log. Each
+// Reset takes all entries out of the queues and destroys their files, so that they can be rebuilt from the log. Each
 // queue continues at its minimum if the log has none of its messages. Until rebuilt is called, a gap in queue offsets
 // counts as a gap in the log itself.
-func (t *queueTable) reset(ctx context.Context) error {
+func (t *Table) Reset(ctx context.Context) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 
@@ -432,9 +432,9 @@ func (t *queueTable) reset(ctx context.Context) error {
 	}
 
 	t.syncAll = true
-	for _, q := range t.all() {
+	for _, q := range t.All() {
 		q.mu.Lock()
-		if !q.unnamed {
+		if !q.Unnamed {
 			q.end = 0
 		}
 		q.beginAt(q.low.Load())
@@ -446,7 +446,7 @@ func (t *queueTable) reset(ctx context.Context) error {
 	clear(t.strays)
 	t.covered = 0
 	t.trusted = 0
-	t.fromScan = false
+	t.FromScan = false
 	t.orphans = false
 	t.rebuilding.Store(true)
 
@@ -454,7 +454,7 @@ func (t *queueTable) reset(ctx context.Context) error {
 	return t.files.closeAll()
 }
 
-// rebuilt is called when the log has been read after a reset. From now on a gap is an error.
-func (t *queueTable) rebuilt() {
+// Rebuilt is called when the log has been read after a reset. From now on a gap is an error.
+func (t *Table) Rebuilt() {
 	t.rebuilding.Store(false)
 }

@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"cmp"
@@ -9,7 +9,9 @@ import (
 	"slices"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
+	"rmq/engine/mappedfile"
 	"rmq/internal/vfs"
 )
 
@@ -20,25 +22,25 @@ type QueueOffset struct {
 	Next  int64  `json:"next"`
 }
 
-// raiseNext lets a queue without entries continue at n, and reports whether that changed it.
+// RaiseNext lets a queue without entries continue at n, and reports whether that changed it.
 // The caller holds the append lock. assigning means that q.next is in use.
-func (q *ConsumeQueue) raiseNext(n int64, assigning bool) bool {
+func (q *ConsumeQueue) RaiseNext(n int64, assigning bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
 	// A queue is not empty while it has records that are appended but not dispatched yet.
 	end := q.mark.Load()
-	appending := assigning && q.next != end
+	appending := assigning && q.Next != end
 	if q.low.Load() < end || appending || n <= end {
 		return false
 	}
 	q.beginAt(n)
-	q.next = n
+	q.Next = n
 	return true
 }
 
-// saveRows makes the changes of some queues durable.
-func (t *queueTable) saveRows(queues []*ConsumeQueue) error {
+// SaveRows makes the changes of some queues durable.
+func (t *Table) SaveRows(queues []*ConsumeQueue) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 	if t.journal == nil {
@@ -67,8 +69,7 @@ const (
 	offsetsVersion = 1
 )
 
-// LoadQueueOffsets reads the saved offsets of the store in root, for queues without messages: no queue continues below
-// its offset. It returns nil and no error if there is no such file, and a [CorruptionError] if the file is damaged.
+// LoadQueueOffsets implements the function of that name in package engine.
 func LoadQueueOffsets(fsys vfs.FS, root string) ([]QueueOffset, error) {
 	file, err := loadOffsetsFile(fsys, root)
 	return file.Queues, err
@@ -94,28 +95,28 @@ func loadOffsetsFile(fsys vfs.FS, root string) (offsetsFile, error) {
 		err = json.Unmarshal(body, &file)
 	}
 	if !ok || err != nil || file.Version != offsetsVersion {
-		return offsetsFile{}, &CorruptionError{
+		return offsetsFile{}, &disk.CorruptionError{
 			Path: name,
 			What: "queues without messages resume at the offsets in the queue journal",
 			Err:  err,
 		}
 	}
 	impossible := func(o QueueOffset) bool {
-		return !o.possible()
+		return !o.Possible()
 	}
 	file.Queues = slices.DeleteFunc(file.Queues, impossible)
 	return file, nil
 }
 
-// SaveQueueOffsets writes the file that [LoadQueueOffsets] reads, for a store that is not open.
+// SaveQueueOffsets implements the function of that name in package engine.
 func SaveQueueOffsets(fsys vfs.FS, root string, list []QueueOffset) error {
 	return offsetsFile{Version: offsetsVersion, Queues: list}.save(fsys, root)
 }
 
-// AddQueueOffsets is [SaveQueueOffsets] that keeps the other content of a sound file, and so the deletions in it.
+// AddQueueOffsets implements the function of that name in package engine.
 func AddQueueOffsets(fsys vfs.FS, root string, list []QueueOffset) error {
 	file, err := loadOffsetsFile(fsys, root)
-	if err != nil && !IsDamage(err) {
+	if err != nil && !disk.IsDamage(err) {
 		return err
 	}
 	file.Version = offsetsVersion
@@ -137,24 +138,24 @@ func (file offsetsFile) save(fsys vfs.FS, root string) error {
 	return vfs.ReplaceFile(fsys, offsetsPath(root), vfs.Seal(body))
 }
 
-// possible reports whether a queue can have such an offset.
-func (o QueueOffset) possible() bool {
+// Possible reports whether a queue can have such an offset.
+func (o QueueOffset) Possible() bool {
 	inRange := o.Next >= 0 && o.Next <= format.MaxQueueOffset
 	return canBeDir(o.Topic) && o.Queue >= 0 && inRange
 }
 
 // saveOffsets writes the file if a queue has been emptied. On a full disk it leaves that to the next checkpoint:
 // retention, which makes room, must not wait for it, and the journal has the offsets too. Called with maint held.
-func (t *queueTable) saveOffsets() error {
+func (t *Table) saveOffsets() error {
 	if t.o.Dispatched == nil {
 		return t.saveOffsetsAt(0)
 	}
 	return t.saveOffsetsAt(max(t.o.Dispatched(), t.offsetsPos))
 }
 
-// rewindOffsets is called before the log goes back. The file must not hide the records that take the place of the
+// RewindOffsets is called before the log goes back. The file must not hide the records that take the place of the
 // present ones, so it has no position until the next checkpoint.
-func (t *queueTable) rewindOffsets() error {
+func (t *Table) RewindOffsets() error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 	if t.offsetsPos == 0 {
@@ -176,19 +177,19 @@ func (t *queueTable) rewindOffsets() error {
 }
 
 // saveOffsetsAt is saveOffsets for a log that is dispatched up to pos.
-func (t *queueTable) saveOffsetsAt(pos int64) error {
+func (t *Table) saveOffsetsAt(pos int64) error {
 	if !t.emptied || t.recovering || t.journal == nil {
 		return nil
 	}
 	file := offsetsFile{Version: offsetsVersion, Pos: pos}
-	for _, q := range t.all() {
-		if low := q.min(); low > 0 && !q.unnamed {
+	for _, q := range t.All() {
+		if low := q.Min(); low > 0 && !q.Unnamed {
 			file.Queues = append(file.Queues, QueueOffset{q.topic, q.id, low})
 		}
 	}
 	if len(file.Queues) > 0 || t.hasOffsets {
 		err := file.save(t.o.FS, t.root())
-		if IsFull(err) {
+		if mappedfile.IsFull(err) {
 			return nil
 		}
 		if err != nil {
@@ -202,19 +203,19 @@ func (t *queueTable) saveOffsetsAt(pos int64) error {
 }
 
 // root returns the root directory of the store.
-func (t *queueTable) root() string {
+func (t *Table) root() string {
 	return path.Dir(t.o.JournalDir)
 }
 
-// restoreOffsets applies the file after a recovery, which has found the log to end at end. Queues without messages get
+// RestoreOffsets applies the file after a recovery, which has found the log to end at end. Queues without messages get
 // their next offset, if that is higher. Queues lose the deleted messages that a replay has brought back. A file that
 // cannot be used is written again.
-func (t *queueTable) restoreOffsets(end int64) error {
+func (t *Table) RestoreOffsets(end int64) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 	t.recovering = false
 	file, err := loadOffsetsFile(t.o.FS, t.root())
-	if IsDamage(err) {
+	if disk.IsDamage(err) {
 		t.o.Logger.Warn("the offsets of queues without messages cannot be read: the queue journal has them", "err", err)
 	} else if err != nil {
 		return err
@@ -227,7 +228,7 @@ func (t *queueTable) restoreOffsets(end int64) error {
 
 	var gone []queueExpiry
 	for _, o := range file.Queues {
-		q := t.get([]byte(o.Topic), o.Queue)
+		q := t.Get([]byte(o.Topic), o.Queue)
 		if gone, err = t.removeAgain(gone, q, o.Next); err != nil {
 			return err
 		}
@@ -243,15 +244,15 @@ func (t *queueTable) restoreOffsets(end int64) error {
 }
 
 // removeAgain removes the entries of q below the offset low, if their records are older than the file of offsets.
-func (t *queueTable) removeAgain(gone []queueExpiry, q *ConsumeQueue, low int64) ([]queueExpiry, error) {
-	if t.offsetsPos == 0 || low <= q.min() || low > q.max() {
+func (t *Table) removeAgain(gone []queueExpiry, q *ConsumeQueue, low int64) ([]queueExpiry, error) {
+	if t.offsetsPos == 0 || low <= q.Min() || low > q.Max() {
 		return gone, nil
 	}
 	var e [1]format.CQEntry
 	if _, err := q.readLocked(low-1, e[:]); err != nil || e[0].IsFiller() || e[0].Offset >= t.offsetsPos {
 		return gone, err
 	}
-	if low == q.max() {
+	if low == q.Max() {
 		gone, _ = t.removeAll(gone, q, low)
 		return gone, nil
 	}
@@ -259,14 +260,14 @@ func (t *queueTable) removeAgain(gone []queueExpiry, q *ConsumeQueue, low int64)
 	return append(gone, x), err
 }
 
-// dormant lists the queues that have had entries, but none at or after pos in the log.
-func (t *queueTable) dormant(pos int64) []QueueOffset {
+// Dormant lists the queues that have had entries, but none at or after pos in the log.
+func (t *Table) Dormant(pos int64) []QueueOffset {
 	var list []QueueOffset
-	for _, q := range t.all() {
+	for _, q := range t.All() {
 		q.mu.Lock()
 		n := q.mark.Load()
 		dormant := n > 0 && q.end <= pos
-		if dormant && !q.unnamed {
+		if dormant && !q.Unnamed {
 			list = append(list, QueueOffset{q.topic, q.id, n})
 		}
 		q.mu.Unlock()
@@ -280,23 +281,23 @@ func (t *queueTable) dormant(pos int64) []QueueOffset {
 	return list
 }
 
-// offsetsAt returns the next offset that each queue had when the log ended at pos.
-func (t *queueTable) offsetsAt(pos int64) ([]QueueOffset, error) {
+// OffsetsAt returns the next offset that each queue had when the log ended at pos.
+func (t *Table) OffsetsAt(pos int64) ([]QueueOffset, error) {
 	before := func(_ int64, e format.CQEntry) (bool, error) {
 		return e.Offset < pos, nil
 	}
 	var list []QueueOffset
-	for _, q := range t.all() {
+	for _, q := range t.All() {
 		q.mu.Lock()
 		next, grown := q.mark.Load(), q.end > pos
 		q.mu.Unlock()
 		if grown {
 			var err error
-			if next, err = q.search(q.read, min(q.min(), next), next, before); err != nil {
+			if next, err = q.Search(q.Read, min(q.Min(), next), next, before); err != nil {
 				return nil, err
 			}
 		}
-		if next > 0 && !q.unnamed {
+		if next > 0 && !q.Unnamed {
 			list = append(list, QueueOffset{q.topic, q.id, next})
 		}
 	}

@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"encoding/binary"
@@ -16,7 +16,7 @@ import (
 // block with a wrong one is rebuilt from there.
 
 const (
-	sumEntries = 256 // in a block; a billion entries take 16 MB of checksums
+	SumEntries = 256 // in a block; a billion entries take 16 MB of checksums
 	noSum      = 0   // the checksum of the block is unknown
 )
 
@@ -27,16 +27,16 @@ type queueBlock struct {
 }
 
 // blockAt returns the block that has offset.
-func (t *queueTable) blockAt(offset int64) queueBlock {
+func (t *Table) blockAt(offset int64) queueBlock {
 	perFile := t.o.FileBytes / format.CQEntryBytes
-	blocksPerFile := (perFile + sumEntries - 1) / sumEntries
+	blocksPerFile := (perFile + SumEntries - 1) / SumEntries
 	file := offset / perFile
-	inFile := offset % perFile / sumEntries
-	from := file*perFile + inFile*sumEntries
+	inFile := offset % perFile / SumEntries
+	from := file*perFile + inFile*SumEntries
 	return queueBlock{
 		number: file*blocksPerFile + inFile,
 		from:   from,
-		to:     min(from+sumEntries, (file+1)*perFile),
+		to:     min(from+SumEntries, (file+1)*perFile),
 	}
 }
 
@@ -51,7 +51,7 @@ func (b queueBlock) bytes() int {
 }
 
 // fileStart returns the byte at which the file with the entry at offset begins.
-func (t *queueTable) fileStart(offset int64) int64 {
+func (t *Table) fileStart(offset int64) int64 {
 	at := offset * format.CQEntryBytes
 	return at - at%t.o.FileBytes
 }
@@ -117,10 +117,10 @@ func (s *blockSums) changed(block int64) {
 }
 
 // fillerBlock is a whole block of fillers.
-var fillerBlock = slices.Repeat(format.AppendCQEntry(nil, format.CQFiller), sumEntries)
+var fillerBlock = slices.Repeat(format.AppendCQEntry(nil, format.CQFiller), SumEntries)
 
 // beginSums starts the checksums of a write at the block that has w.base. Called with the queue's mu held.
-func (t *queueTable) beginSums(w *queueWrite) {
+func (t *Table) beginSums(w *queueWrite) {
 	block := t.blockAt(w.base).below(w.base)
 	w.firstBlock = block.number
 	w.sums = []uint32{w.q.sums.get(block.number)}
@@ -130,7 +130,7 @@ func (t *queueTable) beginSums(w *queueWrite) {
 }
 
 // addSums extends the checksums of w by the entries in b, which begin at w.base.
-func (t *queueTable) addSums(w *queueWrite, b []byte) {
+func (t *Table) addSums(w *queueWrite, b []byte) {
 	for offset := w.base; len(b) > 0; {
 		block := t.blockAt(offset)
 		n := min(len(b), int(block.to-offset)*format.CQEntryBytes)
@@ -151,7 +151,7 @@ const sumsHeadBytes = 4 + 8 + 4
 
 // emitSums appends the checksums that the journal lacks, or all for a new file. They have blocks of their own, which
 // earlier releases skip. Called with maint held, after the rows of the queues.
-func (t *queueTable) emitSums(queues []*ConsumeQueue, whole bool) error {
+func (t *Table) emitSums(queues []*ConsumeQueue, whole bool) error {
 	j := t.journal
 	if err := j.endBlock(); err != nil {
 		return err
@@ -212,7 +212,7 @@ func (j *queueJournal) appendSums(q *ConsumeQueue, from int64, sums []uint32) er
 }
 
 // applySums applies a block of checksums while the table is loaded. It skips what does not fit the queues.
-func (t *queueTable) applySums(defs []*ConsumeQueue, payload []byte) {
+func (t *Table) applySums(defs []*ConsumeQueue, payload []byte) {
 	r := binenc.NewReader(payload)
 	for len(r.Rest()) > 0 {
 		num := r.U32()
@@ -248,9 +248,9 @@ func (q *ConsumeQueue) trimSums(row journalRow) {
 	q.sums.unsaved = false
 }
 
-// forgetSums leaves the queues as an earlier release or Apache does. For tests.
-func (t *queueTable) forgetSums() {
-	for _, q := range t.all() {
+// ForgetSums leaves the queues as an earlier release or Apache does. For tests.
+func (t *Table) ForgetSums() {
+	for _, q := range t.All() {
 		q.mu.Lock()
 		q.sums.dropFrom(0)
 		q.mu.Unlock()

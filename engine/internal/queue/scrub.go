@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"cmp"
@@ -11,11 +11,11 @@ import (
 	"rmq/engine/internal/disk"
 )
 
-// scrub reads all files of the queues, and repairs what is corrupt or missing. Entries without a checksum are compared with the log
+// Scrub reads all files of the queues, and repairs what is corrupt or missing. Entries without a checksum are compared with the log
 // and get one. After an error of one queue the others are still checked. It is safe beside everything but close.
-func (t *queueTable) scrub(ctx context.Context, pass *disk.Scrub) (err error) {
+func (t *Table) Scrub(ctx context.Context, pass *disk.Scrub) (err error) {
 	sc := queueScrub{pass}
-	for _, q := range t.all() {
+	for _, q := range t.All() {
 		err = cmp.Or(err, sc.queue(ctx, q))
 	}
 	if sc.Ended(ctx) != nil {
@@ -38,9 +38,9 @@ func (sc queueScrub) queue(ctx context.Context, q *ConsumeQueue) error {
 		at = max(at, was.first/format.CQEntryBytes)
 		start := t.fileStart(at)
 		fileEnd := (start + t.o.FileBytes) / format.CQEntryBytes
-		to := min(at+int64(blocks*sumEntries), fileEnd, was.base+1)
+		to := min(at+int64(blocks*SumEntries), fileEnd, was.base+1)
 		var sums []uint32
-		for i := at; i < to; i += sumEntries {
+		for i := at; i < to; i += SumEntries {
 			sums = append(sums, q.sums.get(t.blockAt(i).number))
 		}
 		q.mu.Unlock()
@@ -127,7 +127,7 @@ func (sc queueScrub) rebuild(
 	b := &queueRebuild{
 		log:    q.t.o.Log.Scan(),
 		q:      q,
-		cause:  q.damaged(block.from, cause),
+		cause:  q.Damaged(block.from, cause),
 		onDisk: !errors.Is(cause, errNoSum),
 	}
 	q.mu.Lock()
@@ -157,7 +157,7 @@ func (sc queueScrub) clearEnd(q *ConsumeQueue, base int64) error {
 		return nil // they are new entries
 	}
 	sc.Repaired++
-	t.rebuilds.Add(1)
+	t.Rebuilds.Add(1)
 	t.o.Logger.Warn("corrupt bytes after the end of a consume queue were removed: check the disk",
 		"topic", q.topic, "queue", q.id)
 	if err := t.files.drop(queueFileKey{q, t.fileStart(base)}); err != nil {
@@ -167,13 +167,13 @@ func (sc queueScrub) clearEnd(q *ConsumeQueue, base int64) error {
 }
 
 // offsets checks the journal and the file of offsets. Memory has all that they have, so a corrupt one is written again.
-func (sc queueScrub) offsets(t *queueTable) error {
+func (sc queueScrub) offsets(t *Table) error {
 	t.maint.Lock()
 	read, cause := t.checkOwnFiles()
 	var err error
 	if cause != nil {
 		sc.Repaired++
-		t.rebuilds.Add(1)
+		t.Rebuilds.Add(1)
 		t.o.Logger.Warn("a corrupt file of the consume queues is written again: check the disk", "cause", cause)
 		err = t.rotateJournal(false)
 	}
@@ -183,7 +183,7 @@ func (sc queueScrub) offsets(t *queueTable) error {
 
 // checkOwnFiles returns the size of the journal, and what is wrong with it or with the file of offsets. Called with
 // maint held.
-func (t *queueTable) checkOwnFiles() (size int, cause error) {
+func (t *Table) checkOwnFiles() (size int, cause error) {
 	j := t.journal
 	if j.f == nil || j.broken {
 		return 0, nil // the next checkpoint writes both
@@ -191,9 +191,9 @@ func (t *queueTable) checkOwnFiles() (size int, cause error) {
 	if t.hasOffsets && !t.emptied {
 		file, err := loadOffsetsFile(t.o.FS, t.root())
 		if err == nil && (file.Version == 0 || file.Pos != t.offsetsPos && t.offsetsPos > 0) {
-			err = &CorruptionError{Path: offsetsPath(t.root()), What: "the file is missing, or an older version"}
+			err = &disk.CorruptionError{Path: offsetsPath(t.root()), What: "the file is missing, or an older version"}
 		}
-		if IsDamage(err) {
+		if disk.IsDamage(err) {
 			return 0, err
 		}
 	}
@@ -210,7 +210,7 @@ func (t *queueTable) checkOwnFiles() (size int, cause error) {
 		}
 	}
 	if errors.Is(err, errJournal) || disk.IsUnreadable(err) {
-		return int(j.size), &CorruptionError{Path: j.path, What: "the journal cannot be read to its end", Err: err}
+		return int(j.size), &disk.CorruptionError{Path: j.path, What: "the journal cannot be read to its end", Err: err}
 	}
 	return int(j.size), nil
 }

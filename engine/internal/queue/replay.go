@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"rmq/engine/format"
@@ -11,10 +11,10 @@ type queueClaim struct {
 	entry  format.CQEntry
 }
 
-// queueReplay puts the records that a recovery reads into their queues. It accepts every record that the dispatcher of
+// Replay puts the records that a recovery reads into their queues. It accepts every record that the dispatcher of
 // a running store does. It also detects queue offsets that were damaged on the disk: the offsets of a queue count up by
 // one, so records that contradict the queue wait until two of them agree.
-type queueReplay struct {
+type Replay struct {
 	checked  bool // a checksum covers the queue offsets: they are true
 	complete bool // the queues have all records before the replay, so any gap is in the log itself
 	waiting  map[*ConsumeQueue][]queueClaim
@@ -23,14 +23,14 @@ type queueReplay struct {
 const maxClaims = 4 // records that may wait for one queue
 
 // put puts a record into q, now or when its offset is certain.
-func (r *queueReplay) put(q *ConsumeQueue, c queueClaim) error {
+func (r *Replay) put(q *ConsumeQueue, c queueClaim) error {
 	claims := r.waiting[q]
 	end := c.entry.Offset + int64(c.entry.Size)
 	if r.checked {
 		return r.take(q, c)
 	}
-	isNext := claims == nil && c.offset == q.max()
-	if isNext || end <= q.endPos() {
+	isNext := claims == nil && c.offset == q.Max()
+	if isNext || end <= q.EndPos() {
 		return r.take(q, c)
 	}
 
@@ -64,14 +64,14 @@ func (r *queueReplay) put(q *ConsumeQueue, c queueClaim) error {
 func beforeLoss(q *ConsumeQueue, claims []queueClaim, at int64) bool {
 	c := claims[0]
 	room := (claims[len(claims)-1].entry.Offset - c.entry.Offset - int64(c.entry.Size)) / message.MinFillerBytes
-	return c.offset >= q.max() && c.offset < at && at-c.offset <= room
+	return c.offset >= q.Max() && c.offset < at && at-c.offset <= room
 }
 
 // take puts a record at its own offset.
-func (r *queueReplay) take(q *ConsumeQueue, c queueClaim) error {
+func (r *Replay) take(q *ConsumeQueue, c queueClaim) error {
 	e := c.entry
 	err := q.put(c.offset, e.Offset, e.Size, e.TagsHash)
-	if r.complete && isGap(err) {
+	if r.complete && IsGap(err) {
 		err = q.putAfterGap(c.offset, e.Offset, e.Size, e.TagsHash)
 	}
 	return err
@@ -82,7 +82,7 @@ func (r *queueReplay) take(q *ConsumeQueue, c queueClaim) error {
 func firstOffset(q *ConsumeQueue, claims []queueClaim) (int64, bool) {
 	for i, c := range claims {
 		first := c.offset - int64(i)
-		if next := q.max(); first == next || c.offset == next {
+		if next := q.Max(); first == next || c.offset == next {
 			return first, true
 		}
 		for k, other := range claims[:i] {
@@ -94,8 +94,8 @@ func firstOffset(q *ConsumeQueue, claims []queueClaim) (int64, bool) {
 	return 0, false
 }
 
-// finish puts the waiting records as a running store would: the log ends here, so nothing contradicts them.
-func (r *queueReplay) finish() error {
+// Finish puts the waiting records as a running store would: the log ends here, so nothing contradicts them.
+func (r *Replay) Finish() error {
 	for q, claims := range r.waiting {
 		for _, c := range claims {
 			if err := r.take(q, c); err != nil {
@@ -117,7 +117,7 @@ func (q *ConsumeQueue) lose(offset int64, c queueClaim) {
 	}
 }
 
-// newReplay begins a replay; see the fields of that name.
-func newReplay(checked, complete bool) *queueReplay {
-	return &queueReplay{checked: checked, complete: complete, waiting: map[*ConsumeQueue][]queueClaim{}}
+// NewReplay begins a replay; see the fields of that name.
+func NewReplay(checked, complete bool) *Replay {
+	return &Replay{checked: checked, complete: complete, waiting: map[*ConsumeQueue][]queueClaim{}}
 }

@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"bytes"
@@ -20,8 +20,10 @@ import (
 	"pgregory.net/rapid"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/layout"
+	"rmq/engine/mappedfile"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -53,8 +55,8 @@ type modelQueue struct {
 // after a crash, truncates and expires both together.
 type queueMachine struct {
 	fs      *vfstest.Heap
-	o       queueTableOptions
-	t       *queueTable
+	o       Options
+	t       *Table
 	log     []modelRecord
 	logMin  int64
 	logEnd  int64
@@ -69,7 +71,7 @@ func newQueueMachine(t *rapid.T) *queueMachine {
 	require.NoError(t, m.fs.MkdirAll(testQueueDir, 0o755))
 	require.NoError(t, m.fs.MkdirAll(testJournalDir, 0o755))
 	require.NoError(t, m.fs.SyncFS("store"))
-	m.o = queueTableOptions{
+	m.o = Options{
 		FileBytes:     20 * rapid.Int64Range(1, 20).Draw(t, "fileEntries"),
 		PendingBytes:  rapid.Int64Range(1, 4096).Draw(t, "pendingBytes"),
 		DirectEntries: rapid.IntRange(1, 30).Draw(t, "directEntries"),
@@ -85,8 +87,8 @@ func newQueueMachine(t *rapid.T) *queueMachine {
 
 func (m *queueMachine) open(t require.TestingT) {
 	m.o.FS = m.fs
-	m.t = newQueueTable(m.o)
-	require.NoError(t, m.t.load(context.Background()))
+	m.t = NewTable(m.o)
+	require.NoError(t, m.t.Load(context.Background()))
 }
 
 // put appends n records to one queue.
@@ -109,22 +111,22 @@ func (m *queueMachine) put(t *rapid.T) {
 		e := format.CQEntry{Offset: m.logEnd, Size: int32(rapid.IntRange(91, 200).Draw(t, "size")), TagsHash: rapid.Int64().Draw(t, "tags")}
 		m.log = append(m.log, modelRecord{key, q.next, e})
 		m.history[key][q.next] = e
-		require.NoError(t, m.t.get([]byte(topic), id).put(q.next, e.Offset, e.Size, e.TagsHash))
+		require.NoError(t, m.t.Get([]byte(topic), id).put(q.next, e.Offset, e.Size, e.TagsHash))
 		q.next++
 		m.logEnd += int64(e.Size)
 	}
 }
 
 func (m *queueMachine) checkpoint(t *rapid.T) {
-	require.NoError(t, m.t.checkpoint(context.Background()))
+	require.NoError(t, m.t.Checkpoint(context.Background()))
 	m.noted = m.logEnd
 }
 
 // closeClean stops as a store does and opens again.
 func (m *queueMachine) closeClean(t *rapid.T) {
-	require.NoError(t, m.t.checkpoint(context.Background()))
-	require.NoError(t, m.t.flushClassic(context.Background()))
-	require.NoError(t, m.t.close())
+	require.NoError(t, m.t.Checkpoint(context.Background()))
+	require.NoError(t, m.t.FlushClassic(context.Background()))
+	require.NoError(t, m.t.Close())
 	m.noted = m.logEnd
 	m.checkClassic(t)
 	m.checkForeign(t)
@@ -137,7 +139,7 @@ func (m *queueMachine) closeClean(t *rapid.T) {
 
 func (m *queueMachine) recoverScan(t *rapid.T) {
 	m.forgetEmpty(t)
-	require.NoError(t, m.t.recoverEnds(context.Background()))
+	require.NoError(t, m.t.RecoverEnds(context.Background()))
 	m.replay(t, 0)
 }
 
@@ -147,7 +149,7 @@ func (m *queueMachine) recoverScan(t *rapid.T) {
 func (m *queueMachine) forgetEmpty(t require.TestingT) {
 	forgotten := false
 	for key, q := range m.queues {
-		if q.min == q.next && m.t.lookup(q.topic, q.id) == nil {
+		if q.min == q.next && m.t.Lookup(q.topic, q.id) == nil {
 			delete(m.queues, key)
 			delete(m.history, key)
 			forgotten = true
@@ -160,12 +162,12 @@ func (m *queueMachine) forgetEmpty(t require.TestingT) {
 
 // kill opens what a killed process leaves, cut what a power cut leaves and perhaps a shorter log.
 func (m *queueMachine) kill(t *rapid.T) {
-	require.NoError(t, m.t.close())
+	require.NoError(t, m.t.Close())
 	m.reopenDirty(t)
 }
 
 func (m *queueMachine) powerCut(t *rapid.T) {
-	require.NoError(t, m.t.close())
+	require.NoError(t, m.t.Close())
 	m.fs = m.fs.CrashImage(rapid.Uint64().Draw(t, "seed"))
 	for len(m.log) > 0 && m.log[len(m.log)-1].entry.Offset >= max(m.noted, m.logMin) && rapid.Bool().Draw(t, "lose") {
 		m.cutModel(m.log[len(m.log)-1].entry.Offset)
@@ -175,17 +177,17 @@ func (m *queueMachine) powerCut(t *rapid.T) {
 
 func (m *queueMachine) reopenDirty(t *rapid.T) {
 	m.open(t)
-	trusted := m.t.trustedPos()
+	trusted := m.t.TrustedPos()
 	if m.o.JournalDir == "" {
 		trusted = 0
-		require.NoError(t, m.t.recoverEnds(context.Background()))
+		require.NoError(t, m.t.RecoverEnds(context.Background()))
 	}
-	require.NoError(t, m.t.deleteBefore(m.logMin))
+	require.NoError(t, m.t.DeleteBefore(m.logMin))
 	m.replay(t, min(m.noted, trusted))
-	if m.t.maxPos() > m.logEnd {
-		require.NoError(t, m.t.truncate(context.Background(), m.logEnd))
+	if m.t.MaxPos() > m.logEnd {
+		require.NoError(t, m.t.Truncate(context.Background(), m.logEnd))
 	}
-	require.NoError(t, m.t.deleteBefore(m.logMin))
+	require.NoError(t, m.t.DeleteBefore(m.logMin))
 	m.forgetEmpty(t)
 }
 
@@ -194,10 +196,10 @@ func (m *queueMachine) replay(t require.TestingT, pos int64) {
 	for _, r := range m.log {
 		if r.entry.Offset >= max(pos, m.logMin) {
 			q := m.queues[r.queue]
-			require.NoError(t, m.t.get([]byte(q.topic), q.id).put(r.offset, r.entry.Offset, r.entry.Size, r.entry.TagsHash))
+			require.NoError(t, m.t.Get([]byte(q.topic), q.id).put(r.offset, r.entry.Offset, r.entry.Size, r.entry.TagsHash))
 		}
 	}
-	require.NoError(t, m.t.deleteBefore(m.logMin))
+	require.NoError(t, m.t.DeleteBefore(m.logMin))
 }
 
 // truncate cuts log and queues at a record.
@@ -209,7 +211,7 @@ func (m *queueMachine) truncate(t *rapid.T) {
 	if pos < m.logMin {
 		return
 	}
-	require.NoError(t, m.t.truncate(context.Background(), pos))
+	require.NoError(t, m.t.Truncate(context.Background(), pos))
 	m.noted = min(m.noted, pos)
 	m.cutModel(pos)
 }
@@ -233,7 +235,7 @@ func (m *queueMachine) expire(t *rapid.T) {
 	if m.logMin > m.noted {
 		m.checkpoint(t)
 	}
-	require.NoError(t, m.t.deleteBefore(m.logMin))
+	require.NoError(t, m.t.DeleteBefore(m.logMin))
 	for key, q := range m.queues {
 		for q.min < q.next && m.history[key][q.min].Offset < m.logMin {
 			q.min++
@@ -253,20 +255,20 @@ func (m *queueMachine) check(t *rapid.T) {
 		if want == nil {
 			continue
 		}
-		q := m.t.lookup(want.topic, want.id)
+		q := m.t.Lookup(want.topic, want.id)
 		if q == nil && want.next == want.min {
 			continue
 		}
 		require.NotNil(t, q, key)
 		if want.min < want.next {
-			require.Equal(t, want.min, q.min(), "min of %s", key)
-			require.Equal(t, want.next, q.max(), "max of %s", key)
+			require.Equal(t, want.min, q.Min(), "min of %s", key)
+			require.Equal(t, want.next, q.Max(), "max of %s", key)
 		} else {
-			require.Equal(t, q.min(), q.max(), "%s is empty", key)
-			require.LessOrEqual(t, q.max(), want.next)
+			require.Equal(t, q.Min(), q.Max(), "%s is empty", key)
+			require.LessOrEqual(t, q.Max(), want.next)
 		}
 		for at := want.min; at < want.next; {
-			n, err := q.read(at, dst[:rapid.IntRange(1, len(dst)).Draw(t, "read")])
+			n, err := q.Read(at, dst[:rapid.IntRange(1, len(dst)).Draw(t, "read")])
 			require.NoError(t, err)
 			require.Positive(t, n)
 			for i := range n {
@@ -275,10 +277,10 @@ func (m *queueMachine) check(t *rapid.T) {
 			at += int64(n)
 		}
 		if want.min > 0 && want.min < want.next {
-			_, err := q.read(want.min-1, dst[:1])
-			require.ErrorIs(t, err, ErrOffsetTooSmall)
+			_, err := q.Read(want.min-1, dst[:1])
+			require.ErrorIs(t, err, disk.ErrOffsetTooSmall)
 		}
-		n, err := q.read(q.max(), dst[:])
+		n, err := q.Read(q.Max(), dst[:])
 		require.NoError(t, err)
 		require.Zero(t, n)
 	}
@@ -348,20 +350,20 @@ func (m *queueMachine) checkClassic(t *rapid.T) {
 func (m *queueMachine) checkForeign(t *rapid.T) {
 	o := m.o
 	o.FS, o.JournalDir, o.Foreign = m.fs.KillImage(), "", true
-	table := newQueueTable(o)
-	require.NoError(t, table.load(context.Background()))
-	require.NoError(t, table.recoverEnds(context.Background()))
-	require.NoError(t, table.deleteBefore(m.logMin))
+	table := NewTable(o)
+	require.NoError(t, table.Load(context.Background()))
+	require.NoError(t, table.RecoverEnds(context.Background()))
+	require.NoError(t, table.DeleteBefore(m.logMin))
 	for key, want := range m.queues {
 		if want.min == want.next {
 			continue
 		}
-		q := table.lookup(want.topic, want.id)
+		q := table.Lookup(want.topic, want.id)
 		require.NotNil(t, q, key)
-		require.Equal(t, want.next, q.max(), key)
-		require.Equal(t, want.min, q.min(), key)
+		require.Equal(t, want.next, q.Max(), key)
+		require.Equal(t, want.min, q.Min(), key)
 	}
-	require.NoError(t, table.close())
+	require.NoError(t, table.Close())
 }
 
 // TestQueueTableModel proves that whatever is put, checkpointed, truncated, expired, killed and
@@ -383,13 +385,13 @@ func TestQueueTableModel(t *testing.T) {
 			"expire":     m.expire,
 			"":           m.check,
 		})
-		require.NoError(t, m.t.close())
+		require.NoError(t, m.t.Close())
 		require.Empty(t, m.fs.OpenFiles())
 	})
 }
 
 // newTable makes an empty table on a heap.
-func newTable(t testing.TB, o queueTableOptions) *queueTable {
+func newTable(t testing.TB, o Options) *Table {
 	t.Helper()
 	if o.FS == nil {
 		o.FS = vfstest.NewHeap()
@@ -404,23 +406,23 @@ func newTable(t testing.TB, o queueTableOptions) *queueTable {
 	if o.FileBytes == 0 {
 		o.FileBytes = 400
 	}
-	table := newQueueTable(o)
-	require.NoError(t, table.load(context.Background()))
-	t.Cleanup(func() { require.NoError(t, table.close()) })
+	table := NewTable(o)
+	require.NoError(t, table.Load(context.Background()))
+	t.Cleanup(func() { require.NoError(t, table.Close()) })
 	return table
 }
 
 // TestQueueDedupe proves the first rule of putting: what ends at or below the newest known record
 // is skipped, and a taken offset is never taken again.
 func TestQueueDedupe(t *testing.T) {
-	q := newTable(t, queueTableOptions{}).get([]byte("T"), 3)
+	q := newTable(t, Options{}).Get([]byte("T"), 3)
 	require.NoError(t, q.put(0, 0, 100, 1))
 	require.NoError(t, q.put(0, 0, 100, 2))
 	require.NoError(t, q.put(0, 100, 100, 3))
-	require.EqualValues(t, 1, q.max())
-	require.EqualValues(t, 100, q.endPos())
+	require.EqualValues(t, 1, q.Max())
+	require.EqualValues(t, 100, q.EndPos())
 	var e [1]format.CQEntry
-	n, err := q.read(0, e[:])
+	n, err := q.Read(0, e[:])
 	require.NoError(t, err)
 	require.Equal(t, 1, n)
 	require.Equal(t, format.CQEntry{Size: 100, TagsHash: 1}, e[0])
@@ -429,21 +431,21 @@ func TestQueueDedupe(t *testing.T) {
 // TestQueueGap proves that a gap in queue offsets is an error while the store runs, and closed
 // with fillers while the queues are rebuilt from the log.
 func TestQueueGap(t *testing.T) {
-	table := newTable(t, queueTableOptions{})
-	q := table.get([]byte("T"), 0)
+	table := newTable(t, Options{})
+	q := table.Get([]byte("T"), 0)
 	require.NoError(t, q.put(0, 0, 100, 1))
 	var gap *queueGapError
 	require.ErrorAs(t, q.put(2, 100, 100, 1), &gap)
 	require.EqualValues(t, 1, gap.Want)
 
-	require.NoError(t, table.reset(context.Background()))
-	require.Zero(t, q.max())
+	require.NoError(t, table.Reset(context.Background()))
+	require.Zero(t, q.Max())
 	require.NoError(t, q.put(0, 0, 100, 1))
 	require.NoError(t, q.put(3, 100, 100, 1))
-	table.rebuilt()
+	table.Rebuilt()
 	require.ErrorAs(t, q.put(9, 200, 100, 1), &gap)
 	var e [4]format.CQEntry
-	n, err := q.read(0, e[:])
+	n, err := q.Read(0, e[:])
 	require.NoError(t, err)
 	require.Equal(t, 4, n)
 	require.True(t, e[1].IsFiller() && e[2].IsFiller())
@@ -454,10 +456,10 @@ func TestQueueGap(t *testing.T) {
 // from its start with the filler unit, and gets the exact bytes of the golden entry.
 func TestQueueFillers(t *testing.T) {
 	fs := vfstest.NewHeap()
-	table := newTable(t, queueTableOptions{FS: fs})
-	q := table.get([]byte("TopicTest"), 3)
+	table := newTable(t, Options{FS: fs})
+	q := table.Get([]byte("TopicTest"), 3)
 	require.NoError(t, q.put(22, 4096, 124, 2598919))
-	require.NoError(t, table.flushClassic(context.Background()))
+	require.NoError(t, table.FlushClassic(context.Background()))
 	b := enginetest.ReadWhole(t, fs, testQueueDir+"/TopicTest/3/00000000000000000400")
 	require.Len(t, b, 400)
 	golden := "\x00\x00\x00\x00\x00\x00\x10\x00\x00\x00\x00\x7c\x00\x00\x00\x00\x00\x27\xa8\x07"
@@ -468,16 +470,16 @@ func TestQueueFillers(t *testing.T) {
 // TestQueueNames proves that a topic which cannot be a directory does no harm.
 func TestQueueNames(t *testing.T) {
 	fs := vfstest.NewHeap()
-	table := newTable(t, queueTableOptions{FS: fs, JournalDir: testJournalDir})
+	table := newTable(t, Options{FS: fs, JournalDir: testJournalDir})
 	for _, topic := range []string{"..", "a/b", "", ".", "x\x00"} {
-		q := table.get([]byte(topic), 0)
+		q := table.Get([]byte(topic), 0)
 		require.NoError(t, q.put(0, 0, 100, 0))
-		require.Zero(t, q.max())
+		require.Zero(t, q.Max())
 	}
-	require.NoError(t, table.get([]byte("ok"), 0).put(0, 0, 100, 0))
-	require.NoError(t, table.checkpoint(context.Background()))
-	require.NoError(t, table.flushClassic(context.Background()))
-	require.EqualValues(t, 100, table.maxPos())
+	require.NoError(t, table.Get([]byte("ok"), 0).put(0, 0, 100, 0))
+	require.NoError(t, table.Checkpoint(context.Background()))
+	require.NoError(t, table.FlushClassic(context.Background()))
+	require.EqualValues(t, 100, table.MaxPos())
 	list, err := fs.ReadDir(testQueueDir)
 	require.NoError(t, err)
 	require.Len(t, list, 1)
@@ -486,11 +488,11 @@ func TestQueueNames(t *testing.T) {
 // TestQueueSizes proves that files of another size are refused with both sizes named.
 func TestQueueSizes(t *testing.T) {
 	fs := vfstest.NewHeap()
-	table := newTable(t, queueTableOptions{FS: fs})
-	require.NoError(t, table.get([]byte("T"), 0).put(0, 0, 100, 0))
-	require.NoError(t, table.flushClassic(context.Background()))
-	other := newQueueTable(queueTableOptions{FS: fs, Dir: testQueueDir, FileBytes: 600, Foreign: true})
-	err := other.load(context.Background())
+	table := newTable(t, Options{FS: fs})
+	require.NoError(t, table.Get([]byte("T"), 0).put(0, 0, 100, 0))
+	require.NoError(t, table.FlushClassic(context.Background()))
+	other := NewTable(Options{FS: fs, Dir: testQueueDir, FileBytes: 600, Foreign: true})
+	err := other.Load(context.Background())
 	require.ErrorContains(t, err, "has 400 bytes, but mappedFileSizeConsumeQueue is 600")
 }
 
@@ -498,17 +500,17 @@ func TestQueueSizes(t *testing.T) {
 // flipped, the queues are found by their files and the log and read the same.
 func TestQueueJournalDamage(t *testing.T) {
 	fs := vfstest.NewHeap()
-	table := newTable(t, queueTableOptions{FS: fs, JournalDir: testJournalDir})
+	table := newTable(t, Options{FS: fs, JournalDir: testJournalDir})
 	type put struct{ offset, pos int64 }
 	var puts []put
 	for i := range int64(60) {
 		puts = append(puts, put{i / 2, i * 100})
-		require.NoError(t, table.get([]byte("T"), int32(i%2)).put(i/2, i*100, 100, i))
+		require.NoError(t, table.Get([]byte("T"), int32(i%2)).put(i/2, i*100, 100, i))
 		if i%20 == 19 {
-			require.NoError(t, table.checkpoint(context.Background()))
+			require.NoError(t, table.Checkpoint(context.Background()))
 		}
 	}
-	noted := table.maxPos()
+	noted := table.MaxPos()
 	size := len(enginetest.ReadWhole(t, fs, testJournalDir+"/"+layout.Journal))
 	for at := 0; at < size; at += 7 {
 		img := fs.KillImage()
@@ -521,20 +523,20 @@ func TestQueueJournalDamage(t *testing.T) {
 		_, err = f.WriteAt(b[:], int64(at))
 		require.NoError(t, err)
 		require.NoError(t, f.Close())
-		again := newQueueTable(queueTableOptions{FS: img, Dir: testQueueDir, FileBytes: 400, JournalDir: testJournalDir})
-		require.NoError(t, again.load(context.Background()))
-		from := min(noted, again.trustedPos())
+		again := NewTable(Options{FS: img, Dir: testQueueDir, FileBytes: 400, JournalDir: testJournalDir})
+		require.NoError(t, again.Load(context.Background()))
+		from := min(noted, again.TrustedPos())
 		for i, p := range puts {
 			if p.pos >= from {
-				require.NoError(t, again.get([]byte("T"), int32(i%2)).put(p.offset, p.pos, 100, int64(i)))
+				require.NoError(t, again.Get([]byte("T"), int32(i%2)).put(p.offset, p.pos, 100, int64(i)))
 			}
 		}
 		for id := range int32(2) {
-			q := again.lookup("T", id)
-			require.EqualValues(t, 30, q.max(), "flip at %d", at)
+			q := again.Lookup("T", id)
+			require.EqualValues(t, 30, q.Max(), "flip at %d", at)
 			var e [30]format.CQEntry
 			for n := 0; n < 30; {
-				k, err := q.read(int64(n), e[n:])
+				k, err := q.Read(int64(n), e[n:])
 				require.NoError(t, err)
 				n += k
 			}
@@ -542,7 +544,7 @@ func TestQueueJournalDamage(t *testing.T) {
 				require.Equal(t, int64(2*i+int(id))*100, e[i].Offset)
 			}
 		}
-		require.NoError(t, again.close())
+		require.NoError(t, again.Close())
 	}
 }
 
@@ -556,52 +558,52 @@ func TestQueuePowerCut(t *testing.T) {
 			t.Parallel()
 			base := vfstest.NewHeap()
 			fsys := vfstest.NewFaulty(base)
-			o := queueTableOptions{FS: fsys, Dir: testQueueDir, FileBytes: 400, JournalDir: testJournalDir, DirectEntries: direct}
+			o := Options{FS: fsys, Dir: testQueueDir, FileBytes: 400, JournalDir: testJournalDir, DirectEntries: direct}
 			table := newTable(t, o)
 			require.NoError(t, base.SyncFS("/"))
-			put := func(table *queueTable, i int64) {
-				require.NoError(t, table.get([]byte("T"), int32(i%3)).put(i/3, i*100, 100, i))
+			put := func(table *Table, i int64) {
+				require.NoError(t, table.Get([]byte("T"), int32(i%3)).put(i/3, i*100, 100, i))
 			}
 			verify := func(img *vfstest.Heap, noted int64, name string) {
 				o := o
 				o.FS = img
-				table := newQueueTable(o)
-				require.NoError(t, table.load(ctx), name)
-				require.GreaterOrEqual(t, table.trustedPos(), noted, "%s: the journal is gone", name)
-				for i := min(noted, table.trustedPos()) / 100; i < noted/100; i++ {
+				table := NewTable(o)
+				require.NoError(t, table.Load(ctx), name)
+				require.GreaterOrEqual(t, table.TrustedPos(), noted, "%s: the journal is gone", name)
+				for i := min(noted, table.TrustedPos()) / 100; i < noted/100; i++ {
 					put(table, i)
 				}
-				if table.maxPos() > noted { // as recovery does where the log has lost its tail
-					require.NoError(t, table.truncate(ctx, noted), name)
+				if table.MaxPos() > noted { // as recovery does where the log has lost its tail
+					require.NoError(t, table.Truncate(ctx, noted), name)
 				}
-				table.rebuilt()
+				table.Rebuilt()
 				for id := range int32(3) {
 					n := (noted/100 - int64(id) + 2) / 3
-					q := table.get([]byte("T"), id)
-					require.Equal(t, n, q.max(), "%s, queue %d", name, id)
+					q := table.Get([]byte("T"), id)
+					require.Equal(t, n, q.Max(), "%s, queue %d", name, id)
 					for k := range n {
 						var e [1]format.CQEntry
-						_, err := q.read(k, e[:])
+						_, err := q.Read(k, e[:])
 						require.NoError(t, err, name)
 						require.Equal(t, (3*k+int64(id))*100, e[0].Offset, "%s, queue %d at %d", name, id, k)
 					}
 				}
-				require.NoError(t, table.flushClassic(ctx), name)
+				require.NoError(t, table.FlushClassic(ctx), name)
 				for id := range int32(3) {
-					q := table.get([]byte("T"), id)
+					q := table.Get([]byte("T"), id)
 					starts, err := table.listFiles(table.queueDir(q))
-					if errors.Is(err, iofs.ErrNotExist) && q.max() == 0 {
+					if errors.Is(err, iofs.ErrNotExist) && q.Max() == 0 {
 						continue
 					}
 					require.NoError(t, err, name)
 					for _, start := range starts {
 						b := enginetest.ReadWhole(t, img, table.filePath(q, start))
-						if from := max(0, q.max()*format.CQEntryBytes-start); from < int64(len(b)) {
-							require.Equal(t, make([]byte, len(b)-int(from)), b[from:], "%s, queue %d behind %d", name, id, q.max())
+						if from := max(0, q.Max()*format.CQEntryBytes-start); from < int64(len(b)) {
+							require.Equal(t, make([]byte, len(b)-int(from)), b[from:], "%s, queue %d behind %d", name, id, q.Max())
 						}
 					}
 				}
-				require.NoError(t, table.close())
+				require.NoError(t, table.Close())
 			}
 			var noted int64
 			images := 0
@@ -627,11 +629,11 @@ func TestQueuePowerCut(t *testing.T) {
 					i++
 				}
 				if round == 5 {
-					require.NoError(t, table.flushClassic(ctx))
+					require.NoError(t, table.FlushClassic(ctx))
 				} else {
-					require.NoError(t, table.checkpoint(ctx))
+					require.NoError(t, table.Checkpoint(ctx))
 				}
-				noted = table.maxPos()
+				noted = table.MaxPos()
 				cut("between")
 			}
 			fsys.Before(nil)
@@ -645,17 +647,17 @@ func FuzzQueueJournal(f *testing.F) {
 	fs := vfstest.NewHeap()
 	require.NoError(f, fs.MkdirAll(testQueueDir, 0o755))
 	require.NoError(f, fs.MkdirAll(testJournalDir, 0o755))
-	table := newQueueTable(queueTableOptions{FS: fs, Dir: testQueueDir, FileBytes: 400, JournalDir: testJournalDir})
+	table := NewTable(Options{FS: fs, Dir: testQueueDir, FileBytes: 400, JournalDir: testJournalDir})
 	for i := range int64(50) {
-		require.NoError(f, table.get([]byte("T"), int32(i%3)).put(i/3, i*100, 100, i))
+		require.NoError(f, table.Get([]byte("T"), int32(i%3)).put(i/3, i*100, 100, i))
 	}
-	require.NoError(f, table.checkpoint(context.Background()))
+	require.NoError(f, table.Checkpoint(context.Background()))
 	f.Add(enginetest.ReadWhole(f, fs, testJournalDir+"/"+layout.Journal), false)
 	f.Fuzz(func(t *testing.T, b []byte, sign bool) {
 		fs := vfstest.NewHeap()
 		require.NoError(t, fs.MkdirAll(testQueueDir, 0o755))
 		require.NoError(t, fs.MkdirAll(testJournalDir, 0o755))
-		table := newQueueTable(queueTableOptions{FS: fs, Dir: testQueueDir, FileBytes: 400, JournalDir: testJournalDir})
+		table := NewTable(Options{FS: fs, Dir: testQueueDir, FileBytes: 400, JournalDir: testJournalDir})
 		if sign { // let the bytes past the checksums
 			j := table.journal
 			var err error
@@ -675,40 +677,40 @@ func FuzzQueueJournal(f *testing.F) {
 			require.NoError(t, err)
 			require.NoError(t, g.Close())
 		}
-		var size *queueSizeError
-		if err := table.load(context.Background()); err != nil && !errors.As(err, &size) {
+		var size *SizeError
+		if err := table.Load(context.Background()); err != nil && !errors.As(err, &size) {
 			t.Fatal(err)
 		}
-		for _, q := range table.all() {
-			if q.max() > q.base {
+		for _, q := range table.All() {
+			if q.Max() > q.base {
 				var e [2]format.CQEntry
-				_, _ = q.read(max(q.base, q.min()), e[:]) // must not panic
+				_, _ = q.Read(max(q.base, q.Min()), e[:]) // must not panic
 			}
 		}
-		require.NoError(t, table.close())
+		require.NoError(t, table.Close())
 	})
 }
 
 // TestQueuePutAllocates proves that putting and finding a queue cost no memory but the entry's.
 func TestQueuePutAllocates(t *testing.T) {
-	table := newTable(t, queueTableOptions{})
+	table := newTable(t, Options{})
 	topic := []byte("TopicTest")
 	pos := int64(0)
 	require.Zero(t, int(testing.AllocsPerRun(20000, func() {
-		q := table.get(topic, 2)
-		if err := q.put(q.max(), pos, 100, 1); err != nil {
+		q := table.Get(topic, 2)
+		if err := q.put(q.Max(), pos, 100, 1); err != nil {
 			t.Fatal(err)
 		}
 		pos += 100
 	})))
-	require.Nil(t, table.lookup("Topic", 2))
+	require.Nil(t, table.Lookup("Topic", 2))
 }
 
 // TestQueueWait proves that a wait for a queue's end returns when, and not before, it is there.
 func TestQueueWait(t *testing.T) {
-	q := newTable(t, queueTableOptions{}).get([]byte("T"), 0)
+	q := newTable(t, Options{}).Get([]byte("T"), 0)
 	done := make(chan error, 1)
-	go func() { done <- q.waitMax(context.Background(), 2) }()
+	go func() { done <- q.WaitMax(context.Background(), 2) }()
 	require.NoError(t, q.put(0, 0, 100, 0))
 	select {
 	case <-done:
@@ -719,14 +721,14 @@ func TestQueueWait(t *testing.T) {
 	require.NoError(t, <-done)
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	require.ErrorIs(t, q.waitMax(ctx, 3), context.Canceled)
+	require.ErrorIs(t, q.WaitMax(ctx, 3), context.Canceled)
 }
 
 // TestQueueReadsBesideWrites proves that reads see whole, right entries while the dispatcher puts
 // and checkpoints move entries into files, journals turn over, and old entries expire.
 func TestQueueReadsBesideWrites(t *testing.T) {
-	table := newTable(t, queueTableOptions{JournalDir: testJournalDir, PendingBytes: 2048, DirectEntries: 40, JournalBytes: 8192})
-	q := table.get([]byte("T"), 0)
+	table := newTable(t, Options{JournalDir: testJournalDir, PendingBytes: 2048, DirectEntries: 40, JournalBytes: 8192})
+	q := table.Get([]byte("T"), 0)
 	const total = 20000
 	done := make(chan error, 2)
 	go func() {
@@ -739,12 +741,12 @@ func TestQueueReadsBesideWrites(t *testing.T) {
 		done <- nil
 	}()
 	go func() {
-		for q.max() < total {
-			if err := table.checkpoint(context.Background()); err != nil {
+		for q.Max() < total {
+			if err := table.Checkpoint(context.Background()); err != nil {
 				done <- err
 				return
 			}
-			if err := table.deleteBefore(max(0, q.max()-5000) * 100); err != nil {
+			if err := table.DeleteBefore(max(0, q.Max()-5000) * 100); err != nil {
 				done <- err
 				return
 			}
@@ -753,9 +755,9 @@ func TestQueueReadsBesideWrites(t *testing.T) {
 	}()
 	var dst [100]format.CQEntry
 	for at := int64(0); at < total; {
-		n, err := q.read(at, dst[:])
-		if errors.Is(err, ErrOffsetTooSmall) {
-			at = q.min()
+		n, err := q.Read(at, dst[:])
+		if errors.Is(err, disk.ErrOffsetTooSmall) {
+			at = q.Min()
 			continue
 		}
 		require.NoError(t, err)
@@ -771,36 +773,36 @@ func TestQueueReadsBesideWrites(t *testing.T) {
 // TestQueueDescriptors proves that many queues never hold more files open than the cache takes.
 func TestQueueDescriptors(t *testing.T) {
 	fs := vfstest.NewHeap()
-	table := newTable(t, queueTableOptions{FS: fs, JournalDir: testJournalDir})
+	table := newTable(t, Options{FS: fs, JournalDir: testJournalDir})
 	for i := range int64(2000) {
-		require.NoError(t, table.get(fmt.Appendf(nil, "T%d", i/8), int32(i%8)).put(0, i*100, 100, i))
+		require.NoError(t, table.Get(fmt.Appendf(nil, "T%d", i/8), int32(i%8)).put(0, i*100, 100, i))
 	}
-	require.NoError(t, table.checkpoint(context.Background()))
+	require.NoError(t, table.Checkpoint(context.Background()))
 	require.LessOrEqual(t, len(fs.OpenFiles()), maxQueueFiles+1)
-	require.NoError(t, table.flushClassic(context.Background()))
+	require.NoError(t, table.FlushClassic(context.Background()))
 	var e [1]format.CQEntry
 	for i := range int64(2000) {
-		n, err := table.lookup(fmt.Sprintf("T%d", i/8), int32(i%8)).read(0, e[:])
+		n, err := table.Lookup(fmt.Sprintf("T%d", i/8), int32(i%8)).Read(0, e[:])
 		require.NoError(t, err)
 		require.Equal(t, 1, n)
 		require.Equal(t, i*100, e[0].Offset)
 	}
 	require.LessOrEqual(t, len(fs.OpenFiles()), maxQueueFiles+1)
-	require.EqualValues(t, math.MaxInt64, table.classicPos(math.MaxInt64))
+	require.EqualValues(t, math.MaxInt64, table.ClassicPos(math.MaxInt64))
 }
 
 // TestQueueMemoryCeiling proves that entries never take much more memory than allowed, even when
 // there are no checkpoints, and that all of them are found afterwards.
 func TestQueueMemoryCeiling(t *testing.T) {
 	const limit = 256 << 10
-	table := newTable(t, queueTableOptions{JournalDir: testJournalDir, FileBytes: 20_000, PendingBytes: limit})
+	table := newTable(t, Options{JournalDir: testJournalDir, FileBytes: 20_000, PendingBytes: limit})
 	for i := range int64(200_000) {
-		require.NoError(t, table.get([]byte("T"), int32(i%100)).put(i/100, i*100, 100, i))
-		require.LessOrEqual(t, table.pendingBytes(), int64(pendingCeiling*limit+slabBytes/16))
+		require.NoError(t, table.Get([]byte("T"), int32(i%100)).put(i/100, i*100, 100, i))
+		require.LessOrEqual(t, table.PendingBytes(), int64(pendingCeiling*limit+slabBytes/16))
 	}
 	var e [1]format.CQEntry
 	for i := int64(0); i < 200_000; i += 999 {
-		n, err := table.lookup("T", int32(i%100)).read(i/100, e[:])
+		n, err := table.Lookup("T", int32(i%100)).Read(i/100, e[:])
 		require.NoError(t, err)
 		require.Equal(t, 1, n)
 		require.Equal(t, format.CQEntry{Offset: i * 100, Size: 100, TagsHash: i}, e[0])
@@ -810,18 +812,18 @@ func TestQueueMemoryCeiling(t *testing.T) {
 // TestQueueFull proves that a full disk names the file, loses nothing, and is got over.
 func TestQueueFull(t *testing.T) {
 	fs := vfstest.NewHeap()
-	table := newTable(t, queueTableOptions{FS: fs, JournalDir: testJournalDir, DirectEntries: 1})
-	q := table.get([]byte("T"), 0)
+	table := newTable(t, Options{FS: fs, JournalDir: testJournalDir, DirectEntries: 1})
+	q := table.Get([]byte("T"), 0)
 	require.NoError(t, q.put(0, 0, 100, 0))
 	fs.SetCapacity(1)
-	var space *SpaceError
-	err := table.checkpoint(context.Background())
+	var space *mappedfile.SpaceError
+	err := table.Checkpoint(context.Background())
 	require.ErrorAs(t, err, &space)
 	require.Contains(t, space.Path, testQueueDir+"/T/0/")
 	fs.SetCapacity(1 << 30)
-	require.NoError(t, table.checkpoint(context.Background()))
+	require.NoError(t, table.Checkpoint(context.Background()))
 	var e [1]format.CQEntry
-	n, err := q.read(0, e[:])
+	n, err := q.Read(0, e[:])
 	require.NoError(t, err)
 	require.Equal(t, 1, n)
 }
@@ -831,12 +833,12 @@ func TestQueueFull(t *testing.T) {
 func TestQueueJournalBesidePuts(t *testing.T) {
 	heap := vfstest.NewHeap()
 	faulty := vfstest.NewFaulty(heap)
-	table := newTable(t, queueTableOptions{FS: faulty, JournalDir: testJournalDir, DirectEntries: 5})
-	q := table.get([]byte("T"), 0)
+	table := newTable(t, Options{FS: faulty, JournalDir: testJournalDir, DirectEntries: 5})
+	q := table.Get([]byte("T"), 0)
 	next := int64(0)
 	put := func(n int) { next = putEntries(t, q, next, n) }
 	put(3)
-	require.NoError(t, table.checkpoint(context.Background()))
+	require.NoError(t, table.Checkpoint(context.Background()))
 	put(5)
 	var once sync.Once
 	faulty.Before(func(c vfstest.Call) {
@@ -844,16 +846,16 @@ func TestQueueJournalBesidePuts(t *testing.T) {
 			once.Do(func() { put(2) })
 		}
 	})
-	require.NoError(t, table.checkpoint(context.Background()))
+	require.NoError(t, table.Checkpoint(context.Background()))
 	require.EqualValues(t, 10, next, "nothing was put beside the checkpoint")
 	put(1)
-	require.NoError(t, table.checkpoint(context.Background()))
+	require.NoError(t, table.Checkpoint(context.Background()))
 
-	again := newQueueTable(table.o)
-	require.NoError(t, again.load(context.Background()))
-	defer func() { require.NoError(t, again.close()) }()
-	require.False(t, again.fromScan, "the journal was not used")
-	requireEntries(t, again.get([]byte("T"), 0), next)
+	again := NewTable(table.o)
+	require.NoError(t, again.Load(context.Background()))
+	defer func() { require.NoError(t, again.Close()) }()
+	require.False(t, again.FromScan, "the journal was not used")
+	requireEntries(t, again.Get([]byte("T"), 0), next)
 }
 
 // TestQueueJournalRegrown proves that a journal can be read after a queue was cut, in memory, in its
@@ -861,22 +863,22 @@ func TestQueueJournalBesidePuts(t *testing.T) {
 func TestQueueJournalRegrown(t *testing.T) {
 	for _, direct := range []int{2, 100} {
 		for cut := int64(1); cut < 12; cut++ {
-			table := newTable(t, queueTableOptions{JournalDir: testJournalDir, DirectEntries: direct})
-			q := table.get([]byte("T"), 0)
+			table := newTable(t, Options{JournalDir: testJournalDir, DirectEntries: direct})
+			q := table.Get([]byte("T"), 0)
 			next := int64(0)
 			for range 4 {
 				next = putEntries(t, q, next, 3)
-				require.NoError(t, table.checkpoint(context.Background()))
+				require.NoError(t, table.Checkpoint(context.Background()))
 			}
-			require.NoError(t, table.truncate(context.Background(), cut*100))
+			require.NoError(t, table.Truncate(context.Background(), cut*100))
 			next = putEntries(t, q, cut, 5)
-			require.NoError(t, table.checkpoint(context.Background()))
+			require.NoError(t, table.Checkpoint(context.Background()))
 
-			again := newQueueTable(table.o)
-			require.NoError(t, again.load(context.Background()))
-			require.False(t, again.fromScan, "direct %d, cut %d: the journal was not used", direct, cut)
-			requireEntries(t, again.get([]byte("T"), 0), next)
-			require.NoError(t, again.close())
+			again := NewTable(table.o)
+			require.NoError(t, again.Load(context.Background()))
+			require.False(t, again.FromScan, "direct %d, cut %d: the journal was not used", direct, cut)
+			requireEntries(t, again.Get([]byte("T"), 0), next)
+			require.NoError(t, again.Close())
 		}
 	}
 }
@@ -893,12 +895,12 @@ func putEntries(t *testing.T, q *ConsumeQueue, next int64, n int) int64 {
 // requireEntries makes sure that a queue holds n entries, the i-th for position i x 100.
 func requireEntries(t *testing.T, q *ConsumeQueue, n int64) {
 	t.Helper()
-	require.Equal(t, n, q.max())
+	require.Equal(t, n, q.Max())
 	e := make([]format.CQEntry, n)
-	got, err := q.read(0, e)
+	got, err := q.Read(0, e)
 	require.NoError(t, err)
 	for got < int(n) {
-		k, err := q.read(int64(got), e[got:])
+		k, err := q.Read(int64(got), e[got:])
 		require.NoError(t, err)
 		require.Positive(t, k)
 		got += k
@@ -913,9 +915,9 @@ func requireEntries(t *testing.T, q *ConsumeQueue, n int64) {
 // log, and the journal is rebuilt.
 func TestQueueJournalBroken(t *testing.T) {
 	heap := vfstest.NewHeap()
-	table := newTable(t, queueTableOptions{FS: heap, JournalDir: testJournalDir})
-	require.NoError(t, table.get([]byte("T"), 0).put(0, 0, 100, 0))
-	require.NoError(t, table.checkpoint(t.Context()))
+	table := newTable(t, Options{FS: heap, JournalDir: testJournalDir})
+	require.NoError(t, table.Get([]byte("T"), 0).put(0, 0, 100, 0))
+	require.NoError(t, table.Checkpoint(t.Context()))
 	img := heap.KillImage()
 
 	j := newQueueJournal(img, testJournalDir, table.o.FileBytes)
@@ -925,7 +927,7 @@ func TestQueueJournalBroken(t *testing.T) {
 	st, err := j.f.Stat()
 	require.NoError(t, err)
 	j.at = st.Size()
-	j.commits = table.lastCommit()
+	j.commits = table.LastCommit()
 	j.startBlock(layout.BlockOfItems)
 	j.buf = append(j.buf, layout.ItemEntries)
 	j.buf = binary.BigEndian.AppendUint32(j.buf, 0)
@@ -936,11 +938,11 @@ func TestQueueJournalBroken(t *testing.T) {
 	require.NoError(t, j.close())
 
 	var text bytes.Buffer
-	table = newTable(t, queueTableOptions{FS: img, JournalDir: testJournalDir, Logger: slog.New(slog.NewTextHandler(&text, nil))})
-	require.True(t, table.fromScan, "the journal was used")
+	table = newTable(t, Options{FS: img, JournalDir: testJournalDir, Logger: slog.New(slog.NewTextHandler(&text, nil))})
+	require.True(t, table.FromScan, "the journal was used")
 	require.Contains(t, text.String(), "entries do not follow each other")
-	require.NoError(t, table.checkpoint(t.Context()))
-	require.False(t, newTable(t, queueTableOptions{FS: img.KillImage(), JournalDir: testJournalDir}).fromScan, "it was not rebuilt")
+	require.NoError(t, table.Checkpoint(t.Context()))
+	require.False(t, newTable(t, Options{FS: img.KillImage(), JournalDir: testJournalDir}).FromScan, "it was not rebuilt")
 }
 
 // TestExpiredQueueBeginsAnywhere proves that a queue whose messages have all expired takes the next message of a log at the
@@ -950,24 +952,24 @@ func TestExpiredQueueBeginsAnywhere(t *testing.T) {
 	for _, topic := range []string{"%RETRY%group", "SCHEDULE_TOPIC_XXXX"} {
 		for _, next := range []int64{0, 2, 5, 9, 70} { // it ended at 5
 			t.Run(fmt.Sprintf("%s at %d", topic, next), func(t *testing.T) {
-				o := queueTableOptions{FS: vfstest.NewHeap(), JournalDir: testJournalDir, DirectEntries: 1}
+				o := Options{FS: vfstest.NewHeap(), JournalDir: testJournalDir, DirectEntries: 1}
 				table := newTable(t, o)
-				q := table.get([]byte(topic), 0)
+				q := table.Get([]byte(topic), 0)
 				for n := range int64(5) {
 					require.NoError(t, q.put(n, 100*n, 100, 1))
 				}
-				require.NoError(t, table.checkpoint(ctx))
-				require.NoError(t, table.deleteBefore(500))
+				require.NoError(t, table.Checkpoint(ctx))
+				require.NoError(t, table.DeleteBefore(500))
 				require.NoError(t, q.put(next, 500, 100, 2))
 				for range 2 {
 					var e [2]format.CQEntry
-					n, err := q.read(next, e[:])
+					n, err := q.Read(next, e[:])
 					require.NoError(t, err)
 					require.Equal(t, 1, n)
 					require.EqualValues(t, 500, e[0].Offset)
-					require.Equal(t, next, q.min())
-					require.NoError(t, table.checkpoint(ctx))
-					q = newTable(t, o).lookup(topic, 0) // after a kill
+					require.Equal(t, next, q.Min())
+					require.NoError(t, table.Checkpoint(ctx))
+					q = newTable(t, o).Lookup(topic, 0) // after a kill
 				}
 			})
 		}

@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"cmp"
@@ -20,7 +20,7 @@ import (
 	"rmq/message"
 )
 
-type queueTableOptions struct {
+type Options struct {
 	FS         vfs.FS
 	Dir        string // <root>/consumequeue
 	FileBytes  int64  // a multiple of 20
@@ -47,22 +47,22 @@ type queueTableOptions struct {
 	LargeQueues   int   // with more queues the files of deleted topics are removed later; 0: 1024
 }
 
-// queueTable has all consume queues of a store. It finds them, writes them to disk and recovers them.
+// Table has all consume queues of a store. It finds them, writes them to disk and recovers them.
 //
 // Lookups take no lock. Everything that does I/O runs under maint, one at a time; put and read run
 // beside it. Entries go from memory to the classic files, in parts through the journal, see
-// [queueTable.checkpoint].
-type queueTable struct {
-	o     queueTableOptions
+// [Table.checkpoint].
+type Table struct {
+	o     Options
 	arena entryArena
 	files *queueFiles
 
-	group    *run.Group    // runs the rebuilds of readers; set before the first read
+	Group    *run.Group    // runs the rebuilds of readers; set before the first read
 	turn     chan struct{} // capacity 1: one rebuild at a time, apart from those under maint
-	patience time.Duration // a reader's wait for a rebuild
+	Patience time.Duration // a reader's wait for a rebuild
 	held     heldBlocks
 	recent   recentBlocks
-	rebuilds atomic.Int64
+	Rebuilds atomic.Int64
 
 	seed   maphash.Seed
 	index  atomic.Pointer[queueIndex]
@@ -77,8 +77,8 @@ type queueTable struct {
 	buf        []byte
 	journal    *queueJournal             // nil without JournalDir
 	covered    int64                     // end of the newest record in a queue at the last checkpoint
-	trusted    int64                     // see trustedPos
-	fromScan   bool                      // the directories were listed
+	trusted    int64                     // see TrustedPos
+	FromScan   bool                      // the directories were listed
 	orphans    bool                      // there may be directories of queues that have no record in the log
 	touched    map[queueFileKey]struct{} // files written since the last sync
 	newDirs    map[string]struct{}       // directories of which an entry has changed
@@ -90,7 +90,7 @@ type queueTable struct {
 	hasOffsets bool                      // that file exists
 	offsetsPos int64                     // offsetsFile.Pos of that file
 
-	recovering bool // until restoreOffsets: the file of offsets may be ahead of the queues: do not replace it
+	recovering bool // until RestoreOffsets: the file of offsets may be ahead of the queues: do not replace it
 }
 
 const (
@@ -98,11 +98,11 @@ const (
 	overflowTime    = 2 * time.Second // limits the time that a checkpoint spends on writing queues to free memory
 	maxTouchedFiles = 32              // with more files to sync, the whole file system is synced instead
 
-	// queueCopyBytes is the size of queueTable.buf: 256 KiB, rounded down to whole entries.
+	// queueCopyBytes is the size of Table.buf: 256 KiB, rounded down to whole entries.
 	queueCopyBytes = 256 << 10 / format.CQEntryBytes * format.CQEntryBytes
 )
 
-func newQueueTable(o queueTableOptions) *queueTable {
+func NewTable(o Options) *Table {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -111,11 +111,11 @@ func newQueueTable(o queueTableOptions) *queueTable {
 	o.JournalBytes = cmp.Or(o.JournalBytes, 192<<20)
 	o.LargeQueues = cmp.Or(o.LargeQueues, 1024)
 
-	t := &queueTable{
+	t := &Table{
 		o:          o,
 		files:      newQueueFiles(o.FS, maxQueueFiles),
 		turn:       make(chan struct{}, 1),
-		patience:   time.Second,
+		Patience:   time.Second,
 		seed:       maphash.MakeSeed(),
 		strays:     map[*ConsumeQueue][]int64{},
 		topics:     map[string][]*ConsumeQueue{},
@@ -149,7 +149,7 @@ func newQueueIndex(size int) *queueIndex {
 	return &queueIndex{places: make([]queuePlace, size)}
 }
 
-// insert puts q into the first free place from its hash on. Called with queueTable.mu held.
+// insert puts q into the first free place from its hash on. Called with Table.mu held.
 func (x *queueIndex) insert(hash uint64, q *ConsumeQueue) {
 	mask := uint64(len(x.places) - 1)
 	for i := hash & mask; ; i = (i + 1) & mask {
@@ -182,14 +182,14 @@ func spread(topicHash uint64, id int32) uint64 {
 	return topicHash + uint64(uint32(id))*0x9E3779B97F4A7C15
 }
 
-// get returns the queue, which it creates in memory if there is none. It takes no lock and
+// Get returns the queue, which it creates in memory if there is none. It takes no lock and
 // allocates nothing when there is one.
-func (t *queueTable) get(topic []byte, id int32) *ConsumeQueue {
-	return t.confirm(nil, t.hash(topic, id), topic, id)
+func (t *Table) Get(topic []byte, id int32) *ConsumeQueue {
+	return t.Confirm(nil, t.Hash(topic, id), topic, id)
 }
 
-// confirm is like get, for callers that have the hash already. guess is the result of likely, or nil.
-func (t *queueTable) confirm(guess *ConsumeQueue, hash uint64, topic []byte, id int32) *ConsumeQueue {
+// Confirm is like get, for callers that have the hash already. guess is the result of likely, or nil.
+func (t *Table) Confirm(guess *ConsumeQueue, hash uint64, topic []byte, id int32) *ConsumeQueue {
 	if guess != nil && guess.id == id && guess.topic == string(topic) {
 		return guess
 	}
@@ -199,26 +199,26 @@ func (t *queueTable) confirm(guess *ConsumeQueue, hash uint64, topic []byte, id 
 	return t.create(hash, topic, id)
 }
 
-// hash returns the hash of a queue in the index. It differs from one table to the next.
-func (t *queueTable) hash(topic []byte, id int32) uint64 {
+// Hash returns the hash of a queue in the index. It differs from one table to the next.
+func (t *Table) Hash(topic []byte, id int32) uint64 {
 	return spread(maphash.Bytes(t.seed, topic), id)
 }
 
-// likely returns the queue at the slot of the hash, nil if there is none. It may be another queue with the same slot.
-func (t *queueTable) likely(hash uint64) *ConsumeQueue {
+// Likely returns the queue at the slot of the hash, nil if there is none. It may be another queue with the same slot.
+func (t *Table) Likely(hash uint64) *ConsumeQueue {
 	x := t.index.Load()
 	mask := uint64(len(x.places) - 1)
 	return x.places[hash&mask].q.Load()
 }
 
-// lookup returns the queue, nil if there is none.
-func (t *queueTable) lookup(topic string, id int32) *ConsumeQueue {
+// Lookup returns the queue, nil if there is none.
+func (t *Table) Lookup(topic string, id int32) *ConsumeQueue {
 	hash := spread(maphash.String(t.seed, topic), id)
 	return findQueue(t.index.Load(), hash, topic, id)
 }
 
 // create adds a queue without entries to the table.
-func (t *queueTable) create(hash uint64, topic []byte, id int32) *ConsumeQueue {
+func (t *Table) create(hash uint64, topic []byte, id int32) *ConsumeQueue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -256,7 +256,7 @@ func (t *queueTable) create(hash uint64, topic []byte, id int32) *ConsumeQueue {
 	}
 	if !canBeDir(name) || id < 0 {
 		t.o.Logger.Error("topic cannot be a directory: its records are in no queue", "topic", name, "queue", id)
-		q.unnamed = true
+		q.Unnamed = true
 		q.end = math.MaxInt64 // put skips every record
 	}
 
@@ -274,48 +274,48 @@ func canBeDir(topic string) bool {
 	return len(topic) <= 255 && !strings.ContainsAny(topic, "/\x00")
 }
 
-// all lists the queues, those without entries too.
-func (t *queueTable) all() []*ConsumeQueue {
+// All lists the queues, those without entries too.
+func (t *Table) All() []*ConsumeQueue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Clone(t.known)
 }
 
-// ofTopic lists the queues of one topic. The caller must not change the list.
-func (t *queueTable) ofTopic(topic string) []*ConsumeQueue {
+// OfTopic lists the queues of one topic. The caller must not change the list.
+func (t *Table) OfTopic(topic string) []*ConsumeQueue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.topics[topic]
 }
 
-// count returns the number of queues, those without entries too.
-func (t *queueTable) count() int {
+// Count returns the number of queues, those without entries too.
+func (t *Table) Count() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.known)
 }
 
-// maxPos returns the end of the newest record in any queue, 0 if all are empty.
-func (t *queueTable) maxPos() int64 {
+// MaxPos returns the end of the newest record in any queue, 0 if all are empty.
+func (t *Table) MaxPos() int64 {
 	pos := int64(0)
-	for _, q := range t.all() {
-		if !q.unnamed {
-			pos = max(pos, q.endPos())
+	for _, q := range t.All() {
+		if !q.Unnamed {
+			pos = max(pos, q.EndPos())
 		}
 	}
 	return pos
 }
 
-// trustedPos returns the position below which load found all entries of the queues. The
+// TrustedPos returns the position below which load found all entries of the queues. The
 // log must be read again from there, or from an earlier place.
-func (t *queueTable) trustedPos() int64 { return t.trusted }
+func (t *Table) TrustedPos() int64 { return t.trusted }
 
-// classicPos returns the position, at most pos, below which every entry is durable in a classic file. pos must have
+// ClassicPos returns the position, at most pos, below which every entry is durable in a classic file. pos must have
 // been dispatched before the last checkpoint.
-func (t *queueTable) classicPos(pos int64) int64 {
+func (t *Table) ClassicPos(pos int64) int64 {
 	var unit [format.CQEntryBytes]byte
 	var e [1]format.CQEntry
-	for _, q := range t.all() {
+	for _, q := range t.All() {
 		q.mu.Lock()
 		n := q.mark.Load()
 		if q.base < n && q.pending.copyOut(&t.arena, q.base, n, unit[:]) > 0 {
@@ -327,13 +327,13 @@ func (t *queueTable) classicPos(pos int64) int64 {
 	return pos
 }
 
-// pendingBytes is the memory of entries that wait for their file.
-func (t *queueTable) pendingBytes() int64 {
+// PendingBytes is the memory of entries that wait for their file.
+func (t *Table) PendingBytes() int64 {
 	return t.arena.used.Load()
 }
 
-// close closes files. It writes nothing.
-func (t *queueTable) close() error {
+// Close closes files. It writes nothing.
+func (t *Table) Close() error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 	err := t.files.closeAll()
@@ -343,7 +343,7 @@ func (t *queueTable) close() error {
 	return err
 }
 
-// hashOf is hash for a topic as a string.
-func (t *queueTable) hashOf(topic string, id int32) uint64 {
+// HashOf is hash for a topic as a string.
+func (t *Table) HashOf(topic string, id int32) uint64 {
 	return spread(maphash.String(t.seed, topic), id)
 }

@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"context"
@@ -234,7 +234,7 @@ func readJournalRow(r *binenc.Reader) journalRow {
 }
 
 // emit appends the state of q that the journal lacks, or all of it for a new file.
-func (t *queueTable) emit(q *ConsumeQueue, whole bool) (journaled, error) {
+func (t *Table) emit(q *ConsumeQueue, whole bool) (journaled, error) {
 	j := t.journal
 	q.mu.Lock()
 	known := q.num >= 0
@@ -252,7 +252,7 @@ func (t *queueTable) emit(q *ConsumeQueue, whole bool) (journaled, error) {
 	n := row.n
 	neverUsed := !known && n == 0 && row.first == row.limit
 	upToDate := from == n && (!moved || neverUsed)
-	if q.unnamed || upToDate {
+	if q.Unnamed || upToDate {
 		return journaled{q, n, cuts}, nil
 	}
 
@@ -336,7 +336,7 @@ func (j *queueJournal) appendRow(q *ConsumeQueue, row journalRow) error {
 }
 
 // writeJournal makes everything that the classic files lack durable in the journal. Called with maint held.
-func (t *queueTable) writeJournal() error {
+func (t *Table) writeJournal() error {
 	if err := t.saveOffsets(); err != nil {
 		return err
 	}
@@ -344,11 +344,11 @@ func (t *queueTable) writeJournal() error {
 	if j.f == nil || j.broken || j.size > t.o.JournalBytes {
 		return t.rotateJournal(false)
 	}
-	return t.journalRows(t.all())
+	return t.journalRows(t.All())
 }
 
 // journalRows appends the state of some queues that the journal lacks, and commits.
-func (t *queueTable) journalRows(queues []*ConsumeQueue) error {
+func (t *Table) journalRows(queues []*ConsumeQueue) error {
 	j := t.journal
 	if j.f == nil || j.broken {
 		return t.rotateJournal(false)
@@ -362,7 +362,7 @@ func (t *queueTable) journalRows(queues []*ConsumeQueue) error {
 }
 
 // emitAll emits the queues and commits. With closed the commit has the flag CommitClosed.
-func (t *queueTable) emitAll(queues []*ConsumeQueue, whole, closed bool) error {
+func (t *Table) emitAll(queues []*ConsumeQueue, whole, closed bool) error {
 	j := t.journal
 	j.startBlock(layout.BlockOfItems)
 	done := make([]journaled, 0, len(queues))
@@ -393,7 +393,7 @@ func (t *queueTable) emitAll(queues []*ConsumeQueue, whole, closed bool) error {
 }
 
 // rotateJournal writes a new journal with the present state and puts it in place of the old one.
-func (t *queueTable) rotateJournal(closed bool) (err error) {
+func (t *Table) rotateJournal(closed bool) (err error) {
 	t.emptied = true // perhaps the file of offsets was lost with the old journal
 	if err := t.saveOffsets(); err != nil {
 		return err
@@ -412,7 +412,7 @@ func (t *queueTable) rotateJournal(closed bool) (err error) {
 	}
 
 	// The new file numbers the queues afresh.
-	queues := t.all()
+	queues := t.All()
 	for _, q := range queues {
 		q.num = -1
 	}
@@ -441,20 +441,20 @@ func (t *queueTable) rotateJournal(closed bool) (err error) {
 	return nil
 }
 
-// lastCommit returns the number of the last durable commit of the journal.
-func (t *queueTable) lastCommit() int64 {
+// LastCommit returns the number of the last durable commit of the journal.
+func (t *Table) LastCommit() int64 {
 	return t.journal.durable.Load()
 }
 
-// journalMissing reports whether the next checkpoint rebuilds the journal.
-func (t *queueTable) journalMissing() bool {
+// JournalMissing reports whether the next checkpoint rebuilds the journal.
+func (t *Table) JournalMissing() bool {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 	return t.journal != nil && t.journal.f == nil
 }
 
 // reopen writes a commit without the flag CommitClosed. It must be called before the classic files are changed.
-func (t *queueTable) reopen() error {
+func (t *Table) reopen() error {
 	j := t.journal
 	if j == nil || j.f == nil {
 		return nil
@@ -473,7 +473,7 @@ func (t *queueTable) reopen() error {
 
 // loadJournal fills the table from the journal. If the journal cannot
 // be used, it returns [errJournal] and the table is empty.
-func (t *queueTable) loadJournal(ctx context.Context) (err error) {
+func (t *Table) loadJournal(ctx context.Context) (err error) {
 	j := t.journal
 	defer func() {
 		if disk.IsUnreadable(err) {
@@ -549,7 +549,7 @@ func (t *queueTable) loadJournal(ctx context.Context) (err error) {
 	// the next write to the queue.
 	for _, q := range defs {
 		q.unsure = q.unsure || !closed
-		q.kept = q.max()
+		q.kept = q.Max()
 	}
 	if !closed {
 		t.doomLeftovers(there)
@@ -558,8 +558,8 @@ func (t *queueTable) loadJournal(ctx context.Context) (err error) {
 }
 
 // forget empties a table that is not in use yet.
-func (t *queueTable) forget() {
-	for _, q := range t.all() {
+func (t *Table) forget() {
+	for _, q := range t.All() {
 		q.pending.clear(&t.arena)
 	}
 	t.mu.Lock()
@@ -571,7 +571,7 @@ func (t *queueTable) forget() {
 
 // checkTopics verifies that each topic that should have files has its directory. It returns the names of all
 // directories.
-func (t *queueTable) checkTopics(queues []*ConsumeQueue) (there map[string]bool, err error) {
+func (t *Table) checkTopics(queues []*ConsumeQueue) (there map[string]bool, err error) {
 	entries, err := t.o.FS.ReadDir(t.o.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -588,7 +588,7 @@ func (t *queueTable) checkTopics(queues []*ConsumeQueue) (there map[string]bool,
 	return there, nil
 }
 
-// lastCommit finds the end of the last commit before the first block that is not whole.
+// LastCommit finds the end of the last commit before the first block that is not whole.
 func (j *queueJournal) lastCommit(
 	ctx context.Context,
 	size int64,
@@ -601,7 +601,7 @@ func (j *queueJournal) lastCommit(
 				return fmt.Errorf("%s has version %d, want %d: %w", j.path, v, journalVersion, errJournal)
 			}
 			if n := r.I64(); n != j.fileBytes {
-				return &queueSizeError{j.path, n, j.fileBytes}
+				return &SizeError{j.path, n, j.fileBytes}
 			}
 		case layout.BlockOfCommit:
 			end = at + layout.BlockHeadBytes + int64(len(payload))
@@ -673,7 +673,7 @@ func blockBytes(b []byte) int {
 }
 
 // applyItems applies the items of one block. defs has the queues that are defined so far, by their numbers.
-func (t *queueTable) applyItems(defs *[]*ConsumeQueue, payload []byte) error {
+func (t *Table) applyItems(defs *[]*ConsumeQueue, payload []byte) error {
 	bad := func(what string) error {
 		return fmt.Errorf("%s: %s: %w", t.journal.path, what, errJournal)
 	}
@@ -694,7 +694,7 @@ func (t *queueTable) applyItems(defs *[]*ConsumeQueue, payload []byte) error {
 			if r.Err() != nil || !canBeDir(string(name)) || id < 0 {
 				return bad("a queue has no proper name")
 			}
-			q := t.get(name, id)
+			q := t.Get(name, id)
 			if q.num >= 0 {
 				return bad("a queue is defined twice")
 			}
@@ -711,13 +711,13 @@ func (t *queueTable) applyItems(defs *[]*ConsumeQueue, payload []byte) error {
 				return bad("entries are truncated")
 			}
 			// A queue without entries and files begins at its first entry, whose offset need not be 0.
-			unused := q.max() == 0 && q.first == q.limit
+			unused := q.Max() == 0 && q.first == q.limit
 			if unused && offset >= 0 {
 				q.setMax(offset)
 				q.base = offset
 				q.low.Store(offset)
 			}
-			if offset != q.max() {
+			if offset != q.Max() {
 				return bad("entries do not follow each other")
 			}
 			q.restore(units)
@@ -745,7 +745,7 @@ func (t *queueTable) applyItems(defs *[]*ConsumeQueue, payload []byte) error {
 // restore appends encoded entries while the table is loaded.
 func (q *ConsumeQueue) restore(units []byte) {
 	var e [1]format.CQEntry
-	n := q.max()
+	n := q.Max()
 	for ; len(units) > 0; units = units[format.CQEntryBytes:] {
 		parseEntries(e[:], units)
 		q.add(n, e[0].Offset, e[0].Size, e[0].TagsHash)
@@ -765,7 +765,7 @@ func (q *ConsumeQueue) restoreRow(row journalRow) error {
 	if !q.canFollow(row) {
 		return fmt.Errorf("the row of queue %s/%d has offsets that contradict each other", q.topic, q.id)
 	}
-	if row.n < q.max() {
+	if row.n < q.Max() {
 		q.cutPending(row.n)
 	}
 	q.trimSums(row)
@@ -793,7 +793,7 @@ func (q *ConsumeQueue) canFollow(row journalRow) bool {
 	case hasFiles && row.base*format.CQEntryBytes > row.limit,
 		hasFiles && (row.first%fileBytes != 0 || row.limit%fileBytes != 0):
 		return false
-	case row.n > q.max() && row.base != row.n,
+	case row.n > q.Max() && row.base != row.n,
 		row.base < row.n && row.base < q.base:
 		// The entries from base to n must be in memory, but the journal has not supplied all of them.
 		return false

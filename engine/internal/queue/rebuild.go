@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"bytes"
@@ -25,7 +25,7 @@ import (
 // entries that a deletion, a truncation or retention has removed do not come back.
 type queueRebuild struct {
 	q      *ConsumeQueue
-	cause  *queueDamage
+	cause  *Damage
 	locked bool // the caller holds maint, so the log must not be repaired
 	onDisk bool // the disk has the corruption, even if the page cache does not
 
@@ -118,7 +118,7 @@ func (b *queueRebuild) load(block queueBlock) storedBlock {
 		clear(s.entries)
 	}
 	if s.err == nil && !s.trusted && !entryOf(s.entries, 0).Valid() {
-		s.err = errNotInLog
+		s.err = ErrNotInLog
 	}
 	return s
 }
@@ -139,7 +139,7 @@ func (b *queueRebuild) begin(target queueBlock) int64 {
 		before := t.blockAt(from - 1)
 		stored := b.load(before)
 		e := entryOf(stored.entries, from-1-before.from)
-		if !e.IsFiller() && (stored.trusted || stored.err == nil && b.q.slot(from-1).confirms(e)) {
+		if !e.IsFiller() && (stored.trusted || stored.err == nil && b.q.Slot(from-1).Confirms(e)) {
 			pos = e.Offset
 			break
 		}
@@ -192,9 +192,9 @@ func (b *queueRebuild) derive(ctx context.Context, block queueBlock, stored stor
 
 // entry returns the right entry at offset, where the file has old.
 func (b *queueRebuild) entry(ctx context.Context, offset int64, old format.CQEntry) (format.CQEntry, error) {
-	e, err := old, errNotInLog
+	e, err := old, ErrNotInLog
 	if old.Offset >= b.after {
-		e, err = b.q.slot(offset).entryInLog(old)
+		e, err = b.q.Slot(offset).entryInLog(old)
 	}
 	if err == nil {
 		b.log.BytesRead += int(e.Size)
@@ -222,7 +222,7 @@ func (b *queueRebuild) scanTo(ctx context.Context, offset int64) error {
 		switch {
 		case errors.Is(err, frame.ErrCorruptFrame):
 			err = b.repairOrSkip(ctx)
-		case errors.Is(err, ErrOffsetTooSmall):
+		case errors.Is(err, disk.ErrOffsetTooSmall):
 			err = nil
 			b.skipMissing()
 		case err != nil:
@@ -233,10 +233,10 @@ func (b *queueRebuild) scanTo(ctx context.Context, offset int64) error {
 		case r.QueueID == q.id && string(r.Topic) == q.topic && r.SysFlag.ConsumesOffset():
 			// Older records have no checksum over their offset.
 			if r.QueueOffset < b.was.n {
-				b.ahead = &queueClaim{r.QueueOffset, q.t.queueEntry(pos, r)}
+				b.ahead = &queueClaim{r.QueueOffset, q.t.EntryOf(pos, r)}
 			}
 		}
-		if err != nil && !errors.Is(err, ErrOffsetTooSmall) {
+		if err != nil && !errors.Is(err, disk.ErrOffsetTooSmall) {
 			return err
 		}
 	}
@@ -256,7 +256,7 @@ func (b *queueRebuild) repairOrSkip(ctx context.Context) error {
 			why = err
 		}
 	}
-	if !errors.Is(b.passed, ErrRepairing) {
+	if !errors.Is(b.passed, disk.ErrRepairing) {
 		b.passed = why
 	}
 	b.noteHole(b.log.Pos)
@@ -284,7 +284,7 @@ func (b *queueRebuild) noteHole(pos int64) {
 // withoutRecord returns the entry for an offset that the scan has not found. An entry that points into a hole gives
 // its readers an [UnreadableError].
 func (b *queueRebuild) withoutRecord(old format.CQEntry) (format.CQEntry, error) {
-	if errors.Is(b.passed, ErrRepairing) {
+	if errors.Is(b.passed, disk.ErrRepairing) {
 		return old, b.passed
 	}
 	b.unsure = b.unsure || b.passed != nil
@@ -295,7 +295,7 @@ func (b *queueRebuild) withoutRecord(old format.CQEntry) (format.CQEntry, error)
 	case old.IsFiller(), inOrder && (old.Offset < low || hasHole || !b.expired):
 		return old, nil
 	case b.mustNotGuess():
-		return old, fmt.Errorf("neither queue %s/%d nor the log at %d can be read: %w", b.q.topic, b.q.id, b.hole, ErrRepairing)
+		return old, fmt.Errorf("neither queue %s/%d nor the log at %d can be read: %w", b.q.topic, b.q.id, b.hole, disk.ErrRepairing)
 	case b.expired && b.passed == nil:
 		return format.CQEntry{Offset: min(b.after, low-1), Size: message.MinRecordBytes}, nil
 	case hasHole:
@@ -367,7 +367,7 @@ func (b *queueRebuild) write(block queueBlock, entries []byte) error {
 }
 
 // rewrite writes a block into its file, which may be missing or short, and reads it back.
-func (t *queueTable) rewrite(q *ConsumeQueue, block queueBlock, entries []byte) (err error) {
+func (t *Table) rewrite(q *ConsumeQueue, block queueBlock, entries []byte) (err error) {
 	start := t.fileStart(block.from)
 	if err := t.files.drop(queueFileKey{q, start}); err != nil {
 		return err
@@ -398,7 +398,7 @@ func (t *queueTable) rewrite(q *ConsumeQueue, block queueBlock, entries []byte) 
 }
 
 // replaceFile puts a new file in the place of one with bad pages, and copies the others.
-func (t *queueTable) replaceFile(q *ConsumeQueue, start int64) (err error) {
+func (t *Table) replaceFile(q *ConsumeQueue, start int64) (err error) {
 	old, err := t.openFile(q, start)
 	if err == nil {
 		defer func() { err = errors.Join(err, t.files.release(old)) }()
@@ -412,7 +412,7 @@ func (t *queueTable) replaceFile(q *ConsumeQueue, start int64) (err error) {
 	}
 	defer func() { err = errors.Join(err, t.files.release(x)) }()
 
-	used := min(t.o.FileBytes, q.memoryFrom()*format.CQEntryBytes-start)
+	used := min(t.o.FileBytes, q.MemoryFrom()*format.CQEntryBytes-start)
 	buf := make([]byte, queueCopyBytes)
 	for at := int64(0); old != nil && at < used; at += int64(len(buf)) {
 		b := buf[:min(int64(len(buf)), used-at)]
@@ -432,7 +432,7 @@ func (b *queueRebuild) report() {
 		return
 	}
 	t := b.q.t
-	t.rebuilds.Add(1)
+	t.Rebuilds.Add(1)
 	what := "corrupt consume queue entries were rebuilt from the log: check the disk"
 	args := []any{"topic", b.q.topic, "queue", b.q.id, "from", b.from, "to", b.to, "cause", b.cause.err}
 	if b.lost > 0 {

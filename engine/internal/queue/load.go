@@ -1,4 +1,4 @@
-package engine
+package queue
 
 import (
 	"context"
@@ -13,10 +13,10 @@ import (
 	"rmq/engine/internal/layout"
 )
 
-// load finds the queues: through the journal when there is a valid one, else by listing the
-// directories. In the second case [queueTable.recoverEnds] must find where they end; load does so
+// Load finds the queues: through the journal when there is a valid one, else by listing the
+// directories. In the second case [Table.RecoverEnds] must find where they end; load does so
 // itself when the journal of a directory of ours is missing or damaged.
-func (t *queueTable) load(ctx context.Context) error {
+func (t *Table) Load(ctx context.Context) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 
@@ -47,7 +47,7 @@ func (t *queueTable) load(ctx context.Context) error {
 		}
 	}
 
-	t.fromScan = true
+	t.FromScan = true
 	if err := t.list(ctx); err != nil {
 		return fmt.Errorf("load consume queues: %w", err)
 	}
@@ -58,7 +58,7 @@ func (t *queueTable) load(ctx context.Context) error {
 }
 
 // list finds the queues and files by their directories and checks the sizes.
-func (t *queueTable) list(ctx context.Context) error {
+func (t *Table) list(ctx context.Context) error {
 	topics, err := t.o.FS.ReadDir(t.o.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -88,7 +88,7 @@ func (t *queueTable) list(ctx context.Context) error {
 				t.o.Logger.Warn("not a queue directory: left alone", "path", dir+"/"+e.Name())
 				continue
 			}
-			q := t.get([]byte(name), int32(id))
+			q := t.Get([]byte(name), int32(id))
 			if err := t.listQueue(q); err != nil {
 				return err
 			}
@@ -98,7 +98,7 @@ func (t *queueTable) list(ctx context.Context) error {
 }
 
 // listQueue finds the files of q and checks their sizes.
-func (t *queueTable) listQueue(q *ConsumeQueue) error {
+func (t *Table) listQueue(q *ConsumeQueue) error {
 	dir := t.queueDir(q)
 	starts, err := t.listFiles(dir)
 	if err != nil || len(starts) == 0 {
@@ -125,7 +125,7 @@ func (t *queueTable) listQueue(q *ConsumeQueue) error {
 			}
 			continue
 		}
-		return &queueSizeError{
+		return &SizeError{
 			Path: name,
 			Have: st.Size(),
 			Want: t.o.FileBytes,
@@ -151,33 +151,33 @@ func (t *queueTable) listQueue(q *ConsumeQueue) error {
 	return nil
 }
 
-// queueSizeError is returned for a file whose size does not match the option.
-type queueSizeError struct {
+// SizeError is returned for a file whose size does not match the option.
+type SizeError struct {
 	Path       string
 	Have, Want int64
 }
 
-func (e *queueSizeError) Error() string {
+func (e *SizeError) Error() string {
 	dir := path.Dir(path.Dir(path.Dir(e.Path)))
 	return fmt.Sprintf("%s has %d bytes, but mappedFileSizeConsumeQueue is %d: use the size the store was made with; "+
 		"or, if this file is corrupt, 'mv %s %s.damaged', and the next start makes all queues from the log",
 		e.Path, e.Have, e.Want, dir, dir)
 }
 
-// recoverEnds finds where the queues of another broker's directory end, by reading the last three
+// RecoverEnds finds where the queues of another broker's directory end, by reading the last three
 // files of each. It does nothing when load has used the journal.
-func (t *queueTable) recoverEnds(ctx context.Context) error {
+func (t *Table) RecoverEnds(ctx context.Context) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
-	if !t.fromScan {
+	if !t.FromScan {
 		return nil
 	}
 	return t.scanEnds(ctx, false)
 }
 
 // scanEnds finds the end of every queue. whole reads all files, else the last three.
-func (t *queueTable) scanEnds(ctx context.Context, whole bool) error {
-	for _, q := range t.all() {
+func (t *Table) scanEnds(ctx context.Context, whole bool) error {
+	for _, q := range t.All() {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -191,12 +191,12 @@ func (t *queueTable) scanEnds(ctx context.Context, whole bool) error {
 
 // scanEnd finds where the entries of q begin and end. With whole it reads all files of q. Otherwise, for a queue that
 // Apache wrote, it reads the last three, as Apache does.
-func (t *queueTable) scanEnd(q *ConsumeQueue, whole bool) error {
+func (t *Table) scanEnd(q *ConsumeQueue, whole bool) error {
 	q.mu.Lock()
 	first, limit := q.first, q.limit
 	q.unsure = true
 	q.mu.Unlock()
-	if first == limit || q.unnamed {
+	if first == limit || q.Unnamed {
 		return nil
 	}
 
@@ -253,7 +253,7 @@ func (q *ConsumeQueue) setEntriesInFiles(low, n int64) {
 // scanUnits reads entries from byte at to byte limit of the queue. It stops at the first invalid entry, or, with
 // firstRecord, at the first that is not a filler. n is the offset at which it stopped, and end is the end in the log of
 // the last record before it. pos is the log position of the entry at n, or -1 if that is not a record.
-func (t *queueTable) scanUnits(
+func (t *Table) scanUnits(
 	q *ConsumeQueue,
 	at, limit int64,
 	firstRecord bool,
@@ -292,7 +292,7 @@ func (t *queueTable) scanUnits(
 
 // removeOrphans removes the directories of queues that are not in the table. They were made between the last checkpoint
 // and a crash, for records that the log has lost.
-func (t *queueTable) removeOrphans() error {
+func (t *Table) removeOrphans() error {
 	topics, err := t.o.FS.ReadDir(t.o.Dir)
 	if err != nil {
 		return err
@@ -313,7 +313,7 @@ func (t *queueTable) removeOrphans() error {
 			if err != nil || !e.IsDir() {
 				continue
 			}
-			if t.lookup(name, int32(id)) != nil {
+			if t.Lookup(name, int32(id)) != nil {
 				continue
 			}
 			if err := t.o.FS.RemoveAll(dir + "/" + e.Name()); err != nil {
@@ -326,11 +326,11 @@ func (t *queueTable) removeOrphans() error {
 	return nil
 }
 
-// emptyBefore marks the queues that end at or before pos in the log as empty.
-func (t *queueTable) emptyBefore(pos int64) {
-	for _, q := range t.all() {
+// EmptyBefore marks the queues that end at or before pos in the log as empty.
+func (t *Table) EmptyBefore(pos int64) {
+	for _, q := range t.All() {
 		if q.end <= pos {
-			q.low.Store(q.max())
+			q.low.Store(q.Max())
 		}
 	}
 }

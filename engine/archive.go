@@ -72,7 +72,7 @@ func (s *Store) mayLeaveOut(from, to int64) bool {
 		return false
 	}
 	evidence.LeaveOut.Record(s.o.Logger, 1).Error("corruption: the archive lacks the records of a bad sector",
-		"path", s.segmentPath(from), "from", from, "to", to, "since", since)
+		"path", s.log.segmentPath(from), "from", from, "to", to, "since", since)
 	return true
 }
 

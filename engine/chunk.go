@@ -223,3 +223,9 @@ func (c *chunk) membersFrom(pos int64) []message.Member {
 	}
 	return nil
 }
+
+// allBodies reports whether every record of c is known to have a body.
+func (c *chunk) allBodies() bool {
+	filled := c.filled.Load()
+	return c.bodies.Load() >= filled
+}

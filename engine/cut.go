@@ -19,21 +19,29 @@ import (
 	"rmq/internal/vfs"
 )
 
-// cut removes the bytes after end from the log. It saves them in broken/, then zeroes and syncs their
-// range before anything is appended. Segments of zeros after end stay as the next ones.
-func (s *Store) cut(end, tail int64, reason error) error {
-	tails, err := s.tailsAfter(end, tail)
-	// Nothing shows whether another broker has acknowledged its torn end. An owner that wants errors decides.
-	if err == nil && len(tails) > 0 && !s.o.heals() && s.report.Dropped == nil && s.report.Adopted && s.o.Dropping != nil {
-		err = s.o.Dropping(Dropped{From: end, To: tails[len(tails)-1].to, Reason: reason})
+// cut is what a truncation has removed.
+type cut struct {
+	Bytes   int64 // that were not zeros
+	Records int64 // whole ones among them
+	Reason  string
+	Kept    []string // files with copies
+}
+
+// cutAfter removes the bytes after end from the files, which may reach to tail, and moves no position. It saves them in broken/,
+// then zeroes and syncs their range. Segments of zeros after end stay as the next ones. If there are such bytes, allow first gets
+// their end; it may be nil.
+func (l *CommitLog) cutAfter(end, tail int64, mustKeep bool, reason error, allow func(to int64) error) (cut, error) {
+	tails, err := l.tailsAfter(end, tail)
+	if err == nil && len(tails) > 0 && allow != nil {
+		err = allow(tails[len(tails)-1].to)
 	}
 	if err == nil {
-		err = s.keepAside(tails)
+		err = l.keep(tails, mustKeep)
 	}
-	if err == nil {
-		err = s.zeroTails(end, tails, reason)
+	if err != nil {
+		return cut{}, err
 	}
-	return err
+	return l.zeroTails(end, tails, reason)
 }
 
 // segmentTail is a stretch of one segment that is to be cut.
@@ -44,13 +52,13 @@ type segmentTail struct {
 }
 
 // tailsAfter finds the bytes after end. It changes nothing.
-func (s *Store) tailsAfter(end, tail int64) ([]segmentTail, error) {
-	reach := s.tailReach()
+func (l *CommitLog) tailsAfter(end, tail int64) ([]segmentTail, error) {
+	reach := l.tailReach()
 	var tails []segmentTail
-	for m := s.files.Find(end); m != nil; m = s.files.Find(m.End()) {
+	for m := l.files.Find(end); m != nil; m = l.files.Find(m.End()) {
 		from := max(end, m.Start())
 		limit := min(m.End(), max(from+reach, tail))
-		to, err := s.lastNonZero(m, from, limit)
+		to, err := l.lastNonZero(m, from, limit)
 		if err != nil {
 			return nil, err
 		}
@@ -68,24 +76,24 @@ func (s *Store) tailsAfter(end, tail int64) ([]segmentTail, error) {
 // tailReach returns how far after the end of the log a segment may have bytes. A process writes the log front to back,
 // so they are no longer than one write. After a crash of the machine, or writes of another program, or where the log
 // ends at corruption, they may be anywhere.
-func (s *Store) tailReach() int64 {
-	if s.report.Adopted || s.report.Rebooted || s.report.Dropped != nil {
-		return s.o.SegmentBytes
+func (l *CommitLog) tailReach() int64 {
+	if l.scattered {
+		return l.o.SegmentBytes
 	}
-	return min(s.o.SegmentBytes, s.o.MaxPending+frame.MaxRead)
+	return min(l.o.SegmentBytes, l.o.MaxPending+frame.MaxRead)
 }
 
 // keepAside copies the tails into broken/. If it fails it leaves no copy.
-func (s *Store) keepAside(tails []segmentTail) error {
+func (l *CommitLog) keepAside(tails []segmentTail) error {
 	if len(tails) > 0 {
-		s.pruneBroken()
+		l.pruneBroken()
 	}
 	for i := range tails {
 		t := &tails[i]
 		var err error
-		if t.kept, err = s.copyAside(layout.BrokenCut, t.m, t.from, t.to); err != nil {
+		if t.kept, err = l.copyAside(layout.BrokenCut, t.m, t.from, t.to); err != nil {
 			for k := range tails[:i] {
-				err = errors.Join(err, s.o.FS.Remove(tails[k].kept))
+				err = errors.Join(err, l.o.FS.Remove(tails[k].kept))
 				tails[k].kept = ""
 			}
 			return err
@@ -94,12 +102,12 @@ func (s *Store) keepAside(tails []segmentTail) error {
 	return nil
 }
 
-// keepIfRoom is keepAside for messages that were never acknowledged. On a full disk it keeps no copy: a replica can go
+// keep is keepAside. Unless it must, for messages that may be acknowledged, it keeps no copy on a full disk: a replica can go
 // on only after the cut, and the cut itself may free the space.
-func (s *Store) keepIfRoom(tails []segmentTail) error {
-	err := s.keepAside(tails)
-	if IsFull(err) {
-		s.o.Logger.Warn("no copy is kept of what is removed from the end of the log, since the disk is full; "+
+func (l *CommitLog) keep(tails []segmentTail, must bool) error {
+	err := l.keepAside(tails)
+	if IsFull(err) && !must {
+		l.o.Logger.Warn("no copy is kept of what is removed from the end of the log, since the disk is full; "+
 			"none of it was acknowledged", "err", err)
 		return nil
 	}
@@ -107,41 +115,40 @@ func (s *Store) keepIfRoom(tails []segmentTail) error {
 }
 
 // zeroTails overwrites the tails with zeros and reports what was cut.
-func (s *Store) zeroTails(end int64, tails []segmentTail, reason error) error {
-	if err := s.sums.forget(end, math.MaxInt64); err != nil {
-		return err
+func (l *CommitLog) zeroTails(end int64, tails []segmentTail, reason error) (c cut, err error) {
+	if err := l.o.Changing(end, math.MaxInt64); err != nil {
+		return c, err
 	}
-	before := s.report.CutBytes
 	for _, t := range tails {
 		if t.kept != "" {
-			s.report.Broken = append(s.report.Broken, t.kept)
+			c.Kept = append(c.Kept, t.kept)
 		}
-		s.report.CutBytes += t.to - t.from
-		s.report.CutRecords += s.countRecords(t.m, t.from, t.to)
+		c.Bytes += t.to - t.from
+		c.Records += l.countRecords(t.m, t.from, t.to)
 		if err := t.m.Zero(t.from, t.to); err != nil {
-			return err
+			return c, err
 		}
 	}
-	if s.report.CutBytes > 0 {
+	if c.Bytes > 0 {
 		if reason != nil {
-			s.report.CutReason = reason.Error()
+			c.Reason = reason.Error()
 		}
-		evidence.Truncate.Record(s.o.Logger, s.report.CutBytes-before).Warn("removed the end of the log",
-			"from", end, "bytes", s.report.CutBytes, "messages", s.report.CutRecords,
-			"why", s.report.CutReason, "copies", s.report.Broken)
+		evidence.Truncate.Record(l.o.Logger, c.Bytes).Warn("removed the end of the log",
+			"from", end, "bytes", c.Bytes, "messages", c.Records,
+			"why", c.Reason, "copies", c.Kept)
 	}
-	return nil
+	return c, nil
 }
 
 // lastNonZero returns the position after the last non-zero byte in [from, to), or from if there is none.
-func (s *Store) lastNonZero(m *mappedfile.MappedFile, from, to int64) (int64, error) {
+func (l *CommitLog) lastNonZero(m *mappedfile.MappedFile, from, to int64) (int64, error) {
 	size := min(1<<20, max(to-from, 0))
 	buf := make([]byte, size)
 	zeros := make([]byte, size)
 	last := from
 	for pos := from; pos < to; {
 		b := buf[:min(int64(len(buf)), to-pos)]
-		badPage, err := s.readLeniently(m, b, pos)
+		badPage, err := l.readLeniently(m, b, pos)
 		switch {
 		case err != nil:
 			return 0, err
@@ -157,7 +164,7 @@ func (s *Store) lastNonZero(m *mappedfile.MappedFile, from, to int64) (int64, er
 
 // readLeniently reads bytes that are about to be overwritten. It does not fail at a bad page there, see
 // readAround.
-func (s *Store) readLeniently(m *mappedfile.MappedFile, b []byte, pos int64) (badPage, err error) {
+func (l *CommitLog) readLeniently(m *mappedfile.MappedFile, b []byte, pos int64) (badPage, err error) {
 	if _, err = m.ReadAt(b, pos); errors.Is(err, vfs.ErrIO) {
 		return disk.ReadAround(m.File(), b, pos-m.Start())
 	}
@@ -168,13 +175,13 @@ func (s *Store) readLeniently(m *mappedfile.MappedFile, b []byte, pos int64) (ba
 const brokenBytes = 1 << 30
 
 // brokenDir returns the directory that keeps copies of the bytes cut from the log.
-func (s *Store) brokenDir() string {
-	return path.Join(layout.OwnDir(s.o.Dir), "broken")
+func (l *CommitLog) brokenDir() string {
+	return path.Join(layout.OwnDir(l.o.Dir), "broken")
 }
 
 // pruneBroken removes the oldest files of broken/ while they take more than brokenBytes.
-func (s *Store) pruneBroken() {
-	entries, err := disk.ReadDirOrNone(s.o.FS, s.brokenDir())
+func (l *CommitLog) pruneBroken() {
+	entries, err := disk.ReadDirOrNone(l.o.FS, l.brokenDir())
 	var files []fs.FileInfo
 	total := int64(0)
 	for _, e := range entries {
@@ -192,35 +199,35 @@ func (s *Store) pruneBroken() {
 		if total <= brokenBytes || err != nil {
 			break
 		}
-		name := path.Join(s.brokenDir(), f.Name())
-		if err = s.o.FS.Remove(name); err == nil {
+		name := path.Join(l.brokenDir(), f.Name())
+		if err = l.o.FS.Remove(name); err == nil {
 			total -= f.Size()
-			s.o.Logger.Warn("removed an old copy of messages cut out of the log by a truncation",
+			l.o.Logger.Warn("removed an old copy of messages cut out of the log by a truncation",
 				"path", name, "bytes", f.Size(), "limit", brokenBytes)
 		}
 	}
 	if err != nil {
-		s.o.Logger.Warn("old copies of messages cut out of the log by a truncation stay", "dir", s.brokenDir(), "err", err)
+		l.o.Logger.Warn("old copies of messages cut out of the log by a truncation stay", "dir", l.brokenDir(), "err", err)
 	}
 }
 
 // copyAside copies [from, to) into broken/. If it fails it leaves no copy.
-func (s *Store) copyAside(prefix string, m *mappedfile.MappedFile, from, to int64) (string, error) {
-	dir := s.brokenDir()
-	base := fmt.Sprintf("%s%s-%d", prefix, format.FileName(from), s.o.Clock().UnixMilli())
+func (l *CommitLog) copyAside(prefix string, m *mappedfile.MappedFile, from, to int64) (string, error) {
+	dir := l.brokenDir()
+	base := fmt.Sprintf("%s%s-%d", prefix, format.FileName(from), l.o.Clock().UnixMilli())
 	name := path.Join(dir, base)
-	if err := s.o.FS.MkdirAll(dir, 0o755); err != nil {
-		return "", disk.SpaceErr(s.o.FS, s.o.Dir, to-from, err)
+	if err := l.o.FS.MkdirAll(dir, 0o755); err != nil {
+		return "", disk.SpaceErr(l.o.FS, l.o.Dir, to-from, err)
 	}
-	f, err := s.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	f, err := l.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
-		return "", disk.SpaceErr(s.o.FS, dir, to-from, err)
+		return "", disk.SpaceErr(l.o.FS, dir, to-from, err)
 	}
 
 	buf := make([]byte, min(1<<20, to-from))
 	for pos := from; pos < to && err == nil; {
 		b := buf[:min(int64(len(buf)), to-pos)]
-		if _, err = s.readLeniently(m, b, pos); err == nil {
+		if _, err = l.readLeniently(m, b, pos); err == nil {
 			_, err = f.WriteAt(b, pos-from)
 		}
 		pos += int64(len(b))
@@ -232,20 +239,44 @@ func (s *Store) copyAside(prefix string, m *mappedfile.MappedFile, from, to int6
 	}
 	err = errors.Join(err, f.Close())
 	if err == nil {
-		err = errors.Join(s.o.FS.SyncDir(dir), s.o.FS.SyncDir(layout.OwnDir(s.o.Dir)))
+		err = errors.Join(l.o.FS.SyncDir(dir), l.o.FS.SyncDir(layout.OwnDir(l.o.Dir)))
 	}
 	if err != nil {
-		err = disk.SpaceErr(s.o.FS, dir, to-from, err) // name the directory, because the file is removed
-		return "", errors.Join(err, s.o.FS.Remove(name))
+		err = disk.SpaceErr(l.o.FS, dir, to-from, err) // name the directory, because the file is removed
+		return "", errors.Join(err, l.o.FS.Remove(name))
 	}
 	return name, nil
 }
 
 // countRecords counts the records in [from, to) that are valid at their own offset.
-func (s *Store) countRecords(m *mappedfile.MappedFile, from, to int64) int64 {
+func (l *CommitLog) countRecords(m *mappedfile.MappedFile, from, to int64) int64 {
 	b := make([]byte, min(to, m.End())-from)
 	if _, err := m.ReadAt(b, from); err != nil {
 		return 0
 	}
-	return s.log.CountSound(b, from)
+	return l.CountSound(b, from)
+}
+
+// keepCorrupt copies the bytes of [from, to) that are not zeros into broken/, and returns the names of the copies.
+func (l *CommitLog) keepCorrupt(from, to int64) (kept []string, err error) {
+	for from < to {
+		m := l.files.Acquire(from)
+		if m == nil {
+			break
+		}
+		last, err := l.lastNonZero(m, from, min(to, m.End()))
+		if err == nil && last > from {
+			var name string
+			l.pruneBroken()
+			if name, err = l.copyAside(layout.BrokenCorrupt, m, from, last); err == nil {
+				kept = append(kept, name)
+			}
+		}
+		m.Release()
+		if err != nil {
+			return kept, err
+		}
+		from = m.End()
+	}
+	return kept, nil
 }

@@ -20,7 +20,7 @@ type derivedFrom struct{ s *Store }
 func (d derivedFrom) Scan() *frame.Cursor {
 	s := d.s
 	c := &frame.Cursor{Scanner: s.log.fileCopy()}
-	c.Bounds = func() (low, first, high int64) { return s.Min(), s.first(), s.files.Next() }
+	c.Bounds = func() (low, first, high int64) { return s.Min(), s.log.first(), s.files.Next() }
 	if s.o.heals() && s.group != nil {
 		c.Mend = func(pos int64) error { return s.repairRange(pos, 1) }
 	}
@@ -37,7 +37,7 @@ func (d derivedFrom) RecordAt(pos int64, size int32, visit func(*message.Record)
 	case pos < d.s.Min():
 		return ErrOffsetTooSmall
 	case !errors.As(err, new(*FileError)) || disk.IsUnreadable(err):
-		return &CorruptionError{Path: d.s.segmentPath(pos), Offset: pos, What: err.Error()}
+		return &CorruptionError{Path: d.s.log.segmentPath(pos), Offset: pos, What: err.Error()}
 	}
 	return err
 }

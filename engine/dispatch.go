@@ -17,12 +17,10 @@ import (
 
 // Dispatcher feeds consume queues and index from the visible log, on one goroutine, in log order.
 type Dispatcher struct {
-	l      *CommitLog
-	queues *queue.Table
-	index  *keyindex.Index // nil when disabled
-	reader *logReader
-	// lastTime is the store time of the newest dispatched record.
-	lastTime atomic.Int64
+	l        *CommitLog
+	queues   *queue.Table
+	index    *keyindex.Index // nil when disabled
+	reader   *logReader
 	fillers  atomic.Int64
 	err      error // of a write to queues or index; nothing is applied while it is set
 	batch    [dispatchBatch]queue.Item
@@ -35,8 +33,7 @@ type Dispatcher struct {
 	scanner  message.Scanner
 	siblings message.Siblings
 	members  []message.Member // scratch of findSiblings
-	watches  watches
-	arrive   func(*Arrival) // nil: there is no listener
+	arrive   func(*Arrival)   // nil: there is no listener
 	arrival  Arrival
 	turn     sync.Mutex    // held while records are dispatched
 	again    func()        // makes run reload the dispatched position; under turn
@@ -57,9 +54,6 @@ func newDispatcher(l *CommitLog, queues *queue.Table, index *keyindex.Index) *Di
 	d.reader = l.reader()
 	d.reader.Turn = d.applyBatch
 	d.reader.Siblings = d.addSiblings
-	d.reader.CheckFiles = l.o.heals()
-	l.dispatchedTime = &d.lastTime
-	l.pace.watches = &d.watches
 	return d
 }
 
@@ -218,7 +212,7 @@ func (d *Dispatcher) touchAhead(pos, size int64) {
 	if c == nil || pos < c.start || size < 2*line {
 		return
 	}
-	b := c.buf[:c.filled.Load()]
+	b := c.buf[:c.end()-c.start]
 	var sum byte
 	for n, at := 0, pos-c.start+size; n < dispatchBatch && at+line < int64(len(b)); n, at = n+1, at+size {
 		sum += b[at-2*line] + b[at-line] + b[at] + b[at+line]
@@ -255,7 +249,7 @@ func (d *Dispatcher) storeBatch() []queue.Item {
 		d.err = cmp.Or(d.index.Put(d.keys[:done]), d.err)
 	}
 	last := &items[done-1].Rec
-	if before := d.lastTime.Swap(last.StoreTimestamp); before > last.StoreTimestamp {
+	if before := d.l.dispatchedTime.Swap(last.StoreTimestamp); before > last.StoreTimestamp {
 		d.l.noteSetback(last, before)
 	}
 	return items
@@ -277,7 +271,7 @@ func (d *Dispatcher) announceAll(items []queue.Item) {
 // queue need no more calls. Readers can find the entry already.
 func (d *Dispatcher) announce(it *queue.Item) (enough bool) {
 	r := &it.Rec
-	if !r.SysFlag.ConsumesOffset() || !d.watches.any(it.Hash) {
+	if !r.SysFlag.ConsumesOffset() || !d.l.pace.watched(it.Hash) {
 		return true
 	}
 	d.arrival = Arrival{

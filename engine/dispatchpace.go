@@ -18,8 +18,9 @@ const (
 // for them. Waking it for each costs as much CPU as the write. Frames and the bytes of another log are not
 // parsed when they are appended, so they count as awaited.
 type dispatchPace struct {
-	l       *CommitLog
-	watches *watches
+	l *CommitLog
+	// watches counts the watchers of queues by their hash, so that the dispatcher loads only one counter for each record.
+	watches [1 << 10]atomic.Int32
 
 	wanted  atomic.Int64  // a reader needs the records before it
 	waiters atomic.Int32  // callers that wait for records which may not exist yet
@@ -45,7 +46,7 @@ func (p *dispatchPace) hurry() {
 
 // placed notes a new record in the queue with this hash.
 func (p *dispatchPace) placed(hash uint64) {
-	if p.watches.any(hash) {
+	if p.watched(hash) {
 		p.hurry()
 	}
 }
@@ -87,3 +88,11 @@ func (p *dispatchPace) pause(ctx context.Context) {
 	case <-ctx.Done():
 	}
 }
+
+// watchers returns the counter for a queue with this hash.
+func (p *dispatchPace) watchers(hash uint64) *atomic.Int32 {
+	return &p.watches[hash%uint64(len(p.watches))]
+}
+
+// watched reports whether a queue with this hash may be watched. Queues share counters, so true may be for another one.
+func (p *dispatchPace) watched(hash uint64) bool { return p.watchers(hash).Load() > 0 }

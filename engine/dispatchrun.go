@@ -69,7 +69,7 @@ func (d *Dispatcher) findSiblings(r *message.Record, b []byte) []message.Member 
 
 // announceRun is announce for the records of the run, which are in b.
 func (d *Dispatcher) announceRun(hash uint64, tags int64, b []byte) {
-	if d.arrive == nil || !d.watches.any(hash) {
+	if d.arrive == nil || !d.l.pace.watched(hash) {
 		return
 	}
 	it := queue.Item{Hash: hash, Tags: tags}

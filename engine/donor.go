@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -141,7 +142,7 @@ func (d *donor) cannotRead(from, to int64) bool {
 
 // traceLineage extends the history that src shares to its last frame in the hole that precedes an anchor.
 func (r *repair) traceLineage(src *donor, anchors []anchor) {
-	lineage, ok := r.s.log.o.Framing.(Lineage)
+	lineage, ok := r.s.log.Framing.(Lineage)
 	for pos := max(r.from, src.shared); ok; {
 		if pos, ok = src.NextSound(pos, r.to, r.limit); !ok {
 			return
@@ -178,8 +179,8 @@ func (r *repair) anchors(memory *frame.Scanner) (found []anchor) {
 	for _, from := range []int64{r.to, r.to + 2*disk.PageBytes, r.to + MaxReplicaRead, l.SegmentEnd(r.to)} {
 		add(r.file, from)
 	}
-	if chunks := *l.chunks.list.Load(); len(chunks) > 0 {
-		add(memory, max(chunks[0].start, r.from))
+	if cached := l.chunks.start(); cached < math.MaxInt64 {
+		add(memory, max(cached, r.from))
 	}
 	if last := r.s.heal.last; last.pos >= r.from && last.head != nil && r.cuts == 0 {
 		found = append(found, last)

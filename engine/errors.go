@@ -70,14 +70,6 @@ func (e *UnreadableError) Error() string {
 
 func (e *UnreadableError) Unwrap() error { return e.Err }
 
-// TooLargeError is a record above the limit.
-type TooLargeError struct{ Size, Limit int64 }
-
-func (e *TooLargeError) Error() string {
-	return fmt.Sprintf("record of %d bytes is above the limit of %d: "+
-		"raise maxMessageSize or the segment size, or send less", e.Size, e.Limit)
-}
-
 // CorruptionError is corruption that recovery must not truncate by itself, with its Path and Offset.
 type CorruptionError = disk.CorruptionError
 

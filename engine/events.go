@@ -36,18 +36,6 @@ type Arrival struct {
 	Enough bool
 }
 
-// FlushEvent is one sync of log bytes.
-type FlushEvent struct {
-	From, To int64
-	Took     time.Duration
-}
-
-// RollEvent is the step from one segment to the next.
-type RollEvent struct {
-	Segment  int64 // where the new segment begins
-	Prepared bool  // whether it had been written with zeros
-}
-
 // CheckpointEvent is one write-out of derived files.
 type CheckpointEvent struct {
 	Dispatched int64
@@ -62,12 +50,6 @@ type CleanEvent struct {
 	Age     time.Duration // since its last write
 	Forced  bool          // removed before it expired, because the disk was too full
 	Percent int           // how full the fuller disk was
-}
-
-// StallEvent is an append that had to wait.
-type StallEvent struct {
-	Cause string // what it waited for: "roll", "write", "flush", "dispatch" or "queue offsets"
-	Took  time.Duration
 }
 
 // Stats is a snapshot of counters since the store was opened, and of positions now.

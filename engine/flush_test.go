@@ -5,6 +5,7 @@ import (
 	"os"
 	"path"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -18,8 +19,7 @@ import (
 // longLog is a log of so many full segments. It is not shared.
 func longLog(tb testing.TB, segments int64) *CommitLog {
 	tb.Helper()
-	o := Options{FS: vfstest.NewHeap(), Dir: "/s", SegmentBytes: 1 << 20}
-	o.EnsureDefaults()
+	o := logOptions{FS: vfstest.NewHeap(), CommitLogDir: "/log", StoreClock: time.Now, SegmentBytes: 1 << 20}
 	require.NoError(tb, o.FS.MkdirAll(o.CommitLogDir, 0o755))
 	for i := range segments {
 		f, err := o.FS.OpenFile(path.Join(o.CommitLogDir, format.FileName(i*o.SegmentBytes)), os.O_RDWR|os.O_CREATE, 0o644)

@@ -91,7 +91,7 @@ func (s *Store) Repair(ctx context.Context, pos int64, n int) error {
 		return nil
 	}
 	to := pos + int64(max(n, 1))
-	pos = max(pos, s.first())
+	pos = max(pos, s.log.first())
 	limit := s.log.written.Load()
 	if pos >= min(to, limit) {
 		return nil
@@ -102,7 +102,7 @@ func (s *Store) Repair(ctx context.Context, pos int64, n int) error {
 	}
 
 	c := s.log.fileCopy()
-	_, err := c.Verify(c.FrameBefore(pos, s.first(), limit), to, limit)
+	_, err := c.Verify(c.FrameBefore(pos, s.log.first(), limit), to, limit)
 	if err == nil || errors.Is(err, ErrOffsetTooSmall) {
 		return nil
 	}
@@ -141,11 +141,6 @@ func (s *Store) AcceptLoss(ctx context.Context) error {
 			return err
 		}
 	}
-}
-
-// first is the position of the first frame. The log of a replica may begin inside a segment.
-func (s *Store) first() int64 {
-	return max(s.Min(), s.begins.Load())
 }
 
 // check verifies rec, which was parsed from b, the bytes that a file has at pos.
@@ -200,7 +195,7 @@ func (h *healer) add(from, to int64) *repairJob {
 // await has the range repaired, and returns the result of the next attempt.
 func (h *healer) await(ctx context.Context, from, to int64, giveUp bool) error {
 	if !h.s.o.heals() {
-		return &CorruptionError{Path: h.s.segmentPath(from), Offset: from, What: "it stays without Options.Replicas"}
+		return &CorruptionError{Path: h.s.log.segmentPath(from), Offset: from, What: "it stays without Options.Replicas"}
 	}
 	h.mu.Lock()
 	j := h.add(from, to)
@@ -215,7 +210,7 @@ func (h *healer) await(ctx context.Context, from, to int64, giveUp bool) error {
 	select {
 	case <-tried:
 	case <-ctx.Done():
-		return fmt.Errorf("%s at %d: %w", h.s.segmentPath(from), from, ErrRepairing)
+		return fmt.Errorf("%s at %d: %w", h.s.log.segmentPath(from), from, ErrRepairing)
 	case <-h.s.group.Context().Done():
 		return ErrClosed
 	}
@@ -254,7 +249,7 @@ func (h *healer) attempt(ctx context.Context, j *repairJob) {
 	lasted := was.doubt.hasLasted()
 	err := h.heal(ctx, &was, lasted)
 	was.doubt.note(err)
-	path := h.s.segmentPath(was.from)
+	path := h.s.log.segmentPath(was.from)
 	// A node with replicas gives a bad sector up, and until then its readers wait.
 	unreadable := isBadSector(err) && (lasted || len(h.s.o.replicas()) == 0)
 	switch {
@@ -296,7 +291,7 @@ func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
 	from, to, giveUp := j.from, j.to, j.giveUp
 	cuts := l.Cuts.Load()
 	limit := l.written.Load()
-	pos := max(from-from%s.o.SegmentBytes, s.first())
+	pos := max(from-from%s.o.SegmentBytes, s.log.first())
 	if h.cuts == cuts && pos < h.walked && h.walked <= from {
 		pos = h.walked
 	}
@@ -344,19 +339,12 @@ func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
 	return context.Cause(ctx)
 }
 
-// endsRaw reports whether the log ends with the bytes of another log, and so perhaps inside a frame.
-func (l *CommitLog) endsRaw() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.verbatim && l.Units == nil && l.dispatched.Load() < l.written.Load()
-}
-
 // repaired reports that [from, to) was replaced by the sound bytes of another copy.
 func (h *healer) repaired(from, to int64, source string, cause error) {
 	h.repairs.Add(1)
 	h.repairedBytes.Add(to - from)
 	h.s.o.Logger.Warn("the log was damaged and is repaired, no message is lost: check the disk",
-		"path", h.s.segmentPath(from), "from", from, "to", to, "source", source, "why", cause)
+		"path", h.s.log.segmentPath(from), "from", from, "to", to, "source", source, "why", cause)
 }
 
 // lost reports that [from, to) was replaced by fillers.
@@ -365,7 +353,7 @@ func (h *healer) lost(from, to int64, messages, kept []string, cause error) {
 	h.lostBytes.Add(to - from)
 	evidence.Fill.Record(h.s.o.Logger, to-from).Error("corruption: the log is damaged and no replica has an intact copy: "+
 		"the messages in this range are lost",
-		"path", h.s.segmentPath(from), "from", from, "to", to, "messages", messages, "kept", kept, "why", cause)
+		"path", h.s.o.forLog().segmentPath(from), "from", from, "to", to, "messages", messages, "kept", kept, "why", cause)
 }
 
 // walkSound is a walk that verifies, repairs what it finds corrupt, and does not visit fillers.
@@ -409,7 +397,7 @@ func (s *Store) walkSound(
 // fillers replaced it. It returns false if pos is inside a message.
 func (s *Store) afterFiller(pos, end int64) (next int64, ok bool) {
 	c := s.log.fileCopy()
-	for at := c.FrameBefore(pos, s.first(), end); at < pos; at = next {
+	for at := c.FrameBefore(pos, s.log.first(), end); at < pos; at = next {
 		f, err := c.FrameAt(at, end)
 		if err != nil {
 			break
@@ -466,7 +454,7 @@ func (s *Store) walkReadable(
 			return pos, nil
 		}
 		next := file.Resume(pos, end)
-		if file.Err != nil || next-pos > MaxReplicaRead || !s.log.fileCopy().ShowsData(s.first(), next) {
+		if file.Err != nil || next-pos > MaxReplicaRead || !s.log.fileCopy().ShowsData(s.log.first(), next) {
 			return pos, err // more than a few sectors: the disk may come back
 		}
 		if mayPass != nil && !mayPass(pos, next) {

@@ -43,7 +43,7 @@ func (ld *loaded) closedAt(pos int64) bool {
 //	corruption              repair, else fill      repair, else salvage, else drop
 func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause error, again bool) (bool, error) {
 	if again {
-		return false, fmt.Errorf("%s: the repaired bytes at %d read back wrong: %w", s.segmentPath(pos), pos, cause)
+		return false, fmt.Errorf("%s: the repaired bytes at %d read back wrong: %w", s.log.segmentPath(pos), pos, cause)
 	}
 	promised := ld.promised()
 	if ld.closedAt(pos) {
@@ -131,9 +131,9 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 		}
 
 		// Truncating would remove sound records, of which this may be the only copy.
-		if s.heal.logged.Due(s.segmentPath(pos)) {
+		if s.heal.logged.Due(s.log.segmentPath(pos)) {
 			s.o.Logger.Warn("corruption: the log is damaged, the start waits for a replica that may have an intact copy",
-				"path", s.segmentPath(pos), "from", pos, "to", to, "why", cause, "err", err,
+				"path", s.log.segmentPath(pos), "from", pos, "to", to, "why", cause, "err", err,
 				"fix", "start the replica; or stop this node and give the corrupt messages up with '"+s.o.repairCommand()+" --in-place'")
 		}
 		if !run.Sleep(ctx, backOff(began), nil) {
@@ -154,8 +154,8 @@ func (s *Store) misread(pos, promised int64, cause error) (bool, error) {
 			return true, nil
 		}
 	}
-	if file := s.log.fileCopy(); pos >= promised && pos > s.first() && !file.ShowsData(s.first(), pos) {
-		return false, cmp.Or[error](file.Err, &CorruptionError{Path: s.segmentPath(pos), Offset: pos, What: "the log reads as zeros"})
+	if file := s.log.fileCopy(); pos >= promised && pos > s.log.first() && !file.ShowsData(s.log.first(), pos) {
+		return false, cmp.Or[error](file.Err, &CorruptionError{Path: s.log.segmentPath(pos), Offset: pos, What: "the log reads as zeros"})
 	}
 	return false, nil
 }
@@ -163,7 +163,7 @@ func (s *Store) misread(pos, promised int64, cause error) (bool, error) {
 // replicaReaches reports whether a replica has a sound frame, of any history, with the byte before end.
 func (r *repair) replicaReaches(end int64) bool {
 	return slices.ContainsFunc(r.sources[ownSources:], func(src *donor) bool {
-		at, _ := src.Verify(src.FrameBefore(end-1, r.s.first(), r.limit), end, r.limit)
+		at, _ := src.Verify(src.FrameBefore(end-1, r.s.log.first(), r.limit), end, r.limit)
 		return at >= end
 	})
 }
@@ -173,7 +173,7 @@ func (s *Store) asBadSector(pos int64, err error) error {
 	if !errors.Is(err, vfs.ErrIO) || IsDamage(err) {
 		return err
 	}
-	return &CorruptionError{Path: s.segmentPath(pos), Offset: pos, What: "the disk cannot read it", Err: err}
+	return &CorruptionError{Path: s.log.segmentPath(pos), Offset: pos, What: "the disk cannot read it", Err: err}
 }
 
 // lastWritten returns the position after the last byte from pos on that is not zero, or pos.
@@ -181,7 +181,7 @@ func (s *Store) lastWritten(file *frame.Scanner, pos, promised int64) (int64, er
 	last := pos
 	for m := s.files.Find(pos); m != nil; m = s.files.Find(m.End()) {
 		from := max(pos, m.Start())
-		limit := min(m.End(), max(from, promised)+s.tailReach())
+		limit := min(m.End(), max(from, promised)+s.log.tailReach())
 		for from < limit {
 			b := file.Bytes(from, MaxReplicaRead, limit)
 			if file.Err != nil {
@@ -265,7 +265,7 @@ func (s *Store) reportDropped(d Dropped) error {
 	}
 	if d.PowerCut {
 		s.o.Logger.Warn("the log has a hole as a power cut leaves it, and is truncated there: "+
-			"this node catches up before it counts again", "path", s.segmentPath(d.From), "from", d.From, "to", d.To)
+			"this node catches up before it counts again", "path", s.log.segmentPath(d.From), "from", d.From, "to", d.To)
 		return nil
 	}
 	what := "the end of the log is damaged or missing and is truncated: this node catches up before it counts again"
@@ -274,7 +274,7 @@ func (s *Store) reportDropped(d Dropped) error {
 		s.heal.losses.Add(1)
 		s.heal.lostBytes.Add(d.To - d.From)
 	}
-	s.o.Logger.Error(what, "path", s.segmentPath(d.From), "from", d.From, "to", d.To,
+	s.o.Logger.Error(what, "path", s.log.segmentPath(d.From), "from", d.From, "to", d.To,
 		"messages", s.describeLoss(s.log.fileCopy(), d.From, d.To), "why", d.Reason)
 	return nil
 }
@@ -303,7 +303,7 @@ func (s *Store) startHealer(ld *loaded, end int64) {
 	}
 
 	if len(s.files.Files()) > 0 {
-		s.soundTail(end, s.first())
+		s.soundTail(end, s.log.first())
 	}
 	for _, m := range ld.missing {
 		if m[0] < end {

@@ -93,10 +93,12 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 		k.saved.IndexEnd = ld.state.IndexEnd
 		k.saved.Setback = ld.state.Setback
 		s.log.setback.CompareAndSwap(nil, ld.state.Setback)
-		s.disp.lastTime.Store(max(s.disp.lastTime.Load(), ld.state.LastTime))
+		s.log.dispatchedTime.Store(max(s.log.dispatchedTime.Load(), ld.state.LastTime))
 	}
-	s.log.resumeTime(s.disp.lastTime.Load())
-	s.log.warnOfLongStop()
+	s.log.resumeTime(s.log.dispatchedTime.Load())
+	if r := s.o.Retention; !r.Disabled {
+		s.log.warnOfLongStop(float64(r.ReservedHours))
+	}
 
 	abortPath := path.Join(s.o.Dir, abortName)
 	if err := vfs.ReplaceFile(s.o.FS, abortPath, abortText()); err != nil {
@@ -182,7 +184,7 @@ func (k *keeper) run(ctx context.Context) error {
 		held := k.s.queues.PendingBytes()
 		k.held = min(k.held, held)
 		checkpointDue := lag >= k.s.o.CheckpointBytes || held-k.held >= checkpointEntries ||
-			lag > 0 && time.Since(k.lastRun) >= l.tuned.Load().CheckpointPeriod
+			lag > 0 && time.Since(k.lastRun) >= k.s.tuned.Load().CheckpointPeriod
 		k.mu.Unlock()
 
 		// After a failure only a successful checkpoint lets appends in again, so one is written even if none is due.
@@ -251,7 +253,7 @@ func (k *keeper) saveState(clean bool) error {
 		st.Start = max(st.Start, first)
 		st.First = new(max(first, k.retiring))
 	}
-	k.s.begins.Store(st.Start)
+	k.s.log.begins.Store(st.Start)
 	if k.s.index != nil {
 		st.IndexFiles = k.s.index.Count()
 	}
@@ -287,7 +289,7 @@ func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 	began := time.Now()
 
 	// Load the time before the position: an older time is always safe.
-	millis := s.disp.lastTime.Load()
+	millis := s.log.dispatchedTime.Load()
 	pos := l.dispatched.Load()
 	if err := s.queues.Checkpoint(ctx); err != nil {
 		return err
@@ -444,4 +446,30 @@ func (k *keeper) close() error {
 // Checkpoint writes queues and index so that a recovery from now on begins here.
 func (s *Store) Checkpoint(ctx context.Context) error {
 	return s.keeper.writeCheckpoint(ctx)
+}
+
+// rewind lowers the positions and times in the state file and the stock checkpoint to pos. Called with mu held.
+func (k *keeper) rewind(pos int64) error {
+	if err := k.s.queues.RewindOffsets(); err != nil {
+		return err
+	}
+
+	n := 0
+	for n < len(k.times) && k.times[n].pos <= pos {
+		n++
+	}
+	k.times = k.times[:n]
+
+	millis := k.timeBelow(pos)
+	k.s.log.dispatchedTime.Store(millis)
+	k.last = min(k.last, pos)
+	k.saved.Dispatched = min(k.saved.Dispatched, pos)
+	k.saved.LastTime = min(k.saved.LastTime, millis)
+
+	page := k.page
+	page.Physic = min(page.Physic, millis)
+	page.Logics = min(page.Logics, millis)
+	page.Index = min(page.Index, millis)
+	page.Confirm = min(page.Confirm, pos)
+	return k.savePage(page)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"time"
 
 	"rmq/engine/internal/disk"
@@ -120,38 +119,6 @@ func (l *CommitLog) syncsAside() bool {
 	return l.o.Flush == SyncFlush && l.o.SyncAside
 }
 
-const (
-	// gatherLimit bounds the time in gather. A flush takes four times as long on a fast disk.
-	gatherLimit = 30 * time.Microsecond
-	// gatherQuiet is the time without a new record after which gather gives up.
-	gatherQuiet = 5 * time.Microsecond
-)
-
-// gather yields to the producers that the last group has woken, until as many records wait as
-// were in it or no more come. Without it every group would have only half of the producers: those that
-// one flush wakes would just miss the next.
-func (l *CommitLog) gather() {
-	if l.group < 2 || l.tail.Load() == l.written.Load() {
-		return
-	}
-	began := time.Now()
-	lastArrival := began
-	have := l.records.Load()
-	for have-l.grouped < l.group {
-		runtime.Gosched()
-		now := time.Now()
-		if n := l.records.Load(); n != have {
-			lastArrival = now
-			have = n
-		} else if now.Sub(lastArrival) > gatherQuiet {
-			return
-		}
-		if now.Sub(began) > gatherLimit {
-			return
-		}
-	}
-}
-
 // acked publishes that everything below pos may be acked, as far as this node is concerned.
 func (l *CommitLog) acked(pos int64) {
 	l.ackable.Advance(pos)
@@ -260,8 +227,8 @@ func (l *CommitLog) syncTo(to int64) error {
 	l.flushes.Add(1)
 	l.flushNanos.Add(int64(took))
 	l.flushed.Advance(to)
-	if l.o.Events.Flush != nil {
-		l.o.Events.Flush(FlushEvent{
+	if l.o.OnFlush != nil {
+		l.o.OnFlush(FlushEvent{
 			From: from,
 			To:   to,
 			Took: took,
@@ -294,8 +261,8 @@ func (l *CommitLog) failWaiters(err error, batch ackBatch) {
 	l.acks.fail(err)
 	complete(batch.head, err)
 	l.o.Logger.Error("the disk failed: the store takes no messages until it is opened again", "err", err)
-	if l.o.Events.Poison != nil {
-		l.o.Events.Poison(err)
+	if l.o.OnPoison != nil {
+		l.o.OnPoison(err)
 	}
 }
 

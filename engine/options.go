@@ -17,22 +17,6 @@ import (
 	"rmq/message"
 )
 
-// FlushMode sets when a record may be acknowledged.
-type FlushMode int
-
-// The flush modes, by the names of the Java property flushDiskType.
-const (
-	AsyncFlush FlushMode = iota // in the page cache
-	SyncFlush                   // on the disk
-)
-
-func (m FlushMode) String() string {
-	if m == SyncFlush {
-		return "sync"
-	}
-	return "async"
-}
-
 // ParseFlushMode accepts async, sync and the Java names.
 func ParseFlushMode(s string) (FlushMode, error) {
 	switch strings.ToLower(s) {
@@ -228,7 +212,7 @@ func (o *Options) Validate() error {
 			break
 		}
 	}
-	if o.Write < 0 || int(o.Write) >= len(writeModes) {
+	if !knownMode(o.Write) {
 		complain("write mode %d is unknown: use one of the constants", o.Write)
 	} else if o.Write != WritePwrite && !vfs.CanMap {
 		complain("writeMode is %s, which Windows does not have: use pwrite", o.Write)
@@ -293,5 +277,38 @@ func (o *Options) shape() *layout.Shape {
 		Cluster: o.Cluster, Format: o.Format,
 		SegmentBytes: o.SegmentBytes, QueueFileBytes: o.QueueFileBytes,
 		MaxHashSlots: o.MaxHashSlots, MaxIndexEntries: o.MaxIndexEntries, IndexDisabled: o.IndexDisabled,
+	}
+}
+
+func (o *Options) forLog() *logOptions {
+	return &logOptions{
+		FS:               o.FS,
+		Dir:              o.Dir,
+		CommitLogDir:     o.CommitLogDir,
+		SegmentBytes:     o.SegmentBytes,
+		Framing:          o.Framing,
+		Write:            o.Write,
+		PrepareDisabled:  o.PrepareDisabled,
+		Flush:            o.Flush,
+		FlushInterval:    o.FlushInterval,
+		FlushLeastPages:  o.FlushLeastPages,
+		FlushThorough:    o.FlushThorough,
+		SyncAside:        o.SyncAside,
+		MaxUnflushed:     o.MaxUnflushed,
+		MaxPending:       o.MaxPending,
+		TailCache:        o.TailCache,
+		DispatchDisabled: o.DispatchDisabled,
+		AckMarks:         o.AckMarks,
+		Verdict:          o.Verdict,
+		Stamp:            o.Stamp,
+		Clock:            o.Clock,
+		StoreClock:       o.StoreClock,
+		ResetStoreTime:   o.ResetStoreTime,
+		Logger:           o.Logger,
+		MaxRecordBytes:   o.maxRecordBytes(),
+		OnFlush:          o.Events.Flush,
+		OnRoll:           o.Events.Roll,
+		OnStall:          o.Events.Stall,
+		OnPoison:         o.Events.Poison,
 	}
 }

@@ -21,7 +21,6 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/enginetest"
-	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -382,7 +381,6 @@ func TestRebuildRepairsLog(t *testing.T) {
 	require.ErrorIs(t, err, ErrRepairing)
 
 	other.away.Store(false)
-	run.Wake(s.heal.wake)
 	require.Eventually(t, func() bool { return s.Stats().Repairs == 1 }, time.Minute, time.Millisecond)
 	require.Eventually(t, func() bool { _, waits := s.Unrepaired(); return !waits }, time.Minute, time.Millisecond)
 	overwrite(t, fs, segment, fx.places[400].Pos, make([]byte, 30))

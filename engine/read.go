@@ -92,7 +92,7 @@ func (r *ReadResult) Count() int {
 // appended a moment ago.
 func (r *ReadResult) HaveBodies() bool {
 	for _, c := range r.chunks {
-		if filled := c.filled.Load(); c.bodies.Load() < filled {
+		if !c.allBodies() {
 			return false
 		}
 	}
@@ -384,7 +384,7 @@ func (s *Store) Lookup(pos int64) (*ReadResult, error) {
 
 	// A corrupt head looks like a wrong position, so both go to the repair. Memory needs none.
 	n, err := s.addAt(r, pos)
-	if isSuspect(err) && !s.inMemory(pos) {
+	if isSuspect(err) && !s.log.inMemory(pos) {
 		if err := s.repairRange(pos, n); err != nil {
 			return r, err
 		}
@@ -420,15 +420,6 @@ func (s *Store) addAt(r *ReadResult, pos int64) (int, error) {
 		err = fmt.Errorf("record at %d: %w", pos, ErrNotFound)
 	}
 	return n, err
-}
-
-// inMemory reports whether reads at pos need no file.
-func (s *Store) inMemory(pos int64) bool {
-	c := s.log.chunks.find(pos)
-	if c != nil {
-		c.release()
-	}
-	return c != nil
 }
 
 // verified reports whether the bytes in r are the record at pos. Bytes in the body of a message may look like a record

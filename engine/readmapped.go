@@ -32,11 +32,6 @@ func (s *Store) acquireSegment(pos int64) logmap.Segment {
 	return nil
 }
 
-// unmap is [mappedfile.Options.Changing].
-func (s *Store) unmap(m *mappedfile.MappedFile, from, to int64) (done func()) {
-	return s.mapped.Exclude(m, from, to)
-}
-
 // readBorrowed is Read with query.Borrow.
 func (s *Store) readBorrowed(r *ReadResult, query *ReadQuery) error {
 	err := s.readQueue(r, query)
@@ -228,7 +223,7 @@ func (s *Store) mapRaw(pos int64, limit int, upto Upto, verify bool) *RawResult 
 		if verify {
 			c := s.log.fileCopy()
 			c.Borrow(span.Pos, b)
-			_, err = c.Verify(c.FrameBefore(pos, s.first(), written), pos+n, written)
+			_, err = c.Verify(c.FrameBefore(pos, s.log.first(), written), pos+n, written)
 		}
 	})
 	if !read || err != nil {

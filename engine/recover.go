@@ -145,18 +145,9 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 		}
 	}
 
-	making := makingDir(o)
-	if err := o.checkDirect(making); err != nil {
-		return nil, err
-	}
-	s.files, err = mappedfile.Open(mappedfile.Options{
-		FS:        o.FS,
-		Dir:       o.CommitLogDir,
-		Making:    making,
-		FileBytes: o.SegmentBytes,
-		Writer:    o.writeWay().writer,
-		Changing:  s.unmap,
-	})
+	forLog := o.forLog()
+	forLog.Changing = s.sums.forget
+	s.files, err = forLog.openFiles(makingDir(o), &s.mapped)
 	if err != nil {
 		return nil, err
 	}
@@ -207,8 +198,10 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 			return nil, err
 		}
 	}
-	s.log = newCommitLog(&s.o, s.files, &s.mapped, s.queues)
+	s.log = newCommitLog(forLog, s.files, &s.mapped, s.queues)
+	s.log.scattered = s.report.Adopted || s.report.Rebooted
 	s.disp = newDispatcher(s.log, s.queues, s.index)
+	s.disp.reader.CheckFiles = o.heals() // without a repair, corruption would only stop all queues
 	return ld, nil
 }
 
@@ -237,10 +230,10 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 		return err
 	}
 	if ld.state != nil {
-		s.begins.Store(ld.state.Start)
+		s.log.begins.Store(ld.state.Start)
 	}
 	if len(s.o.replicas()) > 0 && len(s.files.Files()) > 0 && !rep.Adopted {
-		from = s.soundTail(from, s.first())
+		from = s.soundTail(from, s.log.first())
 	}
 	found, err := s.scan(ctx, ld, from)
 	lacksEntries := queue.IsGap(err) || IsDamage(err)
@@ -274,18 +267,19 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	// A log that was on disk and cannot be read any more is damaged. To cut it here would lose acknowledged messages.
 	if rep.Dropped != nil {
 		rep.Clean, rep.Closed = false, false
+		s.log.scattered = true
 		if err := s.reportDropped(*rep.Dropped); err != nil {
 			return err
 		}
 	} else if ld.state != nil && end < ld.state.Flushed {
 		return &CorruptionError{
-			Path:   s.segmentPath(end),
+			Path:   s.log.segmentPath(end),
 			Offset: end,
 			What: fmt.Sprintf("the log was on disk up to %d but reads only to here, %d bytes less (%v)",
 				ld.state.Flushed, ld.state.Flushed-end, found.reason),
 		}
 	}
-	if err := s.cut(end, end, found.reason); err != nil {
+	if err := s.cut(end, found.reason); err != nil {
 		return err
 	}
 
@@ -317,24 +311,18 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	flushed := end
 	if !rep.Clean {
 		flushed = s.confirmedOnDisk(ld, end)
-		if err := s.writeAgain(flushed, end); err != nil {
+		if err := l.writeAgain(flushed, end); err != nil {
 			return err
 		}
 	}
 
-	l.startAt(end, flushed, found.shown, found.known)
+	if err := l.recovered(end, flushed, found.shown, found.known, found.newest); err != nil {
+		return err
+	}
 	if s.o.Hidden {
 		l.confirm.Store(found.shown)
 	}
 	s.startHealer(ld, end)
-	l.adoptNext()
-	l.verbatim = found.known < end // the queues lack the hidden records
-	l.lastTime = found.newest
-	if s.o.Flush == SyncFlush {
-		if err := l.syncTo(end); err != nil {
-			return err
-		}
-	}
 	return s.keeper.begin(ctx, ld)
 }
 
@@ -344,12 +332,6 @@ func (s *Store) expireQueues() error {
 		return s.queues.DeleteBefore(m)
 	}
 	return nil
-}
-
-// segmentPath names the file that holds, or would hold, pos.
-func (s *Store) segmentPath(pos int64) string {
-	start := pos - pos%s.o.SegmentBytes
-	return path.Join(s.o.CommitLogDir, format.FileName(start))
 }
 
 var errNoSegment = errors.New("no segment is left")
@@ -715,4 +697,24 @@ func (s *Store) writtenWhole(ld *loaded, pos int64, r *message.Record, high int6
 		return false, err
 	}
 	return followed || end > next, nil
+}
+
+// confirmedOnDisk returns the position below which an earlier process has synced the log. Without a state file it uses
+// the stock checkpoint and whole segments, as Apache does.
+func (s *Store) confirmedOnDisk(ld *loaded, end int64) int64 {
+	files := s.files.Files()
+	if ld.state != nil {
+		return min(ld.state.Flushed, end)
+	}
+	if len(files) == 0 {
+		return end
+	}
+	for i := len(files) - 1; i > 0; i-- {
+		t := s.readableFirst(files[i])
+		beforeCheckpoint := t > 0 && t <= ld.page.Physic-stampMargin
+		if files[i].Start() < end && beforeCheckpoint {
+			return files[i].Start()
+		}
+	}
+	return min(files[0].Start(), end)
 }

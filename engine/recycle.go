@@ -120,3 +120,11 @@ func (r *recycler) release() {
 		r.next = end
 	}
 }
+
+// recycleByHand lets a test take the place of the CPU clock and of the goroutine that releases. One step stays cached.
+func (l *CommitLog) recycleByHand(cpu func() time.Duration) (kick <-chan struct{}, release func()) {
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	l.pages = &recycler{l: l, cpu: cpu, kept: recycleStep, kick: make(chan struct{}, 1)}
+	return l.pages.kick, l.pages.release
+}

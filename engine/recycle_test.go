@@ -24,33 +24,28 @@ func TestRecycler(t *testing.T) {
 	defer func() { require.NoError(t, s.Close()) }()
 
 	// The test takes the place of the goroutine that releases.
-	pages := newRecycler(s.log)
-	pages.kept = recycleStep
 	var cpu, cost atomic.Int64
-	pages.cpu = func() time.Duration { return time.Duration(cpu.Add(cost.Load())) }
-	s.log.writeMu.Lock()
-	s.log.pages = pages
-	s.log.writeMu.Unlock()
+	kick, release := s.log.recycleByHand(func() time.Duration { return time.Duration(cpu.Add(cost.Load())) })
 
 	rec := record("T", 0, make([]byte, body), "k")
 	slow := func(nsPerByte float64, pause time.Duration) bool {
 		cost.Store(int64(nsPerByte * body))
 		for i := range 2*recycleStep/body + 2 {
-			if i == recycleStep/body+1 && len(pages.kick) > 0 {
-				<-pages.kick // of a step that began at another cost
+			if i == recycleStep/body+1 && len(kick) > 0 {
+				<-kick // of a step that began at another cost
 			}
 			now.Add(int64(pause))
 			_, err := s.Append(t.Context(), rec)
 			require.NoError(t, err)
 		}
 		require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Visible()))
-		return len(pages.kick) > 0
+		return len(kick) > 0
 	}
 	require.False(t, slow(0.5, time.Millisecond), "pages are cheap")
 	require.False(t, slow(2.5, time.Second), "the writer has time")
 	require.True(t, slow(2.5, 3*time.Millisecond))
 
-	pages.release()
+	release()
 	require.Zero(t, s.Stats().RecycledBytes, "nothing is flushed")
 	require.NoError(t, s.Flush(t.Context()))
 
@@ -58,16 +53,16 @@ func TestRecycler(t *testing.T) {
 	require.NoError(t, err)
 	require.Positive(t, s.Stats().MappedBytes)
 	r.Release()
-	pages.release()
+	release()
 	require.Zero(t, s.Stats().RecycledBytes, "a consumer is at the beginning")
 
 	now.Add(int64(readerGrace))
 	r, err = s.Lookup(0)
 	require.NoError(t, err)
 	r.Release()
-	pages.release()
+	release()
 	flushed := s.Stats().Flushed
-	require.Equal(t, flushed-flushed%recycleStep-pages.kept, s.Stats().RecycledBytes)
+	require.Equal(t, flushed-flushed%recycleStep-recycleStep, s.Stats().RecycledBytes)
 	if canEvict(t, s) {
 		require.False(t, residency(t, s)(0), "the consumer's mapping keeps the page")
 	}

@@ -96,7 +96,7 @@ func (h *healer) refetch(ctx context.Context, from int64) (int64, error) {
 		h.repairs.Add(1)
 		h.repairedBytes.Add(r.restored)
 		s.o.Logger.Warn("lost messages are restored from another copy",
-			"path", s.segmentPath(from), "from", from, "to", r.to, "bytes", r.restored, "source", r.source,
+			"path", s.log.segmentPath(from), "from", from, "to", r.to, "bytes", r.restored, "source", r.source,
 			"fix", "move consumer groups that have skipped them back with 'mqadmin resetOffsetByTime'")
 	}
 	return r.to, cmp.Or(err, r.waitsFor(from, r.to))
@@ -181,7 +181,7 @@ func (r *refetch) put(ctx context.Context, f frame.Sound, pos int64) (err error)
 // fillGap writes the pending bytes, which end at from, and new fillers from there up to to.
 func (r *refetch) fillGap(from, to int64) error {
 	l := r.s.log
-	filler, can := l.o.Framing.(Filler)
+	filler, can := l.Framing.(Filler)
 	if from < to && (!can || l.Units != nil) {
 		r.restored = 0
 		return ErrRepairing // a replica has gone away meanwhile
@@ -189,7 +189,7 @@ func (r *refetch) fillGap(from, to int64) error {
 	if err := r.flush(from, true); err != nil || from == to {
 		return err
 	}
-	return filler.Fill(Hole{From: from, To: to, SegmentBytes: l.o.SegmentBytes, Before: r.frameEndingAt(from), Write: r.write})
+	return filler.Fill(Hole{From: from, To: to, SegmentBytes: l.SegmentBytes, Before: r.frameEndingAt(from), Write: r.write})
 }
 
 // original returns the frame that was lost at pos, if a replica has it and its records can get their offsets back.

@@ -9,7 +9,6 @@ import (
 
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
-	"rmq/engine/internal/layout"
 	"rmq/internal/evidence"
 	"rmq/message"
 )
@@ -237,7 +236,7 @@ func (r *repair) merge(pos int64, anyHistory bool) (f frame.Sound, ok bool) {
 // that was repaired.
 func (r *repair) fill(pos int64, gone loss, before []byte) error {
 	s, l := r.s, r.s.log
-	filler, can := l.o.Framing.(Filler)
+	filler, can := l.Framing.(Filler)
 	if !r.mayFill || !can {
 		return errNoCopy
 	}
@@ -253,14 +252,14 @@ func (r *repair) fill(pos int64, gone loss, before []byte) error {
 		before = r.frameEndingAt(pos)
 	}
 	lost := s.describeLoss(r.file, pos, to)
-	kept, err := r.keep(pos, to)
+	kept, err := r.s.log.keepCorrupt(pos, to)
 	if err != nil && !IsFull(err) && r.unreadable == nil {
 		return err
 	}
 	err = filler.Fill(Hole{
 		From:         pos,
 		To:           to,
-		SegmentBytes: l.o.SegmentBytes,
+		SegmentBytes: l.SegmentBytes,
 		Before:       before,
 		After:        after,
 		Copies:       r.steadyCopies,
@@ -313,7 +312,7 @@ func (r *repair) report(from, to int64, filledHere bool, messages, kept []string
 
 // frameEndingAt returns the last frame before pos that is not a blank, or nil.
 func (r *repair) frameEndingAt(pos int64) (frame []byte) {
-	first := r.s.first()
+	first := r.s.log.first()
 	for window := int64(1); frame == nil && pos-window/16 > first && window < 2*r.s.o.SegmentBytes; window *= 16 {
 		for at := r.file.FrameBefore(max(pos-window, first), first, r.limit); at < pos; {
 			f, err := r.file.FrameAt(at, r.limit)
@@ -327,31 +326,6 @@ func (r *repair) frameEndingAt(pos int64) (frame []byte) {
 		}
 	}
 	return frame
-}
-
-// keep copies the bytes of [from, to) that are not zeros into broken/, and returns the names of the copies.
-func (r *repair) keep(from, to int64) (kept []string, err error) {
-	s := r.s
-	for from < to {
-		m := s.files.Acquire(from)
-		if m == nil {
-			break
-		}
-		last, err := s.lastNonZero(m, from, min(to, m.End()))
-		if err == nil && last > from {
-			var name string
-			s.pruneBroken()
-			if name, err = s.copyAside(layout.BrokenCorrupt, m, from, last); err == nil {
-				kept = append(kept, name)
-			}
-		}
-		m.Release()
-		if err != nil {
-			return kept, err
-		}
-		from = m.End()
-	}
-	return kept, nil
 }
 
 // flush writes the pending bytes, which end at end: all of them, or whole pages once they are many. A write to part of
@@ -370,7 +344,7 @@ func (r *repair) flush(end int64, all bool) error {
 	}
 	// The corrupt bytes are evidence of what the disk did, but not worth a failed repair.
 	if from == r.from && r.unreadable == nil {
-		_, _ = r.keep(from, from+n)
+		_, _ = r.s.log.keepCorrupt(from, from+n)
 	}
 	err := r.write(from, r.pending[:n])
 	r.pending = r.pending[:copy(r.pending, r.pending[n:])]
@@ -380,14 +354,14 @@ func (r *repair) flush(end int64, all bool) error {
 // write replaces bytes within one segment, durably.
 func (r *repair) write(pos int64, b []byte) error {
 	r.file.Forget()
-	return r.s.overwrite(pos, b, r.cuts)
+	return r.s.log.overwrite(pos, b, r.cuts)
 }
 
 // EndsFilled reports whether a frame ends at to, and fillers overlap [from, to), which is within one segment. Another
 // copy of the log may still have the records there.
 func (s *Store) EndsFilled(from, to int64) (filled bool) {
 	c := s.log.fileCopy()
-	at := c.FrameBefore(from, s.first(), to)
+	at := c.FrameBefore(from, s.log.first(), to)
 	for at < to {
 		f, err := c.FrameAt(at, to)
 		if err != nil {

@@ -7,36 +7,16 @@ import (
 	"rmq/engine/mappedfile"
 )
 
-// confirmedOnDisk returns the position below which an earlier process has synced the log. Without a state file it uses
-// the stock checkpoint and whole segments, as Apache does.
-func (s *Store) confirmedOnDisk(ld *loaded, end int64) int64 {
-	files := s.files.Files()
-	if ld.state != nil {
-		return min(ld.state.Flushed, end)
-	}
-	if len(files) == 0 {
-		return end
-	}
-	for i := len(files) - 1; i > 0; i-- {
-		t := s.readableFirst(files[i])
-		beforeCheckpoint := t > 0 && t <= ld.page.Physic-stampMargin
-		if files[i].Start() < end && beforeCheckpoint {
-			return files[i].Start()
-		}
-	}
-	return min(files[0].Start(), end)
-}
-
 // writeAgain rewrites [from, end) with its own bytes. The page cache proves nothing about them: after a sync that
 // failed in an earlier process the kernel counts pages as clean that the disk does not have, and the next sync would
 // succeed without writing them. It writes through the file, and a mapping of the file sees that.
-func (s *Store) writeAgain(from, end int64) error {
-	if m, ok := s.files.Min(); ok {
+func (l *CommitLog) writeAgain(from, end int64) error {
+	if m, ok := l.files.Min(); ok {
 		from = max(from, m)
 	}
 	buf := make([]byte, min(max(end-from, 0), 1<<20))
 	for from < end {
-		m := s.files.Find(from)
+		m := l.files.Find(from)
 		if m == nil {
 			return nil
 		}

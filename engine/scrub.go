@@ -261,7 +261,7 @@ func (sc *scrubber) cycle(ctx context.Context) {
 		sc.giveUp = sc.giveUpNext.Load()
 		if st.Current.Began.IsZero() {
 			sc.giveUp = sc.giveUpNext.Swap(false)
-			st.Current = ScrubCycle{Began: s.o.Clock(), Pos: s.first(), End: s.Written()}
+			st.Current = ScrubCycle{Began: s.o.Clock(), Pos: s.log.first(), End: s.Written()}
 		}
 	}).Current
 
@@ -305,7 +305,7 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 	for ctx.Err() == nil {
 		sc.giveWay(ctx, pos)
 		limit := s.Flushed()
-		if pos = max(pos, s.first()); pos >= min(end, limit) {
+		if pos = max(pos, s.log.first()); pos >= min(end, limit) {
 			return
 		}
 		before := s.Stats()
@@ -395,14 +395,14 @@ func (sc *scrubber) repair(ctx context.Context, pos, limit int64, cause error) i
 	file := s.log.fileCopy()
 	if err == nil {
 		// The log is sound for readers. If it is that only in the page cache, the disk gets it from there.
-		begin := file.FrameBefore(pos, s.first(), limit)
+		begin := file.FrameBefore(pos, s.log.first(), limit)
 		var next int64
 		next, err = file.Verify(begin, pos+1, limit)
 		if _, onDisk := s.log.diskCopy().Verify(begin, next, limit); err == nil && onDisk != nil {
 			// The window now has all of it, so the bytes that are verified again are those that are written.
 			b := bytes.Clone(file.Bytes(begin, int(min(next-begin, maxMergeBytes)), next))
 			if _, err = file.Verify(begin, next, next); err == nil {
-				err = s.overwrite(begin, b, cuts)
+				err = s.log.overwrite(begin, b, cuts)
 			}
 			if err == nil {
 				s.heal.repaired(begin, next, "page cache", cause)

@@ -138,18 +138,9 @@ func (s *Store) restoreName(m *mappedfile.MappedFile) error {
 		return nil
 	}
 
-	// Nothing may write to the old file, or retire it, while it is copied.
-	l := s.log
-	l.writeMu.Lock()
-	defer l.writeMu.Unlock()
-	s.keeper.mu.Lock()
-	defer s.keeper.mu.Unlock()
-	l.syncing.Lock()
-	defer l.syncing.Unlock()
-	if s.files.Find(m.Start()) != m {
+	if listed, err := s.log.reattach(m, &s.keeper.mu); !listed {
 		return nil
-	}
-	if err := s.files.Reattach(m, l.written.Load()); err != nil {
+	} else if err != nil {
 		return fmt.Errorf("%s was deleted or replaced, and cannot be written again: %w", m.Path(), err)
 	}
 	s.heal.repairs.Add(1)

@@ -108,3 +108,12 @@ func (l *CommitLog) readFile(pos int64, b []byte) (int, error) {
 	}
 	return n, err
 }
+
+// inMemory reports whether reads at pos need no file.
+func (l *CommitLog) inMemory(pos int64) bool {
+	c := l.chunks.find(pos)
+	if c != nil {
+		c.release()
+	}
+	return c != nil
+}

@@ -54,7 +54,7 @@ func (s *Store) watchDisk(ctx context.Context) error {
 	for range run.Ticks(ctx, standstillPeriod) {
 		call, age := direct.Look()
 		other, otherAge := all.Look()
-		stuckFor := log.look(s.log)
+		stuckFor := log.look(s.log, s.o.Flush)
 
 		// Any other call counts if it is very slow, or if the log is stuck meanwhile. A stuck log alone is not enough:
 		// appends may also wait for room.
@@ -88,10 +88,10 @@ type stuckLog struct {
 }
 
 // look is called once every standstillPeriod. It returns how long the log has been stuck.
-func (k *stuckLog) look(l *CommitLog) time.Duration {
+func (k *stuckLog) look(l *CommitLog, flush FlushMode) time.Duration {
 	flushed := l.flushed.Load()
 	written := l.written.Load()
-	awaitsSync := l.o.Flush == SyncFlush && flushed < written
+	awaitsSync := flush == SyncFlush && flushed < written
 	waits := written < l.tail.Load() || awaitsSync
 	moved := written != k.written || flushed != k.flushed
 	if !waits || moved {
@@ -114,7 +114,7 @@ func (s *Store) nameOf(name string) string {
 	if err != nil || start > s.log.tail.Load() {
 		return name
 	}
-	return s.segmentPath(start)
+	return s.log.segmentPath(start)
 }
 
 // owns reports whether a call is about a file of this store.

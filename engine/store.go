@@ -23,26 +23,24 @@ import (
 
 // Store is one open store directory. All methods are safe for concurrent use.
 type Store struct {
-	o          Options
-	lock       io.Closer
-	files      *mappedfile.MappedFileQueue
-	log        *CommitLog
-	mapped     logmap.Cache
-	queues     *queue.Table
-	index      *keyindex.Index // nil when disabled
-	disp       *Dispatcher
-	keeper     *keeper
-	heal       *healer
-	scrub      *scrubber
-	sums       logSums
-	overwrites atomic.Int64 // changes with each repair
-	begins     atomic.Int64 // the log has no frame before it
-	report     RecoveryReport
-	mended     bool // recovery has made or cut queues or index
+	o      Options
+	tuned  atomic.Pointer[Options] // o with the changes of Tune
+	lock   io.Closer
+	files  *mappedfile.MappedFileQueue
+	log    *CommitLog
+	mapped logmap.Cache
+	queues *queue.Table
+	index  *keyindex.Index // nil when disabled
+	disp   *Dispatcher
+	keeper *keeper
+	heal   *healer
+	scrub  *scrubber
+	sums   logSums
+	report RecoveryReport
+	mended bool // recovery has made or cut queues or index
 
-	group  *run.Group // everything but the writer
-	writer *run.Group // ends after the last append
-	holds  holds
+	group *run.Group // everything but the writer
+	holds holds
 
 	cleaner *Cleaner
 	removed atomic.Int64 // bytes that retention has removed
@@ -114,6 +112,7 @@ func openQuiet(ctx context.Context, o Options) (*Store, error) {
 	}
 
 	s := &Store{o: o, asked: make(chan struct{}, 1)}
+	s.tuned.Store(&s.o)
 	s.sums.s = s
 	s.mapped.Acquire = s.acquireSegment
 	s.scrub = newScrubber(s)
@@ -233,37 +232,11 @@ func (s *Store) maxUnflushed() int64 {
 	return s.o.MaxUnflushed
 }
 
-// start prepares the next segment and starts the goroutines of the store. The writer has a group of its own: it must
-// outlive the others, which append while they stop.
+// start starts the goroutines of the store.
 func (s *Store) start() {
-	l := s.log
-	o := mappedfile.AllocatorOptions{
-		Fill:     s.o.writeWay().fill,
-		Appended: l.tail.Load,
-		OnError:  s.onSpace,
-		Logger:   s.o.Logger,
-	}
-	if o.Fill == mappedfile.FillDirect {
-		o.Syncs = l.flushes.Load
-	}
-	l.alloc = mappedfile.NewAllocator(s.files, o)
-
-	// Prepare the segment after the one in use. If the tail has no segment yet, prepare that one.
-	tail := l.tail.Load()
-	seg := s.o.SegmentBytes
-	if s.files.Next() > tail {
-		l.alloc.Want(tail - tail%seg + seg)
-	} else {
-		l.alloc.Want(tail)
-	}
-
-	s.writer = run.New(context.Background(), "engine/writer")
-	s.writer.Go("writer", l.runWriter)
-
 	s.group = run.New(context.Background(), "engine")
 	s.queues.Group = s.group
-	s.group.Go("allocator", l.alloc.Run)
-	s.group.Go("recycler", l.pages.run)
+	s.log.start(s.group, func(err error) { s.refuseAppends(refusedAllocator, err) })
 	s.group.Go("unmapper", s.mapped.Run)
 
 	s.disp.arrive = s.o.Events.Arrive
@@ -282,18 +255,6 @@ func (s *Store) start() {
 		s.group.Go("dispatcher", s.disp.run)
 	}
 
-	switch {
-	case s.o.Flush == AsyncFlush:
-		s.group.Go("flusher", l.runFlusher)
-	case s.o.SyncAside:
-		s.group.Go("syncer", l.runSyncer)
-	}
-	if len(s.o.AckMarks) > 0 {
-		s.group.Go("acks", func(ctx context.Context) error {
-			return l.acks.waitMarks(ctx, &l.ackable)
-		})
-	}
-
 	if s.index != nil {
 		s.group.Go("index", s.runIndexRebuilds)
 	}
@@ -306,11 +267,6 @@ func (s *Store) start() {
 	s.group.Go("touch", s.touchDisk)
 }
 
-// onSpace refuses appends while a disk is full and takes them again when there is space.
-func (s *Store) onSpace(err error) {
-	s.refuseAppends(refusedAllocator, err)
-}
-
 // Close refuses further appends, waits until all records are on disk and dispatched, writes
 // everything derived, and leaves a clean store. A poisoned store is left as after a crash.
 // It returns the first error; a second call does nothing and returns the same.
@@ -321,24 +277,8 @@ func (s *Store) Close() error {
 		return s.err
 	}
 
-	l := s.log
-	l.mu.Lock()
-	poisoned := l.failed
-	if poisoned == nil {
-		l.closing = true
-	}
-	l.mu.Unlock()
-
-	// A poisoned store writes nothing more: the next start has to find out what reached the disk.
-	if poisoned != nil {
-		s.group.Cancel()
-		s.writer.Cancel()
-		s.err = errors.Join(poisoned, s.group.Wait(), s.writer.Wait(), s.release())
-		return s.err
-	}
-
 	// The clean mark comes last. If anything before it fails, the next start recovers as after a crash.
-	s.err = s.drain()
+	s.err = s.log.drain()
 	s.group.Cancel()
 	s.err = errors.Join(s.err, s.group.Wait())
 	if s.err == nil && !s.o.DispatchDisabled {
@@ -349,26 +289,8 @@ func (s *Store) Close() error {
 		s.err = s.keeper.closeClean(context.Background())
 	}
 
-	for _, m := range l.marks() {
-		m.Fail(ErrClosed)
-	}
 	s.err = errors.Join(s.err, s.release())
 	return s.err
-}
-
-// drain writes and flushes what was appended.
-func (s *Store) drain() error {
-	l := s.log
-	s.writer.Cancel()
-	if err := s.writer.Wait(); err != nil {
-		return err
-	}
-	if err := l.flushWritten(); err != nil {
-		return err
-	}
-	// Any appends that are left wait for the marks of other owners.
-	l.acks.fail(ErrIndeterminate)
-	return nil
 }
 
 // release closes what is open, in any state of opening.
@@ -384,7 +306,7 @@ func (s *Store) release() error {
 		errs = append(errs, s.index.Close())
 	}
 	if s.log != nil {
-		s.log.chunks.clear()
+		s.log.close()
 	}
 	if s.files != nil {
 		errs = append(errs, s.files.Close())
@@ -402,7 +324,7 @@ func (s *Store) Recovery() RecoveryReport { return s.report }
 
 // Options returns the options in effect.
 func (s *Store) Options() Options {
-	return *s.log.tuned.Load()
+	return *s.tuned.Load()
 }
 
 // Tune applies the retention, the flush intervals, the checkpoint period and the pace of the scrubber of o to a running
@@ -422,23 +344,20 @@ func (s *Store) Tune(o Options) error {
 		return err
 	}
 
-	s.log.tuned.Store(&next)
-	s.log.kickFlush() // the flusher reads its interval when it wakes
+	s.tuned.Store(&next)
+	s.log.tune(next.forLog())
 	s.cleaner.tune(next.Retention)
 	return nil
 }
 
 // Min is the position of the first byte the log still holds.
 func (s *Store) Min() int64 {
-	if m, ok := s.files.Min(); ok {
-		return m
-	}
-	return s.log.tail.Load()
+	return s.log.min()
 }
 
 // Begin is the position of the first frame. It is above Min if the log of a replica begins inside its first segment.
 func (s *Store) Begin() int64 {
-	return s.first()
+	return s.log.first()
 }
 
 // Max is the end of the visible log.
@@ -519,9 +438,7 @@ func (s *Store) SetConfirm(pos int64) {
 // the bytes of another log are taken until there is no room at all.
 func (s *Store) Refusal() error {
 	run.Wake(s.asked)
-	s.log.mu.Lock()
-	defer s.log.mu.Unlock()
-	return s.log.producerRefusal()
+	return s.log.Rejection(true)
 }
 
 // cleaned reports a segment that retention has removed. Its messages can no longer be read.
@@ -533,7 +450,7 @@ func (s *Store) cleaned(e CleanEvent) {
 		level = slog.LevelWarn
 	}
 	evidence.DeleteSegment.Record(s.o.Logger, 1).Log(context.Background(), level, "messages removed",
-		"segment", s.segmentPath(e.Segment), "from", e.Segment, "to", e.End,
+		"segment", s.log.segmentPath(e.Segment), "from", e.Segment, "to", e.End,
 		"age", e.Age.Round(time.Second), "used%", e.Percent, "forced", e.Forced, "why", e.Reason)
 	if s.o.Events.Clean != nil {
 		s.o.Events.Clean(e)
@@ -560,7 +477,7 @@ func (s *Store) Stats() Stats {
 		WriteBytes:         l.writeBytes.Load(),
 		Flushes:            l.flushes.Load(),
 		FlushNanos:         l.flushNanos.Load(),
-		LastStoreTime:      s.disp.lastTime.Load(),
+		LastStoreTime:      s.log.dispatchedTime.Load(),
 		Rolls:              l.rolls.Load(),
 		UnpreparedSegments: l.alloc.Unprepared(),
 		PreparedBytes:      l.alloc.FilledBytes(),

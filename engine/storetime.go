@@ -13,7 +13,7 @@ import (
 
 // ahead returns by how much a store time is ahead of the clock, or 0 if clocks may well differ by that.
 func (l *CommitLog) ahead(storeTime int64) time.Duration {
-	if d := time.UnixMilli(storeTime).Sub(l.now()); d > clockSlack {
+	if d := time.UnixMilli(storeTime).Sub(l.now()); d > time.Minute {
 		return d.Round(time.Second)
 	}
 	return 0
@@ -35,9 +35,9 @@ func (l *CommitLog) resumeTime(newest int64) {
 }
 
 // warnOfLongStop warns at a start by whose clock the whole log has expired. A step ahead looks like a long stop.
-func (l *CommitLog) warnOfLongStop() {
+func (l *CommitLog) warnOfLongStop(reservedHours float64) {
 	age := l.now().Sub(time.UnixMilli(l.lastTime))
-	if r := &l.o.Retention; l.lastTime > 0 && !r.Disabled && age.Hours() > float64(r.ReservedHours) {
+	if l.lastTime > 0 && age.Hours() > reservedHours {
 		l.o.Logger.Warn("by the clock all messages are older than fileReservedTime", "newest", time.UnixMilli(l.lastTime),
 			"fix", "if the clock is wrong, stop the broker and correct it")
 	}
@@ -47,5 +47,15 @@ func (l *CommitLog) warnOfLongStop() {
 func (l *CommitLog) noteSetback(r *message.Record, before int64) {
 	if l.ahead(before) > 0 && !r.IsFiller() {
 		l.setback.Store(&layout.Setback{Pos: r.PhysicalOffset, Time: r.StoreTimestamp, From: max(before, l.setback.Load().Latest())})
+	}
+}
+
+// end returns the point after all records that have a position.
+func (l *CommitLog) end() LogPoint {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return LogPoint{
+		Pos:  l.tail.Load(),
+		Time: max(l.lastTime, l.dispatchedTime.Load(), l.setback.Load().Latest(), l.now().UnixMilli()),
 	}
 }

@@ -12,13 +12,7 @@ import (
 
 // End returns the point after all records that have a position.
 func (s *Store) End() LogPoint {
-	l := s.log
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return LogPoint{
-		Pos:  l.tail.Load(),
-		Time: max(l.lastTime, s.disp.lastTime.Load(), l.setback.Load().Latest(), l.now().UnixMilli()),
-	}
+	return s.log.end()
 }
 
 // QueuesOf returns the next offset of each queue of a topic that has had a message, and whether a queue still has one.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path"
-	"slices"
+	"strings"
 
 	"rmq/engine/mappedfile"
 )
@@ -32,6 +32,7 @@ type writeModeInfo struct {
 	async, sync writeWay
 }
 
+// writeModes has every way to write. A further row is all that another one needs.
 var writeModes = []writeModeInfo{
 	WritePwrite: {
 		name:  "pwrite",
@@ -59,17 +60,21 @@ func (m WriteMode) String() string {
 	return writeModes[m].name
 }
 
-// ParseWriteMode accepts pwrite, mmap, mmap-warmed and direct.
+// ParseWriteMode accepts the names in writeModes.
 func ParseWriteMode(s string) (WriteMode, error) {
-	i := slices.IndexFunc(writeModes, func(m writeModeInfo) bool { return m.name == s })
-	if i < 0 {
-		return 0, fmt.Errorf("unknown write mode %q: use pwrite, mmap, mmap-warmed or direct", s)
+	var names []string
+	for i, m := range writeModes {
+		if m.name == s {
+			return WriteMode(i), nil
+		}
+		names = append(names, m.name)
 	}
-	return WriteMode(i), nil
+	last := len(names) - 1
+	return 0, fmt.Errorf("unknown write mode %q: use %s or %s", s, strings.Join(names[:last], ", "), names[last])
 }
 
 // writeWay returns how segments are prepared and written.
-func (o *Options) writeWay() writeWay {
+func (o *logOptions) writeWay() writeWay {
 	way := writeModes[o.Write].async
 	if o.Flush == SyncFlush {
 		way = writeModes[o.Write].sync
@@ -81,7 +86,7 @@ func (o *Options) writeWay() writeWay {
 }
 
 // checkDirect rejects WriteDirect on a file system without direct I/O. It tries a file in dir.
-func (o *Options) checkDirect(dir string) error {
+func (o *logOptions) checkDirect(dir string) error {
 	if o.Write != WriteDirect {
 		return nil
 	}
@@ -101,3 +106,6 @@ func (o *Options) checkDirect(dir string) error {
 	}
 	return errors.Join(err, f.Close(), o.FS.Remove(name))
 }
+
+// knownMode reports whether m is in writeModes.
+func knownMode(m WriteMode) bool { return m >= 0 && int(m) < len(writeModes) }

@@ -38,9 +38,9 @@ func TestMappedWriteAfterTruncation(t *testing.T) {
 		o.Write, o.Flush = WriteMmap, flush
 		s := open(t, o)
 		fill(t, s, 1, 1)
-		require.NoError(t, os.Truncate(s.segmentPath(0), 0))
+		require.NoError(t, os.Truncate(s.log.segmentPath(0), 0))
 		after := fill(t, s, 2, 1)[0]
-		file, err := os.ReadFile(s.segmentPath(0))
+		file, err := os.ReadFile(s.log.segmentPath(0))
 		require.NoError(t, err)
 		require.Contains(t, string(file[after.res.Pos:]), string(after.body))
 		require.NoError(t, s.Close())

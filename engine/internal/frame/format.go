@@ -12,7 +12,7 @@ import (
 type Format struct {
 	Framing      Framing
 	Units        Units // nil: records are not grouped into units
-	segmentBytes int64
+	SegmentBytes int64
 	Coverage     *Coverage
 	Cuts         *atomic.Int64 // counts truncations: bytes read before one may have been replaced
 }
@@ -31,7 +31,7 @@ const HeadBytes = 256
 
 // SegmentEnd returns the end of the segment that has pos.
 func (l *Format) SegmentEnd(pos int64) int64 {
-	return pos - pos%l.segmentBytes + l.segmentBytes
+	return pos - pos%l.SegmentBytes + l.SegmentBytes
 }
 
 // Sound is a verified record, unit or blank.
@@ -165,5 +165,5 @@ func (l *Format) CountSound(b []byte, pos int64) (n int64) {
 
 // Loose returns the format in which a record counts without its unit.
 func (l *Format) Loose() *Format {
-	return &Format{Framing: l.Framing, segmentBytes: l.segmentBytes, Coverage: l.Coverage, Cuts: new(atomic.Int64)}
+	return &Format{Framing: l.Framing, SegmentBytes: l.SegmentBytes, Coverage: l.Coverage, Cuts: new(atomic.Int64)}
 }

@@ -225,7 +225,7 @@ func (c *Scanner) resumable(pos, limit int64) resume.Log {
 // FrameBefore returns a position at or before pos, in its segment and not before first, at which a frame begins. It
 // reads only near pos, unless the log is corrupt there.
 func (c *Scanner) FrameBefore(pos, first, limit int64) int64 {
-	first = max(first, pos-pos%c.l.segmentBytes)
+	first = max(first, pos-pos%c.l.SegmentBytes)
 	for window := int64(disk.PageBytes); pos-window > first && c.Err == nil; window *= 16 {
 		if at, ok := c.NextSound(pos-window, pos+1, limit); ok {
 			return at
@@ -236,8 +236,8 @@ func (c *Scanner) FrameBefore(pos, first, limit int64) int64 {
 
 // ShowsData reports whether the copy returns anything but zeros, in what was read or between first and pos.
 func (c *Scanner) ShowsData(first, pos int64) bool {
-	segment := pos - pos%c.l.segmentBytes
-	for _, at := range []int64{pos - 2*disk.PageBytes, segment, segment - c.l.segmentBytes, first} {
+	segment := pos - pos%c.l.SegmentBytes
+	for _, at := range []int64{pos - 2*disk.PageBytes, segment, segment - c.l.SegmentBytes, first} {
 		if at = max(at, first); !c.SawData {
 			c.Bytes(at, 2*disk.PageBytes, at+2*disk.PageBytes)
 		}

@@ -46,7 +46,7 @@ func (u UnitRange) Whole(pos int64) int64 {
 func (c *Scanner) Walk(pos, end int64, check bool, visit func(pos int64, rec *message.Record) bool) (int64, error) {
 	l := c.l
 	rec := &c.Rec
-	seg := l.segmentBytes
+	seg := l.SegmentBytes
 	need := 0
 	c.Unit = UnitRange{}
 	for pos < end {

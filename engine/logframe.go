@@ -22,71 +22,6 @@ type Frame struct {
 	Pos, End int64 // its place in the log; End is 0 as long as it has none
 }
 
-// Check validates a as Submit would, so that a frame cannot fail because of one of its records. Its errors
-// are those of Append for bytes that the engine does not store. It sets the size and count of
-// the result, and clears the rest.
-func (s *Store) Check(a *Append) error {
-	a.Err = nil
-	if a.Batch != nil {
-		return fmt.Errorf("a frame takes encoded records, not Append.Batch: %w", ErrUnsupported)
-	}
-	return s.log.prepare(a)
-}
-
-// AppendFrame places f at the end of the log and returns when it is in the page cache. The caller's goroutine writes it
-// if no other one is writing; it never waits for a sync. The appends in f get their results now, and their Done runs
-// when they may be acked, as if they had been submitted. After an error with f.End 0 the frame has no place, and the
-// appends belong to the caller again. After any other error their Done runs as usual.
-//
-// Errors: [TooLargeError], and those of Append. ctx bounds the wait for room.
-func (s *Store) AppendFrame(ctx context.Context, f *Frame) error {
-	f.Pos, f.End = 0, 0
-	need := int64(f.Header + len(f.Body))
-	for _, a := range f.As {
-		need += int64(len(a.Record))
-	}
-
-	place := func(millis int64) (room, int64, error) {
-		return s.log.placeFrame(f, need, millis)
-	}
-	if err := s.log.placeUnit(ctx, need, place); err != nil {
-		return s.closedErr(err)
-	}
-	return s.log.waitWritten(ctx, f.End)
-}
-
-// WriteFrame writes b, a whole unit of another log, verbatim at pos, its position in that log. The next unit of its
-// length must go to pos in this log, too. WriteFrame returns when b is in the page cache, as AppendFrame does.
-//
-// Errors: [ErrOffsetTooSmall] or [ErrOffsetTooLarge] when this log would put it elsewhere than at pos,
-// else those of AppendFrame.
-func (s *Store) WriteFrame(ctx context.Context, pos int64, b []byte) error {
-	need := int64(len(b))
-	place := func(int64) (room, int64, error) {
-		return s.log.placeVerbatim(pos, b)
-	}
-	if err := s.log.placeUnit(ctx, need, place); err != nil {
-		return s.closedErr(err)
-	}
-	return s.log.waitWritten(ctx, pos+need)
-}
-
-// Abandon ends the wait of all appends that are not acked yet, with err. They stay in the log.
-func (s *Store) Abandon(err error) {
-	l := s.log
-	// Without writeMu a group on its way from pending to the ring would be missed.
-	l.writeMu.Lock()
-	defer l.writeMu.Unlock()
-
-	l.mu.Lock()
-	batch := l.pending
-	l.pending = ackBatch{}
-	l.mu.Unlock()
-
-	l.acks.fail(err)
-	complete(batch.head, err)
-}
-
 // placeUnit calls place, under the append lock, until there is room.
 func (l *CommitLog) placeUnit(
 	ctx context.Context,
@@ -186,4 +121,105 @@ func (l *CommitLog) waitWritten(ctx context.Context, end int64) error {
 		return fmt.Errorf("%w: %w", ErrIndeterminate, err)
 	}
 	return err
+}
+
+// CheckForFrame validates a record of a frame.
+func (l *CommitLog) CheckForFrame(a *Append) error {
+	a.Err = nil
+	if a.Batch != nil {
+		return fmt.Errorf("a frame takes encoded records, not Append.Batch: %w", ErrUnsupported)
+	}
+	return l.prepare(a)
+}
+
+// AppendFrame returns when f is written.
+func (l *CommitLog) AppendFrame(ctx context.Context, f *Frame) error {
+	f.Pos, f.End = 0, 0
+	need := int64(f.Header + len(f.Body))
+	for _, a := range f.As {
+		need += int64(len(a.Record))
+	}
+
+	place := func(millis int64) (room, int64, error) {
+		return l.placeFrame(f, need, millis)
+	}
+	if err := l.placeUnit(ctx, need, place); err != nil {
+		return closedErr(err)
+	}
+	return l.waitWritten(ctx, f.End)
+}
+
+// WriteFrame is AppendFrame for a unit of another log.
+func (l *CommitLog) WriteFrame(ctx context.Context, pos int64, b []byte) error {
+	need := int64(len(b))
+	place := func(int64) (room, int64, error) {
+		return l.placeVerbatim(pos, b)
+	}
+	if err := l.placeUnit(ctx, need, place); err != nil {
+		return closedErr(err)
+	}
+	return l.waitWritten(ctx, pos+need)
+}
+
+// putRaw copies b, bytes of another log, to the tail, which must be pos.
+func (l *CommitLog) putRaw(ctx context.Context, pos int64, b []byte) error {
+	for len(b) > 0 {
+		n, why, at, err := l.placeRaw(pos, b)
+		switch {
+		case err != nil:
+			return err
+		case why != roomOK:
+			if err := l.waitRoom(ctx, why, at, false); err != nil {
+				return err
+			}
+		default:
+			b = b[n:]
+			pos += int64(n)
+		}
+	}
+	return nil
+}
+
+// placeRaw copies the front of b to the tail, up to the end of a segment or chunk, and returns the number of bytes.
+// If there is no room, it returns the reason and the position to wait for. It takes mu.
+func (l *CommitLog) placeRaw(pos int64, b []byte) (int, room, int64, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.refusal(); err != nil {
+		return 0, 0, 0, err
+	}
+	tail := l.tail.Load()
+	seg := l.o.SegmentBytes
+	switch {
+	case pos < tail:
+		return 0, 0, 0, fmt.Errorf("append at %d, the log ends at %d: %w", pos, tail, ErrOffsetTooSmall)
+	case pos > tail:
+		return 0, 0, 0, fmt.Errorf("append at %d, the log ends at %d: %w", pos, tail, ErrOffsetTooLarge)
+	}
+
+	// Stop at the end of the segment, and at the end of the current chunk if that has room left.
+	n := min(int64(len(b)), seg-tail%seg, int64(l.chunks.pool.size))
+	if c := l.cur; c != nil && c.end() == tail {
+		if left := int64(len(c.buf)) - c.filled.Load(); left > 0 {
+			n = min(n, left)
+		}
+	}
+	if why, at := l.bounds(tail, tail+n); why != roomOK {
+		return 0, why, at, nil
+	}
+
+	if tail%seg == 0 {
+		l.cur = nil
+		l.rolled(tail)
+	}
+	c := l.chunkFor(tail, n)
+	copy(c.buf[c.filled.Load():], b[:n])
+	c.filled.Add(n)
+	l.tail.Store(tail + n)
+	l.pace.hurry()
+	l.rawBytes.Add(n)
+
+	// The queue offsets are in the bytes. Before the next append of its own, this node must read them.
+	l.verbatim = true
+	return int(n), roomOK, 0, nil
 }

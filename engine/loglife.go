@@ -1,0 +1,122 @@
+package engine
+
+import (
+	"context"
+	"errors"
+
+	"rmq/engine/internal/logmap"
+	"rmq/engine/mappedfile"
+	"rmq/internal/run"
+)
+
+// openFiles opens the segments. They are made in the directory making.
+func (o *logOptions) openFiles(making string, mapped *logmap.Cache) (*mappedfile.MappedFileQueue, error) {
+	if err := o.checkDirect(making); err != nil {
+		return nil, err
+	}
+	return mappedfile.Open(mappedfile.Options{
+		FS:        o.FS,
+		Dir:       o.CommitLogDir,
+		Making:    making,
+		FileBytes: o.SegmentBytes,
+		Writer:    o.writeWay().writer,
+		Changing:  func(m *mappedfile.MappedFile, from, to int64) func() { return mapped.Exclude(m, from, to) },
+	})
+}
+
+// recovered is startAt for the end of a recovery. newest is the store time of the last record.
+func (l *CommitLog) recovered(end, flushed, shown, known, newest int64) error {
+	l.startAt(end, flushed, shown, known)
+	l.adoptNext()
+	l.verbatim = known < end // the queues lack the hidden records
+	l.lastTime = newest
+	if l.o.Flush == SyncFlush {
+		return l.syncTo(end)
+	}
+	return nil
+}
+
+// start prepares the next segment and starts the goroutines. The writer has a group of its own: it must outlive the others, which
+// append while they stop. onSpace gets the error of a full disk, and nil when there is space again.
+func (l *CommitLog) start(tasks *run.Group, onSpace func(error)) {
+	o := mappedfile.AllocatorOptions{
+		Fill:     l.o.writeWay().fill,
+		Appended: l.tail.Load,
+		OnError:  onSpace,
+		Logger:   l.o.Logger,
+	}
+	if o.Fill == mappedfile.FillDirect {
+		o.Syncs = l.flushes.Load
+	}
+	l.alloc = mappedfile.NewAllocator(l.files, o)
+
+	// Prepare the segment after the one in use. If the tail has no segment yet, prepare that one.
+	tail := l.tail.Load()
+	seg := l.o.SegmentBytes
+	if l.files.Next() > tail {
+		l.alloc.Want(tail - tail%seg + seg)
+	} else {
+		l.alloc.Want(tail)
+	}
+
+	l.tasks = tasks
+	l.writer = run.New(context.Background(), "engine/writer")
+	l.writer.Go("writer", l.runWriter)
+	tasks.Go("allocator", l.alloc.Run)
+	tasks.Go("recycler", l.pages.run)
+	switch {
+	case l.o.Flush == AsyncFlush:
+		tasks.Go("flusher", l.runFlusher)
+	case l.o.SyncAside:
+		tasks.Go("syncer", l.runSyncer)
+	}
+	if len(l.o.AckMarks) > 0 {
+		tasks.Go("acks", func(ctx context.Context) error {
+			return l.acks.waitMarks(ctx, &l.ackable)
+		})
+	}
+}
+
+// drain rejects further appends, and writes and flushes the others. A poisoned log writes nothing more, and returns the reason.
+func (l *CommitLog) drain() error {
+	l.mu.Lock()
+	poisoned := l.failed
+	l.closing = true
+	l.mu.Unlock()
+	l.writer.Cancel()
+	if err := errors.Join(poisoned, l.writer.Wait()); err != nil {
+		return err
+	}
+	if err := l.flushWritten(); err != nil {
+		return err
+	}
+	// Any appends that are left wait for the marks of other owners.
+	l.acks.fail(ErrIndeterminate)
+	return nil
+}
+
+// close ends all waits, and frees the tail cache.
+func (l *CommitLog) close() {
+	if !l.poisoned() {
+		for _, m := range l.marks() {
+			m.Fail(ErrClosed)
+		}
+	}
+	l.chunks.clear()
+}
+
+// tune applies the flush intervals of o.
+func (l *CommitLog) tune(o *logOptions) {
+	l.tuned.Store(o)
+	l.kickFlush() // the flusher reads its interval when it wakes
+}
+
+// Rejection returns the reason for which the log takes no append now: of a producer, or else of replication.
+func (l *CommitLog) Rejection(producer bool) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if producer {
+		return l.producerRefusal()
+	}
+	return l.refusal()
+}

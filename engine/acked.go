@@ -75,7 +75,7 @@ func (a *ackedFile) record(seq int64) (pos int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.seq = max(a.seq, seq)
-	pos = a.l.ackable.Load()
+	pos = a.l.Ackable.Load()
 	if pos < a.pos {
 		a.again()
 	}
@@ -119,7 +119,7 @@ func (a *ackedFile) runForward(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if a.l.ackable.Wait(ctx, pos+1) != nil {
+		if a.l.Ackable.Wait(ctx, pos+1) != nil {
 			return
 		}
 	}

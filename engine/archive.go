@@ -48,11 +48,11 @@ func (s *Store) Export(ctx context.Context, pos, stop int64, f func(pos int64, b
 			f(at, b, rec)
 		}
 	}
-	reader := s.log.reader()
+	reader := s.log.Reader()
 	reader.Stop = stop
 	reader.Other = func(at int64, b []byte) { once(at, b, nil) }
-	defer reader.close()
-	return s.walkReadable(ctx, reader, pos, s.log.visible.Load(), s.mayLeaveOut, func(at int64, rec *message.Record) bool {
+	defer reader.Close()
+	return s.walkReadable(ctx, reader, pos, s.log.Visible.Load(), s.mayLeaveOut, func(at int64, rec *message.Record) bool {
 		once(at, rec.Bytes(), rec)
 		return true
 	})
@@ -72,7 +72,7 @@ func (s *Store) mayLeaveOut(from, to int64) bool {
 		return false
 	}
 	evidence.LeaveOut.Record(s.o.Logger, 1).Error("corruption: the archive lacks the records of a bad sector",
-		"path", s.log.segmentPath(from), "from", from, "to", to, "since", since)
+		"path", s.log.SegmentPath(from), "from", from, "to", to, "since", since)
 	return true
 }
 

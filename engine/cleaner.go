@@ -561,8 +561,8 @@ func (s *Store) refuseAppends(cause int, err error) {
 		}
 		to.Store(nil)
 	}
-	show(&s.log.short, s.refused.causes[:refusedDerived])
-	show(&s.log.full, s.refused.causes[refusedDerived:])
+	show(&s.log.Short, s.refused.causes[:refusedDerived])
+	show(&s.log.Full, s.refused.causes[refusedDerived:])
 
 	switch {
 	case err != nil && was == nil:
@@ -621,9 +621,9 @@ func (t storeTarget) limit() int64 {
 // limitLocked is limit with keeper.mu held.
 func (t storeTarget) limitLocked() int64 {
 	s := t.s
-	tail := s.log.tail.Load()
+	tail := s.log.Tail.Load()
 	tailSegment := tail - tail%s.o.SegmentBytes
-	limit := min(s.keeper.last, s.log.flushed.Load(), tailSegment)
+	limit := min(s.keeper.last, s.log.Flushed.Load(), tailSegment)
 	if s.o.Archive != nil {
 		limit = min(limit, s.o.Archive.Shared())
 	}

@@ -19,8 +19,8 @@ type derivedFrom struct{ s *Store }
 
 func (d derivedFrom) Scan() *frame.Cursor {
 	s := d.s
-	c := &frame.Cursor{Scanner: s.log.fileCopy()}
-	c.Bounds = func() (low, first, high int64) { return s.Min(), s.log.first(), s.files.Next() }
+	c := &frame.Cursor{Scanner: s.log.FileCopy()}
+	c.Bounds = func() (low, first, high int64) { return s.Min(), s.log.First(), s.files.Next() }
 	if s.o.heals() && s.group != nil {
 		c.Mend = func(pos int64) error { return s.repairRange(pos, 1) }
 	}
@@ -37,7 +37,7 @@ func (d derivedFrom) RecordAt(pos int64, size int32, visit func(*message.Record)
 	case pos < d.s.Min():
 		return ErrOffsetTooSmall
 	case !errors.As(err, new(*FileError)) || disk.IsUnreadable(err):
-		return &CorruptionError{Path: d.s.log.segmentPath(pos), Offset: pos, What: err.Error()}
+		return &CorruptionError{Path: d.s.log.SegmentPath(pos), Offset: pos, What: err.Error()}
 	}
 	return err
 }
@@ -104,12 +104,12 @@ func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error 
 func (s *Store) runIndexRebuilds(ctx context.Context) error {
 	return s.index.Run(ctx, s.indexFeed(), func() {
 		// Until a checkpoint a crash would cost another rebuild. If this one fails, the keeper's does too, and reports it.
-		if ctx.Err() == nil && !s.log.poisoned() {
+		if ctx.Err() == nil && !s.log.Poisoned() {
 			_ = s.Checkpoint(ctx)
 		}
 	})
 }
 
 func (s *Store) indexFeed() keyindex.Feed {
-	return keyindex.Feed{Log: derivedFrom{s}, Turn: &s.disp.turn, Dispatched: s.log.dispatched.Load}
+	return keyindex.Feed{Log: derivedFrom{s}, Turn: &s.disp.turn, Dispatched: s.log.Dispatched.Load}
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/queue"
@@ -20,7 +21,7 @@ type Dispatcher struct {
 	l        *CommitLog
 	queues   *queue.Table
 	index    *keyindex.Index // nil when disabled
-	reader   *logReader
+	reader   *commitlog.Reader
 	fillers  atomic.Int64
 	err      error // of a write to queues or index; nothing is applied while it is set
 	batch    [dispatchBatch]queue.Item
@@ -51,7 +52,7 @@ func newDispatcher(l *CommitLog, queues *queue.Table, index *keyindex.Index) *Di
 		queues: queues,
 		index:  index,
 	}
-	d.reader = l.reader()
+	d.reader = l.Reader()
 	d.reader.Turn = d.applyBatch
 	d.reader.Siblings = d.addSiblings
 	return d
@@ -60,7 +61,7 @@ func newDispatcher(l *CommitLog, queues *queue.Table, index *keyindex.Index) *Di
 // run dispatches what becomes visible until ctx ends or the store is poisoned. A derived file that
 // cannot be written, on a full disk above all, refuses appends; every second it is tried again.
 func (d *Dispatcher) run(ctx context.Context) error {
-	defer d.reader.close()
+	defer d.reader.Close()
 	for {
 		forward, again := context.WithCancel(ctx)
 		d.turn.Lock()
@@ -77,17 +78,17 @@ func (d *Dispatcher) run(ctx context.Context) error {
 
 // runForward dispatches until forward ends, which happens early when the log is retracted.
 func (d *Dispatcher) runForward(ctx, forward context.Context) {
-	seen := d.l.dispatched.Load()
+	seen := d.l.Dispatched.Load()
 	retrying := false
 	for {
 		if !retrying {
-			if err := d.l.visible.Wait(forward, seen+1); err != nil {
+			if err := d.l.Visible.Wait(forward, seen+1); err != nil {
 				return
 			}
 		}
 		d.turn.Lock()
-		seen = d.l.visible.Load()
-		err := d.advance(d.l.dispatched.Load(), seen)
+		seen = d.l.Visible.Load()
+		err := d.advance(d.l.Dispatched.Load(), seen)
 		d.turn.Unlock()
 
 		switch {
@@ -96,7 +97,7 @@ func (d *Dispatcher) runForward(ctx, forward context.Context) {
 				retrying = false
 				d.trouble(nil)
 			}
-			d.l.pace.pause(forward)
+			d.l.Pace.Pause(forward)
 			continue
 		case ctx.Err() != nil:
 			return
@@ -104,11 +105,11 @@ func (d *Dispatcher) runForward(ctx, forward context.Context) {
 			if !d.awaitRepair(forward) {
 				return
 			}
-			seen = d.l.dispatched.Load()
+			seen = d.l.Dispatched.Load()
 			continue
 		case d.err == nil:
 			// The error is not one of queues or index: the log itself cannot be read.
-			d.l.poison(fmt.Errorf("dispatch at %d: %w", d.l.dispatched.Load(), err))
+			d.l.Poison(fmt.Errorf("dispatch at %d: %w", d.l.Dispatched.Load(), err))
 			return
 		}
 
@@ -124,7 +125,7 @@ func (d *Dispatcher) runForward(ctx, forward context.Context) {
 
 // awaitRepair has the log repaired where dispatch has stopped. It returns false if ctx has ended.
 func (d *Dispatcher) awaitRepair(ctx context.Context) bool {
-	pos := d.l.dispatched.Load()
+	pos := d.l.Dispatched.Load()
 	err := d.repair(ctx, pos, frame.MaxRead)
 	d.turn.Lock()
 	d.reader.Forget() // its buffer has the corrupt bytes
@@ -139,12 +140,12 @@ func (d *Dispatcher) awaitRepair(ctx context.Context) bool {
 // finish dispatches the remaining records once run has returned and nothing is written any more. It leaves out records
 // that are hidden, or visible only in part.
 func (d *Dispatcher) finish() error {
-	defer d.reader.close()
+	defer d.reader.Close()
 	d.err = nil
 	// Corruption that waits for its repair is left to the next start, like a hidden tail.
-	err := d.advance(d.l.dispatched.Load(), d.l.visible.Load())
+	err := d.advance(d.l.Dispatched.Load(), d.l.Visible.Load())
 	if err != nil && (d.err != nil || d.repair == nil) {
-		return fmt.Errorf("dispatch at %d: %w", d.l.dispatched.Load(), err)
+		return fmt.Errorf("dispatch at %d: %w", d.l.Dispatched.Load(), err)
 	}
 	return nil
 }
@@ -166,7 +167,7 @@ func (d *Dispatcher) advance(pos, end int64) error {
 			return d.err
 		}
 		at = d.reader.Unit.Whole(at)
-		d.l.dispatched.Advance(at)
+		d.l.Dispatched.Advance(at)
 		if err != nil && !errors.Is(err, message.ErrShort) {
 			return err
 		}
@@ -175,7 +176,7 @@ func (d *Dispatcher) advance(pos, end int64) error {
 		}
 		pos = at
 	}
-	d.l.checkOrder()
+	d.l.CheckOrder()
 	return nil
 }
 
@@ -207,14 +208,14 @@ func (d *Dispatcher) add(pos int64, r *message.Record) {
 // touchAhead brings the ends of the next records into the processor's cache, if they are as long as the one at pos. Another
 // processor has written them, and the walk would wait for each in turn, since its length leads to the next.
 func (d *Dispatcher) touchAhead(pos, size int64) {
-	c := d.reader.c
+	c := d.reader.Chunk
 	const line = 64
-	if c == nil || pos < c.start || size < 2*line {
+	if c == nil || pos < c.Start || size < 2*line {
 		return
 	}
-	b := c.buf[:c.end()-c.start]
+	b := c.Buf[:c.End()-c.Start]
 	var sum byte
-	for n, at := 0, pos-c.start+size; n < dispatchBatch && at+line < int64(len(b)); n, at = n+1, at+size {
+	for n, at := 0, pos-c.Start+size; n < dispatchBatch && at+line < int64(len(b)); n, at = n+1, at+size {
 		sum += b[at-2*line] + b[at-line] + b[at] + b[at+line]
 	}
 	d.touched += int64(sum)
@@ -249,8 +250,8 @@ func (d *Dispatcher) storeBatch() []queue.Item {
 		d.err = cmp.Or(d.index.Put(d.keys[:done]), d.err)
 	}
 	last := &items[done-1].Rec
-	if before := d.l.dispatchedTime.Swap(last.StoreTimestamp); before > last.StoreTimestamp {
-		d.l.noteSetback(last, before)
+	if before := d.l.DispatchedTime.Swap(last.StoreTimestamp); before > last.StoreTimestamp {
+		d.l.NoteSetback(last, before)
 	}
 	return items
 }
@@ -271,7 +272,7 @@ func (d *Dispatcher) announceAll(items []queue.Item) {
 // queue need no more calls. Readers can find the entry already.
 func (d *Dispatcher) announce(it *queue.Item) (enough bool) {
 	r := &it.Rec
-	if !r.SysFlag.ConsumesOffset() || !d.l.pace.watched(it.Hash) {
+	if !r.SysFlag.ConsumesOffset() || !d.l.Pace.Watched(it.Hash) {
 		return true
 	}
 	d.arrival = Arrival{

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/internal/commitlog"
 	"rmq/internal/vfs/vfstest"
 )
 
@@ -19,7 +20,7 @@ func TestDispatchPace(t *testing.T) {
 		pauses       bool
 	}{
 		"no reader":  {pauses: true},
-		"few writes": {gap: 2 * dispatchPause / busyWrites},
+		"few writes": {gap: 2 * commitlog.DispatchPause / commitlog.BusyWrites},
 		"watched":    {before: func(_ *testing.T, s *Store) { s.Watch("T", 0) }},
 		"watched late": {each: func(_ *testing.T, s *Store) {
 			s.Watch("T", 0)
@@ -53,7 +54,7 @@ func TestDispatchPace(t *testing.T) {
 				} else {
 					require.Zero(t, late)
 				}
-				time.Sleep(dispatchPause)
+				time.Sleep(commitlog.DispatchPause)
 				synctest.Wait()
 				require.Equal(t, s.Visible(), s.Dispatched())
 			})

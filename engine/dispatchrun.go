@@ -44,7 +44,7 @@ func (d *Dispatcher) addSiblings(pos int64, r *message.Record, b []byte) int {
 // findSiblings returns the siblings of r at the start of b. Those of a batch that was encoded in its place are known already.
 func (d *Dispatcher) findSiblings(r *message.Record, b []byte) []message.Member {
 	pos := r.PhysicalOffset + int64(r.Size)
-	if known := d.reader.c.membersFrom(pos); known != nil {
+	if known := d.reader.Chunk.MembersFrom(pos); known != nil {
 		n := 0
 		for left := len(b); n < min(len(known), maxRun) && int(known[n].Size) <= left; n++ {
 			left -= int(known[n].Size)
@@ -69,7 +69,7 @@ func (d *Dispatcher) findSiblings(r *message.Record, b []byte) []message.Member 
 
 // announceRun is announce for the records of the run, which are in b.
 func (d *Dispatcher) announceRun(hash uint64, tags int64, b []byte) {
-	if d.arrive == nil || !d.l.pace.watched(hash) {
+	if d.arrive == nil || !d.l.Pace.Watched(hash) {
 		return
 	}
 	it := queue.Item{Hash: hash, Tags: tags}

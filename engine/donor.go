@@ -38,8 +38,8 @@ const (
 func (r *repair) findSources(ctx context.Context) {
 	s := r.s
 	r.sources = []*donor{
-		{Scanner: s.log.memoryCopy(), shared: r.limit},
-		{Scanner: s.log.diskCopy(), shared: r.limit},
+		{Scanner: s.log.MemoryCopy(), shared: r.limit},
+		{Scanner: s.log.DiskCopy(), shared: r.limit},
 	}
 	for _, replica := range s.o.replicas() {
 		r.sources = append(r.sources, s.newDonor(ctx, replica))
@@ -179,7 +179,7 @@ func (r *repair) anchors(memory *frame.Scanner) (found []anchor) {
 	for _, from := range []int64{r.to, r.to + 2*disk.PageBytes, r.to + MaxReplicaRead, l.SegmentEnd(r.to)} {
 		add(r.file, from)
 	}
-	if cached := l.chunks.start(); cached < math.MaxInt64 {
+	if cached := l.Chunks.Start(); cached < math.MaxInt64 {
 		add(memory, max(cached, r.from))
 	}
 	if last := r.s.heal.last; last.pos >= r.from && last.head != nil && r.cuts == 0 {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/logmap"
@@ -89,3 +90,6 @@ type (
 func RefuseForeign(fsys vfs.FS, root, queueDir string) error {
 	return layout.RefuseForeign(fsys, root, queueDir)
 }
+
+// TooLargeError is a record whose Size is above the Limit.
+type TooLargeError = commitlog.TooLargeError

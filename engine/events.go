@@ -3,6 +3,7 @@ package engine
 import (
 	"time"
 
+	"rmq/engine/internal/commitlog"
 	"rmq/message"
 )
 
@@ -35,6 +36,13 @@ type Arrival struct {
 	// records of the queue that are readable already.
 	Enough bool
 }
+
+// The events of the log.
+type (
+	FlushEvent = commitlog.FlushEvent // one sync
+	RollEvent  = commitlog.RollEvent  // the step from one segment to the next
+	StallEvent = commitlog.StallEvent // an append that had to wait
+)
 
 // CheckpointEvent is one write-out of derived files.
 type CheckpointEvent struct {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/frame"
 	"rmq/internal/evidence"
 	"rmq/internal/run"
@@ -91,8 +92,8 @@ func (s *Store) Repair(ctx context.Context, pos int64, n int) error {
 		return nil
 	}
 	to := pos + int64(max(n, 1))
-	pos = max(pos, s.log.first())
-	limit := s.log.written.Load()
+	pos = max(pos, s.log.First())
+	limit := s.log.Written.Load()
 	if pos >= min(to, limit) {
 		return nil
 	}
@@ -101,8 +102,8 @@ func (s *Store) Repair(ctx context.Context, pos int64, n int) error {
 		return err
 	}
 
-	c := s.log.fileCopy()
-	_, err := c.Verify(c.FrameBefore(pos, s.log.first(), limit), to, limit)
+	c := s.log.FileCopy()
+	_, err := c.Verify(c.FrameBefore(pos, s.log.First(), limit), to, limit)
 	if err == nil || errors.Is(err, ErrOffsetTooSmall) {
 		return nil
 	}
@@ -195,7 +196,7 @@ func (h *healer) add(from, to int64) *repairJob {
 // await has the range repaired, and returns the result of the next attempt.
 func (h *healer) await(ctx context.Context, from, to int64, giveUp bool) error {
 	if !h.s.o.heals() {
-		return &CorruptionError{Path: h.s.log.segmentPath(from), Offset: from, What: "it stays without Options.Replicas"}
+		return &CorruptionError{Path: h.s.log.SegmentPath(from), Offset: from, What: "it stays without Options.Replicas"}
 	}
 	h.mu.Lock()
 	j := h.add(from, to)
@@ -210,7 +211,7 @@ func (h *healer) await(ctx context.Context, from, to int64, giveUp bool) error {
 	select {
 	case <-tried:
 	case <-ctx.Done():
-		return fmt.Errorf("%s at %d: %w", h.s.log.segmentPath(from), from, ErrRepairing)
+		return fmt.Errorf("%s at %d: %w", h.s.log.SegmentPath(from), from, ErrRepairing)
 	case <-h.s.group.Context().Done():
 		return ErrClosed
 	}
@@ -249,7 +250,7 @@ func (h *healer) attempt(ctx context.Context, j *repairJob) {
 	lasted := was.doubt.hasLasted()
 	err := h.heal(ctx, &was, lasted)
 	was.doubt.note(err)
-	path := h.s.log.segmentPath(was.from)
+	path := h.s.log.SegmentPath(was.from)
 	// A node with replicas gives a bad sector up, and until then its readers wait.
 	unreadable := isBadSector(err) && (lasted || len(h.s.o.replicas()) == 0)
 	switch {
@@ -290,8 +291,8 @@ func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
 	s, l := h.s, h.s.log
 	from, to, giveUp := j.from, j.to, j.giveUp
 	cuts := l.Cuts.Load()
-	limit := l.written.Load()
-	pos := max(from-from%s.o.SegmentBytes, s.log.first())
+	limit := l.Written.Load()
+	pos := max(from-from%s.o.SegmentBytes, s.log.First())
 	if h.cuts == cuts && pos < h.walked && h.walked <= from {
 		pos = h.walked
 	}
@@ -299,7 +300,7 @@ func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
 		return err
 	}
 
-	file := s.log.fileCopy()
+	file := s.log.FileCopy()
 	for repaired := int64(-1); ctx.Err() == nil; {
 		var cause error
 		pos, cause = file.Verify(pos, to, limit)
@@ -325,7 +326,7 @@ func (h *healer) heal(ctx context.Context, j *repairJob, lasted bool) error {
 			limit:   limit,
 			cause:   cause,
 			cuts:    cuts,
-			mayFill: next < limit || giveUp || !l.endsRaw(),
+			mayFill: next < limit || giveUp || !l.EndsRaw(),
 			giveUp:  giveUp,
 			file:    file,
 			lasted:  lasted,
@@ -344,7 +345,7 @@ func (h *healer) repaired(from, to int64, source string, cause error) {
 	h.repairs.Add(1)
 	h.repairedBytes.Add(to - from)
 	h.s.o.Logger.Warn("the log was damaged and is repaired, no message is lost: check the disk",
-		"path", h.s.log.segmentPath(from), "from", from, "to", to, "source", source, "why", cause)
+		"path", h.s.log.SegmentPath(from), "from", from, "to", to, "source", source, "why", cause)
 }
 
 // lost reports that [from, to) was replaced by fillers.
@@ -353,13 +354,13 @@ func (h *healer) lost(from, to int64, messages, kept []string, cause error) {
 	h.lostBytes.Add(to - from)
 	evidence.Fill.Record(h.s.o.Logger, to-from).Error("corruption: the log is damaged and no replica has an intact copy: "+
 		"the messages in this range are lost",
-		"path", h.s.o.forLog().segmentPath(from), "from", from, "to", to, "messages", messages, "kept", kept, "why", cause)
+		"path", h.s.o.forLog().SegmentPath(from), "from", from, "to", to, "messages", messages, "kept", kept, "why", cause)
 }
 
 // walkSound is a walk that verifies, repairs what it finds corrupt, and does not visit fillers.
 func (s *Store) walkSound(
 	ctx context.Context,
-	r *logReader,
+	r *commitlog.Reader,
 	pos, end int64,
 	visit func(pos int64, rec *message.Record) bool,
 ) (int64, error) {
@@ -396,8 +397,8 @@ func (s *Store) walkSound(
 // afterFiller returns where a walk goes on that was to begin at pos, inside a sound frame: a record began there before
 // fillers replaced it. It returns false if pos is inside a message.
 func (s *Store) afterFiller(pos, end int64) (next int64, ok bool) {
-	c := s.log.fileCopy()
-	for at := c.FrameBefore(pos, s.log.first(), end); at < pos; at = next {
+	c := s.log.FileCopy()
+	for at := c.FrameBefore(pos, s.log.First(), end); at < pos; at = next {
 		f, err := c.FrameAt(at, end)
 		if err != nil {
 			break
@@ -423,7 +424,7 @@ func (s *Store) afterFiller(pos, end int64) (next int64, ok bool) {
 // them, and one such page must not stop every scan. mayPass, unless it is nil, decides for each of them.
 func (s *Store) walkReadable(
 	ctx context.Context,
-	r *logReader,
+	r *commitlog.Reader,
 	pos, end int64,
 	mayPass func(from, to int64) bool,
 	visit func(pos int64, rec *message.Record) bool,
@@ -435,7 +436,7 @@ func (s *Store) walkReadable(
 		}
 
 		// The walk reads ahead, so it has stopped before the sector. This copy reads around it.
-		file := s.log.fileCopy()
+		file := s.log.FileCopy()
 		for pos = at; pos < end; {
 			frame, bad := file.FrameAt(pos, end)
 			if bad != nil {
@@ -454,7 +455,7 @@ func (s *Store) walkReadable(
 			return pos, nil
 		}
 		next := file.Resume(pos, end)
-		if file.Err != nil || next-pos > MaxReplicaRead || !s.log.fileCopy().ShowsData(s.log.first(), next) {
+		if file.Err != nil || next-pos > MaxReplicaRead || !s.log.FileCopy().ShowsData(s.log.First(), next) {
 			return pos, err // more than a few sectors: the disk may come back
 		}
 		if mayPass != nil && !mayPass(pos, next) {

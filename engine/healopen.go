@@ -43,7 +43,7 @@ func (ld *loaded) closedAt(pos int64) bool {
 //	corruption              repair, else fill      repair, else salvage, else drop
 func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause error, again bool) (bool, error) {
 	if again {
-		return false, fmt.Errorf("%s: the repaired bytes at %d read back wrong: %w", s.log.segmentPath(pos), pos, cause)
+		return false, fmt.Errorf("%s: the repaired bytes at %d read back wrong: %w", s.log.SegmentPath(pos), pos, cause)
 	}
 	promised := ld.promised()
 	if ld.closedAt(pos) {
@@ -52,7 +52,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 	if sound, err := s.misread(pos, promised, cause); sound || err != nil {
 		return sound, err
 	}
-	file := s.log.fileCopy()
+	file := s.log.FileCopy()
 	last, err := s.lastWritten(file, pos, promised)
 	unreadable := errors.Is(cause, vfs.ErrIO)
 	if err != nil || last == pos && pos >= promised && !unreadable {
@@ -95,7 +95,7 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 			limit:   limit,
 			cause:   cause,
 			mayFill: follows && !torn && s.o.heals(),
-			file:    s.log.fileCopy(),
+			file:    s.log.FileCopy(),
 			lasted:  failing.hasLasted(),
 
 			filesMissing: len(ld.missing) > 0,
@@ -131,9 +131,9 @@ func (s *Store) healAtOpen(ctx context.Context, ld *loaded, pos int64, cause err
 		}
 
 		// Truncating would remove sound records, of which this may be the only copy.
-		if s.heal.logged.Due(s.log.segmentPath(pos)) {
+		if s.heal.logged.Due(s.log.SegmentPath(pos)) {
 			s.o.Logger.Warn("corruption: the log is damaged, the start waits for a replica that may have an intact copy",
-				"path", s.log.segmentPath(pos), "from", pos, "to", to, "why", cause, "err", err,
+				"path", s.log.SegmentPath(pos), "from", pos, "to", to, "why", cause, "err", err,
 				"fix", "start the replica; or stop this node and give the corrupt messages up with '"+s.o.repairCommand()+" --in-place'")
 		}
 		if !run.Sleep(ctx, backOff(began), nil) {
@@ -149,13 +149,13 @@ func (s *Store) misread(pos, promised int64, cause error) (bool, error) {
 		return false, nil
 	}
 	for range evidence.Reads {
-		file := s.log.fileCopy()
+		file := s.log.FileCopy()
 		if _, err := file.FrameAt(pos, s.files.Next()); err == nil {
 			return true, nil
 		}
 	}
-	if file := s.log.fileCopy(); pos >= promised && pos > s.log.first() && !file.ShowsData(s.log.first(), pos) {
-		return false, cmp.Or[error](file.Err, &CorruptionError{Path: s.log.segmentPath(pos), Offset: pos, What: "the log reads as zeros"})
+	if file := s.log.FileCopy(); pos >= promised && pos > s.log.First() && !file.ShowsData(s.log.First(), pos) {
+		return false, cmp.Or[error](file.Err, &CorruptionError{Path: s.log.SegmentPath(pos), Offset: pos, What: "the log reads as zeros"})
 	}
 	return false, nil
 }
@@ -163,7 +163,7 @@ func (s *Store) misread(pos, promised int64, cause error) (bool, error) {
 // replicaReaches reports whether a replica has a sound frame, of any history, with the byte before end.
 func (r *repair) replicaReaches(end int64) bool {
 	return slices.ContainsFunc(r.sources[ownSources:], func(src *donor) bool {
-		at, _ := src.Verify(src.FrameBefore(end-1, r.s.log.first(), r.limit), end, r.limit)
+		at, _ := src.Verify(src.FrameBefore(end-1, r.s.log.First(), r.limit), end, r.limit)
 		return at >= end
 	})
 }
@@ -173,7 +173,7 @@ func (s *Store) asBadSector(pos int64, err error) error {
 	if !errors.Is(err, vfs.ErrIO) || IsDamage(err) {
 		return err
 	}
-	return &CorruptionError{Path: s.log.segmentPath(pos), Offset: pos, What: "the disk cannot read it", Err: err}
+	return &CorruptionError{Path: s.log.SegmentPath(pos), Offset: pos, What: "the disk cannot read it", Err: err}
 }
 
 // lastWritten returns the position after the last byte from pos on that is not zero, or pos.
@@ -181,7 +181,7 @@ func (s *Store) lastWritten(file *frame.Scanner, pos, promised int64) (int64, er
 	last := pos
 	for m := s.files.Find(pos); m != nil; m = s.files.Find(m.End()) {
 		from := max(pos, m.Start())
-		limit := min(m.End(), max(from, promised)+s.log.tailReach())
+		limit := min(m.End(), max(from, promised)+s.log.TailReach())
 		for from < limit {
 			b := file.Bytes(from, MaxReplicaRead, limit)
 			if file.Err != nil {
@@ -230,7 +230,7 @@ func hasHole(file *frame.Scanner, pos, to, enough int64) bool {
 // soundTail returns from if the last frame before it is sound, or else the position of an earlier frame. A scan that
 // begins at the end of the log would not notice that this end is missing.
 func (s *Store) soundTail(from, first int64) int64 {
-	file := s.log.fileCopy()
+	file := s.log.FileCopy()
 	for pos := from; pos > first; {
 		begin := file.FrameBefore(pos-1, first, from)
 		at := begin
@@ -265,7 +265,7 @@ func (s *Store) reportDropped(d Dropped) error {
 	}
 	if d.PowerCut {
 		s.o.Logger.Warn("the log has a hole as a power cut leaves it, and is truncated there: "+
-			"this node catches up before it counts again", "path", s.log.segmentPath(d.From), "from", d.From, "to", d.To)
+			"this node catches up before it counts again", "path", s.log.SegmentPath(d.From), "from", d.From, "to", d.To)
 		return nil
 	}
 	what := "the end of the log is damaged or missing and is truncated: this node catches up before it counts again"
@@ -274,8 +274,8 @@ func (s *Store) reportDropped(d Dropped) error {
 		s.heal.losses.Add(1)
 		s.heal.lostBytes.Add(d.To - d.From)
 	}
-	s.o.Logger.Error(what, "path", s.log.segmentPath(d.From), "from", d.From, "to", d.To,
-		"messages", s.describeLoss(s.log.fileCopy(), d.From, d.To), "why", d.Reason)
+	s.o.Logger.Error(what, "path", s.log.SegmentPath(d.From), "from", d.From, "to", d.To,
+		"messages", s.describeLoss(s.log.FileCopy(), d.From, d.To), "why", d.Reason)
 	return nil
 }
 
@@ -303,7 +303,7 @@ func (s *Store) startHealer(ld *loaded, end int64) {
 	}
 
 	if len(s.files.Files()) > 0 {
-		s.soundTail(end, s.log.first())
+		s.soundTail(end, s.log.First())
 	}
 	for _, m := range ld.missing {
 		if m[0] < end {
@@ -339,7 +339,7 @@ func (s *Store) restoreManifest(failed error) (*layout.StoreManifest, error) {
 
 // condemn makes the present bytes of the record at pos count as corrupt, although they pass its checks.
 func (s *Store) condemn(pos int64) {
-	if f, err := s.log.fileCopy().FrameAt(pos, s.files.Next()); err == nil {
+	if f, err := s.log.FileCopy().FrameAt(pos, s.files.Next()); err == nil {
 		s.log.Coverage.Want(pos, frame.Verdict{Sum: disk.Sum(f.B)})
 	}
 }

@@ -86,18 +86,18 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 		start = s.report.End
 	}
 	k.saved.Start = start
-	k.saved.Confirm = s.log.visible.Load()
+	k.saved.Confirm = s.log.Visible.Load()
 	if ld.state != nil {
 		k.saved.Start = max(start, ld.state.Start)
 		k.saved.LastTime = ld.state.LastTime
 		k.saved.IndexEnd = ld.state.IndexEnd
 		k.saved.Setback = ld.state.Setback
-		s.log.setback.CompareAndSwap(nil, ld.state.Setback)
-		s.log.dispatchedTime.Store(max(s.log.dispatchedTime.Load(), ld.state.LastTime))
+		s.log.Setback.CompareAndSwap(nil, ld.state.Setback)
+		s.log.DispatchedTime.Store(max(s.log.DispatchedTime.Load(), ld.state.LastTime))
 	}
-	s.log.resumeTime(s.log.dispatchedTime.Load())
+	s.log.ResumeTime(s.log.DispatchedTime.Load())
 	if r := s.o.Retention; !r.Disabled {
-		s.log.warnOfLongStop(float64(r.ReservedHours))
+		s.log.WarnOfLongStop(float64(r.ReservedHours))
 	}
 
 	abortPath := path.Join(s.o.Dir, abortName)
@@ -136,7 +136,7 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 	// The checkpoint on disk is valid, and only old if there was something to replay. In that case the keeper writes a
 	// new one at its first tick, beside the first appends.
 	// A blank may separate the two positions, and retention must not take it.
-	k.last = min(ld.state.Dispatched, s.log.dispatched.Load())
+	k.last = min(ld.state.Dispatched, s.log.Dispatched.Load())
 	if s.report.Replayed == 0 {
 		k.lastRun = time.Now()
 	}
@@ -155,7 +155,7 @@ func (k *keeper) run(ctx context.Context) error {
 	for range run.Ticks(ctx, keeperTick) {
 		l := k.s.log
 		// After a failed write the content of the disk is unknown. Record nothing, and leave it to recovery.
-		if l.poisoned() {
+		if l.Poisoned() {
 			return nil
 		}
 		if time.Now().Before(retryAt) {
@@ -166,21 +166,21 @@ func (k *keeper) run(ctx context.Context) error {
 		// Appends to a segment that has lost its name would be gone with the process.
 		if time.Since(lastLook) >= stateEvery {
 			lastLook = time.Now()
-			k.s.restoreNames(l.written.Load() - 1)
+			k.s.restoreNames(l.Written.Load() - 1)
 		}
 
 		k.mu.Lock()
-		flushed := l.flushed.Load()
+		flushed := l.Flushed.Load()
 		changed := flushed != k.saved.Flushed ||
 			k.s.queues.LastCommit() != k.saved.QueueCommit ||
-			k.s.o.Hidden && l.visible.Load() != k.saved.Confirm
+			k.s.o.Hidden && l.Visible.Load() != k.saved.Confirm
 		stateDue := changed && (time.Since(lastState) >= stateEvery || flushed-k.saved.Flushed >= stateEveryBytes)
 		var err error
 		if stateDue {
 			lastState = time.Now()
 			err = k.saveState(false)
 		}
-		lag := l.dispatched.Load() - k.last
+		lag := l.Dispatched.Load() - k.last
 		held := k.s.queues.PendingBytes()
 		k.held = min(k.held, held)
 		checkpointDue := lag >= k.s.o.CheckpointBytes || held-k.held >= checkpointEntries ||
@@ -235,10 +235,10 @@ func (k *keeper) saveState(clean bool) error {
 	l := k.s.log
 	st := k.saved
 	// Confirm first: it must not be ahead of what is flushed and visible at the same moment.
-	st.Confirm = l.visible.Load()
+	st.Confirm = l.Visible.Load()
 	st.Closed = k.closed
 	st.QueueCommit = k.s.queues.LastCommit()
-	st.Flushed = l.flushed.Load()
+	st.Flushed = l.Flushed.Load()
 	st.Clean = clean
 	st.CheckpointSum = k.sum
 	st.NextSum = k.next
@@ -253,7 +253,7 @@ func (k *keeper) saveState(clean bool) error {
 		st.Start = max(st.Start, first)
 		st.First = new(max(first, k.retiring))
 	}
-	k.s.log.begins.Store(st.Start)
+	k.s.log.Begins.Store(st.Start)
 	if k.s.index != nil {
 		st.IndexFiles = k.s.index.Count()
 	}
@@ -289,8 +289,8 @@ func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 	began := time.Now()
 
 	// Load the time before the position: an older time is always safe.
-	millis := s.log.dispatchedTime.Load()
-	pos := l.dispatched.Load()
+	millis := s.log.DispatchedTime.Load()
+	pos := l.Dispatched.Load()
 	if err := s.queues.Checkpoint(ctx); err != nil {
 		return err
 	}
@@ -328,7 +328,7 @@ func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 	}
 
 	// The checkpoint must not name a position that the log on disk has not reached.
-	if err := l.ensureFlushed(pos); err != nil {
+	if err := l.EnsureFlushed(pos); err != nil {
 		return err
 	}
 	if stop >= stopClean {
@@ -364,7 +364,7 @@ func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 	}
 	k.saved.Dispatched = pos
 	k.saved.LastTime = millis
-	k.saved.Setback = l.setback.Load()
+	k.saved.Setback = l.Setback.Load()
 	if err := k.saveState(stop >= stopClean); err != nil {
 		return err
 	}
@@ -417,7 +417,7 @@ func (k *keeper) closeClean(ctx context.Context) error {
 	defer k.mu.Unlock()
 	l := k.s.log
 	k.closed = true
-	if l.dispatched.Load() < l.written.Load() {
+	if l.Dispatched.Load() < l.Written.Load() {
 		// The queues lack the hidden records. The abort mark stays, for an owner who shows them.
 		return k.checkpointLocked(ctx, stopClean)
 	}
@@ -461,7 +461,7 @@ func (k *keeper) rewind(pos int64) error {
 	k.times = k.times[:n]
 
 	millis := k.timeBelow(pos)
-	k.s.log.dispatchedTime.Store(millis)
+	k.s.log.DispatchedTime.Store(millis)
 	k.last = min(k.last, pos)
 	k.saved.Dispatched = min(k.saved.Dispatched, pos)
 	k.saved.LastTime = min(k.saved.LastTime, millis)

@@ -118,12 +118,12 @@ func TestIndexHoleIsFilled(t *testing.T) {
 				require.NoError(t, s.WaitDispatchedPos(ctx, s.Max()))
 				if c.to > 0 {
 					require.NoError(t, s.index.Truncate(ctx, c.from))
-					reader := s.log.reader()
+					reader := s.log.Reader()
 					_, err := reader.Walk(min(c.to, s.Max()), s.Max(), true, func(_ int64, r *message.Record) bool {
 						require.NoError(t, s.index.Put([]keyindex.Keys{s.index.KeysOf(r)}))
 						return true
 					})
-					reader.close()
+					reader.Close()
 					require.NoError(t, err)
 				}
 				if c.to == math.MaxInt64 {

@@ -33,7 +33,7 @@ func droppedPath(o *Options) string {
 // offerDropped keeps the corrupt end [from, to) of the log for the other nodes, before it is truncated.
 func (s *Store) offerDropped(from, to int64) error {
 	to = min(to, from+maxMergeBytes)
-	file := s.log.fileCopy()
+	file := s.log.FileCopy()
 	b := disk.TrimZeros(file.Bytes(from, int(to-from), to))
 	if len(b) == 0 {
 		return file.Err
@@ -77,7 +77,7 @@ func (s *Store) withdrawDropped(ctx context.Context) error {
 		from = s.Written()
 	}
 	exists := b != nil || err != nil
-	if grown := exists && s.log.written.Wait(ctx, from+1) == nil; !grown {
+	if grown := exists && s.log.Written.Wait(ctx, from+1) == nil; !grown {
 		return nil
 	}
 	if err := s.o.FS.Remove(droppedPath(&s.o)); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -152,7 +152,7 @@ func (r *repair) waitsFor(from, to int64) error {
 
 // works reports whether a copy returns data before pos or after the hole.
 func (r *repair) works(c *frame.Scanner, pos int64) bool {
-	return c.ShowsData(r.s.log.first(), pos) || c.ShowsData(r.to, r.to)
+	return c.ShowsData(r.s.log.First(), pos) || c.ShowsData(r.to, r.to)
 }
 
 // steadyCopies is [Hole.Copies]. A filler drops the records that the result lacks, so it needs the proof of a loss too.
@@ -170,10 +170,10 @@ func (r *repair) steadyCopies(pos int64, n int) ([][]byte, error) {
 
 // recordOutcome looks for the record of a slot at pos in verified frames. It is gone only if they have other content.
 func (s *Store) recordOutcome(slot queue.Slot, pos int64) evidence.Outcome {
-	file := s.log.fileCopy()
-	limit := s.log.written.Load()
+	file := s.log.FileCopy()
+	limit := s.log.Written.Load()
 	outcome := evidence.Gone
-	for at := file.FrameBefore(pos, s.log.first(), limit); at <= pos; {
+	for at := file.FrameBefore(pos, s.log.First(), limit); at <= pos; {
 		f, err := file.FrameAt(at, limit)
 		switch {
 		case errors.Is(err, message.ErrShort), errors.Is(err, ErrOffsetTooSmall):
@@ -196,7 +196,7 @@ func (s *Store) unlessUnsteady(err error, slot queue.Slot, pos int64) error {
 	if !s.o.heals() || !isSuspect(err) || s.recordOutcome(slot, pos) == evidence.Gone {
 		return err
 	}
-	return fmt.Errorf("%s at %d: %w: %w", s.log.segmentPath(pos), pos, ErrRepairing, disk.ErrUnsteady)
+	return fmt.Errorf("%s at %d: %w: %w", s.log.SegmentPath(pos), pos, ErrRepairing, disk.ErrUnsteady)
 }
 
 // isSuspect reports whether corruption can explain the error of a read.

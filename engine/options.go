@@ -10,11 +10,35 @@ import (
 	"strings"
 	"time"
 
+	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/layout"
 	"rmq/internal/host"
 	"rmq/internal/vfs"
 	"rmq/internal/watermark"
 	"rmq/message"
+)
+
+// WriteMode is the way in which bytes get into a segment.
+type WriteMode = commitlog.WriteMode
+
+// The write modes.
+const (
+	WritePwrite     = commitlog.WritePwrite     // positioned writes of whole append buffers
+	WriteMmap       = commitlog.WriteMmap       // stores into a shared mapping, the classic way
+	WriteMmapWarmed = commitlog.WriteMmapWarmed // the same into a file whose zeros are in the page cache already
+	WriteDirect     = commitlog.WriteDirect     // writes past the page cache (O_DIRECT); Linux only
+)
+
+// ParseWriteMode accepts pwrite, mmap, mmap-warmed and direct.
+func ParseWriteMode(s string) (WriteMode, error) { return commitlog.ParseWriteMode(s) }
+
+// FlushMode sets when a record may be acknowledged.
+type FlushMode = commitlog.FlushMode
+
+// The flush modes, by the names of the Java property flushDiskType.
+const (
+	AsyncFlush = commitlog.AsyncFlush // in the page cache
+	SyncFlush  = commitlog.SyncFlush  // on the disk
 )
 
 // ParseFlushMode accepts async, sync and the Java names.
@@ -212,7 +236,7 @@ func (o *Options) Validate() error {
 			break
 		}
 	}
-	if !knownMode(o.Write) {
+	if !commitlog.KnownMode(o.Write) {
 		complain("write mode %d is unknown: use one of the constants", o.Write)
 	} else if o.Write != WritePwrite && !vfs.CanMap {
 		complain("writeMode is %s, which Windows does not have: use pwrite", o.Write)
@@ -280,8 +304,8 @@ func (o *Options) shape() *layout.Shape {
 	}
 }
 
-func (o *Options) forLog() *logOptions {
-	return &logOptions{
+func (o *Options) forLog() *commitlog.Options {
+	return &commitlog.Options{
 		FS:               o.FS,
 		Dir:              o.Dir,
 		CommitLogDir:     o.CommitLogDir,

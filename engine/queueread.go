@@ -78,7 +78,7 @@ func (s *Store) readQueue(r *ReadResult, query *ReadQuery) error {
 
 	q := s.queues.Lookup(query.Topic, query.QueueID)
 	if q == nil || query.Offset >= q.Max() {
-		s.log.pace.hurry() // the reader may poll
+		s.log.Pace.Hurry() // the reader may poll
 	}
 	if q == nil {
 		r.Status = ReadNoQueue
@@ -236,7 +236,7 @@ func (s *Store) takeEntries(
 	scan *queueScan,
 ) (full bool, err error) {
 	low := s.Min()
-	end := s.log.written.Load()
+	end := s.log.Written.Load()
 	maps := s.maps(query)
 	loaded := 0   // entries that loadRecords has dealt with
 	r.ahead = nil // it was read for other entries

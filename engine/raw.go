@@ -19,8 +19,8 @@ func (s *Store) AppendRaw(ctx context.Context, pos int64, b []byte) error {
 	if err := s.putRaw(ctx, pos, b); err != nil {
 		return err
 	}
-	s.log.wakeWriter()
-	return s.log.ackable.Wait(ctx, pos+int64(len(b)))
+	s.log.WakeWriter()
+	return s.log.Ackable.Wait(ctx, pos+int64(len(b)))
 }
 
 // WriteRaw is AppendRaw that returns when the bytes are in the page cache, whatever the flush mode, and
@@ -29,18 +29,18 @@ func (s *Store) WriteRaw(ctx context.Context, pos int64, b []byte) error {
 	if err := s.putRaw(ctx, pos, b); err != nil {
 		return err
 	}
-	return s.log.waitWritten(ctx, pos+int64(len(b)))
+	return s.log.WaitWritten(ctx, pos+int64(len(b)))
 }
 
 // putRaw copies b to the tail, which must be pos.
 func (s *Store) putRaw(ctx context.Context, pos int64, b []byte) error {
 	l := s.log
-	if pos > 0 && l.tail.Load() == 0 {
+	if pos > 0 && l.Tail.Load() == 0 {
 		if err := s.ResetTo(pos); err != nil {
 			return err
 		}
 	}
-	return l.putRaw(ctx, pos, b)
+	return l.PutRaw(ctx, pos, b)
 }
 
 // RawResult is a run of log bytes for a replica.
@@ -90,14 +90,14 @@ func (s *Store) ReadRaw(pos int64, limit int, upto Upto) (*RawResult, error) {
 	n := min(int64(limit), end-pos, m.End()-pos)
 
 	// The newest bytes are still in memory. A chunk may have fewer than limit; the caller then reads again.
-	if c := s.log.chunks.find(pos); c != nil {
+	if c := s.log.Chunks.Find(pos); c != nil {
 		r.read.chunks = append(r.read.chunks, c)
-		n = min(n, c.end()-pos)
-		r.Bytes = c.buf[pos-c.start : pos-c.start+n]
+		n = min(n, c.End()-pos)
+		r.Bytes = c.Buf[pos-c.Start : pos-c.Start+n]
 	} else {
 		buf := getReadBuffer(int(n))
 		r.Cold = true
-		s.log.pages.reading(pos)
+		s.log.Pages.Reading(pos)
 		r.read.pooled = append(r.read.pooled, buf)
 		r.Bytes = (*buf)[:n]
 		readSlots <- struct{}{}
@@ -116,22 +116,22 @@ func (s *Store) ReadRaw(pos int64, limit int, upto Upto) (*RawResult, error) {
 func (s *Store) mark(upto Upto) int64 {
 	switch upto {
 	case UptoWritten:
-		return s.log.written.Load()
+		return s.log.Written.Load()
 	case UptoFlushed:
-		return s.log.flushed.Load()
+		return s.log.Flushed.Load()
 	}
-	return s.log.visible.Load()
+	return s.log.Visible.Load()
 }
 
 // WaitRaw returns when ReadRaw has something at pos. Appends wake it; it never polls.
 func (s *Store) WaitRaw(ctx context.Context, pos int64, upto Upto) error {
 	switch upto {
 	case UptoWritten:
-		return s.log.written.Wait(ctx, pos+1)
+		return s.log.Written.Wait(ctx, pos+1)
 	case UptoFlushed:
-		return s.log.flushed.Wait(ctx, pos+1)
+		return s.log.Flushed.Wait(ctx, pos+1)
 	}
-	return s.log.visible.Wait(ctx, pos+1)
+	return s.log.Visible.Wait(ctx, pos+1)
 }
 
 // holds are the positions that pin the log: retention removes nothing from the lowest of them on.
@@ -186,7 +186,7 @@ func (s *Store) NewVerifier(ctx context.Context) (*Verifier, error) {
 		return nil, err
 	}
 	v := s.log.NewVerifier(pos)
-	file := s.log.fileCopy()
+	file := s.log.FileCopy()
 	return v, errors.Join(v.Feed(file.Bytes(pos, int(s.Written()-pos), s.Written())), file.Err)
 }
 
@@ -195,8 +195,8 @@ func (s *Store) NewVerifier(ctx context.Context) (*Verifier, error) {
 //
 // Errors: those of [Store.Repair], or a [CorruptionError] without Options.Replicas.
 func (s *Store) WholeEnd(ctx context.Context) (int64, error) {
-	r := s.log.reader()
-	defer r.close()
+	r := s.log.Reader()
+	defer r.Close()
 	visit := func(int64, *message.Record) bool { return true }
 	end, err := s.walkSound(ctx, r, s.Dispatched(), s.Written(), visit)
 	switch {
@@ -205,7 +205,7 @@ func (s *Store) WholeEnd(ctx context.Context) (int64, error) {
 	case errors.Is(err, ErrRepairing) || IsDamage(err):
 		return end, err
 	}
-	return end, &CorruptionError{Path: s.log.segmentPath(end), Offset: end, What: "record unreadable", Err: err}
+	return end, &CorruptionError{Path: s.log.SegmentPath(end), Offset: end, What: "record unreadable", Err: err}
 }
 
 // ReadVerified is [Store.ReadRaw] for bytes that go to a replica: those from a file are verified first, and repaired
@@ -213,8 +213,8 @@ func (s *Store) WholeEnd(ctx context.Context) (int64, error) {
 //
 // Errors: those of ReadRaw and [Store.Repair].
 func (s *Store) ReadVerified(ctx context.Context, pos int64, limit int, upto Upto) (*RawResult, error) {
-	if c := s.log.chunks.find(pos); c != nil {
-		defer c.release()
+	if c := s.log.Chunks.Find(pos); c != nil {
+		defer c.Release()
 		r, err := s.ReadRaw(pos, limit, upto)
 		if err != nil || !r.Cold {
 			return r, err

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/logmap"
@@ -72,7 +73,7 @@ type ReadResult struct {
 	LastPos    int64 // in the log, of the last record looked at; -1 if none was
 
 	pieces []piece
-	chunks []*chunk
+	chunks []*commitlog.Chunk
 	files  []*mappedfile.MappedFile
 	pooled []*[]byte
 	rest   []byte         // the unused part of one of the pooled buffers
@@ -92,7 +93,7 @@ func (r *ReadResult) Count() int {
 // appended a moment ago.
 func (r *ReadResult) HaveBodies() bool {
 	for _, c := range r.chunks {
-		if !c.allBodies() {
+		if !c.AllBodies() {
 			return false
 		}
 	}
@@ -142,7 +143,7 @@ func (r *ReadResult) Ranges() []Range {
 // Release gives everything back. The result can then be used for another read.
 func (r *ReadResult) Release() {
 	for _, c := range r.chunks {
-		c.release()
+		c.Release()
 	}
 	r.releaseFiles()
 	r.loan.Reset()
@@ -285,18 +286,18 @@ func (s *Store) addRange(r *ReadResult, at queue.Slot, pos int64, n int, from so
 	end := pos + int64(n)
 	if k := len(r.chunks); k > 0 {
 		c := r.chunks[k-1]
-		if pos >= c.start && end <= c.end() {
-			r.add(c.buf[pos-c.start:end-c.start], Range{m, pos, n})
+		if pos >= c.Start && end <= c.End() {
+			r.add(c.Buf[pos-c.Start:end-c.Start], Range{m, pos, n})
 			return nil
 		}
 	}
-	if c := s.log.chunks.find(pos); c != nil {
-		if end <= c.end() {
+	if c := s.log.Chunks.Find(pos); c != nil {
+		if end <= c.End() {
 			r.chunks = append(r.chunks, c)
-			r.add(c.buf[pos-c.start:end-c.start], Range{m, pos, n})
+			r.add(c.Buf[pos-c.Start:end-c.Start], Range{m, pos, n})
 			return nil
 		}
-		c.release()
+		c.Release()
 	}
 	if from == fromMemory {
 		return ErrCold
@@ -316,7 +317,7 @@ func (s *Store) addRange(r *ReadResult, at queue.Slot, pos int64, n int, from so
 	}
 	b := r.room(n)
 	if at.Q != nil { // a look-up of one record is not followed by the next
-		s.log.pages.reading(pos)
+		s.log.Pages.Reading(pos)
 	}
 
 	readSlots <- struct{}{}
@@ -378,13 +379,13 @@ func (s *Store) Lookup(pos int64) (*ReadResult, error) {
 	if pos < s.Min() {
 		return r, ErrOffsetTooSmall
 	}
-	if visible := s.log.visible.Load(); pos+frame.BlankBytes > visible {
+	if visible := s.log.Visible.Load(); pos+frame.BlankBytes > visible {
 		return r, ErrOffsetTooLarge
 	}
 
 	// A corrupt head looks like a wrong position, so both go to the repair. Memory needs none.
 	n, err := s.addAt(r, pos)
-	if isSuspect(err) && !s.log.inMemory(pos) {
+	if isSuspect(err) && !s.log.InMemory(pos) {
 		if err := s.repairRange(pos, n); err != nil {
 			return r, err
 		}
@@ -410,7 +411,7 @@ func (s *Store) addAt(r *ReadResult, pos int64) (int, error) {
 	leftInSegment := s.o.SegmentBytes - pos%s.o.SegmentBytes
 	plausible := n >= message.MinRecordBytes && int64(n) <= leftInSegment &&
 		!errors.Is(message.ParseRecord(head[:], &r.rec), message.ErrBadMagic)
-	if !plausible || pos+int64(n) > s.log.visible.Load() {
+	if !plausible || pos+int64(n) > s.log.Visible.Load() {
 		return len(head), fmt.Errorf("record at %d: %w", pos, ErrNotFound)
 	}
 
@@ -435,12 +436,12 @@ func (s *Store) verified(pos int64, r *ReadResult) bool {
 
 // readInto fills dst with the log from pos on, which must be visible and in one segment.
 func (s *Store) readInto(pos int64, dst []byte) error {
-	if c := s.log.chunks.find(pos); c != nil {
-		ok := pos+int64(len(dst)) <= c.end()
+	if c := s.log.Chunks.Find(pos); c != nil {
+		ok := pos+int64(len(dst)) <= c.End()
 		if ok {
-			copy(dst, c.buf[pos-c.start:])
+			copy(dst, c.Buf[pos-c.Start:])
 		}
-		c.release()
+		c.Release()
 		if ok {
 			return nil
 		}
@@ -471,7 +472,7 @@ func (s *Store) QueryKey(topic, key string, limit int, begin, end int64) ([]int6
 		return nil, err
 	}
 	low := s.Min()
-	visible := s.log.visible.Load()
+	visible := s.log.Visible.Load()
 	found = slices.DeleteFunc(found, func(pos int64) bool {
 		return pos < low || pos >= visible
 	})
@@ -498,7 +499,7 @@ func (s *Store) OffsetByTime(topic string, queueID int32, millis int64, bound Ti
 	first := q.Min()
 	isBefore := func(offset int64, e format.CQEntry) (bool, error) {
 		t, err := s.storeTime(q.Slot(offset), e)
-		t = s.log.setback.Load().Bound(e.Offset, t)
+		t = s.log.Setback.Load().Bound(e.Offset, t)
 		switch {
 		case errors.Is(err, ErrOffsetTooSmall):
 			return true, nil // expired meanwhile
@@ -561,11 +562,11 @@ func (s *Store) StoreTime(topic string, queueID int32, offset int64) (int64, err
 // during the call of f. With Options.Replicas it repairs corruption, and passes over lost records and
 // bad sectors.
 func (s *Store) Scan(ctx context.Context, pos int64, f func(pos int64, rec *message.Record) bool) (int64, error) {
-	reader := s.log.reader()
+	reader := s.log.Reader()
 	reader.InUnit = true
-	defer reader.close()
+	defer reader.Close()
 	visit := func(at int64, r *message.Record) bool {
 		return ctx.Err() == nil && f(at, r)
 	}
-	return s.walkReadable(ctx, reader, pos, s.log.visible.Load(), nil, visit)
+	return s.walkReadable(ctx, reader, pos, s.log.Visible.Load(), nil, visit)
 }

@@ -102,8 +102,8 @@ func (s *Store) spansInFiles(
 	entries []format.CQEntry,
 	count, bytes int,
 ) ([]logmap.Span, int) {
-	written := s.log.written.Load()
-	cached := s.log.chunks.start()
+	written := s.log.Written.Load()
+	cached := s.log.Chunks.Start()
 	for i, e := range entries {
 		if !e.Valid() || e.IsFiller() || query.Match != nil && !query.Match(e.TagsHash) {
 			continue
@@ -126,7 +126,7 @@ func spanOf(e format.CQEntry) logmap.Span {
 
 // loadSpans waits until the spans of now are in memory, and requests those of next.
 func (s *Store) loadSpans(loan *logmap.Loan, now, next []logmap.Span) {
-	s.log.pages.reading(now[0].Pos)
+	s.log.Pages.Reading(now[0].Pos)
 	readSlots <- struct{}{}
 	defer func() { <-readSlots }()
 	s.mapped.Load(loan, now, next)
@@ -195,7 +195,7 @@ const verifyMargin = 64 << 10
 
 // mapRaw borrows bytes of the log. It returns nil if they are in the tail cache, or if anything is wrong.
 func (s *Store) mapRaw(pos int64, limit int, upto Upto, verify bool) *RawResult {
-	if s.o.Read != ReadMmap || s.closed.Load() || pos >= s.log.chunks.start() {
+	if s.o.Read != ReadMmap || s.closed.Load() || pos >= s.log.Chunks.Start() {
 		return nil
 	}
 	m := s.files.Acquire(pos)
@@ -204,7 +204,7 @@ func (s *Store) mapRaw(pos int64, limit int, upto Upto, verify bool) *RawResult 
 	}
 	defer m.Release()
 	n := min(int64(limit), s.mark(upto)-pos, m.End()-pos)
-	written := s.log.written.Load()
+	written := s.log.Written.Load()
 	if n <= 0 || pos+n > written {
 		return nil
 	}
@@ -221,9 +221,9 @@ func (s *Store) mapRaw(pos int64, limit int, upto Upto, verify bool) *RawResult 
 	read := r.read.loan.Read(span, func(b []byte) {
 		r.Bytes = b[pos-span.Pos:][:n]
 		if verify {
-			c := s.log.fileCopy()
+			c := s.log.FileCopy()
 			c.Borrow(span.Pos, b)
-			_, err = c.Verify(c.FrameBefore(pos, s.log.first(), written), pos+n, written)
+			_, err = c.Verify(c.FrameBefore(pos, s.log.First(), written), pos+n, written)
 		}
 	})
 	if !read || err != nil {

@@ -58,7 +58,7 @@ func TestReadAfterTruncation(t *testing.T) {
 	require.NoError(t, s.Retract(t.Context(), half[0].Offset))
 	require.NoError(t, s.TruncateTo(half[0].Offset))
 	add("new", 400)
-	require.Nil(t, s.log.chunks.find(half[0].Offset), "the messages are still in memory")
+	require.Nil(t, s.log.Chunks.Find(half[0].Offset), "the messages are still in memory")
 	require.Equal(t, strings.Fields(strings.Repeat("old ", 10)+strings.Repeat("new ", 10)), read())
 	require.NoError(t, s.Close())
 }
@@ -223,7 +223,7 @@ func (b *backlog) requireColdPull(t *testing.T, want []int64) {
 func TestMappedCorruptionIsRepaired(t *testing.T) {
 	const at = 5 * disk.PageBytes
 	faults := map[string]func(t *testing.T, b *backlog){
-		"truncated": func(t *testing.T, b *backlog) { require.NoError(t, os.Truncate(b.Store.log.segmentPath(0), at)) },
+		"truncated": func(t *testing.T, b *backlog) { require.NoError(t, os.Truncate(b.Store.log.SegmentPath(0), at)) },
 		"bad sector": func(_ *testing.T, b *backlog) {
 			b.disk.Add(vfstest.Rule{Op: vfs.OpRead, Match: "*commitlog/" + strings.Repeat("0", 20), Sector: true, Offset: at, Err: vfs.ErrIO})
 		},
@@ -264,7 +264,7 @@ func TestMappedCorruptionIsRepaired(t *testing.T) {
 func TestPageVanishesWhileTouched(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		b := newBacklog(t, 1, 100, func(o *Options) { o.SegmentBytes = 64 << 10 })
-		truncate := func() { require.NoError(t, os.Truncate(b.Store.log.segmentPath(0), 2*disk.PageBytes)) }
+		truncate := func() { require.NoError(t, os.Truncate(b.Store.log.SegmentPath(0), 2*disk.PageBytes)) }
 		for _, borrow := range []bool{true, false} {
 			once := sync.OnceFunc(truncate)
 			query := ReadQuery{Topic: "T", MaxCount: 32, MaxBytes: 1 << 20, Borrow: borrow}
@@ -289,14 +289,14 @@ func TestPageVanishesWhileTouched(t *testing.T) {
 // Proves that a borrower never sees a change of the log and does not delay it, and that a copy outlives it.
 func TestChangesRevokeBorrowedRecords(t *testing.T) {
 	for name, change := range map[string]func(b *backlog) error{
-		"repair":               func(b *backlog) error { return b.Store.log.overwrite(b.records[3].Pos+500, []byte("x"), 0) },
+		"repair":               func(b *backlog) error { return b.Store.log.Overwrite(b.records[3].Pos+500, []byte("x"), 0) },
 		"truncation":           func(b *backlog) error { return b.Retract(t.Context(), b.records[3].Pos) },
-		"cut in the last page": func(b *backlog) error { return os.Truncate(b.Store.log.segmentPath(0), b.records[32].Pos-2) },
+		"cut in the last page": func(b *backlog) error { return os.Truncate(b.Store.log.SegmentPath(0), b.records[32].Pos-2) },
 		"cut and grown": func(b *backlog) error {
-			return errors.Join(os.Truncate(b.Store.log.segmentPath(0), 0), os.Truncate(b.Store.log.segmentPath(0), 64<<10))
+			return errors.Join(os.Truncate(b.Store.log.SegmentPath(0), 0), os.Truncate(b.Store.log.SegmentPath(0), 64<<10))
 		},
 		"length restored": func(b *backlog) error {
-			require.NoError(t, os.Truncate(b.Store.log.segmentPath(0), 0))
+			require.NoError(t, os.Truncate(b.Store.log.SegmentPath(0), 0))
 			return b.restoreSize(0)
 		},
 	} {

@@ -9,7 +9,7 @@ const minRunBytes = 16 << 10
 // of a message batch do. It reads at most limit bytes. After an error each record is read alone, which finds the cause.
 func (s *Store) readRun(r *ReadResult, entries []format.CQEntry, limit int) {
 	pos, n := entries[0].Offset, 0
-	if pos >= s.log.chunks.start() {
+	if pos >= s.log.Chunks.Start() {
 		return
 	}
 	for _, e := range entries {
@@ -18,7 +18,7 @@ func (s *Store) readRun(r *ReadResult, entries []format.CQEntry, limit int) {
 		}
 		n += int(e.Size)
 	}
-	if n < minRunBytes || pos+int64(n) > s.log.written.Load() {
+	if n < minRunBytes || pos+int64(n) > s.log.Written.Load() {
 		return
 	}
 	m := s.files.Acquire(pos)
@@ -26,7 +26,7 @@ func (s *Store) readRun(r *ReadResult, entries []format.CQEntry, limit int) {
 		return
 	}
 	defer m.Release()
-	s.log.pages.reading(pos)
+	s.log.Pages.Reading(pos)
 	b := r.room(n)
 	readSlots <- struct{}{}
 	_, err := m.ReadAt(b, pos)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
@@ -147,7 +148,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 
 	forLog := o.forLog()
 	forLog.Changing = s.sums.forget
-	s.files, err = forLog.openFiles(makingDir(o), &s.mapped)
+	s.files, err = forLog.OpenFiles(makingDir(o), &s.mapped)
 	if err != nil {
 		return nil, err
 	}
@@ -198,8 +199,8 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 			return nil, err
 		}
 	}
-	s.log = newCommitLog(forLog, s.files, &s.mapped, s.queues)
-	s.log.scattered = s.report.Adopted || s.report.Rebooted
+	s.log = commitlog.New(forLog, s.files, &s.mapped, s.queues)
+	s.log.Scattered = s.report.Adopted || s.report.Rebooted
 	s.disp = newDispatcher(s.log, s.queues, s.index)
 	s.disp.reader.CheckFiles = o.heals() // without a repair, corruption would only stop all queues
 	return ld, nil
@@ -230,10 +231,10 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 		return err
 	}
 	if ld.state != nil {
-		s.log.begins.Store(ld.state.Start)
+		s.log.Begins.Store(ld.state.Start)
 	}
 	if len(s.o.replicas()) > 0 && len(s.files.Files()) > 0 && !rep.Adopted {
-		from = s.soundTail(from, s.log.first())
+		from = s.soundTail(from, s.log.First())
 	}
 	found, err := s.scan(ctx, ld, from)
 	lacksEntries := queue.IsGap(err) || IsDamage(err)
@@ -267,13 +268,13 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	// A log that was on disk and cannot be read any more is damaged. To cut it here would lose acknowledged messages.
 	if rep.Dropped != nil {
 		rep.Clean, rep.Closed = false, false
-		s.log.scattered = true
+		s.log.Scattered = true
 		if err := s.reportDropped(*rep.Dropped); err != nil {
 			return err
 		}
 	} else if ld.state != nil && end < ld.state.Flushed {
 		return &CorruptionError{
-			Path:   s.log.segmentPath(end),
+			Path:   s.log.SegmentPath(end),
 			Offset: end,
 			What: fmt.Sprintf("the log was on disk up to %d but reads only to here, %d bytes less (%v)",
 				ld.state.Flushed, ld.state.Flushed-end, found.reason),
@@ -311,16 +312,16 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	flushed := end
 	if !rep.Clean {
 		flushed = s.confirmedOnDisk(ld, end)
-		if err := l.writeAgain(flushed, end); err != nil {
+		if err := l.WriteAgain(flushed, end); err != nil {
 			return err
 		}
 	}
 
-	if err := l.recovered(end, flushed, found.shown, found.known, found.newest); err != nil {
+	if err := l.Recovered(end, flushed, found.shown, found.known, found.newest); err != nil {
 		return err
 	}
 	if s.o.Hidden {
-		l.confirm.Store(found.shown)
+		l.Confirm.Store(found.shown)
 	}
 	s.startHealer(ld, end)
 	return s.keeper.begin(ctx, ld)
@@ -476,8 +477,8 @@ func (s *Store) indexHole(
 	for _, m := range files[1:] {
 		ends = append(ends, m.Start())
 	}
-	reader := s.log.reader()
-	defer reader.close()
+	reader := s.log.Reader()
+	defer reader.Close()
 
 	// A hole ends at one of these places, so it is enough to check the records between each of them and the last key
 	// that the index has before it.
@@ -578,9 +579,9 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 
 	confirmed := s.confirmed(ld, pos)
 	high := files[len(files)-1].End()
-	reader := s.log.reader()
+	reader := s.log.Reader()
 	reader.Turn = s.disp.applyBatch
-	defer reader.close()
+	defer reader.Close()
 	s.disp.replay = queue.NewReplay(s.log.Units != nil, ld.state != nil || pos <= files[0].Start())
 	defer func() {
 		s.disp.replay = nil
@@ -592,7 +593,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	covered := ld.state != nil && ld.state.Bare != nil && *ld.state.Bare < pos // the record before has a checksum
 	visit := func(at int64, r *message.Record) bool {
 		has := r.HasChecksum()
-		if s.log.Units == nil && covered && !has && s.lostChecksum(s.log.fileCopy(), at, r) {
+		if s.log.Units == nil && covered && !has && s.lostChecksum(s.log.FileCopy(), at, r) {
 			tornErr = frame.ErrChecksumGone
 			return false
 		}
@@ -685,8 +686,8 @@ func (s *Store) writtenWhole(ld *loaded, pos int64, r *message.Record, high int6
 		return false, nil
 	}
 
-	ahead := s.log.reader()
-	defer ahead.close()
+	ahead := s.log.Reader()
+	defer ahead.Close()
 	followed := false
 	stopAtFirst := func(int64, *message.Record) bool {
 		followed = true

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/internal/commitlog"
 	"rmq/internal/vfs"
 )
 
@@ -25,13 +26,13 @@ func TestRecycler(t *testing.T) {
 
 	// The test takes the place of the goroutine that releases.
 	var cpu, cost atomic.Int64
-	kick, release := s.log.recycleByHand(func() time.Duration { return time.Duration(cpu.Add(cost.Load())) })
+	kick, release := s.log.RecycleByHand(func() time.Duration { return time.Duration(cpu.Add(cost.Load())) })
 
 	rec := record("T", 0, make([]byte, body), "k")
 	slow := func(nsPerByte float64, pause time.Duration) bool {
 		cost.Store(int64(nsPerByte * body))
-		for i := range 2*recycleStep/body + 2 {
-			if i == recycleStep/body+1 && len(kick) > 0 {
+		for i := range 2*commitlog.RecycleStep/body + 2 {
+			if i == commitlog.RecycleStep/body+1 && len(kick) > 0 {
 				<-kick // of a step that began at another cost
 			}
 			now.Add(int64(pause))
@@ -56,13 +57,13 @@ func TestRecycler(t *testing.T) {
 	release()
 	require.Zero(t, s.Stats().RecycledBytes, "a consumer is at the beginning")
 
-	now.Add(int64(readerGrace))
+	now.Add(int64(commitlog.ReaderGrace))
 	r, err = s.Lookup(0)
 	require.NoError(t, err)
 	r.Release()
 	release()
 	flushed := s.Stats().Flushed
-	require.Equal(t, flushed-flushed%recycleStep-recycleStep, s.Stats().RecycledBytes)
+	require.Equal(t, flushed-flushed%commitlog.RecycleStep-commitlog.RecycleStep, s.Stats().RecycledBytes)
 	if canEvict(t, s) {
 		require.False(t, residency(t, s)(0), "the consumer's mapping keeps the page")
 	}

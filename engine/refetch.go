@@ -77,12 +77,12 @@ func (h *healer) refetch(ctx context.Context, from int64) (int64, error) {
 		return from, err
 	}
 	defer h.endTurn()
-	r := &refetch{repair: repair{s: s, from: from, cuts: l.Cuts.Load(), limit: s.Dispatched(), file: s.log.fileCopy()}}
+	r := &refetch{repair: repair{s: s, from: from, cuts: l.Cuts.Load(), limit: s.Dispatched(), file: s.log.FileCopy()}}
 	if !r.measure() || !s.o.heals() || len(s.o.replicas()) == 0 && from >= s.archiveEnd() {
 		return r.to, nil
 	}
 	// Reads from the tail cache are not verified, so they would return the fillers in place of the records.
-	if r.to > l.chunks.start() {
+	if r.to > l.Chunks.Start() {
 		return r.to, ErrRepairing
 	}
 
@@ -96,7 +96,7 @@ func (h *healer) refetch(ctx context.Context, from int64) (int64, error) {
 		h.repairs.Add(1)
 		h.repairedBytes.Add(r.restored)
 		s.o.Logger.Warn("lost messages are restored from another copy",
-			"path", s.log.segmentPath(from), "from", from, "to", r.to, "bytes", r.restored, "source", r.source,
+			"path", s.log.SegmentPath(from), "from", from, "to", r.to, "bytes", r.restored, "source", r.source,
 			"fix", "move consumer groups that have skipped them back with 'mqadmin resetOffsetByTime'")
 	}
 	return r.to, cmp.Or(err, r.waitsFor(from, r.to))

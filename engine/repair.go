@@ -252,7 +252,7 @@ func (r *repair) fill(pos int64, gone loss, before []byte) error {
 		before = r.frameEndingAt(pos)
 	}
 	lost := s.describeLoss(r.file, pos, to)
-	kept, err := r.s.log.keepCorrupt(pos, to)
+	kept, err := r.s.log.KeepCorrupt(pos, to)
 	if err != nil && !IsFull(err) && r.unreadable == nil {
 		return err
 	}
@@ -312,7 +312,7 @@ func (r *repair) report(from, to int64, filledHere bool, messages, kept []string
 
 // frameEndingAt returns the last frame before pos that is not a blank, or nil.
 func (r *repair) frameEndingAt(pos int64) (frame []byte) {
-	first := r.s.log.first()
+	first := r.s.log.First()
 	for window := int64(1); frame == nil && pos-window/16 > first && window < 2*r.s.o.SegmentBytes; window *= 16 {
 		for at := r.file.FrameBefore(max(pos-window, first), first, r.limit); at < pos; {
 			f, err := r.file.FrameAt(at, r.limit)
@@ -344,7 +344,7 @@ func (r *repair) flush(end int64, all bool) error {
 	}
 	// The corrupt bytes are evidence of what the disk did, but not worth a failed repair.
 	if from == r.from && r.unreadable == nil {
-		_, _ = r.s.log.keepCorrupt(from, from+n)
+		_, _ = r.s.log.KeepCorrupt(from, from+n)
 	}
 	err := r.write(from, r.pending[:n])
 	r.pending = r.pending[:copy(r.pending, r.pending[n:])]
@@ -354,14 +354,14 @@ func (r *repair) flush(end int64, all bool) error {
 // write replaces bytes within one segment, durably.
 func (r *repair) write(pos int64, b []byte) error {
 	r.file.Forget()
-	return r.s.log.overwrite(pos, b, r.cuts)
+	return r.s.log.Overwrite(pos, b, r.cuts)
 }
 
 // EndsFilled reports whether a frame ends at to, and fillers overlap [from, to), which is within one segment. Another
 // copy of the log may still have the records there.
 func (s *Store) EndsFilled(from, to int64) (filled bool) {
-	c := s.log.fileCopy()
-	at := c.FrameBefore(from, s.log.first(), to)
+	c := s.log.FileCopy()
+	at := c.FrameBefore(from, s.log.First(), to)
 	for at < to {
 		f, err := c.FrameAt(at, to)
 		if err != nil {

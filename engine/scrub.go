@@ -261,12 +261,12 @@ func (sc *scrubber) cycle(ctx context.Context) {
 		sc.giveUp = sc.giveUpNext.Load()
 		if st.Current.Began.IsZero() {
 			sc.giveUp = sc.giveUpNext.Swap(false)
-			st.Current = ScrubCycle{Began: s.o.Clock(), Pos: s.log.first(), End: s.Written()}
+			st.Current = ScrubCycle{Began: s.o.Clock(), Pos: s.log.First(), End: s.Written()}
 		}
 	}).Current
 
 	// Reads past the page cache see only what has been flushed.
-	if err := s.log.ensureFlushed(min(c.End, s.Written())); err != nil {
+	if err := s.log.EnsureFlushed(min(c.End, s.Written())); err != nil {
 		return // the store is poisoned and has logged it
 	}
 	sc.scrubLog(ctx, c.Pos, c.End)
@@ -298,14 +298,14 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 	s.sums.expire()
 	sc.refetched = 0
 	maps.DeleteFunc(sc.settled, func(pos int64, _ bool) bool { return sc.urgent || pos < s.Min() })
-	device := s.log.diskCopy()
+	device := s.log.DiskCopy()
 	device.Most = scrubStep
 	cells := newCellWalk(s)
 	segment := int64(-1)
 	for ctx.Err() == nil {
 		sc.giveWay(ctx, pos)
 		limit := s.Flushed()
-		if pos = max(pos, s.log.first()); pos >= min(end, limit) {
+		if pos = max(pos, s.log.First()); pos >= min(end, limit) {
 			return
 		}
 		before := s.Stats()
@@ -392,17 +392,17 @@ func (sc *scrubber) repair(ctx context.Context, pos, limit int64, cause error) i
 	}
 	cuts := s.log.Cuts.Load()
 	err := s.heal.await(ctx, pos, pos+1, sc.giveUp)
-	file := s.log.fileCopy()
+	file := s.log.FileCopy()
 	if err == nil {
 		// The log is sound for readers. If it is that only in the page cache, the disk gets it from there.
-		begin := file.FrameBefore(pos, s.log.first(), limit)
+		begin := file.FrameBefore(pos, s.log.First(), limit)
 		var next int64
 		next, err = file.Verify(begin, pos+1, limit)
-		if _, onDisk := s.log.diskCopy().Verify(begin, next, limit); err == nil && onDisk != nil {
+		if _, onDisk := s.log.DiskCopy().Verify(begin, next, limit); err == nil && onDisk != nil {
 			// The window now has all of it, so the bytes that are verified again are those that are written.
 			b := bytes.Clone(file.Bytes(begin, int(min(next-begin, maxMergeBytes)), next))
 			if _, err = file.Verify(begin, next, next); err == nil {
-				err = s.log.overwrite(begin, b, cuts)
+				err = s.log.Overwrite(begin, b, cuts)
 			}
 			if err == nil {
 				s.heal.repaired(begin, next, "page cache", cause)

@@ -256,7 +256,7 @@ func TestAckMarksBehindCut(t *testing.T) {
 		done := submit(s)
 		await(t, gate.Arrived())
 		replicated.Advance(1 << 40)
-		parked(&s.log.ackable)
+		parked(&s.log.Ackable)
 		require.Empty(t, done, "acked before it was flushed")
 		require.NoError(t, await(t, kept).Err)
 		gate.Open()

@@ -138,7 +138,7 @@ func (s *Store) restoreName(m *mappedfile.MappedFile) error {
 		return nil
 	}
 
-	if listed, err := s.log.reattach(m, &s.keeper.mu); !listed {
+	if listed, err := s.log.Reattach(m, &s.keeper.mu); !listed {
 		return nil
 	} else if err != nil {
 		return fmt.Errorf("%s was deleted or replaced, and cannot be written again: %w", m.Path(), err)
@@ -165,7 +165,7 @@ func (s *Store) retireLost() {
 	t := storeTarget{s}
 	for {
 		start := s.Min()
-		f, err := s.log.fileCopy().FrameAt(start, s.Written())
+		f, err := s.log.FileCopy().FrameAt(start, s.Written())
 		if err != nil || !f.Blank || t.retire(segmentAge{Start: start, End: f.End}) != nil {
 			return
 		}

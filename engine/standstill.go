@@ -63,7 +63,7 @@ func (s *Store) watchDisk(ctx context.Context) error {
 			call, age = other, otherAge
 		}
 
-		hangs := age > standstillLimit && !s.log.poisoned()
+		hangs := age > standstillLimit && !s.log.Poisoned()
 		switch {
 		case hangs && !refusing:
 			s.refuseAppends(refusedStandstill, &StandstillError{
@@ -89,10 +89,10 @@ type stuckLog struct {
 
 // look is called once every standstillPeriod. It returns how long the log has been stuck.
 func (k *stuckLog) look(l *CommitLog, flush FlushMode) time.Duration {
-	flushed := l.flushed.Load()
-	written := l.written.Load()
+	flushed := l.Flushed.Load()
+	written := l.Written.Load()
 	awaitsSync := flush == SyncFlush && flushed < written
-	waits := written < l.tail.Load() || awaitsSync
+	waits := written < l.Tail.Load() || awaitsSync
 	moved := written != k.written || flushed != k.flushed
 	if !waits || moved {
 		k.ticks = 0
@@ -111,10 +111,10 @@ func (s *Store) nameOf(name string) string {
 		return name
 	}
 	start, err := format.ParseFileName(path.Base(name))
-	if err != nil || start > s.log.tail.Load() {
+	if err != nil || start > s.log.Tail.Load() {
 		return name
 	}
-	return s.log.segmentPath(start)
+	return s.log.SegmentPath(start)
 }
 
 // owns reports whether a call is about a file of this store.

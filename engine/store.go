@@ -236,7 +236,7 @@ func (s *Store) maxUnflushed() int64 {
 func (s *Store) start() {
 	s.group = run.New(context.Background(), "engine")
 	s.queues.Group = s.group
-	s.log.start(s.group, func(err error) { s.refuseAppends(refusedAllocator, err) })
+	s.log.Start(s.group, func(err error) { s.refuseAppends(refusedAllocator, err) })
 	s.group.Go("unmapper", s.mapped.Run)
 
 	s.disp.arrive = s.o.Events.Arrive
@@ -278,7 +278,7 @@ func (s *Store) Close() error {
 	}
 
 	// The clean mark comes last. If anything before it fails, the next start recovers as after a crash.
-	s.err = s.log.drain()
+	s.err = s.log.Drain()
 	s.group.Cancel()
 	s.err = errors.Join(s.err, s.group.Wait())
 	if s.err == nil && !s.o.DispatchDisabled {
@@ -306,7 +306,7 @@ func (s *Store) release() error {
 		errs = append(errs, s.index.Close())
 	}
 	if s.log != nil {
-		s.log.close()
+		s.log.Close()
 	}
 	if s.files != nil {
 		errs = append(errs, s.files.Close())
@@ -345,92 +345,92 @@ func (s *Store) Tune(o Options) error {
 	}
 
 	s.tuned.Store(&next)
-	s.log.tune(next.forLog())
+	s.log.Tune(next.forLog())
 	s.cleaner.tune(next.Retention)
 	return nil
 }
 
 // Min is the position of the first byte the log still holds.
 func (s *Store) Min() int64 {
-	return s.log.min()
+	return s.log.Min()
 }
 
 // Begin is the position of the first frame. It is above Min if the log of a replica begins inside its first segment.
 func (s *Store) Begin() int64 {
-	return s.log.first()
+	return s.log.First()
 }
 
 // Max is the end of the visible log.
 func (s *Store) Max() int64 {
-	return s.log.visible.Load()
+	return s.log.Visible.Load()
 }
 
 // Appended is the end of the records that have an offset.
 func (s *Store) Appended() int64 {
-	return s.log.tail.Load()
+	return s.log.Tail.Load()
 }
 
 // Written is the end of the log in the page cache.
 func (s *Store) Written() int64 {
-	return s.log.written.Load()
+	return s.log.Written.Load()
 }
 
 // Flushed is the end of the log on disk.
 func (s *Store) Flushed() int64 {
-	return s.log.flushed.Load()
+	return s.log.Flushed.Load()
 }
 
 // Ackable is the end of the records that may be acked as far as this node is concerned.
 func (s *Store) Ackable() int64 {
-	return s.log.ackable.Load()
+	return s.log.Ackable.Load()
 }
 
 // Visible is the end of the records that readers may see.
 func (s *Store) Visible() int64 {
-	return s.log.visible.Load()
+	return s.log.Visible.Load()
 }
 
 // Dispatched returns the position up to which consume queues and index have the log.
 func (s *Store) Dispatched() int64 {
-	return s.log.dispatched.Load()
+	return s.log.Dispatched.Load()
 }
 
 // Flush returns when everything appended before the call is on disk.
 func (s *Store) Flush(ctx context.Context) error {
-	return s.log.flush(ctx)
+	return s.log.Flush(ctx)
 }
 
 // WaitVisible returns when readers may see everything below pos.
 func (s *Store) WaitVisible(ctx context.Context, pos int64) error {
-	return s.log.visible.Wait(ctx, pos)
+	return s.log.Visible.Wait(ctx, pos)
 }
 
 // WaitDispatched returns when the queue holds n entries.
 func (s *Store) WaitDispatched(ctx context.Context, topic string, queueID int32, n int64) error {
 	q := s.queues.Get([]byte(topic), queueID)
-	return s.log.pace.during(func() error { return q.WaitMax(ctx, n) })
+	return s.log.Pace.During(func() error { return q.WaitMax(ctx, n) })
 }
 
 // WaitDispatchedPos returns when queues and index have every record below pos.
 func (s *Store) WaitDispatchedPos(ctx context.Context, pos int64) error {
-	return s.log.pace.during(func() error { return s.log.dispatched.Wait(ctx, pos) })
+	return s.log.Pace.During(func() error { return s.log.Dispatched.Wait(ctx, pos) })
 }
 
 // WaitPrepared returns when the allocator has finished with the segment in use and with the next one.
 func (s *Store) WaitPrepared(ctx context.Context) error {
-	tail := s.log.tail.Load()
+	tail := s.log.Tail.Load()
 	seg := s.o.SegmentBytes
-	if err := s.log.alloc.Await(ctx, tail, false); err != nil {
+	if err := s.log.Alloc.Await(ctx, tail, false); err != nil {
 		return err
 	}
-	return s.log.alloc.Await(ctx, tail-tail%seg+seg, false)
+	return s.log.Alloc.Await(ctx, tail-tail%seg+seg, false)
 }
 
 // SetConfirm sets the position up to which readers may see the log. It starts unlimited, or, with Options.Hidden,
 // at the last confirmed position. Lowering it hides nothing that was visible.
 func (s *Store) SetConfirm(pos int64) {
-	s.log.confirm.Store(pos)
-	s.log.publishVisible()
+	s.log.Confirm.Store(pos)
+	s.log.PublishVisible()
 }
 
 // Refusal returns the error with which a producer's message would be refused now: the store is closed or poisoned, or
@@ -450,7 +450,7 @@ func (s *Store) cleaned(e CleanEvent) {
 		level = slog.LevelWarn
 	}
 	evidence.DeleteSegment.Record(s.o.Logger, 1).Log(context.Background(), level, "messages removed",
-		"segment", s.log.segmentPath(e.Segment), "from", e.Segment, "to", e.End,
+		"segment", s.log.SegmentPath(e.Segment), "from", e.Segment, "to", e.End,
 		"age", e.Age.Round(time.Second), "used%", e.Percent, "forced", e.Forced, "why", e.Reason)
 	if s.o.Events.Clean != nil {
 		s.o.Events.Clean(e)
@@ -462,37 +462,37 @@ func (s *Store) Stats() Stats {
 	l := s.log
 	// Load the marks from dispatched up to appended, so that concurrent appends cannot put them out of order.
 	st := Stats{
-		Dispatched:         l.dispatched.Load(),
-		Visible:            l.visible.Load(),
-		Confirm:            l.confirm.Load(),
-		Ackable:            l.ackable.Load(),
-		Flushed:            l.flushed.Load(),
-		Written:            l.written.Load(),
-		Appended:           l.tail.Load(),
+		Dispatched:         l.Dispatched.Load(),
+		Visible:            l.Visible.Load(),
+		Confirm:            l.Confirm.Load(),
+		Ackable:            l.Ackable.Load(),
+		Flushed:            l.Flushed.Load(),
+		Written:            l.Written.Load(),
+		Appended:           l.Tail.Load(),
 		Min:                s.Min(),
-		Records:            l.records.Load(),
-		RecordBytes:        l.recordBytes.Load(),
-		RawBytes:           l.rawBytes.Load(),
-		Writes:             l.writes.Load(),
-		WriteBytes:         l.writeBytes.Load(),
-		Flushes:            l.flushes.Load(),
-		FlushNanos:         l.flushNanos.Load(),
-		LastStoreTime:      s.log.dispatchedTime.Load(),
-		Rolls:              l.rolls.Load(),
-		UnpreparedSegments: l.alloc.Unprepared(),
-		PreparedBytes:      l.alloc.FilledBytes(),
-		Stalls:             l.stalls.Load(),
+		Records:            l.Records.Load(),
+		RecordBytes:        l.RecordBytes.Load(),
+		RawBytes:           l.RawBytes.Load(),
+		Writes:             l.Writes.Load(),
+		WriteBytes:         l.WriteBytes.Load(),
+		Flushes:            l.Flushes.Load(),
+		FlushNanos:         l.FlushNanos.Load(),
+		LastStoreTime:      s.log.DispatchedTime.Load(),
+		Rolls:              l.Rolls.Load(),
+		UnpreparedSegments: l.Alloc.Unprepared(),
+		PreparedBytes:      l.Alloc.FilledBytes(),
+		Stalls:             l.Stalls.Load(),
 		Checkpoints:        s.keeper.checkpoints.Load(),
-		OrderViolations:    l.violations.Load(),
+		OrderViolations:    l.Violations.Load(),
 		MaxUnflushed:       s.maxUnflushed(),
 		Queues:             s.queues.Count(),
 		Fillers:            s.disp.fillers.Load(),
 		RemovedBytes:       s.removed.Load(),
 		ForcedBytes:        s.forced.Load(),
 		QueueRebuilds:      s.queues.Rebuilds.Load(),
-		RecycledBytes:      l.pages.released.Load(),
+		RecycledBytes:      l.Pages.Released.Load(),
 		MappedBytes:        s.mapped.Bytes(),
-		TailCacheBytes:     l.chunks.bytes(),
+		TailCacheBytes:     l.Chunks.Bytes(),
 	}
 	h := s.heal
 	st.Repairs, st.RepairedBytes = h.repairs.Load(), h.repairedBytes.Load()

@@ -145,13 +145,13 @@ type cellWalk struct {
 
 // newCellWalk must be called before the walk reads anything. After a change of the log the walk compares nothing.
 func newCellWalk(s *Store) *cellWalk {
-	return &cellWalk{sums: &s.sums, cuts: s.log.Cuts.Load(), writes: s.log.overwrites.Load()}
+	return &cellWalk{sums: &s.sums, cuts: s.log.Cuts.Load(), writes: s.log.Overwrites.Load()}
 }
 
 // stale reports whether the log has changed since the walk began.
 func (w *cellWalk) stale() bool {
 	s := w.sums.s
-	return s.log.Cuts.Load() != w.cuts || s.log.overwrites.Load() != w.writes
+	return s.log.Cuts.Load() != w.cuts || s.log.Overwrites.Load() != w.writes
 }
 
 // add takes the sound frame at pos. With errChanged it returns the position of a record that differs from its recorded
@@ -162,7 +162,7 @@ func (w *cellWalk) add(f frame.Sound, pos int64) (int64, error) {
 		w.begun = true
 		w.records = map[int64]uint32{}
 		w.next(pos)
-		w.whole = pos == w.start || pos == s.log.first()
+		w.whole = pos == w.start || pos == s.log.First()
 	}
 	if pos < s.log.Coverage.Bare.Load() && message.ParseRecord(f.B, &w.rec) == nil {
 		if !w.rec.HasChecksum() && !w.rec.IsFiller() {
@@ -196,7 +196,7 @@ func (w *cellWalk) add(f frame.Sound, pos int64) (int64, error) {
 		}
 	}
 	return 0, fmt.Errorf("%s: several records that begin in the %d bytes from %d on have changed since they were scrubbed: "+
-		"compare them with a replica or a backup, then remove %s", s.log.segmentPath(w.start), cellBytes, w.start, w.sums.dir())
+		"compare them with a replica or a backup, then remove %s", s.log.SegmentPath(w.start), cellBytes, w.start, w.sums.dir())
 }
 
 // next begins the cell of pos.

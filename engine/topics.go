@@ -12,7 +12,7 @@ import (
 
 // End returns the point after all records that have a position.
 func (s *Store) End() LogPoint {
-	return s.log.end()
+	return s.log.End()
 }
 
 // QueuesOf returns the next offset of each queue of a topic that has had a message, and whether a queue still has one.
@@ -57,7 +57,7 @@ func (s *Store) awaitQueues() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), removeWait)
 	defer cancel()
-	_ = s.log.dispatched.Wait(ctx, s.log.visible.Load())
+	_ = s.log.Dispatched.Wait(ctx, s.log.Visible.Load())
 }
 
 // QueueName is one queue of a topic.
@@ -163,7 +163,7 @@ func (s *Store) AdoptQueueOffsets(list []QueueOffset) error {
 	var raised []*ConsumeQueue
 	for _, o := range list {
 		q := s.queues.Get([]byte(o.Topic), o.Queue)
-		if s.log.raiseNext(q, o.Next) {
+		if s.log.RaiseNext(q, o.Next) {
 			raised = append(raised, q)
 		}
 	}

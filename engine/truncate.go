@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 
+	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/layout"
 	"rmq/internal/evidence"
 )
@@ -18,14 +19,14 @@ func (s *Store) TruncateTo(pos int64) error {
 }
 
 func (s *Store) truncate(pos int64, mustKeep bool) error {
-	return s.log.edit(&s.keeper.mu, nil, func(e *editing) error {
-		return s.noteCut(e.truncate(pos, mustKeep, func() error { return s.keeper.saveState(false) }))
+	return s.log.Edit(&s.keeper.mu, nil, func(e *commitlog.Editing) error {
+		return s.noteCut(e.Truncate(pos, mustKeep, func() error { return s.keeper.saveState(false) }))
 	})
 }
 
 // cut removes the bytes after the end that a recovery has found.
 func (s *Store) cut(end int64, reason error) error {
-	return s.noteCut(s.log.cutAfter(end, end, true, reason, func(to int64) error {
+	return s.noteCut(s.log.CutAfter(end, end, true, reason, func(to int64) error {
 		// Nothing shows whether another broker has acknowledged its torn end. An owner that wants errors decides.
 		if !s.o.heals() && s.report.Dropped == nil && s.report.Adopted && s.o.Dropping != nil {
 			return s.o.Dropping(Dropped{From: end, To: to, Reason: reason})
@@ -35,7 +36,7 @@ func (s *Store) cut(end int64, reason error) error {
 }
 
 // noteCut puts the latest truncation into the report, and passes err on.
-func (s *Store) noteCut(c cut, err error) error {
+func (s *Store) noteCut(c commitlog.Cut, err error) error {
 	if c.Bytes > 0 {
 		s.report.CutBytes = c.Bytes
 		s.report.CutRecords = c.Records
@@ -46,8 +47,8 @@ func (s *Store) noteCut(c cut, err error) error {
 }
 
 // edit calls f while the log, checkpoints and the dispatcher pause. The dispatcher then reloads its position.
-func (s *Store) edit(f func(*editing) error) error {
-	return s.log.edit(&s.keeper.mu, &s.disp.turn, func(e *editing) error {
+func (s *Store) edit(f func(*commitlog.Editing) error) error {
+	return s.log.Edit(&s.keeper.mu, &s.disp.turn, func(e *commitlog.Editing) error {
 		if s.disp.again != nil {
 			defer s.disp.again()
 		}
@@ -57,7 +58,7 @@ func (s *Store) edit(f func(*editing) error) error {
 
 // ResetTo makes an empty store begin at pos. Queues whose messages have expired keep their place.
 func (s *Store) ResetTo(pos int64) error {
-	return s.edit(func(e *editing) error {
+	return s.edit(func(e *commitlog.Editing) error {
 		if err := s.expireQueues(); err != nil {
 			return err
 		}
@@ -67,7 +68,7 @@ func (s *Store) ResetTo(pos int64) error {
 		if err := s.keeper.rewind(pos); err != nil {
 			return err
 		}
-		if err := e.beginAt(pos); err != nil {
+		if err := e.BeginAt(pos); err != nil {
 			return err
 		}
 		s.keeper.saved.Start = pos
@@ -82,21 +83,21 @@ func (s *Store) ResetTo(pos int64) error {
 //
 // A crash in the middle leaves the beginning of the old log, and a state file that promises none of it.
 func (s *Store) Restart(ctx context.Context, pos int64) error {
-	return s.edit(func(e *editing) error {
+	return s.edit(func(e *commitlog.Editing) error {
 		// A cancellation halfway through would poison the store.
 		if err := s.drop(context.WithoutCancel(ctx), e, pos); err != nil {
-			return e.poison("restart at", pos, err)
+			return e.Poison("restart at", pos, err)
 		}
 		return nil
 	})
 }
 
 // drop does the work of Restart.
-func (s *Store) drop(ctx context.Context, e *editing, pos int64) error {
+func (s *Store) drop(ctx context.Context, e *commitlog.Editing, pos int64) error {
 	k := s.keeper
 	tail := s.Appended()
 	visible := s.Visible()
-	e.empty(pos)
+	e.Empty(pos)
 
 	// First withdraw the promises of the state file, or a start after a crash would take the missing log for damage.
 	if err := k.rewind(s.Min()); err != nil {
@@ -105,7 +106,7 @@ func (s *Store) drop(ctx context.Context, e *editing, pos int64) error {
 
 	// No reader has seen the part after visible. The new log may lack it, so a copy is kept.
 	if tail > visible {
-		if err := s.noteCut(s.log.cutAfter(visible, tail, false, errors.New("the log begins elsewhere"), nil)); err != nil {
+		if err := s.noteCut(s.log.CutAfter(visible, tail, false, errors.New("the log begins elsewhere"), nil)); err != nil {
 			return err
 		}
 	}
@@ -127,7 +128,7 @@ func (s *Store) drop(ctx context.Context, e *editing, pos int64) error {
 		evidence.DeleteSegment.Record(s.o.Logger, (visible-low-1)/s.o.SegmentBytes+1).Info("segments deleted",
 			"from", low, "to", visible, "why", "the log begins elsewhere", "begin", pos)
 	}
-	if err := e.beginAt(pos); err != nil {
+	if err := e.BeginAt(pos); err != nil {
 		return err
 	}
 	k.saved.Start = pos
@@ -146,12 +147,12 @@ func (s *Store) drop(ctx context.Context, e *editing, pos int64) error {
 // [SpaceError], and the call can be tried again. Other errors are those of TruncateTo; one after the queues were
 // changed poisons the store.
 func (s *Store) Retract(ctx context.Context, pos int64) error {
-	ceiling := s.log.confirm.Load()
+	ceiling := s.log.Confirm.Load()
 	if err := s.log.Rejection(false); err != nil {
 		return err
 	}
 	// A cancellation halfway through would poison the store.
-	if err := s.edit(func(e *editing) error { return s.hide(context.WithoutCancel(ctx), e, pos) }); err != nil {
+	if err := s.edit(func(e *commitlog.Editing) error { return s.hide(context.WithoutCancel(ctx), e, pos) }); err != nil {
 		return err
 	}
 	if err := s.truncate(pos, true); err != nil {
@@ -164,7 +165,7 @@ func (s *Store) Retract(ctx context.Context, pos int64) error {
 }
 
 // hide removes the records after pos from the view of readers, and from queues and index. The log keeps them.
-func (s *Store) hide(ctx context.Context, e *editing, pos int64) error {
+func (s *Store) hide(ctx context.Context, e *commitlog.Editing, pos int64) error {
 	k := s.keeper
 	if low := s.Min(); pos < low {
 		return fmt.Errorf("retract to %d, the log begins at %d: %w", pos, low, ErrOffsetTooSmall)
@@ -172,7 +173,7 @@ func (s *Store) hide(ctx context.Context, e *editing, pos int64) error {
 	if pos >= s.Visible() {
 		return nil
 	}
-	undo, err := e.hide(pos)
+	undo, err := e.Hide(pos)
 	if err != nil {
 		return fmt.Errorf("retract to %d: %w", pos, err)
 	}
@@ -202,7 +203,7 @@ func (s *Store) hide(ctx context.Context, e *editing, pos int64) error {
 	}
 
 	// Queues or index may have records that the caller removes now. Only a recovery can find out.
-	return e.poison("retract to", pos, err)
+	return e.Poison("retract to", pos, err)
 }
 
 // Mend replaces damaged bytes of the log by b, which comes from another copy and which the caller has verified. b
@@ -220,7 +221,7 @@ func (s *Store) Mend(pos int64, b []byte) error {
 	}
 
 	end := pos + int64(len(b))
-	limit := min(l.flushed.Load(), l.visible.Load())
+	limit := min(l.Flushed.Load(), l.Visible.Load())
 	switch {
 	case pos < s.Min():
 		return fmt.Errorf("repair at %d, the log begins at %d: %w", pos, s.Min(), ErrOffsetTooSmall)
@@ -237,13 +238,13 @@ func (s *Store) Mend(pos int64, b []byte) error {
 	}
 
 	// The damaged bytes are kept first: they are the only evidence of what the disk did.
-	l.pruneBroken()
-	kept, err := l.copyAside(layout.BrokenCorrupt, m, pos, end)
+	l.PruneBroken()
+	kept, err := l.CopyAside(layout.BrokenCorrupt, m, pos, end)
 	if err != nil {
 		return err
 	}
 
-	if err := l.overwrite(pos, b, cuts); err != nil {
+	if err := l.Overwrite(pos, b, cuts); err != nil {
 		return err
 	}
 	s.o.Logger.Warn("log repaired from another copy",

@@ -7,7 +7,7 @@ import "sync/atomic"
 // Each call is undone by one of Unwatch.
 func (s *Store) Watch(topic string, queueID int32) {
 	s.watchSlot(topic, queueID).Add(1)
-	s.log.pace.hurry()
+	s.log.Pace.Hurry()
 }
 
 // Unwatch undoes one call of Watch.
@@ -16,5 +16,5 @@ func (s *Store) Unwatch(topic string, queueID int32) {
 }
 
 func (s *Store) watchSlot(topic string, queueID int32) *atomic.Int32 {
-	return s.log.pace.watchers(s.queues.HashOf(topic, queueID))
+	return s.log.Pace.Watchers(s.queues.HashOf(topic, queueID))
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/internal/commitlog"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -15,7 +16,7 @@ import (
 // Proves that full segments keep neither a writable mapping nor a second descriptor.
 func TestWritersEndWithTheirSegment(t *testing.T) {
 	var files []int
-	for write := range WriteMode(len(writeModes)) {
+	for write := WritePwrite; commitlog.KnownMode(write); write++ {
 		heap := vfstest.NewHeap()
 		o := small(heap, "/s")
 		o.Write, o.DispatchDisabled = write, true
@@ -38,9 +39,9 @@ func TestMappedWriteAfterTruncation(t *testing.T) {
 		o.Write, o.Flush = WriteMmap, flush
 		s := open(t, o)
 		fill(t, s, 1, 1)
-		require.NoError(t, os.Truncate(s.log.segmentPath(0), 0))
+		require.NoError(t, os.Truncate(s.log.SegmentPath(0), 0))
 		after := fill(t, s, 2, 1)[0]
-		file, err := os.ReadFile(s.log.segmentPath(0))
+		file, err := os.ReadFile(s.log.SegmentPath(0))
 		require.NoError(t, err)
 		require.Contains(t, string(file[after.res.Pos:]), string(after.body))
 		require.NoError(t, s.Close())

@@ -1,4 +1,4 @@
-package engine
+package commitlog
 
 import (
 	"errors"
@@ -15,10 +15,10 @@ type WriteMode int
 
 // The write modes.
 const (
-	WritePwrite     WriteMode = iota // positioned writes of whole append buffers
-	WriteMmap                        // stores into a shared mapping, the classic way
-	WriteMmapWarmed                  // the same into a file whose zeros are in the page cache already
-	WriteDirect                      // writes past the page cache (O_DIRECT); Linux only
+	WritePwrite WriteMode = iota
+	WriteMmap
+	WriteMmapWarmed
+	WriteDirect
 )
 
 // writeWay is a write mode under one flush mode.
@@ -74,7 +74,7 @@ func ParseWriteMode(s string) (WriteMode, error) {
 }
 
 // writeWay returns how segments are prepared and written.
-func (o *logOptions) writeWay() writeWay {
+func (o *Options) writeWay() writeWay {
 	way := writeModes[o.Write].async
 	if o.Flush == SyncFlush {
 		way = writeModes[o.Write].sync
@@ -86,7 +86,7 @@ func (o *logOptions) writeWay() writeWay {
 }
 
 // checkDirect rejects WriteDirect on a file system without direct I/O. It tries a file in dir.
-func (o *logOptions) checkDirect(dir string) error {
+func (o *Options) checkDirect(dir string) error {
 	if o.Write != WriteDirect {
 		return nil
 	}
@@ -107,5 +107,5 @@ func (o *logOptions) checkDirect(dir string) error {
 	return errors.Join(err, f.Close(), o.FS.Remove(name))
 }
 
-// knownMode reports whether m is in writeModes.
-func knownMode(m WriteMode) bool { return m >= 0 && int(m) < len(writeModes) }
+// KnownMode reports whether m is in writeModes.
+func KnownMode(m WriteMode) bool { return m >= 0 && int(m) < len(writeModes) }

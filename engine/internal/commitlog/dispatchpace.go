@@ -1,4 +1,4 @@
-package engine
+package commitlog
 
 import (
 	"context"
@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	dispatchPause = time.Millisecond
-	// busyWrites is the number of writes in a dispatchPause from which one timer costs less than their wake-ups.
-	busyWrites = 16
+	DispatchPause = time.Millisecond
+	// BusyWrites is the number of writes in a DispatchPause from which one timer costs less than their wake-ups.
+	BusyWrites = 16
 )
 
 // dispatchPace lets the dispatcher pause between its rounds while the log gets many small writes and no reader waits
@@ -34,9 +34,9 @@ type dispatchPace struct {
 	pos    int64     // dispatched at that time
 }
 
-// hurry has everything that is appended by now dispatched without a pause.
-func (p *dispatchPace) hurry() {
-	if tail := p.l.tail.Load(); p.wanted.Load() != tail {
+// Hurry has everything that is appended by now dispatched without a pause.
+func (p *dispatchPace) Hurry() {
+	if tail := p.l.Tail.Load(); p.wanted.Load() != tail {
 		p.wanted.Store(tail)
 	}
 	if p.paused.Load() {
@@ -46,31 +46,31 @@ func (p *dispatchPace) hurry() {
 
 // placed notes a new record in the queue with this hash.
 func (p *dispatchPace) placed(hash uint64) {
-	if p.watched(hash) {
-		p.hurry()
+	if p.Watched(hash) {
+		p.Hurry()
 	}
 }
 
-// during keeps the dispatcher from pausing while wait runs.
-func (p *dispatchPace) during(wait func() error) error {
+// During keeps the dispatcher from pausing while wait runs.
+func (p *dispatchPace) During(wait func() error) error {
 	p.waiters.Add(1)
 	defer p.waiters.Add(-1)
-	p.hurry()
+	p.Hurry()
 	return wait()
 }
 
-// pause is called after each round. It sleeps if the last period was busy, and no reader has needed its records.
-func (p *dispatchPace) pause(ctx context.Context) {
+// Pause is called after each round. It sleeps if the last period was busy, and no reader has needed its records.
+func (p *dispatchPace) Pause(ctx context.Context) {
 	took := time.Since(p.since)
-	if took < dispatchPause {
+	if took < DispatchPause {
 		return
 	}
-	writes := p.l.writes.Load()
-	busy := writes-p.writes >= busyWrites*int64(took/dispatchPause)
+	writes := p.l.Writes.Load()
+	busy := writes-p.writes >= BusyWrites*int64(took/DispatchPause)
 	began := p.pos
 	p.since = time.Now()
 	p.writes = writes
-	p.pos = p.l.dispatched.Load()
+	p.pos = p.l.Dispatched.Load()
 
 	// The flag comes first: either this goroutine sees a reader, or that reader sees the flag.
 	p.paused.Store(true)
@@ -79,9 +79,9 @@ func (p *dispatchPace) pause(ctx context.Context) {
 		return
 	}
 	if p.timer == nil {
-		p.timer = time.NewTimer(dispatchPause)
+		p.timer = time.NewTimer(DispatchPause)
 	}
-	p.timer.Reset(dispatchPause)
+	p.timer.Reset(DispatchPause)
 	select {
 	case <-p.timer.C:
 	case <-p.wake:
@@ -89,10 +89,10 @@ func (p *dispatchPace) pause(ctx context.Context) {
 	}
 }
 
-// watchers returns the counter for a queue with this hash.
-func (p *dispatchPace) watchers(hash uint64) *atomic.Int32 {
+// Watchers returns the counter for a queue with this hash.
+func (p *dispatchPace) Watchers(hash uint64) *atomic.Int32 {
 	return &p.watches[hash%uint64(len(p.watches))]
 }
 
-// watched reports whether a queue with this hash may be watched. Queues share counters, so true may be for another one.
-func (p *dispatchPace) watched(hash uint64) bool { return p.watchers(hash).Load() > 0 }
+// Watched reports whether a queue with this hash may be watched. Queues share counters, so true may be for another one.
+func (p *dispatchPace) Watched(hash uint64) bool { return p.Watchers(hash).Load() > 0 }

@@ -1,4 +1,4 @@
-package engine
+package commitlog
 
 import (
 	"context"
@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"sync"
 
+	"rmq/engine/internal/disk"
+	"rmq/engine/internal/queue"
+	"rmq/engine/mappedfile"
 	"rmq/message"
 )
 
@@ -44,11 +47,11 @@ type Append struct {
 	Result Result
 	Err    error
 
-	head  message.Head  // of the first record
-	hash  uint64        // of its queue
-	queue *ConsumeQueue // nil when the record consumes no queue offset
-	end   int64         // log position after the last record
-	next  *Append       // in its ackBatch
+	head  message.Head        // of the first record
+	hash  uint64              // of its queue
+	queue *queue.ConsumeQueue // nil when the record consumes no queue offset
+	end   int64               // log position after the last record
+	next  *Append             // in its ackBatch
 }
 
 // Bytes returns the size of its records.
@@ -85,7 +88,7 @@ func (a *Append) clearOutcome() {
 // closedErr turns the end of the store's own context into ErrClosed.
 func closedErr(err error) error {
 	if errors.Is(err, context.Canceled) {
-		return ErrClosed
+		return mappedfile.ErrClosed
 	}
 	return err
 }
@@ -111,7 +114,7 @@ func (l *CommitLog) Append(ctx context.Context, rec []byte) (Result, error) {
 		case <-w.done:
 		case <-ctx.Done():
 			// The engine still refers to w, so w does not go back to the pool.
-			return w.Result, fmt.Errorf("%w at offset %d: %w", ErrIndeterminate, w.Result.Pos, context.Cause(ctx))
+			return w.Result, fmt.Errorf("%w at offset %d: %w", disk.ErrIndeterminate, w.Result.Pos, context.Cause(ctx))
 		}
 	}
 
@@ -129,7 +132,7 @@ func (l *CommitLog) Submit(a *Append) {
 		a.Done(a)
 		return
 	}
-	l.wakeWriter()
+	l.WakeWriter()
 }
 
 // SubmitVector is Submit for many, under one hold of the append lock.
@@ -140,7 +143,7 @@ func (l *CommitLog) SubmitVector(as []*Append) {
 	for len(as) > 0 {
 		n, err := l.submitMany(l.tasks.Context(), as)
 		if n > 0 {
-			l.wakeWriter()
+			l.WakeWriter()
 		}
 		if err != nil {
 			as[n].Err = closedErr(err)
@@ -159,7 +162,7 @@ func (l *CommitLog) SubmitFront(ctx context.Context, as []*Append) (n int, err e
 	for n < len(as) {
 		k, err := l.submitMany(ctx, as[n:])
 		if k > 0 {
-			l.wakeWriter()
+			l.WakeWriter()
 		}
 		n += k
 		if err != nil {

@@ -1,16 +1,17 @@
-package engine
+package commitlog
 
 import (
 	"context"
 	"errors"
 
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/logmap"
 	"rmq/engine/mappedfile"
 	"rmq/internal/run"
 )
 
-// openFiles opens the segments. They are made in the directory making.
-func (o *logOptions) openFiles(making string, mapped *logmap.Cache) (*mappedfile.MappedFileQueue, error) {
+// OpenFiles opens the segments. They are made in the directory making.
+func (o *Options) OpenFiles(making string, mapped *logmap.Cache) (*mappedfile.MappedFileQueue, error) {
 	if err := o.checkDirect(making); err != nil {
 		return nil, err
 	}
@@ -24,8 +25,8 @@ func (o *logOptions) openFiles(making string, mapped *logmap.Cache) (*mappedfile
 	})
 }
 
-// recovered is startAt for the end of a recovery. newest is the store time of the last record.
-func (l *CommitLog) recovered(end, flushed, shown, known, newest int64) error {
+// Recovered is startAt for the end of a recovery. newest is the store time of the last record.
+func (l *CommitLog) Recovered(end, flushed, shown, known, newest int64) error {
 	l.startAt(end, flushed, shown, known)
 	l.adoptNext()
 	l.verbatim = known < end // the queues lack the hidden records
@@ -36,34 +37,34 @@ func (l *CommitLog) recovered(end, flushed, shown, known, newest int64) error {
 	return nil
 }
 
-// start prepares the next segment and starts the goroutines. The writer has a group of its own: it must outlive the others, which
+// Start prepares the next segment and starts the goroutines. The writer has a group of its own: it must outlive the others, which
 // append while they stop. onSpace gets the error of a full disk, and nil when there is space again.
-func (l *CommitLog) start(tasks *run.Group, onSpace func(error)) {
+func (l *CommitLog) Start(tasks *run.Group, onSpace func(error)) {
 	o := mappedfile.AllocatorOptions{
 		Fill:     l.o.writeWay().fill,
-		Appended: l.tail.Load,
+		Appended: l.Tail.Load,
 		OnError:  onSpace,
 		Logger:   l.o.Logger,
 	}
 	if o.Fill == mappedfile.FillDirect {
-		o.Syncs = l.flushes.Load
+		o.Syncs = l.Flushes.Load
 	}
-	l.alloc = mappedfile.NewAllocator(l.files, o)
+	l.Alloc = mappedfile.NewAllocator(l.Files, o)
 
 	// Prepare the segment after the one in use. If the tail has no segment yet, prepare that one.
-	tail := l.tail.Load()
+	tail := l.Tail.Load()
 	seg := l.o.SegmentBytes
-	if l.files.Next() > tail {
-		l.alloc.Want(tail - tail%seg + seg)
+	if l.Files.Next() > tail {
+		l.Alloc.Want(tail - tail%seg + seg)
 	} else {
-		l.alloc.Want(tail)
+		l.Alloc.Want(tail)
 	}
 
 	l.tasks = tasks
 	l.writer = run.New(context.Background(), "engine/writer")
 	l.writer.Go("writer", l.runWriter)
-	tasks.Go("allocator", l.alloc.Run)
-	tasks.Go("recycler", l.pages.run)
+	tasks.Go("allocator", l.Alloc.Run)
+	tasks.Go("recycler", l.Pages.run)
 	switch {
 	case l.o.Flush == AsyncFlush:
 		tasks.Go("flusher", l.runFlusher)
@@ -72,13 +73,13 @@ func (l *CommitLog) start(tasks *run.Group, onSpace func(error)) {
 	}
 	if len(l.o.AckMarks) > 0 {
 		tasks.Go("acks", func(ctx context.Context) error {
-			return l.acks.waitMarks(ctx, &l.ackable)
+			return l.acks.waitMarks(ctx, &l.Ackable)
 		})
 	}
 }
 
-// drain rejects further appends, and writes and flushes the others. A poisoned log writes nothing more, and returns the reason.
-func (l *CommitLog) drain() error {
+// Drain rejects further appends, and writes and flushes the others. A poisoned log writes nothing more, and returns the reason.
+func (l *CommitLog) Drain() error {
 	l.mu.Lock()
 	poisoned := l.failed
 	l.closing = true
@@ -91,22 +92,22 @@ func (l *CommitLog) drain() error {
 		return err
 	}
 	// Any appends that are left wait for the marks of other owners.
-	l.acks.fail(ErrIndeterminate)
+	l.acks.fail(disk.ErrIndeterminate)
 	return nil
 }
 
-// close ends all waits, and frees the tail cache.
-func (l *CommitLog) close() {
-	if !l.poisoned() {
+// Close ends all waits, and frees the tail cache.
+func (l *CommitLog) Close() {
+	if !l.Poisoned() {
 		for _, m := range l.marks() {
-			m.Fail(ErrClosed)
+			m.Fail(mappedfile.ErrClosed)
 		}
 	}
-	l.chunks.clear()
+	l.Chunks.clear()
 }
 
-// tune applies the flush intervals of o.
-func (l *CommitLog) tune(o *logOptions) {
+// Tune applies the flush intervals of o.
+func (l *CommitLog) Tune(o *Options) {
 	l.tuned.Store(o)
 	l.kickFlush() // the flusher reads its interval when it wakes
 }

@@ -1,10 +1,11 @@
-package engine
+package commitlog
 
 import (
 	"context"
 	"errors"
 	"fmt"
 
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 )
 
@@ -52,17 +53,17 @@ func (l *CommitLog) placeFrame(f *Frame, need, millis int64) (room, int64, error
 	}
 	// After raw bytes the next queue offsets must be read from them first. A frame without records needs none.
 	if l.verbatim && len(f.As) > 0 {
-		return roomAdopt, l.tail.Load(), nil
+		return roomAdopt, l.Tail.Load(), nil
 	}
 	if why, at := l.makeRoom(need); why != roomOK {
 		return why, at, nil
 	}
 
-	f.Pos = l.tail.Load()
+	f.Pos = l.Tail.Load()
 	f.End = f.Pos + need
 	c := l.chunkFor(f.Pos, need)
 	from := c.filled.Load()
-	b := c.buf[from : from+need]
+	b := c.Buf[from : from+need]
 	n := f.Header + copy(b[f.Header:], f.Body)
 	if len(f.As) > 0 {
 		l.lastTime = max(l.lastTime, millis)
@@ -76,7 +77,7 @@ func (l *CommitLog) placeFrame(f *Frame, need, millis int64) (room, int64, error
 	// Seal before extend: the bytes of a chunk must not change once they are published.
 	f.Seal(b, f.Pos)
 	l.extend(c, need)
-	l.pace.hurry()
+	l.Pace.Hurry()
 	for _, a := range f.As {
 		end := a.Result.Pos + int64(len(a.Record))
 		l.queueAck(a, end)
@@ -92,33 +93,33 @@ func (l *CommitLog) placeVerbatim(pos int64, b []byte) (room, int64, error) {
 	need := int64(len(b))
 	switch start := l.startOf(need); {
 	case pos < start:
-		return 0, 0, fmt.Errorf("frame of %d bytes at %d, the log puts it at %d: %w", need, pos, start, ErrOffsetTooSmall)
+		return 0, 0, fmt.Errorf("frame of %d bytes at %d, the log puts it at %d: %w", need, pos, start, disk.ErrOffsetTooSmall)
 	case pos > start:
-		return 0, 0, fmt.Errorf("frame of %d bytes at %d, the log puts it at %d: %w", need, pos, start, ErrOffsetTooLarge)
+		return 0, 0, fmt.Errorf("frame of %d bytes at %d, the log puts it at %d: %w", need, pos, start, disk.ErrOffsetTooLarge)
 	}
 	if why, at := l.makeRoom(need); why != roomOK {
 		return why, at, nil
 	}
 
 	c := l.chunkFor(pos, need)
-	copy(c.buf[c.filled.Load():], b)
+	copy(c.Buf[c.filled.Load():], b)
 	l.extend(c, need)
-	l.pace.hurry()
-	l.rawBytes.Add(need)
+	l.Pace.Hurry()
+	l.RawBytes.Add(need)
 	l.verbatim = true
 	return roomOK, 0, nil
 }
 
-// waitWritten returns when everything below end is in the page cache, and writes it here if no other goroutine
+// WaitWritten returns when everything below end is in the page cache, and writes it here if no other goroutine
 // is writing.
-func (l *CommitLog) waitWritten(ctx context.Context, end int64) error {
+func (l *CommitLog) WaitWritten(ctx context.Context, end int64) error {
 	l.writeInline(end)
-	if l.written.Load() >= end {
+	if l.Written.Load() >= end {
 		return nil
 	}
-	err := l.written.Wait(ctx, end)
+	err := l.Written.Wait(ctx, end)
 	if err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
-		return fmt.Errorf("%w: %w", ErrIndeterminate, err)
+		return fmt.Errorf("%w: %w", disk.ErrIndeterminate, err)
 	}
 	return err
 }
@@ -127,7 +128,7 @@ func (l *CommitLog) waitWritten(ctx context.Context, end int64) error {
 func (l *CommitLog) CheckForFrame(a *Append) error {
 	a.Err = nil
 	if a.Batch != nil {
-		return fmt.Errorf("a frame takes encoded records, not Append.Batch: %w", ErrUnsupported)
+		return fmt.Errorf("a frame takes encoded records, not Append.Batch: %w", disk.ErrUnsupported)
 	}
 	return l.prepare(a)
 }
@@ -146,7 +147,7 @@ func (l *CommitLog) AppendFrame(ctx context.Context, f *Frame) error {
 	if err := l.placeUnit(ctx, need, place); err != nil {
 		return closedErr(err)
 	}
-	return l.waitWritten(ctx, f.End)
+	return l.WaitWritten(ctx, f.End)
 }
 
 // WriteFrame is AppendFrame for a unit of another log.
@@ -158,11 +159,11 @@ func (l *CommitLog) WriteFrame(ctx context.Context, pos int64, b []byte) error {
 	if err := l.placeUnit(ctx, need, place); err != nil {
 		return closedErr(err)
 	}
-	return l.waitWritten(ctx, pos+need)
+	return l.WaitWritten(ctx, pos+need)
 }
 
-// putRaw copies b, bytes of another log, to the tail, which must be pos.
-func (l *CommitLog) putRaw(ctx context.Context, pos int64, b []byte) error {
+// PutRaw copies b, bytes of another log, to the tail, which must be pos.
+func (l *CommitLog) PutRaw(ctx context.Context, pos int64, b []byte) error {
 	for len(b) > 0 {
 		n, why, at, err := l.placeRaw(pos, b)
 		switch {
@@ -188,19 +189,19 @@ func (l *CommitLog) placeRaw(pos int64, b []byte) (int, room, int64, error) {
 	if err := l.refusal(); err != nil {
 		return 0, 0, 0, err
 	}
-	tail := l.tail.Load()
+	tail := l.Tail.Load()
 	seg := l.o.SegmentBytes
 	switch {
 	case pos < tail:
-		return 0, 0, 0, fmt.Errorf("append at %d, the log ends at %d: %w", pos, tail, ErrOffsetTooSmall)
+		return 0, 0, 0, fmt.Errorf("append at %d, the log ends at %d: %w", pos, tail, disk.ErrOffsetTooSmall)
 	case pos > tail:
-		return 0, 0, 0, fmt.Errorf("append at %d, the log ends at %d: %w", pos, tail, ErrOffsetTooLarge)
+		return 0, 0, 0, fmt.Errorf("append at %d, the log ends at %d: %w", pos, tail, disk.ErrOffsetTooLarge)
 	}
 
 	// Stop at the end of the segment, and at the end of the current chunk if that has room left.
-	n := min(int64(len(b)), seg-tail%seg, int64(l.chunks.pool.size))
-	if c := l.cur; c != nil && c.end() == tail {
-		if left := int64(len(c.buf)) - c.filled.Load(); left > 0 {
+	n := min(int64(len(b)), seg-tail%seg, int64(l.Chunks.pool.size))
+	if c := l.cur; c != nil && c.End() == tail {
+		if left := int64(len(c.Buf)) - c.filled.Load(); left > 0 {
 			n = min(n, left)
 		}
 	}
@@ -213,11 +214,11 @@ func (l *CommitLog) placeRaw(pos int64, b []byte) (int, room, int64, error) {
 		l.rolled(tail)
 	}
 	c := l.chunkFor(tail, n)
-	copy(c.buf[c.filled.Load():], b[:n])
+	copy(c.Buf[c.filled.Load():], b[:n])
 	c.filled.Add(n)
-	l.tail.Store(tail + n)
-	l.pace.hurry()
-	l.rawBytes.Add(n)
+	l.Tail.Store(tail + n)
+	l.Pace.Hurry()
+	l.RawBytes.Add(n)
 
 	// The queue offsets are in the bytes. Before the next append of its own, this node must read them.
 	l.verbatim = true

@@ -1,4 +1,4 @@
-package engine
+package commitlog
 
 import (
 	"bytes"
@@ -7,16 +7,16 @@ import (
 	"rmq/engine/mappedfile"
 )
 
-// writeAgain rewrites [from, end) with its own bytes. The page cache proves nothing about them: after a sync that
+// WriteAgain rewrites [from, end) with its own bytes. The page cache proves nothing about them: after a sync that
 // failed in an earlier process the kernel counts pages as clean that the disk does not have, and the next sync would
 // succeed without writing them. It writes through the file, and a mapping of the file sees that.
-func (l *CommitLog) writeAgain(from, end int64) error {
-	if m, ok := l.files.Min(); ok {
+func (l *CommitLog) WriteAgain(from, end int64) error {
+	if m, ok := l.Files.Min(); ok {
 		from = max(from, m)
 	}
 	buf := make([]byte, min(max(end-from, 0), 1<<20))
 	for from < end {
-		m := l.files.Find(from)
+		m := l.Files.Find(from)
 		if m == nil {
 			return nil
 		}

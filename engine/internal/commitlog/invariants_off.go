@@ -1,5 +1,5 @@
 //go:build !invariants
 
-package engine
+package commitlog
 
 func assertOrder(...int64) {}

@@ -1,4 +1,4 @@
-package engine
+package commitlog
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/message"
 )
@@ -51,7 +52,7 @@ func (l *CommitLog) check(a *Append) error {
 	a.hash = 0
 	a.Result = Result{Size: int32(size), Count: 1}
 	if p.SysFlag.Has(message.FlagInnerBatch) {
-		return fmt.Errorf("inner batches: %w", ErrUnsupported)
+		return fmt.Errorf("inner batches: %w", disk.ErrUnsupported)
 	}
 	if p.SysFlag.ConsumesOffset() {
 		a.hash = l.queues.Hash(p.Topic, p.QueueID)
@@ -69,7 +70,7 @@ func (l *CommitLog) check(a *Append) error {
 		}
 		sameQueue := q.QueueID == p.QueueID && string(q.Topic) == string(p.Topic)
 		if !sameQueue || q.SysFlag.ConsumesOffset() != p.SysFlag.ConsumesOffset() {
-			return fmt.Errorf("record %d of the batch goes to another queue: %w", a.Result.Count+1, ErrUnsupported)
+			return fmt.Errorf("record %d of the batch goes to another queue: %w", a.Result.Count+1, disk.ErrUnsupported)
 		}
 		rest = rest[q.Size:]
 	}
@@ -84,7 +85,7 @@ func (l *CommitLog) findQueue(a *Append) error {
 	}
 	a.queue = l.queues.Confirm(a.queue, a.hash, a.head.Topic, a.head.QueueID)
 	if a.queue.Unnamed {
-		return fmt.Errorf("topic %q, queue %d cannot be a directory: %w", a.head.Topic, a.head.QueueID, ErrUnsupported)
+		return fmt.Errorf("topic %q, queue %d cannot be a directory: %w", a.head.Topic, a.head.QueueID, disk.ErrUnsupported)
 	}
 	return nil
 }
@@ -132,17 +133,17 @@ func (l *CommitLog) place(a *Append, millis int64) (room, int64, error) {
 		}
 	}
 	if l.verbatim {
-		return roomAdopt, l.tail.Load(), nil
+		return roomAdopt, l.Tail.Load(), nil
 	}
 	need := int64(a.Bytes())
 	if why, at := l.makeRoom(need); why != roomOK {
 		return why, at, nil
 	}
 
-	start := l.tail.Load()
+	start := l.Tail.Load()
 	c := l.chunkFor(start, need)
 	from := c.filled.Load()
-	rec := c.buf[from : from+need]
+	rec := c.Buf[from : from+need]
 
 	// Store times never decrease, even if the clock does: OffsetByTime searches them.
 	l.lastTime = max(l.lastTime, millis)
@@ -153,7 +154,7 @@ func (l *CommitLog) place(a *Append, millis int64) (room, int64, error) {
 		c.outline(start, a.Batch)
 	}
 	l.extend(c, need)
-	l.pace.placed(a.hash)
+	l.Pace.placed(a.hash)
 	l.queueAck(a, start+need)
 	return roomOK, 0, nil
 }
@@ -168,8 +169,8 @@ func (l *CommitLog) put(a *Append, rec []byte, start int64) (bodies bool) {
 		res.QueueOffset, step = a.queue.Next, 1
 		a.queue.Next += int64(res.Count)
 	}
-	l.records.Add(int64(res.Count))
-	l.recordBytes.Add(int64(len(rec)))
+	l.Records.Add(int64(res.Count))
+	l.RecordBytes.Add(int64(len(rec)))
 
 	if a.Batch != nil {
 		a.Batch.Put(rec, res.QueueOffset, start, l.lastTime)
@@ -188,9 +189,9 @@ func (l *CommitLog) put(a *Append, rec []byte, start int64) (bodies bool) {
 }
 
 // extend publishes need more bytes of c. Called with mu held.
-func (l *CommitLog) extend(c *chunk, need int64) {
+func (l *CommitLog) extend(c *Chunk, need int64) {
 	c.filled.Add(need)
-	l.tail.Store(l.tail.Load() + need)
+	l.Tail.Store(l.Tail.Load() + need)
 }
 
 // queueAck lets a, which ends at end, wait for its ack. Called with mu held.
@@ -208,7 +209,7 @@ func (l *CommitLog) queueAck(a *Append, end int64) {
 // makeRoom rolls to the next segment if need bytes do not fit, and checks every bound.
 // Called with mu held.
 func (l *CommitLog) makeRoom(need int64) (room, int64) {
-	tail := l.tail.Load()
+	tail := l.Tail.Load()
 	seg := l.o.SegmentBytes
 	start := l.startOf(need)
 	if why, at := l.bounds(start, start+need); why != roomOK {
@@ -218,9 +219,9 @@ func (l *CommitLog) makeRoom(need int64) (room, int64) {
 	// A record never spans two segments: a blank fills the rest of this one.
 	if start > tail {
 		c := l.chunkFor(tail, frame.BlankBytes)
-		message.PutBlank(c.buf[c.filled.Load():], int32(start-tail))
+		message.PutBlank(c.Buf[c.filled.Load():], int32(start-tail))
 		c.filled.Add(frame.BlankBytes)
-		l.tail.Store(start)
+		l.Tail.Store(start)
 	}
 	if start%seg == 0 {
 		l.cur = nil
@@ -231,7 +232,7 @@ func (l *CommitLog) makeRoom(need int64) (room, int64) {
 
 // startOf returns the position of the next need bytes, which must be in one segment. Called with mu held.
 func (l *CommitLog) startOf(need int64) int64 {
-	tail := l.tail.Load()
+	tail := l.Tail.Load()
 	seg := l.o.SegmentBytes
 	if left := seg - tail%seg; need+frame.BlankBytes > left {
 		return tail + left
@@ -242,27 +243,27 @@ func (l *CommitLog) startOf(need int64) int64 {
 // bounds reports whether [start, end) may be appended now. If not, it returns the reason and the position to wait for.
 // Called with mu held.
 func (l *CommitLog) bounds(start, end int64) (room, int64) {
-	tail := l.tail.Load()
-	if l.files.Next() < end {
+	tail := l.Tail.Load()
+	if l.Files.Next() < end {
 		return roomFile, start
 	}
 
 	// A record that exceeds a bound all by itself is taken once nothing else is outstanding.
-	written := l.written.Load()
+	written := l.Written.Load()
 	if end-written > l.o.MaxPending && written < tail {
 		at := max(end-l.o.MaxPending, written+1)
 		return roomPending, min(at, tail)
 	}
 	if l.o.Flush == AsyncFlush {
-		flushed := l.flushed.Load()
+		flushed := l.Flushed.Load()
 		if end-flushed > l.o.MaxUnflushed && flushed < tail {
 			at := max(end-l.o.MaxUnflushed, flushed+1)
 			return roomFlush, min(at, tail)
 		}
 	}
 
-	minDispatched := l.visible.Load() - l.o.MaxUnflushed
-	if !l.o.DispatchDisabled && l.dispatched.Load() < minDispatched {
+	minDispatched := l.Visible.Load() - l.o.MaxUnflushed
+	if !l.o.DispatchDisabled && l.Dispatched.Load() < minDispatched {
 		return roomDispatch, minDispatched
 	}
 	return roomOK, 0
@@ -270,10 +271,10 @@ func (l *CommitLog) bounds(start, end int64) (room, int64) {
 
 // rolled records that the segment at start is in use, and requests the next one from the allocator.
 func (l *CommitLog) rolled(start int64) {
-	l.alloc.Want(start + l.o.SegmentBytes)
-	l.rolls.Add(1)
+	l.Alloc.Want(start + l.o.SegmentBytes)
+	l.Rolls.Add(1)
 	if l.o.OnRoll != nil {
-		m := l.files.Find(start)
+		m := l.Files.Find(start)
 		l.o.OnRoll(RollEvent{
 			Segment:  start,
 			Prepared: m != nil && m.Prepared(),
@@ -282,14 +283,14 @@ func (l *CommitLog) rolled(start int64) {
 }
 
 // chunkFor returns the chunk that takes need bytes at start. Called with mu held.
-func (l *CommitLog) chunkFor(start, need int64) *chunk {
+func (l *CommitLog) chunkFor(start, need int64) *Chunk {
 	if c := l.cur; c != nil {
 		filled := c.filled.Load()
-		if c.start+filled == start && int64(len(c.buf))-filled >= need {
+		if c.Start+filled == start && int64(len(c.Buf))-filled >= need {
 			return c
 		}
 	}
-	l.cur = l.chunks.add(start, int(need), l.written.Load())
+	l.cur = l.Chunks.add(start, int(need), l.Written.Load())
 	return l.cur
 }
 
@@ -351,7 +352,7 @@ func (l *CommitLog) submitMany(ctx context.Context, as []*Append) (int, error) {
 // ErrBusy instead of waiting. Called without mu.
 func (l *CommitLog) waitRoom(ctx context.Context, why room, at int64, noWait bool) error {
 	// The caller may have placed records without waking the writer, and most obstacles end only with their write.
-	l.wakeWriter()
+	l.WakeWriter()
 	if why == roomAdopt {
 		if err := l.adopt(at); !errors.Is(err, message.ErrShort) {
 			return err
@@ -359,36 +360,36 @@ func (l *CommitLog) waitRoom(ctx context.Context, why room, at int64, noWait boo
 	}
 	if noWait {
 		if why == roomFile {
-			l.alloc.Want(at)
+			l.Alloc.Want(at)
 		}
-		return fmt.Errorf("%w: waiting for the %s", ErrBusy, why)
+		return fmt.Errorf("%w: waiting for the %s", disk.ErrBusy, why)
 	}
 
 	began := time.Now()
 	var err error
 	switch why {
 	case roomFile:
-		err = l.alloc.Await(ctx, at, true)
+		err = l.Alloc.Await(ctx, at, true)
 	case roomPending:
-		err = l.written.Wait(ctx, at)
+		err = l.Written.Wait(ctx, at)
 	case roomFlush:
 		l.kickFlush()
-		err = l.flushed.Wait(ctx, at)
+		err = l.Flushed.Wait(ctx, at)
 	case roomDispatch, roomAdopt:
 		// roomAdopt gets here only if a replica's stream has stopped inside a record. Wait for the rest of it.
-		err = l.dispatched.Wait(ctx, at)
+		err = l.Dispatched.Wait(ctx, at)
 	}
 
 	took := time.Since(began)
 	if took > stallNotice {
-		l.stalls.Add(1)
+		l.Stalls.Add(1)
 		if l.o.OnStall != nil {
 			l.o.OnStall(StallEvent{Cause: why.String(), Took: took})
 		}
 	}
 	if ctx.Err() != nil {
 		return fmt.Errorf("%w: waited %v for the %s: %w",
-			ErrBusy, took.Round(time.Millisecond), why, context.Cause(ctx))
+			disk.ErrBusy, took.Round(time.Millisecond), why, context.Cause(ctx))
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-package engine
+package commitlog
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/frame"
 	"rmq/internal/vfs"
 	"rmq/internal/watermark"
 )
@@ -53,13 +54,13 @@ func (e *TooLargeError) Error() string {
 		"raise maxMessageSize or the segment size, or send less", e.Size, e.Limit)
 }
 
-// logOptions are those of the engine that concern the log, with their defaults filled in. The engine documents them.
-type logOptions struct {
+// Options are those of the engine that concern the log, with their defaults filled in. The engine documents them.
+type Options struct {
 	FS               vfs.FS
 	Dir              string
 	CommitLogDir     string
 	SegmentBytes     int64
-	Framing          Framing
+	Framing          frame.Framing
 	Write            WriteMode
 	PrepareDisabled  bool
 	Flush            FlushMode
@@ -90,8 +91,8 @@ type logOptions struct {
 	OnPoison func(error)
 }
 
-// segmentPath is that of the log, before it is open.
-func (o *logOptions) segmentPath(pos int64) string {
+// SegmentPath is that of the log, before it is open.
+func (o *Options) SegmentPath(pos int64) string {
 	start := pos - pos%o.SegmentBytes
 	return path.Join(o.CommitLogDir, format.FileName(start))
 }

@@ -1,4 +1,4 @@
-package engine
+package commitlog
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	recycleStep = 8 << 20   // log bytes that are judged together
+	RecycleStep = 8 << 20   // log bytes that are judged together
 	sampleGap   = 512 << 10 // log bytes between two writes whose cost is measured
 	sampleBytes = 16 << 10  // the cost of a smaller write is mostly that of the call
 	// slowPages is the CPU time of a write, in ns for each byte, from which the time goes into getting pages. The copy takes
@@ -23,7 +23,7 @@ const (
 	// recycleGain is the number of steps that one slow step releases. The cache still grows by the slow ones.
 	recycleGain = 16
 	keptCached  = 64 << 20         // the newest flushed bytes stay in the page cache, for consumers that nearly keep up
-	readerGrace = 10 * time.Second // nothing is released for so long after a read of older bytes
+	ReaderGrace = 10 * time.Second // nothing is released for so long after a read of older bytes
 )
 
 // recycler releases the oldest pages of the log from the page cache while new pages are slow to come, so that the kernel hands
@@ -42,7 +42,7 @@ type recycler struct {
 	spent              time.Duration
 
 	readAt   atomic.Int64 // when a reader last needed bytes before the kept ones, in Unix ns
-	released atomic.Int64 // bytes, for Stats
+	Released atomic.Int64 // bytes, for Stats
 	next     int64        // the pages before it are released; run's own
 }
 
@@ -63,7 +63,7 @@ func (r *recycler) write(m *mappedfile.MappedFile, bufs [][]byte, pos, n int64) 
 	r.sampled += n
 	r.samplePos = pos
 
-	if step := pos - r.stepPos; step >= recycleStep || step < 0 { // below zero after a truncation
+	if step := pos - r.stepPos; step >= RecycleStep || step < 0 { // below zero after a truncation
 		now := r.l.o.Clock()
 		perByte := float64(r.spent) / float64(r.sampled)
 		if perByte > slowPages && time.Duration(perByte*float64(step))*slowShare > now.Sub(r.stepBegan) {
@@ -74,9 +74,9 @@ func (r *recycler) write(m *mappedfile.MappedFile, bufs [][]byte, pos, n int64) 
 	return err
 }
 
-// reading notes that a consumer or a replica reads the file at pos.
-func (r *recycler) reading(pos int64) {
-	if pos < r.l.flushed.Load()-r.kept {
+// Reading notes that a consumer or a replica reads the file at pos.
+func (r *recycler) Reading(pos int64) {
+	if pos < r.l.Flushed.Load()-r.kept {
 		r.readAt.Store(r.l.o.Clock().UnixNano())
 	}
 }
@@ -96,35 +96,35 @@ func (r *recycler) run(ctx context.Context) error {
 // release releases the oldest pages, but none that is not flushed or not dispatched.
 func (r *recycler) release() {
 	l := r.l
-	if l.o.Clock().Sub(time.Unix(0, r.readAt.Load())) < readerGrace {
+	if l.o.Clock().Sub(time.Unix(0, r.readAt.Load())) < ReaderGrace {
 		return
 	}
-	limit := l.flushed.Load() - r.kept
+	limit := l.Flushed.Load() - r.kept
 	if !l.o.DispatchDisabled {
-		limit = min(limit, l.dispatched.Load())
+		limit = min(limit, l.Dispatched.Load())
 	}
-	limit -= limit % recycleStep // the kernel keeps a large folio that is released only in part
-	low, _ := l.files.Min()
+	limit -= limit % RecycleStep // the kernel keeps a large folio that is released only in part
+	low, _ := l.Files.Min()
 	r.next = max(r.next, low)
-	for to := min(limit, r.next+recycleGain*recycleStep); r.next < to; {
-		m := l.files.Acquire(r.next)
+	for to := min(limit, r.next+recycleGain*RecycleStep); r.next < to; {
+		m := l.Files.Acquire(r.next)
 		if m == nil {
 			return
 		}
 		end := min(to, m.End())
 		l.mapped.Unload(r.next, end)
 		if m.File().DropCache(r.next-m.Start(), end-r.next) == nil { // it is only advice
-			r.released.Add(end - r.next)
+			r.Released.Add(end - r.next)
 		}
 		m.Release()
 		r.next = end
 	}
 }
 
-// recycleByHand lets a test take the place of the CPU clock and of the goroutine that releases. One step stays cached.
-func (l *CommitLog) recycleByHand(cpu func() time.Duration) (kick <-chan struct{}, release func()) {
+// RecycleByHand lets a test take the place of the CPU clock and of the goroutine that releases. One step stays cached.
+func (l *CommitLog) RecycleByHand(cpu func() time.Duration) (kick <-chan struct{}, release func()) {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
-	l.pages = &recycler{l: l, cpu: cpu, kept: recycleStep, kick: make(chan struct{}, 1)}
-	return l.pages.kick, l.pages.release
+	l.Pages = &recycler{l: l, cpu: cpu, kept: RecycleStep, kick: make(chan struct{}, 1)}
+	return l.Pages.kick, l.Pages.release
 }

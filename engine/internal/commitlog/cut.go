@@ -1,4 +1,4 @@
-package engine
+package commitlog
 
 import (
 	"bytes"
@@ -19,18 +19,18 @@ import (
 	"rmq/internal/vfs"
 )
 
-// cut is what a truncation has removed.
-type cut struct {
+// Cut is what a truncation has removed.
+type Cut struct {
 	Bytes   int64 // that were not zeros
 	Records int64 // whole ones among them
 	Reason  string
 	Kept    []string // files with copies
 }
 
-// cutAfter removes the bytes after end from the files, which may reach to tail, and moves no position. It saves them in broken/,
+// CutAfter removes the bytes after end from the files, which may reach to tail, and moves no position. It saves them in broken/,
 // then zeroes and syncs their range. Segments of zeros after end stay as the next ones. If there are such bytes, allow first gets
 // their end; it may be nil.
-func (l *CommitLog) cutAfter(end, tail int64, mustKeep bool, reason error, allow func(to int64) error) (cut, error) {
+func (l *CommitLog) CutAfter(end, tail int64, mustKeep bool, reason error, allow func(to int64) error) (Cut, error) {
 	tails, err := l.tailsAfter(end, tail)
 	if err == nil && len(tails) > 0 && allow != nil {
 		err = allow(tails[len(tails)-1].to)
@@ -39,7 +39,7 @@ func (l *CommitLog) cutAfter(end, tail int64, mustKeep bool, reason error, allow
 		err = l.keep(tails, mustKeep)
 	}
 	if err != nil {
-		return cut{}, err
+		return Cut{}, err
 	}
 	return l.zeroTails(end, tails, reason)
 }
@@ -53,9 +53,9 @@ type segmentTail struct {
 
 // tailsAfter finds the bytes after end. It changes nothing.
 func (l *CommitLog) tailsAfter(end, tail int64) ([]segmentTail, error) {
-	reach := l.tailReach()
+	reach := l.TailReach()
 	var tails []segmentTail
-	for m := l.files.Find(end); m != nil; m = l.files.Find(m.End()) {
+	for m := l.Files.Find(end); m != nil; m = l.Files.Find(m.End()) {
 		from := max(end, m.Start())
 		limit := min(m.End(), max(from+reach, tail))
 		to, err := l.lastNonZero(m, from, limit)
@@ -73,11 +73,11 @@ func (l *CommitLog) tailsAfter(end, tail int64) ([]segmentTail, error) {
 	return tails, nil
 }
 
-// tailReach returns how far after the end of the log a segment may have bytes. A process writes the log front to back,
+// TailReach returns how far after the end of the log a segment may have bytes. A process writes the log front to back,
 // so they are no longer than one write. After a crash of the machine, or writes of another program, or where the log
 // ends at corruption, they may be anywhere.
-func (l *CommitLog) tailReach() int64 {
-	if l.scattered {
+func (l *CommitLog) TailReach() int64 {
+	if l.Scattered {
 		return l.o.SegmentBytes
 	}
 	return min(l.o.SegmentBytes, l.o.MaxPending+frame.MaxRead)
@@ -86,12 +86,12 @@ func (l *CommitLog) tailReach() int64 {
 // keepAside copies the tails into broken/. If it fails it leaves no copy.
 func (l *CommitLog) keepAside(tails []segmentTail) error {
 	if len(tails) > 0 {
-		l.pruneBroken()
+		l.PruneBroken()
 	}
 	for i := range tails {
 		t := &tails[i]
 		var err error
-		if t.kept, err = l.copyAside(layout.BrokenCut, t.m, t.from, t.to); err != nil {
+		if t.kept, err = l.CopyAside(layout.BrokenCut, t.m, t.from, t.to); err != nil {
 			for k := range tails[:i] {
 				err = errors.Join(err, l.o.FS.Remove(tails[k].kept))
 				tails[k].kept = ""
@@ -106,7 +106,7 @@ func (l *CommitLog) keepAside(tails []segmentTail) error {
 // on only after the cut, and the cut itself may free the space.
 func (l *CommitLog) keep(tails []segmentTail, must bool) error {
 	err := l.keepAside(tails)
-	if IsFull(err) && !must {
+	if mappedfile.IsFull(err) && !must {
 		l.o.Logger.Warn("no copy is kept of what is removed from the end of the log, since the disk is full; "+
 			"none of it was acknowledged", "err", err)
 		return nil
@@ -115,7 +115,7 @@ func (l *CommitLog) keep(tails []segmentTail, must bool) error {
 }
 
 // zeroTails overwrites the tails with zeros and reports what was cut.
-func (l *CommitLog) zeroTails(end int64, tails []segmentTail, reason error) (c cut, err error) {
+func (l *CommitLog) zeroTails(end int64, tails []segmentTail, reason error) (c Cut, err error) {
 	if err := l.o.Changing(end, math.MaxInt64); err != nil {
 		return c, err
 	}
@@ -179,8 +179,8 @@ func (l *CommitLog) brokenDir() string {
 	return path.Join(layout.OwnDir(l.o.Dir), "broken")
 }
 
-// pruneBroken removes the oldest files of broken/ while they take more than brokenBytes.
-func (l *CommitLog) pruneBroken() {
+// PruneBroken removes the oldest files of broken/ while they take more than brokenBytes.
+func (l *CommitLog) PruneBroken() {
 	entries, err := disk.ReadDirOrNone(l.o.FS, l.brokenDir())
 	var files []fs.FileInfo
 	total := int64(0)
@@ -211,8 +211,8 @@ func (l *CommitLog) pruneBroken() {
 	}
 }
 
-// copyAside copies [from, to) into broken/. If it fails it leaves no copy.
-func (l *CommitLog) copyAside(prefix string, m *mappedfile.MappedFile, from, to int64) (string, error) {
+// CopyAside copies [from, to) into broken/. If it fails it leaves no copy.
+func (l *CommitLog) CopyAside(prefix string, m *mappedfile.MappedFile, from, to int64) (string, error) {
 	dir := l.brokenDir()
 	base := fmt.Sprintf("%s%s-%d", prefix, format.FileName(from), l.o.Clock().UnixMilli())
 	name := path.Join(dir, base)
@@ -257,18 +257,18 @@ func (l *CommitLog) countRecords(m *mappedfile.MappedFile, from, to int64) int64
 	return l.CountSound(b, from)
 }
 
-// keepCorrupt copies the bytes of [from, to) that are not zeros into broken/, and returns the names of the copies.
-func (l *CommitLog) keepCorrupt(from, to int64) (kept []string, err error) {
+// KeepCorrupt copies the bytes of [from, to) that are not zeros into broken/, and returns the names of the copies.
+func (l *CommitLog) KeepCorrupt(from, to int64) (kept []string, err error) {
 	for from < to {
-		m := l.files.Acquire(from)
+		m := l.Files.Acquire(from)
 		if m == nil {
 			break
 		}
 		last, err := l.lastNonZero(m, from, min(to, m.End()))
 		if err == nil && last > from {
 			var name string
-			l.pruneBroken()
-			if name, err = l.copyAside(layout.BrokenCorrupt, m, from, last); err == nil {
+			l.PruneBroken()
+			if name, err = l.CopyAside(layout.BrokenCorrupt, m, from, last); err == nil {
 				kept = append(kept, name)
 			}
 		}

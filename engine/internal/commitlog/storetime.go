@@ -1,9 +1,10 @@
-package engine
+package commitlog
 
 import (
 	"time"
 
 	"rmq/engine/internal/layout"
+	"rmq/engine/internal/queue"
 	"rmq/message"
 )
 
@@ -19,9 +20,9 @@ func (l *CommitLog) ahead(storeTime int64) time.Duration {
 	return 0
 }
 
-// resumeTime continues the store times after records that this process has not stamped. Called with mu held, or before
+// ResumeTime continues the store times after records that this process has not stamped. Called with mu held, or before
 // the first append.
-func (l *CommitLog) resumeTime(newest int64) {
+func (l *CommitLog) ResumeTime(newest int64) {
 	l.lastTime = max(l.lastTime, newest)
 	switch ahead := l.ahead(l.lastTime); {
 	case ahead == 0:
@@ -34,8 +35,8 @@ func (l *CommitLog) resumeTime(newest int64) {
 	}
 }
 
-// warnOfLongStop warns at a start by whose clock the whole log has expired. A step ahead looks like a long stop.
-func (l *CommitLog) warnOfLongStop(reservedHours float64) {
+// WarnOfLongStop warns at a start by whose clock the whole log has expired. A step ahead looks like a long stop.
+func (l *CommitLog) WarnOfLongStop(reservedHours float64) {
 	age := l.now().Sub(time.UnixMilli(l.lastTime))
 	if l.lastTime > 0 && age.Hours() > reservedHours {
 		l.o.Logger.Warn("by the clock all messages are older than fileReservedTime", "newest", time.UnixMilli(l.lastTime),
@@ -43,19 +44,19 @@ func (l *CommitLog) warnOfLongStop(reservedHours float64) {
 	}
 }
 
-// noteSetback is called by the dispatcher with a record whose store time is lower than one before it.
-func (l *CommitLog) noteSetback(r *message.Record, before int64) {
+// NoteSetback is called by the dispatcher with a record whose store time is lower than one before it.
+func (l *CommitLog) NoteSetback(r *message.Record, before int64) {
 	if l.ahead(before) > 0 && !r.IsFiller() {
-		l.setback.Store(&layout.Setback{Pos: r.PhysicalOffset, Time: r.StoreTimestamp, From: max(before, l.setback.Load().Latest())})
+		l.Setback.Store(&layout.Setback{Pos: r.PhysicalOffset, Time: r.StoreTimestamp, From: max(before, l.Setback.Load().Latest())})
 	}
 }
 
-// end returns the point after all records that have a position.
-func (l *CommitLog) end() LogPoint {
+// End returns the point after all records that have a position.
+func (l *CommitLog) End() queue.LogPoint {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return LogPoint{
-		Pos:  l.tail.Load(),
-		Time: max(l.lastTime, l.dispatchedTime.Load(), l.setback.Load().Latest(), l.now().UnixMilli()),
+	return queue.LogPoint{
+		Pos:  l.Tail.Load(),
+		Time: max(l.lastTime, l.DispatchedTime.Load(), l.Setback.Load().Latest(), l.now().UnixMilli()),
 	}
 }

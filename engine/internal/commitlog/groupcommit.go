@@ -1,4 +1,4 @@
-package engine
+package commitlog
 
 import (
 	"runtime"
@@ -16,16 +16,16 @@ const (
 // were in it or no more come. Without it every group would have only half of the producers: those that
 // one flush wakes would just miss the next.
 func (l *CommitLog) gather() {
-	if l.group < 2 || l.tail.Load() == l.written.Load() {
+	if l.group < 2 || l.Tail.Load() == l.Written.Load() {
 		return
 	}
 	began := time.Now()
 	lastArrival := began
-	have := l.records.Load()
+	have := l.Records.Load()
 	for have-l.grouped < l.group {
 		runtime.Gosched()
 		now := time.Now()
-		if n := l.records.Load(); n != have {
+		if n := l.Records.Load(); n != have {
 			lastArrival = now
 			have = n
 		} else if now.Sub(lastArrival) > gatherQuiet {

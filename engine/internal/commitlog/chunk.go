@@ -1,4 +1,4 @@
-package engine
+package commitlog
 
 import (
 	"math"
@@ -10,12 +10,12 @@ import (
 
 const chunkBytes = 1 << 20
 
-// chunk is a stretch of the log in memory: an append buffer first, then the hot tail for readers.
+// Chunk is a stretch of the log in memory: an append buffer first, then the hot tail for readers.
 // Records never cross chunks. Bytes below filled never change, so they are read without a lock;
 // readers hold a reference.
-type chunk struct {
-	start  int64
-	buf    []byte
+type Chunk struct {
+	Start  int64
+	Buf    []byte
 	filled atomic.Int64 // bytes that belong to the log; grows under the append lock
 	refs   atomic.Int32
 	pool   *chunkPool
@@ -26,13 +26,13 @@ type chunk struct {
 	bodies   atomic.Int64            // bytes from the start in which every record has a body
 }
 
-// end returns the log position after the last published byte of c.
-func (c *chunk) end() int64 {
-	return c.start + c.filled.Load()
+// End returns the log position after the last published byte of c.
+func (c *Chunk) End() int64 {
+	return c.Start + c.filled.Load()
 }
 
 // acquire takes a reference. It returns false if the last one was released, since the buffer may be reused by then.
-func (c *chunk) acquire() bool {
+func (c *Chunk) acquire() bool {
 	for {
 		n := c.refs.Load()
 		if n == 0 {
@@ -44,12 +44,12 @@ func (c *chunk) acquire() bool {
 	}
 }
 
-// release drops a reference. The last one returns the buffer to the pool.
-func (c *chunk) release() {
+// Release drops a reference. The last one returns the buffer to the pool.
+func (c *Chunk) Release() {
 	if c.refs.Add(-1) != 0 {
 		return
 	}
-	c.pool.put(c.buf)
+	c.pool.put(c.Buf)
 	if c.members != nil {
 		*c.members = (*c.members)[:0]
 		memberLists.Put(c.members)
@@ -95,7 +95,7 @@ func (p *chunkPool) put(b []byte) {
 type chunkList struct {
 	pool  chunkPool
 	limit int64 // bytes kept beyond what is still needed
-	list  atomic.Pointer[[]*chunk]
+	list  atomic.Pointer[[]*Chunk]
 }
 
 func newChunkList(size int, limit int64) *chunkList {
@@ -103,16 +103,16 @@ func newChunkList(size int, limit int64) *chunkList {
 		pool:  chunkPool{size: size},
 		limit: limit,
 	}
-	l.list.Store(&[]*chunk{})
+	l.list.Store(&[]*Chunk{})
 	return l
 }
 
 // add begins a chunk at start with room for atLeast bytes. While the list is above its limit, add releases
 // the oldest chunks that end at or below done.
-func (l *chunkList) add(start int64, atLeast int, done int64) *chunk {
-	c := &chunk{
-		start: start,
-		buf:   l.pool.get(atLeast),
+func (l *chunkList) add(start int64, atLeast int, done int64) *Chunk {
+	c := &Chunk{
+		Start: start,
+		Buf:   l.pool.get(atLeast),
 		pool:  &l.pool,
 	}
 	c.refs.Store(1)
@@ -120,21 +120,21 @@ func (l *chunkList) add(start int64, atLeast int, done int64) *chunk {
 	old := *l.list.Load()
 	kept := int64(0)
 	for _, o := range old {
-		kept += int64(len(o.buf))
+		kept += int64(len(o.Buf))
 	}
 	drop := 0
-	for drop < len(old) && old[drop].end() <= done && kept > l.limit {
-		kept -= int64(len(old[drop].buf))
+	for drop < len(old) && old[drop].End() <= done && kept > l.limit {
+		kept -= int64(len(old[drop].Buf))
 		drop++
 	}
 
 	// Readers may still use the old list, so it is replaced and not changed.
-	list := make([]*chunk, 0, len(old)-drop+1)
+	list := make([]*Chunk, 0, len(old)-drop+1)
 	list = append(list, old[drop:]...)
 	list = append(list, c)
 	l.list.Store(&list)
 	for _, o := range old[:drop] {
-		o.release()
+		o.Release()
 	}
 	return c
 }
@@ -142,18 +142,18 @@ func (l *chunkList) add(start int64, atLeast int, done int64) *chunk {
 // clear releases all chunks.
 func (l *chunkList) clear() {
 	old := *l.list.Load()
-	l.list.Store(&[]*chunk{})
+	l.list.Store(&[]*Chunk{})
 	for _, c := range old {
-		c.release()
+		c.Release()
 	}
 }
 
-// find acquires the chunk that holds the byte at pos, or returns nil.
-func (l *chunkList) find(pos int64) *chunk {
+// Find acquires the chunk that holds the byte at pos, or returns nil.
+func (l *chunkList) Find(pos int64) *Chunk {
 	list := *l.list.Load()
 	for i := len(list) - 1; i >= 0; i-- {
-		if c := list[i]; c.start <= pos {
-			if pos < c.end() && c.acquire() {
+		if c := list[i]; c.Start <= pos {
+			if pos < c.End() && c.acquire() {
 				return c
 			}
 			return nil
@@ -162,18 +162,18 @@ func (l *chunkList) find(pos int64) *chunk {
 	return nil
 }
 
-// start returns the position of the oldest byte in memory, math.MaxInt64 if there is none.
-func (l *chunkList) start() int64 {
+// Start returns the position of the oldest byte in memory, math.MaxInt64 if there is none.
+func (l *chunkList) Start() int64 {
 	if list := *l.list.Load(); len(list) > 0 {
-		return list[0].start
+		return list[0].Start
 	}
 	return math.MaxInt64
 }
 
-// bytes returns the size of all buffers in the list, filled or not.
-func (l *chunkList) bytes() (n int64) {
+// Bytes returns the size of all buffers in the list, filled or not.
+func (l *chunkList) Bytes() (n int64) {
 	for _, c := range *l.list.Load() {
-		n += int64(len(c.buf))
+		n += int64(len(c.Buf))
 	}
 	return n
 }
@@ -186,7 +186,7 @@ type outline struct {
 }
 
 // outline notes the batch that is being placed at pos. Called with the append lock held.
-func (c *chunk) outline(pos int64, b *message.CheckedBatch) {
+func (c *Chunk) outline(pos int64, b *message.CheckedBatch) {
 	const few = 32
 	if len(b.Sizes()) < few {
 		return
@@ -203,8 +203,8 @@ func (c *chunk) outline(pos int64, b *message.CheckedBatch) {
 // memberLists recycles chunk.members.
 var memberLists = sync.Pool{New: func() any { return new([]message.Member) }}
 
-// membersFrom returns the records of a batch from pos on, if that is not its first. c may be nil.
-func (c *chunk) membersFrom(pos int64) []message.Member {
+// MembersFrom returns the records of a batch from pos on, if that is not its first. c may be nil.
+func (c *Chunk) MembersFrom(pos int64) []message.Member {
 	if c == nil {
 		return nil
 	}
@@ -224,8 +224,8 @@ func (c *chunk) membersFrom(pos int64) []message.Member {
 	return nil
 }
 
-// allBodies reports whether every record of c is known to have a body.
-func (c *chunk) allBodies() bool {
+// AllBodies reports whether every record of c is known to have a body.
+func (c *Chunk) AllBodies() bool {
 	filled := c.filled.Load()
 	return c.bodies.Load() >= filled
 }

@@ -1,4 +1,4 @@
-package engine
+package commitlog
 
 import (
 	"math"
@@ -32,32 +32,32 @@ const (
 type CommitLog struct {
 	frame.Format
 
-	o      *logOptions
-	tuned  atomic.Pointer[logOptions] // o with the changes of Tune
-	files  *mappedfile.MappedFileQueue
+	o      *Options
+	tuned  atomic.Pointer[Options] // o with the changes of Tune
+	Files  *mappedfile.MappedFileQueue
 	mapped *logmap.Cache
-	alloc  *mappedfile.Allocator
+	Alloc  *mappedfile.Allocator
 	queues *queue.Table
-	chunks *chunkList
-	pages  *recycler
+	Chunks *chunkList
+	Pages  *recycler
 	acks   ackRing
-	pace   dispatchPace
+	Pace   dispatchPace
 
 	// The positions of the log; the package comment defines them.
-	written, flushed, ackable, visible, dispatched watermark.Mark
+	Written, Flushed, Ackable, Visible, Dispatched watermark.Mark
 
-	tail    atomic.Int64 // appended; changes under mu
-	confirm atomic.Int64 // the ceiling of visible; see Store.SetConfirm
+	Tail    atomic.Int64 // appended; changes under mu
+	Confirm atomic.Int64 // the ceiling of visible; see Store.SetConfirm
 
-	begins     atomic.Int64 // the log has no frame before it
-	overwrites atomic.Int64 // changes with each repair
-	scattered  bool         // bytes after the end of the log may be anywhere; set by the recovery
+	Begins     atomic.Int64 // the log has no frame before it
+	Overwrites atomic.Int64 // changes with each repair
+	Scattered  bool         // bytes after the end of the log may be anywhere; set by the recovery
 
 	tasks  *run.Group // all goroutines but the writer; nil before start
 	writer *run.Group // ends after the last append
 
 	mu       sync.Mutex // the append lock
-	cur      *chunk     // takes the next record; nil: a new chunk does
+	cur      *Chunk     // takes the next record; nil: a new chunk does
 	pending  ackBatch   // appends that the writer has not taken yet
 	lastTime int64      // store time of the newest record
 	failed   error      // poisoned: nothing is written or acked any more
@@ -71,36 +71,36 @@ type CommitLog struct {
 	grouped int64      // records when the last group was taken, under writeMu
 
 	idle      atomic.Bool   // the writer sleeps; the goroutine that clears it sends on wake
-	wake      chan struct{} // capacity 1; see wakeWriter
+	wake      chan struct{} // capacity 1; see WakeWriter
 	flushKick chan struct{} // capacity 1; see kickFlush
 	flushNow  atomic.Int64  // flush at least up to here
 	syncing   sync.Mutex    // one flush at a time outside the writer
 
-	short atomic.Pointer[error] // space runs short: producers are refused
-	full  atomic.Pointer[error] // the disk is full: all appends are refused
+	Short atomic.Pointer[error] // space runs short: producers are refused
+	Full  atomic.Pointer[error] // the disk is full: all appends are refused
 
 	// Counters for Stats.
-	records, recordBytes, rawBytes atomic.Int64
-	writes, writeBytes             atomic.Int64
-	flushes, flushNanos            atomic.Int64
-	rolls, stalls, violations      atomic.Int64
+	Records, RecordBytes, RawBytes atomic.Int64
+	Writes, WriteBytes             atomic.Int64
+	Flushes, FlushNanos            atomic.Int64
+	Rolls, Stalls, Violations      atomic.Int64
 
 	syncedEarly atomic.Int64 // ns in writeDurably since the last flush
 	kickedTo    atomic.Int64 // written position at which the writer last woke the flusher for write-back
 
-	dispatchedTime atomic.Int64                   // store time of the newest dispatched record
+	DispatchedTime atomic.Int64                   // store time of the newest dispatched record
 	now            func() time.Time               // for store times
-	setback        atomic.Pointer[layout.Setback] // nil: there was none
+	Setback        atomic.Pointer[layout.Setback] // nil: there was none
 }
 
-// newCommitLog returns a log without positions. Recovery sets them with startAt.
-func newCommitLog(o *logOptions, files *mappedfile.MappedFileQueue, mapped *logmap.Cache, queues *queue.Table) *CommitLog {
+// New returns a log without positions. Recovery sets them with startAt.
+func New(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.Cache, queues *queue.Table) *CommitLog {
 	l := &CommitLog{
 		o:         o,
-		files:     files,
+		Files:     files,
 		mapped:    mapped,
 		queues:    queues,
-		chunks:    newChunkList(int(min(chunkBytes, o.SegmentBytes)), o.TailCache),
+		Chunks:    newChunkList(int(min(chunkBytes, o.SegmentBytes)), o.TailCache),
 		scratch:   make([]byte, 2*disk.PageBytes),
 		wake:      make(chan struct{}, 1),
 		flushKick: make(chan struct{}, 1),
@@ -108,14 +108,14 @@ func newCommitLog(o *logOptions, files *mappedfile.MappedFileQueue, mapped *logm
 	if l.now = o.StoreClock; l.now == nil {
 		l.now = steady.New(o.Clock, o.Logger).Now
 	}
-	l.pages = newRecycler(l)
-	l.pace.l = l
-	l.pace.wake = make(chan struct{}, 1)
+	l.Pages = newRecycler(l)
+	l.Pace.l = l
+	l.Pace.wake = make(chan struct{}, 1)
 	l.acks.marks = o.AckMarks
 	l.acks.verdict = o.Verdict
 	l.acks.blocked = make(chan struct{}, 1)
-	l.Format = frame.NewFormat(o.Framing, o.SegmentBytes, &l.dispatched)
-	l.confirm.Store(math.MaxInt64)
+	l.Format = frame.NewFormat(o.Framing, o.SegmentBytes, &l.Dispatched)
+	l.Confirm.Store(math.MaxInt64)
 	l.tuned.Store(o)
 	return l
 }
@@ -123,34 +123,34 @@ func newCommitLog(o *logOptions, files *mappedfile.MappedFileQueue, mapped *logm
 // marks returns all positions but the tail, smallest first.
 func (l *CommitLog) marks() []*watermark.Mark {
 	return []*watermark.Mark{
-		&l.dispatched,
-		&l.visible,
-		&l.ackable,
-		&l.flushed,
-		&l.written,
+		&l.Dispatched,
+		&l.Visible,
+		&l.Ackable,
+		&l.Flushed,
+		&l.Written,
 	}
 }
 
 // startAt sets the positions of a log that was just recovered and ends at end. No goroutine is running yet.
 // Readers may see the log below shown, and the queues have the records below known.
 func (l *CommitLog) startAt(end, flushed, shown, known int64) {
-	l.tail.Store(end)
-	l.written.Advance(end)
-	l.ackable.Advance(end)
-	l.visible.Advance(shown)
-	l.dispatched.Advance(known)
-	l.flushed.Advance(flushed)
+	l.Tail.Store(end)
+	l.Written.Advance(end)
+	l.Ackable.Advance(end)
+	l.Visible.Advance(shown)
+	l.Dispatched.Advance(known)
+	l.Flushed.Advance(flushed)
 	l.acks.mu.Lock()
 	l.acks.local = end
 	l.acks.mu.Unlock()
 	l.kickedTo.Store(end)
-	l.pages.next = end // what was written before may not be in the page cache at all
+	l.Pages.next = end // what was written before may not be in the page cache at all
 }
 
 // ended returns the reason if the log takes no more appends for good, else nil. Called with mu held.
 func (l *CommitLog) ended() error {
 	if l.failed == nil && l.closing {
-		return ErrClosed
+		return mappedfile.ErrClosed
 	}
 	return l.failed
 }
@@ -161,7 +161,7 @@ func (l *CommitLog) refusal() error {
 	if err := l.ended(); err != nil {
 		return err
 	}
-	if full := l.full.Load(); full != nil {
+	if full := l.Full.Load(); full != nil {
 		return *full
 	}
 	return nil
@@ -173,27 +173,27 @@ func (l *CommitLog) producerRefusal() error {
 	if err := l.refusal(); err != nil {
 		return err
 	}
-	if short := l.short.Load(); short != nil {
+	if short := l.Short.Load(); short != nil {
 		return *short
 	}
 	return nil
 }
 
-// poisoned reports whether a failure has ended the log. It takes mu.
-func (l *CommitLog) poisoned() bool {
+// Poisoned reports whether a failure has ended the log. It takes mu.
+func (l *CommitLog) Poisoned() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.failed != nil
 }
 
-// checkOrder counts watermarks out of order. Loads go from the smallest to the largest.
-func (l *CommitLog) checkOrder() {
-	dispatched := l.dispatched.Load()
-	visible := l.visible.Load()
-	ackable := l.ackable.Load()
-	flushed := l.flushed.Load()
-	written := l.written.Load()
-	tail := l.tail.Load()
+// CheckOrder counts watermarks out of order. Loads go from the smallest to the largest.
+func (l *CommitLog) CheckOrder() {
+	dispatched := l.Dispatched.Load()
+	visible := l.Visible.Load()
+	ackable := l.Ackable.Load()
+	flushed := l.Flushed.Load()
+	written := l.Written.Load()
+	tail := l.Tail.Load()
 
 	ok := dispatched <= visible && visible <= ackable && ackable <= written
 	ok = ok && flushed <= written && written <= tail
@@ -201,7 +201,7 @@ func (l *CommitLog) checkOrder() {
 		ok = ok && visible <= flushed
 	}
 	if !ok {
-		l.violations.Add(1)
+		l.Violations.Add(1)
 		assertOrder(dispatched, visible, ackable, flushed, written, tail)
 	}
 }
@@ -221,12 +221,12 @@ func (l *CommitLog) adoptNext() {
 func (l *CommitLog) adopt(tail int64) error {
 	// The walk may read files, so it runs without the append lock.
 	cuts := l.Cuts.Load()
-	from := l.dispatched.Load()
-	reader := l.reader()
-	defer reader.close()
+	from := l.Dispatched.Load()
+	reader := l.Reader()
+	defer reader.Close()
 
-	next := map[*ConsumeQueue]int64{}
-	newest := l.dispatchedTime.Load()
+	next := map[*queue.ConsumeQueue]int64{}
+	newest := l.DispatchedTime.Load()
 	note := func(_ int64, r *message.Record) bool {
 		if r.SysFlag.ConsumesOffset() {
 			q := l.queues.Get(r.Topic, r.QueueID)
@@ -246,7 +246,7 @@ func (l *CommitLog) adopt(tail int64) error {
 	defer l.mu.Unlock()
 	// If the log has changed meanwhile, the result is stale and the caller tries again. If verbatim is off, another
 	// goroutine has adopted the offsets.
-	changed := l.tail.Load() != tail || l.Cuts.Load() != cuts
+	changed := l.Tail.Load() != tail || l.Cuts.Load() != cuts
 	if changed || !l.verbatim {
 		return nil
 	}
@@ -254,41 +254,41 @@ func (l *CommitLog) adopt(tail int64) error {
 		return err
 	}
 	l.adoptNext()
-	l.resumeTime(newest)
+	l.ResumeTime(newest)
 	for q, n := range next {
 		q.Next = max(q.Next, n)
 	}
 	return nil
 }
 
-// raiseNext lets a queue without records continue at n, and reports whether that changed it.
-func (l *CommitLog) raiseNext(q *ConsumeQueue, n int64) bool {
+// RaiseNext lets a queue without records continue at n, and reports whether that changed it.
+func (l *CommitLog) RaiseNext(q *queue.ConsumeQueue, n int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return q.RaiseNext(n, !l.verbatim)
 }
 
-// min returns the first position that the log still holds.
-func (l *CommitLog) min() int64 {
-	if m, ok := l.files.Min(); ok {
+// Min returns the first position that the log still holds.
+func (l *CommitLog) Min() int64 {
+	if m, ok := l.Files.Min(); ok {
 		return m
 	}
-	return l.tail.Load()
+	return l.Tail.Load()
 }
 
-// first is the position of the first frame. The log of a replica may begin inside a segment.
-func (l *CommitLog) first() int64 {
-	return max(l.min(), l.begins.Load())
+// First is the position of the first frame. The log of a replica may begin inside a segment.
+func (l *CommitLog) First() int64 {
+	return max(l.Min(), l.Begins.Load())
 }
 
-// endsRaw reports whether the log ends with the bytes of another log, and so perhaps inside a frame.
-func (l *CommitLog) endsRaw() bool {
+// EndsRaw reports whether the log ends with the bytes of another log, and so perhaps inside a frame.
+func (l *CommitLog) EndsRaw() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.verbatim && l.Units == nil && l.dispatched.Load() < l.written.Load()
+	return l.verbatim && l.Units == nil && l.Dispatched.Load() < l.Written.Load()
 }
 
-// segmentPath names the file that holds, or would hold, pos.
-func (l *CommitLog) segmentPath(pos int64) string {
-	return l.o.segmentPath(pos)
+// SegmentPath names the file that holds, or would hold, pos.
+func (l *CommitLog) SegmentPath(pos int64) string {
+	return l.o.SegmentPath(pos)
 }

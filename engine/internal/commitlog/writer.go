@@ -1,4 +1,4 @@
-package engine
+package commitlog
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 	"rmq/internal/run"
 )
 
-// wakeWriter makes sure that the writer goroutine looks at the tail again.
-func (l *CommitLog) wakeWriter() {
+// WakeWriter makes sure that the writer goroutine looks at the tail again.
+func (l *CommitLog) WakeWriter() {
 	if l.idle.Load() && l.idle.CompareAndSwap(true, false) {
 		l.wake <- struct{}{}
 	}
@@ -23,14 +23,14 @@ func (l *CommitLog) wakeWriter() {
 // anything that is left.
 func (l *CommitLog) writeInline(end int64) {
 	if l.writeMu.TryLock() {
-		for l.written.Load() < end && l.writeOnce() {
+		for l.Written.Load() < end && l.writeOnce() {
 		}
 		l.writeMu.Unlock()
-		if l.tail.Load() == l.written.Load() {
+		if l.Tail.Load() == l.Written.Load() {
 			return
 		}
 	}
-	l.wakeWriter()
+	l.WakeWriter()
 }
 
 // writeAll writes until nothing is left or the log is poisoned. The caller holds writeMu.
@@ -49,7 +49,7 @@ func (l *CommitLog) runWriter(ctx context.Context) error {
 		// An append that came before idle was set has sent no wake-up, so check the tail once more. If the swap
 		// fails, a wake-up is on its way.
 		l.idle.Store(true)
-		moreToWrite := l.tail.Load() > l.written.Load() && !l.poisoned()
+		moreToWrite := l.Tail.Load() > l.Written.Load() && !l.Poisoned()
 		if moreToWrite && l.idle.CompareAndSwap(true, false) {
 			continue
 		}
@@ -74,14 +74,14 @@ func (l *CommitLog) writeOnce() bool {
 	}
 
 	l.mu.Lock()
-	from, to := l.written.Load(), l.tail.Load()
+	from, to := l.Written.Load(), l.Tail.Load()
 	if from == to || l.failed != nil {
 		l.mu.Unlock()
 		return false
 	}
 	batch := l.pending
 	l.pending = ackBatch{}
-	records := l.records.Load()
+	records := l.Records.Load()
 	if batch.head != nil {
 		// Push under mu, so that poison finds the batch either in pending or in the ring.
 		l.acks.push(batch)
@@ -91,10 +91,10 @@ func (l *CommitLog) writeOnce() bool {
 	l.group = records - l.grouped // for gather
 	l.grouped = records
 	if err := l.writeRange(from, to); err != nil {
-		l.poison(err)
+		l.Poison(err)
 		return false
 	}
-	l.written.Advance(to)
+	l.Written.Advance(to)
 
 	switch {
 	case l.syncsAside():
@@ -102,7 +102,7 @@ func (l *CommitLog) writeOnce() bool {
 		return true
 	case l.o.Flush == SyncFlush:
 		if err := l.syncTo(to); err != nil {
-			l.poison(err)
+			l.Poison(err)
 			return false
 		}
 	case to-l.kickedTo.Load() >= writebackGap:
@@ -121,37 +121,37 @@ func (l *CommitLog) syncsAside() bool {
 
 // acked publishes that everything below pos may be acked, as far as this node is concerned.
 func (l *CommitLog) acked(pos int64) {
-	l.ackable.Advance(pos)
-	l.publishVisible()
+	l.Ackable.Advance(pos)
+	l.PublishVisible()
 	l.acks.release(pos)
 }
 
-// publishVisible advances the visible position to the smaller of ackable and confirm.
-func (l *CommitLog) publishVisible() {
-	l.visible.Advance(min(l.ackable.Load(), l.confirm.Load()))
+// PublishVisible advances the visible position to the smaller of ackable and confirm.
+func (l *CommitLog) PublishVisible() {
+	l.Visible.Advance(min(l.Ackable.Load(), l.Confirm.Load()))
 }
 
 // writeRange writes [from, to) from the chunks. Every write ends on a page boundary with zeros
 // after the tail: a partial write into a page that is not in the cache would have to read it.
 func (l *CommitLog) writeRange(from, to int64) error {
-	list := *l.chunks.list.Load()
+	list := *l.Chunks.list.Load()
 	pos := from
 	for i, c := range list {
-		end := min(c.end(), to)
+		end := min(c.End(), to)
 		if end <= pos {
-			if i+1 == len(list) || list[i+1].start > to {
+			if i+1 == len(list) || list[i+1].Start > to {
 				break
 			}
-			pos = max(pos, list[i+1].start) // after a blank there may be a gap to the segment's end
+			pos = max(pos, list[i+1].Start) // after a blank there may be a gap to the segment's end
 			continue
 		}
-		pos = max(pos, c.start)
+		pos = max(pos, c.Start)
 		if err := l.writePiece(c, pos, end, end == to); err != nil {
 			return err
 		}
 		pos = end
-		if i+1 < len(list) && list[i+1].start <= to {
-			pos = max(pos, list[i+1].start)
+		if i+1 < len(list) && list[i+1].Start <= to {
+			pos = max(pos, list[i+1].Start)
 		}
 	}
 	return nil
@@ -164,8 +164,8 @@ func (l *CommitLog) writeRange(from, to int64) error {
 //	 +-----------------+-----------+------------+
 //	 | from the chunk  | copied    | zeros      |
 //	 +-----------------+-----------+------------+
-func (l *CommitLog) writePiece(c *chunk, pos, end int64, last bool) error {
-	m := l.files.Find(pos)
+func (l *CommitLog) writePiece(c *Chunk, pos, end int64, last bool) error {
+	m := l.Files.Find(pos)
 	if m == nil {
 		panic(fmt.Sprintf("BUG: no segment holds offset %d", pos))
 	}
@@ -174,21 +174,21 @@ func (l *CommitLog) writePiece(c *chunk, pos, end int64, last bool) error {
 	pad := min(pageEnd, m.End())
 	whole := max(end/disk.PageBytes*disk.PageBytes, pos)
 	scratch := l.scratch[:pad-whole]
-	n := copy(scratch, c.buf[whole-c.start:end-c.start])
+	n := copy(scratch, c.Buf[whole-c.Start:end-c.Start])
 	clear(scratch[n:])
 
 	bufs := l.iov[:0]
 	if whole > pos {
-		bufs = append(bufs, c.buf[pos-c.start:whole-c.start])
+		bufs = append(bufs, c.Buf[pos-c.Start:whole-c.Start])
 	}
 	if len(scratch) > 0 {
 		bufs = append(bufs, scratch)
 	}
-	l.writes.Add(1)
-	l.writeBytes.Add(pad - pos)
+	l.Writes.Add(1)
+	l.WriteBytes.Add(pad - pos)
 	switch {
 	case l.o.Write != WriteDirect:
-		return l.pages.write(m, bufs, pos, pad-pos)
+		return l.Pages.write(m, bufs, pos, pad-pos)
 	case last && l.o.Flush == SyncFlush && !l.o.SyncAside:
 		return l.writeDurably(m, bufs, pos)
 	}
@@ -205,15 +205,15 @@ func (l *CommitLog) writeDurably(m *mappedfile.MappedFile, bufs [][]byte, pos in
 
 // syncTo makes everything below to durable.
 func (l *CommitLog) syncTo(to int64) error {
-	from := l.flushed.Load()
+	from := l.Flushed.Load()
 	if from >= to {
 		return nil
 	}
 
 	began := time.Now()
-	low, _ := l.files.Min() // a log that began elsewhere may have been flushed below it
-	first := l.files.Find(max(from, low))
-	for m := first; m != nil && m.Start() < to; m = l.files.Find(m.End()) {
+	low, _ := l.Files.Min() // a log that began elsewhere may have been flushed below it
+	first := l.Files.Find(max(from, low))
+	for m := first; m != nil && m.Start() < to; m = l.Files.Find(m.End()) {
 		err := m.Sync()
 		if err == nil && m.End() <= to {
 			err = m.EndWrites()
@@ -224,9 +224,9 @@ func (l *CommitLog) syncTo(to int64) error {
 	}
 
 	took := time.Since(began) + time.Duration(l.syncedEarly.Swap(0))
-	l.flushes.Add(1)
-	l.flushNanos.Add(int64(took))
-	l.flushed.Advance(to)
+	l.Flushes.Add(1)
+	l.FlushNanos.Add(int64(took))
+	l.Flushed.Advance(to)
 	if l.o.OnFlush != nil {
 		l.o.OnFlush(FlushEvent{
 			From: from,
@@ -237,10 +237,10 @@ func (l *CommitLog) syncTo(to int64) error {
 	return nil
 }
 
-// poison ends all acks after a failed write or sync of the log. A second try that succeeds would prove
+// Poison ends all acks after a failed write or sync of the log. A second try that succeeds would prove
 // nothing: the kernel reports a lost write only once.
-func (l *CommitLog) poison(cause error) {
-	err := fmt.Errorf("%w: %w", ErrPoisoned, cause)
+func (l *CommitLog) Poison(cause error) {
+	err := fmt.Errorf("%w: %w", disk.ErrPoisoned, cause)
 	l.mu.Lock()
 	if l.failed != nil {
 		l.mu.Unlock()
@@ -295,12 +295,12 @@ func (l *CommitLog) runFlusher(ctx context.Context) error {
 		}
 
 		// Start write-back whether or not a sync is due: it keeps the next sync short.
-		written := l.written.Load()
-		flushed := l.flushed.Load()
+		written := l.Written.Load()
+		flushed := l.Flushed.Load()
 		begun = max(begun, flushed)
 		if written-begun >= writebackGap {
 			if err := l.startWriteback(begun, written); err != nil {
-				l.poison(err)
+				l.Poison(err)
 				return nil
 			}
 			begun = written
@@ -335,7 +335,7 @@ func (l *CommitLog) runSyncer(ctx context.Context) error {
 			return nil
 		case <-l.flushKick:
 		}
-		for l.flushed.Load() < l.written.Load() {
+		for l.Flushed.Load() < l.Written.Load() {
 			if err := l.flushWritten(); err != nil {
 				return nil //nolint:nilerr // the store is poisoned; those that wait have got the error
 			}
@@ -347,9 +347,9 @@ func (l *CommitLog) runSyncer(ctx context.Context) error {
 func (l *CommitLog) flushWritten() error {
 	l.syncing.Lock()
 	defer l.syncing.Unlock()
-	to := l.written.Load()
+	to := l.Written.Load()
 	if err := l.syncTo(to); err != nil {
-		l.poison(err)
+		l.Poison(err)
 		return err
 	}
 	if l.syncsAside() {
@@ -359,9 +359,9 @@ func (l *CommitLog) flushWritten() error {
 	return nil
 }
 
-// ensureFlushed makes everything below pos durable, whatever the flush mode.
-func (l *CommitLog) ensureFlushed(pos int64) error {
-	if l.flushed.Load() >= pos {
+// EnsureFlushed makes everything below pos durable, whatever the flush mode.
+func (l *CommitLog) EnsureFlushed(pos int64) error {
+	if l.Flushed.Load() >= pos {
 		return nil
 	}
 	return l.flushWritten()
@@ -370,7 +370,7 @@ func (l *CommitLog) ensureFlushed(pos int64) error {
 // startWriteback starts the write-back of [from, to). Segments may be taken out of the log meanwhile.
 func (l *CommitLog) startWriteback(from, to int64) error {
 	for from < to {
-		m := l.files.Acquire(from)
+		m := l.Files.Acquire(from)
 		if m == nil {
 			return nil
 		}
@@ -385,11 +385,11 @@ func (l *CommitLog) startWriteback(from, to int64) error {
 	return nil
 }
 
-// flush returns when everything appended before the call is on disk.
-func (l *CommitLog) flush(ctx context.Context) error {
-	to := l.tail.Load()
-	l.wakeWriter()
-	if err := l.written.Wait(ctx, to); err != nil {
+// Flush returns when everything appended before the call is on disk.
+func (l *CommitLog) Flush(ctx context.Context) error {
+	to := l.Tail.Load()
+	l.WakeWriter()
+	if err := l.Written.Wait(ctx, to); err != nil {
 		return err
 	}
 	if l.o.Flush == AsyncFlush {
@@ -402,5 +402,5 @@ func (l *CommitLog) flush(ctx context.Context) error {
 		}
 		l.kickFlush()
 	}
-	return l.flushed.Wait(ctx, to)
+	return l.Flushed.Wait(ctx, to)
 }

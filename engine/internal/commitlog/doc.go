@@ -1,0 +1,15 @@
+// Package commitlog is the one sequential log of a store. It places records, writes and syncs them, and acknowledges them.
+//
+// Its locks are its own. Other packages change written bytes through [CommitLog.Overwrite] and [CommitLog.Edit], and only read its
+// positions, except that the dispatcher advances Dispatched.
+//
+// # Files
+//
+//	commitlog options lifecycle    the positions and the state; open, start, close
+//	append frame place chunk       the ways in; offsets and room under the append lock; the memory in front of the log
+//	writer writemode groupcommit   from that memory to the disk; the ways to write; how long a sync waits for more
+//	acks dispatchpace              acknowledgements; when the dispatcher runs
+//	sources                        the copies of the log on this node, for a scanner
+//	edit cut rewrite               truncate and overwrite; the copies in broken/; writing again after a crash
+//	recycle storetime invariants_* the page cache; times ahead of the clock; checks of test builds
+package commitlog

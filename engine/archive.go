@@ -2,38 +2,11 @@ package engine
 
 import (
 	"context"
-	"maps"
 	"time"
 
 	"rmq/engine/format"
-	"rmq/internal/evidence"
 	"rmq/message"
 )
-
-// Archive is a copy of the older part of the log outside the store, such as in a bucket. Shared returns the position up
-// to which it is complete; it is called with locks held, and must not block. A store with an archive:
-//
-//   - removes no segment beyond that position, even if the disk is full;
-//   - repairs corruption from it, after the other replicas;
-//   - ends a read with [ReadOffsetTooSmall] where retention has overtaken it, instead of skipping records.
-//
-// If it may have more than retention can rely on yet, its method Uploaded() int64 returns that end, for repairs.
-type Archive interface {
-	Replica
-	History
-}
-
-// archiveEnd returns the position up to which the archive has the log; 0 without one.
-func (s *Store) archiveEnd() int64 {
-	switch a := s.o.Archive.(type) {
-	case nil:
-		return 0
-	case interface{ Uploaded() int64 }:
-		return a.Uploaded()
-	default:
-		return a.Shared()
-	}
-}
 
 // Export calls f with the visible bytes of the log, verified and repaired as in [Store.Scan]: with each record, and with
 // each other frame, for which rec is nil. It begins at pos, which is between two units, and returns the first such
@@ -52,28 +25,10 @@ func (s *Store) Export(ctx context.Context, pos, stop int64, f func(pos int64, b
 	reader.Stop = stop
 	reader.Other = func(at int64, b []byte) { once(at, b, nil) }
 	defer reader.Close()
-	return s.walkReadable(ctx, reader, pos, s.log.Visible.Load(), s.mayLeaveOut, func(at int64, rec *message.Record) bool {
+	return s.heal.WalkReadable(ctx, reader, pos, s.log.Visible.Load(), s.heal.MayLeaveOut, func(at int64, rec *message.Record) bool {
 		once(at, rec.Bytes(), rec)
 		return true
 	})
-}
-
-// mayLeaveOut reports whether an export goes on without [from, to), which the disk cannot read.
-func (s *Store) mayLeaveOut(from, to int64) bool {
-	h := s.heal
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	since, known := h.unexported[from]
-	if !known {
-		maps.DeleteFunc(h.unexported, func(pos int64, _ time.Time) bool { return pos < s.Min() })
-		h.unexported[from] = time.Now()
-	}
-	if !known || time.Since(since) < evidence.Patience {
-		return false
-	}
-	evidence.LeaveOut.Record(s.o.Logger, 1).Error("corruption: the archive lacks the records of a bad sector",
-		"path", s.log.SegmentPath(from), "from", from, "to", to, "since", since)
-	return true
 }
 
 // QueueOffsetsAt returns the next offset that each queue had when the log ended at pos, which must be dispatched.

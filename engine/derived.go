@@ -22,7 +22,7 @@ func (d derivedFrom) Scan() *frame.Cursor {
 	c := &frame.Cursor{Scanner: s.log.FileCopy()}
 	c.Bounds = func() (low, first, high int64) { return s.Min(), s.log.First(), s.files.Next() }
 	if s.o.heals() && s.group != nil {
-		c.Mend = func(pos int64) error { return s.repairRange(pos, 1) }
+		c.Mend = func(pos int64) error { return s.heal.RepairBriefly(pos, 1) }
 	}
 	return c
 }
@@ -73,8 +73,8 @@ func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error 
 		Foreign:       foreign,
 		DirectEntries: s.o.directEntries,
 	}
-	if ld.state != nil {
-		o.Commit = ld.state.QueueCommit
+	if ld.State != nil {
+		o.Commit = ld.State.QueueCommit
 	}
 	t := queue.NewTable(o)
 	s.queues = t
@@ -90,7 +90,7 @@ func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error 
 		s.report.QueuesRebuilt = true
 	case err != nil:
 		return err
-	case t.FromScan && ld.state != nil && t.Count() > 0:
+	case t.FromScan && ld.State != nil && t.Count() > 0:
 		// Without the journal nothing shows that a queue has lost its first or last entries, and the whole log is read
 		// anyway. The files count only for the next offsets of queues whose records have all expired.
 		ld.queuesLost = true

@@ -12,6 +12,7 @@ import (
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/queue"
+	"rmq/engine/internal/repair"
 	"rmq/internal/run"
 	"rmq/message"
 )
@@ -131,7 +132,7 @@ func (d *Dispatcher) awaitRepair(ctx context.Context) bool {
 	d.reader.Forget() // its buffer has the corrupt bytes
 	d.turn.Unlock()
 	if err != nil || pos == d.stuck {
-		return run.Sleep(ctx, repairPause, nil)
+		return run.Sleep(ctx, repair.Pause, nil)
 	}
 	d.stuck = pos
 	return true

@@ -13,6 +13,18 @@
 //
 // appended ≥ written ≥ flushed holds always.
 //
+// # Files
+//
+// This package has the API and assembles the parts below internal, which DESIGN.md draws.
+//
+//	store options errors events framing   open, close, tuning; the released types
+//	append raw truncate topics healing    the API of the log, of queues and of repairs
+//	recover derived                       the start; the log as queues and index see it
+//	dispatch* watch                       feeding queues and index; waiting for arrivals
+//	read* queueread archive               reads by position, key, time and queue offset; for an archive
+//	keeper acked ownfiles                 checkpoints; how far the log was acknowledged; corrupt small files
+//	cleaner passed standstill             retention and disk levels; a clock that jumps; a disk that hangs
+//
 // # Goroutines of an open store
 //
 //	writer       writes what was appended; syncs it under [SyncFlush]
@@ -21,9 +33,12 @@
 //	acks         completes appends when further marks advance, with Options.AckMarks
 //	dispatcher   feeds queues and index
 //	allocator    prepares the next segment
+//	recycler     releases slow pages
 //	unmapper     ends the mappings that no reader uses
 //	keeper       state file and checkpoints
 //	cleaner      retention and disk levels
+//	standstill   finds a disk that hangs; touch gives an idle one work
+//	index        rebuilds a corrupt key index
 //	healer       repairs the log
 //	refetch      requests recent losses again
 //	dropped end  removes rmq/dropped when the log grows

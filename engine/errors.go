@@ -24,7 +24,7 @@ var (
 	// until the store is opened again.
 	ErrPoisoned = disk.ErrPoisoned
 	// ErrNotFound is returned for a record or queue that does not exist.
-	ErrNotFound = errors.New("not found")
+	ErrNotFound = disk.ErrNotFound
 	// ErrOffsetTooSmall is returned for a position that is no longer in the log.
 	ErrOffsetTooSmall = disk.ErrOffsetTooSmall
 	// ErrOffsetTooLarge is returned for a position after the end of the log, or one that is not visible yet.

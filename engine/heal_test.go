@@ -20,6 +20,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/repair"
 	"rmq/internal/evidence"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
@@ -136,7 +137,7 @@ var corruptions = map[string]func(t *testing.T, heap vfs.FS, pos int64){
 		putLog(t, heap, pos, logBytes(t, heap, (pos+5*disk.PageBytes)%(12*disk.PageBytes), disk.PageBytes))
 	},
 	"truncation": func(t *testing.T, heap vfs.FS, pos int64) {
-		require.NoError(t, setLength(heap, segmentName(pos), pos%(16<<10)))
+		require.NoError(t, repair.SetLength(heap, segmentName(pos), pos%(16<<10)))
 	},
 	"deletion": func(t *testing.T, heap vfs.FS, pos int64) {
 		require.NoError(t, heap.Remove(segmentName(pos)))
@@ -312,7 +313,7 @@ func TestScrubber(t *testing.T) {
 		o, _ := healing(heap, &heapReplica{heap: sm.stopped})
 		o.Scrub = ScrubOptions{Enabled: true, BytesPerSecond: 10_000}
 		s := open(t, o)
-		time.Sleep(scrubDelay + 2*time.Second)
+		time.Sleep(repair.ScrubDelay + 2*time.Second)
 		require.NoError(t, s.Close())
 		reached := s.ScrubStatus().Current.Pos
 		require.True(t, 0 < reached && reached < sm.end/2, "in 2 s it has come to %d", reached)
@@ -401,7 +402,7 @@ func TestBadSectorWithOneLostRecord(t *testing.T) {
 		faulty.Add(vfstest.Rule{Op: vfs.OpRead, Match: segmentName(0), Err: vfs.ErrIO, Sector: true})
 
 		require.ErrorIs(t, s.Repair(t.Context(), neighbour, 1), ErrRepairing)
-		time.Sleep(evidence.Patience + 2*maxRepairPause) // virtual
+		time.Sleep(evidence.Patience + 2*repair.MaxPause) // virtual
 		require.NoError(t, s.Repair(t.Context(), neighbour, 1))
 		found := scanAll(t, s)
 		require.Len(t, found, len(sm.records)-1)
@@ -417,7 +418,7 @@ func TestBadSectorAtStart(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		sm := newSample(t, 'a', true)
 		beyond := sm.end + disk.PageBytes // in a segment that has no records yet
-		require.NoError(t, setLength(sm.killed, segmentName(beyond), 16<<10))
+		require.NoError(t, repair.SetLength(sm.killed, segmentName(beyond), 16<<10))
 		for _, pos := range []int64{sm.records[120].Pos, sm.end - 1, beyond} {
 			for _, replicas := range [][]Replica{nil, {&heapReplica{heap: sm.stopped}}} {
 				o, text := healing(vfstest.NewFaulty(sm.killed.KillImage(), vfstest.Rule{
@@ -491,7 +492,7 @@ func TestScrubAfterInterruptedCycle(t *testing.T) {
 		sm := newSample(t, 'a', true)
 		o, _ := healing(sm.stopped)
 		s := open(t, o)
-		s.scrub.change(func(st *ScrubStatus) { st.Current = ScrubCycle{Began: time.Now(), Pos: sm.end, End: sm.end} })
+		s.heal.Scrubber.Change(func(st *ScrubStatus) { st.Current = ScrubCycle{Began: time.Now(), Pos: sm.end, End: sm.end} })
 		require.NoError(t, s.Scrub(false))
 		time.Sleep(time.Second) // virtual
 		require.GreaterOrEqual(t, s.ScrubStatus().Last.Bytes, sm.end/2)
@@ -507,21 +508,21 @@ func TestScrubberYieldsToAppends(t *testing.T) {
 		s := open(t, o)
 		rate := func() int64 {
 			synctest.Wait() // the scrubber sleeps
-			require.NoError(t, s.scrub.pace(t.Context(), 0))
+			require.NoError(t, s.heal.Scrubber.Pace(t.Context(), 0))
 			return s.ScrubStatus().BytesPerSecond
 		}
-		require.EqualValues(t, scrubRate, rate())
+		require.EqualValues(t, repair.ScrubRate, rate())
 		grow := func() {
 			_, err := s.Append(t.Context(), logBytes(t, sm.stopped, 0, int64(sm.records[0].Size)))
 			require.NoError(t, err)
 		}
 		grow()
-		require.EqualValues(t, scrubBusyRate, rate())
-		time.Sleep(scrubCalm) // virtual
-		require.EqualValues(t, scrubRate, rate())
+		require.EqualValues(t, repair.ScrubBusyRate, rate())
+		time.Sleep(repair.ScrubCalm) // virtual
+		require.EqualValues(t, repair.ScrubRate, rate())
 		scrubbed(t, s)
 		grow()
-		require.EqualValues(t, scrubRate, rate())
+		require.EqualValues(t, repair.ScrubRate, rate())
 		require.NoError(t, s.Close())
 	})
 }
@@ -534,8 +535,8 @@ func TestScrubberLeavesFastSegmentAlone(t *testing.T) {
 		o.Scrub.Enabled = true
 		s := open(t, o)
 		rec := record("T", 0, make([]byte, 1<<20), "k")
-		const every = time.Second / (scrubFastLog>>20 + 4)
-		for range (scrubDelay + scrubCalm) / every {
+		const every = time.Second / (repair.ScrubFastLog>>20 + 4)
+		for range (repair.ScrubDelay + repair.ScrubCalm) / every {
 			_, err := s.Append(t.Context(), rec)
 			require.NoError(t, err)
 			require.NoError(t, s.Flush(t.Context()))
@@ -558,7 +559,7 @@ func TestAcceptLossAfterInterruptedCycle(t *testing.T) {
 			Op: vfs.OpRead, Match: segmentName(pos), Err: vfs.ErrIO, Sector: true, Offset: pos % (16 << 10),
 		}))
 		s := open(t, o)
-		s.scrub.change(func(st *ScrubStatus) { st.Current = ScrubCycle{Began: time.Now(), Pos: sm.end, End: sm.end} })
+		s.heal.Scrubber.Change(func(st *ScrubStatus) { st.Current = ScrubCycle{Began: time.Now(), Pos: sm.end, End: sm.end} })
 		require.NoError(t, s.Scrub(true))
 		time.Sleep(time.Second) // virtual
 		require.Contains(t, text.String(), "are lost")

@@ -11,6 +11,7 @@ import (
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
+	"rmq/engine/internal/repair"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -84,7 +85,7 @@ func TestTornIndexSums(t *testing.T) {
 	files, err := heap.ReadDir(dir)
 	require.NoError(t, err)
 	name := path.Join(dir, files[0].Name())
-	require.NoError(t, setLength(heap, name, 20))
+	require.NoError(t, repair.SetLength(heap, name, 20))
 
 	require.NoError(t, open(t, o).Close())
 	if b, err := vfs.ReadFile(heap, name); err == nil {

@@ -52,7 +52,7 @@ type timeAt struct{ pos, millis int64 }
 
 const (
 	stateEvery      = time.Second            // a changed state is saved after this time,
-	stateEveryBytes = 64 << 20               // or after this many flushed bytes
+	stateEveryBytes = layout.StateEveryBytes // or after this many flushed bytes
 	keeperTick      = 100 * time.Millisecond // between two checks of what is due
 	retryTrouble    = time.Second            // pause after a derived file could not be written
 )
@@ -73,7 +73,7 @@ func newKeeper(s *Store) *keeper {
 func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 	s := k.s
 	var err error
-	if k.state, err = layout.OpenState(s.o.FS, layout.OwnDir(s.o.Dir), ld.state); err != nil {
+	if k.state, err = layout.OpenState(s.o.FS, layout.OwnDir(s.o.Dir), ld.State); err != nil {
 		return err
 	}
 
@@ -87,13 +87,13 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 	}
 	k.saved.Start = start
 	k.saved.Confirm = s.log.Visible.Load()
-	if ld.state != nil {
-		k.saved.Start = max(start, ld.state.Start)
-		k.saved.LastTime = ld.state.LastTime
-		k.saved.IndexEnd = ld.state.IndexEnd
-		k.saved.Setback = ld.state.Setback
-		s.log.Setback.CompareAndSwap(nil, ld.state.Setback)
-		s.log.DispatchedTime.Store(max(s.log.DispatchedTime.Load(), ld.state.LastTime))
+	if ld.State != nil {
+		k.saved.Start = max(start, ld.State.Start)
+		k.saved.LastTime = ld.State.LastTime
+		k.saved.IndexEnd = ld.State.IndexEnd
+		k.saved.Setback = ld.State.Setback
+		s.log.Setback.CompareAndSwap(nil, ld.State.Setback)
+		s.log.DispatchedTime.Store(max(s.log.DispatchedTime.Load(), ld.State.LastTime))
 	}
 	s.log.ResumeTime(s.log.DispatchedTime.Load())
 	if r := s.o.Retention; !r.Disabled {
@@ -113,7 +113,7 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 		return err
 	}
 	k.next = k.sum
-	ownCrash := !s.report.Clean && ld.state != nil
+	ownCrash := !s.report.Clean && ld.State != nil
 	if ownCrash && k.checkpoint.Sum(k.page) == k.sum {
 		// The state is about to name this page alone. If a sync has failed, the disk may have the one before it.
 		if err := k.checkpoint.Save(k.page); err != nil {
@@ -129,18 +129,18 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 			}
 		}
 	}
-	if ld.state == nil || s.mended || s.queues.JournalMissing() {
+	if ld.State == nil || s.mended || s.queues.JournalMissing() {
 		return k.writeCheckpoint(ctx)
 	}
 
 	// The checkpoint on disk is valid, and only old if there was something to replay. In that case the keeper writes a
 	// new one at its first tick, beside the first appends.
 	// A blank may separate the two positions, and retention must not take it.
-	k.last = min(ld.state.Dispatched, s.log.Dispatched.Load())
+	k.last = min(ld.State.Dispatched, s.log.Dispatched.Load())
 	if s.report.Replayed == 0 {
 		k.lastRun = time.Now()
 	}
-	k.saved.Dispatched = ld.state.Dispatched
+	k.saved.Dispatched = ld.State.Dispatched
 	return k.saveState(false)
 }
 
@@ -166,7 +166,7 @@ func (k *keeper) run(ctx context.Context) error {
 		// Appends to a segment that has lost its name would be gone with the process.
 		if time.Since(lastLook) >= stateEvery {
 			lastLook = time.Now()
-			k.s.restoreNames(l.Written.Load() - 1)
+			k.s.heal.RestoreNames(l.Written.Load() - 1)
 		}
 
 		k.mu.Lock()

@@ -287,14 +287,6 @@ type Mark = watermark.Mark
 // heals reports the policy for corrupt records: true repairs or fills them, false reports them and leaves them as they are.
 func (o *Options) heals() bool { return o.Replicas != nil }
 
-// replicas returns the other copies of the log.
-func (o *Options) replicas() []Replica {
-	if o.Replicas == nil {
-		return nil
-	}
-	return o.Replicas()
-}
-
 func (o *Options) shape() *layout.Shape {
 	return &layout.Shape{
 		FS: o.FS, Dir: o.Dir, CommitLogDir: o.CommitLogDir, QueueDir: o.QueueDir,

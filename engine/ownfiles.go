@@ -5,6 +5,9 @@ import (
 	"errors"
 	"path"
 
+	"rmq/engine/format"
+	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 )
@@ -52,4 +55,50 @@ func (k *keeper) checkFiles() (repaired int, err error) {
 		return errors.Join(o.FS.RemoveAll(k.checkpoint.Path), k.savePage(k.page))
 	})
 	return repaired, err
+}
+
+// restoreManifest writes the manifest again if it is corrupt or missing, and the state file or the log shows that the
+// directory is ours. failed is the error of openManifest, and the result if that is not so.
+func (s *Store) restoreManifest(failed error) (*layout.StoreManifest, error) {
+	o := &s.o
+	name := path.Join(layout.OwnDir(o.Dir), layout.Manifest)
+	m, err := layout.LoadManifest(o.FS, o.Dir)
+	corrupt := errors.As(err, new(*CorruptionError)) || errors.Is(err, vfs.ErrIO)
+	missing := m == nil && err == nil
+	if !corrupt && !missing || errors.As(failed, new(*RefusedError)) {
+		return nil, failed
+	}
+	// The state or the log has to vouch for the options in its place.
+	state, _ := layout.LoadState(o.FS, layout.OwnDir(o.Dir))
+	vouches := state != nil && state.Format == o.Format &&
+		state.SegmentBytes == o.SegmentBytes && state.QueueFileBytes == o.QueueFileBytes
+	if !vouches && !hasUnits(o) {
+		return nil, failed
+	}
+	o.Logger.Warn("the manifest is damaged or missing: it is written again", "path", name, "err", err)
+	if err := layout.CreateManifest(o.shape()); err != nil {
+		return nil, err
+	}
+	return layout.OpenManifest(o.shape())
+}
+
+// hasUnits reports whether a segment has the length of o, and begins with a unit of its framing.
+func hasUnits(o *Options) bool {
+	units, ok := o.Framing.(Units)
+	if !ok {
+		return false
+	}
+	entries, _ := disk.ReadDirOrNone(o.FS, o.CommitLogDir) // without segments there is no proof
+	for _, e := range entries {
+		start, err := format.ParseFileName(e.Name())
+		info, statErr := e.Info()
+		if err != nil || statErr != nil || info.Size() != o.SegmentBytes {
+			continue
+		}
+		head, _ := ReadSegments(*o, start, frame.HeadBytes)
+		if n, err := units.Unit(head, start); n > 0 && err == nil {
+			return true
+		}
+	}
+	return false
 }

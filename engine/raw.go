@@ -198,7 +198,7 @@ func (s *Store) WholeEnd(ctx context.Context) (int64, error) {
 	r := s.log.Reader()
 	defer r.Close()
 	visit := func(int64, *message.Record) bool { return true }
-	end, err := s.walkSound(ctx, r, s.Dispatched(), s.Written(), visit)
+	end, err := s.heal.WalkSound(ctx, r, s.Dispatched(), s.Written(), visit)
 	switch {
 	case err == nil || errors.Is(err, message.ErrShort):
 		return r.Unit.Whole(end), nil

@@ -15,6 +15,7 @@ import (
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/logmap"
 	"rmq/engine/internal/queue"
+	"rmq/engine/internal/repair"
 	"rmq/engine/mappedfile"
 	"rmq/message"
 )
@@ -244,10 +245,10 @@ func (s *Store) addRepaired(r *ReadResult, at queue.Slot, e format.CQEntry, from
 	if err == nil || !IsDamage(err) {
 		return err
 	}
-	if err := s.repairRange(e.Offset, int(e.Size)); err != nil {
+	if err := s.heal.RepairBriefly(e.Offset, int(e.Size)); err != nil {
 		return err
 	}
-	return s.unlessUnsteady(s.addRange(r, at, e.Offset, int(e.Size), fromFile), at, e.Offset)
+	return s.heal.UnlessUnsteady(s.addRange(r, at, e.Offset, int(e.Size), fromFile), at, e.Offset)
 }
 
 // addDoubted adds the record of an entry that may be corrupt, so it verifies bytes from memory too. It leaves the parsed
@@ -350,7 +351,7 @@ func (s *Store) checkRead(r *ReadResult, at queue.Slot, pos int64, b []byte) err
 	if kind != FrameRecord || size != len(b) {
 		return fmt.Errorf("no record of %d bytes", len(b))
 	}
-	if err := s.check(b, pos, &r.rec); err != nil {
+	if err := s.log.CheckRecord(b, pos, &r.rec); err != nil {
 		return err
 	}
 	return at.Check(&r.rec)
@@ -385,12 +386,12 @@ func (s *Store) Lookup(pos int64) (*ReadResult, error) {
 
 	// A corrupt head looks like a wrong position, so both go to the repair. Memory needs none.
 	n, err := s.addAt(r, pos)
-	if isSuspect(err) && !s.log.InMemory(pos) {
-		if err := s.repairRange(pos, n); err != nil {
+	if repair.IsSuspect(err) && !s.log.InMemory(pos) {
+		if err := s.heal.RepairBriefly(pos, n); err != nil {
 			return r, err
 		}
 		_, err = s.addAt(r, pos)
-		err = s.unlessUnsteady(err, queue.Slot{}, pos)
+		err = s.heal.UnlessUnsteady(err, queue.Slot{}, pos)
 	}
 	if err == nil && r.rec.IsFiller() {
 		r.drop()
@@ -431,7 +432,7 @@ func (s *Store) verified(pos int64, r *ReadResult) bool {
 	if err != nil || kind != FrameRecord || n != len(b) {
 		return false
 	}
-	return s.check(b, pos, &r.rec) == nil
+	return s.log.CheckRecord(b, pos, &r.rec) == nil
 }
 
 // readInto fills dst with the log from pos on, which must be visible and in one segment.
@@ -568,5 +569,5 @@ func (s *Store) Scan(ctx context.Context, pos int64, f func(pos int64, rec *mess
 	visit := func(at int64, r *message.Record) bool {
 		return ctx.Err() == nil && f(at, r)
 	}
-	return s.walkReadable(ctx, reader, pos, s.log.Visible.Load(), nil, visit)
+	return s.heal.WalkReadable(ctx, reader, pos, s.log.Visible.Load(), nil, visit)
 }

@@ -297,7 +297,7 @@ func TestChangesRevokeBorrowedRecords(t *testing.T) {
 		},
 		"length restored": func(b *backlog) error {
 			require.NoError(t, os.Truncate(b.Store.log.SegmentPath(0), 0))
-			return b.restoreSize(0)
+			return b.heal.RestoreSize(0)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

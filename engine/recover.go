@@ -20,6 +20,7 @@ import (
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/queue"
+	"rmq/engine/internal/repair"
 	"rmq/engine/mappedfile"
 	"rmq/internal/vfs"
 	"rmq/message"
@@ -53,12 +54,9 @@ type RecoveryReport struct {
 
 // loaded is the state that the files describe, before the log is scanned.
 type loaded struct {
-	state   *layout.StoreState // nil: missing, unreadable or out of date
+	repair.Opening
 	page    format.CheckpointPage
 	aborted bool // the last owner did not close
-
-	acked   int64      // the position in the file of that name, or 0
-	missing [][2]int64 // ranges of the log that the segments lacked
 
 	queuesLost bool // a queue file is damaged: the queues are rebuilt from the log
 }
@@ -107,17 +105,19 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	foreign := man == nil || foreignAbort
 
 	s.keeper = newKeeper(s)
+	forLog := o.forLog()
+	s.heal = s.newHealer(forLog)
 	page, pageSum, err := s.keeper.checkpoint.Load()
 	if err != nil {
 		return nil, err
 	}
 	ld.page = page
 	if man != nil {
-		if ld.state, err = layout.LoadState(o.FS, layout.OwnDir(o.Dir)); err != nil && !foreign {
+		if ld.State, err = layout.LoadState(o.FS, layout.OwnDir(o.Dir)); err != nil && !foreign {
 			o.Logger.Warn("state file unreadable: recovering as if there were none", "err", err)
 		}
 	}
-	if st := ld.state; st != nil {
+	if st := ld.State; st != nil {
 		pageGone := page == format.CheckpointPage{} // no broker that has stored anything leaves that
 		// If the checkpoint has neither of our checksums, another program has written it since, or it is corrupt. So its
 		// time must not make the scan begin later than ours would.
@@ -128,26 +128,25 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 			}
 		}
 		if foreign {
-			ld.state = nil
+			ld.State = nil
 		}
 	}
 	// Another program may have truncated the log, and does not know the sums.
-	if ld.state == nil || ld.state.Bare == nil {
-		if err := o.FS.RemoveAll(s.sums.dir()); err != nil {
+	if ld.State == nil || ld.State.Bare == nil {
+		if err := o.FS.RemoveAll(s.heal.Sums.Dir()); err != nil {
 			return nil, err
 		}
 	}
 	if man != nil {
 		if !o.Rebooted {
-			ld.acked = loadAcked(o, ld.state)
+			ld.Acked = loadAcked(o, ld.State)
 		}
-		if ld.missing, err = s.restoreSegments(ld); err != nil {
+		if err := s.heal.RestoreSegments(&ld.Opening); err != nil {
 			return nil, err
 		}
 	}
 
-	forLog := o.forLog()
-	forLog.Changing = s.sums.forget
+	forLog.Changing = s.heal.Sums.Forget
 	s.files, err = forLog.OpenFiles(makingDir(o), &s.mapped)
 	if err != nil {
 		return nil, err
@@ -157,10 +156,13 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	s.report.Adopted = foreign && !s.report.New
 	// A clean stop with a hidden tail leaves the abort mark: an owner that opens with the tail shown must replay it.
 	foreignClean := foreign && !ld.aborted
-	ownClean := ld.state != nil && ld.state.Clean && (!ld.aborted || o.Hidden)
+	ownClean := ld.State != nil && ld.State.Clean && (!ld.aborted || o.Hidden)
 	s.report.Clean = foreignClean || ownClean
-	s.report.Closed = s.report.Clean || ld.state != nil && ld.state.Closed
-	s.report.Rebooted = ld.state != nil && (o.Rebooted || ld.state.BootID != o.bootID())
+	s.report.Closed = s.report.Clean || ld.State != nil && ld.State.Closed
+	s.report.Rebooted = ld.State != nil && (o.Rebooted || ld.State.BootID != o.bootID())
+	ld.Adopted = s.report.Adopted
+	ld.Closed = s.report.Closed
+	ld.Rebooted = s.report.Rebooted
 
 	if err := s.loadQueues(ctx, ld, foreign); err != nil {
 		return nil, err
@@ -177,8 +179,8 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 			Clock:      o.Clock,
 			Logger:     o.Logger,
 		}
-		if ld.state != nil {
-			io.Counted = &ld.state.Dispatched
+		if ld.State != nil {
+			io.Counted = &ld.State.Dispatched
 		}
 		s.index = keyindex.New(io)
 		if err := s.index.Load(ctx, s.report.Clean, page.Index); err != nil {
@@ -201,6 +203,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	}
 	s.log = commitlog.New(forLog, s.files, &s.mapped, s.queues)
 	s.log.Scattered = s.report.Adopted || s.report.Rebooted
+	s.heal.Attach(s.log, s.queues)
 	s.disp = newDispatcher(s.log, s.queues, s.index)
 	s.disp.reader.CheckFiles = o.heals() // without a repair, corruption would only stop all queues
 	return ld, nil
@@ -230,11 +233,11 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	if err != nil {
 		return err
 	}
-	if ld.state != nil {
-		s.log.Begins.Store(ld.state.Start)
+	if ld.State != nil {
+		s.log.Begins.Store(ld.State.Start)
 	}
-	if len(s.o.replicas()) > 0 && len(s.files.Files()) > 0 && !rep.Adopted {
-		from = s.soundTail(from, s.log.First())
+	if s.heal.Replicated() && len(s.files.Files()) > 0 && !rep.Adopted {
+		from = s.heal.SoundTail(from, s.log.First())
 	}
 	found, err := s.scan(ctx, ld, from)
 	lacksEntries := queue.IsGap(err) || IsDamage(err)
@@ -248,8 +251,8 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 		}
 		s.disp.err = nil
 		from, _ = s.files.Min()
-		if ld.state != nil {
-			from = max(from, ld.state.Start)
+		if ld.State != nil {
+			from = max(from, ld.State.Start)
 		}
 		rep.Records = 0
 		found, err = s.scan(ctx, ld, from)
@@ -266,18 +269,18 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	rep.Hidden = end - found.shown
 
 	// A log that was on disk and cannot be read any more is damaged. To cut it here would lose acknowledged messages.
-	if rep.Dropped != nil {
+	if rep.Dropped = ld.Dropped; rep.Dropped != nil {
 		rep.Clean, rep.Closed = false, false
 		s.log.Scattered = true
-		if err := s.reportDropped(*rep.Dropped); err != nil {
+		if err := s.heal.ReportDropped(*rep.Dropped); err != nil {
 			return err
 		}
-	} else if ld.state != nil && end < ld.state.Flushed {
+	} else if ld.State != nil && end < ld.State.Flushed {
 		return &CorruptionError{
 			Path:   s.log.SegmentPath(end),
 			Offset: end,
 			What: fmt.Sprintf("the log was on disk up to %d but reads only to here, %d bytes less (%v)",
-				ld.state.Flushed, ld.state.Flushed-end, found.reason),
+				ld.State.Flushed, ld.State.Flushed-end, found.reason),
 		}
 	}
 	if err := s.cut(end, found.reason); err != nil {
@@ -323,7 +326,7 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 	if s.o.Hidden {
 		l.Confirm.Store(found.shown)
 	}
-	s.startHealer(ld, end)
+	s.heal.Recovered(&ld.Opening, end)
 	return s.keeper.begin(ctx, ld)
 }
 
@@ -342,17 +345,17 @@ func (s *Store) scanStart(ctx context.Context, ld *loaded) (int64, error) {
 	files := s.files.Files()
 	if len(files) == 0 {
 		// An empty store is fine. One that has lost its segments is damaged.
-		if ld.state != nil && ld.state.Flushed > ld.state.Start {
+		if ld.State != nil && ld.State.Flushed > ld.State.Start {
 			return 0, &CorruptionError{
 				Path:   s.o.CommitLogDir,
-				Offset: ld.state.Start,
-				What:   fmt.Sprintf("the log was on disk up to %d", ld.state.Flushed),
+				Offset: ld.State.Start,
+				What:   fmt.Sprintf("the log was on disk up to %d", ld.State.Flushed),
 				Err:    errNoSegment,
 			}
 		}
 		start := int64(0)
-		if ld.state != nil {
-			start = ld.state.Start
+		if ld.State != nil {
+			start = ld.State.Start
 		}
 		// The log of a replica need not begin at 0.
 		if err := s.files.Restart(start - start%s.o.SegmentBytes); err != nil {
@@ -362,33 +365,33 @@ func (s *Store) scanStart(ctx context.Context, ld *loaded) (int64, error) {
 	}
 
 	low, high := files[0].Start(), files[len(files)-1].End()
-	if ld.state != nil {
-		low = max(low, ld.state.Start)
+	if ld.State != nil {
+		low = max(low, ld.State.Start)
 		// If nothing was flushed, the log may have been about to start at another position, and the files may differ.
-		empty := ld.state.Flushed <= ld.state.Start
-		outside := ld.state.Flushed > high || ld.state.Flushed < low
+		empty := ld.State.Flushed <= ld.State.Start
+		outside := ld.State.Flushed > high || ld.State.Flushed < low
 		// The scan deals with a lost end, if a replica can have it.
-		replicated := len(s.o.replicas()) > 0
-		stale := ld.state.Flushed < low
+		replicated := s.heal.Replicated()
+		stale := ld.State.Flushed < low
 		if !empty && outside && !replicated && !stale {
 			return 0, &CorruptionError{
 				Path:   s.o.CommitLogDir,
-				Offset: min(ld.state.Flushed, high),
+				Offset: min(ld.State.Flushed, high),
 				What: fmt.Sprintf("the log was on disk up to %d but the segments span %d to %d",
-					ld.state.Flushed, low, high),
+					ld.State.Flushed, low, high),
 			}
 		}
 	}
-	suspect := ld.state != nil && ld.state.Suspect
+	suspect := ld.State != nil && ld.State.Suspect
 	if ld.queuesLost || suspect {
 		s.o.Logger.Warn("consume queues have lost entries: rebuilding them")
 		return low, s.rebuildDerived(ctx)
 	}
 
-	if ld.state != nil {
+	if ld.State != nil {
 		// Our own store: continue after the last checkpoint, unless the index lost files since.
-		from := min(ld.state.Dispatched, s.queues.TrustedPos())
-		if s.index != nil && !s.report.IndexRebuilt && s.indexShrank(ld.state) {
+		from := min(ld.State.Dispatched, s.queues.TrustedPos())
+		if s.index != nil && !s.report.IndexRebuilt && s.indexShrank(ld.State) {
 			s.report.IndexRebuilt = true
 			if err := s.index.Reset(ctx); err != nil {
 				return 0, err
@@ -554,8 +557,8 @@ func (s *Store) confirmed(ld *loaded, pos int64) int64 {
 	if !s.o.Hidden {
 		return math.MaxInt64
 	}
-	if ld.state != nil {
-		pos = max(pos, ld.state.Confirm)
+	if ld.State != nil {
+		pos = max(pos, ld.State.Confirm)
 	}
 	return max(pos, s.queues.MaxPos()) // a record in a queue was visible
 }
@@ -582,7 +585,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	reader := s.log.Reader()
 	reader.Turn = s.disp.applyBatch
 	defer reader.Close()
-	s.disp.replay = queue.NewReplay(s.log.Units != nil, ld.state != nil || pos <= files[0].Start())
+	s.disp.replay = queue.NewReplay(s.log.Units != nil, ld.State != nil || pos <= files[0].Start())
 	defer func() {
 		s.disp.replay = nil
 	}()
@@ -590,10 +593,10 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	// The walk ends at the first bytes that are not a record. A record can have the right length and checksum and still
 	// lack pages, so one that looks torn is checked further. A unit needs no such check: its checksum covers all of it.
 	var tornErr error
-	covered := ld.state != nil && ld.state.Bare != nil && *ld.state.Bare < pos // the record before has a checksum
+	covered := ld.State != nil && ld.State.Bare != nil && *ld.State.Bare < pos // the record before has a checksum
 	visit := func(at int64, r *message.Record) bool {
 		has := r.HasChecksum()
-		if s.log.Units == nil && covered && !has && s.lostChecksum(s.log.FileCopy(), at, r) {
+		if s.log.Units == nil && covered && !has && s.heal.LostChecksum(s.log.FileCopy(), at, r) {
 			tornErr = frame.ErrChecksumGone
 			return false
 		}
@@ -633,10 +636,10 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 			break
 		}
 		if errors.Is(tornErr, ErrTorn) || errors.Is(tornErr, frame.ErrChecksumGone) {
-			s.condemn(end)
+			s.heal.Condemn(end)
 		}
 		goOn := false
-		if goOn, healErr = s.healAtOpen(ctx, ld, end, cmp.Or(tornErr, reason, errNoSegment), end == healed); !goOn {
+		if goOn, healErr = s.heal.AtOpen(ctx, &ld.Opening, end, cmp.Or(tornErr, reason, errNoSegment), end == healed); !goOn {
 			break
 		}
 		tornErr = nil
@@ -652,13 +655,13 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	case s.disp.err != nil:
 		return found, s.disp.err
 	case healErr != nil:
-		return found, s.asBadSector(end, healErr)
+		return found, s.heal.AsBadSector(end, healErr)
 	case tornErr != nil:
 		reason = tornErr
 	}
 	// A read error is not the end of the log: nothing may be cut because it could not be read.
-	if errors.As(reason, new(*FileError)) && s.report.Dropped == nil && !ld.closedAt(end) {
-		return found, s.asBadSector(end, reason)
+	if errors.As(reason, new(*FileError)) && ld.Dropped == nil && !ld.ClosedAt(end) {
+		return found, s.heal.AsBadSector(end, reason)
 	}
 
 	found.end = end
@@ -679,7 +682,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 // After a crash of the machine under our own store, any page may be missing, so a following frame proves nothing.
 func (s *Store) writtenWhole(ld *loaded, pos int64, r *message.Record, high int64) (bool, error) {
 	next := pos + int64(r.Size)
-	if ld.state != nil && next <= ld.state.Flushed {
+	if ld.State != nil && next <= ld.State.Flushed {
 		return true, nil
 	}
 	if s.report.Rebooted {
@@ -704,8 +707,8 @@ func (s *Store) writtenWhole(ld *loaded, pos int64, r *message.Record, high int6
 // the stock checkpoint and whole segments, as Apache does.
 func (s *Store) confirmedOnDisk(ld *loaded, end int64) int64 {
 	files := s.files.Files()
-	if ld.state != nil {
-		return min(ld.state.Flushed, end)
+	if ld.State != nil {
+		return min(ld.State.Flushed, end)
 	}
 	if len(files) == 0 {
 		return end

@@ -16,6 +16,7 @@ import (
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/logmap"
 	"rmq/engine/internal/queue"
+	"rmq/engine/internal/repair"
 	"rmq/engine/mappedfile"
 	"rmq/internal/evidence"
 	"rmq/internal/run"
@@ -33,9 +34,7 @@ type Store struct {
 	index  *keyindex.Index // nil when disabled
 	disp   *Dispatcher
 	keeper *keeper
-	heal   *healer
-	scrub  *scrubber
-	sums   logSums
+	heal   *repair.Healer
 	report RecoveryReport
 	mended bool // recovery has made or cut queues or index
 
@@ -113,10 +112,7 @@ func openQuiet(ctx context.Context, o Options) (*Store, error) {
 
 	s := &Store{o: o, asked: make(chan struct{}, 1)}
 	s.tuned.Store(&s.o)
-	s.sums.s = s
 	s.mapped.Acquire = s.acquireSegment
-	s.scrub = newScrubber(s)
-	s.heal = newHealer(s)
 	lock, err := layout.AcquireLocks(o.FS, o.Dir, o.CommitLogDir, o.QueueDir)
 	if err != nil {
 		return nil, err
@@ -246,10 +242,7 @@ func (s *Store) start() {
 	if s.o.heals() {
 		s.disp.repair = s.Repair
 	}
-	s.group.Go("healer", s.heal.run)
-	s.group.Go("refetch", s.heal.runRefetch)
-	s.group.Go("dropped end", s.withdrawDropped)
-	s.group.Go("scrubber", s.scrub.run)
+	s.heal.Start(s.group)
 	s.group.Go("acked", s.keeper.acked.run)
 	if !s.o.DispatchDisabled {
 		s.group.Go("dispatcher", s.disp.run)
@@ -285,7 +278,7 @@ func (s *Store) Close() error {
 		s.err = s.disp.finish()
 	}
 	if s.err == nil {
-		s.restoreNames(0)
+		s.heal.RestoreNames(0)
 		s.err = s.keeper.closeClean(context.Background())
 	}
 
@@ -495,8 +488,8 @@ func (s *Store) Stats() Stats {
 		TailCacheBytes:     l.Chunks.Bytes(),
 	}
 	h := s.heal
-	st.Repairs, st.RepairedBytes = h.repairs.Load(), h.repairedBytes.Load()
-	st.Losses, st.LostBytes = h.losses.Load(), h.lostBytes.Load()
+	st.Repairs, st.RepairedBytes = h.Repairs.Load(), h.RepairedBytes.Load()
+	st.Losses, st.LostBytes = h.Losses.Load(), h.LostBytes.Load()
 	if s.index != nil {
 		st.IndexRebuilds = s.index.Rebuilds.Load()
 	}

@@ -111,7 +111,7 @@ func (s *Store) drop(ctx context.Context, e *commitlog.Editing, pos int64) error
 		}
 	}
 
-	if err := s.o.FS.RemoveAll(s.sums.dir()); err != nil {
+	if err := s.o.FS.RemoveAll(s.heal.Sums.Dir()); err != nil {
 		return err
 	}
 

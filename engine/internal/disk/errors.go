@@ -14,6 +14,7 @@ import (
 // Errors of package engine, which documents them.
 var (
 	ErrIndeterminate  = errors.New("outcome unknown: the record may have been stored")
+	ErrNotFound       = errors.New("not found")
 	ErrBusy           = errors.New("store is busy")
 	ErrPoisoned       = errors.New("store is poisoned")
 	ErrOffsetTooSmall = errors.New("offset is before the log")

@@ -169,3 +169,6 @@ func (b *Setback) Latest() int64 {
 	}
 	return b.From
 }
+
+// StateEveryBytes is the number of flushed bytes after which the state is saved at the latest.
+const StateEveryBytes = 64 << 20

@@ -1,4 +1,4 @@
-package engine
+package repair
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/disk"
 )
 
@@ -43,25 +44,17 @@ type Lineage interface {
 	Precedes(frame, later []byte) bool
 }
 
-// NoReplicas is the [Options.Replicas] of a store that is the only copy of its log.
-func NoReplicas() []Replica { return nil }
-
-// ReadSegments returns the n bytes at pos of the log of o, unverified, with zeros for bytes that the files lack. It reads
-// the files by name, so it works whether the store is closed, opening or open. A corrupt end that the start has
-// truncated is included until the log grows again.
-//
-// A page that cannot be read is an I/O error. The result then still has the other pages.
-func ReadSegments(o Options, pos int64, n int) ([]byte, error) {
+// Serve returns the unverified bytes that another node gets of this log.
+func Serve(o *commitlog.Options, pos int64, n int) ([]byte, error) {
 	if pos < 0 || n < 0 || n > MaxReplicaRead || pos+int64(n) < 0 {
 		return nil, fmt.Errorf("%d bytes at %d: ask for at most %d, at a position from 0 on", n, pos, MaxReplicaRead)
 	}
-	o.EnsureDefaults()
-	b, err := readSegments(&o, pos, n)
-	return b, cmp.Or(err, overlayDropped(&o, pos, b))
+	b, err := readSegments(o, pos, n)
+	return b, cmp.Or(err, overlayDropped(o, pos, b))
 }
 
 // readSegments is ReadSegments without a truncated end.
-func readSegments(o *Options, pos int64, n int) ([]byte, error) {
+func readSegments(o *commitlog.Options, pos int64, n int) ([]byte, error) {
 	b := make([]byte, n)
 	var badPage error
 	for rest := b; len(rest) > 0; {
@@ -101,4 +94,29 @@ type Corruption struct {
 	Pos   int64
 	Since time.Time
 	Err   error // why the last attempt failed
+}
+
+// Archive is a copy of the older part of the log outside the store, such as in a bucket. Shared returns the position up
+// to which it is complete; it is called with locks held, and must not block. A store with an archive:
+//
+//   - removes no segment beyond that position, even if the disk is full;
+//   - repairs corruption from it, after the other replicas;
+//   - ends a read with [ReadOffsetTooSmall] where retention has overtaken it, instead of skipping records.
+//
+// If it may have more than retention can rely on yet, its method Uploaded() int64 returns that end, for repairs.
+type Archive interface {
+	Replica
+	History
+}
+
+// archiveEnd returns the position up to which the archive has the log; 0 without one.
+func (h *Healer) archiveEnd() int64 {
+	switch a := h.o.Archive.(type) {
+	case nil:
+		return 0
+	case interface{ Uploaded() int64 }:
+		return a.Uploaded()
+	default:
+		return a.Shared()
+	}
 }

@@ -1,4 +1,4 @@
-package engine
+package repair
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/internal/run"
 	"rmq/message"
@@ -19,10 +20,8 @@ const (
 	lastRefetch  = time.Hour // the longest pause; then the scrubber takes over
 )
 
-// Refetch requests the records that were lost recently from replicas and archive again. The store does that by itself
-// from time to time. Call it when an [Archive] has become readable, so that no reader skips them first.
-func (s *Store) Refetch(ctx context.Context) (err error) {
-	h := s.heal
+// Refetch requests the recent losses again.
+func (h *Healer) Refetch(ctx context.Context) (err error) {
 
 	h.mu.Lock()
 	filled := slices.Clone(h.filled)
@@ -35,7 +34,7 @@ func (s *Store) Refetch(ctx context.Context) (err error) {
 }
 
 // noteFilled schedules requests for the frames that were filled from pos on.
-func (h *healer) noteFilled(pos int64) {
+func (h *Healer) noteFilled(pos int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.filled) < maxRepairJobs {
@@ -45,7 +44,7 @@ func (h *healer) noteFilled(pos int64) {
 }
 
 // runRefetch requests the recent losses again, until ctx ends.
-func (h *healer) runRefetch(ctx context.Context) error {
+func (h *Healer) runRefetch(ctx context.Context) error {
 	var pause time.Duration
 	var due <-chan time.Time
 	for {
@@ -55,7 +54,7 @@ func (h *healer) runRefetch(ctx context.Context) error {
 		case <-h.newLoss:
 			pause = firstRefetch
 		case <-due:
-			_ = h.s.Refetch(ctx) // the next round tries again
+			_ = h.Refetch(ctx) // the next round tries again
 			pause *= 2
 		}
 		due = time.After(pause)
@@ -71,32 +70,32 @@ func (h *healer) runRefetch(ctx context.Context) error {
 
 // refetch replaces the run of filled frames and blanks at from by the originals, as far as another copy has them. It
 // returns the end of the run. After an error a copy may have more.
-func (h *healer) refetch(ctx context.Context, from int64) (int64, error) {
-	s, l := h.s, h.s.log
+func (h *Healer) refetch(ctx context.Context, from int64) (int64, error) {
+	l := h.log
 	if err := h.takeTurn(ctx); err != nil {
 		return from, err
 	}
 	defer h.endTurn()
-	r := &refetch{repair: repair{s: s, from: from, cuts: l.Cuts.Load(), limit: s.Dispatched(), file: s.log.FileCopy()}}
-	if !r.measure() || !s.o.heals() || len(s.o.replicas()) == 0 && from >= s.archiveEnd() {
+	r := &refetch{repair: repair{h: h, from: from, cuts: l.Cuts.Load(), limit: h.log.Dispatched.Load(), file: h.log.FileCopy()}}
+	if !r.measure() || h.o.Replicas == nil || !h.Replicated() && from >= h.archiveEnd() {
 		return r.to, nil
 	}
 	// Reads from the tail cache are not verified, so they would return the fillers in place of the records.
 	if r.to > l.Chunks.Start() {
-		return r.to, ErrRepairing
+		return r.to, disk.ErrRepairing
 	}
 
 	r.findSources(ctx)
 	err := r.restore(ctx)
 	if r.withheld > 0 && h.logged.Due("withheld") {
-		s.o.Logger.Warn("another node has lost messages whose queue offsets are no longer theirs",
+		h.o.Logger.Warn("another node has lost messages whose queue offsets are no longer theirs",
 			"from", from, "to", r.to, "fix", "read them there with 'mqadmin store dump', and send them again")
 	}
 	if r.restored > 0 {
-		h.repairs.Add(1)
-		h.repairedBytes.Add(r.restored)
-		s.o.Logger.Warn("lost messages are restored from another copy",
-			"path", s.log.SegmentPath(from), "from", from, "to", r.to, "bytes", r.restored, "source", r.source,
+		h.Repairs.Add(1)
+		h.RepairedBytes.Add(r.restored)
+		h.o.Logger.Warn("lost messages are restored from another copy",
+			"path", h.log.SegmentPath(from), "from", from, "to", r.to, "bytes", r.restored, "source", r.source,
 			"fix", "move consumer groups that have skipped them back with 'mqadmin resetOffsetByTime'")
 	}
 	return r.to, cmp.Or(err, r.waitsFor(from, r.to))
@@ -112,7 +111,7 @@ type refetch struct {
 
 // measure sets r.to to the end of the run, and reports whether the run may replace any record.
 func (r *refetch) measure() (found bool) {
-	l := r.s.log
+	l := r.h.log
 	for r.to = r.from; r.to < r.limit; {
 		f, err := r.file.FrameAt(r.to, r.limit)
 		if err != nil && l.Units != nil {
@@ -133,7 +132,7 @@ func (r *refetch) measure() (found bool) {
 // restore writes the originals over the run. An interruption leaves corruption, which is repaired like any other.
 func (r *refetch) restore(ctx context.Context) error {
 	// The bounds and numbers of filled units may be made up, so they fit only each other.
-	for at := r.from; r.s.log.Units != nil && at < r.to; {
+	for at := r.from; r.h.log.Units != nil && at < r.to; {
 		f, ok := r.original(at)
 		if !ok {
 			return nil
@@ -166,9 +165,9 @@ func (r *refetch) restore(ctx context.Context) error {
 
 // put adds the original frame at pos to the pending bytes. Its queue entries come first: they are harmless without it.
 func (r *refetch) put(ctx context.Context, f frame.Sound, pos int64) (err error) {
-	l := r.s.log
+	l := r.h.log
 	l.EachRecord(f.B, pos, func(_ []byte, rec *message.Record) {
-		err = cmp.Or(err, r.s.queues.RestoreEntry(ctx, rec))
+		err = cmp.Or(err, r.h.queues.RestoreEntry(ctx, rec))
 	})
 	if err != nil {
 		return err
@@ -180,21 +179,21 @@ func (r *refetch) put(ctx context.Context, f frame.Sound, pos int64) (err error)
 
 // fillGap writes the pending bytes, which end at from, and new fillers from there up to to.
 func (r *refetch) fillGap(from, to int64) error {
-	l := r.s.log
-	filler, can := l.Framing.(Filler)
+	l := r.h.log
+	filler, can := l.Framing.(frame.Filler)
 	if from < to && (!can || l.Units != nil) {
 		r.restored = 0
-		return ErrRepairing // a replica has gone away meanwhile
+		return disk.ErrRepairing // a replica has gone away meanwhile
 	}
 	if err := r.flush(from, true); err != nil || from == to {
 		return err
 	}
-	return filler.Fill(Hole{From: from, To: to, SegmentBytes: l.SegmentBytes, Before: r.frameEndingAt(from), Write: r.write})
+	return filler.Fill(frame.Hole{From: from, To: to, SegmentBytes: l.SegmentBytes, Before: r.frameEndingAt(from), Write: r.write})
 }
 
 // original returns the frame that was lost at pos, if a replica has it and its records can get their offsets back.
 func (r *refetch) original(pos int64) (frame.Sound, bool) {
-	l := r.s.log
+	l := r.h.log
 	for _, src := range r.sources[ownSources:] {
 		f, err := src.FrameAt(pos, r.limit)
 		if err != nil || f.End > min(src.shared, r.to) || f.Blank && l.Units == nil || l.IsFilled(f.B, pos) {
@@ -202,7 +201,7 @@ func (r *refetch) original(pos int64) (frame.Sound, bool) {
 		}
 		before := r.withheld
 		l.EachRecord(f.B, pos, func(_ []byte, rec *message.Record) {
-			if _, _, err := r.s.queues.SlotOf(rec); err != nil {
+			if _, _, err := r.h.queues.SlotOf(rec); err != nil {
 				r.withheld++
 			}
 		})

@@ -1,4 +1,4 @@
-package engine
+package repair
 
 import (
 	"encoding/binary"
@@ -13,6 +13,7 @@ import (
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
+	"rmq/engine/mappedfile"
 	"rmq/message"
 )
 
@@ -29,7 +30,7 @@ import (
 // If one record has changed, the quotient of the two differences is its offset in the cell. An entry that fails its own
 // checksum is written anew, so the files need no sync.
 type logSums struct {
-	s  *Store
+	h  *Healer
 	mu sync.Mutex // held over I/O
 }
 
@@ -50,19 +51,19 @@ func (c cellSum) entry(start int64) []byte {
 	return be.AppendUint32(b, disk.Sum(b))[8:]
 }
 
-func (m *logSums) dir() string {
-	return path.Join(layout.OwnDir(m.s.o.Dir), layout.Sums)
+func (m *logSums) Dir() string {
+	return path.Join(layout.OwnDir(m.h.o.Dir), layout.Sums)
 }
 
 // cell returns the start of the cell of pos. Cells are counted from the start of their segment.
 func (m *logSums) cell(pos int64) int64 {
-	return pos - pos%m.s.o.SegmentBytes%cellBytes
+	return pos - pos%m.h.o.SegmentBytes%cellBytes
 }
 
 // place returns the file and the offset of the entry for pos.
 func (m *logSums) place(pos int64) (name string, off int64) {
-	within := pos % m.s.o.SegmentBytes
-	return path.Join(m.dir(), format.FileName(pos-within)), within / cellBytes * cellEntryBytes
+	within := pos % m.h.o.SegmentBytes
+	return path.Join(m.Dir(), format.FileName(pos-within)), within / cellBytes * cellEntryBytes
 }
 
 // compare returns the recorded sum of the cell at start. If there is none, it records and returns have, unless
@@ -74,10 +75,10 @@ func (m *logSums) compare(start int64, have cellSum, stale func() bool) (cellSum
 		return have, nil
 	}
 	name, off := m.place(start)
-	f, err := m.s.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+	f, err := m.h.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = m.s.o.FS.MkdirAll(m.dir(), 0o755); err == nil {
-			f, err = m.s.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+		if err = m.h.o.FS.MkdirAll(m.Dir(), 0o755); err == nil {
+			f, err = m.h.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
 		}
 	}
 	if err != nil {
@@ -95,15 +96,15 @@ func (m *logSums) compare(start int64, have cellSum, stale func() bool) (cellSum
 	return want, errors.Join(err, f.Close())
 }
 
-// forget removes the entries for [from, to), durably, because the log is about to change there.
-func (m *logSums) forget(from, to int64) error {
+// Forget removes the entries for [from, to), durably, because the log is about to change there.
+func (m *logSums) Forget(from, to int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	fsys := m.s.o.FS
-	entries, err := disk.ReadDirOrNone(fsys, m.dir())
+	fsys := m.h.o.FS
+	entries, err := disk.ReadDirOrNone(fsys, m.Dir())
 	for _, e := range entries {
 		start, bad := format.ParseFileName(e.Name())
-		end := start + m.s.o.SegmentBytes
+		end := start + m.h.o.SegmentBytes
 		if bad != nil || end <= from || start >= to {
 			continue
 		}
@@ -123,10 +124,10 @@ func (m *logSums) forget(from, to int64) error {
 func (m *logSums) expire() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	entries, _ := disk.ReadDirOrNone(m.s.o.FS, m.dir()) // the next cycle tries again
+	entries, _ := disk.ReadDirOrNone(m.h.o.FS, m.Dir()) // the next cycle tries again
 	for _, e := range entries {
-		if start, err := format.ParseFileName(e.Name()); err != nil || start < m.s.Min() {
-			_ = m.s.o.FS.Remove(path.Join(m.dir(), e.Name()))
+		if start, err := format.ParseFileName(e.Name()); err != nil || start < m.h.log.Min() {
+			_ = m.h.o.FS.Remove(path.Join(m.Dir(), e.Name()))
 		}
 	}
 }
@@ -144,27 +145,27 @@ type cellWalk struct {
 }
 
 // newCellWalk must be called before the walk reads anything. After a change of the log the walk compares nothing.
-func newCellWalk(s *Store) *cellWalk {
-	return &cellWalk{sums: &s.sums, cuts: s.log.Cuts.Load(), writes: s.log.Overwrites.Load()}
+func newCellWalk(h *Healer) *cellWalk {
+	return &cellWalk{sums: &h.Sums, cuts: h.log.Cuts.Load(), writes: h.log.Overwrites.Load()}
 }
 
 // stale reports whether the log has changed since the walk began.
 func (w *cellWalk) stale() bool {
-	s := w.sums.s
-	return s.log.Cuts.Load() != w.cuts || s.log.Overwrites.Load() != w.writes
+	h := w.sums.h
+	return h.log.Cuts.Load() != w.cuts || h.log.Overwrites.Load() != w.writes
 }
 
 // add takes the sound frame at pos. With errChanged it returns the position of a record that differs from its recorded
 // checksum, which counts as corrupt from now on.
 func (w *cellWalk) add(f frame.Sound, pos int64) (int64, error) {
-	s := w.sums.s
+	h := w.sums.h
 	if !w.begun {
 		w.begun = true
 		w.records = map[int64]uint32{}
 		w.next(pos)
-		w.whole = pos == w.start || pos == s.log.First()
+		w.whole = pos == w.start || pos == h.log.First()
 	}
-	if pos < s.log.Coverage.Bare.Load() && message.ParseRecord(f.B, &w.rec) == nil {
+	if pos < h.log.Coverage.Bare.Load() && message.ParseRecord(f.B, &w.rec) == nil {
 		if !w.rec.HasChecksum() && !w.rec.IsFiller() {
 			sum := disk.Sum(f.B)
 			w.records[pos] = sum
@@ -177,11 +178,11 @@ func (w *cellWalk) add(f frame.Sound, pos int64) (int64, error) {
 	}
 
 	defer w.next(f.End)
-	if !w.whole || len(w.records) == 0 || f.End > s.Visible() {
+	if !w.whole || len(w.records) == 0 || f.End > h.log.Visible.Load() {
 		return 0, nil
 	}
 	want, err := w.sums.compare(w.start, w.sum, w.stale)
-	if IsFull(err) {
+	if mappedfile.IsFull(err) {
 		return 0, nil // a later cycle records it
 	}
 	if err != nil || want == w.sum {
@@ -191,12 +192,12 @@ func (w *cellWalk) add(f frame.Sound, pos int64) (int64, error) {
 	if moved := w.sum.weighted - want.weighted; diff != 0 && moved%diff == 0 {
 		at := w.start + moved/diff
 		if sum, ok := w.records[at]; ok {
-			s.log.Coverage.Want(at, frame.Verdict{Sum: uint32(int64(sum) - diff), Is: true})
+			h.log.Coverage.Want(at, frame.Verdict{Sum: uint32(int64(sum) - diff), Is: true})
 			return at, frame.ErrChanged
 		}
 	}
 	return 0, fmt.Errorf("%s: several records that begin in the %d bytes from %d on have changed since they were scrubbed: "+
-		"compare them with a replica or a backup, then remove %s", s.log.SegmentPath(w.start), cellBytes, w.start, w.sums.dir())
+		"compare them with a replica or a backup, then remove %s", h.log.SegmentPath(w.start), cellBytes, w.start, w.sums.Dir())
 }
 
 // next begins the cell of pos.

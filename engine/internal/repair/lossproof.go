@@ -1,4 +1,4 @@
-package engine
+package repair
 
 import (
 	"bytes"
@@ -49,7 +49,7 @@ func (d *doubt) hasLasted() bool {
 
 // isBadSector reports whether a repair has ended at an I/O error of this node, with no replica left to wait for.
 func isBadSector(err error) bool {
-	return errors.Is(err, vfs.ErrIO) && !errors.Is(err, ErrRepairing)
+	return errors.Is(err, vfs.ErrIO) && !errors.Is(err, disk.ErrRepairing)
 }
 
 // loss is the extent of the frames that no copy has.
@@ -94,7 +94,7 @@ func (r *repair) readAgain() {
 
 // narrow ends a loss that begins at pos at the next frame that any copy has.
 func (r *repair) narrow(lost *loss, pos int64) {
-	from := max(r.file.AfterCorrupt(pos, r.limit), pos+r.s.log.MinFrameBytes())
+	from := max(r.file.AfterCorrupt(pos, r.limit), pos+r.h.log.MinFrameBytes())
 	for _, src := range r.everyCopy() {
 		if at, ok := src.NextSound(from, min(lost.to+1, src.shared), r.limit); ok {
 			f, _ := src.FrameAt(at, r.limit) // nextSound has seen it
@@ -112,11 +112,11 @@ func (r *repair) ownDoubt(pos int64) error {
 	case r.giveUp:
 	case r.unreadable != nil:
 		// A bad sector keeps the sound copies of its neighbours from being written, so a node with replicas gives it up.
-		if !r.lasted || !works || r.to-r.from > MaxReplicaRead || len(r.s.o.replicas()) == 0 {
+		if !r.lasted || !works || r.to-r.from > MaxReplicaRead || !r.h.Replicated() {
 			return r.unreadable
 		}
 	case !works && !r.lasted && !r.filesMissing:
-		return fmt.Errorf("%w: this node reads only zeros, and %w", ErrRepairing, errDoubt)
+		return fmt.Errorf("%w: this node reads only zeros, and %w", disk.ErrRepairing, errDoubt)
 	}
 	return nil
 }
@@ -127,8 +127,8 @@ func (r *repair) waitsFor(from, to int64) error {
 		return nil
 	}
 	var away, doubted error
-	if r.s.o.Unreachable != nil {
-		away = r.s.o.Unreachable(from)
+	if r.h.o.Unreachable != nil {
+		away = r.h.o.Unreachable(from)
 	}
 	for _, src := range r.sources[ownSources:] {
 		works := src.archive || r.works(src.Scanner, from)
@@ -145,14 +145,14 @@ func (r *repair) waitsFor(from, to int64) error {
 		}
 	}
 	if err := cmp.Or(away, doubted); err != nil {
-		return fmt.Errorf("%w: %w", ErrRepairing, err)
+		return fmt.Errorf("%w: %w", disk.ErrRepairing, err)
 	}
 	return nil
 }
 
 // works reports whether a copy returns data before pos or after the hole.
 func (r *repair) works(c *frame.Scanner, pos int64) bool {
-	return c.ShowsData(r.s.log.First(), pos) || c.ShowsData(r.to, r.to)
+	return c.ShowsData(r.h.log.First(), pos) || c.ShowsData(r.to, r.to)
 }
 
 // steadyCopies is [Hole.Copies]. A filler drops the records that the result lacks, so it needs the proof of a loss too.
@@ -161,7 +161,7 @@ func (r *repair) steadyCopies(pos int64, n int) ([][]byte, error) {
 	for range evidence.Reads - 1 {
 		r.readAgain()
 		if !slices.EqualFunc(all, r.copies(pos, n, false), bytes.Equal) {
-			return nil, fmt.Errorf("%w: %w", ErrRepairing, disk.ErrUnsteady)
+			return nil, fmt.Errorf("%w: %w", disk.ErrRepairing, disk.ErrUnsteady)
 		}
 	}
 	r.unreadable = cmp.Or(r.unreadable, r.file.Unreadable(pos, pos+int64(n)))
@@ -169,20 +169,20 @@ func (r *repair) steadyCopies(pos int64, n int) ([][]byte, error) {
 }
 
 // recordOutcome looks for the record of a slot at pos in verified frames. It is gone only if they have other content.
-func (s *Store) recordOutcome(slot queue.Slot, pos int64) evidence.Outcome {
-	file := s.log.FileCopy()
-	limit := s.log.Written.Load()
+func (h *Healer) recordOutcome(slot queue.Slot, pos int64) evidence.Outcome {
+	file := h.log.FileCopy()
+	limit := h.log.Written.Load()
 	outcome := evidence.Gone
-	for at := file.FrameBefore(pos, s.log.First(), limit); at <= pos; {
+	for at := file.FrameBefore(pos, h.log.First(), limit); at <= pos; {
 		f, err := file.FrameAt(at, limit)
 		switch {
-		case errors.Is(err, message.ErrShort), errors.Is(err, ErrOffsetTooSmall):
+		case errors.Is(err, message.ErrShort), errors.Is(err, disk.ErrOffsetTooSmall):
 			return evidence.Gone // pos is outside the log
 		case err != nil:
 			return evidence.Unknown
 		}
-		s.log.EachRecord(f.B, at, func(_ []byte, rec *message.Record) {
-			if rec.PhysicalOffset == pos && !rec.IsFiller() && slot.Check(rec) == nil && pos+int64(rec.Size) <= s.Visible() {
+		h.log.EachRecord(f.B, at, func(_ []byte, rec *message.Record) {
+			if rec.PhysicalOffset == pos && !rec.IsFiller() && slot.Check(rec) == nil && pos+int64(rec.Size) <= h.log.Visible.Load() {
 				outcome = evidence.Here
 			}
 		})
@@ -191,15 +191,15 @@ func (s *Store) recordOutcome(slot queue.Slot, pos int64) evidence.Outcome {
 	return outcome
 }
 
-// unlessUnsteady returns err, the failure of a read after a repair, if the record is gone. Readers skip it then.
-func (s *Store) unlessUnsteady(err error, slot queue.Slot, pos int64) error {
-	if !s.o.heals() || !isSuspect(err) || s.recordOutcome(slot, pos) == evidence.Gone {
+// UnlessUnsteady returns err, the failure of a read after a repair, if the record is gone. Readers skip it then.
+func (h *Healer) UnlessUnsteady(err error, slot queue.Slot, pos int64) error {
+	if h.o.Replicas == nil || !IsSuspect(err) || h.recordOutcome(slot, pos) == evidence.Gone {
 		return err
 	}
-	return fmt.Errorf("%s at %d: %w: %w", s.log.SegmentPath(pos), pos, ErrRepairing, disk.ErrUnsteady)
+	return fmt.Errorf("%s at %d: %w: %w", h.log.SegmentPath(pos), pos, disk.ErrRepairing, disk.ErrUnsteady)
 }
 
-// isSuspect reports whether corruption can explain the error of a read.
-func isSuspect(err error) bool {
-	return err != nil && (errors.Is(err, ErrNotFound) || IsDamage(err) || disk.IsUnreadable(err))
+// IsSuspect reports whether corruption can explain the error of a read.
+func IsSuspect(err error) bool {
+	return err != nil && (errors.Is(err, disk.ErrNotFound) || disk.IsDamage(err) || disk.IsUnreadable(err))
 }

@@ -1,4 +1,4 @@
-package engine
+package repair
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 
+	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
@@ -26,24 +27,24 @@ import (
 
 const droppedHeadBytes = 8
 
-func droppedPath(o *Options) string {
+func droppedPath(o *commitlog.Options) string {
 	return path.Join(layout.OwnDir(o.Dir), layout.Dropped)
 }
 
 // offerDropped keeps the corrupt end [from, to) of the log for the other nodes, before it is truncated.
-func (s *Store) offerDropped(from, to int64) error {
+func (h *Healer) offerDropped(from, to int64) error {
 	to = min(to, from+maxMergeBytes)
-	file := s.log.FileCopy()
+	file := h.log.FileCopy()
 	b := disk.TrimZeros(file.Bytes(from, int(to-from), to))
 	if len(b) == 0 {
 		return file.Err
 	}
 	head := binary.BigEndian.AppendUint64(nil, uint64(from))
-	return vfs.ReplaceFile(s.o.FS, droppedPath(&s.o), append(head, b...))
+	return vfs.ReplaceFile(h.o.FS, droppedPath(h.o.Options), append(head, b...))
 }
 
 // loadDropped returns the content of the file; b is nil if there is none.
-func loadDropped(o *Options) (from int64, b []byte, err error) {
+func loadDropped(o *commitlog.Options) (from int64, b []byte, err error) {
 	b, err = vfs.ReadFile(o.FS, droppedPath(o))
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
@@ -55,7 +56,7 @@ func loadDropped(o *Options) (from int64, b []byte, err error) {
 }
 
 // overlayDropped copies the dropped end of the log into b, the bytes at pos, unless another frame has taken its place.
-func overlayDropped(o *Options, pos int64, b []byte) error {
+func overlayDropped(o *commitlog.Options, pos int64, b []byte) error {
 	if o.Dir == "" || len(b) == 0 {
 		return nil
 	}
@@ -71,17 +72,17 @@ func overlayDropped(o *Options, pos int64, b []byte) error {
 }
 
 // withdrawDropped removes the file once the log has grown over its position.
-func (s *Store) withdrawDropped(ctx context.Context) error {
-	from, b, err := loadDropped(&s.o)
+func (h *Healer) withdrawDropped(ctx context.Context) error {
+	from, b, err := loadDropped(h.o.Options)
 	if err != nil {
-		from = s.Written()
+		from = h.log.Written.Load()
 	}
 	exists := b != nil || err != nil
-	if grown := exists && s.log.Written.Wait(ctx, from+1) == nil; !grown {
+	if grown := exists && h.log.Written.Wait(ctx, from+1) == nil; !grown {
 		return nil
 	}
-	if err := s.o.FS.Remove(droppedPath(&s.o)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.o.Logger.Warn("cannot remove the copy of a truncated frame", "err", err)
+	if err := h.o.FS.Remove(droppedPath(h.o.Options)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		h.o.Logger.Warn("cannot remove the copy of a truncated frame", "err", err)
 	}
 	return nil
 }
@@ -89,7 +90,7 @@ func (s *Store) withdrawDropped(ctx context.Context) error {
 // salvageEnd keeps the sound records of a unit at the end of the log, which a survey has proven corrupt in every copy.
 // It returns errNoCopy if the unit is to be truncated instead.
 func (r *repair) salvageEnd() error {
-	l := r.s.log
+	l := r.h.log
 	if l.Units == nil {
 		return errNoCopy
 	}
@@ -111,7 +112,7 @@ func (r *repair) salvageEnd() error {
 			src.shared = max(src.shared, end)
 		}
 	}
-	hasRecords := func(b []byte) bool { return r.s.log.CountSound(b, r.from) > 0 }
+	hasRecords := func(b []byte) bool { return r.h.log.CountSound(b, r.from) > 0 }
 	if !answered || !slices.ContainsFunc(r.copies(r.from, n, false), hasRecords) {
 		return errNoCopy
 	}

@@ -1,4 +1,4 @@
-package engine
+package repair
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
+	"rmq/engine/mappedfile"
 	"rmq/internal/evidence"
 	"rmq/message"
 )
@@ -20,7 +21,7 @@ import (
 //
 // It takes each frame from the first copy that has it. What no copy has is lost, with the proof of [repair.survey].
 type repair struct {
-	s        *Store
+	h        *Healer
 	from, to int64
 	limit    int64 // no frame ends after it
 	cause    error // why the frame at from is corrupt
@@ -55,7 +56,7 @@ func (r *repair) run(ctx context.Context) error {
 		if filled {
 			r.report(begun, at, false, nil, nil)
 		} else {
-			r.s.heal.repaired(begun, at, used, r.cause)
+			r.h.repaired(begun, at, used, r.cause)
 		}
 		filled = false
 		begun, r.reached = at, at
@@ -94,13 +95,13 @@ func (r *repair) run(ctx context.Context) error {
 		}
 
 		used = name
-		filled = filled || r.s.log.IsFilled(f.B, at)
+		filled = filled || r.h.log.IsFilled(f.B, at)
 		r.pending = append(r.pending, f.B...)
 		if !f.Blank {
 			before = append(before[:0], f.B...)
 		}
 		// The rest of a blank is not written, so the pending bytes end with its head.
-		if err := r.flush(at+int64(len(f.B)), f.Blank || f.End == r.s.log.SegmentEnd(at)); err != nil {
+		if err := r.flush(at+int64(len(f.B)), f.Blank || f.End == r.h.log.SegmentEnd(at)); err != nil {
 			return err
 		}
 		at = f.End
@@ -112,7 +113,7 @@ func (r *repair) run(ctx context.Context) error {
 // and fillers of replicas: they may stand for records that the replica has lost, and that another copy has.
 func (r *repair) findOriginal(pos int64) (frame.Sound, string, bool) {
 	for i, src := range r.sources {
-		if f, ok := r.take(src, pos); ok && (i < ownSources || !f.Blank && !r.s.log.IsFilled(f.B, pos)) {
+		if f, ok := r.take(src, pos); ok && (i < ownSources || !f.Blank && !r.h.log.IsFilled(f.B, pos)) {
 			return f, src.Name, true
 		}
 	}
@@ -151,10 +152,10 @@ func (r *repair) take(src *donor, pos int64) (frame.Sound, bool) {
 // its checksum. During a start nothing else knows that it must have one.
 func (r *repair) endIsGone(src *donor, pos int64) bool {
 	f, err := src.FrameAt(pos, r.limit)
-	if err != nil || f.Blank || r.s.log.Units != nil || src.Rec.HasChecksum() {
+	if err != nil || f.Blank || r.h.log.Units != nil || src.Rec.HasChecksum() {
 		return false
 	}
-	return Torn(&src.Rec) && f.End%disk.PageBytes == 0 || r.s.lostChecksum(src.Scanner, pos, &src.Rec)
+	return frame.Torn(&src.Rec) && f.End%disk.PageBytes == 0 || r.h.LostChecksum(src.Scanner, pos, &src.Rec)
 }
 
 // identityBytes at the start of a frame have its position, and the time or term of its origin.
@@ -200,7 +201,7 @@ func (r *repair) copies(pos int64, n int, anyHistory bool) (all [][]byte) {
 // merge builds the frame at pos from copies that are all corrupt, at different places. No later frame vouches for the
 // history of the last one, so with anyHistory it takes all copies, and requires the result to resemble our own bytes.
 func (r *repair) merge(pos int64, anyHistory bool) (f frame.Sound, ok bool) {
-	l := r.s.log
+	l := r.h.log
 	room := min(r.to, l.SegmentEnd(pos)) - pos
 	if anyHistory {
 		room = min(r.limit, l.SegmentEnd(pos)) - pos
@@ -215,7 +216,7 @@ func (r *repair) merge(pos int64, anyHistory bool) (f frame.Sound, ok bool) {
 		if anyHistory {
 			return covered && r.resembles(f, pos)
 		}
-		return covered || !Torn(&r.file.Rec)
+		return covered || !frame.Torn(&r.file.Rec)
 	}
 	// Each copy has its own idea of the length.
 	tried := map[int]bool{}
@@ -235,8 +236,8 @@ func (r *repair) merge(pos int64, anyHistory bool) (f frame.Sound, ok bool) {
 // fill replaces the records from pos on, which a survey has proven gone, by fillers. before is the frame before pos, if
 // that was repaired.
 func (r *repair) fill(pos int64, gone loss, before []byte) error {
-	s, l := r.s, r.s.log
-	filler, can := l.Framing.(Filler)
+	h, l := r.h, r.h.log
+	filler, can := l.Framing.(frame.Filler)
 	if !r.mayFill || !can {
 		return errNoCopy
 	}
@@ -251,12 +252,12 @@ func (r *repair) fill(pos int64, gone loss, before []byte) error {
 	if before == nil {
 		before = r.frameEndingAt(pos)
 	}
-	lost := s.describeLoss(r.file, pos, to)
-	kept, err := r.s.log.KeepCorrupt(pos, to)
-	if err != nil && !IsFull(err) && r.unreadable == nil {
+	lost := h.describeLoss(r.file, pos, to)
+	kept, err := r.h.log.KeepCorrupt(pos, to)
+	if err != nil && !mappedfile.IsFull(err) && r.unreadable == nil {
 		return err
 	}
-	err = filler.Fill(Hole{
+	err = filler.Fill(frame.Hole{
 		From:         pos,
 		To:           to,
 		SegmentBytes: l.SegmentBytes,
@@ -268,7 +269,7 @@ func (r *repair) fill(pos int64, gone loss, before []byte) error {
 	if err != nil {
 		return err
 	}
-	s.heal.noteFilled(pos)
+	h.noteFilled(pos)
 	r.report(pos, to, true, lost, kept)
 	return nil
 }
@@ -280,7 +281,7 @@ func (r *repair) report(from, to int64, filledHere bool, messages, kept []string
 	begin := from
 	closeAt := func(end int64) {
 		if lost {
-			r.s.heal.lost(begin, end, messages, kept, r.cause)
+			r.h.lost(begin, end, messages, kept, r.cause)
 		}
 		named = named || lost
 		lost = false
@@ -292,7 +293,7 @@ func (r *repair) report(from, to int64, filledHere bool, messages, kept []string
 			break
 		}
 		records := 0
-		r.s.log.EachRecord(f.B, at, func(b []byte, rec *message.Record) {
+		r.h.log.EachRecord(f.B, at, func(b []byte, rec *message.Record) {
 			records++
 			if rec.IsFiller() {
 				lost = true
@@ -306,14 +307,14 @@ func (r *repair) report(from, to int64, filledHere bool, messages, kept []string
 	}
 	closeAt(to)
 	if !named {
-		r.s.heal.repaired(from, to, "parts of several copies", r.cause)
+		r.h.repaired(from, to, "parts of several copies", r.cause)
 	}
 }
 
 // frameEndingAt returns the last frame before pos that is not a blank, or nil.
 func (r *repair) frameEndingAt(pos int64) (frame []byte) {
-	first := r.s.log.First()
-	for window := int64(1); frame == nil && pos-window/16 > first && window < 2*r.s.o.SegmentBytes; window *= 16 {
+	first := r.h.log.First()
+	for window := int64(1); frame == nil && pos-window/16 > first && window < 2*r.h.o.SegmentBytes; window *= 16 {
 		for at := r.file.FrameBefore(max(pos-window, first), first, r.limit); at < pos; {
 			f, err := r.file.FrameAt(at, r.limit)
 			if err != nil {
@@ -344,7 +345,7 @@ func (r *repair) flush(end int64, all bool) error {
 	}
 	// The corrupt bytes are evidence of what the disk did, but not worth a failed repair.
 	if from == r.from && r.unreadable == nil {
-		_, _ = r.s.log.KeepCorrupt(from, from+n)
+		_, _ = r.h.log.KeepCorrupt(from, from+n)
 	}
 	err := r.write(from, r.pending[:n])
 	r.pending = r.pending[:copy(r.pending, r.pending[n:])]
@@ -354,37 +355,21 @@ func (r *repair) flush(end int64, all bool) error {
 // write replaces bytes within one segment, durably.
 func (r *repair) write(pos int64, b []byte) error {
 	r.file.Forget()
-	return r.s.log.Overwrite(pos, b, r.cuts)
-}
-
-// EndsFilled reports whether a frame ends at to, and fillers overlap [from, to), which is within one segment. Another
-// copy of the log may still have the records there.
-func (s *Store) EndsFilled(from, to int64) (filled bool) {
-	c := s.log.FileCopy()
-	at := c.FrameBefore(from, s.log.First(), to)
-	for at < to {
-		f, err := c.FrameAt(at, to)
-		if err != nil {
-			return false
-		}
-		filled = filled || f.End > from && s.log.HasFiller(f.B, at)
-		at = f.End
-	}
-	return filled && at == to
+	return r.h.log.Overwrite(pos, b, r.cuts)
 }
 
 // maxNamed bounds the messages that the log line about a loss names.
 const maxNamed = 8
 
 // describeLoss names the messages in [from, to) of c, as far as their corrupt bytes allow.
-func (s *Store) describeLoss(c *frame.Scanner, from, to int64) (names []string) {
+func (h *Healer) describeLoss(c *frame.Scanner, from, to int64) (names []string) {
 	b := c.Bytes(from, int(min(to-from, MaxReplicaRead)), to)
 	var rec message.Record
 	for i := 0; i < len(b) && len(names) < maxNamed; i++ {
 		if !message.IsRecord(b[i:]) || message.ParseRecord(b[i:], &rec) != nil || rec.PhysicalOffset != from+int64(i) {
 			continue
 		}
-		if s.log.CheckRecord(b[i:i+int(rec.Size)], rec.PhysicalOffset, &rec) != nil || s.log.Units == nil {
+		if h.log.CheckRecord(b[i:i+int(rec.Size)], rec.PhysicalOffset, &rec) != nil || h.log.Units == nil {
 			names = append(names, fmt.Sprintf("%q/%d@%d", rec.Topic, rec.QueueID, rec.QueueOffset))
 		}
 	}

@@ -1,4 +1,4 @@
-package engine
+package repair
 
 import (
 	"bytes"
@@ -36,16 +36,16 @@ const (
 
 // findSources lists the other copies, and finds out which of them have our history.
 func (r *repair) findSources(ctx context.Context) {
-	s := r.s
+	h := r.h
 	r.sources = []*donor{
-		{Scanner: s.log.MemoryCopy(), shared: r.limit},
-		{Scanner: s.log.DiskCopy(), shared: r.limit},
+		{Scanner: h.log.MemoryCopy(), shared: r.limit},
+		{Scanner: h.log.DiskCopy(), shared: r.limit},
 	}
-	for _, replica := range s.o.replicas() {
-		r.sources = append(r.sources, s.newDonor(ctx, replica))
+	for _, replica := range h.o.replicas() {
+		r.sources = append(r.sources, h.newDonor(ctx, replica))
 	}
-	if end := s.archiveEnd(); r.from < end {
-		src := s.newDonor(ctx, s.o.Archive)
+	if end := h.archiveEnd(); r.from < end {
+		src := h.newDonor(ctx, h.o.Archive)
 		src.archive = true
 		src.shared = end
 		r.sources = append(r.sources, src)
@@ -64,16 +64,16 @@ func (r *repair) compareHistories() {
 			}
 		}
 		src.Bytes(r.from, frame.HeadBytes, r.limit) // a replica that is not asked cannot be missed
-		if h, ok := src.replica.(History); ok && src.Err == nil {
-			src.shared = max(src.shared, h.Shared())
+		if known, ok := src.replica.(History); ok && src.Err == nil {
+			src.shared = max(src.shared, known.Shared())
 		}
 		r.traceLineage(src, anchors)
 	}
 }
 
 // newDonor returns the copy of a replica.
-func (s *Store) newDonor(ctx context.Context, replica Replica) *donor {
-	d := &donor{Scanner: s.log.Scan(frame.Source{Name: replica.Name()}), replica: replica}
+func (h *Healer) newDonor(ctx context.Context, replica Replica) *donor {
+	d := &donor{Scanner: h.log.Scan(frame.Source{Name: replica.Name()}), replica: replica}
 	d.Read = func(pos int64, b []byte) (int, error) {
 		for part := range slices.Chunk(b, MaxReplicaRead) {
 			if err := d.readAround(ctx, pos, part); err != nil {
@@ -142,7 +142,7 @@ func (d *donor) cannotRead(from, to int64) bool {
 
 // traceLineage extends the history that src shares to its last frame in the hole that precedes an anchor.
 func (r *repair) traceLineage(src *donor, anchors []anchor) {
-	lineage, ok := r.s.log.Framing.(Lineage)
+	lineage, ok := r.h.log.Framing.(Lineage)
 	for pos := max(r.from, src.shared); ok; {
 		if pos, ok = src.NextSound(pos, r.to, r.limit); !ok {
 			return
@@ -165,7 +165,7 @@ type anchor struct {
 
 // anchors returns frames after the hole, some of them far apart, since a replica may have corruption nearby too.
 func (r *repair) anchors(memory *frame.Scanner) (found []anchor) {
-	l := r.s.log
+	l := r.h.log
 	add := func(c *frame.Scanner, from int64) {
 		pos, ok := c.NextSound(from, min(from+MaxReplicaRead, r.limit), r.limit)
 		if !ok {
@@ -182,7 +182,7 @@ func (r *repair) anchors(memory *frame.Scanner) (found []anchor) {
 	if cached := l.Chunks.Start(); cached < math.MaxInt64 {
 		add(memory, max(cached, r.from))
 	}
-	if last := r.s.heal.last; last.pos >= r.from && last.head != nil && r.cuts == 0 {
+	if last := r.h.last; last.pos >= r.from && last.head != nil && r.cuts == 0 {
 		found = append(found, last)
 	}
 	return found

@@ -1,4 +1,4 @@
-package engine
+package repair
 
 import (
 	"bytes"
@@ -12,8 +12,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
+	"rmq/engine/mappedfile"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/message"
@@ -55,12 +57,12 @@ type ScrubStatus struct {
 }
 
 const (
-	scrubRate      = 8 << 20
-	scrubBusyRate  = 1 << 20         // of a regular cycle beside appends, whose syncs share the disk with it
-	scrubFastLog   = 8 << 20         // bytes a second from which a regular cycle leaves the newest segment alone
-	scrubCalm      = time.Second     // without an append, after which the log counts as idle
+	ScrubRate      = 8 << 20
+	ScrubBusyRate  = 1 << 20         // of a regular cycle beside appends, whose syncs share the disk with it
+	ScrubFastLog   = 8 << 20         // bytes a second from which a regular cycle leaves the newest segment alone
+	ScrubCalm      = time.Second     // without an append, after which the log counts as idle
 	scrubStep      = 256 << 10       // bytes of one read; a sync may have to wait for it
-	scrubDelay     = 3 * time.Second // after a start, which has other things to read
+	ScrubDelay     = 3 * time.Second // after a start, which has other things to read
 	scrubSaveEvery = 30 * time.Second
 	scrubMinPause  = time.Minute
 	scrubDuty      = 10 // the pause after a cycle is so many times its duration
@@ -68,7 +70,7 @@ const (
 
 // scrubber runs the cycles, on one goroutine.
 type scrubber struct {
-	s     *Store
+	h     *Healer
 	asked chan struct{}
 	debt  time.Duration // of reads that were too small to pause for
 	saved time.Time
@@ -78,8 +80,8 @@ type scrubber struct {
 	grew   time.Time   // when that has changed last
 	lap    int64       // the end of the log when its speed was judged
 	lapAt  time.Time   // when that was
-	fast   bool        // it grew by more than scrubFastLog then
-	yields atomic.Bool // it reads at scrubBusyRate
+	fast   bool        // it grew by more than ScrubFastLog then
+	yields atomic.Bool // it reads at ScrubBusyRate
 
 	refetched int64          // the end of the last run of fillers that this cycle has requested
 	settled   map[int64]bool // blanks for which all other copies have responded without records
@@ -92,9 +94,9 @@ type scrubber struct {
 }
 
 // newScrubber returns a scrubber that resumes the cycle of the last process.
-func newScrubber(s *Store) *scrubber {
-	sc := &scrubber{s: s, asked: make(chan struct{}, 1), settled: map[int64]bool{}}
-	b, _ := vfs.ReadFile(s.o.FS, sc.path()) // without the file a new cycle begins
+func newScrubber(h *Healer) *scrubber {
+	sc := &scrubber{h: h, asked: make(chan struct{}, 1), settled: map[int64]bool{}}
+	b, _ := vfs.ReadFile(h.o.FS, sc.path()) // without the file a new cycle begins
 	if body, ok := vfs.Unseal(b); !ok || json.Unmarshal(body, &sc.status) != nil {
 		sc.status = ScrubStatus{}
 	}
@@ -102,62 +104,52 @@ func newScrubber(s *Store) *scrubber {
 }
 
 func (sc *scrubber) path() string {
-	return path.Join(layout.OwnDir(sc.s.o.Dir), layout.Scrub)
+	return path.Join(layout.OwnDir(sc.h.o.Dir), layout.Scrub)
 }
 
-// Scrub starts a cycle now. If one is under way, another follows it. It does not wait; see [Store.ScrubStatus]. With
-// acceptLoss that cycle gives up records that wait for an unreachable replica, or that the disk cannot read.
-func (s *Store) Scrub(acceptLoss bool) error {
+// Scrub starts a cycle.
+func (h *Healer) Scrub(acceptLoss bool) {
 	if acceptLoss {
-		s.scrub.giveUpNext.Store(true)
-		s.heal.giveUpWaiting()
+		h.Scrubber.giveUpNext.Store(true)
+		h.giveUpWaiting()
 	}
-	run.Wake(s.scrub.asked)
-	return nil
+	run.Wake(h.Scrubber.asked)
 }
 
-// ScrubStatus returns the progress and the last result of the scrubber.
-func (s *Store) ScrubStatus() ScrubStatus {
-	st := s.scrub.change(func(*ScrubStatus) {})
-	st.BytesPerSecond = s.scrub.rate()
+// ScrubStatus returns the state of the scrubber.
+func (h *Healer) ScrubStatus() ScrubStatus {
+	st := h.Scrubber.Change(func(*ScrubStatus) {})
+	st.BytesPerSecond = h.Scrubber.rate()
 	return st
 }
 
-// change applies f to the status and returns the result.
-func (sc *scrubber) change(f func(*ScrubStatus)) ScrubStatus {
+// Change applies f to the status and returns the result.
+func (sc *scrubber) Change(f func(*ScrubStatus)) ScrubStatus {
 	sc.mu.Lock()
 	defer sc.mu.Unlock()
 	f(&sc.status)
 	return sc.status
 }
 
-// longest returns the time within which each byte is to be read: a third of its life, and a day at most.
-func (sc *scrubber) longest() time.Duration {
-	r := sc.s.Options().Retention
-	if r.Disabled {
-		return 24 * time.Hour
-	}
-	return min(24*time.Hour, max(time.Duration(r.ReservedHours)*time.Hour/3, scrubMinPause))
-}
-
 // rate returns the limit in bytes a second.
 func (sc *scrubber) rate() int64 {
-	s := sc.s
-	if n := s.Options().Scrub.BytesPerSecond; n > 0 {
+	h := sc.h
+	o, longest := h.o.Scrub()
+	if n := o.BytesPerSecond; n > 0 {
 		return n
 	}
-	least := int64(scrubRate)
+	least := int64(ScrubRate)
 	if sc.yields.Load() {
-		least = scrubBusyRate
+		least = ScrubBusyRate
 	}
-	return max(least, int64(float64(s.Flushed()-s.Min())/sc.longest().Seconds()))
+	return max(least, int64(float64(h.log.Flushed.Load()-h.log.Min())/longest.Seconds()))
 }
 
 // run runs cycles until ctx ends.
 func (sc *scrubber) run(ctx context.Context) error {
-	sc.seen = sc.s.Written()
+	sc.seen = sc.h.log.Written.Load()
 	sc.lap, sc.lapAt = sc.seen, time.Now()
-	for pause := scrubDelay; ; {
+	for pause := ScrubDelay; ; {
 		t := time.NewTimer(pause)
 		select {
 		case <-ctx.Done():
@@ -167,12 +159,13 @@ func (sc *scrubber) run(ctx context.Context) error {
 			t.Stop()
 			sc.urgent = true
 			// The cycle of the last process has passed part of the data already, so another follows it.
-			if !sc.s.ScrubStatus().Current.Began.IsZero() {
+			if !sc.h.ScrubStatus().Current.Began.IsZero() {
 				run.Wake(sc.asked)
 			}
 		case <-t.C:
 			sc.urgent = false
-			if pause = scrubMinPause; !sc.s.Options().Scrub.Enabled {
+			pause = scrubMinPause
+			if o, _ := sc.h.o.Scrub(); !o.Enabled {
 				continue
 			}
 		}
@@ -181,25 +174,26 @@ func (sc *scrubber) run(ctx context.Context) error {
 		sc.cycle(ctx)
 		sc.save()
 		took := time.Since(began)
-		pause = max(scrubMinPause, min(scrubDuty*took, sc.longest()-took))
+		_, longest := sc.h.o.Scrub()
+		pause = max(scrubMinPause, min(scrubDuty*took, longest-took))
 	}
 }
 
 // save writes the status to its file.
 func (sc *scrubber) save() {
 	sc.saved = time.Now()
-	body, err := json.Marshal(sc.change(func(*ScrubStatus) {}))
+	body, err := json.Marshal(sc.Change(func(*ScrubStatus) {}))
 	if err == nil {
-		err = vfs.ReplaceFile(sc.s.o.FS, sc.path(), vfs.Seal(body))
+		err = vfs.ReplaceFile(sc.h.o.FS, sc.path(), vfs.Seal(body))
 	}
-	if err != nil && !IsFull(err) && sc.s.heal.logged.Due(sc.path()) {
-		sc.s.o.Logger.Warn("the progress of the scrubber cannot be saved: a restart repeats part of its cycle", "err", err)
+	if err != nil && !mappedfile.IsFull(err) && sc.h.logged.Due(sc.path()) {
+		sc.h.o.Logger.Warn("the progress of the scrubber cannot be saved: a restart repeats part of its cycle", "err", err)
 	}
 }
 
-// pace counts bytes that were read, and waits for as long as they take at the limit.
-func (sc *scrubber) pace(ctx context.Context, n int) error {
-	sc.change(func(st *ScrubStatus) {
+// Pace counts bytes that were read, and waits for as long as they take at the limit.
+func (sc *scrubber) Pace(ctx context.Context, n int) error {
+	sc.Change(func(st *ScrubStatus) {
 		st.Bytes += int64(n)
 		st.Current.Bytes += int64(n)
 	})
@@ -207,7 +201,7 @@ func (sc *scrubber) pace(ctx context.Context, n int) error {
 		sc.save()
 	}
 	sc.look()
-	sc.yields.Store(!sc.waitedFor() && time.Since(sc.grew) < scrubCalm)
+	sc.yields.Store(!sc.waitedFor() && time.Since(sc.grew) < ScrubCalm)
 	sc.debt += time.Duration(float64(n) / float64(sc.rate()) * float64(time.Second))
 	if sc.debt >= 10*time.Millisecond {
 		run.Sleep(ctx, sc.debt, nil)
@@ -220,12 +214,12 @@ func (sc *scrubber) waitedFor() bool { return sc.urgent || len(sc.asked) > 0 }
 
 // look notes the end of the log.
 func (sc *scrubber) look() {
-	end, now := sc.s.Written(), time.Now()
+	end, now := sc.h.log.Written.Load(), time.Now()
 	if end != sc.seen {
 		sc.seen, sc.grew = end, now
 	}
-	if took := now.Sub(sc.lapAt); took >= scrubCalm/8 {
-		sc.fast = float64(end-sc.lap) > scrubFastLog*took.Seconds()
+	if took := now.Sub(sc.lapAt); took >= ScrubCalm/8 {
+		sc.fast = float64(end-sc.lap) > ScrubFastLog*took.Seconds()
 		sc.lap, sc.lapAt = end, now
 	}
 }
@@ -233,8 +227,8 @@ func (sc *scrubber) look() {
 // giveWay waits while the segment at pos is filled quickly, which is soon over. A read past the page cache holds the lock of its
 // file while it waits for the busy disk, and appends would wait with it.
 func (sc *scrubber) giveWay(ctx context.Context, pos int64) {
-	for sc.look(); sc.fast && !sc.waitedFor() && sc.s.Written() < sc.s.log.SegmentEnd(pos); sc.look() {
-		if !run.Sleep(ctx, scrubCalm/4, nil) {
+	for sc.look(); sc.fast && !sc.waitedFor() && sc.h.log.Written.Load() < sc.h.log.SegmentEnd(pos); sc.look() {
+		if !run.Sleep(ctx, ScrubCalm/4, nil) {
 			return
 		}
 	}
@@ -242,7 +236,7 @@ func (sc *scrubber) giveWay(ctx context.Context, pos int64) {
 
 // count adds a result to the cycle.
 func (sc *scrubber) count(repaired int, err error) {
-	sc.change(func(st *ScrubStatus) {
+	sc.Change(func(st *ScrubStatus) {
 		c := &st.Current
 		c.Repaired += int64(repaired)
 		if err != nil && !errors.Is(err, context.Canceled) {
@@ -254,68 +248,69 @@ func (sc *scrubber) count(repaired int, err error) {
 
 // cycle verifies the log, and then what is derived from it.
 func (sc *scrubber) cycle(ctx context.Context) {
-	s := sc.s
+	h := sc.h
 	sc.saved = time.Now()
-	c := sc.change(func(st *ScrubStatus) {
+	c := sc.Change(func(st *ScrubStatus) {
 		// A cycle of the last process has passed part of the data, so it leaves the request to the next one too.
 		sc.giveUp = sc.giveUpNext.Load()
 		if st.Current.Began.IsZero() {
 			sc.giveUp = sc.giveUpNext.Swap(false)
-			st.Current = ScrubCycle{Began: s.o.Clock(), Pos: s.log.First(), End: s.Written()}
+			st.Current = ScrubCycle{Began: h.o.Clock(), Pos: h.log.First(), End: h.log.Written.Load()}
 		}
 	}).Current
 
 	// Reads past the page cache see only what has been flushed.
-	if err := s.log.EnsureFlushed(min(c.End, s.Written())); err != nil {
+	if err := h.log.EnsureFlushed(min(c.End, h.log.Written.Load())); err != nil {
 		return // the store is poisoned and has logged it
 	}
 	sc.scrubLog(ctx, c.Pos, c.End)
 	if ctx.Err() == nil {
-		sc.count(s.keeper.checkFiles())
-		sc.count(s.scrubDerived(ctx, func(n int) error { return sc.pace(ctx, n) }))
+		sc.count(h.o.CheckFiles())
+		sc.count(h.o.ScrubDerived(ctx, func(n int) error { return sc.Pace(ctx, n) }))
 	}
-	if others := s.o.Scrub.Others; others != nil && ctx.Err() == nil {
-		sc.count(others(ctx))
+	if o, _ := h.o.Scrub(); o.Others != nil && ctx.Err() == nil {
+		sc.count(o.Others(ctx))
 	}
 	if ctx.Err() != nil {
 		return
 	}
 
-	c = sc.change(func(st *ScrubStatus) {
-		st.Current.Ended = s.o.Clock()
+	c = sc.Change(func(st *ScrubStatus) {
+		st.Current.Ended = h.o.Clock()
 		st.Last, st.Current = st.Current, ScrubCycle{}
 		st.Cycles++
 	}).Last
 	if c.Repaired+c.Lost+c.Unrepaired > 0 {
-		s.o.Logger.Warn("the scrubber has found corruption: check the disk",
+		h.o.Logger.Warn("the scrubber has found corruption: check the disk",
 			"repaired", c.Repaired, "lost", c.Lost, "unrepaired", c.Unrepaired, "bytes", c.Bytes, "err", c.Error)
 	}
 }
 
 // scrubLog verifies the log on disk from pos, which was the start of a frame when it was saved, to end.
 func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
-	s := sc.s
-	s.sums.expire()
+	h := sc.h
+	h.Sums.expire()
 	sc.refetched = 0
-	maps.DeleteFunc(sc.settled, func(pos int64, _ bool) bool { return sc.urgent || pos < s.Min() })
-	device := s.log.DiskCopy()
+	maps.DeleteFunc(sc.settled, func(pos int64, _ bool) bool { return sc.urgent || pos < h.log.Min() })
+	device := h.log.DiskCopy()
 	device.Most = scrubStep
-	cells := newCellWalk(s)
+	cells := newCellWalk(h)
 	segment := int64(-1)
 	for ctx.Err() == nil {
 		sc.giveWay(ctx, pos)
-		limit := s.Flushed()
-		if pos = max(pos, s.log.First()); pos >= min(end, limit) {
+		limit := h.log.Flushed.Load()
+		if pos = max(pos, h.log.First()); pos >= min(end, limit) {
 			return
 		}
-		before := s.Stats()
-		if start := pos - pos%s.o.SegmentBytes; start != segment {
+		repairs := h.Repairs.Load()
+		losses := h.Losses.Load()
+		if start := pos - pos%h.o.SegmentBytes; start != segment {
 			segment = start
-			sc.count(0, s.restoreSegment(pos))
+			sc.count(0, h.restoreSegment(pos))
 		}
 
 		if cells.stale() {
-			cells = newCellWalk(s)
+			cells = newCellWalk(h)
 			device.Forget()
 		}
 		from := pos
@@ -324,18 +319,17 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 			pos = sc.repair(ctx, pos, limit, err)
 			device.Err = nil
 			device.Forget()
-			cells = newCellWalk(s)
+			cells = newCellWalk(h)
 		}
 		if pos == from && err == nil {
 			return // the log ends inside a frame
 		}
-		after := s.Stats()
-		sc.change(func(st *ScrubStatus) {
+		sc.Change(func(st *ScrubStatus) {
 			st.Current.Pos = pos
-			st.Current.Repaired += after.Repairs - before.Repairs
-			st.Current.Lost += after.Losses - before.Losses
+			st.Current.Repaired += h.Repairs.Load() - repairs
+			st.Current.Lost += h.Losses.Load() - losses
 		})
-		_ = sc.pace(ctx, device.BytesRead) // the loop checks ctx
+		_ = sc.Pace(ctx, device.BytesRead) // the loop checks ctx
 		device.BytesRead = 0
 	}
 }
@@ -343,7 +337,7 @@ func (sc *scrubber) scrubLog(ctx context.Context, pos, end int64) {
 // step verifies frames from pos until it has passed to, or the end of the segment. After an error the position is that
 // of the corruption.
 func (sc *scrubber) step(ctx context.Context, device *frame.Scanner, cells *cellWalk, pos, to, limit int64) (int64, error) {
-	l := sc.s.log
+	l := sc.h.log
 	for to = min(to, l.SegmentEnd(pos)); pos < to; {
 		f, err := device.FrameAt(pos, limit)
 		if errors.Is(err, message.ErrShort) {
@@ -378,34 +372,34 @@ func (sc *scrubber) refetch(ctx context.Context, pos int64, blank bool) {
 		return
 	}
 	var err error
-	sc.refetched, err = sc.s.heal.refetch(ctx, pos)
-	if err == nil && blank && pos%sc.s.o.SegmentBytes > 0 && sc.refetched == sc.s.log.SegmentEnd(pos) {
+	sc.refetched, err = sc.h.refetch(ctx, pos)
+	if err == nil && blank && pos%sc.h.o.SegmentBytes > 0 && sc.refetched == sc.h.log.SegmentEnd(pos) {
 		sc.settled[pos] = true
 	}
 }
 
 // repair deals with the corruption that the disk has at pos, and returns the position of a frame after it.
 func (sc *scrubber) repair(ctx context.Context, pos, limit int64, cause error) int64 {
-	s := sc.s
-	if errors.Is(cause, ErrOffsetTooSmall) {
-		return s.log.SegmentEnd(pos)
+	h := sc.h
+	if errors.Is(cause, disk.ErrOffsetTooSmall) {
+		return h.log.SegmentEnd(pos)
 	}
-	cuts := s.log.Cuts.Load()
-	err := s.heal.await(ctx, pos, pos+1, sc.giveUp)
-	file := s.log.FileCopy()
+	cuts := h.log.Cuts.Load()
+	err := h.await(ctx, pos, pos+1, sc.giveUp)
+	file := h.log.FileCopy()
 	if err == nil {
 		// The log is sound for readers. If it is that only in the page cache, the disk gets it from there.
-		begin := file.FrameBefore(pos, s.log.First(), limit)
+		begin := file.FrameBefore(pos, h.log.First(), limit)
 		var next int64
 		next, err = file.Verify(begin, pos+1, limit)
-		if _, onDisk := s.log.DiskCopy().Verify(begin, next, limit); err == nil && onDisk != nil {
+		if _, onDisk := h.log.DiskCopy().Verify(begin, next, limit); err == nil && onDisk != nil {
 			// The window now has all of it, so the bytes that are verified again are those that are written.
 			b := bytes.Clone(file.Bytes(begin, int(min(next-begin, maxMergeBytes)), next))
 			if _, err = file.Verify(begin, next, next); err == nil {
-				err = s.log.Overwrite(begin, b, cuts)
+				err = h.log.Overwrite(begin, b, cuts)
 			}
 			if err == nil {
-				s.heal.repaired(begin, next, "page cache", cause)
+				h.repaired(begin, next, "page cache", cause)
 			}
 		}
 		if err == nil && next > pos {

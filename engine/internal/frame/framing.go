@@ -53,6 +53,8 @@ func (Plain) Next(b []byte, _ int64, r *message.Record) (int, FrameKind, error) 
 		return int(r.Size), FrameRecord, nil
 	case errors.Is(err, message.ErrBlank):
 		return int(r.Size), FrameBlank, nil
+	case len(b) >= BlankBytes && message.RecordSize(b) < 0:
+		return 0, 0, message.ErrLength // the parser asks for more bytes, but none can help
 	case errors.Is(err, message.ErrShort):
 		return max(message.RecordSize(b), 0), 0, err
 	}

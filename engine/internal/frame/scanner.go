@@ -182,7 +182,8 @@ func (c *Scanner) NextSound(from, to, limit int64) (int64, bool) {
 
 		// The last bytes are looked at again with those that follow them.
 		n := int(min(int64(len(b)-BlankBytes+1), disk.PageBytes, to-pos))
-		if bytes.Equal(b[:n], disk.ZeroPage[:n]) && len(b) > n+BlankBytes && b[n]|b[n+1]|b[n+2] == 0 {
+		// A record that begins in the zeros may have its position after them, and then its body must be passed.
+		if peek := n + resume.PeekBytes; len(b) >= peek && bytes.Equal(b[:n], disk.ZeroPage[:n]) && len(disk.TrimZeros(b[n:peek])) == 0 {
 			pos += int64(n)
 			continue
 		}

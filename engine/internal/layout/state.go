@@ -10,6 +10,7 @@ import (
 	"os"
 	"path"
 
+	"rmq/engine/internal/disk"
 	"rmq/internal/vfs"
 )
 
@@ -62,7 +63,15 @@ func LoadState(fsys vfs.FS, dir string) (*StoreState, error) {
 	if err != nil {
 		return nil, err
 	}
-	var best *StoreState
+	st, _ := ParseState(b)
+	if st == nil {
+		return nil, fmt.Errorf("%s: %w", path.Join(dir, State), errStateDamaged)
+	}
+	return st, nil
+}
+
+// ParseState returns the newest whole slot of a state file, or nil. badSlot reports a slot that is written and not whole.
+func ParseState(b []byte) (best *StoreState, badSlot bool) {
 	for slot := range 2 {
 		off := slot * StateSlotBytes
 		if off+8 > len(b) {
@@ -71,16 +80,14 @@ func LoadState(fsys vfs.FS, dir string) (*StoreState, error) {
 		end := min(len(b), off+StateSlotBytes)
 		st := ParseStateSlot(b[off:end])
 		if st == nil {
+			badSlot = badSlot || len(disk.TrimZeros(b[off:end])) > 0
 			continue
 		}
 		if best == nil || st.Seq > best.Seq {
 			best = st
 		}
 	}
-	if best == nil {
-		return nil, fmt.Errorf("%s: %w", path.Join(dir, State), errStateDamaged)
-	}
-	return best, nil
+	return best, badSlot
 }
 
 // ParseStateSlot decodes one slot. It returns nil if the slot is not whole.

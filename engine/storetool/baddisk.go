@@ -11,12 +11,10 @@ import (
 	"path"
 	"slices"
 
+	"rmq/engine/internal/disk"
 	"rmq/internal/evidence"
 	"rmq/internal/vfs"
 )
-
-// pageBytes is the unit in which a disk fails to deliver bytes.
-const pageBytes = 4096
 
 // badDisk is a file system whose unreadable pages read as zeros, so that one bad sector does not hide the rest of a
 // store. Every result that rests on it must report bad, and call confirm before it becomes final.
@@ -86,7 +84,7 @@ var errOnlyZeros = errors.New("all files read as zeros")
 
 // note records that a read of x gave b.
 func (d *badDisk) note(x extent, b []byte) {
-	sum := castagnoli(b)
+	sum := disk.Sum(b)
 	if was, seen := d.doubted[x]; seen && was != sum {
 		d.unsteady = fmt.Errorf("two reads of %s at %d gave different bytes: check the disk, and run the command again", x.name, x.off)
 	}
@@ -148,7 +146,7 @@ func (f badFile) ReadAt(b []byte, off int64) (int, error) {
 		}
 		return n, err
 	}
-	for page := range slices.Chunk(b[:n], pageBytes) {
+	for page := range slices.Chunk(b[:n], disk.PageBytes) {
 		if allZero(page) {
 			f.doubt(b[:n], off)
 			break
@@ -196,7 +194,7 @@ func (f badFile) readAround(b []byte, off int64) (int, error) {
 
 	end := min(off+int64(len(b)), st.Size())
 	for at := off; at < end; {
-		page := b[at-off : min(end, at-at%pageBytes+pageBytes)-off]
+		page := b[at-off : min(end, at-at%disk.PageBytes+disk.PageBytes)-off]
 		_, err := f.readFull(page, at)
 		switch {
 		case errors.Is(err, vfs.ErrIO):

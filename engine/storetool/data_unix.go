@@ -12,17 +12,17 @@ import (
 
 // nextData skips a hole of a sparse file. It returns the first offset in [pos, to] that may hold other bytes than
 // zeros.
-func nextData(f vfs.File, pos, to int64) (int64, error) {
+func nextData(f vfs.File, pos, to int64) int64 {
 	fd, ok := f.Fd()
 	if !ok || pos >= to {
-		return pos, nil
+		return pos
 	}
 	at, err := unix.Seek(int(fd), pos, unix.SEEK_DATA)
 	switch {
 	case errors.Is(err, unix.ENXIO): // nothing but a hole up to the end
-		return to, nil
+		return to
 	case err != nil:
-		return pos, nil //nolint:nilerr // not every file system supports SEEK_DATA: read the bytes
+		return pos // not every file system supports SEEK_DATA: read the bytes
 	}
-	return min(at, to), nil
+	return min(at, to)
 }

@@ -3,4 +3,4 @@ package storetool
 import "rmq/internal/vfs"
 
 // nextData returns pos: holes are read like other zeros here.
-func nextData(_ vfs.File, pos, _ int64) (int64, error) { return pos, nil }
+func nextData(_ vfs.File, pos, _ int64) int64 { return pos }

@@ -221,7 +221,7 @@ func (d *dumper) part(ctx context.Context, p string) error {
 		return d.manifest()
 	case PartState:
 		if st := d.s.state; st != nil {
-			return d.line(stateLine{"state", *st},
+			return d.line(stateLine{"state", shownState(st)},
 				"state seq=%d start=%d flushed=%d dispatched=%d confirm=%d index-end=%d clean=%t last=%s boot=%s",
 				st.Seq, st.Start, st.Flushed, st.Dispatched, st.Confirm, st.IndexEnd,
 				st.Clean, when(st.LastTime), st.BootID)
@@ -329,12 +329,7 @@ func (d *dumper) files(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		f, err := d.s.o.FS.OpenFile(x.path, 0, 0)
-		if err != nil {
-			return err
-		}
-		used, err := lastNonZero(f, 0, x.size)
-		_ = f.Close() // read only
+		used, err := d.s.usedInFile(x.path, 0, x.size)
 		if err != nil {
 			return err
 		}

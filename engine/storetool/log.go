@@ -10,9 +10,10 @@ import (
 	"io"
 	"os"
 
-	"rmq/engine"
-	"rmq/internal/resume"
+	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/internal/vfs"
+	"rmq/internal/watermark"
 	"rmq/message"
 )
 
@@ -49,47 +50,24 @@ type tail struct {
 	last []byte // the beginning of the last good frame
 }
 
-// walker reads the log of a store front to back, and steps over bytes that it cannot read.
+// walker feeds a visitor from a [frame.Scanner], file by file, and joins the bytes between sound frames into damage.
 type walker struct {
-	s   *Store
-	ctx context.Context
-	v   visitor
+	s *Store
+	v visitor
 
-	f     vfs.File // the open file of seg
-	seg   *segment
-	buf   []byte
-	start int64   // position of buf[0]
-	n     int     // valid bytes in buf
-	open  *damage // damage whose end is not found yet: it continues in the next segment, or is the tail
-	end   int64   // end of the last good frame
-	steps int     // frames so far; ctx is checked at every 4096th
-
-	units   engine.Units // nil unless the visitor asks for them
-	unitEnd int64        // of the last unit that was verified
-	last    []byte       // the beginning of the last good unit, or frame
-
-	lastTime int64 // store time of the last good record
+	open     *damage // damage whose end is not found yet: it continues in the next segment, or is the tail
+	end      int64   // end of the last good frame
+	last     []byte  // the beginning of the last good unit, or frame
+	lastTime int64   // store time of the last good record
 }
 
-// headBytes covers the header of any frame.
-const headBytes = 128
-
 // readAhead is the size in bytes of one read or write.
-const readAhead = 1 << 20
+const readAhead = frame.MaxRead
 
 // walk visits the log from position from on, or from its beginning if that is later.
 func (s *Store) walk(ctx context.Context, from int64, v visitor) (tail, error) {
-	w := &walker{
-		s:   s,
-		ctx: ctx,
-		v:   v,
-		end: max(from, s.low()),
-	}
-	if v.units {
-		w.units = s.units
-	}
-	defer w.close()
-	err := w.run(from)
+	w := &walker{s: s, v: v, end: max(from, s.low())}
+	err := w.run(ctx, from)
 	if err != nil && !errors.Is(err, errStop) {
 		return tail{}, err
 	}
@@ -104,128 +82,104 @@ func (s *Store) walk(ctx context.Context, from int64, v visitor) (tail, error) {
 	return t, err
 }
 
-func (w *walker) close() {
-	if w.f != nil {
-		_ = w.f.Close() // read only
-		w.f = nil
-	}
-}
-
 // run walks the segments from position from on.
-func (w *walker) run(from int64) error {
-	for i := range w.s.segments {
-		seg := &w.s.segments[i]
-		segEnd := seg.start + w.s.o.SegmentBytes
-		if from >= segEnd {
+func (w *walker) run(ctx context.Context, from int64) error {
+	for i, seg := range w.s.segments {
+		if from >= seg.start+w.s.o.SegmentBytes {
 			continue
 		}
 		afterGap := i > 0 && seg.start > w.s.segments[i-1].start+w.s.o.SegmentBytes
-		crossesGap := afterGap && from < seg.start
-		if crossesGap && w.open == nil {
-			w.open = &damage{
-				from: w.end,
-				err:  errors.New("a segment is missing"),
-			}
+		if afterGap && from < seg.start {
+			w.corrupt(w.end, errors.New("a segment is missing"))
 		}
-
-		w.close()
-		f, err := w.s.o.FS.OpenFile(seg.path, os.O_RDONLY, 0)
+		err := w.s.reading(seg.path, func(f vfs.File) error {
+			return w.segment(w.s.scan(ctx, seg, f, w.v.units), max(from, seg.start))
+		})
 		if err != nil {
-			return err
-		}
-		w.f = f
-		w.seg = seg
-		w.n = 0
-		if err := w.segment(max(from, seg.start), segEnd); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// segment walks one file from pos on.
-func (w *walker) segment(pos, segEnd int64) error {
-	have := w.seg.start + w.seg.have
-	var rec message.Record
-	for pos < segEnd {
-		w.steps++
-		if w.steps&0xfff == 0 && w.ctx.Err() != nil {
-			return context.Cause(w.ctx)
-		}
-
-		inUnit := pos < w.unitEnd
-		raw, kind, err := w.frame(pos, have, &rec)
-		if err != nil {
-			// An error of the disk ends the walk. Any other is damage, which stays open until a good frame follows.
-			if errors.As(err, new(*os.PathError)) {
-				return err
-			}
-			if w.open == nil {
-				w.open = &damage{from: pos, err: err}
-			}
-			if pos, err = w.afterCorrupt(pos, have); err != nil {
-				return err
-			}
-			if pos < 0 {
-				return nil
-			}
-			continue
-		}
-
-		if kind == engine.FrameBlank {
-			if w.open != nil && pos == w.seg.start {
-				return nil // a blank alone proves nothing
-			}
-			// A blank fills the rest of its segment. If it has another length, either that length is damaged or
-			// records follow it.
-			if size := int64(rec.Size); size != segEnd-pos {
-				next, err := w.resync(pos+8, have)
-				if err != nil {
-					return err
-				}
-				if next >= 0 { // damage that looks like a blank
-					if w.open == nil {
-						why := fmt.Errorf("a blank record says that %d bytes are left where there are %d",
-							size, segEnd-pos)
-						w.open = &damage{from: pos, err: why}
-					}
-					pos = next
-					continue
-				}
-				rec.Size = int32(size)
-			}
-			if err := w.settle(pos, nil); err != nil {
-				return err
-			}
-			if w.v.blank != nil {
-				if err := w.v.blank(pos, int64(rec.Size), segEnd-pos); err != nil {
-					return err
-				}
-			}
-			w.end = segEnd
-			return nil
-		}
-
-		// A good frame ends the open damage, which the visitor receives first.
-		head := raw[:min(len(raw), headBytes)]
-		if err := w.settle(pos, head); err != nil {
-			return err
-		}
-		if !inUnit {
-			w.last = append(w.last[:0], head...)
-		}
-		if kind == engine.FrameRecord {
-			w.lastTime = rec.StoreTimestamp
-		}
-		if kind == engine.FrameRecord && w.v.record != nil {
-			if err := w.v.record(pos, raw, &rec); err != nil {
-				return err
-			}
-		}
-		pos += int64(len(raw))
-		w.end = pos
+// corrupt opens damage at pos, unless some is open. It stays open until a good frame follows.
+func (w *walker) corrupt(pos int64, why error) {
+	if w.open == nil {
+		w.open = &damage{from: pos, err: why}
 	}
-	return nil
+}
+
+// segment walks one file from pos on. An error of the disk ends the walk; any other is damage.
+func (w *walker) segment(c *segmentScan, pos int64) (err error) {
+	for pos < c.end && err == nil {
+		f, why := c.frameAt(pos)
+		switch {
+		case c.Err != nil:
+			return c.Err
+		case why != nil:
+			w.corrupt(pos, why)
+			pos, err = c.resume(pos)
+		case f.Blank:
+			pos, err = w.blank(c, pos, f.End-pos)
+		default:
+			pos, err = w.sound(c, pos, f)
+		}
+	}
+	return err
+}
+
+// blank visits the blank at pos, and returns where the walk continues.
+func (w *walker) blank(c *segmentScan, pos, size int64) (int64, error) {
+	if w.open != nil && pos == c.start {
+		return c.end, nil // a blank alone proves nothing
+	}
+	// A blank fills the rest of its segment. If it has another length, either that length is damaged or records follow it.
+	left := c.end - pos
+	if size != left {
+		if next, err := c.resume(pos); err != nil || next < c.end {
+			w.corrupt(pos, fmt.Errorf("a blank record says that %d bytes are left where there are %d", size, left))
+			return next, err
+		}
+	}
+	err := w.settle(pos, nil)
+	if err == nil && w.v.blank != nil {
+		err = w.v.blank(pos, size, left)
+	}
+	if err == nil {
+		w.end = c.end
+	}
+	return c.end, err
+}
+
+// sound visits the records of the frame at pos, and returns where the walk continues.
+func (w *walker) sound(c *segmentScan, pos int64, f frame.Sound) (int64, error) {
+	// A good frame ends the open damage, which the visitor receives first.
+	head := f.B[:min(len(f.B), frame.HeadBytes)]
+	if err := w.settle(pos, head); err != nil {
+		return 0, err
+	}
+	w.last = append(w.last[:0], head...)
+
+	for at, part := pos, f; at < f.End; at = part.End {
+		if c.inUnit != nil {
+			// A record may have been corrupt before its unit got a checksum.
+			var why error
+			if part, _, why = c.inUnit.ParseSound(f.B[at-pos:], at, &c.Rec); why != nil {
+				w.corrupt(at, why)
+				break
+			}
+		}
+		if part.Record {
+			w.lastTime = c.Rec.StoreTimestamp
+		}
+		if part.Record && w.v.record != nil {
+			if err := w.v.record(at, part.B, &c.Rec); err != nil {
+				return 0, err
+			}
+		}
+		w.end = part.End
+	}
+	return f.End, nil
 }
 
 // settle reports the range without records that ends at pos, before the frame that begins with head.
@@ -250,271 +204,128 @@ func (w *walker) settle(pos int64, head []byte) error {
 	return w.v.damaged(d)
 }
 
-var (
-	errNearEnd      = errors.New("the record leaves fewer than 8 bytes to the end of the segment")
-	errChecksumGone = errors.New("record has lost its checksum")
-	errNoUnit       = errors.New("no frame header")
-)
+// segmentScan is the engine's scanner on one file of the log.
+type segmentScan struct {
+	*frame.Scanner
+	f      vfs.File
+	inUnit *frame.Format // for the parts of a unit; nil unless the scanner returns whole units
 
-// unit verifies the unit at pos, unless a blank is there.
-func (w *walker) unit(pos, have int64) error {
-	b, err := w.at(pos, have, headBytes)
-	if err != nil || message.IsBlank(b) {
-		return err
-	}
-	n, err := w.units.Unit(b, pos)
-	switch {
-	case err != nil:
-		return err
-	case n == 0 && allZero(b[:min(len(b), 8)]):
-		return errZeros
-	case n == 0:
-		return errNoUnit
-	}
-	if b, err = w.at(pos, have, n); err != nil {
-		return err
-	}
-	if len(b) < n {
-		return fmt.Errorf("%w: a frame of %d bytes, %d are left in the segment", message.ErrShort, n, len(b))
-	}
-	if err := w.units.CheckUnit(b[:n], pos); err != nil {
-		return err
-	}
-	w.unitEnd = pos + int64(n)
-	return nil
+	start, end int64 // of the segment
+	have       int64 // position at which the file ends
+	used       int64 // end of its last byte that is not zero; 0 before the first search
+
+	read      []byte // the bytes of the last read
+	readPos   int64
+	searching bool // for a sound frame, so a loss may rest on each read
 }
 
-// frame reads and checks the frame at pos. have is the position at which the file ends.
-func (w *walker) frame(pos, have int64, r *message.Record) ([]byte, engine.FrameKind, error) {
-	if w.units != nil && pos >= w.unitEnd {
-		if err := w.unit(pos, have); err != nil {
-			return nil, 0, err
-		}
+// scan returns a scanner of f, the file of seg. Without units a record counts by itself.
+func (s *Store) scan(ctx context.Context, seg segment, f vfs.File, units bool) *segmentScan {
+	c := &segmentScan{f: f, start: seg.start, end: seg.start + s.o.SegmentBytes, have: seg.start + seg.have}
+
+	// A copy in rmq/broken or a misnamed file begins anywhere. So the scanner takes the file for the end of a segment that begins at 0.
+	var dispatched watermark.Mark
+	whole := frame.NewFormat(s.o.Framing, c.end, &dispatched)
+	if st := s.state; st != nil && st.Bare != nil {
+		whole.Coverage.Bare.Store(*st.Bare)
+		dispatched.Advance(st.Dispatched)
 	}
-	need := 0
-	for {
-		b, err := w.at(pos, have, need)
-		if err != nil {
-			return nil, 0, err
-		}
-		n, kind, err := w.s.o.Framing.Next(b, pos, r)
+	log := whole.Loose()
+	if units && s.units != nil {
+		c.inUnit = log
+		log = &whole
+	}
 
-		// The frame is longer than the buffer, and the file has more bytes: read again.
-		fileHasMore := int64(len(b)) < have-pos
-		if errors.Is(err, message.ErrShort) && fileHasMore && need <= len(b) {
-			want := max(n, len(b)+1, 4096)
-			need = int(min(int64(want), have-pos))
-			continue
+	c.Scanner = log.Scan(frame.Source{Ahead: readAhead, Read: func(pos int64, b []byte) (int, error) {
+		if n, err := f.ReadAt(b, pos-c.start); n < len(b) || err != nil && !errors.Is(err, io.EOF) {
+			return 0, cmp.Or(err, io.ErrUnexpectedEOF)
 		}
-		// Next accepts a frame of another kind by its header alone, so the rest may not be in the buffer yet.
-		if err == nil && n > len(b) && kind == engine.FrameOther {
-			if int64(n) <= have-pos {
-				need = n
-				continue
-			}
-			err = fmt.Errorf("%w: a frame of %d bytes, %d are left in the segment", message.ErrShort, n, have-pos)
+		c.read = b
+		c.readPos = pos
+		if c.searching {
+			c.doubt()
 		}
-		if err != nil {
-			return nil, 0, describe(b, err)
-		}
+		return 0, context.Cause(ctx)
+	}})
+	return c
+}
 
-		if kind == engine.FrameBlank {
-			return nil, kind, nil
-		}
-		if kind == engine.FrameRecord {
-			if err := w.s.o.Framing.Check(b[:n], pos, r); err != nil {
-				if r.PhysicalOffset != pos {
-					err = fmt.Errorf("physical offset is %d, the record stands at %d", r.PhysicalOffset, pos)
-				}
-				return nil, 0, err
-			}
-			if w.s.covered(pos) && !r.HasChecksum() && !r.IsFiller() {
-				return nil, 0, errChecksumGone
-			}
-		}
-
-		if kind == engine.FrameRecord && w.units == nil && !r.HasChecksum() && engine.Torn(r) {
-			// Recovery cuts a torn record. If a good frame follows, a broker has kept the record and gone on.
-			size := n
-			var next message.Record
-			_, _, err := w.frame(pos+int64(size), have, &next)
-			if errors.As(err, new(*os.PathError)) {
-				return nil, 0, err
-			}
-			if err != nil {
-				return nil, 0, engine.ErrTorn
-			}
-			// Reading the next frame may have refilled the buffer, which r aliases.
-			if b, err = w.at(pos, have, size); err != nil {
-				return nil, 0, err
-			}
-			if n, _, err = w.s.o.Framing.Next(b, pos, r); err != nil {
-				return nil, 0, err
-			}
-		}
-
-		// The rest of the segment must have room for a blank.
-		left := w.seg.start + w.s.o.SegmentBytes - pos - int64(n)
-		if left < 8 && left != 0 {
-			return nil, 0, errNearEnd
-		}
-		return b[:n], kind, nil
+// doubt marks the last read for [badDisk.confirm].
+func (c *segmentScan) doubt() {
+	if f, ok := c.f.(badFile); ok {
+		f.doubt(c.read, c.readPos-c.start)
 	}
 }
 
-// describe adds to err the size or magic found in b, which does not begin with a record.
-func describe(b []byte, err error) error {
-	size := int32(0)
-	magic := uint32(0)
-	if len(b) >= 8 {
-		size = int32(message.RecordSize(b))
-		magic = binary.BigEndian.Uint32(b[4:])
+// frameAt returns the frame at pos if it is sound and a recovery would keep it, or a blank of any length.
+func (c *segmentScan) frameAt(pos int64) (frame.Sound, error) {
+	f, err := c.FrameAt(pos, c.have)
+	if err != nil {
+		b := c.Bytes(pos, frame.BlankBytes, c.have)
+		if size := message.RecordSize(b); message.IsBlank(b) && size >= frame.BlankBytes {
+			return frame.Sound{Blank: true, End: pos + int64(size)}, nil
+		}
+		if f.Record && c.Rec.PhysicalOffset != pos {
+			return f, fmt.Errorf("physical offset is %d, the record stands at %d", c.Rec.PhysicalOffset, pos)
+		}
+		return f, describe(b, c.have-pos, err)
 	}
+
+	if f.Record && !c.Rec.HasChecksum() && frame.Torn(&c.Rec) {
+		// Recovery cuts a torn record. If a good frame follows, a broker has kept the record and gone on.
+		if _, err := c.frameAt(f.End); err != nil {
+			return f, frame.ErrTorn
+		}
+		f, err = c.FrameAt(pos, c.have) // the next frame has replaced its bytes
+	}
+	// The rest of the segment must have room for a blank.
+	if left := c.end - f.End; left > 0 && left < frame.BlankBytes {
+		err = errors.New("the record leaves fewer than 8 bytes to the end of the segment")
+	}
+	return f, err
+}
+
+// describe adds to err the size or magic found in b, which does not begin with a sound frame. The file has left bytes from there on.
+func describe(b []byte, left int64, err error) error {
+	size := message.RecordSize(b)
 	switch {
-	case errors.Is(err, message.ErrBadMagic) && size == 0 && magic == 0:
-		return errZeros
+	case len(b) < frame.BlankBytes:
+	case allZero(b[:frame.BlankBytes]):
+		return errors.New("zeros where a record should be")
 	case errors.Is(err, message.ErrBadMagic):
-		return fmt.Errorf("%w: %#x", err, magic)
+		return fmt.Errorf("%w: %#x", err, binary.BigEndian.Uint32(b[4:]))
 	case errors.Is(err, message.ErrLength):
 		return fmt.Errorf("%w: total size says %d", err, size)
-	case errors.Is(err, message.ErrShort) && len(b) >= 8:
-		return fmt.Errorf("%w: total size says %d, %d bytes are left in the segment", err, size, len(b))
+	case (message.IsRecord(b) || errors.Is(err, message.ErrShort)) && int64(size) > left:
+		return fmt.Errorf("%w: total size says %d, %d bytes are left in the segment", message.ErrShort, size, left)
 	}
 	return err
 }
 
-var errZeros = errors.New("zeros where a record should be")
+// resume returns the position of the first record or unit after the corrupt frame at pos, or the end of the segment. A blank
+// does not end damage, because fillers and [Store.staleAfter] need the frame after it.
+func (c *segmentScan) resume(pos int64) (int64, error) {
+	c.doubt()
+	c.searching = true
+	defer func() { c.searching = false }()
 
-// at returns the bytes from pos on: at least need of them, unless the file ends earlier, at have. They are valid until
-// the next call.
-func (w *walker) at(pos, have int64, need int) ([]byte, error) {
-	bufEnd := w.start + int64(w.n)
-	buffered := bufEnd - pos
-	enough := pos >= w.start && buffered >= int64(need) && buffered > 0
-	needsRefill := buffered < 4096 && bufEnd != have
-	if enough && !needsRefill {
-		return w.buf[pos-w.start : w.n], nil
-	}
-
-	want := min(max(int64(need), readAhead), have-pos)
-	if want <= 0 {
-		return nil, nil
-	}
-	if int64(len(w.buf)) < want {
-		w.buf = make([]byte, want)
-	}
-	w.n = 0
-	n, err := w.f.ReadAt(w.buf[:want], pos-w.seg.start)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	w.start = pos
-	w.n = n
-	return w.buf[:n], nil
-}
-
-// candidate returns the first offset in b, which is at pos, at which a record or a unit may begin, or else len(b).
-func (w *walker) candidate(b []byte, pos int64) int {
-	for i := 0; i+8 <= len(b); i++ {
-		const span = pageBytes + resume.PeekBytes
-		switch {
-		case i%pageBytes == 0 && len(b) >= i+span && allZero(b[i:i+span]):
-			i += pageBytes - 1
-		case message.IsRecord(b[i:]) || resume.Carries(b[i:], pos+int64(i)):
-			return i
-		case w.units != nil:
-			if n, _ := w.units.Unit(b[i:], pos+int64(i)); n > 0 {
-				return i
-			}
-		}
-	}
-	return len(b)
-}
-
-// pass returns the position after the corrupt bytes at pos, by a rule of package resume.
-func (w *walker) pass(rule func(resume.Log, int64) int64, pos, have int64) (next int64, failed error) {
-	log := resume.Log{
-		Limit: have,
-		Bytes: func(pos int64, n int) []byte {
-			b, err := w.at(pos, have, n)
-			failed = cmp.Or(failed, err)
-			return b
-		},
-		Sound: func(pos int64) bool {
-			w.unitEnd = 0
-			_, _, err := w.frame(pos, have, &message.Record{})
-			if errors.As(err, new(*os.PathError)) {
-				failed = err
-			}
-			return err == nil
-		},
-	}
-	if w.units != nil {
-		log.Unit = w.units.Unit
-	}
-	next = rule(log, pos)
-	w.unitEnd = 0
-	return next, failed
-}
-
-// afterCorrupt is resync after the corrupt frame at pos.
-func (w *walker) afterCorrupt(pos, have int64) (int64, error) {
-	if f, ok := w.f.(badFile); ok {
-		f.doubt(w.buf[:w.n], w.start-w.seg.start)
-	}
-	pos, err := w.pass(resume.Log.After, pos, have)
-	if err != nil {
-		return 0, err
-	}
-	return w.resync(pos, have)
-}
-
-// resync returns the position of the next intact record or unit in the file, or -1 if there is none.
-func (w *walker) resync(pos, have int64) (int64, error) {
-	var rec message.Record
-	for pos+8 <= have {
-		if err := context.Cause(w.ctx); err != nil {
-			return 0, err
-		}
-
-		// Skip holes: the unused part of a segment can be a gigabyte of zeros.
-		data, err := nextData(w.f, pos-w.seg.start, have-w.seg.start)
+	// The unused part of a segment can be a gigabyte of zeros, which lastNonZero skips if it is a hole.
+	if c.used == 0 {
+		used, err := lastNonZero(c.f, pos-c.start, c.have-c.start)
 		if err != nil {
 			return 0, err
 		}
-		if at := data + w.seg.start; at > pos+8 {
-			pos = at - 8 // a record begins with its size, which may begin with zeros
-			if pos+8 > have {
-				return -1, nil
-			}
+		c.used = c.start + used
+	}
+	for pos = c.AfterCorrupt(pos, c.have); ; pos += frame.BlankBytes {
+		var found bool
+		if pos, found = c.NextSound(pos, c.used, c.have); !found {
+			return c.end, c.Err
 		}
-		b, err := w.at(pos, have, 8)
-		if err != nil {
-			return 0, err
-		}
-
-		at := w.candidate(b, pos)
-		if at == len(b) {
-			pos += int64(max(len(b)-resume.PeekBytes+1, 1)) // the head of a record may cross the end of b
-			continue
-		}
-
-		// A body can contain a magic number too, so the frame has to pass all checks.
-		pos += int64(at)
-		w.unitEnd = 0
-		_, kind, err := w.frame(pos, have, &rec)
-		if err == nil && (kind == engine.FrameRecord || w.unitEnd > pos) {
-			w.unitEnd = 0
-			return pos, nil
-		}
-		if errors.As(err, new(*os.PathError)) {
-			return 0, err
-		}
-		if pos, err = w.pass(resume.Log.Skip, pos, have); err != nil {
-			return 0, err
+		if !message.IsBlank(c.Bytes(pos, frame.BlankBytes, c.have)) {
+			return pos, c.Err
 		}
 	}
-	return -1, nil
 }
 
 // readLog returns n bytes of the log at pos, or fewer if their file ends or is missing.
@@ -540,12 +351,7 @@ func (s *Store) usedIn(from, to int64) (int64, error) {
 		if a >= b {
 			continue
 		}
-		f, err := s.o.FS.OpenFile(seg.path, os.O_RDONLY, 0)
-		if err != nil {
-			return 0, err
-		}
-		end, err := lastNonZero(f, a-seg.start, b-seg.start)
-		_ = f.Close() // read only
+		end, err := s.usedInFile(seg.path, a-seg.start, b-seg.start)
 		if err != nil {
 			return 0, err
 		}
@@ -556,32 +362,56 @@ func (s *Store) usedIn(from, to int64) (int64, error) {
 	return used, nil
 }
 
+// reading calls use with the named file, open for reading.
+func (s *Store) reading(name string, use func(f vfs.File) error) error {
+	f, err := s.o.FS.OpenFile(name, os.O_RDONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		_ = f.Close() // read only
+	}()
+	return use(f)
+}
+
+// usedInFile is lastNonZero for the named file.
+func (s *Store) usedInFile(name string, from, to int64) (used int64, err error) {
+	err = s.reading(name, func(f vfs.File) error {
+		used, err = lastNonZero(f, from, to)
+		return err
+	})
+	return used, err
+}
+
 // lastNonZero returns the end of the last non-zero byte in [from, to) of a file, or from if there is none.
 func lastNonZero(f vfs.File, from, to int64) (int64, error) {
-	buf := make([]byte, min(readAhead, max(to-from, 0)))
 	last := from
-	for pos := from; pos < to; {
-		at, err := nextData(f, pos, to)
-		if err != nil {
-			return 0, err
+	err := eachData(f, from, to, func(off int64, b []byte) error {
+		if kept := disk.TrimZeros(b); len(kept) > 0 {
+			last = off + int64(len(kept))
 		}
-		pos = at
-		if pos >= to {
-			break
-		}
+		return nil
+	})
+	return last, err
+}
 
-		b := buf[:min(int64(len(buf)), to-pos)]
-		n, err := f.ReadAt(b, pos)
+// eachData calls visit with the bytes that a file has in [from, to), piece by piece. It skips holes.
+func eachData(f vfs.File, from, to int64, visit func(off int64, b []byte) error) error {
+	buf := make([]byte, min(readAhead, max(to-from, 0)))
+	for off := nextData(f, from, to); off < to; off = nextData(f, off, to) {
+		n, err := f.ReadAt(buf[:min(int64(len(buf)), to-off)], off)
 		if err != nil && !errors.Is(err, io.EOF) {
-			return 0, err
+			return err
 		}
-		if kept := bytes.TrimRight(b[:n], "\x00"); len(kept) > 0 {
-			last = pos + int64(len(kept))
+		if err := visit(off, buf[:n]); err != nil || n == 0 {
+			return err
 		}
-		if n == 0 {
-			break
-		}
-		pos += int64(n)
+		off += int64(n)
 	}
-	return last, nil
+	return nil
+}
+
+// allZero reports whether b has only zeros.
+func allZero(b []byte) bool {
+	return len(disk.TrimZeros(b)) == 0
 }

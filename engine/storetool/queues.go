@@ -186,12 +186,7 @@ func (v *queueView) end(n int64) (int64, error) {
 		if from >= x.size {
 			continue
 		}
-		f, err := v.s.o.FS.OpenFile(x.path, os.O_RDONLY, 0)
-		if err != nil {
-			return 0, err
-		}
-		used, err := lastNonZero(f, from, x.size)
-		_ = f.Close() // read only
+		used, err := v.s.usedInFile(x.path, from, x.size)
 		if err != nil {
 			return 0, err
 		}

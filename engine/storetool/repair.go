@@ -343,10 +343,7 @@ func (r *repairer) keepEnds() error {
 	}
 
 	slices.SortFunc(list, func(a, b engine.QueueOffset) int {
-		return cmp.Or(
-			strings.Compare(a.Topic, b.Topic),
-			cmp.Compare(a.Queue, b.Queue),
-		)
+		return compareKeys(queueKey{a.Topic, a.Queue}, queueKey{b.Topic, b.Queue})
 	})
 	for _, o := range list {
 		if r.s.queueView(o.Topic, o.Queue).files != nil { // it had records
@@ -563,52 +560,15 @@ func (r *repairer) copyRange(
 		return err
 	}
 
-	// Truncate fills the file with zeros, so the loop can skip holes and blocks of zeros.
+	// Truncate fills the file with zeros, so the copy can skip holes and blocks of zeros.
 	err = out.Truncate(size)
-	buf := make([]byte, min(readAhead, max(n, 1)))
-	for at := int64(0); at < n && err == nil; {
-		if ctx.Err() != nil {
-			err = context.Cause(ctx)
-			break
-		}
-		data, derr := nextData(in, fromOff+at, fromOff+n)
-		if derr != nil {
-			err = derr
-			break
-		}
-		at = data - fromOff
-		if at >= n {
-			break
-		}
-
-		b := buf[:min(int64(len(buf)), n-at)]
-		k, rerr := in.ReadAt(b, fromOff+at)
-		if rerr != nil && !errors.Is(rerr, io.EOF) {
-			err = rerr
-			break
-		}
-		if k == 0 {
-			break
-		}
-		if !allZero(b[:k]) {
-			_, err = out.WriteAt(b[:k], at)
-		}
-		at += int64(k)
+	if err == nil {
+		err = eachData(in, fromOff, fromOff+n, func(off int64, b []byte) (err error) {
+			if !allZero(b) {
+				_, err = out.WriteAt(b, off-fromOff)
+			}
+			return cmp.Or(err, context.Cause(ctx))
+		})
 	}
 	return errors.Join(err, out.Close())
-}
-
-func allZero(b []byte) bool {
-	for len(b) >= 8 {
-		if b[0]|b[1]|b[2]|b[3]|b[4]|b[5]|b[6]|b[7] != 0 {
-			return false
-		}
-		b = b[8:]
-	}
-	for _, c := range b {
-		if c != 0 {
-			return false
-		}
-	}
-	return true
 }

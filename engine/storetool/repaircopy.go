@@ -13,11 +13,11 @@ import (
 	"strings"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/internal/evidence"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
-	"rmq/message"
 )
 
 // rebuilt are the names in the root, and stale those in rmq, that describe the old queues and index of a plain log. The
@@ -177,20 +177,22 @@ func (r *repairer) copyLog(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, pos := range r.blanks {
-		if err := r.putBlank(pos); err != nil {
-			return err
-		}
+	if err := r.putBlanks(); err != nil {
+		return err
 	}
 	return r.keep(ctx, cutPrefix, cut, r.used)
 }
 
-// putBlank writes a blank with the right length.
-func (r *repairer) putBlank(pos int64) error {
+// putBlanks corrects the blanks that have a wrong length.
+func (r *repairer) putBlanks() (err error) {
 	size := r.s.o.SegmentBytes
-	var b [8]byte
-	message.PutBlank(b[:], int32(size-pos%size))
-	return r.writeLog(pos, b[:])
+	for _, pos := range r.blanks {
+		rest := frame.Hole{From: pos, To: pos - pos%size + size, SegmentBytes: size, Write: r.writeLog}
+		if err = (frame.Plain{}).Fill(rest); err != nil {
+			break
+		}
+	}
+	return err
 }
 
 // copyRest copies the files that do not belong to the engine: config, timer files and the like.
@@ -442,12 +444,7 @@ func (r *repairer) cutInPlace(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, pos := range r.blanks {
-		if err := r.putBlank(pos); err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.putBlanks()
 }
 
 // zero sets a segment to the right size, and overwrites it with zeros from pos on.
@@ -461,15 +458,8 @@ func (r *repairer) zero(seg segment, pos int64) error {
 		err = f.Truncate(size)
 	}
 	zeros := make([]byte, readAhead)
-	for at := pos - seg.start; at < size && err == nil; {
-		var data int64
-		data, err = nextData(f, at, size)
-		if err != nil || data >= size {
-			break
-		}
-		n := min(size-data, readAhead)
-		_, err = f.WriteAt(zeros[:n], data)
-		at = data + n
+	for at := nextData(f, pos-seg.start, size); at < size && err == nil; at = nextData(f, at+readAhead, size) {
+		_, err = f.WriteAt(zeros[:min(size-at, readAhead)], at)
 	}
 	return errors.Join(err, f.Sync(), f.Close())
 }

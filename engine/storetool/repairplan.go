@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"rmq/engine/format"
 	"rmq/internal/resume"
@@ -78,10 +77,7 @@ func (r *repairer) plan(ctx context.Context) error {
 		r.rep.Dropped = append(r.rep.Dropped, *d)
 	}
 	slices.SortFunc(r.rep.Dropped, func(a, b Dropped) int {
-		return cmp.Or(
-			strings.Compare(a.Topic, b.Topic),
-			cmp.Compare(a.Queue, b.Queue),
-		)
+		return compareKeys(queueKey{a.Topic, a.Queue}, queueKey{b.Topic, b.Queue})
 	})
 	return r.findEnds()
 }

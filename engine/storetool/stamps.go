@@ -15,23 +15,13 @@ import (
 	"rmq/engine/internal/layout"
 	"rmq/internal/binenc"
 	"rmq/internal/host"
-	"rmq/internal/vfs"
 	"rmq/message"
 )
 
 const scheduleTopic = message.TopicSchedule
 
 // Manifest is the content of <root>/rmq/manifest. A store of Apache RocketMQ has none.
-type Manifest struct {
-	FormatVersion   int    `json:"formatVersion"`
-	Format          string `json:"format,omitempty"` // of the log, "": plain
-	StoreUUID       string `json:"storeUuid"`
-	Cluster         string `json:"cluster,omitempty"`
-	SegmentBytes    int64  `json:"segmentBytes"`
-	QueueFileBytes  int64  `json:"queueFileBytes"`
-	MaxHashSlots    int32  `json:"maxHashSlots"`
-	MaxIndexEntries int32  `json:"maxIndexEntries"`
-}
+type Manifest = layout.StoreManifest
 
 // State is the content of <root>/rmq/state, which records the progress of the store.
 type State struct {
@@ -57,29 +47,37 @@ type State struct {
 
 	SegmentBytes   int64 `json:"segmentBytes,omitempty"`
 	QueueFileBytes int64 `json:"queueFileBytes,omitempty"`
+}
 
-	badSlot bool // the other slot is written and not whole
+// shownState returns the members of st that a dump shows.
+func shownState(st *layout.StoreState) (shown State) {
+	// Both types have the names and types of the file, so neither call can fail.
+	b, _ := json.Marshal(st)
+	_ = json.Unmarshal(b, &shown)
+	return shown
 }
 
 // loadStamps reads manifest, state, checkpoint and abort file, and finds out who had the store last.
 func (s *Store) loadStamps() error {
 	root := s.o.Dir
 	fsys := s.o.FS
-	name := path.Join(root, "rmq", layout.Manifest)
-	b, err := readFile(fsys, name)
-	if err != nil {
-		return err
-	}
-	if b != nil {
-		s.manifest, s.manifestErr = parseManifest(name, b)
+	s.manifest, s.manifestErr = layout.LoadManifest(fsys, root)
+	if corrupt, ok := errors.AsType[*engine.CorruptionError](s.manifestErr); ok {
+		s.manifestErr = errors.New(corrupt.What) // a finding has the path already
+		if corrupt.Err != nil {
+			s.manifestErr = fmt.Errorf("%s: %w", corrupt.What, corrupt.Err)
+		}
+	} else if s.manifestErr != nil && s.tooNew() == nil {
+		return s.manifestErr
 	}
 
-	b, err = readFile(fsys, path.Join(root, "rmq", layout.State))
+	b, err := readFile(fsys, path.Join(root, "rmq", layout.State))
 	if err != nil {
 		return err
 	}
-	if b != nil {
-		s.state, s.stateErr = parseState(b)
+	s.state, s.badSlot = layout.ParseState(b)
+	if b != nil && s.state == nil {
+		s.stateErr = errors.New("neither of its slots is whole")
 	}
 
 	s.checkpoint, err = readFile(fsys, path.Join(root, "checkpoint"))
@@ -168,12 +166,6 @@ func (s *Store) promised() int64 {
 	return max(s.state.Flushed, s.acked)
 }
 
-// covered reports whether the record at pos was written with a checksum over the whole of it.
-func (s *Store) covered(pos int64) bool {
-	st := s.state
-	return st != nil && st.Bare != nil && pos >= *st.Bare && pos < st.Dispatched
-}
-
 // begin returns the position of the first frame. The log of a replica may begin inside its first segment.
 func (s *Store) begin() int64 {
 	if st := s.state; st != nil && st.Start > s.low() && st.Start < s.low()+s.o.SegmentBytes {
@@ -202,60 +194,6 @@ func (s *Store) tooNew() error {
 // unclean reports whether the next start of a broker has to replay some of the log.
 func (s *Store) unclean() bool {
 	return s.aborted || s.state != nil && !s.state.Clean
-}
-
-// parseManifest decodes the manifest b. name is its path, for the error about a newer format.
-func parseManifest(name string, b []byte) (*Manifest, error) {
-	body, ok := vfs.Unseal(b)
-	if !ok {
-		return nil, errors.New("its checksum does not match")
-	}
-	m := &Manifest{}
-	if err := json.Unmarshal(body, m); err != nil {
-		return nil, fmt.Errorf("it does not parse: %w", err)
-	}
-	if m.FormatVersion > layout.Version {
-		return nil, &engine.VersionError{
-			Path: name,
-			Have: m.FormatVersion,
-			Know: layout.Version,
-		}
-	}
-	return m, nil
-}
-
-// parseState returns the newer of the intact slots. A slot is a length (4 bytes), a CRC-32 (4 bytes) and JSON.
-func parseState(b []byte) (*State, error) {
-	var best *State
-	whole, written := 0, 0
-	for off := 0; off+8 <= len(b) && off <= layout.StateSlotBytes; off += layout.StateSlotBytes {
-		slot := b[off:min(len(b), off+layout.StateSlotBytes)]
-		if !allZero(slot) {
-			written++
-		}
-		n := int(binary.BigEndian.Uint32(slot))
-		if n <= 0 || n > len(slot)-8 {
-			continue
-		}
-		body := slot[8 : 8+n]
-		if crc32.ChecksumIEEE(body) != binary.BigEndian.Uint32(slot[4:]) {
-			continue
-		}
-
-		st := &State{}
-		if json.Unmarshal(body, st) != nil {
-			continue
-		}
-		whole++
-		if best == nil || st.Seq > best.Seq {
-			best = st
-		}
-	}
-	if best == nil {
-		return nil, errors.New("neither of its slots is whole")
-	}
-	best.badSlot = whole < written
-	return best, nil
 }
 
 // journal is the content of <root>/rmq/queues.journal: see docs/reference/format/consumequeue.md.

@@ -15,6 +15,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 	"rmq/message"
@@ -86,7 +87,8 @@ type Store struct {
 
 	manifest    *Manifest
 	manifestErr error
-	state       *State
+	state       *layout.StoreState
+	badSlot     bool // the other slot of the state is written and not whole
 	stateErr    error
 	acked       int64  // the position in rmq/acked, or 0
 	checkpoint  []byte // nil: none
@@ -131,13 +133,13 @@ type queueFiles struct {
 // Open reads the layout of a store directory. It writes nothing. Errors: [ErrNoStore], a
 // [*SizeError] when a size has to be given, or one of the file system.
 func Open(o Options) (*Store, error) {
-	disk := newBadDisk(o.FS)
-	o.FS = disk
+	fsys := newBadDisk(o.FS)
+	o.FS = fsys
 	vfs.ToSlash(&o.Dir, &o.CommitLogDir, &o.QueueDir, &o.IndexDir)
 	o.CommitLogDir = cmp.Or(o.CommitLogDir, path.Join(o.Dir, "commitlog"))
 	o.QueueDir = cmp.Or(o.QueueDir, path.Join(o.Dir, "consumequeue"))
 	o.IndexDir = cmp.Or(o.IndexDir, path.Join(o.Dir, "index"))
-	s := &Store{o: o, disk: disk}
+	s := &Store{o: o, disk: fsys}
 
 	st, err := o.FS.Stat(o.Dir)
 	switch {
@@ -202,14 +204,7 @@ func (s *Store) complain(sev Severity, kind, name string, text string, args ...a
 
 // readDir lists a directory, sorted by name. A missing directory counts as empty.
 func (s *Store) readDir(dir string) ([]os.DirEntry, error) {
-	entries, err := s.o.FS.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	slices.SortFunc(entries, func(a, b os.DirEntry) int {
-		return strings.Compare(a.Name(), b.Name())
-	})
-	return entries, err
+	return disk.ReadDirOrNone(s.o.FS, dir)
 }
 
 // fileQueue lists the files of a queue of files, and complains about everything else.

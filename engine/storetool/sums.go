@@ -4,12 +4,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"os"
 	"path"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/internal/binenc"
 	"rmq/internal/vfs"
@@ -26,10 +26,6 @@ const (
 )
 
 var errChanged = errors.New("record differs from its checksum in rmq/sums")
-
-func castagnoli(b []byte) uint32 {
-	return crc32.Checksum(b, binenc.Castagnoli)
-}
 
 // cellCheck compares the records that have no checksum of their own with rmq/sums, during a walk.
 type cellCheck struct {
@@ -61,7 +57,7 @@ func (c *cellCheck) record(pos int64, raw []byte, r *message.Record) error {
 		}
 		c.start = start
 	}
-	c.records = append(c.records, cellRecord{span{pos, pos + int64(len(raw))}, int64(castagnoli(raw))})
+	c.records = append(c.records, cellRecord{span{pos, pos + int64(len(raw))}, int64(disk.Sum(raw))})
 	return nil
 }
 
@@ -96,7 +92,7 @@ func (c *cellCheck) finish() error {
 	}
 	be := binary.BigEndian
 	entry := c.entries[at:]
-	if castagnoli(append(be.AppendUint64(nil, uint64(c.start)), entry[:16]...)) != be.Uint32(entry[16:]) {
+	if disk.Sum(append(be.AppendUint64(nil, uint64(c.start)), entry[:16]...)) != be.Uint32(entry[16:]) {
 		return nil
 	}
 
@@ -175,7 +171,7 @@ func (v *verifier) queueSums() error {
 			to := min(n+blockEntries, n-n%perFile+perFile, j.base)
 			want := j.sums[s.blockOf(n)]
 			err := view.each(n, to, func(_ int64, b []byte) error {
-				if want != 0 && to > j.low && castagnoli(b) != want {
+				if want != 0 && to > j.low && disk.Sum(b) != want {
 					v.queues.finding(q, view, Fault, KindEntry, n, positionless,
 						"begins a block that differs from its checksum in the journal: a broker rebuilds it")
 				}
@@ -253,14 +249,14 @@ func (s *Store) indexDiffers(x file, sums []byte) (string, error) {
 	entry1 := format.IndexHeaderBytes + slots*format.IndexSlotBytes + format.IndexEntryBytes
 	for i := int64(0); i < covered && r.Err() == nil; i += blockEntries {
 		n := min(blockEntries, covered-i)
-		if r.U32() != castagnoli(read(entry1+i*format.IndexEntryBytes, n*format.IndexEntryBytes)) {
+		if r.U32() != disk.Sum(read(entry1+i*format.IndexEntryBytes, n*format.IndexEntryBytes)) {
 			return fmt.Sprintf("entries %d to %d", i+1, i+n), err
 		}
 	}
-	const perPage = pageBytes / format.IndexSlotBytes
+	const perPage = disk.PageBytes / format.IndexSlotBytes
 	for i := int64(0); i < min(pages*perPage, slots); i += perPage {
 		n := min(perPage, slots-i)
-		if r.U32() != castagnoli(read(format.IndexHeaderBytes+i*format.IndexSlotBytes, n*format.IndexSlotBytes)) {
+		if r.U32() != disk.Sum(read(format.IndexHeaderBytes+i*format.IndexSlotBytes, n*format.IndexSlotBytes)) {
 			return fmt.Sprintf("slots %d to %d", i, i+n-1), err
 		}
 	}

@@ -288,7 +288,7 @@ func (v *verifier) stamps() {
 	if s.manifest == nil && s.manifestErr == nil && s.state != nil {
 		v.stamp(Fault, KindStamp, "rmq/manifest", "it is missing: the next start writes it again")
 	}
-	if s.state != nil && s.state.badSlot {
+	if s.state != nil && s.badSlot {
 		sev := Fault
 		if s.aborted && !s.state.Closed {
 			sev = Note // a power cut can tear it

@@ -39,6 +39,8 @@ type Sound struct {
 	B     []byte // of a blank only its head
 	End   int64
 	Blank bool
+	// Record is set if the frame parses as a record, also along with the error of a failed check.
+	Record bool
 }
 
 var (
@@ -74,7 +76,7 @@ func (l *Format) ParseSound(b []byte, pos int64, rec *message.Record) (f Sound, 
 	case kind == FrameRecord:
 		err = l.CheckRecord(b[:n], pos, rec)
 	}
-	return Sound{B: b[:n], End: pos + int64(n)}, n, err
+	return Sound{B: b[:n], End: pos + int64(n), Record: kind == FrameRecord}, n, err
 }
 
 // EachRecord calls f with each record of a sound frame at pos.

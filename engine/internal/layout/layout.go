@@ -1,7 +1,7 @@
-// Package layout has the names and numbers of rmq's own files in <root>/rmq.
+// Package layout reads and writes manifest, state, checkpoint and locks, and has the names and numbers of all files in <root>/rmq.
 //
-// The engine and storetool each have their own reader, so that a check does not repeat the engine's mistakes.
-// They share these constants. rmq-files.md and consumequeue.md in docs/reference/format describe the files.
+// The engine and storetool share the readers of manifest and state. For the other files storetool has its own, so that a check
+// does not repeat the engine's mistakes. rmq-files.md and consumequeue.md in docs/reference/format describe the files.
 package layout
 
 // Version is the newest format of the files. A store with a plain log still has version 1.

@@ -37,6 +37,7 @@ type fifth struct {
 	events replication.Events
 	acked  *watermark.Mark
 	waits  atomic.Bool // a message has come
+	gap    atomic.Bool // a majority has lost power, and MayLack has not reported it
 	group  *run.Group
 
 	mu sync.Mutex
@@ -231,6 +232,8 @@ func (f *fifth) Close() error {
 	f.hub.mu.Unlock()
 	return errors.Join(err, f.Store.Close())
 }
+
+func (f *fifth) MayLack() bool { return f.gap.Swap(false) }
 
 func (*fifth) Late(int64) error { return replication.ErrReplicaTimeout }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/node"
+	"rmq/internal/run"
 	"rmq/replication"
 )
 
@@ -22,6 +23,7 @@ const (
 // duties is the role as the features have it.
 type duties struct {
 	applied replication.Status // the last status that applyRoles has applied
+	trouble run.Seldom
 
 	mu   sync.Mutex // held while the features start or stop their work
 	duty duty
@@ -48,8 +50,8 @@ func (b *Broker) applyRoles() {
 	leads := st.Role == replication.Leader
 	b.tables.ApplyDocuments()
 
-	if leads && !b.node.Leads() {
-		b.clients.Inherit()
+	if leads && !b.node.Leads() && !b.inherit() {
+		return
 	}
 	if !b.node.Writes() {
 		if leads && !b.awaitLog() {
@@ -94,10 +96,30 @@ func (b *Broker) applyRoles() {
 	b.register.Registrar.Reregister()
 }
 
+// inheritRetry is the time between two attempts of inherit.
+const inheritRetry = 100 * time.Millisecond
+
+// inherit records where the log of earlier leaders ends, and reports whether that has succeeded. If not, it arranges
+// another call of applyRoles.
+func (b *Broker) inherit() bool {
+	err := b.clients.Inherit()
+	if err == nil {
+		return true
+	}
+	if b.duties.trouble.Due("inherit") {
+		b.node.Log.Warn("cannot replicate consumer bounds, trying again: until then this node does not lead", "err", err)
+	}
+	time.AfterFunc(inheritRetry, b.node.WakeRoles)
+	return false
+}
+
 // beginToLead starts to serve clients as the leader.
 func (b *Broker) beginToLead(s node.Stage) {
+	if !b.node.Leads() {
+		b.clients.ApplyBounds()
+	}
 	if b.node.SetStage(s) == node.Following {
-		b.clients.BeginToLead()
+		b.clients.KeepLocalOffsets()
 	}
 }
 

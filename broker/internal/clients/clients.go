@@ -151,14 +151,19 @@ func (svc *Service) closed(conn clientConn) {
 }
 
 // Inherit records where the log of earlier leaders ends. It is called before the first client of this leader adds to it.
-func (svc *Service) Inherit() {
+// After an error the node must not lead until another call has succeeded.
+func (svc *Service) Inherit() error {
 	svc.Inherited = max(svc.Store.Max(), svc.Store.Status().Written)
-	svc.bind(svc.Inherited)
+	takeovers := svc.bind(svc.Inherited)
+	if len(takeovers) == 0 || !svc.Elects() {
+		return nil
+	}
+	return svc.replicate(takeovers)
 }
 
-// BeginToLead keeps the offsets that clients committed here while another node led, but lowers them to the end of the
+// KeepLocalOffsets keeps the offsets that clients committed here while another node led, but lowers them to the end of the
 // inherited log.
-func (svc *Service) BeginToLead() {
+func (svc *Service) KeepLocalOffsets() {
 	svc.Offsets.forgetLocal(func(topic string, queue int32) int64 {
 		return svc.EndsAt(svc.Inherited, topic, queue)
 	})

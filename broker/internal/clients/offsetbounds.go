@@ -2,7 +2,9 @@ package clients
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -18,11 +20,14 @@ import (
 //
 //	old log:  0 1 2 3 4 5 6 |     the consumer goes on at 7
 //	new log:  0 1 2 3 | a b c d   the bound is 4; a pull from 7 is moved there
+//
+// A consumer may read from a follower, or be away, for the whole term of that leader. So the leader of a raft group
+// replicates its takeovers before it accepts a message, and later leaders apply them too.
 
 // boundTime is the time that consumers have to come back. Those that read from a slave meanwhile may get messages again.
 const boundTime = 2 * time.Minute
 
-// BoundsName is this node's document that keeps the bounds over a restart.
+// BoundsName is the document that keeps the bounds over a restart, and in a raft group over a change of leader.
 const BoundsName = "consumerBounds"
 
 // bounds has the bounds of the latest takeover, and of earlier ones to which consumers may still have to come back.
@@ -75,28 +80,52 @@ func (svc *Service) Restored(pos int64, at time.Time) {
 	}
 }
 
+// recentTakeovers returns the takeovers up to inherited that still apply, oldest first: those of a restore, of this
+// node, and of other leaders of its raft group. Called with restored.mu held.
+func (svc *Service) recentTakeovers(inherited int64, now time.Time) []takeover {
+	takeovers := []takeover{svc.restored.takeover} // without a restore it has expired
+	if b := svc.Offsets.bounded(); b != nil {
+		takeovers = append(takeovers, b.takeovers...) // their save may have failed
+	}
+	add := func(doc []byte) error {
+		var more []takeover
+		if err := json.Unmarshal(doc, &more); err != nil {
+			return err
+		}
+		takeovers = append(takeovers, more...)
+		return nil
+	}
+	err := svc.tables.Load(BoundsName, add)
+	if doc := svc.tables.Received(BoundsName); doc != nil {
+		err = errors.Join(err, add(doc))
+	}
+	if err != nil {
+		svc.Log.Warn("consumers that were away may pass over messages", "err", err)
+	}
+
+	takeovers = slices.DeleteFunc(takeovers, func(t takeover) bool {
+		return !now.Before(t.Until) || t.Pos > inherited
+	})
+	// Of several at one position, keep the one that lasts longest.
+	slices.SortFunc(takeovers, func(x, y takeover) int {
+		return cmp.Or(cmp.Compare(x.Pos, y.Pos), y.Until.Compare(x.Until))
+	})
+	return slices.CompactFunc(takeovers, func(x, y takeover) bool {
+		return x.Pos == y.Pos
+	})
+}
+
 // bind gives the queues their bounds if this log may lack messages that consumers have received, or may have lacked
-// them under a recent earlier process. inherited is the end of the log when this node began to lead.
-func (svc *Service) bind(inherited int64) {
+// them under a recent earlier leader. inherited is the end of the log when this node began to lead.
+// It returns the takeovers in force.
+func (svc *Service) bind(inherited int64) []takeover {
 	r := &svc.restored
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.bound = true
 
-	var takeovers []takeover
-	parse := func(doc []byte) error {
-		return json.Unmarshal(doc, &takeovers)
-	}
-	if err := svc.tables.Load(BoundsName, parse); err != nil {
-		svc.Log.Warn("consumers that were away may pass over messages", "err", err)
-	}
-	if len(takeovers) == 0 || takeovers[0].Pos != r.Pos {
-		takeovers = slices.Insert(takeovers, 0, r.takeover) // without a restore it has expired
-	}
 	now := svc.Clock()
-	takeovers = slices.DeleteFunc(takeovers, func(t takeover) bool {
-		return !now.Before(t.Until) || t.Pos > inherited
-	})
+	takeovers := svc.recentTakeovers(inherited, now)
 
 	// Save a new takeover, because this node may restart before the consumers have come back.
 	if svc.mayLack() {
@@ -132,6 +161,45 @@ func (svc *Service) bind(inherited int64) {
 			takeovers: takeovers,
 			end:       svc.EndsAt,
 		})
+	}
+	return takeovers
+}
+
+// replicateTimeout is not slaveTimeout, which under ASYNC_FLUSH may be set too short for any sync.
+const replicateTimeout = 5 * time.Second
+
+// replicate stores takeovers on the disks of a majority of the raft group. They are a document and not a table, because a
+// leader may accept messages before it can write tables.
+func (svc *Service) replicate(takeovers []takeover) error {
+	doc, err := json.Marshal(takeovers)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), replicateTimeout)
+	defer cancel()
+	return svc.Store.SaveMeta(ctx, BoundsName, doc)
+}
+
+// ApplyBounds lowers the offsets that this node took as a follower to their bounds. It is called just before the node
+// leads: in the log, an offset beyond a bound would count as proof that its group has come back.
+func (svc *Service) ApplyBounds() {
+	m := svc.Offsets
+	if m.bounded() == nil {
+		return
+	}
+	svc.KeepLocalOffsets()
+	m.eachQueue(func(g *GroupOffsets, id int32, q *queueOffset) {
+		q.bounds = nil // a commit may have computed the bound before this node had read the whole log
+		if q.committed <= q.logged {
+			return
+		}
+		if bound := m.bound(q, []byte(g.Topic), id); bound >= 0 {
+			q.committed = min(q.committed, bound)
+		}
+	})
+	if svc.Elects() {
+		// The file of another member may have offsets that the log has lost. Only a whole table removes them.
+		m.changedWhole()
 	}
 }
 
@@ -189,11 +257,8 @@ func (m *ConsumerOffsetManager) bound(q *queueOffset, topic []byte, queueID int3
 		return -1
 	}
 	if q.bounds != b {
-		committed := q.committed
-		if q.local != 0 {
-			// The offset was committed while another node led, and this log may never have reached it.
-			committed = -1
-		}
+		// Only the log shows that the group has come back: a follower takes commits without checking them.
+		committed := min(q.committed, q.logged)
 		q.bound = b.of(string(topic), queueID, committed)
 		q.bounds = b
 	}

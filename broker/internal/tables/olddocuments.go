@@ -12,9 +12,9 @@ import (
 )
 
 // Releases up to 78ad959 keep tables as documents beside the log: masters send them to their slaves, and groups store
-// them in entries of their own. This file serves such nodes while a cluster is upgraded or downgraded node by node. It
-// can be removed, with SaveMeta, Events.Meta and OldNodes of package replication, once upgrades from these releases are
-// no longer supported. slavetables.go stays, for Apache's masters.
+// them in entries of their own. This file serves such nodes while a cluster is upgraded or downgraded node by node. That
+// can be removed, with OldNodes of package replication, once upgrades from these releases are no longer supported.
+// [Log.Received] stays, and so does slavetables.go, for Apache's masters.
 
 // documents has the tables that other nodes have sent as documents, until they are applied.
 type documents struct {
@@ -26,6 +26,8 @@ type documents struct {
 	// marked has an entry for each document that the other nodes have too. The value is true if the newest version of
 	// the document refers to its record in the log.
 	marked map[string]bool
+	// others has the newest documents that are not tables, by name.
+	others map[string][]byte
 }
 
 // QueueDocument takes a document that another node has saved. It replaces one of its name that still waits.
@@ -54,6 +56,13 @@ func (l *Log) ApplyDocuments() {
 				"name", name, "err", err)
 		}
 	}
+}
+
+// Received returns the newest applied document of a name that is not a table's, or nil.
+func (l *Log) Received(name string) []byte {
+	l.docs.mu.Lock()
+	defer l.docs.mu.Unlock()
+	return l.docs.others[name]
 }
 
 // saved records a document that the other nodes have too.
@@ -136,11 +145,15 @@ func (l *Log) MeetOldNodes(stopping bool) {
 	}
 }
 
-// TakeDocument takes over a table that a node of an earlier release, or a master of Apache, has sent.
+// TakeDocument takes over a table that a node of an earlier release, or a master of Apache, has sent. It keeps any
+// other document for [Log.Received].
 func (l *Log) TakeDocument(name string, doc []byte) error {
 	t := l.Table(name)
 	if t == nil {
-		return nil // a table of a later version
+		l.docs.mu.Lock()
+		defer l.docs.mu.Unlock()
+		l.docs.others[name] = doc
+		return nil
 	}
 
 	text, from := SplitOrigin(doc)

@@ -82,7 +82,7 @@ func New(n *node.Node, files MetaLog) *Log {
 		node:  n,
 		Files: files,
 		Own:   OwnFiles{Fs: n.Env.FS, Log: n.Log, Texts: map[string][]byte{}},
-		docs:  documents{queued: map[string][]byte{}, marked: map[string]bool{}},
+		docs:  documents{queued: map[string][]byte{}, marked: map[string]bool{}, others: map[string][]byte{}},
 	}
 	l.disk, _ = files.(*FileMetaLog)
 	return l

@@ -38,6 +38,8 @@ type Options struct {
 	Missing func(topic string)
 	FS      vfs.FS       // nil: the real one
 	Logger  *slog.Logger // nil: none
+	// Listen opens the port; nil: TCP. For tests.
+	Listen func(ctx context.Context, addr string) (net.Listener, error)
 }
 
 // NameServer answers the requests of brokers, clients and tools (org.apache.rocketmq.namesrv.NamesrvController).
@@ -91,7 +93,7 @@ func Start(ctx context.Context, o Options) (*NameServer, error) {
 	}
 	err = run.AfterKill(ctx, taken, func() (err error) {
 		addr := net.JoinHostPort(c.BindAddress, strconv.Itoa(c.ListenPort))
-		n.addr, err = n.server.Listen("namesrv", addr)
+		n.addr, err = n.listen(ctx, o, addr)
 		return err
 	})
 	if err != nil {
@@ -104,6 +106,18 @@ func Start(ctx context.Context, o Options) (*NameServer, error) {
 	}
 	n.log.Info("listening", "addr", n.addr)
 	return n, nil
+}
+
+// listen accepts connections on addr, and returns the bound address.
+func (n *NameServer) listen(ctx context.Context, o Options, addr string) (netip.AddrPort, error) {
+	if o.Listen == nil {
+		return n.server.Listen("namesrv", addr)
+	}
+	l, err := o.Listen(ctx, addr)
+	if err != nil {
+		return netip.AddrPort{}, err
+	}
+	return n.server.Accept("namesrv", l)
 }
 
 // build makes a name server that does not listen yet.

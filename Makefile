@@ -87,6 +87,7 @@ IS_LONG       = '^rmq/$(call either,$(LONG_PACKAGES))(/|$$)'
 test: go-version ## every fast test, at most 4 minutes on 2 cores
 	$(if $(SYSTEM_PACKAGES),@echo "make test: the tests of other packages need Linux and are skipped")
 	$(GO) test $(GOFLAGS_TEST) -skip '^$(LONG)$$' $(or $(SYSTEM_PACKAGES),$$($(GO) list ./... | grep -vE $(IS_LONG)))
+	$(if $(SYSTEM_PACKAGES),,$(MAKE) client-sim-short)
 
 test-long: go-version sshd ## the tests that make test leaves out
 	$(GO) test $(GOFLAGS_TEST) $(LONG_PACKAGES:%=./%/...)
@@ -108,6 +109,7 @@ bucket-test: go-version peer-seaweedfs ## the tests of buckets against SeaweedFS
 
 vet: go-version
 	$(GO) vet ./...
+	$(GO) vet -tags clientsim ./test/clientsim
 
 # Sweeps over every call of the disk say nothing under the race detector, and StopUnderLoad needs clients at full speed.
 # ManyLargeSends tests sizes: with shadow memory it touches 1.4 GiB, and beside other packages its calls time out.
@@ -202,6 +204,7 @@ crash: ## TRIALS=100 SIGKILLs and 100 power cuts per flush and write mode
 -include test/drills/drills.mk
 -include test/explore/explore.mk
 -include test/sweep/sweep.mk
+-include test/clientsim/clientsim.mk
 -include bench/peers/peers.mk
 -include bench/report.mk
 -include test/k8s/k8s.mk

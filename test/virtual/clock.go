@@ -1,4 +1,4 @@
-//go:build explore || sweep
+//go:build clientsim || explore || sweep
 
 package virtual
 

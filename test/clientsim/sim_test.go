@@ -1,0 +1,84 @@
+//go:build clientsim
+
+package clientsim
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestContract proves that no seed violates the contract. It runs RMQ_SEEDS seeds from RMQ_SEED on.
+func TestContract(t *testing.T) {
+	first, n := number(t, "RMQ_SEED"), number(t, "RMQ_SEEDS")
+	failed := 0
+	for seed := first; seed < first+n; seed++ {
+		if report := runSeed(t, seed); report != "" {
+			failed++
+			t.Errorf("seed %d; repeat it with: make client-sim SEED=%d\n%s", seed, seed, report)
+		}
+	}
+	t.Logf("%d of %d seeds failed", failed, n)
+}
+
+// TestEveryPointFails proves that the checks can fail. It needs a client from before the contract: see make client-sim-old.
+func TestEveryPointFails(t *testing.T) {
+	if os.Getenv("RMQ_OLD_CLIENT") == "" {
+		t.Skip("run make client-sim-old")
+	}
+	left := []point{atLeastOnce, inOrder, callsEnd, boundedMemory, isolation, batchingPays}
+	for seed := 1; seed <= 100 && len(left) > 0; seed++ {
+		for line := range strings.Lines(runSeed(t, seed)) {
+			if i := slices.IndexFunc(left, func(p point) bool { return strings.HasPrefix(line, string(p)) }); i >= 0 {
+				t.Logf("seed %d: %s", seed, line)
+				left = slices.Delete(left, i, i+1)
+			}
+		}
+	}
+	require.Empty(t, left, "no seed violates these points")
+}
+
+func number(t *testing.T, name string) int {
+	n, err := strconv.Atoi(cmp.Or(os.Getenv(name), "1"))
+	require.NoError(t, err, name)
+	return n
+}
+
+// runSeed returns the violations of a seed, one a line. A process of its own gives the seed a heap that can be measured,
+// and confines a panic, a deadlock or a busy loop to it.
+func runSeed(t *testing.T, seed int) string {
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestChild$", "-test.timeout=2m")
+	// With one thread, most runs of a seed take the same course.
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "RMQ_SEED="+strconv.Itoa(seed), "RMQ_CHILD_DIR="+t.TempDir())
+	cmd.Stderr = os.Stderr
+	report, err := cmd.Output()
+	if err != nil {
+		return fmt.Sprintf("%sa panic or a busy loop ended the run, see the stacks above: %v", report, err)
+	}
+	return string(report)
+}
+
+// TestChild is the process of one seed.
+func TestChild(t *testing.T) {
+	dir := os.Getenv("RMQ_CHILD_DIR")
+	if dir == "" {
+		t.Skip("TestContract starts it")
+	}
+	seed := number(t, "RMQ_SEED")
+	synctest.Test(t, func(*testing.T) {
+		simulate(uint64(seed), dir)
+		os.Exit(0) // a bubble would wait for deadlocked goroutines
+	})
+}

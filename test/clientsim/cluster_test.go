@@ -178,6 +178,12 @@ type topic struct {
 	queues []client.MessageQueue // in the order of a route
 }
 
+// queueOf returns the queue of a sharding key, by Java's hash.
+func (tp *topic) queueOf(key string) client.MessageQueue {
+	i := int(int32(message.TagHash([]byte(key)))) % len(tp.queues)
+	return tp.queues[max(i, -i)]
+}
+
 func (c *cluster) newTopic(name string, nodes []*node, queues int) *topic {
 	tp := &topic{name: name, nodes: nodes}
 	c.resize(tp, queues)

@@ -64,6 +64,7 @@ type member struct {
 	*app
 	g        *group
 	closer   func(context.Context) error
+	pull     *client.PullConsumer
 	stopPoll context.CancelFunc
 	polling  sync.WaitGroup
 	lastAct  atomic.Pointer[func()] // the next handler calls it
@@ -101,12 +102,8 @@ func (g *group) join(a *app) {
 	if g.kind.polls {
 		start = m.startPull
 	}
-	err := start()
-	// With all of its brokers down, a topic has no route.
-	if err != nil && !errors.Is(err, client.ErrNoRoute) {
+	if err := start(); err != nil {
 		g.t.violate(isolation, "a member of %s does not start: %.200q", g.name, err)
-	}
-	if err != nil {
 		m.leave()
 	}
 }
@@ -132,8 +129,9 @@ func (m *member) startPull() error {
 	c, err := m.client.NewPullConsumer(client.PullConsumerOptions{Group: m.g.name, From: m.g.from})
 	must(err)
 	m.closer = c.Close
+	m.pull = c
 	if m.g.kind.assigns {
-		m.t.within(timeout, "Assign", func() { err = c.Assign(forever, m.g.queues()...) })
+		m.assign()
 	} else {
 		for _, tp := range m.g.topics {
 			m.t.within(timeout, "Subscribe", func() { err = errors.Join(err, c.Subscribe(forever, tp.name, client.Expression{})) })
@@ -154,6 +152,11 @@ func (m *member) startPull() error {
 		}
 	})
 	return err
+}
+
+// assign gives a pull consumer all queues. Those of a sick broker cause an error, and need another call.
+func (m *member) assign() {
+	m.t.within(timeout, "Assign", func() { m.pull.Assign(forever, m.g.queues()...) })
 }
 
 // handle processes the messages of one call of the handler, or of one Poll.
@@ -272,6 +275,10 @@ func (g *group) checkCommits() {
 
 // checkDelivered waits until the group has finished every acknowledged message.
 func (g *group) checkDelivered() {
+	for tries := 0; g.kind.assigns && tries < 10 && len(g.members[0].pull.Assigned()) < len(g.queues()); tries++ {
+		time.Sleep(time.Second)
+		g.members[0].assign()
+	}
 	if g.t.await(patience, func() bool { return !slices.ContainsFunc(g.t.sends, g.owes) }) {
 		return
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"rmq/client"
-	"rmq/message"
 )
 
 // longestWork is the time of the slowest handler. It spans a periodic commit.
@@ -62,7 +61,7 @@ func churn(t *trial) {
 	loads.Wait()
 	t.settle()
 	for _, c := range crews {
-		if len(c.members) == 0 || c.kind.assigns { // only a new Assign adds the new queues
+		if len(c.members) == 0 {
 			c.add()
 		}
 	}
@@ -206,8 +205,7 @@ func checkAvoids(p *producer, sick *node) {
 	var first time.Time
 	for _, s := range p.failures() {
 		if s.key != "" {
-			i := int(int32(message.TagHash([]byte(s.key)))) % len(p.topic.queues)
-			if q := p.topic.queues[max(i, -i)]; p.t.node(q) != sick {
+			if q := p.topic.queueOf(s.key); p.t.node(q) != sick {
 				p.t.violate(isolation, "%s is sick, and %v for %v fails: %v", sick.name, s, q, s.err)
 			}
 			continue

@@ -171,7 +171,7 @@ func flood(t *trial) {
 		floodMemory(t, l)
 		return
 	}
-	pick(t.rng, floodSlowLink, floodWithResends)(t, l)
+	pick(t.rng, floodSlowLink, floodWithResends, floodOneKey)(t, l)
 }
 
 // floodSlowLink sends more than a healthy link carries in a timeout. No send may fail.
@@ -209,6 +209,31 @@ func floodWithResends(t *trial, l load) {
 	t.heal()
 	loads.Wait()
 	t.settle()
+}
+
+// floodOneKey fills a producer with messages for a frozen broker. Another goroutine must still reach the other broker.
+func floodOneKey(t *trial, l load) {
+	tp := t.newTopic("Flood", t.nodes[:2], 1)
+	p := t.newApp(fastLink).newProducer(tp, t.oneIn(2), defaultCompression)
+	const sickKey, healthyKey = "a", "b"
+	t.node(tp.queueOf(sickKey)).freeze(t.oneIn(2))
+	var loads sync.WaitGroup
+	loads.Go(func() {
+		for range 2 * l.messages {
+			p.sendAsync(sickKey, text[:20])
+		}
+	})
+	var waited time.Duration
+	for range 40 {
+		time.Sleep(100 * time.Millisecond)
+		waited += t.measure("SendAsync", func() { p.sendAsync(healthyKey, text[:20]) })
+	}
+	loads.Wait()
+	t.settle()
+	failed := t.find(func(s *send) bool { return s.key == healthyKey && s.err != nil })
+	if len(failed) > 0 || waited > t.oneTimeout() {
+		t.violate(isolation, "beside a flood to a frozen broker, sends to another wait %v for room, and %d fail", waited, len(failed))
+	}
 }
 
 // floodMemory sends twice the producers' memory to a frozen broker.

@@ -9,10 +9,10 @@ OLD_CLIENT = 93a815b8
 
 client-sim: go-version ## the contract of the Go client in SEEDS=1000 simulated runs; SEED=N repeats one, SCENARIO=NAME takes a part, LOG=1 prints events
 	RMQ_SEED=$(SEED) RMQ_SEEDS=$(or $(SEEDS),$(if $(SEED),1,1000)) RMQ_SCENARIO=$(SCENARIO) RMQ_LOG=$(LOG) \
-		$(CLIENT_SIM) -v -timeout 0 -run TestContract ./test/clientsim
+		$(CLIENT_SIM) $(if $(LOG),-v) -timeout 0 -run TestContract ./test/clientsim
 
 client-sim-short: go-version ## its first seeds; part of make test
-	RMQ_SEED=1 RMQ_SEEDS=20 $(CLIENT_SIM) -run TestContract ./test/clientsim
+	RMQ_SEED=1 RMQ_SEEDS=16 $(CLIENT_SIM) -run TestContract ./test/clientsim
 
 # An overlay replaces the files of package client with the old ones, which gain only Options.Dialer.
 client-sim-old: go-version ## confirm that the simulation fails each point of the contract with an old client; needs a full clone

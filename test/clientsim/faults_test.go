@@ -149,6 +149,20 @@ func queryOffsets(a *app, group string, q client.MessageQueue) {
 	a.t.within(timeout, "CommittedOffset", func() { a.client.CommittedOffset(forever, group, q) })
 }
 
+// restart ends the only member of a new group before its first message. Its successor must get all that was sent meanwhile.
+func restart(t *trial) {
+	tp := t.newTopic("Restart", t.someBrokers(), 2)
+	t.pour(tp, pick(t.rng, 0, 1, len(tp.queues)), []byte("history"), 0)
+	c := newCrew(t, "a", tp)
+	c.remove()
+	t.resize(tp, pick(t.rng, 2, 3))
+	t.newApp(fastLink).newProducer(tp, t.oneIn(2), defaultCompression).run(t.drawLoad(16, 0))
+	t.settle()
+	t.sleepUpTo(5 * time.Second)
+	c.add()
+	c.checkDelivered()
+}
+
 // sickBroker freezes or kills one broker, before or after the clients start. The queues of the others must stay in service.
 func sickBroker(t *trial) {
 	tp := t.newTopic("Sick", t.nodes, pick(t.rng, 1, 4, 8))

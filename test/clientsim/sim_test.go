@@ -21,14 +21,14 @@ import (
 // TestContract proves that no seed violates the contract. It runs RMQ_SEEDS seeds from RMQ_SEED on.
 func TestContract(t *testing.T) {
 	first, n := number(t, "RMQ_SEED"), number(t, "RMQ_SEEDS")
-	failed := 0
 	for seed := first; seed < first+n; seed++ {
-		if report := runSeed(t, seed); report != "" {
-			failed++
-			t.Errorf("seed %d; repeat it with: make client-sim SEED=%d\n%s", seed, seed, report)
-		}
+		t.Run(strconv.Itoa(seed), func(t *testing.T) {
+			t.Parallel()
+			if report := runSeed(t, seed); report != "" {
+				t.Errorf("seed %d; repeat it with: make client-sim SEED=%d SCENARIO=%s\n%s", seed, seed, os.Getenv("RMQ_SCENARIO"), report)
+			}
+		})
 	}
-	t.Logf("%d of %d seeds failed", failed, n)
 }
 
 // TestEveryPointFails proves that the checks can fail. It needs a client from before the contract: see make client-sim-old.

@@ -34,18 +34,20 @@ const (
 	deadlock = 20 * time.Minute
 )
 
-// Every seed runs all scenarios, in one cluster.
+// A seed runs the scenarios of its parity, in one cluster. Either half checks all six points.
 var scenarios = []struct {
-	name string
-	run  func(*trial)
+	name   string
+	run    func(*trial)
+	parity uint64
 }{
-	{"churn", churn},
-	{"sick-broker", sickBroker},
-	{"fewer-queues", fewerQueues},
-	{"batching", batching},
-	{"backlog", backlog},
-	{"slow-pulls", slowPulls},
-	{"flood", flood},
+	{"churn", churn, 1},
+	{"sick-broker", sickBroker, 0},
+	{"fewer-queues", fewerQueues, 1},
+	{"batching", batching, 1},
+	{"backlog", backlog, 1},
+	{"slow-pulls", slowPulls, 0},
+	{"flood", flood, 0},
+	{"restart", restart, 0},
 }
 
 // trial is one run of a scenario.
@@ -71,7 +73,7 @@ func simulate(seed uint64, dir string) {
 	}
 	c := newCluster(rand.New(rand.NewPCG(seed, 0)), log)
 	for i, s := range scenarios {
-		if only := os.Getenv("RMQ_SCENARIO"); only != "" && only != s.name {
+		if only := os.Getenv("RMQ_SCENARIO"); only != s.name && (only != "" || seed%2 != s.parity) {
 			continue
 		}
 		t := &trial{

@@ -153,7 +153,8 @@ func slowPulls(t *trial) {
 	}
 
 	got := 0
-	limit := ideal * 3 / 2
+	// A queue has one pull under way, by default of 32 messages.
+	limit := ideal*3/2 + time.Duration(n/32/len(tp.queues))*t.rtt
 	if !t.await(limit, func() bool { got = len(g.places); return got == n }) {
 		t.violate(boundedMemory, "%s gets %d of %d messages of %d queues in %v; at %d bytes/s all take %v",
 			g.name, got, n, len(tp.queues), limit, rate, ideal)

@@ -55,8 +55,8 @@ func batching(t *trial) {
 	if batched.failures > plain.failures {
 		t.violate(batchingPays, "%d sends fail with AutoBatch, %d without", batched.failures, plain.failures)
 	}
-	// Only messages that wait at the same time can share a request.
-	crowded := l.asyncPercent == 100 || l.goroutines == 64 && l.keyedPercent == 0
+	// Only messages that wait for one broker at the same time can share a request.
+	crowded := l.asyncPercent == 100 || l.goroutines == 64 && l.keyedPercent == 0 && len(tp.nodes) == 1
 	if most := l.messages/4 + 4*batched.bytes/t.limitBytes + 2*len(tp.queues); crowded && batched.requests > most {
 		t.violate(batchingPays, "%d requests, expected at most %d; limit %d, %+v", batched.requests, most, t.limitBytes, l)
 	}

@@ -39,7 +39,7 @@ type outlet struct {
 
 	mu       sync.Mutex
 	window   window
-	progress time.Time // when a message was last stored; zero: none was queued at the last tick
+	progress time.Time // when a batch was last stored or found too large; zero: none was queued at the last tick
 	transfer time.Time // until then a slow link may be busy with a large message
 	learned  time.Time // when limit was lowered
 }
@@ -105,6 +105,7 @@ func (o *outlet) rejected(n int, err error) {
 	defer o.mu.Unlock()
 	o.limit.Store(min(o.limit.Load(), int64(limit)))
 	o.learned = time.Now()
+	o.progress = o.learned // the batch has crossed the link, and has to cross it again
 }
 
 // tick updates stalled and limit, and reports whether o needs further ticks.

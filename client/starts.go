@@ -41,6 +41,7 @@ type starts struct {
 type origin struct {
 	at    time.Time
 	fixed bool
+	blind bool // no broker has responded yet, so the consumer group may be new or not
 	// first has the queues to which From applies, with their position or unfixed. It is nil if the route could not be read.
 	first map[MessageQueue]int64
 }
@@ -65,10 +66,11 @@ func (s *starts) open(topic string) bool {
 // A position that cannot be read now is searched by time later.
 func (s *starts) fix(ctx context.Context, topic string) {
 	var first map[MessageQueue]int64
+	var blind bool
 	if r, err := s.c.route(ctx, topic); errors.Is(err, ErrNoRoute) {
 		first = map[MessageQueue]int64{}
 	} else if err == nil {
-		first = s.positions(ctx, r.consume)
+		first, blind = s.positions(ctx, r.consume)
 	}
 
 	s.mu.Lock()
@@ -76,10 +78,11 @@ func (s *starts) fix(ctx context.Context, topic string) {
 	o := s.topics[topic]
 	o.first = first
 	o.fixed = true
+	o.blind = blind || first == nil
 }
 
-// positions returns origin.first.
-func (s *starts) positions(ctx context.Context, queues []MessageQueue) (first map[MessageQueue]int64) {
+// positions returns origin.first and origin.blind.
+func (s *starts) positions(ctx context.Context, queues []MessageQueue) (first map[MessageQueue]int64, blind bool) {
 	var mu sync.Mutex
 	var missing, zeros []MessageQueue
 	first = map[MessageQueue]int64{}
@@ -109,7 +112,7 @@ func (s *starts) positions(ctx context.Context, queues []MessageQueue) (first ma
 		if len(missing) > 0 && !s.local {
 			sleep(ctx, settleTime)
 		}
-		return first
+		return first, false
 	}
 
 	err := s.c.tryQueues(ctx, missing, func(ctx context.Context, q MessageQueue) error {
@@ -129,7 +132,37 @@ func (s *starts) positions(ctx context.Context, queues []MessageQueue) (first ma
 	if err = errors.Join(readErr, err); err != nil {
 		s.c.opt.Logger.Warn("first positions not stored yet", "group", s.group, "err", err)
 	}
-	return first
+	return first, len(missing)+len(zeros) == 0
+}
+
+// resolve finds out after a blind start whether the consumer group is new, by the oldest queue at the broker of q.
+// It runs before this member stores an offset in the topic.
+func (s *starts) resolve(ctx context.Context, q MessageQueue) error {
+	s.mu.Lock()
+	o := s.topics[q.Topic]
+	blind := o != nil && o.blind
+	s.mu.Unlock()
+	if !blind {
+		return nil
+	}
+
+	q.QueueID = 0
+	offset, err := s.store.read(ctx, q)
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return err
+	}
+	resumed := err == nil && (offset > 0 || s.local || s.anyStored(ctx, []MessageQueue{q}))
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if o.blind && resumed {
+		o.first = map[MessageQueue]int64{}
+	}
+	o.blind = false
+	return nil
 }
 
 // anyStored reports whether the offset 0 of any of the queues is a stored one. In a young queue a broker responds with 0 to any
@@ -160,6 +193,9 @@ func (s *starts) keep(ctx context.Context, q MessageQueue, offset int64) error {
 
 // at returns the offset at which the consumer begins in q. stored is false if the consumer group still lacks that offset.
 func (s *starts) at(ctx context.Context, q MessageQueue) (offset int64, stored bool, err error) {
+	if err := s.resolve(ctx, q); err != nil {
+		return 0, false, fmt.Errorf("start of %s: %w", q, err)
+	}
 	offset, err = s.store.read(ctx, q)
 	found := err == nil
 	if errors.Is(err, ErrNotFound) {

@@ -29,7 +29,10 @@ const (
 	WriteDirect     = commitlog.WriteDirect     // writes past the page cache (O_DIRECT); Linux only
 )
 
-// ParseWriteMode accepts pwrite, mmap, mmap-warmed and direct.
+// WriteModeNames returns the name of each write mode.
+func WriteModeNames() []string { return commitlog.WriteModeNames() }
+
+// ParseWriteMode accepts the [WriteModeNames].
 func ParseWriteMode(s string) (WriteMode, error) { return commitlog.ParseWriteMode(s) }
 
 // FlushMode sets when a record may be acknowledged.

@@ -170,7 +170,7 @@ the latencies come.`,
 			"catch-up (the same, and the consumers begin with a --backlog=1GiB on disk)")
 	fl.StringVar(&f.rate, "rate", "",
 		"factor: max (closed loop), 50% (of it, open loop), or messages per second; empty: max, then 50%")
-	fl.StringVar(&f.write, "write", "pwrite", "factor: write path of the engine: pwrite, mmap, mmap-warmed, direct")
+	fl.StringVar(&f.write, "write", "pwrite", "factor: write path of the engine: "+strings.Join(bench.Writes, ", "))
 	fl.StringVar(&f.read, "read", "mmap", "factor: read path beyond the tail cache, as with --load=catch-up: mmap, pread")
 	fl.StringVar(&f.arrival, "arrival", "uniform", "factor: schedule of the open loop: uniform, poisson")
 	fl.StringVar(&f.keys, "keys", "uniform", "factor: choice of topics: uniform, rr, zipf:0.99")

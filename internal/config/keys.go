@@ -42,6 +42,8 @@ type Spec[T any] struct {
 	Guards func(key string) bool
 	// Denied lists keys that must not be changed at run time, regardless of their tag.
 	Denied func(v *T) []string
+	// Choices replaces the tag oneof for keys whose values another package defines.
+	Choices map[string][]string
 }
 
 // Keys is the table of the keys of T. It does not change and may be shared.
@@ -100,6 +102,7 @@ func KeysOf[T any](spec Spec[T]) *Keys[T] {
 		if err != nil || k.known(entry.name) {
 			panic(fmt.Sprintf("BUG: field %s: bad or repeated tag %q: %v", f.Name, tag, err))
 		}
+		entry.oneOf = append(entry.oneOf, spec.Choices[entry.name]...)
 		k.keys = append(k.keys, entry)
 		k.byName[entry.name] = entry
 	}

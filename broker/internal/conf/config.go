@@ -90,7 +90,7 @@ type Config struct {
 	TimerHandOver         bool          `prop:"timerHandOver,live"` // to a broker of Apache
 	RecallMessage         bool          `prop:"recallMessageEnable,live"`
 	RecallUnwriteable     bool          `prop:"allowRecallWhenBrokerNotWriteable,live"`
-	WriteMode             string        `prop:"writeMode,oneof=pwrite|mmap|mmap-warmed|direct"`
+	WriteMode             string        `prop:"writeMode"`
 	ReadMode              string        `prop:"readMode,oneof=mmap|pread"`
 	MaxUnflushed          config.Size   `prop:"maxUnflushedBytes,min=16M"` // the most that ASYNC_FLUSH loses in a power cut
 	MemoryLimit           config.Size   `prop:"memoryLimit,important"`     // of the process, 128 MiB or more; 0: none
@@ -365,6 +365,7 @@ func keys(o LoadOptions) *config.Keys[Config] {
 		Guards:   auth.Guards,
 		Complete: complete,
 		Denied:   denied,
+		Choices:  map[string][]string{"writeMode": engine.WriteModeNames()},
 	})
 }
 
@@ -634,7 +635,7 @@ func (c *Config) reviewAbsent(r *config.Review) {
 // EngineOptions returns the options of the store. Under a memoryLimit the buffers of the engine take at most a quarter
 // of the limit. Unflushed bytes in the page cache take at most another quarter, or maxUnflushedBytes if that is lower.
 func (c *Config) EngineOptions() engine.Options {
-	// The oneof tags of these keys have rejected any name that does not parse.
+	// The table of keys has rejected any name that does not parse.
 	flush, _ := engine.ParseFlushMode(c.FlushDiskType)
 	write, _ := engine.ParseWriteMode(c.WriteMode)
 	read, _ := engine.ParseReadMode(c.ReadMode)

@@ -249,6 +249,7 @@ func TestConfigErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"brokerRole=async_master":            "brokerRole is async_master: use ASYNC_MASTER or SYNC_MASTER or SLAVE, in this spelling",
 		"flushDiskType=SYNC":                 "flushDiskType is SYNC: use ASYNC_FLUSH or SYNC_FLUSH, in this spelling",
+		"writeMode=uring":                    "writeMode is uring: use " + strings.Join(engine.WriteModeNames(), " or ") + ", in this spelling",
 		"brokerName=a b":                     `brokerName is a b: use 1 to 127 characters, no blanks and none of ; , @ % / \`,
 		"brokerClusterName=a;b":              `brokerClusterName is a;b: use 1 to 127 characters, no blanks and none of ; , @ % / \`,
 		"namesrvAddr=a:1;b":                  "namesrvAddr is a:1;b: use host:port, several separated by ;",

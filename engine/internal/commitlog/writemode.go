@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path"
+	"slices"
 	"strings"
 
 	"rmq/engine/mappedfile"
@@ -60,14 +61,19 @@ func (m WriteMode) String() string {
 	return writeModes[m].name
 }
 
+// WriteModeNames returns the names in writeModes.
+func WriteModeNames() (names []string) {
+	for _, m := range writeModes {
+		names = append(names, m.name)
+	}
+	return names
+}
+
 // ParseWriteMode accepts the names in writeModes.
 func ParseWriteMode(s string) (WriteMode, error) {
-	var names []string
-	for i, m := range writeModes {
-		if m.name == s {
-			return WriteMode(i), nil
-		}
-		names = append(names, m.name)
+	names := WriteModeNames()
+	if i := slices.Index(names, s); i >= 0 {
+		return WriteMode(i), nil
 	}
 	last := len(names) - 1
 	return 0, fmt.Errorf("unknown write mode %q: use %s or %s", s, strings.Join(names[:last], ", "), names[last])

@@ -287,6 +287,8 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 	o.Events = engine.EventListener{}
 	o.PrepareDisabled = true   // nothing will be appended
 	o.DispatchDisabled = false // queues are made from the log
+	o.Replicas = nil           // corruption is reported, not replaced by fillers
+	o.Scrub.Enabled = false
 
 	// Collect the options before Close, which forgets the nodes and their leader.
 	readers := []engine.Options{o}

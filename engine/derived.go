@@ -37,7 +37,7 @@ func (d derivedFrom) RecordAt(pos int64, size int32, visit func(*message.Record)
 	case pos < d.s.Min():
 		return ErrOffsetTooSmall
 	case !errors.As(err, new(*FileError)) || disk.IsUnreadable(err):
-		return &CorruptionError{Path: d.s.log.SegmentPath(pos), Offset: pos, What: err.Error()}
+		return &CorruptionError{Path: d.s.log.SegmentPath(pos), Offset: pos, What: "the record of a queue entry", Err: err}
 	}
 	return err
 }

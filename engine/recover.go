@@ -240,7 +240,7 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 		from = s.heal.SoundTail(from, s.log.First())
 	}
 	found, err := s.scan(ctx, ld, from)
-	lacksEntries := queue.IsGap(err) || IsDamage(err)
+	lacksEntries := queue.IsGap(err) || IsDamage(err) && s.disp.err != nil
 	if lacksEntries && !rep.QueuesRebuilt {
 		// The queues lack entries that they should have, so none of them can be trusted. A second scan, from the
 		// beginning of the log, rebuilds all of them.
@@ -372,7 +372,7 @@ func (s *Store) scanStart(ctx context.Context, ld *loaded) (int64, error) {
 		outside := ld.State.Flushed > high || ld.State.Flushed < low
 		// The scan deals with a lost end, if a replica can have it.
 		replicated := s.heal.Replicated()
-		stale := ld.State.Flushed < low
+		stale := s.o.heals() && ld.State.Flushed < low
 		if !empty && outside && !replicated && !stale {
 			return 0, &CorruptionError{
 				Path:   s.o.CommitLogDir,

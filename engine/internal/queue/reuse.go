@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"errors"
+	"io"
 	"slices"
 
 	"rmq/engine/format"
@@ -33,7 +34,8 @@ func (q *ConsumeQueue) yieldLostOffsets(pos int64, rec *message.Record) error {
 		}
 		taken := false
 		err := t.o.Log.RecordAt(e[0].Offset, e[0].Size, func(old *message.Record) { taken = !old.IsFiller() })
-		if taken || err != nil && !disk.IsDamage(err) && !errors.Is(err, disk.ErrOffsetTooSmall) {
+		short := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) // no evidence that the record is lost
+		if taken || short || err != nil && !disk.IsDamage(err) && !errors.Is(err, disk.ErrOffsetTooSmall) {
 			return err
 		}
 	}

@@ -466,9 +466,7 @@ func (s *Store) QueryKey(topic, key string, limit int, begin, end int64) ([]int6
 	if s.index == nil {
 		return nil, fmt.Errorf("messageIndexEnable is off: %w", ErrUnsupported)
 	}
-	ctx, cancel := context.WithTimeout(s.group.Context(), s.queues.Patience)
-	defer cancel()
-	found, err := s.index.Query(ctx, topic, key, limit, begin, end)
+	found, err := s.index.Query(s.group.Context(), s.queues.Patience, topic, key, limit, begin, end)
 	if err != nil {
 		return nil, err
 	}

@@ -15,9 +15,9 @@ type Source struct {
 	Name string
 	// Read fills b, which is within one segment. With an error it returns how many bytes are valid all the same.
 	Read func(pos int64, b []byte) (valid int, err error)
-	// lend, if set, is tried before read. It returns bytes from pos on that need no copy, or nil. Each call ends the last loan.
+	// Lend, if set, is tried before Read. It returns bytes from pos on that need no copy, or nil. Each call ends the last loan.
 	Lend func(pos int64) []byte
-	// Ahead is the bytes that a read takes at least. It doubles with each one, up to most; 0: MaxRead.
+	// Ahead is the bytes that a read takes at least. It doubles with each one, up to Most; 0: MaxRead.
 	Ahead, Most int
 }
 
@@ -75,6 +75,9 @@ func (c *Scanner) at(pos, limit, need int64) (b []byte, lent bool, err error) {
 	}
 	c.Ahead = min(max(2*c.Ahead, 2*disk.PageBytes), cmp.Or(c.Most, MaxRead))
 	size := min(max(need, int64(c.Ahead)), limit-pos)
+	if c.Lend != nil && len(c.lent) > 0 {
+		size = min(need, size) // the frames after this one are in memory again
+	}
 	if int64(cap(c.buf)) < size {
 		c.buf = make([]byte, size)
 	}

@@ -88,12 +88,14 @@ func (x *Index) await(ctx context.Context) bool {
 	}
 }
 
-// Query is query, with a wait for a rebuild until ctx ends.
-func (x *Index) Query(ctx context.Context, topic, key string, limit int, begin, end int64) ([]int64, error) {
+// Query returns the positions of records that may have the key. It waits for a rebuild, but no longer than wait.
+func (x *Index) Query(ctx context.Context, wait time.Duration, topic, key string, limit int, begin, end int64) ([]int64, error) {
 	found, err := x.query(topic, key, limit, begin, end)
 	if !errors.Is(err, disk.ErrRepairing) {
 		return found, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
 	const maxRebuilds = 3
 	for try := 0; try < maxRebuilds && errors.Is(err, disk.ErrRepairing) && x.await(ctx); try++ {
 		found, err = x.query(topic, key, limit, begin, end)
@@ -135,7 +137,7 @@ func (x *Index) dropCorrupt() (*indexRebuild, error) {
 	return r, nil
 }
 
-// Feed is what a rebuild needs of the dispatcher.
+// Feed connects a rebuild to the dispatcher.
 type Feed struct {
 	Log        frame.Log
 	Turn       sync.Locker // keeps the dispatcher and truncations out

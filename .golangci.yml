@@ -50,7 +50,7 @@ linters:
             - {pkg: "rmq/results", desc: "imports go down"}
             - {pkg: "rmq/bench", desc: "imports go down"}
         engine:
-          files: ["**/engine/*.go", "**/engine/mappedfile/*.go", "!$test"]
+          files: ["**/engine/*.go", "**/engine/internal/*/*.go", "**/engine/mappedfile/*.go", "!$test"]
           deny:
             - {pkg: "rmq/replication", desc: "the engine knows nothing of other machines"}
             - {pkg: "rmq/remoting", desc: "imports never go sideways"}

@@ -121,7 +121,7 @@ race: ## the tests of what has goroutines, under the race detector
 
 race-short: RACE_SKIP = |Model|Metamorphic|Kill|Random|Reopen|ReadsNothing|Misreads|Chaos
 race-short: ## the same without models and random runs, for what a broker is made of; what CI runs
-	$(RACE) ./engine ./engine/mappedfile ./remoting ./namesrv ./broker/... ./proxy ./client ./replication/...
+	$(RACE) ./engine ./engine/internal/... ./engine/mappedfile ./remoting ./namesrv ./broker/... ./proxy ./client ./replication/...
 
 lint: go-version ## every linter of .golangci.yml; the first build of golangci-lint takes minutes
 	$(GO) tool -modfile=tools/lint/go.mod golangci-lint run
@@ -189,7 +189,7 @@ define run-fuzz
 endef
 
 metamorphic: ## the model and metamorphic tests of the engine, of timed messages and transactions, longer
-	$(GO) test -count=1 -timeout 1800s -run 'Model|Metamorphic' ./engine ./broker/timer ./broker/transaction -rapid.checks=2000
+	$(GO) test -count=1 -timeout 1800s -run 'Model|Metamorphic' ./engine ./engine/internal/... ./broker/timer ./broker/transaction -rapid.checks=2000
 
 PACKAGES ?= ./filter
 
@@ -197,7 +197,7 @@ mutate: ## remove TRIALS=100 statements of each of PACKAGES=./filter, one at a t
 	$(GO) run ./test/mutate -n $(TRIALS) $(PACKAGES)
 
 crash: ## TRIALS=100 SIGKILLs and 100 power cuts per flush and write mode
-	RMQ_CRASH_TRIALS=$(TRIALS) $(GO) test -count=1 -v -timeout 3600s -run 'PowerCut|EveryCallFails|Kill' ./engine ./internal/crashtest
+	RMQ_CRASH_TRIALS=$(TRIALS) $(GO) test -count=1 -v -timeout 3600s -run 'PowerCut|EveryCallFails|Kill' ./engine ./engine/internal/... ./internal/crashtest
 
 -include test/interop/interop.mk
 -include test/interop/wire/interop.mk
@@ -228,7 +228,7 @@ guides: go-version ## run the commands of the manual and of the Chinese guides a
 	RMQ_GUIDES=all $(GO) test -count=1 -timeout 10m -run TestGuides ./test/docs
 
 bench: ## the Go benchmarks, ready for benchstat; RMQ_BENCH_QUEUES=80000 for stores of the largest size
-	$(GO) test -run '^$$' -bench '$(BENCH)' -count $(COUNT) -timeout 2h ./engine ./message ./namesrv
+	$(GO) test -run '^$$' -bench '$(BENCH)' -count $(COUNT) -timeout 2h ./engine ./engine/internal/... ./message ./namesrv
 
 bench-process: ## the real processes: cold start, memory, pulling a backlog, a replica that catches up or idles
 	$(GO) test -run '^$$' -bench . -benchtime 3x -count $(COUNT) -timeout 2h ./bench/driver/wire
@@ -236,10 +236,10 @@ bench-process: ## the real processes: cold start, memory, pulling a backlog, a r
 bench-compare: ## the benchmarks of REF=HEAD against the working tree, in interleaved rounds in random order, through benchstat
 	@set -e; tmp=$$(mktemp -d); trap 'git worktree remove --force $$tmp/ref; rm -rf $$tmp' EXIT; \
 	git worktree add -q --detach $$tmp/ref $(REF); \
-	for pkg in engine message; do \
-		$(GO) test -c -o $$tmp/new.$$pkg ./$$pkg; (cd $$tmp/ref && $(GO) test -c -o $$tmp/old.$$pkg ./$$pkg); done; \
-	for i in $$(seq $(COUNT)); do for pkg in engine message; do for side in $$(shuf -e old new); do \
-		(cd $$pkg && $$tmp/$$side.$$pkg -test.run '^$$' -test.bench '$(BENCH)' -test.benchtime $(BENCHTIME)) >> $$tmp/$$side.txt; done; done; done; \
+	pkgs=$$(cd $$tmp/ref && git grep -l '^func Benchmark' -- engine message | xargs -n1 dirname | sort -u); for pkg in $$pkgs; do \
+		$(GO) test -c -o $$tmp/new/$$pkg.test ./$$pkg; (cd $$tmp/ref && $(GO) test -c -o $$tmp/old/$$pkg.test ./$$pkg); done; \
+	for i in $$(seq $(COUNT)); do for pkg in $$pkgs; do for side in $$(shuf -e old new); do \
+		(cd $$pkg && $$tmp/$$side/$$pkg.test -test.run '^$$' -test.bench '$(BENCH)' -test.benchtime $(BENCHTIME)) >> $$tmp/$$side.txt; done; done; done; \
 	$(TOOL) benchstat $$tmp/old.txt $$tmp/new.txt
 
 AGAINST_FLAGS ?= --driver=wire --flush=async,sync --producers=4 --window=64

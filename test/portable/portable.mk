@@ -4,13 +4,13 @@ CROSS ?= darwin/arm64 darwin/amd64 windows/amd64 windows/arm64
 # No file is for one pair of system and architecture, so these two have vet see them all.
 VETTED ?= darwin/arm64 windows/amd64
 # What has files or sockets of its own.
-PLAIN_PACKAGES = ./internal/vfs/... ./internal/certs ./engine ./engine/mappedfile ./engine/storetool ./remoting ./broker
+PLAIN_PACKAGES = ./internal/vfs/... ./internal/certs ./engine ./engine/internal/... ./engine/mappedfile ./engine/storetool ./remoting ./broker
 
 # What make test runs on other systems. The remaining tests use /proc, namespaces or GNU tools, or for Windows the paths,
 # errors and mappings of Unix.
-PACKAGES_windows = ./auth ./filter ./message ./engine/format ./engine/internal/... ./engine/storetool ./remoting/protocol \
+PACKAGES_windows = ./auth ./filter ./message ./engine/format ./engine/internal/logmap ./engine/storetool ./remoting/protocol \
 	./broker/lite ./broker/pop ./broker/tablelog ./broker/timer ./broker/transaction ./internal/scratch ./rmqtest
-PACKAGES_darwin  = $(PACKAGES_windows) ./engine ./engine/mappedfile ./remoting ./broker ./client ./namesrv
+PACKAGES_darwin  = $(PACKAGES_windows) ./engine ./engine/internal/... ./engine/mappedfile ./remoting ./broker ./client ./namesrv
 SYSTEM_PACKAGES := $(PACKAGES_$(shell $(GO) env GOHOSTOS 2>/dev/null))
 
 .PHONY: cross test-plain wine-install wine-test

@@ -111,7 +111,7 @@ type Producer struct {
 	closed    atomic.Bool          // set under mu
 	uncalled  atomic.Int64         // of inFlight, those that have ended
 	lastView  atomic.Pointer[view] // most sends go where the previous one went, and this spares them the map
-	ordering  atomic.Bool          // some lane is that of a chosen queue
+	ordering  atomic.Bool          // some lane serves a chosen queue
 	reentered atomic.Bool          // a callback has had to wait for room
 
 	// Set by keepTime.

@@ -17,7 +17,7 @@ const (
 	farDepth = 8
 	// slowRate is the bytes a second that a link of unknown speed is expected to move.
 	slowRate = 128 << 10
-	// limitMemory is how long a learned limit holds. The broker's may be raised.
+	// limitMemory is the lifetime of a learned limit. The broker's may be raised.
 	limitMemory = time.Minute
 )
 

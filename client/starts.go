@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// clockMargin is how far the clock of a broker may be behind the client's without a skipped message.
+	// clockMargin bounds how far the clock of a broker may be behind the client's without a skipped message.
 	clockMargin = 2 * time.Second
 	// settleTime lets a member that starts at the same moment store the rest of its positions.
 	settleTime = time.Second

@@ -11,7 +11,7 @@ import (
 // The types of repairs and of the scrubber. `go doc rmq/engine/internal/repair.Replica` has methods and fields.
 type (
 	Replica      = repair.Replica    // another copy of the log, with the same bytes at the same positions
-	History      = repair.History    // a Replica that knows how far its log is ours
+	History      = repair.History    // a Replica that reports how far its log is ours
 	Lineage      = repair.Lineage    // a framing whose frames show their history
 	Archive      = repair.Archive    // a copy of the older log, such as in a bucket
 	Dropped      = repair.Dropped    // an end of the log that Open truncates although it may have been acknowledged

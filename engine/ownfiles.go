@@ -58,7 +58,7 @@ func (k *keeper) checkFiles() (repaired int, err error) {
 }
 
 // restoreManifest writes the manifest again if it is corrupt or missing, and the state file or the log shows that the
-// directory is ours. failed is the error of openManifest, and the result if that is not so.
+// directory is ours. failed is the error of reading the manifest, and the result if that is not so.
 func (s *Store) restoreManifest(failed error) (*layout.StoreManifest, error) {
 	o := &s.o
 	name := path.Join(layout.OwnDir(o.Dir), layout.Manifest)

@@ -19,7 +19,7 @@ import (
 	"rmq/internal/vfs"
 )
 
-// Cut is what a truncation has removed.
+// Cut describes the bytes that a truncation has removed.
 type Cut struct {
 	Bytes   int64 // that were not zeros
 	Records int64 // whole ones among them
@@ -162,8 +162,7 @@ func (l *CommitLog) lastNonZero(m *mappedfile.MappedFile, from, to int64) (int64
 	return last, nil
 }
 
-// readLeniently reads bytes that are about to be overwritten. It does not fail at a bad page there, see
-// readAround.
+// readLeniently reads bytes that are about to be overwritten. It does not fail at a bad page there.
 func (l *CommitLog) readLeniently(m *mappedfile.MappedFile, b []byte, pos int64) (badPage, err error) {
 	if _, err = m.ReadAt(b, pos); errors.Is(err, vfs.ErrIO) {
 		return disk.ReadAround(m.File(), b, pos-m.Start())

@@ -11,5 +11,6 @@
 //	acks dispatchpace              acknowledgements; when the dispatcher runs
 //	sources                        the copies of the log on this node, for a scanner
 //	edit cut rewrite               truncate and overwrite; the copies in broken/; writing again after a crash
-//	recycle storetime invariants_* the page cache; times ahead of the clock; checks of test builds
+//	recycle storetime              the page cache; times ahead of the clock
+//	invariants_*                   checks of test builds
 package commitlog

@@ -91,7 +91,7 @@ type Options struct {
 	OnPoison func(error)
 }
 
-// SegmentPath is that of the log, before it is open.
+// SegmentPath returns the path of a segment, before the log is open.
 func (o *Options) SegmentPath(pos int64) string {
 	start := pos - pos%o.SegmentBytes
 	return path.Join(o.CommitLogDir, format.FileName(start))

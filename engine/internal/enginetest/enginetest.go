@@ -39,7 +39,7 @@ func ReadWhole(t require.TestingT, fs vfs.FS, name string) []byte {
 	return b
 }
 
-// ManyQueues is how many queues the benchmarks of many queues use: RMQ_BENCH_QUEUES, or 2,000.
+// ManyQueues returns the number that the benchmarks of many queues use: RMQ_BENCH_QUEUES, or 2,000.
 // The engine is designed for 80,000 (10,000 topics of 8 queues). Each queue has a file, so that
 // size takes minutes.
 func ManyQueues(b *testing.B) int {

@@ -43,7 +43,7 @@ func (l *Format) CheckRecord(b []byte, pos int64, rec *message.Record) error {
 	return nil
 }
 
-// Verdict is what is known about the checksum ([sumOf]) of a record: that it is sum, or that it is not.
+// Verdict is what is known about the checksum of a record: that it is sum, or that it is not.
 type Verdict struct {
 	Sum uint32
 	Is  bool

@@ -22,11 +22,11 @@ type Cursor struct {
 	repaired int64 // one more than the position of the last repair
 }
 
-// ErrCorruptFrame is returned by Cursor.next. The caller continues with repair or skip.
+// ErrCorruptFrame is returned by Cursor.Next. The caller repairs or skips the frame.
 var ErrCorruptFrame = errors.New("no intact frame")
 
 // Next returns the next record before end with its position, or nil. It is valid until the next call.
-// [ErrOffsetTooSmall] means that the log has no file at c.pos.
+// [disk.ErrOffsetTooSmall] means that the log has no file there.
 func (c *Cursor) Next(end int64) (int64, *message.Record, error) {
 	for c.InUnit, c.Stop = true, end; c.Pos < end; {
 		if _, _, high := c.Bounds(); c.Pos >= high {
@@ -87,7 +87,7 @@ func (c *Cursor) Skip(ctx context.Context, end int64) error {
 // SegmentEnd returns the end of the segment of c.pos.
 func (c *Cursor) SegmentEnd() int64 { return c.l.SegmentEnd(c.Pos) }
 
-// Log is what queues and key index need of the log, to rebuild themselves.
+// Log has the methods that queues and key index need to rebuild themselves.
 type Log interface {
 	// Scan returns a new cursor.
 	Scan() *Cursor

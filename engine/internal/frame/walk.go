@@ -9,12 +9,12 @@ import (
 	"rmq/message"
 )
 
-// walking is the settings and the state of [scanner.walk].
+// walking is the settings and the state of [Scanner.Walk].
 type walking struct {
 	Turn func()    // if set, runs before the bytes of the visited records become invalid
 	Stop int64     // the walk ends at the first frame outside a unit at or after it; 0: no such limit
 	Unit UnitRange // the unit that the walk is in, or was in last
-	// siblings, if set, may take records from the bytes b that follow the visited one at pos. It returns their length, and
+	// Siblings, if set, may take records from the bytes b that follow the visited one at pos. It returns their length, and
 	// they get no visit.
 	Siblings func(pos int64, rec *message.Record, b []byte) int
 
@@ -58,7 +58,7 @@ func (c *Scanner) Walk(pos, end int64, check bool, visit func(pos int64, rec *me
 		}
 
 		// A unit is a run of records with one checksum. It counts as a whole or not at all, so the walk checks it on
-		// entering it, and does not stop for c.stop inside it.
+		// entering it, and does not stop for c.Stop inside it.
 		outside := pos >= c.Unit.End
 		if outside && c.Stop > 0 && pos >= c.Stop {
 			return pos, nil

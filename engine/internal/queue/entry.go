@@ -104,7 +104,7 @@ func tagFits(tag int64, r *message.Record) bool {
 	return false
 }
 
-// record calls visit with the record that e points to, if it is that of the slot.
+// record calls visit with the record that e points to, if it belongs to the slot.
 func (at Slot) record(e format.CQEntry, visit func(*message.Record)) (other error) {
 	err := at.Q.t.o.Log.RecordAt(e.Offset, e.Size, func(r *message.Record) {
 		if other = at.Check(r); other == nil {

@@ -59,7 +59,7 @@ func (t *Table) PutAll(items []Item, replay *Replay) (done int, err error) {
 		if !it.Rec.SysFlag.ConsumesOffset() {
 			continue
 		}
-		q := t.Confirm(it.q, it.Hash, it.Rec.Topic, it.Rec.QueueID) // touch has guessed by the hash alone
+		q := t.Confirm(it.q, it.Hash, it.Rec.Topic, it.Rec.QueueID) // Touch has guessed by the hash alone
 		if err := q.enqueue(it, replay); err != nil {
 			return done - 1, err
 		}

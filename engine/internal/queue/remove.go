@@ -210,7 +210,7 @@ func (t *Table) RemoveBefore(points map[string]LogPoint) (changed []string, err 
 	return changed, nil
 }
 
-// RemoveBefore takes the entries before point out of q, and notes its files in whole or in partly. Called with maint
+// removeBefore takes the entries before point out of q, and notes its files in whole or in partly. Called with maint
 // held.
 func (q *ConsumeQueue) removeBefore(point LogPoint, whole, partly *[]queueExpiry) error {
 	precedes := func(offset int64, e format.CQEntry) (bool, error) {

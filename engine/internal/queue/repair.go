@@ -38,7 +38,7 @@ func (q *ConsumeQueue) Damaged(offset int64, err error) *Damage {
 	}}
 }
 
-// entryReader is [ConsumeQueue.read] or [ConsumeQueue.readLocked].
+// entryReader is [ConsumeQueue.Read] or [ConsumeQueue.readLocked].
 type entryReader func(offset int64, dst []format.CQEntry) (int, error)
 
 // maxRebuilds bounds the rebuilds that one read starts for the same entry. It needs a second one only if a checkpoint

@@ -209,7 +209,7 @@ func (h *Healer) overlapping(from, to int64) *repairJob {
 	return nil
 }
 
-// giveUpWaiting is [Store.AcceptLoss] without the wait.
+// giveUpWaiting is [Healer.AcceptLoss] without the wait.
 func (h *Healer) giveUpWaiting() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -45,7 +45,7 @@ func (ld *Opening) ClosedAt(pos int64) bool {
 }
 
 // AtOpen decides what the recovery does where its scan has stopped. It reports whether it has made the log sound
-// there, so that the scan can go on. Otherwise the log ends at pos, and ld.Dropped tells whether that may cost
+// there, so that the scan can go on. Otherwise the log ends at pos, and ld.Dropped records whether that may cost
 // acknowledged messages.
 //
 //	                        sound frames follow    none follows

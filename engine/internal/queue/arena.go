@@ -2,6 +2,7 @@ package queue
 
 import (
 	"encoding/binary"
+	"sort"
 	"sync"
 	"sync/atomic"
 
@@ -166,15 +167,7 @@ func (l *entryList) grow(a *entryArena, offset int64) []byte {
 // copyOut copies encoded entries from offset on, up to end, into dst and returns how many bytes.
 func (l *entryList) copyOut(a *entryArena, offset, end int64, dst []byte) int {
 	// Find the last block that begins at or below offset.
-	low, high := 0, len(l.blocks)
-	for high-low > 1 {
-		mid := (low + high) / 2
-		if a.firstOffset(l.blocks[mid]) <= offset {
-			low = mid
-		} else {
-			high = mid
-		}
-	}
+	low := sort.Search(len(l.blocks)-1, func(i int) bool { return a.firstOffset(l.blocks[i+1]) > offset })
 
 	n := 0
 	for i := low; i < len(l.blocks) && n < len(dst) && offset < end; i++ {

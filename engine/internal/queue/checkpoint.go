@@ -206,7 +206,6 @@ func (t *Table) chooseOut(limit int64) (out, overflow []*ConsumeQueue) {
 		list  []waiting
 		bytes int64
 		unit  [format.CQEntryBytes]byte
-		e     [1]format.CQEntry
 		full  = t.PendingBytes() >= limit
 	)
 	for _, q := range t.All() {
@@ -219,10 +218,9 @@ func (t *Table) chooseOut(limit int64) (out, overflow []*ConsumeQueue) {
 			bytes += n * format.CQEntryBytes
 		case full:
 			q.pending.copyOut(&t.arena, q.base, q.base+n, unit[:])
-			parseEntries(e[:], unit[:])
 			list = append(list, waiting{
 				q:      q,
-				oldest: e[0].Offset,
+				oldest: entryOf(unit[:], 0).Offset,
 				bytes:  n * format.CQEntryBytes,
 			})
 		}

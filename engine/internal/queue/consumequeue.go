@@ -98,13 +98,10 @@ func (e *queueGapError) Error() string {
 	return fmt.Sprintf("queue %s/%d ends at %d but the next record has offset %d", e.Topic, e.ID, e.Want, e.Got)
 }
 
-// IsGap reports whether err is a [queueGapError]. The test for nil comes first, because errors.As makes gap escape.
+// IsGap reports whether err is a [queueGapError].
 func IsGap(err error) bool {
-	if err == nil {
-		return false
-	}
-	var gap *queueGapError
-	return errors.As(err, &gap)
+	_, ok := errors.AsType[*queueGapError](err)
+	return ok
 }
 
 // put adds the entry of a record. Only the dispatcher calls it, in log order. When too many entries wait in memory it
@@ -433,10 +430,9 @@ func (q *ConsumeQueue) readToCut(offset int64, dst []format.CQEntry) (int, error
 	return q.rebuildLocked(offset, dst, n, err)
 }
 
-// seekPos returns the first offset in [low, high) whose record is at or after pos, high if there is none. Called with
-// maint held.
-func (q *ConsumeQueue) seekPos(low, high, pos int64) (int64, error) {
-	return q.Search(q.readLocked, low, high, func(_ int64, e format.CQEntry) (bool, error) {
+// seekPos returns the first offset in [low, high) whose record is at or after pos, high if there is none.
+func (q *ConsumeQueue) seekPos(read entryReader, low, high, pos int64) (int64, error) {
+	return q.Search(read, low, high, func(_ int64, e format.CQEntry) (bool, error) {
 		return e.Offset < pos, nil
 	})
 }

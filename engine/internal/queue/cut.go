@@ -16,7 +16,7 @@ import (
 func (t *Table) Truncate(ctx context.Context, pos int64) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
-	if err := t.truncateLocked(ctx, pos); err != nil {
+	if err := t.truncateSome(ctx, t.All(), pos); err != nil {
 		return fmt.Errorf("truncate consume queues to %d: %w", pos, err)
 	}
 	return nil
@@ -32,13 +32,8 @@ type queueCut struct {
 	unsure   bool
 }
 
-// truncateLocked removes the entries of records from pos on. It changes memory first, so that readers stop seeing them,
+// truncateSome removes the entries of records from pos on. It changes memory first, so that readers stop seeing them,
 // then the journal, then the files. After a crash the journal then shows which entries to remove from the files.
-func (t *Table) truncateLocked(ctx context.Context, pos int64) error {
-	return t.truncateSome(ctx, t.All(), pos)
-}
-
-// truncateSome is truncateLocked for these queues.
 func (t *Table) truncateSome(ctx context.Context, queues []*ConsumeQueue, pos int64) error {
 	var cuts []queueCut
 	for _, q := range queues {
@@ -265,7 +260,7 @@ func (t *Table) expire(q *ConsumeQueue, minPos int64) (queueExpiry, error) {
 	}
 
 	// Some records are gone: find the first that is left.
-	found, err := q.seekPos(low, n, minPos)
+	found, err := q.seekPos(q.readLocked, low, n, minPos)
 	if err != nil {
 		return x, err
 	}
@@ -368,13 +363,11 @@ func (t *Table) expireStrays(q *ConsumeQueue, minPos int64) error {
 	for len(t.strays[q]) > 0 {
 		start := t.strays[q][0]
 		var unit [format.CQEntryBytes]byte
-		var e [1]format.CQEntry
 		lastOffset := (start+t.o.FileBytes)/format.CQEntryBytes - 1
 		if _, err := t.readFiles(q, lastOffset, unit[:]); err != nil && !disk.IsUnreadable(err) {
 			return err
 		}
-		parseEntries(e[:], unit[:])
-		if e[0].Offset >= minPos {
+		if entryOf(unit[:], 0).Offset >= minPos {
 			return nil
 		}
 		if err := t.removeFile(q, start); err != nil {
@@ -415,10 +408,8 @@ func (t *Table) Reset(ctx context.Context) error {
 	if t.journal != nil {
 		errs = append(errs, t.journal.destroy())
 	}
-	entries, err := t.o.FS.ReadDir(t.o.Dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		errs = append(errs, err)
-	}
+	entries, err := disk.ReadDirOrNone(t.o.FS, t.o.Dir)
+	errs = append(errs, err)
 	for _, e := range entries {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)

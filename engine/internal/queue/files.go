@@ -2,11 +2,14 @@ package queue
 
 import (
 	"bytes"
+	"container/list"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -25,45 +28,20 @@ type queueFileKey struct {
 
 // queueFile is an open file of the cache.
 type queueFile struct {
-	key        queueFileKey
-	f          vfs.File
-	refs       int  // users that have acquired it; guarded by queueFiles.mu
-	dropped    bool // no longer in the cache: the last release closes it
-	prev, next *queueFile
+	key     queueFileKey
+	f       vfs.File
+	refs    int           // users that have acquired it; guarded by queueFiles.mu
+	dropped bool          // no longer in the cache: the last release closes it
+	place   *list.Element // in queueFiles.used
 }
 
 // queueFiles keeps the most recently used queue files open.
 type queueFiles struct {
-	fs  vfs.FS
 	max int
 
 	mu   sync.Mutex // leaf
 	open map[queueFileKey]*queueFile
-	head queueFile // ring: head.next was used last
-}
-
-func newQueueFiles(fsys vfs.FS, limit int) *queueFiles {
-	c := &queueFiles{
-		fs:   fsys,
-		max:  limit,
-		open: map[queueFileKey]*queueFile{},
-	}
-	c.head.prev, c.head.next = &c.head, &c.head
-	return c
-}
-
-// unlink takes x out of the ring. Called with queueFiles.mu held.
-func (x *queueFile) unlink() {
-	x.prev.next = x.next
-	x.next.prev = x.prev
-}
-
-// linkFront puts x into the ring as the most recently used file. Called with mu held.
-func (c *queueFiles) linkFront(x *queueFile) {
-	x.prev = &c.head
-	x.next = c.head.next
-	x.prev.next = x
-	x.next.prev = x
+	used list.List // of *queueFile; the front was used last
 }
 
 // acquire returns the open file, or nil if it is not in the cache.
@@ -75,8 +53,7 @@ func (c *queueFiles) acquire(k queueFileKey) *queueFile {
 		return nil
 	}
 	x.refs++
-	x.unlink()
-	c.linkFront(x)
+	c.used.MoveToFront(x.place)
 	return x
 }
 
@@ -91,19 +68,19 @@ func (c *queueFiles) add(k queueFileKey, f vfs.File) (*queueFile, error) {
 	} else {
 		x = &queueFile{key: k, f: f}
 		c.open[k] = x
-		c.linkFront(x)
+		x.place = c.used.PushFront(x)
 	}
 	x.refs++
 
 	// Evict the least recently used files, except those in use.
-	for old := c.head.prev; old != &c.head && len(c.open) > c.max; {
-		prev := old.prev
+	for e := c.used.Back(); e != nil && len(c.open) > c.max; {
+		old := e.Value.(*queueFile)
+		e = e.Prev()
 		if old.refs == 0 {
-			old.unlink()
+			c.used.Remove(old.place)
 			delete(c.open, old.key)
 			out = append(out, old.f)
 		}
-		old = prev
 	}
 	c.mu.Unlock()
 
@@ -133,7 +110,7 @@ func (c *queueFiles) drop(k queueFileKey) error {
 	x := c.open[k]
 	idle := false
 	if x != nil {
-		x.unlink()
+		c.used.Remove(x.place)
 		delete(c.open, k)
 		x.dropped = true
 		idle = x.refs == 0
@@ -148,22 +125,13 @@ func (c *queueFiles) drop(k queueFileKey) error {
 // closeAll drops everything.
 func (c *queueFiles) closeAll() error {
 	c.mu.Lock()
-	var keys []queueFileKey
-	for k := range c.open {
-		keys = append(keys, k)
-	}
+	keys := slices.Collect(maps.Keys(c.open))
 	c.mu.Unlock()
 	var errs []error
 	for _, k := range keys {
 		errs = append(errs, c.drop(k))
 	}
 	return errors.Join(errs...)
-}
-
-func (c *queueFiles) count() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.open)
 }
 
 // topicDir and queueDir name the directories of a queue.

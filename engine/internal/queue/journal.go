@@ -462,13 +462,7 @@ func (t *Table) reopen() error {
 	if !j.closed || j.broken {
 		return nil
 	}
-	j.at = j.size
-	j.startBlock(layout.BlockOfItems)
-	if err := j.commit(t.covered, false); err != nil {
-		j.broken = true
-		return err
-	}
-	return nil
+	return t.journalRows(nil)
 }
 
 // loadJournal fills the table from the journal. If the journal cannot
@@ -572,8 +566,8 @@ func (t *Table) forget() {
 // checkTopics verifies that each topic that should have files has its directory. It returns the names of all
 // directories.
 func (t *Table) checkTopics(queues []*ConsumeQueue) (there map[string]bool, err error) {
-	entries, err := t.o.FS.ReadDir(t.o.Dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	entries, err := disk.ReadDirOrNone(t.o.FS, t.o.Dir)
+	if err != nil {
 		return nil, err
 	}
 	there = make(map[string]bool, len(entries))
@@ -744,16 +738,15 @@ func (t *Table) applyItems(defs *[]*ConsumeQueue, payload []byte) error {
 
 // restore appends encoded entries while the table is loaded.
 func (q *ConsumeQueue) restore(units []byte) {
-	var e [1]format.CQEntry
 	n := q.Max()
 	for ; len(units) > 0; units = units[format.CQEntryBytes:] {
-		parseEntries(e[:], units)
-		q.add(n, e[0].Offset, e[0].Size, e[0].TagsHash)
-		if !e[0].IsFiller() {
+		e := entryOf(units, 0)
+		q.add(n, e.Offset, e.Size, e.TagsHash)
+		if !e.IsFiller() {
 			if q.minPos < 0 && q.low.Load() == n {
-				q.minPos = e[0].Offset
+				q.minPos = e.Offset
 			}
-			q.end = e[0].Offset + int64(e[0].Size)
+			q.end = e.Offset + int64(e.Size)
 		}
 		n++
 	}

@@ -59,10 +59,7 @@ func (t *Table) Load(ctx context.Context) error {
 
 // list finds the queues and files by their directories and checks the sizes.
 func (t *Table) list(ctx context.Context) error {
-	topics, err := t.o.FS.ReadDir(t.o.Dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
+	topics, err := disk.ReadDirOrNone(t.o.FS, t.o.Dir)
 	if err != nil {
 		return err
 	}
@@ -258,7 +255,6 @@ func (t *Table) scanUnits(
 	at, limit int64,
 	firstRecord bool,
 ) (n, end, pos int64, err error) {
-	var entries [1]format.CQEntry
 	step := 4 << 10 / format.CQEntryBytes * format.CQEntryBytes
 	if t.buf == nil {
 		t.buf = make([]byte, queueCopyBytes)
@@ -272,8 +268,7 @@ func (t *Table) scanUnits(
 			return 0, 0, 0, err
 		}
 		for b := b[:got]; len(b) > 0; b = b[format.CQEntryBytes:] {
-			parseEntries(entries[:], b)
-			e := entries[0]
+			e := entryOf(b, 0)
 			if !e.Valid() {
 				return at / format.CQEntryBytes, end, -1, nil
 			}

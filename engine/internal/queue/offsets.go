@@ -64,10 +64,7 @@ type offsetsFile struct {
 	Pos int64 `json:"pos,omitempty"`
 }
 
-const (
-	offsetsName    = layout.Offsets
-	offsetsVersion = 1
-)
+const offsetsVersion = 1
 
 // LoadQueueOffsets implements the function of that name in package engine.
 func LoadQueueOffsets(fsys vfs.FS, root string) ([]QueueOffset, error) {
@@ -76,7 +73,7 @@ func LoadQueueOffsets(fsys vfs.FS, root string) ([]QueueOffset, error) {
 }
 
 func offsetsPath(root string) string {
-	return path.Join(layout.OwnDir(root), offsetsName)
+	return path.Join(layout.OwnDir(root), layout.Offsets)
 }
 
 func loadOffsetsFile(fsys vfs.FS, root string) (offsetsFile, error) {
@@ -121,9 +118,7 @@ func AddQueueOffsets(fsys vfs.FS, root string, list []QueueOffset) error {
 	}
 	file.Version = offsetsVersion
 	file.Queues = append(file.Queues, list...)
-	slices.SortFunc(file.Queues, func(a, b QueueOffset) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Queue, b.Queue), cmp.Compare(b.Next, a.Next))
-	})
+	slices.SortFunc(file.Queues, compareOffsets)
 	file.Queues = slices.CompactFunc(file.Queues, func(a, b QueueOffset) bool {
 		return a.Topic == b.Topic && a.Queue == b.Queue
 	})
@@ -272,20 +267,12 @@ func (t *Table) Dormant(pos int64) []QueueOffset {
 		}
 		q.mu.Unlock()
 	}
-	slices.SortFunc(list, func(a, b QueueOffset) int {
-		return cmp.Or(
-			cmp.Compare(a.Topic, b.Topic),
-			cmp.Compare(a.Queue, b.Queue),
-		)
-	})
+	slices.SortFunc(list, compareOffsets)
 	return list
 }
 
 // OffsetsAt returns the next offset that each queue had when the log ended at pos.
 func (t *Table) OffsetsAt(pos int64) ([]QueueOffset, error) {
-	before := func(_ int64, e format.CQEntry) (bool, error) {
-		return e.Offset < pos, nil
-	}
 	var list []QueueOffset
 	for _, q := range t.All() {
 		q.mu.Lock()
@@ -293,7 +280,7 @@ func (t *Table) OffsetsAt(pos int64) ([]QueueOffset, error) {
 		q.mu.Unlock()
 		if grown {
 			var err error
-			if next, err = q.Search(q.Read, min(q.Min(), next), next, before); err != nil {
+			if next, err = q.seekPos(q.Read, min(q.Min(), next), next, pos); err != nil {
 				return nil, err
 			}
 		}
@@ -302,4 +289,9 @@ func (t *Table) OffsetsAt(pos int64) ([]QueueOffset, error) {
 		}
 	}
 	return list, nil
+}
+
+// compareOffsets orders by queue, and within one the highest offset first.
+func compareOffsets(a, b QueueOffset) int {
+	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Queue, b.Queue), cmp.Compare(b.Next, a.Next))
 }

@@ -103,9 +103,7 @@ const (
 )
 
 func NewTable(o Options) *Table {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.PendingBytes = cmp.Or(o.PendingBytes, 128<<20)
 	o.DirectEntries = cmp.Or(o.DirectEntries, 512)
 	o.JournalBytes = cmp.Or(o.JournalBytes, 192<<20)
@@ -113,7 +111,7 @@ func NewTable(o Options) *Table {
 
 	t := &Table{
 		o:          o,
-		files:      newQueueFiles(o.FS, maxQueueFiles),
+		files:      &queueFiles{max: maxQueueFiles, open: map[queueFileKey]*queueFile{}},
 		turn:       make(chan struct{}, 1),
 		Patience:   time.Second,
 		seed:       maphash.MakeSeed(),
@@ -213,8 +211,7 @@ func (t *Table) Likely(hash uint64) *ConsumeQueue {
 
 // Lookup returns the queue, nil if there is none.
 func (t *Table) Lookup(topic string, id int32) *ConsumeQueue {
-	hash := spread(maphash.String(t.seed, topic), id)
-	return findQueue(t.index.Load(), hash, topic, id)
+	return findQueue(t.index.Load(), t.HashOf(topic, id), topic, id)
 }
 
 // create adds a queue without entries to the table.
@@ -314,13 +311,11 @@ func (t *Table) TrustedPos() int64 { return t.trusted }
 // been dispatched before the last checkpoint.
 func (t *Table) ClassicPos(pos int64) int64 {
 	var unit [format.CQEntryBytes]byte
-	var e [1]format.CQEntry
 	for _, q := range t.All() {
 		q.mu.Lock()
 		n := q.mark.Load()
 		if q.base < n && q.pending.copyOut(&t.arena, q.base, n, unit[:]) > 0 {
-			parseEntries(e[:], unit[:])
-			pos = min(pos, e[0].Offset)
+			pos = min(pos, entryOf(unit[:], 0).Offset)
 		}
 		q.mu.Unlock()
 	}

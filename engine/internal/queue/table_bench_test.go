@@ -119,7 +119,7 @@ func BenchmarkQueueCheckpoint(b *testing.B) {
 			}
 			b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N)/float64(queues), "µs/queue")
 			b.ReportMetric(heapMiB()-before, "MiB")
-			b.ReportMetric(float64(table.files.count()), "files")
+			b.ReportMetric(float64(len(table.files.open)), "files")
 			require.NoError(b, table.Close())
 			runtime.KeepAlive(list)
 		})

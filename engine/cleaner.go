@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -367,7 +368,7 @@ func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 		return planClean(c.clock(), files, usage, limit, manual, o)
 	}
 	plan := planUpTo(c.t.limit())
-	if want := planUpTo(endOf(files)); want.Delete > plan.Delete {
+	if want := planUpTo(math.MaxInt64); want.Delete > plan.Delete {
 		// Only the limit keeps more segments from going, and a checkpoint may raise it. If the checkpoint fails, go on
 		// with the first plan: on a full disk its segments make the room that the checkpoint needs.
 		err := c.t.catchUp(ctx)
@@ -486,14 +487,6 @@ func fullest(usage []vfs.Usage) (percent int) {
 		percent = max(percent, usedPercent(u))
 	}
 	return percent
-}
-
-// endOf returns the end of the last segment, or 0 if there is none.
-func endOf(files []segmentAge) int64 {
-	if len(files) == 0 {
-		return 0
-	}
-	return files[len(files)-1].End
 }
 
 // DiskLevelError is an append refused because the disk is too full; appends resume by themselves.

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/disk"
-	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/repair"
 	"rmq/internal/vfs"
@@ -81,7 +80,7 @@ func TestTornIndexSums(t *testing.T) {
 	s := open(t, o)
 	fill(t, s, 1, 100)
 	require.NoError(t, s.Close())
-	dir := path.Join(layout.OwnDir(o.Dir), keyindex.SumsDir)
+	dir := path.Join(layout.OwnDir(o.Dir), layout.IndexSums)
 	files, err := heap.ReadDir(dir)
 	require.NoError(t, err)
 	name := path.Join(dir, files[0].Name())

@@ -130,7 +130,7 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 		}
 	}
 	if ld.State == nil || s.mended || s.queues.JournalMissing() {
-		return k.writeCheckpoint(ctx)
+		return k.s.Checkpoint(ctx)
 	}
 
 	// The checkpoint on disk is valid, and only old if there was something to replay. In that case the keeper writes a
@@ -189,7 +189,7 @@ func (k *keeper) run(ctx context.Context) error {
 
 		// After a failure only a successful checkpoint lets appends in again, so one is written even if none is due.
 		if err == nil && (checkpointDue || failed) {
-			err = k.writeCheckpoint(ctx)
+			err = k.s.Checkpoint(ctx)
 		}
 		switch {
 		case err == nil && failed:
@@ -266,14 +266,6 @@ func (k *keeper) saveState(clean bool) error {
 	return nil
 }
 
-// writeCheckpoint writes and syncs queues, index and the log below them, then the stock checkpoint, then the state
-// file.
-func (k *keeper) writeCheckpoint(ctx context.Context) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.checkpointLocked(ctx, stopNone)
-}
-
 // stopKind is the state in which a checkpoint leaves the store.
 type stopKind int
 
@@ -283,7 +275,8 @@ const (
 	stopWhole                 // stopClean, and queues and index have the whole log: Apache has nothing to repair either
 )
 
-// checkpointLocked is writeCheckpoint with mu held. With a stop it also writes the files in Apache's layout.
+// checkpointLocked writes and syncs queues, index and the log below them, then the stock checkpoint, then the state file.
+// Called with mu held. With a stop it also writes the files in Apache's layout.
 func (k *keeper) checkpointLocked(ctx context.Context, stop stopKind) error {
 	s, l := k.s, k.s.log
 	began := time.Now()
@@ -445,7 +438,9 @@ func (k *keeper) close() error {
 
 // Checkpoint writes queues and index so that a recovery from now on begins here.
 func (s *Store) Checkpoint(ctx context.Context) error {
-	return s.keeper.writeCheckpoint(ctx)
+	s.keeper.mu.Lock()
+	defer s.keeper.mu.Unlock()
+	return s.keeper.checkpointLocked(ctx, stopNone)
 }
 
 // rewind lowers the positions and times in the state file and the stock checkpoint to pos. Called with mu held.

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
-	"rmq/engine/internal/keyindex"
+	"rmq/engine/internal/layout"
 	"rmq/internal/vfs/vfstest"
 )
 
@@ -85,7 +85,7 @@ func TestIndexHeals(t *testing.T) {
 func TestIndexGainsSums(t *testing.T) {
 	fx := newDerivedFixture(t)
 	s, fs := fx.open(t, "stopped", func(fs *vfstest.Faulty) {
-		require.NoError(t, fs.RemoveAll("/s/rmq/"+keyindex.SumsDir))
+		require.NoError(t, fs.RemoveAll("/s/rmq/"+layout.IndexSums))
 	})
 	send(t, s, "other", 0, 1)
 	require.Zero(t, scrubNow(t, s))

@@ -69,7 +69,7 @@ const (
 // ReadRaw returns at most limit bytes of the log from pos on, inside one segment and below the
 // chosen mark. If there is nothing to read, the result has no bytes. Release the result.
 func (s *Store) ReadRaw(pos int64, limit int, upto Upto) (*RawResult, error) {
-	end := s.mark(upto)
+	end := s.mark(upto).Load()
 	switch {
 	case s.closed.Load():
 		return nil, ErrClosed
@@ -113,25 +113,19 @@ func (s *Store) ReadRaw(pos int64, limit int, upto Upto) (*RawResult, error) {
 }
 
 // mark returns the position that upto selects.
-func (s *Store) mark(upto Upto) int64 {
+func (s *Store) mark(upto Upto) *Mark {
 	switch upto {
 	case UptoWritten:
-		return s.log.Written.Load()
+		return &s.log.Written
 	case UptoFlushed:
-		return s.log.Flushed.Load()
+		return &s.log.Flushed
 	}
-	return s.log.Visible.Load()
+	return &s.log.Visible
 }
 
 // WaitRaw returns when ReadRaw has something at pos. Appends wake it; it never polls.
 func (s *Store) WaitRaw(ctx context.Context, pos int64, upto Upto) error {
-	switch upto {
-	case UptoWritten:
-		return s.log.Written.Wait(ctx, pos+1)
-	case UptoFlushed:
-		return s.log.Flushed.Wait(ctx, pos+1)
-	}
-	return s.log.Visible.Wait(ctx, pos+1)
+	return s.mark(upto).Wait(ctx, pos+1)
 }
 
 // holds are the positions that pin the log: retention removes nothing from the lowest of them on.
@@ -221,7 +215,7 @@ func (s *Store) ReadVerified(ctx context.Context, pos int64, limit int, upto Upt
 		}
 		r.Release() // the chunk has just left the cache
 	}
-	limit = int(min(int64(limit), s.mark(upto)-pos))
+	limit = int(min(int64(limit), s.mark(upto).Load()-pos))
 	if err := s.Repair(ctx, pos, limit); err != nil {
 		return nil, fmt.Errorf("read at %d: %w", pos, err)
 	}

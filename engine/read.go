@@ -417,22 +417,13 @@ func (s *Store) addAt(r *ReadResult, pos int64) (int, error) {
 	}
 
 	err := s.addRange(r, queue.Slot{}, pos, n, fromFile)
-	if err == nil && !s.verified(pos, r) {
+	// Bytes in the body of a message may look like a record that extends over the messages after it, and the reader may
+	// have no right to those.
+	if err == nil && s.checkRead(r, queue.Slot{}, pos, r.pieces[0].b) != nil {
 		r.drop()
 		err = fmt.Errorf("record at %d: %w", pos, ErrNotFound)
 	}
 	return n, err
-}
-
-// verified reports whether the bytes in r are the record at pos. Bytes in the body of a message may look like a record
-// that extends over the messages after it, and the reader may have no right to those.
-func (s *Store) verified(pos int64, r *ReadResult) bool {
-	b := r.pieces[0].b
-	n, kind, err := s.o.Framing.Next(b, pos, &r.rec)
-	if err != nil || kind != FrameRecord || n != len(b) {
-		return false
-	}
-	return s.log.CheckRecord(b, pos, &r.rec) == nil
 }
 
 // readInto fills dst with the log from pos on, which must be visible and in one segment.

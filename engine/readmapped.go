@@ -203,7 +203,7 @@ func (s *Store) mapRaw(pos int64, limit int, upto Upto, verify bool) *RawResult 
 		return nil
 	}
 	defer m.Release()
-	n := min(int64(limit), s.mark(upto)-pos, m.End()-pos)
+	n := min(int64(limit), s.mark(upto).Load()-pos, m.End()-pos)
 	written := s.log.Written.Load()
 	if n <= 0 || pos+n > written {
 		return nil

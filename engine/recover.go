@@ -11,6 +11,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -89,9 +90,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	ld := &loaded{}
 	abort, err := vfs.ReadFile(o.FS, path.Join(o.Dir, abortName))
 	switch {
-	case err == nil:
-		ld.aborted = true
-	case errors.Is(err, vfs.ErrIO):
+	case err == nil, errors.Is(err, vfs.ErrIO):
 		ld.aborted = true
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
@@ -172,7 +171,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 		io := keyindex.Options{
 			FS:         o.FS,
 			Dir:        o.IndexDir,
-			SumsDir:    path.Join(layout.OwnDir(o.Dir), keyindex.SumsDir),
+			SumsDir:    path.Join(layout.OwnDir(o.Dir), layout.IndexSums),
 			Slots:      o.MaxHashSlots,
 			MaxEntries: o.MaxIndexEntries,
 			Foreign:    foreign,
@@ -439,12 +438,7 @@ func (s *Store) foreignStart(
 
 	// After a clean stop only the newest segment can have records that the queues lack.
 	if !ld.aborted {
-		for i := len(files) - 1; i > 0; i-- {
-			if files[i].Start() <= s.queues.MaxPos() && s.readableFirst(files[i]) > 0 {
-				return files[i].Start(), nil
-			}
-		}
-		return low, nil
+		return s.newestSegment(files, s.queues.MaxPos(), math.MaxInt64, low), nil
 	}
 
 	// After a crash Apache begins at the newest segment whose first record is older than the checkpoint.
@@ -452,13 +446,20 @@ func (s *Store) foreignStart(
 	if s.index != nil {
 		stamp = min(stamp, ld.page.Index)
 	}
-	for i := len(files) - 1; i > 0; i-- {
-		t := s.readableFirst(files[i])
-		if t > 0 && t <= stamp {
-			return files[i].Start(), nil
+	return s.newestSegment(files, math.MaxInt64, stamp, low), nil
+}
+
+// newestSegment returns the start of the newest of files[1:] whose first record is neither after pos nor later than millis, or low.
+func (s *Store) newestSegment(files []*mappedfile.MappedFile, pos, millis, low int64) int64 {
+	for _, m := range slices.Backward(files[1:]) {
+		if m.Start() > pos {
+			continue
+		}
+		if t := s.readableFirst(m); t > 0 && t <= millis {
+			return m.Start()
 		}
 	}
-	return low, nil
+	return low
 }
 
 // indexHole looks for keys that Apache's broker has lost, and returns the position of the first of them in
@@ -713,12 +714,5 @@ func (s *Store) confirmedOnDisk(ld *loaded, end int64) int64 {
 	if len(files) == 0 {
 		return end
 	}
-	for i := len(files) - 1; i > 0; i-- {
-		t := s.readableFirst(files[i])
-		beforeCheckpoint := t > 0 && t <= ld.page.Physic-stampMargin
-		if files[i].Start() < end && beforeCheckpoint {
-			return files[i].Start()
-		}
-	}
-	return min(files[0].Start(), end)
+	return s.newestSegment(files, end-1, ld.page.Physic-stampMargin, min(files[0].Start(), end))
 }

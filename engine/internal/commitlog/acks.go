@@ -62,12 +62,8 @@ func (r *ackRing) release(local int64) (pos int64) {
 	// Completions run without the lock, one goroutine at a time, so that they keep the order of the log.
 	r.running = true
 	for {
-		n := 0
 		pos = r.passed()
-		for n < len(r.batches) && r.batches[n].end <= pos {
-			n++
-		}
-		if n == 0 {
+		if len(r.batches) == 0 || r.batches[0].end > pos {
 			break
 		}
 
@@ -163,7 +159,7 @@ func (r *ackRing) cut(pos int64) []ackBatch {
 func (r *ackRing) waitMarks(ctx context.Context, written *watermark.Mark) error {
 	for ctx.Err() == nil {
 		if err := r.waitUncut(ctx, written); err != nil {
-			return ignoreDone(ctx, err)
+			return err
 		}
 	}
 	return nil
@@ -225,14 +221,6 @@ func complete(a *Append, err error) {
 		a.Done(a)
 		a = next
 	}
-}
-
-// ignoreDone hides the error of a wait that ended because the store closes.
-func ignoreDone(ctx context.Context, err error) error {
-	if ctx.Err() != nil {
-		return nil //nolint:nilerr // that is what it is for
-	}
-	return err
 }
 
 // Abandon fails all appends that wait for their acknowledgement.

@@ -97,8 +97,7 @@ func closedErr(err error) error {
 func (l *CommitLog) Append(ctx context.Context, rec []byte) (Result, error) {
 	w := waiters.Get().(*waiter)
 	w.Record = rec
-	w.Err = nil
-	w.Result = Result{}
+	w.clearOutcome()
 	if err := l.submit(ctx, &w.Append); err != nil {
 		w.Record = nil
 		waiters.Put(w)
@@ -159,15 +158,9 @@ func (l *CommitLog) SubmitFront(ctx context.Context, as []*Append) (n int, err e
 	for _, a := range as {
 		a.clearOutcome()
 	}
-	for n < len(as) {
-		k, err := l.submitMany(ctx, as[n:])
-		if k > 0 {
-			l.WakeWriter()
-		}
-		n += k
-		if err != nil {
-			return n, closedErr(err)
-		}
+	n, err = l.submitMany(ctx, as)
+	if n > 0 {
+		l.WakeWriter()
 	}
-	return n, nil
+	return n, closedErr(err)
 }

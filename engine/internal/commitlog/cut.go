@@ -1,7 +1,6 @@
 package commitlog
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -142,20 +141,18 @@ func (l *CommitLog) zeroTails(end int64, tails []segmentTail, reason error) (c C
 
 // lastNonZero returns the position after the last non-zero byte in [from, to), or from if there is none.
 func (l *CommitLog) lastNonZero(m *mappedfile.MappedFile, from, to int64) (int64, error) {
-	size := min(1<<20, max(to-from, 0))
-	buf := make([]byte, size)
-	zeros := make([]byte, size)
+	buf := make([]byte, min(1<<20, max(to-from, 0)))
 	last := from
 	for pos := from; pos < to; {
 		b := buf[:min(int64(len(buf)), to-pos)]
 		badPage, err := l.readLeniently(m, b, pos)
-		switch {
+		switch used := len(disk.TrimZeros(b)); {
 		case err != nil:
 			return 0, err
 		case badPage != nil: // it may have anything, and a write replaces it
 			last = pos + int64(len(b))
-		case !bytes.Equal(b, zeros[:len(b)]):
-			last = pos + int64(len(bytes.TrimRight(b, "\x00")))
+		case used > 0:
+			last = pos + int64(used)
 		}
 		pos += int64(len(b))
 	}

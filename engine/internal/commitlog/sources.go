@@ -1,6 +1,7 @@
 package commitlog
 
 import (
+	"cmp"
 	"errors"
 
 	"rmq/engine/internal/disk"
@@ -22,9 +23,7 @@ func (l *CommitLog) FileCopy() *frame.Scanner {
 		}
 		defer m.Release()
 		bad, err := disk.ReadAround(m.File(), b, pos-m.Start())
-		if c.BadPage == nil {
-			c.BadPage = bad
-		}
+		c.BadPage = cmp.Or(c.BadPage, bad)
 		return 0, err
 	}
 	return c

@@ -2,6 +2,7 @@ package disk
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -39,9 +40,7 @@ func ReadAround(f io.ReaderAt, b []byte, off int64) (badPage, err error) {
 			}
 		case errors.Is(err, vfs.ErrIO):
 			clear(page)
-			if badPage == nil {
-				badPage = err
-			}
+			badPage = cmp.Or(badPage, err)
 		default:
 			return nil, err
 		}

@@ -173,11 +173,7 @@ func (x *indexFile) readHead() error {
 		return err
 	}
 	if x.head.Count > x.nMax {
-		return &disk.CorruptionError{
-			Path:   x.path,
-			Offset: 36,
-			What:   fmt.Sprintf("index count %d above %d", x.head.Count, x.nMax),
-		}
+		return x.corrupt(36, fmt.Sprintf("index count %d above %d", x.head.Count, x.nMax))
 	}
 	x.headWritten = x.head
 	x.written = x.head.Count
@@ -300,10 +296,7 @@ func (x *indexFile) cutAt(head format.IndexHeader, n int32) error {
 		if err := x.readAt(b[:], x.entryPos(n-1)); err != nil {
 			return err
 		}
-		e, err := format.ParseIndexEntry(b[:])
-		if err != nil {
-			return err
-		}
+		e := parseIndexEntry(b[:])
 		// An entry has its time in whole seconds, so the end is rounded up.
 		head.EndTime = x.head.BeginTime + int64(e.SecondsDiff)*1000 + 999
 	}

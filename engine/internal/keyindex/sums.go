@@ -11,13 +11,9 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
-	"rmq/engine/internal/layout"
 	"rmq/internal/binenc"
 	"rmq/internal/vfs"
 )
-
-// SumsDir is the directory below <root>/rmq with a file of checksums for each index file, of the same name.
-const SumsDir = layout.IndexSums
 
 const (
 	indexBlockBytes = blockEntries * format.IndexEntryBytes

@@ -1,8 +1,8 @@
 package layout
 
 import (
+	"cmp"
 	"crypto/rand"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -51,16 +51,10 @@ type FormatError struct {
 }
 
 func (e *FormatError) Error() string {
-	name := func(format string) string {
-		if format == "" {
-			return "plain"
-		}
-		return format
-	}
 	fix := "start the broker with enableDLegerCommitLog=" + strconv.FormatBool(e.Stored == "raft")
 	return fmt.Sprintf("%s holds a %s log and would be opened as a %s one; nothing was changed: "+
 		"%s, or name another storePathRootDir",
-		e.Dir, name(e.Stored), name(e.Options), fix)
+		e.Dir, cmp.Or(e.Stored, "plain"), cmp.Or(e.Options, "plain"), fix)
 }
 
 // VersionError is returned for a directory of a newer program.
@@ -253,8 +247,7 @@ func newUUID() string {
 	_, _ = rand.Read(b[:])  // never fails
 	b[6] = b[6]&0x0f | 0x40 // the version
 	b[8] = b[8]&0x3f | 0x80 // the variant
-	s := hex.EncodeToString(b[:])
-	return s[:8] + "-" + s[8:12] + "-" + s[12:16] + "-" + s[16:20] + "-" + s[20:]
+	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
 // refuseDLedger rejects the directory of a member of Apache's DLedger.
@@ -275,10 +268,6 @@ func refuseDLedger(fsys vfs.FS, root string) error {
 // not maintain: batch queues, RocksDB, extension units, light queues.
 // All other unknown parts (config, timerwheel, timerlog, …) are left alone.
 func RefuseForeign(fsys vfs.FS, root, queueDir string) error {
-	refused := func(name, what string) error {
-		return &RefusedError{Path: name, What: what}
-	}
-
 	// These directories count only if they contain a file.
 	parts := []struct{ name, what string }{
 		{"batchconsumequeue", "a batch consume queue (queue.type=BatchCQ)"},
@@ -291,7 +280,7 @@ func RefuseForeign(fsys vfs.FS, root, queueDir string) error {
 			return err
 		}
 		if used {
-			return refused(name, part.what)
+			return &RefusedError{Path: name, What: part.what}
 		}
 	}
 
@@ -306,9 +295,9 @@ func RefuseForeign(fsys vfs.FS, root, queueDir string) error {
 		case e.Name() == "CURRENT",
 			strings.HasPrefix(e.Name(), "MANIFEST-"),
 			strings.HasSuffix(e.Name(), ".sst"):
-			return refused(name, "a RocksDB consume queue (storeType=defaultRocksDB)")
+			return &RefusedError{Path: name, What: "a RocksDB consume queue (storeType=defaultRocksDB)"}
 		case e.IsDir() && strings.HasPrefix(e.Name(), "%LMQ%"):
-			return refused(name, "multi-dispatch to light queues (enableLmq=true)")
+			return &RefusedError{Path: name, What: "multi-dispatch to light queues (enableLmq=true)"}
 		}
 	}
 	return nil

@@ -165,7 +165,6 @@ func (h *Healer) RepairBriefly(pos int64, n int) error {
 
 // Unrepaired returns the oldest job that has failed.
 func (h *Healer) Unrepaired() (Corruption, bool) {
-
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, j := range h.jobs {

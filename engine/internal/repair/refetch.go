@@ -22,7 +22,6 @@ const (
 
 // Refetch requests the recent losses again.
 func (h *Healer) Refetch(ctx context.Context) (err error) {
-
 	h.mu.Lock()
 	filled := slices.Clone(h.filled)
 	h.mu.Unlock()

@@ -7,10 +7,8 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path"
 	"time"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/disk"
 )
@@ -60,7 +58,7 @@ func readSegments(o *commitlog.Options, pos int64, n int) ([]byte, error) {
 	for rest := b; len(rest) > 0; {
 		start := pos - pos%o.SegmentBytes
 		part := rest[:min(int64(len(rest)), start+o.SegmentBytes-pos)]
-		f, err := o.FS.OpenFile(path.Join(o.CommitLogDir, format.FileName(start)), os.O_RDONLY, 0)
+		f, err := o.FS.OpenFile(o.SegmentPath(start), os.O_RDONLY, 0)
 		switch {
 		case err == nil:
 			var bad error

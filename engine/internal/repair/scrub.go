@@ -150,19 +150,16 @@ func (sc *scrubber) run(ctx context.Context) error {
 	sc.seen = sc.h.log.Written.Load()
 	sc.lap, sc.lapAt = sc.seen, time.Now()
 	for pause := ScrubDelay; ; {
-		t := time.NewTimer(pause)
 		select {
 		case <-ctx.Done():
-			t.Stop()
 			return nil
 		case <-sc.asked:
-			t.Stop()
 			sc.urgent = true
 			// The cycle of the last process has passed part of the data already, so another follows it.
 			if !sc.h.ScrubStatus().Current.Began.IsZero() {
 				run.Wake(sc.asked)
 			}
-		case <-t.C:
+		case <-time.After(pause):
 			sc.urgent = false
 			pause = scrubMinPause
 			if o, _ := sc.h.o.Scrub(); !o.Enabled {

@@ -61,7 +61,7 @@ func (h *Healer) RestoreSegments(ld *Opening) error {
 	// Newest first: each file takes the age of the next one, so that retention is not held up.
 	age := o.Clock()
 	for start := last; start >= first; start -= o.SegmentBytes {
-		name := path.Join(o.CommitLogDir, format.FileName(start))
+		name := o.SegmentPath(start)
 		size := int64(0)
 		switch info, err := o.FS.Stat(name); {
 		case err == nil:
@@ -152,7 +152,6 @@ func (h *Healer) restoreName(m *mappedfile.MappedFile) error {
 
 // RestoreNames is restoreName for the segments from pos on.
 func (h *Healer) RestoreNames(pos int64) {
-
 	for m := h.log.Files.Find(max(pos, h.log.Min())); m != nil; m = h.log.Files.Find(m.End()) {
 		if err := h.restoreName(m); err != nil && h.logged.Due(m.Path()) {
 			h.o.Logger.Error("a segment is missing from its directory: the next start lacks its messages", "err", err)

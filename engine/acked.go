@@ -30,36 +30,11 @@ type ackedFile struct {
 	f     vfs.File
 	seq   int64
 	pos   int64
-	buf   [ackedBytes]byte
+	buf   [layout.AckedBytes]byte
 	again func() // ends the wait of run, which is for a position that a truncation has removed
 }
 
-const (
-	ackedBytes = 20
-	ackedEvery = 5 * time.Millisecond
-)
-
-func bootSum(o *Options) uint32 {
-	return crc32.ChecksumIEEE([]byte(o.bootID()))
-}
-
-// ackedSum returns the checksum of the first 16 bytes of b.
-func ackedSum(b []byte, boot uint32) uint32 {
-	return crc32.Update(boot, crc32.IEEETable, b[:16])
-}
-
-// loadAcked returns the position in the file, or 0 if there is none that counts.
-func loadAcked(o *Options, state *layout.StoreState) int64 {
-	b, err := vfs.ReadFile(o.FS, path.Join(layout.OwnDir(o.Dir), layout.Acked))
-	be := binary.BigEndian
-	if err != nil || len(b) != ackedBytes || be.Uint32(b[16:]) != ackedSum(b, bootSum(o)) {
-		return 0
-	}
-	if state == nil || int64(be.Uint64(b)) < state.Seq {
-		return 0
-	}
-	return int64(be.Uint64(b[8:]))
-}
+const ackedEvery = 5 * time.Millisecond
 
 // openAcked opens or creates the file.
 func openAcked(o *Options, l *CommitLog) (*ackedFile, error) {
@@ -67,7 +42,7 @@ func openAcked(o *Options, l *CommitLog) (*ackedFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &ackedFile{l: l, boot: bootSum(o), f: f, again: func() {}}, nil
+	return &ackedFile{l: l, boot: crc32.ChecksumIEEE([]byte(o.bootID())), f: f, again: func() {}}, nil
 }
 
 // record writes the present position, for the state of number seq or a later one.
@@ -85,7 +60,7 @@ func (a *ackedFile) record(seq int64) (pos int64) {
 	be := binary.BigEndian
 	be.PutUint64(b, uint64(a.seq))
 	be.PutUint64(b[8:], uint64(pos))
-	be.PutUint32(b[16:], ackedSum(b, a.boot))
+	be.PutUint32(b[16:], crc32.Update(a.boot, crc32.IEEETable, b[:16]))
 	_, _ = a.f.WriteAt(b, 0) // without it recovery has the state file
 	return pos
 }

@@ -138,7 +138,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	}
 	if man != nil {
 		if !o.Rebooted {
-			ld.Acked = loadAcked(o, ld.State)
+			ld.Acked, _ = layout.LoadAcked(o.FS, o.Dir, o.bootID(), ld.State) // without it recovery has the state file
 		}
 		if err := s.heal.RestoreSegments(&ld.Opening); err != nil {
 			return nil, err

@@ -16,12 +16,6 @@ import (
 	"rmq/message"
 )
 
-// The names of copies of the log in rmq/broken begin with these; the position of the first byte and the time follow.
-const (
-	cutPrefix     = layout.BrokenCut
-	corruptPrefix = layout.BrokenCorrupt
-)
-
 // OpenCuts opens the copies in rmq/broken of ranges that were cut out of the log, or overwritten by a repair. It
 // returns a Store for each. Only [Store.Dump] and [Store.Records] work on them.
 //
@@ -61,8 +55,8 @@ func OpenCuts(o Options) ([]*Store, error) {
 	}
 	var cuts []*Store
 	for _, e := range entries {
-		rest, isCut := strings.CutPrefix(e.Name(), cutPrefix)
-		rest, corrupt := strings.CutPrefix(rest, corruptPrefix)
+		rest, isCut := strings.CutPrefix(e.Name(), layout.BrokenCut)
+		rest, corrupt := strings.CutPrefix(rest, layout.BrokenCorrupt)
 		digits, _, _ := strings.Cut(rest, "-")
 		start, err := format.ParseFileName(digits)
 		info, statErr := e.Info()

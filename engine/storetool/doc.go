@@ -3,7 +3,7 @@
 // the messages that consumers can get.
 //
 // It opens files for reading only: our own, and those of Apache RocketMQ 4.9 and 5.x, with or without DLedger. It
-// shares the scanner of frames and the readers of manifest and state with the engine, but none of its recovery, so Verify
+// shares the scanner of frames and the decoders of small files with the engine, but none of its recovery, so Verify
 // gives a second opinion on queues and index. Repair has the framing replace corrupt records ([engine.Filler]), and the engine
 // derive queues and index from the result ([engine.Derive]). Nothing is ever deleted because it could not be read.
 //

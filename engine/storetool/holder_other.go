@@ -5,6 +5,7 @@ package storetool
 import (
 	"path"
 
+	"rmq/engine/internal/disk"
 	"rmq/internal/vfs"
 )
 
@@ -14,7 +15,7 @@ func lockHolder(fsys vfs.FS, name string) int {
 	if !held || pid != 0 {
 		return pid
 	}
-	abort, _ := readFile(fsys, path.Join(path.Dir(name), "abort")) // without it the id is not known
+	abort, _ := disk.ReadFileOrNone(fsys, path.Join(path.Dir(name), "abort")) // without it the id is not known
 	if pid = owner(abort); pid == 0 {
 		return -1
 	}

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -105,7 +106,7 @@ func (s *Store) deriveIndexSizes(size int64) error {
 		if f.size != size || size > 64<<20 {
 			continue
 		}
-		b, err := readFile(o.FS, f.path)
+		b, err := disk.ReadFileOrNone(o.FS, f.path)
 		if err != nil {
 			return err
 		}

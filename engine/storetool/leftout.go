@@ -32,7 +32,7 @@ func (w *liveWalk) deleted(key queueKey, q *liveQueue, r *message.Record) bool {
 // isSystem reports whether a topic is the broker's own. Those cannot be deleted, and topics.json lacks some.
 func isSystem(topic string) bool {
 	const prefix = "rmq_sys_"
-	return topic == scheduleTopic || len(topic) > len(prefix) && strings.EqualFold(topic[:len(prefix)], prefix)
+	return topic == message.TopicSchedule || len(topic) > len(prefix) && strings.EqualFold(topic[:len(prefix)], prefix)
 }
 
 // findZeros finds the record with offset 0 of each queue. Apache's broker begins there again when a topic is deleted and

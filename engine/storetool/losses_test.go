@@ -12,6 +12,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -219,7 +220,7 @@ func TestVerifySideFiles(t *testing.T) {
 	x := scrubbed(t, true)
 	o := Options{FS: x, Dir: "store"}
 	require.Empty(t, lines(verify(t, o)))
-	old, err := readFile(x, "store/rmq/queues.journal")
+	old, err := disk.ReadFileOrNone(x, "store/rmq/queues.journal")
 	require.NoError(t, err)
 	s, err := engine.Open(t.Context(), asBroker(x, "store"))
 	require.NoError(t, err)

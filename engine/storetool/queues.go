@@ -15,7 +15,9 @@ import (
 	"strings"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
+	"rmq/engine/internal/queue"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -69,7 +71,7 @@ func (s *Store) removed(topic string, id int32, n int64) bool {
 			TopicConfigTable map[string]json.RawMessage `json:"topicConfigTable"`
 		}
 		name := path.Join(s.o.Dir, "config", "topics.json")
-		b, err := readFile(s.o.FS, name)
+		b, err := disk.ReadFileOrNone(s.o.FS, name)
 		if err == nil && json.Unmarshal(b, &f) == nil {
 			s.topics = f.TopicConfigTable
 		}
@@ -201,10 +203,7 @@ func (v *queueView) end(n int64) (int64, error) {
 
 // nameable reports whether a queue can have a directory. Otherwise a broker puts its records in no queue.
 func nameable(topic []byte, id int32) bool {
-	if len(topic) == 0 || len(topic) > 255 || id < 0 {
-		return false
-	}
-	return string(topic) != "." && string(topic) != ".." && !bytes.ContainsAny(topic, "/\x00")
+	return id >= 0 && queue.CanBeDir(string(topic))
 }
 
 // queued reports whether a record has an entry in a consume queue of the ordinary kind.

@@ -232,7 +232,7 @@ func lastQueueFile(t testing.TB, fsys vfs.FS, dir string) int64 {
 
 func usedSlot(t testing.TB, fsys vfs.FS, name string) int64 {
 	t.Helper()
-	b, err := readFile(fsys, name)
+	b, err := disk.ReadFileOrNone(fsys, name)
 	require.NoError(t, err)
 	for i := int64(0); ; i++ {
 		if binary.BigEndian.Uint32(b[40+4*i:]) != 0 {
@@ -401,7 +401,7 @@ func TestRepairKilled(t *testing.T) {
 		require.Equal(t, end, rep.Cut)
 		require.EqualValues(t, 4, rep.Lost)
 		require.Empty(t, rep.Dropped)
-		b, err := readFile(img, rep.Kept[0])
+		b, err := disk.ReadFileOrNone(img, rep.Kept[0])
 		require.NoError(t, err)
 		require.Equal(t, "torn", string(b))
 		require.Equal(t, want, contents(t, small(img, rep.Dir)))

@@ -180,7 +180,7 @@ func (r *repairer) copyLog(ctx context.Context) error {
 	if err := r.putBlanks(); err != nil {
 		return err
 	}
-	return r.keep(ctx, cutPrefix, cut, r.used)
+	return r.keep(ctx, layout.BrokenCut, cut, r.used)
 }
 
 // putBlanks corrects the blanks that have a wrong length.
@@ -414,7 +414,7 @@ func (r *repairer) cutInPlace(ctx context.Context) error {
 			if used == seg.start && seg.size <= size {
 				err = r.fs.Remove(seg.path) // zeros, made ahead
 			} else {
-				err = r.moveAside(seg.path, cutPrefix+seg.name())
+				err = r.moveAside(seg.path, layout.BrokenCut+seg.name())
 			}
 			if err != nil {
 				return err
@@ -424,7 +424,7 @@ func (r *repairer) cutInPlace(ctx context.Context) error {
 
 		// A file that is too long has bytes beyond its segment: keep them before it is cut to size.
 		if seg.size > size {
-			to, err := r.aside(cutPrefix + format.FileName(seg.start+size))
+			to, err := r.aside(layout.BrokenCut + format.FileName(seg.start+size))
 			if err == nil {
 				err = r.copyRange(ctx, seg.path, size, to, seg.size-size, seg.size-size)
 			}
@@ -434,7 +434,7 @@ func (r *repairer) cutInPlace(ctx context.Context) error {
 		}
 
 		from := max(cut, seg.start)
-		if err := r.keep(ctx, cutPrefix, from, seg.start+size); err != nil {
+		if err := r.keep(ctx, layout.BrokenCut, from, seg.start+size); err != nil {
 			return err
 		}
 		if err := r.confirm(ctx); err != nil {

@@ -12,6 +12,9 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/engine/internal/commitlog"
+	"rmq/engine/internal/layout"
+	"rmq/engine/internal/repair"
 	"rmq/message"
 )
 
@@ -23,7 +26,7 @@ func (r *repairer) fill(ctx context.Context) error {
 		return fmt.Errorf("the log is corrupt at %d, and its format has no fillers", r.holes[0].from)
 	}
 	for _, d := range r.holes {
-		if err := r.keep(ctx, corruptPrefix, d.from, d.to); err != nil {
+		if err := r.keep(ctx, layout.BrokenCorrupt, d.from, d.to); err != nil {
 			return err
 		}
 	}
@@ -35,20 +38,13 @@ func (r *repairer) fill(ctx context.Context) error {
 	o := r.s.o
 	o.FS = r.fs
 	o.CommitLogDir = r.logDir
-	files := engine.Options{FS: r.s.disk, CommitLogDir: r.logDir, SegmentBytes: o.SegmentBytes}
+	files := &commitlog.Options{FS: r.s.disk, CommitLogDir: r.logDir, SegmentBytes: o.SegmentBytes}
 	size := o.SegmentBytes
 	for _, d := range r.holes {
 		h := engine.Hole{From: d.from, To: d.to, SegmentBytes: size, Before: d.before, After: d.after}
 		h.Copies = func(pos int64, n int) ([][]byte, error) {
-			var all []byte
-			for len(all) < n {
-				b, err := engine.ReadSegments(files, pos+int64(len(all)), min(n-len(all), engine.MaxReplicaRead))
-				if err != nil {
-					return nil, err
-				}
-				all = append(all, b...)
-			}
-			return [][]byte{all}, nil
+			b, err := repair.ReadFiles(files, pos, n)
+			return [][]byte{b}, err
 		}
 		h.Write = func(pos int64, b []byte) error {
 			if err := r.confirm(ctx); err != nil {

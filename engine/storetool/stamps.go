@@ -12,13 +12,12 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
+	"rmq/engine/internal/queue"
 	"rmq/internal/binenc"
 	"rmq/internal/host"
-	"rmq/message"
 )
-
-const scheduleTopic = message.TopicSchedule
 
 // Manifest is the content of <root>/rmq/manifest. A store of Apache RocketMQ has none.
 type Manifest = layout.StoreManifest
@@ -71,7 +70,7 @@ func (s *Store) loadStamps() error {
 		return s.manifestErr
 	}
 
-	b, err := readFile(fsys, path.Join(root, "rmq", layout.State))
+	b, err := disk.ReadFileOrNone(fsys, path.Join(root, "rmq", layout.State))
 	if err != nil {
 		return err
 	}
@@ -80,7 +79,7 @@ func (s *Store) loadStamps() error {
 		s.stateErr = errors.New("neither of its slots is whole")
 	}
 
-	s.checkpoint, err = readFile(fsys, path.Join(root, "checkpoint"))
+	s.checkpoint, err = disk.ReadFileOrNone(fsys, path.Join(root, "checkpoint"))
 	if err != nil {
 		return err
 	}
@@ -88,16 +87,13 @@ func (s *Store) loadStamps() error {
 		s.page, _ = format.ParseCheckpointPage(s.checkpoint) // a short one is a finding of verify
 	}
 
-	abort, err := readFile(fsys, path.Join(root, "abort"))
+	abort, err := disk.ReadFileOrNone(fsys, path.Join(root, "abort"))
 	if err != nil {
 		return err
 	}
 	s.aborted = abort != nil
 
 	sum := crc32.ChecksumIEEE(s.checkpoint)
-	if s.checkpoint == nil {
-		sum = 0
-	}
 	// An Apache broker writes its own abort and checkpoint files and leaves our state alone, which is then out of date.
 	ourAbort := !s.aborted || bytes.HasPrefix(abort, []byte("rmq "))
 	ourCheckpoint := s.state == nil || s.state.CheckpointSum == sum || s.state.NextSum == sum
@@ -110,7 +106,8 @@ func (s *Store) loadStamps() error {
 	if s.holder == 0 && ownerRuns(abort) {
 		return nil
 	}
-	return s.loadAcked()
+	s.acked, err = layout.LoadAcked(fsys, root, host.BootID(), s.state)
+	return err
 }
 
 // ownerRuns reports whether another process with the id in our abort file exists.
@@ -141,21 +138,6 @@ func (s *Store) format() string {
 		}
 	}
 	return ""
-}
-
-// loadAcked reads rmq/acked: number of the state (8), position (8), CRC-32 of the boot id and those. It is never synced,
-// and counts only with the newest state and until the machine starts again.
-func (s *Store) loadAcked() error {
-	b, err := readFile(s.o.FS, path.Join(s.o.Dir, "rmq", layout.Acked))
-	if err != nil || len(b) != 20 || s.state == nil {
-		return err
-	}
-	be := binary.BigEndian
-	sum := crc32.ChecksumIEEE(append([]byte(host.BootID()), b[:16]...))
-	if be.Uint32(b[16:]) == sum && int64(be.Uint64(b)) >= s.state.Seq {
-		s.acked = int64(be.Uint64(b[8:]))
-	}
-	return nil
 }
 
 // promised returns the position up to which our own files show that the log was whole, or 0.
@@ -215,7 +197,6 @@ type journalQueue struct {
 	base, n      int64
 	low          int64 // lowest readable offset
 	first, limit int64 // the bytes of the queue that its files span
-	unsure       bool  // bytes after the end in the files may be stale
 	from         int64 // offset of the first of entries
 	entries      []byte
 
@@ -227,7 +208,7 @@ var errNoJournal = errors.New("there is no queue journal")
 
 // loadJournal reads the journal up to its last commit.
 func (s *Store) loadJournal() (*journal, error) {
-	b, err := readFile(s.o.FS, path.Join(s.o.Dir, "rmq", layout.Journal))
+	b, err := disk.ReadFileOrNone(s.o.FS, path.Join(s.o.Dir, "rmq", layout.Journal))
 	if err != nil {
 		return nil, err
 	}
@@ -235,10 +216,7 @@ func (s *Store) loadJournal() (*journal, error) {
 		return nil, errNoJournal
 	}
 
-	// Read blocks up to the first one that is torn or out of place:
-	//
-	//	0       4      8        12     16
-	//	| magic | kind | length | crc  | payload |
+	// Read blocks up to the first one that is torn or out of place.
 	type block struct {
 		kind    uint32
 		payload []byte
@@ -247,34 +225,25 @@ func (s *Store) loadJournal() (*journal, error) {
 	committed := 0
 	j := &journal{queues: map[queueKey]*journalQueue{}, blockOf: s.blockOf}
 	for at := 0; len(b)-at >= layout.BlockHeadBytes; {
-		kind := binary.BigEndian.Uint32(b[at+4:])
-		n := int(binary.BigEndian.Uint32(b[at+8:]))
-		magic := binary.BigEndian.Uint32(b[at:])
-		if magic != layout.BlockMagic || n > len(b)-at-layout.BlockHeadBytes {
-			break
-		}
-		payload := b[at+layout.BlockHeadBytes : at+layout.BlockHeadBytes+n]
-		sum := crc32.Checksum(b[at:at+12], binenc.Castagnoli)
-		sum = crc32.Update(sum, binenc.Castagnoli, payload)
-		misplaced := (at == 0) != (kind == layout.BlockOfHead) // the head comes first, and only once
-		if sum != binary.BigEndian.Uint32(b[at+12:]) || misplaced {
+		kind, payload, ok := queue.ParseBlock(b[at:], int64(at))
+		if !ok {
 			break
 		}
 
 		blocks = append(blocks, block{kind, payload})
 		if kind == layout.BlockOfCommit {
-			if n < 9 {
+			if len(payload) < 9 {
 				return nil, fmt.Errorf("commit at %d is truncated", at)
 			}
 			committed = len(blocks)
 			j.covered = int64(binary.BigEndian.Uint64(payload))
 			j.closed = payload[8]&layout.CommitClosed != 0
 			j.commit = 0
-			if n >= 17 {
+			if len(payload) >= 17 {
 				j.commit = int64(binary.BigEndian.Uint64(payload[9:]))
 			}
 		}
-		at += layout.BlockHeadBytes + n
+		at += layout.BlockHeadBytes + len(payload)
 	}
 	if committed == 0 {
 		return nil, errors.New("it has no commit")
@@ -306,25 +275,18 @@ func (s *Store) loadJournal() (*journal, error) {
 //	ItemRow      kind (1), index (4), flags (1), row (56)
 func (j *journal) apply(defs *[]*journalQueue, b []byte) error {
 	cut := errors.New("an item is truncated")
-	for len(b) > 0 {
-		kind := b[0]
-		if len(b) < 5 {
-			return cut
+	r := binenc.NewReader(b)
+	for r.Err() == nil && len(r.Rest()) > 0 {
+		kind := r.U8()
+		num := int(r.I32())
+		if r.Err() != nil {
+			break
 		}
-		num := int(int32(binary.BigEndian.Uint32(b[1:])))
 		if kind == layout.ItemDefine {
-			if len(b) < 7 {
-				return cut
-			}
-			n := int(binary.BigEndian.Uint16(b[5:]))
-			if len(b) < 7+n {
-				return cut
-			}
 			q := &journalQueue{}
 			*defs = append(*defs, q)
-			topic := string(b[7 : 7+n])
+			topic := string(r.Bytes(int(r.U16())))
 			j.queues[queueKey{topic, int32(num)}] = q
-			b = b[7+n:]
 			continue
 		}
 
@@ -334,13 +296,10 @@ func (j *journal) apply(defs *[]*journalQueue, b []byte) error {
 		q := (*defs)[num]
 		switch kind {
 		case layout.ItemEntries:
-			const head = layout.EntriesHeadBytes
-			if len(b) < head {
-				return cut
-			}
-			offset := int64(binary.BigEndian.Uint64(b[5:]))
-			count := int(binary.BigEndian.Uint32(b[13:]))
-			if count < 0 || len(b)-head < count*format.CQEntryBytes {
+			offset := r.I64()
+			count := int(r.U32())
+			entries := r.Bytes(count * format.CQEntryBytes)
+			if r.Err() != nil {
 				return cut
 			}
 
@@ -356,38 +315,39 @@ func (j *journal) apply(defs *[]*journalQueue, b []byte) error {
 			if len(q.entries) == 0 {
 				q.from = offset
 			}
-			q.entries = append(q.entries, b[head:head+count*format.CQEntryBytes]...)
+			q.entries = append(q.entries, entries...)
 			q.n += int64(count)
-			b = b[head+count*format.CQEntryBytes:]
 		case layout.ItemRow:
-			if len(b) < layout.RowBytes {
+			row := r.Bytes(layout.RowBytes - 5)
+			if r.Err() != nil {
 				return cut
 			}
 			base := q.base
-			q.restore(b[5], b[6:layout.RowBytes])
+			q.restore(row[1:])
 			// New checksums follow the row, unless an earlier release has written it.
 			if q.first == q.limit {
 				q.sums = nil
 			} else if q.base != base {
 				q.dropSums(j.blockOf(min(base, q.base)))
 			}
-			b = b[layout.RowBytes:]
 		default:
 			return fmt.Errorf("unknown item %d", kind)
 		}
+	}
+	if r.Err() != nil {
+		return cut
 	}
 	return nil
 }
 
 // restore applies a row of seven int64: base, n, low, minPos, first, limit, end.
-func (q *journalQueue) restore(flags byte, row []byte) {
+func (q *journalQueue) restore(row []byte) {
 	be := binary.BigEndian
 	q.base = int64(be.Uint64(row))
 	q.n = int64(be.Uint64(row[8:]))
 	q.low = int64(be.Uint64(row[16:]))
 	q.first = int64(be.Uint64(row[32:]))
 	q.limit = int64(be.Uint64(row[40:]))
-	q.unsure = flags&layout.RowUnsure != 0
 
 	// Keep only the entries in [base, n): earlier ones are in the files now, later ones were cut off.
 	have := q.from + int64(len(q.entries)/format.CQEntryBytes)

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path"
 	"slices"
@@ -528,29 +527,4 @@ func (s *Store) segmentAt(pos int64) (name string, offset int64) {
 		return s.o.CommitLogDir, -1
 	}
 	return s.segments[i].path, pos - s.segments[i].start
-}
-
-// readFile reads a whole small file; nil without error when there is none.
-func readFile(fsys vfs.FS, name string) ([]byte, error) {
-	b, err := vfs.ReadFile(fsys, name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return b, err
-}
-
-// tagsCode returns the third field of a queue entry, after position and size.
-func (s *Store) tagsCode(r *message.Record) int64 {
-	level := r.Properties.DelayLevel()
-	due := r.Properties.TimerTag()
-	switch {
-	case string(r.Topic) == scheduleTopic && level > 0:
-		return r.StoreTimestamp + s.delays.Millis(level)
-	case string(r.Topic) == message.TopicTimer && due != 0:
-		return due
-	}
-	if tags := r.Properties.Get(message.PropTags); len(tags) > 0 {
-		return message.TagHash(tags)
-	}
-	return 0
 }

@@ -79,7 +79,7 @@ func (c *cellCheck) finish() error {
 	}
 	within := c.start % c.s.o.SegmentBytes
 	if segment := c.start - within; c.entries == nil || segment != c.segment {
-		b, err := readFile(c.s.o.FS, path.Join(c.s.o.Dir, "rmq", layout.Sums, format.FileName(segment)))
+		b, err := disk.ReadFileOrNone(c.s.o.FS, path.Join(c.s.o.Dir, "rmq", layout.Sums, format.FileName(segment)))
 		if err != nil {
 			return err
 		}
@@ -194,7 +194,7 @@ func (v *verifier) indexSums() error {
 	}
 	for _, x := range s.indexes {
 		name := path.Join("rmq", layout.IndexSums, x.name())
-		sealed, err := readFile(s.o.FS, path.Join(s.o.Dir, name))
+		sealed, err := disk.ReadFileOrNone(s.o.FS, path.Join(s.o.Dir, name))
 		if err != nil {
 			return err
 		}

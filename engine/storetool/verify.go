@@ -11,6 +11,7 @@ import (
 	"rmq/engine"
 	"rmq/engine/format"
 	"rmq/engine/internal/layout"
+	"rmq/engine/internal/queue"
 	"rmq/message"
 )
 
@@ -184,7 +185,7 @@ func (v *verifier) record(pos int64, raw []byte, r *message.Record) error {
 		e := format.CQEntry{
 			Offset:   pos,
 			Size:     r.Size,
-			TagsHash: s.tagsCode(r),
+			TagsHash: queue.TagsCode(r, r.Properties.Get(message.PropTags), &s.delays),
 		}
 		want, ok, err := v.queues.expect(r, e)
 		if err != nil {

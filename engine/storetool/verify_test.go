@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/engine/internal/disk"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -208,7 +209,7 @@ func TestVerifyIndexedAgain(t *testing.T) {
 	files, err := h.ReadDir("store/index")
 	require.NoError(t, err)
 	for i, f := range files[:2] {
-		b, err := readFile(h, "store/index/"+f.Name())
+		b, err := disk.ReadFileOrNone(h, "store/index/"+f.Name())
 		require.NoError(t, err)
 		again, err := h.OpenFile(fmt.Sprintf("store/index/1999010100000000%d", i), os.O_WRONLY|os.O_CREATE, 0o644)
 		require.NoError(t, err)

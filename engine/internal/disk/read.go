@@ -110,6 +110,15 @@ func ReadDirOrNone(fsys vfs.FS, dir string) ([]os.DirEntry, error) {
 	return entries, err
 }
 
+// ReadFileOrNone reads a whole small file; nil without error when there is none.
+func ReadFileOrNone(fsys vfs.FS, name string) ([]byte, error) {
+	b, err := vfs.ReadFile(fsys, name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return b, err
+}
+
 // ZeroPage is for comparisons.
 var ZeroPage [PageBytes]byte
 

@@ -1,6 +1,6 @@
 // Package layout reads and writes manifest, state, checkpoint and locks, and has the names and numbers of all files in <root>/rmq.
 //
-// The engine and storetool share the readers of manifest and state. For the other files storetool has its own, so that a check
+// The engine and storetool share the readers of these files. storetool replays the queue journal and the checksums itself, so that a check
 // does not repeat the engine's mistakes. rmq-files.md and consumequeue.md in docs/reference/format describe the files.
 package layout
 

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path"
 	"strconv"
 	"strings"
@@ -194,11 +193,8 @@ func (m *StoreManifest) check(o *Shape) error {
 // a [*CorruptionError], one of a newer program a [*VersionError].
 func LoadManifest(fsys vfs.FS, root string) (*StoreManifest, error) {
 	name := path.Join(OwnDir(root), Manifest)
-	b, err := vfs.ReadFile(fsys, name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
+	b, err := disk.ReadFileOrNone(fsys, name)
+	if err != nil || b == nil {
 		return nil, err
 	}
 

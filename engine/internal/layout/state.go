@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io/fs"
 	"os"
 	"path"
 
@@ -56,11 +55,8 @@ var errStateDamaged = errors.New("no slot of the state file is whole")
 
 // LoadState reads the newest whole slot; nil without error when there is no file.
 func LoadState(fsys vfs.FS, dir string) (*StoreState, error) {
-	b, err := vfs.ReadFile(fsys, path.Join(dir, State))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
+	b, err := disk.ReadFileOrNone(fsys, path.Join(dir, State))
+	if err != nil || b == nil {
 		return nil, err
 	}
 	st, _ := ParseState(b)
@@ -179,3 +175,20 @@ func (b *Setback) Latest() int64 {
 
 // StateEveryBytes is the number of flushed bytes after which the state is saved at the latest.
 const StateEveryBytes = 64 << 20
+
+// AckedBytes is the size of <root>/rmq/acked: number of the state (8), position (8), CRC-32 of the boot id and those.
+const AckedBytes = 20
+
+// LoadAcked returns the position in that file, or 0. It counts only with the newest state and until the machine starts again.
+func LoadAcked(fsys vfs.FS, root, bootID string, state *StoreState) (int64, error) {
+	b, err := disk.ReadFileOrNone(fsys, path.Join(OwnDir(root), Acked))
+	if err != nil || len(b) != AckedBytes || state == nil {
+		return 0, err
+	}
+	be := binary.BigEndian
+	sum := crc32.ChecksumIEEE(append([]byte(bootID), b[:16]...))
+	if be.Uint32(b[16:]) != sum || int64(be.Uint64(b)) < state.Seq {
+		return 0, nil
+	}
+	return int64(be.Uint64(b[8:])), nil
+}

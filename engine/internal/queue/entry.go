@@ -10,18 +10,13 @@ import (
 	"rmq/message"
 )
 
-// tagsCode returns the third field of a record's queue entry: the hash of its tag, or, in the topics
+// TagsCode returns the third field of a record's queue entry: the hash of its tag, or, in the topics
 // of delayed and timed messages, the time at which it is due.
-func (t *Table) tagsCode(r *message.Record) int64 {
-	return t.CodeOfTags(r, r.Properties.Get(message.PropTags))
-}
-
-// CodeOfTags is tagsCode for a caller that has found the tags of r.
-func (t *Table) CodeOfTags(r *message.Record, tags []byte) int64 {
+func TagsCode(r *message.Record, tags []byte, delays *message.DelayLevels) int64 {
 	switch string(r.Topic) {
 	case message.TopicSchedule:
 		if level := r.Properties.DelayLevel(); level > 0 {
-			return r.StoreTimestamp + t.o.Delays.Millis(level)
+			return r.StoreTimestamp + delays.Millis(level)
 		}
 	case message.TopicTimer:
 		if tag := r.Properties.TimerTag(); tag != 0 {
@@ -34,12 +29,17 @@ func (t *Table) CodeOfTags(r *message.Record, tags []byte) int64 {
 	return 0
 }
 
+// CodeOfTags is [TagsCode] with the delay levels of t.
+func (t *Table) CodeOfTags(r *message.Record, tags []byte) int64 {
+	return TagsCode(r, tags, &t.o.Delays)
+}
+
 // EntryOf is the consume-queue entry of the record at pos.
 func (t *Table) EntryOf(pos int64, r *message.Record) format.CQEntry {
 	return format.CQEntry{
 		Offset:   pos,
 		Size:     r.Size,
-		TagsHash: t.tagsCode(r),
+		TagsHash: t.CodeOfTags(r, r.Properties.Get(message.PropTags)),
 	}
 }
 
@@ -85,7 +85,7 @@ func (at Slot) entryInLog(e format.CQEntry) (format.CQEntry, error) {
 	}
 	err := at.record(e, func(r *message.Record) {
 		if !tagFits(e.TagsHash, r) {
-			e.TagsHash = at.Q.t.tagsCode(r)
+			e.TagsHash = at.Q.t.EntryOf(e.Offset, r).TagsHash
 		}
 	})
 	return e, err

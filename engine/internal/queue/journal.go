@@ -642,23 +642,28 @@ func (j *queueJournal) each(
 		}
 
 		// A block that is not whole is not an error: a crash may have interrupted its write.
-		n := blockBytes(b)
-		magic := binary.BigEndian.Uint32(b)
-		crc := binary.BigEndian.Uint32(b[12:])
-		if magic != layout.BlockMagic || n > len(b) || journalCRC(b[:n]) != crc {
+		kind, payload, ok := ParseBlock(b, at)
+		if !ok {
 			return nil
 		}
-		kind := binary.BigEndian.Uint32(b[4:])
-		// The head is the first block, and only the first.
-		if (at == 0) != (kind == layout.BlockOfHead) {
-			return nil
-		}
-		if err := f(at, kind, b[layout.BlockHeadBytes:n]); err != nil {
+		if err := f(at, kind, payload); err != nil {
 			return err
 		}
-		at += int64(n)
+		at += int64(blockBytes(b))
 	}
 	return nil
+}
+
+// ParseBlock decodes the block whose head begins b, the bytes of a journal from at on. ok is false if it is torn or out of place.
+func ParseBlock(b []byte, at int64) (kind uint32, payload []byte, ok bool) {
+	be := binary.BigEndian
+	n := blockBytes(b)
+	if be.Uint32(b) != layout.BlockMagic || n > len(b) || journalCRC(b[:n]) != be.Uint32(b[12:]) {
+		return 0, nil, false
+	}
+	kind = be.Uint32(b[4:])
+	// The head is the first block, and only the first.
+	return kind, b[layout.BlockHeadBytes:n], (at == 0) == (kind == layout.BlockOfHead)
 }
 
 // blockBytes returns the size of the block whose head is at the start of b, the head included.
@@ -685,7 +690,7 @@ func (t *Table) applyItems(defs *[]*ConsumeQueue, payload []byte) error {
 		case layout.ItemDefine:
 			id := r.I32()
 			name := r.Bytes(int(r.U16()))
-			if r.Err() != nil || !canBeDir(string(name)) || id < 0 {
+			if r.Err() != nil || !CanBeDir(string(name)) || id < 0 {
 				return bad("a queue has no proper name")
 			}
 			q := t.Get(name, id)

@@ -136,7 +136,7 @@ func (file offsetsFile) save(fsys vfs.FS, root string) error {
 // Possible reports whether a queue can have such an offset.
 func (o QueueOffset) Possible() bool {
 	inRange := o.Next >= 0 && o.Next <= format.MaxQueueOffset
-	return canBeDir(o.Topic) && o.Queue >= 0 && inRange
+	return CanBeDir(o.Topic) && o.Queue >= 0 && inRange
 }
 
 // saveOffsets writes the file if a queue has been emptied. On a full disk it leaves that to the next checkpoint:

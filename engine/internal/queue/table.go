@@ -251,7 +251,7 @@ func (t *Table) create(hash uint64, topic []byte, id int32) *ConsumeQueue {
 		num:    -1,
 		minPos: unknownPos,
 	}
-	if !canBeDir(name) || id < 0 {
+	if !CanBeDir(name) || id < 0 {
 		t.o.Logger.Error("topic cannot be a directory: its records are in no queue", "topic", name, "queue", id)
 		q.Unnamed = true
 		q.end = math.MaxInt64 // put skips every record
@@ -263,8 +263,8 @@ func (t *Table) create(hash uint64, topic []byte, id int32) *ConsumeQueue {
 	return q
 }
 
-// canBeDir reports whether a topic's name can name its directory.
-func canBeDir(topic string) bool {
+// CanBeDir reports whether a topic's name can name its directory.
+func CanBeDir(topic string) bool {
 	if topic == "" || topic == "." || topic == ".." {
 		return false
 	}

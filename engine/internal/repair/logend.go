@@ -45,12 +45,9 @@ func (h *Healer) offerDropped(from, to int64) error {
 
 // loadDropped returns the content of the file; b is nil if there is none.
 func loadDropped(o *commitlog.Options) (from int64, b []byte, err error) {
-	b, err = vfs.ReadFile(o.FS, droppedPath(o))
-	switch {
-	case err != nil && !errors.Is(err, fs.ErrNotExist):
+	b, err = disk.ReadFileOrNone(o.FS, droppedPath(o))
+	if err != nil || len(b) <= droppedHeadBytes {
 		return 0, nil, err
-	case len(b) <= droppedHeadBytes:
-		return 0, nil, nil
 	}
 	return int64(binary.BigEndian.Uint64(b)), b[droppedHeadBytes:], nil
 }
@@ -64,7 +61,7 @@ func overlayDropped(o *commitlog.Options, pos int64, b []byte) error {
 	if err != nil || from < 0 || from >= pos+int64(len(b)) || from+int64(len(dropped)) <= pos {
 		return err
 	}
-	head, err := readSegments(o, from, frame.BlankBytes)
+	head, err := ReadFiles(o, from, frame.BlankBytes)
 	if err == nil && len(disk.TrimZeros(head)) == 0 {
 		copy(b[max(from-pos, 0):], dropped[max(pos-from, 0):])
 	}

@@ -47,12 +47,12 @@ func Serve(o *commitlog.Options, pos int64, n int) ([]byte, error) {
 	if pos < 0 || n < 0 || n > MaxReplicaRead || pos+int64(n) < 0 {
 		return nil, fmt.Errorf("%d bytes at %d: ask for at most %d, at a position from 0 on", n, pos, MaxReplicaRead)
 	}
-	b, err := readSegments(o, pos, n)
+	b, err := ReadFiles(o, pos, n)
 	return b, cmp.Or(err, overlayDropped(o, pos, b))
 }
 
-// readSegments is ReadSegments without a truncated end.
-func readSegments(o *commitlog.Options, pos int64, n int) ([]byte, error) {
+// ReadFiles is [Serve] without a truncated end, and for any length.
+func ReadFiles(o *commitlog.Options, pos int64, n int) ([]byte, error) {
 	b := make([]byte, n)
 	var badPage error
 	for rest := b; len(rest) > 0; {

@@ -174,15 +174,7 @@ type dumper struct {
 // The error comes from the file system, w or ctx, or names a part that does not exist.
 func (s *Store) Dump(ctx context.Context, w io.Writer, o DumpOptions) error {
 	if len(o.Parts) == 0 {
-		o.Parts = []string{
-			PartManifest,
-			PartState,
-			PartCheckpoint,
-			PartQueues,
-			PartIndex,
-			PartBroken,
-			PartRecords,
-		}
+		o.Parts = slices.DeleteFunc(Parts(), func(p string) bool { return p == PartFiles || p == PartEntries || p == PartKeys })
 	}
 	if s.cut {
 		o.Parts = []string{PartBroken, PartRecords}
@@ -361,16 +353,7 @@ func (d *dumper) wantsOffset(n int64) bool {
 
 // queues calls queue for each selected queue, including those that are only in the journal.
 func (d *dumper) queues(ctx context.Context, entries bool) error {
-	queues := map[queueKey]bool{}
-	for _, q := range d.s.queues {
-		queues[queueKey{q.topic, q.id}] = true
-	}
-	if d.s.journal != nil && !d.s.journal.closed {
-		for k := range d.s.journal.queues {
-			queues[k] = true
-		}
-	}
-	for _, k := range sortedKeys(queues) {
+	for _, k := range d.s.storedQueues() {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -393,53 +376,42 @@ func (d *dumper) queue(k queueKey, entries bool) error {
 		Queue: k.id,
 		Min:   -1,
 	}
-	from := int64(0)
-	switch {
-	case v.files != nil && len(v.files.files) > 0:
-		from = v.files.files[0].start / format.CQEntryBytes
+	if v.files != nil {
 		q.Files = len(v.files.files)
-	case v.j != nil:
-		from = v.j.base
 	}
+	from := v.first()
 	end, err := v.end(from)
 	if err != nil {
 		return err
 	}
 	q.Max = end
 
-	visit := func(n int64, b []byte) error {
-		for i := 0; i < len(b); i += format.CQEntryBytes {
-			n := n + int64(i/format.CQEntryBytes)
-			e, _ := format.ParseCQEntry(b[i:])
-			// Fillers and entries of expired records come before the first message that can be read.
-			readable := e.Valid() && !e.IsFiller() && e.Offset >= d.s.low()
-			if q.Min < 0 && readable {
-				q.Min = n
-				if !entries {
-					return errStop
-				}
+	visit := func(n int64, e format.CQEntry) error {
+		// Fillers and entries of expired records come before the first message that can be read.
+		readable := e.Valid() && !e.IsFiller() && e.Offset >= d.s.low()
+		if q.Min < 0 && readable {
+			q.Min = n
+			if !entries {
+				return errStop
 			}
-			if entries && d.wantsOffset(n) {
-				line := entryLine{
-					Kind:   "entry",
-					Topic:  k.topic,
-					Queue:  k.id,
-					Offset: n,
-					Pos:    e.Offset,
-					Size:   e.Size,
-					Tags:   e.TagsHash,
-					Filler: e.IsFiller(),
-				}
-				err := d.counted(line, "entry %s/%d@%d pos=%d size=%d tags-code=%d",
-					k.topic, k.id, n, e.Offset, e.Size, e.TagsHash)
-				if err != nil {
-					return err
-				}
+		}
+		if entries && d.wantsOffset(n) {
+			line := entryLine{
+				Kind:   "entry",
+				Topic:  k.topic,
+				Queue:  k.id,
+				Offset: n,
+				Pos:    e.Offset,
+				Size:   e.Size,
+				Tags:   e.TagsHash,
+				Filler: e.IsFiller(),
 			}
+			return d.counted(line, "entry %s/%d@%d pos=%d size=%d tags-code=%d",
+				k.topic, k.id, n, e.Offset, e.Size, e.TagsHash)
 		}
 		return nil
 	}
-	err = v.each(from, end, visit)
+	err = v.entries(from, end, visit)
 	failed := err != nil && !errors.Is(err, errStop)
 	if entries || failed {
 		return err
@@ -453,20 +425,11 @@ func (d *dumper) queue(k queueKey, entries bool) error {
 // index writes the head of each index file.
 func (d *dumper) index() error {
 	for _, x := range d.s.indexes {
-		f, err := d.s.o.FS.OpenFile(x.path, 0, 0)
-		if err != nil {
-			return err
-		}
 		var b [format.IndexHeaderBytes]byte
-		_, err = f.ReadAt(b[:], 0)
-		_ = f.Close() // read only
-		if err != nil && !errors.Is(err, io.EOF) {
+		if err := d.s.readInto(x.path, b[:], 0); err != nil {
 			return err
 		}
-		h, err := format.ParseIndexHeader(b[:])
-		if err != nil {
-			return err
-		}
+		h, _ := format.ParseIndexHeader(b[:]) // b is long enough
 
 		line := indexLine{
 			Kind:        "index",
@@ -478,7 +441,7 @@ func (d *dumper) index() error {
 			UsedSlots:   h.UsedSlots,
 			Count:       h.Count,
 		}
-		err = d.line(line, "index %s from=%s to=%s begin=%d end=%d slots=%d next=%d",
+		err := d.line(line, "index %s from=%s to=%s begin=%d end=%d slots=%d next=%d",
 			x.path, when(h.BeginTime), when(h.EndTime), h.BeginOffset, h.EndOffset, h.UsedSlots, h.Count)
 		if err != nil {
 			return err
@@ -489,8 +452,7 @@ func (d *dumper) index() error {
 
 // keys writes the index entries of the records from DumpOptions.FromPos on.
 func (d *dumper) keys(ctx context.Context) error {
-	c := d.s.newIndexCursor(func(Finding) {}) // faults are left to verify
-	defer c.close()
+	c := &indexCursor{s: d.s, add: func(Finding) {}} // faults are left to verify
 	for {
 		if err := c.advance(); err != nil || !c.ok {
 			return err
@@ -563,7 +525,7 @@ func (d *dumper) records(ctx context.Context) error {
 	tail, err := d.s.walk(ctx, from, visitor{
 		record: func(pos int64, _ []byte, r *message.Record) error {
 			if r.IsFiller() {
-				return d.filler(pos, int64(r.Size))
+				return d.void("filler", pos, pos+int64(r.Size), "in place of lost records")
 			}
 			if !d.wants(string(r.Topic), r.QueueID) || !d.wantsOffset(r.QueueOffset) {
 				return nil
@@ -571,39 +533,25 @@ func (d *dumper) records(ctx context.Context) error {
 			return d.record(pos, r)
 		},
 		damaged: func(x damage) error {
-			line := damageLine{
-				Kind:  "damage",
-				From:  x.from,
-				To:    x.to,
-				What:  x.err.Error(),
-				Bytes: x.to - x.from,
-			}
-			return d.line(line, "damage %d to %d: %v", x.from, x.to, x.err)
+			return d.void("damage", x.from, x.to, x.err.Error())
 		},
 	})
 	if err != nil || tail.used == tail.end {
 		return err
 	}
-	line := damageLine{
-		Kind:  "tail",
-		From:  tail.end,
-		To:    tail.used,
-		What:  tail.err.Error(),
-		Bytes: tail.used - tail.end,
-	}
-	return d.line(line, "tail %d to %d: %v", tail.end, tail.used, tail.err)
+	return d.void("tail", tail.end, tail.used, tail.err.Error())
 }
 
-// filler writes a line for a filler. Like damage it is shown for every selection: it may stand for any record.
-func (d *dumper) filler(pos, size int64) error {
+// void writes a line for a range without records. It is shown for every selection: it may stand for any record.
+func (d *dumper) void(kind string, from, to int64, what string) error {
 	line := damageLine{
-		Kind:  "filler",
-		From:  pos,
-		To:    pos + size,
-		What:  "in place of lost records",
-		Bytes: size,
+		Kind:  kind,
+		From:  from,
+		To:    to,
+		What:  what,
+		Bytes: to - from,
 	}
-	return d.line(line, "filler %d to %d: %s", line.From, line.To, line.What)
+	return d.line(line, "%s %d to %d: %s", kind, from, to, what)
 }
 
 func (d *dumper) record(pos int64, r *message.Record) error {

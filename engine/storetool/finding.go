@@ -54,6 +54,18 @@ type Finding struct {
 	Text     string   `json:"text"`
 }
 
+// aboutFile returns a finding about a file or directory as a whole. pos is a position in the log, or positionless.
+func aboutFile(sev Severity, kind, name string, pos int64, text string, args ...any) Finding {
+	return Finding{
+		Severity: sev,
+		Kind:     kind,
+		Path:     name,
+		Offset:   -1,
+		Pos:      pos,
+		Text:     fmt.Sprintf(text, args...),
+	}
+}
+
 // String is the finding on one line.
 func (f Finding) String() string {
 	var b strings.Builder
@@ -96,23 +108,17 @@ func (r *Report) OK() bool {
 	return r.Faults == 0
 }
 
-// findings adds findings to a report. Beyond the limit it only counts them.
-type findings struct {
-	r     *Report
-	limit int           // negative: none
-	each  func(Finding) // called for each finding that is kept; may be nil
-}
-
-func (f *findings) add(x Finding) {
+// add adds a finding to the report. Beyond the limit it only counts it.
+func (v *verifier) add(x Finding) {
 	if x.Severity == Fault {
-		f.r.Faults++
+		v.r.Faults++
 	} else {
-		f.r.Notes++
+		v.r.Notes++
 	}
-	if len(f.r.Findings) < f.limit || f.limit < 0 {
-		f.r.Findings = append(f.r.Findings, x)
-		if f.each != nil {
-			f.each(x)
+	if len(v.r.Findings) < v.o.MaxFindings || v.o.MaxFindings < 0 {
+		v.r.Findings = append(v.r.Findings, x)
+		if v.o.Each != nil {
+			v.o.Each(x)
 		}
 	}
 }

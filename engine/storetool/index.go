@@ -3,17 +3,13 @@ package storetool
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
-	"io"
-	"os"
 	"path"
 	"slices"
 	"strings"
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
-	"rmq/internal/vfs"
 	"rmq/message"
 )
 
@@ -165,34 +161,16 @@ type indexCursor struct {
 	add  func(Finding)
 	next int // number of the next file
 
-	f     vfs.File
+	open  bool // file has passed openNext, and not finish yet
 	file  file
 	head  format.IndexHeader
-	heads []format.IndexHeader // of files that were opened
-	slots []int32              // the slot table, rebuilt from the entries read so far
-	n     int32                // number of the current entry
+	slots []int32 // the slot table, rebuilt from the entries read so far
+	n     int32   // number of the current entry
 	e     format.IndexEntry
-	ok    bool  // e is valid
-	last  int64 // position of the previous entry, over all files
+	ok    bool // e is valid
 	buf   []byte
 	from  int32 // number of the entry in buf[0]
 	count int64 // entries read, over all files
-}
-
-// newIndexCursor returns a cursor before the first entry. It reports the faults that it finds to add.
-func (s *Store) newIndexCursor(add func(Finding)) *indexCursor {
-	return &indexCursor{
-		s:    s,
-		add:  add,
-		last: -1,
-	}
-}
-
-func (c *indexCursor) close() {
-	if c.f != nil {
-		_ = c.f.Close() // read only
-		c.f = nil
-	}
 }
 
 // fault reports a fault at an offset of the current file.
@@ -216,7 +194,7 @@ func (c *indexCursor) entryPos(n int32) int64 {
 // advance moves to the next entry. After the last one c.ok is false.
 func (c *indexCursor) advance() error {
 	for {
-		if c.f == nil {
+		if !c.open {
 			if c.next >= len(c.s.indexes) {
 				c.ok = false
 				return nil
@@ -233,10 +211,7 @@ func (c *indexCursor) advance() error {
 			}
 			continue
 		}
-		if err := c.read(); err != nil {
-			return err
-		}
-		return nil
+		return c.read()
 	}
 }
 
@@ -248,17 +223,11 @@ func (c *indexCursor) openNext() error {
 	if c.file.size != want {
 		return nil // reported already
 	}
-	f, err := c.s.o.FS.OpenFile(c.file.path, os.O_RDONLY, 0)
-	if err != nil {
+	var b [format.IndexHeaderBytes]byte
+	if err := c.s.readInto(c.file.path, b[:], 0); err != nil {
 		return err
 	}
-	var b [format.IndexHeaderBytes]byte
-	if _, err := f.ReadAt(b[:], 0); err != nil {
-		return errors.Join(err, f.Close())
-	}
-	if c.head, err = format.ParseIndexHeader(b[:]); err != nil {
-		return errors.Join(err, f.Close())
-	}
+	c.head, _ = format.ParseIndexHeader(b[:]) // b is long enough
 
 	// ParseIndexHeader raises a count below 1, so read the stored one again. A count that is too high is clamped, so
 	// that the check can go on.
@@ -267,7 +236,7 @@ func (c *indexCursor) openNext() error {
 		c.fault(36, "the number of the next entry is %d, files have %d", raw, c.s.o.MaxIndexEntries)
 		c.head.Count = min(max(c.head.Count, 1), c.s.o.MaxIndexEntries)
 		if raw < 0 {
-			return f.Close()
+			return nil
 		}
 	}
 	if c.head.BeginTime > c.head.EndTime {
@@ -277,8 +246,7 @@ func (c *indexCursor) openNext() error {
 		c.fault(16, "begin offset %d is after end offset %d", c.head.BeginOffset, c.head.EndOffset)
 	}
 
-	c.heads = append(c.heads, c.head)
-	c.f = f
+	c.open = true
 	c.n = 0
 	c.from = 0
 	c.buf = c.buf[:0]
@@ -298,16 +266,12 @@ func (c *indexCursor) read() error {
 			c.buf = make([]byte, size)
 		}
 		c.buf = c.buf[:size]
-		_, err := c.f.ReadAt(c.buf, at)
-		if err != nil && !errors.Is(err, io.EOF) {
+		if err := c.s.readInto(c.file.path, c.buf, at); err != nil {
 			return err
 		}
 		c.from = c.n
 	}
-	e, err := format.ParseIndexEntry(c.buf[int(c.n-c.from)*format.IndexEntryBytes:])
-	if err != nil {
-		return err
-	}
+	e, _ := format.ParseIndexEntry(c.buf[int(c.n-c.from)*format.IndexEntryBytes:]) // buf has whole entries
 
 	switch {
 	case e.Hash < 0:
@@ -337,9 +301,9 @@ func (c *indexCursor) read() error {
 	return nil
 }
 
-// finish compares the slot table of the file with the one rebuilt from its entries, and closes the file.
+// finish compares the slot table of the file with the one rebuilt from its entries.
 func (c *indexCursor) finish() error {
-	defer c.close()
+	c.open = false
 
 	// Our store keeps the slots of a file in memory until the file is full on disk. So they may be missing while the
 	// store runs, and after it was killed.
@@ -354,8 +318,7 @@ func (c *indexCursor) finish() error {
 	for at := 0; at < len(c.slots); {
 		k := min(len(c.slots)-at, len(buf)/format.IndexSlotBytes)
 		off := format.IndexHeaderBytes + int64(at)*format.IndexSlotBytes
-		_, err := c.f.ReadAt(buf[:k*format.IndexSlotBytes], off)
-		if err != nil && !errors.Is(err, io.EOF) {
+		if err := c.s.readInto(c.file.path, buf[:k*format.IndexSlotBytes], off); err != nil {
 			return err
 		}
 		for i := range k {
@@ -393,12 +356,10 @@ func indexHashes(dst []int32, r *message.Record) []int32 {
 	if len(uniq) > 0 {
 		dst = append(dst, format.IndexHash(r.Topic, uniq))
 	}
-	for len(keys) > 0 {
-		key, rest, _ := bytes.Cut(keys, []byte{' '})
+	for key := range bytes.SplitSeq(keys, []byte{' '}) {
 		if len(key) > 0 {
 			dst = append(dst, format.IndexHash(r.Topic, key))
 		}
-		keys = rest
 	}
 	return dst
 }
@@ -412,13 +373,10 @@ func tagIndexHash(r *message.Record) int32 {
 // indexCheck compares the entries with the records of the log while that is walked.
 type indexCheck struct {
 	c      *indexCursor
-	s      *Store
-	add    func(Finding)
-	hidden func(pos int64) bool // reports whether pos is in a range of the log whose records are lost
-	hashes []int32              // of the current record
-	found  []bool               // which of hashes have an entry
-	none   bool                 // there are no files: the index is off
-	keys   int64                // in the log so far
+	voids  *voids  // the ranges of the log whose records may be lost
+	hashes []int32 // of the current record
+	found  []bool  // which of hashes have an entry
+	keys   int64   // in the log so far
 
 	// The current run of records that lack entries.
 	missFrom, missTo int64 // positions of the first and the last record
@@ -431,14 +389,14 @@ type indexCheck struct {
 func (x *indexCheck) record(pos int64, r *message.Record) error {
 	x.hashes = indexHashes(x.hashes[:0], r)
 	x.keys += int64(len(x.hashes))
-	if x.none {
+	if len(x.c.s.indexes) == 0 {
 		return nil
 	}
 
 	// An entry before pos matched no record. That is a fault unless its record has expired or is lost in damage.
 	c := x.c
 	for c.ok && c.e.Offset < pos {
-		if c.e.Offset >= x.s.begin() && !x.hidden(c.e.Offset) {
+		if c.e.Offset >= x.c.s.begin() && !x.voids.has(c.e.Offset) {
 			c.add(x.extra("stands for a position at which no record with keys begins"))
 		}
 		if err := x.step(); err != nil {
@@ -474,14 +432,7 @@ func (x *indexCheck) record(pos int64, r *message.Record) error {
 	}
 
 	if twice {
-		c.add(Finding{
-			Severity: Note,
-			Kind:     KindIndex,
-			Path:     c.file.path,
-			Offset:   -1,
-			Pos:      pos,
-			Text:     "the record is in the index twice: a broker was killed while it indexed it",
-		})
+		c.add(aboutFile(Note, KindIndex, c.file.path, pos, "the record is in the index twice: a broker was killed while it indexed it"))
 	}
 	if found < len(x.hashes) {
 		x.miss(pos, int64(len(x.hashes)-found))
@@ -499,24 +450,18 @@ func (x *indexCheck) step() error {
 	c := x.c
 	reached := c.e.Offset
 	for again := false; ; {
-		c.last = c.e.Offset
+		last := c.e.Offset
 		if err := c.advance(); err != nil || !c.ok {
 			return err
 		}
 		switch {
-		case c.e.Offset >= c.last:
+		case c.e.Offset >= last:
 		case c.n == 1 && c.e.Offset == c.head.BeginOffset:
 			again = true
-			c.add(Finding{
-				Severity: Note,
-				Kind:     KindIndex,
-				Path:     c.file.path,
-				Offset:   -1,
-				Pos:      c.e.Offset,
-				Text:     fmt.Sprintf("the records up to position %d are in the index twice: a broker was killed while it made this file", reached),
-			})
+			c.add(aboutFile(Note, KindIndex, c.file.path, c.e.Offset,
+				"the records up to position %d are in the index twice: a broker was killed while it made this file", reached))
 		default:
-			c.add(x.extra(fmt.Sprintf("stands for position %d, after one for %d", c.e.Offset, c.last)))
+			c.add(x.extra(fmt.Sprintf("stands for position %d, after one for %d", c.e.Offset, last)))
 		}
 		if !again || c.e.Offset >= reached {
 			return nil
@@ -575,41 +520,27 @@ func (x *indexCheck) flush() {
 	}
 	sev := Fault
 	why := ""
-	if x.missAtEnd && x.s.unclean() {
+	if x.missAtEnd && x.c.s.unclean() {
 		sev = Note
 		why = ": the next start indexes them"
 	}
-	x.add(Finding{
-		Severity: sev,
-		Kind:     KindMissing,
-		Path:     x.s.o.IndexDir,
-		Offset:   -1,
-		Pos:      x.missFrom,
-		Text: fmt.Sprintf("%d keys of %d records from %d to %d are not in the index%s",
-			x.missKeys, x.missRecords, x.missFrom, x.missTo, why),
-	})
+	x.c.add(aboutFile(sev, KindMissing, x.c.s.o.IndexDir, x.missFrom, "%d keys of %d records from %d to %d are not in the index%s",
+		x.missKeys, x.missRecords, x.missFrom, x.missTo, why))
 	x.missRecords = 0
 	x.missKeys = 0
 }
 
 // finish checks the entries that remain when the walk has reached end, the end of the log.
 func (x *indexCheck) finish(end int64) error {
-	if x.none {
+	if len(x.c.s.indexes) == 0 {
 		if x.keys > 0 {
 			// The index may be switched off. It is lost only if the state records an indexed record in this log.
 			sev := Note
-			wasIndexed := x.s.state != nil && x.s.state.IndexEnd >= x.s.low()
-			if wasIndexed && len(x.s.indexes) == 0 {
+			wasIndexed := x.c.s.state != nil && x.c.s.state.IndexEnd >= x.c.s.low()
+			if wasIndexed {
 				sev = Fault
 			}
-			x.add(Finding{
-				Severity: sev,
-				Kind:     KindIndex,
-				Path:     x.s.o.IndexDir,
-				Offset:   -1,
-				Pos:      -1,
-				Text:     fmt.Sprintf("there is no index for the %d keys in the log", x.keys),
-			})
+			x.c.add(aboutFile(sev, KindIndex, x.c.s.o.IndexDir, positionless, "there is no index for the %d keys in the log", x.keys))
 		}
 		return nil
 	}
@@ -618,11 +549,11 @@ func (x *indexCheck) finish(end int64) error {
 	n := 0
 	sev := Fault
 	// Recovery drops index entries after the end of the log.
-	if x.s.unclean() {
+	if x.c.s.unclean() {
 		sev = Note
 	}
 	for x.c.ok {
-		if x.hidden(x.c.e.Offset) {
+		if x.voids.has(x.c.e.Offset) {
 			n--
 		} else if n < 8 {
 			f := x.extra(fmt.Sprintf("stands for a position after the end of the log, %d", end))
@@ -635,14 +566,8 @@ func (x *indexCheck) finish(end int64) error {
 		}
 	}
 	if n > 8 {
-		x.add(Finding{
-			Severity: sev,
-			Kind:     KindExtra,
-			Path:     x.s.o.IndexDir,
-			Offset:   -1,
-			Pos:      -1,
-			Text:     fmt.Sprintf("%d index entries in all stand for positions after the end of the log", n),
-		})
+		x.c.add(aboutFile(sev, KindExtra, x.c.s.o.IndexDir, positionless,
+			"%d index entries in all stand for positions after the end of the log", n))
 	}
 	return nil
 }

@@ -207,9 +207,9 @@ func (w *liveWalk) measureQueue(key queueKey, q *liveQueue) (err error) {
 
 // entry reads entry n.
 func (v *queueView) entry(n int64) (e format.CQEntry, err error) {
-	err = v.each(n, n+1, func(_ int64, b []byte) (err error) {
-		e, err = format.ParseCQEntry(b)
-		return err
+	err = v.entries(n, n+1, func(_ int64, found format.CQEntry) error {
+		e = found
+		return nil
 	})
 	return e, err
 }

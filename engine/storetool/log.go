@@ -78,7 +78,7 @@ func (s *Store) walk(ctx context.Context, from int64, v visitor) (tail, error) {
 		return t, nil
 	}
 	t.err = w.open.err
-	t.used, err = s.lastUsed(w.end)
+	t.used, err = s.usedIn(w.end, s.high())
 	return t, err
 }
 
@@ -337,11 +337,6 @@ func (s *Store) readLog(pos, n int64) ([]byte, error) {
 	return s.disk.readRange(extent{name, off, int(n)}, false)
 }
 
-// lastUsed returns the end of the last non-zero byte at or after pos, or pos if there is none.
-func (s *Store) lastUsed(pos int64) (int64, error) {
-	return s.usedIn(pos, s.high())
-}
-
 // usedIn returns the end of the last non-zero byte in [from, to) of the log, or from if there is none.
 func (s *Store) usedIn(from, to int64) (int64, error) {
 	used := from
@@ -372,6 +367,16 @@ func (s *Store) reading(name string, use func(f vfs.File) error) error {
 		_ = f.Close() // read only
 	}()
 	return use(f)
+}
+
+// readInto reads b at off of the named file. Bytes beyond its end stay as they are.
+func (s *Store) readInto(name string, b []byte, off int64) error {
+	return s.reading(name, func(f vfs.File) error {
+		if _, err := f.ReadAt(b, off); !errors.Is(err, io.EOF) {
+			return err
+		}
+		return nil
+	})
 }
 
 // usedInFile is lastNonZero for the named file.

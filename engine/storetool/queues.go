@@ -4,11 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"os"
 	"path"
 	"slices"
 	"strconv"
@@ -18,7 +15,6 @@ import (
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/queue"
-	"rmq/internal/vfs"
 	"rmq/message"
 )
 
@@ -34,10 +30,7 @@ func (s *Store) queueView(topic string, id int32) *queueView {
 	v := &queueView{s: s}
 	key := queueKey{topic, id}
 	i, found := slices.BinarySearchFunc(s.queues, key, func(q *queueFiles, k queueKey) int {
-		return cmp.Or(
-			strings.Compare(q.topic, k.topic),
-			cmp.Compare(q.id, k.id),
-		)
+		return compareKeys(q.queueKey, k)
 	})
 	if found {
 		v.files = s.queues[i]
@@ -96,13 +89,6 @@ func (v *queueView) place(topic string, id int32, n int64) (string, int64) {
 func (v *queueView) each(from, to int64, f func(n int64, b []byte) error) error {
 	size := v.s.o.QueueFileBytes / format.CQEntryBytes
 	buf := make([]byte, min(to-from, 13107)*format.CQEntryBytes)
-	var open vfs.File
-	var opened string
-	defer func() {
-		if open != nil {
-			_ = open.Close() // read only
-		}
-	}()
 
 	for n := from; n < to; {
 		// From the journal's base on only the journal counts: the files may have stale bytes there.
@@ -130,19 +116,7 @@ func (v *queueView) each(from, to int64, f func(n int64, b []byte) error) error 
 		at := n * format.CQEntryBytes
 		inFiles := v.j == nil || n < v.j.base
 		if x := v.fileAt(at); x != nil && inFiles {
-			if opened != x.path {
-				if open != nil {
-					_ = open.Close() // read only
-				}
-				var err error
-				open, err = v.s.o.FS.OpenFile(x.path, os.O_RDONLY, 0)
-				if err != nil {
-					return err
-				}
-				opened = x.path
-			}
-			_, err := open.ReadAt(b, at-x.start)
-			if err != nil && !errors.Is(err, io.EOF) {
+			if err := v.s.readInto(x.path, b, at-x.start); err != nil {
 				return err
 			}
 		}
@@ -152,6 +126,28 @@ func (v *queueView) each(from, to int64, f func(n int64, b []byte) error) error 
 		n += k
 	}
 	return nil
+}
+
+// entries is each for one entry at a time.
+func (v *queueView) entries(from, to int64, f func(n int64, e format.CQEntry) error) error {
+	return v.each(from, to, func(n int64, b []byte) (err error) {
+		for i := 0; i < len(b) && err == nil; i += format.CQEntryBytes {
+			e, _ := format.ParseCQEntry(b[i:])
+			err = f(n+int64(i/format.CQEntryBytes), e)
+		}
+		return err
+	})
+}
+
+// first returns the number of the first stored entry.
+func (v *queueView) first() int64 {
+	switch {
+	case v.files != nil && len(v.files.files) > 0:
+		return v.files.files[0].start / format.CQEntryBytes
+	case v.j != nil:
+		return v.j.base
+	}
+	return 0
 }
 
 // fileAt returns the file that holds byte offset at of the queue, or nil.
@@ -363,7 +359,7 @@ func (c *queueChecks) between(q *queueCheck, to, pos int64) error {
 	return v.each(q.next, max(min(to, end), q.next), func(n int64, b []byte) error {
 		for ; len(b) > 0 && wrong < 4; n, b = n+1, b[format.CQEntryBytes:] {
 			e, _ := format.ParseCQEntry(b)
-			if e.IsFiller() || e.Valid() && e.Offset < pos && c.hidden(e.Offset) {
+			if e.IsFiller() || e.Valid() && e.Offset < pos && c.voids.has(e.Offset) {
 				lost.add(n, e)
 				continue
 			}
@@ -404,11 +400,7 @@ func (l *lostEntries) report() {
 
 // flushAll compares the collected entries of all queues, in the order of their names.
 func (c *queueChecks) flushAll() error {
-	waiting := map[queueKey]bool{}
-	for k, q := range c.all {
-		waiting[k] = len(q.want) > 0
-	}
-	for _, k := range sortedKeys(waiting) {
+	for _, k := range sortedKeys(c.all) {
 		if err := c.flush(c.all[k]); err != nil {
 			return err
 		}
@@ -567,7 +559,7 @@ func (c *queueChecks) before(q *queueCheck, v *queueView) error {
 			case e.IsFiller():
 			case !e.Valid():
 				text = "is none, though later ones are"
-			case c.hidden(e.Offset):
+			case c.voids.has(e.Offset):
 				lost.add(n, e)
 			// Entries of expired records may remain until retention removes their whole file.
 			case e.Offset+int64(e.Size) > c.s.begin():
@@ -587,11 +579,6 @@ func (c *queueChecks) before(q *queueCheck, v *queueView) error {
 	})
 }
 
-// hidden reports whether the record at pos may be lost.
-func (c *queueChecks) hidden(pos int64) bool {
-	return c.voids.has(pos)
-}
-
 // finish compares the remaining entries. Then it looks for entries after the last record of each queue, including
 // queues that have no record in the log.
 func (c *queueChecks) finish(end int64) error {
@@ -599,20 +586,9 @@ func (c *queueChecks) finish(end int64) error {
 		return err
 	}
 
-	queues := map[queueKey]bool{}
-	for k := range c.all {
-		queues[k] = true
-	}
-	for _, q := range c.s.queues {
-		queues[queueKey{q.topic, q.id}] = true
-	}
-	if c.s.journal != nil && !c.s.journal.closed {
-		for k := range c.s.journal.queues {
-			queues[k] = true
-		}
-	}
+	queues := distinct(append(c.s.storedQueues(), sortedKeys(c.all)...))
 	c.r.Queues = len(queues)
-	for _, k := range sortedKeys(queues) {
+	for _, k := range queues {
 		if err := c.after(k, end); err != nil {
 			return err
 		}
@@ -625,19 +601,10 @@ func (c *queueChecks) after(k queueKey, end int64) error {
 	q := c.all[k]
 	v := c.s.queueView(k.topic, k.id)
 	// Begin after the queue's last record or, if the log has none, at its first stored entry.
-	from := int64(0)
-	switch {
-	case q != nil:
-		from = q.next
-	case v.files != nil && len(v.files.files) > 0:
-		from = v.files.files[0].start / format.CQEntryBytes
-	case v.j != nil:
-		from = v.j.base
-	}
 	if q == nil {
-		q = &queueCheck{topic: k.topic, id: k.id}
+		q = &queueCheck{topic: k.topic, id: k.id, next: v.first()}
 	}
-	to, err := v.end(from)
+	to, err := v.end(q.next)
 	if err != nil {
 		return err
 	}
@@ -646,53 +613,49 @@ func (c *queueChecks) after(k queueKey, end int64) error {
 	worst := Note
 	lost := lostEntries{c: c, q: q, v: v}
 	defer lost.report()
-	check := func(n int64, b []byte) error {
-		for i := 0; i < len(b); i += format.CQEntryBytes {
-			n := n + int64(i/format.CQEntryBytes)
-			e, _ := format.ParseCQEntry(b[i:])
-			expired := e.Offset < c.s.begin() && !q.seen
-			text := ""
-			sev := Fault
-			switch {
-			case e == format.CQEntry{}, e.IsFiller() && !q.seen:
-				continue
-			case e.IsFiller():
-				text = "is a filler after the last record of the queue"
-			case e.Valid() && c.hidden(e.Offset):
-				lost.add(n, e)
-				continue
-			case e.Valid() && expired:
-				continue
-			case e.Offset >= end:
-				text = fmt.Sprintf("points at %d, the log ends at %d", e.Offset, end)
-				if c.s.unclean() {
-					sev = Note
-				}
-			case !e.Valid():
-				text = "is not an entry"
-			default:
-				text = fmt.Sprintf("points at %d, where no record of the queue stands", e.Offset)
+	check := func(n int64, e format.CQEntry) error {
+		expired := e.Offset < c.s.begin() && !q.seen
+		text := ""
+		sev := Fault
+		switch {
+		case e == format.CQEntry{}, e.IsFiller() && !q.seen:
+			return nil
+		case e.IsFiller():
+			text = "is a filler after the last record of the queue"
+		case e.Valid() && c.voids.has(e.Offset):
+			lost.add(n, e)
+			return nil
+		case e.Valid() && expired:
+			return nil
+		case e.Offset >= end:
+			text = fmt.Sprintf("points at %d, the log ends at %d", e.Offset, end)
+			if c.s.unclean() {
+				sev = Note
 			}
+		case !e.Valid():
+			text = "is not an entry"
+		default:
+			text = fmt.Sprintf("points at %d, where no record of the queue stands", e.Offset)
+		}
 
-			extra++
-			if sev == Fault {
-				worst = sev
-			}
-			// The first four are reported one by one, the rest in one finding below.
-			if extra <= 4 {
-				c.finding(q, v, sev, KindExtra, n, e.Offset, "%s", text)
-			}
+		extra++
+		if sev == Fault {
+			worst = sev
+		}
+		// The first four are reported one by one, the rest in one finding below.
+		if extra <= 4 {
+			c.finding(q, v, sev, KindExtra, n, e.Offset, "%s", text)
 		}
 		return nil
 	}
-	err = v.each(from, to, check)
+	err = v.entries(q.next, to, check)
 	if extra > 4 {
 		c.finding(q, v, worst, KindExtra, to-1, positionless, "is the last of %d without a record", extra)
 	}
 	return err
 }
 
-func sortedKeys(queues map[queueKey]bool) []queueKey {
+func sortedKeys[V any](queues map[queueKey]V) []queueKey {
 	return slices.SortedFunc(maps.Keys(queues), compareKeys)
 }
 
@@ -701,4 +664,21 @@ func compareKeys(a, b queueKey) int {
 		strings.Compare(a.topic, b.topic),
 		cmp.Compare(a.id, b.id),
 	)
+}
+
+// distinct sorts keys and removes repetitions.
+func distinct(keys []queueKey) []queueKey {
+	slices.SortFunc(keys, compareKeys)
+	return slices.Compact(keys)
+}
+
+// storedQueues lists the queues that have a directory, and those that are only in the journal.
+func (s *Store) storedQueues() (keys []queueKey) {
+	if s.journal != nil && !s.journal.closed {
+		keys = sortedKeys(s.journal.queues)
+	}
+	for _, q := range s.queues {
+		keys = append(keys, q.queueKey)
+	}
+	return distinct(keys)
 }

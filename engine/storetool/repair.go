@@ -310,8 +310,8 @@ func (r *repairer) findEnds() error {
 		if len(q.files) == 0 {
 			continue
 		}
-		first := q.files[0].start / format.CQEntryBytes
-		n, err := r.s.queueView(q.topic, q.id).end(first)
+		v := r.s.queueView(q.topic, q.id)
+		n, err := v.end(v.first())
 		if err != nil {
 			return err
 		}
@@ -324,7 +324,8 @@ func (r *repairer) findEnds() error {
 // the old messages would skip the new ones.
 func (r *repairer) keepEnds() error {
 	var list []engine.QueueOffset
-	for k, n := range r.ends {
+	for _, k := range sortedKeys(r.ends) {
+		n := r.ends[k]
 		if n <= 0 {
 			continue
 		}
@@ -342,9 +343,6 @@ func (r *repairer) keepEnds() error {
 		return nil
 	}
 
-	slices.SortFunc(list, func(a, b engine.QueueOffset) int {
-		return compareKeys(queueKey{a.Topic, a.Queue}, queueKey{b.Topic, b.Queue})
-	})
 	for _, o := range list {
 		if r.s.queueView(o.Topic, o.Queue).files != nil { // it had records
 			text := fmt.Sprintf("%s/%d has no record left: it resumes at offset %d", o.Topic, o.Queue, o.Next)
@@ -495,7 +493,8 @@ func (r *repairer) aside(what string) (string, error) {
 	}
 
 	millis := r.o.Clock().UnixMilli()
-	name := path.Join(dir, fmt.Sprintf("%s-%d", what, millis))
+	base := path.Join(dir, fmt.Sprintf("%s-%d", what, millis))
+	name := base
 	for i := 1; ; i++ {
 		switch _, err := r.fs.Stat(name); {
 		case errors.Is(err, fs.ErrNotExist):
@@ -504,7 +503,6 @@ func (r *repairer) aside(what string) (string, error) {
 		case err != nil:
 			return "", err
 		}
-		base := strings.TrimSuffix(name, fmt.Sprintf(".%d", i-1))
 		name = fmt.Sprintf("%s.%d", base, i)
 	}
 }
@@ -514,9 +512,6 @@ func (r *repairer) keep(ctx context.Context, prefix string, from, to int64) erro
 	for _, seg := range r.s.segments {
 		a := max(from, seg.start)
 		b := min(to, seg.start+seg.have)
-		if a >= b {
-			continue
-		}
 		used, err := r.s.usedIn(a, b)
 		if err != nil {
 			return err

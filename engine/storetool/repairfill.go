@@ -129,14 +129,8 @@ func (r *repairer) findLost(ctx context.Context, filled *Store) error {
 		return err
 	}
 
-	queues := map[queueKey]bool{}
-	for k := range r.ends {
-		queues[k] = true
-	}
-	for k := range l.seen {
-		queues[k] = true
-	}
-	for _, k := range sortedKeys(queues) {
+	queues := append(sortedKeys(r.ends), sortedKeys(l.seen)...)
+	for _, k := range distinct(queues) {
 		if err := l.edges(k); err != nil {
 			return err
 		}
@@ -183,12 +177,7 @@ func (l *lossFinder) record(pos int64, _ []byte, rec *message.Record) error {
 // edges finds the lost records before the first and after the last sound one of a queue. Only its entries know of them.
 func (l *lossFinder) edges(k queueKey) error {
 	s := l.r.s
-	low := int64(0)
-	if v := s.queueView(k.topic, k.id); v.files != nil && len(v.files.files) > 0 {
-		low = v.files.files[0].start / format.CQEntryBytes
-	} else if v.j != nil {
-		low = v.j.base
-	}
+	low := s.queueView(k.topic, k.id).first()
 	if s.journal != nil && s.journal.queues[k] != nil {
 		low = max(low, s.journal.queues[k].low)
 	}
@@ -216,16 +205,13 @@ func (l *lossFinder) scan(k queueKey, from, to int64, within span, all bool) err
 	if !ok {
 		return nil
 	}
-	return l.r.s.queueView(k.topic, k.id).each(from, to, func(n int64, b []byte) error {
-		for ; len(b) > 0; n, b = n+1, b[format.CQEntryBytes:] {
-			e, _ := format.ParseCQEntry(b)
-			inside := e.Valid() && !e.IsFiller() && e.Offset >= within.from && e.Offset < within.to
-			switch {
-			case inside && l.voids.has(e.Offset):
-				l.lose(k, n, e.Offset)
-			case all:
-				l.lose(k, n, guess.to-1)
-			}
+	return l.r.s.queueView(k.topic, k.id).entries(from, to, func(n int64, e format.CQEntry) error {
+		inside := e.Valid() && !e.IsFiller() && e.Offset >= within.from && e.Offset < within.to
+		switch {
+		case inside && l.voids.has(e.Offset):
+			l.lose(k, n, e.Offset)
+		case all:
+			l.lose(k, n, guess.to-1)
 		}
 		return nil
 	})

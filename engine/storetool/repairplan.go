@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"rmq/engine/format"
 	"rmq/internal/resume"
@@ -73,12 +72,9 @@ func (r *repairer) plan(ctx context.Context) error {
 		return fmt.Errorf("read the log: %w", err)
 	}
 
-	for _, d := range r.dropped {
-		r.rep.Dropped = append(r.rep.Dropped, *d)
+	for _, k := range sortedKeys(r.dropped) {
+		r.rep.Dropped = append(r.rep.Dropped, *r.dropped[k])
 	}
-	slices.SortFunc(r.rep.Dropped, func(a, b Dropped) int {
-		return compareKeys(queueKey{a.Topic, a.Queue}, queueKey{b.Topic, b.Queue})
-	})
 	return r.findEnds()
 }
 
@@ -184,7 +180,7 @@ func (p *planner) finish(t tail) (err error) {
 	r.used = t.used
 	if r.rep.Cut >= 0 {
 		r.end = r.rep.Cut
-		if r.used, err = s.lastUsed(r.end); err != nil {
+		if r.used, err = s.usedIn(r.end, s.high()); err != nil {
 			return err
 		}
 	} else {

@@ -93,7 +93,7 @@ func (s *Store) loadStamps() error {
 	}
 	s.aborted = abort != nil
 
-	sum := crc32.ChecksumIEEE(s.checkpoint)
+	sum := crc32.ChecksumIEEE(s.checkpoint) // 0 without one
 	// An Apache broker writes its own abort and checkpoint files and leaves our state alone, which is then out of date.
 	ourAbort := !s.aborted || bytes.HasPrefix(abort, []byte("rmq "))
 	ourCheckpoint := s.state == nil || s.state.CheckpointSum == sum || s.state.NextSum == sum

@@ -2,7 +2,6 @@ package storetool
 
 import (
 	"cmp"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -123,8 +122,7 @@ type segment struct {
 
 // queueFiles are the files of one consume queue.
 type queueFiles struct {
-	topic string
-	id    int32
+	queueKey
 	dir   string
 	files []file
 }
@@ -191,14 +189,7 @@ func (s *Store) Options() Options {
 
 // complain records a finding about the layout, which Verify reports.
 func (s *Store) complain(sev Severity, kind, name string, text string, args ...any) {
-	s.layout = append(s.layout, Finding{
-		Severity: sev,
-		Kind:     kind,
-		Path:     name,
-		Offset:   -1,
-		Pos:      -1,
-		Text:     fmt.Sprintf(text, args...),
-	})
+	s.layout = append(s.layout, aboutFile(sev, kind, name, positionless, text, args...))
 }
 
 // readDir lists a directory, sorted by name. A missing directory counts as empty.
@@ -231,9 +222,6 @@ func (s *Store) fileQueue(dir string) ([]file, error) {
 		}
 		files = append(files, file{name, start, st.Size()})
 	}
-	slices.SortFunc(files, func(a, b file) int {
-		return cmp.Compare(a.start, b.start)
-	})
 	return files, nil
 }
 
@@ -349,18 +337,9 @@ func (s *Store) dropUndone(q *queueFiles) error {
 
 	// Positions only grow, so the last entry before the gap decides for all earlier ones.
 	last := q.files[run-1]
-	f, err := s.o.FS.OpenFile(last.path, os.O_RDONLY, 0)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		_ = f.Close() // read only
-	}()
-	var unit [format.CQEntryBytes]byte
-	_, err = f.ReadAt(unit[:], last.size-format.CQEntryBytes)
-	lastPos := int64(binary.BigEndian.Uint64(unit[:]))
-	if err != nil || lastPos >= s.segments[0].start {
-		return nil // it was not removed
+	unit, err := s.disk.readRange(extent{last.path, max(last.size-format.CQEntryBytes, 0), format.CQEntryBytes}, false)
+	if e, short := format.ParseCQEntry(unit); err != nil || short != nil || e.Offset >= s.segments[0].start {
+		return err // it was not removed
 	}
 
 	for _, f := range q.files[:run] {
@@ -408,10 +387,9 @@ func (s *Store) loadQueues() error {
 				counts[f.size]++
 			}
 			s.queues = append(s.queues, &queueFiles{
-				topic: s.topicDirs.Topic(t.Name()),
-				id:    int32(id),
-				dir:   name,
-				files: files,
+				queueKey: queueKey{s.topicDirs.Topic(t.Name()), int32(id)},
+				dir:      name,
+				files:    files,
 			})
 		}
 	}
@@ -458,10 +436,7 @@ func (s *Store) loadQueues() error {
 
 	// queueView finds a queue by binary search.
 	slices.SortFunc(s.queues, func(a, b *queueFiles) int {
-		return cmp.Or(
-			strings.Compare(a.topic, b.topic),
-			cmp.Compare(a.id, b.id),
-		)
+		return compareKeys(a.queueKey, b.queueKey)
 	})
 	return nil
 }

@@ -1,11 +1,10 @@
 package storetool
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"path"
 
 	"rmq/engine/format"
@@ -220,13 +219,7 @@ func (v *verifier) indexSums() error {
 
 // indexDiffers names the first part of an index file that contradicts sums, or returns "".
 func (s *Store) indexDiffers(x file, sums []byte) (string, error) {
-	f, err := s.o.FS.OpenFile(x.path, os.O_RDONLY, 0)
-	if err != nil {
-		return "", err
-	}
-	defer func() {
-		_ = f.Close() // read only
-	}()
+	var err error
 	r := binenc.NewReader(sums)
 	head := r.Bytes(format.IndexHeaderBytes)
 	covered := int64(r.I32())
@@ -235,9 +228,7 @@ func (s *Store) indexDiffers(x file, sums []byte) (string, error) {
 	var buf []byte
 	read := func(off, n int64) []byte {
 		buf = append(buf[:0], make([]byte, n)...)
-		if _, failed := f.ReadAt(buf, off); failed != nil && !errors.Is(failed, io.EOF) {
-			err = failed
-		}
+		err = cmp.Or(err, s.readInto(x.path, buf, off))
 		return buf
 	}
 	// Another head means that an earlier release has written the file since.

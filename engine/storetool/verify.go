@@ -28,7 +28,7 @@ type VerifyOptions struct {
 // verifier is one run of Verify.
 type verifier struct {
 	s        *Store
-	f        findings
+	o        VerifyOptions
 	r        *Report
 	queues   *queueChecks
 	index    *indexCheck
@@ -36,7 +36,6 @@ type verifier struct {
 	filled   span  // fillers that are not reported yet
 	last     int64 // store time of the newest record
 	endsLost bool  // fillers follow the newest record, or a blank in their place
-	first    bool  // no record has been seen yet
 }
 
 // Verify checks every rule that a store obeys: each record against itself and its position, queues and index against
@@ -52,44 +51,33 @@ func (s *Store) Verify(ctx context.Context, o VerifyOptions) (*Report, error) {
 
 	// One walk over the log drives all checks: each record is compared with its queue entry and its index entries.
 	v := &verifier{
-		s:     s,
-		r:     &Report{},
-		first: true,
-	}
-	v.f = findings{
-		r:     v.r,
-		limit: o.MaxFindings,
-		each:  o.Each,
+		s: s,
+		r: &Report{},
+		o: o,
 	}
 	v.queues = &queueChecks{
 		s:      s,
-		add:    v.f.add,
+		add:    v.add,
 		r:      v.r,
 		all:    map[queueKey]*queueCheck{},
 		lookup: map[string]*queueCheck{},
 		faulty: map[queueKey]bool{},
 	}
 	v.cells = &cellCheck{s: s, changed: v.changed}
-	cursor := s.newIndexCursor(v.f.add)
-	defer cursor.close()
+	cursor := &indexCursor{s: s, add: v.add}
 	v.index = &indexCheck{
-		c:      cursor,
-		s:      s,
-		add:    v.f.add,
-		none:   len(s.indexes) == 0,
-		hidden: v.queues.hidden,
+		c:     cursor,
+		voids: &v.queues.voids,
 	}
 
 	for _, x := range slices.Concat(s.layout, o.Others) {
-		v.f.add(x)
+		v.add(x)
 	}
 	v.stamps()
 
 	// The index check expects the cursor on the first entry.
-	if !v.index.none {
-		if err := cursor.advance(); err != nil {
-			return nil, err
-		}
+	if err := cursor.advance(); err != nil {
+		return nil, err
 	}
 	t, err := s.walk(ctx, s.begin(), visitor{
 		units:   true,
@@ -122,7 +110,7 @@ func (s *Store) Verify(ctx context.Context, o VerifyOptions) (*Report, error) {
 	}
 	v.against(t)
 	for _, name := range s.disk.files() {
-		v.f.add(Finding{
+		v.add(Finding{
 			Severity: Fault,
 			Kind:     KindDisk,
 			Path:     name,
@@ -137,7 +125,7 @@ func (s *Store) Verify(ctx context.Context, o VerifyOptions) (*Report, error) {
 // at reports a finding at a position of the log.
 func (v *verifier) at(sev Severity, kind string, pos int64, text string, args ...any) {
 	name, offset := v.s.segmentAt(pos)
-	v.f.add(Finding{
+	v.add(Finding{
 		Severity: sev,
 		Kind:     kind,
 		Path:     name,
@@ -166,12 +154,11 @@ func (v *verifier) record(pos int64, raw []byte, r *message.Record) error {
 	}
 	v.r.Records++
 	v.endsLost = false
-	if r.StoreTimestamp < v.last && !v.first {
+	if r.StoreTimestamp < v.last && v.r.Records > 1 {
 		v.at(Note, KindTime, pos, "store time %d is before that of the record before, %d: the clock was set back",
 			r.StoreTimestamp, v.last)
 	}
 	v.last = r.StoreTimestamp
-	v.first = false
 
 	// Only a record that takes a place in an ordinary queue has an entry to compare.
 	switch {
@@ -263,14 +250,7 @@ func (v *verifier) tail(t tail) {
 
 // stamp reports a finding about a whole file. name is relative to the root of the store.
 func (v *verifier) stamp(sev Severity, kind, name string, text string, args ...any) {
-	v.f.add(Finding{
-		Severity: sev,
-		Kind:     kind,
-		Path:     path.Join(v.s.o.Dir, name),
-		Offset:   -1,
-		Pos:      -1,
-		Text:     fmt.Sprintf(text, args...),
-	})
+	v.add(aboutFile(sev, kind, path.Join(v.s.o.Dir, name), positionless, text, args...))
 }
 
 // stamps checks manifest, state and checkpoint, each on its own.

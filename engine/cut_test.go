@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"os"
 	"path"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -63,19 +63,14 @@ func TestCutIsZeroed(t *testing.T) {
 
 			// Two records stay, the third is damaged, three whole ones stand behind it.
 			name := path.Join("/s", "commitlog", format.FileName(0))
-			f, err := img.OpenFile(name, os.O_RDWR, 0)
-			require.NoError(t, err)
-			_, err = f.WriteAt([]byte{0}, 2048+500)
-			require.NoError(t, err)
-			require.NoError(t, f.Close())
+			enginetest.Overwrite(t, img, name, 2048+500, []byte{0})
 			require.NoError(t, img.SyncFS("/"))
 			faulty := vfstest.NewFaulty(img.KillImage())
 			faulty.Add(vfstest.Rule{Op: vfs.OpSync, Match: name, Nth: 1, Err: syscall.EIO})
 			o.FS = faulty
-			_, err = Open(ctx, o)
+			_, err := Open(ctx, o)
 			require.ErrorIs(t, err, syscall.EIO, "the zeros may not be there")
-			before, err := vfs.ReadFile(img, name)
-			require.NoError(t, err)
+			before := enginetest.ReadWhole(t, img, name)
 			fsys := vfstest.NewFaulty(img)
 			var cuts []*vfstest.Heap // power cuts during recovery
 			var mu sync.Mutex
@@ -101,8 +96,7 @@ func TestCutIsZeroed(t *testing.T) {
 			images := append(slices.Clone(cuts), img.CrashImage(1), img.CrashImage(2), img.CrashImage(3))
 			mu.Unlock()
 			for i, cut := range images {
-				left, err := vfs.ReadFile(cut, name)
-				require.NoError(t, err)
+				left := enginetest.ReadWhole(t, cut, name)
 				if !bytes.Equal(before, left) {
 					aside, err := vfs.ReadFile(cut, rep.Broken[0])
 					require.NoError(t, err, "image %d: cut from the log and nowhere else", i)
@@ -110,8 +104,7 @@ func TestCutIsZeroed(t *testing.T) {
 				}
 			}
 			for seed := range uint64(8) {
-				left, err := vfs.ReadFile(img.CrashImage(seed), name)
-				require.NoError(t, err)
+				left := enginetest.ReadWhole(t, img.CrashImage(seed), name)
 				require.Equal(t, make([]byte, len(left)-2048), left[2048:], "seed %d: not zeroed and synced", seed)
 			}
 
@@ -155,11 +148,7 @@ func TestTornRecord(t *testing.T) {
 
 	torn := func(from, to int64) {
 		again := img.KillImage()
-		f, err := again.OpenFile(name, os.O_RDWR, 0)
-		require.NoError(t, err)
-		_, err = f.WriteAt(make([]byte, to-from), from)
-		require.NoError(t, err)
-		require.NoError(t, f.Close())
+		enginetest.Overwrite(t, again, name, from, make([]byte, to-from))
 		o.FS = again
 		s := open(t, o)
 		require.Equal(t, res.Pos, s.Max(), "zeros from %d to %d of a record from %d to %d", from, to, res.Pos, end)
@@ -205,11 +194,7 @@ func TestTornRecordFollowed(t *testing.T) {
 			}
 			img := base.KillImage()
 			require.NoError(t, s.Close())
-			f, err := img.OpenFile(path.Join("/s", "commitlog", format.FileName(0)), os.O_RDWR, 0)
-			require.NoError(t, err)
-			_, err = f.WriteAt(make([]byte, 10), ends[2]-10)
-			require.NoError(t, err)
-			require.NoError(t, f.Close())
+			enginetest.Overwrite(t, img, path.Join("/s", "commitlog", format.FileName(0)), ends[2]-10, make([]byte, 10))
 			c.back(t, img)
 			o.FS = img
 			s = open(t, o)

@@ -14,6 +14,8 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/engine/internal/enginetest"
+	"rmq/engine/internal/repair"
 	"rmq/engine/storetool"
 	"rmq/internal/crashtest"
 	"rmq/internal/vfs"
@@ -49,9 +51,7 @@ func TestNextProcessAfterFailedSync(t *testing.T) {
 			kept := base.KillImage()
 			if adopted {
 				require.NoError(t, kept.RemoveAll(path.Join(storeDir, "rmq")))
-				f, err := kept.OpenFile(path.Join(storeDir, "abort"), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
-				require.NoError(t, err)
-				require.NoError(t, f.Close())
+				enginetest.PutFile(t, kept, path.Join(storeDir, "abort"), "")
 			}
 			o.FS = kept
 			s = open(t, o)
@@ -278,8 +278,7 @@ func TestCutOnFullDisk(t *testing.T) {
 					require.Equal(t, end, s.Appended())
 				}
 				require.NoError(t, s.Refusal())
-				list, err := base.ReadDir(path.Join(storeDir, "rmq", "broken"))
-				require.NoError(t, err)
+				list := enginetest.List(t, base, path.Join(storeDir, "rmq", "broken"))
 				require.Empty(t, list, "half a copy")
 				base.SetCapacity(1 << 30)
 				if way == "retract" {
@@ -363,17 +362,13 @@ func TestOldCopiesOfCuts(t *testing.T) {
 	dir := path.Join(storeDir, "rmq", "broken")
 	require.NoError(t, base.MkdirAll(dir, 0o755))
 	for _, name := range []string{"c", "b", "a"} { // not by name
-		f, err := base.OpenFile(path.Join(dir, name), os.O_RDWR|os.O_CREATE, 0o644)
-		require.NoError(t, err)
-		require.NoError(t, f.Truncate(600<<20))
-		require.NoError(t, f.Close())
+		require.NoError(t, repair.SetLength(base, path.Join(dir, name), 600<<20))
 	}
 	s.SetConfirm(0)
 	h := bodies(900)
 	h.add(t, s, 1)
 	require.NoError(t, s.TruncateTo(0))
-	list, err := base.ReadDir(dir)
-	require.NoError(t, err)
+	list := enginetest.List(t, base, dir)
 	require.Len(t, list, 2)
 	require.Equal(t, "a", list[0].Name())
 	require.Contains(t, list[1].Name(), "commitlog-")
@@ -394,12 +389,6 @@ func TestDamageNamesTheWayOut(t *testing.T) {
 	h.add(t, s, 30)
 	require.NoError(t, s.Close())
 	segment := func(n int64) string { return path.Join(storeDir, "commitlog", format.FileName(n*o.SegmentBytes)) }
-	edit := func(fsys vfs.FS, name string, do func(f vfs.File) error) {
-		f, err := fsys.OpenFile(name, os.O_RDWR, 0)
-		require.NoError(t, err)
-		require.NoError(t, do(f))
-		require.NoError(t, f.Close())
-	}
 	manifest := path.Join(storeDir, "rmq", "manifest")
 	for name, x := range map[string]struct {
 		harm func(img *vfstest.Heap)
@@ -410,14 +399,14 @@ func TestDamageNamesTheWayOut(t *testing.T) {
 			// The last owner was killed, so that the log is read.
 			require.NoError(t, img.RemoveAll(path.Join(storeDir, "consumequeue")))
 			require.NoError(t, img.RemoveAll(path.Join(storeDir, "rmq", "queues.journal")))
-			edit(img, segment(2), func(f vfs.File) error { _, err := f.WriteAt(make([]byte, 100), 0); return err })
+			enginetest.Overwrite(t, img, segment(2), 0, make([]byte, 100))
 		}, []string{segment(2), "offset 16384", "bytes less"}, 16384},
 		"a segment missing": {func(img *vfstest.Heap) { require.NoError(t, img.Remove(segment(1))) },
 			[]string{path.Join(storeDir, "commitlog"), path.Base(segment(1))}, 8192},
-		"a segment cut": {func(img *vfstest.Heap) { edit(img, segment(2), func(f vfs.File) error { return f.Truncate(100) }) },
+		"a segment cut": {func(img *vfstest.Heap) { enginetest.Truncate(t, img, segment(2), 100) },
 			[]string{segment(2), "100 bytes"}, 16384},
 		"the manifest": {func(img *vfstest.Heap) {
-			edit(img, manifest, func(f vfs.File) error { _, err := f.WriteAt([]byte("x"), 20); return err })
+			enginetest.Overwrite(t, img, manifest, 20, []byte("x"))
 		}, []string{manifest, "no message is lost", "'mv " + manifest + " " + manifest + ".damaged'"}, 1 << 40},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -1,54 +1,36 @@
 package engine
 
 import (
-	"encoding/binary"
-	"encoding/json"
 	"errors"
-	"hash/crc32"
 	"io/fs"
-	"os"
 	"path"
+	"slices"
 
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 )
 
 // Reboot makes the state of a store look as if an earlier start of the machine had written it: what
 // a power cut comes with. A store without a state is left alone.
-func Reboot(fsys vfs.FS, root string) (err error) {
+func Reboot(fsys vfs.FS, root string) error {
 	if err := fsys.Remove(path.Join(layout.OwnDir(root), layout.Acked)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	f, err := fsys.OpenFile(path.Join(layout.OwnDir(root), layout.State), os.O_RDWR, 0)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+	b, err := disk.ReadFileOrNone(fsys, path.Join(layout.OwnDir(root), layout.State))
+	if err != nil || b == nil {
+		return err
 	}
+	f, err := layout.OpenState(fsys, layout.OwnDir(root), nil)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	for slot := range int64(2) {
-		b := make([]byte, layout.StateSlotBytes)
-		n, _ := f.ReadAt(b, slot*layout.StateSlotBytes) // a short slot does not parse
-		if n < 8 {
-			continue
-		}
-		st := layout.ParseStateSlot(b[:n])
-		if st == nil {
-			continue
-		}
-		st.BootID = "another"
-		body, err := json.Marshal(st)
-		if err != nil {
-			return err
-		}
-		clear(b)
-		binary.BigEndian.PutUint32(b, uint32(len(body)))
-		binary.BigEndian.PutUint32(b[4:], crc32.ChecksumIEEE(body))
-		copy(b[8:], body)
-		if _, err := f.WriteAt(b, slot*layout.StateSlotBytes); err != nil {
-			return err
+	for slot := range slices.Chunk(b, layout.StateSlotBytes) {
+		if st, _ := layout.ParseState(slot); st != nil {
+			st.BootID = "another"
+			f.Seq = st.Seq - 1 // the same slot again
+			err = errors.Join(err, f.Save(*st))
 		}
 	}
-	return f.Sync()
+	return errors.Join(err, f.Close())
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -215,10 +216,8 @@ func TestFramesMirror(t *testing.T) {
 	require.NoError(t, follow.Flush(ctx))
 	require.Equal(t, lead.Appended(), follow.Appended())
 	for off := int64(0); off < lead.Appended(); off += o.SegmentBytes {
-		a, err := os.ReadFile(path.Join(lead.o.CommitLogDir, fmt.Sprintf("%020d", off)))
-		require.NoError(t, err)
-		b, err := os.ReadFile(path.Join(follow.o.CommitLogDir, fmt.Sprintf("%020d", off)))
-		require.NoError(t, err)
+		a := enginetest.ReadWhole(t, vfs.OS, path.Join(lead.o.CommitLogDir, fmt.Sprintf("%020d", off)))
+		b := enginetest.ReadWhole(t, vfs.OS, path.Join(follow.o.CommitLogDir, fmt.Sprintf("%020d", off)))
 		require.Equal(t, a, b)
 	}
 	require.Zero(t, follow.Visible())

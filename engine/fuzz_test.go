@@ -27,8 +27,7 @@ func seedLog(tb testing.TB) []byte {
 	require.NoError(tb, s.Flush(context.Background()))
 	var log []byte
 	for off := int64(0); off < end; off += o.SegmentBytes {
-		b, err := vfs.ReadFile(h, path.Join("/s/commitlog", format.FileName(off)))
-		require.NoError(tb, err)
+		b := enginetest.ReadWhole(tb, h, path.Join("/s/commitlog", format.FileName(off)))
 		log = append(log, b...)
 	}
 	require.NoError(tb, s.Close())
@@ -127,8 +126,7 @@ func TestDerivedDamage(t *testing.T) {
 	var files []string
 	var list func(dir string)
 	list = func(dir string) {
-		entries, err := img.ReadDir(dir)
-		require.NoError(t, err)
+		entries := enginetest.List(t, img, dir)
 		for _, e := range entries {
 			if name := path.Join(dir, e.Name()); e.IsDir() {
 				list(name)

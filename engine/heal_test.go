@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"os"
 	"path"
 	"runtime"
 	"strings"
@@ -20,6 +19,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/repair"
 	"rmq/internal/evidence"
 	"rmq/internal/lab/labtest"
@@ -116,10 +116,7 @@ func logBytes(t *testing.T, heap vfs.FS, pos int64, n int64) []byte {
 
 // putLog overwrites bytes of the log in a heap.
 func putLog(t *testing.T, heap vfs.FS, pos int64, b []byte) {
-	f, err := heap.OpenFile(segmentName(pos), os.O_RDWR, 0)
-	require.NoError(t, err)
-	_, err = f.WriteAt(b, pos%(16<<10))
-	require.NoError(t, errors.Join(err, f.Close()))
+	enginetest.Overwrite(t, heap, segmentName(pos), pos%(16<<10), b)
 }
 
 func flipBit(t *testing.T, heap vfs.FS, pos int64) {

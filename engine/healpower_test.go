@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/repair"
 	"rmq/internal/vfs"
@@ -81,8 +82,7 @@ func TestTornIndexSums(t *testing.T) {
 	fill(t, s, 1, 100)
 	require.NoError(t, s.Close())
 	dir := path.Join(layout.OwnDir(o.Dir), layout.IndexSums)
-	files, err := heap.ReadDir(dir)
-	require.NoError(t, err)
+	files := enginetest.List(t, heap, dir)
 	name := path.Join(dir, files[0].Name())
 	require.NoError(t, repair.SetLength(heap, name, 20))
 

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
-	"os"
 	"testing"
 	"time"
 
@@ -44,8 +43,7 @@ func TestIndexWhileClockStands(t *testing.T) {
 		b := enginetest.ReadWhole(t, img, "/s/checkpoint")
 		page, err := format.ParseCheckpointPage(b)
 		require.NoError(t, err)
-		entries, err := img.ReadDir("/s/index")
-		require.NoError(t, err)
+		entries := enginetest.List(t, img, "/s/index")
 		have, end := 0, int64(-1)
 		for _, e := range entries {
 			b := enginetest.ReadWhole(t, img, "/s/index/"+e.Name())
@@ -132,9 +130,7 @@ func TestIndexHoleIsFilled(t *testing.T) {
 				require.NoError(t, s.Close())
 				require.NoError(t, fsys.RemoveAll("/s/rmq"))
 				if !clean {
-					f, err := fsys.OpenFile("/s/abort", os.O_RDWR|os.O_CREATE, 0o644)
-					require.NoError(t, err)
-					require.NoError(t, f.Close())
+					enginetest.PutFile(t, fsys, "/s/abort", "")
 				}
 				s = open(t, o)
 				defer func() { require.NoError(t, s.Close()) }()
@@ -155,8 +151,7 @@ func TestIndexIgnoresOtherNames(t *testing.T) {
 	s := open(t, o)
 	all := fill(t, s, 1, 20)
 	require.NoError(t, s.Close())
-	files, err := heap.ReadDir("/s/index")
-	require.NoError(t, err)
+	files := enginetest.List(t, heap, "/s/index")
 	content := enginetest.ReadWhole(t, heap, "/s/index/"+files[0].Name())
 	for _, name := range []string{"9", "99999999999999999"} {
 		require.NoError(t, vfs.ReplaceFile(heap, "/s/index/"+name, content))

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/layout"
 	"rmq/internal/vfs/vfstest"
 )
@@ -29,8 +30,7 @@ func (fx *derivedFixture) requireKeys(t *testing.T, s *Store, n int) {
 
 // indexFileOf returns the path of the oldest or the newest index file.
 func indexFileOf(t *testing.T, fs *vfstest.Faulty, newest bool) string {
-	entries, err := fs.ReadDir("/s/index")
-	require.NoError(t, err)
+	entries := enginetest.List(t, fs, "/s/index")
 	if newest {
 		slices.Reverse(entries)
 	}

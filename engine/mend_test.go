@@ -3,13 +3,13 @@ package engine
 import (
 	"context"
 	"errors"
-	"os"
 	"path"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -32,11 +32,7 @@ func TestMend(t *testing.T) {
 	good := append([]byte(nil), right.Bytes...)
 	right.Release()
 	segment := path.Join("/s/commitlog", format.FileName(m.res.Pos-m.res.Pos%o.SegmentBytes))
-	f, err := heap.OpenFile(segment, os.O_RDWR, 0)
-	require.NoError(t, err)
-	_, err = f.WriteAt(make([]byte, 40), m.res.Pos%o.SegmentBytes+20)
-	require.NoError(t, err)
-	require.NoError(t, f.Close())
+	enginetest.Overwrite(t, heap, segment, m.res.Pos%o.SegmentBytes+20, make([]byte, 40))
 	r, err := s.Get(m.topic, m.queue, m.res.QueueOffset, 1, 1<<20)
 	var damage *CorruptionError
 	require.ErrorAs(t, err, &damage)
@@ -45,11 +41,9 @@ func TestMend(t *testing.T) {
 
 	require.NoError(t, s.Mend(m.res.Pos, good))
 	check(t, s, all)
-	kept, err := heap.ReadDir("/s/rmq/broken")
-	require.NoError(t, err)
+	kept := enginetest.List(t, heap, "/s/rmq/broken")
 	require.Len(t, kept, 1)
-	b, err := vfs.ReadFile(heap, path.Join("/s/rmq/broken", kept[0].Name()))
-	require.NoError(t, err)
+	b := enginetest.ReadWhole(t, heap, path.Join("/s/rmq/broken", kept[0].Name()))
 	require.Len(t, b, len(good))
 	require.NotEqual(t, good, b)
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs/vfstest"
 )
 
@@ -29,7 +30,6 @@ func TestNamesThatAreNoDirectories(t *testing.T) {
 	require.NoError(t, err)
 	check(t, s, all)
 	require.NoError(t, s.Close())
-	entries, err := h.ReadDir("/")
-	require.NoError(t, err)
+	entries := enginetest.List(t, h, "/")
 	require.Len(t, entries, 1)
 }

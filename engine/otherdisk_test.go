@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -75,8 +76,7 @@ func logOnOtherDisk(t *testing.T, fsys vfs.FS, root, log string, kill func() vfs
 
 func onlySegments(t *testing.T, fsys vfs.FS, dir string) {
 	t.Helper()
-	entries, err := fsys.ReadDir(dir)
-	require.NoError(t, err)
+	entries := enginetest.List(t, fsys, dir)
 	require.NotEmpty(t, entries)
 	for _, e := range entries {
 		_, err := format.ParseFileName(e.Name())

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -160,8 +161,7 @@ func TestBeginsWithoutSegments(t *testing.T) {
 	o.FS = heap.KillImage()
 	require.NoError(t, s.Close())
 	dir := path.Join(o.Dir, "commitlog")
-	entries, err := o.FS.ReadDir(dir)
-	require.NoError(t, err)
+	entries := enginetest.List(t, o.FS, dir)
 	for _, e := range entries {
 		require.NoError(t, o.FS.Remove(path.Join(dir, e.Name())))
 	}
@@ -192,7 +192,7 @@ func TestNextOffsetsWithoutJournal(t *testing.T) {
 		for _, name := range []string{"/s/rmq/queues.journal", "/s/rmq/queues.offsets"} {
 			for what, harm := range map[string]func(fs *vfstest.Heap){
 				"gone":  func(fs *vfstest.Heap) { require.NoError(t, fs.Remove(name)) },
-				"noise": func(fs *vfstest.Heap) { overwrite(t, fs, name, 12, []byte("noise")) },
+				"noise": func(fs *vfstest.Heap) { enginetest.Overwrite(t, fs, name, 12, []byte("noise")) },
 			} {
 				t.Run(stop+" "+name+" "+what, func(t *testing.T) {
 					o.FS = left.KillImage()

@@ -85,7 +85,7 @@ type fileHarm func(t *testing.T, fs *vfstest.Faulty, name string, at int64)
 
 func flipAt(delta int64, mask byte) fileHarm {
 	return func(t *testing.T, fs *vfstest.Faulty, name string, at int64) {
-		overwrite(t, fs, name, at+delta, []byte{enginetest.ReadWhole(t, fs, name)[at+delta] ^ mask})
+		enginetest.Overwrite(t, fs, name, at+delta, []byte{enginetest.ReadWhole(t, fs, name)[at+delta] ^ mask})
 	}
 }
 
@@ -101,11 +101,11 @@ func (fx *derivedFixture) harms() map[string]fileHarm {
 		"size bit": flipAt(11, 1),
 		"tag bit":  flipAt(19, 2),
 		"zeros": func(t *testing.T, fs *vfstest.Faulty, name string, at int64) {
-			overwrite(t, fs, name, at, make([]byte, min(4096, len(enginetest.ReadWhole(t, fs, name))-int(at))))
+			enginetest.Overwrite(t, fs, name, at, make([]byte, min(4096, len(enginetest.ReadWhole(t, fs, name))-int(at))))
 		},
 		"other place": func(t *testing.T, fs *vfstest.Faulty, name string, at int64) {
 			b := enginetest.ReadWhole(t, fs, name)
-			overwrite(t, fs, name, at, b[at-20:min(len(b)-20, int(at)+400)])
+			enginetest.Overwrite(t, fs, name, at, b[at-20:min(len(b)-20, int(at)+400)])
 		},
 		"truncated": func(t *testing.T, fs *vfstest.Faulty, name string, at int64) {
 			writeFile(t, fs, name, enginetest.ReadWhole(t, fs, name)[:at])
@@ -291,10 +291,10 @@ func TestQueueAndLogCorrupt(t *testing.T) {
 	segment := "/s/commitlog/" + format.FileName(0)
 	s, _ := fx.open(t, "stopped", func(fs *vfstest.Faulty) {
 		require.NoError(t, fs.Remove(fixtureQueueFile(0)))
-		overwrite(t, fs, segment, fx.places[10].Pos, make([]byte, 30))
+		enginetest.Overwrite(t, fs, segment, fx.places[10].Pos, make([]byte, 30))
 		filler := make([]byte, fx.places[102].Pos-fx.places[100].Pos)
 		require.NoError(t, message.PutFillers(filler, fx.places[100].Pos, 1))
-		overwrite(t, fs, segment, fx.places[100].Pos, filler)
+		enginetest.Overwrite(t, fs, segment, fx.places[100].Pos, filler)
 	})
 	for range 2 {
 		got, lost := consume(t, s, nil)
@@ -375,7 +375,7 @@ func TestRebuildRepairsLog(t *testing.T) {
 	s, fs := fx.open(t, "running", func(fs *vfstest.Faulty) {
 		other.away.Store(true)
 		require.NoError(t, fs.Remove(fixtureQueueFile(0)))
-		overwrite(t, fs, segment, fx.places[10].Pos, make([]byte, 30))
+		enginetest.Overwrite(t, fs, segment, fx.places[10].Pos, make([]byte, 30))
 	})
 	_, err := s.Get("T", 0, 10, 1, 1<<20)
 	require.ErrorIs(t, err, ErrRepairing)
@@ -383,11 +383,11 @@ func TestRebuildRepairsLog(t *testing.T) {
 	other.away.Store(false)
 	require.Eventually(t, func() bool { return s.Stats().Repairs == 1 }, time.Minute, time.Millisecond)
 	require.Eventually(t, func() bool { _, waits := s.Unrepaired(); return !waits }, time.Minute, time.Millisecond)
-	overwrite(t, fs, segment, fx.places[400].Pos, make([]byte, 30))
+	enginetest.Overwrite(t, fs, segment, fx.places[400].Pos, make([]byte, 30))
 	got, _ := consume(t, s, nil)
 	require.Equal(t, everyNth(1), got)
 
-	overwrite(t, fs, segment, fx.places[20].Pos, make([]byte, 30))
+	enginetest.Overwrite(t, fs, segment, fx.places[20].Pos, make([]byte, 30))
 	r, err := s.Lookup(fx.places[20].Pos)
 	require.NoError(t, err)
 	r.Release()

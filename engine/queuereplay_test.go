@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs/vfstest"
 )
 
@@ -48,7 +48,7 @@ func TestQueueOffsetDamage(t *testing.T) {
 					}
 					var b [8]byte
 					binary.BigEndian.PutUint64(b[:], uint64(claim))
-					overwrite(t, img, path.Join("/s/commitlog", format.FileName(0)), places[at].Pos+20, b[:])
+					enginetest.Overwrite(t, img, path.Join("/s/commitlog", format.FileName(0)), places[at].Pos+20, b[:])
 
 					o.FS = img
 					s = open(t, o)
@@ -71,14 +71,4 @@ func TestQueueOffsetDamage(t *testing.T) {
 			}
 		}
 	}
-}
-
-// overwrite puts b into a file at byte at.
-func overwrite(t *testing.T, fs vfs.FS, name string, at int64, b []byte) {
-	t.Helper()
-	f, err := fs.OpenFile(name, 2, 0)
-	require.NoError(t, err)
-	_, err = f.WriteAt(b, at)
-	require.NoError(t, err)
-	require.NoError(t, f.Close())
 }

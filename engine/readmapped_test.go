@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/queue"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
@@ -99,8 +100,7 @@ func newBacklog(t *testing.T, queues, messages int, change ...func(*Options)) *b
 		b.records = append(b.records, res)
 	}
 	for _, m := range s.files.Files() {
-		segment, err := os.ReadFile(m.Path())
-		require.NoError(t, err)
+		segment := enginetest.ReadWhole(t, vfs.OS, m.Path())
 		b.log = append(b.log, segment...)
 	}
 	require.NoError(t, s.Close())

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -153,20 +154,15 @@ func TestTornTail(t *testing.T) {
 			last := record("Topic0", 0, make([]byte, 200), "late")
 			o.Stamp = nil
 			file := path.Join(copied.Dir, "commitlog", format.FileName(end-end%o.SegmentBytes))
-			f, err := os.OpenFile(file, os.O_RDWR, 0)
-			require.NoError(t, err)
 			b := tail(last)
-			_, err = f.WriteAt(b, end%o.SegmentBytes)
-			require.NoError(t, err)
-			require.NoError(t, f.Close())
+			enginetest.Overwrite(t, vfs.OS, file, end%o.SegmentBytes, b)
 
 			r := open(t, copied)
 			rep := r.Recovery()
 			require.Equal(t, end, rep.End)
 			require.Positive(t, rep.CutBytes)
 			require.Len(t, rep.Broken, 1)
-			kept, err := os.ReadFile(rep.Broken[0])
-			require.NoError(t, err)
+			kept := enginetest.ReadWhole(t, vfs.OS, rep.Broken[0])
 			require.Equal(t, bytes.TrimRight(b, "\x00"), kept)
 			more := fill(t, r, 2, 30)
 			check(t, r, append(all, more...))
@@ -201,11 +197,7 @@ func TestAlienRecords(t *testing.T) {
 					if foreign {
 						require.NoError(t, fs.RemoveAll("/s/rmq"))
 					}
-					f, err := fs.OpenFile(path.Join("/s/commitlog", format.FileName(end-end%o.SegmentBytes)), os.O_RDWR, 0)
-					require.NoError(t, err)
-					_, err = f.WriteAt(rec, end%o.SegmentBytes)
-					require.NoError(t, err)
-					require.NoError(t, f.Close())
+					enginetest.Overwrite(t, fs, path.Join("/s/commitlog", format.FileName(end-end%o.SegmentBytes)), end%o.SegmentBytes, rec)
 					o.FS = fs
 					s := open(t, o)
 					check(t, s, all)
@@ -238,14 +230,7 @@ func TestAlienRecordUnderReaders(t *testing.T) {
 	require.NoError(t, s.Close())
 	s = open(t, o)
 	defer s.Close()
-	f, err := base.OpenFile(path.Join("/s/commitlog", format.FileName(0)), os.O_RDWR, 0)
-	require.NoError(t, err)
-	b := make([]byte, len(rec))
-	_, err = f.ReadAt(b, res[0].Pos)
-	require.NoError(t, err)
-	_, err = f.WriteAt(b, res[1].Pos)
-	require.NoError(t, err)
-	require.NoError(t, f.Close())
+	putLog(t, base, res[1].Pos, logBytes(t, base, res[0].Pos, int64(len(rec))))
 	r, err := s.Lookup(res[1].Pos)
 	r.Release()
 	var damage *CorruptionError

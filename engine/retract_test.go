@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -43,8 +44,7 @@ func TestRetract(t *testing.T) {
 					require.NoError(t, err)
 					require.Empty(t, found)
 				}
-				kept, err := heap.ReadDir("/s/rmq/broken")
-				require.NoError(t, err)
+				kept := enginetest.List(t, heap, "/s/rmq/broken")
 				require.NotEmpty(t, kept)
 				s.SetConfirm(1 << 60)
 				c := fill(t, s, 3, 80)

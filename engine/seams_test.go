@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/layout"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
@@ -46,10 +47,8 @@ func TestAppendRawMirrors(t *testing.T) {
 	require.Equal(t, master.Visible(), slave.Visible())
 	check(t, slave, all)
 	for off := int64(0); off < master.Visible(); off += o.SegmentBytes {
-		a, err := os.ReadFile(path.Join(master.o.CommitLogDir, fmt.Sprintf("%020d", off)))
-		require.NoError(t, err)
-		b, err := os.ReadFile(path.Join(slave.o.CommitLogDir, fmt.Sprintf("%020d", off)))
-		require.NoError(t, err)
+		a := enginetest.ReadWhole(t, vfs.OS, path.Join(master.o.CommitLogDir, fmt.Sprintf("%020d", off)))
+		b := enginetest.ReadWhole(t, vfs.OS, path.Join(slave.o.CommitLogDir, fmt.Sprintf("%020d", off)))
 		require.Equal(t, a, b)
 	}
 	require.ErrorIs(t, slave.AppendRaw(ctx, 0, []byte("x")), ErrOffsetTooSmall)
@@ -115,8 +114,7 @@ func TestTruncateTo(t *testing.T) {
 	require.ErrorIs(t, s.TruncateTo(a[10].res.Pos), ErrOffsetTooSmall, "what is visible stays")
 	require.NoError(t, s.TruncateTo(cut))
 	require.Equal(t, cut, s.Appended())
-	kept, err := os.ReadDir(path.Join(layout.OwnDir(s.o.Dir), "broken"))
-	require.NoError(t, err)
+	kept := enginetest.List(t, vfs.OS, path.Join(layout.OwnDir(s.o.Dir), "broken"))
 	require.NotEmpty(t, kept)
 	s.SetConfirm(1 << 60)
 	c := fill(t, s, 10, 40)

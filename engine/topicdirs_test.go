@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -74,8 +75,7 @@ func TestTopicsOnFoldingFileSystem(t *testing.T) {
 	use("orders", "Orders", "a|b")
 	use("ORDERS", "Orders", "a|b", "A|b")
 	require.False(t, use().report.QueuesRebuilt)
-	dirs, err := heap.ReadDir("/s/consumequeue")
-	require.NoError(t, err)
+	dirs := enginetest.List(t, heap, "/s/consumequeue")
 	require.Len(t, dirs, 5)
 
 	require.NoError(t, heap.RemoveAll("/s/rmq"))

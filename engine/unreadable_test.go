@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"os"
 	"path"
 	"syscall"
 	"testing"
@@ -10,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -69,7 +69,7 @@ func TestReadsGoOnAfterDamage(t *testing.T) {
 	require.Empty(t, lost)
 
 	for _, at := range []int{0, 5, 6, 7, 19} {
-		overwrite(t, heap, log, places[at].Pos+92, []byte{0xFF})
+		enginetest.Overwrite(t, heap, log, places[at].Pos+92, []byte{0xFF})
 	}
 	got, lost = readOn(t, s, "T")
 	require.Equal(t, []int64{1, 2, 3, 4, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18}, got)
@@ -84,10 +84,7 @@ func TestShortQueueFile(t *testing.T) {
 	s := open(t, o)
 	all := fill(t, s, 1, 200)
 	require.NoError(t, s.Close())
-	f, err := fs.OpenFile("/s/consumequeue/Topic1/0/"+format.FileName(0), os.O_RDWR, 0)
-	require.NoError(t, err)
-	require.NoError(t, f.Truncate(100))
-	require.NoError(t, f.Close())
+	enginetest.Truncate(t, fs, "/s/consumequeue/Topic1/0/"+format.FileName(0), 100)
 	require.NoError(t, fs.Remove("/s/rmq/queues.journal"))
 	s = open(t, o)
 	defer s.Close()

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/commitlog"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -41,8 +42,7 @@ func TestMappedWriteAfterTruncation(t *testing.T) {
 		fill(t, s, 1, 1)
 		require.NoError(t, os.Truncate(s.log.SegmentPath(0), 0))
 		after := fill(t, s, 2, 1)[0]
-		file, err := os.ReadFile(s.log.SegmentPath(0))
-		require.NoError(t, err)
+		file := enginetest.ReadWhole(t, vfs.OS, s.log.SegmentPath(0))
 		require.Contains(t, string(file[after.res.Pos:]), string(after.body))
 		require.NoError(t, s.Close())
 	}

@@ -12,7 +12,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
-	"rmq/engine/internal/disk"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -220,8 +220,7 @@ func TestVerifySideFiles(t *testing.T) {
 	x := scrubbed(t, true)
 	o := Options{FS: x, Dir: "store"}
 	require.Empty(t, lines(verify(t, o)))
-	old, err := disk.ReadFileOrNone(x, "store/rmq/queues.journal")
-	require.NoError(t, err)
+	old := enginetest.ReadWhole(t, x, "store/rmq/queues.journal")
 	s, err := engine.Open(t.Context(), asBroker(x, "store"))
 	require.NoError(t, err)
 	sendTo(t, s, 0, true)

@@ -18,6 +18,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -219,8 +220,7 @@ func faults(r *Report) string {
 
 func lastQueueFile(t testing.TB, fsys vfs.FS, dir string) int64 {
 	t.Helper()
-	entries, err := fsys.ReadDir(dir)
-	require.NoError(t, err)
+	entries := enginetest.List(t, fsys, dir)
 	last := int64(-1)
 	for _, e := range entries {
 		n, err := format.ParseFileName(e.Name())
@@ -232,8 +232,7 @@ func lastQueueFile(t testing.TB, fsys vfs.FS, dir string) int64 {
 
 func usedSlot(t testing.TB, fsys vfs.FS, name string) int64 {
 	t.Helper()
-	b, err := disk.ReadFileOrNone(fsys, name)
-	require.NoError(t, err)
+	b := enginetest.ReadWhole(t, fsys, name)
 	for i := int64(0); ; i++ {
 		if binary.BigEndian.Uint32(b[40+4*i:]) != 0 {
 			return i
@@ -246,17 +245,12 @@ func TestFileDamage(t *testing.T) {
 	h, _ := made(t, 300)
 	create := func(name, text string) func(*testing.T, *vfstest.Heap) {
 		return func(t *testing.T, h *vfstest.Heap) {
-			f, err := h.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o644)
-			require.NoError(t, err)
-			_, err = f.WriteAt([]byte(text), 0)
-			require.NoError(t, errors.Join(err, f.Close()))
+			enginetest.PutFile(t, h, name, text)
 		}
 	}
 	truncate := func(name string, n int64) func(*testing.T, *vfstest.Heap) {
 		return func(t *testing.T, h *vfstest.Heap) {
-			f, err := h.OpenFile(name, os.O_RDWR, 0)
-			require.NoError(t, err)
-			require.NoError(t, errors.Join(f.Truncate(n), f.Close()))
+			enginetest.Truncate(t, h, name, n)
 		}
 	}
 	remove := func(name string) func(*testing.T, *vfstest.Heap) {
@@ -315,17 +309,12 @@ func TestFileDamage(t *testing.T) {
 // makeSegment leaves what a broker leaves that is killed while it makes a segment of a log on another disk.
 func makeSegment(t *testing.T, h *vfstest.Heap) {
 	require.NoError(t, h.MkdirAll(logDir+"prepared", 0o755))
-	f, err := h.OpenFile(logDir+"prepared/"+format.FileName(100*segBytes), os.O_CREATE|os.O_RDWR, 0o644)
-	require.NoError(t, err)
-	require.NoError(t, f.Close())
+	enginetest.PutFile(t, h, logDir+"prepared/"+format.FileName(100*segBytes), "")
 }
 
 func truncateIndex(t *testing.T, h *vfstest.Heap) {
-	entries, err := h.ReadDir("store/index")
-	require.NoError(t, err)
-	f, err := h.OpenFile(path.Join("store/index", entries[0].Name()), os.O_RDWR, 0)
-	require.NoError(t, err)
-	require.NoError(t, errors.Join(f.Truncate(100), f.Close()))
+	entries := enginetest.List(t, h, "store/index")
+	enginetest.Truncate(t, h, path.Join("store/index", entries[0].Name()), 100)
 }
 
 // Queues go on where they ended although no record of them is left: those that the damage has taken, and those whose messages
@@ -401,8 +390,7 @@ func TestRepairKilled(t *testing.T) {
 		require.Equal(t, end, rep.Cut)
 		require.EqualValues(t, 4, rep.Lost)
 		require.Empty(t, rep.Dropped)
-		b, err := disk.ReadFileOrNone(img, rep.Kept[0])
-		require.NoError(t, err)
+		b := enginetest.ReadWhole(t, img, rep.Kept[0])
 		require.Equal(t, "torn", string(b))
 		require.Equal(t, want, contents(t, small(img, rep.Dir)))
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/engine/internal/disk"
+	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -141,10 +141,7 @@ func TestVerifyDeletedTopic(t *testing.T) {
 	require.NoError(t, h.RemoveAll("store/consumequeue/Topic1"))
 	require.NotEmpty(t, faults(verify(t, Options{FS: h, Dir: "store"})))
 	require.NoError(t, h.MkdirAll("store/config", 0o755))
-	f, err := h.OpenFile("store/config/topics.json", os.O_CREATE|os.O_RDWR, 0o644)
-	require.NoError(t, err)
-	_, err = f.WriteAt([]byte(`{"topicConfigTable":{"Topic0":{},"SCHEDULE_TOPIC_XXXX":{}}}`), 0)
-	require.NoError(t, errors.Join(err, f.Close()))
+	enginetest.PutFile(t, h, "store/config/topics.json", `{"topicConfigTable":{"Topic0":{},"SCHEDULE_TOPIC_XXXX":{}}}`)
 	sound(h)
 }
 
@@ -155,8 +152,7 @@ func TestVerifyUndoneRemoval(t *testing.T) {
 		second = "store/consumequeue/Topic1/0/00000000000000000400"
 	)
 	h, o := made(t, 400)
-	first, err := vfs.ReadFile(h, oldest)
-	require.NoError(t, err)
+	first := enginetest.ReadWhole(t, h, oldest)
 	o.Retention = engine.RetentionOptions{Pause: time.Microsecond}
 	o.Clock = func() time.Time { return time.Now().Add(1000 * time.Hour) } // what is full has expired
 	expire := func(seed uint64) {
@@ -175,10 +171,7 @@ func TestVerifyUndoneRemoval(t *testing.T) {
 	}
 	expire(2)
 	require.Empty(t, lines(verify(t, Options{FS: h, Dir: "store"})))
-	f, err := h.OpenFile(oldest, os.O_CREATE|os.O_RDWR, 0o644)
-	require.NoError(t, err)
-	_, err = f.WriteAt(first, 0)
-	require.NoError(t, errors.Join(err, f.Close()))
+	enginetest.PutFile(t, h, oldest, string(first))
 	r := verify(t, Options{FS: h, Dir: "store"})
 	require.Empty(t, faults(r))
 	require.Contains(t, lines(r), "undone its removal")
@@ -206,15 +199,10 @@ func TestVerifyKilled(t *testing.T) {
 // Index files that begin again at an earlier position are what Apache makes after a kill: a note, and no fault.
 func TestVerifyIndexedAgain(t *testing.T) {
 	h, _ := made(t, 400)
-	files, err := h.ReadDir("store/index")
-	require.NoError(t, err)
+	files := enginetest.List(t, h, "store/index")
 	for i, f := range files[:2] {
-		b, err := disk.ReadFileOrNone(h, "store/index/"+f.Name())
-		require.NoError(t, err)
-		again, err := h.OpenFile(fmt.Sprintf("store/index/1999010100000000%d", i), os.O_WRONLY|os.O_CREATE, 0o644)
-		require.NoError(t, err)
-		_, err = again.WriteAt(b, 0)
-		require.NoError(t, errors.Join(err, again.Close()))
+		b := enginetest.ReadWhole(t, h, "store/index/"+f.Name())
+		enginetest.PutFile(t, h, fmt.Sprintf("store/index/1999010100000000%d", i), string(b))
 	}
 	r := verify(t, Options{FS: h, Dir: "store"})
 	require.Zero(t, r.Faults, lines(r))

@@ -3,7 +3,6 @@ package enginetest
 
 import (
 	"errors"
-	"io"
 	"os"
 	"path"
 	"strconv"
@@ -18,24 +17,43 @@ import (
 func PutFile(t *testing.T, fsys vfs.FS, name, text string) {
 	t.Helper()
 	require.NoError(t, fsys.MkdirAll(path.Dir(name), 0o755))
-	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	edit(t, fsys, name, os.O_CREATE|os.O_TRUNC, writing(0, []byte(text)))
+}
+
+// Overwrite replaces bytes of a file, without a sync.
+func Overwrite(t require.TestingT, fsys vfs.FS, name string, off int64, b []byte) {
+	edit(t, fsys, name, 0, writing(off, b))
+}
+
+// Truncate sets the size of a file, without a sync.
+func Truncate(t require.TestingT, fsys vfs.FS, name string, size int64) {
+	edit(t, fsys, name, 0, func(f vfs.File) error { return f.Truncate(size) })
+}
+
+func edit(t require.TestingT, fsys vfs.FS, name string, flag int, change func(vfs.File) error) {
+	f, err := fsys.OpenFile(name, os.O_RDWR|flag, 0o644)
 	require.NoError(t, err)
-	_, err = f.WriteAt([]byte(text), 0)
+	require.NoError(t, errors.Join(change(f), f.Close()))
+}
+
+func writing(off int64, b []byte) func(vfs.File) error {
+	return func(f vfs.File) error {
+		_, err := f.WriteAt(b, off)
+		return err
+	}
+}
+
+// List returns the entries of a directory.
+func List(t require.TestingT, fsys vfs.FS, dir string) []os.DirEntry {
+	entries, err := fsys.ReadDir(dir)
 	require.NoError(t, err)
-	require.NoError(t, f.Close())
+	return entries
 }
 
 // ReadWhole returns the content of a file.
 func ReadWhole(t require.TestingT, fs vfs.FS, name string) []byte {
-	f, err := fs.OpenFile(name, 0, 0)
+	b, err := vfs.ReadFile(fs, name)
 	require.NoError(t, err)
-	st, err := f.Stat()
-	require.NoError(t, err)
-	b := make([]byte, st.Size())
-	if _, err := f.ReadAt(b, 0); !errors.Is(err, io.EOF) {
-		require.NoError(t, err)
-	}
-	require.NoError(t, f.Close())
 	return b
 }
 

@@ -250,8 +250,7 @@ func (m *indexMachine) checkBytes(t *rapid.T) {
 			stock.put(format.IndexHash(r.Topic, []byte(key)), r.PhysicalOffset, r.StoreTimestamp)
 		}
 	}
-	entries, err := m.fs.ReadDir(testIndexDir)
-	require.NoError(t, err)
+	entries := enginetest.List(t, m.fs, testIndexDir)
 	// A power cut may bring back a file that had expired, so there may be gaps at the old end.
 	next := len(stock.files)
 	for _, e := range slices.Backward(entries) {
@@ -353,8 +352,7 @@ func TestIndexDescribesNothingUnsaved(t *testing.T) {
 		}
 	}
 	stamp := x.SafeIndexTime()
-	entries, err := fs.ReadDir(testIndexDir)
-	require.NoError(t, err)
+	entries := enginetest.List(t, fs, testIndexDir)
 	require.Len(t, entries, 3)
 	for i, e := range entries {
 		b := enginetest.ReadWhole(t, fs, testIndexDir+"/"+e.Name())

@@ -101,8 +101,7 @@ func TestManifestDamage(t *testing.T) {
 	require.ErrorContains(t, err, fmt.Sprintf("format %d, this program knows up to %d", Version+1, Version))
 
 	require.NoError(t, CreateManifest(o))
-	whole, err := vfs.ReadFile(h, "/s/rmq/manifest")
-	require.NoError(t, err)
+	whole := enginetest.ReadWhole(t, h, "/s/rmq/manifest")
 	for i := range whole {
 		bad := append([]byte{}, whole...)
 		bad[i] ^= 0x04
@@ -229,11 +228,9 @@ func TestAcquireLocks(t *testing.T) {
 			a, err = AcquireLocks(fsys, dir+"/b", dir+"/a/commitlog")
 			require.NoError(t, err)
 			require.NoError(t, a.Close())
-			text, err := vfs.ReadFile(fsys, dir+"/a/lock")
-			require.NoError(t, err)
+			text := enginetest.ReadWhole(t, fsys, dir+"/a/lock")
 			require.Equal(t, "lock", string(text))
-			entries, err := fsys.ReadDir(dir + "/a/commitlog")
-			require.NoError(t, err)
+			entries := enginetest.List(t, fsys, dir+"/a/commitlog")
 			require.Empty(t, entries)
 		})
 	}

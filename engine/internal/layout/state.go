@@ -74,7 +74,7 @@ func ParseState(b []byte) (best *StoreState, badSlot bool) {
 			continue
 		}
 		end := min(len(b), off+StateSlotBytes)
-		st := ParseStateSlot(b[off:end])
+		st := parseStateSlot(b[off:end])
 		if st == nil {
 			badSlot = badSlot || len(disk.TrimZeros(b[off:end])) > 0
 			continue
@@ -86,8 +86,8 @@ func ParseState(b []byte) (best *StoreState, badSlot bool) {
 	return best, badSlot
 }
 
-// ParseStateSlot decodes one slot. It returns nil if the slot is not whole.
-func ParseStateSlot(b []byte) *StoreState {
+// parseStateSlot decodes one slot. It returns nil if the slot is not whole.
+func parseStateSlot(b []byte) *StoreState {
 	n := int(binary.BigEndian.Uint32(b))
 	if n <= 0 || n > len(b)-8 {
 		return nil

@@ -7,7 +7,6 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/enginetest"
-	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
 
@@ -62,8 +61,7 @@ func TestStateDamage(t *testing.T) {
 	require.NoError(t, file.Save(StoreState{Flushed: 7}))
 	require.NoError(t, file.Save(StoreState{Flushed: 8}))
 	require.NoError(t, file.Close())
-	whole, err := vfs.ReadFile(h, "/s/rmq/state")
-	require.NoError(t, err)
+	whole := enginetest.ReadWhole(t, h, "/s/rmq/state")
 	hurt := func(offs ...int) string {
 		b := append([]byte{}, whole...)
 		for _, off := range offs {
@@ -104,11 +102,7 @@ func TestCheckpointFile(t *testing.T) {
 	require.Equal(t, want, page)
 	require.Equal(t, c.Sum(want), sum)
 	require.Len(t, enginetest.ReadWhole(t, fs, "store/checkpoint"), format.CheckpointBytes)
-	f, err := fs.OpenFile("store/checkpoint", 2, 0)
-	require.NoError(t, err)
-	_, err = f.WriteAt([]byte{9}, 15)
-	require.NoError(t, err)
-	require.NoError(t, f.Close())
+	enginetest.Overwrite(t, fs, "store/checkpoint", 15, []byte{9})
 	_, other, err := c.Load()
 	require.NoError(t, err)
 	require.NotEqual(t, sum, other)

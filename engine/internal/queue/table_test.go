@@ -2,6 +2,7 @@ package queue
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -330,14 +331,11 @@ func (m *queueMachine) checkClassic(t *rapid.T) {
 		}
 	}
 	dirs := 0
-	topics, err := m.fs.ReadDir(testQueueDir)
-	require.NoError(t, err)
+	topics := enginetest.List(t, m.fs, testQueueDir)
 	for _, topic := range topics {
-		queues, err := m.fs.ReadDir(testQueueDir + "/" + topic.Name())
-		require.NoError(t, err)
+		queues := enginetest.List(t, m.fs, testQueueDir+"/"+topic.Name())
 		for _, queue := range queues {
-			files, err := m.fs.ReadDir(testQueueDir + "/" + topic.Name() + "/" + queue.Name())
-			require.NoError(t, err)
+			files := enginetest.List(t, m.fs, testQueueDir+"/"+topic.Name()+"/"+queue.Name())
 			if len(files) > 0 {
 				dirs++
 			}
@@ -396,16 +394,12 @@ func newTable(t testing.TB, o Options) *Table {
 	if o.FS == nil {
 		o.FS = vfstest.NewHeap()
 	}
-	if o.Dir == "" {
-		o.Dir = testQueueDir
-	}
+	o.Dir = cmp.Or(o.Dir, testQueueDir)
 	require.NoError(t, o.FS.MkdirAll(o.Dir, 0o755))
 	if o.JournalDir != "" {
 		require.NoError(t, o.FS.MkdirAll(o.JournalDir, 0o755))
 	}
-	if o.FileBytes == 0 {
-		o.FileBytes = 400
-	}
+	o.FileBytes = cmp.Or(o.FileBytes, 400)
 	table := NewTable(o)
 	require.NoError(t, table.Load(context.Background()))
 	t.Cleanup(func() { require.NoError(t, table.Close()) })
@@ -480,8 +474,7 @@ func TestQueueNames(t *testing.T) {
 	require.NoError(t, table.Checkpoint(context.Background()))
 	require.NoError(t, table.FlushClassic(context.Background()))
 	require.EqualValues(t, 100, table.MaxPos())
-	list, err := fs.ReadDir(testQueueDir)
-	require.NoError(t, err)
+	list := enginetest.List(t, fs, testQueueDir)
 	require.Len(t, list, 1)
 }
 
@@ -511,18 +504,10 @@ func TestQueueJournalDamage(t *testing.T) {
 		}
 	}
 	noted := table.MaxPos()
-	size := len(enginetest.ReadWhole(t, fs, testJournalDir+"/"+layout.Journal))
-	for at := 0; at < size; at += 7 {
+	journal := enginetest.ReadWhole(t, fs, testJournalDir+"/"+layout.Journal)
+	for at := 0; at < len(journal); at += 7 {
 		img := fs.KillImage()
-		f, err := img.OpenFile(testJournalDir+"/"+layout.Journal, 2, 0)
-		require.NoError(t, err)
-		var b [1]byte
-		_, err = f.ReadAt(b[:], int64(at))
-		require.NoError(t, err)
-		b[0] ^= 0x10
-		_, err = f.WriteAt(b[:], int64(at))
-		require.NoError(t, err)
-		require.NoError(t, f.Close())
+		enginetest.Overwrite(t, img, testJournalDir+"/"+layout.Journal, int64(at), []byte{journal[at] ^ 0x10})
 		again := NewTable(Options{FS: img, Dir: testQueueDir, FileBytes: 400, JournalDir: testJournalDir})
 		require.NoError(t, again.Load(context.Background()))
 		from := min(noted, again.TrustedPos())
@@ -671,11 +656,7 @@ func FuzzQueueJournal(f *testing.F) {
 			require.NoError(t, j.commit(0, false))
 			require.NoError(t, j.close())
 		} else {
-			g, err := fs.OpenFile(testJournalDir+"/"+layout.Journal, 0x42, 0o644)
-			require.NoError(t, err)
-			_, err = g.WriteAt(b, 0)
-			require.NoError(t, err)
-			require.NoError(t, g.Close())
+			enginetest.PutFile(t, fs, testJournalDir+"/"+layout.Journal, string(b))
 		}
 		var size *SizeError
 		if err := table.Load(context.Background()); err != nil && !errors.As(err, &size) {

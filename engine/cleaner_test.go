@@ -352,8 +352,7 @@ func TestRetireAfterRetract(t *testing.T) {
 	s := open(t, small(vfstest.NewHeap(), "/s"))
 	defer s.Close()
 	for s.Appended() < 3*s.o.SegmentBytes {
-		_, err := s.Append(t.Context(), record("T", 0, make([]byte, 2000), "k"))
-		require.NoError(t, err)
+		mustAppend(t, s, record("T", 0, make([]byte, 2000), "k"))
 	}
 	require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Visible()))
 	require.NoError(t, s.Checkpoint(t.Context()))

@@ -50,8 +50,7 @@ func TestCutIsZeroed(t *testing.T) {
 			o.Flush = c.flush
 			s := open(t, o)
 			for i := range 6 {
-				res, err := s.Append(ctx, sized(t, 1024, string(rune('a'+i))))
-				require.NoError(t, err)
+				res := mustAppend(t, s, sized(t, 1024, string(rune('a'+i))))
 				require.EqualValues(t, 1024*i, res.Pos)
 				if c.known && i == 1 {
 					require.NoError(t, s.WaitDispatchedPos(ctx, s.Visible()))
@@ -108,8 +107,7 @@ func TestCutIsZeroed(t *testing.T) {
 				require.Equal(t, make([]byte, len(left)-2048), left[2048:], "seed %d: not zeroed and synced", seed)
 			}
 
-			_, err = s.Append(ctx, sized(t, 1024, "n"))
-			require.NoError(t, err)
+			mustAppend(t, s, sized(t, 1024, "n"))
 			for seed := range uint64(32) {
 				again := img.CrashImage(seed)
 				require.NoError(t, Reboot(again, "/s"))
@@ -126,20 +124,17 @@ func TestCutIsZeroed(t *testing.T) {
 // TestTornRecord proves that a record is not served when any sector of it never reached the disk, or
 // when its last bytes did not, whichever they are: header, body, topic or properties.
 func TestTornRecord(t *testing.T) {
-	ctx := context.Background()
 	base := vfstest.NewHeap()
 	o := small(base, "/s")
 	o.IndexDisabled = true
 	s := open(t, o)
-	first, err := s.Append(ctx, sized(t, 700, "a"))
-	require.NoError(t, err)
+	first := mustAppend(t, s, sized(t, 700, "a"))
 	body := make([]byte, 900)
 	for i := range body {
 		body[i] = byte(i) | 1
 	}
 	rec := record("Torn", 0, body, strings.Repeat("k", 700)) // properties span sectors
-	res, err := s.Append(ctx, rec)
-	require.NoError(t, err)
+	res := mustAppend(t, s, rec)
 	img := base.KillImage()
 	require.NoError(t, s.Close())
 	require.NoError(t, img.SyncFS("/"))
@@ -152,8 +147,7 @@ func TestTornRecord(t *testing.T) {
 		o.FS = again
 		s := open(t, o)
 		require.Equal(t, res.Pos, s.Max(), "zeros from %d to %d of a record from %d to %d", from, to, res.Pos, end)
-		r, err := s.Lookup(first.Pos)
-		require.NoError(t, err)
+		r := mustLookup(t, s, first.Pos)
 		r.Release()
 		require.NoError(t, s.Close())
 	}
@@ -171,7 +165,6 @@ func TestTornRecord(t *testing.T) {
 // do when Apache has recovered it and gone on: to cut there would lose all that was acked since. Only
 // after a crash of the machine under a log of ours is it cut, since then any page may be missing.
 func TestTornRecordFollowed(t *testing.T) {
-	ctx := context.Background()
 	for _, c := range []struct {
 		name string
 		back func(t *testing.T, img *vfstest.Heap)
@@ -188,8 +181,7 @@ func TestTornRecordFollowed(t *testing.T) {
 			s := open(t, o)
 			ends := []int64{0}
 			for _, key := range []string{"first", "torn", "last"} {
-				res, err := s.Append(ctx, sized(t, 700, key))
-				require.NoError(t, err)
+				res := mustAppend(t, s, sized(t, 700, key))
 				ends = append(ends, res.Pos+700)
 			}
 			img := base.KillImage()
@@ -205,8 +197,7 @@ func TestTornRecordFollowed(t *testing.T) {
 			}
 			require.Equal(t, ends[3], s.Max())
 			for _, pos := range ends[:3] {
-				r, err := s.Lookup(pos)
-				require.NoError(t, err)
+				r := mustLookup(t, s, pos)
 				r.Release()
 			}
 		})

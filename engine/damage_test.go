@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"path"
@@ -73,8 +72,7 @@ func TestDamagedHead(t *testing.T) {
 			require.NoError(t, err)
 			var places []Result
 			for range 3 {
-				res, err := s.Append(context.Background(), rec)
-				require.NoError(t, err)
+				res := mustAppend(t, s, rec)
 				places = append(places, res)
 			}
 			require.NoError(t, s.Close())

@@ -39,8 +39,7 @@ func TestDispatchPace(t *testing.T) {
 				late := 0
 				for range appends {
 					time.Sleep(max(c.gap, 11*time.Microsecond))
-					_, err := s.Append(t.Context(), record("T", 0, nil, "k"))
-					require.NoError(t, err)
+					mustAppend(t, s, record("T", 0, nil, "k"))
 					if c.each != nil {
 						c.each(t, s)
 					}

@@ -134,17 +134,14 @@ func TestLongRuns(t *testing.T) {
 	check(t, s, b.all)
 
 	haveBodies := func(res Result) bool {
-		r, err := s.Lookup(res.Pos)
-		require.NoError(t, err)
+		r := mustLookup(t, s, res.Pos)
 		defer r.Release()
 		return r.HaveBodies()
 	}
 	require.True(t, haveBodies(b.all[len(b.all)-1].res))
-	none, err := s.Append(t.Context(), record("T", 0, nil, "k"))
-	require.NoError(t, err)
+	none := mustAppend(t, s, record("T", 0, nil, "k"))
 	require.False(t, haveBodies(none))
-	require.NoError(t, s.Close())
-	s = open(t, o)
+	s = reopen(t, s, o)
 	require.False(t, haveBodies(none))
 	require.NoError(t, s.Close())
 }

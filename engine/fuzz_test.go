@@ -12,7 +12,6 @@ import (
 	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
-	"rmq/message"
 )
 
 // seedLog is the log of a small store, 8 KiB a segment.
@@ -93,11 +92,9 @@ func checkServed(t *testing.T, s *Store) (n int) {
 	for _, q := range s.Queues() {
 		low, high, _ := s.QueueRange(q.Topic, q.ID)
 		for off := low; off < high; off++ {
-			r, err := s.Get(q.Topic, q.ID, off, 1, 1<<20)
-			require.NoError(t, err)
+			r := mustGet(t, s, q.Topic, q.ID, off, 1)
 			r.Each(func(rec []byte) {
-				var got message.Record
-				require.NoError(t, message.ParseRecord(rec, &got))
+				got := mustParse(t, rec)
 				require.NoError(t, got.CheckCRC())
 				require.Equal(t, QueueName{string(got.Topic), got.QueueID}, q)
 				require.Equal(t, off, got.QueueOffset)

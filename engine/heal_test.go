@@ -40,6 +40,11 @@ func bubble(t *testing.T, f func(*testing.T)) {
 	synctest.Test(t, f)
 }
 
+// withSample runs f in a bubble, on a sample whose records have checksums.
+func withSample(t *testing.T, f func(*testing.T, *sample)) {
+	bubble(t, func(t *testing.T) { f(t, newSample(t, 'a', true)) })
+}
+
 // heapReplica is the directory of another node.
 type heapReplica struct {
 	heap *vfstest.Heap
@@ -90,8 +95,7 @@ func newSample(t *testing.T, mark byte, checksums bool) *sample {
 			Properties: message.AppendProperty(message.Properties(nil), "note", strings.Repeat("n", 80)),
 		})
 		require.NoError(t, err)
-		res, err := s.Append(t.Context(), rec)
-		require.NoError(t, err)
+		res := mustAppend(t, s, rec)
 		sm.records = append(sm.records, res)
 	}
 	time.Sleep(2 * ackedEvery) // virtual, and too short for the flusher
@@ -173,8 +177,7 @@ func TestCorruptLog(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		for range 4 {
 			for _, kind := range []string{"bit", "zeroed page", "other page", "truncation", "deletion"} {
 				for mode := range 4 {
@@ -242,8 +245,7 @@ func corruptLog(t *testing.T, sm *sample, kind string, pos int64, killed, replic
 // A record is not given up while a replica that may have it is away: readers wait, and so does a start that would
 // have to truncate sound records. Only the operator ends the wait.
 func TestRepairWaitsForReplica(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		old, other, recent := sm.records[10], sm.records[50], sm.records[120]
 		heap := sm.killed.KillImage()
 		for _, r := range []Result{old, other, recent} {
@@ -304,8 +306,7 @@ func TestRepairChoosesCopies(t *testing.T) {
 
 // The scrubber finds what no reader has met, also in the store's small files, and goes on after a restart where it was.
 func TestScrubber(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		heap := sm.stopped.KillImage()
 		o, _ := healing(heap, &heapReplica{heap: sm.stopped})
 		o.Scrub = ScrubOptions{Enabled: true, BytesPerSecond: 10_000}
@@ -360,8 +361,7 @@ func TestScrubberCoversOldRecords(t *testing.T) {
 
 // An I/O error is repaired from a replica. Without one nothing is overwritten: the next read may succeed.
 func TestUnreadablePage(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		for _, replicas := range [][]Replica{nil, {&heapReplica{heap: sm.stopped}}} {
 			heap := sm.stopped.KillImage()
 			faulty := vfstest.NewFaulty(heap)
@@ -388,8 +388,7 @@ func TestUnreadablePage(t *testing.T) {
 
 // A record of a bad sector that no replica has does not cost its neighbours, of which a replica has a copy.
 func TestBadSectorWithOneLostRecord(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		lost, neighbour := sm.records[0].Pos, sm.records[1].Pos
 		require.Less(t, neighbour, int64(disk.PageBytes))
 		faulty := vfstest.NewFaulty(sm.stopped.KillImage())
@@ -412,8 +411,7 @@ func TestBadSectorWithOneLostRecord(t *testing.T) {
 // A start repairs a bad sector from a replica, wherever it is. Without one it is refused with the cure, unless the
 // sector has no records.
 func TestBadSectorAtStart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		beyond := sm.end + disk.PageBytes // in a segment that has no records yet
 		require.NoError(t, repair.SetLength(sm.killed, segmentName(beyond), 16<<10))
 		for _, pos := range []int64{sm.records[120].Pos, sm.end - 1, beyond} {
@@ -436,8 +434,7 @@ func TestBadSectorAtStart(t *testing.T) {
 
 // The zeros of a bad page over the end of a record do not make it a sound one without a checksum.
 func TestRepairTakesNoZeroedEnd(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		r, other := sm.records[120], sm.stopped.KillImage()
 		putLog(t, other, r.Pos+int64(r.Size)-60, make([]byte, 100))
 		putLog(t, sm.killed, r.Pos+100, []byte("wrong"))
@@ -449,8 +446,7 @@ func TestRepairTakesNoZeroedEnd(t *testing.T) {
 
 // A node with replicas starts also if none of them has the records of a bad sector, and names those.
 func TestBadSectorOnAllCopies(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		pos := sm.records[120].Pos
 		corruptions["zeroed page"](t, sm.stopped, pos)
 		o, text := healing(vfstest.NewFaulty(sm.killed, vfstest.Rule{
@@ -467,8 +463,7 @@ func TestBadSectorOnAllCopies(t *testing.T) {
 
 // A node that takes fillers from a replica names them as lost, and not the records that it gets with them.
 func TestLossIsNamedExactly(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		lost, heap, other := sm.records[3], sm.stopped.KillImage(), sm.stopped.KillImage()
 		filler := make([]byte, lost.Size)
 		require.NoError(t, message.PutFillers(filler, lost.Pos, 1))
@@ -485,8 +480,7 @@ func TestLossIsNamedExactly(t *testing.T) {
 
 // A cycle that is asked for covers all data, also when that of the last process was interrupted.
 func TestScrubAfterInterruptedCycle(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		o, _ := healing(sm.stopped)
 		s := open(t, o)
 		s.heal.Scrubber.Change(func(st *ScrubStatus) { st.Current = ScrubCycle{Began: time.Now(), Pos: sm.end, End: sm.end} })
@@ -499,8 +493,7 @@ func TestScrubAfterInterruptedCycle(t *testing.T) {
 
 // A regular cycle reads slowly while messages arrive, unless an operator waits.
 func TestScrubberYieldsToAppends(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		o, _ := healing(sm.stopped)
 		s := open(t, o)
 		rate := func() int64 {
@@ -510,8 +503,7 @@ func TestScrubberYieldsToAppends(t *testing.T) {
 		}
 		require.EqualValues(t, repair.ScrubRate, rate())
 		grow := func() {
-			_, err := s.Append(t.Context(), logBytes(t, sm.stopped, 0, int64(sm.records[0].Size)))
-			require.NoError(t, err)
+			mustAppend(t, s, logBytes(t, sm.stopped, 0, int64(sm.records[0].Size)))
 		}
 		grow()
 		require.EqualValues(t, repair.ScrubBusyRate, rate())
@@ -534,8 +526,7 @@ func TestScrubberLeavesFastSegmentAlone(t *testing.T) {
 		rec := record("T", 0, make([]byte, 1<<20), "k")
 		const every = time.Second / (repair.ScrubFastLog>>20 + 4)
 		for range (repair.ScrubDelay + repair.ScrubCalm) / every {
-			_, err := s.Append(t.Context(), rec)
-			require.NoError(t, err)
+			mustAppend(t, s, rec)
 			require.NoError(t, s.Flush(t.Context()))
 			time.Sleep(every) // virtual
 		}
@@ -549,8 +540,7 @@ func TestScrubberLeavesFastSegmentAlone(t *testing.T) {
 
 // The operator's consent to a loss also holds for the data that an interrupted cycle has passed.
 func TestAcceptLossAfterInterruptedCycle(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		pos := sm.records[20].Pos
 		o, text := healing(vfstest.NewFaulty(sm.stopped, vfstest.Rule{
 			Op: vfs.OpRead, Match: segmentName(pos), Err: vfs.ErrIO, Sector: true, Offset: pos % (16 << 10),
@@ -569,8 +559,7 @@ func TestVerifier(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		o, _ := healing(vfstest.NewHeap())
 		s := open(t, o)
 		for round := range 200 {
@@ -600,8 +589,7 @@ func TestVerifier(t *testing.T) {
 // The last message of a queue is lost. A node that builds its queues anew uses its offset again, and a replica that
 // still has the entry of the lost message takes the new one.
 func TestOffsetOfLostMessageIsUsedAgain(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		last := sm.records[len(sm.records)-1]
 		heap := sm.stopped.KillImage()
 		o, _ := healing(heap)
@@ -612,8 +600,7 @@ func TestOffsetOfLostMessageIsUsedAgain(t *testing.T) {
 		o, _ = healing(vfstest.NewHeap())
 		refilled := open(t, o)
 		require.NoError(t, refilled.AppendRaw(t.Context(), 0, logBytes(t, heap, 0, sm.end)))
-		res, err := refilled.Append(t.Context(), record("T", 0, []byte("new"), "k"))
-		require.NoError(t, err)
+		res := mustAppend(t, refilled, record("T", 0, []byte("new"), "k"))
 		require.Equal(t, last.QueueOffset, res.QueueOffset)
 
 		require.NoError(t, s.AppendRaw(t.Context(), sm.end, logBytes(t, o.FS, sm.end, refilled.Written()-sm.end)))
@@ -632,8 +619,7 @@ func TestRecordInsideLostBody(t *testing.T) {
 	inner := record("Forged", 0, []byte("x"), "k")
 	message.StampRecord(inner, 0, bodyAt+100, 1)
 	for _, body := range [][]byte{append(make([]byte, 100), inner...), []byte("next")} {
-		_, err := s.Append(t.Context(), record("T", 0, body, "k"))
-		require.NoError(t, err)
+		mustAppend(t, s, record("T", 0, body, "k"))
 	}
 	require.NoError(t, s.Close())
 	require.Equal(t, inner, logBytes(t, heap, bodyAt+100, int64(len(inner))))
@@ -646,8 +632,7 @@ func TestRecordInsideLostBody(t *testing.T) {
 
 // On a single node a bad sector costs a scan only the records in it.
 func TestScanPassesBadSector(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		faulty := vfstest.NewFaulty(sm.stopped.KillImage())
 		o, _ := healing(faulty)
 		s := open(t, o)

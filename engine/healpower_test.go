@@ -22,8 +22,7 @@ import (
 func TestPowerCutIsNotCorruption(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		away := &heapReplica{}
 		away.away.Store(true)
 		holes := 0
@@ -53,8 +52,7 @@ func TestPowerCutIsNotCorruption(t *testing.T) {
 // Under synchronous flush the records after the last saved position may be acknowledged. A flipped bit in one of them
 // is corruption also after a reboot, and also if the record has zeros at the end of a sector as a torn one has.
 func TestBitAfterPowerCut(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		tried := 0
 		for _, r := range sm.records[90 : len(sm.records)-1] {
 			end := r.Pos - r.Pos%disk.SectorBytes + disk.SectorBytes

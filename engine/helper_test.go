@@ -50,6 +50,34 @@ func open(tb testing.TB, o Options) *Store {
 	return s
 }
 
+func reopen(tb testing.TB, s *Store, o Options) *Store {
+	require.NoError(tb, s.Close())
+	return open(tb, o)
+}
+
+func mustAppend(t require.TestingT, s *Store, rec []byte) Result {
+	res, err := s.Append(context.Background(), rec)
+	require.NoError(t, err)
+	return res
+}
+
+func mustGet(t require.TestingT, s *Store, topic string, queueID int32, offset int64, count int) *ReadResult {
+	r, err := s.Get(topic, queueID, offset, count, 1<<20)
+	require.NoError(t, err)
+	return r
+}
+
+func mustLookup(t require.TestingT, s *Store, pos int64) *ReadResult {
+	r, err := s.Lookup(pos)
+	require.NoError(t, err)
+	return r
+}
+
+func mustParse(t require.TestingT, b []byte) (rec message.Record) {
+	require.NoError(t, message.ParseRecord(b, &rec))
+	return rec
+}
+
 // sent is what the tests remember of a record.
 type sent struct {
 	topic string
@@ -70,8 +98,7 @@ func fill(tb testing.TB, s *Store, seed uint64, n int) []sent {
 		for j := range m.body {
 			m.body[j] = byte(rng.Uint32())
 		}
-		res, err := s.Append(context.Background(), record(m.topic, m.queue, m.body, m.key))
-		require.NoError(tb, err)
+		res := mustAppend(tb, s, record(m.topic, m.queue, m.body, m.key))
 		m.res = res
 		all = append(all, m)
 	}
@@ -89,8 +116,7 @@ func check(tb testing.TB, s *Store, all []sent) {
 		require.Equal(tb, ReadFound, r.Status, "%s/%d at %d", m.topic, m.queue, m.res.QueueOffset)
 		requireRecord(tb, r, m)
 		r.Release()
-		r, err = s.Lookup(m.res.Pos)
-		require.NoError(tb, err)
+		r = mustLookup(tb, s, m.res.Pos)
 		requireRecord(tb, r, m)
 		r.Release()
 		if s.index != nil {
@@ -106,8 +132,7 @@ func requireRecord(tb testing.TB, r *ReadResult, m sent) {
 	tb.Helper()
 	require.Equal(tb, 1, r.Count())
 	r.Each(func(rec []byte) {
-		var got message.Record
-		require.NoError(tb, message.ParseRecord(rec, &got))
+		got := mustParse(tb, rec)
 		require.NoError(tb, got.CheckCRC())
 		require.Equal(tb, m.topic, string(got.Topic))
 		require.Equal(tb, m.res.Pos, got.PhysicalOffset)

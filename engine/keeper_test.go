@@ -47,8 +47,7 @@ func TestStockCheckpointIsBehind(t *testing.T) {
 		t.Helper()
 		for range n {
 			m := sent{topic: "T", queue: queue, key: strconv.Itoa(len(all))}
-			res, err := s.Append(ctx, record(m.topic, queue, []byte("body"), m.key))
-			require.NoError(t, err)
+			res := mustAppend(t, s, record(m.topic, queue, []byte("body"), m.key))
 			m.res = res
 			all = append(all, m)
 		}
@@ -176,8 +175,7 @@ func TestEntriesMakeCheckpointDue(t *testing.T) {
 		batch := bytes.Repeat(rec, each)
 		most := int64(0)
 		for range 5 * checkpointEntries / 4 / (each * format.CQEntryBytes) {
-			_, err := s.Append(t.Context(), batch)
-			require.NoError(t, err)
+			mustAppend(t, s, batch)
 			time.Sleep(keeperTick) // virtual
 			most = max(most, s.queues.PendingBytes())
 		}

@@ -31,8 +31,7 @@ func TestIndexWhileClockStands(t *testing.T) {
 	positions := []int64{}
 	put := func(s *Store, n int) {
 		for range n {
-			res, err := s.Append(context.Background(), record("T", 0, []byte("body"), "k"))
-			require.NoError(t, err)
+			res := mustAppend(t, s, record("T", 0, []byte("body"), "k"))
 			positions = append(positions, res.Pos)
 		}
 		require.NoError(t, s.WaitDispatched(context.Background(), "T", 0, int64(len(positions))))

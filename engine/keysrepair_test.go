@@ -123,8 +123,7 @@ func TestIndexRebuildIsInterrupted(t *testing.T) {
 	fx.requireKeys(t, killed, fixtureMessages)
 
 	require.NoError(t, s.Retract(t.Context(), fx.places[400].Pos))
-	res, err := s.Append(t.Context(), record("T", 0, nil, "new"))
-	require.NoError(t, err)
+	res := mustAppend(t, s, record("T", 0, nil, "new"))
 	require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Visible()))
 	require.True(t, step(1<<20))
 	fx.requireKeys(t, s, 400)

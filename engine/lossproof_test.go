@@ -108,8 +108,7 @@ func awaitRecord(t *testing.T, s *Store, rec Result, what string) {
 
 // A replica whose reads fail for a while is not taken for one that has lost the records.
 func TestReplicaMisreads(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		eachMisread(t, func(drive *misreading, what string) {
 			heap := sm.stopped.KillImage()
 			corruptions["zeroed page"](t, heap, sm.records[40].Pos)
@@ -125,8 +124,7 @@ func TestReplicaMisreads(t *testing.T) {
 
 // A single node whose reads fail for a while neither truncates nor fills its sound log. Its start may fail.
 func TestOwnDiskMisreads(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		eachMisread(t, func(drive *misreading, what string) {
 			drive.FS = sm.killed.KillImage()
 			o, text := healing(drive)
@@ -143,8 +141,7 @@ func TestOwnDiskMisreads(t *testing.T) {
 
 // A replica's bad sector does not hide the records next to it. Those in it are given up only once the error has lasted.
 func TestBadSectorAtReplica(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		beside, inside := sm.records[1], sm.records[12]
 		require.EqualValues(t, 1, inside.Pos/disk.PageBytes)
 		heap := sm.stopped.KillImage()
@@ -166,8 +163,7 @@ func TestBadSectorAtReplica(t *testing.T) {
 
 // Neither a replica that can read nothing nor a copy that is switched off ever counts as one without the record.
 func TestUnknownCopyIsAwaited(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		dead := diskReplica{vfstest.NewFaulty(sm.killed, vfstest.Rule{Op: vfs.OpRead, Err: vfs.ErrIO})}
 		flipBit(t, sm.stopped, 100)
 		withDead, _ := healing(sm.stopped, dead)
@@ -186,8 +182,7 @@ func TestUnknownCopyIsAwaited(t *testing.T) {
 
 // An export leaves the records of a bad sector out only once the error has lasted.
 func TestExportWaitsAtBadSector(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		faulty := vfstest.NewFaulty(sm.stopped)
 		o, text := healing(faulty)
 		s := open(t, o)
@@ -204,8 +199,7 @@ func TestExportWaitsAtBadSector(t *testing.T) {
 
 // Expiry on a disk that can read neither a queue nor the log does not take the queue's entries for expired ones.
 func TestExpiryWhileNothingReads(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		faulty := vfstest.NewFaulty(sm.stopped)
 		o, _ := healing(faulty)
 		s := open(t, o)

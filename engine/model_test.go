@@ -992,16 +992,14 @@ func transcript(t *testing.T, v variant, kind string, seed uint64) string {
 			for j := range x.body {
 				x.body[j] = byte(rng.Uint32())
 			}
-			res, err := s.Append(ctx, record(topic, queue, x.body, x.key))
-			require.NoError(t, err)
+			res := mustAppend(t, s, record(topic, queue, x.body, x.key))
 			fmt.Fprintf(&out, "%d append %s/%d at %d\n", i, topic, queue, res.QueueOffset)
 			keys = append(keys, x)
 		case op < 8:
 			require.NoError(t, s.WaitDispatchedPos(ctx, s.Visible()))
 			low, high, ok := s.QueueRange(topic, queue)
 			offset := rng.Int64N(40)
-			r, err := s.Get(topic, queue, offset, 5, 1<<20)
-			require.NoError(t, err)
+			r := mustGet(t, s, topic, queue, offset, 5)
 			fmt.Fprintf(&out, "%d get %s/%d [%d,%d) %v %d: %v next %d", i, topic, queue, low, high, ok, offset, r.Status, r.NextOffset)
 			r.Each(func(rec []byte) { fmt.Fprintf(&out, " %x", bodyHash(t, rec)) })
 			out.WriteByte('\n')
@@ -1013,8 +1011,7 @@ func transcript(t *testing.T, v variant, kind string, seed uint64) string {
 			require.NoError(t, err)
 			fmt.Fprintf(&out, "%d key %s %s:", i, x.topic, x.key)
 			for _, pos := range found {
-				r, err := s.Lookup(pos)
-				require.NoError(t, err)
+				r := mustLookup(t, s, pos)
 				r.Each(func(rec []byte) { fmt.Fprintf(&out, " %x", bodyHash(t, rec)) })
 				r.Release()
 			}
@@ -1042,8 +1039,7 @@ func transcript(t *testing.T, v variant, kind string, seed uint64) string {
 
 func bodyHash(t *testing.T, rec []byte) uint64 {
 	t.Helper()
-	var r message.Record
-	require.NoError(t, message.ParseRecord(rec, &r))
+	r := mustParse(t, rec)
 	require.NoError(t, r.CheckCRC())
 	h := fnv.New64a()
 	h.Write(r.Body)

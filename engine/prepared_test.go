@@ -33,8 +33,7 @@ func TestAppendReadsNothing(t *testing.T) {
 	for _, flush := range []FlushMode{AsyncFlush, SyncFlush} {
 		t.Run(flush.String(), func(t *testing.T) {
 			dir := t.TempDir()
-			s, err := Open(context.Background(), Options{Dir: dir, Flush: flush, SegmentBytes: 2 * total, IndexDisabled: true})
-			require.NoError(t, err)
+			s := open(t, Options{Dir: dir, Flush: flush, SegmentBytes: 2 * total, IndexDisabled: true})
 			defer s.Close()
 			require.NoError(t, s.WaitPrepared(context.Background()))
 			files, err := filepath.Glob(dir + "/commitlog/*")
@@ -54,8 +53,7 @@ func TestAppendReadsNothing(t *testing.T) {
 				size := 1 + rng.IntN(len(body))
 				rec, err := message.AppendRecord(nil, &message.Message{Topic: "T", BornHost: bornHost, StoreHost: storeHost, Body: body[:size]})
 				require.NoError(t, err)
-				_, err = s.Append(context.Background(), rec)
-				require.NoError(t, err)
+				mustAppend(t, s, rec)
 				n += len(rec)
 			}
 			// A page for each write would be half of the total; some pages of this program itself may have to be read.

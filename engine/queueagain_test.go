@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/vfs/vfstest"
-	"rmq/message"
 )
 
 // Proves that a slave follows an Apache master which has deleted a topic and begins its queue again at offset 0: while
@@ -23,13 +22,11 @@ func TestQueueBeginsAgain(t *testing.T) {
 		require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Appended()))
 	}
 	requireNew := func(s *Store) {
-		r, err := s.Get("T", 0, 0, 100, 1<<20)
-		require.NoError(t, err)
+		r := mustGet(t, s, "T", 0, 0, 100)
 		defer r.Release()
 		var got []string
 		r.Each(func(rec []byte) {
-			var m message.Record
-			require.NoError(t, message.ParseRecord(rec, &m))
+			m := mustParse(t, rec)
 			got = append(got, fmt.Sprint(m.QueueOffset, string(m.Body)))
 		})
 		require.Equal(t, []string{"0new", "1new"}, got)
@@ -46,8 +43,7 @@ func TestQueueBeginsAgain(t *testing.T) {
 	for _, disk := range []*vfstest.Heap{killed, disk} {
 		s := open(t, small(disk, "/s"))
 		requireNew(s)
-		res, err := s.Append(t.Context(), record("T", 0, nil, "k"))
-		require.NoError(t, err)
+		res := mustAppend(t, s, record("T", 0, nil, "k"))
 		require.EqualValues(t, 2, res.QueueOffset)
 		require.NoError(t, s.Close())
 	}

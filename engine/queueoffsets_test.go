@@ -29,8 +29,7 @@ func expireAll(t *testing.T, s *Store) {
 	ctx := context.Background()
 	until := s.Appended()
 	for s.Appended() < until+2*s.o.SegmentBytes {
-		_, err := s.Append(ctx, record("filling", 0, make([]byte, 2000), "f"))
-		require.NoError(t, err)
+		mustAppend(t, s, record("filling", 0, make([]byte, 2000), "f"))
 	}
 	require.NoError(t, s.WaitDispatchedPos(ctx, s.Visible()))
 	require.NoError(t, s.Checkpoint(ctx))
@@ -43,8 +42,7 @@ func send(t *testing.T, s *Store, topic string, queue int32, n int) int64 {
 	t.Helper()
 	first := int64(-1)
 	for range n {
-		res, err := s.Append(context.Background(), record(topic, queue, []byte("body"), "k"))
-		require.NoError(t, err)
+		res := mustAppend(t, s, record(topic, queue, []byte("body"), "k"))
 		if first < 0 {
 			first = res.QueueOffset
 		}
@@ -103,8 +101,7 @@ func TestAdoptBesideAppends(t *testing.T) {
 	})
 	places := map[string]int64{}
 	for i := range int32(500) {
-		res, err := s.Append(ctx, record("T", i%50, []byte("body"), "k"))
-		require.NoError(t, err)
+		res := mustAppend(t, s, record("T", i%50, []byte("body"), "k"))
 		at := fmt.Sprintf("%d at %d", i%50, res.QueueOffset)
 		require.NotContains(t, places, at)
 		places[at] = res.Pos
@@ -117,8 +114,7 @@ func TestAdoptBesideAppends(t *testing.T) {
 		var offset int64
 		_, err := fmt.Sscanf(at, "%d at %d", &queue, &offset)
 		require.NoError(t, err)
-		r, err := s.Get("T", queue, offset, 1, 1<<20)
-		require.NoError(t, err)
+		r := mustGet(t, s, "T", queue, offset, 1)
 		require.Equal(t, pos, r.LastPos, at)
 		r.Release()
 	}
@@ -140,10 +136,8 @@ func TestResetWithDormantQueues(t *testing.T) {
 		require.EqualValues(t, 5, send(t, s, "old", 0, 3))
 		require.NoError(t, s.WaitDispatchedPos(context.Background(), s.Visible()))
 		o.FS = heap.KillImage()
-		require.NoError(t, s.Close())
-		s = open(t, o)
-		r, err := s.Get("old", 0, 5, 3, 1<<20)
-		require.NoError(t, err)
+		s = reopen(t, s, o)
+		r := mustGet(t, s, "old", 0, 5, 3)
 		require.Equal(t, 3, r.Count())
 		r.Release()
 		require.NoError(t, s.Close())

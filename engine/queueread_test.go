@@ -29,8 +29,7 @@ func tagged(t *testing.T, s *Store, n int) []string {
 			m.Properties = message.AppendProperty(m.Properties, message.PropTags, tag)
 			rec, err := message.AppendRecord(nil, m)
 			require.NoError(t, err)
-			_, err = s.Append(context.Background(), rec)
-			require.NoError(t, err)
+			mustAppend(t, s, rec)
 		}
 		tags = append(tags, tag)
 	}
@@ -61,8 +60,7 @@ func TestReadMatches(t *testing.T) {
 				}
 				var got []int64
 				r.Each(func(b []byte) {
-					var rec message.Record
-					require.NoError(t, message.ParseRecord(b, &rec))
+					rec := mustParse(t, b)
 					require.NoError(t, rec.CheckCRC())
 					require.Equal(t, want, string(rec.Properties.Get(message.PropTags)))
 					got = append(got, rec.QueueOffset)
@@ -90,12 +88,10 @@ func TestReadTogether(t *testing.T) {
 	o.SegmentBytes = 1 << 20
 	s := open(t, o)
 	tagged(t, s, 64)
-	require.NoError(t, s.Close())
-	s = open(t, o)
+	s = reopen(t, s, o)
 	defer s.Close()
 	before := fs.Count(vfs.OpRead)
-	r, err := s.Get("T", 1, 0, 32, 1<<20)
-	require.NoError(t, err)
+	r := mustGet(t, s, "T", 1, 0, 32)
 	require.Equal(t, 32, r.Count())
 	r.Release()
 	require.LessOrEqual(t, fs.Count(vfs.OpRead)-before, int64(4), "two files of the queue, and a part of the log for each")
@@ -165,12 +161,10 @@ func TestRemoveTopic(t *testing.T) {
 		require.NoError(t, s.RemoveTopic("never seen"))
 		tagged(t, s, 5)
 		check := func() {
-			r, err := s.Get("T", 1, 70, 10, 1<<20)
-			require.NoError(t, err)
+			r := mustGet(t, s, "T", 1, 70, 10)
 			require.Equal(t, 5, r.Count())
 			r.Release()
-			r, err = s.Get("Other", 1, 0, 10, 1<<20)
-			require.NoError(t, err)
+			r = mustGet(t, s, "Other", 1, 0, 10)
 			require.Equal(t, 10, r.Count())
 			r.Release()
 		}
@@ -265,8 +259,7 @@ func TestReadAccept(t *testing.T) {
 	o.SegmentBytes, o.MaxMessageBytes = 16<<20, 2<<20
 	s := open(t, o)
 	for i := range 20 {
-		_, err := s.Append(t.Context(), record("T", 0, fmt.Appendf(bytes.Repeat([]byte("."), 1<<20), "%04d", i), "k"))
-		require.NoError(t, err)
+		mustAppend(t, s, record("T", 0, fmt.Appendf(bytes.Repeat([]byte("."), 1<<20), "%04d", i), "k"))
 	}
 	require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Max()))
 	var got []string
@@ -282,8 +275,7 @@ func TestReadAccept(t *testing.T) {
 		}
 		bytesOf := 0
 		r.Each(func(rec []byte) {
-			var m message.Record
-			require.NoError(t, message.ParseRecord(rec, &m))
+			m := mustParse(t, rec)
 			got, bytesOf = append(got, string(m.Body[len(m.Body)-1:])), bytesOf+len(rec)
 		})
 		require.Equal(t, bytesOf, r.Bytes)
@@ -305,20 +297,17 @@ func TestReadHoldsWhatItFound(t *testing.T) {
 		var want []string
 		for i := range 60 * apart {
 			rec := record("T", int32(i%apart), fmt.Appendf(nil, "%0*d", body, i), "k")
-			_, err := s.Append(t.Context(), rec)
-			require.NoError(t, err)
+			mustAppend(t, s, rec)
 			if i%apart == 0 {
 				want = append(want, fmt.Sprintf("%0*d", body, i))
 			}
 		}
-		require.NoError(t, s.Close())
-		s = open(t, o)
+		s = reopen(t, s, o)
 		var r ReadResult
 		require.NoError(t, s.Read(&r, &ReadQuery{Topic: "T", QueueID: 0, MaxCount: 1000, MaxBytes: 1 << 20}))
 		var got []string
 		r.Each(func(rec []byte) {
-			var m message.Record
-			require.NoError(t, message.ParseRecord(rec, &m))
+			m := mustParse(t, rec)
 			got = append(got, string(m.Body))
 		})
 		require.Equal(t, want, got)

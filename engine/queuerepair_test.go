@@ -57,8 +57,7 @@ func newDerivedFixture(t *testing.T) *derivedFixture {
 				Topic: "T", BornHost: bornHost, StoreHost: storeHost, Body: []byte(strconv.Itoa(i)), Properties: p,
 			})
 			require.NoError(t, err)
-			res, err := s.Append(t.Context(), rec)
-			require.NoError(t, err)
+			res := mustAppend(t, s, rec)
 			fx.places = append(fx.places, res)
 		}
 		require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Visible()))
@@ -388,8 +387,7 @@ func TestRebuildRepairsLog(t *testing.T) {
 	require.Equal(t, everyNth(1), got)
 
 	enginetest.Overwrite(t, fs, segment, fx.places[20].Pos, make([]byte, 30))
-	r, err := s.Lookup(fx.places[20].Pos)
-	require.NoError(t, err)
+	r := mustLookup(t, s, fx.places[20].Pos)
 	r.Release()
 	r, err = s.Lookup(fx.places[20].Pos + 1)
 	require.ErrorIs(t, err, ErrNotFound)

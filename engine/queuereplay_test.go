@@ -28,8 +28,7 @@ func TestQueueOffsetDamage(t *testing.T) {
 					s := open(t, o)
 					var places []Result
 					for i := range records {
-						res, err := s.Append(context.Background(), record("T", 0, []byte("body"), fmt.Sprint(i)))
-						require.NoError(t, err)
+						res := mustAppend(t, s, record("T", 0, []byte("body"), fmt.Sprint(i)))
 						places = append(places, res)
 						if i == 2 && state != "no checkpoint" {
 							require.NoError(t, s.WaitDispatchedPos(context.Background(), s.Visible()))
@@ -58,14 +57,12 @@ func TestQueueOffsetDamage(t *testing.T) {
 						if i == at && claim != int64(at) {
 							continue
 						}
-						r, err := s.Get("T", 0, p.QueueOffset, 1, 1<<20)
-						require.NoError(t, err)
+						r := mustGet(t, s, "T", 0, p.QueueOffset, 1)
 						require.Equal(t, ReadFound, r.Status, "record %d", i)
 						require.Equal(t, p.Pos, r.LastPos, "record %d", i)
 						r.Release()
 					}
-					res, err := s.Append(context.Background(), record("T", 0, []byte("next"), "next"))
-					require.NoError(t, err)
+					res := mustAppend(t, s, record("T", 0, []byte("next"), "next"))
 					require.GreaterOrEqual(t, res.QueueOffset, places[records-2].QueueOffset+1, "an offset is given out again")
 				})
 			}

@@ -21,7 +21,6 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
-	"rmq/message"
 )
 
 // TestReadAfterTruncation reads messages through files, replaces the newest half of them, and reads again: every message
@@ -32,8 +31,7 @@ func TestReadAfterTruncation(t *testing.T) {
 	s := open(t, o)
 	add := func(body string, n int) {
 		for i := range n {
-			_, err := s.Append(t.Context(), record("T", int32(i%4), fmt.Appendf(nil, "%s%0500d", body, i), "k"))
-			require.NoError(t, err)
+			mustAppend(t, s, record("T", int32(i%4), fmt.Appendf(nil, "%s%0500d", body, i), "k"))
 		}
 		require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Max()))
 	}
@@ -41,16 +39,14 @@ func TestReadAfterTruncation(t *testing.T) {
 		var r ReadResult
 		require.NoError(t, s.Read(&r, &ReadQuery{Topic: "T", QueueID: 1, MaxCount: 20, MaxBytes: 1 << 20}))
 		r.Each(func(rec []byte) {
-			var m message.Record
-			require.NoError(t, message.ParseRecord(rec, &m))
+			m := mustParse(t, rec)
 			got = append(got, string(m.Body[:3]))
 		})
 		r.Release()
 		return got
 	}
 	add("old", 80)
-	require.NoError(t, s.Close())
-	s = open(t, o)
+	s = reopen(t, s, o)
 	require.Equal(t, strings.Fields(strings.Repeat("old ", 20)), read())
 	require.Positive(t, s.Stats().MappedBytes)
 
@@ -95,8 +91,7 @@ func newBacklog(t *testing.T, queues, messages int, change ...func(*Options)) *b
 	}
 	s := open(t, o)
 	for i := range messages {
-		res, err := s.Append(t.Context(), record("T", int32(i%queues), fmt.Appendf(nil, "%01000d", i), "k"))
-		require.NoError(t, err)
+		res := mustAppend(t, s, record("T", int32(i%queues), fmt.Appendf(nil, "%01000d", i), "k"))
 		b.records = append(b.records, res)
 	}
 	for _, m := range s.files.Files() {
@@ -370,8 +365,7 @@ func TestMatchWithState(t *testing.T) {
 	o := small(vfs.OS, t.TempDir())
 	s := open(t, o)
 	for range 10 {
-		_, err := s.Append(t.Context(), record("T", 0, []byte("body"), "k"))
-		require.NoError(t, err)
+		mustAppend(t, s, record("T", 0, []byte("body"), "k"))
 	}
 	require.NoError(t, s.Close())
 

@@ -76,8 +76,7 @@ func TestReopenAfterKill(t *testing.T) {
 				check(t, r, all)
 				more := fill(t, r, 99, 20)
 				check(t, r, append(append([]sent{}, all...), more...))
-				require.NoError(t, r.Close())
-				r = open(t, copied)
+				r = reopen(t, r, copied)
 				require.True(t, r.Recovery().Clean)
 				check(t, r, append(append([]sent{}, all...), more...))
 				require.NoError(t, r.Close())
@@ -223,12 +222,10 @@ func TestAlienRecordUnderReaders(t *testing.T) {
 	rec := record("T", 0, []byte("one"), "k")
 	var res []Result
 	for range 2 {
-		r, err := s.Append(context.Background(), rec)
-		require.NoError(t, err)
+		r := mustAppend(t, s, rec)
 		res = append(res, r)
 	}
-	require.NoError(t, s.Close())
-	s = open(t, o)
+	s = reopen(t, s, o)
 	defer s.Close()
 	putLog(t, base, res[1].Pos, logBytes(t, base, res[0].Pos, int64(len(rec))))
 	r, err := s.Lookup(res[1].Pos)

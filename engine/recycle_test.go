@@ -36,8 +36,7 @@ func TestRecycler(t *testing.T) {
 				<-kick // of a step that began at another cost
 			}
 			now.Add(int64(pause))
-			_, err := s.Append(t.Context(), rec)
-			require.NoError(t, err)
+			mustAppend(t, s, rec)
 		}
 		require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Visible()))
 		return len(kick) > 0
@@ -58,8 +57,7 @@ func TestRecycler(t *testing.T) {
 	require.Zero(t, s.Stats().RecycledBytes, "a consumer is at the beginning")
 
 	now.Add(int64(commitlog.ReaderGrace))
-	r, err = s.Lookup(0)
-	require.NoError(t, err)
+	r = mustLookup(t, s, 0)
 	r.Release()
 	release()
 	flushed := s.Stats().Flushed

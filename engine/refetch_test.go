@@ -58,8 +58,7 @@ func TestScrubberUndoesFillers(t *testing.T) {
 
 // A loss that the operator has accepted is undone when the replica returns, without the scrubber.
 func TestAcceptedLossIsUndone(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		replica := &heapReplica{heap: sm.killed}
 		replica.away.Store(true)
 		putLog(t, sm.stopped, 0, make([]byte, 16<<10))
@@ -79,14 +78,12 @@ func TestAcceptedLossIsUndone(t *testing.T) {
 
 // A record whose offset was given to a later message stays lost, or the next rebuild of the queue would drop that one.
 func TestReusedOffsetKeepsItsFiller(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		sm := newSample(t, 'a', true)
+	withSample(t, func(t *testing.T, sm *sample) {
 		last := sm.records[len(sm.records)-1]
 		o, text := healing(withLosses(t, sm, []Result{last}, true))
 		o.Archive = logImage(logBytes(t, sm.stopped, 0, sm.end))
 		s := open(t, o)
-		res, err := s.Append(t.Context(), record("T", 0, []byte("new"), "k"))
-		require.NoError(t, err)
+		res := mustAppend(t, s, record("T", 0, []byte("new"), "k"))
 		require.Equal(t, last.QueueOffset, res.QueueOffset)
 		require.Zero(t, scrubbed(t, s).Repaired)
 		require.Contains(t, text.String(), "no longer theirs")

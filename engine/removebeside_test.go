@@ -96,19 +96,16 @@ func TestRemoveTopicBesideReader(t *testing.T) {
 	s := open(t, o)
 	send := func(n int) (last int64) {
 		for range n {
-			res, err := s.Append(t.Context(), record("T", 0, []byte("x"), "k"))
-			require.NoError(t, err)
+			res := mustAppend(t, s, record("T", 0, []byte("x"), "k"))
 			last = res.QueueOffset
 		}
 		require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Visible()))
 		return last
 	}
 	send(30)
-	require.NoError(t, s.Close())
-	s = open(t, o)
+	s = reopen(t, s, o)
 	fsys.then = func() { require.NoError(t, s.RemoveTopic("T")) }
-	r, err := s.Get("T", 0, 25, 1, 1<<20)
-	require.NoError(t, err)
+	r := mustGet(t, s, "T", 0, 25, 1)
 	require.Equal(t, ReadOffsetTooSmall, r.Status, "the same result as for a read that begins after the removal")
 	require.EqualValues(t, 30, r.MinOffset)
 	require.EqualValues(t, 30, r.NextOffset)
@@ -118,8 +115,7 @@ func TestRemoveTopicBesideReader(t *testing.T) {
 	last := send(5)
 	require.NoError(t, s.Checkpoint(t.Context()))
 	require.NoError(t, s.queues.CloseFiles(), "as when many other files were read since")
-	r, err = s.Get("T", 0, last, 1, 1<<20)
-	require.NoError(t, err)
+	r = mustGet(t, s, "T", 0, last, 1)
 	require.Equal(t, ReadFound, r.Status)
 	r.Release()
 	require.NoError(t, s.Close())
@@ -131,8 +127,7 @@ func TestQueuesAnewAfterGap(t *testing.T) {
 	o := small(heap, "/s")
 	s := open(t, o)
 	for range 100 {
-		_, err := s.Append(t.Context(), record("T", 0, []byte("x"), "k"))
-		require.NoError(t, err)
+		mustAppend(t, s, record("T", 0, []byte("x"), "k"))
 	}
 	require.NoError(t, s.Close())
 	require.NoError(t, heap.Remove("/s/consumequeue/T/0/"+format.FileName(400)))
@@ -150,8 +145,7 @@ func TestBeginElsewhereRefusedOnce(t *testing.T) {
 	require.ErrorIs(t, s.ResetTo(1<<20), syscall.EIO)
 	require.NoError(t, s.ResetTo(1<<20))
 	all := fill(t, s, 1, 50)
-	require.NoError(t, s.Close())
-	s = open(t, o)
+	s = reopen(t, s, o)
 	defer s.Close()
 	require.EqualValues(t, 1<<20, s.Min())
 	check(t, s, all)

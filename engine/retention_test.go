@@ -13,7 +13,6 @@ import (
 	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
-	"rmq/message"
 )
 
 // nightCleaner is the retention of a store in the hour of deleteWhen.
@@ -71,12 +70,11 @@ func TestRetention(t *testing.T) {
 
 			expire(t, s, 100)
 			hold := s.Hold(2*seg + 5)
-			reader, err := s.Lookup(all[0].res.Pos)
-			require.NoError(t, err)
+			reader := mustLookup(t, s, all[0].res.Pos)
 			require.Equal(t, 2, cleanNow(t, s, RetentionOptions{}))
 			require.Equal(t, 2*seg, s.Min())
 			requireRecord(t, reader, all[0])
-			_, err = fsys.Stat(path.Join(dir, "commitlog", format.FileName(0)))
+			_, err := fsys.Stat(path.Join(dir, "commitlog", format.FileName(0)))
 			require.Error(t, err)
 			reader.Release()
 			_, err = s.Lookup(all[0].res.Pos)
@@ -92,18 +90,15 @@ func TestRetention(t *testing.T) {
 				low, high, ok := s.QueueRange(q.Topic, q.ID)
 				require.True(t, ok)
 				require.Positive(t, low, "%v", q)
-				r, err := s.Get(q.Topic, q.ID, low, 1, 1<<20)
-				require.NoError(t, err)
+				r := mustGet(t, s, q.Topic, q.ID, low, 1)
 				require.Equal(t, ReadFound, r.Status)
 				r.Each(func(rec []byte) {
-					var got message.Record
-					require.NoError(t, message.ParseRecord(rec, &got))
+					got := mustParse(t, rec)
 					require.GreaterOrEqual(t, got.PhysicalOffset, 2*seg)
 					require.Equal(t, low, got.QueueOffset)
 				})
 				r.Release()
-				r, err = s.Get(q.Topic, q.ID, low-1, 1, 1<<20)
-				require.NoError(t, err)
+				r = mustGet(t, s, q.Topic, q.ID, low-1, 1)
 				require.Equal(t, ReadOffsetTooSmall, r.Status)
 				require.Equal(t, low, r.NextOffset)
 				r.Release()
@@ -120,8 +115,7 @@ func TestRetention(t *testing.T) {
 			check(t, s, kept)
 			more := fill(t, s, 8, 60)
 			check(t, s, append(kept, more...))
-			require.NoError(t, s.Close())
-			s = open(t, o)
+			s = reopen(t, s, o)
 			require.True(t, s.Recovery().Clean)
 			require.Equal(t, tail, s.Min())
 			check(t, s, append(kept, more...))

@@ -54,8 +54,7 @@ func TestRetract(t *testing.T) {
 					require.NoError(t, s.Flush(ctx))
 					o.FS = heap.CrashImage(7)
 				}
-				require.NoError(t, s.Close())
-				s = open(t, o)
+				s = reopen(t, s, o)
 				check(t, s, all)
 				all = append(all, fill(t, s, 4, 20)...)
 				check(t, s, all)

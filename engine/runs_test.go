@@ -9,7 +9,6 @@ import (
 
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
-	"rmq/message"
 )
 
 // appendBatch stores n messages of queue 0 of a topic as one batch.
@@ -22,8 +21,7 @@ func appendBatch(t *testing.T, s *Store, topic string, n int) (all []sent) {
 		batch = append(batch, record(topic, 0, m.body, m.key)...)
 		all = append(all, m)
 	}
-	res, err := s.Append(t.Context(), batch)
-	require.NoError(t, err)
+	res := mustAppend(t, s, batch)
 	for i := range all {
 		all[i].res.Pos += res.Pos
 		all[i].res.QueueOffset += res.QueueOffset
@@ -83,8 +81,7 @@ func TestReadRuns(t *testing.T) {
 		require.Equal(t, want, r.Count())
 		i := 0
 		r.Each(func(rec []byte) {
-			var got message.Record
-			require.NoError(t, message.ParseRecord(rec, &got))
+			got := mustParse(t, rec)
 			require.Equal(t, all[i].body, got.Body)
 			i++
 		})

@@ -57,8 +57,7 @@ func TestAppendRawMirrors(t *testing.T) {
 	// Promoted, the replica goes on where the queues end.
 	more := fill(t, slave, 4, 20)
 	check(t, slave, append(all, more...))
-	require.NoError(t, slave.Close())
-	slave = open(t, o)
+	slave = reopen(t, slave, o)
 	check(t, slave, append(all, more...))
 	require.NoError(t, slave.Close())
 }
@@ -80,8 +79,7 @@ func TestAppendRawInTheMiddle(t *testing.T) {
 		r.Release()
 	}
 	check(t, slave, all[60:])
-	require.NoError(t, slave.Close())
-	slave = open(t, o)
+	slave = reopen(t, slave, o)
 	check(t, slave, all[60:])
 	require.NoError(t, slave.Close())
 }
@@ -120,8 +118,7 @@ func TestTruncateTo(t *testing.T) {
 	c := fill(t, s, 10, 40)
 	check(t, s, append(a, c...))
 	o := s.o
-	require.NoError(t, s.Close())
-	s = open(t, o)
+	s = reopen(t, s, o)
 	check(t, s, append(a, c...))
 	require.NoError(t, s.Close())
 }
@@ -134,8 +131,7 @@ func TestCloseInsideARecord(t *testing.T) {
 	s.SetConfirm(s.Appended() + 7)
 	a = append(a, fill(t, s, 2, 10)...)
 	end, o := s.Appended(), s.o
-	require.NoError(t, s.Close())
-	s = open(t, o)
+	s = reopen(t, s, o)
 	require.Equal(t, end, s.Visible())
 	check(t, s, a)
 	require.NoError(t, s.Close())
@@ -365,8 +361,7 @@ func TestBatch(t *testing.T) {
 		for j := range 3 {
 			batch = append(batch, record("B", 1, make([]byte, 700), fmt.Sprintf("%d-%d", i, j))...)
 		}
-		r, err := s.Append(ctx, batch)
-		require.NoError(t, err)
+		r := mustAppend(t, s, batch)
 		require.Equal(t, int32(3), r.Count)
 		require.Equal(t, int64(3*i), r.QueueOffset)
 		require.Equal(t, r.Pos/s.o.SegmentBytes, (r.Pos+int64(r.Size)-1)/s.o.SegmentBytes)
@@ -386,8 +381,7 @@ func TestTransactionRecords(t *testing.T) {
 	for _, flag := range []message.SysFlag{message.FlagPrepared, message.FlagCommit, message.FlagRollback, 0} {
 		rec, err := message.AppendRecord(nil, &message.Message{Topic: "X", SysFlag: flag, BornHost: bornHost, StoreHost: storeHost})
 		require.NoError(t, err)
-		_, err = s.Append(ctx, rec)
-		require.NoError(t, err)
+		mustAppend(t, s, rec)
 	}
 	require.NoError(t, s.WaitDispatchedPos(ctx, s.Appended()))
 	_, high, _ := s.QueueRange("X", 0)

@@ -59,8 +59,7 @@ func TestLookupInsideBody(t *testing.T) {
 	at := int64(bytes.Index(record("T", 0, inner, "k"), inner))
 	message.StampRecord(inner, 0, at, 1)
 	copy(inner[bytes.Index(inner, []byte("mine")):], "else")
-	_, err := s.Append(t.Context(), record("T", 0, inner, "k"))
-	require.NoError(t, err)
+	mustAppend(t, s, record("T", 0, inner, "k"))
 	r, err := s.Lookup(at)
 	defer r.Release()
 	require.ErrorIs(t, err, ErrNotFound)
@@ -94,8 +93,7 @@ func TestConcurrentProducers(t *testing.T) {
 					for i := range each {
 						rec := record("T", 0, make([]byte, 100), fmt.Sprintf("%d-%d", p, i))
 						if p%2 == 0 {
-							r, err := s.Append(context.Background(), rec)
-							require.NoError(t, err)
+							r := mustAppend(t, s, rec)
 							note(r)
 							done <- struct{}{}
 							continue
@@ -142,8 +140,7 @@ func TestReadersKeepTheirBytes(t *testing.T) {
 				if !fresh && i < 20 || fresh && i%5 > 0 {
 					continue
 				}
-				r, err := s.Lookup(m.res.Pos)
-				require.NoError(t, err)
+				r := mustLookup(t, s, m.res.Pos)
 				all = append(all, held{r, m})
 			}
 		}

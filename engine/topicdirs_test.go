@@ -61,9 +61,7 @@ func TestTopicsOnFoldingFileSystem(t *testing.T) {
 		for range 30 {
 			for _, topic := range topics {
 				m := sent{topic: topic, key: fmt.Sprint("k", len(all)), body: fmt.Append(nil, topic, len(all))}
-				var err error
-				m.res, err = s.Append(t.Context(), record(m.topic, m.queue, m.body, m.key))
-				require.NoError(t, err)
+				m.res = mustAppend(t, s, record(m.topic, m.queue, m.body, m.key))
 				all = append(all, m)
 			}
 		}

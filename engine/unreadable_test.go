@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"context"
 	"path"
 	"syscall"
 	"testing"
@@ -47,12 +46,10 @@ func TestReadsGoOnAfterDamage(t *testing.T) {
 	s := open(t, o)
 	var places []Result
 	for range 20 {
-		res, err := s.Append(context.Background(), record("T", 0, make([]byte, 100), "k"))
-		require.NoError(t, err)
+		res := mustAppend(t, s, record("T", 0, make([]byte, 100), "k"))
 		places = append(places, res)
 	}
-	require.NoError(t, s.Close())
-	s = open(t, o)
+	s = reopen(t, s, o)
 	defer s.Close()
 	log := path.Join("/s/commitlog", format.FileName(0))
 

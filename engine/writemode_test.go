@@ -67,8 +67,7 @@ func TestDirectWrites(t *testing.T) {
 			require.NoError(t, s.Retract(t.Context(), all[last].res.Pos))
 			all = append(all[:last], fill(t, s, 2+round, 3)...)
 			check(t, s, all)
-			require.NoError(t, s.Close())
-			s = open(t, o)
+			s = reopen(t, s, o)
 			all = append(all, fill(t, s, 10+round, 3)...)
 		}
 		check(t, s, all)

@@ -41,8 +41,7 @@ func TestLongFrames(t *testing.T) {
 			end := put(0, readAhead-5000)
 			put(end, last)
 			require.NoError(t, os.WriteFile(filepath.Join(dir, "commitlog", format.FileName(0)), log, 0o600))
-			s, err := Open(Options{Dir: dir, SegmentBytes: int64(len(log)), Framing: headers{}})
-			require.NoError(t, err)
+			s := mustOpen(t, Options{Dir: dir, SegmentBytes: int64(len(log)), Framing: headers{}})
 			r, err := s.Verify(t.Context(), VerifyOptions{MaxFindings: -1})
 			require.NoError(t, err)
 			if name == "whole" {

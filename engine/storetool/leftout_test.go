@@ -80,8 +80,7 @@ func TestLiveRejectsGuesses(t *testing.T) {
 	}
 	_, err = countLive(t, h, "store")
 	require.ErrorContains(t, err, "cannot be read from position")
-	rep, err := Repair(t.Context(), Options{FS: h, Dir: "store"}, RepairOptions{})
-	require.NoError(t, err)
+	rep := mustRepair(t, Options{FS: h, Dir: "store"}, RepairOptions{})
 	require.EqualValues(t, 199, rep.Records)
 }
 

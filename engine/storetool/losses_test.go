@@ -48,8 +48,7 @@ func sendTo(t *testing.T, s *engine.Store, queue int32, checksum bool) engine.Re
 func scrubbed(t *testing.T, checksums bool) stored {
 	t.Helper()
 	x := stored{Heap: vfstest.NewHeap()}
-	s, err := engine.Open(t.Context(), asBroker(x.Heap, "store"))
-	require.NoError(t, err)
+	s := openEngine(t, asBroker(x.Heap, "store"))
 	for i := range 200 {
 		x.at = append(x.at, sendTo(t, s, int32(i%3), checksums))
 	}
@@ -120,8 +119,7 @@ func TestRepairLosesExactly(t *testing.T) {
 
 			o := Options{FS: c.harm(t, img), Dir: "store"}
 			require.Contains(t, faults(verify(t, o)), c.fault)
-			rep, err := Repair(t.Context(), o, RepairOptions{To: "copy"})
-			require.NoError(t, err)
+			rep := mustRepair(t, o, RepairOptions{To: "copy"})
 			require.Empty(t, faults(rep.Verified))
 			named := map[string]bool{}
 			for _, m := range rep.LostMessages {
@@ -131,15 +129,13 @@ func TestRepairLosesExactly(t *testing.T) {
 			}
 			require.Equal(t, lost, named)
 
-			again, err := Repair(t.Context(), Options{FS: img, Dir: "copy"}, RepairOptions{InPlace: true})
-			require.NoError(t, err)
+			again := mustRepair(t, Options{FS: img, Dir: "copy"}, RepairOptions{InPlace: true})
 			require.Empty(t, again.Filled)
 			require.Empty(t, again.LostMessages)
 			require.Equal(t, lines(rep.Verified), lines(again.Verified))
 			require.Equal(t, want, contents(t, asBroker(img, "copy")))
 
-			s, err := engine.Open(t.Context(), asBroker(img, "copy"))
-			require.NoError(t, err)
+			s := openEngine(t, asBroker(img, "copy"))
 			require.Equal(t, c.x.end, s.Max())
 			for i := 197; i < 200; i++ {
 				require.Equal(t, c.x.at[i].QueueOffset+1, sendTo(t, s, int32(i%3), true).QueueOffset)
@@ -153,8 +149,7 @@ func TestRepairLosesExactly(t *testing.T) {
 // Proves that a lost end of the log is seen after a kill, although the state does not cover it yet.
 func TestLostEndAfterKill(t *testing.T) {
 	h := vfstest.NewHeap()
-	s, err := engine.Open(t.Context(), asBroker(h, "store"))
-	require.NoError(t, err)
+	s := openEngine(t, asBroker(h, "store"))
 	sendTo(t, s, 0, true)
 	last := sendTo(t, s, 0, true)
 	var img *vfstest.Heap
@@ -170,8 +165,7 @@ func TestLostEndAfterKill(t *testing.T) {
 	name, off := logFile(last.Pos)
 	patch(t, img, name, off+100, add(1))
 	require.Contains(t, faults(verify(t, o)), "but reads only to")
-	rep, err := Repair(t.Context(), o, RepairOptions{})
-	require.NoError(t, err)
+	rep := mustRepair(t, o, RepairOptions{})
 	require.Equal(t, []LostMessages{{"T", 0, 1, 1}}, rep.LostMessages)
 	require.Empty(t, faults(rep.Verified))
 }
@@ -183,8 +177,7 @@ func TestRecordBetweenLosses(t *testing.T) {
 		name, off := logFile(x.at[i].Pos)
 		patch(t, x, name, off+100, add(1))
 	}
-	_, err := Repair(t.Context(), Options{FS: x, Dir: "store"}, RepairOptions{InPlace: true})
-	require.NoError(t, err)
+	mustRepair(t, Options{FS: x, Dir: "store"}, RepairOptions{InPlace: true})
 	require.Len(t, contents(t, small(x, "store")), 198)
 }
 
@@ -193,8 +186,7 @@ func TestVerifyAfterHealing(t *testing.T) {
 	x := scrubbed(t, true)
 	name, off := logFile(x.at[7].Pos)
 	patch(t, x, name, off+100, add(1))
-	s, err := engine.Open(t.Context(), asBroker(x, "store"))
-	require.NoError(t, err)
+	s := openEngine(t, asBroker(x, "store"))
 	require.NoError(t, s.Repair(t.Context(), x.at[7].Pos, 1))
 	require.NoError(t, s.Close())
 
@@ -203,8 +195,7 @@ func TestVerifyAfterHealing(t *testing.T) {
 	require.Empty(t, faults(r))
 	require.Regexp(t, `(?s)note  lost .*fillers replace.*T/1: entry 2 stands for a lost message`, lines(r))
 
-	whole, err := Open(o)
-	require.NoError(t, err)
+	whole := mustOpen(t, o)
 	cuts, err := OpenCuts(o)
 	require.NoError(t, err)
 	require.True(t, cuts[0].corrupt)
@@ -221,8 +212,7 @@ func TestVerifySideFiles(t *testing.T) {
 	o := Options{FS: x, Dir: "store"}
 	require.Empty(t, lines(verify(t, o)))
 	old := enginetest.ReadWhole(t, x, "store/rmq/queues.journal")
-	s, err := engine.Open(t.Context(), asBroker(x, "store"))
-	require.NoError(t, err)
+	s := openEngine(t, asBroker(x, "store"))
 	sendTo(t, s, 0, true)
 	require.NoError(t, s.Close())
 

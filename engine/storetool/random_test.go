@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"rmq/engine"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -39,8 +38,7 @@ func allFiles(fsys vfs.FS, dir string) (names []string) {
 func TestRandomDamage(t *testing.T) {
 	closed, _ := made(t, 150)
 	running := vfstest.NewHeap()
-	s, err := engine.Open(t.Context(), small(running, "store"))
-	require.NoError(t, err)
+	s := openEngine(t, small(running, "store"))
 	fill(t, s, 1, 100)
 	require.NoError(t, s.Checkpoint(t.Context()))
 	fill(t, s, 2, 50)

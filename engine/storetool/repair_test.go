@@ -45,10 +45,9 @@ func add(n byte) func([]byte) { return func(b []byte) { b[0] += n } }
 // at is a record of the log: the n-th that the filter likes.
 func at(t testing.TB, o Options, n int, like func(*message.Record) bool) (pos int64, rec message.Record) {
 	t.Helper()
-	s, err := Open(o)
-	require.NoError(t, err)
+	s := mustOpen(t, o)
 	pos = -1
-	_, err = s.walk(context.Background(), s.low(), visitor{record: func(p int64, raw []byte, r *message.Record) error {
+	_, err := s.walk(context.Background(), s.low(), visitor{record: func(p int64, raw []byte, r *message.Record) error {
 		if like(r) {
 			if n--; n < 0 {
 				require.NoError(t, message.ParseRecord(append([]byte(nil), raw...), &rec))
@@ -76,8 +75,7 @@ func logFile(pos int64) (string, int64) {
 // contents are the records that the engine reads out of every queue of a store, by topic, queue and offset.
 func contents(t testing.TB, o engine.Options) map[string]string {
 	t.Helper()
-	s, err := engine.Open(t.Context(), o)
-	require.NoError(t, err)
+	s := openEngine(t, o)
 	all := map[string]string{}
 	for _, q := range s.Queues() {
 		low, high, _ := s.QueueRange(q.Topic, q.ID)
@@ -115,8 +113,7 @@ func TestDamage(t *testing.T) {
 	require.NotEqual(t, lastName, name, "there must be segments behind the damage")
 	scheduled, _ := at(t, o, 3, func(r *message.Record) bool { return string(r.Topic) == message.TopicSchedule })
 	_ = scheduled
-	s, err := Open(o)
-	require.NoError(t, err)
+	s := mustOpen(t, o)
 	index := s.indexes[1].path
 	entry := int64(format.IndexHeaderBytes + 64*4 + 20*5)
 	queue := func(topic string, n int64) (string, int64) {
@@ -186,8 +183,7 @@ func TestDamage(t *testing.T) {
 			if strings.HasPrefix(c.want, "fault record") {
 				require.Equal(t, 1, r.Faults, "one byte, one fault: %s", lines(r))
 			}
-			rep, err := Repair(t.Context(), o, RepairOptions{To: "copy"})
-			require.NoError(t, err)
+			rep := mustRepair(t, o, RepairOptions{To: "copy"})
 			require.Empty(t, faults(rep.Verified), "the repaired store")
 			eo := small(img, "copy")
 			after := contents(t, eo)
@@ -292,8 +288,7 @@ func TestFileDamage(t *testing.T) {
 			require.Regexp(t, `(?m)^`+c.want, lines(r))
 			for _, inPlace := range []bool{false, true} {
 				ro := RepairOptions{InPlace: inPlace}
-				rep, err := Repair(t.Context(), o, ro)
-				require.NoError(t, err)
+				rep := mustRepair(t, o, ro)
 				require.Empty(t, faults(rep.Verified), "in place: %t", inPlace)
 				require.NotContains(t, fmt.Sprint(rep.Kept), "prepared", "a broker removes it by itself")
 				if !inPlace {
@@ -322,8 +317,7 @@ func truncateIndex(t *testing.T, h *vfstest.Heap) {
 func TestRepairKeepsOffsets(t *testing.T) {
 	for _, inPlace := range []bool{false, true} {
 		h, eo := made(t, 100)
-		s, err := engine.Open(t.Context(), eo)
-		require.NoError(t, err)
+		s := openEngine(t, eo)
 		require.NoError(t, s.AdoptQueueOffsets([]engine.QueueOffset{{Topic: "expired", Queue: 3, Next: 7}}))
 		send := func(s *engine.Store, topic string, queue int32) engine.Result {
 			rec, err := message.AppendRecord(nil, &message.Message{Topic: topic, QueueID: queue, BornHost: netip.MustParseAddrPort("10.0.0.1:54321"), StoreHost: netip.MustParseAddrPort("10.0.0.2:10911"),
@@ -340,12 +334,10 @@ func TestRepairKeepsOffsets(t *testing.T) {
 			name, off := logFile(pos)
 			patch(t, h, name, off+4, add(1))
 		}
-		r, err := Repair(t.Context(), Options{FS: h, Dir: "store"}, RepairOptions{InPlace: inPlace})
-		require.NoError(t, err)
+		r := mustRepair(t, Options{FS: h, Dir: "store"}, RepairOptions{InPlace: inPlace})
 		require.Equal(t, []LostMessages{{"late", 0, 0, 1}}, r.LostMessages)
 		eo.Dir = r.Dir
-		s, err = engine.Open(t.Context(), eo)
-		require.NoError(t, err)
+		s = openEngine(t, eo)
 		require.EqualValues(t, 2, send(s, "late", 0).QueueOffset)
 		require.EqualValues(t, 7, send(s, "expired", 3).QueueOffset)
 		require.NoError(t, s.Close())
@@ -359,8 +351,7 @@ func TestRepairKeepsSecrets(t *testing.T) {
 	f, err := h.OpenFile("store/config/users.json", os.O_CREATE|os.O_RDWR, 0o600)
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
-	r, err := Repair(t.Context(), Options{FS: h, Dir: "store"}, RepairOptions{})
-	require.NoError(t, err)
+	r := mustRepair(t, Options{FS: h, Dir: "store"}, RepairOptions{})
 	for name, want := range map[string]os.FileMode{"store": 0o700, r.Dir: 0o700, r.Dir + "/config/users.json": 0o600} {
 		info, err := h.Stat(name)
 		require.NoError(t, err)
@@ -373,8 +364,7 @@ func TestRepairKeepsSecrets(t *testing.T) {
 func TestRepairKilled(t *testing.T) {
 	h := vfstest.NewHeap()
 	eo := small(h, "store")
-	s, err := engine.Open(t.Context(), eo)
-	require.NoError(t, err)
+	s := openEngine(t, eo)
 	fill(t, s, 3, 200)
 	img := h.KillImage()
 	want := contents(t, small(h.KillImage(), "store"))
@@ -384,8 +374,7 @@ func TestRepairKilled(t *testing.T) {
 	require.NoError(t, s.Close())
 	o := Options{FS: img, Dir: "store"}
 	for _, ro := range []RepairOptions{{To: "copy"}, {InPlace: true}} {
-		rep, err := Repair(t.Context(), o, ro)
-		require.NoError(t, err)
+		rep := mustRepair(t, o, ro)
 		require.Empty(t, lines(rep.Verified), "not even a note: it is closed")
 		require.Equal(t, end, rep.Cut)
 		require.EqualValues(t, 4, rep.Lost)
@@ -413,8 +402,7 @@ func TestRepairRefuses(t *testing.T) {
 	_, err = Repair(t.Context(), o, RepairOptions{InPlace: true, To: "copy"})
 	require.ErrorContains(t, err, "in place")
 
-	s, err := engine.Open(t.Context(), eo)
-	require.NoError(t, err)
+	s := openEngine(t, eo)
 	for _, ro := range []RepairOptions{{}, {InPlace: true}} {
 		_, err = Repair(t.Context(), o, ro)
 		require.ErrorIs(t, err, ErrInUse)
@@ -481,8 +469,7 @@ func TestRepairApache(t *testing.T) {
 			dir := path.Join("../../test/compat/testdata", name, "store")
 			to := path.Join(t.TempDir(), "copy")
 			before := verify(t, Options{Dir: dir})
-			rep, err := Repair(t.Context(), Options{Dir: dir}, RepairOptions{To: to, Clock: func() time.Time { return time.UnixMilli(1) }})
-			require.NoError(t, err)
+			rep := mustRepair(t, Options{Dir: dir}, RepairOptions{To: to, Clock: func() time.Time { return time.UnixMilli(1) }})
 			require.Empty(t, faults(rep.Verified))
 			require.Equal(t, before.Records, rep.Records)
 			require.Equal(t, before.End, rep.End)
@@ -497,8 +484,7 @@ func TestRepairApache(t *testing.T) {
 // Proves that a repair lists the lost messages by topic, then by queue id.
 func TestRepairSortsLosses(t *testing.T) {
 	h, o := made(t, 0)
-	s, err := engine.Open(t.Context(), o)
-	require.NoError(t, err)
+	s := openEngine(t, o)
 	var want []LostMessages
 	// The repair collects the queues in a map. With this many, their order is not right by chance.
 	for _, topic := range []string{"a", "b"} {
@@ -520,8 +506,7 @@ func TestRepairSortsLosses(t *testing.T) {
 	require.NoError(t, writeInto(h, name, segBytes, 0, make([]byte, segBytes)))
 
 	synctest.Test(t, func(t *testing.T) { // a log of nothing but zeros is read again after a wait
-		r, err := Repair(t.Context(), Options{FS: h, Dir: "store"}, RepairOptions{})
-		require.NoError(t, err)
+		r := mustRepair(t, Options{FS: h, Dir: "store"}, RepairOptions{})
 		require.Equal(t, want, r.LostMessages)
 	})
 }
@@ -529,8 +514,7 @@ func TestRepairSortsLosses(t *testing.T) {
 // Proves that the search for the end of a queue closes the files that it opens.
 func TestQueueEndClosesFiles(t *testing.T) {
 	h, _ := made(t, 10)
-	s, err := Open(Options{FS: h, Dir: "store"})
-	require.NoError(t, err)
+	s := mustOpen(t, Options{FS: h, Dir: "store"})
 	before := h.OpenFiles()
 
 	q := s.queues[0]
@@ -544,12 +528,11 @@ func TestQueueEndClosesFiles(t *testing.T) {
 func TestQueueEndReportsReadError(t *testing.T) {
 	h, _ := made(t, 10)
 	disk := vfstest.NewFaulty(h)
-	s, err := Open(Options{FS: disk, Dir: "store"})
-	require.NoError(t, err)
+	s := mustOpen(t, Options{FS: disk, Dir: "store"})
 	broken := errors.New("bad sector")
 	disk.Add(vfstest.Rule{Op: vfs.OpRead, Match: "*/consumequeue/*", Err: broken})
 
 	q := s.queues[0]
-	_, err = s.queueView(q.topic, q.id).end(0)
+	_, err := s.queueView(q.topic, q.id).end(0)
 	require.ErrorIs(t, err, broken)
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
 )
@@ -25,12 +24,11 @@ func recordAt(t *testing.T, topic string, pos int64, body []byte) []byte {
 // record before it is corrupt too.
 func TestBodyIsNoRecord(t *testing.T) {
 	h := vfstest.NewHeap()
-	s, err := engine.Open(t.Context(), asBroker(h, "store"))
-	require.NoError(t, err)
+	s := openEngine(t, asBroker(h, "store"))
 	sendTo(t, s, 0, true)
 	before := sendTo(t, s, 0, true).Pos
 	pos := s.Max()
-	_, err = s.Append(t.Context(), recordAt(t, "T", 0, append(make([]byte, 200), recordAt(t, "Other", pos+88+200, nil)...)))
+	_, err := s.Append(t.Context(), recordAt(t, "T", 0, append(make([]byte, 200), recordAt(t, "Other", pos+88+200, nil)...)))
 	require.NoError(t, err)
 	sendTo(t, s, 0, true)
 	require.NoError(t, s.Close())
@@ -45,19 +43,16 @@ func TestBodyIsNoRecord(t *testing.T) {
 			patch(t, img, name, off, add(1))
 		}
 		check := func(dir string) {
-			x, err := Open(Options{FS: img, Dir: dir})
-			require.NoError(t, err)
+			x := mustOpen(t, Options{FS: img, Dir: dir})
 			topics := map[string]int{}
 			require.NoError(t, x.Records(t.Context(), func(r *message.Record) error { topics[string(r.Topic)]++; return nil }))
 			require.Equal(t, map[string]int{"T": 4 - len(places)}, topics, "%s in %s", field, dir)
 		}
 		check("store")
-		_, err := Repair(t.Context(), Options{FS: img, Dir: "store"}, RepairOptions{To: "copy"})
-		require.NoError(t, err)
+		mustRepair(t, Options{FS: img, Dir: "store"}, RepairOptions{To: "copy"})
 		check("copy")
 
-		s, err := engine.Open(t.Context(), asBroker(img, "store"))
-		require.NoError(t, err)
+		s := openEngine(t, asBroker(img, "store"))
 		require.NoError(t, s.Repair(t.Context(), pos, 1))
 		require.NoError(t, s.Close())
 		check("store")

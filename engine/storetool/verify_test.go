@@ -76,8 +76,7 @@ func made(t testing.TB, n int) (*vfstest.Heap, engine.Options) {
 	t.Helper()
 	h := vfstest.NewHeap()
 	o := small(h, "store")
-	s, err := engine.Open(t.Context(), o)
-	require.NoError(t, err)
+	s := openEngine(t, o)
 	fill(t, s, 1, n)
 	require.NoError(t, s.Close())
 	return h, o
@@ -85,8 +84,7 @@ func made(t testing.TB, n int) (*vfstest.Heap, engine.Options) {
 
 func verify(t testing.TB, o Options) *Report {
 	t.Helper()
-	s, err := Open(o)
-	require.NoError(t, err)
+	s := mustOpen(t, o)
 	r, err := s.Verify(context.Background(), VerifyOptions{})
 	require.NoError(t, err)
 	return r
@@ -116,8 +114,7 @@ func TestVerifyClosed(t *testing.T) {
 // Apache's, whose list of topics says it.
 func TestVerifyDeletedTopic(t *testing.T) {
 	h := vfstest.NewHeap()
-	s, err := engine.Open(t.Context(), small(h, "store"))
-	require.NoError(t, err)
+	s := openEngine(t, small(h, "store"))
 	fill(t, s, 1, 200)
 	require.NoError(t, s.Checkpoint(t.Context())) // the queues have them all
 	require.NoError(t, s.RemoveTopic("Topic1"))
@@ -130,8 +127,7 @@ func TestVerifyDeletedTopic(t *testing.T) {
 	require.Empty(t, faults(verify(t, Options{FS: h.KillImage(), Dir: "store"})))
 	require.NoError(t, s.Close())
 	sound(h.KillImage())
-	s, err = engine.Open(t.Context(), small(h, "store"))
-	require.NoError(t, err)
+	s = openEngine(t, small(h, "store"))
 	fill(t, s, 2, 100)
 	require.NoError(t, s.Checkpoint(t.Context()))
 	require.NoError(t, s.RemoveTopic("Topic2"))
@@ -157,8 +153,7 @@ func TestVerifyUndoneRemoval(t *testing.T) {
 	o.Clock = func() time.Time { return time.Now().Add(1000 * time.Hour) } // what is full has expired
 	expire := func(seed uint64) {
 		t.Helper()
-		s, err := engine.Open(t.Context(), o)
-		require.NoError(t, err)
+		s := openEngine(t, o)
 		fill(t, s, seed, 600)
 		require.NoError(t, s.Checkpoint(t.Context()))
 		require.Eventually(t, func() bool {
@@ -182,8 +177,7 @@ func TestVerifyUndoneRemoval(t *testing.T) {
 func TestVerifyKilled(t *testing.T) {
 	h := vfstest.NewHeap()
 	o := small(h, "store")
-	s, err := engine.Open(t.Context(), o)
-	require.NoError(t, err)
+	s := openEngine(t, o)
 	for i := range 8 {
 		fill(t, s, uint64(i), 60)
 		if i%3 == 1 {
@@ -230,8 +224,7 @@ func TestVerifyApache(t *testing.T) {
 // Proves that queues are not confused whose topic and id, written together, are the same text.
 func TestVerifySimilarQueues(t *testing.T) {
 	heap := vfstest.NewHeap()
-	s, err := engine.Open(t.Context(), small(heap, "/s"))
-	require.NoError(t, err)
+	s := openEngine(t, small(heap, "/s"))
 	host := netip.MustParseAddrPort("10.0.0.1:10911")
 	for topic, queue := range map[string]int32{"T1": 0, "T": 10} {
 		m := message.Message{Topic: topic, QueueID: queue, Body: []byte("body"), BornHost: host, StoreHost: host}
@@ -242,4 +235,22 @@ func TestVerifySimilarQueues(t *testing.T) {
 	}
 	require.NoError(t, s.Close())
 	require.Empty(t, faults(verify(t, Options{FS: heap, Dir: "/s"})))
+}
+
+func openEngine(t require.TestingT, o engine.Options) *engine.Store {
+	s, err := engine.Open(context.Background(), o)
+	require.NoError(t, err)
+	return s
+}
+
+func mustOpen(t require.TestingT, o Options) *Store {
+	s, err := Open(o)
+	require.NoError(t, err)
+	return s
+}
+
+func mustRepair(t require.TestingT, o Options, ro RepairOptions) *RepairReport {
+	r, err := Repair(context.Background(), o, ro)
+	require.NoError(t, err)
+	return r
 }

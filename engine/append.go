@@ -9,10 +9,13 @@ import (
 // The types of an append. `go doc rmq/engine/internal/commitlog.Append` has their fields.
 type (
 	// Append is one record, or one message batch, on its way into the log. Fill in Record and Done, and hand it to [Store.Submit].
-	Append    = commitlog.Append
-	Result    = commitlog.Result    // the place of a stored record
-	Frame     = commitlog.Frame     // a header with records or other bytes, on its way into a framed log
-	CommitLog = commitlog.CommitLog // the one sequential log of all topics
+	Append = commitlog.Append
+	// Result is the place of a stored record.
+	Result = commitlog.Result
+	// Frame is a header with records or other bytes, on its way into a framed log.
+	Frame = commitlog.Frame
+	// CommitLog is the one sequential log of all topics.
+	CommitLog = commitlog.CommitLog
 )
 
 // Append stores one encoded record or message batch and returns when it may be acked.

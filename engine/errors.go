@@ -77,12 +77,15 @@ type CorruptionError = disk.CorruptionError
 // IsDamage reports whether err comes from corrupt, missing or short files of a store, so that another copy of the log is needed.
 func IsDamage(err error) bool { return disk.IsDamage(err) }
 
-// Errors of [Open] for a directory that does not fit.
 type (
-	MismatchError = layout.MismatchError // it was written with other options
-	FormatError   = layout.FormatError   // its log has another framing
-	VersionError  = layout.VersionError  // a newer release has written it
-	RefusedError  = layout.RefusedError  // it has parts that the engine does not support
+	// MismatchError means that a directory was written with other options.
+	MismatchError = layout.MismatchError
+	// FormatError means that the log has another framing.
+	FormatError = layout.FormatError
+	// VersionError means that a newer release has written a directory.
+	VersionError = layout.VersionError
+	// RefusedError means that a directory has parts that the engine does not support.
+	RefusedError = layout.RefusedError
 )
 
 // RefuseForeign returns a [*RefusedError] for parts of an Apache directory that locate messages in ways the engine does not

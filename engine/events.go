@@ -37,11 +37,13 @@ type Arrival struct {
 	Enough bool
 }
 
-// The events of the log.
 type (
-	FlushEvent = commitlog.FlushEvent // one sync
-	RollEvent  = commitlog.RollEvent  // the step from one segment to the next
-	StallEvent = commitlog.StallEvent // an append that had to wait
+	// FlushEvent is one sync.
+	FlushEvent = commitlog.FlushEvent
+	// RollEvent is the step from one segment to the next.
+	RollEvent = commitlog.RollEvent
+	// StallEvent is an append that had to wait.
+	StallEvent = commitlog.StallEvent
 )
 
 // CheckpointEvent is one write-out of derived files.

@@ -7,12 +7,18 @@ import (
 
 // The framing of a log finds its records, see [Options.Framing]. `go doc rmq/engine/internal/frame` has the methods.
 type (
-	Framing   = frame.Framing
+	// Framing finds the records of a log, see [Options.Framing].
+	Framing = frame.Framing
+	// FrameKind is the kind of a frame.
 	FrameKind = frame.FrameKind
-	Plain     = frame.Plain  // records back to back, as in Apache's log
-	Units     = frame.Units  // a framing whose records count only in whole groups
-	Filler    = frame.Filler // a framing that can close a Hole
-	Hole      = frame.Hole   // whole frames of which no replica has a sound copy
+	// Plain is records back to back, as in Apache's log.
+	Plain = frame.Plain
+	// Units is a framing whose records count only in whole groups.
+	Units = frame.Units
+	// Filler is a framing that can close a Hole.
+	Filler = frame.Filler
+	// Hole is whole frames of which no replica has a sound copy.
+	Hole = frame.Hole
 )
 
 // The kinds of frames.

@@ -59,7 +59,7 @@ func TestDormantQueues(t *testing.T) {
 	send(t, s, "SCHEDULE_TOPIC_XXXX", 3, 7)
 	expireAll(t, s)
 	list := s.DormantQueues(s.Min())
-	require.Equal(t, []QueueOffset{{"%RETRY%group", 0, 5}, {"SCHEDULE_TOPIC_XXXX", 3, 7}}, list)
+	require.Equal(t, []QueueOffset{{Topic: "%RETRY%group", Queue: 0, Next: 5}, {Topic: "SCHEDULE_TOPIC_XXXX", Queue: 3, Next: 7}}, list)
 
 	heap := vfstest.NewHeap()
 	o := small(heap, "/s")
@@ -71,12 +71,12 @@ func TestDormantQueues(t *testing.T) {
 	for _, fs := range []*vfstest.Heap{heap, img} {
 		o.FS = fs
 		c = open(t, o)
-		require.NoError(t, c.AdoptQueueOffsets([]QueueOffset{{"%RETRY%group", 0, 2}}), "an old list")
+		require.NoError(t, c.AdoptQueueOffsets([]QueueOffset{{Topic: "%RETRY%group", Queue: 0, Next: 2}}), "an old list")
 		require.EqualValues(t, 5, send(t, c, "%RETRY%group", 0, 2))
 		require.EqualValues(t, 1, send(t, c, "SCHEDULE_TOPIC_XXXX", 3, 1), "its first message has offset 0")
 		require.NoError(t, c.AdoptQueueOffsets(list))
 		require.EqualValues(t, 7, send(t, c, "%RETRY%group", 0, 1))
-		require.Error(t, c.AdoptQueueOffsets([]QueueOffset{{"new", 0, 9}, {"../new", 0, 5}}))
+		require.Error(t, c.AdoptQueueOffsets([]QueueOffset{{Topic: "new", Queue: 0, Next: 9}, {Topic: "../new", Queue: 0, Next: 5}}))
 		require.Zero(t, send(t, c, "new", 0, 1), "a list that cannot be true is not taken in part")
 		require.NoError(t, c.Close())
 	}
@@ -93,7 +93,7 @@ func TestAdoptBesideAppends(t *testing.T) {
 	wg.Go(func() {
 		for round := range int64(20) {
 			for queue := range int32(50) {
-				if err := s.AdoptQueueOffsets([]QueueOffset{{"T", queue, 10 * (round + 1)}}); err != nil {
+				if err := s.AdoptQueueOffsets([]QueueOffset{{Topic: "T", Queue: queue, Next: 10 * (round + 1)}}); err != nil {
 					adopted = err
 				}
 			}

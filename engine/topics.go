@@ -168,11 +168,13 @@ func (s *Store) AdoptQueueOffsets(list []QueueOffset) error {
 	return s.queues.SaveRows(raised)
 }
 
-// Types of the consume queues.
 type (
-	ConsumeQueue = queue.ConsumeQueue // one queue of a topic
-	QueueOffset  = queue.QueueOffset  // the offset that the next message of a queue gets
-	LogPoint     = queue.LogPoint     // a point between two records that means the same on all copies of a log
+	// ConsumeQueue is one queue of a topic.
+	ConsumeQueue = queue.ConsumeQueue
+	// QueueOffset is the offset that the next message of a queue gets.
+	QueueOffset = queue.QueueOffset
+	// LogPoint is a point between two records that means the same on all copies of a log.
+	LogPoint = queue.LogPoint
 )
 
 // LoadQueueOffsets reads the saved offsets of the store in root, for queues without messages: no queue continues below

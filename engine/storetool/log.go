@@ -74,7 +74,7 @@ func (s *Store) walk(ctx context.Context, from int64, v visitor) (tail, error) {
 
 	// Damage that is still open has no good record after it: it is the tail.
 	t := tail{end: w.end, used: w.end, last: w.last}
-	if err != nil || w.open == nil {
+	if errors.Is(err, errStop) || w.open == nil {
 		return t, nil
 	}
 	t.err = w.open.err

@@ -9,6 +9,7 @@ import (
 )
 
 const (
+	// DispatchPause is the interval of a dispatcher that no reader waits for.
 	DispatchPause = time.Millisecond
 	// BusyWrites is the number of writes in a DispatchPause from which one timer costs less than their wake-ups.
 	BusyWrites = 16

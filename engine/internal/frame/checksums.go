@@ -21,6 +21,7 @@ type Coverage struct {
 }
 
 var (
+	// ErrChecksumGone marks a record without a checksum in a part of the log where all have one.
 	ErrChecksumGone = errors.New("record has lost its checksum")
 	ErrChanged      = errors.New("record has changed since it was written")
 )

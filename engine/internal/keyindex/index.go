@@ -22,6 +22,7 @@ import (
 	"rmq/message"
 )
 
+// Options configure an [Index].
 type Options struct {
 	FS                vfs.FS
 	Dir               string // <root>/index
@@ -57,6 +58,7 @@ type Index struct {
 	prefix int32  // its hash
 }
 
+// New returns an index that has not loaded its files yet.
 func New(o Options) *Index {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return &Index{o: o, durable: -1, wake: make(chan struct{}, 1)}

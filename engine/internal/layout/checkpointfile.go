@@ -16,6 +16,7 @@ type CheckpointFile struct {
 	Path string
 }
 
+// NewCheckpointFile returns the checkpoint of the store in dir, without any I/O.
 func NewCheckpointFile(fsys vfs.FS, dir string) *CheckpointFile {
 	return &CheckpointFile{fsys, path.Join(dir, "checkpoint")}
 }

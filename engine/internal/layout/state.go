@@ -146,6 +146,7 @@ func (s *StateFile) Save(st StoreState) error {
 	return s.f.SyncData()
 }
 
+// Close closes the file without saving.
 func (s *StateFile) Close() error {
 	return s.f.Close()
 }

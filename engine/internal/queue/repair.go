@@ -25,6 +25,7 @@ func (e *Damage) Unwrap() error { return e.err }
 
 var (
 	errQueueSum = errors.New("wrong checksum")
+	// ErrNotInLog marks an entry that points to no record of its queue and offset.
 	ErrNotInLog = errors.New("the entry disagrees with the log")
 )
 

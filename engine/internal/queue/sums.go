@@ -16,8 +16,9 @@ import (
 // block with a wrong one is rebuilt from there.
 
 const (
-	SumEntries = 256 // in a block; a billion entries take 16 MB of checksums
-	noSum      = 0   // the checksum of the block is unknown
+	// SumEntries entries share a checksum, so a billion take 16 MB.
+	SumEntries = 256
+	noSum      = 0 // the checksum of the block is unknown
 )
 
 // queueBlock is the entries [from, to) of a queue. A block never spans two files.

@@ -20,6 +20,7 @@ import (
 	"rmq/message"
 )
 
+// Options configure a [Table].
 type Options struct {
 	FS         vfs.FS
 	Dir        string // <root>/consumequeue
@@ -102,6 +103,7 @@ const (
 	queueCopyBytes = 256 << 10 / format.CQEntryBytes * format.CQEntryBytes
 )
 
+// NewTable returns a table that has not loaded its queues yet.
 func NewTable(o Options) *Table {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.PendingBytes = cmp.Or(o.PendingBytes, 128<<20)

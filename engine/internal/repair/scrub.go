@@ -57,6 +57,7 @@ type ScrubStatus struct {
 }
 
 const (
+	// ScrubRate is the default, in bytes a second.
 	ScrubRate      = 8 << 20
 	ScrubBusyRate  = 1 << 20         // of a regular cycle beside appends, whose syncs share the disk with it
 	ScrubFastLog   = 8 << 20         // bytes a second from which a regular cycle leaves the newest segment alone

@@ -62,9 +62,14 @@ func breaks(t *testing.T, before, now module) []string {
 	for _, line := range all {
 		found[strings.TrimPrefix(strings.TrimPrefix(line, "- "), "./")] = line != "" && !sameButMoved(line, moves)
 	}
+	compared := map[[2]string][]string{}
 	for _, m := range moves {
-		before.apidiff(t, "-w", exported, m.pkg)
-		for _, line := range now.apidiff(t, "-incompatible", "-allow-internal", exported, m.to) {
+		pair := [2]string{m.pkg, m.to}
+		if compared[pair] == nil {
+			before.apidiff(t, "-w", exported, m.pkg)
+			compared[pair] = now.apidiff(t, "-incompatible", "-allow-internal", exported, m.to)
+		}
+		for _, line := range compared[pair] {
 			if regexp.MustCompile(`^- \(?\*?`+m.name+`\b`).MatchString(line) && !sameButMoved(line, moves) {
 				found[strings.TrimPrefix(m.pkg, now.path+"/")+"."+strings.TrimPrefix(line, "- ")] = true
 			}

@@ -22,6 +22,7 @@ func TestReleasedAPI(t *testing.T) {
 func compareWith(t *testing.T, commit string) {
 	dir, err := filepath.Abs("../../bin/released") // always there, so that Go's build cache helps the next run
 	require.NoError(t, err)
+	require.NoError(t, os.RemoveAll(dir)) // an interrupted run leaves another release there
 	require.NoError(t, os.MkdirAll(dir, 0o755))
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
 	out, err := exec.CommandContext(t.Context(), "sh", "-c", `git -C ../.. archive "$0" ':!cmd' ':!test' | tar -x -C "$1"`, commit, dir).CombinedOutput()

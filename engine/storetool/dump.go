@@ -301,7 +301,8 @@ func (d *dumper) manifest() error {
 				"sizes from its files: segments=%d queue-files=%d slots=%d entries=%d",
 			o.SegmentBytes, o.QueueFileBytes, o.MaxHashSlots, o.MaxIndexEntries)
 	}
-	return d.line(manifestLine{"manifest", *m},
+	shown := Manifest{m.FormatVersion, m.Format, m.StoreUUID, m.Cluster, m.SegmentBytes, m.QueueFileBytes, m.MaxHashSlots, m.MaxIndexEntries}
+	return d.line(manifestLine{"manifest", shown},
 		"manifest format=%d uuid=%s cluster=%q segments=%d queue-files=%d slots=%d entries=%d",
 		m.FormatVersion, m.StoreUUID, m.Cluster, m.SegmentBytes, m.QueueFileBytes, m.MaxHashSlots, m.MaxIndexEntries)
 }

@@ -20,7 +20,16 @@ import (
 )
 
 // Manifest is the content of <root>/rmq/manifest. A store of Apache RocketMQ has none.
-type Manifest = layout.StoreManifest
+type Manifest struct {
+	FormatVersion   int    `json:"formatVersion"`
+	Format          string `json:"format,omitempty"` // of the log, "": plain
+	StoreUUID       string `json:"storeUuid"`
+	Cluster         string `json:"cluster,omitempty"`
+	SegmentBytes    int64  `json:"segmentBytes"`
+	QueueFileBytes  int64  `json:"queueFileBytes"`
+	MaxHashSlots    int32  `json:"maxHashSlots"`
+	MaxIndexEntries int32  `json:"maxIndexEntries"`
+}
 
 // State is the content of <root>/rmq/state, which records the progress of the store.
 type State struct {

@@ -83,7 +83,7 @@ type Store struct {
 
 	writtenSegmentBytes int64 // see segmentBytesOf
 
-	manifest    *Manifest
+	manifest    *layout.StoreManifest
 	manifestErr error
 	state       *layout.StoreState
 	badSlot     bool // the other slot of the state is written and not whole

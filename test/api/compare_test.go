@@ -52,7 +52,7 @@ func breaks(t *testing.T, before, now module) []string {
 	before.apidiff(t, "-m", "-w", exported, before.path)
 	all := now.apidiff(t, "-m", "-incompatible", exported, now.path)
 	var moves []move
-	forward := regexp.MustCompile(`^- \./(\S+)\.(\w+): changed from (\w+) to (` + regexp.QuoteMeta(now.path) + `/\S+)\.(\w+)$`)
+	forward := regexp.MustCompile(`^- \./([^\s.]+)\.(\w+): changed from (\w+) to (` + regexp.QuoteMeta(now.path) + `/\S+)\.(\w+)$`)
 	for _, line := range all {
 		if m := forward.FindStringSubmatch(line); m != nil && m[2] == m[3] && m[2] == m[5] {
 			moves = append(moves, move{now.path + "/" + m[1], m[2], m[4]})

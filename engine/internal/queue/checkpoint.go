@@ -99,7 +99,7 @@ func (t *Table) syncTouched() error {
 
 // Checkpoint makes durable every entry that was put before the call.
 //
-// Without a journal they all go into the classic files. With one, a queue goes there when
+// The entries of a queue go into its classic files when
 // DirectEntries wait, or when entries of all queues take more than PendingBytes: then the queues that
 // have waited longest go, until a quarter of that memory is free. All other new entries are appended to the
 // journal in one piece, so that the cost does not depend on the number of queues.
@@ -160,9 +160,6 @@ func (t *Table) checkpointLocked(ctx context.Context, limit int64, patience time
 	}
 
 	t.covered = max(t.covered, covered)
-	if t.journal == nil {
-		return nil
-	}
 	return t.writeJournal()
 }
 
@@ -213,7 +210,7 @@ func (t *Table) chooseOut(limit int64) (out, overflow []*ConsumeQueue) {
 		n := q.mark.Load() - q.base
 		switch {
 		case n == 0:
-		case n >= int64(t.o.DirectEntries) || t.journal == nil:
+		case n >= int64(t.o.DirectEntries):
 			out = append(out, q)
 			bytes += n * format.CQEntryBytes
 		case full:
@@ -300,8 +297,5 @@ func (t *Table) flushClassicLocked(ctx context.Context) error {
 	}
 
 	t.covered = max(t.covered, covered)
-	if t.journal == nil {
-		return nil
-	}
 	return t.rotateJournal(true)
 }

@@ -63,10 +63,8 @@ func (t *Table) truncateSome(ctx context.Context, queues []*ConsumeQueue, pos in
 	}
 	t.covered = min(t.covered, pos)
 	t.trusted = min(t.trusted, pos)
-	if t.journal != nil {
-		if err := t.journalRows(rows); err != nil {
-			return err
-		}
+	if err := t.journalRows(rows); err != nil {
+		return err
 	}
 
 	for i := range cuts {
@@ -212,7 +210,7 @@ func (t *Table) removeGone(gone []queueExpiry) error {
 	if err := t.reopen(); err != nil {
 		return err
 	}
-	if t.journal != nil && t.journal.f != nil {
+	if t.journal.f != nil {
 		rows := make([]*ConsumeQueue, len(gone))
 		for i := range gone {
 			rows[i] = gone[i].q
@@ -404,10 +402,7 @@ func (t *Table) Reset(ctx context.Context) error {
 	defer t.maint.Unlock()
 
 	// The journal goes first, so that it never describes files that are gone.
-	errs := []error{t.files.closeAll()}
-	if t.journal != nil {
-		errs = append(errs, t.journal.destroy())
-	}
+	errs := []error{t.files.closeAll(), t.journal.destroy()}
 	entries, err := disk.ReadDirOrNone(t.o.FS, t.o.Dir)
 	errs = append(errs, err)
 	for _, e := range entries {

@@ -450,13 +450,13 @@ func (t *Table) LastCommit() int64 {
 func (t *Table) JournalMissing() bool {
 	t.maint.Lock()
 	defer t.maint.Unlock()
-	return t.journal != nil && t.journal.f == nil
+	return t.journal.f == nil
 }
 
 // reopen writes a commit without the flag CommitClosed. It must be called before the classic files are changed.
 func (t *Table) reopen() error {
 	j := t.journal
-	if j == nil || j.f == nil {
+	if j.f == nil {
 		return nil
 	}
 	if !j.closed || j.broken {

@@ -20,31 +20,25 @@ func (t *Table) Load(ctx context.Context) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
 
-	if t.journal != nil {
-		if t.o.Foreign {
-			// Another broker has written the files since, so the journal is out of date.
-			if err := t.journal.destroy(); err != nil {
-				return err
-			}
-		} else {
-			err := t.loadJournal(ctx)
-			if err == nil {
-				return nil
-			}
-			if !errors.Is(err, errJournal) {
-				return err
-			}
-			if !errors.Is(err, fs.ErrNotExist) {
-				// The manifest beside it was sound a moment ago. If it is not now, the disk fails and the journal may be intact.
-				if _, failing := layout.LoadManifest(t.o.FS, t.root()); failing != nil {
-					return fmt.Errorf("%s: %w, then start again", t.o.JournalDir, disk.ErrUnsteady)
-				}
-				t.o.Logger.Warn("queue journal unreadable: the queues are found by their files and the log", "err", err)
-			}
-			if err := t.journal.destroy(); err != nil {
-				return err
-			}
+	// After another broker has written the files, the journal is out of date.
+	if !t.o.Foreign {
+		err := t.loadJournal(ctx)
+		if err == nil {
+			return nil
 		}
+		if !errors.Is(err, errJournal) {
+			return err
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
+			// The manifest beside it was sound a moment ago. If it is not now, the disk fails and the journal may be intact.
+			if _, failing := layout.LoadManifest(t.o.FS, t.root()); failing != nil {
+				return fmt.Errorf("%s: %w, then start again", t.o.JournalDir, disk.ErrUnsteady)
+			}
+			t.o.Logger.Warn("queue journal unreadable: the queues are found by their files and the log", "err", err)
+		}
+	}
+	if err := t.journal.destroy(); err != nil {
+		return err
 	}
 
 	t.FromScan = true

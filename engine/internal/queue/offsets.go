@@ -43,9 +43,6 @@ func (q *ConsumeQueue) RaiseNext(n int64, assigning bool) bool {
 func (t *Table) SaveRows(queues []*ConsumeQueue) error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
-	if t.journal == nil {
-		return nil
-	}
 	if err := t.reopen(); err != nil {
 		return err
 	}
@@ -173,7 +170,7 @@ func (t *Table) RewindOffsets() error {
 
 // saveOffsetsAt is saveOffsets for a log that is dispatched up to pos.
 func (t *Table) saveOffsetsAt(pos int64) error {
-	if !t.emptied || t.recovering || t.journal == nil {
+	if !t.emptied || t.recovering {
 		return nil
 	}
 	file := offsetsFile{Version: offsetsVersion, Pos: pos}

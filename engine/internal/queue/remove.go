@@ -81,7 +81,7 @@ func someOf(topics []string) string {
 
 // large reports whether the files of deleted topics are removed later.
 func (t *Table) large() bool {
-	return t.journal != nil && t.Count() > t.o.LargeQueues
+	return t.Count() > t.o.LargeQueues
 }
 
 // doom writes to the journal that queues are empty, and leaves their files to sweep.

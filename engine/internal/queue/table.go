@@ -33,7 +33,6 @@ type Options struct {
 	Delays     message.DelayLevels
 
 	// JournalDir is the directory of the journal, which has the entries that are not yet in the classic files.
-	// "": there is no journal, and every checkpoint writes the classic files.
 	JournalDir string
 	// Foreign means that another broker has written the directory since, so that a journal is out of date.
 	Foreign bool
@@ -76,7 +75,7 @@ type Table struct {
 
 	maint      sync.Mutex // held over I/O; guards the fields below
 	buf        []byte
-	journal    *queueJournal             // nil without JournalDir
+	journal    *queueJournal
 	covered    int64                     // end of the newest record in a queue at the last checkpoint
 	trusted    int64                     // see TrustedPos
 	FromScan   bool                      // the directories were listed
@@ -124,10 +123,8 @@ func NewTable(o Options) *Table {
 	t.relieveAt.Store(pendingCeiling * o.PendingBytes)
 	t.clearSyncs()
 	t.index.Store(newQueueIndex(64))
-	if o.JournalDir != "" {
-		t.journal = newQueueJournal(o.FS, o.JournalDir, o.FileBytes)
-		t.journal.durable.Store(o.Commit)
-	}
+	t.journal = newQueueJournal(o.FS, o.JournalDir, o.FileBytes)
+	t.journal.durable.Store(o.Commit)
 	return t
 }
 
@@ -333,11 +330,7 @@ func (t *Table) PendingBytes() int64 {
 func (t *Table) Close() error {
 	t.maint.Lock()
 	defer t.maint.Unlock()
-	err := t.files.closeAll()
-	if t.journal != nil {
-		err = errors.Join(err, t.journal.close())
-	}
-	return err
+	return errors.Join(t.files.closeAll(), t.journal.close())
 }
 
 // HashOf is hash for a topic as a string.

@@ -152,7 +152,7 @@ func BenchmarkQueueLoad(b *testing.B) {
 		require.NoError(b, table.FlushClassic(context.Background()))
 		require.NoError(b, table.Close())
 		o := table.o
-		o.JournalDir, o.Foreign = "", true
+		o.Foreign = true
 		b.ResetTimer()
 		for range b.N {
 			again := NewTable(o)

@@ -58,6 +58,7 @@ type queueMachine struct {
 	fs      *vfstest.Heap
 	o       Options
 	t       *Table
+	scans   bool // the journal is lost before each start
 	log     []modelRecord
 	logMin  int64
 	logEnd  int64
@@ -78,9 +79,10 @@ func newQueueMachine(t *rapid.T) *queueMachine {
 		DirectEntries: rapid.IntRange(1, 30).Draw(t, "directEntries"),
 		JournalBytes:  rapid.Int64Range(1, 4096).Draw(t, "journalBytes"),
 		Dir:           testQueueDir,
+		JournalDir:    testJournalDir,
 	}
-	if rapid.Bool().Draw(t, "journal") {
-		m.o.JournalDir = testJournalDir
+	if m.scans = !rapid.Bool().Draw(t, "journal"); m.scans {
+		m.o.DirectEntries = 1
 	}
 	m.open(t)
 	return m
@@ -89,6 +91,9 @@ func newQueueMachine(t *rapid.T) *queueMachine {
 func (m *queueMachine) open(t require.TestingT) {
 	m.o.FS = m.fs
 	m.t = NewTable(m.o)
+	if m.scans {
+		require.NoError(t, m.t.journal.destroy())
+	}
 	require.NoError(t, m.t.Load(context.Background()))
 }
 
@@ -133,7 +138,7 @@ func (m *queueMachine) closeClean(t *rapid.T) {
 	m.checkForeign(t)
 	m.open(t)
 	// What Apache forgets too: the place of a queue without any record.
-	if m.o.JournalDir == "" {
+	if m.scans {
 		m.recoverScan(t)
 	}
 }
@@ -156,7 +161,7 @@ func (m *queueMachine) forgetEmpty(t require.TestingT) {
 			forgotten = true
 		}
 	}
-	if forgotten && m.o.JournalDir == "" {
+	if forgotten && m.scans {
 		require.NoError(t, m.fs.SyncFS("store"))
 	}
 }
@@ -179,7 +184,7 @@ func (m *queueMachine) powerCut(t *rapid.T) {
 func (m *queueMachine) reopenDirty(t *rapid.T) {
 	m.open(t)
 	trusted := m.t.TrustedPos()
-	if m.o.JournalDir == "" {
+	if m.scans {
 		trusted = 0
 		require.NoError(t, m.t.RecoverEnds(context.Background()))
 	}
@@ -347,7 +352,8 @@ func (m *queueMachine) checkClassic(t *rapid.T) {
 // checkForeign opens the classic files alone, as another broker would, and finds the same.
 func (m *queueMachine) checkForeign(t *rapid.T) {
 	o := m.o
-	o.FS, o.JournalDir, o.Foreign = m.fs.KillImage(), "", true
+	o.FS = m.fs.KillImage()
+	o.Foreign = true
 	table := NewTable(o)
 	require.NoError(t, table.Load(context.Background()))
 	require.NoError(t, table.RecoverEnds(context.Background()))
@@ -396,9 +402,8 @@ func newTable(t testing.TB, o Options) *Table {
 	}
 	o.Dir = cmp.Or(o.Dir, testQueueDir)
 	require.NoError(t, o.FS.MkdirAll(o.Dir, 0o755))
-	if o.JournalDir != "" {
-		require.NoError(t, o.FS.MkdirAll(o.JournalDir, 0o755))
-	}
+	o.JournalDir = testJournalDir
+	require.NoError(t, o.FS.MkdirAll(o.JournalDir, 0o755))
 	o.FileBytes = cmp.Or(o.FileBytes, 400)
 	table := NewTable(o)
 	require.NoError(t, table.Load(context.Background()))
@@ -464,7 +469,7 @@ func TestQueueFillers(t *testing.T) {
 // TestQueueNames proves that a topic which cannot be a directory does no harm.
 func TestQueueNames(t *testing.T) {
 	fs := vfstest.NewHeap()
-	table := newTable(t, Options{FS: fs, JournalDir: testJournalDir})
+	table := newTable(t, Options{FS: fs})
 	for _, topic := range []string{"..", "a/b", "", ".", "x\x00"} {
 		q := table.Get([]byte(topic), 0)
 		require.NoError(t, q.put(0, 0, 100, 0))
@@ -484,7 +489,7 @@ func TestQueueSizes(t *testing.T) {
 	table := newTable(t, Options{FS: fs})
 	require.NoError(t, table.Get([]byte("T"), 0).put(0, 0, 100, 0))
 	require.NoError(t, table.FlushClassic(context.Background()))
-	other := NewTable(Options{FS: fs, Dir: testQueueDir, FileBytes: 600, Foreign: true})
+	other := NewTable(Options{FS: fs, Dir: testQueueDir, JournalDir: testJournalDir, FileBytes: 600, Foreign: true})
 	err := other.Load(context.Background())
 	require.ErrorContains(t, err, "has 400 bytes, but mappedFileSizeConsumeQueue is 600")
 }
@@ -493,7 +498,7 @@ func TestQueueSizes(t *testing.T) {
 // flipped, the queues are found by their files and the log and read the same.
 func TestQueueJournalDamage(t *testing.T) {
 	fs := vfstest.NewHeap()
-	table := newTable(t, Options{FS: fs, JournalDir: testJournalDir})
+	table := newTable(t, Options{FS: fs})
 	type put struct{ offset, pos int64 }
 	var puts []put
 	for i := range int64(60) {
@@ -708,7 +713,7 @@ func TestQueueWait(t *testing.T) {
 // TestQueueReadsBesideWrites proves that reads see whole, right entries while the dispatcher puts
 // and checkpoints move entries into files, journals turn over, and old entries expire.
 func TestQueueReadsBesideWrites(t *testing.T) {
-	table := newTable(t, Options{JournalDir: testJournalDir, PendingBytes: 2048, DirectEntries: 40, JournalBytes: 8192})
+	table := newTable(t, Options{PendingBytes: 2048, DirectEntries: 40, JournalBytes: 8192})
 	q := table.Get([]byte("T"), 0)
 	const total = 20000
 	done := make(chan error, 2)
@@ -754,7 +759,7 @@ func TestQueueReadsBesideWrites(t *testing.T) {
 // TestQueueDescriptors proves that many queues never hold more files open than the cache takes.
 func TestQueueDescriptors(t *testing.T) {
 	fs := vfstest.NewHeap()
-	table := newTable(t, Options{FS: fs, JournalDir: testJournalDir})
+	table := newTable(t, Options{FS: fs})
 	for i := range int64(2000) {
 		require.NoError(t, table.Get(fmt.Appendf(nil, "T%d", i/8), int32(i%8)).put(0, i*100, 100, i))
 	}
@@ -776,7 +781,7 @@ func TestQueueDescriptors(t *testing.T) {
 // there are no checkpoints, and that all of them are found afterwards.
 func TestQueueMemoryCeiling(t *testing.T) {
 	const limit = 256 << 10
-	table := newTable(t, Options{JournalDir: testJournalDir, FileBytes: 20_000, PendingBytes: limit})
+	table := newTable(t, Options{FileBytes: 20_000, PendingBytes: limit})
 	for i := range int64(200_000) {
 		require.NoError(t, table.Get([]byte("T"), int32(i%100)).put(i/100, i*100, 100, i))
 		require.LessOrEqual(t, table.PendingBytes(), int64(pendingCeiling*limit+slabBytes/16))
@@ -793,7 +798,7 @@ func TestQueueMemoryCeiling(t *testing.T) {
 // TestQueueFull proves that a full disk names the file, loses nothing, and is got over.
 func TestQueueFull(t *testing.T) {
 	fs := vfstest.NewHeap()
-	table := newTable(t, Options{FS: fs, JournalDir: testJournalDir, DirectEntries: 1})
+	table := newTable(t, Options{FS: fs, DirectEntries: 1})
 	q := table.Get([]byte("T"), 0)
 	require.NoError(t, q.put(0, 0, 100, 0))
 	fs.SetCapacity(1)
@@ -814,7 +819,7 @@ func TestQueueFull(t *testing.T) {
 func TestQueueJournalBesidePuts(t *testing.T) {
 	heap := vfstest.NewHeap()
 	faulty := vfstest.NewFaulty(heap)
-	table := newTable(t, Options{FS: faulty, JournalDir: testJournalDir, DirectEntries: 5})
+	table := newTable(t, Options{FS: faulty, DirectEntries: 5})
 	q := table.Get([]byte("T"), 0)
 	next := int64(0)
 	put := func(n int) { next = putEntries(t, q, next, n) }
@@ -844,7 +849,7 @@ func TestQueueJournalBesidePuts(t *testing.T) {
 func TestQueueJournalRegrown(t *testing.T) {
 	for _, direct := range []int{2, 100} {
 		for cut := int64(1); cut < 12; cut++ {
-			table := newTable(t, Options{JournalDir: testJournalDir, DirectEntries: direct})
+			table := newTable(t, Options{DirectEntries: direct})
 			q := table.Get([]byte("T"), 0)
 			next := int64(0)
 			for range 4 {
@@ -896,7 +901,7 @@ func requireEntries(t *testing.T, q *ConsumeQueue, n int64) {
 // log, and the journal is rebuilt.
 func TestQueueJournalBroken(t *testing.T) {
 	heap := vfstest.NewHeap()
-	table := newTable(t, Options{FS: heap, JournalDir: testJournalDir})
+	table := newTable(t, Options{FS: heap})
 	require.NoError(t, table.Get([]byte("T"), 0).put(0, 0, 100, 0))
 	require.NoError(t, table.Checkpoint(t.Context()))
 	img := heap.KillImage()
@@ -919,11 +924,11 @@ func TestQueueJournalBroken(t *testing.T) {
 	require.NoError(t, j.close())
 
 	var text bytes.Buffer
-	table = newTable(t, Options{FS: img, JournalDir: testJournalDir, Logger: slog.New(slog.NewTextHandler(&text, nil))})
+	table = newTable(t, Options{FS: img, Logger: slog.New(slog.NewTextHandler(&text, nil))})
 	require.True(t, table.FromScan, "the journal was used")
 	require.Contains(t, text.String(), "entries do not follow each other")
 	require.NoError(t, table.Checkpoint(t.Context()))
-	require.False(t, newTable(t, Options{FS: img.KillImage(), JournalDir: testJournalDir}).FromScan, "it was not rebuilt")
+	require.False(t, newTable(t, Options{FS: img.KillImage()}).FromScan, "it was not rebuilt")
 }
 
 // TestExpiredQueueBeginsAnywhere proves that a queue whose messages have all expired takes the next message of a log at the

@@ -129,17 +129,15 @@ func AppendIndexEntry(dst []byte, e IndexEntry) []byte {
 
 // ParseIndexEntry reads the first 20 bytes of b.
 func ParseIndexEntry(b []byte) (IndexEntry, error) {
-	r := binenc.NewReader(b)
-	e := IndexEntry{
-		Hash:        r.I32(),
-		Offset:      r.I64(),
-		SecondsDiff: r.I32(),
-		Prev:        r.I32(),
-	}
-	if r.Err() != nil {
+	if len(b) < IndexEntryBytes {
 		return IndexEntry{}, fmt.Errorf("index entry of %d bytes, want %d: %w", len(b), IndexEntryBytes, ErrFormat)
 	}
-	return e, nil
+	return IndexEntry{
+		Hash:        int32(binary.BigEndian.Uint32(b)),
+		Offset:      int64(binary.BigEndian.Uint64(b[4:])),
+		SecondsDiff: int32(binary.BigEndian.Uint32(b[12:])),
+		Prev:        int32(binary.BigEndian.Uint32(b[16:])),
+	}, nil
 }
 
 // IndexHash is the hash of a key in the index: Java's hash of topic#key, made positive.

@@ -256,7 +256,7 @@ func (x *indexFile) rebuildSlots(end, unsure int64) error {
 			return x.corrupt(x.entryPos(n), "entries have a wrong checksum")
 		}
 		for i := range k {
-			e := parseIndexEntry(b[int(i)*format.IndexEntryBytes:])
+			e, _ := format.ParseIndexEntry(b[int(i)*format.IndexEntryBytes:]) // b has whole entries
 			if e.Offset >= end {
 				x.sums.extend(b[:int(i)*format.IndexEntryBytes])
 				return x.cutAt(head, n+i)
@@ -296,7 +296,7 @@ func (x *indexFile) cutAt(head format.IndexHeader, n int32) error {
 		if err := x.readAt(b[:], x.entryPos(n-1)); err != nil {
 			return err
 		}
-		e := parseIndexEntry(b[:])
+		e, _ := format.ParseIndexEntry(b[:]) // b has whole entries
 		// An entry has its time in whole seconds, so the end is rounded up.
 		head.EndTime = x.head.BeginTime + int64(e.SecondsDiff)*1000 + 999
 	}
@@ -448,16 +448,6 @@ func (x *indexFile) writeSlots() error {
 	return nil
 }
 
-// parseIndexEntry is [format.ParseIndexEntry] without the check of the length.
-func parseIndexEntry(b []byte) format.IndexEntry {
-	return format.IndexEntry{
-		Hash:        int32(binary.BigEndian.Uint32(b)),
-		Offset:      int64(binary.BigEndian.Uint64(b[4:])),
-		SecondsDiff: int32(binary.BigEndian.Uint32(b[12:])),
-		Prev:        int32(binary.BigEndian.Uint32(b[16:])),
-	}
-}
-
 // slot returns the number of the newest entry in a slot, from memory or from the file.
 func (x *indexFile) slot(slot int32) (int32, error) {
 	if x.slots != nil {
@@ -491,7 +481,7 @@ func (x *indexFile) entry(n int32) (format.IndexEntry, error) {
 	if !x.sums.matches(first, b) {
 		return format.IndexEntry{}, x.corrupt(x.entryPos(first), "entries have a wrong checksum")
 	}
-	return parseIndexEntry(b[(n-first)*format.IndexEntryBytes:]), nil
+	return format.ParseIndexEntry(b[(n-first)*format.IndexEntryBytes:])
 }
 
 // query appends the positions of entries with the hash, newest first, up to limit in all.

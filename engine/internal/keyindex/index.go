@@ -26,7 +26,7 @@ import (
 type Options struct {
 	FS                vfs.FS
 	Dir               string // <root>/index
-	SumsDir           string // of the checksums; "": they are not saved
+	SumsDir           string // of the checksums
 	Slots, MaxEntries int32
 	Foreign           bool // another broker used the directory last: Apache's rules hold
 	Clock             func() time.Time

@@ -21,7 +21,10 @@ import (
 	"rmq/message"
 )
 
-const testIndexDir = "store/index"
+const (
+	testIndexDir = "store/index"
+	testSumsDir  = "store/rmq/index.sums"
+)
 
 // keyedRecord is a record as the dispatcher hands it to the index.
 func putRecord(x *Index, r *message.Record) error {
@@ -274,6 +277,7 @@ func TestIndexModel(t *testing.T) {
 		require.NoError(t, m.fs.MkdirAll(testIndexDir, 0o755))
 		m.o = Options{
 			Dir:        testIndexDir,
+			SumsDir:    testSumsDir,
 			Slots:      rapid.Int32Range(1, 40).Draw(t, "slots"),
 			MaxEntries: rapid.Int32Range(2, 40).Draw(t, "maxEntries"),
 		}
@@ -296,7 +300,7 @@ func TestIndexModel(t *testing.T) {
 // TestIndexTimes proves that a query sees the records of its time range and no others, as far as
 // the seconds of an entry can tell.
 func TestIndexTimes(t *testing.T) {
-	x := New(Options{FS: vfstest.NewHeap(), Dir: testIndexDir, Slots: 10, MaxEntries: 100, Clock: time.Now})
+	x := New(Options{FS: vfstest.NewHeap(), Dir: testIndexDir, SumsDir: testSumsDir, Slots: 10, MaxEntries: 100, Clock: time.Now})
 	require.NoError(t, x.o.FS.MkdirAll(testIndexDir, 0o755))
 	require.NoError(t, x.Load(context.Background(), true, 0))
 	const begin = int64(1_700_000_000_000)
@@ -343,7 +347,7 @@ func TestIndexSlots(t *testing.T) {
 func TestIndexDescribesNothingUnsaved(t *testing.T) {
 	fs := vfstest.NewHeap()
 	require.NoError(t, fs.MkdirAll(testIndexDir, 0o755))
-	x := New(Options{FS: fs, Dir: testIndexDir, Slots: 10, MaxEntries: 10, Clock: time.Now})
+	x := New(Options{FS: fs, Dir: testIndexDir, SumsDir: testSumsDir, Slots: 10, MaxEntries: 10, Clock: time.Now})
 	require.NoError(t, x.Load(context.Background(), true, 0))
 	for i := range int64(25) {
 		require.NoError(t, putRecord(x, keyedRecord("T", i*100, 1_700_000_000_000+i*1000, "", "k")))
@@ -382,7 +386,7 @@ func TestIndexPowerCut(t *testing.T) {
 	fsys := vfstest.NewFaulty(base)
 	require.NoError(t, base.MkdirAll(testIndexDir, 0o755))
 	require.NoError(t, base.SyncFS("/"))
-	o := Options{FS: fsys, Dir: testIndexDir, Slots: 4, MaxEntries: 60, Clock: time.Now}
+	o := Options{FS: fsys, Dir: testIndexDir, SumsDir: testSumsDir, Slots: 4, MaxEntries: 60, Clock: time.Now}
 	x := New(o)
 	require.NoError(t, x.Load(ctx, true, 0))
 	saved := int64(-1)
@@ -425,7 +429,7 @@ func TestIndexPowerCut(t *testing.T) {
 
 // TestIndexPutAllocates proves that indexing a record costs no memory.
 func TestIndexPutAllocates(t *testing.T) {
-	x := New(Options{FS: vfs.OS, Dir: t.TempDir(), Slots: 1000, MaxEntries: 1_000_000, Clock: time.Now})
+	x := New(Options{FS: vfs.OS, Dir: t.TempDir(), SumsDir: t.TempDir(), Slots: 1000, MaxEntries: 1_000_000, Clock: time.Now})
 	require.NoError(t, x.Load(context.Background(), true, 0))
 	r := keyedRecord("TopicTest", 0, 1_700_000_000_000, "AC1100011234", "Key1 Key2")
 	require.Zero(t, int(testing.AllocsPerRun(20000, func() {
@@ -439,7 +443,7 @@ func TestIndexPutAllocates(t *testing.T) {
 func TestIndexBesideCheckpoints(t *testing.T) {
 	fs := vfstest.NewHeap()
 	require.NoError(t, fs.MkdirAll(testIndexDir, 0o755))
-	x := New(Options{FS: fs, Dir: testIndexDir, Slots: 64, MaxEntries: 500, Clock: time.Now})
+	x := New(Options{FS: fs, Dir: testIndexDir, SumsDir: testSumsDir, Slots: 64, MaxEntries: 500, Clock: time.Now})
 	require.NoError(t, x.Load(context.Background(), true, 0))
 	done := make(chan error, 1)
 	stop := make(chan struct{})
@@ -472,7 +476,7 @@ func TestIndexBesideCheckpoints(t *testing.T) {
 
 // BenchmarkIndexPut is the cost of one record with one key, files of the usual size.
 func BenchmarkIndexPut(b *testing.B) {
-	x := New(Options{FS: vfs.OS, Dir: b.TempDir(), Slots: 5_000_000, MaxEntries: 20_000_000, Clock: time.Now})
+	x := New(Options{FS: vfs.OS, Dir: b.TempDir(), SumsDir: b.TempDir(), Slots: 5_000_000, MaxEntries: 20_000_000, Clock: time.Now})
 	require.NoError(b, x.Load(context.Background(), true, 0))
 	r := keyedRecord("topic-00001", 0, 1_700_000_000_000, "7F0000010000000000000000", "")
 	key := r.Properties[len("UNIQ_KEY")+1:]

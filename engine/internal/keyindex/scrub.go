@@ -120,7 +120,7 @@ func (c *indexCheck) entries(ctx context.Context) error {
 		}
 		c.found.extend(b)
 		for ; len(b) > 0; b = b[format.IndexEntryBytes:] {
-			e := parseIndexEntry(b)
+			e, _ := format.ParseIndexEntry(b) // b has whole entries
 			if e.Hash < 0 || e.Prev != c.slots[e.Hash%f.nSlots] || e.Offset < last {
 				return f.corrupt(f.entryPos(n), "index chain is broken")
 			}

@@ -95,9 +95,6 @@ func (x *Index) sumsPath(name string) string {
 
 // readSums returns the saved checksums of f with the head that they belong to, and false if there are none.
 func (x *Index) readSums(f *indexFile) (s indexSums, head format.IndexHeader, ok bool) {
-	if x.o.SumsDir == "" {
-		return s, head, false
-	}
 	sealed, err := vfs.ReadFile(x.o.FS, x.sumsPath(f.path))
 	b, ok := vfs.Unseal(sealed)
 	if err != nil || !ok {
@@ -151,7 +148,7 @@ func (x *Index) loadSums(f *indexFile) error {
 
 // sumsToSave returns the result of encodeSums, or nil if it is saved already. Called with io and mu held.
 func (x *Index) sumsToSave(f *indexFile) []byte {
-	if x.o.SumsDir == "" || f.head.Count <= 1 || !f.sumsChanged {
+	if f.head.Count <= 1 || !f.sumsChanged {
 		return nil
 	}
 	f.sumsChanged = false
@@ -179,9 +176,6 @@ func (x *Index) saveSums(f *indexFile, b []byte) {
 
 // removeSums removes the checksums of the index file with this name, before that is truncated or removed.
 func (x *Index) removeSums(name string) {
-	if x.o.SumsDir == "" {
-		return
-	}
 	if err := x.o.FS.Remove(x.sumsPath(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		x.o.Logger.Debug("checksums of an index file not removed", "err", err)
 	}
@@ -189,9 +183,6 @@ func (x *Index) removeSums(name string) {
 
 // removeStraySums removes the checksums of files that the index does not have.
 func (x *Index) removeStraySums() {
-	if x.o.SumsDir == "" {
-		return
-	}
 	entries, _ := x.o.FS.ReadDir(x.o.SumsDir) // there may be none
 	for _, e := range entries {
 		if !slices.ContainsFunc(x.files, func(f *indexFile) bool { return path.Base(f.path) == e.Name() }) {

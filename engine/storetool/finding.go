@@ -56,11 +56,16 @@ type Finding struct {
 
 // aboutFile returns a finding about a file or directory as a whole. pos is a position in the log, or positionless.
 func aboutFile(sev Severity, kind, name string, pos int64, text string, args ...any) Finding {
+	return aboutByte(sev, kind, name, -1, pos, text, args...)
+}
+
+// aboutByte returns a finding about an offset in a file.
+func aboutByte(sev Severity, kind, name string, offset, pos int64, text string, args ...any) Finding {
 	return Finding{
 		Severity: sev,
 		Kind:     kind,
 		Path:     name,
-		Offset:   -1,
+		Offset:   offset,
 		Pos:      pos,
 		Text:     fmt.Sprintf(text, args...),
 	}

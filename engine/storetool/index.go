@@ -175,14 +175,7 @@ type indexCursor struct {
 
 // fault reports a fault at an offset of the current file.
 func (c *indexCursor) fault(offset int64, text string, args ...any) {
-	c.add(Finding{
-		Severity: Fault,
-		Kind:     KindIndex,
-		Path:     c.file.path,
-		Offset:   offset,
-		Pos:      positionless,
-		Text:     fmt.Sprintf(text, args...),
-	})
+	c.add(aboutByte(Fault, KindIndex, c.file.path, offset, positionless, text, args...))
 }
 
 // entryPos returns the offset of entry n in its file.
@@ -472,14 +465,7 @@ func (x *indexCheck) step() error {
 // extra returns a fault about the current entry.
 func (x *indexCheck) extra(text string) Finding {
 	c := x.c
-	return Finding{
-		Severity: Fault,
-		Kind:     KindExtra,
-		Path:     c.file.path,
-		Offset:   c.entryPos(c.n),
-		Pos:      c.e.Offset,
-		Text:     fmt.Sprintf("index entry %d %s", c.n, text),
-	}
+	return aboutByte(Fault, KindExtra, c.file.path, c.entryPos(c.n), c.e.Offset, "index entry %d %s", c.n, text)
 }
 
 // time checks the times in header and entry against a record.

@@ -163,9 +163,7 @@ func (w *liveWalk) measure() error {
 			}
 		}
 	}
-	if s.state != nil {
-		w.known = s.promised()
-	}
+	w.known = s.promised()
 
 	for key, q := range w.queues {
 		if err := w.measureQueue(key, q); err != nil {

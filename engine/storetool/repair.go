@@ -539,31 +539,26 @@ func (r *repairer) copyRange(
 	to string,
 	n, size int64,
 ) error {
-	in, err := r.s.o.FS.OpenFile(from, os.O_RDONLY, 0)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		_ = in.Close() // read only
-	}()
-	st, err := in.Stat()
-	if err != nil {
-		return err
-	}
-	out, err := r.fs.OpenFile(to, os.O_RDWR|os.O_CREATE, st.Mode().Perm()|0o600)
-	if err != nil {
-		return err
-	}
+	return r.s.reading(from, func(in vfs.File) error {
+		st, err := in.Stat()
+		if err != nil {
+			return err
+		}
+		out, err := r.fs.OpenFile(to, os.O_RDWR|os.O_CREATE, st.Mode().Perm()|0o600)
+		if err != nil {
+			return err
+		}
 
-	// Truncate fills the file with zeros, so the copy can skip holes and blocks of zeros.
-	err = out.Truncate(size)
-	if err == nil {
-		err = eachData(in, fromOff, fromOff+n, func(off int64, b []byte) (err error) {
-			if !allZero(b) {
-				_, err = out.WriteAt(b, off-fromOff)
-			}
-			return cmp.Or(err, context.Cause(ctx))
-		})
-	}
-	return errors.Join(err, out.Close())
+		// Truncate fills the file with zeros, so the copy can skip holes and blocks of zeros.
+		err = out.Truncate(size)
+		if err == nil {
+			err = eachData(in, fromOff, fromOff+n, func(off int64, b []byte) (err error) {
+				if !allZero(b) {
+					_, err = out.WriteAt(b, off-fromOff)
+				}
+				return cmp.Or(err, context.Cause(ctx))
+			})
+		}
+		return errors.Join(err, out.Close())
+	})
 }

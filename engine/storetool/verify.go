@@ -110,14 +110,8 @@ func (s *Store) Verify(ctx context.Context, o VerifyOptions) (*Report, error) {
 	}
 	v.against(t)
 	for _, name := range s.disk.files() {
-		v.add(Finding{
-			Severity: Fault,
-			Kind:     KindDisk,
-			Path:     name,
-			Offset:   s.disk.bad[name],
-			Pos:      positionless,
-			Text:     "the disk cannot read it: its bad pages count as zeros here",
-		})
+		v.add(aboutByte(Fault, KindDisk, name, s.disk.bad[name], positionless,
+			"the disk cannot read it: its bad pages count as zeros here"))
 	}
 	return v.r, nil
 }
@@ -125,14 +119,7 @@ func (s *Store) Verify(ctx context.Context, o VerifyOptions) (*Report, error) {
 // at reports a finding at a position of the log.
 func (v *verifier) at(sev Severity, kind string, pos int64, text string, args ...any) {
 	name, offset := v.s.segmentAt(pos)
-	v.add(Finding{
-		Severity: sev,
-		Kind:     kind,
-		Path:     name,
-		Offset:   offset,
-		Pos:      pos,
-		Text:     fmt.Sprintf(text, args...),
-	})
+	v.add(aboutByte(sev, kind, name, offset, pos, text, args...))
 }
 
 // record checks one good record: its store time, its queue offset and queue entry, and its keys in the index.

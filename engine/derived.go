@@ -36,6 +36,9 @@ func (d derivedFrom) RecordAt(pos int64, size int32, visit func(*message.Record)
 		visit(&r.rec)
 	case pos < d.s.Min():
 		return ErrOffsetTooSmall
+	case errors.Is(err, ErrOffsetTooSmall): // no segment has pos, but it has not expired
+		err = queue.ErrNotInLog
+		fallthrough
 	case !errors.As(err, new(*FileError)) || disk.IsUnreadable(err):
 		return &CorruptionError{Path: d.s.log.SegmentPath(pos), Offset: pos, What: "the record of a queue entry", Err: err}
 	}

@@ -39,7 +39,12 @@ func New(source func() time.Time, log *slog.Logger) *Clock {
 	if reflect.ValueOf(source).Pointer() != reflect.ValueOf(time.Now).Pointer() {
 		c.since = func(t time.Time) time.Duration { return source().Sub(t) }
 	}
-	c.anchor.Store(new(c.source()))
+	first := source()
+	c.anchor.Store(&first)
+	// A thread that is preempted between the two readings of one time gets a wall reading that is too old.
+	if wall, _, step := c.read(); step > 0 {
+		c.anchor.Store(&wall)
+	}
 	return c
 }
 
@@ -83,7 +88,7 @@ func (c *Clock) compare() time.Time {
 			c.log.Info("the wall clock is right again")
 		}
 		c.step = 0
-		if step.Abs() >= time.Millisecond { // jitter must not make the time go back
+		if step > 0 || step <= -time.Millisecond { // jitter must not make the time go back
 			now = wall
 		}
 	case (step - c.step).Abs() > slack:

@@ -32,3 +32,20 @@ func TestSteps(t *testing.T) {
 		require.Zero(t, c.Ignored())
 	}
 }
+
+// Proves that a wall reading that was too old does not keep the clock behind, where delays would end early.
+func TestLateReading(t *testing.T) {
+	const lag = 900 * time.Microsecond
+	for _, lateReads := range []int{1, 2} {
+		var wall steadytest.Clock
+		reads := 0
+		c := New(func() time.Time {
+			if reads++; reads == lateReads+1 {
+				wall.Step(lag)
+			}
+			return wall.Now()
+		}, slog.New(slog.DiscardHandler))
+		wall.Pass(time.Duration(lateReads-1) * period)
+		require.Less(t, wall.Now().Round(0).Sub(c.Now()), lag/2)
+	}
+}

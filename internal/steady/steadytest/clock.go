@@ -13,13 +13,14 @@ type Clock struct{ passed, stepped atomic.Int64 }
 // Pass lets time pass.
 func (c *Clock) Pass(d time.Duration) { c.passed.Add(int64(d)) }
 
-// Step moves the wall reading alone, by whole seconds.
-func (c *Clock) Step(d time.Duration) { c.stepped.Add(int64(d / time.Second)) }
+// Step moves the wall reading alone.
+func (c *Clock) Step(d time.Duration) { c.stepped.Add(int64(d)) }
 
 // Now returns the time.
 func (c *Clock) Now() time.Time {
-	t := time.Now().Add(time.Duration(c.passed.Load()))
-	// Package time cannot make such a value. Its first word has the wall seconds above 30 bits of nanoseconds.
-	*(*int64)(unsafe.Pointer(&t)) += c.stepped.Load() << 30
+	stepped := c.stepped.Load()
+	t := time.Now().Add(time.Duration(c.passed.Load() + stepped))
+	// Package time cannot make such a value. Its second word has the monotonic reading.
+	(*[2]int64)(unsafe.Pointer(&t))[1] -= stepped
 	return t
 }

@@ -47,13 +47,15 @@ func withSample(t *testing.T, f func(*testing.T, *sample)) {
 
 // heapReplica is the directory of another node.
 type heapReplica struct {
-	heap *vfstest.Heap
-	away atomic.Bool
+	heap  *vfstest.Heap
+	away  atomic.Bool
+	reads atomic.Int64
 }
 
 func (r *heapReplica) Name() string { return "other" }
 
 func (r *heapReplica) ReadAt(_ context.Context, pos int64, n int) ([]byte, error) {
+	r.reads.Add(1)
 	if r.away.Load() {
 		return nil, errors.New("connection refused")
 	}

@@ -216,3 +216,29 @@ func TestExpiryWhileNothingReads(t *testing.T) {
 		require.NoError(t, s.Close())
 	})
 }
+
+// The fillers of a replica share one survey, which ends at a record that another replica has.
+func TestRunOfFillers(t *testing.T) {
+	withSample(t, func(t *testing.T, sm *sample) {
+		eachMisread(t, func(drive *misreading, what string) {
+			heap := sm.stopped.KillImage()
+			filled := &heapReplica{heap: sm.stopped.KillImage()}
+			drive.FS = sm.stopped.KillImage()
+			kept := sm.records[20]
+			for i, rec := range sm.records[2:25] {
+				b := make([]byte, sm.records[i+3].Pos-rec.Pos)
+				putLog(t, heap, rec.Pos, b)
+				if rec != kept {
+					putLog(t, drive.FS, rec.Pos, b)
+				}
+				require.NoError(t, message.PutFillers(b, rec.Pos, 0))
+				putLog(t, filled.heap, rec.Pos, b)
+			}
+			o, _ := healing(heap, filled, diskReplica{drive})
+			s := open(t, o)
+			awaitRecord(t, s, kept, what)
+			require.True(t, drive.times == 0 || filled.reads.Load() < 60, "%s: %d requests", what, filled.reads.Load())
+			require.NoError(t, s.Close())
+		})
+	})
+}

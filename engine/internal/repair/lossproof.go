@@ -79,6 +79,28 @@ func (r *repair) survey(pos int64) (loss, error) {
 	return lost, cmp.Or(unknown, evidence.Proven(errNoCopy))
 }
 
+// surveyRun returns how far from pos on no copy has an original frame. A replica that has filled a large hole has many
+// fillers in a row, and a survey of each would take thousands of round trips.
+func (r *repair) surveyRun(pos int64) int64 {
+	to := r.to
+	for range evidence.Reads {
+		r.readAgain()
+		for _, src := range r.everyCopy() {
+			for at, ok := src.NextSound(pos, to, r.limit); ok; at, ok = src.NextSound(at, to, r.limit) {
+				if f, err := src.FrameAt(at, r.limit); err == nil && r.h.log.IsFilled(f.B, at) {
+					at = f.End
+				} else {
+					to = at
+				}
+			}
+		}
+		if to == pos || cmp.Or(r.file.Unreadable(pos, to), r.ownDoubt(pos), r.waitsFor(pos, to)) != nil {
+			return pos
+		}
+	}
+	return to
+}
+
 // everyCopy returns this node's file and all sources.
 func (r *repair) everyCopy() []*donor {
 	return append([]*donor{{Scanner: r.file, shared: r.limit}}, r.sources...)

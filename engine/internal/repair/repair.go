@@ -39,6 +39,7 @@ type repair struct {
 	sources []*donor
 	pending []byte // sound frames that are not written yet
 	reached int64  // the hole is closed up to here
+	goneTo  int64  // no copy has an original frame between the last survey and here
 }
 
 // run closes the hole. Frames that it has found stay repaired after an error.
@@ -78,7 +79,9 @@ func (r *repair) run(ctx context.Context) error {
 			case evidence.Unknown:
 				return cmp.Or(finish(), err)
 			case evidence.Gone:
-				f, name, ok = r.findStandIn(at, evidence.Gone)
+				if f, name, ok = r.findStandIn(at, evidence.Gone); ok && f.End < r.to {
+					r.goneTo = r.surveyRun(f.End)
+				}
 			}
 		}
 		if !ok {
@@ -132,7 +135,8 @@ func (r *repair) findStandIn(pos int64, outcome evidence.Outcome) (frame.Sound, 
 			continue
 		}
 		f.B = bytes.Clone(f.B)
-		if outcome == evidence.Gone || f.Blank && r.waitsFor(pos, pos+frame.BlankBytes) == nil && !src.BlankMayHide(pos, r.limit) {
+		gone := outcome == evidence.Gone || f.End <= r.goneTo
+		if gone || f.Blank && r.waitsFor(pos, pos+frame.BlankBytes) == nil && !src.BlankMayHide(pos, r.limit) {
 			return f, src.Name, true
 		}
 	}

@@ -176,7 +176,11 @@ func (x *Index) saveSums(f *indexFile, b []byte) {
 
 // removeSums removes the checksums of the index file with this name, before that is truncated or removed.
 func (x *Index) removeSums(name string) {
-	if err := x.o.FS.Remove(x.sumsPath(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	err := x.o.FS.Remove(x.sumsPath(name))
+	if err == nil {
+		err = x.o.FS.SyncDir(x.o.SumsDir) // after a power cut the old ones would make new entries look corrupt
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		x.o.Logger.Debug("checksums of an index file not removed", "err", err)
 	}
 }

@@ -96,17 +96,9 @@ func box(tb testing.TB, s *Store, rng *rand.Rand, n int, done func(*Append)) (f 
 func quiet(*Append) {}
 
 // TestSyncAside proves that under sync flush with a syncer of its own an append is written while the
-// usedBy is stuck, and neither acked nor visible before the disk has it.
+// disk is stuck, and neither acked nor visible before the disk has it.
 func TestSyncAside(t *testing.T) {
-	fsys := vfstest.NewFaulty(vfstest.NewHeap())
-	gate := vfstest.NewGate()
-	o := small(fsys, "/s")
-	o.Flush, o.SyncAside = SyncFlush, true
-	s := open(t, o)
-	defer s.Close()
-	defer gate.Open()
-	require.NoError(t, s.WaitPrepared(t.Context()))
-	fsys.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*00000000000000000000", Nth: 1, Stall: gate})
+	s, gate := stalledSyncer(t)
 	done := make(chan *Append, 2)
 	s.Submit(&Append{Record: record("T", 0, nil, "k"), Done: func(a *Append) { done <- a }})
 	await(t, gate.Arrived())
@@ -379,15 +371,7 @@ func stamped(rec []byte, queueOffset, pos int64) []byte {
 
 // TestWriteRaw proves that bytes of a stream are written, not synced, when the call returns.
 func TestWriteRaw(t *testing.T) {
-	fsys := vfstest.NewFaulty(vfstest.NewHeap())
-	gate := vfstest.NewGate()
-	o := small(fsys, "/s")
-	o.Flush, o.SyncAside = SyncFlush, true
-	s := open(t, o)
-	defer s.Close()
-	defer gate.Open()
-	require.NoError(t, s.WaitPrepared(t.Context()))
-	fsys.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*00000000000000000000", Nth: 1, Stall: gate})
+	s, gate := stalledSyncer(t)
 	rec := stamped(record("T", 0, nil, "k"), 0, 0)
 	require.NoError(t, s.WriteRaw(t.Context(), 0, rec[:70]))
 	require.NoError(t, s.WriteRaw(t.Context(), 70, rec[70:]))
@@ -500,4 +484,17 @@ func TestFrameNoAllocations(t *testing.T) {
 	for s.Dispatched() < s.Appended() {
 		runtime.Gosched()
 	}
+}
+
+func stalledSyncer(t *testing.T) (*Store, *vfstest.Gate) {
+	fsys := vfstest.NewFaulty(vfstest.NewHeap())
+	gate := vfstest.NewGate()
+	o := small(fsys, "/s")
+	o.Flush, o.SyncAside = SyncFlush, true
+	s := open(t, o)
+	t.Cleanup(func() { require.NoError(t, s.Close()) })
+	t.Cleanup(gate.Open)
+	require.NoError(t, s.WaitPrepared(t.Context()))
+	fsys.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*00000000000000000000", Nth: 1, Stall: gate})
+	return s, gate
 }

@@ -239,7 +239,7 @@ func (o *Options) Validate() error {
 			break
 		}
 	}
-	if !commitlog.KnownMode(o.Write) {
+	if o.Write < 0 || int(o.Write) >= len(WriteModeNames()) {
 		complain("write mode %d is unknown: use one of the constants", o.Write)
 	} else if o.Write != WritePwrite && !vfs.CanMap {
 		complain("writeMode is %s, which Windows does not have: use pwrite", o.Write)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/enginetest"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
@@ -17,7 +16,7 @@ import (
 // Proves that full segments keep neither a writable mapping nor a second descriptor.
 func TestWritersEndWithTheirSegment(t *testing.T) {
 	var files []int
-	for write := WritePwrite; commitlog.KnownMode(write); write++ {
+	for write := range WriteMode(len(WriteModeNames())) {
 		heap := vfstest.NewHeap()
 		o := small(heap, "/s")
 		o.Write, o.DispatchDisabled = write, true

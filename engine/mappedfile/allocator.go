@@ -309,10 +309,7 @@ func (a *Allocator) report(err error) {
 // sweep removes what an earlier process left half made or half taken apart.
 func (a *Allocator) sweep() error {
 	entries, err := a.q.o.FS.ReadDir(a.q.o.Making)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	for _, e := range entries {

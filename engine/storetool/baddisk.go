@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"os"
 	"path"
@@ -57,10 +56,7 @@ func (d *badDisk) confirm() error {
 // showsData returns an error if a directory has files, and all of them read as zeros or not at all. That is a disk which
 // fails as a whole, so reads that agree with each other prove nothing.
 func (d *badDisk) showsData(dir string) error {
-	entries, err := d.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
+	entries, err := disk.ReadDirOrNone(d, dir)
 	probe := newBadDisk(d.FS)
 	for _, e := range entries {
 		for x := (extent{name: path.Join(dir, e.Name()), n: readAhead}); !e.IsDir(); x.off += readAhead {

@@ -12,6 +12,7 @@ import (
 	"rmq/engine/internal/logmap"
 	"rmq/engine/internal/queue"
 	"rmq/engine/mappedfile"
+	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/internal/steady"
 	"rmq/internal/watermark"
@@ -108,7 +109,7 @@ func New(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.Cache, qu
 	if l.now = o.StoreClock; l.now == nil {
 		l.now = steady.New(o.Clock, o.Logger).Now
 	}
-	l.Pages = newRecycler(l)
+	l.Pages = &recycler{l: l, cpu: host.ThreadCPU, kept: keptCached, kick: make(chan struct{}, 1)}
 	l.Pace.l = l
 	l.Pace.wake = make(chan struct{}, 1)
 	l.acks.marks = o.AckMarks

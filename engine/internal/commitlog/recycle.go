@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"rmq/engine/mappedfile"
-	"rmq/internal/host"
 	"rmq/internal/run"
 )
 
@@ -45,10 +44,6 @@ type recycler struct {
 	readAt   atomic.Int64 // when a reader last needed bytes before the kept ones, in Unix ns
 	Released atomic.Int64 // bytes, for Stats
 	next     int64        // the pages before it are released; run's own
-}
-
-func newRecycler(l *CommitLog) *recycler {
-	return &recycler{l: l, cpu: host.ThreadCPU, kept: keptCached, kick: make(chan struct{}, 1)}
 }
 
 // write writes n bytes of the log at pos, and now and then measures the cost. The caller holds writeMu.

@@ -112,6 +112,3 @@ func (o *Options) checkDirect(dir string) error {
 	}
 	return errors.Join(err, f.Close(), o.FS.Remove(name))
 }
-
-// KnownMode reports whether m is in writeModes.
-func KnownMode(m WriteMode) bool { return m >= 0 && int(m) < len(writeModes) }

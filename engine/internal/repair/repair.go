@@ -168,14 +168,13 @@ const identityBytes = 64
 // resembles reports whether our corrupt bytes at pos can only be those of f. Two frames of different histories differ
 // both in their header and after it.
 func (r *repair) resembles(f frame.Sound, pos int64) bool {
-	const header = identityBytes
 	own := r.file.Bytes(pos, len(f.B), r.limit)
 	if len(own) < len(f.B) {
 		return false
 	}
 	own = own[:len(f.B)]
-	if len(own) > header {
-		return bytes.Equal(own[:header], f.B[:header]) || bytes.Equal(own[header:], f.B[header:])
+	if len(own) > identityBytes {
+		return bytes.Equal(own[:identityBytes], f.B[:identityBytes]) || bytes.Equal(own[identityBytes:], f.B[identityBytes:])
 	}
 	wrong := 0
 	for i := range own {

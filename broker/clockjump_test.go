@@ -107,6 +107,7 @@ func TestClockSteps(t *testing.T) {
 		clock.Pass(2 * time.Minute)
 		p.b.delay.Timer.Arrive()
 		p.b.delay.Schedule.Arrive()
+		p.await("Later", 0, 1)
 		p.await("Later", 0, 2)
 		require.Len(t, pop(), 1)
 	}

@@ -606,6 +606,7 @@ func TestOffsetOfLostMessageIsUsedAgain(t *testing.T) {
 		require.Equal(t, last.QueueOffset, res.QueueOffset)
 
 		require.NoError(t, s.AppendRaw(t.Context(), sm.end, logBytes(t, o.FS, sm.end, refilled.Written()-sm.end)))
+		require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Written()))
 		check(t, s, []sent{{topic: "T", body: []byte("new"), key: "k", res: res}})
 		require.NoError(t, errors.Join(s.Close(), refilled.Close()))
 	})

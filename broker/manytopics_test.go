@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -83,7 +84,10 @@ func TestMetricsOfManyTopics(t *testing.T) {
 	}
 	use("T1")
 	use("T2")
-	require.NotContains(t, scraped(b), metrics.AllLabel)
+	before := scraped(b)
+	require.NotRegexp(t, `_total{.*`+metrics.AllLabel, before)
+	// After a second the broker's own group for transactions has offsets too, which passes the limit of the lag.
+	require.Equal(t, strings.Contains(before, "CID_RMQ_SYS_TRANS"), strings.Contains(before, metrics.AllLabel))
 	use("T3")
 	text := scraped(b)
 	require.Regexp(t, `\nrocketmq_messages_in_total{.*topic="%ALL%"} 9\n`, text)

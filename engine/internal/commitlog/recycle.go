@@ -10,9 +10,9 @@ import (
 	"rmq/internal/run"
 )
 
+// The thresholds of the recycler.
 const (
-	// RecycleStep is the bytes of the log that are judged together.
-	RecycleStep = 8 << 20
+	RecycleStep = 8 << 20   // log bytes that are judged together
 	sampleGap   = 512 << 10 // log bytes between two writes whose cost is measured
 	sampleBytes = 16 << 10  // the cost of a smaller write is mostly that of the call
 	// slowPages is the CPU time of a write, in ns for each byte, from which the time goes into getting pages. The copy takes

@@ -20,8 +20,8 @@ type Coverage struct {
 	hasWanted atomic.Bool
 }
 
+// The signs of corruption in a record that parses.
 var (
-	// ErrChecksumGone marks a record without a checksum in a part of the log where all have one.
 	ErrChecksumGone = errors.New("record has lost its checksum")
 	ErrChanged      = errors.New("record has changed since it was written")
 )

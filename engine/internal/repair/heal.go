@@ -17,12 +17,12 @@ import (
 	"rmq/internal/run"
 )
 
+// The waits and limits of repairs.
 const (
-	readerPatience = time.Second // a reader's wait for a repair
-	// Pause is the first wait between two attempts of a repair.
-	Pause         = 250 * time.Millisecond
-	MaxPause      = 2 * time.Second
-	maxRepairJobs = 256
+	readerPatience = time.Second            // a reader's wait for a repair
+	Pause          = 250 * time.Millisecond // between two attempts, at first
+	MaxPause       = 2 * time.Second
+	maxRepairJobs  = 256
 )
 
 // Options are those of the log, those of the engine that concern repairs, and the calls into the engine.

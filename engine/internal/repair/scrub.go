@@ -56,8 +56,8 @@ type ScrubStatus struct {
 	BytesPerSecond int64 `json:"-"` // the limit in effect
 }
 
+// The pace of the scrubber. Rates are in bytes a second.
 const (
-	// ScrubRate is the default, in bytes a second.
 	ScrubRate      = 8 << 20
 	ScrubBusyRate  = 1 << 20         // of a regular cycle beside appends, whose syncs share the disk with it
 	ScrubFastLog   = 8 << 20         // bytes a second from which a regular cycle leaves the newest segment alone

@@ -41,7 +41,7 @@ var scenarios = []*scenario{
 	// Fillers. Only the last node, or the bucket, has a sound copy of a segment.
 	{name: "fill-pair", nodes: pair, prepare: corruptAllButLast, pinned: `n1:read:.*/commitlog/65536:1,error,minute`},
 	{name: "fill-raft", nodes: raft, prepare: corruptAllButLast, act: ledByFirst},
-	{name: "fill-bucket", nodes: single, keys: bucketKeys, pinned: `list:.*/prepared:1,error,once`, prepare: func(w *world) {
+	{name: "fill-bucket", nodes: single, keys: bucketKeys, pinned: `list:.*/prepared:1,error,once|index/any:1,short,thrice`, prepare: func(w *world) {
 		backlog(w)
 		w.nodes[0].zeroSegment()
 	}},

@@ -10,6 +10,7 @@ import (
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/internal/buffers"
+	"rmq/internal/evidence"
 	"rmq/internal/vfs"
 )
 
@@ -137,11 +138,12 @@ func openIndexFile(fsys vfs.FS, name string, slots, entries int32) (*indexFile, 
 		nMax:   entries,
 		named:  true,
 	}
-	err = x.readHead()
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
+	for range evidence.Reads { // an error makes the start delete the index, and scan the whole log
+		if err = x.readHead(); err == nil {
+			return x, nil
+		}
 	}
-	return x, nil
+	return nil, errors.Join(err, f.Close())
 }
 
 // indexSizeError is returned for a file whose size does not match the options.

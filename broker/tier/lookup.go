@@ -115,9 +115,15 @@ func (t *Tier) Lookup(pos int64) (*engine.ReadResult, error) {
 	return r, err
 }
 
+// forRepairs returns the manifest by which the log is repaired, or nil.
+func (t *Tier) forRepairs() *Manifest {
+	presumed := t.presumed.Load() // first, because Adopt clears it last
+	return cmp.Or(t.manifest.Load(), presumed)
+}
+
 // Uploaded returns the position up to which a repair can read the log from the bucket, see [engine.Archive].
 func (t *Tier) Uploaded() int64 {
-	if m := t.manifest.Load(); m != nil {
+	if m := t.forRepairs(); m != nil {
 		return m.End
 	}
 	return 0
@@ -125,7 +131,7 @@ func (t *Tier) Uploaded() int64 {
 
 // ReadAt implements [engine.Archive]. Bytes that the bucket does not have are zeros.
 func (t *Tier) ReadAt(ctx context.Context, pos int64, n int) ([]byte, error) {
-	m := t.manifest.Load()
+	m := t.forRepairs()
 	if m == nil || pos >= m.End {
 		return make([]byte, n), nil
 	}

@@ -67,6 +67,7 @@ type Tier struct {
 	tasks *run.Group
 
 	manifest atomic.Pointer[Manifest] // nil until the log has one
+	presumed atomic.Pointer[Manifest] // see Presume
 	// unsure is the manifest of a commit whose outcome is unknown. The log may have it, so the next commit builds on it.
 	unsure  atomic.Pointer[Manifest]
 	covered atomic.Int64 // see Shared
@@ -100,11 +101,20 @@ func New(o Options) *Tier {
 	return t
 }
 
+// Presume lets the store repair its log from the bucket while it opens. m is a copy of a manifest that the log had, and
+// counts until [Tier.Adopt].
+func (t *Tier) Presume(m *Manifest, tasks *run.Group) {
+	t.tasks = tasks
+	t.presumed.Store(m)
+}
+
 // Attach gives the tier its store, and local for the reads of it. Requests to the bucket run in tasks.
 func (t *Tier) Attach(store *engine.Store, local Reader, tasks *run.Group) {
 	t.store = store
 	t.local = local
-	t.tasks = tasks
+	if t.tasks == nil { // otherwise a repair may be using them
+		t.tasks = tasks
+	}
 	if t.o.now == nil {
 		t.o.now = store.RetentionTime
 	}
@@ -114,6 +124,7 @@ func (t *Tier) Attach(store *engine.Store, local Reader, tasks *run.Group) {
 func (t *Tier) Adopt(m *Manifest) {
 	t.unsure.Store(nil)
 	t.manifest.Store(m)
+	t.presumed.Store(nil)
 }
 
 // Manifest returns the committed manifest, or nil.

@@ -41,9 +41,13 @@ var scenarios = []*scenario{
 	// Fillers. Only the last node, or the bucket, has a sound copy of a segment.
 	{name: "fill-pair", nodes: pair, prepare: corruptAllButLast, pinned: `n1:read:.*/commitlog/65536:1,error,minute`},
 	{name: "fill-raft", nodes: raft, prepare: corruptAllButLast, act: ledByFirst},
-	{name: "fill-bucket", nodes: single, keys: bucketKeys, pinned: `list:.*/prepared:1,error,once|index/any:1,short,thrice`, prepare: func(w *world) {
-		backlog(w)
-		w.nodes[0].zeroSegment()
+	{
+		name: "fill-bucket", nodes: single, keys: bucketKeys, prepare: onlyInBucket,
+		pinned: `(prepared|index/any|queues.journal):1,error,once|open:.*_tables/12/0:1,timeout,thrice`,
+	},
+	{name: "fill-bucket-at-start", nodes: single, keys: bucketKeys, prepare: func(w *world) {
+		onlyInBucket(w)
+		must(w.nodes[0].heap.RemoveAll("/store/consumequeue"))
 	}},
 
 	// Truncation at a start.

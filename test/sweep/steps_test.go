@@ -44,6 +44,11 @@ func corruptAllButLast(w *world) {
 	}
 }
 
+func onlyInBucket(w *world) {
+	backlog(w)
+	w.nodes[0].zeroSegment()
+}
+
 // tornEnd kills the brokers while the first one writes a frame.
 func tornEnd(w *world) {
 	w.send("T", 20)

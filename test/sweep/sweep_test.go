@@ -44,11 +44,6 @@ type cell struct {
 
 func (c cell) String() string { return c.scenario.name + "," + c.fault.String() }
 
-// isOpenFailure reports whether the fault has made a single node scan its log, and refuse to start at the corrupt segment.
-func (c cell) isOpenFailure(w *world) bool {
-	return c.scenario.name == "fill-bucket" && !c.pinned && strings.Contains(w.text.String(), "but reads only to here")
-}
-
 // TestSweep proves that every acknowledged message is delivered after the failure of any read that precedes a final act.
 //
 // RMQ_CELLS=SCENARIO,FAULT selects cells by two regular expressions. RMQ_SAMPLE=N runs N of them, beside the pinned ones.
@@ -79,9 +74,6 @@ func TestSweep(t *testing.T) {
 				t.Log(w.text.String())
 			}
 			switch {
-			case err != nil && sample < len(rest) && c.isOpenFailure(w):
-				failed++
-				t.Skip("open failure, red in a whole sweep: a start that scans the log cannot repair it from the bucket")
 			case err != nil:
 				failed++
 				t.Errorf("%v\nread by %s\nmake sweep SEED=%d CELLS=%v", err, c.stack, seed, c)

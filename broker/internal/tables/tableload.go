@@ -81,6 +81,15 @@ func (l *Log) readSaved(name string) (*savedTable, error) {
 	return s, nil
 }
 
+// Filed returns the copy of a table that this broker wrote last, or nil. It needs no open log, and may be out of date.
+func (l *Log) Filed(name string) []byte {
+	s, err := l.readSaved(name)
+	if err != nil || s.from == nil {
+		return nil
+	}
+	return s.texts[0]
+}
+
 // loadedTable is a table as a start finds it.
 type loadedTable struct {
 	texts     [][]byte

@@ -7,7 +7,17 @@ import (
 	"rmq/broker/tier"
 )
 
-// LoadManifest makes the bucket a source for repairs. It comes before all other metadata, which may need one.
+// filedManifest returns the manifest in the table's file, or nil. The log has the true one, but recovery and scrubber
+// meet corruption before that can be read, and must not take the bucket for empty.
+func (svc *Service) filedManifest() *tier.Manifest {
+	m, err := tier.ParseManifest(svc.tables.Filed(TableName))
+	if err != nil {
+		return nil // LoadManifest reports a corrupt file
+	}
+	return m
+}
+
+// LoadManifest reads the manifest from the log. It comes before all other metadata, which may need a repair from the bucket.
 func (svc *Service) LoadManifest(ctx context.Context) error {
 	var m *tier.Manifest
 	err := svc.tables.Load(TableName, func(text []byte) (err error) {
@@ -23,7 +33,7 @@ func (svc *Service) LoadManifest(ctx context.Context) error {
 	}
 	svc.tier.Adopt(m)
 
-	// The manifest is in the log, so the recovery has had to do without the bucket.
+	// The file may have lacked the newest objects.
 	if err := svc.engine.Refetch(ctx); err != nil {
 		svc.Log.Warn("cannot look for lost messages in all copies yet", "err", err)
 	}

@@ -117,6 +117,8 @@ func Promotes(c *conf.Config) bool {
 // Archive returns the tier for the options of the store that is about to be opened, or nil.
 func (svc *Service) Archive() (_ engine.Archive, err error) {
 	c := svc.Conf()
+	filed := svc.filedManifest()
+	svc.inLog.Store(filed)
 	if !c.Tiered() {
 		return nil, nil
 	}
@@ -147,6 +149,7 @@ func (svc *Service) Archive() (_ engine.Archive, err error) {
 		o.CacheBytes = min(o.CacheBytes, limit/8)
 	}
 	svc.tier = tier.New(o)
+	svc.tier.Presume(filed, svc.Tasks)
 	return svc.tier, nil
 }
 

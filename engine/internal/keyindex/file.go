@@ -10,7 +10,6 @@ import (
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/internal/buffers"
-	"rmq/internal/evidence"
 	"rmq/internal/vfs"
 )
 
@@ -138,12 +137,11 @@ func openIndexFile(fsys vfs.FS, name string, slots, entries int32) (*indexFile, 
 		nMax:   entries,
 		named:  true,
 	}
-	for range evidence.Reads { // an error makes the start delete the index, and scan the whole log
-		if err = x.readHead(); err == nil {
-			return x, nil
-		}
+	err = x.readHead()
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
 	}
-	return nil, errors.Join(err, f.Close())
+	return x, nil
 }
 
 // indexSizeError is returned for a file whose size does not match the options.

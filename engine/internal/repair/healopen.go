@@ -87,7 +87,7 @@ func (h *Healer) AtOpen(ctx context.Context, ld *Opening, pos int64, cause error
 	if torn && !follows || expected {
 		return false, file.Err
 	}
-	if alone && ld.State != nil && pos < ld.State.Flushed {
+	if archived := follows && next <= h.archiveEnd(); alone && !archived && ld.State != nil && pos < ld.State.Flushed {
 		return false, nil // the start is refused: a backup or a mount may bring the bytes back
 	}
 

@@ -5,7 +5,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"time"
 
 	"rmq/internal/lab/ledger"
 	"rmq/results"
@@ -76,30 +75,11 @@ func (w *Workload) bySlot(part results.Part) bool {
 // validateLoads checks the factors above.
 func (w *Workload) validateLoads(complain func(format string, args ...any)) {
 	c := w.Cell
-	// number returns 0 for a factor that is absent or invalid, so that the checks below do not report it again.
-	number := func(factor string, most int64) int64 {
-		text, given := c.Extra[factor]
-		if !given {
-			return 0
-		}
-		n, err := strconv.ParseInt(text, 10, 64)
-		if err != nil || n < 1 || n > most {
-			complain("--%s=%s is out of range: use 1 to %d", factor, text, most)
-			return 0
-		}
-		return n
-	}
-
-	if n := number(FactorConnections, MaxOutstanding); n > int64(c.Producers) {
+	if n := Connections(c); n > c.Producers {
 		complain("--connections=%d with --producers=%d: a connection needs a producer, use at most %d",
 			n, c.Producers, c.Producers)
 	}
-	if c.Extra[FactorConnections] != "" && !c.Networked() {
-		complain("--connections needs brokers: use --driver=wire, or leave --driver out")
-	}
-
-	groups := number(FactorGroups, MaxConsumers)
-	if groups*int64(c.Consumers) > MaxConsumers {
+	if groups := Groups(c); groups > 1 && groups*c.Consumers > MaxConsumers {
 		complain("--groups=%d times --consumers=%d is above %d connections: lower one of them",
 			groups, c.Consumers, MaxConsumers)
 	}
@@ -111,10 +91,7 @@ func (w *Workload) validateLoads(complain func(format string, args ...any)) {
 		}
 	}
 	for _, f := range []string{FactorGroups, FactorBacklog} {
-		given := c.Extra[f] != ""
-		if given && !c.Stores() {
-			complain("--%s with --driver=%s: it stores nothing that could be read, use wire", f, c.Driver)
-		} else if given && c.Consumers == 0 {
+		if c.Extra[f] != "" && c.Consumers == 0 {
 			complain("--%s with --consumers=0: no consumer would read, use --consumers=1 or more", f)
 		}
 	}
@@ -146,8 +123,6 @@ func (w *Workload) validatePops(complain func(format string, args ...any)) {
 	}
 
 	switch {
-	case !slices.Contains([]string{"", AckEach, AckBatch, AckNone}, ack):
-		complain("--ack=%s is unknown: use each, batch or none", ack)
 	case !grpc && ack == AckEach:
 		complain("--ack=each with --driver=%s: use --driver=grpc, or --ack=batch", c.Driver)
 	case !grpc && !slices.Contains([]string{"wire", "ours", "rocketmq"}, c.Driver):
@@ -181,23 +156,6 @@ func (p *partRun) payload() (*Payload, error) {
 	return ledger.NewPayloadOf(p.runID, text), nil
 }
 
-// validateLink checks the network between replicas.
-func (w *Workload) validateLink(complain func(format string, args ...any)) {
-	c := w.Cell
-	if !c.Linked() {
-		return
-	}
-	if d := c.Duration(results.FactorLinkDelay); d > maxLinkDelay || d <= 0 && c.Extra[results.FactorLinkDelay] != "" {
-		complain("--link-delay=%s is out of range: use 0 to %v", c.Extra[results.FactorLinkDelay], maxLinkDelay)
-	}
-	if rate := c.Extra[results.FactorLinkRate]; rate != "" && c.Bytes(results.FactorLinkRate) < minLinkRate {
-		complain("--link-rate=%s is out of range: use %s or more, or 0 for no limit", rate, results.FormatSize(minLinkRate))
-	}
-	if !c.Networked() || c.Extra["target"] != "" {
-		complain("--link-delay and --link-rate need brokers that rmqbench starts: use --driver=wire without --target")
-	}
-}
-
 // validateTier checks the factor tier.
 func (w *Workload) validateTier(complain func(format string, args ...any)) {
 	c := w.Cell
@@ -206,16 +164,9 @@ func (w *Workload) validateTier(complain func(format string, args ...any)) {
 	case err != nil:
 		complain("%v", err)
 	case level == "":
-	case c.Driver != "wire" && c.Driver != "ours" && c.Driver != "grpc" || c.Extra["target"] != "":
-		complain("--tier=%s needs brokers of rmq that rmqbench starts: use --driver=wire without --target", level)
 	case Lite(c):
 		complain("--tier=%s with lite topics: they are not read from a bucket, use --topic-kind=ordinary", level)
 	case w.Kill || c.Linked():
 		complain("--tier=%s with --kill or a link between replicas: measure them apart", level)
 	}
 }
-
-const (
-	maxLinkDelay = time.Second
-	minLinkRate  = 128 << 10 // bytes a second
-)

@@ -3,6 +3,7 @@ package bench
 import (
 	"slices"
 
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
@@ -12,7 +13,7 @@ func Steady(c results.Cell) bool { return c.Extra[results.FactorRetain] != "" }
 
 const (
 	// MinRetain is the least level of the factor retain, in bytes.
-	MinRetain = 16 << 20
+	MinRetain = factor.MinRetain
 	// steadyRows bounds the intervals of a steady cell, each of which keeps a histogram.
 	steadyRows = 200
 )
@@ -91,12 +92,8 @@ func (o *Outcome) rate(from, to float64) float64 {
 // validateSteady checks the factor retain.
 func (w *Workload) validateSteady(complain func(format string, args ...any)) {
 	c := w.Cell
-	switch retain := c.Extra[results.FactorRetain]; {
-	case retain == "":
-	case c.Bytes(results.FactorRetain) < MinRetain:
-		complain("--retain=%s is out of range: use %s or more", retain, results.FormatSize(MinRetain))
-	case !c.Stores() || !c.Networked():
-		complain("--retain with --driver=%s: it has no consumers to audit the messages, use wire", c.Driver)
+	switch {
+	case !Steady(c):
 	case c.Consumers == 0:
 		complain("--retain with --consumers=0: only consumers can audit messages that retention removes, use --consumers=1 or more")
 	case c.Extra[FactorBacklog] != "" || w.Kill:

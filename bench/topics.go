@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"rmq/internal/factor"
 	"rmq/internal/run"
 	"rmq/results"
 )
@@ -17,7 +18,7 @@ const FactorTopicKind = "topic_kind"
 const TopicsLite = "lite"
 
 // MaxRunTopics is the most topics of a cell.
-const MaxRunTopics = 1_000_000
+const MaxRunTopics = factor.MaxTopics
 
 // Phases that only some parts have, beside those of package results.
 const (
@@ -44,14 +45,7 @@ func ordinaryTopics(c results.Cell) int {
 // validateTopics checks the kind of topics, and the steps of a part beside its load.
 func (w *Workload) validateTopics(complain func(format string, args ...any)) {
 	c := w.Cell
-	kind := c.Extra[FactorTopicKind]
-	switch {
-	case kind == "":
-	case kind != TopicsLite:
-		complain("--topic-kind=%s is unknown: use ordinary or lite", kind)
-	case c.Driver == "embedded":
-		complain("--topic-kind=lite needs brokers: use --driver=wire, or leave --driver out")
-	case c.Queues != 1:
+	if Lite(c) && c.Queues != 1 {
 		complain("--topic-kind=lite with --queues=%d: a lite topic is one queue, use --queues=1", c.Queues)
 	}
 	if w.EveryTopic && !Lite(c) && c.Extra["batch"] != "" {

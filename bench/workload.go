@@ -4,24 +4,24 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"rmq/internal/factor"
 	"rmq/replication/modes"
 	"rmq/results"
 )
 
 // Levels of factors that are words.
 var (
-	Flushes  = []string{"async", "sync"}
-	Writes   = []string{"pwrite", "mmap", "mmap-warmed", "direct"}
-	Arrivals = []string{"uniform", "poisson"}
-	Headers  = []string{"json", "binary"}
+	Flushes  = factor.Flushes
+	Writes   = factor.Writes
+	Arrivals = factor.Arrivals
+	Headers  = factor.Headers
 	Repls    = modes.Names() // the built-in ones
-	Paths    = []string{"whole", PathLog}
+	Paths    = factor.Paths
 )
 
 // PathLog in Cell.Extra["path"] measures the log alone: batches that were encoded beforehand, and no queues or index.
@@ -31,10 +31,10 @@ const PathLog = "log"
 const (
 	DefaultQueues     = 8
 	MaxTopics         = 100_000 // of a failover, and of the engine unless it is selected by name; see MaxRunTopics
-	MaxQueues         = 1024
-	MaxConsumers      = 1024
+	MaxQueues         = factor.MaxQueues
+	MaxConsumers      = factor.MaxConsumers
 	MaxSizeBytes      = 4 << 20
-	MaxOutstanding    = 1 << 16
+	MaxOutstanding    = factor.MaxInFlight
 	DefaultOpenWindow = 4096 // messages in flight of an open loop, all producers together
 
 	recordOverhead = 91 + 2*64 // fixed part, topic, properties: for estimates
@@ -81,64 +81,30 @@ func (w *Workload) Validate() error {
 		}
 		complain("--%s=%s is unknown: use %s", flag, v, strings.Join(levels, " or "))
 	}
-	between := func(flag string, v, low, high int) {
-		if v < low || v > high {
-			complain("--%s=%d is out of range: use %d to %d", flag, v, low, high)
+
+	target := factor.Target{Driver: c.Driver, Networked: c.Networked(), Stores: c.Stores(), Running: c.Extra["target"] != ""}
+	for _, f := range c.Factors() {
+		if err := factor.Named(f.Name).Check(f.Level, target); err != nil {
+			errs = append(errs, err)
 		}
 	}
-
+	// A program may add levels to these.
 	oneOf("flush", c.Flush, Flushes)
 	oneOf("write", c.Write, Writes)
-	oneOf("read", c.Level(results.FactorRead), []string{"mmap", "pread"})
 	oneOf("arrival", c.Arrival, Arrivals)
 	oneOf("repl", c.Repl, modes.Names())
 
-	// Some factors work only with certain drivers.
+	// The rest is about combinations of factors.
 	if c.Mode().Replicated() && !c.Stores() {
 		complain("--repl=%s with --driver=%s: it stores nothing that could be copied, use wire", c.Repl, c.Driver)
 	}
 	if c.Mode().Plugin() && c.Driver == "embedded" {
 		complain("--repl=%s with --driver=embedded: the mode is in the program of --broker, use wire", c.Repl)
 	}
-	if c.Extra[results.FactorRead] != "" && (c.Extra["target"] != "" || !c.Stores()) {
-		complain("--read needs a store that rmqbench opens: use --driver=wire without --target, or set readMode at the broker")
-	}
-	between("consumers", c.Consumers, 0, MaxConsumers)
-	if !c.Networked() && c.Extra["target"] != "" {
-		complain("--target needs brokers: use --driver=wire, or leave --driver out")
-	}
-	if c.Driver != "wire" && c.Driver != "null-server" {
-		for _, f := range []string{"batch", "header"} {
-			if c.Extra[f] != "" {
-				complain("--%s needs brokers of RocketMQ: use --driver=wire, or leave --driver out", f)
-			}
-		}
-	}
-	if c.Consumers > 0 && !c.Networked() {
-		complain("--consumers needs brokers: use --driver=wire, or leave --driver out")
-	}
-	if path := c.Extra["path"]; path != "" {
-		oneOf("path", path, Paths)
-		if c.Driver != "embedded" {
-			complain("--path=%s with --driver=%s: "+
-				"only the engine in this process can leave queues and index out, use --driver=embedded", path, c.Driver)
-		}
-		if c.Topics != 1 {
-			complain("--path=%s with --topics=%d: a ready batch is of one queue, use --topics=1", path, c.Topics)
-		}
-	}
-	if b := c.Extra["batch"]; b != "" {
-		n, _ := strconv.Atoi(b) // it was made from a number
-		between("batch", n, 1, maxVector)
-	}
-	if h := c.Extra["header"]; h != "" {
-		oneOf("header", h, Headers)
+	if c.Extra["path"] == PathLog && c.Topics != 1 {
+		complain("--path=log with --topics=%d: a ready batch is of one queue, use --topics=1", c.Topics)
 	}
 
-	between("topics", c.Topics, 1, MaxRunTopics)
-	between("queues", c.Queues, 1, MaxQueues)
-	between("producers", c.Producers, 1, MaxOutstanding)
-	between("window", c.Window, 1, MaxOutstanding)
 	// Check the product only if both factors are in range: the others were reported above, and could overflow.
 	inRange := c.Producers > 0 && c.Producers <= MaxOutstanding &&
 		c.Window > 0 && c.Window <= MaxOutstanding
@@ -155,11 +121,7 @@ func (w *Workload) Validate() error {
 	w.validatePops(complain)
 	w.validateTopics(complain)
 	w.validateSteady(complain)
-	w.validateLink(complain)
 	w.validateTier(complain)
-	if c.Entropy < 0 || c.Entropy > 1 || math.IsNaN(c.Entropy) {
-		complain("--entropy=%v is out of range: use 0 to 1", c.Entropy)
-	}
 	_, keysErr := newChooser(c.Keys, c.Topics, 1, 0)
 	if keysErr != nil && c.Topics >= 1 {
 		errs = append(errs, keysErr)

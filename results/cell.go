@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"rmq/internal/config"
+	"rmq/internal/factor"
 	"rmq/replication/modes"
 )
 
@@ -132,17 +133,10 @@ func (c Cell) ID() string {
 	return strings.Join(parts, "-")
 }
 
-var sizeUnits = []string{"B", "KiB", "MiB", "GiB", "TiB"}
-
 // FormatSize prints a number of bytes in the largest binary unit that keeps it whole, the form
 // that flags take.
 func FormatSize(n int64) string {
-	i := 0
-	for i+1 < len(sizeUnits) && n != 0 && n%1024 == 0 {
-		n /= 1024
-		i++
-	}
-	return fmt.Sprintf("%d%s", n, sizeUnits[i])
+	return factor.FormatSize(n)
 }
 
 // ParseSize reads what [FormatSize] prints, and other ways to write a size.

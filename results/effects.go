@@ -2,8 +2,11 @@ package results
 
 import (
 	"math"
+	"slices"
 	"sort"
 	"strings"
+
+	"rmq/internal/factor"
 )
 
 // Effect is the change of a number by one step of one factor, all other factors equal.
@@ -113,11 +116,7 @@ func TurnsForVerdict(cells int) int {
 func otherLevels(c Cell, except string) string {
 	var b strings.Builder
 	names := c.Factors()
-	for name := range defaultLevels {
-		if c.Extra[name] == "" {
-			names = append(names, Factor{name, defaultLevels[name]})
-		}
-	}
+	names = slices.DeleteFunc(names, func(f Factor) bool { return f.Level == factor.Named(f.Name).Unnamed() })
 	sort.Slice(names, func(i, j int) bool {
 		return names[i].Name < names[j].Name
 	})

@@ -3,9 +3,10 @@ package results
 import (
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
+
+	"rmq/internal/factor"
 )
 
 // varyingFactors names the factors in which any cell differs from the first.
@@ -35,33 +36,18 @@ func (r *Run) VaryingFactors() []string {
 	return varyingFactors(r.Manifest.Cells)
 }
 
-// defaultLevels are the levels of extra factors in cells that do not name them.
-var defaultLevels = map[string]string{
-	"batch":   "1",
-	"header":  "json",
-	"target":  "own",
-	"groups":  "1",
-	"backlog": "0B",
-	"payload": "random",
-
-	FactorLinkDelay: "0s",
-	FactorLinkRate:  "0B",
-	FactorRetain:    "0B",
-	FactorTier:      TierOff,
-	FactorRead:      "mmap",
-}
-
-// level returns the level of a factor in a cell, or the default of an extra factor that the cell does not name.
-func level(c Cell, factor string) string {
+// level returns the level of a factor in a cell, also of one that the cell does not name.
+func level(c Cell, name string) string {
 	for _, f := range c.Factors() {
-		if f.Name == factor {
+		if f.Name == name {
 			return f.Level
 		}
 	}
-	if factor == "connections" { // by default one for each producer
-		return strconv.Itoa(c.Producers)
+	f := factor.Named(name)
+	if f.Implied != nil {
+		return f.Implied(c.Level)
 	}
-	return defaultLevels[factor]
+	return f.Unnamed()
 }
 
 // Level is the cell's level of a factor as text, "" when it has no such factor.

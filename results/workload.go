@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"rmq/internal/factor"
 )
 
 // WorkloadVersion counts the changes of the load generator that change figures: other bodies, another schedule, another
@@ -24,7 +26,7 @@ func (c Cell) Workload() string {
 
 	extra := map[string]string{}
 	for name, level := range c.Extra {
-		if name != "target" && name != "linger" && name != FactorRead {
+		if !factor.Named(name).BesideLoad {
 			extra[name] = level
 		}
 	}

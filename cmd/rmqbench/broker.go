@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"rmq/internal/lab/cluster"
-	"rmq/replication/modes"
 )
 
 // ownBroker adds the replication modes of the program that --broker names to the registry, and returns its absolute path.
@@ -25,12 +24,4 @@ func ownBroker(ctx context.Context, program string, drivers []string) (string, e
 		return "", usage("--broker: %v: name a program that calls server.Main, see docs/REPLICATION.md", err)
 	}
 	return path, nil
-}
-
-// modeName returns the name of a level of --repl in the registry. Of other brokers, "group" reads better than "raft".
-func modeName(level string) string {
-	if level == "group" {
-		return modes.Raft
-	}
-	return level
 }

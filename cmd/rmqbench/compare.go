@@ -18,14 +18,14 @@ func newCompareCmd(stdout, stderr io.Writer) *cobra.Command {
 	var strict []string
 	cmd := &cobra.Command{
 		Use:   "compare A [B]",
-		Short: "Set run B against run A, cell by cell",
+		Short: "Compare run B with run A, cell by cell",
 		Example: `  rmqbench compare results/before results/after --fail-if-slower=5%
   rmqbench compare results/before results/after --html difference.html
   rmqbench compare results/modes --by=repl=raft,sync`,
-		Long: `Set run B against run A, cell by cell, with intervals.
+		Long: `Compare run B with run A, cell by cell, with intervals.
 
 With --fail-if-slower=5% it exits 1 when B is shown to be slower by more than that, 0 when it is shown not to be,
-and 3 when the runs cannot tell, as with fewer than six repetitions.
+and 3 without a verdict, as with fewer than six rounds.
 
 With --by=FACTOR=LEVEL it compares within one run: B is what has that level, A is the rest, or what has the second
 level of two: --by=repl=raft,sync. B is then ranked also where it guarantees more durability than A.`,

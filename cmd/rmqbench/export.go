@@ -19,8 +19,8 @@ func newExportCmd(stdout, stderr io.Writer) *cobra.Command {
 	var format, out string
 	cmd := &cobra.Command{
 		Use:   "export DIR",
-		Short: "Write the figures of a run for another tool",
-		Long: `Write the figures of a run for another tool.
+		Short: "Export a run as CSV, for benchstat, or for other tools",
+		Long: `Export a run as CSV, for benchstat, or for other tools.
 
   csv                    spreadsheets: a line for each measurement
   benchstat              golang.org/x/perf/cmd/benchstat

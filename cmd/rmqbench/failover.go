@@ -62,8 +62,8 @@ func newFailoverCmd(stdout, stderr io.Writer) *cobra.Command {
 	var f failoverFlags
 	cmd := &cobra.Command{
 		Use:   "failover",
-		Short: "Measure how long clients go without when a node fails",
-		Long: `Measure how long clients go without when a node fails.
+		Short: "Measure failover time and message loss when a node fails",
+		Long: `Measure failover time and message loss when a node fails.
 
 Starts rmq brokers, writes a log, puts clients of several kinds and consumers on it, and injects events at the
 node that leads, in random order. Tells the time to the next acknowledgement, the unavailable window by due time and

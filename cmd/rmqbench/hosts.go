@@ -13,6 +13,7 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/wire"
 	"rmq/cmd/rmqbench/internal/hosts"
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
@@ -72,10 +73,13 @@ func (f *runFlags) hostOptions(cmd *cobra.Command, cells []results.Cell) (o host
 		return o, usage("--host-timeout=%s is out of range: use 1s or more", f.hostTimeout)
 	}
 
-	for _, name := range []string{
-		"against", "broker", "kill", "keep", "max-bytes", "payload", "tier", "link-delay", "link-rate", "profile-broker", "target-pids",
-		"tls", "tls-config-file", "credentials",
-	} {
+	local := []string{"against", "broker", "kill", "keep", "max-bytes", "profile-broker", "target-pids", "tls", "tls-config-file", "credentials"}
+	for _, x := range factor.Table {
+		if x.Local && f.varied(x.Name) {
+			local = append(local, x.Flag())
+		}
+	}
+	for _, name := range local {
 		if cmd.Flags().Changed(name) {
 			return o, usage("--%s works on one machine only: leave it out, or --hosts and --load-hosts", name)
 		}

@@ -197,12 +197,7 @@ func TestSegmentsFitTheRun(t *testing.T) {
 
 // Proves that flags reach the servers of others, and that a run says which do not.
 func TestFlagsForOthers(t *testing.T) {
-	f := runFlags{
-		driver: "exec:mine,nats,kafka,rocketmq,ours", write: "mmap", read: "mmap", linger: "5ms", ownLinger: true, tags: true,
-		flush: "async", repl: "none", topics: "1", queues: "8", size: "1KiB", producers: "1", window: "1", arrival: "uniform", keys: "uniform",
-		entropy: "1", consumers: "0", groups: "1", backlog: "0", retain: "0", tier: "off",
-		linkDelay: "0", linkRate: "0", batch: "1", header: "json", target: "own", path: "whole",
-	}
+	f := parsed(t, "--driver=exec:mine,nats,kafka,rocketmq,ours --write=mmap --linger=5ms --with-tags")
 	cells, err := f.cells()
 	require.NoError(t, err)
 	waits := map[string]string{}
@@ -211,7 +206,7 @@ func TestFlagsForOthers(t *testing.T) {
 	}
 	require.Equal(t, map[string]string{"exec:mine": "5ms", "nats": "", "kafka": "5ms", "rocketmq": "", "ours": ""}, waits)
 	require.Equal(t, []string{
-		"--driver=exec:mine has no --write, --with-tags", "--driver=nats has no --write, --with-tags, --linger",
+		"--driver=exec:mine has no --write, --with-tags", "--driver=nats has no --write, --linger, --with-tags",
 		"--driver=kafka has no --write, --with-tags", "--driver=rocketmq has no --write, --linger",
 	}, f.leftOut([]string{"exec:mine", "nats", "kafka", "rocketmq", "ours"}))
 }
@@ -229,4 +224,15 @@ func TestFlagValues(t *testing.T) {
 		}
 	}
 	visit(newRootCmd(io.Discard, io.Discard))
+}
+
+// parsed returns the flags of run for a command line.
+func parsed(t *testing.T, line string) *runFlags {
+	t.Helper()
+	f := &runFlags{}
+	f.declare(pflag.NewFlagSet("run", pflag.ContinueOnError))
+	require.NoError(t, f.all.Parse(strings.Fields(line)))
+	f.imply()
+	require.NoError(t, f.chooseDriver())
+	return f
 }

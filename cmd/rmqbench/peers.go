@@ -32,9 +32,6 @@ var peers = []peer.System{
 	rocketmq.System{DLedger: true},
 }
 
-// lingers are the drivers whose clients can wait for more messages to send together.
-var lingers = []string{"kafka", "pulsar"}
-
 func peerNames() (names []string) {
 	for _, s := range peers {
 		names = append(names, s.Name())

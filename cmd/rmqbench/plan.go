@@ -1,13 +1,11 @@
 package main
 
 import (
-	"maps"
-	"strconv"
+	"slices"
 	"time"
 
 	"rmq/bench"
-	"rmq/bench/driver/peer"
-	"rmq/bench/driver/wire"
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
@@ -42,8 +40,8 @@ func (f *runFlags) plan() (bench.Plan, error) {
 		SegmentBytes: size("segment", f.segment),
 		Seed:         f.seed,
 		Workers:      f.workers,
-		Tags:         f.tags,
-		Keys:         f.messageKeys,
+		Tags:         f.varied("tags"),
+		Keys:         f.varied("message_keys"),
 		OpenWindow:   f.openWindow,
 		EveryTopic:   f.everyTopic,
 		Kill:         f.kill,
@@ -73,7 +71,7 @@ func (f *runFlags) plan() (bench.Plan, error) {
 		return p, err
 	}
 	p.Search = f.searchFor
-	if f.ownLinger {
+	if f.given("linger") {
 		p.Pinned = []string{results.FactorLinger}
 	}
 	p.Reps = f.reps
@@ -83,195 +81,37 @@ func (f *runFlags) plan() (bench.Plan, error) {
 	return p, err
 }
 
-// cells makes every combination of the levels, the last factor turning fastest.
-func (f *runFlags) cells() ([]results.Cell, error) {
-	cells := []results.Cell{{}}
-	var err error
-	cells, err = cross(cells, err, "driver", f.driver, word, func(c *results.Cell, v string) {
-		c.Driver = v
-	})
-	cells, err = cross(cells, err, "write", f.write, word, func(c *results.Cell, v string) {
-		c.Write = v
-	})
-	cells, err = cross(cells, err, "flush", f.flush, word, func(c *results.Cell, v string) {
-		c.Flush = v
-	})
-	cells, err = cross(cells, err, "repl", f.repl, word, func(c *results.Cell, v string) {
-		c.Repl = modeName(v)
-	})
-	cells, err = cross(cells, err, "topics", f.topics, parseInt, func(c *results.Cell, v int) {
-		c.Topics = v
-	})
-	cells, err = cross(cells, err, "queues", f.queues, parseInt, func(c *results.Cell, v int) {
-		c.Queues = v
-	})
-	cells, err = cross(cells, err, "size", f.size, parseSize, func(c *results.Cell, v int64) {
-		c.SizeBytes = int(v)
-	})
-	cells, err = cross(cells, err, "producers", f.producers, parseInt, func(c *results.Cell, v int) {
-		c.Producers = v
-	})
-	cells, err = cross(cells, err, "window", f.window, parseInt, func(c *results.Cell, v int) {
-		c.Window = v
-	})
+// defaultSearch is the time for each try of --search=auto.
+const defaultSearch = 2 * time.Second
 
-	// --load overwrites producers and window, so it must come after them.
-	cells, err = f.namedLoad(cells, err)
-	cells, err = cross(cells, err, "arrival", f.arrival, word, func(c *results.Cell, v string) {
-		c.Arrival = v
-	})
-	cells, err = cross(cells, err, "keys", f.keys, word, func(c *results.Cell, v string) {
-		c.Keys = v
-	})
-	cells, err = cross(cells, err, "entropy", f.entropy, parseShare, func(c *results.Cell, v float64) {
-		c.Entropy = v
-	})
-	if f.rate != "" {
-		cells, err = cross(cells, err, "rate", f.rate, word, func(c *results.Cell, v string) {
-			c.Rate = v
-		})
+// chooseSearch works out what --search comes to.
+func (f *runFlags) chooseSearch(drivers []string) (err error) {
+	// With --linger the user has chosen what there is to choose for the clients that linger.
+	undecided := func(d string) bool {
+		return slices.Contains(peerNames(), d) && (!f.given("linger") || !factor.Lingers(d))
 	}
-	if len(cells) > 10_000 {
-		return nil, usage("the matrix has %d cells: name fewer levels", len(cells))
+	switch {
+	case f.search != "auto":
+		f.searchFor, err = parseDuration("search", f.search)
+	case slices.ContainsFunc(drivers, undecided) && f.against == "":
+		f.searchFor = defaultSearch
 	}
-
-	// From here on a default level adds nothing to a cell, so that its ID matches runs that predate the factor.
-	cells, err = cross(cells, err, "consumers", f.consumers, parseInt, func(c *results.Cell, v int) {
-		if f.ownConsumers || c.Consumers == 0 { // a named load has its own
-			c.Consumers = v
-		}
-	})
-	cells, err = cross(cells, err, "read", f.read, word, func(c *results.Cell, v string) {
-		if v != "mmap" {
-			setExtra(c, results.FactorRead, v)
-		}
-	})
-	cells, err = f.loads(cells, err)
-	cells, err = f.production(cells, err)
-	cells, err = f.topicKinds(cells, err)
-	cells, err = cross(cells, err, "batch", f.batch, parseInt, func(c *results.Cell, v int) {
-		if v != 1 {
-			setExtra(c, wire.FactorBatch, strconv.Itoa(v))
-		}
-	})
-	cells, err = cross(cells, err, "header", f.header, word, func(c *results.Cell, v string) {
-		if v != "json" {
-			setExtra(c, wire.FactorHeader, v)
-		}
-	})
-	cells, err = cross(cells, err, "target", f.target, word, func(c *results.Cell, v string) {
-		if v != "own" {
-			setExtra(c, wire.FactorTarget, v)
-		}
-	})
-	cells, err = cross(cells, err, "path", f.path, word, func(c *results.Cell, v string) {
-		if v != "whole" {
-			setExtra(c, "path", v)
-		}
-	})
-	if err == nil {
-		cells, err = f.lingering(cells)
+	if f.searchFor > 0 && f.searchFor < 100*time.Millisecond {
+		return usage("--search=%s measures nothing: use 100ms or more, or 0s for no search", f.search)
 	}
-
-	// Package client cannot make the requests of --batch and --header, so such cells fall back to wire.
-	for i := range cells {
-		c := &cells[i]
-		if c.Driver == "ours" && f.encodes() {
-			c.Driver = "wire"
-		}
-	}
-
-	extra := map[string]string{}
-	if f.tags {
-		extra["tags"] = "yes"
-	}
-	if f.messageKeys {
-		extra["message_keys"] = "yes"
-	}
-	if f.dropCache {
-		extra[bench.FactorCache] = "dropped"
-	}
-	for name, v := range extra {
-		for i := range cells {
-			setExtra(&cells[i], name, v)
-		}
-	}
-	return cells, err
+	return err
 }
 
-// lingering multiplies cells by the levels of --linger, for clients that can wait for more messages.
-func (f *runFlags) lingering(cells []results.Cell) ([]results.Cell, error) {
-	waits, err := levels("linger", f.linger, parseDuration)
-	if err != nil {
-		return nil, err
+// fitSegment makes segments small where little may be written: preparing 1 GiB for a part of 512 MiB takes longer
+// than the part.
+func (f *runFlags) fitSegment() {
+	most, err := parseSize("max-bytes", f.maxBytes)
+	if err != nil || most == 0 {
+		return // auto, no bound, or refused later
 	}
-	var out []results.Cell
-	for _, c := range cells {
-		if !f.lingers(c.Driver) {
-			out = append(out, c)
-			continue
-		}
-		for _, d := range waits {
-			// A client that waits for each answer has nothing to send together: it would only be late.
-			// A search tries the lingers by itself.
-			if (c.Window <= 1 || f.searchFor > 0) && d > 0 && !f.ownLinger {
-				continue
-			}
-			c := c
-			if d > 0 {
-				setExtra(&c, peer.FactorLinger, d.String())
-			}
-			out = append(out, c)
-		}
+	segment := int64(64 << 20)
+	for segment < most/4 && segment < 1<<30 {
+		segment *= 2
 	}
-	return out, nil
-}
-
-// setExtra sets a factor in a map that no other cell shares.
-func setExtra(c *results.Cell, name, v string) {
-	m := maps.Clone(c.Extra)
-	if m == nil {
-		m = map[string]string{}
-	}
-	m[name] = v
-	c.Extra = m
-}
-
-// parseShare parses a level of --entropy. It does not check the range.
-func parseShare(flag, s string) (float64, error) {
-	v, err := strconv.ParseFloat(s, 64)
-	if err != nil {
-		return 0, usage("--%s=%s is not a share: use 0 to 1", flag, s)
-	}
-	return v, nil
-}
-
-// cross multiplies cells by the levels of one more factor, unless err is set already.
-func cross[T any](
-	cells []results.Cell,
-	err error,
-	flag, text string,
-	parse func(flag, s string) (T, error),
-	set func(*results.Cell, T),
-) ([]results.Cell, error) {
-	if err != nil {
-		return nil, err
-	}
-	vs, err := levels(flag, text, parse)
-	if err != nil {
-		return nil, err
-	}
-	if len(cells)*len(vs) > 100_000 {
-		return nil, usage("the matrix has too many cells: name fewer levels of --%s", flag)
-	}
-
-	out := make([]results.Cell, 0, len(cells)*len(vs))
-	for _, c := range cells {
-		for _, v := range vs {
-			c := c
-			set(&c, v)
-			out = append(out, c)
-		}
-	}
-	return out, nil
+	f.segment = results.FormatSize(segment)
 }

@@ -16,6 +16,7 @@ import (
 
 	"rmq/bench/driver/peer"
 	"rmq/bench/driver/rocketmq"
+	"rmq/internal/factor"
 	"rmq/internal/lab/drive"
 	"rmq/internal/version"
 	"rmq/replication/modes"
@@ -52,8 +53,8 @@ func newPowerCutCmd(stdout, stderr io.Writer) *cobra.Command {
 	var f cutFlags
 	cmd := &cobra.Command{
 		Use:   "powercut",
-		Short: "Cut the power of several systems, and count what is left",
-		Long: `Cut the power of several systems, and count what is left.
+		Short: "Measure message loss after a power cut",
+		Long: `Measure message loss after a power cut.
 
 Starts each system on a drive of its own, sends it messages until it has settled and for --duration more, cuts the power of all its nodes at once, starts the same processes again and reads everything back. The drive has a write cache: what was written and not flushed may be gone, in any order.
 
@@ -128,7 +129,7 @@ func (f *cutFlags) settings() (cells []results.Cell, systems []peer.System, err 
 	}
 
 	for _, repl := range repls {
-		repl = modeName(repl)
+		repl = factor.Mode(repl)
 		if m := modes.Named(repl); !m.Known() || m.HasSlaves() {
 			return nil, nil, usage("--repl=%s is unknown: use none or group", repl)
 		}

@@ -23,7 +23,7 @@ func newProbeCmd(stdout, stderr io.Writer) *cobra.Command {
 	var asJSON, all bool
 	cmd := &cobra.Command{
 		Use:   "probe",
-		Short: "Measure what this machine can do at most",
+		Short: "Measure the limits of this machine's disk, memory and network",
 		Args:  args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			d, err := parseDuration("budget", budget)

@@ -21,7 +21,7 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "report DIR",
-		Short: "Show a run again",
+		Short: "Print the report of a run",
 		Args:  args(cobra.ExactArgs(1), "the directory of one run, or its archive"),
 		RunE: func(_ *cobra.Command, dirs []string) error {
 			// Look at the name first: unpack replaces it by that of a temporary folder.

@@ -125,10 +125,10 @@ func withDefaultVerb(args []string) []string {
 func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "rmqbench",
-		Short: "Drive the engine, or brokers round one log, on this machine and tell what came of it",
-		Long: "Drive the engine, or brokers round one log, on this machine and tell what came of it.\n\n" +
-			"Flags without a command are those of run: " +
-			"rmqbench --flush=sync --repl=raft spawns three brokers, measures them, and writes a report.",
+		Short: "Benchmark rmq and other brokers",
+		Long: "Benchmark throughput and latency across flush modes, replication modes and topic counts.\n\n" +
+			"Flags without a command are those of run; 'rmqbench run --help' lists them.",
+		Example: "  rmqbench --flush=sync --repl=raft",
 		// realMain prints errors itself, on one line.
 		SilenceUsage:  true,
 		SilenceErrors: true,

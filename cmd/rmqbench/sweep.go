@@ -19,8 +19,8 @@ func newSweepCmd(stdout, stderr io.Writer) *cobra.Command {
 	var names []string
 	cmd := &cobra.Command{
 		Use:   "sweep",
-		Short: "Measure a named series of points and print its tables",
-		Long: "Measure a named series of points and print its tables.\n\n" +
+		Short: "Run a predefined series of benchmarks",
+		Long: "Run a predefined series of benchmarks.\n\n" +
 			"Each point gets a directory below --out, and tables.md there has the tables as Markdown. " +
 			"Points that are there are not measured again, so the same --out resumes an interrupted sweep.",
 		Example: `  rmqbench sweep topics --only=lite,ordinary --most=10000

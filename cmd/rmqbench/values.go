@@ -4,37 +4,27 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
-	"time"
 
-	"rmq/internal/config"
+	"rmq/internal/factor"
 )
 
-// parseSize reads a size, see [config.ParseSize].
-func parseSize(flag, s string) (int64, error) {
-	n, err := config.ParseSize(s)
-	if err != nil || n < 0 || n > 1<<60 {
-		return 0, usage("--%s=%s is not a size: use a number with B, KiB, MiB or GiB, such as 1KiB", flag, s)
+// ofFlag returns a parser whose errors name the flag.
+func ofFlag[T any](parse func(string) (T, error)) func(flag, s string) (T, error) {
+	return func(flag, s string) (T, error) {
+		v, err := parse(s)
+		if err != nil {
+			err = usage("--%s=%s %v", flag, s, err)
+		}
+		return v, err
 	}
-	return n, nil
 }
 
-func parseDuration(flag, s string) (time.Duration, error) {
-	d, err := time.ParseDuration(s)
-	if err != nil || d < 0 {
-		return 0, usage("--%s=%s is not a duration: use a number with ms, s, m or h, such as 10s", flag, s)
-	}
-	return d, nil
-}
-
-func parseInt(flag, s string) (int, error) {
-	n, err := strconv.Atoi(strings.TrimSpace(s))
-	if err != nil {
-		return 0, usage("--%s=%s is not a whole number: use one such as 64", flag, s)
-	}
-	return n, nil
-}
+var (
+	parseSize     = ofFlag(factor.Size)
+	parseDuration = ofFlag(factor.Duration)
+	parseInt      = ofFlag(factor.Int)
+)
 
 // list splits the levels of a factor at commas.
 func list(flag, s string) ([]string, error) {
@@ -64,11 +54,6 @@ func levels[T any](flag, s string, parse func(flag, s string) (T, error)) ([]T, 
 		out = append(out, v)
 	}
 	return out, nil
-}
-
-// word is the parser for levels that are taken as typed.
-func word(_, s string) (string, error) {
-	return s, nil
 }
 
 // remote matches a path on another host, as rsync, ssh and mount write it.

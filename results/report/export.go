@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
@@ -107,26 +108,11 @@ func writeJSON(w io.Writer, v any) error {
 	return enc.Encode(v)
 }
 
-// usual lists the levels that exportName leaves out, so that names of settings do not change when a later version
-// adds a factor.
-var usual = map[string]string{
-	"write":     "pwrite",
-	"queues":    "8",
-	"window":    "1",
-	"arrival":   "uniform",
-	"keys":      "uniform",
-	"entropy":   "1",
-	"consumers": "0",
-	"rate":      "",
-}
-
 // exportName names a setting for tools that follow it from run to run: "driver=wire/flush=sync/…".
 func exportName(c results.Cell) string {
 	var parts []string
 	for _, f := range c.Factors() {
-		level, known := usual[f.Name]
-		isUsual := known && level == f.Level
-		if f.Level == "" || isUsual {
+		if known := factor.Named(f.Name); f.Level == "" || !known.Always && known.IsDefault(f.Level) {
 			continue
 		}
 		// A slash separates factors and a blank ends the name, so neither may occur in a level.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/replication/modes"
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
@@ -221,101 +221,17 @@ func (v *cellView) Anchor() string {
 }
 
 // phrase puts one level of a factor into words.
-func phrase(factor, level string) string {
-	plural := func(word string) string {
-		if level == "1" {
-			return "1 " + word
-		}
-		return level + " " + word + "s"
-	}
+func phrase(name, level string) string { return factor.Named(name).Label(level) }
 
-	switch factor {
-	case "flush":
-		return level + " flush"
-	case "write":
-		return level + " writes"
-	case results.FactorRead:
-		return level + " reads"
-	case "topics":
-		return plural("topic")
-	case "producers":
-		return plural("producer")
-	case "consumers":
-		return plural("consumer")
-	case "connections":
-		return plural("connection")
-	case "groups":
-		return plural("consumer group")
-	case "backlog":
-		return noneOr(level) + " backlog"
-	case results.FactorRetain:
-		if level == "0B" {
-			return "no retention"
-		}
-		return level + " retained"
-	case results.FactorTier:
-		return "tier " + level
-	case results.FactorLinkDelay:
-		return noneOr(level) + " link delay"
-	case results.FactorLinkRate:
-		if level == "0B" {
-			return "no link limit"
-		}
-		return level + "/s link"
-	case "queues":
-		return plural("queue") + " a topic"
-	case "size":
-		return level + " bodies"
-	case "rate":
-		if level == "" {
-			return "rate max, then 50 %"
-		}
-		return "rate " + level
-	case "repl":
-		if words := modes.Named(level).Label; words != "" {
-			return words
-		}
-		return "replication " + level
-	case "driver":
-		return driverName(level)
-	case "target":
-		if level == "own" {
-			return "own broker"
-		}
-		return "target " + level
-	}
-	return factor + " " + level
-}
+func driverName(driver string) string { return phrase("driver", driver) }
 
-// noneOr returns "no" for a level of zero.
-func noneOr(level string) string {
-	if level == "0B" || level == "0s" {
-		return "no"
-	}
-	return level
-}
-
-// driverName returns the name of a driver in reports, so that a system has one name everywhere.
-func driverName(driver string) string {
-	switch driver {
-	case "ours":
-		return "rmq"
-	case "wire":
-		return "rmq, raw requests"
-	case "grpc":
-		return "gRPC"
-	case "embedded", "null":
-		return driver + " driver"
-	case "null-server":
-		return "null server"
-	}
-	return driver
-}
-
-// shortName names a cell by the factors that vary, or by flush mode and topics when none does.
+// shortName names a cell by the factors that vary, or by its modes and topics when none does.
 func shortName(c results.Cell, varying []string) string {
 	if len(varying) == 0 {
 		varying = []string{"flush", "topics"}
+		if c.Mode().Replicated() {
+			varying = []string{"flush", "repl", "topics"}
+		}
 	}
 	var parts []string
 	for _, f := range varying {
@@ -406,113 +322,6 @@ func (r *Renderer) status() string {
 		return "INCOMPLETE"
 	}
 	return "INCOMPLETE: " + m.Reason
-}
-
-// RepeatCommand is the command that runs one cell again as it ran.
-func (r *Renderer) RepeatCommand(c results.Cell) string {
-	m := r.run.Manifest
-	args := []string{"rmqbench", "run"}
-	flag := func(name, value string) {
-		if value != "" {
-			args = append(args, "--"+name+"="+value)
-		}
-	}
-
-	if c.Driver != "embedded" {
-		flag("driver", c.Driver)
-	}
-	flag("flush", c.Flush)
-	flag("repl", c.Repl)
-	flag("write", c.Write)
-	flag("read", c.Extra[results.FactorRead])
-	flag("topics", fmt.Sprint(c.Topics))
-	if c.Queues != 0 {
-		flag("queues", fmt.Sprint(c.Queues))
-	}
-	flag("size", results.FormatSize(int64(c.SizeBytes)))
-	flag("producers", fmt.Sprint(c.Producers))
-	flag("window", fmt.Sprint(c.Window))
-	flag("rate", c.Rate)
-	if c.Arrival != "uniform" {
-		flag("arrival", c.Arrival)
-	}
-	if c.Keys != "uniform" {
-		flag("keys", c.Keys)
-	}
-	if m.Config["entropy"] != "" {
-		flag("entropy", fmt.Sprint(c.Entropy))
-	}
-	if c.Consumers > 0 {
-		flag("consumers", fmt.Sprint(c.Consumers))
-	}
-	for _, name := range []string{"connections", "groups", "backlog", "payload"} {
-		flag(name, c.Extra[name])
-	}
-	flag("batch", c.Extra["batch"])
-	flag("header", c.Extra["header"])
-	flag("target", c.Extra["target"])
-	flag("path", c.Extra["path"])
-	flag("topic-kind", c.Extra["topic_kind"])
-
-	flag("retain", c.Extra[results.FactorRetain])
-	flag("tier", c.Extra[results.FactorTier])
-	flag("link-delay", c.Extra[results.FactorLinkDelay])
-	flag("link-rate", c.Extra[results.FactorLinkRate])
-	if c.Extra["cache"] != "" {
-		args = append(args, "--drop-cache")
-	}
-
-	if m.SearchOf(c) != nil && c.Extra["linger"] == "" {
-		flag("search", cmp.Or(m.Config["search"], "2s"))
-	} else if c.Driver == "kafka" || c.Driver == "pulsar" {
-		// Without the flag these clients get a cell for each of two waits.
-		flag("linger", cmp.Or(c.Extra["linger"], "0s"))
-	} else {
-		flag("linger", c.Extra["linger"])
-	}
-
-	// These settings are not factors, so they come from the manifest. Switches that were off are left out.
-	settings := []string{
-		"settle", "segment", "workers", "open-window", "with-tags", "with-keys", "probe-budget", "no-probe",
-	}
-	for _, name := range settings {
-		v := m.Config[name]
-		noWorkers := name == "workers" && v == "0"
-		off := v == "false" || noWorkers
-		if !off {
-			flag(name, v)
-		}
-	}
-
-	flag("duration", seconds(m.DurS))
-	flag("warmup", seconds(m.WarmupS))
-	flag("reps", fmt.Sprint(m.Reps))
-	if len(m.Machines) == 0 {
-		flag("max-bytes", results.FormatSize(m.MaxBytes))
-	}
-	for _, name := range []string{"hosts", "load-hosts"} {
-		flag(name, m.Config[name]) // the name of a host needs no quotes
-	}
-	flag("seed", fmt.Sprint(m.Seed))
-	if dir := m.Config["dir"]; dir != "" {
-		flag("dir", quoted(dir))
-	}
-	args = append(args, "--out", "again")
-	return strings.Join(args, " ")
-}
-
-// quoted quotes a word for a shell, if it needs quoting.
-func quoted(word string) string {
-	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-+:@%="
-	if strings.Trim(word, safe) == "" {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
-
-// seconds prints a time in the form that flags take: "10s", "0.5s".
-func seconds(s float64) string {
-	return strings.TrimSuffix(fmt.Sprintf("%g", s), ".0") + "s"
 }
 
 // interval prints "[143 .. 151]" with one format for both ends, or "(143 .. 151 of 3)" where it is only the range of

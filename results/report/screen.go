@@ -20,14 +20,9 @@ func (v *cellView) screen() *block {
 		c.Window)
 
 	var more []string
-	for _, f := range []string{
-		results.FactorRead, "connections", "consumers", "groups", "backlog", "payload",
-		results.FactorRetain, results.FactorTier, results.FactorLinkDelay, results.FactorLinkRate,
-	} {
-		l := c.Level(f)
-		consumes := f == "consumers" && l != "0"
-		if c.Extra[f] != "" || consumes {
-			more = append(more, phrase(f, l))
+	for _, f := range c.Factors() {
+		if c.Extra[f.Name] != "" || f.Name == "consumers" && c.Consumers > 0 {
+			more = append(more, phrase(f.Name, f.Level))
 		}
 	}
 

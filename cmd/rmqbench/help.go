@@ -1,0 +1,83 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"rmq/internal/factor"
+	"rmq/results/report"
+)
+
+// The groups of the help, beside those of package factor.
+const (
+	groupMethod = "Method"
+	groupOutput = "Output" // these flags do not change what is measured
+)
+
+// commonFlags come first in the help of run.
+var commonFlags = strings.Fields("flush repl topics size rate driver dir duration reps out")
+
+// endGroup puts the flags that have no group yet into this one.
+func endGroup(fl *pflag.FlagSet, group string) {
+	fl.VisitAll(func(f *pflag.Flag) {
+		if f.Annotations == nil {
+			f.Annotations = map[string][]string{"group": {group}}
+		}
+	})
+}
+
+func groupOf(f *pflag.Flag) string { return strings.Join(f.Annotations["group"], "") }
+
+// writeRunUsage writes examples and flags of run.
+func writeRunUsage(cmd *cobra.Command, width int) error {
+	var b strings.Builder
+	fmt.Fprintf(&b, "Usage:\n  %s\n\nExamples:\n%s\n", cmd.UseLine(), cmd.Example)
+	entry := func(name, text string) {
+		const column = 25
+		for line := range strings.Lines(report.Wrapped(text, max(width-column-1, column))) {
+			fmt.Fprintf(&b, "  %-*s %s\n", column-2, name, strings.TrimSpace(line))
+			name = ""
+		}
+	}
+	flag := func(f *pflag.Flag) {
+		value, text := pflag.UnquoteUsage(f)
+		if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) {
+			text += " (default " + f.DefValue + ")"
+		}
+		if f.NoOptDefVal != "" {
+			value = ""
+		}
+		entry("--"+f.Name+" "+value, text)
+	}
+
+	b.WriteString("\nFlags:\n")
+	for _, name := range commonFlags {
+		flag(cmd.Flags().Lookup(name))
+	}
+	for _, group := range []string{factor.Storage, factor.Producers, factor.Consumers, factor.Systems, groupMethod, groupOutput} {
+		fmt.Fprintf(&b, "\n%s:\n", group)
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if groupOf(f) == group && !f.Hidden && !slices.Contains(commonFlags, f.Name) {
+				flag(f)
+			}
+		})
+	}
+
+	b.WriteString("\nDrivers:\n")
+	entry("embedded", "rmq's engine in this process")
+	entry("wire, ours, grpc", "rmq's brokers under raw requests, its Go client, gRPC")
+	entry("other brokers", strings.Join(peerNames(), ", ")+", exec:PROGRAM")
+	entry("null, null-server", "the load generator alone, and with the network")
+	b.WriteString("\nLoads:\n")
+	entry("waiting", "64 synchronous producers")
+	entry("streaming", "4 connections with 256 messages in flight each")
+	entry("end-to-end", "the same at 10000 msg/s, with 2 consumers")
+	entry("catch-up", "the same, with a backlog of 1GiB on disk")
+	_, err := io.WriteString(cmd.OutOrStderr(), b.String())
+	return err
+}

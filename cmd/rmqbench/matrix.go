@@ -1,0 +1,154 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"rmq/bench"
+	"rmq/internal/factor"
+	"rmq/results"
+)
+
+// text returns the levels of a factor as typed.
+func (f *runFlags) text(name string) string {
+	x := factor.Named(name)
+	text := f.all.Lookup(x.Flag()).Value.String()
+	if x.Switch != "" {
+		return map[string]string{"true": x.Switch}[text]
+	}
+	return text
+}
+
+// given implements [factor.Given].
+func (f *runFlags) given(name string) bool {
+	inFile := f.workload != "" && slices.Contains([]string{"producers", "size", "queues"}, name)
+	return inFile || f.all.Changed(factor.Named(name).Flag())
+}
+
+// choice returns a factor with its levels.
+func (f *runFlags) choice(name string) (c factor.Choice, err error) {
+	c.Factor = factor.Named(name)
+	text := f.text(name)
+	if name == results.FactorLinger && f.searchFor > 0 && !f.given(name) {
+		text = c.Neutral // the search tries the others
+	}
+	c.Levels, err = c.Factor.Levels(text)
+	return c, err
+}
+
+// varied reports whether a factor has another level than its default.
+func (f *runFlags) varied(name string) bool {
+	c, _ := f.choice(name) // matrix reports the error
+	return f.text(name) != c.Default && len(c.Varied()) > 0
+}
+
+// matrix returns every combination of the levels.
+func (f *runFlags) matrix() ([]factor.Levels, error) {
+	var choices []factor.Choice
+	for _, x := range factor.Table {
+		c, err := f.choice(x.Name)
+		if err != nil {
+			return nil, err
+		}
+		choices = append(choices, c)
+	}
+	return factor.Matrix(choices, f.given)
+}
+
+// cells returns the matrix as results have it.
+func (f *runFlags) cells() (cells []results.Cell, _ error) {
+	matrix, err := f.matrix()
+	if err != nil {
+		return nil, &exitError{exitUsage, err}
+	}
+	encodes := f.encodes()
+	for _, levels := range matrix {
+		if levels["driver"] == "ours" && encodes {
+			levels["driver"] = "wire"
+		}
+		cells = append(cells, cellOf(levels))
+	}
+	return cells, nil
+}
+
+// cellOf moves parsed levels into a cell.
+func cellOf(levels factor.Levels) results.Cell {
+	take := func(name string) string {
+		defer delete(levels, name)
+		return levels[name]
+	}
+	number := func(name string) int {
+		n, _ := results.ParseSize(take(name))
+		return int(n)
+	}
+	c := results.Cell{
+		Driver: take("driver"), Flush: take("flush"), Repl: take("repl"), Write: take("write"),
+		Topics: number("topics"), Queues: number("queues"), SizeBytes: number("size"),
+		Producers: number("producers"), Window: number("window"), Consumers: number("consumers"),
+		Rate: take("rate"), Arrival: take("arrival"), Keys: take("keys"),
+	}
+	c.Entropy, _ = strconv.ParseFloat(take("entropy"), 64)
+	return c.With(levels)
+}
+
+// encodes reports whether a flag needs requests that package client does not make, so that rmqbench must encode them.
+func (f *runFlags) encodes() bool {
+	return f.varied("batch") || f.varied("header")
+}
+
+// imply sets the levels that follow from other flags.
+func (f *runFlags) imply() {
+	for _, x := range factor.Table {
+		if x.Consumes && f.varied(x.Name) && !f.varied("consumers") {
+			f.preset("consumers", "1")
+		}
+	}
+
+	topics, _ := levels("topics", f.text("topics"), parseInt) // matrix reports the error
+	if f.text("topic_kind") == "" && f.text("driver") == "" && slices.Max(append(topics, 0)) > bench.MaxTopics {
+		// Each ordinary topic leaves a file and two directories: a million take longer to write and remove than all
+		// measurements.
+		f.preset("topic-kind", bench.TopicsLite)
+		f.notes = append(f.notes, fmt.Sprintf("more than %d topics: all are lite topics on a broker; "+
+			"--topic-kind=ordinary measures the others", bench.MaxTopics))
+	}
+}
+
+// chooseDriver picks one driver for the whole matrix if none was named: wire as soon as one of its cells is replicated
+// or needs a broker.
+func (f *runFlags) chooseDriver() error {
+	if f.text("driver") != "" {
+		return nil
+	}
+	driver := factor.Engine.Driver
+	if f.wantsTLS() || f.broker != "" || f.kill || f.acrossHosts() || f.varied("repl") || f.varied("target") {
+		return f.all.Lookup("driver").Value.Set("wire") // a matrix could not be made yet: the modes are not known
+	}
+	matrix, _ := f.matrix() // cells reports the error
+	for _, levels := range matrix {
+		for name, level := range levels {
+			if factor.Named(name).Check(level, factor.Engine) != nil {
+				driver = "wire"
+			}
+		}
+	}
+	return f.all.Lookup("driver").Value.Set(driver)
+}
+
+// leftOut returns a note for each driver that has no counterpart for some of the given flags.
+func (f *runFlags) leftOut(drivers []string) (notes []string) {
+	for _, d := range drivers {
+		var names []string
+		for _, x := range factor.Table {
+			if x.Ignores != nil && x.Ignores(d) && f.varied(x.Name) {
+				names = append(names, "--"+x.Flag())
+			}
+		}
+		if len(names) > 0 {
+			notes = append(notes, fmt.Sprintf("--driver=%s has no %s", d, strings.Join(names, ", ")))
+		}
+	}
+	return notes
+}

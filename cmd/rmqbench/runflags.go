@@ -1,0 +1,189 @@
+package main
+
+import (
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"rmq/bench"
+	"rmq/bench/driver/wire"
+	"rmq/internal/factor"
+	"rmq/results/report"
+)
+
+// runFlags are the flags of run, as typed.
+type runFlags struct {
+	all *pflag.FlagSet // the factors have no fields; see text
+	access
+	wire wire.Driver // made from access and pause
+
+	duration     string
+	warmup       string
+	settle       string
+	serverWarmup string
+	search       string
+	patience     string
+	maxBytes     string
+	segment      string
+	probeBudget  string
+	reps         int
+	scheduleReps int
+	workers      int
+	openWindow   int
+	seed         int64
+	everyTopic   bool
+	kill         bool
+
+	hosts       string
+	loadHosts   string
+	hostTimeout string
+
+	out           string
+	dir           string
+	label         string
+	broker        string
+	cpuProfile    string
+	profileBroker bool
+	grpcAddr      string
+	against       string
+	workload      string
+	quick         bool
+	keep          bool
+	resume        bool
+	noProbe       bool
+	pause         []int // --target-pids
+	strict        []string
+
+	notes     []string      // for the manifest
+	searchFor time.Duration // the result of --search
+}
+
+func newRunCmd(stdout, stderr io.Writer) *cobra.Command {
+	var f runFlags
+	cmd := &cobra.Command{
+		Use:   "run",
+		Short: "Benchmark throughput and latency",
+		Long: `Benchmark throughput and latency across flush modes, replication modes and topic counts.
+
+A flag with a plural value takes a list. Each combination is a cell, and each round measures all cells in random order: ` +
+			`throughput at full speed, then latency at half of it. Every message is read back.`,
+		Example: `  rmqbench --flush=sync --repl=raft
+  rmqbench --flush=async,sync --repl=none,async,sync,raft --reps=6
+  rmqbench --driver=ours,kafka --load=streaming`,
+		Args: args(cobra.NoArgs, "no arguments, only flags"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return runBench(cmd.Context(), cmd, &f, stdout, stderr)
+		},
+	}
+	f.declare(cmd.Flags())
+	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return writeRunUsage(cmd, report.Width(stdout)) })
+	return cmd
+}
+
+// declare adds the flags to fl.
+func (f *runFlags) declare(fl *pflag.FlagSet) {
+	f.all = fl
+	fl.SortFlags = false
+	for _, x := range factor.Table {
+		if x.Switch != "" {
+			fl.Bool(x.Flag(), false, x.Help)
+		} else {
+			fl.String(x.Flag(), x.Default, x.Help)
+		}
+		endGroup(fl, x.Group)
+	}
+
+	fl.StringVar(&f.dir, "dir", "", "`directory` for the stores, on the disk to measure (default OUT/data)")
+	fl.StringVar(&f.segment, "segment", "1GiB", "`size` of a log segment")
+	fl.StringVar(&f.broker, "broker", "", "`program` to run instead of mqbroker, with replication modes of your own")
+	endGroup(fl, factor.Storage)
+
+	fl.StringVar(&f.workload, "workload", "", "workload `file` of the OpenMessaging Benchmark; flags override it")
+	fl.IntVar(&f.openWindow, "open-window", bench.DefaultOpenWindow, "limit of messages in flight at a fixed rate")
+	fl.BoolVar(&f.everyTopic, "every-topic", false, "send one message to every topic before the load")
+	fl.IntVar(&f.workers, "workers", 0, "goroutines that generate load (default half the cores)")
+	endGroup(fl, factor.Producers)
+
+	fl.StringVar(&f.search, "search", "auto", "`time` per try in the search for a system's best settings; 0s is off")
+	fl.StringVar(&f.serverWarmup, "server-warmup", "30s", "`time` of load that warms up a JVM")
+	fl.IntSliceVar(&f.pause, "target-pids", nil, "`pids` of --target: count their usage, and freeze them for other cells")
+	fl.StringVar(&f.grpcAddr, "grpc-endpoint", "", "`address` of the gRPC proxy of --target")
+	f.addTo(fl)
+	fl.StringVar(&f.hosts, "hosts", "", "`machines` for the brokers: ssh destinations, k8s:NAMESPACE/POD or local")
+	fl.StringVar(&f.loadHosts, "load-hosts", "", "`machines` for producers and consumers (default local)")
+	fl.StringVar(&f.hostTimeout, "host-timeout", "20s", "`time` after which a silent host counts as lost")
+	endGroup(fl, factor.Systems)
+
+	fl.StringVar(&f.duration, "duration", "10s", "`time` of each measurement")
+	fl.IntVar(&f.reps, "reps", 3, "number of rounds; a verdict needs at least 6")
+	fl.BoolVar(&f.quick, "quick", false, "a first result within 90 seconds: flush × topics, one round")
+	fl.BoolVar(&f.quick, "smoke", false, "the same as --quick")
+	fl.Lookup("smoke").Hidden = true
+	fl.StringVar(&f.warmup, "warmup", "2s", "`time` of load before a measurement")
+	fl.StringVar(&f.settle, "settle", "1s", "`time` for which the disk must be idle before that")
+	fl.IntVar(&f.scheduleReps, "schedule-reps", 0, "rounds for cells with a fixed rate, if fewer than --reps")
+	fl.StringVar(&f.maxBytes, "max-bytes", "auto", "`size` of log that ends a measurement early; 0 is unlimited")
+	fl.BoolVar(&f.kill, "kill", false, "kill the servers after the load, and measure their restart")
+	fl.StringVar(&f.patience, "patience", "0s", "`time` limit for creating topics and for a restart; 0s is unlimited")
+	fl.Int64Var(&f.seed, "seed", 1, "seed of order, schedule, topics and bodies")
+	fl.BoolVar(&f.noProbe, "no-probe", false, "do not measure the limits of the machine")
+	fl.StringVar(&f.probeBudget, "probe-budget", "25s", "`time` for measuring those limits")
+	fl.StringVar(&f.against, "against", "", "another rmqbench `program` to compare with, in interleaved rounds")
+	fl.BoolVar(&f.profileBroker, "profile-broker", false, "write CPU profiles of the brokers")
+	endGroup(fl, groupMethod)
+
+	fl.StringVar(&f.out, "out", "", "`directory` for the results (default results/TIME)")
+	fl.BoolVar(&f.resume, "resume", false, "resume the run in --out")
+	fl.StringVar(&f.label, "label", "", "`name` of the run in reports")
+	fl.BoolVar(&f.keep, "keep", false, "keep the stores")
+	fl.StringVar(&f.cpuProfile, "cpuprofile", "", "`file` for a CPU profile of rmqbench itself")
+	strictFlag(fl, &f.strict, "exit with 3 if a measurement was disturbed")
+	endGroup(fl, groupOutput)
+}
+
+// preset changes the default of a flag.
+func (f *runFlags) preset(name, value string) {
+	if fl := f.all.Lookup(name); !fl.Changed || fl.Value.String() == "" {
+		if err := fl.Value.Set(value); err != nil {
+			panic("BUG: preset " + name + ": " + err.Error())
+		}
+	}
+}
+
+// quickly applies --quick.
+func (f *runFlags) quickly() {
+	for name, v := range map[string]string{
+		"flush":        "async,sync",
+		"topics":       "1,256",
+		"duration":     "2s",
+		"warmup":       "500ms",
+		"settle":       "0s",
+		"reps":         "1",
+		"label":        "smoke",
+		"probe-budget": "6s",
+		"segment":      "256MiB",
+	} {
+		f.preset(name, v)
+	}
+}
+
+// alwaysRecorded are the flags that released manifests have even at their default.
+var alwaysRecorded = strings.Fields(`flush repl topics queues size producers window rate write arrival keys entropy driver
+	target target-pids consumers batch header linger server-warmup duration warmup settle reps max-bytes seed open-window
+	workers segment with-tags with-keys no-probe probe-budget`)
+
+// effective returns the flags that define what is measured, with the values in force. --resume compares them.
+func (f *runFlags) effective() map[string]string {
+	m := map[string]string{}
+	f.all.VisitAll(func(fl *pflag.Flag) {
+		measures := groupOf(fl) != groupOutput && !slices.Contains([]string{"quick", "smoke", "host-timeout"}, fl.Name)
+		if v := fl.Value.String(); measures && (v != fl.DefValue || slices.Contains(alwaysRecorded, fl.Name)) {
+			m[fl.Name] = v
+		}
+	})
+	return m
+}

@@ -1,0 +1,94 @@
+package factor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Target is the system that a cell loads.
+type Target struct {
+	Driver    string
+	Networked bool
+	Stores    bool
+	Running   bool // rmqbench does not start it
+}
+
+// Engine is the engine in the process of rmqbench.
+var Engine = Target{Driver: "embedded", Stores: true}
+
+// Need is a kind of target.
+type Need struct {
+	what, fix string
+	has       func(Target) bool
+}
+
+const (
+	useWire    = "use --driver=wire, or leave --driver out"
+	useOwnWire = "use --driver=wire without --target"
+)
+
+var (
+	brokers     = &Need{"brokers", useWire, func(t Target) bool { return t.Networked }}
+	notEngine   = &Need{"brokers", useWire, func(t Target) bool { return t.Networked || !t.Stores }}
+	readable    = &Need{"brokers that store messages", useWire, func(t Target) bool { return t.Networked && t.Stores }}
+	rawRequests = &Need{"brokers of RocketMQ", useWire, func(t Target) bool { return t.Driver == "wire" || t.Driver == "null-server" }}
+	engineAlone = &Need{"the engine in this process", "use --driver=embedded", func(t Target) bool { return t.Driver == Engine.Driver }}
+	ownStore    = &Need{"a store that rmqbench opens", useOwnWire, func(t Target) bool { return t.Stores && !t.Running }}
+	ownServers  = &Need{"brokers that rmqbench starts", useOwnWire, func(t Target) bool { return t.Networked && !t.Running }}
+	ownBrokers  = &Need{"brokers of rmq that rmqbench starts", useOwnWire, func(t Target) bool {
+		return isRMQ(t.Driver) && t.Networked && !t.Running
+	}}
+)
+
+// Check returns an error if a level is invalid, or would have no effect on the target.
+func (f *Factor) Check(level string, t Target) error {
+	if f.IsDefault(level) {
+		return nil
+	}
+	if f.Needs != nil && !f.Needs.has(t) {
+		return fmt.Errorf("--%s needs %s: %s", f.Flag(), f.Needs.what, f.Needs.fix)
+	}
+	_, err := f.Parse(level)
+	return err
+}
+
+func isRMQ(driver string) bool {
+	return slices.Contains([]string{"embedded", "wire", "ours", "grpc"}, driver)
+}
+
+// isOther reports whether a driver loads another system than rmq.
+func isOther(driver string) bool {
+	return !isRMQ(driver) && driver != "null" && driver != "null-server"
+}
+
+func lacksProperties(driver string) bool {
+	return driver == "grpc" || isOther(driver) && !strings.HasPrefix(driver, "rocketmq")
+}
+
+// Lingers reports whether the client of a driver can wait for more messages to send together.
+func Lingers(driver string) bool {
+	return driver == "kafka" || driver == "pulsar"
+}
+
+// takesLinger includes the programs of users, which get the time and may ignore it.
+func takesLinger(driver string) bool {
+	return Lingers(driver) || strings.HasPrefix(driver, "exec:")
+}
+
+// driverLabel returns the name of a driver in reports, so that a system has one name everywhere.
+func driverLabel(driver string) string {
+	switch driver {
+	case "ours":
+		return "rmq"
+	case "wire":
+		return "rmq, raw requests"
+	case "grpc":
+		return "gRPC"
+	case "embedded", "null":
+		return driver + " driver"
+	case "null-server":
+		return "null server"
+	}
+	return driver
+}

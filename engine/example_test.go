@@ -26,7 +26,14 @@ func Example() {
 }
 
 func writeAndRead(ctx context.Context, dir string) (err error) {
-	s, err := engine.Open(ctx, engine.Options{Dir: dir, Flush: engine.SyncFlush, SegmentBytes: 1 << 20})
+	s, err := engine.Open(ctx, engine.Options{
+		Dir:          dir,
+		Flush:        engine.SyncFlush,
+		SegmentBytes: 1 << 20,
+		// By default a store deletes messages after 72 hours, and at any age once its disk is 85 % full, even if it
+		// was opened only to read. Without a Logger it does so silently.
+		Retention: engine.RetentionOptions{Disabled: true},
+	})
 	if err != nil {
 		return err
 	}

@@ -289,6 +289,7 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 	o.DispatchDisabled = false // queues are made from the log
 	o.Replicas = nil           // corruption is reported, not replaced by fillers
 	o.Scrub.Enabled = false
+	o.Retention.Disabled = true // whatever the load ran with: an audit removes nothing
 
 	// Collect the options before Close, which forgets the nodes and their leader.
 	readers := []engine.Options{o}

@@ -10,6 +10,7 @@ import (
 
 	"rmq/bench"
 	"rmq/engine"
+	"rmq/engine/storetool"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
 	"rmq/message"
@@ -247,6 +248,7 @@ func StoreOptions(n *Node, segmentBytes int64) engine.Options {
 		Dir:             filepath.Dir(n.Segments()),
 		SegmentBytes:    segmentBytes,
 		PrepareDisabled: true,
+		Retention:       engine.RetentionOptions{Disabled: true}, // it would empty a store on a disk above 85 %
 	}
 	if n.Raft {
 		o.Format = raftlog.FormatRaft
@@ -255,28 +257,28 @@ func StoreOptions(n *Node, segmentBytes int64) engine.Options {
 	return o
 }
 
-// scan reads the log of a broker that has stopped.
+// scan reads the log of a broker that has stopped. It opens no engine, whose recovery and retention would write to the store.
 func (s *session) scan(ctx context.Context, a *bench.Auditor, n *Node) error {
-	st, err := engine.Open(ctx, StoreOptions(n, s.cell.SegmentBytes))
+	o := StoreOptions(n, 0)
+	st, err := storetool.Open(storetool.Options{Dir: o.Dir, Framing: o.Framing})
 	if err != nil {
 		return fmt.Errorf("open the log: %w", err)
 	}
 
-	end := st.Max()
-	take := func(pos int64, r *message.Record) bool {
+	at, end := st.Span()
+	err = st.Records(ctx, func(r *message.Record) error {
 		// The broker's own table records are no messages of the load.
 		if string(r.Topic) != message.TopicTables {
-			a.Scan(pos, r.Body)
+			a.Scan(r.PhysicalOffset, r.Body)
 		}
-		return true
+		at = r.PhysicalOffset + int64(r.Size)
+		return nil
+	})
+	if skipped := st.SkippedBytes(); err == nil && skipped > 0 {
+		err = fmt.Errorf("%d bytes are corrupt or missing", skipped)
 	}
-	at, err := st.Scan(ctx, st.Min(), take)
-	endedEarly := err != nil || at < end
-	if ctx.Err() == nil && endedEarly {
+	if ctx.Err() == nil && err != nil {
 		a.ScanEnded(at, end, err)
-	}
-	if err := st.Close(); err != nil {
-		return err
 	}
 	return context.Cause(ctx)
 }

@@ -40,6 +40,8 @@ func (p *partRun) collect(first, last snapshot) *Outcome {
 	out.Result = r
 	external := w.Cell.Extra["target"] != "" || strings.HasPrefix(w.Cell.Driver, "exec:")
 	r.Claimed = external && p.target.Config["flushDiskType"] == ""
+	r.Weakened = weakened(w.Cell, p.target.Config)
+	r.Syncs = p.syncs()
 	if p.part == results.PartOpen {
 		r.Load.Arrival = w.Cell.Arrival
 		r.Load.RatePerS = p.rate
@@ -286,6 +288,9 @@ func (p *partRun) resources(a, b, first, last *snapshot) results.Resources {
 	for i := range p.snaps {
 		s := &p.snaps[i]
 		res.RSSMaxBytes = max(res.RSSMaxBytes, s.rss)
+		if s.freeFrac != nil && res.FreeDiskFrac != nil && *s.freeFrac < *res.FreeDiskFrac {
+			res.FreeDiskFrac = s.freeFrac
+		}
 		measured := s.at >= a.at && s.at <= b.at
 		if measured && s.dirty != nil {
 			res.DirtyMaxBytes = max(res.DirtyMaxBytes, *s.dirty)

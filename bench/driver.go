@@ -130,9 +130,10 @@ type ReplicaHop struct {
 // ReplicaNode counts what one node has written since it was opened.
 type ReplicaNode struct {
 	ID       string
-	LogBytes int64 // end of its log
-	Written  int64 // bytes that its process made dirty or wrote; 0: not known
-	Prepared int64 // of them, zeros written ahead
+	LogBytes int64  // end of its log
+	Written  int64  // bytes that its process made dirty or wrote; 0: not known
+	Prepared int64  // of them, zeros written ahead
+	Flushes  *int64 // syncs of its log; nil: not counted
 }
 
 // Op is one message in flight. Its worker reuses it after completion.

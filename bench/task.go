@@ -2,6 +2,8 @@ package bench
 
 import (
 	"context"
+	"fmt"
+	"path/filepath"
 	"runtime"
 	"time"
 
@@ -39,6 +41,9 @@ type Outcome struct {
 	compiling float64 // cores that the compilers of the target took during a warm-up
 }
 
+// rejectingFree is the free share of a disk at which brokers reject messages.
+const rejectingFree = 0.10
+
 // Run measures the task in dir, an empty directory of its own. The result is not judged yet.
 func (t Task) Run(ctx context.Context, d Driver, dir string, h Hooks) (*Outcome, error) {
 	if t.Workload.Workers == 0 {
@@ -56,6 +61,11 @@ func (t Task) Run(ctx context.Context, d Driver, dir string, h Hooks) (*Outcome,
 	}
 	out, err := p.do(ctx)
 	if err != nil {
+		// Few targets name a full disk when it makes them fail.
+		if bytes, share := freeSpace(dir); ctx.Err() == nil && share != nil && *share <= rejectingFree {
+			err = fmt.Errorf("%w; the disk of %s is %.0f %% full, with %s left: free some space or name another --dir",
+				err, filepath.Dir(dir), 100*(1-*share), results.FormatBytes(float64(bytes)))
+		}
 		return nil, err
 	}
 	out.Config = p.target.Config

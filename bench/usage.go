@@ -63,6 +63,7 @@ func SetNodes(r *results.Result, nodes []NodeUsage) {
 	res.DevFlushes = new(int64)
 	res.DevWriteBytes = new(int64)
 	res.EarlyAcks = new(int64)
+	r.Syncs = &results.Syncs{}
 	for _, n := range nodes {
 		a, b := n.Readings[0], n.Readings[len(n.Readings)-1]
 		use := results.HostUse{
@@ -87,6 +88,7 @@ func SetNodes(r *results.Result, nodes []NodeUsage) {
 		if b.FreeFrac != nil && (res.FreeDiskFrac == nil || *b.FreeFrac < *res.FreeDiskFrac) {
 			res.FreeDiskFrac = b.FreeFrac
 		}
+		addSyncs(r.Syncs, a.Target, b.Target)
 		n.addPeaks(r)
 	}
 	res.EngineCPUS = res.TargetCPUS

@@ -434,6 +434,9 @@ func (w *worker) runOpen(ctx context.Context) error {
 	// No due message is dropped: send the remaining ones as slots become free, until the grace period ends.
 	limit := w.win.t1.Load() + w.grace
 	for w.n < w.seen && ctx.Err() == nil && w.err == nil && w.clock.now() < limit {
+		if w.maxBytes > 0 && w.bytes > w.maxBytes+w.maxBytes/4 {
+			break // the backlog of a load that is too high would fill the disk; it counts as unfinished
+		}
 		if w.drain() == 0 && len(w.free) == 0 {
 			w.rec.tick(w.clock.now())
 			w.sleep(drainSleep)

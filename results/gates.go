@@ -3,6 +3,7 @@ package results
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -15,6 +16,8 @@ const (
 	nameUpload      = "upload"
 	nameEarlyAcks   = "early acks"
 	nameFlushes     = "durability class"
+	nameNodeSyncs   = "node syncs"
+	nameSetting     = "durability setting"
 	nameMeasured    = "measured time"
 	nameForeignCPU  = "foreign CPU"
 	nameStealTime   = "steal"
@@ -66,6 +69,7 @@ func (r *Result) Judge(c Cell, env *Env, probe *Probe) {
 
 	stock := r.Replication != nil && r.Replication.Stock
 	r.Class, r.ClassNote = DurabilityClass(c, fsType, stock)
+	r.Claimed = r.Claimed || r.unchecked(c)
 	r.Limits = limitsOf(c, r, env, probe)
 	r.Gates = gatesOf(c, r, fsType, cpus, probe)
 	r.grade()
@@ -198,17 +202,13 @@ func gatesOf(c Cell, r *Result, fsType string, cpus int, probe *Probe) []Gate {
 	}
 
 	if c.Stores() {
-		limit := "≥ " + percent(gateFreeDisk)
-		if free := res.FreeDiskFrac; free == nil {
-			l.unverified(nameFreeDisk, limit, "statfs not offered")
-		} else {
-			l.add(nameFreeDisk, percent(*free), limit, *free >= gateFreeDisk)
-		}
+		freeDiskGate(&l, r)
 	}
 
 	sustainedGate(&l, r, cpus)
 	backlogGate(&l, c, r)
 	uploadGate(&l, r)
+	l.excuseEarlyEnd(r)
 	errorsGate(&l, r, cpus)
 	outside := r.Counts.OutOfRange
 	l.add(nameRange, fmt.Sprintf("%d outside", outside), "0 outside", outside == 0)
@@ -217,6 +217,8 @@ func gatesOf(c Cell, r *Result, fsType string, cpus int, probe *Probe) []Gate {
 	if c.Stores() {
 		verifyGate(&l, c, r.Verify)
 		earlyAcksGate(&l, c, r)
+		settingGate(&l, r)
+		nodeSyncsGate(&l, c, r)
 		flushGate(&l, c, r, fsType)
 		deviceBytesGate(&l, c, r, fsType)
 	}
@@ -232,7 +234,7 @@ func measuredGate(l *gateList, r *Result) {
 	limit := "≥ " + FormatUS(least*1e6)
 	g := l.add(nameMeasured, FormatUS(r.MeasuredS*1e6), limit, r.MeasuredS >= least)
 	g.Breaks = true
-	if g.Status == GateFailed {
+	if g.Status == GateFailed && !r.DiskFull() {
 		g.Note = "the part ended early: allow more bytes (--max-bytes) or ask for less time (--duration)"
 	}
 }
@@ -310,9 +312,10 @@ func verifyGate(l *gateList, c Cell, v *Verify) {
 	}
 }
 
-// EarlyAcks reports whether the target has counted acknowledgements before the promised flush.
+// EarlyAcks reports whether the target has acknowledged before the promised flush, by its own counters.
 func (r *Result) EarlyAcks() bool {
-	return r.Resources.EarlyAcks != nil && *r.Resources.EarlyAcks > 0
+	tooFewSyncs := slices.ContainsFunc(r.FailedGates(), func(g Gate) bool { return g.Name == nameNodeSyncs })
+	return tooFewSyncs || r.Resources.EarlyAcks != nil && *r.Resources.EarlyAcks > 0
 }
 
 // earlyAcksGate checks, by the engine's own counter, that each message was as safe as promised when it was

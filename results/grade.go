@@ -20,7 +20,7 @@ const (
 	// consumers grow. Its rate is valid, but its latencies are not: they grow with the length of the test. It takes part in no comparison.
 	GradeNotSustained Grade = "not sustained"
 	// GradeBroken means that the number is false: messages were lost or damaged, sends failed, promised flushes did not
-	// happen, or less than half of the requested time was measured. It takes part in no comparison.
+	// happen, the disk was full, or less than half of the requested time was measured. It takes part in no comparison.
 	GradeBroken Grade = "broken"
 )
 
@@ -99,6 +99,8 @@ var gateTitles = []struct{ name, title string }{
 	{nameBacklog, "consumers keep up"},
 	{nameUpload, "the upload keeps up"},
 	{nameFlushes, "flushes at the device"},
+	{nameSetting, "durability that the target reports"},
+	{nameNodeSyncs, "syncs that the nodes counted"},
 	{nameMeasured, "time measured"},
 	{nameForeignCPU, "CPU of other processes"},
 	{nameStealTime, "CPU taken by the hypervisor"},

@@ -46,8 +46,11 @@ type Result struct {
 	Load      Load      `json:"load"`
 	Class     Class     `json:"durability_class"`
 	ClassNote string    `json:"durability_note,omitempty"`
-	// Claimed is set when the class comes from the flags, because the target does not report how it flushes and copies.
+	// Claimed is set when the class comes from the flags, and no counter of the nodes has checked it.
 	Claimed bool `json:"durability_claimed,omitempty"`
+	// Weakened is a setting that the target reports and that rules the class out, as key=value.
+	Weakened string `json:"durability_weakened,omitempty"`
+	Syncs    *Syncs `json:"syncs,omitempty"`
 	// Target is the system under load where a run measures several; nil where the driver reports none.
 	Target *Target `json:"target,omitempty"`
 	// Setting has the extra factors that a [Search] has chosen for the cell.

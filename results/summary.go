@@ -267,7 +267,7 @@ func (s *CellSummary) fill() {
 	first := s.counted[0].Part(s.Part)
 	s.Class = first.Class
 	s.ClassNote = first.ClassNote
-	s.Claimed = first.Claimed
+	s.Claimed = slices.ContainsFunc(s.counted, func(r *Rep) bool { return r.Part(s.Part).Claimed })
 	s.InFly = first.Load.Outstanding
 
 	s.Bucket = s.summarizeBucket()

@@ -14,6 +14,8 @@ const (
 	takenShare = 0.99
 	// … but those of the last moment may still be on their way.
 	takenMoment = 250 * time.Millisecond
+	// takenEarly replaces both where --max-bytes has ended the phase, which may then be shorter than that moment.
+	takenEarly = 0.9
 )
 
 // Answered returns how many messages were acknowledged before the measured phase ended.
@@ -31,7 +33,27 @@ func (r *Result) sustained() bool {
 		return r.Throughput.AckedPerS > 0
 	}
 	offered := r.Throughput.OfferedPerS
-	return tolerable(offered*r.MeasuredS-r.Answered(), offered, r.MeasuredS)
+	due := offered * r.MeasuredS
+	behind := due - r.Answered()
+	if r.endedEarly() && behind > max((1-takenEarly)*due, float64(r.Load.Outstanding)) {
+		return false
+	}
+	return tolerable(behind, offered, r.MeasuredS)
+}
+
+// endedEarly reports whether less than the requested time was measured.
+func (r *Result) endedEarly() bool {
+	return r.MeasuredS < r.AskedS-time.Millisecond.Seconds()
+}
+
+// excuseEarlyEnd keeps a schedule that was too fast from also counting as broken: more bytes would not have helped.
+func (l gateList) excuseEarlyEnd(r *Result) {
+	tooHigh := slices.ContainsFunc(l, func(g Gate) bool { return g.Status == GateFailed && g.notSustained() })
+	i := slices.IndexFunc(l, func(g Gate) bool { return g.Status == GateFailed && g.Name == nameMeasured })
+	if r.Part == PartOpen && tooHigh && i >= 0 {
+		l[i].Breaks = false
+		l[i].Note = "the load was too high, and ended early"
+	}
 }
 
 // tolerable reports whether so many messages may still be on their way after some seconds at a rate.

@@ -505,6 +505,7 @@ func makePart(
 	}
 
 	replicate(c, res)
+	countSyncs(c, res)
 	rows := series(rng, c, part, s, durS, res)
 
 	whole := func(name string, h *hdrhistogram.Histogram) results.Hist {
@@ -572,6 +573,20 @@ func replicate(c results.Cell, res *results.Result) {
 	// All nodes share one device.
 	*res.Resources.DevFinalBytes *= int64(nodes)
 	res.Replication = r
+}
+
+// countSyncs adds the nodes' own counts, which only rmq has.
+func countSyncs(c results.Cell, res *results.Result) {
+	if c.Driver != "embedded" && c.Driver != "wire" && c.Driver != "ours" {
+		return
+	}
+	n := *res.Resources.EngineFlushes
+	res.Syncs = &results.Syncs{Leader: &n, Nodes: map[string]int64{}}
+	if res.Replication != nil {
+		for _, node := range res.Replication.Nodes {
+			res.Syncs.Nodes[node.ID] = n
+		}
+	}
 }
 
 // series makes up one row a second, warm-up included. It also adds the events and the slowest messages to res.

@@ -221,6 +221,7 @@ func (c *copies) count() *bench.Replicas {
 		r.Nodes = append(r.Nodes, bench.ReplicaNode{
 			ID:       fmt.Sprintf("n%d", i),
 			LogBytes: n.Stats().Written,
+			Flushes:  new(n.Stats().Flushes),
 		})
 	}
 	return r

@@ -282,7 +282,7 @@ func Count(c *Cluster, client *remoting.Client, to *bench.Counters, leader strin
 			to.Replicas = &bench.Replicas{}
 		}
 		r := to.Replicas
-		node := bench.ReplicaNode{ID: n.ID, LogBytes: status.Written}
+		node := bench.ReplicaNode{ID: n.ID, LogBytes: status.Written, Flushes: number("logFlushTimes")}
 		if own.DiskBytes != nil && prepared != nil {
 			node.Written = *own.DiskBytes
 			node.Prepared = *prepared

@@ -98,7 +98,7 @@ func (l *CommitLog) Append(ctx context.Context, rec []byte) (Result, error) {
 	w := waiters.Get().(*waiter)
 	w.Record = rec
 	w.clearOutcome()
-	if err := l.submit(ctx, &w.Append); err != nil {
+	if _, err := l.submitMany(ctx, []*Append{&w.Append}); err != nil {
 		w.Record = nil
 		waiters.Put(w)
 		return Result{}, err
@@ -125,13 +125,7 @@ func (l *CommitLog) Append(ctx context.Context, rec []byte) (Result, error) {
 
 // Submit places a, whose Done runs exactly once.
 func (l *CommitLog) Submit(a *Append) {
-	a.clearOutcome()
-	if err := l.submit(l.tasks.Context(), a); err != nil {
-		a.Err = closedErr(err)
-		a.Done(a)
-		return
-	}
-	l.WakeWriter()
+	l.SubmitVector([]*Append{a})
 }
 
 // SubmitVector is Submit for many, under one hold of the append lock.

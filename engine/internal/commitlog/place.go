@@ -294,25 +294,6 @@ func (l *CommitLog) chunkFor(start, need int64) *Chunk {
 	return l.cur
 }
 
-// submit places a, waiting for room as long as ctx allows.
-func (l *CommitLog) submit(ctx context.Context, a *Append) error {
-	if err := l.prepare(a); err != nil {
-		return err
-	}
-	for {
-		millis := l.now().UnixMilli()
-		l.mu.Lock()
-		why, at, err := l.place(a, millis)
-		l.mu.Unlock()
-		if err != nil || why == roomOK {
-			return err
-		}
-		if err := l.waitRoom(ctx, why, at, a.NoWait); err != nil {
-			return err
-		}
-	}
-}
-
 // submitMany places records from the front of as and returns their number. An error belongs to the
 // first that was not placed.
 func (l *CommitLog) submitMany(ctx context.Context, as []*Append) (int, error) {

@@ -13,6 +13,7 @@ import (
 	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/layout"
 	"rmq/internal/host"
+	"rmq/internal/sendtime"
 	"rmq/internal/vfs"
 	"rmq/internal/watermark"
 	"rmq/message"
@@ -157,6 +158,8 @@ type Options struct {
 	// AckMarks are further positions that must pass a record before it is acknowledged, beside
 	// written or flushed. Their owners advance them. One at math.MaxInt64 holds nothing back.
 	AckMarks []*Mark
+	// Times gets the times of each batch of appends; nil: none are taken. A broker sets it, and a mode passes it on.
+	Times *sendtime.Recorder
 	// Verdict is called when the records up to end have passed all marks, and they complete with its error. It runs
 	// once for each group of records, on the goroutine that runs Done, and must not block. nil: no error.
 	Verdict func(end int64) error
@@ -325,6 +328,7 @@ func (o *Options) forLog() *commitlog.Options {
 		ResetStoreTime:   o.ResetStoreTime,
 		Logger:           o.Logger,
 		MaxRecordBytes:   o.maxRecordBytes(),
+		Times:            o.Times,
 		OnFlush:          o.Events.Flush,
 		OnRoll:           o.Events.Roll,
 		OnStall:          o.Events.Stall,

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"rmq/internal/run"
+	"rmq/internal/sendtime"
 	"rmq/internal/watermark"
 )
 
@@ -21,6 +22,7 @@ type ackBatch struct {
 type ackRing struct {
 	marks   []*watermark.Mark     // Options.AckMarks: they must pass an append, as the local position must
 	verdict func(end int64) error // Options.Verdict; may be nil
+	times   *sendtime.Recorder    // Options.Times; may be nil
 
 	mu      sync.Mutex // guards the next four fields; never held while Done runs
 	local   int64      // the written position, or the flushed one under sync flush
@@ -75,6 +77,7 @@ func (r *ackRing) release(local int64) (pos int64) {
 		}
 
 		r.mu.Unlock()
+		r.times.Release(b.end, pos, !r.open())
 		var err error
 		if r.verdict != nil {
 			err = r.verdict(b.end)

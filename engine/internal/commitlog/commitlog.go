@@ -113,6 +113,7 @@ func New(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.Cache, qu
 	l.Pace.l = l
 	l.Pace.wake = make(chan struct{}, 1)
 	l.acks.marks = o.AckMarks
+	l.acks.times = o.Times
 	l.acks.verdict = o.Verdict
 	l.acks.blocked = make(chan struct{}, 1)
 	l.Format = frame.NewFormat(o.Framing, o.SegmentBytes, &l.Dispatched)

@@ -8,6 +8,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/frame"
+	"rmq/internal/sendtime"
 	"rmq/internal/vfs"
 	"rmq/internal/watermark"
 )
@@ -78,6 +79,7 @@ type Options struct {
 	Clock            func() time.Time
 	StoreClock       func() time.Time
 	ResetStoreTime   bool
+	Times            *sendtime.Recorder
 	Logger           *slog.Logger
 
 	MaxRecordBytes int64

@@ -88,12 +88,16 @@ func (l *CommitLog) writeOnce() bool {
 	}
 	l.mu.Unlock()
 
+	if batch.head != nil {
+		l.o.Times.Taken(from, batch.end)
+	}
 	l.group = records - l.grouped // for gather
 	l.grouped = records
 	if err := l.writeRange(from, to); err != nil {
 		l.Poison(err)
 		return false
 	}
+	l.o.Times.Written()
 	l.Written.Advance(to)
 
 	switch {
@@ -121,6 +125,9 @@ func (l *CommitLog) syncsAside() bool {
 
 // acked publishes that everything below pos may be acked, as far as this node is concerned.
 func (l *CommitLog) acked(pos int64) {
+	if l.o.Flush == SyncFlush {
+		l.o.Times.Synced(pos)
+	}
 	l.Ackable.Advance(pos)
 	l.PublishVisible()
 	l.acks.release(pos)
@@ -197,6 +204,7 @@ func (l *CommitLog) writePiece(c *Chunk, pos, end int64, last bool) error {
 
 // writeDurably is a write that may do the work of the sync after it, so its time counts as that of the sync.
 func (l *CommitLog) writeDurably(m *mappedfile.MappedFile, bufs [][]byte, pos int64) error {
+	l.o.Times.Written()
 	began := time.Now()
 	err := m.WritevBeforeSync(bufs, pos)
 	l.syncedEarly.Add(int64(time.Since(began)))

@@ -25,6 +25,7 @@ func TestSendAllocatesNothing(t *testing.T) {
 	p := connect(t, b)
 	p.send("T", 0, "x")
 	cs := b.produce.Conns.Of(ownConn(t, b))
+	b.mux.Routes.Find(int32(protocol.RequestTimeSends)).Hot(cs.Conn, request(protocol.RequestTimeSends)) // the longer path
 	const id = "7F00000100002A9F0000000000001234"
 	for _, c := range []struct {
 		times int

@@ -194,6 +194,8 @@ const (
 	RequestMergeOffsets    RequestCode = 930004 // MERGE_CONSUMER_OFFSET
 	RequestGetNonce        RequestCode = 930005 // GET_NONCE
 	RequestGetHistory      RequestCode = 930006 // GET_HISTORY
+	RequestTimeSends       RequestCode = 930007 // TIME_SENDS
+	RequestGetSendEvents   RequestCode = 930008 // GET_SEND_EVENTS
 	RequestDeleteTopicList RequestCode = 930010 // DELETE_TOPIC_LIST
 	RequestGetMessageState RequestCode = 930020 // GET_MESSAGE_STATE
 	RequestForwardFor      RequestCode = 930030 // FORWARD_FOR
@@ -332,6 +334,8 @@ var requestCodeNames = map[RequestCode]string{
 	RequestMergeOffsets:                         "MERGE_CONSUMER_OFFSET",
 	RequestGetNonce:                             "GET_NONCE",
 	RequestGetHistory:                           "GET_HISTORY",
+	RequestTimeSends:                            "TIME_SENDS",
+	RequestGetSendEvents:                        "GET_SEND_EVENTS",
 	RequestGetMessageState:                      "GET_MESSAGE_STATE",
 	RequestForwardFor:                           "FORWARD_FOR",
 	RequestCancelPop:                            "CANCEL_POP",

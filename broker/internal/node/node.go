@@ -17,6 +17,7 @@ import (
 	"rmq/internal/config"
 	"rmq/internal/host"
 	"rmq/internal/run"
+	"rmq/internal/sendtime"
 	"rmq/internal/steady"
 	"rmq/internal/vfs"
 	"rmq/remoting"
@@ -46,6 +47,7 @@ type Node struct {
 	StoreHost  netip.AddrPort // the address in records and message ids
 	HostMemory int64          // bytes, see the function hostMemory
 	Stats      *stats.BrokerStats
+	Times      *sendtime.Recorder
 
 	Store Store
 	Tier  Tier // nil without a bucket
@@ -86,6 +88,7 @@ func New(o Environment, log *slog.Logger, clock func() time.Time) *Node {
 		Steady:     steadied,
 		Wall:       clock,
 		HostMemory: hostMemory(o.MemoryLimit),
+		Times:      sendtime.New(),
 		Loaded:     make(chan struct{}),
 		Failed:     make(chan struct{}, 1),
 		roles:      roles{kick: make(chan struct{}, 1)},

@@ -7,6 +7,7 @@ import (
 
 	"rmq/broker/internal/reject"
 	"rmq/internal/run"
+	"rmq/internal/sendtime"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -26,9 +27,10 @@ type roles struct {
 	kick  chan struct{} // wakes the goroutine that applies changes
 	stage atomic.Int32
 
-	mu     sync.Mutex
-	status replication.Status // the newest
-	known  bool               // status is set
+	mu         sync.Mutex
+	status     replication.Status // the newest
+	known      bool               // status is set
+	leaderless time.Time          // since when no leader is known; zero while one is
 }
 
 // Role returns the last status that the log has reported. Its peers and positions are as of that report.
@@ -41,10 +43,29 @@ func (n *Node) Role() replication.Status {
 // ReportRole takes a new status of the log. It does not block.
 func (n *Node) ReportRole(st replication.Status) {
 	n.roles.mu.Lock()
+	n.noteElection(st)
 	n.roles.status = st
 	n.roles.known = true
 	n.roles.mu.Unlock()
 	n.WakeRoles()
+}
+
+// noteElection records a new leader as an event, which lasts for as long as none was known. Called with roles.mu held.
+func (n *Node) noteElection(st replication.Status) {
+	r := &n.roles
+	switch {
+	case st.Leader == "":
+		if r.leaderless.IsZero() {
+			r.leaderless = time.Now()
+		}
+	case st.Leader != r.status.Leader || st.Epoch != r.status.Epoch:
+		var took time.Duration
+		if !r.leaderless.IsZero() {
+			took = time.Since(r.leaderless)
+		}
+		r.leaderless = time.Time{}
+		n.Times.Event(sendtime.EventElection, st.Leader+" leads", took)
+	}
 }
 
 // FirstRole sets the first status, unless a report has already come: reports arrive on other goroutines.

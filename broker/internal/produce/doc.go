@@ -6,6 +6,8 @@
 //		the feature and its routes
 //	send sendbatch sendslow sendqueue
 //		sends; batches; those that may block; lite topics and priorities
+//	sendtime
+//		where sends spend their time, for the metrics and the benchmark
 //	transform uniqkey recall
 //		changes to a message; its unique key; timed messages and their recall
 //	sendback reply

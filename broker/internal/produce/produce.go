@@ -65,6 +65,7 @@ type sendConn struct {
 	vec  []*engine.Append // the appends of ops
 
 	parking atomic.Bool // sends wait in parked, and later ones must not overtake them
+	timed   atomic.Bool // see timeSends
 
 	Mu       sync.Mutex
 	inflight sendList
@@ -102,6 +103,9 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	m.RegisterHot(protocol.RequestSendMessage, rpc.FamilySend, auth.Send, send)
 	m.RegisterHot(protocol.RequestSendMessageV2, rpc.FamilySend, auth.Send, send)
 	m.RegisterHot(protocol.RequestSendBatchMessage, rpc.FamilySend, auth.Send, send)
+
+	m.RegisterHot(protocol.RequestTimeSends, rpc.FamilyAdmin, auth.Cluster(auth.Get), svc.timeSends)
+	m.Register(protocol.RequestGetSendEvents, rpc.FamilyAdmin, auth.Cluster(auth.Get), rpc.Handle(svc.sendEvents))
 
 	reply := func(c *rpc.Conn, req *protocol.Command) { svc.replies.serve(svc.Conns.Of(c), req) }
 	m.RegisterHot(protocol.RequestSendReplyMessage, rpc.FamilySend, auth.Send, reply)
@@ -191,6 +195,7 @@ func (svc *Service) Collect(m metrics.Scrape) {
 		m.Counter(descForwarded, f.passed.Load())
 	}
 	svc.collectTransactions(m)
+	svc.collectTimes(m)
 }
 
 // Close implements [feature.Feature].

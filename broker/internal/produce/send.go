@@ -20,6 +20,7 @@ import (
 	"rmq/broker/transaction"
 	"rmq/engine"
 	"rmq/internal/buffers"
+	"rmq/internal/sendtime"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -50,6 +51,7 @@ type sendOp struct {
 	stats *stats.TopicStats
 	end   *transaction.End // nil for messages
 	began time.Time
+	times sendTimes
 
 	code   protocol.ResponseCode
 	remark string
@@ -110,6 +112,7 @@ func (op *sendOp) release() {
 	op.dropBatch()
 	op.NoWait = true
 	op.expired = false
+	op.times.known = false
 	op.state.Store(0)
 
 	if op.lent != nil {
@@ -475,9 +478,11 @@ func (cs *sendConn) submit(ops []*sendOp, vec []*engine.Append) {
 
 	// Link and count the operations first, because a completion may run before SubmitFront returns.
 	bytes := int64(0)
+	read := sendtime.At(ops[0].began)
 	cs.Mu.Lock()
 	for _, op := range ops {
 		bytes += int64(op.Bytes())
+		op.times.read = read
 		cs.inflight.push(op)
 	}
 	cs.Mu.Unlock()
@@ -493,7 +498,9 @@ func (cs *sendConn) submit(ops []*sendOp, vec []*engine.Append) {
 			more, err = svc.submitPatiently(vec[n+k:])
 			k += more
 		}
+		placed := sendtime.Now()
 		for _, op := range ops[n : n+k] {
+			op.times.placed = placed
 			if op.state.Or(opPlaced)&opDone != 0 {
 				op.release()
 			}
@@ -559,7 +566,7 @@ func (op *sendOp) finish(taken bool) {
 			op.resp.Leader = []byte(no.Leader)
 			op.resp.LeaderTerm = no.Term
 		}
-		dst := op.build(cs.Wire.Begin())
+		dst := op.timedAnswer(cs.Wire.Begin())
 		if left == 0 {
 			cs.Wire.EndNow(dst) // the store has nothing else to do meanwhile
 		} else {
@@ -588,7 +595,9 @@ func (op *sendOp) count(taken bool) {
 		return
 	}
 	r := &op.Result
-	svc.Stats.Sent(op.stats, int64(r.Count), int64(r.Size), time.Since(op.began))
+	took := time.Since(op.began)
+	svc.Stats.Sent(op.stats, int64(r.Count), int64(r.Size), took)
+	op.recordTime(took)
 }
 
 // expire answers the operations that have waited too long for the store. They may still be stored.

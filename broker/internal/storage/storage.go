@@ -17,6 +17,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/host"
 	"rmq/internal/run"
+	"rmq/internal/sendtime/storeevents"
 	"rmq/internal/vfs"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -82,6 +83,8 @@ func (svc *Service) OpenStore(ctx context.Context) error {
 	o.BootID = svc.Env.BootID
 	o.Rebooted = svc.Env.Rebooted
 	o.Scrub.Others = svc.scrubOwn
+	o.Times = svc.Times
+	o.Events = storeevents.Listener(svc.Times.Event)
 	o.Events.Arrive = svc.opening.Arrive
 	o.Events.Poison = svc.Fail
 	archive, err := svc.opening.Tier.Archive()

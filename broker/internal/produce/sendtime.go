@@ -1,0 +1,69 @@
+package produce
+
+import (
+	"encoding/binary"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"rmq/broker/internal/metrics"
+	"rmq/broker/internal/rpc"
+	"rmq/internal/sendtime"
+	"rmq/remoting/protocol"
+)
+
+// sendTimes are the times of one send, on the clock of package sendtime.
+type sendTimes struct {
+	read   int64 // of the first send that was submitted with it
+	placed int64 // valid with opPlaced
+	timing sendtime.Timing
+	known  bool // timing is set
+}
+
+// recordTime records the parts of a stored send, which took so long.
+func (op *sendOp) recordTime(took time.Duration) {
+	t := &op.times
+	placed := int64(sendtime.Pending)
+	if op.state.Load()&opPlaced != 0 {
+		placed = t.placed
+	}
+	answered := sendtime.At(op.began) + int64(took)
+	t.known = op.cs.svc.Times.Complete(&t.timing, op.Result.Pos, t.read, placed, answered)
+}
+
+// timedAnswer is answer with the timing as the body, if the connection has asked for it.
+func (op *sendOp) timedAnswer(dst []byte) []byte {
+	frame := len(dst)
+	dst = op.answer(dst)
+	if op.times.known && op.cs.timed.Load() {
+		dst = op.times.timing.Append(dst)
+		binary.BigEndian.PutUint32(dst[frame:], uint32(len(dst)-frame-4))
+	}
+	return dst
+}
+
+// timeSends answers TIME_SENDS: from now on, the response to each stored send of this connection has its timing. This
+// response has a timing without parts, from which the client learns the broker's clock.
+func (svc *Service) timeSends(c *rpc.Conn, req *protocol.Command) {
+	svc.Conns.Of(c).timed.Store(true)
+	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+	resp.Body = (&sendtime.Timing{Began: sendtime.Now()}).Append(nil)
+	c.Wire.Reply(req, resp)
+}
+
+// sendEvents answers GET_SEND_EVENTS.
+func (svc *Service) sendEvents(x *rpc.Exchange, after *sendtime.Cursor) error {
+	report := svc.Times.Report(*after)
+	report.Leads = svc.Leads()
+	return x.Body(report)
+}
+
+var descSendPart = metrics.Desc("rmq_send_part_seconds",
+	"Time that stored sends spent in each part: queue, append, write, sync, replica, response.", "part")
+
+func (svc *Service) collectTimes(m metrics.Scrape) {
+	for part, h := range svc.Times.Histograms() {
+		count, sum, buckets := h.Seconds()
+		m.Show(prometheus.MustNewConstHistogram(descSendPart, count, sum, buckets, sendtime.Part(part).String()))
+	}
+}

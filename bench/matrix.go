@@ -30,7 +30,7 @@ type Plan struct {
 	OutDir  string // of the run; must not hold one yet
 	DataDir string // for the stores; "" is OutDir/data
 	Keep    bool   // leave the stores
-	// Resume goes on with the run in OutDir, if there is one. It must be of the same plan.
+	// Resume goes on with the run in OutDir, if there is one. It must be of the same plan, but may have fewer Reps.
 	Resume bool
 
 	RunID, Label, Version string
@@ -101,17 +101,23 @@ func Run(ctx context.Context, p Plan) (_ *results.Store, err error) {
 		return nil, err
 	}
 	p.defaults()
-	earlier, err := p.resumed()
+	earlier, err := p.resumed(ctx)
 	if err != nil {
 		return nil, err
 	}
 	m := p.manifest()
 	create := results.Create
 	if earlier != nil {
+		order := m.Order // that of fewer rounds is a prefix of it
 		m = earlier.Manifest
-		if m.Complete {
+		if !p.adds(m) {
 			return results.Open(p.OutDir)
 		}
+		m.Complete = false
+		m.Reps = p.Reps
+		m.Order = order
+		m.Config = p.Config
+		m.Command = p.Command
 		m.Resumed = append(m.Resumed, time.Now())
 		m.Reason = "running"
 		create = func(dir string, _ *results.Manifest) (*results.Store, error) { return results.Open(dir) }
@@ -192,6 +198,7 @@ func (p *Plan) manifest() *results.Manifest {
 		Cells:    p.Cells,
 		Absent:   p.Absent,
 		Config:   p.Config,
+		Inputs:   p.inputs(),
 		Notes:    p.Notes,
 	}
 

@@ -1,6 +1,9 @@
 package bench
 
 import (
+	"cmp"
+	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
@@ -14,7 +17,7 @@ import (
 )
 
 // resumed returns the run that the plan goes on with, nil if there is none. The plan takes its id.
-func (p *Plan) resumed() (*results.Run, error) {
+func (p *Plan) resumed(ctx context.Context) (*results.Run, error) {
 	if !p.Resume {
 		return nil, nil
 	}
@@ -29,7 +32,7 @@ func (p *Plan) resumed() (*results.Run, error) {
 	if err != nil {
 		return nil, err
 	}
-	if differs := p.differsFrom(run.Manifest); differs != "" {
+	if differs := cmp.Or(p.differsFrom(run.Manifest), p.otherMachine(ctx, run)); differs != "" {
 		return nil, usagef("--resume: the run in %s has %s: repeat its command, or choose another --out", p.OutDir, differs)
 	}
 	p.RunID = run.Manifest.RunID
@@ -40,18 +43,67 @@ func (p *Plan) resumed() (*results.Run, error) {
 func (p *Plan) differsFrom(m *results.Manifest) string {
 	names := slices.Concat(slices.Sorted(maps.Keys(m.Config)), slices.Sorted(maps.Keys(p.Config)))
 	for _, name := range names {
-		if m.Config[name] != p.Config[name] {
+		if m.Config[name] != p.Config[name] && name != "reps" {
 			return fmt.Sprintf("--%s=%q", name, m.Config[name])
 		}
 	}
-	sameCell := func(a, b results.Cell) bool { return a.ID() == b.ID() }
+	sameCell := func(a, b results.Cell) bool { return slices.Equal(a.Factors(), b.Factors()) }
 	switch {
-	case !slices.EqualFunc(m.Cells, p.Cells, sameCell) || m.Reps != p.Reps:
+	case !slices.EqualFunc(m.Cells, p.Cells, sameCell):
 		return "another matrix"
-	case m.Version != p.Version && !m.Complete:
+	case m.DurS != p.Base.Duration.Seconds() || m.WarmupS != p.Base.Warmup.Seconds() || m.Seed != p.Base.Seed:
+		return "another duration, warm-up or seed"
+	case m.Reps > p.Reps:
+		return fmt.Sprintf("--reps=%d, which can only be raised", m.Reps)
+	case m.Version != p.Version && p.adds(m):
 		return "figures of version " + m.Version + ", which must not mix with those of " + p.Version
 	}
+	for _, file := range slices.Sorted(maps.Keys(m.Inputs)) {
+		if p.adds(m) && checksum(file) != m.Inputs[file] {
+			return "figures of another content of " + file
+		}
+	}
 	return ""
+}
+
+// adds reports whether resuming a run measures anything.
+func (p *Plan) adds(m *results.Manifest) bool { return !m.Complete || p.Reps > m.Reps }
+
+// otherMachine describes the machine of an earlier run if this one differs; "" otherwise.
+func (p *Plan) otherMachine(ctx context.Context, run *results.Run) string {
+	if p.Env == nil || run.Env == nil || !p.adds(run.Manifest) {
+		return ""
+	}
+	describe := func(e results.Env) string {
+		return fmt.Sprintf("%d × %s, kernel %s, %s", e.Host.CPUs, e.Host.CPUModel, e.Host.Kernel, e.Disk.FSType)
+	}
+	if was := describe(*run.Env); was != describe(p.Env(ctx, existing(p.dataDir()))) {
+		return "figures of another machine (" + was + ")"
+	}
+	return ""
+}
+
+// inputs returns the checksums of the files whose content is measured.
+func (p *Plan) inputs() map[string]string {
+	sums := map[string]string{}
+	for _, c := range p.Cells {
+		_, program, _ := strings.Cut(c.Driver, "exec:")
+		for _, file := range []string{p.Config["broker"], c.Extra[FactorPayload], program} {
+			if _, known := sums[file]; file != "" && !known {
+				sums[file] = checksum(file)
+			}
+		}
+	}
+	return sums
+}
+
+// checksum returns "" for a file that cannot be read.
+func checksum(file string) string {
+	b, err := os.ReadFile(file)
+	if err != nil {
+		return ""
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(b))
 }
 
 // takeOver adopts the environment and the probe of a resumed run, and removes the stores that a kill has left.

@@ -186,7 +186,7 @@ func TestResume(t *testing.T) {
 
 		p.Progress, f.opened = nil, nil
 		other := p
-		other.Reps++
+		other.Cells = p.Cells[:1]
 		_, err = Run(t.Context(), other)
 		require.ErrorContains(t, err, "another matrix")
 

@@ -46,6 +46,8 @@ type Manifest struct {
 	Resumed []time.Time `json:"resumed,omitempty"`
 	// Config is every effective setting by name, those of the target's configuration included.
 	Config map[string]string `json:"config,omitempty"`
+	// Inputs has the SHA-256 of the payloads and programs that the user has named.
+	Inputs map[string]string `json:"inputs,omitempty"`
 	// NotControlled lists the influences on the numbers that the run did not keep constant.
 	NotControlled []string `json:"not_controlled,omitempty"`
 	Notes         []string `json:"notes,omitempty"`

@@ -137,7 +137,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	endGroup(fl, groupMethod)
 
 	fl.StringVar(&f.out, "out", "", "`directory` for the results (default results/TIME)")
-	fl.BoolVar(&f.resume, "resume", false, "resume the run in --out")
+	fl.BoolVar(&f.resume, "resume", false, "resume the run in --out, or add rounds to it with a higher --reps")
 	fl.StringVar(&f.label, "label", "", "`name` of the run in reports")
 	fl.BoolVar(&f.keep, "keep", false, "keep the stores")
 	fl.StringVar(&f.cpuProfile, "cpuprofile", "", "`file` for a CPU profile of rmqbench itself")

@@ -2,7 +2,9 @@ package bench
 
 import (
 	"context"
+	"time"
 
+	"rmq/internal/sendtime"
 	"rmq/results"
 )
 
@@ -53,6 +55,11 @@ type SessionAbilities struct {
 	// Indexed returns when the index of lite topics has every message and all lite topics of the cell. nil: there is
 	// no such index.
 	Indexed func(ctx context.Context) error
+	// Events returns the new events of each node of rmq that responds, on the clock of this process. Calls come one at a
+	// time. nil: there are only those of Config.Event.
+	Events func(ctx context.Context) map[string]sendtime.Report
+	// Profile returns a CPU profile of each node by its name, from now on for d. nil: none are wanted.
+	Profile func(ctx context.Context, d time.Duration) (map[string][]byte, error)
 }
 
 // driverAbilities returns the abilities that a driver declares.

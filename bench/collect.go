@@ -22,7 +22,7 @@ func (p *partRun) collect(first, last snapshot) *Outcome {
 		at0, at1 = &first, &last
 	}
 
-	out := &Outcome{}
+	out := &Outcome{profiles: p.profiles}
 	r := &results.Result{
 		Part:      p.part,
 		Started:   p.clock.origin.Add(time.Duration(t0)).Round(0),
@@ -79,9 +79,12 @@ func (p *partRun) collect(first, last snapshot) *Outcome {
 	var dropped int
 	r.Events, dropped = p.events.list(t0)
 	if dropped > 0 {
-		r.Notes = append(r.Notes, fmt.Sprintf("%d events beyond the first %d were not kept", dropped, maxEvents))
+		r.Notes = append(r.Notes, fmt.Sprintf("%d short events were not kept: the limit is %d", dropped, maxEvents))
 	}
 	r.Worst = p.worst(all)
+	if all.timed {
+		out.setBreakdown(all.spectrum)
+	}
 	p.loadPhases(all)
 	p.notes(r, last.target)
 	out.Hists, out.Rows = p.series(all)
@@ -174,7 +177,7 @@ func (p *partRun) notes(r *results.Result, c Counters) {
 	}
 }
 
-// worst returns the slowest messages, slowest first, each with the longest event that overlaps it.
+// worst returns the slowest messages, slowest first, each with its cause.
 func (p *partRun) worst(all *recorder) []results.Sample {
 	t0 := p.win.t0.Load()
 	ws := append(worstHeap(nil), all.worst...)
@@ -185,6 +188,11 @@ func (p *partRun) worst(all *recorder) []results.Sample {
 		if s.late {
 			phase = results.PhaseDrain
 		}
+		cause, during := p.events.explain(&s, p.watched)
+		var parts results.Spent
+		if all.timed {
+			parts = spent(s.resp, &s.parts)
+		}
 		out = append(out, results.Sample{
 			TS:         seconds(s.due - t0),
 			Phase:      phase,
@@ -193,7 +201,9 @@ func (p *partRun) worst(all *recorder) []results.Sample {
 			QueueingUS: us(s.que),
 			Worker:     s.worker,
 			Seq:        s.seq,
-			Cause:      p.events.cause(s.due, s.due+s.resp),
+			Cause:      cause,
+			During:     during,
+			Spent:      parts,
 		})
 	}
 	return out
@@ -264,6 +274,9 @@ func (p *partRun) resources(a, b, first, last *snapshot) results.Resources {
 		FreeDiskFrac:  last.freeFrac,
 	}
 	res.GCPauseP50US, res.GCPauseMaxUS = pausesBetween(a.pauses, b.pauses)
+	if p.watched {
+		res.TargetGCPauseMaxUS = new(us(p.longestGC))
+	}
 
 	if gen := p.generatorCPU(span); gen != nil {
 		res.GenCPUS = gen

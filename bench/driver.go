@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/sendtime"
 	"rmq/message"
 	"rmq/results"
 )
@@ -148,6 +149,10 @@ type Op struct {
 	busy  bool   // in flight; only the worker touches it
 	owner *inbox // receives it on completion
 	next  *Op    // link in the inbox
+
+	held  bool           // it waited in the generator behind other messages
+	timed bool           // see CompleteTimed
+	parts sendtime.Parts // valid if timed
 }
 
 // Seq returns the number that identifies the message to the [Auditor]. Consecutive messages of a worker are
@@ -163,12 +168,14 @@ func (o *Op) Complete() {
 
 // clock counts nanoseconds since a part began. Adding mono converts them to CLOCK_MONOTONIC.
 type clock struct {
-	origin time.Time
-	mono   int64 // CLOCK_MONOTONIC at origin
+	origin  time.Time
+	mono    int64 // CLOCK_MONOTONIC at origin
+	process int64 // sendtime.Now at origin
 }
 
 func newClock() *clock {
-	return &clock{origin: time.Now(), mono: monotonic()}
+	now := time.Now()
+	return &clock{origin: now, mono: monotonic(), process: sendtime.At(now)}
 }
 
 // now returns the nanoseconds since origin.

@@ -1,17 +1,18 @@
 package bench
 
 import (
+	"cmp"
+	"slices"
 	"sort"
 	"sync"
 	"time"
 
+	"rmq/internal/sendtime"
 	"rmq/results"
 )
 
-const (
-	maxEvents = 5000                 // of one part; later ones are only counted
-	standsOut = 5 * time.Millisecond // a shorter flush is not logged
-)
+// maxEvents bounds the events of one part.
+const maxEvents = 5000
 
 // eventLog collects the events inside the target. Safe for concurrent use.
 type eventLog struct {
@@ -24,30 +25,52 @@ type eventLog struct {
 
 // event is one entry of an eventLog.
 type event struct {
-	at     int64 // its end, in ns of the part's clock
-	took   int64 // ns
-	kind   string
-	detail string
+	at       int64 // its end, in ns of the part's clock
+	took     int64 // ns
+	kind     string
+	detail   string
+	node     string
+	follower bool // its node takes no sends
 }
 
 // add implements Config.Event. The event has just ended.
 func (l *eventLog) add(kind, detail string, took time.Duration) {
-	if kind == results.EventFlush && took < standsOut {
+	if kind == results.EventFlush && took < sendtime.StandsOut {
 		return
 	}
+	l.put(event{at: l.clock.now(), took: int64(took), kind: kind, detail: detail})
+}
 
-	at := l.clock.now()
+func (l *eventLog) put(e event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.events) >= maxEvents {
-		l.dropped++
-		return
+		l.thin()
 	}
-	l.events = append(l.events, event{
-		at:     at,
-		took:   int64(took),
-		kind:   kind,
-		detail: detail,
+	l.events = append(l.events, e)
+}
+
+// thin drops the shorter half of the most frequent kind, so that a long run keeps its rare events and its long ones.
+func (l *eventLog) thin() {
+	counts := map[string]int{}
+	most := ""
+	for _, e := range l.events {
+		counts[e.kind]++
+		if counts[e.kind] > counts[most] {
+			most = e.kind
+		}
+	}
+	drop := counts[most] / 2
+	if most != sendtime.EventSlowSend {
+		l.dropped += drop
+	}
+	slices.SortFunc(l.events, func(a, b event) int { return cmp.Compare(a.took, b.took) })
+	l.events = slices.DeleteFunc(l.events, func(e event) bool {
+		if e.kind != most {
+			return false
+		}
+		drop--
+		return drop >= 0
 	})
 }
 
@@ -57,35 +80,22 @@ func (l *eventLog) list(t0 int64) ([]results.Event, int) {
 	defer l.mu.Unlock()
 	var es []results.Event
 	for _, e := range l.events {
+		if e.kind == sendtime.EventSlowSend {
+			continue
+		}
 		es = append(es, results.Event{
 			TS:     seconds(e.at - e.took - t0),
 			Kind:   e.kind,
 			Detail: e.detail,
+			Node:   e.node,
 			TookUS: float64(e.took) / 1e3,
 		})
 	}
 
-	// The log is in the order of the ends; the result is in the order of the starts.
 	sort.SliceStable(es, func(i, j int) bool {
 		return es[i].TS < es[j].TS
 	})
 	return es, l.dropped
-}
-
-// cause returns the kind of the longest event that overlaps a message's time in flight.
-func (l *eventLog) cause(from, to int64) string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	kind := ""
-	longest := int64(-1)
-	for _, e := range l.events {
-		overlaps := e.at >= from && e.at-e.took <= to
-		if overlaps && e.took > longest {
-			kind = e.kind
-			longest = e.took
-		}
-	}
-	return kind
 }
 
 // seconds converts nanoseconds to seconds.

@@ -17,6 +17,11 @@ func (t Task) Merge(shares []*Outcome) *Outcome {
 		addResult(r, o.Result)
 		out.Hists = addHists(out.Hists, o.Hists)
 		out.Rows = addRows(out.Rows, o.Rows)
+		if o.Spectrum != nil {
+			all := slices.Clone(o.Spectrum)
+			all.Merge(out.Spectrum)
+			out.setBreakdown(all)
+		}
 	}
 
 	for _, h := range out.Hists {

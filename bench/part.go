@@ -62,6 +62,10 @@ type partRun struct {
 
 	all *recorder // of all workers, once the load has ended
 
+	watched   bool              // a node has reported its events
+	longestGC int64             // of the nodes in the measured phase, ns
+	profiles  map[string][]byte // by node
+
 	mu        sync.Mutex
 	snaps     []snapshot
 	consumers []*consumer
@@ -115,6 +119,9 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 		return nil, err
 	}
 
+	if p.can.Events != nil {
+		p.can.Events(ctx) // skips the events so far, and compares the clocks while the nodes are idle
+	}
 	if p.ready != nil {
 		if err := p.ready(ctx); err != nil {
 			return nil, err
@@ -126,6 +133,12 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	defer func() {
 		draining.Cancel()
 		_ = draining.Wait() // the success path checks this error below
+	}()
+	profiling := run.New(ctx, "bench/profile")
+	profiling.Go("nodes", p.profile)
+	defer func() {
+		profiling.Cancel()
+		_ = profiling.Wait() // likewise
 	}()
 	consuming := make(chan struct{})
 	if p.can.Consume != nil && p.backlog != nil {
@@ -164,6 +177,10 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 
 	// Take the counters before the log is read back: that is not part of the load.
 	last := p.snapshot(session)
+	p.fetchEvents(ctx)
+	if err := profiling.Wait(); err != nil {
+		return nil, err
+	}
 	out := p.collect(first, last)
 	if p.trial {
 		return out, nil
@@ -426,6 +443,10 @@ func (p *partRun) load(ctx context.Context, session Session) error {
 	sampling, over := context.WithCancel(g.Context())
 	g.Go("sampler", func(context.Context) error {
 		return p.sample(sampling, session)
+	})
+	g.Go("events", func(context.Context) error {
+		p.watch(sampling)
+		return nil
 	})
 
 	p.sleepUntil(p.workers[0].base)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"rmq/internal/sendtime"
 	"rmq/results"
 )
 
@@ -83,20 +84,23 @@ type recorder struct {
 	inWindow int64          // acks that arrived during the measured phase
 	allAcked int64          // over all phases
 	worst    worstHeap
-	p99      atomic.Int64 // of the last whole interval, for progress
+	spectrum sendtime.Spectrum // of the measured phase
+	timed    bool              // the target has timed one of its messages
+	p99      atomic.Int64      // of the last whole interval, for progress
 }
 
 // newRecorder returns the recorder of a worker whose load begins at base.
 func newRecorder(open bool, win *window, base int64) *recorder {
 	h := results.NewHistogram
 	r := &recorder{
-		open:   open,
-		win:    win,
-		svc:    h(),
-		resp:   h(),
-		wsvc:   h(),
-		failed: h(),
-		worst:  make(worstHeap, 0, worstKept),
+		open:     open,
+		win:      win,
+		svc:      h(),
+		resp:     h(),
+		wsvc:     h(),
+		failed:   h(),
+		spectrum: sendtime.NewSpectrum(),
+		worst:    make(worstHeap, 0, worstKept),
 	}
 	if open {
 		r.que = h()
@@ -220,6 +224,7 @@ func (r *recorder) censor(due, sent, now int64, seq int64, worker int) {
 		sent:  sent,
 		acked: now,
 		seq:   seq,
+		held:  true,
 	}
 	if sent == 0 {
 		o.sent = now
@@ -236,7 +241,20 @@ func (r *recorder) sample(o *Op, now int64, measured bool, worker int) {
 	if r.open {
 		r.put(r.que, o.sent-o.due)
 	}
-	if measured && (len(r.worst) < worstKept || resp > r.worst[0].resp) {
+	if !measured {
+		return
+	}
+
+	var parts sendtime.Parts
+	if o.timed {
+		parts = o.parts
+		r.timed = true
+	}
+	if o.held {
+		parts[sendtime.Queue] += o.sent - o.due
+	}
+	r.spectrum.Add(resp, &parts)
+	if len(r.worst) < worstKept || resp > r.worst[0].resp {
 		r.worst.add(worst{
 			resp:   resp,
 			svc:    now - o.sent,
@@ -244,6 +262,8 @@ func (r *recorder) sample(o *Op, now int64, measured bool, worker int) {
 			due:    o.due,
 			seq:    o.seq,
 			worker: worker,
+			parts:  parts,
+			timed:  o.timed,
 			late:   now >= r.win.t1.Load(),
 		})
 	}
@@ -268,6 +288,8 @@ type worst struct {
 	seq            int64
 	worker         int
 	late           bool // ended after the measured phase
+	timed          bool
+	parts          sendtime.Parts
 }
 
 // worstHeap is a min-heap of the worstKept slowest messages.

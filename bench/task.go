@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"time"
 
+	"rmq/internal/sendtime"
 	"rmq/results"
 )
 
@@ -37,8 +38,11 @@ type Outcome struct {
 	Hists  []results.Hist
 	Rows   []results.Row
 	Config map[string]string // the effective configuration of the target
+	// Spectrum is the source of Result.Breakdown, for [Task.Merge]; nil without one.
+	Spectrum sendtime.Spectrum
 
-	compiling float64 // cores that the compilers of the target took during a warm-up
+	profiles  map[string][]byte // by node
+	compiling float64           // cores that the compilers of the target took during a warm-up
 }
 
 // rejectingFree is the free share of a disk at which brokers reject messages.

@@ -62,6 +62,7 @@ type worker struct {
 	from    int64 // messages below it were sent before the load began
 	n       int64 // next of this worker's messages to send
 	seen    int64 // open loop: next of this worker's messages to fall due
+	fresh   int64 // open loop: messages below it were due before the last look at the schedule
 	delayed int64 // open loop: messages below it have been checked for delay
 	bytes   int64 // of log that the encoded messages take
 
@@ -194,6 +195,7 @@ func (w *worker) build(o *Op, due, now int64) {
 		piece := w.taken[w.n/takenPiece]
 		piece[w.n%takenPiece] = uint16(o.Slot % w.lanes)
 	}
+	o.held = w.n < w.fresh
 	w.n++
 
 	o.seq = seq
@@ -201,6 +203,7 @@ func (w *worker) build(o *Op, due, now int64) {
 	o.sent = now
 	o.Err = nil
 	o.busy = true
+	o.timed = false
 
 	topic, queue := w.choose.pick()
 	if w.lite != nil {
@@ -457,7 +460,7 @@ func (w *worker) dueAt(n int64) int64 {
 // markDue counts the messages that have fallen due by now, and records how late the worker noticed each.
 func (w *worker) markDue(now int64) {
 	t0, t1 := w.win.t0.Load(), w.win.t1.Load()
-	first := w.seen
+	w.fresh = w.seen
 	for due := w.dueAt(w.seen); due <= now && due < t1; due = w.dueAt(w.seen) {
 		w.seen++
 		if due >= t0 {
@@ -465,7 +468,7 @@ func (w *worker) markDue(now int64) {
 			w.rec.put(w.rec.pacing, now-due)
 		}
 	}
-	if w.seen != first {
+	if w.seen != w.fresh {
 		w.pub.due.Store(w.seen)
 	}
 }
@@ -586,6 +589,8 @@ func mergeRecorders(ws []*worker) *recorder {
 			all.pacing.Merge(r.pacing)
 		}
 		addCounts(&all.counts, r.counts)
+		all.spectrum.Merge(r.spectrum)
+		all.timed = all.timed || r.timed
 		all.inWindow += r.inWindow
 		all.allAcked += r.allAcked
 

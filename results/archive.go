@@ -126,6 +126,9 @@ func (s *Store) detailed(name string, rep *Rep, keep detail) ([]byte, error) {
 			if *part != nil {
 				less := **part
 				less.Worst = nil
+				less.Events = slices.DeleteFunc(slices.Clone(less.Events), func(e Event) bool {
+					return e.Kind == EventGC || e.Kind == EventFlush && e.Node != "" // there can be thousands
+				})
 				*part = &less
 			}
 		}

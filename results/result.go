@@ -64,7 +64,8 @@ type Result struct {
 	Trend      *Trend     `json:"trend,omitempty"`   // nil unless retention ran
 	Phases     []Phase    `json:"phases,omitempty"`
 	Events     []Event    `json:"events,omitempty"`
-	Worst      []Sample   `json:"worst,omitempty"` // the 100 slowest, slowest first
+	Worst      []Sample   `json:"worst,omitempty"`     // the 100 slowest, slowest first
+	Breakdown  *Breakdown `json:"breakdown,omitempty"` // nil unless the target times its sends
 	Verify     *Verify    `json:"verify,omitempty"`
 	// Groups counts the messages that each consumer group got while messages were sent, and after.
 	Groups []GroupRead `json:"groups,omitempty"`
@@ -191,8 +192,9 @@ const (
 	EventStall      = "stall"
 	EventGC         = "gc"
 	EventClean      = "clean"
-	EventLeader     = "leader"  // another node took over
-	EventRestart    = "restart" // the store was emptied and opened again
+	EventLeader     = "leader"   // another node took over
+	EventElection   = "election" // a node learned of a new leader
+	EventRestart    = "restart"  // the store was emptied and opened again
 )
 
 // Event is something that happened at one moment.
@@ -201,6 +203,7 @@ type Event struct {
 	Kind   string  `json:"kind"`
 	Detail string  `json:"detail,omitempty"`
 	TookUS float64 `json:"took_us,omitempty"`
+	Node   string  `json:"node,omitempty"` // the broker that reported it
 }
 
 // Sample is one of the worst messages.
@@ -212,7 +215,10 @@ type Sample struct {
 	QueueingUS float64 `json:"queueing_us"`
 	Worker     int     `json:"worker"`
 	Seq        int64   `json:"seq"`
-	Cause      string  `json:"cause,omitempty"` // the event it fell into, if any
+	// Cause is a part of [Spent], or the kind of an event that held the message up; "": it is unexplained.
+	Cause  string `json:"cause,omitempty"`
+	During string `json:"during,omitempty"` // the kinds of all events that overlap it: "checkpoint, gc"
+	Spent  Spent  `json:"spent,omitzero"`
 }
 
 // Verify is the outcome of reading everything back after the run.
@@ -297,7 +303,10 @@ type Resources struct {
 	TargetRSSMaxBytes     int64    `json:"target_rss_max_bytes,omitempty"`
 	TargetRSSAnonMaxBytes int64    `json:"target_rss_anon_max_bytes,omitempty"` // without the page cache
 	TargetSyscalls        *int64   `json:"target_syscalls,omitempty"`           // that read or write
+	// TargetGCPauseMaxUS is the longest time for which one garbage collection stopped a node of rmq.
+	TargetGCPauseMaxUS *float64 `json:"target_gc_pause_max_us,omitempty"`
 
+	// These describe the process that makes the load.
 	AllocBytes   int64   `json:"alloc_bytes,omitempty"`
 	Allocs       int64   `json:"allocs,omitempty"`
 	GCs          int64   `json:"gcs,omitempty"`

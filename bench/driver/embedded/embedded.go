@@ -14,6 +14,8 @@ import (
 	"rmq/bench"
 	"rmq/engine"
 	"rmq/internal/run"
+	"rmq/internal/sendtime"
+	"rmq/internal/sendtime/storeevents"
 	"rmq/internal/vfs"
 	"rmq/message"
 	"rmq/replication"
@@ -54,6 +56,7 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (bench.Session, error)
 		Read:         read,
 		SegmentBytes: c.SegmentBytes,
 		Events:       listener(c.Event),
+		Times:        sendtime.New(),
 		Replicas:     engine.NoReplicas,
 		Scrub:        engine.ScrubOptions{Enabled: true}, // as in a broker
 	}
@@ -69,6 +72,7 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (bench.Session, error)
 
 	s := &session{
 		opts:   o,
+		times:  o.Times,
 		repl:   c.Cell.Repl,
 		placed: placements{workers: int64(c.Workers)},
 		topics: c.Topics,
@@ -80,6 +84,7 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (bench.Session, error)
 			return nil, err
 		}
 		s.log = s.copies.lead
+		s.times = s.log.Options().Times
 		return s, nil
 	}
 
@@ -98,30 +103,7 @@ func listener(event func(kind, detail string, took time.Duration)) engine.EventL
 	if event == nil {
 		return engine.EventListener{}
 	}
-	return engine.EventListener{
-		Flush: func(e engine.FlushEvent) {
-			event(results.EventFlush, "", e.Took)
-		},
-		Roll: func(e engine.RollEvent) {
-			detail := "segment " + strconv.FormatInt(e.Segment, 10)
-			if !e.Prepared {
-				detail += ", not prepared"
-			}
-			event(results.EventRoll, detail, 0)
-		},
-		Checkpoint: func(e engine.CheckpointEvent) {
-			event(results.EventCheckpoint, "", e.Took)
-		},
-		Clean: func(e engine.CleanEvent) {
-			event(results.EventClean, e.Reason, 0)
-		},
-		Stall: func(e engine.StallEvent) {
-			event(results.EventStall, e.Cause, e.Took)
-		},
-		Poison: func(err error) {
-			event(results.EventStall, err.Error(), 0)
-		},
-	}
+	return storeevents.Listener(event)
 }
 
 // session implements [bench.Session].
@@ -135,12 +117,16 @@ type session struct {
 	copies *copies       // nil without replicas
 	placed placements    // of ready batches
 	leads  tally         // of the leader's log, once it was scanned
+
+	times *sendtime.Recorder // of log
+	seen  sendtime.Cursor
 }
 
 func (s *session) Abilities() (can bench.SessionAbilities) {
 	if s.copies != nil {
 		can.CaughtUp = s.copies.caughtUp
 	}
+	can.Events = s.events
 	return can
 }
 
@@ -152,7 +138,7 @@ type slot struct {
 
 // sender implements [bench.Sender].
 type sender struct {
-	s      *session
+	watch  *stopwatch
 	slots  []slot
 	vector []*engine.Append
 }
@@ -163,14 +149,12 @@ func (s *session) Sender(ops []*bench.Op) (bench.Sender, error) {
 	}
 
 	n := &sender{
-		s:      s,
+		watch:  s.newStopwatch(len(ops)),
 		slots:  make([]slot, len(ops)),
 		vector: make([]*engine.Append, 0, len(ops)),
 	}
 	done := func(a *engine.Append) {
-		op := n.slots[a.Tag].op
-		op.Err = a.Err
-		op.Complete()
+		n.watch.complete(a, n.slots[a.Tag].op)
 	}
 	for i, op := range ops {
 		if op.Slot != i {
@@ -199,7 +183,7 @@ func (n *sender) Send(ops []*bench.Op) {
 	for _, op := range ops {
 		n.vector = append(n.vector, &n.slots[op.Slot].a)
 	}
-	n.s.log.SubmitVector(n.vector)
+	n.watch.submit(n.vector)
 }
 
 func (s *session) Counters() bench.Counters {

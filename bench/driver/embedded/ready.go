@@ -19,7 +19,7 @@ const readyRecords = 64
 // readySender sends records that were encoded beforehand: all are copies of the first message that Encode got. The
 // position of a batch in the log identifies the messages of its records. It implements [bench.Sender].
 type readySender struct {
-	s      *session
+	watch  *stopwatch
 	slots  []readySlot
 	vector []*engine.Append
 	batch  []byte // of readyRecords equal records
@@ -35,11 +35,12 @@ type readySlot struct {
 // readySender returns the sender of a worker that measures the log alone; see bench.PathLog.
 func (s *session) readySender(ops []*bench.Op) bench.Sender {
 	n := &readySender{
-		s:     s,
+		watch: s.newStopwatch(len(ops)),
 		slots: make([]readySlot, len(ops)),
 	}
 	for i := range n.slots {
 		sl := &n.slots[i]
+		sl.a.Tag = int64(i)
 		sl.a.Done = func(a *engine.Append) {
 			if stored(a.Err) {
 				s.placed.add(placement{
@@ -49,11 +50,7 @@ func (s *session) readySender(ops []*bench.Op) bench.Sender {
 					size:  n.size,
 				})
 			}
-			// The first message completes last, because that hands the slot back to the worker.
-			for _, op := range slices.Backward(sl.ops) {
-				op.Err = a.Err
-				op.Complete()
-			}
+			n.watch.complete(a, sl.ops...)
 		}
 	}
 	return n
@@ -88,7 +85,7 @@ func (n *readySender) Send(ops []*bench.Op) {
 		sl.a.Record = n.batch[:len(part)*n.size]
 		n.vector = append(n.vector, &sl.a)
 	}
-	n.s.log.SubmitVector(n.vector)
+	n.watch.submit(n.vector)
 }
 
 // placement locates the messages of one batch in the log.

@@ -11,6 +11,8 @@ import (
 
 	"rmq/bench"
 	"rmq/engine"
+	"rmq/internal/sendtime"
+	"rmq/internal/sendtime/storeevents"
 	"rmq/replication"
 	"rmq/replication/ha"
 	"rmq/replication/modes"
@@ -23,6 +25,7 @@ type log interface {
 	SubmitVector(as []*engine.Append)
 	Flush(ctx context.Context) error
 	Stats() engine.Stats
+	Options() engine.Options
 	WaitPrepared(ctx context.Context) error
 }
 
@@ -88,6 +91,7 @@ func (c *copies) openPair(ctx context.Context, mode replication.Mode, dir string
 		own.Dir = filepath.Join(dir, fmt.Sprintf("n%d", i))
 		if i > 0 {
 			own.Events = engine.EventListener{}
+			own.Times = nil
 		}
 		s, err := ha.Open(ctx, ha.Options{
 			Engine:   own,
@@ -126,8 +130,9 @@ func (c *copies) openGroup(ctx context.Context, dir string, o engine.Options) er
 	for i, l := range ls {
 		own := o
 		own.Dir = filepath.Join(dir, fmt.Sprintf("n%d", i))
-		// Any node may come to lead, so none of them reports events.
-		own.Events = engine.EventListener{}
+		// Any node may come to lead, so each keeps its events until they are asked for.
+		own.Times = sendtime.New()
+		own.Events = storeevents.Listener(own.Times.Event)
 		s, err := raftlog.Open(ctx, raftlog.Options{
 			Engine:   own,
 			Group:    "bench",

@@ -1,41 +1,53 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
 	"os"
+	"sync"
+	"time"
 
 	"rmq/internal/run"
 )
 
-// startProfile begins the CPU profile of the leader, if the driver wants one. Verify waits for its end.
-func (s *session) startProfile(ctx context.Context) error {
-	if s.driver.Profile == "" || s.cluster.own == nil {
-		return nil
-	}
-	leader, err := s.cluster.own.Leader(ctx)
-	if err != nil {
-		return err
-	}
-	s.profile = run.New(s.ctx, "wire/profile")
-	s.profile.Go("get", func(ctx context.Context) error {
-		seconds := math.Ceil(s.driver.ProfileFor.Seconds())
-		profile, err := leader.Page(ctx, fmt.Sprintf("/debug/pprof/profile?seconds=%.0f", seconds))
-		if err != nil {
-			return err
+// ownNodes returns the brokers that the driver has started, by a name that is fit for a file.
+func (s *session) ownNodes() map[string]*Node {
+	nodes := map[string]*Node{}
+	if own := s.cluster.own; own != nil {
+		for _, n := range own.Nodes {
+			nodes[n.ID] = n
 		}
-		return os.WriteFile(s.driver.Profile, profile, 0o644)
-	})
-	return nil
+	}
+	return nodes
 }
 
-// awaitProfile returns when the profile is written, or at once if there is none.
-func (s *session) awaitProfile() error {
-	g := s.profile
-	if g == nil {
-		return nil
+// profile implements [bench.SessionAbilities].Profile. A broker profiles for whole seconds.
+func (s *session) profile(ctx context.Context, d time.Duration) (map[string][]byte, error) {
+	if s.driver.Profile == "" {
+		return nil, nil
 	}
-	s.profile = nil
-	return g.Wait()
+	page := fmt.Sprintf("/debug/pprof/profile?seconds=%.0f", math.Ceil(cmp.Or(s.driver.ProfileFor, d).Seconds()))
+	leader := s.broker(0)
+
+	var mu sync.Mutex
+	profiles := map[string][]byte{}
+	g := run.New(ctx, "wire/profile")
+	for name, n := range s.ownNodes() {
+		g.Go(name, func(ctx context.Context) error {
+			profile, err := n.Page(ctx, page)
+			if err != nil {
+				return fmt.Errorf("profile of %s: %w", name, err)
+			}
+			mu.Lock()
+			profiles[name] = profile
+			mu.Unlock()
+			if n.Addr != leader {
+				return nil
+			}
+			return os.WriteFile(s.driver.Profile, profile, 0o644)
+		})
+	}
+	return profiles, g.Wait()
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rmq/bench"
+	"rmq/internal/sendtime"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -22,6 +23,7 @@ type slot struct {
 	props []byte
 	body  []byte // of the message, or an item of a batch
 	call  remoting.Call
+	way   *sendtime.Way // of its connection; nil if the broker is not rmq
 
 	batch []*slot // with this one in front; nil when it goes alone
 }
@@ -87,6 +89,7 @@ func (s *session) newSender(ctx context.Context, ops []*bench.Op) (*sender, erro
 		if err != nil {
 			return nil, err
 		}
+		s.timeSends(conn)
 		n.conns = append(n.conns, conn)
 	}
 	n.route = s.lead.route.Load()
@@ -163,8 +166,9 @@ func (n *sender) Send(ops []*bench.Op) {
 		}
 
 		first.route = n.route
+		first.way = n.s.timeSends(conn)
 		if err := conn.Start(&first.call); err != nil {
-			first.finish(err)
+			first.finish(nil, err)
 		}
 		n.next += int64(count)
 		i += count
@@ -199,33 +203,49 @@ func (sl *slot) done(call *remoting.Call) {
 	if err != nil && sl.n.s.follows() {
 		sl.n.s.lead.lose(sl.route)
 	}
-	sl.finish(err)
+	var timing sendtime.Timing
+	if err == nil && sl.way != nil && timing.Parse(call.Response.Body) {
+		sl.finish(&timing, nil)
+		return
+	}
+	sl.finish(nil, err)
 }
 
-// finish completes the message, or all of its batch.
-func (sl *slot) finish(err error) {
+// finish completes the message, or all of its batch. timing may be nil.
+func (sl *slot) finish(timing *sendtime.Timing, err error) {
 	if len(sl.batch) == 0 {
-		sl.complete(err)
+		sl.complete(timing, err)
 		return
 	}
 	rest := sl.batch[1:]
 	for _, b := range rest {
-		b.complete(err)
+		b.way = sl.way
+		b.complete(timing, err)
 	}
 	// The first slot completes last, because that hands sl.batch back to the worker.
-	sl.complete(err)
+	sl.complete(timing, err)
 }
 
 // complete counts one message of size bytes and hands it back to its worker.
 func (s *session) complete(op *bench.Op, size int64, err error) {
 	if err == nil {
-		s.acked.Add(1)
-		s.bytes.Add(size)
+		s.count(size)
 	}
 	op.Err = err
 	op.Complete()
 }
 
-func (sl *slot) complete(err error) {
-	sl.n.s.complete(sl.op, sl.size, err)
+// count counts an acknowledged message of size bytes.
+func (s *session) count(size int64) {
+	s.acked.Add(1)
+	s.bytes.Add(size)
+}
+
+func (sl *slot) complete(timing *sendtime.Timing, err error) {
+	if timing == nil {
+		sl.n.s.complete(sl.op, sl.size, err)
+		return
+	}
+	sl.n.s.count(sl.size)
+	sl.op.CompleteTimed(timing, sl.way)
 }

@@ -57,9 +57,6 @@ func pullHead(topic string, queue int32) protocol.PullHeader {
 
 // Consume starts the consumers of every group at the beginning of all queues.
 func (s *session) Consume(ctx context.Context) error {
-	if err := s.startProfile(ctx); err != nil {
-		return err
-	}
 	consumers := s.cell.Cell.Consumers
 	if consumers == 0 || !s.stored {
 		return nil

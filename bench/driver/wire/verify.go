@@ -2,7 +2,6 @@ package wire
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"sync/atomic"
@@ -27,7 +26,7 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 		return bench.ErrNothingStored
 	}
 	s.tail.Load().stop()
-	if err := errors.Join(s.closeClients(), s.awaitProfile()); err != nil {
+	if err := s.closeClients(); err != nil {
 		return err
 	}
 

@@ -54,9 +54,10 @@ type Driver struct {
 	GRPC func(ctx context.Context, addr string, p Pop) (Port, error)
 	// GRPCAddr is the gRPC port of the running target cluster; "": the one that its broker reports.
 	GRPCAddr string
-	// Profile is a file for a CPU profile of the broker that the driver starts; "": none. The profile lasts for
-	// ProfileFor, from the start of the load or, with a backlog, of the consumers.
-	Profile    string
+	// Profile, unless it is "", has each broker that the driver starts profiled during the measured phase. The profiles
+	// are stored beside the results; this file gets a copy of the leader's.
+	Profile string
+	// ProfileFor is the length of a profile; 0: that of the measured phase.
 	ProfileFor time.Duration
 }
 
@@ -190,8 +191,8 @@ type session struct {
 	senders   int               // made so far
 	clients   []*product.Client // of all workers; empty where the driver encodes requests itself
 
-	background *run.Group // the ports and their senders
-	profile    *run.Group // nil unless a profile is being taken
+	background *run.Group     // the ports and their senders
+	watched    []*watchedNode // nil until events are first fetched
 }
 
 func (s *session) Abilities() bench.SessionAbilities {
@@ -205,6 +206,8 @@ func (s *session) Abilities() bench.SessionAbilities {
 		Consume:  s.Consume,
 		CaughtUp: s.CaughtUp,
 		Indexed:  s.Indexed,
+		Events:   s.events,
+		Profile:  s.profile,
 	}
 }
 
@@ -498,7 +501,6 @@ func (s *session) Close() error {
 	s.end()
 	s.tail.Load().stop()
 	errs = append(errs, s.closeClients(), s.background.Wait())
-	_ = s.awaitProfile() // it was cut short, or Verify has reported its error
 
 	switch {
 	case s.cluster == nil:

@@ -285,7 +285,7 @@ func merge(t bench.Task, loads []*link, measured []Measured, usage []bench.NodeU
 		if err != nil {
 			return nil, fmt.Errorf("host %s: %w", loads[i].Name, err)
 		}
-		shares = append(shares, &bench.Outcome{Result: m.Result, Hists: hists, Rows: m.Rows, Config: m.Config})
+		shares = append(shares, &bench.Outcome{Result: m.Result, Hists: hists, Rows: m.Rows, Config: m.Config, Spectrum: m.Spectrum})
 		uses = append(uses, bench.LoadUse(loads[i].Name, loads[i].welcome.Env.Host.CPUs, m.Result))
 	}
 	out := t.Merge(shares)

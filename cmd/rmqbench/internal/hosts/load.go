@@ -10,6 +10,7 @@ import (
 	"rmq/bench"
 	"rmq/internal/host"
 	"rmq/internal/run"
+	"rmq/internal/sendtime"
 	"rmq/results"
 )
 
@@ -61,10 +62,11 @@ func (a *Agent) Prepare(t bench.Task, _ *None) error {
 
 // Measured is an outcome as it travels.
 type Measured struct {
-	Result *results.Result
-	Hists  []byte // as in hist.bin
-	Rows   []results.Row
-	Config map[string]string
+	Result   *results.Result
+	Hists    []byte // as in hist.bin
+	Rows     []results.Row
+	Config   map[string]string
+	Spectrum sendtime.Spectrum
 }
 
 // Run makes the load that Prepare has prepared, and reads its messages back.
@@ -79,7 +81,7 @@ func (a *Agent) Run(_ None, m *Measured) error {
 		return err
 	}
 	hists, err := results.EncodeHists(l.outcome.Hists)
-	*m = Measured{l.outcome.Result, hists, l.outcome.Rows, l.outcome.Config}
+	*m = Measured{l.outcome.Result, hists, l.outcome.Rows, l.outcome.Config, l.outcome.Spectrum}
 	return err
 }
 

@@ -1,0 +1,124 @@
+package wire
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"rmq/internal/run"
+	"rmq/internal/sendtime"
+	"rmq/remoting"
+	"rmq/remoting/protocol"
+)
+
+// mayTime reports whether the brokers can be ones that time their sends. Other systems are spared the requests.
+func (s *session) mayTime() bool {
+	return s.stored && !s.cluster.stock
+}
+
+// timeSends asks for the timing of each send on a connection, once. An earlier release rejects that, as does a broker
+// whose user lacks the right: their responses then have no timing.
+func (s *session) timeSends(conn *remoting.Conn) *sendtime.Way {
+	if way, ok := conn.State().(*sendtime.Way); ok || !s.mayTime() {
+		return way
+	}
+	way := &sendtime.Way{} // owned by the reader of the connection
+	conn.SetState(way)
+	left := sendtime.Now()
+	// If the connection has closed, its sends report that.
+	_ = conn.Start(&remoting.Call{
+		Request: protocol.NewRequest(protocol.RequestTimeSends),
+		Done: func(call *remoting.Call) {
+			var t sendtime.Timing
+			if call.Err == nil && t.Parse(call.Response.Body) {
+				way.Waited(left, t.Began) // the first trip, which no send has delayed
+			}
+		},
+	})
+	return way
+}
+
+// watchedNode is a broker whose events are fetched.
+type watchedNode struct {
+	name, addr string
+	seen       sendtime.Cursor
+	way        sendtime.Way // from it to here
+	rejects    bool
+}
+
+// watchNodes lists all brokers, masters or not.
+func (s *session) watchNodes(ctx context.Context) (nodes []*watchedNode) {
+	for name, n := range s.ownNodes() {
+		nodes = append(nodes, &watchedNode{name: name, addr: n.Addr})
+	}
+	for ns := range strings.SplitSeq(s.target, "+") {
+		var info protocol.ClusterInfo
+		req := protocol.NewRequest(protocol.RequestGetBrokerClusterInfo)
+		if len(nodes) > 0 || Ask(ctx, s.client, strings.TrimSpace(ns), req, &info) != nil {
+			continue
+		}
+		listed := map[string]bool{} // a follower that forwards sends is there twice
+		for _, b := range info.BrokerAddrTable {
+			for _, addr := range b.BrokerAddrs {
+				if !listed[addr] {
+					listed[addr] = true
+					nodes = append(nodes, &watchedNode{name: addr, addr: addr})
+				}
+			}
+		}
+	}
+	return nodes
+}
+
+// events implements [bench.SessionAbilities].Events. A node that does not respond in time is asked again with the next call.
+func (s *session) events(ctx context.Context) map[string]sendtime.Report {
+	if !s.mayTime() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	if s.watched == nil {
+		s.watched = s.watchNodes(ctx)
+	}
+
+	fetched := make([]*sendtime.Report, len(s.watched))
+	g := run.New(ctx, "wire/events")
+	for i, n := range s.watched {
+		g.Go(n.name, func(ctx context.Context) error {
+			fetched[i] = n.fetch(ctx, s.client)
+			return nil
+		})
+	}
+	_ = g.Wait() // none fails
+
+	reports := map[string]sendtime.Report{}
+	for i, report := range fetched {
+		if report != nil {
+			reports[s.watched[i].name] = *report
+		}
+	}
+	return reports
+}
+
+// fetch returns the new events of the node with their times on the clock of this process, or nil.
+func (n *watchedNode) fetch(ctx context.Context, client *remoting.Client) *sendtime.Report {
+	if n.rejects {
+		return nil
+	}
+	var report sendtime.Report
+	req := protocol.NewRequest(protocol.RequestGetSendEvents)
+	protocol.EncodeExt(req, n.seen)
+	if err := Ask(ctx, client, n.addr, req, &report); err != nil {
+		remote, ok := errors.AsType[*protocol.RemoteError](err)
+		n.rejects = ok && remote.Code != protocol.ResponseSystemBusy
+		return nil
+	}
+	n.seen = report.Next
+
+	now := sendtime.Now()
+	offset := now - n.way.Waited(report.Now, now) - report.Now
+	for i := range report.Events {
+		report.Events[i].End += offset
+	}
+	return &report
+}

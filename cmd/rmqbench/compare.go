@@ -85,13 +85,7 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 			}
 			if by != "" {
 				opt.Stricter = true
-				factor, level, _ := strings.Cut(by, "=")
-				// With two levels, B has the first and A the second. Cells of other levels are left out.
-				if one, other, two := strings.Cut(level, ","); two {
-					runs[0] = runs[0].Only(factor, one, other)
-					level = one
-				}
-				if runs[1], runs[0], err = runs[0].Split(factor, level); err != nil {
+				if runs[1], runs[0], err = splitBy(runs[0], by); err != nil {
 					return &exitError{exitUsage, err}
 				}
 			}
@@ -126,7 +120,7 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 	cmd.Flags().StringVar(&format, "format", "text", "text, md or json")
 	cmd.Flags().StringVar(&html, "html", "", "also write one self-contained page to this file")
 	cmd.Flags().StringVar(&by, "by", "",
-		"of one run: set the cells of this FACTOR=LEVEL against the others, such as target=own")
+		"compare within one run: `FACTOR=LEVEL` with the other levels, or FACTOR=B,A")
 	strictFlag(cmd.Flags(), &strict, "leave out what was disturbed")
 	return cmd
 }

@@ -36,7 +36,11 @@ var (
 	engineAlone = &Need{"the engine in this process", "use --driver=embedded", func(t Target) bool { return t.Driver == Engine.Driver }}
 	ownStore    = &Need{"a store that rmqbench opens", useOwnWire, func(t Target) bool { return t.Stores && !t.Running }}
 	ownServers  = &Need{"brokers that rmqbench starts", useOwnWire, func(t Target) bool { return t.Networked && !t.Running }}
-	ownBrokers  = &Need{"brokers of rmq that rmqbench starts", useOwnWire, func(t Target) bool {
+	ownRMQ      = &Need{"an engine or brokers of rmq that rmqbench starts", "use --driver=embedded or wire, without --target",
+		func(t Target) bool { return isRMQ(t.Driver) && !t.Running }}
+	freshStore = &Need{"a new store for each cell to vary", "use rmq or an embedded log without --target, or make a run for each",
+		func(t Target) bool { return t.Stores && !t.Running && (isRMQ(t.Driver) || !t.Networked) }}
+	ownBrokers = &Need{"brokers of rmq that rmqbench starts", useOwnWire, func(t Target) bool {
 		return isRMQ(t.Driver) && t.Networked && !t.Running
 	}}
 )

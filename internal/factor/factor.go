@@ -1,7 +1,7 @@
 // Package factor declares the factors of rmqbench. Flags, help, matrix, checks, exports and reports read this one table.
 //
-// Files: table has the entries, levels their parsers and labels, drivers the targets that they need, and matrix the
-// combinations of their levels.
+// Files: table has the entries, levels their parsers and labels, drivers the targets that they need, keys the factors
+// that set broker keys, and matrix the combinations of their levels.
 package factor
 
 import (
@@ -52,6 +52,7 @@ type Factor struct {
 	Always     bool // exports name the default level too
 	Consumes   bool // it needs consumers
 	BesideLoad bool // the name of the workload leaves it out
+	Free       bool // its levels are any text, so the ID of a cell needs a checksum
 }
 
 // Flag returns the name of the flag.
@@ -85,6 +86,9 @@ func (f *Factor) Argument(level string) string {
 	if f.Switch != "" {
 		return "--" + f.Flag()
 	}
+	if f.IsKey() {
+		return "--set " + f.Key + "=" + level
+	}
 	return "--" + f.Flag() + "=" + level
 }
 
@@ -93,19 +97,8 @@ func Named(name string) *Factor {
 	if i := slices.IndexFunc(Table, func(f *Factor) bool { return f.Name == name || f.Flag() == name }); i >= 0 {
 		return Table[i]
 	}
-	return &Factor{Name: name}
-}
-
-// Keys returns the broker keys that the extra factors of a cell set, with their values.
-func Keys(extra Levels) map[string]string {
-	keys := map[string]string{}
-	for name, level := range extra {
-		switch f := Named(name); {
-		case f.value != nil:
-			keys[f.Key] = f.value(level)
-		case f.Key != "":
-			keys[f.Key] = level
-		}
+	if key, ok := strings.CutPrefix(name, keyPrefix); ok {
+		return OfKey(key)
 	}
-	return keys
+	return &Factor{Name: name}
 }

@@ -1,0 +1,32 @@
+package factor
+
+import (
+	"strings"
+)
+
+const keyPrefix = "set."
+
+// OfKey returns the factor of a broker key, as --set makes it.
+func OfKey(key string) *Factor {
+	return &Factor{
+		Name: keyPrefix + key, flag: "set", Group: Storage, Key: key, Needs: ownRMQ, BesideLoad: true, Free: true,
+		label: func(level string) string { return key + "=" + level },
+	}
+}
+
+// IsKey reports whether f is a result of [OfKey].
+func (f *Factor) IsKey() bool { return strings.HasPrefix(f.Name, keyPrefix) }
+
+// Keys returns the broker keys that the extra factors of a cell set, with their values.
+func Keys(extra Levels) map[string]string {
+	keys := map[string]string{}
+	for name, level := range extra {
+		switch f := Named(name); {
+		case f.value != nil:
+			keys[f.Key] = f.value(level)
+		case f.Key != "":
+			keys[f.Key] = level
+		}
+	}
+	return keys
+}

@@ -1,27 +1,17 @@
 package bench
 
 import (
-	"errors"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"rmq/internal/vfs"
 	"rmq/results"
 )
 
 // probeBytes estimates the size of the probe's scratch files.
 const probeBytes = 2 << 30
-
-// dataDir returns DataDir, or its default.
-func (p *Plan) dataDir() string {
-	if p.DataDir != "" {
-		return p.DataDir
-	}
-	return filepath.Join(p.OutDir, "data")
-}
 
 // AutoBytes as Workload.MaxBytes allows as much as a fast log writes in the time, as far as the disk has room.
 const AutoBytes = -1
@@ -45,12 +35,12 @@ func (p *Plan) boundBytes() {
 	loadTime := p.Base.Duration + p.Base.Warmup
 	most := int64(loadTime.Seconds() * fastestLog)
 
-	w := p.Base
-	w.MaxBytes = leastLog
-	have, frac := freeSpace(existing(p.dataDir()))
-	have = max(0, have-p.keptBytes())
+	kept := p.keptBytes()
 	for _, c := range p.Cells {
-		w.Cell = c
+		w := p.workload(c)
+		w.MaxBytes = leastLog
+		have, frac := freeSpace(existing(p.dirOf(c)))
+		have = max(0, have-kept)
 		if c.Stores() && frac != nil && !Steady(c) {
 			// Use only the space above the share that is kept free, but at least an eighth beside the segments: a
 			// crowded disk merely disturbs a result, while a part that is cut short breaks it.
@@ -81,16 +71,9 @@ func (p *Plan) Check() error {
 		return usagef("the matrix is empty: give every factor a value")
 	}
 
-	// The parts run one after the other and remove their stores, so the run needs room for the largest one.
-	need := int64(0)
-	if p.Probe != nil {
-		need = probeBytes
-	}
-	stores := false
 	seen := map[string]bool{}
 	for _, c := range p.Cells {
-		w := p.Base
-		w.Cell = c
+		w := p.workload(c)
 		if err := w.Validate(); err != nil {
 			return &UsageError{err}
 		}
@@ -108,10 +91,6 @@ func (p *Plan) Check() error {
 			return usagef("the matrix holds %s twice: name every level once", id)
 		}
 		seen[c.ID()] = true
-		if c.Stores() {
-			stores = true
-			need = max(need, w.NeedBytes())
-		}
 	}
 
 	earlier := filepath.Join(p.OutDir, results.ManifestFile)
@@ -121,33 +100,7 @@ func (p *Plan) Check() error {
 	if p.Elsewhere != nil {
 		return nil // the stores are not here
 	}
-	need += p.keptBytes()
-	if !stores && p.Probe == nil {
-		return nil
-	}
-	if err := holdsStore(p.dataDir()); err != nil {
-		return err
-	}
-
-	// The directory may not exist yet: existing returns the one in which it will be created.
-	have, _ := freeSpace(existing(p.dataDir()))
-	if have < need {
-		what := "--max-bytes"
-		hasBacklog := func(c results.Cell) bool {
-			return c.Extra[FactorBacklog] != ""
-		}
-		if slices.ContainsFunc(p.Cells, hasBacklog) {
-			what = "--backlog"
-		} else if slices.ContainsFunc(p.Cells, Steady) {
-			what = "--retain"
-		}
-		return usagef("%s has %s free and the run needs %s: free some space, name another --dir or lower %s",
-			existing(p.dataDir()),
-			results.FormatBytes(float64(have)),
-			results.FormatBytes(float64(need)),
-			what)
-	}
-	return nil
+	return p.checkDirs()
 }
 
 // keptBytes returns the disk space of all servers that stay until the run ends.
@@ -184,76 +137,3 @@ func (p *Plan) leaveOut() error {
 	}
 	return nil
 }
-
-// existing returns dir or its nearest ancestor that exists.
-func existing(dir string) string {
-	for {
-		if st, err := os.Stat(dir); err == nil && st.IsDir() {
-			return dir
-		}
-		up := filepath.Dir(dir)
-		if up == dir {
-			return dir
-		}
-		dir = up
-	}
-}
-
-// holdsStore refuses a data directory that is itself a store, naming the process that uses it.
-func holdsStore(dir string) error {
-	for _, name := range []string{"commitlog", "consumequeue", "rmq"} {
-		st, err := os.Stat(filepath.Join(dir, name))
-		if err != nil || !st.IsDir() {
-			continue
-		}
-
-		lock := filepath.Join(dir, "lock")
-		if _, err := os.Stat(lock); err == nil {
-			l, err := vfs.OS.Lock(lock)
-			if locked, ok := errors.AsType[*vfs.LockedError](err); ok {
-				return usagef(
-					"%s is a store in use by process %d: choose another --dir, each cell gets a fresh store in it",
-					dir, locked.PID)
-			} else if err == nil {
-				_ = l.Close() // taken only as a test
-			}
-		}
-		return usagef("%s already holds a store (%s): choose another --dir, each cell gets a fresh store in it",
-			dir, name)
-	}
-	return nil
-}
-
-// makeDataDir creates the data directory and locks it against another run. undo takes both back.
-func (p *Plan) makeDataDir() (undo func(), err error) {
-	dir := p.dataDir()
-	stay := existing(filepath.Clean(dir))
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, usagef("--dir: %v: choose a directory that can be written", err)
-	}
-
-	name := filepath.Join(dir, lockFile)
-	l, err := vfs.OS.Lock(name)
-	var locked *vfs.LockedError
-	switch {
-	case errors.As(err, &locked):
-		return nil, usagef("%s is in use by the benchmark of process %d: wait for it or choose another --dir",
-			dir, locked.PID)
-	case err != nil:
-		return nil, usagef("--dir: %v: choose a directory that can be written", err)
-	}
-
-	return func() {
-		_ = os.Remove(name) // still locked, so it is ours
-		_ = l.Close()       // nothing was written through it
-
-		// Remove the directories that were created above, as far as they are empty.
-		d := filepath.Clean(dir)
-		for d != stay && os.Remove(d) == nil {
-			d = filepath.Dir(d)
-		}
-	}, nil
-}
-
-// lockFile is the file in the data directory that a run keeps locked.
-const lockFile = ".rmqbench.lock"

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/factor"
 	"rmq/internal/host"
 	"rmq/results"
 )
@@ -128,7 +130,7 @@ func Run(ctx context.Context, p Plan) (_ *results.Store, err error) {
 	inside := p.DataDir == ""
 	var undo func()
 	if !inside {
-		if undo, err = p.makeDataDir(); err != nil {
+		if undo, err = p.makeDataDirs(); err != nil {
 			return nil, err
 		}
 	}
@@ -140,7 +142,7 @@ func Run(ctx context.Context, p Plan) (_ *results.Store, err error) {
 		return nil, &UsageError{err}
 	}
 	if inside {
-		if undo, err = p.makeDataDir(); err != nil {
+		if undo, err = p.makeDataDirs(); err != nil {
 			return nil, err
 		}
 	}
@@ -247,6 +249,32 @@ func drawnOrder(n, blocks int, rng *rand.Rand) [][]int {
 // partOverhead estimates the time that a part takes beside its load.
 const partOverhead = 3 * time.Second
 
+// workload returns the load of one cell.
+func (p *Plan) workload(c results.Cell) Workload {
+	w := p.Base
+	w.Cell = c
+	w.SegmentBytes = cmp.Or(c.Bytes(factor.OfKey("mappedFileSizeCommitLog").Name), w.SegmentBytes)
+	return w
+}
+
+// Cost estimates the time of a plan that has passed Check, without its probe, and bounds its disk space in each directory.
+func (p *Plan) Cost() (d time.Duration, bytes int64) {
+	bytes, _ = p.needBytes()
+	for _, c := range p.Cells {
+		can := driverAbilities(p.Drivers[c.Driver])
+		if can.Cold != nil && can.Cold(c) {
+			d += 2 * p.ServerWarmup
+		}
+		if tries := len(candidates(can, c, p.Pinned)); p.Search > 0 && tries > 1 {
+			d += time.Duration(tries*len(contenders)) * (p.Search + partOverhead)
+		}
+		if w := p.workload(c); p.Keep && c.Stores() {
+			bytes += w.NeedBytes() * int64(2*p.blocks(c))
+		}
+	}
+	return d + p.estimate(), bytes
+}
+
 // estimate returns the expected length of the run, without the probe.
 func (p *Plan) estimate() time.Duration {
 	var d time.Duration
@@ -292,11 +320,8 @@ func (r *matrixRun) all(ctx context.Context) error {
 		e := p.Env(ctx, p.dataDir())
 		e.Target = results.Target{Name: "rmq", Version: p.Version}
 		r.env = &e
-		if results.MemoryFS(e.Disk.FSType) {
-			note := "not a disk: " + p.dataDir() + " is on " + e.Disk.FSType + ", memory"
-			r.manifest.Notes = append(r.manifest.Notes, note)
-			p.Progress(Progress{Phase: "warning", Detail: note})
-		}
+		r.noteMemory(p.dataDir(), e.Disk)
+		r.describeDirs(ctx)
 		err := errors.Join(r.store.WriteEnv(r.env), r.store.WriteManifest(r.manifest))
 		if err != nil {
 			return err
@@ -326,7 +351,10 @@ func (r *matrixRun) all(ctx context.Context) error {
 
 			// Probe after the first cell, so that the user has a result at once.
 			if r.probe == nil && p.Probe != nil {
-				probe, err := r.takeProbe(ctx)
+				probe, err := r.takeProbe(ctx, p.dataDir())
+				if err == nil {
+					err = r.probeDirs(ctx)
+				}
 				if err != nil {
 					return err
 				}
@@ -350,7 +378,7 @@ func (r *matrixRun) all(ctx context.Context) error {
 }
 
 // takeProbe measures the limits of the machine and reports its progress.
-func (r *matrixRun) takeProbe(ctx context.Context) (results.Probe, error) {
+func (r *matrixRun) takeProbe(ctx context.Context, dir string) (results.Probe, error) {
 	began := time.Now()
 	progress := func(step string, i, n int) {
 		r.p.Progress(Progress{
@@ -359,7 +387,7 @@ func (r *matrixRun) takeProbe(ctx context.Context) (results.Probe, error) {
 			Elapsed: time.Since(r.began),
 		})
 	}
-	probe, err := r.p.Probe(ctx, r.p.dataDir(), progress)
+	probe, err := r.p.Probe(ctx, dir, progress)
 
 	// The probe's time must not scale the estimate in eta.
 	r.loadFrom = r.loadFrom.Add(time.Since(began))
@@ -385,7 +413,7 @@ func (r *matrixRun) probeAgain(ctx context.Context) error {
 	var end results.ProbeRun
 	if exceeded {
 		var again results.Probe
-		again, err = r.takeProbe(ctx)
+		again, err = r.takeProbe(ctx, r.p.dataDir())
 		end = again.Start
 	} else {
 		end, err = r.p.Drift(ctx, r.p.dataDir())
@@ -417,8 +445,7 @@ func (r *matrixRun) judgeAgain() error {
 func (r *matrixRun) rep(ctx context.Context, c results.Cell, block, pos int) error {
 	p := r.p
 	r.step++
-	w := p.Base
-	w.Cell = c
+	w := p.workload(c)
 	rate, err := ParseRate(c.Rate)
 	if err != nil {
 		return err
@@ -436,7 +463,7 @@ func (r *matrixRun) rep(ctx context.Context, c results.Cell, block, pos int) err
 	var setting map[string]string
 	save := func(out *Outcome) error {
 		out.Result.Setting = setting
-		out.Result.Judge(c, r.env, r.probe)
+		r.judge(c, out.Result)
 		hists = append(hists, out.Hists...)
 		rows = append(rows, out.Rows...)
 		return r.store.WriteRep(rep, hists, rows)
@@ -503,7 +530,7 @@ func (r *matrixRun) repDir(rep *results.Rep) string {
 // inDir calls f with a fresh directory for one part of a repetition.
 func (r *matrixRun) inDir(rep *results.Rep, part string, f func(dir string) error) (err error) {
 	p := r.p
-	dir := filepath.Join(p.dataDir(), r.repDir(rep)+part)
+	dir := filepath.Join(p.dirOf(rep.Cell), r.repDir(rep)+part)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -583,17 +610,11 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	// The environment keeps the first configuration that a target reports, less the settings that vary by cell.
 	if r.env != nil && len(out.Config) > 0 && r.env.Target.Config == nil {
 		r.env.Target.Config = out.Config
-		levels := map[string]func(results.Cell) string{
-			"flushDiskType": func(c results.Cell) string { return c.Flush },
-			"write":         func(c results.Cell) string { return c.Write },
-			"readMode":      func(c results.Cell) string { return c.Level(results.FactorRead) },
-		}
-		for name, level := range levels {
-			differs := func(c results.Cell) bool {
-				return level(c) != level(p.Cells[0])
-			}
-			if slices.ContainsFunc(p.Cells, differs) {
-				r.env.Target.Config[name] = "per cell"
+		for _, name := range (&results.Run{Manifest: r.manifest}).VaryingFactors() {
+			for _, key := range []string{name, factor.Named(name).Key} {
+				if _, ok := out.Config[key]; ok {
+					out.Config[key] = "per cell"
+				}
 			}
 		}
 		if err := r.store.WriteEnv(r.env); err != nil {

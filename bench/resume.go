@@ -113,11 +113,14 @@ func (r *matrixRun) takeOver() error {
 	}
 	r.env = r.earlier.Env
 	r.probe = r.earlier.Probe
-	dir := r.p.dataDir()
-	left, err := os.ReadDir(dir)
-	for _, e := range left {
-		if strings.HasPrefix(e.Name(), r.p.RunID+"-") && !r.keptEarlier(e.Name()) {
-			err = errors.Join(err, host.RemoveAll(filepath.Join(dir, e.Name())))
+	var err error
+	for _, dir := range r.p.dirs() {
+		left, listErr := os.ReadDir(dir)
+		err = errors.Join(err, listErr)
+		for _, e := range left {
+			if strings.HasPrefix(e.Name(), r.p.RunID+"-") && !r.keptEarlier(e.Name()) {
+				err = errors.Join(err, host.RemoveAll(filepath.Join(dir, e.Name())))
+			}
 		}
 	}
 	return errors.Join(err, r.store.WriteManifest(r.manifest))

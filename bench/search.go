@@ -129,7 +129,7 @@ func (s *search) measure(ctx context.Context, setting map[string]string) (*resul
 	if err != nil {
 		return nil, err
 	}
-	out.Result.Judge(t.Workload.Cell, s.run.env, s.run.probe)
+	s.run.judge(t.Workload.Cell, out.Result)
 	return out.Result, nil
 }
 

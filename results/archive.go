@@ -81,7 +81,7 @@ func (s *Store) archive(w io.Writer, keep detail) error {
 			continue // not every run has all of them
 		}
 		if err == nil {
-			err = add(name, withoutDataDir(b, run.Env))
+			err = add(name, withoutDataDir(b, run))
 		}
 		if err != nil {
 			return err
@@ -107,8 +107,10 @@ func (s *Store) archive(w io.Writer, keep detail) error {
 
 // withoutDataDir shortens the directory of the stores to "data" in a JSON file. Archives are published, and that path
 // often has the name of a user.
-func withoutDataDir(file []byte, env *Env) []byte {
-	if env == nil || !filepath.IsAbs(env.Disk.Dir) {
+func withoutDataDir(file []byte, run *Run) []byte {
+	env := run.Env
+	// Several directories are the levels of a factor, and a part of the IDs.
+	if env == nil || len(run.Manifest.Dirs) > 0 || !filepath.IsAbs(env.Disk.Dir) {
 		return file
 	}
 	quoted, _ := json.Marshal(env.Disk.Dir) // a string always has an encoding

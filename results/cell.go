@@ -2,6 +2,7 @@ package results
 
 import (
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"regexp"
 	"slices"
@@ -123,14 +124,19 @@ func (c Cell) ID() string {
 	}
 
 	// The first 14 are the fields of Cell, handled above; Extra follows.
+	free := false
 	for _, f := range c.Factors()[14:] {
+		free = free || factor.Named(f.Name).Free
 		parts = append(parts, f.Name+"="+f.Level)
 	}
 
-	for i, p := range parts {
-		parts[i] = unsafeInName.ReplaceAllString(p, "_")
+	text := strings.Join(parts, "-")
+	id := unsafeInName.ReplaceAllString(text, "_")
+	const longest = 160 // the name of a store adds the run's to it, and has at most 255 bytes
+	if free && (id != text || len(id) > longest) {
+		return fmt.Sprintf("%.*s-%08x", longest, id, crc32.ChecksumIEEE([]byte(text)))
 	}
-	return strings.Join(parts, "-")
+	return id
 }
 
 // FormatSize prints a number of bytes in the largest binary unit that keeps it whole, the form

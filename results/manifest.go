@@ -42,6 +42,7 @@ type Manifest struct {
 	Searches []*Search `json:"searches,omitempty"`
 	// Machines lists the hosts of a run that used several. env.json and probe.json then describe the first of them.
 	Machines []Machine `json:"machines,omitempty"`
+	Dirs     []DataDir `json:"dirs,omitempty"`
 	// Resumed has the times at which a stopped run went on.
 	Resumed []time.Time `json:"resumed,omitempty"`
 	// Config is every effective setting by name, those of the target's configuration included.

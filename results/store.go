@@ -364,7 +364,7 @@ func (s *Store) Load() (*Run, error) {
 			for _, part := range rep.Parts() {
 				// Without a record of the environment a result keeps the grade that the run gave it.
 				if r.Env != nil || part.Grade == "" {
-					part.Judge(c, r.Env, r.Probe)
+					r.Judge(c, part)
 				}
 			}
 			cr.Reps = append(cr.Reps, rep)

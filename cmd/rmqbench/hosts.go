@@ -56,7 +56,7 @@ func (f *runFlags) hostOptions(cmd *cobra.Command, cells []results.Cell) (o host
 		}
 		return h, err
 	}
-	o = hosts.Options{Dir: f.dir, Loads: []hosts.Host{{Name: hosts.Local}}}
+	o = hosts.Options{Dir: f.dirs()[0], Loads: []hosts.Host{{Name: hosts.Local}}}
 	if f.hosts != "" {
 		o.Nodes, err = levels("hosts", f.hosts, parse)
 	}
@@ -73,6 +73,9 @@ func (f *runFlags) hostOptions(cmd *cobra.Command, cells []results.Cell) (o host
 		return o, usage("--host-timeout=%s is out of range: use 1s or more", f.hostTimeout)
 	}
 
+	if f.varied(results.FactorDir) {
+		return o, usage("--dir takes a list on one machine only: name one directory, without a comma")
+	}
 	local := []string{"against", "broker", "kill", "keep", "max-bytes", "profile-broker", "target-pids", "tls", "tls-config-file", "credentials"}
 	for _, x := range factor.Table {
 		if x.Local && f.varied(x.Name) {
@@ -105,12 +108,6 @@ func (f *runFlags) hostOptions(cmd *cobra.Command, cells []results.Cell) (o host
 
 // useHosts has other machines measure a plan. The caller closes the fleet.
 func (f *runFlags) useHosts(ctx context.Context, o hosts.Options, p *bench.Plan) (*hosts.Fleet, error) {
-	// Reject a wrong plan before any host is touched.
-	trial := *p
-	trial.Elsewhere = &hosts.Fleet{}
-	if err := trial.Check(); err != nil {
-		return nil, err
-	}
 	fleet, err := hosts.Open(ctx, o)
 	if err != nil {
 		return nil, err

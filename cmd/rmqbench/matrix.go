@@ -35,6 +35,9 @@ func (f *runFlags) choice(name string) (c factor.Choice, err error) {
 		text = c.Neutral // the search tries the others
 	}
 	c.Levels, err = c.Factor.Levels(text)
+	if name == results.FactorDir && len(c.Levels) == 1 {
+		c.Levels = nil // it is the run's directory, and cells keep their IDs
+	}
 	return c, err
 }
 
@@ -151,4 +154,12 @@ func (f *runFlags) leftOut(drivers []string) (notes []string) {
 		}
 	}
 	return notes
+}
+
+// dirs returns the directories of --dir; one empty name without any.
+func (f *runFlags) dirs() []string {
+	if dirs, _ := factor.Named(results.FactorDir).Levels(f.text(results.FactorDir)); len(dirs) > 0 { // matrix reports the error
+		return dirs
+	}
+	return []string{""}
 }

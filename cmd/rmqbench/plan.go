@@ -1,12 +1,19 @@
 package main
 
 import (
+	"context"
+	"fmt"
+	"io"
+	"runtime"
 	"slices"
 	"time"
 
 	"rmq/bench"
+	"rmq/bench/probe"
+	"rmq/cmd/rmqbench/internal/hosts"
 	"rmq/internal/factor"
 	"rmq/results"
+	"rmq/results/report"
 )
 
 // plan checks the flags and turns them into a plan.
@@ -114,4 +121,71 @@ func (f *runFlags) fitSegment() {
 		segment *= 2
 	}
 	f.segment = results.FormatSize(segment)
+}
+
+// addProbe has the plan describe and measure this machine.
+func (f *runFlags) addProbe(p *bench.Plan) {
+	p.Env = probe.CollectEnv
+	if f.noProbe || runtime.GOOS != "linux" {
+		return
+	}
+	budget, _ := parseDuration("probe-budget", f.probeBudget) // plan has checked it
+	p.Probe = func(ctx context.Context, dir string, progress func(string, int, int)) (results.Probe, error) {
+		return probe.Run(ctx, probe.Options{
+			Dir:      dir,
+			Budget:   budget,
+			Progress: progress,
+			Seed:     f.seed,
+		})
+	}
+	p.Drift = func(ctx context.Context, dir string) (results.ProbeRun, error) {
+		return probe.Drift(ctx, probe.Options{
+			Dir:    dir,
+			Seed:   f.seed,
+			Budget: min(probe.DriftBudget, budget/4),
+		})
+	}
+}
+
+// checked returns p with its bounds and without the cells that no driver can measure. It touches no host.
+func (f *runFlags) checked(p bench.Plan) (*bench.Plan, error) {
+	if f.acrossHosts() {
+		p.Elsewhere = &hosts.Fleet{}
+	}
+	return &p, p.Check()
+}
+
+// preview is --dry-run.
+func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
+	builds := 1
+	if f.against != "" {
+		builds = 2
+		plan.Probe = nil
+		if !f.all.Changed("reps") {
+			plan.Reps = turnsByDefault
+		}
+	}
+	p, err := f.checked(plan)
+	if err != nil {
+		return err
+	}
+	for _, n := range f.notes {
+		fmt.Fprintln(stderr, "rmqbench:", n)
+	}
+
+	names := report.CellNames(p.Cells)
+	for i, c := range p.Cells {
+		fmt.Fprintf(stdout, "%4d  %s\n", i+1, names[c.ID()])
+	}
+	for _, a := range p.Absent {
+		fmt.Fprintln(stdout, "   -  left out:", a.Why)
+	}
+	took, bytes := p.Cost()
+	if p.Probe != nil {
+		budget, _ := parseDuration("probe-budget", f.probeBudget) // plan has checked it
+		took += budget * time.Duration(len(f.dirs()))
+	}
+	_, err = fmt.Fprintf(stdout, "\ncells       %d, with --driver=%s\nrounds      %d\ntime        about %v\ndisk space  up to %s\n",
+		len(p.Cells), f.text("driver"), p.Reps, (took * time.Duration(builds)).Round(time.Second), results.FormatBytes(float64(bytes)))
+	return err
 }

@@ -21,7 +21,6 @@ import (
 	"rmq/bench/driver/grpc"
 	"rmq/bench/driver/null"
 	"rmq/bench/driver/wire"
-	"rmq/bench/probe"
 	"rmq/cmd/rmqbench/internal/hosts"
 	"rmq/internal/version"
 	"rmq/results"
@@ -87,11 +86,10 @@ func runBench(
 		return err
 	}
 
-	flagErr := errors.Join(
-		localPath("dir", f.dir),
-		localPath("out", f.out),
-		checkGates(f.strict),
-	)
+	flagErr := errors.Join(localPath("out", f.out), checkGates(f.strict))
+	for _, dir := range f.dirs() {
+		flagErr = errors.Join(flagErr, localPath("dir", dir))
+	}
 	if flagErr != nil {
 		return flagErr
 	}
@@ -148,13 +146,13 @@ func runBench(
 			return err
 		}
 	}
-	if f.against != "" {
+	if f.against != "" && !f.dryRun {
 		f.tellReps(cmd, results.TurnsForVerdict(len(p.Cells)), stderr)
 		return runAgainst(ctx, cmd, f, stdout, stderr)
 	}
 
 	p.OutDir = f.out
-	p.DataDir = f.dir
+	p.DataDir = f.dirs()[0]
 	p.Keep = f.keep
 	p.Resume = f.resume
 	if p.OutDir == "" {
@@ -186,6 +184,14 @@ func runBench(
 		return err
 	}
 
+	f.addProbe(&p)
+	if f.dryRun {
+		return f.preview(p, stdout, stderr)
+	}
+	if _, err := f.checked(p); err != nil {
+		return err
+	}
+
 	// aloneOnLoopback starts this program anew. Print nothing before it, or it would appear twice.
 	if startsPeers(p.Cells) || slices.ContainsFunc(p.Cells, results.Cell.Linked) {
 		if err := aloneOnLoopback(p.Cells); err != nil {
@@ -199,26 +205,8 @@ func runBench(
 		f.tellReps(cmd, results.RepsForVerdict(p.Cells), stderr)
 	}
 
-	p.Env = probe.CollectEnv
 	if !f.noProbe && runtime.GOOS != "linux" {
 		fmt.Fprintln(stderr, "rmqbench: the limits of the machine are not measured: the probe needs Linux")
-	} else if !f.noProbe {
-		budget, _ := parseDuration("probe-budget", f.probeBudget) // plan has checked it
-		p.Probe = func(ctx context.Context, dir string, progress func(string, int, int)) (results.Probe, error) {
-			return probe.Run(ctx, probe.Options{
-				Dir:      dir,
-				Budget:   budget,
-				Progress: progress,
-				Seed:     f.seed,
-			})
-		}
-		p.Drift = func(ctx context.Context, dir string) (results.ProbeRun, error) {
-			return probe.Drift(ctx, probe.Options{
-				Dir:    dir,
-				Seed:   f.seed,
-				Budget: min(probe.DriftBudget, budget/4),
-			})
-		}
 	}
 	if f.acrossHosts() {
 		fleet, err := f.useHosts(ctx, spread, &p)

@@ -43,7 +43,6 @@ type runFlags struct {
 	hostTimeout string
 
 	out           string
-	dir           string
 	label         string
 	broker        string
 	cpuProfile    string
@@ -52,6 +51,7 @@ type runFlags struct {
 	against       string
 	workload      string
 	quick         bool
+	dryRun        bool
 	keep          bool
 	resume        bool
 	noProbe       bool
@@ -97,7 +97,6 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 		endGroup(fl, x.Group)
 	}
 
-	fl.StringVar(&f.dir, "dir", "", "`directory` for the stores, on the disk to measure (default OUT/data)")
 	fl.StringVar(&f.segment, "segment", "1GiB", "`size` of a log segment")
 	fl.StringVar(&f.broker, "broker", "", "`program` to run instead of mqbroker, with replication modes of your own")
 	endGroup(fl, factor.Storage)
@@ -137,6 +136,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	endGroup(fl, groupMethod)
 
 	fl.StringVar(&f.out, "out", "", "`directory` for the results (default results/TIME)")
+	fl.BoolVar(&f.dryRun, "dry-run", false, "print cells, time and disk space, and measure nothing")
 	fl.BoolVar(&f.resume, "resume", false, "resume the run in --out, or add rounds to it with a higher --reps")
 	fl.StringVar(&f.label, "label", "", "`name` of the run in reports")
 	fl.BoolVar(&f.keep, "keep", false, "keep the stores")

@@ -39,6 +39,10 @@ type ombWorkload struct {
 	TestDurationMinutes   int     `yaml:"testDurationMinutes"`
 	WarmupDurationMinutes int     `yaml:"warmupDurationMinutes"`
 
+	// Forks of the benchmark have these.
+	SampleRateMillis  int `yaml:"sampleRateMillis"`
+	LogIntervalMillis int `yaml:"logIntervalMillis"`
+
 	path string // of the file
 }
 
@@ -169,6 +173,13 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 	}
 	note := func(key string, value any, what string) {
 		notes = append(notes, fmt.Sprintf("workload file: %s=%v: %s", key, value, what))
+	}
+
+	if w.SampleRateMillis != 0 {
+		note("sampleRateMillis", w.SampleRateMillis, "figures are sampled once a second")
+	}
+	if w.LogIntervalMillis != 0 {
+		note("logIntervalMillis", w.LogIntervalMillis, "progress is printed as without it")
 	}
 
 	producers := w.Topics * w.Producers

@@ -3,6 +3,8 @@ package factor
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -133,6 +135,22 @@ func oneOf(levels ...string) parser {
 		}
 		return text, nil
 	}
+}
+
+// splitDirs splits at commas, except at those in the name of a directory that exists.
+func splitDirs(text string) (dirs []string) {
+	for parts := strings.Split(text, ","); len(parts) > 0; {
+		n := len(parts)
+		for ; n > 1; n-- {
+			last, _, _ := strings.Cut(filepath.ToSlash(parts[n-1]), "/") // the run makes the directories below it
+			if st, err := os.Stat(strings.Join(parts[:n-1], ",") + "," + last); err == nil && st.IsDir() {
+				break
+			}
+		}
+		dirs = append(dirs, strings.Join(parts[:n], ","))
+		parts = parts[n:]
+	}
+	return dirs
 }
 
 // words labels a level by a format.

@@ -192,6 +192,10 @@ var Table = []*Factor{
 			return given("linger") && takesLinger(c["driver"]) || Lingers(c["driver"]) && c["window"] != "1"
 		},
 	},
+	{
+		Name: "dir", Group: Storage, Help: "`directories` for the stores, on the disks to measure (default OUT/data)",
+		split: splitDirs, label: words("in %s"), Needs: freshStore, BesideLoad: true, Free: true,
+	},
 	{Name: "tags", flag: "with-tags", Group: Producers, Help: "give each message a tag", Switch: "yes", Ignores: lacksProperties},
 	{Name: "message_keys", flag: "with-keys", Group: Producers, Help: "give each message a key", Switch: "yes", Ignores: lacksProperties},
 	{Name: "cache", flag: "drop-cache", Group: Consumers, Help: "read the backlog from the disk, not the page cache", Switch: "dropped"},

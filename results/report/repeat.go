@@ -56,7 +56,9 @@ func (r *Renderer) RepeatCommand(c results.Cell) string {
 		flag(name, m.Config[name]) // the name of a host needs no quotes
 	}
 	flag("seed", fmt.Sprint(m.Seed))
-	flag("dir", quoted(m.Config["dir"]))
+	if c.Extra[results.FactorDir] == "" {
+		flag("dir", quoted(m.Config["dir"]))
+	}
 	return strings.Join(append(args, "--out", "again"), " ")
 }
 

@@ -53,7 +53,7 @@ func bytesOf(bufs [][]byte) (n int64) {
 // copyAll copies the buffers to dst, one after the other, and returns the number of bytes.
 func copyAll(dst []byte, bufs [][]byte) (n int) {
 	for _, b := range bufs {
-		n += copy(dst[n:], b)
+		n += vfs.CopyInOrder(dst[n:], b)
 	}
 	return n
 }

@@ -44,3 +44,10 @@ func CatchFault(f func()) (err error) {
 	f()
 	return nil
 }
+
+// CopyInOrder is copy for a mapping of a file: a kill leaves a prefix of src there. On some processors copy stores the
+// first bytes last, and recovery would take that hole before sound records for corruption.
+func CopyInOrder(dst, src []byte) int {
+	copy(dst, src[:min(len(src), 64)])
+	return copy(dst, src)
+}

@@ -62,3 +62,25 @@ func TestCatchFaultLeavesOtherPanics(t *testing.T) {
 	var missing *int
 	require.Panics(t, func() { _ = CatchFault(func() { *missing++ }) })
 }
+
+// Proves that an interrupted copy leaves no hole. A page beyond the end of the file stands for the kill.
+func TestCopyInOrder(t *testing.T) {
+	page := os.Getpagesize()
+	f, err := OS.OpenFile(path.Join(t.TempDir(), "f"), os.O_RDWR|os.O_CREATE, 0o600)
+	require.NoError(t, err)
+	defer f.Close()
+	require.NoError(t, f.Truncate(int64(4*page)))
+	m, err := f.Map(int64(4*page), true)
+	require.NoError(t, err)
+	defer m.Close()
+	require.NoError(t, f.Truncate(int64(page)))
+
+	for _, n := range []int{1500, 2 * page} {
+		for from := page - 700; from < page-600; from++ {
+			left := m.Bytes()[from:page]
+			clear(left)
+			require.ErrorIs(t, CatchFault(func() { CopyInOrder(m.Bytes()[from:], bytes.Repeat([]byte{1}, n)) }), ErrFault)
+			require.Equal(t, -1, bytes.IndexByte(bytes.TrimRight(left, "\x00"), 0), "%d bytes at %d", n, from)
+		}
+	}
+}

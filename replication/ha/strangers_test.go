@@ -51,6 +51,12 @@ func follows(t *testing.T, m, s *guarded, host string) {
 	require.NoError(t, newSender(1).send(m.node, 3))
 	caughtUp(t, m.node, s.open())
 	s.close()
+	// A slave that is still connected when the first user comes is admitted for good.
+	eventually(t, func() bool {
+		m.s.mu.Lock()
+		defer m.s.mu.Unlock()
+		return len(m.s.conns) == 0
+	}, "the master drops the connection")
 }
 
 // Proves that a master with users and without keys gives its log to the slaves that it has had, and to no other node.

@@ -60,10 +60,10 @@ var stallCauses = map[string]string{
 // blocks returns the cause that an event is to the sends which it overlaps, or "" if they can go on beside it.
 func (e *event) blocks() string {
 	switch {
-	case e.kind == results.EventElection || e.kind == results.EventLeader:
-		return results.EventElection
 	case e.follower:
 		return ""
+	case e.kind == results.EventElection || e.kind == results.EventLeader:
+		return results.EventElection
 	case e.kind == results.EventGC:
 		return results.EventGC
 	case e.kind == results.EventStall:
@@ -75,14 +75,18 @@ func (e *event) blocks() string {
 // explain returns the cause of a slow message, "" if it is unexplained, and the kinds of the events that overlap it.
 // With watched unset, the target is not rmq, and its driver reports only events that delay messages.
 //
-// The cause is the first of these: an event that blocked sends for most of the latency, the largest part unless the
-// unexplained rest is larger, and for a message without a timing the largest part of a send that was slow at that time.
+// The cause is the first of these:
+//   - an event that blocked sends for most of the latency;
+//   - the largest part, if it exceeds the unexplained rest;
+//   - an event that blocked sends for most of that rest;
+//   - for a message without a timing, the largest part of a slow send that overlaps most of it.
 func (l *eventLog) explain(m *worst, watched bool) (cause, during string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	var kinds []string
 	var blocked, alike string
+	var blockedFor int64
 	longest := event{took: -1}
 	alikeFor := m.resp / 2
 	for _, e := range l.events {
@@ -91,8 +95,9 @@ func (l *eventLog) explain(m *worst, watched bool) (cause, during string) {
 		case overlap < 0:
 		case e.kind != sendtime.EventSlowSend:
 			kinds = append(kinds, e.kind)
-			if overlap > m.resp/2 && e.blocks() != "" {
+			if overlap > blockedFor && e.blocks() != "" {
 				blocked = e.blocks()
+				blockedFor = overlap
 			}
 			if e.took > longest.took {
 				longest = e
@@ -105,13 +110,16 @@ func (l *eventLog) explain(m *worst, watched bool) (cause, during string) {
 	slices.Sort(kinds)
 	during = strings.Join(slices.Compact(kinds), ", ")
 
+	rest := m.resp - m.parts.Total()
 	switch largest := m.parts.Largest(); {
 	case !watched && longest.kind != "":
 		return longest.kind, during
-	case blocked != "":
+	case blockedFor > m.resp/2:
 		return blocked, during
-	case m.parts[largest] > m.resp-m.parts.Total():
+	case m.parts[largest] > rest:
 		return largest.String(), during
+	case blockedFor > rest/2:
+		return blocked, during
 	case !m.timed:
 		return alike, during
 	}

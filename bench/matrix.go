@@ -466,7 +466,10 @@ func (r *matrixRun) rep(ctx context.Context, c results.Cell, block, pos int) err
 		r.judge(c, out.Result)
 		hists = append(hists, out.Hists...)
 		rows = append(rows, out.Rows...)
-		return r.store.WriteRep(rep, hists, rows)
+		if err := r.store.WriteRep(rep, hists, rows); err != nil {
+			return err
+		}
+		return out.writeProfiles(filepath.Join(p.OutDir, results.RepPath(c, block)))
 	}
 
 	if err := r.warmNew(ctx, rep, w); err != nil {

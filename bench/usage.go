@@ -52,7 +52,7 @@ func SetNodes(r *results.Result, nodes []NodeUsage) {
 	load := r.Resources
 	r.Resources = results.Resources{
 		SpanS: load.SpanS, GenCPUS: load.GenCPUS, GenCores: load.GenCores, ProcCPUS: load.ProcCPUS, LogBytes: load.LogBytes,
-		ClockStepUS: load.ClockStepUS,
+		ClockStepUS: load.ClockStepUS, TargetGCPauseMaxUS: load.TargetGCPauseMaxUS,
 	}
 	if len(nodes) == 0 {
 		return

@@ -62,7 +62,7 @@ type worker struct {
 	from    int64 // messages below it were sent before the load began
 	n       int64 // next of this worker's messages to send
 	seen    int64 // open loop: next of this worker's messages to fall due
-	fresh   int64 // open loop: messages below it were due before the last look at the schedule
+	behind  bool  // open loop: sendDue has left due messages unsent
 	delayed int64 // open loop: messages below it have been checked for delay
 	bytes   int64 // of log that the encoded messages take
 
@@ -195,7 +195,7 @@ func (w *worker) build(o *Op, due, now int64) {
 		piece := w.taken[w.n/takenPiece]
 		piece[w.n%takenPiece] = uint16(o.Slot % w.lanes)
 	}
-	o.held = w.n < w.fresh
+	o.held = w.behind
 	w.n++
 
 	o.seq = seq
@@ -460,7 +460,7 @@ func (w *worker) dueAt(n int64) int64 {
 // markDue counts the messages that have fallen due by now, and records how late the worker noticed each.
 func (w *worker) markDue(now int64) {
 	t0, t1 := w.win.t0.Load(), w.win.t1.Load()
-	w.fresh = w.seen
+	first := w.seen
 	for due := w.dueAt(w.seen); due <= now && due < t1; due = w.dueAt(w.seen) {
 		w.seen++
 		if due >= t0 {
@@ -468,7 +468,7 @@ func (w *worker) markDue(now int64) {
 			w.rec.put(w.rec.pacing, now-due)
 		}
 	}
-	if w.seen != w.fresh {
+	if w.seen != first {
 		w.pub.due.Store(w.seen)
 	}
 }
@@ -486,9 +486,11 @@ func (w *worker) sendDue(now int64) bool {
 			w.build(o, w.dueAt(w.n), now)
 		}
 		w.flush(now)
+		w.behind = w.n < w.seen
 		return true
 	}
 
+	w.behind = true
 	t0 := w.win.t0.Load()
 	for i := max(w.delayed, w.n); i < w.seen; i++ {
 		if w.dueAt(i) >= t0 {

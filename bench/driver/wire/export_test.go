@@ -27,6 +27,17 @@ func KillLeader(ctx context.Context, s bench.Session) error {
 	return err
 }
 
+// Followers returns the process ids of the brokers of a session that take no sends.
+func Followers(of bench.Session) (pids []int) {
+	s := of.(*session)
+	for _, n := range s.ownNodes() {
+		if n.Addr != s.broker(0) {
+			pids = append(pids, n.PID())
+		}
+	}
+	return pids
+}
+
 // MakeTopics makes the topics of a session, which are there already.
 func MakeTopics(ctx context.Context, s bench.Session) error { return s.(*session).makeTopics(ctx) }
 

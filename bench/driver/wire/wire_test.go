@@ -262,6 +262,7 @@ func TestLoadFollowsTheLeader(t *testing.T) {
 			require.True(t, r.Verify.OK(), "%+v", r.Verify)
 			at := slices.IndexFunc(r.Events, func(e results.Event) bool { return e.Kind == results.EventLeader })
 			require.GreaterOrEqual(t, at, 0, "%+v", r.Events)
+			require.True(t, slices.ContainsFunc(r.Events, func(e results.Event) bool { return e.Kind == results.EventElection }), "%+v", r.Events)
 			require.Positive(t, r.Counts.Acked)
 			require.Less(t, r.Counts.FailedTotal(), int64(64*10), "only what was on its way fails: %v", r.Counts.Failed)
 			require.Len(t, d.got, int(r.Verify.ByQueue), "of %d acknowledged", r.Verify.Acked)

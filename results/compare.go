@@ -22,6 +22,11 @@ type Metric struct {
 	pick  func(*Result) float64 // reads the metric from a result, in Unit
 }
 
+// Title names the metric for a reader. Label keeps the word "response", which JSON has for latency.
+func (m Metric) Title() string {
+	return strings.Replace(m.Label, "response", "latency", 1)
+}
+
 // Metrics lists the metrics that [ParseMetrics] accepts.
 func Metrics() []Metric {
 	return []Metric{
@@ -190,6 +195,8 @@ type CellComparison struct {
 	Ratio    Ratio    `json:"ratio"`
 	Warnings []string `json:"warnings,omitempty"`
 	Decides  bool     `json:"decides"` // counts for the exit code
+	// Missing is the reason why there is no ratio: "broken", "not sustained" or "no samples".
+	Missing string `json:"missing,omitempty"`
 
 	a, b byBlock // the values of each side that Ratio was computed from
 }
@@ -290,7 +297,7 @@ func Compare(a, b *Run, opt CompareOptions) *Comparison {
 	paired := sameBlocks(a, b)
 	if !paired {
 		c.Warnings = append(c.Warnings, "A and B differ in seed, order or number of cells, "+
-			"so their runs make no pairs: a difference takes longer to show.")
+			"so their rounds cannot be matched: a difference takes longer to show.")
 	}
 
 	sa, sb := a.Summarize(), b.Summarize()
@@ -337,7 +344,7 @@ func Compare(a, b *Run, opt CompareOptions) *Comparison {
 // taken describes when, how often and where a run was measured.
 func (r *Run) taken() string {
 	started := r.Manifest.Started.UTC().Format("2006-01-02 15:04 UTC")
-	text := started + ", " + countOf(int64(r.Manifest.Reps), "run")
+	text := started + ", " + countOf(int64(r.Manifest.Reps), "round")
 	if e := r.Env; e != nil {
 		cpu := cmp.Or(e.Host.CPUModel, e.Host.Arch)
 		text += fmt.Sprintf(", on %d × %s", e.Host.CPUs, cpu)
@@ -467,7 +474,7 @@ func (c *Comparison) SlowerBy(share float64) (code int, why string) {
 		// A cell with too few runs keeps p = 1: it counts in the correction, but cannot fail the test.
 		ps = append(ps, 1)
 		if s.n < runsForVerdict {
-			unknown(fmt.Sprintf("%s has %s, %d are needed", x.Name, pairsOrRuns(s.n, s.paired), runsForVerdict))
+			unknown(fmt.Sprintf("%s has %s, %d are needed", x.Name, countOf(int64(s.n), "round"), runsForVerdict))
 			continue
 		}
 		ps[len(ps)-1] = s.below(bound)
@@ -505,18 +512,6 @@ func (c *Comparison) SlowerBy(share float64) (code int, why string) {
 	return 0, "B is not " + what
 }
 
-// pairsOrRuns prints a number of samples with its noun: "1 pair", "3 runs".
-func pairsOrRuns(n int, paired bool) string {
-	word := "run"
-	if paired {
-		word = "pair"
-	}
-	if n != 1 {
-		word += "s"
-	}
-	return fmt.Sprintf("%d %s", n, word)
-}
-
 // compareCell sets cell y of B against cell x of A in one metric.
 func compareCell(x, y *CellSummary, m Metric, paired bool, opt CompareOptions) *CellComparison {
 	cc := &CellComparison{
@@ -529,9 +524,14 @@ func compareCell(x, y *CellSummary, m Metric, paired bool, opt CompareOptions) *
 		b:      logsByBlock(y, m),
 	}
 	median := func(s *CellSummary) float64 {
+		if m.Lower && s.Grade == GradeNotSustained {
+			return 0 // its latency only measures the length of the test
+		}
 		var vs []float64
 		for _, rep := range s.Counted() {
-			vs = append(vs, m.pick(rep.Part(m.Part)))
+			if v := m.pick(rep.Part(m.Part)); v > 0 {
+				vs = append(vs, v)
+			}
 		}
 		return finite(Median(vs))
 	}
@@ -553,8 +553,10 @@ func compareCell(x, y *CellSummary, m Metric, paired bool, opt CompareOptions) *
 		for _, s := range sides {
 			switch {
 			case s.OnlyInvalid:
-				warn("no valid repetition in %s: %s", s.side, gateNames(s.Failed))
+				cc.Missing = string(GradeBroken)
+				warn("no valid round in %s: %s", s.side, gateNames(s.Failed))
 			case !s.Comparable():
+				cc.Missing = cmp.Or(cc.Missing, string(GradeNotSustained))
 				warn("%s did not take the load: %s", s.side, s.NotTaken())
 			}
 		}
@@ -563,7 +565,8 @@ func compareCell(x, y *CellSummary, m Metric, paired bool, opt CompareOptions) *
 
 	cc.Ratio = shiftBetween(cc.a, cc.b, paired).ratio(opt.Band)
 	if cc.Ratio.N == 0 {
-		warn("too few samples for %s", m.Label)
+		cc.Missing = "no samples"
+		warn("too few samples for %s", m.Title())
 		return cc
 	}
 
@@ -581,12 +584,15 @@ func compareCell(x, y *CellSummary, m Metric, paired bool, opt CompareOptions) *
 		warn("durability %s against %s: the ratio is a price, not a rank", x.Class, y.Class)
 	}
 
+	if x.Claimed || y.Claimed {
+		warn("the durability class is claimed, not checked")
+	}
 	if x.Part == PartOpen && !near(x.Offered, y.Offered, 0.02) {
 		warn("latencies were measured at different loads")
 	}
 	for _, s := range []*CellSummary{x, y} {
 		if s.Valid < s.Reps {
-			warn("%d of %d repetitions left out: %s", s.Reps-s.Valid, s.Reps, gateNames(s.Failed))
+			warn("%d of %d rounds left out: %s", s.Reps-s.Valid, s.Reps, gateNames(s.Failed))
 		}
 	}
 	return cc

@@ -48,7 +48,7 @@ func TestExitCodes(t *testing.T) {
 		a := resultstest.Options{Cells: one, Reps: 1}
 		code, why := compare(t, a, a, results.CompareOptions{}).SlowerBy(0.05)
 		require.Equal(t, 3, code)
-		require.Contains(t, why, "has 1 pair, 6 are needed")
+		require.Contains(t, why, "has 1 round, 6 are needed")
 	})
 	t.Run("one slow cell of two is enough", func(t *testing.T) {
 		two := resultstest.Options{Cells: resultstest.Matrix([]string{"sync", "async"}, []int{1}, []int{64}), Reps: 7}
@@ -131,12 +131,12 @@ func TestInvalidRepetitionsStayOut(t *testing.T) {
 	c := compare(t, a, b, results.CompareOptions{})
 	require.Equal(t, results.Same, c.Cells[0].Ratio.Verdict)
 	require.Equal(t, 6, c.Cells[0].Ratio.N)
-	require.Contains(t, c.Cells[0].Warnings, "1 of 7 repetitions left out: errors")
+	require.Contains(t, c.Cells[0].Warnings, "1 of 7 rounds left out: errors")
 
 	b.Edit = func(r *results.Rep) { r.Closed.Verify.Lost = 1 }
 	c = compare(t, a, b, results.CompareOptions{})
 	require.Equal(t, results.NotComparable, c.Cells[0].Ratio.Verdict)
-	require.Contains(t, c.Cells[0].Warnings[0], "no valid repetition in B: verify")
+	require.Contains(t, c.Cells[0].Warnings[0], "no valid round in B: verify")
 }
 
 // Proves that another seed makes the comparison unpaired and says so, and what else is warned of.
@@ -155,7 +155,7 @@ func TestWarnings(t *testing.T) {
 		"Too short to judge by: A.",
 		"Built from changed sources: B.",
 		"A and B ran one after the other; a change of the machine in between looks like a difference.",
-		"A and B differ in seed, order or number of cells, so their runs make no pairs: a difference takes longer to show.",
+		"A and B differ in seed, order or number of cells, so their rounds cannot be matched: a difference takes longer to show.",
 	}, c.Warnings)
 	require.False(t, c.Cells[0].Ratio.Paired)
 }

@@ -281,7 +281,7 @@ func pacingGate(l *gateList, r *Result) {
 	p99 := time.Duration(r.Pacing.P99 * 1000)
 	g := l.add(namePacing, "p99 "+FormatDuration(p99), text, p99 <= limit)
 	if g.Status == GatePassed && r.Pacing.P99 > gatePacingFrac*r.Latency.Response.P50 {
-		g.Note = "more than 10 % of response p50: read service latency beside response"
+		g.Note = "more than 10 % of the median latency: read the service time beside it"
 	}
 }
 

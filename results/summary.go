@@ -278,8 +278,12 @@ func (s *CellSummary) fill() {
 		s.Offered = med(func(r *Result) float64 { return r.Throughput.OfferedPerS })
 	}
 
-	s.P50 = estimate(func(r *Result) float64 { return r.Latency.Response.P50 })
-	s.P99 = estimate(func(r *Result) float64 { return r.Latency.Response.P99 })
+	// A round without samples has no latency, which is not a latency of zero.
+	sampled := func(f func(*Result) float64) Estimate {
+		return EstimateOf(slices.DeleteFunc(col(f), func(us float64) bool { return us == 0 }))
+	}
+	s.P50 = sampled(func(r *Result) float64 { return r.Latency.Response.P50 })
+	s.P99 = sampled(func(r *Result) float64 { return r.Latency.Response.P99 })
 	s.LeastN = math.MaxInt64
 	for _, rep := range s.counted {
 		l := rep.Part(s.Part).Latency.Response

@@ -92,7 +92,7 @@ measuring:
 			}
 			s.turns = append(s.turns, st)
 		}
-		fmt.Fprintf(stderr, "rmqbench: turn %d of %d: %s\n", turn+1, turns, turnRates(a, b))
+		fmt.Fprintf(stderr, "rmqbench: round %d of %d: %s\n", turn+1, turns, turnRates(a, b))
 	}
 
 	// After an interruption one side may be a turn ahead. Only turns that both have finished count.

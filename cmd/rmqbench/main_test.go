@@ -163,7 +163,7 @@ func TestProgressLines(t *testing.T) {
 	p.names = map[string]string{"sync-t256": "sync flush, 256 topics"}
 	s.Phase = bench.PhaseMeasured
 	p.update(s)
-	require.Equal(t, "   0s sync flush, 256 topics: 148 k msg/s at full speed, p99 1.12 ms\n", b.String())
+	require.Equal(t, "   0s sync flush, 256 topics: 148 k msg/s at full speed, service time p99 1.12 ms\n", b.String())
 }
 
 type counter int

@@ -86,14 +86,14 @@ func (p *progress) result(s bench.Progress) {
 
 	rate := results.FormatRate(s.RatePerS)
 	p99 := results.FormatUS(s.P99US)
-	said := fmt.Sprintf("%s at full speed, p99 %s", rate, p99)
+	said := fmt.Sprintf("%s at full speed, service time p99 %s", rate, p99)
 	switch {
 	case s.RatePerS == 0 && s.Part == results.PartClosed:
 		said = "no response"
 	case s.Part == results.PartOpen && s.RatePerS < 0.99*s.OfferedPerS:
 		said = fmt.Sprintf("took %s of %s", results.FormatCount(s.RatePerS), results.FormatRate(s.OfferedPerS))
 	case s.Part == results.PartOpen:
-		said = fmt.Sprintf("%s as offered, p99 %s", rate, p99)
+		said = fmt.Sprintf("%s as offered, latency p99 %s", rate, p99)
 	}
 	if got := s.DeliveredPerS; got != nil && *got < 0.99*s.RatePerS {
 		said += "; consumers got " + results.FormatRate(*got)

@@ -54,6 +54,10 @@ func (r *Renderer) cellBlock(v *cellView, o HTMLOptions) (*block, error) {
 		{text: "limited by: " + r.limitedBy(v), tip: s.Why},
 	}
 
+	if s.Claimed {
+		b.chips[0].text += " (claimed)"
+	}
+
 	var factors []string
 	for _, f := range v.Cell.Factors() {
 		if f.Level != "" && f.Level != "0" {
@@ -115,7 +119,7 @@ func (v *cellView) rawData(o HTMLOptions) (files links) {
 		dir := path.Join(o.LinkBase, filepath.ToSlash(results.RepPath(rep.Cell, rep.Block)))
 		for _, name := range []string{results.ResultFile, results.HistFile, results.SeriesFile} {
 			files = append(files, link{
-				text: fmt.Sprintf("block %d %s", rep.Block+1, name),
+				text: fmt.Sprintf("round %d %s", rep.Block+1, name),
 				path: path.Join(dir, name),
 			})
 		}
@@ -132,10 +136,10 @@ func (r *Renderer) cellCharts(v *cellView) ([]part, error) {
 	}
 
 	strips := chart{
-		title:   "Repetitions",
-		picture: stripChart(v.strips(), false, "Repetitions"),
+		title:   "Rounds",
+		picture: stripChart(v.strips(), false, "Rounds"),
 	}
-	strips.caption = `<span class="k-rep"></span> repetition <span class="k-int"></span> spread and median ` +
+	strips.caption = `<span class="k-rep"></span> one round <span class="k-int"></span> spread and median ` +
 		`<span class="k-lim"></span> limit of the probe. Each row has its own scale.`
 
 	var parts []part
@@ -186,22 +190,22 @@ func (r *Renderer) figures(v *cellView) (*facts, error) {
 
 	if s := v.Open; s != nil {
 		at := "at " + results.FormatRate(s.Offered)
-		add("response p50", usText(s.P50.Median), at+", from due time")
-		note := "service p99 " + usText(s.SvcP99)
+		add("latency p50", usText(s.P50.Median), at+", from due time")
+		note := "service time p99 " + usText(s.SvcP99)
 		iv, err := r.withinRun(s, 99)
 		if err != nil {
 			return nil, err
 		}
 		if iv.Known {
-			note += ", within this run " + interval(iv, results.FormatUS)
+			note += ", within this round " + interval(iv, results.FormatUS)
 		}
-		add("response p99", usText(s.P99.Median), note)
-		add("response p99.9", p999Text(s), "max "+usText(s.Max))
+		add("latency p99", usText(s.P99.Median), note)
+		add("latency p99.9", p999Text(s), "max "+usText(s.Max))
 		add("sent late by, p99", usText(s.PaceP99), "queueing p99 "+usText(s.QueP99))
 	} else if s := v.Closed; s != nil {
 		// A closed loop sends only when an answer comes, so its times do not include any wait for a turn.
-		add("service p50", usText(s.P50.Median), "closed loop")
-		add("service p99", usText(s.P99.Median), "max "+usText(s.Max))
+		add("service time p50", usText(s.P50.Median), "closed loop")
+		add("service time p99", usText(s.P99.Median), "max "+usText(s.Max))
 	}
 
 	if s := v.any(); s.WriteAmp != nil {
@@ -222,17 +226,17 @@ func limitNote(s *results.CellSummary) string {
 // strips returns the rows of the chart of repetitions.
 func (v *cellView) strips() (rows []strip) {
 	if s := v.Closed; s != nil {
-		rows = append(rows, v.strip(s, "rate, closed", (*results.Result).RatePerS, s.Rate, results.AxisRate, results.FormatRate))
+		rows = append(rows, v.strip(s, "throughput", (*results.Result).RatePerS, s.Rate, results.AxisRate, results.FormatRate))
 	}
 
 	s := v.latencies()
 	// A closed loop has no due times, so it shows service times instead of responses.
-	name := "service"
+	name := "service time"
 	of := func(r *results.Result) results.Latency {
 		return r.Latency.Service
 	}
 	if v.Open != nil {
-		name = "response"
+		name = "latency"
 		of = func(r *results.Result) results.Latency {
 			return r.Latency.Response
 		}
@@ -277,7 +281,7 @@ func (r *Renderer) ninesOf(s *results.CellSummary) (chart, error) {
 		title:   "Latency by percentile, " + partWord(s.Part),
 		picture: ninesChart(cmp.Or(response, service), service, limits, s.Part == results.PartOpen),
 		caption: htmlOf("%s samples of %s pooled; dotted where fewer than ten lie above.",
-			results.FormatCount(float64(s.Samples)), count(len(s.Counted()), "repetition")),
+			results.FormatCount(float64(s.Samples)), count(len(s.Counted()), "round")),
 	}, nil
 }
 
@@ -299,7 +303,7 @@ func (r *Renderer) seriesOf(s *results.CellSummary) (chart, error) {
 	}
 
 	res := rep.Part(s.Part)
-	title := fmt.Sprintf("%s, second by second: block %d", upperFirst(partWord(s.Part)), rep.Block+1)
+	title := fmt.Sprintf("%s, second by second: round %d", upperFirst(partWord(s.Part)), rep.Block+1)
 	if len(others) > 0 {
 		title += fmt.Sprintf(" (nearest to the median; the other %d faint)", len(others))
 	}
@@ -362,7 +366,7 @@ func panelsOf(res *results.Result) []panel {
 		limits: lim(results.AxisRate),
 	}
 	lat := panel{
-		name:   "response p99",
+		name:   "latency p99",
 		value:  always(func(r *results.Row) float64 { return r.P99 }),
 		second: always(func(r *results.Row) float64 { return r.P50 }),
 		key:    "and p50",
@@ -374,7 +378,7 @@ func panelsOf(res *results.Result) []panel {
 		rate.second = always(func(r *results.Row) float64 { return r.Offered })
 		rate.key = "and offered"
 	} else {
-		lat.name = "service p99"
+		lat.name = "service time p99"
 	}
 
 	return []panel{
@@ -427,8 +431,8 @@ func worstTable(s *results.CellSummary) *table {
 	for _, w := range worst[:min(len(worst), worstShown)] {
 		row := t.row()
 		row.right("due at", secondsText(w.TS))
-		row.right("response", results.FormatUS(w.ResponseUS))
-		row.right("service", results.FormatUS(w.ServiceUS))
+		row.right("latency", results.FormatUS(w.ResponseUS))
+		row.right("service time", results.FormatUS(w.ServiceUS))
 		row.right("queueing", results.FormatUS(w.QueueingUS))
 		row.left("phase", w.Phase)
 		row.left("during", orDash(w.Cause))
@@ -446,7 +450,7 @@ func cellGates(v *cellView) *table {
 			for _, f := range s.Failed {
 				if f.Name == g.Name && g.Status != results.GateFailed {
 					g = f
-					g.Status = "failed in another repetition"
+					g.Status = "failed in another round"
 				}
 			}
 			gateColumns(t.row(), s.Part, g)

@@ -163,12 +163,12 @@ func ninesChart(response, service *hdrhistogram.Histogram, limits []limitMark, o
 
 	if open {
 		s.rect("swatch1", left, 8, 14, 3, 1)
-		s.text("key1", "start", left+19, 13, "response, from due time")
+		s.text("key1", "start", left+19, 13, "latency, from the due time")
 		s.rect("swatch2", left+186, 8, 14, 3, 1)
-		s.text("key2", "start", left+205, 13, "service, from the send")
+		s.text("key2", "start", left+205, 13, "service time, from the send")
 	} else {
 		s.rect("swatch1", left, 8, 14, 3, 1)
-		s.text("key1", "start", left+19, 13, "service (closed loop: nothing is due)")
+		s.text("key1", "start", left+19, 13, "service time (closed loop: nothing is due)")
 	}
 	return s.close()
 }
@@ -255,7 +255,7 @@ func stripChart(rows []strip, shared bool, what string) template.HTML {
 	}
 	h := top + float64(len(rows))*rowH + bottom
 
-	s := newSVG(w, h, "chart", what+": one dot per repetition, bar = 95 % interval of the median", "")
+	s := newSVG(w, h, "chart", what+": one dot per round, bar = spread", "")
 	var common scale
 	if shared {
 		lo, hi := stripRange(rows)
@@ -356,7 +356,7 @@ func stripRow(s *svg, r strip, sc scale, mid float64, shared bool) {
 	}
 
 	for _, v := range r.values {
-		tip := fmt.Sprintf("block %d: %s", v.block+1, r.format(v.v))
+		tip := fmt.Sprintf("round %d: %s", v.block+1, r.format(v.v))
 		x := sc.clamp(v.v)
 		switch {
 		case !v.valid:

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math"
@@ -78,6 +79,9 @@ func differences(c *results.Comparison) (all []results.Difference) {
 	for _, d := range c.Differ {
 		// A flag that is also a factor appears twice, once with this prefix.
 		d.Name = strings.TrimPrefix(d.Name, "config ")
+		if d.Name == "repetitions" || d.Name == "reps" {
+			d.Name = "rounds"
+		}
 		if !seen[d.Name] {
 			seen[d.Name] = true
 			all = append(all, d)
@@ -151,7 +155,7 @@ func compareAnswer(c *results.Comparison) string {
 		}
 		return fmt.Sprintf("The %s of B is %s times that of A. "+
 			"That is a price, not a rank: A guarantees %s (%s), B %s (%s).",
-			x.Metric.Label, ratio, x.ClassA, x.ClassA.Means(), x.ClassB, x.ClassB.Means())
+			x.Metric.Title(), ratio, x.ClassA, x.ClassA.Means(), x.ClassB, x.ClassB.Means())
 	}
 
 	// Where several cells are ranked, the sentence is about their mean.
@@ -162,10 +166,21 @@ func compareAnswer(c *results.Comparison) string {
 	if i := slices.IndexFunc(c.Overall, sameMetric); i >= 0 {
 		x = c.Overall[i]
 	}
+	ranked = slices.DeleteFunc(ranked, func(o *results.CellComparison) bool { return !sameMetric(o) })
 	said := rankSentence(x, len(ranked))
 	// The mean alone would hide that the cells disagree.
 	if lo, hi := ratioRange(ranked); hi > 1.2*lo {
 		said += fmt.Sprintf(" By cell: ×%s to ×%s.", ratioOf(lo), ratioOf(hi))
+	}
+	// So would it hide the cells that take no part in it, such as a load that B did not sustain.
+	left := 0
+	for _, o := range c.Cells {
+		if sameMetric(o) && !o.Ranked() {
+			left++
+		}
+	}
+	if left > 0 {
+		said += fmt.Sprintf(" That leaves out %s without a rank.", count(left, "cell"))
 	}
 	return said
 }
@@ -196,7 +211,7 @@ func rankSentence(x *results.CellComparison, cells int) string {
 	r := x.Ratio
 	// The verdict gives the direction, so the factor is always at least one.
 	ratio := ratioOf(math.Exp(math.Abs(math.Log(r.Value))))
-	by := count(r.N, pairWord(r))
+	by := count(r.N, "round")
 	if cells > 1 {
 		by += fmt.Sprintf(" of %d cells", cells)
 	}
@@ -207,18 +222,22 @@ func rankSentence(x *results.CellComparison, cells int) string {
 
 	switch r.Verdict {
 	case results.Faster, results.Slower:
-		return fmt.Sprintf("B is %s times %s in %s: shown by %s.", ratio, r.Verdict, x.Metric.Label, by)
+		return fmt.Sprintf("B is %s times %s in %s: shown by %s.", ratio, r.Verdict, x.Metric.Title(), by)
 	case results.LooksFaster, results.LooksSlower:
 		direction := strings.TrimPrefix(string(r.Verdict), "looks ")
-		return fmt.Sprintf("B looks %s times %s in %s, %s.", ratio, direction, x.Metric.Label, lacks)
+		return fmt.Sprintf("B looks %s times %s in %s, %s.", ratio, direction, x.Metric.Title(), lacks)
 	case results.Same:
-		return fmt.Sprintf("B is as fast as A in %s, within %g %%: shown by %s.", x.Metric.Label, r.Band*100, by)
+		return fmt.Sprintf("B is as fast as A in %s, within %g %%: shown by %s.", x.Metric.Title(), r.Band*100, by)
 	case results.LooksSame:
-		return fmt.Sprintf("B looks as fast as A in %s, %s.", x.Metric.Label, lacks)
+		return fmt.Sprintf("B looks as fast as A in %s, %s.", x.Metric.Title(), lacks)
 	}
 	v, iv := inUnit(x)
-	return fmt.Sprintf("No difference in %s is shown: ×%s %s by %s.",
-		x.Metric.Label, ratioOf(v), interval(iv, ratioOf), by)
+	why := "The spread is too wide"
+	if r.N < fewRuns {
+		why = "Too few rounds"
+	}
+	return fmt.Sprintf("%s to tell whether B differs in %s: ×%s %s by %s.",
+		why, x.Metric.Title(), ratioOf(v), interval(iv, ratioOf), by)
 }
 
 // ratioOf prints a ratio with three digits, or two below one.
@@ -292,9 +311,9 @@ func compareTables(c *results.Comparison) (blocks []part) {
 // metricTitle names a metric, with its unit where the values do not carry it.
 func metricTitle(m results.Metric) string {
 	if m.Unit == "us" {
-		return m.Label
+		return m.Title()
 	}
-	return m.Label + ", " + m.Unit
+	return m.Title() + ", " + m.Unit
 }
 
 // mixedSpread heads a column whose spreads are not all of one kind.
@@ -331,10 +350,20 @@ func ratioColumns(row *row, name string, x *results.CellComparison, spreadHead s
 		change = "+" + change
 	}
 
+	side := func(v float64) string {
+		if v == 0 {
+			return "–"
+		}
+		return value(v)
+	}
+	if x.Ratio.Value == 0 {
+		change = "–"
+	}
+
 	// A cell without a ratio keeps these.
 	ratio := "–"
 	spread := ""
-	verdict := "broken"
+	verdict := shortVerdict(x)
 	if x.Ratio.Value != 0 {
 		v, iv := inUnit(x)
 		ratio = ratioOf(v)
@@ -342,17 +371,16 @@ func ratioColumns(row *row, name string, x *results.CellComparison, spreadHead s
 		if spreadHead == mixedSpread {
 			spread = interval(iv, ratioOf)
 		}
-		verdict = shortVerdict(x)
 	}
 
-	row.right("A", value(x.A))
-	row.right("B", value(x.B))
+	row.right("A", side(x.A))
+	row.right("B", side(x.B))
 	row.right("change", change)
 	row.right("ratio", ratio)
 	row.left(spreadHead, spread)
 	row.left("verdict", verdict)
 
-	line := fmt.Sprintf("%s: %s → %s, ×%s (%s), %s", name, value(x.A), value(x.B), ratio, spread, verdict)
+	line := fmt.Sprintf("%s: %s → %s, ×%s (%s), %s", name, side(x.A), side(x.B), ratio, spread, verdict)
 	row.table.narrow = append(row.table.narrow, line)
 }
 
@@ -360,7 +388,7 @@ func ratioColumns(row *row, name string, x *results.CellComparison, spreadHead s
 func shortVerdict(x *results.CellComparison) string {
 	switch x.Ratio.Verdict {
 	case results.NotComparable:
-		return "price"
+		return cmp.Or(x.Missing, "price")
 	case results.Inconclusive:
 		return "cannot tell"
 	}
@@ -404,7 +432,7 @@ func compareNotes(c *results.Comparison) []string {
 	if needed > 0 {
 		why := "p is above 0.05"
 		if least < needed {
-			why = fmt.Sprintf("%s, %d are needed", count(least, pairWord(c.Cells[0].Ratio)), needed)
+			why = fmt.Sprintf("%s, %d are needed", count(least, "round"), needed)
 		}
 		if len(c.Cells) > 0 && len(c.Factors) > 0 {
 			why += " for a cell alone"
@@ -423,17 +451,17 @@ func compareNotes(c *results.Comparison) []string {
 // of the width, so that its text keeps its size on a phone.
 func ratioChart(c *results.Comparison) chart {
 	all := slices.Concat(c.Overall, c.Cells)
-	all = slices.DeleteFunc(all, func(x *results.CellComparison) bool {
-		return x.Ratio.Value == 0
-	})
-	if len(all) == 0 {
+	hasRatio := func(x *results.CellComparison) bool { return x.Ratio.Value > 0 }
+	if !slices.ContainsFunc(all, hasRatio) {
 		return chart{}
 	}
 
 	// The axis is logarithmic and symmetric about 1, so that faster and slower by one factor are equally far out.
 	far := 1.15
 	for _, x := range all {
-		far = max(far, x.Ratio.Interval.Hi, 1/x.Ratio.Interval.Lo)
+		if hasRatio(x) {
+			far = max(far, x.Ratio.Interval.Hi, 1/x.Ratio.Interval.Lo)
+		}
 	}
 	sc := scale{
 		lo:  1 / far / 1.04,
@@ -466,12 +494,12 @@ func ratioChart(c *results.Comparison) chart {
 			return x.Metric.Name != m.Name
 		})
 		if len(rows) > 0 && len(c.Factors) > 0 {
-			w.printf("<h4>%s</h4>\n", m.Label)
+			w.printf("<h4>%s</h4>\n", m.Title())
 		}
 		for _, x := range rows {
 			name := x.Name
 			if len(c.Factors) == 0 {
-				name = m.Label
+				name = m.Title()
 			} else if name == "all" {
 				name = "mean of all"
 			}
@@ -479,8 +507,10 @@ func ratioChart(c *results.Comparison) chart {
 			w.printf(`<div class="ratio"><span>%s</span><div class="track">`, name)
 			box("same", 1-c.Band, 1+c.Band)
 			at("one", 1, "")
-			box("spread", x.Ratio.Interval.Lo, x.Ratio.Interval.Hi)
-			at("mark "+class, x.Ratio.Value, "")
+			if hasRatio(x) {
+				box("spread", x.Ratio.Interval.Lo, x.Ratio.Interval.Hi)
+				at("mark "+class, x.Ratio.Value, "")
+			}
 			w.printf(`</div><span class="verdict">%s</span></div>`+"\n", verdict)
 		}
 	}

@@ -85,16 +85,16 @@ func TestCompareAnswer(t *testing.T) {
 		a, b resultstest.Options
 		want string
 	}{
-		{one(6), slower(one(6), 0.8), "B is 1.25 times slower in throughput: shown by 6 pairs."},
-		{one(6), slower(one(6), 2), "B is 2.00 times faster in throughput: shown by 6 pairs."},
-		{one(3), slower(one(3), 0.8), "B looks 1.25 times slower in throughput, not significant: 3 pairs, 6 are needed."},
-		{one(1), slower(one(1), 2), "B looks 2.00 times faster in throughput, not significant: 1 pair, 6 are needed."},
-		{one(6), one(6), "B is as fast as A in throughput, within 3 %: shown by 6 pairs."},
-		{one(2), one(2), "B looks as fast as A in throughput, not significant: 2 pairs, 6 are needed."},
-		{one(6), slower(one(6), 0.8, 1.25), "No difference in throughput is shown: ×1.00 [0.80 .. 1.25] by 6 pairs."},
-		{four, odd, "B is as fast as A in throughput, within 3 %: shown by 7 pairs of 4 cells. By cell: ×0.50 to ×1.30."},
+		{one(6), slower(one(6), 0.8), "B is 1.25 times slower in throughput: shown by 6 rounds."},
+		{one(6), slower(one(6), 2), "B is 2.00 times faster in throughput: shown by 6 rounds."},
+		{one(3), slower(one(3), 0.8), "B looks 1.25 times slower in throughput, not significant: 3 rounds, 6 are needed."},
+		{one(1), slower(one(1), 2), "B looks 2.00 times faster in throughput, not significant: 1 round, 6 are needed."},
+		{one(6), one(6), "B is as fast as A in throughput, within 3 %: shown by 6 rounds."},
+		{one(2), one(2), "B looks as fast as A in throughput, not significant: 2 rounds, 6 are needed."},
+		{one(6), slower(one(6), 0.8, 1.25), "The spread is too wide to tell whether B differs in throughput: ×1.00 [0.80 .. 1.25] by 6 rounds."},
+		{four, odd, "B is as fast as A in throughput, within 3 %: shown by 7 rounds of 4 cells. By cell: ×0.50 to ×1.30."},
 		{one(6), memory, "The throughput of B is 1.00 times that of A. That is a price, not a rank: A guarantees D1 (fsync, 1 node), B D1a (page cache, 1 node)."},
-		{one(6), broken, "No comparison: no valid repetition in B: verify."},
+		{one(6), broken, "No comparison: no valid round in B: verify."},
 		{one(6), far, "No comparison: no cell is in both runs."},
 	} {
 		var b bytes.Buffer

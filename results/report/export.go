@@ -16,8 +16,8 @@ import (
 	"rmq/results"
 )
 
-// ErrNothingToExport is returned where every measurement of a run is broken.
-var ErrNothingToExport = errors.New("every measurement of the run is broken")
+// ErrNothingToExport is returned where no measurement of a run has a figure.
+var ErrNothingToExport = errors.New("every measurement of the run is broken, not sustained or without samples")
 
 // ExportFormats lists the formats of [Renderer.Export].
 func ExportFormats() []string {
@@ -79,7 +79,7 @@ func (r *Renderer) Hgrm() ([]Spectrum, error) {
 		if err != nil {
 			return nil, err
 		}
-		if h == nil {
+		if h == nil || h.TotalCount() == 0 {
 			continue
 		}
 
@@ -203,16 +203,15 @@ func (r *Renderer) exportBenchstat(w io.Writer) error {
 		for _, rep := range v.Runs.Reps {
 			rate := cmp.Or(rep.Closed, rep.Open)
 			lat := cmp.Or(rep.Open, rep.Closed)
-			if rate == nil || !sound(rate) || !sound(lat) {
+			if rate == nil || !sound(rate) || !sound(lat) || rate.RatePerS() == 0 {
 				continue
 			}
 			lines++
-			fmt.Fprintf(&b, "BenchmarkSend/%s %d %.0f msg/s %.0f p50-ns %.0f p99-ns\n",
-				exportName(v.Cell),
-				max(1, rate.Counts.Acked),
-				rate.RatePerS(),
-				lat.Latency.Response.P50*1e3,
-				lat.Latency.Response.P99*1e3)
+			fmt.Fprintf(&b, "BenchmarkSend/%s %d %.0f msg/s", exportName(v.Cell), max(1, rate.Counts.Acked), rate.RatePerS())
+			if l := lat.Latency.Response; l.N > 0 {
+				fmt.Fprintf(&b, " %.0f p50-ns %.0f p99-ns", l.P50*1e3, l.P99*1e3)
+			}
+			b.WriteString("\n")
 		}
 	}
 	if lines == 0 {
@@ -243,11 +242,12 @@ func (r *Renderer) exportBencher(w io.Writer) error {
 
 	out := map[string]map[string]bencherMetric{}
 	for _, v := range r.sound() {
-		out[exportName(v.Cell)] = map[string]bencherMetric{
-			"throughput":  metric(v.rate(), 1),
-			"latency":     metric(v.p50(), 1e3),
-			"latency-p99": metric(v.p99(), 1e3),
+		measures := map[string]bencherMetric{"throughput": metric(v.rate(), 1)}
+		if v.p99().N > 0 {
+			measures["latency"] = metric(v.p50(), 1e3)
+			measures["latency-p99"] = metric(v.p99(), 1e3)
 		}
+		out[exportName(v.Cell)] = measures
 	}
 	if len(out) == 0 {
 		return ErrNothingToExport
@@ -267,11 +267,14 @@ func (r *Renderer) exportGitHubAction(w io.Writer, latency bool) error {
 	}
 	var out []entry
 	add := func(v *cellView, what, unit string, e results.Estimate) {
+		if e.N == 0 {
+			return
+		}
 		x := entry{
 			Name:  exportName(v.Cell) + what,
 			Unit:  unit,
 			Value: tidy(e.Median),
-			Extra: count(e.N, "run"),
+			Extra: count(e.N, "round"),
 		}
 		if lo, hi, ok := spread(e); ok {
 			from := results.FormatLike(lo, e.Median)
@@ -298,7 +301,7 @@ func (r *Renderer) exportGitHubAction(w io.Writer, latency bool) error {
 // sound returns the cells whose numbers may be used.
 func (r *Renderer) sound() (cells []*cellView) {
 	for _, v := range r.cells {
-		if !v.ran() || !v.usable() {
+		if !v.ran() || !v.usable() || v.rate().Median == 0 {
 			continue
 		}
 		if v.Open == nil || v.Open.Comparable() {

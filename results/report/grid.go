@@ -345,17 +345,17 @@ func (r *Renderer) legend() string {
 	}
 	switch {
 	case n >= fewRuns:
-		text += fmt.Sprintf(" with the 95 %% interval of %d runs", n)
+		text += fmt.Sprintf(" with the 95 %% interval of %d rounds", n)
 	case n > 1:
-		text += fmt.Sprintf(", least .. most of %d runs", n)
+		text += fmt.Sprintf(", least .. most of %d rounds", n)
 	}
 	switch {
 	case open && full:
-		text += "; p99 of the response " + r.openLoad()
+		text += "; p99 latency " + r.openLoad()
 	case open:
-		text += "; p99 of the response"
+		text += "; p99 latency"
 	default:
-		text += "; p99 at that speed"
+		text += "; p99 service time at that speed"
 	}
 
 	replicatedHere := func(v *cellView) bool {
@@ -396,7 +396,7 @@ func (r *Renderer) promises() *facts {
 	}
 	claimed := func(s *results.CellSummary) bool { return s.Claimed }
 	if slices.ContainsFunc(r.sum.Cells, claimed) {
-		f.add("?", "claimed by the flags: the cluster does not tell")
+		f.add("?", "claimed: no counter of the nodes has checked the class")
 	}
 	return f
 }

@@ -28,6 +28,9 @@ func (r *Renderer) OMB() ([]OMBResult, error) {
 		s := cmp.Or(v.Open, v.Closed)
 		rep := typical(s)
 		res := rep.Part(s.Part)
+		if res.Latency.Response.N == 0 {
+			continue // the format cannot leave out a latency
+		}
 		hists, err := r.store.Hists(v.Cell, rep.Block)
 		if err != nil {
 			return nil, err

@@ -232,7 +232,7 @@ func Overview(w io.Writer, runs []*Renderer, headlines []string) error {
 	return forMarkdown.write(w, titled("",
 		lines(fmt.Sprintf("Measured on %s, with clients and all nodes on one machine: %s.", distinct(days), distinct(machines)),
 			fmt.Sprintf("Other work disturbed %d of %d measurements.", touched, of),
-			fmt.Sprintf("Of %d comparisons with other brokers rmq loses %d and wins %d; in %d it leads within the spread, in a single run, or against a system that is not ranked.",
+			fmt.Sprintf("Of %d comparisons with other brokers rmq loses %d and wins %d; in %d it leads within the spread, in a single round, or against a system that is not ranked.",
 				len(contests), losses.rows, len(contests)-losses.rows-open, open)),
 		(&block{lead: "Where rmq loses:"}).add(losses),
 		(&block{lead: "Where rmq wins:"}).add(listOf("", wins)),

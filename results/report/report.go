@@ -370,27 +370,21 @@ func optText(v *float64, f func(float64) string) string {
 }
 
 // verdictText prints a verdict and, if it is not proven, the reason:
-// "looks slower, not significant: 3 pairs, 6 are needed".
+// "looks slower, not significant: 3 rounds, 6 are needed".
 func verdictText(r results.Ratio) string {
 	switch {
 	case r.Verdict == results.Same:
 		return fmt.Sprintf("same within ±%g %%", r.Band*100)
+	case r.Verdict == results.Inconclusive && r.N < fewRuns:
+		return "too few rounds"
 	case !r.Indicative:
 		return string(r.Verdict)
 	case r.Verdict == results.LooksSame:
-		return fmt.Sprintf("%s: %s, 6 are needed", r.Verdict, count(r.N, pairWord(r)))
+		return fmt.Sprintf("%s: %s, 6 are needed", r.Verdict, count(r.N, "round"))
 	case r.N < r.Needed:
-		return fmt.Sprintf("%s, not significant: %s, %d are needed", r.Verdict, count(r.N, pairWord(r)), r.Needed)
+		return fmt.Sprintf("%s, not significant: %s, %d are needed", r.Verdict, count(r.N, "round"), r.Needed)
 	}
 	return fmt.Sprintf("%s, not significant: p = %s", r.Verdict, pText(r.PHolm))
-}
-
-// pairWord returns the noun for the samples that r.N counts.
-func pairWord(r results.Ratio) string {
-	if r.Paired {
-		return "pair"
-	}
-	return "run"
 }
 
 // pText prints a p value with three decimals.

@@ -151,7 +151,7 @@ func (r *Renderer) circumstances() []part {
 	when := fmt.Sprintf("Run %s: %s, %s each, %s measured after %s of warm-up, seed %d. Started %s",
 		m.RunID,
 		count(len(m.Cells), "setting"),
-		count(m.Reps, "run"),
+		count(m.Reps, "round"),
 		seconds(m.DurS),
 		seconds(m.WarmupS),
 		m.Seed,
@@ -170,7 +170,7 @@ func (r *Renderer) circumstances() []part {
 const (
 	replicasLead = "Bytes that were not synced and not copied: at most, of all looks at the leader while measuring. " +
 		"The columns after them are means as the leader sees them; appends that travel together count once."
-	effectsLead = "What one factor does to throughput with all others equal, by pairs of runs. Above 1 is better."
+	effectsLead = "What one factor does to throughput with all others equal, round by round. Above 1 is better."
 	checksLead  = "These failed or could not be made. " +
 		"A disturbed measurement counts; its spread shows how far to trust it. " +
 		"A broken one is left out. “Unverified”: this host offers no such counter."

@@ -49,14 +49,14 @@ func (v *cellView) addSpeed(f *facts) {
 		f.add("throughput", fmt.Sprintf("%s at full speed, %d in flight", rate, p.InFly))
 		f.add("", limited(p))
 		if p.Grade != results.GradeNotSustained {
-			f.add("latency", percentiles(p))
+			f.add("service time", percentiles(p))
 		}
 	}
 
 	switch p := v.Open; {
 	case p == nil:
 	case p.Grade == results.GradeNotSustained:
-		f.add("response", fmt.Sprintf("not sustained: took %s, %s without a response",
+		f.add("latency", fmt.Sprintf("not sustained: took %s, %s without a response",
 			takenRate(p), count(int(p.Unanswered), "message")))
 	default:
 		at := results.FormatRate(p.Offered)
@@ -64,7 +64,7 @@ func (v *cellView) addSpeed(f *facts) {
 		if p.Rate.Median < 0.99*p.Offered {
 			at = takenRate(p)
 		}
-		f.add("response", percentiles(p))
+		f.add("latency", percentiles(p))
 		f.add("", "from the due time, at "+at)
 	}
 }

@@ -120,7 +120,7 @@ func (r *Renderer) disturbed() string {
 	}
 	trust := "The numbers stand; their spread says how far to trust them."
 	if runs < 2 {
-		trust = "The numbers are rough: one run has no spread."
+		trust = "The numbers are rough: one round has no spread."
 	}
 	return fmt.Sprintf("Disturbed (%d of %d measurements): %s. %s", d.Touched, d.Of, d.Said(), trust)
 }
@@ -155,7 +155,7 @@ func (r *Renderer) troubles() []sentence {
 			}
 			which := "broken"
 			if p.Valid > 0 {
-				which = fmt.Sprintf("%d of %d runs broken and left out", p.Reps-p.Valid, p.Reps)
+				which = fmt.Sprintf("%d of %d rounds broken and left out", p.Reps-p.Valid, p.Reps)
 			}
 			add(v, "%s, %s: %s: %s.", upperFirst(v.Name), partWord(p.Part), which, brokenText(p))
 		}
@@ -229,7 +229,7 @@ func (r *Renderer) tails() []sentence {
 		}
 	}
 	if worst != nil {
-		text := fmt.Sprintf("Slowest response: %s with %s", usText(worst.Open.Max), worst.Name)
+		text := fmt.Sprintf("Highest latency: %s with %s", usText(worst.Open.Max), worst.Name)
 		if c := worstCause(worst.Open); c != "" {
 			text += ", during " + c
 		}

@@ -227,7 +227,7 @@ func (r *Renderer) effectTable() *table {
 		row := t.row()
 		row.left("change", changeText(e))
 		row.left("elsewhere", r.whereOf(e))
-		row.left("metric", e.Metric.Label)
+		row.left("metric", e.Metric.Title())
 		row.right("ratio", ratioText(e.Ratio.Value))
 		row.left("95 % interval", interval(e.Ratio.Interval, ratioText))
 		row.right("p", pText(e.Ratio.P))
@@ -470,7 +470,7 @@ func alike(notes []string) []string {
 
 	for key, n := range seen {
 		if n > 1 {
-			out[first[key]] += fmt.Sprintf(" (and %s)", count(n-1, "more repetition"))
+			out[first[key]] += fmt.Sprintf(" (and %s)", count(n-1, "more round"))
 		}
 	}
 	return out

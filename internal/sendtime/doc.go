@@ -7,6 +7,7 @@
 //
 // Replication runs beside the sync, so replica is only the wait that remains after it. A send that is placed while the
 // previous batch is under way waits for that batch: this time counts as its write, sync or replica, not as queue.
+// Work for other sends is queue wherever it occurs: their responses, and their share of a large write.
 //
 // Files: timing has the parts and their encoding, recorder times the batches of a log, histogram counts the parts for
 // the metrics, events keeps the recent events. For clients, way compares the clocks of two processes, and spectrum

@@ -8,9 +8,35 @@ type batch struct {
 	taken, written, synced, confirmed int64 // times
 }
 
+// One call writes all sends of a batch, so no clock separates a send's own write from its wait for those of a flood.
+const (
+	ordinaryBytes    = 256 << 10 // of other sends; the time for more than that is queue
+	slowNanosPerByte = 10        // 100 MB/s; the time beyond that is a slow write, whoever owns the bytes
+)
+
+// ownWrite returns how much of ns in the write of b is the part Write of a send that has size bytes in it.
+func (b *batch) ownWrite(ns, size int64) int64 {
+	bytes := b.end - b.from
+	flood := bytes - size - ordinaryBytes
+	if flood <= 0 {
+		return ns
+	}
+	share := float64(flood) / float64(bytes)
+	return ns - min(int64(share*float64(ns)), flood*slowNanosPerByte)
+}
+
+// Send has the place of a send in the log, and the times that its submitter has taken.
+type Send struct {
+	Pos, Size int64
+	Began     int64 // the same for all that were submitted together
+	Placed    int64 // may be Pending
+	Answered  int64 // may be Pending
+}
+
 // group is the sends that were submitted together and are in the same batch. They differ only in their response.
 type group struct {
 	timing    Timing
+	turn      int64  // when it was confirmed, and the sends before it were answered
 	uncounted uint64 // sends that the histograms lack; 0: there is no group
 }
 
@@ -24,6 +50,7 @@ type Recorder struct {
 	batches                  []batch
 	first, synced, confirmed int
 	current, previous        batch // the last two that were released
+	answered                 int64 // the time of the last response
 	group                    group
 	histograms               [NumParts]Histogram
 	events, slow             ring
@@ -31,7 +58,7 @@ type Recorder struct {
 
 // New returns an empty recorder.
 func New() *Recorder {
-	return &Recorder{now: Now}
+	return &Recorder{now: Now, answered: -Pending}
 }
 
 // Taken is called before the log writes a batch, whose sends are in [from, end).
@@ -114,47 +141,45 @@ func (r *Recorder) Release(end, safe int64, replicated bool) {
 	}
 }
 
-// Complete counts the send at pos and stores its timing in t. It is called from the send's completion, and reads no
-// clock. placed and answered may be [Pending]. It returns false if the send is not in the batch that was released last.
-func (r *Recorder) Complete(t *Timing, pos, began, placed, answered int64) bool {
+// Complete counts a send and stores its timing in t. It is called from the send's completion, and reads no
+// clock. It returns false if the send is not in the batch that was released last.
+func (r *Recorder) Complete(t *Timing, s Send) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if pos < r.current.from || pos >= r.current.end {
+	if s.Pos < r.current.from || s.Pos >= r.current.end {
 		return false
 	}
 	g := &r.group
-	if g.uncounted == 0 || g.timing.Began != began {
+	if g.uncounted == 0 || g.timing.Began != s.Began {
 		r.countGroup()
-		g.timing = r.split(began, placed)
+		g.turn = max(r.current.confirmed, r.answered)
+		g.timing = r.split(s, g.turn)
 	}
 	g.uncounted++
-	if answered != Pending {
-		g.timing.Parts[Response] = max(0, answered-r.current.confirmed)
+	if s.Answered != Pending {
+		r.answered = s.Answered
+		g.timing.Parts[Response] = max(0, s.Answered-g.turn)
 		r.histograms[Response].add(g.timing.Parts[Response], 1)
 	}
 	*t = g.timing
 	return true
 }
 
-// split returns the timing of a send in the current batch, without its response.
-func (r *Recorder) split(began, placed int64) Timing {
+// split returns the timing of a send in the current batch, up to its turn to be answered.
+func (r *Recorder) split(s Send, turn int64) Timing {
 	b, ahead := &r.current, &r.previous
-	placed = min(placed, b.taken) // the writer can be faster than the submitter's return
+	placed := min(s.Placed, b.taken) // the writer can be faster than the submitter's return
 	waited := func(from, to int64) int64 {
 		return max(0, min(to, b.taken)-max(from, placed))
 	}
 
 	var p Parts
-	p[Write] = waited(ahead.taken, ahead.written)
-	p[Sync] = waited(ahead.written, ahead.synced)
-	p[Replica] = waited(ahead.synced, ahead.confirmed)
-	p[Queue] = b.taken - placed - p.Total()
-
-	p[Append] = max(0, placed-began)
-	p[Write] += b.written - b.taken
-	p[Sync] += b.synced - b.written
-	p[Replica] += b.confirmed - b.synced
-	return Timing{Began: began, Parts: p}
+	p[Append] = max(0, placed-s.Began)
+	p[Write] = ahead.ownWrite(waited(ahead.taken, ahead.written), 0) + b.ownWrite(b.written-b.taken, s.Size)
+	p[Sync] = waited(ahead.written, ahead.synced) + b.synced - b.written
+	p[Replica] = waited(ahead.synced, ahead.confirmed) + b.confirmed - b.synced
+	p[Queue] = max(0, turn-s.Began-p.Total())
+	return Timing{Began: s.Began, Parts: p}
 }
 
 // countGroup ends the group, and adds it to the histograms.

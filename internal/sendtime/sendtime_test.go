@@ -33,7 +33,7 @@ func (s *scripted) at(time int64) *scripted {
 func (s *scripted) parts(t *testing.T, pos, began, placed, answered int64) Parts {
 	t.Helper()
 	var timing Timing
-	require.True(t, s.Complete(&timing, pos, began, placed, answered))
+	require.True(t, s.Complete(&timing, Send{pos, 1, began, placed, answered}))
 	require.Equal(t, answered-began, timing.Parts.Total(), "the parts add up")
 	return timing.Parts
 }
@@ -47,19 +47,37 @@ func TestParts(t *testing.T) {
 	s.at(15).Synced(100)
 	s.at(31).Release(100, 100, true)
 	require.Equal(t, Parts{Append: 1, Queue: 2, Write: 4, Sync: 8, Replica: 16, Response: 32}, s.parts(t, 0, 0, 1, 63))
-	require.Equal(t, Parts{Append: 2, Write: 4, Sync: 8, Replica: 16, Response: 33}, s.parts(t, 50, 1, Pending, 64))
+	require.Equal(t, Parts{Append: 2, Write: 4, Sync: 8, Replica: 16, Queue: 32, Response: 1}, s.parts(t, 50, 1, Pending, 64))
 
 	s.at(70).Taken(100, 200)
 	s.at(71).Written()
 	s.at(80).Release(200, 200, false)
 	require.Equal(t, Parts{Append: 1, Queue: 39, Write: 1, Sync: 5, Replica: 16, Response: 10}, s.parts(t, 100, 9, 10, 81))
-	require.False(t, s.Complete(new(Timing), 99, 0, 0, 90))
-	require.False(t, s.Complete(new(Timing), 200, 0, 0, 90))
+	require.False(t, s.Complete(new(Timing), Send{99, 1, 0, 0, 90}))
+	require.False(t, s.Complete(new(Timing), Send{200, 1, 0, 0, 90}))
 
 	count, sum, buckets := new(s.Histograms()[Sync]).Seconds()
 	require.EqualValues(t, 3, count)
 	require.InDelta(t, 21e-9, sum, 1e-12)
 	require.EqualValues(t, 3, buckets[1])
+}
+
+// Proves that the bytes of a flood count as queue, but neither a send's own bytes nor a stalled write.
+func TestLargeWrite(t *testing.T) {
+	const bytes = 8 << 20
+	for _, c := range []struct {
+		size, took int64
+		want       Part
+	}{{100, 8e6, Queue}, {bytes, 8e6, Write}, {100, 1e9, Write}} {
+		s := script()
+		s.Taken(0, bytes)
+		s.at(c.took).Written()
+		s.Release(bytes, bytes, false)
+		var timing Timing
+		require.True(t, s.Complete(&timing, Send{Size: c.size, Answered: c.took}))
+		require.Equal(t, c.took, timing.Parts.Total())
+		require.Greater(t, timing.Parts[c.want], c.took*9/10)
+	}
 }
 
 // Proves that any number of batches can wait for a replica, and that the responses of one are not the replica's time of the next.
@@ -72,7 +90,7 @@ func TestManyBatchesWait(t *testing.T) {
 	}
 	for i := range int64(n) {
 		s.at(n+i).Release(i+1, n, true)
-		require.Equal(t, Parts{Replica: n - i, Response: i}, s.parts(t, i, i, i, n+i))
+		require.Equal(t, Parts{Replica: n - i, Queue: max(0, i-1), Response: min(i, 1)}, s.parts(t, i, i, i, n+i))
 		s.Taken(n+i, n+i+1)
 		s.Written()
 	}
@@ -114,7 +132,7 @@ func TestCostOfABatch(t *testing.T) {
 				}
 				s.Release(pos+10, pos+10, mode.replicated)
 				for range 10 {
-					s.Complete(&timing, pos, 0, 0, s.time)
+					s.Complete(&timing, Send{pos, 1, 0, 0, s.time})
 					timing.Append(buf)
 					pos++
 				}
@@ -207,7 +225,7 @@ func BenchmarkSend(b *testing.B) {
 			r.Written()
 			r.Release(pos+64, pos+64, false)
 		}
-		r.Complete(&timing, pos, now, now, now)
+		r.Complete(&timing, Send{pos, 1, now, now, now})
 	}
 }
 

@@ -42,7 +42,13 @@ func (w *stopwatch) submit(vector []*engine.Append) {
 func (w *stopwatch) complete(a *engine.Append, ops ...*bench.Op) {
 	v := w.ofSlot[a.Tag]
 	var t sendtime.Timing
-	timed := a.Err == nil && w.s.times.Complete(&t, a.Result.Pos, v.began.Load(), v.placed.Load(), sendtime.Pending)
+	timed := a.Err == nil && w.s.times.Complete(&t, sendtime.Send{
+		Pos:      a.Result.Pos,
+		Size:     int64(a.Result.Size),
+		Began:    v.began.Load(),
+		Placed:   v.placed.Load(),
+		Answered: sendtime.Pending,
+	})
 	for _, op := range slices.Backward(ops) {
 		op.Err = a.Err
 		if timed {

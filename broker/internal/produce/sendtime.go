@@ -23,12 +23,17 @@ type sendTimes struct {
 // recordTime records the parts of a stored send, which took so long.
 func (op *sendOp) recordTime(took time.Duration) {
 	t := &op.times
-	placed := int64(sendtime.Pending)
-	if op.state.Load()&opPlaced != 0 {
-		placed = t.placed
+	s := sendtime.Send{
+		Pos:      op.Result.Pos,
+		Size:     int64(op.Result.Size),
+		Began:    t.read,
+		Placed:   sendtime.Pending,
+		Answered: sendtime.At(op.began) + int64(took),
 	}
-	answered := sendtime.At(op.began) + int64(took)
-	t.known = op.cs.svc.Times.Complete(&t.timing, op.Result.Pos, t.read, placed, answered)
+	if op.state.Load()&opPlaced != 0 {
+		s.Placed = t.placed
+	}
+	t.known = op.cs.svc.Times.Complete(&t.timing, s)
 }
 
 // timedAnswer is answer with the timing as the body, if the connection has asked for it.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -69,6 +70,11 @@ func (system) Describe(home string, c results.Cell) results.Target {
 	}
 	if c.Mode().Replicated() {
 		t.Config["replicas"] = "3"
+	}
+	if c.Consumers > 0 {
+		t.Config["consumer.ack_policy"] = "none"
+		t.Config["consumer.num_replicas"] = "1"
+		t.Config["consumer.mem_storage"] = "true"
 	}
 	if batched(c) {
 		t.Config["allow_batched"] = "true"
@@ -253,18 +259,26 @@ func (c *client) Producer(context.Context) (peer.Producer, error) {
 	if err != nil {
 		return nil, err
 	}
-	js, err := jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(1<<17))
+	p := &producer{conn: conn, pending: map[*nats.Msg]*peer.Message{}}
+	p.js, err = jetstream.New(conn,
+		jetstream.WithPublishAsyncMaxPending(1<<17),
+		jetstream.WithPublishAsyncAckHandler(func(_ jetstream.JetStream, m *nats.Msg, _ *jetstream.PubAck) { p.done(m, nil) }),
+		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, m *nats.Msg, err error) { p.done(m, err) }),
+	)
 	if err == nil && batched(c.cell) {
 		c.producers++
-		return newBatcher(conn, js, c.cell, c.producers-1), nil
+		return newBatcher(conn, p.js, c.cell, c.producers-1), nil
 	}
-	return &producer{conn, js}, err
+	return p, err
 }
 
-// producer implements [peer.Producer].
+// producer implements [peer.Producer]. Its messages complete in the callbacks of the client, as those of rmq do.
 type producer struct {
 	conn *nats.Conn
 	js   jetstream.JetStream
+
+	mu      sync.Mutex
+	pending map[*nats.Msg]*peer.Message
 }
 
 // subject returns the subject of a message in one queue of its topic.
@@ -276,25 +290,35 @@ func subject(m *peer.Message, queue int32) string {
 }
 
 func (p *producer) Send(m *peer.Message) {
-	answer, err := p.js.PublishAsync(subject(m, m.Queue), m.Body)
-	if err != nil {
-		m.Done(err)
-		return
+	msg := &nats.Msg{Subject: subject(m, m.Queue), Data: m.Body}
+	p.mu.Lock()
+	p.pending[msg] = m
+	p.mu.Unlock()
+	if _, err := p.js.PublishMsgAsync(msg); err != nil {
+		p.done(msg, err)
 	}
-	m.Await(func(ctx context.Context) error {
-		select {
-		case <-answer.Ok():
-			return nil
-		case err := <-answer.Err():
-			return err
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	})
 }
 
+// done completes a message, unless that has happened.
+func (p *producer) done(msg *nats.Msg, err error) {
+	p.mu.Lock()
+	m := p.pending[msg]
+	delete(p.pending, msg)
+	p.mu.Unlock()
+	if m != nil {
+		m.Done(err)
+	}
+}
+
+// Close fails the messages in flight, for which the client has no callback.
 func (p *producer) Close() error {
 	p.conn.Close()
+	p.mu.Lock()
+	left := slices.Collect(maps.Keys(p.pending))
+	p.mu.Unlock()
+	for _, msg := range left {
+		p.done(msg, nats.ErrConnectionClosed)
+	}
 	return nil
 }
 
@@ -378,7 +402,8 @@ func (system) Follow(
 	// Each stream delivers on a goroutine of its own, but take must get one message at a time.
 	var one sync.Mutex
 	for _, name := range names {
-		conf := jetstream.ConsumerConfig{Durable: group, AckPolicy: jetstream.AckNonePolicy}
+		// By default a consumer has the replicas and the storage of its stream, and commits each delivery through raft.
+		conf := jetstream.ConsumerConfig{Durable: group, AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true}
 		consumer, err := js.CreateOrUpdateConsumer(ctx, name, conf)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)

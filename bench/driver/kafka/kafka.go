@@ -24,6 +24,12 @@ import (
 // library is the jar whose presence and version identify the installation.
 const library = "kafka_2.13"
 
+// Each node has the JVM of Kafka's own start scripts.
+const (
+	heap      = "1g"
+	collector = "-XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent"
+)
+
 // System is the one that this package loads.
 var System peer.System = system{}
 
@@ -48,10 +54,12 @@ func (system) Describe(home string, c results.Cell) results.Target {
 		Name:    "Apache Kafka",
 		Version: peer.JarVersion(home, library),
 		Config: map[string]string{
-			"acks":        "all",
-			"linger":      peer.Linger(c).String(),
-			"compression": "none",
+			"acks":               "all",
+			"linger":             peer.Linger(c).String(),
+			"compression":        "none",
+			"enable.idempotence": "true", // the default of its clients
 		},
+		JVM: "-Xmx" + heap + " -XX:+UseG1GC " + collector,
 	}
 	if c.Flush == "sync" {
 		t.Config["flush.messages"] = "1"
@@ -97,10 +105,6 @@ func (system) Start(ctx context.Context, s *peer.Server) error {
 	for i := range s.Nodes {
 		voters = append(voters, fmt.Sprintf("%d@%s", i, at(2*i+1)))
 		clients = append(clients, at(2*i))
-	}
-	heap := "1g"
-	if s.Nodes > 1 {
-		heap = "512m"
 	}
 	logging, err := s.Logging()
 	if err != nil {
@@ -168,7 +172,7 @@ func (system) Start(ctx context.Context, s *peer.Server) error {
 
 	// Start all nodes at once: a node that finds no majority gives up.
 	for i, conf := range confs {
-		cmd := s.Java(ctx, heap, "-Dlog4j2.configurationFile="+logging, "kafka.Kafka", conf)
+		cmd := s.Java(ctx, heap, append(strings.Fields(collector), "-Dlog4j2.configurationFile="+logging, "kafka.Kafka", conf)...)
 		if _, err := s.Launch("n"+strconv.Itoa(i), cmd); err != nil {
 			return err
 		}

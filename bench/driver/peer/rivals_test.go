@@ -3,11 +3,13 @@ package peer_test
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"rmq/bench/driver/artemis"
+	"rmq/bench/driver/kafka"
 	"rmq/bench/driver/peer"
 	"rmq/bench/driver/pulsar"
 	"rmq/bench/driver/rocketmq"
@@ -59,4 +61,20 @@ func TestSettingsOfRivals(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Proves that the nodes of Kafka start with the JVM that the report names, which is that of its own scripts.
+func TestKafkaJVM(t *testing.T) {
+	bin := t.TempDir()
+	const java = "#!/bin/sh\ncase \"$*\" in *StorageTool*) exit ;; esac\necho \"$* Kafka Server started\"\nexec sleep 60\n"
+	require.NoError(t, os.WriteFile(filepath.Join(bin, "java"), []byte(java), 0o755))
+	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
+	s := &peer.Server{Setting: peer.Setting{Nodes: 3}, Dir: t.TempDir()}
+	t.Cleanup(func() { require.NoError(t, s.Stop()) })
+	require.NoError(t, kafka.System.Start(t.Context(), s))
+	started, err := os.ReadFile(filepath.Join(s.Dir, "n2.log"))
+	require.NoError(t, err)
+	published := strings.Fields(kafka.System.Describe("", results.Cell{Repl: "raft"}).JVM)
+	require.Subset(t, published, []string{"-Xmx1g", "-XX:MaxGCPauseMillis=20"})
+	require.Subset(t, strings.Fields(string(started)), published)
 }

@@ -23,6 +23,8 @@ import (
 // library is the jar whose presence and version identify the installation.
 const library = "rocketmq-broker"
 
+const brokerHeap = "1g"
+
 // System implements [peer.System] and [peer.Loader].
 type System struct {
 	DLedger bool // a group of three shares one log; else a controller chooses its leader
@@ -146,7 +148,16 @@ func (s System) Describe(home string, c results.Cell) results.Target {
 	t := results.Target{
 		Name:    "Apache RocketMQ",
 		Version: peer.JarVersion(installed(home), library),
-		Config:  map[string]string{"flushDiskType": flushType(c.Flush)},
+		Config: map[string]string{
+			"flushDiskType":             flushType(c.Flush),
+			"sendMessageThreadPoolNums": "default",
+			"waitTimeMillsInSendQueue":  "3000",
+		},
+		JVM: "-Xmx" + brokerHeap + " -XX:+UseG1GC",
+	}
+	if c.Consumers > 0 {
+		t.Config["maxTransferCountOnMessageInMemory"] = "4096"
+		t.Config["maxTransferCountOnMessageInDisk"] = "4096"
 	}
 	switch {
 	case s.DLedger:
@@ -232,14 +243,15 @@ func (s System) Start(ctx context.Context, srv *peer.Server) error {
 	servers = append(servers, resting...)
 	brokerConf := func(i int) []string {
 		return slices.Concat(more(i), resting, retention(srv.Retain), []string{
-			"sendMessageThreadPoolNums=16", "waitTimeMillsInSendQueue=3000",
+			// By default a send is rejected after 200 ms in the queue, which a full window can take.
+			"waitTimeMillsInSendQueue=3000",
 			// By default a pull brings 32 messages, whatever the consumer asks for.
 			"maxTransferCountOnMessageInMemory=4096", "maxTransferBytesOnMessageInMemory=4194304",
 			"maxTransferCountOnMessageInDisk=4096", "maxTransferBytesOnMessageInDisk=4194304",
 		})
 	}
 	command := func(kind, conf string) *exec.Cmd {
-		heap := "1g"
+		heap := brokerHeap
 		class := "org.apache.rocketmq.broker.BrokerStartup"
 		if kind == nameServer {
 			heap = "256m"

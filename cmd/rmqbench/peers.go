@@ -3,7 +3,6 @@ package main
 import (
 	"os"
 	osexec "os/exec"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"rmq/bench/driver/rabbitmq"
 	"rmq/bench/driver/rocketmq"
 	"rmq/internal/host"
+	"rmq/internal/lab/cluster"
 	"rmq/results"
 )
 
@@ -46,10 +46,9 @@ func indexOfSystem(systems []peer.System, name string) int {
 	})
 }
 
-// peersHome returns the folder in which `make peers` installs the servers, beside this program.
+// peersHome returns the folder in which `make peers` installs the servers.
 func peersHome() (string, error) {
-	self, err := os.Executable()
-	return filepath.Join(filepath.Dir(self), "peers"), err
+	return cluster.PeersDir()
 }
 
 // addPeers adds the drivers of all peers, and of the programs that cells name. keep leaves the files of the servers.

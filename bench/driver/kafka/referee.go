@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/peer"
+	"rmq/internal/lab/cluster"
 	"rmq/results"
 )
 
@@ -49,7 +51,7 @@ func (system) Tool(c results.Cell) *peer.Tool {
 
 	commands := func(ctx context.Context, s *peer.Server, topic string) ([]*exec.Cmd, error) {
 		if missing := peer.MissingJar(s.Home, "kafka-tools"); missing != "" {
-			return nil, errors.New(missing + ": run `make peers`")
+			return nil, errors.New(missing + ": " + cluster.InstallAdvice(filepath.Dir(s.Home), "peers"))
 		}
 		source, sourceErr := s.Write("Producers.java", launcher)
 		// Without a file the tool would spend most of its time on random bodies.

@@ -11,6 +11,7 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/peer"
+	"rmq/internal/lab/cluster"
 	"rmq/results"
 )
 
@@ -36,7 +37,7 @@ func (system) Tool(c results.Cell) *peer.Tool {
 
 	commands := func(ctx context.Context, s *peer.Server, topic string) (all []*exec.Cmd, err error) {
 		if missing := peer.MissingFile(s.Home, "nats"); missing != "" {
-			return nil, errors.New(missing + ": run `make peers`")
+			return nil, errors.New(missing + ": " + cluster.InstallAdvice(filepath.Dir(s.Home), "peers"))
 		}
 		// Like the producers of rmqbench, the tool connects to the node that leads.
 		node, err := leaderAddr(ctx, s, topic)

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
 	"rmq/internal/host"
+	"rmq/internal/lab/cluster"
 )
 
 // Proves that only threads with the name of a JVM's compiler count, and that they have priority only in a warm-up.
@@ -33,15 +33,13 @@ func TestCompilers(t *testing.T) {
 	}
 	s.watchCompilers(true)
 	require.Len(t, s.compilers, 1)
-	if host.SetNice(s.pids()[0], warmUpNice) == nil && host.SetNice(s.pids()[1], warmUpNice) == nil {
+	if host.SetNice(s.pids()[0], cluster.WarmUpNice) == nil && host.SetNice(s.pids()[1], cluster.WarmUpNice) == nil {
 		s.watchCompilers(false)
 		require.Zero(t, nice())
 		s.watchCompilers(true)
-		require.Equal(t, warmUpNice, nice())
+		require.Equal(t, cluster.WarmUpNice, nice())
 	}
 
-	var c bench.Counters
-	s.compilers.count(&c)
-	require.Positive(t, *c.CompileNanos)
-	require.Less(t, time.Duration(*c.CompileNanos), s.cpu())
+	require.Positive(t, *s.compilers.Nanos())
+	require.Less(t, time.Duration(*s.compilers.Nanos()), s.cpu())
 }

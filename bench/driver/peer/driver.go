@@ -12,6 +12,7 @@ import (
 
 	"rmq/bench"
 	"rmq/internal/host"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/wan"
 	"rmq/internal/run"
 	"rmq/results"
@@ -79,7 +80,7 @@ func (d *Driver) Can(c results.Cell) error {
 		return unsupported("--link-rate: the nodes of %s would share their limited links: use 0", d.Name())
 	}
 	if missing := d.Missing(d.home); missing != "" {
-		return unsupported("%s is not installed (%s): run `make peers`", d.Name(), missing)
+		return unsupported("%s is not installed (%s): %s", d.Name(), missing, cluster.InstallAdvice(filepath.Dir(d.home), "peers"))
 	}
 	return nil
 }
@@ -325,7 +326,7 @@ func (h *held) Abilities() bench.SessionAbilities {
 func (h *held) Counters() bench.Counters {
 	c := h.Session.Counters()
 	if h.server != nil {
-		h.server.compilers.count(&c)
+		c.CompileNanos = h.server.compilers.Nanos()
 	}
 	return c
 }

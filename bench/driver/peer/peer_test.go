@@ -333,7 +333,8 @@ func TestAbsentIsARow(t *testing.T) {
 	run, err := st.Load()
 	require.NoError(t, err)
 	require.Len(t, run.Manifest.Absent, 1)
-	require.Equal(t, "fake is not installed (no fake.jar): run `make peers`", run.Manifest.Absent[0].Why)
+	require.Equal(t, "fake is not installed (no fake.jar): clone the source of this release, run `make peers` there, "+
+		"and set RMQBENCH_PEERS to its bin/peers", run.Manifest.Absent[0].Why)
 
 	_, err = bench.Run(t.Context(), plan(t, s, "fake"))
 	var usage *bench.UsageError

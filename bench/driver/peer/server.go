@@ -35,7 +35,7 @@ type Server struct {
 
 	links     wan.Links
 	processes []*cluster.Process
-	compilers compilers
+	compilers cluster.Compilers
 	commands  map[string]*exec.Cmd // by the names of processes
 	frozen    time.Time            // when it was last frozen
 	keep      bool                 // keep Dir after the processes have ended
@@ -154,6 +154,11 @@ func diskUsage(dir string) (bytes int64) {
 		return nil
 	})
 	return bytes
+}
+
+// watchCompilers finds the compiler threads, and sets their priority for the next load.
+func (s *Server) watchCompilers(warmUp bool) {
+	s.compilers = cluster.WatchCompilers(warmUp, s.pids()...)
 }
 
 func (s *Server) pids() (pids []int) {

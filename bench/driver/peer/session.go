@@ -125,7 +125,7 @@ func (s *session) Counters() bench.Counters {
 		for _, p := range s.server.processes {
 			c.AddProcess(p.PID())
 		}
-		s.server.compilers.count(&c)
+		c.CompileNanos = s.server.compilers.Nanos()
 	}
 	if apart, ok := s.client.(Apart); ok {
 		var own bench.Counters

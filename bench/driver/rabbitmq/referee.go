@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"rmq/bench/driver/peer"
+	"rmq/internal/lab/cluster"
 	"rmq/results"
 )
 
@@ -23,7 +24,7 @@ func (system) Tool(c results.Cell) *peer.Tool {
 	commands := func(ctx context.Context, s *peer.Server, topic string) ([]*exec.Cmd, error) {
 		tool := peer.Server{Home: filepath.Join(filepath.Dir(s.Home), "perftest"), Dir: s.Dir}
 		if missing := peer.MissingJar(tool.Home, "perf-test"); missing != "" {
-			return nil, errors.New(missing + ": run `make peers`")
+			return nil, errors.New(missing + ": " + cluster.InstallAdvice(filepath.Dir(s.Home), "peers"))
 		}
 		return []*exec.Cmd{tool.Java(ctx, "512m", "com.rabbitmq.perf.PerfTest",
 			"--uri", urls(s.Addr)[0]+"%2f", "--predeclared", "--flag", "persistent", "--size", strconv.Itoa(c.SizeBytes),

@@ -9,4 +9,6 @@
 //	cluster.go  name servers and the brokers around one log
 //	layout.go   their addresses and configuration, on one machine or several
 //	logs.go     compares the logs of replicas byte by byte
+//	peers.go    where other systems are installed
+//	compilers.go  the threads in which JVMs compile
 package cluster

@@ -33,7 +33,7 @@ type Server struct {
 func Program(peers string) (string, error) {
 	program := filepath.Join(peers, "seaweedfs", "bin", "weed")
 	if _, err := os.Stat(program); err != nil {
-		return "", fmt.Errorf("SeaweedFS is not installed in %s: run make peer-seaweedfs", peers)
+		return "", fmt.Errorf("SeaweedFS is not installed in %s: %s", peers, cluster.InstallAdvice(peers, "peer-seaweedfs"))
 	}
 	return program, nil
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"hash/crc32"
 	"math/rand/v2"
+
+	"rmq/internal/lab/ring"
 )
 
 // HeaderBytes is the length of the header that every body begins with. Its fields are big-endian:
@@ -46,17 +48,22 @@ func NewPayloadOf(runID uint64, text []byte) *Payload {
 
 // NewPayload makes bodies of size bytes, HeaderBytes or more, of which a share of entropy is random.
 func NewPayload(runID uint64, size int, entropy float64, seed uint64) *Payload {
-	p := &Payload{
-		runID: runID,
-		size:  size,
-		rand:  int(float64(size-HeaderBytes)*entropy + 0.5),
-	}
-	p.pad = make([]byte, p.rand+64<<10)
+	random := int(float64(size-HeaderBytes)*entropy + 0.5)
+	pad := make([]byte, random+64<<10)
 	var key [32]byte
 	binary.LittleEndian.PutUint64(key[:], seed)
-	_, _ = rand.NewChaCha8(key).Read(p.pad) // never fails
+	_, _ = rand.NewChaCha8(key).Read(pad) // never fails
+	return PayloadFrom(ring.Bodies{RunID: runID, Size: size, Random: random, Pieces: pieces, Pad: pad})
+}
 
-	p.sums = make([]uint32, pieces)
+// BodiesOf returns the material with which another process makes the bodies of p.
+func BodiesOf(p *Payload) ring.Bodies {
+	return ring.Bodies{RunID: p.runID, Size: p.size, Random: p.rand, Pieces: len(p.sums), Pad: p.pad}
+}
+
+// PayloadFrom is the inverse of [BodiesOf].
+func PayloadFrom(of ring.Bodies) *Payload {
+	p := &Payload{runID: of.RunID, size: of.Size, rand: of.Random, pad: of.Pad, sums: make([]uint32, of.Pieces)}
 	b := p.Body()
 	for i := range p.sums {
 		copy(b[HeaderBytes:HeaderBytes+p.rand], p.pad[i*padStep:])

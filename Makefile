@@ -137,6 +137,7 @@ tidy: ## put go.mod in order
 	$(GO) mod tidy
 	$(GO) -C examples/chain mod tidy
 	$(GO) -C tools/pulsar mod tidy
+	$(GO) -C tools/pebble mod tidy
 
 generate: ## run the go:generate lines
 	$(GO) generate ./...
@@ -149,6 +150,7 @@ tidy-check:
 	$(GO) mod tidy -diff
 	$(GO) -C examples/chain mod tidy -diff
 	$(GO) -C tools/pulsar mod tidy -diff
+	$(GO) -C tools/pebble mod tidy -diff
 
 api: go-version ## compare the exported Go API with that of each release in RELEASED; fails on a break
 	@for commit in $(RELEASED); do git cat-file -e $$commit^{commit} 2>/dev/null || { echo "make api: this tree has no commit $$commit to compare with: run 'git fetch --unshallow', or use a full clone"; exit 1; }; done

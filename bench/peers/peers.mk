@@ -1,7 +1,7 @@
 # Included by the Makefile at the top. Installs the servers of others that rmqbench can measure beside ours, each into a
 # folder of its own below bin/peers. Nothing is installed on the system, and nothing starts.
 
-PEERS    ?= kafka nats rabbitmq artemis pulsar rocketmq
+PEERS    ?= kafka nats rabbitmq artemis pulsar rocketmq pebble rocketmq-store chronicle
 PEERS_DIR = $(CURDIR)/$(BIN)/peers
 NATS      = v2.15.3
 NATS_CLI  = v0.5.0
@@ -10,12 +10,20 @@ SEAWEEDFS = 4.18
 
 .PHONY: peers peer-perftest peer-seaweedfs $(PEERS:%=peer-%)
 
-peers: $(PEERS:%=peer-%) ## the servers of others that `rmqbench run --driver=kafka,nats,…` starts, into bin/peers; PEERS='kafka nats' takes some
+peers: $(PEERS:%=peer-%) ## the brokers and logs that `rmqbench run --driver=kafka,nats,…` starts, into bin/peers; PEERS='kafka nats' takes some
 
-peer-kafka peer-artemis peer-pulsar peer-rocketmq peer-perftest: peer-%:
+# A log in Java comes with a program that makes the load.
+peer-rocketmq-store: GUEST = ApacheStore
+peer-chronicle: GUEST = Chronicle
+
+peer-kafka peer-artemis peer-pulsar peer-rocketmq peer-perftest peer-rocketmq-store peer-chronicle: peer-%:
 	@command -v mvn >/dev/null && command -v java >/dev/null || { echo "make peers: $* needs a JDK (17 or later) and Maven"; exit 1; }
 	rm -rf $(PEERS_DIR)/$*
 	mvn -q -B -f bench/peers/pom.xml -P $* dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=$(PEERS_DIR)/$*
+	$(if $(GUEST),javac --release 17 -proc:none -cp '$(PEERS_DIR)/$*/*' -sourcepath bench/peers/java -d $(PEERS_DIR)/$* bench/peers/java/$(GUEST).java)
+
+peer-pebble: go-version
+	$(GO) -C tools/pebble build -o $(PEERS_DIR)/pebble/wal .
 
 peer-pulsar: peer-pulsar-client
 .PHONY: peer-pulsar-client
@@ -37,6 +45,10 @@ $(PEERS_DIR)/seaweedfs/bin/weed:
 	@command -v micromamba >/dev/null || { echo "make peer-seaweedfs: it needs micromamba, which installs it from conda-forge"; exit 1; }
 	rm -rf $(PEERS_DIR)/seaweedfs
 	micromamba create -q -y -p $(PEERS_DIR)/seaweedfs -c conda-forge seaweedfs=$(SEAWEEDFS)
+
+.PHONY: logs-test
+logs-test: peer-pebble peer-rocketmq-store peer-chronicle ## load, kill and read back the other embedded logs
+	RMQBENCH_PEERS=$(PEERS_DIR) $(GO) test -count=1 -run TestInstalledLogs ./cmd/rmqbench/internal/logs
 
 .PHONY: bench-apache bench-dledger
 

@@ -107,5 +107,25 @@
         </dependency>
       </dependencies>
     </profile>
+    <profile>
+      <id>rocketmq-store</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.rocketmq</groupId>
+          <artifactId>rocketmq-store</artifactId>
+          <version>5.5.0</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>chronicle</id>
+      <dependencies>
+        <dependency>
+          <groupId>net.openhft</groupId>
+          <artifactId>chronicle-queue</artifactId>
+          <version>2026.4</version>
+        </dependency>
+      </dependencies>
+    </profile>
   </profiles>
 </project>

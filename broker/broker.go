@@ -136,7 +136,7 @@ func New(o Options) (*Broker, error) {
 	}
 
 	c := o.Settings.Get()
-	o.FS = cmp.Or(o.FS, vfs.OS)
+	o.FS = c.Slowed(cmp.Or(o.FS, vfs.OS))
 	o.Logger = evidence.Counting(cmp.Or(o.Logger, slog.New(slog.DiscardHandler)))
 	if o.Clock == nil {
 		o.Clock = time.Now

@@ -12,6 +12,7 @@ import (
 // Calls that only read are not watched. Safe for concurrent use.
 type Watched struct {
 	FS
+	afterSync func() // see AfterSyncs; may be nil
 
 	mu     sync.Mutex
 	calls  []Pending // one slot for each call in flight; an unused slot has number 0
@@ -34,6 +35,11 @@ func Watch(fs FS) *Watched {
 		return w
 	}
 	return &Watched{FS: fs}
+}
+
+// AfterSyncs returns fs with a call of f at the end of each sync and each durable write.
+func AfterSyncs(fs FS, f func()) FS {
+	return struct{ FS }{&Watched{FS: fs, afterSync: f}} // hidden from Watch, whose callers track only their own calls
 }
 
 // begin records a call and returns its slot, which the caller passes to end.
@@ -104,6 +110,9 @@ func (s *Standstill) Look() (Pending, time.Duration) {
 // on runs do and tracks it as a pending call.
 func (w *Watched) on(op Op, name string, do func() error) error {
 	defer w.end(w.begin(op, name))
+	if w.afterSync != nil && (op == OpSync || op == OpSyncDir || op == OpSyncFS) {
+		defer w.afterSync()
+	}
 	return do()
 }
 
@@ -253,5 +262,8 @@ type watchedDirect struct {
 
 func (d *watchedDirect) WritePages(p []byte, off int64, durable bool) error {
 	defer d.f.w.end(d.f.w.begin(OpWrite, d.f.Name()))
+	if durable && d.f.w.afterSync != nil {
+		defer d.f.w.afterSync()
+	}
 	return d.DirectFile.WritePages(p, off, durable)
 }

@@ -103,6 +103,9 @@ type Config struct {
 	// The way back after a clock that was ahead.
 	ResetStoreTime bool `prop:"resetStoreTime"`
 
+	// SyncDelayMicros is added to each sync, to measure a slower disk.
+	SyncDelayMicros int `prop:"syncDelayMicros,min=0,max=1000000"`
+
 	// The scrubber.
 	ScrubEnable         bool        `prop:"scrubEnable,live"`
 	ScrubBytesPerSecond config.Size `prop:"scrubBytesPerSecond,live"` // 0: by the size of the log
@@ -442,6 +445,10 @@ func (c *Config) review(r *config.Review) {
 	if c.Authentication && c.NodeCredentials == "" && !c.HasMembers() {
 		r.Note("innerClientAuthenticationCredentials",
 			"there is none: with authenticationEnabled=true a master takes no slaves, and a slave finds no master")
+	}
+
+	if c.SyncDelayMicros > 0 {
+		r.Note("syncDelayMicros", "every sync is slowed down on purpose: remove the key unless this is a benchmark")
 	}
 
 	c.Review(r)

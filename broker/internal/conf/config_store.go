@@ -6,6 +6,10 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"time"
+
+	"rmq/internal/host"
+	"rmq/internal/vfs"
 )
 
 // NodeName names this node in messages.
@@ -67,4 +71,12 @@ func (c *Config) Address(host string, port int) string {
 		return fmt.Sprintf("[%s]:%d", host, port)
 	}
 	return fmt.Sprintf("%s:%d", host, port)
+}
+
+// Slowed returns fs with the delay of syncDelayMicros.
+func (c *Config) Slowed(fs vfs.FS) vfs.FS {
+	if c.SyncDelayMicros == 0 {
+		return fs
+	}
+	return vfs.AfterSyncs(fs, func() { host.Block(time.Duration(c.SyncDelayMicros) * time.Microsecond) })
 }

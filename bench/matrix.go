@@ -253,7 +253,7 @@ const partOverhead = 3 * time.Second
 func (p *Plan) workload(c results.Cell) Workload {
 	w := p.Base
 	w.Cell = c
-	w.SegmentBytes = cmp.Or(c.Bytes(factor.OfKey("mappedFileSizeCommitLog").Name), w.SegmentBytes)
+	w.SegmentBytes = cmp.Or(c.Bytes(factor.OfKey(factor.SegmentKey).Name), w.SegmentBytes)
 	return w
 }
 

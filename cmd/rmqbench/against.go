@@ -138,7 +138,10 @@ func flagsForTurns(fl *pflag.FlagSet) []string {
 		}
 		v := f.Value.String()
 		if list, ok := f.Value.(pflag.SliceValue); ok {
-			v = strings.Join(list.GetSlice(), ",")
+			for _, v := range list.GetSlice() {
+				args = append(args, "--"+f.Name+"="+v)
+			}
+			return
 		}
 		args = append(args, "--"+f.Name+"="+v)
 	})

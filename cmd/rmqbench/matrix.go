@@ -8,6 +8,7 @@ import (
 
 	"rmq/bench"
 	"rmq/internal/factor"
+	"rmq/internal/factor/brokerkeys"
 	"rmq/results"
 )
 
@@ -57,7 +58,32 @@ func (f *runFlags) matrix() ([]factor.Levels, error) {
 		}
 		choices = append(choices, c)
 	}
-	return factor.Matrix(choices, f.given)
+	keys, err := f.keys()
+	if err != nil {
+		return nil, err
+	}
+	return factor.Matrix(append(choices, keys...), f.given)
+}
+
+// keys returns the factors of --set.
+func (f *runFlags) keys() (keys []factor.Choice, _ error) {
+	for _, text := range f.set {
+		key, values, _ := strings.Cut(text, "=")
+		x := factor.OfKey(strings.TrimSpace(key))
+		levels, err := x.Levels(values)
+		switch {
+		case err != nil:
+			return nil, err
+		case x.Key == "" || len(levels) == 0:
+			return nil, fmt.Errorf("--set %s is not KEY=VALUES: use one such as flushIntervalCommitLog=10,500", text)
+		case slices.ContainsFunc(keys, func(c factor.Choice) bool { return c.Key == x.Key }):
+			return nil, fmt.Errorf("--set %s is given twice: list its values with commas", x.Key)
+		case x.Key == factor.SegmentKey && f.all.Changed("segment"):
+			return nil, fmt.Errorf("--set %s with --segment: use one of them", x.Key)
+		}
+		keys = append(keys, factor.Choice{Factor: x, Levels: levels})
+	}
+	return keys, nil
 }
 
 // cells returns the matrix as results have it.
@@ -72,6 +98,12 @@ func (f *runFlags) cells() (cells []results.Cell, _ error) {
 			levels["driver"] = "wire"
 		}
 		cells = append(cells, cellOf(levels))
+	}
+	keys, _ := f.keys() // matrix has checked them
+	for _, k := range keys {
+		if err := brokerkeys.Check(k.Key, cells); err != nil {
+			return nil, &exitError{exitUsage, err}
+		}
 	}
 	return cells, nil
 }

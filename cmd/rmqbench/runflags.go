@@ -56,6 +56,7 @@ type runFlags struct {
 	resume        bool
 	noProbe       bool
 	pause         []int // --target-pids
+	set           []string
 	strict        []string
 
 	notes     []string      // for the manifest
@@ -73,6 +74,7 @@ A flag with a plural value takes a list. Each combination is a cell, and each ro
 			`throughput at full speed, then latency at half of it. Every message is read back.`,
 		Example: `  rmqbench --flush=sync --repl=raft
   rmqbench --flush=async,sync --repl=none,async,sync,raft --reps=6
+  rmqbench --set flushIntervalCommitLog=10,500
   rmqbench --driver=ours,kafka --load=streaming`,
 		Args: args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -97,6 +99,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 		endGroup(fl, x.Group)
 	}
 
+	fl.StringArrayVar(&f.set, "set", nil, "`KEY=VALUES` of any broker key; repeat the flag for more keys")
 	fl.StringVar(&f.segment, "segment", "1GiB", "`size` of a log segment")
 	fl.StringVar(&f.broker, "broker", "", "`program` to run instead of mqbroker, with replication modes of your own")
 	endGroup(fl, factor.Storage)

@@ -6,6 +6,9 @@ import (
 
 const keyPrefix = "set."
 
+// SegmentKey is the size of a segment, which a plan needs for its disk space.
+const SegmentKey = "mappedFileSizeCommitLog"
+
 // OfKey returns the factor of a broker key, as --set makes it.
 func OfKey(key string) *Factor {
 	return &Factor{

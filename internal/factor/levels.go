@@ -117,6 +117,12 @@ func delay(text string) (string, error) {
 
 func inASCII(d time.Duration) string { return strings.Replace(d.String(), "µ", "u", 1) }
 
+// inMicros rounds up, so that a delay has an effect.
+func inMicros(level string) string {
+	d, _ := Duration(level) // delay has checked it
+	return fmt.Sprint((d + time.Microsecond - 1).Microseconds())
+}
+
 func share(text string) (string, error) {
 	v, err := strconv.ParseFloat(text, 64)
 	switch {

@@ -193,6 +193,11 @@ var Table = []*Factor{
 		},
 	},
 	{
+		Name: "sync_delay", Group: Storage, Help: "`times` added to each sync, as by a slower disk",
+		Default: "0", Neutral: "0s", parse: delay, label: except("%s sync delay", "0s", "no sync delay"),
+		Needs: ownRMQ, Key: "syncDelayMicros", value: inMicros, BesideLoad: true,
+	},
+	{
 		Name: "dir", Group: Storage, Help: "`directories` for the stores, on the disks to measure (default OUT/data)",
 		split: splitDirs, label: words("in %s"), Needs: freshStore, BesideLoad: true, Free: true,
 	},

@@ -13,6 +13,7 @@ import (
 
 	"rmq/bench"
 	"rmq/engine"
+	"rmq/internal/factor/brokerkeys"
 	"rmq/internal/run"
 	"rmq/internal/sendtime"
 	"rmq/internal/sendtime/storeevents"
@@ -20,7 +21,6 @@ import (
 	"rmq/message"
 	"rmq/replication"
 	"rmq/replication/modes"
-	"rmq/results"
 )
 
 // Driver implements [bench.Driver]. The zero value uses the real file system and the engine's
@@ -43,22 +43,20 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (bench.Session, error)
 	if err != nil {
 		return nil, err
 	}
-	read, err := engine.ParseReadMode(c.Cell.Level(results.FactorRead))
-	if err != nil {
-		return nil, err
-	}
 
 	o := engine.Options{
 		FS:           vfs.OS,
 		Dir:          c.Dir,
 		Flush:        flush,
 		Write:        write,
-		Read:         read,
 		SegmentBytes: c.SegmentBytes,
 		Events:       listener(c.Event),
 		Times:        sendtime.New(),
 		Replicas:     engine.NoReplicas,
 		Scrub:        engine.ScrubOptions{Enabled: true}, // as in a broker
+	}
+	if err := brokerkeys.Apply(c.Cell, &o); err != nil {
+		return nil, err
 	}
 	// On a disk that is nearly full, retention would remove messages before they are read back.
 	o.Retention.Disabled = true

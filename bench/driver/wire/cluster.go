@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"rmq/bench"
+	"rmq/internal/config"
+	"rmq/internal/factor"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/wan"
 	"rmq/remoting"
@@ -38,14 +40,21 @@ func SpecOf(c results.Cell, segmentBytes int64) Spec {
 		// The load must go straight to the leader, also after a change of leader.
 		Conf: []string{"writeForwardingEnable=false"},
 	}
-	if read := c.Extra[results.FactorRead]; read != "" {
-		spec.Conf = append(spec.Conf, "readMode="+read)
-	}
 	if retain := c.Bytes(results.FactorRetain); retain > 0 {
 		spec.SegmentBytes = bench.RetainedSegment(retain)
 		spec.Conf = append(spec.Conf, retaining(retain)...)
 	}
+	spec.Conf = append(spec.Conf, keysOf(c)...)
 	return spec
+}
+
+// keysOf returns the lines of a broker's configuration that the extra factors of a cell stand for.
+func keysOf(c results.Cell) (lines []string) {
+	for key, value := range factor.Keys(c.Extra) {
+		lines = append(lines, strings.TrimSpace(string(config.AppendProperty(nil, key, value))))
+	}
+	slices.Sort(lines)
+	return lines
 }
 
 // retaining returns the keys of a broker that keeps so many bytes on its disk.
@@ -73,6 +82,9 @@ func startOwn(ctx context.Context, d Driver, c bench.Config) (*loaded, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.Cell.Extra[results.FactorTier] != "" {
+		spec.Conf = append(spec.Conf, keysOf(c.Cell)...) // they override those of the bucket too
+	}
 	own, err := Start(ctx, d, c.Dir, spec)
 	if err != nil {
 		return nil, errors.Join(err, bucket.stop())
@@ -92,6 +104,11 @@ func startOwn(ctx context.Context, d Driver, c bench.Config) (*loaded, error) {
 	}
 	cl.brokers = []string{leader.Addr}
 	cl.config = d.brokerConfig(ctx, leader.Addr)
+	for key := range factor.Keys(c.Cell.Extra) {
+		if _, has := cl.config[key]; !has && len(cl.config) > 0 && d.Broker != "" {
+			return nil, errors.Join(fmt.Errorf("%s has no key %s: build it from this release", d.Broker, key), cl.stop())
+		}
+	}
 	return cl, nil
 }
 

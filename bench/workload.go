@@ -122,6 +122,7 @@ func (w *Workload) Validate() error {
 	w.validateTopics(complain)
 	w.validateSteady(complain)
 	w.validateTier(complain)
+	w.validateMasters(complain)
 	_, keysErr := newChooser(c.Keys, c.Topics, 1, 0)
 	if keysErr != nil && c.Topics >= 1 {
 		errs = append(errs, keysErr)
@@ -229,6 +230,7 @@ func (w *Workload) outstanding(part results.Part) int {
 // NeedBytes is the disk space that one part may take, segments in preparation included.
 func (w *Workload) NeedBytes() int64 {
 	seg := cmp.Or(w.SegmentBytes, 1<<30)
+	masters := int64(w.Cell.Masters())
 	loadS := (w.Duration + w.Warmup).Seconds()
 	data := w.MaxBytes
 	if r, err := ParseRate(w.Cell.Rate); err == nil && !r.Closed {
@@ -243,7 +245,7 @@ func (w *Workload) NeedBytes() int64 {
 	written := data
 	if retain := w.Cell.Bytes(results.FactorRetain); retain > 0 {
 		// Retention runs about once a second, and deleted files take a moment to go.
-		data = min(int64(loadS*2e9), retain+2*fastestLog)
+		data = min(int64(loadS*2e9), masters*retain+2*fastestLog)
 		seg = RetainedSegment(retain)
 	}
 	data += w.backlogMessages() * w.recordBytes()
@@ -254,7 +256,7 @@ func (w *Workload) NeedBytes() int64 {
 		data += (min(written, int64(loadS*fastestLog)) + w.backlogMessages()*w.recordBytes()) / int64(w.Nodes()) // the bucket is on this disk too
 	}
 	queues := int64(ordinaryTopics(w.Cell)) * int64(w.Cell.Queues) * 4096
-	return int64(w.Nodes()) * (data + data/8 + 2*seg + queues)
+	return int64(w.Nodes()) * (data + data/8 + masters*(2*seg+queues))
 }
 
 // Nodes returns the number of our nodes that store the log.

@@ -20,5 +20,8 @@ func (r *Run) Judge(c Cell, result *Result) {
 			probe = d.Probe
 		}
 	}
+	if c.Masters() > 1 || c.Extra["sync_delay"] != "" {
+		probe = nil // its limits are those of one log on the real disk
+	}
 	result.Judge(c, env, probe)
 }

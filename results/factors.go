@@ -3,6 +3,7 @@ package results
 import (
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -135,4 +136,10 @@ func (c Cell) With(levels map[string]string) Cell {
 	maps.DeleteFunc(extra, func(_, level string) bool { return level == "" })
 	c.Extra = extra
 	return c
+}
+
+// Masters returns the number of logs that share the load of a cell.
+func (c Cell) Masters() int {
+	n, _ := strconv.Atoi(c.Extra["masters"]) // a plan with another text is rejected
+	return max(1, n)
 }

@@ -198,6 +198,10 @@ var Table = []*Factor{
 		Needs: ownRMQ, Key: "syncDelayMicros", value: inMicros, BesideLoad: true,
 	},
 	{
+		Name: "masters", Group: Storage, Help: "`numbers` of masters, each with its own replicas and all topics",
+		Default: "1", Neutral: "1", parse: between(1, 16), label: counted("master"), Needs: ownBrokers, Local: true, BesideLoad: true,
+	},
+	{
 		Name: "dir", Group: Storage, Help: "`directories` for the stores, on the disks to measure (default OUT/data)",
 		split: splitDirs, label: words("in %s"), Needs: freshStore, BesideLoad: true, Free: true,
 	},

@@ -26,6 +26,7 @@ type loaded struct {
 	topology string            // a description for the results
 	config   map[string]string // as its first master reports it
 	own      *Cluster          // nil for the null server and an external cluster
+	more     []*Cluster        // the further masters beside own
 	null     *cluster.Process  // the null server; else nil
 	bucket   bucket            // of own
 	pids     []int             // of the brokers of an external cluster on this machine
@@ -37,8 +38,9 @@ func SpecOf(c results.Cell, segmentBytes int64) Spec {
 	spec := Spec{
 		Flush: c.Flush, Write: c.Write, Repl: c.Repl, SegmentBytes: segmentBytes,
 		Network: wan.Shape{RoundTrip: c.Duration(results.FactorLinkDelay), BytesPerS: c.Bytes(results.FactorLinkRate)},
-		// The load must go straight to the leader, also after a change of leader.
-		Conf: []string{"writeForwardingEnable=false"},
+		// The load must go straight to the leader, also after a change of leader. With several masters the
+		// connections stay where they are.
+		Conf: []string{"writeForwardingEnable=" + strconv.FormatBool(c.Masters() > 1 && c.Mode().Elects)},
 	}
 	if retain := c.Bytes(results.FactorRetain); retain > 0 {
 		spec.SegmentBytes = bench.RetainedSegment(retain)
@@ -98,12 +100,13 @@ func startOwn(ctx context.Context, d Driver, c bench.Config) (*loaded, error) {
 	if len(own.Nodes) == 1 {
 		cl.topology = "namesrv, 1 broker"
 	}
-	leader, err := own.Leader(ctx)
+	if err = cl.startMore(ctx, d, c, spec); err == nil {
+		_, err = cl.findLeaders(ctx)
+	}
 	if err != nil {
 		return nil, errors.Join(err, cl.stop())
 	}
-	cl.brokers = []string{leader.Addr}
-	cl.config = d.brokerConfig(ctx, leader.Addr)
+	cl.config = d.brokerConfig(ctx, cl.brokers[0])
 	for key := range factor.Keys(c.Cell.Extra) {
 		if _, has := cl.config[key]; !has && len(cl.config) > 0 && d.Broker != "" {
 			return nil, errors.Join(fmt.Errorf("%s has no key %s: build it from this release", d.Broker, key), cl.stop())
@@ -225,6 +228,9 @@ const countTimeout = 2 * time.Second
 // stop ends the children.
 func (cl *loaded) stop() error {
 	var errs []error
+	for _, set := range cl.more {
+		errs = append(errs, set.Stop())
+	}
 	if cl.own != nil {
 		errs = append(errs, cl.own.Stop(), cl.bucket.stop())
 	}

@@ -22,33 +22,26 @@ func (s *session) verifyKilled(ctx context.Context, a *bench.Auditor) error {
 
 // kill ends the name servers and brokers of ours with SIGKILL.
 func (s *session) kill() {
-	own := s.cluster.own
-	for _, n := range slices.Concat(own.Nodes, own.NameServers) {
-		if n.Running() {
-			n.Kill()
-		}
+	for _, set := range s.cluster.sets() {
+		set.Kill()
 	}
 }
 
 // startAgain starts the killed processes. It returns when the name server has all routes, queues and indexes cover the
 // whole log, and a message was acknowledged.
 func (s *session) startAgain(ctx context.Context) error {
-	own := s.cluster.own
-	for _, n := range slices.Concat(own.NameServers, own.Nodes) {
-		if err := n.Launch(ctx); err != nil {
-			return err
+	for _, set := range s.cluster.sets() {
+		for _, n := range slices.Concat(set.NameServers, set.Nodes) {
+			if err := n.Launch(ctx); err != nil {
+				return err
+			}
 		}
 	}
 
-	if err := own.AwaitInSync(ctx); err != nil {
+	if err := s.cluster.eachSet(ctx, (*Cluster).AwaitInSync); err != nil {
 		return err
 	}
-	leader, err := own.Leader(ctx)
-	if err != nil {
-		return err
-	}
-	s.cluster.brokers = []string{leader.Addr}
-	if err := own.Dispatched(ctx, leader); err != nil {
+	if _, err := s.cluster.findLeaders(ctx); err != nil {
 		return err
 	}
 	if err := s.Indexed(ctx); err != nil {
@@ -71,7 +64,7 @@ func (s *session) startAgain(ctx context.Context) error {
 		req.Add(key, value)
 	}
 	req.Body = []byte("after")
-	if err := Ask(ctx, s.client, leader.Addr, req, nil); err != nil {
+	if err := Ask(ctx, s.client, s.cluster.brokers[0], req, nil); err != nil {
 		return fmt.Errorf("first message: %w", err)
 	}
 	return nil

@@ -43,9 +43,9 @@ func (l *lead) lose(route int64) {
 	}
 }
 
-// follows reports whether another node may take over.
+// follows reports whether the connections move to a node that takes over.
 func (s *session) follows() bool {
-	return s.cluster.own != nil && len(s.cluster.own.Nodes) > 1
+	return s.cluster.own != nil && len(s.cluster.own.Nodes) > 1 && len(s.cluster.more) == 0
 }
 
 // broker returns the address for the i-th connection: the brokers in turn, or the leader of the last search.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,9 +16,9 @@ import (
 // ownNodes returns the brokers that the driver has started, by a name that is fit for a file.
 func (s *session) ownNodes() map[string]*Node {
 	nodes := map[string]*Node{}
-	if own := s.cluster.own; own != nil {
+	for _, own := range s.cluster.sets() {
 		for _, n := range own.Nodes {
-			nodes[n.ID] = n
+			nodes[strings.TrimPrefix(own.Spec.Name+"-"+n.ID, "-")] = n
 		}
 	}
 	return nodes

@@ -361,14 +361,13 @@ func (t *tail) passed(ctx context.Context, n int64) error {
 
 // atEnds returns when every consumer has reached the end of its queues.
 func (t *tail) atEnds(ctx context.Context) (err error) {
-	addr := t.s.cluster.brokers[0]
 	if t.s.follows() {
-		addr, _, err = t.s.leader(ctx)
+		_, _, err = t.s.leader(ctx)
 	}
 	for i := 0; err == nil && i < len(t.followers); i++ {
 		f := t.followers[i]
 		var end int64
-		end, err = QueueEnd(ctx, t.s.client, addr, string(f.head.Topic), f.head.QueueID)
+		end, err = QueueEnd(ctx, t.s.client, t.s.broker(f.lane.number%t.s.cell.Cell.Consumers), string(f.head.Topic), f.head.QueueID)
 		if err == nil {
 			err = t.await(ctx, func() (bool, string) {
 				at := f.at()

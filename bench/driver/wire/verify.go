@@ -45,25 +45,24 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 		return s.verifyKilled(ctx, a)
 	}
 
-	if err := own.Restart(ctx); err != nil {
+	if err := s.cluster.eachSet(ctx, (*Cluster).Restart); err != nil {
 		return fmt.Errorf("start again: %w", err)
 	}
-	leader, err := own.Leader(ctx)
-	if err != nil {
+	if err := s.cluster.eachSet(ctx, (*Cluster).CaughtUp); err != nil {
 		return err
 	}
-	s.cluster.brokers = []string{leader.Addr}
-	if err := own.CaughtUp(ctx); err != nil {
-		return err
+	leaders, err := s.cluster.findLeaders(ctx)
+	if err == nil {
+		err = s.pullAll(ctx, a)
 	}
-	// A pull returns only messages that have been dispatched to their queue.
-	if err := own.Dispatched(ctx, leader); err != nil {
-		return err
+	for i := 0; i < len(leaders) && err == nil; i++ {
+		err = s.verifyLogs(ctx, a, s.cluster.sets()[i], leaders[i])
 	}
-	if err := s.pullAll(ctx, a); err != nil {
-		return err
-	}
+	return err
+}
 
+// verifyLogs stops a master and its replicas, and reads their logs.
+func (s *session) verifyLogs(ctx context.Context, a *bench.Auditor, own *Cluster, leader *Node) error {
 	// The logs are compared up to the confirmed position, which only a running leader can report.
 	status, _, _ := own.Status(ctx, leader)
 	if err := own.StopNodes(); err != nil {

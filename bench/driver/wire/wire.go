@@ -365,6 +365,7 @@ func (s *session) Counters() bench.Counters {
 	if s.cluster.own != nil {
 		leader := s.lead.addr.Load().(string)
 		Count(s.cluster.own, s.client, &c, leader)
+		s.countMore(&c)
 	}
 	return c
 }
@@ -403,12 +404,12 @@ func (s *session) Sync(ctx context.Context) error {
 	}
 
 	brokers := s.cluster.brokers
-	if own := s.cluster.own; own != nil {
-		if err := own.CaughtUp(ctx); err != nil {
+	if s.cluster.own != nil {
+		if err := s.CaughtUp(ctx); err != nil {
 			return err
 		}
 		brokers = nil
-		for _, n := range own.Nodes {
+		for _, n := range s.ownNodes() {
 			// A node whose process has ended cannot answer.
 			if n.Running() {
 				brokers = append(brokers, n.Addr)
@@ -439,8 +440,8 @@ func (s *session) Sync(ctx context.Context) error {
 
 // CaughtUp waits for the replicas. For an external cluster it polls GET_BROKER_HA_STATUS.
 func (s *session) CaughtUp(ctx context.Context) error {
-	if own := s.cluster.own; own != nil {
-		return own.CaughtUp(ctx)
+	if s.cluster.own != nil {
+		return s.cluster.eachSet(ctx, (*Cluster).CaughtUp)
 	}
 	// Where members confirm a message, its acknowledgement already proves that enough of them have it.
 	mode := s.cell.Cell.Mode()

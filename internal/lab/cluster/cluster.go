@@ -27,6 +27,10 @@ type Spec struct {
 	NameServers  int      // 0: one
 	Pages        bool     // brokers serve HTTP
 
+	// Beside makes these brokers a further master of another cluster, with its name servers and the given brokerName.
+	Beside *Cluster
+	Name   string
+
 	Network   wan.Shape  // between the replicas
 	Placement *Placement // nil: all nodes run on this machine
 }
@@ -72,7 +76,8 @@ type Cluster struct {
 
 const noLeader = "none says that it leads"
 
-const group = "broker-a" // name of the broker, and of the raft group
+// name returns that of the broker, and of the raft group.
+func (s Spec) name() string { return cmp.Or(s.Name, "broker-a") }
 
 // Start starts a cluster with its files in dir and returns when it takes messages and every replica is in sync.
 func Start(ctx context.Context, p Programs, dir string, spec Spec) (*Cluster, error) {
@@ -195,7 +200,7 @@ func (c *Cluster) AwaitInSync(ctx context.Context) error {
 		if err := Ask(ctx, c.client, c.NameServer, req, &info); err != nil {
 			return false, err.Error()
 		}
-		if said := info.BrokerAddrTable[group].BrokerAddrs[0]; said != leader.Addr {
+		if said := info.BrokerAddrTable[c.Spec.name()].BrokerAddrs[0]; said != leader.Addr {
 			return false, fmt.Sprintf("%s leads and the NameServer says %q", leader.Addr, said)
 		}
 
@@ -304,8 +309,13 @@ func (c *Cluster) PIDs() (pids []int) {
 // Broker is the address of the first broker.
 func (c *Cluster) Broker() string { return c.Nodes[0].Addr }
 
-// NameServerPID is the process of the NameServer.
-func (c *Cluster) NameServerPID() int { return c.NameServers[0].PID() }
+// NameServerPID is the process of the NameServer; 0 if it belongs to another cluster.
+func (c *Cluster) NameServerPID() int {
+	if len(c.NameServers) == 0 {
+		return 0
+	}
+	return c.NameServers[0].PID()
+}
 
 // Restart stops all brokers and starts them as they were.
 func (c *Cluster) Restart(ctx context.Context) error {

@@ -53,6 +53,10 @@ func (c *Cluster) layOut(ctx context.Context) error {
 	elsewhere := func(i int) bool { return c.Spec.Placement != nil && c.Spec.Placement.Here != i }
 
 	var known []string
+	if other := c.Spec.Beside; other != nil {
+		known = []string{other.NameServer}
+		servers = 0
+	}
 	for i := range servers {
 		dir := filepath.Join(c.dir, "namesrv"+strconv.Itoa(i))
 		ns := c.Programs.Node("mqnamesrv", dir, address(spots[0].host, first+i))
@@ -161,7 +165,7 @@ func (c *Cluster) config(i int, at spot, nameServers, peers []string) []string {
 	peerHost, _, _ := net.SplitHostPort(node.Peer) // layOut has joined it
 	lines := []string{
 		"brokerClusterName=DefaultCluster",
-		"brokerName=" + group,
+		"brokerName=" + c.Spec.name(),
 		"brokerIP1=" + at.host,
 		"brokerIP2=" + peerHost,
 		"bindAddress=" + at.host,
@@ -184,7 +188,7 @@ func (c *Cluster) config(i int, at spot, nameServers, peers []string) []string {
 	} else {
 		lines = append(lines, "httpAddress=127.0.0.1", "httpPort="+strconv.Itoa(port+2))
 	}
-	lines = append(lines, c.Spec.Mode().Keys(group, i, peers)...)
+	lines = append(lines, c.Spec.Mode().Keys(c.Spec.name(), i, peers)...)
 	if c.Spec.SegmentBytes > 0 {
 		lines = append(lines, "mappedFileSizeCommitLog="+strconv.FormatInt(c.Spec.SegmentBytes, 10))
 	}

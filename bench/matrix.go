@@ -286,9 +286,10 @@ func (p *Plan) estimate() time.Duration {
 
 // estimateRep returns the expected length of one repetition of a cell.
 func (p *Plan) estimateRep(c results.Cell) time.Duration {
-	per := p.Base.Duration + p.Base.Warmup + p.Base.Settle + partOverhead
+	w := p.workload(c)
+	per := w.partTime()
 	if rate, _ := ParseRate(c.Rate); rate.Closed && rate.Open { // Check has validated it
-		return 2 * per
+		return 2*per + w.searchTime()
 	}
 	return per
 }
@@ -506,7 +507,12 @@ func (r *matrixRun) rep(ctx context.Context, c results.Cell, block, pos int) err
 		// Next to nothing was acknowledged. The result has the reason, and the next block tries again.
 		return nil
 	}
-	out, err := r.part(ctx, rep, Task{Workload: w, Part: results.PartOpen, RatePerS: openRate, RateFrom: from})
+	var out *Outcome
+	if c.Extra[results.FactorObjective] != "" {
+		out, err = r.highestRate(ctx, rep, w)
+	} else {
+		out, err = r.part(ctx, rep, Task{Workload: w, Part: results.PartOpen, RatePerS: openRate, RateFrom: from})
+	}
 	if err != nil {
 		return err
 	}
@@ -572,6 +578,9 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	w := &t.Workload
 	id := rep.Cell.ID()
 	name := string(t.Part)
+	if t.attempt > 0 {
+		name += strconv.Itoa(t.attempt)
+	}
 	report := r.progress(rep)
 	if t.Trial || w.unmeasured {
 		r.trials++
@@ -580,7 +589,7 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	if w.unmeasured {
 		report = whileWarming(report)
 	} else if t.Trial {
-		report = whileSearching(report, w.Cell, rep.Cell)
+		report = whileSearching(report, t, rep.Cell)
 	}
 	// A run that was killed may have left its topics on a shared server.
 	attempt := int64(len(r.manifest.Resumed))
@@ -608,7 +617,7 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	if t.Trial || w.unmeasured {
 		return out, nil
 	}
-	r.done += w.Duration + w.Warmup + w.Settle + partOverhead
+	r.done += w.partTime()
 
 	// The environment keeps the first configuration that a target reports, less the settings that vary by cell.
 	if r.env != nil && len(out.Config) > 0 && r.env.Target.Config == nil {

@@ -255,9 +255,12 @@ func (s *search) consult(ctx context.Context, referee *Referee) error {
 }
 
 // whileSearching makes all progress of a try that of the search, so that its figure is not taken for a result.
-func whileSearching(report func(Progress), tried, cell results.Cell) func(Progress) {
+func whileSearching(report func(Progress), t Task, cell results.Cell) func(Progress) {
 	var levels []string
-	for _, f := range tried.Factors() {
+	if t.RateFrom == results.FactorObjective {
+		levels = []string{results.FormatRate(t.RatePerS)}
+	}
+	for _, f := range t.Workload.Cell.Factors() {
 		if f.Level != cell.Level(f.Name) {
 			levels = append(levels, f.Name+"="+f.Level)
 		}

@@ -21,6 +21,8 @@ type Task struct {
 	Seed     uint64
 	Again    bool // the same server is measured next
 	Trial    bool // a try of a search: nothing is read back
+
+	attempt int // counts the earlier parts of this kind in the repetition
 }
 
 // Hooks connect a task with its caller. Each may be nil.

@@ -130,6 +130,9 @@ func (w *Workload) Validate() error {
 	if _, err := ParseRate(c.Rate); err != nil {
 		errs = append(errs, err)
 	}
+	if c.Extra[results.FactorObjective] != "" && c.Rate != "" {
+		complain("--objective with --rate=%s: it searches for the rate, leave one of them out", c.Rate)
+	}
 	if w.Duration <= 0 {
 		complain("--duration=%v measures nothing: use 1s or more", w.Duration)
 	}

@@ -16,6 +16,8 @@ type Rep struct {
 	Seed   int64   `json:"seed"`
 	Closed *Result `json:"closed,omitempty"`
 	Open   *Result `json:"open,omitempty"`
+	// Loads has the search for the highest rate that keeps the objective of the cell. Open is the last of them.
+	Loads []TriedLoad `json:"loads,omitempty"`
 }
 
 // Part returns one part, or nil.

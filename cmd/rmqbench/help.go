@@ -20,7 +20,7 @@ const (
 )
 
 // commonFlags come first in the help of run.
-var commonFlags = strings.Fields("flush repl topics size rate set driver dir duration reps out dry-run")
+var commonFlags = strings.Fields("flush repl topics size rate objective set driver dir duration reps out dry-run")
 
 // endGroup puts the flags that have no group yet into this one.
 func endGroup(fl *pflag.FlagSet, group string) {

@@ -75,6 +75,7 @@ A flag with a plural value takes a list. Each combination is a cell, and each ro
 		Example: `  rmqbench --flush=sync --repl=raft
   rmqbench --flush=async,sync --repl=none,async,sync,raft --reps=6
   rmqbench --set flushIntervalCommitLog=10,500
+  rmqbench --flush=async,sync --repl=none,raft --objective=p99:10ms
   rmqbench --driver=ours,kafka --load=streaming`,
 		Args: args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -202,6 +202,11 @@ var Table = []*Factor{
 		Default: "1", Neutral: "1", parse: between(1, 16), label: counted("master"), Needs: ownBrokers, Local: true, BesideLoad: true,
 	},
 	{
+		Name: "objective", Group: Producers, Help: "find the highest rate that keeps these `latencies`, such as p99:10ms",
+		parse: parseObjective, label: func(level string) string { return strings.Replace(level, ":", " within ", 1) },
+		apply: applyObjective, BesideLoad: true,
+	},
+	{
 		Name: "dir", Group: Storage, Help: "`directories` for the stores, on the disks to measure (default OUT/data)",
 		split: splitDirs, label: words("in %s"), Needs: freshStore, BesideLoad: true, Free: true,
 	},

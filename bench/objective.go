@@ -1,0 +1,101 @@
+package bench
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"rmq/results"
+)
+
+const (
+	objectiveTry  = 2 * time.Second
+	objectiveStep = 1.1 // the search ends when a kept and a missed rate are so close
+	usualTries    = 7   // for the estimate of the time
+	maxTries      = 16
+	lowestRate    = 100 // msg/s, unless full speed is low too; a try then still has 200 messages
+)
+
+// bracket encloses the highest rate that keeps an objective. A bound of 0 is not known yet.
+type bracket struct{ kept, missed float64 }
+
+// next takes the outcome of a try, and returns the rate of the next one, or 0 at the end.
+func (b *bracket) next(t results.TriedLoad, floor float64) float64 {
+	if t.Kept {
+		b.kept = t.RatePerS
+	} else {
+		b.missed = t.RatePerS
+	}
+	switch {
+	case b.missed == 0:
+		return 2 * b.kept // a schedule may have more messages in flight than full speed had
+	case b.kept == 0 && b.missed > floor:
+		return max(b.missed/4, floor)
+	case b.kept > 0 && b.missed > objectiveStep*b.kept:
+		return math.Sqrt(b.kept * b.missed)
+	}
+	return 0
+}
+
+// highestRate measures the open part at the highest rate that keeps the objective of the cell, or at the lowest that it
+// has tried. Short tries find the rate, and only a whole measurement confirms it. Each round searches anew, so that the
+// spread includes the luck of the search.
+func (r *matrixRun) highestRate(ctx context.Context, rep *results.Rep, w Workload) (*Outcome, error) {
+	measure := func(t Task) (*Outcome, results.TriedLoad, error) {
+		t.Part = results.PartOpen
+		t.RateFrom = results.FactorObjective
+		out, err := r.part(ctx, rep, t)
+		if err != nil {
+			return nil, results.TriedLoad{}, err
+		}
+		r.judge(rep.Cell, out.Result)
+		tried := out.Result.Against(rep.Cell)
+		tried.RatePerS = t.RatePerS // the shares of several hosts may be rounded
+		rep.Loads = append(rep.Loads, tried)
+		return out, tried, nil
+	}
+
+	full := rep.Closed.RatePerS()
+	floor := max(1, min(lowestRate, full/10))
+	var b bracket
+	for rate := full; rate > 0 && len(rep.Loads) < maxTries; {
+		_, tried, err := measure(Task{Workload: w.shortened(), RatePerS: rate, Again: true, Trial: true})
+		if err != nil {
+			return nil, err
+		}
+		rate = b.next(tried, floor)
+	}
+	r.done += w.searchTime()
+
+	// A try can miss a checkpoint or write-back. No rate gets a second chance, and the steps down grow.
+	rate := max(b.kept, floor)
+	for attempt, step := 0, 0.8; ; attempt, step = attempt+1, step*step {
+		out, tried, err := measure(Task{Workload: w, RatePerS: rate, attempt: attempt})
+		if err != nil || tried.Kept || rate <= floor || out.Result.Grade == results.GradeBroken {
+			return out, err
+		}
+		r.total += w.partTime()
+		rate = max(rate*step, floor)
+	}
+}
+
+// shortened returns the load of one try.
+func (w *Workload) shortened() Workload {
+	short := *w
+	short.Duration = min(w.Duration, objectiveTry)
+	short.Warmup = min(w.Warmup, objectiveTry/4)
+	short.Kill = false
+	return short
+}
+
+// partTime estimates the time of one part.
+func (w *Workload) partTime() time.Duration { return w.Duration + w.Warmup + w.Settle + partOverhead }
+
+// searchTime estimates the time of the tries in one round.
+func (w *Workload) searchTime() time.Duration {
+	if w.Cell.Extra[results.FactorObjective] == "" {
+		return 0
+	}
+	short := w.shortened()
+	return usualTries * short.partTime()
+}

@@ -1,0 +1,63 @@
+package bench
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/results"
+)
+
+// limited responds after 5 ms, and takes one message at a time. From tiresAfter on a message takes twice as long.
+type limited struct {
+	fakeTarget
+	each, tiresAfter time.Duration
+}
+
+func (l *limited) Open(context.Context, Config) (Session, error) {
+	began := time.Now()
+	var busyUntil time.Duration
+	return &fakeTarget{send: func(ops []*Op) {
+		for _, op := range ops {
+			now := time.Since(began)
+			busyUntil = max(busyUntil, now) + l.each
+			if now > l.tiresAfter {
+				busyUntil += l.each
+			}
+			time.AfterFunc(busyUntil-now+5*time.Millisecond, op.Complete)
+		}
+	}}, nil
+}
+
+// Proves that the search finds the known capacity of a target, and never reports a rate that only a short try has kept.
+func TestObjective(t *testing.T) {
+	for name, c := range map[string]struct {
+		objective  string
+		tiresAfter time.Duration
+		low, high  float64
+	}{
+		"above full speed": {"p99:10ms", time.Hour, 905, 1005},
+		"tires":            {"p99:10ms", 3 * time.Second, 200, 505},
+		"out of reach":     {"p50:4ms", time.Hour, 0, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := testPlan(t, nil)
+			p.Drivers["fake"] = &limited{each: time.Millisecond, tiresAfter: c.tiresAfter}
+			p.Cells = []results.Cell{testCell().With(map[string]string{results.FactorObjective: c.objective})}
+			p.Cells[0].Producers = 2
+			p.Reps = 1
+			p.Base.MaxBytes = 0
+			p.Base.Duration = 5 * time.Second
+			st, err := Run(t.Context(), p)
+			require.NoError(t, err)
+			run, err := st.Load()
+			require.NoError(t, err)
+			rep := run.Cells[0].Reps[0]
+			require.InDelta(t, (c.low+c.high)/2, run.Cells[0].KeptRate().Median, (c.high-c.low)/2, "%s: %+v", name, rep.Loads)
+			require.InDelta(t, 5, rep.Open.MeasuredS, 0.1)
+		})
+	}
+}

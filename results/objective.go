@@ -1,0 +1,46 @@
+package results
+
+import (
+	"cmp"
+
+	"rmq/internal/factor"
+)
+
+// FactorObjective is a latency that the open part must keep, in Cell.Extra: "p99:10ms". Its rate is the highest that does.
+const FactorObjective = "objective"
+
+// TriedLoad is one offered load, judged by an objective.
+type TriedLoad struct {
+	RatePerS  float64 `json:"rate_per_s"`
+	LatencyUS float64 `json:"latency_us,omitempty"` // of the objective's percentile; 0 if the load was not sustained
+	Kept      bool    `json:"kept"`
+}
+
+// Against judges a graded open part by the objective of its cell.
+func (r *Result) Against(c Cell) TriedLoad {
+	t := TriedLoad{RatePerS: r.Load.RatePerS}
+	l := r.Latency.Response
+	if r.Grade == GradeNotSustained || r.Grade == GradeBroken || l.N == 0 {
+		return t
+	}
+	percentile, limit, _ := factor.Objective(c.Extra[FactorObjective]) // a plan with another text is rejected
+	// A percentile for which there are too few messages is at most the maximum.
+	t.LatencyUS = cmp.Or(map[string]float64{"p50": l.P50, "p90": l.P90, "p99": l.P99, "p99.9": l.P999, "p99.99": l.P9999}[percentile], l.Max)
+	t.Kept = t.LatencyUS <= limit.Seconds()*1e6
+	return t
+}
+
+// KeptRate returns the highest rate that keeps the objective of the cell. A round that has found none counts as 0.
+func (c *CellRuns) KeptRate() Estimate {
+	var rates []float64
+	for _, rep := range c.Reps {
+		switch {
+		case rep.Open == nil:
+		case rep.Open.Against(c.Cell).Kept:
+			rates = append(rates, min(rep.Open.Load.RatePerS, rep.Open.RatePerS()))
+		default:
+			rates = append(rates, 0)
+		}
+	}
+	return EstimateOf(rates)
+}

@@ -7,39 +7,71 @@ import (
 	"rmq/results"
 )
 
-// chartedCells is the most cells that the chart of all rates has room for.
-const chartedCells = 32
+// besideMatrix is the most rows of a chart that is drawn beside the matrix. A larger one has longer names, too.
+const besideMatrix = 8
 
-// rateChart puts the rates of all cells on one axis.
-func (r *Renderer) rateChart() chart {
-	var strips []strip
-	g := r.grid()
+// withCharts returns the matrix with the charts of all its cells.
+func (r *Renderer) withCharts(g *grid) *block {
+	class := "first"
+	if len(r.cells) > besideMatrix {
+		class = ""
+	}
+	return group(class, g).add(r.meritCharts()...)
+}
+
+// meritCharts puts the throughput of all cells on one axis, and the p99 of those at a fixed rate on another.
+func (r *Renderer) meritCharts() (charts []part) {
+	var rates, latencies, missing []strip
+	p99 := func(r *results.Result) float64 { return r.Latency.Response.P99 }
 	for _, v := range r.cells {
-		if !v.ran() || len(strips) == chartedCells {
-			continue
+		st := strip{name: v.Name}
+		rows := &missing
+		if v.ran() {
+			if e, lowerWins := v.merit(); lowerWins {
+				st = v.strip(v.any(), v.Name, p99, e, "", results.FormatUS)
+				rows = &latencies
+			} else {
+				st = v.strip(v.any(), v.Name, (*results.Result).RatePerS, e, "", results.FormatCount)
+				rows = &rates
+			}
 		}
-		name := head(g.rowFactor, v.Cell.Level(g.rowFactor))
-		if g.colFactor != "" {
-			name += ", " + head(g.colFactor, v.Cell.Level(g.colFactor))
-		}
-		if len(g.blocks) > 1 || r.comparesSystems() {
-			name = v.Name
-		}
-		s := v.any()
-		strips = append(strips, v.strip(s, name, (*results.Result).RatePerS, s.Rate, "", results.FormatCount))
-	}
-	if len(strips) == 0 {
-		return chart{}
+		st.colour = r.colour(v.Cell)
+		st.caveat = r.caveat(v)
+		*rows = append(*rows, st)
 	}
 
-	c := chart{
-		picture: stripChart(strips, true, "throughput (acknowledged msg/s)"),
+	add := func(rows []strip, what string) {
+		if len(rows) == 0 {
+			return
+		}
+		c := chart{picture: stripChart(append(rows, missing...), true, what)}
+		c.caption = `<span class="k-rep"></span> one round <span class="k-int"></span> spread and median`
+		if r.anyBroken() {
+			c.caption += ` <span class="k-bad">×</span> broken, left out`
+		}
+		charts = append(charts, c)
+		missing = nil
 	}
-	c.caption = `<span class="k-rep"></span> one run <span class="k-int"></span> spread and median`
-	if r.anyBroken() {
-		c.caption += ` <span class="k-bad">×</span> broken, left out`
+	add(rates, "throughput (acknowledged msg/s)")
+	add(latencies, "p99 latency at the offered load")
+	return charts
+}
+
+// caveat returns why a cell, which may be nil, takes no place in a chart; "" if it does.
+func (r *Renderer) caveat(v *cellView) string {
+	switch {
+	case v == nil || !v.ran():
+		return "not measured"
+	case v.broken():
+		return "BROKEN"
+	case !v.usable():
+		return "not sustained"
+	case v.any().Samples == 0:
+		return "no samples"
+	case !v.any().Ranked() && r.comparesSystems():
+		return "not ranked"
 	}
-	return c
+	return ""
 }
 
 // strip collects one number of a cell over all repetitions, invalid ones included. f reads it from a result, and est is
@@ -53,17 +85,18 @@ func (v *cellView) strip(
 	format func(float64) string,
 ) strip {
 	st := strip{
-		name:    name,
-		est:     est,
-		format:  format,
-		anchor:  v.Anchor(),
-		invalid: s.OnlyInvalid,
+		name:   name,
+		est:    est,
+		format: format,
+		anchor: v.Anchor(),
 	}
-	i := 0 // index into est.Values, which has only the counted repetitions
+	if est.N == 0 {
+		return st
+	}
 	var rs []*results.Result
 	for _, rep := range v.Runs.Reps {
 		res := rep.Part(s.Part)
-		if res == nil {
+		if res == nil || f(res) == 0 {
 			continue
 		}
 		rs = append(rs, res)
@@ -72,11 +105,7 @@ func (v *cellView) strip(
 			v:     f(res),
 			valid: res.Valid,
 		}
-		// Broken repetitions are counted only where there are no others.
-		if res.Valid || s.OnlyInvalid {
-			rv.outlier = slices.Contains(est.Outliers, i)
-			i++
-		}
+		rv.outlier = slices.Contains(est.Outliers, slices.Index(est.Values, rv.v))
 		st.values = append(st.values, rv)
 	}
 	if axis != "" {
@@ -92,7 +121,7 @@ const forestMost = 10
 func (r *Renderer) forestRows() []forestRow {
 	ofRate := func(effects []*results.Effect) []*results.Effect {
 		return slices.DeleteFunc(slices.Clone(effects), func(e *results.Effect) bool {
-			return e.Metric.Name != "tput"
+			return e.Metric.Name != "tput" || e.Ratio.Value <= 0
 		})
 	}
 	effects := ofRate(r.effects)
@@ -107,6 +136,9 @@ func (r *Renderer) forestRows() []forestRow {
 			ratio:   e.Ratio,
 			verdict: string(e.Ratio.Verdict),
 			price:   !e.SameClass(),
+		}
+		if e.Ratio.Verdict == results.Inconclusive {
+			row.verdict = verdictText(e.Ratio)
 		}
 		if e.Cells > 0 {
 			row.name += fmt.Sprintf(" (%s, %s)", e.ToSide, count(e.Cells, "setting"))

@@ -164,8 +164,8 @@ func ninesChart(response, service *hdrhistogram.Histogram, limits []limitMark, o
 	if open {
 		s.rect("swatch1", left, 8, 14, 3, 1)
 		s.text("key1", "start", left+19, 13, "latency, from the due time")
-		s.rect("swatch2", left+186, 8, 14, 3, 1)
-		s.text("key2", "start", left+205, 13, "service time, from the send")
+		s.rect("swatch2", left+206, 8, 14, 3, 1)
+		s.text("key2", "start", left+225, 13, "service time, from the send")
 	} else {
 		s.rect("swatch1", left, 8, 14, 3, 1)
 		s.text("key1", "start", left+19, 13, "service time (closed loop: nothing is due)")
@@ -215,13 +215,22 @@ func ninesCurve(h *hdrhistogram.Histogram) []curvePoint {
 
 // strip is one row of dots: a value per repetition, median, interval and limit.
 type strip struct {
-	name    string
-	values  []repValue
-	est     results.Estimate
-	limits  []limitMark
-	format  func(float64) string
-	anchor  string // the cell that its name links to
-	invalid bool   // every repetition is broken
+	name   string
+	values []repValue
+	est    results.Estimate
+	limits []limitMark
+	format func(float64) string
+	anchor string // the cell that its name links to
+	caveat string // why it takes no place among the other rows
+	colour int    // of its system
+}
+
+// text is the figure of the row, with its caveat.
+func (r strip) text() string {
+	if r.est.N == 0 {
+		return orDash(r.caveat)
+	}
+	return r.format(r.est.Median) + spaced(r.caveat)
 }
 
 // repValue is one dot of a strip.
@@ -241,13 +250,14 @@ func stripChart(rows []strip, shared bool, what string) template.HTML {
 	rowH := 56.0
 	top := 10.0
 	if shared {
-		w = 640
 		left = 40
 		right = 72
 		rowH = 26
 		for _, r := range rows {
-			left = math.Max(left, textWidth(r.name)*1.15+24)
+			left = math.Max(left, textWidth(r.name)*1.2+24)
+			right = math.Max(right, textWidth(r.text())*1.4+16)
 		}
+		w = left + 380 + right
 	}
 	bottom := 8.0
 	if shared {
@@ -255,7 +265,12 @@ func stripChart(rows []strip, shared bool, what string) template.HTML {
 	}
 	h := top + float64(len(rows))*rowH + bottom
 
-	s := newSVG(w, h, "chart", what+": one dot per round, bar = spread", "")
+	// Long names make the chart scroll, rather than shrink until nobody can read them.
+	size := ""
+	if shared {
+		size = fmt.Sprintf(`style="min-width:%.0fpx;max-width:%.0fpx"`, 0.8*w, 1.2*w)
+	}
+	s := newSVG(w, h, "chart", what+": one dot per round, bar = spread", size)
 	var common scale
 	if shared {
 		lo, hi := stripRange(rows)
@@ -264,9 +279,14 @@ func stripChart(rows []strip, shared bool, what string) template.HTML {
 		if hi/math.Max(lo, 1e-12) > 12 {
 			common = logScale(lo*0.9, hi*1.05, left, w-right)
 		}
+		taken := 0.0 // up to the end of the last label
 		for _, t := range common.ticks(8) {
 			s.line("grid", common.at(t), top, common.at(t), h-bottom)
-			s.text("tick", "middle", common.at(t), h-bottom+15, results.FormatCount(t))
+			label := rows[0].format(t)
+			if half := textWidth(label)/2 + 4; common.at(t)-half > taken {
+				s.text("tick", "middle", common.at(t), h-bottom+15, label)
+				taken = common.at(t) + half
+			}
 		}
 		s.text("axis", "middle", (left+w-right)/2, h-8, what)
 	}
@@ -291,6 +311,7 @@ func stripChart(rows []strip, shared bool, what string) template.HTML {
 			s.endLink()
 		}
 
+		fmt.Fprintf(&s.b, `<g class="sys%d">`, r.colour)
 		// A bar needs an axis that starts at zero.
 		if shared && !sc.log && r.est.N > 0 {
 			s.rect("amount", sc.from, mid-7, sc.at(r.est.Median)-sc.from, 14, 2)
@@ -299,12 +320,8 @@ func stripChart(rows []strip, shared bool, what string) template.HTML {
 		if shared {
 			stripBeyond(s, r, sc, mid)
 		}
-
-		text := r.format(r.est.Median)
-		if r.invalid && shared {
-			text += " BROKEN"
-		}
-		s.text("value", "start", w-right+12, mid+4, text)
+		s.b.WriteString("</g>")
+		s.text("value", "start", w-right+12, mid+4, r.text())
 	}
 	return s.close()
 }
@@ -347,11 +364,11 @@ func stripRow(s *svg, r strip, sc scale, mid float64, shared bool) {
 
 	if lo, hi, ok := spread(r.est); ok {
 		// The least width keeps a narrow spread visible.
-		width := math.Max(sc.at(hi)-sc.at(lo), 1.5)
-		s.rect("interval", sc.at(lo), mid-5, width, 10, 3)
+		width := math.Max(sc.clamp(hi)-sc.clamp(lo), 1.5)
+		s.rect("interval", sc.clamp(lo), mid-5, width, 10, 3)
 	}
 	if r.est.N > 0 {
-		x := sc.at(r.est.Median)
+		x := sc.clamp(r.est.Median)
 		s.line("median", x, mid-8, x, mid+8)
 	}
 
@@ -397,7 +414,7 @@ func stripRange(rows []strip) (lo, hi float64) {
 			lo = math.Min(lo, v.v)
 			hi = math.Max(hi, v.v)
 		}
-		if r.est.Interval.Known {
+		if r.est.Interval.Known && r.est.Interval.Lo > 0 {
 			lo = math.Min(lo, r.est.Interval.Lo)
 			hi = math.Max(hi, r.est.Interval.Hi)
 		}
@@ -426,7 +443,7 @@ func forestChart(rows []forestRow) template.HTML {
 	}
 
 	const (
-		w, rowH     = 1100.0, 28.0
+		rowH        = 28.0
 		top, bottom = 10.0, 40.0
 	)
 	left, right := 120.0, 120.0
@@ -434,6 +451,7 @@ func forestChart(rows []forestRow) template.HTML {
 		left = math.Max(left, textWidth(r.name)*1.15+24)
 		right = math.Max(right, textWidth("×0.00  "+r.verdict)*1.32+24)
 	}
+	w := max(1100, left+380+right)
 	h := top + float64(len(rows))*rowH + bottom
 
 	// The axis spans a tenth either way at least: small differences have to look small.
@@ -441,7 +459,7 @@ func forestChart(rows []forestRow) template.HTML {
 	for _, r := range rows {
 		lo = math.Min(lo, r.ratio.Value)
 		hi = math.Max(hi, r.ratio.Value)
-		if r.ratio.Interval.Known {
+		if r.ratio.N > 1 {
 			lo = math.Min(lo, r.ratio.Interval.Lo)
 			hi = math.Max(hi, r.ratio.Interval.Hi)
 		}
@@ -454,7 +472,7 @@ func forestChart(rows []forestRow) template.HTML {
 		log:  true,
 	}
 
-	s := newSVG(w, h, "chart", "Effect of one factor on throughput, as a ratio with its 95 % interval", "")
+	s := newSVG(w, h, "chart", "Effect of one factor on throughput, as a ratio with its spread", "")
 	band := rows[0].ratio.Band
 	s.rect("band", sc.at(1-band), top, sc.at(1+band)-sc.at(1-band), h-bottom-top, 0)
 	for _, t := range ratioTicks(sc) {
@@ -468,7 +486,7 @@ func forestChart(rows []forestRow) template.HTML {
 	for i, r := range rows {
 		mid := top + float64(i)*rowH + rowH/2
 		s.text("label", "end", left-12, mid+4, r.name)
-		if iv := r.ratio.Interval; iv.Known {
+		if iv := r.ratio.Interval; r.ratio.N > 1 {
 			width := math.Max(1.5, sc.at(iv.Hi)-sc.at(iv.Lo))
 			s.rect("interval", sc.at(iv.Lo), mid-4, width, 8, 3)
 		}

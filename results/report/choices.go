@@ -6,18 +6,15 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/replication/modes"
 	"rmq/results"
 )
 
-// choice is the answer that most readers come for: a failure that acknowledged messages must survive, the fastest
-// setting that promises it, and the cost of that setting.
+// choice is the answer that most readers come for: a failure that acknowledged messages must survive, and a mode that
+// guarantees it.
 type choice struct {
-	Survives  string // "" where it is the same as in the choice above
-	Take      string // the setting
-	FailsOver string // how the service goes on when a node is dead
-	Rate      string
-	Share     string // of the rate of the fastest setting
+	survives string
+	*mode
+	share float64 // of the score of the best mode
 }
 
 // survival is a failure, with the classes whose acknowledged messages survive it.
@@ -34,160 +31,121 @@ var survived = []survival{
 	{"a killed process", []results.Class{results.ClassD1a, results.ClassD2}},
 }
 
-// nearTie is the share of the best rate from which on a second setting is named, too.
-const nearTie = 0.9
-
-// mode is a flush and a replication mode, with its rates at all settings of the other factors.
-type mode struct {
-	take  string // its name
-	repl  string
-	class results.Class
-	rates []float64
-	mean  float64 // geometric, of rates
-}
-
-// byItself marks a mode that needs no operator when a node is dead.
-const byItself = "by itself"
-
-// failsOver returns how the service goes on when a node is dead.
-func (m *mode) failsOver() string {
-	switch {
-	case modes.Named(m.repl).Elects:
-		return byItself
-	case !modes.Named(m.repl).HasSlaves():
-		return "no"
-	}
-	return "by hand"
-}
-
-// modes returns the modes that were measured at the most settings of the other factors. The means of the rest would
-// not be comparable.
-func (r *Renderer) modes() []*mode {
-	var out []*mode
-	known := map[[2]string]*mode{}
-	for _, v := range r.cells {
-		// A recommendation needs a usable rate, a class that the target has confirmed, and stored messages.
-		if !v.ran() || !v.usable() {
-			continue
-		}
-		if v.any().Claimed || !v.Cell.Stores() {
-			continue
-		}
-
-		key := [2]string{v.Cell.Flush, v.Cell.Repl}
-		m := known[key]
-		if m == nil {
-			m = &mode{
-				take:  phrase("flush", v.Cell.Flush),
-				repl:  v.Cell.Repl,
-				class: v.any().Class,
-			}
-			if slices.Contains(r.varying, "repl") {
-				m.take += ", " + strings.TrimSuffix(phrase("repl", v.Cell.Repl), ", 3 nodes")
-			}
-			known[key] = m
-			out = append(out, m)
-		}
-		m.rates = append(m.rates, v.rate().Median)
-	}
-
-	most := 0
-	for _, m := range out {
-		most = max(most, len(m.rates))
-	}
-	out = slices.DeleteFunc(out, func(m *mode) bool {
-		return len(m.rates) < most
-	})
-	for _, m := range out {
-		m.mean = results.GeometricMean(m.rates)
-	}
-	return out
-}
-
-// choices returns the best settings for each failure to survive. It returns none for a run of one flush and
-// replication mode, and for one that compares systems.
-func (r *Renderer) choices() []choice {
-	modes := r.modes()
-	if len(modes) < 2 || r.comparesSystems() {
-		return nil
-	}
-
-	slices.SortStableFunc(modes, func(a, b *mode) int {
-		return cmp.Compare(b.mean, a.mean)
-	})
-	fastest := modes[0].mean
-	var out []choice
-	var best [4]float64 // the rate of the fastest mode for each entry of survived
+// choices returns the modes that are worth naming for each failure, the best first.
+func (f *field) choices() (out []choice) {
+	ranked := slices.SortedStableFunc(slices.Values(f.modes), func(a, b *mode) int { return cmp.Compare(b.score(), a.score()) })
 	for i, s := range survived {
-		automatic := false // a mode that was named for s fails over by itself
-		for _, m := range modes {
-			// Messages that survive are of little use while no node serves them, so the fastest setting that fails over
-			// by itself is named too.
-			firstAutomatic := !automatic && m.failsOver() == byItself
-			worth := m.mean >= nearTie*best[i] || firstAutomatic
-			if !slices.Contains(s.classes, m.class) || !worth {
-				continue
-			}
-			automatic = automatic || m.failsOver() == byItself
-
-			if best[i] == 0 {
-				best[i] = m.mean
-				// Leave out a setting if one that survives more is as fast. The first entry of survived includes all
-				// others, and all include the last. But surviving a dead node does not include surviving a power cut,
-				// or the other way round.
-				beatenByFirst := best[0] >= m.mean && i > 0
-				beatenAsLast := i == len(best)-1 && slices.Max(best[:i]) >= m.mean
-				if beatenByFirst || beatenAsLast {
-					break
+		for _, m := range ranked {
+			replaces := func(c choice) bool {
+				// A claim replaces no checked class. Messages that survive are of little use while no node serves
+				// them, so only a mode that fails over by itself replaces another such mode.
+				if c.claimed() && !m.claimed() || m.failsOver() == byItself && c.failsOver() != byItself {
+					return false
 				}
-				out = append(out, choice{Survives: s.what})
-			} else {
-				out = append(out, choice{})
+				if c.survives == s.what {
+					return c.beats(m)
+				}
+				// The first entry of survived includes all others, and all include the last. But surviving a dead node
+				// does not include surviving a power cut, or the other way round.
+				includes := c.survives == survived[0].what || i == len(survived)-1
+				return includes && c.sustained() && c.score() >= m.score()
 			}
-
-			c := &out[len(out)-1]
-			c.Take = m.take
-			c.FailsOver = m.failsOver()
-			c.Rate = rateRange(m.rates)
-			c.Share = fmt.Sprintf("%.0f %%", 100*m.mean/fastest)
+			if slices.Contains(s.classes, m.class()) && !slices.ContainsFunc(out, replaces) {
+				out = append(out, choice{s.what, m, m.score() / ranked[0].score()})
+			}
 		}
 	}
 	return out
 }
 
-// rateRange prints the least and the largest rate, with a unit that they share only once.
-func rateRange(rates []float64) string {
-	lo := results.FormatCount(slices.Min(rates))
-	hi := results.FormatCount(slices.Max(rates))
+// columns returns a choice in words: the mode, its figure, and that as a share of the best.
+func (f *field) columns(c choice) (take, figure, share string) {
+	take = c.take
+	if c.claimed() {
+		take += " (claimed)"
+	}
+	switch {
+	case !c.sustained():
+		return "not " + c.take, "not sustained", "–"
+	case f.rate > 0:
+		return take, rangeText(c.medians(), usText), ratioOf(1/c.share) + " ×"
+	case c.share < 0.01:
+		return take, rangeText(c.medians(), results.FormatCount), "< 1 %"
+	}
+	return take, rangeText(c.medians(), results.FormatCount), fmt.Sprintf("%.0f %%", 100*c.share)
+}
+
+// sentence returns a choice as a sentence without its full stop.
+func (f *field) sentence(c choice) string {
+	take, figure, share := f.columns(c)
+	if f.rate == 0 {
+		return fmt.Sprintf("To survive %s: %s, %s msg/s, %s of the fastest", c.survives, take, figure, share)
+	}
+	rate := results.FormatRate(f.rate)
+	if !c.sustained() {
+		return fmt.Sprintf("To survive %s: %s, which has not sustained %s", c.survives, take, rate)
+	}
+	return fmt.Sprintf("To survive %s: %s, p99 latency %s at %s, %s the lowest", c.survives, take, figure, rate, share)
+}
+
+// caveats returns the limits of the advice.
+func (f *field) caveats() []string {
+	for _, m := range f.modes {
+		if slices.ContainsFunc(m.cells, func(v *cellView) bool { return v.any().Valid < 2 }) {
+			return append(slices.Clone(f.notes), "One round has no spread: read the order as a first look.")
+		}
+	}
+	return f.notes
+}
+
+// rangeText prints the least and the largest value, with a unit that they share only once.
+func rangeText(values []float64, format func(float64) string) string {
+	lo := format(slices.Min(values))
+	hi := format(slices.Max(values))
 	if lo == hi {
 		return lo
 	}
 	n := strings.LastIndexByte(lo, ' ')
-	if n > 0 && strings.HasSuffix(hi, lo[n:]) {
+	switch {
+	case n < 0 && strings.Contains(hi, " "):
+		lo = results.FormatSig3(slices.Min(values)/1000) + " k" // "33 .. 42 k" would read as 33 k
+	case n > 0 && strings.HasSuffix(hi, lo[n:]):
 		lo = lo[:n] // "37.9 .. 42.3 k"
 	}
 	return lo + " .. " + hi
 }
 
-// choiceTable returns the table above the matrix.
-func (r *Renderer) choiceTable() *table {
-	t := &table{class: "choices", bare: true}
-	for _, c := range r.choices() {
-		row := t.row()
-		row.left("To survive", c.Survives)
-		row.left("take", c.Take)
-		row.left("msg/s", c.Rate)
-		row.left("of best", c.Share)
+// choiceTables returns the advice above the matrix.
+func (r *Renderer) choiceTables() *block {
+	b := group("")
+	for _, f := range r.fields() {
+		unit := "msg/s"
+		if f.rate > 0 {
+			unit = "p99 at " + results.FormatCount(f.rate) + "/s"
+		}
+		t := &table{class: "choices", bare: true}
+		above := ""
+		for _, c := range f.choices() {
+			take, figure, share := f.columns(c)
+			row := t.row()
+			if c.survives == above {
+				row.left("To survive", "")
+			} else {
+				row.left("To survive", c.survives)
+			}
+			above = c.survives
+			row.left("take", take)
+			row.left(unit, figure)
+			row.left("of best", share)
 
-		line := fmt.Sprintf("%s, %s msg/s, %s of the fastest", c.Take, c.Rate, c.Share)
-		if c.Survives != "" {
-			line = "To survive " + c.Survives + ": " + line
+			line := f.sentence(c)
+			if slices.Contains(r.varying, "repl") {
+				row.left("fails over", c.failsOver())
+				line += "; fails over: " + c.failsOver()
+			}
+			t.narrow = append(t.narrow, line+".")
 		}
-		if slices.Contains(r.varying, "repl") {
-			row.left("fails over", c.FailsOver)
-			line += "; fails over: " + c.FailsOver
-		}
-		t.narrow = append(t.narrow, line+".")
+		b.add(group("", t, aside(strings.Join(f.caveats(), " "))))
 	}
-	return t
+	return b
 }

@@ -17,13 +17,14 @@
 //	grid choices systems screen   its answer: the matrix, the best choices, tables of systems, a single cell
 //	tried steady hosts            the search for settings and its referees; drift over time; the machines
 //	loadcurve systemcurves        latency over load
-//	sentences figures             its words and numbers
+//	contenders ranking            which modes and systems are compared, by which figure, and what a win needs
+//	sentences answers figures     its words and numbers
 //	tables cellpage               its details; the part of each cell
 //	compare failover* powercut    the pages of other commands
 //	publish summary picture       the comparison of systems for the documentation
 //	matrix overview               a run of rmq alone for it; where rmq wins and loses
 //	section                       generated sections of a page
 //	charts chartrows lines        pictures
-//	axis svg                      their scales and shapes
+//	axis svg colours              their scales, shapes and colours
 //	export omb                    formats of other tools
 package report

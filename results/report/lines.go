@@ -11,9 +11,10 @@ import (
 // Line is the rate of one system over a factor. X ascends; all values are above zero.
 type Line struct {
 	Name    string
-	X       []float64 // the levels of the factor
-	Rate    []float64 // msg/s at each of them
-	Colour  int       // 0 is ours
+	X       []float64   // the levels of the factor
+	Rate    []float64   // msg/s at each of them
+	Rounds  [][]float64 // the rates of which each is the median, for its spread; may be nil
+	Colour  int         // 0 is ours
 	Dashed  bool
 	Stopped bool // the system does not get further: a cross ends the line
 }
@@ -68,6 +69,9 @@ func RateLines(w io.Writer, factor string, lines []Line) error {
 			p := point{xs.at(l.X[j]), ys.at(rate)}
 			ps = append(ps, p)
 			tip := fmt.Sprintf("%s, %s %s: %s", l.Name, results.FormatCount(l.X[j]), factor, results.FormatRate(rate))
+			if j < len(l.Rounds) {
+				drawSpread(s, fmt.Sprint("of", colour), results.EstimateOf(l.Rounds[j]), p.x, ys)
+			}
 			s.dot(fmt.Sprintf("dot%d", colour), p.x, p.y, 3, tip)
 		}
 		s.path(class, ps)

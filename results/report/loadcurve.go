@@ -15,8 +15,9 @@ const curveLegend = "Latencies count from the due time, on a schedule at that lo
 
 // loadCurve is one setting at several rates: how the latency grows with the load.
 type loadCurve struct {
-	name   string      // the levels of the other varying factors; "" where there are none
-	points []*cellView // by rate
+	name    string      // the levels of the other varying factors; "" where there are none
+	points  []*cellView // by rate
+	tooHigh []string    // the loads that were not sustained
 }
 
 // leastPoints is the fewest points that make a curve.
@@ -109,11 +110,14 @@ func (r *Renderer) curveCharts() (charts []part) {
 	for _, c := range curves {
 		// Latencies end where the target does not take the load any more.
 		c.points = slices.DeleteFunc(c.points, func(v *cellView) bool {
-			return !v.Open.Comparable()
+			if !v.Open.Comparable() {
+				c.tooHigh = append(c.tooHigh, results.FormatRate(v.Open.Offered))
+			}
+			return v.Open.P99.N == 0
 		})
 		for _, v := range c.points {
-			lo = math.Min(lo, v.Open.P50.Median)
-			hi = math.Max(hi, v.Open.P99.Median)
+			lo = math.Min(lo, v.Open.P50.Interval.Lo)
+			hi = math.Max(hi, v.Open.P99.Interval.Hi)
 		}
 	}
 
@@ -122,7 +126,7 @@ func (r *Renderer) curveCharts() (charts []part) {
 		if c.name != "" {
 			title += ": " + c.name
 		}
-		if len(c.points) > 0 {
+		if hi > 0 {
 			charts = append(charts, chart{
 				title:   title,
 				picture: c.chart(lo, hi),
@@ -173,39 +177,43 @@ func (c *loadCurve) chart(lo, hi float64) template.HTML {
 	series := []struct {
 		line, mark string // CSS classes
 		key        string
-		of         func(*results.CellSummary) float64
+		of         func(*results.CellSummary) results.Estimate
 	}{
 		{
 			line: "line2",
 			mark: "swatch2",
 			key:  "p50",
-			of:   func(s *results.CellSummary) float64 { return s.P50.Median },
+			of:   func(s *results.CellSummary) results.Estimate { return s.P50 },
 		},
 		{
 			line: "line1",
 			mark: "mark1",
 			key:  "p99",
-			of:   func(s *results.CellSummary) float64 { return s.P99.Median },
+			of:   func(s *results.CellSummary) results.Estimate { return s.P99 },
 		},
 	}
 	for _, l := range series {
 		var ps []point
 		for _, v := range c.points {
 			x := xs.at(v.Open.Rate.Median)
-			y := ys.clamp(l.of(v.Open))
+			y := ys.clamp(l.of(v.Open).Median)
 			ps = append(ps, point{x, y})
 		}
 		s.path(l.line, ps)
 		for i, v := range c.points {
 			rate := results.FormatRate(v.Open.Rate.Median)
-			tip := fmt.Sprintf("%s at %s: %s", l.key, rate, results.FormatUS(l.of(v.Open)))
+			tip := fmt.Sprintf("%s at %s: %s", l.key, rate, results.FormatUS(l.of(v.Open).Median))
+			drawSpread(s, l.line, l.of(v.Open), ps[i].x, ys)
 			s.dot(l.mark, ps[i].x, ps[i].y, 3, tip)
 		}
 	}
 
 	s.rect("swatch1", left, 8, 14, 3, 1)
-	s.text("key1", "start", left+19, 13, "p99 from the due time")
-	s.rect("swatch2", left+186, 8, 14, 3, 1)
-	s.text("key2", "start", left+205, 13, "p50")
+	s.text("key1", "start", left+19, 13, "p99 latency")
+	s.rect("swatch2", left+110, 8, 14, 3, 1)
+	s.text("key2", "start", left+129, 13, "p50")
+	if len(c.tooHigh) > 0 {
+		s.text("none", "end", w-right, 13, "not sustained at "+c.tooHigh[0])
+	}
 	return s.close()
 }

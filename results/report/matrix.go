@@ -75,25 +75,36 @@ func (r *Renderer) delayTable() *table {
 const cheapShare = 0.85
 
 // dualWrite sets each cell with a sync slave against that with an async one, and says where the difference is small.
+// Only full speed counts: at a fixed rate both have the offered load.
 func (r *Renderer) dualWrite() (shares *table, cheap string) {
 	t := byDelay{table{unpadded: true}, map[string]*row{}}
-	var where []string
+	var where, open []string
 	for _, v := range r.cells {
 		other := v.Cell
 		other.Repl = modes.Async
 		async := r.byID[other.ID()]
-		if v.Cell.Repl != modes.Sync || async == nil || !v.ran() || !async.ran() || !v.usable() || !async.usable() {
+		if v.Cell.Repl != modes.Sync || async == nil || v.Closed == nil || async.Closed == nil || !v.usable() || !async.usable() {
 			continue
 		}
 		share := v.rate().Median / async.rate().Median
 		t.put(shortName(v.Cell, r.without("repl", results.FactorLinkDelay)), v.Cell, ratioText(share))
-		if share >= cheapShare {
-			where = append(where, shortName(v.Cell, r.without("repl")))
+		lo, hi, known := spread(v.rate())
+		asyncLo, asyncHi, asyncKnown := spread(async.rate())
+		switch name := shortName(v.Cell, r.without("repl")); {
+		case known && asyncKnown && lo >= cheapShare*asyncHi:
+			where = append(where, name)
+		case !known || !asyncKnown || hi >= cheapShare*asyncLo:
+			open = append(open, name)
 		}
 	}
-	const claim = "RocketMQ's guides say that it costs about 10 %%. Here it costs at most %.0f %% %s."
+	cheap = fmt.Sprintf("RocketMQ's guides say that it costs about 10 %%. Here it is shown to cost at most %.0f %% ", 100*(1-cheapShare))
 	if len(where) == 0 {
-		return &t.table, fmt.Sprintf(claim, 100*(1-cheapShare), "in no setting")
+		cheap += "in no setting."
+	} else {
+		cheap += "with: " + strings.Join(where, "; ") + "."
 	}
-	return &t.table, fmt.Sprintf(claim, 100*(1-cheapShare), "with: "+strings.Join(where, "; "))
+	if len(open) > 0 {
+		cheap += " The rounds leave it open with: " + strings.Join(open, "; ") + "."
+	}
+	return &t.table, cheap
 }

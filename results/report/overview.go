@@ -1,7 +1,6 @@
 package report
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -20,20 +19,9 @@ type contest struct {
 	proven bool    // rmq is beyond the spread of every rival, and every system is ranked
 }
 
-// entry is the figure of one system in a contest.
-type entry struct {
-	system
-	value  results.Estimate
-	ranked bool
-}
-
-// judge returns the contest among entries; false without rmq or without a rival. Any rival can beat rmq: an unranked
+// judge returns the contest among entries, the best first; false without rmq or without a rival. Any rival can beat rmq: an unranked
 // figure is too low, if anything. A failure of rmq is a loss, and that of a rival is no proof of a win.
 func judge(entries []entry, failed []system, lowerWins bool, format func(float64) string) (c contest, ok bool) {
-	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(b.value.Median, a.value.Median) })
-	if lowerWins {
-		slices.Reverse(entries)
-	}
 	i := slices.IndexFunc(entries, func(e entry) bool { return e.cell.ours() })
 	j := slices.IndexFunc(entries, func(e entry) bool { return !e.cell.ours() })
 	if j < 0 {
@@ -41,9 +29,16 @@ func judge(entries []entry, failed []system, lowerWins bool, format func(float64
 	}
 	rival := entries[j].value
 	c.rival = entries[j].name + ", " + format(rival.Median)
+	if lowerWins && !entries[j].sustained {
+		c.rival = entries[j].name + ", not sustained"
+	}
 	if i < 0 {
 		c.ours = "failed"
-		return c, slices.ContainsFunc(failed, func(s system) bool { return s.of.Driver == "ours" || s.of.Driver == "wire" })
+		return c, slices.ContainsFunc(failed, func(s system) bool { return isRMQ(s.of.Driver) })
+	}
+	if lowerWins && !entries[i].sustained {
+		c.ours = "not sustained"
+		return c, true
 	}
 	ours := entries[i].value
 	c.ours = format(ours.Median)
@@ -51,89 +46,14 @@ func judge(entries []entry, failed []system, lowerWins bool, format func(float64
 	if lowerWins {
 		c.lead = 1 / c.lead
 	}
-
-	// A rival with a worse median can have a wider spread, so the best one alone proves nothing.
-	leavesDoubt := func(e entry) bool {
-		return !e.ranked || !e.cell.ours() && !beyondSpread(ours, e.value, lowerWins)
+	if lowerWins && !entries[j].sustained {
+		c.lead = max(1, c.lead)
+		return c, true // no rival has a latency to measure a lead by
 	}
-	c.proven = len(failed) == 0 && !slices.ContainsFunc(entries, leavesDoubt)
+
+	rivals := slices.DeleteFunc(slices.Clone(entries), func(e entry) bool { return e.cell.ours() })
+	c.proven = len(failed) == 0 && entries[i].wins(rivals, lowerWins)
 	return c, true
-}
-
-// beyondSpread reports whether the whole spread of a is better than that of b. A single value has no spread.
-func beyondSpread(a, b results.Estimate, lowerWins bool) bool {
-	if min(len(a.Values), len(b.Values)) < 2 {
-		return false
-	}
-	if lowerWins {
-		return a.Interval.Hi < b.Interval.Lo
-	}
-	return a.Interval.Lo > b.Interval.Hi
-}
-
-// figure is something that the systems of a table are compared by.
-type figure struct {
-	name      string
-	lowerWins bool
-	cell      func(system) *cellView        // nil where the system has none
-	of        func(*results.Result) float64 // 0: the result has none
-}
-
-func (t *systemsTable) figures() []figure {
-	own := func(s system) *cellView { return s.cell }
-	all := []figure{
-		{"throughput", false, own, func(r *results.Result) float64 {
-			if r.Part == results.PartOpen {
-				return 0
-			}
-			return r.RatePerS()
-		}},
-		{"p99 to the consumer", true, own, func(r *results.Result) float64 {
-			if r.Part == results.PartClosed || r.Backlog != nil {
-				return 0
-			}
-			return cmp.Or(r.Latency.EndToEnd, &results.Latency{}).P99
-		}},
-		{"catch-up rate", false, own, func(r *results.Result) float64 { return cmp.Or(r.Backlog, &results.Backlog{}).ConsumedPerS }},
-		{"p99 during a catch-up", true, own, func(r *results.Result) float64 { return cmp.Or(r.Backlog, &results.Backlog{}).P99DuringUS }},
-	}
-	for _, rate := range t.schedules {
-		all = append(all, figure{
-			"p99 at " + results.FormatRate(rate), true,
-			func(s system) *cellView { return s.under(rate) }, func(r *results.Result) float64 { return r.Latency.Response.P99 },
-		})
-	}
-	return all
-}
-
-// entries returns the systems that have a figure, and those whose measurement of it was broken or did not take place.
-// A system whose own tool got more than rmqbench has that figure too.
-func (t *systemsTable) entries(f figure) (entries []entry, failed []system) {
-	for _, s := range t.systems {
-		v := f.cell(s)
-		if v == nil || v.broken() {
-			failed = append(failed, s)
-			continue
-		}
-		var values []float64
-		for _, rep := range v.any().Counted() {
-			values = append(values, f.of(rep.Part(v.any().Part)))
-		}
-		e := results.EstimateOf(values)
-		if e.Median <= 0 {
-			failed = append(failed, s)
-			continue
-		}
-		// A load that was not sustained has lost on latency, which is no reason to doubt the others.
-		entries = append(entries, entry{s, e, v.any().Ranked() || v.Closed == nil && !v.ours() && v.any().Unranked == ""})
-
-		// A referee only produces, and only at full speed.
-		if search := v.Search; search != nil && search.Referee.Objection() != "" && v.Cell.Consumers == 0 {
-			s.name += " with " + search.Referee.Tool
-			entries = append(entries, entry{system: s, value: results.EstimateOf(search.Referee.ToolPerS)})
-		}
-	}
-	return entries, failed
 }
 
 // contests returns those of all tables of the run.
@@ -141,12 +61,8 @@ func (r *Renderer) contests() (all []contest) {
 	for _, t := range r.published() {
 		for _, f := range t.figures() {
 			entries, failed := t.entries(f)
-			format := results.FormatRate
-			if f.lowerWins {
-				format = usText
-			}
-			if c, ok := judge(entries, failed, f.lowerWins, format); ok {
-				c.what = f.name + ", " + wholeLoad(entries[0].of, f.lowerWins && len(t.schedules) > 0)
+			if c, ok := judge(entries, failed, f.lowerWins, f.format); ok {
+				c.what = f.name + ", " + wholeLoad(entries[0].of, r.varying, f.lowerWins && len(t.schedules) > 0)
 				c.class = t.class
 				all = append(all, c)
 			}
@@ -156,7 +72,7 @@ func (r *Renderer) contests() (all []contest) {
 }
 
 // wholeLoad names a load without reference to others. A schedule has no window.
-func wholeLoad(c results.Cell, scheduled bool) string {
+func wholeLoad(c results.Cell, varying []string, scheduled bool) string {
 	words := []string{loadText(c), phrase("size", c.Level("size"))}
 	if scheduled {
 		words[0] = count(c.Producers, "connection")
@@ -164,9 +80,10 @@ func wholeLoad(c results.Cell, scheduled bool) string {
 	if c.Consumers > 0 {
 		words = append(words, phrase("consumers", c.Level("consumers")))
 	}
-	for _, f := range []string{results.FactorRetain, results.FactorLinkDelay} {
-		if c.Extra[f] != "" {
-			words = append(words, phrase(f, c.Extra[f]))
+	for _, f := range c.Factors() {
+		named := slices.Contains(slices.Concat(ofSystems, ofLoads, []string{"size", "consumers", "rate"}), f.Name)
+		if f.Name == results.FactorRetain || f.Name == results.FactorLinkDelay || !named && slices.Contains(varying, f.Name) {
+			words = append(words, phrase(f.Name, f.Level))
 		}
 	}
 	return strings.Join(words, ", ")

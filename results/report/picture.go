@@ -1,150 +1,127 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"io"
-	"math"
-	"slices"
 	"strings"
 
 	"rmq/results"
 )
 
-// Picture writes the rates of all systems as a self-contained SVG image: bars, with a scale for each promise and load.
-// Two loads are drawn side by side. Under a given load with consumers the bars are latencies, as all rates are the same.
+// bar is one row of the picture.
+type bar struct {
+	name   string
+	colour int
+	value  results.Estimate // without values where there is no figure
+	caveat string           // why it takes no place; "" if it does
+}
+
+// Picture writes the main figure of all systems as a self-contained SVG image: bars with their spreads, and a scale for
+// each guarantee and load.
 func (r *Renderer) Picture(w io.Writer) error {
 	const (
-		width = imageWidth
-		rowH  = 24.0
-		headH = 26.0
-		gap   = 18.0 // below a block
+		headH = 40.0
+		gap   = 12.0 // below a table
+		keyH  = 20.0
 	)
 	tables := r.published()
-	loads := loadsOf(tables)
-
-	// More than two loads have no room beside each other. Each table then becomes a block of its own.
-	blocks := promises(tables)
-	columns := len(loads)
-	if columns > 2 {
-		blocks = nil
-		columns = 1
-		for _, t := range tables {
-			blocks = append(blocks, &promise{
-				class:  t.class,
-				tables: []*systemsTable{t},
-			})
-		}
-	}
 
 	// Measure first: the image needs its height when it is opened, and the bars begin after the longest name.
 	left := 120.0
-	top := 0.0
-	h := 0.0
-	if columns == 2 {
-		top = headH
-	}
-	for _, p := range blocks {
-		names := p.names()
-		h += headH + rowH*float64(len(names)) + gap
-		for _, name := range names {
-			left = math.Max(left, textWidth(name)*1.15+20)
-		}
-	}
-	h += top
-
-	s := newImage(h, pictured(tables, "Throughput (msg/s)")+" of each system")
-	each := (width - left) / float64(columns)
-	if columns == 2 {
-		for i, load := range loads {
-			s.text("label", "start", left+float64(i)*each, headH-9, load)
+	h := keyH
+	for _, t := range tables {
+		h += headH + gap
+		for _, b := range r.bars(t) {
+			h += barH
+			left = max(left, textWidth(b.name)*1.2+20)
 		}
 	}
 
-	y := top
-	for _, p := range blocks {
-		title := p.class.Means()
-		if columns == 1 {
-			title = p.tables[0].heading()
+	s := newImage(h, pictured(tables)+" of each system")
+	s.text("axis", "start", 0, 12, "Bar and figure: median of the rounds. Whisker: their spread; one round has none. A pale bar is not ranked.")
+	y := keyH
+	for _, t := range tables {
+		f := t.mainFigure()
+		better := "higher"
+		if f.lowerWins {
+			better = "lower"
 		}
-		s.text("value", "start", 0, y+headH-9, upperFirst(title))
-		y += headH
-		names := p.names()
-		for i, name := range names {
-			s.text("label", "end", left-8, y+float64(i)*rowH+rowH/2+4, name)
-		}
-		for _, t := range p.tables {
-			x := left
-			if columns == 2 {
-				x += float64(slices.Index(loads, t.load)) * each
-			}
-			t.bars(s, names, x, y, each, rowH)
-		}
-		y += rowH*float64(len(names)) + gap
+		s.text("value", "start", 0, y+18, fmt.Sprintf("%s: %s, %s is better", upperFirst(t.class.Means()), f.name, better))
+		s.text("axis", "start", 0, y+33, cmp.Or(t.load, wholeLoad(t.systems[0].of, nil, f.lowerWins)))
+		bars := r.bars(t)
+		drawBars(s, bars, f.format, left, y+headH)
+		y += headH + barH*float64(len(bars)) + gap
 	}
 	_, err := io.WriteString(w, string(s.close())+"\n")
 	return err
 }
 
-// pictured names the figure of the bars; throughput is its name for a rate.
-func pictured(tables []*systemsTable, throughput string) string {
+// pictured names the figure of the bars.
+func pictured(tables []*systemsTable) string {
 	for _, t := range tables {
-		if slices.ContainsFunc(t.systems, system.byLatency) {
+		switch f := t.mainFigure(); {
+		case f.name == toConsumer.name:
 			return "Latency to the consumer (p99)"
+		case f.lowerWins:
+			return "Latency (p99)"
 		}
 	}
-	return throughput
+	return "Throughput"
 }
 
-// bar returns the figure that the picture has for a system, and its text.
-func (s system) bar() (float64, string) {
-	if s.byLatency() {
-		return s.cell.Open.E2EP99, usText(s.cell.Open.E2EP99)
-	}
-	return s.rate(), results.FormatRate(s.rate())
-}
-
-// names returns the systems of a promise that have a figure, the fastest under the first load first.
-func (p *promise) names() (names []string) {
-	for _, t := range p.tables {
-		for _, s := range t.systems {
-			if s.usable() && !slices.Contains(names, s.name) {
-				names = append(names, s.name)
+// bars returns a row for each system of a table, from the entries that wins and losses are counted by.
+func (r *Renderer) bars(t *systemsTable) (all []bar) {
+	f := t.mainFigure()
+	entries, failed := t.entries(f)
+	for _, e := range entries {
+		b := bar{name: e.name, colour: r.colour(e.of), value: e.value}
+		switch {
+		case !e.sustained:
+			b.caveat = "not sustained"
+			if f.lowerWins {
+				b.value = results.Estimate{}
 			}
+		case !e.ranked:
+			b.caveat = "not ranked"
 		}
+		all = append(all, b)
 	}
-	return names
+	for _, s := range failed {
+		all = append(all, bar{name: s.name, caveat: cmp.Or(r.caveat(f.cell(s)), "not measured")})
+	}
+	return all
 }
 
-// bars draws the figure of each system in the row of its name.
-func (t *systemsTable) bars(s *svg, names []string, x, y, width, rowH float64) {
-	const right = 112.0 // for the figures
-	most := 0.0
-	for _, sys := range t.systems {
-		if sys.usable() {
-			figure, _ := sys.bar()
-			most = max(most, figure)
-		}
-	}
+// barH is the height of a row of the picture.
+const barH = 22.0
 
-	// Each promise has a scale of its own, since rates of different promises are not comparable.
-	along := scale{
-		hi:   max(most, 1),
-		from: x,
-		to:   x + width - right,
+// drawBars draws bars from x on, in rows from y on. They have a scale of their own: other tables are not comparable.
+func drawBars(s *svg, bars []bar, format func(float64) string, x, y float64) {
+	const right = 225.0 // for the figures
+	along := scale{hi: 1, from: x, to: imageWidth - right}
+	for _, b := range bars {
+		along.hi = max(along.hi, b.value.Interval.Hi)
 	}
-	for _, sys := range t.systems {
-		if !sys.usable() {
+	for i, b := range bars {
+		mid := y + barH*(float64(i)+0.5)
+		s.text("label", "end", x-8, mid+4, b.name)
+		if b.value.N == 0 {
+			s.text("none", "start", x, mid+4, b.caveat)
 			continue
 		}
-		class := "amount"
-		if sys.cell.ours() {
-			class = "swatch1"
+
+		class := fmt.Sprint("dot", b.colour)
+		text := format(b.value.Median)
+		if b.caveat != "" {
+			class += " pale"
+			text += ", " + b.caveat
 		}
-		at := y + rowH*float64(slices.Index(names, sys.name))
-		figure, text := sys.bar()
-		end := along.at(figure)
-		s.rect(class, x, at+4, math.Max(1, end-x), rowH-8, 2)
-		s.text("value", "start", end+8, at+rowH/2+4, text)
+		s.rect(class, x, mid-7, max(1, along.at(b.value.Median)-x), 14, 2)
+		if lo, hi, ok := spread(b.value); ok {
+			s.whisker("whisker", point{along.at(lo), mid}, point{along.at(hi), mid}, point{0, 4})
+		}
+		s.text("value", "start", along.to+14, mid+4, text)
 	}
 }
 

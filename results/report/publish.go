@@ -173,6 +173,18 @@ func (p *promise) block(all []*promise) *block {
 	return b.add(settings, listOf("", whys))
 }
 
+// names returns the systems of a promise that have a figure, the fastest under the first load first.
+func (p *promise) names() (names []string) {
+	for _, t := range p.tables {
+		for _, s := range t.systems {
+			if s.usable() && !slices.Contains(names, s.name) {
+				names = append(names, s.name)
+			}
+		}
+	}
+	return names
+}
+
 // settings has a row for each system: the settings that it has under every load, then those that each load adds.
 func (p *promise) settings() *table {
 	out := &table{}
@@ -287,13 +299,13 @@ func (p *promise) sets(key, value string) bool {
 // recommendations returns a table for each load, with the fastest system for each promise and its settings.
 // A reader starts from a load, then chooses the promise, and only then the system.
 func recommendations(tables []*systemsTable) *block {
-	b := &block{title: "The fastest for each load and guarantee", lead: "Throughput (msg/s) at full speed."}
+	b := &block{title: "The fastest for each load and guarantee", lead: "A lead is shown only if it is beyond the spread of every other system, and all are ranked."}
 	for _, load := range loadsOf(tables) {
 		out := &table{}
 		for _, t := range tables {
-			ranked := slices.DeleteFunc(slices.Clone(t.systems), func(s system) bool {
-				return !s.ranked()
-			})
+			f := t.mainFigure()
+			entries, failed := t.entries(f)
+			ranked := slices.DeleteFunc(slices.Clone(entries), func(e entry) bool { return !e.ranked || !e.sustained })
 			if t.load != load || len(ranked) == 0 {
 				continue
 			}
@@ -302,14 +314,19 @@ func recommendations(tables []*systemsTable) *block {
 			row.left("an acknowledgement means", t.class.Means())
 			row.left("what can be lost", t.class.Loses())
 			row.left("fastest", ranked[0].name)
-			row.right("msg/s", taken(ranked[0].cell.any()))
-			row.left("with", results.SettingText(ranked[0].settings))
+			row.right(f.name, f.format(ranked[0].value.Median))
+			lead := "not shown"
+			if len(entries) > 1 && len(failed) == 0 && entries[0].wins(entries[1:], f.lowerWins) {
+				lead = "shown"
+			}
+			row.left("lead", lead)
+			row.left("with", results.SettingText(f.cell(ranked[0].system).settings()))
 			if len(ranked) > 1 {
-				row.left("next", ranked[1].name+", "+taken(ranked[1].cell.any()))
+				row.left("next", ranked[1].name+", "+f.format(ranked[1].value.Median))
 			}
 			// Its figure is a lower bound, and must not be hidden when even that is ahead.
-			if first := t.systems[0]; !first.ranked() && first.usable() {
-				row.left("faster, but not ranked", first.name+", "+taken(first.cell.any()))
+			if first := entries[0]; !first.ranked {
+				row.left("faster, but not ranked", first.name+", "+f.format(first.value.Median))
 			}
 		}
 		b.add(titled(load, out))
@@ -364,7 +381,7 @@ func (r *Renderer) PublishPage(w io.Writer, beside Beside) error {
 			"Systems share a table only where an acknowledgement guarantees the same."),
 		markup(r.conditions()),
 		listOf("", r.run.Manifest.Notes),
-		markup("!["+pictured(tables, "Throughput")+" of each system, one chart for each guarantee]("+beside.Rates+")"),
+		markup("!["+pictured(tables)+" of each system, one chart for each guarantee]("+beside.Rates+")"),
 	)
 	if beside.Curves != "" {
 		page.add(

@@ -122,7 +122,7 @@ func (r *Renderer) headline(f form) *block {
 			b.add(card)
 		}
 		return b.add(
-			r.rateChart(),
+			group("", r.meritCharts()...),
 			group("grid", r.systemCurves()...),
 			aside(r.legend()),
 		)
@@ -134,8 +134,8 @@ func (r *Renderer) headline(f form) *block {
 	g := r.grid()
 	if !g.empty() && !r.onlyCurves() {
 		b.add(
-			group("", r.choiceTable()),
-			group("first", g, r.rateChart()),
+			r.choiceTables(),
+			r.withCharts(g),
 			aside(r.legend()),
 		)
 	}
@@ -272,11 +272,13 @@ func (r *Renderer) works() string {
 	var acked int64 // messages that were read back
 	var bad int64   // parts that did not read back as they were sent
 	var early int64 // parts with acks before the promised flush
+	full := false   // a disk ran out of space
 	cells := 0      // that stored messages
 	for _, v := range r.cells {
 		stored := false
 		for _, rep := range v.Runs.Reps {
 			for _, part := range rep.Parts() {
+				full = full || part.DiskFull()
 				if part.EarlyAcks() {
 					early++
 				}
@@ -297,6 +299,10 @@ func (r *Renderer) works() string {
 	}
 
 	switch {
+	case full && bad > 0:
+		return "BROKEN: the disk was full, and not every acknowledged message could be read back."
+	case full:
+		return "BROKEN: the disk was full."
 	case cells == 0:
 		return ""
 	case bad > 0:

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -20,13 +19,13 @@ type sentence struct {
 // sentences returns all findings: the cost of each setting, then outliers, then the reasons to doubt the numbers.
 func (r *Renderer) sentences() []sentence {
 	var ss []sentence
-	above := ""
-	for _, c := range r.choices() {
-		if c.Survives != "" {
-			above = c.Survives
+	for _, f := range r.fields() {
+		for _, c := range f.choices() {
+			ss = append(ss, sentence{Text: f.sentence(c) + "."})
 		}
-		text := fmt.Sprintf("To survive %s: %s, %s msg/s, %s of the fastest.", above, c.Take, c.Rate, c.Share)
-		ss = append(ss, sentence{Text: text})
+		for _, text := range f.caveats() {
+			ss = append(ss, sentence{Text: text})
+		}
 	}
 
 	ss = append(ss, r.answers()...)
@@ -37,73 +36,32 @@ func (r *Renderer) sentences() []sentence {
 	return append(ss, r.troubles()...)
 }
 
-// answers describes the effect of one step of each factor on the rate, over all settings of the others. It leaves
-// flush and replication to the choices, where there are any.
-func (r *Renderer) answers() []sentence {
-	if r.comparesSystems() {
-		return nil // the tables of systems show it, class by class
-	}
-
-	chosen := len(r.choices()) > 0
-	type step struct {
-		effect *results.Effect
-		ratios []float64
-		shown  bool // the pairs of at least one setting prove a difference
-	}
-	steps := map[[3]string]*step{}
-	var order []*step
-	for _, e := range r.effects {
-		if e.Metric.Name != "tput" || e.Ratio.Value <= 0 {
+// claims names the settings whose durability class nothing has checked; "" if there are none.
+func (r *Renderer) claims() string {
+	var names []string
+	classes := map[string][]string{}
+	for v, s := range r.parts {
+		if !s.Claimed || r.cuts != nil && shown(s.Class, r.cuts.Of(v.Cell)) == "shown" {
 			continue
 		}
-		// Of the steps between replication modes, only those from a single node get a sentence.
-		betweenModes := e.Factor == "repl" && modes.Named(e.From).Replicated()
-		inChoices := chosen && (e.Factor == "flush" || e.Factor == "repl")
-		if betweenModes || inChoices {
-			continue
+		name := phrase("repl", v.Cell.Repl)
+		if r.comparesSystems() {
+			name = v.system()
 		}
-
-		key := [3]string{e.Factor, e.From, e.To}
-		s := steps[key]
-		if s == nil {
-			s = &step{effect: e}
-			steps[key] = s
-			order = append(order, s)
+		if classes[name] == nil {
+			names = append(names, name)
 		}
-		s.ratios = append(s.ratios, e.Ratio.Value)
-		proven := e.Ratio.Verdict == results.Faster || e.Ratio.Verdict == results.Slower
-		s.shown = s.shown || proven
+		if !slices.Contains(classes[name], string(s.Class)) {
+			classes[name] = append(classes[name], string(s.Class))
+		}
 	}
-
-	var ss []sentence
-	for _, s := range order {
-		to := head(s.effect.Factor, s.effect.To)
-		from := head(s.effect.Factor, s.effect.From)
-		mean := results.GeometricMean(s.ratios)
-		text := fmt.Sprintf("%s: %s the throughput of %s", upperFirst(to), times(mean), from)
-		// The mean alone would hide that the settings disagree.
-		least, most := slices.Min(s.ratios), slices.Max(s.ratios)
-		if most > 1.1*least {
-			text += fmt.Sprintf(" (%s to %s by setting)", ratioText(least), ratioText(most))
-		}
-		switch n := s.effect.Ratio.N; {
-		case s.shown:
-		case n < fewRuns:
-			text += ", as far as " + count(n, "run") + " can tell"
-		default:
-			text += ", which shows no difference"
-		}
-		ss = append(ss, sentence{Text: text + ".", Cell: r.byID[s.effect.ToID]})
+	if len(names) == 0 {
+		return ""
 	}
-	return ss
-}
-
-// times prints a ratio in words: "0.45 times", "7.1 times".
-func times(v float64) string {
-	if v >= 2 {
-		return results.FormatSig3(v) + " times"
+	for i, name := range names {
+		names[i] += " (" + strings.Join(classes[name], ", ") + ")"
 	}
-	return ratioText(v) + " times"
+	return "Durability is claimed, not checked by this run: " + strings.Join(names, "; ") + "."
 }
 
 // disturbed describes in one line the other users of the machine: how much they took at most, and how much of the run
@@ -161,9 +119,12 @@ func (r *Renderer) troubles() []sentence {
 		}
 	}
 	if broken > brokenShown {
-		add(nil, "%s more are broken: the report has them all.", count(broken-brokenShown, "measurement"))
+		add(nil, "Also broken: %s. The report has them all.", count(broken-brokenShown, "more measurement"))
 	}
 
+	if text := r.claims(); text != "" {
+		add(nil, "%s", text)
+	}
 	if d, ok := worstDrift(r.run.Probe.Drifts()); ok {
 		add(nil, "The machine changed during the run: %s, %s before it and %s after it.",
 			results.LimitTitle(d.Name), limitValue(d.Start, d.Unit), limitValue(d.End, d.Unit))
@@ -221,7 +182,7 @@ func (r *Renderer) tails() []sentence {
 	var ss []sentence
 	var worst *cellView
 	for _, v := range r.cells {
-		if v.Open == nil || !v.Open.Comparable() {
+		if v.Open == nil || !v.Open.Comparable() || v.Open.Samples == 0 {
 			continue
 		}
 		if worst == nil || v.Open.Max > worst.Open.Max {

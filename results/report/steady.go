@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
+	"strings"
 
 	"rmq/results"
 )
@@ -12,6 +14,9 @@ import (
 // steadyPart is a part that was measured while retention ran, in its repetition nearest to the median.
 type steadyPart struct {
 	name   string
+	caveat string
+	colour int
+	line   string // its CSS class; see steadyCharts
 	cell   *cellView
 	sum    *results.CellSummary
 	result *results.Result
@@ -21,7 +26,7 @@ type steadyPart struct {
 func (r *Renderer) steadyParts() (all []steadyPart) {
 	for v, s := range r.parts {
 		rep := typical(s)
-		p := steadyPart{name: v.Name, cell: v, sum: s, result: rep.Part(s.Part)}
+		p := steadyPart{name: v.Name, caveat: r.caveat(v), colour: r.colour(v.Cell), cell: v, sum: s, result: rep.Part(s.Part)}
 		if p.result.Trend == nil {
 			continue
 		}
@@ -72,7 +77,24 @@ const (
 	keyH        = 18.0
 )
 
-func steadyHeight(parts []steadyPart) float64 { return 2*panelH + 30 + keyH*float64(len(parts)) }
+// steadyCharts divides parts among charts, so that each line differs from the others by its system's colour or its dashes.
+func steadyCharts(parts []steadyPart) (charts [][]steadyPart) {
+	lines := map[int]int{} // by colour
+	for _, p := range parts {
+		i := lines[p.colour] / len(dashes)
+		if i == len(charts) {
+			charts = append(charts, nil)
+		}
+		p.line = lineClass(p.colour, lines[p.colour])
+		charts[i] = append(charts[i], p)
+		lines[p.colour]++
+	}
+	return charts
+}
+
+func steadyHeight(parts []steadyPart) float64 {
+	return (2*panelH+30)*float64(len(steadyCharts(parts))) + keyH*float64(len(parts))
+}
 
 // OverTime writes throughput and p99 of the steady cells as a self-contained SVG image; nothing for a run without any.
 func (r *Renderer) OverTime(w io.Writer) error {
@@ -86,8 +108,18 @@ func (r *Renderer) OverTime(w io.Writer) error {
 	return err
 }
 
-// drawSteady draws a panel for throughput and one for p99, with a line for each part.
 func drawSteady(s *svg, parts []steadyPart) {
+	y := 0.0
+	for _, some := range steadyCharts(parts) {
+		fmt.Fprintf(&s.b, `<g transform="translate(0 %s)">`, num(y))
+		drawSteadyPanels(s, some)
+		s.b.WriteString("</g>")
+		y += steadyHeight(some)
+	}
+}
+
+// drawSteadyPanels draws a panel for throughput and one for p99, with a line for each part.
+func drawSteadyPanels(s *svg, parts []steadyPart) {
 	const x0, x1 = 64.0, imageWidth - 20
 	var end, fastest float64
 	p99 := extent{lo: math.Inf(1), hi: 1}
@@ -100,8 +132,11 @@ func drawSteady(s *svg, parts []steadyPart) {
 			}
 		}
 	}
+	tail := "p99 latency"
+	if slices.ContainsFunc(parts, func(p steadyPart) bool { return p.sum.Part == results.PartClosed }) {
+		tail = "p99 (at full speed: of the service time)"
+	}
 	xs := scale{hi: max(end, 1), from: x0, to: x1}
-	class := func(i int) string { return fmt.Sprintf("system of%d", i%systemColours) }
 
 	for n, panel := range []struct {
 		title  string
@@ -110,19 +145,19 @@ func drawSteady(s *svg, parts []steadyPart) {
 		format func(float64) string
 	}{
 		{"acknowledged msg/s", linearScale(fastest, panelH-10, 24), func(r results.Row) float64 { return r.Acked }, results.FormatCount},
-		{"p99", logScale(min(p99.lo, p99.hi), p99.hi, 2*panelH-10, panelH+24), func(r results.Row) float64 { return cmp.Or(r.P99, math.NaN()) }, results.FormatUS},
+		{tail, logScale(min(p99.lo, p99.hi), p99.hi, 2*panelH-10, panelH+24), func(r results.Row) float64 { return cmp.Or(r.P99, math.NaN()) }, results.FormatUS},
 	} {
 		s.text("axis", "start", 0, float64(n)*panelH+12, panel.title)
 		for _, y := range panel.ys.ticks(5) {
 			s.line("grid", x0, panel.ys.at(y), x1, panel.ys.at(y))
 			s.text("tick", "end", x0-6, panel.ys.at(y)+3.5, panel.format(y))
 		}
-		for i, p := range parts {
+		for _, p := range parts {
 			var line []point
 			for _, row := range p.rows {
 				line = append(line, point{xs.at(row.TS + row.DurS/2), panel.ys.at(panel.value(row))})
 			}
-			s.path(class(i), line)
+			s.path(p.line, line)
 		}
 	}
 	for _, x := range xs.ticks(8) {
@@ -130,7 +165,7 @@ func drawSteady(s *svg, parts []steadyPart) {
 	}
 	for i, p := range parts {
 		y := 2*panelH + 30 + keyH*float64(i)
-		s.path(class(i), []point{{x0, y}, {x0 + 22, y}})
-		s.text("label", "start", x0+28, y+4, p.name)
+		s.path(p.line, []point{{x0, y}, {x0 + 22, y}})
+		s.text("label", "start", x0+28, y+4, strings.TrimSuffix(p.name+", "+p.caveat, ", "))
 	}
 }

@@ -22,7 +22,7 @@ func (r *Renderer) PublishSummary(w io.Writer, beside Beside) error {
 	section := titled("",
 		lines(r.conditions(), r.summarySetup()),
 		listOf("", r.run.Manifest.Notes),
-		markup("!["+pictured(tables, "Throughput")+" of each system, one chart for each durability class]("+beside.Rates+")"),
+		markup("!["+pictured(tables)+" of each system, one chart for each durability class]("+beside.Rates+")"),
 	)
 	section.add(summaryTables(tables))
 	if beside.OverTime != "" {
@@ -99,7 +99,7 @@ func (r *Renderer) summaryLegend(beside Beside) markup {
 		"CPU is per message; the spread is the range of the rounds, from six on a 95 % interval of their median.",
 	}
 	if r.scheduled() > 0 {
-		said = append(said, "Latency is measured at fixed rates in msg/s; *too much* marks a rate that was not sustained.")
+		said = append(said, "Latency is measured at fixed rates in msg/s.")
 	} else {
 		said = append(said, "Each system has its latency at a rate of its own.")
 	}

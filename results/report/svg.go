@@ -65,6 +65,16 @@ func (s *svg) path(class string, ps []point) {
 	}
 }
 
+// whisker draws a spread from a to b. Its caps reach by half to each side.
+func (s *svg) whisker(class string, a, b, half point) {
+	lift := point{math.NaN(), 0}
+	ps := []point{a, b}
+	for _, end := range []point{a, b} {
+		ps = append(ps, lift, point{end.x - half.x, end.y - half.y}, point{end.x + half.x, end.y + half.y})
+	}
+	s.path(class, ps)
+}
+
 // area fills between a line and another one.
 func (s *svg) area(class string, top, bottom []point) {
 	if len(top) == 0 || len(bottom) == 0 {

@@ -9,27 +9,13 @@ import (
 	"rmq/results"
 )
 
-// systemColours is the number of systems that have a colour of their own; see style.css.
-const systemColours = 7
-
 // curvesLegend explains a chart of all systems.
-const curvesLegend = "p99 from the due time over the load. A line ends where the system does not take more."
-
-// colour returns the colour of a system in all charts: ours first, then the others in the order of the run.
-func (r *Renderer) colour(c results.Cell) int {
-	drivers := []string{"ours"}
-	for _, v := range r.cells {
-		if !slices.Contains(drivers, v.Cell.Driver) {
-			drivers = append(drivers, v.Cell.Driver)
-		}
-	}
-	return min(slices.Index(drivers, c.Driver), systemColours-1)
-}
+const curvesLegend = "p99 latency over the load, with its spread. A line ends where the system does not take more."
 
 // points returns the cells of the schedules that a system sustained, the smallest first.
 func (s system) points() (taken []*cellView) {
 	taken = slices.DeleteFunc(slices.Clone(s.at), func(v *cellView) bool {
-		return !v.usable()
+		return !v.usable() || v.Open.P99.N == 0
 	})
 	slices.SortFunc(taken, func(a, b *cellView) int {
 		return int(a.schedule() - b.schedule())
@@ -37,13 +23,36 @@ func (s system) points() (taken []*cellView) {
 	return taken
 }
 
-// curved returns the tables that make a chart: those with a system that sustained two loads or more.
+// curved returns the tables that make a chart: those with two schedules or more, unless no system has sustained any.
 func curved(tables []*systemsTable) []*systemsTable {
-	return slices.DeleteFunc(slices.Clone(tables), func(t *systemsTable) bool {
-		return !slices.ContainsFunc(t.systems, func(s system) bool {
-			return len(s.points()) > 1
-		})
-	})
+	tables = slices.DeleteFunc(slices.Clone(tables), func(t *systemsTable) bool { return len(schedulesOf(t.systems)) < 2 })
+	if frameOf(tables).us.hi == 0 {
+		return nil
+	}
+	return tables
+}
+
+// curveNotes names the systems of a table that lack a point or a rank, with the first load at which they do.
+func (r *Renderer) curveNotes(t *systemsTable) (notes []string) {
+	for _, s := range t.systems {
+		for _, load := range t.schedules {
+			if why := r.caveat(s.under(load)); why != "" {
+				notes = append(notes, fmt.Sprintf("%s: %s at %s", s.name, why, results.FormatRate(load)))
+				break
+			}
+		}
+	}
+	return notes
+}
+
+// noteH is the height of a note below a chart.
+const noteH = 14.0
+
+// drawSpread draws the spread of an estimate at x.
+func drawSpread(s *svg, class string, e results.Estimate, x float64, ys scale) {
+	if lo, hi, ok := spread(e); ok {
+		s.whisker("whisker "+class, point{x, ys.clamp(lo)}, point{x, ys.clamp(hi)}, point{4, 0})
+	}
 }
 
 // frame is the position and size of a chart, and the range that its axes cover.
@@ -69,9 +78,12 @@ func frameOf(tables []*systemsTable) frame {
 	f := frame{loads: none, us: none}
 	for _, t := range tables {
 		for _, s := range t.systems {
-			for _, v := range s.points() {
+			for _, v := range s.at {
 				f.loads.cover(v.schedule())
-				f.us.cover(v.Open.P99.Median)
+			}
+			for _, v := range s.points() {
+				f.us.cover(v.Open.P99.Interval.Lo)
+				f.us.cover(v.Open.P99.Interval.Hi)
 			}
 		}
 	}
@@ -82,7 +94,7 @@ func frameOf(tables []*systemsTable) frame {
 func (r *Renderer) drawCurves(s *svg, t *systemsTable, f frame) {
 	const (
 		left, right = 58.0, 22.0
-		top, bottom = 8.0, 42.0
+		top, bottom = 24.0, 42.0
 	)
 	x0, x1 := f.x+left, f.x+f.w-right
 	y0, y1 := f.y+f.h-bottom, f.y+top
@@ -100,8 +112,16 @@ func (r *Renderer) drawCurves(s *svg, t *systemsTable, f frame) {
 		s.line("grid", xs.at(x), y1, xs.at(x), y0)
 		s.text("tick", "middle", xs.at(x), y0+15, results.FormatCount(x))
 	}
-	s.text("axis", "middle", (x0+x1)/2, y0+33, "throughput (msg/s)")
+	s.text("axis", "middle", (x0+x1)/2, y0+33, "offered load (msg/s)")
+	s.text("axis", "start", f.x, y1-12, "p99 latency")
+	if r.scheduled() < 2 {
+		s.text("none", "end", x1, y1-12, "one round: no spread")
+	}
+	for i, note := range r.curveNotes(t) {
+		s.text("none", "start", x0, f.y+f.h+noteH*float64(i)+8, note)
+	}
 
+	classes := r.lineClasses()
 	for _, sys := range t.systems {
 		var ps []point
 		taken := sys.points()
@@ -110,29 +130,41 @@ func (r *Renderer) drawCurves(s *svg, t *systemsTable, f frame) {
 			y := ys.clamp(v.Open.P99.Median)
 			ps = append(ps, point{x, y})
 		}
-		s.path(r.line(sys), ps)
+		s.path(classes[sys.name], ps)
 		for i, v := range taken {
 			tip := fmt.Sprintf("%s at %s: p99 %s",
 				sys.name, results.FormatRate(v.schedule()), results.FormatUS(v.Open.P99.Median))
 			class := fmt.Sprintf("dot%d", r.colour(sys.of))
+			drawSpread(s, fmt.Sprint("of", r.colour(sys.of)), v.Open.P99, ps[i].x, ys)
 			s.dot(class, ps[i].x, ps[i].y, 3, tip)
 		}
 	}
 }
 
-// line returns the CSS class of a system's line.
-func (r *Renderer) line(s system) string {
-	class := fmt.Sprintf("system of%d", r.colour(s.of))
-	if s.lingers {
-		class += " dashed"
+// lineClasses returns the CSS class of the line of each system, by its name.
+func (r *Renderer) lineClasses() map[string]string {
+	classes := map[string]string{}
+	lines := map[int]int{} // by colour
+	tables := r.systems()
+	for _, v := range r.cells {
+		for _, t := range tables {
+			for _, s := range t.systems {
+				if s.cell == v && classes[s.name] == "" {
+					colour := r.colour(s.of)
+					classes[s.name] = lineClass(colour, lines[colour])
+					lines[colour]++
+				}
+			}
+		}
 	}
-	return class
+	return classes
 }
 
 // drawKeys draws the key of the systems of some tables in rows from y on, and returns the y at which it ends.
 func (r *Renderer) drawKeys(s *svg, tables []*systemsTable, y, width float64) float64 {
 	const rowH = 18.0
 	const line = 22.0 // length of the sample of a line
+	classes := r.lineClasses()
 	var seen []string
 	x := 0.0
 	for _, t := range tables {
@@ -146,7 +178,7 @@ func (r *Renderer) drawKeys(s *svg, tables []*systemsTable, y, width float64) fl
 				x = 0
 				y += rowH
 			}
-			s.path(r.line(sys), []point{{x, y + 9}, {x + line, y + 9}})
+			s.path(classes[sys.name], []point{{x, y + 9}, {x + line, y + 9}})
 			s.text("label", "start", x+line+6, y+13, sys.name)
 			x += need
 		}
@@ -160,7 +192,7 @@ func (r *Renderer) systemCurves() (charts []part) {
 	f := frameOf(tables)
 	for _, t := range tables {
 		const w, h = 560.0, 320.0
-		s := newSVG(w, h, "chart", "Latency over load, all systems", "")
+		s := newSVG(w, h+noteH*float64(len(r.curveNotes(t))), "chart", "Latency over load, all systems", "")
 		f.y = r.drawKeys(s, []*systemsTable{t}, 0, w)
 		f.w = w
 		f.h = h - f.y
@@ -192,7 +224,11 @@ func (r *Renderer) Curves(w io.Writer) error {
 	// The height of the image depends on the key, so the key is first drawn into a chart that is thrown away.
 	sizer := newSVG(0, 0, "", "", "")
 	keys := r.drawKeys(sizer, tables, 0, width) + 10
-	h := keys + float64(rows)*(titleH+chartH)
+	rowH := 0.0
+	for _, t := range tables {
+		rowH = max(rowH, titleH+chartH+noteH*float64(len(r.curveNotes(t))))
+	}
+	h := keys + float64(rows)*rowH
 
 	s := newImage(h, "Latency over load, all systems")
 	r.drawKeys(s, tables, 0, width)
@@ -200,7 +236,7 @@ func (r *Renderer) Curves(w io.Writer) error {
 	f.h = chartH
 	for i, t := range tables {
 		f.x = float64(i%columns) * f.w
-		f.y = keys + float64(i/columns)*(titleH+chartH) + titleH
+		f.y = keys + float64(i/columns)*rowH + titleH
 		s.text("value", "start", f.x, f.y-24, upperFirst(t.class.Means()))
 		s.text("label", "start", f.x, f.y-7, t.load)
 		r.drawCurves(s, t, f)

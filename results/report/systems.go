@@ -16,7 +16,6 @@ type system struct {
 	name     string
 	of       results.Cell // its first cell
 	settings map[string]string
-	lingers  bool        // its client waits for more messages, and the client of another row does not
 	cell     *cellView   // at full speed, else under its largest load; nil where nothing was measured
 	at       []*cellView // on schedules that all systems get
 	why      string      // the reason why it could not be measured, or not completely
@@ -85,7 +84,7 @@ func (v *cellView) settings() map[string]string {
 	return config
 }
 
-// tellApart adds the linger time of the client to the names of a system that has several rows.
+// tellApart gives the rows of one system different names.
 func (t *systemsTable) tellApart() {
 	rows := map[string]int{}
 	for _, s := range t.systems {
@@ -96,7 +95,16 @@ func (t *systemsTable) tellApart() {
 		l := s.of.Extra["linger"]
 		if l != "" && rows[s.of.Driver] > 1 {
 			s.name += ", linger " + l
-			s.lingers = true
+		}
+	}
+
+	// Two modes can have one class, as on tmpfs, and two clusters can run one system.
+	for _, f := range []string{"flush", "repl", "target"} {
+		before := slices.Clone(t.systems)
+		for i, s := range before {
+			if slices.ContainsFunc(before, func(o system) bool { return o.name == s.name && o.of.Level(f) != s.of.Level(f) }) {
+				t.systems[i].name += ", " + phrase(f, s.of.Level(f))
+			}
 		}
 	}
 }
@@ -106,7 +114,7 @@ func (v *cellView) schedule() float64 {
 	if v.Closed != nil || v.Open == nil || len(v.Runs.Reps) == 0 {
 		return 0
 	}
-	return v.Runs.Reps[0].Open.Load.RatePerS
+	return v.Open.Counted()[0].Open.Load.RatePerS
 }
 
 // equalLoads reports whether systems were measured on the same schedules, beside full speed or without it.
@@ -208,12 +216,13 @@ func (r *Renderer) systems() []*systemsTable {
 
 	for _, t := range tables {
 		t.tellApart()
-		slices.SortStableFunc(t.systems, func(a, b system) int {
-			return cmp.Compare(b.score(), a.score())
-		})
 		if r.equalLoads() {
 			t.schedules = schedulesOf(t.systems)
 		}
+		f := t.mainFigure()
+		slices.SortStableFunc(t.systems, func(a, b system) int {
+			return cmp.Compare(f.score(b), f.score(a))
+		})
 	}
 	weight := r.classes()
 	slices.SortStableFunc(tables, func(a, b *systemsTable) int {
@@ -225,7 +234,7 @@ func (r *Renderer) systems() []*systemsTable {
 // row returns the row of the system that a cell measured or was to measure. It adds the row if there is none.
 func (t *systemsTable) row(c results.Cell) *system {
 	i := slices.IndexFunc(t.systems, func(s system) bool {
-		return s.of.Driver == c.Driver &&
+		return s.of.Driver == c.Driver && s.of.Flush == c.Flush && s.of.Repl == c.Repl &&
 			s.of.Extra["linger"] == c.Extra["linger"] &&
 			s.of.Extra["target"] == c.Extra["target"]
 	})
@@ -279,25 +288,6 @@ func (s system) rate() float64 {
 	return s.cell.rate().Median
 }
 
-// byLatency reports whether a system has consumers and a given load, so that only its latency can be compared.
-func (s system) byLatency() bool {
-	return s.cell != nil && s.cell.Closed == nil && s.cell.Open.E2EP99 > 0 && s.cell.Open.Backlog == nil
-}
-
-// score orders the systems of a table, the best first: by throughput, by the rate at which a backlog is consumed, or by
-// the inverse of the latency to the consumer.
-func (s system) score() float64 {
-	switch {
-	case s.byLatency() && !s.usable():
-		return 0
-	case s.byLatency():
-		return 1 / s.cell.Open.E2EP99
-	case s.cell != nil && s.cell.Closed == nil && s.cell.Open.Backlog != nil:
-		return s.cell.Open.Backlog.ConsumedPerS
-	}
-	return s.rate()
-}
-
 // title names the promise of the table, the failure that loses messages, and the load.
 func (t *systemsTable) title() string {
 	text := fmt.Sprintf("%s: %s", upperFirst(t.class.Means()), t.class.Loses())
@@ -309,10 +299,10 @@ func (t *systemsTable) title() string {
 
 // table has a row for each system.
 func (t *systemsTable) table() *table {
-	// Shares refer to the fastest row of rmq.
+	// Shares refer to the fastest row of rmq. At a fixed rate there are none: all have the offered load.
 	ours := 0.0
 	for _, s := range t.systems {
-		if s.ranked() && s.cell.ours() {
+		if s.ranked() && s.cell.ours() && s.cell.Closed != nil {
 			ours = max(ours, s.rate())
 		}
 	}
@@ -336,12 +326,14 @@ func (t *systemsTable) table() *table {
 		switch {
 		case s.usable() && !s.ranked():
 			share = "not ranked"
-		case ours > 0 && s.ranked():
+		case ours > 0 && s.ranked() && s.cell.Closed != nil:
 			share = ratioText(s.rate()/ours) + " ×"
 		}
 		row.right("msg/s", rate)
 		row.left("spread", countSpread(s.cell.rate()))
-		row.right("of rmq", share)
+		if share != "–" || s.cell.Closed != nil {
+			row.right("of rmq", share)
+		}
 
 		// Common schedules get a column each. Without them, each system has its latencies at a load of its own.
 		lat := s.cell.latencies()
@@ -403,7 +395,7 @@ func (s system) latenciesAt(schedule float64) string {
 	case v.broken():
 		return "BROKEN"
 	case !v.usable():
-		return "too much"
+		return "not sustained"
 	}
 	return usText(v.Open.P50.Median) + ", " + usText(v.Open.P99.Median)
 }

@@ -302,6 +302,7 @@ func writePage(path, headline string, curves []curve, tables ...table) error {
 			if len(c.at[topics]) > 0 {
 				l.X = append(l.X, float64(topics))
 				l.Rate = append(l.Rate, results.Median(throughput.all(c.at[topics])))
+				l.Rounds = append(l.Rounds, throughput.all(c.at[topics]))
 				l.Stopped = 10*topics == c.end
 			}
 		}

@@ -1,0 +1,57 @@
+package report
+
+import (
+	"fmt"
+	"slices"
+
+	"rmq/results"
+)
+
+// systemColours is the number of colours; see style.css.
+const systemColours = 12
+
+// colourOf gives a system the same colour in every chart of every run.
+var colourOf = map[string]int{
+	"ours": 0, "wire": 0, "grpc": 0, "embedded": 0,
+	"kafka":    1,
+	"nats":     2,
+	"rabbitmq": 3,
+	"rocketmq": 4, "rocketmq-dledger": 4, "rocketmq-store": 4,
+	"pulsar": 5,
+	"null":   6, "null-server": 6,
+	"artemis":   7,
+	"pebble":    8,
+	"chronicle": 9,
+}
+
+// colour returns the colour of the system of a cell. Unknown systems take the last ones that the run leaves free.
+func (r *Renderer) colour(c results.Cell) int {
+	if colour, ok := colourOf[c.Driver]; ok {
+		return colour
+	}
+	var before []string // unknown systems
+	var used []int
+	for _, v := range r.cells {
+		driver := v.Cell.Driver
+		if colour, ok := colourOf[driver]; ok {
+			used = append(used, colour)
+		} else if driver < c.Driver && !slices.Contains(before, driver) {
+			before = append(before, driver)
+		}
+	}
+	var free []int
+	for colour := systemColours - 1; colour > 0; colour-- {
+		if !slices.Contains(used, colour) {
+			free = append(free, colour)
+		}
+	}
+	return free[len(before)%len(free)]
+}
+
+// dashes tell the lines of one system apart.
+var dashes = []string{"", " dashed", " dotted", " dashdot"}
+
+// lineClass returns the CSS class of the nth line of a colour.
+func lineClass(colour, nth int) string {
+	return fmt.Sprintf("system of%d%s", colour, dashes[nth%len(dashes)])
+}

@@ -1,0 +1,273 @@
+package report
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"rmq/replication/modes"
+	"rmq/results"
+)
+
+// mode is a flush and a replication mode, with its cells at all settings of the other factors.
+type mode struct {
+	take  string // its name
+	repl  string
+	cells []*cellView
+}
+
+// field holds the modes that the advice ranks under one load. Their cells have the same settings, in the same order.
+type field struct {
+	rate  float64 // the offered load; 0: full speed
+	modes []*mode
+	notes []string // on the cells that take no part
+}
+
+// searchesRate reports whether the load of a cell is the outcome of a search. Neither its latency nor its load is
+// then equal to that of another cell.
+func (v *cellView) searchesRate() bool {
+	return v.Cell.Extra["objective"] != ""
+}
+
+// fields returns the field at full speed or, in a run without it, one for each offered load.
+func (r *Renderer) fields() (all []*field) {
+	if r.comparesSystems() {
+		return nil
+	}
+	cells := slices.DeleteFunc(slices.Clone(r.cells), func(v *cellView) bool { return !v.Cell.Stores() || v.searchesRate() })
+	var rates []float64
+	byLevel := map[string]float64{}
+	for _, v := range cells {
+		if v.ran() {
+			byLevel[v.Cell.Rate] = v.schedule()
+			rates = append(rates, v.schedule())
+		}
+	}
+	slices.Sort(rates)
+
+	for _, rate := range slices.Compact(rates) {
+		f := &field{rate: rate}
+		f.modes = r.modesOf(slices.DeleteFunc(slices.Clone(cells), func(v *cellView) bool {
+			its, known := byLevel[v.Cell.Rate]
+			return !known || its != rate
+		}))
+		f.align(r.without("flush", "repl"))
+		if len(f.modes) > 1 {
+			all = append(all, f)
+		}
+		if rate == 0 {
+			break
+		}
+	}
+	return all
+}
+
+// modesOf groups cells by their modes.
+func (r *Renderer) modesOf(cells []*cellView) (all []*mode) {
+	known := map[[2]string]*mode{}
+	for _, v := range cells {
+		key := [2]string{v.Cell.Flush, v.Cell.Repl}
+		m := known[key]
+		if m == nil {
+			m = &mode{take: phrase("flush", v.Cell.Flush), repl: v.Cell.Repl}
+			if slices.Contains(r.varying, "repl") {
+				m.take += ", " + strings.TrimSuffix(phrase("repl", v.Cell.Repl), ", 3 nodes")
+			}
+			known[key] = m
+			all = append(all, m)
+		}
+		m.cells = append(m.cells, v)
+	}
+	return all
+}
+
+// judged reports whether a cell of the mode has an outcome to advise by. At a fixed rate "not sustained" is one.
+func (m *mode) judged(v *cellView) bool {
+	if !v.ran() || v.broken() {
+		return false
+	}
+	// On a file system in memory a mode guarantees less than the advice would say.
+	if slices.ContainsFunc(m.cells, func(o *cellView) bool { return o.ran() && o.any().Class.StricterThan(v.any().Class) }) {
+		return false
+	}
+	if v.Closed != nil {
+		return v.usable()
+	}
+	return !v.usable() || v.p99().N > 0
+}
+
+// at returns the cell with the levels that setting has of some factors, or nil. If loose is set, a factor that the mode
+// lacks altogether has any level, as the link delay of a single node does.
+func (m *mode) at(setting results.Cell, factors []string, loose bool) *cellView {
+	factors = slices.DeleteFunc(slices.Clone(factors), func(f string) bool {
+		return loose && setting.Extra[f] != "" && !slices.ContainsFunc(m.cells, func(v *cellView) bool { return v.Cell.Extra[f] != "" })
+	})
+	for _, v := range m.cells {
+		if !slices.ContainsFunc(factors, func(f string) bool { return v.Cell.Level(f) != setting.Level(f) }) && m.judged(v) {
+			return v
+		}
+	}
+	return nil
+}
+
+// settings returns one cell for each setting of some factors.
+func (f *field) settings(factors []string) (all []results.Cell) {
+	seen := map[string]bool{}
+	for _, m := range f.modes {
+		for _, v := range m.cells {
+			var levels []string
+			for _, name := range factors {
+				levels = append(levels, v.Cell.Level(name))
+			}
+			if key := strings.Join(levels, "\x00"); !seen[key] {
+				seen[key] = true
+				all = append(all, v.Cell)
+			}
+		}
+	}
+	return all
+}
+
+// measuredAt returns the modes that have an outcome at a setting; none if the load was too high for all.
+func (f *field) measuredAt(setting results.Cell, factors []string, loose bool) (some []*mode) {
+	sustained := false
+	for _, m := range f.modes {
+		if v := m.at(setting, factors, loose); v != nil {
+			some = append(some, m)
+			sustained = sustained || v.usable()
+		}
+	}
+	if !sustained {
+		return nil
+	}
+	return some
+}
+
+// align keeps as many modes as share a setting of the other factors, and the settings that all of those have. Means over
+// different settings would rank the settings, not the modes.
+func (f *field) align(factors []string) {
+	settings := f.settings(factors)
+	var kept []*mode
+	var shared []results.Cell
+	partial := false // a measured cell takes no part
+	for _, loose := range []bool{false, true} {
+		exact := len(kept)
+		for _, s := range settings {
+			switch some := f.measuredAt(s, factors, loose); {
+			case len(some) > len(kept):
+				kept = some
+				shared = []results.Cell{s}
+			case len(some) > exact && slices.Equal(some, kept):
+				shared = append(shared, s)
+			}
+		}
+	}
+
+	for _, m := range f.modes {
+		if !slices.Contains(kept, m) {
+			f.notes = append(f.notes, upperFirst(m.take)+" has no figure to compare, and is left out.")
+			continue
+		}
+		var cells []*cellView
+		for _, s := range shared {
+			cells = append(cells, m.at(s, factors, true))
+		}
+		partial = partial || slices.ContainsFunc(m.cells, func(v *cellView) bool { return v.ran() && !slices.Contains(cells, v) })
+		m.cells = cells
+	}
+	f.modes = kept
+	if partial {
+		f.notes = append(f.notes, sharedNote(shared, settings, factors))
+	}
+}
+
+// sharedNote says which of all settings the modes are compared at.
+func sharedNote(shared, all []results.Cell, factors []string) string {
+	varies := func(cells []results.Cell, f string) bool {
+		return slices.ContainsFunc(cells, func(c results.Cell) bool { return c.Level(f) != cells[0].Level(f) })
+	}
+	text := fmt.Sprintf("Modes are compared where all have a figure: in %d of %d settings", len(shared), len(all))
+	for _, f := range factors {
+		if level := shared[0].Level(f); level != "" && varies(all, f) && !varies(shared, f) {
+			text += ", " + phrase(f, level)
+		}
+	}
+	return text + "."
+}
+
+func (m *mode) class() results.Class { return m.cells[0].any().Class }
+
+func (m *mode) claimed() bool {
+	return slices.ContainsFunc(m.cells, func(v *cellView) bool { return v.any().Claimed })
+}
+
+func (m *mode) sustained() bool {
+	return !slices.ContainsFunc(m.cells, func(v *cellView) bool { return !v.usable() })
+}
+
+// byItself marks a mode that needs no operator when a node is dead.
+const byItself = "by itself"
+
+// failsOver returns how the service goes on when a node is dead.
+func (m *mode) failsOver() string {
+	switch {
+	case modes.Named(m.repl).Elects:
+		return byItself
+	case !modes.Named(m.repl).HasSlaves():
+		return "no"
+	}
+	return "by hand"
+}
+
+// merit returns the figure that a cell is ranked by. At a fixed rate the throughput is only the offered load.
+func (v *cellView) merit() (e results.Estimate, lowerWins bool) {
+	if v.Closed == nil && !v.searchesRate() {
+		return v.p99(), true
+	}
+	return v.rate(), false
+}
+
+// medians returns the merit of each cell.
+func (m *mode) medians() (all []float64) {
+	for _, v := range m.cells {
+		e, _ := v.merit()
+		all = append(all, e.Median)
+	}
+	return all
+}
+
+// score is larger for a better mode, and 0 for one that has not sustained the load.
+func (m *mode) score() float64 {
+	if !m.sustained() {
+		return 0
+	}
+	mean := results.GeometricMean(m.medians())
+	if _, lowerWins := m.cells[0].merit(); lowerWins {
+		return 1 / mean
+	}
+	return mean
+}
+
+// nearTie is the share of the best score from which on a second mode is named, too.
+const nearTie = 0.9
+
+// beats reports whether m is clearly better than other: beyond its spread in the mean, and behind it in no setting.
+func (m *mode) beats(other *mode) bool {
+	if !other.sustained() {
+		return m.sustained()
+	}
+	var leads []float64 // of the worse end of m's spread over the better end of the other's
+	for i, v := range m.cells {
+		a, lowerWins := v.merit()
+		b, _ := other.cells[i].merit()
+		switch {
+		case beyondSpread(b, a, lowerWins):
+			return false
+		case lowerWins:
+			leads = append(leads, b.Interval.Lo/a.Interval.Hi)
+		default:
+			leads = append(leads, a.Interval.Lo/b.Interval.Hi)
+		}
+	}
+	return results.GeometricMean(leads) > 1 && other.score() < nearTie*m.score()
+}

@@ -1,0 +1,174 @@
+package report
+
+import (
+	"cmp"
+	"slices"
+
+	"rmq/results"
+)
+
+// figure is something that the systems of a table are compared by.
+type figure struct {
+	name      string
+	lowerWins bool
+	cell      func(system) *cellView        // nil where the system has none
+	of        func(*results.Result) float64 // 0: the result has none
+}
+
+func ownCell(s system) *cellView { return s.cell }
+
+var (
+	throughput = figure{"throughput", false, ownCell, func(r *results.Result) float64 {
+		if r.Part == results.PartOpen {
+			return 0
+		}
+		return r.RatePerS()
+	}}
+	toConsumer = figure{"p99 to the consumer", true, ownCell, func(r *results.Result) float64 {
+		if r.Part == results.PartClosed || r.Backlog != nil {
+			return 0
+		}
+		return cmp.Or(r.Latency.EndToEnd, &results.Latency{}).P99
+	}}
+	catchUp = figure{"catch-up rate", false, ownCell, func(r *results.Result) float64 {
+		return cmp.Or(r.Backlog, &results.Backlog{}).ConsumedPerS
+	}}
+	duringCatchUp = figure{"p99 during a catch-up", true, ownCell, func(r *results.Result) float64 {
+		return cmp.Or(r.Backlog, &results.Backlog{}).P99DuringUS
+	}}
+	// withinObjective is the load that a search has found.
+	withinObjective = figure{"throughput within the objective", false, ownCell, (*results.Result).RatePerS}
+)
+
+func latencyAt(rate float64) figure {
+	return figure{
+		"p99 at " + results.FormatRate(rate), true,
+		func(s system) *cellView { return s.under(rate) }, func(r *results.Result) float64 { return r.Latency.Response.P99 },
+	}
+}
+
+// figures returns all figures that the systems of the table may have.
+func (t *systemsTable) figures() []figure {
+	all := []figure{throughput, toConsumer, catchUp, duringCatchUp}
+	for _, rate := range t.schedules {
+		all = append(all, latencyAt(rate))
+	}
+	if main := t.mainFigure(); !slices.ContainsFunc(all, func(f figure) bool { return f.name == main.name }) {
+		all = append(all, main)
+	}
+	return all
+}
+
+// mainFigure returns the figure that orders the table. At fixed rates that is never the throughput.
+func (t *systemsTable) mainFigure() figure {
+	if slices.ContainsFunc(t.systems, func(s system) bool { return s.cell != nil && s.cell.Closed == nil && s.cell.searchesRate() }) {
+		return withinObjective
+	}
+	candidates := []figure{throughput, toConsumer, catchUp}
+	for _, rate := range slices.Backward(schedulesOf(t.systems)) {
+		candidates = append(candidates, latencyAt(rate))
+	}
+	for _, f := range candidates {
+		if slices.ContainsFunc(t.systems, func(s system) bool { return f.score(s) > 0 }) {
+			return f
+		}
+	}
+	if last := candidates[len(candidates)-1]; last.lowerWins {
+		return last // nobody has sustained any load
+	}
+	return throughput
+}
+
+func (f figure) format(v float64) string {
+	if f.lowerWins {
+		return usText(v)
+	}
+	return results.FormatRate(v)
+}
+
+// estimate returns the figure of a cell over its rounds.
+func (f figure) estimate(v *cellView) results.Estimate {
+	var values []float64
+	for _, rep := range v.any().Counted() {
+		if value := f.of(rep.Part(v.any().Part)); value > 0 || !f.lowerWins {
+			values = append(values, value)
+		}
+	}
+	return results.EstimateOf(values)
+}
+
+// score is larger for a better system. It is 0 without a figure, and -1 without a measurement.
+func (f figure) score(s system) float64 {
+	v := f.cell(s)
+	if v == nil {
+		return -1
+	}
+	if v.broken() {
+		return 0
+	}
+	return entry{value: f.estimate(v), sustained: v.usable()}.score(f.lowerWins)
+}
+
+// entry is the figure of one system.
+type entry struct {
+	system
+	value     results.Estimate
+	ranked    bool
+	sustained bool
+}
+
+func (e entry) score(lowerWins bool) float64 {
+	switch {
+	case !lowerWins:
+		return e.value.Median
+	case !e.sustained || e.value.N == 0:
+		return 0 // a system that rejects messages can be quick with the rest
+	}
+	return 1 / e.value.Median
+}
+
+// entries returns the systems that have a figure, the best first, and those whose measurement of it was broken or did
+// not take place. A system whose own tool got more than rmqbench has that figure too.
+func (t *systemsTable) entries(f figure) (entries []entry, failed []system) {
+	for _, s := range t.systems {
+		v := f.cell(s)
+		if v == nil || v.broken() || f.estimate(v).Median <= 0 {
+			failed = append(failed, s)
+			continue
+		}
+		// A load that was not sustained has lost on latency, which is no reason to doubt the others.
+		ranked := v.any().Ranked() || v.Closed == nil && !v.ours() && v.any().Unranked == ""
+		entries = append(entries, entry{s, f.estimate(v), ranked, v.usable()})
+
+		// A referee only produces, and only at full speed.
+		if search := v.Search; search != nil && search.Referee.Objection() != "" && v.Cell.Consumers == 0 && f.name == throughput.name {
+			s.name += " with " + search.Referee.Tool
+			entries = append(entries, entry{system: s, value: results.EstimateOf(search.Referee.ToolPerS), sustained: true})
+		}
+	}
+	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(b.score(f.lowerWins), a.score(f.lowerWins)) })
+	return entries, failed
+}
+
+// wins reports whether e is beyond the spread of every rival, and all are ranked. A rival with a worse median can have
+// a wider spread, so the best one alone proves nothing.
+func (e entry) wins(rivals []entry, lowerWins bool) bool {
+	leavesDoubt := func(rival entry) bool { return !rival.ranked || !beyondSpread(e.value, rival.value, lowerWins) }
+	return e.ranked && !slices.ContainsFunc(rivals, leavesDoubt)
+}
+
+// beyondSpread reports whether the whole spread of a is better than that of b. A single value has no spread.
+func beyondSpread(a, b results.Estimate, lowerWins bool) bool {
+	if min(len(a.Values), len(b.Values)) < 2 {
+		return false
+	}
+	if lowerWins {
+		return a.Interval.Hi < b.Interval.Lo
+	}
+	return a.Interval.Lo > b.Interval.Hi
+}
+
+// isRMQ reports whether a driver measures rmq.
+func isRMQ(driver string) bool {
+	return slices.Contains([]string{"ours", "wire", "grpc", "embedded"}, driver)
+}

@@ -42,6 +42,9 @@ type Cell struct {
 	Entropy   float64           `json:"entropy,omitempty"` // of the body, 0 to 1
 	Consumers int               `json:"consumers,omitempty"`
 	Extra     map[string]string `json:"extra,omitempty"` // factors that have no field of their own
+
+	// InProcess is no factor. It marks a user's driver that shared a run with a log in process.
+	InProcess bool `json:"in_process,omitempty"`
 }
 
 // Mode returns the replication mode of the cell. It is not [modes.Mode.Known] if the registry lacks it.
@@ -56,7 +59,7 @@ func (c Cell) Stores() bool {
 
 // Networked reports whether messages go over a network, if only that of one machine.
 func (c Cell) Networked() bool {
-	return c.Driver != "embedded" && c.Driver != "null"
+	return c.Driver != "embedded" && c.Driver != "null" && !factor.IsLog(c.Driver) && !c.InProcess
 }
 
 // Factor is one factor of a cell with its level as text, units included.

@@ -13,6 +13,7 @@ type Class string
 // Durability classes.
 const (
 	ClassD0  Class = "D0"     // process memory only
+	ClassD0b Class = "D0b"    // a buffer of the process, written later
 	ClassD1a Class = "D1a"    // page cache, one node
 	ClassD1  Class = "D1"     // fsynced, one node
 	ClassD2  Class = "D2"     // page cache, copied later
@@ -40,6 +41,13 @@ var classFacts = map[Class]classFact{
 		powerOne: "no",
 		powerAll: "no",
 		loses:    "everything is lost when the process ends",
+	},
+	ClassD0b: {
+		means:    "process buffer, 1 node",
+		kill:     "no",
+		powerOne: "no",
+		powerAll: "no",
+		loses:    "a killed process loses the newest messages",
 	},
 	ClassD1a: {
 		means:    "page cache, 1 node",
@@ -108,6 +116,7 @@ var classFacts = map[Class]classFact{
 
 // stricter lists, for each class, those that promise all that it does and more.
 var stricter = map[Class][]Class{
+	ClassD0b: {ClassD1a, ClassD1, ClassD2, ClassD1L, ClassD3, ClassD3s, ClassD3f, ClassD4, ClassD5},
 	ClassD1a: {ClassD1, ClassD2, ClassD1L, ClassD3, ClassD3s, ClassD3f, ClassD4, ClassD5},
 	ClassD1:  {ClassD1L, ClassD3s, ClassD3f, ClassD5},
 	ClassD2:  {ClassD1L, ClassD3, ClassD3s, ClassD3f, ClassD4, ClassD5},
@@ -171,6 +180,9 @@ func DurabilityClass(c Cell, fsType string, stock bool) (class Class, note strin
 	}
 
 	sync := c.Flush == "sync"
+	if c.Driver == "pebble" && !sync {
+		return ClassD0b, "pebble without sync acknowledges before it writes, which is weaker than the page cache"
+	}
 	mode := c.Mode()
 	if !mode.Known() {
 		mode = modes.Named(modes.None) // an unknown mode gets credit for no copy

@@ -687,6 +687,7 @@ func differences(a, b *Run) []Difference {
 	}
 	add("label", ma.Label, mb.Label)
 	add("version", ma.Version, mb.Version)
+	add("workload version", fmt.Sprint(ma.workloadVersion()), fmt.Sprint(mb.workloadVersion()))
 	add("duration", trimFloat(ma.DurS)+" s", trimFloat(mb.DurS)+" s")
 	add("warm-up", trimFloat(ma.WarmupS)+" s", trimFloat(mb.WarmupS)+" s")
 	add("repetitions", fmt.Sprint(ma.Reps), fmt.Sprint(mb.Reps))

@@ -216,6 +216,7 @@ func gatesOf(c Cell, r *Result, fsType string, cpus int, probe *Probe) []Gate {
 	// A driver that stores nothing has no messages to read back and no flushes to count.
 	if c.Stores() {
 		verifyGate(&l, c, r.Verify)
+		killGate(&l, r)
 		earlyAcksGate(&l, c, r)
 		settingGate(&l, r)
 		nodeSyncsGate(&l, c, r)

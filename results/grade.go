@@ -98,6 +98,7 @@ var gateTitles = []struct{ name, title string }{
 	{nameSustained, "load taken"},
 	{nameBacklog, "consumers keep up"},
 	{nameUpload, "the upload keeps up"},
+	{nameKill, "messages read back after a kill"},
 	{nameFlushes, "flushes at the device"},
 	{nameSetting, "durability that the target reports"},
 	{nameNodeSyncs, "syncs that the nodes counted"},

@@ -25,6 +25,9 @@ type Manifest struct {
 	// Reason explains an incomplete run: "running" until it ends, then for instance "interrupted" or an error.
 	Reason string `json:"reason,omitempty"`
 
+	// WorkloadVersion is that of the load generator; 0 in runs of version 1.
+	WorkloadVersion int `json:"workload_version,omitempty"`
+
 	Seed     int64   `json:"seed"`
 	Reps     int     `json:"reps"` // blocks asked for
 	DurS     float64 `json:"duration_s"`
@@ -143,6 +146,8 @@ type Target struct {
 	Config  map[string]string `json:"config,omitempty"`
 	Image   string            `json:"image,omitempty"`
 	JVM     string            `json:"jvm,omitempty"`
+	// Builds names what an embedded log maintains beside the log, such as queues.
+	Builds string `json:"builds,omitempty"`
 }
 
 // Process is one process that ran beside the benchmark.

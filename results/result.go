@@ -69,6 +69,8 @@ type Result struct {
 	Worst      []Sample   `json:"worst,omitempty"`     // the 100 slowest, slowest first
 	Breakdown  *Breakdown `json:"breakdown,omitempty"` // nil unless the target times its sends
 	Verify     *Verify    `json:"verify,omitempty"`
+	// AfterKill is the audit of an embedded log that was killed under the same load; nil without one. All rounds share it.
+	AfterKill *Verify `json:"after_kill,omitempty"`
 	// Groups counts the messages that each consumer group got while messages were sent, and after.
 	Groups []GroupRead `json:"groups,omitempty"`
 	// Replication is nil where the log is on one node only.

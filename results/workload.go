@@ -10,11 +10,20 @@ import (
 
 // WorkloadVersion counts the changes of the load generator that change figures: other bodies, another schedule, another
 // way to count. Figures of different versions are not comparable.
-const WorkloadVersion = 1
+//
+// In version 2 each connection keeps its own messages in flight, and producers in steady state wait for slow consumers.
+const WorkloadVersion = 2
 
 // Workload names the load of a cell independently of the target, so that two publications can refer to the same load:
-// "rmqbench-1 t1-q8-1KiB-p64-w1". Factors that it does not name are at their defaults.
-func (c Cell) Workload() string {
+// "rmqbench-2 t1-q8-1KiB-p64-w1". Factors that it does not name are at their defaults.
+func (c Cell) Workload() string { return c.workload(WorkloadVersion) }
+
+// Workload is [Cell.Workload] with the version that the run was measured with.
+func (m *Manifest) Workload(c Cell) string { return c.workload(m.workloadVersion()) }
+
+func (m *Manifest) workloadVersion() int { return max(1, m.WorkloadVersion) }
+
+func (c Cell) workload(version int) string {
 	c.Driver = ""
 	c.Flush = ""
 	c.Repl = ""
@@ -37,5 +46,5 @@ func (c Cell) Workload() string {
 	parts = slices.DeleteFunc(parts, func(part string) bool {
 		return part == ""
 	})
-	return fmt.Sprintf("rmqbench-%d %s", WorkloadVersion, strings.Join(parts, "-"))
+	return fmt.Sprintf("rmqbench-%d %s", version, strings.Join(parts, "-"))
 }

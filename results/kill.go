@@ -1,0 +1,38 @@
+package results
+
+import (
+	"cmp"
+	"fmt"
+)
+
+const nameKill = "kill"
+
+// KillFault describes how the log broke the guarantee of its class when it was killed; "" if it did not, or was not killed.
+func (r *Result) KillFault() string {
+	if r.AfterKill == nil {
+		return ""
+	}
+	v := *r.AfterKill
+	if r.Class == ClassD0b {
+		v.Lost = 0
+	}
+	if v.OK() {
+		return ""
+	}
+	return "after a kill, " + cmp.Or(v.Said(), "log and queues differ")
+}
+
+// killGate checks the durability class against the audit after a kill.
+func killGate(l *gateList, r *Result) {
+	const limit = "no loss that the class rules out"
+	switch v := r.AfterKill; {
+	case v == nil:
+	case v.Acked == 0:
+		l.unverified(nameKill, limit, "nothing was acknowledged before the kill")
+	default:
+		fault := r.KillFault()
+		g := l.add(nameKill, fmt.Sprintf("lost %d of %d", v.Lost+v.Unread, v.Acked), limit, fault == "")
+		g.Breaks = true
+		g.Note = fault
+	}
+}

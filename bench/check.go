@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
@@ -60,6 +61,9 @@ func (p *Plan) Check() error {
 	if err := p.leaveOut(); err != nil {
 		return err
 	}
+	if err := p.placeDrivers(); err != nil {
+		return err
+	}
 	p.boundBytes()
 	if p.Reps < 1 {
 		return usagef("--reps=%d measures nothing: use 1 or more", p.Reps)
@@ -81,12 +85,6 @@ func (p *Plan) Check() error {
 			known := slices.Sorted(maps.Keys(p.Drivers))
 			return usagef("--driver=%s is unknown: use %s", c.Driver, strings.Join(known, ", "))
 		}
-		first := p.Cells[0].Driver
-		mixed := (first == "embedded") != (c.Driver == "embedded")
-		if mixed && c.Driver != "null" && first != "null" {
-			return usagef("--driver=%s,%s: measure them apart, with and without a network never share a table",
-				first, c.Driver)
-		}
 		if id := c.ID(); seen[id] {
 			return usagef("the matrix holds %s twice: name every level once", id)
 		}
@@ -101,6 +99,24 @@ func (p *Plan) Check() error {
 		return nil // the stores are not here
 	}
 	return p.checkDirs()
+}
+
+// placeDrivers keeps drivers with a network out of a run with a log in process. Beside such a log a user's driver counts
+// as in process too, unless it declares a server that others may share.
+func (p *Plan) placeDrivers() error {
+	log := slices.IndexFunc(p.Cells, func(c results.Cell) bool { return c.Stores() && !c.Networked() })
+	for i, c := range p.Cells {
+		if log < 0 || !c.Networked() {
+			continue
+		}
+		shared := driverAbilities(p.Drivers[c.Driver]).Shared
+		if !factor.IsOther(c.Driver) || shared != nil && shared(c) {
+			return usagef("--driver=%s,%s: measure them apart, with and without a network never share a table",
+				p.Cells[min(i, log)].Driver, p.Cells[max(i, log)].Driver)
+		}
+		p.Cells[i].InProcess = true
+	}
+	return nil
 }
 
 // keptBytes returns the disk space of all servers that stay until the run ends.

@@ -278,7 +278,9 @@ func (p *partRun) resources(a, b, first, last *snapshot) results.Resources {
 		res.TargetGCPauseMaxUS = new(us(p.longestGC))
 	}
 
-	if gen := p.generatorCPU(span); gen != nil {
+	if p.guests != nil {
+		res.GenCPUS = new(max(0, seconds(*b.target.ClientNanos-*a.target.ClientNanos)))
+	} else if gen := p.generatorCPU(span); gen != nil {
 		res.GenCPUS = gen
 		if !p.wl.Cell.Networked() {
 			res.EngineCPUS = results.Ptr(max(0, proc-*gen))

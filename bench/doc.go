@@ -21,6 +21,7 @@
 // recorder keeps the times, collect builds the result, and steady has what retention adds. split, merge and usage spread a
 // task over machines. driver is the interface of a target, and abilities has its optional parts.
 // watch fetches events and profiles from the nodes, events keeps the former, and causes explains the slowest messages.
+// guest replaces worker where a log makes the load in its own process, and kill audits such a log after a kill.
 //
 // See DESIGN.md.
 package bench

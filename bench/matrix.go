@@ -153,6 +153,7 @@ func Run(ctx context.Context, p Plan) (_ *results.Store, err error) {
 		store:    st,
 		manifest: m,
 		earlier:  earlier,
+		kills:    map[string]*results.Verify{},
 		began:    time.Now(),
 		total:    p.estimate(),
 	}
@@ -202,6 +203,8 @@ func (p *Plan) manifest() *results.Manifest {
 		Config:   p.Config,
 		Inputs:   p.inputs(),
 		Notes:    p.Notes,
+
+		WorkloadVersion: results.WorkloadVersion,
 	}
 
 	rng := rand.New(rand.NewPCG(uint64(p.Base.Seed), 1))
@@ -296,6 +299,8 @@ func (p *Plan) estimateRep(c results.Cell) time.Duration {
 
 // matrixRun is a run in progress.
 type matrixRun struct {
+	kills map[string]*results.Verify // see afterKill; by cell
+
 	p        *Plan
 	store    *results.Store
 	manifest *results.Manifest
@@ -464,6 +469,7 @@ func (r *matrixRun) rep(ctx context.Context, c results.Cell, block, pos int) err
 	var setting map[string]string
 	save := func(out *Outcome) error {
 		out.Result.Setting = setting
+		out.Result.AfterKill = r.kills[c.ID()]
 		r.judge(c, out.Result)
 		hists = append(hists, out.Hists...)
 		rows = append(rows, out.Rows...)
@@ -480,6 +486,9 @@ func (r *matrixRun) rep(ctx context.Context, c results.Cell, block, pos int) err
 		return err
 	}
 	w.Cell = c.With(setting)
+	if err := r.afterKill(ctx, rep, w); err != nil {
+		return err
+	}
 	if err := r.awaitCompilers(ctx, rep, w, p.ServerWarmup); err != nil {
 		return err
 	}
@@ -582,7 +591,7 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 		name += strconv.Itoa(t.attempt)
 	}
 	report := r.progress(rep)
-	if t.Trial || w.unmeasured {
+	if t.Trial || w.unmeasured || w.killed {
 		r.trials++
 		name = "try" + strconv.Itoa(r.trials)
 	}
@@ -596,6 +605,10 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	t.RunID = uint64(seedOf(attempt, p.RunID, id, strconv.Itoa(rep.Block), name, strconv.FormatBool(w.unmeasured)))
 	t.Seed = uint64(seedOf(rep.Seed, string(t.Part)))
 	driver := p.Drivers[rep.Cell.Driver]
+	if w.killed {
+		driver = driver.(killable).Killed()
+		report = whileKilling(report)
+	}
 	if p.Elsewhere != nil {
 		out, err = p.Elsewhere.Measure(ctx, t, report)
 	} else {
@@ -614,7 +627,7 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	if err != nil {
 		return nil, fmt.Errorf("cell %s, block %d, %s loop: %w", id, rep.Block, t.Part, err)
 	}
-	if t.Trial || w.unmeasured {
+	if t.Trial || w.unmeasured || w.killed {
 		return out, nil
 	}
 	r.done += w.partTime()

@@ -55,6 +55,7 @@ type partRun struct {
 	events  *eventLog
 	disk    diskstats.Device
 	workers []*worker
+	guests  []*guestWorker   // the same, if another process makes the load
 	phases  []results.Phase  // in ns of the clock until the end
 	caught  int64            // when every replica held everything; 0 without replicas
 	backlog *results.Backlog // nil without one
@@ -97,6 +98,10 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	}()
 	p.target.Config = session.Config()
 	p.can = AbilitiesOf(session)
+	if w.Cell.InProcess && p.can.Target == nil {
+		p.can.Target = &results.Target{Name: w.Cell.Driver, Config: p.target.Config}
+		p.target.Config = nil // the run would keep it as that of rmq
+	}
 	if w.Cell.Extra["target"] != "" {
 		p.disk = diskOf(session)
 	}
@@ -109,7 +114,7 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	}
 	endPhase(note)
 
-	if err := p.makeWorkers(session, topics); err != nil {
+	if err := p.makeWorkers(ctx, session, topics); err != nil {
 		return nil, err
 	}
 	if err := p.firstMessages(ctx); err != nil {
@@ -339,7 +344,7 @@ func pause(ctx context.Context, d time.Duration) error {
 }
 
 // makeWorkers creates the workers and their senders, and divides the messages in flight among them.
-func (p *partRun) makeWorkers(session Session, topics []string) error {
+func (p *partRun) makeWorkers(ctx context.Context, session Session, topics []string) error {
 	w := p.wl
 	n := w.senders(p.part)
 	total := w.outstanding(p.part)
@@ -396,7 +401,12 @@ func (p *partRun) makeWorkers(session Session, topics []string) error {
 		for j := range wk.ops {
 			ops[j] = &wk.ops[j]
 		}
-		if wk.sender, err = session.Sender(ops); err != nil {
+		if guest, ok := session.(guestSession); ok {
+			err = p.startGuest(ctx, guest, wk)
+		} else {
+			wk.sender, err = session.Sender(ops)
+		}
+		if err != nil {
 			return err
 		}
 		p.workers[i] = wk
@@ -430,6 +440,9 @@ func (p *partRun) schedule() {
 		}
 		wk.rec = newRecorder(p.part == results.PartOpen, p.win, base)
 	}
+	for _, g := range p.guests {
+		g.begin()
+	}
 }
 
 // load runs warm-up, measure and drain.
@@ -453,7 +466,9 @@ func (p *partRun) load(ctx context.Context, session Session) error {
 	ws := run.New(g.Context(), "bench/load")
 	for _, w := range p.workers {
 		f := w.runClosed
-		if w.pacer != nil {
+		if p.guests != nil {
+			f = p.guests[w.id].run
+		} else if w.pacer != nil {
 			f = w.runOpen
 		}
 		ws.Go(fmt.Sprintf("worker-%d", w.id), f)

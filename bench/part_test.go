@@ -308,7 +308,7 @@ func TestHotPathAllocates(t *testing.T) {
 		}
 	}}
 	p := &partRun{wl: &Workload{Cell: testCell(), Duration: time.Hour, Workers: 1, Keys: true, Tags: true}, part: results.PartClosed, driver: f, clock: c, dir: t.TempDir()}
-	require.NoError(t, p.makeWorkers(f, []string{"a", "b"}))
+	require.NoError(t, p.makeWorkers(t.Context(), f, []string{"a", "b"}))
 	p.schedule()
 	w := p.workers[0]
 	w.ackedSeqs.Add(1 << 20) // grown beforehand
@@ -332,7 +332,7 @@ func TestLastBoundaryGetsItsSnapshot(t *testing.T) {
 		f := &fakeTarget{}
 		w := &Workload{Cell: testCell(), Duration: time.Second, Workers: 1}
 		p := &partRun{wl: w, part: results.PartClosed, driver: f, clock: newClock(), dir: t.TempDir()}
-		require.NoError(t, p.makeWorkers(f, []string{"a"}))
+		require.NoError(t, p.makeWorkers(t.Context(), f, []string{"a"}))
 		p.schedule()
 
 		ctx, cancel := context.WithCancel(t.Context())

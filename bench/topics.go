@@ -51,6 +51,9 @@ func (w *Workload) validateTopics(complain func(format string, args ...any)) {
 	if w.EveryTopic && !Lite(c) && c.Extra["batch"] != "" {
 		complain("--every-topic with --batch: a batch goes to one topic, leave one of them out")
 	}
+	if w.EveryTopic && factor.IsLog(c.Driver) {
+		complain("--every-topic with --driver=%s: it gets no messages before the load, use --keys=rr and a --warmup", c.Driver)
+	}
 	ownServers := c.Networked() && c.Stores() && c.Extra["target"] == ""
 	if w.Kill && !ownServers {
 		complain("--kill needs servers that rmqbench starts and that store messages: use --driver=wire without --target")

@@ -250,8 +250,11 @@ func (w *worker) flush(began int64) {
 
 	w.pub.sent.Store(w.n)
 	w.pub.bytes.Store(w.bytes)
+	w.limitBytes(made)
+}
 
-	// The byte limits end the warm-up or the measured phase early, for all workers.
+// limitBytes ends the warm-up or the measured phase early, for all workers. made is the time of the last message.
+func (w *worker) limitBytes(made int64) {
 	if w.maxBytes > 0 {
 		if w.bytes >= w.maxBytes {
 			w.win.stop(w.clock.now(), "the bytes that --max-bytes allows were written")

@@ -66,6 +66,7 @@ type Workload struct {
 	Patience   time.Duration // for each of: creating the topics, their first messages, that start; 0: no bound
 
 	unmeasured bool // load that warms a server up: nothing is read back
+	killed     bool // load that ends with a kill of an embedded log: only the audit counts
 }
 
 // Validate returns every complaint about the cell at once, each naming the fix.

@@ -367,14 +367,17 @@ func keptPromises(st *results.Store) error {
 		return err
 	}
 
-	var bad []string
+	var bad, full []string
 	early := false
 	for _, c := range run.Cells {
 		for _, rep := range c.Reps {
 			for _, part := range rep.Parts() {
+				if part.DiskFull() {
+					full = append(full, fmt.Sprintf("the disk was full in %s, round %d: free some space or name another --dir", c.Cell.ID(), rep.Block+1))
+				}
 				v := part.Verify
 				if v != nil && !v.OK() {
-					line := fmt.Sprintf("%s, run %d, %s loop: %s", c.Cell.ID(), rep.Block+1, part.Part, v.Said())
+					line := fmt.Sprintf("%s, round %d, %s loop: %s", c.Cell.ID(), rep.Block+1, part.Part, v.Said())
 					bad = append(bad, line)
 				}
 				early = early || part.EarlyAcks()
@@ -382,6 +385,9 @@ func keptPromises(st *results.Store) error {
 		}
 	}
 
+	if len(full) > 0 {
+		return &exitError{exitFailed, errors.New(strings.Join(append(full[:1], bad...), "; "))}
+	}
 	if len(bad) > 0 {
 		err := fmt.Errorf("not every message could be read back as it was sent: %s", strings.Join(bad, "; "))
 		return &exitError{exitFailed, err}

@@ -310,7 +310,7 @@ func (r *Renderer) seriesOf(s *results.CellSummary) (chart, error) {
 	const hint = "Move the pointer, or focus the chart and use ← →, to read all panels at one second."
 	return chart{
 		title:   title,
-		picture: seriesChart(rows, others, panelsOf(res), res.Events, title),
+		picture: seriesChart(rows, others, panelsOf(res), markedEvents(res.Events), title),
 		caption: htmlOf(`%s <span class="js sub">%s</span>`, eventLegend(res.Events), hint),
 		wide:    true,
 	}, nil
@@ -427,7 +427,8 @@ func panelsOf(res *results.Result) []panel {
 // worstTable lists the slowest messages of the typical repetition.
 func worstTable(s *results.CellSummary) *table {
 	t := &table{}
-	worst := typical(s).Part(s.Part).Worst
+	res := typical(s).Part(s.Part)
+	worst := res.Worst
 	for _, w := range worst[:min(len(worst), worstShown)] {
 		row := t.row()
 		row.right("due at", secondsText(w.TS))
@@ -435,7 +436,7 @@ func worstTable(s *results.CellSummary) *table {
 		row.right("service time", results.FormatUS(w.ServiceUS))
 		row.right("queueing", results.FormatUS(w.QueueingUS))
 		row.left("phase", w.Phase)
-		row.left("during", orDash(w.Cause))
+		causeColumns(row, res, w)
 		row.right("worker", fmt.Sprint(w.Worker))
 		row.right("sequence", fmt.Sprint(w.Seq))
 	}
@@ -467,7 +468,7 @@ func cellCost(v *cellView) *table {
 		row := t.row()
 		costColumns(row, s)
 		row.right("peak RSS", bytesText(res.RSSMaxBytes))
-		row.right("GC pause max", results.FormatUS(res.GCPauseMaxUS))
+		row.right("GC pause max", gcPauseText(v.Cell, res))
 	}
 	return t
 }

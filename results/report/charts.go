@@ -708,6 +708,7 @@ var eventGlyphs = map[string]string{
 	results.EventGC:         "○",
 	results.EventClean:      "■",
 	results.EventRestart:    "↺",
+	results.EventElection:   "☆",
 	results.EventLeader:     "★",
 }
 

@@ -105,6 +105,7 @@ func (r *Renderer) answer(f form) *block {
 		said = append(said, sentence{Text: upperFirst(n), Trouble: true})
 	}
 	page.add(list{items: said, mark: "- "})
+	page.add(r.breakdownBlock(f))
 	if f != forTerminal {
 		page.add(r.circumstances()...)
 	}

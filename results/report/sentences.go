@@ -192,7 +192,7 @@ func (r *Renderer) tails() []sentence {
 	if worst != nil {
 		text := fmt.Sprintf("Highest latency: %s with %s", usText(worst.Open.Max), worst.Name)
 		if c := worstCause(worst.Open); c != "" {
-			text += ", during " + c
+			text += "; cause: " + c
 		}
 		ss = append(ss, sentence{Text: text + ".", Cell: worst})
 	}
@@ -211,7 +211,7 @@ func (r *Renderer) tails() []sentence {
 	return ss
 }
 
-// worstCause returns the event that the slowest message of all counted repetitions fell into, or "".
+// worstCause returns the cause of the slowest message of all counted repetitions, or "".
 func worstCause(s *results.CellSummary) string {
 	var best results.Sample
 	for _, rep := range s.Counted() {

@@ -24,6 +24,8 @@ type PowerCuts struct {
 	// SettleS is the load before LoadS, after which everything was synced; 0 in runs that cut the power of new topics.
 	SettleS float64 `json:"settle_s,omitempty"`
 	Systems []*Cut  `json:"systems"`
+	// Sysctl has the settings of the kernel, which decide when it writes back what nobody syncs.
+	Sysctl map[string]string `json:"sysctl,omitempty"`
 	// Added lists the commands of later runs whose rows were merged into this one.
 	Added [][]string `json:"added,omitempty"`
 }

@@ -16,6 +16,7 @@ import (
 
 	"rmq/bench/driver/peer"
 	"rmq/bench/driver/rocketmq"
+	"rmq/bench/probe"
 	"rmq/internal/factor"
 	"rmq/internal/lab/drive"
 	"rmq/internal/version"
@@ -101,6 +102,7 @@ func (f *cutFlags) begin(command []string, load time.Duration) (*results.PowerCu
 			Command: command,
 			Seed:    f.seed,
 			LoadS:   load.Seconds(),
+			Sysctl:  probe.Sysctl(),
 		}, nil
 	}
 	if err != nil {

@@ -58,6 +58,7 @@ func (p *PowerCuts) page(title string, f form) *block {
 		plain(how),
 		plain(columns),
 		plain(p.busy()),
+		plain(upperFirst(kernelNote(p.run.Sysctl))),
 		listOf("- ", p.remarks(f)),
 	)
 }

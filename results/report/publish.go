@@ -83,6 +83,9 @@ func (r *Renderer) conditions() string {
 		text += fmt.Sprintf("\nFewer than %d rounds cannot show that one system is faster than another: "+
 			"read the order as a first look.", fewRuns)
 	}
+	for _, note := range r.kernelNotes() {
+		text += "\n" + mdText(upperFirst(note)) + "."
+	}
 	return text
 }
 
@@ -98,6 +101,9 @@ func (r *Renderer) scheduled() (rounds int) {
 
 // loadedThrough names the clients that make the load.
 func (r *Renderer) loadedThrough() string {
+	if !slices.ContainsFunc(r.run.Manifest.Cells, results.Cell.Networked) {
+		return logsLegend
+	}
 	text := "Each system is loaded through the Go client of its users, " +
 		"rmq and Apache RocketMQ through package `client`.\n" +
 		"**client CPU** is what that takes of the machine for a message, with the load generator."
@@ -517,7 +523,7 @@ func (r *Renderer) setupTable() *table {
 // workloads returns the names of all loads of the run.
 func (r *Renderer) workloads() (names []string) {
 	for _, v := range r.cells {
-		if name := v.Cell.Workload(); !slices.Contains(names, name) {
+		if name := r.run.Manifest.Workload(v.Cell); !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}

@@ -280,7 +280,7 @@ func (r *Renderer) classes() []results.Class {
 
 	// survived lists the most demanding failure first, so its index is negated.
 	weight := func(c results.Class) int {
-		if c == results.ClassD0 {
+		if c == results.ClassD0 || c == results.ClassD0b {
 			return -len(survived) // it survives nothing
 		}
 		return -slices.IndexFunc(survived, func(s survival) bool {

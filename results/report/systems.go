@@ -3,7 +3,6 @@ package report
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -57,6 +56,9 @@ func (v *cellView) ours() bool {
 // system names the measured system, with its version where it is not ours.
 func (v *cellView) system() string {
 	t := v.target()
+	if t == nil && v.Cell.Driver == "embedded" {
+		return "rmq engine"
+	}
 	if t == nil {
 		return driverName(v.Cell.Driver)
 	}
@@ -67,7 +69,7 @@ func (v *cellView) system() string {
 func (v *cellView) settings() map[string]string {
 	c := v.Cell.With(v.Search.Setting())
 	if t := v.target(); t != nil {
-		return maps.Clone(t.Config)
+		return targetSettings(t)
 	}
 	if c.Driver != "ours" {
 		return nil
@@ -345,10 +347,18 @@ func (t *systemsTable) table() *table {
 			row.right("p50, p99 at "+results.FormatCount(load), s.latenciesAt(load))
 		}
 
-		row.right("server CPU", cpuText(v))
-		row.right("client CPU", optText(v.ClientCPUSPerM, results.FormatUS))
+		if s.cell.Cell.Networked() {
+			row.right("server CPU", cpuText(v))
+			row.right("client CPU", optText(v.ClientCPUSPerM, results.FormatUS))
+		} else {
+			row.right("CPU with load", s.cell.wholeCPU())
+		}
 		row.right("msg/flush", s.cell.perFlush())
 		row.left("limited by", s.cell.limitedBy())
+		if c := s.cell.Cell; c.Stores() && !c.Networked() {
+			row.left("also builds", s.cell.builds())
+			row.left("after a kill", s.cell.afterKill())
+		}
 		if lat.E2EP50 > 0 {
 			row.right("to consumer p99", usText(lat.E2EP99))
 		}

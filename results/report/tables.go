@@ -420,7 +420,7 @@ var digits = regexp.MustCompile(`[0-9]+([.,][0-9]+)*`)
 
 // warnings returns the notes that change the meaning of the numbers: a disk that is memory, a promise that is not kept.
 func (r *Renderer) warnings() []string {
-	out := slices.Clone(r.run.Manifest.Notes)
+	out := slices.Concat(r.run.Manifest.Notes, r.kernelNotes())
 	for _, s := range r.sum.Cells {
 		if s.ClassNote != "" && !slices.Contains(out, s.ClassNote) {
 			out = append(out, s.ClassNote)

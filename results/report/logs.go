@@ -1,0 +1,67 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+
+	"rmq/internal/factor"
+	"rmq/results"
+)
+
+const logsLegend = "Each log is loaded inside its own process.\n" +
+	"**also builds** is its work beside the log, and **after a kill** counts acknowledged messages after a SIGKILL under load."
+
+// builds names what an embedded log maintains beside the log.
+func (v *cellView) builds() string {
+	switch t := v.target(); {
+	case t != nil:
+		return cmp.Or(t.Builds, "?")
+	case v.Cell.Extra["path"] == "log":
+		return "nothing"
+	case v.Cell.Extra[factor.OfKey("messageIndexEnable").Name] == "false":
+		return "queues"
+	}
+	return "queues, key index"
+}
+
+// afterKill returns the loss at the worst kill of a cell. A resumed run may have several.
+func (v *cellView) afterKill() string {
+	text := "not tested"
+	most := int64(-1)
+	for _, rep := range v.Runs.Reps {
+		for _, p := range rep.Parts() {
+			if k := p.AfterKill; k != nil && k.Acked > 0 && k.Lost+k.Unread > most {
+				most = k.Lost + k.Unread
+				text = fmt.Sprintf("lost %d of %s", most, results.FormatCount(float64(k.Acked)))
+			}
+		}
+	}
+	return text
+}
+
+// targetSettings returns the settings of another system, with the flags of its JVM.
+func targetSettings(t *results.Target) map[string]string {
+	all := map[string]string{}
+	maps.Copy(all, t.Config)
+	if t.JVM != "" {
+		all["JVM"] = t.JVM
+	}
+	return all
+}
+
+// wholeCPU returns the CPU time for a message, of log and load generator together. The line between the two is not the same
+// for all logs: the generator encodes the records of the engine.
+func (v *cellView) wholeCPU() string {
+	var each []float64
+	for _, rep := range v.any().Counted() {
+		if p := rep.Part(v.any().Part); p.Resources.ProcCPUS != nil && p.Counts.Acked > 0 {
+			cpu := *p.Resources.ProcCPUS + *cmp.Or(p.Resources.TargetCPUS, new(0.0))
+			each = append(each, 1e6*p.OverMeasured(cpu)/float64(p.Counts.Acked))
+		}
+	}
+	if len(each) == 0 {
+		return "n/a"
+	}
+	return results.FormatUS(results.Median(each))
+}

@@ -14,7 +14,7 @@ type Syncs struct {
 	Nodes  map[string]int64 `json:"nodes,omitempty"` // of a replicated log, by id; with the leader
 }
 
-// syncMargin is the share of [leastFlushes] that one node must reach. The followers of a majority may take turns.
+// syncMargin is the share of the fewest possible syncs that one node must reach. The followers of a majority may take turns.
 const syncMargin = 0.5
 
 // syncingNodes returns how many of the nodes of a log sync a message before its acknowledgement.
@@ -30,9 +30,8 @@ func (c Class) syncingNodes(nodes int) int {
 	return 0
 }
 
-// syncCounts returns the counts of the nodes that the class depends on, the highest first, and the number of logs that
-// share the load. It returns no counts unless every node has one.
-func (r *Result) syncCounts(c Cell) (counts []int64, logs int) {
+// syncCounts returns the counts of the nodes that the class depends on, the highest first; none unless every node has one.
+func (r *Result) syncCounts(c Cell) []int64 {
 	syncs := r.Syncs
 	if syncs == nil {
 		syncs = &Syncs{}
@@ -44,15 +43,14 @@ func (r *Result) syncCounts(c Cell) (counts []int64, logs int) {
 	nodes := max(1, c.Mode().Nodes)
 	syncing := r.Class.syncingNodes(nodes)
 	if syncing == 1 && syncs.Leader != nil {
-		return []int64{*syncs.Leader}, 1
+		return []int64{*syncs.Leader}
 	}
-	if syncing <= 1 || len(syncs.Nodes)%nodes != 0 {
-		return nil, 0
+	if syncing <= 1 || len(syncs.Nodes) != nodes {
+		return nil
 	}
-	logs = len(syncs.Nodes) / nodes
-	counts = slices.Sorted(maps.Values(syncs.Nodes))
+	counts := slices.Sorted(maps.Values(syncs.Nodes))
 	slices.Reverse(counts)
-	return counts[:syncing*logs], logs
+	return counts[:syncing]
 }
 
 // unchecked reports whether the class guarantees something that the result has no evidence of.
@@ -63,17 +61,27 @@ func (r *Result) unchecked(c Cell) bool {
 	if foreign && mode.Waits() && c.Stores() {
 		return true
 	}
-	counts, _ := r.syncCounts(c)
-	return r.Class.syncingNodes(mode.Nodes) > 0 && len(counts) == 0
+	counts := r.syncCounts(c)
+	return r.Class.syncingNodes(mode.Nodes) > 0 && (len(counts) == 0 || slices.Min(counts) == 0)
+}
+
+// syncsOfFasterHalf returns the fewest syncs that the faster half of a schedule takes. One sync covers only those of them
+// that fell due within the median latency before it. Unlike the p99, a stall does not move this bound.
+func (r *Result) syncsOfFasterHalf() float64 {
+	if r.Part != PartOpen || !r.sustained() || r.Latency.Response.N == 0 {
+		return 0
+	}
+	perSync := 1 + r.Throughput.OfferedPerS*r.Latency.Response.P50/1e6
+	return r.Answered()/2/perSync - 2
 }
 
 // nodeSyncsGate checks the class against the nodes' own counts. The count of the device includes other processes.
 func nodeSyncsGate(l *gateList, c Cell, r *Result) {
-	counts, logs := r.syncCounts(c)
+	counts := r.syncCounts(c)
 	if len(counts) == 0 {
 		return
 	}
-	need := int64(math.Floor(syncMargin * leastFlushes(r) / float64(logs)))
+	need := int64(math.Floor(syncMargin * max(leastFlushes(r), r.syncsOfFasterHalf())))
 	least := counts[len(counts)-1]
 	limit := fmt.Sprintf("≥ %d on %s", need, countOf(int64(len(counts)), "node"))
 	g := l.add(nameNodeSyncs, strings.ReplaceAll(strings.Trim(fmt.Sprint(counts), "[]"), " ", ", "), limit, least >= need)

@@ -36,7 +36,6 @@ func TestClassIsChecked(t *testing.T) {
 		"lazy async slave":      {flush: "sync", repl: "async", syncs: []int64{many, few}},
 		"lazy master":           {flush: "sync", repl: "async", syncs: []int64{few, many}, broken: true},
 		"lazy sync slave":       {flush: "sync", repl: "sync", syncs: []int64{many, few}, broken: true},
-		"one of two slaves":     {flush: "sync", repl: "sync", syncs: []int64{many, many, many, few}, broken: true},
 		"lazy minority":         {flush: "sync", repl: "raft", syncs: []int64{many, few, many}},
 		"lazy majority":         {flush: "sync", repl: "raft", syncs: []int64{many, few, few}, broken: true},
 		"silent follower":       {flush: "sync", repl: "raft", syncs: []int64{many, few}, claimed: true},
@@ -62,6 +61,15 @@ func TestClassIsChecked(t *testing.T) {
 		require.Equal(t, c.broken, r.EarlyAcks(), name)
 		require.Equal(t, c.claimed, r.Claimed, name)
 	}
+
+	// One stall and a large window must not excuse the other messages.
+	stalled := paced()
+	stalled.Load.Outstanding = 4096
+	stalled.Latency.Response = results.Latency{N: 2000, P50: 200, P99: 500_000}
+	stalled.Latency.Service = stalled.Latency.Response
+	stalled.Syncs = &results.Syncs{Leader: new(int64(few))}
+	stalled.Judge(results.Cell{Driver: "wire", Flush: "sync", Repl: "none"}, nil, nil)
+	require.False(t, stalled.Valid)
 
 	older := paced()
 	older.Resources.EngineFlushes = new(int64(few))

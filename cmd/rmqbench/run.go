@@ -368,6 +368,7 @@ func keptPromises(st *results.Store) error {
 	}
 
 	var bad, full []string
+	weakened := ""
 	early := false
 	for _, c := range run.Cells {
 		for _, rep := range c.Reps {
@@ -381,6 +382,9 @@ func keptPromises(st *results.Store) error {
 					bad = append(bad, line)
 				}
 				early = early || part.EarlyAcks()
+				if part.Weakened != "" {
+					weakened = part.Weakened
+				}
 			}
 		}
 	}
@@ -391,6 +395,9 @@ func keptPromises(st *results.Store) error {
 	if len(bad) > 0 {
 		err := fmt.Errorf("not every message could be read back as it was sent: %s", strings.Join(bad, "; "))
 		return &exitError{exitFailed, err}
+	}
+	if weakened != "" {
+		return &exitError{exitFailed, fmt.Errorf("the target ran with %s: change that, or --flush and --repl", weakened)}
 	}
 	if early {
 		err := errors.New("messages were acknowledged before the flush that their acknowledgement guarantees")

@@ -23,10 +23,9 @@ type field struct {
 	notes []string // on the cells that take no part
 }
 
-// searchesRate reports whether the load of a cell is the outcome of a search. Neither its latency nor its load is
-// then equal to that of another cell.
+// searchesRate reports whether a cell has an objective, and so an advice of its own.
 func (v *cellView) searchesRate() bool {
-	return v.Cell.Extra["objective"] != ""
+	return v.Cell.Extra[results.FactorObjective] != ""
 }
 
 // fields returns the field at full speed or, in a run without it, one for each offered load.
@@ -221,7 +220,7 @@ func (m *mode) failsOver() string {
 
 // merit returns the figure that a cell is ranked by. At a fixed rate the throughput is only the offered load.
 func (v *cellView) merit() (e results.Estimate, lowerWins bool) {
-	if v.Closed == nil && !v.searchesRate() {
+	if v.Closed == nil {
 		return v.p99(), true
 	}
 	return v.rate(), false

@@ -36,8 +36,6 @@ var (
 	duringCatchUp = figure{"p99 during a catch-up", true, ownCell, func(r *results.Result) float64 {
 		return cmp.Or(r.Backlog, &results.Backlog{}).P99DuringUS
 	}}
-	// withinObjective is the load that a search has found.
-	withinObjective = figure{"throughput within the objective", false, ownCell, (*results.Result).RatePerS}
 )
 
 func latencyAt(rate float64) figure {
@@ -61,9 +59,6 @@ func (t *systemsTable) figures() []figure {
 
 // mainFigure returns the figure that orders the table. At fixed rates that is never the throughput.
 func (t *systemsTable) mainFigure() figure {
-	if slices.ContainsFunc(t.systems, func(s system) bool { return s.cell != nil && s.cell.Closed == nil && s.cell.searchesRate() }) {
-		return withinObjective
-	}
 	candidates := []figure{throughput, toConsumer, catchUp}
 	for _, rate := range slices.Backward(schedulesOf(t.systems)) {
 		candidates = append(candidates, latencyAt(rate))

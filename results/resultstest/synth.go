@@ -581,6 +581,9 @@ func countSyncs(c results.Cell, res *results.Result) {
 		return
 	}
 	n := *res.Resources.EngineFlushes
+	if c.Flush == "sync" {
+		n = res.Counts.Acked // enough for any latency that Options.Edit sets
+	}
 	res.Syncs = &results.Syncs{Leader: &n, Nodes: map[string]int64{}}
 	if res.Replication != nil {
 		for _, node := range res.Replication.Nodes {

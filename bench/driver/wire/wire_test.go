@@ -190,6 +190,7 @@ func TestReplicas(t *testing.T) {
 		require.True(t, r.Verify.OK(), "%+v", r.Verify)
 		require.Equal(t, r.Verify.ByQueue, r.Verify.ByScan)
 		require.Equal(t, classes[i], r.Class)
+		require.False(t, r.Claimed || r.EarlyAcks(), "%+v", r.Syncs)
 		require.NotNil(t, r.Replication)
 		require.Len(t, r.Replication.Nodes, []int{2, 2, 3}[i])
 		require.Equal(t, i == 0, r.Replication.ClockS > 0)

@@ -20,6 +20,7 @@
 // chooses the setting of a cell. part measures a task: worker sends with the due times of pacer and the topics of chooser,
 // recorder keeps the times, collect builds the result, and steady has what retention adds. split, merge and usage spread a
 // task over machines. driver is the interface of a target, and abilities has its optional parts.
+// durability collects the evidence for the durability class.
 // watch fetches events and profiles from the nodes, events keeps the former, and causes explains the slowest messages.
 // guest replaces worker where a log makes the load in its own process, and kill audits such a log after a kill.
 //

@@ -625,7 +625,7 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 		err = &UnsupportedError{fmt.Sprintf("%s: %s", rep.Cell.Driver, why)}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cell %s, block %d, %s loop: %w", id, rep.Block, t.Part, err)
+		return nil, fmt.Errorf("cell %s, round %d, %s loop: %w", id, rep.Block+1, t.Part, err)
 	}
 	if t.Trial || w.unmeasured || w.killed {
 		return out, nil

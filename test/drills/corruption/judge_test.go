@@ -248,7 +248,7 @@ func (x *run) readKeys() {
 			resp, err := x.call(x.lead, protocol.RequestQueryMessage, nil, "topic", plainTopic, "key", "k"+e.id,
 				"maxNum", 32, "beginTimestamp", 0, "endTimestamp", time.Now().Add(time.Hour).UnixMilli())
 			if err != nil {
-				return err
+				return errors.Join(err, x.findLeader(nil)) // only the leader responds, and a busy machine has elections
 			}
 			if got := x.parse(plainTopic, resp.Body); len(got) != 1 || x.book.find(&got[0]).id != e.id {
 				failf("the key of %s finds %d messages, or another", e.id, len(got))

@@ -271,7 +271,7 @@ func (s *Store) loadJournal() (*journal, error) {
 			}
 		}
 		if blk.kind == layout.BlockOfSums {
-			applySums(defs, blk.payload)
+			queue.EachSums(defs, blk.payload, (*journalQueue).setSums)
 		}
 	}
 	return j, nil

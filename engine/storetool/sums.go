@@ -120,27 +120,17 @@ func (s *Store) blockOf(n int64) int64 {
 	return n/perFile*((perFile+blockEntries-1)/blockEntries) + n%perFile/blockEntries
 }
 
-// applySums replays a block of checksums of the journal.
-func applySums(defs []*journalQueue, payload []byte) {
-	r := binenc.NewReader(payload)
-	for len(r.Rest()) > 0 {
-		num := r.U32()
-		block := r.I64()
-		sums := r.Bytes(4 * int(r.U32()))
-		if r.Err() != nil || num >= uint32(len(defs)) {
-			return
-		}
-		q := defs[num]
-		q.dropSums(block)
-		if q.sums == nil {
-			q.sums = map[int64]uint32{}
-		}
-		for ; len(sums) > 0; sums = sums[4:] {
-			q.sums[block] = binary.BigEndian.Uint32(sums)
-			block++
-		}
-		q.sumsEnd = block
+// setSums replays a run of checksums of the journal.
+func (q *journalQueue) setSums(block int64, sums []byte) {
+	q.dropSums(block)
+	if q.sums == nil {
+		q.sums = map[int64]uint32{}
 	}
+	for ; len(sums) > 0; sums = sums[4:] {
+		q.sums[block] = binary.BigEndian.Uint32(sums)
+		block++
+	}
+	q.sumsEnd = block
 }
 
 // dropSums forgets the checksums from a block on.

@@ -214,15 +214,7 @@ func (j *queueJournal) appendSums(q *ConsumeQueue, from int64, sums []uint32) er
 
 // applySums applies a block of checksums while the table is loaded. It skips what does not fit the queues.
 func (t *Table) applySums(defs []*ConsumeQueue, payload []byte) {
-	r := binenc.NewReader(payload)
-	for len(r.Rest()) > 0 {
-		num := r.U32()
-		block := r.I64()
-		sums := r.Bytes(4 * int(r.U32()))
-		if r.Err() != nil || num >= uint32(len(defs)) {
-			return
-		}
-		q := defs[num]
+	EachSums(defs, payload, func(q *ConsumeQueue, block int64, sums []byte) {
 		low := t.blockAt(q.first / format.CQEntryBytes).number
 		high := t.blockAt(q.base).number
 		q.sums.dropFrom(block)
@@ -233,6 +225,18 @@ func (t *Table) applySums(defs []*ConsumeQueue, payload []byte) {
 			block++
 		}
 		q.sums.unsaved = false
+	})
+}
+
+// EachSums calls f for each run in a block of checksums, up to the first that is corrupt.
+func EachSums[Q any](defs []Q, payload []byte, f func(q Q, block int64, sums []byte)) {
+	for r := binenc.NewReader(payload); len(r.Rest()) > 0; {
+		num, block := r.U32(), r.I64()
+		sums := r.Bytes(4 * int(r.U32()))
+		if r.Err() != nil || num >= uint32(len(defs)) {
+			return
+		}
+		f(defs[num], block, sums)
 	}
 }
 

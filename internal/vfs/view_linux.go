@@ -64,6 +64,10 @@ func (m *osMapping) Request(extents []Extent) {
 }
 
 func (v *osView) Load(extents []Extent) error {
+	// mincore reads only the page table, where populating visits each page, also those between the records.
+	if len(extents) == 1 && v.allResident(extents[0]) {
+		return nil
+	}
 	switch err := v.advise(extents, unix.MADV_POPULATE_READ); {
 	case errors.Is(err, unix.EINVAL): // before Linux 5.14
 		return v.loadByReading(extents)

@@ -21,7 +21,8 @@ func TestViewLoad(t *testing.T) {
 	for from := int64(4000); from < size; from += 5 * pageBytes { // more than one vector
 		extents = append(extents, Extent{from, from + 200})
 	}
-	for name, load := range map[string]func(*osView, []Extent) error{"default": (*osView).Load, "old": (*osView).loadByReading} {
+	dense := func(v *osView, all []Extent) error { return v.Load([]Extent{{all[0].From, all[len(all)-1].To}}) }
+	for name, load := range map[string]func(*osView, []Extent) error{"default": (*osView).Load, "old": (*osView).loadByReading, "dense": dense} {
 		t.Run(name, func(t *testing.T) {
 			f, err := OS.OpenFile(path.Join(t.TempDir(), "f"), os.O_RDWR|os.O_CREATE, 0o600)
 			require.NoError(t, err)

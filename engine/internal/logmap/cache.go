@@ -68,6 +68,14 @@ func (w *window) enter() bool {
 
 func (w *window) leave() { w.mu.RUnlock() }
 
+func (w *window) resident(off int64) bool {
+	if !w.enter() {
+		return false
+	}
+	defer w.leave()
+	return w.view.Resident(off)
+}
+
 // takes reports whether s is read through w.
 func (w *window) takes(s Span) bool {
 	return w.start <= s.Pos && s.Pos < w.start+windowBytes && s.End <= w.end

@@ -75,9 +75,12 @@ func (c *Cache) Load(l *Loan, now, next []Span) {
 	c.plan(l, now)
 	end, extents := len(l.parts), len(l.extents)
 	c.plan(l, next)
-	if parts := l.parts[begin:]; len(parts) > 0 && !l.requested(parts[0], parts[len(parts)-1]) {
+	if parts := l.parts[begin:]; len(parts) > 0 && l.missing(parts[0], parts[len(parts)-1]) {
 		for _, p := range parts {
-			l.request(p)
+			if p.w.enter() {
+				p.w.view.Request(l.extents[p.first:p.end])
+				p.w.leave()
+			}
 		}
 	}
 
@@ -115,30 +118,18 @@ func (c *Cache) plan(l *Loan, spans []Span) {
 	}
 }
 
-// requested reports whether the last request of the window has covered the parts from first to last. If not, it notes
-// them as the last request. Small reads share one [Ahead] span, whose pages are not resident while they are being read.
-func (l *Loan) requested(first, last part) bool {
+// missing reports whether the parts from first to last need a request, and notes them as the last one. It looks only at their
+// ends: a wrong guess costs only time, in load. Small reads share one [Ahead] span, whose pages are not resident while they are read.
+func (l *Loan) missing(first, last part) bool {
 	w := first.w
 	from := l.extents[first.first].From
 	to := last.w.start + l.extents[last.end-1].To
 	if w.requestedTo.Load() == to && w.requestedFrom.Load() < from {
-		return true
+		return false
 	}
 	w.requestedFrom.Store(from)
 	w.requestedTo.Store(to)
-	return false
-}
-
-// request starts the reads of p, unless both of its ends are in memory. A wrong guess costs only time, in load.
-func (l *Loan) request(p part) {
-	if !p.w.enter() {
-		return
-	}
-	defer p.w.leave()
-	extents := l.extents[p.first:p.end]
-	if view := p.w.view; !view.Resident(extents[len(extents)-1].To-1) || !view.Resident(extents[0].From) {
-		view.Request(extents)
-	}
+	return !last.w.resident(to-last.w.start-1) || !w.resident(from)
 }
 
 // load reports whether the pages of p are mapped now.

@@ -141,6 +141,7 @@ func (g *guestWorker) record(n int64) {
 	o.due = o.sent
 	if g.pacer != nil {
 		o.due = g.base + s.Due
+		o.held = o.sent-o.due > int64(s.Late) // by the log, not by a sleep
 	}
 	if g.scheduled(o.due) {
 		if s.Late == ring.Delayed {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/host"
 	"rmq/internal/lab/ledger"
 	"rmq/message"
 )
@@ -403,7 +404,7 @@ func (w *worker) runClosed(ctx context.Context) error {
 // that are due and not acknowledged. It locks its thread, so that sleeps are short and exact.
 func (w *worker) runOpen(ctx context.Context) error {
 	runtime.LockOSThread() // never unlocked: the thread ends with its timer slack
-	exactTimers()
+	host.ExactTimers()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 
@@ -453,6 +454,9 @@ func (w *worker) runOpen(ctx context.Context) error {
 	w.finish(ctx, timer)
 	return w.result(ctx)
 }
+
+// nanosleep waits on the thread of the caller, at most maxSleep.
+func nanosleep(d time.Duration) { host.Nanosleep(min(d, maxSleep)) }
 
 // dueAt returns the due time of this worker's n-th message.
 func (w *worker) dueAt(n int64) int64 {

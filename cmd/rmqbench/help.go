@@ -70,6 +70,7 @@ func writeRunUsage(cmd *cobra.Command, width int) error {
 
 	b.WriteString("\nDrivers:\n")
 	entry("embedded", "rmq's engine in this process")
+	entry("other logs", strings.Join(factor.Logs, ", "))
 	entry("wire, ours, grpc", "rmq's brokers under raw requests, its Go client, gRPC")
 	entry("other brokers", strings.Join(peerNames(), ", ")+", exec:PROGRAM")
 	entry("null, null-server", "the load generator alone, and with the network")

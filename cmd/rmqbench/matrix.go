@@ -181,6 +181,9 @@ func (f *runFlags) leftOut(drivers []string) (notes []string) {
 				names = append(names, "--"+x.Flag())
 			}
 		}
+		if d == "chronicle" && f.all.Changed("segment") {
+			names = append(names, "--segment")
+		}
 		if len(names) > 0 {
 			notes = append(notes, fmt.Sprintf("--driver=%s has no %s", d, strings.Join(names, ", ")))
 		}

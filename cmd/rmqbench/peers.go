@@ -69,7 +69,7 @@ func addPeers(drivers map[string]bench.Driver, cells []results.Cell, keep bool) 
 		d.Keep = keep
 		drivers[s.Name()] = d
 	}
-	return nil
+	return addLogs(drivers, cells, home)
 }
 
 // consumes reports whether a driver can have consumers beside the load.

@@ -167,6 +167,7 @@ func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 		newReportCmd(stdout, stderr),
 		newExportCmd(stdout, stderr),
 		newNullServerCmd(),
+		newEngineGuestCmd(),
 		newAgentCmd(),
 	)
 	return root

@@ -381,6 +381,9 @@ func keptPromises(st *results.Store) error {
 					line := fmt.Sprintf("%s, round %d, %s loop: %s", c.Cell.ID(), rep.Block+1, part.Part, v.Said())
 					bad = append(bad, line)
 				}
+				if fault := c.Cell.ID() + ": " + part.KillFault(); part.KillFault() != "" && !slices.Contains(bad, fault) {
+					bad = append(bad, fault)
+				}
 				early = early || part.EarlyAcks()
 				if part.Weakened != "" {
 					weakened = part.Weakened

@@ -17,6 +17,7 @@ import (
 	"rmq/bench"
 	"rmq/cmd/internal/yamldocs"
 	"rmq/internal/config"
+	"rmq/internal/factor"
 )
 
 // ombWorkload is a workload file of the OpenMessaging Benchmark, with the defaults that a key has there.
@@ -230,7 +231,7 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 	}
 
 	drivers, _ := list("driver", fl.Lookup("driver").Value.String()) // empty if it is not chosen yet
-	inProcess := slices.Contains(drivers, "null") || slices.Contains(drivers, "embedded")
+	inProcess := slices.Contains(drivers, "null") || slices.Contains(drivers, "embedded") || slices.ContainsFunc(drivers, factor.IsLog)
 	mustShare := producers > mostConnections && !inProcess
 	if mustShare && put("connections", strconv.Itoa(mostConnections)) {
 		note("producersPerTopic", w.Producers, fmt.Sprintf("all producers share %d connections", mostConnections))

@@ -57,11 +57,11 @@ var Table = []*Factor{
 		label: func(level string) string { return cmp.Or(modes.Named(level).Label, "replication "+level) },
 	},
 	{
-		Name: "topics", Group: Producers, Help: "`numbers` of topics",
+		Name: "topics", Group: Producers, Ignores: lacksQueues, Help: "`numbers` of topics",
 		Default: "1", parse: between(1, MaxTopics), label: counted("topic"), Always: true,
 	},
 	{
-		Name: "queues", Group: Producers, Help: "`numbers` of queues per topic",
+		Name: "queues", Group: Producers, Ignores: lacksQueues, Help: "`numbers` of queues per topic",
 		Default: "8", parse: between(1, MaxQueues), label: except("%s queues a topic", "1", "1 queue a topic"),
 	},
 	{
@@ -86,7 +86,7 @@ var Table = []*Factor{
 		Default: "uniform",
 	},
 	{
-		Name: "keys", Group: Producers, Help: "`ways` to choose a topic: uniform, rr, zipf:0.99",
+		Name: "keys", Group: Producers, Ignores: lacksQueues, Help: "`ways` to choose a topic: uniform, rr, zipf:0.99",
 		Default: "uniform",
 	},
 	{

@@ -20,6 +20,7 @@ import org.apache.rocketmq.store.config.MessageStoreConfig;
 import org.apache.rocketmq.store.ha.DefaultHAService;
 import org.apache.rocketmq.store.logfile.MappedFile;
 import org.apache.rocketmq.store.stats.BrokerStatsManager;
+import org.apache.rocketmq.store.util.LibC;
 
 /** The store of Apache RocketMQ, called as its broker calls it. */
 public final class ApacheStore implements Guest.Log {
@@ -87,6 +88,9 @@ public final class ApacheStore implements Guest.Log {
             while (thread.getName().contains("AllocateMappedFile") && thread.isAlive() && thread.getState() != Thread.State.WAITING) {
                 Thread.sleep(10);
             }
+        }
+        if (!options.is("dataReadAheadEnable")) {
+            store.getCommitLog().scanFileAndSetReadMode(LibC.MADV_RANDOM); // as an append does that makes a segment
         }
         flushed.set(0);
         syncs.set(0);

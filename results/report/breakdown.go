@@ -43,12 +43,17 @@ func (r *Renderer) breakdownBlock(f form) *block {
 	var causes []string
 	for _, v := range cells {
 		res := v.typicalResult()
-		var number, name string
-		if len(r.cells) > 1 {
-			number = fmt.Sprint(v.Num)
-			name = number + ". " + upperFirst(v.Name) + ". "
+		var label, name string
+		switch {
+		case len(r.cells) == 1:
+		case f == forTerminal: // its table has no room for names
+			label = fmt.Sprint(v.Num)
+			name = label + ": " + v.Name + ". "
+		default:
+			label = v.Name + ":"
+			name = upperFirst(v.Name) + ". "
 		}
-		breakdownRows(t, number, res.Breakdown)
+		breakdownRows(t, label, res.Breakdown)
 		if text := name + causesText(res.Worst); text != "" {
 			causes = append(causes, strings.TrimSpace(text))
 		}
@@ -65,13 +70,13 @@ func explained(res *results.Result) bool {
 }
 
 // breakdownRows adds the rows of one cell, with each part as a share of the latency. b may be nil.
-func breakdownRows(t *table, number string, b *results.Breakdown) {
+func breakdownRows(t *table, label string, b *results.Breakdown) {
 	if b == nil {
 		return
 	}
 	add := func(name string, s results.Spent) {
 		row := t.row()
-		row.left("", strings.TrimSpace(number+" "+name))
+		row.left("", strings.TrimSpace(label+" "+name))
 		row.right("time", results.FormatUS(s.TotalUS()))
 		for part, us := range s.All {
 			share := "–"

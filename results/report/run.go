@@ -105,11 +105,10 @@ func (r *Renderer) answer(f form) *block {
 		said = append(said, sentence{Text: upperFirst(n), Trouble: true})
 	}
 	page.add(list{items: said, mark: "- "})
-	page.add(r.breakdownBlock(f))
 	if f != forTerminal {
 		page.add(r.circumstances()...)
 	}
-	return page
+	return page.add(r.breakdownBlock(f))
 }
 
 // headline returns the main figures in the shape that fits the run: tables of systems, one cell, curves, or the matrix.

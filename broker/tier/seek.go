@@ -1,7 +1,6 @@
 package tier
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +8,9 @@ import (
 	"sort"
 	"time"
 )
+
+// leastRetention is the shortest retention of a topic, so none has taken a younger message from its queue.
+const leastRetention = time.Hour
 
 // want selects the messages of a queue from an offset on that were stored at a time or later.
 type want struct {
@@ -51,20 +53,39 @@ func (t *Tier) seek(ctx context.Context, m *Manifest, w want, limit int) ([]Run,
 		return best, nil
 	}
 
-	// A retention that was too short for a while has taken messages from the local queue, although the log still has them.
+	best, err = t.seekAlongLog(ctx, m, w, limit, best)
+	found := len(best) > 0 && best[0].First <= w.offset
+	if err != nil && !found && !t.tooOldBefore(ctx, m, w, best, localLow) {
+		return nil, err
+	}
+	return best, nil
+}
+
+// seekAlongLog searches the objects whose range the log still has for runs before best. A retention that was too short for
+// a while has taken those from the local queue. It returns an error if an unreadable object may have earlier ones.
+func (t *Tier) seekAlongLog(ctx context.Context, m *Manifest, w want, limit int, best []Run) ([]Run, error) {
+	var all gaps
 	for _, c := range m.Chains {
 		to := m.End
 		if best != nil {
 			to = best[0].from
 		}
+		objects := overlapping(c.Objects, t.store.Begin(), to)
 		var g gaps
-		runs, err := t.seekObjects(ctx, m, overlapping(c.Objects, t.store.Begin(), to), w, limit, &g)
-		if err = cmp.Or(err, g.before(runs)); err != nil && !isBroken(err) {
-			return nil, err
+		runs, err := t.seekObjects(ctx, m, objects, w, limit, &g)
+		if err != nil {
+			return best, err
 		}
+
+		// The loss of a young object must not hold up the readers of every queue that has had older messages.
+		since := t.o.now().Add(-leastRetention).UnixMilli()
+		if i := slices.IndexFunc(objects, func(o Ref) bool { return o.Oldest >= since }); i >= 0 {
+			g = slices.DeleteFunc(g, func(x gap) bool { return x.from >= objects[i].From && isBroken(x.err) })
+		}
+		all = append(all, g...)
 		best = earlier(best, runs)
 	}
-	return best, nil
+	return best, all.before(best)
 }
 
 // earlier returns the result of a search that begins at the lower offset.

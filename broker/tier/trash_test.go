@@ -61,6 +61,27 @@ func TestRetentionCorrectedOnDisk(t *testing.T) {
 	n.requireAll()
 }
 
+// Proves that no reader passes over such messages while the index of their object reads wrongly.
+func TestRetentionCorrectedOnDiskWithBadReads(t *testing.T) {
+	w := newWorld(t)
+	bucket := w.faulty()
+	n := w.start(vfstest.NewHeap())
+	n.send("T", 0, 5, 10)
+	n.settle()
+	_, err := n.store.RemoveBefore(map[string]engine.LogPoint{"T": {Pos: n.store.Max(), Time: w.now().UnixMilli(), ByAge: true}})
+	require.NoError(t, err)
+	n.stop()
+
+	w.pass(2 * leastRetention)
+	bucket.gets.Store(dataDir, errChecksum)
+	n = n.restart()
+	var r engine.ReadResult
+	require.ErrorIs(t, n.Read(&r, &engine.ReadQuery{Topic: "T", MaxCount: 8, MaxBytes: 1 << 20}), engine.ErrRepairing)
+	require.Zero(t, r.NextOffset)
+	bucket.gets.Clear()
+	n.requireAll()
+}
+
 // Proves that a failing deletion is repeated before the next round, so that it raises the alert, and holds up no other.
 func TestDeletionFails(t *testing.T) {
 	w := newWorld(t)

@@ -1,6 +1,7 @@
 package tier
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"slices"
@@ -135,6 +136,35 @@ func (f *faulty) Delete(ctx context.Context, key string) error {
 		return err
 	}
 	return f.Bucket.Delete(ctx, key)
+}
+
+// misreading is a bucket that returns zeros for the first request of each range.
+type misreading struct {
+	objectstore.Bucket
+	requested map[itemKey]bool
+}
+
+func (m misreading) Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+	if part := (itemKey{key, Span{Off: off, Len: n}}); !m.requested[part] {
+		m.requested[part] = true
+		return io.NopCloser(bytes.NewReader(make([]byte, 1<<20))), nil
+	}
+	return m.Bucket.Get(ctx, key, off, n)
+}
+
+// Proves that one response with wrong bytes neither makes a restore suggest an older head, nor counts as a fault.
+func TestToolsReadAgain(t *testing.T) {
+	w := newWorld(t)
+	n := w.start(vfstest.NewHeap())
+	n.send("T", 0, 20, 100)
+	n.sealAll()
+	n.send("T", 0, 1, 100)
+	n.settle()
+	n.stop()
+
+	want := w.verify("")
+	w.bucket = misreading{w.bucket, map[itemKey]bool{}}
+	require.Equal(t, want, w.verify(""))
 }
 
 // Proves that a page or list which cannot be read for a while does not expire, although its keeper is deleted and its

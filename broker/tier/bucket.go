@@ -115,6 +115,31 @@ func (r remote) getWhole(ctx context.Context, key string, limit int64) ([]byte, 
 	return io.ReadAll(io.LimitReader(body, limit))
 }
 
+// reread repeats a read while it reports corrupt bytes, [evidence.Reads] times at most. It is for callers that have no
+// next round: one response may be wrong although the object is sound.
+func reread(read func() (corrupt bool)) {
+	for range evidence.Reads {
+		if !read() {
+			return
+		}
+	}
+}
+
+// getChecked is getWhole for bytes that check accepts, see reread.
+func (r remote) getChecked(ctx context.Context, key string, limit int64, check func([]byte) error) (err error) {
+	reread(func() bool {
+		var b []byte
+		if b, err = r.getWhole(ctx, key, limit); err != nil {
+			return false
+		}
+		if err = check(b); err != nil {
+			err = fmt.Errorf("%s: %w", r.name(key), err)
+		}
+		return err != nil
+	})
+	return err
+}
+
 // list yields the objects below dir, with keys relative to r.
 func (r remote) list(ctx context.Context, dir string) iter.Seq2[objectstore.Object, error] {
 	return func(yield func(objectstore.Object, error) bool) {

@@ -257,13 +257,13 @@ func (r remote) listHeads(ctx context.Context) (heads []objectstore.Object, err 
 }
 
 func (r remote) readHead(ctx context.Context, o objectstore.Object) (*Head, error) {
-	b, err := r.getWhole(ctx, o.Key, min(o.Size, maxSpan))
+	var h *Head
+	err := r.getChecked(ctx, o.Key, min(o.Size, maxSpan), func(b []byte) (err error) {
+		h, err = parseHead(b)
+		return err
+	})
 	if err != nil {
 		return nil, err
-	}
-	h, err := parseHead(b)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", r.name(o.Key), err)
 	}
 	h.Key = o.Key
 	return h, nil

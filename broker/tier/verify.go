@@ -49,16 +49,25 @@ func stamp(millis int64) string {
 	return time.UnixMilli(millis).UTC().Format("2006-01-02T15:04:05.000Z")
 }
 
-func (v *verifier) list(ctx context.Context, ref *Ref) error {
-	d, err := v.dir.directory(ctx, ref)
+func (v *verifier) list(ctx context.Context, ref *Ref) (err error) {
+	var d *directory
+	reread(func() bool {
+		d, err = v.dir.directory(ctx, ref)
+		return isBroken(err)
+	})
 	if err == nil {
 		v.each(ctx, d.Children, v.page)
 	}
 	return err
 }
 
-func (v *verifier) page(ctx context.Context, ref *Ref) error {
-	d, index, err := v.dir.readIndex(ctx, ref)
+func (v *verifier) page(ctx context.Context, ref *Ref) (err error) {
+	var d *directory
+	var index *indexReader
+	reread(func() bool {
+		d, index, err = v.dir.readIndex(ctx, ref)
+		return isBroken(err)
+	})
 	if d != nil {
 		v.each(ctx, d.Children, v.object)
 	}
@@ -73,18 +82,15 @@ func (v *verifier) page(ctx context.Context, ref *Ref) error {
 	return index.err
 }
 
-// object reads an object whole, with one request.
+// object reads an object whole, with one request if it is sound.
 func (v *verifier) object(ctx context.Context, ref *Ref) error {
-	b, err := v.dir.getWhole(ctx, ref.Key, min(ref.Bytes+1, maxSpan))
-	if err != nil {
-		return err
-	}
-	v.Objects++
-	v.Bytes += int64(len(b))
-	if err := v.content(b, ref); err != nil {
-		return fmt.Errorf("%s: %w", v.dir.name(ref.Key), err)
-	}
-	return nil
+	before := v.Verified
+	return v.dir.getChecked(ctx, ref.Key, min(ref.Bytes+1, maxSpan), func(b []byte) error {
+		v.Verified = before // only the last read counts
+		v.Objects++
+		v.Bytes += int64(len(b))
+		return v.content(b, ref)
+	})
 }
 
 // content checks the bytes of an object. The places cover all frames, and the index those that consumers read.

@@ -6,7 +6,7 @@ const FactorDir = "dir"
 // DataDir is a further directory of a run. env.json and probe.json describe the first.
 type DataDir struct {
 	Level string `json:"level"` // of FactorDir
-	Disk Disk `json:"disk"`
+	Disk  Disk   `json:"disk"`
 	Probe *Probe `json:"probe,omitempty"`
 }
 

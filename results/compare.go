@@ -14,7 +14,7 @@ const DefaultBand = 0.03
 
 // Metric is a number by which runs are compared.
 type Metric struct {
-	Name  string                `json:"name"` // as flags spell it: tput, p50, p99, p99.9
+	Name  string                `json:"name"` // as flags spell it: tput, p50, p99, p99.9, objective
 	Part  Part                  `json:"part"`
 	Lower bool                  `json:"lower_is_better"`
 	Label string                `json:"label"`
@@ -61,6 +61,7 @@ func Metrics() []Metric {
 			Unit:  "us",
 			pick:  func(r *Result) float64 { return r.Latency.Response.P999 },
 		},
+		KeptMetric(),
 	}
 }
 
@@ -107,7 +108,7 @@ func (m Metric) goodness(r *Result) float64 {
 // decides the exit code.
 type CompareOptions struct {
 	Band float64 // noise band, 0 = DefaultBand
-	// Metrics decide the exit code. Empty: throughput, or response p99 where no closed part ran.
+	// Metrics decide the exit code. Empty: the rate that keeps an objective, else throughput, else response p99.
 	Metrics []Metric
 	// Stricter ranks B even where its durability class is stricter than A's. The ratio is then a lower bound.
 	Stricter bool
@@ -195,7 +196,7 @@ type CellComparison struct {
 	Ratio    Ratio    `json:"ratio"`
 	Warnings []string `json:"warnings,omitempty"`
 	Decides  bool     `json:"decides"` // counts for the exit code
-	// Missing is the reason why there is no ratio: "broken", "not sustained" or "no samples".
+	// Missing is the reason why there is no ratio: "broken", "not sustained", "not kept" or "no samples".
 	Missing string `json:"missing,omitempty"`
 
 	a, b byBlock // the values of each side that Ratio was computed from
@@ -308,6 +309,9 @@ func Compare(a, b *Run, opt CompareOptions) *Comparison {
 
 	// These three are always shown, whichever metrics decide the exit code.
 	shown := []string{"tput", "p50", "p99"}
+	if len(opt.Metrics) == 0 && a.hasObjective() && b.hasObjective() {
+		opt.Metrics = []Metric{KeptMetric()}
+	}
 	for _, m := range opt.Metrics {
 		if !slices.Contains(shown, m.Name) {
 			shown = append(shown, m.Name)
@@ -563,6 +567,19 @@ func compareCell(x, y *CellSummary, m Metric, paired bool, opt CompareOptions) *
 		return cc
 	}
 
+	// A ratio of the other rounds would flatter the side that has missed.
+	if m.Name == FactorObjective && (x.missesObjective() || y.missesObjective()) {
+		cc.Ratio = Ratio{Verdict: NotComparable, Band: opt.Band}
+		cc.Missing = "not kept"
+		if x.missesObjective() {
+			warn("A has rounds in which no rate kept the objective")
+		}
+		if y.missesObjective() {
+			warn("B has rounds in which no rate kept the objective")
+		}
+		return cc
+	}
+
 	cc.Ratio = shiftBetween(cc.a, cc.b, paired).ratio(opt.Band)
 	if cc.Ratio.N == 0 {
 		cc.Missing = "no samples"
@@ -587,7 +604,7 @@ func compareCell(x, y *CellSummary, m Metric, paired bool, opt CompareOptions) *
 	if x.Claimed || y.Claimed {
 		warn("the durability class is claimed, not checked")
 	}
-	if x.Part == PartOpen && !near(x.Offered, y.Offered, 0.02) {
+	if m.Lower && !near(x.Offered, y.Offered, 0.02) {
 		warn("latencies were measured at different loads")
 	}
 	for _, s := range []*CellSummary{x, y} {

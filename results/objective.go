@@ -2,6 +2,7 @@ package results
 
 import (
 	"cmp"
+	"slices"
 
 	"rmq/internal/factor"
 )
@@ -30,17 +31,42 @@ func (r *Result) Against(c Cell) TriedLoad {
 	return t
 }
 
-// KeptRate returns the highest rate that keeps the objective of the cell. A round that has found none counts as 0.
+// keptRate returns the rate of a graded open part if it keeps the objective of the cell, else 0.
+func (r *Result) keptRate(c Cell) float64 {
+	if c.Extra[FactorObjective] == "" || !r.Against(c).Kept {
+		return 0
+	}
+	return min(r.Load.RatePerS, r.RatePerS())
+}
+
+// KeptRate returns the highest rate that keeps the objective of the cell. A round that has found none counts as 0, and
+// a broken one is left out.
 func (c *CellRuns) KeptRate() Estimate {
 	var rates []float64
 	for _, rep := range c.Reps {
-		switch {
-		case rep.Open == nil:
-		case rep.Open.Against(c.Cell).Kept:
-			rates = append(rates, min(rep.Open.Load.RatePerS, rep.Open.RatePerS()))
-		default:
-			rates = append(rates, 0)
+		if rep.Open != nil && rep.Open.Valid {
+			rates = append(rates, rep.Open.keptRate(c.Cell))
 		}
 	}
 	return EstimateOf(rates)
+}
+
+// KeptMetric is the rate that keeps the objective of a cell, for the results that [Store.Load] returns.
+func KeptMetric() Metric {
+	return Metric{
+		Name:  FactorObjective,
+		Part:  PartOpen,
+		Label: "throughput within the objective",
+		Unit:  "msg/s",
+		pick:  func(r *Result) float64 { return r.keptPerS },
+	}
+}
+
+func (r *Run) hasObjective() bool {
+	return slices.ContainsFunc(r.Manifest.Cells, func(c Cell) bool { return c.Extra[FactorObjective] != "" })
+}
+
+// missesObjective reports whether a counted round has found no rate.
+func (s *CellSummary) missesObjective() bool {
+	return s.Cell.Extra[FactorObjective] != "" && slices.ContainsFunc(s.counted, func(r *Rep) bool { return r.Open.keptPerS == 0 })
 }

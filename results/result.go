@@ -83,6 +83,8 @@ type Result struct {
 	// Valid is false where the grade is broken. The result is kept, shown and left out of medians.
 	Valid bool     `json:"valid"`
 	Notes []string `json:"notes,omitempty"`
+
+	keptPerS float64 // see KeptMetric
 }
 
 // Load is the offered load.

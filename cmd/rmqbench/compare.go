@@ -113,7 +113,7 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 		},
 	}
 
-	cmd.Flags().StringVar(&metrics, "metric", "", "what decides: "+metricNames()+" (default tput)")
+	cmd.Flags().StringVar(&metrics, "metric", "", "what decides: "+metricNames()+" (default objective if the runs have one, else tput)")
 	cmd.Flags().StringVar(&band, "band", "3%", "noise band within which two numbers are the same")
 	cmd.Flags().StringVar(&failIfSlower, "fail-if-slower", "",
 		"exit 1 when B is slower by more than this share, 3 when it cannot be told")

@@ -11,8 +11,8 @@ import (
 // step holds the effects of one step of one factor on one metric, at all settings of the other factors.
 type step []*results.Effect
 
-// answers describes the effect of each step on the throughput or, at a fixed rate, on the latency. It leaves flush and
-// replication to the choices, where there are any.
+// answers describes the effect of each step on the figure that cells are ranked by. It leaves flush and replication to
+// the choices, where there are any.
 func (r *Renderer) answers() (said []sentence) {
 	if r.comparesSystems() {
 		return nil // the tables of systems show it, class by class
@@ -23,8 +23,12 @@ func (r *Renderer) answers() (said []sentence) {
 	var order [][4]string
 	for _, e := range r.effects {
 		// Beside full speed each cell has its latency at a load of its own.
-		_, sameLoad := r.byID[e.ToID].merit()
+		to := r.byID[e.ToID]
+		_, sameLoad := to.merit()
 		tells := e.Metric.Name == "tput" || e.Metric.Name == "p99" && sameLoad
+		if to.objective() != "" {
+			tells = e.Metric.Name == results.FactorObjective
+		}
 		// Of the steps between replication modes, only those from a single node get a sentence.
 		betweenModes := e.Factor == "repl" && modes.Named(e.From).Replicated()
 		inChoices := chosen && (e.Factor == "flush" || e.Factor == "repl")
@@ -71,6 +75,13 @@ func (r *Renderer) answerOn(s step) sentence {
 	}
 	if slices.ContainsFunc(r.sum.Part(first.Metric.Part), unusable) {
 		text += " That leaves out settings that are broken or not sustained."
+	}
+	missed := func(v *cellView) bool {
+		level := v.Cell.Level(first.Factor)
+		return v.objective() != "" && missedRounds(v.Runs.KeptRate()) > 0 && (level == first.From || level == first.To)
+	}
+	if slices.ContainsFunc(r.cells, missed) {
+		text += " That leaves out settings that have missed the objective."
 	}
 	return sentence{Text: text, Cell: r.byID[first.ToID]}
 }

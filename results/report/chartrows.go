@@ -19,7 +19,8 @@ func (r *Renderer) withCharts(g *grid) *block {
 	return group(class, g).add(r.meritCharts()...)
 }
 
-// meritCharts puts the throughput of all cells on one axis, and the p99 of those at a fixed rate on another.
+// meritCharts puts the throughput of all cells on one axis, and the p99 of those at a fixed rate on another. Objectives
+// get a third.
 func (r *Renderer) meritCharts() (charts []part) {
 	var rates, latencies, missing []strip
 	p99 := func(r *results.Result) float64 { return r.Latency.Response.P99 }
@@ -27,11 +28,11 @@ func (r *Renderer) meritCharts() (charts []part) {
 		st := strip{name: v.Name}
 		rows := &missing
 		if v.ran() {
-			if e, lowerWins := v.merit(); lowerWins {
-				st = v.strip(v.any(), v.Name, p99, e, "", results.FormatUS)
+			if v.Closed == nil {
+				st = v.strip(v.any(), v.Name, p99, v.p99(), "", results.FormatUS)
 				rows = &latencies
 			} else {
-				st = v.strip(v.any(), v.Name, (*results.Result).RatePerS, e, "", results.FormatCount)
+				st = v.strip(v.any(), v.Name, (*results.Result).RatePerS, v.rate(), "", results.FormatCount)
 				rows = &rates
 			}
 		}
@@ -40,17 +41,22 @@ func (r *Renderer) meritCharts() (charts []part) {
 		*rows = append(*rows, st)
 	}
 
-	add := func(rows []strip, what string) {
-		if len(rows) == 0 {
-			return
-		}
-		c := chart{picture: stripChart(append(rows, missing...), true, what)}
+	draw := func(rows []strip, what string) chart {
+		c := chart{picture: stripChart(rows, true, what)}
 		c.caption = `<span class="k-rep"></span> one round <span class="k-int"></span> spread and median`
 		if r.anyBroken() {
 			c.caption += ` <span class="k-bad">×</span> broken, left out`
 		}
-		charts = append(charts, c)
-		missing = nil
+		return c
+	}
+	add := func(rows []strip, what string) {
+		if len(rows) > 0 {
+			charts = append(charts, draw(append(rows, missing...), what))
+			missing = nil
+		}
+	}
+	if kept := r.keptStrips(); len(kept) > 0 {
+		charts = append(charts, draw(kept, "highest throughput within the objective (msg/s)"))
 	}
 	add(rates, "throughput (acknowledged msg/s)")
 	add(latencies, "p99 latency at the offered load")

@@ -65,8 +65,10 @@ func (f *field) columns(c choice) (take, figure, share string) {
 		take += " (claimed)"
 	}
 	switch {
+	case !c.sustained() && f.objective != "":
+		return "not " + c.take, "not kept" + c.whereOverloaded(), "–"
 	case !c.sustained():
-		return "not " + c.take, "not sustained", "–"
+		return "not " + c.take, "not sustained" + c.whereOverloaded(), "–"
 	case f.rate > 0:
 		return take, rangeText(c.medians(), usText), ratioOf(1/c.share) + " ×"
 	case c.share < 0.01:
@@ -75,15 +77,27 @@ func (f *field) columns(c choice) (take, figure, share string) {
 	return take, rangeText(c.medians(), results.FormatCount), fmt.Sprintf("%.0f %%", 100*c.share)
 }
 
+// whereOverloaded continues a sentence on a load that was too high; "" if that holds for all settings.
+func (c choice) whereOverloaded() string {
+	if c.overloaded() == len(c.cells) {
+		return ""
+	}
+	return fmt.Sprintf(" in %d of %d settings", c.overloaded(), len(c.cells))
+}
+
 // sentence returns a choice as a sentence without its full stop.
 func (f *field) sentence(c choice) string {
 	take, figure, share := f.columns(c)
-	if f.rate == 0 {
-		return fmt.Sprintf("To survive %s: %s, %s msg/s, %s of the fastest", c.survives, take, figure, share)
-	}
 	rate := results.FormatRate(f.rate)
-	if !c.sustained() {
-		return fmt.Sprintf("To survive %s: %s, which has not sustained %s", c.survives, take, rate)
+	switch {
+	case f.objective != "" && !c.sustained():
+		return fmt.Sprintf("To survive %s: %s, which has not kept %s%s", c.survives, take, f.objective, c.whereOverloaded())
+	case f.objective != "":
+		return fmt.Sprintf("To survive %s with %s: %s, up to %s msg/s, %s of the best", c.survives, f.objective, take, figure, share)
+	case f.rate == 0:
+		return fmt.Sprintf("To survive %s: %s, %s msg/s, %s of the fastest", c.survives, take, figure, share)
+	case !c.sustained():
+		return fmt.Sprintf("To survive %s: %s, which has not sustained %s%s", c.survives, take, rate, c.whereOverloaded())
 	}
 	return fmt.Sprintf("To survive %s: %s, p99 latency %s at %s, %s the lowest", c.survives, take, figure, rate, share)
 }
@@ -122,6 +136,9 @@ func (r *Renderer) choiceTables() *block {
 		unit := "msg/s"
 		if f.rate > 0 {
 			unit = "p99 at " + results.FormatCount(f.rate) + "/s"
+		}
+		if f.objective != "" {
+			unit = "msg/s, " + f.objective
 		}
 		t := &table{class: "choices", bare: true}
 		above := ""

@@ -18,22 +18,29 @@ type mode struct {
 
 // field holds the modes that the advice ranks under one load. Their cells have the same settings, in the same order.
 type field struct {
-	rate  float64 // the offered load; 0: full speed
-	modes []*mode
-	notes []string // on the cells that take no part
+	rate      float64 // the offered load; 0: full speed, or the highest rate that keeps the objective
+	objective string  // in words; "" without one
+	modes     []*mode
+	notes     []string // on the cells that take no part
 }
 
-// searchesRate reports whether a cell has an objective, and so an advice of its own.
-func (v *cellView) searchesRate() bool {
-	return v.Cell.Extra[results.FactorObjective] != ""
-}
-
-// fields returns the field at full speed or, in a run without it, one for each offered load.
+// fields returns one field for each objective, and that at full speed or, in a run without it, one for each offered load.
 func (r *Renderer) fields() (all []*field) {
 	if r.comparesSystems() {
 		return nil
 	}
-	cells := slices.DeleteFunc(slices.Clone(r.cells), func(v *cellView) bool { return !v.Cell.Stores() || v.searchesRate() })
+	with := func(objective string) []*cellView {
+		return slices.DeleteFunc(slices.Clone(r.cells), func(v *cellView) bool { return !v.Cell.Stores() || v.objective() != objective })
+	}
+	for _, objective := range r.objectives() {
+		f := &field{objective: phrase(results.FactorObjective, objective), modes: r.modesOf(with(objective))}
+		f.align(r.without("flush", "repl"))
+		if len(f.modes) > 1 {
+			all = append(all, f)
+		}
+	}
+
+	cells := with("")
 	var rates []float64
 	byLevel := map[string]float64{}
 	for _, v := range cells {
@@ -89,6 +96,9 @@ func (m *mode) judged(v *cellView) bool {
 	if slices.ContainsFunc(m.cells, func(o *cellView) bool { return o.ran() && o.any().Class.StricterThan(v.any().Class) }) {
 		return false
 	}
+	if v.objective() != "" {
+		return v.Runs.KeptRate().N > 0
+	}
 	if v.Closed != nil {
 		return v.usable()
 	}
@@ -133,7 +143,7 @@ func (f *field) measuredAt(setting results.Cell, factors []string, loose bool) (
 	for _, m := range f.modes {
 		if v := m.at(setting, factors, loose); v != nil {
 			some = append(some, m)
-			sustained = sustained || v.usable()
+			sustained = sustained || v.takesLoad()
 		}
 	}
 	if !sustained {
@@ -200,9 +210,25 @@ func (m *mode) claimed() bool {
 	return slices.ContainsFunc(m.cells, func(v *cellView) bool { return v.any().Claimed })
 }
 
-func (m *mode) sustained() bool {
-	return !slices.ContainsFunc(m.cells, func(v *cellView) bool { return !v.usable() })
+// takesLoad reports whether a cell has sustained its load, or has found a rate that keeps its objective.
+func (v *cellView) takesLoad() bool {
+	if v.objective() != "" {
+		return v.keepsObjective()
+	}
+	return v.usable()
 }
+
+// overloaded counts the settings in which the mode does not take its load.
+func (m *mode) overloaded() (n int) {
+	for _, v := range m.cells {
+		if !v.takesLoad() {
+			n++
+		}
+	}
+	return n
+}
+
+func (m *mode) sustained() bool { return m.overloaded() == 0 }
 
 // byItself marks a mode that needs no operator when a node is dead.
 const byItself = "by itself"
@@ -220,6 +246,9 @@ func (m *mode) failsOver() string {
 
 // merit returns the figure that a cell is ranked by. At a fixed rate the throughput is only the offered load.
 func (v *cellView) merit() (e results.Estimate, lowerWins bool) {
+	if v.objective() != "" {
+		return v.Runs.KeptRate(), false
+	}
 	if v.Closed == nil {
 		return v.p99(), true
 	}

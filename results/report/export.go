@@ -144,6 +144,10 @@ func (r *Renderer) exportCSV(w io.Writer) error {
 		"e2e_p50_us", "e2e_p99_us",
 		"acked", "failed", "lost",
 	})
+	searched := len(r.objectives()) > 0
+	if searched {
+		heads = append(heads, "objective_per_s")
+	}
 	rows := [][]string{heads}
 
 	// number leaves the field of a zero empty.
@@ -182,6 +186,9 @@ func (r *Renderer) exportCSV(w io.Writer) error {
 					number(e2e.P50), number(e2e.P99),
 					strconv.FormatInt(p.Counts.Acked, 10), strconv.FormatInt(p.Counts.FailedTotal(), 10), lost,
 				)
+				if searched {
+					row = append(row, number(results.KeptMetric().Value(p)))
+				}
 				rows = append(rows, row)
 			}
 		}
@@ -197,6 +204,9 @@ func (r *Renderer) exportBenchstat(w io.Writer) error {
 		fmt.Fprintf(&b, "goos: linux\ngoarch: %s\ncpu: %s\n", e.Host.Arch, e.Host.CPUModel)
 	}
 	b.WriteString("Unit msg/s better=higher\nUnit p50-ns better=lower\nUnit p99-ns better=lower\n")
+	if len(r.objectives()) > 0 {
+		b.WriteString("Unit objective-msg/s better=higher\n")
+	}
 
 	lines := 0
 	for _, v := range r.cells {
@@ -210,6 +220,9 @@ func (r *Renderer) exportBenchstat(w io.Writer) error {
 			fmt.Fprintf(&b, "BenchmarkSend/%s %d %.0f msg/s", exportName(v.Cell), max(1, rate.Counts.Acked), rate.RatePerS())
 			if l := lat.Latency.Response; l.N > 0 {
 				fmt.Fprintf(&b, " %.0f p50-ns %.0f p99-ns", l.P50*1e3, l.P99*1e3)
+			}
+			if v.objective() != "" && rep.Open != nil {
+				fmt.Fprintf(&b, " %.0f objective-msg/s", results.KeptMetric().Value(rep.Open))
 			}
 			b.WriteString("\n")
 		}
@@ -246,6 +259,9 @@ func (r *Renderer) exportBencher(w io.Writer) error {
 		if v.p99().N > 0 {
 			measures["latency"] = metric(v.p50(), 1e3)
 			measures["latency-p99"] = metric(v.p99(), 1e3)
+		}
+		if v.objective() != "" && v.noKeptRate() == "" {
+			measures["throughput-objective"] = metric(v.Runs.KeptRate(), 1)
 		}
 		out[exportName(v.Cell)] = measures
 	}
@@ -290,6 +306,9 @@ func (r *Renderer) exportGitHubAction(w io.Writer, latency bool) error {
 			add(v, " p99", "us", v.p99())
 		} else {
 			add(v, "", "msg/s", v.rate())
+			if v.objective() != "" && v.noKeptRate() == "" {
+				add(v, " objective", "msg/s", v.Runs.KeptRate())
+			}
 		}
 	}
 	if len(out) == 0 {

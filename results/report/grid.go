@@ -370,6 +370,9 @@ func (r *Renderer) legend() string {
 
 // openLoad names the speed at which responses were measured.
 func (r *Renderer) openLoad() string {
+	if len(r.objectives()) > 0 {
+		return "at the rate that the search for the objective ended with"
+	}
 	if slices.Contains(r.varying, "rate") {
 		if r.comparesSystems() && r.equalLoads() {
 			return "at loads that are the same for all systems"

@@ -58,7 +58,11 @@ func render(st *results.Store, run *results.Run) (*Renderer, error) {
 		}
 	}
 
-	for _, name := range []string{"tput", "p50", "p99"} {
+	metrics := []string{"tput", "p50", "p99"}
+	if slices.ContainsFunc(run.Cells, func(c *results.CellRuns) bool { return c.Cell.Extra[results.FactorObjective] != "" }) {
+		metrics = append(metrics, results.FactorObjective)
+	}
+	for _, name := range metrics {
 		m, err := results.MetricByName(name)
 		if err != nil {
 			return nil, err
@@ -66,7 +70,8 @@ func render(st *results.Store, run *results.Run) (*Renderer, error) {
 		// Latency over load is shown as a curve, not as an effect; see loadCurves.
 		effects := run.Effects(r.sum, m, results.DefaultBand)
 		effects = slices.DeleteFunc(effects, func(e *results.Effect) bool {
-			return e.Factor == "rate"
+			// An objective changes nothing at full speed.
+			return e.Factor == "rate" || e.Factor == results.FactorObjective && name != results.FactorObjective
 		})
 		r.effects = append(r.effects, effects...)
 	}

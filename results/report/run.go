@@ -116,6 +116,7 @@ func (r *Renderer) headline(f form) *block {
 	b := group("")
 	switch {
 	case r.comparesSystems():
+		b.add(r.objectiveTables())
 		for _, t := range r.systems() {
 			card := &block{title: t.title(), class: "card"}
 			card.add(t.table(), listOf("  ", t.remarks()))
@@ -127,7 +128,7 @@ func (r *Renderer) headline(f form) *block {
 			aside(r.legend()),
 		)
 	case f == forTerminal && len(r.cells) == 1 && r.cells[0].ran():
-		return r.cells[0].screen()
+		return b.add(r.objectiveTables(), r.cells[0].screen())
 	}
 
 	// Where curves show all cells, the matrix would only repeat them.
@@ -135,6 +136,7 @@ func (r *Renderer) headline(f form) *block {
 	if !g.empty() && !r.onlyCurves() {
 		b.add(
 			r.choiceTables(),
+			r.objectiveTables(),
 			r.withCharts(g),
 			aside(r.legend()),
 		)

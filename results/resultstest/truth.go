@@ -12,6 +12,8 @@ type Truth struct {
 	PerS   float64 // the most that the target takes; a higher fixed rate is not sustained
 	P99US  float64 // 0: 1 ms; negative: there are no samples
 	Broken bool    // a message was lost
+	// SearchedPerS is the rate that the search for an objective ends with. The cell then has both loops.
+	SearchedPerS float64
 	// Claimed leaves out the nodes' counts of syncs.
 	Claimed bool
 }
@@ -25,6 +27,12 @@ func Known(cells []results.Cell, rounds int, truth func(c results.Cell, round in
 		rep.Closed, rep.Open = nil, nil
 		switch rate, err := strconv.ParseFloat(rep.Cell.Rate, 64); {
 		case t.PerS == 0:
+		case t.SearchedPerS > 0:
+			open.Load.RatePerS = t.SearchedPerS
+			open.Load.RateFrom = results.FactorObjective
+			rep.Open = t.apply(rep.Cell, open, t.SearchedPerS)
+			t.Broken = false
+			rep.Closed = t.apply(rep.Cell, closed, t.PerS)
 		case err != nil:
 			rep.Closed = t.apply(rep.Cell, closed, t.PerS)
 		default:

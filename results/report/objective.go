@@ -1,0 +1,139 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"rmq/results"
+)
+
+const objectiveLead = "Each round searches for the rate anew, and confirms it with a whole measurement."
+
+// objective returns the latency that the cell must keep, such as "p99:10ms"; "" if it has none.
+func (v *cellView) objective() string {
+	return v.Cell.Extra[results.FactorObjective]
+}
+
+// keepsObjective reports whether most rounds have found a rate. The median of a rate and a 0 would be no measured rate.
+func (v *cellView) keepsObjective() bool {
+	kept := v.Runs.KeptRate()
+	return 2*missedRounds(kept) < kept.N
+}
+
+func missedRounds(kept results.Estimate) (n int) {
+	for _, rate := range kept.Values {
+		if rate == 0 {
+			n++
+		}
+	}
+	return n
+}
+
+// objectives returns the objectives of the run, in the order of the matrix.
+func (r *Renderer) objectives() (all []string) {
+	for _, v := range r.cells {
+		if o := v.objective(); o != "" && !slices.Contains(all, o) {
+			all = append(all, o)
+		}
+	}
+	return all
+}
+
+// noKeptRate returns why a cell has no rate that keeps its objective; "" if it has one.
+func (v *cellView) noKeptRate() string {
+	switch {
+	case v.Open == nil:
+		return "not measured"
+	case v.broken() || v.Open.OnlyInvalid:
+		return "BROKEN"
+	case !v.keepsObjective():
+		return "not kept"
+	}
+	return ""
+}
+
+// finalLatency returns the median of the objective's percentile in the final measurements that kept it, or that missed it.
+// It is 0 if their load was not sustained.
+func (v *cellView) finalLatency(kept bool) float64 {
+	var all []float64
+	for _, rep := range v.Open.Counted() {
+		if t := rep.Open.Against(v.Cell); t.Kept == kept && t.LatencyUS > 0 {
+			all = append(all, t.LatencyUS)
+		}
+	}
+	return results.EstimateOf(all).Median
+}
+
+// objectiveTables shows the highest rate at which each cell keeps its objective.
+func (r *Renderer) objectiveTables() *block {
+	all := group("")
+	others := r.without(results.FactorObjective)
+	for _, objective := range r.objectives() {
+		t := &table{spare: []string{"of full speed", "durability"}}
+		for _, v := range r.cells {
+			if v.objective() == objective && v.ran() {
+				row := t.row()
+				row.left("setting", shortName(v.Cell, others))
+				v.keptColumns(row)
+			}
+		}
+		b := &block{title: "Highest throughput with " + phrase(results.FactorObjective, objective), lead: objectiveLead}
+		all.add(b.add(t))
+	}
+	return all
+}
+
+func (v *cellView) keptColumns(row *row) {
+	row.left("durability", v.class())
+	why := v.noKeptRate()
+	kept := v.Runs.KeptRate()
+	row.right("msg/s", cmp.Or(why, results.FormatCount(kept.Median)))
+	if why != "" {
+		return
+	}
+	if spread := countSpread(kept); spread != "" {
+		row.left("spread", spread)
+	}
+	row.right("latency", usText(v.finalLatency(true)))
+	if v.Closed != nil && v.rate().Median > 0 {
+		row.right("of full speed", results.FormatPercent(kept.Median/v.rate().Median))
+	}
+}
+
+// missedObjectives names the cells for which some or all rounds have found no rate.
+func (r *Renderer) missedObjectives() (said []sentence) {
+	for _, v := range r.cells {
+		if v.objective() == "" {
+			continue
+		}
+		kept := v.Runs.KeptRate()
+		if missedRounds(kept) == 0 {
+			continue
+		}
+		text := fmt.Sprintf("%s: no rate kept %s in %d of %s", upperFirst(shortName(v.Cell, r.without(results.FactorObjective))),
+			phrase(results.FactorObjective, v.objective()), missedRounds(kept), count(kept.N, "round"))
+		if us := v.finalLatency(false); us > 0 {
+			text += "; at the lowest rate it was " + usText(us)
+		}
+		said = append(said, sentence{Text: text + ".", Trouble: true, Cell: v})
+	}
+	return said
+}
+
+// keptStrips returns the rows of the chart of the rates that keep the objectives.
+func (r *Renderer) keptStrips() (rows []strip) {
+	for _, v := range r.cells {
+		if v.objective() == "" {
+			continue
+		}
+		st := strip{name: v.Name, format: results.FormatCount}
+		if v.noKeptRate() == "" {
+			st = v.strip(v.Open, v.Name, results.KeptMetric().Value, v.Runs.KeptRate(), "", results.FormatCount)
+		}
+		st.colour = r.colour(v.Cell)
+		st.caveat = v.noKeptRate()
+		rows = append(rows, st)
+	}
+	return rows
+}

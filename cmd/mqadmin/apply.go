@@ -282,16 +282,34 @@ func (d *declared) applyTopics(ctx context.Context, t *tool, addr string, here *
 		if old := here.Topics[topic.Name]; old != nil && topic.Queues != nil && *topic.Queues < int(old.ReadQueueNums) {
 			args = append(args, "-r", strconv.Itoa(int(old.ReadQueueNums)))
 		}
-		var changes []string
-		for _, key := range slices.Sorted(maps.Keys(topic.Attributes)) {
-			changes = append(changes, "+"+key+"="+topic.Attributes[key])
+		changes, err := topic.changesAt(ctx, t, addr)
+		if err == nil {
+			err = t.call(ctx, updateTopic, append(args, "-a", changes)...)
 		}
-		args = append(args, "-a", strings.Join(changes, ","))
-		if err := t.call(ctx, updateTopic, args...); err != nil {
+		if err != nil {
 			return fmt.Errorf("topic %s: %w", topic.Name, err)
 		}
 	}
 	return nil
+}
+
+// changesAt returns the attributes that the topic lacks at addr, as updateTopic takes them. A broker rejects an
+// unchangeable attribute for an existing topic even if its value stays.
+func (x *declaredTopic) changesAt(ctx context.Context, t *tool, addr string) (string, error) {
+	if len(x.Attributes) == 0 {
+		return "", nil
+	}
+	current, err := topicSettings.at(ctx, t, addr, x.Name)
+	if err != nil {
+		return "", err
+	}
+	var changes []string
+	for _, key := range slices.Sorted(maps.Keys(x.Attributes)) {
+		if old := current[x.Name]; old == nil || old.Attributes[key] != x.Attributes[key] {
+			changes = append(changes, "+"+key+"="+x.Attributes[key])
+		}
+	}
+	return strings.Join(changes, ","), nil
 }
 
 // keepsOrder reports whether producers choose the queue of this topic by a key. One more broker would give the keys other

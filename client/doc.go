@@ -22,7 +22,7 @@
 // These hold with default options, for every kind of producer and consumer. docs/CLIENT.md has their limits.
 //
 //  1. At least once. An offset is committed only for messages that the application has finished: its [Handler] has returned, or
-//     it has called Poll, Commit or Close after [PullConsumer.Poll]. Every position is fixed and stored when Start, Subscribe or
+//     it has called Poll or Commit after [PullConsumer.Poll]. Every position is fixed and stored when Start, Subscribe or
 //     Assign returns. A queue that appears later is read from its beginning.
 //  2. Order. Messages that one goroutine sends with one key ([ByShardingKey]) are stored in that order, with or without
 //     AutoBatch. The exception is a message with an unknown outcome, which may be stored after later ones.

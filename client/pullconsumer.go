@@ -286,8 +286,8 @@ func (p *PullConsumer) install(topic string, s *subscription) error {
 // Poll returns messages that follow those it returned before, at least one, in order within each queue.
 // It waits until there are some or ctx ends.
 //
-// The messages count as finished at the next call of Poll, Commit or Close, from whichever goroutine. A program that makes these
-// calls while it still processes messages needs ManualCommit.
+// The messages count as finished at the next call of Poll or Commit, from whichever goroutine. A program that polls while it
+// still processes messages needs ManualCommit.
 func (p *PullConsumer) Poll(ctx context.Context) ([]*MessageExt, error) {
 	p.finish()
 	for {
@@ -492,8 +492,8 @@ func (p *PullConsumer) Committed(ctx context.Context, q MessageQueue) (int64, er
 	return p.c.CommittedOffset(ctx, p.opt.Group, q)
 }
 
-// Close ends the fetching, stores offsets unless ManualCommit is set, and leaves the group. Closing twice
-// does nothing.
+// Close ends the fetching, stores the offsets of finished messages unless ManualCommit is set, and leaves the group. The
+// messages of the last Poll are delivered again: call Commit first if they are finished. Closing twice does nothing.
 func (p *PullConsumer) Close(ctx context.Context) error {
 	return p.stop(ctx)()
 }
@@ -512,7 +512,6 @@ func (p *PullConsumer) stop(ctx context.Context) (leave func() error) {
 
 	var commit []MessageQueue
 	if !p.opt.ManualCommit {
-		p.finish()
 		commit = p.store.queues()
 	}
 	return func() error {

@@ -238,3 +238,14 @@ func TestPullCommitsFinishedOnly(t *testing.T) {
 	require.NoError(t, p.Close(t.Context()))
 	require.EqualValues(t, 2, c.broker("broker-a").committed("pullers", theQueue))
 }
+
+// Proves that Close does not commit the messages of the last Poll, which the application may have given up.
+func TestPullCloseKeepsLastBatch(t *testing.T) {
+	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
+	sendAll(t, newProducer(t, c.client()), "T", 0, 4)
+	p := newPuller(t, c.client(), func(o *PullConsumerOptions) { o.PollBatch, o.CommitInterval = 1, patience })
+	require.NoError(t, p.Assign(t.Context(), theQueue))
+	poll(t, p, 3)
+	require.NoError(t, p.Close(t.Context()))
+	require.EqualValues(t, 2, c.broker("broker-a").committed("pullers", theQueue))
+}

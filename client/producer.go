@@ -28,7 +28,7 @@ type ProducerOptions struct {
 	// the Timeout.
 	AttemptTimeout time.Duration
 	// Retries is the number of further attempts of a send, on other brokers if there are any. Default 2,
-	// negative: none. Batches, one-way sends and sends to a chosen queue are tried once. An attempt that fails because the route
+	// negative: none. Batches and sends to a chosen queue are tried once. An attempt that fails because the route
 	// has changed does not count.
 	Retries int
 	// RetryNotStored also tries another broker when one stored the message without the requested durability.
@@ -277,27 +277,21 @@ func (p *Producer) SendBatch(ctx context.Context, msgs []*Message, opts ...SendO
 	return p.run(ctx, s)
 }
 
-// SendOneway sends m without waiting for an answer, so a refusal or a loss stays unnoticed.
+// SendOneway sends m without waiting for an answer, so a refusal or a loss stays unnoticed. It tries another broker only if
+// m could not leave.
 func (p *Producer) SendOneway(ctx context.Context, m *Message, opts ...SendOption) error {
 	s, err := p.prepare(m, opts)
 	if err != nil {
 		return err
 	}
+	s.oneway = true
+	_, err = p.run(ctx, s)
+	return err
+}
 
-	ctx, cancel := context.WithTimeout(ctx, p.opt.Timeout)
-	defer cancel()
-	q, err := p.choose(ctx, s)
-	if err != nil {
-		return err
-	}
-	addr, err := p.c.masterOf(ctx, q.BrokerName)
-	if err != nil {
-		return err
-	}
-
-	req := p.request(s, q)
-	req.MarkOneway()
-	if err := p.c.rpc.Oneway(ctx, addr, req); err != nil {
+// post writes a one-way send to the connection. After an error nothing was sent.
+func (p *Producer) post(ctx context.Context, s *sending, q MessageQueue, addr string) error {
+	if err := p.c.rpc.Oneway(ctx, addr, p.request(s, q)); err != nil {
 		return fmt.Errorf("send to %s: %w", addr, err)
 	}
 	return nil
@@ -320,6 +314,7 @@ type sending struct {
 	props    []byte   // encoded properties
 	sysFlag  int32
 	reply    bool // the message replies to a request
+	oneway   bool // no response comes
 	attempts int  // left to make
 	began    time.Time
 	untraced bool // the broker wants no traces
@@ -460,8 +455,11 @@ func (p *Producer) attempt(ctx context.Context, s *sending) (*SendResult, error)
 	}
 	s.last = q
 
-	ctx, cancel := context.WithTimeout(ctx, p.opt.AttemptTimeout)
-	defer cancel()
+	if p.opt.AttemptTimeout < p.opt.Timeout { // else ctx ends first
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, p.opt.AttemptTimeout)
+		defer cancel()
+	}
 
 	// await counts the waits of this attempt, because awaitLeader lengthens its pause with each one.
 	await := 0
@@ -501,6 +499,9 @@ func (p *Producer) attempt(ctx context.Context, s *sending) (*SendResult, error)
 				continue
 			}
 			return nil, fmt.Errorf("send to %s: %w", addr, err)
+		}
+		if s.oneway {
+			return nil, p.post(ctx, s, q, addr)
 		}
 
 		owed := p.c.owe(q.BrokerName, addr)

@@ -493,3 +493,16 @@ func TestSendFollowsFewerQueues(t *testing.T) {
 	c.createTopic("T", 2)
 	sendAll(t, p, "T", 1, 9)
 }
+
+// Proves that one-way sends go to the other broker when one of their route has died.
+func TestSendOnewayLeavesDeadBroker(t *testing.T) {
+	c := newFakeCluster(t, 1, "broker-a", "broker-b").createTopic("T", 1)
+	p := newProducer(t, c.client())
+	require.NoError(t, c.broker("broker-a").server.Close())
+	const n = 6
+	for range n {
+		require.NoError(t, p.SendOneway(t.Context(), text("T", "x")))
+	}
+	require.Eventually(t, func() bool { return len(c.broker("broker-b").all("T")) == n }, patience, time.Millisecond)
+	require.Error(t, p.SendOneway(t.Context(), text("T", "x"), ToQueue(theQueue)), "a chosen queue is not left")
+}

@@ -33,6 +33,7 @@ type fakeCluster struct {
 	servers []*remoting.Server
 	addrs   []string // of name servers
 	killed  *Client
+	lookUps map[string]int // requests for a route, by topic
 }
 
 // fakeBroker is a master. Everything is guarded by mu; cond wakes held pulls.
@@ -84,6 +85,7 @@ func freeAddr(t *testing.T) string {
 
 func newFakeCluster(t *testing.T, servers int, brokers ...string) *fakeCluster {
 	c := &fakeCluster{t: t, group: run.New(context.Background(), "fake"), brokers: map[string]*fakeBroker{}, kv: map[string]string{}}
+	c.lookUps = map[string]int{}
 	for range servers {
 		s, err := remoting.NewServer(context.Background(), remoting.ServerOptions{Name: "fake namesrv", Handler: (*fakeNameServer)(c)})
 		require.NoError(t, err)
@@ -164,6 +166,12 @@ func (c *fakeCluster) broker(name string) *fakeBroker {
 	return c.brokers[name]
 }
 
+func (c *fakeCluster) lookUpsOf(topic string) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lookUps[topic]
+}
+
 // client makes a client of the cluster with short times, closed at the end.
 func (c *fakeCluster) client(change ...func(*Options)) *Client {
 	o := Options{NameServers: strings.Join(c.addrs, ";"), Timeout: patience, RouteInterval: 50 * time.Millisecond, HeartbeatInterval: 200 * time.Millisecond}
@@ -201,6 +209,7 @@ func (n *fakeNameServer) Serve(conn *remoting.Conn, req *protocol.Command) {
 	key := req.GetString("namespace") + "/" + req.GetString("key")
 	switch protocol.RequestCode(req.Code) {
 	case protocol.RequestGetRouteInfoByTopic:
+		c.lookUps[req.GetString("topic")]++
 		r := c.route(req.GetString("topic"))
 		if len(r.QueueDatas) == 0 {
 			resp = protocol.NewResponse(req, protocol.ResponseTopicNotExist, "No topic route info in name server for the topic")

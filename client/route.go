@@ -42,6 +42,15 @@ type routeTable struct {
 	moved   func(brokerName, leader string) // called with the new leader; set once
 
 	refreshed time.Time // see masterOf, whose gate guards it
+
+	lookUps  atomic.Int64 // that routeIf has begun
+	lookedUp sync.Map     // topic → its last lookUp
+}
+
+// lookUp is a name server's response about a topic.
+type lookUp struct {
+	serial int64 // value of routeTable.lookUps
+	err    error // nil or ErrNoRoute
 }
 
 func (t *routeTable) init() {
@@ -270,6 +279,7 @@ func (c *Client) routeIf(ctx context.Context, topic string, accept func(*topicRo
 
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
+	earlier := c.routes.lookUps.Load()
 	m := c.routes.lock(topic)
 	if err := m.enter(ctx); err != nil {
 		return nil, fmt.Errorf("route of topic %s: %w", topic, err)
@@ -279,10 +289,27 @@ func (c *Client) routeIf(ctx context.Context, topic string, accept func(*topicRo
 	if r := c.routes.get(topic); r != nil && accept(r) {
 		return r, nil
 	}
-	if _, err := c.refreshRoute(ctx, topic); err != nil {
+	if err := c.lookUpAfter(ctx, topic, earlier); err != nil {
 		return nil, err
 	}
 	return c.routes.get(topic), nil
+}
+
+// lookUpAfter fetches the route of topic, unless a look-up with a serial above earlier has done so. Otherwise each send to a
+// missing or read-only topic would wait a round trip for each one before it, and keep its room from other topics meanwhile.
+// The caller holds the gate of the topic.
+func (c *Client) lookUpAfter(ctx context.Context, topic string, earlier int64) error {
+	if v, ok := c.routes.lookedUp.Load(topic); ok {
+		if last := v.(lookUp); last.serial > earlier {
+			return last.err
+		}
+	}
+	serial := c.routes.lookUps.Add(1)
+	_, err := c.refreshRoute(ctx, topic)
+	if err == nil || errors.Is(err, ErrNoRoute) {
+		c.routes.lookedUp.Store(topic, lookUp{serial, err})
+	}
+	return err
 }
 
 // publishRoute returns the route for sends to topic. A topic that does not exist borrows the queues of the default

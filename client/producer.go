@@ -106,6 +106,8 @@ type Producer struct {
 	ended   endings
 	live    sync.WaitGroup // asynchronous sends, and batches
 
+	routeGrace time.Duration // announceTime, except in tests
+
 	inFlight  atomic.Int64         // sends of SendAsync whose callback has not begun
 	requests  atomic.Int32         // that the lanes have under way
 	closed    atomic.Bool          // set under mu
@@ -188,6 +190,8 @@ func (c *Client) NewProducer(o ProducerOptions) (*Producer, error) {
 		ended:   endings{wake: make(chan struct{}, 1)},
 		used:    map[string]bool{},
 		lanes:   map[MessageQueue]*lane{},
+
+		routeGrace: announceTime,
 	}
 	if o.Trace {
 		var err error

@@ -9,8 +9,14 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// maxReroutes bounds the attempts that a send gets because its route has changed.
-const maxReroutes = 3
+const (
+	// maxReroutes bounds the attempts that a send gets because its route has changed.
+	maxReroutes = 3
+	// announceTime is the time that a broker gets to register a lost topic or permission at the name server.
+	announceTime = 500 * time.Millisecond
+	// doubtMemory is the least time between two such waits under one route.
+	doubtMemory = 10 * time.Second
+)
 
 // retry takes the outcome of an attempt, and makes further ones as long as they may help.
 func (p *Producer) retry(ctx context.Context, s *sending, res *SendResult, err error) (*SendResult, error) {
@@ -53,14 +59,26 @@ func (s *sending) misrouted(err error) bool {
 func (p *Producer) reroute(ctx context.Context, s *sending, cause error) bool {
 	ctx, cancel := context.WithTimeout(ctx, p.opt.Timeout/2)
 	defer cancel()
-	// A broker rejects a queue a moment before its name server has the new route.
-	announced := rejectsQueue(cause) && s.route.takes(s.last)
+	// A broker rejects a send a moment before its name server has the new route.
+	listed := rejectsRoute(cause) && s.route.takes(s.last)
 	for {
+		// Only a rejected queue is sure to change the route. Access control, for one, rejects sends for good.
+		now := time.Now()
+		announced := listed && (rejectsQueue(cause) || now.Sub(s.route.doubt(now)) < p.routeGrace)
 		p.c.replaceRoute(ctx, s.msg.Topic, s.route)
 		if s.route.replaced.Load() || !announced || !sleep(ctx, electionPoll) {
 			return s.route.replaced.Load()
 		}
 	}
+}
+
+// doubt notes that a broker has rejected a send by r, and returns the time of the first recent rejection.
+func (r *topicRoute) doubt(now time.Time) time.Time {
+	if first := r.doubted.Load(); first != nil && now.Sub(*first) < doubtMemory {
+		return *first
+	}
+	r.doubted.Store(&now)
+	return now
 }
 
 // replaceRoute replaces old with the name server's route, if that takes messages. One sender fetches it for all.

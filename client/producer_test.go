@@ -497,7 +497,7 @@ func TestSendFollowsFewerQueues(t *testing.T) {
 // Proves that one-way sends go to the other broker when one of their route has died.
 func TestSendOnewayLeavesDeadBroker(t *testing.T) {
 	c := newFakeCluster(t, 1, "broker-a", "broker-b").createTopic("T", 1)
-	p := newProducer(t, c.client())
+	p := newProducer(t, c.client(noRouteUpdates))
 	require.NoError(t, c.broker("broker-a").server.Close())
 	const n = 6
 	for range n {
@@ -505,4 +505,24 @@ func TestSendOnewayLeavesDeadBroker(t *testing.T) {
 	}
 	require.Eventually(t, func() bool { return len(c.broker("broker-b").all("T")) == n }, patience, time.Millisecond)
 	require.Error(t, p.SendOneway(t.Context(), text("T", "x"), ToQueue(theQueue)), "a chosen queue is not left")
+}
+
+// Proves that a send with a key does not fail when its broker turns read-only before the name server has the new route.
+func TestSendAwaitsAnnouncedRoute(t *testing.T) {
+	c := newFakeCluster(t, 1, "broker-a", "broker-b").createTopic("T", 1)
+	p := newProducer(t, c.client(noRouteUpdates))
+	p.routeGrace = patience
+	first := BySelector(func(queues []MessageQueue, _ *Message) (MessageQueue, error) { return queues[0], nil })
+	sendAll(t, p, "T", 0, 1, first)
+
+	a := c.broker("broker-a")
+	a.setIntercept(answer(protocol.ResponseNoPermission, "sending message is forbidden"))
+	before := c.lookUpsOf("T")
+	outcomes := sendEach(t, p, bodies(1), first)
+	require.Eventually(t, func() bool { return c.lookUpsOf("T") > before }, patience, time.Millisecond)
+	a.mu.Lock()
+	a.topics["T"].Perm = protocol.PermRead
+	a.mu.Unlock()
+	require.NoError(t, receive(t, outcomes).err)
+	require.Len(t, c.broker("broker-b").all("T"), 1)
 }

@@ -29,6 +29,8 @@ type topicRoute struct {
 	template bool           // made from the default topic: the topic does not exist yet
 	turn     *atomic.Uint32 // round-robin counter; the topic's next route inherits it
 	replaced atomic.Bool    // the table has a newer one
+
+	doubted atomic.Pointer[time.Time] // see doubt
 }
 
 // routeTable caches routes and the broker addresses in them. Safe for concurrent use.

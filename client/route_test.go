@@ -30,3 +30,12 @@ func TestSendsShareLookUp(t *testing.T) {
 	sendAll(t, p, "T", 0, 1)
 	require.False(t, p.c.routes.get("T").template, "a later send fetches the route again")
 }
+
+// Proves that rejections which leave the route as it is, such as those of access control, delay sends only now and then.
+func TestRouteDoubt(t *testing.T) {
+	var r topicRoute
+	first := time.Now()
+	require.Equal(t, first, r.doubt(first))
+	require.Equal(t, first, r.doubt(first.Add(doubtMemory-1)))
+	require.Equal(t, first.Add(doubtMemory), r.doubt(first.Add(doubtMemory)))
+}

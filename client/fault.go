@@ -2,12 +2,15 @@ package client
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 // faultTable keeps producers away from brokers that were slow or failed, for a time that grows with
 // how slow they were (org.apache.rocketmq.client.latency.MQFaultStrategy). Safe for concurrent use.
 type faultTable struct {
+	filled atomic.Bool // until has entries; otherwise a send needs neither mu nor the clock
+
 	mu    sync.Mutex
 	until map[string]time.Time // broker name → end of the time for which it is avoided
 }
@@ -33,12 +36,14 @@ func (f *faultTable) note(brokerName string, latency time.Duration, now time.Tim
 				f.until = map[string]time.Time{}
 			}
 			f.until[brokerName] = now.Add(s.away)
+			f.filled.Store(true)
 			f.mu.Unlock()
 			return
 		}
 	}
 	f.mu.Lock()
 	delete(f.until, brokerName)
+	f.filled.Store(len(f.until) > 0)
 	f.mu.Unlock()
 }
 

@@ -638,7 +638,7 @@ func (p *Producer) chooseIn(r *topicRoute, s *sending) (MessageQueue, error) {
 
 // usable reports whether a broker should get messages that may go to any.
 func (p *Producer) usable(brokerName string) bool {
-	return !p.c.isSilent(brokerName) && p.faults.usable(brokerName, time.Now())
+	return !p.c.isSilent(brokerName) && (!p.faults.filled.Load() || p.faults.usable(brokerName, time.Now()))
 }
 
 // note records the outcome of an attempt. A broker that fails slowly leaves no time for another one, so it is always avoided.
@@ -647,7 +647,7 @@ func (p *Producer) note(brokerName string, took time.Duration, answered, ok bool
 	case !ok && took >= p.opt.Timeout/2, p.opt.AvoidSlow && !answered:
 		took = failureLatency
 	case p.opt.AvoidSlow:
-	case !ok:
+	case !ok, !p.faults.filled.Load():
 		return
 	default:
 		took = 0

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -221,6 +222,9 @@ func (d *declared) apply(ctx context.Context, t *tool, masters []overview.Node) 
 		for _, own := range []string{m.Name, m.Cluster, m.Cluster + "_REPLY_TOPIC", checkName} {
 			delete(has[i].Topics, own)
 		}
+		if err := d.checkAt(ctx, t, m, &has[i]); err != nil {
+			return err
+		}
 	}
 	model := slices.IndexFunc(has, func(m metadata) bool { return len(m.Topics) > 0 })
 
@@ -248,6 +252,55 @@ func (d *declared) apply(ctx context.Context, t *tool, masters []overview.Node) 
 		}
 	}
 	return nil
+}
+
+// checkAt is check for the entries that only a certain broker would reject. has is what that broker has.
+func (d *declared) checkAt(ctx context.Context, t *tool, m overview.Node, has *metadata) error {
+	const reserveTime = "reserve.time"
+	system, err := systemTopicsAt(ctx, t, m.Addr)
+	if err != nil {
+		return err
+	}
+	var longest declaredTopic
+	var hours int64
+	for _, x := range d.Topics {
+		if isSystemTopic(system, x.Name) {
+			return usage("%s is a system topic, so nothing is changed: take it out of the file", x.Name)
+		}
+		// A broker accepts a value that stays.
+		if old := has.Topics[x.Name]; old != nil && old.Attributes[reserveTime] == x.Attributes[reserveTime] {
+			continue
+		}
+		if n, err := strconv.ParseInt(x.Attributes[reserveTime], 10, 64); err == nil && n > hours {
+			longest = x
+			hours = n
+		}
+	}
+	if hours == 0 {
+		return nil
+	}
+
+	limit, err := retentionLimit(ctx, t, m.Addr)
+	if err == nil && hours > limit {
+		return usage("topic %s: %s=%d is above fileReservedTime=%d of %s, so nothing is changed: "+
+			"raise that, or give the broker a bucket with objectStoreEndpoint", longest.Name, reserveTime, hours, limit, m.Name)
+	}
+	return err
+}
+
+// retentionLimit returns the longest reserve.time that the broker at addr accepts, in hours. It returns [math.MaxInt64] for a
+// broker with a bucket, for Apache's, and if this user may not read the configuration.
+func retentionLimit(ctx context.Context, t *tool, addr string) (int64, error) {
+	c, err := t.admin.BrokerConfig(ctx, addr)
+	if err != nil && !isDenied(err) {
+		return 0, err
+	}
+	endpoint, ours := c["objectStoreEndpoint"]
+	tiered := (endpoint != "" || c["tieredStoreFilePath"] != "") && c["tieredStorageLevel"] != "DISABLE"
+	if hours, err := strconv.ParseInt(c["fileReservedTime"], 10, 64); err == nil && ours && !tiered {
+		return hours, nil
+	}
+	return math.MaxInt64, nil
 }
 
 func (d *declared) applyGroups(ctx context.Context, t *tool, addr string) error {

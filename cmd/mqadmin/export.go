@@ -175,7 +175,7 @@ func (m *metadata) addTopics(ctx context.Context, t *tool, addr string, special 
 	}
 	for name, c := range all.TopicConfigTable {
 		// The list of system topics comes from one broker; others have names of their own.
-		isSystem := slices.Contains(system, name) || strings.HasPrefix(name, "rmq_sys_")
+		isSystem := isSystemTopic(system, name)
 		hidden := isDerived(name) && !special
 		if isSystem || hidden {
 			continue

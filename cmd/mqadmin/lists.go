@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,6 +37,22 @@ func validateName(noun, name string) error {
 		return fmt.Errorf("%s %s: the name has %d characters: use %d at most", noun, name, len(name), limit)
 	}
 	return nil
+}
+
+// systemTopicsAt returns the system topics of the broker at addr, or none if this user may not list them. The list of a
+// name server also has the names of other clusters, which are ordinary topics here.
+func systemTopicsAt(ctx context.Context, t *tool, addr string) ([]string, error) {
+	var list protocol.TopicList
+	err := t.ask(ctx, addr, protocol.RequestGetSystemTopicListFromBroker, nil, nil, &list)
+	if isDenied(err) {
+		return nil, nil
+	}
+	return list.TopicList, err
+}
+
+// isSystemTopic reports whether a topic is in the list system, or has the prefix that brokers reserve.
+func isSystemTopic(system []string, topic string) bool {
+	return slices.Contains(system, topic) || strings.HasPrefix(topic, "rmq_sys_")
 }
 
 // listed has the entries of a file so far. A second entry of the same name would undo the first.

@@ -389,12 +389,16 @@ func checkDeletable(ctx context.Context, t *tool, cluster string, topics []strin
 	if err != nil {
 		return nil, err
 	}
-	system, err := t.admin.SystemTopics(ctx)
-	if err != nil && !isDenied(err) { // the list may come from a broker of another cluster
-		t.note("system topics cannot be listed, so the brokers check for them: %v", err)
+	var system []string
+	for _, m := range masters {
+		own, err := systemTopicsAt(ctx, t, m.Addr)
+		if err != nil {
+			return nil, err
+		}
+		system = append(system, own...)
 	}
 	for _, topic := range topics {
-		if slices.Contains(system, topic) || strings.HasPrefix(topic, "rmq_sys_") {
+		if isSystemTopic(system, topic) {
 			return nil, usage("%s is a system topic, so nothing is deleted: take it off the list", topic)
 		}
 	}

@@ -73,6 +73,7 @@ func (r *Result) Judge(c Cell, env *Env, probe *Probe) {
 	r.Limits = limitsOf(c, r, env, probe)
 	r.Gates = gatesOf(c, r, fsType, cpus, probe)
 	r.grade()
+	r.KeptPerS = r.keptRate(c)
 }
 
 // spanS returns the seconds that the counters of resources cover. It differs from the measured time where that was

@@ -31,9 +31,9 @@ func (r *Result) Against(c Cell) TriedLoad {
 	return t
 }
 
-// keptRate returns the rate of a graded open part if it keeps the objective of the cell, else 0.
+// keptRate returns the rate of a graded result if it keeps the objective of the cell, else 0.
 func (r *Result) keptRate(c Cell) float64 {
-	if c.Extra[FactorObjective] == "" || !r.Against(c).Kept {
+	if r.Part != PartOpen || c.Extra[FactorObjective] == "" || !r.Against(c).Kept {
 		return 0
 	}
 	return min(r.Load.RatePerS, r.RatePerS())
@@ -45,20 +45,20 @@ func (c *CellRuns) KeptRate() Estimate {
 	var rates []float64
 	for _, rep := range c.Reps {
 		if rep.Open != nil && rep.Open.Valid {
-			rates = append(rates, rep.Open.keptRate(c.Cell))
+			rates = append(rates, rep.Open.KeptPerS)
 		}
 	}
 	return EstimateOf(rates)
 }
 
-// KeptMetric is the rate that keeps the objective of a cell, for the results that [Store.Load] returns.
+// KeptMetric is the rate that keeps the objective of a cell.
 func KeptMetric() Metric {
 	return Metric{
 		Name:  FactorObjective,
 		Part:  PartOpen,
 		Label: "throughput within the objective",
 		Unit:  "msg/s",
-		pick:  func(r *Result) float64 { return r.keptPerS },
+		pick:  func(r *Result) float64 { return r.KeptPerS },
 	}
 }
 
@@ -68,5 +68,5 @@ func (r *Run) hasObjective() bool {
 
 // missesObjective reports whether a counted round has found no rate.
 func (s *CellSummary) missesObjective() bool {
-	return s.Cell.Extra[FactorObjective] != "" && slices.ContainsFunc(s.counted, func(r *Rep) bool { return r.Open.keptPerS == 0 })
+	return s.Cell.Extra[FactorObjective] != "" && slices.ContainsFunc(s.counted, func(r *Rep) bool { return r.Open.KeptPerS == 0 })
 }

@@ -61,6 +61,7 @@ type Result struct {
 	Counts     Counts     `json:"counts"`
 	Throughput Throughput `json:"throughput"`
 	Latency    Latencies  `json:"latency_us"`
+	KeptPerS   float64    `json:"objective_per_s,omitempty"` // the rate, if it keeps the objective of the cell
 	Pacing     *Latency   `json:"pacing_error_us,omitempty"`
 	Backlog    *Backlog   `json:"backlog,omitempty"` // nil where consumers ran from the start
 	Trend      *Trend     `json:"trend,omitempty"`   // nil unless retention ran
@@ -83,8 +84,6 @@ type Result struct {
 	// Valid is false where the grade is broken. The result is kept, shown and left out of medians.
 	Valid bool     `json:"valid"`
 	Notes []string `json:"notes,omitempty"`
-
-	keptPerS float64 // see KeptMetric
 }
 
 // Load is the offered load.

@@ -367,9 +367,6 @@ func (s *Store) Load() (*Run, error) {
 					r.Judge(c, part)
 				}
 			}
-			if rep.Open != nil {
-				rep.Open.keptPerS = rep.Open.keptRate(c)
-			}
 			cr.Reps = append(cr.Reps, rep)
 		}
 		sort.Slice(cr.Reps, func(i, j int) bool {

@@ -187,7 +187,7 @@ func (r *Renderer) exportCSV(w io.Writer) error {
 					strconv.FormatInt(p.Counts.Acked, 10), strconv.FormatInt(p.Counts.FailedTotal(), 10), lost,
 				)
 				if searched {
-					row = append(row, number(results.KeptMetric().Value(p)))
+					row = append(row, number(p.KeptPerS))
 				}
 				rows = append(rows, row)
 			}
@@ -222,7 +222,7 @@ func (r *Renderer) exportBenchstat(w io.Writer) error {
 				fmt.Fprintf(&b, " %.0f p50-ns %.0f p99-ns", l.P50*1e3, l.P99*1e3)
 			}
 			if v.objective() != "" && rep.Open != nil {
-				fmt.Fprintf(&b, " %.0f objective-msg/s", results.KeptMetric().Value(rep.Open))
+				fmt.Fprintf(&b, " %.0f objective-msg/s", rep.Open.KeptPerS)
 			}
 			b.WriteString("\n")
 		}

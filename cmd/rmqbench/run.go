@@ -70,7 +70,9 @@ func runBench(
 ) error {
 	// Complete the flags first. Each step leaves those alone that the user gave, and the driver depends on all of them.
 	if f.quick {
-		f.quickly()
+		if err := f.quickly(); err != nil {
+			return err
+		}
 	}
 	if f.workload != "" {
 		w, err := readWorkload(f.workload)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -123,7 +124,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 
 	fl.StringVar(&f.duration, "duration", "10s", "`time` of each measurement")
 	fl.IntVar(&f.reps, "reps", 3, "number of rounds; a verdict needs at least 6")
-	fl.BoolVar(&f.quick, "quick", false, "a first result within 90 seconds: flush × topics, one round")
+	fl.BoolVar(&f.quick, "quick", false, "a first result within 90 seconds: flush × replication in one round; with --driver, --repl or --topics, flush × topics")
 	fl.BoolVar(&f.quick, "smoke", false, "the same as --quick")
 	fl.Lookup("smoke").Hidden = true
 	fl.StringVar(&f.warmup, "warmup", "2s", "`time` of load before a measurement")
@@ -158,9 +159,9 @@ func (f *runFlags) preset(name, value string) {
 	}
 }
 
-// quickly applies --quick.
-func (f *runFlags) quickly() {
-	for name, v := range map[string]string{
+// quickly applies --quick: all modes of flush and replication, unless a flag chooses the target or the topics.
+func (f *runFlags) quickly() error {
+	presets := map[string]string{
 		"flush":        "async,sync",
 		"topics":       "1,256",
 		"duration":     "2s",
@@ -170,9 +171,27 @@ func (f *runFlags) quickly() {
 		"label":        "smoke",
 		"probe-budget": "6s",
 		"segment":      "256MiB",
-	} {
+	}
+	// The other program may be a release with another matrix, so both are given the topics.
+	if f.against != "" && !f.all.Changed("topics") {
+		if err := f.all.Set("topics", presets["topics"]); err != nil {
+			return err
+		}
+	}
+	if !slices.ContainsFunc([]string{"driver", "repl", "topics", "target", "path", "hosts", "load-hosts", "workload"}, f.all.Changed) {
+		// Twice the cells, and each measurement starts up to three brokers.
+		maps.Copy(presets, map[string]string{
+			"repl":     "none,async,sync,raft",
+			"topics":   "1",
+			"duration": "1s",
+			"warmup":   "300ms",
+			"segment":  "64MiB",
+		})
+	}
+	for name, v := range presets {
 		f.preset(name, v)
 	}
+	return nil
 }
 
 // alwaysRecorded are the flags that released manifests have even at their default.

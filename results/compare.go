@@ -671,9 +671,13 @@ func singleDiffering(a, b []Cell) []string {
 	return out
 }
 
-// sameBlocks reports whether block k of A is the partner of block k of B: same seed, same order.
+// sameBlocks reports whether block k of A is the partner of block k of B: both are parts of one run, or have
+// the same seed and the same order.
 func sameBlocks(a, b *Run) bool {
 	ma, mb := a.Manifest, b.Manifest
+	if a.Dir != "" && a.Dir == b.Dir && ma.RunID == mb.RunID {
+		return true
+	}
 	if ma.Seed != mb.Seed || len(ma.Cells) != len(mb.Cells) {
 		return false
 	}

@@ -220,6 +220,14 @@ func TestCompareTwoLevels(t *testing.T) {
 	require.ErrorContains(t, err, "cells with and without repl=raft are needed")
 }
 
+// Proves that two parts of one run are compared round by round, even if one has more cells.
+func TestPartsOfOneRunArePaired(t *testing.T) {
+	cells := resultstest.Matrix([]string{"async", "sync"}, []int{1, 8}, []int{64})[:3]
+	b, a, err := load(t, write(t, resultstest.Options{Cells: cells, DurS: 1})).Split("topics", "8")
+	require.NoError(t, err)
+	require.True(t, results.Compare(a, b, results.CompareOptions{}).Cells[0].Ratio.Paired)
+}
+
 // Proves that the repetitions which a matrix is said to need are those with which a report reaches a verdict on every step, and no
 // more of them.
 func TestRepsForVerdict(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -31,6 +32,7 @@ With --by=FACTOR=LEVEL it compares within one run: B is what has that level, A i
 level of two: --by=repl=raft,sync. B is then ranked also where it guarantees more durability than A.`,
 		Args: args(cobra.RangeArgs(1, 2), "two directories of runs, or one with --by"),
 		RunE: func(_ *cobra.Command, dirs []string) error {
+			typed := slices.Clone(dirs)
 			done, err := unpack(dirs)
 			defer done()
 			if err != nil {
@@ -91,8 +93,12 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 			}
 
 			c := results.Compare(runs[0], runs[1], opt)
+			c.DirA, c.DirB = typed[0], typed[len(typed)-1] // not the temporary copy of an archive
 			if err := render(stdout, c); err != nil {
 				return err
+			}
+			if by != "" && len(c.Cells) == 0 && !strings.Contains(by, ",") {
+				fmt.Fprintf(stderr, "rmqbench: name the level of A too: --by=%s,LEVEL\n", by)
 			}
 			if html != "" {
 				page := func(w io.Writer) error {

@@ -71,8 +71,12 @@ func (r *matrixRun) highestRate(ctx context.Context, rep *results.Rep, w Workloa
 	rate := max(b.kept, floor)
 	for attempt, step := 0, 0.8; ; attempt, step = attempt+1, step*step {
 		out, tried, err := measure(Task{Workload: w, RatePerS: rate, attempt: attempt})
-		if err != nil || tried.Kept || rate <= floor || out.Result.Grade == results.GradeBroken {
+		if err != nil || tried.Kept || rate <= floor {
 			return out, err
+		}
+		// A lower rate must not hide a fault, but it does fit into --max-bytes.
+		if out.Result.Grade == results.GradeBroken && tried.LatencyUS == 0 {
+			return out, nil
 		}
 		r.total += w.partTime()
 		rate = max(rate*step, floor)

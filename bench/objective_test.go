@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -60,4 +61,25 @@ func TestObjective(t *testing.T) {
 			require.InDelta(t, 5, rep.Open.MeasuredS, 0.1)
 		})
 	}
+}
+
+// Proves that a rate whose measurement does not fit into MaxBytes is lowered and marked, instead of breaking the round.
+func TestObjectiveWithinMaxBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := testPlan(t, nil)
+		p.Drivers["fake"] = &limited{each: time.Millisecond, tiresAfter: time.Hour}
+		p.Cells = []results.Cell{testCell().With(map[string]string{results.FactorObjective: "p99:10ms"})}
+		p.Cells[0].Producers = 1
+		p.Cells[0].SizeBytes = 1024
+		p.Reps = 1
+		p.Base.MaxBytes = 4 << 20
+		p.Base.Duration = 15 * time.Second
+		st, err := Run(t.Context(), p)
+		require.NoError(t, err)
+		run, err := st.Load()
+		require.NoError(t, err)
+		loads := run.Cells[0].Reps[0].Loads
+		require.Positive(t, run.Cells[0].KeptRate().Median, "%+v", loads)
+		require.True(t, slices.ContainsFunc(loads, func(l results.TriedLoad) bool { return l.EndedEarly }), "%+v", loads)
+	})
 }

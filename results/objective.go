@@ -15,19 +15,24 @@ type TriedLoad struct {
 	RatePerS  float64 `json:"rate_per_s"`
 	LatencyUS float64 `json:"latency_us,omitempty"` // of the objective's percentile; 0 if the load was not sustained
 	Kept      bool    `json:"kept"`
+	// EndedEarly marks a load that was within the objective, but that --max-bytes ended too early to count.
+	EndedEarly bool `json:"ended_early,omitempty"`
 }
 
 // Against judges a graded open part by the objective of its cell.
 func (r *Result) Against(c Cell) TriedLoad {
 	t := TriedLoad{RatePerS: r.Load.RatePerS}
 	l := r.Latency.Response
-	if r.Grade == GradeNotSustained || r.Grade == GradeBroken || l.N == 0 {
+	faulty := slices.ContainsFunc(r.FailedGates(), func(g Gate) bool { return g.Breaks && g.Name != nameMeasured })
+	if r.Grade == GradeNotSustained || faulty || l.N == 0 {
 		return t
 	}
 	percentile, limit, _ := factor.Objective(c.Extra[FactorObjective]) // a plan with another text is rejected
 	// A percentile for which there are too few messages is at most the maximum.
 	t.LatencyUS = cmp.Or(map[string]float64{"p50": l.P50, "p90": l.P90, "p99": l.P99, "p99.9": l.P999, "p99.99": l.P9999}[percentile], l.Max)
-	t.Kept = t.LatencyUS <= limit.Seconds()*1e6
+	within := t.LatencyUS <= limit.Seconds()*1e6
+	t.Kept = within && r.Grade != GradeBroken
+	t.EndedEarly = within && r.Grade == GradeBroken
 	return t
 }
 

@@ -121,6 +121,20 @@ func (r *Renderer) missedObjectives() (said []sentence) {
 	return said
 }
 
+// boundedSearches names the cells whose rate is too low if anything.
+func (r *Renderer) boundedSearches() (said []sentence) {
+	bounded := func(rep *results.Rep) bool {
+		return slices.ContainsFunc(rep.Loads, func(t results.TriedLoad) bool { return t.EndedEarly })
+	}
+	for _, v := range r.cells {
+		if slices.ContainsFunc(v.Runs.Reps, bounded) {
+			text := upperFirst(v.Name) + ": a higher rate may keep the objective, but did not fit into --max-bytes."
+			said = append(said, sentence{Text: text, Trouble: true, Cell: v})
+		}
+	}
+	return said
+}
+
 // keptStrips returns the rows of the chart of the rates that keep the objectives.
 func (r *Renderer) keptStrips() (rows []strip) {
 	for _, v := range r.cells {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/results"
 	"rmq/results/report"
 )
 
@@ -88,6 +89,18 @@ func TestObjectiveIsShown(t *testing.T) {
 	none := open(t, known(1, is("async none"+objective, missed), is("sync none"+objective, missed)))
 	require.Empty(t, said(t, none, "To survive"))
 	require.Contains(t, chartOf(t, none, "highest throughput"), ">not kept<")
+}
+
+// Proves that a rate which --max-bytes has bounded is not passed off as the highest.
+func TestBoundedSearchIsNamed(t *testing.T) {
+	o := known(1, is("async none"+objective, kept(100, 80)))
+	require.Empty(t, said(t, open(t, o), "--max-bytes"))
+	exact := o.Edit
+	o.Edit = func(r *results.Rep) {
+		exact(r)
+		r.Loads = []results.TriedLoad{{RatePerS: 1e5, LatencyUS: 1000, EndedEarly: true}}
+	}
+	require.Len(t, said(t, open(t, o), "did not fit into --max-bytes"), 1)
 }
 
 // Proves that two runs with an objective are compared by it, although their full speed and latency are the same.

@@ -100,6 +100,7 @@ func (r *Renderer) troubles() []sentence {
 	}
 	ss = append(ss, r.notSustained()...)
 	ss = append(ss, r.missedObjectives()...)
+	ss = append(ss, r.boundedSearches()...)
 
 	// Only the first broken measurements get a sentence each; the rest are counted.
 	broken := 0

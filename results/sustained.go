@@ -14,7 +14,7 @@ const (
 	takenShare = 0.99
 	// … but those of the last moment may still be on their way.
 	takenMoment = 250 * time.Millisecond
-	// takenEarly replaces both where --max-bytes has ended the phase, which may then be shorter than that moment.
+	// takenEarly replaces both where --max-bytes has ended the load, whose phase may be shorter than that moment.
 	takenEarly = 0.9
 )
 
@@ -35,7 +35,9 @@ func (r *Result) sustained() bool {
 	offered := r.Throughput.OfferedPerS
 	due := offered * r.MeasuredS
 	behind := due - r.Answered()
-	if r.endedEarly() && behind > max((1-takenEarly)*due, float64(r.Load.Outstanding)) {
+	// A generator that lags reaches --max-bytes only after the phase, and then gives up more than was in flight.
+	bounded := r.endedEarly() || r.Counts.Unfinished > int64(r.Load.Outstanding)
+	if bounded && behind > max((1-takenEarly)*due, float64(r.Load.Outstanding)) {
 		return false
 	}
 	return tolerable(behind, offered, r.MeasuredS)

@@ -78,6 +78,18 @@ func TestLoadTaken(t *testing.T) {
 	require.Equal(t, results.GradeNotSustained, r.Grade, "%+v", r.FailedGates())
 }
 
+// Proves that a flood is not sustained, and not broken, when its whole phase is shorter than the last moment.
+func TestShortFloodIsNotSustained(t *testing.T) {
+	cell, rep, env, probe := goodRep(t, "sync")
+	r := rep.Open
+	r.MeasuredS, r.AskedS = 0.1, 0.1
+	r.Throughput.OfferedPerS = 3e6
+	r.Counts.Due = 300_000
+	overload(r, 0.1)
+	r.Judge(cell, env, probe)
+	require.Equal(t, results.GradeNotSustained, r.Grade, "%+v", r.FailedGates())
+}
+
 // Proves that one repetition of three that was not sustained counts with what it has, and two of them leave no latency.
 func TestSomeNotSustained(t *testing.T) {
 	for late, want := range map[int]results.Grade{1: results.GradeDisturbed, 2: results.GradeNotSustained} {

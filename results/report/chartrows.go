@@ -19,8 +19,7 @@ func (r *Renderer) withCharts(g *grid) *block {
 	return group(class, g).add(r.meritCharts()...)
 }
 
-// meritCharts puts the throughput of all cells on one axis, and the p99 of those at a fixed rate on another. Objectives
-// get a third.
+// meritCharts puts the throughput of all cells on one axis, and the p99 of those at a fixed rate on another.
 func (r *Renderer) meritCharts() (charts []part) {
 	var rates, latencies, missing []strip
 	p99 := func(r *results.Result) float64 { return r.Latency.Response.P99 }
@@ -41,26 +40,25 @@ func (r *Renderer) meritCharts() (charts []part) {
 		*rows = append(*rows, st)
 	}
 
-	draw := func(rows []strip, what string) chart {
-		c := chart{picture: stripChart(rows, true, what)}
-		c.caption = `<span class="k-rep"></span> one round <span class="k-int"></span> spread and median`
-		if r.anyBroken() {
-			c.caption += ` <span class="k-bad">×</span> broken, left out`
-		}
-		return c
-	}
 	add := func(rows []strip, what string) {
 		if len(rows) > 0 {
-			charts = append(charts, draw(append(rows, missing...), what))
+			charts = append(charts, r.chartOfCells(append(rows, missing...), what))
 			missing = nil
 		}
-	}
-	if kept := r.keptStrips(); len(kept) > 0 {
-		charts = append(charts, draw(kept, "highest throughput within the objective (msg/s)"))
 	}
 	add(rates, "throughput (acknowledged msg/s)")
 	add(latencies, "p99 latency at the offered load")
 	return charts
+}
+
+// chartOfCells draws a row for each cell on one axis.
+func (r *Renderer) chartOfCells(rows []strip, what string) chart {
+	c := chart{picture: stripChart(rows, true, what)}
+	c.caption = `<span class="k-rep"></span> one round <span class="k-int"></span> spread and median`
+	if r.anyBroken() {
+		c.caption += ` <span class="k-bad">×</span> broken, left out`
+	}
+	return c
 }
 
 // caveat returns why a cell, which may be nil, takes no place in a chart; "" if it does.

@@ -8,7 +8,8 @@ import (
 	"rmq/results"
 )
 
-const objectiveLead = "Each round searches for the rate anew, and confirms it with a whole measurement."
+const objectiveLead = "Each round searches for the rate anew, and confirms it with a whole measurement. " +
+	"It can exceed full speed, which has only --producers × --window messages in flight."
 
 // objective returns the latency that the cell must keep, such as "p99:10ms"; "" if it has none.
 func (v *cellView) objective() string {
@@ -80,6 +81,9 @@ func (r *Renderer) objectiveTables() *block {
 		}
 		b := &block{title: "Highest throughput with " + phrase(results.FactorObjective, objective), lead: objectiveLead}
 		all.add(b.add(t))
+	}
+	if rows := r.keptStrips(); len(rows) > 0 {
+		all.add(r.chartOfCells(rows, "highest throughput within the objective (msg/s)"))
 	}
 	return all
 }

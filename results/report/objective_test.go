@@ -73,6 +73,7 @@ func TestObjectiveIsShown(t *testing.T) {
 	text := written(t, r.Text)
 	require.Regexp(t, `(?s)Highest throughput with p99 within 10ms\n.* x a +D1a +80 k .* 8 ms +80 %.* x b +D1a +20 k .* x c +D1a +not kept`, text)
 	require.NotContains(t, text, "half")
+	require.Contains(t, text, "It can exceed full speed")
 	require.Equal(t, []string{"X b: 0.25 times the throughput within the objective of x a."}, said(t, r, "times"))
 	require.Regexp(t, `>80 k<.*>20 k<.*>not kept<`, chartOf(t, r, "highest throughput"))
 

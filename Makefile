@@ -71,7 +71,7 @@ package-test: ## install the packages of this machine's architecture and run wha
 man: build ## manual pages of mqadmin, into bin/man
 	$(BIN)/mqadmin man $(BIN)/man
 
-bench-quick: build ## probe the machine, run the smoke matrix, print the table, write report.html under results/
+bench-quick: build ## measure flush × replication in under 90 s, and write report.html under results/
 	$(BIN)/rmqbench run --quick
 
 # Left to test-long, which CI runs: packages whose tests measure real servers, and sweeps and long random runs of the others.

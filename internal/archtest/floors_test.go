@@ -24,7 +24,7 @@ var floors = map[string]int{
 	"rmq/internal/columns":  -1, "rmq/internal/texttable": -1, "rmq/internal/borrow": 0,
 	"rmq/message": 0, "rmq/engine/format": 0, "rmq/remoting/protocol": 0, "rmq/filter": 0,
 	"rmq/internal/objectstore": 0, "rmq/internal/bakfile": 0, "rmq/internal/certs": 0, "rmq/internal/daemon": 1, "rmq/internal/vfs/powercut": 0,
-	"rmq/engine/mappedfile": 1, "rmq/internal/resume": 1, "rmq/auth": 1, "rmq/internal/factor": 1, "rmq/internal/factor/brokerkeys": 5,
+	"rmq/engine/mappedfile": 1, "rmq/internal/resume": 1, "rmq/auth": 1, "rmq/internal/factor": 1, "rmq/internal/factor/brokerkeys": 6,
 	"rmq/engine":           2,
 	"rmq/remoting":         2,
 	"rmq/client":           3,
@@ -35,7 +35,7 @@ var floors = map[string]int{
 	"rmq/internal/lab/drive": 0, "rmq/internal/lab/wan": 0, "rmq/internal/lab/memnet": 0, "rmq/internal/lab/grpcclient": 1, "rmq/internal/lab/cluster": 4, "rmq/internal/lab/ledger": 4, "rmq/internal/lab/seaweed": 5, "rmq/internal/lab/fault": 5, "rmq/internal/lab/fault/report": 6,
 	"rmq/internal/lab/ring": 0, "rmq/internal/lab/guest": 5,
 	"rmq/bench/probe": 4, "rmq/bench": 5, "rmq/bench/internal/stream": 5, "rmq/bench/driver": 6, "rmq/bench/failover": 7,
-	"rmq/bench/driver/exec": 7, "rmq/bench/driver/grpc": 7, "rmq/bench/driver/artemis": 7, "rmq/bench/driver/kafka": 7, "rmq/bench/driver/nats": 7, "rmq/bench/driver/pulsar": 8, "rmq/bench/driver/rabbitmq": 7, "rmq/bench/driver/rocketmq": 7,
+	"rmq/bench/driver/embedded": 7, "rmq/bench/driver/exec": 7, "rmq/bench/driver/grpc": 7, "rmq/bench/driver/artemis": 7, "rmq/bench/driver/kafka": 7, "rmq/bench/driver/nats": 7, "rmq/bench/driver/pulsar": 8, "rmq/bench/driver/rabbitmq": 7, "rmq/bench/driver/rocketmq": 7,
 	"rmq/cmd/internal/zone": 7, "rmq/cmd/internal/yamldocs": 7, "rmq/cmd/internal": 8, "rmq/cmd/rmqbench/internal": 8, "rmq/cmd": 9, "rmq/cmd/mqbroker/server": 9, "rmq/cmd/mqbroker": 10,
 }
 

@@ -7,4 +7,5 @@
 //	file_*        opening, locking and identifying files; free space
 //	process_*     signals, children, and whether a process runs
 //	machine_*     memory, boot id and clocks
+//	sleep_*       sleeps that end on time
 package host

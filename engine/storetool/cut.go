@@ -12,6 +12,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/message"
 )
@@ -22,8 +23,8 @@ import (
 // o.Dir is the root of the store, its rmq/broken, or one file in there. The store may be in use.
 // Errors: [ErrNoStore] if there is no such copy, or an error of the file system.
 func OpenCuts(o Options) ([]*Store, error) {
-	disk := newBadDisk(o.FS)
-	o.FS = disk
+	fsys := newBadDisk(o.FS)
+	o.FS = fsys
 	st, err := o.FS.Stat(o.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", err, ErrNoStore)
@@ -40,7 +41,7 @@ func OpenCuts(o Options) ([]*Store, error) {
 	}
 
 	// The copies have no manifest of their own: the store above them has the framing of the log.
-	whole := &Store{o: o, disk: disk}
+	whole := &Store{o: o, disk: fsys}
 	whole.o.Dir = path.Join(dir, "..", "..")
 	if err := whole.loadStamps(); err != nil {
 		return nil, err
@@ -49,7 +50,7 @@ func OpenCuts(o Options) ([]*Store, error) {
 		return nil, err
 	}
 
-	entries, err := whole.readDir(dir)
+	entries, err := disk.ReadDirOrNone(fsys, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +80,7 @@ func OpenCuts(o Options) ([]*Store, error) {
 		}
 		cut := &Store{
 			o:        whole.o,
-			disk:     disk,
+			disk:     fsys,
 			cut:      true,
 			corrupt:  corrupt,
 			segments: []segment{{f, info.Size()}},

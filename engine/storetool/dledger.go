@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"rmq/engine"
+	"rmq/engine/internal/disk"
 	"rmq/message"
 )
 
@@ -59,7 +60,7 @@ func (f dledgerFraming) Next(b []byte, pos int64, r *message.Record) (int, engin
 
 // findLog sets the directories that have the segments, and the framing if they are DLedger's.
 func (s *Store) findLog() error {
-	entries, err := s.readDir(s.o.Dir)
+	entries, err := disk.ReadDirOrNone(s.o.FS, s.o.Dir)
 	if err != nil {
 		return err
 	}

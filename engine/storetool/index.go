@@ -26,7 +26,7 @@ func (e *SizeError) Error() string {
 
 // loadIndexes lists the index files, finds their numbers of slots and entries, and checks their sizes.
 func (s *Store) loadIndexes() error {
-	entries, err := s.readDir(s.o.IndexDir)
+	entries, err := disk.ReadDirOrNone(s.o.FS, s.o.IndexDir)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/internal/evidence"
@@ -197,23 +198,18 @@ func (r *repairer) putBlanks() (err error) {
 
 // copyRest copies the files that do not belong to the engine: config, timer files and the like.
 func (r *repairer) copyRest(ctx context.Context) error {
-	entries, err := r.s.readDir(r.s.o.Dir)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		name := path.Join(r.s.o.Dir, e.Name())
+	err := disk.EachEntry(r.s.disk, r.s.o.Dir, func(e fs.DirEntry, name string) error {
 		isLog := name == path.Clean(r.s.o.CommitLogDir)
 		derived := name == path.Clean(r.s.o.QueueDir) ||
 			name == path.Clean(r.s.o.IndexDir) ||
 			slices.Contains(rebuilt, e.Name())
 		if isLog || e.Name() == "lock" || e.Name() == "rmq" || derived && r.s.units == nil {
-			continue
+			return nil
 		}
-		to := path.Join(r.root, e.Name())
-		if err := r.copyTree(ctx, name, to); err != nil {
-			return err
-		}
+		return r.copyTree(ctx, name, path.Join(r.root, e.Name()))
+	})
+	if err != nil {
+		return err
 	}
 	return r.strangers(func(name, to string) error {
 		return r.copyTree(ctx, name, to)
@@ -222,29 +218,21 @@ func (r *repairer) copyRest(ctx context.Context) error {
 
 // strangers calls take for each entry of the log's directory that is not a segment, with a new name in rmq/broken.
 func (r *repairer) strangers(take func(name, to string) error) error {
-	entries, err := r.s.readDir(r.s.o.CommitLogDir)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
+	return disk.EachEntry(r.s.disk, r.s.o.CommitLogDir, func(e fs.DirEntry, name string) error {
 		_, err := format.ParseFileName(e.Name())
 		if err == nil && !e.IsDir() {
-			continue
+			return nil
 		}
 		// A broker prepares segments in this directory, and empties it when it starts.
 		if e.IsDir() && e.Name() == "prepared" {
-			continue
+			return nil
 		}
 		to, err := r.aside("stranger-" + e.Name())
 		if err != nil {
 			return err
 		}
-		name := path.Join(r.s.o.CommitLogDir, e.Name())
-		if err := take(name, to); err != nil {
-			return err
-		}
-	}
-	return nil
+		return take(name, to)
+	})
 }
 
 // copyTree copies a file or a directory with its content. It skips special files.
@@ -262,41 +250,25 @@ func (r *repairer) copyTree(ctx context.Context, from, to string) error {
 	if err := r.fs.MkdirAll(to, st.Mode().Perm()|0o700); err != nil {
 		return err
 	}
-	entries, err := r.s.readDir(from)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		name := e.Name()
-		if err := r.copyTree(ctx, path.Join(from, name), path.Join(to, name)); err != nil {
-			return err
-		}
-	}
-	return nil
+	return disk.EachEntry(r.s.disk, from, func(e fs.DirEntry, name string) error {
+		return r.copyTree(ctx, name, path.Join(to, e.Name()))
+	})
 }
 
 // copyOwn copies the files in rmq: among them the epochs and raft's files, by which the other nodes know this one.
 func (r *repairer) copyOwn(ctx context.Context) error {
-	from := path.Join(r.s.o.Dir, "rmq")
 	to := path.Join(r.root, "rmq")
-	entries, err := r.s.readDir(from)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
+	return disk.EachEntry(r.s.disk, path.Join(r.s.o.Dir, "rmq"), func(e fs.DirEntry, from string) error {
 		name := e.Name()
 		unusable := slices.Contains(stale, name) || name == layout.Manifest && r.s.manifest == nil
 		if name == "prepared" || name == "derive" || unusable && r.s.units == nil {
-			continue
+			return nil
 		}
 		if err := r.fs.MkdirAll(to, 0o755); err != nil {
 			return err
 		}
-		if err := r.copyTree(ctx, path.Join(from, name), path.Join(to, name)); err != nil {
-			return err
-		}
-	}
-	return nil
+		return r.copyTree(ctx, from, path.Join(to, name))
+	})
 }
 
 // inPlace changes the store itself. The log comes first, while the old queues and the state still show what is lost.

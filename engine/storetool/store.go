@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
+	"io/fs"
 	"path"
 	"slices"
 	"strconv"
@@ -192,37 +192,26 @@ func (s *Store) complain(sev Severity, kind, name string, text string, args ...a
 	s.layout = append(s.layout, aboutFile(sev, kind, name, positionless, text, args...))
 }
 
-// readDir lists a directory, sorted by name. A missing directory counts as empty.
-func (s *Store) readDir(dir string) ([]os.DirEntry, error) {
-	return disk.ReadDirOrNone(s.o.FS, dir)
-}
-
 // fileQueue lists the files of a queue of files, and complains about everything else.
-func (s *Store) fileQueue(dir string) ([]file, error) {
-	entries, err := s.readDir(dir)
-	if err != nil {
-		return nil, err
-	}
-	var files []file
-	for _, e := range entries {
-		name := path.Join(dir, e.Name())
+func (s *Store) fileQueue(dir string) (files []file, err error) {
+	err = disk.EachEntry(s.o.FS, dir, func(e fs.DirEntry, name string) error {
 		if e.IsDir() {
 			s.complain(Note, KindFile, name, "a directory among the files of a queue: 4.9 does not start on it")
-			continue
+			return nil
 		}
 		start, err := format.ParseFileName(e.Name())
 		if err != nil {
 			s.complain(Fault, KindFile, name,
 				"unexpected file: the name is not an offset of 20 digits, and a broker does not start on it")
-			continue
+			return nil //nolint:nilerr // it is a finding
 		}
 		st, err := s.o.FS.Stat(name)
-		if err != nil {
-			return nil, err
+		if err == nil {
+			files = append(files, file{name, start, st.Size()})
 		}
-		files = append(files, file{name, start, st.Size()})
-	}
-	return files, nil
+		return err
+	})
+	return files, err
 }
 
 // commonSize returns the most frequent size, the larger one in a tie, or 0 without files.
@@ -352,7 +341,7 @@ func (s *Store) dropUndone(q *queueFiles) error {
 
 // loadQueues lists the files of all consume queues, in <topic>/<queue id>/, and checks their names and sizes.
 func (s *Store) loadQueues() error {
-	topics, err := s.readDir(s.o.QueueDir)
+	topics, err := disk.ReadDirOrNone(s.o.FS, s.o.QueueDir)
 	if err != nil {
 		return err
 	}
@@ -366,7 +355,7 @@ func (s *Store) loadQueues() error {
 			s.complain(Fault, KindFile, dir, "unexpected file: only directories of topics belong here")
 			continue
 		}
-		ids, err := s.readDir(dir)
+		ids, err := disk.ReadDirOrNone(s.o.FS, dir)
 		if err != nil {
 			return err
 		}
@@ -443,7 +432,7 @@ func (s *Store) loadQueues() error {
 
 // loadForeign looks for parts that this tool does not check.
 func (s *Store) loadForeign() error {
-	entries, err := s.readDir(s.o.Dir)
+	entries, err := disk.ReadDirOrNone(s.o.FS, s.o.Dir)
 	if err != nil {
 		return err
 	}
@@ -452,26 +441,21 @@ func (s *Store) loadForeign() error {
 		switch e.Name() {
 		case "batchconsumequeue", "consumequeue_ext", "compaction":
 			// An empty directory has nothing to check.
-			if used, err := s.readDir(name); err != nil || len(used) > 0 {
+			if used, err := disk.ReadDirOrNone(s.o.FS, name); err != nil || len(used) > 0 {
 				s.complain(Note, KindForeign, name, "is not checked")
 			}
 		}
 	}
 
-	entries, err = s.readDir(s.o.QueueDir)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		name := path.Join(s.o.QueueDir, e.Name())
+	return disk.EachEntry(s.o.FS, s.o.QueueDir, func(e fs.DirEntry, name string) error {
 		switch {
 		case e.Name() == "CURRENT":
 			s.complain(Note, KindForeign, name, "a RocksDB consume queue is not checked")
 		case strings.HasPrefix(e.Name(), "%LMQ%"):
 			s.complain(Note, KindForeign, name, "the light queue is checked only for its files")
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // high returns the end of the last segment, or 0 without segments.

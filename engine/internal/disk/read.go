@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path"
 
 	"rmq/internal/binenc"
 	"rmq/internal/vfs"
@@ -108,6 +109,15 @@ func ReadDirOrNone(fsys vfs.FS, dir string) ([]os.DirEntry, error) {
 		return nil, nil
 	}
 	return entries, err
+}
+
+// EachEntry calls f with each entry of a directory and its path, up to the first error. A missing directory counts as empty.
+func EachEntry(fsys vfs.FS, dir string, f func(e fs.DirEntry, name string) error) error {
+	entries, err := ReadDirOrNone(fsys, dir)
+	for i := 0; i < len(entries) && err == nil; i++ {
+		err = f(entries[i], path.Join(dir, entries[i].Name()))
+	}
+	return err
 }
 
 // ReadFileOrNone reads a whole small file; nil without error when there is none.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"strconv"
 	"strings"
@@ -113,22 +114,17 @@ func refuseUnmarked(o *Shape) error {
 		return err
 	}
 
-	entries, err := disk.ReadDirOrNone(o.FS, o.Dir)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
+	return disk.EachEntry(o.FS, o.Dir, func(e fs.DirEntry, dir string) error {
 		if !e.IsDir() || !strings.HasPrefix(e.Name(), "raft-") {
-			continue
+			return nil
 		}
-		dir := path.Join(o.Dir, e.Name())
 		m, err := LoadManifest(o.FS, dir)
 		framed := m != nil && m.Format != ""
 		if err != nil || framed {
 			return errors.Join(err, &FormatError{Dir: dir, Stored: "raft"})
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // CreateManifest makes the directory one of ours.
@@ -248,16 +244,12 @@ func newUUID() string {
 
 // refuseDLedger rejects the directory of a member of Apache's DLedger.
 func refuseDLedger(fsys vfs.FS, root string) error {
-	entries, err := disk.ReadDirOrNone(fsys, root)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
+	return disk.EachEntry(fsys, root, func(e fs.DirEntry, name string) error {
 		if e.IsDir() && strings.HasPrefix(e.Name(), "dledger-") {
-			return &RefusedError{Path: path.Join(root, e.Name()), What: "a DLedger store"}
+			return &RefusedError{Path: name, What: "a DLedger store"}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // RefuseForeign returns a [*RefusedError] for parts of an Apache directory that locate messages in ways the engine does
@@ -281,12 +273,7 @@ func RefuseForeign(fsys vfs.FS, root, queueDir string) error {
 	}
 
 	// RocksDB and light queues use the directory of the classic queues, and are recognised by their names.
-	entries, err := disk.ReadDirOrNone(fsys, queueDir)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		name := path.Join(queueDir, e.Name())
+	return disk.EachEntry(fsys, queueDir, func(e fs.DirEntry, name string) error {
 		switch {
 		case e.Name() == "CURRENT",
 			strings.HasPrefix(e.Name(), "MANIFEST-"),
@@ -295,8 +282,8 @@ func RefuseForeign(fsys vfs.FS, root, queueDir string) error {
 		case e.IsDir() && strings.HasPrefix(e.Name(), "%LMQ%"):
 			return &RefusedError{Path: name, What: "multi-dispatch to light queues (enableLmq=true)"}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // containsFiles reports whether there is a regular file somewhere below dir.

@@ -267,14 +267,10 @@ func (t *Table) flushClassicLocked(ctx context.Context) error {
 	covered := t.MaxPos()
 	var out []*ConsumeQueue
 	for _, q := range t.All() {
-		q.mu.Lock()
-		waiting := q.base < q.mark.Load()
-		unsure := q.unsure
-		q.mu.Unlock()
-		switch {
-		case waiting:
+		switch now := q.snapshot(); {
+		case now.base < now.n:
 			out = append(out, q)
-		case unsure && !q.Unnamed:
+		case now.unsure && !q.Unnamed:
 			if err := t.cleanTail(q); err != nil {
 				return err
 			}

@@ -114,11 +114,8 @@ func (t *Table) cutMemory(c *queueCut) {
 // zeroFrom takes the cut-off entries out of the files: whole files go, the rest becomes zeros.
 func (t *Table) zeroFrom(c *queueCut) error {
 	q := c.q
-	q.mu.Lock()
-	first, limit := q.first, q.limit
-	q.mu.Unlock()
-
-	for start := limit; start < c.oldLimit; start += t.o.FileBytes {
+	now := q.snapshot()
+	for start := now.limit; start < c.oldLimit; start += t.o.FileBytes {
 		if err := t.removeFile(q, start); err != nil {
 			return err
 		}
@@ -126,9 +123,9 @@ func (t *Table) zeroFrom(c *queueCut) error {
 
 	// Of the files that stay, only the last can have cut-off entries.
 	at := c.n * format.CQEntryBytes
-	stop := min(limit, c.oldBase*format.CQEntryBytes)
-	if first < limit && at < stop {
-		start := limit - t.o.FileBytes
+	stop := min(now.limit, c.oldBase*format.CQEntryBytes)
+	if now.first < now.limit && at < stop {
+		start := now.limit - t.o.FileBytes
 		x, err := t.openToWrite(q, start)
 		if err != nil {
 			return err
@@ -231,9 +228,7 @@ func (t *Table) removeGone(gone []queueExpiry) error {
 // expire moves the minimum of q and returns the files that are no longer needed.
 func (t *Table) expire(q *ConsumeQueue, minPos int64) (queueExpiry, error) {
 	// Work from a snapshot: the files are searched without the lock, and entries keep arriving.
-	q.mu.Lock()
-	was := q.row()
-	q.mu.Unlock()
+	was := q.snapshot()
 	low, n := was.low, was.n
 
 	x := queueExpiry{q: q}

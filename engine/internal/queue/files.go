@@ -252,10 +252,7 @@ type queueWrite struct {
 // [Table.syncClassic] has made them durable. With cache the files stay open. Called with maint held.
 func (t *Table) writeOut(q *ConsumeQueue, cache bool) error {
 	// Stale entries must go first, or they would follow the new ones in the file.
-	q.mu.Lock()
-	unsure := q.unsure
-	q.mu.Unlock()
-	if unsure {
+	if q.snapshot().unsure {
 		if err := t.cleanTail(q); err != nil {
 			return err
 		}
@@ -395,12 +392,7 @@ func (t *Table) writeEntries(
 // cleanTail removes the entries at or above base that a crash or another broker left in the files of q. It also removes
 // files whose removal a power cut has undone.
 func (t *Table) cleanTail(q *ConsumeQueue) error {
-	q.mu.Lock()
-	base := q.base
-	first, limit := q.first, q.limit
-	cuts := q.cuts
-	q.mu.Unlock()
-
+	was := q.snapshot()
 	dir := t.queueDir(q)
 	starts, err := t.listFiles(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -408,8 +400,8 @@ func (t *Table) cleanTail(q *ConsumeQueue) error {
 	}
 	for _, start := range starts {
 		// After a scan, files before first are strays before a gap. expireStrays removes those.
-		leftover := start < first && !t.FromScan
-		if start >= limit || first == limit || leftover {
+		leftover := start < was.first && !t.FromScan
+		if start >= was.limit || was.first == was.limit || leftover {
 			if err := t.removeFile(q, start); err != nil {
 				return err
 			}
@@ -417,13 +409,13 @@ func (t *Table) cleanTail(q *ConsumeQueue) error {
 	}
 
 	// Shorten the last file and extend it again, which leaves zeros after base.
-	if first < limit && base*format.CQEntryBytes < limit {
-		last := limit - t.o.FileBytes
+	if was.first < was.limit && was.base*format.CQEntryBytes < was.limit {
+		last := was.limit - t.o.FileBytes
 		x, err := t.openToWrite(q, last)
 		if err != nil {
 			return err
 		}
-		err = x.f.Truncate(max(0, base*format.CQEntryBytes-last))
+		err = x.f.Truncate(max(0, was.base*format.CQEntryBytes-last))
 		err = errors.Join(err, x.f.Truncate(t.o.FileBytes))
 		if err == nil {
 			t.noteWritten(q, last)
@@ -436,7 +428,7 @@ func (t *Table) cleanTail(q *ConsumeQueue) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	// If the queue was cut or has begun at another offset meanwhile, its files must be checked again.
-	if q.cuts == cuts {
+	if q.cuts == was.cuts {
 		q.unsure = false
 		q.moved = true
 	}

@@ -205,6 +205,19 @@ func (q *ConsumeQueue) row() journalRow {
 	}
 }
 
+// queueState is a queue at one moment, for work that runs without its lock.
+type queueState struct {
+	journalRow
+	cuts int32
+}
+
+// snapshot returns the present state of q. It takes mu.
+func (q *ConsumeQueue) snapshot() queueState {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return queueState{q.row(), q.cuts}
+}
+
 // appendTo appends the encoded row to b.
 func (row journalRow) appendTo(b []byte) []byte {
 	flags := byte(0)

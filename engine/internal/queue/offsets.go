@@ -256,13 +256,11 @@ func (t *Table) removeAgain(gone []queueExpiry, q *ConsumeQueue, low int64) ([]q
 func (t *Table) Dormant(pos int64) []QueueOffset {
 	var list []QueueOffset
 	for _, q := range t.All() {
-		q.mu.Lock()
-		n := q.mark.Load()
-		dormant := n > 0 && q.end <= pos
+		now := q.snapshot()
+		dormant := now.n > 0 && now.end <= pos
 		if dormant && !q.Unnamed {
-			list = append(list, QueueOffset{q.topic, q.id, n})
+			list = append(list, QueueOffset{q.topic, q.id, now.n})
 		}
-		q.mu.Unlock()
 	}
 	slices.SortFunc(list, compareOffsets)
 	return list
@@ -272,10 +270,9 @@ func (t *Table) Dormant(pos int64) []QueueOffset {
 func (t *Table) OffsetsAt(pos int64) ([]QueueOffset, error) {
 	var list []QueueOffset
 	for _, q := range t.All() {
-		q.mu.Lock()
-		next, grown := q.mark.Load(), q.end > pos
-		q.mu.Unlock()
-		if grown {
+		now := q.snapshot()
+		next := now.n
+		if now.end > pos {
 			var err error
 			if next, err = q.seekPos(q.Read, min(q.Min(), next), next, pos); err != nil {
 				return nil, err

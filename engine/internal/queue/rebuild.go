@@ -29,8 +29,7 @@ type queueRebuild struct {
 	locked bool // the caller holds maint, so the log must not be repaired
 	onDisk bool // the disk has the corruption, even if the page cache does not
 
-	was  journalRow // the queue at the start
-	cuts int32
+	was queueState // the queue at the start
 
 	log     *frame.Cursor
 	after   int64       // the records of the entries so far end here
@@ -50,10 +49,7 @@ type queueRebuild struct {
 // run does the rebuild. It ends early without an error if the queue changes meanwhile.
 func (b *queueRebuild) run(ctx context.Context) error {
 	q, t := b.q, b.q.t
-	q.mu.Lock()
-	b.was = q.row()
-	b.cuts = q.cuts
-	q.mu.Unlock()
+	b.was = q.snapshot()
 	offset := b.cause.offset
 	if offset >= b.was.base || offset*format.CQEntryBytes < b.was.first || b.was.first == b.was.limit {
 		return nil
@@ -113,7 +109,7 @@ func (b *queueRebuild) load(block queueBlock) storedBlock {
 	q.mu.Lock()
 	s := storedBlock{entries: make([]byte, block.bytes()), sum: q.sums.get(block.number)}
 	q.mu.Unlock()
-	s.trusted, s.err = q.readBlock(block, s.sum, b.cuts, s.entries)
+	s.trusted, s.err = q.readBlock(block, s.sum, b.was.cuts, s.entries)
 	if s.err != nil && !errors.Is(s.err, errQueueSum) {
 		clear(s.entries)
 	}
@@ -321,7 +317,7 @@ func (b *queueRebuild) save(block queueBlock, stored storedBlock, entries []byte
 		defer t.maint.Unlock()
 	}
 	q.mu.Lock()
-	same := q.cuts == b.cuts && t.blockAt(block.from).below(q.base) == block
+	same := q.cuts == b.was.cuts && t.blockAt(block.from).below(q.base) == block
 	expired := block.from*format.CQEntryBytes < q.first
 	q.mu.Unlock()
 	if !same || expired {
@@ -342,11 +338,11 @@ func (b *queueRebuild) save(block queueBlock, stored storedBlock, entries []byte
 
 	// A guess without a try to repair the log is for its caller alone.
 	if err != nil && !b.unsure || b.unsure && !b.locked {
-		t.held.put(heldKey{q, block, b.cuts}, entries)
+		t.held.put(heldKey{q, block, b.was.cuts}, entries)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if !b.unsure && q.cuts == b.cuts {
+	if !b.unsure && q.cuts == b.was.cuts {
 		q.sums.set(block.number, disk.Sum(entries))
 	}
 	return true

@@ -149,10 +149,7 @@ func (t *Table) sweepOne() (more bool, err error) {
 	}
 
 	// If the queue has files again, a new topic of the same name uses it, and has removed the old files.
-	x.q.mu.Lock()
-	used := x.q.first < x.q.limit
-	x.q.mu.Unlock()
-	if !used {
+	if now := x.q.snapshot(); now.first >= now.limit {
 		err = t.removeExpired(x)
 	}
 	return len(t.doomed) > 0, err
@@ -227,9 +224,7 @@ func (q *ConsumeQueue) removeBefore(point LogPoint, whole, partly *[]queueExpiry
 
 	// The loop repeats if the first message after the point arrives during the search.
 	for {
-		q.mu.Lock()
-		was := q.row()
-		q.mu.Unlock()
+		was := q.snapshot()
 		if was.low == was.n || was.minPos >= point.Pos {
 			return nil
 		}

@@ -83,10 +83,8 @@ func (t *Table) RestoreEntry(ctx context.Context, rec *message.Record) error {
 		}
 	}
 
-	q.mu.Lock()
-	b := &queueRebuild{q: q, locked: true, cuts: q.cuts}
-	block := t.blockAt(rec.QueueOffset).below(q.base)
-	q.mu.Unlock()
+	b := &queueRebuild{q: q, locked: true, was: q.snapshot()}
+	block := t.blockAt(rec.QueueOffset).below(b.was.base)
 	if rec.QueueOffset >= block.to || rec.QueueOffset < q.Min() {
 		return nil // the queue was truncated or deleted meanwhile
 	}

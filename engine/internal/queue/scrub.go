@@ -130,11 +130,8 @@ func (sc queueScrub) rebuild(
 		cause:  q.Damaged(block.from, cause),
 		onDisk: !errors.Is(cause, errNoSum),
 	}
-	q.mu.Lock()
-	same := q.cuts == cuts
-	q.mu.Unlock()
 	var err error
-	if same {
+	if q.snapshot().cuts == cuts {
 		err = b.run(ctx)
 	}
 	<-q.t.turn
@@ -150,10 +147,7 @@ func (sc queueScrub) clearEnd(q *ConsumeQueue, base int64) error {
 	t := q.t
 	t.maint.Lock()
 	defer t.maint.Unlock()
-	q.mu.Lock()
-	same := q.base == base && !q.unsure
-	q.mu.Unlock()
-	if !same {
+	if now := q.snapshot(); now.base != base || now.unsure {
 		return nil // they are new entries
 	}
 	sc.Repaired++

@@ -107,14 +107,14 @@ func journalCRC(block []byte) uint32 {
 }
 
 // room makes room for an item of n bytes: if the block would exceed journalBlock, room writes it and begins the next.
-func (j *queueJournal) room(n int) error {
+func (j *queueJournal) room(kind uint32, n int) error {
 	if len(j.buf)+n <= journalBlock {
 		return nil
 	}
 	if err := j.endBlock(); err != nil {
 		return err
 	}
-	j.startBlock(layout.BlockOfItems)
+	j.startBlock(kind)
 	return nil
 }
 
@@ -288,7 +288,7 @@ func (t *Table) emit(q *ConsumeQueue, whole bool) (journaled, error) {
 
 	// Each item takes as many entries as fit into its block.
 	for at := from; at < n; {
-		if err := j.room(layout.EntriesHeadBytes + format.CQEntryBytes); err != nil {
+		if err := j.room(layout.BlockOfItems, layout.EntriesHeadBytes+format.CQEntryBytes); err != nil {
 			return journaled{}, err
 		}
 		fit := (journalBlock - len(j.buf) - layout.EntriesHeadBytes) / format.CQEntryBytes
@@ -325,7 +325,7 @@ func (t *Table) emit(q *ConsumeQueue, whole bool) (journaled, error) {
 
 // define appends the item that gives q the next number.
 func (j *queueJournal) define(q *ConsumeQueue) error {
-	if err := j.room(7 + len(q.topic)); err != nil {
+	if err := j.room(layout.BlockOfItems, 7+len(q.topic)); err != nil {
 		return err
 	}
 	j.buf = append(j.buf, layout.ItemDefine)
@@ -339,7 +339,7 @@ func (j *queueJournal) define(q *ConsumeQueue) error {
 
 // appendRow appends a row item for q.
 func (j *queueJournal) appendRow(q *ConsumeQueue, row journalRow) error {
-	if err := j.room(layout.RowBytes); err != nil {
+	if err := j.room(layout.BlockOfItems, layout.RowBytes); err != nil {
 		return err
 	}
 	j.buf = append(j.buf, layout.ItemRow)

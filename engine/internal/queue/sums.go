@@ -192,11 +192,8 @@ func (t *Table) emitSums(queues []*ConsumeQueue, whole bool) error {
 func (j *queueJournal) appendSums(q *ConsumeQueue, from int64, sums []uint32) error {
 	for {
 		n := min(len(sums), journalBlock/8)
-		if len(j.buf)+sumsHeadBytes+4*n > journalBlock {
-			if err := j.endBlock(); err != nil {
-				return err
-			}
-			j.startBlock(layout.BlockOfSums)
+		if err := j.room(layout.BlockOfSums, sumsHeadBytes+4*n); err != nil {
+			return err
 		}
 		j.buf = binary.BigEndian.AppendUint32(j.buf, uint32(q.num))
 		j.buf = binary.BigEndian.AppendUint64(j.buf, uint64(from))

@@ -166,13 +166,6 @@ func (t *Table) checkpointLocked(ctx context.Context, limit int64, patience time
 // writeOutAll writes the pending entries of queues into their files, up to a deadline unless it is
 // zero.
 func (t *Table) writeOutAll(ctx context.Context, queues []*ConsumeQueue, deadline time.Time) error {
-	if len(queues) == 0 {
-		return nil
-	}
-	if t.buf == nil {
-		t.buf = make([]byte, queueCopyBytes)
-	}
-
 	// More files than fit into the cache would only evict each other.
 	cache := len(queues) <= maxQueueFiles/2
 	for i, q := range queues {

@@ -250,9 +250,6 @@ func (t *Table) scanUnits(
 	firstRecord bool,
 ) (n, end, pos int64, err error) {
 	step := 4 << 10 / format.CQEntryBytes * format.CQEntryBytes
-	if t.buf == nil {
-		t.buf = make([]byte, queueCopyBytes)
-	}
 
 	// The reads start small and grow, because a file may have only a few entries at its start.
 	for at < limit {

@@ -116,6 +116,7 @@ func NewTable(o Options) *Table {
 		turn:       make(chan struct{}, 1),
 		Patience:   time.Second,
 		seed:       maphash.MakeSeed(),
+		buf:        make([]byte, queueCopyBytes),
 		strays:     map[*ConsumeQueue][]int64{},
 		topics:     map[string][]*ConsumeQueue{},
 		recovering: true,

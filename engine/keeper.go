@@ -3,7 +3,6 @@ package engine
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"math"
 	"path"
 	"sync"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/disk"
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/queue"
@@ -418,7 +418,7 @@ func (k *keeper) closeClean(ctx context.Context) error {
 		return err
 	}
 	abortPath := path.Join(k.s.o.Dir, abortName)
-	if err := k.s.o.FS.Remove(abortPath); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := disk.RemoveIfThere(k.s.o.FS, abortPath); err != nil {
 		return err
 	}
 	return k.s.o.FS.SyncDir(k.s.o.Dir)

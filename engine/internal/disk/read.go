@@ -129,6 +129,14 @@ func ReadFileOrNone(fsys vfs.FS, name string) ([]byte, error) {
 	return b, err
 }
 
+// RemoveIfThere removes a file. One that is gone already is fine.
+func RemoveIfThere(fsys vfs.FS, name string) error {
+	if err := fsys.Remove(name); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
 // ZeroPage is for comparisons.
 var ZeroPage [PageBytes]byte
 

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io/fs"
 	"log/slog"
 	"math"
 	"path"
@@ -160,10 +159,7 @@ func isEmpty(err error) bool {
 // remove removes a file with its checksums. One that is gone already is fine.
 func (x *Index) remove(name string) error {
 	x.removeSums(name)
-	if err := x.o.FS.Remove(name); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return disk.RemoveIfThere(x.o.FS, name)
 }
 
 // drop removes files that are not open, newest first.

@@ -438,10 +438,7 @@ func (t *Table) cleanTail(q *ConsumeQueue) error {
 // removeFile removes one file of a queue; one that is not there is fine.
 func (t *Table) removeFile(q *ConsumeQueue, start int64) error {
 	err := t.files.drop(queueFileKey{q, start})
-	rerr := t.o.FS.Remove(t.filePath(q, start))
-	if rerr != nil && !errors.Is(rerr, fs.ErrNotExist) {
-		err = errors.Join(err, rerr)
-	}
+	err = errors.Join(err, disk.RemoveIfThere(t.o.FS, t.filePath(q, start)))
 	t.noteRemoved(q)
 	return err
 }

@@ -157,9 +157,7 @@ func (t *Table) RewindOffsets() error {
 	err := t.saveOffsetsAt(0)
 	if err == nil && t.emptied {
 		// The disk is full, and the journal has the offsets too.
-		if err = t.o.FS.Remove(offsetsPath(t.root())); errors.Is(err, fs.ErrNotExist) {
-			err = nil
-		}
+		err = disk.RemoveIfThere(t.o.FS, offsetsPath(t.root()))
 	}
 	if err == nil {
 		t.offsetsPos = 0

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
-	"io/fs"
 	"path"
 	"slices"
 
@@ -78,7 +76,7 @@ func (h *Healer) withdrawDropped(ctx context.Context) error {
 	if grown := exists && h.log.Written.Wait(ctx, from+1) == nil; !grown {
 		return nil
 	}
-	if err := h.o.FS.Remove(droppedPath(h.o.Options)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := disk.RemoveIfThere(h.o.FS, droppedPath(h.o.Options)); err != nil {
 		h.o.Logger.Warn("cannot remove the copy of a truncated frame", "err", err)
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"rmq/engine/internal/commitlog"
+	"rmq/engine/internal/frame"
 	"rmq/engine/internal/repair"
 )
 
@@ -75,16 +76,10 @@ func (s *Store) Refetch(ctx context.Context) (err error) {
 // copy of the log may still have the records there.
 func (s *Store) EndsFilled(from, to int64) (filled bool) {
 	c := s.log.FileCopy()
-	at := c.FrameBefore(from, s.log.First(), to)
-	for at < to {
-		f, err := c.FrameAt(at, to)
-		if err != nil {
-			return false
-		}
+	end, _ := c.EachFrame(c.FrameBefore(from, s.log.First(), to), to, to, func(at int64, f frame.Sound) {
 		filled = filled || f.End > from && s.log.HasFiller(f.B, at)
-		at = f.End
-	}
-	return filled && at == to
+	})
+	return filled && end == to // corruption ends the walk earlier
 }
 
 // Scrub starts a cycle now. If one is under way, another follows it. It does not wait; see [Store.ScrubStatus]. With

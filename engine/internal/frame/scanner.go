@@ -170,6 +170,20 @@ func (c *Scanner) Verify(pos, to, limit int64) (int64, error) {
 	return pos, nil
 }
 
+// EachFrame calls visit with each frame that begins in [pos, to), and returns the end of the last one. It stops at a frame
+// that is not sound, with the error of [Scanner.FrameAt].
+func (c *Scanner) EachFrame(pos, to, limit int64, visit func(pos int64, f Sound)) (int64, error) {
+	for pos < to {
+		f, err := c.FrameAt(pos, limit)
+		if err != nil {
+			return pos, err
+		}
+		visit(pos, f)
+		pos = f.End
+	}
+	return pos, nil
+}
+
 // NextSound returns the first position in [from, to) at which a sound frame begins and ends by limit. Frames carry
 // their position, so a copy of one in the body of a message or in a misdirected page does not count.
 func (c *Scanner) NextSound(from, to, limit int64) (int64, bool) {

@@ -243,17 +243,11 @@ func (h *Healer) SoundTail(from, first int64) int64 {
 	file := h.log.FileCopy()
 	for pos := from; pos > first; {
 		begin := file.FrameBefore(pos-1, first, from)
-		at := begin
-		for at < from {
-			f, err := file.FrameAt(at, from)
-			if err != nil {
-				break
-			}
+		at, _ := file.EachFrame(begin, from, from, func(at int64, f frame.Sound) {
 			if !f.Blank {
 				h.last = anchor{at, bytes.Clone(f.B[:min(len(f.B), frame.HeadBytes)])}
 			}
-			at = f.End
-		}
+		})
 		switch {
 		case at == from:
 			return from

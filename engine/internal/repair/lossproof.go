@@ -195,20 +195,18 @@ func (h *Healer) recordOutcome(slot queue.Slot, pos int64) evidence.Outcome {
 	file := h.log.FileCopy()
 	limit := h.log.Written.Load()
 	outcome := evidence.Gone
-	for at := file.FrameBefore(pos, h.log.First(), limit); at <= pos; {
-		f, err := file.FrameAt(at, limit)
-		switch {
-		case errors.Is(err, message.ErrShort), errors.Is(err, disk.ErrOffsetTooSmall):
-			return evidence.Gone // pos is outside the log
-		case err != nil:
-			return evidence.Unknown
-		}
+	_, err := file.EachFrame(file.FrameBefore(pos, h.log.First(), limit), pos+1, limit, func(at int64, f frame.Sound) {
 		h.log.EachRecord(f.B, at, func(_ []byte, rec *message.Record) {
 			if rec.PhysicalOffset == pos && !rec.IsFiller() && slot.Check(rec) == nil && pos+int64(rec.Size) <= h.log.Visible.Load() {
 				outcome = evidence.Here
 			}
 		})
-		at = f.End
+	})
+	switch {
+	case errors.Is(err, message.ErrShort), errors.Is(err, disk.ErrOffsetTooSmall):
+		return evidence.Gone // pos is outside the log
+	case err != nil:
+		return evidence.Unknown
 	}
 	return outcome
 }

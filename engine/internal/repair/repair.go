@@ -289,12 +289,7 @@ func (r *repair) report(from, to int64, filledHere bool, messages, kept []string
 		named = named || lost
 		lost = false
 	}
-	for at := from; at < to; {
-		f, err := r.file.FrameAt(at, r.limit)
-		if err != nil {
-			lost = true
-			break
-		}
+	_, err := r.file.EachFrame(from, to, r.limit, func(at int64, f frame.Sound) {
 		records := 0
 		r.h.log.EachRecord(f.B, at, func(b []byte, rec *message.Record) {
 			records++
@@ -306,8 +301,8 @@ func (r *repair) report(from, to int64, filledHere bool, messages, kept []string
 			begin = rec.PhysicalOffset + int64(len(b))
 		})
 		lost = lost || filledHere && records == 0
-		at = f.End
-	}
+	})
+	lost = lost || err != nil
 	closeAt(to)
 	if !named {
 		r.h.repaired(from, to, "parts of several copies", r.cause)
@@ -315,21 +310,17 @@ func (r *repair) report(from, to int64, filledHere bool, messages, kept []string
 }
 
 // frameEndingAt returns the last frame before pos that is not a blank, or nil.
-func (r *repair) frameEndingAt(pos int64) (frame []byte) {
+func (r *repair) frameEndingAt(pos int64) (last []byte) {
 	first := r.h.log.First()
-	for window := int64(1); frame == nil && pos-window/16 > first && window < 2*r.h.o.SegmentBytes; window *= 16 {
-		for at := r.file.FrameBefore(max(pos-window, first), first, r.limit); at < pos; {
-			f, err := r.file.FrameAt(at, r.limit)
-			if err != nil {
-				break
-			}
+	for window := int64(1); last == nil && pos-window/16 > first && window < 2*r.h.o.SegmentBytes; window *= 16 {
+		begin := r.file.FrameBefore(max(pos-window, first), first, r.limit)
+		_, _ = r.file.EachFrame(begin, pos, r.limit, func(_ int64, f frame.Sound) {
 			if !f.Blank {
-				frame = append(frame[:0], f.B...)
+				last = append(last[:0], f.B...)
 			}
-			at = f.End
-		}
+		})
 	}
-	return frame
+	return last
 }
 
 // flush writes the pending bytes, which end at end: all of them, or whole pages once they are many. A write to part of

@@ -100,10 +100,7 @@ func (s *Store) ReadRaw(pos int64, limit int, upto Upto) (*RawResult, error) {
 		s.log.Pages.Reading(pos)
 		r.read.pooled = append(r.read.pooled, buf)
 		r.Bytes = (*buf)[:n]
-		readSlots <- struct{}{}
-		_, err := m.ReadAt(r.Bytes, pos)
-		<-readSlots
-		if err != nil {
+		if err := readSegment(m, r.Bytes, pos); err != nil {
 			r.Release()
 			return nil, err
 		}

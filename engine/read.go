@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync"
 
 	"rmq/engine/format"
 	"rmq/engine/internal/commitlog"
@@ -17,6 +16,7 @@ import (
 	"rmq/engine/internal/queue"
 	"rmq/engine/internal/repair"
 	"rmq/engine/mappedfile"
+	"rmq/internal/buffers"
 	"rmq/message"
 )
 
@@ -203,33 +203,33 @@ func (r *ReadResult) room(n int) []byte {
 
 const readBufferBytes = 64 << 10
 
-// readBuffers recycles buffers of readBufferBytes for reads from files.
-var readBuffers = sync.Pool{
-	New: func() any {
-		b := make([]byte, readBufferBytes)
-		return &b
-	},
-}
-
 // getReadBuffer returns a buffer of n bytes or more. Only buffers of the usual size come from the pool.
 func getReadBuffer(n int) *[]byte {
 	if n > readBufferBytes {
 		b := make([]byte, n)
 		return &b
 	}
-	return readBuffers.Get().(*[]byte)
+	return buffers.Get(readBufferBytes)
 }
 
 // putReadBuffer returns b to the pool, if it came from there.
 func putReadBuffer(b *[]byte) {
 	if len(*b) == readBufferBytes {
-		readBuffers.Put(b)
+		buffers.Put(b)
 	}
 }
 
 // readSlots bounds the reads that wait for the disk at the same time, over all stores: each of
 // them occupies a thread.
 var readSlots = make(chan struct{}, 32)
+
+// readSegment fills b from m at pos, once a read slot is free.
+func readSegment(m *mappedfile.MappedFile, b []byte, pos int64) error {
+	readSlots <- struct{}{}
+	defer func() { <-readSlots }()
+	_, err := m.ReadAt(b, pos)
+	return err
+}
 
 // source is a place from which a record may be read.
 type source int
@@ -321,9 +321,7 @@ func (s *Store) addRange(r *ReadResult, at queue.Slot, pos int64, n int, from so
 		s.log.Pages.Reading(pos)
 	}
 
-	readSlots <- struct{}{}
-	_, err := m.ReadAt(b, pos)
-	<-readSlots
+	err := readSegment(m, b, pos)
 	if err != nil && !disk.IsUnreadable(err) {
 		return err
 	}
@@ -444,10 +442,7 @@ func (s *Store) readInto(pos int64, dst []byte) error {
 		return ErrOffsetTooSmall
 	}
 	defer m.Release()
-	readSlots <- struct{}{}
-	defer func() { <-readSlots }()
-	_, err := m.ReadAt(dst, pos)
-	return err
+	return readSegment(m, dst, pos)
 }
 
 // QueryKey finds records by message key or unique key, stored from begin to end (milliseconds,

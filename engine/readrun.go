@@ -28,11 +28,8 @@ func (s *Store) readRun(r *ReadResult, entries []format.CQEntry, limit int) {
 	defer m.Release()
 	s.log.Pages.Reading(pos)
 	b := r.room(n)
-	readSlots <- struct{}{}
-	_, err := m.ReadAt(b, pos)
-	<-readSlots
 	r.ahead, r.aheadPos = b, pos
-	if err != nil {
+	if readSegment(m, b, pos) != nil {
 		clear(b) // no record passes its check, and the run is not tried again for each
 	}
 }

@@ -143,37 +143,27 @@ func (s *Store) recoverAll(ctx context.Context) error {
 // NoRoom words err, of which [IsFull] is true, for a start that has failed: it says how much to free. The owner of a store
 // calls it for the files that it writes after [Open].
 func (o *Options) NoRoom(err error) error {
-	return &noRoomError{o.spaceFor(err)}
-}
-
-// noRoomError is returned when a store does not open because the disk is full. Its text differs from that of an open
-// store, whose writes resume by themselves.
-type noRoomError struct{ err error }
-
-func (e *noRoomError) Error() string {
-	var space *SpaceError
-	errors.As(e.err, &space)
+	err = o.spaceFor(err)
+	space, ok := errors.AsType[*SpaceError](err)
+	if !ok {
+		return err
+	}
+	// The text differs from that of an open store, whose writes resume by themselves.
 	need := max(space.Need, derivedSpace)
 	needMiB := (need + 1<<20 - 1) >> 20
-	return fmt.Sprintf("the disk of %s is full, %d MiB are free: free %d MiB, then start again; no message is lost",
-		space.Path, space.Have>>20, needMiB)
+	return &adviceError{err, fmt.Sprintf("the disk of %s is full, %d MiB are free: free %d MiB, then start again; no message is lost",
+		space.Path, space.Have>>20, needMiB)}
 }
 
-func (e *noRoomError) Unwrap() error { return e.err }
-
-// missingLogError is returned for a store whose log has no file at all. A changed path is likelier than corruption.
-type missingLogError struct {
-	dir string
-	err error
+// adviceError replaces the text of err, for which a store does not open, by advice for the operator.
+type adviceError struct {
+	err  error
+	text string
 }
 
-func (e *missingLogError) Error() string {
-	return "the store has had messages, and " + e.dir + " has no segment: " +
-		"if storePathCommitLog has changed, move the files of the log there or name their directory; " +
-		"else mount its disk, or restore it from a backup"
-}
+func (e *adviceError) Error() string { return e.text }
 
-func (e *missingLogError) Unwrap() error { return e.err }
+func (e *adviceError) Unwrap() error { return e.err }
 
 // wayOut adds advice to an error of damage: the command that replaces the corrupt records.
 // A framed log gets its advice from its owner, who knows of the other copies.
@@ -188,7 +178,10 @@ func (o *Options) wayOut(err error) error {
 	case o.Format != "":
 		return err
 	case errors.Is(err, errNoSegment):
-		return &missingLogError{o.CommitLogDir, err}
+		// The log has no file at all. A changed path is likelier than corruption.
+		return &adviceError{err, "the store has had messages, and " + o.CommitLogDir + " has no segment: " +
+			"if storePathCommitLog has changed, move the files of the log there or name their directory; " +
+			"else mount its disk, or restore it from a backup"}
 	case errors.As(err, &damage) && damage.Path == manifestPath:
 		return fmt.Errorf("%w: no message is lost by going on without it: "+
 			"'mv %s %s.damaged', and the next start makes it again", err, damage.Path, damage.Path)

@@ -376,9 +376,7 @@ func (d *dumper) queue(k queueKey, entries bool) error {
 		Topic: k.topic,
 		Queue: k.id,
 		Min:   -1,
-	}
-	if v.files != nil {
-		q.Files = len(v.files.files)
+		Files: len(v.files),
 	}
 	from := v.first()
 	end, err := v.end(from)

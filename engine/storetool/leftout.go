@@ -22,7 +22,7 @@ func (w *liveWalk) deleted(key queueKey, q *liveQueue, r *message.Record) bool {
 		return false
 	case s.journal != nil:
 		return r.PhysicalOffset < s.journal.covered // Apache's broker deleted it before this one took over
-	case w.ours || !w.dispatched(r) || s.queueView(key.topic, key.id).files != nil:
+	case w.ours || !w.dispatched(r) || s.queueView(key.topic, key.id).dir != "":
 		return false
 	}
 	// Apache's broker records no deletion. It removes the directory, which needs a second witness.

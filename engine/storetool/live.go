@@ -178,8 +178,7 @@ func (w *liveWalk) measureQueue(key queueKey, q *liveQueue) (err error) {
 	s := w.s
 	v := s.queueView(key.topic, key.id)
 	tail := q.low
-	if v.files != nil && len(v.files.files) > 0 {
-		files := v.files.files
+	if files := v.files; len(files) > 0 {
 		// The last file may be prepared and still empty.
 		tail = max(tail, files[max(len(files)-2, 0)].start/format.CQEntryBytes)
 	}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 
@@ -20,33 +21,26 @@ import (
 
 // queueView is a consume queue as a broker would see it: files, and what our journal adds to them.
 type queueView struct {
-	s     *Store
-	files *queueFiles   // nil: none
-	j     *journalQueue // nil: the files have everything
+	queueFiles // dir is "" if the queue has no directory
+
+	s *Store
+	j *journalQueue // nil: the files have everything
 }
 
 // queueView returns the view of a queue, which need not exist.
 func (s *Store) queueView(topic string, id int32) *queueView {
-	v := &queueView{s: s}
 	key := queueKey{topic, id}
+	v := &queueView{s: s, queueFiles: queueFiles{queueKey: key}}
 	i, found := slices.BinarySearchFunc(s.queues, key, func(q *queueFiles, k queueKey) int {
 		return compareKeys(q.queueKey, k)
 	})
 	if found {
-		v.files = s.queues[i]
+		v.queueFiles = *s.queues[i]
 	}
 	if s.journal != nil && !s.journal.closed {
 		v.j = s.journal.queues[key]
 	}
 	return v
-}
-
-// dir returns the directory of the files, which may not exist.
-func (v *queueView) dir(topic string, id int32) string {
-	if v.files != nil {
-		return v.files.dir
-	}
-	return path.Join(v.s.o.QueueDir, v.s.topicDirs.Name(topic), strconv.Itoa(int(id)))
 }
 
 // removed reports whether a broker has removed the entries of a queue below n although the log still holds their
@@ -70,18 +64,22 @@ func (s *Store) removed(topic string, id int32, n int64) bool {
 		}
 	}
 	unlisted := len(s.topics) > 0 && s.topics[topic] == nil
-	return unlisted && s.queueView(topic, id).files == nil
+	return unlisted && s.queueView(topic, id).dir == ""
 }
 
 // place returns the file that holds entry n, and the entry's offset in it.
-func (v *queueView) place(topic string, id int32, n int64) (string, int64) {
+func (v *queueView) place(n int64) (string, int64) {
 	if v.j != nil && n >= v.j.base {
 		return path.Join(v.s.o.Dir, "rmq", layout.Journal), -1
+	}
+	dir := v.dir
+	if dir == "" {
+		dir = path.Join(v.s.o.QueueDir, v.s.topicDirs.Name(v.topic), strconv.Itoa(int(v.id)))
 	}
 	size := v.s.o.QueueFileBytes
 	at := n * format.CQEntryBytes
 	name := format.FileName(at - at%size)
-	return path.Join(v.dir(topic, id), name), at % size
+	return path.Join(dir, name), at % size
 }
 
 // each calls f for runs of entries in [from, to), in order. Entries that are in no file and no journal are zeros.
@@ -142,8 +140,8 @@ func (v *queueView) entries(from, to int64, f func(n int64, e format.CQEntry) er
 // first returns the number of the first stored entry.
 func (v *queueView) first() int64 {
 	switch {
-	case v.files != nil && len(v.files.files) > 0:
-		return v.files.files[0].start / format.CQEntryBytes
+	case len(v.files) > 0:
+		return v.files[0].start / format.CQEntryBytes
 	case v.j != nil:
 		return v.j.base
 	}
@@ -152,20 +150,11 @@ func (v *queueView) first() int64 {
 
 // fileAt returns the file that holds byte offset at of the queue, or nil.
 func (v *queueView) fileAt(at int64) *file {
-	if v.files == nil {
+	i := sort.Search(len(v.files), func(i int) bool { return v.files[i].start > at }) - 1
+	if i < 0 || at >= v.files[i].start+v.s.o.QueueFileBytes {
 		return nil
 	}
-	files := v.files.files
-	i, found := slices.BinarySearchFunc(files, at, func(x file, at int64) int {
-		return cmp.Compare(x.start, at)
-	})
-	if !found {
-		i--
-	}
-	if i < 0 || at >= files[i].start+v.s.o.QueueFileBytes {
-		return nil
-	}
-	return &files[i]
+	return &v.files[i]
 }
 
 // end returns the number after the last valid entry, looking from entry n on. In a store
@@ -174,12 +163,9 @@ func (v *queueView) end(n int64) (int64, error) {
 	if v.j != nil {
 		return max(n, v.j.n), nil
 	}
-	if v.files == nil {
-		return n, nil
-	}
 
 	last := n
-	for _, x := range v.files.files {
+	for _, x := range v.files {
 		from := max(n*format.CQEntryBytes-x.start, 0)
 		if from >= x.size {
 			continue
@@ -353,7 +339,7 @@ func (c *queueChecks) between(q *queueCheck, to, pos int64) error {
 	if err != nil || c.s.removed(q.topic, q.id, to) {
 		return err
 	}
-	lost := lostEntries{c: c, q: q, v: v}
+	lost := lostEntries{c: c, v: v}
 	defer lost.report()
 	wrong := 0
 	return v.each(q.next, max(min(to, end), q.next), func(n int64, b []byte) error {
@@ -364,7 +350,7 @@ func (c *queueChecks) between(q *queueCheck, to, pos int64) error {
 				continue
 			}
 			wrong++
-			c.finding(q, v, Fault, KindEntry, n, positionless, "has no record, and does not point at a lost one")
+			c.finding(v, Fault, KindEntry, n, positionless, "has no record, and does not point at a lost one")
 		}
 		return nil
 	})
@@ -373,7 +359,6 @@ func (c *queueChecks) between(q *queueCheck, to, pos int64) error {
 // lostEntries collects consecutive entries of lost records for one note.
 type lostEntries struct {
 	c        *queueChecks
-	q        *queueCheck
 	v        *queueView
 	from, to int64
 }
@@ -392,7 +377,7 @@ func (l *lostEntries) add(n int64, e format.CQEntry) {
 
 func (l *lostEntries) report() {
 	if l.to > l.from {
-		l.c.finding(l.q, l.v, Note, KindLost, l.from, positionless,
+		l.c.finding(l.v, Note, KindLost, l.from, positionless,
 			"stands for a lost message, and %d in all up to entry %d", l.to-l.from, l.to-1)
 	}
 	l.from = l.to
@@ -408,9 +393,8 @@ func (c *queueChecks) flushAll() error {
 	return nil
 }
 
-// finding reports a finding about entry n of q. pos is a position in the log, or positionless.
+// finding reports a finding about entry n of a queue. pos is a position in the log, or positionless.
 func (c *queueChecks) finding(
-	q *queueCheck,
 	v *queueView,
 	sev Severity,
 	kind string,
@@ -419,17 +403,17 @@ func (c *queueChecks) finding(
 	args ...any,
 ) {
 	if sev == Fault {
-		c.faulty[queueKey{q.topic, q.id}] = true
+		c.faulty[v.queueKey] = true
 	}
-	name, offset := v.place(q.topic, q.id, n)
+	name, offset := v.place(n)
 	c.add(Finding{
 		Severity: sev,
 		Kind:     kind,
 		Path:     name,
 		Offset:   offset,
 		Pos:      pos,
-		Topic:    q.topic,
-		Queue:    q.id,
+		Topic:    v.topic,
+		Queue:    v.id,
 		Text:     fmt.Sprintf("entry %d ", n) + fmt.Sprintf(text, args...),
 	})
 }
@@ -467,7 +451,7 @@ func (c *queueChecks) flush(q *queueCheck) error {
 			sev = Note
 			why = ": the next start of a broker makes them"
 		}
-		c.finding(q, v, sev, KindMissing, missFrom, pos.Offset,
+		c.finding(v, sev, KindMissing, missFrom, pos.Offset,
 			"is missing, and %d in all up to entry %d%s", to-missFrom, to-1, why)
 		missFrom = -1
 	}
@@ -494,7 +478,7 @@ func (c *queueChecks) flush(q *queueCheck) error {
 				}
 			default:
 				missing(n)
-				c.differ(q, v, n, have, want)
+				c.differ(v, n, have, want)
 			}
 		}
 		return nil
@@ -521,7 +505,7 @@ func sameRecord(a, b format.CQEntry) bool {
 }
 
 // differ names the fields in which an entry is wrong.
-func (c *queueChecks) differ(q *queueCheck, v *queueView, n int64, have, want format.CQEntry) {
+func (c *queueChecks) differ(v *queueView, n int64, have, want format.CQEntry) {
 	var parts []string
 	if have.Offset != want.Offset {
 		parts = append(parts, fmt.Sprintf("points at %d, its record stands at %d", have.Offset, want.Offset))
@@ -532,23 +516,20 @@ func (c *queueChecks) differ(q *queueCheck, v *queueView, n int64, have, want fo
 	if have.TagsHash != want.TagsHash {
 		parts = append(parts, fmt.Sprintf("has tags code %d, its record asks for %d", have.TagsHash, want.TagsHash))
 	}
-	c.finding(q, v, Fault, KindEntry, n, want.Offset, "%s", strings.Join(parts, "; "))
+	c.finding(v, Fault, KindEntry, n, want.Offset, "%s", strings.Join(parts, "; "))
 }
 
 // before checks the entries before the first one whose record is in the log. They must be fillers, or point at records
 // that are gone. It reports eight faults at most.
 func (c *queueChecks) before(q *queueCheck, v *queueView) error {
-	if v.files == nil || len(v.files.files) == 0 {
-		return nil
-	}
-	from := v.files.files[0].start / format.CQEntryBytes
-	if from >= q.start {
+	from := v.first()
+	if len(v.files) == 0 || from >= q.start {
 		return nil
 	}
 
 	last := int64(-1)
 	wrong := 0
-	lost := lostEntries{c: c, q: q, v: v}
+	lost := lostEntries{c: c, v: v}
 	defer lost.report()
 	return v.each(from, q.start, func(n int64, b []byte) error {
 		for i := 0; i < len(b) && wrong < 8; i += format.CQEntryBytes {
@@ -569,7 +550,7 @@ func (c *queueChecks) before(q *queueCheck, v *queueView) error {
 			}
 			if text != "" {
 				wrong++
-				c.finding(q, v, Fault, KindFiller, n, positionless, "%s", text)
+				c.finding(v, Fault, KindFiller, n, positionless, "%s", text)
 			}
 			if !e.IsFiller() {
 				last = e.Offset
@@ -611,7 +592,7 @@ func (c *queueChecks) after(k queueKey, end int64) error {
 
 	extra := int64(0)
 	worst := Note
-	lost := lostEntries{c: c, q: q, v: v}
+	lost := lostEntries{c: c, v: v}
 	defer lost.report()
 	check := func(n int64, e format.CQEntry) error {
 		expired := e.Offset < c.s.begin() && !q.seen
@@ -644,13 +625,13 @@ func (c *queueChecks) after(k queueKey, end int64) error {
 		}
 		// The first four are reported one by one, the rest in one finding below.
 		if extra <= 4 {
-			c.finding(q, v, sev, KindExtra, n, e.Offset, "%s", text)
+			c.finding(v, sev, KindExtra, n, e.Offset, "%s", text)
 		}
 		return nil
 	}
 	err = v.entries(q.next, to, check)
 	if extra > 4 {
-		c.finding(q, v, worst, KindExtra, to-1, positionless, "is the last of %d without a record", extra)
+		c.finding(v, worst, KindExtra, to-1, positionless, "is the last of %d without a record", extra)
 	}
 	return err
 }

@@ -344,7 +344,7 @@ func (r *repairer) keepEnds() error {
 	}
 
 	for _, o := range list {
-		if r.s.queueView(o.Topic, o.Queue).files != nil { // it had records
+		if r.s.queueView(o.Topic, o.Queue).dir != "" { // it had records
 			text := fmt.Sprintf("%s/%d has no record left: it resumes at offset %d", o.Topic, o.Queue, o.Next)
 			r.rep.LostEnds = append(r.rep.LostEnds, text)
 		}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 
@@ -476,12 +477,7 @@ func (s *Store) low() int64 {
 
 // segmentAt returns the file that holds pos and the offset of pos in it. Without one it returns the directory and -1.
 func (s *Store) segmentAt(pos int64) (name string, offset int64) {
-	i, found := slices.BinarySearchFunc(s.segments, pos, func(x segment, pos int64) int {
-		return cmp.Compare(x.start, pos)
-	})
-	if !found {
-		i--
-	}
+	i := sort.Search(len(s.segments), func(i int) bool { return s.segments[i].start > pos }) - 1
 	if i < 0 || pos > s.segments[i].start+s.o.SegmentBytes {
 		return s.o.CommitLogDir, -1
 	}

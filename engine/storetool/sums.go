@@ -149,19 +149,18 @@ func (v *verifier) queueSums() error {
 	}
 	perFile := s.o.QueueFileBytes / format.CQEntryBytes
 	for _, files := range s.queues {
-		key := queueKey{files.topic, files.id}
+		key := files.queueKey
 		j := s.journal.queues[key]
 		if j == nil || len(j.sums) == 0 || v.queues.faulty[key] {
 			continue
 		}
-		view := &queueView{s: s, files: files}
-		q := &queueCheck{topic: key.topic, id: key.id}
+		view := &queueView{s: s, queueFiles: *files}
 		for n := j.first / format.CQEntryBytes; n < j.base && !v.queues.faulty[key]; {
 			to := min(n+blockEntries, n-n%perFile+perFile, j.base)
 			want := j.sums[s.blockOf(n)]
 			err := view.each(n, to, func(_ int64, b []byte) error {
 				if want != 0 && to > j.low && disk.Sum(b) != want {
-					v.queues.finding(q, view, Fault, KindEntry, n, positionless,
+					v.queues.finding(view, Fault, KindEntry, n, positionless,
 						"begins a block that differs from its checksum in the journal: a broker rebuilds it")
 				}
 				return nil

@@ -197,8 +197,7 @@ func queued(r *message.Record) bool {
 
 // queueCheck compares one queue with the records of the log.
 type queueCheck struct {
-	topic string
-	id    int32
+	queueKey
 	seen  bool   // the log has a record of this queue
 	next  int64  // the queue offset that the next record should have
 	alt   int64  // after a wrong offset, the one that would follow it and is accepted too; -1: none
@@ -215,9 +214,7 @@ type queueChecks struct {
 	add     func(Finding)
 	r       *Report
 	all     map[queueKey]*queueCheck
-	bytes   int                    // sum of len(want) over all queues
-	key     []byte                 // scratch buffer for a key of lookup
-	lookup  map[string]*queueCheck // the same queues as all; a lookup here does not allocate
+	bytes   int // sum of len(want) over all queues
 	voids   voids
 	damaged spans             // the voids that are faults
 	faulty  map[queueKey]bool // queues that have a fault
@@ -228,19 +225,10 @@ const flushAt = 64 << 20
 
 // get returns the check of a queue, and creates it on first use.
 func (c *queueChecks) get(topic []byte, id int32) *queueCheck {
-	c.key = append(c.key[:0], topic...)
-	c.key = append(c.key, '/') // between the two, or queue 0 of T1 would be queue 10 of T
-	c.key = strconv.AppendInt(c.key, int64(id), 10)
-	q := c.lookup[string(c.key)]
+	q := c.all[queueKey{string(topic), id}] // a lookup does not allocate
 	if q == nil {
-		q = &queueCheck{
-			topic: string(topic),
-			id:    id,
-			alt:   -1,
-			anew:  -1,
-		}
-		c.lookup[string(c.key)] = q
-		c.all[queueKey{q.topic, id}] = q
+		q = &queueCheck{queueKey: queueKey{string(topic), id}, alt: -1, anew: -1}
+		c.all[q.queueKey] = q
 	}
 	return q
 }
@@ -583,7 +571,7 @@ func (c *queueChecks) after(k queueKey, end int64) error {
 	v := c.s.queueView(k.topic, k.id)
 	// Begin after the queue's last record or, if the log has none, at its first stored entry.
 	if q == nil {
-		q = &queueCheck{topic: k.topic, id: k.id, next: v.first()}
+		q = &queueCheck{queueKey: k, next: v.first()}
 	}
 	to, err := v.end(q.next)
 	if err != nil {

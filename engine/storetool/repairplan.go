@@ -19,8 +19,7 @@ type planner struct {
 	holes  []damage
 	voids  voids
 	known  int64 // the log has been intact up to here; 0: not known
-	queues map[string]*offsetRule
-	key    []byte // scratch buffer for a key of queues
+	queues map[queueKey]*offsetRule
 }
 
 // offsetRule checks the queue offsets of records that have no checksum over them.
@@ -39,7 +38,7 @@ func (r *repairer) plan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p := &planner{r: r, known: known, queues: map[string]*offsetRule{}}
+	p := &planner{r: r, known: known, queues: map[queueKey]*offsetRule{}}
 	cells := &cellCheck{s: s, changed: func(x span, exact bool) {
 		if exact {
 			p.holes = append(p.holes, damage{from: x.from, to: x.to, err: errChanged})
@@ -158,11 +157,10 @@ func (p *planner) record(pos int64, rec *message.Record) error {
 
 // rule returns the offsetRule of the queue of rec, and creates it on first use.
 func (p *planner) rule(rec *message.Record) *offsetRule {
-	p.key = fmt.Appendf(p.key[:0], "%d/%s", rec.QueueID, rec.Topic)
-	q := p.queues[string(p.key)]
+	q := p.queues[queueKey{string(rec.Topic), rec.QueueID}]
 	if q == nil {
 		q = &offsetRule{next: -1}
-		p.queues[string(p.key)] = q
+		p.queues[queueKey{string(rec.Topic), rec.QueueID}] = q
 	}
 	return q
 }

@@ -60,7 +60,6 @@ func (s *Store) Verify(ctx context.Context, o VerifyOptions) (*Report, error) {
 		add:    v.add,
 		r:      v.r,
 		all:    map[queueKey]*queueCheck{},
-		lookup: map[string]*queueCheck{},
 		faulty: map[queueKey]bool{},
 	}
 	v.cells = &cellCheck{s: s, changed: v.changed}

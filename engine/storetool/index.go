@@ -117,9 +117,6 @@ func (s *Store) deriveIndexSizes(size int64) error {
 			}
 		}
 	}
-	if len(s.indexes) == 0 {
-		return nil
-	}
 	return &SizeError{s.indexes[0].path, size}
 }
 

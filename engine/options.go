@@ -295,10 +295,12 @@ func (o *Options) heals() bool { return o.Replicas != nil }
 
 func (o *Options) shape() *layout.Shape {
 	return &layout.Shape{
-		FS: o.FS, Dir: o.Dir, CommitLogDir: o.CommitLogDir, QueueDir: o.QueueDir,
-		Cluster: o.Cluster, Format: o.Format,
-		SegmentBytes: o.SegmentBytes, QueueFileBytes: o.QueueFileBytes,
-		MaxHashSlots: o.MaxHashSlots, MaxIndexEntries: o.MaxIndexEntries, IndexDisabled: o.IndexDisabled,
+		FS: o.FS, Dir: o.Dir, CommitLogDir: o.CommitLogDir, QueueDir: o.QueueDir, IndexDisabled: o.IndexDisabled,
+		StoreManifest: layout.StoreManifest{
+			Cluster: o.Cluster, Format: o.Format,
+			SegmentBytes: o.SegmentBytes, QueueFileBytes: o.QueueFileBytes,
+			MaxHashSlots: o.MaxHashSlots, MaxIndexEntries: o.MaxIndexEntries,
+		},
 	}
 }
 

@@ -5,17 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -117,7 +116,7 @@ type repairer struct {
 	fs  vfs.FS
 	rep *RepairReport
 
-	locks []io.Closer // of the root, then of the log if it is repaired in place
+	locks layout.Locks // of the root, then of the log if it is repaired in place
 
 	// The directories of the result.
 	root, logDir, queueDir, indexDir string
@@ -184,9 +183,7 @@ func Repair(ctx context.Context, o Options, ro RepairOptions) (*RepairReport, er
 		rep:     &RepairReport{InPlace: ro.InPlace, Cut: -1},
 	}
 	defer func() {
-		for _, l := range slices.Backward(r.locks) {
-			_ = l.Close() // nothing depends on it
-		}
+		_ = r.locks.Close() // nothing depends on it
 	}()
 	if err := r.lock(); err != nil {
 		return nil, err

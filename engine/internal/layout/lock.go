@@ -11,8 +11,8 @@ import (
 // lockName is Apache's lock file, in the root.
 const lockName = "lock"
 
-// locks are the locks of one open store, in the order in which they were taken.
-type locks []io.Closer
+// Locks are the locks of one open store, in the order in which they were taken.
+type Locks []io.Closer
 
 // AcquireLocks locks root and the other directories that the store writes to, for this process.
 // It creates missing ones for this user alone, because they will contain messages.
@@ -22,7 +22,7 @@ type locks []io.Closer
 // must contain nothing but its own files, so the directory itself is locked and no file is left
 // in it. A directory in use yields a [*vfs.LockedError] with the holder's process id.
 func AcquireLocks(fsys vfs.FS, root string, dirs ...string) (io.Closer, error) {
-	var held locks
+	var held Locks
 	take := func(name string) error {
 		l, err := fsys.Lock(name)
 		if err != nil {
@@ -58,7 +58,7 @@ func AcquireLocks(fsys vfs.FS, root string, dirs ...string) (io.Closer, error) {
 }
 
 // Close releases the locks, the root's last.
-func (l locks) Close() error {
+func (l Locks) Close() error {
 	var errs []error
 	for i := len(l) - 1; i >= 0; i-- {
 		errs = append(errs, l[i].Close())

@@ -129,20 +129,13 @@ func refuseUnmarked(o *Shape) error {
 
 // CreateManifest makes the directory one of ours.
 func CreateManifest(o *Shape) error {
-	version := 1
-	if o.Format != "" {
-		version = Version
+	m := o.StoreManifest
+	m.StoreUUID = newUUID()
+	m.FormatVersion = 1
+	if m.Format != "" {
+		m.FormatVersion = Version
 	}
-	return saveManifest(o.FS, o.Dir, &StoreManifest{
-		FormatVersion:   version,
-		StoreUUID:       newUUID(),
-		Cluster:         o.Cluster,
-		Format:          o.Format,
-		SegmentBytes:    o.SegmentBytes,
-		QueueFileBytes:  o.QueueFileBytes,
-		MaxHashSlots:    o.MaxHashSlots,
-		MaxIndexEntries: o.MaxIndexEntries,
-	})
+	return saveManifest(o.FS, o.Dir, &m)
 }
 
 // check compares the manifest with the options and reports every difference.
@@ -311,10 +304,9 @@ func OwnDir(root string) string {
 
 // Shape is the options of a store that decide on its files.
 type Shape struct {
-	FS                            vfs.FS
-	Dir, CommitLogDir, QueueDir   string
-	Cluster, Format               string
-	SegmentBytes, QueueFileBytes  int64
-	MaxHashSlots, MaxIndexEntries int32
-	IndexDisabled                 bool
+	StoreManifest // without version and UUID
+
+	FS                          vfs.FS
+	Dir, CommitLogDir, QueueDir string
+	IndexDisabled               bool
 }

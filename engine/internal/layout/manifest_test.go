@@ -19,7 +19,7 @@ import (
 func manifestOptions(fsys vfs.FS) *Shape {
 	return &Shape{
 		FS: fsys, Dir: "/s", CommitLogDir: "/s/commitlog", QueueDir: "/s/consumequeue",
-		SegmentBytes: 64 << 10, QueueFileBytes: 4000, MaxHashSlots: 10, MaxIndexEntries: 20,
+		StoreManifest: StoreManifest{SegmentBytes: 64 << 10, QueueFileBytes: 4000, MaxHashSlots: 10, MaxIndexEntries: 20},
 	}
 }
 

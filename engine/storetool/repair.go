@@ -118,8 +118,7 @@ type repairer struct {
 
 	locks layout.Locks // of the root, then of the log if it is repaired in place
 
-	// The directories of the result.
-	root, logDir, queueDir, indexDir string
+	out Options // of the result: those of s, unless place has set other directories
 
 	// The plan.
 	begin    int64   // of the log
@@ -177,6 +176,7 @@ func Repair(ctx context.Context, o Options, ro RepairOptions) (*RepairReport, er
 		s:       s,
 		o:       ro,
 		fs:      s.disk.FS,
+		out:     s.Options(),
 		begin:   s.low(),
 		gone:    s.gone(),
 		dropped: map[queueKey]*Dropped{},
@@ -208,12 +208,7 @@ func Repair(ctx context.Context, o Options, ro RepairOptions) (*RepairReport, er
 	}
 
 	// The figures of the report come from verifying the result, not from the plan.
-	after := s.Options()
-	after.Dir = r.rep.Dir
-	after.CommitLogDir = r.logDir
-	after.QueueDir = r.queueDir
-	after.IndexDir = r.indexDir
-	done, err := Open(after)
+	done, err := Open(r.out)
 	if err != nil {
 		return nil, err
 	}
@@ -223,7 +218,7 @@ func Repair(ctx context.Context, o Options, ro RepairOptions) (*RepairReport, er
 		return r.rep, err
 	}
 	if s.units != nil {
-		v.leaveToBroker(r.logDir)
+		v.leaveToBroker(r.out.CommitLogDir)
 	}
 	r.rep.Verified = v
 	r.rep.Min = v.Min
@@ -336,7 +331,7 @@ func (r *repairer) keepEnds() error {
 		}
 	}
 	// The file may be there and corrupt.
-	if _, err := engine.LoadQueueOffsets(r.fs, r.root); len(list) == 0 && err == nil {
+	if _, err := engine.LoadQueueOffsets(r.fs, r.out.Dir); len(list) == 0 && err == nil {
 		return nil
 	}
 
@@ -346,15 +341,15 @@ func (r *repairer) keepEnds() error {
 			r.rep.LostEnds = append(r.rep.LostEnds, text)
 		}
 	}
-	if err := r.fs.MkdirAll(path.Join(r.root, "rmq"), 0o755); err != nil {
+	if err := r.fs.MkdirAll(path.Join(r.out.Dir, "rmq"), 0o755); err != nil {
 		return err
 	}
-	return engine.AddQueueOffsets(r.fs, r.root, list)
+	return engine.AddQueueOffsets(r.fs, r.out.Dir, list)
 }
 
 // queueDirOf returns the directory of a queue in the result.
 func (r *repairer) queueDirOf(k queueKey) string {
-	return path.Join(r.queueDir, k.topic, strconv.Itoa(int(k.id)))
+	return path.Join(r.out.QueueDir, k.topic, strconv.Itoa(int(k.id)))
 }
 
 // drop counts a good record that is not in the result.
@@ -399,9 +394,9 @@ func (r *repairer) engineOptions(root string) engine.Options {
 	return engine.Options{
 		FS:              r.fs,
 		Dir:             root,
-		CommitLogDir:    r.logDir,
-		QueueDir:        r.queueDir,
-		IndexDir:        r.indexDir,
+		CommitLogDir:    r.out.CommitLogDir,
+		QueueDir:        r.out.QueueDir,
+		IndexDir:        r.out.IndexDir,
 		IndexDisabled:   !r.withIndex(),
 		SegmentBytes:    o.SegmentBytes,
 		QueueFileBytes:  o.QueueFileBytes,
@@ -429,7 +424,7 @@ func (r *repairer) truncateFramed(ctx context.Context) error {
 	if r.o.InPlace {
 		_ = r.locks[0].Close() // as in engineOptions
 	}
-	o := r.engineOptions(r.root)
+	o := r.engineOptions(r.out.Dir)
 	o.Format = r.s.format()
 	o.Hidden = true
 	o.Replicas = func() []engine.Replica { return []engine.Replica{emptyReplica{}} }
@@ -437,7 +432,7 @@ func (r *repairer) truncateFramed(ctx context.Context) error {
 		if r.o.Truncating == nil {
 			return errors.ErrUnsupported
 		}
-		return r.o.Truncating(r.root, fmt.Sprintf("the log reached %d and is truncated at %d: %v", d.To, d.From, d.Reason))
+		return r.o.Truncating(r.out.Dir, fmt.Sprintf("the log reached %d and is truncated at %d: %v", d.To, d.From, d.Reason))
 	}
 	rep, err := engine.Derive(ctx, o)
 	r.rep.Kept = append(r.rep.Kept, rep.Broken...)
@@ -447,7 +442,7 @@ func (r *repairer) truncateFramed(ctx context.Context) error {
 // derive lets the engine make queues, index and checkpoint from the plain log of the result. The engine works in a root
 // of its own, so that it leaves no files of ours beside them: an Apache directory remains one.
 func (r *repairer) derive(ctx context.Context) error {
-	root := path.Join(r.root, "rmq", "derive")
+	root := path.Join(r.out.Dir, "rmq", "derive")
 	// An interrupted repair in place may have left the directory.
 	if err := r.fs.RemoveAll(root); err != nil {
 		return err
@@ -468,7 +463,7 @@ func (r *repairer) derive(ctx context.Context) error {
 
 	// Of the engine's root, the result keeps only the checkpoint.
 	from := path.Join(root, "checkpoint")
-	to := path.Join(r.root, "checkpoint")
+	to := path.Join(r.out.Dir, "checkpoint")
 	if err := r.fs.Rename(from, to); err != nil {
 		return err
 	}
@@ -484,7 +479,7 @@ func (r *repairer) derive(ctx context.Context) error {
 
 // aside returns an unused name in rmq/broken of the result, and adds it to the report.
 func (r *repairer) aside(what string) (string, error) {
-	dir := path.Join(r.root, "rmq", "broken")
+	dir := path.Join(r.out.Dir, "rmq", "broken")
 	if err := r.fs.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}

@@ -48,18 +48,18 @@ func (r *repairer) copy(ctx context.Context) (err error) {
 
 	// An interrupted copy may have left the directory.
 	r.place(to + ".partial")
-	if err := r.fs.RemoveAll(r.root); err != nil {
+	if err := r.fs.RemoveAll(r.out.Dir); err != nil {
 		return err
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, r.fs.RemoveAll(r.root))
+			err = errors.Join(err, r.fs.RemoveAll(r.out.Dir))
 		}
 	}()
 	// Like a store that engine.Open creates, the copy is private to this user.
 	err = errors.Join(
-		r.fs.MkdirAll(r.root, 0o700),
-		r.fs.MkdirAll(r.logDir, 0o700),
+		r.fs.MkdirAll(r.out.Dir, 0o700),
+		r.fs.MkdirAll(r.out.CommitLogDir, 0o700),
 	)
 	if err != nil {
 		return err
@@ -88,13 +88,13 @@ func (r *repairer) copy(ctx context.Context) (err error) {
 	r.rep.Unreadable = r.s.disk.files()
 
 	// Sync before the rename, so that a crash cannot leave an incomplete copy under the final name.
-	if err := r.fs.SyncFS(r.root); err != nil {
+	if err := r.fs.SyncFS(r.out.Dir); err != nil {
 		return err
 	}
 	for i, name := range r.rep.Kept {
-		r.rep.Kept[i] = to + strings.TrimPrefix(name, r.root)
+		r.rep.Kept[i] = to + strings.TrimPrefix(name, r.out.Dir)
 	}
-	if err := r.fs.Rename(r.root, to); err != nil {
+	if err := r.fs.Rename(r.out.Dir, to); err != nil {
 		return err
 	}
 	r.place(to)
@@ -137,10 +137,10 @@ func (r *repairer) diskWorks() (err error) {
 
 // place sets the directories of the result.
 func (r *repairer) place(root string) {
-	r.root = root
-	r.logDir = path.Join(root, "commitlog")
-	r.queueDir = path.Join(root, "consumequeue")
-	r.indexDir = path.Join(root, "index")
+	r.out.Dir = root
+	r.out.CommitLogDir = path.Join(root, "commitlog")
+	r.out.QueueDir = path.Join(root, "consumequeue")
+	r.out.IndexDir = path.Join(root, "index")
 }
 
 // room refuses a copy that does not fit.
@@ -173,7 +173,7 @@ func (r *repairer) copyLog(ctx context.Context) error {
 		}
 		end := min(cut, seg.start+seg.have)
 		n := max(end-seg.start, 0)
-		to := path.Join(r.logDir, format.FileName(seg.start))
+		to := path.Join(r.out.CommitLogDir, format.FileName(seg.start))
 		if err := r.copyRange(ctx, seg.path, 0, to, n, size); err != nil {
 			return err
 		}
@@ -206,7 +206,7 @@ func (r *repairer) copyRest(ctx context.Context) error {
 		if isLog || e.Name() == "lock" || e.Name() == "rmq" || derived && r.s.units == nil {
 			return nil
 		}
-		return r.copyTree(ctx, name, path.Join(r.root, e.Name()))
+		return r.copyTree(ctx, name, path.Join(r.out.Dir, e.Name()))
 	})
 	if err != nil {
 		return err
@@ -257,7 +257,7 @@ func (r *repairer) copyTree(ctx context.Context, from, to string) error {
 
 // copyOwn copies the files in rmq: among them the epochs and raft's files, by which the other nodes know this one.
 func (r *repairer) copyOwn(ctx context.Context) error {
-	to := path.Join(r.root, "rmq")
+	to := path.Join(r.out.Dir, "rmq")
 	return disk.EachEntry(r.s.disk, path.Join(r.s.o.Dir, "rmq"), func(e fs.DirEntry, from string) error {
 		name := e.Name()
 		unusable := slices.Contains(stale, name) || name == layout.Manifest && r.s.manifest == nil
@@ -275,12 +275,7 @@ func (r *repairer) copyOwn(ctx context.Context) error {
 // After that, up to the last change, a plain store looks like one in which another broker was killed: there is abort, a
 // checkpoint of zeros, and no state.
 func (r *repairer) inPlace(ctx context.Context) error {
-	o := r.s.o
-	r.root = o.Dir
-	r.logDir = o.CommitLogDir
-	r.queueDir = o.QueueDir
-	r.indexDir = o.IndexDir
-	r.rep.Dir = o.Dir
+	r.rep.Dir = r.out.Dir
 	withIndex := r.withIndex()
 
 	if err := r.confirm(ctx); err != nil {
@@ -296,51 +291,51 @@ func (r *repairer) inPlace(ctx context.Context) error {
 		return err
 	}
 	if r.s.units != nil {
-		return errors.Join(r.truncateFramed(ctx), r.fs.SyncFS(r.logDir))
+		return errors.Join(r.truncateFramed(ctx), r.fs.SyncFS(r.out.CommitLogDir))
 	}
-	if err := r.fs.SyncFS(r.logDir); err != nil {
+	if err := r.fs.SyncFS(r.out.CommitLogDir); err != nil {
 		return err
 	}
 
-	abort := path.Join(r.root, "abort")
+	abort := path.Join(r.out.Dir, "abort")
 	if err := writeInto(r.fs, abort, 0, 0, nil); err != nil {
 		return err
 	}
 	zeros := make([]byte, format.CheckpointBytes)
-	checkpoint := path.Join(r.root, "checkpoint")
+	checkpoint := path.Join(r.out.Dir, "checkpoint")
 	if err := writeInto(r.fs, checkpoint, format.CheckpointBytes, 0, zeros); err != nil {
 		return err
 	}
-	if err := r.fs.SyncFS(r.root); err != nil {
+	if err := r.fs.SyncFS(r.out.Dir); err != nil {
 		return err
 	}
 
 	// From here on a crash leaves a store that the next start recovers by the log alone.
 	for _, name := range []string{"rmq/state", "rmq/queues.journal"} {
-		if err := r.moveAside(path.Join(r.root, name), path.Base(name)); err != nil {
+		if err := r.moveAside(path.Join(r.out.Dir, name), path.Base(name)); err != nil {
 			return err
 		}
 	}
 	if r.s.manifestErr != nil {
-		manifest := path.Join(r.root, "rmq", layout.Manifest)
+		manifest := path.Join(r.out.Dir, "rmq", layout.Manifest)
 		if err := r.moveAside(manifest, "manifest"); err != nil {
 			return err
 		}
 	}
 	for _, name := range stale {
-		if err := r.fs.RemoveAll(path.Join(r.root, "rmq", name)); err != nil {
+		if err := r.fs.RemoveAll(path.Join(r.out.Dir, "rmq", name)); err != nil {
 			return err
 		}
 	}
 
-	if err := r.moveAside(r.queueDir, "consumequeue"); err != nil {
+	if err := r.moveAside(r.out.QueueDir, "consumequeue"); err != nil {
 		return err
 	}
 	if withIndex {
-		if err := r.moveAside(r.indexDir, "index"); err != nil {
+		if err := r.moveAside(r.out.IndexDir, "index"); err != nil {
 			return err
 		}
-		if err := r.fs.MkdirAll(r.indexDir, 0o755); err != nil {
+		if err := r.fs.MkdirAll(r.out.IndexDir, 0o755); err != nil {
 			return err
 		}
 	}
@@ -349,13 +344,13 @@ func (r *repairer) inPlace(ctx context.Context) error {
 	}
 
 	// Remove abort only when everything else is on disk.
-	if err := r.fs.SyncFS(r.root); err != nil {
+	if err := r.fs.SyncFS(r.out.Dir); err != nil {
 		return err
 	}
 	if err := r.fs.Remove(abort); err != nil {
 		return err
 	}
-	return r.fs.SyncDir(r.root)
+	return r.fs.SyncDir(r.out.Dir)
 }
 
 // moveAside moves a file or directory into rmq/broken, if it exists.

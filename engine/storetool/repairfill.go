@@ -31,14 +31,12 @@ func (r *repairer) fill(ctx context.Context) error {
 		}
 	}
 	// In place the originals are overwritten next.
-	if err := r.fs.SyncFS(r.root); err != nil {
+	if err := r.fs.SyncFS(r.out.Dir); err != nil {
 		return err
 	}
 
-	o := r.s.o
-	o.FS = r.fs
-	o.CommitLogDir = r.logDir
-	files := &commitlog.Options{FS: r.s.disk, CommitLogDir: r.logDir, SegmentBytes: o.SegmentBytes}
+	o := r.out
+	files := &commitlog.Options{FS: r.s.disk, CommitLogDir: r.out.CommitLogDir, SegmentBytes: o.SegmentBytes}
 	size := o.SegmentBytes
 	for _, d := range r.holes {
 		h := engine.Hole{From: d.from, To: d.to, SegmentBytes: size, Before: d.before, After: d.after}
@@ -54,7 +52,7 @@ func (r *repairer) fill(ctx context.Context) error {
 				return err
 			}
 			// Stale records must not follow the blank.
-			name := path.Join(r.logDir, format.FileName(pos-pos%size))
+			name := path.Join(r.out.CommitLogDir, format.FileName(pos-pos%size))
 			return r.zero(segment{file: file{name, pos - pos%size, size}}, pos+int64(len(b)))
 		}
 		if err := filler.Fill(h); err != nil {
@@ -62,7 +60,7 @@ func (r *repairer) fill(ctx context.Context) error {
 		}
 	}
 
-	filled := &Store{o: o, logDirs: []string{r.logDir}, units: r.s.units}
+	filled := &Store{o: o, logDirs: []string{r.out.CommitLogDir}, units: r.s.units}
 	if err := filled.loadSegments(); err != nil {
 		return err
 	}
@@ -72,7 +70,7 @@ func (r *repairer) fill(ctx context.Context) error {
 // writeLog writes bytes of one segment of the result, which it creates if it is missing.
 func (r *repairer) writeLog(pos int64, b []byte) error {
 	size := r.s.o.SegmentBytes
-	return writeInto(r.fs, path.Join(r.logDir, format.FileName(pos-pos%size)), size, pos%size, b)
+	return writeInto(r.fs, path.Join(r.out.CommitLogDir, format.FileName(pos-pos%size)), size, pos%size, b)
 }
 
 // lostRun is consecutive offsets of a queue whose records are lost in one void.

@@ -19,8 +19,7 @@ type derivedFrom struct{ s *Store }
 
 func (d derivedFrom) Scan() *frame.Cursor {
 	s := d.s
-	c := &frame.Cursor{Scanner: s.log.FileCopy()}
-	c.Bounds = func() (low, first, high int64) { return s.Min(), s.log.First(), s.files.Next() }
+	c := &frame.Cursor{Scanner: s.log.FileCopy(), Min: s.Min, First: s.log.First, Limit: s.files.Next}
 	if s.o.heals() && s.group != nil {
 		c.Mend = func(pos int64) error { return s.heal.RepairBriefly(pos, 1) }
 	}

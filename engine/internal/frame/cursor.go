@@ -15,8 +15,8 @@ type Cursor struct {
 	*Scanner       // whose bad pages are zeros
 	Pos      int64 // of the next frame
 
-	// Bounds returns the first position of the log, that of its first frame, and the end of its last segment.
-	Bounds func() (low, first, high int64)
+	// They return the first position of the log, that of its first frame, and the end of its last segment.
+	Min, First, Limit func() int64
 	// Mend has the log repaired at a position. It is nil if corruption stays.
 	Mend     func(pos int64) error
 	repaired int64 // one more than the position of the last repair
@@ -29,7 +29,7 @@ var ErrCorruptFrame = errors.New("no intact frame")
 // [disk.ErrOffsetTooSmall] means that the log has no file there.
 func (c *Cursor) Next(end int64) (int64, *message.Record, error) {
 	for c.InUnit, c.Stop = true, end; c.Pos < end; {
-		if _, _, high := c.Bounds(); c.Pos >= high {
+		if c.Pos >= c.Limit() {
 			return c.Pos, nil, disk.ErrOffsetTooSmall
 		}
 		found := false
@@ -94,16 +94,4 @@ type Log interface {
 	// RecordAt calls visit with the verified record of that size at pos. It does not repair. The error is ErrOffsetTooSmall if the
 	// record has expired, and a CorruptionError if other bytes are there.
 	RecordAt(pos int64, size int32, visit func(*message.Record)) error
-}
-
-// Min returns the first position of the log.
-func (c *Cursor) Min() int64 {
-	low, _, _ := c.Bounds()
-	return low
-}
-
-// First returns the position of the first frame of the log.
-func (c *Cursor) First() int64 {
-	_, first, _ := c.Bounds()
-	return first
 }

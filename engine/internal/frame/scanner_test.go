@@ -61,7 +61,7 @@ func walked(c *Scanner, end int64) (found []int) {
 
 // stepped returns the positions of the records that a Cursor finds.
 func stepped(t *rapid.T, s *Scanner, end int64) (found []int) {
-	c := &Cursor{Scanner: s, Bounds: func() (_, _, _ int64) { return 0, 0, end }}
+	c := &Cursor{Scanner: s, Limit: func() int64 { return end }}
 	for c.Pos < end {
 		pos, rec, err := c.Next(end)
 		if errors.Is(err, ErrCorruptFrame) {

@@ -172,7 +172,7 @@ type Options struct {
 	// ResetStoreTime dates new records by the clock even if the log ends with one that is over a minute ahead of it.
 	ResetStoreTime bool
 
-	directEntries int // of queueTableOptions; 0: its default
+	directEntries int // of queue.Options; 0: its default
 }
 
 const (

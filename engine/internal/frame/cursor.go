@@ -49,7 +49,7 @@ func (c *Cursor) Next(end int64) (int64, *message.Record, error) {
 	return c.Pos, nil, nil
 }
 
-// Repair has the log repaired at c.pos, and reports whether another try makes sense. The caller holds no lock.
+// Repair has the log repaired at c.Pos, and reports whether another try makes sense. The caller holds no lock.
 func (c *Cursor) Repair() (again bool, err error) {
 	if c.StaysCorrupt() {
 		return false, nil
@@ -62,7 +62,7 @@ func (c *Cursor) Repair() (again bool, err error) {
 	return true, nil
 }
 
-// StaysCorrupt reports whether a repair at c.pos has ended already.
+// StaysCorrupt reports whether a repair at c.Pos has ended already.
 func (c *Cursor) StaysCorrupt() bool {
 	return c.Mend == nil || c.repaired == c.Pos+1
 }
@@ -84,7 +84,7 @@ func (c *Cursor) Skip(ctx context.Context, end int64) error {
 	return loose.Err
 }
 
-// SegmentEnd returns the end of the segment of c.pos.
+// SegmentEnd returns the end of the segment of c.Pos.
 func (c *Cursor) SegmentEnd() int64 { return c.l.SegmentEnd(c.Pos) }
 
 // Log has the methods that queues and key index need to rebuild themselves.

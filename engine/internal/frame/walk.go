@@ -18,7 +18,7 @@ type walking struct {
 	// they get no visit.
 	Siblings func(pos int64, rec *message.Record, b []byte) int
 
-	// other, if set, gets each frame that is not a record; of a blank only its head.
+	// Other, if set, gets each frame that is not a record; of a blank only its head.
 	Other func(pos int64, b []byte)
 
 	CheckFiles bool // bytes from a file are verified, also by a walk that does not ask for it
@@ -129,7 +129,7 @@ func (c *Scanner) Walk(pos, end int64, check bool, visit func(pos int64, rec *me
 	return pos, nil
 }
 
-// onlyRecords returns the front of b, the bytes at pos, in which a record needs neither the framing nor a check of c.stop.
+// onlyRecords returns the front of b, the bytes at pos, in which a record needs neither the framing nor a check of c.Stop.
 func (c *Scanner) onlyRecords(b []byte, pos int64) []byte {
 	end := c.Unit.End
 	if _, plain := c.l.Framing.(Plain); plain {

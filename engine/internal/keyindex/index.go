@@ -217,7 +217,7 @@ type Keys struct {
 	hash       int32 // of the first key
 }
 
-// KeysOf returns the keys of a record for put. Only the dispatcher calls it.
+// KeysOf returns the keys of a record for Put. Only the dispatcher calls it.
 func (x *Index) KeysOf(r *message.Record) (k Keys) {
 	uniq, keys, _ := r.Properties.Scan()
 	x.Hash(&k, r, uniq, keys)
@@ -282,7 +282,7 @@ func (x *Index) Put(items []Keys) error {
 	return nil
 }
 
-// putAgain is put for a rebuild.
+// putAgain is Put for a rebuild.
 func (x *Index) putAgain(r *message.Record) error {
 	k := x.KeysOf(r)
 	x.mu.Lock()
@@ -711,7 +711,7 @@ func (x *Index) Truncate(_ context.Context, pos int64) error {
 	return x.absorb(err)
 }
 
-// cutFiles is the part of truncate that changes the files. Called with io and mu held.
+// cutFiles is the part of Truncate that changes the files. Called with io and mu held.
 func (x *Index) cutFiles(pos int64) error {
 	// Go from the newest file back. An empty file after the newest entry is removed as well.
 	for x.newest() >= pos {
@@ -813,7 +813,7 @@ func indexNameTime(name string) (time.Time, bool) {
 	return t, err == nil
 }
 
-// PutRun is put for the siblings that follow model, whose unique key is uniq.
+// PutRun is Put for the siblings that follow model, whose unique key is uniq.
 func (x *Index) PutRun(model *message.Record, uniq []byte, run []message.Member) error {
 	stem := binenc.StringHash(format.IndexTopicHash(model.Topic), uniq[:len(uniq)-message.KeyEndBytes])
 	x.mu.Lock()

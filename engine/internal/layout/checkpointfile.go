@@ -37,7 +37,7 @@ func (c *CheckpointFile) Load() (format.CheckpointPage, uint32, error) {
 	return p, crc32.ChecksumIEEE(b), nil
 }
 
-// Sum returns the checksum that load will return for the page.
+// Sum returns the checksum that Load will return for the page.
 func (c *CheckpointFile) Sum(p format.CheckpointPage) uint32 {
 	return crc32.ChecksumIEEE(format.AppendCheckpointPage(nil, p))
 }

@@ -32,7 +32,7 @@ type ConsumeQueue struct {
 	t       *Table
 	id      int32
 	Unnamed bool // the topic is not a valid directory name: the queue takes nothing
-	// The padding keeps next apart from the fields below, which other goroutines write. The fields that put touches
+	// The padding keeps Next apart from the fields below, which other goroutines write. The fields that put touches
 	// come first, in one cache line: with many queues, cache misses are the main cost.
 	_ [27]byte
 
@@ -276,7 +276,7 @@ func (q *ConsumeQueue) closeGap(n int64) bool {
 	return true
 }
 
-// ReadStored is [ConsumeQueue.read] without the log. The entries are trusted if they come from memory or have a
+// ReadStored is [ConsumeQueue.Read] without the log. The entries are trusted if they come from memory or have a
 // checksum. A wrong checksum or an unreadable file is a [Damage]. Safe beside everything else.
 func (q *ConsumeQueue) ReadStored(offset int64, dst []format.CQEntry) (n int, trusted bool, err error) {
 	if len(dst) == 0 {
@@ -437,7 +437,7 @@ func (q *ConsumeQueue) seekPos(read entryReader, low, high, pos int64) (int64, e
 	})
 }
 
-// ErrNoRecord is returned to search for an entry whose record is lost.
+// ErrNoRecord is returned to Search for an entry whose record is lost.
 var ErrNoRecord = errors.New("the entry has no record")
 
 // Search finds the first offset in [low, high) whose record is not before the searched place; high if there is

@@ -390,7 +390,7 @@ func systemTopic(topic string) bool {
 }
 
 // Reset takes all entries out of the queues and destroys their files, so that they can be rebuilt from the log. Each
-// queue continues at its minimum if the log has none of its messages. Until rebuilt is called, a gap in queue offsets
+// queue continues at its minimum if the log has none of its messages. Until Rebuilt is called, a gap in queue offsets
 // counts as a gap in the log itself.
 func (t *Table) Reset(ctx context.Context) error {
 	t.maint.Lock()

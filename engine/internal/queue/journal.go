@@ -31,7 +31,7 @@ import (
 //	+-------+------+--------+------+----------------+
 //
 // crc is CRC-32C over the three fields before it and the bytes after it. Kinds: head (first, once:
-// version, queue file size), items, sums (see queuesums.go), commit (covered position, flags, number). The items:
+// version, queue file size), items, sums (see sums.go), commit (covered position, flags, number). The items:
 //
 //	define  1, id, name length (2 bytes), name     the queue gets the next number
 //	entries 2, number, offset, count, entries      the next entries of the queue
@@ -595,7 +595,7 @@ func (t *Table) checkTopics(queues []*ConsumeQueue) (there map[string]bool, err 
 	return there, nil
 }
 
-// LastCommit finds the end of the last commit before the first block that is not whole.
+// lastCommit finds the end of the last commit before the first block that is not whole.
 func (j *queueJournal) lastCommit(
 	ctx context.Context,
 	size int64,

@@ -23,7 +23,7 @@ type QueueOffset struct {
 }
 
 // RaiseNext lets a queue without entries continue at n, and reports whether that changed it.
-// The caller holds the append lock. assigning means that q.next is in use.
+// The caller holds the append lock. assigning means that q.Next is in use.
 func (q *ConsumeQueue) RaiseNext(n int64, assigning bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

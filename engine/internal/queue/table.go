@@ -51,7 +51,7 @@ type Options struct {
 //
 // Lookups take no lock. Everything that does I/O runs under maint, one at a time; put and read run
 // beside it. Entries go from memory to the classic files, in parts through the journal, see
-// [Table.checkpoint].
+// [Table.Checkpoint].
 type Table struct {
 	o     Options
 	arena entryArena
@@ -186,7 +186,7 @@ func (t *Table) Get(topic []byte, id int32) *ConsumeQueue {
 	return t.Confirm(nil, t.Hash(topic, id), topic, id)
 }
 
-// Confirm is like get, for callers that have the hash already. guess is the result of likely, or nil.
+// Confirm is like Get, for callers that have the hash already. guess is the result of Likely, or nil.
 func (t *Table) Confirm(guess *ConsumeQueue, hash uint64, topic []byte, id int32) *ConsumeQueue {
 	if guess != nil && guess.id == id && guess.topic == string(topic) {
 		return guess
@@ -334,7 +334,7 @@ func (t *Table) Close() error {
 	return errors.Join(t.files.closeAll(), t.journal.close())
 }
 
-// HashOf is hash for a topic as a string.
+// HashOf is Hash for a topic as a string.
 func (t *Table) HashOf(topic string, id int32) uint64 {
 	return spread(maphash.String(t.seed, topic), id)
 }

@@ -147,7 +147,7 @@ func (r *repair) traceLineage(src *donor, anchors []anchor) {
 		if pos, ok = src.NextSound(pos, r.to, r.limit); !ok {
 			return
 		}
-		f, _ := src.FrameAt(pos, r.limit) // nextSound has seen it
+		f, _ := src.FrameAt(pos, r.limit) // NextSound has seen it
 		precedes := func(a anchor) bool { return lineage.Precedes(f.B, a.head) }
 		if !f.Blank && slices.ContainsFunc(anchors, precedes) {
 			src.shared = f.End

@@ -119,7 +119,7 @@ func (r *repair) narrow(lost *loss, pos int64) {
 	from := max(r.file.AfterCorrupt(pos, r.limit), pos+r.h.log.MinFrameBytes())
 	for _, src := range r.everyCopy() {
 		if at, ok := src.NextSound(from, min(lost.to+1, src.shared), r.limit); ok {
-			f, _ := src.FrameAt(at, r.limit) // nextSound has seen it
+			f, _ := src.FrameAt(at, r.limit) // NextSound has seen it
 			*lost = loss{at, bytes.Clone(f.B)}
 		}
 	}

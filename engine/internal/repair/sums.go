@@ -155,7 +155,7 @@ func (w *cellWalk) stale() bool {
 	return h.log.Cuts.Load() != w.cuts || h.log.Overwrites.Load() != w.writes
 }
 
-// add takes the sound frame at pos. With errChanged it returns the position of a record that differs from its recorded
+// add takes the sound frame at pos. With frame.ErrChanged it returns the position of a record that differs from its recorded
 // checksum, which counts as corrupt from now on.
 func (w *cellWalk) add(f frame.Sound, pos int64) (int64, error) {
 	h := w.sums.h

@@ -36,7 +36,8 @@ type Store struct {
 	keeper *keeper
 	heal   *repair.Healer
 	report RecoveryReport
-	mended bool // recovery has made or cut queues or index
+	noting sync.Mutex // for the report once the store is open, when a truncation changes it
+	mended bool       // recovery has made or cut queues or index
 
 	group *run.Group // everything but the writer
 	holds holds
@@ -306,7 +307,11 @@ func (s *Store) release() error {
 }
 
 // Recovery returns what Open found and did.
-func (s *Store) Recovery() RecoveryReport { return s.report }
+func (s *Store) Recovery() RecoveryReport {
+	s.noting.Lock()
+	defer s.noting.Unlock()
+	return s.report
+}
 
 // Options returns the options in effect.
 func (s *Store) Options() Options {

@@ -37,6 +37,8 @@ func (s *Store) cut(end int64, reason error) error {
 
 // noteCut puts the latest truncation into the report, and passes err on.
 func (s *Store) noteCut(c commitlog.Cut, err error) error {
+	s.noting.Lock()
+	defer s.noting.Unlock()
 	if c.Bytes > 0 {
 		s.report.CutBytes = c.Bytes
 		s.report.CutRecords = c.Records

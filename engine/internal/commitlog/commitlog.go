@@ -29,7 +29,7 @@ const (
 //
 // Records get their offsets under mu and are copied into the newest chunk. The goroutine that holds writeMu writes the
 // gathered records with one call, syncs them under sync flush, and releases the acks. That goroutine is the writer, or
-// a blocking Append that finds writeMu free (logwriter.go).
+// a blocking Append that finds writeMu free (writer.go).
 type CommitLog struct {
 	frame.Format
 

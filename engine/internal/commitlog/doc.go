@@ -1,7 +1,7 @@
 // Package commitlog is the one sequential log of a store. It places records, writes and syncs them, and acknowledges them.
 //
-// Its locks are its own. Other packages change written bytes through [CommitLog.Overwrite] and [CommitLog.Edit], and only read its
-// positions, except that the dispatcher advances Dispatched.
+// Its locks are its own. Other packages change written bytes through [CommitLog.Overwrite] and [CommitLog.Edit], and only read the
+// positions of the write path. The store sets Dispatched, Confirm, and what its recovery has found.
 //
 // # Files
 //

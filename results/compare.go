@@ -14,7 +14,7 @@ const DefaultBand = 0.03
 
 // Metric is a number by which runs are compared.
 type Metric struct {
-	Name  string                `json:"name"` // as flags spell it: tput, p50, p99, p99.9, objective
+	Name  string                `json:"name"` // as flags spell it: tput, p50, p99, p99.9, objective, neighbour-p50, neighbour-p99
 	Part  Part                  `json:"part"`
 	Lower bool                  `json:"lower_is_better"`
 	Label string                `json:"label"`
@@ -62,6 +62,8 @@ func Metrics() []Metric {
 			pick:  func(r *Result) float64 { return r.Latency.Response.P999 },
 		},
 		KeptMetric(),
+		neighbourMetric(MetricNeighbourP50, "modest producer's p50", func(l Latency) float64 { return l.P50 }),
+		neighbourMetric(MetricNeighbourP99, "modest producer's p99", func(l Latency) float64 { return l.P99 }),
 	}
 }
 
@@ -309,6 +311,9 @@ func Compare(a, b *Run, opt CompareOptions) *Comparison {
 
 	// These three are always shown, whichever metrics decide the exit code.
 	shown := []string{"tput", "p50", "p99"}
+	if a.HasNeighbour() && b.HasNeighbour() {
+		shown = append(shown, MetricNeighbourP50, MetricNeighbourP99)
+	}
 	if len(opt.Metrics) == 0 && a.hasObjective() && b.hasObjective() {
 		opt.Metrics = []Metric{KeptMetric()}
 	}
@@ -324,6 +329,9 @@ func Compare(a, b *Run, opt CompareOptions) *Comparison {
 		}
 		var of []*CellComparison
 		for _, x := range sa.Part(m.Part) {
+			if m.ofNeighbour() && x.Neighbour == nil {
+				continue
+			}
 			if y := partners[c.key(x)]; y != nil {
 				cc := compareCell(x, y, m, paired, opt)
 				for _, f := range c.Factors {
@@ -577,6 +585,13 @@ func compareCell(x, y *CellSummary, m Metric, paired bool, opt CompareOptions) *
 		if y.missesObjective() {
 			warn("B has rounds in which no rate kept the objective")
 		}
+		return cc
+	}
+
+	if m.ofNeighbour() && y.Neighbour != nil && (!x.neighbourServed() || !y.neighbourServed()) {
+		cc.Ratio = Ratio{Verdict: NotComparable, Band: opt.Band}
+		cc.Missing = "sends failed"
+		warn("sends of the modest producer failed: %d in A, %d in B", x.Neighbour.Failed, y.Neighbour.Failed)
 		return cc
 	}
 

@@ -52,6 +52,9 @@ func (r *Run) Effects(s *Summary, m Metric, band float64) []*Effect {
 		if !from.Comparable() || !to.Comparable() {
 			continue
 		}
+		if m.ofNeighbour() && (!from.neighbourServed() || !to.neighbourServed()) {
+			continue
+		}
 		a, b, blocks := pairs(from, to, m)
 		es = append(es, &Effect{
 			Factor:   f,

@@ -33,13 +33,15 @@ const (
 	HistPacing   = "pacing"
 	HistE2E      = "e2e"
 	HistFailed   = "failed"
+
+	HistNeighbour = "neighbour" // responses of the modest producer
 )
 
 // Hist is one histogram of hist.bin. Whole marks the one over the measured phase; the others
 // cover one interval each.
 type Hist struct {
 	Part  Part
-	Name  string // response, service, queueing, pacing, e2e, failed
+	Name  string // response, service, queueing, pacing, e2e, failed, neighbour
 	Whole bool
 	TS    float64 // start of the interval, s since the start of measuring
 	DurS  float64

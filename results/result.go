@@ -65,6 +65,7 @@ type Result struct {
 	Pacing     *Latency   `json:"pacing_error_us,omitempty"`
 	Backlog    *Backlog   `json:"backlog,omitempty"` // nil where consumers ran from the start
 	Trend      *Trend     `json:"trend,omitempty"`   // nil unless retention ran
+	Neighbour  *Neighbour `json:"neighbour,omitempty"`
 	Phases     []Phase    `json:"phases,omitempty"`
 	Events     []Event    `json:"events,omitempty"`
 	Worst      []Sample   `json:"worst,omitempty"`     // the 100 slowest, slowest first

@@ -79,6 +79,7 @@ type CellSummary struct {
 	E2EP99          float64  `json:"e2e_p99_us,omitempty"`
 	Backlog         *Backlog `json:"backlog,omitempty"` // medians
 
+	Neighbour   *NeighbourSummary   `json:"neighbour,omitempty"`
 	Bucket      *BucketSummary      `json:"bucket,omitempty"`
 	Replication *ReplicationSummary `json:"replication,omitempty"` // nil where the log is on one node only
 
@@ -271,6 +272,7 @@ func (s *CellSummary) fill() {
 	s.InFly = first.Load.Outstanding
 
 	s.Bucket = s.summarizeBucket()
+	s.Neighbour = s.summarizeNeighbour()
 	s.Rate = estimate((*Result).RatePerS)
 	s.Acked = estimate(func(r *Result) float64 { return r.Throughput.AckedPerS })
 	s.LogRate = med(func(r *Result) float64 { return r.Throughput.LogBytesPerS })

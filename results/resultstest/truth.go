@@ -16,6 +16,9 @@ type Truth struct {
 	SearchedPerS float64
 	// Claimed leaves out the nodes' counts of syncs.
 	Claimed bool
+	// NeighbourP99US is the p99 of a modest producer, and four times its p50; 0: the cell has none.
+	NeighbourP99US  float64
+	NeighbourFailed int64
 }
 
 // Known returns the options of a run without noise, whose conclusions a test knows beforehand. A cell with a number as
@@ -58,6 +61,14 @@ func (t Truth) apply(c results.Cell, r *results.Result, offered float64) *result
 	if p99 := cmp.Or(t.P99US, 1000); p99 > 0 {
 		r.Latency.Response = results.Latency{N: acked, Mean: p99 / 2, P50: p99 / 2, P99: p99, Max: 2 * p99}
 		r.Latency.Service = r.Latency.Response
+	}
+	if p99 := t.NeighbourP99US; p99 > 0 {
+		due := int64(c.NeighbourPerS() * r.MeasuredS)
+		r.Neighbour = &results.Neighbour{
+			RatePerS: c.NeighbourPerS(),
+			Counts:   results.Counts{Due: due, Acked: due - t.NeighbourFailed, Failed: map[string]int64{"busy": t.NeighbourFailed}},
+			Latency:  results.Latency{N: due - t.NeighbourFailed, P50: p99 / 4, P99: p99},
+		}
 	}
 	r.Pacing = nil
 	r.Worst = nil

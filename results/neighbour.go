@@ -1,0 +1,101 @@
+package results
+
+import (
+	"slices"
+	"strconv"
+)
+
+// FactorNeighbour is the rate of a modest producer beside the load, in msg/s, in Cell.Extra.
+const FactorNeighbour = "neighbour"
+
+// NeighbourPerS returns the rate of the cell's modest producer; 0 without one.
+func (c Cell) NeighbourPerS() float64 {
+	n, _ := strconv.Atoi(c.Extra[FactorNeighbour]) // a plan with another text is rejected
+	return float64(n)
+}
+
+// Neighbour has the figures of a modest producer. Counts, throughput and latencies of its [Result] are the bulk job's alone.
+type Neighbour struct {
+	RatePerS  float64 `json:"rate_per_s"`
+	SizeBytes int     `json:"size_bytes"`
+	Counts    Counts  `json:"counts"`
+	Latency   Latency `json:"latency_us"`      // from the due time to the ack
+	Pacing    Latency `json:"pacing_error_us"` // a part of Latency
+}
+
+// Failed counts the sends that were rejected or got no response.
+func (n *Neighbour) Failed() int64 {
+	return n.Counts.FailedTotal() + n.Counts.Unfinished
+}
+
+// NeighbourSummary sums up a modest producer over the counted repetitions.
+type NeighbourSummary struct {
+	P50     Estimate `json:"p50_us"`
+	P99     Estimate `json:"p99_us"`
+	PaceP99 float64  `json:"pacing_p99_us"` // median
+	Due     int64    `json:"due"`           // of all repetitions
+	Failed  int64    `json:"failed"`        // likewise; see [Neighbour.Failed]
+}
+
+// summarizeNeighbour returns nil for a cell without a modest producer.
+func (s *CellSummary) summarizeNeighbour() *NeighbourSummary {
+	var sum NeighbourSummary
+	var p50, p99, pacing []float64
+	for _, rep := range s.counted {
+		n := rep.Part(s.Part).Neighbour
+		if n == nil {
+			continue
+		}
+		sum.Due += n.Counts.Due
+		sum.Failed += n.Failed()
+		pacing = append(pacing, n.Pacing.P99)
+		if n.Latency.N > 0 {
+			p50 = append(p50, n.Latency.P50)
+			p99 = append(p99, n.Latency.P99)
+		}
+	}
+	if pacing == nil {
+		return nil
+	}
+	sum.P50 = EstimateOf(p50)
+	sum.P99 = EstimateOf(p99)
+	sum.PaceP99 = Median(pacing)
+	return &sum
+}
+
+// Names of the metrics of a modest producer.
+const (
+	MetricNeighbourP50 = "neighbour-p50"
+	MetricNeighbourP99 = "neighbour-p99"
+)
+
+func neighbourMetric(name, label string, of func(Latency) float64) Metric {
+	return Metric{
+		Name:  name,
+		Part:  PartClosed,
+		Lower: true,
+		Label: label,
+		Unit:  "us",
+		pick: func(r *Result) float64 {
+			if r.Neighbour == nil {
+				return 0
+			}
+			return of(r.Neighbour.Latency)
+		},
+	}
+}
+
+func (m Metric) ofNeighbour() bool {
+	return m.Name == MetricNeighbourP50 || m.Name == MetricNeighbourP99
+}
+
+// neighbourServed reports whether the cell has a modest producer, and none of its sends has failed. Only then may
+// its latency be compared: a target that rejects messages can be quick with the rest.
+func (s *CellSummary) neighbourServed() bool {
+	return s.Neighbour != nil && s.Neighbour.Failed == 0
+}
+
+// HasNeighbour reports whether any cell has a modest producer.
+func (r *Run) HasNeighbour() bool {
+	return slices.ContainsFunc(r.Manifest.Cells, func(c Cell) bool { return c.NeighbourPerS() > 0 })
+}

@@ -47,6 +47,13 @@ type SessionAbilities struct {
 	// Target has name, version and the settings that matter of the system under load; nil where they are unknown.
 	Target *results.Target
 
+	// Neighbour is Session.Sender for a modest producer beside the load, and is called once after it. The sender has one
+	// connection of its own, and holds no message back for a batch. Its topic is the last of Config.Topics.
+	// nil: cells with such a producer cannot be measured.
+	Neighbour func(ops []*Op) (Sender, error)
+	// NeighbourReorders is Reorders for that sender alone.
+	NeighbourReorders bool
+
 	// Consume starts the consumers, at the beginning of every queue. nil: they cannot begin later than the load.
 	Consume func(ctx context.Context) error
 	// CaughtUp returns when every replica has all messages acknowledged before the call. nil: there are no replicas

@@ -81,6 +81,9 @@ func (p *Plan) Check() error {
 		if err := w.Validate(); err != nil {
 			return &UsageError{err}
 		}
+		if c.NeighbourPerS() > 0 && p.Elsewhere != nil {
+			return usagef("a modest producer does not work across hosts: leave out --hosts and --load-hosts, and use --target")
+		}
 		if p.Drivers[c.Driver] == nil {
 			known := slices.Sorted(maps.Keys(p.Drivers))
 			return usagef("--driver=%s is unknown: use %s", c.Driver, strings.Join(known, ", "))

@@ -89,6 +89,7 @@ func (p *partRun) collect(first, last snapshot) *Outcome {
 	p.notes(r, last.target)
 	out.Hists, out.Rows = p.series(all)
 	out.overTime(w.Cell)
+	p.addNeighbour(out)
 	return out
 }
 

@@ -63,6 +63,9 @@ func (c *consumer) take(body []byte) {
 		c.twice.Add(1)
 	}
 	c.got.Add(1)
+	if c.p.fromNeighbour(seq) {
+		return // it is audited, but the figures of consumers are those of the bulk job
+	}
 
 	// The rate counts messages by their arrival, the latency by their due time.
 	due := int64(binary.BigEndian.Uint64(body)) - c.p.clock.mono
@@ -168,7 +171,7 @@ func (p *partRun) recordGroups(v *results.Verify, missing []int64) {
 
 // stored returns the number of messages acknowledged so far.
 func (p *partRun) stored() (n int64) {
-	for _, w := range p.workers {
+	for _, w := range p.everyWorker() {
 		n += w.pub.stored.Load()
 	}
 	return n

@@ -22,6 +22,7 @@
 // task over machines. driver is the interface of a target, and abilities has its optional parts.
 // durability collects the evidence for the durability class.
 // watch fetches events and profiles from the nodes, events keeps the former, and causes explains the slowest messages.
+// neighbour adds a modest producer beside the load.
 // guest replaces worker where a log makes the load in its own process, and kill audits such a log after a kill.
 //
 // See DESIGN.md.

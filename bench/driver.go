@@ -156,7 +156,7 @@ type Op struct {
 }
 
 // Seq returns the number that identifies the message to the [Auditor]. Consecutive messages of a worker are
-// Config.Workers apart. Valid from Encode until Complete.
+// Config.Workers apart, or one more in a cell with a modest producer. Valid from Encode until Complete.
 func (o *Op) Seq() int64 { return o.seq }
 
 // Complete marks the message as acknowledged, or as failed with Err. It records the time, does not

@@ -44,7 +44,8 @@ type partRun struct {
 	seed    uint64
 	report  func(Progress) // never nil
 	sleep   func(time.Duration)
-	target  *results.Target // filled with the effective configuration
+	doze    func(time.Duration) // sleep of the modest producer
+	target  *results.Target     // filled with the effective configuration
 	can     SessionAbilities
 	again   bool                        // another part of the same cell is next
 	trial   bool                        // see Task
@@ -61,7 +62,8 @@ type partRun struct {
 	backlog *results.Backlog // nil without one
 	synced  atomic.Bool      // the final sync is done: consumers will receive nothing more
 
-	all *recorder // of all workers, once the load has ended
+	neighbour *worker   // the modest producer, which is not among the workers; nil without one
+	all       *recorder // of all workers, once the load has ended
 
 	watched   bool              // a node has reported its events
 	longestGC int64             // of the nodes in the measured phase, ns
@@ -115,6 +117,9 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	endPhase(note)
 
 	if err := p.makeWorkers(ctx, session, topics); err != nil {
+		return nil, err
+	}
+	if err := p.makeNeighbour(topics); err != nil {
 		return nil, err
 	}
 	if err := p.firstMessages(ctx); err != nil {
@@ -293,14 +298,19 @@ func (p *partRun) finished() Progress {
 	if n, ok := p.deliveredInWindow(); ok {
 		delivered = new(float64(n) / dur)
 	}
+	var neighbour *float64
+	if p.neighbour != nil {
+		neighbour = new(us(p.neighbour.rec.resp.ValueAtPercentile(99)))
+	}
 	return Progress{
-		DeliveredPerS: delivered,
-		OfferedPerS:   float64(p.all.counts.Due) / dur,
-		Part:          p.part,
-		Phase:         PhaseMeasured,
-		Elapsed:       time.Duration(p.clock.now()),
-		RatePerS:      float64(p.all.inWindow) / dur,
-		P99US:         us(p.all.resp.ValueAtPercentile(99)),
+		NeighbourP99US: neighbour,
+		DeliveredPerS:  delivered,
+		OfferedPerS:    float64(p.all.counts.Due) / dur,
+		Part:           p.part,
+		Phase:          PhaseMeasured,
+		Elapsed:        time.Duration(p.clock.now()),
+		RatePerS:       float64(p.all.inWindow) / dur,
+		P99US:          us(p.all.resp.ValueAtPercentile(99)),
 	}
 }
 
@@ -372,7 +382,7 @@ func (p *partRun) makeWorkers(ctx context.Context, session Session, topics []str
 		}
 		wk := &worker{
 			id:        i,
-			workers:   n,
+			workers:   p.stride(),
 			lanes:     lanes,
 			clock:     p.clock,
 			in:        newInbox(p.clock),
@@ -397,14 +407,10 @@ func (p *partRun) makeWorkers(ctx context.Context, session Session, topics []str
 		}
 		wk.init(p.runID)
 
-		ops := make([]*Op, own)
-		for j := range wk.ops {
-			ops[j] = &wk.ops[j]
-		}
 		if guest, ok := session.(guestSession); ok {
 			err = p.startGuest(ctx, guest, wk)
 		} else {
-			wk.sender, err = session.Sender(ops)
+			wk.sender, err = session.Sender(wk.slots())
 		}
 		if err != nil {
 			return err
@@ -440,6 +446,11 @@ func (p *partRun) schedule() {
 		}
 		wk.rec = newRecorder(p.part == results.PartOpen, p.win, base)
 	}
+	if wk := p.neighbour; wk != nil {
+		wk.win = p.win
+		wk.base = base
+		wk.rec = newRecorder(true, p.win, base)
+	}
 	for _, g := range p.guests {
 		g.begin()
 	}
@@ -464,7 +475,7 @@ func (p *partRun) load(ctx context.Context, session Session) error {
 
 	p.sleepUntil(p.workers[0].base)
 	ws := run.New(g.Context(), "bench/load")
-	for _, w := range p.workers {
+	for _, w := range p.everyWorker() {
 		f := w.runClosed
 		if p.guests != nil {
 			f = p.guests[w.id].run
@@ -549,6 +560,9 @@ func (p *partRun) sample(ctx context.Context, session Session) error {
 			for _, w := range p.workers {
 				p99 = max(p99, w.rec.p99.Load())
 			}
+			if p.neighbour != nil {
+				p99 = p.neighbour.rec.p99.Load() // that of the bulk job is only the depth of its window
+			}
 			rate := float64(acked-lastAcked) / seconds(now-lastAt)
 			p.tell(rate, float64(p99)/1e3)
 			told = time.Now()
@@ -599,20 +613,26 @@ func (p *partRun) verify(ctx context.Context, session Session) (*results.Verify,
 	if p.tally != nil {
 		return p.verifyPassed(), nil
 	}
-	workers := int64(len(p.workers))
+	workers := int64(p.stride())
 	lanes := p.can.Lanes
 	run := p.can.Run
 	// Order is promised only within one lane of one worker, so each such pair gets a number of its own.
 	laneOf := func(seq int64) int {
 		id := int(seq % workers)
 		n := seq / workers
+		if p.fromNeighbour(seq) {
+			if p.can.NeighbourReorders {
+				return id*lanes + int(n) // alone in its lane, a message has no order to keep
+			}
+			return id * lanes
+		}
 		if w := p.workers[id]; w.lanes > 0 {
 			return id*lanes + w.laneOf(n)
 		}
 		return id*lanes + int(n/int64(run)%int64(lanes))
 	}
 	books := &ledger.Books{Lane: laneOf}
-	for _, w := range p.workers {
+	for _, w := range p.everyWorker() {
 		books.Sent = max(books.Sent, w.n*int64(w.workers))
 		books.Acked.Union(w.ackedSeqs)
 	}

@@ -31,6 +31,8 @@ type Progress struct {
 	// DeliveredPerS is what the slowest consumer group got, with PhaseMeasured; nil without consumers.
 	DeliveredPerS *float64
 	P99US         float64
-	Elapsed       time.Duration // of the part
-	ETA           time.Duration // of the run; 0: not known yet
+	// NeighbourP99US is the p99 of the modest producer, with PhaseMeasured; nil without one.
+	NeighbourP99US *float64
+	Elapsed        time.Duration // of the part
+	ETA            time.Duration // of the run; 0: not known yet
 }

@@ -79,9 +79,9 @@ func (r *matrixRun) setting(ctx context.Context, w Workload, rep *results.Rep) (
 		}
 	}
 	if can.Referee != nil && s.task.Part == results.PartClosed && r.p.Elsewhere == nil && !Steady(rep.Cell) {
-		// The tools only produce, so rmqbench leaves its consumers out too.
+		// The tools only produce, so rmqbench leaves its consumers out too, and the modest producer.
 		producers := &s.task.Workload.Cell
-		*producers = producers.With(map[string]string{FactorGroups: ""})
+		*producers = producers.With(map[string]string{FactorGroups: "", results.FactorNeighbour: ""})
 		producers.Consumers = 0
 		if referee := can.Referee(producers.With(s.Setting())); referee != nil {
 			if err := s.consult(ctx, referee); err != nil {

@@ -74,6 +74,9 @@ func (p *partRun) topicNames() []string {
 	for i := range names {
 		names[i] = fmt.Sprintf("%s%05d", prefix, i)
 	}
+	if p.wl.Cell.NeighbourPerS() > 0 {
+		names = append(names, prefix+"Modest")
+	}
 	return names
 }
 

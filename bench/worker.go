@@ -124,6 +124,15 @@ func (w *worker) init(runID uint64) {
 	}
 }
 
+// slots returns all messages that the worker will ever have in flight.
+func (w *worker) slots() []*Op {
+	ops := make([]*Op, len(w.ops))
+	for i := range w.ops {
+		ops[i] = &w.ops[i]
+	}
+	return ops
+}
+
 // usePayload takes the bodies of the following messages from pay.
 func (w *worker) usePayload(pay *Payload) {
 	w.payload = pay

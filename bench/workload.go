@@ -124,6 +124,7 @@ func (w *Workload) Validate() error {
 	w.validateSteady(complain)
 	w.validateTier(complain)
 	w.validateMasters(complain)
+	w.validateNeighbour(complain)
 	_, keysErr := newChooser(c.Keys, c.Topics, 1, 0)
 	if keysErr != nil && c.Topics >= 1 {
 		errs = append(errs, keysErr)
@@ -253,6 +254,7 @@ func (w *Workload) NeedBytes() int64 {
 		seg = RetainedSegment(retain)
 	}
 	data += w.backlogMessages() * w.recordBytes()
+	data += int64(w.Cell.NeighbourPerS()*loadS) * (neighbourBytes + recordOverhead)
 	if w.EveryTopic || Lite(w.Cell) {
 		data += int64(w.Cell.Topics) * (HeaderBytes + recordOverhead)
 	}

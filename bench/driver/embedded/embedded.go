@@ -125,6 +125,7 @@ func (s *session) Abilities() (can bench.SessionAbilities) {
 		can.CaughtUp = s.copies.caughtUp
 	}
 	can.Events = s.events
+	can.Neighbour = s.Sender
 	return can
 }
 

@@ -16,6 +16,8 @@
 // Any request but send may be answered by error TEXT, and no other request is sent until it is answered. Connections
 // are counted from 0. The requests of one connection must reach the server in order; answers to send come in any order.
 //
+// For the modest producer of a cell the program is started a second time, with the same address and no linger.
+//
 // A system whose program has consumers, see [Follow], starts it once more for each of them:
 //
 //	follow GROUP JSON                    body BODY for each message of some queues, {"TOPIC":[0,1]}, until close

@@ -79,6 +79,8 @@ type Client struct {
 	cmd    *exec.Cmd
 	group  *run.Group // reads and writes
 	target results.Target
+	addr   string
+	cell   results.Cell
 
 	out  *lines
 	pipe io.Closer
@@ -112,6 +114,8 @@ func Connect(ctx context.Context, program, addr string, c results.Cell) (_ *Clie
 
 	x := &Client{
 		cmd:     cmd,
+		addr:    addr,
+		cell:    c,
 		out:     newLines(in),
 		pipe:    in,
 		flying:  map[int64]*peer.Message{},
@@ -267,6 +271,23 @@ func (x *Client) Producer(context.Context) (peer.Producer, error) {
 	lane := strconv.Itoa(x.lanes - 1)
 	return &producer{x: x, lane: lane}, nil
 }
+
+// Unbatched implements [peer.Batching]. It starts the program once more, without a linger: in the same pipe its messages
+// would wait behind those of the other producers.
+func (x *Client) Unbatched(ctx context.Context) (peer.Producer, error) {
+	own, err := Connect(ctx, x.cmd.Path, x.addr, x.cell.With(map[string]string{peer.FactorLinger: ""}))
+	if err != nil {
+		return nil, err
+	}
+	return &soleProducer{producer{x: own, lane: "0"}}, nil
+}
+
+// soleProducer is a producer that has a program to itself. It implements [peer.Apart].
+type soleProducer struct{ producer }
+
+func (p *soleProducer) PID() int { return p.x.PID() }
+
+func (p *soleProducer) Close() error { return p.x.Close() }
 
 // producer is one connection of the program. It implements [peer.Producer].
 type producer struct {

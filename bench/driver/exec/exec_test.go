@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 		if o.Repl == "raft" {
 			return nil, results.Target{}, errors.New("one node only")
 		}
-		return &memory{topics: map[string][][]byte{}}, results.Target{Name: "Memory", Version: "3", Config: map[string]string{"flush": o.Flush}}, nil
+		return &memory{topics: map[string][][]byte{}}, results.Target{Name: "Memory", Version: "3", Config: map[string]string{"flush": o.Flush, "linger": o.Linger}}, nil
 	})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -119,6 +119,26 @@ func TestProgramConsumes(t *testing.T) {
 	require.Equal(t, []string{"readers T [0 2]"}, got)
 	err = exec.Follow(t.Context(), self, "", "strangers", nil, nil)
 	require.ErrorContains(t, err, "not for strangers")
+}
+
+// Proves that an unbatched producer has a program of its own, which is opened without the linger.
+func TestUnbatched(t *testing.T) {
+	t.Setenv("RMQ_EXEC_SERVE", "yes")
+	self, err := os.Executable()
+	require.NoError(t, err)
+	c, err := exec.Connect(t.Context(), self, "", results.Cell{}.With(map[string]string{peer.FactorLinger: "5ms"}))
+	require.NoError(t, err)
+	defer c.Close()
+	p, err := c.Unbatched(t.Context())
+	require.NoError(t, err)
+	require.NotEqual(t, c.PID(), p.(peer.Apart).PID())
+	require.Equal(t, "5ms", c.Describe().Config["linger"])
+	require.Equal(t, "0s", exec.ClientOf(p).Describe().Config["linger"])
+
+	done := make(chan error, 1)
+	p.Send(&peer.Message{Topic: "T", Body: []byte("x"), Answered: func(err error) { done <- err }})
+	require.NoError(t, <-done)
+	require.NoError(t, p.Close())
 }
 
 // Proves that what the program refuses is the error of the run, in its words.

@@ -279,10 +279,19 @@ func (k *client) RemoveTopics(ctx context.Context, topics []string) error {
 // Producer implements [peer.Client]. The client chooses the partition of each message, and fills one batch after the
 // other.
 func (k *client) Producer(context.Context) (peer.Producer, error) {
+	return k.connect(peer.Linger(k.cell))
+}
+
+// Unbatched implements [peer.Batching].
+func (k *client) Unbatched(context.Context) (peer.Producer, error) {
+	return k.connect(0)
+}
+
+func (k *client) connect(linger time.Duration) (peer.Producer, error) {
 	options := []kgo.Opt{
 		kgo.SeedBrokers(k.seeds...),
 		kgo.RequiredAcks(kgo.AllISRAcks()),
-		kgo.ProducerLinger(peer.Linger(k.cell)),
+		kgo.ProducerLinger(linger),
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.MaxBufferedRecords(1 << 16),
 	}

@@ -249,8 +249,18 @@ func (c *client) RemoveTopics(ctx context.Context, topics []string) error {
 	return errors.Join(errs...)
 }
 
-// Producer implements [peer.Client]: connections go to the node that leads all streams, if it is there.
+// Producer implements [peer.Client].
 func (c *client) Producer(context.Context) (peer.Producer, error) {
+	return c.connect(batched(c.cell))
+}
+
+// Unbatched implements [peer.Batching].
+func (c *client) Unbatched(context.Context) (peer.Producer, error) {
+	return c.connect(false)
+}
+
+// connect connects a producer with the node that leads all streams, if it is there.
+func (c *client) connect(batch bool) (peer.Producer, error) {
 	addrs := c.addr
 	if at := c.conn.ConnectedUrl(); at != "" {
 		addrs = at + "," + addrs
@@ -265,7 +275,7 @@ func (c *client) Producer(context.Context) (peer.Producer, error) {
 		jetstream.WithPublishAsyncAckHandler(func(_ jetstream.JetStream, m *nats.Msg, _ *jetstream.PubAck) { p.done(m, nil) }),
 		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, m *nats.Msg, err error) { p.done(m, err) }),
 	)
-	if err == nil && batched(c.cell) {
+	if err == nil && batch {
 		c.producers++
 		return newBatcher(conn, p.js, c.cell, c.producers-1), nil
 	}

@@ -62,6 +62,18 @@ func TestSendsCompleteInCallbacks(t *testing.T) {
 	require.Empty(t, done)
 }
 
+// Proves that a modest producer publishes single messages where the others publish batches.
+func TestUnbatched(t *testing.T) {
+	cell := results.Cell{Queues: 1}.With(map[string]string{factorPublish: "batch"})
+	c, err := System.Connect(t.Context(), "", serve(t, func(body string) string { return body }), cell)
+	require.NoError(t, err)
+	defer c.Close()
+	p, err := c.(peer.Batching).Unbatched(t.Context())
+	require.NoError(t, err)
+	defer p.Close()
+	require.IsType(t, &producer{}, p)
+}
+
 // Proves that a consumer takes neither the replicas nor the files of its stream.
 func TestConsumersCommitNothing(t *testing.T) {
 	requests := make(chan string, 1)

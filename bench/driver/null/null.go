@@ -74,6 +74,10 @@ type sender struct {
 	bytes int64 // encoded since the last Send
 }
 
+func (s *session) Abilities() bench.SessionAbilities {
+	return bench.SessionAbilities{Neighbour: s.Sender}
+}
+
 func (s *session) Sender([]*bench.Op) (bench.Sender, error) {
 	return &sender{s: s}, nil
 }

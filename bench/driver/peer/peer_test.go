@@ -133,6 +133,21 @@ func plan(t *testing.T, s *system, drivers ...string) bench.Plan {
 	}
 }
 
+// Proves that another system gets a modest producer, whose messages are read back with the rest.
+func TestNeighbour(t *testing.T) {
+	p := plan(t, &system{}, "fake")
+	p.Cells[0] = p.Cells[0].With(map[string]string{results.FactorNeighbour: "1000"})
+	p.Reps = 1
+	st, err := bench.Run(t.Context(), p)
+	require.NoError(t, err)
+	r, err := st.Load()
+	require.NoError(t, err)
+	got := r.Cells[0].Reps[0].Closed
+	require.Positive(t, got.Neighbour.Counts.Acked)
+	require.True(t, got.Verify.OK(), got.Verify.Said())
+	require.Zero(t, got.Verify.Unacked)
+}
+
 // Proves that a killed server is read back through a new client, and is not used again. This system has its messages in its
 // client, so all of them must be missing.
 func TestKilledServer(t *testing.T) {

@@ -35,6 +35,7 @@ type session struct {
 
 	senders   []*sender
 	consumers *consumers // nil without any
+	apart     Apart      // the modest producer, if it has a process of its own
 }
 
 // Abilities has no CaughtUp: an acknowledgement from a group already means that a majority has the message.
@@ -44,6 +45,8 @@ func (s *session) Abilities() bench.SessionAbilities {
 		BySlot:  true,
 		Target:  new(s.describe()),
 		Consume: s.Consume,
+
+		Neighbour: s.neighbour,
 	}
 }
 
@@ -60,12 +63,7 @@ func (s *session) Sender(ops []*bench.Op) (bench.Sender, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), joinTimeout)
 	defer cancel()
 
-	n := &sender{
-		s:     s,
-		slots: make([]*Message, 0, len(ops)),
-		lite:  bench.Lite(s.cell.Cell),
-	}
-	s.senders = append(s.senders, n)
+	n := s.newSender(ops)
 	// The consumers start with the first sender, unless the harness starts them itself.
 	if len(s.senders) == 1 && !s.cell.ConsumersWait {
 		if err := s.Consume(ctx); err != nil {
@@ -80,7 +78,36 @@ func (s *session) Sender(ops []*bench.Op) (bench.Sender, error) {
 		}
 		n.lanes = append(n.lanes, p)
 	}
+	return n, nil
+}
 
+// neighbour implements [bench.SessionAbilities].Neighbour.
+func (s *session) neighbour(ops []*bench.Op) (bench.Sender, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), joinTimeout)
+	defer cancel()
+
+	connect := s.client.Producer
+	if b, ok := s.client.(Batching); ok {
+		connect = b.Unbatched
+	}
+	p, err := connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s.apart, _ = p.(Apart)
+	n := s.newSender(ops)
+	n.lanes = []Producer{p}
+	return n, nil
+}
+
+// newSender adds a sender that has no connections yet.
+func (s *session) newSender(ops []*bench.Op) *sender {
+	n := &sender{
+		s:     s,
+		slots: make([]*Message, 0, len(ops)),
+		lite:  bench.Lite(s.cell.Cell),
+	}
+	s.senders = append(s.senders, n)
 	for _, op := range ops {
 		m := NewMessage(s.group, nil)
 		m.Answered = func(err error) {
@@ -93,7 +120,7 @@ func (s *session) Sender(ops []*bench.Op) (bench.Sender, error) {
 		}
 		n.slots = append(n.slots, m)
 	}
-	return n, nil
+	return n
 }
 
 func (n *sender) Encode(op *bench.Op, m *message.Message) (int, error) {
@@ -130,6 +157,9 @@ func (s *session) Counters() bench.Counters {
 	if apart, ok := s.client.(Apart); ok {
 		var own bench.Counters
 		own.AddProcess(apart.PID())
+		if s.apart != nil {
+			own.AddProcess(s.apart.PID())
+		}
 		c.ClientNanos = own.CPUNanos
 	}
 	return c

@@ -87,7 +87,13 @@ type Client interface {
 	Close() error
 }
 
-// Apart is a [Client] in a process of its own. The CPU time of that process counts as the client's.
+// Batching is a [Client] whose producers may hold messages back for a batch, or share a queue on their way to the server.
+type Batching interface {
+	// Unbatched returns a producer that does neither, whatever the settings of the cell.
+	Unbatched(ctx context.Context) (Producer, error)
+}
+
+// Apart is a [Client] or a [Producer] in a process of its own. The CPU time of that process counts as the client's.
 type Apart interface{ PID() int }
 
 // Producer is one connection that sends, for one goroutine at a time.

@@ -23,7 +23,7 @@ type clients struct {
 	// vector. Otherwise there is one for each slot.
 	contents []product.Message
 	encoded  int   // messages since the last Send
-	batches  bool  // as the session says, which is too slow for each message
+	batches  bool  // the producers have AutoBatch
 	plain    bool  // the load has no tags, keys or lite topics
 	route    int64 // the newest route on which the session has found a leader
 	next     int   // number of the worker's next message
@@ -47,15 +47,15 @@ func (s *session) batches() bool {
 }
 
 // newClients connects as many clients as the worker has connections.
-func (s *session) newClients(ctx context.Context, ops []*bench.Op) (*clients, error) {
+func (s *session) newClients(ctx context.Context, ops []*bench.Op, how shape) (*clients, error) {
 	n := &clients{
 		s:        s,
 		messages: make([]clientMessage, len(ops)),
 		contents: make([]product.Message, len(ops)),
-		batches:  s.batches(),
+		batches:  how.autoBatch,
 		route:    s.lead.route.Load(),
 	}
-	for range s.lanes {
+	for range how.lanes {
 		c, err := s.newClient()
 		if err != nil {
 			return nil, err

@@ -57,9 +57,9 @@ type portSlot struct {
 	due   chan struct{}
 }
 
-func (s *session) newPortSender(ops []*bench.Op) (*portSender, error) {
+func (s *session) newPortSender(ops []*bench.Op, how shape) (*portSender, error) {
 	var ports []Port
-	for range s.lanes {
+	for range how.lanes {
 		port, err := s.dialPort(Pop{})
 		if err != nil {
 			return nil, err

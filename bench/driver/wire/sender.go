@@ -34,6 +34,7 @@ type sender struct {
 	slots []slot
 	route int64 // the route on which conns were made
 	conns []*remoting.Conn
+	batch int   // messages a request
 	next  int64 // number of the worker's next message
 }
 
@@ -45,25 +46,18 @@ var (
 // routeTimeout is the time that a new sender gets for the route of each topic.
 const routeTimeout = 2 * time.Millisecond
 
-// Sender implements [bench.Session].
-func (s *session) Sender(ops []*bench.Op) (sender bench.Sender, err error) {
-	timeout := adminTimeout + time.Duration(len(s.cell.Topics))*routeTimeout
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
+// shape is the way in which a sender sends.
+type shape struct {
+	lanes     int  // connections
+	batch     int  // messages a request, where the driver encodes requests itself
+	autoBatch bool // of package client
+}
 
-	for i, op := range ops {
-		if op.Slot != i {
-			return nil, fmt.Errorf("BUG: message %d has slot %d", i, op.Slot)
-		}
-	}
-	switch {
-	case s.driver.GRPC != nil:
-		sender, err = s.newPortSender(ops)
-	case s.driver.Clients:
-		sender, err = s.newClients(ctx, ops)
-	default:
-		sender, err = s.newSender(ctx, ops)
-	}
+// Sender implements [bench.Session].
+func (s *session) Sender(ops []*bench.Op) (bench.Sender, error) {
+	ctx, cancel := s.connecting()
+	defer cancel()
+	sender, err := s.connect(ctx, ops, shape{lanes: s.lanes, batch: s.batch, autoBatch: s.batches()})
 	if err != nil {
 		return nil, err
 	}
@@ -76,13 +70,43 @@ func (s *session) Sender(ops []*bench.Op) (sender bench.Sender, err error) {
 	return sender, nil
 }
 
+// neighbour implements [bench.SessionAbilities].Neighbour.
+func (s *session) neighbour(ops []*bench.Op) (bench.Sender, error) {
+	ctx, cancel := s.connecting()
+	defer cancel()
+	return s.connect(ctx, ops, shape{lanes: 1, batch: 1})
+}
+
+// connecting returns the context in which a sender connects.
+func (s *session) connecting() (context.Context, context.CancelFunc) {
+	timeout := adminTimeout + time.Duration(len(s.cell.Topics))*routeTimeout
+	return context.WithTimeout(context.Background(), timeout)
+}
+
+// connect returns a sender of the driver's kind.
+func (s *session) connect(ctx context.Context, ops []*bench.Op, how shape) (bench.Sender, error) {
+	for i, op := range ops {
+		if op.Slot != i {
+			return nil, fmt.Errorf("BUG: message %d has slot %d", i, op.Slot)
+		}
+	}
+	switch {
+	case s.driver.GRPC != nil:
+		return s.newPortSender(ops, how)
+	case s.driver.Clients:
+		return s.newClients(ctx, ops, how)
+	}
+	return s.newSender(ctx, ops, how)
+}
+
 // newSender connects a sender that encodes requests itself.
-func (s *session) newSender(ctx context.Context, ops []*bench.Op) (*sender, error) {
+func (s *session) newSender(ctx context.Context, ops []*bench.Op, how shape) (*sender, error) {
 	n := &sender{
 		s:     s,
 		slots: make([]slot, len(ops)),
+		batch: how.batch,
 	}
-	for i := range s.lanes {
+	for i := range how.lanes {
 		// Successive lanes go to the brokers of a cluster in turn.
 		addr := s.broker(s.senders*s.lanes + i)
 		conn, err := s.client.Dial(ctx, addr)
@@ -100,8 +124,8 @@ func (s *session) newSender(ctx context.Context, ops []*bench.Op) (*sender, erro
 		sl.op = op
 		sl.call.Build = sl.build
 		sl.call.Done = sl.done
-		if s.batch > 1 {
-			sl.batch = make([]*slot, 0, s.batch)
+		if n.batch > 1 {
+			sl.batch = make([]*slot, 0, n.batch)
 		}
 	}
 	return n, nil
@@ -119,9 +143,9 @@ func (n *sender) Encode(op *bench.Op, m *message.Message) (int, error) {
 		SysFlag:               int32(m.SysFlag),
 		BornMillis:            m.BornTimestamp,
 		Flag:                  m.Flag,
-		Batch:                 n.s.batch > 1,
+		Batch:                 n.batch > 1,
 	}
-	if n.s.batch > 1 {
+	if n.batch > 1 {
 		var err error
 		sl.body, err = message.AppendBatchItem(sl.body[:0], m.Flag, m.Body, m.Properties)
 		if err != nil {
@@ -147,7 +171,7 @@ func (n *sender) Send(ops []*bench.Op) {
 		n.follow()
 	}
 
-	run := int64(n.s.batch)
+	run := int64(n.batch)
 	for i := 0; i < len(ops); {
 		conn := n.conns[n.next/run%int64(len(n.conns))]
 		if n.s.cell.BySlot {

@@ -208,6 +208,9 @@ func (s *session) Abilities() bench.SessionAbilities {
 		Indexed:  s.Indexed,
 		Events:   s.events,
 		Profile:  s.profile,
+
+		Neighbour:         s.neighbour,
+		NeighbourReorders: s.driver.Clients,
 	}
 }
 

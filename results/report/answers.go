@@ -25,7 +25,7 @@ func (r *Renderer) answers() (said []sentence) {
 		// Beside full speed each cell has its latency at a load of its own.
 		to := r.byID[e.ToID]
 		_, sameLoad := to.merit()
-		tells := e.Metric.Name == "tput" || e.Metric.Name == "p99" && sameLoad
+		tells := e.Metric.Name == "tput" || e.Metric.Name == "p99" && sameLoad || e.Metric.Name == results.MetricNeighbourP99
 		if to.objective() != "" {
 			tells = e.Metric.Name == results.FactorObjective
 		}

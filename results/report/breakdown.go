@@ -28,6 +28,9 @@ func (r *Renderer) breakdownBlock(f form) *block {
 	cells := slices.DeleteFunc(slices.Clone(r.cells), func(v *cellView) bool {
 		return !v.ran() || !explained(v.typicalResult())
 	})
+	if slices.ContainsFunc(cells, func(v *cellView) bool { return v.neighbour() != nil }) {
+		b.title += " in the bulk job"
+	}
 	if len(cells) > breakdownCells {
 		b.fold = folded
 		if f == forTerminal {

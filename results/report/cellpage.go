@@ -143,6 +143,9 @@ func (r *Renderer) cellCharts(v *cellView) ([]part, error) {
 		`<span class="k-lim"></span> limit of the probe. Each row has its own scale.`
 
 	var parts []part
+	if v.neighbour() != nil {
+		parts = append(parts, aside("The charts and the slowest messages are those of the bulk job."))
+	}
 	// Backward, so that the open loop comes first.
 	for _, s := range slices.Backward(v.parts()) {
 		nines, err := r.ninesOf(s)
@@ -188,6 +191,11 @@ func (r *Renderer) figures(v *cellView) (*facts, error) {
 		add("of the nearest limit", limitShare(s), limitNote(s))
 	}
 
+	if n := v.neighbour(); n != nil {
+		add("modest p50", usText(n.P50.Median), "at "+results.FormatRate(v.Cell.NeighbourPerS())+", from due time")
+		add("modest p99", usText(n.P99.Median), failedText(n)+" failed")
+	}
+
 	if s := v.Open; s != nil {
 		at := "at " + results.FormatRate(s.Offered)
 		add("latency p50", usText(s.P50.Median), at+", from due time")
@@ -204,8 +212,8 @@ func (r *Renderer) figures(v *cellView) (*facts, error) {
 		add("sent late by, p99", usText(s.PaceP99), "queueing p99 "+usText(s.QueP99))
 	} else if s := v.Closed; s != nil {
 		// A closed loop sends only when an answer comes, so its times do not include any wait for a turn.
-		add("service time p50", usText(s.P50.Median), "closed loop")
-		add("service time p99", usText(s.P99.Median), "max "+usText(s.Max))
+		add(v.whose()+"service time p50", usText(s.P50.Median), "closed loop")
+		add(v.whose()+"service time p99", usText(s.P99.Median), "max "+usText(s.Max))
 	}
 
 	if s := v.any(); s.WriteAmp != nil {
@@ -231,7 +239,7 @@ func (v *cellView) strips() (rows []strip) {
 
 	s := v.latencies()
 	// A closed loop has no due times, so it shows service times instead of responses.
-	name := "service time"
+	name := v.whose() + "service time"
 	of := func(r *results.Result) results.Latency {
 		return r.Latency.Service
 	}

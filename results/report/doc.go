@@ -18,6 +18,7 @@
 //	tried steady hosts            the search for settings and its referees; drift over time; the machines
 //	breakdown                     where the time went, and the causes of the slowest messages
 //	objective                     the highest rates that keep a latency
+//	neighbour                     a modest producer beside a bulk job
 //	repeat                        the command that repeats a run
 //	logs kernel                   the columns of embedded logs; settings of the kernel
 //	loadcurve systemcurves        latency over load

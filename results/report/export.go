@@ -68,6 +68,7 @@ type Spectrum struct {
 }
 
 // Hgrm returns a spectrum for each setting with usable numbers: the responses of all its repetitions, in milliseconds.
+// Where it has a modest producer, they are that producer's.
 func (r *Renderer) Hgrm() ([]Spectrum, error) {
 	var all []Spectrum
 	for _, v := range r.sound() {
@@ -75,7 +76,11 @@ func (r *Renderer) Hgrm() ([]Spectrum, error) {
 		if v.Open != nil {
 			s = v.Open
 		}
-		h, err := r.pooled(s, results.HistResponse)
+		name := results.HistResponse
+		if v.neighbour() != nil {
+			name = results.HistNeighbour
+		}
+		h, err := r.pooled(s, name)
 		if err != nil {
 			return nil, err
 		}
@@ -148,6 +153,10 @@ func (r *Renderer) exportCSV(w io.Writer) error {
 	if searched {
 		heads = append(heads, "objective_per_s")
 	}
+	neighbours := r.run.HasNeighbour()
+	if neighbours {
+		heads = append(heads, "neighbour_p50_us", "neighbour_p99_us", "neighbour_failed")
+	}
 	rows := [][]string{heads}
 
 	// number leaves the field of a zero empty.
@@ -189,6 +198,11 @@ func (r *Renderer) exportCSV(w io.Writer) error {
 				if searched {
 					row = append(row, number(p.KeptPerS))
 				}
+				if n := p.Neighbour; n != nil {
+					row = append(row, number(n.Latency.P50), number(n.Latency.P99), strconv.FormatInt(n.Failed(), 10))
+				} else if neighbours {
+					row = append(row, "", "", "")
+				}
 				rows = append(rows, row)
 			}
 		}
@@ -207,6 +221,9 @@ func (r *Renderer) exportBenchstat(w io.Writer) error {
 	if len(r.objectives()) > 0 {
 		b.WriteString("Unit objective-msg/s better=higher\n")
 	}
+	if r.run.HasNeighbour() {
+		b.WriteString("Unit neighbour-p50-ns better=lower\nUnit neighbour-p99-ns better=lower\nUnit neighbour-failed better=lower\n")
+	}
 
 	lines := 0
 	for _, v := range r.cells {
@@ -218,7 +235,12 @@ func (r *Renderer) exportBenchstat(w io.Writer) error {
 			}
 			lines++
 			fmt.Fprintf(&b, "BenchmarkSend/%s %d %.0f msg/s", exportName(v.Cell), max(1, rate.Counts.Acked), rate.RatePerS())
-			if l := lat.Latency.Response; l.N > 0 {
+			if n := rate.Neighbour; n != nil {
+				if l := n.Latency; l.N > 0 {
+					fmt.Fprintf(&b, " %.0f neighbour-p50-ns %.0f neighbour-p99-ns", l.P50*1e3, l.P99*1e3)
+				}
+				fmt.Fprintf(&b, " %d neighbour-failed", n.Failed())
+			} else if l := lat.Latency.Response; l.N > 0 {
 				fmt.Fprintf(&b, " %.0f p50-ns %.0f p99-ns", l.P50*1e3, l.P99*1e3)
 			}
 			if v.objective() != "" && rep.Open != nil {
@@ -256,7 +278,13 @@ func (r *Renderer) exportBencher(w io.Writer) error {
 	out := map[string]map[string]bencherMetric{}
 	for _, v := range r.sound() {
 		measures := map[string]bencherMetric{"throughput": metric(v.rate(), 1)}
-		if v.p99().N > 0 {
+		if n := v.neighbour(); n != nil {
+			measures["neighbour-failed"] = bencherMetric{Value: float64(n.Failed)}
+			if n.P99.N > 0 {
+				measures["neighbour-latency"] = metric(n.P50, 1e3)
+				measures["neighbour-latency-p99"] = metric(n.P99, 1e3)
+			}
+		} else if v.p99().N > 0 {
 			measures["latency"] = metric(v.p50(), 1e3)
 			measures["latency-p99"] = metric(v.p99(), 1e3)
 		}
@@ -301,10 +329,15 @@ func (r *Renderer) exportGitHubAction(w io.Writer, latency bool) error {
 	}
 
 	for _, v := range r.sound() {
-		if latency {
+		switch n := v.neighbour(); {
+		case latency && n != nil:
+			add(v, " neighbour p50", "us", n.P50)
+			add(v, " neighbour p99", "us", n.P99)
+			out = append(out, entry{Name: exportName(v.Cell) + " neighbour failed", Unit: "sends", Value: float64(n.Failed)})
+		case latency:
 			add(v, " p50", "us", v.p50())
 			add(v, " p99", "us", v.p99())
-		} else {
+		default:
 			add(v, "", "msg/s", v.rate())
 			if v.objective() != "" && v.noKeptRate() == "" {
 				add(v, " objective", "msg/s", v.Runs.KeptRate())

@@ -70,6 +70,9 @@ func (v *cellView) tail() string {
 	if v.unsustained() != nil {
 		return "not sustained"
 	}
+	if n := v.neighbour(); n != nil {
+		return "modest p99 " + usText(n.P99.Median)
+	}
 	return "p99 " + usText(v.p99().Median)
 }
 

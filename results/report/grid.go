@@ -321,14 +321,16 @@ func spread(e results.Estimate) (lo, hi float64, ok bool) {
 
 // legend explains the numbers of the grid.
 func (r *Renderer) legend() string {
-	n := 0        // the most valid runs of any cell
-	full := false // some cell ran at full speed
-	open := false // some cell ran as an open loop
+	n := 0         // the most valid runs of any cell
+	full := false  // some cell ran at full speed
+	open := false  // some cell ran as an open loop
+	alone := false // some cell ran without a modest producer
 	for _, v := range r.cells {
 		if v.ran() {
 			n = max(n, v.any().Valid)
 			full = full || v.Closed != nil
 			open = open || v.Open != nil
+			alone = alone || v.neighbour() == nil
 		}
 	}
 
@@ -354,8 +356,11 @@ func (r *Renderer) legend() string {
 		text += "; p99 latency " + r.openLoad()
 	case open:
 		text += "; p99 latency"
-	default:
+	case alone || !r.run.HasNeighbour():
 		text += "; p99 service time at that speed"
+	}
+	if r.run.HasNeighbour() {
+		text += "; modest: the latency of a modest producer beside that load, from its due time"
 	}
 
 	replicatedHere := func(v *cellView) bool {

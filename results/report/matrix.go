@@ -19,7 +19,7 @@ func (r *Renderer) PublishMatrix(w io.Writer) error {
 		return err
 	}
 	section := titled("", lines(r.conditions(), r.summarySetup()), listOf("", r.run.Manifest.Notes),
-		plain("Throughput (msg/s) and its spread:"), r.delayTable(), r.objectiveTables())
+		plain("Throughput (msg/s) and its spread:"), r.delayTable(), r.objectiveTables(), r.neighbourTable())
 	if shares, cheap := r.dualWrite(); !shares.empty() {
 		section.add(plain("Synchronous dual write as a share of asynchronous replication:"), shares, plain(cheap))
 	}

@@ -465,6 +465,9 @@ func (r *Renderer) method(archive string) *block {
 	}
 	if !r.equalLoads() {
 		latencies = "Each system has its p50 and p99 at half of its own speed, so they belong to different loads."
+		if r.run.HasNeighbour() {
+			latencies = neighbourLead
+		}
 	} else if r.scheduled() > 0 {
 		latencies = "Latencies at given loads come from a schedule that does not wait for responses. " +
 			"So a system can take more there than from synchronous producers."

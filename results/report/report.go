@@ -62,6 +62,9 @@ func render(st *results.Store, run *results.Run) (*Renderer, error) {
 	if slices.ContainsFunc(run.Cells, func(c *results.CellRuns) bool { return c.Cell.Extra[results.FactorObjective] != "" }) {
 		metrics = append(metrics, results.FactorObjective)
 	}
+	if run.HasNeighbour() {
+		metrics = append(metrics, results.MetricNeighbourP50, results.MetricNeighbourP99)
+	}
 	for _, name := range metrics {
 		m, err := results.MetricByName(name)
 		if err != nil {

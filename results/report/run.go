@@ -135,6 +135,7 @@ func (r *Renderer) headline(f form) *block {
 	g := r.grid()
 	if !g.empty() && !r.onlyCurves() {
 		b.add(
+			r.neighbourTable(),
 			r.choiceTables(),
 			r.objectiveTables(),
 			r.withCharts(g),

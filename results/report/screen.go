@@ -49,8 +49,9 @@ func (v *cellView) addSpeed(f *facts) {
 		f.add("throughput", fmt.Sprintf("%s at full speed, %d in flight", rate, p.InFly))
 		f.add("", limited(p))
 		if p.Grade != results.GradeNotSustained {
-			f.add("service time", percentiles(p))
+			f.add("service time", v.whose()+percentiles(p))
 		}
+		v.addNeighbour(f)
 	}
 
 	switch p := v.Open; {
@@ -101,7 +102,7 @@ func (v *cellView) addCost(f *facts) {
 		if p.Backlog != nil {
 			f.add("backlog", backlogText(p))
 			if b := p.Backlog; b.P99DuringUS > 0 {
-				f.add("", fmt.Sprintf("p99 of the producers %s before it, %s meanwhile", usText(b.P99BeforeUS), usText(b.P99DuringUS)))
+				f.add("", fmt.Sprintf("p99 of the %sproducers %s before it, %s meanwhile", v.whose(), usText(b.P99BeforeUS), usText(b.P99DuringUS)))
 			}
 		}
 	}

@@ -99,6 +99,7 @@ func (r *Renderer) troubles() []sentence {
 		add(nil, "The run is incomplete (%s): what is here was measured.", orUnknown(m.Reason))
 	}
 	ss = append(ss, r.notSustained()...)
+	ss = append(ss, r.failedNeighbours()...)
 	ss = append(ss, r.missedObjectives()...)
 	ss = append(ss, r.boundedSearches()...)
 

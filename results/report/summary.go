@@ -100,6 +100,8 @@ func (r *Renderer) summaryLegend(beside Beside) markup {
 	}
 	if r.scheduled() > 0 {
 		said = append(said, "Latency is measured at fixed rates in msg/s.")
+	} else if r.run.HasNeighbour() {
+		said = append(said, neighbourLead)
 	} else {
 		said = append(said, "Each system has its latency at a rate of its own.")
 	}

@@ -339,7 +339,9 @@ func (t *systemsTable) table() *table {
 
 		// Common schedules get a column each. Without them, each system has its latencies at a load of its own.
 		lat := s.cell.latencies()
-		if len(t.schedules) == 0 {
+		if n := s.cell.neighbour(); n != nil {
+			neighbourColumns(row, n)
+		} else if len(t.schedules) == 0 {
 			row.right("p50", usText(lat.P50.Median))
 			row.right("p99", usText(lat.P99.Median))
 		}
@@ -360,12 +362,12 @@ func (t *systemsTable) table() *table {
 			row.left("after a kill", s.cell.afterKill())
 		}
 		if lat.E2EP50 > 0 {
-			row.right("to consumer p99", usText(lat.E2EP99))
+			row.right(s.cell.whose()+"to consumer p99", usText(lat.E2EP99))
 		}
 		if b := lat.Backlog; b != nil {
 			row.right("drained", results.FormatRate(b.ConsumedPerS))
 			if b.P99DuringUS > 0 {
-				row.right("p99 before, during", usText(b.P99BeforeUS)+", "+usText(b.P99DuringUS))
+				row.right(s.cell.whose()+"p99 before, during", usText(b.P99BeforeUS)+", "+usText(b.P99DuringUS))
 			}
 		}
 		if referee := s.cell.refereeText(); referee != "" {

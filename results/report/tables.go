@@ -24,10 +24,10 @@ func (r *Renderer) settingsTable() *table {
 		row.left("durability", v.class())
 		row.right("msg/s", results.FormatCount(v.rate().Median))
 		row.left("spread", countSpread(v.rate()))
-		row.right("p50", usText(lat.P50.Median))
-		row.right("p99", usText(lat.P99.Median))
-		row.right("p99.9", p999Text(lat))
-		row.right("max", usText(lat.Max))
+		row.right(v.whose()+"p50", usText(lat.P50.Median))
+		row.right(v.whose()+"p99", usText(lat.P99.Median))
+		row.right(v.whose()+"p99.9", p999Text(lat))
+		row.right(v.whose()+"max", usText(lat.Max))
 		if v.Open == nil {
 			row.right("offered", "full speed")
 		} else {

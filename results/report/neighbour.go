@@ -1,0 +1,97 @@
+package report
+
+import (
+	"fmt"
+
+	"rmq/results"
+)
+
+const neighbourLead = "The modest producer sends on a schedule, over a connection and to a topic of its own. " +
+	"Its latency counts from the due time, so it includes the time by which the load generator was late."
+
+// neighbour returns the figures of the cell's modest producer; nil without one.
+func (v *cellView) neighbour() *results.NeighbourSummary {
+	if v.Closed == nil {
+		return nil
+	}
+	return v.Closed.Neighbour
+}
+
+// whose begins the name of a cell's own latency, where it could be taken for that of a modest producer.
+func (v *cellView) whose() string {
+	if v.neighbour() != nil {
+		return "bulk "
+	}
+	return ""
+}
+
+// withSpread prints a latency and its spread: "1.2 ms (1.1 .. 1.4 ms)".
+func withSpread(e results.Estimate) string {
+	lo, hi, ok := spread(e)
+	if !ok || lo == hi {
+		return usText(e.Median)
+	}
+	return fmt.Sprintf("%s (%s)", usText(e.Median), rangeText([]float64{lo, hi}, usText))
+}
+
+// failedText prints the failed sends of a modest producer: "0", "12 of 6000".
+func failedText(n *results.NeighbourSummary) string {
+	if n.Failed == 0 {
+		return "0"
+	}
+	return fmt.Sprintf("%d of %d", n.Failed, n.Due)
+}
+
+// neighbourColumns adds the figures of a modest producer to a row.
+func neighbourColumns(row *row, n *results.NeighbourSummary) {
+	row.right("modest p50", withSpread(n.P50))
+	row.right("modest p99", withSpread(n.P99))
+	row.right("failed", failedText(n))
+	row.right("sent late, p99", usText(n.PaceP99))
+}
+
+// neighbourTable sets the latency of each modest producer beside the throughput of its bulk job.
+func (r *Renderer) neighbourTable() *block {
+	t := &table{spare: []string{"sent late, p99", "durability"}}
+	for _, v := range r.cells {
+		n := v.neighbour()
+		if n == nil {
+			continue
+		}
+		rate := taken(v.Closed)
+		if v.broken() {
+			rate += " BROKEN"
+		}
+		row := t.row()
+		row.left("setting", v.Name)
+		row.left("durability", v.class())
+		row.right("bulk msg/s", rate)
+		if spread := countSpread(v.rate()); spread != "" {
+			row.left("spread", spread)
+		}
+		neighbourColumns(row, n)
+	}
+	if t.empty() {
+		return group("")
+	}
+	return (&block{title: "A modest producer beside the bulk job", lead: neighbourLead}).add(t)
+}
+
+// addNeighbour adds the modest producer to the headline of a single cell.
+func (v *cellView) addNeighbour(f *facts) {
+	if n := v.neighbour(); n != nil {
+		f.add("modest", fmt.Sprintf("p50 %s, p99 %s, %s failed", withSpread(n.P50), withSpread(n.P99), failedText(n)))
+		f.add("", fmt.Sprintf("from the due time, at %s; sent late by %s at p99", results.FormatRate(v.Cell.NeighbourPerS()), usText(n.PaceP99)))
+	}
+}
+
+// failedNeighbours names the cells in which sends of the modest producer have failed.
+func (r *Renderer) failedNeighbours() (said []sentence) {
+	for _, v := range r.cells {
+		if n := v.neighbour(); n != nil && n.Failed > 0 {
+			text := fmt.Sprintf("%s: %s sends of the modest producer failed, so its latency is not compared.", upperFirst(v.Name), failedText(n))
+			said = append(said, sentence{Text: text, Trouble: true, Cell: v})
+		}
+	}
+	return said
+}

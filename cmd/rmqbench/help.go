@@ -79,6 +79,7 @@ func writeRunUsage(cmd *cobra.Command, width int) error {
 	entry("streaming", "4 connections with 256 messages in flight each")
 	entry("end-to-end", "the same at 10000 msg/s, with 2 consumers")
 	entry("catch-up", "the same, with a backlog of 1GiB on disk")
+	entry("neighbour", "a modest producer at 1000 msg/s beside 4 connections with 1024 in flight each")
 	_, err := io.WriteString(cmd.OutOrStderr(), b.String())
 	return err
 }

@@ -90,6 +90,8 @@ func (p *progress) result(s bench.Progress) {
 	switch {
 	case s.RatePerS == 0 && s.Part == results.PartClosed:
 		said = "no response"
+	case s.NeighbourP99US != nil:
+		said = fmt.Sprintf("bulk job %s, modest producer %s", rate, neighbourText(*s.NeighbourP99US))
 	case s.Part == results.PartOpen && s.RatePerS < 0.99*s.OfferedPerS:
 		said = fmt.Sprintf("took %s of %s", results.FormatCount(s.RatePerS), results.FormatRate(s.OfferedPerS))
 	case s.Part == results.PartOpen:
@@ -100,6 +102,14 @@ func (p *progress) result(s bench.Progress) {
 	}
 	elapsed := time.Since(p.began).Round(time.Second)
 	fmt.Fprintf(p.w, "%5s %s: %s\n", elapsed, s.Cell, said)
+}
+
+// neighbourText prints the p99 of a modest producer, which is 0 if all of its sends have failed.
+func neighbourText(p99US float64) string {
+	if p99US == 0 {
+		return "without an acknowledgement"
+	}
+	return "p99 " + results.FormatUS(p99US)
 }
 
 // fitted shortens line to width, because a line that wraps cannot be overwritten. It drops the name of the cell first,

@@ -109,7 +109,8 @@ func runBench(
 		return err
 	}
 	for _, name := range []string{"producers", "window", "connections"} {
-		if f.varied("load") && cmd.Flags().Changed(name) {
+		// The bulk job of the load neighbour may have any shape.
+		if f.varied("load") && f.text("load") != results.FactorNeighbour && cmd.Flags().Changed(name) {
 			return usage("--load=%s with --%s: "+
 				"a named load sets the producers and their window, use one or the other",
 				f.text("load"), name)

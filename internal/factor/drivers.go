@@ -43,6 +43,9 @@ var (
 	ownBrokers = &Need{"brokers of rmq that rmqbench starts", useOwnWire, func(t Target) bool {
 		return isRMQ(t.Driver) && t.Networked && !t.Running
 	}}
+	secondProducer = &Need{"a target that takes a second producer", "use rmq or a broker, and --target with exec:PROGRAM", func(t Target) bool {
+		return !IsLog(t.Driver) && (t.Running || !strings.HasPrefix(t.Driver, "exec:"))
+	}}
 )
 
 // Check returns an error if a level is invalid, or would have no effect on the target.

@@ -2,7 +2,6 @@ package factor
 
 import (
 	"cmp"
-	"maps"
 	"os"
 	"strings"
 
@@ -25,6 +24,7 @@ const (
 	MaxInFlight  = 1 << 16
 	MaxBatch     = 256
 	MinRetain    = 16 << 20
+	maxNeighbour = 100_000 // msg/s
 )
 
 // Levels that are words.
@@ -77,9 +77,9 @@ var Table = []*Factor{
 		Default: "1", parse: between(1, MaxInFlight),
 	},
 	{
-		Name: "load", Group: Producers, Help: "named `loads`: waiting, streaming, end-to-end, catch-up; see Loads",
-		parse: oneOf("waiting", "streaming", "end-to-end", "catch-up"), Implied: loadOf,
-		apply: func(c Levels, level string, _ Given) { maps.Copy(c, loads[level]) },
+		Name: "load", Group: Producers, Help: "named `loads`: waiting, streaming, end-to-end, catch-up, neighbour; see Loads",
+		parse: oneOf("waiting", "streaming", "end-to-end", "catch-up", "neighbour"), Implied: loadOf,
+		apply: applyLoad,
 	},
 	{
 		Name: "arrival", Group: Producers, Help: "`schedules` of a fixed rate: uniform, poisson",
@@ -96,6 +96,16 @@ var Table = []*Factor{
 	{
 		Name: "rate", Group: Producers, Help: "offered `loads`: max, a share of it (50%), or msg/s (default max, then 50%)",
 		label: except("rate %s", "", "rate max, then 50 %"),
+	},
+	{
+		Name: "neighbour", Group: Producers, Help: "`rates` in msg/s of a modest producer beside the load, whose latency is reported",
+		parse: between(1, maxNeighbour), label: words("modest producer at %s msg/s"), Needs: secondProducer, Local: true,
+		apply: func(c Levels, level string, given Given) {
+			c["neighbour"] = level
+			if !given("rate") {
+				c["rate"] = "max"
+			}
+		},
 	},
 	{
 		Name: "consumers", Group: Consumers, Help: "`numbers` of consumers in each consumer group",
@@ -221,6 +231,17 @@ var loads = map[string]Levels{
 	"streaming":  {"producers": "4", "window": "256"},
 	"end-to-end": {"producers": "4", "window": "256", "consumers": "2", "rate": "10000"},
 	"catch-up":   {"producers": "4", "window": "256", "consumers": "2", "rate": "10000", "backlog": "1GiB", "cache": "dropped"},
+	"neighbour":  {"producers": "4", "window": "1024", "rate": "max", "neighbour": "1000"},
+}
+
+func applyLoad(c Levels, load string, given Given) {
+	for name, level := range loads[load] {
+		// The other loads are defined by their producers and window. A bulk job may have any.
+		if load == "neighbour" && given(name) {
+			continue
+		}
+		c[name] = level
+	}
 }
 
 // loadOf returns the named load that a cell has, or "". Other flags may have replaced its rate, consumers and backlog.
@@ -229,6 +250,8 @@ func loadOf(level func(string) string) string {
 		return level("producers") == loads[load]["producers"] && level("window") == loads[load]["window"]
 	}
 	switch {
+	case level("neighbour") != "":
+		return "neighbour"
 	case has("waiting"):
 		return "waiting"
 	case !has("streaming"):

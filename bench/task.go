@@ -57,13 +57,14 @@ func (t Task) Run(ctx context.Context, d Driver, dir string, h Hooks) (*Outcome,
 	}
 	p := &partRun{
 		wl: &t.Workload, part: t.Part, rate: t.RatePerS, from: t.RateFrom, runID: t.RunID, seed: t.Seed, again: t.Again, trial: t.Trial,
-		driver: d, dir: dir, target: &results.Target{}, report: h.Progress, sleep: h.Sleep, ready: h.Ready,
+		driver: d, dir: dir, target: &results.Target{}, report: h.Progress, sleep: h.Sleep, doze: h.Sleep, ready: h.Ready,
 	}
 	if p.report == nil {
 		p.report = func(Progress) {}
 	}
 	if p.sleep == nil {
 		p.sleep = nanosleep
+		p.doze = doze
 	}
 	out, err := p.do(ctx)
 	if err != nil {

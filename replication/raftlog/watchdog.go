@@ -71,13 +71,20 @@ func (n *Node) hang(err error) {
 		n.o.Logger.Error("this node does not lead for now",
 			"group", n.o.Group, "id", n.id.ID, "error", err)
 		n.group.Go("give up the lead", func(context.Context) error {
-			n.prop.stop() // it waits for a write that is under way
+			n.giveUpLead()
 			return nil
 		})
 	default:
 		return
 	}
 	n.reportRole()
+	n.poke()
+}
+
+// giveUpLead ends the leadership, which waits for a write that is under way. The log may have resumed by then, with this node
+// still elected, so its role is checked again.
+func (n *Node) giveUpLead() {
+	n.prop.stop()
 	n.poke()
 }
 

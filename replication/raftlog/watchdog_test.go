@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/engine"
 )
 
 // Proves that the time for which a disk hangs is counted from the last sync that went on, or from when there was something
@@ -30,4 +32,14 @@ func TestStall(t *testing.T) {
 	patience = time.Second
 	require.Zero(t, look(time.Second, 12, 13), "what was in no hurry has all of the new time")
 	require.Equal(t, time.Second, look(time.Second, 12, 13))
+}
+
+// Proves that a leader serves again if it gives up the lead only after its log has resumed, and no election follows.
+func TestLeadsAgainAfterShortStall(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, engine.SyncFlush, 3, calmly)
+	c.send("t", 0, "before")
+	c.leader().giveUpLead()
+	c.send("t", 0, "after")
+	c.same()
 }

@@ -56,10 +56,11 @@ func TestBatchBeyondMemory(t *testing.T) {
 	b, p := startSmall(t, "maxMessageSize=16000000", "mappedFileSizeCommitLog=67108864", "memoryLimit=256M")
 	remark := p.refused(batchRequest(t, 500000, 1, nil), protocol.ResponseMessageIllegal)
 	require.Contains(t, remark, "send fewer at once")
-	b.produce.SendBytes.Add(b.produce.MaxSendBytes - 1000)
+	others := b.produce.MaxSendBytes*5/4 - 1000 // with the reserve for connections that have little in flight
+	b.produce.SendBytes.Add(others)
 	remark = p.refused(batchRequest(t, 100, 1, nil), protocol.ResponseSystemBusy)
 	require.Contains(t, remark, "memoryLimit")
-	b.produce.SendBytes.Add(1000 - b.produce.MaxSendBytes)
+	b.produce.SendBytes.Add(-others)
 	p.require(p.call(batchRequest(t, 100, 1, nil)), protocol.ResponseSuccess)
 	require.Eventually(t, func() bool { return b.produce.SendBytes.Load() == 0 }, eventually, time.Millisecond)
 }

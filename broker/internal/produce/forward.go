@@ -370,7 +370,7 @@ var extForwardedFor = []byte(protocol.ExtForwardedFor)
 // or refused. The caller owns req again when it returns.
 func (f *forwarder) start(cs *sendConn, req *protocol.Command, l *leaderLink) bool {
 	svc := f.svc
-	if no := svc.tooMuchToStore(); no != nil {
+	if no := svc.tooMuchToStore(&cs.own, svc.SendBytes.Load()); no != nil {
 		svc.refuseSend(cs, req, no)
 		return true
 	}
@@ -393,8 +393,7 @@ func (f *forwarder) start(cs *sendConn, req *protocol.Command, l *leaderLink) bo
 		err = l.conn.Oneway(req)
 		s.release()
 	} else {
-		svc.Sending.Add(1)
-		svc.SendBytes.Add(s.bytes)
+		svc.count(&cs.own, 1, s.bytes)
 		// After a successful Start, s must not be touched: it may already have been answered and reused.
 		err = l.conn.Start(&s.call)
 		if err != nil {
@@ -466,9 +465,7 @@ func (s *forwardedSend) answered(call *remoting.Call) {
 
 // end counts a send as answered, and reports whether none is left.
 func (s *forwardedSend) end() (last bool) {
-	svc := s.f.svc
-	last = svc.Sending.Add(-1) == 0
-	svc.SendBytes.Add(-s.bytes)
+	last = s.f.svc.count(&s.cs.own, -1, -s.bytes) == 0
 	s.release()
 	return last
 }

@@ -10,6 +10,7 @@ import (
 	"rmq/auth"
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/delay"
+	"rmq/broker/internal/fair"
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/metrics"
@@ -40,7 +41,8 @@ type Service struct {
 	Conns     rpc.Slot[sendConn]
 	sendPool  sync.Pool
 	replies   *replies
-	Sending   atomic.Int64 // messages that the store has taken and not yet acknowledged
+	gate      fair.Gate
+	Sending   atomic.Int64 // messages that wait for their turn, or for the store to acknowledge them
 	SendBytes atomic.Int64 // their bytes
 
 	// Set by Load, so that a send need not compute them.
@@ -63,6 +65,9 @@ type sendConn struct {
 	send protocol.SendHeader
 	ops  []*sendOp        // gathered, to be submitted when the input runs dry
 	vec  []*engine.Append // the appends of ops
+
+	own       origin
+	forwarded atomic.Pointer[forwardedOrigins] // nil until the connection forwards a send
 
 	parking atomic.Bool // sends wait in parked, and later ones must not overtake them
 	timed   atomic.Bool // see timeSends
@@ -167,6 +172,7 @@ func (svc *Service) Sweep(now time.Time) {
 	if svc.Sending.Load() == 0 {
 		return
 	}
+	svc.gate.Sweep(clock())
 	limit := svc.SendLimits()
 	if svc.Elects() && svc.Standstill() != nil {
 		// Another member is about to lead. End the waits now, so that clients which retry reach it in time.
@@ -196,6 +202,7 @@ func (svc *Service) Collect(m metrics.Scrape) {
 	}
 	svc.collectTransactions(m)
 	svc.collectTimes(m)
+	svc.collectTurns(m)
 }
 
 // Close implements [feature.Feature].

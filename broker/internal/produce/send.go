@@ -11,11 +11,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/broker/internal/fair"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
-	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/stats"
 	"rmq/broker/transaction"
 	"rmq/engine"
@@ -38,6 +38,8 @@ import (
 type sendOp struct {
 	engine.Append
 	cs     *sendConn
+	from   *origin
+	ticket fair.Ticket             // of its batch, if it is the last one there
 	build  func(dst []byte) []byte // the method answer, bound once
 	opaque int32
 	ser    protocol.Serialize
@@ -92,6 +94,7 @@ func (svc *Service) newSendPool() sync.Pool {
 func (cs *sendConn) newOp(req *protocol.Command) *sendOp {
 	op := cs.svc.sendPool.Get().(*sendOp)
 	op.cs = cs
+	op.from = &cs.own
 	op.opaque = req.Opaque
 	op.ser = req.Serialize
 	op.oneway = req.IsOneway()
@@ -103,6 +106,8 @@ func (cs *sendConn) newOp(req *protocol.Command) *sendOp {
 func (op *sendOp) release() {
 	svc := op.cs.svc
 	op.cs = nil
+	op.from = nil
+	op.ticket = fair.Ticket{}
 	op.stats = nil
 	op.end = nil
 	op.remark = ""
@@ -187,7 +192,7 @@ func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
 	}
 
 	led := svc.Leads()
-	topic, no := svc.checkSend(h)
+	topic, no := svc.checkSend(cs, h)
 	if no != nil {
 		switch {
 		case svc.forward(cs, req, h):
@@ -210,8 +215,7 @@ func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
 		return
 	}
 	// All sends of one read from the connection go to the store together, see SubmitGathered.
-	cs.ops = append(cs.ops, op)
-	cs.vec = append(cs.vec, &op.Append)
+	cs.gather(op)
 	if op.Batch != nil {
 		cs.SubmitGathered() // its items are still in the request
 	}
@@ -219,15 +223,12 @@ func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
 
 // checkSend validates a send, in the same order as Apache, up to the lookup of the topic. It returns a nil topic if
 // that does not exist yet.
-func (svc *Service) checkSend(h *protocol.SendHeader) (*metadata.TopicRow, *reject.Error) {
+func (svc *Service) checkSend(cs *sendConn, h *protocol.SendHeader) (*metadata.TopicRow, *reject.Error) {
 	c := svc.Conf()
-	switch {
-	case !svc.Leads():
+	if !svc.Leads() {
 		return nil, svc.NotLeading()
-	case svc.Sending.Load() >= int64(c.SendQueue):
-		return nil, reject.New(protocol.ResponseSystemBusy, svc.mux.Executors[rpc.FamilySend].Full())
 	}
-	if no := svc.tooMuchToStore(); no != nil {
+	if no := svc.tooManyToStore(cs.originOf(h)); no != nil {
 		return nil, no
 	}
 	if c.AcceptSendsFrom > 0 && svc.Clock().UnixMilli() < c.AcceptSendsFrom {
@@ -258,15 +259,6 @@ func (svc *Service) checkSend(h *protocol.SendHeader) (*metadata.TopicRow, *reje
 			fmt.Sprintf("Sending message to topic[%s] is forbidden.", h.Topic))
 	}
 	return topic, nil
-}
-
-// tooMuchToStore refuses sends while the bytes that wait to be stored are at their limit.
-func (svc *Service) tooMuchToStore() *reject.Error {
-	n := svc.SendBytes.Load()
-	if n < svc.MaxSendBytes {
-		return nil
-	}
-	return svc.overload(n)
 }
 
 // overload returns the refusal for a send while n bytes wait to be stored.
@@ -326,6 +318,7 @@ func (svc *Service) prepareSend(
 
 	// From here on, every refusal must return op to the pool.
 	op := cs.newOp(req)
+	op.from = cs.originOf(h)
 	op.stats = stats
 	d := &op.draft
 	*d = node.Draft{
@@ -470,14 +463,9 @@ func (svc *Service) appendOwn(op *sendOp, p, sent message.Properties, seen *node
 	return p
 }
 
-// submit hands operations to the store, and answers those that it does not take. vec are the appends
-// of ops. It waits at most osPageCacheBusyTimeOutMills for room, then the answer is SYSTEM_BUSY.
-func (cs *sendConn) submit(ops []*sendOp, vec []*engine.Append) {
-	defer remoting.Fatally()
-	svc := cs.svc
-
-	// Link and count the operations first, because a completion may run before SubmitFront returns.
-	bytes := int64(0)
+// link counts the operations of one client as in flight, and returns their size. It comes before place, in which a
+// completion may run.
+func (cs *sendConn) link(ops []*sendOp) (bytes int64) {
 	read := sendtime.At(ops[0].began)
 	cs.Mu.Lock()
 	for _, op := range ops {
@@ -486,8 +474,15 @@ func (cs *sendConn) submit(ops []*sendOp, vec []*engine.Append) {
 		cs.inflight.push(op)
 	}
 	cs.Mu.Unlock()
-	svc.Sending.Add(int64(len(ops)))
-	svc.SendBytes.Add(bytes)
+	cs.svc.count(ops[0].from, int64(len(ops)), bytes)
+	return bytes
+}
+
+// place hands operations to the store, and answers those that it does not take. vec are the appends
+// of ops. It waits at most osPageCacheBusyTimeOutMills for room, then the answer is SYSTEM_BUSY.
+func (cs *sendConn) place(ops []*sendOp, vec []*engine.Append) {
+	defer remoting.Fatally()
+	svc := cs.svc
 
 	// The store takes a prefix of vec. Only the append after that prefix fails, and the rest is submitted again.
 	for n := 0; n < len(vec); {
@@ -550,8 +545,10 @@ func (op *sendOp) finish(taken bool) {
 	expired := op.expired
 	cs.Mu.Unlock()
 
-	left := svc.Sending.Add(-1)
-	svc.SendBytes.Add(-int64(op.Bytes()))
+	if op.ticket.Valid() {
+		svc.gate.Done(&op.ticket, op.Err == nil, clock())
+	}
+	left := svc.count(op.from, -1, -int64(op.Bytes()))
 	op.count(taken)
 
 	if !expired && !op.oneway {
@@ -717,7 +714,7 @@ func (cs *sendConn) SubmitGathered() {
 	if len(cs.ops) == 0 {
 		return
 	}
-	cs.submit(cs.ops, cs.vec)
+	cs.submitInTurn(cs.ops, cs.vec)
 
 	clear(cs.ops)
 	clear(cs.vec)

@@ -20,7 +20,8 @@ var checkedBatches = sync.Pool{New: func() any { return new(message.CheckedBatch
 // checkBatch sets op.Batch if the store can make the records of the draft by itself.
 func (svc *Service) checkBatch(op *sendOp, topic *protocol.TopicConfig) {
 	d := &op.draft
-	if !svc.TakesBatches || len(d.Body) < directBytes || topic.MessageType() == protocol.TypeLite {
+	forwarded := op.from != &op.cs.own // it may wait for its turn beyond the life of the request
+	if !svc.TakesBatches || forwarded || len(d.Body) < directBytes || topic.MessageType() == protocol.TypeLite {
 		return
 	}
 	op.Batch = checkedBatches.Get().(*message.CheckedBatch)
@@ -50,7 +51,7 @@ func (svc *Service) encodeBatch(op *sendOp, topic *protocol.TopicConfig) *reject
 	}
 	if svc.checkBatch(op, topic); op.Batch != nil {
 		size := int64(op.Bytes())
-		return svc.roomForBatch(size, svc.SendBytes.Load()+size)
+		return svc.roomForBatch(op.from, size, svc.SendBytes.Load()+size)
 	}
 
 	size := message.BatchRecordsBytes(&d.Message, d.Body)
@@ -65,7 +66,7 @@ func (svc *Service) encodeBatch(op *sendOp, topic *protocol.TopicConfig) *reject
 	// Count the bytes before they are allocated, because many connections may encode batches at once.
 	defer svc.SendBytes.Add(-size)
 	waiting := svc.SendBytes.Add(size)
-	if no := svc.roomForBatch(size, waiting); no != nil {
+	if no := svc.roomForBatch(op.from, size, waiting); no != nil {
 		return no
 	}
 
@@ -94,15 +95,15 @@ func (svc *Service) encodeBatch(op *sendOp, topic *protocol.TopicConfig) *reject
 
 // roomForBatch refuses a batch whose records take size bytes if they do not fit into memory. waiting counts all bytes
 // that wait to be stored, these included. maxMessageSize limits only the batch as it came.
-func (svc *Service) roomForBatch(size, waiting int64) *reject.Error {
+func (svc *Service) roomForBatch(from *origin, size, waiting int64) *reject.Error {
 	switch {
 	case size > svc.MaxSendBytes:
 		return reject.New(protocol.ResponseMessageIllegal, fmt.Sprintf(
 			"the message is illegal: the messages of the batch take %d bytes in the log, "+
 				"the limit is %d by memoryLimit: send fewer at once",
 			size, svc.MaxSendBytes))
-	case waiting > svc.MaxSendBytes && waiting > size:
-		return svc.overload(waiting)
+	case waiting > size:
+		return svc.tooMuchToStore(from, waiting)
 	}
 	return nil
 }

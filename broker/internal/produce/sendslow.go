@@ -10,7 +10,6 @@ import (
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/engine"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -23,7 +22,7 @@ type parkedSends struct{ cs *sendConn }
 // reader has gathered.
 func (cs *sendConn) park(req *protocol.Command) {
 	cs.SubmitGathered()
-	if no := cs.svc.tooMuchToStore(); no != nil {
+	if no := cs.svc.tooMuchToStore(&cs.own, cs.svc.SendBytes.Load()); no != nil {
 		cs.svc.refuseSend(cs, req, no)
 		return
 	}
@@ -42,7 +41,7 @@ func (cs *sendConn) park(req *protocol.Command) {
 		time.Sleep(time.Millisecond) // the connection is not read meanwhile
 		cs.Mu.Lock()
 	}
-	cs.svc.SendBytes.Add(int64(len(req.Body)))
+	cs.countParked(1, req)
 	cs.Parked = append(cs.Parked, req.Clone())
 	first := !cs.parking.Load()
 	cs.parking.Store(true)
@@ -56,7 +55,14 @@ func (cs *sendConn) park(req *protocol.Command) {
 
 // unpark is called when a send stops waiting. From here on the store counts its bytes, or it was dropped.
 func (p parkedSends) unpark(req *protocol.Command) {
-	p.cs.svc.SendBytes.Add(-int64(len(req.Body)))
+	p.cs.countParked(-1, req)
+}
+
+// countParked adds a send to those of the connection, or with -1 removes it.
+func (cs *sendConn) countParked(sign int64, req *protocol.Command) {
+	bytes := sign * int64(len(req.Body))
+	cs.svc.gate.Count(&cs.own.Sender, sign, bytes)
+	cs.svc.SendBytes.Add(bytes)
 }
 
 // maxParked bounds the parked sends of a connection. At the limit the connection is not read until some are served,
@@ -83,7 +89,7 @@ func (p parkedSends) take() []*protocol.Command {
 func (p parkedSends) Run() {
 	svc := p.cs.svc
 	for all := p.take(); len(all) > 0; all = p.take() {
-		svc.createTopics(all)
+		svc.createTopics(p.cs, all)
 		for _, req := range all {
 			p.unpark(req)
 			svc.sendSlowly(p.cs, req)
@@ -102,7 +108,7 @@ func (p parkedSends) Refuse(cause string) {
 }
 
 // createTopics creates the topics that several sends wait for, so that they wait for the disk once.
-func (svc *Service) createTopics(reqs []*protocol.Command) {
+func (svc *Service) createTopics(cs *sendConn, reqs []*protocol.Command) {
 	if len(reqs) == 1 {
 		return
 	}
@@ -112,7 +118,7 @@ func (svc *Service) createTopics(reqs []*protocol.Command) {
 		if protocol.ParseSendHeader(req, &h) != nil {
 			continue
 		}
-		topic, no := svc.checkSend(&h)
+		topic, no := svc.checkSend(cs, &h)
 		if topic == nil && no == nil {
 			wish := metadata.TopicWish{
 				Topic:           string(h.Topic),
@@ -141,7 +147,7 @@ func (svc *Service) sendSlowly(cs *sendConn, req *protocol.Command) {
 		if err := protocol.ParseSendHeader(req, &h); err != nil {
 			return nil, reject.New(protocol.ResponseSystemError, err.Error())
 		}
-		found, no := svc.checkSend(&h)
+		found, no := svc.checkSend(cs, &h)
 		if no != nil {
 			return nil, no
 		}
@@ -167,7 +173,7 @@ func (svc *Service) sendSlowly(cs *sendConn, req *protocol.Command) {
 		}
 		return
 	}
-	cs.submit([]*sendOp{op}, []*engine.Append{&op.Append})
+	cs.submitAlone(op)
 }
 
 // createTopic creates the topic of a message from the template in the request. A retry topic is created even where

@@ -97,7 +97,7 @@ func (svc *Service) endTransaction(c *remoting.Conn, req *protocol.Command) *pro
 	if op == nil {
 		return endAnswer(err).Answer(req)
 	}
-	cs.submit([]*sendOp{op}, []*engine.Append{&op.Append})
+	cs.submitAlone(op)
 	return nil
 }
 
@@ -121,8 +121,7 @@ func (svc *Service) endNow(c *remoting.Conn, req *protocol.Command) bool {
 	case op == nil:
 		c.Reply(req, endAnswer(err).Answer(req))
 	default:
-		cs.ops = append(cs.ops, op)
-		cs.vec = append(cs.vec, &op.Append)
+		cs.gather(op)
 	}
 	return true
 }

@@ -1,0 +1,116 @@
+package fair
+
+import (
+	"cmp"
+	"time"
+)
+
+const (
+	minWindowBytes = 256 << 10
+	initialRate    = 256 << 20 // bytes a second
+
+	// The rate is measured over one target and one queue of batches, and at least over ratePeriod.
+	ratePeriod = 10 * time.Millisecond
+
+	// A probe leaves the store idle for about two round trips, so it is made once in probeTrips of them.
+	probeTrips     = 100
+	minProbePeriod = 500 * time.Millisecond
+
+	// tightTime is the time for which the window stays tight after a send of a modest producer.
+	tightTime = 3 * time.Second
+)
+
+// window is the product of the store's rate and the time that a batch should spend in it (Little's law).
+//
+// That time is a multiple of the round trip through an idle store. As in TCP BBR, the round trip is the minimum of recent
+// samples, and a probe drains the queue now and then so that there is a true one.
+type window struct {
+	rate   float64 // bytes a second; 0: initialRate
+	period period
+
+	trip, tripBefore time.Duration // the minimum since the last probe, and since the one before; 0: no sample
+	probed           bool
+	probedAt         time.Duration
+	exact            bool // no heavy batch has shared the store with the last probe
+
+	tight   bool
+	tightAt time.Duration
+}
+
+// period sums up the batches since the rate was last estimated.
+type period struct {
+	began   time.Duration
+	batches int64
+	bytes   int64
+	queued  int64 // the bytes in the store when each was admitted
+	took    time.Duration
+}
+
+func (w *window) roundTrip() time.Duration {
+	return min(cmp.Or(w.trip, w.tripBefore), cmp.Or(w.tripBefore, w.trip))
+}
+
+// tighten records that a modest producer waits behind the window.
+func (w *window) tighten(now time.Duration) {
+	w.tight = true
+	w.tightAt = now
+}
+
+// target returns the time that a batch should spend in the store.
+//
+// With group commit a batch waits for the running sync and for its own, at each node, so less than four round trips would
+// starve the store. The rest pays for the work on its bytes. The last tenth of
+// the throughput takes several times that queue, and gets it while no modest producer would wait behind it.
+func (w *window) target(now time.Duration) time.Duration {
+	target := 6*w.roundTrip() + time.Millisecond
+	if w.tight && now-w.tightAt < tightTime {
+		return target
+	}
+	return target + min(3*target+10*time.Millisecond, 150*time.Millisecond)
+}
+
+func (w *window) bytes(now time.Duration) int64 {
+	return max(int64(cmp.Or(w.rate, initialRate)*w.target(now).Seconds()), minWindowBytes)
+}
+
+func (w *window) probeDue(now time.Duration) bool {
+	since := now - w.probedAt
+	return !w.probed || since >= minProbePeriod && (!w.exact || since >= probeTrips*w.roundTrip())
+}
+
+func (w *window) beginProbe(now time.Duration) {
+	w.probed = true
+	w.probedAt = now
+	w.exact = false
+	w.tripBefore = w.trip
+	w.trip = 0
+}
+
+// measure records a batch that has left the store. A light one shows the round trip best, and nothing of the rate.
+//
+// Bytes over elapsed time would not do as the rate: group commit ends a large group at one instant, which would count for
+// the next interval.
+func (w *window) measure(t *Ticket, now time.Duration) {
+	took := max(now-t.at, 1)
+	w.trip = min(cmp.Or(w.trip, took), took)
+	if !t.Heavy {
+		return
+	}
+
+	p := &w.period
+	p.batches++
+	p.bytes += t.bytes
+	p.queued += t.queued
+	p.took += took
+	target := w.target(now)
+	if wholeQueue := p.bytes >= p.queued/p.batches; !wholeQueue || now-p.began < max(target, ratePeriod) {
+		return
+	}
+	// While batches are fast, a low rate is that of the senders. One stall of the disk only halves the estimate.
+	rate := cmp.Or(w.rate, initialRate)
+	slow := p.took > time.Duration(p.batches)*target
+	if sample := float64(p.queued) / p.took.Seconds(); sample > rate || slow {
+		w.rate = min(max(sample, rate/2), 2*rate)
+	}
+	*p = period{began: now}
+}

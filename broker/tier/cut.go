@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmq/engine"
+	"rmq/internal/background"
 	"rmq/internal/binenc"
 	"rmq/internal/objectstore"
 	"rmq/internal/vfs"
@@ -114,12 +115,14 @@ func (c *cut) read(ctx context.Context, t *Tier, from, stop int64) (to int64, er
 	c.reset()
 	failure := c.reserve(int(stop - from))
 	news := false
+	var steps background.Steps
 	to, err = t.store.Export(ctx, from, stop, func(pos int64, b []byte, rec *message.Record) {
 		if failure = cmp.Or(failure, c.reserve(len(b))); failure != nil {
 			return
 		}
 		news = news || rec != nil && !t.isManifest(rec)
 		c.add(pos, b, rec)
+		steps.Add(len(b))
 	})
 	if err = errors.Join(err, failure); err != nil {
 		return from, err

@@ -14,6 +14,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/internal/background"
 	"rmq/internal/evidence"
 	"rmq/internal/run"
 	"rmq/message"
@@ -75,6 +76,7 @@ const (
 	readBytes     = 1 << 20
 	defaultBatch  = 16384
 	deliverBytes  = 8 << 20
+	politeBytes   = 1 << 20 // the same while producers would wait behind them
 	retryPause    = 100 * time.Millisecond
 	savePeriod    = time.Second
 	longWait      = time.Minute     // the longest pause that Step returns: the clock may be set meanwhile
@@ -403,6 +405,7 @@ func (s *Service) deliver(ctx context.Context, due []entry) error {
 	})
 
 	var moves []*move
+	var steps background.Steps
 	bytes := 0
 	due = slices.DeleteFunc(due, s.elsewhere)
 	for len(due) > 0 {
@@ -412,7 +415,7 @@ func (s *Service) deliver(ctx context.Context, due []entry) error {
 			count++
 		}
 
-		if bytes >= deliverBytes {
+		if bytes >= deliverBytes || bytes >= politeBytes && background.Contended() {
 			err := s.put(ctx, moves, s.moved)
 			moves = moves[:0]
 			bytes = 0
@@ -424,10 +427,12 @@ func (s *Service) deliver(ctx context.Context, due []entry) error {
 			}
 		}
 
+		before := bytes
 		n, err := s.readRun(due[:count], func(m *move) {
 			moves = append(moves, m)
 			bytes += len(m.Record)
 		})
+		steps.Add(bytes - before)
 		if err != nil {
 			due = s.postponeDue(due, err)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/engine"
+	"rmq/internal/background"
 	"rmq/internal/run"
 	"rmq/replication"
 )
@@ -389,6 +390,7 @@ func (s *Service) send(ctx context.Context, c *peerConn, pos int64) error {
 			return err
 		}
 		n := len(r.Bytes)
+		behind := r.Cold
 		if err := s.pace.take(ctx, n); err != nil {
 			r.Release()
 			return err
@@ -407,6 +409,9 @@ func (s *Service) send(ctx context.Context, c *peerConn, pos int64) error {
 		}
 
 		s.hops.Send.Add(s.hops.since(began))
+		if behind {
+			background.Yield()
+		}
 		c.replica.bytesOut.Add(int64(n))
 		pos = end
 	}

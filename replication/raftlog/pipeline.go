@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/engine"
+	"rmq/internal/background"
 	"rmq/internal/borrow"
 )
 
@@ -52,6 +53,7 @@ func (n *network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, er
 	}
 
 	g := &gathered{}
+	var steps background.Steps
 	w := appendRequest{
 		term:     q.Term,
 		prev:     q.PrevLogEntry,
@@ -69,6 +71,9 @@ func (n *network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, er
 			r.Release()
 			q.Entries = q.Entries[:i]
 			break
+		}
+		if r.Cold { // the follower is behind
+			steps.Add(len(r.Bytes))
 		}
 		g.pinned = append(g.pinned, r)
 		g.bytes += int64(len(r.Bytes))

@@ -20,6 +20,7 @@ import (
 	"rmq/broker/internal/tables"
 	"rmq/broker/timer"
 	"rmq/engine"
+	"rmq/internal/background"
 	"rmq/internal/evidence"
 	"rmq/internal/run"
 	"rmq/message"
@@ -423,6 +424,7 @@ func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int6
 	})
 	next, err := s.put(ctx, level, offset, as, done)
 	s.finish(level, offset, next)
+	background.Yield()
 	return next, err
 }
 

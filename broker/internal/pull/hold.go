@@ -6,6 +6,7 @@ import (
 
 	"rmq/broker/internal/longpoll"
 	"rmq/engine"
+	"rmq/internal/background"
 	"rmq/remoting/protocol"
 )
 
@@ -365,7 +366,10 @@ func (h *heldPull) Run() {
 
 	// Read from memory if possible. Unlike the reader of a connection, this goroutine may then wait for a disk.
 	if !op.read(true) {
+		background.Yield()
 		op.read(false)
+	} else if op.Result.Count() > 0 {
+		background.Foreground(op.began)
 	}
 	op.finish()
 }

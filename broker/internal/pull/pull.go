@@ -16,6 +16,7 @@ import (
 	"rmq/broker/internal/rpc"
 	"rmq/engine"
 	"rmq/filter"
+	"rmq/internal/background"
 	"rmq/internal/evidence"
 	"rmq/message"
 	"rmq/remoting"
@@ -425,6 +426,8 @@ func (op *PullOp) Run() {
 	}()
 	if op.early {
 		cs.svc.mux.AwaitDispatch()
+	} else {
+		background.Yield() // the consumer is behind
 	}
 	op.read(false)
 	op.finish()

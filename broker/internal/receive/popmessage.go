@@ -15,6 +15,7 @@ import (
 	"rmq/broker/internal/rpc"
 	"rmq/broker/pop"
 	"rmq/engine"
+	"rmq/internal/background"
 	"rmq/internal/evidence"
 	"rmq/message"
 	"rmq/remoting"
@@ -273,6 +274,9 @@ func (p *popCall) Run() {
 	}
 	for _, q := range p.queues {
 		p.s.progress(q)
+	}
+	if len(p.body.reads) > 0 {
+		defer background.Yield() // the consumer is behind
 	}
 	p.answer()
 }

@@ -71,6 +71,9 @@ type CommitLog struct {
 	group   int64      // records in the last synced group, under writeMu
 	grouped int64      // records when the last group was taken, under writeMu
 
+	throttle throttle     // under writeMu
+	lastSync atomic.Int64 // its duration in ns
+
 	idle      atomic.Bool   // the writer sleeps; the goroutine that clears it sends on wake
 	wake      chan struct{} // capacity 1; see WakeWriter
 	flushKick chan struct{} // capacity 1; see kickFlush

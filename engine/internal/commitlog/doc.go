@@ -8,6 +8,7 @@
 //	commitlog options lifecycle    the positions and the state; open, start, close
 //	append frame place chunk       the ways in; offsets and room under the append lock; the memory in front of the log
 //	writer writemode groupcommit   from that memory to the disk; the ways to write; how long a sync waits for more
+//	throttle                       pauses before the limit of unflushed bytes
 //	acks dispatchpace              acknowledgements; when the dispatcher runs
 //	sources                        the copies of the log on this node, for a scanner
 //	edit cut rewrite               truncate and overwrite; the copies in broken/; writing again after a crash

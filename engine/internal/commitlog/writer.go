@@ -115,6 +115,9 @@ func (l *CommitLog) writeOnce() bool {
 		l.kickFlush()
 	}
 	l.acked(to)
+	if l.o.Flush == AsyncFlush {
+		l.slowDown(from, to)
+	}
 	return true
 }
 
@@ -234,6 +237,7 @@ func (l *CommitLog) syncTo(to int64) error {
 	took := time.Since(began) + time.Duration(l.syncedEarly.Swap(0))
 	l.Flushes.Add(1)
 	l.FlushNanos.Add(int64(took))
+	l.lastSync.Store(int64(took))
 	l.Flushed.Advance(to)
 	if l.o.OnFlush != nil {
 		l.o.OnFlush(FlushEvent{

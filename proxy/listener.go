@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"rmq/internal/host"
 )
 
 // listener keeps the state of each connection, and closes new ones beyond the limits. It does not wrap connections to
@@ -33,7 +35,7 @@ func (l *listener) Accept() (net.Conn, error) {
 
 		_ = conn.Close() // nothing was read or written
 		if from := hostOf(tcp); l.s.told.Due("connections " + from.String()) {
-			l.s.log.Warn("a gRPC connection was closed: its address has as many as "+why, "peer", from)
+			l.s.log.Warn("a gRPC connection was closed: "+why, "peer", from)
 		}
 	}
 }
@@ -43,24 +45,27 @@ func hostOf(tcp *net.TCPConn) netip.Addr {
 	return tcp.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 }
 
-// admit counts a connection, or returns the limit that its address has reached.
+// admit counts a connection, or returns the limit that it has reached.
 func (l *listener) admit(tcp *net.TCPConn) (why string) {
+	if err := host.CheckDescriptor(tcp); err != nil {
+		return err.Error()
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	from := hostOf(tcp)
-	host := l.hosts[from]
-	if host == nil {
-		host = &share{q: &l.s.limits.conns}
+	conns := l.hosts[from]
+	if conns == nil {
+		conns = &share{q: &l.s.limits.conns}
 	}
-	open, _ := host.state()
+	open, _ := conns.state()
 	if limit := l.s.broker.Config().MaxConns; limit > 0 && open >= int64(limit) {
-		return "maxConnectionsPerAddress allows"
+		return "its address has as many as maxConnectionsPerAddress allows"
 	}
-	if !host.take(1, 0) {
-		return "the memory of the broker allows: raise memoryLimit"
+	if !conns.take(1, 0) {
+		return "its address has as many as the memory of the broker allows: raise memoryLimit"
 	}
-	l.hosts[from] = host
+	l.hosts[from] = conns
 	l.conns[tcp] = l.s.limits.connection(tcp)
 	return ""
 }
@@ -88,9 +93,9 @@ func (l *listener) sweep(now time.Time) {
 		c.unsent.end()
 		delete(l.conns, key)
 		from := hostOf(c.tcp)
-		host := l.hosts[from]
-		host.release(1)
-		if open, _ := host.state(); open == 0 {
+		conns := l.hosts[from]
+		conns.release(1)
+		if open, _ := conns.state(); open == 0 {
 			delete(l.hosts, from)
 		}
 	}

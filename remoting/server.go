@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"rmq/internal/certs"
+	"rmq/internal/host"
 	"rmq/remoting/protocol"
 )
 
@@ -172,15 +173,17 @@ func (s *Server) accept(ctx context.Context, l net.Listener, name string) {
 }
 
 func (s *Server) serve(nc net.Conn, listener string) {
-	err := s.ServeConn(nc, listener)
-	if err == nil {
+	err := host.CheckDescriptor(nc)
+	if err != nil {
+		_ = nc.Close() // nothing was read or written
+	} else if err = s.ServeConn(nc, listener); err == nil {
 		return
 	}
 
 	// Warn once a minute for each address, and not at all while the server closes.
 	level := slog.LevelDebug
-	host := addrPort(nc.RemoteAddr()).Addr()
-	if !errors.Is(err, ErrClosed) && s.ep.told.Due("connection "+host.String()) {
+	from := addrPort(nc.RemoteAddr()).Addr()
+	if !errors.Is(err, ErrClosed) && s.ep.told.Due("connection "+from.String()) {
 		level = slog.LevelWarn
 	}
 	s.ep.log.Log(s.ep.group.Context(), level, "connection rejected",

@@ -13,8 +13,10 @@ import (
 // ClientLimits keep one careless client from taking a [Server] for itself. They count by the address of the peer, and
 // requests by its user once [Conn.SetUser] names one. 0: no limit.
 type ClientLimits struct {
-	Conns    int // open connections from one address; further ones are closed
-	Requests int // a second from one address or user; further ones are answered with SYSTEM_BUSY
+	Conns int // open connections from one address; further ones are closed
+	// Requests is the number a second from one address or user; further ones are answered with SYSTEM_BUSY. Heartbeats and
+	// locks have as many of their own; acknowledgements, commits and ends of transactions 32 times as many.
+	Requests int
 }
 
 // owner identifies the account that a connection counts towards.
@@ -37,7 +39,39 @@ type account struct {
 	conns atomic.Int64 // changes under the lock of the endpoint
 	// paid is the time, in ns since the endpoint's epoch, by which the rate covers all requests so far. It runs ahead
 	// of the clock during a burst (the generic cell rate algorithm).
-	paid atomic.Int64
+	paid [classes]atomic.Int64
+}
+
+// class is a kind of request that has an allowance of its own, so that new work cannot get the other kinds rejected.
+type class int
+
+const (
+	classWork   class = iota
+	classUpkeep       // without these a client loses its place in a consumer group, or its queues
+	classFinish       // without these finished work is repeated
+	classes
+)
+
+// finishFactor multiplies the rate of classFinish, because one pop brings so many messages to acknowledge.
+const finishFactor = 32
+
+func classOf(code protocol.RequestCode) class {
+	switch code {
+	case protocol.RequestHeartBeat,
+		protocol.RequestUnregisterClient,
+		protocol.RequestLockBatchMQ,
+		protocol.RequestUnlockBatchMQ:
+		return classUpkeep
+	case protocol.RequestAckMessage,
+		protocol.RequestBatchAckMessage,
+		protocol.RequestChangeMessageInvisibleTime,
+		protocol.RequestUpdateConsumerOffset,
+		protocol.RequestConsumerSendMsgBack,
+		protocol.RequestEndTransaction,
+		protocol.RequestCancelPop:
+		return classFinish
+	}
+	return classWork
 }
 
 // allowance is a connection's part in the rate of its account. It belongs to the reader.
@@ -115,18 +149,26 @@ func (c *Conn) countFor(o owner) {
 const burst = time.Second
 
 // withinRate reports whether the connection's next request may be served. Only the reader calls it.
-func (c *Conn) withinRate() bool {
-	if c.allowance.credit > 0 {
-		c.allowance.credit--
-		return true
-	}
+func (c *Conn) withinRate(req *protocol.Command) bool {
 	a := c.account.Load()
 	limit := c.ep.maxRequests.Load()
-	if a == nil || a.owner.node || limit == 0 {
+	if limit == 0 || a == nil || a.owner.node {
+		return true
+	}
+	kind := classOf(protocol.RequestCode(req.Code))
+	if kind == classWork && c.allowance.credit > 0 {
+		c.allowance.credit--
 		return true
 	}
 
 	now := time.Since(c.ep.epoch)
+	switch cost := time.Second / time.Duration(limit); kind {
+	case classUpkeep:
+		return a.charge(kind, cost, now, 2*burst)
+	case classFinish:
+		return a.charge(kind, cost/finishFactor, now, 2*burst)
+	}
+
 	l := &c.allowance
 	if second := int64(now / time.Second); second != l.second {
 		if second > l.second+1 {
@@ -139,13 +181,13 @@ func (c *Conn) withinRate() bool {
 	n := 1 + min(l.made/8, limit/1000, 63)
 	l.made += n
 
-	// A connection below its share may go further ahead, so that heartbeats get through beside a busy neighbour.
+	// A connection below its share may go further ahead, so that its few requests get through beside a busy neighbour.
 	ahead := burst
 	share := max(limit/max(a.conns.Load(), 2), 2)
 	if max(l.made, l.before) <= share {
 		ahead *= 2
 	}
-	if !a.charge(time.Duration(n)*time.Second/time.Duration(limit), now, ahead) {
+	if !a.charge(classWork, time.Duration(n)*time.Second/time.Duration(limit), now, ahead) {
 		return false
 	}
 	l.credit = n - 1
@@ -153,14 +195,14 @@ func (c *Conn) withinRate() bool {
 }
 
 // charge adds cost to the account, unless that would take it further ahead of now than allowed.
-func (a *account) charge(cost, now, ahead time.Duration) bool {
+func (a *account) charge(kind class, cost, now, ahead time.Duration) bool {
 	for {
-		paid := a.paid.Load()
+		paid := a.paid[kind].Load()
 		next := max(time.Duration(paid), now) + cost
 		if next > now+ahead {
 			return false
 		}
-		if a.paid.CompareAndSwap(paid, int64(next)) {
+		if a.paid[kind].CompareAndSwap(paid, int64(next)) {
 			return true
 		}
 	}
@@ -172,7 +214,12 @@ func (e *endpoint) dropAccounts(now int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	maps.DeleteFunc(e.accounts, func(_ owner, a *account) bool {
-		return a.conns.Load() == 0 && a.paid.Load() <= now
+		for kind := range classes {
+			if a.paid[kind].Load() > now {
+				return false
+			}
+		}
+		return a.conns.Load() == 0
 	})
 }
 

@@ -154,7 +154,7 @@ func (c *Conn) serve() error {
 		case in.req.IsResponse():
 			responses++
 			c.answered(&in.req)
-		case !c.withinRate():
+		case !c.withinRate(&in.req):
 			refused++
 			c.refuse(&in.req)
 		default:

@@ -202,6 +202,7 @@ var runtimeQueues = map[string]rpc.Family{
 	"pull":     rpc.FamilyPull,
 	"litePull": rpc.FamilyLitePull,
 	"query":    rpc.FamilyQuery,
+	"ack":      rpc.FamilyAck,
 }
 
 // aboutQueues adds the state of the executors' queues to t.
@@ -215,15 +216,6 @@ func (svc *Service) aboutQueues(t map[string]string) {
 	ends := svc.Mux.QueueState(rpc.FamilyTransaction)
 	t["EndTransactionQueueSize"] = strconv.Itoa(ends.Size)
 	t["EndTransactionThreadPoolQueueCapacity"] = strconv.Itoa(ends.Capacity)
-
-	// Acknowledgements have no executor of their own: they share that of pulls.
-	for _, key := range []string{
-		"ackThreadPoolQueueSize",
-		"ackThreadPoolQueueCapacity",
-		"ackThreadPoolQueueHeadWaitTimeMills",
-	} {
-		t[key] = "0"
-	}
 }
 
 // humanBytes writes a size with the units of org.apache.rocketmq.common.MixAll.humanReadableByteCount.

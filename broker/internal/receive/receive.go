@@ -114,9 +114,6 @@ func New(
 func (svc *Service) Routes(m *rpc.Mux) {
 	consume := m.Family(rpc.FamilyPull)
 	consume(protocol.RequestPopMessage, auth.Pull, svc.popMessage)
-	consume(protocol.RequestAckMessage, auth.Pull, rpc.Handle(svc.ackMessage))
-	consume(protocol.RequestChangeMessageInvisibleTime, auth.Pull, rpc.Handle(svc.changeInvisibleTime))
-	consume(protocol.RequestBatchAckMessage, auth.AckBatch, rpc.Handle(svc.batchAck))
 	consume(protocol.RequestCancelPop, auth.Anyone, rpc.Handle(svc.cancelPop))
 	consume(protocol.RequestPeekMessage, auth.Pull, svc.peekMessage)
 	consume(protocol.RequestNotification, auth.Pull, svc.notification)
@@ -124,6 +121,11 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	consume(protocol.RequestPopLiteMessage, auth.Pull, svc.popLite)
 	consume(protocol.RequestLiteSubscriptionCtl, auth.SubscribeLite, rpc.Handle(svc.subscribeLite))
 	m.RefuseCode(protocol.RequestPopRollback, rpc.NotSupported(int32(protocol.RequestPopRollback)))
+
+	finish := m.Family(rpc.FamilyAck)
+	finish(protocol.RequestAckMessage, auth.Pull, rpc.Handle(svc.ackMessage))
+	finish(protocol.RequestChangeMessageInvisibleTime, auth.Pull, rpc.Handle(svc.changeInvisibleTime))
+	finish(protocol.RequestBatchAckMessage, auth.AckBatch, rpc.Handle(svc.batchAck))
 
 	admin := m.Family(rpc.FamilyAdmin)
 	admin(protocol.RequestQueryAssignment, auth.QueryAssignment, m.ByLeader(rpc.Handle(svc.queryAssignment)))

@@ -29,6 +29,7 @@ const (
 	FamilyHeartbeat
 	FamilyTransaction
 	FamilyAdmin
+	FamilyAck  // ends of deliveries, which a flood of pulls must not get rejected
 	FamilyCold // requests that wait for the bucket, so that they take no worker of the others
 	families
 )
@@ -45,6 +46,7 @@ func (f Family) String() string {
 		FamilyHeartbeat:   "heartbeat",
 		FamilyTransaction: "endTransaction",
 		FamilyAdmin:       "admin",
+		FamilyAck:         "ack",
 		FamilyCold:        "cold",
 	}[f]
 }
@@ -396,6 +398,7 @@ func (mux *Mux) SizeExecutors(c *conf.Config) {
 		FamilyHeartbeat:   {many, c.HeartbeatQueue, heartbeatWait},
 		FamilyTransaction: {c.TransactionThreads, c.TransactionQueue, transactionWait},
 		FamilyAdmin:       {many / 2, c.AdminQueue, adminWait},
+		FamilyAck:         {c.PullThreads, c.PullQueue, pullWait},
 		FamilyCold:        {4 * many, c.PullQueue, pullWait},
 	}
 

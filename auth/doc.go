@@ -6,6 +6,7 @@
 //	bodies.go     rights of requests that name their resources in the body
 //	signature.go  signing requests, and verifying them
 //	table.go      users and their policies
+//	attributes.go the quotas of a user
 //	plain.go      accounts of RocketMQ 4.9
 //	nodes.go      authentication between brokers and name servers
 //	audit.go      the log of changes

@@ -28,6 +28,8 @@ type user struct {
 	super    bool
 	disabled bool
 	policies [2][]entry // custom, default
+
+	attributes map[string]string
 }
 
 // entry allows or denies actions on the names that a resource matches.
@@ -170,7 +172,8 @@ func (t *Table) CreateUser(i protocol.UserInfo) (*Table, error) {
 		return nil, err
 	case old == nil:
 		return t.with(u), nil
-	case old.password == u.password && old.super == u.super && old.disabled == u.disabled:
+	case old.password == u.password && old.super == u.super && old.disabled == u.disabled &&
+		(i.Attributes == "" || maps.Equal(old.attributes, u.attributes)):
 		return t, nil
 	}
 	return nil, fmt.Errorf("there is a user %q already: use updateUser", i.Username)
@@ -227,7 +230,10 @@ func (u *user) changed(i protocol.UserInfo) (*user, error) {
 	default:
 		return nil, fmt.Errorf("user status %q: want enable or disable", i.UserStatus)
 	}
-	return &next, nil
+
+	var err error
+	next.attributes, err = alterAttributes(u.attributes, i.Attributes)
+	return &next, err
 }
 
 // info is u without its password.
@@ -236,6 +242,7 @@ func (u *user) info() protocol.UserInfo {
 		Username:   u.name,
 		UserType:   protocol.UserNormal,
 		UserStatus: protocol.UserEnabled,
+		Attributes: formatAttributes(u.attributes),
 	}
 	if u.super {
 		i.UserType = protocol.UserSuper

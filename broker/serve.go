@@ -46,8 +46,10 @@ func (b *Broker) Serve(c *remoting.Conn, req *protocol.Command) {
 	case name == "" || no != nil:
 	case cs.User.Node():
 		c.SetNode()
+		cs.SetSender(rpc.Sender{Node: true})
 	default:
 		c.SetUser(name)
+		cs.SetSender(rpc.Sender{User: name})
 	}
 
 	b.mux.Dispatch(cs, r, req)

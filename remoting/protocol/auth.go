@@ -19,6 +19,8 @@ type UserInfo struct {
 	Password   string `json:"password,omitempty"` // never in an answer
 	UserType   string `json:"userType,omitempty"`
 	UserStatus string `json:"userStatus,omitempty"`
+	// Attributes are the quotas of the user, as a list of changes: +key=value,-key. Apache has none.
+	Attributes string `json:"attributes,omitempty"`
 }
 
 // ACLInfo is the body of AUTH_CREATE_ACL, AUTH_UPDATE_ACL and AUTH_GET_ACL: what a user may do (AclInfo).

@@ -200,6 +200,7 @@ const (
 	RequestGetMessageState RequestCode = 930020 // GET_MESSAGE_STATE
 	RequestForwardFor      RequestCode = 930030 // FORWARD_FOR
 	RequestCancelPop       RequestCode = 930031 // CANCEL_POP
+	RequestGetQuotaUsage   RequestCode = 930032 // GET_QUOTA_USAGE
 	RequestScrub           RequestCode = 930040 // SCRUB
 	RequestGiveUpObject    RequestCode = 930050 // GIVE_UP_OBJECT
 	RequestRenewBucket     RequestCode = 930051 // RENEW_BUCKET
@@ -338,6 +339,7 @@ var requestCodeNames = map[RequestCode]string{
 	RequestGetSendEvents:                        "GET_SEND_EVENTS",
 	RequestGetMessageState:                      "GET_MESSAGE_STATE",
 	RequestForwardFor:                           "FORWARD_FOR",
+	RequestGetQuotaUsage:                        "GET_QUOTA_USAGE",
 	RequestCancelPop:                            "CANCEL_POP",
 	RequestScrub:                                "SCRUB",
 	RequestGiveUpObject:                         "GIVE_UP_OBJECT",

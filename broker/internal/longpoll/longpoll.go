@@ -31,6 +31,9 @@ func New(c *remoting.Conn, guard *auth.Guard, rules *auth.Rules, deadline time.T
 	return Poll{conn: c, guard: guard, rules: rules, deadline: deadline}
 }
 
+// Deadline returns the end of the wait.
+func (p *Poll) Deadline() time.Time { return p.deadline }
+
 // Left returns the time until the deadline.
 func (p *Poll) Left() time.Duration {
 	return time.Until(p.deadline)

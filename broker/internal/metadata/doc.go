@@ -8,6 +8,6 @@
 //		the managers
 //	configtable configload
 //		the table under topics and consumer groups; reading its file
-//	deletions retention
-//		the table of deleted topics; the retention of each topic
+//	deletions retention quotas
+//		the table of deleted topics; the retention of each topic; the quotas that attributes set
 package metadata

@@ -7,6 +7,7 @@ import (
 
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
+	"rmq/internal/quota"
 	"rmq/remoting/protocol"
 )
 
@@ -38,7 +39,11 @@ func AlterGroupAttributes(now, changes map[string]string) (map[string]string, er
 			delete(next, key)
 			continue
 		}
-		if check := groupAttributes[key]; check != nil {
+		check := groupAttributes[key]
+		if quota.IsKey(key) {
+			check = checkQuota(key, quota.GroupReceive)
+		}
+		if check != nil {
 			if err := check(value); err != nil {
 				return nil, reject.Invalidf("attribute %s: %v", key, err)
 			}

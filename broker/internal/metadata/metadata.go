@@ -17,6 +17,7 @@ import (
 	"rmq/broker/internal/tables"
 	"rmq/broker/tablelog"
 	"rmq/engine"
+	"rmq/internal/quota"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -27,6 +28,8 @@ type Service struct {
 	feature.Base
 	*node.Node
 	tables *tables.Log
+
+	Quotas quota.Book
 
 	// Set by Load.
 	Topics    *TopicConfigManager
@@ -43,6 +46,7 @@ type Service struct {
 // New makes the feature and registers its tables.
 func New(n *node.Node, log *tables.Log) *Service {
 	svc := &Service{Node: n, tables: log}
+	svc.Quotas.Rates = svc.ratesOf
 	log.Register(tables.Spec{
 		Name:      TopicsName,
 		Queue:     0,

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"rmq/internal/quota"
 	"rmq/remoting/protocol"
 )
 
@@ -42,6 +43,11 @@ func numberIn(least, most int64) func(string) error {
 		}
 		return fmt.Errorf("value %s is not a number from %d to %d", value, least, most)
 	}
+}
+
+// checkQuota returns the check of an attribute that is meant as a quota.
+func checkQuota(key string, kind quota.Kind) func(string) error {
+	return func(value string) error { return quota.Check(key, value, kind) }
 }
 
 // maxLiteExpiration is 30 days in minutes, as with Apache.
@@ -109,6 +115,9 @@ func AlterAttributes(now, changes map[string]string) (map[string]string, error) 
 		}
 
 		a, known := topicAttributes[key]
+		if quota.IsKey(key) {
+			a, known = topicAttribute{mutable: true, check: checkQuota(key, quota.TopicSend)}, true
+		}
 		_, has := now[key]
 		straySign := strings.ContainsAny(key+value, "+-") && !numeric(value)
 		switch {
@@ -121,7 +130,7 @@ func AlterAttributes(now, changes map[string]string) (map[string]string, error) 
 		case signed[0] == '-' && !has:
 			return nil, fmt.Errorf("attempt to delete a nonexistent key: %s", key)
 		case !known:
-			keys := slices.Sorted(maps.Keys(topicAttributes))
+			keys := append(slices.Sorted(maps.Keys(topicAttributes)), quota.Keys(quota.TopicSend)...)
 			return nil, fmt.Errorf("unsupported key: %s, use one of %s", key, strings.Join(keys, ", "))
 		case now != nil && !a.mutable:
 			return nil, fmt.Errorf("attempt to update an unchangeable attribute. key: %s", key)

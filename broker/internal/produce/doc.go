@@ -6,8 +6,8 @@
 //		the feature and its routes
 //	send sendbatch sendslow sendqueue
 //		sends; batches; those that may block; lite topics and priorities
-//	turns
-//		when the sends of a client go to the store, and whose are rejected
+//	turns sendquota
+//		when the sends of a client go to the store, and whose are rejected; quotas
 //	sendtime
 //		where sends spend their time, for the metrics and the benchmark
 //	transform uniqkey recall

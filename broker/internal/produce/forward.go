@@ -362,9 +362,13 @@ type forwardedSend struct {
 	opaque int32             // as the client sent it
 	ser    protocol.Serialize
 	from   []byte // a buffer for the client's address
+	user   []byte // and for its user
 }
 
-var extForwardedFor = []byte(protocol.ExtForwardedFor)
+var (
+	extForwardedFor  = []byte(protocol.ExtForwardedFor)
+	extForwardedUser = []byte(protocol.ExtForwardedUser)
+)
 
 // start passes a send on without waiting. It returns false if the leader is gone, and true if the send was forwarded
 // or refused. The caller owns req again when it returns.
@@ -384,10 +388,16 @@ func (f *forwarder) start(cs *sendConn, req *protocol.Command, l *leaderLink) bo
 	s.ser = req.Serialize
 	s.from = cs.Peer.AppendTo(s.from[:0])
 
-	// Sending changes the opaque and adds a field. Both are restored below, since the caller may use req again.
+	req.Remove(protocol.ExtForwardedUser) // the leader takes this node's word for it
+
+	// Sending changes the opaque and adds fields. Both are restored below, since the caller may use req again.
 	opaque := req.Opaque
 	fields := len(req.Ext)
 	req.Ext = append(req.Ext, protocol.Field{Key: extForwardedFor, Value: s.from})
+	if user := cs.Sender().User; user != "" {
+		s.user = append(s.user[:0], user...)
+		req.Ext = append(req.Ext, protocol.Field{Key: extForwardedUser, Value: s.user})
+	}
 	var err error
 	if req.IsOneway() {
 		err = l.conn.Oneway(req)

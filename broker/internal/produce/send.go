@@ -20,6 +20,7 @@ import (
 	"rmq/broker/transaction"
 	"rmq/engine"
 	"rmq/internal/buffers"
+	"rmq/internal/quota"
 	"rmq/internal/sendtime"
 	"rmq/message"
 	"rmq/remoting"
@@ -45,15 +46,16 @@ type sendOp struct {
 	ser    protocol.Serialize
 	oneway bool
 
-	draft node.Draft
-	props message.Properties // scratch
-	item  message.Properties // scratch, for a message of a batch
-	rec   []byte             // scratch, for small records
-	lent  *[]byte            // borrowed from package buffers, for large ones
-	stats *stats.TopicStats
-	end   *transaction.End // nil for messages
-	began time.Time
-	times sendTimes
+	draft  node.Draft
+	props  message.Properties // scratch
+	item   message.Properties // scratch, for a message of a batch
+	rec    []byte             // scratch, for small records
+	lent   *[]byte            // borrowed from package buffers, for large ones
+	stats  *stats.TopicStats
+	end    *transaction.End // nil for messages
+	began  time.Time
+	times  sendTimes
+	charge quota.Charge
 
 	code   protocol.ResponseCode
 	remark string
@@ -108,6 +110,7 @@ func (op *sendOp) release() {
 	op.cs = nil
 	op.from = nil
 	op.ticket = fair.Ticket{}
+	op.charge = quota.Charge{}
 	op.stats = nil
 	op.end = nil
 	op.remark = ""
@@ -377,6 +380,10 @@ func (svc *Service) prepareSend(
 			return nil, no
 		}
 	}
+	if no := svc.charge(op, req, h, topic); no != nil {
+		op.release()
+		return nil, no
+	}
 	if d.Due > 0 && !strings.HasPrefix(to, message.RetryPrefix) {
 		handle := recallHandle{to, c.BrokerName, d.Due, string(op.resp.TransactionID)}
 		op.resp.RecallHandle = handle.append(nil)
@@ -550,6 +557,9 @@ func (op *sendOp) finish(taken bool) {
 	}
 	left := svc.count(op.from, -1, -int64(op.Bytes()))
 	op.count(taken)
+	if !taken {
+		svc.meta.Quotas.Refund(&op.charge)
+	}
 
 	if !expired && !op.oneway {
 		op.code = protocol.ResponseSuccess
@@ -563,11 +573,13 @@ func (op *sendOp) finish(taken bool) {
 			op.resp.Leader = []byte(no.Leader)
 			op.resp.LeaderTerm = no.Term
 		}
-		dst := op.timedAnswer(cs.Wire.Begin())
-		if left == 0 {
-			cs.Wire.EndNow(dst) // the store has nothing else to do meanwhile
-		} else {
-			cs.Wire.End(dst)
+		switch {
+		case op.charge.Delays():
+			op.respondLater()
+		case left == 0:
+			cs.Wire.EndNow(op.timedAnswer(cs.Wire.Begin())) // the store has nothing else to do meanwhile
+		default:
+			cs.Wire.End(op.timedAnswer(cs.Wire.Begin()))
 		}
 	}
 

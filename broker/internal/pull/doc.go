@@ -1,3 +1,3 @@
 // Package pull serves pulls. pull.go reads and responds, payload.go lays the records out for the connection, hold.go has the
-// pulls that wait, selectors.go the compiled SQL92 filters.
+// pulls that wait for messages, quota.go those that wait for a quota, selectors.go the compiled SQL92 filters.
 package pull

@@ -1,12 +1,14 @@
 package pull
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
 	"rmq/broker/internal/longpoll"
 	"rmq/engine"
 	"rmq/internal/background"
+	"rmq/internal/quota"
 	"rmq/remoting/protocol"
 )
 
@@ -47,7 +49,8 @@ type heldQueue struct {
 type heldPull struct {
 	PullParams
 	wait   longpoll.Poll
-	passed bool // a message has arrived that its filter skips; guarded by the lock of PullRequestHold
+	grant  quota.Grant // if it has waited for a quota
+	passed bool        // a message has arrived that its filter skips; guarded by the lock of PullRequestHold
 
 	queue        *heldQueue // nil once it has left
 	prev, next   *heldPull
@@ -78,7 +81,7 @@ func (s *PullRequestHold) Len() int {
 
 // Hold holds a pull until deadline. It drops the pull if its connection has closed, and answers it at once after close.
 func (s *PullRequestHold) Hold(p *PullParams, deadline time.Time) {
-	h := &heldPull{PullParams: *p, wait: longpoll.New(p.cs.Wire, &s.svc.meta.Users.Guard, p.rules, deadline)}
+	h := p.held(deadline)
 	key := HoldKey{p.Topic.TopicName, p.queueID}
 
 	s.Mu.Lock()
@@ -323,8 +326,7 @@ func (s *PullRequestHold) close() {
 // committed on its arrival.
 func (h *heldPull) Run() {
 	svc := h.cs.svc
-	op := svc.PullPool.Get().(*PullOp)
-	op.PullParams = h.PullParams
+	op := h.op()
 
 	// op may be back in its pool by the time of a panic, so copy what the answer needs.
 	cs := op.cs
@@ -364,6 +366,12 @@ func (h *heldPull) Run() {
 		}
 	}
 
+	// The quota of the group may have changed, too.
+	op.Group = cmp.Or(svc.meta.Groups.Get(h.Group.GroupName), h.Group)
+	if !op.reserve(h.wait.Deadline()) {
+		return
+	}
+
 	// Read from memory if possible. Unlike the reader of a connection, this goroutine may then wait for a disk.
 	if !op.read(true) {
 		background.Yield()
@@ -375,8 +383,12 @@ func (h *heldPull) Run() {
 }
 
 // Refuse implements job.
-func (h *heldPull) Refuse(cause string) {
+func (h *heldPull) Refuse(cause string) { h.op().Refuse(cause) }
+
+// op returns an operation that ends the pull.
+func (h *heldPull) op() *PullOp {
 	op := h.cs.svc.PullPool.Get().(*PullOp)
 	op.PullParams = h.PullParams
-	op.Refuse(cause)
+	op.grant = h.grant
+	return op
 }

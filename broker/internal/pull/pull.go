@@ -18,6 +18,7 @@ import (
 	"rmq/filter"
 	"rmq/internal/background"
 	"rmq/internal/evidence"
+	"rmq/internal/quota"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -54,6 +55,7 @@ type PullParams struct {
 	sub      *protocol.SubscriptionData // the group's subscription when the pull came; nil if it had none
 	began    time.Time
 	rules    *auth.Rules // the rules of access control that admitted the pull
+	user     string      // whose quota applies
 	beyond   bool        // the offset is outside this node's copy: the pull waits for a leader, not for records
 	led      bool        // this node led when the pull came
 }
@@ -80,7 +82,8 @@ type PullOp struct {
 	PullParams
 	owner   *Service
 	suspend time.Duration // how long it may be held; 0: not at all
-	early   bool          // its queue may still lack messages that were acknowledged before it came
+	grant   quota.Grant
+	early   bool // its queue may still lack messages that were acknowledged before it came
 
 	match    func(tagsHash int64) bool // the methods wants, accepts and lookup, bound once
 	accept   func(rec []byte) bool
@@ -133,6 +136,7 @@ func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
 		bytes:   h.MaxMsgBytes,
 		began:   time.Now(),
 		rules:   cs.User.Rules(),
+		user:    cs.Sender().User,
 	}
 	if no, why := svc.checkPull(&op.PullParams, h); no != nil {
 		op.Release()
@@ -158,6 +162,14 @@ func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
 		if !c.LongPolling {
 			op.suspend = c.ShortPolling
 		}
+	}
+
+	var deadline time.Time
+	if op.suspend > 0 {
+		deadline = op.began.Add(op.suspend)
+	}
+	if !op.reserve(deadline) {
+		return
 	}
 
 	// The reader of the connection must not wait for a disk, so it reads from memory only.
@@ -360,6 +372,10 @@ func (op *PullOp) read(inMemory bool) bool {
 	if op.bytes > 0 {
 		bytes = min(bytes, int(op.bytes))
 	}
+	if op.grant.Valid() {
+		count = min(count, int(op.grant.Messages))
+		bytes = min(bytes, int(op.grant.Bytes))
+	}
 	op.query = engine.ReadQuery{
 		Topic:    op.Topic.TopicName,
 		QueueID:  op.queueID,
@@ -463,7 +479,7 @@ func (op *PullOp) finish() {
 	}
 	if !op.led && svc.Leads() {
 		// This node has become the leader since the pull came, and the group may be ahead of its log.
-		held := &heldPull{PullParams: op.PullParams}
+		held := op.held(op.began.Add(op.suspend))
 		op.Release()
 		held.Run()
 		return
@@ -694,11 +710,13 @@ func (op *PullOp) beginFound(r *engine.ReadResult) []byte {
 	const code = protocol.ResponseSuccess
 	size := op.Gather(r)
 	op.note(code, r.NextOffset)
+	op.owner.meta.Quotas.Settle(&op.grant, quota.Amount{Messages: int64(r.Count()), Bytes: int64(r.Bytes)})
 	return protocol.AppendPullResponse(op.cs.Wire.Begin(), op.opaque, op.ser, code, r.Status.String(), &op.resp, size)
 }
 
 // Release implements remoting.Payload: it releases the records and returns op to the pool.
 func (op *PullOp) Release() {
+	op.owner.meta.Quotas.Settle(&op.grant, quota.Amount{})
 	op.Result.Release()
 	clear(op.ranges)
 	op.ranges = op.ranges[:0]

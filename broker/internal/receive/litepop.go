@@ -105,6 +105,7 @@ func (p *liteCall) Run() {
 	defer svc.Lites.subs.Pass(p.reader) // this call may have been woken for more news than it takes
 	select {
 	case <-p.conn.Done(): // the client could not receive any message
+		p.refund()
 		return
 	default:
 	}
@@ -134,8 +135,13 @@ func (p *liteCall) Run() {
 	if svc.Lites.subs.Attend(p.reader, p.conn) {
 		svc.Lites.announceAll(x, p.reader.Binding)
 	}
+	// An inbox shows its news only to the call that takes them, so every call waits for the quota.
+	if !p.reserve(func() bool { return true }, p.Wake) {
+		return
+	}
 	p.reset()
 	err := p.takeNews(x)
+	p.settle()
 	for _, q := range p.later {
 		svc.Lites.offer(q)
 	}
@@ -208,7 +214,7 @@ func (p *liteCall) take(x *lite.Index, id lite.ID) error {
 		return nil // the last acknowledgement offers it
 	}
 
-	room := int(p.h.MaxMsgNums - p.count)
+	room := p.room()
 	if p.oneEach {
 		room = 1
 	}
@@ -274,7 +280,7 @@ func (p *liteCall) fresh(
 				m.Offset, q.Topic)
 		}
 
-		if len(records) > 0 && size+len(rec) > maxPopBytes {
+		if len(records) > 0 && size+len(rec) > p.mostBytes() {
 			break
 		}
 		t.Next = m.Offset + 1
@@ -285,7 +291,7 @@ func (p *liteCall) fresh(
 		t.Offsets = append(t.Offsets, m.Offset)
 		records = append(records, rec)
 		size += len(rec)
-		if size >= maxPopBytes {
+		if size >= p.mostBytes() {
 			break
 		}
 	}

@@ -122,6 +122,7 @@ func (svc *Service) cancelPop(x *rpc.Exchange, h *protocol.CancelPopHeader) erro
 		return call.cs == cs && call.req.Opaque == h.Opaque
 	}
 
+	cs.leaveLine(h.Opaque)
 	s := svc.PopHolds
 	s.Mu.Lock()
 	call := s.leave(s.topics[h.Topic], h.ConsumerGroup, meant)

@@ -17,6 +17,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/background"
 	"rmq/internal/evidence"
+	"rmq/internal/quota"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -58,6 +59,10 @@ type popCall struct {
 	wants  popWish
 	cold   bool // the next run is on the executor for reads from the bucket
 	places int  // that it takes while it waits; under the lock of popHolds
+
+	user  string       // whose quota applies
+	grant quota.Grant  // from reserve until settle or a rejection
+	most  quota.Amount // that this run takes
 
 	// The result of one run, see reset.
 	begun   bool          // the group was new to a queue
@@ -178,6 +183,7 @@ func (p *popCall) check() *reject.Error {
 	}
 	p.req.Body = nil // a pop has none, and may wait for minutes
 	p.cs = svc.Conns.Of(rpc.StateOf(p.conn))
+	p.user = rpc.StateOf(p.conn).Sender().User
 	p.filter = svc.pull.ParamsFor(rpc.StateOf(p.conn))
 	c := svc.Conf()
 	if c.BrokerPermission&protocol.PermRead == 0 {
@@ -213,6 +219,7 @@ func (p *popCall) check() *reject.Error {
 func (p *popCall) Run() {
 	select {
 	case <-p.conn.Done(): // the answer could not be sent
+		p.refund()
 		return
 	default:
 	}
@@ -245,8 +252,11 @@ func (p *popCall) Run() {
 		return
 	}
 
-	p.reset()
 	p.repeat()
+	if !p.reserve(p.more, func() { svc.PopHolds.run(p) }) {
+		return
+	}
+	p.reset()
 	var failure error
 	for _, id := range p.ids {
 		count := p.count
@@ -261,6 +271,8 @@ func (p *popCall) Run() {
 			break
 		}
 	}
+
+	p.settle()
 
 	// Save the start of a new group even without messages. The next leader would otherwise skip those that arrive until it
 	// takes over.
@@ -304,7 +316,7 @@ func (p *popCall) readsCold() bool {
 
 // filled reports whether the answer takes no more messages.
 func (p *popCall) filled() bool {
-	return p.count >= p.h.MaxMsgNums || p.body.bytes >= maxPopBytes || p.alone || p.beyond > 0
+	return p.room() <= 0 || p.body.bytes >= p.mostBytes() || p.alone || p.beyond > 0
 }
 
 // hasRoomFor reports whether records fit into the answer. Only a single message may exceed maxPopBytes.
@@ -456,8 +468,7 @@ func (p *popCall) take(id int32) error {
 	}
 
 	t := p.newTake(q, now)
-	room := int(p.h.MaxMsgNums - p.count)
-	records, left, err := p.again(q, &t, room)
+	records, left, err := p.again(q, &t, p.room())
 	read := &engine.ReadResult{}
 	defer func(before int32) {
 		if p.count > before && read.Borrowed() {
@@ -517,7 +528,7 @@ func (p *popCall) again(
 	size := p.body.bytes
 	ready := q.Ready(n + 1)
 	for _, m := range ready {
-		if len(records) == n || size >= maxPopBytes {
+		if len(records) == n || size >= p.mostBytes() {
 			return records, true, nil
 		}
 		rec, err := p.redelivery(q, m, last)
@@ -527,7 +538,7 @@ func (p *popCall) again(
 		if rec == nil {
 			continue
 		}
-		if len(records) > 0 && size+len(rec) > maxPopBytes {
+		if len(records) > 0 && size+len(rec) > p.mostBytes() {
 			return records, true, nil
 		}
 
@@ -587,7 +598,7 @@ func (p *popCall) fresh(
 	r *engine.ReadResult,
 	records [][]byte,
 ) ([][]byte, error) {
-	room := int(p.h.MaxMsgNums-p.count) - len(records)
+	room := p.room() - len(records)
 	if room <= 0 || p.full != nil {
 		return records, nil //nolint:nilerr // p.full becomes the response only if the pop finds nothing else
 	}
@@ -597,7 +608,7 @@ func (p *popCall) fresh(
 		QueueID:  q.ID,
 		Offset:   t.Next,
 		MaxCount: room,
-		MaxBytes: maxPopBytes - p.body.bytes,
+		MaxBytes: p.mostBytes() - p.body.bytes,
 		Borrow:   true,
 	}
 	if p.filter.Codes != nil || p.filter.Selector != nil || p.s.svc.meta.Deletions.MayCover(q.Topic) {
@@ -619,7 +630,7 @@ func (p *popCall) fresh(
 		}
 	}
 
-	if len(records) > 0 && p.body.bytes+sizeOf(records)+r.Bytes > maxPopBytes {
+	if len(records) > 0 && p.body.bytes+sizeOf(records)+r.Bytes > p.mostBytes() {
 		return records, nil // the next pop gets them
 	}
 
@@ -737,6 +748,7 @@ func (p *popCall) Refuse(cause string) {
 
 // refuseWith answers without messages. A notification reports a timeout or a full broker as a success.
 func (p *popCall) refuseWith(no *reject.Error) {
+	p.refund()
 	full := no.Code == protocol.ResponsePollingFull
 	timedOut := no.Code == protocol.ResponsePollingTimeout
 	waitEnded := full || timedOut

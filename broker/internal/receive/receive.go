@@ -48,8 +48,9 @@ type Service struct {
 
 // popConn is the state of the pops of one connection.
 type popConn struct {
-	Mu   sync.Mutex
-	Pops []recentPop // the latest pop answers whose messages clients still have
+	Mu     sync.Mutex
+	Pops   []recentPop    // the latest pop answers whose messages clients still have
+	inLine map[int32]bool // the opaques of the pops that wait for a quota, unless they are cancelled
 
 	popPlaces int // of its waiting pops; guarded by the lock of popHolds
 }

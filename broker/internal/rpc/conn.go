@@ -19,7 +19,30 @@ type Conn struct {
 
 	User    auth.Session                   // owned by the reader of the connection
 	Claimed atomic.Pointer[netip.AddrPort] // the client that an unproven FORWARD_FOR has named
+	sender  atomic.Pointer[Sender]
 	slots   []any
+}
+
+// Sender is the authenticated sender of a connection's latest request.
+type Sender struct {
+	User string // "" for a node, and without authentication
+	Node bool
+}
+
+// Sender may be called on any goroutine, unlike the methods of User.
+func (cs *Conn) Sender() Sender {
+	if s := cs.sender.Load(); s != nil {
+		return *s
+	}
+	return Sender{}
+}
+
+// SetSender is called on the reader.
+func (cs *Conn) SetSender(s Sender) {
+	if s != cs.Sender() {
+		changed := s // so that only a change allocates
+		cs.sender.Store(&changed)
+	}
 }
 
 // StateOf returns the state of a connection that [Mux.Open] has seen.

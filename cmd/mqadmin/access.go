@@ -20,7 +20,7 @@ func accessCommands() []command {
 	}
 	return []command{
 		{"createUser", "Create a user", createUser},
-		{"updateUser", "Change the password, type or status of a user", updateUser},
+		{"updateUser", "Change the password, type, status or quotas of a user", updateUser},
 		{"deleteUser", "Delete a user and its policies", deleteUser},
 		{"getUser", "Show a user", getUser},
 		{"listUser", "List the users", listUser},
@@ -49,9 +49,13 @@ func createUser(f *flags) action {
 	name := f.need("username", "u", "name of the user")
 	password := f.need("password", "p", "password of the user, the secret key of its clients")
 	kind := f.text("user-type", "t", "", "Normal, or Super for one who may do everything (default Normal)")
+	attributes := f.text("attributes", "", "", "quotas to set, like +quota.send.messages=2000,+quota.receive.bytes=10MiB")
 	return func(ctx context.Context, t *tool) (any, error) {
+		if err := checkUserChanges(ctx, t, to, *attributes); err != nil {
+			return nil, err
+		}
 		return perBroker(ctx, t, to.all, "create user to %s success.", func(addr string) error {
-			user := &protocol.UserInfo{Password: *password, UserType: *kind}
+			user := &protocol.UserInfo{Password: *password, UserType: *kind, Attributes: *attributes}
 			header := &protocol.UserHeader{Username: *name}
 			return t.ask(ctx, addr, protocol.RequestAuthCreateUser, header, user, nil)
 		})
@@ -64,14 +68,19 @@ func updateUser(f *flags) action {
 	password := f.text("password", "p", "", "new password")
 	kind := f.text("user-type", "t", "", "Normal or Super")
 	status := f.text("user-status", "s", "", "enable or disable")
+	attributes := f.text("attributes", "", "", "quotas to set and remove, like +quota.send.messages=2000,-quota.receive.bytes")
 	return func(ctx context.Context, t *tool) (any, error) {
 		u := protocol.UserInfo{
 			Password:   *password,
 			UserType:   *kind,
 			UserStatus: *status,
+			Attributes: *attributes,
 		}
 		if u == (protocol.UserInfo{}) {
-			return nil, usage("give a password, a user type or a user status: see mqadmin updateUser --help")
+			return nil, usage("give a password, a user type, a user status or attributes: see mqadmin updateUser --help")
+		}
+		if err := checkUserChanges(ctx, t, to, *attributes); err != nil {
+			return nil, err
 		}
 		return perBroker(ctx, t, to.all, "update user to %s success.", func(addr string) error {
 			header := &protocol.UserHeader{Username: *name}
@@ -100,14 +109,37 @@ type userRow struct {
 	Name   string `json:"username" col:"#UserName"`
 	Type   string `json:"userType" col:"#UserType"`
 	Status string `json:"userStatus" col:"#UserStatus"`
+
+	Attributes map[string]string `json:"attributes,omitempty"`
 }
 
 func userRows(users []protocol.UserInfo) []userRow {
 	rows := make([]userRow, len(users))
 	for i, u := range users {
-		rows[i] = userRow{u.Username, u.UserType, u.UserStatus}
+		rows[i] = userRow{u.Username, u.UserType, u.UserStatus, overview.UserAttributes(u)}
 	}
 	return rows
+}
+
+// userTable returns the result of getUser and listUser. Apache has no column of attributes, so it is optional.
+func userTable(users []protocol.UserInfo, withAttributes bool) any {
+	if !withAttributes {
+		return userRows(users)
+	}
+	type wideRow struct {
+		userRow
+		Text string `json:"-" col:"#Attributes"`
+	}
+	rows := make([]wideRow, len(users))
+	for i, r := range userRows(users) {
+		rows[i] = wideRow{r, javaMap(r.Attributes)}
+	}
+	return rows
+}
+
+// showAttributes declares the flag for [userTable].
+func (f *flags) showAttributes() *bool {
+	return f.flag("show-attributes", "", "add a column with the quotas; --json always has them")
 }
 
 // findUser looks up a user. If there is no such user, u.Username is empty.
@@ -128,6 +160,7 @@ func findUser(
 func getUser(f *flags) action {
 	to := f.needTarget("ask")
 	name := f.need("username", "u", "name of the user")
+	wide := f.showAttributes()
 	return func(ctx context.Context, t *tool) (any, error) {
 		u, err := findUser(ctx, t, to, *name)
 		if err == nil && u.Username == "" {
@@ -136,13 +169,14 @@ func getUser(f *flags) action {
 		if err != nil {
 			return nil, err
 		}
-		return userRows([]protocol.UserInfo{u}), nil
+		return userTable([]protocol.UserInfo{u}, *wide), nil
 	}
 }
 
 func listUser(f *flags) action {
 	to := f.needTarget("ask")
 	filter := f.text("filter", "f", "", "only users with this in their names")
+	wide := f.showAttributes()
 	return func(ctx context.Context, t *tool) (any, error) {
 		var all []protocol.UserInfo
 		err := firstOf(ctx, t, to, func(addr string) (bool, error) {
@@ -152,7 +186,7 @@ func listUser(f *flags) action {
 		if err != nil {
 			return nil, err
 		}
-		return userRows(all), nil
+		return userTable(all, *wide), nil
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"rmq/cmd/internal/yamldocs"
 	"rmq/internal/config"
 	"rmq/internal/overview"
+	"rmq/internal/quota"
 	"rmq/internal/run"
 	"rmq/remoting/protocol"
 )
@@ -46,6 +47,8 @@ type declaredGroup struct {
 	Name    string `yaml:"name"`
 	Ordered *bool  `yaml:"ordered"`
 	Retries *int   `yaml:"retries"`
+
+	Attributes map[string]string `yaml:"attributes"` // quotas only
 }
 
 // readDeclared reads the file of apply, and the passwords that it refers to.
@@ -105,8 +108,14 @@ func (d *declared) check() error {
 		if n := x.Retries; n != nil && (*n < -1 || *n > most) {
 			return fmt.Errorf("consumer group %s has %d retries: use -1 to %d", x.Name, *n, most)
 		}
+		if err := checkQuotas(x.Attributes, quota.GroupReceive); err != nil {
+			return fmt.Errorf("consumer group %s: %w", x.Name, err)
+		}
 	}
 	for _, x := range d.Users {
+		if err := checkQuotas(x.Attributes, userQuotas...); err != nil {
+			return fmt.Errorf("user %s: %w", x.Name, err)
+		}
 		acl := protocol.ACLInfo{Subject: subjectOf(x.Name)}
 		if len(x.Allow) > 0 {
 			acl.Policies = []protocol.PolicyInfo{x.policy()}
@@ -261,6 +270,12 @@ func (d *declared) checkAt(ctx context.Context, t *tool, m overview.Node, has *m
 	if err != nil {
 		return err
 	}
+	if d.hasQuotas() {
+		if err := needQuotas(ctx, t, m.Addr); err != nil {
+			return err
+		}
+	}
+
 	var longest declaredTopic
 	var hours int64
 	for _, x := range d.Topics {
@@ -288,6 +303,13 @@ func (d *declared) checkAt(ctx context.Context, t *tool, m overview.Node, has *m
 	return err
 }
 
+// hasQuotas reports whether the file sets a quota.
+func (d *declared) hasQuotas() bool {
+	return slices.ContainsFunc(d.Topics, func(x declaredTopic) bool { return quota.TopicSend.Rates(x.Attributes) != quota.Amount{} }) ||
+		slices.ContainsFunc(d.Groups, func(x declaredGroup) bool { return len(x.Attributes) > 0 }) ||
+		slices.ContainsFunc(d.Users, func(x declaredUser) bool { return len(x.Attributes) > 0 })
+}
+
 // retentionLimit returns the longest reserve.time that the broker at addr accepts, in hours. It returns [math.MaxInt64] for a
 // broker with a bucket, for Apache's, and if this user may not read the configuration.
 func retentionLimit(ctx context.Context, t *tool, addr string) (int64, error) {
@@ -305,7 +327,7 @@ func retentionLimit(ctx context.Context, t *tool, addr string) (int64, error) {
 
 func (d *declared) applyGroups(ctx context.Context, t *tool, addr string) error {
 	for _, g := range d.Groups {
-		args := []string{"-b", addr, "-g", g.Name}
+		args := []string{"-b", addr, "-g", g.Name, "--attributes", changesSetting(g.Attributes)}
 		if g.Ordered != nil {
 			args = append(args, "-o", strconv.FormatBool(*g.Ordered))
 		}

@@ -18,6 +18,8 @@ type declaredUser struct {
 	Super        bool            `yaml:"super"`
 	Allow        []declaredRight `yaml:"allow"`
 
+	Attributes map[string]string `yaml:"attributes"`
+
 	password string
 }
 
@@ -79,7 +81,7 @@ func (d *declared) applyUsers(ctx context.Context, t *tool, addr string) error {
 		if slices.Contains(have, u.Name) {
 			code = protocol.RequestAuthUpdateUser
 		}
-		info := &protocol.UserInfo{Password: u.password, UserType: protocol.UserNormal}
+		info := &protocol.UserInfo{Password: u.password, UserType: protocol.UserNormal, Attributes: changesSetting(u.Attributes)}
 		if u.Super {
 			info.UserType = protocol.UserSuper
 		}

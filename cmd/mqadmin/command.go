@@ -44,7 +44,8 @@ type family struct {
 // families returns all commands that work on a cluster, in the order of the help.
 func families() []family {
 	return []family{
-		{"cluster", "Clusters and brokers:", slices.Concat(clusterCommands(), brokerCommands(), replicaCommands(), setupCommands())},
+		{"cluster", "Clusters and brokers:",
+			slices.Concat(clusterCommands(), brokerCommands(), replicaCommands(), quotaCommands(), setupCommands())},
 		{"namesrv", "Name servers:", namesrvCommands()},
 		{"topic", "Topics:", slices.Concat(topicCommands(), topicInfoCommands())},
 		{"group", "Consumer groups, producers and offsets:",

@@ -44,6 +44,7 @@ type groupProgress struct {
 	TPS      float64       `json:"consumeTps"`
 	Diff     int64         `json:"diffTotal"`
 	Inflight int64         `json:"inflightTotal"`
+	Limited  bool          `json:"limited,omitempty"` // by its quota
 
 	showIP bool
 }
@@ -80,6 +81,12 @@ func consumerProgress(f *flags) action {
 			return nil
 		})
 		err = errors.Join(err, askErr)
+		if slices.ContainsFunc(rows, func(g overview.Group) bool { return g.Diff > 0 }) {
+			limited := limitedGroups(ctx, t)
+			for i := range rows {
+				rows[i].Limited = t.noteLimited(limited[rows[i].Group])
+			}
+		}
 
 		// Groups with the most members come first, and among equals those furthest behind.
 		slices.SortStableFunc(rows, func(a, b overview.Group) int {
@@ -146,6 +153,9 @@ func progressOf(ctx context.Context, t *tool, group, topic string, showIP bool) 
 		out.Queues = append(out.Queues, r)
 		out.Diff += r.Diff
 		out.Inflight += r.Inflight
+	}
+	if out.Diff > 0 {
+		out.Limited = t.noteLimited(limitedGroups(ctx, t)[group])
 	}
 	return out, missing
 }

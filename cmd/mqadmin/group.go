@@ -10,6 +10,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/overview"
+	"rmq/internal/quota"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -119,6 +120,9 @@ func updateSubGroup(f *flags) action {
 		}
 		changes, err := parseAttributes(*attributes)
 		if err != nil {
+			return nil, err
+		}
+		if err := checkQuotaChanges(*attributes, quota.GroupReceive); err != nil {
 			return nil, err
 		}
 

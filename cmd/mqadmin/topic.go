@@ -12,6 +12,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/overview"
+	"rmq/internal/quota"
 	"rmq/remoting/protocol"
 )
 
@@ -75,6 +76,9 @@ func updateTopic(f *flags) action {
 		}
 		permission, err := permOf(*perm)
 		if err != nil {
+			return nil, err
+		}
+		if err := checkQuotaChanges(*attributes, quota.TopicSend); err != nil {
 			return nil, err
 		}
 
@@ -141,7 +145,7 @@ func updateTopic(f *flags) action {
 }
 
 // attributeChanges returns the changes in +key=value,-key with their signs, and the attributes that they set. Both are
-// nil for "". The broker has checked the text.
+// nil for "". It does not check the text.
 func attributeChanges(text string) (signed, unsigned map[string]string) {
 	if text == "" {
 		return nil, nil

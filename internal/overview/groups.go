@@ -27,6 +27,8 @@ type Group struct {
 	Diff    int64   `json:"diffTotal" col:"#Diff Total"`
 	Error   string  `json:"error,omitempty"` // of a broker that did not answer: its part is missing from Diff
 
+	Limited bool `json:"limited,omitempty"` // by its quota; [AskGroup] leaves it to the caller, see [Limiting]
+
 	Lag Lag `json:"-"`
 }
 

@@ -27,6 +27,7 @@ var clusterPage = &page{
 type clusterView struct {
 	Servers []string
 	Brokers []brokerRow
+	Quotas  []quotaRow
 	Charts  []chart
 }
 
@@ -55,7 +56,11 @@ func viewCluster(ctx context.Context, v *visit) (any, error) {
 	}
 
 	d := clusterView{Servers: v.NameServers()}
+	var responding []overview.Node
 	for i, b := range rows {
+		if b.Err == nil {
+			responding = append(responding, nodes[i])
+		}
 		first := i == 0 || rows[i-1].Broker != b.Broker
 		row := brokerRow{Broker: b, First: first}
 		p, ok := peers[b.Addr]
@@ -65,6 +70,7 @@ func viewCluster(ctx context.Context, v *visit) (any, error) {
 		}
 		d.Brokers = append(d.Brokers, row)
 	}
+	d.Quotas = limitingAt(ctx, v, responding)
 
 	h := askHistory(ctx, v, &protocol.HistoryHeader{})
 	in := v.draw("In/s", h.in, h.end)

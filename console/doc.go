@@ -11,6 +11,7 @@
 //	guard.go              who may see and change what
 //	show.go               formats of numbers, and paging of lists
 //	charts.go             the brokers' history of the last hours, as SVG
+//	quotas.go             who is limited by a quota, for several pages
 //
 // The other files have one page each, with its actions: cluster.go, topics.go, lite.go, groups.go, clients.go,
 // messages.go, trace.go, dead.go, users.go and config.go.

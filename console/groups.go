@@ -42,14 +42,18 @@ func viewGroups(ctx context.Context, v *visit) (any, error) {
 	listing, cancel := context.WithTimeout(ctx, partTime)
 	var names []string
 	var lags map[string]overview.Lag
-	listErr := overview.Each(listing, 2, func(ctx context.Context, i int) (err error) {
-		if i == 0 {
+	var quotas []quotaRow
+	listErr := overview.Each(listing, 3, func(ctx context.Context, i int) (err error) {
+		switch i {
+		case 0:
 			names, err = overview.GroupNames(ctx, v.Admin)
-			return err
+		case 1:
+			// The lags only choose the page of a group, so the list can do without them.
+			lags, _ = overview.Lags(ctx, v.Admin)
+		default:
+			quotas = limiting(ctx, v, overview.OwnerGroup, "")
 		}
-		// The lags only choose the page of a group, so the list can do without them.
-		lags, _ = overview.Lags(ctx, v.Admin)
-		return nil
+		return err
 	})
 	cancel()
 	if listErr != nil && len(names) == 0 {
@@ -69,6 +73,7 @@ func viewGroups(ctx context.Context, v *visit) (any, error) {
 	defer cancel()
 	err := overview.Each(short, len(names), func(ctx context.Context, i int) error {
 		d.Groups[i] = overview.AskGroup(ctx, v.Admin, names[i])
+		d.Groups[i].Limited = slices.ContainsFunc(quotas, func(q quotaRow) bool { return q.Name == names[i] })
 		return nil
 	})
 	slices.SortStableFunc(d.Groups, func(a, b overview.Group) int {
@@ -113,6 +118,7 @@ type groupView struct {
 	LiteLags      []protocol.LiteLag
 	Topics        []string // that can be reset
 	Dead          bool     // it has dead letters
+	Quotas        []quotaRow
 	Charts        []chart
 }
 
@@ -178,6 +184,8 @@ func viewGroup(ctx context.Context, v *visit) (any, error) {
 		}
 	}
 
+	// This comes late, so that a broker that hangs takes no time from the rest of the page.
+	d.Quotas = limiting(ctx, v, overview.OwnerGroup, d.Name)
 	if len(d.Members) > 0 {
 		d.Type = overview.TypeOf(cc, d.Lag)
 	}

@@ -87,6 +87,19 @@ var texts = map[string]string{
 	// Charts
 	"highest": "最高",
 
+	// Quotas
+	"Limited by a quota":   "配额限流中",
+	"limited by its quota": "配额限流中",
+	"Limits":               "限流操作",
+	"sending":              "发送",
+	"receiving":            "消费",
+	"Messages/s":           "消息数/秒",
+	"Bytes/s":              "字节数/秒",
+	"Total delay":          "累计延迟",
+	"Rejected requests":    "被拒绝的请求",
+
+	"These quotas have delayed or rejected a request in the last 10 s. The totals count from the start of the broker.": "这些配额在最近 10 秒内延迟或拒绝过请求。累计值从 Broker 启动时算起。",
+
 	// Cluster
 	"gRPC address":                        "gRPC 地址",
 	"Replication lag":                     "复制延迟",

@@ -215,6 +215,7 @@ type topicView struct {
 	Types  []messageType
 	Queues []queueRow
 	Groups []string
+	Quotas []quotaRow
 	Charts []chart
 	Lite   *parentView // nil unless the type is LITE
 }
@@ -262,6 +263,7 @@ func viewTopic(ctx context.Context, v *visit) (any, error) {
 		})
 	}
 	d.Groups, err = v.GroupsOf(ctx, name)
+	d.Quotas = limiting(ctx, v, overview.OwnerTopic, name)
 	return d, errors.Join(err, liteErr)
 }
 

@@ -19,6 +19,7 @@ func TestConsoleInBrowser(t *testing.T) {
 	c, grpc := startWithGRPC(t, "broker-a", "broker-b")
 	v := c.visit()
 	c.fill()
+	c.fillQuotas()
 	c.fillPops(grpc)
 	a := c.Client().Admin()
 	message := v.links("/messages?topic=Orders")[0]
@@ -43,6 +44,7 @@ func TestConsoleInBrowser(t *testing.T) {
 		{"topic", "/topic?name=Orders", "Last message"},
 		{"groups", "/groups", "Shop"},
 		{"group", "/group?name=Shop", "Subscriptions: Orders"},
+		{"limited-group", "/group?name=Billing", "Limited by a quota"},
 		{"messages", "/messages?topic=Orders", "<script>"},
 		{"message", message, "<script>document.title='run'</script>"},
 		{"dead", "/dead", "Bank"},

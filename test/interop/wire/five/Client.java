@@ -1,3 +1,4 @@
+import java.lang.reflect.Field;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.Collections;
@@ -6,6 +7,9 @@ import java.util.List;
 import java.util.Map;
 import java.util.Scanner;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Executors;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
 import org.apache.rocketmq.client.apis.ClientConfiguration;
 import org.apache.rocketmq.client.apis.ClientServiceProvider;
 import org.apache.rocketmq.client.apis.consumer.ConsumeResult;
@@ -30,6 +34,9 @@ public final class Client {
     private static final Map<String, LitePushConsumer> LITES = new HashMap<>();
     private static final Map<String, AutoCloseable> ALL = new HashMap<>();
     private static final Map<String, MessageView> MESSAGES = new ConcurrentHashMap<>();
+    private static final AtomicLong FLOODED = new AtomicLong();
+    private static final AtomicLong RECEIVES = new AtomicLong();
+    private static volatile Exception floodFailure;
     private static ClientConfiguration to;
     private static Producer producer;
 
@@ -71,6 +78,16 @@ public final class Client {
             case "send":
                 SendReceipt sent = producer.send(message(a));
                 return " recall=" + sent.getRecallHandle();
+            case "flood":
+                for (int i = 0; i < Integer.parseInt(a.get("threads")); i++) {
+                    new Thread(() -> flood(a)).start();
+                }
+                return "";
+            case "flooded":
+                if (floodFailure != null) {
+                    throw floodFailure;
+                }
+                return " sent=" + FLOODED.get();
             case "transact":
                 Transaction tx = producer.beginTransaction();
                 producer.send(message(a), tx);
@@ -93,6 +110,11 @@ public final class Client {
                 ALL.put(a.get("group"), PROVIDER.newPushConsumerBuilder().setClientConfiguration(to).setConsumerGroup(a.get("group"))
                     .setSubscriptionExpressions(subscription(a)).setMessageListener(listener(a.get("group"))).build());
                 return "";
+            case "watch":
+                countReceives(ALL.get(a.get("group")));
+                return "";
+            case "watched":
+                return " receives=" + RECEIVES.get();
             case "lite":
                 LitePushConsumer lite = PROVIDER.newLitePushConsumerBuilder().setClientConfiguration(to).setConsumerGroup(a.get("of"))
                     .bindTopic(a.get("topic")).setMessageListener(listener(a.get("group"))).build();
@@ -134,6 +156,26 @@ public final class Client {
             default:
                 throw new IllegalArgumentException(what);
         }
+    }
+
+    /** Sends one message after the other, until the program ends or a send fails. */
+    private static void flood(Map<String, String> a) {
+        try {
+            while (true) {
+                producer.send(message(a));
+                FLOODED.incrementAndGet();
+            }
+        } catch (Exception e) {
+            floodFailure = e;
+        }
+    }
+
+    /** Adds the requests of a push consumer to RECEIVES. Its own count is private, and it clears that for its log once a minute. */
+    private static void countReceives(Object consumer) throws ReflectiveOperationException {
+        Field field = consumer.getClass().getDeclaredField("receptionTimes");
+        field.setAccessible(true);
+        AtomicLong count = (AtomicLong) field.get(consumer);
+        Executors.newSingleThreadScheduledExecutor().scheduleAtFixedRate(() -> RECEIVES.addAndGet(count.getAndSet(0)), 0, 200, TimeUnit.MILLISECONDS);
     }
 
     private static MessageListener listener(String group) {

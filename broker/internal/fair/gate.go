@@ -30,6 +30,9 @@ const (
 
 	// minBatches are admitted whatever their size, so that one is stored while the next is read.
 	minBatches = 2
+	// Group commit needs more of them: up to groupBatches are admitted beyond the window, within groupBytes.
+	groupBatches = 6
+	groupBytes   = 4 << 20
 
 	// Patience bounds a wait at the gate. Beyond it the store has stalled, and clients need a response more than a
 	// short queue.
@@ -215,7 +218,8 @@ func (g *Gate) fits(bytes int64, now time.Duration) bool {
 	case g.probing || g.window.probeDue(now):
 		return false
 	}
-	return g.batches < minBatches || g.bytes+bytes <= g.window.bytes(now)
+	total := g.bytes + bytes
+	return g.batches < minBatches || g.batches < groupBatches && total <= groupBytes || total <= g.window.bytes(now)
 }
 
 func (g *Gate) admit(t *Ticket, start int64, now time.Duration) {

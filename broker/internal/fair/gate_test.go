@@ -134,7 +134,7 @@ func TestWindow(t *testing.T) {
 			require.Greater(t, m.usedShare(), c.neighbour)
 			waits := m.latencies[modest]
 			slices.Sort(waits)
-			require.Less(t, waits[len(waits)/2], 8*(c.sync+c.link)+5*time.Millisecond)
+			require.Less(t, waits[len(waits)/2], 8*(c.sync+c.link)+10*time.Millisecond)
 		})
 	}
 }

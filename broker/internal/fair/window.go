@@ -59,10 +59,12 @@ func (w *window) tighten(now time.Duration) {
 // target returns the time that a batch should spend in the store.
 //
 // With group commit a batch waits for the running sync and for its own, at each node, so less than four round trips would
-// starve the store. The rest pays for the work on its bytes. The last tenth of
-// the throughput takes several times that queue, and gets it while no modest producer would wait behind it.
+// starve the store. The rest pays for the work on its bytes, and for the jitter of a short round trip, whose minimum is far
+// below its mean. The last tenth of the throughput takes several times that queue, and gets it while no modest producer
+// would wait behind it.
 func (w *window) target(now time.Duration) time.Duration {
-	target := 6*w.roundTrip() + time.Millisecond
+	trip := w.roundTrip()
+	target := 6*trip + min(12*trip, 5*time.Millisecond) + time.Millisecond
 	if w.tight && now-w.tightAt < tightTime {
 		return target
 	}

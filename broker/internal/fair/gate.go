@@ -219,7 +219,9 @@ func (g *Gate) fits(bytes int64, now time.Duration) bool {
 		return false
 	}
 	total := g.bytes + bytes
-	return g.batches < minBatches || g.batches < groupBatches && total <= groupBytes || total <= g.window.bytes(now)
+	fits := g.batches < minBatches || g.batches < groupBatches && total <= groupBytes || total <= g.window.bytes(now)
+	g.window.filled = g.window.filled || !fits
+	return fits
 }
 
 func (g *Gate) admit(t *Ticket, start int64, now time.Duration) {

@@ -208,3 +208,19 @@ func TestRejects(t *testing.T) {
 	require.False(t, g.Rejects(&quiet, (*Sender).Sends, 101, 100))
 	require.True(t, g.Rejects(&quiet, (*Sender).Sends, 126, 100))
 }
+
+// Proves that bulk traffic within the window never waits, not for a probe either.
+func TestNoProbeWithinWindow(t *testing.T) {
+	var g Gate
+	var s Sender
+	const bytes, step = 64 << 10, 10 * time.Millisecond
+	var inFlight []Ticket
+	for now := time.Duration(0); now < time.Minute; now += step {
+		ticket, ok := g.Try(&s, bytes, now)
+		require.True(t, ok, now)
+		if inFlight = append(inFlight, ticket); len(inFlight) > 10 {
+			g.Done(&inFlight[0], true, now)
+			inFlight = inFlight[1:]
+		}
+	}
+}

@@ -32,6 +32,7 @@ type window struct {
 	probed           bool
 	probedAt         time.Duration
 	exact            bool // no heavy batch has shared the store with the last probe
+	filled           bool // it has held a batch back since then
 
 	tight   bool
 	tightAt time.Duration
@@ -56,6 +57,8 @@ func (w *window) tighten(now time.Duration) {
 	w.tightAt = now
 }
 
+func (w *window) isTight(now time.Duration) bool { return w.tight && now-w.tightAt < tightTime }
+
 // target returns the time that a batch should spend in the store.
 //
 // With group commit a batch waits for the running sync and for its own, at each node, so less than four round trips would
@@ -65,7 +68,7 @@ func (w *window) tighten(now time.Duration) {
 func (w *window) target(now time.Duration) time.Duration {
 	trip := w.roundTrip()
 	target := 6*trip + min(12*trip, 5*time.Millisecond) + time.Millisecond
-	if w.tight && now-w.tightAt < tightTime {
+	if w.isTight(now) {
 		return target
 	}
 	return target + min(3*target+10*time.Millisecond, 150*time.Millisecond)
@@ -75,7 +78,11 @@ func (w *window) bytes(now time.Duration) int64 {
 	return max(int64(cmp.Or(w.rate, initialRate)*w.target(now).Seconds()), minWindowBytes)
 }
 
+// probeDue is false while the round trip decides nothing, so that a long link stays full.
 func (w *window) probeDue(now time.Duration) bool {
+	if w.probed && !w.filled && !w.isTight(now) {
+		return false
+	}
 	since := now - w.probedAt
 	return !w.probed || since >= minProbePeriod && (!w.exact || since >= probeTrips*w.roundTrip())
 }
@@ -84,6 +91,7 @@ func (w *window) beginProbe(now time.Duration) {
 	w.probed = true
 	w.probedAt = now
 	w.exact = false
+	w.filled = false
 	w.tripBefore = w.trip
 	w.trip = 0
 }

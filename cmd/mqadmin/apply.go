@@ -263,7 +263,7 @@ func (d *declared) apply(ctx context.Context, t *tool, masters []overview.Node) 
 	return nil
 }
 
-// checkAt is check for the entries that only a certain broker would reject. has is what that broker has.
+// checkAt is check for the entries that only a certain broker would reject. has lists the metadata there.
 func (d *declared) checkAt(ctx context.Context, t *tool, m overview.Node, has *metadata) error {
 	const reserveTime = "reserve.time"
 	system, err := systemTopicsAt(ctx, t, m.Addr)

@@ -3,10 +3,10 @@
 //
 // # Files
 //
-//	errors        the errors of sockets, which have other numbers on Windows
-//	descriptors_* the reserve of descriptors that connections do not get
-//	file_*        opening, locking and identifying files; free space
-//	process_*     signals, children, and whether a process runs
-//	machine_*     memory, boot id and clocks
-//	sleep_*       sleeps that end on time
+//	errors         the errors of sockets, which have other numbers on Windows
+//	descriptors_*  the descriptors that connections do not get
+//	file_*         opening, locking and identifying files; free space
+//	process_*      signals, children, and whether a process runs
+//	machine_*      memory, boot id and clocks
+//	sleep_*        sleeps that end on time
 package host

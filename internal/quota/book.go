@@ -170,7 +170,7 @@ func (b *Book) Close() {
 	b.tick()
 }
 
-// Usage is what a quota has done since the broker started.
+// Usage counts the delays and rejections of a quota since the broker started.
 type Usage struct {
 	Account
 	Rates    Amount

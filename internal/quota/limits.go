@@ -18,7 +18,7 @@ import (
 	"rmq/internal/config"
 )
 
-// Kind is what a quota limits, and for whom.
+// Kind names the action that a quota limits, and its owner.
 type Kind uint8
 
 // The kinds.

@@ -9,7 +9,7 @@ import (
 // maxWaiting bounds the requests in all lines.
 const maxWaiting = 100_000
 
-// Grant is what a pull or pop may read. Its first message goes out whatever its size. The zero value is no grant.
+// Grant bounds the read of a pull or pop. Its first message goes out whatever its size. The zero value is no grant.
 // Return it with [Book.Settle].
 type Grant struct {
 	Amount

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Charge is what a send has cost. The zero value is that of a send without a quota.
+// Charge records the cost of a send. A send without a quota has the zero value.
 type Charge struct {
 	accounts Accounts
 	amount   Amount

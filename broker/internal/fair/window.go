@@ -116,7 +116,7 @@ func (w *window) measure(t *Ticket, now time.Duration) {
 	if wholeQueue := p.bytes >= p.queued/p.batches; !wholeQueue || now-p.began < max(target, ratePeriod) {
 		return
 	}
-	// While batches are fast, a low rate is that of the senders. One stall of the disk only halves the estimate.
+	// While batches are fast, the senders limit the rate. One stall of the disk only halves the estimate.
 	rate := cmp.Or(w.rate, initialRate)
 	slow := p.took > time.Duration(p.batches)*target
 	if sample := float64(p.queued) / p.took.Seconds(); sample > rate || slow {

@@ -56,7 +56,7 @@ func (t *tape) Encode(op *Op, m *message.Message) (int, error) {
 	} else {
 		fmt.Fprintln(t.to, op.Slot)
 	}
-	fmt.Fprintln(t.to, m.Topic, m.QueueID, []byte(m.Properties), m.Body[8:28], m.Body[HeaderBytes:])
+	fmt.Fprintf(t.to, "%v %v %v %v %v\n", m.Topic, m.QueueID, []byte(m.Properties), m.Body[8:28], m.Body[HeaderBytes:])
 	if op.Seq() == 700 {
 		return 0, errTaped
 	}

@@ -144,7 +144,7 @@ func TestWrongQuotas(t *testing.T) {
 	for says, resp := range map[string]*protocol.Command{
 		`quota.send.messages: "0" is not a rate`: p.call(topicRequest("T", "attributes", "+quota.send.messages=0")),
 		"a topic has no such quota":              p.call(topicRequest("T", "attributes", "+quota.receive.messages=5")),
-		"use quota.receive.messages or":          p.setGroup("G", "+quota.recieve.messages", "5"), //nolint:misspell // a typo of a user
+		"use quota.receive.messages or":          p.setGroup("G", "+quota.recieve.messages", "5"),
 		"use bytes a second from 1":              p.call(withBody(request(protocol.RequestAuthCreateUser, "username", "alice"), user)),
 	} {
 		require.NotZero(t, resp.Code, says)

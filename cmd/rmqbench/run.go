@@ -122,7 +122,7 @@ func runBench(
 	}
 	f.notes = append(f.notes, f.leftOut(drivers)...)
 
-	if f.wire, err = f.access.driver(); err != nil {
+	if f.wire, err = f.driver(); err != nil {
 		return err
 	}
 	f.wire.Pause = f.pause

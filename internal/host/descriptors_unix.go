@@ -18,7 +18,7 @@ func CheckDescriptor(conn net.Conn) (err error) {
 	tcp, ok := conn.(*net.TCPConn)
 	var files unix.Rlimit
 	if !ok || unix.Getrlimit(unix.RLIMIT_NOFILE, &files) != nil {
-		return nil //nolint:nilerr // without a known limit there is no reserve
+		return nil // without a known limit there is no reserve
 	}
 	raw, err := tcp.SyscallConn()
 	if err != nil {

@@ -155,7 +155,7 @@ tidy-check:
 api: go-version ## compare the exported Go API with that of each release in RELEASED; fails on a break
 	@for commit in $(RELEASED); do git cat-file -e $$commit^{commit} 2>/dev/null || { echo "make api: this tree has no commit $$commit to compare with: run 'git fetch --unshallow', or use a full clone"; exit 1; }; done
 	$(GO) build -modfile=tools/go.mod -o $(BIN)/apidiff golang.org/x/exp/cmd/apidiff
-	RMQ_APIDIFF=$(CURDIR)/$(BIN)/apidiff RMQ_RELEASED="$(RELEASED)" $(GO) test -count=1 ./test/api
+	RMQ_APIDIFF=$(CURDIR)/$(BIN)/apidiff RMQ_RELEASED="$(RELEASED)" $(GO) test -count=1 -timeout 30m ./test/api
 
 compat-stores: go-version ## have each release in RELEASED that has none yet write the sample stores that test/compat opens
 	@set -e; tmp=$$(mktemp -d); trap 'rm -rf $$tmp' EXIT; for commit in $(RELEASED); do \

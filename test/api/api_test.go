@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,7 +30,10 @@ func compareWith(t *testing.T, commit string) {
 	require.NoError(t, err, "%s", out)
 	now, err := filepath.Abs("../..")
 	require.NoError(t, err)
-	if broken := breaks(t, module{dir, "rmq"}, module{now, "rmq"}); len(broken) > 0 {
+	broken := slices.DeleteFunc(breaks(t, module{dir, "rmq"}, module{now, "rmq"}), func(line string) bool {
+		return strings.HasPrefix(line, "results.WorkloadVersion: value changed") // it rises with each change of the load
+	})
+	if len(broken) > 0 {
 		t.Errorf("programs written for %s do not build any more: keep each old name, as an alias or a call of the new one:\n%s", commit, strings.Join(broken, "\n"))
 	}
 }

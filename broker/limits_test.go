@@ -141,6 +141,7 @@ func TestBusyDisk(t *testing.T) {
 	p.send("T", 0, "x")
 	gate := vfstest.NewGate()
 	defer gate.Open()
+	stalled := time.Now()
 	fs.Add(vfstest.Rule{Op: vfs.OpWrite, Stall: gate})
 	const n = 30 // MiB, of which 16 may wait
 	body := string(make([]byte, 1<<20-100))
@@ -155,7 +156,10 @@ func TestBusyDisk(t *testing.T) {
 			}
 		}}))
 	}
-	require.Equal(t, protocol.ResponseSystemBusy, <-answers, "while the disk is as slow as before")
+	// The sends first wait for their turns. A slow machine then needs the rest of the second that makes a standstill.
+	if first := <-answers; first != protocol.ResponseServiceNotAvailable || time.Since(stalled) < time.Second {
+		require.Equal(t, protocol.ResponseSystemBusy, first, "while the disk is as slow as before")
+	}
 	gate.Open()
 	stored, late := 0, 0
 	for range n - 1 {

@@ -3,6 +3,7 @@ package engine
 import (
 	"os"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -75,14 +76,15 @@ func TestRetireRefusedOnce(t *testing.T) {
 // besideOpen calls then once after a file of queue T/0 was opened.
 type besideOpen struct {
 	vfs.FS
-	then func()
+	then atomic.Pointer[func()] // the store's own goroutines open files too
 }
 
 func (b *besideOpen) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
 	f, err := b.FS.OpenFile(name, flag, perm)
-	if then := b.then; err == nil && then != nil && strings.Contains(name, "consumequeue/T/0/") {
-		b.then = nil
-		then()
+	if err == nil && strings.Contains(name, "consumequeue/T/0/") {
+		if then := b.then.Swap(nil); then != nil {
+			(*then)()
+		}
 	}
 	return f, err
 }
@@ -104,13 +106,14 @@ func TestRemoveTopicBesideReader(t *testing.T) {
 	}
 	send(30)
 	s = reopen(t, s, o)
-	fsys.then = func() { require.NoError(t, s.RemoveTopic("T")) }
+	remove := func() { require.NoError(t, s.RemoveTopic("T")) }
+	fsys.then.Store(&remove)
 	r := mustGet(t, s, "T", 0, 25, 1)
 	require.Equal(t, ReadOffsetTooSmall, r.Status, "the same result as for a read that begins after the removal")
 	require.EqualValues(t, 30, r.MinOffset)
 	require.EqualValues(t, 30, r.NextOffset)
 	r.Release()
-	require.Nil(t, fsys.then, "a file was opened")
+	require.Nil(t, fsys.then.Load(), "a file was opened")
 
 	last := send(5)
 	require.NoError(t, s.Checkpoint(t.Context()))

@@ -289,6 +289,8 @@ func (p *popCall) Run() {
 	}
 	if len(p.body.reads) > 0 {
 		defer background.Yield() // the consumer is behind
+	} else if p.rest == 0 {
+		background.Foreground(time.Now())
 	}
 	p.answer()
 }

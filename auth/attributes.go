@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
+	"rmq/internal/attribute"
 	"rmq/internal/quota"
 )
 
@@ -18,21 +18,18 @@ func (t *Table) Attributes(name string) map[string]string {
 }
 
 // alterAttributes returns attributes after a list of changes: +key=value,-key.
-func alterAttributes(attributes map[string]string, changes string) (map[string]string, error) {
-	if strings.TrimSpace(changes) == "" {
-		return attributes, nil
+func alterAttributes(attributes map[string]string, list string) (map[string]string, error) {
+	changes, err := attribute.ParseChanges(list)
+	if len(changes) == 0 {
+		return attributes, err
 	}
 	next := map[string]string{}
 	maps.Copy(next, attributes)
-	for item := range strings.SplitSeq(changes, ",") {
-		signed, value, set := strings.Cut(strings.TrimSpace(item), "=")
-		key, signOK := strings.CutPrefix(signed, "+")
+	for _, signed := range slices.Sorted(maps.Keys(changes)) {
+		key, set := signed[1:], signed[0] == '+'
+		value := changes[signed]
 		if !set {
-			key, signOK = strings.CutPrefix(signed, "-")
 			value = "1" // only the key is checked
-		}
-		if !signOK {
-			return nil, fmt.Errorf("attribute %.80q: use +key=value or -key", item)
 		}
 		if err := quota.Check(key, value, quota.UserSend, quota.UserReceive); err != nil {
 			return nil, fmt.Errorf("attribute %.80s: %w", key, err)
@@ -42,13 +39,4 @@ func alterAttributes(attributes map[string]string, changes string) (map[string]s
 		}
 	}
 	return next, nil
-}
-
-// formatAttributes returns the changes that set attributes.
-func formatAttributes(attributes map[string]string) string {
-	var items []string
-	for _, key := range slices.Sorted(maps.Keys(attributes)) {
-		items = append(items, "+"+key+"="+attributes[key])
-	}
-	return strings.Join(items, ",")
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/attribute"
 	"rmq/internal/config"
 	"rmq/remoting/protocol"
 )
@@ -242,7 +243,7 @@ func (u *user) info() protocol.UserInfo {
 		Username:   u.name,
 		UserType:   protocol.UserNormal,
 		UserStatus: protocol.UserEnabled,
-		Attributes: formatAttributes(u.attributes),
+		Attributes: attribute.Format(u.attributes),
 	}
 	if u.super {
 		i.UserType = protocol.UserSuper

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"rmq/auth"
+	"rmq/internal/attribute"
 	"rmq/internal/overview"
 	"rmq/remoting/protocol"
 )
@@ -116,7 +117,7 @@ type userRow struct {
 func userRows(users []protocol.UserInfo) []userRow {
 	rows := make([]userRow, len(users))
 	for i, u := range users {
-		rows[i] = userRow{u.Username, u.UserType, u.UserStatus, overview.UserAttributes(u)}
+		rows[i] = userRow{u.Username, u.UserType, u.UserStatus, attribute.Parse(u.Attributes)}
 	}
 	return rows
 }

@@ -15,6 +15,7 @@ import (
 
 	"rmq/broker"
 	"rmq/cmd/internal/yamldocs"
+	"rmq/internal/attribute"
 	"rmq/internal/config"
 	"rmq/internal/overview"
 	"rmq/internal/quota"
@@ -327,7 +328,7 @@ func retentionLimit(ctx context.Context, t *tool, addr string) (int64, error) {
 
 func (d *declared) applyGroups(ctx context.Context, t *tool, addr string) error {
 	for _, g := range d.Groups {
-		args := []string{"-b", addr, "-g", g.Name, "--attributes", changesSetting(g.Attributes)}
+		args := []string{"-b", addr, "-g", g.Name, "--attributes", attribute.Format(g.Attributes)}
 		if g.Ordered != nil {
 			args = append(args, "-o", strconv.FormatBool(*g.Ordered))
 		}
@@ -378,13 +379,11 @@ func (x *declaredTopic) changesAt(ctx context.Context, t *tool, addr string) (st
 	if err != nil {
 		return "", err
 	}
-	var changes []string
-	for _, key := range slices.Sorted(maps.Keys(x.Attributes)) {
-		if old := current[x.Name]; old == nil || old.Attributes[key] != x.Attributes[key] {
-			changes = append(changes, "+"+key+"="+x.Attributes[key])
-		}
+	changes := maps.Clone(x.Attributes)
+	if old := current[x.Name]; old != nil {
+		maps.DeleteFunc(changes, func(key, value string) bool { return old.Attributes[key] == value })
 	}
-	return strings.Join(changes, ","), nil
+	return attribute.Format(changes), nil
 }
 
 // keepsOrder reports whether producers choose the queue of this topic by a key. One more broker would give the keys other

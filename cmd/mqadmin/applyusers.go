@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/attribute"
 	"rmq/internal/config"
 	"rmq/internal/overview"
 	"rmq/remoting/protocol"
@@ -81,7 +82,7 @@ func (d *declared) applyUsers(ctx context.Context, t *tool, addr string) error {
 		if slices.Contains(have, u.Name) {
 			code = protocol.RequestAuthUpdateUser
 		}
-		info := &protocol.UserInfo{Password: u.password, UserType: protocol.UserNormal, Attributes: changesSetting(u.Attributes)}
+		info := &protocol.UserInfo{Password: u.password, UserType: protocol.UserNormal, Attributes: attribute.Format(u.Attributes)}
 		if u.Super {
 			info.UserType = protocol.UserSuper
 		}

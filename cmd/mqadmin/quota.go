@@ -115,15 +115,6 @@ func checkQuotaChanges(changes string, of ...quota.Kind) error {
 	return nil
 }
 
-// changesSetting returns the value of --attributes that sets attributes.
-func changesSetting(attributes map[string]string) string {
-	var changes []string
-	for _, key := range slices.Sorted(maps.Keys(attributes)) {
-		changes = append(changes, "+"+key+"="+attributes[key])
-	}
-	return strings.Join(changes, ",")
-}
-
 // checkUserChanges checks a value of --attributes for a user at the brokers of to.
 func checkUserChanges(ctx context.Context, t *tool, to *target, changes string) error {
 	signed, err := parseAttributes(changes)

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"rmq/client"
+	"rmq/internal/attribute"
 	"rmq/internal/quota"
 	"rmq/remoting/protocol"
 )
@@ -124,20 +124,9 @@ func quotasSetAt(ctx context.Context, a *client.Admin, addr string) (all []proto
 	var users []protocol.UserInfo
 	err = Ask(ctx, a, addr, protocol.RequestAuthListUser, &protocol.ListUsersHeader{}, nil, &users)
 	for _, u := range users {
-		attributes := UserAttributes(u)
+		attributes := attribute.Parse(u.Attributes)
 		add(OwnerUser, u.Username, quota.UserSend, attributes)
 		add(OwnerUser, u.Username, quota.UserReceive, attributes)
 	}
 	return all, err
-}
-
-// UserAttributes returns the attributes that u sets, without their signs.
-func UserAttributes(u protocol.UserInfo) map[string]string {
-	attributes := map[string]string{}
-	for item := range strings.SplitSeq(u.Attributes, ",") {
-		if key, value, ok := strings.Cut(item, "="); ok {
-			attributes[strings.TrimPrefix(key, "+")] = value
-		}
-	}
-	return attributes
 }

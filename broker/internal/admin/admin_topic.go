@@ -10,6 +10,7 @@ import (
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/attribute"
 	"rmq/internal/evidence"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -65,7 +66,7 @@ func (svc *Service) wantedTopic(
 
 // updateTopic answers 17.
 func (svc *Service) updateTopic(_ *rpc.Exchange, h *protocol.CreateTopicHeader) error {
-	changes, err := metadata.ParseAttributes(h.Attributes)
+	changes, err := attribute.ParseChanges(h.Attributes)
 	if err != nil {
 		return reject.Errorf(protocol.ResponseSystemError, "topic %s: %s", h.Topic, err)
 	}

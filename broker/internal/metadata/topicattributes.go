@@ -77,29 +77,6 @@ var topicAttributes = map[string]topicAttribute{
 	},
 }
 
-// ParseAttributes reads a list of changes, +key=value,-key (org.apache.rocketmq.common.attribute.AttributeParser).
-// The keys of the result keep their signs.
-func ParseAttributes(text string) (map[string]string, error) {
-	changes := map[string]string{}
-	for item := range strings.SplitSeq(text, ",") {
-		if strings.TrimSpace(item) == "" {
-			continue
-		}
-		key, value, set := strings.Cut(item, "=")
-		switch {
-		case set && !strings.HasPrefix(key, "+"):
-			return nil, fmt.Errorf("add/alter attribute format is wrong: %s, use +key=value", key)
-		case !set && !strings.HasPrefix(key, "-"):
-			return nil, fmt.Errorf("delete attribute format is wrong: %s, use -key", key)
-		}
-		if _, ok := changes[key]; ok {
-			return nil, fmt.Errorf("key duplication: %s", key)
-		}
-		changes[key] = value
-	}
-	return changes, nil
-}
-
 // AlterAttributes applies changes to the attributes of a topic (org.apache.rocketmq.common.attribute.AttributeUtil).
 // now has the current attributes, nil for a new topic. It is not modified.
 func AlterAttributes(now, changes map[string]string) (map[string]string, error) {

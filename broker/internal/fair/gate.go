@@ -5,6 +5,7 @@
 // and others, 1996). A sender with little in flight does not wait at all.
 //
 //	gate    who is admitted next
+//	modest  who never waits
 //	window  how much is admitted, by the measured rate and round trip
 //
 // All times are readings of one monotonic clock, which the caller supplies.
@@ -19,14 +20,11 @@ import (
 )
 
 const (
-	// A batch is light if its sender then has at most an equal part of lightBytes in the store, within these bounds.
-	lightBytes    = 256 << 10
-	minLightBytes = 4 << 10
+	// A batch is small if it has at most an equal part of smallBytes, within these bounds. It is light if its sender then
+	// has no more than maxLightBytes in the store.
+	smallBytes    = 256 << 10
+	minSmallBytes = 16 << 10
 	maxLightBytes = 48 << 10
-
-	// A sender is modest after so many light batches in a row, at no more than this rate.
-	modestBatches        = 8
-	modestBytesPerSecond = 4 << 20
 
 	// minBatches are admitted whatever their size, so that one is stored while the next is read.
 	minBatches = 2
@@ -46,13 +44,7 @@ type Sender struct {
 	// Under Gate.mu.
 	admitted int64 // bytes in the store
 	served   int64 // the virtual time at which its last heavy batch ended
-	light    lightRun
-}
-
-// lightRun is the light batches since a sender's last heavy one.
-type lightRun struct {
-	began          time.Duration
-	batches, bytes int64
+	modesty  modesty
 }
 
 // Ticket admits one batch. Return it with [Gate.Done].
@@ -145,16 +137,16 @@ func (g *Gate) Try(s *Sender, bytes int64, now time.Duration) (Ticket, bool) {
 
 func (g *Gate) try(s *Sender, bytes int64, now time.Duration) (Ticket, bool) {
 	t := Ticket{sender: s, bytes: bytes, at: now}
-	share := lightBytes / max(g.active.Load(), 1)
-	if s.admitted+bytes <= min(max(share, minLightBytes), maxLightBytes) {
-		s.admitted += bytes
-		if t.Modest = s.light.add(bytes, now); t.Modest {
-			g.window.tighten(now)
-		}
+	inFlight := s.admitted + bytes
+	small := bytes <= min(max(smallBytes/max(g.active.Load(), 1), minSmallBytes), maxLightBytes)
+	if t.Modest = s.modesty.add(bytes, inFlight, small, now); t.Modest {
+		g.window.tighten(now)
+	}
+	if t.Modest || small && inFlight <= maxLightBytes {
+		s.admitted = inFlight
 		return t, true
 	}
 
-	s.light = lightRun{}
 	t.Heavy = true
 	start := max(s.served, g.virtual)
 	first := len(g.line) == 0 || start < g.line[0].start
@@ -163,16 +155,6 @@ func (g *Gate) try(s *Sender, bytes int64, now time.Duration) (Ticket, bool) {
 	}
 	g.admit(&t, start, now)
 	return t, true
-}
-
-// add counts a light batch, and reports whether the sender is modest.
-func (r *lightRun) add(bytes int64, now time.Duration) bool {
-	if r.batches == 0 {
-		r.began = now
-	}
-	r.batches++
-	r.bytes += bytes
-	return r.batches >= modestBatches && float64(r.bytes) <= modestBytesPerSecond*(now-r.began).Seconds()
 }
 
 // Wait admits a batch when it is its turn. Patience counts from arrived.

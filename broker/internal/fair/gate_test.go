@@ -224,3 +224,60 @@ func TestNoProbeWithinWindow(t *testing.T) {
 		}
 	}
 }
+
+// Proves that a producer which sends at its own pace waits for no turn among so many bulk connections that an equal share
+// would be below its rate.
+func TestModestAmongMany(t *testing.T) {
+	m := &model{sync: 5 * time.Millisecond, bytesPerSecond: 50 << 20}
+	var modest *Sender
+	m.run(t, func() {
+		for range 256 {
+			m.flood(32 << 10)
+		}
+		modest = m.send(2<<10, time.Millisecond)
+	})
+	require.Greater(t, float64(m.stored[modest]), 0.95*(2<<10)*float64((modelTime-time.Second)/time.Millisecond))
+}
+
+// Proves that modesty outlasts a short stall, and ends with a high rate or with much in flight for long.
+func TestModesty(t *testing.T) {
+	var now time.Duration
+	send := func(m *modesty, n int, bytes, inFlight int64) (modest bool) {
+		for range n {
+			now += time.Millisecond
+			modest = m.add(bytes, inFlight, bytes <= minSmallBytes, now)
+		}
+		return modest
+	}
+	newModest := func() *modesty {
+		m := &modesty{}
+		require.False(t, send(m, modestBatches-1, 1<<10, 1<<10))
+		require.True(t, send(m, 1, 1<<10, 1<<10))
+		return m
+	}
+	m := newModest()
+	require.True(t, send(m, 2000, 1<<10, 1<<20), "the store stalls")
+	require.True(t, send(m, 8, 64<<10, 1<<20), "the reader catches up")
+	require.False(t, send(m, 1000, 1<<10, 1<<20))
+	require.False(t, send(newModest(), 100, 64<<10, 1<<10))
+	require.False(t, send(&modesty{}, 1000, 8<<10, 8<<10), "small batches at a high rate")
+}
+
+// Proves that one stall hardly shrinks the window, and that a store which stays slow does.
+func TestEstimate(t *testing.T) {
+	w := window{rate: 100}
+	w.estimate(1, true)
+	w.estimate(1, true)
+	require.Greater(t, w.rate, 90.0)
+	for range 4 {
+		w.estimate(1, true)
+	}
+	require.Less(t, w.rate, 10.0)
+}
+
+// Proves that the time for the bytes of large batches does not widen the window.
+func TestRoundTripOfLargeBatch(t *testing.T) {
+	w := window{rate: 100 << 20}
+	w.measure(&Ticket{bytes: 1<<20 + smallBatchBytes}, 15*time.Millisecond)
+	require.InDelta(t, 5*time.Millisecond, w.roundTrip(), float64(time.Microsecond))
+}

@@ -9,6 +9,8 @@ const (
 	minWindowBytes = 256 << 10
 	initialRate    = 256 << 20 // bytes a second
 
+	smallBatchBytes = 64 << 10 // one read of a connection
+
 	// The rate is measured over one target and one queue of batches, and at least over ratePeriod.
 	ratePeriod = 10 * time.Millisecond
 
@@ -25,8 +27,9 @@ const (
 // That time is a multiple of the round trip through an idle store. As in TCP BBR, the round trip is the minimum of recent
 // samples, and a probe drains the queue now and then so that there is a true one.
 type window struct {
-	rate   float64 // bytes a second; 0: initialRate
-	period period
+	rate       float64 // bytes a second; 0: initialRate
+	lowSamples int     // in a row, below half of the rate
+	period     period
 
 	trip, tripBefore time.Duration // the minimum since the last probe, and since the one before; 0: no sample
 	probed           bool
@@ -67,7 +70,7 @@ func (w *window) isTight(now time.Duration) bool { return w.tight && now-w.tight
 // would wait behind it.
 func (w *window) target(now time.Duration) time.Duration {
 	trip := w.roundTrip()
-	target := 6*trip + min(12*trip, 5*time.Millisecond) + time.Millisecond
+	target := 5*trip + min(12*trip, 4*time.Millisecond) + time.Millisecond
 	if w.isTight(now) {
 		return target
 	}
@@ -102,7 +105,11 @@ func (w *window) beginProbe(now time.Duration) {
 // the next interval.
 func (w *window) measure(t *Ticket, now time.Duration) {
 	took := max(now-t.at, 1)
-	w.trip = min(cmp.Or(w.trip, took), took)
+	// The work on the bytes of a large batch is no part of the round trip. The rate may be low only because the window is,
+	// so a part of the time always counts.
+	work := time.Duration(float64(max(t.bytes-smallBatchBytes, 0)) / cmp.Or(w.rate, initialRate) * float64(time.Second))
+	trip := max(took-work, took/3, 1)
+	w.trip = min(cmp.Or(w.trip, trip), trip)
 	if !t.Heavy {
 		return
 	}
@@ -116,11 +123,27 @@ func (w *window) measure(t *Ticket, now time.Duration) {
 	if wholeQueue := p.bytes >= p.queued/p.batches; !wholeQueue || now-p.began < max(target, ratePeriod) {
 		return
 	}
-	// While batches are fast, the senders limit the rate. One stall of the disk only halves the estimate.
-	rate := cmp.Or(w.rate, initialRate)
-	slow := p.took > time.Duration(p.batches)*target
-	if sample := float64(p.queued) / p.took.Seconds(); sample > rate || slow {
-		w.rate = min(max(sample, rate/2), 2*rate)
-	}
+	w.estimate(float64(p.queued)/p.took.Seconds(), p.took > time.Duration(p.batches)*target)
 	*p = period{began: now}
+}
+
+// estimate follows a sample of the rate. slow is set if batches took longer than the target; otherwise the senders limit
+// the rate, and a low sample means nothing.
+//
+// A smaller window lowers the next sample too. So the estimate falls slowly, unless the store is much slower for longer than
+// one stall.
+func (w *window) estimate(sample float64, slow bool) {
+	rate := cmp.Or(w.rate, initialRate)
+	w.lowSamples++
+	if !slow || sample > rate/2 {
+		w.lowSamples = 0
+	}
+	switch {
+	case sample > rate:
+		w.rate = min((rate+sample)/2, 2*rate)
+	case w.lowSamples > 2:
+		w.rate = rate / 2
+	case slow:
+		w.rate = max(sample, rate-rate/32)
+	}
 }

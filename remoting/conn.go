@@ -29,6 +29,8 @@ type line interface {
 	stopReading()
 	// unacked returns how many written bytes the peer's kernel has not confirmed.
 	unacked() int
+	// hungUp reports whether the peer has closed its side, even if bytes before that are unread.
+	hungUp() bool
 	close() error
 }
 
@@ -173,6 +175,16 @@ func (c *Conn) SignFor(nonce string) {
 
 // Done is closed when the connection is.
 func (c *Conn) Done() <-chan struct{} { return c.done }
+
+// HungUp reports whether the peer has closed the connection. On Linux it does so before the last request has been read.
+func (c *Conn) HungUp() bool {
+	select {
+	case <-c.done:
+		return true
+	default:
+		return c.line.hungUp()
+	}
+}
 
 // Unsent returns how many bytes are queued and have not gone out.
 func (c *Conn) Unsent() int64 { return max(0, c.unsent.Load()) }

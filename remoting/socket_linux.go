@@ -206,6 +206,15 @@ func (s *socket) unacked() (n int) {
 	return n
 }
 
+func (s *socket) hungUp() bool {
+	var ready int
+	err := s.raw.Control(func(fd uintptr) {
+		state := [1]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
+		ready, _ = unix.Poll(state[:], 0) // a failed poll proves nothing
+	})
+	return err != nil || ready > 0
+}
+
 func (s *socket) close() error {
 	_ = s.conn.SetLinger(-1) // fails where the peer has closed it
 	return s.conn.Close()

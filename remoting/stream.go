@@ -76,4 +76,6 @@ func (s *stream) stopReading() {
 
 func (s *stream) unacked() int { return 0 }
 
+func (s *stream) hungUp() bool { return false }
+
 func (s *stream) close() error { return s.conn.Close() }

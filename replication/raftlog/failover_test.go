@@ -104,7 +104,7 @@ func TestTermBeforeAnswer(t *testing.T) {
 	f.group.Go("store", func(context.Context) error {
 		_, err := f.logs.LastIndex()
 		if err == nil {
-			err = timedLog{f.logs, f.votes, &f.hops.Append, &f.storing}.StoreLogs(nil)
+			err = timedLog{f.logs, f.votes, &f.hops.Append, &f.storing, &f.disk}.StoreLogs(nil)
 		}
 		stored <- err
 		return nil

@@ -127,6 +127,7 @@ type timedLog struct {
 	took  *replication.HopTimer
 	// since is the time at which the running StoreLogs began, in nanoseconds since 1970; 0: none runs.
 	since *atomic.Int64
+	disk  *diskMeter
 }
 
 func (l timedLog) StoreLog(log *raft.Log) error {
@@ -143,6 +144,9 @@ func (l timedLog) StoreLogs(logs []*raft.Log) error {
 	}
 	err := l.LogStore.StoreLogs(logs)
 	l.took.Add(time.Since(began))
+	if err == nil && len(logs) > 0 {
+		l.disk.offer(loggedWrite{logs[len(logs)-1].Index, began})
+	}
 	return err
 }
 
@@ -169,6 +173,7 @@ func (n *Node) startRaft() error {
 		votes:    n.votes,
 		took:     &n.hops.Append,
 		since:    &n.storing,
+		disk:     &n.disk,
 	}
 	r, err := raft.NewRaft(n.raftConfig(), n.fsm, patientLog{timed, n}, n.votes, n.snaps, in.t)
 	if err != nil {
@@ -176,6 +181,7 @@ func (n *Node) startRaft() error {
 	}
 	n.snaps.Serve(true)
 	in.raft = r
+	in.t.raft.Store(r)
 
 	follows := func(term uint64, beat func()) bool {
 		ran := false

@@ -36,6 +36,7 @@ type peerInfo struct {
 	Origin      string `json:",omitempty"`
 	Candidate   bool   // it is requesting votes
 	Corrupt     bool   // its log has corruption that waits for a repair
+	Unfit       bool   `json:",omitempty"` // see [fitness]
 	DroppedTo   int64  `json:",omitempty"` // where its log ended before the start truncated a corrupt end
 	Servers     []member
 	ConfigIndex uint64
@@ -92,6 +93,7 @@ func (n *Node) look() (peerInfo, error) {
 	// The other node decides by the answer whether to campaign too, so this does not wait for the disk.
 	s.Term = n.votes.term()
 	_, s.Corrupt = n.Unrepaired()
+	s.Unfit = n.fitness.unfit(time.Now())
 	s.Fresh = s.LastIndex <= 1 && s.Term <= 1
 	s.DroppedTo = n.droppedTo()
 
@@ -169,7 +171,10 @@ func (n *Node) handle(ctx context.Context, from hello, k kind, body []byte) (any
 		}
 		return n.framePart(q)
 	case kindPing:
-		return struct{}{}, nil
+		if string(body) == diskPing {
+			return struct{}{}, n.syncForProbe(ctx)
+		}
+		return n.vitals(), nil
 	case kindHash:
 		var q hashQuery
 		if err := json.Unmarshal(body, &q); err != nil {
@@ -478,6 +483,7 @@ func (n *Node) bootstrap(mine peerInfo, others map[string]*peerInfo) (bool, erro
 			votes:    n.votes,
 			took:     &n.hops.Append,
 			since:    &n.storing,
+			disk:     &n.disk,
 		}
 		if err := raft.BootstrapCluster(conf, logs, n.votes, n.snaps, nil, c); err != nil {
 			return false, fmt.Errorf("start raft group %s: %w", n.o.Group, err)

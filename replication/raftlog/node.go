@@ -83,7 +83,10 @@ type Options struct {
 type times struct {
 	snapshot      time.Duration // between snapshots
 	snapshotBytes int64         // bytes of log after which a snapshot is taken sooner: one segment
-	stall         time.Duration // how long a disk may hang before this node gives up the lead
+	stall         time.Duration // how long a disk may hang before this node gives up the lead, at least
+	stuck         time.Duration // the same for commits
+	slow          time.Duration // how long a leader may be much slower than a follower
+	rest          time.Duration // how long a node stays unfit to lead after the cause has ended
 	prefer        time.Duration // between checks for the preferred leader
 	measure       time.Duration // between measurements of a round trip
 	drain         time.Duration // how long a hand-over waits for the appends under way
@@ -94,6 +97,9 @@ var defaultTimes = times{
 	snapshot:      30 * time.Second,
 	snapshotBytes: 1 << 30,
 	stall:         750 * time.Millisecond,
+	stuck:         1500 * time.Millisecond,
+	slow:          10 * time.Second,
+	rest:          30 * time.Second,
 	prefer:        time.Second,
 	measure:       250 * time.Millisecond,
 	drain:         time.Second,
@@ -206,8 +212,9 @@ func peerList(peers map[string]string) string {
 // use; Close ends what was started.
 //
 // Its goroutines: propose and reap (proposer), roles (follows raft's state and reports it), observe (wakes it),
-// admit (until the node is a member), watchdog, snapshots, duties (of a leader), pace (timeouts), lookout (for members
-// that are away), origin (until it has one), short ones for single calls, and those of network, LogStore and the library.
+// admit (until the node is a member), watchdog, meter (times writes), referee (commits and elections), snapshots, duties
+// (of a leader), pace (timeouts), lookout (for members that are away), origin (until it has one), short ones for single
+// calls, and those of network, LogStore and the library.
 type Node struct {
 	*engine.Store
 	o     Options
@@ -226,6 +233,11 @@ type Node struct {
 	changed chan struct{} // capacity 1: the role may have changed
 
 	replicas replicaSet
+
+	disk         diskMeter
+	probed       chan struct{} // capacity 1: a sync for a peer is under way
+	fitness      fitness
+	majorityTrip atomic.Int64 // see [vitals.Trip]
 
 	origin      originStore
 	strangers   strangers
@@ -285,6 +297,8 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 		o:       o,
 		group:   run.New(context.Background(), "raftlog"),
 		changed: make(chan struct{}, 1),
+		disk:    diskMeter{writes: make(chan loggedWrite)},
+		probed:  make(chan struct{}, 1),
 		news:    make(chan struct{}),
 		fresh:   map[string]bool{},
 		struck:  map[string]time.Time{},
@@ -323,6 +337,8 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 	n.group.Go("roles", n.roles)
 	n.group.Go("admit", n.admit)
 	n.group.Go("watchdog", n.watchdog)
+	n.group.Go("meter", n.meter)
+	n.group.Go("referee", n.referee)
 	n.group.Go("snapshots", n.snapshots)
 	n.group.Go("duties", n.duties)
 	n.group.Go("pace", n.pace)

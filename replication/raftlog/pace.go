@@ -65,7 +65,9 @@ func (n *Node) heartbeat() time.Duration {
 func (n *Node) pace(ctx context.Context) error {
 	calm := 0
 	for range run.Ticks(ctx, n.o.times.measure) {
-		trip := n.tripNeeded()
+		toMajority, toLeader := n.roundTrips()
+		n.majorityTrip.Store(int64(toMajority))
+		trip := max(toMajority, toLeader)
 		need := paceFor(trip, n.o.HeartbeatTimeout)
 		// A step down needs twice the margin, so that a round trip near a threshold does not change the step back
 		// and forth.
@@ -92,9 +94,9 @@ func (n *Node) pace(ctx context.Context) error {
 	return nil
 }
 
-// tripNeeded is the round trip that the timeouts of this node have to cover: to the quickest voters that make a
-// majority with it, and to the leader. 0 if they have not been measured.
-func (n *Node) tripNeeded() time.Duration {
+// roundTrips returns those that the timeouts of this node have to cover: to the quickest voters that make a majority
+// with it, and to the leader. 0 if they have not been measured.
+func (n *Node) roundTrips() (toMajority, toLeader time.Duration) {
 	n.mu.Lock()
 	servers := n.config.Servers
 	n.mu.Unlock()
@@ -102,7 +104,6 @@ func (n *Node) tripNeeded() time.Duration {
 
 	voters := 0
 	var taken []time.Duration
-	var most time.Duration
 	for _, s := range servers {
 		if s.Suffrage == raft.Voter {
 			voters++
@@ -115,7 +116,7 @@ func (n *Node) tripNeeded() time.Duration {
 			taken = append(taken, trip)
 		}
 		if s.ID == leader {
-			most = trip
+			toLeader = trip
 		}
 	}
 
@@ -123,9 +124,9 @@ func (n *Node) tripNeeded() time.Duration {
 		slices.Sort(taken)
 		// This node is one of the majority, so it needs voters/2 others.
 		others := min(max(voters/2, 1), len(taken))
-		most = max(most, taken[others-1])
+		toMajority = taken[others-1]
 	}
-	return most
+	return toMajority, toLeader
 }
 
 // trip is the round trip to a peer that is connected; 0 if it has not been measured.
@@ -138,20 +139,21 @@ func (p *peer) trip() time.Duration {
 	return p.trips.least()
 }
 
-// measure takes the time of a round trip, unless the last one has not ended.
+// measure takes the time of a round trip and fetches the peer's vitals, unless the last one has not ended.
 func (p *peer) measure() {
 	if !p.online() || !p.measuring.CompareAndSwap(false, true) {
 		return
 	}
 	p.net.group.TryGo("measure", func(context.Context) error {
 		defer p.measuring.Store(false)
-		var pong []byte
+		var pong vitals
 		began := time.Now()
 		if err := p.askWithin(paceTimeout, kindPing, []byte{}, &pong); err != nil {
 			return nil // it is measured again
 		}
 		p.mu.Lock()
 		p.trips.add(time.Since(began))
+		p.vitals = pong
 		p.mu.Unlock()
 		return nil
 	})

@@ -242,6 +242,9 @@ func (t *transport) AppendEntries(
 	if err := t.up(); err != nil {
 		return err
 	}
+	if r := t.raft.Load(); r != nil && (r.State() != raft.Leader || r.CurrentTerm() != q.Term) {
+		return errMuted // hazard H15
+	}
 	p := t.net.peer(id, addr)
 	if isHeartbeat(q) {
 		// This node has stopped for good (fatal), or its disk hangs. Without its heartbeats the others elect a leader

@@ -53,6 +53,8 @@ type leadership struct {
 	ctx  context.Context // canceled when the period ends
 	end  context.CancelFunc
 	shut bool // a transfer is under way: no appends are taken
+
+	slowSince time.Time // of duties, see outpaced
 }
 
 type proposal struct {

@@ -230,13 +230,14 @@ func (n *network) serveData(ctx context.Context, c net.Conn, r *bufio.Reader, h 
 	})
 
 	var scratch [headerBytes]byte
+	counted := &countingReader{r, &n.received}
 	for {
 		rh, err := readHeader(r, &scratch)
 		if err != nil {
 			break
 		}
 		body := buffers.Get(int(rh.length))
-		if _, err := io.ReadFull(r, *body); err != nil {
+		if _, err := io.ReadFull(counted, *body); err != nil {
 			buffers.Put(body)
 			break
 		}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"rmq/engine"
 	"rmq/internal/binenc"
@@ -51,6 +52,7 @@ type StableStore struct {
 	rec    voteRecord
 	known  atomic.Uint64 // the term of rec, for callers that must not wait for the disk
 	ahead  atomic.Bool   // rec has a term that the disk does not have
+	took   atomic.Int64  // nanoseconds of the last write
 	staged uint64        // LastVoteTerm that waits for its candidate
 	failed error         // a failed sync proves nothing about later ones
 }
@@ -223,10 +225,12 @@ func (s *StableStore) write(rec voteRecord) error {
 	rec.seq = s.rec.seq + 1
 	b := s.slot(rec.seq)
 	rec.put(b)
+	began := time.Now()
 	_, err := s.f.WriteAt(b, int64(rec.seq%2)*voteSlotBytes)
 	if err == nil {
 		err = s.f.Sync()
 	}
+	s.took.Store(int64(time.Since(began)))
 	if err != nil {
 		s.failed = fmt.Errorf("vote could not be saved, open the node again: %w", err)
 		return s.failed

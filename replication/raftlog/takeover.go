@@ -187,8 +187,13 @@ func (n *Node) rank(dead raft.ServerID) (q candidateRank) {
 			continue
 		}
 		q.busy = q.busy || a.Candidate
-		// Of equal logs that of the smaller id counts as longer, so that only one becomes a candidate.
-		winsTie := a.LastIndex == index && a.id < mine.ID
+		// Of equal logs that of the fit node counts as longer, then that of the smaller id, so that only one becomes a
+		// candidate.
+		first := a.id < mine.ID
+		if a.Unfit != mine.Unfit {
+			first = mine.Unfit
+		}
+		winsTie := a.LastIndex == index && first
 		longerInTerm := a.LastTerm == term && (a.LastIndex > index || winsTie)
 		if a.LastTerm > term || longerInTerm {
 			q.ahead++
@@ -261,7 +266,7 @@ func (n *Node) transfer(ctx context.Context, t *leadership, to raft.Server) erro
 	return nil
 }
 
-// successor returns the member with this id, or without an id the voter whose log is longest.
+// successor returns the member with this id, or without an id the voter whose log is longest, a fit one if possible.
 func (n *Node) successor(t *leadership, id string) (raft.Server, error) {
 	if id != "" {
 		s, err := t.member(id)
@@ -278,6 +283,9 @@ func (n *Node) successor(t *leadership, id string) (raft.Server, error) {
 			continue
 		}
 		lag, ok := n.lag(s)
+		if v, _ := n.net.peer(s.ID, s.Address).lastVitals(); v.Unfit {
+			lag += n.o.Window // behind every member that is in sync
+		}
 		if ok && (least < 0 || lag < least) {
 			best = s
 			least = lag

@@ -45,6 +45,7 @@ const (
 var (
 	errNotReady = errors.New("raft does not run here at present")
 	errMuted    = errors.New("this node no longer speaks as a leader")
+	errAbstains = errors.New("this node leaves the election to the others")
 )
 
 // netOptions make a network.
@@ -97,8 +98,14 @@ type network struct {
 	sink   atomic.Pointer[transport] // of the running instance of raft; nil if none runs
 	muted  atomic.Bool               // for good, see fatal
 	hangs  atomic.Bool               // while the disk does, see hang
+	yields atomic.Bool               // until the library has stepped down, see giveWay
+	// abstains is set while this node requests no pre-votes, see referee. A hand-over needs none.
+	abstains atomic.Bool
 	// patience is the timeout of a call on the control lane where links are slow; 0: no more than elsewhere.
 	patience atomic.Int64
+	// votePatience is the same for the calls of an election where disks are slow.
+	votePatience atomic.Int64
+	received     atomic.Int64 // see [vitals.Received]
 	// misnamed is woken when a peer has called another incarnation of this node.
 	misnamed chan struct{}
 
@@ -467,8 +474,10 @@ type peer struct {
 	met     bool          // it has been connected since it was lost last
 	old     bool          // it needs the tables of the broker as documents
 	trips   trips
+	vitals  vitals // from its last response to a ping
 
 	measuring atomic.Bool
+	disk      diskProbe
 
 	heard    atomic.Int64 // when it last answered, in nanoseconds since 1970
 	written  atomic.Int64 // end of its log, from its newest answer
@@ -483,6 +492,8 @@ type transport struct {
 	heartbeat atomic.Pointer[func(raft.RPC)]
 	// follows runs beat if raft is a follower in that term. The term does not change until beat returns.
 	follows atomic.Pointer[func(term uint64, beat func()) bool]
+	// raft is nil until the instance has started.
+	raft    atomic.Pointer[raft.Raft]
 	done    chan struct{}
 	closing sync.Once
 }
@@ -575,7 +586,7 @@ func (t *transport) up() error {
 
 // silent reports whether this node must neither lead nor become a candidate.
 func (n *network) silent() bool {
-	return n.muted.Load() || n.hangs.Load()
+	return n.muted.Load() || n.hangs.Load() || n.yields.Load()
 }
 
 // askVote requests a peer's vote for this node.
@@ -588,6 +599,9 @@ func (t *transport) askVote(
 	if err := t.net.o.MayLead(q.LastTerm, q.LastIndex); err != nil {
 		return h, reply, err
 	}
+	if k == kindPreVote && t.net.abstains.Load() {
+		return h, reply, errAbstains
+	}
 	h, err = t.ask(id, addr, k, q, &reply)
 	if reply.Gap {
 		t.net.gaps.pending.raise()
@@ -595,7 +609,7 @@ func (t *transport) askVote(
 	return h, reply, err
 }
 
-// ask sends a request on the control lane, and returns the header of the answer.
+// ask sends a request of an election on the control lane, and returns the header of the answer.
 func (t *transport) ask(
 	id raft.ServerID,
 	addr raft.ServerAddress,
@@ -609,7 +623,8 @@ func (t *transport) ask(
 		return raft.RPCHeader{}, errMuted
 	}
 	p := t.net.peer(id, addr)
-	return p.header(), p.ask(k, q, reply)
+	patience := time.Duration(max(t.net.patience.Load(), t.net.votePatience.Load()))
+	return p.header(), p.askWithin(max(controlTimeout, patience), k, q, reply)
 }
 
 func (t *transport) RequestVote(

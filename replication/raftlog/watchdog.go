@@ -32,15 +32,20 @@ func (n *Node) watchdog(ctx context.Context) error {
 		storeStall := stored.look(now, -began, 0, 0)
 		stalled := max(syncStall-synced.patience, storeStall)
 
-		var still *engine.StandstillError
+		still, standstill := errors.AsType[*engine.StandstillError](refusal)
+		if standstill {
+			stalled = max(stalled, now.Sub(still.Since))
+		}
+		n.disk.stalled.Store(int64(stalled))
+
 		switch {
-		case errors.As(refusal, &still):
+		case !n.stalledTooLong(stalled, now):
+			n.hang(nil)
+		case standstill:
 			n.hang(still)
-		case stalled > n.o.times.stall:
+		default:
 			n.hang(fmt.Errorf("the log is stalled: its disk takes nothing, or has no room: "+
 				"check that of %s; this node resumes by itself", n.o.dir()))
-		default:
-			n.hang(nil)
 		}
 	}
 	return nil
@@ -62,6 +67,8 @@ func (n *Node) hang(err error) {
 	was := n.hangs.Load()
 	switch {
 	case err == nil && was != nil:
+		n.fitness.rest(n.o.times.rest)
+		n.net.abstains.Store(true) // until referee has looked
 		n.hangs.Store(nil)
 		n.net.hangs.Store(false)
 		n.o.Logger.Info("the log resumes: this node takes part again", "group", n.o.Group, "id", n.id.ID)
@@ -161,13 +168,14 @@ func (n *Node) snapshots(ctx context.Context) error {
 }
 
 // duties runs the periodic work of a leader: it promotes members that have caught up, and hands over to the preferred
-// leader, or to one that can serve what this node cannot.
+// leader, to a much faster member, or to one that can serve what this node cannot.
 func (n *Node) duties(ctx context.Context) error {
 	var refused time.Time
 	for {
 		if !run.Sleep(ctx, n.o.times.prefer, nil) {
 			return nil
 		}
+		n.convalesce(ctx)
 		t := n.prop.current()
 		if t == nil {
 			continue
@@ -176,7 +184,7 @@ func (n *Node) duties(ctx context.Context) error {
 		n.reinstate(t)
 		// Producers wait during a handover. So a member that does not take the lead, because its disk hangs, is tried
 		// again only after a pause.
-		if time.Since(refused) > preferAgain && (!n.relieve(t) || !n.prefer(t)) {
+		if time.Since(refused) > preferAgain && (!n.relieve(t) || !n.outpaced(t) || !n.prefer(t)) {
 			refused = time.Now()
 		}
 		n.agree(t)
@@ -215,8 +223,8 @@ func (n *Node) relieve(t *leadership) bool {
 	return true
 }
 
-// fitToLead reports whether s is a voter that has caught up and knows of no corruption in its log. So the lead does not
-// go back and forth between members that all wait for a repair.
+// fitToLead reports whether s is a voter that has caught up, is neither unfit nor much slower than this node, and knows
+// of no corruption in its log. So the lead does not go back and forth between members that all wait for a repair.
 func (n *Node) fitToLead(s raft.Server) bool {
 	lag, ok := n.lag(s)
 	if s.Suffrage != raft.Voter || !ok || lag > n.o.Window/16 {
@@ -226,13 +234,19 @@ func (n *Node) fitToLead(s raft.Server) bool {
 	if err != nil {
 		return false
 	}
+	p := n.net.peer(s.ID, s.Address)
+	own := n.vitals()
+	if v, _ := p.lastVitals(); slowerPart(&v, &own) != "" {
+		return false
+	}
 	var theirs peerInfo
-	return n.net.peer(s.ID, s.Address).ask(kindPeek, mine, &theirs) == nil && !theirs.Corrupt
+	return p.ask(kindPeek, mine, &theirs) == nil && !theirs.Corrupt && !theirs.Unfit
 }
 
 // handTo hands leadership to s. If s does not take over, it logs failure and returns false.
 func (n *Node) handTo(t *leadership, s raft.Server, failure string) bool {
-	ctx, cancel := context.WithTimeout(t.ctx, n.o.times.drain+2*n.heartbeat())
+	election := time.Duration(n.net.votePatience.Load())
+	ctx, cancel := context.WithTimeout(t.ctx, n.o.times.drain+2*n.heartbeat()+election)
 	defer cancel()
 	err := n.Transfer(ctx, string(s.ID))
 	if err != nil && t.ctx.Err() == nil {

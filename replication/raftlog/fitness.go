@@ -1,0 +1,307 @@
+package raftlog
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"rmq/internal/run"
+)
+
+// The library keeps a leader for as long as its heartbeats arrive. This file replaces one that cannot commit, or that is
+// much slower than a follower. All limits are relative to the other members, so a group that is slow throughout keeps
+// its leader. None of it affects safety: a wrong verdict costs an election.
+
+const (
+	// A member is much slower than another if it takes slowFactor times as long, and a margin more.
+	slowFactor = 4
+	diskMargin = 25 * time.Millisecond
+	linkMargin = 100 * time.Millisecond
+
+	// slowWrite is reported even if all members are that slow.
+	slowWrite = 500 * time.Millisecond
+
+	// An election takes two syncs in a row, and a third if a voter is busy with one.
+	electionSyncs      = 3
+	maxElectionTimeout = 15 * time.Second
+
+	// probeBytes exceed the MTU of any link.
+	probeBytes = 96 << 10
+)
+
+// The parts that can be impaired.
+const (
+	partDisk = "disk"
+	partLink = "link"
+)
+
+// impairment is a fault that keeps a running node from leading well.
+type impairment struct {
+	part, why string
+	cut       bool // entries do not get through at all
+}
+
+// fitness is the verdict of a node about itself. An unfit node leaves elections to the others, and gets no hand-over.
+type fitness struct {
+	impaired atomic.Pointer[impairment] // nil: none
+	starves  atomic.Bool                // at the last look this leader's entries did not reach a follower
+
+	mu       sync.Mutex
+	restsTil time.Time // it was impaired or stalled not long ago
+}
+
+func (f *fitness) unfit(now time.Time) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.impaired.Load() != nil || now.Before(f.restsTil)
+}
+
+func (f *fitness) rest(d time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.restsTil = time.Now().Add(d)
+}
+
+// Impairment returns what slows this node down, "disk" or "link", and a line for the operator; "" if nothing does. cut is
+// set if its entries do not reach the other members at all.
+func (n *Node) Impairment() (part, why string, cut bool) {
+	if i := n.fitness.impaired.Load(); i != nil {
+		return i.part, i.why, i.cut
+	}
+	if write, _ := n.disk.read(time.Now()); write > slowWrite {
+		return partDisk, fmt.Sprintf("the disk is slow: a write takes %v: check that of %s", rounded(write), n.o.dir()), false
+	}
+	return "", "", false
+}
+
+func rounded(d time.Duration) time.Duration { return d.Round(100 * time.Microsecond) }
+
+// impair records and logs a verdict.
+func (n *Node) impair(i *impairment) {
+	if was := n.fitness.impaired.Swap(i); was == nil || was.part != i.part || was.cut != i.cut {
+		n.o.Logger.Error("this node should not lead for now", "group", n.o.Group, "id", n.net.self(), "error", i.why)
+	}
+}
+
+// slowerPart returns the part in which a is much slower than b, or "".
+func slowerPart(a, b *vitals) string {
+	switch {
+	case b.Write > 0 && a.Write > slowFactor*b.Write+diskMargin:
+		return partDisk
+	case b.Trip > 0 && a.Trip > slowFactor*b.Trip+linkMargin:
+		return partLink
+	}
+	return ""
+}
+
+// fasterVoters returns the voters that are much faster than this node in one part, and not much slower in the other.
+func (n *Node) fasterVoters(mine *vitals) []voter {
+	others, _ := n.otherVoters()
+	return slices.DeleteFunc(others, func(v voter) bool {
+		return slowerPart(mine, &v.vitals) == "" || slowerPart(&v.vitals, mine) != ""
+	})
+}
+
+// slowerThan describes this node beside a faster voter.
+func (n *Node) slowerThan(mine *vitals, v *voter) *impairment {
+	name := memberName(string(v.ID))
+	if slowerPart(mine, &v.vitals) == partDisk {
+		return &impairment{part: partDisk, why: fmt.Sprintf("the disk is slow: a write takes %v, and %v at %s: check that of %s",
+			rounded(mine.Write), rounded(v.Write), name, n.o.dir())}
+	}
+	return &impairment{part: partLink, why: fmt.Sprintf("the links are slow: a round trip to a majority takes %v, and %v at %s: "+
+		"check the network of this node", rounded(mine.Trip), rounded(v.Trip), name)}
+}
+
+// outpaced hands over once this leader has been much slower than a follower for some time. False: that member does not
+// take over.
+func (n *Node) outpaced(t *leadership) bool {
+	mine := n.vitals()
+	faster := n.fasterVoters(&mine)
+	if len(faster) == 0 {
+		t.slowSince = time.Time{}
+		return true
+	}
+	if t.slowSince.IsZero() {
+		t.slowSince = time.Now()
+	}
+	if time.Since(t.slowSince) < n.o.times.slow {
+		return true
+	}
+
+	n.impair(n.slowerThan(&mine, &faster[0]))
+	for _, v := range faster {
+		if n.fitToLead(v.Server) {
+			return n.handTo(t, v.Server, "the faster member does not take over")
+		}
+	}
+	return true
+}
+
+// convalesce ends an impairment whose cause is gone.
+func (n *Node) convalesce(ctx context.Context) {
+	i := n.fitness.impaired.Load()
+	if i == nil || n.fitness.starves.Load() {
+		return
+	}
+	mine := n.vitals()
+	if i.cut && !n.linksCarry(ctx) || !i.cut && len(n.fasterVoters(&mine)) > 0 {
+		return
+	}
+	n.fitness.rest(n.o.times.rest)
+	if n.fitness.impaired.CompareAndSwap(i, nil) {
+		n.o.Logger.Info("this node keeps up with the others again", "group", n.o.Group, "id", n.net.self(), "part", i.part)
+	}
+}
+
+// linksCarry reports whether large messages reach a majority.
+func (n *Node) linksCarry(ctx context.Context) bool {
+	others, majority := n.otherVoters()
+	reached := 1
+	for _, v := range others {
+		if reached < majority && v.peer.probe(ctx) == nil {
+			reached++
+		}
+	}
+	return reached >= majority
+}
+
+// probe sends a large ping. It has a connection of its own, because a packet that is too large blocks all that follow.
+func (p *peer) probe(ctx context.Context) error {
+	c, _, err := p.net.dial(ctx, p.id, p.addr, laneControl)
+	if err != nil {
+		return err
+	}
+	defer p.net.drop(c)
+	if err := c.SetDeadline(time.Now().Add(deadAfter + time.Duration(p.net.patience.Load()))); err != nil {
+		return err
+	}
+	if err := writeMessage(c, header{kind: kindPing, id: 1}, make([]byte, probeBytes)); err != nil {
+		return err
+	}
+	var scratch [headerBytes]byte
+	_, err = readHeader(bufio.NewReader(c), &scratch)
+	return err
+}
+
+// referee watches the progress of commits while this node leads, and its part in elections while it does not.
+func (n *Node) referee(ctx context.Context) error {
+	var commits commitWatch
+	led := time.Now() // when a leader was last known
+	for now := range run.Ticks(ctx, n.o.times.measure) {
+		in := n.instance.Load()
+		others, majority := n.otherVoters()
+		var starved []voter
+		if in != nil && in.raft.State() == raft.Leader {
+			starved = commits.starved(n, in, others, now)
+		} else {
+			commits = commitWatch{}
+			n.net.yields.Store(false)
+		}
+		n.fitness.starves.Store(len(starved) > 0)
+		if len(starved) > 0 {
+			n.giveWay(starved, majority)
+		}
+		if in == nil {
+			continue
+		}
+		n.timeElections(in, others, majority)
+
+		// An unfit node may have the only log that can win. So it holds back only while the others have a chance.
+		if _, leader := in.raft.LeaderWithID(); leader != "" {
+			led = now
+		}
+		chance := len(others) >= majority && now.Sub(led) < 2*n.heartbeat()+4*in.raft.ReloadableConfig().ElectionTimeout
+		n.net.abstains.Store(chance && n.fitness.unfit(now))
+	}
+	return nil
+}
+
+// commitWatch measures for how long a leader has committed nothing, and each follower has received nothing of it.
+type commitWatch struct {
+	commit    *stall
+	awaited   int64 // the end of the log when the commit index last moved, or something began to wait
+	followers map[raft.ServerID]*stall
+}
+
+// starved returns the followers that would have stored the waiting entries by now, had the link delivered them.
+func (w *commitWatch) starved(n *Node, in *instance, others []voter, now time.Time) (starved []voter) {
+	if w.commit == nil {
+		w.commit = newStall(n.o.times.measure, now)
+		w.followers = map[raft.ServerID]*stall{}
+	}
+	stuck := w.commit.look(now, int64(in.raft.CommitIndex()), int64(in.raft.LastIndex()), 0)
+	if stuck == 0 {
+		w.awaited = n.Written()
+		clear(w.followers)
+		return nil
+	}
+
+	_, own := n.disk.read(now)
+	for _, v := range others {
+		f := w.followers[v.ID]
+		if f == nil {
+			f = newStall(n.o.times.measure, now)
+			w.followers[v.ID] = f
+		}
+		// A large entry on a slow link is under way for long. If the follower has it, its responses are missing.
+		waited := stuck
+		if written := v.peer.written.Load(); written < w.awaited {
+			waited = min(stuck, f.look(now, v.Received+written, 1<<62, 0))
+		}
+		if waited > max(n.o.times.stuck, 2*n.heartbeat())+2*(own+v.Worst) {
+			starved = append(starved, v)
+		}
+	}
+	return starved
+}
+
+// giveWay ends a leadership that commits nothing, if the starved followers can elect a leader by themselves. The library's
+// hand-over would wait for the entries that do not arrive. So this node falls silent until the library has stepped down.
+func (n *Node) giveWay(starved []voter, majority int) {
+	var names []string
+	for _, v := range starved {
+		names = append(names, fmt.Sprintf("%s at %s", memberName(string(v.ID)), v.Address))
+	}
+	n.impair(&impairment{part: partLink, cut: true, why: "the link to " + strings.Join(names, " and to ") +
+		" passes heartbeats but no entries: check its MTU and firewall; this node resumes by itself"})
+	if len(starved) < majority || n.net.yields.Swap(true) {
+		return
+	}
+	n.net.abstains.Store(true)
+	for _, v := range starved {
+		v.peer.breakData()
+	}
+	longest := slices.MaxFunc(starved, func(a, b voter) int { return cmp.Compare(a.peer.written.Load(), b.peer.written.Load()) })
+	_ = longest.peer.ask(kindTimeoutNow, struct{}{}, &struct{}{}) // without it the election begins after the heartbeat timeout
+}
+
+// timeElections gives an election the time that the votes of a majority need to reach their disks.
+func (n *Node) timeElections(in *instance, others []voter, majority int) {
+	syncTime := func(v *vitals) time.Duration { return max(v.Write, v.Vote) }
+	var theirs []time.Duration
+	for _, v := range others {
+		theirs = append(theirs, syncTime(&v.vitals))
+	}
+	slices.Sort(theirs)
+	mine := n.vitals()
+	need := slices.Max(append(theirs[:min(majority-1, len(theirs))], syncTime(&mine)))
+	timeout := min(electionSyncs*need, maxElectionTimeout)
+	n.net.votePatience.Store(int64(timeout))
+
+	c := in.raft.ReloadableConfig()
+	if timeout = max(timeout, c.HeartbeatTimeout); timeout != c.ElectionTimeout {
+		c.ElectionTimeout = timeout
+		if err := in.raft.ReloadConfig(c); err != nil {
+			n.o.Logger.Warn("the election timeout cannot follow the speed of the disks", "error", err)
+		}
+	}
+}

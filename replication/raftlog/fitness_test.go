@@ -1,0 +1,165 @@
+package raftlog
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
+
+	"rmq/engine"
+	"rmq/internal/vfs"
+	"rmq/internal/vfs/vfstest"
+)
+
+// narrowConn loses the first large write and all after it while narrow is set, like a link with a wrong MTU.
+type narrowConn struct {
+	net.Conn
+	narrow *atomic.Bool
+	lost   atomic.Bool
+}
+
+func (c *narrowConn) Write(b []byte) (int, error) {
+	if c.lost.Load() || len(b) > 1400 && c.narrow.Load() {
+		c.lost.Store(true)
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
+}
+
+// startPreferring starts a group that n0 leads by preference, with short waits.
+func startPreferring(t *testing.T, adapt func(id string, o *Options)) *cluster {
+	t.Helper()
+	c := startCluster(t, engine.SyncFlush, 3, func(id string, o *Options) {
+		quick(id, o)
+		o.times.slow, o.times.rest = 200*time.Millisecond, 200*time.Millisecond
+		o.HeartbeatTimeout, o.Preferred = steady, "n0"
+		adapt(id, o)
+	})
+	c.sendUntil(func() bool { return c.leader().o.SelfID == "n0" })
+	return c
+}
+
+// sendUntil keeps the log busy, so that the members have samples of their disks.
+func (c *cluster) sendUntil(done func() bool) {
+	c.tb.Helper()
+	for end := time.Now().Add(patience); !done(); {
+		require.True(c.tb, time.Now().Before(end))
+		c.send("t", 0, strings.Repeat("x", 2000))
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// Proves that a preferred leader whose entries do not arrive gives way, names the link, and leads again only once that is mended.
+func TestLeaderThatCannotCommit(t *testing.T) {
+	t.Parallel()
+	var narrow atomic.Bool
+	c := startPreferring(t, func(id string, o *Options) {
+		if dial := o.Dial; id == "n0" {
+			o.Dial = func(ctx context.Context, to, addr string) (net.Conn, error) {
+				conn, err := dial(ctx, to, addr)
+				return &narrowConn{Conn: conn, narrow: &narrow}, err
+			}
+		}
+	})
+	old := c.node("n0")
+	narrow.Store(true)
+	c.sendUntil(func() bool { return c.leader() != old })
+	part, why, cut := old.Impairment()
+	require.Equal(t, partLink, part)
+	require.Contains(t, why, "MTU")
+	require.True(t, cut)
+	require.False(t, old.linksCarry(t.Context()))
+	c.caughtUp()
+	c.requireUnfit(old)
+
+	narrow.Store(false)
+	c.sendUntil(func() bool { return c.leader() == old })
+	part, _, _ = old.Impairment()
+	require.Empty(t, part)
+	c.same()
+}
+
+// requireUnfit requires that the leader would not hand over to n.
+func (c *cluster) requireUnfit(n *Node) {
+	c.tb.Helper()
+	lead := c.leader()
+	others, _ := lead.otherVoters()
+	for _, v := range others {
+		if string(v.ID) == n.net.self() {
+			require.False(c.tb, lead.fitToLead(v.Server))
+			return
+		}
+	}
+	require.Fail(c.tb, "not connected", n.o.SelfID)
+}
+
+// Proves that a preferred leader with a slow disk hands over, names the disk, and leads again once that is fast.
+func TestSlowLeader(t *testing.T) {
+	t.Parallel()
+	c := startPreferring(t, func(string, *Options) {})
+	old := c.node("n0")
+	c.fault["n0"].Add(vfstest.Rule{Op: vfs.OpSync, Delay: 300 * time.Millisecond})
+	c.sendUntil(func() bool {
+		part, _, _ := old.Impairment()
+		return part == partDisk && c.leader() != old
+	})
+	c.caughtUp()
+	c.requireUnfit(old)
+
+	c.fault["n0"].Clear()
+	c.sendUntil(func() bool { return c.leader() == old })
+	c.same()
+}
+
+// Proves that only a large difference counts, and none to a member that has sent no measurement.
+func TestSlowerPart(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct {
+		a, b vitals
+		want string
+	}{
+		{vitals{Write: 20 * ms}, vitals{Write: ms / 10}, ""},
+		{vitals{Write: 900 * ms}, vitals{Write: 300 * ms}, ""},
+		{vitals{Write: 50 * ms}, vitals{Write: ms}, partDisk},
+		{vitals{Trip: 60 * ms}, vitals{Trip: ms}, ""},
+		{vitals{Trip: 200 * ms}, vitals{Trip: ms}, partLink},
+		{vitals{Write: time.Second, Trip: time.Second}, vitals{}, ""},
+	} {
+		require.Equal(t, c.want, slowerPart(&c.a, &c.b), "%+v", c)
+	}
+}
+
+// Proves that two slow writes leave the median alone, and are forgotten as the worst after a while.
+func TestDiskMeter(t *testing.T) {
+	var m diskMeter
+	now := time.Now()
+	median, worst := m.read(now)
+	require.Zero(t, median+worst)
+	for _, took := range []time.Duration{1, 2, 3, 900, 800} {
+		m.add(took, now)
+	}
+	median, worst = m.read(now)
+	require.Equal(t, []time.Duration{3, 900}, []time.Duration{median, worst})
+	_, worst = m.read(now.Add(worstMemory))
+	require.Zero(t, worst)
+}
+
+// Hazard H15: proves that a node sends no heartbeat of a term that it does not lead in.
+func TestNoHeartbeatOfDeposedLeader(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, engine.AsyncFlush, 3, calmly)
+	old := c.leader()
+	others, _ := old.otherVoters()
+	q := &raft.AppendEntriesRequest{Term: uint64(old.Status().Epoch)}
+	beat := func() error {
+		return old.instance.Load().t.AppendEntries(others[0].ID, others[0].Address, q, &raft.AppendEntriesResponse{})
+	}
+	require.NoError(t, beat())
+	require.NoError(t, old.Handover(t.Context()))
+	require.ErrorIs(t, beat(), errMuted)
+}

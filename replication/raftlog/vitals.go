@@ -1,0 +1,166 @@
+package raftlog
+
+import (
+	"context"
+	"io"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"rmq/internal/run"
+)
+
+// vitals are the measurements by which members compare each other. They are the response to a ping. Releases up to
+// 93a815b8 send none, which reads as zeros.
+type vitals struct {
+	Write    time.Duration // the median time until an entry is as safe as the flush mode promises; 0: too few samples
+	Stalled  time.Duration // the present stall of the disk
+	Worst    time.Duration // the longest of the last such times, or of the present stall
+	Vote     time.Duration // the time that the last vote took to sync
+	Trip     time.Duration // the round trip to a majority; 0: not measured
+	Received int64         // bytes of appends, also of incomplete ones
+	Unfit    bool          // it should not lead now, see [fitness]
+}
+
+const (
+	writeSamples = 5
+	samplePause  = 100 * time.Millisecond
+	// worstMemory is the time for which a slow write may explain why nothing is committed.
+	worstMemory = 10 * time.Second
+)
+
+// diskMeter times some of the writes to the log.
+type diskMeter struct {
+	writes  chan loggedWrite // unbuffered: a write is timed only if the meter is idle
+	stalled atomic.Int64     // nanoseconds, from the watchdog
+
+	mu      sync.Mutex
+	samples [writeSamples]time.Duration
+	n       int
+	at      time.Time // of the newest sample
+}
+
+// loggedWrite is an entry that StoreLogs has written.
+type loggedWrite struct {
+	index uint64
+	began time.Time
+}
+
+// offer never blocks.
+func (m *diskMeter) offer(w loggedWrite) {
+	select {
+	case m.writes <- w:
+	default:
+	}
+}
+
+func (m *diskMeter) add(took time.Duration, now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.samples[m.n%writeSamples] = max(took, 1)
+	m.n++
+	m.at = now
+}
+
+// read returns [vitals.Write] and [vitals.Worst].
+func (m *diskMeter) read(now time.Time) (median, worst time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	worst = time.Duration(m.stalled.Load())
+	if now.Sub(m.at) < worstMemory {
+		worst = max(worst, m.samples[(m.n-1)%writeSamples], m.samples[max(m.n-2, 0)%writeSamples])
+	}
+	sorted := m.samples
+	slices.Sort(sorted[:])
+	return sorted[writeSamples/2], worst
+}
+
+// newest returns the last sample, or 0.
+func (m *diskMeter) newest() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.samples[max(m.n-1, 0)%writeSamples]
+}
+
+// meter waits for one write at a time to become durable.
+func (n *Node) meter(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case w := <-n.disk.writes:
+			// An entry that is truncated meanwhile never becomes durable.
+			wait, cancel := context.WithTimeout(ctx, worstMemory)
+			if n.logs.WaitDurable(wait, w.index) == nil {
+				n.disk.add(time.Since(w.began), time.Now())
+			}
+			cancel()
+		}
+		run.Sleep(ctx, samplePause, nil)
+	}
+}
+
+// vitals returns those of this node. It does not wait for the disk.
+func (n *Node) vitals() vitals {
+	now := time.Now()
+	v := vitals{
+		Stalled:  time.Duration(n.disk.stalled.Load()),
+		Vote:     time.Duration(n.votes.took.Load()),
+		Trip:     time.Duration(n.majorityTrip.Load()),
+		Received: n.net.received.Load(),
+		Unfit:    n.fitness.unfit(now),
+	}
+	v.Write, v.Worst = n.disk.read(now)
+	return v
+}
+
+// voter is another voter that is connected, with its newest vitals.
+type voter struct {
+	raft.Server
+	vitals
+	peer *peer
+}
+
+// otherVoters returns those that are connected, and the size of a majority of all voters.
+func (n *Node) otherVoters() (others []voter, majority int) {
+	in := n.instance.Load()
+	if in == nil {
+		return nil, 1
+	}
+	voters := 0
+	for _, s := range in.servers() {
+		if s.Suffrage != raft.Voter {
+			continue
+		}
+		voters++
+		if string(s.ID) == n.net.self() {
+			continue
+		}
+		p := n.net.peer(s.ID, s.Address)
+		if v, online := p.lastVitals(); online {
+			others = append(others, voter{s, v, p})
+		}
+	}
+	return others, voters/2 + 1
+}
+
+func (p *peer) lastVitals() (v vitals, online bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.vitals, p.control != nil
+}
+
+// countingReader adds the bytes that it reads to n.
+type countingReader struct {
+	r io.Reader
+	n *atomic.Int64
+}
+
+func (c countingReader) Read(b []byte) (int, error) {
+	k, err := c.r.Read(b)
+	c.n.Add(int64(k))
+	return k, err
+}

@@ -228,6 +228,34 @@ func TestForwardsWaitForLeader(t *testing.T) {
 	})
 }
 
+// Proves that a send which waits for a leader is dropped if its client hangs up, and that a one-way send is not.
+func TestNoForwardForClosedConnection(t *testing.T) {
+	h := newHub()
+	a, b := startMember(t, h, 0), startMember(t, h, 1)
+	h.electMember(t, a, 0, b)
+	connect(t, b).send("T", 0, "first")
+	h.elect("", "")
+	awaitRole(t, a, false)
+	require.Eventually(t, func() bool { return b.produce.Forwarder.Link.Load() == nil }, eventually, time.Millisecond)
+
+	p := connect(t, b)
+	require.NoError(t, p.conn.Start(&remoting.Call{Request: sendRequest("T", 0, "abandoned"), Done: func(*remoting.Call) {}}))
+	require.NoError(t, p.conn.Oneway(sendRequest("T", 0, "one-way")))
+	require.Eventually(t, func() bool { return b.produce.SendBytes.Load() == int64(len("one-way")) }, eventually, time.Millisecond)
+	var served *remoting.Conn
+	b.mux.EachConn(func(c *rpc.Conn) {
+		if c.Peer == p.conn.LocalAddr() {
+			served = c.Wire
+		}
+	})
+	require.NoError(t, p.conn.Close())
+	<-served.Done()
+
+	h.electMember(t, a, 0, b)
+	l := connect(t, a)
+	require.Equal(t, []string{"one-way"}, l.pull("g", "T", 0, 1, "*", eventually).bodies())
+}
+
 // Proves that a leader which says nothing any more, with sends of a follower, leaves their outcome open as soon as another one
 // leads, and that the next ones go there.
 func TestForwardsLeaveSilentLeader(t *testing.T) {

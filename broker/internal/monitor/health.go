@@ -63,6 +63,11 @@ func (svc *Service) Notes() (notes []string) {
 	if svc.Damage.WaitsForDisk() {
 		notes = append(notes, node.DiskFails)
 	}
+	if svc.Serving.Load() {
+		if i := svc.Impairment(); i.Part != "" && !i.Cut {
+			notes = append(notes, i.Why)
+		}
+	}
 	notes = append(notes, svc.clockNotes()...)
 	return notes
 }
@@ -106,6 +111,9 @@ func (svc *Service) Ready() []string {
 		if err := svc.Can.State.Refusal(); err != nil {
 			not = append(not, "no messages are taken: "+err.Error())
 		}
+	}
+	if i := svc.Impairment(); i.Cut {
+		not = append(not, i.Why)
 	}
 	if why := svc.Storage.WaitsAtCorruption(); why != "" {
 		not = append(not, why)

@@ -81,7 +81,10 @@ var (
 	descPeerQuiet = metrics.Desc("rmq_replication_quiet_seconds",
 		"Since a replica was heard of last; -1: not connected.",
 		"peer")
-	descPeerOut = metrics.Desc("rmq_replication_sent_bytes_total", "Bytes sent to a replica.", "peer")
+	descPeerOut  = metrics.Desc("rmq_replication_sent_bytes_total", "Bytes sent to a replica.", "peer")
+	descImpaired = metrics.Desc("rmq_replication_impaired",
+		"1 while the disk or the link of this node slows its raft group down: /readyz has the details.",
+		"part")
 	descCanWork = metrics.Desc("rmq_ready", "1: this broker takes work; 0: /readyz says why not.")
 	descDiffers = metrics.Desc("rmq_config_differences",
 		"Settings that must be equal at the nodes with the same messages, and are not: /readyz names them.")
@@ -305,6 +308,10 @@ func (svc *Service) collectReplicas(m metrics.Scrape) {
 	}
 	m.Gauge(descLeads, leads, st.Mode.String(), st.Role.String())
 	m.Gauge(descEpoch, float64(st.Epoch))
+	impaired := map[string]float64{svc.Impairment().Part: 1}
+	for _, part := range []string{"disk", "link"} {
+		m.Gauge(descImpaired, impaired[part], part)
+	}
 	m.Gauge(descConfirm, float64(st.Confirm))
 	for _, p := range st.Peers {
 		m.Gauge(descPeerLag, float64(p.LagBytes), p.ID, metrics.BoolText(p.InSync))

@@ -47,6 +47,9 @@ type abilities struct {
 	Gaps      interface{ MayLack() bool }
 	Checker   interface{ CheckFiles() (int, error) }
 	Timeouts  interface{ SetSlaveTimeout(time.Duration) }
+	Impaired  interface {
+		Impairment() (part, why string, cut bool)
+	}
 	// Mixed reports whether a leader has followers that keep tables as documents, or a follower such a leader. Apache's
 	// brokers count too.
 	Mixed interface{ OldNodes() bool }
@@ -68,6 +71,7 @@ func AbilitiesOf(layers ...any) (can abilities, err error) {
 	}
 
 	find(&can.Promoter, layers)
+	find(&can.Impaired, layers)
 	find(&can.Group, layers)
 	find(&can.Chronicle, layers)
 	find(&can.Gaps, layers)
@@ -90,4 +94,19 @@ func find[T any](ability *T, layers []any) (ok bool) {
 // OldNodes reports whether this node now shares its log with a node that keeps tables as documents.
 func (n *Node) OldNodes() bool {
 	return n.Can.Mixed != nil && n.Can.Mixed.OldNodes()
+}
+
+// Impairment is a fault of a running node that slows its raft group down.
+type Impairment struct {
+	Part string // "disk" or "link"; "": there is none
+	Why  string
+	Cut  bool // its entries do not reach the other members at all
+}
+
+// Impairment returns the present one.
+func (n *Node) Impairment() (i Impairment) {
+	if n.Can.Impaired != nil {
+		i.Part, i.Why, i.Cut = n.Can.Impaired.Impairment()
+	}
+	return i
 }

@@ -17,5 +17,6 @@
 //	transactions txmetrics
 //		the wire side of package transaction
 //	forward
+//	abandoned
 //		sends that a follower passes on to its leader
 package produce

@@ -31,6 +31,7 @@ type forwarder struct {
 	passed atomic.Int64  // forwarded sends, for metrics
 	Parked atomic.Int64  // connections whose sends wait for a leader
 	news   chan struct{} // wakes reachLeader when the leader changes or is lost
+	freeze freezeWatch
 
 	Mu      sync.Mutex
 	Since   time.Time // when the first send began to wait for a leader; zero while none waits
@@ -84,10 +85,15 @@ func (svc *Service) newForwarder() *forwarder {
 func (f *forwarder) Way() bool {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	if !f.svc.Conf().WriteForwarding || f.Reached.IsZero() {
+	if !f.enabled() || f.Reached.IsZero() {
 		return false
 	}
 	return time.Since(f.Reached) < ReachGrace
+}
+
+// enabled is false also while this node's links pass no large messages: they would wait there until their clients give up.
+func (f *forwarder) enabled() bool {
+	return f.svc.Conf().WriteForwarding && !f.svc.Impairment().Cut
 }
 
 // reachLeader keeps a connection to the leader, and registers again when this node starts or stops being a way to it.
@@ -132,7 +138,7 @@ func (f *forwarder) hear(resp *protocol.Command) {
 
 // forwards reports whether a send that this node cannot store is to be forwarded or parked, rather than refused.
 func (svc *Service) forwards(h *protocol.SendHeader) bool {
-	if svc.Forwarder == nil || svc.Leads() || !svc.Conf().WriteForwarding {
+	if svc.Forwarder == nil || svc.Leads() || !svc.Forwarder.enabled() {
 		return false
 	}
 	return len(h.ForwardedFor) == 0 || svc.Elected()
@@ -143,6 +149,9 @@ func (svc *Service) forwards(h *protocol.SendHeader) bool {
 func (svc *Service) forward(cs *sendConn, req *protocol.Command, h *protocol.SendHeader) bool {
 	if !svc.forwards(h) {
 		return false
+	}
+	if svc.Forwarder.rejectAbandoned(cs, req) {
+		return true
 	}
 	l := svc.Forwarder.leader()
 	alreadyForwarded := len(h.ForwardedFor) > 0
@@ -162,6 +171,8 @@ func (svc *Service) forwardSlowly(cs *sendConn, req *protocol.Command, h *protoc
 		alreadyForwarded := len(h.ForwardedFor) > 0
 		l := svc.Forwarder.await(svc.Tasks.Context(), alreadyForwarded)
 		switch {
+		case svc.Forwarder.rejectAbandoned(cs, req):
+			return true
 		case l != nil && svc.Forwarder.start(cs, req, l):
 			return true
 		case l != nil:

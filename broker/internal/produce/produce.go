@@ -69,8 +69,9 @@ type sendConn struct {
 	own       origin
 	forwarded atomic.Pointer[forwardedOrigins] // nil until the connection forwards a send
 
-	parking atomic.Bool // sends wait in parked, and later ones must not overtake them
-	timed   atomic.Bool // see timeSends
+	parking atomic.Bool  // sends wait in parked, and later ones must not overtake them
+	timed   atomic.Bool  // see timeSends
+	openAt  atomic.Int64 // when the client was last seen not to have hung up, see hungUp
 
 	Mu       sync.Mutex
 	inflight sendList
@@ -155,6 +156,7 @@ func (svc *Service) Load() error {
 func (svc *Service) Serve(g *run.Group) {
 	if svc.Forwarder != nil {
 		g.Go("reach the leader", svc.Forwarder.reachLeader)
+		g.Go("notice freezes", svc.Forwarder.freeze.run)
 	}
 }
 
@@ -174,7 +176,7 @@ func (svc *Service) Sweep(now time.Time) {
 	}
 	svc.gate.Sweep(clock())
 	limit := svc.SendLimits()
-	if svc.Elects() && svc.Standstill() != nil {
+	if svc.Elects() && svc.Standstill() != nil && !svc.Elected() {
 		// Another member is about to lead. End the waits now, so that clients which retry reach it in time.
 		limit = node.SendLimits{}
 	}

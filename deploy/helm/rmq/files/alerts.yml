@@ -38,6 +38,13 @@ groups:
         annotations:
           summary: "{{ $labels.peer }} is {{ $value | humanize1024 }}B behind {{ $labels.node_id }}"
           action: "Look at the disk and the network of the node that is behind. An asynchronous master that dies now takes this much with it."
+      - alert: RmqMemberImpaired
+        expr: rmq_replication_impaired == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.part }} of {{ $labels.node_id }} slows its raft group down"
+          action: "Read /readyz of its httpPort: it names the disk or the link. The member resumes by itself."
       - alert: RmqDiskFills
         expr: rmq_disk_used_ratio > 0.75
         for: 5m

@@ -96,6 +96,8 @@ func (b *books) answer(e *entry, resp *protocol.Command, err error) {
 		e.told = unknown
 	case resp.Code == int32(protocol.ResponseSuccess):
 		e.told = stored
+	case b.w.set.topology == raft && strings.Contains(string(resp.Remark), "[UNKNOWN_OUTCOME]"): // whatever the code: the next leader may lack it
+		e.told = unknown
 	case resp.Code >= int32(protocol.ResponseFlushDiskTimeout) && resp.Code <= int32(protocol.ResponseFlushSlaveTimeout):
 		e.told = alone
 	case strings.Contains(string(resp.Remark), "[UNKNOWN_OUTCOME]"):
@@ -409,10 +411,11 @@ func (b *books) follow(ctx context.Context) {
 // settle brings every node back, and waits until they are well and everything delayed has come.
 func (w *world) settle() error {
 	w.load.stop()
-	w.bucket.away.Store(false)
-	if w.cutOff != nil {
-		w.setCutOff(w.cutOff, false)
+	if err := w.checkProgress(); err != nil {
+		return err
 	}
+	w.bucket.away.Store(false)
+	w.heal()
 	for len(w.ended) > 0 {
 		if err := w.nextToStart().start(); err != nil {
 			return broken("no start", "%v", err)

@@ -6,6 +6,7 @@
 //	switches_test.go how a world is set up
 //	events_test.go   what can happen
 //	corrupt_test.go  damage of files
+//	sick_test.go     slow drives, narrow links, and the progress of sends
 //	bucket_test.go   the bucket that nodes upload to
 //	books_test.go    what was promised, and whether it was kept
 //	pop_test.go      consumers of RocketMQ 5

@@ -94,13 +94,21 @@ var all = []event{
 		w.setCutOff(w.leader(), true)
 		return nil
 	}},
+	{"narrow links of leader", func(w *world) string {
+		if w.narrow != nil {
+			return "a node has narrow links"
+		}
+		return cmp.Or(noOther(w), noLeader(w))
+	}, (*world).narrowLeader},
+	{"slow disk of leader", noLeader, (*world).slowLeader},
+	{"slow disks", func(*world) string { return "" }, (*world).slowAll},
 	{"heal", func(w *world) string {
-		if w.cutOff == nil {
-			return "no node is cut off"
+		if w.cutOff == nil && !w.sick() {
+			return "all links and drives are sound"
 		}
 		return ""
 	}, func(w *world) error {
-		w.setCutOff(w.cutOff, false)
+		w.heal()
 		return nil
 	}},
 	{"promote other", noOther, (*world).promote},
@@ -115,9 +123,9 @@ var all = []event{
 		time.Sleep(15*time.Minute + time.Duration(w.rng.IntN(60))*time.Millisecond)
 		return nil
 	}},
-	{"wait", func(*world) string { return "" }, func(*world) error {
+	{"wait", func(*world) string { return "" }, func(w *world) error {
 		time.Sleep(12 * time.Second)
-		return nil
+		return w.checkProgress()
 	}},
 }
 
@@ -149,7 +157,7 @@ func nothingToStart(w *world) string {
 	switch {
 	case len(w.ended) == 0:
 		return "all nodes run"
-	case w.nextToStart().logHit && w.cutOff != nil:
+	case w.nextToStart().logHit && (w.cutOff != nil || w.narrow != nil):
 		return "a start would wait for a replica that is cut off"
 	}
 	return ""

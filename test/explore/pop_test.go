@@ -278,7 +278,7 @@ func (p *poppers) ack(leader *machine, h hand) bool {
 		p.mu.Unlock()
 		return true
 	}
-	if resp.Code == int32(protocol.ResponseServiceNotAvailable) { // it may be in the log all the same
+	if resp.Code == int32(protocol.ResponseServiceNotAvailable) || resp.Code == int32(protocol.ResponseSystemError) { // it may be in the log all the same
 		p.mu.Lock()
 		p.done[h.body]++
 		p.mu.Unlock()

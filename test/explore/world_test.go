@@ -44,6 +44,7 @@ type world struct {
 	ended    []*machine        // those that do not run, the first that ended first
 	promoted map[*machine]bool // slaves that an operator has promoted and of which not all nodes have heard; under the lock of the books
 	cutOff   *machine          // whose links are cut
+	narrow   *machine          // whose large packets do not reach the other nodes
 	bad      *machine          // whose drive corrupts files
 	clients  *virtual.Client
 	books    *books
@@ -65,6 +66,8 @@ type machine struct {
 	disk     *vfstest.Heap
 	earlier  *vfstest.Heap                 // has older versions of its files
 	faulty   *vfstest.Faulty               // the drive as the process sees it
+	throttle *vfstest.Faulty               // above faulty
+	syncTime time.Duration                 // see setSyncTime
 	sectors  []vfstest.Rule                // bad ones; each start meets them anew
 	broker   atomic.Pointer[broker.Broker] // nil: it does not run
 	over     *atomic.Bool                  // the process has ended
@@ -147,9 +150,11 @@ func (m *machine) start() error {
 	if m.w.set.slow {
 		m.faulty.Add(vfstest.Rule{Op: vfs.OpSync, Delay: 30 * time.Millisecond})
 	}
+	m.throttle = vfstest.NewFaulty(m.faulty)
+	m.setSyncTime(m.syncTime)
 	m.over = new(atomic.Bool)
 	b, err := broker.New(broker.Options{
-		Settings: s, FS: mounted{m.faulty, &m.w.bucket, m.over}, Dial: m.host.Dial, Listen: m.host.Listen, Logger: m.w.log.of(m.name),
+		Settings: s, FS: mounted{m.throttle, &m.w.bucket, m.over}, Dial: m.host.Dial, Listen: m.host.Listen, Logger: m.w.log.of(m.name),
 		BootID: fmt.Sprintf("%s-%d", m.name, m.boot), Rebooted: m.rebooted,
 	})
 	if err != nil {
@@ -264,9 +269,7 @@ func (w *world) close() {
 	w.load.stop()
 	w.stays.stop()
 	w.pops.stop()
-	if w.cutOff != nil {
-		w.setCutOff(w.cutOff, false)
-	}
+	w.heal()
 	for _, m := range w.nodes {
 		if m.runs() {
 			m.end(func(h *vfstest.Heap) *vfstest.Heap { return h })

@@ -1,5 +1,5 @@
-// Package memnet is a network in memory: hosts that listen and dial, and links between them that can be cut. All
-// waits are on conditions and timers, so that it works under the virtual clock of testing/synctest.
+// Package memnet is a network in memory: hosts that listen and dial, and links between them that can be cut or lose large packets.
+// All waits are on conditions and timers, so that it works under the virtual clock of testing/synctest.
 package memnet
 
 import (
@@ -24,6 +24,7 @@ type Net struct {
 	listeners map[netip.AddrPort]*listener
 	conns     map[*conn]struct{} // one side of each
 	cut       map[[2]netip.Addr]bool
+	mtu       map[[2]netip.Addr]int // from, to; 0: any
 	lastPort  uint16
 	healed    *sync.Cond
 }
@@ -34,6 +35,7 @@ func New() *Net {
 		listeners: map[netip.AddrPort]*listener{},
 		conns:     map[*conn]struct{}{},
 		cut:       map[[2]netip.Addr]bool{},
+		mtu:       map[[2]netip.Addr]int{},
 	}
 	n.healed = sync.NewCond(&n.mu)
 	return n
@@ -57,6 +59,18 @@ func (n *Net) Cut(a, b *Host, yes bool) {
 	defer n.mu.Unlock()
 	n.cut[[2]netip.Addr{a.addr, b.addr}] = yes
 	n.cut[[2]netip.Addr{b.addr, a.addr}] = yes
+	n.wakeAll()
+}
+
+// SetMTU stops a connection from one host to another at its first write of more than size bytes. With 0 all go on.
+func (n *Net) SetMTU(from, to *Host, size int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.mtu[[2]netip.Addr{from.addr, to.addr}] = size
+	n.wakeAll()
+}
+
+func (n *Net) wakeAll() {
 	n.healed.Broadcast()
 	for c := range n.conns {
 		c.in.changed.Broadcast()
@@ -208,6 +222,7 @@ type conn struct {
 	other         *conn
 	in            struct { // what has arrived and was not read
 		bytes   []byte
+		held    int // at the end of bytes: from the first write on that exceeded the MTU
 		changed *sync.Cond
 	}
 	room                  *sync.Cond // the other side has read
@@ -247,13 +262,17 @@ func (c *conn) Read(b []byte) (int, error) {
 	defer c.net.mu.Unlock()
 	for {
 		link := [2]netip.Addr{c.remote.Addr(), c.local.Addr()}
+		if c.net.mtu[link] == 0 {
+			c.in.held = 0
+		}
+		arrived := c.in.bytes[:len(c.in.bytes)-c.in.held]
 		switch {
 		case c.closed:
 			return 0, c.fail("read", net.ErrClosed)
 		case c.readUntil.over():
 			return 0, c.fail("read", os.ErrDeadlineExceeded)
-		case len(c.in.bytes) > 0 && !c.net.cut[link]:
-			n := copy(b, c.in.bytes)
+		case len(arrived) > 0 && !c.net.cut[link]:
+			n := copy(b, arrived)
 			c.in.bytes = c.in.bytes[n:]
 			c.other.room.Broadcast()
 			return n, nil
@@ -277,6 +296,10 @@ func (c *conn) Write(b []byte) (int, error) {
 		case c.writeUntil.over():
 			return 0, c.fail("write", os.ErrDeadlineExceeded)
 		case len(c.other.in.bytes) < maxUnread:
+			mtu := c.net.mtu[[2]netip.Addr{c.local.Addr(), c.remote.Addr()}]
+			if c.other.in.held > 0 || mtu > 0 && len(b) > mtu {
+				c.other.in.held += len(b)
+			}
 			c.other.in.bytes = append(c.other.in.bytes, b...)
 			c.other.in.changed.Broadcast()
 			return len(b), nil

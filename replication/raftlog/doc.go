@@ -19,7 +19,8 @@
 //	node open proposer batch                the API; opening of the files; appends on their way to the library
 //	instance takeover pace                  start and stop of the library; elections; timeouts
 //	watchdog lookout                        disks that hang, snapshots, duties of a leader; members that are away
-//	vitals diskprobe fitness                what members measure and compare; leaders that are slow or cannot commit
+//	vitals diskprobe                        what members measure and compare; a stall beside the disks of the others
+//	fitness starve                          leaders that are slow; leaders whose entries do not arrive
 //	membership members amnesia              how a node joins; memberships in the log; identities, and nodes that may have forgotten
 //	origin lineage strangers                the identity of a log; two logs compared in a greeting; members with another log
 //	gap                                     leaders whose log may lack acknowledged entries

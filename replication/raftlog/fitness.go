@@ -1,12 +1,9 @@
 package raftlog
 
 import (
-	"bufio"
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,7 +13,7 @@ import (
 	"rmq/internal/run"
 )
 
-// The library keeps a leader for as long as its heartbeats arrive. This file replaces one that cannot commit, or that is
+// The library keeps a leader for as long as its heartbeats arrive. This file and starve.go replace one that cannot commit, or that is
 // much slower than a follower. All limits are relative to the other members, so a group that is slow throughout keeps
 // its leader. None of it affects safety: a wrong verdict costs an election.
 
@@ -32,9 +29,6 @@ const (
 	// An election takes two syncs in a row, and a third if a voter is busy with one.
 	electionSyncs      = 3
 	maxElectionTimeout = 15 * time.Second
-
-	// probeBytes exceed the MTU of any link.
-	probeBytes = 96 << 10
 )
 
 // The parts that can be impaired.
@@ -76,7 +70,7 @@ func (n *Node) Impairment() (part, why string, cut bool) {
 	if i := n.fitness.impaired.Load(); i != nil {
 		return i.part, i.why, i.cut
 	}
-	if write, _ := n.disk.read(time.Now()); write > slowWrite {
+	if write := n.disk.median(); write > slowWrite {
 		return partDisk, fmt.Sprintf("the disk is slow: a write takes %v: check that of %s", rounded(write), n.o.dir()), false
 	}
 	return "", "", false
@@ -162,36 +156,6 @@ func (n *Node) convalesce(ctx context.Context) {
 	}
 }
 
-// linksCarry reports whether large messages reach a majority.
-func (n *Node) linksCarry(ctx context.Context) bool {
-	others, majority := n.otherVoters()
-	reached := 1
-	for _, v := range others {
-		if reached < majority && v.peer.probe(ctx) == nil {
-			reached++
-		}
-	}
-	return reached >= majority
-}
-
-// probe sends a large ping. It has a connection of its own, because a packet that is too large blocks all that follow.
-func (p *peer) probe(ctx context.Context) error {
-	c, _, err := p.net.dial(ctx, p.id, p.addr, laneControl)
-	if err != nil {
-		return err
-	}
-	defer p.net.drop(c)
-	if err := c.SetDeadline(time.Now().Add(deadAfter + time.Duration(p.net.patience.Load()))); err != nil {
-		return err
-	}
-	if err := writeMessage(c, header{kind: kindPing, id: 1}, make([]byte, probeBytes)); err != nil {
-		return err
-	}
-	var scratch [headerBytes]byte
-	_, err = readHeader(bufio.NewReader(c), &scratch)
-	return err
-}
-
 // referee watches the progress of commits while this node leads, and its part in elections while it does not.
 func (n *Node) referee(ctx context.Context) error {
 	var commits commitWatch
@@ -223,65 +187,6 @@ func (n *Node) referee(ctx context.Context) error {
 		n.net.abstains.Store(chance && n.fitness.unfit(now))
 	}
 	return nil
-}
-
-// commitWatch measures for how long a leader has committed nothing, and each follower has received nothing of it.
-type commitWatch struct {
-	commit    *stall
-	awaited   int64 // the end of the log when the commit index last moved, or something began to wait
-	followers map[raft.ServerID]*stall
-}
-
-// starved returns the followers that would have stored the waiting entries by now, had the link delivered them.
-func (w *commitWatch) starved(n *Node, in *instance, others []voter, now time.Time) (starved []voter) {
-	if w.commit == nil {
-		w.commit = newStall(n.o.times.measure, now)
-		w.followers = map[raft.ServerID]*stall{}
-	}
-	stuck := w.commit.look(now, int64(in.raft.CommitIndex()), int64(in.raft.LastIndex()), 0)
-	if stuck == 0 {
-		w.awaited = n.Written()
-		clear(w.followers)
-		return nil
-	}
-
-	_, own := n.disk.read(now)
-	for _, v := range others {
-		f := w.followers[v.ID]
-		if f == nil {
-			f = newStall(n.o.times.measure, now)
-			w.followers[v.ID] = f
-		}
-		// A large entry on a slow link is under way for long. If the follower has it, its responses are missing.
-		waited := stuck
-		if written := v.peer.written.Load(); written < w.awaited {
-			waited = min(stuck, f.look(now, v.Received+written, 1<<62, 0))
-		}
-		if waited > max(n.o.times.stuck, 2*n.heartbeat())+2*(own+v.Worst) {
-			starved = append(starved, v)
-		}
-	}
-	return starved
-}
-
-// giveWay ends a leadership that commits nothing, if the starved followers can elect a leader by themselves. The library's
-// hand-over would wait for the entries that do not arrive. So this node falls silent until the library has stepped down.
-func (n *Node) giveWay(starved []voter, majority int) {
-	var names []string
-	for _, v := range starved {
-		names = append(names, fmt.Sprintf("%s at %s", memberName(string(v.ID)), v.Address))
-	}
-	n.impair(&impairment{part: partLink, cut: true, why: "the link to " + strings.Join(names, " and to ") +
-		" passes heartbeats but no entries: check its MTU and firewall; this node resumes by itself"})
-	if len(starved) < majority || n.net.yields.Swap(true) {
-		return
-	}
-	n.net.abstains.Store(true)
-	for _, v := range starved {
-		v.peer.breakData()
-	}
-	longest := slices.MaxFunc(starved, func(a, b voter) int { return cmp.Compare(a.peer.written.Load(), b.peer.written.Load()) })
-	_ = longest.peer.ask(kindTimeoutNow, struct{}{}, &struct{}{}) // without it the election begins after the heartbeat timeout
 }
 
 // timeElections gives an election the time that the votes of a majority need to reach their disks.

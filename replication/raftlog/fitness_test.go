@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -84,6 +85,35 @@ func TestLeaderThatCannotCommit(t *testing.T) {
 	c.same()
 }
 
+// Proves that a leader whose connections for entries are dead, on links that work, dials again and keeps the lead.
+func TestDeadDataConnections(t *testing.T) {
+	t.Parallel()
+	var mu sync.Mutex
+	var conns []*narrowConn
+	c := startPreferring(t, func(id string, o *Options) {
+		if dial := o.Dial; id == "n0" {
+			o.Dial = func(ctx context.Context, to, addr string) (net.Conn, error) {
+				conn, err := dial(ctx, to, addr)
+				mu.Lock()
+				defer mu.Unlock()
+				conns = append(conns, &narrowConn{Conn: conn, narrow: new(atomic.Bool)})
+				return conns[len(conns)-1], err
+			}
+		}
+	})
+	c.caughtUp()
+	mu.Lock()
+	for _, conn := range conns {
+		conn.narrow.Store(true)
+	}
+	mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(t.Context(), dataTimeout/2)
+	defer cancel()
+	_, err := c.node("n0").Append(ctx, record("t", 0, make([]byte, 2000)))
+	require.NoError(t, err)
+}
+
 // requireUnfit requires that the leader would not hand over to n.
 func (c *cluster) requireUnfit(n *Node) {
 	c.tb.Helper()
@@ -134,19 +164,16 @@ func TestSlowerPart(t *testing.T) {
 	}
 }
 
-// Proves that two slow writes leave the median alone, and are forgotten as the worst after a while.
+// Proves that two slow writes leave the median alone, and that a third does not.
 func TestDiskMeter(t *testing.T) {
 	var m diskMeter
-	now := time.Now()
-	median, worst := m.read(now)
-	require.Zero(t, median+worst)
+	require.Zero(t, m.median())
 	for _, took := range []time.Duration{1, 2, 3, 900, 800} {
-		m.add(took, now)
+		m.add(took)
 	}
-	median, worst = m.read(now)
-	require.Equal(t, []time.Duration{3, 900}, []time.Duration{median, worst})
-	_, worst = m.read(now.Add(worstMemory))
-	require.Zero(t, worst)
+	require.EqualValues(t, 3, m.median())
+	m.add(700)
+	require.EqualValues(t, 700, m.median())
 }
 
 // Hazard H15: proves that a node sends no heartbeat of a term that it does not lead in.

@@ -57,6 +57,9 @@ func (n *network) serveRepair(c net.Conn, r *bufio.Reader) {
 func (n *Node) readLog(store engine.Options, pos int64, bytes int) ([]byte, error) {
 	// The position comes first: bytes that are read before they are committed may yet be replaced.
 	head := binary.BigEndian.AppendUint64(nil, uint64(n.shown()))
+	if bytes == 0 {
+		return head, nil // a probe of the link must not wait for the disk
+	}
 	b, err := engine.ReadSegments(store, pos, bytes)
 	return append(head, b...), err
 }

@@ -18,7 +18,6 @@ import (
 type vitals struct {
 	Write    time.Duration // the median time until an entry is as safe as the flush mode promises; 0: too few samples
 	Stalled  time.Duration // the present stall of the disk
-	Worst    time.Duration // the longest of the last such times, or of the present stall
 	Vote     time.Duration // the time that the last vote took to sync
 	Trip     time.Duration // the round trip to a majority; 0: not measured
 	Received int64         // bytes of appends, also of incomplete ones
@@ -26,10 +25,9 @@ type vitals struct {
 }
 
 const (
-	writeSamples = 5
-	samplePause  = 100 * time.Millisecond
-	// worstMemory is the time for which a slow write may explain why nothing is committed.
-	worstMemory = 10 * time.Second
+	writeSamples  = 5
+	samplePause   = 100 * time.Millisecond
+	sampleTimeout = 10 * time.Second
 )
 
 // diskMeter times some of the writes to the log.
@@ -40,7 +38,6 @@ type diskMeter struct {
 	mu      sync.Mutex
 	samples [writeSamples]time.Duration
 	n       int
-	at      time.Time // of the newest sample
 }
 
 // loggedWrite is an entry that StoreLogs has written.
@@ -57,25 +54,20 @@ func (m *diskMeter) offer(w loggedWrite) {
 	}
 }
 
-func (m *diskMeter) add(took time.Duration, now time.Time) {
+func (m *diskMeter) add(took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.samples[m.n%writeSamples] = max(took, 1)
 	m.n++
-	m.at = now
 }
 
-// read returns [vitals.Write] and [vitals.Worst].
-func (m *diskMeter) read(now time.Time) (median, worst time.Duration) {
+// median returns [vitals.Write].
+func (m *diskMeter) median() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	worst = time.Duration(m.stalled.Load())
-	if now.Sub(m.at) < worstMemory {
-		worst = max(worst, m.samples[(m.n-1)%writeSamples], m.samples[max(m.n-2, 0)%writeSamples])
-	}
 	sorted := m.samples
 	slices.Sort(sorted[:])
-	return sorted[writeSamples/2], worst
+	return sorted[writeSamples/2]
 }
 
 // newest returns the last sample, or 0.
@@ -93,9 +85,9 @@ func (n *Node) meter(ctx context.Context) error {
 			return nil
 		case w := <-n.disk.writes:
 			// An entry that is truncated meanwhile never becomes durable.
-			wait, cancel := context.WithTimeout(ctx, worstMemory)
+			wait, cancel := context.WithTimeout(ctx, sampleTimeout)
 			if n.logs.WaitDurable(wait, w.index) == nil {
-				n.disk.add(time.Since(w.began), time.Now())
+				n.disk.add(time.Since(w.began))
 			}
 			cancel()
 		}
@@ -105,16 +97,14 @@ func (n *Node) meter(ctx context.Context) error {
 
 // vitals returns those of this node. It does not wait for the disk.
 func (n *Node) vitals() vitals {
-	now := time.Now()
-	v := vitals{
+	return vitals{
+		Write:    n.disk.median(),
 		Stalled:  time.Duration(n.disk.stalled.Load()),
 		Vote:     time.Duration(n.votes.took.Load()),
 		Trip:     time.Duration(n.majorityTrip.Load()),
 		Received: n.net.received.Load(),
-		Unfit:    n.fitness.unfit(now),
+		Unfit:    n.fitness.unfit(time.Now()),
 	}
-	v.Write, v.Worst = n.disk.read(now)
-	return v
 }
 
 // voter is another voter that is connected, with its newest vitals.

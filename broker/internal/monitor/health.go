@@ -42,7 +42,8 @@ func unready(st replication.Status) []string {
 	case st.Role == replication.Follower && st.Quiet < 0:
 		return []string{"this slave has not found its master yet"}
 	case st.Role == replication.Follower && st.Quiet > quietMaster:
-		why := fmt.Sprintf("this slave has heard nothing of its master for %v: start that again, or promote a slave",
+		why := fmt.Sprintf("this slave has heard nothing of its master for %v: start that again, or promote a slave; "+
+			"if the master runs, check the link and its MTU",
 			st.Quiet.Round(time.Second))
 		return []string{why}
 	}

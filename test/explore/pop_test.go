@@ -38,8 +38,9 @@ type poppers struct {
 
 // promised is what the group was promised of a message.
 type promised struct {
-	times  int    // how often it came
-	hidden *entry // it does not come before due; nil: nobody has promised that
+	times  int       // how often it came
+	at     time.Time // of its newest delivery
+	hidden *entry    // it does not come before due; nil: nobody has promised that
 	due    time.Time
 	acked  *entry // it does not come at all
 }
@@ -220,7 +221,9 @@ func (p *poppers) pop(leader *machine, invisible, poll time.Duration, more ...st
 		p.mu.Lock()
 		s := p.of[got.place]
 		s.times++
-		s.hidden, s.due = hidden, at.Add(invisible)
+		if !at.Before(s.at) {
+			s.at, s.hidden, s.due = at, hidden, at.Add(invisible)
+		}
 		p.mu.Unlock()
 		all = append(all, got)
 	}
@@ -238,6 +241,7 @@ func (p *poppers) judge(h *hand, at time.Time, leader *machine) {
 	}
 	var err error
 	switch {
+	case at.Before(s.at): // its response has waited for the disk for so long that a later delivery has overtaken it
 	case p.w.books.holds(s.acked):
 		err = broken("acknowledged", "%s at offset %d of queue %d came from %s again at %s, and was acknowledged at %s", h.body, h.offset, h.queue, leader.name,
 			stamp(at.UnixMilli()), stamp(s.acked.at.UnixMilli()))

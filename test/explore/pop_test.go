@@ -147,8 +147,8 @@ func (p *poppers) faithful(ctx context.Context, rng *rand.Rand) {
 			attempt++
 		}
 		for _, h := range got {
-			if !p.hurry.Load() && rng.IntN(8) == 0 && p.came(h) < patient {
-				p.hide(leader, h, time.Duration(rng.IntN(6))*time.Second)
+			// After a failed call the member may still hold the message.
+			if !p.hurry.Load() && rng.IntN(8) == 0 && p.came(h) < patient && p.hide(leader, h, time.Duration(rng.IntN(6))*time.Second) {
 				continue
 			}
 			h.acked = now.Add(time.Duration(rng.IntN(4)) * time.Second)
@@ -290,8 +290,8 @@ func (p *poppers) ack(leader *machine, h hand) bool {
 	return resp.Code == int32(protocol.ResponseNoMessage)
 }
 
-// hide lets a message come again after a time.
-func (p *poppers) hide(leader *machine, h hand, d time.Duration) {
+// hide lets a message come again after a time, and reports whether that is confirmed.
+func (p *poppers) hide(leader *machine, h hand, d time.Duration) bool {
 	asked := time.Now()
 	p.mu.Lock()
 	s := p.of[h.place]
@@ -309,6 +309,7 @@ func (p *poppers) hide(leader *machine, h hand, d time.Duration) {
 	if s.times == times { // else somebody has it
 		s.hidden, s.due = e, asked.Add(d)
 	}
+	return e != nil
 }
 
 // settle waits until the members have acknowledged all there is. They live on meanwhile: what one of them holds and has not got is to come again.

@@ -70,6 +70,9 @@ func (n *Node) stalledTooLong(stalled time.Duration, now time.Time) bool {
 	if stalled < n.o.times.stall/2 {
 		return false
 	}
+	if n.hangs.Load() != nil {
+		return true // the verdict lasts as long as the stall
+	}
 	others, _ := n.otherVoters()
 	fastest := n.disk.newest() // a node that is alone has only its past to compare with
 	for i, v := range others {

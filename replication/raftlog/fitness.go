@@ -13,9 +13,9 @@ import (
 	"rmq/internal/run"
 )
 
-// The library keeps a leader for as long as its heartbeats arrive. This file and starve.go replace one that cannot commit, or that is
-// much slower than a follower. All limits are relative to the other members, so a group that is slow throughout keeps
-// its leader. None of it affects safety: a wrong verdict costs an election.
+// The library keeps a leader for as long as its heartbeats arrive. This file and starve.go replace one that cannot
+// commit, or that is much slower than a follower. All limits are relative to the other members, so a group that is slow
+// throughout keeps its leader. None of it affects safety: a wrong verdict costs an election.
 
 const (
 	// A member is much slower than another if it takes slowFactor times as long, and a margin more.
@@ -48,20 +48,20 @@ type fitness struct {
 	impaired atomic.Pointer[impairment] // nil: none
 	starves  atomic.Bool                // at the last look this leader's entries did not reach a follower
 
-	mu       sync.Mutex
-	restsTil time.Time // it was impaired or stalled not long ago
+	mu         sync.Mutex
+	restsUntil time.Time // it was impaired or stalled not long ago
 }
 
 func (f *fitness) unfit(now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.impaired.Load() != nil || now.Before(f.restsTil)
+	return f.impaired.Load() != nil || now.Before(f.restsUntil)
 }
 
 func (f *fitness) rest(d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.restsTil = time.Now().Add(d)
+	f.restsUntil = time.Now().Add(d)
 }
 
 // Impairment returns what slows this node down, "disk" or "link", and a line for the operator; "" if nothing does. cut is

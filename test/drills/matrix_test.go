@@ -372,9 +372,7 @@ func (x *trial) powerCut(nodes ...*node) {
 // rules makes calls of a node to its files fail from now on.
 func (x *trial) rules(n *node, lines ...string) {
 	x.Helper()
-	name := filepath.Join(n.Dir, "rules")
-	require.NoError(x, os.WriteFile(name+".new", []byte(strings.Join(lines, "\n")), 0o644))
-	require.NoError(x, os.Rename(name+".new", name))
+	require.NoError(x, n.SetDiskRules(lines...))
 }
 
 var positionLine = regexp.MustCompile(`(?m)^rmq_log_position_bytes\{[^}]*mark="(\w+)"[^}]*\} (\S+)$`)

@@ -23,6 +23,7 @@ type Spec struct {
 	Repl         string   // of the factor repl: a name in package modes
 	SegmentBytes int64    // 0: the broker's default
 	Links        bool     // a [Link] for each way between two nodes: takes programs built with the tag faults
+	Disks        bool     // brokers obey [Node.SetDiskRules]: takes the same programs
 	Conf         []string // more lines for the configuration of every broker
 	NameServers  int      // 0: one
 	Pages        bool     // brokers serve HTTP

@@ -5,6 +5,7 @@
 //	adopted.go  a process that is not our child, such as a node of an external cluster
 //	ports.go    free ports on loopback addresses
 //	link.go     a TCP proxy that cuts, delays or silences a connection between two nodes
+//	disk.go     slow and failing disks
 //	node.go     a place where a program of ours runs, stops and runs again
 //	cluster.go  name servers and the brokers around one log
 //	layout.go   their addresses and configuration, on one machine or several

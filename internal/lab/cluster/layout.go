@@ -99,6 +99,9 @@ func (c *Cluster) layOut(ctx context.Context) error {
 		if c.Spec.Pages {
 			node.HTTP = address(loopback, at.broker+2)
 		}
+		if c.Spec.Disks {
+			node.watchRules()
+		}
 		c.Nodes = append(c.Nodes, node)
 	}
 

@@ -36,6 +36,9 @@ type LinkState struct {
 	Delay       time.Duration // of each direction
 	BytesPerSec int           // of each direction; 0: no limit
 	DropReplies bool          // the next reply is thrown away, and its connection closed
+	// MTU is the most bytes that pass at once from the side that opened the connection; 0: no limit. TCP repeats a
+	// larger packet for ever, so nothing after it passes either.
+	MTU int
 }
 
 // NewLink listens on at, HOST:PORT with port 0 for any, and passes connections on to the address to.
@@ -74,6 +77,11 @@ func (k *Link) Cut(yes bool) {
 // Delay holds all bytes back by d, each way.
 func (k *Link) Delay(d time.Duration) {
 	k.update(func(now *LinkState) { now.Delay = d }, false)
+}
+
+// LimitMTU sets [LinkState.MTU].
+func (k *Link) LimitMTU(bytes int) {
+	k.update(func(now *LinkState) { now.MTU = bytes }, false)
 }
 
 // update changes the state. With reset it breaks all connections first, so that bytes held back do not reach them.
@@ -268,7 +276,8 @@ func (k *Link) pump(ctx context.Context, dst, src net.Conn, there bool) {
 			}
 			time.Sleep(time.Until(p.due)) // the delay of the link
 			open := func(s *LinkState) bool {
-				return !s.Hole && (!there || !s.Deaf) && (there || !s.Mute)
+				tooLarge := there && s.MTU > 0 && len(p.b) > s.MTU
+				return !s.Hole && !tooLarge && (!there || !s.Deaf) && (there || !s.Mute)
 			}
 			if !k.await(ctx, open) {
 				return nil

@@ -34,7 +34,10 @@ const (
 
 // FailoverEvents lists the events in the order of reports.
 func FailoverEvents() []string {
-	return []string{FailKill, FailFreeze, FailStop, FailHandover, FailPartition, FailSlow}
+	return []string{
+		FailKill, FailFreeze, FailStop, FailHandover, FailPartition, FailSlow,
+		FailMTU, FailSlowLeaderDisk, FailSlowAllDisks,
+	}
 }
 
 // Failover is failover.json: how long clients had no service when a node failed, trial by trial.
@@ -65,6 +68,7 @@ type Failover struct {
 	Consumers int     `json:"consumers"`
 	FreezeS   float64 `json:"freeze_s,omitempty"`
 	DelayMS   float64 `json:"delay_ms,omitempty"` // of a slow replica, each way
+	SickS     float64 `json:"sick_s,omitempty"`   // length of the faults of a sick leader
 
 	Clients []FailoverClient `json:"clients"`
 	Skipped []FailoverSkip   `json:"skipped,omitempty"`
@@ -117,6 +121,8 @@ type FailoverTrial struct {
 	Clients     []FailoverClientTrial `json:"clients"`
 	Audited     bool                  `json:"audited"` // the acknowledged messages were read back
 	ReadAndGone int64                 `json:"read_and_gone,omitempty"`
+	// Elections counts the terms that began within the trial. Only a sick leader in a mode that elects has it.
+	Elections *int64 `json:"elections,omitempty"`
 }
 
 // FailoverClientTrial holds the effects of an event on one client. It covers the messages that were due from one
@@ -153,6 +159,8 @@ type FailoverClientTrial struct {
 	// Bins counts acknowledgements in bins of 10 ms. FirstBin is the number of the first; the bin of the event is 0.
 	FirstBin int     `json:"first_bin"`
 	Bins     []int32 `json:"bins"`
+
+	Latency *FailoverLatency `json:"latency,omitempty"` // under a sick leader only
 }
 
 // FailoverSample is one message of a client, times in ns since the event.
@@ -443,6 +451,8 @@ type FailoverSummary struct {
 	// Bins are the mean acknowledgements per 10 ms over the trials that count. The event is at index -FirstBin.
 	FirstBin int       `json:"first_bin"`
 	Bins     []float64 `json:"bins"`
+
+	Sick *FailoverSickSummary `json:"sick,omitempty"` // under a sick leader only
 }
 
 // Summarize condenses the trials, event by event and client by client. Void trials are counted and left out, but their
@@ -514,6 +524,7 @@ func (f *Failover) summarize(event, client string) *FailoverSummary {
 	s.Window = figure(window)
 	s.Silence = figure(silence)
 	s.To95 = figure(to95)
+	s.Sick = f.summarizeSick(event, client)
 	return s
 }
 

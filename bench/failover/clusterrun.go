@@ -38,8 +38,8 @@ type clusterRun struct {
 	load    *run.Group // runs the schedules; nil while there is no load
 }
 
-// begin starts a cluster, fills it, and puts it under load. With links, the links between its nodes can be cut.
-func (r *failoverRun) begin(ctx context.Context, links bool) (_ *clusterRun, err error) {
+// begin starts a cluster, fills it, and puts it under load.
+func (r *failoverRun) begin(ctx context.Context, with rig) (_ *clusterRun, err error) {
 	r.made++
 	e := &clusterRun{
 		r:     r,
@@ -58,16 +58,7 @@ func (r *failoverRun) begin(ctx context.Context, links bool) (_ *clusterRun, err
 	}()
 
 	r.o.say("starting cluster %d", r.made)
-	start := r.o.Start
-	if start == nil {
-		start = func(ctx context.Context, dir string, links bool) (Target, error) {
-			if r.o.Target != "" {
-				return findForeign(ctx, r.o, dir)
-			}
-			return startOwn(ctx, r.o, dir, links)
-		}
-	}
-	if e.t, err = start(ctx, e.dir, links); err != nil {
+	if e.t, err = r.o.start(ctx, e.dir, with); err != nil {
 		return nil, err
 	}
 	clientOpts := remoting.ClientOptions{Name: "failover-admin", MaxUnsentBytes: 256 << 20}

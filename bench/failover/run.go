@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,6 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/wire"
-	"rmq/internal/lab/fault"
 	"rmq/internal/run"
 	"rmq/replication/modes"
 	"rmq/results"
@@ -45,6 +45,7 @@ type Options struct {
 	RateAs  string        // Rate as the user wrote it
 	After   time.Duration // how long to observe after an event, at least
 	Freeze  time.Duration
+	Sick    time.Duration // length of the faults of a sick leader; 0: DefaultSick
 	Delay   time.Duration // of a slow replica, each way
 	Timeout time.Duration // after which a message that is not acknowledged has failed
 	Tail    bool          // consumers follow all queues
@@ -52,7 +53,7 @@ type Options struct {
 
 	SegmentBytes int64
 	Driver       wire.Driver
-	FaultsDir    string // programs whose links can be cut; "": none
+	FaultsDir    string // programs whose links can be cut and whose disks can be slowed; "": none
 
 	OutDir, DataDir string
 	Keep            bool
@@ -145,7 +146,7 @@ func (o *Options) checkEvents() error {
 	var whys []string
 	for _, e := range o.Events {
 		why := o.cannot(e)
-		if why == "" || o.Start != nil {
+		if why == "" {
 			return nil
 		}
 		whys = append(whys, e+": "+why)
@@ -197,6 +198,7 @@ func Run(ctx context.Context, o Options) (*results.Failover, error) {
 	if o.DataDir == "" {
 		o.DataDir = filepath.Join(o.OutDir, "data")
 	}
+	o.Sick = cmp.Or(o.Sick, DefaultSick)
 	spaceNote := ""
 	// Only brokers that are started here write to this disk.
 	if o.Start == nil && o.Target == "" {
@@ -238,7 +240,13 @@ func Run(ctx context.Context, o Options) (*results.Failover, error) {
 	if o.Tail {
 		r.f.Consumers = 1
 	}
-	notes := append([]string{note, spaceNote}, o.procedure()...)
+	sick := slices.DeleteFunc(slices.Clone(o.Events), func(e string) bool {
+		return !results.SickEvent(e) || o.cannot(e) != ""
+	})
+	if len(sick) > 0 {
+		r.f.SickS = o.Sick.Seconds()
+	}
+	notes := slices.Concat([]string{note, spaceNote}, o.procedure(), sickNotes(sick))
 	r.f.Notes = slices.DeleteFunc(notes, func(n string) bool {
 		return n == ""
 	})
@@ -269,15 +277,15 @@ func Run(ctx context.Context, o Options) (*results.Failover, error) {
 	return r.f, errors.Join(err, results.WriteFailover(o.OutDir, r.f))
 }
 
-// all runs the trials of all events. Those that need links to be cut get clusters of their own.
+// all runs the trials of all events. Those that need a rig get clusters of their own.
 func (r *failoverRun) all(ctx context.Context) error {
 	type job struct {
 		event string
 		n     int
 	}
-	var plain, linked []job
+	jobs := map[rig][]job{}
 	for _, e := range r.o.Events {
-		if why := r.o.cannot(e); why != "" && r.o.Start == nil {
+		if why := r.o.cannot(e); why != "" {
 			skip := results.FailoverSkip{What: "event " + e, Reason: why}
 			r.f.Skipped = append(r.f.Skipped, skip)
 			r.o.say("SKIPPED: event %s: %s", e, why)
@@ -287,12 +295,9 @@ func (r *failoverRun) all(ctx context.Context) error {
 		if e == results.FailKill {
 			trials = r.o.Trials
 		}
+		needs := rigOf(e)
 		for n := range trials {
-			if fault.Event(e).Play.Links {
-				linked = append(linked, job{e, n + 1})
-			} else {
-				plain = append(plain, job{e, n + 1})
-			}
+			jobs[needs] = append(jobs[needs], job{e, n + 1})
 		}
 	}
 	if r.o.JavaClient == "" {
@@ -304,21 +309,14 @@ func (r *failoverRun) all(ctx context.Context) error {
 		r.o.say("SKIPPED: %s: %s", skip.What, skip.Reason)
 	}
 
-	// Links go through proxies, which accept connections that a dead process would refuse. That would distort kills.
-	parts := []struct {
-		jobs  []job
-		links bool
-	}{
-		{plain, false},
-		{linked, true},
-	}
-	for _, part := range parts {
+	for _, with := range []rig{noRig, linkRig, diskRig} {
+		part := jobs[with]
 		// Events of all kinds take turns, so that any drift affects them all alike.
-		r.rng.Shuffle(len(part.jobs), func(i, j int) {
-			part.jobs[i], part.jobs[j] = part.jobs[j], part.jobs[i]
+		r.rng.Shuffle(len(part), func(i, j int) {
+			part[i], part[j] = part[j], part[i]
 		})
 		var e *clusterRun
-		for i, j := range part.jobs {
+		for i, j := range part {
 			if err := ctx.Err(); err != nil {
 				if e != nil {
 					err = errors.Join(context.Cause(ctx), e.end(context.WithoutCancel(ctx)))
@@ -328,7 +326,7 @@ func (r *failoverRun) all(ctx context.Context) error {
 
 			if e == nil {
 				var err error
-				if e, err = r.begin(ctx, part.links); err != nil {
+				if e, err = r.begin(ctx, with); err != nil {
 					return err
 				}
 			}
@@ -341,7 +339,7 @@ func (r *failoverRun) all(ctx context.Context) error {
 			}
 
 			// The next trial reuses the cluster unless its log has reached MaxLog.
-			more := i+1 < len(part.jobs)
+			more := i+1 < len(part)
 			if more && e.t.Log(ctx) < r.o.MaxLog {
 				continue
 			}
@@ -366,6 +364,10 @@ func (e *clusterRun) trial(ctx context.Context, event string, n int) error {
 		return err
 	}
 	logBytes := e.t.Log(ctx)
+	termBefore, err := e.term(ctx, event)
+	if err != nil {
+		return err
+	}
 
 	// Wait a random time, so that no event is in step with a timer of the cluster.
 	jitter := time.Duration(e.r.rng.Int64N(int64(200 * time.Millisecond)))
@@ -377,10 +379,6 @@ func (e *clusterRun) trial(ctx context.Context, event string, n int) error {
 		e.tail.takeGap(e.clock())
 	}
 
-	after := o.After
-	if event == results.FailFreeze {
-		after += o.Freeze
-	}
 	o.say("%s %d of %s: %s leads", event, n, e.r.count(event), from)
 	wall, err := e.t.Strike(ctx, event)
 	if err != nil {
@@ -388,19 +386,7 @@ func (e *clusterRun) trial(ctx context.Context, event string, n int) error {
 	}
 	at := int64(wall.Sub(e.began))
 
-	// If the first client is still not served by then, observe until o.After past its first ack, or give up at
-	// longestWait.
-	run.Sleep(ctx, after, nil)
-	waited := after
-	for ctx.Err() == nil && waited < longestWait && !e.served(at) {
-		run.Sleep(ctx, 20*time.Millisecond, nil)
-		after = waited + o.After
-		if e.served(at) {
-			run.Sleep(ctx, o.After, nil)
-		}
-		waited = time.Duration(e.clock() - at)
-	}
-	after = max(after, time.Duration(e.clock()-at).Truncate(results.FailoverBin))
+	after := e.observe(ctx, event, at)
 
 	gap := int64(0)
 	if e.tail != nil {
@@ -416,6 +402,14 @@ func (e *clusterRun) trial(ctx context.Context, event string, n int) error {
 	}
 	if e.tail != nil {
 		t.ConsumerMS = results.Ptr(float64(gap) / 1e6)
+	}
+
+	if termBefore != nil {
+		term, err := e.term(ctx, event)
+		if err != nil {
+			return err
+		}
+		t.Elections = results.Ptr(*term - *termBefore)
 	}
 
 	healing := time.Now()
@@ -438,18 +432,46 @@ func (e *clusterRun) trial(ctx context.Context, event string, n int) error {
 	e.trials = append(e.trials, t)
 	e.r.f.Trials = append(e.r.f.Trials, t)
 	first := t.Clients[0]
-	o.say("%s %d: next ack after %s, window %s, silence of consumers %s, in sync again %.1f s later%s",
+	o.say("%s %d: next ack after %s, window %s%s, silence of consumers %s, in sync again %.1f s later%s",
 		event, n,
-		msText(first.NextAckMS), msText(first.WindowMS), msText(t.ConsumerMS),
+		msText(first.NextAckMS), msText(first.WindowMS), sickText(t), msText(t.ConsumerMS),
 		t.HealS, voidText(t.Void))
 	return ctx.Err()
 }
 
+// observe waits for the end of a trial whose event began at at, and returns its length.
+func (e *clusterRun) observe(ctx context.Context, event string, at int64) time.Duration {
+	o := e.r.o
+	if results.SickEvent(event) {
+		// The length is fixed, because the sick node may be elected again after sends have resumed.
+		run.Sleep(ctx, o.Sick, nil)
+		return o.Sick
+	}
+
+	after := o.After
+	if event == results.FailFreeze {
+		after += o.Freeze
+	}
+	// If the first client is still not served by then, observe until o.After past its first ack, or give up at
+	// longestWait.
+	run.Sleep(ctx, after, nil)
+	waited := after
+	for ctx.Err() == nil && waited < longestWait && !e.served(at) {
+		run.Sleep(ctx, 20*time.Millisecond, nil)
+		after = waited + o.After
+		if e.served(at) {
+			run.Sleep(ctx, o.After, nil)
+		}
+		waited = time.Duration(e.clock() - at)
+	}
+	return max(after, time.Duration(e.clock()-at).Truncate(results.FailoverBin))
+}
+
 // recordRoles records when the nodes noticed the event of a trial, and when one led again. A slow replica changes no
-// roles.
+// roles. Under a sick leader the next ack need not wait for a new one, so its time has no such stages.
 func (e *clusterRun) recordRoles(t *results.FailoverTrial) error {
 	reporter, ok := e.t.(roleReporter)
-	if !ok || t.Event == results.FailSlow {
+	if !ok || t.Event == results.FailSlow || results.SickEvent(t.Event) {
 		return nil
 	}
 	r, err := reporter.Roles(t.At)
@@ -522,6 +544,9 @@ func (e *clusterRun) book(t *results.FailoverTrial, at int64, after time.Duratio
 		}
 		c := results.AnalyseFailover(s.Name, samples, after, max(late, own))
 		c.Failure = s.TakeFailure()
+		if results.SickEvent(t.Event) {
+			c.Latency = results.AnalyseFailoverLatency(samples, after, max(late, own))
+		}
 		t.Clients = append(t.Clients, c)
 	}
 

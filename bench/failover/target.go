@@ -40,8 +40,38 @@ type roleReporter interface {
 // own is a cluster of our brokers. It implements [Target] and [roleReporter].
 type own struct{ *fault.Injector }
 
-// startOwn starts our brokers in dir. With links, every link between them can be cut.
-func startOwn(ctx context.Context, o *Options, dir string, links bool) (Target, error) {
+// rig is the equipment that a cluster needs for an event. Each kind would distort the events that do not need it.
+type rig int
+
+const (
+	noRig   rig = iota
+	linkRig     // proxies between the nodes, which accept connections that a dead process would refuse
+	diskRig     // brokers that look for new rules at each call to their files
+)
+
+func rigOf(event string) rig {
+	switch play := fault.Event(event).Play; {
+	case play.Links:
+		return linkRig
+	case play.Faults:
+		return diskRig
+	}
+	return noRig
+}
+
+// start starts or finds the cluster under test.
+func (o *Options) start(ctx context.Context, dir string, with rig) (Target, error) {
+	switch {
+	case o.Start != nil:
+		return o.Start(ctx, dir, with == linkRig)
+	case o.Target != "":
+		return findForeign(ctx, o, dir)
+	}
+	return startOwn(ctx, o, dir, with)
+}
+
+// startOwn starts our brokers in dir.
+func startOwn(ctx context.Context, o *Options, dir string, with rig) (Target, error) {
 	d := o.Driver
 	d.FaultsDir = o.FaultsDir
 	if d.TLS != nil {
@@ -53,7 +83,8 @@ func startOwn(ctx context.Context, o *Options, dir string, links bool) (Target, 
 		Write:        "pwrite",
 		Repl:         o.Repl,
 		SegmentBytes: o.SegmentBytes,
-		Links:        links,
+		Links:        with == linkRig,
+		Disks:        with == diskRig,
 	}
 	cl, err := wire.Start(ctx, d, dir, spec)
 	if err != nil {
@@ -69,6 +100,12 @@ func startOwn(ctx context.Context, o *Options, dir string, links bool) (Target, 
 
 // cannot returns the reason why an event is impossible in this setup, "" if it is possible.
 func (o *Options) cannot(event string) string {
+	if o.Start != nil {
+		if results.SickEvent(event) {
+			return "it takes brokers that the run starts itself"
+		}
+		return ""
+	}
 	if o.Target != "" {
 		switch event {
 		case results.FailKill, results.FailStop, results.FailFreeze:
@@ -90,10 +127,10 @@ func (o *Options) cannot(event string) string {
 	// The remaining events need special programs, or a command of mqadmin.
 	pair := modes.Named(o.Repl).HasSlaves()
 	switch {
-	case row.Play.Links:
+	case rigOf(event) != noRig:
 		brokers, _ := filepath.Glob(filepath.Join(o.FaultsDir, "mqbroker"))
 		if o.FaultsDir == "" || len(brokers) == 0 {
-			return "it takes programs whose links can be cut: " +
+			return "it takes programs whose links can be cut and whose disks can be slowed: " +
 				"build them with `make build-faults` or `make bench-failover`, or name others with --faults-dir"
 		}
 	case event == results.FailHandover && !pair:

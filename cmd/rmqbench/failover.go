@@ -35,6 +35,7 @@ type failoverFlags struct {
 
 	after   string
 	freeze  string
+	sick    string
 	delay   string
 	timeout string
 
@@ -69,7 +70,8 @@ Starts rmq brokers, writes a log, puts clients of several kinds and consumers on
 node that leads, in random order. Tells the time to the next acknowledgement, the unavailable window by due time and
 what became of every message; at the end all of it is read back.`,
 		Example: `  rmqbench failover --repl=raft --trials=100 --rate=50%
-  rmqbench failover --repl=raft --flush=sync --events=kill,stop --rate=2000`,
+  rmqbench failover --repl=raft --flush=sync --events=kill,stop --rate=2000
+  rmqbench failover --flush=sync --events=mtu,slow-leader-disk,slow-all-disks --trials=5 --rate=1000`,
 		Args: args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.checkPages(); err != nil {
@@ -94,7 +96,8 @@ what became of every message; at the end all of it is read back.`,
 	fl.StringVar(&f.repl, "repl", "raft",
 		"replication: none (the broker is started again), async, sync (the slave is promoted), raft")
 	fl.StringVar(&f.flush, "flush", "async", "when a message is acknowledged: async (page cache), sync (disk)")
-	fl.StringVar(&f.events, "events", "", "some of "+strings.Join(results.FailoverEvents(), ", ")+" (default all)")
+	fl.StringVar(&f.events, "events", "",
+		"some of "+strings.Join(results.FailoverEvents(), ", ")+" (default all but the last three, the faults of a sick leader)")
 	fl.IntVar(&f.trials, "trials", 100, "trials of kill")
 	fl.IntVar(&f.others, "other-trials", -1, "trials of every other event (default 30, or --trials if that is fewer)")
 	fl.StringVar(&f.rate, "rate", "50%", "load: a share of the most that the cluster takes, or messages per second")
@@ -107,12 +110,13 @@ what became of every message; at the end all of it is read back.`,
 	fl.StringVar(&f.segment, "segment", "1GiB", "size of the brokers' log segments")
 	fl.StringVar(&f.after, "after", "3s", "how long is looked after an event, at least")
 	fl.StringVar(&f.freeze, "freeze", "5s", "length of a freeze")
+	fl.StringVar(&f.sick, "sick", failover.DefaultSick.String(), "length of the faults of a sick leader")
 	fl.StringVar(&f.delay, "delay", "50ms", "delay of a slow replica, each way")
 	fl.StringVar(&f.timeout, "timeout", "10s",
 		"after which a message that is not acknowledged has failed; with --driver 1m, after which a cluster has")
 	fl.BoolVar(&f.noConsumers, "no-consumers", false, "no consumers that follow all queues")
 	fl.StringVar(&f.faultsDir, "faults-dir", "",
-		"programs whose links can be cut, for partition and slow (default bin/faults beside this program)")
+		"programs with fault injection, for partition, slow and a sick leader (default bin/faults beside this program)")
 	fl.StringVar(&f.target, "target", "",
 		"NameServer of a cluster that runs on this machine already, with one broker name, "+
 			"instead of brokers started here; --repl and --flush say what it is")
@@ -120,7 +124,9 @@ what became of every message; at the end all of it is read back.`,
 		"several systems instead, in clusters of three nodes: "+
 			"some of kafka, nats, rabbitmq, rocketmq (its controller mode), rocketmq-dledger, ours. "+
 			"The leader is killed, once in each of --trials new clusters; --flush, --size and --timeout apply")
-	fl.StringVar(&f.page, "page", "", "Markdown `file` whose generated section \"failover-loaded\" gets the result; with --driver its section \"failover\"")
+	fl.StringVar(&f.page, "page", "",
+		"Markdown `file` whose generated section \"failover-loaded\" gets the result; with --driver its section \"failover\", "+
+			"and with only the events of a sick leader \"failover-sick\"")
 	fl.StringVar(&f.overview, "overview", "", overviewUsage)
 	f.addTo(fl)
 	fl.StringVar(&f.javaClient, "java-client", "",
@@ -155,7 +161,7 @@ func (f *failoverFlags) options() (failover.Options, error) {
 		Label:      f.label,
 		Version:    version.String(),
 		Command:    commandLine(),
-		Events:     results.FailoverEvents(),
+		Events:     failover.DefaultEvents(),
 	}
 	if o.Others == -1 {
 		o.Others = min(30, o.Trials)
@@ -206,6 +212,7 @@ func (f *failoverFlags) options() (failover.Options, error) {
 	}{
 		{"after", f.after, &o.After},
 		{"freeze", f.freeze, &o.Freeze},
+		{"sick", f.sick, &o.Sick},
 		{"delay", f.delay, &o.Delay},
 		{"timeout", f.timeout, &o.Timeout},
 	} {
@@ -278,6 +285,9 @@ func runFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writer
 		text := "audit: " + strconv.FormatInt(n, 10) +
 			" messages were lost, corrupt or read and then gone against the guarantee of the replication mode"
 		err = &exitError{exitFailed, errors.New(text)}
+	}
+	if f.section() == sickFailoverSection {
+		return errors.Join(err, f.publish(ctx, stderr, r.SickHeadlined()))
 	}
 	return errors.Join(err, f.publish(ctx, stderr, r.Headlined()))
 }

@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"rmq/bench/probe"
+	"rmq/results"
 	"rmq/results/report"
 )
 
-// The generated sections that the command failover writes, with --driver and without.
+// The generated sections that the command failover writes.
 const (
-	failoverSection       = "failover"
+	failoverSection       = "failover"      // with --driver
+	sickFailoverSection   = "failover-sick" // if all events are those of a sick leader
 	loadedFailoverSection = "failover-loaded"
 )
 
@@ -22,7 +24,12 @@ func (f *failoverFlags) section() string {
 	if f.driver != "" {
 		return failoverSection
 	}
-	return loadedFailoverSection
+	for event := range strings.SplitSeq(f.events, ",") {
+		if !results.SickEvent(strings.TrimSpace(event)) {
+			return loadedFailoverSection
+		}
+	}
+	return sickFailoverSection
 }
 
 // checkPages rejects pages that could not take the result, before anything is measured.

@@ -45,6 +45,10 @@ var eventTitles = map[string]string{
 	results.FailHandover:  "hand-over",
 	results.FailPartition: "partition",
 	results.FailSlow:      "slow replica",
+
+	results.FailMTU:            "wrong MTU",
+	results.FailSlowLeaderDisk: "slow leader disk",
+	results.FailSlowAllDisks:   "all disks slow",
 }
 
 // Text writes the report for a terminal: tables, a chart of acknowledgements around each event, notes.
@@ -99,6 +103,7 @@ func (r *Failover) page(to form) *block {
 	}
 	page.add(
 		(&block{title: "How long clients went without", lead: timesLead}).add(r.timesTable()),
+		(&block{title: "Under a sick leader", lead: sickLead}).add(r.sickTable()),
 		(&block{title: "Where the time goes", lead: stagesLead}).add(r.stagesTable()),
 		(&block{title: "What became of the messages", lead: countsLead}).add(r.countsTable()),
 	)

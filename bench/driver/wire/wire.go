@@ -35,7 +35,7 @@ type Driver struct {
 	BinDir string
 	// Broker is the path of a broker with further replication modes, which replaces mqbroker; "": none.
 	Broker string
-	// FaultsDir holds the mqbroker whose links can be cut (make build-faults), for [Spec.Links].
+	// FaultsDir holds the mqbroker whose links can be cut (make build-faults), for [Spec.Links] and [Spec.Disks].
 	FaultsDir string
 	// PeersDir has SeaweedFS, for [results.FactorTier].
 	PeersDir string

@@ -15,6 +15,16 @@ import (
 	"rmq/results"
 )
 
+// The faults of a sick leader.
+const (
+	// MTUBytes lets heartbeats pass, but not even one message of 1 KiB.
+	MTUBytes = 1000
+	// LeaderSyncDelay is short enough that no send times out.
+	LeaderSyncDelay = 300 * time.Millisecond
+	// AllSyncDelay is three times the default raftHeartbeatTimeout, as on a throttled cloud disk.
+	AllSyncDelay = 900 * time.Millisecond
+)
+
 // Injector injects events of [results.FailoverEvents] into a cluster, one after the other. For one goroutine.
 type Injector struct {
 	*cluster.Cluster
@@ -67,6 +77,18 @@ func (x *Injector) Strike(ctx context.Context, event string) (began time.Time, e
 		for _, l := range x.Links(x.other(n).ID) {
 			l.Delay(x.Delay)
 		}
+	case results.FailMTU:
+		for _, l := range x.Links(n.ID) {
+			if l.From == n.ID {
+				l.LimitMTU(MTUBytes)
+			}
+		}
+	case results.FailSlowLeaderDisk:
+		err = n.DelaySyncs(LeaderSyncDelay)
+	case results.FailSlowAllDisks:
+		for _, n := range x.Nodes {
+			err = errors.Join(err, n.DelaySyncs(AllSyncDelay))
+		}
 	default:
 		return began, fmt.Errorf("event %q is unknown", event)
 	}
@@ -90,6 +112,16 @@ func (x *Injector) Heal(ctx context.Context) error {
 	case results.FailSlow:
 		for _, l := range x.Links("") {
 			l.Delay(0)
+		}
+	case results.FailMTU:
+		for _, l := range x.Links("") {
+			l.LimitMTU(0)
+		}
+	case results.FailSlowLeaderDisk, results.FailSlowAllDisks:
+		for _, n := range x.Nodes {
+			if err := n.SetDiskRules(); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -185,7 +185,7 @@ var Matrix = []Spec{
 		Fault:    "syncs stall for 0.2 to 5 s",
 		Promises: same(NoLoss),
 		Also:     "memory stays bounded",
-		Play:     Play{Faults: true, Scale: "stalls of 0.2 to 1 s, for 3 s"},
+		Play:     Play{Faults: true, Scale: "stalls of 0.2 to 1 s, for 3 s", Events: []string{"slow-leader-disk", "slow-all-disks"}},
 	},
 	{
 		ID:       "F26",
@@ -230,7 +230,7 @@ var Matrix = []Spec{
 		Fault:    "ring, bridge and one-way cuts",
 		Promises: [8]Promise{NoCell, NoCell, NoCell, NoCell, NoCell, NoCell, NoLoss, NoLoss},
 		Also:     "progress within 15 s once the links settle",
-		Play:     Play{Links: true, Scale: "three nodes instead of five: one-way cuts and bridges"},
+		Play:     Play{Links: true, Scale: "three nodes instead of five: one-way cuts and bridges", Events: []string{"mtu"}},
 	},
 	{
 		ID:       "F43",

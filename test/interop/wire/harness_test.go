@@ -34,7 +34,7 @@ const (
 )
 
 // java prepares a run of a class with the jars of a release line. Its HOME is a folder of the test.
-func (l line) java(t *testing.T, heap string, props []string, class string, args ...string) *exec.Cmd {
+func (l line) java(t testing.TB, heap string, props []string, class string, args ...string) *exec.Cmd {
 	t.Helper()
 	target, err := filepath.Abs(filepath.Join("java", "target", string(l)))
 	require.NoError(t, err)
@@ -105,7 +105,7 @@ func write(t *testing.T, name string, lines ...string) string {
 }
 
 // bin is the path of one of our programs, built by make.
-func bin(t *testing.T, name string) string {
+func bin(t testing.TB, name string) string {
 	t.Helper()
 	path, err := filepath.Abs(filepath.Join("..", "..", "..", "bin", name))
 	require.NoError(t, err)

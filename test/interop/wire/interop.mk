@@ -64,6 +64,10 @@ bench-failover: build build-faults ## the default events and every client of rmq
 	$(BIN)/rmqbench failover --repl=$(or $(REPL),raft) $(if $(OUT),--out $(OUT)) \
 		--java-client="$$(test ! -f $(WIRE_JAVA)/target/client49/classpath || echo java -Xms256m -Xmx256m -Duser.home=/tmp/rmqbench-java -cp $(WIRE_JAVA)/target/client49/classes:$$(cat $(WIRE_JAVA)/target/client49/classpath) failover.Main)" $(ARGS)
 
+.PHONY: bench-java-consumers
+bench-java-consumers: build $(WIRE_JAVA)/target/client49/classpath $(WIRE_JAVA)/target/client54/classpath ## how long unmodified Java consumers pause when a raft leader is killed or frozen, in TRIALS=5 of each
+	go test -tags interop -v -timeout 0 -run '^$$' -bench JavaConsumersResume -benchtime $(or $(TRIALS),5)x ./test/interop/wire
+
 .PHONY: lite-soak
 lite-soak: programs $(WIRE_FIVE)/target/java ## Java clients make and drop 1,000 lite topics a second while members of a raft group are killed, for SOAK=1h
 	RMQ_LITE_SOAK=$(or $(SOAK),1h) go test -tags interop -count=1 -v -timeout 0 -run TestLiteSoak ./test/interop/wire

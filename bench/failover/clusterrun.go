@@ -25,6 +25,7 @@ type clusterRun struct {
 	r       *failoverRun
 	dir     string
 	t       Target
+	rig     rig
 	net     *remoting.Client
 	topics  []string
 	streams []*stream.Stream
@@ -43,6 +44,7 @@ func (r *failoverRun) begin(ctx context.Context, with rig) (_ *clusterRun, err e
 	r.made++
 	e := &clusterRun{
 		r:     r,
+		rig:   with,
 		began: time.Now(),
 		mono:  bench.MonotonicNanos(),
 	}
@@ -407,6 +409,10 @@ func (e *clusterRun) makeStreams(
 	first int,
 ) (streams []*stream.Stream, err error) {
 	o := e.r.o
+	retries := eager
+	if e.rig == diskRig {
+		retries = patient
+	}
 	for i, c := range clients {
 		s := &stream.Stream{
 			Name:   c.Name,
@@ -426,10 +432,10 @@ func (e *clusterRun) makeStreams(
 			allNodes := func(context.Context) []string {
 				return nodes
 			}
-			s.Client, err = newRedirect(ctx, o.Driver, 2*time.Millisecond, o.Timeout, allNodes)
+			s.Client, err = newRedirect(ctx, o.Driver, 2*time.Millisecond, o.Timeout, retries, allNodes)
 		case clientRoute:
 			routed := byRoute(e.net, e.t.NameServer(), e.topics[0])
-			s.Client, err = newRedirect(ctx, o.Driver, 50*time.Millisecond, o.Timeout, routed)
+			s.Client, err = newRedirect(ctx, o.Driver, 50*time.Millisecond, o.Timeout, retries, routed)
 		case clientJava:
 			s.Client, err = newExternal(ctx, o.JavaClient, e.t.NameServer(), e.dir, window)
 		default:

@@ -3,12 +3,14 @@ package failover
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"rmq/bench/driver/wire"
+	"rmq/bench/internal/stream"
 	"rmq/internal/run"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -20,28 +22,40 @@ var errGivenUp = errors.New("not acknowledged in time")
 // redirect is a client that searches for another node when its current one fails. It implements [Client].
 //
 // Normally it sends to one node. It leaves that node when an answer is an error, the connection ends, or nothing has
-// come back for stallAfter. It then tries its oldest message at all addresses from find at once, every few
+// come back for a while. It then tries its oldest message at all addresses from find at once, every few
 // milliseconds, and sends everything to the first node that acknowledges. A message may thus be stored more than once.
 type redirect struct {
 	find    func(ctx context.Context) []string // returns the addresses to try
 	every   time.Duration                      // between two tries
 	giveUp  time.Duration                      // after which a message fails
+	policy  policy
 	net     *remoting.Client
 	g       *run.Group
 	trouble chan struct{} // wakes look
 
-	mu      sync.Mutex
-	conn    *remoting.Conn // to the current node; nil during a search
-	lastAck time.Time
-	open    map[*sent]struct{} // messages that have not completed
-	conns   map[string]*remoting.Conn
-	probing map[string]bool // addresses with a try in flight
-	closed  bool
+	mu        sync.Mutex
+	conn      *remoting.Conn // to the current node; nil during a search
+	lastHeard time.Time
+	open      map[*sent]struct{} // messages that have not completed
+	conns     map[string]*remoting.Conn
+	probing   map[string]bool // addresses with a try in flight
+	closed    bool
 }
 
-const (
-	stallAfter = 100 * time.Millisecond // without an answer, after which the client leaves a node
-	watchEvery = 10 * time.Millisecond  // between two checks for stalls and timeouts
+const watchEvery = 10 * time.Millisecond // between two checks for stalls and timeouts
+
+// policy decides when a redirect gives up on a node.
+type policy struct {
+	stall time.Duration // of silence at its current node
+	try   time.Duration // of silence during a search
+	stays bool          // a flush that times out leaves the outcome of its message unknown, and is no reason to leave
+}
+
+var (
+	eager = policy{stall: 100 * time.Millisecond, try: time.Second}
+	// patient is for slow disks, and follows Apache's clients. An eager client would send everything again and again
+	// to a node that is merely slow, and hang up before each response.
+	patient = policy{stall: 3 * time.Second, try: 3 * time.Second, stays: true}
 )
 
 // sent is one message of a redirect.
@@ -58,6 +72,7 @@ func newRedirect(
 	ctx context.Context,
 	d wire.Driver,
 	every, giveUp time.Duration,
+	policy policy,
 	find func(ctx context.Context) []string,
 ) (*redirect, error) {
 	net, err := d.Client(context.WithoutCancel(ctx), remoting.ClientOptions{
@@ -74,6 +89,7 @@ func newRedirect(
 		find:    find,
 		every:   every,
 		giveUp:  giveUp,
+		policy:  policy,
 		net:     net,
 		g:       run.New(context.WithoutCancel(ctx), "failover/redirect"),
 		trouble: make(chan struct{}, 1),
@@ -116,16 +132,30 @@ func (r *redirect) Send(topic string, queue int32, body []byte, done func(error)
 // put sends m over conn. Any failure starts a search for another node.
 func (r *redirect) put(conn *remoting.Conn, m *sent) {
 	done := func(c *remoting.Call) {
-		if c.Err == nil && c.Response.Code == int32(protocol.ResponseSuccess) {
-			r.end(m, nil)
-			return
+		if !r.finish(m, c) {
+			r.leave(conn)
 		}
-		r.leave(conn)
 	}
 	call := &remoting.Call{Build: m.build, Done: done}
 	if err := conn.Start(call); err != nil {
 		r.leave(conn)
 	}
+}
+
+// finish completes m if the response to c is final, and reports whether it is.
+func (r *redirect) finish(m *sent, c *remoting.Call) bool {
+	if c.Err != nil {
+		return false
+	}
+	switch code := protocol.ResponseCode(c.Response.Code); {
+	case code == protocol.ResponseSuccess:
+		r.end(m, nil)
+	case r.policy.stays && (code == protocol.ResponseFlushDiskTimeout || code == protocol.ResponseFlushSlaveTimeout):
+		r.end(m, fmt.Errorf("%v: %w", code, stream.ErrStatus))
+	default:
+		return false
+	}
+	return true
 }
 
 // build appends the send request of m to dst.
@@ -148,8 +178,8 @@ func (r *redirect) end(m *sent, err error) {
 	r.mu.Lock()
 	_, open := r.open[m]
 	delete(r.open, m)
-	if err == nil {
-		r.lastAck = time.Now()
+	if err == nil || errors.Is(err, stream.ErrStatus) {
+		r.lastHeard = time.Now()
 	}
 	r.mu.Unlock()
 	if open {
@@ -182,7 +212,7 @@ func (r *redirect) watch(ctx context.Context) error {
 			}
 		}
 		// One message without an answer may just be slow. A node that has answered none for as long counts as dead.
-		silent := now.Sub(oldest) > stallAfter && now.Sub(r.lastAck) > stallAfter
+		silent := now.Sub(oldest) > r.policy.stall && now.Sub(r.lastHeard) > r.policy.stall
 		conn := r.conn
 		r.mu.Unlock()
 
@@ -263,8 +293,7 @@ func (r *redirect) try(addr string, m *sent) {
 
 		done := func(c *remoting.Call) {
 			over()
-			if c.Err == nil && c.Response.Code == int32(protocol.ResponseSuccess) {
-				r.end(m, nil)
+			if r.finish(m, c) {
 				r.settle(conn)
 			} else if errors.Is(c.Err, remoting.ErrTimeout) {
 				// The connection hangs. Closing it makes the next try dial a new one.
@@ -273,7 +302,7 @@ func (r *redirect) try(addr string, m *sent) {
 		}
 		call := &remoting.Call{
 			Build:   m.build,
-			Timeout: time.Second,
+			Timeout: r.policy.try,
 			Done:    done,
 		}
 		if conn.Start(call) != nil {

@@ -43,26 +43,29 @@ func electionsText(trials []int64) string {
 
 // SickHeadlined returns the worst trials of a sick leader for a page. Each figure is that of the client that fared worst.
 func (r *Failover) SickHeadlined() Headlined {
-	h := Headlined{Rows: [][]string{{"fault", "trials", "next acknowledgement", "fast again", "median latency afterwards", "elections", "lost"}}}
+	h := Headlined{Rows: [][]string{{
+		"fault", "trials", "next acknowledgement", "fast again", "p50 in the second half", "not acknowledged", "elections", "lost",
+	}}}
 	for _, event := range results.FailoverEvents() {
 		clients := slices.DeleteFunc(r.of(event), func(s *results.FailoverSummary) bool { return s.Sick == nil })
 		if len(clients) == 0 {
 			continue
 		}
-		var next, fast, after float64
+		var next, fast, after, unacked float64
 		for _, s := range clients {
 			next = max(next, s.NextAck.Max)
 			fast = max(fast, s.Sick.Fast.Max)
 			after = max(after, s.Sick.After.Max)
+			unacked = max(unacked, float64(s.Due-s.Acked)/float64(max(s.Due, 1)))
 		}
 		lost, _ := r.audited(event)
 		h.Rows = append(h.Rows, []string{
 			eventTitles[event], strconv.Itoa(clients[0].Trials), msFigure(next), msFigure(fast), msFigure(after),
-			electionsText(clients[0].Sick.Elections), strconv.FormatInt(lost, 10),
+			results.FormatPercent(unacked), electionsText(clients[0].Sick.Elections), strconv.FormatInt(lost, 10),
 		})
 	}
 	if len(h.Rows) > 1 {
-		h.Headline = fmt.Sprintf("Each fault lasts %g s, under %s (replication: %s, flush: %s); times are those of the worst trial and client.",
+		h.Headline = fmt.Sprintf("Each fault lasts %g s, under %s (replication: %s, flush: %s); figures are those of the worst client, and times of its worst trial.",
 			r.f.SickS, results.FormatRate(r.f.RatePerS), r.f.Repl, r.f.Flush)
 	}
 	h.Remarks = r.notes()

@@ -25,10 +25,12 @@ func TestSickLeader(t *testing.T) {
 	}
 	f.Trials[1].Clients[1].Latency.FastMS = nil
 	f.Trials[2].Clients[0].Lost = 4
+	f.Trials[3].Clients[1].Acked -= 1000
+	f.Trials[4].Clients[1].Acked -= 1500
 	r := report.NewFailover(f, nil)
 
 	var text bytes.Buffer
 	require.NoError(t, r.Text(&text))
 	require.Regexp(t, `slow leader disk +probe +5 +12.2 s +12.4 s +2 ms +5 ms +0 to 4\n`, text.String())
-	require.Equal(t, [][]string{{"slow leader disk", "5", "111 ms", "never", "8 ms", "0 to 4", "4"}}, r.SickHeadlined().Rows[1:])
+	require.Equal(t, [][]string{{"slow leader disk", "5", "111 ms", "never", "8 ms", "25 %", "0 to 4", "4"}}, r.SickHeadlined().Rows[1:])
 }

@@ -53,6 +53,7 @@ type Service struct {
 	uniqKeys     *uniqKeys
 	MaxSendBytes int64 // the limit of SendBytes
 	Transact     *transaction.Service
+	lateSends    run.Seldom // by client: a slow disk makes thousands late at once
 	Forwarder    *forwarder // nil if the mode elects no leader
 }
 

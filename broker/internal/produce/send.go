@@ -655,8 +655,10 @@ func (cs *sendConn) expire(now time.Time, limit node.SendLimits) {
 				}
 				cs.Wire.Write(op.build)
 			}
-			cs.svc.Log.Warn("a send took too long: its producer was told that the message may not be safe",
-				"peer", cs.Peer, "pos", op.Result.Pos, "waited", now.Sub(op.began))
+			if cs.svc.lateSends.Due(cs.Peer.String()) {
+				cs.svc.Log.Warn("a send took too long: its producer was told that the message may not be safe",
+					"peer", cs.Peer, "pos", op.Result.Pos, "waited", now.Sub(op.began))
+			}
 		}
 		op = next
 	}

@@ -190,3 +190,49 @@ func TestNoHeartbeatOfDeposedLeader(t *testing.T) {
 	require.NoError(t, old.Handover(t.Context()))
 	require.ErrorIs(t, beat(), errMuted)
 }
+
+// Proves that a small batch does not wait for the commit of a larger one before it.
+func TestBatchIsNotHeldForCommit(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, engine.SyncFlush, 3, calmly)
+	lead := c.leader()
+	for _, f := range c.followers() {
+		c.stall(f.o.SelfID)
+	}
+	for _, size := range []int{4, 1} {
+		before := lead.Appended()
+		as := make([]*engine.Append, size)
+		for i := range as {
+			as[i] = &engine.Append{Record: record("t", 0, nil), Done: func(*engine.Append) {}}
+		}
+		_, err := lead.SubmitFront(t.Context(), as)
+		require.NoError(t, err)
+		require.Eventually(t, func() bool { return lead.Appended() > before }, patience, time.Millisecond)
+	}
+}
+
+// Proves that a follower responds to an append that is durable while a later one still waits for its sync.
+func TestResponseDoesNotWaitForLaterSync(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, engine.SyncFlush, 3, calmly)
+	lead := c.leader()
+	fs := c.followers()
+	c.stop(fs[1].o.SelfID)
+	id := fs[0].o.SelfID
+	submit := func(done func(*engine.Append)) {
+		before := fs[0].Appended()
+		_, err := lead.SubmitFront(t.Context(), []*engine.Append{{Record: record("t", 0, nil), Done: done}})
+		require.NoError(t, err)
+		require.Eventually(t, func() bool { return fs[0].Appended() > before }, patience, time.Millisecond)
+	}
+
+	first := c.stall(id)
+	var acked atomic.Bool
+	submit(func(a *engine.Append) { acked.Store(a.Err == nil) })
+	<-first.Arrived()
+	submit(func(*engine.Append) {})
+	c.fault[id].Clear()
+	c.stall(id)
+	first.Open()
+	require.Eventually(t, acked.Load, dataTimeout/2, time.Millisecond)
+}

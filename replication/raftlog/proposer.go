@@ -20,11 +20,14 @@ const (
 	defaultWindow  = 64 << 20
 	maxUnproposed  = 64 // sealed batches that wait; the window stops producers long before
 	abandonedError = "the batch was not proposed"
+
+	// maxHold ends the wait of a batch for more appends. On slow disks it would otherwise wait for a whole commit.
+	maxHold = 50 * time.Millisecond
 )
 
 // proposer gathers appends into batches, one raft entry each, and hands them to raft while this node
-// leads. There is no timer: an idle system proposes at once, and a busy one batches, because a batch leaves
-// only when it has as many appends as are under way.
+// leads. An idle system proposes at once, and a busy one batches, because a batch leaves only when it has as many
+// appends as are under way, or after maxHold.
 //
 // The proposer completes an append that never reaches the log: its error means that it was not stored. Once the batch
 // has a place in the log, the engine completes it. So each append is completed exactly once, however the leadership
@@ -241,13 +244,27 @@ func (p *proposer) waitWindow(ctx context.Context, t *leadership, need int64) er
 // propose hands batches to raft until ctx ends.
 func (p *proposer) propose(ctx context.Context) error {
 	defer close(p.proposals)
+	hold := time.NewTimer(maxHold)
+	hold.Stop()
+	defer hold.Stop()
+	var holding, overdue bool
 	for {
-		b, t := p.next()
+		b, t, held := p.next(overdue)
+		overdue = false
+		switch {
+		case held && !holding:
+			hold.Reset(maxHold)
+		case !held && holding:
+			hold.Stop()
+		}
+		holding = held
 		if b == nil {
 			select {
 			case <-ctx.Done():
 				return nil
 			case <-p.wake:
+			case <-hold.C:
+				overdue = true
 			}
 			continue
 		}
@@ -265,26 +282,27 @@ func (p *proposer) propose(ctx context.Context) error {
 	}
 }
 
-// next takes the batch that is to be proposed now, if there is one.
-func (p *proposer) next() (*Batch, *leadership) {
+// next takes the batch that is to be proposed now, if there is one. held is set if one waits for more appends, which
+// an overdue one does not.
+func (p *proposer) next(overdue bool) (_ *Batch, _ *leadership, held bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.leadership == nil || len(p.batches) == 0 {
-		return nil, nil
+		return nil, nil, false
 	}
 
 	// A batch costs the same work on every node however small it is. So the newest one keeps filling until it is full,
 	// or has as many appends as are under way.
 	b := p.batches[0]
 	hasRoom := b.Bytes() < batchBytes && b.Len() < batchMessages
-	if len(p.batches) == 1 && b.Len() < p.inFlight && hasRoom {
-		return nil, nil
+	if len(p.batches) == 1 && b.Len() < p.inFlight && hasRoom && !overdue {
+		return nil, nil, true
 	}
 
 	p.batches = p.batches[1:]
 	p.queued -= int64(b.Bytes())
 	p.inFlight += b.Len()
-	return b, p.leadership
+	return b, p.leadership, false
 }
 
 // reap takes raft's answers in the order of the proposals.

@@ -346,6 +346,10 @@ func (n *network) answerData(ctx context.Context, c net.Conn, queue <-chan *pend
 	var b []byte
 	bad := false
 	for q := range queue {
+		// Answers that are ready must not wait for the sync of later entries. A failed flush shows at the next write.
+		if w.Buffered() > 0 && q.last > n.o.Log.DurableIndex() {
+			_ = w.Flush()
+		}
 		var err error
 		b, err = n.settle(ctx, q, b[:0])
 		if q.body != nil {

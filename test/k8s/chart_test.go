@@ -100,6 +100,29 @@ broker: {config: {mappedFileSizeCommitLog: 1073741824, regionId: 'a\b: {c}', aut
 	}
 }
 
+// Proves that the quotas of consumer groups and users reach the file of mqadmin apply.
+func TestChartQuotas(t *testing.T) {
+	var file string
+	for _, o := range objects(t, `
+consumerGroups: [{name: billing, attributes: {quota.receive.messages: 5000000}}]
+users: [{name: etl, secret: etl, attributes: {quota.send.bytes: 10MiB}}]
+`) {
+		file += o.Data["apply.yaml"]
+	}
+	var declared map[string]yaml.Node
+	require.NoError(t, yaml.Unmarshal([]byte(file), &declared))
+	for list, want := range map[string]map[string]string{
+		"consumerGroups": {"quota.receive.messages": "5000000"},
+		"users":          {"quota.send.bytes": "10MiB"},
+	} {
+		var owners []struct{ Attributes map[string]string }
+		node := declared[list]
+		require.NoError(t, node.Decode(&owners))
+		require.Len(t, owners, 1)
+		assert.Equal(t, want, owners[0].Attributes)
+	}
+}
+
 // Proves that the objects for Prometheus and Grafana have the alerts and the dashboard.
 func TestChartMonitoring(t *testing.T) {
 	byName := map[string]object{}

@@ -50,12 +50,13 @@ namesrv:
 
 # helm install and helm upgrade create or change these at all brokers. Taking one off a list does not delete it.
 topics: [] # - {name: Orders, queues: 8, attributes: {message.type: FIFO}}
-consumerGroups: [] # - {name: billing, ordered: true, retries: 16}
+consumerGroups: [] # - {name: billing, ordered: true, retries: 16, attributes: {quota.receive.messages: 50}}
 # With a user in this list, brokers require one of every client.
 users: []
 # - name: shop
 #   secret: shop # a Secret with the key password
 #   super: false
+#   attributes: {quota.send.bytes: 10MiB}
 #   allow: [{resources: ["Topic:Orders", "Group:*"], actions: [Pub, Sub]}]
 # With users the console needs a login: a Secret with the key passwords, whose lines are name:password.
 consoleSecret: ""

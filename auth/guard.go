@@ -47,7 +47,7 @@ type Refusal struct {
 
 // Session holds the authenticated user of one connection. Not for concurrent use.
 type Session struct {
-	From netip.Addr
+	From netip.Addr // the peer's address, or [Hidden]
 	// Claimed is the address of a client for which the peer says it forwards, if any. Policies must allow it as well.
 	Claimed netip.Addr
 
@@ -258,8 +258,12 @@ func (s *Session) allowed(needs []Need) *Refusal {
 			continue
 		}
 
+		where := from.String()
+		if from == Hidden {
+			where = "an address that may be a forwarder's"
+		}
 		text := fmt.Sprintf("user %s has no right to %s %s:%s from %s",
-			s.key, n.Actions, n.Type, short(string(n.Name)), from)
+			s.key, n.Actions, n.Type, short(string(n.Name)), where)
 		if claimAllowed {
 			text += fmt.Sprintf(", which forwards for %s: give all brokers the same "+
 				"innerClientAuthenticationCredentials, so that they trust each other with addresses", s.Claimed)

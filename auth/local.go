@@ -11,6 +11,15 @@ import (
 	"rmq/remoting/protocol"
 )
 
+// Hidden replaces the address of a peer that may have come through a forwarder, such as NAT or a port mapping. The client
+// could then be anywhere: a rule that admits some addresses does not admit it, and a rule that denies some denies it.
+var Hidden = netip.IPv4Unspecified()
+
+// isEverywhere reports whether p has all addresses of its family.
+func isEverywhere(p netip.Prefix) bool {
+	return p.Bits() == 0
+}
+
 // AnonymousAdmins are the hosts that may change something while there are no users: this host, the other nodes of the
 // cluster, and the hosts that the configuration names.
 type AnonymousAdmins struct {
@@ -50,6 +59,14 @@ func (a *AnonymousAdmins) Check(right *Right, req *protocol.Command, from netip.
 	if harmless || a.admits(from) {
 		return nil
 	}
+	if from == Hidden {
+		return &Refusal{
+			Remark: fmt.Sprintf("%s changes something, and with externalAddress any client may have come through a forwarder, "+
+				"so its address gives no rights. Sign the request with the node secret or as a user, "+
+				"or list the addresses that no forwarder has in directClientsFrom", protocol.RequestCode(req.Code)),
+			Why: "it changes something, there are no users, externalAddress is set, and directClientsFrom does not name that host",
+		}
+	}
 	return &Refusal{
 		Remark: fmt.Sprintf("%s changes something. "+
 			"While there are no users, only the host of this server may do that, "+
@@ -65,6 +82,9 @@ func (a *AnonymousAdmins) Check(right *Right, req *protocol.Command, from netip.
 // admits reports whether from is in a configured network, an address of this host, or the address of a node.
 func (a *AnonymousAdmins) admits(from netip.Addr) bool {
 	networks, _ := ParseNetworks(a.From) // they were reviewed
+	if from == Hidden {
+		return slices.ContainsFunc(networks, isEverywhere)
+	}
 	hasFrom := func(p netip.Prefix) bool {
 		return p.Contains(from)
 	}

@@ -468,6 +468,9 @@ func (e *entry) covers(addr netip.Addr) bool {
 	if len(e.from) == 0 {
 		return true
 	}
+	if addr == Hidden {
+		return e.decision == Deny || slices.ContainsFunc(e.from, isEverywhere)
+	}
 	return slices.ContainsFunc(e.from, func(p netip.Prefix) bool {
 		return p.Contains(addr)
 	})

@@ -14,6 +14,9 @@ import (
 
 // denies returns the reason why the peer of c may not send req, which needs right. It returns nil if the peer may.
 func (n *NameServer) denies(c *remoting.Conn, right *auth.Right, req *protocol.Command) *auth.Refusal {
+	if isExternal(c) {
+		return n.deniesExternal(c, right, req)
+	}
 	cfg := n.settings.Load().Get()
 	switch {
 	case right.ForNodes():

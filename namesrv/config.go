@@ -1,6 +1,7 @@
 package namesrv
 
 import (
+	"fmt"
 	"os"
 	"path"
 	"strings"
@@ -18,6 +19,8 @@ type Config struct {
 	ListenPort   int    `prop:"listenPort,important,min=1,max=65535"`
 	BindAddress  string `prop:"bindAddress"`            // "": all addresses
 	KVConfigPath string `prop:"kvConfigPath,important"` // ~/namesrv/kvConfig.json
+	// ExternalListenPort serves clients on another network, with the externalAddress of each broker; 0: none.
+	ExternalListenPort int `prop:"externalListenPort,max=65535"`
 	// ConfigStorePath keeps the changes made at run time.
 	ConfigStorePath   string        `prop:"configStorePath,important"` // ~/namesrv/namesrv.properties
 	ConfigBlackList   []string      `prop:"configBlackList"`           // keys that are not changed at run time
@@ -133,6 +136,10 @@ func keys() *config.Keys[Config] {
 
 			if c.HTTPPort != 0 && c.HTTPPort == c.ListenPort {
 				r.Refuse("httpPort", "listenPort is the same: use another one, or 0 for none")
+			}
+			if port := c.ExternalListenPort; port != 0 && (port == c.ListenPort || port == c.HTTPPort) {
+				r.Refuse("externalListenPort", fmt.Sprintf(
+					"listenPort=%d and httpPort=%d are taken: use another port, or 0 for none", c.ListenPort, c.HTTPPort))
 			}
 			if c.Controller {
 				r.Refuse("enableControllerInNamesrv", "this version has no controller mode: use false")

@@ -39,6 +39,8 @@ var (
 		"Clusters with a broker.", nil, nil)
 	brokersDesc = prometheus.NewDesc("rocketmq_namesrv_brokers",
 		"Brokers that are alive, masters and slaves.", nil, nil)
+	internalOnlyDesc = prometheus.NewDesc("rocketmq_namesrv_brokers_without_external_address",
+		"Brokers whose internal address is given to clients of externalListenPort. Absent without that port.", nil, nil)
 	topicsDesc = prometheus.NewDesc("rocketmq_namesrv_topics",
 		"Topics with a route.", nil, nil)
 	connectionsDesc = prometheus.NewDesc("rocketmq_namesrv_connections",
@@ -60,6 +62,7 @@ func (n *NameServer) Describe(ch chan<- *prometheus.Desc) {
 	descs := []*prometheus.Desc{
 		clustersDesc,
 		brokersDesc,
+		internalOnlyDesc,
 		topicsDesc,
 		connectionsDesc,
 		waitingDesc,
@@ -81,6 +84,9 @@ func (n *NameServer) Collect(ch chan<- prometheus.Metric) {
 	clusters, brokers, topics := n.routes.Sizes()
 	gauge(clustersDesc, clusters)
 	gauge(brokersDesc, brokers)
+	if n.routes.servesExternal {
+		gauge(internalOnlyDesc, n.routes.withoutExternal())
+	}
 	gauge(topicsDesc, topics)
 	gauge(connectionsDesc, len(n.server.Conns(nil)))
 	gauge(waitingDesc, int(n.metrics.waiting.Load()))

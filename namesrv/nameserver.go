@@ -38,7 +38,7 @@ type Options struct {
 	Missing func(topic string)
 	FS      vfs.FS       // nil: the real one
 	Logger  *slog.Logger // nil: none
-	// Listen opens the port; nil: TCP. For tests.
+	// Listen opens the ports; nil: TCP. For tests.
 	Listen func(ctx context.Context, addr string) (net.Listener, error)
 }
 
@@ -88,36 +88,41 @@ func Start(ctx context.Context, o Options) (*NameServer, error) {
 	}
 
 	c := o.Settings.Get()
-	taken := func(err error) bool {
-		return host.IsAddrInUse(err)
+	n.addr, err = n.listen(ctx, o, listenerMain, "listenPort", c.ListenPort)
+	if err == nil && c.ExternalListenPort != 0 {
+		_, err = n.listen(ctx, o, listenerExternal, "externalListenPort", c.ExternalListenPort)
 	}
-	err = run.AfterKill(ctx, taken, func() (err error) {
-		addr := net.JoinHostPort(c.BindAddress, strconv.Itoa(c.ListenPort))
-		n.addr, err = n.listen(ctx, o, addr)
-		return err
-	})
 	if err != nil {
-		listenErr := &run.ListenError{
-			Err:  err,
-			Host: "bindAddress",
-			Port: "listenPort",
-		}
-		return nil, errors.Join(listenErr, n.Shutdown(ctx))
+		return nil, errors.Join(err, n.Shutdown(ctx))
 	}
-	n.log.Info("listening", "addr", n.addr)
 	return n, nil
 }
 
-// listen accepts connections on addr, and returns the bound address.
-func (n *NameServer) listen(ctx context.Context, o Options, addr string) (netip.AddrPort, error) {
-	if o.Listen == nil {
-		return n.server.Listen("namesrv", addr)
-	}
-	l, err := o.Listen(ctx, addr)
+// Names of the listeners.
+const (
+	listenerMain     = "namesrv"
+	listenerExternal = "external"
+)
+
+// listen accepts connections on the port that key sets, and returns the bound address.
+func (n *NameServer) listen(ctx context.Context, o Options, name, key string, port int) (bound netip.AddrPort, err error) {
+	addr := net.JoinHostPort(o.Settings.Get().BindAddress, strconv.Itoa(port))
+	err = run.AfterKill(ctx, host.IsAddrInUse, func() (err error) {
+		if o.Listen == nil {
+			bound, err = n.server.Listen(name, addr)
+			return err
+		}
+		l, err := o.Listen(ctx, addr)
+		if err == nil {
+			bound, err = n.server.Accept(name, l)
+		}
+		return err
+	})
 	if err != nil {
-		return netip.AddrPort{}, err
+		return bound, &run.ListenError{Err: err, Host: "bindAddress", Port: key}
 	}
-	return n.server.Accept("namesrv", l)
+	n.log.Info("listening", "addr", bound, "listener", name)
+	return bound, nil
 }
 
 // build makes a name server that does not listen yet.
@@ -148,6 +153,7 @@ func build(ctx context.Context, o Options) (*NameServer, error) {
 		jobs:       make(chan job, c.DefaultQueue),
 		ready:      time.Now(),
 	}
+	n.routes.servesExternal = c.ExternalListenPort != 0
 	n.settings.Store(o.Settings)
 	current := func() *Config {
 		return n.settings.Load().Get()
@@ -365,6 +371,9 @@ type handler NameServer
 
 func (h *handler) Opened(c *remoting.Conn) {
 	user := auth.Session{From: c.RemoteAddr().Addr()}
+	if isExternal(c) {
+		user.From = auth.Hidden
+	}
 	c.SetState(&session{user: user})
 }
 

@@ -168,6 +168,7 @@ func (n *NameServer) registerBroker(
 		ID:           h.BrokerID,
 		Addr:         h.BrokerAddr,
 		HAAddr:       h.HAServerAddr,
+		External:     h.ExternalAddress,
 		Zone:         h.ZoneName,
 		ActingMaster: h.EnableActingMaster,
 		Topics:       &body.TopicConfigSerializeWrapper,
@@ -196,6 +197,9 @@ func (n *NameServer) registerBroker(
 		HAServerAddr:    master.HAAddr,
 		MasterAddr:      master.Addr,
 		WriteForwarding: h.WriteForwarding,
+	}
+	if cfg.ExternalListenPort != 0 {
+		header.ExternalAddress = h.ExternalAddress
 	}
 	return succeed(req, header, order)
 }
@@ -239,11 +243,14 @@ func (n *NameServer) brokerHeartbeat(
 }
 
 func (n *NameServer) brokerMemberGroup(
-	_ *remoting.Conn,
+	c *remoting.Conn,
 	req *protocol.Command,
 	h *protocol.GetBrokerMemberGroupHeader,
 ) *protocol.Command {
 	group := n.routes.MemberGroup(h.ClusterName, h.BrokerName)
+	if isExternal(c) {
+		group.BrokerAddrs = n.routes.externalAddrs(group.BrokerName, group.BrokerAddrs)
+	}
 	body := &protocol.GetBrokerMemberGroupResponseBody{BrokerMemberGroup: *group}
 	return succeed(req, nil, body)
 }
@@ -277,6 +284,13 @@ func (n *NameServer) routeInfo(
 			onlyWays(&route)
 		}
 	}
+
+	// Translate last: ways are chosen by internal addresses.
+	if isExternal(c) {
+		for i := range route.BrokerDatas {
+			n.routes.translate(&route.BrokerDatas[i], h.InternalAddrs != nil && *h.InternalAddrs)
+		}
+	}
 	return succeed(req, nil, &route)
 }
 
@@ -284,7 +298,14 @@ func (n *NameServer) clusterInfo(c *remoting.Conn, req *protocol.Command) *proto
 	if p := peerOf(c); *p == 0 {
 		*p = aTool
 	}
-	return succeed(req, nil, n.routes.ClusterInfo())
+	info := n.routes.ClusterInfo()
+	if isExternal(c) {
+		for name, b := range info.BrokerAddrTable {
+			n.routes.translate(&b, req.GetString(protocol.ExtInternalAddrs) == "true")
+			info.BrokerAddrTable[name] = b
+		}
+	}
+	return succeed(req, nil, info)
 }
 
 // list answers with topics, unless the configuration forbids listing them.
@@ -311,8 +332,8 @@ func (n *NameServer) topicsByCluster(
 	})
 }
 
-func (n *NameServer) systemTopics(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
-	names, addr := n.routes.SystemTopics()
+func (n *NameServer) systemTopics(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	names, addr := n.routes.systemTopics(isExternal(c))
 	return succeed(req, nil, &protocol.TopicList{BrokerAddr: addr, TopicList: names})
 }
 

@@ -32,12 +32,15 @@ type RouteInfoManager struct {
 	log *slog.Logger
 	now func() time.Time
 
+	servesExternal bool // the name server has an external port; set before the first registration
+
 	mu       sync.RWMutex
 	topics   map[string]queueList            // by topic
 	brokers  map[string]*protocol.BrokerData // by broker name; each has an address
 	clusters map[string]map[string]struct{}  // broker names by cluster; each is in brokers
 	live     map[brokerKey]*liveBroker
-	notes    []note // logged once mu is free, because logging may block
+	external map[brokerKey]string // see setExternal
+	notes    []note               // logged once mu is free, because logging may block
 }
 
 // queueList has the queues of one topic, sorted by broker name. A map would take five times the memory.
@@ -93,6 +96,7 @@ type Registration struct {
 	ID           int64  // 0: the master
 	Addr         string // ip:port for clients
 	HAAddr       string // ip:port for slaves
+	External     string // host:port for clients on another network; "": none
 	Zone         string
 	Timeout      time.Duration // 0: DefaultBrokerTimeout
 	ActingMaster *bool         // nil: the broker lacks the feature, as those before 5.0 do
@@ -121,6 +125,7 @@ func NewRouteInfoManager(log *slog.Logger, now func() time.Time) *RouteInfoManag
 		brokers:  map[string]*protocol.BrokerData{},
 		clusters: map[string]map[string]struct{}{},
 		live:     map[brokerKey]*liveBroker{},
+		external: map[brokerKey]string{},
 	}
 }
 
@@ -193,6 +198,7 @@ func (m *RouteInfoManager) Register(r *Registration) (Master, error) {
 			"broker", r.Name, "id", r.ID, "addr", r.Addr, "cluster", r.Cluster,
 			"topics", len(r.Topics.TopicConfigTable))
 	}
+	m.setExternal(key, r.External, before == nil)
 
 	if r.ID == 0 {
 		return Master{}, nil
@@ -339,6 +345,7 @@ func (m *RouteInfoManager) OwnerClosed(owner any) []Gone {
 
 // Expire removes and returns the brokers that have been silent for longer than their timeout.
 func (m *RouteInfoManager) Expire() []Gone {
+	m.pruneExternal()
 	now := m.now()
 	return m.removeWhere("it was silent for too long", func(b *liveBroker) bool {
 		return now.Sub(b.seen) > b.timeout

@@ -124,6 +124,11 @@ func (m *RouteInfoManager) topicsWhere(is func(queueList) bool) []string {
 // SystemTopics lists the names of clusters and brokers, which are topics too. brokerAddr is the address of a broker
 // that can list the other system topics, or "" if there is none.
 func (m *RouteInfoManager) SystemTopics() (names []string, brokerAddr string) {
+	return m.systemTopics(false)
+}
+
+// systemTopics implements SystemTopics. With external, brokerAddr is the broker's external address.
+func (m *RouteInfoManager) systemTopics(external bool) (names []string, brokerAddr string) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 
@@ -135,6 +140,9 @@ func (m *RouteInfoManager) SystemTopics() (names []string, brokerAddr string) {
 	if len(m.brokers) > 0 {
 		addrs := m.brokers[brokers[0]].BrokerAddrs
 		brokerAddr = addrs[lowest(addrs)]
+		if external {
+			brokerAddr = m.externalAddr(brokers[0], brokerAddr)
+		}
 	}
 	return names, brokerAddr
 }

@@ -23,6 +23,16 @@ func wayName(n int, broker string) string {
 	return "~" + strconv.Itoa(n) + "~" + broker
 }
 
+// brokerOfWay returns the broker name in the name of a way, and any other name as it is.
+func brokerOfWay(name string) string {
+	for n := range ways {
+		if broker, ok := strings.CutPrefix(name, wayName(n+1, "")); ok {
+			return broker
+		}
+	}
+	return name
+}
+
 // addWays gives Apache's producers ways into a group that do not end at its leader, which may die. These producers
 // fetch the route only every 30 seconds, but retry at once at another broker name. So r lists each group under two
 // more names, which are writable but not readable. Their addresses belong to followers, which forward sends.

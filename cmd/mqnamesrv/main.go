@@ -147,6 +147,9 @@ func run(
 	host := cmp.Or(c.BindAddress, "0.0.0.0")
 	addr := net.JoinHostPort(host, strconv.Itoa(port))
 	listening := c.Listening(c.BindAddress, c.Authentication, []int{port}, nil)
+	if c.ExternalListenPort != 0 {
+		listening += fmt.Sprintf("; %d for queries of external clients", c.ExternalListenPort)
+	}
 	return &process.Running{
 		Role:     "namesrv",
 		Host:     c.BindAddress,

@@ -87,7 +87,9 @@ var headerClasses = map[string]any{
 var anywhere = []string{"bname", "ns", "nsd", "oway", "lo"}
 
 // outside are fields that senders add past the header class.
-var outside = []string{"_UNIQUE_KEY_QUERY", "__ZONE_NAME", "__ZONE_MODE", "followsLeader", "writeForwarding", "partial"}
+var outside = []string{
+	"_UNIQUE_KEY_QUERY", "__ZONE_NAME", "__ZONE_MODE", "followsLeader", "writeForwarding", "partial", "externalAddress", "internalAddrs",
+}
 
 // stricter are fields that we ask for and Java does not: its handlers fail without them.
 var stricter = map[string]bool{"QueryConsumeQueueRequestHeader": true, "QuerySubscriptionByConsumerRequestHeader": true}

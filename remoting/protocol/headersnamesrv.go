@@ -14,8 +14,9 @@ type RegisterBrokerHeader struct {
 	ZoneName               string `ext:"__ZONE_NAME"`
 
 	// Apache has no such fields.
-	WriteForwarding *bool `ext:"writeForwarding"` // it passes sends on to the leader of its group
-	Partial         *bool `ext:"partial"`         // the broker has more topics than these
+	WriteForwarding *bool  `ext:"writeForwarding"` // it passes sends on to the leader of its group
+	Partial         *bool  `ext:"partial"`         // the broker has more topics than these
+	ExternalAddress string `ext:"externalAddress"` // host:port for clients of the name server's external port
 }
 
 // RegisterBrokerResponse gives a slave the addresses of its master (RegisterBrokerResponseHeader).
@@ -23,7 +24,9 @@ type RegisterBrokerResponse struct {
 	HAServerAddr string `ext:"haServerAddr"`
 	MasterAddr   string `ext:"masterAddr"`
 
-	WriteForwarding *bool `ext:"writeForwarding"` // producers are sent to followers; Apache has no such field
+	// Apache has no such fields.
+	WriteForwarding *bool  `ext:"writeForwarding"` // producers are sent to followers
+	ExternalAddress string `ext:"externalAddress"` // as registered, if the name server has an external port
 }
 
 // UnregisterBrokerHeader is the header of UNREGISTER_BROKER, and of QUERY_DATA_VERSION
@@ -79,7 +82,12 @@ type GetRouteInfoHeader struct {
 	ZoneMode               *bool  `ext:"__ZONE_MODE"`
 	// FollowsLeader means that the client finds the next leader by itself. Apache has no such field.
 	FollowsLeader *bool `ext:"followsLeader"`
+	// InternalAddrs requests [BrokerData.InternalAddrs]. Apache has no such field.
+	InternalAddrs *bool `ext:"internalAddrs"`
 }
+
+// ExtInternalAddrs is the ext field of GET_BROKER_CLUSTER_INFO that, if true, requests [BrokerData.InternalAddrs].
+const ExtInternalAddrs = "internalAddrs"
 
 // PutKVConfigHeader is the header of PUT_KV_CONFIG.
 type PutKVConfigHeader struct {

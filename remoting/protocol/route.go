@@ -7,6 +7,10 @@ type BrokerData struct {
 	BrokerAddrs        map[int64]string `json:"brokerAddrs"` // "ip:port" by broker id, 0 the master
 	ZoneName           string           `json:"zoneName,omitempty"`
 	EnableActingMaster bool             `json:"enableActingMaster"`
+
+	// InternalAddrs has, by broker id, the addresses by which brokers name each other. Only the external port of a name
+	// server sends it, on request. Apache has no such field.
+	InternalAddrs map[int64]string `json:"internalAddrs,omitempty"`
 }
 
 // QueueData has the numbers of a topic's queues at one broker (QueueData).

@@ -165,6 +165,8 @@ var accessKeys = []string{
 	"authenticationWhitelist",
 	"authorizationWhitelist",
 	"anonymousAdminFrom",
+	"externalAddress",
+	"directClientsFrom",
 }
 
 // CheckConfig returns nil if the sender of a request that [Guard.Check] let pass may make these changes to the

@@ -32,6 +32,7 @@ func (b *Broker) Serve(c *remoting.Conn, req *protocol.Command) {
 		return
 	}
 
+	cs.User.From = cs.Source(b.node.Conf())
 	no := b.Users.Guard.Check(&cs.User, &r.Right, req, r.Hot != nil)
 	if no == nil && r.Family == rpc.FamilyAdmin {
 		no = b.denies(cs, &r.Right, req)
@@ -65,7 +66,7 @@ func (b *Broker) denies(cs *rpc.Conn, right *auth.Right, req *protocol.Command) 
 		return c.CheckNode(req, "")
 	}
 	admins := auth.AnonymousAdmins{From: c.AnonymousAdminFrom, Nodes: b.trustedNodes}
-	no := admins.Check(right, req, cs.Peer.Addr())
+	no := admins.Check(right, req, cs.User.From)
 	if no != nil && c.FromNode(req) {
 		return nil // a node may send everything, as where users are required
 	}
@@ -75,7 +76,8 @@ func (b *Broker) denies(cs *rpc.Conn, right *auth.Right, req *protocol.Command) 
 // asStockSlave reports whether req is a request for a master's tables from an address in haStockPeers. Apache's slaves
 // of 4.x do not sign their requests.
 func (b *Broker) asStockSlave(cs *rpc.Conn, req *protocol.Command) bool {
-	return slave.AsksForTable(req) && b.node.TLS.ApacheAt(cs.Peer.Addr())
+	from := cs.User.From
+	return slave.AsksForTable(req) && from != auth.Hidden && b.node.TLS.ApacheAt(from)
 }
 
 // deny refuses a request whose sender may not send it.

@@ -194,6 +194,10 @@ func updateBrokerConfig(f *flags) action {
 	key := f.need("key", "k", "name of the key")
 	value := f.need("value", "v", "its new value")
 	return func(ctx context.Context, t *tool) (any, error) {
+		ofOneNode := *key == "externalAddress"
+		if ofOneNode && to.cluster != "" && *value != "" {
+			return nil, usage("each node needs an externalAddress of its own: name one node with -b, not a cluster with -c")
+		}
 		addrs := to.masters
 		if *slaves {
 			addrs = to.all
@@ -214,7 +218,8 @@ func updateBrokerConfig(f *flags) action {
 				remarks = append(remarks, addr+": "+remark)
 			}
 			// If the remark mentions the members of the group, the group has spread the change itself.
-			if err == nil && !strings.Contains(remark, "members of the group") {
+			compare := !ofOneNode || to.cluster != ""
+			if err == nil && compare && !strings.Contains(remark, "members of the group") {
 				remarks = append(remarks, spread.after(ctx, addr)...)
 			}
 			return err

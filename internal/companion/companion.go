@@ -37,6 +37,7 @@ func Start(ctx context.Context, c *broker.Config, getenv func(string) string, o 
 	flags := []config.Setting{
 		{Key: "listenPort", Value: port, From: from},
 		{Key: "bindAddress", Value: host, From: from},
+		{Key: "externalListenPort", Value: strconv.Itoa(c.ExternalListenPort), From: from},
 		{Key: "kvConfigPath", Value: filepath.Join(dir, "kvConfig.json"), From: from},
 		{Key: "configStorePath", Value: filepath.Join(dir, "namesrv.properties"), From: from},
 	}
@@ -71,9 +72,11 @@ func Start(ctx context.Context, c *broker.Config, getenv func(string) string, o 
 	o.ConfigFile = settings.Get().ConfigStorePath
 	n, err := namesrv.Start(ctx, o)
 	if l, ok := errors.AsType[*run.ListenError](err); ok {
-		// The error names the settings to change. Here the user chose both with -n.
+		// The error names the settings to change. Here the user chose the main port and its host with -n.
 		l.Host = "-n (namesrvAddr)"
-		l.Port = "-n (namesrvAddr)"
+		if l.Port == "listenPort" {
+			l.Port = "-n (namesrvAddr)"
+		}
 		return nil, fmt.Errorf("name server: %w", err)
 	}
 	return n, err

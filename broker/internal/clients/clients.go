@@ -219,13 +219,16 @@ func (svc *Service) mayLack() bool {
 // Grants reports whether a registered client may do one of the actions with a topic, from each of its addresses.
 func (svc *Service) Grants(ch *ClientChannel, topic []byte, oneOf auth.Actions) bool {
 	guard := &svc.meta.Users.Guard
+	from := ch.Conn.RemoteAddr().Addr()
 	if c, ok := ch.Conn.(*remoting.Conn); ok {
-		claimed := rpc.StateOf(c).Claimed.Load()
+		cs := rpc.StateOf(c)
+		from = cs.Source(svc.Conf())
+		claimed := cs.Claimed.Load()
 		if claimed != nil && !guard.Grants(ch.User, claimed.Addr(), topic, oneOf) {
 			return false
 		}
 	}
-	return guard.Grants(ch.User, ch.Conn.RemoteAddr().Addr(), topic, oneOf)
+	return guard.Grants(ch.User, from, topic, oneOf)
 }
 
 // NoteBegin records the first pull of a group that has committed nothing. Only members count, not a tool that inspects

@@ -49,6 +49,11 @@ type Config struct {
 	ForceRegister     bool          `prop:"forceRegister,live"`                     // also when nothing has changed
 	MetricSeries      int           `prop:"metricsOtelCardinalityLimit,live,min=1"` // with more topics, metrics show totals
 
+	// Clients on another network, which come through a forwarder to listenPort.
+	ExternalAddress    string   `prop:"externalAddress,live"`         // host:port for them; "": none
+	DirectClientsFrom  []string `prop:"directClientsFrom,live"`       // source addresses that no forwarder has
+	ExternalListenPort int      `prop:"externalListenPort,max=65535"` // of the name server in this process; 0: none
+
 	// Topics and groups.
 	DefaultTopicQueueNums int    `prop:"defaultTopicQueueNums,important,live,min=1,max=65536"`
 	AutoCreateTopic       bool   `prop:"autoCreateTopicEnable,important,live"`
@@ -432,6 +437,7 @@ func (c *Config) FastPort() int {
 // review refuses invalid values, and adds a notice for each value that does not have the effect it seems to have.
 func (c *Config) review(r *config.Review) {
 	c.reviewIdentity(r)
+	c.reviewExternal(r)
 	c.reviewStore(r)
 	c.reviewTier(r)
 	c.reviewReplication(r)

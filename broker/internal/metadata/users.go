@@ -11,6 +11,7 @@ import (
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
+	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/tables"
 	"rmq/message"
 	"rmq/remoting"
@@ -185,7 +186,7 @@ func (svc *Service) Allows(c *remoting.Conn, req *protocol.Command, pos int64, o
 		if inTransaction && len(real) > 0 {
 			topic = real
 		}
-		no = svc.Users.Guard.Allowed(req, c.RemoteAddr().Addr(), topic, oneOf)
+		no = svc.Users.Guard.Allowed(req, rpc.StateOf(c).Source(svc.Conf()), topic, oneOf)
 	})
 	if no != nil {
 		return reject.Errorf(protocol.ResponseNoPermission, "%s", no.Remark)

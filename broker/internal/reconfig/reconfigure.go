@@ -193,7 +193,7 @@ func (svc *Service) reconfigure(by string, next *conf.Settings, changes []config
 	if !slices.Equal(old.NamesrvAddr, c.NamesrvAddr) {
 		svc.register.Registrar.Resolve()
 	}
-	if old.WriteForwarding != c.WriteForwarding || old.RegisterPeriod != c.RegisterPeriod {
+	if old.WriteForwarding != c.WriteForwarding || old.RegisterPeriod != c.RegisterPeriod || old.ExternalAddress != c.ExternalAddress {
 		svc.register.Registrar.Reregister()
 	}
 

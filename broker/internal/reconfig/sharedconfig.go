@@ -39,6 +39,7 @@ var ownKeys = conf.Names(`
 	diskMaxUsedSpaceRatio diskSpaceCleanForciblyRatio diskSpaceWarningLevelRatio
 	deleteWhen cleanResourceInterval deleteCommitLogFilesInterval deleteFileBatchMax
 	accessMessageInMemoryMaxRatio scrubEnable scrubBytesPerSecond
+	externalAddress directClientsFrom
 	namesrvAddr registerNameServerPeriod registerBrokerTimeoutMills forceRegister`)
 
 // sharedKeys returns the keys that must be equal at all members. It maps each name and alias to the key's main name.

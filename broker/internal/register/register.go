@@ -79,6 +79,8 @@ type nameServer struct {
 	cancel context.CancelFunc
 	kick   chan struct{} // wakes the session when there are changes to register
 	beats  bool          // it sends producers here, and needs heartbeats to notice soon when this host is gone
+	// ignores is true if the last response lacked the external address. Only the session uses it.
+	ignores bool
 
 	// Under Registrar.mu.
 	asked      time.Time                        // first registration on the present connection; zero: none yet
@@ -573,6 +575,7 @@ func (r *Registrar) register(
 		Compressed:   compressed,
 		// False, but present: only then do name servers take topics from a slave whose master is away.
 		EnableActingMaster: new(bool),
+		ExternalAddress:    c.ExternalAddress,
 	}
 	if partial {
 		h.Partial = &partial
@@ -594,6 +597,13 @@ func (r *Registrar) register(
 	}
 
 	t.beats = resp.GetString("writeForwarding") == "true"
+	ignores := c.ExternalAddress != "" && resp.GetString("externalAddress") != c.ExternalAddress
+	if ignores && !t.ignores {
+		r.Log.Warn("name server ignores externalAddress: its clients get the internal address",
+			"addr", t.addr, "fix", "set externalListenPort there; Apache's name servers have no such key")
+	}
+	t.ignores = ignores
+
 	r.mu.Lock()
 	t.registered = true
 	t.told = max(t.told, upTo)

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"rmq/auth"
+	"rmq/broker/internal/conf"
 	"rmq/broker/internal/reject"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -20,7 +21,26 @@ type Conn struct {
 	User    auth.Session                   // owned by the reader of the connection
 	Claimed atomic.Pointer[netip.AddrPort] // the client that an unproven FORWARD_FOR has named
 	sender  atomic.Pointer[Sender]
+	source  atomic.Pointer[source]
 	slots   []any
+}
+
+// source is a result of [conf.Config.Source], with the arguments that may change.
+type source struct {
+	conf       *conf.Config
+	peer, addr netip.Addr
+}
+
+// Source returns the address by which access control judges the connection under the configuration c. It may be
+// called on any goroutine.
+func (cs *Conn) Source(c *conf.Config) netip.Addr {
+	peer := cs.Wire.RemoteAddr().Addr().Unmap()
+	s := cs.source.Load()
+	if s == nil || s.conf != c || s.peer != peer {
+		s = &source{conf: c, peer: peer, addr: c.Source(peer, cs.Wire.LocalAddr().Addr())}
+		cs.source.Store(s)
+	}
+	return s.addr
 }
 
 // Sender is the authenticated sender of a connection's latest request.
@@ -80,7 +100,6 @@ func (mux *Mux) NewConn(c *remoting.Conn) *Conn {
 		fast:  c.Listener() == ListenerFast,
 		slots: make([]any, len(mux.openers)),
 	}
-	cs.User.From = cs.Peer.Addr()
 	for i, open := range mux.openers {
 		cs.slots[i] = open(cs)
 	}
@@ -123,6 +142,5 @@ func (mux *Mux) forwardFor(c *remoting.Conn, req *protocol.Command) *protocol.Co
 		return reject.New(protocol.ResponseSystemBusy, err.Error()).Answer(req)
 	}
 	cs.Peer = client
-	cs.User.From = client.Addr()
 	return protocol.NewResponse(req, protocol.ResponseSuccess, "")
 }

@@ -108,6 +108,13 @@ func read(f *process.Flags, m *mode) (*broker.Settings, []config.Notice, error) 
 		notices = append(notices, aboutHome...)
 	}
 	notices = append(notices, px.notices(settings.Get())...)
+	if settings.Get().ExternalListenPort != 0 && !m.withNamesrv {
+		notices = append(notices, config.Notice{
+			Key:  "externalListenPort",
+			Text: "it has no effect without " + withNamesrv + ": set it at the name servers",
+			From: settings.Origin("externalListenPort"),
+		})
+	}
 
 	settings, kept, err := broker.WithKeptChanges(settings)
 	return settings, append(notices, kept...), err
@@ -332,5 +339,9 @@ func ports(c *broker.Config, grpc *proxy.Server) string {
 			}
 		}
 	}
-	return c.Listening(c.BindAddress, c.Authentication, clients, nodes)
+	text := c.Listening(c.BindAddress, c.Authentication, clients, nodes)
+	if c.ExternalAddress != "" {
+		text += "\nExternal clients use " + c.ExternalAddress + ", so only addresses in directClientsFrom give rights"
+	}
+	return text
 }

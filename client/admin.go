@@ -124,7 +124,14 @@ func (a *Admin) NameServers() []string {
 
 // Route returns the brokers and queues of a topic, [ErrNoRoute] if there are none.
 func (a *Admin) Route(ctx context.Context, topic string) (*protocol.TopicRouteData, error) {
-	return a.c.fetchRoute(ctx, topic)
+	route, err := a.c.fetchRoute(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	for i := range route.BrokerDatas {
+		route.BrokerDatas[i].InternalAddrs = nil // only for leader hints
+	}
+	return route, nil
 }
 
 // Queues returns the readable queues of a topic.

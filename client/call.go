@@ -90,7 +90,7 @@ func (c *Client) followHint(brokerName, addr string, resp *protocol.Command) boo
 	if resp == nil || resp.Code != int32(protocol.ResponseServiceNotAvailable) {
 		return false
 	}
-	leader := resp.GetString(protocol.ExtLeaderAddr)
+	leader := c.reachable(brokerName, resp.GetString(protocol.ExtLeaderAddr))
 	if leader == "" || leader == addr {
 		return false
 	}

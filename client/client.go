@@ -220,7 +220,7 @@ func (c *Client) members() ([]*Producer, []consumer) {
 
 // pollRoutes keeps the routes of topics in use fresh (updateTopicRouteInfoFromNameServer).
 func (c *Client) pollRoutes(ctx context.Context) error {
-	return periodically(ctx, c.opt.RouteInterval, nil, func() {
+	return periodically(ctx, c.opt.RouteInterval, c.routes.stale, func() {
 		c.refreshRoutes(ctx)
 	})
 }

@@ -46,8 +46,8 @@
 //		the state of each address, and calls to several brokers; registration
 //	crew
 //		the goroutines that run the application's code
-//	route fault leaderwatch
-//		the brokers of a topic; slow ones; a leader that falls silent
+//	route external fault leaderwatch
+//		the brokers of a topic; their addresses on another network; slow ones; a leader that falls silent
 //	message selector
 //		messages; the choice of a queue
 //	producer producer_* request trace

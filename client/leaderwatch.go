@@ -119,7 +119,7 @@ func (c *Client) lookAtPulses(ctx context.Context, now time.Time) (owed bool) {
 // Sends that the silent broker has not answered end with an unknown outcome and are tried again.
 func (c *Client) leaveSilent(ctx context.Context, p *pulse) {
 	others := c.routes.nodes(p.broker, p.addr)
-	leader, _ := c.whoLeads(ctx, others, p.addr, c.opt.LeaderProbe)
+	leader, _ := c.whoLeads(ctx, p.broker, others, p.addr, c.opt.LeaderProbe)
 	if leader == "" {
 		return
 	}
@@ -139,6 +139,7 @@ func (c *Client) leaveSilent(ctx context.Context, p *pulse) {
 // answer in time. Slaves do not count, and neither do nodes that are down or shutting down.
 func (c *Client) whoLeads(
 	ctx context.Context,
+	brokerName string,
 	nodes []string,
 	but string,
 	within time.Duration,
@@ -182,7 +183,7 @@ func (c *Client) whoLeads(
 			}
 
 			// A node may name a former leader, so the next round queries the named node itself.
-			other := t["replicationLeaderAddr"]
+			other := c.reachable(brokerName, t["replicationLeaderAddr"])
 			if other != "" && !asked[other] && !slices.Contains(named, other) {
 				named = append(named, other)
 			}

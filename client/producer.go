@@ -575,7 +575,7 @@ func (p *Producer) answer(
 		return nil, &UnknownOutcomeError{"send", addr, err}
 	}
 	// A node that names another leader has forwarded the message. Later sends go there directly.
-	if leader := string(h.Leader); leader != "" && leader != addr {
+	if leader := p.c.reachable(q.BrokerName, string(h.Leader)); leader != "" && leader != addr {
 		p.c.routes.setLeader(q.BrokerName, leader)
 	}
 

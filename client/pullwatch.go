@@ -176,12 +176,12 @@ func (c *Client) askHolder(ctx context.Context, h *holder) {
 		if role := info.Table["replicationRole"]; role == "" || role == "leader" {
 			return
 		}
-		named := info.Table["replicationLeaderAddr"]
+		named := c.reachable(h.broker, info.Table["replicationLeaderAddr"])
 		if named != "" && !slices.Contains(nodes, named) {
 			nodes = append(nodes, named)
 		}
 	}
-	if leader, _ := c.whoLeads(ctx, nodes, h.addr, c.opt.LeaderProbe); leader != "" {
+	if leader, _ := c.whoLeads(ctx, h.broker, nodes, h.addr, c.opt.LeaderProbe); leader != "" {
 		c.opt.Logger.Warn("a broker that holds pulls does not lead any more, another one does",
 			"broker", h.broker, "from", h.addr, "to", leader, "err", err)
 		c.routes.setLeader(h.broker, leader)

@@ -38,10 +38,12 @@ type routeTable struct {
 	mu      sync.RWMutex
 	topics  map[string]*topicRoute
 	brokers map[string]map[int64]string     // name → id → address
+	inside  map[string]map[int64]string     // name → id → internal address, if the route has external ones
 	leaders map[string]string               // name → address that a broker pointed to
 	asking  map[string]gate                 // see lock
 	asked   map[string]time.Time            // look-up of a leader or a route → when it was last made; see mayAsk
 	moved   func(brokerName, leader string) // called with the new leader; set once
+	stale   chan struct{}                   // makes pollRoutes refresh now
 
 	refreshed time.Time // see masterOf, whose gate guards it
 
@@ -58,9 +60,11 @@ type lookUp struct {
 func (t *routeTable) init() {
 	t.topics = map[string]*topicRoute{}
 	t.brokers = map[string]map[int64]string{}
+	t.inside = map[string]map[int64]string{}
 	t.leaders = map[string]string{}
 	t.asking = map[string]gate{}
 	t.asked = map[string]time.Time{}
+	t.stale = make(chan struct{}, 1)
 }
 
 // get returns the cached route of topic, or nil.
@@ -86,6 +90,7 @@ func (t *routeTable) store(topic string, r *topicRoute) (changed bool, moved map
 
 	// New addresses from a name server replace a leader hint. Unchanged ones may be older than the hint.
 	for _, b := range r.data.BrokerDatas {
+		t.inside[b.BrokerName] = b.InternalAddrs
 		if !maps.Equal(t.brokers[b.BrokerName], b.BrokerAddrs) {
 			t.brokers[b.BrokerName] = maps.Clone(b.BrokerAddrs)
 			delete(t.leaders, b.BrokerName)
@@ -157,6 +162,9 @@ func (t *routeTable) forgetBrokers() {
 		}
 	}
 	maps.DeleteFunc(t.brokers, func(name string, _ map[int64]string) bool {
+		return !named[name]
+	})
+	maps.DeleteFunc(t.inside, func(name string, _ map[int64]string) bool {
 		return !named[name]
 	})
 	maps.DeleteFunc(t.leaders, func(name, _ string) bool {
@@ -249,6 +257,7 @@ func (c *Client) fetchRoute(ctx context.Context, topic string) (*protocol.TopicR
 		Topic:                  topic,
 		AcceptStandardJSONOnly: ptr(true),
 		FollowsLeader:          ptr(true),
+		InternalAddrs:          ptr(true),
 	}
 	resp, err := c.callNameServer(ctx, protocol.RequestGetRouteInfoByTopic, h, nil)
 	if hasCode(err, protocol.ResponseTopicNotExist) {
@@ -548,7 +557,7 @@ func (c *Client) awaitLeader(
 	}
 	if c.opt.LeaderProbe > 0 {
 		nodes := c.routes.nodes(brokerName, but)
-		leader, elect := c.whoLeads(ctx, nodes, but, electionAsk)
+		leader, elect := c.whoLeads(ctx, brokerName, nodes, but, electionAsk)
 		if leader != "" {
 			c.routes.setLeader(brokerName, leader)
 			return ctx.Err() == nil
@@ -614,7 +623,7 @@ func (c *Client) leaderElsewhere(ctx context.Context, q MessageQueue, dead strin
 		leader := ""
 		if c.opt.LeaderProbe > 0 {
 			nodes := c.routes.nodes(q.BrokerName, dead)
-			leader, _ = c.whoLeads(ctx, nodes, dead, electionAsk)
+			leader, _ = c.whoLeads(ctx, q.BrokerName, nodes, dead, electionAsk)
 		}
 		if leader != "" {
 			c.routes.setLeader(q.BrokerName, leader)

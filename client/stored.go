@@ -18,7 +18,7 @@ import (
 // MessageByOffsetID reads a message by the id that its broker gave it. It returns [ErrNotFound] if no broker has it.
 //
 // The id contains the address that the broker had when it stored the message. A broker that has moved to another
-// address is found too.
+// address is found too, and so is one that this client reaches at its external address.
 func (a *Admin) MessageByOffsetID(ctx context.Context, id string) (*MessageExt, error) {
 	at, err := message.ParseID(id)
 	if err != nil {
@@ -37,7 +37,8 @@ var errNotRegistered = fmt.Errorf("%w at any registered broker", ErrNotFound)
 
 // locate looks for a message at one node of every registered broker, and returns the address of the one that has it.
 func (a *Admin) locate(ctx context.Context, id message.ID) (found *MessageExt, at string, err error) {
-	info, err := a.Cluster(ctx)
+	resp, err := a.askServers(ctx, protocol.RequestGetBrokerClusterInfo, &clusterInfoHeader{InternalAddrs: true})
+	info, err := decode[protocol.ClusterInfo](resp, err)
 	if err != nil {
 		// The broker may run without a name server: try the address in the id.
 		m, err := a.viewMessage(ctx, id.Host.String(), "", id)
@@ -53,7 +54,8 @@ func (a *Admin) locate(ctx context.Context, id message.ID) (found *MessageExt, a
 	round := run.New(ctx, "brokers")
 	for name, b := range info.BrokerAddrTable {
 		addrs := slices.Collect(maps.Values(b.BrokerAddrs))
-		registered = registered || slices.Contains(addrs, id.Host.String())
+		// An id has an internal address. On an external network that leads nowhere, or to a stranger.
+		registered = registered || slices.Contains(addrs, id.Host.String()) || b.InternalAddrs != nil
 		addr := anyAddr(b.BrokerAddrs)
 		if addr == "" {
 			continue

@@ -32,6 +32,9 @@ type Options struct {
 	Instance string
 	// Unit ends the client id, for deployments in units.
 	Unit string
+	// Zone limits routes to the brokers of that zone, and those without a master. Default: the environment variable
+	// ROCKETMQ_ZONE if ROCKETMQ_ZONE_MODE is true, else all zones.
+	Zone string
 
 	// TLS encrypts the connections to name servers and brokers. nil: they are plain. A configuration without
 	// ServerName verifies the address that is dialled, so brokers need it in their certificates.
@@ -69,6 +72,9 @@ type Options struct {
 func (o *Options) EnsureDefaults() {
 	if o.NameServers == "" {
 		o.NameServers = os.Getenv("NAMESRV_ADDR")
+	}
+	if o.Zone == "" && strings.EqualFold(os.Getenv("ROCKETMQ_ZONE_MODE"), "true") {
+		o.Zone = os.Getenv("ROCKETMQ_ZONE")
 	}
 	o.TraceTopic = cmp.Or(o.TraceTopic, defaultTraceTopic)
 	o.Timeout = cmp.Or(o.Timeout, 3*time.Second)

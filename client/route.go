@@ -259,11 +259,19 @@ func (c *Client) fetchRoute(ctx context.Context, topic string) (*protocol.TopicR
 		FollowsLeader:          ptr(true),
 		InternalAddrs:          ptr(true),
 	}
+	if c.opt.Zone != "" {
+		h.ZoneName = c.opt.Zone
+		h.ZoneMode = ptr(true)
+	}
 	resp, err := c.callNameServer(ctx, protocol.RequestGetRouteInfoByTopic, h, nil)
 	if hasCode(err, protocol.ResponseTopicNotExist) {
 		return nil, fmt.Errorf("topic %s: %w", topic, ErrNoRoute)
 	}
-	return decode[protocol.TopicRouteData](resp, err)
+	data, err := decode[protocol.TopicRouteData](resp, err)
+	if err == nil && c.opt.Zone != "" && len(data.BrokerDatas) == 0 {
+		return nil, fmt.Errorf("topic %s in zone %s: %w", topic, c.opt.Zone, ErrNoRoute)
+	}
+	return data, err
 }
 
 // refreshRoute fetches the route of topic again and reports whether it has changed.

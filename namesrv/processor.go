@@ -276,6 +276,10 @@ func (n *NameServer) routeInfo(
 		route.OrderTopicConf, _ = n.kv.Get(OrderNamespace, h.Topic)
 	}
 
+	if h.ZoneMode != nil && *h.ZoneMode && strings.TrimSpace(h.ZoneName) != "" {
+		keepZone(&route, h.ZoneName)
+	}
+
 	// Tools get no ways: consoles look up each broker of a route in the cluster info, and fail if one is missing.
 	followsLeader := h.FollowsLeader != nil && *h.FollowsLeader
 	if route.OrderTopicConf == "" && *peerOf(c) != aTool && !followsLeader {

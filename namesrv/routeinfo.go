@@ -236,6 +236,10 @@ func (m *RouteInfoManager) place(r *Registration, b *protocol.BrokerData) *proto
 				next.BrokerAddrs[id] = addr
 			}
 		}
+		// The master's zone counts. Otherwise replicas in several zones would move the name with each registration.
+		if r.ID != protocol.MasterID && next.BrokerAddrs[protocol.MasterID] != "" {
+			next.ZoneName = b.ZoneName
+		}
 		if other := next.BrokerAddrs[r.ID]; other != "" {
 			m.note(slog.LevelWarn, "broker takes the place of another one",
 				"broker", r.Name, "id", r.ID, "addr", r.Addr, "other", other)

@@ -3,6 +3,7 @@ package namesrv
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"rmq/remoting/protocol"
 )
@@ -30,6 +31,21 @@ func (m *RouteInfoManager) Route(topic string) (r protocol.TopicRouteData, ok bo
 		r.BrokerDatas = append(r.BrokerDatas, *m.brokers[q.BrokerName])
 	}
 	return r, true
+}
+
+// keepZone removes the brokers of other zones from a result of Route (org.apache.rocketmq.namesrv.route.ZoneRouteRPCHook).
+// A broker without a master stays, so that consumers of any zone can drain its slaves.
+func keepZone(r *protocol.TopicRouteData, zone string) {
+	kept := 0
+	for i, b := range r.BrokerDatas {
+		if strings.EqualFold(b.ZoneName, zone) || b.BrokerAddrs[protocol.MasterID] == "" {
+			r.BrokerDatas[kept] = b
+			r.QueueDatas[kept] = r.QueueDatas[i]
+			kept++
+		}
+	}
+	r.BrokerDatas = r.BrokerDatas[:kept]
+	r.QueueDatas = r.QueueDatas[:kept]
 }
 
 // ClusterInfo lists all brokers.

@@ -37,6 +37,7 @@ type Config struct {
 	BrokerRole        string        `prop:"brokerRole,important,oneof=ASYNC_MASTER|SYNC_MASTER|SLAVE"`
 	BrokerIP1         string        `prop:"brokerIP1,important"` // for clients; bindAddress, or this host's address
 	BrokerIP2         string        `prop:"brokerIP2,important"` // for slaves; brokerIP1
+	ZoneName          string        `prop:"zoneName"`            // for clients in zone mode; ROCKETMQ_ZONE
 	BindAddress       string        `prop:"bindAddress"`         // "": all addresses
 	ListenPort        int           `prop:"listenPort,important,min=3,max=65534"`
 	HAListenPort      int           `prop:"haListenPort,important,max=65535"`   // 0: listenPort + 1
@@ -262,7 +263,7 @@ type Config struct {
 // Settings are the values of all keys of a broker, each with its origin.
 type Settings = config.Values[Config]
 
-// LoadOptions are the sources of a configuration. The environment (NAMESRV_ADDR, ROCKETMQ_HOME)
+// LoadOptions are the sources of a configuration. The environment (NAMESRV_ADDR, ROCKETMQ_HOME, ROCKETMQ_ZONE)
 // overrides the defaults, the file overrides the environment, flags override the file.
 type LoadOptions struct {
 	File   string // its name in messages
@@ -317,6 +318,7 @@ func LoadConfig(o LoadOptions) (*Settings, []config.Notice, error) {
 	env := config.EnvSettings(o.Getenv, map[string]string{
 		"NAMESRV_ADDR":  "namesrvAddr",
 		"ROCKETMQ_HOME": "rocketmqHome",
+		"ROCKETMQ_ZONE": "zoneName",
 	})
 	return known.Load(defaults, o.Strict, tls, env, o.Env, file, o.Flags)
 }

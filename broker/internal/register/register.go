@@ -576,6 +576,7 @@ func (r *Registrar) register(
 		// False, but present: only then do name servers take topics from a slave whose master is away.
 		EnableActingMaster: new(bool),
 		ExternalAddress:    c.ExternalAddress,
+		ZoneName:           c.ZoneName,
 	}
 	if partial {
 		h.Partial = &partial

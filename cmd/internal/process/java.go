@@ -19,6 +19,7 @@ var javaVariables = []string{"JAVA_OPT", "JAVA_OPT_EXT"}
 var javaKeys = map[string]string{
 	"rocketmq.namesrv.addr": nameServers,
 	"rocketmq.home.dir":     "rocketmqHome",
+	"rocketmq.zone":         "zoneName",
 	"tls.enable":            "useTLS",
 	"rocketmq.broker.diskSpaceWarningLevelRatio":  "diskSpaceWarningLevelRatio",
 	"rocketmq.broker.diskSpaceCleanForciblyRatio": "diskSpaceCleanForciblyRatio",

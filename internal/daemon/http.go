@@ -67,16 +67,33 @@ func ListenHTTP(ctx context.Context, o HTTPOptions) (*HTTPServer, error) {
 		return nil, fmt.Errorf("console, health and metrics: %w", cause)
 	}
 
+	return serveHTTP(ctx, l, o.handler(), o.Logger), nil
+}
+
+// ListenMetrics starts a server on addr that has nothing but metrics, at /metrics and at /.
+func ListenMetrics(ctx context.Context, addr string, metrics http.Handler, log *slog.Logger) (*HTTPServer, error) {
+	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", metrics)
+	mux.Handle("GET /{$}", metrics)
+	return serveHTTP(ctx, l, mux, log), nil
+}
+
+// serveHTTP starts a server on l, which it closes.
+func serveHTTP(ctx context.Context, l net.Listener, handler http.Handler, log *slog.Logger) *HTTPServer {
 	h := &HTTPServer{
 		listener: l,
 		// The server outlives ctx: only Shutdown ends it.
 		group: run.New(context.WithoutCancel(ctx), "http"),
 		srv: &http.Server{
-			Handler:           o.handler(),
+			Handler:           handler,
 			ReadHeaderTimeout: 5 * time.Second,
 			IdleTimeout:       2 * time.Minute,
 			MaxHeaderBytes:    16 << 10,
-			ErrorLog:          slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
+			ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		},
 	}
 	h.group.Go("serve", func(context.Context) error {
@@ -85,7 +102,7 @@ func ListenHTTP(ctx context.Context, o HTTPOptions) (*HTTPServer, error) {
 		}
 		return nil
 	})
-	return h, nil
+	return h
 }
 
 // Addr returns the address at which it listens.

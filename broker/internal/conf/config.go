@@ -50,6 +50,11 @@ type Config struct {
 	ForceRegister     bool          `prop:"forceRegister,live"`                     // also when nothing has changed
 	MetricSeries      int           `prop:"metricsOtelCardinalityLimit,live,min=1"` // with more topics, metrics show totals
 
+	// A port for metrics alone, beside httpPort.
+	MetricsExporter string `prop:"metricsExporterType"`     // PROM opens it
+	MetricsHost     string `prop:"metricsPromExporterHost"` // "": bindAddress
+	MetricsPort     int    `prop:"metricsPromExporterPort,max=65535"`
+
 	// Clients on another network, which come through a forwarder to listenPort.
 	ExternalAddress    string   `prop:"externalAddress,live"`         // host:port for them; "": none
 	DirectClientsFrom  []string `prop:"directClientsFrom,live"`       // source addresses that no forwarder has
@@ -440,6 +445,7 @@ func (c *Config) FastPort() int {
 func (c *Config) review(r *config.Review) {
 	c.reviewIdentity(r)
 	c.reviewExternal(r)
+	c.reviewExporter(r)
 	c.reviewStore(r)
 	c.reviewTier(r)
 	c.reviewReplication(r)

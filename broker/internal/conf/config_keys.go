@@ -177,9 +177,9 @@ var inert = []config.Inert{
 	{Why: "brokerClusterName is the name of the cluster in policies too", Keys: Names(`clusterName`)},
 	{Why: "mqadmin importAcl reads plain_acl.yml", Keys: Names(`migrateAuthFromV1Enabled`)},
 	{Why: "metrics are read from httpPort in the format of Prometheus", Keys: Names(`
-		metricsExporterType metricsGrpcExporterHeader metricsGrpcExporterTarget metricGrpcExporterIntervalInMills
+		metricsGrpcExporterHeader metricsGrpcExporterTarget metricGrpcExporterIntervalInMills
 		metricGrpcExporterTimeOutInMills metricLoggingExporterIntervalInMills metricsInDelta metricsLabel
-		metricsPromExporterHost metricsPromExporterPort enableConnectionMetrics
+		enableConnectionMetrics
 		enableLagAndDlqMetrics enableMessageStoreMetrics enablePopMetrics enableRemotingMetrics enableRequestMetrics
 		enableStatsMetrics enableTransactionMetrics estimateAccumulation metricsExportBatchMaxDataPoints`)},
 	{Why: "statistics are always kept, those of topics that are deleted go with them", Keys: Names(`

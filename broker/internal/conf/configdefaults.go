@@ -28,6 +28,10 @@ func DefaultConfig() Config {
 		ForceRegister:     true,
 		MetricSeries:      50_000,
 
+		// A port for metrics alone.
+		MetricsExporter: "DISABLE",
+		MetricsPort:     exporterPort,
+
 		// Topics and groups.
 		DefaultTopicQueueNums: 8,
 		AutoCreateTopic:       true,

@@ -6,6 +6,6 @@
 //		the keys, their review and their defaults
 //	config_keys rocksdb
 //		keys of Apache that have no effect here; stores that keep state in RocksDB
-//	config_replication config_store config_tier external tls
-//		replication; paths and addresses; the bucket; clients on another network; certificates
+//	config_replication config_store config_tier external exporter tls
+//		replication; paths and addresses; the bucket; clients on another network; the port for metrics; certificates
 package conf

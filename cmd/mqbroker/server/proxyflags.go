@@ -183,6 +183,11 @@ func (p *proxyFlags) notices(c *broker.Config) (all []config.Notice) {
 func reportTakenPort(r *process.Running, port int, log *daemon.Log) {
 	text := fmt.Sprintf("gRPC clients are NOT served: another process has the port %d; "+
 		"set grpcServerPort to a free one, or to 0, and start again", port)
+	reportClosedPort(r, log, text)
+}
+
+// reportClosedPort puts text into the log, the lines at the start, and /readyz.
+func reportClosedPort(r *process.Running, log *daemon.Log, text string) {
 	log.Error(text)
 	r.Ports += "\n" + text
 	notes := r.Notes

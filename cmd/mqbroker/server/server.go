@@ -279,6 +279,9 @@ func start(
 	if err := m.dev.started(ctx, r, b, grpc); err != nil {
 		return nil, nil, errors.Join(err, r.Shutdown(ctx))
 	}
+	if addr := c.ExporterAddr(); addr != "" {
+		export(ctx, r, addr, log)
+	}
 	proxyWanted := m.proxy.wanted()
 	switch {
 	case grpc != nil && proxyWanted:

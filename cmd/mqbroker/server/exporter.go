@@ -1,0 +1,26 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"rmq/cmd/internal/process"
+	"rmq/internal/daemon"
+)
+
+// export serves the metrics of r at addr until r stops, as Apache's exporter for Prometheus does. If addr cannot be
+// opened, the broker runs without it: the brokers of one host often share a file that names the same port.
+func export(ctx context.Context, r *process.Running, addr string, log *daemon.Log) {
+	h, err := daemon.ListenMetrics(ctx, addr, r.Metrics, log.Logger)
+	if err != nil {
+		reportClosedPort(r, log, fmt.Sprintf("metricsExporterType=PROM is NOT served: %v; "+
+			"set metricsPromExporterPort or metricsPromExporterHost, and start again", err))
+		return
+	}
+	r.Ports += "\nMetrics for Prometheus: " + h.URL() + "metrics"
+	shutdown := r.Shutdown
+	r.Shutdown = func(ctx context.Context) error {
+		return errors.Join(shutdown(ctx), h.Shutdown(ctx))
+	}
+}

@@ -1,11 +1,20 @@
-# One broker and its name server, for clients on this host: RMQ_VERSION=TAG docker compose up
-# For clients in other containers or on other hosts, set RMQ_HOST to an address at which they reach the broker.
+# One broker and its name server: RMQ_VERSION=TAG docker compose up
+# Clients on this host use the name server 127.0.0.1:9876, and those in other containers of this file rmq:9876.
+# For clients on other hosts, set RMQ_HOST to an address of this host, and publish the ports there.
 services:
   rmq:
     image: localhost/rmq:${RMQ_VERSION:?set RMQ_VERSION to the tag that docker load has printed}
-    command: [mqbroker, --with-namesrv, -c, /etc/rmq/broker.conf, "--brokerIP1=${RMQ_HOST:-127.0.0.1}"]
+    command:
+      - mqbroker
+      - --with-namesrv
+      - -c
+      - /etc/rmq/broker.conf
+      - --externalListenPort=9877
+      - --externalAddress=${RMQ_HOST:-127.0.0.1}:10911
+      # For mqadmin in this container. Docker's published ports come from its gateway; rootless Podman's do not, so remove it there.
+      - --directClientsFrom=local
     ports: # without users anyone who reaches them can send and read
-      - 127.0.0.1:9876:9876
+      - 127.0.0.1:9876:9877
       - 127.0.0.1:10909:10909
       - 127.0.0.1:10911:10911
       - 127.0.0.1:8081:8081

@@ -5,6 +5,7 @@ package k8s
 import (
 	"errors"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -34,6 +35,7 @@ type object struct {
 	Data     map[string]string
 	Spec     struct {
 		Ports []struct {
+			Port     int
 			NodePort int `yaml:"nodePort"`
 		}
 		Groups []any
@@ -97,6 +99,27 @@ broker: {config: {mappedFileSizeCommitLog: 1073741824, regionId: 'a\b: {c}', aut
 			}
 		}
 		assert.Equal(t, 2*pods, brokers, mode)
+	}
+}
+
+// Proves that the node ports lead to the name servers' external port and to the brokers' ports for clients, and to nothing
+// else; and that a broker has its node port as its external address only.
+func TestChartExternal(t *testing.T) {
+	for host, external := range map[string]string{"mq.example": "mq.example:31016", "2001:db8::1": "[2001:db8::1]:31016"} {
+		ports := map[int]int{}
+		files := map[string]string{}
+		for _, o := range objects(t, `{replication: sync, external: {remoting: {host: "`+host+`", firstPort: 31000}}}`) {
+			maps.Copy(files, o.Data)
+			for _, p := range o.Spec.Ports {
+				ports[p.NodePort] = p.Port
+			}
+		}
+		delete(ports, 0)
+		assert.Equal(t, map[int]int{31000: 9877, 31001: 9877, 31010: 10909, 31012: 10911, 31014: 10909, 31016: 10911}, ports)
+		assert.Contains(t, files["namesrv.conf"], "externalListenPort=9877\n")
+		for _, line := range []string{"externalAddress=" + external, "brokerIP1=shop-rmq-1.default.svc", "listenPort=10911"} {
+			assert.Contains(t, files["shop-rmq-1.conf"], line+"\n")
+		}
 	}
 }
 

@@ -61,12 +61,27 @@ func lifeOfAGroup(k kube) {
 		return
 	}
 
-	changed := []string{"--set=broker.config.fileReservedTime=168", "--set=namesrv.config.logLevel=INFO"}
+	changed := []string{
+		"--set=broker.config.fileReservedTime=168", "--set=namesrv.config.logLevel=INFO",
+		"--set=external.remoting.host=" + firstNode, "--set=external.remoting.firstPort=31900",
+	}
 	l.during("upgrade", 0, func() {
 		k.helm("upgrade", raftValues, changed...)
 	})
 	assert.Equal(k, secret, nodeSecret(k))
 	assert.Regexp(k, `fileReservedTime\s*=\s*168`, k.admin("getBrokerConfig", "-b", "127.0.0.1:10911"))
+
+	// The upgrade has opened the cluster to remoting clients outside. One of them joins the consumer group.
+	assert.NotContains(k, k.admin("topicRoute", "-t", "Orders"), firstNode)
+	l.add("remoting-outside", l.outside(), "remoting", firstNode+":31900;"+firstNode+":31901")
+	for args, want := range map[string]string{
+		"updateTopic -c DefaultCluster -t Stranger": "forwarder",
+		"wipeWritePerm -b broker-a":                 "externalListenPort takes no",
+	} {
+		out, err := k.try("", "on", append([]string{"outside", k.release + "/bin/mqadmin"}, strings.Fields(args+" -n "+firstNode+":31900")...)...)
+		require.Error(k, err, out)
+		assert.Contains(k, out, want)
+	}
 
 	l.during("drain", 0, func() {
 		node := k.kubectl("get", "pod", k.leader(), "-o", "jsonpath={.spec.nodeName}")

@@ -36,7 +36,7 @@ type sender struct {
 	}
 }
 
-// load is an application with three producers and a consumer. The run of a sender is its index.
+// load is an application with several producers and a consumer group. The run of a sender is its index.
 type load struct {
 	k       kube
 	topic   string
@@ -54,27 +54,27 @@ func startLoad(k kube, topic string, grpcNodePort int) *load {
 	}
 	l := &load{k: k, topic: topic, brokers: map[string]int{}}
 	l.servers = service("rmq-namesrv-0") + ":9876;" + service("rmq-namesrv-1") + ":9876"
-	inside := []string{"kubectl", "exec", "-i", "app", "--", "/app/load"}
-	outside := []string{"on", "outside", k.state + "/app/load"}
+	l.add("grpc", l.inside(), "grpc", service("rmq-grpc")+":8081")
+	l.add("grpc-outside", l.outside(), "grpc", fmt.Sprintf("%s:%d", firstNode, grpcNodePort))
+	l.add("remoting", l.inside(), "remoting", l.servers)
+	return l
+}
 
+// inside and outside return the command that runs the program load there.
+func (l *load) inside() []string  { return []string{"kubectl", "exec", "-i", "app", "--", "/app/load"} }
+func (l *load) outside() []string { return []string{"on", "outside", l.k.state + "/app/load"} }
+
+// add starts a sender. They stop in the same order, so those of remoting, which have the consumers, come last.
+func (l *load) add(name string, where []string, kind, addr string) {
+	k := l.k
+	k.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for run, c := range []struct {
-		name       string
-		where      []string
-		kind, addr string
-	}{
-		{"grpc", inside, "grpc", service("rmq-grpc") + ":8081"},
-		{"grpc-outside", outside, "grpc", fmt.Sprintf("%s:%d", firstNode, grpcNodePort)},
-		{"remoting", inside, "remoting", l.servers}, // the last to stop, since it has the consumer
-	} {
-		args := append(c.where[1:len(c.where):len(c.where)], c.kind, c.addr, topic, strconv.Itoa(run))
-		p, in, err := cluster.Converse(k.TempDir(), c.name, k.command(context.WithoutCancel(k.Context()), c.where[0], args...), l.heard)
-		require.NoError(k, err)
-		k.Cleanup(p.Kill)
-		l.senders = append(l.senders, &sender{name: c.name, process: p, input: in, lastAck: time.Now()})
-	}
-	return l
+	args := slices.Concat(where[1:], []string{kind, addr, l.topic, strconv.Itoa(len(l.senders))})
+	p, in, err := cluster.Converse(k.TempDir(), name, k.command(context.WithoutCancel(k.Context()), where[0], args...), l.heard)
+	require.NoError(k, err)
+	k.Cleanup(p.Kill)
+	l.senders = append(l.senders, &sender{name: name, process: p, input: in, lastAck: time.Now()})
 }
 
 // parse reads a line of the program load.

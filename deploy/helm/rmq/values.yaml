@@ -76,7 +76,7 @@ external:
     nodePort: 0 # 0: any
     annotations: {}
   remoting:
-    # An address at which clients and pods both reach the node ports. All clients then use it.
+    # An address at which clients outside the cluster reach the node ports. Those inside keep using the Services.
     host: ""
     firstPort: 30900 # name server N has this port + N; brokers have every fourth port from + 12
 

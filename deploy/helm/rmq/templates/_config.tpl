@@ -52,7 +52,7 @@ A key that the chart sets is rejected, since one of the two values would have no
 {{- $own := dict
   "brokerClusterName" $v.clusterName
   "brokerName" $group.brokerName
-  "brokerIP1" ($v.external.remoting.host | default $host)
+  "brokerIP1" $host
   "brokerIP2" $host
   "bindAddress" "0.0.0.0"
   "listenPort" $pod.port
@@ -69,6 +69,9 @@ A key that the chart sets is rejected, since one of the two values would have no
 {{- else -}}
 {{- $_ := set $own "brokerId" $i -}}
 {{- $_ = set $own "brokerRole" (ternary (ternary "SYNC_MASTER" "ASYNC_MASTER" (eq $v.replication "sync")) "SLAVE" (eq $i 0)) -}}
+{{- end -}}
+{{- if $v.external.remoting.host -}}
+{{- $_ := set $own "externalAddress" (include "rmq.outside" (list $root $pod.nodePort)) -}}
 {{- end -}}
 {{- if $v.tls.secret -}}
 {{- $own = merge (dict "tls.client.trustCertPath" "/etc/rmq/tls/ca.crt") $own -}}

@@ -29,7 +29,17 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- join ";" $all -}}
 {{- end -}}
 
-{{/* The groups as YAML: the name of each StatefulSet, its brokerName, and the name and port of each pod. */}}
+{{/* The address of a node port for clients outside the cluster. Takes the root and the port. */}}
+{{- define "rmq.outside" -}}
+{{- $host := (index . 0).Values.external.remoting.host -}}
+{{- ternary (printf "[%s]" $host) $host (contains ":" $host) }}:{{ index . 1 | int }}
+{{- end -}}
+
+{{/*
+The groups as YAML: the name of each StatefulSet, its brokerName, and the name, port and node port of each pod.
+A pod keeps the port of its Service, which in releases up to 0.4 could be its node port: a Service changes at once, and
+would lose the pods that are yet to be replaced.
+*/}}
 {{- define "rmq.groups" -}}
 {{- $size := get (dict "none" 1 "async" 2 "sync" 2 "raft" 3) .Values.replication -}}
 {{- $outside := .Values.external.remoting -}}
@@ -42,7 +52,12 @@ groups:
     pods:
     {{- range $i := until $size }}
       - name: {{ $name }}-{{ $i }}
-        port: {{ if $outside.host }}{{ add $outside.firstPort 12 (mul 4 (add (mul $g $size) $i)) }}{{ else }}10911{{ end }}
+        {{- $port := 10911 }}
+        {{- range dig "spec" "ports" list (lookup "v1" "Service" $.Release.Namespace (printf "%s-%d" $name $i)) }}
+        {{- if eq .name "broker" }}{{ $port = int .port }}{{ end }}
+        {{- end }}
+        port: {{ $port }}
+        nodePort: {{ add $outside.firstPort 12 (mul 4 (add (mul $g $size) $i)) }}
     {{- end }}
 {{- end }}
 {{- end -}}

@@ -24,11 +24,8 @@ data:
 ---
 {{ include "rmq.podService" (list $ .name "-external" "NodePort") }}
   ports:
-    - {name: broker, port: {{ $port }}, nodePort: {{ $port }}}
-    - {name: vip, port: {{ sub $port 2 }}, nodePort: {{ sub $port 2 }}}
-    {{- if eq (len $group.pods) 2 }}
-    - {name: replication, port: {{ add1 $port }}, nodePort: {{ add1 $port }}}
-    {{- end }}
+    - {name: broker, port: {{ $port }}, nodePort: {{ int .nodePort }}}
+    - {name: vip, port: {{ sub $port 2 }}, nodePort: {{ sub .nodePort 2 }}}
 {{- end }}
 {{- end }}
 ---

@@ -1,6 +1,10 @@
 {{- $name := printf "%s-namesrv" (include "rmq.name" .) }}
 {{- $v := .Values.namesrv }}
 {{- $own := dict "listenPort" 9876 "bindAddress" "0.0.0.0" "httpPort" 9883 "kvConfigPath" "/run/rmq/kvConfig.json" }}
+{{- $outside := .Values.external.remoting }}
+{{- if $outside.host }}
+{{- $_ := set $own "externalListenPort" 9877 }}
+{{- end }}
 {{- $file := include "rmq.properties" (list . "namesrv.config" $v.config $own) | trim }}
 apiVersion: v1
 kind: ConfigMap
@@ -12,11 +16,16 @@ data:
   namesrv.conf: |
     {{- $file | nindent 4 }}
 {{- range $i := until (int $v.replicas) }}
-{{- $outside := $.Values.external.remoting }}
 ---
-{{ include "rmq.podService" (list $ (printf "%s-%d" $name $i) "" (ternary "NodePort" "ClusterIP" (ne $outside.host ""))) }}
+{{ include "rmq.podService" (list $ (printf "%s-%d" $name $i) "" "ClusterIP") }}
   ports:
-    - {name: namesrv, port: 9876{{ if $outside.host }}, nodePort: {{ add $outside.firstPort $i }}{{ end }}}
+    - {name: namesrv, port: 9876}
+{{- if $outside.host }}
+---
+{{ include "rmq.podService" (list $ (printf "%s-%d" $name $i) "-external" "NodePort") }}
+  ports:
+    - {name: external, port: 9877, nodePort: {{ add $outside.firstPort $i }}}
+{{- end }}
 {{- end }}
 ---
 {{ include "rmq.beside" (list . $name 9883) }}

@@ -27,7 +27,13 @@ type ledgerGroup struct {
 
 func newLedgerGroup(t *testing.T, by line, more ...string) *ledgerGroup {
 	t.Helper()
-	g := &ledgerGroup{by: by, more: more, ns: ourNamesrv(t).addr}
+	return newLedgerGroupAt(t, by, ourNamesrv(t).addr, more...)
+}
+
+// newLedgerGroupAt is newLedgerGroup with a name server that runs already.
+func newLedgerGroupAt(t *testing.T, by line, namesrv string, more ...string) *ledgerGroup {
+	t.Helper()
+	g := &ledgerGroup{by: by, more: more, ns: namesrv}
 	g.c = newClient(t, g.ns)
 	first := ports(t, 3)
 	var peers []string

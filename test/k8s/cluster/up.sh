@@ -149,7 +149,7 @@ END
 chmod 600 kubeconfig
 hosts="plane outside $(seq -f node%g "$nodes")"
 mkdir $hosts
-for n in $(seq "$nodes"); do mkdir -p node$n/volume{1..6}; done
+for n in $(seq "$nodes"); do mkdir -p node$n/volume{1..12}; done
 chown -R $first_id:$first_id "$state"
 
 # One user namespace for all hosts. This process holds it until they are in it.
@@ -226,7 +226,7 @@ await 300 bin/kubectl get --raw /readyz
 		{"apiVersion":"storage.k8s.io/v1","kind":"StorageClass","provisioner":"kubernetes.io/no-provisioner","volumeBindingMode":"WaitForFirstConsumer",
 		 "metadata":{"name":"local","annotations":{"storageclass.kubernetes.io/is-default-class":"true"}}}
 	END
-	for n in $(seq "$nodes"); do for v in {1..6}; do
+	for n in $(seq "$nodes"); do for v in {1..12}; do
 		cat <<-END
 			{"apiVersion":"v1","kind":"PersistentVolume","metadata":{"name":"node$n-$v"},"spec":{"storageClassName":"local",
 			 "capacity":{"storage":"1Ti"},"accessModes":["ReadWriteOnce"],"local":{"path":"$state/node$n/volume$v"},

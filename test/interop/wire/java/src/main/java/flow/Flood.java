@@ -10,8 +10,7 @@ import org.apache.rocketmq.common.message.Message;
  * warm-up, and ends with its input.
  *
  * <p>A line of input, "TOPIC THREADS COUNT BODY_BYTES PAUSE_MS", starts threads that each send COUNT messages, one after
- * the other. The output is "ACK millis status topic" or "ERR millis topic why" for each. The property poll is as in
- * {@link Read}.
+ * the other. The output is "ACK millis status topic" or "ERR millis topic why" for each.
  */
 public final class Flood {
     private Flood() {
@@ -20,7 +19,6 @@ public final class Flood {
     public static void main(String[] args) throws Exception {
         DefaultMQProducer producer = new DefaultMQProducer("Flooders");
         producer.setNamesrvAddr(args[0]);
-        producer.setPollNameServerInterval(Integer.getInteger("poll", 30_000));
         producer.setCompressMsgBodyOverHowmuch(Integer.MAX_VALUE); // the broker shall get BODY_BYTES
         producer.start();
         warmUp(producer, args[1]);

@@ -106,7 +106,7 @@ func missNothing(t *testing.T, w *flow, readers ...*flow) (failed, repeated int)
 		}
 		return true
 	}, 3*time.Minute, 200*time.Millisecond, "an acknowledged message is missing")
-	t.Logf("%d acknowledged, %d failed, 0 missing, %d repeated", len(acked), failed, repeated)
+	t.Logf("%d acknowledged, %d failed, 0 missing, %d repeated %q", len(acked), failed, repeated, flood{w}.failures())
 	return failed, repeated
 }
 

@@ -22,7 +22,7 @@ A failure is marked **RED** below until its suite has run again without it.
 Each run starts the real programs under load, injects the fault, and reads every message back from every node.
 It then compares the logs of the replicas byte by byte.
 
-Modes: n one node, a asynchronous replication, s synchronous dual write, r raft group of three;
+Modes: n one node, a asynchronous replication, s synchronous replication, r raft group of three;
 A asynchronous flush, S synchronous flush.
 
 | guarantee | meaning |
@@ -35,8 +35,8 @@ A asynchronous flush, S synchronous flush.
 
 In F10, F11, F12 and F15 the brokers of each topology of ` + "`conf/`" + ` keep their stores on drives with a write cache (` + "`internal/lab/drive`" + `).
 These lose power while plain, delayed, timed and transactional messages are under way.
+Such a run also fails if a broker reports the power cut as corruption.
 F13 and the soak simulate power cuts below the process (` + "`internal/vfs/powercut`" + `).
-A run of the first four cells also fails if a broker reports the power cut as corruption.
 `
 
 // Soak is the cell of clusters that live through many faults in random order, with retention on.
@@ -181,7 +181,7 @@ func broken(b *strings.Builder, cells []*Result) {
 	}
 }
 
-// notes writes, once for each fault, how its waits were shortened and the remarks of its runs.
+// notes writes, once for each fault, how long it lasts and the remarks of its runs.
 func notes(b *strings.Builder, cells []*Result) {
 	all := map[string][]string{}
 	for i := range Matrix {
@@ -196,7 +196,7 @@ func notes(b *strings.Builder, cells []*Result) {
 			}
 		}
 	}
-	b.WriteString("\n### Notes\n\n")
+	b.WriteString("\n### Notes\n\nThese give the length of each fault, and what happened in at least one of its runs.\n\n")
 	for _, cell := range slices.Sorted(maps.Keys(all)) {
 		fmt.Fprintf(b, "- %s: %s\n", cell, strings.Join(all[cell], "; "))
 	}

@@ -107,7 +107,7 @@ The store has plain, popped, lite, timed, delayed and transactional messages, co
 The victim then takes the lead, and a client reads everything from it.
 After a cycle of the scrubber the log of each node must have every record again.
 A victim that was running is also restarted and read.
-On a single node readers pass over a bad sector after 1 s here, instead of a minute.
+On a single node readers skip a bad sector after 1 s here; in production they wait for an operator.
 ` + "`CELLS=REGEXP`" + ` selects cells by their name, such as ` + "`leader,killed,rmq/state,flip`" + `.
 
 | outcome | meaning |

@@ -28,7 +28,7 @@ const (
 type Spec struct {
 	ID, Fault string     // ID names the row, such as F01
 	Promises  [8]Promise // by the order of Modes
-	Also      string     // what else is required
+	Also      string     // what else its function in test/drills asserts
 	Play      Play
 }
 
@@ -39,7 +39,7 @@ type Play struct {
 	Links       bool   // programs that reach each other through a proxy, so that links can be cut (make build-faults)
 	NameServers int    // 0: one
 	Short       string // the modes in which CI plays it
-	Scale       string // how its waits are shortened
+	Scale       string // how long the fault lasts
 
 	// Events are the events of rmqbench failover that are this fault. If they promote a slave as well,
 	// [results.Failover.MayLose] applies.
@@ -96,54 +96,54 @@ var Matrix = []Spec{
 		ID:       "F01",
 		Fault:    "kill -9 of the master or leader, restart",
 		Promises: same(NoLoss),
-		Also:     "recovery takes at most 1 s a GB of tail",
+		Also:     "the restart, with a few MB of log, takes less than 10 s",
 		Play:     Play{Short: "nS sA rS", Events: []string{"kill", "stop"}},
 	},
 	{
 		ID:       "F02",
-		Fault:    "kill -9 at each fault point: roll, flush, truncate, snapshot, metadata save, recovery",
+		Fault:    "kill -9 at 12 fault points: 4 in the log, 3 in queues, checkpoint and state, 2 in metadata, 3 in recovery",
 		Promises: same(NoLoss),
-		Also:     "each point is hit at least 3 times",
-		Play:     Play{Faults: true},
+		Also:     "each run hits at least 8 of the points",
+		Play:     Play{Faults: true, Scale: "a run waits 6 s for a point"},
 	},
 	{
 		ID:       "F03",
 		Fault:    "kill -9 of the master or leader, which stays down",
 		Promises: [8]Promise{Unavailable, Unavailable, LossL, LossL, NoLoss, NoLoss, NoLoss, NoLoss},
-		Also:     "a, s: the promotion by hand prints what may be lost; r: another writer within 3 s",
+		Also:     "a, s: a promotion that reports no loss has none; r: sends resume within 10 s",
 	},
 	{
 		ID:       "F04",
 		Fault:    "kill -9 of all, restart",
 		Promises: same(NoLoss),
-		Also:     "writes within 10 s",
+		Also:     "sends resume within 15 s of the restart",
 	},
 	{
 		ID:       "F05",
 		Fault:    "the master or leader is stopped by SIGSTOP and resumes later",
 		Promises: same(NoLoss),
-		Also:     "r: nothing is acknowledged in the old term",
-		Play:     Play{Scale: "frozen for 1.5 to 4 s of 5 to 60", Events: []string{"freeze"}},
+		Also:     "r: sends resume within 15 s, while the leader is frozen",
+		Play:     Play{Scale: "frozen for 1.5 to 4 s", Events: []string{"freeze"}},
 	},
 	{
 		ID:       "F06",
 		Fault:    "a slave or follower is stopped by SIGSTOP",
 		Promises: replicated(NoLoss),
-		Also:     "s: a status within 3 s",
-		Play:     Play{Scale: "frozen for 1.5 to 4 s of 5 to 60"},
+		Also:     "a, r: sends are acknowledged meanwhile",
+		Play:     Play{Scale: "frozen for 1.5 to 4 s"},
 	},
 	{
 		ID:       "F10",
 		Fault:    "power cut at the master or leader, restart",
 		Promises: [8]Promise{LossW, NoLoss, LossW, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
-		Also:     "sA: read-only until reconciled",
+		Also:     "the guarantee also holds if the node restarts alone before the others return",
 		Play:     Play{Drive: true, Short: "nS"},
 	},
 	{
 		ID:       "F11",
 		Fault:    "power cut at a slave or follower",
 		Promises: replicated(NoLoss),
-		Also:     "it joins again without a full copy",
+		Also:     "it is in sync again without an operator",
 		Play:     Play{Drive: true},
 	},
 	{
@@ -157,7 +157,7 @@ var Matrix = []Spec{
 		ID:       "F13",
 		Fault:    "power cut at a follower, then kill -9 of the leader before it has caught up",
 		Promises: [8]Promise{NoCell, NoCell, LossL, LossL, NoLoss, NoLoss, Unavailable, NoLoss},
-		Also:     "no vote before the leader's commit is passed",
+		Also:     "sA: the promotion requires --accept-loss",
 		Play:     Play{Faults: true},
 	},
 	{
@@ -170,22 +170,22 @@ var Matrix = []Spec{
 		ID:       "F20",
 		Fault:    "no space left: log, queues, index, metadata",
 		Promises: same(NoLoss),
-		Also:     "code 14 with the path; resumes by itself within 5 s",
+		Also:     "code 14 with the path; sends resume within 10 s once there is room",
 		Play:     Play{Faults: true},
 	},
 	{
 		ID:       "F22",
 		Fault:    "one sync fails with EIO",
 		Promises: [8]Promise{LossW, NoLoss, LossW, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
-		Also:     "no further ack; exit code 5",
+		Also:     "exit code 5",
 		Play:     Play{Faults: true, Short: "nS sA rS"},
 	},
 	{
 		ID:       "F24",
-		Fault:    "syncs stall for 0.2 to 5 s",
+		Fault:    "each sync stalls for 0.2 to 1 s",
 		Promises: same(NoLoss),
-		Also:     "memory stays bounded",
-		Play:     Play{Faults: true, Scale: "stalls of 0.2 to 1 s, for 3 s", Events: []string{"slow-leader-disk", "slow-all-disks"}},
+		Also:     "memory grows by less than 128 MiB",
+		Play:     Play{Faults: true, Scale: "the disk is slow for 3 s", Events: []string{"slow-leader-disk", "slow-all-disks"}},
 	},
 	{
 		ID:       "F26",
@@ -203,47 +203,47 @@ var Matrix = []Spec{
 		ID:       "F29",
 		Fault:    "the disk is wiped, the node joins again empty",
 		Promises: [8]Promise{NoCell, NoCell, LossL, LossL, NoLoss, NoLoss, NoLoss, NoLoss},
-		Also:     "an empty node never wins",
+		Also:     "the empty node catches up under load",
 	},
 	{
 		ID:       "F30",
 		Fault:    "an old copy of the directory joins",
 		Promises: [8]Promise{NoCell, NoCell, Refused, Refused, Refused, Refused, NoLoss, NoLoss},
-		Also:     "the difference of epochs is found",
+		Also:     "the node catches up, or does not start",
 	},
 	{
 		ID:       "F40",
 		Fault:    "the link between master and slave is cut",
 		Promises: [8]Promise{NoCell, NoCell, NoLoss, NoLoss, NoLoss, NoLoss, NoCell, NoCell},
-		Also:     "the lag drains at twice the write rate",
-		Play:     Play{Links: true, Scale: "cut for 2 to 4 s of 10 to 120"},
+		Also:     "a: sends are acknowledged meanwhile; s: they resume within 20 s of the end of the cut",
+		Play:     Play{Links: true, Scale: "cut for 2 to 4 s"},
 	},
 	{
 		ID:       "F41",
 		Fault:    "the leader is isolated",
 		Promises: [8]Promise{NoCell, NoCell, NoCell, NoCell, NoCell, NoCell, NoLoss, NoLoss},
-		Also:     "the minority acknowledges nothing; one writer within 5 s of healing",
+		Also:     "sends resume within 15 s, while the leader is isolated; it catches up afterwards",
 		Play:     Play{Links: true, Scale: "isolated for 3 s", Events: []string{"partition"}},
 	},
 	{
 		ID:       "F42",
-		Fault:    "ring, bridge and one-way cuts",
+		Fault:    "bridge and one-way cuts",
 		Promises: [8]Promise{NoCell, NoCell, NoCell, NoCell, NoCell, NoCell, NoLoss, NoLoss},
-		Also:     "progress within 15 s once the links settle",
-		Play:     Play{Links: true, Scale: "three nodes instead of five: one-way cuts and bridges", Events: []string{"mtu"}},
+		Also:     "sends resume within 20 s, during each cut and after it",
+		Play:     Play{Links: true, Scale: "each of five cuts lasts until 1 s after sends resume", Events: []string{"mtu"}},
 	},
 	{
 		ID:       "F43",
 		Fault:    "flapping links",
 		Promises: replicated(NoLoss),
-		Also:     "full speed within 10 s",
+		Also:     "sends resume within 20 s once the links are stable",
 		Play:     Play{Links: true},
 	},
 	{
 		ID:       "F44",
 		Fault:    "delay of 2, 20 and 200 ms, and a cap of 1 Mbit/s",
 		Promises: replicated(NoLoss),
-		Play:     Play{Links: true, Scale: "2 s each", Events: []string{"slow"}},
+		Play:     Play{Links: true, Scale: "each delay and the cap last 2 s", Events: []string{"slow"}},
 	},
 	{
 		ID:       "F45",
@@ -255,21 +255,21 @@ var Matrix = []Spec{
 		ID:       "F46",
 		Fault:    "name servers: one killed, all killed, back empty",
 		Promises: same(NoLoss),
-		Also:     "known routes keep working; registered again within 1 s",
+		Also:     "known routes keep working; an empty name server has the routes within 10 s",
 		Play:     Play{NameServers: 2},
 	},
 	{
 		ID:       "F48",
 		Fault:    "a forged replication peer",
 		Promises: replicated(NoLoss),
-		Also:     "it is dropped",
+		Also:     "its connection is closed within 10 s",
 		Play:     Play{Short: "sS rA"},
 	},
 	{
 		ID:       "F60",
-		Fault:    "rolling restart, transfer of leadership, change of members",
+		Fault:    "rolling restart, then a transfer of leadership or a switch-over",
 		Promises: replicated(NoLoss),
-		Also:     "no failed send after retries",
+		Also:     "exit code 0; a, s: the promotion needs no --accept-loss",
 		Play:     Play{Short: "sS rS", Events: []string{"handover"}},
 	},
 }

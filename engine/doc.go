@@ -37,13 +37,15 @@
 //	unmapper     ends the mappings that no reader uses
 //	keeper       state file and checkpoints
 //	cleaner      retention and disk levels
-//	standstill   finds a disk that hangs; touch gives an idle one work
+//	standstill   finds a disk that hangs
+//	touch        gives an idle disk work, so that standstill can judge it
 //	index        rebuilds a corrupt key index
 //	healer       repairs the log
 //	refetch      requests recent losses again
 //	dropped end  removes rmq/dropped when the log grows
 //	scrubber     reads all stored data
 //	acked        records the acknowledged position
+//	truncated    fails the appends that a truncation has removed, and ends
 //
 // [Store.Close] waits for all of them, for the writer last. DESIGN.md explains why it is built this way.
 package engine

@@ -5,7 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// Act is a kind of step after which data is no longer delivered. docs/DURABILITY.md lists the evidence that each needs.
+// Act is a kind of step after which data is no longer delivered.
+// docs/reference/corruption.md lists the evidence that each needs.
 type Act uint8
 
 // The final acts, with the unit in which each is counted.

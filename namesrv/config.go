@@ -13,7 +13,7 @@ import (
 )
 
 // Config has the settings of a namesrv.properties. The tags give the Java property names. A Config that
-// [LoadConfig] returns is complete, checked and immutable.
+// [LoadConfig] returns is complete, checked and immutable. Package keyhelp describes each key.
 type Config struct {
 	RocketmqHome string `prop:"rocketmqHome,important"`
 	ListenPort   int    `prop:"listenPort,important,min=1,max=65535"`
@@ -104,14 +104,20 @@ func KeyNames() []string {
 
 // KnownKeys lists all keys that a name server accepts.
 func KnownKeys() []config.Known {
-	return keys().Known()
+	return keys().Known(DefaultConfig(""))
 }
+
+// noController is the reason for rejecting enableControllerInNamesrv.
+const noController = "this version has no controller mode"
 
 // keys returns the table of keys, with the checks that the tags of Config cannot express.
 func keys() *config.Keys[Config] {
 	return config.KeysOf(config.Spec[Config]{
 		Inert:  inert,
 		Guards: auth.Guards,
+		Rules: map[string]config.Rule{
+			"enableControllerInNamesrv": {Rejected: "true", Why: noController},
+		},
 		Complete: func(c *Config, r *config.Review) {
 			c.CompleteHTTP(r, c.ListenPort, c.BindAddress)
 			c.Review(r)
@@ -142,7 +148,7 @@ func keys() *config.Keys[Config] {
 					"listenPort=%d and httpPort=%d are taken: use another port, or 0 for none", c.ListenPort, c.HTTPPort))
 			}
 			if c.Controller {
-				r.Refuse("enableControllerInNamesrv", "this version has no controller mode: use false")
+				r.Refuse("enableControllerInNamesrv", noController+": use false")
 			}
 		},
 		Denied: func(c *Config) []string {
@@ -172,10 +178,10 @@ var inert = []config.Inert{
 		Keys: strings.Fields("enableShutdownGracefully shutdownWaitTimeSeconds"),
 	},
 	{
-		Why:  "TLS 1.2 and 1.3 are spoken, with the ciphers that are safe",
+		Why:  "TLS 1.2 and 1.3 are always offered, with a fixed set of secure ciphers",
 		Keys: strings.Fields("tls.ciphers tls.protocols"),
 	},
-	{Why: "there is one way to check users, and their file lies beside kvConfigPath", Keys: strings.Fields(`
+	{Why: "access control is built in, and users are stored beside kvConfigPath", Keys: strings.Fields(`
 		authConfigPath authenticationMetadataProvider authenticationProvider authenticationStrategy
 		authorizationMetadataProvider authorizationProvider authorizationStrategy`)},
 	{Why: "a name server opens no connections", Keys: strings.Fields(`

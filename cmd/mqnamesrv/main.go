@@ -25,6 +25,7 @@ import (
 	"rmq/cmd/internal/process"
 	"rmq/internal/config"
 	"rmq/internal/daemon"
+	"rmq/internal/daemon/keyhelp"
 	"rmq/internal/version"
 	"rmq/namesrv"
 )
@@ -36,9 +37,12 @@ func main() {
 func realMain(args []string, stdout, stderr io.Writer) int {
 	d := &process.Daemon{
 		Name:    "mqnamesrv",
-		Summary: "Tells clients which brokers have a topic.",
+		Summary: "Run a name server, which routes clients to the brokers of a topic.",
 		Keys:    namesrv.KeyNames(),
 		Load:    load,
+		KeyHelp: func() string {
+			return keyhelp.NameServer(namesrv.KnownKeys()).Usage()
+		},
 	}
 	return process.Main(d, args, stdout, stderr)
 }

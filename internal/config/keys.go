@@ -22,6 +22,8 @@ type Alias struct {
 	// Convert turns a value of Name into one of Key, and describes what it did, if anything.
 	// nil: the value stays the same.
 	Convert func(value string) (converted, did string)
+	// Conversion describes Convert, for the help.
+	Conversion string
 }
 
 // Inert are keys that are known and accepted, and why they change nothing here.
@@ -44,6 +46,8 @@ type Spec[T any] struct {
 	Denied func(v *T) []string
 	// Choices replaces the tag oneof for keys whose values another package defines.
 	Choices map[string][]string
+	// Rules documents the checks of Complete, by key. It enforces nothing.
+	Rules map[string]Rule
 }
 
 // Keys is the table of the keys of T. It does not change and may be shared.
@@ -61,6 +65,7 @@ type key struct {
 	index     []int         // of the field, for reflect.Value.FieldByIndex
 	unit      time.Duration // of a time.Duration
 	min, max  int64         // in the unit, 0 and 0: any number from 0 on
+	clamp     *Range        // in the unit; nil: none
 	oneOf     []string
 	important bool // printed by -m
 	live      bool // may be changed at run time
@@ -85,6 +90,7 @@ var (
 // max: without both it is 0 or more; without max there is no upper limit. important keys are printed
 // by -m, live ones may be changed at run time, the values of secret ones appear in no output and no message,
 // nor does the user of a url.
+// With clamp=10..95, a valid number outside these limits counts as the nearer one, with a notice.
 // It panics if the tags or spec contradict themselves.
 func KeysOf[T any](spec Spec[T]) *Keys[T] {
 	k := &Keys[T]{
@@ -134,40 +140,6 @@ func (k *Keys[T]) Names() []string {
 	return names
 }
 
-// Bools are the values of a key that is a bool.
-var Bools = []string{"true", "false"}
-
-// Known documents one key.
-type Known struct {
-	Name   string
-	Live   bool     // may be changed at run time
-	Values []string // all that it may be, nil for numbers and free text
-	Alias  string   // the key that it is another name of, "" for none
-	Inert  string   // why it changes nothing, "" if it does
-}
-
-// Known lists all keys: those with an effect in the order of the fields, then other names of them, then
-// the inert ones.
-func (k *Keys[T]) Known() []Known {
-	var all []Known
-	for _, e := range k.keys {
-		known := Known{Name: e.name, Live: e.live, Values: e.oneOf}
-		if reflect.TypeFor[T]().FieldByIndex(e.index).Type.Kind() == reflect.Bool {
-			known.Values = Bools
-		}
-		all = append(all, known)
-	}
-	for _, a := range k.spec.Aliases {
-		all = append(all, Known{Name: a.Name, Alias: a.Key})
-	}
-	for _, group := range k.spec.Inert {
-		for _, name := range group.Keys {
-			all = append(all, Known{Name: name, Inert: group.Why})
-		}
-	}
-	return all
-}
-
 func (k *Keys[T]) known(name string) bool {
 	_, isAlias := k.alias[name]
 	_, isInert := k.inert[name]
@@ -214,6 +186,9 @@ func parseTag(f reflect.StructField, tag string) (*key, error) {
 			e.min, err = ParseSize(value)
 		case "max":
 			e.max, err = ParseSize(value)
+		case "clamp":
+			e.clamp = &Range{}
+			_, err = fmt.Sscanf(value, "%d..%d", &e.clamp.Min, &e.clamp.Max)
 		default:
 			err = errors.New("unknown option " + part)
 		}
@@ -243,7 +218,7 @@ func parseTag(f reflect.StructField, tag string) (*key, error) {
 		return e, errors.New("durations need a unit, others cannot have one")
 	case len(e.oneOf) > 0 && f.Type.Kind() != reflect.String:
 		return e, errors.New("oneof is for strings")
-	case !number && (e.min != 0 || e.max != 0):
+	case !number && (e.min != 0 || e.max != 0 || e.clamp != nil):
 		return e, errors.New("limits are for numbers")
 	}
 	return e, nil
@@ -289,17 +264,36 @@ func (e *key) setNumber(field reflect.Value, text string) error {
 	if e.unit != 0 {
 		scaled = n * int64(e.unit)
 	}
-	// A tag without max has no upper limit.
-	high := e.max
-	if high == 0 && e.min <= 0 || high < e.min {
-		high = 1<<63 - 1
-	}
+	high := e.highest()
 	overflow := e.unit != 0 && scaled/int64(e.unit) != n
 	if err != nil || n < e.min || n > high || overflow || field.OverflowInt(scaled) {
 		return errors.New(e.numberWanted(field.Type(), high))
 	}
 	field.SetInt(scaled)
 	return nil
+}
+
+// highest returns the upper limit of a number. A tag without max has none.
+func (e *key) highest() int64 {
+	if e.max == 0 && e.min <= 0 || e.max < e.min {
+		return Unlimited
+	}
+	return e.max
+}
+
+// applyClamp moves the number in field into e.clamp. It returns the text of a notice, or "" if nothing has changed.
+func (e *key) applyClamp(field reflect.Value) string {
+	if e.clamp == nil {
+		return ""
+	}
+	unit := int64(max(e.unit, 1))
+	given := field.Int() / unit
+	clamped := min(max(given, e.clamp.Min), e.clamp.Max)
+	if clamped == given {
+		return ""
+	}
+	field.SetInt(clamped * unit)
+	return fmt.Sprintf("%d counts as %d, the range is %d to %d", given, clamped, e.clamp.Min, e.clamp.Max)
 }
 
 // numberWanted describes the valid values of a number, for an error.
@@ -313,7 +307,7 @@ func (e *key) numberWanted(t reflect.Type, high int64) string {
 			what = "a whole number of " + name
 		}
 	}
-	if high == 1<<63-1 {
+	if high == Unlimited {
 		return fmt.Sprintf("use %s from %d on", what, e.min)
 	}
 	return fmt.Sprintf("use %s from %d to %d", what, e.min, high)

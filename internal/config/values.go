@@ -244,11 +244,16 @@ func (k *Keys[T]) Load(defaults T, strict bool, layers ...[]Setting) (*Values[T]
 // maxUnknown limits the unknown keys that are reported by name. A file with more is probably the wrong file.
 const maxUnknown = 50
 
-// complete runs [Spec.Complete] on v. It returns v, or the errors that r has collected.
+// complete clamps numbers and runs [Spec.Complete] on v. It returns v, or the errors that r has collected.
 func (v *Values[T]) complete(r *Review) (*Values[T], []Notice, error) {
 	if more := r.unknown - maxUnknown; more > 0 {
 		r.lastUnknown.Text = fmt.Sprintf("unknown key, the last of %d more", more)
 		r.notices = append(r.notices, r.lastUnknown)
+	}
+	for _, e := range v.keys.keys {
+		if text := e.applyClamp(v.field(e)); text != "" {
+			r.notices = append(r.notices, Notice{Key: e.name, Text: text, From: v.Origin(e.name)})
+		}
 	}
 	if v.keys.spec.Complete != nil {
 		r.text = func(key string) string {

@@ -2,7 +2,6 @@ package docs
 
 import (
 	"cmp"
-	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -18,7 +17,6 @@ import (
 
 	"rmq/auth"
 	"rmq/broker"
-	"rmq/internal/config"
 	"rmq/internal/version"
 	"rmq/namesrv"
 	"rmq/remoting/protocol"
@@ -122,7 +120,7 @@ func (e *evidence) cells(t *testing.T, name, state, why string) []string {
 		why += strings.Join(quoted(e.tests), ", ")
 		require.False(t, state == "done" && len(e.tests) == 0, "%s is done and names no test in %s", name, evidenceFile)
 	}
-	require.NotEmpty(t, why, "%s: %s needs a line with its test in %s; that of a key begins with its program, as in broker.listenPort", name, state, evidenceFile)
+	require.NotEmpty(t, why, "%s: %s needs a line with its test in %s", name, state, evidenceFile)
 	return []string{"`" + name + "`", state, why}
 }
 
@@ -246,111 +244,6 @@ func needs(t *testing.T, r auth.Right) string {
 	return cmp.Or(strings.Join(texts, ", "), "any user")
 }
 
-// refusal is what a configuration is told of a key that it must not have so, "" for nothing.
-func refusal(err error, key string) string {
-	if all, ok := err.(interface{ Unwrap() []error }); ok {
-		for _, err := range all.Unwrap() {
-			if want := refusal(err, key); want != "" {
-				return want
-			}
-		}
-	}
-	if refused, ok := errors.AsType[*config.ValueError](err); ok && refused.Key == key {
-		return refused.Want
-	}
-	return ""
-}
-
-// program is a server, as far as the page of keys needs it.
-type program struct {
-	name     string // in the file of evidence
-	known    []config.Known
-	load     func(text string) error
-	defaults func(key string) (text string, ok bool)
-}
-
-// hostDefaults are the defaults that depend on the machine or on another key, and so cannot be printed.
-var hostDefaults = map[string]string{
-	"brokerName":                   "the host name",
-	"brokerIP1":                    "`bindAddress`, or an address of the host",
-	"brokerIP2":                    "`brokerIP1`",
-	"haListenPort":                 "`listenPort` + 1",
-	"httpPort":                     "`listenPort` + 7",
-	"tls.config.file":              "`/etc/rocketmq/tls.properties`, if it exists",
-	"sendMessageThreadPoolNums":    "by the number of cores",
-	"pullMessageThreadPoolNums":    "by the number of cores",
-	"endTransactionThreadPoolNums": "by the number of cores",
-}
-
-// someHome is the home directory with which defaults are loaded. The page shows it as ~.
-const someHome = "/reader"
-
-func (p program) defaultOf(key string) string {
-	if text, ok := hostDefaults[key]; ok {
-		return text
-	}
-	text, _ := p.defaults(key)
-	if text == "" {
-		return ""
-	}
-	return "`" + strings.ReplaceAll(text, someHome, "~") + "`"
-}
-
-// keyRows lists the keys that have an effect or are rejected. It tries every value of a key that has few.
-func (p program) keyRows(t *testing.T, shown map[string]*evidence) [][]string {
-	t.Helper()
-	var rows [][]string
-	states := map[string]string{}
-	for _, k := range p.known {
-		if k.Inert != "" {
-			continue
-		}
-		state, why := "done", ""
-		if k.Alias != "" {
-			state, why = states[k.Alias], "another name of `"+k.Alias+"`"
-		}
-		with := ""
-		if k.Name == "authorizationEnabled" { // rights are those of a user
-			with = "authenticationEnabled=true\n"
-		}
-		for _, value := range k.Values {
-			if want := refusal(p.load(with+k.Name+"="+value), k.Name); want != "" {
-				state, why = "partial", strings.TrimPrefix(why+"; ", "; ")+"`"+value+"` is rejected: "+want
-			}
-		}
-		if state == "partial" && slices.Equal(k.Values, config.Bools) {
-			state = "no"
-		}
-		cells := shown[p.name+"."+k.Name].cells(t, k.Name, state, why)
-		states[k.Name] = cells[1]
-		if k.Live {
-			cells[1] += ", live"
-		}
-		rows = append(rows, slices.Insert(cells, 1, p.defaultOf(k.Name)))
-	}
-	return rows
-}
-
-// inertRows lists the keys without an effect, one row for each reason.
-func (p program) inertRows() [][]string {
-	var reasons []string
-	keys := map[string][]string{}
-	for _, k := range p.known {
-		if k.Inert == "" {
-			continue
-		}
-		if keys[k.Inert] == nil {
-			reasons = append(reasons, k.Inert)
-		}
-		keys[k.Inert] = append(keys[k.Inert], k.Name)
-	}
-	var rows [][]string
-	for _, why := range reasons {
-		rows = append(rows, []string{why, strings.Join(quoted(keys[why]), ", ")})
-	}
-	return rows
-}
-
 const (
 	generated = "`make generate` writes this page from the tables in the code.\n"
 	legend    = "*done* works as in Apache RocketMQ, as the named test shows; *partial* says what is missing; *no* says why.\n"
@@ -364,44 +257,6 @@ func requestsPage(t *testing.T, shown map[string]*evidence) string {
 		"Any other code gets the response REQUEST_CODE_NOT_SUPPORTED (3).\n\n")
 	table(&b, []string{"Code", "Served by", "Needs", "Request", "State", "Shown by, or why not"}, requestRows(t, shown))
 	return b.String()
-}
-
-func keysPage(t *testing.T, shown map[string]*evidence) string {
-	t.Helper()
-	env := func(name string) string { return map[string]string{"HOME": someHome}[name] }
-	loadBroker := func(text string) (*broker.Settings, error) {
-		s, _, err := broker.LoadConfig(broker.LoadOptions{Text: []byte(text), Getenv: env, LocalIP: func() string { return "127.0.0.1" }})
-		return s, err
-	}
-	loadNamesrv := func(text string) (*namesrv.Settings, error) {
-		s, _, err := namesrv.LoadConfig(namesrv.LoadOptions{Text: []byte(text), Getenv: env})
-		return s, err
-	}
-
-	var b strings.Builder
-	b.WriteString("# Configuration keys\n\n" + generated + legend +
-		"A key of Apache keeps its meaning and its unit.\n" +
-		"A key marked *live* takes effect [without a restart](../OPERATIONS.md#configuration).\n")
-	for _, p := range []program{
-		newProgram(t, "broker", broker.KnownKeys(), loadBroker),
-		newProgram(t, "namesrv", namesrv.KnownKeys(), loadNamesrv),
-	} {
-		fmt.Fprintf(&b, "\n## mq%s\n\n", p.name)
-		table(&b, []string{"Key", "Default", "State", "Shown by, or why not"}, p.keyRows(t, shown))
-		fmt.Fprintf(&b, "\n## mq%s: keys without an effect\n\nThese keys are accepted with a notice.\n\n", p.name)
-		table(&b, []string{"Why", "Keys"}, p.inertRows())
-	}
-	return b.String()
-}
-
-func newProgram[T any](t *testing.T, name string, known []config.Known, load func(text string) (*config.Values[T], error)) program {
-	t.Helper()
-	defaults, err := load("tls.config.file=") // a file of this machine would change the keys of TLS
-	require.NoError(t, err)
-	return program{name: name, known: known, defaults: defaults.Text, load: func(text string) error {
-		_, err := load(text)
-		return err
-	}}
 }
 
 func metricsPage(t *testing.T) string {

@@ -19,7 +19,7 @@ import (
 )
 
 // Config holds the settings of a broker.conf. Names in the tags are the Java property names. A Config that
-// [LoadConfig] returns is complete and checked, and is not changed any more.
+// [LoadConfig] returns is complete and checked, and is not changed any more. Package keyhelp describes each key.
 type Config struct {
 	daemon.Config
 	auth.AccessConfig
@@ -45,7 +45,7 @@ type Config struct {
 	BrokerPermission  int           `prop:"brokerPermission,live,max=7"`        // 2 write, 4 read
 	ConfigBlackList   []string      `prop:"configBlackList"`                    // keys that are not changed at run time
 	ConnectionMaxIdle time.Duration `prop:"serverChannelMaxIdleTimeSeconds,unit=s,min=1"`
-	RegisterPeriod    time.Duration `prop:"registerNameServerPeriod,live,unit=ms"`
+	RegisterPeriod    time.Duration `prop:"registerNameServerPeriod,live,unit=ms,clamp=10000..60000"`
 	RegisterTimeout   time.Duration `prop:"registerBrokerTimeoutMills,live,unit=ms,min=1"`
 	ForceRegister     bool          `prop:"forceRegister,live"`                     // also when nothing has changed
 	MetricSeries      int           `prop:"metricsOtelCardinalityLimit,live,min=1"` // with more topics, metrics show totals
@@ -81,7 +81,7 @@ type Config struct {
 	ReadOnlyCommitLogs    []string      `prop:"readOnlyCommitLogStorePaths"`
 	StoreType             string        `prop:"storeType"`
 	FileSizeCommitLog     config.Size   `prop:"mappedFileSizeCommitLog,important,min=4096,max=2G"`
-	FileSizeConsumeQueue  config.Size   `prop:"mappedFileSizeConsumeQueue,important,min=20,max=2G"`
+	FileSizeConsumeQueue  config.Size   `prop:"mappedFileSizeConsumeQueue,important,min=20,max=2147483640"` // whole entries in 2G
 	MessageIndex          bool          `prop:"messageIndexEnable"`
 	MaxHashSlots          int           `prop:"maxHashSlotNum,min=1,max=500000000"`
 	MaxIndexEntries       int           `prop:"maxIndexNum,min=2,max=100000000"`
@@ -125,9 +125,9 @@ type Config struct {
 	DeleteWhen            string        `prop:"deleteWhen,important,live"` // local hours, separated by ;
 	FileReservedTime      time.Duration `prop:"fileReservedTime,important,live,unit=h,min=1"`
 	FileReservedSize      config.Size   `prop:"fileReservedSize,live"` // of the log; 0: no limit
-	DiskMaxUsed           int           `prop:"diskMaxUsedSpaceRatio,important,live,max=100"`
-	DiskCleanForcibly     int           `prop:"diskSpaceCleanForciblyRatio,live,max=100"`
-	DiskWarning           int           `prop:"diskSpaceWarningLevelRatio,live,max=100"`
+	DiskMaxUsed           int           `prop:"diskMaxUsedSpaceRatio,important,live,max=100,clamp=10..95"`
+	DiskCleanForcibly     int           `prop:"diskSpaceCleanForciblyRatio,live,max=100,clamp=30..85"`
+	DiskWarning           int           `prop:"diskSpaceWarningLevelRatio,live,max=100,clamp=35..90"`
 	CleanFileForcibly     bool          `prop:"cleanFileForciblyEnable,live"`
 	CleanResourceInterval time.Duration `prop:"cleanResourceInterval,live,unit=ms,min=1"`
 	DeleteFilesInterval   time.Duration `prop:"deleteCommitLogFilesInterval,live,unit=ms,min=1"`
@@ -290,6 +290,8 @@ const (
 	defaultWait = 2800 * time.Millisecond
 	// minMemory is the lowest memoryLimit, in bytes.
 	minMemory = 128 << 20
+	// onlyStoreType is the storeType that keeps consume queues in files.
+	onlyStoreType = "default"
 )
 
 // LoadConfig reads, completes and checks a configuration. The error joins a [config.ValueError] for
@@ -335,7 +337,7 @@ func KeyNames() []string {
 
 // KnownKeys lists all keys that a broker accepts.
 func KnownKeys() []config.Known {
-	return keys(LoadOptions{}).Known()
+	return keys(LoadOptions{}).Known(DefaultConfig())
 }
 
 // keys returns the table of a broker's keys. o supplies the facts of the host that complete a configuration.
@@ -381,6 +383,7 @@ func keys(o LoadOptions) *config.Keys[Config] {
 		Complete: complete,
 		Denied:   denied,
 		Choices:  map[string][]string{"writeMode": engine.WriteModeNames()},
+		Rules:    rules(),
 	})
 }
 
@@ -515,13 +518,6 @@ func (c *Config) reviewIdentity(r *config.Review) {
 			c.ListenPort, c.FastPort(), c.ListenPort+1))
 	}
 
-	period := min(max(c.RegisterPeriod, 10*time.Second), time.Minute)
-	if period != c.RegisterPeriod {
-		r.Note("registerNameServerPeriod", fmt.Sprintf("%d counts as %d, the range is 10000 to 60000",
-			c.RegisterPeriod.Milliseconds(), period.Milliseconds()))
-		c.RegisterPeriod = period
-	}
-
 	switch {
 	case c.BrokerRole == "SLAVE" && c.BrokerID == 0:
 		r.Refuse("brokerId", "a SLAVE needs a brokerId from 1 on, 0 is the master")
@@ -541,7 +537,7 @@ func isHostPort(a string) bool {
 	return err == nil && n >= 1 && n <= 65535
 }
 
-// reviewStore checks the paths and limits of the store, and clamps the percentages of retention.
+// reviewStore checks the paths and limits of the store.
 func (c *Config) reviewStore(r *config.Review) {
 	if strings.Contains(c.StorePathCommitLog, ",") || len(c.ReadOnlyCommitLogs) > 0 {
 		key := "storePathCommitLog"
@@ -566,25 +562,6 @@ func (c *Config) reviewStore(r *config.Review) {
 		}
 	}
 
-	// A percentage outside its range is clamped with a notice, not refused.
-	percentages := []struct {
-		key       string
-		value     *int
-		low, high int
-	}{
-		{"diskMaxUsedSpaceRatio", &c.DiskMaxUsed, 10, 95},
-		{"diskSpaceCleanForciblyRatio", &c.DiskCleanForcibly, 30, 85},
-		{"diskSpaceWarningLevelRatio", &c.DiskWarning, 35, 90},
-	}
-	for _, p := range percentages {
-		clamped := min(max(*p.value, p.low), p.high)
-		if clamped != *p.value {
-			note := fmt.Sprintf("%d counts as %d, the range is %d to %d", *p.value, clamped, p.low, p.high)
-			r.Note(p.key, note)
-			*p.value = clamped
-		}
-	}
-
 	if c.SyncFlushTimeout >= replyBefore {
 		r.Note("syncFlushTimeout",
 			"Apache's clients give up after 3000 ms: they will report a timeout where this broker still waits for the disk")
@@ -596,7 +573,7 @@ func (c *Config) reviewStore(r *config.Review) {
 	if c.MemoryLimit != 0 && c.MemoryLimit < minMemory {
 		r.Refuse("memoryLimit", fmt.Sprintf("use %d (128M) or more, or 0 for none", minMemory))
 	}
-	if c.StoreType != "default" {
+	if c.StoreType != onlyStoreType {
 		r.Refuse("storeType", "there is no other store than default here")
 	}
 }
@@ -624,13 +601,15 @@ func (c *Config) reviewDirectories(r *config.Review) {
 	}
 }
 
-// reviewAbsent refuses keys that switch on features which this broker lacks.
-func (c *Config) reviewAbsent(r *config.Review) {
-	features := []struct {
-		on   bool
-		key  string
-		want string
-	}{
+// absentFeature is a feature of Apache that this broker lacks.
+type absentFeature struct {
+	on   bool
+	key  string
+	want string
+}
+
+func (c *Config) absentFeatures() []absentFeature {
+	return []absentFeature{
 		{c.ControllerMode, "enableControllerMode", "this version has no controller mode, " +
 			"but 'mqadmin store convert' makes a raft group of the master's store"},
 		{c.SlaveActingMaster, "enableSlaveActingMaster", "this version has no acting masters"},
@@ -642,7 +621,11 @@ func (c *Config) reviewAbsent(r *config.Review) {
 			"access control is that of 5.x: set authenticationEnabled and authorizationEnabled, " +
 				"and see mqadmin importAcl for plain_acl.yml"},
 	}
-	for _, absent := range features {
+}
+
+// reviewAbsent refuses keys that switch on features which this broker lacks.
+func (c *Config) reviewAbsent(r *config.Review) {
+	for _, absent := range c.absentFeatures() {
 		if absent.on {
 			r.Refuse(absent.key, absent.want+": use false")
 		}

@@ -10,7 +10,7 @@ import (
 // aliases are former names of keys, and common misspellings. Ignoring them would change the broker's guarantees.
 var aliases = []config.Alias{
 	{Name: "mapedFileSizeCommitLog", Key: "mappedFileSizeCommitLog"},
-	{Name: "mapedFileSizeConsumeQueue", Key: "mappedFileSizeConsumeQueue", Convert: entriesToBytes},
+	{Name: "mapedFileSizeConsumeQueue", Key: "mappedFileSizeConsumeQueue", Convert: entriesToBytes, Conversion: countsEntries},
 	{Name: "storePathConsumerQueue", Key: "storePathConsumeQueue"},
 	{Name: "fileReserverdTime", Key: "fileReservedTime"},
 	{Name: "enableDLedgerCommitLog", Key: "enableDLegerCommitLog"},
@@ -22,13 +22,16 @@ var aliases = []config.Alias{
 	{Name: "transactionTimeout", Key: "transactionTimeOut"},
 }
 
+// countsEntries describes entriesToBytes.
+const countsEntries = "below 1000000 it counts entries of 20 bytes"
+
 // entriesToBytes converts the value of the old key for the size of queue files, which the guides give in entries.
 func entriesToBytes(value string) (converted, did string) {
 	n, err := strconv.ParseInt(value, 10, 64)
 	if err != nil || n < 1 || n >= 1_000_000 {
 		return value, ""
 	}
-	return strconv.FormatInt(20*n, 10), "below 1000000 it counts entries of 20 bytes"
+	return strconv.FormatInt(20*n, 10), countsEntries
 }
 
 // inert are the keys of Apache that change nothing here.
@@ -43,11 +46,11 @@ var inert = []config.Inert{
 		recoverConcurrently recoverThreadPoolNums correctLogicMinOffsetSleepInterval correctLogicMinOffsetForceInterval
 		deleteConsumeQueueFilesInterval searchBcqByCacheEnable travelCqFileNumWhenGetMessage
 		enableLogConsumeQueueRepeatedlyBuildWhenRecover readUnCommitted`)},
-	{Why: "a file goes when its last reader has let go of it", Keys: Names(`
+	{Why: "a file is released when its last reader has finished", Keys: Names(`
 		destroyMapedFileIntervalForcibly redeleteHangedFileInterval commitLogSwapMapInterval commitLogForceSwapMapInterval
 		commitLogSwapMapReserveFileNum logicQueueSwapMapInterval logicQueueForceSwapMapInterval
 		logicQueueSwapMapReserveFileNum`)},
-	{Why: "appends gather in buffers and are written together, see writeMode", Keys: Names(`
+	{Why: "appends are buffered and written in batches, see writeMode", Keys: Names(`
 		commitIntervalCommitLog commitCommitLogLeastPages commitCommitLogThoroughInterval flushCommitLogTimed
 		wakeCommitWhenPutMessage wakeFlushWhenPutMessage transientStorePoolEnable transientStorePoolSize
 		fastFailIfNoBufferInStorePool writeWithoutMmap warmMapedFileEnable flushLeastPagesWhenWarmMapedFile
@@ -56,15 +59,15 @@ var inert = []config.Inert{
 		enableRunningFlagsInFlush diskFallRecorded transferMsgByHeap`)},
 	{Why: "every record gets a checksum over the whole of it, and is verified whenever it is read from a file", Keys: Names(`
 		checkCRCOnRecover enabledAppendPropCRC forceVerifyPropCRC maxChecksumRange enableAcceleratedRecovery`)},
-	{Why: "long topic names always get the second record version", Keys: Names(`autoMessageVersionOnTopicLen`)},
-	{Why: "a disk is never shared out between replicas", Keys: Names(`
+	{Why: "record format V2 is always used for topic names above 127 bytes, and only for those", Keys: Names(`autoMessageVersionOnTopicLen`)},
+	{Why: "disk space is not divided into quotas for replicas", Keys: Names(`
 		replicasPerDiskPartition logicalDiskSpaceCleanForciblyThreshold`)},
 	{Why: "extended and batch queues are not kept", Keys: Names(`
 		enableConsumeQueueExt mappedFileSizeConsumeQueueExt bitMapLengthConsumeQueueExt mapperFileSizeBatchConsumeQueue`)},
-	{Why: "a node knows by itself where its copy and the leader's part, and how far it is", Keys: Names(`
+	{Why: "a replica detects its lag, and where its log diverges from the leader's, automatically", Keys: Names(`
 		syncMasterFlushOffsetWhenStartup syncFromLastFile storePathEpochFile storePathBrokerIdentity
 		haMaxTimeSlaveNotCatchup asyncLearner skipPreOnline`)},
-	{Why: "inSyncReplicas, minInSyncReplicas and haStrict say how many copies an ack needs", Keys: Names(`
+	{Why: "inSyncReplicas, minInSyncReplicas and haStrict set how many copies an ack needs", Keys: Names(`
 		totalReplicas allAckInSyncStateSet enableAutoInSyncReplicas`)},
 	{Why: "there are no acting masters", Keys: Names(`
 		enableRemoteEscape syncBrokerMemberGroupPeriod brokerHeartbeatInterval brokerNotActiveTimeoutMillis
@@ -75,7 +78,7 @@ var inert = []config.Inert{
 		sendHeartbeatTimeoutMillis`)},
 	{Why: "registrations and metadata are always sent whole",
 		Keys: Names(`enableSplitMetadata splitMetadataSize forwardTimeout cleanOfflineBrokerInterval`)},
-	{Why: "the commit log is the raft group's log, its times and windows are fixed, see raft-… in storePathRootDir",
+	{Why: "raft replaces DLedger and writes to the commit log, in raft-ID below storePathRootDir; see raftHeartbeatTimeout",
 		Keys: Names(`
 		storePathDLedgerCommitLog enableBatchPush isEnableBatchPush heartBeatTimeIntervalMs maxHeartBeatLeak
 		minVoteIntervalMs maxVoteIntervalMs minTakeLeadershipVoteIntervalMs maxTakeLeadershipVoteIntervalMs
@@ -100,7 +103,7 @@ var inert = []config.Inert{
 	{Why: "waiting messages are counted exactly, see mqadmin getTimerMetrics", Keys: Names(`
 		timerEnableCheckMetrics timerCheckMetricsWhen timerMetricSmallThreshold timerProgressLogIntervalMs`)},
 	{Why: "delay levels have queues of their own", Keys: Names(`timerInterceptDelayLevel`)},
-	{Why: "a recall always names the topic, and one without is understood", Keys: Names(`appendTopicForTimerDeleteKey`)},
+	{Why: "a recall always names the topic, and recalls without it are still read", Keys: Names(`appendTopicForTimerDeleteKey`)},
 	{Why: "timerMaxDelaySec is the limit", Keys: Names(`maxDelayTime`)},
 	{Why: "delay levels are delivered in order, without statistics of their own", Keys: Names(`
 		enableScheduleMessageStats enableScheduleAsyncDeliver scheduleAsyncDeliverMaxPendingLimit
@@ -109,9 +112,9 @@ var inert = []config.Inert{
 	{Why: "the end of a transaction is written at once, in a record of its own",
 		Keys: Names(`transactionOpMsgMaxSize transactionOpBatchInterval`)},
 	{Why: "half messages are counted when a master starts", Keys: Names(`transactionMetricFlushInterval`)},
-	{Why: "half messages lie in the log only", Keys: Names(`transWriteOriginTransHalfEnable
+	{Why: "half messages are stored only in the commit log", Keys: Names(`transWriteOriginTransHalfEnable
 		transactionCheckRocksdbCoreThreads transactionCheckRocksdbMaxThreads transactionCheckRocksdbQueueCapacity`)},
-	{Why: "what consumers have popped and not acknowledged is in the log here, without revive queues", Keys: Names(`
+	{Why: "the state of pop consumers is stored in the commit log, without revive queues", Keys: Names(`
 		reviveQueueNum reviveInterval reviveScanTime reviveMaxSlow reviveAckWaitMs enableSkipLongAwaitingAck
 		enablePopBufferMerge popCkStayBufferTime popCkStayBufferTimeOut popCkMaxBufferSize popCkOffsetMaxQueueSize
 		enablePopBatchAck enableRetryTopicV2 retrieveMessageFromPopRetryTopicV1 popFromRetryProbability
@@ -125,7 +128,7 @@ var inert = []config.Inert{
 		popInflightMessageThreshold popPollingMapExpireTimeSeconds popResponseReturnActualRetryTopic popReviveConcurrency
 		priorityOrderAsc useSeparateRetryQueue clearRetryTopicWhenDeleteTopic
 		popReviveSkipIfGroupAbsent useMessageFilterForNotification maxMessageFilterNumForNotification`)},
-	{Why: "SQL92 filters look at the messages themselves", Keys: Names(`
+	{Why: "SQL92 filters are evaluated on each message, without bloom filters", Keys: Names(`
 		enableCalcFilterBitMap filterSupportRetry expectConsumerNumUseFilter
 		maxErrorRateOfBloomFilter filterDataCleanTimeSpan`)},
 	{Why: "replies go to the clients that wait for them and are not stored", Keys: Names(`
@@ -143,12 +146,12 @@ var inert = []config.Inert{
 		combineCQPreferCQType combineAssignOffsetCQType combineCQEnableCheckSelf combineCQMaxExtraSearchCommitLogFiles
 		indexRocksDBEnable maxRocksDBIndexQueryDays useSingleRocksDBForAllConfigs
 		iteratorWhenUseRocksdbConsumeQueue combineCQUseRocksdbForLmq useSeparateStorePathForRocksdbCQ`)},
-	{Why: "lite topics need no tuning here: lite.topic.expiration alone ends them, and no news is dropped", Keys: Names(`
+	{Why: "lite topics need no tuning here: lite.topic.expiration alone expires them, and no event is dropped", Keys: Names(`
 		enableLiteEventMode liteEventCheckInterval liteTtlCheckInterval minLiteTTl
 		liteSubscriptionCheckInterval liteSubscriptionCheckTimeoutMills enableLitePopLog
 		maxClientEventCount liteEventFullDispatchDelayTime liteEventFullDispatchDelayTimeForWildcardGroup
 		liteLagLatencyCollectEnable liteLagLatencyMetricsEnable liteLagCountMetricsEnable liteLagLatencyTopK`)},
-	{Why: "the table of offsets is saved as a whole", Keys: Names(`persistConsumerOffsetIncrementally`)},
+	{Why: "the way in which consumer offsets are saved is not configurable", Keys: Names(`persistConsumerOffsetIncrementally`)},
 	{Why: "lag is counted exactly", Keys: Names(`maxConsumeQueueScan sampleCountThreshold sampleSteps`)},
 	{Why: "name servers are those of namesrvAddr", Keys: Names(`
 		fetchNamesrvAddrByAddressServer fetchNameSrvAddrByDnsLookup rmqAddressServerDomain rmqAddressServerSubGroup
@@ -166,13 +169,13 @@ var inert = []config.Inert{
 		channelNotActiveInterval connectTimeoutMillis enableFastChannelEventProcess enableNetWorkFlowControl
 		maxReconnectIntervalTimeSeconds socksProxyConfig asyncSendEnable highSpeedMode sharedByteBufferNum`)},
 	{Why: "a topic that changes is registered alone, always", Keys: Names(`enableSingleTopicRegister`)},
-	{Why: "users and policies are in memory, and a change counts at once", Keys: Names(`
+	{Why: "users and policies are in memory, and a change applies at once", Keys: Names(`
 		aclCacheExpiredSecond aclCacheMaxNum aclCacheRefreshSecond statefulAuthenticationCacheExpiredSecond
 		statefulAuthenticationCacheMaxNum statefulAuthorizationCacheExpiredSecond statefulAuthorizationCacheMaxNum
 		userCacheExpiredSecond userCacheMaxNum userCacheRefreshSecond`)},
 	{Why: "users and policies are stored beside topics and consumer groups, in users.json", Keys: Names(`
 		authConfigPath authenticationMetadataProvider authorizationMetadataProvider configName`)},
-	{Why: "there is one way to check users, and one to check their rights", Keys: Names(`
+	{Why: "authentication and authorization are built in, without plug-ins", Keys: Names(`
 		authenticationProvider authenticationStrategy authorizationProvider authorizationStrategy`)},
 	{Why: "brokerClusterName is the name of the cluster in policies too", Keys: Names(`clusterName`)},
 	{Why: "mqadmin importAcl reads plain_acl.yml", Keys: Names(`migrateAuthFromV1Enabled`)},
@@ -182,11 +185,11 @@ var inert = []config.Inert{
 		enableConnectionMetrics
 		enableLagAndDlqMetrics enableMessageStoreMetrics enablePopMetrics enableRemotingMetrics enableRequestMetrics
 		enableStatsMetrics enableTransactionMetrics estimateAccumulation metricsExportBatchMaxDataPoints`)},
-	{Why: "statistics are always kept, those of topics that are deleted go with them", Keys: Names(`
+	{Why: "statistics are always kept, and are deleted with their topic", Keys: Names(`
 		accountStatsEnable accountStatsPrintZeroValues autoDeleteUnusedStats commercialBaseCount commercialBigCount
 		commercialEnable commercialSizePerMsg commercialTimerCount commercialTransCount enableDetailStat enableLmqStats
 		maxStatsIdleTimeInMinutes printChannelGroups printChannelGroupsMinNum`)},
-	{Why: "subscriptions are what clients say in their heartbeats", Keys: Names(`
+	{Why: "subscriptions come from the heartbeats of clients", Keys: Names(`
 		subscriptionExpiredTimeout useStaticSubscription`)},
 	{Why: "consumers in broadcast mode keep their offsets themselves", Keys: Names(`
 		broadcastOffsetExpireMaxSecond broadcastOffsetExpireSecond enableBroadcastOffsetStore`)},
@@ -204,14 +207,14 @@ var inert = []config.Inert{
 		commitLogRecoverMaxNum checkCommitLogOffsetOnRecover`)},
 	{Why: "index files are the only index, see messageIndexEnable", Keys: Names(`
 		indexFileReadEnable indexFileWriteEnable`)},
-	{Why: "TLS 1.2 and 1.3 are spoken, with the ciphers that are safe", Keys: Names(`tls.ciphers tls.protocols`)},
+	{Why: "TLS 1.2 and 1.3 are always offered, with a fixed set of secure ciphers", Keys: Names(`tls.ciphers tls.protocols`)},
 	{Why: "there is one log of the process, see logFile", Keys: Names(`
 		isolateLogEnable`)},
 	{Why: "there are no filter servers", Keys: Names(`
 		filterServerNums`)},
-	{Why: "it is the file that the broker is started with", Keys: Names(`
+	{Why: "-c names the configuration file", Keys: Names(`
 		brokerConfigPath`)},
-	{Why: "registrations are sent as they are",
+	{Why: "large registrations are compressed automatically",
 		Keys: Names(`compressedRegister enableSplitRegistration splitRegistrationSize`)},
 }
 

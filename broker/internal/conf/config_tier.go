@@ -3,6 +3,7 @@ package conf
 import (
 	"io/fs"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +13,9 @@ import (
 
 // TierDisabled is the tieredStorageLevel of a store that goes on without its bucket.
 const TierDisabled = "DISABLE"
+
+// encryptions are the values of objectStoreEncryption.
+var encryptions = []string{"", "AES256", "aws:kms"}
 
 // HasBucket reports whether a bucket, or a directory in its place, is named.
 func (c *Config) HasBucket() bool {
@@ -55,14 +59,11 @@ func (c *Config) reviewBucketAccess(r *config.Review) {
 		}
 	}
 
-	switch c.ObjectStoreEncryption {
-	case "aws:kms":
-	case "", "AES256":
-		if c.ObjectStoreKMSKeyID != "" {
-			r.Refuse("objectStoreKmsKeyId", "it would not be used: set objectStoreEncryption=aws:kms")
-		}
-	default:
+	switch {
+	case !slices.Contains(encryptions, c.ObjectStoreEncryption):
 		r.Refuse("objectStoreEncryption", "use AES256 or aws:kms, or nothing for the default of the bucket")
+	case c.ObjectStoreEncryption != "aws:kms" && c.ObjectStoreKMSKeyID != "":
+		r.Refuse("objectStoreKmsKeyId", "it would not be used: set objectStoreEncryption=aws:kms")
 	}
 }
 

@@ -2,8 +2,8 @@
 //
 // # Files
 //
-//	config configdefaults
-//		the keys, their review and their defaults
+//	config configdefaults rules
+//		the keys, their review and their defaults; the limits of the review, for the help
 //	config_keys rocksdb
 //		keys of Apache that have no effect here; stores that keep state in RocksDB
 //	config_replication config_store config_tier external exporter tls

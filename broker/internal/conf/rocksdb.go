@@ -78,10 +78,15 @@ func (c *Config) reviewRocksDB(r *config.Review) {
 	}
 	for _, p := range rocksParts {
 		if values[p.key] == p.on {
-			r.Refuse(p.key, fmt.Sprintf("this broker does not read %s from RocksDB: remove the key; "+
-				"to take over a store that Apache has written with it, %s", p.what, p.wayOut))
+			r.Refuse(p.key, p.rejection())
 		}
 	}
+}
+
+// rejection returns the error text for a configuration that switches this part on.
+func (p *rocksPart) rejection() string {
+	return fmt.Sprintf("this broker does not read %s from RocksDB: remove the key; "+
+		"to take over a store that Apache has written with it, %s", p.what, p.wayOut)
 }
 
 // refuse returns the error for a store in which name shows that it has this part.

@@ -70,22 +70,22 @@ func parse(d *Daemon, args []string) (*Flags, *pflag.FlagSet, error) {
 
 	set.StringVarP(&f.File, "config-file", "c", "", "property file")
 	set.StringVar(&f.Dir, "config-dir", "", "directory with a file for each key, such as mounted secrets; overrides -c")
-	set.BoolVarP(&f.printAll, "print-config-item", "p", false, "print all keys with their values and origins, and end")
-	set.BoolVarP(&f.printTop, "print-important-config", "m", false, "print the important ones, and end")
-	set.BoolVarP(&f.help, "help", "h", false, "print this, and end")
-	set.BoolVar(&f.version, "version", false, "print the version, and end")
+	set.BoolVarP(&f.printAll, "print-config-item", "p", false, "print all keys with their values and origins, and exit")
+	set.BoolVarP(&f.printTop, "print-important-config", "m", false, "print the important keys, and exit")
+	set.BoolVarP(&f.help, "help", "h", false, "print the flags and the meaning of each key, and exit")
+	set.BoolVar(&f.version, "version", false, "print the version, and exit")
 	set.BoolVar(&f.Strict, "strict-config", false, "refuse to start if a key is unknown")
 	if slices.Contains(keys, nameServers) {
 		set.VarP(keyFlag{nameServers, f}, nameServers, "n", "name servers, host:port;host:port")
 	} else {
-		set.StringP(nameServers, "n", "", "accepted for old scripts: a name server asks no other")
+		set.StringP(nameServers, "n", "", "ignored; accepted for old start scripts")
 	}
 
 	if d.Flags != nil {
 		d.Flags(set, f)
 	}
 
-	// Every key is a flag too. They are hidden from the help, which refers to -p for the list.
+	// Every key is a flag too. They are hidden from the list of flags: Daemon.KeyHelp describes them.
 	for _, key := range keys {
 		if set.Lookup(key) == nil {
 			set.Var(keyFlag{key, f}, key, "")
@@ -243,5 +243,8 @@ func usage(d *Daemon, set *pflag.FlagSet) string {
 	fmt.Fprintf(&b, "%s\n\nUsage: %s [flags]\n\n%s\n", d.Summary, d.Name, set.FlagUsages())
 	fmt.Fprintf(&b, "Every key of the property file is a flag too: --%s=VALUE sets %s. -p lists the keys.\n",
 		config.FlagName(d.Keys[0]), d.Keys[0])
+	if d.KeyHelp != nil {
+		b.WriteString(d.KeyHelp())
+	}
 	return b.String()
 }

@@ -92,6 +92,7 @@ type Daemon struct {
 	Keys    []string // of its configuration
 	Load    func(f *Flags) (*Loaded, error)
 
+	KeyHelp func() string                      // describes the keys, at the end of --help; may be nil
 	Flags   func(set *pflag.FlagSet, f *Flags) // adds flags that are not keys; may be nil
 	Aliases map[string]string                  // the names of flags, by Apache's abbreviations of two letters
 }

@@ -24,6 +24,7 @@ import (
 	"rmq/internal/companion"
 	"rmq/internal/config"
 	"rmq/internal/daemon"
+	"rmq/internal/daemon/keyhelp"
 	"rmq/namesrv"
 	"rmq/proxy"
 	"rmq/replication/modes"
@@ -40,8 +41,8 @@ const withNamesrv = "--with-namesrv"
 // listModes prints the replication modes that this program adds to the built-in ones. rmqbench reads them.
 const listModes = "--replication-modes"
 
-const summary = "Stores messages and hands them out. " +
-	withNamesrv + " runs a name server in the same process, on the port of -n or on 9876. " +
+const summary = "Run a broker, which stores messages and delivers them to consumers.\n" +
+	withNamesrv + " runs a name server in the same process, on the port of -n or on 9876.\n" +
 	listModes + " prints the values of replicationMode that this build has, as JSON."
 
 // mode has the flags that are not keys.
@@ -67,6 +68,9 @@ func realMain(args []string, stdout, stderr io.Writer) int {
 		Name:    "mqbroker",
 		Summary: summary,
 		Keys:    broker.KeyNames(),
+		KeyHelp: func() string {
+			return keyhelp.Broker(broker.KnownKeys()).Usage()
+		},
 		Load: func(f *process.Flags) (*process.Loaded, error) {
 			return load(f, m)
 		},

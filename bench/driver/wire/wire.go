@@ -201,8 +201,9 @@ func (s *session) Abilities() bench.SessionAbilities {
 		Run:    s.batch,
 		BySlot: true,
 		Stock:  s.cluster.stock,
-		// Package client keeps the order of messages only when it batches them, and gRPC calls have none.
-		Reorders: s.driver.Clients && !s.batches() || s.driver.GRPC != nil,
+		// Package client keeps messages without a key in order only when it batches them for one broker, and gRPC calls
+		// have no order.
+		Reorders: s.driver.Clients && (!s.batches() || len(s.cluster.brokers) > 1) || s.driver.GRPC != nil,
 		Consume:  s.Consume,
 		CaughtUp: s.CaughtUp,
 		Indexed:  s.Indexed,

@@ -213,43 +213,6 @@ func (d *Driver) serve(ctx context.Context, c bench.Config) (*Server, error) {
 	return s, nil
 }
 
-// keptDisk bounds the bytes that the files of a frozen server may take, all nodes together.
-const keptDisk = 1 << 30
-
-// freeAside is the memory, in bytes, that must be left beside a frozen server, for the next group and for the page
-// cache. Tests change it.
-var freeAside int64 = 6 << 30
-
-// rest freezes a server until its next load. It stops the server instead if that is too large to stay while others are
-// measured, or was to be killed. The next load then starts a new one.
-func (d *Driver) rest(s *Server, c bench.Config) error {
-	if s == nil {
-		return nil
-	}
-	if c.Restart != nil {
-		return d.end(s)
-	}
-	if c.Again {
-		s.freeze()
-		return nil
-	}
-
-	free := bench.MemoryAvailable()
-	// Removed topics leave the disk a moment later, so measure more than once.
-	err := s.again(context.Background(), 5*time.Second, func() error {
-		if size := diskUsage(s.Dir); size > keptDisk {
-			return fmt.Errorf("%d bytes", size)
-		}
-		return nil
-	})
-	enoughMemory := free == nil || *free >= freeAside
-	if err == nil && enoughMemory {
-		s.freeze()
-		return nil
-	}
-	return d.end(s)
-}
-
 // end stops a server and forgets it.
 func (d *Driver) end(s *Server) error {
 	d.mu.Lock()

@@ -72,6 +72,7 @@ type Tunable interface {
 }
 
 // Expiring is a system that needs help to keep no more than Setting.Retain. Expire is called once a second under load.
+// Without Retain it is called after a measurement, whose messages are no longer needed.
 type Expiring interface{ Expire(s *Server) }
 
 // Client accesses one system as its users do.

@@ -97,22 +97,25 @@ func (System) Expire(s *peer.Server) {
 	}
 }
 
-// retention returns the configuration with which a broker deletes old segments within a second, at any hour.
+// retention returns the configuration with which a broker deletes the segments that Expire has made old within a
+// second, at any hour.
 func retention(retain int64) []string {
-	if retain == 0 {
-		return nil
-	}
 	var hours []string
 	for h := range 24 {
 		hours = append(hours, fmt.Sprintf("%02d", h))
 	}
-	return []string{
-		"mappedFileSizeCommitLog=" + strconv.FormatInt(bench.RetainedSegment(retain), 10),
-		// A flush covers one segment. With small ones it would fall behind the deletion, and then stop for good.
-		"flushIntervalCommitLog=" + strconv.FormatInt(max(500*bench.RetainedSegment(retain)>>30, 1), 10),
+	lines := []string{
 		"fileReservedTime=23", "deleteWhen=" + strings.Join(hours, ";"),
 		"cleanResourceInterval=1000", "deleteFileBatchMax=1000", "deleteCommitLogFilesInterval=1",
 	}
+	if retain == 0 {
+		return lines
+	}
+	return append(lines,
+		"mappedFileSizeCommitLog="+strconv.FormatInt(bench.RetainedSegment(retain), 10),
+		// A flush covers one segment. With small ones it would fall behind the deletion, and then stop for good.
+		"flushIntervalCommitLog="+strconv.FormatInt(max(500*bench.RetainedSegment(retain)>>30, 1), 10),
+	)
 }
 
 // noTimeouts are lines for name server and brokers that keep routes, connections and roles over a freeze of up to a week.

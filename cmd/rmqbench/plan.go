@@ -6,6 +6,7 @@ import (
 	"io"
 	"runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"rmq/bench"
@@ -84,7 +85,7 @@ func (f *runFlags) plan() (bench.Plan, error) {
 	p.Reps = f.reps
 	p.ScheduleReps = f.scheduleReps
 	p.Label = f.label
-	p.Cells, err = f.cells()
+	p.Cells, err = f.allCells()
 	return p, err
 }
 
@@ -174,7 +175,9 @@ func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
 	}
 
 	names := report.CellNames(p.Cells)
+	drivers := strings.Split(f.text("driver"), ",")
 	for i, c := range p.Cells {
+		drivers = appendNew(drivers, []string{c.Driver})
 		fmt.Fprintf(stdout, "%4d  %s\n", i+1, names[c.ID()])
 	}
 	for _, a := range p.Absent {
@@ -186,6 +189,6 @@ func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
 		took += budget * time.Duration(len(f.dirs()))
 	}
 	_, err = fmt.Fprintf(stdout, "\ncells       %d, with --driver=%s\nrounds      %d\ntime        about %v\ndisk space  up to %s\n",
-		len(p.Cells), f.text("driver"), p.Reps, (took * time.Duration(builds)).Round(time.Second), results.FormatBytes(float64(bytes)))
+		len(p.Cells), strings.Join(drivers, ","), p.Reps, (took * time.Duration(builds)).Round(time.Second), results.FormatBytes(float64(bytes)))
 	return err
 }

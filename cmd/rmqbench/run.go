@@ -61,6 +61,36 @@ func (f *runFlags) checkBrokerFlags(drivers []string) error {
 	return nil
 }
 
+// checkLoadFlags rejects flags that contradict the drivers or the named load.
+func (f *runFlags) checkLoadFlags(drivers []string) error {
+	plain := slices.IndexFunc(drivers, func(d string) bool {
+		return !overWire(d)
+	})
+	if plain >= 0 && f.wantsTLS() {
+		return usage("--tls with --driver=%s: its connections are plain, use wire", drivers[plain])
+	}
+	if err := f.checkBrokerFlags(drivers); err != nil {
+		return err
+	}
+	for _, name := range []string{"producers", "window", "connections"} {
+		// The bulk job of the load neighbour may have any shape.
+		if f.varied("load") && f.text("load") != results.FactorNeighbour && f.all.Changed(name) {
+			return usage("--load=%s with --%s: "+
+				"a named load sets the producers and their window, use one or the other",
+				f.text("load"), name)
+		}
+	}
+	return nil
+}
+
+// driverNotes names the flags that a driver does not take as they are.
+func (f *runFlags) driverNotes(drivers []string) (notes []string) {
+	if slices.Contains(drivers, "ours") && f.encodes() {
+		notes = append(notes, "--driver=ours with --batch or --header: rmqbench encodes the requests itself, as with wire")
+	}
+	return append(notes, f.leftOut(drivers)...)
+}
+
 // runBench is the command run.
 func runBench(
 	ctx context.Context,
@@ -95,32 +125,10 @@ func runBench(
 	if flagErr != nil {
 		return flagErr
 	}
-	drivers, err := list("driver", f.text("driver"))
+	drivers, err := f.checkVariants()
 	if err != nil {
 		return err
 	}
-	plain := slices.IndexFunc(drivers, func(d string) bool {
-		return !overWire(d)
-	})
-	if plain >= 0 && f.wantsTLS() {
-		return usage("--tls with --driver=%s: its connections are plain, use wire", drivers[plain])
-	}
-	if err := f.checkBrokerFlags(drivers); err != nil {
-		return err
-	}
-	for _, name := range []string{"producers", "window", "connections"} {
-		// The bulk job of the load neighbour may have any shape.
-		if f.varied("load") && f.text("load") != results.FactorNeighbour && cmd.Flags().Changed(name) {
-			return usage("--load=%s with --%s: "+
-				"a named load sets the producers and their window, use one or the other",
-				f.text("load"), name)
-		}
-	}
-	if slices.Contains(drivers, "ours") && f.encodes() {
-		f.notes = append(f.notes,
-			"--driver=ours with --batch or --header: rmqbench encodes the requests itself, as with wire")
-	}
-	f.notes = append(f.notes, f.leftOut(drivers)...)
 
 	if f.wire, err = f.driver(); err != nil {
 		return err

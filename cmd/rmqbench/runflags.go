@@ -58,6 +58,7 @@ type runFlags struct {
 	noProbe       bool
 	pause         []int // --target-pids
 	set           []string
+	also          []string
 	strict        []string
 
 	notes     []string      // for the manifest
@@ -88,10 +89,8 @@ A flag with a plural value takes a list. Each combination is a cell, and each ro
 	return cmd
 }
 
-// declare adds the flags to fl.
-func (f *runFlags) declare(fl *pflag.FlagSet) {
-	f.all = fl
-	fl.SortFlags = false
+// declareFactors adds the flags that make a matrix.
+func declareFactors(fl *pflag.FlagSet) {
 	for _, x := range factor.Table {
 		if x.Switch != "" {
 			fl.Bool(x.Flag(), false, x.Help)
@@ -100,6 +99,13 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 		}
 		endGroup(fl, x.Group)
 	}
+}
+
+// declare adds the flags to fl.
+func (f *runFlags) declare(fl *pflag.FlagSet) {
+	f.all = fl
+	fl.SortFlags = false
+	declareFactors(fl)
 
 	fl.StringArrayVar(&f.set, "set", nil, "`KEY=VALUES` of any broker key; repeat the flag for more keys")
 	fl.StringVar(&f.segment, "segment", "1GiB", "`size` of a log segment")
@@ -127,6 +133,8 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	fl.BoolVar(&f.quick, "quick", false, "a first result within 90 seconds: flush × replication in one round; with --driver, --repl or --topics, flush × topics")
 	fl.BoolVar(&f.quick, "smoke", false, "the same as --quick")
 	fl.Lookup("smoke").Hidden = true
+	fl.StringArrayVar(&f.also, "also", nil,
+		"add the cells that the command would have with these `flags`, such as '--repl=raft --size=100B'; repeatable")
 	fl.StringVar(&f.warmup, "warmup", "2s", "`time` of load before a measurement")
 	fl.StringVar(&f.settle, "settle", "1s", "`time` for which the disk must be idle before that")
 	fl.IntVar(&f.scheduleReps, "schedule-reps", 0, "rounds for cells with a fixed rate, if fewer than --reps")

@@ -123,7 +123,7 @@ what became of every message; at the end all of it is read back.`,
 	fl.StringVar(&f.driver, "driver", "",
 		"several systems instead, in clusters of three nodes: "+
 			"some of kafka, nats, rabbitmq, rocketmq (its controller mode), rocketmq-dledger, ours. "+
-			"The leader is killed, once in each of --trials new clusters; --flush, --size and --timeout apply")
+			"The leader is killed, once in each of --trials new clusters; --flush, --size, --timeout and --out apply")
 	fl.StringVar(&f.page, "page", "",
 		"Markdown `file` whose generated section \"failover-loaded\" gets the result; with --driver its section \"failover\", "+
 			"and with only the events of a sick leader \"failover-sick\"")

@@ -1,26 +1,24 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"rmq/bench"
 	"rmq/bench/driver/peer"
 	"rmq/bench/driver/rocketmq"
+	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/internal/host"
 	"rmq/internal/texttable"
+	"rmq/internal/version"
 	"rmq/results"
-	"rmq/results/report"
 )
 
 // peersFailover measures, for several systems, how long clients get no acknowledgement when the leader is killed.
@@ -30,6 +28,9 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 	}
 	if f.flush != "async" && f.flush != "sync" {
 		return usage("--flush=%s is unknown: use async or sync", f.flush)
+	}
+	if err := localPath("out", f.out); err != nil {
+		return err
 	}
 	names, err := list("driver", f.driver)
 	if err != nil {
@@ -79,6 +80,11 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 	if err := aloneOnLoopback(cells); err != nil {
 		return err
 	}
+	if f.out != "" {
+		if err := os.MkdirAll(f.out, 0o755); err != nil {
+			return usage("--out: %v: choose a directory that can be written", err)
+		}
+	}
 	dir := f.dir
 	if dir == "" {
 		if f.keep {
@@ -92,16 +98,12 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 		}()
 	}
 
-	rows := [][]string{{"system", "next acknowledgement", "least .. most", "acknowledged", "lost"}}
-	medians := map[string]float64{} // by system
-	var remarks []string
+	run := outage.Run{Started: time.Now(), Version: version.String(), Command: commandLine()}
 	var failed error
 	for i, c := range cells {
 		name := names[i]
-		var next []float64 // microseconds to the next acknowledgement, one per trial
-		acked := 0
-		lost := 0
-		for trial := 0; trial < f.trials && absent[name] == ""; trial++ {
+		s := outage.System{Driver: name, Target: groups[i].Describe(filepath.Join(home, name), c), Absent: absent[name]}
+		for trial := 0; trial < f.trials && s.Absent == ""; trial++ {
 			d := peer.New(groups[i], home)
 			d.Keep = f.keep
 			trialDir := filepath.Join(dir, fmt.Sprintf("%s-%d", name, trial))
@@ -111,8 +113,8 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 			}
 			if err != nil {
 				// Go on with the next system, so that the others still get their rows.
-				absent[name] = fmt.Sprintf("%s, trial %d: %v", name, trial+1, err)
-				fmt.Fprintln(stderr, absent[name])
+				s.Absent = fmt.Sprintf("%s, trial %d: %v", name, trial+1, err)
+				fmt.Fprintln(stderr, s.Absent)
 				if !errors.As(err, new(*bench.UnsupportedError)) {
 					failed = errors.Join(failed, err)
 				}
@@ -120,50 +122,23 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 			}
 			fmt.Fprintf(stderr, "%s, trial %d: next acknowledgement after %v, %d of %d lost\n",
 				name, trial+1, o.Next.Round(time.Millisecond), o.Lost, o.Acked)
-			next = append(next, float64(o.Next.Microseconds()))
-			acked += o.Acked
-			lost += o.Lost
+			s.NextUS = append(s.NextUS, float64(o.Next.Microseconds()))
+			s.Acked += o.Acked
+			s.Lost += o.Lost
 		}
-
-		if why := absent[name]; why != "" {
-			remarks = append(remarks, why)
-		}
-		if len(next) == 0 {
-			rows = append(rows, []string{name, "not measured", "–", "–", "–"})
-			continue
-		}
-		t := groups[i].Describe(filepath.Join(home, name), c)
-		medians[t.Name] = results.Median(next)
-		median := results.FormatUS(medians[t.Name])
-		least := results.FormatUS(slices.Min(next))
-		most := results.FormatUS(slices.Max(next))
-		rows = append(rows, []string{
-			t.Name + " " + t.Version,
-			median,
-			least + " .. " + most,
-			strconv.Itoa(acked),
-			strconv.Itoa(lost),
-		})
+		run.Systems = append(run.Systems, s)
 	}
 
-	_, err = io.WriteString(stdout, texttable.Bare(rows))
-	for _, r := range remarks {
+	result := run.Headlined()
+	_, err = io.WriteString(stdout, texttable.Bare(result.Rows))
+	for _, r := range result.Remarks {
 		fmt.Fprintln(stdout, r)
 	}
+	if err == nil && f.out != "" {
+		err = run.Write(f.out)
+	}
 	if err == nil {
-		err = f.publish(ctx, stderr, report.Headlined{Headline: failoverHeadline(medians), Rows: rows, Remarks: remarks})
+		err = f.publish(ctx, stderr, result)
 	}
 	return errors.Join(err, failed)
-}
-
-// failoverHeadline names the two fastest systems.
-func failoverHeadline(medians map[string]float64) string {
-	var said []string
-	for _, system := range slices.SortedFunc(maps.Keys(medians), func(a, b string) int { return cmp.Compare(medians[a], medians[b]) }) {
-		said = append(said, system+" after "+results.FormatUS(medians[system]))
-	}
-	if len(said) == 0 {
-		return ""
-	}
-	return "When the leader of a nearly idle group is killed, the first to acknowledge again is " + strings.Join(said[:min(2, len(said))], ", then ") + "."
 }

@@ -1,0 +1,106 @@
+// Package outage stores and tabulates the results of rmqbench failover --driver, which kills the leader of each system.
+package outage
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"rmq/results"
+	"rmq/results/report"
+)
+
+// File holds a [Run].
+const File = "outages.json"
+
+// Run has the trials of all systems.
+type Run struct {
+	Schema  int       `json:"schema"`
+	Started time.Time `json:"started"`
+	Version string    `json:"version"`
+	Command []string  `json:"command"`
+	Systems []System  `json:"systems"`
+}
+
+// System has the trials of one system. Each had a new cluster.
+type System struct {
+	Driver string         `json:"driver"`
+	Target results.Target `json:"target"`
+	NextUS []float64      `json:"next_ack_us,omitempty"` // from the kill, for each trial
+	Acked  int            `json:"acked"`
+	Lost   int            `json:"lost"`
+	Absent string         `json:"absent,omitempty"` // why it has fewer trials, or none
+}
+
+// Write writes the run into dir.
+func (r *Run) Write(dir string) error {
+	r.Schema = results.SchemaVersion
+	b, err := json.MarshalIndent(r, "", " ")
+	if err != nil {
+		return err
+	}
+	return results.WriteFileAtomic(filepath.Join(dir, File), b)
+}
+
+// Read reads the run in dir.
+func Read(dir string) (*Run, error) {
+	path := filepath.Join(dir, File)
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	var r Run
+	if err := json.Unmarshal(b, &r); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if r.Schema != results.SchemaVersion {
+		return nil, fmt.Errorf("%s has schema %d, not %d: use the rmqbench that wrote it", path, r.Schema, results.SchemaVersion)
+	}
+	return &r, nil
+}
+
+// Ranked returns the systems that have a trial, the fastest first.
+func (r *Run) Ranked() []System {
+	ranked := slices.DeleteFunc(slices.Clone(r.Systems), func(s System) bool { return len(s.NextUS) == 0 })
+	slices.SortStableFunc(ranked, func(a, b System) int { return cmp.Compare(results.Median(a.NextUS), results.Median(b.NextUS)) })
+	return ranked
+}
+
+// Headlined returns a row for each system. The headline names the two fastest.
+func (r *Run) Headlined() report.Headlined {
+	h := report.Headlined{Rows: [][]string{{"system", "next acknowledgement", "least .. most", "acknowledged", "lost"}}}
+	for _, s := range r.Systems {
+		h.Rows = append(h.Rows, s.row())
+		if s.Absent != "" {
+			h.Remarks = append(h.Remarks, s.Absent)
+		}
+	}
+	var fastest []string
+	for _, s := range r.Ranked() {
+		fastest = append(fastest, s.Target.Name+" after "+results.FormatUS(results.Median(s.NextUS)))
+	}
+	if len(fastest) > 0 {
+		h.Headline = "When the leader of a nearly idle group is killed, the first to acknowledge again is " +
+			strings.Join(fastest[:min(2, len(fastest))], ", then ") + "."
+	}
+	return h
+}
+
+func (s System) row() []string {
+	if len(s.NextUS) == 0 {
+		return []string{s.Driver, "not measured", "–", "–", "–"}
+	}
+	return []string{
+		s.Target.Name + " " + s.Target.Version,
+		results.FormatUS(results.Median(s.NextUS)),
+		results.FormatUS(slices.Min(s.NextUS)) + " .. " + results.FormatUS(slices.Max(s.NextUS)),
+		strconv.Itoa(s.Acked),
+		strconv.Itoa(s.Lost),
+	}
+}

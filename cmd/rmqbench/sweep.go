@@ -99,6 +99,7 @@ func newOneSweepCmd(s *sweep.Sweep, stdout, stderr io.Writer) *cobra.Command {
 	}
 	if o.Most > 0 {
 		fl.IntVar(&o.Most, "most", o.Most, "most topics to measure")
+		fl.IntSliceVar(&o.Topics, "topics", nil, "measure only these `numbers` of topics, each a power of ten")
 		fl.Uint64Var(&o.Seed, "seed", o.Seed, "of the order within rounds")
 		fl.DurationVar(&o.ServerWarmup, "server-warmup", o.ServerWarmup, "load before the measurement of a Java server")
 		fl.DurationVar(&o.Patience, "patience", o.Patience,
@@ -128,6 +129,11 @@ func checkSweep(s *sweep.Sweep, o *sweep.Options, fl *pflag.FlagSet) error {
 	for _, row := range o.Only {
 		if !slices.Contains(s.Rows, row) {
 			return usage("--only=%s is unknown: use some of %s", row, strings.Join(s.Rows, ", "))
+		}
+	}
+	for _, topics := range o.Topics {
+		if !slices.Contains(sweep.Decades(), topics) || topics > o.Most {
+			return usage("--topics=%d is not a point of the sweep: use powers of ten up to %d", topics, o.Most)
 		}
 	}
 	for _, x := range []struct {

@@ -35,7 +35,8 @@ type Options struct {
 
 	Messages int // of a scenario
 
-	Most         int // topics
+	Most         int   // topics
+	Topics       []int // some of Decades; empty: all
 	Seed         uint64
 	ServerWarmup time.Duration
 	Patience     time.Duration

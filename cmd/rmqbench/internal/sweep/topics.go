@@ -35,15 +35,16 @@ var topicsSweep = &Sweep{
 		ServerWarmup: 30 * time.Second,
 		Patience:     45 * time.Second,
 	},
-	points: topicPoints,
-	tables: topicTables,
+	RunFlags: true,
+	points:   topicPoints,
+	tables:   topicTables,
 }
 
 const (
 	topicsLoad = "--queues=1 --producers=4 --window=64 --rate=max --every-topic --kill"
 	warmup     = time.Second
-	// stoppedFile in the directory of a point has the reason why the sweep ended the run.
-	stoppedFile = "stopped.txt"
+	// StoppedFile in the directory of a point has the reason why the sweep ended the run.
+	StoppedFile = "stopped.txt"
 	// patientSteps bounds a run in multiples of the patience: three steps that rmqbench bounds, and reading back.
 	patientSteps = 4
 	// searchLimit is what a run of another broker gets on top of that and its warm-up, for its search and its referee.
@@ -97,6 +98,9 @@ var (
 	coarseFirst = []int{1, 1_000, 10_000, 100_000, 1_000_000, 100, 10}
 )
 
+// Decades returns the numbers of topics that the sweep measures.
+func Decades() []int { return slices.Clone(decades) }
+
 func (s *system) ours() bool { return s.driver == "wire" }
 
 func systemIDs() (ids []string) {
@@ -149,7 +153,7 @@ func topicPoints(o *Options) (points []point) {
 	}
 
 	for _, r := range runs {
-		if r.topics > o.Most {
+		if r.topics > o.Most || len(o.Topics) > 0 && !slices.Contains(o.Topics, r.topics) {
 			continue
 		}
 		points = append(points, point{
@@ -212,7 +216,7 @@ func (r topicRun) measure(ctx context.Context, o *Options, dir string) error {
 		"--segment=64MiB",
 		"--no-probe",
 	}
-	failed := Child(limited, o.Program, slices.Concat(args, r.system.flags, strings.Fields(topicsLoad))...)
+	failed := Child(limited, o.Program, slices.Concat(args, o.RunFlags, r.system.flags, strings.Fields(topicsLoad))...)
 
 	// A run that was killed leaves its stores behind.
 	if err := host.RemoveAll(filepath.Join(dir, "data")); err != nil || ctx.Err() != nil {
@@ -220,7 +224,7 @@ func (r topicRun) measure(ctx context.Context, o *Options, dir string) error {
 	}
 	if failed != nil && limited.Err() != nil {
 		why := fmt.Appendf(nil, "the run, with reading back, did not end within %v\n", limit)
-		return os.WriteFile(filepath.Join(dir, stoppedFile), why, 0o644)
+		return os.WriteFile(filepath.Join(dir, StoppedFile), why, 0o644)
 	}
 	if got := r.read(o); got == nil || r.system.ours() && corruption(got.result) != "" {
 		return cmp.Or(failed, errors.New("the run has no result"))
@@ -238,7 +242,7 @@ type outcome struct {
 // read loads the outcome of a run. It returns nil if the run was not measured to its end.
 func (r topicRun) read(o *Options) *outcome {
 	dir := filepath.Join(o.Out, r.String())
-	if why, err := os.ReadFile(filepath.Join(dir, stoppedFile)); err == nil {
+	if why, err := os.ReadFile(filepath.Join(dir, StoppedFile)); err == nil {
 		return &outcome{stopped: strings.TrimSpace(string(why))}
 	}
 	run := loadRun(dir)

@@ -52,7 +52,7 @@ func TestCurve(t *testing.T) {
 	require.ErrorContains(t, topicsSweep.measure(t.Context(), o, io.Discard), "ordinary-10-0", "the only point that is missing")
 	stopped := filepath.Join(dir, "ordinary-10-0")
 	require.NoError(t, os.MkdirAll(stopped, 0o755))
-	require.NoError(t, os.WriteFile(filepath.Join(stopped, stoppedFile), []byte("too slow\n"), 0o644))
+	require.NoError(t, os.WriteFile(filepath.Join(stopped, StoppedFile), []byte("too slow\n"), 0o644))
 	require.NoError(t, topicsSweep.measure(t.Context(), o, io.Discard))
 
 	makeUp(t, o, topicRun{rabbit, 1000, 0}, 5e3, &results.Search{

@@ -151,17 +151,22 @@ func topicTables(o *Options) ([]table, error) {
 		return nil, fmt.Errorf("%s holds no run of this sweep", o.Out)
 	}
 
-	ratios, headline := liteRatios(o)
-	tables := []table{ratios}
-	for _, f := range topicFigures {
-		tables = append(tables, overTopics(f, curves))
-	}
-	tables[1].note = about
-	tables = append(tables, limits(curves))
+	tables, headline := curveTables(o, curves, about)
 	if o.Page == "" {
 		return tables, nil
 	}
 	return tables, writePage(o.Page, headline, curves, tables[0], tables[1], atMost(curves), limits(curves))
+}
+
+// curveTables returns the ratios, a table for each figure, and the limits.
+func curveTables(o *Options, curves []curve, about string) (tables []table, headline string) {
+	ratios, headline := liteRatios(o)
+	tables = []table{ratios}
+	for _, f := range topicFigures {
+		tables = append(tables, overTopics(f, curves))
+	}
+	tables[1].note = about
+	return append(tables, limits(curves)), headline
 }
 
 // liteRatios compares the most lite topics with one topic. The headline has the lower of the two ratios.
@@ -292,9 +297,8 @@ func WithSection(path string, text []byte) ([]byte, error) {
 	return report.ReplaceSection(page, "topics", text)
 }
 
-// writePage puts the tables into a page, and the picture of the curves beside it.
-func writePage(path, headline string, curves []curve, tables ...table) error {
-	const picture = "topics.svg"
+// rateLines returns the throughput of each curve.
+func rateLines(curves []curve) []report.Line {
 	var lines []report.Line
 	for _, c := range curves {
 		l := report.Line{Name: c.name, Colour: c.colour, Dashed: !c.lite}
@@ -308,8 +312,14 @@ func writePage(path, headline string, curves []curve, tables ...table) error {
 		}
 		lines = append(lines, l)
 	}
+	return lines
+}
+
+// writePage puts the tables into a page, and the picture of the curves beside it.
+func writePage(path, headline string, curves []curve, tables ...table) error {
+	const picture = "topics.svg"
 	var svg bytes.Buffer
-	if err := report.RateLines(&svg, "topics", lines); err != nil {
+	if err := report.RateLines(&svg, "topics", rateLines(curves)); err != nil {
 		return err
 	}
 

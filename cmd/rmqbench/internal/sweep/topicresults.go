@@ -1,0 +1,38 @@
+package sweep
+
+import (
+	"rmq/results"
+	"rmq/results/report"
+)
+
+// TopicResults is a sweep over topics, for a page that has other results too.
+type TopicResults struct {
+	Headline string
+	Tables   string // Markdown
+	Lines    []report.Line
+	PerS     map[string]map[int]float64 // the median throughput, by row and number of topics
+}
+
+// ReadTopics reads the points that rmqbench sweep topics has left in dir. Without any the result is zero.
+func ReadTopics(dir string) TopicResults {
+	o := topicsSweep.Defaults
+	o.Out = dir
+	o.Reps = 1
+	for (topicRun{oursOrdinary, 1, o.Reps}).read(&o) != nil {
+		o.Reps++
+	}
+	curves, about := readCurves(&o)
+	if len(curves) == 0 {
+		return TopicResults{}
+	}
+
+	perS := map[string]map[int]float64{}
+	for _, c := range curves {
+		perS[c.id] = map[int]float64{}
+		for topics, rounds := range c.at {
+			perS[c.id][topics] = results.Median(throughput.all(rounds))
+		}
+	}
+	tables, headline := curveTables(&o, curves, about)
+	return TopicResults{Headline: headline, Tables: string(markdown(tables)), Lines: rateLines(curves), PerS: perS}
+}

@@ -9,61 +9,66 @@ import (
 	"rmq/results"
 )
 
-// contest is rmq against the best other system, in one figure of one table.
-type contest struct {
-	what   string // the figure and the load
-	class  results.Class
-	ours   string
-	rival  string  // with its figure
-	lead   float64 // above 1: rmq is better
-	proven bool    // rmq is beyond the spread of every rival, and every system is ranked
+// Contest is rmq against the best other system, in one figure of one durability class and load.
+type Contest struct {
+	Figure string       // such as "throughput"
+	Cell   results.Cell // of the best system
+	Class  results.Class
+	Ours   string  // the figure of rmq, or why it has none
+	Rival  string  // with its figure
+	Lead   float64 // above 1: rmq is better
+	Proven bool    // rmq is beyond the spread of every rival, and every system is ranked
+
+	what string // the figure and the load
 }
 
 // judge returns the contest among entries, the best first; false without rmq or without a rival. Any rival can beat rmq: an unranked
 // figure is too low, if anything. A failure of rmq is a loss, and that of a rival is no proof of a win.
-func judge(entries []entry, failed []system, lowerWins bool, format func(float64) string) (c contest, ok bool) {
+func judge(entries []entry, failed []system, lowerWins bool, format func(float64) string) (c Contest, ok bool) {
 	i := slices.IndexFunc(entries, func(e entry) bool { return e.cell.ours() })
 	j := slices.IndexFunc(entries, func(e entry) bool { return !e.cell.ours() })
 	if j < 0 {
 		return c, false
 	}
 	rival := entries[j].value
-	c.rival = entries[j].name + ", " + format(rival.Median)
+	c.Rival = entries[j].name + ", " + format(rival.Median)
 	if lowerWins && !entries[j].sustained {
-		c.rival = entries[j].name + ", not sustained"
+		c.Rival = entries[j].name + ", not sustained"
 	}
 	if i < 0 {
-		c.ours = "failed"
+		c.Ours = "failed"
 		return c, slices.ContainsFunc(failed, func(s system) bool { return isRMQ(s.of.Driver) })
 	}
 	if lowerWins && !entries[i].sustained {
-		c.ours = "not sustained"
+		c.Ours = "not sustained"
 		return c, true
 	}
 	ours := entries[i].value
-	c.ours = format(ours.Median)
-	c.lead = ours.Median / rival.Median
+	c.Ours = format(ours.Median)
+	c.Lead = ours.Median / rival.Median
 	if lowerWins {
-		c.lead = 1 / c.lead
+		c.Lead = 1 / c.Lead
 	}
 	if lowerWins && !entries[j].sustained {
-		c.lead = max(1, c.lead)
+		c.Lead = max(1, c.Lead)
 		return c, true // no rival has a latency to measure a lead by
 	}
 
 	rivals := slices.DeleteFunc(slices.Clone(entries), func(e entry) bool { return e.cell.ours() })
-	c.proven = len(failed) == 0 && entries[i].wins(rivals, lowerWins)
+	c.Proven = len(failed) == 0 && entries[i].wins(rivals, lowerWins)
 	return c, true
 }
 
-// contests returns those of all tables of the run.
-func (r *Renderer) contests() (all []contest) {
+// Contests returns every comparison of rmq with other systems in the run.
+func (r *Renderer) Contests() (all []Contest) {
 	for _, t := range r.published() {
 		for _, f := range t.figures() {
 			entries, failed := t.entries(f)
 			if c, ok := judge(entries, failed, f.lowerWins, f.format); ok {
 				c.what = f.name + ", " + wholeLoad(entries[0].of, r.varying, f.lowerWins && len(t.schedules) > 0)
-				c.class = t.class
+				c.Figure = f.name
+				c.Cell = entries[0].cell.Cell
+				c.Class = t.class
 				all = append(all, c)
 			}
 		}
@@ -93,11 +98,11 @@ func wholeLoad(c results.Cell, varying []string, scheduled bool) string {
 // Every loss is named; a win counts only if it is beyond the spread of every rival and all systems are ranked.
 // The headlines, in Markdown, come last.
 func Overview(w io.Writer, runs []*Renderer, headlines []string) error {
-	var contests []contest
+	var contests []Contest
 	var machines, days []string
 	var touched, of int
 	for _, r := range runs {
-		contests = append(contests, r.contests()...)
+		contests = append(contests, r.Contests()...)
 		machines = append(machines, r.machine())
 		days = append(days, r.run.Manifest.Started.UTC().Format("2006-01-02"))
 		d := r.run.Disturbance()
@@ -118,19 +123,19 @@ func Overview(w io.Writer, runs []*Renderer, headlines []string) error {
 	open := 0
 	for _, c := range contests {
 		switch {
-		case c.lead < 1:
+		case c.Lead < 1:
 			row := losses.row()
 			row.left("in", c.what)
-			row.left("an ack means", c.class.Means())
-			row.right("rmq", c.ours)
-			row.left("the best", c.rival)
-		case !c.proven:
+			row.left("an ack means", c.Class.Means())
+			row.right("rmq", c.Ours)
+			row.left("the best", c.Rival)
+		case !c.Proven:
 			open++
 		case leads[c.what] == nil:
 			whats = append(whats, c.what)
 			fallthrough
 		default:
-			leads[c.what] = append(leads[c.what], c.lead)
+			leads[c.what] = append(leads[c.what], c.Lead)
 		}
 	}
 	var wins []string

@@ -37,6 +37,15 @@ func (p *PowerCuts) JSON(w io.Writer) error {
 	return writeJSON(w, p.run)
 }
 
+// Outcome returns in a few words what the power cuts have left of one of the run's systems: "shown" where it kept its
+// guarantee, "lost 130 ms", "not readable".
+func (p *PowerCuts) Outcome(c *results.Cut) string {
+	if len(c.Trials) == 0 {
+		return "not measured"
+	}
+	return shown(c.Class, c)
+}
+
 // page builds the report for one form of output. title may be empty.
 func (p *PowerCuts) page(title string, f form) *block {
 	how := fmt.Sprintf("All nodes of a system lose their power at once, with messages in flight, "+

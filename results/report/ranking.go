@@ -36,7 +36,18 @@ var (
 	duringCatchUp = figure{"p99 during a catch-up", true, ownCell, func(r *results.Result) float64 {
 		return cmp.Or(r.Backlog, &results.Backlog{}).P99DuringUS
 	}}
+	ofNeighbour = figure{"p99 of the modest producer", true, servedCell, func(r *results.Result) float64 {
+		return cmp.Or(r.Neighbour, &results.Neighbour{}).Latency.P99
+	}}
 )
+
+// servedCell returns a cell whose modest producer had no failed send: a system that rejects some can be quick with the rest.
+func servedCell(s system) *cellView {
+	if s.cell == nil || s.cell.neighbour() == nil || s.cell.neighbour().Failed > 0 {
+		return nil
+	}
+	return s.cell
+}
 
 func latencyAt(rate float64) figure {
 	return figure{
@@ -47,7 +58,7 @@ func latencyAt(rate float64) figure {
 
 // figures returns all figures that the systems of the table may have.
 func (t *systemsTable) figures() []figure {
-	all := []figure{throughput, toConsumer, catchUp, duringCatchUp}
+	all := []figure{throughput, toConsumer, catchUp, duringCatchUp, ofNeighbour}
 	for _, rate := range t.schedules {
 		all = append(all, latencyAt(rate))
 	}

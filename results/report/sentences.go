@@ -258,9 +258,9 @@ func spaced(s string) string {
 	return " " + s
 }
 
-// upperFirst begins s with a capital. It looks at the first byte only, which must be ASCII.
+// upperFirst begins s with a capital. It looks at the first byte only, which must be ASCII. The name rmq has none.
 func upperFirst(s string) string {
-	if s == "" {
+	if s == "" || strings.HasPrefix(s, "rmq") {
 		return s
 	}
 	return strings.ToUpper(s[:1]) + s[1:]

@@ -32,6 +32,19 @@ func (r *Renderer) PublishSummary(w io.Writer, beside Beside) error {
 	return forMarkdown.write(w, section)
 }
 
+// PublishTables writes the tables of [Renderer.PublishSummary] with their settings, searches and caveats. It is for a page
+// that has several runs, and describes the machine and the columns itself. A run of rmq alone has only caveats.
+func (r *Renderer) PublishTables(w io.Writer) error {
+	if err := r.finished(); err != nil {
+		return err
+	}
+	tables := r.published()
+	tried := r.triedBlock()
+	tried.title = ""
+	tried.lead = "Settings that were tried, the winner first:"
+	return forMarkdown.write(w, titled("", summaryTables(tables), steadyTable(r.steadyParts()), setups(tables), r.caveats(tables), tried))
+}
+
 // summarySetup names the load and the machine.
 func (r *Renderer) summarySetup() string {
 	where := "Clients and all nodes share one machine: " + r.machine()

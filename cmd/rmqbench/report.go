@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"rmq/cmd/rmqbench/internal/outage"
+	"rmq/cmd/rmqbench/internal/performance"
 	"rmq/internal/host"
 	"rmq/results"
 	"rmq/results/report"
@@ -25,11 +28,15 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 		Args:  args(cobra.ExactArgs(1), "the directory of one run, or its archive"),
 		RunE: func(_ *cobra.Command, dirs []string) error {
 			// Look at the name first: unpack replaces it by that of a temporary folder.
-			packed := strings.HasSuffix(dirs[0], results.ArchiveSuffix)
+			named := dirs[0]
+			packed := strings.HasSuffix(named, results.ArchiveSuffix)
 			done, err := unpack(dirs)
 			defer done()
 			if err != nil {
 				return err
+			}
+			if publish.page != "" && performance.IsReport(dirs[0]) {
+				return publish.writeReport(stderr, named)
 			}
 			if publish.page != "" {
 				return publish.write(stderr, dirs[0])
@@ -64,7 +71,7 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 	cmd.Flags().StringVar(&publish.page, "publish", "",
 		"write the comparison of systems as a page of the documentation, "+
 			"with pictures and the run as an archive beside it; of an interrupted run the rounds that it finished; "+
-			"a page with a generated section \""+summarySection+"\" gets a summary there")
+			"a page with a generated section \""+summarySection+"\" gets a summary there; the directory of make report replaces the whole page")
 	cmd.Flags().StringVar(&publish.section, "section", "",
 		"with --publish: the generated section that gets the summary, of a run of rmq alone too; "+
 			"a section \""+overviewSection+"\" of the page is made from all its runs")
@@ -122,9 +129,25 @@ func writeFile(stderr io.Writer, path string, render func(io.Writer) error) erro
 // shown holds a function for each output format of one run.
 type shown struct{ text, md, html, json func(io.Writer) error }
 
+// onlyMarkdown is for results that have no other format.
+func onlyMarkdown(md func(io.Writer) error, fix string) *shown {
+	none := func(io.Writer) error { return usage("these results have no --html and no --json: %s", fix) }
+	return &shown{text: md, md: md, html: none, json: none}
+}
+
 // openReport reads the run in dir, of any kind. Its HTML page will be written to page. That page gets no links if dir
 // is the temporary folder of an archive (packed).
 func openReport(dir, page string, packed bool) (*shown, error) {
+	if performance.IsReport(dir) {
+		r, err := performance.Open(dir)
+		return onlyMarkdown(r.Page, "name the directory of one of its steps, after tar xf if it is an archive"), err
+	}
+	if run, err := outage.Read(dir); err == nil {
+		return onlyMarkdown(run.Headlined().Markdown, "use --md, or read "+outage.File), nil
+	} else if _, statErr := os.Stat(filepath.Join(dir, outage.File)); statErr == nil {
+		return nil, err
+	}
+
 	f, env, err := results.ReadFailover(dir)
 	if err == nil {
 		r := report.NewFailover(f, env)

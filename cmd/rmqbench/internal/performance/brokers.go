@@ -1,0 +1,129 @@
+package performance
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"rmq/results"
+	"rmq/results/report"
+)
+
+// The outcomes of a contest.
+const (
+	loses    = "loses"
+	wins     = "wins"
+	unproven = "unproven"
+)
+
+type contest struct{ report.Contest }
+
+// outcome asks less of a loss than of a win: a worse median is enough.
+func (c contest) outcome() string {
+	switch {
+	case c.Lead < 1:
+		return loses
+	case c.Proven:
+		return wins
+	}
+	return unproven
+}
+
+// subject names the figure and the load.
+func (c contest) subject() string {
+	if c.Figure != "throughput" {
+		return c.Figure
+	}
+	text := fmt.Sprintf("throughput, %d × %d", c.Cell.Producers, c.Cell.Window)
+	if c.Cell.SizeBytes != 1<<10 {
+		text += ", " + c.Cell.Level("size")
+	}
+	switch {
+	case c.Cell.Extra[results.FactorRetain] != "":
+		text += ", retention"
+	case c.Cell.Consumers > 0:
+		text += ", consumers"
+	}
+	return text
+}
+
+// contests returns the comparisons with other brokers: throughput first, and those of one subject together.
+func (r *Report) contests() (all []contest) {
+	for _, step := range []string{brokers, batching, steady} {
+		if r.runs[step] == nil {
+			continue
+		}
+		for _, c := range r.runs[step].Contests() {
+			// The latency to the consumer includes most of that to the ack, so such a cell would count twice.
+			if c.Cell.Consumers == 0 || !strings.HasPrefix(c.Figure, "p99 at") {
+				all = append(all, contest{c})
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b contest) int {
+		return cmp.Or(cmp.Compare(b.Figure, a.Figure), cmp.Compare(a.Cell.Window, b.Cell.Window))
+	})
+	return all
+}
+
+func (r *Report) contestRows() (t rows) {
+	for _, c := range r.contests() {
+		t.add(c.subject(), c.Class.Means(), c.Ours, c.Rival, c.outcome())
+	}
+	return t
+}
+
+func (r *Report) withOutcome(outcome string) []contest {
+	return slices.DeleteFunc(r.contests(), func(c contest) bool { return c.outcome() != outcome })
+}
+
+func (r *Report) tally() string {
+	return fmt.Sprintf("Of %d comparisons with other brokers rmq loses %d and wins %d; its lead in the other %d is unproven.",
+		len(r.contests()), len(r.withOutcome(loses)), len(r.withOutcome(wins)), len(r.withOutcome(unproven)))
+}
+
+// extremes returns a sentence on the largest win and on the worst loss, in throughput and in latency.
+func (r *Report) extremes() (said []string) {
+	byLead := func(a, b contest) int { return cmp.Compare(a.Lead, b.Lead) }
+	for _, kind := range []string{"throughput", "p99"} {
+		ofOtherKind := func(c contest) bool { return !strings.HasPrefix(c.Figure, kind) }
+		if won := slices.DeleteFunc(r.withOutcome(wins), ofOtherKind); len(won) > 0 {
+			said = append(said, "Its largest win in "+slices.MaxFunc(won, byLead).sentence())
+		}
+		if lost := slices.DeleteFunc(r.withOutcome(loses), ofOtherKind); len(lost) > 0 {
+			said = append(said, "Its worst loss in "+slices.MinFunc(lost, byLead).sentence())
+		}
+	}
+	return said
+}
+
+func (c contest) sentence() string {
+	kind, load, _ := strings.Cut(c.subject(), ", ")
+	if load == "" {
+		kind = "latency"
+		load = c.Figure
+	}
+	return fmt.Sprintf("%s: %s against %s (%s; %s).", kind, c.Ours, c.Rival, load, c.Class.Means())
+}
+
+// memory lists the peak of each single server without the page cache, the smallest first.
+func (r *Report) memory() string {
+	cells := r.all(brokers, streaming)
+	slices.SortStableFunc(cells, func(a, b cell) int { return cmp.Compare(a.TargetRSSAnon, b.TargetRSSAnon) })
+	var said []string
+	for _, c := range cells {
+		said = append(said, c.system()+" "+results.FormatBytes(float64(c.TargetRSSAnon)))
+	}
+	return listed(said)
+}
+
+func listed(items []string) string { return cmp.Or(strings.Join(items, ", "), notMeasured) }
+
+func (r *Report) neighbourRows() (t rows) {
+	for _, c := range r.all(brokers, neighbour) {
+		n := cmp.Or(c.Neighbour, &results.NeighbourSummary{})
+		t.add(c.system(), c.time(n.P50.Median), c.time(n.P99.Median), c.time(n.PaceP99), fmt.Sprint(n.Failed), c.rankedThroughput())
+	}
+	return t
+}

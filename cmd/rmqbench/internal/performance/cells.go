@@ -1,0 +1,172 @@
+package performance
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+
+	"rmq/replication/modes"
+	"rmq/results"
+)
+
+// none is printed in place of a figure that was not measured.
+const none = "–"
+
+// levels select cells by their factors.
+type levels map[string]string
+
+// with returns a copy that has one more level, or another one.
+func (l levels) with(factor, level string) levels {
+	next := maps.Clone(l)
+	next[factor] = level
+	return next
+}
+
+func (l levels) match(c results.Cell) bool {
+	for factor, level := range l {
+		if c.Level(factor) != level {
+			return false
+		}
+	}
+	return true
+}
+
+// The loads of the step brokers, on one node that acknowledges from its page cache.
+var (
+	plain = levels{"flush": "async", "repl": modes.None, "rate": "max", "masters": "1", results.FactorLinkDelay: "0s"}
+
+	waiting   = plain.with("load", "waiting")
+	streaming = plain.with("load", "streaming")
+	neighbour = plain.with("load", "neighbour")
+	lowRate   = waiting.with("rate", "1000")
+	distant   = waiting.with(results.FactorLinkDelay, "1ms")
+)
+
+// cell is the summary of a cell. It has no rounds if it was not measured.
+type cell struct{ *results.CellSummary }
+
+// all returns the cells of a step that have some levels.
+func (r *Report) all(step string, l levels) (cells []cell) {
+	if r.runs[step] == nil {
+		return nil
+	}
+	for _, s := range r.runs[step].Summary().Cells {
+		if l.match(s.Cell) {
+			cells = append(cells, cell{s})
+		}
+	}
+	return cells
+}
+
+// one returns the first of them.
+func (r *Report) one(step string, l levels) cell {
+	if cells := r.all(step, l); len(cells) > 0 {
+		return cells[0]
+	}
+	return cell{&results.CellSummary{}}
+}
+
+// broker returns a cell of the step brokers.
+func (r *Report) broker(driver string, l levels) cell {
+	return r.one(brokers, l.with("driver", driver))
+}
+
+// ours is the driver of rmq's brokers.
+const ours = "ours"
+
+func (c cell) usable() bool { return c.Reps > 0 && c.Comparable() }
+
+// first returns the first round of a cell that was measured.
+func (c cell) first() *results.Result { return c.Counted()[0].Part(c.Part) }
+
+// system returns the name of the system, without its version.
+func (c cell) system() string {
+	if t := c.first().Target; t != nil {
+		return t.Name
+	}
+	return "rmq"
+}
+
+// show returns a figure of the cell, or the reason why it has none. It does not hide that rounds were left out.
+func (c cell) show(figure string) string {
+	switch {
+	case c.Reps == 0:
+		return none
+	case !c.Comparable():
+		return string(c.Grade)
+	case c.Valid < c.Reps:
+		return fmt.Sprintf("%s, %d of %d rounds broken", figure, c.Reps-c.Valid, c.Reps)
+	}
+	return figure
+}
+
+func (c cell) throughput() string { return c.show(countWithSpread(c.Rate)) }
+
+func (c cell) rate() string { return c.show(results.FormatRate(c.Rate.Median)) }
+
+// rankedThroughput marks a figure that may be too low for a comparison of systems.
+func (c cell) rankedThroughput() string {
+	if c.usable() && !c.Ranked() {
+		return c.throughput() + ", not ranked"
+	}
+	return c.throughput()
+}
+
+// time prints a latency of the cell, in µs.
+func (c cell) time(us float64) string {
+	if !c.usable() || us == 0 {
+		return none
+	}
+	return results.FormatUS(us)
+}
+
+// countWithSpread prints "435 k (406–521)".
+func countWithSpread(e results.Estimate) string {
+	text := results.FormatCount(e.Median)
+	if e.N < 2 {
+		return text
+	}
+	scale := results.CountScale(e.Median)
+	end := func(v float64) string { return results.FormatLike(v/scale, e.Median/scale) }
+	return fmt.Sprintf("%s (%s–%s)", text, end(e.Interval.Lo), end(e.Interval.Hi))
+}
+
+// share returns the throughput of c as a share of that of base, round by round. Its N is 0 if either has none.
+func (c cell) share(base cell) results.Ratio {
+	if !c.usable() || !base.usable() {
+		return results.Ratio{}
+	}
+	var own, other []float64
+	for _, a := range c.Counted() {
+		for _, b := range base.Counted() {
+			if a.Block == b.Block {
+				own = append(own, a.Part(c.Part).RatePerS())
+				other = append(other, b.Part(base.Part).RatePerS())
+			}
+		}
+	}
+	return results.PairedRatio(other, own, results.DefaultBand)
+}
+
+// ratioText prints "0.91 (0.80–1.02)".
+func ratioText(r results.Ratio) string {
+	switch r.N {
+	case 0:
+		return none
+	case 1:
+		return fmt.Sprintf("%.2f", r.Value)
+	}
+	return fmt.Sprintf("%.2f (%.2f–%.2f)", r.Value, r.Interval.Lo, r.Interval.Hi)
+}
+
+// rows are the body of a Markdown table, whose head is in a template.
+type rows []string
+
+func (t *rows) add(cells ...string) { *t = append(*t, "| "+strings.Join(cells, " | ")+" |") }
+
+func (t rows) String() string {
+	if len(t) == 0 {
+		return "| " + notMeasured + " |"
+	}
+	return strings.Join(t, "\n")
+}

@@ -1,0 +1,244 @@
+package performance
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"rmq/replication/modes"
+	"rmq/results"
+)
+
+// The verdicts.
+const (
+	holds       = "holds"
+	fails       = "not here"
+	partly      = "in part"
+	open        = "open"
+	notMeasured = "not measured"
+)
+
+// The guides give few numbers. These are read into their words, and each claim names its own.
+const (
+	cheapShare     = 0.85
+	millisecondsUS = 10e3
+	littleLossS    = 1
+	fastPerS       = 100e3
+	topicShare     = 0.5
+	switchUS       = 15e6
+)
+
+// apache is the driver of Apache RocketMQ.
+const apache = "rocketmq"
+
+var claims = []struct {
+	text  string
+	judge func(*Report) (evidence, verdict string)
+}{
+	{"Sync dual write costs about 10 % (at most 15 %)", (*Report).dualWrite},
+	{"Async replication is nearly free (at most 15 %)", (*Report).asyncCost},
+	{"An async slave lags by milliseconds (below 10 ms)", (*Report).slaveLag},
+	{"It loses few messages with its master (below 1 s)", (*Report).slaveLoss},
+	{"Async flush loses little (below 1 s), sync flush nothing", (*Report).flushLoss},
+	{"Several masters are fastest, and scale out", (*Report).masters},
+	{"RocketMQ does 100,000 msg/s in milliseconds", func(r *Report) (string, string) { return r.speed(apache, "async") }},
+	{"So does Pulsar", func(r *Report) (string, string) { return r.speed("pulsar", "sync") }},
+	{"Many topics slow Kafka down (by half), but not RocketMQ", (*Report).manyTopics},
+	{"RabbitMQ is slower than RocketMQ", (*Report).rabbitThroughput},
+	{"RabbitMQ has the lowest latency", (*Report).rabbitLatency},
+	{"DLedger fails over in about 10 s (below 15 s)", (*Report).dledger},
+	{"RAID 10 beats a slave", func(*Report) (string, string) { return "", notMeasured }},
+}
+
+func (r *Report) claimRows() (t rows) {
+	for _, c := range claims {
+		evidence, verdict := c.judge(r)
+		if verdict == notMeasured {
+			evidence = none
+		}
+		t.add(c.text, evidence, verdict)
+	}
+	return t
+}
+
+func when(ok bool) string {
+	if ok {
+		return holds
+	}
+	return fails
+}
+
+// atLeast judges a spread of n rounds against a bound. One round proves nothing.
+func atLeast(n int, spread results.Interval, bound float64) string {
+	switch {
+	case n == 0:
+		return notMeasured
+	case n == 1 || spread.Lo < bound && bound <= spread.Hi:
+		return open
+	}
+	return when(spread.Lo >= bound)
+}
+
+// together judges a claim by the verdicts on its parts.
+func together(verdicts ...string) string {
+	switch {
+	case len(slices.Compact(slices.Clone(verdicts))) == 1:
+		return verdicts[0]
+	case slices.Contains(verdicts, holds):
+		return partly
+	}
+	return open
+}
+
+// cost judges the throughput of one replication mode as a share of that of another.
+func (r *Report) cost(load levels, repl, base string) (evidence, verdict string) {
+	share := r.mode(load, "async", repl).share(r.mode(load, "async", base))
+	return ratioText(share), atLeast(share.N, share.Interval, cheapShare)
+}
+
+// costs is cost under both loads.
+func (r *Report) costs(repl, base string) (evidence, verdict string) {
+	batches, first := r.cost(streaming, repl, base)
+	singles, second := r.cost(waiting, repl, base)
+	evidence = fmt.Sprintf("rmq keeps %s at 4 × 256, %s at 64 × 1", batches, singles)
+	if first != second {
+		return evidence, first + "; " + second
+	}
+	return evidence, first
+}
+
+func (r *Report) dualWrite() (evidence, verdict string) {
+	evidence, verdict = r.costs(modes.Sync, modes.Async)
+	if share, far := r.cost(distant, modes.Sync, modes.Async); far != notMeasured {
+		return evidence + ", " + share + " over a 1 ms link", verdict + "; over the link " + far
+	}
+	return evidence, verdict
+}
+
+func (r *Report) asyncCost() (evidence, verdict string) {
+	evidence, verdict = r.costs(modes.Async, modes.None)
+	return evidence + "; the slave shares cores and disk", verdict
+}
+
+func (r *Report) slaveLag() (evidence, verdict string) {
+	var said, verdicts []string
+	for _, load := range []levels{streaming, waiting} {
+		c := r.mode(load, "async", modes.Async)
+		if !c.usable() || c.Replication == nil {
+			return "", notMeasured
+		}
+		hops := c.Replication.Hops
+		i := slices.IndexFunc(hops, func(h results.ReplicaHop) bool { return h.Name == "remoteAppend" })
+		if i < 0 || c.LogRate == 0 {
+			return "", notMeasured
+		}
+		// The hop begins when the master sends. The sampled lag has the bytes that wait before that too, but few samples.
+		mean := hops[i].MeanUS
+		worst := 1e6 * float64(c.Replication.LagMaxBytes) / c.LogRate
+		said = append(said, fmt.Sprintf("%s and %s at %d × %d", results.FormatUS(mean), results.FormatUS(worst), c.Cell.Producers, c.Cell.Window))
+		verdicts = append(verdicts, when(mean < millisecondsUS), when(worst < millisecondsUS))
+	}
+	return "rmq, mean transfer time and worst sampled lag: " + strings.Join(said, "; "), together(verdicts...)
+}
+
+func (r *Report) slaveLoss() (evidence, verdict string) {
+	f := r.failovers[failoverSlave]
+	if f == nil || !slices.ContainsFunc(f.Trials, func(t *results.FailoverTrial) bool { return t.Audited }) {
+		return "", notMeasured
+	}
+	evidence = fmt.Sprintf("rmq lost %d messages in %s at %s; a dead machine also loses its socket buffers",
+		f.Lost(), counted(len(f.Trials), "kill"), results.FormatRate(f.RatePerS))
+	return evidence, when(float64(f.Lost()) < littleLossS*f.RatePerS)
+}
+
+func (r *Report) flushLoss() (evidence, verdict string) {
+	var verdicts []string
+	for _, driver := range []string{ours, apache} {
+		cached := r.cutOutcome(cutAsync, driver)
+		synced := r.cutOutcome(cutSync, driver)
+		if !strings.Contains(cached, "lost") || !strings.Contains(synced, "lost") {
+			return "", notMeasured // or not read back, which is no evidence of a loss
+		}
+		verdicts = append(verdicts, when(r.cut(cutAsync, driver).Total().LostS < littleLossS), when(synced == lostNothing))
+	}
+	return "[power cuts](#power-cuts) of rmq and Apache RocketMQ on one node", together(verdicts...)
+}
+
+func (r *Report) masters() (evidence, verdict string) {
+	share := r.broker(ours, streaming.with("masters", "2")).share(r.broker(ours, streaming))
+	evidence = fmt.Sprintf("two of rmq have %s of the throughput of one at 4 × 256, but share %s and one disk: "+
+		"that shows their overhead, not what a second machine adds", ratioText(share), r.cores())
+	if verdict = atLeast(share.N, share.Interval, 1); verdict == fails || verdict == open {
+		return evidence, "needs more machines"
+	}
+	return evidence, verdict
+}
+
+func (r *Report) speed(driver, flush string) (evidence, verdict string) {
+	c := r.broker(driver, streaming.with("flush", flush))
+	if !c.usable() {
+		return "", notMeasured
+	}
+	evidence = fmt.Sprintf("%s, %s flush: %s at 4 × 256, p50 %s", c.system(), flush, c.rankedThroughput(), c.time(c.P50.Median))
+	verdict = atLeast(c.Rate.N, c.Rate.Interval, fastPerS)
+	switch {
+	case verdict == holds && c.P50.Median >= millisecondsUS:
+		return evidence, partly
+	case verdict == fails && !c.Ranked():
+		return evidence, open // the figure may be too low
+	}
+	return evidence, verdict
+}
+
+func (r *Report) manyTopics() (evidence, verdict string) {
+	kept := map[string]float64{}
+	for _, row := range []string{"kafka", apache, "ordinary"} {
+		perS := r.topics.PerS[row]
+		if perS[1] == 0 || perS[1000] == 0 {
+			return "", notMeasured
+		}
+		kept[row] = perS[1000] / perS[1]
+	}
+	evidence = fmt.Sprintf("with 1,000 topics Kafka keeps %.2f and Apache RocketMQ %.2f, both with batches; rmq, without, %.2f",
+		kept["kafka"], kept[apache], kept["ordinary"])
+	return evidence, together(when(kept["kafka"] < topicShare), when(kept[apache] >= topicShare))
+}
+
+func (r *Report) rabbitThroughput() (evidence, verdict string) {
+	var said, verdicts []string
+	for _, load := range []levels{streaming, waiting} {
+		share := r.broker(apache, load).share(r.broker("rabbitmq", load))
+		said = append(said, ratioText(share))
+		verdicts = append(verdicts, atLeast(share.N, share.Interval, 1))
+	}
+	return fmt.Sprintf("Apache RocketMQ has %s times its throughput at 4 × 256, %s at 64 × 1", said[0], said[1]), together(verdicts...)
+}
+
+// rabbitLatency compares the brokers that the guides compare.
+func (r *Report) rabbitLatency() (evidence, verdict string) {
+	var cells []cell
+	var said []string
+	for _, driver := range []string{"rabbitmq", "kafka", apache} {
+		c := r.broker(driver, lowRate)
+		if !c.usable() {
+			return "", notMeasured
+		}
+		cells = append(cells, c)
+		said = append(said, c.system()+" "+c.time(c.P50.Median))
+	}
+	evidence = "p50 at 1 k msg/s: " + listed(said) + "; classic queues are not measured"
+	rabbit := cells[0].P50
+	best := slices.MinFunc(cells[1:], func(a, b cell) int { return cmp.Compare(a.P50.Median, b.P50.Median) }).P50
+	lead := results.Interval{Lo: best.Interval.Lo / rabbit.Interval.Hi, Hi: best.Interval.Hi / rabbit.Interval.Lo}
+	return evidence, atLeast(min(rabbit.N, best.N), lead, 1)
+}
+
+func (r *Report) dledger() (evidence, verdict string) {
+	for _, s := range r.outages.Ranked() {
+		if s.Driver == apache+"-dledger" {
+			return "[failover](#failover)", when(results.Median(s.NextUS) < switchUS)
+		}
+	}
+	return "", notMeasured
+}

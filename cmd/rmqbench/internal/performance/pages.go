@@ -1,0 +1,191 @@
+package performance
+
+import (
+	"cmp"
+	"embed"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/template"
+	"time"
+
+	"rmq/results"
+	"rmq/results/report"
+)
+
+// The files that belong to the page, relative to its directory.
+const (
+	TablesFile  = "reference/measurements.md"
+	ChartFile   = "topics.svg"
+	ArchiveFile = "report" + results.ArchiveSuffix
+)
+
+//go:embed *.tmpl
+var templates embed.FS
+
+// Page writes the performance page.
+func (r *Report) Page(w io.Writer) error { return r.fill(w, "page.tmpl") }
+
+// Tables writes [TablesFile].
+func (r *Report) Tables(w io.Writer) error { return r.fill(w, "tables.tmpl") }
+
+// Overview writes the figures of the README.
+func (r *Report) Overview(w io.Writer) error { return r.fill(w, "overview.tmpl") }
+
+// Chart writes [ChartFile].
+func (r *Report) Chart(w io.Writer) error { return report.RateLines(w, "topics", r.topics.Lines) }
+
+func (r *Report) fill(w io.Writer, name string) error {
+	t, err := template.New(name).Funcs(template.FuncMap{
+		"day":         func() string { return r.started.UTC().Format(time.DateOnly) },
+		"version":     func() string { return r.version },
+		"machine":     func() string { return machineOf(r.env) },
+		"env":         func() *results.Env { return r.env },
+		"rounds":      r.rounds,
+		"disturbance": r.disturbance,
+		"causes":      r.causes,
+		"command":     r.command,
+		"tables":      r.fullTables,
+
+		"modeRows":      r.modeRows,
+		"headlineRows":  r.headlineRows,
+		"writeRows":     r.writeRows,
+		"readRows":      r.readRows,
+		"logRows":       r.logRows,
+		"fastestLog":    r.fastestLog,
+		"topicHeadline": func() string { return cmp.Or(r.topics.Headline, "Many topics were not measured.") },
+		"topicRate":     r.topicRate,
+
+		"tally":         r.tally,
+		"extremes":      r.extremes,
+		"contestRows":   r.contestRows,
+		"memory":        r.memory,
+		"neighbourRows": r.neighbourRows,
+
+		"failoverRows":   r.failoverRows,
+		"idleFailover":   func() string { return cmp.Or(r.outages.Headlined().Headline, "Other brokers were not killed.") },
+		"loadedFailover": r.loadedFailover,
+		"cutRows":        r.cutRows,
+		"cutLoad":        r.cutLoad,
+		"writeBack":      r.writeBack,
+		"claimRows":      r.claimRows,
+	}).ParseFS(templates, name)
+	if err != nil {
+		return err
+	}
+	return t.Execute(w, nil)
+}
+
+func counted(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+func machineOf(env *results.Env) string {
+	if env == nil {
+		return "one machine"
+	}
+	kind := "machine"
+	if strings.Contains(env.Host.Virtualisation, "virtual machine") {
+		kind = "virtual machine"
+	}
+	return fmt.Sprintf("a %s with %s (%s) and one disk (%s)", kind, counted(env.Host.CPUs, "core"), env.Host.CPUModel, env.Disk.FSType)
+}
+
+func (r *Report) cores() string {
+	if r.env == nil {
+		return "the cores"
+	}
+	return counted(r.env.Host.CPUs, "core")
+}
+
+// rounds describes the rounds of the cells of a step that have a rate: "6 rounds of 2 s".
+func (r *Report) rounds(step, rate string) string {
+	most := 0
+	for _, c := range r.all(step, levels{"rate": rate}) {
+		most = max(most, c.Reps)
+	}
+	if most == 0 {
+		return "no rounds"
+	}
+	return fmt.Sprintf("%s of %g s", counted(most, "round"), r.runs[step].Run().Manifest.DurS)
+}
+
+func (r *Report) cutLoad(step string) string {
+	if r.cuts[step] == nil {
+		return none
+	}
+	return fmt.Sprintf("%g s", r.cuts[step].LoadS)
+}
+
+// disturbance counts the measurements that failed a check, and names the most frequent one.
+func (r *Report) disturbance() string {
+	var touched, all int
+	failures := map[string]int{}
+	frequent := ""
+	for _, step := range runSteps {
+		for _, c := range r.all(step, nil) {
+			all += c.Reps
+			touched += c.Disturbed
+			for _, rep := range c.Counted() {
+				for _, gate := range rep.Part(c.Part).FailedGates() {
+					failures[gate.Title()]++
+					if failures[gate.Title()] > failures[frequent] {
+						frequent = gate.Title()
+					}
+				}
+			}
+		}
+	}
+	text := fmt.Sprintf("%d of %d measurements were disturbed", touched, all)
+	if touched > 0 {
+		text += ", most often by " + frequent
+	}
+	return text
+}
+
+// causes names the worst disturbances of a run.
+func (r *Report) causes(step string) string {
+	if r.runs[step] == nil {
+		return ""
+	}
+	return r.runs[step].Run().Disturbance().Said()
+}
+
+// command returns the command of a step for a shell, with a line for each --also.
+func (r *Report) command(step string) string {
+	words := slices.DeleteFunc(slices.Clone(r.commands[step]), func(word string) bool {
+		return word == "--resume" || strings.HasPrefix(word, "--out=")
+	})
+	for i, word := range words {
+		if flags, ok := strings.CutPrefix(word, "--also="); ok {
+			words[i] = "\\\n  --also='" + flags + "'"
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// fullTables returns everything that a step has measured, as Markdown.
+func (r *Report) fullTables(step string) (string, error) {
+	var b strings.Builder
+	var err error
+	_, measured := r.commands[step]
+	switch {
+	case !measured:
+		return "Not measured.", nil
+	case r.runs[step] != nil:
+		err = r.runs[step].PublishTables(&b)
+	case r.failovers[step] != nil:
+		err = report.NewFailover(r.failovers[step], nil).Headlined().Markdown(&b)
+	case r.cuts[step] != nil:
+		err = report.NewPowerCuts(r.cuts[step]).Markdown(&b)
+	case step == topics:
+		b.WriteString(r.topics.Tables)
+	default:
+		err = r.outages.Headlined().Markdown(&b)
+	}
+	return strings.TrimSpace(b.String()), err
+}

@@ -222,8 +222,8 @@ bench-grpc: build ## the broker's CPU per message for sends, pops and receives o
 
 TOPICS_FLAGS ?=
 
-topics: build ## throughput, p99, memory and restart from one topic to a million, rmq and the installed peers, into docs/PERFORMANCE.md; ends after about 12 minutes, and resumes when it is made again; TOPICS_FLAGS=--help
-	$(BIN)/rmqbench sweep topics --page=docs/PERFORMANCE.md $(patsubst ---%,--%,$(patsubst -%,--%,$(TOPICS_FLAGS)))
+topics: build ## throughput, p99, memory and restart from one topic to a million, rmq and the installed peers, into results/topics; ends after about 12 minutes, and resumes when it is made again; TOPICS_FLAGS=--help
+	$(BIN)/rmqbench sweep topics $(patsubst ---%,--%,$(patsubst -%,--%,$(TOPICS_FLAGS)))
 
 guides: go-version ## run the commands of the manual and of the Chinese guides as they are printed, on hosts of their own (needs root)
 	@unshare --net --pid --fork --mount true 2>/dev/null || echo "* guides: NOT PLAYED, they need root and network namespaces *"

@@ -1,62 +1,108 @@
-# Included by the Makefile at the top. Measures the generated sections of PAGE. Each has a run of its own below
-# REPORT_DIR, which resumes after a stop, and is published as soon as it is complete.
+# Included by the Makefile at the top. Measures everything that PAGE shows, each cell once. Every step has a directory
+# below REPORT_DIR, by whose name cmd/rmqbench/internal/performance finds it.
 
-RUN_SECTIONS  = benchmarks streaming end-to-end batching steady modes
-SECTIONS     ?= $(if $(RUN),$(or $(filter $(RUN_SECTIONS),$(patsubst %-run.tar.gz,%,$(notdir $(RUN)))),benchmarks),$(RUN_SECTIONS) topics failover)
-SYSTEMS      ?= kafka,nats,rabbitmq,rocketmq,ours
-CUT_SYSTEMS  ?= $(SYSTEMS)$(if $(filter file,$(origin SYSTEMS)),$(comma)artemis$(comma)pulsar)
-REPS         ?= 6
-DURATION     ?= 3s
-CLASSES       = --flush=async,sync --repl=none,group
-ROUNDS        = --duration=$(DURATION) --reps=$(REPS) --warmup=1s --settle=500ms
-REPORT_FLAGS ?= --load=waiting --rate=max,1000,4000 --schedule-reps=1 $(CLASSES) --segment=64MiB
-CUT_FLAGS    ?= $(CLASSES)
-LOADED_FLAGS ?= --events=kill --trials=40 --log=1GiB
+# The section steady takes 25 minutes more, and runs only if it is named.
+SECTIONS     ?= brokers batching engine reads topics failover powercut
+SYSTEMS      ?= kafka,nats,rabbitmq,rocketmq,pulsar,ours
+CUT_SYSTEMS  ?= $(SYSTEMS)
+LOGS         ?= pebble,rocketmq-store,chronicle
+REPS         ?= 4
+DURATION     ?= 2s
+REPORT_FLAGS ?=
+CUT_FLAGS    ?=
+LOADED_FLAGS ?= --events=kill --trials=$(shell expr 3 \* $(REPS)) --log=1GiB
 REPORT_DIR   ?= results/systems
 PAGE         ?= docs/PERFORMANCE.md
 
-# A report keeps the programs that it began with. A run resumes only with the same version, and publishing a section
-# changes the tree, and so the version of the next build.
+# Fixed rates and the smaller runs have a quarter fewer rounds. A trial that starts a new cluster has half as many.
+FEW    = $(shell expr $(REPS) - $(REPS) / 4)
+HALF   = $(shell expr $(REPS) - $(REPS) / 2)
+ROUNDS = --duration=$(DURATION) --warmup=500ms --settle=200ms --search=1s --server-warmup=20s --probe-budget=6s --resume
+
+# These sections are parts of the run "brokers".
+IN_BROKERS = benchmarks streaming end-to-end modes
+
+# A report keeps the programs that it began with, so that all its figures are of one build.
 MEASURE = $(REPORT_DIR)/bin/rmqbench
 
-# among is those of SYSTEMS that are in a list.
-among = $(subst $(empty) $(empty),$(comma),$(filter $(1),$(subst $(comma), ,$(SYSTEMS))))
+# drivers is those of a list of systems that match some patterns, and rmq.
+words_of = $(subst $(comma), ,$(1))
+drivers  = $(subst $(empty) $(empty),$(comma),$(strip $(filter $(2),$(filter-out ours,$(call words_of,$(1)))) ours))
 
-FLAGS_benchmarks = --driver=$(SYSTEMS) $(ROUNDS) $(REPORT_FLAGS)
-FLAGS_streaming  = --driver=$(SYSTEMS) $(ROUNDS) --load=streaming --rate=max $(CLASSES) --segment=64MiB
-FLAGS_end-to-end = --driver=$(SYSTEMS) $(ROUNDS) --load=end-to-end $(CLASSES) --segment=64MiB
-FLAGS_batching   = --driver=$(call among,kafka ours) $(ROUNDS) --rate=max --flush=async --producers=4 --window=256,4096 --size=100B,1KiB --consumers=0,2
-FLAGS_steady     = --driver=$(call among,kafka rocketmq ours) --load=streaming --rate=max --flush=async --retain=8GiB --duration=10m --reps=1
-FLAGS_modes      = --driver=ours $(ROUNDS) --load=waiting,streaming --rate=max --flush=async,sync --repl=none,async,sync,raft --link-delay=0,1ms,30ms --segment=64MiB
+# Who takes part in a durability class. Pulsar has one bookie, which syncs by default. The slaves of Apache RocketMQ
+# confirm without a sync.
+CACHED       = kafka nats rabbitmq rocketmq
+SYNCED_GROUP = kafka nats rabbitmq
+CACHED_ONE   = --driver=$(call drivers,$(SYSTEMS),$(CACHED) artemis)
+CACHED_THREE = --driver=$(call drivers,$(SYSTEMS),$(CACHED) rocketmq-dledger) --repl=group
+SYNCED_ONE   = --driver=$(call drivers,$(SYSTEMS),%) --flush=sync
+SYNCED_THREE = --driver=$(call drivers,$(SYSTEMS),$(SYNCED_GROUP)) --flush=sync --repl=group
+WITH_KAFKA   = --driver=$(call drivers,$(SYSTEMS),kafka)
 
-.PHONY: report report-peers report-topics report-failover $(RUN_SECTIONS:%=report-%)
+BROKERS  = --driver=ours --load=waiting,streaming --rate=max
+BROKERS += --also='--flush=async,sync --repl=none,async,sync,raft'
+BROKERS += --also='--load=waiting --repl=async,sync,raft --link-delay=1ms'
+BROKERS += --also='--load=streaming --masters=2'
+BROKERS += --also='$(CACHED_ONE)'
+BROKERS += $(foreach class,SYNCED_ONE CACHED_THREE SYNCED_THREE,--also='$($(class)) --load=streaming')
+BROKERS += $(foreach class,CACHED_ONE SYNCED_THREE,--also='$($(class)) --load=end-to-end --rate=10000')
+BROKERS += $(foreach class,CACHED_ONE SYNCED_ONE CACHED_THREE,--also='$($(class)) --load=waiting --rate=1000')
+BROKERS += --also='$(CACHED_ONE) --load=neighbour'
 
-report: $(SECTIONS:%=report-%) ## measure and publish the generated sections of docs/PERFORMANCE.md, in about 6 hours on a machine that does nothing else; it resumes until REPORT_DIR is removed; SECTIONS=steady, SYSTEMS=kafka,ours and REPS=1 take a part, RUN=DIR publishes a run that is there
-	@for s in $(if $(RUN),,$(SECTIONS)); do [ ! -e $(REPORT_DIR)/$$s.failed ] || \
-		{ echo "make report: a system has failed its audit in the section $$s; $(PAGE) names it"; exit 1; }; done
+STEP_brokers  = run $(BROKERS) --segment=64MiB --reps=$(REPS) --schedule-reps=$(FEW) $(ROUNDS) $(REPORT_FLAGS)
+STEP_batching = run $(WITH_KAFKA) --producers=4 --window=4096 --rate=max --size=100B,1KiB --also='--size=100B --consumers=2' --reps=$(FEW) $(ROUNDS)
+STEP_steady   = run $(WITH_KAFKA) --load=streaming --rate=max --retain=8GiB --reps=1 --duration=10m --resume
+STEP_engine   = run --driver=embedded --flush=async,sync --rate=max --also=--write=mmap,mmap-warmed,direct \
+	$(if $(LOGS),--also=--driver=$(LOGS)) --segment=256MiB --reps=$(FEW) $(ROUNDS)
+STEP_reads    = run --driver=wire --load=catch-up --backlog=256MiB --segment=64MiB --topics=1,256 --read=mmap,pread --reps=$(FEW) $(ROUNDS)
 
+STEP_failover-systems = failover --driver=$(subst rocketmq,rocketmq$(comma)rocketmq-dledger,$(call drivers,$(SYSTEMS),$(CACHED))) --trials=$(HALF)
+STEP_failover-raft    = failover $(LOADED_FLAGS)
+STEP_failover-slave   = failover --repl=async --events=kill --trials=$(REPS) --log=256MiB
+
+# Without fsync the load must outlast the 30 s after which the kernel writes back by default.
+STEP_powercut-async = powercut --driver=$(call drivers,$(CUT_SYSTEMS),$(CACHED) artemis) --flush=async --resume $(CUT_FLAGS)
+STEP_powercut-sync  = powercut --driver=$(call drivers,$(CUT_SYSTEMS),%) --flush=sync --duration=3s --resume $(CUT_FLAGS)
+STEP_powercut-group = powercut --driver=$(call drivers,$(CUT_SYSTEMS),$(SYNCED_GROUP)) --flush=sync --repl=group --duration=3s --resume $(CUT_FLAGS)
+
+STEPS = brokers batching steady engine reads failover-systems failover-raft failover-slave powercut-async powercut-sync powercut-group
+
+.PHONY: report report-peers $(addprefix report-,topics failover powercut $(IN_BROKERS) $(STEPS))
 .NOTPARALLEL: report
 
+report: build $(if $(RUN),,$(SECTIONS:%=report-%)) ## measure and write docs/PERFORMANCE.md, within 2 hours on an idle machine (needs root); it resumes until REPORT_DIR is removed; SECTIONS=engine, SYSTEMS=kafka,ours and REPS=1 take a part, RUN=ARCHIVE only writes
+	$(BIN)/rmqbench report $(or $(RUN),$(REPORT_DIR)) --publish $(PAGE) $(if $(filter file,$(origin PAGE)),--overview README.md)
+	@for s in $(if $(RUN),,$(STEPS)); do [ ! -e $(REPORT_DIR)/$$s.failed ] || \
+		{ echo "make report: a system has failed in the step $$s; the full tables name it"; exit 1; }; done
+
 report-peers: build
-	@for p in $(if $(RUN),,$(sort $(filter-out ours,$(subst $(comma), ,$(SYSTEMS) $(CUT_SYSTEMS))))); do \
+	@for p in $(sort $(filter-out ours,$(call words_of,$(SYSTEMS) $(CUT_SYSTEMS) $(if $(filter engine,$(SECTIONS)),$(LOGS))))); do \
 		[ -e $(PEERS_DIR)/$$p ] || $(MAKE) peer-$$p || echo "make report: $$p is left out"; done
-	@[ -n '$(RUN)' ] || [ -x $(MEASURE) ] || { new=$(REPORT_DIR)/bin.new; rm -rf $$new && mkdir -p $$new && \
+	@[ -x $(MEASURE) ] || { new=$(REPORT_DIR)/bin.new; rm -rf $$new && mkdir -p $$new && \
 		cp $(BIN)/rmqbench $(BIN)/programs/* $$new && ln -s $(PEERS_DIR) $$new/peers && mv $$new $(REPORT_DIR)/bin; }
 
-# A complete run also ends with 1 if a system has failed its audit. That is a result: it is published, and the report
-# fails after its last section. Publishing rejects an incomplete run.
-$(RUN_SECTIONS:%=report-%): report-%: report-peers
-	$(if $(RUN),,rm -f $(REPORT_DIR)/$*.failed; $(MEASURE) run $(FLAGS_$*) --resume --out $(REPORT_DIR)/$* || \
-		{ [ $$? = 1 ] && touch $(REPORT_DIR)/$*.failed; })
-	$(if $(RUN)$(filter-out benchmarks,$*),,$(MEASURE) powercut --driver=$(CUT_SYSTEMS) $(CUT_FLAGS) --resume --out $(REPORT_DIR)/$* || \
-		{ [ $$? != 130 ] && echo "make report: no power cuts"; })
-	$(BIN)/rmqbench report $(or $(RUN),$(REPORT_DIR)/$*) --publish $(PAGE) $(if $(filter file,$(origin PAGE)),--section=$*,$(if $(filter-out benchmarks,$*),--section=$*))
+$(IN_BROKERS:%=report-%): report-brokers
+report-failover: $(filter report-failover-%,$(STEPS:%=report-%))
+report-powercut: $(filter report-powercut-%,$(STEPS:%=report-%))
+
+# A complete step also ends with 1 if a system has failed its audit. That is a result: it is published, and the report
+# fails afterwards. Publishing rejects an incomplete step.
+step = rm -f $(REPORT_DIR)/$*.failed; $(MEASURE) $(STEP_$*) --out=$(REPORT_DIR)/$* || \
+	{ code=$$?; [ $$code = 1 ] && touch $(REPORT_DIR)/$*.failed; }
+
+$(addprefix report-,$(filter-out failover-% powercut-%,$(STEPS))): report-%: report-peers
+	$(step)
+
+# A failover does not resume.
+$(addprefix report-,$(filter failover-%,$(STEPS))): report-%: report-peers
+	[ -e $(REPORT_DIR)/$*/outages.json ] || grep -qs '"complete": *true' $(REPORT_DIR)/$*/failover.json || { rm -rf $(REPORT_DIR)/$*; $(step); }
+
+$(addprefix report-,$(filter powercut-%,$(STEPS))): report-%: report-peers
+	$(step) || { [ $$code = 2 ] && echo "make report: no power cuts"; }
+
+# Each point warms a new JVM up, so systems with files for each topic get two points.
+SWEEP_TOPICS = $(MEASURE) sweep topics --reps=$(FEW) --duration=$(DURATION) --server-warmup=20s --budget=1h --out=$(REPORT_DIR)/topics
 
 report-topics: report-peers
-	$(MEASURE) sweep topics --page=$(PAGE) --budget=2h --out=$(REPORT_DIR)/topics
-
-report-failover: report-peers
-	[ -e $(REPORT_DIR)/failover-loaded.done ] || { rm -rf $(REPORT_DIR)/failover-loaded && \
-		$(MEASURE) failover $(LOADED_FLAGS) --out=$(REPORT_DIR)/failover-loaded --page=$(PAGE) && touch $(REPORT_DIR)/failover-loaded.done; }
-	[ -e $(REPORT_DIR)/failover.done ] || $(MEASURE) failover --driver=$(subst rocketmq,rocketmq$(comma)rocketmq-dledger,$(SYSTEMS)) --trials=3 --page=$(PAGE)
-	@mkdir -p $(REPORT_DIR) && touch $(REPORT_DIR)/failover.done
+	$(SWEEP_TOPICS) --only=lite,ordinary$(if $(findstring nats,$(SYSTEMS)),$(comma)nats-subjects) --topics=1,1000,100000,1000000 -- --search=1s
+	$(SWEEP_TOPICS) --only=$(subst ours,ordinary,$(call drivers,$(SYSTEMS),$(CACHED))) --topics=1,1000 -- --search=1s

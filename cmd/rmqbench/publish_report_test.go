@@ -1,0 +1,170 @@
+package main
+
+import (
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"rmq/cmd/rmqbench/internal/outage"
+	"rmq/cmd/rmqbench/internal/performance"
+	"rmq/results"
+	"rmq/results/resultstest"
+)
+
+// plannedCells returns the cells that make report measures in a step.
+func plannedCells(t *testing.T, step string) []results.Cell {
+	t.Helper()
+	cmd := exec.Command("make", "-s", "-o", "report-peers", "report-"+step, `MEASURE=printf '%s\n'`, "REPORT_DIR="+t.TempDir())
+	cmd.Dir = "../.."
+	cmd.Env = append(os.Environ(), "MAKEFLAGS=", "MAKELEVEL=")
+	out, err := cmd.Output()
+	require.NoError(t, err)
+
+	var f runFlags
+	f.declare(pflag.NewFlagSet(step, pflag.ContinueOnError))
+	require.NoError(t, f.all.Parse(strings.Split(string(out), "\n")))
+	f.imply()
+	drivers, err := f.checkVariants()
+	require.NoError(t, err)
+	require.NoError(t, f.chooseSearch(drivers))
+	cells, err := f.allCells()
+	require.NoError(t, err)
+	return cells
+}
+
+// Proves that make report measures no cell twice.
+func TestReportMeasuresEachCellOnce(t *testing.T) {
+	steps := map[string]string{}
+	for _, step := range []string{"brokers", "batching", "steady", "engine", "reads"} {
+		cells := plannedCells(t, step)
+		require.NotEmpty(t, cells, step)
+		for _, c := range cells {
+			assert.Empty(t, steps[c.ID()], "%s has %s too", step, c.ID())
+			steps[c.ID()] = step
+		}
+	}
+}
+
+// knownSpeeds has rmq at twice the throughput of its rivals and half their latency, but for the cases below.
+func knownSpeeds(c results.Cell, round int) resultstest.Truth {
+	t := resultstest.Truth{PerS: 100e3, P99US: 2000}
+	if c.Driver == "ours" {
+		t = resultstest.Truth{PerS: 200e3, P99US: 1000}
+	}
+	switch {
+	case c.Driver == "kafka" && c.Flush == "sync" && c.Repl == "none":
+		t.PerS = 400e3
+	case c.Driver == "nats" && c.Flush == "async" && c.Repl == "raft" && round == 1:
+		t.PerS = 210e3 // its spread reaches rmq
+	case c.Driver == "pulsar":
+		t.PerS = 40e3
+	case c.Repl == "sync" && c.Linked():
+		t.PerS = 100e3
+	case c.Repl == "sync":
+		t.PerS = 180e3
+	case c.Masters() > 1:
+		t.PerS = 160e3
+	}
+	if c.NeighbourPerS() > 0 {
+		t.NeighbourP99US = t.P99US
+		if c.Driver == "ours" {
+			t.NeighbourFailed = 1
+		}
+	}
+	return t
+}
+
+// knownReport writes some steps of a report.
+func knownReport(t *testing.T) (dir string, brokers *results.Store) {
+	t.Helper()
+	dir = t.TempDir()
+	brokers, err := resultstest.Write(filepath.Join(dir, "brokers"), resultstest.Known(plannedCells(t, "brokers"), 2, knownSpeeds))
+	require.NoError(t, err)
+
+	cuts := results.PowerCuts{Version: "0.1.0", Started: resultstest.Epoch, Sysctl: map[string]string{"vm.dirty_expire_centisecs": "60000"}}
+	for name, trial := range map[string]results.CutTrial{
+		"kafka":    {Acked: 9, Missing: 8, LostS: 40, BackS: 1},
+		"rabbitmq": {Acked: 9, Missing: 9, BackS: 1, Why: "cannot open " + dir + "/queue"},
+	} {
+		cuts.Put(&results.Cut{
+			Cell: results.Cell{Driver: name}, Class: results.ClassD1a, Target: results.Target{Name: name}, Trials: []results.CutTrial{trial},
+		})
+	}
+	require.NoError(t, os.Mkdir(filepath.Join(dir, "powercut-async"), 0o755))
+	require.NoError(t, cuts.Write(filepath.Join(dir, "powercut-async")))
+
+	kills := outage.Run{Version: "0.1.0", Started: resultstest.Epoch, Systems: []outage.System{
+		{Driver: "rocketmq-dledger", Target: results.Target{Name: "DLedger"}, NextUS: []float64{7e6, 9e6, 8e6}},
+	}}
+	require.NoError(t, os.Mkdir(filepath.Join(dir, "failover-systems"), 0o755))
+	require.NoError(t, kills.Write(filepath.Join(dir, "failover-systems")))
+	return dir, brokers
+}
+
+const emptyOverview = "before\n<!-- begin generated: overview -->\n<!-- end generated: overview -->\nafter\n"
+
+// publishReport runs the last command of make report in a new tree.
+func publishReport(t *testing.T, source, readme string) (root string) {
+	t.Helper()
+	root = t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(root, "README.md"), []byte(readme), 0o644))
+	var stderr strings.Builder
+	args := []string{"report", source, "--publish", filepath.Join(root, "docs/PERFORMANCE.md"), "--overview", filepath.Join(root, "README.md")}
+	require.Equal(t, exitOK, realMain(args, io.Discard, &stderr), stderr.String())
+	return root
+}
+
+func textOf(t *testing.T, path ...string) string {
+	t.Helper()
+	b, err := os.ReadFile(filepath.Join(path...))
+	require.NoError(t, err)
+	return string(b)
+}
+
+// Proves that the page finds the cells that make report measures, draws the conclusions that are known to be right,
+// and can be made again from its archive.
+func TestReportOfKnownResults(t *testing.T) {
+	dir, brokers := knownReport(t)
+	root := publishReport(t, dir, emptyOverview)
+	page := textOf(t, root, "docs/PERFORMANCE.md")
+	for _, want := range []string{
+		"| async | sync | 180 k (180–180) | 1 ms | 180 k (180–180) | 1 ms | 100 k (100–100) |",
+		"| throughput, 4 × 256 | page cache, 1 node | 200 k msg/s | kafka, 100 k msg/s | wins |",
+		"| throughput, 4 × 256 | fsync, 1 node | 200 k msg/s | kafka, 400 k msg/s | loses |",
+		"| throughput, 4 × 256 | page cache, majority | 200 k msg/s | nats, 155 k msg/s | unproven |",
+		"| p99 of the modest producer | page cache, 1 node | failed | kafka, 2 ms | loses |",
+		"0.90 (0.90–0.90) at 64 × 1, 0.50 (0.50–0.50) over a 1 ms link | holds; over the link not here |",
+		"two of rmq have 0.80 (0.80–0.80)",
+		"pulsar, sync flush: 40 k (40.0–40.0) at 4 × 256, p50 1 ms | not here |",
+		"| DLedger | 8 s | 9 s | 0 | 3 |",
+		"| kafka | lost 40 s | – | – |",
+		"| rabbitmq | not readable | – | – |",
+		"60000, 20 times Linux's default",
+		"but not RocketMQ | – | not measured |",
+	} {
+		assert.Contains(t, page, want)
+	}
+	assert.Contains(t, textOf(t, root, "docs", performance.TablesFile), "cannot open queue", "without the directory")
+	assert.Regexp(t, `(?s)^before\n.*its slave \| 180 k msg/s \| 180 k msg/s.*rmq loses 2 .*`+
+		`worst loss in throughput: 200 k msg/s against kafka, 400 k msg/s.*\nafter\n$`, textOf(t, root, "README.md"))
+	sameFiles(t, root, publishReport(t, filepath.Join(root, "docs", performance.ArchiveFile), emptyOverview))
+
+	// A report that is not one whole measurement writes nothing.
+	out := publication{page: filepath.Join(t.TempDir(), "PAGE.md")}
+	m, err := brokers.Manifest()
+	require.NoError(t, err)
+	m.Version = "0.2.0"
+	require.NoError(t, brokers.WriteManifest(m))
+	require.ErrorContains(t, out.writeReport(io.Discard, dir), "measure all with one build")
+	m.Complete = false
+	require.NoError(t, brokers.WriteManifest(m))
+	require.ErrorContains(t, out.writeReport(io.Discard, dir), "step brokers: it is incomplete")
+	require.NoFileExists(t, out.page)
+}

@@ -19,7 +19,7 @@ func TestReportIsCurrent(t *testing.T) {
 	have, err := os.ReadFile("../../../docs/reference/faults.md")
 	require.NoError(t, err)
 	require.Equal(t, string(have), fault.Render(all), "run `make generate`")
-	have, err = os.ReadFile("../../../docs/PERFORMANCE.md")
+	have, err = os.ReadFile("../../../docs/reference/costs.md")
 	require.NoError(t, err)
 	want, err := report.ReplaceSection(have, fault.RecoverySection, []byte(fault.RenderRecovery(all)))
 	require.NoError(t, err)

@@ -88,7 +88,7 @@ func (s *Results) open() (n int) {
 	return n
 }
 
-// RecoverySection is the generated section of docs/PERFORMANCE.md that takes the text of [RenderRecovery].
+// RecoverySection is the generated section of docs/reference/costs.md that takes the text of [RenderRecovery].
 const RecoverySection = "recovery"
 
 // RenderRecovery is a Markdown table of the times that a raft group takes to resume after faults. It leaves out the

@@ -28,7 +28,7 @@ func write(docs string) error {
 		return err
 	}
 
-	path := filepath.Join(docs, "PERFORMANCE.md")
+	path := filepath.Join(docs, "reference", "costs.md")
 	page, err := os.ReadFile(path)
 	if err != nil {
 		return err

@@ -50,7 +50,7 @@ func TestAdminWithoutMaster(t *testing.T) {
 func TestIncomingWithoutConsumer(t *testing.T) {
 	c := newFakeCluster(t, 1, "broker-a")
 	cl := c.client()
-	newProducer(t, cl)
+	producer := newProducer(t, cl)
 	req := protocol.NewRequest(protocol.RequestGetConsumerRunningInfo)
 	req.Add("consumerGroup", "nobody")
 	require.EqualValues(t, protocol.ResponseSystemError, cl.runningInfo(t.Context(), req).Code)
@@ -62,8 +62,10 @@ func TestIncomingWithoutConsumer(t *testing.T) {
 	c.createTopic("T", 1)
 	require.NoError(t, p.Assign(t.Context(), q))
 	require.Equal(t, map[MessageQueue]int64{q: 0}, p.offsets("T"))
+	sent := sendAll(t, producer, "T", 0, 4) // the broker would correct an offset beyond the end
 	p.reset(t.Context(), "T", map[MessageQueue]int64{q: 3})
 	require.Equal(t, map[MessageQueue]int64{q: 3}, p.offsets("T"))
+	require.Equal(t, sent[3:], poll(t, p, 1))
 	require.Equal(t, protocol.ConsumeActively, p.runningInfo().Properties[protocol.PropConsumeType])
 	require.Equal(t, protocol.CMThrowException, p.consumeDirectly(t.Context(), nil).ConsumeResult)
 }

@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"strings"
 
-	"rmq/internal/host"
 	"rmq/results"
 	"rmq/results/report"
 )
@@ -183,12 +182,8 @@ func (p publication) write(stderr io.Writer, dir string) error {
 
 // openArchive returns the whole blocks of a packed run. done removes its files; call it also after an error.
 func openArchive(packed []byte) (r *report.Renderer, done func(), err error) {
-	dir, err := os.MkdirTemp("", "rmqbench-")
+	dir, done, err := unpackTemp(bytes.NewReader(packed))
 	if err != nil {
-		return nil, func() {}, err
-	}
-	done = func() { _ = host.RemoveAll(dir) } // a copy
-	if err := results.Unpack(bytes.NewReader(packed), dir); err != nil {
 		return nil, done, err
 	}
 	if r, err = report.Open(dir); err != nil {

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"rmq/cmd/rmqbench/internal/performance"
-	"rmq/internal/host"
 	"rmq/results"
 )
 
@@ -48,12 +47,9 @@ func (p publication) writeReport(stderr io.Writer, source string) error {
 
 // reportFiles returns the content of each file by its path. All come from the archive, so that anybody can make them again.
 func (p publication) reportFiles(packed []byte) (map[string][]byte, error) {
-	dir, err := os.MkdirTemp("", "rmqbench-")
+	dir, remove, err := unpackTemp(bytes.NewReader(packed))
+	defer remove()
 	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = host.RemoveAll(dir) }() // a copy
-	if err := results.Unpack(bytes.NewReader(packed), dir); err != nil {
 		return nil, err
 	}
 	r, err := performance.Open(dir)

@@ -82,10 +82,10 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 // unpack replaces each archive in dirs by a temporary folder with its content. done removes those folders; call it also
 // after an error.
 func unpack(dirs []string) (done func(), err error) {
-	var made []string
+	var removals []func()
 	done = func() {
-		for _, dir := range made {
-			_ = host.RemoveAll(dir) // a copy
+		for _, remove := range removals {
+			remove()
 		}
 	}
 	for i, path := range dirs {
@@ -96,18 +96,28 @@ func unpack(dirs []string) (done func(), err error) {
 		if err != nil {
 			return done, usage("%v: name the folder of a run, or its archive", err)
 		}
-		dir, err := os.MkdirTemp("", "rmqbench-")
-		if err != nil {
-			return done, errors.Join(err, f.Close())
+		dir, remove, unpackErr := unpackTemp(f)
+		if dir == "" {
+			return done, errors.Join(unpackErr, f.Close())
 		}
-		made = append(made, dir)
-		unpackErr := results.Unpack(f, dir)
+		removals = append(removals, remove)
 		if err := errors.Join(unpackErr, f.Close()); err != nil {
 			return done, usage("%s: %v: name an archive that rmqbench report --publish has written", path, err)
 		}
 		dirs[i] = dir
 	}
 	return done, nil
+}
+
+// unpackTemp unpacks an archive into a temporary directory; dir is empty if it cannot make one. Call remove also after
+// an error.
+func unpackTemp(archive io.Reader) (dir string, remove func(), err error) {
+	dir, err = os.MkdirTemp("", "rmqbench-")
+	if err != nil {
+		return "", func() {}, err
+	}
+	remove = func() { _ = host.RemoveAll(dir) } // a copy
+	return dir, remove, results.Unpack(archive, dir)
 }
 
 // writeFile writes the output of render to path. It does nothing if path is empty.

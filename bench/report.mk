@@ -67,11 +67,17 @@ STEP_powercut-group = powercut --driver=$(call drivers,$(CUT_SYSTEMS),$(SYNCED_G
 
 STEPS = brokers batching steady engine reads failover-systems failover-raft failover-slave powercut-async powercut-sync powercut-group
 
+# If RUN is a single run, it fills one section of a page. Without --section it would replace a page that has none.
+ONE_RUN     = $(and $(RUN),$(filter %-run.tar.gz,$(RUN))$(wildcard $(RUN)/manifest.json))
+RUN_NAMED   = $(filter $(IN_BROKERS) batching steady,$(patsubst %-run.tar.gz,%,$(notdir $(RUN))))
+RUN_SECTION = $(and $(ONE_RUN),--section=$(if $(filter file,$(origin SECTIONS)),$(or $(RUN_NAMED),benchmarks),$(SECTIONS)))
+PUBLISH     = --publish $(PAGE) $(if $(filter file,$(origin PAGE)),$(RUN_SECTION) --overview README.md,$(filter-out --section=benchmarks,$(RUN_SECTION)))
+
 .PHONY: report report-peers $(addprefix report-,topics failover powercut $(IN_BROKERS) $(STEPS))
 .NOTPARALLEL: report
 
 report: build $(if $(RUN),,$(SECTIONS:%=report-%)) ## measure and write docs/PERFORMANCE.md, within 2 hours on an idle machine (needs root); it resumes until REPORT_DIR is removed; SECTIONS=engine, SYSTEMS=kafka,ours and REPS=1 take a part, RUN=ARCHIVE only writes
-	$(BIN)/rmqbench report $(or $(RUN),$(REPORT_DIR)) --publish $(PAGE) $(if $(filter file,$(origin PAGE)),--overview README.md)
+	$(BIN)/rmqbench report $(or $(RUN),$(REPORT_DIR)) $(PUBLISH)
 	@for s in $(if $(RUN),,$(STEPS)); do [ ! -e $(REPORT_DIR)/$$s.failed ] || \
 		{ echo "make report: a system has failed in the step $$s; the full tables name it"; exit 1; }; done
 

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -18,18 +19,25 @@ import (
 	"rmq/results/resultstest"
 )
 
-// plannedCells returns the cells that make report measures in a step.
-func plannedCells(t *testing.T, step string) []results.Cell {
+// runMake returns the output of make at the root of the repository.
+func runMake(t *testing.T, args ...string) string {
 	t.Helper()
-	cmd := exec.Command("make", "-s", "-o", "report-peers", "report-"+step, `MEASURE=printf '%s\n'`, "REPORT_DIR="+t.TempDir())
+	cmd := exec.Command("make", args...)
 	cmd.Dir = "../.."
 	cmd.Env = append(os.Environ(), "MAKEFLAGS=", "MAKELEVEL=")
 	out, err := cmd.Output()
 	require.NoError(t, err)
+	return string(out)
+}
+
+// plannedCells returns the cells that make report measures in a step.
+func plannedCells(t *testing.T, step string) []results.Cell {
+	t.Helper()
+	out := runMake(t, "-s", "-o", "report-peers", "report-"+step, `MEASURE=printf '%s\n'`, "REPORT_DIR="+t.TempDir())
 
 	var f runFlags
 	f.declare(pflag.NewFlagSet(step, pflag.ContinueOnError))
-	require.NoError(t, f.all.Parse(strings.Split(string(out), "\n")))
+	require.NoError(t, f.all.Parse(strings.Split(out, "\n")))
 	f.imply()
 	drivers, err := f.checkVariants()
 	require.NoError(t, err)
@@ -49,6 +57,22 @@ func TestReportMeasuresEachCellOnce(t *testing.T) {
 			assert.Empty(t, steps[c.ID()], "%s has %s too", step, c.ID())
 			steps[c.ID()] = step
 		}
+	}
+}
+
+// Proves that make report puts a single run into a section, so that it cannot replace the performance page.
+func TestReportOfOneRun(t *testing.T) {
+	run := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(run, results.ManifestFile), nil, 0o644))
+	for variables, want := range map[string]string{
+		"RUN=docs/report.tar.gz":             "",
+		"RUN=" + run:                         "--section=benchmarks",
+		"RUN=" + run + " SECTIONS=modes":     "--section=modes",
+		"RUN=" + run + " PAGE=P.md":          "",
+		"RUN=streaming-run.tar.gz PAGE=P.md": "--section=streaming",
+	} {
+		commands := runMake(t, strings.Fields("-n -o build report "+variables)...)
+		assert.Equal(t, want, regexp.MustCompile(`--section\S*`).FindString(commands), variables)
 	}
 }
 

@@ -309,6 +309,8 @@ func (t *systemsTable) table() *table {
 		}
 	}
 
+	fullSpeed := slices.ContainsFunc(t.systems, func(s system) bool { return s.cell != nil && s.cell.Closed != nil })
+
 	out := &table{}
 	for _, s := range t.systems {
 		row := out.row()
@@ -331,8 +333,14 @@ func (t *systemsTable) table() *table {
 		case ours > 0 && s.ranked() && s.cell.Closed != nil:
 			share = ratioText(s.rate()/ours) + " ×"
 		}
-		row.right("msg/s", rate)
-		row.left("spread", countSpread(s.cell.rate()))
+		// Beside a system at full speed, an offered rate and its CPU time would look like the limits of this one.
+		onlyLatency := fullSpeed && s.cell.Closed == nil
+		if onlyLatency {
+			row.right("msg/s", "–")
+		} else {
+			row.right("msg/s", rate)
+			row.left("spread", countSpread(s.cell.rate()))
+		}
 		if share != "–" || s.cell.Closed != nil {
 			row.right("of rmq", share)
 		}
@@ -349,35 +357,44 @@ func (t *systemsTable) table() *table {
 			row.right("p50, p99 at "+results.FormatCount(load), s.latenciesAt(load))
 		}
 
-		if s.cell.Cell.Networked() {
-			row.right("server CPU", cpuText(v))
-			row.right("client CPU", optText(v.ClientCPUSPerM, results.FormatUS))
-		} else {
-			row.right("CPU with load", s.cell.wholeCPU())
-		}
-		row.right("msg/flush", s.cell.perFlush())
-		row.left("limited by", s.cell.limitedBy())
-		if c := s.cell.Cell; c.Stores() && !c.Networked() {
-			row.left("also builds", s.cell.builds())
-			row.left("after a kill", s.cell.afterKill())
-		}
-		if lat.E2EP50 > 0 {
-			row.right(s.cell.whose()+"to consumer p99", usText(lat.E2EP99))
-		}
-		if b := lat.Backlog; b != nil {
-			row.right("drained", results.FormatRate(b.ConsumedPerS))
-			if b.P99DuringUS > 0 {
-				row.right(s.cell.whose()+"p99 before, during", usText(b.P99BeforeUS)+", "+usText(b.P99DuringUS))
-			}
-		}
-		if referee := s.cell.refereeText(); referee != "" {
-			row.right("of its own tool", referee)
+		if !onlyLatency {
+			s.detailColumns(row)
 		}
 		if t.cuts != nil {
 			row.left("power cut", shown(t.class, t.cuts.Of(s.of)))
 		}
 	}
 	return out
+}
+
+// detailColumns adds the costs, the bottleneck and the consumers' figures of the cell that represents the system.
+func (s system) detailColumns(row *row) {
+	v := s.cell.any()
+	lat := s.cell.latencies()
+	if s.cell.Cell.Networked() {
+		row.right("server CPU", cpuText(v))
+		row.right("client CPU", optText(v.ClientCPUSPerM, results.FormatUS))
+	} else {
+		row.right("CPU with load", s.cell.wholeCPU())
+	}
+	row.right("msg/flush", s.cell.perFlush())
+	row.left("limited by", s.cell.limitedBy())
+	if c := s.cell.Cell; c.Stores() && !c.Networked() {
+		row.left("also builds", s.cell.builds())
+		row.left("after a kill", s.cell.afterKill())
+	}
+	if lat.E2EP50 > 0 {
+		row.right(s.cell.whose()+"to consumer p99", usText(lat.E2EP99))
+	}
+	if b := lat.Backlog; b != nil {
+		row.right("drained", results.FormatRate(b.ConsumedPerS))
+		if b.P99DuringUS > 0 {
+			row.right(s.cell.whose()+"p99 before, during", usText(b.P99BeforeUS)+", "+usText(b.P99DuringUS))
+		}
+	}
+	if referee := s.cell.refereeText(); referee != "" {
+		row.right("of its own tool", referee)
+	}
 }
 
 // usable reports whether the system has a rate that may be set against others.

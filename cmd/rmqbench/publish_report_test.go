@@ -166,7 +166,7 @@ func TestReportOfKnownResults(t *testing.T) {
 		"| p99 of the modest producer | page cache, 1 node | failed | kafka, 2 ms | loses |",
 		"0.90 (0.90–0.90) at 64 × 1, 0.50 (0.50–0.50) over a 1 ms link | holds; over the link not here |",
 		"two of rmq have 0.80 (0.80–0.80)",
-		"pulsar, sync flush: 40 k (40.0–40.0) at 4 × 256, p50 1 ms | not here |",
+		"pulsar, sync flush: 40 k (40.0–40.0) at 4 × 256, p50 1 ms; a lower bound | open |",
 		"| DLedger | 8 s | 9 s | 0 | 3 |",
 		"| kafka | lost 40 s | – | – |",
 		"| rabbitmq | not readable | – | – |",

@@ -43,7 +43,7 @@ var claims = []struct {
 	{"Async flush loses little (below 1 s), sync flush nothing", (*Report).flushLoss},
 	{"Several masters are fastest, and scale out", (*Report).masters},
 	{"RocketMQ does 100,000 msg/s in milliseconds", func(r *Report) (string, string) { return r.speed(apache, "async") }},
-	{"So does Pulsar", func(r *Report) (string, string) { return r.speed("pulsar", "sync") }},
+	{"So does Pulsar", (*Report).pulsarSpeed},
 	{"Many topics slow Kafka down (by half), but not RocketMQ", (*Report).manyTopics},
 	{"RabbitMQ is slower than RocketMQ", (*Report).rabbitThroughput},
 	{"RabbitMQ has the lowest latency", (*Report).rabbitLatency},
@@ -101,9 +101,9 @@ func (r *Report) cost(load levels, repl, base string) (evidence, verdict string)
 func (r *Report) costs(repl, base string) (evidence, verdict string) {
 	batches, first := r.cost(streaming, repl, base)
 	singles, second := r.cost(waiting, repl, base)
-	evidence = fmt.Sprintf("rmq keeps %s at 4 × 256, %s at 64 × 1", batches, singles)
+	evidence = fmt.Sprintf("against `--repl=%s` rmq keeps %s at 4 × 256, %s at 64 × 1", base, batches, singles)
 	if first != second {
-		return evidence, first + "; " + second
+		return evidence, first + " at 4 × 256; " + second + " at 64 × 1"
 	}
 	return evidence, first
 }
@@ -191,18 +191,42 @@ func (r *Report) speed(driver, flush string) (evidence, verdict string) {
 	return evidence, verdict
 }
 
-func (r *Report) manyTopics() (evidence, verdict string) {
-	kept := map[string]float64{}
-	for _, row := range []string{"kafka", apache, "ordinary"} {
-		perS := r.topics.PerS[row]
-		if perS[1] == 0 || perS[1000] == 0 {
-			return "", notMeasured
-		}
-		kept[row] = perS[1000] / perS[1]
+// pulsarSpeed cannot refute the claim: Pulsar runs only with fsync, and the process of its client takes CPU time from it.
+func (r *Report) pulsarSpeed() (evidence, verdict string) {
+	evidence, verdict = r.speed("pulsar", "sync")
+	if verdict == fails {
+		verdict = open
 	}
-	evidence = fmt.Sprintf("with 1,000 topics Kafka keeps %.2f and Apache RocketMQ %.2f, both with batches; rmq, without, %.2f",
-		kept["kafka"], kept[apache], kept["ordinary"])
-	return evidence, together(when(kept["kafka"] < topicShare), when(kept[apache] >= topicShare))
+	return evidence + "; a lower bound", verdict
+}
+
+func (r *Report) manyTopics() (evidence, verdict string) {
+	kafka, kafkaKeeps := r.keptWithTopics("kafka")
+	rocket, rocketKeeps := r.keptWithTopics(apache)
+	own, _ := r.keptWithTopics("ordinary")
+	if kafkaKeeps == notMeasured || rocketKeeps == notMeasured {
+		return "", notMeasured
+	}
+	kafkaSlows := open
+	if kafkaKeeps != open {
+		kafkaSlows = when(kafkaKeeps == fails)
+	}
+	evidence = fmt.Sprintf("with 1,000 topics Kafka keeps %s and Apache RocketMQ %s, both with batches; rmq, without, %s", kafka, rocket, own)
+	return evidence, "Kafka: " + kafkaSlows + "; RocketMQ: " + rocketKeeps
+}
+
+// keptWithTopics judges whether a system has topicShare of its throughput left with 1,000 topics.
+func (r *Report) keptWithTopics(row string) (share, verdict string) {
+	perS := r.topics.PerS[row]
+	if perS[1] == 0 || perS[1000] == 0 {
+		return none, notMeasured
+	}
+	kept := perS[1000] / perS[1]
+	share = fmt.Sprintf("%.2f", kept)
+	if unranked := r.topics.Unranked[row]; unranked[1] || unranked[1000] {
+		return share + " (not ranked)", open
+	}
+	return share, when(kept >= topicShare)
 }
 
 func (r *Report) rabbitThroughput() (evidence, verdict string) {

@@ -52,3 +52,16 @@ func TestSlaveLoss(t *testing.T) {
 	_, verdict = r.slaveLoss()
 	assert.Equal(t, fails, verdict)
 }
+
+// Proves that a point which may be too low, as that of a cold JVM, decides nothing.
+func TestManyTopics(t *testing.T) {
+	var r Report
+	r.topics.PerS = map[string]map[int]float64{"kafka": {1: 100, 1000: 10}, apache: {1: 100, 1000: 20}}
+	_, verdict := r.manyTopics()
+	assert.Equal(t, "Kafka: holds; RocketMQ: not here", verdict)
+
+	r.topics.Unranked = map[string]map[int]bool{"kafka": {1: true}, apache: {1000: true}}
+	evidence, verdict := r.manyTopics()
+	assert.Contains(t, evidence, "Apache RocketMQ 0.20 (not ranked)")
+	assert.Equal(t, "Kafka: open; RocketMQ: open", verdict)
+}

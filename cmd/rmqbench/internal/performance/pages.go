@@ -50,6 +50,7 @@ func (r *Report) fill(w io.Writer, name string) error {
 
 		"modeRows":      r.modeRows,
 		"headlineRows":  r.headlineRows,
+		"waitingRate":   r.waitingRate,
 		"writeRows":     r.writeRows,
 		"readRows":      r.readRows,
 		"logRows":       r.logRows,
@@ -168,6 +169,9 @@ func (r *Report) command(step string) string {
 	return strings.Join(words, " ")
 }
 
+// usualLevels removes the levels that nearly every cell has from their names. tables.tmpl states them once.
+var usualLevels = strings.NewReplacer(", 0 consumers", "", ", no link delay", "", ", 1 master", "")
+
 // fullTables returns everything that a step has measured, as Markdown.
 func (r *Report) fullTables(step string) (string, error) {
 	var b strings.Builder
@@ -187,5 +191,5 @@ func (r *Report) fullTables(step string) (string, error) {
 	default:
 		err = r.outages.Headlined().Markdown(&b)
 	}
-	return strings.TrimSpace(b.String()), err
+	return usualLevels.Replace(strings.TrimSpace(b.String())), err
 }

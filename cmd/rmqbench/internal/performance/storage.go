@@ -44,6 +44,9 @@ func (r *Report) headlineRows() (t rows) {
 	return t
 }
 
+// waitingRate returns the throughput of a mode with synchronous producers.
+func (r *Report) waitingRate(flush, repl string) string { return r.mode(waiting, flush, repl).rate() }
+
 // byFlush returns throughput and p99 of a log under each flush mode.
 func (r *Report) byFlush(l levels) (cells []string) {
 	for _, flush := range factor.Flushes {
@@ -99,7 +102,11 @@ func (r *Report) fastestLog(flush string) string {
 	}
 	best := slices.MaxFunc(others, func(a, b cell) int { return cmp.Compare(a.Rate.Median, b.Rate.Median) })
 	own := r.one(engine, defaults.with("driver", factor.Engine.Driver))
-	return fmt.Sprintf("%s against %s of %s", own.rate(), best.rate(), best.system())
+	text := fmt.Sprintf("%s against %s of %s", own.rate(), best.rate(), best.system())
+	if a, b := own.Rate.Interval, best.Rate.Interval; own.usable() && a.Lo <= b.Hi && b.Lo <= a.Hi {
+		text += ", which is level"
+	}
+	return text
 }
 
 func (r *Report) topicRate(row string, topics int) string {

@@ -84,40 +84,17 @@ func TestPageFromItsRun(t *testing.T) {
 	require.Equal(t, begin, string(page))
 }
 
-// Proves the same of each section of the manual that has a run, and of the overview.
+// Proves that the performance page, its tables, its chart and the README's figures all come from the one archive.
 func TestPublishedPage(t *testing.T) {
 	const root = "../.."
-	runs, err := filepath.Glob(filepath.Join(root, "docs", "*"+runSuffix))
+	archives, err := filepath.Glob(filepath.Join(root, "docs", "*"+results.ArchiveSuffix))
 	require.NoError(t, err)
-	require.NotEmpty(t, runs)
-	sections := []string{overviewSection}
-	for _, run := range runs {
-		sections = append(sections, strings.TrimSuffix(filepath.Base(run), runSuffix))
-	}
+	require.Len(t, archives, 1)
+	require.Less(t, len(textOf(t, archives[0])), archiveBytes, "everybody who clones the repository gets it")
 
-	// The copy has only the prose.
-	const name = "docs/PERFORMANCE.md"
-	out := t.TempDir()
-	require.NoError(t, os.Mkdir(filepath.Join(out, "docs"), 0o755))
-	page, err := os.ReadFile(filepath.Join(root, name))
+	prose, err := report.ReplaceSection([]byte(textOf(t, root, "README.md")), overviewSection, nil)
 	require.NoError(t, err)
-	for _, section := range sections {
-		page, err = report.ReplaceSection(page, section, nil)
-		require.NoError(t, err)
-	}
-	require.NoError(t, os.WriteFile(filepath.Join(out, name), page, 0o644))
-	for i, run := range runs {
-		st, err := os.Stat(run)
-		require.NoError(t, err)
-		require.Less(t, st.Size(), int64(5_000_000), "everybody who clones the repository gets it")
-		dirs := []string{run}
-		done, err := unpack(dirs)
-		t.Cleanup(done)
-		require.NoError(t, err)
-		p := publication{page: filepath.Join(out, name), section: sections[i+1]}
-		require.NoError(t, p.write(io.Discard, dirs[0]))
-	}
-	sameFiles(t, root, out)
+	sameFiles(t, root, publishReport(t, archives[0], string(prose)))
 }
 
 // sameFiles compares the pages and pictures below made with those of the same names below kept.

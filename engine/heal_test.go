@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"path"
-	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -25,20 +24,12 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
+	"rmq/internal/virtualtime"
 	"rmq/message"
 )
 
-// bubble runs f with a virtual clock. Pools keep channels, which must not cross the border of a bubble; two collections
-// empty them.
-func bubble(t *testing.T, f func(*testing.T)) {
-	emptyPools := func() {
-		runtime.GC()
-		runtime.GC()
-	}
-	emptyPools()
-	defer emptyPools()
-	synctest.Test(t, f)
-}
+// bubble runs a test with a virtual clock.
+var bubble = virtualtime.Test
 
 // withSample runs f in a bubble, on a sample whose records have checksums.
 func withSample(t *testing.T, f func(*testing.T, *sample)) {

@@ -19,6 +19,7 @@ import (
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
+	"rmq/internal/virtualtime"
 	"rmq/message"
 )
 
@@ -184,6 +185,7 @@ func (w *world) snapshot() {
 func (w *world) restart(image *vfstest.Heap) {
 	require.NoError(w.t, w.log.Close())
 	w.disk = image
+	w.nextMillisecond()
 	w.open()
 	w.logEnds(w.log.Visible())
 }
@@ -192,7 +194,7 @@ func (w *world) restart(image *vfstest.Heap) {
 // cuts, cuts of the log, expiry and retention.
 func TestIndexModel(t *testing.T) {
 	names := rapid.SampledFrom([]string{"a", "b", "c", "d", ""})
-	rapid.Check(t, func(t *rapid.T) {
+	virtualtime.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
 		defer func() { _ = w.log.Close() }()
 		retains := rapid.IntRange(0, 3).Draw(t, "retention") == 0
@@ -245,9 +247,7 @@ func TestIndexModel(t *testing.T) {
 
 // nextMillisecond lets the time of the log advance: the index tells records at the same position apart by it.
 func (w *world) nextMillisecond() {
-	for now := time.Now().UnixMilli(); time.Now().UnixMilli() == now; {
-		continue
-	}
+	time.Sleep(time.Millisecond)
 }
 
 // Proves that a lite topic is deleted once it has had no message for its expiration, not before, and that a message keeps it alive.

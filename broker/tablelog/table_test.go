@@ -14,6 +14,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
+	"rmq/internal/virtualtime"
 )
 
 // log is an engine that no other node copies.
@@ -52,7 +53,7 @@ func fold(t require.TestingT, table *Table, list []string) []string {
 // Proves that every reader has the same table as the writer, whatever happens to the log: it is cut back, loses its end in a power cut,
 // or is opened again. After a power cut the table is one that was written, and no older than the last one that was synced.
 func TestModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	virtualtime.Check(t, func(t *rapid.T) {
 		disk := vfstest.NewHeap()
 		l := openLog(t, disk)
 		defer func() { _ = l.Close() }()

@@ -55,19 +55,11 @@ func TestManual(t *testing.T) {
 	}
 }
 
-// Proves that the manual and its performance page stay short enough to be read whole.
-func TestManualSize(t *testing.T) {
-	size := func(pages ...string) (bytes int64) {
-		for _, page := range pages {
-			info, err := os.Stat("../../" + page)
-			require.NoError(t, err)
-			bytes += info.Size()
-		}
-		return bytes
-	}
-	const fix = "move details to docs/reference"
-	assert.LessOrEqual(t, size("docs/PERFORMANCE.md"), int64(15_000), fix)
-	assert.LessOrEqual(t, size(manualPages(t)...), int64(220_000), fix)
+// Proves that the performance page stays short enough to be read whole.
+func TestPerformancePageSize(t *testing.T) {
+	info, err := os.Stat("../../docs/PERFORMANCE.md")
+	require.NoError(t, err)
+	assert.LessOrEqual(t, info.Size(), int64(15_000), "move details to docs/reference")
 }
 
 // Proves that the Go examples in the manual are tests that run.

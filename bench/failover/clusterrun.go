@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"slices"
 	"sync/atomic"
@@ -102,8 +103,13 @@ func (r *failoverRun) begin(ctx context.Context, with rig) (_ *clusterRun, err e
 
 // makeTopics creates the topics and waits until the NameServer has a route for the last one.
 func (e *clusterRun) makeTopics(ctx context.Context) error {
+	// The topics stay. With equal names, their routes would also lead to the cluster of an earlier run.
+	suffix := ""
+	if name := e.r.o.Cluster; name != "" {
+		suffix = fmt.Sprintf("-%08x", crc32.ChecksumIEEE([]byte(name)))
+	}
 	for i := range e.r.o.Topics {
-		e.topics = append(e.topics, fmt.Sprintf("FailoverTopic%05d", i))
+		e.topics = append(e.topics, fmt.Sprintf("FailoverTopic%05d%s", i, suffix))
 
 		// Retry for a while: the leader may be changing.
 		end := time.Now().Add(patience)

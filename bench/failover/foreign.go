@@ -12,9 +12,9 @@ import (
 	"rmq/bench/driver/wire"
 	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/running"
 	"rmq/internal/run"
 	"rmq/remoting"
-	"rmq/remoting/protocol"
 	"rmq/results"
 )
 
@@ -62,16 +62,15 @@ func findForeign(ctx context.Context, o *Options, dir string) (Target, error) {
 
 // brokers returns the addresses of the nodes by id; 0 is the leader.
 func (t *foreign) brokers(ctx context.Context) (map[int64]string, error) {
-	var info protocol.ClusterInfo
-	req := protocol.NewRequest(protocol.RequestGetBrokerClusterInfo)
-	if err := wire.Ask(ctx, t.net, t.o.Target, req, &info); err != nil {
+	found, err := running.Find(ctx, t.net, t.o.Target, t.o.Cluster)
+	if err != nil {
 		return nil, err
 	}
-	if len(info.BrokerAddrTable) > 1 {
+	if len(found.Sets) > 1 {
 		return nil, fmt.Errorf("--target=%s knows %d broker names: events are injected into one only",
-			t.o.Target, len(info.BrokerAddrTable))
+			t.o.Target, len(found.Sets))
 	}
-	for _, b := range info.BrokerAddrTable {
+	for _, b := range found.Sets {
 		return b.BrokerAddrs, nil
 	}
 	return nil, nil

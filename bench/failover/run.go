@@ -61,6 +61,7 @@ type Options struct {
 	Command         []string
 	Env             *results.Env
 	Target          string // NameServer of an external cluster on this machine; "": the run starts brokers of ours
+	Cluster         string // of Target; may be empty unless it has several
 	JavaClient      string // command of the unmodified Java client; "": left out
 	Progress        func(line string)
 

@@ -50,6 +50,7 @@ type failoverFlags struct {
 	faultsDir  string
 	javaClient string
 	target     string
+	cluster    string
 	out        string
 	dir        string
 	label      string
@@ -76,6 +77,9 @@ what became of every message; at the end all of it is read back.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.checkPages(); err != nil {
 				return err
+			}
+			if f.cluster != "" && (f.target == "" || f.driver != "") {
+				return usage("--cluster needs a running cluster: use --target=HOST:9876 without --driver, or leave the flag out")
 			}
 			if f.driver != "" {
 				if f.wantsTLS() {
@@ -120,6 +124,7 @@ what became of every message; at the end all of it is read back.`,
 	fl.StringVar(&f.target, "target", "",
 		"NameServer of a cluster that runs on this machine already, with one broker name, "+
 			"instead of brokers started here; --repl and --flush say what it is")
+	fl.StringVar(&f.cluster, "cluster", "", "`name` of the cluster, if the name server of --target has several")
 	fl.StringVar(&f.driver, "driver", "",
 		"several systems instead, in clusters of three nodes: "+
 			"some of kafka, nats, rabbitmq, rocketmq (its controller mode), rocketmq-dledger, ours. "+
@@ -155,6 +160,7 @@ func (f *failoverFlags) options() (failover.Options, error) {
 		FaultsDir:  f.faultsDir,
 		JavaClient: f.javaClient,
 		Target:     f.target,
+		Cluster:    f.cluster,
 		OutDir:     f.out,
 		DataDir:    f.dir,
 		Keep:       f.keep,
@@ -240,6 +246,14 @@ func runFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writer
 	}
 	if err := o.Check(); err != nil {
 		return err
+	}
+	if o.Target != "" {
+		t := &target{addr: o.Target, chosen: o.Cluster}
+		if err := t.find(ctx, o.Driver); err != nil {
+			return err
+		}
+		fmt.Fprintln(stderr, "rmqbench: target", t)
+		o.Cluster = t.found.Name // while its only node is down, another cluster must not take its place
 	}
 	if err := os.MkdirAll(o.OutDir, 0o755); err != nil {
 		return usage("--out: %v: choose a directory that can be written", err)

@@ -190,5 +190,8 @@ func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
 	}
 	_, err = fmt.Fprintf(stdout, "\ncells       %d, with --driver=%s\nrounds      %d\ntime        about %v\ndisk space  up to %s\n",
 		len(p.Cells), strings.Join(drivers, ","), p.Reps, (took * time.Duration(builds)).Round(time.Second), results.FormatBytes(float64(bytes)))
+	for _, t := range f.targets {
+		fmt.Fprintln(stdout, "target     ", t)
+	}
 	return err
 }

@@ -158,6 +158,7 @@ func runBench(
 		}
 	}
 	if f.against != "" && !f.dryRun {
+		f.tellTargets(stderr)
 		f.tellReps(cmd, results.TurnsForVerdict(len(p.Cells)), stderr)
 		return runAgainst(ctx, cmd, f, stdout, stderr)
 	}
@@ -209,6 +210,7 @@ func runBench(
 			return err
 		}
 	}
+	f.tellTargets(stderr)
 	for _, n := range f.notes {
 		fmt.Fprintln(stderr, "rmqbench:", n)
 	}
@@ -281,12 +283,11 @@ func (f *runFlags) tellReps(cmd *cobra.Command, needed int, stderr io.Writer) {
 // askTargets reads from running clusters how they flush and replicate. A flag that disagrees is refused, and one that
 // was not given takes the cluster's value: the target decides what an acknowledgement means, never a flag.
 func (f *runFlags) askTargets(ctx context.Context, cmd *cobra.Command, drivers []string) error {
-	for _, target := range strings.Split(f.text("target"), ",") {
-		target = strings.TrimSpace(target)
-		if target == "own" || target == "" || !slices.ContainsFunc(drivers, atBrokers) {
-			continue
-		}
-		p, err := f.wire.AskPromise(ctx, target)
+	if err := f.findTargets(ctx); err != nil || !slices.ContainsFunc(drivers, atBrokers) {
+		return err
+	}
+	for _, t := range f.targets {
+		p, err := f.wire.AskClusterPromise(ctx, t.addr, t.chosen)
 		if err != nil {
 			return &exitError{exitUsage, err}
 		}
@@ -303,7 +304,7 @@ func (f *runFlags) askTargets(ctx context.Context, cmd *cobra.Command, drivers [
 			}
 			if cmd.Flags().Changed(x.name) {
 				return usage("--%s=%s: the cluster at %s has %s: leave the flag out or use --%s=%s",
-					x.name, f.text(x.name), target, p.Why, x.name, x.has)
+					x.name, f.text(x.name), t.addr, p.Why, x.name, x.has)
 			}
 			// Set marks the flag as given, so a second target must agree.
 			if err := cmd.Flags().Set(x.name, x.has); err != nil {

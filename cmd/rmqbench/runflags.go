@@ -61,6 +61,7 @@ type runFlags struct {
 	also          []string
 	strict        []string
 
+	targets   []*target     // the result of --target and --cluster
 	notes     []string      // for the manifest
 	searchFor time.Duration // the result of --search
 }

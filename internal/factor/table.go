@@ -186,6 +186,10 @@ var Table = []*Factor{
 		Default: "own", Neutral: "own", label: except("target %s", "own", "own broker"), Needs: brokers, BesideLoad: true,
 	},
 	{
+		Name: Cluster, Group: Systems, Help: "`names` of the clusters to load, if the name server of --target has several",
+		applies: atNameServer, nowhere: needsNameServer, BesideLoad: true, Free: true,
+	},
+	{
 		Name: "path", Group: Storage, Help: "`parts` of the engine: whole, or log without encoding, queues and index",
 		Default: "whole", Neutral: "whole", Blank: true, parse: oneOf(Paths...), Needs: engineAlone,
 	},

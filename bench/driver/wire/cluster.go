@@ -13,6 +13,7 @@ import (
 	"rmq/internal/config"
 	"rmq/internal/factor"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/running"
 	"rmq/internal/lab/wan"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -27,6 +28,7 @@ type loaded struct {
 	config   map[string]string // as its first master reports it
 	own      *Cluster          // nil for the null server and an external cluster
 	more     []*Cluster        // the further masters beside own
+	external running.Cluster   // empty unless the cluster is external
 	null     *cluster.Process  // the null server; else nil
 	bucket   bucket            // of own
 	pids     []int             // of the brokers of an external cluster on this machine
@@ -135,48 +137,33 @@ func startNull(ctx context.Context, d Driver, c bench.Config) (_ *loaded, err er
 	return cl, err
 }
 
-// findCluster looks up the masters of a running cluster at the first of its NameServers that answers.
-func (d Driver) findCluster(ctx context.Context, client *remoting.Client, target string) (*loaded, error) {
-	var errs []error
-	for ns := range strings.SplitSeq(target, "+") {
-		var info protocol.ClusterInfo
-		req := protocol.NewRequest(protocol.RequestGetBrokerClusterInfo)
-		if err := Ask(ctx, client, strings.TrimSpace(ns), req, &info); err != nil {
-			errs = append(errs, err)
-			continue
-		}
-
-		cl := &loaded{}
-		versions := map[string]int{}
-		for _, b := range info.BrokerAddrTable {
-			addr, ok := b.BrokerAddrs[0]
-			if !ok {
-				continue
-			}
-			cl.brokers = append(cl.brokers, addr)
-			if table, err := RuntimeInfo(ctx, client, addr); err == nil {
-				versions[table["brokerVersionDesc"]]++
-				// Only brokers of ours report logFlushTimes.
-				cl.stock = cl.stock || table["logFlushTimes"] == ""
-			}
-		}
-		if len(cl.brokers) == 0 {
-			return nil, fmt.Errorf("--target=%s knows no master", target)
-		}
-
-		// The brokers came out of a map. Sort them, so that every run uses them in the same order.
-		slices.Sort(cl.brokers)
-		for _, b := range cl.brokers {
-			pid := Listener(b)
-			if pid != 0 && !slices.Contains(cl.pids, pid) {
-				cl.pids = append(cl.pids, pid)
-			}
-		}
-		cl.topology = fmt.Sprintf("%d masters at %s, versions %v", len(cl.brokers), target, versions)
-		cl.config = d.brokerConfig(ctx, cl.brokers[0])
-		return cl, nil
+// findCluster looks up the masters of a running cluster. name may be empty unless target has several.
+func (d Driver) findCluster(ctx context.Context, client *remoting.Client, target, name string) (*loaded, error) {
+	found, err := running.Find(ctx, client, target, name)
+	if err != nil {
+		return nil, err
 	}
-	return nil, fmt.Errorf("--target=%s: %w", target, errors.Join(errs...))
+
+	cl := &loaded{external: found}
+	versions := map[string]int{}
+	for _, set := range found.Writable() {
+		addr := set.BrokerAddrs[0]
+		cl.brokers = append(cl.brokers, addr)
+		if table, err := RuntimeInfo(ctx, client, addr); err == nil {
+			versions[table["brokerVersionDesc"]]++
+			// Only brokers of ours report logFlushTimes.
+			cl.stock = cl.stock || table["logFlushTimes"] == ""
+		}
+		if pid := Listener(addr); pid != 0 && !slices.Contains(cl.pids, pid) {
+			cl.pids = append(cl.pids, pid)
+		}
+	}
+	if len(cl.brokers) == 0 {
+		return nil, fmt.Errorf("--target=%s knows no master", target)
+	}
+	cl.topology = fmt.Sprintf("%d masters at %s, versions %v, cluster %s", len(cl.brokers), target, versions, found.Name)
+	cl.config = d.brokerConfig(ctx, cl.brokers[0])
+	return cl, nil
 }
 
 // brokerConfig returns the configuration that the broker at addr reports, or an empty map if the request fails.
@@ -190,19 +177,7 @@ func (d Driver) brokerConfig(ctx context.Context, addr string) map[string]string
 		_ = client.Close()
 	}() // it only read
 
-	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
-	defer cancel()
-	req := protocol.NewRequest(protocol.RequestGetBrokerConfig)
-	resp, err := client.Call(ctx, addr, req)
-	if err != nil || resp.Err() != nil {
-		return config
-	}
-
-	for line := range strings.Lines(string(resp.Body)) {
-		if k, v, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
-			config[k] = v
-		}
-	}
+	config, _ = running.Config(ctx, client, addr) // empty then
 	return config
 }
 

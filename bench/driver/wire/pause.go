@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"rmq/internal/factor"
 	"rmq/internal/lab/cluster"
 )
 
@@ -29,7 +30,7 @@ func (d Driver) signal(s syscall.Signal) error {
 // gets time to recover.
 func (s *session) find(ctx context.Context) (err error) {
 	once := func() error {
-		s.cluster, err = s.driver.findCluster(ctx, s.client, s.target)
+		s.cluster, err = s.driver.findCluster(ctx, s.client, s.target, s.cell.Cell.Extra[factor.Cluster])
 		if err != nil {
 			return err
 		}

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
+	"rmq/internal/lab/running"
 	"rmq/remoting"
-	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 )
 
@@ -26,6 +26,11 @@ func AskPromise(ctx context.Context, target string) (p Promise, err error) {
 
 // AskPromise is [AskPromise] by way of a client of d.
 func (d Driver) AskPromise(ctx context.Context, target string) (p Promise, err error) {
+	return d.AskClusterPromise(ctx, target, "")
+}
+
+// AskClusterPromise is [Driver.AskPromise] for one cluster of the name servers. cluster may be empty unless they have several.
+func (d Driver) AskClusterPromise(ctx context.Context, target, cluster string) (p Promise, err error) {
 	client, err := d.Client(ctx, remoting.ClientOptions{Name: "wire-promise"})
 	if err != nil {
 		return p, err
@@ -34,25 +39,15 @@ func (d Driver) AskPromise(ctx context.Context, target string) (p Promise, err e
 		err = errors.Join(err, client.Close())
 	}()
 
-	// Every NameServer has all masters: the first answer will do.
-	var info protocol.ClusterInfo
-	for ns := range strings.SplitSeq(target, "+") {
-		req := protocol.NewRequest(protocol.RequestGetBrokerClusterInfo)
-		if err = Ask(ctx, client, strings.TrimSpace(ns), req, &info); err == nil {
-			break
-		}
-	}
+	found, err := running.Find(ctx, client, target, cluster)
 	if err != nil {
-		return p, fmt.Errorf("--target=%s: %w", target, err)
+		return p, err
 	}
 
 	first := ""
-	for name, b := range info.BrokerAddrTable {
-		master, ok := b.BrokerAddrs[0]
-		if !ok {
-			continue
-		}
-		q := promiseOf(d.brokerConfig(ctx, master), len(b.BrokerAddrs) > 1)
+	for _, b := range found.Writable() {
+		name := b.BrokerName
+		q := promiseOf(d.brokerConfig(ctx, b.BrokerAddrs[0]), len(b.BrokerAddrs) > 1)
 		switch {
 		case first == "":
 			p = q

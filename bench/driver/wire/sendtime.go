@@ -3,7 +3,6 @@ package wire
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"rmq/internal/run"
 	"rmq/internal/sendtime"
@@ -47,25 +46,12 @@ type watchedNode struct {
 }
 
 // watchNodes lists all brokers, masters or not.
-func (s *session) watchNodes(ctx context.Context) (nodes []*watchedNode) {
+func (s *session) watchNodes() (nodes []*watchedNode) {
 	for name, n := range s.ownNodes() {
 		nodes = append(nodes, &watchedNode{name: name, addr: n.Addr})
 	}
-	for ns := range strings.SplitSeq(s.target, "+") {
-		var info protocol.ClusterInfo
-		req := protocol.NewRequest(protocol.RequestGetBrokerClusterInfo)
-		if len(nodes) > 0 || Ask(ctx, s.client, strings.TrimSpace(ns), req, &info) != nil {
-			continue
-		}
-		listed := map[string]bool{} // a follower that forwards sends is there twice
-		for _, b := range info.BrokerAddrTable {
-			for _, addr := range b.BrokerAddrs {
-				if !listed[addr] {
-					listed[addr] = true
-					nodes = append(nodes, &watchedNode{name: addr, addr: addr})
-				}
-			}
-		}
+	for _, addr := range s.cluster.external.Nodes() {
+		nodes = append(nodes, &watchedNode{name: addr, addr: addr})
 	}
 	return nodes
 }
@@ -78,7 +64,7 @@ func (s *session) events(ctx context.Context) map[string]sendtime.Report {
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
 	if s.watched == nil {
-		s.watched = s.watchNodes(ctx)
+		s.watched = s.watchNodes()
 	}
 
 	fetched := make([]*sendtime.Report, len(s.watched))

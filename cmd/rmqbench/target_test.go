@@ -1,0 +1,71 @@
+package main
+
+import (
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/bench/driver/wire"
+	"rmq/remoting"
+)
+
+// startMaster starts a broker at the name server of beside, or at a new one.
+func startMaster(t *testing.T, beside *wire.Cluster, name string, conf ...string) *wire.Cluster {
+	program, err := exec.LookPath("mqbroker")
+	require.NoError(t, err)
+	spec := wire.Spec{Flush: "async", SegmentBytes: 1 << 20, Beside: beside, Name: name, Conf: conf}
+	c, err := wire.Start(t.Context(), wire.Driver{BinDir: filepath.Dir(program)}, t.TempDir(), spec)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Stop()) })
+	return c
+}
+
+// figureOf returns a number of a master's runtime information.
+func figureOf(t *testing.T, c *wire.Cluster, key string) int {
+	client, err := remoting.NewClient(t.Context(), remoting.ClientOptions{})
+	require.NoError(t, err)
+	defer client.Close()
+	info, err := wire.RuntimeInfo(t.Context(), client, c.Nodes[0].Addr)
+	require.NoError(t, err)
+	n, err := strconv.Atoi(info[key])
+	require.NoError(t, err)
+	return n
+}
+
+const (
+	puts     = "putMessageTimesTotal"
+	shortRun = "run --duration=200ms --warmup=0s --settle=0s --search=0s --no-probe --rate=500 --producers=1 --open-window=16 --reps=1 "
+)
+
+// onTarget runs a command against the name server of c, checks its exit code, and returns its output.
+func onTarget(t *testing.T, c *wire.Cluster, code int, command string) string {
+	t.Helper()
+	more := []string{"--target=" + c.NameServer, "--out=" + filepath.Join(t.TempDir(), "run")}
+	cmd := exec.CommandContext(t.Context(), "rmqbench", slices.Concat(strings.Fields(command), more)...)
+	cmd.Dir = t.TempDir()
+	out, err := cmd.CombinedOutput()
+	require.Equal(t, code, cmd.ProcessState.ExitCode(), "%s: %v\n%s", command, err, out)
+	return string(out)
+}
+
+// Proves that of two clusters at one name server only the chosen one gets load, and none without a choice.
+func TestTargetCluster(t *testing.T) {
+	t.Parallel()
+	staging := startMaster(t, nil, "s", "brokerClusterName=Staging")
+	production := startMaster(t, staging, "p", "brokerClusterName=Production", "flushDiskType=SYNC_FLUSH")
+
+	for _, command := range []string{shortRun, shortRun + "--driver=rocketmq --dry-run", "failover"} {
+		require.Contains(t, onTarget(t, staging, exitUsage, command), "Production, Staging: choose one with --cluster")
+		require.Regexp(t, "^rmqbench: --cluster=x is unknown: .* Production, Staging\n$", onTarget(t, staging, exitUsage, command+" --cluster=x"))
+	}
+	for _, flags := range []string{"--dry-run", "--driver=wire,rocketmq", "--load-hosts=local"} {
+		require.Contains(t, onTarget(t, staging, exitOK, shortRun+"--cluster=Staging "+flags), "cluster Staging with 1 master: s (")
+	}
+	require.Positive(t, figureOf(t, staging, puts))
+	require.Zero(t, figureOf(t, production, puts))
+}

@@ -64,6 +64,8 @@ func Metrics() []Metric {
 		KeptMetric(),
 		neighbourMetric(MetricNeighbourP50, "modest producer's p50", func(l Latency) float64 { return l.P50 }),
 		neighbourMetric(MetricNeighbourP99, "modest producer's p99", func(l Latency) float64 { return l.P99 }),
+		e2eMetric(),
+		catchUpMetric(),
 	}
 }
 
@@ -71,7 +73,7 @@ func Metrics() []Metric {
 func MetricByName(name string) (Metric, error) {
 	var names []string
 	for _, m := range Metrics() {
-		if m.Name == name {
+		if m.Name == name || m.Name == "tput" && name == metricThroughput {
 			return m, nil
 		}
 		names = append(names, m.Name)

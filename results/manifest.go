@@ -37,6 +37,11 @@ type Manifest struct {
 	// Order is the order of measurement: one block is every cell once, by index into Cells.
 	Order [][]int `json:"order"`
 
+	// BudgetS is the time of a run that adds rounds until it is decided; 0 if Reps was given. Reps then counts the
+	// rounds so far, and a decided cell leaves Order.
+	BudgetS float64 `json:"budget_s,omitempty"`
+	Duets   []Duet  `json:"duets,omitempty"`
+
 	// Modes describes the replication modes of Cells that are not built in, so that any rmqbench can report on them.
 	Modes []modes.Mode `json:"modes,omitempty"`
 

@@ -7,8 +7,30 @@ import (
 	"rmq/internal/factor"
 )
 
-// FactorObjective is a latency that the open part must keep, in Cell.Extra: "p99:10ms". Its rate is the highest that does.
+// FactorObjective is a latency that the open part must keep, in Cell.Extra: "p99:10ms".
 const FactorObjective = "objective"
+
+// SearchesRate reports whether the rate of the open part is the highest that keeps an objective.
+func (c Cell) SearchesRate() bool { return c.Extra[FactorObjective] != "" && !c.FixedRate() }
+
+// ChecksObjective reports whether the cell must keep an objective at a fixed rate; see [ObjectiveCheck].
+func (c Cell) ChecksObjective() bool { return c.Extra[FactorObjective] != "" && c.FixedRate() }
+
+// latencies returns those that an objective limits.
+func (r *Result) latencies(goal factor.Goal) Latency {
+	if goal.EndToEnd {
+		return *cmp.Or(r.Latency.EndToEnd, &Latency{})
+	}
+	return r.Latency.Response
+}
+
+// latencyOf returns the percentile of an objective in µs. Older results have only the usual percentiles, and one for
+// which they have too few messages is at most the maximum.
+func (r *Result) latencyOf(goal factor.Goal) float64 {
+	l := r.latencies(goal)
+	usual := map[float64]float64{50: l.P50, 90: l.P90, 99: l.P99, 99.9: l.P999, 99.99: l.P9999}
+	return cmp.Or(usual[goal.Percentile], r.Latency.Objective, l.Max)
+}
 
 // TriedLoad is one offered load, judged by an objective.
 type TriedLoad struct {
@@ -22,15 +44,13 @@ type TriedLoad struct {
 // Against judges a graded open part by the objective of its cell.
 func (r *Result) Against(c Cell) TriedLoad {
 	t := TriedLoad{RatePerS: r.Load.RatePerS}
-	l := r.Latency.Response
+	goal := c.goal()
 	faulty := slices.ContainsFunc(r.FailedGates(), func(g Gate) bool { return g.Breaks && g.Name != nameMeasured })
-	if r.Grade == GradeNotSustained || faulty || l.N == 0 {
+	if r.Grade == GradeNotSustained || faulty || r.latencies(goal).N == 0 {
 		return t
 	}
-	percentile, limit, _ := factor.Objective(c.Extra[FactorObjective]) // a plan with another text is rejected
-	// A percentile for which there are too few messages is at most the maximum.
-	t.LatencyUS = cmp.Or(map[string]float64{"p50": l.P50, "p90": l.P90, "p99": l.P99, "p99.9": l.P999, "p99.99": l.P9999}[percentile], l.Max)
-	within := t.LatencyUS <= limit.Seconds()*1e6
+	t.LatencyUS = r.latencyOf(goal)
+	within := t.LatencyUS <= goal.LimitUS()
 	t.Kept = within && r.Grade != GradeBroken
 	t.EndedEarly = within && r.Grade == GradeBroken
 	return t
@@ -68,7 +88,7 @@ func KeptMetric() Metric {
 }
 
 func (r *Run) hasObjective() bool {
-	return slices.ContainsFunc(r.Manifest.Cells, func(c Cell) bool { return c.Extra[FactorObjective] != "" })
+	return slices.ContainsFunc(r.Manifest.Cells, Cell.SearchesRate)
 }
 
 // missesObjective reports whether a counted round has found no rate.

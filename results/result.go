@@ -18,6 +18,8 @@ type Rep struct {
 	Open   *Result `json:"open,omitempty"`
 	// Loads has the search for the highest rate that keeps the objective of the cell. Open is the last of them.
 	Loads []TriedLoad `json:"loads,omitempty"`
+	// ClosedOnly marks a round that was added to decide on throughput, and has no open part.
+	ClosedOnly bool `json:"closed_only,omitempty"`
 }
 
 // Part returns one part, or nil.
@@ -45,6 +47,7 @@ type Result struct {
 	Started   time.Time `json:"started"` // of the measured phase, wall clock
 	MeasuredS float64   `json:"measured_s"`
 	AskedS    float64   `json:"asked_s,omitempty"` // the requested duration; 0: not known
+	TurnS     float64   `json:"turn_s,omitempty"`  // the length of its turns with other cells; 0: it ran without a pause
 	Load      Load      `json:"load"`
 	Class     Class     `json:"durability_class"`
 	ClassNote string    `json:"durability_note,omitempty"`
@@ -110,6 +113,8 @@ type Counts struct {
 	Consumed   int64            `json:"consumed,omitempty"`
 	// OutOfRange counts samples beyond the histogram's range; they are not in any percentile.
 	OutOfRange int64 `json:"out_of_range"`
+	// Late counts the samples above the limit of the cell's objective.
+	Late int64 `json:"late,omitempty"`
 	// BelowZero counts samples that came out negative; they are recorded as zero.
 	BelowZero int64 `json:"below_zero,omitempty"`
 }
@@ -142,6 +147,8 @@ type Latencies struct {
 	Queueing *Latency `json:"queueing,omitempty"`
 	EndToEnd *Latency `json:"e2e,omitempty"`
 	Failed   *Latency `json:"failed,omitempty"` // answers that were no success
+	// Objective is the percentile that the objective of the cell names; 0 without one.
+	Objective float64 `json:"objective,omitempty"`
 }
 
 // Latency summarises one histogram, in us. P999 is zero below 10,000 samples and P9999 below

@@ -14,6 +14,8 @@ type Search struct {
 	Tries   []Try    `json:"tries"`
 	Won     int      `json:"won"` // index into Tries
 	Referee *Referee `json:"referee,omitempty"`
+	// FromRun is the id of the earlier run that has made the search; "": this one.
+	FromRun string `json:"from_run,omitempty"`
 }
 
 // Try is one setting of a search. It was measured once, or up to four times if it came near the best.
@@ -53,6 +55,8 @@ type Referee struct {
 	ToolPerS []float64 `json:"tool_per_s,omitempty"`
 	OursPerS []float64 `json:"rmqbench_per_s,omitempty"`
 	Why      string    `json:"why,omitempty"` // the tool has no figure
+	// ByRound has the throughput of the tool in the rounds in which it was one more side; see [Manifest.ToolOf].
+	ByRound map[int]float64 `json:"tool_per_s_by_round,omitempty"`
 }
 
 // RefereeShare is the least share of the tool's throughput that rmqbench must get.

@@ -54,7 +54,7 @@ func (r *Run) finished(block int) bool {
 	return true
 }
 
-// half reports whether the run ended between the two parts. Only a cell at full speed has no open part by design.
+// half reports whether the run ended between the two parts.
 func (r *Rep) half() bool {
-	return r.Open == nil && r.Cell.Rate != "max"
+	return r.Open == nil && r.Cell.Rate != "max" && !r.ClosedOnly
 }

@@ -37,11 +37,11 @@ var (
 	ownStore    = &Need{"a store that rmqbench opens", useOwnWire, func(t Target) bool { return t.Stores && !t.Running }}
 	ownServers  = &Need{"brokers that rmqbench starts", useOwnWire, func(t Target) bool { return t.Networked && !t.Running }}
 	ownRMQ      = &Need{"an engine or brokers of rmq that rmqbench starts", "use --driver=embedded or wire, without --target",
-		func(t Target) bool { return isRMQ(t.Driver) && !t.Running }}
+		func(t Target) bool { return IsRMQ(t.Driver) && !t.Running }}
 	freshStore = &Need{"a new store for each cell to vary", "use rmq or an embedded log without --target, or make a run for each",
-		func(t Target) bool { return t.Stores && !t.Running && (isRMQ(t.Driver) || !t.Networked) }}
+		func(t Target) bool { return t.Stores && !t.Running && (IsRMQ(t.Driver) || !t.Networked) }}
 	ownBrokers = &Need{"brokers of rmq that rmqbench starts", useOwnWire, func(t Target) bool {
-		return isRMQ(t.Driver) && t.Networked && !t.Running
+		return IsRMQ(t.Driver) && t.Networked && !t.Running
 	}}
 	secondProducer = &Need{"a target that takes a second producer", "use rmq or a broker, and --target with exec:PROGRAM", func(t Target) bool {
 		return !IsLog(t.Driver) && (t.Running || !strings.HasPrefix(t.Driver, "exec:"))
@@ -60,13 +60,14 @@ func (f *Factor) Check(level string, t Target) error {
 	return err
 }
 
-func isRMQ(driver string) bool {
+// IsRMQ reports whether a driver measures rmq.
+func IsRMQ(driver string) bool {
 	return slices.Contains([]string{"embedded", "wire", "ours", "grpc"}, driver)
 }
 
 // isOther reports whether a driver loads another system than rmq.
 func isOther(driver string) bool {
-	return !isRMQ(driver) && driver != "null" && driver != "null-server"
+	return !IsRMQ(driver) && driver != "null" && driver != "null-server"
 }
 
 func lacksProperties(driver string) bool {

@@ -216,8 +216,8 @@ var Table = []*Factor{
 		Default: "1", Neutral: "1", parse: between(1, 16), label: counted("master"), Needs: ownBrokers, Local: true, BesideLoad: true,
 	},
 	{
-		Name: "objective", Group: Producers, Help: "find the highest rate that keeps these `latencies`, such as p99:10ms",
-		parse: parseObjective, label: func(level string) string { return strings.Replace(level, ":", " within ", 1) },
+		Name: "objective", Group: Producers, Help: "`latencies` to keep at --rate, or else up to which rate: p99:10ms, e2e-p95:20ms",
+		parse: parseObjective, label: objectiveLabel,
 		apply: applyObjective, BesideLoad: true,
 	},
 	{

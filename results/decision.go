@@ -1,0 +1,232 @@
+package results
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"rmq/internal/verdict"
+)
+
+// VerdictsFile is the list of a run's decisions, in its directory.
+const VerdictsFile = "verdicts.json"
+
+// Decision is the verdict on side B against side A in one metric.
+type Decision struct {
+	A      string `json:"a"` // the levels of the factors that vary: "flush=sync repl=raft"
+	B      string `json:"b"`
+	Metric string `json:"metric"` // "throughput", or the name of another [Metric]
+	// Ratio is B's figure divided by A's, also of a latency. Low and High are its 99 % interval; both are 0 after one round.
+	Ratio   float64 `json:"ratio"`
+	Low     float64 `json:"low"`
+	High    float64 `json:"high"`
+	Rounds  int     `json:"rounds"`
+	Verdict string  `json:"verdict"` // of B: better, worse, tied or undecided
+
+	CellA  string `json:"a_cell"` // IDs
+	CellB  string `json:"b_cell"`
+	Factor string `json:"factor,omitempty"` // in which the sides differ; "": in several
+	// Tool is set if side A was loaded by this tool of its makers.
+	Tool string `json:"a_tool,omitempty"`
+	// Duet is set if the ratio is from [Duet]s. It then shows only the order of the sides.
+	Duet bool `json:"duet,omitempty"`
+	// Asked is set if the run is about this comparison, and adds rounds for it.
+	Asked bool `json:"asked"`
+
+	rule  verdict.Rule
+	judge func(verdict.Rule) verdict.Verdict
+}
+
+// Duet is a round in which two cells had their fixed rates at the same time, so that a stall of the machine hit both.
+// They also slow each other down, so its figures are valid only as an order.
+type Duet struct {
+	Metric string     `json:"metric"`
+	Cells  [2]string  `json:"cells"`  // IDs
+	Values [2]float64 `json:"values"` // 0: the side did not sustain its load
+}
+
+// metricThroughput is the name of the metric tput in a decision.
+const metricThroughput = "throughput"
+
+// newDecision judges the evidence that judge holds.
+func newDecision(a, b *CellSummary, m Metric, rule verdict.Rule, judge func(verdict.Rule) verdict.Verdict) Decision {
+	d := Decision{A: a.ID, B: b.ID, CellA: a.ID, CellB: b.ID, Metric: m.Name, rule: rule, judge: judge}
+	if m.Name == "tput" {
+		d.Metric = metricThroughput
+	}
+	return d.Among(1)
+}
+
+// Among returns the decision as one of k, any of which would prove a claim: a loss to some rival, or a regression in
+// some cell. Its interval is wider. A decision that was read from JSON has no rounds to judge, and stays as it is.
+func (d Decision) Among(k int) Decision {
+	if d.judge == nil {
+		return d
+	}
+	d.rule.Among = k
+	v := d.judge(d.rule)
+	d.Ratio = v.Ratio
+	d.Low = v.Low
+	d.High = v.High
+	d.Rounds = v.Rounds
+	d.Verdict = string(v.Outcome)
+	return d
+}
+
+// Decided reports whether the verdict is better, worse or tied.
+func (d Decision) Decided() bool { return d.Verdict != string(verdict.Undecided) }
+
+// figures returns the logarithm of a metric in each round that counts; none if the cell has no figure to compare.
+func (s *CellSummary) figures(m Metric) map[int]float64 {
+	// A side that rejects messages can be quick with the rest, and the rounds that kept an objective would flatter one
+	// that missed it in others.
+	flattered := m.Lower && !s.Comparable() || m.ofNeighbour() && !s.neighbourServed() ||
+		m.Name == FactorObjective && s.missesObjective()
+	if s.OnlyInvalid || flattered {
+		return nil
+	}
+	logs := map[int]float64{}
+	for block, r := range s.byBlock {
+		if v := m.pick(r); v > 0 && !math.IsInf(v, 0) {
+			logs[block] = math.Log(v)
+		}
+	}
+	return logs
+}
+
+// inPairs returns the judge of the rounds that both sides have.
+func inPairs(a, b map[int]float64) func(verdict.Rule) verdict.Verdict {
+	var logRatios []float64
+	for _, round := range slices.Sorted(maps.Keys(a)) {
+		if v, ok := b[round]; ok {
+			logRatios = append(logRatios, v-a[round])
+		}
+	}
+	return func(r verdict.Rule) verdict.Verdict { return r.Paired(logRatios) }
+}
+
+// Decide compares two cells of the run, in the part of a metric. Rounds is 0 if one has no figure to compare.
+func (r *Run) Decide(a, b *CellSummary, m Metric) Decision {
+	apart := newDecision(a, b, m, verdict.Rule{Lower: m.Lower}, inPairs(a.figures(m), b.figures(m)))
+	inA, inB := map[int]float64{}, map[int]float64{}
+	for round, d := range r.Manifest.DuetsOf(a.ID, b.ID, m.Name) {
+		if !d.Sustained() {
+			return apart // the load is too high for duets
+		}
+		i := slices.Index(d.Cells[:], a.ID)
+		inA[round] = math.Log(d.Values[i])
+		inB[round] = math.Log(d.Values[1-i])
+	}
+	if apart.Decided() || apart.Rounds == 0 || len(inA) < verdict.FirstLook {
+		return apart
+	}
+	together := newDecision(a, b, m, verdict.Rule{Lower: m.Lower, NoTie: true}, inPairs(inA, inB))
+	together.Duet = true
+	return together
+}
+
+// Sustained reports whether both sides took their load.
+func (d Duet) Sustained() bool { return d.Values[0] > 0 && d.Values[1] > 0 }
+
+// DuetsOf returns the duets of the cells with these IDs, in either order.
+func (m *Manifest) DuetsOf(a, b, metric string) []Duet {
+	return slices.DeleteFunc(slices.Clone(m.Duets), func(d Duet) bool {
+		return d.Metric != metric || d.Cells != [2]string{a, b} && d.Cells != [2]string{b, a}
+	})
+}
+
+// DecideTool compares the throughput of b with that of a under its makers' tool. Rounds is 0 unless that tool has got
+// more from a than rmqbench, with the same load: it has no consumers and no second producer.
+func (r *Run) DecideTool(a, b *CellSummary) Decision {
+	m, _ := MetricByName("tput") // it exists
+	tool := r.Manifest.ToolOf(a.Cell)
+	if tool == nil {
+		return newDecision(a, b, m, verdict.Rule{}, inPairs(nil, nil))
+	}
+
+	figures := b.figures(m)
+	judge := func(rule verdict.Rule) verdict.Verdict {
+		return rule.Unpaired(logs(tool.ToolPerS), slices.Sorted(maps.Values(figures)))
+	}
+	if r.Manifest.BudgetS > 0 {
+		byRound := map[int]float64{}
+		for round, perS := range tool.ByRound {
+			if perS > 0 {
+				byRound[round] = math.Log(perS)
+			}
+		}
+		judge = inPairs(byRound, figures)
+	}
+	d := newDecision(a, b, m, verdict.Rule{}, judge)
+	d.Tool = tool.Tool
+	return d
+}
+
+// ToolOf returns the referee of a cell if it counts as one more side, else nil.
+func (m *Manifest) ToolOf(c Cell) *Referee {
+	s := m.SearchOf(c)
+	if s == nil || s.Referee.Objection() == "" || c.Consumers > 0 || c.NeighbourPerS() > 0 {
+		return nil
+	}
+	return s.Referee
+}
+
+// Decisions returns the verdicts of the run, from its summary: on the cells that differ in one factor, and on rmq, as
+// side B, against each rival. A cell that is broken, or did not sustain its fixed rate, has none.
+func (r *Run) Decisions(s *Summary) []Decision {
+	all := []Decision{}
+	cells := r.Manifest.Cells
+	varying := varyingFactors(cells)
+	about := subjects(cells)
+	for _, step := range comparisons(cells) {
+		from, to := cells[step.from], cells[step.to]
+		asked := (len(about) == 0 || slices.Contains(about, step.factor)) && !to.ChecksObjective()
+		shared := slices.DeleteFunc(metricsOf(to), func(name string) bool { return !slices.Contains(metricsOf(from), name) })
+		for i, name := range shared {
+			m, _ := MetricByName(name) // it exists
+			a, b := s.Find(from.ID(), m.Part), s.Find(to.ID(), m.Part)
+			if a == nil || b == nil {
+				continue
+			}
+			found := []Decision{r.Decide(a, b, m)}
+			if name == "tput" && step.factor == "driver" {
+				found = append(found, r.DecideTool(a, b))
+			}
+			for _, d := range found {
+				d.A = sideName(from, varying, d.Tool)
+				d.B = sideName(to, varying, "")
+				d.Factor = step.factor
+				d.Asked = asked && i == 0
+				if d.Rounds > 0 {
+					all = append(all, d)
+				}
+			}
+		}
+	}
+	return all
+}
+
+func sideName(c Cell, varying []string, tool string) string {
+	var words []string
+	for _, f := range varying {
+		if l := level(c, f); l != "" {
+			words = append(words, f+"="+l)
+		}
+	}
+	if tool != "" {
+		words = append(words, "tool="+tool)
+	}
+	return strings.Join(words, " ")
+}
+
+// WriteVerdicts replaces verdicts.json and, if cells have a fixed rate and an objective, objectives.json.
+func (s *Store) WriteVerdicts(r *Run) error {
+	sum := r.Summarize()
+	if checks := sum.Objectives(); len(checks) > 0 {
+		if err := s.writeJSON(ObjectivesFile, checks); err != nil {
+			return err
+		}
+	}
+	return s.writeJSON(VerdictsFile, r.Decisions(sum))
+}

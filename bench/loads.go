@@ -171,15 +171,9 @@ func (w *Workload) validateTier(complain func(format string, args ...any)) {
 	}
 }
 
-// validateMasters checks that every master gets its share of the load.
+// validateMasters rejects the factors that need a single master.
 func (w *Workload) validateMasters(complain func(format string, args ...any)) {
-	switch c, n := w.Cell, w.Cell.Masters(); {
-	case n == 1:
-	case c.Driver == "grpc" || c.Extra[FactorAck] != "" || c.Extra[results.FactorTier] != "" || Lite(c):
-		complain("--masters=%d with grpc, --ack, --tier or lite topics: those are measured on one master", n)
-	case c.Driver == "wire" && Connections(c) < n:
-		complain("--masters=%d with %d connections: each goes to one master, use --producers=%d or more", n, Connections(c), n)
-	case c.Consumers > 0 && c.Consumers < n:
-		complain("--masters=%d with --consumers=%d: each reads from one master, use %d or more", n, c.Consumers, n)
+	if c := w.Cell; c.Masters() > 1 && (c.Extra[results.FactorTier] != "" || Lite(c)) {
+		complain("--masters=%d with --tier or lite topics: those are measured on one master", c.Masters())
 	}
 }

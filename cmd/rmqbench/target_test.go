@@ -69,3 +69,16 @@ func TestTargetCluster(t *testing.T) {
 	require.Positive(t, figureOf(t, staging, puts))
 	require.Zero(t, figureOf(t, production, puts))
 }
+
+// Proves that one producer loads both masters evenly, and that one consumer reads both, by pull and by pop.
+func TestTargetMasters(t *testing.T) {
+	t.Parallel()
+	a := startMaster(t, nil, "a")
+	b := startMaster(t, a, "b")
+	for _, flags := range []string{"--driver=wire", "--batch=2 --ack=batch", "--driver=ours", "--driver=ours --window=16"} {
+		toA, toB := figureOf(t, a, puts), figureOf(t, b, puts)
+		require.Contains(t, onTarget(t, a, exitOK, shortRun+"--consumers=1 "+flags), "none lost")
+		require.Greater(t, figureOf(t, a, puts)-toA, 10, flags)
+		require.Greater(t, figureOf(t, b, puts)-toB, 10, flags)
+	}
+}

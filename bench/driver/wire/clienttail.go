@@ -11,6 +11,11 @@ import (
 // its default options. Queues are assigned, so that no group has to form first.
 func (t *tail) startClients(ctx context.Context, group, consumers int) error {
 	name, newTake := t.member(group)
+	masters := map[string]int{}
+	for i := range t.s.cluster.brokers {
+		masters[t.s.cluster.masterName(i)] = i
+	}
+
 	var queues []product.MessageQueue
 	for i := range consumers {
 		c, err := t.s.newClient()
@@ -34,7 +39,7 @@ func (t *tail) startClients(ctx context.Context, group, consumers int) error {
 		for j := i; j < len(queues); j += consumers {
 			q := queues[j]
 			share = append(share, q)
-			followers[q] = &follower{lane: l, head: pullHead(q.Topic, q.QueueID)}
+			followers[q] = &follower{lane: l, master: masters[q.BrokerName], head: pullHead(q.Topic, q.QueueID)}
 			t.followers = append(t.followers, followers[q])
 		}
 		if err := p.Assign(ctx, share...); err != nil {

@@ -75,13 +75,6 @@ func retaining(bytes int64) []string {
 func startOwn(ctx context.Context, d Driver, c bench.Config) (*loaded, error) {
 	spec := SpecOf(c.Cell, c.SegmentBytes)
 	spec.Pages = d.Profile != ""
-	if d.GRPC != nil {
-		port, err := cluster.FreePorts(ctx, 1)
-		if err != nil {
-			return nil, err
-		}
-		spec.Conf = append(spec.Conf, "grpcServerPort="+strconv.Itoa(port))
-	}
 	bucket, err := d.startBucket(ctx, c, &spec)
 	if err != nil {
 		return nil, err
@@ -89,7 +82,7 @@ func startOwn(ctx context.Context, d Driver, c bench.Config) (*loaded, error) {
 	if c.Cell.Extra[results.FactorTier] != "" {
 		spec.Conf = append(spec.Conf, keysOf(c.Cell)...) // they override those of the bucket too
 	}
-	own, err := Start(ctx, d, c.Dir, spec)
+	own, err := d.startSet(ctx, c.Dir, spec)
 	if err != nil {
 		return nil, errors.Join(err, bucket.stop())
 	}

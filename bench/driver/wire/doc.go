@@ -3,5 +3,5 @@
 //
 // It sends the same requests as a stock Java client: V2 codes, JSON headers (or binary ones), the same properties. At
 // full speed each connection keeps its own messages in flight; else a worker uses them in turn.
-// Messages of one connection and queue keep their order.
+// Every producer and consumer has a connection to each master. Messages of one connection and queue keep their order.
 package wire

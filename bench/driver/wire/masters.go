@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strconv"
 
 	"rmq/bench"
+	"rmq/internal/lab/cluster"
 )
 
 // sets returns each master that the driver has started, with its replicas. The first has the name server.
@@ -27,12 +29,46 @@ func (cl *loaded) eachSet(ctx context.Context, f func(*Cluster, context.Context)
 	return nil
 }
 
+// masterName returns the brokerName of the i-th master.
+func (cl *loaded) masterName(i int) string {
+	if cl.own == nil {
+		return cl.external.Writable()[i].BrokerName
+	}
+	return fmt.Sprintf("broker-%c", 'a'+i)
+}
+
+// rotation spreads the requests of a sender evenly over the masters. It steps by the golden ratio: a plain round robin
+// would fall into step with those over lanes, topics and queues, and tie each of them to one master.
+type rotation struct {
+	masters int
+	at      uint32 // a fraction of a full turn
+}
+
+// next returns the index of the master for the next request.
+func (r *rotation) next() int {
+	const golden = 0x9E3779B9
+	r.at += golden
+	return int(uint64(r.at) * uint64(r.masters) >> 32)
+}
+
+// startSet starts one master with its replicas.
+func (d Driver) startSet(ctx context.Context, dir string, spec Spec) (*Cluster, error) {
+	if d.GRPC != nil {
+		port, err := cluster.FreePorts(ctx, 1)
+		if err != nil {
+			return nil, err
+		}
+		spec.Conf = append(slices.Clip(spec.Conf), "grpcServerPort="+strconv.Itoa(port))
+	}
+	return Start(ctx, d, dir, spec)
+}
+
 // startMore starts the masters after the first.
 func (cl *loaded) startMore(ctx context.Context, d Driver, c bench.Config, spec Spec) error {
 	spec.Beside = cl.own
 	for i := 1; i < c.Cell.Masters(); i++ {
-		spec.Name = fmt.Sprintf("broker-%c", 'a'+i)
-		set, err := Start(ctx, d, filepath.Join(c.Dir, spec.Name), spec)
+		spec.Name = cl.masterName(i)
+		set, err := d.startSet(ctx, filepath.Join(c.Dir, spec.Name), spec)
 		if err != nil {
 			return err
 		}

@@ -26,16 +26,22 @@ func (s *session) pops() bool {
 	return s.driver.GRPC != nil || s.cell.Cell.Extra[bench.FactorAck] != ""
 }
 
-// startPops starts the consumers of one group.
+// startPops starts the consumers of one group. Each keeps a pop open at every master.
 func (t *tail) startPops(ctx context.Context, group, consumers int) error {
-	s := t.s
-	if len(s.cluster.brokers) > 1 {
-		return fmt.Errorf("--target=%s has %d masters: consumers that pop need a cluster with one",
-			s.target, len(s.cluster.brokers))
+	for master := range t.s.cluster.brokers {
+		if err := t.popFrom(ctx, master, group, consumers); err != nil {
+			return err
+		}
 	}
-	addr := s.cluster.brokers[0]
+	return nil
+}
+
+// popFrom starts the pops of one group at one master.
+func (t *tail) popFrom(ctx context.Context, master, group, consumers int) error {
+	s := t.s
+	addr := s.cluster.brokers[master]
 	p := Pop{
-		Broker:    s.cluster.config["brokerName"],
+		Broker:    s.cluster.masterName(master),
 		Group:     fmt.Sprintf("rmqbench-pop-%d", group+1),
 		Topic:     s.cell.Topics[0],
 		Most:      tailCount,
@@ -50,7 +56,7 @@ func (t *tail) startPops(ctx context.Context, group, consumers int) error {
 	}
 
 	for range consumers {
-		pop, err := t.connectPop(ctx, addr, p)
+		pop, err := t.connectPop(ctx, master, p)
 		if err != nil {
 			return err
 		}
@@ -74,15 +80,15 @@ func (t *tail) startPops(ctx context.Context, group, consumers int) error {
 type popFunc func(ctx context.Context, take func(body []byte)) (int, error)
 
 // connectPop connects one consumer.
-func (t *tail) connectPop(ctx context.Context, addr string, p Pop) (popFunc, error) {
+func (t *tail) connectPop(ctx context.Context, master int, p Pop) (popFunc, error) {
 	if t.s.driver.GRPC != nil {
-		port, err := t.s.dialPort(p)
+		port, err := t.s.dialPort(master, p)
 		if err != nil {
 			return nil, err
 		}
 		return port.Pop, nil
 	}
-	conn, err := t.s.client.Dial(ctx, addr)
+	conn, err := t.s.client.Dial(ctx, t.s.cluster.brokers[master])
 	if err != nil {
 		return nil, err
 	}

@@ -20,19 +20,42 @@ type Port interface {
 	Close() error
 }
 
-// dialPort connects with the gRPC port. The connection ends with the session. p is empty for a producer.
-func (s *session) dialPort(p Pop) (Port, error) {
-	addr := s.driver.GRPCAddr
-	if addr == "" || s.target == "" {
-		number := s.cluster.config["grpcServerPort"]
-		if number == "" || number == "0" {
-			return nil, fmt.Errorf("the broker at %s reports no gRPC port: name its proxy with --grpc-endpoint=HOST:PORT",
-				s.cluster.brokers[0])
+// findPorts looks up the gRPC ports of the masters. A port passes requests on to the masters that have none.
+func (s *session) findPorts(ctx context.Context) error {
+	if s.driver.GRPC == nil {
+		return nil
+	}
+	if s.driver.GRPCAddr != "" && s.target != "" {
+		s.ports = []string{s.driver.GRPCAddr}
+	} else {
+		for _, addr := range s.cluster.brokers {
+			if number := s.driver.brokerConfig(ctx, addr)["grpcServerPort"]; number != "" && number != "0" {
+				host, _, _ := net.SplitHostPort(addr) // the driver has dialled it
+				s.ports = append(s.ports, net.JoinHostPort(host, number))
+			}
 		}
-		host, _, _ := net.SplitHostPort(s.cluster.brokers[0]) // the driver has dialled it
-		addr = net.JoinHostPort(host, number)
+	}
+	if len(s.ports) == 0 {
+		return fmt.Errorf("the broker at %s reports no gRPC port: name its proxy with --grpc-endpoint=HOST:PORT",
+			s.cluster.brokers[0])
+	}
+	if len(s.cluster.brokers) == 1 {
+		return nil
 	}
 
+	// A port caches the route that it finds at the first send, so that route must have all masters.
+	c, err := s.newClient()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, openTimeout)
+	defer cancel()
+	return errors.Join(s.routed(ctx, c), c.Close(ctx))
+}
+
+// dialPort connects with the i-th gRPC port, in turn. The connection ends with the session. p is empty for a producer.
+func (s *session) dialPort(i int, p Pop) (Port, error) {
+	addr := s.ports[i%len(s.ports)]
 	port, err := s.driver.GRPC(s.ctx, addr, p)
 	if err != nil {
 		return nil, fmt.Errorf("gRPC port at %s: %w", addr, err)
@@ -48,30 +71,31 @@ func (s *session) dialPort(p Pop) (Port, error) {
 // It implements [bench.Sender].
 type portSender struct {
 	slots []portSlot
+	turn  rotation
 }
 
 type portSlot struct {
 	topic string
 	body  []byte
-	size  int64 // its approximate bytes in the log
-	due   chan struct{}
+	size  int64    // its approximate bytes in the log
+	due   chan int // takes the index into session.ports
 }
 
 func (s *session) newPortSender(ops []*bench.Op, how shape) (*portSender, error) {
 	var ports []Port
-	for range how.lanes {
-		port, err := s.dialPort(Pop{})
+	for i := range how.lanes * len(s.ports) {
+		port, err := s.dialPort(i, Pop{})
 		if err != nil {
 			return nil, err
 		}
 		ports = append(ports, port)
 	}
 
-	n := &portSender{slots: make([]portSlot, len(ops))}
+	n := &portSender{slots: make([]portSlot, len(ops)), turn: rotation{masters: len(s.ports)}}
 	for i, op := range ops {
 		sl := &n.slots[i]
-		sl.due = make(chan struct{}, 1)
-		port := ports[i%len(ports)]
+		sl.due = make(chan int, 1)
+		lane := ports[i%how.lanes*len(s.ports):]
 		s.background.Go("send", func(ctx context.Context) error {
 			for {
 				select {
@@ -80,8 +104,8 @@ func (s *session) newPortSender(ops []*bench.Op, how shape) (*portSender, error)
 						s.complete(op, 0, errors.New("the session is closed"))
 					}
 					return nil
-				case <-sl.due:
-					s.complete(op, sl.size, port.Send(ctx, sl.topic, op.Seq(), sl.body))
+				case port := <-sl.due:
+					s.complete(op, sl.size, lane[port].Send(ctx, sl.topic, op.Seq(), sl.body))
 				}
 			}
 		})
@@ -100,6 +124,6 @@ func (n *portSender) Encode(op *bench.Op, m *message.Message) (int, error) {
 
 func (n *portSender) Send(ops []*bench.Op) {
 	for _, op := range ops {
-		n.slots[op.Slot].due <- struct{}{}
+		n.slots[op.Slot].due <- n.turn.next()
 	}
 }

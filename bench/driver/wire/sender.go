@@ -32,8 +32,9 @@ type slot struct {
 type sender struct {
 	s     *session
 	slots []slot
-	route int64 // the route on which conns were made
-	conns []*remoting.Conn
+	route int64            // the route on which conns were made
+	conns []*remoting.Conn // for each lane, one to every master
+	turn  rotation
 	batch int   // messages a request
 	next  int64 // number of the worker's next message
 }
@@ -105,11 +106,10 @@ func (s *session) newSender(ctx context.Context, ops []*bench.Op, how shape) (*s
 		s:     s,
 		slots: make([]slot, len(ops)),
 		batch: how.batch,
+		turn:  rotation{masters: len(s.cluster.brokers)},
 	}
-	for i := range how.lanes {
-		// Successive lanes go to the brokers of a cluster in turn.
-		addr := s.broker(s.senders*s.lanes + i)
-		conn, err := s.client.Dial(ctx, addr)
+	for i := range how.lanes * n.turn.masters {
+		conn, err := s.client.Dial(ctx, s.broker(i))
 		if err != nil {
 			return nil, err
 		}
@@ -172,11 +172,13 @@ func (n *sender) Send(ops []*bench.Op) {
 	}
 
 	run := int64(n.batch)
+	lanes := len(n.conns) / n.turn.masters
 	for i := 0; i < len(ops); {
-		conn := n.conns[n.next/run%int64(len(n.conns))]
+		lane := int(n.next / run % int64(lanes))
 		if n.s.cell.BySlot {
-			conn = n.conns[ops[i].Slot%len(n.conns)]
+			lane = ops[i].Slot % lanes
 		}
+		conn := n.conns[lane*n.turn.masters+n.turn.next()]
 
 		// A request ends with the current run of messages, because the next run belongs to the next connection.
 		leftInRun := run - n.next%run

@@ -17,7 +17,7 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// tail runs the consumers that follow the queues while messages are sent. Each connection has a share of the queues of
+// tail runs the consumers that follow the queues while messages are sent. Each consumer has a share of the queues of
 // a group, and keeps one long poll open for each of them. Where another node may take over, the goroutine "moves" takes
 // the pulls to the new leader.
 type tail struct {
@@ -28,7 +28,7 @@ type tail struct {
 	stopped   atomic.Bool
 	g         *run.Group        // moves, or the consumers that pop or poll; nil without any
 	wake      chan struct{}     // wakes moves
-	conns     []*remoting.Conn  // by lane.number
+	conns     []*remoting.Conn  // for each consumer, one to every master
 	clients   []*product.Client // of consumers that read through package client
 
 	mu       sync.Mutex
@@ -60,10 +60,6 @@ func (s *session) Consume(ctx context.Context) error {
 	consumers := s.cell.Cell.Consumers
 	if consumers == 0 || !s.stored {
 		return nil
-	}
-	if len(s.cluster.brokers) > consumers {
-		return fmt.Errorf("--consumers=%d is fewer than the %d brokers: use as many or more",
-			consumers, len(s.cluster.brokers))
 	}
 
 	t := &tail{
@@ -120,32 +116,32 @@ func (t *tail) join(ctx context.Context, group, consumers int) error {
 	name, newTake := t.member(group)
 	lanes := make([]*lane, consumers)
 	for i := range lanes {
-		conn, err := s.client.Dial(ctx, s.broker(i))
-		if err != nil {
-			return err
-		}
 		lanes[i] = &lane{
 			number: len(t.conns),
 			group:  group,
 			take:   newTake(),
 		}
-		t.conns = append(t.conns, conn)
+		for master := range s.cluster.brokers {
+			conn, err := s.client.Dial(ctx, s.broker(master))
+			if err != nil {
+				return err
+			}
+			t.conns = append(t.conns, conn)
+		}
 	}
 
-	brokers := len(s.cluster.brokers)
 	turn := 0
-	for _, topic := range s.cell.Topics {
-		for q := range s.cell.Cell.Queues {
-			for b := range s.cluster.brokers {
-				// The connections of broker b are b, b+brokers, … Its queues go to them in turn.
-				own := (len(lanes) - b + brokers - 1) / brokers
+	for master := range s.cluster.brokers {
+		for _, topic := range s.cell.Topics {
+			for q := range s.cell.Cell.Queues {
 				f := &follower{
-					t:     t,
-					lane:  lanes[b+turn%own*brokers],
-					head:  pullHead(topic, int32(q)),
-					route: s.lead.route.Load(),
+					t:      t,
+					lane:   lanes[turn%consumers],
+					master: master,
+					head:   pullHead(topic, int32(q)),
+					route:  s.lead.route.Load(),
 				}
-				f.conn = t.conns[f.lane.number]
+				f.conn = t.conns[f.lane.number+master]
 				f.head.ConsumerGroup = name
 				f.head.SysFlag = protocol.PullSubscription | protocol.PullSuspend
 				f.head.MaxMsgNums = tailCount
@@ -157,29 +153,30 @@ func (t *tail) join(ctx context.Context, group, consumers int) error {
 					Timeout: 2 * tailSuspend,
 				}
 				t.followers = append(t.followers, f)
+				turn++
 			}
-			turn++
 		}
 	}
 	return nil
 }
 
-// lane is shared by the followers on one connection.
+// lane is shared by the followers of one consumer.
 type lane struct {
-	number int // index into tail.conns
+	number int // index of its first connection in tail.conns
 	group  int
-	mu     sync.Mutex // while one connection replaces another, both may deliver responses
+	mu     sync.Mutex // several connections deliver responses
 	take   func(body []byte)
 }
 
 // follower follows one queue.
 type follower struct {
-	t     *tail
-	lane  *lane
-	conn  *remoting.Conn
-	route int64               // that its pull took
-	head  protocol.PullHeader // QueueOffset changes under lane.mu
-	call  remoting.Call
+	t      *tail
+	lane   *lane
+	master int // index into loaded.brokers
+	conn   *remoting.Conn
+	route  int64               // that its pull took
+	head   protocol.PullHeader // QueueOffset changes under lane.mu
+	call   remoting.Call
 }
 
 // build appends the request of the next pull.
@@ -367,7 +364,7 @@ func (t *tail) atEnds(ctx context.Context) (err error) {
 	for i := 0; err == nil && i < len(t.followers); i++ {
 		f := t.followers[i]
 		var end int64
-		end, err = QueueEnd(ctx, t.s.client, t.s.broker(f.lane.number%t.s.cell.Cell.Consumers), string(f.head.Topic), f.head.QueueID)
+		end, err = QueueEnd(ctx, t.s.client, t.s.broker(f.master), string(f.head.Topic), f.head.QueueID)
 		if err == nil {
 			err = t.await(ctx, func() (bool, string) {
 				at := f.at()

@@ -153,7 +153,10 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err 
 	s.background = run.New(s.ctx, "wire/ports")
 
 	if s.target != "" {
-		return s, s.find(ctx)
+		if err := s.find(ctx); err != nil {
+			return nil, err
+		}
+		return s, s.findPorts(ctx)
 	}
 
 	// A running cluster that other cells measure must not take anything from the one that is started here.
@@ -168,7 +171,10 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err 
 		return nil, err
 	}
 	s.lead.found(s.cluster.brokers[0])
-	return s, s.makeTopics(ctx)
+	if err := s.makeTopics(ctx); err != nil {
+		return nil, err
+	}
+	return s, s.findPorts(ctx)
 }
 
 // session loads one cluster. It implements [bench.Session].
@@ -184,13 +190,14 @@ type session struct {
 	tail      atomic.Pointer[tail] // nil without consumers
 	serialize protocol.Serialize
 	batch     int               // messages a request
-	lanes     int               // connections of a worker
+	lanes     int               // connections of a worker to each master
 	stored    bool              // false for the null server
 	acked     atomic.Int64      // messages
 	bytes     atomic.Int64      // of log that they took
 	senders   int               // made so far
 	clients   []*product.Client // of all workers; empty where the driver encodes requests itself
 
+	ports      []string       // addresses for gRPC
 	background *run.Group     // the ports and their senders
 	watched    []*watchedNode // nil until events are first fetched
 }

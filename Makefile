@@ -18,7 +18,7 @@ export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
 REF         ?= HEAD
-RELEASED     = 96aa08e 78ad959 6f888b8 93a815b
+RELEASED     = 96aa08e 78ad959 6f888b8 93a815b 889325c
 BENCH       ?= .
 COUNT       ?= 6
 BENCHTIME   ?= 1s

@@ -13,6 +13,7 @@ import (
 
 	"rmq/broker"
 	"rmq/client"
+	"rmq/internal/quota"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -95,6 +96,19 @@ var featureChecks = map[string]func(t *testing.T, b *sampleBroker){
 		got := b.records(protocol.RequestPopMessage, fromStart("Checked"))
 		require.Len(t, got, 1)
 		require.True(t, got[0].HasChecksum())
+	},
+	"quotas": func(t *testing.T, b *sampleBroker) {
+		topic := b.Topics.Get("Limited")
+		require.NotNil(t, topic)
+		require.Equal(t, quota.Amount{Messages: 100, Bytes: 1 << 20}, quota.TopicSend.Rates(topic.Attributes))
+
+		group := b.Groups.Get("Limited")
+		require.NotNil(t, group)
+		require.Equal(t, quota.Amount{Messages: 200, Bytes: 2 << 20}, quota.GroupReceive.Rates(group.Attributes))
+
+		user := b.Users.Table().Attributes("Limited")
+		require.Equal(t, quota.Amount{Messages: 300, Bytes: 3 << 20}, quota.UserSend.Rates(user))
+		require.Equal(t, quota.Amount{Messages: 400, Bytes: 4096}, quota.UserReceive.Rates(user))
 	},
 	"deleted": func(t *testing.T, b *sampleBroker) {
 		require.Equal(t, []string{"new"}, b.bodies(protocol.RequestPopMessage, fromStart("Recreated")))

@@ -77,8 +77,13 @@ func TestReleasedStores(t *testing.T) {
 	require.NotEmpty(t, samples)
 	for _, file := range samples {
 		name := strings.TrimSuffix(filepath.Base(file), ".tar.gz")
-		t.Run(filepath.Base(filepath.Dir(file))+"/"+name, func(t *testing.T) {
+		release := filepath.Base(filepath.Dir(file))
+		t.Run(release+"/"+name, func(t *testing.T) {
 			t.Parallel()
+			if name == "report" {
+				checkReport(t, release, file)
+				return
+			}
 			dir, want := unpack(t, file)
 			verifyAll(t, dir)
 			switch name {
@@ -89,6 +94,8 @@ func TestReleasedStores(t *testing.T) {
 			case "killed":
 				require.FileExists(t, dir+"/broker/abort")
 				want.checkBrokers(t, dir)
+			case "group":
+				want.checkGroup(t, release, dir)
 			case "repaired":
 				want.checkRepaired(t, dir)
 			case "bucket":
@@ -197,6 +204,38 @@ func holds(is, was any) bool {
 		}
 	}
 	return true
+}
+
+// withoutOrigin are the releases whose raft groups have no origin.
+var withoutOrigin = []string{"96aa08e", "78ad959", "6f888b8", "93a815b"}
+
+// checkGroup checks the members of a raft group, and that they keep their origin.
+func (e *expected) checkGroup(t *testing.T, release, dir string) {
+	t.Helper()
+	if slices.Contains(withoutOrigin, release) {
+		e.checkBrokers(t, dir)
+		return
+	}
+	files, err := filepath.Glob(dir + "/*/*/rmq/raft/origin")
+	require.NoError(t, err)
+	require.Len(t, files, 3)
+	read := func(file string) (origin map[string]any) {
+		sealed, err := os.ReadFile(file)
+		require.NoError(t, err)
+		body, ok := vfs.Unseal(sealed)
+		require.True(t, ok, file)
+		require.NoError(t, json.Unmarshal(body, &origin))
+		return origin
+	}
+	was := read(files[0])
+	require.NotEmpty(t, was["origin"])
+
+	// The file is only a copy. Without it a member has to read the document that the release has committed.
+	require.NoError(t, os.Remove(files[0]))
+	e.checkBrokers(t, dir)
+	for _, file := range files {
+		require.Subset(t, read(file), was, file)
+	}
 }
 
 const patience = time.Minute

@@ -33,10 +33,14 @@ var features = []feature{
 	{"lite", []string{"96aa08e", "78ad959"}, nil, (*session).lite},
 	{"checksum", before04, nil, (*session).checksum},
 	{"deleted", before04, nil, (*session).deleted},
+	{"quotas", before05, nil, (*session).quotas},
 }
 
 // before04 are the releases before 0.4.
 var before04 = []string{"96aa08e", "78ad959", "6f888b8"}
+
+// before05 are the releases before 0.5.
+var before05 = append([]string{"93a815b"}, before04...)
 
 // has returns the features of the release.
 func (w *writer) has() []feature {
@@ -185,6 +189,17 @@ func (s *session) deleted() {
 	}
 	s.topic("Recreated", "")
 	s.send("Recreated", "new", "KEYS", "new")
+}
+
+// quotas leaves a topic, a consumer group and a user with each quota that they can have.
+func (s *session) quotas() {
+	const createUser = 3001
+	s.topic("Limited", "attributes=+quota.send.messages=100,+quota.send.bytes=1MiB")
+	s.call(protocol.RequestUpdateAndCreateSubscriptionGroup,
+		`{"groupName":"Limited","consumeEnable":true,"attributes":{"+quota.receive.messages":"200","+quota.receive.bytes":"2MiB"}}`, "")
+	const ofUser = "+quota.send.messages=300,+quota.send.bytes=3MiB,+quota.receive.messages=400,+quota.receive.bytes=4096"
+	s.call(createUser, `{"username":"Limited","password":"87654321","userType":"Normal","attributes":"`+ofUser+`"}`,
+		"username=Limited")
 }
 
 // acknowledge acknowledges the message at offset of the answer to a pop from the start of queue 0.

@@ -132,7 +132,16 @@ func run(release, out string) error {
 		}
 		log.Printf("%s: %d messages, %d offsets", name, len(e.Messages), len(e.Offsets))
 	}
-	return nil
+	if slices.Contains(before05, release) {
+		return nil
+	}
+
+	// The release has published this archive. Git stores equal files once, so the copy does not grow the history.
+	report, err := os.ReadFile("docs/report.tar.gz")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(out, "report.tar.gz"), report, 0o644)
 }
 
 type writer struct{ release, work string }

@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"path"
 
 	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/disk"
@@ -90,8 +91,14 @@ type (
 
 // RefuseForeign returns a [*RefusedError] for parts of an Apache directory that locate messages in ways the engine does not
 // maintain: batch queues, RocksDB, extension units, light queues.
+// It expects the log in <root>/commitlog; see also Store.RefuseForeign of package storetool.
 func RefuseForeign(fsys vfs.FS, root, queueDir string) error {
-	return layout.RefuseForeign(fsys, root, queueDir)
+	return layout.RefuseForeign(&layout.Shape{
+		FS:           fsys,
+		Dir:          root,
+		CommitLogDir: path.Join(root, "commitlog"),
+		QueueDir:     queueDir,
+	})
 }
 
 // TooLargeError is a record whose Size is above the Limit.

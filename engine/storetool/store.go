@@ -10,7 +10,6 @@ import (
 	"slices"
 	"sort"
 	"strconv"
-	"strings"
 
 	"rmq/engine"
 	"rmq/engine/format"
@@ -448,15 +447,37 @@ func (s *Store) loadForeign() error {
 		}
 	}
 
+	shape := s.shape()
 	return disk.EachEntry(s.o.FS, s.o.QueueDir, func(e fs.DirEntry, name string) error {
 		switch {
-		case e.Name() == "CURRENT":
+		case e.Name() == "CURRENT" && !e.IsDir():
 			s.complain(Note, KindForeign, name, "a RocksDB consume queue is not checked")
-		case strings.HasPrefix(e.Name(), "%LMQ%"):
+		case layout.IsLightQueue(shape, e):
 			s.complain(Note, KindForeign, name, "the light queue is checked only for its files")
 		}
 		return nil
 	})
+}
+
+// RefuseForeign returns an [*engine.RefusedError] if the store has queues of a kind that the engine does not maintain.
+func (s *Store) RefuseForeign() error {
+	return layout.RefuseForeign(s.shape())
+}
+
+// LastUsedByApache reports whether the last broker that opened the store was Apache's.
+func (s *Store) LastUsedByApache() bool {
+	return !s.oursLast
+}
+
+// shape returns the directories of the store and the format of its log.
+func (s *Store) shape() *layout.Shape {
+	return &layout.Shape{
+		StoreManifest: layout.StoreManifest{Format: s.format()},
+		FS:            s.o.FS,
+		Dir:           s.o.Dir,
+		CommitLogDir:  s.o.CommitLogDir,
+		QueueDir:      s.o.QueueDir,
+	}
 }
 
 // high returns the end of the last segment, or 0 without segments.

@@ -38,6 +38,15 @@ var rocksTimers = rocksPart{
 		"and stop it a few seconds later",
 }
 
+// rocksTransactions has no directory of its own either: a client can create a topic named rocksHalfTopic.
+var rocksTransactions = rocksPart{
+	key:  "transRocksDBEnable",
+	on:   "true",
+	what: "the outcomes of transactions",
+	wayOut: "run Apache's broker with transWriteOriginTransHalfEnable=true until the open transactions have ended; " +
+		"then stop it and move consumequeue/" + rocksHalfTopic + " away",
+}
+
 var rocksParts = []rocksPart{
 	{
 		key:  "configManagerVersion",
@@ -57,14 +66,7 @@ var rocksParts = []rocksPart{
 		wayOut: "while Apache's broker runs, set popConsumerKVServiceEnable=false and run its " +
 			"'mqadmin exportPopRecord -b BROKER'; then stop it and move kvStore away",
 	},
-	{
-		key:  "transRocksDBEnable",
-		on:   "true",
-		what: "the outcomes of transactions",
-		dirs: []string{"consumequeue/" + rocksHalfTopic},
-		wayOut: "run Apache's broker with transWriteOriginTransHalfEnable=true until the open transactions have ended; " +
-			"then stop it and move consumequeue/" + rocksHalfTopic + " away",
-	},
+	rocksTransactions,
 	rocksTimers,
 }
 
@@ -109,11 +111,26 @@ func RefuseRocksDB(o storetool.Options) error {
 		}
 	}
 
+	if !exists("rocksdbstore") {
+		return nil
+	}
+	if half := "consumequeue/" + rocksHalfTopic; exists(half) && lastUsedByApache(o) {
+		return rocksTransactions.refuse(path.Join(o.Dir, half))
+	}
 	// This check lists all queues, so it is left out once the store is ours.
-	if exists("rocksdbstore") && !exists("rmq/manifest") && wheelStalled(o) {
+	if !exists("rmq/manifest") && wheelStalled(o) {
 		return rocksTimers.refuse(path.Join(o.Dir, "rocksdbstore"))
 	}
 	return nil
+}
+
+// lastUsedByApache reports whether Apache's broker had the store last. If the store cannot be read, its manifest decides.
+func lastUsedByApache(o storetool.Options) bool {
+	if s, err := storetool.Open(o); err == nil {
+		return s.LastUsedByApache()
+	}
+	_, err := o.FS.Stat(path.Join(o.Dir, "rmq", "manifest"))
+	return err != nil
 }
 
 // wheelLag is the delay after which Apache's timer wheel is taken to have left a message to RocksDB.

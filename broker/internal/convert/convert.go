@@ -137,7 +137,7 @@ func (v *conversion) check() (err error) {
 	if err := v.source.Idle(); err != nil {
 		return err
 	}
-	if err := engine.RefuseForeign(v.fs, from.Dir, from.QueueDir); err != nil {
+	if err := v.source.RefuseForeign(); err != nil {
 		return err
 	}
 	if err := conf.RefuseRocksDB(from); err != nil {

@@ -81,7 +81,7 @@ func OpenManifest(o *Shape) (*StoreManifest, error) {
 	if err := refuseDLedger(o.FS, o.Dir); err != nil {
 		return nil, err
 	}
-	if err := RefuseForeign(o.FS, o.Dir, o.QueueDir); err != nil {
+	if err := RefuseForeign(o); err != nil {
 		return nil, err
 	}
 	m, err := LoadManifest(o.FS, o.Dir)
@@ -233,68 +233,6 @@ func newUUID() string {
 	b[6] = b[6]&0x0f | 0x40 // the version
 	b[8] = b[8]&0x3f | 0x80 // the variant
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
-}
-
-// refuseDLedger rejects the directory of a member of Apache's DLedger.
-func refuseDLedger(fsys vfs.FS, root string) error {
-	return disk.EachEntry(fsys, root, func(e fs.DirEntry, name string) error {
-		if e.IsDir() && strings.HasPrefix(e.Name(), "dledger-") {
-			return &RefusedError{Path: name, What: "a DLedger store"}
-		}
-		return nil
-	})
-}
-
-// RefuseForeign returns a [*RefusedError] for parts of an Apache directory that locate messages in ways the engine does
-// not maintain: batch queues, RocksDB, extension units, light queues.
-// All other unknown parts (config, timerwheel, timerlog, …) are left alone.
-func RefuseForeign(fsys vfs.FS, root, queueDir string) error {
-	// These directories count only if they contain a file.
-	parts := []struct{ name, what string }{
-		{"batchconsumequeue", "a batch consume queue (queue.type=BatchCQ)"},
-		{"consumequeue_ext", "an extended consume queue (enableConsumeQueueExt=true)"},
-	}
-	for _, part := range parts {
-		name := path.Join(root, part.name)
-		used, err := containsFiles(fsys, name)
-		if err != nil {
-			return err
-		}
-		if used {
-			return &RefusedError{Path: name, What: part.what}
-		}
-	}
-
-	// RocksDB and light queues use the directory of the classic queues, and are recognised by their names.
-	return disk.EachEntry(fsys, queueDir, func(e fs.DirEntry, name string) error {
-		switch {
-		case e.Name() == "CURRENT",
-			strings.HasPrefix(e.Name(), "MANIFEST-"),
-			strings.HasSuffix(e.Name(), ".sst"):
-			return &RefusedError{Path: name, What: "a RocksDB consume queue (storeType=defaultRocksDB)"}
-		case e.IsDir() && strings.HasPrefix(e.Name(), "%LMQ%"):
-			return &RefusedError{Path: name, What: "multi-dispatch to light queues (enableLmq=true)"}
-		}
-		return nil
-	})
-}
-
-// containsFiles reports whether there is a regular file somewhere below dir.
-func containsFiles(fsys vfs.FS, dir string) (bool, error) {
-	entries, err := disk.ReadDirOrNone(fsys, dir)
-	if err != nil {
-		return false, err
-	}
-	for _, e := range entries {
-		if !e.IsDir() {
-			return true, nil
-		}
-		used, err := containsFiles(fsys, path.Join(dir, e.Name()))
-		if used || err != nil {
-			return used, err
-		}
-	}
-	return false, nil
 }
 
 // OwnDir is the directory of our own files below the root. Apache never looks there.

@@ -3,6 +3,7 @@ package layout
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"strings"
 	"syscall"
@@ -10,10 +11,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/enginetest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
+	"rmq/message"
 )
 
 func manifestOptions(fsys vfs.FS) *Shape {
@@ -175,6 +178,9 @@ func TestRefuseForeign(t *testing.T) {
 		{"consumequeue/MANIFEST-000004", "RocksDB"},
 		{"consumequeue/000012.sst", "RocksDB"},
 		{"consumequeue/%LMQ%x/0/00000000000000000000", "light queues"},
+		{"consumequeue/CURRENT/0/00000000000000000000", ""},
+		{"consumequeue/MANIFEST-000004/0/00000000000000000000", ""},
+		{"consumequeue/000012.sst/0/00000000000000000000", ""},
 		{"config/topics.json", ""},
 		{"timerwheel", ""},
 		{"timerlog/00000000000000000000", ""},
@@ -198,6 +204,47 @@ func TestRefuseForeign(t *testing.T) {
 	require.NoError(t, h.MkdirAll("/s/batchconsumequeue", 0o755))
 	_, err := OpenManifest(manifestOptions(h))
 	require.NoError(t, err, "empty directories are not in use")
+}
+
+// TestLightQueueOrTopic proves that the newest record tells a light queue from a topic of the same name, and that
+// without this record only a store of Apache is rejected.
+func TestLightQueueOrTopic(t *testing.T) {
+	const name = "%LMQ%a"
+	const start = 64 << 10
+	for what, c := range map[string]struct {
+		topic, dispatchedTo     string
+		pos                     int64
+		rejectApache, rejectOwn bool
+	}{
+		"topic":                   {topic: name, pos: start},
+		"topic that lists itself": {topic: name, dispatchedTo: name, pos: start},
+		"light queue":             {topic: "T", dispatchedTo: "%LMQ%b," + name, pos: start, rejectApache: true, rejectOwn: true},
+		"stale entry":             {topic: "T", pos: start, rejectApache: true},
+		"expired record":          {topic: name, pos: 0, rejectApache: true},
+		"entry after the log":     {topic: name, pos: 2 * start, rejectApache: true},
+	} {
+		t.Run(what, func(t *testing.T) {
+			props := message.AppendProperty(message.Properties(nil), message.PropLiteQueue, c.dispatchedTo)
+			host := netip.MustParseAddrPort("127.0.0.1:10911")
+			rec, err := message.AppendRecord(nil, &message.Message{Topic: c.topic, Properties: props, BornHost: host, StoreHost: host})
+			require.NoError(t, err)
+			var queue []byte
+			for _, e := range []format.CQEntry{format.CQFiller, {Offset: c.pos, Size: int32(len(rec))}, {}, {}} {
+				queue = format.AppendCQEntry(queue, e)
+			}
+			h := vfstest.NewHeap()
+			enginetest.PutFile(t, h, "/s/commitlog/"+format.FileName(start), string(rec))
+			enginetest.PutFile(t, h, "/s/consumequeue/"+name+"/0/"+format.FileName(0), string(queue))
+
+			o := manifestOptions(h)
+			_, err = OpenManifest(o)
+			require.Equal(t, c.rejectApache, err != nil, err)
+			require.NoError(t, CreateManifest(o))
+			_, err = OpenManifest(o)
+			require.Equal(t, c.rejectOwn, err != nil, err)
+			require.Empty(t, h.OpenFiles())
+		})
+	}
 }
 
 // TestAcquireLocks proves that each data directory has one owner, whichever root names it, that a

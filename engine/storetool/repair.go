@@ -118,7 +118,8 @@ type repairer struct {
 
 	locks layout.Locks // of the root, then of the log if it is repaired in place
 
-	out Options // of the result: those of s, unless place has set other directories
+	out       Options           // of the result: those of s, unless place has set other directories
+	topicDirs *layout.TopicDirs // of the result, once its queues are rebuilt
 
 	// The plan.
 	begin    int64   // of the log
@@ -349,7 +350,7 @@ func (r *repairer) keepEnds() error {
 
 // queueDirOf returns the directory of a queue in the result.
 func (r *repairer) queueDirOf(k queueKey) string {
-	return path.Join(r.out.QueueDir, k.topic, strconv.Itoa(int(k.id)))
+	return path.Join(r.out.QueueDir, r.topicDirs.Name(k.topic), strconv.Itoa(int(k.id)))
 }
 
 // drop counts a good record that is not in the result.
@@ -471,6 +472,9 @@ func (r *repairer) derive(ctx context.Context) error {
 		return err
 	}
 	_ = r.fs.Remove(path.Dir(root)) // it stays if there is something of ours in it
+	if r.topicDirs, err = layout.ReadTopicDirs(r.fs, r.out.QueueDir); err != nil {
+		return err
+	}
 	if err := r.putLost(); err != nil {
 		return err
 	}

@@ -35,14 +35,20 @@ func (p *Plan) boundBytes() {
 
 	loadTime := p.Base.Duration + p.Base.Warmup
 	most := int64(loadTime.Seconds() * fastestLog)
+	for _, c := range p.Cells {
+		w := p.workload(c)
+		most = max(most, w.loadBytes()+w.loadBytes()/8)
+	}
 
 	kept := p.keptBytes()
 	for _, c := range p.Cells {
 		w := p.workload(c)
+		fixed := w.loadBytes() // checkFit compares it with the disk
+		w.Cell.Rate = "max"
 		w.MaxBytes = leastLog
 		have, frac := freeSpace(existing(p.dirOf(c)))
 		have = max(0, have-kept)
-		if c.Stores() && frac != nil && !Steady(c) {
+		if storesHere(c) && frac != nil && !Steady(c) {
 			// Use only the space above the share that is kept free, but at least an eighth beside the segments: a
 			// crowded disk merely disturbs a result, while a part that is cut short breaks it.
 			room := float64(have) * (1 - keptFree/max(*frac, keptFree))
@@ -50,7 +56,7 @@ func (p *Plan) boundBytes() {
 
 			// NeedBytes adds an eighth to each byte of log, on every node.
 			spare := int64((room - float64(w.NeedBytes())) / 1.125)
-			most = min(most, leastLog+spare/int64(w.Nodes()))
+			most = min(most, max(leastLog+spare/int64(w.Nodes()), fixed+fixed/8))
 		}
 	}
 	p.Base.MaxBytes = max(most, leastLog)
@@ -64,6 +70,7 @@ func (p *Plan) Check() error {
 	if err := p.placeDrivers(); err != nil {
 		return err
 	}
+	auto := p.Base.MaxBytes == AutoBytes
 	p.boundBytes()
 	if p.Reps < 1 {
 		return usagef("--reps=%d measures nothing: use 1 or more", p.Reps)
@@ -92,6 +99,10 @@ func (p *Plan) Check() error {
 			return usagef("the matrix holds %s twice: name every level once", id)
 		}
 		seen[c.ID()] = true
+	}
+
+	if err := p.checkFit(auto); err != nil {
+		return err
 	}
 
 	earlier := filepath.Join(p.OutDir, results.ManifestFile)

@@ -92,9 +92,9 @@ report-failover: $(filter report-failover-%,$(STEPS:%=report-%))
 report-powercut: $(filter report-powercut-%,$(STEPS:%=report-%))
 
 # A complete step also ends with 1 if a system has failed its audit. That is a result: it is published, and the report
-# fails afterwards. Publishing rejects an incomplete step.
+# fails afterwards. Publishing rejects an incomplete step. With 3 it has broken measurements, which the tables leave out.
 step = rm -f $(REPORT_DIR)/$*.failed; $(MEASURE) $(STEP_$*) --out=$(REPORT_DIR)/$* || \
-	{ code=$$?; [ $$code = 1 ] && touch $(REPORT_DIR)/$*.failed; }
+	{ code=$$?; [ $$code = 3 ] || { [ $$code = 1 ] && touch $(REPORT_DIR)/$*.failed; }; }
 
 $(addprefix report-,$(filter-out failover-% powercut-%,$(STEPS))): report-%: report-peers
 	$(step)

@@ -238,11 +238,9 @@ func (w *Workload) NeedBytes() int64 {
 	masters := int64(w.Cell.Masters())
 	loadS := (w.Duration + w.Warmup).Seconds()
 	data := w.MaxBytes
-	if r, err := ParseRate(w.Cell.Rate); err == nil && !r.Closed {
-		est := int64(r.PerS * loadS * float64(w.recordBytes()))
-		if data == 0 || est < data {
-			data = est
-		}
+	fixed := w.loadBytes()
+	if fixed > 0 {
+		data = fixed
 	} else if data == 0 {
 		data = int64(loadS * 2e9) // more bytes a second than any log that was measured
 	}
@@ -252,6 +250,9 @@ func (w *Workload) NeedBytes() int64 {
 		// Retention runs about once a second, and deleted files take a moment to go.
 		data = min(int64(loadS*2e9), masters*retain+2*fastestLog)
 		seg = RetainedSegment(retain)
+		if fixed > 0 {
+			data = min(data, fixed, masters*(retain+seg)+w.fixedBytes(retentionLagS))
+		}
 	}
 	data += w.backlogMessages() * w.recordBytes()
 	data += int64(w.Cell.NeighbourPerS()*loadS) * (neighbourBytes + recordOverhead)

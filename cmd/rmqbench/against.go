@@ -117,7 +117,10 @@ measuring:
 	}
 	fmt.Fprintf(stderr, "rmqbench: A is %s, B is this program; again with: rmqbench compare %s %s\n",
 		f.against, a.dir, b.dir)
-	return interrupted
+	if interrupted != nil {
+		return interrupted
+	}
+	return noneBroken(a.dir, b.dir)
 }
 
 // flagsForTurns repeats the flags that were given, except those that each turn sets for itself or must not get.

@@ -266,6 +266,9 @@ func runBench(
 	if f.strict != nil {
 		return undisturbed(st, f.strict)
 	}
+	if err := noneBroken(st.Dir()); err != nil {
+		return err
+	}
 	return tookAnything(st)
 }
 

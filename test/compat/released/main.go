@@ -183,8 +183,8 @@ func (w *writer) engine(dir string) (*Expected, error) {
 
 // benchmark measures two settings for a moment.
 func (w *writer) benchmark(dir string) (*Expected, error) {
-	cmd := exec.CommandContext(context.Background(), w.work+"/bin/rmqbench", "run", "--flush=async,sync", "--topics=1", "--rate=max", "--duration=1s", "--warmup=100ms", "--settle=100ms",
-		"--reps=2", "--no-probe", "--max-bytes=8MiB", "--dir=data", "--out=run")
+	cmd := exec.CommandContext(context.Background(), w.work+"/bin/rmqbench", "run", "--flush=async,sync", "--topics=1", "--rate=max", "--duration=200ms", "--warmup=100ms", "--settle=100ms",
+		"--reps=2", "--no-probe", "--max-bytes=1GiB", "--dir=data", "--out=run")
 	cmd.Dir = dir
 	if b, err := cmd.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("%w: %s", err, b)

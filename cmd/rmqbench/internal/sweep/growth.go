@@ -63,7 +63,11 @@ func matrixPoints(o *Options, rows []matrix, shared ...string) (points []point) 
 				"--no-probe",
 				"--out=" + dir,
 			}
-			return Child(ctx, o.Program, slices.Concat(args, shared, strings.Fields(m.flags), o.RunFlags)...)
+			err := Child(ctx, o.Program, slices.Concat(args, shared, strings.Fields(m.flags), o.RunFlags)...)
+			if err != nil && strings.HasPrefix(err.Error(), Broken) && m.rounds(o) != nil {
+				return nil // the other rounds count
+			}
+			return err
 		}
 		done := func() bool {
 			return m.rounds(o) != nil

@@ -146,6 +146,9 @@ func Child(ctx context.Context, program string, args ...string) error {
 	return errors.New(strings.TrimPrefix(last, "rmqbench: "))
 }
 
+// Broken begins the error of a run whose only fault is that some measurements are broken.
+const Broken = "broken measurements"
+
 // loadRun returns the run in dir, or nil if there is none that can be read.
 func loadRun(dir string) *results.Run {
 	store, err := results.Open(dir)

@@ -1,0 +1,83 @@
+package bench
+
+import (
+	"rmq/internal/host"
+	"rmq/results"
+)
+
+const (
+	// mostBytes caps estimates far above any disk, so that their sums do not overflow.
+	mostBytes = 1 << 56
+	// retentionLagS bounds the seconds of load that are on the disk beyond --retain.
+	retentionLagS = 5
+)
+
+// storesHere reports whether a cell takes disk space in the run's directories.
+func storesHere(c results.Cell) bool {
+	return c.Stores() && c.Extra["target"] == ""
+}
+
+// fixedBytes returns the log that a fixed rate writes in some seconds; 0 if the rate is not fixed.
+func (w *Workload) fixedBytes(seconds float64) int64 {
+	rate, _ := ParseRate(w.Cell.Rate) // Validate reports the error
+	return int64(min(rate.PerS*seconds*float64(w.recordBytes()), mostBytes))
+}
+
+// loadBytes is fixedBytes for warm-up and measurement.
+func (w *Workload) loadBytes() int64 {
+	return w.fixedBytes((w.Duration + w.Warmup).Seconds())
+}
+
+// checkFit rejects a fixed rate that MaxBytes or the disk would end early. auto is set if MaxBytes was AutoBytes.
+func (p *Plan) checkFit(auto bool) error {
+	size := func(n int64) string { return results.FormatBytes(float64(n)) }
+	kept := map[string]int64{} // by directory
+	for _, c := range p.Cells {
+		w := p.workload(c)
+		if !c.Stores() || Steady(c) || w.loadBytes() == 0 {
+			continue
+		}
+		load := "--rate=" + c.Rate + " of " + results.FormatSize(int64(c.SizeBytes)) + " for " + w.Duration.String()
+		fix := "shorten --duration or lower --rate"
+		if storesHere(c) {
+			fix = "add --retain=SIZE, " + fix
+		}
+
+		if storesHere(c) && p.Elsewhere == nil {
+			dir := p.dirOf(c)
+			need := w.NeedBytes()
+			if p.Keep {
+				kept[dir] += int64(min(float64(need)*float64(p.blocks(c)), mostBytes))
+				need = kept[dir]
+				fix = "leave --keep out, " + fix
+			}
+			// Where the segments or a backlog take most of the space, checkDirs has the better advice.
+			byLoad := p.Keep || 2*w.loadBytes()*int64(w.Nodes()) > need
+			if room := diskRoom(existing(dir)); byLoad && need > room {
+				return usagef("%s needs %s of disk with all copies, and %s has room for %s: name another --dir, %s",
+					load, size(need), existing(dir), size(room), fix)
+			}
+		}
+
+		// The warm-up ends when it has used its share.
+		least := w.fixedBytes(w.Duration.Seconds()) + min(w.fixedBytes(w.Warmup.Seconds()), w.MaxBytes/warmupShare)
+		if w.MaxBytes > 0 && least > w.MaxBytes {
+			limit := "--max-bytes=" + results.FormatSize(w.MaxBytes)
+			if auto {
+				limit = "the " + size(w.MaxBytes) + " that --max-bytes=auto allows on this disk"
+			}
+			return usagef("%s needs %s of log, above %s: raise --max-bytes, %s", load, size(w.loadBytes()), limit, fix)
+		}
+	}
+	return nil
+}
+
+// diskRoom returns the bytes that fit into dir before brokers reject messages.
+func diskRoom(dir string) int64 {
+	total, free, avail, err := host.Space(dir)
+	if err != nil || total == 0 {
+		return mostBytes
+	}
+	usable := total - free + avail
+	return max(0, avail-int64(rejectingFree*float64(usable)))
+}

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+
+	"rmq/cmd/rmqbench/internal/sweep"
+	"rmq/results"
+)
+
+// noneBroken fails if a measurement of the runs in dirs is broken, and names the first.
+func noneBroken(dirs ...string) error {
+	var broken []string
+	for _, dir := range dirs {
+		st, err := results.Open(dir)
+		if err != nil {
+			return err
+		}
+		run, err := st.Load()
+		if err != nil {
+			return err
+		}
+		broken = append(broken, brokenParts(run)...)
+	}
+	if len(broken) == 0 {
+		return nil
+	}
+	return &exitError{exitUndecided, fmt.Errorf("%s: %d, the first in %s", sweep.Broken, len(broken), broken[0])}
+}
+
+// brokenParts describes each broken measurement of a run.
+func brokenParts(run *results.Run) (lines []string) {
+	for _, c := range run.Cells {
+		for _, rep := range c.Reps {
+			for _, part := range rep.Parts() {
+				failed := part.FailedGates()
+				i := slices.IndexFunc(failed, func(g results.Gate) bool { return g.Breaks })
+				if i < 0 {
+					continue
+				}
+				line := fmt.Sprintf("%s, round %d: %s: %s", c.Cell.ID(), rep.Block+1, failed[i].Title(), failed[i].Value)
+				if note := failed[i].Note; note != "" {
+					line += "; " + note
+				}
+				lines = append(lines, line)
+			}
+		}
+	}
+	return lines
+}

@@ -230,8 +230,10 @@ func (e *expected) checkGroup(t *testing.T, release, dir string) {
 	was := read(files[0])
 	require.NotEmpty(t, was["origin"])
 
-	// The file is only a copy. Without it a member has to read the document that the release has committed.
-	require.NoError(t, os.Remove(files[0]))
+	// The files are only copies. Without any of them a member has to read the document that the release has committed.
+	for _, file := range files {
+		require.NoError(t, os.Remove(file))
+	}
 	e.checkBrokers(t, dir)
 	for _, file := range files {
 		require.Subset(t, read(file), was, file)

@@ -112,6 +112,7 @@ func (p *Plan) Check() error {
 	if p.Elsewhere != nil {
 		return nil // the stores are not here
 	}
+	p.fitProbe()
 	return p.checkDirs()
 }
 

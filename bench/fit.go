@@ -1,6 +1,8 @@
 package bench
 
 import (
+	"slices"
+
 	"rmq/internal/host"
 	"rmq/results"
 )
@@ -26,6 +28,23 @@ func (w *Workload) fixedBytes(seconds float64) int64 {
 // loadBytes is fixedBytes for warm-up and measurement.
 func (w *Workload) loadBytes() int64 {
 	return w.fixedBytes((w.Duration + w.Warmup).Seconds())
+}
+
+// KnownBytes returns the log that all rounds of a cell write, as far as it is known beforehand: that of a fixed rate and
+// of a backlog. It counts one copy.
+func (p *Plan) KnownBytes(c results.Cell) int64 {
+	w := p.workload(c)
+	round := w.loadBytes() + w.backlogMessages()*w.recordBytes()
+	return int64(min(float64(round)*float64(p.blocks(c)), mostBytes))
+}
+
+// fitProbe drops the probe of a run that only loads running clusters, if this machine has no space for it.
+func (p *Plan) fitProbe() {
+	own := slices.ContainsFunc(p.Cells, func(c results.Cell) bool { return c.Extra["target"] == "" })
+	if have, _ := freeSpace(existing(p.dataDir())); p.Probe != nil && !own && have < probeBytes {
+		p.Probe = nil
+		p.Notes = append(slices.Clip(p.Notes), "the limits of this machine were not measured: its disk has no space for the probe")
+	}
 }
 
 // checkFit rejects a fixed rate that MaxBytes or the disk would end early. auto is set if MaxBytes was AutoBytes.

@@ -66,14 +66,18 @@ func (t Task) Run(ctx context.Context, d Driver, dir string, h Hooks) (*Outcome,
 		p.sleep = nanosleep
 		p.doze = doze
 	}
+	elsewhere := t.Workload.Cell.Extra["target"] != "" // dir is not on the disk of the target
 	out, err := p.do(ctx)
 	if err != nil {
 		// Few targets name a full disk when it makes them fail.
-		if bytes, share := freeSpace(dir); ctx.Err() == nil && share != nil && *share <= rejectingFree {
+		if bytes, share := freeSpace(dir); ctx.Err() == nil && !elsewhere && share != nil && *share <= rejectingFree {
 			err = fmt.Errorf("%w; the disk of %s is %.0f %% full, with %s left: free some space or name another --dir",
 				err, filepath.Dir(dir), 100*(1-*share), results.FormatBytes(float64(bytes)))
 		}
 		return nil, err
+	}
+	if elsewhere && out.Result != nil {
+		out.Result.Resources.FreeDiskFrac = nil
 	}
 	out.Config = p.target.Config
 	return out, nil

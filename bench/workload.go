@@ -232,8 +232,11 @@ func (w *Workload) outstanding(part results.Part) int {
 	return max(1, min(n, fitInMemory))
 }
 
-// NeedBytes is the disk space that one part may take, segments in preparation included.
+// NeedBytes is the disk space that one part may take, segments in preparation included. A running cluster needs none here.
 func (w *Workload) NeedBytes() int64 {
+	if w.Cell.Extra["target"] != "" {
+		return 0
+	}
 	seg := cmp.Or(w.SegmentBytes, 1<<30)
 	masters := int64(w.Cell.Masters())
 	loadS := (w.Duration + w.Warmup).Seconds()

@@ -15,6 +15,7 @@ import (
 	"rmq/bench/internal/stream"
 	"rmq/internal/host"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/lab/running"
 	"rmq/internal/run"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -28,6 +29,7 @@ type clusterRun struct {
 	t       Target
 	rig     rig
 	net     *remoting.Client
+	guard   *running.Guard // nil unless the cluster may hold messages of others
 	topics  []string
 	streams []*stream.Stream
 	tail    *tail // nil without consumers
@@ -70,6 +72,9 @@ func (r *failoverRun) begin(ctx context.Context, with rig) (_ *clusterRun, err e
 		return nil, err
 	}
 
+	if err := e.startGuard(ctx); err != nil {
+		return nil, err
+	}
 	if err := e.makeTopics(ctx); err != nil {
 		return nil, err
 	}
@@ -193,8 +198,9 @@ func (e *clusterRun) flood(
 		failure.CompareAndSwap(nil, &err)
 	}
 
+	bytes := int64(size + recordOverhead)
 	began := time.Now()
-	for i := 0; ctx.Err() == nil && failure.Load() == nil && !stop(ok.Load()); i++ {
+	for i := 0; ctx.Err() == nil && failure.Load() == nil && !stop(ok.Load()) && e.take(ctx, bytes); i++ {
 		slots <- struct{}{}
 		m := &sent{
 			topic: e.topics[i%len(e.topics)],
@@ -213,6 +219,7 @@ func (e *clusterRun) flood(
 			default:
 				ok.Add(1)
 			}
+			e.guard.Done(bytes)
 			<-slots
 		}
 		call := &remoting.Call{
@@ -222,6 +229,7 @@ func (e *clusterRun) flood(
 		}
 		err := conn.Start(call)
 		if err != nil {
+			e.guard.Done(bytes)
 			<-slots
 			fail(err)
 		}
@@ -327,6 +335,7 @@ func (e *clusterRun) most(ctx context.Context) (perS float64, err error) {
 		return 0, errors.Join(err, closeStreams(streams))
 	}
 	load := run.New(context.WithoutCancel(ctx), "failover/calibrate")
+	e.guardLoad(load, float64(sideRate*len(streams)))
 	for _, s := range streams {
 		s.Begin(load)
 	}
@@ -474,6 +483,7 @@ func (e *clusterRun) startLoad(ctx context.Context) (err error) {
 		return err
 	}
 	e.load = run.New(context.WithoutCancel(ctx), "failover/load")
+	e.guardLoad(e.load, e.r.f.RatePerS)
 	for _, s := range e.streams {
 		s.Begin(e.load)
 	}

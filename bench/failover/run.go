@@ -62,6 +62,7 @@ type Options struct {
 	Env             *results.Env
 	Target          string // NameServer of an external cluster on this machine; "": the run starts brokers of ours
 	Cluster         string // of Target; may be empty unless it has several
+	Disposable      bool   // the load may fill the disks of Target
 	JavaClient      string // command of the unmodified Java client; "": left out
 	Progress        func(line string)
 
@@ -162,7 +163,8 @@ type failoverRun struct {
 	o    *Options
 	f    *results.Failover
 	rng  *rand.Rand
-	made int // clusters started so far
+	stop context.CancelCauseFunc // ends the run
+	made int                     // clusters started so far
 }
 
 // procedure returns notes on how the run handles a node that has ended, as far as the figures depend on it.
@@ -268,7 +270,12 @@ func Run(ctx context.Context, o Options) (*results.Failover, error) {
 		}
 	}
 
+	ctx, r.stop = context.WithCancelCause(ctx)
+	defer r.stop(nil)
 	err := r.all(ctx)
+	if cause := context.Cause(ctx); err != nil && cause != nil && !errors.Is(err, cause) {
+		err = errors.Join(cause, err)
+	}
 	r.f.Ended = time.Now()
 	r.f.Complete = err == nil
 	r.f.Reason = ""

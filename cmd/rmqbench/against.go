@@ -163,6 +163,9 @@ func oneTurn(ctx context.Context, program, dir string, args []string) (*results.
 	if failed != nil && err != nil {
 		return nil, usage("%s: %v", program, failed)
 	}
+	if failed != nil {
+		err = hadRoom(st)
+	}
 	return st, err
 }
 

@@ -17,6 +17,7 @@ import (
 	"rmq/bench"
 	"rmq/bench/failover"
 	"rmq/bench/probe"
+	"rmq/internal/factor"
 	"rmq/internal/version"
 	"rmq/results"
 	"rmq/results/report"
@@ -46,6 +47,7 @@ type failoverFlags struct {
 	seed        int64
 	noConsumers bool
 	keep        bool
+	disposable  bool
 
 	faultsDir  string
 	javaClient string
@@ -125,6 +127,7 @@ what became of every message; at the end all of it is read back.`,
 		"NameServer of a cluster that runs on this machine already, with one broker name, "+
 			"instead of brokers started here; --repl and --flush say what it is")
 	fl.StringVar(&f.cluster, "cluster", "", "`name` of the cluster, if the name server of --target has several")
+	fl.BoolVar(&f.disposable, "disposable-target", false, factor.Named(factor.Disposable).Help)
 	fl.StringVar(&f.driver, "driver", "",
 		"several systems instead, in clusters of three nodes: "+
 			"some of kafka, nats, rabbitmq, rocketmq (its controller mode), rocketmq-dledger, ours. "+
@@ -161,6 +164,7 @@ func (f *failoverFlags) options() (failover.Options, error) {
 		JavaClient: f.javaClient,
 		Target:     f.target,
 		Cluster:    f.cluster,
+		Disposable: f.disposable,
 		OutDir:     f.out,
 		DataDir:    f.dir,
 		Keep:       f.keep,
@@ -248,11 +252,14 @@ func runFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writer
 		return err
 	}
 	if o.Target != "" {
-		t := &target{addr: o.Target, chosen: o.Cluster}
+		t := &target{addr: o.Target, chosen: o.Cluster, disposable: o.Disposable}
 		if err := t.find(ctx, o.Driver); err != nil {
 			return err
 		}
-		fmt.Fprintln(stderr, "rmqbench: target", t)
+		if err := t.fits(float64(o.Log), "--log"); err != nil {
+			return err
+		}
+		t.tell(stderr)
 		o.Cluster = t.found.Name // while its only node is down, another cluster must not take its place
 	}
 	if err := os.MkdirAll(o.OutDir, 0o755); err != nil {

@@ -192,6 +192,8 @@ func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
 		len(p.Cells), strings.Join(drivers, ","), p.Reps, (took * time.Duration(builds)).Round(time.Second), results.FormatBytes(float64(bytes)))
 	for _, t := range f.targets {
 		fmt.Fprintln(stdout, "target     ", t)
+		fmt.Fprintln(stdout, "its disks  ", t.space())
+		t.warn(stderr)
 	}
 	return err
 }

@@ -22,6 +22,7 @@ import (
 	"rmq/bench/driver/null"
 	"rmq/bench/driver/wire"
 	"rmq/cmd/rmqbench/internal/hosts"
+	"rmq/internal/factor"
 	"rmq/internal/version"
 	"rmq/results"
 	"rmq/results/report"
@@ -88,6 +89,11 @@ func (f *runFlags) driverNotes(drivers []string) (notes []string) {
 	if slices.Contains(drivers, "ours") && f.encodes() {
 		notes = append(notes, "--driver=ours with --batch or --header: rmqbench encodes the requests itself, as with wire")
 	}
+	for _, d := range drivers {
+		if f.varied("target") && factor.IsOther(d) && !factor.UsesNameServer(d) {
+			notes = append(notes, "--driver="+d+" cannot read the disk usage of --target: bound the load with --max-bytes")
+		}
+	}
 	return append(notes, f.leftOut(drivers)...)
 }
 
@@ -149,6 +155,9 @@ func runBench(
 	}
 	p, err := f.plan()
 	if err != nil {
+		return err
+	}
+	if err := f.fitTargets(p); err != nil {
 		return err
 	}
 	var spread hosts.Options
@@ -253,6 +262,11 @@ func runBench(
 		fmt.Fprintf(stderr, "rmqbench: interrupted; what was measured is in %s, marked incomplete\n", st.Dir())
 		err = errors.Join(err, finishReport(st, stdout, stderr))
 		return &exitError{exitInterrupted, onlyOthers(err)}
+	}
+	if len(f.targets) > 0 {
+		if err := hadRoom(st); err != nil {
+			return errors.Join(err, finishReport(st, stdout, stderr))
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("%w (what was measured is in %s, marked incomplete)", err, st.Dir())

@@ -18,6 +18,7 @@ import (
 func startMaster(t *testing.T, beside *wire.Cluster, name string, conf ...string) *wire.Cluster {
 	program, err := exec.LookPath("mqbroker")
 	require.NoError(t, err)
+	conf = append(conf, "flushIntervalCommitLog=10", "flushCommitLogLeastPages=0") // a run waits for the last flush
 	spec := wire.Spec{Flush: "async", SegmentBytes: 1 << 20, Beside: beside, Name: name, Conf: conf}
 	c, err := wire.Start(t.Context(), wire.Driver{BinDir: filepath.Dir(program)}, t.TempDir(), spec)
 	require.NoError(t, err)
@@ -80,5 +81,25 @@ func TestTargetMasters(t *testing.T) {
 		require.Contains(t, onTarget(t, a, exitOK, shortRun+"--consumers=1 "+flags), "none lost")
 		require.Greater(t, figureOf(t, a, puts)-toA, 10, flags)
 		require.Greater(t, figureOf(t, b, puts)-toB, 10, flags)
+	}
+}
+
+// Proves that no load takes a broker to the point where it deletes messages: a known one is rejected, and others stop.
+func TestTargetRoom(t *testing.T) {
+	t.Parallel()
+	const full = shortRun + "--rate=max --size=16KiB --duration=5s "
+	for _, command := range []string{
+		full + "--max-bytes=1MiB --reps=20",
+		full + "--driver=rocketmq",
+		full + "--producers=2 --load-hosts=local,local",
+		"failover --repl=none --events=freeze --trials=1 --topics=1 --log=1MiB",
+	} {
+		c := startMaster(t, nil, "a", "fileReservedSize=4M")
+		require.Regexp(t, "^rmqbench: the run writes .* has room for .*fileReservedSize", onTarget(t, c, exitUsage, shortRun+"--reps=100"))
+		onTarget(t, c, exitOK, shortRun+"--reps=100 --disposable-target --dry-run")
+		require.Zero(t, figureOf(t, c, puts))
+
+		require.Contains(t, onTarget(t, c, exitFailed, command), "stopped to protect the target's other topics: broker a")
+		require.Less(t, figureOf(t, c, "commitLogMaxOffset"), 4<<20, command)
 	}
 }

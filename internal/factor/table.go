@@ -190,6 +190,10 @@ var Table = []*Factor{
 		applies: atNameServer, nowhere: needsNameServer, BesideLoad: true, Free: true,
 	},
 	{
+		Name: Disposable, Group: Systems, Help: "do not stop before --target deletes messages to make room", Switch: "yes",
+		applies: atNameServer, nowhere: needsNameServer, BesideLoad: true,
+	},
+	{
 		Name: "path", Group: Storage, Help: "`parts` of the engine: whole, or log without encoding, queues and index",
 		Default: "whole", Neutral: "whole", Blank: true, parse: oneOf(Paths...), Needs: engineAlone,
 	},

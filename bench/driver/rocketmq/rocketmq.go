@@ -16,6 +16,7 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/peer"
 	"rmq/bench/driver/wire"
+	"rmq/internal/factor"
 	"rmq/replication/modes"
 	"rmq/results"
 )
@@ -374,6 +375,9 @@ func (s System) Load(ctx context.Context, addr string, frozen []int, c bench.Con
 	c.Cell.Extra = maps.Clone(c.Cell.Extra)
 	if c.Cell.Extra == nil {
 		c.Cell.Extra = map[string]string{}
+	}
+	if c.Cell.Extra[wire.FactorTarget] == "" {
+		c.Cell.Extra[factor.Disposable] = "yes"
 	}
 	c.Cell.Extra[wire.FactorTarget] = addr
 	d := wire.Driver{Pause: frozen, KeepsRoles: !s.DLedger, Clients: true}

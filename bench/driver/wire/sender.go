@@ -93,11 +93,11 @@ func (s *session) connect(ctx context.Context, ops []*bench.Op, how shape) (benc
 	}
 	switch {
 	case s.driver.GRPC != nil:
-		return s.newPortSender(ops, how)
+		return s.guarded(s.newPortSender(ops, how))
 	case s.driver.Clients:
-		return s.newClients(ctx, ops, how)
+		return s.guarded(s.newClients(ctx, ops, how))
 	}
-	return s.newSender(ctx, ops, how)
+	return s.guarded(s.newSender(ctx, ops, how))
 }
 
 // newSender connects a sender that encodes requests itself.
@@ -256,6 +256,8 @@ func (sl *slot) finish(timing *sendtime.Timing, err error) {
 func (s *session) complete(op *bench.Op, size int64, err error) {
 	if err == nil {
 		s.count(size)
+	} else {
+		s.guard.Done(size)
 	}
 	op.Err = err
 	op.Complete()
@@ -265,6 +267,7 @@ func (s *session) complete(op *bench.Op, size int64, err error) {
 func (s *session) count(size int64) {
 	s.acked.Add(1)
 	s.bytes.Add(size)
+	s.guard.Done(size)
 }
 
 func (sl *slot) complete(timing *sendtime.Timing, err error) {

@@ -18,6 +18,7 @@ import (
 	product "rmq/client"
 	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/running"
 	"rmq/internal/run"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -156,6 +157,7 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err 
 		if err := s.find(ctx); err != nil {
 			return nil, err
 		}
+		s.startGuard(ctx)
 		return s, s.findPorts(ctx)
 	}
 
@@ -198,7 +200,8 @@ type session struct {
 	clients   []*product.Client // of all workers; empty where the driver encodes requests itself
 
 	ports      []string       // addresses for gRPC
-	background *run.Group     // the ports and their senders
+	guard      *running.Guard // nil unless the cluster may hold messages of others
+	background *run.Group     // the guard, the ports and their senders
 	watched    []*watchedNode // nil until events are first fetched
 }
 

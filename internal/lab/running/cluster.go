@@ -1,4 +1,6 @@
 // Package running inspects a cluster of rmq or Apache RocketMQ that a benchmark has not started, and that may serve others.
+//
+// Files: cluster finds its brokers, room computes the space of one, and guard stops a load before that is used up.
 package running
 
 import (

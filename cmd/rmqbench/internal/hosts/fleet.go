@@ -14,6 +14,7 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/wire"
+	"rmq/internal/factor"
 	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
@@ -193,7 +194,7 @@ func (f *Fleet) Measure(ctx context.Context, t bench.Task, progress func(bench.P
 		if err != nil {
 			return nil, err
 		}
-		t.Workload.Cell = t.Workload.Cell.With(map[string]string{wire.FactorTarget: nameServer})
+		t.Workload.Cell = t.Workload.Cell.With(map[string]string{wire.FactorTarget: nameServer, factor.Disposable: "yes"})
 	}
 	shares := t.Split(len(f.loads))
 	loads := f.loads[:len(shares)]

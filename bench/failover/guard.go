@@ -1,0 +1,51 @@
+package failover
+
+import (
+	"context"
+	"time"
+
+	"rmq/internal/lab/running"
+	"rmq/internal/run"
+)
+
+// recordOverhead estimates the bytes of a record beside its body.
+const recordOverhead = 256
+
+// startGuard reads the disks of an external cluster, unless its messages are disposable.
+func (e *clusterRun) startGuard(ctx context.Context) error {
+	o := e.r.o
+	if o.Target == "" || o.Disposable {
+		return nil
+	}
+	found, err := running.Find(ctx, e.net, o.Target, o.Cluster)
+	if err == nil {
+		e.guard = running.NewGuard(ctx, e.net, found, o.Topics*o.Queues)
+	}
+	return err
+}
+
+// take ends the run unless the cluster has room for so many more bytes.
+func (e *clusterRun) take(ctx context.Context, bytes int64) bool {
+	err := e.guard.Take(ctx, bytes)
+	if err != nil {
+		e.r.stop(err)
+	}
+	return err == nil
+}
+
+// guardLoad takes the room for a scheduled load a second ahead, because a schedule must not wait for a frozen node.
+func (e *clusterRun) guardLoad(load *run.Group, perS float64) {
+	if e.guard == nil {
+		return
+	}
+	bytes := int64(perS * float64(e.r.o.Size+recordOverhead))
+	load.Go("disks", e.guard.Run)
+	load.Go("guard", func(ctx context.Context) error {
+		for next := time.Now(); ctx.Err() == nil && e.take(ctx, bytes); e.guard.Done(bytes) {
+			next = next.Add(time.Second)
+			run.Sleep(ctx, time.Until(next), nil)
+		}
+		load.Cancel()
+		return nil
+	})
+}

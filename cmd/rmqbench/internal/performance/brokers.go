@@ -74,39 +74,6 @@ func (r *Report) contestRows() (t rows) {
 	return t
 }
 
-func (r *Report) withOutcome(outcome string) []contest {
-	return slices.DeleteFunc(r.contests(), func(c contest) bool { return c.outcome() != outcome })
-}
-
-func (r *Report) tally() string {
-	return fmt.Sprintf("Of %d comparisons with other brokers rmq loses %d and wins %d; its lead in the other %d is unproven.",
-		len(r.contests()), len(r.withOutcome(loses)), len(r.withOutcome(wins)), len(r.withOutcome(unproven)))
-}
-
-// extremes returns a sentence on the largest win and on the worst loss, in throughput and in latency.
-func (r *Report) extremes() (said []string) {
-	byLead := func(a, b contest) int { return cmp.Compare(a.Lead, b.Lead) }
-	for _, kind := range []string{"throughput", "p99"} {
-		ofOtherKind := func(c contest) bool { return !strings.HasPrefix(c.Figure, kind) }
-		if won := slices.DeleteFunc(r.withOutcome(wins), ofOtherKind); len(won) > 0 {
-			said = append(said, "Its largest win in "+slices.MaxFunc(won, byLead).sentence())
-		}
-		if lost := slices.DeleteFunc(r.withOutcome(loses), ofOtherKind); len(lost) > 0 {
-			said = append(said, "Its worst loss in "+slices.MinFunc(lost, byLead).sentence())
-		}
-	}
-	return said
-}
-
-func (c contest) sentence() string {
-	kind, load, _ := strings.Cut(c.subject(), ", ")
-	if load == "" {
-		kind = "latency"
-		load = c.Figure
-	}
-	return fmt.Sprintf("%s: %s against %s (%s; %s).", kind, c.Ours, c.Rival, load, c.Class.Means())
-}
-
 // memory lists the peak of each single server without the page cache, the smallest first.
 func (r *Report) memory() string {
 	cells := r.all(brokers, streaming)

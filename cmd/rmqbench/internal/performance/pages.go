@@ -58,8 +58,6 @@ func (r *Report) fill(w io.Writer, name string) error {
 		"topicHeadline": func() string { return cmp.Or(r.topics.Headline, "Many topics were not measured.") },
 		"topicRate":     r.topicRate,
 
-		"tally":         r.tally,
-		"extremes":      r.extremes,
 		"contestRows":   r.contestRows,
 		"memory":        r.memory,
 		"neighbourRows": r.neighbourRows,

@@ -18,7 +18,7 @@ import (
 func startMaster(t *testing.T, beside *wire.Cluster, name string, conf ...string) *wire.Cluster {
 	program, err := exec.LookPath("mqbroker")
 	require.NoError(t, err)
-	conf = append(conf, "flushIntervalCommitLog=10", "flushCommitLogLeastPages=0") // a run waits for the last flush
+	conf = append(conf, "flushIntervalCommitLog=10", "flushCommitLogThoroughInterval=10") // a run waits for the last flush
 	spec := wire.Spec{Flush: "async", SegmentBytes: 1 << 20, Beside: beside, Name: name, Conf: conf}
 	c, err := wire.Start(t.Context(), wire.Driver{BinDir: filepath.Dir(program)}, t.TempDir(), spec)
 	require.NoError(t, err)

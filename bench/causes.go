@@ -15,13 +15,14 @@ func (o *Op) CompleteTimed(t *sendtime.Timing, way *sendtime.Way) {
 	o.acked = c.now()
 	o.parts = t.Parts
 	o.timed = true
+	origin := c.process + c.skipped()
 	inside := t.Parts.Total()
 	if way == nil {
-		o.parts[sendtime.Response] += max(0, c.process+o.acked-t.Began-inside)
+		o.parts[sendtime.Response] += max(0, origin+o.acked-t.Began-inside)
 	} else {
 		// The broker cannot see how long a request has waited in the socket.
 		outside := max(0, o.acked-o.sent-inside)
-		o.parts[sendtime.Queue] += min(way.Waited(c.process+o.sent, t.Began), outside)
+		o.parts[sendtime.Queue] += min(way.Waited(origin+o.sent, t.Began), outside)
 	}
 	o.owner.push(o)
 }

@@ -28,6 +28,7 @@ func (p *partRun) collect(first, last snapshot) *Outcome {
 		Started:   p.clock.origin.Add(time.Duration(t0)).Round(0),
 		MeasuredS: dur,
 		AskedS:    w.Duration.Seconds(),
+		TurnS:     p.turn.Seconds(),
 		Load: results.Load{
 			Mode:        p.part,
 			Producers:   w.Cell.Producers,
@@ -446,11 +447,14 @@ func (p *partRun) deviceShares(res *results.Resources, first, last *snapshot) {
 	if own != nil {
 		// own misses writes to pages that were already dirty. The logs and the prepared bytes are a lower bound.
 		atLeast := log*int64(p.wl.Nodes()) + prep
-		written = min(*dev, max(*own, atLeast))
+		written = max(*own, atLeast)
+		if p.turn == 0 { // else write-back falls into the turns of others too
+			written = min(*dev, written)
+		}
 	}
 
 	res.DevFinalBytes = results.Ptr(int64(float64(written-prep)*share) + res.PrepareBytes)
-	if own != nil && res.DevWriteBytes != nil && *dev > 0 {
+	if own != nil && res.DevWriteBytes != nil && *dev > 0 && p.turn == 0 {
 		foreign := float64(*dev-written) / float64(*dev)
 		res.ForeignDevBytes = results.Ptr(int64(foreign * float64(*res.DevWriteBytes)))
 	}

@@ -166,23 +166,6 @@ func (o *Op) Complete() {
 	o.owner.push(o)
 }
 
-// clock counts nanoseconds since a part began. Adding mono converts them to CLOCK_MONOTONIC.
-type clock struct {
-	origin  time.Time
-	mono    int64 // CLOCK_MONOTONIC at origin
-	process int64 // sendtime.Now at origin
-}
-
-func newClock() *clock {
-	now := time.Now()
-	return &clock{origin: now, mono: monotonic(), process: sendtime.At(now)}
-}
-
-// now returns the nanoseconds since origin.
-func (c *clock) now() int64 {
-	return int64(time.Since(c.origin))
-}
-
 // inbox takes completions from any goroutine and gives them to one worker in batches: a stack
 // that is linked through the messages and taken whole. The padding keeps head and idle on cache lines of their own.
 type inbox struct {

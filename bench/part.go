@@ -11,6 +11,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"rmq/bench/internal/turns"
 	"rmq/internal/diskstats"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/run"
@@ -62,6 +63,13 @@ type partRun struct {
 	backlog *results.Backlog // nil without one
 	synced  atomic.Bool      // the final sync is done: consumers will receive nothing more
 
+	side   *turns.Side   // nil if the part has the machine to itself
+	turn   time.Duration // 0: the whole load is one turn
+	onTurn chan struct{} // held between turns, and by the sampler while it reads; it guards others
+	others snapshot      // what the machine has counted between the turns
+
+	waited, waitingCPU time.Duration // see wait
+
 	neighbour *worker   // the modest producer, which is not among the workers; nil without one
 	all       *recorder // of all workers, once the load has ended
 
@@ -80,6 +88,7 @@ type partRun struct {
 // do runs the part through all its phases but teardown.
 func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	p.clock = newClock()
+	p.onTurn = make(chan struct{}, 1)
 	p.events = &eventLog{clock: p.clock}
 	if p.wl.Cell.Stores() {
 		p.disk = diskstats.Of(p.dir)
@@ -129,6 +138,7 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 		return nil, err
 	}
 
+	p.wait(session, p.side.Await)
 	if p.can.Events != nil {
 		p.can.Events(ctx) // skips the events so far, and compares the clocks while the nodes are idle
 	}
@@ -192,6 +202,7 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 		return nil, err
 	}
 	out := p.collect(first, last)
+	p.finishTurns(session, out.Result)
 	if p.trial {
 		return out, nil
 	}
@@ -474,7 +485,25 @@ func (p *partRun) load(ctx context.Context, session Session) error {
 	})
 
 	p.sleepUntil(p.workers[0].base)
-	ws := run.New(g.Context(), "bench/load")
+	err := p.runWorkers(g.Context(), session)
+	over()
+	if e := g.Wait(); err == nil && !errors.Is(e, context.Canceled) {
+		err = e
+	}
+	if err == nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return err
+}
+
+// runWorkers returns when all workers have finished.
+func (p *partRun) runWorkers(ctx context.Context, session Session) error {
+	if p.turn > 0 {
+		if err := p.takeTurns(ctx, session); err != nil {
+			return err
+		}
+	}
+	ws := run.New(ctx, "bench/load")
 	for _, w := range p.everyWorker() {
 		f := w.runClosed
 		if p.guests != nil {
@@ -484,16 +513,7 @@ func (p *partRun) load(ctx context.Context, session Session) error {
 		}
 		ws.Go(fmt.Sprintf("worker-%d", w.id), f)
 	}
-
-	err := ws.Wait()
-	over()
-	if e := g.Wait(); err == nil && !errors.Is(e, context.Canceled) {
-		err = e
-	}
-	if err == nil && ctx.Err() != nil {
-		err = context.Cause(ctx)
-	}
-	return err
+	return ws.Wait()
 }
 
 // catchUp waits until every replica has all acknowledged messages, and records the time.
@@ -520,7 +540,6 @@ func (p *partRun) sample(ctx context.Context, session Session) error {
 	p.snapshot(session)
 	seen := p.workers[0].base        // boundaries up to here have their snapshot
 	_, _, lastAcked := p.published() // not 0 after a backlog
-	told := time.Now()
 	lastAt := p.clock.now()
 
 	for {
@@ -529,6 +548,8 @@ func (p *partRun) sample(ctx context.Context, session Session) error {
 		untilNext := time.Duration(next - p.clock.now())
 		wait := max(100*time.Microsecond, min(untilNext, sampleCheck))
 		ended := pause(ctx, wait) != nil
+		p.onTurn <- struct{}{} // do not poll a stopped clock
+		<-p.onTurn
 		// The part may end right after its last boundary, which still needs a snapshot.
 		now := p.clock.now()
 		if now >= next {
@@ -543,7 +564,7 @@ func (p *partRun) sample(ctx context.Context, session Session) error {
 			return nil //nolint:nilerr // the part ends: no more samples
 		}
 
-		if time.Since(told) >= progressEvery {
+		if now-lastAt >= int64(progressEvery) {
 			_, _, acked := p.published()
 			phase := results.PhaseMeasure
 			switch {
@@ -565,7 +586,6 @@ func (p *partRun) sample(ctx context.Context, session Session) error {
 			}
 			rate := float64(acked-lastAcked) / seconds(now-lastAt)
 			p.tell(rate, float64(p99)/1e3)
-			told = time.Now()
 			lastAcked = acked
 			lastAt = now
 		}
@@ -584,7 +604,10 @@ func (p *partRun) published() (due, sent, acked int64) {
 
 // snapshot reads all counters and appends them to p.snaps.
 func (p *partRun) snapshot(session Session) snapshot {
+	p.onTurn <- struct{}{}
 	s := takeSnapshot(p.clock, p.disk, p.dir, session.Counters)
+	s.add(&p.others, -1)
+	<-p.onTurn
 	s.due, s.sent, s.acked = p.published()
 	s.consumed = p.leastConsumed()
 	p.mu.Lock()

@@ -331,7 +331,7 @@ func TestLastBoundaryGetsItsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeTarget{}
 		w := &Workload{Cell: testCell(), Duration: time.Second, Workers: 1}
-		p := &partRun{wl: w, part: results.PartClosed, driver: f, clock: newClock(), dir: t.TempDir()}
+		p := &partRun{onTurn: make(chan struct{}, 1), wl: w, part: results.PartClosed, driver: f, clock: newClock(), dir: t.TempDir()}
 		require.NoError(t, p.makeWorkers(t.Context(), f, []string{"a"}))
 		p.schedule()
 

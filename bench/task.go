@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"time"
 
+	"rmq/bench/internal/turns"
 	"rmq/internal/sendtime"
 	"rmq/results"
 )
@@ -22,7 +23,9 @@ type Task struct {
 	Again    bool // the same server is measured next
 	Trial    bool // a try of a search: nothing is read back
 
-	attempt int // counts the earlier parts of this kind in the repetition
+	attempt int         // counts the earlier parts of this kind in the repetition
+	side    *turns.Side // see partRun
+	turn    time.Duration
 }
 
 // Hooks connect a task with its caller. Each may be nil.
@@ -58,6 +61,7 @@ func (t Task) Run(ctx context.Context, d Driver, dir string, h Hooks) (*Outcome,
 	p := &partRun{
 		wl: &t.Workload, part: t.Part, rate: t.RatePerS, from: t.RateFrom, runID: t.RunID, seed: t.Seed, again: t.Again, trial: t.Trial,
 		driver: d, dir: dir, target: &results.Target{}, report: h.Progress, sleep: h.Sleep, doze: h.Sleep, ready: h.Ready,
+		side: t.side, turn: t.turn,
 	}
 	if p.report == nil {
 		p.report = func(Progress) {}

@@ -29,8 +29,8 @@ func (p *partRun) fetchEvents(ctx context.Context) {
 	for node, report := range p.can.Events(ctx) {
 		p.watched = true
 		for _, e := range report.Events {
-			at := e.End - p.clock.process
-			if at < p.workers[0].base {
+			at, onTurn := p.clock.at(e.End - p.clock.process)
+			if !onTurn || at < p.workers[0].base {
 				continue
 			}
 			p.events.put(event{at: at, took: e.Took, kind: e.Kind, detail: e.Detail, node: node, follower: !report.Leads})

@@ -374,11 +374,18 @@ func (w *worker) takeFree() *Op {
 func (w *worker) runClosed(ctx context.Context) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
+	w.keepInFlight(ctx, timer, neverEnds)
+	w.pub.due.Store(w.n)
+	w.finish(ctx, timer)
+	return w.result(ctx)
+}
 
+// keepInFlight replaces each completed message until end, in ns after the warm-up, or until the window ends.
+func (w *worker) keepInFlight(ctx context.Context, timer *time.Timer, end int64) {
 	var checked int64 // when outruns was last false
 	for ctx.Err() == nil && w.err == nil {
 		began := w.clock.now()
-		if began >= w.win.t1.Load() {
+		if began >= min(w.win.t0.Load()+end, w.win.t1.Load()) {
 			break
 		}
 		w.drain()
@@ -403,10 +410,6 @@ func (w *worker) runClosed(ctx context.Context) error {
 		}
 		w.flush(began)
 	}
-
-	w.pub.due.Store(w.n)
-	w.finish(ctx, timer)
-	return w.result(ctx)
 }
 
 // runOpen sends messages as they fall due, regardless of completions, until the window ends. Then it waits for those
@@ -517,16 +520,20 @@ func (w *worker) sendDue(now int64) bool {
 	return false
 }
 
-// finish waits for the messages in flight, at most until the grace period ends. An open loop records the rest at
-// their age.
-func (w *worker) finish(ctx context.Context, timer *time.Timer) {
-	limit := w.win.t1.Load() + w.grace
+// awaitInFlight waits for the messages in flight, at most until limit.
+func (w *worker) awaitInFlight(ctx context.Context, timer *time.Timer, limit int64) {
 	w.drain()
 	for w.inFlight > 0 && w.clock.now() < limit && ctx.Err() == nil {
 		w.rec.tick(w.clock.now())
 		w.in.wait(timer)
 		w.drain()
 	}
+}
+
+// finish waits for the messages in flight, at most until the grace period ends. An open loop records the rest at
+// their age.
+func (w *worker) finish(ctx context.Context, timer *time.Timer) {
+	w.awaitInFlight(ctx, timer, w.win.t1.Load()+w.grace)
 
 	now := w.clock.now()
 	w.rec.tick(now)

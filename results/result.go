@@ -316,6 +316,8 @@ type Resources struct {
 	TargetRSSMaxBytes     int64    `json:"target_rss_max_bytes,omitempty"`
 	TargetRSSAnonMaxBytes int64    `json:"target_rss_anon_max_bytes,omitempty"` // without the page cache
 	TargetSyscalls        *int64   `json:"target_syscalls,omitempty"`           // that read or write
+	// WaitingCores is their CPU use during the turns of other cells.
+	WaitingCores float64 `json:"target_waiting_cores,omitempty"`
 	// TargetGCPauseMaxUS is the longest time for which one garbage collection stopped a node of rmq.
 	TargetGCPauseMaxUS *float64 `json:"target_gc_pause_max_us,omitempty"`
 

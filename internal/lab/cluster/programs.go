@@ -12,6 +12,7 @@ import (
 
 	"rmq/internal/freeport"
 	"rmq/internal/host"
+	"rmq/internal/lab/builds"
 	"rmq/internal/run"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -72,6 +73,9 @@ func AddModes(ctx context.Context, broker string) error {
 	out, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		why, _, _ := strings.Cut(string(exit.Stderr), "\n") // a panic of Register continues with its stack
+		if strings.Contains(why, "unknown") && builds.PredatesModes(ctx, broker) {
+			return nil
+		}
 		err = fmt.Errorf("%w: %.300s", err, why)
 	}
 	if err == nil {

@@ -3,38 +3,70 @@ package bench
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
 const (
 	objectiveTry  = 2 * time.Second
 	objectiveStep = 1.1 // the search ends when a kept and a missed rate are so close
-	usualTries    = 7   // for the estimate of the time
-	maxTries      = 16
+	usualTries    = 8   // for the estimate of the time
+	maxTries      = 28
 	lowestRate    = 100 // msg/s, unless full speed is low too; a try then still has 200 messages
 )
 
-// bracket encloses the highest rate that keeps an objective. A bound of 0 is not known yet.
-type bracket struct{ kept, missed float64 }
+// bracket encloses the highest rate that keeps an objective.
+type bracket struct {
+	kept   float64   // 0: none is known yet
+	missed []float64 // descending, and above kept; a rate that was missed twice is there twice
+}
 
 // next takes the outcome of a try, and returns the rate of the next one, or 0 at the end.
 func (b *bracket) next(t results.TriedLoad, floor float64) float64 {
 	if t.Kept {
 		b.kept = t.RatePerS
+		b.missed = slices.DeleteFunc(b.missed, func(rate float64) bool { return rate <= b.kept })
 	} else {
-		b.missed = t.RatePerS
+		b.missed = append(b.missed, t.RatePerS)
 	}
-	switch {
-	case b.missed == 0:
+	last := len(b.missed) - 1
+	if last < 0 {
 		return 2 * b.kept // a schedule may have more messages in flight than full speed had
-	case b.kept == 0 && b.missed > floor:
-		return max(b.missed/4, floor)
-	case b.kept > 0 && b.missed > objectiveStep*b.kept:
-		return math.Sqrt(b.kept * b.missed)
+	}
+	switch missed := b.missed[last]; {
+	case b.kept == 0 && missed > floor:
+		return max(missed/4, floor)
+	case b.kept > 0 && missed > objectiveStep*b.kept:
+		return math.Sqrt(b.kept * missed)
+	case slices.Index(b.missed, missed) == last:
+		return missed // one stall of the machine may have caused the miss that ends the search
 	}
 	return 0
+}
+
+// addObjective adds the figures that the objective of a cell is judged by, if it has one.
+func (o *Outcome) addObjective(c results.Cell) {
+	goal, err := factor.Objective(c.Extra[results.FactorObjective])
+	name := results.HistResponse
+	if goal.EndToEnd {
+		name = results.HistE2E
+	}
+	h := results.FindHist(o.Hists, results.PartOpen, name)
+	if err != nil || h == nil {
+		return
+	}
+	o.Result.Latency.Objective = us(h.ValueAtPercentile(goal.Percentile))
+	if goal.Percentile > 99 && !results.SupportsPercentile(goal.Percentile, h.TotalCount()) {
+		o.Result.Latency.Objective = us(h.Max()) // too few messages: it is at most that
+	}
+	for _, bar := range h.Distribution() {
+		if bar.From > int64(goal.Limit) {
+			o.Result.Counts.Late += bar.Count
+		}
+	}
 }
 
 // highestRate measures the open part at the highest rate that keeps the objective of the cell, or at the lowest that it
@@ -97,7 +129,7 @@ func (w *Workload) partTime() time.Duration { return w.Duration + w.Warmup + w.S
 
 // searchTime estimates the time of the tries in one round.
 func (w *Workload) searchTime() time.Duration {
-	if w.Cell.Extra[results.FactorObjective] == "" {
+	if !w.Cell.SearchesRate() {
 		return 0
 	}
 	short := w.shortened()

@@ -83,3 +83,17 @@ func TestObjectiveWithinMaxBytes(t *testing.T) {
 		require.True(t, slices.ContainsFunc(loads, func(l results.TriedLoad) bool { return l.EndedEarly }), "%+v", loads)
 	})
 }
+
+// Proves that a false miss in any one try leaves the outcome of a search within a step of the capacity.
+func TestOneStallEndsNoSearch(t *testing.T) {
+	const capacity = 3420
+	for _, full := range []float64{190, 20_000} {
+		for stalled := range 12 {
+			var b bracket
+			for try, rate := 0, full; rate > 0 && try < maxTries; try++ {
+				rate = b.next(results.TriedLoad{RatePerS: rate, Kept: rate <= capacity && try != stalled}, 19)
+			}
+			require.Greater(t, b.kept*objectiveStep, float64(capacity), "from %g, stall in try %d", full, stalled)
+		}
+	}
+}

@@ -30,6 +30,11 @@ type DriverAbilities struct {
 	Settings func(c results.Cell) []map[string]string
 	// Referee returns the tool that can make the load of a cell at full speed; nil if there is none.
 	Referee func(c results.Cell) *Referee
+	// Version identifies the installed system, for Plan.SettingsDir. nil: it changes with this program.
+	Version func(c results.Cell) string
+	// Turn returns the shortest turn in which the target of a cell has the throughput of a long round. The driver must
+	// then allow several sessions at once. nil or 0: each is measured alone.
+	Turn func(c results.Cell) time.Duration
 }
 
 // SessionAbilities declares the optional features of a [Session]. A session returns them from a method Abilities,

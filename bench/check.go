@@ -34,6 +34,9 @@ func (p *Plan) boundBytes() {
 	}
 
 	loadTime := p.Base.Duration + p.Base.Warmup
+	if p.lengthens() {
+		loadTime = max(loadTime, longestDuration+longestWarmup)
+	}
 	most := int64(loadTime.Seconds() * fastestLog)
 	for _, c := range p.Cells {
 		w := p.workload(c)
@@ -51,7 +54,7 @@ func (p *Plan) boundBytes() {
 		if storesHere(c) && frac != nil && !Steady(c) {
 			// Use only the space above the share that is kept free, but at least an eighth beside the segments: a
 			// crowded disk merely disturbs a result, while a part that is cut short breaks it.
-			room := float64(have) * (1 - keptFree/max(*frac, keptFree))
+			room := aboveKeptFree(have, *frac)
 			room = max(room, float64(min(have, w.NeedBytes()+have/8)))
 
 			// NeedBytes adds an eighth to each byte of log, on every node.
@@ -60,6 +63,11 @@ func (p *Plan) boundBytes() {
 		}
 	}
 	p.Base.MaxBytes = max(most, leastLog)
+}
+
+// aboveKeptFree returns how many of the free bytes of a disk, which are the share frac of it, a run may use.
+func aboveKeptFree(free int64, frac float64) float64 {
+	return float64(free) * (1 - keptFree/max(frac, keptFree))
 }
 
 // Check looks for problems that would stop the run, before anything is written. Errors are *UsageError.

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"rmq/internal/factor"
@@ -28,6 +29,10 @@ type Plan struct {
 	Reps  int      // blocks
 	// ScheduleReps is the number of blocks that measure cells with a fixed rate; 0: all. Full speed is in every block.
 	ScheduleReps int
+	// Budget, unless it is 0, has the sides of each question take turns, and adds blocks until all are decided or this
+	// time is spent. Reps is then the least number of blocks. Searches and the warm-up of servers do not count.
+	// A slow target is measured for longer than Base says, unless Pinned has "duration" and "warmup".
+	Budget time.Duration
 
 	OutDir  string // of the run; must not hold one yet
 	DataDir string // for the stores; "" is OutDir/data
@@ -51,6 +56,9 @@ type Plan struct {
 	// defaults. See DriverAbilities.Settings and Referee. The search leaves the factors in Pinned as the cells have them.
 	Search time.Duration
 	Pinned []string
+	// SettingsDir keeps the outcomes of searches between runs; "": nothing does. SearchAgain replaces them.
+	SettingsDir string
+	SearchAgain bool
 	// Elsewhere measures the parts on other machines; nil: the Drivers measure them in this process.
 	Elsewhere Elsewhere
 	// Probe, Drift and Env measure and describe the machine; nil skips them.
@@ -61,6 +69,8 @@ type Plan struct {
 	Progress func(Progress)
 	// Sleep waits on the caller's thread between due times. nil: nanosleep.
 	Sleep func(time.Duration)
+
+	adjust func(*results.Result) // lets tests replace what the machine has counted; may be nil
 }
 
 // Elsewhere is a set of machines that measure.
@@ -116,8 +126,11 @@ func Run(ctx context.Context, p Plan) (_ *results.Store, err error) {
 			return results.Open(p.OutDir)
 		}
 		m.Complete = false
-		m.Reps = p.Reps
-		m.Order = order
+		m.BudgetS = p.Budget.Seconds()
+		if p.Budget == 0 {
+			m.Reps = p.Reps
+			m.Order = order
+		}
 		m.Config = p.Config
 		m.Command = p.Command
 		m.Resumed = append(m.Resumed, time.Now())
@@ -154,6 +167,7 @@ func Run(ctx context.Context, p Plan) (_ *results.Store, err error) {
 		manifest: m,
 		earlier:  earlier,
 		kills:    map[string]*results.Verify{},
+		paces:    map[string]*pace{},
 		began:    time.Now(),
 		total:    p.estimate(),
 	}
@@ -169,7 +183,15 @@ func Run(ctx context.Context, p Plan) (_ *results.Store, err error) {
 	default:
 		m.Reason = err.Error()
 	}
-	return st, errors.Join(err, st.WriteManifest(m))
+	return st, errors.Join(err, st.WriteManifest(m), writeVerdicts(st))
+}
+
+func writeVerdicts(st *results.Store) error {
+	run, err := st.Load()
+	if err != nil {
+		return err
+	}
+	return st.WriteVerdicts(run)
 }
 
 // defaults fills in the optional fields that the caller has left empty.
@@ -207,8 +229,12 @@ func (p *Plan) manifest() *results.Manifest {
 		WorkloadVersion: results.WorkloadVersion,
 	}
 
+	if p.Budget > 0 {
+		m.BudgetS = p.Budget.Seconds()
+		m.Reps = 0
+	}
 	rng := rand.New(rand.NewPCG(uint64(p.Base.Seed), 1))
-	m.Order = drawnOrder(len(p.Cells), p.Reps, rng)
+	m.Order = drawnOrder(len(p.Cells), m.Reps, rng)
 	// A cell with a fixed rate leaves the blocks after ScheduleReps.
 	for block := range m.Order {
 		m.Order[block] = slices.DeleteFunc(m.Order[block], func(i int) bool {
@@ -263,6 +289,7 @@ func (p *Plan) workload(c results.Cell) Workload {
 // Cost estimates the time of a plan that has passed Check, without its probe, and bounds its disk space in each directory.
 func (p *Plan) Cost() (d time.Duration, bytes int64) {
 	bytes, _ = p.needBytes()
+	bytes = max(bytes, p.bytesInTurns())
 	for _, c := range p.Cells {
 		can := driverAbilities(p.Drivers[c.Driver])
 		if can.Cold != nil && can.Cold(c) {
@@ -300,6 +327,11 @@ func (p *Plan) estimateRep(c results.Cell) time.Duration {
 // matrixRun is a run in progress.
 type matrixRun struct {
 	kills map[string]*results.Verify // see afterKill; by cell
+	paces map[string]*pace           // by cell
+
+	preparing, probing time.Duration // spent so far
+
+	mu sync.Mutex // guards env and done while sides take turns
 
 	p        *Plan
 	store    *results.Store
@@ -335,44 +367,12 @@ func (r *matrixRun) all(ctx context.Context) error {
 	}
 
 	r.loadFrom = time.Now()
-	for block, order := range r.manifest.Order {
-		r.full = map[string]float64{}
-		for pos, i := range order {
-			if r.manifest.IsAbsent(p.Cells[i]) || r.measuredEarlier(i, block) {
-				continue
-			}
-			if err := r.rep(ctx, p.Cells[i], block, pos); err != nil {
-				var cannot *UnsupportedError
-				if !errors.As(err, &cannot) || ctx.Err() != nil {
-					return err
-				}
-				// An unsupported cell is skipped from now on. The run fails only when no cell is left.
-				absent := results.Absent{Cell: p.Cells[i], Why: cannot.Why}
-				r.manifest.Absent = append(r.manifest.Absent, absent)
-				p.Progress(Progress{Phase: "warning", Detail: cannot.Why})
-				if len(r.manifest.Absent) == len(p.Cells)+len(p.Absent) {
-					return cannot
-				}
-			}
-
-			// Probe after the first cell, so that the user has a result at once.
-			if r.probe == nil && p.Probe != nil {
-				probe, err := r.takeProbe(ctx, p.dataDir())
-				if err == nil {
-					err = r.probeDirs(ctx)
-				}
-				if err != nil {
-					return err
-				}
-				r.probe = &probe
-				if p.Elsewhere != nil {
-					r.manifest.Machines = p.Elsewhere.Machines()
-				}
-				if err := r.store.WriteProbe(r.probe); err != nil {
-					return err
-				}
-			}
-		}
+	rounds := r.fixedRounds
+	if p.Budget > 0 {
+		rounds = r.untilDecided
+	}
+	if err := rounds(ctx); err != nil {
+		return err
 	}
 
 	if r.probe != nil && p.Drift != nil {
@@ -381,6 +381,46 @@ func (r *matrixRun) all(ctx context.Context) error {
 		}
 	}
 	return r.judgeAgain()
+}
+
+// fixedRounds measures the planned blocks, one cell at a time.
+func (r *matrixRun) fixedRounds(ctx context.Context) error {
+	for block, order := range r.manifest.Order {
+		r.full = map[string]float64{}
+		for pos, i := range order {
+			if r.manifest.IsAbsent(r.p.Cells[i]) || r.measuredEarlier(i, block) {
+				continue
+			}
+			s, err := r.prepare(ctx, r.p.Cells[i], block, pos)
+			if s != nil {
+				err = r.measure(ctx, s)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// probeOnce measures the limits of the machine. It follows the first measurement, so that the user has a result at once.
+func (r *matrixRun) probeOnce(ctx context.Context) error {
+	p := r.p
+	if r.probe != nil || p.Probe == nil {
+		return nil
+	}
+	probe, err := r.takeProbe(ctx, p.dataDir())
+	if err == nil {
+		err = r.probeDirs(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	r.probe = &probe
+	if p.Elsewhere != nil {
+		r.manifest.Machines = p.Elsewhere.Machines()
+	}
+	return r.store.WriteProbe(r.probe)
 }
 
 // takeProbe measures the limits of the machine and reports its progress.
@@ -397,6 +437,7 @@ func (r *matrixRun) takeProbe(ctx context.Context, dir string) (results.Probe, e
 
 	// The probe's time must not scale the estimate in eta.
 	r.loadFrom = r.loadFrom.Add(time.Since(began))
+	r.probing += time.Since(began)
 	if err != nil {
 		return probe, fmt.Errorf("probe: %w", err)
 	}
@@ -447,88 +488,6 @@ func (r *matrixRun) judgeAgain() error {
 	return nil
 }
 
-// rep measures one cell once. pos is the place of the cell in the order of its block.
-func (r *matrixRun) rep(ctx context.Context, c results.Cell, block, pos int) error {
-	p := r.p
-	r.step++
-	w := p.workload(c)
-	rate, err := ParseRate(c.Rate)
-	if err != nil {
-		return err
-	}
-
-	rep := &results.Rep{
-		RunID: p.RunID,
-		Cell:  c,
-		Block: block,
-		Order: pos,
-		Seed:  seedOf(p.Base.Seed, c.ID(), strconv.Itoa(block)),
-	}
-	var hists []results.Hist
-	var rows []results.Row
-	var setting map[string]string
-	save := func(out *Outcome) error {
-		out.Result.Setting = setting
-		out.Result.AfterKill = r.kills[c.ID()]
-		r.judge(c, out.Result)
-		hists = append(hists, out.Hists...)
-		rows = append(rows, out.Rows...)
-		if err := r.store.WriteRep(rep, hists, rows); err != nil {
-			return err
-		}
-		return out.writeProfiles(filepath.Join(p.OutDir, results.RepPath(c, block)))
-	}
-
-	if err := r.warmNew(ctx, rep, w); err != nil {
-		return err
-	}
-	if setting, err = r.setting(ctx, w, rep); err != nil {
-		return err
-	}
-	w.Cell = c.With(setting)
-	if err := r.afterKill(ctx, rep, w); err != nil {
-		return err
-	}
-	if err := r.awaitCompilers(ctx, rep, w, p.ServerWarmup); err != nil {
-		return err
-	}
-
-	openRate := rate.PerS
-	from := "given"
-	if rate.Closed {
-		out, err := r.part(ctx, rep, Task{Workload: w, Part: results.PartClosed, Again: rate.Open})
-		if err != nil {
-			return err
-		}
-		rep.Closed = out.Result
-		// Save now: an interrupted open loop must not cost the result of the closed one.
-		if err := save(out); err != nil {
-			return err
-		}
-		openRate = rate.Fraction * r.fullSpeed(c, out.Result.RatePerS())
-		from = fmt.Sprintf("%g%% of closed", 100*rate.Fraction)
-	}
-
-	if !rate.Open {
-		return nil
-	}
-	if openRate < 1 {
-		// Next to nothing was acknowledged. The result has the reason, and the next block tries again.
-		return nil
-	}
-	var out *Outcome
-	if c.Extra[results.FactorObjective] != "" {
-		out, err = r.highestRate(ctx, rep, w)
-	} else {
-		out, err = r.part(ctx, rep, Task{Workload: w, Part: results.PartOpen, RatePerS: openRate, RateFrom: from})
-	}
-	if err != nil {
-		return err
-	}
-	rep.Open = out.Result
-	return save(out)
-}
-
 // fullSpeed returns the rate that the percentages of a setting refer to: the first that this block has measured.
 // With a rate of its own for each point, 70 % could be less load than 50 %.
 func (r *matrixRun) fullSpeed(c results.Cell, measured float64) float64 {
@@ -569,10 +528,12 @@ func (r *matrixRun) progress(rep *results.Rep) func(Progress) {
 	}
 	return func(s Progress) {
 		s.Step = r.step
-		s.Steps = steps
 		s.Block = rep.Block
 		s.Cell = rep.Cell.ID()
-		s.ETA = r.eta(time.Since(began))
+		if r.p.Budget == 0 {
+			s.Steps = steps
+			s.ETA = r.eta(time.Since(began))
+		}
 		r.p.Progress(s)
 	}
 }
@@ -587,7 +548,7 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	w := &t.Workload
 	id := rep.Cell.ID()
 	name := string(t.Part)
-	if t.attempt > 0 {
+	if t.attempt != 0 {
 		name += strconv.Itoa(t.attempt)
 	}
 	report := r.progress(rep)
@@ -627,9 +588,15 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	if err != nil {
 		return nil, fmt.Errorf("cell %s, round %d, %s loop: %w", id, rep.Block+1, t.Part, err)
 	}
+	out.addObjective(rep.Cell)
+	if p.adjust != nil && out.Result != nil {
+		p.adjust(out.Result)
+	}
 	if t.Trial || w.unmeasured || w.killed {
 		return out, nil
 	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	r.done += w.partTime()
 
 	// The environment keeps the first configuration that a target reports, less the settings that vary by cell.

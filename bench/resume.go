@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"rmq/internal/host"
+	"rmq/internal/lab/builds"
 	"rmq/results"
 )
 
@@ -43,7 +44,7 @@ func (p *Plan) resumed(ctx context.Context) (*results.Run, error) {
 func (p *Plan) differsFrom(m *results.Manifest) string {
 	names := slices.Concat(slices.Sorted(maps.Keys(m.Config)), slices.Sorted(maps.Keys(p.Config)))
 	for _, name := range names {
-		if m.Config[name] != p.Config[name] && name != "reps" {
+		if m.Config[name] != p.Config[name] && name != "reps" && name != "budget" {
 			return fmt.Sprintf("--%s=%q", name, m.Config[name])
 		}
 	}
@@ -53,7 +54,11 @@ func (p *Plan) differsFrom(m *results.Manifest) string {
 		return "another matrix"
 	case m.DurS != p.Base.Duration.Seconds() || m.WarmupS != p.Base.Warmup.Seconds() || m.Seed != p.Base.Seed:
 		return "another duration, warm-up or seed"
-	case m.Reps > p.Reps:
+	case m.BudgetS == 0 && p.Budget > 0:
+		return fmt.Sprintf("--reps=%d and no --budget", m.Reps)
+	case m.BudgetS > 0 && p.Budget == 0:
+		return "a --budget"
+	case m.Reps > p.Reps && p.Budget == 0:
 		return fmt.Sprintf("--reps=%d, which can only be raised", m.Reps)
 	case m.Version != p.Version && p.adds(m):
 		return "figures of version " + m.Version + ", which must not mix with those of " + p.Version
@@ -67,7 +72,9 @@ func (p *Plan) differsFrom(m *results.Manifest) string {
 }
 
 // adds reports whether resuming a run measures anything.
-func (p *Plan) adds(m *results.Manifest) bool { return !m.Complete || p.Reps > m.Reps }
+func (p *Plan) adds(m *results.Manifest) bool {
+	return !m.Complete || p.Reps > m.Reps || p.Budget.Seconds() > m.BudgetS
+}
 
 // otherMachine describes the machine of an earlier run if this one differs; "" otherwise.
 func (p *Plan) otherMachine(ctx context.Context, run *results.Run) string {
@@ -88,7 +95,7 @@ func (p *Plan) inputs() map[string]string {
 	sums := map[string]string{}
 	for _, c := range p.Cells {
 		_, program, _ := strings.Cut(c.Driver, "exec:")
-		for _, file := range []string{p.Config["broker"], c.Extra[FactorPayload], program} {
+		for _, file := range []string{cmp.Or(c.Extra[results.FactorBroker], p.Config["broker"]), c.Extra[FactorPayload], program} {
 			if _, known := sums[file]; file != "" && !known {
 				sums[file] = checksum(file)
 			}
@@ -97,9 +104,9 @@ func (p *Plan) inputs() map[string]string {
 	return sums
 }
 
-// checksum returns "" for a file that cannot be read.
+// checksum returns "" for a file that cannot be read. Of a build it reads the broker.
 func checksum(file string) string {
-	b, err := os.ReadFile(file)
+	b, err := os.ReadFile(builds.Code(builds.Broker(file)))
 	if err != nil {
 		return ""
 	}

@@ -68,17 +68,21 @@ func (r *matrixRun) setting(ctx context.Context, w Workload, rep *results.Rep) (
 	can := driverAbilities(r.p.Drivers[rep.Cell.Driver])
 	s := &search{run: r, rep: rep, Search: results.Search{Cell: rep.Cell.ID()}}
 	s.Tries = candidates(can, rep.Cell, r.p.Pinned)
-	w.Warmup = min(w.Warmup, r.p.Search/2)
+	w.Warmup = min(w.Warmup, r.p.Search) // the replicas of a new topic take a second to begin
 	w.Cell = rep.Cell.With(map[string]string{FactorBacklog: "", FactorCache: ""})
 	s.task = trialTask(w, r.p.Search)
 
 	began := time.Now()
-	if len(s.Tries) > 1 {
+	if !s.recall() && len(s.Tries) > 1 {
 		if err := s.choose(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if can.Referee != nil && s.task.Part == results.PartClosed && r.p.Elsewhere == nil && !Steady(rep.Cell) {
+	// The figure of a tool from another run cannot be a side in this one. With a budget, the rounds measure it.
+	if s.Referee != nil && (s.Referee.Why != "" || s.Referee.Objection() != "" && r.p.Budget == 0) {
+		s.Referee = nil
+	}
+	if s.Referee == nil && can.Referee != nil && s.task.Part == results.PartClosed && r.p.Elsewhere == nil && !Steady(rep.Cell) {
 		// The tools only produce, so rmqbench leaves its consumers out too, and the modest producer.
 		producers := &s.task.Workload.Cell
 		*producers = producers.With(map[string]string{FactorGroups: "", results.FactorNeighbour: ""})
@@ -93,6 +97,7 @@ func (r *matrixRun) setting(ctx context.Context, w Workload, rep *results.Rep) (
 	if len(s.Tries) == 1 && s.Referee == nil {
 		return nil, nil
 	}
+	s.keep()
 	r.manifest.Searches = append(r.manifest.Searches, &s.Search)
 	return s.Setting(), r.store.WriteManifest(r.manifest)
 }
@@ -228,15 +233,9 @@ func (s *search) consult(ctx context.Context, referee *Referee) error {
 	verdict := &results.Referee{Tool: referee.Tool}
 	s.Referee = verdict
 	w := s.task.Workload
+	w.Cell = w.Cell.With(s.Setting())
 	for turn := 0; turn == 0 || turn < refereeTurns && verdict.Objection() != ""; turn++ {
-		s.run.progress(s.rep)(Progress{Part: results.PartClosed, Phase: PhaseSearch, Detail: referee.Tool})
-		var perS float64
-		err := s.run.inDir(s.rep, "referee", func(dir string) (err error) {
-			topic := fmt.Sprintf("Referee%016X", rand.Uint64())
-			c := Config{Cell: w.Cell.With(s.Setting()), Dir: dir, Topics: []string{topic}, Workers: 1, Again: true}
-			perS, err = referee.Measure(ctx, c, w.Duration, w.MaxBytes)
-			return err
-		})
+		perS, err := s.run.runTool(ctx, s.rep, referee, w)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -251,6 +250,42 @@ func (s *search) consult(ctx context.Context, referee *Referee) error {
 		verdict.ToolPerS = append(verdict.ToolPerS, perS)
 		verdict.OursPerS = append(verdict.OursPerS, ours.RatePerS())
 	}
+	return nil
+}
+
+// runTool returns the throughput that a referee gets with the load w.
+func (r *matrixRun) runTool(ctx context.Context, rep *results.Rep, referee *Referee, w Workload) (perS float64, err error) {
+	r.progress(rep)(Progress{Part: results.PartClosed, Phase: PhaseSearch, Detail: referee.Tool})
+	err = r.inDir(rep, "referee", func(dir string) (err error) {
+		topic := fmt.Sprintf("Referee%016X", rand.Uint64())
+		c := Config{Cell: w.Cell, Dir: dir, Topics: []string{topic}, Workers: 1, Again: true}
+		perS, err = referee.Measure(ctx, c, w.Duration, w.MaxBytes)
+		return err
+	})
+	return perS, err
+}
+
+// toolRound measures the referee of a side, if that has got more than rmqbench and so is one more side.
+func (r *matrixRun) toolRound(ctx context.Context, s *side) error {
+	tool := r.manifest.ToolOf(s.rep.Cell)
+	can := driverAbilities(r.p.Drivers[s.rep.Cell.Driver])
+	if tool == nil || r.manifest.IsAbsent(s.rep.Cell) || can.Referee == nil {
+		return nil
+	}
+	referee := can.Referee(s.w.Cell)
+	if referee == nil {
+		return nil
+	}
+	perS, err := r.runTool(ctx, s.rep, referee, r.lengthened(s))
+	if err != nil {
+		tool.Why = strings.ReplaceAll(err.Error(), "\n", "; ")
+		r.p.Progress(Progress{Phase: "warning", Detail: tool.Tool + ": " + tool.Why})
+		return context.Cause(ctx)
+	}
+	if tool.ByRound == nil {
+		tool.ByRound = map[int]float64{}
+	}
+	tool.ByRound[s.rep.Block] = perS
 	return nil
 }
 

@@ -3,6 +3,8 @@ package bench
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -205,5 +207,51 @@ func TestResume(t *testing.T) {
 		_, err = Run(t.Context(), p)
 		require.NoError(t, err)
 		require.Len(t, f.opened, 3*2, "a complete run is left as it is")
+	})
+}
+
+// Proves that a later run takes over the setting of a search, unless it could be outdated or cannot be read.
+func TestSettingsAreKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		fast := map[string]string{"fast": "yes"}
+		searches := func(change func(*Plan)) bool {
+			f := &tunable{settings: []map[string]string{fast}}
+			search, _ := searched(t, f, func(p *Plan) {
+				p.SettingsDir = dir
+				change(p)
+			})
+			require.Equal(t, fast, search.Setting())
+			require.Equal(t, search.FromRun == "", len(f.opened) > 2)
+			return search.FromRun == ""
+		}
+		same := func(*Plan) {}
+		require.True(t, searches(same))
+		require.False(t, searches(same))
+		files, _ := filepath.Glob(filepath.Join(dir, "*.json"))
+		require.NoError(t, os.WriteFile(files[0], []byte("{"), 0o644))
+		require.True(t, searches(same))
+		require.True(t, searches(func(p *Plan) { p.SearchAgain = true }))
+		require.True(t, searches(func(p *Plan) { p.Version = "next" }))
+		require.True(t, searches(func(p *Plan) { p.Cells[0].SizeBytes = 100 }))
+		require.False(t, searches(same))
+	})
+}
+
+// Proves that a tool which gets more from a rival is one more side in each round, with a verdict of its own.
+func TestToolIsASide(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := (&machine{latency: ms(0.5)}).question(t, 1, "max")
+		p.Drivers["ours"] = p.Drivers["fake"]
+		p.Drivers["fake"] = &tunable{tool: func() (float64, error) { return 8000, nil }}
+		p.Cells = append(p.Cells, p.Cells[0])
+		p.Cells[1].Driver = "ours"
+		p.Search = 200 * time.Millisecond
+		_, verdicts := decide(t, p)
+		require.Len(t, verdicts, 2)
+		require.Equal(t, "better", verdicts[0].Verdict)
+		require.Equal(t, "own tool", verdicts[1].Tool)
+		require.Equal(t, "worse", verdicts[1].Verdict)
+		require.Equal(t, 4, verdicts[1].Rounds)
 	})
 }

@@ -132,8 +132,11 @@ func (w *Workload) Validate() error {
 	if _, err := ParseRate(c.Rate); err != nil {
 		errs = append(errs, err)
 	}
-	if c.Extra[results.FactorObjective] != "" && c.Rate != "" {
-		complain("--objective with --rate=%s: it searches for the rate, leave one of them out", c.Rate)
+	if c.SearchesRate() && c.Rate != "" {
+		complain("--objective with --rate=%s: name a rate in msg/s to check it, or leave --rate out to search for the highest", c.Rate)
+	}
+	if goal, _ := factor.Objective(c.Extra[results.FactorObjective]); goal.EndToEnd && c.Consumers == 0 {
+		complain("--objective=%s with --consumers=0: that latency ends at a consumer, use --consumers=1 or more", c.Extra[results.FactorObjective])
 	}
 	if w.Duration <= 0 {
 		complain("--duration=%v measures nothing: use 1s or more", w.Duration)

@@ -1,0 +1,238 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"rmq/internal/verdict"
+	"rmq/results"
+)
+
+// PhaseRound is reported in a run with a budget, after a round and when one is repeated. Progress.Detail has the news.
+const PhaseRound = "round"
+
+// LongestInTurns is the longest Workload.Duration that is divided into turns. Longer measurements are there to show
+// write-back and timers, which a pause would falsify.
+const LongestInTurns = 2 * time.Second
+
+const (
+	spreadRounds = 3       // of every cell and part, also of those that no verdict needs
+	maxSides     = 8       // that run at once: all modes of flush and replication
+	leastMemory  = 6 << 30 // bytes that must be available for one more side beside a rival
+)
+
+// plainRounds returns the number of rounds that measure the whole matrix.
+func (p *Plan) plainRounds() int { return max(p.Reps, spreadRounds) }
+
+// agenda is the work of one round.
+type agenda struct {
+	cells map[string]bool // by ID
+	tools map[string]bool // the cells whose makers' tool is one more side
+	duets []results.Decision
+	news  string
+}
+
+// untilDecided adds rounds until every question is decided or the budget is spent.
+func (r *matrixRun) untilDecided(ctx context.Context) error {
+	m := r.manifest
+	if last := len(m.Order) - 1; last >= 0 { // a resumed run may have stopped within it
+		if err := r.round(ctx, last, nil); err != nil {
+			return err
+		}
+	}
+	spent := func() time.Duration { return time.Since(r.began) - r.preparing }
+	var took time.Duration // by the last round, without the probe
+	for done := len(m.Order); ; done++ {
+		next, err := r.nextAgenda()
+		if err != nil {
+			return err
+		}
+		if next.news != "" {
+			r.p.Progress(Progress{Phase: PhaseRound, Block: done - 1, Detail: next.news})
+		}
+		if len(next.cells)+len(next.duets) == 0 || len(m.Order) >= r.p.Reps && spent()+took > r.p.Budget {
+			return nil
+		}
+		began := spent() - r.probing
+		if err := r.addRound(ctx, next); err != nil {
+			return err
+		}
+		took = spent() - r.probing - began
+	}
+}
+
+// nextAgenda judges the stored results, as a report does, and returns what needs another round.
+func (r *matrixRun) nextAgenda() (agenda, error) {
+	a := agenda{cells: map[string]bool{}, tools: map[string]bool{}}
+	run, err := r.store.Load()
+	if err != nil {
+		return a, err
+	}
+	sum := run.Summarize()
+	rounds := len(r.manifest.Order)
+	usable := map[string]bool{}
+	for _, c := range r.p.Cells {
+		limited := r.p.ScheduleReps > 0 && rounds >= r.p.ScheduleReps && c.FixedRate()
+		usable[c.ID()] = !r.manifest.IsAbsent(c) && !limited
+		if rounds < r.p.plainRounds() && usable[c.ID()] {
+			a.cells[c.ID()] = true
+			a.tools[c.ID()] = true
+		}
+	}
+
+	open := 0
+	asked := slices.DeleteFunc(run.Decisions(sum), func(d results.Decision) bool { return !d.Asked })
+	for _, d := range asked {
+		if atLook(d.Rounds) && d.Among(sharingRisk(d, asked)).Decided() || !usable[d.CellA] || !usable[d.CellB] {
+			continue
+		}
+		open++
+		if r.suitsDuet(d, sum) {
+			a.duets = append(a.duets, d)
+			continue
+		}
+		a.cells[d.CellA] = true
+		a.cells[d.CellB] = true
+		a.tools[d.CellA] = a.tools[d.CellA] || d.Tool != ""
+	}
+	checks := sum.Objectives()
+	for _, c := range checks {
+		settled := c.LatencyUS == 0 || atLook(c.Rounds) && c.Verdict != results.ObjectiveUndecided
+		if !settled && usable[c.Cell] {
+			open++
+			a.cells[c.Cell] = true
+		}
+	}
+
+	switch all := len(asked) + len(checks); {
+	case all == 1 && len(asked) == 1 && asked[0].Rounds > 2:
+		a.news = fmt.Sprintf("%s ratio %.2f (%.2f to %.2f)", asked[0].Metric, asked[0].Ratio, asked[0].Low, asked[0].High)
+	case all > 0 && rounds >= verdict.FirstLook:
+		a.news = fmt.Sprintf("%d of %d questions need more rounds", open, all)
+	}
+	return a, nil
+}
+
+func atLook(rounds int) bool { return rounds == verdict.LastLook(rounds) }
+
+// sharingRisk counts the decisions of which any one would be a loss to a rival, or a regression of a build, as d would.
+func sharingRisk(d results.Decision, all []results.Decision) (n int) {
+	for _, o := range all {
+		if o.Factor == d.Factor && (d.Factor == results.FactorBroker || d.Factor == "driver" && o.CellB == d.CellB) {
+			n++
+		}
+	}
+	return n
+}
+
+// addRound measures an agenda.
+func (r *matrixRun) addRound(ctx context.Context, a agenda) error {
+	m := r.manifest
+	if block := len(m.Order); len(a.cells) > 0 {
+		order := rand.New(rand.NewPCG(uint64(m.Seed), uint64(block))).Perm(len(m.Cells))
+		m.Order = append(m.Order, slices.DeleteFunc(order, func(i int) bool { return !a.cells[m.Cells[i].ID()] }))
+		m.Reps = len(m.Order)
+		if err := r.store.WriteManifest(m); err != nil {
+			return err
+		}
+		if err := r.round(ctx, block, a.tools); err != nil {
+			return err
+		}
+	}
+	for _, d := range a.duets {
+		if err := r.duet(ctx, d); err != nil {
+			return err
+		}
+	}
+	return r.store.WriteManifest(m)
+}
+
+// round measures one block, question by question, and some tools beside their systems.
+func (r *matrixRun) round(ctx context.Context, block int, tools map[string]bool) error {
+	r.full = map[string]float64{}
+	for _, group := range r.p.groups(r.manifest.Order[block]) {
+		group = slices.DeleteFunc(group, func(i int) bool { return r.manifest.IsAbsent(r.p.Cells[i]) || r.measuredEarlier(i, block) })
+		for len(group) > 0 {
+			sides, rest, err := r.gather(ctx, group, block)
+			if err == nil {
+				err = r.measure(ctx, sides...)
+			}
+			for _, s := range sides {
+				if err == nil && tools[s.rep.Cell.ID()] {
+					err = r.toolRound(ctx, s)
+				}
+			}
+			if err != nil {
+				return err
+			}
+			group = rest
+		}
+	}
+	return nil
+}
+
+// groups divides the cells of a block by their questions and rates, into groups of about equal size. Groups and their
+// members keep the random order of the block.
+func (p *Plan) groups(order []int) (groups [][]int) {
+	earlier := func(i, j int) int { return slices.Index(order, i) - slices.Index(order, j) }
+	for _, question := range results.Questions(p.Cells) {
+		byRate := map[string][]int{}
+		for _, i := range question {
+			if slices.Contains(order, i) {
+				byRate[p.Cells[i].Rate] = append(byRate[p.Cells[i].Rate], i)
+			}
+		}
+		for _, cells := range byRate {
+			n := (len(cells) + maxSides - 1) / maxSides
+			for group := range slices.Chunk(cells, (len(cells)+n-1)/n) {
+				slices.SortFunc(group, earlier)
+				groups = append(groups, group)
+			}
+		}
+	}
+	slices.SortFunc(groups, func(a, b []int) int { return earlier(a[0], b[0]) })
+	return groups
+}
+
+// gather prepares the first cell of a group and those that can run beside it, and returns the rest.
+func (r *matrixRun) gather(ctx context.Context, group []int, block int) (sides []*side, rest []int, _ error) {
+	// Turns and long rounds differ a little, so all sides of a question get the same method.
+	alone := slices.ContainsFunc(group, func(i int) bool { return r.p.shortestTurn(r.p.Cells[i]) == 0 })
+	for _, i := range group {
+		c := r.p.Cells[i]
+		if slices.ContainsFunc(sides, func(s *side) bool { return alone || !r.p.coexist(s.rep.Cell, c) }) {
+			rest = append(rest, i)
+			continue
+		}
+		s, err := r.prepare(ctx, c, block, slices.Index(r.manifest.Order[block], i))
+		if err != nil {
+			return nil, nil, err
+		}
+		if s != nil {
+			sides = append(sides, s)
+		}
+	}
+	return sides, rest, nil
+}
+
+// coexist reports whether the targets of two cells can run at the same time.
+func (p *Plan) coexist(a, b results.Cell) bool {
+	server := func(c results.Cell) (name string) {
+		if keeps := driverAbilities(p.Drivers[c.Driver]).Keeps; keeps != nil {
+			name, _ = keeps(c)
+		}
+		return name
+	}
+	if p.shortestTurn(a) == 0 || p.shortestTurn(b) == 0 {
+		return false
+	}
+	if server(a) == "" || server(b) == "" {
+		return true
+	}
+	// The end of a session freezes its server.
+	free := MemoryAvailable()
+	return server(a) != server(b) && (free == nil || *free >= leastMemory)
+}

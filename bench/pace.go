@@ -1,0 +1,242 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"rmq/bench/internal/turns"
+	"rmq/results"
+)
+
+const (
+	// A turn begins and ends with nothing in flight, and a window counts whole batches. Both errors are about one
+	// latency, so each lasts this many. With fewer than half of them it is measured again.
+	turnLatencies = 20
+
+	// The measurement of a slow target grows up to these.
+	longestDuration = 10 * time.Second
+	longestWarmup   = 2 * time.Second
+
+	// leakedCores is the CPU use of a waiting side from which on turns are falsified: its background work slows its
+	// partners down as much as itself.
+	leakedCores = 0.2
+	// maxFalsified is the number of rounds in a row with falsified turns after which a cell is always measured alone.
+	maxFalsified = 2
+	// leastShare is the least log, in bytes, with which a side shares a disk.
+	leastShare = 64 << 20
+)
+
+// pace is what a run with a budget has learned about a cell.
+type pace struct {
+	latency   time.Duration // median service time of its last measurement
+	compiled  bool          // no JVM was compiling in it
+	falsified int           // rounds in a row; see maxFalsified
+}
+
+func (r *matrixRun) pace(s *side) *pace {
+	id := s.rep.Cell.ID()
+	if r.paces[id] == nil {
+		r.paces[id] = &pace{}
+	}
+	return r.paces[id]
+}
+
+// lengthens reports whether a measurement may last longer than Base.Duration.
+func (p *Plan) lengthens() bool { return p.Budget > 0 && !slices.Contains(p.Pinned, "duration") }
+
+// lengthened returns the load of a side, long enough for its latency.
+func (r *matrixRun) lengthened(s *side) Workload {
+	w := s.w
+	if need := min(turnLatencies*r.pace(s).latency, longestDuration); r.p.lengthens() && need > w.Duration {
+		w.Duration = need
+		if !slices.Contains(r.p.Pinned, "warmup") {
+			w.Warmup = max(w.Warmup, need/(longestDuration/longestWarmup))
+		}
+	}
+	return w
+}
+
+// shortestTurn returns DriverAbilities.Turn of a cell; 0 if it must be measured alone.
+func (p *Plan) shortestTurn(c results.Cell) time.Duration {
+	turn := driverAbilities(p.Drivers[c.Driver]).Turn
+	// These time their start or their restart, which sides do together, or have the disk or the network to themselves.
+	exclusive := p.Base.Kill || p.Base.EveryTopic || Lite(c) || Steady(c) || c.Linked() ||
+		c.Extra[FactorBacklog] != "" || c.Extra[results.FactorTier] != "" || c.Extra["target"] != ""
+	if turn == nil || exclusive || p.Elsewhere != nil || p.Base.Duration > LongestInTurns {
+		return 0
+	}
+	return turn(c)
+}
+
+// turnOf returns the length of the turns of some jobs; 0 if each must run without a pause. That holds for schedules and
+// consumers, which would work off their backlog meanwhile.
+func (r *matrixRun) turnOf(jobs []*job) time.Duration {
+	var turn time.Duration
+	for _, j := range jobs {
+		c := j.rep.Cell
+		if j.task.Part == results.PartOpen || c.Consumers > 0 || c.NeighbourPerS() > 0 {
+			return 0
+		}
+		turn = max(turn, r.p.shortestTurn(c), turnLatencies*r.pace(j.side).latency)
+	}
+	cycles := r.p.Base.Duration / turn
+	if cycles < 2 {
+		return 0
+	}
+	return (r.p.Base.Duration + cycles - 1) / cycles
+}
+
+// runJobs measures jobs, in turns if it can. In a run with a budget it repeats a measurement that its own method has
+// falsified. That never depends on which side was ahead.
+func (r *matrixRun) runJobs(ctx context.Context, jobs []*job) {
+	alone := len(jobs) < 2 || slices.ContainsFunc(jobs, func(j *job) bool { return r.pace(j.side).falsified >= maxFalsified })
+	const attempts = 3 // one for each reason to repeat
+	for attempt := range attempts {
+		for _, j := range jobs {
+			j.task.Workload = r.lengthened(j.side)
+			j.task.attempt = attempt
+		}
+		alone = alone || !r.shareDisk(jobs)
+		r.runOnce(ctx, jobs, alone)
+		if r.p.Budget == 0 || slices.ContainsFunc(jobs, r.faulty) {
+			return
+		}
+
+		why := r.learn(jobs)
+		if !alone {
+			if falsified := r.checkTurns(jobs); falsified != "" {
+				why = falsified + ": measuring one side at a time"
+				alone = true
+			}
+		}
+		if why == "" || attempt == attempts-1 {
+			return
+		}
+		r.p.Progress(Progress{Phase: PhaseRound, Block: jobs[0].rep.Block, Detail: why})
+	}
+}
+
+func (r *matrixRun) runOnce(ctx context.Context, jobs []*job, alone bool) {
+	if alone {
+		for _, j := range jobs {
+			r.runJob(ctx, j, nil, 0)
+		}
+		return
+	}
+	turn := r.turnOf(jobs)
+	rng := rand.New(rand.NewPCG(uint64(seedOf(jobs[0].rep.Seed, string(jobs[0].task.Part))), 2))
+	turns.Alternate(len(jobs), rng, func(i int, s *turns.Side) { r.runJob(ctx, jobs[i], s, turn) })
+}
+
+func (r *matrixRun) runJob(ctx context.Context, j *job, s *turns.Side, turn time.Duration) {
+	j.task.side = s
+	j.task.turn = turn
+	j.out, j.err = r.part(ctx, j.rep, j.task)
+}
+
+// faulty reports whether a job has found a fault of its target, which a second attempt must not hide.
+func (r *matrixRun) faulty(j *job) bool {
+	if j.err != nil {
+		return true
+	}
+	result := *j.out.Result
+	result.AskedS = 0 // an early end is no fault of the target
+	r.judge(j.rep.Cell, &result)
+	return result.Grade == results.GradeBroken
+}
+
+// learn updates the pace of each cell, and returns why a measurement was too short for its latency; "" if none was.
+func (r *matrixRun) learn(jobs []*job) (why string) {
+	for _, j := range jobs {
+		if j.rep.Closed != nil {
+			continue // its latency at full speed is the longer one
+		}
+		result := j.out.Result
+		pace := r.pace(j.side)
+		pace.compiled = result.Resources.CompileCPUS < results.CompilingCores*result.Resources.SpanS
+		if result.Counts.Delayed > 0 {
+			continue // the rate is too high, and more time would only add to the backlog
+		}
+		pace.latency = time.Duration(result.Latency.Service.P50 * 1e3)
+		if result.Latency.Service.N == 0 {
+			pace.latency = j.task.Workload.Duration
+		}
+		shortTurns := j.task.turn > 0 && 2*j.task.turn < turnLatencies*pace.latency
+		if shortTurns || 2*j.task.Workload.Duration < r.lengthened(j.side).Duration {
+			why = fmt.Sprintf("a latency of %s needs more time: measuring again", results.FormatDuration(pace.latency))
+		}
+	}
+	return why
+}
+
+// checkTurns returns why jobs that have shared the machine must be measured alone; "" if they need not.
+func (r *matrixRun) checkTurns(jobs []*job) (why string) {
+	for _, j := range jobs {
+		result := j.out.Result
+		if cores := result.Resources.WaitingCores; cores > leakedCores {
+			why = fmt.Sprintf("a side took %.2f cores while it waited", cores)
+		}
+		if j.task.Workload.MaxBytes != j.w.MaxBytes && result.MeasuredS < 0.99*result.AskedS {
+			why = "the disk has no room for all sides at once"
+		}
+	}
+	for _, j := range jobs {
+		switch pace := r.pace(j.side); {
+		case j.rep.Closed != nil: // a round counts once
+		case why == "":
+			pace.falsified = 0
+		default:
+			pace.falsified++
+		}
+	}
+	return why
+}
+
+// shareDisk divides the free space among jobs. It changes nothing and returns false if that leaves too little for one.
+func (r *matrixRun) shareDisk(jobs []*job) bool {
+	shares := map[*job]int64{}
+	for _, j := range jobs {
+		w := j.task.Workload
+		have, frac := freeSpace(r.p.dirOf(w.Cell))
+		if frac == nil || !w.Cell.Stores() {
+			continue
+		}
+		// NeedBytes then has only segments and queues.
+		w.MaxBytes = 1
+		w.Cell.Rate = ""
+		room := sharedRoom(have, *frac)/float64(len(jobs)) - float64(w.NeedBytes())
+		if shares[j] = int64(room/1.125) / int64(w.Nodes()); shares[j] < leastShare {
+			return false
+		}
+	}
+	for j, share := range shares {
+		if w := &j.task.Workload; w.MaxBytes == 0 || share < w.MaxBytes {
+			w.MaxBytes = share
+		}
+	}
+	return true
+}
+
+// sharedRoom returns the bytes that all sides together may take of the free ones, which are the share frac of a disk.
+func sharedRoom(free int64, frac float64) float64 {
+	return max(aboveKeptFree(free, frac), float64(free/8))
+}
+
+// bytesInTurns bounds the disk space of sides that run at once.
+func (p *Plan) bytesInTurns() (most int64) {
+	have, frac := freeSpace(existing(p.dataDir()))
+	if p.Budget == 0 || frac == nil {
+		return 0
+	}
+	for _, question := range results.Questions(p.Cells) {
+		for _, i := range question {
+			if w := p.workload(p.Cells[i]); storesHere(w.Cell) && p.shortestTurn(w.Cell) > 0 {
+				most = max(most, w.NeedBytes()*int64(min(len(question), maxSides)))
+			}
+		}
+	}
+	return min(most, int64(sharedRoom(have, *frac)))
+}

@@ -1,0 +1,170 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"rmq/results"
+)
+
+// side is one cell in one round.
+type side struct {
+	rep     *results.Rep
+	w       Workload // with the setting
+	rate    Rate
+	setting map[string]string
+	hists   []results.Hist
+	rows    []results.Row
+}
+
+// job is one part of a side, and then its outcome.
+type job struct {
+	*side
+	task Task
+	out  *Outcome
+	err  error
+}
+
+// prepare warms the server of a cell up and finds its setting. pos is the place of the cell in the order of its block.
+// It returns no side for a cell that turns out to be absent.
+func (r *matrixRun) prepare(ctx context.Context, c results.Cell, block, pos int) (_ *side, err error) {
+	began := time.Now()
+	defer func() {
+		r.preparing += time.Since(began)
+		err = r.skipUnsupported(ctx, c, err)
+	}()
+	p := r.p
+	r.step++
+	s := &side{w: p.workload(c), rep: &results.Rep{
+		RunID: p.RunID,
+		Cell:  c,
+		Block: block,
+		Order: pos,
+		Seed:  seedOf(p.Base.Seed, c.ID(), strconv.Itoa(block)),
+	}}
+	if s.rate, err = ParseRate(c.Rate); err != nil {
+		return nil, err
+	}
+	if p.Budget > 0 && block >= p.plainRounds() && s.rate.Fraction > 0 && !c.SearchesRate() {
+		s.rate.Open = false
+		s.rep.ClosedOnly = true
+	}
+
+	if err := r.warmNew(ctx, s.rep, s.w); err != nil {
+		return nil, err
+	}
+	if s.setting, err = r.setting(ctx, s.w, s.rep); err != nil {
+		return nil, err
+	}
+	s.w.Cell = c.With(s.setting)
+	if err := r.afterKill(ctx, s.rep, s.w); err != nil {
+		return nil, err
+	}
+	if !r.pace(s).compiled {
+		if err := r.awaitCompilers(ctx, s.rep, s.w, p.ServerWarmup); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+// skipUnsupported takes the error of a cell. An unsupported cell is skipped from now on, and fails the run only when
+// no cell is left.
+func (r *matrixRun) skipUnsupported(ctx context.Context, c results.Cell, err error) error {
+	cannot, ok := errors.AsType[*UnsupportedError](err)
+	if !ok || ctx.Err() != nil {
+		return err
+	}
+	r.manifest.Absent = append(r.manifest.Absent, results.Absent{Cell: c, Why: cannot.Why})
+	r.p.Progress(Progress{Phase: "warning", Detail: cannot.Why})
+	if len(r.manifest.Absent) == len(r.p.Cells)+len(r.p.Absent) {
+		return cannot
+	}
+	return nil
+}
+
+// measure measures the closed parts of some sides, and then their open parts.
+func (r *matrixRun) measure(ctx context.Context, sides ...*side) error {
+	var closed, open []*job
+	for _, s := range sides {
+		if s.rate.Closed {
+			closed = append(closed, &job{side: s, task: Task{Workload: s.w, Part: results.PartClosed, Again: s.rate.Open}})
+		}
+	}
+	// Save now: an interrupted open loop must not cost the result of the closed one.
+	r.runJobs(ctx, closed)
+	if err := r.save(ctx, closed...); err != nil {
+		return err
+	}
+
+	for _, s := range sides {
+		c := s.rep.Cell
+		if r.manifest.IsAbsent(c) {
+			continue
+		}
+		j := &job{side: s, task: r.openTask(s)}
+		switch {
+		case !s.rate.Open:
+		case j.task.RatePerS < 1:
+			// Next to nothing was acknowledged. The result has the reason, and the next block tries again.
+		case c.SearchesRate():
+			j.out, j.err = r.highestRate(ctx, s.rep, r.lengthened(s))
+			if err := r.save(ctx, j); err != nil {
+				return err
+			}
+		default:
+			open = append(open, j)
+		}
+	}
+	r.runJobs(ctx, open)
+	if err := r.save(ctx, open...); err != nil {
+		return err
+	}
+	return r.probeOnce(ctx)
+}
+
+// openTask returns the open part of a side that has had its closed one.
+func (r *matrixRun) openTask(s *side) Task {
+	t := Task{Workload: s.w, Part: results.PartOpen, RatePerS: s.rate.PerS, RateFrom: "given"}
+	if s.rate.Closed {
+		t.RatePerS = s.rate.Fraction * r.fullSpeed(s.rep.Cell, s.rep.Closed.RatePerS())
+		t.RateFrom = fmt.Sprintf("%g%% of closed", 100*s.rate.Fraction)
+	}
+	return t
+}
+
+// save stores the outcomes of jobs, and returns the first error that ends the run.
+func (r *matrixRun) save(ctx context.Context, jobs ...*job) (first error) {
+	for _, j := range jobs {
+		if j.err == nil {
+			j.err = r.write(j)
+		}
+		if err := r.skipUnsupported(ctx, j.rep.Cell, j.err); first == nil {
+			first = err
+		}
+	}
+	return first
+}
+
+func (r *matrixRun) write(j *job) error {
+	c := j.rep.Cell
+	result := j.out.Result
+	result.Setting = j.setting
+	result.AfterKill = r.kills[c.ID()]
+	r.judge(c, result)
+	if result.Part == results.PartClosed {
+		j.rep.Closed = result
+	} else {
+		j.rep.Open = result
+	}
+	j.hists = append(j.hists, j.out.Hists...)
+	j.rows = append(j.rows, j.out.Rows...)
+	if err := r.store.WriteRep(j.rep, j.hists, j.rows); err != nil {
+		return err
+	}
+	return j.out.writeProfiles(filepath.Join(r.p.OutDir, results.RepPath(c, j.rep.Block)))
+}

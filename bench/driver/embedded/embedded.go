@@ -21,6 +21,7 @@ import (
 	"rmq/message"
 	"rmq/replication"
 	"rmq/replication/modes"
+	"rmq/results"
 )
 
 // Driver implements [bench.Driver]. The zero value uses the real file system and the engine's
@@ -32,6 +33,11 @@ type Driver struct {
 
 // Name is "embedded".
 func (Driver) Name() string { return "embedded" }
+
+// Abilities declares Turn.
+func (Driver) Abilities() bench.DriverAbilities {
+	return bench.DriverAbilities{Turn: func(results.Cell) time.Duration { return 100 * time.Millisecond }}
+}
 
 // Open opens a new store and waits until its first segments are ready.
 func (d Driver) Open(ctx context.Context, c bench.Config) (bench.Session, error) {

@@ -48,13 +48,23 @@ func unsupported(format string, args ...any) error {
 	return &bench.UnsupportedError{Why: fmt.Sprintf(format, args...)}
 }
 
-// Abilities declares the five methods that follow, and the settings and the referee of the system.
+// Abilities declares the methods that follow, and the settings and the referee of the system.
 func (d *Driver) Abilities() bench.DriverAbilities {
 	can := bench.DriverAbilities{Can: d.Can, Shared: d.Shared, Keeps: d.Keeps, Cold: d.Cold, Compiles: d.compiles, Referee: d.referee}
+	can.Turn = d.turn
+	can.Version = func(c results.Cell) string { return fmt.Sprint(d.described(c)) }
 	if t, ok := d.System.(Tunable); ok {
 		can.Settings = t.Settings
 	}
 	return can
+}
+
+// turn implements [bench.DriverAbilities].Turn.
+func (d *Driver) turn(c results.Cell) time.Duration {
+	if strings.HasPrefix(c.Driver, "exec:") {
+		return 0 // nobody has compared its turns with long rounds
+	}
+	return 250 * time.Millisecond
 }
 
 // Can returns the reason why a cell cannot be measured, or nil if it can.

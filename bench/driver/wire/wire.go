@@ -17,6 +17,7 @@ import (
 	"rmq/bench"
 	product "rmq/client"
 	"rmq/internal/host"
+	"rmq/internal/lab/builds"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/running"
 	"rmq/internal/run"
@@ -82,9 +83,20 @@ func (d Driver) Name() string {
 	return "wire"
 }
 
-// Abilities declares Shared and Settings.
+// Abilities declares Shared, Settings and Turn.
 func (d Driver) Abilities() bench.DriverAbilities {
-	return bench.DriverAbilities{Shared: d.Shared, Settings: d.Settings}
+	return bench.DriverAbilities{Shared: d.Shared, Settings: d.Settings, Turn: d.turn}
+}
+
+// turn implements [bench.DriverAbilities].Turn.
+func (d Driver) turn(c results.Cell) time.Duration {
+	switch {
+	case d.Profile != "" || len(d.Pause) > 0:
+		return 0
+	case c.Mode().Lags():
+		return 250 * time.Millisecond // each turn is timed until a poll has seen the slave catch up
+	}
+	return 100 * time.Millisecond
 }
 
 // Settings returns the other level of AutoBatch, where the clients have several messages in flight.
@@ -117,6 +129,9 @@ const (
 
 // Open starts or finds the cluster and makes the topics.
 func (d Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err error) {
+	if build := c.Cell.Extra[results.FactorBroker]; build != "" {
+		d.Broker = builds.Broker(build)
+	}
 	workers := max(1, c.Workers)
 	s := &session{
 		driver: d,
@@ -397,7 +412,7 @@ func (s *session) Config() map[string]string {
 	return m
 }
 
-// Sync implements [bench.Session]: it waits until every running broker reports that it has nothing left to flush.
+// Sync implements [bench.Session]: it waits until every running broker reports that it has next to nothing left to flush.
 func (s *session) Sync(ctx context.Context) error {
 	if !s.stored {
 		return nil
@@ -438,7 +453,8 @@ func (s *session) Sync(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			left = left || !nothingLeft(table["remainHowManyDataToFlush"])
+			rest := table["remainHowManyDataToFlush"]
+			left = left || !nothingLeft(rest) && !fewPages(rest)
 		}
 		if !left {
 			return s.tail.Load().caughtUp(ctx, s.acked.Load())
@@ -499,6 +515,15 @@ func (s *session) CaughtUp(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// fewPages reports whether text is an amount that a broker leaves unflushed for ten seconds; see flushCommitLogLeastPages.
+// It is too little to show in any figure.
+func fewPages(text string) bool {
+	const leastKiB = 16
+	number, unit, _ := strings.Cut(text, " ")
+	n, err := strconv.ParseFloat(number, 64)
+	return err == nil && (unit == "B" || unit == "KiB" && n <= leastKiB)
 }
 
 // nothingLeft reports whether text is an amount of zero as Java prints it: "0 B", "0.0 KiB".

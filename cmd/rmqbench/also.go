@@ -32,8 +32,8 @@ func (f *runFlags) variant(text string) (*runFlags, error) {
 	fl.SetOutput(io.Discard)
 	declareFactors(fl)
 	err := fl.Parse(strings.Fields(text))
-	if err != nil || fl.NArg() > 0 || fl.NFlag() == 0 || fl.Changed("dir") || fl.Changed("linger") {
-		return nil, usage("--also=%q takes only flags that make a matrix, without --dir, --linger and --set: "+
+	if err != nil || fl.NArg() > 0 || fl.NFlag() == 0 || fl.Changed("dir") || fl.Changed("linger") || fl.Changed("broker") {
+		return nil, usage("--also=%q takes only flags that make a matrix, without --broker, --dir, --linger and --set: "+
 			"use some such as '--repl=raft --size=100B'", text)
 	}
 

@@ -20,7 +20,7 @@ const (
 )
 
 // commonFlags come first in the help of run.
-var commonFlags = strings.Fields("flush repl topics size rate objective set driver dir duration reps out dry-run")
+var commonFlags = strings.Fields("flush repl topics size rate objective set driver broker dir budget duration reps out dry-run")
 
 // endGroup puts the flags that have no group yet into this one.
 func endGroup(fl *pflag.FlagSet, group string) {
@@ -46,7 +46,7 @@ func writeRunUsage(cmd *cobra.Command, width int) error {
 	}
 	flag := func(f *pflag.Flag) {
 		value, text := pflag.UnquoteUsage(f)
-		if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) {
+		if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) && !strings.Contains(text, "(default ") {
 			text += " (default " + f.DefValue + ")"
 		}
 		if f.NoOptDefVal != "" {

@@ -36,8 +36,8 @@ func (f *runFlags) choice(name string) (c factor.Choice, err error) {
 		text = c.Neutral // the search tries the others
 	}
 	c.Levels, err = c.Factor.Levels(text)
-	if name == results.FactorDir && len(c.Levels) == 1 {
-		c.Levels = nil // it is the run's directory, and cells keep their IDs
+	if (name == results.FactorDir || name == results.FactorBroker) && len(c.Levels) == 1 {
+		c.Levels = nil // it is that of the whole run, and cells keep their IDs
 	}
 	return c, err
 }
@@ -158,7 +158,7 @@ func (f *runFlags) chooseDriver() error {
 		return nil
 	}
 	driver := factor.Engine.Driver
-	if f.wantsTLS() || f.broker != "" || f.kill || f.acrossHosts() || f.varied("repl") || f.varied("target") {
+	if f.wantsTLS() || f.text("broker") != "" || f.kill || f.acrossHosts() || f.varied("repl") || f.varied("target") {
 		return f.all.Lookup("driver").Value.Set("wire") // a matrix could not be made yet: the modes are not known
 	}
 	matrix, _ := f.matrix() // cells reports the error

@@ -82,7 +82,9 @@ func (f *runFlags) plan() (bench.Plan, error) {
 	if f.given("linger") {
 		p.Pinned = []string{results.FactorLinger}
 	}
-	p.Reps = f.reps
+	if err := f.addMethod(&p); err != nil {
+		return p, err
+	}
 	p.ScheduleReps = f.scheduleReps
 	p.Label = f.label
 	p.Cells, err = f.allCells()
@@ -190,6 +192,9 @@ func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
 	}
 	_, err = fmt.Fprintf(stdout, "\ncells       %d, with --driver=%s\nrounds      %d\ntime        about %v\ndisk space  up to %s\n",
 		len(p.Cells), strings.Join(drivers, ","), p.Reps, (took * time.Duration(builds)).Round(time.Second), results.FormatBytes(float64(bytes)))
+	if err == nil && p.Budget > 0 {
+		_, err = fmt.Fprintf(stdout, "budget      %v, within which rounds are added while a question is undecided\n", p.Budget)
+	}
 	for _, t := range f.targets {
 		fmt.Fprintln(stdout, "target     ", t)
 		fmt.Fprintln(stdout, "its disks  ", t.space())

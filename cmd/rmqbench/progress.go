@@ -49,7 +49,15 @@ func (p *progress) update(s bench.Progress) {
 	if name := p.names[s.Cell]; name != "" {
 		s.Cell = name
 	}
-	if s.Phase == bench.PhaseMeasured {
+	inTurns := s.Step > 0 && s.Steps == 0
+	switch {
+	case s.Phase == bench.PhaseRound:
+		p.leave(fmt.Sprintf("round %d", s.Block+1), s.Detail)
+		return
+	case s.Phase == "warning":
+		p.leave(s.Phase, s.Detail)
+		return
+	case s.Phase == bench.PhaseMeasured && (!inTurns || s.Block == 0):
 		p.result(s)
 		return
 	}
@@ -58,6 +66,8 @@ func (p *progress) update(s bench.Progress) {
 	place := fmt.Sprint(s.Step, s.Part, s.Cell)
 	if s.Step == 0 {
 		place = s.Phase
+	} else if inTurns {
+		place = ""
 	}
 	fresh := place != p.place
 	p.place = place
@@ -79,11 +89,6 @@ func (p *progress) update(s bench.Progress) {
 
 // result leaves a line for each part that has ended, so that the first figures show early. The caller holds p.mu.
 func (p *progress) result(s bench.Progress) {
-	if p.live {
-		fmt.Fprint(p.w, "\r\x1b[K")
-		p.dirty = false
-	}
-
 	rate := results.FormatRate(s.RatePerS)
 	p99 := results.FormatUS(s.P99US)
 	said := fmt.Sprintf("%s at full speed, service time p99 %s", rate, p99)
@@ -100,8 +105,17 @@ func (p *progress) result(s bench.Progress) {
 	if got := s.DeliveredPerS; got != nil && *got < 0.99*s.RatePerS {
 		said += "; consumers got " + results.FormatRate(*got)
 	}
-	elapsed := time.Since(p.began).Round(time.Second)
-	fmt.Fprintf(p.w, "%5s %s: %s\n", elapsed, s.Cell, said)
+	p.leave(s.Cell, said)
+}
+
+// leave prints a line that stays. The caller holds p.mu.
+func (p *progress) leave(about, text string) {
+	if p.live {
+		fmt.Fprint(p.w, "\r\x1b[K")
+		p.dirty = false
+	}
+	p.said = time.Now()
+	fmt.Fprintf(p.w, "%5s %s: %s\n", time.Since(p.began).Round(time.Second), about, text)
 }
 
 // neighbourText prints the p99 of a modest producer, which is 0 if all of its sends have failed.
@@ -140,7 +154,11 @@ func describe(s bench.Progress, total time.Duration) string {
 	if s.Cell == "" {
 		name = ""
 	}
-	line += fmt.Sprintf("cell %d of %d%s, %s loop: %s", s.Step, s.Steps, name, s.Part, s.Phase)
+	where := fmt.Sprintf("cell %d of %d", s.Step, s.Steps)
+	if s.Steps == 0 {
+		where = fmt.Sprintf("round %d", s.Block+1)
+	}
+	line += fmt.Sprintf("%s%s, %s loop: %s", where, name, s.Part, s.Phase)
 	if s.Detail != "" {
 		line += " (" + s.Detail + ")"
 	}

@@ -140,7 +140,7 @@ func runBench(
 		return err
 	}
 	f.wire.Pause = f.pause
-	if f.wire.Broker, err = ownBroker(ctx, f.broker, drivers); err != nil {
+	if err := f.ownBrokers(ctx, drivers); err != nil {
 		return err
 	}
 	// A running cluster may change --flush and --repl, so this comes before the cells are made.
@@ -152,6 +152,9 @@ func runBench(
 	}
 	if !cmd.Flags().Changed("segment") {
 		f.fitSegment()
+	}
+	if err := f.chooseMethod(); err != nil {
+		return err
 	}
 	p, err := f.plan()
 	if err != nil {
@@ -168,7 +171,9 @@ func runBench(
 	}
 	if f.against != "" && !f.dryRun {
 		f.tellTargets(stderr)
-		f.tellReps(cmd, results.TurnsForVerdict(len(p.Cells)), stderr)
+		if slices.ContainsFunc(drivers, atBrokers) && !f.varied("target") {
+			fmt.Fprint(stderr, f.brokersAgainst())
+		}
 		return runAgainst(ctx, cmd, f, stdout, stderr)
 	}
 
@@ -223,9 +228,6 @@ func runBench(
 	for _, n := range f.notes {
 		fmt.Fprintln(stderr, "rmqbench:", n)
 	}
-	if len(p.Cells) > 1 {
-		f.tellReps(cmd, results.RepsForVerdict(p.Cells), stderr)
-	}
 
 	if !f.noProbe && runtime.GOOS != "linux" {
 		fmt.Fprintln(stderr, "rmqbench: the limits of the machine are not measured: the probe needs Linux")
@@ -277,6 +279,9 @@ func runBench(
 	if err := keptPromises(st); err != nil {
 		return err
 	}
+	if err := keptObjectives(st); err != nil {
+		return err
+	}
 	if f.strict != nil {
 		return undisturbed(st, f.strict)
 	}
@@ -284,17 +289,6 @@ func runBench(
 		return err
 	}
 	return tookAnything(st)
-}
-
-// tellReps prints the number of repetitions that a verdict needs, if the run has fewer.
-func (f *runFlags) tellReps(cmd *cobra.Command, needed int, stderr io.Writer) {
-	reps := f.reps
-	if f.against != "" && !cmd.Flags().Changed("reps") {
-		reps = turnsByDefault
-	}
-	if reps < needed && !f.quick {
-		fmt.Fprintf(stderr, "rmqbench: a verdict on each difference needs --reps=%d\n", needed)
-	}
 }
 
 // askTargets reads from running clusters how they flush and replicate. A flag that disagrees is refused, and one that

@@ -31,6 +31,7 @@ type runFlags struct {
 	maxBytes     string
 	segment      string
 	probeBudget  string
+	budget       string
 	reps         int
 	scheduleReps int
 	workers      int
@@ -45,7 +46,6 @@ type runFlags struct {
 
 	out           string
 	label         string
-	broker        string
 	cpuProfile    string
 	profileBroker bool
 	grpcAddr      string
@@ -64,6 +64,7 @@ type runFlags struct {
 	targets   []*target     // the result of --target and --cluster
 	notes     []string      // for the manifest
 	searchFor time.Duration // the result of --search
+	decides   bool          // the budget ends the rounds, not --reps
 }
 
 func newRunCmd(stdout, stderr io.Writer) *cobra.Command {
@@ -73,12 +74,13 @@ func newRunCmd(stdout, stderr io.Writer) *cobra.Command {
 		Short: "Benchmark throughput and latency",
 		Long: `Benchmark throughput and latency across flush modes, replication modes and topic counts.
 
-A flag with a plural value takes a list. Each combination is a cell, and each round measures all cells in random order: ` +
-			`throughput at full speed, then latency at half of it. Every message is read back.`,
+A flag with a plural value takes a list. Each combination is a cell, with its throughput at full speed and its latency ` +
+			`at half of it. Cells take short turns until each is better, worse or tied, or --budget is spent. Every message is read back.`,
 		Example: `  rmqbench --flush=sync --repl=raft
-  rmqbench --flush=async,sync --repl=none,async,sync,raft --reps=6
+  rmqbench --flush=async,sync --repl=none,async,sync,raft
+  rmqbench --broker=old/mqbroker,bin/mqbroker
   rmqbench --set flushIntervalCommitLog=10,500
-  rmqbench --flush=async,sync --repl=none,raft --objective=p99:10ms
+  rmqbench --repl=none,sync,raft --rate=5000 --objective=p99:20ms
   rmqbench --driver=ours,kafka --load=streaming`,
 		Args: args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -109,8 +111,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	declareFactors(fl)
 
 	fl.StringArrayVar(&f.set, "set", nil, "`KEY=VALUES` of any broker key; repeat the flag for more keys")
-	fl.StringVar(&f.segment, "segment", "1GiB", "`size` of a log segment")
-	fl.StringVar(&f.broker, "broker", "", "`program` to run instead of mqbroker, with replication modes of your own")
+	fl.StringVar(&f.segment, "segment", "1GiB", "`size` of a log segment (default 64MiB; with --reps 1GiB)")
 	endGroup(fl, factor.Storage)
 
 	fl.StringVar(&f.workload, "workload", "", "workload `file` of the OpenMessaging Benchmark; flags override it")
@@ -119,7 +120,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	fl.IntVar(&f.workers, "workers", 0, "goroutines that generate load (default half the cores)")
 	endGroup(fl, factor.Producers)
 
-	fl.StringVar(&f.search, "search", "auto", "`time` per try in the search for a system's best settings; 0s is off")
+	fl.StringVar(&f.search, "search", "auto", "`time` per try in a new search for a system's best settings; auto keeps those of earlier runs, 0s is off")
 	fl.StringVar(&f.serverWarmup, "server-warmup", "30s", "`time` of load that warms up a JVM")
 	fl.IntSliceVar(&f.pause, "target-pids", nil, "`pids` of --target: count their usage, and freeze them for other cells")
 	fl.StringVar(&f.grpcAddr, "grpc-endpoint", "", "`address` of the gRPC proxy of --target")
@@ -129,29 +130,30 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	fl.StringVar(&f.hostTimeout, "host-timeout", "20s", "`time` after which a silent host counts as lost")
 	endGroup(fl, factor.Systems)
 
-	fl.StringVar(&f.duration, "duration", "10s", "`time` of each measurement")
-	fl.IntVar(&f.reps, "reps", 3, "number of rounds; a verdict needs at least 6")
+	fl.StringVar(&f.duration, "duration", "10s", "`time` of each cell in a round (default 1s or 2s; with --reps 10s)")
+	fl.StringVar(&f.budget, "budget", "3m", "`time` for adding rounds until every comparison is decided")
+	fl.IntVar(&f.reps, "reps", 3, "a fixed number of rounds, without turns (default until decided)")
 	fl.BoolVar(&f.quick, "quick", false, "a first result within 90 seconds: flush × replication in one round; with --driver, --repl or --topics, flush × topics")
 	fl.BoolVar(&f.quick, "smoke", false, "the same as --quick")
 	fl.Lookup("smoke").Hidden = true
 	fl.StringArrayVar(&f.also, "also", nil,
 		"add the cells that the command would have with these `flags`, such as '--repl=raft --size=100B'; repeatable")
-	fl.StringVar(&f.warmup, "warmup", "2s", "`time` of load before a measurement")
-	fl.StringVar(&f.settle, "settle", "1s", "`time` for which the disk must be idle before that")
+	fl.StringVar(&f.warmup, "warmup", "2s", "`time` of load before a measurement (default 300ms or 2s; with --reps 2s)")
+	fl.StringVar(&f.settle, "settle", "1s", "`time` for which the disk must be idle before that (default 200ms; with --reps 1s)")
 	fl.IntVar(&f.scheduleReps, "schedule-reps", 0, "rounds for cells with a fixed rate, if fewer than --reps")
 	fl.StringVar(&f.maxBytes, "max-bytes", "auto", "`size` of log that ends a measurement early; 0 is unlimited")
 	fl.BoolVar(&f.kill, "kill", false, "kill the servers after the load, and measure their restart")
 	fl.StringVar(&f.patience, "patience", "0s", "`time` limit for creating topics and for a restart; 0s is unlimited")
 	fl.Int64Var(&f.seed, "seed", 1, "seed of order, schedule, topics and bodies")
 	fl.BoolVar(&f.noProbe, "no-probe", false, "do not measure the limits of the machine")
-	fl.StringVar(&f.probeBudget, "probe-budget", "25s", "`time` for measuring those limits")
+	fl.StringVar(&f.probeBudget, "probe-budget", "25s", "`time` for measuring those limits (default 6s; with --reps 25s)")
 	fl.StringVar(&f.against, "against", "", "another rmqbench `program` to compare with, in interleaved rounds")
 	fl.BoolVar(&f.profileBroker, "profile-broker", false, "write CPU profiles of the brokers")
 	endGroup(fl, groupMethod)
 
 	fl.StringVar(&f.out, "out", "", "`directory` for the results (default results/TIME)")
 	fl.BoolVar(&f.dryRun, "dry-run", false, "print cells, time and disk space, and measure nothing")
-	fl.BoolVar(&f.resume, "resume", false, "resume the run in --out, or add rounds to it with a higher --reps")
+	fl.BoolVar(&f.resume, "resume", false, "resume the run in --out, or add rounds to it with a higher --budget or --reps")
 	fl.StringVar(&f.label, "label", "", "`name` of the run in reports")
 	fl.BoolVar(&f.keep, "keep", false, "keep the stores")
 	fl.StringVar(&f.cpuProfile, "cpuprofile", "", "`file` for a CPU profile of rmqbench itself")

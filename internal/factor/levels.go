@@ -159,6 +159,22 @@ func splitDirs(text string) (dirs []string) {
 	return dirs
 }
 
+// splitBuilds splits paths at commas, unless the whole text is one. A build that is named twice, to see the noise of a
+// machine, gets another spelling of its path, because cells must differ.
+func splitBuilds(text string) (builds []string) {
+	if _, err := os.Stat(text); err == nil {
+		return []string{text}
+	}
+	for build := range strings.SplitSeq(text, ",") {
+		for build = strings.TrimSpace(build); slices.Contains(builds, build); {
+			dir, file := filepath.Split(build)
+			build = dir + "./" + file
+		}
+		builds = append(builds, build)
+	}
+	return builds
+}
+
 // words labels a level by a format.
 func words(format string) func(string) string {
 	return func(level string) string { return fmt.Sprintf(format, level) }

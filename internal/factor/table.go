@@ -228,6 +228,12 @@ var Table = []*Factor{
 		Name: "dir", Group: Storage, Help: "`directories` for the stores, on the disks to measure (default OUT/data)",
 		split: splitDirs, label: words("in %s"), Needs: freshStore, BesideLoad: true, Free: true,
 	},
+	{
+		Name: "broker", Group: Storage, Help: "`builds` to run instead of mqbroker, as programs or their directories",
+		split: splitBuilds, label: words("broker %s"), Needs: ownBrokers, BesideLoad: true, Free: true,
+		applies: func(c Levels, _ Given) bool { return IsRMQ(c["driver"]) && c["target"] == "" },
+		nowhere: "needs brokers of rmq that rmqbench starts: " + useOwnWire,
+	},
 	{Name: "tags", flag: "with-tags", Group: Producers, Help: "give each message a tag", Switch: "yes", Ignores: lacksProperties},
 	{Name: "message_keys", flag: "with-keys", Group: Producers, Help: "give each message a key", Switch: "yes", Ignores: lacksProperties},
 	{Name: "cache", flag: "drop-cache", Group: Consumers, Help: "read the backlog from the disk, not the page cache", Switch: "dropped"},

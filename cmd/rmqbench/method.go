@@ -1,0 +1,150 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"rmq/bench"
+	"rmq/internal/factor"
+	"rmq/results"
+)
+
+const (
+	// A new queue costs its first message a file. Beyond these numbers of queues that takes a longer warm-up, and then
+	// a long round.
+	fewQueues  = 256
+	manyQueues = 4096
+	// tailMessages is the number of messages above its percentile that a round at a fixed rate should have.
+	tailMessages = 10
+	longRound    = 10 * time.Second
+)
+
+// chooseMethod decides between a fixed number of rounds and a budget, and gives the latter short rounds.
+func (f *runFlags) chooseMethod() error {
+	reps := f.all.Changed("reps")
+	budget := f.all.Changed("budget")
+	switch {
+	case budget && reps:
+		return usage("--budget with --reps: rounds end with one or the other, leave one of them out")
+	case budget && f.against != "":
+		return usage("--budget with --against: that has a fixed number of rounds, compare the brokers with --broker=OLD,NEW")
+	}
+	// --keep must know its disk space beforehand.
+	f.decides = budget || !reps && !f.quick && !f.keep && f.against == ""
+	if f.resume && !budget {
+		if st, err := results.Open(f.out); err == nil { // the run reports other errors than a new directory
+			m, err := st.Manifest()
+			f.decides = err == nil && m.BudgetS > 0
+		}
+	}
+	if !f.decides {
+		return nil
+	}
+
+	cells, err := f.allCells()
+	if err != nil {
+		return err
+	}
+	duration, warmup := shortRound(cells)
+	if f.all.Changed("duration") {
+		if duration, _ = factor.Duration(f.duration); duration > bench.LongestInTurns { // plan reports the error
+			return nil
+		}
+	}
+	if f.workload != "" || f.kill || f.profileBroker || f.acrossHosts() || slices.ContainsFunc(cells, needsLongRounds) {
+		return nil
+	}
+	f.preset("duration", duration.String())
+	f.preset("warmup", warmup.String())
+	f.preset("settle", "200ms")
+	f.preset("segment", "64MiB") // preparing 1 GiB takes longer than the round
+	f.preset("probe-budget", "6s")
+	return nil
+}
+
+// needsLongRounds reports whether a cell is about something that takes seconds to begin.
+func needsLongRounds(c results.Cell) bool {
+	return bench.Steady(c) || c.Extra[bench.FactorBacklog] != "" || c.Extra[results.FactorTier] != "" ||
+		c.Topics*c.Queues > manyQueues
+}
+
+// shortRound returns the least measurement and warm-up that suit all cells.
+func shortRound(cells []results.Cell) (duration, warmup time.Duration) {
+	duration = time.Second
+	warmup = 300 * time.Millisecond
+	for _, c := range cells {
+		// Other systems take a second or two to replicate a new topic at full speed, and TCP to fill a long link.
+		other := c.Stores() && !factor.IsRMQ(c.Driver) || c.Extra["target"] != ""
+		if other || c.Linked() || c.Topics*c.Queues > fewQueues {
+			duration = max(duration, 2*time.Second)
+			warmup = 2 * time.Second
+		}
+		if c.FixedRate() || c.SearchesRate() || c.NeighbourPerS() > 0 || c.Consumers > 0 {
+			duration = max(duration, 2*time.Second)
+		}
+		if c.ChecksObjective() {
+			// The plan rejects what does not parse.
+			goal, _ := factor.Objective(c.Extra[results.FactorObjective])
+			if rate, _ := bench.ParseRate(c.Rate); goal.Percentile < 100 {
+				seconds := min(tailMessages/(1-goal.Percentile/100)/rate.PerS, longRound.Seconds())
+				duration = max(duration, time.Duration(seconds+0.999)*time.Second)
+			}
+		}
+	}
+	return duration, warmup
+}
+
+// addMethod gives a plan its rounds, and the place of its settings.
+func (f *runFlags) addMethod(p *bench.Plan) (err error) {
+	if cache, err := os.UserCacheDir(); err == nil { // without one each run searches
+		p.SettingsDir = filepath.Join(cache, "rmqbench", "settings")
+	}
+	p.SearchAgain = f.search != "auto"
+	p.Reps = f.reps
+	if !f.decides {
+		return nil
+	}
+
+	if p.Budget, err = parseDuration("budget", f.budget); err != nil {
+		return err
+	}
+	if p.Budget == 0 {
+		return usage("--budget=%s measures nothing: use a time such as 1m", f.budget)
+	}
+	if f.all.Changed("budget") {
+		p.Reps = 1 // the default budget gives way to a large matrix, but the user's does not
+	}
+	for _, name := range []string{"duration", "warmup"} {
+		if f.all.Changed(name) || f.workload != "" {
+			p.Pinned = append(p.Pinned, name)
+		}
+	}
+	return nil
+}
+
+// keptObjectives fails unless every cell with a fixed rate and an objective has kept it.
+func keptObjectives(st *results.Store) error {
+	run, err := st.Load()
+	if err != nil {
+		return err
+	}
+	counts := map[string]int{}
+	checks := run.Summarize().Objectives()
+	for _, c := range checks {
+		counts[c.Verdict]++
+	}
+	if n := counts[results.ObjectiveMissed]; n > 0 {
+		return &exitError{exitFailed, fmt.Errorf("the objective was missed in %d of %d settings", n, len(checks))}
+	}
+	if n := counts[results.ObjectiveUndecided]; n > 0 {
+		return &exitError{exitUndecided, fmt.Errorf("the objective is undecided in %d of %d settings", n, len(checks))}
+	}
+	if slices.ContainsFunc(run.Manifest.Absent, func(a results.Absent) bool { return a.Cell.ChecksObjective() }) {
+		return &exitError{exitUndecided, errors.New("the objective is undecided in the settings that were not measured")}
+	}
+	return nil
+}

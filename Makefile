@@ -244,13 +244,16 @@ bench-compare: ## the benchmarks of REF=HEAD against the working tree, in interl
 		(cd $$pkg && $$tmp/$$side/$$pkg.test -test.run '^$$' -test.bench '$(BENCH)' -test.benchtime $(BENCHTIME)) >> $$tmp/$$side.txt; done; done; done; \
 	$(TOOL) benchstat $$tmp/old.txt $$tmp/new.txt
 
-AGAINST_FLAGS ?= --driver=wire --flush=async,sync --producers=4 --window=64
+AGAINST_FLAGS ?= --flush=async,sync --producers=4 --window=64
 
-bench-against: build ## rmqbench of commit REF against this one, in interleaved rounds in random order, in about 2 minutes once REF is built; AGAINST_FLAGS has the matrix
-	@set -e; old=$(abspath $(BIN))/ref/$$(git rev-parse --short $(REF)); \
-	[ -x $$old/rmqbench ] || { tmp=$$(mktemp -d); trap 'rm -rf $$tmp' EXIT; git archive $(REF) | tar -x -C $$tmp; \
-		$(MAKE) -C $$tmp build BIN=$$old; }; \
-	$(BIN)/rmqbench run --against=$$old/rmqbench --rate=max --reps=8 --duration=1s --warmup=500ms --settle=0s --segment=64MiB $(AGAINST_FLAGS)
+bench-against: build ## the broker of commit REF against this one, in short turns until it is decided, at most 3 minutes once REF is built; AGAINST_FLAGS has the matrix
+	@set -e; commit=$$(git rev-parse --short $(REF)); old=$(BIN)/ref/$$commit; \
+	[ -x $$old/mqbroker ] || { tmp=$$(mktemp -d); trap 'rm -rf $$tmp' EXIT; git archive $(REF) | tar -x -C $$tmp; \
+		$(MAKE) -C $$tmp build BIN=$(abspath $(BIN))/ref/$$commit; }; \
+	$(BIN)/rmqbench run $(if $(findstring embedded,$(AGAINST_FLAGS)),$(AGAINST_ENGINE),--broker=$$old$(comma)$(BIN)) --rate=max $(AGAINST_FLAGS)
+
+# The engine in process is a part of rmqbench, so each build needs its own.
+AGAINST_ENGINE = --against=$$old/rmqbench --reps=8 --duration=1s --warmup=500ms --settle=0s --segment=64MiB
 
 browser: ## the console in headless Chromium; PICTURES=DIR keeps a picture of each page
 	@[ -n "$$CHROMIUM" ] || command -v chromium || command -v chromium-browser || command -v google-chrome || \

@@ -7,9 +7,11 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"rmq/internal/verdict"
 )
 
-// DefaultBand is the noise band within which two numbers count as the same.
+// DefaultBand was the default noise band up to version 0.5. A band of 0 now selects 5 %.
 const DefaultBand = 0.03
 
 // Metric is a number by which runs are compared.
@@ -66,6 +68,7 @@ func Metrics() []Metric {
 		neighbourMetric(MetricNeighbourP99, "modest producer's p99", func(l Latency) float64 { return l.P99 }),
 		e2eMetric(),
 		catchUpMetric(),
+		catchUpP99Metric(),
 	}
 }
 
@@ -108,10 +111,10 @@ func (m Metric) goodness(r *Result) float64 {
 	return v
 }
 
-// CompareOptions selects what to compare. The zero value compares throughput, p50 and p99 within 3 %, and throughput
+// CompareOptions selects what to compare. The zero value compares throughput, p50 and p99 within 5 %, and throughput
 // decides the exit code.
 type CompareOptions struct {
-	Band float64 // noise band, 0 = DefaultBand
+	Band float64 // noise band, 0 = 5 %
 	// Metrics decide the exit code. Empty: the rate that keeps an objective, else throughput, else response p99.
 	Metrics []Metric
 	// Stricter ranks B even where its durability class is stricter than A's. The ratio is then a lower bound.
@@ -163,7 +166,7 @@ type Comparison struct {
 	// Differ lists every option that the two do not share.
 	Differ   []Difference `json:"differ"`
 	Warnings []string     `json:"warnings,omitempty"`
-	// Disturbed describes how much other processes disturbed the two runs; "" where they did not.
+	// Disturbed describes how much other processes disturbed the two runs; "" where they did not. Only JSON has it.
 	Disturbed string `json:"disturbed,omitempty"`
 	// Factors are the factors that vary among the cells of both runs.
 	Factors []string          `json:"factors,omitempty"`
@@ -201,9 +204,12 @@ type CellComparison struct {
 	Warnings []string `json:"warnings,omitempty"`
 	Decides  bool     `json:"decides"` // counts for the exit code
 	// Missing is the reason why there is no ratio: "broken", "not sustained", "not kept" or "no samples".
-	Missing string `json:"missing,omitempty"`
+	Missing     string     `json:"missing,omitempty"`
+	PerMessageA PerMessage `json:"a_per_message,omitzero"`
+	PerMessageB PerMessage `json:"b_per_message,omitzero"`
 
-	a, b byBlock // the values of each side that Ratio was computed from
+	decision Decision
+	a, b     byBlock // the figures of each side, for the mean over cells
 }
 
 // Ranked reports whether the ratio shows which side is better.
@@ -211,20 +217,8 @@ func (x *CellComparison) Ranked() bool {
 	return x.Ratio.Verdict != NotComparable
 }
 
-// byBlock holds the logarithm of a metric for each block that has it, oriented so that larger is better.
+// byBlock holds the logarithm of a metric for each block that has it.
 type byBlock map[int]float64
-
-// logsByBlock collects a metric over the counted repetitions of a cell. It skips values without a finite logarithm.
-func logsByBlock(s *CellSummary, m Metric) byBlock {
-	out := byBlock{}
-	for _, rep := range s.Counted() {
-		v := m.goodness(rep.Part(m.Part))
-		if v > 0 && !math.IsInf(v, 0) {
-			out[rep.Block] = math.Log(v)
-		}
-	}
-	return out
-}
 
 // meanByBlock returns the mean over cells in every block that all of them have. cells must not be empty.
 func meanByBlock(cells []byBlock) byBlock {
@@ -244,31 +238,17 @@ blocks:
 	return out
 }
 
-// shiftBetween compares block with block where they are paired, else all with all.
-func shiftBetween(a, b byBlock, paired bool) shift {
-	if !paired {
-		as := slices.Collect(maps.Values(a))
-		bs := slices.Collect(maps.Values(b))
-		return unpairedShift(as, bs)
-	}
-
-	var diffs []float64
-	for block, v := range a {
-		if w, ok := b[block]; ok {
-			diffs = append(diffs, w-v)
-		}
-	}
-	return pairedShift(diffs)
-}
-
-// meanShift is the shift of the mean over cells.
-func meanShift(cells []*CellComparison) shift {
+// decideMean judges the mean over cells of one metric.
+func decideMean(cells []*CellComparison, band float64) Decision {
 	var a, b []byBlock
 	for _, x := range cells {
 		a = append(a, x.a)
 		b = append(b, x.b)
 	}
-	return shiftBetween(meanByBlock(a), meanByBlock(b), cells[0].Ratio.Paired)
+	return Decision{
+		rule:  verdict.Rule{Lower: cells[0].Metric.Lower, Band: band},
+		judge: judgeOf(meanByBlock(a), meanByBlock(b), cells[0].Ratio.Paired),
+	}
 }
 
 // Compare sets B against A, cell by cell. Two cells match when all their factors are equal. A factor with one level
@@ -276,7 +256,7 @@ func meanShift(cells []*CellComparison) shift {
 // --write=pwrite. Blocks pair when both runs drew them from the same seed in the same order.
 // Cells of different durability classes have a ratio and no rank, but see [CompareOptions].Stricter.
 func Compare(a, b *Run, opt CompareOptions) *Comparison {
-	opt.Band = cmp.Or(opt.Band, DefaultBand)
+	opt.Band = cmp.Or(opt.Band, verdict.Band)
 	c := &Comparison{
 		DirA:      a.Dir,
 		DirB:      b.Dir,
@@ -311,31 +291,21 @@ func Compare(a, b *Run, opt CompareOptions) *Comparison {
 		partners[c.key(y)] = y
 	}
 
-	// These three are always shown, whichever metrics decide the exit code.
-	shown := []string{"tput", "p50", "p99"}
-	if a.HasNeighbour() && b.HasNeighbour() {
-		shown = append(shown, MetricNeighbourP50, MetricNeighbourP99)
-	}
 	if len(opt.Metrics) == 0 && a.hasObjective() && b.hasObjective() {
 		opt.Metrics = []Metric{KeptMetric()}
 	}
-	for _, m := range opt.Metrics {
-		if !slices.Contains(shown, m.Name) {
-			shown = append(shown, m.Name)
-		}
-	}
-	for _, name := range shown {
+	for _, name := range shownMetrics(a, b, opt.Metrics) {
 		m, err := MetricByName(name)
 		if err != nil {
 			continue // the caller built this metric itself: there is nothing to look up
 		}
 		var of []*CellComparison
 		for _, x := range sa.Part(m.Part) {
-			if m.ofNeighbour() && x.Neighbour == nil {
+			if m.ofNeighbour() && x.Neighbour == nil || name == MetricE2EP99 && x.Cell.Consumers == 0 {
 				continue
 			}
 			if y := partners[c.key(x)]; y != nil {
-				cc := compareCell(x, y, m, paired, opt)
+				cc := compareCell(x, y, m, decideAcross(a, b, x, y, m, opt.Band), paired, opt)
 				for _, f := range c.Factors {
 					cc.Levels = append(cc.Levels, level(x.Cell, f))
 				}
@@ -355,6 +325,38 @@ func Compare(a, b *Run, opt CompareOptions) *Comparison {
 	return c
 }
 
+// shownMetrics returns the names of the metrics of a comparison, whichever of them decide its exit code.
+func shownMetrics(a, b *Run, deciding []Metric) []string {
+	shown := []string{"tput", "p50", "p99"}
+	if a.HasNeighbour() && b.HasNeighbour() {
+		shown = append(shown, MetricNeighbourP50, MetricNeighbourP99)
+	}
+	for _, name := range []string{MetricE2EP99, MetricCatchUp} {
+		has := func(c Cell) bool { return metricsOf(c)[0] == name }
+		if slices.ContainsFunc(a.Manifest.Cells, has) && slices.ContainsFunc(b.Manifest.Cells, has) {
+			shown = append(shown, name)
+		}
+	}
+	for _, m := range deciding {
+		if !slices.Contains(shown, m.Name) {
+			shown = append(shown, m.Name)
+		}
+	}
+	return shown
+}
+
+// decideAcross judges cell y of run b against cell x of run a. Parts of one run get the verdict of that run.
+func decideAcross(a, b *Run, x, y *CellSummary, m Metric, band float64) Decision {
+	if sameRun(a, b) {
+		return a.decide(x, y, m, band)
+	}
+	return newDecision(x, y, m, verdict.Rule{Lower: m.Lower, Band: band}, judgeOf(x.figures(m), y.figures(m), sameBlocks(a, b)))
+}
+
+func sameRun(a, b *Run) bool {
+	return a.Dir != "" && a.Dir == b.Dir && a.Manifest.RunID == b.Manifest.RunID
+}
+
 // taken describes when, how often and where a run was measured.
 func (r *Run) taken() string {
 	started := r.Manifest.Started.UTC().Format("2006-01-02 15:04 UTC")
@@ -371,7 +373,7 @@ func (c *Comparison) key(s *CellSummary) string {
 	return string(s.Part) + " " + where(s.Cell, c.Factors, "")
 }
 
-// rank judges the cells of one metric together and adds their mean.
+// rank adds the mean over the cells of one metric.
 func (c *Comparison) rank(m Metric, cells []*CellComparison) {
 	var ranked []*CellComparison
 	var ratios []*Ratio
@@ -389,18 +391,19 @@ func (c *Comparison) rank(m Metric, cells []*CellComparison) {
 		return
 	}
 
-	// Many cells at once: without a correction some of them would differ by chance.
 	holmOver(ratios)
 	c.Summary[m.Name] = GeometricMean(values)
 	if len(ranked) > 1 {
+		mean := decideMean(ranked, c.Band)
 		c.Overall = append(c.Overall, &CellComparison{
-			Name:   "all",
-			Metric: m,
-			ClassA: ranked[0].ClassA,
-			ClassB: ranked[0].ClassB,
-			A:      GeometricMean(as),
-			B:      GeometricMean(bs),
-			Ratio:  meanShift(ranked).ratio(c.Band),
+			Name:     "all",
+			Metric:   m,
+			ClassA:   ranked[0].ClassA,
+			ClassB:   ranked[0].ClassB,
+			A:        GeometricMean(as),
+			B:        GeometricMean(bs),
+			Ratio:    mean.ratio(ranked[0].Ratio.Paired),
+			decision: mean,
 		})
 	}
 }
@@ -463,79 +466,72 @@ func (c *Comparison) ExitCode(failIfSlower float64) int {
 // returns an exit code, as [Comparison.ExitCode] does, and a sentence. Equal runs get a 1 in at most 5 % of all cases,
 // however many cells they have.
 func (c *Comparison) SlowerBy(share float64) (code int, why string) {
-	bound := math.Log(1 - share)
+	bound := 1 - share
 	what := "slower by more than " + FormatSig3(share*100) + " %"
-	var ranked []*CellComparison
-	var ps []float64
-	open := "" // why the test is undecided
-	unknown := func(why string) {
-		if open == "" {
-			open = "cannot tell whether B is " + what + ": " + why
-		}
-	}
+	ignored := func(x *CellComparison) bool { return !x.Decides }
+	cells := slices.DeleteFunc(slices.Clone(c.Cells), ignored)
+	claims := slices.DeleteFunc(slices.Concat(c.Overall, cells), func(x *CellComparison) bool { return ignored(x) || !x.Ranked() })
 
-	for _, x := range c.Cells {
+	// Any one of them would prove a regression, so they share the risk.
+	for _, x := range claims {
+		iv := x.Ratio.Interval
+		if x.decision.judge != nil { // nil if it was read from JSON
+			iv = x.decision.Among(len(claims)).ratio(x.Ratio.Paired).Interval
+		}
 		switch {
-		case !x.Decides:
-			continue
-		case !x.Ranked():
-			unknown(x.Name + ": " + strings.Join(x.Warnings, "; "))
-			continue
-		}
-
-		s := shiftBetween(x.a, x.b, x.Ratio.Paired)
-		ranked = append(ranked, x)
-		// A cell with too few runs keeps p = 1: it counts in the correction, but cannot fail the test.
-		ps = append(ps, 1)
-		if s.n < runsForVerdict {
-			unknown(fmt.Sprintf("%s has %s, %d are needed", x.Name, countOf(int64(s.n), "round"), runsForVerdict))
-			continue
-		}
-		ps[len(ps)-1] = s.below(bound)
-		if s.above(bound) > 0.05 {
-			unknown(x.Name + " may be")
-		}
-	}
-	if len(ranked) == 0 {
-		unknown("no cell is in both runs")
-		return 3, open
-	}
-
-	// Several cells share the 5 %. Half goes to their mean, which detects a slowdown of all of them. The other half
-	// goes to the single cells, and detects a slowdown of one.
-	level := 0.05
-	if len(ranked) > 1 {
-		level /= 2
-		s := meanShift(ranked)
-		if s.n >= runsForVerdict && s.below(bound) <= level {
-			return 1, fmt.Sprintf("B is %s in the mean of %d cells", what, len(ranked))
-		}
-	}
-	for i, p := range Holm(ps) {
-		if p <= level && ranked[i].Ratio.PHolm <= 0.05 {
-			if len(ranked) > 1 {
-				what += ": " + ranked[i].Name
-			}
+		case !iv.Known || iv.Hi >= bound:
+		case slices.Contains(c.Overall, x):
+			return 1, fmt.Sprintf("B is %s in the mean of %d cells", what, c.rankedIn(x.Metric))
+		case len(claims) > 1:
+			return 1, "B is " + what + ": " + x.Name
+		default:
 			return 1, "B is " + what
 		}
 	}
 
-	if open != "" {
-		return 3, open
+	undecided := "cannot tell whether B is " + what + ": "
+	if len(cells) == 0 {
+		return 3, undecided + "no cell is in both runs"
+	}
+	for _, x := range cells {
+		switch r := x.Ratio; {
+		case !x.Ranked():
+			return 3, undecided + x.Name + ": " + strings.Join(x.Warnings, "; ")
+		case !r.Interval.Known:
+			return 3, undecided + x.Name + " has 1 round, which gives no interval"
+		case r.Interval.Lo < bound, r.Duet && r.Verdict != Faster: // a duet shrinks a difference
+			return 3, undecided + x.Name + " may be"
+		}
 	}
 	return 0, "B is not " + what
 }
 
+// rankedIn counts the cells that have a rank in a metric.
+func (c *Comparison) rankedIn(m Metric) (n int) {
+	for _, x := range c.Cells {
+		if x.Ranked() && x.Metric.Name == m.Name {
+			n++
+		}
+	}
+	return n
+}
+
+// lacks reports whether the grade of the cell rules a metric out. The throughput of a load that was not sustained is valid.
+func (s *CellSummary) lacks(m Metric) bool { return !s.Comparable() && len(s.figures(m)) == 0 }
+
 // compareCell sets cell y of B against cell x of A in one metric.
-func compareCell(x, y *CellSummary, m Metric, paired bool, opt CompareOptions) *CellComparison {
+func compareCell(x, y *CellSummary, m Metric, d Decision, paired bool, opt CompareOptions) *CellComparison {
 	cc := &CellComparison{
-		IDA:    x.ID,
-		IDB:    y.ID,
-		Metric: m,
-		ClassA: x.Class,
-		ClassB: y.Class,
-		a:      logsByBlock(x, m),
-		b:      logsByBlock(y, m),
+		IDA:         x.ID,
+		IDB:         y.ID,
+		Metric:      m,
+		ClassA:      x.Class,
+		ClassB:      y.Class,
+		PerMessageA: x.PerMessage,
+		PerMessageB: y.PerMessage,
+		decision:    d,
+		a:           x.figures(m),
+		b:           y.figures(m),
 	}
 	median := func(s *CellSummary) float64 {
 		if m.Lower && s.Grade == GradeNotSustained {
@@ -555,7 +551,7 @@ func compareCell(x, y *CellSummary, m Metric, paired bool, opt CompareOptions) *
 	warn := func(format string, args ...any) {
 		cc.Warnings = append(cc.Warnings, fmt.Sprintf(format, args...))
 	}
-	if !x.Comparable() || !y.Comparable() {
+	if x.lacks(m) || y.lacks(m) {
 		cc.Ratio = Ratio{Verdict: NotComparable, Band: opt.Band}
 		sides := []struct {
 			side string
@@ -597,7 +593,7 @@ func compareCell(x, y *CellSummary, m Metric, paired bool, opt CompareOptions) *
 		return cc
 	}
 
-	cc.Ratio = shiftBetween(cc.a, cc.b, paired).ratio(opt.Band)
+	cc.Ratio = d.ratio(paired)
 	if cc.Ratio.N == 0 {
 		cc.Missing = "no samples"
 		warn("too few samples for %s", m.Title())
@@ -614,7 +610,6 @@ func compareCell(x, y *CellSummary, m Metric, paired bool, opt CompareOptions) *
 		warn("B guarantees more: %s (%s) instead of %s (%s)", y.Class, y.Class.Means(), x.Class, x.Class.Means())
 	default:
 		cc.Ratio.Verdict = NotComparable
-		cc.Ratio.Indicative = false
 		warn("durability %s against %s: the ratio is a price, not a rank", x.Class, y.Class)
 	}
 
@@ -624,7 +619,10 @@ func compareCell(x, y *CellSummary, m Metric, paired bool, opt CompareOptions) *
 	if m.Lower && !near(x.Offered, y.Offered, 0.02) {
 		warn("latencies were measured at different loads")
 	}
-	for _, s := range []*CellSummary{x, y} {
+	for i, s := range []*CellSummary{x, y} {
+		if why := s.Caveat(x.Cell.Driver != y.Cell.Driver); why != "" {
+			warn("%c: %s", 'A'+i, why)
+		}
 		if s.Valid < s.Reps {
 			warn("%d of %d rounds left out: %s", s.Reps-s.Valid, s.Reps, gateNames(s.Failed))
 		}
@@ -692,7 +690,7 @@ func singleDiffering(a, b []Cell) []string {
 // the same seed and the same order.
 func sameBlocks(a, b *Run) bool {
 	ma, mb := a.Manifest, b.Manifest
-	if a.Dir != "" && a.Dir == b.Dir && ma.RunID == mb.RunID {
+	if sameRun(a, b) {
 		return true
 	}
 	if ma.Seed != mb.Seed || len(ma.Cells) != len(mb.Cells) {
@@ -808,6 +806,16 @@ func warnings(a, b *Run) []string {
 		return r.Env != nil && r.Env.Toolchain.Dirty
 	})
 
+	if va, vb := a.Manifest.workloadVersion(), b.Manifest.workloadVersion(); va != vb {
+		add("A has workload version %d and B %d: their loads differ, so measure both with one rmqbench.", va, vb)
+	}
+	for _, d := range distortions {
+		sides(d.text, d.affects)
+	}
+	if overlap(a.Manifest, b.Manifest) || sameRun(a, b) {
+		return ws // a change of the machine has hit both
+	}
+
 	// The probe before and after a run shows whether the machine changed during it.
 	for _, r := range []*Run{a, b} {
 		moved := map[string]float64{}
@@ -823,9 +831,7 @@ func warnings(a, b *Run) []string {
 		}
 	}
 
-	if !overlap(a.Manifest, b.Manifest) {
-		add("A and B ran one after the other; a change of the machine in between looks like a difference.")
-	}
+	add("A and B ran one after the other; a change of the machine in between looks like a difference.")
 
 	// The probes at the start of the two runs show whether it changed between them.
 	if a.Probe != nil && b.Probe != nil {

@@ -48,7 +48,7 @@ func TestExitCodes(t *testing.T) {
 		a := resultstest.Options{Cells: one, Reps: 1}
 		code, why := compare(t, a, a, results.CompareOptions{}).SlowerBy(0.05)
 		require.Equal(t, 3, code)
-		require.Contains(t, why, "has 1 round, 6 are needed")
+		require.Contains(t, why, "has 1 round, which gives no interval")
 	})
 	t.Run("one slow cell of two is enough", func(t *testing.T) {
 		two := resultstest.Options{Cells: resultstest.Matrix([]string{"sync", "async"}, []int{1}, []int{64}), Reps: 7}
@@ -163,7 +163,7 @@ func TestWarnings(t *testing.T) {
 // Proves that an unknown metric is refused with the list of known ones.
 func TestParseMetrics(t *testing.T) {
 	_, err := results.ParseMetrics("tput,p95")
-	require.EqualError(t, err, `metric "p95": want one of tput, p50, p99, p99.9, objective, neighbour-p50, neighbour-p99, e2e-p99, catch-up`)
+	require.EqualError(t, err, `metric "p95": want one of tput, p50, p99, p99.9, objective, neighbour-p50, neighbour-p99, e2e-p99, catch-up, catch-up-p99`)
 	ms, err := results.ParseMetrics("tput, p99")
 	require.NoError(t, err)
 	require.Len(t, ms, 2)
@@ -228,20 +228,10 @@ func TestPartsOfOneRunArePaired(t *testing.T) {
 	require.True(t, results.Compare(a, b, results.CompareOptions{}).Cells[0].Ratio.Paired)
 }
 
-// Proves that the repetitions which a matrix is said to need are those with which a report reaches a verdict on every step, and no
-// more of them.
-func TestRepsForVerdict(t *testing.T) {
-	cells := resultstest.Matrix([]string{"async", "sync"}, []int{1, 256}, []int{64})
-	need := results.RepsForVerdict(cells)
-	for _, reps := range []int{need - 1, need} {
-		run := load(t, write(t, resultstest.Options{Cells: cells, Reps: reps, DurS: 1}))
-		m, err := results.MetricByName("tput")
-		require.NoError(t, err)
-		for _, e := range run.Effects(run.Summarize(), m, results.DefaultBand) {
-			require.Equal(t, need, e.Ratio.Needed)
-			if e.Factor == "flush" { // a factor of eight
-				require.Equal(t, reps == need, e.Ratio.Verdict == results.Slower, "%d repetitions: %+v", reps, e.Ratio)
-			}
-		}
-	}
+// Proves that a comparison of different loads has a warning.
+func TestWorkloadVersionsAreWarnedOf(t *testing.T) {
+	st := write(t, resultstest.Options{Reps: 1, DurS: 1})
+	a, b := load(t, st), load(t, st)
+	b.Manifest.WorkloadVersion = 99
+	require.Contains(t, strings.Join(results.Compare(a, b, results.CompareOptions{}).Warnings, " "), "and B 99: their loads differ")
 }

@@ -77,6 +77,18 @@ func (d Decision) Among(k int) Decision {
 // Decided reports whether the verdict is better, worse or tied.
 func (d Decision) Decided() bool { return d.Verdict != string(verdict.Undecided) }
 
+// ratio returns the decision as a [Ratio], in which above one is better.
+func (d Decision) ratio(paired bool) Ratio {
+	v := d.judge(d.rule)
+	if d.rule.Lower {
+		v.Ratio = 1 / v.Ratio
+		v.Low, v.High = 1/v.High, 1/v.Low
+	}
+	r := ratioOf(v, paired, d.rule.Band)
+	r.Duet = d.Duet
+	return r
+}
+
 // figures returns the logarithm of a metric in each round that counts; none if the cell has no figure to compare.
 func (s *CellSummary) figures(m Metric) map[int]float64 {
 	// A side that rejects messages can be quick with the rest, and the rounds that kept an objective would flatter one
@@ -106,9 +118,23 @@ func inPairs(a, b map[int]float64) func(verdict.Rule) verdict.Verdict {
 	return func(r verdict.Rule) verdict.Verdict { return r.Paired(logRatios) }
 }
 
+// judgeOf compares round with round if the sides are paired, else all with all.
+func judgeOf(a, b map[int]float64, paired bool) func(verdict.Rule) verdict.Verdict {
+	if paired {
+		return inPairs(a, b)
+	}
+	return func(r verdict.Rule) verdict.Verdict {
+		return r.Unpaired(slices.Sorted(maps.Values(a)), slices.Sorted(maps.Values(b)))
+	}
+}
+
 // Decide compares two cells of the run, in the part of a metric. Rounds is 0 if one has no figure to compare.
 func (r *Run) Decide(a, b *CellSummary, m Metric) Decision {
-	apart := newDecision(a, b, m, verdict.Rule{Lower: m.Lower}, inPairs(a.figures(m), b.figures(m)))
+	return r.decide(a, b, m, verdict.Band)
+}
+
+func (r *Run) decide(a, b *CellSummary, m Metric, band float64) Decision {
+	apart := newDecision(a, b, m, verdict.Rule{Lower: m.Lower, Band: band}, inPairs(a.figures(m), b.figures(m)))
 	inA, inB := map[int]float64{}, map[int]float64{}
 	for round, d := range r.Manifest.DuetsOf(a.ID, b.ID, m.Name) {
 		if !d.Sustained() {
@@ -121,7 +147,7 @@ func (r *Run) Decide(a, b *CellSummary, m Metric) Decision {
 	if apart.Decided() || apart.Rounds == 0 || len(inA) < verdict.FirstLook {
 		return apart
 	}
-	together := newDecision(a, b, m, verdict.Rule{Lower: m.Lower, NoTie: true}, inPairs(inA, inB))
+	together := newDecision(a, b, m, verdict.Rule{Lower: m.Lower, Band: band, NoTie: true}, inPairs(inA, inB))
 	together.Duet = true
 	return together
 }

@@ -85,7 +85,7 @@ func (d Disturbance) Said() string {
 	return text
 }
 
-// disturbedText returns the line that goes with a verdict on disturbed runs, "" if neither was disturbed.
+// disturbedText returns [Comparison].Disturbed: "" if neither was disturbed.
 func disturbedText(a, b *Run) string {
 	da, db := a.Disturbance(), b.Disturbance()
 	if da.Touched+db.Touched == 0 {

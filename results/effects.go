@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"rmq/internal/factor"
+	"rmq/internal/verdict"
 )
 
 // Effect is the change of a number by one step of one factor, all other factors equal.
@@ -35,8 +36,8 @@ type Effect struct {
 func (e *Effect) SameClass() bool { return e.FromSide == e.ToSide }
 
 // Effects compares, within each block, every level of every factor with that factor's first level, and every
-// replication mode with all modes before it, all other factors equal. Invalid repetitions take no part. The p values
-// are corrected over all of the effects together.
+// replication mode with all modes before it, all other factors equal. Invalid repetitions take no part. Each verdict
+// is that of [Run.Decide].
 func (r *Run) Effects(s *Summary, m Metric, band float64) []*Effect {
 	varying := varyingFactors(r.Manifest.Cells)
 	var es []*Effect
@@ -49,7 +50,7 @@ func (r *Run) Effects(s *Summary, m Metric, band float64) []*Effect {
 	for _, step := range stepsBetween(cells, varying) {
 		f := step.factor
 		from, to := part[step.from], part[step.to]
-		if !from.Comparable() || !to.Comparable() {
+		if from.lacks(m) || to.lacks(m) {
 			continue
 		}
 		if m.ofNeighbour() && (!from.neighbourServed() || !to.neighbourServed()) {
@@ -62,7 +63,7 @@ func (r *Run) Effects(s *Summary, m Metric, band float64) []*Effect {
 			To:       level(to.Cell, f),
 			Metric:   m,
 			Where:    where(to.Cell, varying, f),
-			Ratio:    PairedRatio(a, b, band),
+			Ratio:    r.decide(from, to, m, band).ratio(true),
 			FromID:   from.ID,
 			ToID:     to.ID,
 			FromSide: from.Class,
@@ -71,7 +72,6 @@ func (r *Run) Effects(s *Summary, m Metric, band float64) []*Effect {
 		})
 	}
 
-	// Many effects at once: without a correction some of them would differ by chance.
 	correct(es)
 	return es
 }
@@ -104,16 +104,11 @@ func stepsBetween(cells []Cell, varying []string) []step {
 	return steps
 }
 
-// RepsForVerdict returns how many repetitions a matrix needs for a verdict on each single step between its cells.
-func RepsForVerdict(cells []Cell) int {
-	steps := stepsBetween(cells, varyingFactors(cells))
-	return needed(true, max(1, len(steps)))
-}
+// RepsForVerdict returns the rounds after which a run first looks for a verdict. The cells no longer matter.
+func RepsForVerdict([]Cell) int { return verdict.FirstLook }
 
-// TurnsForVerdict returns how many turns two builds need for a verdict on each cell, given the number of cells.
-func TurnsForVerdict(cells int) int {
-	return needed(true, max(1, cells))
-}
+// TurnsForVerdict is [RepsForVerdict] for two builds.
+func TurnsForVerdict(int) int { return verdict.FirstLook }
 
 // otherLevels returns a key that is equal for cells that differ at most in the factor except.
 func otherLevels(c Cell, except string) string {

@@ -81,7 +81,7 @@ func differing(a, b Cell) []string {
 func where(c Cell, varying []string, except string) string {
 	var parts []string
 	for _, f := range varying {
-		if f != except {
+		if f != except && level(c, f) != "" {
 			parts = append(parts, f+" "+level(c, f))
 		}
 	}

@@ -703,7 +703,6 @@ type FailoverComparison struct {
 // CompareFailover sets B against A, event by event and client by client. Runs of different durability classes or loads
 // have a ratio and no rank.
 func CompareFailover(a, b *Failover, band float64) []*FailoverComparison {
-	band = cmp.Or(band, DefaultBand)
 	why := ""
 	switch {
 	case a.Class != b.Class:
@@ -748,14 +747,15 @@ func CompareFailover(a, b *Failover, band float64) []*FailoverComparison {
 			}
 			if c.Why != "" {
 				c.Ratio.Verdict = NotComparable
-				c.Ratio.Indicative = false
+			}
+			if fig.a.Never+fig.b.Never > 0 {
+				c.Ratio.Outcome = ""
 			}
 			ratios = append(ratios, &c.Ratio)
 			out = append(out, c)
 		}
 	}
 
-	// Many comparisons at once: without a correction some of them would differ by chance.
 	holmOver(ratios)
 	return out
 }

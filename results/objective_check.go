@@ -1,6 +1,7 @@
 package results
 
 import (
+	"fmt"
 	"math"
 
 	"rmq/internal/factor"
@@ -81,7 +82,7 @@ func (s *CellSummary) checkObjective() ObjectiveCheck {
 		check.Verdict = ObjectiveMissed
 	case v.Outcome != verdict.Better:
 	case s.Valid < s.Reps:
-		check.Why = s.Validity()
+		check.Why = fmt.Sprintf("%d of %d rounds are broken", s.Reps-s.Valid, s.Reps)
 	case !s.Comparable():
 		check.Why = "often not sustained: " + s.NotTaken()
 	case lateShare > 1-goal.Percentile/100:

@@ -118,8 +118,9 @@ func systemSteps(cells []Cell, sides []int) (steps []step) {
 
 // Names of metrics with consumers.
 const (
-	MetricE2EP99  = "e2e-p99"
-	MetricCatchUp = "catch-up"
+	MetricE2EP99     = "e2e-p99"
+	MetricCatchUp    = "catch-up"
+	MetricCatchUpP99 = "catch-up-p99"
 )
 
 func e2eMetric() Metric {
@@ -133,6 +134,13 @@ func catchUpMetric() Metric {
 	return Metric{
 		Name: MetricCatchUp, Part: PartOpen, Label: "catch-up rate", Unit: "msg/s",
 		pick: func(r *Result) float64 { return cmp.Or(r.Backlog, &Backlog{}).ConsumedPerS },
+	}
+}
+
+func catchUpP99Metric() Metric {
+	return Metric{
+		Name: MetricCatchUpP99, Part: PartOpen, Lower: true, Label: "p99 during a catch-up", Unit: "us",
+		pick: func(r *Result) float64 { return cmp.Or(r.Backlog, &Backlog{}).P99DuringUS },
 	}
 }
 

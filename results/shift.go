@@ -1,31 +1,21 @@
 package results
 
 import (
-	"math"
 	"slices"
 	"sort"
 )
 
-// runsForVerdict is the fewest pairs, or runs a side, that give an interval and a verdict. Five pairs reach p = 0.06 at
-// best.
-const runsForVerdict = 6
-
-// shift estimates by how much one set of logarithms exceeds another, after Hodges and Lehmann. Its p values are
-// Wilcoxon's: exact, and right for any distribution as long as both sides vary in the same way. The interval holds
-// every shift that they do not rule out, so the two never contradict each other.
+// shift is Wilcoxon's exact test of whether one set of values exceeds another. It serves only [SignFlipP] and
+// [UnpairedP]; no verdict depends on it.
 type shift struct {
 	steps  []float64 // sorted; about half of them are below the true shift
 	chance []float64 // [k]: the chance that at most k steps are on one given side of the true shift
-	n      int       // pairs, or runs of the smaller side
-	paired bool
 }
 
 // pairedShift takes the differences of pairs. Its steps are the means of every two of them, and of each with itself.
 func pairedShift(diffs []float64) shift {
 	n := len(diffs)
 	s := shift{
-		n:      n,
-		paired: true,
 		chance: make([]float64, n*(n+1)/2+1),
 	}
 	for i, d := range diffs {
@@ -51,7 +41,6 @@ func pairedShift(diffs []float64) shift {
 func unpairedShift(a, b []float64) shift {
 	m, n := len(a), len(b)
 	s := shift{
-		n:      min(m, n),
 		chance: make([]float64, m*n+1),
 	}
 	for _, x := range a {
@@ -112,43 +101,4 @@ func SignFlipP(diffs []float64) float64 {
 // UnpairedP is the two-sided p of "a and b come from one source".
 func UnpairedP(a, b []float64) float64 {
 	return unpairedShift(a, b).p()
-}
-
-// interval returns the 95 % interval of the shift, or the range of all steps where there are too few runs for one.
-func (s shift) interval() Interval {
-	last := len(s.steps) - 1
-	cut := sort.Search(last, func(k int) bool {
-		return s.chance[k] > 0.025
-	})
-	if s.n < runsForVerdict || cut == 0 {
-		return Interval{
-			Lo: s.steps[0],
-			Hi: s.steps[last],
-			Of: s.n,
-		}
-	}
-	return Interval{
-		Lo:    s.steps[cut-1],
-		Hi:    s.steps[last-cut+1],
-		Known: true,
-	}
-}
-
-// ratio turns a shift of logarithms into a ratio, and judges it as if it were the only comparison.
-func (s shift) ratio(band float64) Ratio {
-	if len(s.steps) == 0 {
-		return Ratio{Verdict: NotComparable, Band: band}
-	}
-	iv := s.interval()
-	iv.Lo, iv.Hi = math.Exp(iv.Lo), math.Exp(iv.Hi)
-	r := Ratio{
-		Value:    math.Exp(medianSorted(s.steps)),
-		Interval: iv,
-		Paired:   s.paired,
-		N:        s.n,
-		P:        s.p(),
-		Band:     band,
-	}
-	holmOver([]*Ratio{&r})
-	return r
 }

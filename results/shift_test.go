@@ -65,10 +65,7 @@ func TestFewValuesGiveARange(t *testing.T) {
 	require.Equal(t, Interval{}, EstimateOf(nil).Interval)
 	require.False(t, EstimateOf(xs).Interval.Contains(5))
 	require.Equal(t, Interval{Lo: 3, Hi: 9, Known: true}, EstimateOf(append(xs, 6)).Interval)
-	r := PairedRatio([]float64{2, 2, 2}, []float64{1, 2, 3}, 0.03)
-	require.Equal(t, 3, r.Interval.Of)
-	require.InDelta(t, 0.5, r.Interval.Lo, 1e-9)
-	require.InDelta(t, 1.5, r.Interval.Hi, 1e-9)
+	require.Equal(t, Interval{Lo: 1, Hi: 1, Of: 1}, PairedRatio([]float64{2}, []float64{2}, 0).Interval)
 }
 
 // Proves p values against answers that can be counted by hand: with n pairs of one sign only two of 2^n patterns are as
@@ -137,19 +134,19 @@ func TestChancesOfManyRuns(t *testing.T) {
 }
 
 // Proves that p and the interval never contradict each other: the interval excludes "no change" exactly where p is
-// 0.05 or less.
+// 0.01 or less.
 func TestIntervalAgreesWithP(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		value := rapid.Float64Range(0.5, 2)
 		a, b := rapid.SliceOfN(value, 6, 14).Draw(t, "a"), rapid.SliceOfN(value, 6, 14).Draw(t, "b")
 		for _, r := range []Ratio{PairedRatio(a, b, 0.03), UnpairedRatio(a, b, 0.03)} {
-			require.Equal(t, r.P <= 0.05, !r.Interval.Contains(1), "%+v", r)
+			require.Equal(t, r.P <= 0.01, !r.Interval.Contains(1), "%+v", r)
 			require.True(t, r.Interval.Contains(r.Value), "%+v", r)
 		}
 	})
 }
 
-// Proves each verdict word, and that nothing is called faster or slower with fewer than six pairs.
+// Proves each verdict word, and that a large ratio needs few pairs, but more than one.
 func TestVerdictWords(t *testing.T) {
 	six := []float64{100, 104, 97, 101, 99, 103}
 	times := func(n int, f ...float64) Ratio {
@@ -160,58 +157,28 @@ func TestVerdictWords(t *testing.T) {
 		return PairedRatio(six[:n], b, 0.03)
 	}
 	for _, c := range []struct {
-		got    Ratio
-		want   Verdict
-		needed int
+		got  Ratio
+		want Verdict
 	}{
-		{times(6, 1.2, 1.21, 1.19), Faster, 6},
-		{times(6, 0.8, 0.81), Slower, 6},
-		{times(6, 1.01, 0.995, 1.005), Same, 6},
-		{times(6, 1.3, 0.8), Inconclusive, 6},
-		{times(5, 1.2, 1.21, 1.19), LooksFaster, 6},
-		{times(1, 0.3), LooksSlower, 6},
-		{times(3, 1.01, 0.995, 1.005), LooksSame, 6},
-		{times(2, 1.3, 0.8), Inconclusive, 6},
-		{PairedRatio([]float64{0}, []float64{1}, 0.03), NotComparable, 0},
-		{PairedRatio([]float64{1}, []float64{math.NaN()}, 0.03), NotComparable, 0},
-		{PairedRatio(nil, nil, 0.03), NotComparable, 0},
-		{UnpairedRatio(six, nil, 0.03), NotComparable, 0},
-		{UnpairedRatio(six, []float64{80, 81, 79, 80, 82, 78}, 0.03), Slower, 6},
-		{UnpairedRatio(six[:5], []float64{80, 81, 79, 80, 82, 78}, 0.03), LooksSlower, 6},
+		{times(6, 1.2, 1.21, 1.19), Faster},
+		{times(6, 0.8, 0.81), Slower},
+		{times(6, 1.01, 0.995, 1.005), Same},
+		{times(6, 1.3, 0.8), Inconclusive},
+		{times(5, 1.2, 1.21, 1.19), Faster},
+		{times(1, 0.3), Inconclusive},
+		{times(3, 1.01, 0.995, 1.005), Inconclusive},
+		{times(3, 20.3, 31, 42), Faster},
+		{times(2, 1.3, 0.8), Inconclusive},
+		{PairedRatio([]float64{0}, []float64{1}, 0.03), NotComparable},
+		{PairedRatio([]float64{1}, []float64{math.NaN()}, 0.03), NotComparable},
+		{PairedRatio(nil, nil, 0.03), NotComparable},
+		{UnpairedRatio(six, nil, 0.03), NotComparable},
+		{UnpairedRatio(six, []float64{80, 81, 79, 80, 82, 78}, 0.03), Slower},
+		{UnpairedRatio(six[:5], []float64{80, 81, 79, 80, 82, 78}, 0.03), Slower},
 	} {
 		require.Equal(t, c.want, c.got.Verdict, "%+v", c.got)
-		require.Equal(t, c.needed, c.got.Needed, "%+v", c.got)
-		require.Equal(t, slices.Contains([]Verdict{LooksFaster, LooksSlower, LooksSame}, c.want), c.got.Indicative, "%+v", c.got)
 	}
 	r := times(6, 1.2, 1.21, 1.19)
 	require.InDelta(t, 1.2, r.Value, 0.01)
-	require.Equal(t, 0.03125, r.P)
-}
-
-// Proves that looking at many cells asks more of each: at six pairs four cells show nothing alone, and the ratio says
-// how many pairs would.
-func TestManyCellsNeedMorePairs(t *testing.T) {
-	many := func(cells, pairs int) *Ratio {
-		var rs []*Ratio
-		for range cells {
-			a, b := make([]float64, pairs), make([]float64, pairs)
-			for i := range a {
-				a[i], b[i] = 100+float64(i), 120+2*float64(i)
-			}
-			r := PairedRatio(a, b, 0.03)
-			rs = append(rs, &r)
-		}
-		holmOver(rs)
-		return rs[0]
-	}
-	r := many(4, 6)
-	require.InDelta(t, 0.125, r.PHolm, 1e-12)
-	require.Equal(t, LooksFaster, r.Verdict)
-	require.Equal(t, 8, r.Needed)
-	require.Equal(t, Faster, many(4, 8).Verdict)
-	require.Equal(t, 10, many(16, 6).Needed)
-	require.Equal(t, Faster, many(16, 10).Verdict)
-	for of, want := range map[int]int{16: 6, 23: 6, 24: 7, 30: 7, 85: 7, 86: 8} {
-		require.Equal(t, want, needed(false, of), "%d cells", of) // C(12, 6) is 924, C(14, 7) is 3432
-	}
+	require.Equal(t, "better", r.Outcome)
 }

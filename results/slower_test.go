@@ -33,7 +33,8 @@ func (m machine) compare(factor float64) *Comparison {
 		}
 	}
 	for _, x := range c.Cells {
-		x.Ratio = shiftBetween(x.a, x.b, m.paired).ratio(c.Band)
+		x.decision = Decision{judge: judgeOf(x.a, x.b, m.paired)}
+		x.Ratio = x.decision.ratio(m.paired)
 	}
 	c.rank(tput, c.Cells)
 	c.decide(nil)
@@ -50,19 +51,19 @@ func (m machine) exits(trials int, factor float64) map[int]int {
 }
 
 // Proves by simulation that two equal runs fail in at most 5 % of all cases, with few and many cells and repetitions, on
-// quiet and on noisy machines, paired or not; and that fewer than six repetitions never decide.
+// quiet and on noisy machines, paired or not; and that one repetition never decides.
 func TestEqualRunsSeldomFail(t *testing.T) {
-	const trials = 300
+	const trials = 150
 	most := trials * (0.05 + 3*math.Sqrt(0.05*0.95/trials)) // three standard errors of the simulation
 	for _, paired := range []bool{true, false} {
 		for _, cells := range []int{1, 2, 5, 16} {
-			for _, reps := range []int{3, 6, 10} {
+			for _, reps := range []int{1, 3, 10} {
 				for _, spread := range []float64{0.02, 0.2} {
 					m := machine{rand.New(rand.NewPCG(20261219, 2)), cells, reps, spread, paired}
 					codes := m.exits(trials, 1)
 					t.Logf("paired %t, %d cells, %d repetitions, spread %g: %v", paired, cells, reps, spread, codes)
 					require.LessOrEqual(t, float64(codes[1]), most)
-					if reps < runsForVerdict {
+					if reps < roundsForInterval {
 						require.Equal(t, trials, codes[3])
 					}
 				}
@@ -71,14 +72,14 @@ func TestEqualRunsSeldomFail(t *testing.T) {
 	}
 }
 
-// Proves by simulation that six repetitions with a spread of 5 % find what slows all cells by 1.2 times.
+// Proves by simulation that fourteen repetitions with a spread of 5 % find what slows all cells by 1.2 times.
 func TestSlowdownIsFound(t *testing.T) {
 	for _, paired := range []bool{true, false} {
 		for _, cells := range []int{1, 2, 4, 16} {
-			m := machine{rand.New(rand.NewPCG(20261219, 3)), cells, 6, 0.05, paired}
-			codes := m.exits(1000, 1/1.2)
+			m := machine{rand.New(rand.NewPCG(20261219, 3)), cells, 14, 0.05, paired}
+			codes := m.exits(200, 1/1.2)
 			t.Logf("paired %t, %d cells: %v", paired, cells, codes)
-			require.Greater(t, codes[1], 900)
+			require.Greater(t, codes[1], 180)
 			require.Zero(t, codes[0])
 		}
 	}

@@ -1,12 +1,15 @@
 package results
 
 import (
+	"cmp"
 	"math"
 	"math/rand/v2"
 	"slices"
 	"sort"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"rmq/internal/verdict"
 )
 
 // Median returns the middle value, or the mean of the two in the middle; NaN for no values.
@@ -56,7 +59,8 @@ func quantile(sorted []float64, q float64) float64 {
 
 // Interval is the uncertainty of a value.
 //
-// If Known is set, the interval covers the true value in at least 95 % of all cases. That takes six values. With fewer,
+// If Known is set, the interval covers the true value in 95 % of all cases for a median, which takes six values, and
+// in 99 % for a [Ratio], which takes two. With fewer,
 // Lo and Hi are the least and the largest of Of values, which promises nothing about the next one.
 type Interval struct {
 	Lo    float64 `json:"lo"`
@@ -250,7 +254,8 @@ func EstimateOf(xs []float64) Estimate {
 // Verdict is the word for a ratio.
 type Verdict string
 
-// Verdicts. The data proves the first three. The next three only describe a tendency so far.
+// Verdicts. Faster, Slower, Same and Inconclusive stand for better, worse, tied and undecided. Only older versions
+// gave the three that begin with "looks".
 const (
 	Faster        Verdict = "faster"
 	Slower        Verdict = "slower"
@@ -268,13 +273,16 @@ type Ratio struct {
 	Interval Interval `json:"interval"`
 	Paired   bool     `json:"paired"`
 	N        int      `json:"n"`                // pairs, or the smaller side
-	Needed   int      `json:"needed,omitempty"` // pairs or runs a side from which p can be significant
+	Needed   int      `json:"needed,omitempty"` // pairs or runs a side that give an interval
 	P        float64  `json:"p"`
-	PHolm    float64  `json:"p_holm"` // corrected over the cells of one report
+	PHolm    float64  `json:"p_holm"` // corrected over the cells of one report; the verdict does not use it
 	Verdict  Verdict  `json:"verdict"`
-	// Indicative is set when the data only suggests the verdict and does not prove it.
+	// Indicative is false; older versions set it with "looks".
 	Indicative bool    `json:"indicative"`
 	Band       float64 `json:"band"`
+	// Outcome is the verdict as in a [Decision]; "" without a ratio. Sides of different durability have one too.
+	Outcome string `json:"outcome,omitempty"`
+	Duet    bool   `json:"duet,omitempty"` // see [Decision]
 }
 
 // PairedRatio compares pairs from the same blocks by their log-ratios b/a.
@@ -293,7 +301,7 @@ func PairedRatio(a, b []float64, band float64) Ratio {
 
 // ratioOfLogs judges the log-ratios of pairs.
 func ratioOfLogs(logs []float64, band float64) Ratio {
-	return pairedShift(logs).ratio(band)
+	return ratioOf(verdict.Rule{Band: band}.Paired(logs), true, band)
 }
 
 // UnpairedRatio compares two sets of runs that share no blocks.
@@ -302,7 +310,7 @@ func UnpairedRatio(a, b []float64, band float64) Ratio {
 	if la == nil || lb == nil {
 		return Ratio{Verdict: NotComparable, Band: band}
 	}
-	return unpairedShift(la, lb).ratio(band)
+	return ratioOf(verdict.Rule{Band: band}.Unpaired(la, lb), false, band)
 }
 
 // logs returns the logarithms of xs. It returns nil if xs is empty or has a value that is not positive and finite.
@@ -320,32 +328,41 @@ func logs(xs []float64) []float64 {
 	return out
 }
 
-// judge picks the word from interval, band and corrected p.
-func (r *Ratio) judge() {
-	iv := r.Interval
-	shown := iv.Known && r.PHolm <= 0.05
-	word := func(real, looks Verdict, proven bool) {
-		r.Verdict = real
-		r.Indicative = !proven
-		if !proven {
-			r.Verdict = looks
-		}
-	}
+// roundsForInterval is the fewest rounds that give a ratio an interval.
+const roundsForInterval = 2
 
-	switch {
-	case iv.Lo >= 1-r.Band && iv.Hi <= 1+r.Band:
-		word(Same, LooksSame, iv.Known)
-	case iv.Lo > 1:
-		word(Faster, LooksFaster, shown)
-	case iv.Hi < 1:
-		word(Slower, LooksSlower, shown)
-	default:
-		r.Verdict = Inconclusive
-		r.Indicative = false
+var verdictOf = map[verdict.Outcome]Verdict{
+	verdict.Better:    Faster,
+	verdict.Worse:     Slower,
+	verdict.Tied:      Same,
+	verdict.Undecided: Inconclusive,
+}
+
+// ratioOf converts a verdict on figures of which the larger is better.
+func ratioOf(v verdict.Verdict, paired bool, band float64) Ratio {
+	band = cmp.Or(band, verdict.Band)
+	if v.Rounds == 0 {
+		return Ratio{Verdict: NotComparable, Band: band}
+	}
+	iv := Interval{Lo: v.Low, Hi: v.High, Known: true}
+	if v.Rounds < roundsForInterval {
+		iv = Interval{Lo: v.Ratio, Hi: v.Ratio, Of: v.Rounds}
+	}
+	return Ratio{
+		Value:    v.Ratio,
+		Interval: iv,
+		Paired:   paired,
+		N:        v.Rounds,
+		Needed:   roundsForInterval,
+		P:        v.P,
+		PHolm:    v.P,
+		Verdict:  verdictOf[v.Outcome],
+		Band:     band,
+		Outcome:  string(v.Outcome),
 	}
 }
 
-// holmOver corrects the p values of all ratios together and judges them again.
+// holmOver sets PHolm of all ratios.
 func holmOver(rs []*Ratio) {
 	var ps []float64
 	var of []*Ratio
@@ -357,21 +374,5 @@ func holmOver(rs []*Ratio) {
 	}
 	for i, p := range Holm(ps) {
 		of[i].PHolm = p
-		of[i].Needed = needed(of[i].Paired, len(ps))
-		of[i].judge()
-	}
-}
-
-// needed returns the fewest pairs, or runs a side, with which the least of so many p values can be significant.
-func needed(paired bool, of int) int {
-	n := runsForVerdict
-	for ; ; n++ {
-		ways := math.Exp2(float64(n))
-		if !paired {
-			ways = tosses(2*n, n) * math.Exp2(float64(2*n)) // C(2n, n)
-		}
-		if 2*float64(of)/ways <= 0.05 {
-			return n
-		}
 	}
 }

@@ -68,6 +68,8 @@ type CellSummary struct {
 	BytesPerM   *float64 `json:"dev_bytes_per_million,omitempty"`
 	FlushesPerM *float64 `json:"flushes_per_million,omitempty"`
 
+	PerMessage PerMessage `json:"per_message,omitzero"` // medians
+
 	// These describe the target's own processes and the consumers that ran beside the load, where there were any.
 	TargetCPUSPerM  *float64 `json:"target_cpu_s_per_million,omitempty"`
 	ClientCPUSPerM  *float64 `json:"client_cpu_s_per_million,omitempty"` // of the load generator and its client
@@ -368,6 +370,7 @@ func (s *CellSummary) fill() {
 	}
 	s.fillLimit()
 	s.fillCost()
+	s.PerMessage = s.medianPerMessage()
 	s.fillReplication()
 }
 

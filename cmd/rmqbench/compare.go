@@ -23,10 +23,10 @@ func newCompareCmd(stdout, stderr io.Writer) *cobra.Command {
 		Example: `  rmqbench compare results/before results/after --fail-if-slower=5%
   rmqbench compare results/before results/after --html difference.html
   rmqbench compare results/modes --by=repl=raft,sync`,
-		Long: `Compare run B with run A, cell by cell, with intervals.
+		Long: `Compare run B with run A, cell by cell: better, worse, tied or undecided, with the ratio and its 99 % interval.
 
 With --fail-if-slower=5% it exits 1 when B is shown to be slower by more than that, 0 when it is shown not to be,
-and 3 without a verdict, as with fewer than six rounds.
+and 3 without a verdict, as after one round.
 
 With --by=FACTOR=LEVEL it compares within one run: B is what has that level, A is the rest, or what has the second
 level of two: --by=repl=raft,sync. B is then ranked also where it guarantees more durability than A.`,
@@ -120,14 +120,14 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 	}
 
 	cmd.Flags().StringVar(&metrics, "metric", "", "what decides: "+metricNames()+" (default objective if the runs have one, else tput)")
-	cmd.Flags().StringVar(&band, "band", "3%", "noise band within which two numbers are the same")
+	cmd.Flags().StringVar(&band, "band", "5%", "two sides are tied if the interval of their ratio is within this share")
 	cmd.Flags().StringVar(&failIfSlower, "fail-if-slower", "",
 		"exit 1 when B is slower by more than this share, 3 when it cannot be told")
 	cmd.Flags().StringVar(&format, "format", "text", "text, md or json")
 	cmd.Flags().StringVar(&html, "html", "", "also write one self-contained page to this file")
 	cmd.Flags().StringVar(&by, "by", "",
 		"compare within one run: `FACTOR=LEVEL` with the other levels, or FACTOR=B,A")
-	strictFlag(cmd.Flags(), &strict, "leave out what was disturbed")
+	strictFlag(cmd.Flags(), &strict, "leave out measurements that failed a check")
 	return cmd
 }
 

@@ -72,7 +72,7 @@ func TestPageFromItsRun(t *testing.T) {
 	for _, name := range []string{path, readme} {
 		page, err = os.ReadFile(name)
 		require.NoError(t, err)
-		require.Contains(t, string(page), "Of 6 comparisons", "throughput and two latencies, in each run")
+		require.Equal(t, 6, strings.Count(string(page), " × ("), "throughput and two latencies, in each run")
 		require.Contains(t, string(page), "\n\nA headline.\n\n<!-- end generated: overview")
 	}
 

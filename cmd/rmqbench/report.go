@@ -21,7 +21,7 @@ import (
 func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 	var html, md string
 	var publish publication
-	var asJSON bool
+	var asJSON, details bool
 	cmd := &cobra.Command{
 		Use:   "report DIR",
 		Short: "Print the report of a run",
@@ -45,7 +45,7 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 				return usage("--section and --overview need --publish=PAGE.md")
 			}
 
-			show, err := openReport(dirs[0], html, packed)
+			show, err := openReport(dirs[0], html, packed, details)
 			if err != nil {
 				return &exitError{exitUsage, err}
 			}
@@ -67,6 +67,7 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 
 	cmd.Flags().StringVar(&html, "html", "", "write one self-contained page to this file")
 	cmd.Flags().StringVar(&md, "md", "", "write Markdown to this file")
+	cmd.Flags().BoolVar(&details, "details", false, "also print every verdict, the durability classes and where the time went")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().StringVar(&publish.page, "publish", "",
 		"write the comparison of systems as a page of the documentation, "+
@@ -147,7 +148,7 @@ func onlyMarkdown(md func(io.Writer) error, fix string) *shown {
 
 // openReport reads the run in dir, of any kind. Its HTML page will be written to page. That page gets no links if dir
 // is the temporary folder of an archive (packed).
-func openReport(dir, page string, packed bool) (*shown, error) {
+func openReport(dir, page string, packed, details bool) (*shown, error) {
 	if performance.IsReport(dir) {
 		r, err := performance.Open(dir)
 		return onlyMarkdown(r.Page, "name the directory of one of its steps, after tar xf if it is an archive"), err
@@ -184,6 +185,9 @@ func openReport(dir, page string, packed bool) (*shown, error) {
 			base = report.LinkBase(page, dir)
 		}
 		return r.HTML(w, report.HTMLOptions{LinkBase: base})
+	}
+	if details {
+		return &shown{r.Details, r.Markdown, html, r.JSON}, nil
 	}
 	return &shown{r.Text, r.Markdown, html, r.JSON}, nil
 }

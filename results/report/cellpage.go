@@ -103,7 +103,7 @@ func gradeClass(v *cellView) string {
 		if s.Grade == results.GradeBroken {
 			return "bad"
 		}
-		if s.Grade != results.GradeClean {
+		if s.NotSustained > 0 || s.Valid < s.Reps {
 			class = "part"
 		}
 	}

@@ -1,7 +1,6 @@
 package report
 
 import (
-	"fmt"
 	"slices"
 
 	"rmq/results"
@@ -116,44 +115,4 @@ func (v *cellView) strip(
 		st.limits = limitsOn(rs, axis)
 	}
 	return st
-}
-
-// forestMost is the most ratios that the chart shows one by one. With more it shows the main effects.
-const forestMost = 10
-
-// forestRows returns the effects on the rate as rows of a forestChart.
-func (r *Renderer) forestRows() []forestRow {
-	ofRate := func(effects []*results.Effect) []*results.Effect {
-		return slices.DeleteFunc(slices.Clone(effects), func(e *results.Effect) bool {
-			return e.Metric.Name != "tput" || e.Ratio.Value <= 0
-		})
-	}
-	effects := ofRate(r.effects)
-	if len(effects) > forestMost {
-		effects = ofRate(results.MainEffects(r.effects))
-	}
-
-	var rows []forestRow
-	for _, e := range sameClassFirst(effects) {
-		row := forestRow{
-			name:    phrase(e.Factor, e.To) + " / " + e.From,
-			ratio:   e.Ratio,
-			verdict: string(e.Ratio.Verdict),
-			price:   !e.SameClass(),
-		}
-		if e.Ratio.Verdict == results.Inconclusive {
-			row.verdict = verdictText(e.Ratio)
-		}
-		if e.Cells > 0 {
-			row.name += fmt.Sprintf(" (%s, %s)", e.ToSide, count(e.Cells, "setting"))
-		} else if w := r.whereOf(e); w != "" {
-			row.name += " (" + w + ")"
-		}
-		// Sides of different durability have no rank, so their classes replace the verdict.
-		if row.price {
-			row.verdict = fmt.Sprintf("%s instead of %s", e.ToSide, e.FromSide)
-		}
-		rows = append(rows, row)
-	}
-	return rows
 }

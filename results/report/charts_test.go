@@ -67,12 +67,6 @@ func TestChartsAtFixedRates(t *testing.T) {
 	require.Regexp(t, `>p99 latency<.*>nats: not sustained at 1 k msg/s<`, chart)
 }
 
-// Proves that a ratio of few rounds has its range, and no verdict.
-func TestChartOfEffects(t *testing.T) {
-	r := open(t, known(2, perS("async none x=a", 100), perS("async none x=b", 50, 200)))
-	require.Regexp(t, `class="interval".*×1.00  too few rounds`, chartOf(t, r, "Effect of one factor"))
-}
-
 // Proves that the published picture admits all that the tables do, and that a system has its colour in every chart.
 func TestChartsOfSystems(t *testing.T) {
 	o := known(3, perS("async none driver=kafka", 50), perS("async none", 80, 100, 150),

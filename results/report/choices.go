@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/verdict"
 	"rmq/results"
 )
 
@@ -42,13 +43,15 @@ func (f *field) choices() (out []choice) {
 				if c.claimed() && !m.claimed() || m.failsOver() == byItself && c.failsOver() != byItself {
 					return false
 				}
+				found := f.outcomes(c.mode, m)
+				noWorse := !found[verdict.Worse] && !found[verdict.Undecided]
 				if c.survives == s.what {
-					return c.beats(m)
+					return noWorse && found[verdict.Better]
 				}
 				// The first entry of survived includes all others, and all include the last. But surviving a dead node
 				// does not include surviving a power cut, or the other way round.
 				includes := c.survives == survived[0].what || i == len(survived)-1
-				return includes && c.sustained() && c.score() >= m.score()
+				return includes && noWorse
 			}
 			if slices.Contains(s.classes, m.class()) && !slices.ContainsFunc(out, replaces) {
 				out = append(out, choice{s.what, m, m.score() / ranked[0].score()})

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/verdict"
 	"rmq/results"
 )
 
@@ -56,12 +57,11 @@ func comparePage(c *results.Comparison, f form) *block {
 	side("A", c.DirA, c.LabelA, c.TakenA)
 	side("B", c.DirB, c.LabelB, c.TakenB)
 
-	page.add(text{text: c.Disturbed, class: "disturbed"})
 	notes := listOf("", compareNotes(c))
 	if f == forTerminal {
 		page.add(group("", sides, plain(differText(c))))
 		page.add(compareTables(c)...)
-		return page.add(notes)
+		return page.add(compareCounts(c), notes)
 	}
 
 	var differs part = differTable(c)
@@ -70,7 +70,7 @@ func comparePage(c *results.Comparison, f form) *block {
 	}
 	page.add(sides, group("card", ratioChart(c)))
 	page.add(compareTables(c)...)
-	return page.add(titled("Notes", notes), titled("What differs", differs))
+	return page.add(compareCounts(c), titled("Notes", notes), titled("What differs", differs))
 }
 
 // differences returns the options that differ, each once.
@@ -148,14 +148,11 @@ func compareAnswer(c *results.Comparison) string {
 	x := deciding[0]
 	if len(ranked) == 0 {
 		// A deciding cell with a ratio and no rank has different durability classes on its two sides.
-		lo, hi := ratioRange(deciding)
-		ratio := ratioOf(lo)
-		if ratioOf(hi) != ratio {
-			ratio += " to " + ratioOf(hi)
+		said := rankSentence(x, 1)
+		if len(deciding) > 1 {
+			said = "With " + x.Name + ", " + said
 		}
-		return fmt.Sprintf("The %s of B is %s times that of A. "+
-			"That is a price, not a rank: A guarantees %s (%s), B %s (%s).",
-			x.Metric.Title(), ratio, x.ClassA, x.ClassA.Means(), x.ClassB, x.ClassB.Means())
+		return fmt.Sprintf("%s That is a price, not a rank: A guarantees %s; B %s.", said, x.ClassA.Means(), x.ClassB.Means())
 	}
 
 	// Where several cells are ranked, the sentence is about their mean.
@@ -163,7 +160,7 @@ func compareAnswer(c *results.Comparison) string {
 	sameMetric := func(o *results.CellComparison) bool {
 		return o.Metric.Name == x.Metric.Name
 	}
-	if i := slices.IndexFunc(c.Overall, sameMetric); i >= 0 {
+	if i := slices.IndexFunc(c.Overall, sameMetric); i >= 0 && c.Overall[i].Ranked() {
 		x = c.Overall[i]
 	}
 	ranked = slices.DeleteFunc(ranked, func(o *results.CellComparison) bool { return !sameMetric(o) })
@@ -189,7 +186,7 @@ func compareAnswer(c *results.Comparison) string {
 func ratioRange(cells []*results.CellComparison) (lo, hi float64) {
 	lo = math.Inf(1)
 	for _, x := range cells {
-		v, _ := inUnit(x)
+		v := ofRatio(x.Ratio, x.Metric).ratio
 		lo = min(lo, v)
 		hi = max(hi, v)
 	}
@@ -208,41 +205,21 @@ func whyNone(c *results.Comparison) string {
 
 // rankSentence puts the verdict on x into a sentence. x is one cell or a mean; cells is the number that it covers.
 func rankSentence(x *results.CellComparison, cells int) string {
-	r := x.Ratio
-	// The verdict gives the direction, so the factor is always at least one.
-	ratio := ratioOf(math.Exp(math.Abs(math.Log(r.Value))))
-	by := count(r.N, "round")
+	j := ofRatio(x.Ratio, x.Metric)
+	by := count(x.Ratio.N, "round")
 	if cells > 1 {
 		by += fmt.Sprintf(" of %d cells", cells)
 	}
-	lacks := "not significant: " + by
-	if r.N < r.Needed {
-		lacks += fmt.Sprintf(", %d are needed", r.Needed)
-	}
-
-	switch r.Verdict {
-	case results.Faster, results.Slower:
-		return fmt.Sprintf("B is %s times %s in %s: shown by %s.", ratio, r.Verdict, x.Metric.Title(), by)
-	case results.LooksFaster, results.LooksSlower:
-		direction := strings.TrimPrefix(string(r.Verdict), "looks ")
-		return fmt.Sprintf("B looks %s times %s in %s, %s.", ratio, direction, x.Metric.Title(), lacks)
-	case results.Same:
-		return fmt.Sprintf("B is as fast as A in %s, within %g %%: shown by %s.", x.Metric.Title(), r.Band*100, by)
-	case results.LooksSame:
-		return fmt.Sprintf("B looks as fast as A in %s, %s.", x.Metric.Title(), lacks)
-	}
-	v, iv := inUnit(x)
-	why := "The spread is too wide"
-	if r.N < fewRuns {
-		why = "Too few rounds"
-	}
-	return fmt.Sprintf("%s to tell whether B differs in %s: ×%s %s by %s.",
-		why, x.Metric.Title(), ratioOf(v), interval(iv, ratioOf), by)
+	return fmt.Sprintf("B is %s in %s: %s, by %s.", j.outcome, x.Metric.Title(), j.figures(), by)
 }
 
 // ratioOf prints a ratio with three digits, or two below one.
 func ratioOf(v float64) string {
 	switch {
+	case v >= 1e4:
+		return "> 9999"
+	case v < 0.001:
+		return "< 0.001"
 	case v >= 9.995:
 		return results.FormatSig3(v)
 	case v < 0.0995:
@@ -251,21 +228,10 @@ func ratioOf(v float64) string {
 	return ratioText(v)
 }
 
-// inUnit returns the ratio of the values as they are printed: above one, the value of B is larger, better or not.
-func inUnit(x *results.CellComparison) (float64, results.Interval) {
-	v, iv := x.Ratio.Value, x.Ratio.Interval
-	if x.Metric.Lower {
-		v = 1 / v
-		iv.Lo, iv.Hi = 1/iv.Hi, 1/iv.Lo
-	}
-	return v, iv
-}
-
 // compareTables returns a table for each metric with a row for each cell. Two runs of one cell make one table with a
 // row for each metric.
 func compareTables(c *results.Comparison) (blocks []part) {
 	single := len(c.Factors) == 0
-	spread := spreadHead(c.Cells)
 	var t *table
 	for _, m := range results.Metrics() {
 		all := slices.Concat(c.Cells, c.Overall)
@@ -278,7 +244,7 @@ func compareTables(c *results.Comparison) (blocks []part) {
 
 		// With a single cell, all metrics share the table that the first one begins.
 		if !single || t == nil {
-			t = &table{class: "card values", spare: []string{"change"}}
+			t = &table{class: "card values"}
 			title := metricTitle(m)
 			if single {
 				title = rows[0].Name
@@ -302,7 +268,7 @@ func compareTables(c *results.Comparison) (blocks []part) {
 			for i, f := range c.Factors {
 				row.left(f, levels[i])
 			}
-			ratioColumns(row, name, x, spread)
+			ratioColumns(row, name, x)
 		}
 	}
 	return blocks
@@ -316,38 +282,11 @@ func metricTitle(m results.Metric) string {
 	return m.Title() + ", " + m.Unit
 }
 
-// mixedSpread heads a column whose spreads are not all of one kind.
-const mixedSpread = "95 % or range"
-
-// spreadHead names the kind of the spreads of a comparison: intervals, or the range of a few ratios.
-func spreadHead(cells []*results.CellComparison) string {
-	head := ""
-	for _, x := range cells {
-		h := "95 %"
-		switch iv := x.Ratio.Interval; {
-		case x.Ratio.Value == 0:
-			continue
-		case !iv.Known:
-			h = fmt.Sprintf("range of %d", iv.Of)
-		}
-		if head != "" && head != h {
-			return mixedSpread
-		}
-		head = h
-	}
-	return head
-}
-
 // ratioColumns fills a row from A to the verdict, and adds the line that replaces it on a narrow terminal.
-// spreadHead is the head of the column with the spreads.
-func ratioColumns(row *row, name string, x *results.CellComparison, spreadHead string) {
+func ratioColumns(row *row, name string, x *results.CellComparison) {
 	value := results.FormatCount
 	if x.Metric.Unit == "us" {
 		value = timeText
-	}
-	change := value(x.B - x.A)
-	if x.B >= x.A {
-		change = "+" + change
 	}
 
 	side := func(v float64) string {
@@ -356,43 +295,59 @@ func ratioColumns(row *row, name string, x *results.CellComparison, spreadHead s
 		}
 		return value(v)
 	}
-	if x.Ratio.Value == 0 {
-		change = "–"
-	}
 
 	// A cell without a ratio keeps these.
 	ratio := "–"
 	spread := ""
-	verdict := shortVerdict(x)
-	if x.Ratio.Value != 0 {
-		v, iv := inUnit(x)
-		ratio = ratioOf(v)
-		spread = ratioOf(iv.Lo) + " .. " + ratioOf(iv.Hi)
-		if spreadHead == mixedSpread {
-			spread = interval(iv, ratioOf)
-		}
+	if j := ofRatio(x.Ratio, x.Metric); j.ratio > 0 {
+		ratio = ratioOf(j.ratio)
+		spread = j.interval()
 	}
 
 	row.right("A", side(x.A))
 	row.right("B", side(x.B))
-	row.right("change", change)
 	row.right("ratio", ratio)
-	row.left(spreadHead, spread)
-	row.left("verdict", verdict)
+	row.left("99 %", spread)
+	row.left("verdict", shortVerdict(x))
 
-	line := fmt.Sprintf("%s: %s → %s, ×%s (%s), %s", name, side(x.A), side(x.B), ratio, spread, verdict)
+	line := fmt.Sprintf("%s: %s → %s, %s", name, side(x.A), side(x.B), longVerdict(x))
 	row.table.narrow = append(row.table.narrow, line)
 }
 
 // shortVerdict returns the verdict in the words of a table.
 func shortVerdict(x *results.CellComparison) string {
-	switch x.Ratio.Verdict {
-	case results.NotComparable:
-		return cmp.Or(x.Missing, "price")
-	case results.Inconclusive:
-		return "cannot tell"
+	switch r := x.Ratio; {
+	case r.Outcome == "":
+		return cmp.Or(x.Missing, string(r.Verdict))
+	case r.Duet:
+		return r.Outcome + " (duet: only the order)"
+	case !x.Ranked():
+		return r.Outcome + " (price)"
 	}
-	return string(x.Ratio.Verdict)
+	return x.Ratio.Outcome
+}
+
+// longVerdict returns the verdict with its ratio.
+func longVerdict(x *results.CellComparison) string {
+	if x.Ratio.Outcome == "" {
+		return shortVerdict(x)
+	}
+	return ofRatio(x.Ratio, x.Metric).String()
+}
+
+// compareCounts lists the stable counts of each cell, in the part that decides.
+func compareCounts(c *results.Comparison) *block {
+	var said []string
+	for _, x := range c.Cells {
+		counts := countsText(x.PerMessageA, x.PerMessageB)
+		if counts != "" && len(c.Factors) > 0 {
+			counts = x.Name + ": " + counts
+		}
+		if x.Decides && counts != "" && !slices.Contains(said, counts) {
+			said = append(said, counts)
+		}
+	}
+	return titled("Per message, B vs A", listOf("- ", said))
 }
 
 // mostNotes bounds the notes of a page; JSON has all.
@@ -401,15 +356,9 @@ const mostNotes = 7
 // compareNotes lists the caveats on the numbers, once each.
 func compareNotes(c *results.Comparison) []string {
 	notes := slices.Clone(c.Warnings)
-	least := math.MaxInt        // the fewest runs of an unproven verdict
-	needed := 0                 // the most runs that such a verdict needs
 	in := map[string][]string{} // the names of cells, by warning
 	var order []string
 	for _, x := range c.Cells {
-		if x.Ratio.Indicative {
-			least = min(least, x.Ratio.N)
-			needed = max(needed, x.Ratio.Needed)
-		}
 		for _, w := range x.Warnings {
 			if in[w] == nil {
 				order = append(order, w)
@@ -429,108 +378,29 @@ func compareNotes(c *results.Comparison) []string {
 		notes = append(notes, upperFirst(w)+".")
 	}
 
-	if needed > 0 {
-		why := "p is above 0.05"
-		if least < needed {
-			why = fmt.Sprintf("%s, %d are needed", count(least, "round"), needed)
-		}
-		if len(c.Cells) > 0 && len(c.Factors) > 0 {
-			why += " for a cell alone"
-		}
-		// This note comes first, since it explains a word of the table.
-		notes = append([]string{"“looks” is not significant: " + why + "."}, notes...)
-	}
-
 	if more := len(notes) - mostNotes; more > 0 {
 		notes = append(notes[:mostNotes], fmt.Sprintf("%d more notes stand in --format=json.", more))
+	}
+	if slices.ContainsFunc(c.Cells, func(x *results.CellComparison) bool { return x.Decides && x.Ratio.Outcome == string(verdict.Undecided) }) {
+		notes = append(notes, "An undecided verdict needs more rounds: measure both sides in one run, and leave out --reps or raise --budget.")
 	}
 	return notes
 }
 
-// ratioChart draws all ratios on one common axis, better to the right. It is made of boxes that are placed in percent
-// of the width, so that its text keeps its size on a phone.
+// ratioChart draws all ratios of a comparison, metric by metric.
 func ratioChart(c *results.Comparison) chart {
-	all := slices.Concat(c.Overall, c.Cells)
-	hasRatio := func(x *results.CellComparison) bool { return x.Ratio.Value > 0 }
-	if !slices.ContainsFunc(all, hasRatio) {
-		return chart{}
-	}
-
-	// The axis is logarithmic and symmetric about 1, so that faster and slower by one factor are equally far out.
-	far := 1.15
-	for _, x := range all {
-		if hasRatio(x) {
-			far = max(far, x.Ratio.Interval.Hi, 1/x.Ratio.Interval.Lo)
-		}
-	}
-	sc := scale{
-		lo:  1 / far / 1.04,
-		hi:  far * 1.04,
-		to:  100,
-		log: true,
-	}
-	step := 1.05
-	for _, s := range []float64{1.1, 1.2, 1.5, 2, 3, 5, 10, 20, 50, 100} {
-		if math.Log(s) <= 0.8*math.Log(far) { // leaves room for the words
-			step = s
-		}
-	}
-
-	var w web
-	at := func(class string, v float64, text string) {
-		w.printf(`<i class="%s" style="left:%.2f%%">%s</i>`, class, sc.at(v), text)
-	}
-	box := func(class string, lo, hi float64) {
-		w.printf(`<i class="%s" style="left:%.2f%%;width:%.2f%%"></i>`, class, sc.at(lo), sc.at(hi)-sc.at(lo))
-	}
-	w.printf(`<div class="ratio"><span></span><div class="track">`)
-	at("tick", 1/step, trimRatio(step)+"× slower")
-	at("tick", 1, "same")
-	at("tick", step, trimRatio(step)+"× faster")
-	w.printf("</div></div>\n")
-
+	var rows []ratioRow
 	for _, m := range results.Metrics() {
-		rows := slices.DeleteFunc(slices.Clone(all), func(x *results.CellComparison) bool {
-			return x.Metric.Name != m.Name
-		})
-		if len(rows) > 0 && len(c.Factors) > 0 {
-			w.printf("<h4>%s</h4>\n", m.Title())
-		}
-		for _, x := range rows {
-			name := x.Name
-			if len(c.Factors) == 0 {
-				name = m.Title()
-			} else if name == "all" {
-				name = "mean of all"
+		for _, x := range slices.Concat(c.Overall, c.Cells) {
+			if x.Metric.Name != m.Name {
+				continue
 			}
-			class, verdict := ratioMark(x)
-			w.printf(`<div class="ratio"><span>%s</span><div class="track">`, name)
-			box("same", 1-c.Band, 1+c.Band)
-			at("one", 1, "")
-			if hasRatio(x) {
-				box("spread", x.Ratio.Interval.Lo, x.Ratio.Interval.Hi)
-				at("mark "+class, x.Ratio.Value, "")
+			row := ratioRow{judged: ofRatio(x.Ratio, m), name: m.Title(), words: longVerdict(x)}
+			if len(c.Factors) > 0 {
+				row.name += ", " + x.Name
 			}
-			w.printf(`</div><span class="verdict">%s</span></div>`+"\n", verdict)
+			rows = append(rows, row)
 		}
 	}
-	return chart{
-		picture: w.html(),
-		caption: "B against A. Dot: ratio; bar: its spread; shaded: too small to count as a difference.",
-	}
-}
-
-// ratioMark returns the class of a ratio's dot and the words beside it.
-func ratioMark(x *results.CellComparison) (class, words string) {
-	ratio := ratioOf(math.Exp(math.Abs(math.Log(x.Ratio.Value)))) + "× "
-	words = shortVerdict(x)
-	switch x.Ratio.Verdict {
-	case results.Faster:
-		return "better", ratio + words
-	case results.Slower:
-		return "worse", ratio + words
-	case results.LooksFaster, results.LooksSlower:
-		return "", strings.Replace(words, " ", " "+ratio, 1)
-	}
-	return "", words
+	return verdictAxis(c.Band).chart(rows)
 }

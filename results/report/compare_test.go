@@ -62,8 +62,7 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-// Proves the first sentence: what the data shows, what it only looks like and how many repetitions that lacks, and why
-// there is no comparison.
+// Proves the first sentence: the verdict with its ratio and interval, or why there is no comparison.
 func TestCompareAnswer(t *testing.T) {
 	one := func(reps int) resultstest.Options {
 		return resultstest.Options{Reps: reps, Cells: resultstest.Matrix([]string{"sync"}, []int{1}, []int{64})}
@@ -85,15 +84,16 @@ func TestCompareAnswer(t *testing.T) {
 		a, b resultstest.Options
 		want string
 	}{
-		{one(6), slower(one(6), 0.8), "B is 1.25 times slower in throughput: shown by 6 rounds."},
-		{one(6), slower(one(6), 2), "B is 2.00 times faster in throughput: shown by 6 rounds."},
-		{one(3), slower(one(3), 0.8), "B looks 1.25 times slower in throughput, not significant: 3 rounds, 6 are needed."},
-		{one(1), slower(one(1), 2), "B looks 2.00 times faster in throughput, not significant: 1 round, 6 are needed."},
-		{one(6), one(6), "B is as fast as A in throughput, within 3 %: shown by 6 rounds."},
-		{one(2), one(2), "B looks as fast as A in throughput, not significant: 2 rounds, 6 are needed."},
-		{one(6), slower(one(6), 0.8, 1.25), "The spread is too wide to tell whether B differs in throughput: ×1.00 [0.80 .. 1.25] by 6 rounds."},
-		{four, odd, "B is as fast as A in throughput, within 3 %: shown by 7 rounds of 4 cells. By cell: ×0.50 to ×1.30."},
-		{one(6), memory, "The throughput of B is 1.00 times that of A. That is a price, not a rank: A guarantees D1 (fsync, 1 node), B D1a (page cache, 1 node)."},
+		{one(6), slower(one(6), 0.8), "B is worse in throughput: 0.80 × (0.80 to 0.80), by 6 rounds."},
+		{one(6), slower(one(6), 2), "B is better in throughput: 2.00 × (2.00 to 2.00), by 6 rounds."},
+		{one(3), slower(one(3), 0.8), "B is worse in throughput: 0.80 × (0.80 to 0.80), by 3 rounds."},
+		{one(1), slower(one(1), 2), "B is undecided in throughput: 2.00 × (one round), by 1 round."},
+		{one(6), one(6), "B is tied in throughput: 1.00 × (1.00 to 1.00), by 6 rounds."},
+		{one(2), one(2), "B is tied in throughput: 1.00 × (1.00 to 1.00), by 2 rounds."},
+		{one(6), slower(one(6), 0.8, 1.25), "B is undecided in throughput: 1.00 × (0.67 to 1.50), by 6 rounds."},
+		{four, odd, "B is tied in throughput: 1.02 × (1.02 to 1.02), by 7 rounds of 4 cells. By cell: ×0.50 to ×1.30."},
+		{one(6), memory, "B is tied in throughput: 1.00 × (1.00 to 1.00), by 6 rounds. " +
+			"That is a price, not a rank: A guarantees fsync, 1 node; B page cache, 1 node."},
 		{one(6), broken, "No comparison: no valid round in B: verify."},
 		{one(6), far, "No comparison: no cell is in both runs."},
 	} {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/verdict"
 	"rmq/replication/modes"
 	"rmq/results"
 )
@@ -18,6 +19,7 @@ type mode struct {
 
 // field holds the modes that the advice ranks under one load. Their cells have the same settings, in the same order.
 type field struct {
+	run       *results.Run
 	rate      float64 // the offered load; 0: full speed, or the highest rate that keeps the objective
 	objective string  // in words; "" without one
 	modes     []*mode
@@ -33,14 +35,15 @@ func (r *Renderer) fields() (all []*field) {
 		return slices.DeleteFunc(slices.Clone(r.cells), func(v *cellView) bool { return !v.Cell.Stores() || v.objective() != objective })
 	}
 	for _, objective := range r.objectives() {
-		f := &field{objective: phrase(results.FactorObjective, objective), modes: r.modesOf(with(objective))}
+		f := &field{run: r.run, objective: phrase(results.FactorObjective, objective), modes: r.modesOf(with(objective))}
 		f.align(r.without("flush", "repl"))
 		if len(f.modes) > 1 {
 			all = append(all, f)
 		}
 	}
 
-	cells := with("")
+	// The checks of objectives answer for their cells: the lowest p99 may still miss its limit.
+	cells := slices.DeleteFunc(with(""), func(v *cellView) bool { return v.Cell.ChecksObjective() })
 	var rates []float64
 	byLevel := map[string]float64{}
 	for _, v := range cells {
@@ -52,7 +55,7 @@ func (r *Renderer) fields() (all []*field) {
 	slices.Sort(rates)
 
 	for _, rate := range slices.Compact(rates) {
-		f := &field{rate: rate}
+		f := &field{run: r.run, rate: rate}
 		f.modes = r.modesOf(slices.DeleteFunc(slices.Clone(cells), func(v *cellView) bool {
 			its, known := byLevel[v.Cell.Rate]
 			return !known || its != rate
@@ -276,26 +279,29 @@ func (m *mode) score() float64 {
 	return mean
 }
 
-// nearTie is the share of the best score from which on a second mode is named, too.
-const nearTie = 0.9
+// outcomes returns the verdicts on m against other, one for each setting. One round has no verdict: the advice then
+// follows the order of the figures, and calls that a first look.
+func (f *field) outcomes(m, other *mode) map[verdict.Outcome]bool {
+	if !m.sustained() || !other.sustained() {
+		return map[verdict.Outcome]bool{verdict.Better: m.sustained(), verdict.Worse: !m.sustained()}
+	}
+	metric := metricNamed(throughput.metric)
+	part := (*cellView).any
+	if f.objective != "" {
+		metric = results.KeptMetric()
+		part = (*cellView).latencies
+	} else if f.rate > 0 {
+		metric = metricNamed("p99")
+	}
 
-// beats reports whether m is clearly better than other: beyond its spread in the mean, and behind it in no setting.
-func (m *mode) beats(other *mode) bool {
-	if !other.sustained() {
-		return m.sustained()
-	}
-	var leads []float64 // of the worse end of m's spread over the better end of the other's
+	found := map[verdict.Outcome]bool{}
 	for i, v := range m.cells {
-		a, lowerWins := v.merit()
-		b, _ := other.cells[i].merit()
-		switch {
-		case beyondSpread(b, a, lowerWins):
-			return false
-		case lowerWins:
-			leads = append(leads, b.Interval.Lo/a.Interval.Hi)
-		default:
-			leads = append(leads, a.Interval.Lo/b.Interval.Hi)
+		d := f.run.Decide(part(other.cells[i]), part(v), metric)
+		j := ofDecision(d)
+		if d.Rounds == 1 && j.lead(j.ratio) > 1 {
+			j.outcome = verdict.Better
 		}
+		found[j.outcome] = true
 	}
-	return results.GeometricMean(leads) > 1 && other.score() < nearTie*m.score()
+	return found
 }

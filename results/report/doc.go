@@ -14,6 +14,7 @@
 //	page table                    the parts of a page; a column is one line in the function of its table
 //	terminal markdown html width  the writers
 //	report run                    a run prepared for reports; the order of its page
+//	subject verdicts ratio        its first lines; its verdicts; the words and the chart of any verdict
 //	grid choices systems screen   its answer: the matrix, the best choices, tables of systems, a single cell
 //	tried steady hosts            the search for settings and its referees; drift over time; the machines
 //	breakdown                     where the time went, and the causes of the slowest messages
@@ -23,11 +24,11 @@
 //	logs kernel                   the columns of embedded logs; settings of the kernel
 //	loadcurve systemcurves        latency over load
 //	contenders ranking            which modes and systems are compared, by which figure, and what a win needs
-//	sentences answers figures     its words and numbers
+//	sentences figures             its words and numbers
 //	tables cellpage               its details; the part of each cell
 //	compare failover* powercut    the pages of other commands
 //	publish summary picture       the comparison of systems for the documentation
-//	matrix overview               a run of rmq alone for it; where rmq wins and loses
+//	matrix overview               a run of rmq alone for it; rmq against all rivals
 //	section                       generated sections of a page
 //	charts chartrows lines        pictures
 //	axis svg colours              their scales, shapes and colours

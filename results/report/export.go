@@ -149,7 +149,7 @@ func (r *Renderer) exportCSV(w io.Writer) error {
 		"e2e_p50_us", "e2e_p99_us",
 		"acked", "failed", "lost",
 	})
-	searched := len(r.objectives()) > 0
+	searched := slices.ContainsFunc(r.cells, func(v *cellView) bool { return v.Cell.Extra[results.FactorObjective] != "" })
 	if searched {
 		heads = append(heads, "objective_per_s")
 	}
@@ -157,15 +157,8 @@ func (r *Renderer) exportCSV(w io.Writer) error {
 	if neighbours {
 		heads = append(heads, "neighbour_p50_us", "neighbour_p99_us", "neighbour_failed")
 	}
+	heads = append(heads, "syscalls_per_msg", "syncs_per_msg", "disk_flushes_per_msg", "disk_bytes_per_msg")
 	rows := [][]string{heads}
-
-	// number leaves the field of a zero empty.
-	number := func(v float64) string {
-		if v == 0 {
-			return ""
-		}
-		return strconv.FormatFloat(v, 'f', -1, 64)
-	}
 
 	for _, v := range r.cells {
 		for _, rep := range v.Runs.Reps {
@@ -176,6 +169,7 @@ func (r *Renderer) exportCSV(w io.Writer) error {
 					row = append(row, v.Cell.Level(f))
 				}
 
+				open := p.Part == results.PartOpen
 				t := p.Throughput
 				l := p.Latency.Response
 				e2e := results.Latency{}
@@ -187,27 +181,43 @@ func (r *Renderer) exportCSV(w io.Writer) error {
 					lost = strconv.FormatInt(p.Verify.Lost, 10)
 				}
 
-				// Each line here matches one line of the heads above.
+				// In the order of the heads above.
 				row = append(row,
-					strconv.Itoa(rep.Block+1), string(p.Part), string(p.Grade), string(p.Class), number(p.MeasuredS),
-					number(t.OfferedPerS), number(t.AckedPerS), number(t.ConsumedPerS), number(t.BodyBytesPerS),
-					number(l.P50), number(l.P90), number(l.P99), number(l.P999), number(l.Max),
-					number(e2e.P50), number(e2e.P99),
+					strconv.Itoa(rep.Block+1), string(p.Part), string(p.Grade), string(p.Class), csvField(p.MeasuredS, true),
+					csvField(t.OfferedPerS, open), csvField(t.AckedPerS, true), csvField(t.ConsumedPerS, v.Cell.Consumers > 0), csvField(t.BodyBytesPerS, true),
+					csvField(l.P50, l.N > 0), csvField(l.P90, l.N > 0), csvField(l.P99, l.N > 0),
+					csvField(l.P999, results.SupportsPercentile(99.9, l.N)), csvField(l.Max, l.N > 0),
+					csvField(e2e.P50, e2e.N > 0), csvField(e2e.P99, e2e.N > 0),
 					strconv.FormatInt(p.Counts.Acked, 10), strconv.FormatInt(p.Counts.FailedTotal(), 10), lost,
 				)
 				if searched {
-					row = append(row, number(p.KeptPerS))
+					row = append(row, csvField(p.KeptPerS, open && v.Cell.Extra[results.FactorObjective] != ""))
 				}
 				if n := p.Neighbour; n != nil {
-					row = append(row, number(n.Latency.P50), number(n.Latency.P99), strconv.FormatInt(n.Failed(), 10))
+					row = append(row, csvField(n.Latency.P50, n.Latency.N > 0), csvField(n.Latency.P99, n.Latency.N > 0), strconv.FormatInt(n.Failed(), 10))
 				} else if neighbours {
 					row = append(row, "", "", "")
 				}
-				rows = append(rows, row)
+				rows = append(rows, append(row, csvCounts(p.PerMessage())...))
 			}
 		}
 	}
 	return out.WriteAll(rows)
+}
+
+// csvField writes a zero only if it was measured: other tools skip an empty field, and count a 0.
+func csvField(v float64, measured bool) string {
+	if v == 0 && !measured {
+		return ""
+	}
+	return strconv.FormatFloat(v, 'f', -1, 64)
+}
+
+func csvCounts(p results.PerMessage) (fields []string) {
+	for _, v := range []*float64{p.Syscalls, p.Syncs, p.DiskFlushes, p.DiskBytes} {
+		fields = append(fields, csvField(*cmp.Or(v, new(0.0)), v != nil))
+	}
+	return fields
 }
 
 // exportBenchstat writes the Go benchmark format: a line for each run of a setting, its rate at full speed beside the

@@ -539,7 +539,7 @@ func CompareFailover(w io.Writer, format string, a, b *results.Failover, cs []*r
 		})
 	}
 
-	t := &table{spare: []string{"A p99", "B p99", "change"}}
+	t := &table{spare: []string{"A p99", "B p99"}}
 	var notes []string
 	for i, c := range cs {
 		row := t.row()
@@ -548,11 +548,15 @@ func CompareFailover(w io.Writer, format string, a, b *results.Failover, cs []*r
 		row.left("figure", c.Figure)
 		row.right("A p99", msFigure(c.A.P99))
 		row.right("B p99", msFigure(c.B.P99))
-		ratioColumns(row, c.Client+", "+rows[i].Metric.Label, rows[i], spreadHead(rows))
+		ratioColumns(row, c.Client+", "+rows[i].Metric.Label, rows[i])
 		note := upperFirst(c.Why) + "."
 		if c.Why != "" && !slices.Contains(notes, note) {
 			notes = append(notes, note)
 		}
+	}
+
+	if slices.ContainsFunc(rows, func(x *results.CellComparison) bool { return x.Ratio.Verdict == results.Inconclusive }) {
+		notes = append(notes, "An undecided verdict needs more trials: raise --trials.")
 	}
 
 	page := group("")

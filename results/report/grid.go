@@ -17,6 +17,7 @@ type grid struct {
 	colFactor  string   // "" where only one factor varies
 	rows, cols []string // the levels of the two factors
 	blocks     []gridBlock
+	codes      bool // cells show their durability classes
 }
 
 // gridBlock is the grid at one setting of the other factors.
@@ -124,7 +125,7 @@ func (g *grid) tables() *block {
 			row := t.row()
 			row.left("", head(g.rowFactor, level))
 			for _, col := range g.cols {
-				lines := cellLines(b.cells[[2]string{level, col}])
+				lines := g.cellLines(b.cells[[2]string{level, col}])
 				lines = slices.DeleteFunc(lines, func(l string) bool {
 					return l == ""
 				})
@@ -136,16 +137,8 @@ func (g *grid) tables() *block {
 	return all
 }
 
-// shade writes the grid as HTML. It shades each cell by its rate, so that the eye finds the fast ones.
+// shade writes the grid as HTML. It shades each cell by its rate or, at a fixed rate, its p99, so that the eye finds the fast ones.
 func (g *grid) shade(w *web) {
-	lo, hi := math.Inf(1), 0.0
-	for _, b := range g.blocks {
-		for _, v := range b.cells {
-			lo = min(lo, v.rate().Median)
-			hi = max(hi, v.rate().Median)
-		}
-	}
-
 	w.printf(`<div class="scroll">`)
 	for _, b := range g.blocks {
 		w.printf(`<table class="matrix"><caption>%s</caption><thead><tr><td></td>`, upperFirst(b.title))
@@ -157,7 +150,7 @@ func (g *grid) shade(w *web) {
 			w.printf("\n<tr><th>%s</th>", head(g.rowFactor, row))
 			for _, col := range g.cols {
 				v := b.cells[[2]string{row, col}]
-				shadeCell(w, v, lo, hi)
+				g.shadeCell(w, v)
 			}
 			w.printf("</tr>")
 		}
@@ -166,22 +159,24 @@ func (g *grid) shade(w *web) {
 	w.printf("</div>\n")
 }
 
-// shadeCell writes one cell of the grid. lo and hi are the lowest and the highest rate of all cells.
-func shadeCell(w *web, v *cellView, lo, hi float64) {
+// shadeCell writes one cell of the grid.
+func (g *grid) shadeCell(w *web, v *cellView) {
 	if v == nil {
 		w.printf(`<td class="none">not run</td>`)
 		return
 	}
-	class := fmt.Sprint("heat", heatStep(v.rate().Median, lo, hi))
-	label := v.class()
+	class := fmt.Sprint("heat", g.heatOf(v))
+	main, second := taken(v.any()), v.tail()
+	if v.Closed == nil {
+		main, second = second, main
+	}
 	if v.broken() {
 		class += " broken"
-		label = "BROKEN"
+		main += " BROKEN"
 	}
 
-	w.printf(`<td class="%s"><a href="#%s"><b>%s</b> `, class, v.Anchor(), taken(v.any()))
-	w.printf(`<small title="%s">%s</small>`, v.any().Class.Means(), label)
-	w.printf(`<small class="sub">%s</small><span>%s</span></a></td>`, countSpread(v.rate()), v.tail())
+	w.printf(`<td class="%s" title="%s"><a href="#%s"><b>%s</b> `, class, v.any().Class.Means(), v.Anchor(), main)
+	w.printf(`<small class="sub">%s</small><span>%s</span></a></td>`, v.spread(), second)
 }
 
 // heatStep is 0 (slowest) to 6 (fastest) on the log scale.
@@ -229,7 +224,7 @@ func (g *grid) band(b *strings.Builder, block *gridBlock, cols []string, left, w
 		var column [][]string
 		w := utf8.RuneCountInString(head(g.colFactor, col))
 		for _, row := range g.rows {
-			lines := cellLines(block.cells[[2]string{row, col}])
+			lines := g.cellLines(block.cells[[2]string{row, col}])
 			for _, l := range lines {
 				w = max(w, utf8.RuneCountInString(l))
 			}
@@ -282,16 +277,63 @@ func (g *grid) band(b *strings.Builder, block *gridBlock, cols []string, left, w
 // cellLineCount is the number of lines that cellLines returns.
 const cellLineCount = 3
 
-// cellLines returns the lines of a cell in a grid: rate and class, the spread of the rate, p99.
-func cellLines(v *cellView) []string {
+// cellLines returns the lines of a cell in a grid: its rate and its p99, and the spread after the one that ranks it.
+func (g *grid) cellLines(v *cellView) []string {
 	if v == nil {
 		return []string{"not run", "", ""}
 	}
-	first := taken(v.any()) + "  " + v.class()
+	first := taken(v.any())
 	if v.broken() {
 		first = results.FormatCount(v.rate().Median) + "  BROKEN"
+	} else if g.codes {
+		first += "  " + v.class()
 	}
-	return []string{first, countSpread(v.rate()), v.tail()}
+	if v.Closed == nil {
+		return []string{first, v.tail(), v.spread()}
+	}
+	return []string{first, v.spread(), v.tail()}
+}
+
+// spread prints the spread of the throughput or, at a fixed rate, of the p99: the offered load has none.
+func (v *cellView) spread() string {
+	if v.Closed != nil {
+		return countSpread(v.rate())
+	}
+	lo, hi, ok := spread(v.p99())
+	if !ok {
+		return ""
+	}
+	return usText(lo) + " .. " + usText(hi)
+}
+
+// heat is larger for a better cell, and 0 for one without a figure.
+func (v *cellView) heat() float64 {
+	switch {
+	case v.broken():
+		return 0
+	case v.Closed != nil:
+		return v.rate().Median
+	case v.p99().N == 0:
+		return 0
+	}
+	return 1 / v.p99().Median
+}
+
+// heatOf returns the shade of a cell among those that are ranked by the same figure.
+func (g *grid) heatOf(v *cellView) int {
+	if v.heat() == 0 {
+		return 0
+	}
+	lo, hi := math.Inf(1), 0.0
+	for _, b := range g.blocks {
+		for _, other := range b.cells {
+			if other.heat() > 0 && (other.Closed == nil) == (v.Closed == nil) {
+				lo = min(lo, other.heat())
+				hi = max(hi, other.heat())
+			}
+		}
+	}
+	return heatStep(v.heat(), lo, hi)
 }
 
 // countSpread prints the spread of an estimate: its interval, or from the least to the largest of a few.
@@ -345,7 +387,12 @@ func (r *Renderer) legend() string {
 			text = "Throughput (msg/s), achieved of offered where that is more"
 		}
 	}
+	if open && !full {
+		text += "; p99 latency"
+	}
 	switch {
+	case n >= fewRuns && r.run.Manifest.BudgetS > 0:
+		text += " with its spread over the rounds"
 	case n >= fewRuns:
 		text += fmt.Sprintf(" with the 95 %% interval of %d rounds", n)
 	case n > 1:
@@ -355,7 +402,6 @@ func (r *Renderer) legend() string {
 	case open && full:
 		text += "; p99 latency " + r.openLoad()
 	case open:
-		text += "; p99 latency"
 	case alone || !r.run.HasNeighbour():
 		text += "; p99 service time at that speed"
 	}

@@ -128,7 +128,7 @@ func TestLinkBase(t *testing.T) {
 func TestHTMLContent(t *testing.T) {
 	got := strings.ReplaceAll(string(page(t, troubled())), "\u00a0", " ")
 	for _, want := range []string{
-		"INCOMPLETE: interrupted", "BROKEN", "3 lost of ", "Disturbed (2 of 32 measurements): CPU taken by the hypervisor up to 15 %", "not_steady", "unverified",
+		"INCOMPLETE: interrupted", "BROKEN", "3 lost of ", "CPU taken by the hypervisor", "not_steady", "unverified",
 		"the device counts no flushes", "fsync, 1 node", "page cache, 1 node", "a power cut loses the newest messages", "prefers-color-scheme: dark", "@media print",
 		"rmqbench run --flush=sync --repl=none --write=pwrite --topics=256", "shared host", "mq-deadline",
 	} {

@@ -63,7 +63,9 @@ func (r *Renderer) delayTable() *table {
 		text := taken(v.any())
 		if v.broken() {
 			text = "BROKEN"
-		} else if spread := countSpread(v.rate()); spread != "" {
+		} else if v.Closed == nil {
+			text += ", " + v.tail() + spaced(v.spread())
+		} else if spread := v.spread(); spread != "" {
 			text += " (" + spread + ")"
 		}
 		t.put(shortName(v.Cell, r.without(results.FactorLinkDelay)), v.Cell, text)
@@ -86,14 +88,12 @@ func (r *Renderer) dualWrite() (shares *table, cheap string) {
 		if v.Cell.Repl != modes.Sync || async == nil || v.Closed == nil || async.Closed == nil || !v.usable() || !async.usable() {
 			continue
 		}
-		share := v.rate().Median / async.rate().Median
-		t.put(shortName(v.Cell, r.without("repl", results.FactorLinkDelay)), v.Cell, ratioText(share))
-		lo, hi, known := spread(v.rate())
-		asyncLo, asyncHi, asyncKnown := spread(async.rate())
+		share := ofDecision(r.run.Decide(async.Closed, v.Closed, metricNamed(throughput.metric)))
+		t.put(shortName(v.Cell, r.without("repl", results.FactorLinkDelay)), v.Cell, share.String())
 		switch name := shortName(v.Cell, r.without("repl")); {
-		case known && asyncKnown && lo >= cheapShare*asyncHi:
+		case share.low >= cheapShare:
 			where = append(where, name)
-		case !known || !asyncKnown || hi >= cheapShare*asyncLo:
+		case share.high == 0 || share.high >= cheapShare:
 			open = append(open, name)
 		}
 	}
@@ -104,7 +104,7 @@ func (r *Renderer) dualWrite() (shares *table, cheap string) {
 		cheap += "with: " + strings.Join(where, "; ") + "."
 	}
 	if len(open) > 0 {
-		cheap += " The rounds leave it open with: " + strings.Join(open, "; ") + "."
+		cheap += " It is undecided with: " + strings.Join(open, "; ") + "."
 	}
 	return &t.table, cheap
 }

@@ -58,7 +58,7 @@ func TestNeighbourInEveryShape(t *testing.T) {
 func TestNeighbourExports(t *testing.T) {
 	r := ofNeighbours(t, is("async none"+neighbour, beside(8, 5)))
 	for format, want := range map[string]string{
-		"csv":                   `,neighbour_p50_us,neighbour_p99_us,neighbour_failed\n.*,2000,8000,5\n`,
+		"csv":                   `,neighbour_p50_us,neighbour_p99_us,neighbour_failed,.*\n.*,2000,8000,5,`,
 		"benchstat":             `200000 msg/s 2000000 neighbour-p50-ns 8000000 neighbour-p99-ns 5 neighbour-failed\n`,
 		"bencher":               `"neighbour-latency-p99": \{\s+"value": 8000000,`,
 		"github-action-latency": `neighbour p99",\s+"unit": "us",\s+"value": 8000,`,
@@ -89,10 +89,10 @@ func TestNeighbourIsCompared(t *testing.T) {
 	}
 
 	served := steps(0)
-	require.Len(t, said(t, served, "X 2: 0.25 times the modest producer's p99 of x 1"), 1)
+	require.Len(t, said(t, served, "x 2 vs x 1: better in modest producer's p99, 0.25 ×"), 1)
 	require.InDelta(t, 4, compared(served).Ratio.Value, 0.01)
 
 	rejected := steps(1)
-	require.Empty(t, said(t, rejected, "times the modest"))
+	require.Empty(t, said(t, rejected, "in modest"))
 	require.Equal(t, results.NotComparable, compared(rejected).Ratio.Verdict)
 }

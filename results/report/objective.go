@@ -11,8 +11,11 @@ import (
 const objectiveLead = "Each round searches for the rate anew, and confirms it with a whole measurement. " +
 	"It can exceed full speed, which has only --producers × --window messages in flight."
 
-// objective returns the latency that the cell must keep, such as "p99:10ms"; "" if it has none.
+// objective returns the latency that the cell searches its rate for, such as "p99:10ms"; "" without a search.
 func (v *cellView) objective() string {
+	if !v.Cell.SearchesRate() {
+		return ""
+	}
 	return v.Cell.Extra[results.FactorObjective]
 }
 
@@ -71,7 +74,7 @@ func (r *Renderer) objectiveTables() *block {
 	all := group("")
 	others := r.without(results.FactorObjective)
 	for _, objective := range r.objectives() {
-		t := &table{spare: []string{"of full speed", "durability"}}
+		t := &table{spare: []string{"of full speed"}}
 		for _, v := range r.cells {
 			if v.objective() == objective && v.ran() {
 				row := t.row()
@@ -89,7 +92,6 @@ func (r *Renderer) objectiveTables() *block {
 }
 
 func (v *cellView) keptColumns(row *row) {
-	row.left("durability", v.class())
 	why := v.noKeptRate()
 	kept := v.Runs.KeptRate()
 	row.right("msg/s", cmp.Or(why, results.FormatCount(kept.Median)))

@@ -71,22 +71,22 @@ func TestObjectiveIsShown(t *testing.T) {
 	r := open(t, known(6, is(cell+"a", kept(100, 80)), is(cell+"b", kept(100, 20)), is(cell+"c", missed)))
 	t.Setenv("COLUMNS", "120")
 	text := written(t, r.Text)
-	require.Regexp(t, `(?s)Highest throughput with p99 within 10ms\n.* x a +D1a +80 k .* 8 ms +80 %.* x b +D1a +20 k .* x c +D1a +not kept`, text)
+	require.Regexp(t, `(?s)Highest throughput with p99 within 10ms\n.* x a +80 k .* 8 ms +80 %.* x b +20 k .* x c +not kept`, text)
 	require.NotContains(t, text, "half")
 	require.Contains(t, text, "It can exceed full speed")
-	require.Equal(t, []string{"X b: 0.25 times the throughput within the objective of x a."}, said(t, r, "times"))
+	require.Equal(t, []string{"x b vs x a: worse in throughput within the objective, 0.25 × (0.25 to 0.25)."}, said(t, r, "objective, "))
 	require.Regexp(t, `>80 k<.*>20 k<.*>not kept<`, chartOf(t, r, "highest throughput"))
 
 	for format, want := range map[string]string{
-		"csv": ",20000\n", "benchstat": " 20000 objective-msg/s", "bencher": `"value": 20000`, "github-action": `"value": 20000`,
+		"csv": ",20000,", "benchstat": " 20000 objective-msg/s", "bencher": `"value": 20000`, "github-action": `"value": 20000`,
 	} {
 		require.Contains(t, written(t, func(w io.Writer) error { return r.Export(w, format) }), want)
 	}
 
 	alone := open(t, known(1, is(cell+"a", kept(100, 80))))
-	require.Regexp(t, `D1a +80 k`, written(t, alone.Text))
+	require.Regexp(t, `topic +80 k`, written(t, alone.Text))
 	systems := open(t, known(1, is(cell+"a", kept(100, 80)), is(cell+"a driver=kafka", missed)))
-	require.Regexp(t, `kafka +D1a +not kept`, written(t, systems.Text))
+	require.Regexp(t, `kafka +not kept`, written(t, systems.Text))
 	none := open(t, known(1, is("async none"+objective, missed), is("sync none"+objective, missed)))
 	require.Empty(t, said(t, none, "To survive"))
 	require.Contains(t, chartOf(t, none, "highest throughput"), ">not kept<")
@@ -110,8 +110,8 @@ func TestComparisonOfObjectives(t *testing.T) {
 	t.Setenv("COLUMNS", "200")
 	before := known(6, is(cell, kept(100, 80)))
 	for want, rounds := range map[string][]truth{
-		"B is 4.00 times slower in throughput within the objective": {kept(100, 20)},
-		"B has rounds in which no rate kept the objective":          {kept(100, 80), missed},
+		"B is worse in throughput within the objective: 0.25 ×": {kept(100, 20)},
+		"B has rounds in which no rate kept the objective":      {kept(100, 80), missed},
 	} {
 		c := against(t, before, known(6, is(cell, rounds...)))
 		require.Contains(t, written(t, func(w io.Writer) error { return report.CompareText(w, c) }), want)

@@ -6,56 +6,60 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/verdict"
 	"rmq/results"
 )
 
-// Contest is rmq against the best other system, in one figure of one durability class and load.
+// Contest is rmq against the other systems, in one figure of one durability class and load.
 type Contest struct {
 	Figure string       // such as "throughput"
 	Cell   results.Cell // of the best system
 	Class  results.Class
 	Ours   string  // the figure of rmq, or why it has none
-	Rival  string  // with its figure
-	Lead   float64 // above 1: rmq is better
-	Proven bool    // rmq is beyond the spread of every rival, and every system is ranked
+	Rival  string  // the one that decides the verdict, with its figure
+	Lead   float64 // above 1: rmq is better; 0 without a ratio
+	Proven bool    // the verdict is better
 
-	what string // the figure and the load
+	Verdict string // of rmq: better than each rival, worse than one, tied or undecided
+	Ratio   string // of rmq's figure to Rival's, with its interval
+	Caveat  string // on sides whose figures may be too low, or are missing
+
+	what     string // the figure and the load
+	decision results.Decision
 }
 
-// judge returns the contest among entries, the best first; false without rmq or without a rival. Any rival can beat rmq: an unranked
-// figure is too low, if anything. A failure of rmq is a loss, and that of a rival is no proof of a win.
-func judge(entries []entry, failed []system, lowerWins bool, format func(float64) string) (c Contest, ok bool) {
-	i := slices.IndexFunc(entries, func(e entry) bool { return e.cell.ours() })
-	j := slices.IndexFunc(entries, func(e entry) bool { return !e.cell.ours() })
-	if j < 0 {
+// contest judges entries, the best first; false without rmq or without a rival.
+func (t *systemsTable) contest(f figure, entries []entry, failed []system) (c Contest, ok bool) {
+	isOurs := func(e entry) bool { return e.cell.ours() }
+	rivals := slices.DeleteFunc(slices.Clone(entries), isOurs)
+	if len(rivals) == 0 {
 		return c, false
 	}
-	rival := entries[j].value
-	c.Rival = entries[j].name + ", " + format(rival.Median)
-	if lowerWins && !entries[j].sustained {
-		c.Rival = entries[j].name + ", not sustained"
+	value := func(e entry) string {
+		if f.lowerWins && !e.sustained {
+			return "not sustained"
+		}
+		return f.format(e.value.Median)
 	}
+	i := slices.IndexFunc(entries, isOurs)
 	if i < 0 {
-		c.Ours = "failed"
+		c = Contest{Ours: "failed", Rival: rivals[0].name + ", " + value(rivals[0]), Verdict: string(verdict.Undecided), Ratio: noFigure}
 		return c, slices.ContainsFunc(failed, func(s system) bool { return isRMQ(s.of.Driver) })
 	}
-	if lowerWins && !entries[i].sustained {
-		c.Ours = "not sustained"
-		return c, true
-	}
-	ours := entries[i].value
-	c.Ours = format(ours.Median)
-	c.Lead = ours.Median / rival.Median
-	if lowerWins {
-		c.Lead = 1 / c.Lead
-	}
-	if lowerWins && !entries[j].sustained {
-		c.Lead = max(1, c.Lead)
-		return c, true // no rival has a latency to measure a lead by
-	}
 
-	rivals := slices.DeleteFunc(slices.Clone(entries), func(e entry) bool { return e.cell.ours() })
-	c.Proven = len(failed) == 0 && entries[i].wins(rivals, lowerWins)
+	s := t.stand(f, entries[i], rivals, failed)
+	c = Contest{
+		Ours:     value(entries[i]),
+		Rival:    s.rival.name + ", " + value(s.rival),
+		Proven:   s.decision.Verdict == string(verdict.Better),
+		Verdict:  s.decision.Verdict,
+		Ratio:    s.figures(),
+		Caveat:   strings.Join(s.caveats, "; "),
+		decision: s.decision,
+	}
+	if j := ofDecision(s.decision); j.ratio > 0 {
+		c.Lead = j.lead(j.ratio)
+	}
 	return c, true
 }
 
@@ -64,7 +68,7 @@ func (r *Renderer) Contests() (all []Contest) {
 	for _, t := range r.published() {
 		for _, f := range t.figures() {
 			entries, failed := t.entries(f)
-			if c, ok := judge(entries, failed, f.lowerWins, f.format); ok {
+			if c, ok := t.contest(f, entries, failed); ok {
 				c.what = f.name + ", " + wholeLoad(entries[0].of, r.varying, f.lowerWins && len(t.schedules) > 0)
 				c.Figure = f.name
 				c.Cell = entries[0].cell.Cell
@@ -94,20 +98,15 @@ func wholeLoad(c results.Cell, varying []string, scheduled bool) string {
 	return strings.Join(words, ", ")
 }
 
-// Overview writes where rmq loses and where it wins in some runs, on which machine, and how disturbed they were.
-// Every loss is named; a win counts only if it is beyond the spread of every rival and all systems are ranked.
+// Overview writes the contests of some runs, and their machines.
 // The headlines, in Markdown, come last.
 func Overview(w io.Writer, runs []*Renderer, headlines []string) error {
 	var contests []Contest
 	var machines, days []string
-	var touched, of int
 	for _, r := range runs {
 		contests = append(contests, r.Contests()...)
 		machines = append(machines, r.machine())
 		days = append(days, r.run.Manifest.Started.UTC().Format("2006-01-02"))
-		d := r.run.Disturbance()
-		touched += d.Touched
-		of += d.Of
 	}
 	distinct := func(all []string) string {
 		all = slices.Compact(slices.Sorted(slices.Values(all)))
@@ -117,34 +116,17 @@ func Overview(w io.Writer, runs []*Renderer, headlines []string) error {
 		return strings.Join(all, "")
 	}
 
-	losses := &table{unpadded: true}
-	var whats []string
-	leads := map[string][]float64{}
-	open := 0
+	verdicts := &table{unpadded: true}
 	for _, c := range contests {
-		switch {
-		case c.Lead < 1:
-			row := losses.row()
-			row.left("in", c.what)
-			row.left("an ack means", c.Class.Means())
-			row.right("rmq", c.Ours)
-			row.left("the best", c.Rival)
-		case !c.Proven:
-			open++
-		case leads[c.what] == nil:
-			whats = append(whats, c.what)
-			fallthrough
-		default:
-			leads[c.what] = append(leads[c.what], c.Lead)
+		row := verdicts.row()
+		row.left("in", c.what)
+		row.left("an ack means", c.Class.Means())
+		row.right("rmq", c.Ours)
+		row.left("deciding rival", c.Rival)
+		row.left("verdict", c.Verdict+", "+c.Ratio)
+		if c.Caveat != "" {
+			row.left("caveat", c.Caveat)
 		}
-	}
-	var wins []string
-	for _, what := range whats {
-		by := ratioText(slices.Min(leads[what]))
-		if most := ratioText(slices.Max(leads[what])); most != by {
-			by += " to " + most
-		}
-		wins = append(wins, fmt.Sprintf("%s: %s times as good as the best other, in %d of the durability classes.", what, by, len(leads[what])))
 	}
 
 	last := markup(strings.Join(headlines, "\n"))
@@ -152,11 +134,7 @@ func Overview(w io.Writer, runs []*Renderer, headlines []string) error {
 		return forMarkdown.write(w, titled("", last))
 	}
 	return forMarkdown.write(w, titled("",
-		lines(fmt.Sprintf("Measured on %s, with clients and all nodes on one machine: %s.", distinct(days), distinct(machines)),
-			fmt.Sprintf("Other work disturbed %d of %d measurements.", touched, of),
-			fmt.Sprintf("Of %d comparisons with other brokers rmq loses %d and wins %d; in %d it leads within the spread, in a single round, or against a system that is not ranked.",
-				len(contests), losses.rows, len(contests)-losses.rows-open, open)),
-		(&block{lead: "Where rmq loses:"}).add(losses),
-		(&block{lead: "Where rmq wins:"}).add(listOf("", wins)),
+		lines(fmt.Sprintf("Measured on %s, with clients and all nodes on one machine: %s.", distinct(days), distinct(machines))),
+		verdicts,
 		last))
 }

@@ -43,8 +43,7 @@ func atFullSpeed(driver string, size int) results.Cell {
 	return c
 }
 
-// Proves that the overview names every loss, also against a system that is not ranked or its tool, and counts no win within the spread or
-// against such a system; and that the report shows what was tried.
+// Proves that the overview has each verdict, that a tool is one more side and no veto; and that the report shows what was tried.
 func TestOverview(t *testing.T) {
 	kafka := map[int]float64{100: 50e3, 200: 99.5e3, 300: 120e3, 400: 50e3, 500: 130e3, 600: 50e3}
 	var cells []results.Cell
@@ -68,8 +67,12 @@ func TestOverview(t *testing.T) {
 
 	var b bytes.Buffer
 	require.NoError(t, report.Overview(&b, []*report.Renderer{r}, nil))
-	require.Contains(t, b.String(), "Of 6 comparisons with other brokers rmq loses 3 and wins 1; in 2 it leads")
-	require.Regexp(t, `(?s)loses:.*300B bodies .*Apache Kafka, 120 k msg/s.*400B bodies .*Kafka with its tool, 200 k msg/s.*500B bodies .*130 k msg/s.*wins:.*100B bodies: 2.00 times`, b.String())
+	for _, row := range []string{
+		`100B .* better, 2.00 ×`, `200B .* tied, 1.01 ×`, `300B .* worse, 0.83 ×`, `400B .*with its tool, 200 k msg/s . undecided, 0.50 ×`,
+		`500B .* worse, 0.77 ×`, `600B .* better, 2.00 ×.*slower under rmqbench than under its own tool`,
+	} {
+		require.Regexp(t, row, b.String())
+	}
 
 	b.Reset()
 	require.NoError(t, r.PublishSummary(&b, report.Beside{}))
@@ -77,13 +80,13 @@ func TestOverview(t *testing.T) {
 
 	b.Reset()
 	t.Setenv("COLUMNS", "200")
-	require.NoError(t, r.Text(&b))
+	require.NoError(t, r.Details(&b))
 	require.Regexp(t, `Apache Kafka +50 k .*not ranked .* 0.25 ×`, b.String())
 	require.Contains(t, b.String(), "Apache Kafka is not ranked: rmqbench got only 0.25 of the 200 k msg/s that its tool got")
 	require.Contains(t, b.String(), "400B bodies: linger=1ms (50 k msg/s); defaults (40 k msg/s). Its own tool")
 }
 
-// Proves that a comparison in which rmq has no figure is a loss, and that one in which a rival has none is no win.
+// Proves that a comparison in which rmq has no figure is no loss, and that a rival without one is only a caveat.
 func TestOverviewOfFailures(t *testing.T) {
 	cells := []results.Cell{atFullSpeed("kafka", 100)}
 	for _, size := range []int{200, 300} {
@@ -100,27 +103,9 @@ func TestOverviewOfFailures(t *testing.T) {
 
 	var b bytes.Buffer
 	require.NoError(t, report.Overview(&b, []*report.Renderer{r}, nil))
-	require.Contains(t, b.String(), "Of 3 comparisons with other brokers rmq loses 2 and wins 0")
+	require.NotContains(t, b.String(), "worse")
+	require.Regexp(t, `300B .* better, .*nats: no figure`, b.String())
 	require.Regexp(t, `100B bodies .*\| failed \| Apache Kafka, 50 k`, b.String())
-}
-
-// Proves that a lead is no win while it is within the spread of any rival, even of one with a lower median.
-func TestOverviewOfAWideSpread(t *testing.T) {
-	for kafkaBest, want := range map[float64]string{90e3: "wins 1; in 0", 110e3: "wins 0; in 1"} {
-		cells := []results.Cell{atFullSpeed("ours", 100), atFullSpeed("nats", 100), atFullSpeed("kafka", 100)}
-		next := map[string]float64{"ours": 100e3, "nats": 80e3, "kafka": kafkaBest}
-		r := rates(t, cells, func(c results.Cell) float64 {
-			rate := next[c.Driver]
-			if c.Driver == "kafka" {
-				next["kafka"] = 40e3 // only its first round is fast
-			}
-			return rate
-		}, func(*results.Manifest) {})
-
-		var b bytes.Buffer
-		require.NoError(t, report.Overview(&b, []*report.Renderer{r}, nil))
-		require.Contains(t, b.String(), "loses 0 and "+want)
-	}
 }
 
 // Proves that a row has the settings of its throughput, although the search chose others for a fixed rate.
@@ -162,6 +147,6 @@ func TestPublishMatrix(t *testing.T) {
 	require.NoError(t, r.PublishMatrix(&b))
 	require.Contains(t, b.String(), "| setting | no link delay | 30ms link delay |")
 	require.Regexp(t, `\| sync slave \| 90 k \(.*\) \| 2 k \(`, b.String())
-	require.Contains(t, b.String(), "| 0.90 | 0.02 |")
+	require.Contains(t, b.String(), "| worse, 0.90 × (0.90 to 0.90) | worse, 0.020 ×")
 	require.Contains(t, b.String(), "at most 15 % with: no link delay.")
 }

@@ -65,24 +65,13 @@ func (r *Renderer) introduction(tables []*systemsTable) string {
 // conditions describes the conditions of a run, and how far a reader can trust its figures.
 func (r *Renderer) conditions() string {
 	m := r.run.Manifest
-	text := fmt.Sprintf("**Taken on %s in %s of %s for each figure",
-		m.Started.UTC().Format("2006-01-02"), count(m.Reps, "round"), seconds(m.DurS))
+	text := fmt.Sprintf("**Taken on %s in %s for each figure",
+		m.Started.UTC().Format("2006-01-02"), r.rounds())
 	if n := r.scheduled(); n > 0 && n < m.Reps {
-		text += fmt.Sprintf(" and in %s for latencies", count(n, "round"))
+		text += fmt.Sprintf(", %s for latencies", count(n, "round"))
 	}
 
-	d := r.run.Disturbance()
-	if d.Touched == 0 {
-		text += ", on a machine that did nothing else.**"
-	} else {
-		text += fmt.Sprintf(", on a machine that did other work as well.**\nThat touched %d of %d measurements: %s.",
-			d.Touched, d.Of, d.Said())
-	}
-
-	if m.Reps < fewRuns {
-		text += fmt.Sprintf("\nFewer than %d rounds cannot show that one system is faster than another: "+
-			"read the order as a first look.", fewRuns)
-	}
+	text += ".**"
 	for _, note := range r.kernelNotes() {
 		text += "\n" + mdText(upperFirst(note)) + "."
 	}
@@ -305,13 +294,13 @@ func (p *promise) sets(key, value string) bool {
 // recommendations returns a table for each load, with the fastest system for each promise and its settings.
 // A reader starts from a load, then chooses the promise, and only then the system.
 func recommendations(tables []*systemsTable) *block {
-	b := &block{title: "The fastest for each load and guarantee", lead: "A lead is shown only if it is beyond the spread of every other system, and all are ranked."}
+	b := &block{title: "The fastest for each load and guarantee", lead: "A system is better only if it beats every other one."}
 	for _, load := range loadsOf(tables) {
 		out := &table{}
 		for _, t := range tables {
 			f := t.mainFigure()
 			entries, failed := t.entries(f)
-			ranked := slices.DeleteFunc(slices.Clone(entries), func(e entry) bool { return !e.ranked || !e.sustained })
+			ranked := slices.DeleteFunc(slices.Clone(entries), func(e entry) bool { return e.tool || !e.sustained })
 			if t.load != load || len(ranked) == 0 {
 				continue
 			}
@@ -321,11 +310,12 @@ func recommendations(tables []*systemsTable) *block {
 			row.left("what can be lost", t.class.Loses())
 			row.left("fastest", ranked[0].name)
 			row.right(f.name, f.format(ranked[0].value.Median))
-			lead := "not shown"
-			if len(entries) > 1 && len(failed) == 0 && entries[0].wins(entries[1:], f.lowerWins) {
-				lead = "shown"
+			itself := func(e entry) bool { return e.cell == ranked[0].cell }
+			if rivals := slices.DeleteFunc(entries, itself); len(rivals) > 0 {
+				s := t.stand(f, ranked[0], rivals, failed)
+				said := fmt.Sprintf("%s, %s vs %s", s.decision.Verdict, s.figures(), s.rival.name)
+				row.left("verdict", strings.Join(append([]string{said}, s.caveats...), "; "))
 			}
-			row.left("lead", lead)
 			row.left("with", results.SettingText(f.cell(ranked[0].system).settings()))
 			if len(ranked) > 1 {
 				row.left("next", ranked[1].name+", "+f.format(ranked[1].value.Median))

@@ -2,14 +2,18 @@ package report
 
 import (
 	"cmp"
+	"fmt"
+	"maps"
 	"slices"
 
+	"rmq/internal/verdict"
 	"rmq/results"
 )
 
 // figure is something that the systems of a table are compared by.
 type figure struct {
 	name      string
+	metric    string // its name in package results
 	lowerWins bool
 	cell      func(system) *cellView        // nil where the system has none
 	of        func(*results.Result) float64 // 0: the result has none
@@ -18,25 +22,25 @@ type figure struct {
 func ownCell(s system) *cellView { return s.cell }
 
 var (
-	throughput = figure{"throughput", false, ownCell, func(r *results.Result) float64 {
+	throughput = figure{"throughput", "tput", false, ownCell, func(r *results.Result) float64 {
 		if r.Part == results.PartOpen {
 			return 0
 		}
 		return r.RatePerS()
 	}}
-	toConsumer = figure{"p99 to the consumer", true, ownCell, func(r *results.Result) float64 {
+	toConsumer = figure{"p99 to the consumer", results.MetricE2EP99, true, ownCell, func(r *results.Result) float64 {
 		if r.Part == results.PartClosed || r.Backlog != nil {
 			return 0
 		}
 		return cmp.Or(r.Latency.EndToEnd, &results.Latency{}).P99
 	}}
-	catchUp = figure{"catch-up rate", false, ownCell, func(r *results.Result) float64 {
+	catchUp = figure{"catch-up rate", results.MetricCatchUp, false, ownCell, func(r *results.Result) float64 {
 		return cmp.Or(r.Backlog, &results.Backlog{}).ConsumedPerS
 	}}
-	duringCatchUp = figure{"p99 during a catch-up", true, ownCell, func(r *results.Result) float64 {
+	duringCatchUp = figure{"p99 during a catch-up", results.MetricCatchUpP99, true, ownCell, func(r *results.Result) float64 {
 		return cmp.Or(r.Backlog, &results.Backlog{}).P99DuringUS
 	}}
-	ofNeighbour = figure{"p99 of the modest producer", true, servedCell, func(r *results.Result) float64 {
+	ofNeighbour = figure{"p99 of the modest producer", results.MetricNeighbourP99, true, servedCell, func(r *results.Result) float64 {
 		return cmp.Or(r.Neighbour, &results.Neighbour{}).Latency.P99
 	}}
 )
@@ -51,7 +55,7 @@ func servedCell(s system) *cellView {
 
 func latencyAt(rate float64) figure {
 	return figure{
-		"p99 at " + results.FormatRate(rate), true,
+		"p99 at " + results.FormatRate(rate), "p99", true,
 		func(s system) *cellView { return s.under(rate) }, func(r *results.Result) float64 { return r.Latency.Response.P99 },
 	}
 }
@@ -121,6 +125,7 @@ type entry struct {
 	value     results.Estimate
 	ranked    bool
 	sustained bool
+	tool      bool // the figure is from the system's own tool
 }
 
 func (e entry) score(lowerWins bool) float64 {
@@ -144,35 +149,83 @@ func (t *systemsTable) entries(f figure) (entries []entry, failed []system) {
 		}
 		// A load that was not sustained has lost on latency, which is no reason to doubt the others.
 		ranked := v.any().Ranked() || v.Closed == nil && !v.ours() && v.any().Unranked == ""
-		entries = append(entries, entry{s, f.estimate(v), ranked, v.usable()})
+		entries = append(entries, entry{s, f.estimate(v), ranked, v.usable(), false})
 
 		// A referee only produces, and only at full speed.
-		if search := v.Search; search != nil && search.Referee.Objection() != "" && v.Cell.Consumers == 0 && f.name == throughput.name {
-			s.name += " with " + search.Referee.Tool
-			entries = append(entries, entry{system: s, value: results.EstimateOf(search.Referee.ToolPerS), sustained: true})
+		if tool := t.run.Manifest.ToolOf(v.Cell); tool != nil && f.name == throughput.name {
+			perS := tool.ToolPerS
+			if len(tool.ByRound) > 0 {
+				perS = slices.Sorted(maps.Values(tool.ByRound))
+			}
+			s.name += " with " + tool.Tool
+			entries = append(entries, entry{system: s, value: results.EstimateOf(perS), sustained: true, tool: true})
 		}
 	}
 	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(b.score(f.lowerWins), a.score(f.lowerWins)) })
 	return entries, failed
 }
 
-// wins reports whether e is beyond the spread of every rival, and all are ranked. A rival with a worse median can have
-// a wider spread, so the best one alone proves nothing.
-func (e entry) wins(rivals []entry, lowerWins bool) bool {
-	leavesDoubt := func(rival entry) bool { return !rival.ranked || !beyondSpread(e.value, rival.value, lowerWins) }
-	return e.ranked && !slices.ContainsFunc(rivals, leavesDoubt)
+// standing is the verdict on one system against several.
+type standing struct {
+	rival    entry            // the one that decides
+	decision results.Decision // against it; Rounds is 0 without a figure to compare
+	caveats  []string
 }
 
-// beyondSpread reports whether the whole spread of a is better than that of b. A single value has no spread.
-func beyondSpread(a, b results.Estimate, lowerWins bool) bool {
-	if min(len(a.Values), len(b.Values)) < 2 {
-		return false
+// stand sets own against its rivals, the best first. To be better it must beat each of them; it is worse if it loses to
+// any, for which they share the risk. A side without a figure, or with a doubtful one, adds only a caveat.
+func (t *systemsTable) stand(f figure, own entry, rivals []entry, failed []system) standing {
+	side := f.cell(own.system).any()
+	caveats := sideCaveats(own.name, side, true)
+	var pairs []standing
+	for _, rival := range rivals {
+		other := f.cell(rival.system).any()
+		d := t.run.Decide(other, side, metricNamed(f.metric))
+		if rival.tool {
+			d = t.run.DecideTool(other, side)
+			if d.Rounds == 1 && d.Ratio > 1 {
+				caveats = append(caveats, rival.name+": slower in its only round")
+				continue
+			}
+		} else {
+			caveats = append(caveats, sideCaveats(rival.name, other, true)...)
+		}
+		if d.Rounds > 0 {
+			pairs = append(pairs, standing{rival: rival, decision: d})
+		}
 	}
-	if lowerWins {
-		return a.Interval.Hi < b.Interval.Lo
+	for _, s := range failed {
+		if s.why != "" || s.cell != nil && s.cell.broken() {
+			caveats = append(caveats, s.name+": no figure")
+		}
 	}
-	return a.Interval.Lo > b.Interval.Hi
+	if len(pairs) == 0 {
+		return standing{rivals[0], results.Decision{Verdict: string(verdict.Undecided)}, caveats}
+	}
+
+	for i, p := range pairs {
+		if shared := p.decision.Among(len(pairs)); p.decision.Verdict == string(verdict.Worse) && !shared.Decided() {
+			pairs[i].decision = shared
+			caveats = append(caveats, fmt.Sprintf("worse than %s alone, which among %d rivals may be chance", p.rival.name, len(pairs)))
+		}
+	}
+	order := []verdict.Outcome{verdict.Worse, verdict.Undecided, verdict.Tied, verdict.Better}
+	weakest := slices.MinFunc(pairs, func(a, b standing) int {
+		return slices.Index(order, verdict.Outcome(a.decision.Verdict)) - slices.Index(order, verdict.Outcome(b.decision.Verdict))
+	})
+	weakest.caveats = caveats
+	return weakest
 }
+
+// figures prints the ratio with its interval.
+func (s standing) figures() string {
+	if s.decision.Rounds == 0 {
+		return noFigure
+	}
+	return ofDecision(s.decision).figures()
+}
+
+const noFigure = "no figure to compare"
 
 // isRMQ reports whether a driver measures rmq.
 func isRMQ(driver string) bool {

@@ -9,19 +9,21 @@ import (
 	"strings"
 
 	"rmq/internal/factor"
+	"rmq/internal/verdict"
 	"rmq/results"
 )
 
 // Renderer shows one run.
 type Renderer struct {
-	store   *results.Store
-	run     *results.Run
-	sum     *results.Summary
-	varying []string          // the factors with more than one level
-	effects []*results.Effect // of throughput, then of p50 and p99
-	cells   []*cellView
-	byID    map[string]*cellView
-	cuts    *results.PowerCuts // of the systems that were measured; nil without any in the folder
+	store     *results.Store
+	run       *results.Run
+	sum       *results.Summary
+	varying   []string          // the factors with more than one level
+	effects   []*results.Effect // of throughput, then of p50 and p99
+	decisions []results.Decision
+	cells     []*cellView
+	byID      map[string]*cellView
+	cuts      *results.PowerCuts // of the systems that were measured; nil without any in the folder
 }
 
 // New reads a run. A file of another schema, or a damaged one, is refused by name.
@@ -48,6 +50,8 @@ func render(st *results.Store, run *results.Run) (*Renderer, error) {
 		byID:    map[string]*cellView{},
 	}
 
+	r.decisions = run.Decisions(r.sum)
+
 	closed := map[string]*results.CellSummary{}
 	open := map[string]*results.CellSummary{}
 	for _, s := range r.sum.Cells {
@@ -59,7 +63,7 @@ func render(st *results.Store, run *results.Run) (*Renderer, error) {
 	}
 
 	metrics := []string{"tput", "p50", "p99"}
-	if slices.ContainsFunc(run.Cells, func(c *results.CellRuns) bool { return c.Cell.Extra[results.FactorObjective] != "" }) {
+	if slices.ContainsFunc(run.Cells, func(c *results.CellRuns) bool { return c.Cell.SearchesRate() }) {
 		metrics = append(metrics, results.FactorObjective)
 	}
 	if run.HasNeighbour() {
@@ -71,7 +75,7 @@ func render(st *results.Store, run *results.Run) (*Renderer, error) {
 			return nil, err
 		}
 		// Latency over load is shown as a curve, not as an effect; see loadCurves.
-		effects := run.Effects(r.sum, m, results.DefaultBand)
+		effects := run.Effects(r.sum, m, verdict.Band)
 		effects = slices.DeleteFunc(effects, func(e *results.Effect) bool {
 			// An objective changes nothing at full speed.
 			return e.Factor == "rate" || e.Factor == results.FactorObjective && name != results.FactorObjective
@@ -165,24 +169,28 @@ func (r *Renderer) History() []results.HistoryLine {
 	return lines
 }
 
-// JSON writes manifest, summary, effects and sentences as one object.
+// JSON writes manifest, summary, effects, verdicts and sentences as one object.
 func (r *Renderer) JSON(w io.Writer) error {
 	var said []string
 	for _, s := range r.sentences() {
 		said = append(said, s.Text)
 	}
 	return writeJSON(w, struct {
-		Schema    int               `json:"schema"`
-		Manifest  *results.Manifest `json:"manifest"`
-		Sentences []string          `json:"sentences"`
-		Summary   *results.Summary  `json:"summary"`
-		Effects   []*results.Effect `json:"effects,omitempty"`
+		Schema     int                      `json:"schema"`
+		Manifest   *results.Manifest        `json:"manifest"`
+		Sentences  []string                 `json:"sentences"`
+		Summary    *results.Summary         `json:"summary"`
+		Effects    []*results.Effect        `json:"effects,omitempty"`
+		Verdicts   []results.Decision       `json:"verdicts"`
+		Objectives []results.ObjectiveCheck `json:"objectives,omitempty"`
 	}{
-		Schema:    results.SchemaVersion,
-		Manifest:  r.run.Manifest,
-		Sentences: said,
-		Summary:   r.sum,
-		Effects:   r.effects,
+		Schema:     results.SchemaVersion,
+		Manifest:   r.run.Manifest,
+		Sentences:  said,
+		Summary:    r.sum,
+		Effects:    r.effects,
+		Verdicts:   r.decisions,
+		Objectives: r.sum.Objectives(),
 	})
 }
 
@@ -375,32 +383,6 @@ func optText(v *float64, f func(float64) string) string {
 		return "n/a"
 	}
 	return f(*v)
-}
-
-// verdictText prints a verdict and, if it is not proven, the reason:
-// "looks slower, not significant: 3 rounds, 6 are needed".
-func verdictText(r results.Ratio) string {
-	switch {
-	case r.Verdict == results.Same:
-		return fmt.Sprintf("same within ±%g %%", r.Band*100)
-	case r.Verdict == results.Inconclusive && r.N < fewRuns:
-		return "too few rounds"
-	case !r.Indicative:
-		return string(r.Verdict)
-	case r.Verdict == results.LooksSame:
-		return fmt.Sprintf("%s: %s, 6 are needed", r.Verdict, count(r.N, "round"))
-	case r.N < r.Needed:
-		return fmt.Sprintf("%s, not significant: %s, %d are needed", r.Verdict, count(r.N, "round"), r.Needed)
-	}
-	return fmt.Sprintf("%s, not significant: p = %s", r.Verdict, pText(r.PHolm))
-}
-
-// pText prints a p value with three decimals.
-func pText(p float64) string {
-	if p < 0.001 {
-		return "< 0.001"
-	}
-	return fmt.Sprintf("%.3f", p)
 }
 
 // count prints a number with a noun in singular or plural: "1 run", "3 runs".

@@ -16,13 +16,18 @@ import (
 // Text writes the report for a terminal: the answer first, no line wider than the terminal. The other forms have the
 // details.
 func (r *Renderer) Text(w io.Writer) error {
-	return forTerminal.write(w, r.answer(forTerminal))
+	return forTerminal.write(w, r.answer(forTerminal, false))
+}
+
+// Details is like [Renderer.Text], with every verdict, the durability classes and the breakdown of time.
+func (r *Renderer) Details(w io.Writer) error {
+	return forTerminal.write(w, r.answer(forTerminal, true))
 }
 
 // Markdown writes the report as Markdown: the content of the HTML page without its charts.
 func (r *Renderer) Markdown(w io.Writer) error {
-	page := r.answer(forMarkdown)
-	for _, b := range r.details(forMarkdown, nil, nil) {
+	page := r.answer(forMarkdown, true)
+	for _, b := range r.details(nil, nil) {
 		page.add(b)
 	}
 	return forMarkdown.write(w, page)
@@ -37,14 +42,14 @@ func (r *Renderer) HTML(w io.Writer, o HTMLOptions) error {
 
 	var nav links
 	var details []part
-	for _, b := range r.details(forHTML, cells, r.rawData(o)) {
+	for _, b := range r.details(cells, r.rawData(o)) {
 		details = append(details, b)
 		if !b.empty() {
 			nav = append(nav, link{text: b.title, id: b.id})
 		}
 	}
 
-	page := r.answer(forHTML)
+	page := r.answer(forHTML, true)
 	page.add(group("nav", nav))
 	page.add(details...)
 	return forHTML.write(w, page)
@@ -78,41 +83,47 @@ func LinkBase(file, dir string) string {
 	return filepath.ToSlash(rel)
 }
 
-// answer returns the part of the page that every form has: whether the run worked, its figures, and the caveats.
-func (r *Renderer) answer(f form) *block {
+// answer returns the part of the page that every form has: what was measured, the verdicts, the figures, and the caveats.
+func (r *Renderer) answer(f form, detailed bool) *block {
 	works := text{text: r.works(), class: "works"}
 	if r.anyBroken() {
 		works.class += " bad"
 	}
-	disturbed := text{
-		text:  r.disturbed(),
-		class: "disturbed",
-		link:  "checks",
+	page := titled(r.subject(), aside(r.title()), works, r.checkBlock(f))
+	verdicts := r.verdictBlock(f, detailed)
+	if slices.Contains(r.varying, results.FactorBroker) {
+		page.add(verdicts, r.choiceTables())
+	} else {
+		page.add(r.choiceTables(), verdicts)
 	}
-	page := titled(r.title(), works, disturbed)
-	page.add(r.headline(f), group("", r.promises()))
-	page.add(r.triedBlock(), r.steadyBlock(f), r.hostsBlock())
+	page.add(r.headline(f, detailed), r.steadyBlock(f), r.hostsBlock())
 
 	var said []sentence
-	if len(r.cells) > 1 {
-		said = r.answers()
-	}
-	if f != forTerminal {
-		said = append(said, r.tails()...)
+	if detailed {
+		said = append(r.tails(), r.probeTroubles()...)
 	}
 	said = append(said, r.troubles()...)
 	for _, n := range r.warnings() {
+		if !detailed && r.run.Manifest.Smoke() && slices.Contains(r.kernelNotes(), n) {
+			continue // a first look is too short for write-back to matter
+		}
 		said = append(said, sentence{Text: upperFirst(n), Trouble: true})
 	}
 	page.add(list{items: said, mark: "- "})
 	if f != forTerminal {
 		page.add(r.circumstances()...)
 	}
-	return page.add(r.breakdownBlock(f))
+	if detailed || len(r.cells) <= detailedCells && !r.run.Manifest.Smoke() {
+		page.add(r.triedBlock(), group("", r.promises()), r.breakdownBlock(f))
+	}
+	return page
 }
 
+// detailedCells is the most cells whose details a terminal gets without a request.
+const detailedCells = 2
+
 // headline returns the main figures in the shape that fits the run: tables of systems, one cell, curves, or the matrix.
-func (r *Renderer) headline(f form) *block {
+func (r *Renderer) headline(f form, detailed bool) *block {
 	b := group("")
 	switch {
 	case r.comparesSystems():
@@ -133,10 +144,10 @@ func (r *Renderer) headline(f form) *block {
 
 	// Where curves show all cells, the matrix would only repeat them.
 	g := r.grid()
+	g.codes = detailed && f == forTerminal // the other forms have a table of settings
 	if !g.empty() && !r.onlyCurves() {
 		b.add(
 			r.neighbourTable(),
-			r.choiceTables(),
 			r.objectiveTables(),
 			r.withCharts(g),
 			aside(r.legend()),
@@ -151,11 +162,10 @@ func (r *Renderer) headline(f form) *block {
 // circumstances describes when, where and for how long the run was measured.
 func (r *Renderer) circumstances() []part {
 	m := r.run.Manifest
-	when := fmt.Sprintf("Run %s: %s, %s each, %s measured after %s of warm-up, seed %d. Started %s",
+	when := fmt.Sprintf("Run %s: %s, %s, after %s of warm-up, seed %d. Started %s",
 		m.RunID,
 		count(len(m.Cells), "setting"),
-		count(m.Reps, "round"),
-		seconds(m.DurS),
+		r.rounds(),
 		seconds(m.WarmupS),
 		m.Seed,
 		m.Started.UTC().Format("2006-01-02 15:04 UTC"))
@@ -173,14 +183,13 @@ func (r *Renderer) circumstances() []part {
 const (
 	replicasLead = "Bytes that were not synced and not copied: at most, of all looks at the leader while measuring. " +
 		"The columns after them are means as the leader sees them; appends that travel together count once."
-	effectsLead = "What one factor does to throughput with all others equal, round by round. Above 1 is better."
+	effectsLead = "What one factor does with all others equal, round by round: the ratio of the figures and its 99 % interval."
 	checksLead  = "These failed or could not be made. " +
-		"A disturbed measurement counts; its spread shows how far to trust it. " +
-		"A broken one is left out. “Unverified”: this host offers no such counter."
+		"Only a broken measurement is left out. “Unverified”: this host offers no such counter."
 )
 
 // details returns the blocks below the answer; some may be empty. Only HTML has cells and raw data.
-func (r *Renderer) details(f form, cells []part, raw links) []*block {
+func (r *Renderer) details(cells []part, raw links) []*block {
 	section := func(id, title, lead string, parts ...part) *block {
 		b := &block{
 			id:    id,
@@ -190,22 +199,11 @@ func (r *Renderer) details(f form, cells []part, raw links) []*block {
 		return b.add(parts...)
 	}
 
-	// Only HTML shows charts. In another form the chart would keep an otherwise empty section on the page.
-	var forest chart
-	if f == forHTML {
-		forest = chart{
-			picture: forestChart(r.forestRows()),
-			wide:    true,
-		}
-		forest.caption = "Hollow dots change what an acknowledgement guarantees: a price, not a rank."
-	}
-
 	return []*block{
 		section("settings", "All settings", "", r.settingsTable()),
 		section("replicas", "Replicas", replicasLead, r.replicaTable()),
 		section("target", "Brokers and consumers", "", r.targetTable()),
 		section("effects", "Effects", effectsLead,
-			group("card", forest),
 			r.mainEffectTable(),
 			folding("All ratios, latencies included", r.effectTable())),
 		section("cells", "Each setting", "", cells...),
@@ -261,12 +259,12 @@ func (r *Renderer) rawData(o HTMLOptions) (files links) {
 	return files
 }
 
-// title is the name of the run, with its state if it is incomplete.
+// title is the name of the run and its rounds, with its state if it is incomplete.
 func (r *Renderer) title() string {
 	if r.run.Manifest.Complete {
-		return r.name()
+		return r.name() + ": " + r.rounds()
 	}
-	return r.name() + "   " + r.status()
+	return r.name() + ": " + r.rounds() + "   " + r.status()
 }
 
 // works returns the sentence on correctness, which holds whatever the figures are worth. It returns "" where nothing

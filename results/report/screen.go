@@ -66,6 +66,9 @@ func (v *cellView) addSpeed(f *facts) {
 			at = takenRate(p)
 		}
 		f.add("latency", percentiles(p))
+		if v.Closed == nil && v.spread() != "" {
+			at += "; spread of p99 " + v.spread()
+		}
 		f.add("", "from the due time, at "+at)
 	}
 }

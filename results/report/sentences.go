@@ -28,11 +28,11 @@ func (r *Renderer) sentences() []sentence {
 		}
 	}
 
-	ss = append(ss, r.answers()...)
-	ss = append(ss, r.tails()...)
-	if d := r.disturbed(); d != "" {
-		ss = append(ss, sentence{Text: d, Trouble: true})
+	for _, row := range slices.Concat(r.checkRows(), r.mainVerdicts()) {
+		ss = append(ss, sentence{Text: row.sentence()})
 	}
+	ss = append(ss, r.tails()...)
+	ss = append(ss, r.probeTroubles()...)
 	return append(ss, r.troubles()...)
 }
 
@@ -62,25 +62,6 @@ func (r *Renderer) claims() string {
 		names[i] += " (" + strings.Join(classes[name], ", ") + ")"
 	}
 	return "Durability is claimed, not checked by this run: " + strings.Join(names, "; ") + "."
-}
-
-// disturbed describes in one line the other users of the machine: how much they took at most, and how much of the run
-// they touched. It returns "" for an undisturbed run.
-func (r *Renderer) disturbed() string {
-	d := r.run.Disturbance()
-	if d.Touched == 0 {
-		return ""
-	}
-
-	runs := 0
-	for _, v := range r.cells {
-		runs = max(runs, len(v.Runs.Reps))
-	}
-	trust := "The numbers stand; their spread says how far to trust them."
-	if runs < 2 {
-		trust = "The numbers are rough: one round has no spread."
-	}
-	return fmt.Sprintf("Disturbed (%d of %d measurements): %s. %s", d.Touched, d.Of, d.Said(), trust)
 }
 
 // troubles names the figures that are missing or must not be used.
@@ -128,13 +109,22 @@ func (r *Renderer) troubles() []sentence {
 	if text := r.claims(); text != "" {
 		add(nil, "%s", text)
 	}
+	for _, text := range r.run.Distortions() {
+		add(nil, "%s", text)
+	}
+	return ss
+}
+
+// probeTroubles names the reasons to doubt the limits of the machine. They change no verdict.
+func (r *Renderer) probeTroubles() (ss []sentence) {
+	add := func(format string, a ...any) { ss = append(ss, sentence{Text: fmt.Sprintf(format, a...)}) }
 	if d, ok := worstDrift(r.run.Probe.Drifts()); ok {
-		add(nil, "The machine changed during the run: %s, %s before it and %s after it.",
+		add("The machine changed during the run: %s, %s before it and %s after it.",
 			results.LimitTitle(d.Name), limitValue(d.Start, d.Unit), limitValue(d.End, d.Unit))
 	}
 	unreliable := func(s *results.CellSummary) bool { return s.Unreliable }
 	if slices.ContainsFunc(r.sum.Cells, unreliable) {
-		add(nil, "Some limits are unknown: the machine was busy while they were probed, and the run went beyond them.")
+		add("Some limits are unknown: the machine was busy while they were probed, and the run went beyond them.")
 	}
 	return ss
 }
@@ -258,9 +248,11 @@ func spaced(s string) string {
 	return " " + s
 }
 
-// upperFirst begins s with a capital. It looks at the first byte only, which must be ASCII. The name rmq has none.
+// upperFirst begins s with a capital. It looks at the first byte only, which must be ASCII. The name rmq, keys and
+// paths keep their spelling.
 func upperFirst(s string) string {
-	if s == "" || strings.HasPrefix(s, "rmq") {
+	word, _, _ := strings.Cut(s, " ")
+	if s == "" || strings.HasPrefix(s, "rmq") || word != strings.ToLower(word) || strings.ContainsAny(strings.TrimRight(word, "."), "=_./") {
 		return s
 	}
 	return strings.ToUpper(s[:1]) + s[1:]

@@ -27,6 +27,7 @@ type systemsTable struct {
 	schedules []float64 // messages a second, the same for all systems; empty where each has its own
 	systems   []system
 	cuts      *results.PowerCuts // see Renderer
+	run       *results.Run
 }
 
 // comparesSystems reports whether the run was to measure other systems than rmq. Tables of systems then replace the
@@ -101,7 +102,7 @@ func (t *systemsTable) tellApart() {
 	}
 
 	// Two modes can have one class, as on tmpfs, and two clusters can run one system.
-	for _, f := range []string{"flush", "repl", "target"} {
+	for _, f := range []string{"flush", "repl", "target", results.FactorBroker} {
 		before := slices.Clone(t.systems)
 		for i, s := range before {
 			if slices.ContainsFunc(before, func(o system) bool { return o.name == s.name && o.of.Level(f) != s.of.Level(f) }) {
@@ -128,7 +129,7 @@ func (r *Renderer) equalLoads() bool {
 }
 
 // ofSystems are the factors that a row or the table itself names.
-var ofSystems = []string{"driver", "linger", "flush", "repl"}
+var ofSystems = []string{"driver", "linger", "flush", "repl", results.FactorBroker}
 
 // ofLoads are the factors that [loadText] names.
 var ofLoads = []string{"producers", "window", "connections"}
@@ -193,6 +194,7 @@ func (r *Renderer) systems() []*systemsTable {
 				class: class,
 				load:  load,
 				cuts:  r.cuts,
+				run:   r.run,
 			})
 		}
 		return tables[i].row(c)
@@ -237,6 +239,7 @@ func (r *Renderer) systems() []*systemsTable {
 func (t *systemsTable) row(c results.Cell) *system {
 	i := slices.IndexFunc(t.systems, func(s system) bool {
 		return s.of.Driver == c.Driver && s.of.Flush == c.Flush && s.of.Repl == c.Repl &&
+			s.of.Extra[results.FactorBroker] == c.Extra[results.FactorBroker] &&
 			s.of.Extra["linger"] == c.Extra["linger"] &&
 			s.of.Extra["target"] == c.Extra["target"]
 	})
@@ -339,7 +342,11 @@ func (t *systemsTable) table() *table {
 			row.right("msg/s", "–")
 		} else {
 			row.right("msg/s", rate)
-			row.left("spread", countSpread(s.cell.rate()))
+			if fullSpeed {
+				row.left("spread", s.cell.spread())
+			} else {
+				row.left("spread of p99", s.cell.spread())
+			}
 		}
 		if share != "–" || s.cell.Closed != nil {
 			row.right("of rmq", share)

@@ -93,7 +93,7 @@ func TestTextOfLoadNotTaken(t *testing.T) {
 	cells := resultstest.Matrix([]string{"async", "sync"}, []int{1}, []int{64})
 	for n, want := range map[int][]string{
 		1: {"Not sustained: ", "not sustained: took 10 of 50 k msg/s, 99980 messages without a response", "SYSTEM_BUSY"},
-		2: {"Works: ", "1 of 2 settings did not take their load", "10 of 50 k  D1a"},
+		2: {"Works: ", "1 of 2 settings did not take their load", "10 of 50 k not sustained"},
 	} {
 		st, err := resultstest.Write(filepath.Join(t.TempDir(), "run"), resultstest.Options{Cells: cells[:n], Reps: 1, DurS: 2, Edit: func(r *results.Rep) {
 			r.Closed = nil

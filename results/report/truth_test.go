@@ -155,27 +155,6 @@ func TestAdviceIsTrue(t *testing.T) {
 	}
 }
 
-// Proves that the sentence on a factor calls two levels the same only if the rounds show that.
-func TestEffectsAreTrue(t *testing.T) {
-	const a, b = "async none x=a", "async none x=b"
-	for want, run := range map[string]resultstest.Options{
-		// Six rounds prove none of the four single effects.
-		"0.20 times the throughput of x a.": known(6, perS(a+" y=1", 100), perS(b+" y=1", 20), perS(a+" y=2", 50), perS(b+" y=2", 10)),
-		"1.00 times the throughput of x a (0.50 to 2.00 by setting), but single settings differ.": known(6,
-			perS(a+" y=1", 100), perS(b+" y=1", 200), perS(a+" y=2", 100), perS(b+" y=2", 50)),
-		"0.20 times the throughput of x a; too few rounds to be sure: 5, and 6 are needed.": known(6, perS(a, 100), perS(b, 0, 20)),
-		"1.00 times the throughput of x a; too few rounds to be sure: 2, and 6 are needed.": known(2, perS(a, 100), perS(b, 100)),
-		"1.01 times the throughput of x a, which is the same within 3 %.":                   known(6, perS(a, 100), perS(b, 101)),
-		"0.50 times the throughput of x a; the spread is too wide to be sure.":              known(6, perS(a, 100), perS(b, 300, 50)),
-		"3 times the latency p99 of x a. That leaves out settings that are broken or not sustained.": known(6,
-			p99(a+" rate=1000", 1), p99(b+" rate=1000", 3), p99(a+" rate=8000", 1), perS(b+" rate=8000", 2)),
-	} {
-		got := said(t, open(t, run), "X b: ")
-		require.Len(t, got, 1, want)
-		require.Equal(t, "X b: "+want, strings.Replace(got[0], "3.00 times", "3 times", 1))
-	}
-}
-
 // Proves the sentences on outliers and on figures that must not be used.
 func TestTroublesAreTrue(t *testing.T) {
 	const cell = "async none rate=8000 x="
@@ -191,7 +170,7 @@ func TestTroublesAreTrue(t *testing.T) {
 		"BROKEN: the disk was full.": func(r *results.Result) { r.Counts.Failed = map[string]int64{"no space left on device": 1} },
 		"a node made 3 syncs":        func(r *results.Result) { r.Syncs.Leader = new(int64(3)) },
 		"the disk wrote 2.0 bytes":   func(r *results.Result) { r.Resources.DevFinalBytes = new(2 * r.Resources.LogBytes) },
-		"Disturbed (1 of 2 measurements): CPU of other processes up to 50 %": func(r *results.Result) {
+		"Other work took over a quarter": func(r *results.Result) {
 			r.Resources.ForeignCPUS = new(r.MeasuredS)
 		},
 		"Some limits are unknown": func(r *results.Result) { r.Throughput.AckedPerS *= 2 },
@@ -204,7 +183,8 @@ func TestTroublesAreTrue(t *testing.T) {
 	}
 }
 
-// Proves that a system wins only beyond every spread, and at a fixed rate only by a latency that it has sustained.
+// Proves that a system is better only if it beats each rival, that rivals share the risk of a loss,
+// and that a latency counts only if it was sustained.
 func TestWinsAreTrue(t *testing.T) {
 	const ours, kafka, nats, fixed = "async none", "async none driver=kafka", "async none driver=nats", " rate=8000"
 	quickButRejecting := truth{PerS: 2000, P99US: 10}
@@ -212,11 +192,13 @@ func TestWinsAreTrue(t *testing.T) {
 		fastest, overview string
 		outcomes          []outcome
 	}{
-		{`rmq +\| +100 k msg/s \| shown`, "loses 0 and wins 1", []outcome{perS(ours, 100), perS(kafka, 80), perS(nats, 90, 10)}},
-		{`rmq +\| +100 k msg/s \| not shown`, "loses 0 and wins 0", []outcome{perS(ours, 100), perS(kafka, 80), perS(nats, 110, 10)}},
-		{`kafka +\| +1 ms \| shown`, "loses 1 and wins 0", []outcome{p99(ours+fixed, 3), p99(kafka+fixed, 1)}},
-		{`kafka +\| +5 ms \| not shown`, "loses 1 and wins 0", []outcome{is(ours+fixed, quickButRejecting), p99(kafka+fixed, 5)}},
-		{`rmq +\| +5 ms \| not shown`, "loses 0 and wins 0", []outcome{p99(ours+fixed, 5), is(kafka+fixed, quickButRejecting)}},
+		{`rmq +\| +100 k msg/s \| better`, "better, 1.25 ×", []outcome{perS(ours, 100), perS(kafka, 80), perS(nats, 12, 10)}},
+		{`rmq +\| +100 k msg/s \| undecided`, "nats, 10 k msg/s | undecided", []outcome{perS(ours, 100), perS(kafka, 80), perS(nats, 110, 10)}},
+		{`kafka .*\| better`, "| worse, 0.50 ×", []outcome{perS(ours, 100), perS(kafka, 180, 200, 222)}},
+		{`kafka .*\| better`, "among 2 rivals may be chance", []outcome{perS(ours, 100), perS(kafka, 180, 200, 222), perS(nats, 10)}},
+		{`kafka +\| +1 ms \| better`, "worse, 3.00 ×", []outcome{p99(ours+fixed, 3), p99(kafka+fixed, 1)}},
+		{`kafka +\| +5 ms \| undecided`, "undecided, no figure", []outcome{is(ours+fixed, quickButRejecting), p99(kafka+fixed, 5)}},
+		{`rmq +\| +5 ms \| undecided`, "undecided, no figure", []outcome{p99(ours+fixed, 5), is(kafka+fixed, quickButRejecting)}},
 	} {
 		secondClass := p99(c.outcomes[0].cell[1:], 1) // a page with one class names no fastest
 		r := open(t, known(3, append(c.outcomes, secondClass)...))
@@ -230,7 +212,7 @@ func TestDualWriteIsTrue(t *testing.T) {
 	fixed := open(t, known(2, p99("async async rate=1000", 1), p99("async sync rate=1000", 9)))
 	require.NotContains(t, written(t, fixed.PublishMatrix), "at most")
 	noisy := open(t, known(3, perS("async async", 100), perS("async sync", 50, 95)))
-	require.Contains(t, written(t, noisy.PublishMatrix), "at most 15 % in no setting. The rounds leave it open with")
+	require.Contains(t, written(t, noisy.PublishMatrix), "at most 15 % in no setting. It is undecided with")
 }
 
 // Proves that compare names the reason for a missing ratio, and takes few rounds for no proof of anything.
@@ -240,8 +222,8 @@ func TestComparisonsAreTrue(t *testing.T) {
 		known(2, p99(cell+"a", 1, 4), perS(cell+"b", 2), p99(cell+"c", -1), is(cell+"d", truth{PerS: 1e5, Broken: true})))
 	t.Setenv("COLUMNS", "200")
 	text := written(t, func(w io.Writer) error { return report.CompareText(w, c) })
-	require.Regexp(t, `^Too few rounds to tell whether B differs in latency p99: .* leaves out 3 cells`, text)
-	require.Regexp(t, `b +2 ms +– +– +– +not sustained *\n *c +2 ms +– +– +– +no samples *\n *d .* broken`, text)
+	require.Regexp(t, `^B is undecided in latency p99: .* leaves out 3 cells`, text)
+	require.Regexp(t, `b +2 ms +– +– +not sustained *\n *c +2 ms +– +– +no samples *\n *d .* broken`, text)
 	require.Contains(t, written(t, func(w io.Writer) error { return report.CompareHTML(w, c) }), `"verdict">not sustained<`)
 	require.Contains(t, written(t, func(w io.Writer) error { return report.CompareJSON(w, c) }), `"label": "response p99"`)
 }

@@ -6,28 +6,22 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/verdict"
 	"rmq/results"
 	"rmq/results/report"
 )
 
-// The outcomes of a contest.
-const (
-	loses    = "loses"
-	wins     = "wins"
-	unproven = "unproven"
-)
-
 type contest struct{ report.Contest }
 
-// outcome asks less of a loss than of a win: a worse median is enough.
+// outcome prints the verdict with its ratio.
 func (c contest) outcome() string {
-	switch {
-	case c.Lead < 1:
-		return loses
-	case c.Proven:
-		return wins
+	switch verdict.Outcome(c.Verdict) {
+	case verdict.Better:
+		return "better: rmq wins, " + c.Ratio
+	case verdict.Worse:
+		return "worse: rmq loses, " + c.Ratio
 	}
-	return unproven
+	return c.Verdict + ", " + c.Ratio
 }
 
 // subject names the figure and the load.
@@ -69,7 +63,7 @@ func (r *Report) contests() (all []contest) {
 
 func (r *Report) contestRows() (t rows) {
 	for _, c := range r.contests() {
-		t.add(c.subject(), c.Class.Means(), c.Ours, c.Rival, c.outcome())
+		t.add(c.subject(), c.Class.Means(), c.Ours, c.Rival, c.outcome(), cmp.Or(c.Caveat, none))
 	}
 	return t
 }

@@ -43,7 +43,10 @@ var (
 )
 
 // cell is the summary of a cell. It has no rounds if it was not measured.
-type cell struct{ *results.CellSummary }
+type cell struct {
+	*results.CellSummary
+	run *results.Run
+}
 
 // all returns the cells of a step that have some levels.
 func (r *Report) all(step string, l levels) (cells []cell) {
@@ -52,7 +55,7 @@ func (r *Report) all(step string, l levels) (cells []cell) {
 	}
 	for _, s := range r.runs[step].Summary().Cells {
 		if l.match(s.Cell) {
-			cells = append(cells, cell{s})
+			cells = append(cells, cell{s, r.runs[step].Run()})
 		}
 	}
 	return cells
@@ -63,7 +66,7 @@ func (r *Report) one(step string, l levels) cell {
 	if cells := r.all(step, l); len(cells) > 0 {
 		return cells[0]
 	}
-	return cell{&results.CellSummary{}}
+	return cell{CellSummary: &results.CellSummary{}}
 }
 
 // broker returns a cell of the step brokers.
@@ -131,32 +134,27 @@ func countWithSpread(e results.Estimate) string {
 	return fmt.Sprintf("%s (%s–%s)", text, end(e.Interval.Lo), end(e.Interval.Hi))
 }
 
-// share returns the throughput of c as a share of that of base, round by round. Its N is 0 if either has none.
-func (c cell) share(base cell) results.Ratio {
+// against returns the verdict on c against a cell of the same step. It has no rounds if either has no figure.
+func (c cell) against(base cell, metric string) results.Decision {
 	if !c.usable() || !base.usable() {
-		return results.Ratio{}
+		return results.Decision{}
 	}
-	var own, other []float64
-	for _, a := range c.Counted() {
-		for _, b := range base.Counted() {
-			if a.Block == b.Block {
-				own = append(own, a.Part(c.Part).RatePerS())
-				other = append(other, b.Part(base.Part).RatePerS())
-			}
-		}
-	}
-	return results.PairedRatio(other, own, results.DefaultBand)
+	m, _ := results.MetricByName(metric) // it exists
+	return c.run.Decide(base.CellSummary, c.CellSummary, m)
 }
 
+// share returns the throughput of c as a share of that of base.
+func (c cell) share(base cell) results.Decision { return c.against(base, "tput") }
+
 // ratioText prints "0.91 (0.80–1.02)".
-func ratioText(r results.Ratio) string {
-	switch r.N {
+func ratioText(d results.Decision) string {
+	switch d.Rounds {
 	case 0:
 		return none
 	case 1:
-		return fmt.Sprintf("%.2f", r.Value)
+		return fmt.Sprintf("%.2f", d.Ratio)
 	}
-	return fmt.Sprintf("%.2f (%.2f–%.2f)", r.Value, r.Interval.Lo, r.Interval.Hi)
+	return fmt.Sprintf("%.2f (%.2f–%.2f)", d.Ratio, d.Low, d.High)
 }
 
 // rows are the body of a Markdown table, whose head is in a template.

@@ -1,11 +1,11 @@
 package performance
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
+	"rmq/internal/verdict"
 	"rmq/replication/modes"
 	"rmq/results"
 )
@@ -13,9 +13,9 @@ import (
 // The verdicts.
 const (
 	holds       = "holds"
-	fails       = "not here"
+	fails       = "not reproduced"
 	partly      = "in part"
-	open        = "open"
+	open        = "undecided"
 	notMeasured = "not measured"
 )
 
@@ -34,7 +34,7 @@ const apache = "rocketmq"
 
 var claims = []struct {
 	text  string
-	judge func(*Report) (evidence, verdict string)
+	judge func(*Report) (evidence, outcome string)
 }{
 	{"Sync dual write costs about 10 % (at most 15 %)", (*Report).dualWrite},
 	{"Async replication is nearly free (at most 15 %)", (*Report).asyncCost},
@@ -53,11 +53,11 @@ var claims = []struct {
 
 func (r *Report) claimRows() (t rows) {
 	for _, c := range claims {
-		evidence, verdict := c.judge(r)
-		if verdict == notMeasured {
+		evidence, outcome := c.judge(r)
+		if outcome == notMeasured {
 			evidence = none
 		}
-		t.add(c.text, evidence, verdict)
+		t.add(c.text, evidence, outcome)
 	}
 	return t
 }
@@ -69,7 +69,7 @@ func when(ok bool) string {
 	return fails
 }
 
-// atLeast judges a spread of n rounds against a bound. One round proves nothing.
+// atLeast judges the interval of n rounds against a bound. One round proves nothing.
 func atLeast(n int, spread results.Interval, bound float64) string {
 	switch {
 	case n == 0:
@@ -78,6 +78,23 @@ func atLeast(n int, spread results.Interval, bound float64) string {
 		return open
 	}
 	return when(spread.Lo >= bound)
+}
+
+// isBetter judges the claim that side B of a decision is the better one.
+func isBetter(d results.Decision) string {
+	switch {
+	case d.Rounds == 0:
+		return notMeasured
+	case !d.Decided():
+		return open
+	}
+	return when(d.Verdict == string(verdict.Better))
+}
+
+// reaches judges the rounds of a throughput against a bound, as against a side without noise.
+func reaches(rate results.Estimate, bound float64) string {
+	ratio := results.PairedRatio(slices.Repeat([]float64{bound}, rate.N), rate.Values, verdict.Band)
+	return atLeast(ratio.N, ratio.Interval, 1)
 }
 
 // together judges a claim by the verdicts on its parts.
@@ -92,13 +109,13 @@ func together(verdicts ...string) string {
 }
 
 // cost judges the throughput of one replication mode as a share of that of another.
-func (r *Report) cost(load levels, repl, base string) (evidence, verdict string) {
+func (r *Report) cost(load levels, repl, base string) (evidence, outcome string) {
 	share := r.mode(load, "async", repl).share(r.mode(load, "async", base))
-	return ratioText(share), atLeast(share.N, share.Interval, cheapShare)
+	return ratioText(share), atLeast(share.Rounds, results.Interval{Lo: share.Low, Hi: share.High}, cheapShare)
 }
 
 // costs is cost under both loads.
-func (r *Report) costs(repl, base string) (evidence, verdict string) {
+func (r *Report) costs(repl, base string) (evidence, outcome string) {
 	batches, first := r.cost(streaming, repl, base)
 	singles, second := r.cost(waiting, repl, base)
 	evidence = fmt.Sprintf("against `--repl=%s` rmq keeps %s at 4 × 256, %s at 64 × 1", base, batches, singles)
@@ -108,20 +125,20 @@ func (r *Report) costs(repl, base string) (evidence, verdict string) {
 	return evidence, first
 }
 
-func (r *Report) dualWrite() (evidence, verdict string) {
-	evidence, verdict = r.costs(modes.Sync, modes.Async)
+func (r *Report) dualWrite() (evidence, outcome string) {
+	evidence, outcome = r.costs(modes.Sync, modes.Async)
 	if share, far := r.cost(distant, modes.Sync, modes.Async); far != notMeasured {
-		return evidence + ", " + share + " over a 1 ms link", verdict + "; over the link " + far
+		return evidence + ", " + share + " over a 1 ms link", outcome + "; over the link " + far
 	}
-	return evidence, verdict
+	return evidence, outcome
 }
 
-func (r *Report) asyncCost() (evidence, verdict string) {
-	evidence, verdict = r.costs(modes.Async, modes.None)
-	return evidence + "; the slave shares cores and disk", verdict
+func (r *Report) asyncCost() (evidence, outcome string) {
+	evidence, outcome = r.costs(modes.Async, modes.None)
+	return evidence + "; the slave shares cores and disk", outcome
 }
 
-func (r *Report) slaveLag() (evidence, verdict string) {
+func (r *Report) slaveLag() (evidence, outcome string) {
 	var said, verdicts []string
 	for _, load := range []levels{streaming, waiting} {
 		c := r.mode(load, "async", modes.Async)
@@ -142,7 +159,7 @@ func (r *Report) slaveLag() (evidence, verdict string) {
 	return "rmq, mean transfer time and worst sampled lag: " + strings.Join(said, "; "), together(verdicts...)
 }
 
-func (r *Report) slaveLoss() (evidence, verdict string) {
+func (r *Report) slaveLoss() (evidence, outcome string) {
 	f := r.failovers[failoverSlave]
 	if f == nil || !slices.ContainsFunc(f.Trials, func(t *results.FailoverTrial) bool { return t.Audited }) {
 		return "", notMeasured
@@ -152,7 +169,7 @@ func (r *Report) slaveLoss() (evidence, verdict string) {
 	return evidence, when(float64(f.Lost()) < littleLossS*f.RatePerS)
 }
 
-func (r *Report) flushLoss() (evidence, verdict string) {
+func (r *Report) flushLoss() (evidence, outcome string) {
 	var verdicts []string
 	for _, driver := range []string{ours, apache} {
 		cached := r.cutOutcome(cutAsync, driver)
@@ -165,42 +182,42 @@ func (r *Report) flushLoss() (evidence, verdict string) {
 	return "[power cuts](#power-cuts) of rmq and Apache RocketMQ on one node", together(verdicts...)
 }
 
-func (r *Report) masters() (evidence, verdict string) {
+func (r *Report) masters() (evidence, outcome string) {
 	share := r.broker(ours, streaming.with("masters", "2")).share(r.broker(ours, streaming))
 	evidence = fmt.Sprintf("two of rmq have %s of the throughput of one at 4 × 256, but share %s and one disk: "+
 		"that shows their overhead, not what a second machine adds", ratioText(share), r.cores())
-	if verdict = atLeast(share.N, share.Interval, 1); verdict == fails || verdict == open {
+	if outcome = isBetter(share); outcome == fails || outcome == open {
 		return evidence, "needs more machines"
 	}
-	return evidence, verdict
+	return evidence, outcome
 }
 
-func (r *Report) speed(driver, flush string) (evidence, verdict string) {
+func (r *Report) speed(driver, flush string) (evidence, outcome string) {
 	c := r.broker(driver, streaming.with("flush", flush))
 	if !c.usable() {
 		return "", notMeasured
 	}
 	evidence = fmt.Sprintf("%s, %s flush: %s at 4 × 256, p50 %s", c.system(), flush, c.rankedThroughput(), c.time(c.P50.Median))
-	verdict = atLeast(c.Rate.N, c.Rate.Interval, fastPerS)
+	outcome = reaches(c.Rate, fastPerS)
 	switch {
-	case verdict == holds && c.P50.Median >= millisecondsUS:
+	case outcome == holds && c.P50.Median >= millisecondsUS:
 		return evidence, partly
-	case verdict == fails && !c.Ranked():
+	case outcome == fails && !c.Ranked():
 		return evidence, open // the figure may be too low
 	}
-	return evidence, verdict
+	return evidence, outcome
 }
 
 // pulsarSpeed cannot refute the claim: Pulsar runs only with fsync, and the process of its client takes CPU time from it.
-func (r *Report) pulsarSpeed() (evidence, verdict string) {
-	evidence, verdict = r.speed("pulsar", "sync")
-	if verdict == fails {
-		verdict = open
+func (r *Report) pulsarSpeed() (evidence, outcome string) {
+	evidence, outcome = r.speed("pulsar", "sync")
+	if outcome == fails {
+		outcome = open
 	}
-	return evidence + "; a lower bound", verdict
+	return evidence + "; a lower bound", outcome
 }
 
-func (r *Report) manyTopics() (evidence, verdict string) {
+func (r *Report) manyTopics() (evidence, outcome string) {
 	kafka, kafkaKeeps := r.keptWithTopics("kafka")
 	rocket, rocketKeeps := r.keptWithTopics(apache)
 	own, _ := r.keptWithTopics("ordinary")
@@ -216,7 +233,7 @@ func (r *Report) manyTopics() (evidence, verdict string) {
 }
 
 // keptWithTopics judges whether a system has topicShare of its throughput left with 1,000 topics.
-func (r *Report) keptWithTopics(row string) (share, verdict string) {
+func (r *Report) keptWithTopics(row string) (share, outcome string) {
 	perS := r.topics.PerS[row]
 	if perS[1] == 0 || perS[1000] == 0 {
 		return none, notMeasured
@@ -229,18 +246,18 @@ func (r *Report) keptWithTopics(row string) (share, verdict string) {
 	return share, when(kept >= topicShare)
 }
 
-func (r *Report) rabbitThroughput() (evidence, verdict string) {
+func (r *Report) rabbitThroughput() (evidence, outcome string) {
 	var said, verdicts []string
 	for _, load := range []levels{streaming, waiting} {
 		share := r.broker(apache, load).share(r.broker("rabbitmq", load))
 		said = append(said, ratioText(share))
-		verdicts = append(verdicts, atLeast(share.N, share.Interval, 1))
+		verdicts = append(verdicts, isBetter(share))
 	}
 	return fmt.Sprintf("Apache RocketMQ has %s times its throughput at 4 × 256, %s at 64 × 1", said[0], said[1]), together(verdicts...)
 }
 
 // rabbitLatency compares the brokers that the guides compare.
-func (r *Report) rabbitLatency() (evidence, verdict string) {
+func (r *Report) rabbitLatency() (evidence, outcome string) {
 	var cells []cell
 	var said []string
 	for _, driver := range []string{"rabbitmq", "kafka", apache} {
@@ -252,13 +269,20 @@ func (r *Report) rabbitLatency() (evidence, verdict string) {
 		said = append(said, c.system()+" "+c.time(c.P50.Median))
 	}
 	evidence = "p50 at 1 k msg/s: " + listed(said) + "; classic queues are not measured"
-	rabbit := cells[0].P50
-	best := slices.MinFunc(cells[1:], func(a, b cell) int { return cmp.Compare(a.P50.Median, b.P50.Median) }).P50
-	lead := results.Interval{Lo: best.Interval.Lo / rabbit.Interval.Hi, Hi: best.Interval.Hi / rabbit.Interval.Lo}
-	return evidence, atLeast(min(rabbit.N, best.N), lead, 1)
+	outcome = holds
+	for _, rival := range cells[1:] {
+		d := cells[0].against(rival, "p50")
+		if isBetter(d.Among(len(cells)-1)) == fails {
+			return evidence, fails
+		}
+		if isBetter(d) != holds {
+			outcome = open
+		}
+	}
+	return evidence, outcome
 }
 
-func (r *Report) dledger() (evidence, verdict string) {
+func (r *Report) dledger() (evidence, outcome string) {
 	for _, s := range r.outages.Ranked() {
 		if s.Driver == apache+"-dledger" {
 			return "[failover](#failover)", when(results.Median(s.NextUS) < switchUS)

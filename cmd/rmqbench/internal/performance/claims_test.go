@@ -58,10 +58,10 @@ func TestManyTopics(t *testing.T) {
 	var r Report
 	r.topics.PerS = map[string]map[int]float64{"kafka": {1: 100, 1000: 10}, apache: {1: 100, 1000: 20}}
 	_, verdict := r.manyTopics()
-	assert.Equal(t, "Kafka: holds; RocketMQ: not here", verdict)
+	assert.Equal(t, "Kafka: holds; RocketMQ: not reproduced", verdict)
 
 	r.topics.Unranked = map[string]map[int]bool{"kafka": {1: true}, apache: {1000: true}}
 	evidence, verdict := r.manyTopics()
 	assert.Contains(t, evidence, "Apache RocketMQ 0.20 (not ranked)")
-	assert.Equal(t, "Kafka: open; RocketMQ: open", verdict)
+	assert.Equal(t, "Kafka: undecided; RocketMQ: undecided", verdict)
 }

@@ -38,15 +38,13 @@ func (r *Report) Chart(w io.Writer) error { return report.RateLines(w, "topics",
 
 func (r *Report) fill(w io.Writer, name string) error {
 	t, err := template.New(name).Funcs(template.FuncMap{
-		"day":         func() string { return r.started.UTC().Format(time.DateOnly) },
-		"version":     func() string { return r.version },
-		"machine":     func() string { return machineOf(r.env) },
-		"env":         func() *results.Env { return r.env },
-		"rounds":      r.rounds,
-		"disturbance": r.disturbance,
-		"causes":      r.causes,
-		"command":     r.command,
-		"tables":      r.fullTables,
+		"day":     func() string { return r.started.UTC().Format(time.DateOnly) },
+		"version": func() string { return r.version },
+		"machine": func() string { return machineOf(r.env) },
+		"env":     func() *results.Env { return r.env },
+		"rounds":  r.rounds,
+		"command": r.command,
+		"tables":  r.fullTables,
 
 		"modeRows":      r.modeRows,
 		"headlineRows":  r.headlineRows,
@@ -118,40 +116,6 @@ func (r *Report) cutLoad(step string) string {
 		return none
 	}
 	return fmt.Sprintf("%g s", r.cuts[step].LoadS)
-}
-
-// disturbance counts the measurements that failed a check, and names the most frequent one.
-func (r *Report) disturbance() string {
-	var touched, all int
-	failures := map[string]int{}
-	frequent := ""
-	for _, step := range runSteps {
-		for _, c := range r.all(step, nil) {
-			all += c.Reps
-			touched += c.Disturbed
-			for _, rep := range c.Counted() {
-				for _, gate := range rep.Part(c.Part).FailedGates() {
-					failures[gate.Title()]++
-					if failures[gate.Title()] > failures[frequent] {
-						frequent = gate.Title()
-					}
-				}
-			}
-		}
-	}
-	text := fmt.Sprintf("%d of %d measurements were disturbed", touched, all)
-	if touched > 0 {
-		text += ", most often by " + frequent
-	}
-	return text
-}
-
-// causes names the worst disturbances of a run.
-func (r *Report) causes(step string) string {
-	if r.runs[step] == nil {
-		return ""
-	}
-	return r.runs[step].Run().Disturbance().Said()
 }
 
 // command returns the command of a step for a shell, with a line for each --also.

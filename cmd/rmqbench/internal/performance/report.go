@@ -8,7 +8,7 @@
 //	cells           find a cell, and print its figures
 //	pages           fill the templates; the conditions and the full tables
 //	storage         modes, ways to write and read, other logs
-//	brokers         wins and losses, memory, the modest producer
+//	brokers         verdicts against rivals, memory, the modest producer
 //	faults          failover and power cuts
 //	claims          verdicts on the claims of RocketMQ's guides
 package performance

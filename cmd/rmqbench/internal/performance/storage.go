@@ -103,8 +103,8 @@ func (r *Report) fastestLog(flush string) string {
 	best := slices.MaxFunc(others, func(a, b cell) int { return cmp.Compare(a.Rate.Median, b.Rate.Median) })
 	own := r.one(engine, defaults.with("driver", factor.Engine.Driver))
 	text := fmt.Sprintf("%s against %s of %s", own.rate(), best.rate(), best.system())
-	if a, b := own.Rate.Interval, best.Rate.Interval; own.usable() && a.Lo <= b.Hi && b.Lo <= a.Hi {
-		text += ", which is level"
+	if d := own.share(best); d.Rounds > 0 {
+		text += ": " + d.Verdict + ", ratio " + ratioText(d)
 	}
 	return text
 }

@@ -119,7 +119,8 @@ var (
 		format: results.FormatUS,
 	}
 	handledPerS = figure{
-		of: func(r *results.Result) float64 { return handled(r) / r.MeasuredS },
+		of:         func(r *results.Result) float64 { return handled(r) / r.MeasuredS },
+		higherWins: true,
 	}
 )
 

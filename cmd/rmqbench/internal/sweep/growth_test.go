@@ -33,5 +33,5 @@ func TestGrowthComparesRounds(t *testing.T) {
 	require.NoError(t, err)
 	tables, err := growthTables(o)
 	require.NoError(t, err)
-	require.Contains(t, string(markdown(tables)), "| topics, of 8 queues each | 1000, 10000 | 35 µs, 70 µs | 2.00 (2.00–2.00) | 95.4 MiB, 143 MiB | 1.50 (1.50–1.50) |")
+	require.Contains(t, string(markdown(tables)), "| topics, of 8 queues each | 1000, 10000 | 35 µs, 70 µs | 2.00 (2.00–2.00), worse | 95.4 MiB, 143 MiB | 1.50 (1.50–1.50), worse |")
 }

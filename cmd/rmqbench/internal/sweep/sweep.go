@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 
 	"rmq/internal/host"
 	"rmq/internal/texttable"
+	"rmq/internal/verdict"
 	"rmq/results"
 )
 
@@ -218,9 +220,10 @@ func markdown(tables []table) []byte {
 
 // figure is a number that a result has.
 type figure struct {
-	title  string
-	of     func(*results.Result) float64
-	format func(float64) string
+	title      string
+	of         func(*results.Result) float64
+	format     func(float64) string
+	higherWins bool
 }
 
 func (f figure) all(rounds []*results.Result) (values []float64) {
@@ -234,11 +237,23 @@ func (f figure) median(rounds []*results.Result) string {
 	return f.format(results.Median(f.all(rounds)))
 }
 
-// ratio formats b/a, paired by round.
+// ratio formats b/a, paired by round, with the verdict on b.
 func (f figure) ratio(a, b []*results.Result) string {
-	r := results.PairedRatio(f.all(a), f.all(b), results.DefaultBand)
-	return fmt.Sprintf("%.2f (%.2f–%.2f)", r.Value, r.Interval.Lo, r.Interval.Hi)
+	var logRatios []float64
+	for i := range min(len(a), len(b)) {
+		if from, to := f.of(a[i]), f.of(b[i]); from > 0 && to > 0 {
+			logRatios = append(logRatios, math.Log(to/from))
+		}
+	}
+	v := verdict.Rule{Lower: !f.higherWins}.Paired(logRatios)
+	switch v.Rounds {
+	case 0:
+		return "–"
+	case 1:
+		return fmt.Sprintf("%.2f (one round), %s", v.Ratio, v.Outcome)
+	}
+	return fmt.Sprintf("%.2f (%.2f–%.2f), %s", v.Ratio, v.Low, v.High, v.Outcome)
 }
 
 // aboutRatios explains the cells that [figure.ratio] formats.
-const aboutRatios = "Brackets hold the 95 % confidence interval; with fewer than 6 rounds, the minimum and maximum.\n"
+const aboutRatios = "Brackets hold the 99 % interval of a ratio.\n"

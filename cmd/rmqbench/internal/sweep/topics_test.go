@@ -67,9 +67,9 @@ func TestCurve(t *testing.T) {
 	page, err := os.ReadFile(o.Page)
 	require.NoError(t, err)
 	for _, want := range []string{
-		"topics -->\n\nWith 10 lite topics a broker has 0.25 of the throughput",
-		"| one ordinary topic | 0.25 (0.25–0.25) |",
-		"| one lite topic | 0.50 (0.50–0.50) |",
+		"topics -->\n\nThe throughput of a broker with 10 lite topics, as a share of that with one topic: 0.25 (0.25–0.25), worse.",
+		"| one ordinary topic | 0.25 (0.25–0.25), worse |",
+		"| one lite topic | 0.50 (0.50–0.50), worse |",
 		"| rmq, ordinary topics | 200 k | ✗ | ✗ |",
 		"| rmq, ordinary topics | 10 | ✗ too slow |",
 		"The search chose for RabbitMQ, quorum queues: `queue=stream` at 1,000.\nRabbitMQ, quorum queues at 1,000: rmqbench got only 0.50 of the 10 k msg/s that its tool got.\n",

@@ -10,15 +10,17 @@ import (
 	"strings"
 
 	"rmq/bench"
+	"rmq/internal/verdict"
 	"rmq/results"
 	"rmq/results/report"
 )
 
 var (
 	throughput = figure{
-		title:  "throughput (msg/s)",
-		of:     func(r *results.Result) float64 { return r.Throughput.AckedPerS },
-		format: results.FormatCount,
+		title:      "throughput (msg/s)",
+		of:         func(r *results.Result) float64 { return r.Throughput.AckedPerS },
+		format:     results.FormatCount,
+		higherWins: true,
 	}
 	p99 = figure{
 		title:  "p99 latency",
@@ -68,7 +70,6 @@ type curve struct {
 
 // readCurves reads all runs, and describes the machine and the versions. A system that was never tried has no curve.
 func readCurves(o *Options) (curves []curve, about string) {
-	runs, disturbed := 0, 0
 	machine := "one machine"
 	var versions []string
 	for _, s := range systems {
@@ -83,10 +84,6 @@ func readCurves(o *Options) (curves []curve, about string) {
 				}
 				c.at[topics] = append(c.at[topics], got.result)
 				c.runs[topics] = got.run
-				runs++
-				if len(got.result.FailedGates()) > 0 {
-					disturbed++
-				}
 				if e := got.run.Env; e != nil {
 					machine = fmt.Sprintf("%d cores (%s) and %s", e.Host.CPUs, e.Host.CPUModel, e.Disk.FSType)
 				}
@@ -102,7 +99,7 @@ func readCurves(o *Options) (curves []curve, about string) {
 	}
 
 	about = fmt.Sprintf("Each point is a new single server under `rmqbench run %s`.\n"+
-		"Clients and servers share %s; %d of %d runs were disturbed.\n", topicsLoad, machine, disturbed, runs)
+		"Clients and servers share %s.\n", topicsLoad, machine)
 	if len(versions) > 0 {
 		about += "The other brokers are " + strings.Join(versions, ", ") + ".\n"
 	}
@@ -206,10 +203,14 @@ func liteRatios(o *Options) (_ table, headline string) {
 	t.note = aboutRatios + "The index of lite topics caught up at most " + results.FormatUS(lagUS) + " after the load.\n"
 
 	share := func(few []*results.Result) float64 {
-		return results.PairedRatio(throughput.all(few), throughput.all(many), results.DefaultBand).Value
+		return results.PairedRatio(throughput.all(few), throughput.all(many), verdict.Band).Value
 	}
-	return t, fmt.Sprintf("With %s lite topics a broker has %.2f of the throughput that it has with one topic.",
-		grouped(o.Most), min(share(ordinary), share(one)))
+	faster := ordinary
+	if share(one) < share(ordinary) {
+		faster = one
+	}
+	return t, fmt.Sprintf("The throughput of a broker with %s lite topics, as a share of that with one topic: %s.",
+		grouped(o.Most), throughput.ratio(faster, many))
 }
 
 // overTopics returns the table of one figure. A cell that was not measured is empty.

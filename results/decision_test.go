@@ -1,0 +1,109 @@
+package results_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/results"
+	"rmq/results/resultstest"
+)
+
+// sidesOf returns a cell for each driver, all under one load.
+func sidesOf(rate string, drivers ...string) (cells []results.Cell) {
+	for _, driver := range drivers {
+		c := resultstest.Replicated([]string{"async"}, []string{"none"}, []int{1})[0]
+		c.Driver = driver
+		c.Rate = rate
+		cells = append(cells, c)
+	}
+	return cells
+}
+
+// Proves that verdicts.json sets rmq against each rival and its tool, and has nothing on a broken side.
+func TestVerdictsFile(t *testing.T) {
+	cells := sidesOf("max", "ours", "kafka", "nats")
+	o := resultstest.Known(cells, 3, func(c results.Cell, round int) resultstest.Truth {
+		speed := float64(1 + round) // the machine drifts, so only pairs can decide
+		return resultstest.Truth{PerS: speed * map[string]float64{"ours": 2e4, "kafka": 1e4, "nats": 1e4}[c.Driver], Broken: c.Driver == "nats"}
+	})
+	o.Manifest = func(m *results.Manifest) {
+		m.BudgetS = 60
+		m.Searches = []*results.Search{{Cell: cells[1].ID(), Referee: &results.Referee{
+			Tool: "perf", ToolPerS: []float64{4e4}, OursPerS: []float64{1e4}, ByRound: map[int]float64{0: 4e4, 1: 8e4, 2: 12e4},
+		}}}
+	}
+	st := write(t, o)
+	require.NoError(t, st.WriteVerdicts(load(t, st)))
+	data, err := os.ReadFile(filepath.Join(st.Dir(), results.VerdictsFile))
+	require.NoError(t, err)
+	var all []map[string]any
+	require.NoError(t, json.Unmarshal(data, &all))
+	var got []string
+	for _, d := range all {
+		got = append(got, fmt.Sprintf("%s, %s: %s %s %.1f %.1f %.1f %g",
+			d["b"], d["a"], d["metric"], d["verdict"], d["ratio"], d["low"], d["high"], d["rounds"]))
+	}
+	require.Equal(t, []string{
+		"driver=ours, driver=kafka: throughput better 2.0 2.0 2.0 3",
+		"driver=ours, driver=kafka tool=perf: throughput worse 0.5 0.5 0.5 3",
+	}, got)
+}
+
+// Proves that systems are measured together load by load, and modes all at once.
+func TestQuestions(t *testing.T) {
+	require.Equal(t, [][]int{{0, 1}, {2, 3}}, results.Questions(append(sidesOf("max", "ours", "nats"), sidesOf("1000", "ours", "nats")...)))
+	require.Equal(t, [][]int{{0, 1, 2, 3}}, results.Questions(resultstest.Matrix([]string{"async", "sync"}, []int{1, 8}, []int{1})))
+}
+
+// Proves that duets count from the first look on, only if all were sustained, and never as a tie.
+func TestDuets(t *testing.T) {
+	cells := sidesOf("1000", "kafka", "ours")
+	run := load(t, write(t, resultstest.Known(cells, 2, func(c results.Cell, round int) resultstest.Truth {
+		return resultstest.Truth{PerS: 1e4, P99US: map[string][]float64{"kafka": {100, 900}, "ours": {900, 100}}[c.Driver][round]}
+	})))
+	for _, c := range []struct {
+		ours []float64
+		want string
+	}{
+		{[]float64{5, 5, 5, 5}, "better"},
+		{[]float64{5, 5, 5}, "undecided"},
+		{[]float64{5, 5, 5, 5, 0}, "undecided"},
+		{[]float64{10, 10, 10, 10}, "undecided"},
+	} {
+		run.Manifest.Duets = nil
+		for _, us := range c.ours {
+			duet := results.Duet{Metric: "p99", Cells: [2]string{cells[1].ID(), cells[0].ID()}, Values: [2]float64{us, 10}}
+			run.Manifest.Duets = append(run.Manifest.Duets, duet)
+		}
+		require.Equal(t, c.want, run.Decisions(run.Summarize())[0].Verdict, c.ours)
+	}
+}
+
+// Proves that an objective is kept only if every round counts and few of all messages were late.
+func TestObjectiveChecks(t *testing.T) {
+	cell := sidesOf("1000", "ours")[0].With(map[string]string{results.FactorObjective: "p99:20ms"})
+	st := write(t, resultstest.Known([]results.Cell{cell}, 3, func(results.Cell, int) resultstest.Truth { return resultstest.Truth{PerS: 1e4} }))
+	for name, c := range map[string]struct {
+		edit func(r *results.Result, round int)
+		want string
+	}{
+		"fast":       {func(*results.Result, int) {}, "kept"},
+		"slow":       {func(r *results.Result, _ int) { r.Latency.Response.P99 = 21e3 }, "missed"},
+		"overloaded": {func(r *results.Result, _ int) { r.Grade = results.GradeNotSustained }, "missed"},
+		"noisy":      {func(r *results.Result, round int) { r.Latency.Response.P99 += 9e3 * float64(round) }, "undecided"},
+		"many late":  {func(r *results.Result, _ int) { r.Counts.Late = 40 }, "undecided"},
+		"one broken": {func(r *results.Result, round int) { r.Valid = round > 0 }, "undecided"},
+	} {
+		run := load(t, st)
+		for _, rep := range run.Cells[0].Reps {
+			c.edit(rep.Open, rep.Block)
+		}
+		check := run.Summarize().Objectives()[0]
+		require.Equal(t, c.want, check.Verdict, "%s: %+v", name, check)
+	}
+}

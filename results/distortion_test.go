@@ -1,0 +1,32 @@
+package results_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/results"
+	"rmq/results/resultstest"
+)
+
+// Proves that a failed check gets a warning only if it is large and in half of the rounds.
+func TestDistortions(t *testing.T) {
+	for want, edit := range map[string]func(r *results.Result, size float64){
+		"Other work": func(r *results.Result, size float64) { r.Resources.ForeignCPUS = new(size * r.MeasuredS) },
+		"swapping":   func(r *results.Result, size float64) { r.Resources.SwapInOut = new(int64(size * 1000)) },
+		"Late sends": func(r *results.Result, size float64) { r.Pacing.P99 = size * r.Latency.Response.P99 },
+	} {
+		warnings := func(size float64, rounds int) string {
+			o := resultstest.Options{Cells: resultstest.Matrix([]string{"sync"}, []int{1}, []int{64}), DurS: 1, Edit: func(r *results.Rep) {
+				if r.Block < rounds {
+					edit(r.Open, size)
+				}
+			}}
+			return strings.Join(load(t, write(t, o)).Distortions(), " ")
+		}
+		require.Contains(t, warnings(1, 2), want)
+		require.Empty(t, warnings(1, 1))
+		require.Empty(t, warnings(0.2, 3))
+	}
+}

@@ -1,0 +1,214 @@
+package report
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"rmq/internal/texttable"
+	"rmq/internal/verdict"
+	"rmq/results"
+)
+
+// judged is a verdict as every page shows it. The ratio is of the figures as they are printed, also of latencies.
+type judged struct {
+	ratio     float64 // 0: there is none
+	low, high float64 // 0 after one round
+	outcome   verdict.Outcome
+	lowerWins bool
+	duet      bool
+}
+
+func ofDecision(d results.Decision) judged {
+	return judged{d.Ratio, d.Low, d.High, verdict.Outcome(d.Verdict), metricNamed(d.Metric).Lower, d.Duet}
+}
+
+func ofRatio(r results.Ratio, m results.Metric) judged {
+	j := judged{r.Value, r.Interval.Lo, r.Interval.Hi, verdict.Outcome(r.Outcome), m.Lower, r.Duet}
+	if m.Lower && r.Value > 0 {
+		j.ratio = 1 / j.ratio
+		j.low, j.high = 1/j.high, 1/j.low
+	}
+	if !r.Interval.Known {
+		j.low, j.high = 0, 0
+	}
+	return j
+}
+
+func metricNamed(name string) results.Metric {
+	m, _ := results.MetricByName(name) // the names are those of package results
+	return m
+}
+
+// lead orients a ratio, so that above 1 is better.
+func (j judged) lead(ratio float64) float64 {
+	if j.lowerWins {
+		return 1 / ratio
+	}
+	return ratio
+}
+
+// interval prints "2.40 to 5.10".
+func (j judged) interval() string {
+	if j.high == 0 {
+		return "one round"
+	}
+	return ratioOf(j.low) + " to " + ratioOf(j.high)
+}
+
+// figures prints "3.50 × (2.40 to 5.10)".
+func (j judged) figures() string {
+	if j.duet {
+		return fmt.Sprintf("%s × (%s; duet: only the order)", ratioOf(j.ratio), j.interval())
+	}
+	return fmt.Sprintf("%s × (%s)", ratioOf(j.ratio), j.interval())
+}
+
+func (j judged) String() string { return string(j.outcome) + ", " + j.figures() }
+
+// countsText sets the stable counts of side B against those of side A; "" if neither has any.
+func countsText(a, b results.PerMessage) string {
+	var said []string
+	add := func(name string, a, b *float64, format func(float64) string) {
+		if a != nil || b != nil {
+			said = append(said, name+" "+optText(b, format)+" vs "+optText(a, format))
+		}
+	}
+	add("system calls", a.Syscalls, b.Syscalls, smallCount)
+	// Other systems do not report their syncs, and only equal counters compare.
+	if (a.Syncs == nil || b.Syncs == nil) && a.DiskFlushes != nil && b.DiskFlushes != nil {
+		add("syncs at the disk", a.DiskFlushes, b.DiskFlushes, smallCount)
+	} else {
+		add("syncs", a.Syncs, b.Syncs, smallCount)
+	}
+	add("disk bytes", a.DiskBytes, b.DiskBytes, func(v float64) string { return fmt.Sprintf("%.0f", v) })
+	return strings.Join(said, ", ")
+}
+
+// smallCount prints a count below 1 with two significant digits.
+func smallCount(v float64) string {
+	if v <= 0 || v >= 1 {
+		return results.FormatSig3(v)
+	}
+	return strconv.FormatFloat(v, 'f', 1-int(math.Floor(math.Log10(v))), 64)
+}
+
+// ratioRow is a verdict in a list or in a chart.
+type ratioRow struct {
+	judged
+	name   string
+	words  string // the verdict with its figures
+	caveat string
+	counts string
+}
+
+func (row ratioRow) sentence() string {
+	return row.name + ": " + row.words + "." + spaced(row.caveat)
+}
+
+// draw writes the row to a terminal, without a line break inside its verdict.
+func (row ratioRow) draw(t *terminal) {
+	const mark = "- "
+	first := row.name + ": " + row.words
+	rest := []string{row.caveat, row.counts}
+	if texttable.Width(mark+first) > t.width {
+		first = row.name + ":"
+		rest = slices.Insert(rest, 0, row.words)
+	}
+	t.item(mark, first)
+	for _, line := range rest {
+		if line != "" {
+			t.item("  ", line)
+		}
+	}
+}
+
+// ratioAxis describes the axis of a chart of ratios.
+type ratioAxis struct {
+	left, middle, right string
+	band                float64
+	caption             string
+}
+
+func verdictAxis(band float64) ratioAxis {
+	return ratioAxis{"worse", "equal", "better", band, "Dot: ratio; bar: its 99 % interval; shaded: the band of a tie."}
+}
+
+// show returns the rows as a chart for HTML, and else as a list.
+func (a ratioAxis) show(f form, rows []ratioRow) part {
+	if f == forHTML {
+		return group("card", a.chart(rows))
+	}
+	if f == forTerminal {
+		return sketch(func(t *terminal) {
+			for _, row := range rows {
+				row.draw(t)
+			}
+		})
+	}
+	var said []string
+	for _, row := range rows {
+		said = append(said, row.sentence()+spaced(row.counts))
+	}
+	return listOf("", said)
+}
+
+// chart draws all ratios on one axis, better to the right. It is made of boxes that are placed in percent of the width,
+// so that its text keeps its size on a phone.
+func (a ratioAxis) chart(rows []ratioRow) chart {
+	if len(rows) == 0 {
+		return chart{}
+	}
+	sc, step := ratioScale(rows)
+
+	var w web
+	at := func(class string, v float64, text string) {
+		w.printf(`<i class="%s" style="left:%.2f%%">%s</i>`, class, sc.at(v), text)
+	}
+	box := func(class string, from, to float64) {
+		lo, hi := sc.clamp(min(from, to)), sc.clamp(max(from, to))
+		w.printf(`<i class="%s" style="left:%.2f%%;width:%.2f%%"></i>`, class, lo, hi-lo)
+	}
+	w.printf(`<div class="ratio"><span></span><div class="track">`)
+	at("tick", 1/step, fmt.Sprintf("%g× %s", step, a.left))
+	at("tick", 1, a.middle)
+	at("tick", step, fmt.Sprintf("%g× %s", step, a.right))
+	w.printf("</div></div>\n")
+
+	for _, row := range rows {
+		w.printf(`<div class="ratio"><span>%s</span><div class="track">`, row.name)
+		box("same", 1/(1+a.band), 1+a.band)
+		at("one", 1, "")
+		if row.high > 0 {
+			box("spread", row.lead(row.low), row.lead(row.high))
+		}
+		if row.ratio > 0 {
+			at("mark "+string(row.outcome), row.lead(row.ratio), "")
+		}
+		w.printf(`</div><span class="verdict">%s</span>`, row.words)
+		if row.caveat+row.counts != "" {
+			w.printf(`<small><em>%s</em> %s</small>`, row.caveat, row.counts)
+		}
+		w.printf("</div>\n")
+	}
+	return chart{picture: w.html(), caption: htmlOf("%s", a.caption)}
+}
+
+// ratioScale returns a logarithmic scale that is symmetric about 1, and the ratio that gets a label.
+func ratioScale(rows []ratioRow) (sc scale, step float64) {
+	far := 1.15
+	for _, row := range rows {
+		if row.ratio > 0 {
+			reach := min(2, max(1, row.high/row.ratio)) // the interval of two rounds would squeeze all others
+			far = max(far, row.ratio*reach, reach/row.ratio)
+		}
+	}
+	for _, s := range []float64{1.1, 1.2, 1.3, 1.5, 2, 3, 5, 10, 20, 50, 100} {
+		if math.Log(s) <= 0.8*math.Log(far) { // leaves room for the words
+			step = s
+		}
+	}
+	return scale{lo: 1 / far / 1.04, hi: far * 1.04, to: 100, log: true}, step
+}

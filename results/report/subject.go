@@ -1,0 +1,94 @@
+package report
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"rmq/results"
+)
+
+// subject is the first line of a report: what was measured, and under which load.
+func (r *Renderer) subject() string {
+	var targets, loads, sizes, rates []string
+	add := func(to *[]string, text string) {
+		if !slices.Contains(*to, text) {
+			*to = append(*to, text)
+		}
+	}
+	for _, v := range r.cells {
+		add(&targets, targetKind(v.Cell))
+		add(&sizes, v.Cell.Level("size"))
+		rate, load := v.load()
+		add(&rates, rate)
+		add(&loads, load)
+	}
+	one := func(levels []string, noun string) string {
+		if len(levels) == 1 {
+			return levels[0]
+		}
+		return count(len(levels), noun)
+	}
+	return fmt.Sprintf("%s: %s, %s, %s", upperFirst(strings.Join(targets, " and ")), one(loads, "load"), one(sizes, "size"), one(rates, "rate"))
+}
+
+func targetKind(c results.Cell) string {
+	target := c.Level("target")
+	switch {
+	case !c.Stores():
+		return "the load generator alone"
+	case !c.Networked() && isRMQ(c.Driver):
+		return "rmq's engine in process"
+	case !c.Networked():
+		return "other log engines"
+	case target != "" && target != "own":
+		return "the brokers at " + target
+	case isRMQ(c.Driver):
+		return "rmq brokers"
+	}
+	return "other brokers"
+}
+
+// load describes the rate and the clients of a cell.
+func (v *cellView) load() (rate, clients string) {
+	c := v.Cell
+	rate = "full speed"
+	clients = loadText(c)
+	if c.FixedRate() {
+		rate = phrase("rate", c.Rate)
+		clients = count(c.Producers, "producer") // a schedule has no window
+	} else if c.Window > 1 {
+		clients = fmt.Sprintf("%s × %d in flight", count(c.Producers, "producer"), c.Window)
+	}
+	if c.Consumers > 0 {
+		clients += ", " + phrase("consumers", c.Level("consumers"))
+	}
+	return rate, clients
+}
+
+// rounds describes how the cells were measured: "4 to 9 rounds of 1 s, in turns of 100 ms".
+func (r *Renderer) rounds() string {
+	var rounds []int
+	var turnsUS []float64
+	for _, v := range r.cells {
+		if !v.ran() {
+			continue
+		}
+		rounds = append(rounds, v.any().Reps)
+		if turnS := v.any().Counted()[0].Part(v.any().Part).TurnS; turnS > 0 {
+			turnsUS = append(turnsUS, turnS*1e6)
+		}
+	}
+	if len(rounds) == 0 {
+		return "no rounds"
+	}
+	least, most := slices.Min(rounds), slices.Max(rounds)
+	said := count(most, "round") + " of " + seconds(r.run.Manifest.DurS)
+	if least < most {
+		said = fmt.Sprintf("%d to %s", least, said)
+	}
+	if len(turnsUS) > 0 {
+		said += ", in turns of " + rangeText(turnsUS, usText)
+	}
+	return said
+}

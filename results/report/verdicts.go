@@ -1,0 +1,226 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"rmq/internal/factor"
+	"rmq/internal/verdict"
+	"rmq/results"
+)
+
+// The most verdicts that a page opens with.
+const (
+	terminalVerdicts = 6
+	pageVerdicts     = 24
+)
+
+// verdictBlock shows the verdicts that the run is about. If all is false, a terminal gets only the first.
+func (r *Renderer) verdictBlock(f form, all bool) *block {
+	b := &block{id: "verdicts"}
+	rows := r.mainVerdicts()
+	if f == forTerminal && all {
+		rows = r.verdictRows(r.decisions)
+	}
+	if len(rows) == 0 {
+		return b
+	}
+	advice := r.howToDecide(rows)
+	switch {
+	case f != forTerminal:
+		rows = rows[:min(len(rows), pageVerdicts)]
+	case !all:
+		rows = rows[:min(len(rows), terminalVerdicts)]
+	}
+
+	b.title = "Verdicts, with the ratio and its 99 % interval"
+	axis := verdictAxis(verdict.Band)
+	b.add(axis.show(f, rows), advice)
+	switch n := len(r.decisions); {
+	case len(rows) >= n:
+	case f == forTerminal:
+		b.add(plain(fmt.Sprintf("All %d verdicts: rmqbench report --details, or %s.", n, results.VerdictsFile)))
+	default:
+		b.add(folding(fmt.Sprintf("All %d verdicts", n), axis.show(f, r.verdictRows(r.decisions))))
+	}
+	return b
+}
+
+// mainVerdicts returns the verdicts that answer the question of the run, the most important first.
+func (r *Renderer) mainVerdicts() []ratioRow {
+	advised := len(r.fields()) > 0
+	inAdvice := func(d results.Decision) bool { return advised && (d.Factor == "flush" || d.Factor == "repl") }
+	few := len(r.decisions) <= terminalVerdicts && len(r.sum.Objectives()) == 0
+	var first, last []results.Decision
+	for _, d := range r.decisions {
+		switch {
+		case !d.Asked && !few:
+		case d.Rounds < 2 && (inAdvice(d) || r.run.Manifest.Smoke()): // it would only repeat the figures
+		case inAdvice(d) || !d.Asked:
+			last = append(last, d)
+		default:
+			first = append(first, d)
+		}
+	}
+
+	rows := r.verdictRows(first)
+	if len(rows) > terminalVerdicts {
+		if contests := r.contestRows(); len(contests) > 1 {
+			inContest := func(d results.Decision) bool { return d.Factor == "driver" }
+			rows = append(r.verdictRows(slices.DeleteFunc(first, inContest)), contests...)
+		}
+		// The list will be cut, which must not hide a regression.
+		order := []verdict.Outcome{verdict.Worse, verdict.Better, verdict.Undecided, verdict.Tied}
+		slices.SortStableFunc(rows, func(a, b ratioRow) int { return slices.Index(order, a.outcome) - slices.Index(order, b.outcome) })
+	}
+	return append(rows, r.verdictRows(last)...)
+}
+
+func (r *Renderer) verdictRows(decisions []results.Decision) (rows []ratioRow) {
+	for _, d := range decisions {
+		rows = append(rows, r.verdictRow(d))
+	}
+	return rows
+}
+
+// contestRows has one verdict for each load and guarantee: that against the rival which decides the contest.
+func (r *Renderer) contestRows() (rows []ratioRow) {
+	for _, c := range r.Contests() {
+		if c.decision.Rounds > 0 {
+			row := r.verdictRow(c.decision)
+			row.name = strings.Replace(row.name, " vs ", " vs its deciding rival, ", 1)
+			row.caveat = caveatText(c.Caveat)
+			rows = append(rows, row)
+		}
+	}
+	return rows
+}
+
+func (r *Renderer) verdictRow(d results.Decision) ratioRow {
+	m := metricNamed(d.Metric)
+	a, b := r.byID[d.CellA], r.byID[d.CellB]
+	nameA, nameB, shared := r.sideNames(a, b)
+	partA := cmp.Or(r.sum.Find(a.ID, m.Part), a.any())
+	partB := cmp.Or(r.sum.Find(b.ID, m.Part), b.any())
+	amongSystems := a.Cell.Driver != b.Cell.Driver
+
+	row := ratioRow{judged: ofDecision(d)}
+	row.words = fmt.Sprintf("%s in %s, %s", row.outcome, m.Title(), row.figures())
+	caveats := sideCaveats(nameB, partB, amongSystems)
+	if d.Tool != "" {
+		nameA += " with " + d.Tool // the counts are of rmqbench's load
+	} else {
+		caveats = append(caveats, sideCaveats(nameA, partA, amongSystems)...)
+		if counts := countsText(partA.PerMessage, partB.PerMessage); counts != "" {
+			row.counts = "Per message: " + counts
+		}
+	}
+	if partA.Class != partB.Class && d.Factor != "flush" && d.Factor != "repl" {
+		caveats = append(caveats, "the durability differs")
+	}
+	row.caveat = caveatText(strings.Join(caveats, "; "))
+	row.name = nameB + " vs " + nameA
+	if shared != "" {
+		row.name += " (" + shared + ")"
+	}
+	return row
+}
+
+// sideNames names two cells by the factors in which they differ, and returns the other varying factors too.
+func (r *Renderer) sideNames(a, b *cellView) (nameA, nameB, shared string) {
+	var inA, inB, inBoth []string
+	for _, f := range r.varying {
+		name := func(v *cellView) string {
+			switch level := v.Cell.Level(f); {
+			case f == "driver":
+				return v.system()
+			case level != "":
+				return phrase(f, level)
+			}
+			return "no " + f
+		}
+		switch level := b.Cell.Level(f); {
+		case a.Cell.Level(f) != level && (f != results.FactorBroker || a.ours() == b.ours()):
+			inA = append(inA, name(a))
+			inB = append(inB, name(b))
+		case level != "" && level != "0" && level != factor.Named(f).Unnamed():
+			inBoth = append(inBoth, name(b))
+		}
+	}
+	return strings.Join(inA, ", "), strings.Join(inB, ", "), strings.Join(inBoth, ", ")
+}
+
+func sideCaveats(name string, s *results.CellSummary, amongSystems bool) (said []string) {
+	if why := s.Caveat(amongSystems); why != "" {
+		said = append(said, name+": "+why)
+	}
+	if s.Valid < s.Reps {
+		said = append(said, fmt.Sprintf("%s: %d of %d rounds broken", name, s.Reps-s.Valid, s.Reps))
+	}
+	return said
+}
+
+func caveatText(caveats string) string {
+	if caveats == "" {
+		return ""
+	}
+	return "Caveat: " + caveats + "."
+}
+
+// howToDecide names the flag that adds rounds, if a row is undecided.
+func (r *Renderer) howToDecide(rows []ratioRow) text {
+	switch {
+	case !slices.ContainsFunc(rows, func(row ratioRow) bool { return row.outcome == verdict.Undecided }):
+		return text{}
+	case r.run.Manifest.BudgetS > 0:
+		return aside("An undecided verdict needs more rounds: raise --budget.")
+	}
+	return aside("An undecided verdict needs more rounds: leave out --reps.")
+}
+
+// checkRows has a row for each cell that must keep an objective at a fixed rate.
+func (r *Renderer) checkRows() (rows []ratioRow) {
+	outcomes := map[string]verdict.Outcome{results.ObjectiveKept: verdict.Better, results.ObjectiveMissed: verdict.Worse}
+	for _, c := range r.sum.Objectives() {
+		row := ratioRow{name: r.byID[c.Cell].Name, words: c.Verdict, judged: judged{
+			ratio:     c.LatencyUS / c.LimitUS,
+			low:       c.LowUS / c.LimitUS,
+			high:      c.HighUS / c.LimitUS,
+			outcome:   cmp.Or(outcomes[c.Verdict], verdict.Undecided),
+			lowerWins: true,
+		}}
+		switch {
+		case c.HighUS > 0:
+			row.words += fmt.Sprintf(", %s (%s to %s)", usText(c.LatencyUS), usText(c.LowUS), usText(c.HighUS))
+		case c.LatencyUS > 0:
+			row.words += ", " + usText(c.LatencyUS) + " (one round)"
+		}
+		if c.Why != "" {
+			row.caveat = upperFirst(c.Why) + "."
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+// checkBlock shows which cells keep their objectives.
+func (r *Renderer) checkBlock(f form) *block {
+	b := &block{id: "objectives", title: "Objective"}
+	checks := r.sum.Objectives()
+	if len(checks) == 0 {
+		return b
+	}
+	// The names of the rows have the factors that vary.
+	if !slices.Contains(r.varying, results.FactorObjective) {
+		b.title += " " + phrase(results.FactorObjective, checks[0].Objective)
+	}
+	if !slices.Contains(r.varying, "rate") {
+		b.title += " at " + results.FormatRate(checks[0].RatePerS)
+	}
+	b.title += ", with 99 % intervals"
+	axis := ratioAxis{left: "above", middle: "limit", right: "below", caption: "Dot: latency against its limit; bar: its 99 % interval."}
+	rows := r.checkRows()
+	return b.add(axis.show(f, rows), r.howToDecide(rows))
+}

@@ -147,6 +147,13 @@ func (system) Start(ctx context.Context, s *peer.Server) error {
 				"socket.send.buffer.bytes=-1", "socket.receive.buffer.bytes=-1", "replica.socket.receive.buffer.bytes=-1",
 			)
 		}
+		if s.Rests {
+			// After a freeze the controller would fence brokers and lose its quorum. New topics would then have fewer
+			// leaders, and the JVMs would compile again.
+			for _, key := range []string{"broker.session.timeout.ms", "controller.quorum.fetch.timeout.ms"} {
+				lines = append(lines, key+"=86400000")
+			}
+		}
 		if s.Retain > 0 {
 			lines = append(lines, "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=1000")
 		}

@@ -20,7 +20,7 @@ const LongestInTurns = 2 * time.Second
 
 const (
 	spreadRounds = 3       // of every cell and part, also of those that no verdict needs
-	maxSides     = 8       // that run at once: all modes of flush and replication
+	maxSides     = 4       // that run at once; an idle raft group takes a twelfth of a core from the others
 	leastMemory  = 6 << 30 // bytes that must be available for one more side beside a rival
 )
 

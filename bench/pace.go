@@ -40,6 +40,11 @@ func (r *matrixRun) pace(s *side) *pace {
 	id := s.rep.Cell.ID()
 	if r.paces[id] == nil {
 		r.paces[id] = &pace{}
+		// A search has shown the latency at full speed already, by Little's law.
+		if found := r.manifest.SearchOf(s.rep.Cell); found != nil && s.rate.Closed && found.Tries[found.Won].MedianPerS() > 0 {
+			inFlight := float64(s.w.outstanding(results.PartClosed))
+			r.paces[id].latency = time.Duration(inFlight / found.Tries[found.Won].MedianPerS() * 1e9)
+		}
 	}
 	return r.paces[id]
 }
@@ -92,7 +97,10 @@ func (r *matrixRun) turnOf(jobs []*job) time.Duration {
 // runJobs measures jobs, in turns if it can. In a run with a budget it repeats a measurement that its own method has
 // falsified. That never depends on which side was ahead.
 func (r *matrixRun) runJobs(ctx context.Context, jobs []*job) {
-	alone := len(jobs) < 2 || slices.ContainsFunc(jobs, func(j *job) bool { return r.pace(j.side).falsified >= maxFalsified })
+	alone := len(jobs) < 2 || slices.ContainsFunc(jobs, func(j *job) bool {
+		rounds := r.pace(j.side).falsified
+		return rounds >= maxFalsified || rounds > 0 && j.rep.Closed != nil
+	})
 	const attempts = 3 // one for each reason to repeat
 	for attempt := range attempts {
 		for _, j := range jobs {

@@ -63,3 +63,12 @@ bench-apache: build ## rmq and Apache RocketMQ in interleaved rounds: REPL=none,
 bench-dledger: build ## kill the leader of a DLedger group of Apache RocketMQ, and of a raft group of rmq: ARGS=--trials=30
 	@[ -e $(PEERS_DIR)/rocketmq ] || $(MAKE) peer-rocketmq
 	$(BIN)/rmqbench failover --driver=rocketmq-dledger,ours --flush=$(or $(FLUSH),async) --trials=10 $(ARGS)
+
+.PHONY: bench-turns
+
+TURNS_FLAGS ?= --driver=ours,kafka,nats --load=streaming
+
+bench-turns: build ## check that short turns give the ratios of long rounds, for the matrix in TURNS_FLAGS, in COUNT=6 rounds of each
+	$(GO) test -c -o $(BIN)/turns.test ./cmd/rmqbench
+	RMQ_TURNS_FLAGS='$(TURNS_FLAGS)' unshare --net $$([ $$(id -u) = 0 ] || echo --map-root-user) \
+		$(BIN)/turns.test -test.v -test.run '^$$' -test.bench '^BenchmarkTurns$$' -test.benchtime $(COUNT)x

@@ -256,3 +256,17 @@ func (s *Store) WriteVerdicts(r *Run) error {
 	}
 	return s.writeJSON(VerdictsFile, r.Decisions(sum))
 }
+
+// WriteVerdicts writes verdicts.json of two runs into dir, with a and b as the names of the sides.
+func (c *Comparison) WriteVerdicts(dir, a, b string) error {
+	all := []Decision{}
+	for _, x := range c.Cells {
+		if d := x.decision; d.Rounds > 0 {
+			d.A = a
+			d.B = b
+			d.Asked = x.Decides
+			all = append(all, d)
+		}
+	}
+	return (&Store{dir: dir}).writeJSON(VerdictsFile, all)
+}

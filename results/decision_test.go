@@ -106,4 +106,10 @@ func TestObjectiveChecks(t *testing.T) {
 		check := run.Summarize().Objectives()[0]
 		require.Equal(t, c.want, check.Verdict, "%s: %+v", name, check)
 	}
+
+	run := load(t, st)
+	run.Cells[0].Cell.Extra[results.FactorObjective] = "max:1s"
+	require.Equal(t, "kept", run.Summarize().Objectives()[0].Verdict)
+	run.Cells[0].Reps[1].Open.Counts.Late = 1
+	require.Equal(t, "missed", run.Summarize().Objectives()[0].Verdict)
 }

@@ -80,6 +80,9 @@ func (s *CellSummary) checkObjective() ObjectiveCheck {
 	switch lateShare := float64(late) / float64(max(1, messages)); {
 	case v.Outcome == verdict.Worse:
 		check.Verdict = ObjectiveMissed
+	case goal.Percentile == 100 && late > 0:
+		check.Verdict = ObjectiveMissed
+		check.Why = countOf(late, "message") + " exceeded the limit"
 	case v.Outcome != verdict.Better:
 	case s.Valid < s.Reps:
 		check.Why = fmt.Sprintf("%d of %d rounds are broken", s.Reps-s.Valid, s.Reps)

@@ -112,7 +112,7 @@ measuring:
 	}
 
 	comparison := results.Compare(runs[0], runs[1], results.CompareOptions{})
-	if err := report.CompareText(stdout, comparison); err != nil {
+	if err := errors.Join(comparison.WriteVerdicts(out, other, self), report.CompareText(stdout, comparison)); err != nil {
 		return err
 	}
 	fmt.Fprintf(stderr, "rmqbench: A is %s, B is this program; again with: rmqbench compare %s %s\n",

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/factor"
 	"rmq/internal/verdict"
 	"rmq/results"
 )
@@ -44,7 +45,7 @@ func (t *systemsTable) contest(f figure, entries []entry, failed []system) (c Co
 	i := slices.IndexFunc(entries, isOurs)
 	if i < 0 {
 		c = Contest{Ours: "failed", Rival: rivals[0].name + ", " + value(rivals[0]), Verdict: string(verdict.Undecided), Ratio: noFigure}
-		return c, slices.ContainsFunc(failed, func(s system) bool { return isRMQ(s.of.Driver) })
+		return c, slices.ContainsFunc(failed, func(s system) bool { return factor.IsRMQ(s.of.Driver) })
 	}
 
 	s := t.stand(f, entries[i], rivals, failed)

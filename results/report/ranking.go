@@ -226,8 +226,3 @@ func (s standing) figures() string {
 }
 
 const noFigure = "no figure to compare"
-
-// isRMQ reports whether a driver measures rmq.
-func isRMQ(driver string) bool {
-	return slices.Contains([]string{"ours", "wire", "grpc", "embedded"}, driver)
-}

@@ -3,6 +3,7 @@ package report
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"rmq/internal/factor"
@@ -41,12 +42,15 @@ func (r *Renderer) RepeatCommand(c results.Cell) string {
 		flag("linger", "0s") // without the flag these clients get a cell for each of two waits
 	}
 	for _, name := range repeatedSettings {
+		if name == results.FactorBroker && slices.Contains(r.varying, name) {
+			continue // the cell has named its own
+		}
 		if v := m.Config[name]; v != "false" && (name != "workers" || v != "0") {
 			flag(name, quoted(v))
 		}
 	}
 
-	flag("duration", seconds(m.DurS))
+	flag("duration", seconds(r.longestS(c)))
 	flag("warmup", seconds(m.WarmupS))
 	flag("reps", fmt.Sprint(m.Reps))
 	if len(m.Machines) == 0 {

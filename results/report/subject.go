@@ -2,9 +2,11 @@ package report
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
@@ -37,13 +39,13 @@ func targetKind(c results.Cell) string {
 	switch {
 	case !c.Stores():
 		return "the load generator alone"
-	case !c.Networked() && isRMQ(c.Driver):
+	case !c.Networked() && factor.IsRMQ(c.Driver):
 		return "rmq's engine in process"
 	case !c.Networked():
 		return "other log engines"
 	case target != "" && target != "own":
 		return "the brokers at " + target
-	case isRMQ(c.Driver):
+	case factor.IsRMQ(c.Driver):
 		return "rmq brokers"
 	}
 	return "other brokers"
@@ -70,11 +72,13 @@ func (v *cellView) load() (rate, clients string) {
 func (r *Renderer) rounds() string {
 	var rounds []int
 	var turnsUS []float64
+	longestS := 0.0
 	for _, v := range r.cells {
 		if !v.ran() {
 			continue
 		}
 		rounds = append(rounds, v.any().Reps)
+		longestS = max(longestS, r.longestS(v.Cell))
 		if turnS := v.any().Counted()[0].Part(v.any().Part).TurnS; turnS > 0 {
 			turnsUS = append(turnsUS, turnS*1e6)
 		}
@@ -84,6 +88,9 @@ func (r *Renderer) rounds() string {
 	}
 	least, most := slices.Min(rounds), slices.Max(rounds)
 	said := count(most, "round") + " of " + seconds(r.run.Manifest.DurS)
+	if longestS > r.run.Manifest.DurS {
+		said += " to " + seconds(longestS)
+	}
 	if least < most {
 		said = fmt.Sprintf("%d to %s", least, said)
 	}
@@ -91,4 +98,15 @@ func (r *Renderer) rounds() string {
 		said += ", in turns of " + rangeText(turnsUS, usText)
 	}
 	return said
+}
+
+// longestS returns the duration of a cell's longest round. A run with a budget gives a slow target more time.
+func (r *Renderer) longestS(c results.Cell) float64 {
+	longest := r.run.Manifest.DurS
+	if v := r.byID[c.ID()]; v != nil && v.ran() && r.run.Manifest.BudgetS > 0 {
+		for _, rep := range v.any().Counted() {
+			longest = max(longest, math.Floor(10*rep.Part(v.any().Part).AskedS)/10)
+		}
+	}
+	return longest
 }

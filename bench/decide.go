@@ -27,6 +27,18 @@ const (
 // plainRounds returns the number of rounds that measure the whole matrix.
 func (p *Plan) plainRounds() int { return max(p.Reps, spreadRounds) }
 
+// skipsLatency reports whether a block leaves out the open part at a share of full speed, which no verdict needs.
+// Rounds with rivals are long, so they have the default one only once, when the JVMs are warmest.
+func (p *Plan) skipsLatency(c results.Cell, block int) bool {
+	switch {
+	case p.Budget == 0 || c.SearchesRate():
+		return false
+	case c.Rate == "" && len(p.Cells) > 1 && p.keptBytes() > 0:
+		return block != p.Reps-1
+	}
+	return block >= p.plainRounds()
+}
+
 // agenda is the work of one round.
 type agenda struct {
 	cells map[string]bool // by ID

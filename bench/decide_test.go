@@ -301,3 +301,17 @@ func TestObjectiveAtRate(t *testing.T) {
 		require.EqualValues(t, 8, run.Cells[0].Reps[0].Open.Counts.Late)
 	})
 }
+
+// Beside a rival only one round has the latency at half of full speed.
+func TestRivalsHaveLatencyOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &machine{latency: ms(4, 5)}
+		m.can.Keeps = func(c results.Cell) (string, int64) { return c.ID(), 1 }
+		p := m.question(t, 2, "")
+		p.Reps = 3
+		run, _ := decide(t, p)
+		for _, rep := range run.Cells[1].Reps {
+			require.Equal(t, rep.Block == 2, rep.Open != nil)
+		}
+	})
+}

@@ -49,7 +49,7 @@ func (r *matrixRun) prepare(ctx context.Context, c results.Cell, block, pos int)
 	if s.rate, err = ParseRate(c.Rate); err != nil {
 		return nil, err
 	}
-	if p.Budget > 0 && block >= p.plainRounds() && s.rate.Fraction > 0 && !c.SearchesRate() {
+	if s.rate.Fraction > 0 && p.skipsLatency(c, block) {
 		s.rate.Open = false
 		s.rep.ClosedOnly = true
 	}

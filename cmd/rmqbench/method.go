@@ -49,6 +49,10 @@ func (f *runFlags) chooseMethod() error {
 	if err != nil {
 		return err
 	}
+	f.preset("probe-budget", "6s")
+	if startsPeers(cells) {
+		f.preset("budget", "10m") // a round with a rival's own tool takes a minute
+	}
 	duration, warmup := shortRound(cells)
 	if f.all.Changed("duration") {
 		if duration, _ = factor.Duration(f.duration); duration > bench.LongestInTurns { // plan reports the error
@@ -62,14 +66,16 @@ func (f *runFlags) chooseMethod() error {
 	f.preset("warmup", warmup.String())
 	f.preset("settle", "200ms")
 	f.preset("segment", "64MiB") // preparing 1 GiB takes longer than the round
-	f.preset("probe-budget", "6s")
 	return nil
 }
 
 // needsLongRounds reports whether a cell is about something that takes seconds to begin.
 func needsLongRounds(c results.Cell) bool {
-	return bench.Steady(c) || c.Extra[bench.FactorBacklog] != "" || c.Extra[results.FactorTier] != "" ||
-		c.Topics*c.Queues > manyQueues
+	// Replicas under a pipelined load write more than a shared disk sustains, which shows only after some seconds and
+	// only on the faster side. Two builds have the same advantage.
+	bursts := c.Mode().Replicated() && c.Window > 1 && !c.FixedRate() && c.Extra[results.FactorBroker] == ""
+	return bursts || bench.Steady(c) || c.Extra[bench.FactorBacklog] != "" || c.Extra[results.FactorTier] != "" ||
+		c.Topics*c.Queues > manyQueues || factor.StartsSlowly(c.Driver)
 }
 
 // shortRound returns the least measurement and warm-up that suit all cells.

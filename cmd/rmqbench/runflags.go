@@ -131,7 +131,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	endGroup(fl, factor.Systems)
 
 	fl.StringVar(&f.duration, "duration", "10s", "`time` of each cell in a round (default 1s or 2s; with --reps 10s)")
-	fl.StringVar(&f.budget, "budget", "3m", "`time` for adding rounds until every comparison is decided")
+	fl.StringVar(&f.budget, "budget", "3m", "`time` for adding rounds until every comparison is decided (default 3m; with other brokers 10m)")
 	fl.IntVar(&f.reps, "reps", 3, "a fixed number of rounds, without turns (default until decided)")
 	fl.BoolVar(&f.quick, "quick", false, "a first result within 90 seconds: flush × replication in one round; with --driver, --repl or --topics, flush × topics")
 	fl.BoolVar(&f.quick, "smoke", false, "the same as --quick")

@@ -79,6 +79,11 @@ func Lingers(driver string) bool {
 	return driver == "kafka" || driver == "pulsar"
 }
 
+// StartsSlowly reports whether a system has less throughput in short rounds than in long ones; see make bench-turns.
+func StartsSlowly(driver string) bool {
+	return driver == "artemis" || driver == "pulsar"
+}
+
 // takesLinger includes the programs of users, which get the time and may ignore it.
 func takesLinger(driver string) bool {
 	return Lingers(driver) || strings.HasPrefix(driver, "exec:")

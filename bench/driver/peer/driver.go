@@ -64,7 +64,7 @@ func (d *Driver) turn(c results.Cell) time.Duration {
 	if strings.HasPrefix(c.Driver, "exec:") {
 		return 0 // nobody has compared its turns with long rounds
 	}
-	return 250 * time.Millisecond
+	return 600 * time.Millisecond // three turns in 2 s, which make bench-turns has checked
 }
 
 // Can returns the reason why a cell cannot be measured, or nil if it can.

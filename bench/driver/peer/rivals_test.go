@@ -40,6 +40,7 @@ func TestSettingsOfRivals(t *testing.T) {
 		{rocketmq.System{}, "raft", "broker-*.conf", []string{"minInSyncReplicas=2", "allAckInSyncStateSet=true"}},
 		// A freeze costs no route and no role.
 		{rocketmq.System{}, "sync", "broker-*.conf", []string{"clientChannelMaxIdleTimeSeconds=0", `haHousekeepingInterval=\d{9}`}},
+		{kafka.System, "raft", "n*.properties", []string{`broker.session.timeout.ms=\d{8}`, `quorum.fetch.timeout.ms=\d{8}`}},
 		// Messages without a subscription outlast the restart after a power cut.
 		{pulsar.System, "none", "standalone.conf", []string{"RetentionTimeInMinutes=-1", "RetentionSizeInMB=-1"}},
 	} {

@@ -3,9 +3,10 @@ package bench
 import (
 	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"runtime"
 	"slices"
+	"strings"
 
 	"rmq/bench/internal/turns"
 	"rmq/internal/verdict"
@@ -72,22 +73,27 @@ func (r *matrixRun) duet(ctx context.Context, d results.Decision) error {
 	}
 
 	turns.Together(len(jobs), func(i int, s *turns.Side) { r.runJob(ctx, jobs[i], s, 0) })
+	lost := false
 	for _, j := range jobs {
 		c := j.rep.Cell
 		if j.err != nil {
-			return r.skipUnsupported(ctx, c, j.err)
+			err = errors.Join(err, r.skipUnsupported(ctx, c, j.err))
+			continue
 		}
 		result := j.out.Result
 		r.judge(c, result)
-		switch v := result.Verify; {
-		case v != nil && !v.OK():
-			return fmt.Errorf("cell %s, in a duet: not every message could be read back as it was sent: %s", c.ID(), v.Said())
-		case result.EarlyAcks():
-			return fmt.Errorf("cell %s, in a duet: messages were acknowledged before their flush", c.ID())
-		case result.Valid && result.Counts.FailedTotal() == 0 && result.RatePerS() >= duetTaken*j.task.RatePerS:
+		lost = lost || result.EarlyAcks() || result.Verify != nil && !result.Verify.OK()
+		if !result.Valid {
+			duet.Fault = strings.TrimPrefix(duet.Fault+"; "+c.ID()+", in a duet: "+gradeText(result), "; ")
+		} else if result.Counts.FailedTotal() == 0 && result.RatePerS() >= duetTaken*j.task.RatePerS {
 			duet.Values[slices.Index(duet.Cells[:], c.ID())] = metric.Value(result)
 		}
 	}
-	m.Duets = append(m.Duets, duet)
-	return nil
+	if err == nil || duet.Fault != "" {
+		m.Duets = append(m.Duets, duet)
+	}
+	if lost {
+		return errors.Join(err, errors.New(duet.Fault))
+	}
+	return err
 }

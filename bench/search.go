@@ -198,14 +198,20 @@ func (s *search) try(ctx context.Context, t *results.Try) error {
 	}
 	// At full speed consumers that fall behind have lowered the rate already.
 	if r.Grade == results.GradeBroken || r.Grade == results.GradeNotSustained && r.Part == results.PartOpen {
-		t.Why = string(r.Grade)
-		for _, g := range r.FailedGates() {
-			if g.Breaks {
-				t.Why += fmt.Sprintf(": %s %s", g.Title(), cmp.Or(g.Note, g.Value))
-			}
-		}
+		t.Why = gradeText(r)
 	}
 	return nil
+}
+
+// gradeText returns the grade of a result, with the checks that break it.
+func gradeText(r *results.Result) string {
+	text := string(r.Grade)
+	for _, g := range r.FailedGates() {
+		if g.Breaks {
+			text += fmt.Sprintf(": %s %s", g.Title(), cmp.Or(g.Note, g.Value))
+		}
+	}
+	return text
 }
 
 // score rates a try: by its latency at a fixed rate, else by its throughput. More is better, and 0 cannot win.
@@ -285,6 +291,7 @@ func (r *matrixRun) toolRound(ctx context.Context, s *side) error {
 	if tool.ByRound == nil {
 		tool.ByRound = map[int]float64{}
 	}
+	tool.Why = ""
 	tool.ByRound[s.rep.Block] = perS
 	return nil
 }

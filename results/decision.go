@@ -44,6 +44,8 @@ type Duet struct {
 	Metric string     `json:"metric"`
 	Cells  [2]string  `json:"cells"`  // IDs
 	Values [2]float64 `json:"values"` // 0: the side did not sustain its load
+	// Fault is set if a side's measurement is broken.
+	Fault string `json:"fault,omitempty"`
 }
 
 // metricThroughput is the name of the metric tput in a decision.

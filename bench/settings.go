@@ -19,7 +19,7 @@ import (
 func (s *search) file() string {
 	p := s.run.p
 	c := s.rep.Cell
-	key := []any{c.ID(), results.WorkloadVersion, p.Base.Workers, p.Base.OpenWindow, p.Version}
+	key := []any{c.ID(), results.WorkloadVersion, p.Base.Workers, p.Base.OpenWindow, p.Search, p.Version}
 	if version := driverAbilities(p.Drivers[c.Driver]).Version; version != nil {
 		key[len(key)-1] = version(c)
 	}
@@ -55,9 +55,10 @@ func (s *search) recall() bool {
 	return true
 }
 
-// keep stores the outcome for later runs, unless no setting has worked.
+// keep stores the outcome for later runs, unless the fastest setting has failed: that may have been the machine.
 func (s *search) keep() {
-	if !s.keeps() || s.Tries[s.Won].Why != "" {
+	failed := func(t results.Try) bool { return t.Why != "" && t.MedianPerS() >= s.Tries[s.Won].MedianPerS() }
+	if !s.keeps() || slices.ContainsFunc(s.Tries, failed) {
 		return
 	}
 	kept := s.Search

@@ -28,13 +28,14 @@ const (
 func (p *Plan) plainRounds() int { return max(p.Reps, spreadRounds) }
 
 // skipsLatency reports whether a block leaves out the open part at a share of full speed, which no verdict needs.
-// Rounds with rivals are long, so they have the default one only once, when the JVMs are warmest.
+// Rounds with rivals are long, so they have the default one only in the third round, when the JVMs are warm, and in the
+// last that is sure to run.
 func (p *Plan) skipsLatency(c results.Cell, block int) bool {
 	switch {
 	case p.Budget == 0 || c.SearchesRate():
 		return false
 	case c.Rate == "" && len(p.Cells) > 1 && p.keptBytes() > 0:
-		return block != p.Reps-1
+		return block != p.Reps-1 && block != spreadRounds-1
 	}
 	return block >= p.plainRounds()
 }
@@ -56,6 +57,10 @@ func (r *matrixRun) untilDecided(ctx context.Context) error {
 		}
 	}
 	spent := func() time.Duration { return time.Since(r.began) - r.preparing }
+	least := r.p.Reps
+	if least == spreadRounds {
+		least = verdict.FirstLook // one more round halves the intervals
+	}
 	var took time.Duration // by the last round, without the probe
 	for done := len(m.Order); ; done++ {
 		next, err := r.nextAgenda()
@@ -65,7 +70,7 @@ func (r *matrixRun) untilDecided(ctx context.Context) error {
 		if next.news != "" {
 			r.p.Progress(Progress{Phase: PhaseRound, Block: done - 1, Detail: next.news})
 		}
-		if len(next.cells)+len(next.duets) == 0 || len(m.Order) >= r.p.Reps && spent()+took > r.p.Budget {
+		if len(next.cells)+len(next.duets) == 0 || len(m.Order) >= least && spent()+took > r.p.Budget {
 			return nil
 		}
 		began := spent() - r.probing
@@ -100,6 +105,9 @@ func (r *matrixRun) nextAgenda() (agenda, error) {
 	for _, d := range asked {
 		if atLook(d.Rounds) && d.Among(sharingRisk(d, asked)).Decided() || !usable[d.CellA] || !usable[d.CellB] {
 			continue
+		}
+		if d.Tool != "" && run.Manifest.ToolOf(sum.Find(d.CellA, results.PartClosed).Cell).Why != "" {
+			continue // the tool has failed
 		}
 		open++
 		if r.suitsDuet(d, sum) {
@@ -186,8 +194,8 @@ func (r *matrixRun) round(ctx context.Context, block int, tools map[string]bool)
 	return nil
 }
 
-// groups divides the cells of a block by their questions and rates, into groups of about equal size. Groups and their
-// members keep the random order of the block.
+// groups divides the cells of a block by their questions and rates, into groups of about equal size. They follow the
+// random order of the block, so that no side always has the same neighbours.
 func (p *Plan) groups(order []int) (groups [][]int) {
 	earlier := func(i, j int) int { return slices.Index(order, i) - slices.Index(order, j) }
 	for _, question := range results.Questions(p.Cells) {
@@ -198,11 +206,9 @@ func (p *Plan) groups(order []int) (groups [][]int) {
 			}
 		}
 		for _, cells := range byRate {
+			slices.SortFunc(cells, earlier)
 			n := (len(cells) + maxSides - 1) / maxSides
-			for group := range slices.Chunk(cells, (len(cells)+n-1)/n) {
-				slices.SortFunc(group, earlier)
-				groups = append(groups, group)
-			}
+			groups = slices.AppendSeq(groups, slices.Chunk(cells, (len(cells)+n-1)/n))
 		}
 	}
 	slices.SortFunc(groups, func(a, b []int) int { return earlier(a[0], b[0]) })
@@ -211,8 +217,8 @@ func (p *Plan) groups(order []int) (groups [][]int) {
 
 // gather prepares the first cell of a group and those that can run beside it, and returns the rest.
 func (r *matrixRun) gather(ctx context.Context, group []int, block int) (sides []*side, rest []int, _ error) {
-	// Turns and long rounds differ a little, so all sides of a question get the same method.
-	alone := slices.ContainsFunc(group, func(i int) bool { return r.p.shortestTurn(r.p.Cells[i]) == 0 })
+	// Turns and long rounds differ a little, so all cells get the same method.
+	alone := slices.ContainsFunc(r.p.Cells, func(c results.Cell) bool { return r.p.shortestTurn(c) == 0 })
 	for _, i := range group {
 		c := r.p.Cells[i]
 		if slices.ContainsFunc(sides, func(s *side) bool { return alone || !r.p.coexist(s.rep.Cell, c) }) {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -224,6 +225,7 @@ func TestSlowSide(t *testing.T) {
 			run, _ := decide(t, p)
 			slow := run.Cells[1].Reps[0].Closed
 			require.Equal(t, turnS, slow.TurnS)
+			require.Equal(t, slow.AskedS, run.Cells[0].Reps[0].Closed.AskedS)
 			require.InEpsilon(t, 2000/latency, slow.RatePerS(), 0.05)
 		}
 
@@ -274,6 +276,20 @@ func TestDuets(t *testing.T) {
 		require.Equal(t, "worse", verdicts[0].Verdict)
 		require.InDelta(t, 1.2, verdicts[0].Ratio, 0.02)
 		require.Equal(t, 4, run.Manifest.Reps)
+
+		// A loss in a duet ends the run, and stays on record.
+		var starts atomic.Int32
+		m.opening = func(_ int, f *fakeTarget) error {
+			if starts.Add(1) > 8 {
+				f.verify = func(*Auditor) error { return nil }
+			}
+			return nil
+		}
+		st, err := Run(t.Context(), m.question(t, 2, "200"))
+		require.ErrorContains(t, err, "in a duet: broken: messages read back")
+		manifest, err := st.Manifest()
+		require.NoError(t, err)
+		require.NotEmpty(t, manifest.Duets[0].Fault)
 	})
 }
 
@@ -292,6 +308,7 @@ func TestObjectiveAtRate(t *testing.T) {
 		for i, c := range p.Cells {
 			p.Cells[i] = c.With(map[string]string{results.FactorObjective: "p95:20ms"})
 		}
+		require.Zero(t, p.shortestTurn(p.Cells[0]))
 		run, _ := decide(t, p)
 		checks := run.Summarize().Objectives()
 		for i, want := range []string{"kept", "missed", "kept"} {
@@ -314,4 +331,10 @@ func TestRivalsHaveLatencyOnce(t *testing.T) {
 			require.Equal(t, rep.Block == 2, rep.Open != nil)
 		}
 	})
+}
+
+// More than four sides are divided by the order of each round.
+func TestGroupsFollowTheOrder(t *testing.T) {
+	p := (&machine{}).question(t, 5, "max")
+	require.Equal(t, [][]int{{4, 0, 3}, {2, 1}}, p.groups([]int{4, 0, 3, 2, 1}))
 }

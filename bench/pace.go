@@ -70,7 +70,8 @@ func (p *Plan) shortestTurn(c results.Cell) time.Duration {
 	// These time their start or their restart, which sides do together, or have the disk or the network to themselves.
 	exclusive := p.Base.Kill || p.Base.EveryTopic || Lite(c) || Steady(c) || c.Linked() ||
 		c.Extra[FactorBacklog] != "" || c.Extra[results.FactorTier] != "" || c.Extra["target"] != ""
-	if turn == nil || exclusive || p.Elsewhere != nil || p.Base.Duration > LongestInTurns {
+	// An objective is absolute: it gains nothing from a partner, and idle ones add to its latency.
+	if turn == nil || exclusive || c.ChecksObjective() || p.Elsewhere != nil || p.Base.Duration > LongestInTurns {
 		return 0
 	}
 	return turn(c)
@@ -103,16 +104,14 @@ func (r *matrixRun) runJobs(ctx context.Context, jobs []*job) {
 	})
 	const attempts = 3 // one for each reason to repeat
 	for attempt := range attempts {
-		for _, j := range jobs {
-			j.task.Workload = r.lengthened(j.side)
-			j.task.attempt = attempt
-		}
+		r.planAttempt(jobs, attempt)
 		alone = alone || !r.shareDisk(jobs)
 		r.runOnce(ctx, jobs, alone)
-		if r.p.Budget == 0 || slices.ContainsFunc(jobs, r.faulty) {
+		if r.p.Budget == 0 {
 			return
 		}
 
+		jobs = slices.DeleteFunc(slices.Clone(jobs), r.faulty)
 		why := r.learn(jobs)
 		if !alone {
 			if falsified := r.checkTurns(jobs); falsified != "" {
@@ -120,10 +119,26 @@ func (r *matrixRun) runJobs(ctx context.Context, jobs []*job) {
 				alone = true
 			}
 		}
-		if why == "" || attempt == attempts-1 {
+		if why == "" || ctx.Err() != nil || attempt == attempts-1 {
 			return
 		}
 		r.p.Progress(Progress{Phase: PhaseRound, Block: jobs[0].rep.Block, Detail: why})
+	}
+}
+
+// planAttempt gives all jobs the time that the slowest needs: a short burst would flatter the others.
+func (r *matrixRun) planAttempt(jobs []*job, attempt int) {
+	var duration, warmup time.Duration
+	for _, j := range jobs {
+		w := r.lengthened(j.side)
+		duration = max(duration, w.Duration)
+		warmup = max(warmup, w.Warmup)
+	}
+	for _, j := range jobs {
+		j.task.Workload = j.w
+		j.task.Workload.Duration = duration
+		j.task.Workload.Warmup = warmup
+		j.task.attempt = attempt
 	}
 }
 

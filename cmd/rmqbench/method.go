@@ -30,10 +30,11 @@ func (f *runFlags) chooseMethod() error {
 	switch {
 	case budget && reps:
 		return usage("--budget with --reps: rounds end with one or the other, leave one of them out")
+	case budget && f.keep:
+		return usage("--budget with --keep: the stores of any number of rounds could fill the disk, use --reps")
 	case budget && f.against != "":
 		return usage("--budget with --against: that has a fixed number of rounds, compare the brokers with --broker=OLD,NEW")
 	}
-	// --keep must know its disk space beforehand.
 	f.decides = budget || !reps && !f.quick && !f.keep && f.against == ""
 	if f.resume && !budget {
 		if st, err := results.Open(f.out); err == nil { // the run reports other errors than a new directory
@@ -57,6 +58,9 @@ func (f *runFlags) chooseMethod() error {
 	if f.all.Changed("duration") {
 		if duration, _ = factor.Duration(f.duration); duration > bench.LongestInTurns { // plan reports the error
 			return nil
+		}
+		if slices.ContainsFunc(cells, needsLongRounds) {
+			f.notes = append(f.notes, "--duration="+f.duration+" is too short for this load, and can falsify its ratios: leave the flag out")
 		}
 	}
 	if f.workload != "" || f.kill || f.profileBroker || f.acrossHosts() || slices.ContainsFunc(cells, needsLongRounds) {

@@ -23,7 +23,7 @@ var distortions = []distortion{
 	{
 		text:  "Other work took over a quarter of the CPU or disk, so figures are worse",
 		gates: []string{nameForeignCPU, nameStealTime, nameForeignIO},
-		large: func(_ *Result, g Gate) bool { return g.Amount > largeShare },
+		large: func(_ *Result, g Gate) bool { return g.Amount > largeShare && g.Note != ofWritten },
 	},
 	{
 		text:  "The machine was swapping, so figures are worse",

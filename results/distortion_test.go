@@ -30,3 +30,16 @@ func TestDistortions(t *testing.T) {
 		require.Empty(t, warnings(0.2, 3))
 	}
 }
+
+// Proves that a large share of the few writes to a disk that was not probed is no warning.
+func TestForeignWritesWithoutProbe(t *testing.T) {
+	cell := resultstest.Matrix([]string{"async"}, []int{1}, []int{64})[0]
+	r := &results.Result{Part: results.PartClosed, MeasuredS: 1}
+	r.Resources.ForeignDevBytes = new(int64(50e6))
+	r.Resources.DevWriteBytes = new(int64(60e6))
+	r.Throughput.AckedPerS = 5000
+	r.Judge(cell, nil, nil)
+	require.Equal(t, results.GradeDisturbed, r.Grade)
+	run := results.Run{Cells: []*results.CellRuns{{Cell: cell, Reps: []*results.Rep{{Closed: r}}}}}
+	require.Empty(t, run.Distortions())
+}

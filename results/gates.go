@@ -241,6 +241,9 @@ func measuredGate(l *gateList, r *Result) {
 	}
 }
 
+// ofWritten marks a share of writes on a disk that was not probed. It does not show how busy the disk was.
+const ofWritten = "of what was written"
+
 // foreignWritesGate compares the writes of other processes with the bandwidth of the disk or, where that was not
 // probed, with the writes of the target. A log line does not disturb a target that writes next to nothing.
 func foreignWritesGate(l *gateList, r *Result, probe *Probe) {
@@ -254,7 +257,7 @@ func foreignWritesGate(l *gateList, r *Result, probe *Probe) {
 
 	foreign := float64(*res.ForeignDevBytes) / span
 	of := float64(*res.DevWriteBytes) / span
-	what := "of what was written"
+	what := ofWritten
 	if bw, ok := probe.WriteBW(); ok && bw > of {
 		of = bw
 		what = "of what the disk can write"

@@ -82,7 +82,7 @@ func viewLetters(ctx context.Context, v *visit, group string) (any, error) {
 		row.Resent, _ = v.Resent(ctx, group, m)
 		return row
 	}
-	d.Messages, err = browse(ctx, v.Admin, d.Topic, from, until, rowOf)
+	d.Messages, err = browse(ctx, v.Admin, d.Topic, from, until, cursor{}, rowOf)
 	d.More = len(d.Messages) == maxRows
 	return d, err
 }

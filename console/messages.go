@@ -43,6 +43,17 @@ type messagesView struct {
 	Choose   bool // the list has checkboxes; never set on this page
 	Messages []messageRow
 	Later    string // "from" of the next page
+	After    cursor // where the next page starts within that millisecond
+}
+
+// cursor names the last row of a page. Its time alone cannot, since one millisecond may hold several pages.
+type cursor struct {
+	Queue  string // as in [messageRow]; empty on the first page
+	Offset int64
+}
+
+func queueLabel(q client.MessageQueue) string {
+	return fmt.Sprint(q.BrokerName, " ", q.QueueID)
 }
 
 // messageRow is a message in a list. It does not reference the buffer of the response that carried the message.
@@ -80,7 +91,7 @@ func newMessageRow(_ context.Context, m *client.MessageExt) messageRow {
 	return messageRow{
 		At:            placeOf(m),
 		ID:            m.ID(),
-		Queue:         fmt.Sprint(m.Queue.BrokerName, " ", m.Queue.QueueID),
+		Queue:         queueLabel(m.Queue),
 		Offset:        m.QueueOffset,
 		Stored:        m.StoreTime,
 		Tags:          m.Tags(),
@@ -164,15 +175,15 @@ func viewMessages(ctx context.Context, v *visit) (any, error) {
 		found, err = v.MessagesByKey(ctx, d.Topic, d.Key, maxRows, from, until)
 	default:
 		d.Newest = from.IsZero()
-		d.Messages, err = browse(ctx, v.Admin, d.Topic, from, until, newMessageRow)
-		last := len(d.Messages) - 1
-		if !d.Newest && last == maxRows-1 {
-			next := d.Messages[last].Stored
-			if next.Equal(d.Messages[0].Stored) {
-				// The whole page has one timestamp. Move past it, or the next page would be the same.
-				next = next.Add(time.Millisecond)
-			}
-			d.Later = next.In(v.zone).Format("2006-01-02T15:04:05.000")
+		var after cursor
+		if offset, err := strconv.ParseInt(field("offset"), 10, 64); err == nil && !d.Newest {
+			after = cursor{Queue: field("queue"), Offset: offset}
+		}
+		d.Messages, err = browse(ctx, v.Admin, d.Topic, from, until, after, newMessageRow)
+		if !d.Newest && len(d.Messages) == maxRows {
+			last := d.Messages[maxRows-1]
+			d.Later = last.Stored.In(v.zone).Format("2006-01-02T15:04:05.000")
+			d.After = cursor{Queue: last.Queue, Offset: last.Offset}
 		}
 	}
 
@@ -186,12 +197,14 @@ func viewMessages(ctx context.Context, v *visit) (any, error) {
 }
 
 // browse returns the first maxRows messages of a topic that were stored between from and until. If from is zero, it
-// returns the newest ones, newest first. row reduces a message to the data that is shown.
+// returns the newest ones, newest first. Of those stored at from, it leaves out the ones up to after.
+// row reduces a message to the data that is shown.
 func browse(
 	ctx context.Context,
 	a *client.Admin,
 	topic string,
 	from, until time.Time,
+	after cursor,
 	row func(context.Context, *client.MessageExt) messageRow,
 ) ([]messageRow, error) {
 	queues, err := a.Queues(ctx, topic)
@@ -205,9 +218,17 @@ func browse(
 	rows := make([][]messageRow, readers)
 	err = overview.Each(ctx, readers, func(ctx context.Context, reader int) error {
 		for i := reader; i < len(queues); i += readers {
-			first, end, err := stretch(ctx, a.Client(), queues[i], from, until)
+			label, start := queueLabel(queues[i]), from
+			if label < after.Queue {
+				// Rows of one time are sorted by queue, so those of this queue have been shown.
+				start = from.Add(time.Millisecond)
+			}
+			first, end, err := stretch(ctx, a.Client(), queues[i], start, until)
 			if err != nil {
 				return err
+			}
+			if label == after.Queue {
+				first = max(first, min(after.Offset, end-1)+1)
 			}
 			if from.IsZero() {
 				first = max(first, end-maxRows)

@@ -307,13 +307,21 @@ func TestConsoleMessagesByPage(t *testing.T) {
 	v := c.visit()
 	c.Topic("Many", 3)
 	goclient.Produce(t, c.Producer(), "Many", 0, 120)
-	c.queued("Many", 120)
+	// The messages of a batch share their time, and these fill more than two pages.
+	var batch []*client.Message
+	for range 110 {
+		batch = append(batch, &client.Message{Topic: "Many", Body: []byte("at once")})
+	}
+	_, err := c.Producer().SendBatch(context.Background(), batch)
+	require.NoError(t, err)
+	c.queued("Many", 230)
 	require.Len(t, v.links("/messages?topic=Many"), 50)
 	next := regexp.MustCompile(`rel="next" href="([^"]+)"`)
 	seen := map[string]bool{}
 	pages := 0
 	for path := "/messages?topic=Many&from=2001-01-01T00:00"; path != ""; pages++ {
 		for _, l := range v.links(path) {
+			require.False(t, seen[l], "%s is listed twice", l)
 			seen[l] = true
 		}
 		_, page := v.read(v.http.Get(v.url + path))
@@ -322,8 +330,8 @@ func TestConsoleMessagesByPage(t *testing.T) {
 			path = html.UnescapeString(m[1])
 		}
 	}
-	require.Len(t, seen, 120)
-	require.LessOrEqual(t, pages, 10)
+	require.Len(t, seen, 230)
+	require.Equal(t, 5, pages)
 }
 
 // Proves that dead letters are listed by group, come to their group alone when they are sent again, chosen or all, are marked then and

@@ -52,7 +52,7 @@ func TestFifthMode(t *testing.T) {
 		require.NoError(t, err, out)
 
 		// The run describes the mode, so the report needs no broker.
-		out, err = run(t, dir, rmqbench, "report", "run")
+		out, err = run(t, dir, rmqbench, "report", "--details", "run")
 		require.NoError(t, err, out)
 		require.Regexp(t, `(?s)1 node .* D1a.*async slave .* D2.*sync slave .* D3.*raft, 3 nodes .* D4.*chain of 3 +[0-9.]+ k? +D4`, out)
 

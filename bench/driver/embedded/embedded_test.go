@@ -90,6 +90,7 @@ func TestLossIsFound(t *testing.T) {
 	cell := cellOf("async", "pwrite")
 	cell.Rate = "20000"
 	p := smallPlan(t, []results.Cell{cell}, nil)
+	p.Base.Duration = 300 * time.Millisecond // fits into MaxBytes
 	p.Keep, p.DataDir = true, t.TempDir()
 	d := p.Drivers["embedded"]
 	p.Drivers["embedded"] = breaking{d}

@@ -70,6 +70,7 @@ type endpoint struct {
 	handler Handler
 	log     *slog.Logger
 	flusher flusher
+	hangups hangups
 
 	limits
 	credentials auth.Credentials // of a client
@@ -260,30 +261,36 @@ func (f *flusher) push(c *Conn) {
 }
 
 // pop waits for a connection; nil when closed.
-func (f *flusher) pop() *Conn {
+func (f *flusher) pop() (c *Conn, slept bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for f.head == len(f.queue) {
 		if f.closed {
-			return nil
+			return nil, slept
 		}
+		slept = true
 		f.ready.Wait()
 	}
-	c := f.queue[f.head]
+	c = f.queue[f.head]
 	f.queue[f.head] = nil
 	f.head++
 	if f.head == len(f.queue) {
 		f.queue = f.queue[:0]
 		f.head = 0
 	}
-	return c
+	return c, slept
 }
 
 func (f *flusher) run() {
-	for c := f.pop(); c != nil; c = f.pop() {
-		// The goroutine that queued a frame often has more of them: let it go on before the system call.
-		runtime.Gosched()
+	var last *Conn
+	for c, slept := f.pop(); c != nil; c, slept = f.pop() {
+		// The goroutine that queued a frame often has more of them: let it go on before the system call. A yield for each
+		// connection would put every response behind all requests that are ready.
+		if slept || c == last {
+			runtime.Gosched()
+		}
 		c.flushed()
+		last = c
 	}
 }
 

@@ -26,22 +26,13 @@ func (c *Conn) run() {
 
 // readAll serves frames until the connection ends, and returns the reason.
 func (c *Conn) readAll() error {
-	first := true
-	for {
+	for first := true; ; first = false {
 		n, err := c.tr.read()
 		if err != nil {
-			c.rest()
-			// Stop has ended the read. Returning would close the connection, but its answers must still leave.
-			if c.stopped() {
-				c.parked.Store(true)
-				<-c.done
-			}
-			return err
+			return c.readEnded(err)
 		}
-		c.stats.bytesIn.Add(int64(n))
-		c.active.Store(c.ep.clock.Load())
+		c.received(n)
 		if first {
-			first = false
 			secured, err := c.greet()
 			if err != nil {
 				return err
@@ -50,21 +41,52 @@ func (c *Conn) readAll() error {
 				continue
 			}
 		}
-
-		full := c.in.end == len(c.in.b) && !c.in.own
-		err = c.serve()
-		c.ep.handler.Drained(c)
-		if err != nil {
-			c.rest()
+		if err := c.serveRead(); err != nil {
 			return err
 		}
-		// After a full inbox more bytes have most likely arrived. Skip one flush, never two in a row, so that their
-		// answers leave with these.
-		c.full = full && !c.full
-		if !c.full {
-			c.rest()
+		if s, ok := c.tr.(servingTransport); ok && first && s.watchHangup() {
+			return s.serveAll()
 		}
 	}
+}
+
+// servingTransport is a transport with a read loop of its own, which needs fewer system calls.
+type servingTransport interface {
+	// watchHangup prepares serveAll, and reports whether that can be used.
+	watchHangup() bool
+	// serveAll is the rest of [Conn.readAll].
+	serveAll() error
+}
+
+// received counts n bytes that were read.
+func (c *Conn) received(n int) {
+	c.stats.bytesIn.Add(int64(n))
+	c.active.Store(c.ep.clock.Load())
+}
+
+// readEnded returns the error of a read once the connection may be closed.
+func (c *Conn) readEnded(err error) error {
+	c.rest()
+	// Stop has ended the read. Returning would close the connection, but its answers must still leave.
+	if c.stopped() {
+		c.parked.Store(true)
+		<-c.done
+	}
+	return err
+}
+
+// serveRead serves the bytes of one read, and sends the responses.
+func (c *Conn) serveRead() error {
+	full := c.in.end == len(c.in.b) && !c.in.own
+	err := c.serve()
+	c.ep.handler.Drained(c)
+	// After a full inbox more bytes have most likely arrived. Skip one flush, never two in a row, so that their
+	// answers leave with these.
+	c.full = full && !c.full && err == nil
+	if !c.full {
+		c.rest()
+	}
+	return err
 }
 
 // rest is called when the reader is about to wait: the answers to what it has served leave.

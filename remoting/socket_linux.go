@@ -25,6 +25,9 @@ type socket struct {
 
 	readN   int
 	readErr error
+	drained bool // the last read has left nothing in the socket
+
+	loop readLoop
 
 	out      *outbox
 	blocked  bool
@@ -72,7 +75,8 @@ func (s *socket) read() (int, error) {
 func (s *socket) stepRead(fd uintptr) bool {
 	in := s.c.borrow()
 	for {
-		n, err := sysRead(int(fd), s.c.room(in))
+		room := s.c.room(in)
+		n, err := sysRead(int(fd), room)
 		s.c.stats.reads.Add(1)
 		switch {
 		case err == nil && n == 0:
@@ -82,6 +86,7 @@ func (s *socket) stepRead(fd uintptr) bool {
 		case err == nil:
 			in.end += n
 			s.readN = n
+			s.drained = n < len(room)
 			s.readErr = nil
 			return true
 		case errors.Is(err, unix.EAGAIN):
@@ -188,6 +193,7 @@ func (s *socket) pumpThrough(fd int, room [][]byte) (blocked bool, err error) {
 }
 
 func (s *socket) stopReading() {
+	s.loop.state.Or(loopStopped)
 	_ = s.conn.SetReadDeadline(time.Unix(1, 0))
 }
 
@@ -217,5 +223,8 @@ func (s *socket) hungUp() bool {
 
 func (s *socket) close() error {
 	_ = s.conn.SetLinger(-1) // fails where the peer has closed it
+	if s.loop.state.Or(loopStopped|loopClosed)&loopRunning != 0 {
+		return s.interrupt()
+	}
 	return s.conn.Close()
 }

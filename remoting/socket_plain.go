@@ -38,3 +38,6 @@ func (s *socket) close() error {
 	_ = s.tcp.SetLinger(-1) // fails where the peer has closed it
 	return s.tcp.Close()
 }
+
+// hangups is needed only by the tuned socket.
+type hangups struct{}

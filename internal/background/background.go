@@ -29,6 +29,7 @@ var (
 	turnstile struct {
 		sync.Mutex
 		credit int
+		poller Poller
 	}
 )
 
@@ -66,7 +67,7 @@ func Yield() {
 		return
 	}
 	began := time.Now()
-	awaitPoll()
+	turnstile.poller.Await()
 	turnstile.credit = int(min(time.Since(began)/creditTime, maxCredit))
 }
 

@@ -4,5 +4,8 @@ package background
 
 import "runtime"
 
-// awaitPoll only lets runnable goroutines go first: the poller of this system does not watch pipes.
-func awaitPoll() { runtime.Gosched() }
+// Poller has no pipe that the scheduler polls on this system.
+type Poller struct{}
+
+// Await only lets runnable goroutines go first.
+func (*Poller) Await() { runtime.Gosched() }

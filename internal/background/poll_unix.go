@@ -8,8 +8,9 @@ import (
 	"syscall"
 )
 
-// pipe is open from the first yield on, and guarded by the turnstile.
-var pipe struct {
+// Poller waits for the scheduler's next poll of the network. The zero value is ready, and keeps a pipe open from its first use
+// on. Not for concurrent use.
+type Poller struct {
 	r, w *os.File
 	raw  syscall.RawConn
 	step func(fd uintptr) bool
@@ -17,33 +18,32 @@ var pipe struct {
 	b    [1]byte
 }
 
-// awaitPoll returns once the scheduler has polled the network. It makes a pipe readable, and waits for the poller to
-// report that.
-func awaitPoll() {
-	if pipe.raw == nil && !openPipe() || pipe.raw.Read(pipe.step) != nil {
+// Await makes the pipe readable, and waits for the poller to report that.
+func (p *Poller) Await() {
+	if p.raw == nil && !p.open() || p.raw.Read(p.step) != nil {
 		runtime.Gosched()
 	}
 }
 
-// openPipe fails if the process has no descriptor left. The next yield tries again.
-func openPipe() bool {
+// open fails if the process has no descriptor left. The next call tries again.
+func (p *Poller) open() bool {
 	var err error
-	if pipe.r, pipe.w, err = os.Pipe(); err != nil {
+	if p.r, p.w, err = os.Pipe(); err != nil {
 		return false
 	}
-	pipe.step = stepPipe
-	pipe.raw, err = pipe.r.SyscallConn()
+	p.step = p.stepPipe
+	p.raw, err = p.r.SyscallConn()
 	return err == nil
 }
 
 // stepPipe is called before the wait and after it. Returning false waits.
-func stepPipe(fd uintptr) bool {
-	if !pipe.sent {
-		_, err := pipe.w.Write(pipe.b[:])
-		pipe.sent = err == nil
-		return !pipe.sent
+func (p *Poller) stepPipe(fd uintptr) bool {
+	if !p.sent {
+		_, err := p.w.Write(p.b[:])
+		p.sent = err == nil
+		return !p.sent
 	}
-	_, _ = syscall.Read(int(fd), pipe.b[:]) // the byte is there, and the descriptor does not block
-	pipe.sent = false
+	_, _ = syscall.Read(int(fd), p.b[:]) // the byte is there, and the descriptor does not block
+	p.sent = false
 	return true
 }

@@ -1,0 +1,5 @@
+//go:build !linux || plain
+
+package gather
+
+func yieldThread() {}

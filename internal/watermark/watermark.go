@@ -16,7 +16,11 @@ import (
 type Mark struct {
 	pos     atomic.Int64
 	waiting atomic.Int32 // length of the heap, readable without the lock
+	heard   atomic.Bool  // it has had a listener; in the cache line of pos
 	failed  atomic.Pointer[failure]
+
+	listeners atomic.Pointer[[]Listener] // replaced under mu
+	inline    atomic.Int32               // calls of Inline that have yet to run the listeners
 
 	mu   sync.Mutex
 	heap waiterHeap
@@ -48,6 +52,9 @@ func (m *Mark) Advance(x int64) {
 		if m.pos.CompareAndSwap(old, x) {
 			break
 		}
+	}
+	if m.heard.Load() && m.inline.Load() == 0 {
+		m.wakeListeners()
 	}
 	// A waiter first counts itself and then looks at the position; we wrote the position first and
 	// then look at the count. One of the two sees the other.
@@ -89,6 +96,7 @@ func (m *Mark) Fail(err error) {
 	if !m.failed.CompareAndSwap(nil, &failure{err}) {
 		return
 	}
+	m.wakeListeners()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for len(m.heap) > 0 {

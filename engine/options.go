@@ -128,8 +128,8 @@ type Options struct {
 	Framing Framing
 	// Format names the framing in the manifest: a store of another format is refused. "": plain.
 	Format string
-	// SyncAside syncs on a goroutine of its own under sync flush. The writer goes on, and an append that
-	// only has to be written does not wait for the disk. Acks and readers still wait for it.
+	// SyncAside keeps syncs off the goroutine that calls Append, so that its context ends the wait for a stalled disk, and
+	// makes WriteDirect write and sync by separate calls. Replication does not need it: writes go on during a sync anyway.
 	SyncAside bool
 	// Hidden opens the store with the records after its last confirmed position hidden and not
 	// dispatched, until SetConfirm shows them. It is for a node that must first compare its log with others.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path"
-	"runtime"
 	"sync"
 	"syscall"
 	"testing"
@@ -209,11 +208,6 @@ func TestAckMarksBehindCut(t *testing.T) {
 		s.Submit(&Append{Record: record("T", 0, nil, "k"), Done: func(a *Append) { done <- a }})
 		return done
 	}
-	parked := func(m *watermark.Mark) {
-		for m.Waiters() == 0 {
-			runtime.Gosched()
-		}
-	}
 
 	t.Run("marks", func(t *testing.T) {
 		s, replicated, size := begin(t, vfstest.NewHeap())
@@ -223,7 +217,6 @@ func TestAckMarksBehindCut(t *testing.T) {
 			replicated.Advance(size * (i + 1))
 			require.NoError(t, await(t, done).Err)
 		}
-		parked(replicated)
 		require.NoError(t, s.TruncateTo(size))
 		replicated.Rewind(size)
 		done := submit(s)
@@ -242,15 +235,12 @@ func TestAckMarksBehindCut(t *testing.T) {
 		kept, lost := submit(s), submit(s)
 		submit(s)
 		require.NoError(t, s.Flush(ctx))
-		parked(replicated)
 		require.NoError(t, s.TruncateTo(size))
 		require.ErrorIs(t, await(t, lost).Err, ErrIndeterminate)
-		parked(replicated)
 		fsys.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*00000000000000000000", Nth: 1, Stall: gate})
 		done := submit(s)
 		await(t, gate.Arrived())
-		replicated.Advance(1 << 40)
-		parked(&s.log.Ackable)
+		watermark.Inline(replicated, func() { replicated.Advance(1 << 40) })
 		require.Empty(t, done, "acked before it was flushed")
 		require.NoError(t, await(t, kept).Err)
 		gate.Open()

@@ -22,7 +22,7 @@ import (
 
 // Options configure a [Service]. Names in the tags are the Java property names.
 type Options struct {
-	// Engine is the store that is opened. AckMarks, Verdict, Hidden and SyncAside are set here.
+	// Engine is the store that is opened. AckMarks, Verdict and Hidden are set here.
 	Engine engine.Options
 	// Mode is Async or Sync: what an append waits for while this node leads. A slave that was promoted
 	// goes on in the mode of the master it has followed.

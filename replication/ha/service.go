@@ -181,7 +181,6 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 func (s *Service) openStore(ctx context.Context, follower bool) error {
 	var listenErr error
 	e := s.o.Engine
-	e.SyncAside = true
 	// Readers may not see the end of the log yet if another node can have replaced it.
 	e.Hidden = follower || s.mode == replication.Sync || len(s.rec.Slaves) > 0
 	// Also in an asynchronous pair: this node may follow a master in dual write later, and lead in its place.
@@ -473,7 +472,8 @@ func (s *Service) Append(ctx context.Context, rec []byte) (engine.Result, error)
 		cancel()
 	}
 
-	if !s.transfer.sync.Load() {
+	// The store would sync on this goroutine, where ctx cannot end the wait for a stalled disk.
+	if !s.transfer.sync.Load() && s.o.Engine.Flush != engine.SyncFlush {
 		if err := s.enter(); err != nil {
 			return engine.Result{}, err
 		}

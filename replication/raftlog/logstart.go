@@ -53,7 +53,6 @@ func OpenLogStore(ctx context.Context, o LogStoreOptions) (*LogStore, error) {
 	e.Format = FormatRaft
 	e.Framing = Framing{}
 	e.Hidden = true
-	e.SyncAside = true
 	e.AckMarks = append(e.AckMarks, &s.commitPos)
 	e.Dropping = func(d engine.Dropped) error {
 		return o.lost(fmt.Sprintf("the log reached %d and is truncated at %d: %v", d.To, d.From, d.Reason))

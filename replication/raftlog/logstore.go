@@ -19,7 +19,7 @@ import (
 // LogStoreOptions configure a log store.
 type LogStoreOptions struct {
 	// Engine are the options of the store that contains the log. Dir is the node's own directory. Format,
-	// Framing, Hidden, SyncAside and AckMarks are set here.
+	// Framing, Hidden and AckMarks are set here.
 	Engine engine.Options
 	Logger *slog.Logger // nil: silent
 

@@ -15,6 +15,7 @@ import (
 type ackBatch struct {
 	end        int64
 	head, tail *Append
+	err        error // it has failed, and waits for no position
 }
 
 // ackRing holds appends until the local position and all marks have passed them. The goroutine that writes or
@@ -24,13 +25,12 @@ type ackRing struct {
 	verdict func(end int64) error // Options.Verdict; may be nil
 	times   *sendtime.Recorder    // Options.Times; may be nil
 
-	mu      sync.Mutex // guards the next four fields; never held while Done runs
+	mu      sync.Mutex // guards the next three fields; never held while Done runs
 	local   int64      // the written position, or the flushed one under sync flush
 	batches []ackBatch // oldest first
 	running bool       // a goroutine is running completions
-	again   func()     // cancels the current wait of waitMarks after a cut
 
-	blocked chan struct{} // capacity 1: appends wait for a mark
+	moved chan struct{} // capacity 1: a mark has changed
 }
 
 // push adds a batch. Batches come in log order.
@@ -50,22 +50,20 @@ func (r *ackRing) passed() int64 {
 }
 
 // release raises the local position and completes the appends that all positions have passed. If
-// another goroutine is completing appends already, that one does it. The result is the position that
-// all have passed.
-func (r *ackRing) release(local int64) (pos int64) {
+// another goroutine is completing appends already, that one does it.
+func (r *ackRing) release(local int64) {
 	r.mu.Lock()
 	r.local = max(r.local, local)
 	if r.running {
-		pos = r.passed()
 		r.mu.Unlock()
-		return pos
+		return
 	}
 
 	// Completions run without the lock, one goroutine at a time, so that they keep the order of the log.
 	r.running = true
 	for {
-		pos = r.passed()
-		if len(r.batches) == 0 || r.batches[0].end > pos {
+		pos := r.passed()
+		if len(r.batches) == 0 || r.batches[0].end > pos && r.batches[0].err == nil {
 			break
 		}
 
@@ -77,22 +75,18 @@ func (r *ackRing) release(local int64) (pos int64) {
 		}
 
 		r.mu.Unlock()
-		r.times.Release(b.end, pos, !r.open())
-		var err error
-		if r.verdict != nil {
-			err = r.verdict(b.end)
+		err := b.err
+		if err == nil {
+			r.times.Release(b.end, pos, !r.open())
+			if r.verdict != nil {
+				err = r.verdict(b.end)
+			}
 		}
 		complete(b.head, err)
 		r.mu.Lock()
 	}
 	r.running = false
-
-	// The appends that are left wait for a mark. Wake waitUncut, which sleeps while the marks are open.
-	if len(r.batches) > 0 && pos < r.local {
-		run.Wake(r.blocked)
-	}
 	r.mu.Unlock()
-	return pos
 }
 
 // open reports whether all marks are at the largest position, so that no append waits for them. That is the case in a
@@ -107,24 +101,17 @@ func (r *ackRing) open() bool {
 }
 
 // fail completes all waiting appends with err, except those that all positions have passed: these
-// get their verdict.
+// get their verdict. As in release, a goroutine that is completing appends already does it.
 func (r *ackRing) fail(err error) {
 	r.mu.Lock()
-	batches := r.batches
 	pos := r.passed()
-	r.batches = nil
-	r.mu.Unlock()
-
-	for _, b := range batches {
-		outcome := err
-		if b.end <= pos {
-			outcome = nil
-			if r.verdict != nil {
-				outcome = r.verdict(b.end)
-			}
+	for i := range r.batches {
+		if b := &r.batches[i]; b.end > pos && b.err == nil {
+			b.err = err
 		}
-		complete(b.head, outcome)
 	}
+	r.mu.Unlock()
+	r.release(0)
 }
 
 // cut removes the appends that end after pos, and returns them for the caller to fail. It lowers the
@@ -133,9 +120,6 @@ func (r *ackRing) cut(pos int64) []ackBatch {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.local = min(r.local, pos)
-	if r.again != nil {
-		r.again()
-	}
 
 	n := 0
 	for n < len(r.batches) && r.batches[n].end <= pos {
@@ -146,7 +130,7 @@ func (r *ackRing) cut(pos int64) []ackBatch {
 
 	// If pos is inside the first lost batch, split that batch: the appends up to pos go on waiting.
 	if len(lost) > 0 && lost[0].head.end <= pos {
-		kept := ackBatch{head: lost[0].head, tail: lost[0].head}
+		kept := ackBatch{head: lost[0].head, tail: lost[0].head, err: lost[0].err}
 		for kept.tail.next.end <= pos {
 			kept.tail = kept.tail.next
 		}
@@ -158,59 +142,30 @@ func (r *ackRing) cut(pos int64) []ackBatch {
 	return lost
 }
 
-// waitMarks runs completions when a mark of another owner advances, until ctx ends.
-func (r *ackRing) waitMarks(ctx context.Context, written *watermark.Mark) error {
-	for ctx.Err() == nil {
-		if err := r.waitUncut(ctx, written); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+// Wake implements [watermark.Listener].
+func (r *ackRing) Wake() { run.Wake(r.moved) }
 
-// waitUncut runs completions as the marks advance. It returns when ctx ends, or when the log is cut: a cut lowers the
-// positions, so the wait must begin again.
-func (r *ackRing) waitUncut(ctx context.Context, written *watermark.Mark) error {
-	uncut, again := context.WithCancel(ctx)
-	defer again()
-	r.mu.Lock()
-	r.again = again
-	r.mu.Unlock()
+// React implements [watermark.Listener].
+func (r *ackRing) React() { r.release(0) }
 
-	for {
-		at := r.release(0)
-
-		// With open marks the writer completes everything itself, so do not wake up for each write.
-		if r.open() {
-			select {
-			case <-r.blocked:
-				continue
-			case <-uncut.Done():
-				return nil
-			}
-		}
-
-		// Wait beyond what was released, not beyond the present marks, which may have moved since.
-		if err := r.waitBeyond(uncut, at, written); err != nil {
-			if uncut.Err() != nil {
-				return nil // cut, or ctx has ended
-			}
-			return err
-		}
-	}
-}
-
-// waitBeyond returns when all marks, and written, are larger than at.
-func (r *ackRing) waitBeyond(ctx context.Context, at int64, written *watermark.Mark) error {
+// waitMarks runs the completions that the owners of the marks do not run themselves, until ctx ends or a mark fails.
+func (r *ackRing) waitMarks(ctx context.Context) error {
 	for _, m := range r.marks {
-		if m.Load() > at {
-			continue
+		defer watermark.Listen(m, r)()
+	}
+	for {
+		r.release(0)
+		for _, m := range r.marks {
+			if err := m.Err(); err != nil {
+				return err
+			}
 		}
-		if err := m.Wait(ctx, at+1); err != nil {
-			return err
+		select {
+		case <-r.moved:
+		case <-ctx.Done():
+			return nil
 		}
 	}
-	return written.Wait(ctx, at+1)
 }
 
 // complete runs Done for a and for the appends linked after it. If err is not nil, they fail with it.
@@ -228,15 +183,18 @@ func complete(a *Append, err error) {
 
 // Abandon fails all appends that wait for their acknowledgement.
 func (l *CommitLog) Abandon(err error) {
-	// Without writeMu a group on its way from pending to the ring would be missed.
-	l.writeMu.Lock()
-	defer l.writeMu.Unlock()
-
 	l.mu.Lock()
+	l.pushPending()
+	l.mu.Unlock()
+	l.acks.fail(err)
+}
+
+// pushPending moves the pending appends to the ring. Called with mu held, so that they are always in one of the two.
+func (l *CommitLog) pushPending() ackBatch {
 	batch := l.pending
 	l.pending = ackBatch{}
-	l.mu.Unlock()
-
-	l.acks.fail(err)
-	complete(batch.head, err)
+	if batch.head != nil {
+		l.acks.push(batch)
+	}
+	return batch
 }

@@ -104,8 +104,13 @@ func (l *CommitLog) Append(ctx context.Context, rec []byte) (Result, error) {
 		return Result{}, err
 	}
 
+	if l.o.SyncAside {
+		l.pipeline.Write()
+	} else {
+		l.pipeline.Commit()
+	}
+
 	// Check done alone first: a record that is acked already must not be reported as indeterminate.
-	l.writeInline(w.end)
 	select {
 	case <-w.done:
 	default:

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/engine/internal/commit"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
@@ -27,9 +28,8 @@ const (
 // CommitLog is the one sequential log of all topics: segments of equal size, written by one
 // goroutine at a time from append buffers (org.apache.rocketmq.store.CommitLog).
 //
-// Records get their offsets under mu and are copied into the newest chunk. The goroutine that holds writeMu writes the
-// gathered records with one call, syncs them under sync flush, and releases the acks. That goroutine is the writer, or
-// a blocking Append that finds writeMu free (writer.go).
+// Records get their offsets under mu and are copied into the newest chunk. The pipeline takes them from there, by the steps of
+// writer.go.
 type CommitLog struct {
 	frame.Format
 
@@ -65,20 +65,16 @@ type CommitLog struct {
 	closing  bool       // no more appends; records that have an offset are still written
 	verbatim bool       // AppendRaw or TruncateTo came last: the next queue offsets must be adopted
 
-	writeMu sync.Mutex // held to write log bytes, and to sync them under sync flush
-	scratch []byte     // 2 pages, under writeMu
-	iov     [2][]byte  // under writeMu
-	group   int64      // records in the last synced group, under writeMu
-	grouped int64      // records when the last group was taken, under writeMu
+	pipeline *commit.Pipeline
 
-	throttle throttle     // under writeMu
-	lastSync atomic.Int64 // its duration in ns
+	// Of the write that is under way.
+	scratch  []byte // 2 pages
+	iov      [2][]byte
+	throttle throttle
 
-	idle      atomic.Bool   // the writer sleeps; the goroutine that clears it sends on wake
-	wake      chan struct{} // capacity 1; see WakeWriter
+	lastSync  atomic.Int64  // its duration in ns
 	flushKick chan struct{} // capacity 1; see kickFlush
 	flushNow  atomic.Int64  // flush at least up to here
-	syncing   sync.Mutex    // one flush at a time outside the writer
 
 	Short atomic.Pointer[error] // space runs short: producers are refused
 	Full  atomic.Pointer[error] // the disk is full: all appends are refused
@@ -106,9 +102,14 @@ func New(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.Cache, qu
 		queues:    queues,
 		Chunks:    newChunkList(int(min(chunkBytes, o.SegmentBytes)), o.TailCache),
 		scratch:   make([]byte, 2*disk.PageBytes),
-		wake:      make(chan struct{}, 1),
 		flushKick: make(chan struct{}, 1),
 	}
+	l.pipeline = commit.New(commit.Env{
+		Log:       steps{l},
+		Written:   &l.Written,
+		Flushed:   &l.Flushed,
+		SyncFlush: o.Flush == SyncFlush,
+	})
 	if l.now = o.StoreClock; l.now == nil {
 		l.now = steady.New(o.Clock, o.Logger).Now
 	}
@@ -118,7 +119,7 @@ func New(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.Cache, qu
 	l.acks.marks = o.AckMarks
 	l.acks.times = o.Times
 	l.acks.verdict = o.Verdict
-	l.acks.blocked = make(chan struct{}, 1)
+	l.acks.moved = make(chan struct{}, 1)
 	l.Format = frame.NewFormat(o.Framing, o.SegmentBytes, &l.Dispatched)
 	l.Confirm.Store(math.MaxInt64)
 	l.tuned.Store(o)

@@ -7,7 +7,7 @@
 //
 //	commitlog options lifecycle    the positions and the state; open, start, close
 //	append frame place chunk       the ways in; offsets and room under the append lock; the memory in front of the log
-//	writer writemode groupcommit   from that memory to the disk; the ways to write; how long a sync waits for more
+//	writer writemode flusher       the steps of package commit; the ways to write; the syncs of async flush
 //	throttle                       pauses before the limit of unflushed bytes
 //	acks dispatchpace              acknowledgements; when the dispatcher runs
 //	sources                        the copies of the log on this node, for a scanner

@@ -20,10 +20,8 @@ type Editing struct {
 // Edit calls f with all locks of the log, unless the log has ended. The owner's locks have their places in the lock order: a
 // checkpoint flushes the log, and the dispatcher reads it. dispatcher may be nil.
 func (l *CommitLog) Edit(checkpoints, dispatcher sync.Locker, f func(*Editing) error) error {
-	l.writeMu.Lock()
-	defer l.writeMu.Unlock()
-	l.writeAll() // records with an offset go to the file first, so that a truncation can copy them
-	for _, lock := range []sync.Locker{checkpoints, &l.syncing, dispatcher, &l.mu} {
+	defer l.pipeline.PauseWrites()() // records with an offset go to the file first, so that a truncation can copy them
+	for _, lock := range []sync.Locker{checkpoints, l.pipeline.Syncs(), dispatcher, &l.mu} {
 		if lock != nil {
 			lock.Lock()
 			defer lock.Unlock()
@@ -152,7 +150,8 @@ func (e *Editing) dropAfter(pos int64) {
 // Reattach writes the open segment m to its path again, and reports whether the log still has it.
 func (l *CommitLog) Reattach(m *mappedfile.MappedFile, checkpoints sync.Locker) (bool, error) {
 	// Nothing may write to the old file, or retire it, while it is copied.
-	for _, lock := range []sync.Locker{&l.writeMu, checkpoints, &l.syncing} {
+	defer l.pipeline.PauseWrites()()
+	for _, lock := range []sync.Locker{checkpoints, l.pipeline.Syncs()} {
 		lock.Lock()
 		defer lock.Unlock()
 	}
@@ -183,7 +182,7 @@ func (l *CommitLog) failAppends(lost []ackBatch, err error) {
 			complete(b.head, disk.ErrIndeterminate)
 		}
 		if err != nil {
-			l.failWaiters(err, ackBatch{})
+			l.failWaiters(err)
 		}
 		return nil
 	})
@@ -192,8 +191,8 @@ func (l *CommitLog) failAppends(lost []ackBatch, err error) {
 // Overwrite replaces corrupt bytes within one segment by b, durably. cuts is the number of truncations when b was
 // chosen.
 func (l *CommitLog) Overwrite(pos int64, b []byte, cuts int64) error {
-	l.syncing.Lock()
-	defer l.syncing.Unlock()
+	l.pipeline.Syncs().Lock()
+	defer l.pipeline.Syncs().Unlock()
 	if l.Cuts.Load() != cuts {
 		return errTruncated
 	}

@@ -42,7 +42,7 @@ func (l *CommitLog) flushFrom(pos int64) error {
 	if err := l.startWriteback(pos, l.Written.Load()); err != nil {
 		return err
 	}
-	return l.syncTo(l.Written.Load())
+	return l.syncRange(pos, l.Written.Load())
 }
 
 // TestFlushLeavesOldSegmentsAlone proves that a flush looks only at the segments that it flushes, so that it costs the same

@@ -113,7 +113,7 @@ func (l *CommitLog) placeVerbatim(pos int64, b []byte) (room, int64, error) {
 // WaitWritten returns when everything below end is in the page cache, and writes it here if no other goroutine
 // is writing.
 func (l *CommitLog) WaitWritten(ctx context.Context, end int64) error {
-	l.writeInline(end)
+	l.pipeline.Write()
 	if l.Written.Load() >= end {
 		return nil
 	}

@@ -32,7 +32,7 @@ func (l *CommitLog) Recovered(end, flushed, shown, known, newest int64) error {
 	l.verbatim = known < end // the queues lack the hidden records
 	l.lastTime = newest
 	if l.o.Flush == SyncFlush {
-		return l.syncTo(end)
+		return l.syncRange(l.Flushed.Load(), end)
 	}
 	return nil
 }
@@ -62,19 +62,14 @@ func (l *CommitLog) Start(tasks *run.Group, onSpace func(error)) {
 
 	l.tasks = tasks
 	l.writer = run.New(context.Background(), "engine/writer")
-	l.writer.Go("writer", l.runWriter)
+	l.pipeline.Start(l.writer)
 	tasks.Go("allocator", l.Alloc.Run)
 	tasks.Go("recycler", l.Pages.run)
-	switch {
-	case l.o.Flush == AsyncFlush:
+	if l.o.Flush == AsyncFlush {
 		tasks.Go("flusher", l.runFlusher)
-	case l.o.SyncAside:
-		tasks.Go("syncer", l.runSyncer)
 	}
 	if len(l.o.AckMarks) > 0 {
-		tasks.Go("acks", func(ctx context.Context) error {
-			return l.acks.waitMarks(ctx, &l.Ackable)
-		})
+		tasks.Go("acks", l.acks.waitMarks)
 	}
 }
 
@@ -88,7 +83,7 @@ func (l *CommitLog) Drain() error {
 	if err := errors.Join(poisoned, l.writer.Wait()); err != nil {
 		return err
 	}
-	if err := l.flushWritten(); err != nil {
+	if err := l.pipeline.Flush(); err != nil {
 		return err
 	}
 	// Any appends that are left wait for the marks of other owners.

@@ -35,7 +35,7 @@ type recycler struct {
 	kept int64                // keptCached, but for tests
 	kick chan struct{}        // capacity 1: a step was slow
 
-	// Under CommitLog.writeMu.
+	// Of the write that is under way.
 	stepPos, samplePos int64
 	stepBegan          time.Time
 	sampled            int64 // bytes of this step's samples
@@ -46,7 +46,7 @@ type recycler struct {
 	next     int64        // the pages before it are released; run's own
 }
 
-// write writes n bytes of the log at pos, and now and then measures the cost. The caller holds writeMu.
+// write writes n bytes of the log at pos, and now and then measures the cost.
 func (r *recycler) write(m *mappedfile.MappedFile, bufs [][]byte, pos, n int64) error {
 	if n < sampleBytes || pos >= r.samplePos && pos < r.samplePos+sampleGap {
 		return m.WritevAt(bufs, pos)
@@ -119,8 +119,7 @@ func (r *recycler) release() {
 
 // RecycleByHand lets a test take the place of the CPU clock and of the goroutine that releases. One step stays cached.
 func (l *CommitLog) RecycleByHand(cpu func() time.Duration) (kick <-chan struct{}, release func()) {
-	l.writeMu.Lock()
-	defer l.writeMu.Unlock()
+	defer l.pipeline.PauseWrites()()
 	l.Pages = &recycler{l: l, cpu: cpu, kept: RecycleStep, kick: make(chan struct{}, 1)}
 	return l.Pages.kick, l.Pages.release
 }

@@ -34,7 +34,7 @@ func (t *throttle) pause(n, room, flushed int64, lastSync time.Duration, now tim
 	return pause
 }
 
-// slowDown pauses after the write of [from, to) under async flush. The caller holds writeMu.
+// slowDown pauses after the write of [from, to) under async flush. No other write starts meanwhile.
 func (l *CommitLog) slowDown(from, to int64) {
 	flushed := l.Flushed.Load()
 	room := l.o.MaxUnflushed - (to - flushed)

@@ -276,6 +276,7 @@ func (d *Dispatcher) announce(it *queue.Item) (enough bool) {
 	if !r.SysFlag.ConsumesOffset() || !d.l.Pace.Watched(it.Hash) {
 		return true
 	}
+	d.l.Pace.Announced()
 	d.arrival = Arrival{
 		Topic:       r.Topic,
 		QueueID:     r.QueueID,

@@ -38,7 +38,7 @@ func TestDispatchPace(t *testing.T) {
 				}
 				late := 0
 				for range appends {
-					time.Sleep(max(c.gap, 11*time.Microsecond))
+					time.Sleep(max(c.gap, 101*time.Microsecond))
 					mustAppend(t, s, record("T", 0, nil, "k"))
 					if c.each != nil {
 						c.each(t, s)

@@ -10,14 +10,16 @@ import (
 
 const (
 	// DispatchPause is the interval of a dispatcher that no reader waits for.
-	DispatchPause = time.Millisecond
+	DispatchPause = 4 * time.Millisecond
 	// BusyWrites is the number of writes in a DispatchPause from which one timer costs less than their wake-ups.
-	BusyWrites = 16
+	BusyWrites = 4
+	// pausedBytes is the most that may gather in a pause. More would leave the processor's cache, and hold up sends.
+	pausedBytes = 512 << 10
 )
 
 // dispatchPace lets the dispatcher pause between its rounds while the log gets many small writes and no reader waits
-// for them. Waking it for each costs as much CPU as the write. Frames and the bytes of another log are not
-// parsed when they are appended, so they count as awaited.
+// for them. Waking it for each costs as much CPU as the write. The bytes of another log are not parsed when they
+// are appended, so on a replica the first record for a waiting reader may wait for the end of a pause.
 type dispatchPace struct {
 	l *CommitLog
 	// watches counts the watchers of queues by their hash, so that the dispatcher loads only one counter for each record.
@@ -33,6 +35,8 @@ type dispatchPace struct {
 	since  time.Time // the start of the period in which writes are counted
 	writes int64     // of the log at that time
 	pos    int64     // dispatched at that time
+
+	announced bool // since that time
 }
 
 // Hurry has everything that is appended by now dispatched without a pause.
@@ -51,6 +55,9 @@ func (p *dispatchPace) placed(hash uint64) {
 		p.Hurry()
 	}
 }
+
+// Announced notes that the dispatcher has found a record of a watched queue.
+func (p *dispatchPace) Announced() { p.announced = true }
 
 // During keeps the dispatcher from pausing while wait runs.
 func (p *dispatchPace) During(wait func() error) error {
@@ -72,6 +79,8 @@ func (p *dispatchPace) Pause(ctx context.Context) {
 	p.since = time.Now()
 	p.writes = writes
 	p.pos = p.l.Dispatched.Load()
+	busy = busy && p.pos-began <= pausedBytes && !p.announced
+	p.announced = false
 
 	// The flag comes first: either this goroutine sees a reader, or that reader sees the flag.
 	p.paused.Store(true)

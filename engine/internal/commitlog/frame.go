@@ -77,8 +77,8 @@ func (l *CommitLog) placeFrame(f *Frame, need, millis int64) (room, int64, error
 	// Seal before extend: the bytes of a chunk must not change once they are published.
 	f.Seal(b, f.Pos)
 	l.extend(c, need)
-	l.Pace.Hurry()
 	for _, a := range f.As {
+		l.Pace.placed(a.hash)
 		end := a.Result.Pos + int64(len(a.Record))
 		l.queueAck(a, end)
 	}
@@ -104,7 +104,6 @@ func (l *CommitLog) placeVerbatim(pos int64, b []byte) (room, int64, error) {
 	c := l.chunkFor(pos, need)
 	copy(c.Buf[c.filled.Load():], b)
 	l.extend(c, need)
-	l.Pace.Hurry()
 	l.RawBytes.Add(need)
 	l.verbatim = true
 	return roomOK, 0, nil
@@ -217,7 +216,6 @@ func (l *CommitLog) placeRaw(pos int64, b []byte) (int, room, int64, error) {
 	copy(c.Buf[c.filled.Load():], b[:n])
 	c.filled.Add(n)
 	l.Tail.Store(tail + n)
-	l.Pace.Hurry()
 	l.RawBytes.Add(n)
 
 	// The queue offsets are in the bytes. Before the next append of its own, this node must read them.

@@ -29,7 +29,8 @@
 //
 //	writer       writes what was appended; syncs it under [SyncFlush]
 //	flusher      starts write-back and syncs periodically under [AsyncFlush]
-//	syncer       syncs beside the writer, with Options.SyncAside
+//	write-ahead  writes during a sync that is slow, or for which much waits
+//	zeros        writes zeros ahead of small syncs
 //	acks         completes appends when further marks advance, with Options.AckMarks
 //	dispatcher   feeds queues and index
 //	allocator    prepares the next segment

@@ -79,7 +79,8 @@ type AllocatorOptions struct {
 	Fill Fill
 	// Appended returns the end of the log, which sets the pace of filling. nil: the log is always idle.
 	Appended func() int64
-	// Syncs returns the number of syncs of the log so far. Filling pauses while many messages share a sync.
+	// Syncs returns the number of syncs of the log so far. Filling pauses while the log is appended to or synced, and
+	// leaves the rest to [Allocator.FillAhead].
 	// nil: every file is filled.
 	Syncs func() int64
 	// OnError is called with the error when the allocator starts to fail, and with nil when it recovers.
@@ -109,8 +110,9 @@ type Allocator struct {
 	filled     atomic.Int64 // see FilledBytes
 
 	// Only Run uses these.
-	direct bool // direct I/O has not failed yet
-	slow   bool // the lack of fallocate has been logged
+	direct  bool  // direct I/O has not failed yet
+	slow    bool  // the lack of fallocate has been logged
+	reached int64 // the end of the zeros in the file that is being made
 }
 
 // NewAllocator makes the allocator of q. Leftovers of an earlier process in the making directory
@@ -344,6 +346,7 @@ func (a *Allocator) make(ctx context.Context, start int64) (err error) {
 		}
 	}()
 
+	a.reached = 0
 	prepared, err := a.reserve(ctx, made, f)
 	if err != nil {
 		return err
@@ -354,6 +357,7 @@ func (a *Allocator) make(ctx context.Context, start int64) (err error) {
 
 	m := newFile(&q.o, f, name, start)
 	m.prepared = prepared
+	m.filled = a.reached
 	// Only a synced file goes into the log: after a crash a segment there has its full size.
 	placed, err = q.place(m, made)
 	if !placed {
@@ -467,6 +471,7 @@ func (a *Allocator) fill(
 		}
 		a.filled.Add(n)
 		off += n
+		a.reached = off
 		if writeback != nil && off%stride == 0 {
 			err := writeback.StartWriteback(off-stride, stride)
 			if err != nil && !errors.Is(err, errors.ErrUnsupported) {

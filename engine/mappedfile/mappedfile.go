@@ -44,7 +44,8 @@ type MappedFile struct {
 	path        string
 	f           vfs.File
 	o           *Options
-	prepared    bool // zeros were written to all of it
+	prepared    bool  // zeros were written to all of it
+	filled      int64 // the end of the zeros, from the start of the file
 
 	mu    sync.Mutex // guards w and ended
 	w     Writer     // nil until the first use

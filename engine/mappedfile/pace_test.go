@@ -9,7 +9,7 @@ import (
 )
 
 // TestPace fills a file on a simulated disk beside a log that grows at a constant rate. The file has to be full before the log
-// needs it, and the disk may not be asked for much more than that takes. Where many messages share a sync nothing is filled, unless it must be.
+// needs it, and the disk may not be asked for much more than that takes. Beside appends nothing is filled, unless it must be.
 func TestPace(t *testing.T) {
 	const (
 		size = int64(1 << 30)
@@ -23,11 +23,10 @@ func TestPace(t *testing.T) {
 		sync int64   // bytes appended a sync; 0: the file must be full
 	}{
 		{"no appends", size / 2, 0, disk, 1 << 10},
-		{"a lone producer", size, 2 << 20, 1.4*(2<<20) + paceFloor, 1 << 10},
-		{"steady", size, 100 << 20, 1.4*100<<20 + paceFloor, 32 << 10},
-		{"the log is near its end", size / 8, 50 << 20, 8*1.4*50<<20 + paceFloor, 32 << 10},
-		{"many share a sync", size, 100 << 20, 20 << 20, 128 << 10},
-		{"without fallocate", size, 100 << 20, 1.4*100<<20 + paceFloor, 0},
+		{"a lone producer", size, 2 << 20, 1.4*(2<<20) + paceFloor, 0},
+		{"steady", size, 100 << 20, 1.4*100<<20 + paceFloor, 0},
+		{"the log is near its end", size / 8, 50 << 20, 8*1.4*50<<20 + paceFloor, 0},
+		{"the disk is busy with syncs", size, 100 << 20, 1 << 20, 32 << 10},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			now, began := time.Unix(0, 0), time.Unix(0, 0)
@@ -46,24 +45,9 @@ func TestPace(t *testing.T) {
 				}
 			}
 			require.Less(t, end(), size, "the log had to wait")
-			require.Equal(t, c.sync <= paceGroup, filled == size, "%d filled", filled)
+			require.Equal(t, c.sync == 0 || c.rate == 0, filled == size, "%d filled", filled)
 			require.LessOrEqual(t, float64(filled)/now.Sub(began).Seconds(), 1.01*c.most)
 		})
-	}
-}
-
-// Proves that the size of syncs decides also where the log passes through a file in less than a second.
-func TestPaceJudgesShortLivedFiles(t *testing.T) {
-	const size = 64 << 20
-	for sync, fills := range map[int64]bool{16 << 10: true, 512 << 10: false} {
-		var end, filled int64
-		p := pace{start: size, size: size, syncs: func() int64 { return end / sync }}
-		for now := time.Unix(0, 0); end < size/2; now, end = now.Add(time.Millisecond), end+128<<10 {
-			if p.wait(filled, end, now) == 0 {
-				filled += fillStep
-			}
-		}
-		require.Equal(t, fills, filled > 0, "%d bytes filled beside syncs of %d", filled, sync)
 	}
 }
 
@@ -74,7 +58,8 @@ func TestPaceWaitsForNeed(t *testing.T) {
 	require.Positive(t, p.wait(fillStep, 0, now))
 	require.Positive(t, p.wait(fillStep, 100<<20, now.Add(time.Minute)))
 	require.False(t, p.due(100<<20, now.Add(time.Minute)))
-	require.Zero(t, p.wait(fillStep, 200<<20, now.Add(2*time.Minute)))
+	require.Positive(t, p.wait(fillStep, 200<<20, now.Add(2*time.Minute)))
+	require.Zero(t, p.wait(fillStep, 200<<20, now.Add(3*time.Minute)))
 	require.Zero(t, (&pace{start: 1 << 30, size: 1 << 30}).wait(fillStep, 0, now))
 }
 
@@ -94,7 +79,7 @@ func TestYieldEndsForWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := NewAllocator(nil, AllocatorOptions{})
 		began := time.Now()
-		busy := &pace{append: began, grouped: true}
+		busy := &pace{append: began, syncs: func() int64 { return 0 }}
 		done := make(chan error, 1)
 		go func() {
 			_, err := a.yield(t.Context(), busy, fillStep)

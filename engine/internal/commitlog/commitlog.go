@@ -66,6 +66,7 @@ type CommitLog struct {
 	verbatim bool       // AppendRaw or TruncateTo came last: the next queue offsets must be adopted
 
 	pipeline *commit.Pipeline
+	zeros    zeros
 
 	// Of the write that is under way.
 	scratch  []byte // 2 pages

@@ -169,6 +169,7 @@ func (l *CommitLog) forgetChunks() {
 	l.Coverage.Wanted.Clear()
 	l.Cuts.Add(1)
 	l.cur = nil
+	l.zeros.due.Store(0)
 }
 
 // failAppends fails the appends that a truncation removed, and all others if err has poisoned the store. Completions

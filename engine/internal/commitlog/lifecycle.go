@@ -62,6 +62,10 @@ func (l *CommitLog) Start(tasks *run.Group, onSpace func(error)) {
 
 	l.tasks = tasks
 	l.writer = run.New(context.Background(), "engine/writer")
+	if o.Fill == mappedfile.FillDirect && l.o.overwrites() {
+		l.zeros.kick = make(chan struct{}, 1)
+		l.writer.Go("zeros", l.runZeros)
+	}
 	l.pipeline.Start(l.writer)
 	tasks.Go("allocator", l.Alloc.Run)
 	tasks.Go("recycler", l.Pages.run)

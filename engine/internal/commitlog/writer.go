@@ -53,6 +53,7 @@ func (s steps) Publish(from, to int64) {
 	l := s.l
 	if l.o.Flush == SyncFlush {
 		l.o.Times.Synced(to)
+		l.zeros.synced(from, to)
 	} else if to-l.kickedTo.Load() >= writebackGap {
 		// Early write-back keeps the next sync short.
 		l.kickedTo.Store(to)

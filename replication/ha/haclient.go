@@ -22,6 +22,9 @@ const (
 	handshakeTime = 5 * time.Second
 	minBackoff    = 20 * time.Millisecond
 	maxBackoff    = time.Second
+
+	// writeAckGap is the least time between the acks of unsynced bytes, where only synced ones count.
+	writeAckGap = 5 * time.Millisecond
 )
 
 var (
@@ -384,6 +387,7 @@ type HAClient struct {
 	durable bool // acks count once synced
 
 	unacked int          // log bytes taken since the last ack of them; only the reading goroutine uses it
+	ackedAt int64        // the time of that ack, on the clock of hops
 	meta    atomic.Int64 // number of the newest document that was taken
 }
 
@@ -396,6 +400,7 @@ func (s *Service) stream(ctx context.Context, c *peerConn, w Welcome) error {
 		epoch:   w.Epochs.Last(),
 		epochs:  w.Epochs,
 		durable: w.Durable,
+		ackedAt: -int64(writeAckGap),
 	}
 	c.limit = FrameMeta.maxBody()
 
@@ -406,10 +411,11 @@ func (s *Service) stream(ctx context.Context, c *peerConn, w Welcome) error {
 		_ = g.Wait() // the reader has seen the same error
 	}()
 	if w.Durable {
+		flushed := s.Flushed() // the first ack covers it
 		// The syncer closes the connection when it fails, which ends the read loop below.
 		g.Go("syncer", func(ctx context.Context) error {
 			defer c.close()
-			return hc.syncs(ctx)
+			return hc.syncs(ctx, flushed)
 		})
 	}
 
@@ -480,6 +486,12 @@ func (hc *HAClient) take(ctx context.Context, h Header, body []byte) error {
 	if hc.c.br.Buffered() >= HeaderBytes && hc.unacked < MaxDataBytes {
 		return nil
 	}
+	// So does the ack of the sync, which is the one that the master waits for.
+	now := s.hops.now()
+	if hc.durable && len(body) > 0 && now-hc.ackedAt < int64(writeAckGap) {
+		return nil
+	}
+	hc.ackedAt = now
 	hc.unacked = 0
 	return hc.ack()
 }
@@ -565,16 +577,23 @@ func (hc *HAClient) ack() error {
 	}, nil)
 }
 
-// syncs syncs all that is written, regardless of this node's flushDiskType, and acks it.
-func (hc *HAClient) syncs(ctx context.Context) error {
+// syncs syncs all that is written after acked, regardless of this node's flushDiskType, and acks it.
+func (hc *HAClient) syncs(ctx context.Context, acked int64) error {
 	s := hc.s
+	upto := engine.UptoWritten
+	if s.o.Engine.Flush == engine.SyncFlush {
+		upto = engine.UptoFlushed // the store syncs by itself
+	}
 	for {
-		if err := s.WaitRaw(ctx, s.Flushed(), engine.UptoWritten); err != nil {
+		if err := s.WaitRaw(ctx, acked, upto); err != nil {
 			return err
 		}
-		if err := s.Flush(ctx); err != nil {
-			return err
+		if upto == engine.UptoWritten {
+			if err := s.Flush(ctx); err != nil {
+				return err
+			}
 		}
+		acked = s.Flushed()
 		if err := hc.ack(); err != nil {
 			return err
 		}

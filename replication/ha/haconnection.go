@@ -10,6 +10,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/background"
 	"rmq/internal/run"
+	"rmq/internal/watermark"
 	"rmq/replication"
 )
 
@@ -368,7 +369,9 @@ func (s *Service) takeAcks(c *peerConn) error {
 		c.stamp.Store(uint32(h.Flags))
 		c.acked.Store(h.Pos)
 		c.times.acked(&s.hops, h.Pos, h.Confirm)
-		s.transfer.acked(c.replica, c, h.Pos, h.Confirm, h.End)
+		watermark.Inline(&s.transfer.log.mark, func() {
+			s.transfer.acked(c.replica, c, h.Pos, h.Confirm, h.End)
+		})
 	}
 }
 

@@ -37,6 +37,8 @@ type sentRing struct {
 	written int64      // frames whose writing was confirmed
 	durable int64      // frames whose sync was confirmed
 	times   [256]int64 // when the writing of each was confirmed
+
+	lastWrite int64 // nanoseconds from the send to the newest ack of a write alone
 }
 
 // add records that the frame which ends at position end was sent at now.
@@ -61,8 +63,14 @@ func (r *sentRing) acked(t *hopTimes, written, durable int64) {
 			break
 		}
 		sentAt := r.at[i].Load()
-		t.RemoteAppend.Add(time.Duration(now - sentAt))
-		r.times[i] = now
+		took := now - sentAt
+		if r.ends[i].Load() > durable || r.lastWrite == 0 {
+			r.lastWrite = took
+		}
+		// A busy slave acks most writes only with their sync. They count as long as the last one that it acked alone.
+		took = min(took, r.lastWrite)
+		t.RemoteAppend.Add(time.Duration(took))
+		r.times[i] = sentAt + took
 	}
 
 	r.durable = max(r.durable, n-size)

@@ -14,6 +14,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"rmq/internal/watermark"
 )
 
 // metaMagic begins the payload of a META frame, so that it is never taken for the token of a batch. A document that
@@ -104,10 +106,12 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	}
 
 	last := logs[len(logs)-1].Index
-	f.n.logs.Commit(last)
-	if end, ok := f.n.logs.End(last); ok {
-		f.n.committed.Store(max(end, f.n.committed.Load()))
-	}
+	watermark.Inline(&f.n.logs.commitPos, func() {
+		f.n.logs.Commit(last)
+		if end, ok := f.n.logs.End(last); ok {
+			f.n.committed.Store(max(end, f.n.committed.Load()))
+		}
+	})
 	return make([]any, len(logs))
 }
 

@@ -170,8 +170,12 @@ func (p *peer) givePlain(c *bufferedConn) {
 
 // readBody reads the answer with the given id.
 func (c *bufferedConn) readBody(id uint64, b []byte) ([]byte, error) {
-	deadline := time.Now().Add(dataTimeout)
-	if err := c.SetReadDeadline(deadline); err != nil {
+	return c.readBodySince(time.Now(), id, b)
+}
+
+// readBodySince is readBody for a wait that has begun earlier.
+func (c *bufferedConn) readBodySince(began time.Time, id uint64, b []byte) ([]byte, error) {
+	if err := c.SetReadDeadline(began.Add(dataTimeout)); err != nil {
 		return nil, err
 	}
 	var scratch [headerBytes]byte
@@ -350,6 +354,7 @@ type pipeline struct {
 	room   *sync.Cond
 	flying int64 // bytes of the appends that wait for an answer
 	nextID uint64
+	sentAt time.Time // of the newest entries
 }
 
 // inFlight is an append that waits for its answer. It implements [raft.AppendFuture].
@@ -405,6 +410,11 @@ func (l *pipeline) AppendEntries(
 	q *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse,
 ) (raft.AppendFuture, error) {
+	if len(q.Entries) == 0 && l.busy() {
+		// The library is woken once for each batch, also if an earlier append has taken that along. It ignores the future,
+		// and sends the commit index again after CommitTimeout.
+		return &inFlight{req: q, resp: resp}, nil
+	}
 	l.nextID++
 	g, err := l.t.net.gather(q, l.nextID)
 	if err != nil {
@@ -430,6 +440,7 @@ func (l *pipeline) AppendEntries(
 	f.wrote = time.Now()
 	l.p.bytesOut.Add(g.bytes)
 	if len(q.Entries) > 0 {
+		l.sentAt = f.wrote
 		l.t.net.o.hops.Send.Add(f.wrote.Sub(f.start))
 	}
 
@@ -440,6 +451,11 @@ func (l *pipeline) AppendEntries(
 	case <-l.broken:
 		return nil, errBroken
 	}
+}
+
+// busy reports whether entries have just left.
+func (l *pipeline) busy() bool {
+	return time.Since(l.sentAt) < time.Millisecond
 }
 
 // reserve waits for room; one append is always let through.
@@ -477,7 +493,13 @@ func (l *pipeline) decode() error {
 	defer close(l.ended)
 	defer l.fail()
 	buf := make([]byte, appendRespBytes)
-	for {
+	for first := true; ; first = false {
+		began := time.Now()
+		if !first && len(l.sent) == 0 {
+			// Wait at the socket, so that the next append need not wake this goroutine. The deadline of the last response
+			// ends the wait, and any other error comes again below.
+			_, _ = l.c.r.Peek(1)
+		}
 		var f *inFlight
 		select {
 		case f = <-l.sent:
@@ -485,7 +507,10 @@ func (l *pipeline) decode() error {
 			return nil
 		}
 
-		b, err := l.c.readBody(f.id, buf)
+		if f.wrote.After(began) {
+			began = f.wrote
+		}
+		b, err := l.c.readBodySince(began, f.id, buf)
 		var a appendResponse
 		if err == nil {
 			a, err = parseAppendResponse(b)

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"rmq/engine"
+	"rmq/internal/gather"
 	"rmq/internal/run"
 	"rmq/replication"
 )
@@ -26,8 +28,7 @@ const (
 )
 
 // proposer gathers appends into batches, one raft entry each, and hands them to raft while this node
-// leads. An idle system proposes at once, and a busy one batches, because a batch leaves only when it has as many
-// appends as are under way, or after maxHold.
+// leads. An idle system proposes at once, and a busy one batches, see [proposer.held].
 //
 // The proposer completes an append that never reaches the log: its error means that it was not stored. Once the batch
 // has a place in the log, the engine completes it. So each append is completed exactly once, however the leadership
@@ -38,12 +39,13 @@ type proposer struct {
 	n      *Node
 	window int64
 
-	mu         sync.Mutex
-	leadership *leadership // nil: this node does not lead
-	batches    []*Batch
-	queued     int64         // bytes in batches
-	inFlight   int           // appends that were proposed and not answered yet
-	wake       chan struct{} // capacity 1
+	mu          sync.Mutex
+	leadership  *leadership // nil: this node does not lead
+	batches     []*Batch
+	queued      int64         // bytes in batches
+	inFlight    int           // appends that were proposed and not answered yet
+	outstanding int           // appends in flight and in the next batch, at the last commit
+	wake        chan struct{} // capacity 1
 
 	proposals chan proposal
 	idle      chan struct{} // capacity 1: something was reaped
@@ -152,9 +154,6 @@ func (p *proposer) submit(ctx context.Context, as []*engine.Append) (n int, err 
 	for n < len(as) {
 		k, t, need, err := p.take(as[n:])
 		n += k
-		if k > 0 {
-			run.Wake(p.wake)
-		}
 		switch {
 		case err != nil:
 			return n, err
@@ -181,6 +180,13 @@ func (p *proposer) take(as []*engine.Append) (n int, t *leadership, need int64, 
 		return 0, nil, 0, nil
 	}
 
+	// A batch that is held needs no wake-up after the first, which starts maxHold.
+	first := len(p.batches) == 0
+	defer func() {
+		if first || !p.held() {
+			run.Wake(p.wake)
+		}
+	}()
 	for n < len(as) {
 		a := as[n]
 		end := p.n.Appended() + p.queued + int64(len(a.Record))
@@ -248,7 +254,9 @@ func (p *proposer) propose(ctx context.Context) error {
 	hold.Stop()
 	defer hold.Stop()
 	var holding, overdue bool
+	var group gather.Group
 	for {
+		group.Wait(p.waiting, true)
 		b, t, held := p.next(overdue)
 		overdue = false
 		switch {
@@ -290,19 +298,38 @@ func (p *proposer) next(overdue bool) (_ *Batch, _ *leadership, held bool) {
 	if p.leadership == nil || len(p.batches) == 0 {
 		return nil, nil, false
 	}
-
-	// A batch costs the same work on every node however small it is. So the newest one keeps filling until it is full,
-	// or has as many appends as are under way.
-	b := p.batches[0]
-	hasRoom := b.Bytes() < batchBytes && b.Len() < batchMessages
-	if len(p.batches) == 1 && b.Len() < p.inFlight && hasRoom && !overdue {
+	if p.held() && !overdue {
 		return nil, nil, true
 	}
 
-	p.batches = p.batches[1:]
+	b := p.batches[0]
+	p.batches = slices.Delete(p.batches, 0, 1)
 	p.queued -= int64(b.Bytes())
 	p.inFlight += b.Len()
 	return b, p.leadership, false
+}
+
+// held reports whether the only batch waits for more appends. Called with mu held.
+//
+// A batch costs the same work on every node however small it is. So while others are under way it keeps filling until it is
+// full, or has as many appends as they have, and half of those that the producers had outstanding at the last commit.
+func (p *proposer) held() bool {
+	if len(p.batches) != 1 || p.inFlight == 0 {
+		return false
+	}
+	b := p.batches[0]
+	hasRoom := b.Bytes() < batchBytes && b.Len() < batchMessages
+	return hasRoom && b.Len() < max(p.inFlight, p.outstanding/2)
+}
+
+// waiting is a [gather.Waiting]. A batch that others have held back has gathered already.
+func (p *proposer) waiting() (appends, bytes int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.batches) != 1 || p.inFlight > 0 {
+		return 0, 0
+	}
+	return int64(p.batches[0].Len()), p.queued
 }
 
 // reap takes raft's answers in the order of the proposals.
@@ -323,9 +350,16 @@ func (p *proposer) reap(context.Context) error {
 		q.batch.Free()
 
 		p.mu.Lock()
+		p.outstanding = p.inFlight
+		waits := len(p.batches) > 0
+		if waits {
+			p.outstanding += p.batches[0].Len()
+		}
 		p.inFlight -= appends
 		p.mu.Unlock()
-		run.Wake(p.wake)
+		if waits {
+			run.Wake(p.wake)
+		}
 		run.Wake(p.idle)
 	}
 	return nil

@@ -4,7 +4,7 @@ package shardmap
 import (
 	"hash/maphash"
 	"iter"
-	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -22,16 +22,8 @@ type Map[V any] struct {
 
 // shard is the part of a Map that one change copies.
 type shard[V any] struct {
-	m  atomic.Pointer[map[string]V]
+	m  atomic.Pointer[table[V]]
 	mu sync.Mutex // changes of m
-}
-
-// keys returns the shard's current map, which must not be changed.
-func (s *shard[V]) keys() map[string]V {
-	if m := s.m.Load(); m != nil {
-		return *m
-	}
-	return nil
 }
 
 const (
@@ -55,16 +47,14 @@ func (t *Map[V]) shardOf(hash uint64) *shard[V] {
 
 // Get finds the value of a key.
 func (t *Map[V]) Get(key string) (v V, ok bool) {
-	s := t.shardOf(maphash.String(t.seed, key))
-	v, ok = s.keys()[key]
-	return v, ok
+	hash := maphash.String(t.seed, key)
+	return find(t.shardOf(hash).m.Load(), hash, key)
 }
 
 // GetBytes is get for a key in bytes. It does not allocate.
 func (t *Map[V]) GetBytes(key []byte) (v V, ok bool) {
-	s := t.shardOf(maphash.Bytes(t.seed, key))
-	v, ok = s.keys()[string(key)]
-	return v, ok
+	hash := maphash.Bytes(t.seed, key)
+	return find(t.shardOf(hash).m.Load(), hash, key)
 }
 
 // grow gives the table more shards if they are too full. Readers use the old ones meanwhile.
@@ -86,15 +76,17 @@ func (t *Map[V]) grow() {
 		n *= shardGrowth
 	}
 
-	next := make([]shard[V], n)
-	for i := range next {
-		next[i].m.Store(&map[string]V{})
-	}
+	parts := make([][]entry[V], n)
 	t.Each(func(key string, v V) bool {
-		i := maphash.String(t.seed, key) & uint64(n-1)
-		next[i].keys()[key] = v
+		hash := maphash.String(t.seed, key)
+		i := hash & uint64(n-1)
+		parts[i] = append(parts[i], entry[V]{hash, key, v})
 		return true
 	})
+	next := make([]shard[V], n)
+	for i, part := range parts {
+		next[i].m.Store(newTable(part))
+	}
 	t.shards.Store(&next)
 }
 
@@ -110,26 +102,32 @@ func (t *Map[V]) Update(key string, f func(old V, ok bool) (v V, keep bool)) {
 	defer t.grow()
 	t.growing.RLock()
 	defer t.growing.RUnlock()
-	s := t.shardOf(maphash.String(t.seed, key))
+	hash := maphash.String(t.seed, key)
+	s := t.shardOf(hash)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	now := s.keys()
-	old, had := now[key]
+	now := s.m.Load()
+	old, had := find(now, hash, key)
 	v, keep := f(old, had)
 	if !had && !keep {
 		return
 	}
 
-	next := make(map[string]V, len(now)+1)
-	maps.Copy(next, now)
+	next := slices.AppendSeq(make([]entry[V], 0, now.len()+1), now.all)
 	if keep {
-		next[key] = v
+		next = append(next, entry[V]{hash, key, v})
 	} else {
-		delete(next, key)
+		next = slices.DeleteFunc(next, func(e entry[V]) bool { return e.key == key })
 	}
-	s.m.Store(&next)
-	t.size.Add(int64(len(next) - len(now)))
+	t.replace(s, next)
+}
+
+// replace gives a shard new content. The caller excludes other changes of it.
+func (t *Map[V]) replace(s *shard[V], entries []entry[V]) {
+	next := newTable(entries)
+	old := s.m.Swap(next)
+	t.size.Add(int64(next.len() - old.len()))
 	t.Stores.Add(1)
 }
 
@@ -139,21 +137,17 @@ func (t *Map[V]) PutAll(all iter.Seq2[string, V]) {
 	t.growing.Lock() // instead of the locks of all shards
 	defer t.growing.Unlock()
 
-	parts := map[*shard[V]]map[string]V{}
+	parts := map[*shard[V]][]entry[V]{}
 	for key, v := range all {
-		s := t.shardOf(maphash.String(t.seed, key))
+		hash := maphash.String(t.seed, key)
+		s := t.shardOf(hash)
 		if parts[s] == nil {
-			parts[s] = make(map[string]V, len(s.keys())+1)
-			maps.Copy(parts[s], s.keys())
+			parts[s] = slices.Collect(s.m.Load().all)
 		}
-		parts[s][key] = v
+		parts[s] = append(parts[s], entry[V]{hash, key, v})
 	}
-
 	for s, part := range parts {
-		had := len(s.keys())
-		s.m.Store(&part)
-		t.size.Add(int64(len(part) - had))
-		t.Stores.Add(1)
+		t.replace(s, part)
 	}
 }
 
@@ -186,8 +180,8 @@ func (t *Map[V]) Remove(key string) (had bool) {
 func (t *Map[V]) Each(f func(key string, v V) bool) {
 	shards := *t.shards.Load()
 	for i := range shards {
-		for k, v := range shards[i].keys() {
-			if !f(k, v) {
+		for e := range shards[i].m.Load().all {
+			if !f(e.key, e.v) {
 				return
 			}
 		}

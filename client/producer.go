@@ -295,7 +295,9 @@ func (p *Producer) SendOneway(ctx context.Context, m *Message, opts ...SendOptio
 
 // post writes a one-way send to the connection. After an error nothing was sent.
 func (p *Producer) post(ctx context.Context, s *sending, q MessageQueue, addr string) error {
-	if err := p.c.rpc.Oneway(ctx, addr, p.request(s, q)); err != nil {
+	req := p.request(s, q)
+	defer recycle(req)
+	if err := p.c.rpc.Oneway(ctx, addr, req); err != nil {
 		return fmt.Errorf("send to %s: %w", addr, err)
 	}
 	return nil
@@ -509,7 +511,9 @@ func (p *Producer) attempt(ctx context.Context, s *sending) (*SendResult, error)
 		}
 
 		owed := p.c.owe(q.BrokerName, addr)
-		resp, err := p.c.rpc.Call(ctx, addr, p.request(s, q))
+		req := p.request(s, q)
+		resp, err := p.c.rpc.Call(ctx, addr, req)
+		recycle(req)
 		owed.paid()
 		if errors.Is(err, remoting.ErrBusy) && sleep(ctx, busyDelay) {
 			continue // nothing was sent, and the connection has room again soon
@@ -653,59 +657,4 @@ func (p *Producer) note(brokerName string, took time.Duration, answered, ok bool
 		took = 0
 	}
 	p.faults.note(brokerName, took, time.Now())
-}
-
-// header returns the request header of a send to q.
-func (p *Producer) header(s *sending, q MessageQueue) *protocol.SendHeader {
-	return &protocol.SendHeader{
-		ProducerGroup:         []byte(p.opt.Group),
-		Topic:                 []byte(s.msg.Topic),
-		DefaultTopic:          []byte(defaultTopic),
-		DefaultTopicQueueNums: int32(p.opt.NewTopicQueues),
-		QueueID:               q.QueueID,
-		SysFlag:               s.sysFlag,
-		BornMillis:            time.Now().UnixMilli(),
-		Flag:                  s.msg.Flag,
-		Properties:            s.props,
-		Batch:                 s.batch,
-	}
-}
-
-// request returns the command that sends s to q.
-func (p *Producer) request(s *sending, q MessageQueue) *protocol.Command {
-	req := p.c.sendRequest(p.header(s, q), s.body)
-	if s.reply {
-		req.Code = int32(protocol.RequestSendReplyMessageV2)
-	}
-	return req
-}
-
-func sendCode(batch bool) protocol.RequestCode {
-	if batch {
-		return protocol.RequestSendBatchMessage
-	}
-	return protocol.RequestSendMessageV2
-}
-
-// sendRequest builds the command for a send: code 310 or 320, which every broker since 3.2 accepts.
-func (c *Client) sendRequest(h *protocol.SendHeader, body []byte) *protocol.Command {
-	req := protocol.NewRequest(sendCode(h.Batch))
-	req.Serialize = c.opt.Serialize
-	req.AddBytes("a", h.ProducerGroup)
-	req.AddBytes("b", h.Topic)
-	req.AddBytes("c", h.DefaultTopic)
-	req.AddInt("d", int64(h.DefaultTopicQueueNums))
-	req.AddInt("e", int64(h.QueueID))
-	req.AddInt("f", int64(h.SysFlag))
-	req.AddInt("g", h.BornMillis)
-	req.AddInt("h", int64(h.Flag))
-	req.AddBytes("i", h.Properties)
-	req.AddInt("j", int64(h.ReconsumeTimes))
-	req.AddBool("k", h.UnitMode)
-	if h.HasMaxReconsume {
-		req.AddInt("l", int64(h.MaxReconsumeTimes))
-	}
-	req.AddBool("m", h.Batch)
-	req.Body = body
-	return req
 }

@@ -9,11 +9,11 @@ import (
 
 const (
 	defaultSlack = 50 * time.Microsecond // the kernel's
-	timerSlack   = 250 * time.Microsecond
+	timerSlack   = time.Millisecond
 )
 
-// RelaxTimers lets the kernel end the sleeps of all threads up to 250 µs late. While a program writes files, Go's monitor thread
-// sleeps 20 µs at a time, and in a virtual machine these wake-ups take about a twelfth of a broker's CPU time.
+// RelaxTimers lets the kernel end the sleeps of all threads up to 1 ms late. While a program writes files, Go's monitor thread
+// sleeps 20 µs at a time, and in a virtual machine these wake-ups take up to a third of a broker's CPU time.
 //
 // A slack that the operator has set stays. So does that of a program built with cgo, where Go cannot reach all threads.
 func RelaxTimers() {

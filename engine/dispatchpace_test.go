@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,13 +14,15 @@ import (
 
 // Proves that a busy log without readers is dispatched once a pause, and that no kind of reader waits for a pause.
 func TestDispatchPace(t *testing.T) {
-	const appends = 400
+	const appends = 1000
 	for name, c := range map[string]struct {
 		gap          time.Duration
 		before, each func(t *testing.T, s *Store)
+		body         int
 		pauses       bool
 	}{
 		"no reader":  {pauses: true},
+		"fast log":   {gap: 11 * time.Microsecond, body: 2000, pauses: true},
 		"few writes": {gap: 2 * commitlog.DispatchPause / commitlog.BusyWrites},
 		"watched":    {before: func(_ *testing.T, s *Store) { s.Watch("T", 0) }},
 		"watched late": {each: func(_ *testing.T, s *Store) {
@@ -38,8 +41,8 @@ func TestDispatchPace(t *testing.T) {
 				}
 				late := 0
 				for range appends {
-					time.Sleep(max(c.gap, 101*time.Microsecond))
-					mustAppend(t, s, record("T", 0, nil, "k"))
+					time.Sleep(cmp.Or(c.gap, 101*time.Microsecond))
+					mustAppend(t, s, record("T", 0, make([]byte, c.body), "k"))
 					if c.each != nil {
 						c.each(t, s)
 					}

@@ -1,6 +1,7 @@
 package commitlog
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,9 @@ const (
 	BusyWrites = 4
 	// pausedBytes is the most that may gather in a pause. More would leave the processor's cache, and hold up sends.
 	pausedBytes = 512 << 10
+	// A faster log gets a shortPause, if it has shortWrites in one.
+	shortPause  = time.Millisecond
+	shortWrites = 16
 )
 
 // dispatchPace lets the dispatcher pause between its rounds while the log gets many small writes and no reader waits
@@ -32,6 +36,7 @@ type dispatchPace struct {
 
 	// The dispatcher's own.
 	timer  *time.Timer
+	period time.Duration
 	since  time.Time // the start of the period in which writes are counted
 	writes int64     // of the log at that time
 	pos    int64     // dispatched at that time
@@ -70,16 +75,21 @@ func (p *dispatchPace) During(wait func() error) error {
 // Pause is called after each round. It sleeps if the last period was busy, and no reader has needed its records.
 func (p *dispatchPace) Pause(ctx context.Context) {
 	took := time.Since(p.since)
-	if took < DispatchPause {
+	if took < cmp.Or(p.period, DispatchPause) {
 		return
 	}
 	writes := p.l.Writes.Load()
-	busy := writes-p.writes >= BusyWrites*int64(took/DispatchPause)
 	began := p.pos
+	p.pos = p.l.Dispatched.Load()
+	p.period = DispatchPause
+	need := int64(BusyWrites)
+	if (p.pos-began)*int64(DispatchPause)/int64(took) > pausedBytes {
+		p.period = shortPause
+		need = shortWrites
+	}
+	busy := writes-p.writes >= need*max(int64(took/p.period), 1) && !p.announced
 	p.since = time.Now()
 	p.writes = writes
-	p.pos = p.l.Dispatched.Load()
-	busy = busy && p.pos-began <= pausedBytes && !p.announced
 	p.announced = false
 
 	// The flag comes first: either this goroutine sees a reader, or that reader sees the flag.
@@ -91,7 +101,7 @@ func (p *dispatchPace) Pause(ctx context.Context) {
 	if p.timer == nil {
 		p.timer = time.NewTimer(DispatchPause)
 	}
-	p.timer.Reset(DispatchPause)
+	p.timer.Reset(p.period)
 	select {
 	case <-p.timer.C:
 	case <-p.wake:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -23,8 +24,11 @@ const (
 	maxUnproposed  = 64 // sealed batches that wait; the window stops producers long before
 	abandonedError = "the batch was not proposed"
 
-	// maxHold ends the wait of a batch for more appends. On slow disks it would otherwise wait for a whole commit.
-	maxHold = 50 * time.Millisecond
+	// Where a commit takes slowCommit or longer, a batch waits for more appends for one part in holdShare of that time, and at
+	// most maxHold. It would otherwise wait for a whole commit.
+	slowCommit = 10 * time.Millisecond
+	holdShare  = 16
+	maxHold    = 50 * time.Millisecond
 )
 
 // proposer gathers appends into batches, one raft entry each, and hands them to raft while this node
@@ -38,6 +42,8 @@ const (
 type proposer struct {
 	n      *Node
 	window int64
+
+	lastCommit atomic.Int64 // its duration in ns
 
 	mu          sync.Mutex
 	leadership  *leadership // nil: this node does not lead
@@ -180,7 +186,7 @@ func (p *proposer) take(as []*engine.Append) (n int, t *leadership, need int64, 
 		return 0, nil, 0, nil
 	}
 
-	// A batch that is held needs no wake-up after the first, which starts maxHold.
+	// A batch that is held needs no wake-up after the first, which starts its timer.
 	first := len(p.batches) == 0
 	defer func() {
 		if first || !p.held() {
@@ -261,7 +267,7 @@ func (p *proposer) propose(ctx context.Context) error {
 		overdue = false
 		switch {
 		case held && !holding:
-			hold.Reset(maxHold)
+			hold.Reset(holdTime(time.Duration(p.lastCommit.Load())))
 		case !held && holding:
 			hold.Stop()
 		}
@@ -322,6 +328,14 @@ func (p *proposer) held() bool {
 	return hasRoom && b.Len() < max(p.inFlight, p.outstanding/2)
 }
 
+// holdTime returns the longest wait of a batch that is held.
+func holdTime(lastCommit time.Duration) time.Duration {
+	if lastCommit < slowCommit {
+		return slowCommit
+	}
+	return min(lastCommit/holdShare, maxHold)
+}
+
 // waiting is a [gather.Waiting]. A batch that others have held back has gathered already.
 func (p *proposer) waiting() (appends, bytes int64) {
 	p.mu.Lock()
@@ -345,7 +359,9 @@ func (p *proposer) reap(context.Context) error {
 			// If the batch is in the log, refuse does nothing: the engine completes its appends.
 			p.refuse(q.batch, p.refusal(err))
 		} else {
-			p.n.hops.Ack.Add(time.Since(q.began))
+			took := time.Since(q.began)
+			p.n.hops.Ack.Add(took)
+			p.lastCommit.Store(int64(took))
 		}
 		q.batch.Free()
 

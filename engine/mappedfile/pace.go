@@ -31,7 +31,7 @@ type pace struct {
 func (p *pace) due(appended int64, now time.Time) bool {
 	left := p.start - appended
 	busy := now.Sub(p.append) <= paceCalm
-	return p.syncs != nil && busy && left > 0 && left < p.room()/8
+	return p.syncs != nil && busy && left > 0 && left < p.room()/4
 }
 
 // room returns how many bytes the log could still take, when appends began, before it needs the file.

@@ -66,9 +66,13 @@ func TestPowerCutInGroupCommit(t *testing.T) {
 			producers.Go(func() {
 				for seq := range uint64(100) {
 					rec, err := h.src.AppendRecord(nil, int32(p), 0, p<<20|seq)
-					assert.NoError(t, err)
+					if !assert.NoError(t, err) {
+						return
+					}
 					r, err := s.Append(t.Context(), rec)
-					assert.NoError(t, err)
+					if !assert.NoError(t, err) {
+						return
+					}
 					h.ack(crashtest.Ack{Queue: int32(p), Seq: p<<20 | seq, Pos: r.Pos, Offset: r.QueueOffset})
 				}
 			})

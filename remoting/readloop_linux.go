@@ -67,7 +67,7 @@ func (s *socket) serveReady(fd uintptr) (done bool, err error) {
 			return false, nil
 		}
 	}
-	return true, nil
+	return true, nil //nolint:nilerr // serveAll takes the error of a read from readErr
 }
 
 // interrupt ends the connection and leaves the descriptor to the loop. Closing it would wait for the loop, whose handler may be

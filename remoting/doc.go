@@ -14,7 +14,7 @@
 //   - the reader, at the end of what it had read, so that the answers of a batch leave together;
 //   - a caller of [Conn.Call], who would wait anyway;
 //   - a caller of [Conn.EndBorrowed], whose bytes nobody else may touch;
-//   - one of the endpoint's flushers, which yields once so that more can gather.
+//   - one of the endpoint's flushers, which yields once after its wake-up so that more can gather.
 //
 // None of them waits for the peer. When the kernel takes no more, a goroutine is started for this connection that
 // does wait, until everything is out. Payloads stay where they are ([Payload]) if copying them costs more.

@@ -248,8 +248,8 @@ func TestStalledSync(t *testing.T) {
 					done <- a.Err
 				}})
 				if refused != nil {
-					if flush == engine.AsyncFlush && !strings.Contains(refused.Error(), "flush") {
-						require.NoError(t, s.WaitVisible(t.Context(), s.Appended())) // the writer was behind
+					if !strings.Contains(refused.Error(), "flush") {
+						require.NoError(t, s.WaitRaw(t.Context(), s.Appended()-1, engine.UptoWritten)) // the writer was behind
 						continue
 					}
 					if busy++; busy > 3 {

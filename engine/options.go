@@ -107,7 +107,7 @@ type Options struct {
 	MessageDelay    string        `prop:"messageDelayLevel"`              // "": 1s 5s 10s 30s 1m 2m … 2h
 	Write           WriteMode
 	Read            ReadMode
-	MaxUnflushed    int64 // W under async flush: appends wait at this many bytes not yet on disk; 0: 1 GiB
+	MaxUnflushed    int64 // appends wait at this many bytes not yet on disk, which is W under async flush; 0: 1 GiB
 	MaxPending      int64 // bytes with an offset but not yet written; 0: 64 MiB
 	TailCache       int64 // the newest log bytes kept in memory for readers; 0: 16 MiB
 

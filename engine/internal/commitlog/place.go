@@ -254,12 +254,10 @@ func (l *CommitLog) bounds(start, end int64) (room, int64) {
 		at := max(end-l.o.MaxPending, written+1)
 		return roomPending, min(at, tail)
 	}
-	if l.o.Flush == AsyncFlush {
-		flushed := l.Flushed.Load()
-		if end-flushed > l.o.MaxUnflushed && flushed < tail {
-			at := max(end-l.o.MaxUnflushed, flushed+1)
-			return roomFlush, min(at, tail)
-		}
+	flushed := l.Flushed.Load()
+	if end-flushed > l.o.MaxUnflushed && flushed < tail {
+		at := max(end-l.o.MaxUnflushed, flushed+1)
+		return roomFlush, min(at, tail)
 	}
 
 	minDispatched := l.Visible.Load() - l.o.MaxUnflushed

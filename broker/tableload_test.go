@@ -175,6 +175,7 @@ func (l *lossyLog) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
 	if q.Topic != tablelog.Topic || q.QueueID != l.queue || q.Offset > l.offset {
 		return l.Plain.Read(r, q)
 	}
+	r.NextOffset = q.Offset // as the engine does, also with an error
 	part := *q
 	switch {
 	case q.Offset < l.offset:
@@ -206,6 +207,10 @@ func TestTableRecordInBadSector(t *testing.T) {
 	disk := vfstest.NewHeap()
 	b, p := lazyBroker(t, disk)
 	p.send("T", 0, "x")
+	p.dispatched()
+	require.Len(t, p.pop(popRequest("G", "T", time.Hour, 0)), 1)
+	require.NoError(t, b.saveTables()) // so that the bad record is not the first
+	p.send("T", 0, "y")
 	p.dispatched()
 	require.Len(t, p.pop(popRequest("G", "T", time.Hour, 0)), 1)
 	require.NoError(t, stopBroker(b))

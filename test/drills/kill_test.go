@@ -41,11 +41,18 @@ func endsUnderLoad(t *testing.T, many int, o loadOptions, end func(*node), judge
 // not before the answer, keeps the order of every queue and connection, and stores nothing twice that was
 // not sent twice; audited over the wire after each of RMQ_ROUNDS kills.
 func TestRobustKillUnderLoad(t *testing.T) {
-	run := endsUnderLoad(t, rounds(t), loadOptions{retry: true}, func(b *node) {
-		time.Sleep(rand.N(400 * time.Millisecond)) // when the kill falls, not a wait for anything
-		b.Kill()
-	}, func(*judgement) {})
-	require.Positive(t, run.Indeterminate, "no kill met a message under way")
+	// A kill may fall when the broker has responded to everything. Such a run is audited too, but proves less.
+	met := false
+	for try := 0; try < 5 && !met && !t.Failed(); try++ {
+		t.Run("", func(t *testing.T) {
+			run := endsUnderLoad(t, rounds(t), loadOptions{retry: true}, func(b *node) {
+				time.Sleep(rand.N(400 * time.Millisecond)) // when the kill falls, not a wait for anything
+				b.Kill()
+			}, func(*judgement) {})
+			met = run.Indeterminate > 0
+		})
+	}
+	require.True(t, met, "no kill met a message under way")
 }
 
 // Proves that a broker which is told to stop at full load answers everything that it stores before it

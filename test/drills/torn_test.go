@@ -114,5 +114,6 @@ func TestRobustTornTables(t *testing.T) {
 	offset, err := cl.CommittedOffset(t.Context(), "torn-group", q)
 	require.NoError(t, err)
 	require.EqualValues(t, 20, offset)
+	c.awaitRoutes(t, tr.topic, 1) // a broker serves before it has registered
 	tr.readBack(t)
 }

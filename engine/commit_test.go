@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
@@ -66,11 +65,13 @@ func TestPowerCutInGroupCommit(t *testing.T) {
 			producers.Go(func() {
 				for seq := range uint64(100) {
 					rec, err := h.src.AppendRecord(nil, int32(p), 0, p<<20|seq)
-					if !assert.NoError(t, err) {
+					if err != nil {
+						t.Error(err)
 						return
 					}
 					r, err := s.Append(t.Context(), rec)
-					if !assert.NoError(t, err) {
+					if err != nil {
+						t.Error(err)
 						return
 					}
 					h.ack(crashtest.Ack{Queue: int32(p), Seq: p<<20 | seq, Pos: r.Pos, Offset: r.QueueOffset})

@@ -185,7 +185,9 @@ func (p *Pipeline) due() bool {
 
 // commitGroup takes all that is appended through the steps. The caller holds turn.
 func (p *Pipeline) commitGroup() {
-	p.group.Wait(p.waiting, p.env.SyncFlush || p.replicated)
+	if !p.ahead.bulk() {
+		p.group.Wait(p.waiting, p.env.SyncFlush || p.replicated)
+	}
 	end, records := p.env.Log.Appended()
 	p.taken = records
 

@@ -154,6 +154,12 @@ func TestSteps(t *testing.T) {
 			l.submit(1)
 			l.submit(aheadBytes)
 			l.expect(0, "write+ 0-1", "sync 0-1", fmt.Sprint("write 1-", 1+aheadBytes))
+			require.True(l.t, l.ahead.bulk())
+			for range bulkSyncs {
+				time.Sleep(time.Second)
+				l.submit(1)
+			}
+			require.False(l.t, l.ahead.bulk(), "groups gather again")
 		}},
 		"a caller of Write waits for no sync": {syncTime: slow, play: func(l *fakeLog) {
 			l.submit(1)

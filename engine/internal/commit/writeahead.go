@@ -16,13 +16,22 @@ const (
 	aheadDelay = 2 * time.Millisecond
 )
 
+// bulkSyncs is the number of syncs for which [writeAhead.bulk] looks back.
+const bulkSyncs = 8
+
 // writeAhead is the state of the writes that run beside a sync.
 type writeAhead struct {
 	syncs atomic.Int64  // counts the starts and ends of syncs, so it is odd during one
 	timed atomic.Int64  // the value of syncs when the timer was set; 0: it is not set
 	timer *time.Timer   // never stopped: on a fast disk one expiry costs less than setting it for each sync
 	wake  chan struct{} // capacity 1
+
+	bulkUntil atomic.Int64 // the value of syncs up to which the log counts as under bulk load
 }
+
+// bulk reports whether aheadBytes have arrived during one of the last syncs. Groups are then large by themselves, and a small
+// send would only wait for the reading and the sync of more bulk.
+func (a *writeAhead) bulk() bool { return a.syncs.Load() < a.bulkUntil.Load() }
 
 // sync syncs [from, to), and lets writes run meanwhile. The caller holds syncing.
 func (p *Pipeline) sync(from, to int64) error {
@@ -44,6 +53,7 @@ func (p *Pipeline) planAhead() {
 	end, _ := p.env.Log.Appended()
 	switch bytes := end - p.env.Written.Load(); {
 	case bytes >= aheadBytes:
+		a.bulkUntil.Store(syncs + 2*bulkSyncs)
 		run.Wake(a.wake)
 	case bytes > 0 && a.timed.CompareAndSwap(0, syncs):
 		a.timer.Reset(aheadDelay)

@@ -37,10 +37,13 @@ func TestRelaxTimers(t *testing.T) {
 	}
 
 	require.Equal(t, defaultSlack, other())
-	RelaxTimers()
+	RelaxTimers(true)
+	require.Equal(t, syncingSlack, other())
+	require.Zero(t, set(defaultSlack))
+	RelaxTimers(false)
 	require.Equal(t, timerSlack, other())
 
 	require.Zero(t, set(10*time.Microsecond))
-	RelaxTimers()
+	RelaxTimers(false)
 	require.Equal(t, 10*time.Microsecond, other(), "the operator's choice")
 }

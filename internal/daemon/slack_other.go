@@ -3,4 +3,4 @@
 package daemon
 
 // RelaxTimers does nothing: only Linux has a timer slack.
-func RelaxTimers() {}
+func RelaxTimers(bool) {}

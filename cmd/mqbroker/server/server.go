@@ -204,7 +204,8 @@ func start(
 		// Leave a quarter for memory that the garbage collector does not manage.
 		debug.SetMemoryLimit(limit / 4 * 3)
 	}
-	daemon.RelaxTimers()
+	flush, _ := engine.ParseFlushMode(c.FlushDiskType) // the settings are validated
+	daemon.RelaxTimers(flush == engine.SyncFlush)
 
 	// The name server starts first, because the broker registers with it.
 	var ns *namesrv.NameServer

@@ -29,9 +29,9 @@ type zeros struct {
 
 // overwrites reports whether the file system of the log writes a block again in its place on a disk. Elsewhere zeros save nothing.
 func (o *Options) overwrites() bool {
-	const btrfs, zfs, tmpfs = 0x9123683e, 0x2fc12fc1, 0x01021994
+	const btrfs, zfs = 0x9123683e, 0x2fc12fc1
 	kind := uint32(vfs.UsageNear(o.FS, o.CommitLogDir).Type)
-	return kind != btrfs && kind != zfs && kind != tmpfs
+	return kind != btrfs && kind != zfs && kind != vfs.Tmpfs
 }
 
 // synced counts the sync of [from, to). Zeros follow at once, because the disk is idle until the producers have sent again.

@@ -226,9 +226,6 @@ func (sl *slot) done(call *remoting.Call) {
 	if err == nil && call.Response.Code != int32(protocol.ResponseSuccess) {
 		err = call.Response.Err()
 	}
-	if err != nil && sl.n.s.follows() {
-		sl.n.s.lead.lose(sl.route)
-	}
 	var timing sendtime.Timing
 	if err == nil && sl.way != nil && timing.Parse(call.Response.Body) {
 		sl.finish(&timing, nil)
@@ -239,6 +236,9 @@ func (sl *slot) done(call *remoting.Call) {
 
 // finish completes the message, or all of its batch. timing may be nil.
 func (sl *slot) finish(timing *sendtime.Timing, err error) {
+	if err != nil && sl.n.s.follows() {
+		sl.n.s.lead.lose(sl.route)
+	}
 	if len(sl.batch) == 0 {
 		sl.complete(timing, err)
 		return

@@ -282,9 +282,13 @@ func (s *Store) recover(ctx context.Context, ld *loaded) error {
 				ld.State.Flushed, ld.State.Flushed-end, found.reason),
 		}
 	}
-	if err := s.cut(end, found.reason); err != nil {
-		return err
+	// A clean stop leaves zeros after the log. The glance guards against a state file that is older than the log.
+	if !ld.ClosedAt(end) || !s.log.ZerosFollow(end) {
+		if err := s.cut(end, found.reason); err != nil {
+			return err
+		}
 	}
+	s.log.Scattered = false
 
 	// Queues and index may have records that the log has lost, after a power cut for example.
 	s.mended = rep.Adopted || rep.Dropped != nil || rep.QueuesRebuilt || rep.IndexRebuilt ||

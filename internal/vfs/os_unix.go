@@ -3,6 +3,7 @@
 package vfs
 
 import (
+	"errors"
 	"os"
 
 	"github.com/edsrzf/mmap-go"
@@ -63,4 +64,21 @@ func Unlinked(f File) bool {
 	fd, ok := f.Fd()
 	var st unix.Stat_t
 	return ok && unix.Fstat(int(fd), &st) == nil && st.Nlink == 0
+}
+
+// DataEnd returns the offset in [from, to] after which f has only holes and reserved blocks, or to if that is unknown. Call it
+// before reading there: a page in the cache counts as data.
+func DataEnd(f File, from, to int64) int64 {
+	fd, ok := f.Fd()
+	for ok && from < to {
+		data, err := unix.Seek(int(fd), from, unix.SEEK_DATA)
+		if errors.Is(err, unix.ENXIO) || err == nil && data >= to {
+			return from
+		}
+		if err == nil {
+			from, err = unix.Seek(int(fd), data, unix.SEEK_HOLE)
+		}
+		ok = err == nil && from > data
+	}
+	return to
 }

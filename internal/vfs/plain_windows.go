@@ -134,3 +134,6 @@ func Unlinked(f File) bool {
 	var info windows.ByHandleFileInformation
 	return ok && windows.GetFileInformationByHandle(windows.Handle(fd), &info) == nil && info.NumberOfLinks == 0
 }
+
+// DataEnd returns to: holes are read like other zeros here.
+func DataEnd(_ File, _, to int64) int64 { return to }

@@ -82,6 +82,25 @@ func (l *CommitLog) TailReach() int64 {
 	return min(l.o.SegmentBytes, l.o.MaxPending+frame.MaxRead)
 }
 
+// DataEnd returns the position in [from, to] after which m was never written, as far as its file system can tell.
+func DataEnd(m *mappedfile.MappedFile, from, to int64) int64 {
+	return m.Start() + vfs.DataEnd(m.File(), from-m.Start(), to-m.Start())
+}
+
+// glanceBytes is the part of each segment that ZerosFollow reads.
+const glanceBytes = 1 << 20
+
+// ZerosFollow reports whether the first bytes after end, and those of each later segment, are zeros.
+func (l *CommitLog) ZerosFollow(end int64) bool {
+	for m := l.Files.Find(end); m != nil; m = l.Files.Find(m.End()) {
+		from := max(end, m.Start())
+		if last, err := l.lastNonZero(m, from, min(m.End(), from+glanceBytes)); err != nil || last > from {
+			return false
+		}
+	}
+	return true
+}
+
 // keepAside copies the tails into broken/. If it fails it leaves no copy.
 func (l *CommitLog) keepAside(tails []segmentTail) error {
 	if len(tails) > 0 {
@@ -141,6 +160,7 @@ func (l *CommitLog) zeroTails(end int64, tails []segmentTail, reason error) (c C
 
 // lastNonZero returns the position after the last non-zero byte in [from, to), or from if there is none.
 func (l *CommitLog) lastNonZero(m *mappedfile.MappedFile, from, to int64) (int64, error) {
+	to = DataEnd(m, from, to)
 	buf := make([]byte, min(1<<20, max(to-from, 0)))
 	last := from
 	for pos := from; pos < to; {

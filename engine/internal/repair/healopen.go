@@ -191,7 +191,7 @@ func (h *Healer) lastWritten(file *frame.Scanner, pos, promised int64) (int64, e
 	last := pos
 	for m := h.log.Files.Find(pos); m != nil; m = h.log.Files.Find(m.End()) {
 		from := max(pos, m.Start())
-		limit := min(m.End(), max(from, promised)+h.log.TailReach())
+		limit := commitlog.DataEnd(m, from, min(m.End(), max(from, promised)+h.log.TailReach()))
 		for from < limit {
 			b := file.Bytes(from, MaxReplicaRead, limit)
 			if file.Err != nil {

@@ -24,7 +24,7 @@ const Tuned = true
 func (osFS) OpenFile(name string, flag int, perm os.FileMode) (File, error) {
 	var fd int
 	err := retry(func() (err error) {
-		fd, err = unix.Open(name, flag|unix.O_CLOEXEC, uint32(perm.Perm()))
+		fd, err = openFd(name, flag, uint32(perm.Perm()))
 		return err
 	})
 	if err != nil {

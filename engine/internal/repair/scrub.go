@@ -390,7 +390,13 @@ func (sc *scrubber) repair(ctx context.Context, pos, limit int64, cause error) i
 		begin := file.FrameBefore(pos, h.log.First(), limit)
 		var next int64
 		next, err = file.Verify(begin, pos+1, limit)
-		if _, onDisk := h.log.DiskCopy().Verify(begin, next, limit); err == nil && onDisk != nil {
+		device := h.log.DiskCopy()
+		if _, onDisk := device.Verify(begin, next, limit); err == nil && onDisk != nil {
+			if device.Err != nil && !disk.IsUnreadable(device.Err) {
+				// The call has failed, as without a free descriptor. That is no evidence about the disk.
+				sc.count(0, device.Err)
+				return h.log.SegmentEnd(pos)
+			}
 			// The window now has all of it, so the bytes that are verified again are those that are written.
 			b := bytes.Clone(file.Bytes(begin, int(min(next-begin, maxMergeBytes)), next))
 			if _, err = file.Verify(begin, next, next); err == nil {

@@ -461,3 +461,15 @@ func TestSyncErrorsAreTold(t *testing.T) {
 		})
 	}
 }
+
+// Proves that a segment that cannot be mapped is written all the same.
+func TestFailedMappingFallsBack(t *testing.T) {
+	fsys := vfstest.NewFaulty(vfstest.NewHeap())
+	hits := fsys.Add(vfstest.Rule{Op: vfs.OpMap, Err: syscall.ENOMEM})
+	h := bodies(900)
+	s := open(t, tiny(fsys, engine.SyncFlush, engine.WriteMmap))
+	h.add(t, s, 40)
+	require.Positive(t, hits())
+	h.complete(t, s)
+	require.NoError(t, s.Close())
+}

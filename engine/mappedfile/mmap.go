@@ -9,7 +9,7 @@ import (
 const (
 	// populateBytes are prepared at once. It is the size of a huge page.
 	populateBytes = 2 << 20
-	// For a write of fewer than manyPages, page faults cost less than calls that avoid them.
+	// For a write of fewer than manyPages, write-back costs less than a call that unmaps them.
 	manyPages = 4
 )
 
@@ -72,8 +72,10 @@ func (w *mapWriter) WritevAt(bufs [][]byte, pos int64) error {
 	if e.From < w.ready.From || e.To > w.ready.To {
 		w.moveTo(e)
 	}
+	// A wait for the disk belongs in a system call. Go cannot stop a goroutine in a page fault, so the next garbage collection
+	// would stop the whole process.
+	w.m.Advise(e, vfs.WillWrite)
 	if w.small && e.To-e.From >= manyPages*pageBytes {
-		w.m.Advise(e, vfs.WillWrite)
 		defer w.m.Advise(e, vfs.Unused)
 	}
 	if vfs.CatchFault(func() { copyAll(w.m.Bytes()[pos:], bufs) }) != nil {

@@ -318,7 +318,25 @@ func (f *osFile) Map(n int64, writable bool) (Mapping, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &osMapping{name: f.name, mm: mm}, nil
+	return &fileMapping{osMapping{name: f.name, mm: mm}, f}, nil
+}
+
+// fileMapping is a Mapping that may be written.
+type fileMapping struct {
+	osMapping
+	f *osFile
+}
+
+func (m *fileMapping) Advise(e Extent, a Advice) {
+	if a == WillWrite {
+		// An empty write waits until the file system is no longer frozen. madvise would wait with the lock of the address space,
+		// and the heap could not grow.
+		_ = m.f.call("write", func(fd int) error {
+			_, err := unix.Pwrite(fd, nil, 0)
+			return err
+		})
+	}
+	m.osMapping.Advise(e, a)
 }
 
 func (f *osFile) mapRegion(off, n int64, prot int) (mm mmap.MMap, err error) {

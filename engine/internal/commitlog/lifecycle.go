@@ -20,7 +20,7 @@ func (o *Options) OpenFiles(making string, mapped *logmap.Cache) (*mappedfile.Ma
 		Dir:       o.CommitLogDir,
 		Making:    making,
 		FileBytes: o.SegmentBytes,
-		Writer:    o.writeWay().writer,
+		Writer:    o.newWriter,
 		Changing:  func(m *mappedfile.MappedFile, from, to int64) func() { return mapped.Exclude(m, from, to) },
 	})
 }

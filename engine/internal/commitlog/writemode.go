@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"rmq/engine/mappedfile"
+	"rmq/internal/vfs"
 )
 
 // WriteMode is the way in which bytes get into a segment.
@@ -89,6 +90,16 @@ func (o *Options) writeWay() writeWay {
 		way.fill = mappedfile.FillNone
 	}
 	return way
+}
+
+// newWriter returns the writer of a segment. A lack of descriptors or address space is no reason to fail the log.
+func (o *Options) newWriter(f vfs.File, size int64) (mappedfile.Writer, error) {
+	w, err := o.writeWay().writer(f, size)
+	if err != nil {
+		o.Logger.Warn("cannot map a segment: it is written by pwrite", "writeMode", o.Write, "err", err)
+		return mappedfile.Pwrite(f, size)
+	}
+	return w, nil
 }
 
 // checkDirect rejects WriteDirect on a file system without direct I/O. It tries a file in dir.

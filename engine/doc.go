@@ -31,6 +31,7 @@
 //	flusher      starts write-back and syncs periodically under [AsyncFlush]
 //	write-ahead  writes during a sync that is slow, or for which much waits
 //	zeros        writes zeros ahead of small syncs
+//	retries      repeats a write that has found the disk full
 //	acks         completes appends when further marks advance, with Options.AckMarks
 //	dispatcher   feeds queues and index
 //	allocator    prepares the next segment

@@ -11,6 +11,7 @@ package commit
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -21,7 +22,10 @@ import (
 	"rmq/internal/watermark"
 )
 
-// Log is the part of a log that a pipeline needs. After an error of Write or Sync, the log fails its own waiters.
+// ErrPostponed is the error of a Write that may be repeated. Its bytes wait until the log calls [Pipeline.Retry].
+var ErrPostponed = errors.New("the write is postponed")
+
+// Log is the part of a log that a pipeline needs. After any other error of Write or Sync, the log fails its own waiters.
 type Log interface {
 	// Appended returns the end of the log, and the number of records so far.
 	Appended() (end, records int64)
@@ -54,6 +58,8 @@ type Pipeline struct {
 	taken      int64        // records in earlier groups, under turn
 	replicated bool         // a replica waited for the last group, under turn
 	ahead      writeAhead
+
+	postponed atomic.Bool // the last write ended with ErrPostponed
 
 	failed atomic.Pointer[error]
 	idle   atomic.Bool   // Run sleeps; the goroutine that clears it sends on wake
@@ -116,6 +122,12 @@ func (p *Pipeline) Write() {
 	}
 }
 
+// Retry repeats a postponed write.
+func (p *Pipeline) Retry() {
+	p.PauseWrites()()
+	p.Kick()
+}
+
 // Flush syncs all that is written, on the caller's goroutine.
 func (p *Pipeline) Flush() error {
 	p.syncing.Lock()
@@ -137,7 +149,7 @@ func (p *Pipeline) Flush() error {
 	return nil
 }
 
-// PauseWrites writes all that is appended, and then keeps further writes from starting.
+// PauseWrites writes all that is appended, unless that is postponed, and then keeps further writes from starting.
 func (p *Pipeline) PauseWrites() (resume func()) {
 	p.writing.Lock()
 	p.write(false)
@@ -180,6 +192,9 @@ func (p *Pipeline) due() bool {
 		done = p.env.Flushed
 	}
 	end, _ := p.env.Log.Appended()
+	if p.postponed.Load() {
+		end = p.env.Written.Load()
+	}
 	return end > done.Load() && p.failed.Load() == nil
 }
 
@@ -221,6 +236,11 @@ func (p *Pipeline) write(maySync bool) {
 		return
 	}
 	to, err := p.env.Log.Write(from, maySync)
+	postponed := errors.Is(err, ErrPostponed)
+	p.postponed.Store(postponed)
+	if postponed {
+		return
+	}
 	if err != nil {
 		p.fail(err)
 		return

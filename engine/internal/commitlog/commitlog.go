@@ -65,8 +65,9 @@ type CommitLog struct {
 	closing  bool       // no more appends; records that have an offset are still written
 	verbatim bool       // AppendRaw or TruncateTo came last: the next queue offsets must be adopted
 
-	pipeline *commit.Pipeline
-	zeros    zeros
+	pipeline  *commit.Pipeline
+	zeros     zeros
+	postponed postponed
 
 	// Of the write that is under way.
 	scratch  []byte // 2 pages
@@ -115,6 +116,7 @@ func New(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.Cache, qu
 		l.now = steady.New(o.Clock, o.Logger).Now
 	}
 	l.Pages = &recycler{l: l, cpu: host.ThreadCPU, kept: keptCached, kick: make(chan struct{}, 1)}
+	l.postponed.kick = make(chan struct{}, 1)
 	l.Pace.l = l
 	l.Pace.wake = make(chan struct{}, 1)
 	l.acks.marks = o.AckMarks
@@ -171,7 +173,7 @@ func (l *CommitLog) refusal() error {
 	if full := l.Full.Load(); full != nil {
 		return *full
 	}
-	return nil
+	return l.postponed.reason()
 }
 
 // producerRefusal returns the reason if the log takes no messages of producers now: that of refusal, or a shortage of

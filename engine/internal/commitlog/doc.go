@@ -9,6 +9,7 @@
 //	append frame place chunk       the ways in; offsets and room under the append lock; the memory in front of the log
 //	writer writemode flusher       the steps of package commit; the ways to write; the syncs of async flush
 //	throttle zeros                 pauses before the limit of unflushed bytes; written blocks ahead of small syncs
+//	fulldisk                       writes that find no room
 //	acks dispatchpace              acknowledgements; when the dispatcher runs
 //	sources                        the copies of the log on this node, for a scanner
 //	edit cut rewrite               truncate and overwrite; the copies in broken/; writing again after a crash

@@ -1,6 +1,7 @@
 package commitlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,8 +18,8 @@ type Editing struct {
 	lost []ackBatch // appends that were removed
 }
 
-// Edit calls f with all locks of the log, unless the log has ended. The owner's locks have their places in the lock order: a
-// checkpoint flushes the log, and the dispatcher reads it. dispatcher may be nil.
+// Edit calls f with all locks of the log, unless the log has ended or cannot be written. The owner's locks have their places in
+// the lock order: a checkpoint flushes the log, and the dispatcher reads it. dispatcher may be nil.
 func (l *CommitLog) Edit(checkpoints, dispatcher sync.Locker, f func(*Editing) error) error {
 	defer l.pipeline.PauseWrites()() // records with an offset go to the file first, so that a truncation can copy them
 	for _, lock := range []sync.Locker{checkpoints, l.pipeline.Syncs(), dispatcher, &l.mu} {
@@ -27,7 +28,7 @@ func (l *CommitLog) Edit(checkpoints, dispatcher sync.Locker, f func(*Editing) e
 			defer lock.Unlock()
 		}
 	}
-	if err := l.ended(); err != nil {
+	if err := cmp.Or(l.ended(), l.postponed.reason()); err != nil {
 		return err
 	}
 

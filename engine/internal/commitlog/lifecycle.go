@@ -54,6 +54,7 @@ func (l *CommitLog) Start(tasks *run.Group, onSpace func(error)) {
 	// Prepare the segment after the one in use. If the tail has no segment yet, prepare that one.
 	tail := l.Tail.Load()
 	seg := l.o.SegmentBytes
+	l.reserveFrom(tail)
 	if l.Files.Next() > tail {
 		l.Alloc.Want(tail - tail%seg + seg)
 	} else {
@@ -67,6 +68,7 @@ func (l *CommitLog) Start(tasks *run.Group, onSpace func(error)) {
 		l.writer.Go("zeros", l.runZeros)
 	}
 	l.pipeline.Start(l.writer)
+	l.writer.Go("retries", l.runRetries)
 	tasks.Go("allocator", l.Alloc.Run)
 	tasks.Go("recycler", l.Pages.run)
 	if l.o.Flush == AsyncFlush {
@@ -90,9 +92,9 @@ func (l *CommitLog) Drain() error {
 	if err := l.pipeline.Flush(); err != nil {
 		return err
 	}
-	// Any appends that are left wait for the marks of other owners.
-	l.acks.fail(disk.ErrIndeterminate)
-	return nil
+	// Any appends that are left wait for the marks of other owners, or for room on the disk.
+	l.Abandon(disk.ErrIndeterminate)
+	return l.postponed.reason()
 }
 
 // Close ends all waits, and frees the tail cache.

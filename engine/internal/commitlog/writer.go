@@ -33,10 +33,14 @@ func (s steps) Write(from int64, maySync bool) (to int64, err error) {
 	}
 	// Replicas that acknowledgements wait for get the bytes during the sync, not after it.
 	durable := maySync && l.acks.open() && !l.o.SyncAside
-	if err := l.writeRange(from, to, durable); err != nil {
+	switch err := l.writeRange(from, to, durable); {
+	case mappedfile.IsFull(err):
+		return 0, l.postpone(from, to, err)
+	case err != nil:
 		l.Poison(err)
 		return 0, err
 	}
+	l.wrote()
 	l.o.Times.Written()
 	return to, nil
 }

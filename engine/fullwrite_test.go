@@ -1,0 +1,63 @@
+package engine
+
+import (
+	"context"
+	"fmt"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/internal/vfs"
+	"rmq/internal/vfs/vfstest"
+)
+
+// Proves that a write which finds the disk full is not acknowledged and blocks neither its caller nor Close, that appends and
+// truncations are rejected meanwhile, and that the log is whole once there is room.
+func TestWriteOnFullDisk(t *testing.T) {
+	for _, flush := range []FlushMode{AsyncFlush, SyncFlush} {
+		for _, write := range []WriteMode{WritePwrite, WriteDirect} {
+			t.Run(fmt.Sprint(flush, "/", write), func(t *testing.T) {
+				bubble(t, func(t *testing.T) { writeOnFullDisk(t, flush, write) })
+			})
+		}
+	}
+}
+
+func writeOnFullDisk(t *testing.T, flush FlushMode, write WriteMode) {
+	fsys := vfstest.NewFaulty(vfstest.NewHeap())
+	o := small(fsys, "/s")
+	o.Flush, o.Write = flush, write
+	s := open(t, o)
+	all := fill(t, s, 1, 30)
+	rec := record("Late", 0, make([]byte, 5000), "late")
+	appendOnFullDisk := func() {
+		require.NoError(t, s.WaitPrepared(t.Context()))
+		fsys.Add(vfstest.Rule{Op: vfs.OpWrite, Match: "*/prepared/*", Err: syscall.ENOSPC, Short: 100})
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		_, err := s.Append(ctx, rec)
+		require.ErrorIs(t, err, ErrIndeterminate)
+	}
+
+	appendOnFullDisk()
+	_, err := s.Append(t.Context(), rec)
+	require.ErrorAs(t, err, new(*SpaceError))
+	require.ErrorAs(t, s.TruncateTo(s.Appended()), new(*SpaceError))
+	check(t, s, all)
+
+	fsys.Clear()
+	time.Sleep(2 * time.Second) // virtual
+	require.Equal(t, s.Appended(), s.Ackable())
+	require.EqualValues(t, 1, mustAppend(t, s, rec).QueueOffset)
+	end := s.Appended()
+
+	appendOnFullDisk()
+	require.ErrorAs(t, s.Close(), new(*SpaceError))
+	fsys.Clear()
+	s = open(t, o)
+	require.GreaterOrEqual(t, s.Max(), end)
+	check(t, s, all)
+	require.NoError(t, s.Close())
+}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"math"
 	"slices"
@@ -571,10 +570,11 @@ type storeTarget struct{ s *Store }
 func (t storeTarget) segments() ([]segmentAge, error) {
 	var list []segmentAge
 	for _, m := range t.s.files.Files() {
-		st, err := t.s.o.FS.Stat(m.Path())
-		if errors.Is(err, fs.ErrNotExist) {
+		if !m.Acquire() {
 			break // a truncation or restart has removed it meanwhile
 		}
+		st, err := m.File().Stat() // not by name, which another program may have removed
+		m.Release()
 		if err != nil {
 			return nil, err
 		}

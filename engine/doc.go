@@ -43,6 +43,7 @@
 //	touch        gives an idle disk work, so that standstill can judge it
 //	index        rebuilds a corrupt key index
 //	healer       repairs the log
+//	segments     notices a segment that another program has removed or truncated
 //	refetch      requests recent losses again
 //	dropped end  removes rmq/dropped when the log grows
 //	scrubber     reads all stored data

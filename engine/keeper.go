@@ -147,7 +147,6 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 // run writes the state file and checkpoints until ctx ends.
 func (k *keeper) run(ctx context.Context) error {
 	lastState := time.Now()
-	lastLook := lastState
 	k.mu.Lock()
 	k.held = k.s.queues.PendingBytes()
 	k.mu.Unlock()
@@ -162,12 +161,6 @@ func (k *keeper) run(ctx context.Context) error {
 			continue
 		}
 		failed := !retryAt.IsZero()
-
-		// Appends to a segment that has lost its name would be gone with the process.
-		if time.Since(lastLook) >= stateEvery {
-			lastLook = time.Now()
-			k.s.heal.RestoreNames(l.Written.Load() - 1)
-		}
 
 		k.mu.Lock()
 		flushed := l.Flushed.Load()

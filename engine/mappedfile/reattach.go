@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"syscall"
 
 	"rmq/engine/format"
 	"rmq/internal/vfs"
@@ -14,17 +15,26 @@ import (
 
 // Detached reports whether the open file is no longer the one at its path: it was deleted, moved or replaced.
 func (m *MappedFile) Detached() bool {
-	_, err := m.o.FS.Stat(m.path)
-	return errors.Is(err, fs.ErrNotExist) || vfs.Unlinked(m.f)
+	named, err := m.o.FS.Stat(m.path)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && vfs.Replaced(m.f, named)
 }
 
 // Reattach copies the bytes of m before end to a new file at its path, which takes its place in the run. The caller has
 // a reference to m, and nothing writes to it meanwhile.
 func (q *MappedFileQueue) Reattach(m *MappedFile, end int64) error {
+	return q.ReattachIf(m, end, func() bool { return true })
+}
+
+// ReattachIf is Reattach for a file that may be written during the copy. It calls unchanged afterwards, from when on nothing may
+// write, and returns [ErrOther] if that reports false.
+func (q *MappedFileQueue) ReattachIf(m *MappedFile, end int64, unchanged func() bool) error {
 	fsys := q.o.FS
 	made := path.Join(q.o.Making, "restored-"+format.FileName(m.start))
 	if err := errors.Join(fsys.MkdirAll(q.o.Making, 0o755), fsys.MkdirAll(q.o.Dir, 0o755)); err != nil {
 		return err
+	}
+	if u, err := fsys.Usage(q.o.Making); err == nil && u.Avail < m.size {
+		return &SpaceError{Path: m.path, Need: m.size, Have: u.Avail, Err: syscall.ENOSPC} // each attempt would fill the disk
 	}
 	f, err := fsys.OpenFile(made, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
@@ -34,11 +44,17 @@ func (q *MappedFileQueue) Reattach(m *MappedFile, end int64) error {
 	if err == nil {
 		err = f.Allocate(0, m.size)
 	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		err = f.Truncate(m.size)
+	}
 	if err == nil {
 		err = f.Sync()
 	}
 	if info, statErr := m.f.Stat(); err == nil && statErr == nil {
 		err = fsys.Chtimes(made, info.ModTime()) // retention goes by it
+	}
+	if err == nil && !unchanged() {
+		err = ErrOther
 	}
 
 	q.mu.Lock()

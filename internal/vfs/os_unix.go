@@ -5,6 +5,7 @@ package vfs
 import (
 	"errors"
 	"os"
+	"syscall"
 
 	"github.com/edsrzf/mmap-go"
 	"golang.org/x/sys/unix"
@@ -59,11 +60,12 @@ func (m *osMapping) Close() error {
 	return nil
 }
 
-// Unlinked reports whether no directory has a name for f any more.
-func Unlinked(f File) bool {
-	fd, ok := f.Fd()
+// Replaced reports whether f is proven to be another file than the one that [FS.Stat] has found under its name.
+func Replaced(f File, named os.FileInfo) bool {
+	fd, hasFd := f.Fd()
+	other, hasInode := named.Sys().(*syscall.Stat_t)
 	var st unix.Stat_t
-	return ok && unix.Fstat(int(fd), &st) == nil && st.Nlink == 0
+	return hasFd && hasInode && unix.Fstat(int(fd), &st) == nil && (st.Nlink == 0 || st.Ino != other.Ino)
 }
 
 // DataEnd returns the offset in [from, to] after which f has only holes and reserved blocks, or to if that is unknown. Call it

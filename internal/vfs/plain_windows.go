@@ -128,8 +128,8 @@ func renameOverOpen(from, to string) error {
 	return windows.SetFileInformationByHandle(h, windows.FileRenameInfoEx, (*byte)(unsafe.Pointer(&info)), uint32(unsafe.Sizeof(info)))
 }
 
-// Unlinked reports whether no directory has a name for f any more.
-func Unlinked(f File) bool {
+// Replaced reports whether no directory has a name for f any more.
+func Replaced(f File, _ os.FileInfo) bool {
 	fd, ok := f.Fd()
 	var info windows.ByHandleFileInformation
 	return ok && windows.GetFileInformationByHandle(windows.Handle(fd), &info) == nil && info.NumberOfLinks == 0

@@ -57,6 +57,8 @@ type CommitLog struct {
 	tasks  *run.Group // all goroutines but the writer; nil before start
 	writer *run.Group // ends after the last append
 
+	reattaching sync.Mutex // held over Reattach, before all other locks
+
 	mu       sync.Mutex // the append lock
 	cur      *Chunk     // takes the next record; nil: a new chunk does
 	pending  ackBatch   // appends that the writer has not taken yet

@@ -148,18 +148,42 @@ func (e *Editing) dropAfter(pos int64) {
 	l.verbatim = true
 }
 
-// Reattach writes the open segment m to its path again, and reports whether the log still has it.
+// Reattach writes the open segment m to its path again. It reports false if m was removed from the log or changed meanwhile.
 func (l *CommitLog) Reattach(m *mappedfile.MappedFile, checkpoints sync.Locker) (bool, error) {
-	// Nothing may write to the old file, or retire it, while it is copied.
-	defer l.pipeline.PauseWrites()()
-	for _, lock := range []sync.Locker{checkpoints, l.pipeline.Syncs()} {
-		lock.Lock()
-		defer lock.Unlock()
-	}
+	l.reattaching.Lock()
+	defer l.reattaching.Unlock()
+	changes := func() int64 { return l.Cuts.Load() + l.Overwrites.Load() }
+
+	resume := l.pauseAll(checkpoints)
+	defer func() { resume() }()
 	if l.Files.Find(m.Start()) != m {
 		return false, nil
 	}
-	return true, l.Files.Reattach(m, l.Written.Load())
+	if m.End() > l.Flushed.Load() {
+		return true, l.Files.Reattach(m, l.Written.Load())
+	}
+
+	// Appends have left this segment, and need not wait for its copy.
+	before := changes()
+	resume()
+	resume = func() {}
+	err := l.Files.ReattachIf(m, m.End(), func() bool {
+		resume = l.pauseAll(checkpoints)
+		return changes() == before
+	})
+	return !errors.Is(err, mappedfile.ErrOther), err
+}
+
+// pauseAll keeps segments from being written, synced or retired.
+func (l *CommitLog) pauseAll(checkpoints sync.Locker) (resume func()) {
+	resumeWrites := l.pipeline.PauseWrites()
+	checkpoints.Lock()
+	l.pipeline.Syncs().Lock()
+	return func() {
+		l.pipeline.Syncs().Unlock()
+		checkpoints.Unlock()
+		resumeWrites()
+	}
 }
 
 // forgetChunks invalidates the cached chunks after a truncation. It drops them before it counts the cut: a reader that

@@ -5,6 +5,6 @@
 //	heal healopen logend     when: while the store runs; at its start; in the last frame
 //	healwalk scrub sums      finding corruption: in a scan; in the background; in records without a checksum
 //	repair combine           from which copy; from parts of several
-//	replica donor segments   other copies; reading one; missing files
+//	replica donor *segments  other copies; reading one; missing files
 //	lossproof refetch        the evidence that records are gone; taking them back
 package repair

@@ -102,6 +102,7 @@ func (h *Healer) Attach(log *commitlog.CommitLog, queues *queue.Table) {
 func (h *Healer) Start(g *run.Group) {
 	h.closed = g.Context().Done()
 	g.Go("healer", h.run)
+	g.Go("segments", h.watchSegments)
 	g.Go("refetch", h.runRefetch)
 	g.Go("dropped end", h.withdrawDropped)
 	g.Go("scrubber", h.Scrubber.run)

@@ -2,7 +2,6 @@ package repair
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path"
@@ -11,7 +10,6 @@ import (
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
-	"rmq/engine/mappedfile"
 	"rmq/internal/vfs"
 )
 
@@ -101,60 +99,4 @@ func SetLength(fsys vfs.FS, name string, n int64) error {
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close(), fsys.SyncDir(path.Dir(name)))
-}
-
-// RestoreSize gives the open segment at pos its length back, if it was truncated.
-func (h *Healer) RestoreSize(pos int64) error {
-	m := h.log.Files.Acquire(pos)
-	if m == nil {
-		return nil
-	}
-	defer m.Release()
-	info, err := m.File().Stat()
-	if err != nil || info.Size() == h.o.SegmentBytes {
-		return err
-	}
-	h.o.Logger.Warn("a segment has the wrong length: it is restored",
-		"path", m.Path(), "bytes", info.Size(), "want", h.o.SegmentBytes)
-	return m.File().Truncate(h.o.SegmentBytes)
-}
-
-// restoreSegment gives the segment at pos its name and its length back.
-func (h *Healer) restoreSegment(pos int64) error {
-	if m := h.log.Files.Find(pos); m != nil {
-		if err := h.restoreName(m); err != nil {
-			return err
-		}
-	}
-	return h.RestoreSize(pos)
-}
-
-// restoreName writes the open segment m to its path again, if its file was deleted or replaced.
-func (h *Healer) restoreName(m *mappedfile.MappedFile) error {
-	if !m.Acquire() {
-		return nil
-	}
-	defer m.Release()
-	if !m.Detached() {
-		return nil
-	}
-
-	if listed, err := h.log.Reattach(m, h.o.Checkpoints); !listed {
-		return nil
-	} else if err != nil {
-		return fmt.Errorf("%s was deleted or replaced, and cannot be written again: %w", m.Path(), err)
-	}
-	h.Repairs.Add(1)
-	h.o.Logger.Warn("a segment was deleted or replaced while in use, and is written again: no message is lost",
-		"path", m.Path(), "fix", "to free disk space, lower fileReservedTime and run 'mqadmin deleteExpiredCommitLog'")
-	return nil
-}
-
-// RestoreNames is restoreName for the segments from pos on.
-func (h *Healer) RestoreNames(pos int64) {
-	for m := h.log.Files.Find(max(pos, h.log.Min())); m != nil; m = h.log.Files.Find(m.End()) {
-		if err := h.restoreName(m); err != nil && h.logged.Due(m.Path()) {
-			h.o.Logger.Error("a segment is missing from its directory: the next start lacks its messages", "err", err)
-		}
-	}
 }

@@ -331,22 +331,26 @@ func (q *MappedFileQueue) letGo(m *MappedFile, aside string, done func(error)) e
 // in one call delays every sync.
 const takeApartStep = 64 << 20
 
-// TakeApart shortens the file in steps and removes it.
+// TakeApart removes the file. It frees its blocks in steps, but only if nothing else can read them: a backup may have a link to
+// the file, or be copying it.
 func TakeApart(fsys vfs.FS, name string) error {
-	f, err := fsys.OpenFile(name, os.O_RDWR, 0)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // somebody has deleted it while it was open
+	var f vfs.File
+	if vfs.Tuned {
+		f, _ = fsys.OpenFile(name, os.O_RDWR, 0) // without it the file goes in one step
 	}
-	if err != nil {
+	err := fsys.Remove(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil // somebody has deleted it while it was open
+	}
+	if f == nil {
 		return err
 	}
-	st, err := f.Stat()
-	if err == nil {
+	if st, statErr := f.Stat(); statErr == nil && vfs.OnlyReference(f) {
 		for size := st.Size() - takeApartStep; size > 0 && err == nil; size -= takeApartStep {
 			err = f.Truncate(size)
 		}
 	}
-	return errors.Join(err, f.Close(), fsys.Remove(name))
+	return errors.Join(err, f.Close())
 }
 
 // Close closes every file. A file that a reader still references stays open until it is released.

@@ -277,6 +277,21 @@ func fileMode(m uint32) os.FileMode {
 	return mode
 }
 
+// OnlyReference reports whether the file is proven to have no name, and no other descriptor or mapping in any process.
+func OnlyReference(f File) bool {
+	fd, ok := f.Fd()
+	var st unix.Stat_t
+	if !ok || unix.Fstat(int(fd), &st) != nil || st.Nlink > 0 {
+		return false
+	}
+	// The kernel grants a write lease only to the sole opener.
+	if _, err := unix.FcntlInt(fd, unix.F_SETLEASE, unix.F_WRLCK); err != nil {
+		return false
+	}
+	_, err := unix.FcntlInt(fd, unix.F_SETLEASE, unix.F_UNLCK)
+	return err == nil
+}
+
 func (f *osFile) Truncate(size int64) error {
 	return f.call("truncate", func(fd int) error {
 		return unix.Ftruncate(fd, size)

@@ -180,3 +180,6 @@ func (m *plainMapping) Close() error {
 	delete(m.of.mappings, m.Mapping)
 	return errors.Join(m.Sync(0, int64(len(m.Bytes()))), m.Mapping.Close())
 }
+
+// OnlyReference reports false: only Linux can prove that nothing else has a file open.
+func OnlyReference(File) bool { return false }

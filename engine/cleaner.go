@@ -233,6 +233,8 @@ type cleanTarget interface {
 	// retire takes the oldest segment out of the log. Its file is deleted when its last reader has released it. retire
 	// returns ErrOther if f is no longer the oldest, or may no longer be removed.
 	retire(f segmentAge) error
+	// settle has the file system release the blocks of deleted files, for which btrfs would take 30 s.
+	settle()
 	// forget removes the entries of queues and index for the log below min.
 	forget(min int64) error
 	// refuse makes appends fail with err, or lets them go on with nil.
@@ -253,6 +255,7 @@ type Cleaner struct {
 	archived bool          // removed segments are in an archive, so none is lost early
 	level    int           // used percentage of the disk at the last call of judge
 	passed   passed        // keeps a jump of the wall clock from expiring segments
+	early    earlyDeletion
 }
 
 func newCleaner(
@@ -327,7 +330,7 @@ func (c *Cleaner) wait(ctx context.Context, due <-chan time.Time) bool {
 		case <-c.kick:
 			return true
 		case <-level.C:
-			usage, err := c.t.usage()
+			usage, err := c.usage()
 			if err != nil {
 				return true // the round meets the error again and reports it
 			}
@@ -336,6 +339,9 @@ func (c *Cleaner) wait(ctx context.Context, due <-chan time.Time) bool {
 			if now > o.WarnPercent && now > c.level {
 				return true // a round may make room before appends are refused
 			}
+			if c.early.stopped.Load() && c.early.worthDeleting(time.Now()) {
+				return true
+			}
 			c.judge(now, o)
 		}
 	}
@@ -343,13 +349,15 @@ func (c *Cleaner) wait(ctx context.Context, due <-chan time.Time) bool {
 
 // round makes a plan and carries it out. With levelsOnly it deletes only segments that a disk level or the size forces out.
 func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
+	stopped := false
+	defer func() { c.early.stopped.Store(stopped) }()
 	o := *c.o.Load()
 	files, err := c.t.segments()
 	if err != nil {
 		return err
 	}
 	files = c.passed.rejuvenate(dated(files, c.clock()), c.clock(), c.log)
-	usage, err := c.t.usage()
+	usage, err := c.usage()
 	if err != nil {
 		return err
 	}
@@ -395,7 +403,7 @@ func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 		}
 		// Messages that have not expired go only if a second reading shows that the disk still needs it.
 		if plan.Forced {
-			if usage, err = c.t.usage(); err != nil {
+			if usage, err = c.usage(); err != nil {
 				return err
 			}
 			plan = planClean(c.clock(), files[i:], usage, c.t.limit(), manual, o)
@@ -405,6 +413,13 @@ func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 			end = min(end, i+plan.Delete)
 		}
 
+		age := c.clock().Sub(files[i].Mtime)
+		early := plan.Forced && !c.archived && age < time.Duration(o.ReservedHours)*time.Hour
+		onlyForRoom := early && beyondSize(files[i:], c.t.limit(), o) == 0
+		if stopped = onlyForRoom && !c.mayDeleteEarly(); stopped {
+			break
+		}
+
 		err := c.t.retire(files[i])
 		if errors.Is(err, mappedfile.ErrOther) {
 			return nil // the plan is out of date; the next round makes a new one
@@ -412,15 +427,17 @@ func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 		if err != nil {
 			return err
 		}
+		if onlyForRoom {
+			c.deletedEarly(files[i].End - files[i].Start)
+		}
 		if c.event != nil {
-			age := c.clock().Sub(files[i].Mtime)
 			c.event(CleanEvent{
 				Segment: files[i].Start,
 				End:     files[i].End,
 				Age:     age,
 				Reason:  plan.Reason,
 				Percent: plan.Percent,
-				Forced:  plan.Forced && !c.archived && age < time.Duration(o.ReservedHours)*time.Hour,
+				Forced:  early,
 			})
 		}
 		if err := c.t.forget(files[i].End); err != nil {
@@ -472,7 +489,7 @@ func (c *Cleaner) judge(percent int, o *RetentionOptions) {
 
 // look judges the disk as it is now.
 func (c *Cleaner) look() error {
-	usage, err := c.t.usage()
+	usage, err := c.usage()
 	if err != nil {
 		return err
 	}
@@ -651,6 +668,10 @@ func (t storeTarget) retire(f segmentAge) error {
 	k.retiring = 0
 	_, err := t.s.files.RetireFirstAt(f.Start, deleted)
 	return err
+}
+
+func (t storeTarget) settle() {
+	_ = t.s.o.FS.SyncFS(t.s.o.CommitLogDir) // the space only comes later
 }
 
 func (t storeTarget) forget(pos int64) error {

@@ -23,7 +23,8 @@
 //	dispatch* watch                       feeding queues and index; waiting for arrivals
 //	read* queueread archive               reads by position, key, time and queue offset; for an archive
 //	keeper acked ownfiles                 checkpoints; how far the log was acknowledged; corrupt small files
-//	cleaner passed standstill             retention and disk levels; a clock that jumps; a disk that hangs
+//	cleaner earlydeletion                 retention and disk levels; deletions that free nothing
+//	passed standstill                     a clock that jumps; a disk that hangs
 //
 // # Goroutines of an open store
 //

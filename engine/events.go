@@ -87,6 +87,7 @@ type Stats struct {
 	PendingBytes       int64 // appended but not written yet
 	RemovedBytes       int64 // removed by retention
 	ForcedBytes        int64 // the part of RemovedBytes that had not expired yet
+	ForcedStopped      bool  // early deletion is due, and stopped because it has freed no space
 
 	Repairs, RepairedBytes int64 // corrupt ranges of the log that were replaced by a sound copy, and their size
 	Losses, LostBytes      int64 // those of which there was none

@@ -480,6 +480,7 @@ func (s *Store) Stats() Stats {
 		Fillers:            s.disp.fillers.Load(),
 		RemovedBytes:       s.removed.Load(),
 		ForcedBytes:        s.forced.Load(),
+		ForcedStopped:      s.cleaner.early.stopped.Load(),
 		QueueRebuilds:      s.queues.Rebuilds.Load(),
 		RecycledBytes:      l.Pages.Released.Load(),
 		MappedBytes:        s.mapped.Bytes(),

@@ -92,6 +92,7 @@ var (
 	descDirUsed  = metrics.Desc("rmq_disk_dir_used_ratio", "How full the disk of each directory of the store is, from 0 to 1.", "dir")
 	descDiskFree = metrics.Desc("rmq_disk_free_bytes", "Bytes that may still be written to the disk of the log.")
 	descRemoved  = metrics.Desc("rmq_log_removed_bytes_total", "Bytes of messages that retention has removed.", "forced")
+	descFutile   = metrics.Desc("rmq_early_deletion_stopped", "1 while early deletion is stopped because it has freed no space.")
 	descServers  = metrics.Desc("rmq_name_servers", "Name servers, by whether they know this broker.", "known")
 	descInSync   = metrics.Desc("rmq_replication_in_sync_replicas",
 		"Other nodes that have what this leader acknowledges. Of a slave: its master.")
@@ -231,6 +232,11 @@ func (svc *Service) collectStorage(m metrics.Scrape) {
 	m.Gauge(descMapped, float64(s.MappedBytes))
 	m.Counter(descRemoved, s.RemovedBytes-s.ForcedBytes, "false")
 	m.Counter(descRemoved, s.ForcedBytes, "true")
+	stopped := 0.0
+	if s.ForcedStopped {
+		stopped = 1
+	}
+	m.Gauge(descFutile, stopped)
 
 	svc.collectDisks(m)
 }

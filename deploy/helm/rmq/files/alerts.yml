@@ -58,6 +58,13 @@ groups:
         annotations:
           summary: "{{ $labels.node_id }} removes messages before their time: its disk is too full"
           action: "Make room now. The log names each removed segment; consumers that are behind have lost what was in it."
+      - alert: RmqDeletionFreesNothing
+        expr: rmq_early_deletion_stopped == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.node_id }} cannot make room: deleting its oldest messages frees no space"
+          action: "Remove the snapshots, hard links and copies of the log on its disk, or make other room. Above 90 % sends are rejected."
       - alert: RmqNameServerMissing
         expr: rmq_name_servers{known="false"} > 0
         for: 2m

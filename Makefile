@@ -273,4 +273,4 @@ clean: ## remove what was built
 clean-tree:
 	@[ -z "$$(git status --porcelain)" ] || { echo "the working tree is not clean:"; git status --short; exit 1; }
 
-ci: fmt-check vet test-long api tidy-check generate lint race-short fuzz-smoke explore-short sweep-short drills-short soak-short robust-short corruption-short conformance bucket-test guides interop-store interop-short test-plain cross chart-test package-test k8s-short clean-tree ## what CI runs after the tests
+ci: fmt-check vet test-long api tidy-check generate lint race-short fuzz-smoke explore-short sweep-short drills-short soak-short robust-short filesystems corruption-short conformance bucket-test guides interop-store interop-short test-plain cross chart-test package-test k8s-short clean-tree ## what CI runs after the tests

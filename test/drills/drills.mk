@@ -4,7 +4,7 @@ UPGRADES_FROM := 96aa08e 78ad959 93a815b 889325c
 
 DRILLS := go test -tags drills -count=1 $(DRILL_FLAGS)
 
-.PHONY: conformance drills drills-pop drills-upgrade build-released drills-measure drills-java drills-short robust robust-short robust-cell corruption corruption-short power soak soak-short build-faults
+.PHONY: filesystems conformance drills drills-pop drills-upgrade build-released drills-measure drills-java drills-short robust robust-short robust-cell corruption corruption-short power soak soak-short build-faults
 
 build-faults: go-version ## programs with fault injection, for tests only, into bin/faults
 	@mkdir -p $(BIN)/faults
@@ -40,6 +40,11 @@ robust: build build-faults ## the fault matrix, RMQ_N=5 runs a cell, resumes whe
 
 power: build build-faults ## power cuts of the real programs on drives with a write cache: every topology of conf/, both flush modes; takes root and /dev/fuse
 	RMQ_N=$${RMQ_N:-2} RMQ_CELLS=F10,F11,F12,F15 RMQ_MODES=$(RMQ_MODES) $(DRILLS) -v -timeout 120m -run '^TestMatrix' ./test/drills
+
+filesystems: programs ## backup, restore, shared blocks, a freeze and a full disk on ext4, XFS and btrfs; takes root
+	@[ "$$(id -u)" != 0 ] || ! command -v apt-get >/dev/null || { command -v mkfs.ext4 && command -v mkfs.xfs && command -v mkfs.btrfs; } >/dev/null || \
+		{ apt-get update -qq && apt-get install -y -qq --no-install-recommends e2fsprogs xfsprogs btrfs-progs >/dev/null; }
+	$(DRILLS) -timeout 10m -parallel 3 -run '^TestFileSystem' ./test/drills
 
 soak: build build-faults ## SOAK=30m of random faults with retention on; MODES=rS,aA; FAULT=sync, those with that in their name; SEED=N, one cluster again; adds to docs/reference/faults.md
 	RMQ_SOAK=$(or $(SOAK),30m) RMQ_MODES=$(MODES) RMQ_KEY=$(SEED) RMQ_FAULT="$(FAULT)" RMQ_RESULTS=$(if $(SEED)$(FAULT),,$(CURDIR)/internal/lab/fault) $(DRILLS) -v -timeout 0 -run '^TestSoak' ./test/drills; rc=$$?; $(GO) generate ./internal/lab/fault; exit $$rc

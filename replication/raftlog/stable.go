@@ -224,9 +224,15 @@ func (s *StableStore) write(rec voteRecord) error {
 
 	rec.seq = s.rec.seq + 1
 	b := s.slot(rec.seq)
+	was := bytes.Clone(b)
 	rec.put(b)
 	began := time.Now()
-	_, err := s.f.WriteAt(b, int64(rec.seq%2)*voteSlotBytes)
+	n, err := s.f.WriteAt(b, int64(rec.seq%2)*voteSlotBytes)
+	if n == 0 && engine.IsFull(err) {
+		// An overwrite can need space. The file is unchanged, so this node votes again once there is room.
+		copy(b, was)
+		return fmt.Errorf("vote could not be saved: %w", err)
+	}
 	if err == nil {
 		err = s.f.Sync()
 	}

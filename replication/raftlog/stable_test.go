@@ -204,3 +204,23 @@ func TestTermWaitsForHeartbeat(t *testing.T) {
 	}
 	require.NoError(t, s.Close())
 }
+
+// Proves that a full disk costs a vote and no more. The library panics if it cannot set a term.
+func TestVoteOnFullDisk(t *testing.T) {
+	heap := vfstest.NewHeap()
+	fsys := vfstest.NewFaulty(heap)
+	s := openStable(t, fsys)
+	fsys.Add(vfstest.Rule{Op: vfs.OpWrite, Err: syscall.ENOSPC})
+	require.ErrorIs(t, vote(s, 2, "a"), syscall.ENOSPC)
+	require.NoError(t, s.SetUint64([]byte(keyCurrentTerm), 3))
+	require.ErrorIs(t, s.Settle(), syscall.ENOSPC)
+	repaired, err := s.check()
+	require.NoError(t, err)
+	require.Empty(t, repaired)
+
+	fsys.Clear()
+	require.NoError(t, vote(s, 3, "b"))
+	saved, err := loadVote(heap.CrashImage(1), s.name)
+	require.NoError(t, err)
+	require.Equal(t, voteRecord{seq: saved.seq, term: 3, voteTerm: 3, candidate: "b"}, saved)
+}

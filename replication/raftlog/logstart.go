@@ -49,6 +49,7 @@ func OpenLogStore(ctx context.Context, o LogStoreOptions) (*LogStore, error) {
 	}
 
 	s := &LogStore{o: o}
+	s.writes, s.endWrites = context.WithCancel(context.Background())
 	e := o.Engine
 	e.Format = FormatRaft
 	e.Framing = Framing{}

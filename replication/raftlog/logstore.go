@@ -47,6 +47,9 @@ type LogStoreOptions struct {
 //
 // StoreLogs, DeleteRange and Restart come from raft's main goroutine; all else is safe beside it.
 type LogStore struct {
+	writes    context.Context // ends the wait of a frame for room on the disk
+	endWrites context.CancelFunc
+
 	o         LogStoreOptions
 	engine    *engine.Store
 	dir       string         // rmq/raft
@@ -469,7 +472,7 @@ func (s *LogStore) storeOne(l *raft.Log) (sync bool, err error) {
 		f.Seal = h.seal
 	}
 
-	err = s.engine.AppendFrame(context.Background(), f)
+	err = s.engine.AppendFrame(s.writes, f)
 	if b != nil && f.End > 0 {
 		// From now on the engine completes the appends, even after an error.
 		b.taken.Store(true)
@@ -496,7 +499,7 @@ func (s *LogStore) storeFrame(l *raft.Log) (sync bool, err error) {
 		return false, err
 	}
 
-	if err := s.engine.WriteFrame(context.Background(), h.Pos, l.Data); err != nil {
+	if err := s.engine.WriteFrame(s.writes, h.Pos, l.Data); err != nil {
 		if errors.Is(err, engine.ErrOffsetTooSmall) || errors.Is(err, engine.ErrOffsetTooLarge) {
 			err = fmt.Errorf("this node's log lies differently from its leader's, segment size or history differ: "+
 				"check that no member runs on the directory of another raft group, and keep all directories: %w", err)
@@ -642,7 +645,10 @@ func (s *LogStore) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, last := s.side.bounds()
-	err := s.engine.Flush(context.Background())
+	err := s.engine.Refusal()
+	if unwritten := s.engine.Written() < s.engine.Appended(); err == nil || !unwritten { // else the flush would wait for room
+		err = s.engine.Flush(context.Background())
+	}
 	if _, ok := s.End(last); err == nil && ok {
 		err = s.saveIndex(last)
 	}

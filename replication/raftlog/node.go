@@ -595,6 +595,8 @@ func (n *Node) close() error {
 		cancel()
 	}
 
+	// The library stops only after its StoreLogs, which waits for as long as the disk is full.
+	defer time.AfterFunc(n.o.times.drain, n.logs.endWrites).Stop()
 	n.prop.stop()
 	n.group.Cancel()
 	err := n.stopRaft()

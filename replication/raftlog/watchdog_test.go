@@ -1,12 +1,15 @@
 package raftlog
 
 import (
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/internal/vfs"
+	"rmq/internal/vfs/vfstest"
 )
 
 // Proves that the time for which a disk hangs is counted from the last sync that went on, or from when there was something
@@ -40,6 +43,27 @@ func TestLeadsAgainAfterShortStall(t *testing.T) {
 	c := startCluster(t, engine.SyncFlush, 3, calmly)
 	c.send("t", 0, "before")
 	c.leader().giveUpLead()
+	c.send("t", 0, "after")
+	c.same()
+}
+
+// Proves that a leader whose write finds the disk full is replaced, and can be stopped.
+func TestLeaderWithFullDiskStops(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, engine.SyncFlush, 3, nil)
+	c.send("t", 0, "before")
+	full := c.leader()
+	c.fault[full.o.SelfID].Add(vfstest.Rule{Op: vfs.OpWrite, Match: "*/prepared/*", Err: syscall.ENOSPC})
+	full.instance.Load().raft.Barrier(0)
+	require.Eventually(t, func() bool { return full.hangs.Load() != nil }, patience, time.Millisecond)
+	c.send("t", 0, "meanwhile")
+	require.ErrorIs(t, full.Close(), syscall.ENOSPC)
+
+	c.mu.Lock()
+	delete(c.nodes, full.o.SelfID)
+	c.mu.Unlock()
+	c.fault[full.o.SelfID].Clear()
+	c.start(full.o.SelfID)
 	c.send("t", 0, "after")
 	c.same()
 }

@@ -20,14 +20,15 @@ const (
 
 // keys returns the one source of keys that o names, and its name in advice. There is no chain of fallbacks, which
 // would end at a metadata address.
-func (o *S3Options) keys(transport http.RoundTripper) (_ *credentials.Credentials, source string, _ error) {
+func (o *S3Options) keys(transport http.RoundTripper) (_ credentials.Provider, source string, _ error) {
 	switch {
 	case o.AccessKey != "":
-		return credentials.NewStaticV4(o.AccessKey, o.SecretKey, ""), "objectStoreAccessKey and objectStoreSecretKey", nil
+		keys := credentials.Value{AccessKeyID: o.AccessKey, SecretAccessKey: o.SecretKey, SignerType: credentials.SignatureV4}
+		return &credentials.Static{Value: keys}, "objectStoreAccessKey and objectStoreSecretKey", nil
 	case o.CredentialsFile != "":
 		file := &credentials.FileAWSCredentials{Filename: o.CredentialsFile}
-		keys := &renewing{Provider: file, pause: keyFilePause, explain: o.explainFile}
-		return credentials.New(keys), "the keys in objectStoreCredentialsFile", nil
+		keys := &renewing{source: file, pause: keyFilePause, explain: o.explainFile}
+		return keys, "the keys in objectStoreCredentialsFile", nil
 	case o.TokenFile != "":
 		endpoint, err := ParseEndpoint(o.STSEndpoint)
 		if err != nil {
@@ -44,15 +45,19 @@ func (o *S3Options) keys(transport http.RoundTripper) (_ *credentials.Credential
 			RoleARN:             o.RoleARN,
 			GetWebIDTokenExpiry: o.readToken,
 		}
-		keys := &renewing{Provider: sts, pause: stsPause, explain: o.explainSTS}
-		return credentials.New(keys), "the keys of objectStoreRoleArn", nil
+		keys := &renewing{source: sts, pause: stsPause, explain: o.explainSTS}
+		return keys, "the keys of objectStoreRoleArn", nil
 	}
-	return credentials.NewEnvAWS(), "objectStoreAccessKey and objectStoreSecretKey, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", nil
+	return &credentials.EnvAWS{}, "objectStoreAccessKey and objectStoreSecretKey, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", nil
 }
 
 func (o *S3Options) readToken() (*credentials.WebIdentityToken, error) {
-	token, err := os.ReadFile(o.TokenFile)
-	return &credentials.WebIdentityToken{Token: strings.TrimSpace(string(token))}, err
+	text, err := os.ReadFile(o.TokenFile)
+	token := strings.TrimSpace(string(text))
+	if err == nil && token == "" {
+		err = &fs.PathError{Op: "read", Path: o.TokenFile, Err: errors.New("the file is empty")}
+	}
+	return &credentials.WebIdentityToken{Token: token}, err
 }
 
 // explainFile omits the text of the parser, which may quote a secret.
@@ -70,43 +75,13 @@ func (o *S3Options) explainSTS(err error) error {
 		return settingError(unreadable.Error() + ": correct objectStoreWebIdentityTokenFile")
 	}
 	if rejected, ok := errors.AsType[credentials.ErrorResponse](err); ok {
-		return fmt.Errorf("%s rejects the web identity with %.60q: check objectStoreWebIdentityTokenFile and objectStoreRoleArn",
-			o.STSEndpoint, rejected.STSError.Code)
+		code := rejected.STSError.Code
+		text := fmt.Sprintf("%s rejects the web identity with %.60q: check objectStoreWebIdentityTokenFile and objectStoreRoleArn",
+			o.STSEndpoint, code)
+		if code == "AccessDenied" || code == "InvalidIdentityToken" || code == "ValidationError" {
+			return settingError(text)
+		}
+		return errors.New(text)
 	}
 	return fmt.Errorf("no keys from %s: %.200s: check objectStoreStsEndpoint and the network", o.STSEndpoint, err.Error())
-}
-
-// renewing keeps the last keys of a provider while they are valid and their renewal fails: a file may be half written,
-// or a server away. [credentials.Credentials] serialises the calls.
-type renewing struct {
-	credentials.Provider
-	pause   time.Duration
-	explain func(error) error
-
-	last  credentials.Value
-	tried time.Time
-}
-
-func (r *renewing) valid() bool {
-	return r.last.AccessKeyID != "" && (r.last.Expiration.IsZero() || time.Until(r.last.Expiration) > time.Second)
-}
-
-func (r *renewing) IsExpired() bool {
-	due := r.last.Expiration.IsZero() || r.Provider.IsExpired()
-	return !r.valid() || due && time.Since(r.tried) >= r.pause
-}
-
-func (r *renewing) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	keys, err := r.Provider.RetrieveWithCredContext(cc)
-	r.tried = time.Now()
-	if err == nil && (keys.AccessKeyID == "" || keys.SecretAccessKey == "") {
-		err = errors.New("they are empty") // requests would go out unsigned
-	}
-	switch {
-	case err == nil:
-		r.last = keys
-	case !r.valid():
-		return credentials.Value{}, r.explain(err)
-	}
-	return r.last, nil
 }

@@ -26,7 +26,7 @@ var advice = map[string]string{
 	"InvalidBucketName":            "correct objectStoreBucket",
 	"InvalidAccessKeyId":           "the access key is unknown: correct KEYS",
 	"SignatureDoesNotMatch":        "the secret key is wrong: correct KEYS",
-	"AccessDenied":                 "check KEYS, which need the rights to put, get, list and delete",
+	"AccessDenied":                 "check KEYS, which need the rights to put, get, list and delete (with KMS also kms:GenerateDataKey and kms:Decrypt)",
 	"ExpiredToken":                 "renew the session token; one in objectStoreCredentialsFile needs no restart",
 	"InvalidToken":                 "correct the session token of KEYS",
 	"AuthorizationHeaderMalformed": "correct objectStoreRegion",
@@ -61,6 +61,10 @@ func (s *S3) describe(method, key string, err error) error {
 	}
 
 	response := minio.ToErrorResponse(err)
+	denied := response.StatusCode == http.StatusForbidden || response.StatusCode == http.StatusUnauthorized
+	if s.renewing != nil && (denied || strings.Contains(response.Code, "Token")) {
+		s.renewing.reject()
+	}
 	missing := response.StatusCode == http.StatusNotFound
 	switch fix := advice[response.Code]; {
 	case missing && serverCode(err) == "":

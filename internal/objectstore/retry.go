@@ -21,14 +21,17 @@ const (
 // for tools, which have no next round. The retries of the client of S3 end with the header of a response.
 type Retrying struct{ Bucket }
 
+// Lasts reports whether a request will fail again until an operator acts. Any other error may be an outage.
+func Lasts(err error) bool {
+	return errors.As(err, new(settingError)) || errors.Is(err, ErrNotFound) || errors.Is(err, fs.ErrPermission)
+}
+
 // attempts counts the failures of one call.
 type attempts int
 
 // again waits for the next attempt, and returns false if err needs or allows none.
 func (a *attempts) again(ctx context.Context, err error) bool {
-	var setting settingError
-	lasts := errors.As(err, &setting) || errors.Is(err, ErrNotFound) || errors.Is(err, fs.ErrPermission)
-	if err == nil || lasts || *a >= maxRetries {
+	if err == nil || Lasts(err) || *a >= maxRetries {
 		return false
 	}
 	select {

@@ -15,8 +15,11 @@ import (
 	"sync"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"rmq/internal/run"
 )
 
 // S3Options name a bucket and the way to it.
@@ -47,6 +50,8 @@ type S3 struct {
 	bucket     string
 	name       string
 	keySource  string
+	renewing   *renewing // nil: the keys are fixed
+	warned     run.Seldom
 	encryption encrypt.ServerSide
 	versioned  sync.Once
 }
@@ -85,7 +90,7 @@ func openS3(o S3Options, transport http.RoundTripper) (*S3, error) {
 		return nil, err
 	}
 	core, err := minio.NewCore(u.Host, &minio.Options{
-		Creds:        keys,
+		Creds:        credentials.New(keys),
 		Secure:       u.Scheme == "https",
 		Transport:    checkedListings{transport},
 		Region:       cmp.Or(o.Region, s3utils.GetRegionFromURL(*u), "us-east-1"), // without one the client would request it
@@ -104,6 +109,10 @@ func openS3(o S3Options, transport http.RoundTripper) (*S3, error) {
 	}
 
 	s := &S3{core: core, transport: transport, bucket: o.Bucket, name: u.String() + "/" + o.Bucket, keySource: keySource}
+	if r, ok := keys.(*renewing); ok {
+		s.renewing = r
+		r.warn = s.warnOfKeys
+	}
 	switch o.Encryption {
 	case "AES256":
 		s.encryption = encrypt.NewSSE()
@@ -111,6 +120,12 @@ func openS3(o S3Options, transport http.RoundTripper) (*S3, error) {
 		s.encryption, err = encrypt.NewSSEKMS(o.KMSKeyID, nil)
 	}
 	return s, err
+}
+
+func (s *S3) warnOfKeys(err error) {
+	if s.Log != nil && s.warned.Due("keys") {
+		s.Log.Warn("cannot renew the keys of the bucket: the last ones stay in use", "err", err)
+	}
 }
 
 // lookup returns the addressing for a host. The client knows that of Amazon, Google and Aliyun, but not that of COS.
@@ -126,8 +141,11 @@ func (o *S3Options) lookup(host string) minio.BucketLookupType {
 
 func (s *S3) String() string { return s.name }
 
-// Close closes the idle connections.
+// Close ends a renewal of keys, and closes the idle connections.
 func (s *S3) Close() error {
+	if s.renewing != nil {
+		s.renewing.stop()
+	}
 	client := http.Client{Transport: s.transport}
 	client.CloseIdleConnections()
 	return nil

@@ -216,6 +216,8 @@ func TestCredentialsFile(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "keys")
 	synctest.Test(t, func(t *testing.T) {
 		s, r := recorded(t, S3Options{CredentialsFile: name}, success)
+		var log bytes.Buffer
+		s.Log = slog.New(slog.NewTextHandler(&log, nil))
 		putWith := func(text string) error {
 			require.NoError(t, os.WriteFile(name, []byte(text), 0o600))
 			time.Sleep(keyFilePause)
@@ -231,6 +233,7 @@ func TestCredentialsFile(t *testing.T) {
 			require.Contains(t, r.seen[i].Header.Get("Authorization"), "Credential="+step[1])
 			require.Equal(t, step[1], r.seen[i].Header.Get("X-Amz-Security-Token"))
 		}
+		require.Equal(t, 1, strings.Count(log.String(), "has no keys"))
 	})
 }
 
@@ -263,6 +266,7 @@ func TestWebIdentity(t *testing.T) {
 		return s.Put(t.Context(), "k", Bytes(nil))
 	}
 
+	require.ErrorContains(t, putWith(""), "the file is empty")
 	err = putWith("hush-hush")
 	require.ErrorContains(t, err, "InvalidIdentityToken")
 	require.NotContains(t, err.Error(), "hush-hush")

@@ -19,6 +19,7 @@ import (
 	"math/big"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -32,9 +33,12 @@ type Files struct {
 	Key   string // its private key
 	Trust string // CA certificates that the other side's must come from
 
+	// PeerTrust has the CA certificates by which other nodes verify Cert. One that they would reject gets a warning.
+	PeerTrust, PeerTrustName string
+
 	Password string // of the private key, if it has one
 
-	// The names of the four settings above, as they appear in messages.
+	// The names of Cert, Key, Trust and Password, as they appear in messages.
 	CertName, KeyName, TrustName, PasswordName string
 
 	Logger *slog.Logger // nil: none
@@ -278,7 +282,30 @@ func (w *watched) pair() (*tls.Certificate, error) {
 		// Most clients do not verify it: a refusal to start would hurt more.
 		w.Logger.Warn("clients that verify the certificate will reject it", "err", err)
 	}
+	w.warnOfRejection(&pair)
 	return &pair, nil
+}
+
+// warnOfRejection logs if peers will reject a certificate. It is used anyway: their clocks and CA files may differ.
+func (w *watched) warnOfRejection(pair *tls.Certificate) {
+	if begin := pair.Leaf.NotBefore; time.Now().Before(begin) {
+		w.Logger.Warn("the certificate is not valid yet", w.CertName, w.Cert, "from", begin, "fix", "check the clock, or wait")
+		return
+	}
+	if w.PeerTrust == "" {
+		return
+	}
+	peer := loaded{trust: x509.NewCertPool()}
+	text, err := config.ReadText(w.PeerTrust)
+	peer.trust.AppendCertsFromPEM(text)
+	chain, bad := x509.ParseCertificates(slices.Concat(pair.Certificate...))
+	if err = cmp.Or(err, bad); err == nil {
+		err = peer.verify(tls.ConnectionState{PeerCertificates: chain})
+	}
+	if err != nil {
+		w.Logger.Warn("other nodes will reject the certificate", w.CertName, w.Cert, "err", err,
+			"fix", "add its CA to "+w.PeerTrustName+" on all nodes, or put the previous certificate back")
+	}
 }
 
 // selfSigned makes a certificate for clients that do not verify it.

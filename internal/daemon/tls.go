@@ -166,7 +166,12 @@ func (c *TLSConfig) ConsoleTLS(log *slog.Logger) (*tls.Config, error) {
 }
 
 // ServerTLS reads the certificates.
-func (c *TLSConfig) ServerTLS(log *slog.Logger) (port certs.Port, err error) {
+func (c *TLSConfig) ServerTLS(log *slog.Logger) (certs.Port, error) {
+	return c.NodeTLS(log, "")
+}
+
+// NodeTLS is ServerTLS for a server whose peers verify it by the CA file peerTrust.
+func (c *TLSConfig) NodeTLS(log *slog.Logger, peerTrust string) (port certs.Port, err error) {
 	if c.TLSMode == TLSDisabled {
 		return port, nil
 	}
@@ -193,6 +198,9 @@ func (c *TLSConfig) ServerTLS(log *slog.Logger) (port certs.Port, err error) {
 		KeyName:      "tls.server.keyPath",
 		TrustName:    "tls.server.trustCertPath",
 		PasswordName: "tls.server.keyPassword",
+
+		PeerTrust:     peerTrust,
+		PeerTrustName: "tls.client.trustCertPath",
 	}
 	port.Required = c.TLSMode == TLSEnforcing
 	port.Config, err = files.Server(auth)

@@ -34,7 +34,7 @@ type Encryption struct {
 
 // ReadTLS builds the TLS settings for both directions from the configuration.
 func (c *Config) ReadTLS(log *slog.Logger) (e Encryption, err error) {
-	if e.Port, err = c.ServerTLS(log); err != nil {
+	if e.Port, err = c.NodeTLS(log, c.TLSClientTrust); err != nil {
 		return e, err
 	}
 	e.stock, _ = auth.ParseNetworks(c.HAStockPeers) // reviewReplication has checked them

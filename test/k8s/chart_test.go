@@ -102,6 +102,35 @@ broker: {config: {mappedFileSizeCommitLog: 1073741824, regionId: 'a\b: {c}', aut
 	}
 }
 
+// Proves that brokers and the restore get the file with the bucket's keys or token that their configuration names.
+func TestChartBucketKeys(t *testing.T) {
+	const bucket = `bucket: {endpoint: "https://s3.example", name: archive, restore: true, `
+	const identity = `webIdentity: {stsEndpoint: "https://sts.example", roleArn: role, serviceAccount: archiver}`
+	for file, values := range map[string]string{"token": identity, "credentials": "secret: keys, reloadKeys: true"} {
+		out, _ := render(t, bucket+values+"}")
+		assert.NotContains(t, out, "AWS_ACCESS_KEY_ID")
+		assert.Equal(t, 2, strings.Count(out, "path: "+file))
+		assert.Equal(t, 2, strings.Count(out, "mountPath: /etc/rmq/bucket-keys"))
+		assert.Equal(t, file == "token", strings.Count(out, `serviceAccountName: "archiver"`) == 2)
+		files := map[string]string{}
+		for _, o := range objects(t, bucket+values+"}") {
+			maps.Copy(files, o.Data)
+		}
+		text := files["shop-rmq-0.conf"] + "\ninnerClientAuthenticationCredentials={\"accessKey\":\"a\",\"secretKey\":\"b\"}"
+		s, _, err := broker.LoadConfig(broker.LoadOptions{Text: []byte(text), Strict: true})
+		require.NoError(t, err)
+		assert.Equal(t, "/etc/rmq/bucket-keys/"+file, s.Get().ObjectStoreTokenFile+s.Get().ObjectStoreCredentialsFile)
+	}
+	for values, want := range map[string]string{
+		identity + ", reloadKeys: true":    "use one of them",
+		"webIdentity: {serviceAccount: a}": "stsEndpoint is empty",
+		"webIdentity: {stsEndpoint: sts}":  "serviceAccount is empty",
+	} {
+		out, _ := render(t, bucket+values+"}")
+		assert.Contains(t, out, want)
+	}
+}
+
 // Proves that the node ports lead to the name servers' external port and to the brokers' ports for clients, and to nothing
 // else; and that a broker has its node port as its external address only.
 func TestChartExternal(t *testing.T) {

@@ -31,6 +31,12 @@ bucket:
   endpoint: "" # such as https://s3.eu-west-1.amazonaws.com; empty: none
   name: ""
   secret: "" # a Secret with the keys accessKey and secretKey, and ca.crt if the endpoint has a private authority
+  reloadKeys: false # the Secret has the key credentials instead, like ~/.aws/credentials; a change needs no restart
+  webIdentity: # in place of keys
+    stsEndpoint: "" # such as https://sts.eu-west-1.amazonaws.com
+    roleArn: ""
+    serviceAccount: "" # an existing one, which the role trusts
+    audience: sts.amazonaws.com
   region: ""
   prefix: ""
   hours: 72 # the retention of topics without the attribute reserve.time

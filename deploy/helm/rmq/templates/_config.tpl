@@ -77,8 +77,23 @@ A key that the chart sets is rejected, since one of the two values would have no
 {{- $own = merge (dict "tls.client.trustCertPath" "/etc/rmq/tls/ca.crt") $own -}}
 {{- end -}}
 {{- with $v.bucket -}}
+{{- $keys := include "rmq.bucketKeys" . -}}
+{{- if and (ne $keys "environment") (not .endpoint) -}}
+{{- fail "bucket.webIdentity and bucket.reloadKeys need a bucket: set bucket.endpoint" -}}
+{{- end -}}
 {{- if .endpoint -}}
-{{- $_ := required "bucket.secret is empty: name a Secret with the keys accessKey and secretKey" .secret -}}
+{{- if eq $keys "identity" -}}
+{{- $own = merge (dict
+  "objectStoreWebIdentityTokenFile" "/etc/rmq/bucket-keys/token"
+  "objectStoreStsEndpoint" (required "bucket.webIdentity.stsEndpoint is empty: name the token service" .webIdentity.stsEndpoint)
+  "objectStoreRoleArn" (.webIdentity.roleArn | default "")
+) $own -}}
+{{- else -}}
+{{- $_ := required "bucket.secret is empty: name a Secret with the bucket's keys, or set bucket.webIdentity" .secret -}}
+{{- end -}}
+{{- if eq $keys "file" -}}
+{{- $own = merge (dict "objectStoreCredentialsFile" "/etc/rmq/bucket-keys/credentials") $own -}}
+{{- end -}}
 {{- $own = merge (dict
   "objectStoreEndpoint" .endpoint
   "objectStoreBucket" (required "bucket.name is empty: name an existing bucket" .name)

@@ -56,8 +56,10 @@ env:
   - {name: NAMESRV_ADDR, value: {{ include "rmq.nameServers" . | quote }}}
   - {name: ROCKETMQ_HOME, value: /run/rmq}
   {{- if and .bucketKeys .Values.bucket.endpoint }}
+  {{- if eq (include "rmq.bucketKeys" .Values.bucket) "environment" }}
   - {name: AWS_ACCESS_KEY_ID, valueFrom: {secretKeyRef: {name: {{ quote .Values.bucket.secret }}, key: accessKey}}}
   - {name: AWS_SECRET_ACCESS_KEY, valueFrom: {secretKeyRef: {name: {{ quote .Values.bucket.secret }}, key: secretKey}}}
+  {{- end }}
   - {name: SSL_CERT_DIR, value: /etc/rmq/bucket}
   {{- end }}
 volumeMounts:
@@ -68,6 +70,9 @@ volumeMounts:
   {{- end }}
   {{- if and .bucketKeys .Values.bucket.endpoint }}
   - {name: bucket, mountPath: /etc/rmq/bucket, readOnly: true}
+  {{- if ne (include "rmq.bucketKeys" .Values.bucket) "environment" }}
+  - {name: bucket-keys, mountPath: /etc/rmq/bucket-keys, readOnly: true}
+  {{- end }}
   {{- end }}
 {{- end -}}
 
@@ -85,10 +90,45 @@ volumeMounts:
 {{- end }}
 {{- end -}}
 
-{{/* The volume of rmq.container with bucketKeys. Takes the root. */}}
+{{/* The source of the bucket's keys: identity, file or environment. Takes the values of the bucket. */}}
+{{- define "rmq.bucketKeys" -}}
+{{- $identity := .webIdentity | default dict -}}
+{{- if not (or $identity.stsEndpoint $identity.roleArn $identity.serviceAccount) -}}
+{{- if .reloadKeys }}file{{ else }}environment{{ end -}}
+{{- else if .reloadKeys -}}
+{{- fail "bucket.webIdentity and bucket.reloadKeys are both set: use one of them" -}}
+{{- else -}}
+identity
+{{- end -}}
+{{- end -}}
+
+{{/* rmq.pod for a pod that uses the bucket. Takes the root. */}}
+{{- define "rmq.bucketPod" -}}
+{{ include "rmq.pod" . }}
+{{- if eq (include "rmq.bucketKeys" .Values.bucket) "identity" }}
+serviceAccountName: {{ required "bucket.webIdentity.serviceAccount is empty: name the one that the role trusts" .Values.bucket.webIdentity.serviceAccount | quote }}
+{{- end }}
+{{- end -}}
+
+{{/* The volumes of rmq.container with bucketKeys. Takes the root. */}}
 {{- define "rmq.bucketVolume" -}}
+{{- $bucket := .Values.bucket -}}
+{{- $keys := include "rmq.bucketKeys" $bucket -}}
 - name: bucket
-  secret: {secretName: {{ quote .Values.bucket.secret }}, optional: true, items: [{key: ca.crt, path: ca.crt}]}
+  {{- if $bucket.secret }}
+  secret: {secretName: {{ quote $bucket.secret }}, optional: true, items: [{key: ca.crt, path: ca.crt}]}
+  {{- else }}
+  emptyDir: {}
+  {{- end }}
+{{- if eq $keys "file" }}
+- name: bucket-keys
+  secret: {secretName: {{ quote $bucket.secret }}, items: [{key: credentials, path: credentials}]}
+{{- else if eq $keys "identity" }}
+- name: bucket-keys
+  projected:
+    sources:
+      - serviceAccountToken: {path: token, audience: {{ $bucket.webIdentity.audience | default "sts.amazonaws.com" | quote }}}
+{{- end }}
 {{- end -}}
 
 {{/* The spec of the claim for a store. Takes the values of brokers. */}}

@@ -53,7 +53,7 @@ spec:
       annotations:
         {{- dict "checksum/config" (sha256sum $files) "rmq/tls-stage" (include "rmq.tlsStage" $) "prometheus.io/scrape" "true" "prometheus.io/port" "10918" | merge (dict) $v.podAnnotations | toYaml | nindent 8 }}
     spec:
-      {{- include "rmq.pod" $ | nindent 6 }}
+      {{- include "rmq.bucketPod" $ | nindent 6 }}
       {{- include "rmq.placement" (list $v $group.name) | trim | nindent 6 }}
       terminationGracePeriodSeconds: 90
       containers:

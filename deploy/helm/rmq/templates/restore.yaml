@@ -54,7 +54,7 @@ spec:
   template:
     spec:
       restartPolicy: Never
-      {{- include "rmq.pod" $ | nindent 6 }}
+      {{- include "rmq.bucketPod" $ | nindent 6 }}
       {{- include "rmq.placement" (list $.Values.broker $group.name) | trim | nindent 6 }}
       containers:
         - name: restore

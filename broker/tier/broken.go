@@ -63,8 +63,8 @@ func (g *gaps) before(found []Run) error {
 	return nil
 }
 
-// The failed attempts at a page after which the part that prevents it is set apart. With their pauses they take seconds
-// for a broken part, and minutes for any other error, which may be an outage.
+// The failed attempts at a page after which the part that prevents it is set apart. Those at a broken part follow each
+// other at once, since setting it apart loses nothing. After any other error, which may be an outage, they take minutes.
 const (
 	brokenAttempts = 3
 	otherAttempts  = 12
@@ -82,10 +82,14 @@ func (l *leader) readsOthers(ctx context.Context) error {
 	return l.probeRights(ctx)
 }
 
-// setApart counts a failed read of a key, and returns its error. If that lasts, it commits the change that closes the part.
+// setApart counts a failed read of a key, and if that lasts, commits the change that closes the part. It returns nil if
+// the next attempt needs no pause.
 func (l *leader) setApart(ctx context.Context, key string, why error, change func(m *Manifest)) error {
 	l.attempts[key]++
-	if n := l.attempts[key]; n < brokenAttempts || n < otherAttempts && !isBroken(why) || l.readsOthers(ctx) != nil {
+	switch n := l.attempts[key]; {
+	case n < brokenAttempts && isBroken(why):
+		return nil
+	case n < otherAttempts && !isBroken(why), l.readsOthers(ctx) != nil:
 		return why
 	}
 	delete(l.attempts, key)

@@ -66,6 +66,23 @@ func TestLostPart(t *testing.T) {
 	}
 }
 
+// Proves that an object which was cut short is set apart in the round that makes the page of its class.
+func TestShortObject(t *testing.T) {
+	w := newWorld(t)
+	n := w.start(vfstest.NewHeap())
+	n.send("A", 0, 3, 100)
+	n.settle()
+	require.NoError(t, w.bucket.Put(t.Context(), w.keys(dataDir + "7d/")[0], objectstore.Bytes([]byte("short"))))
+	n.send("B", 0, 3, 100)
+	n.settle()
+	_, err := n.order(t.Context(), func(ctx context.Context, l *leader) (Loss, error) {
+		w.pass(pageAge)
+		return Loss{}, l.sealDue(ctx)
+	})
+	require.NoError(t, err)
+	require.NotEmpty(t, w.keys(pagesDir+"7d/"))
+}
+
 // Proves that a slave which is promoted with a manifest of two days ago reads its messages, although the master has
 // replaced the list and deleted a page meanwhile.
 func TestStaleManifest(t *testing.T) {

@@ -52,8 +52,9 @@ func VerifyFiles(fsys vfs.FS, root string, specs []tables.Spec) (findings []stor
 func verifyConfig(fsys vfs.FS, dir string, specs []tables.Spec) map[string]error {
 	// The documents that a broker reads, and whether each is a table with an origin.
 	checkedFiles := map[string]bool{
-		clients.BoundsName: false,
-		names.OnlineName:   false,
+		clients.BoundsName:   false,
+		names.OnlineName:     false,
+		names.BucketEndsName: false,
 		strings.TrimSuffix(names.KeptChangesName, ".json"): false,
 	}
 	for _, t := range specs {

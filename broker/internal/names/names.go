@@ -181,6 +181,9 @@ const (
 // KeptChangesName is the file with the changes at run time that the configuration file could not take.
 const KeptChangesName = "changedKeys.json"
 
+// BucketEndsName is the document with the ends of the queues in a bucket that is switched off.
+const BucketEndsName = "bucketEnds"
+
 // OnlineName is the document that lists the consumers online. After a restart the broker treats them as members until
 // they have had time to send a heartbeat. So it serves their pulls at once, and the first member to come back does not
 // take all queues because it seems to be alone. Other nodes do not get the document: clients send heartbeats to all.

@@ -206,7 +206,7 @@ func (s soundStore) Entries(topic string, queue int32, from int64, limit int) ([
 // Lookup is [engine.Store.Lookup].
 func (s soundStore) Lookup(pos int64) (*engine.ReadResult, error) {
 	r, err := s.Store.Lookup(pos)
-	if b := s.node.Absent.Load(); b != nil && pos >= b.From && errors.Is(err, engine.ErrOffsetTooSmall) {
+	if b := s.node.Absent.Load(); b != nil && pos >= b.From && pos < b.To && errors.Is(err, engine.ErrOffsetTooSmall) {
 		err = b.Err
 	}
 	return r, err

@@ -155,10 +155,10 @@ func (svc *Service) Archive() (_ engine.Archive, err error) {
 
 // Attach puts the tier, if there is one, around the store of the node, whose engine is inner.
 func (svc *Service) Attach(inner *engine.Store) {
+	svc.engine = inner
 	if svc.tier == nil {
 		return
 	}
-	svc.engine = inner
 	svc.tier.Attach(inner, svc.Store, svc.Tasks)
 	svc.Tier = bucket{svc.tier, svc.Store}
 	svc.Store = &store{svc.Store, svc.tier}
@@ -225,11 +225,28 @@ func (svc *Service) Load() error {
 	if m != nil {
 		return nil // a store that has used its bucket starts during an outage too, see Run
 	}
-	if err := svc.tier.Probe(svc.Tasks.Context()); err != nil {
-		return fmt.Errorf("the bucket cannot be used: %w", err)
+	err := svc.tier.Probe(svc.Tasks.Context())
+	switch joins := svc.Elects() || svc.Role().Role != replication.Leader; {
+	case err == nil:
+	case joins && !objectstore.Lasts(err):
+		// A node with a new disk gets its log from the others, which need it as a replica.
+		svc.Log.Error(unusable, "err", err)
+	default:
+		return probeError{err}
 	}
 	return nil
 }
+
+const unusable = "the bucket cannot be used: the log stays on the disk, and reads of old messages may fail"
+
+// probeError ends the first start with a bucket.
+type probeError struct{ cause error }
+
+func (e probeError) Error() string { return "the bucket cannot be used: " + e.cause.Error() }
+func (e probeError) Unwrap() error { return e.cause }
+
+// MayPass reports whether a supervisor should start the broker again.
+func (e probeError) MayPass() bool { return !objectstore.Lasts(e.cause) }
 
 // parse reads a manifest, and passes on the restore that it records.
 func (svc *Service) parse(text []byte) (*tier.Manifest, error) {
@@ -300,7 +317,7 @@ func (svc *Service) Run(g *run.Group) {
 	}
 	g.Go("tier-probe", func(ctx context.Context) error {
 		if err := svc.tier.Probe(ctx); err != nil && ctx.Err() == nil {
-			svc.Log.Error("the bucket cannot be used: the log stays on the disk, and reads of old messages may fail", "err", err)
+			svc.Log.Error(unusable, "err", err)
 		}
 		return nil
 	})

@@ -57,8 +57,12 @@ func startCode(err error) int {
 }
 
 // mayPass reports whether the next start may succeed without any change: a host name does not resolve yet, another
-// process still has a port or the store, or a disk is not mounted yet.
+// process still has a port or the store, a disk is not mounted yet, or the error says so.
 func mayPass(err error) bool {
+	var own interface{ MayPass() bool }
+	if errors.As(err, &own) && own.MayPass() {
+		return true
+	}
 	if l, ok := errors.AsType[*run.ListenError](err); ok {
 		// A port that only root may open stays forbidden.
 		return !host.IsPortForbidden(l)

@@ -79,6 +79,7 @@ func (s *Service) begin(ctx context.Context, r *leadership) error {
 		low:  from,
 	}
 	r.marks = []mark{first}
+	r.began = s.o.Clock()
 	r.unreadOps = []span{{ops, opEnd}}
 	r.unreadHalves = []span{{from, high}}
 	r.doubt = r.since

@@ -220,7 +220,7 @@ func (s *Service) fate(r *leadership, half *message.Record, end int64) fate {
 		return drop
 	case times >= o.CheckMax:
 		return giveUp
-	case times > 0 || max(s.age(half), known) > limit:
+	case times > 0 || max(s.age(half)-s.stepped(r, half.QueueOffset), known) > limit:
 		return ask
 	case end-half.QueueOffset > rewriteCount:
 		return rewrite
@@ -242,6 +242,21 @@ func (s *Service) known(r *leadership, offset int64) time.Duration {
 		return 0
 	}
 	return s.o.Clock().Sub(r.marks[i].at)
+}
+
+// stepped returns by how much the clock may have stepped forwards since this master has had a half message.
+func (s *Service) stepped(r *leadership, offset int64) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := sort.Search(len(r.marks), func(i int) bool {
+		return r.marks[i].half > offset
+	})
+	before := r.marks[max(i-1, 0)].at
+	if before.IsZero() {
+		before = r.began
+	}
+	now := s.o.Clock()
+	return max(now.Round(0).Sub(before)-now.Sub(before), 0).Round(time.Second)
 }
 
 // prepare builds the records of a job: the copy, and for a check the message that goes to the producer.

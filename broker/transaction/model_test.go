@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"rmq/engine"
+	"rmq/internal/steady/steadytest"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
 )
@@ -293,6 +294,32 @@ func TestModel(t *testing.T) {
 			},
 		})
 	})
+}
+
+// Proves that a step forwards does not make a transaction look overdue.
+func TestClockStepsForwards(t *testing.T) {
+	var clock steadytest.Clock
+	w := &world{now: clock.Now(), progress: map[string]int64{}}
+	w.Store = openStore(t, w)
+	defer w.Close()
+	service := New(Options{Store: w, Broker: w, Clock: w.clock})
+	service.SetMaster(true)
+	defer service.SetMaster(false)
+	r, err := service.currentLeadership(t.Context())
+	require.NoError(t, err)
+	w.prepare(t, "open")
+	require.NoError(t, w.WaitDispatchedPos(t.Context(), w.Max()))
+
+	clock.Step(time.Hour)
+	stepped := clock.Now()
+	w.mu.Lock()
+	w.now = stepped.Add(w.now.Sub(stepped)) // no time has passed
+	w.mu.Unlock()
+	service.pass(t.Context(), r)
+	require.Empty(t, w.checks)
+	w.pass(2 * testTimeout)
+	service.pass(t.Context(), r)
+	require.Len(t, w.checks, 1)
 }
 
 // Proves that a transaction is checked when its time has come though the clock was set back by a day since: nothing was stored in the

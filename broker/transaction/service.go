@@ -148,6 +148,7 @@ type leadership struct {
 	moved map[int64]int64 // the offset of the newest copy of a half message, by that of the first one
 	ops   []int64         // finished half messages that have no op record yet
 	marks []mark          // oldest first
+	began time.Time       // stands in for the time of the first mark, which has none
 
 	// The records of earlier masters that are not loaded yet.
 	unreadOps, unreadHalves []span

@@ -12,6 +12,7 @@ import (
 
 	"rmq/broker/internal/admin"
 	"rmq/broker/internal/clients"
+	"rmq/broker/internal/clocks"
 	"rmq/broker/internal/delay"
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/metadata"
@@ -96,6 +97,7 @@ type Broker struct {
 	meta     *metadata.Service
 	register *register.Service
 	clients  *clients.Service
+	clocks   *clocks.Service
 	delay    *delay.Service
 	pull     *pull.Service
 	receive  *receive.Service
@@ -173,9 +175,14 @@ func assemble(o Options) *Broker {
 	b.meta = add(b, metadata.New(n, b.tables))
 	b.register = add(b, register.New(n, b.meta))
 	b.clients = add(b, clients.New(n, b.mux, b.tables, b.meta))
+	b.clocks = add(b, clocks.New(n, b.tables))
 	b.delay = add(b, delay.New(n, b.tables, b.meta))
 	b.pull = add(b, pull.New(n, b.mux, b.meta, b.clients))
 	b.receive = add(b, receive.New(n, b.mux, b.tables, b.meta, b.clients, b.delay, b.pull))
+	b.clocks.OnStep = func() {
+		b.delay.ClockStepped()
+		b.receive.Pops.ClockStepped()
+	}
 	b.slave = add(b, slave.New(n, b.tables, b.register, b.clients))
 	b.produce = add(b, produce.New(n, b.mux, b.meta, b.register, b.clients, b.delay, b.receive))
 	b.progress = add(b, progress.New(n, b.meta, b.clients, b.pull, b.receive))

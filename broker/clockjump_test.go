@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/clockstep"
 	"rmq/internal/steady/steadytest"
 	"rmq/remoting/protocol"
 )
@@ -84,32 +85,123 @@ func TestClockMoves(t *testing.T) {
 	check(p)
 }
 
-// Proves that a step of the wall clock dates no message, and moves no delay and no invisible time.
+// stepping is a broker whose clock steps, with one of each kind of wait. All end after 30 minutes.
+type stepping struct {
+	*peer
+	clock  *steadytest.Clock
+	handle string // of a message to recall
+	probes int64
+}
+
+var steppingKeys = []string{"messageDelayLevel=30m 1s", "recallMessageEnable=true"}
+
+func (s *stepping) popJob() []popped {
+	return s.pop(popRequest("P", "Jobs", 30*time.Minute, 0, "initMode=0"))
+}
+
+func (s *stepping) begin() {
+	s.send("Jobs", 0, "job")
+	require.Len(s.tb, s.popJob(), 1)
+	s.handle = s.send("Later", 0, "recalled", "TIMER_DELAY_SEC", "1799", "UNIQ_KEY", "U").GetString("recallHandle")
+	s.send("Later", 0, "timed", "TIMER_DELAY_SEC", "1800")
+	s.send("Later", 0, "delayed", "DELAY", "1")
+}
+
+// pass lets time pass, and returns what has arrived. A short delay of each kind shows that the deliveries have run.
+func (s *stepping) pass(d time.Duration) []string {
+	s.clock.Pass(d)
+	s.send("Probe", 0, "timed", "TIMER_DELAY_MS", "1")
+	s.send("Probe", 0, "delayed", "DELAY", "2")
+	s.clock.Pass(2 * time.Second)
+	s.b.delay.ClockStepped()
+	for range 2 {
+		require.Nil(s.tb, s.await("Probe", 0, s.probes).Properties.Get(clockstep.Property))
+		s.probes++
+	}
+	return s.pull("G", "Later", 0, 0, "*", 0).bodies()
+}
+
+// end checks the waits, of which 20 minutes are left.
+func (s *stepping) end() {
+	s.ask(request(protocol.RequestRecallMessage, "producerGroup", "G", "topic", "Later", "recallHandle", s.handle), nil)
+	require.Empty(s.tb, s.pass(18*time.Minute))
+	require.Empty(s.tb, s.popJob())
+	require.ElementsMatch(s.tb, []string{"timed", "delayed"}, s.pass(3*time.Minute))
+	require.Len(s.tb, s.popJob(), 1)
+}
+
+// Proves that delays and invisible times keep their length, whenever the clock steps and the broker restarts.
 func TestClockSteps(t *testing.T) {
 	t.Parallel()
-	for _, step := range []time.Duration{24 * time.Hour, -24 * time.Hour} {
-		var clock steadytest.Clock
-		p := connect(t, startBroker(t, Options{Clock: clock.Now, Settings: settings(t, t.TempDir(), "messageDelayLevel=1m")}))
-		pop := func() []popped { return p.pop(popRequest("P", "Jobs", time.Minute, 0, "initMode=0")) }
-		p.send("Jobs", 0, "job")
-		require.Len(t, pop(), 1)
-		p.send("Later", 0, "timed", "TIMER_DELAY_SEC", "60")
-		p.send("Later", 0, "delayed", "DELAY", "1")
+	for _, events := range []string{"send step", "step send stop start", "send step stop start", "send stop step start", "send step undo"} {
+		for _, step := range []time.Duration{8 * time.Hour, -8 * time.Hour} {
+			t.Run(fmt.Sprint(events, " ", step), func(t *testing.T) {
+				t.Parallel()
+				s, dir := &stepping{clock: new(steadytest.Clock)}, t.TempDir()
+				for event := range strings.FieldsSeq("start " + events) {
+					switch event {
+					case "start":
+						s.peer = connect(t, startBroker(t, Options{Clock: s.clock.Now, Settings: settings(t, dir, steppingKeys...)}))
+					case "stop":
+						require.NoError(t, stopBroker(s.b))
+					case "send":
+						s.begin()
+						s.clock.Pass(10 * time.Minute)
+					case "step":
+						s.clock.Step(step)
+					case "undo":
+						require.Empty(t, s.pass(0))
+						s.clock.Step(-step)
+						s.send("T", 0, "dated")
+						require.WithinDuration(t, s.clock.Now(), time.UnixMilli(s.await("T", 0, 0).StoreTimestamp), time.Minute)
+					}
+				}
+				s.end()
+			})
+		}
+	}
+}
 
-		clock.Step(step)
-		require.Contains(t, strings.Join(p.b.monitor.Notes(), ""), "has stepped")
-		p.send("Later", 0, "soon", "TIMER_DELAY_MS", "1")
-		first := p.await("Later", 0, 0)
-		require.Equal(t, "soon", string(first.Body))
-		require.WithinDuration(t, time.Now(), time.UnixMilli(first.StoreTimestamp), time.Minute)
-		require.Empty(t, pop())
+// Proves the same for a new leader on another machine, whose clock differs.
+func TestLeaderWithOtherClock(t *testing.T) {
+	t.Parallel()
+	for _, ahead := range []time.Duration{time.Hour, -time.Hour} {
+		h := newHub()
+		start := func(id string) *stepping {
+			clock := new(steadytest.Clock)
+			b := startBroker(t, Options{Clock: clock.Now, BootID: id, Open: h.open(id), Settings: settings(t, t.TempDir(), steppingKeys...)})
+			return &stepping{peer: connect(t, b), clock: clock}
+		}
+		elect := func(id string, s *stepping) {
+			h.elect(id, "")
+			require.Eventually(t, s.b.node.Writes, eventually, time.Millisecond)
+		}
+		first, second := start("1"), start("2")
+		second.clock.Step(ahead)
+		elect("1", first)
+		first.begin()
+		require.NoError(t, first.b.clocks.Save())
+		require.Eventually(t, func() bool {
+			return second.b.clocks.Compare(t.Context(), first.b.Config().ClientAddr())
+		}, eventually, time.Millisecond)
+		second.clock.Pass(10 * time.Minute)
+		second.handle = first.handle
+		elect("2", second)
+		second.end()
+	}
+}
 
-		clock.Pass(2 * time.Minute)
-		p.b.delay.Timer.Arrive()
-		p.b.delay.Schedule.Arrive()
-		p.await("Later", 0, 1)
-		p.await("Later", 0, 2)
-		require.Len(t, pop(), 1)
+// Proves that a named time follows the corrected clock.
+func TestNamedTimeAfterCorrection(t *testing.T) {
+	t.Parallel()
+	for _, wrong := range []time.Duration{8 * time.Hour, -8 * time.Hour} {
+		s := &stepping{clock: new(steadytest.Clock)}
+		s.clock.Step(wrong)
+		s.peer = connect(t, startBroker(t, Options{Clock: s.clock.Now, Settings: settings(t, t.TempDir(), steppingKeys...)}))
+		s.clock.Step(-wrong)
+		s.send("Later", 0, "named", "TIMER_DELIVER_MS", strconv.FormatInt(time.Now().Add(5*time.Minute).UnixMilli(), 10))
+		require.Empty(t, s.pass(3*time.Minute))
+		require.Len(t, s.pass(3*time.Minute), 1)
 	}
 }
 

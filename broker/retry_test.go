@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/produce"
+	"rmq/internal/clockstep"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -162,7 +163,7 @@ func TestDelayLevels(t *testing.T) {
 	require.GreaterOrEqual(t, got.StoreTimestamp-stored.StoreTimestamp, int64(1000))
 	require.Equal(t, stored.BornTimestamp, got.BornTimestamp)
 	require.Equal(t, stored.BornHost, got.BornHost)
-	require.Equal(t, stored.Properties, got.Properties)
+	require.Equal(t, message.AppendPropertiesWithout(message.Properties{}, stored.Properties, clockstep.Property), got.Properties)
 	require.Equal(t, "later 1", string(p.await("T", 1, 1).Body))
 	// A message can be read a moment before its delivery has been recorded.
 	require.Eventually(t, func() bool { return b.delay.Schedule.Progress()[1] == [2]int64{2, 2} }, eventually, time.Millisecond)

@@ -141,8 +141,8 @@ func (q *Queue) clear(next int64) {
 const maxHold = 3 * 3600 * 1000
 
 // mayStay reports whether a client holds the message, and may keep it past now (ms) if it is online.
-func (m *message) mayStay(now int64) bool {
-	return m.holder != nobody && !m.doubted && now-m.taken < maxHold
+func (q *Queue) mayStay(m *message, now int64) bool {
+	return m.holder != nobody && !m.doubted && q.t.heldFor(m, now) < maxHold
 }
 
 // Advance marks as ready the messages whose time is over at now, and reports whether any are ready. While alive returns
@@ -160,7 +160,7 @@ func (q *Queue) Advance(now, until int64, alive func(client string) bool) bool {
 		switch {
 		case m == nil || m.due != item.by || m.ready:
 			// The item is out of date.
-		case m.mayStay(now) && alive(m.holder.client()):
+		case q.mayStay(m, now) && alive(m.holder.client()):
 			m.due = until
 			q.dues.push(heapItem{until, m.offset})
 		default:

@@ -25,6 +25,9 @@ type Table struct {
 
 	gapped atomic.Bool // see Gap
 
+	offset  atomic.Int64 // see SetClockOffset
+	stepped atomic.Int64 // when that last changed, by the wall clock
+
 	lining sync.Mutex
 	lines  []byte // the changes since the last call of Changes; under lining
 }
@@ -232,7 +235,7 @@ func (q *Queue) appendOpen(dst []byte, all iter.Seq[*message]) []byte {
 			}
 			client := m.holder.client()
 			dst = fmt.Appendf(dst, "t %d %d %d -%s -%s ",
-				m.taken, m.loggedDue(), m.times, url.QueryEscape(client), url.QueryEscape(name))
+				m.taken, q.t.wallDue(m), m.times, url.QueryEscape(client), url.QueryEscape(name))
 		}
 		dst = strconv.AppendInt(dst, m.offset, 10)
 		last = m
@@ -309,6 +312,8 @@ func (t *Table) Adopt(text []byte) error {
 	}
 
 	t.gapped.Store(false)
+	t.offset.Store(0)
+	t.stepped.Store(0)
 	err := t.Merge(text)
 	t.Changes()
 	return err

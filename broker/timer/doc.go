@@ -9,5 +9,6 @@
 //	service.go  the loop: read new records, deliver due messages
 //	state.go    the progress of delivery, for the next start or the next leader
 //	keep.go     messages that are due after the log will have expired are written again
+//	redate.go   after a step of the clock, messages are written again with their new times
 //	gap.go      records that cannot be read wait apart from the others
 package timer

@@ -194,7 +194,7 @@ func (s *Service) closeGap(ctx context.Context, g gap, at int64) (next int64, cl
 		}
 		if e.recall() {
 			// The copy of its message may be delivered before the copy of the recall is read.
-			s.keepRecall(string(m.Properties.Get(message.PropTimerRecall)), e.due())
+			s.keepRecall(string(m.Properties.Get(message.PropTimerRecall)), firstDue(&m, e))
 		}
 		moves = s.appendCopy(moves, &m, e)
 	})

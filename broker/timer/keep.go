@@ -84,11 +84,16 @@ func (s *Service) keep(ctx context.Context, now time.Time) (more bool, err error
 		return true, nil
 	}
 
+	err = s.rewriteUpTo(ctx, wait, notDue, upto)
+	return err == nil, err
+}
+
+// rewriteUpTo writes the waiting entries before an offset again, and moves low there. See scanChunk for first.
+func (s *Service) rewriteUpTo(ctx context.Context, wait []entry, first entry, upto int64) error {
 	written := map[int64]struct{}{}
-	for at := 0; at < len(wait); at += readBatch {
-		batch := wait[at:min(at+readBatch, len(wait))]
-		if err := s.rewrite(ctx, batch, notDue, written); err != nil {
-			return false, err
+	for batch := range slices.Chunk(wait, readBatch) {
+		if err := s.rewrite(ctx, batch, first, written); err != nil {
+			return err
 		}
 	}
 
@@ -97,7 +102,7 @@ func (s *Service) keep(ctx context.Context, now time.Time) (more bool, err error
 		delete(s.done, pos)
 	}
 	s.moveLow(upto)
-	return true, nil
+	return nil
 }
 
 // sparse is the number of records for each waiting one from which on a part of the queue counts as mostly delivered.
@@ -165,26 +170,38 @@ func (s *Service) rewrite(ctx context.Context, wait []entry, first entry, writte
 
 // appendCopy appends the move of a waiting record to the end of the timer topic.
 func (s *Service) appendCopy(moves []*move, m *message.Record, e entry) []*move {
+	if c := s.copyOf(m, e); c != nil {
+		return append(moves, c)
+	}
+	return moves
+}
+
+// copyOf returns that move, or nil if the record waits no more.
+func (s *Service) copyOf(m *message.Record, e entry) *move {
 	if s.o.Deleted(m) {
 		// A copy would come after the deletion, and so count as a message of a new topic of that name.
 		s.left(topicOf(m))
-		return moves
+		return nil
 	}
 
 	// The copy has the position of its original, so that Service.delivered can match the two after a restart.
 	m.PreparedTransactionOffset = m.PhysicalOffset
 	times, _ := strconv.Atoi(string(m.Properties.Get(propRolled)))
-	copied, err := again(m, message.TopicTimer, 0, s.o.StoreHost, []string{propRolled, strconv.Itoa(times + 1)})
+	copied, err := again(m, message.TopicTimer, 0, s.o.StoreHost, []string{
+		message.PropTimerOut, strconv.FormatInt(message.TimerOut(s.dueOf(m, e)), 10),
+		propRolled, strconv.Itoa(times + 1),
+	})
 	if err != nil {
 		s.o.Skipped(e.offset, err) // its delivery would need even more room for properties
-		return moves
+		return nil
 	}
-	return append(moves, &move{
+	return &move{
 		Append: engine.Append{Record: copied},
 		entry:  e,
 		topic:  topicOf(m),
 		from:   m.PhysicalOffset,
-	})
+		waits:  true,
+	}
 }
 
 // putCopies stores the moves of appendCopy, and notes the positions of their originals in written.

@@ -15,6 +15,7 @@ import (
 	"rmq/engine"
 	"rmq/engine/format"
 	"rmq/internal/background"
+	"rmq/internal/clockstep"
 	"rmq/internal/evidence"
 	"rmq/internal/run"
 	"rmq/message"
@@ -67,6 +68,8 @@ type Options struct {
 	Memory    int // the most waiting messages in memory, 24 bytes each; 0: a million
 	Batch     int // the most messages that are delivered at once; 0: 16384
 	Logger    *slog.Logger
+	// Steps returns the steps of Clock up to its last reading. Only the broker sets it. nil: there are none.
+	Steps func() clockstep.Steps
 }
 
 // Bounds of the service.
@@ -103,6 +106,11 @@ type Service struct {
 	regapped  bool             // they have changed since the state was marked for saving
 	retryAt   time.Time        // of the open ones
 	unmatched map[string]int64 // like recalls, for messages that may be in a gap
+
+	redated   int64 // see State.Redated
+	misdated  bool  // a record was read whose time is from before a step back
+	copiedEnd int64 // the offset after the last record that this node has written again
+	awaited   int64 // nothing is delivered until the records before this offset are read
 
 	rolledEnd int64 // an Apache broker may have written the records before this offset again
 
@@ -251,7 +259,12 @@ func (s *Service) Step(ctx context.Context) (next time.Duration, err error) {
 		noneIn, noneOut = s.o.Stopped()
 	}
 
-	if s.o.Clock().UnixMilli() < s.now.UnixMilli() {
+	setBack := s.o.Clock().UnixMilli() < s.now.UnixMilli()
+	if s.misdated || setBack || s.redated < s.steps().LastBack() {
+		// begin finds deliveries in the log, so readers must see them all.
+		if s.index != nil && s.o.Store.Max() < s.end {
+			return retryPause, nil
+		}
 		// The clock was set back. Begin again, and find in the log which messages were delivered.
 		s.index = nil
 	}
@@ -263,6 +276,13 @@ func (s *Service) Step(ctx context.Context) (next time.Duration, err error) {
 				break
 			}
 		}
+		if back := s.steps().LastBack(); err == nil && ctx.Err() == nil && (s.misdated || s.redated < back) {
+			if err = s.redateAll(ctx); err == nil {
+				s.redated = back
+				s.misdated = false
+			}
+		}
+		s.now = time.Time{}
 		// A cancelled start has read only a part, so no progress may be noted from it.
 		if err := errors.Join(err, ctx.Err()); err != nil {
 			s.index = nil
@@ -275,6 +295,13 @@ func (s *Service) Step(ctx context.Context) (next time.Duration, err error) {
 		s.progress()
 		return savePeriod, nil
 	}
+	if reads := !noneIn && !s.index.full(); reads && s.read < s.awaited {
+		// The copy of a recall may still be unread.
+		if more {
+			return 0, nil
+		}
+		return retryPause, nil
+	}
 	after := entry{s.index.far.key, s.index.far.offset + 1}
 	_ = s.index.refill(func(chunk int64, f func(entry)) error {
 		s.waitingOf(chunk, after, f)
@@ -282,6 +309,9 @@ func (s *Service) Step(ctx context.Context) (next time.Duration, err error) {
 	})
 
 	now := s.o.Clock()
+	if s.misdated || now.UnixMilli() < s.now.UnixMilli() {
+		return 0, nil // the next step begins again
+	}
 	s.now = now
 	due := s.takeDue(now)
 	if len(due) > 0 {
@@ -294,11 +324,13 @@ func (s *Service) Step(ctx context.Context) (next time.Duration, err error) {
 		}
 	}
 
-	// Recalls come before their messages, which are now gone too.
-	for key, due := range s.recalls {
-		s.keepRecall(key, due)
+	// Recalls come before their messages, which are now gone too, unless they were written again.
+	if s.read >= s.copiedEnd {
+		for key, due := range s.recalls {
+			s.keepRecall(key, due)
+		}
+		s.recalls = nil
 	}
-	s.recalls = nil
 	s.progress()
 	if more {
 		return 0, nil
@@ -346,7 +378,9 @@ func (s *Service) takeIn() (more bool) {
 			} else if c, done := s.done[m.PhysicalOffset]; done {
 				s.found(entryOf(m.Properties.TimerTag(), at), c)
 			} else {
-				s.index.add(entryOf(m.Properties.TimerTag(), at))
+				e := entryOf(m.Properties.TimerTag(), at)
+				s.index.add(e)
+				s.misdated = s.misdated || s.dueOf(&m, e) < e.due() // its send was under way during the step
 				s.count(topicOf(&m), Count{In: 1})
 			}
 		})
@@ -390,6 +424,7 @@ type move struct {
 	entry
 	topic string
 	from  int64 // the position of the record that it was made from
+	waits bool  // it goes to the timer topic instead
 }
 
 // deliver stores due messages in their topics and waits until they are safe. Those that it could not store are due
@@ -491,16 +526,21 @@ func (s *Service) restore(rec []byte, e entry) (*move, error) {
 	}
 
 	// A recall stores nothing. It is kept for its message, which is due at the same time and sorts after it.
-	if recalled := r.Properties.Get(message.PropTimerRecall); recalled != nil {
+	topic := r.Properties.Get(message.PropRealTopic)
+	recall := r.Properties.Get(message.PropTimerRecall)
+	if recall != nil {
 		if s.recalls == nil {
 			s.recalls = map[string]int64{}
 		}
-		s.recalls[string(recalled)] = e.due()
+		s.recalls[string(recall)] = firstDue(&r, e)
+	} else if s.recalled(&r, e) || s.o.Deleted(&r) {
+		s.left(string(topic))
 		return nil, nil
 	}
-	topic := r.Properties.Get(message.PropRealTopic)
-	if s.recalled(topic, r.Properties.Get(message.PropUniqKey), e.due()) || s.o.Deleted(&r) {
-		s.left(string(topic))
+	if s.dueOf(&r, e) != e.due() {
+		return s.copyOf(&r, e), nil
+	}
+	if recall != nil {
 		return nil, nil
 	}
 
@@ -527,7 +567,13 @@ const (
 )
 
 // recalled reports whether a message that is due now was recalled. Brokers before 5.3.2 wrote the UNIQ_KEY alone.
-func (s *Service) recalled(topic, uniq []byte, due int64) bool {
+func (s *Service) recalled(r *message.Record, e entry) bool {
+	if len(s.recalls)+len(s.unmatched) == 0 {
+		return false
+	}
+	topic := r.Properties.Get(message.PropRealTopic)
+	uniq := r.Properties.Get(message.PropUniqKey)
+	due := firstDue(r, e)
 	in := func(recalls map[string]int64) bool {
 		return len(recalls) > 0 && (recalls[string(topic)+"+"+string(uniq)] == due || recalls[string(uniq)] == due)
 	}
@@ -580,6 +626,9 @@ func (s *Service) put(
 			ended(m, false)
 		case m.Err == nil || s.o.Stored(m.Err):
 			s.end = max(s.end, m.Result.Pos+int64(len(m.Record)))
+			if m.waits {
+				s.copiedEnd = m.Result.QueueOffset + 1
+			}
 			last = m
 			ended(m, true)
 		case s.o.Refused(m.Err):
@@ -610,7 +659,7 @@ func (s *Service) moved(m *move, done bool) {
 		return
 	}
 	s.left(m.topic)
-	if s.o.Delivered != nil && m.Err == nil {
+	if s.o.Delivered != nil && m.Err == nil && !m.waits {
 		s.o.Delivered(time.UnixMilli(m.due()))
 	}
 }
@@ -622,7 +671,7 @@ func (s *Service) left(topic string) {
 
 // Restore builds the record with which a message that was kept elsewhere is stored in its destination. See
 // Options.Queue for home. set has pairs of a name and a value, which replace the properties of the same name. The other
-// properties stay.
+// properties stay, except for the broker's note of the wait.
 func Restore(
 	r *message.Record,
 	host netip.AddrPort,
@@ -648,8 +697,11 @@ func again(
 	set []string,
 ) ([]byte, error) {
 	props := r.Properties
-	if len(set) > 0 {
-		names := make([]string, 0, 4)
+	names := make([]string, 0, 4)
+	if topic != message.TopicTimer && props.Get(clockstep.Property) != nil {
+		names = append(names, clockstep.Property)
+	}
+	if len(set)+len(names) > 0 {
 		for i := 0; i < len(set); i += 2 {
 			names = append(names, set[i])
 		}

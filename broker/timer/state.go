@@ -37,6 +37,8 @@ type State struct {
 	Apache int64 `json:"apache,omitempty"`
 	// Settled is set once the records that waited at that time were handled, see [Service.Inherited].
 	Settled bool `json:"settled,omitempty"`
+	// Redated is the id of the last step back of the clock after which all waiting messages were written again.
+	Redated int64 `json:"redated,omitempty"`
 }
 
 // first returns First as an entry.
@@ -116,7 +118,7 @@ func (s *Service) progress() {
 	if s.state.Gaps != nil {
 		low = s.state.Gaps.Low
 	}
-	moved := low != s.low || s.state.Read != s.read || s.regapped
+	moved := low != s.low || s.state.Read != s.read || s.regapped || s.state.Redated != s.redated
 	s.regapped = false
 	// The next leader scans the log from State.Log on, so other messages make a new state worth saving, too.
 	grown := end-s.noted >= rescanBytes
@@ -137,6 +139,7 @@ func (s *Service) progress() {
 	s.state.Read = s.read
 	s.state.First = [2]int64{first.key, first.offset}
 	s.state.Late = nil
+	s.state.Redated = s.redated
 	s.noteGaps()
 	s.state.Log = end
 	s.state.Sent = s.sent
@@ -294,6 +297,10 @@ func (s *Service) begin(ctx context.Context) error {
 	s.read = max(min(st.Read, high), low)
 	s.low = min(max(st.Low, low), s.read)
 	s.apache = st.Apache
+	s.redated = st.Redated
+	s.copiedEnd = 0
+	s.awaited = 0
+	s.end = min(s.end, s.o.Store.Max()) // the log may have been truncated since this node last led
 	s.rolledEnd = s.endOfRolled()
 	s.noted = st.Log
 	began := time.Now()

@@ -16,7 +16,7 @@ import (
 // floors says on which floor a package lives; imports go down only. The longest prefix counts, and
 // every package needs a line, so that a new one is placed on purpose.
 var floors = map[string]int{
-	"rmq/internal/steady": -1, "rmq/internal/steady/steadytest": -2,
+	"rmq/internal/clockstep": -1, "rmq/internal/steady": -1, "rmq/internal/steady/steadytest": -2,
 	"rmq/internal/host": -2, "rmq/internal/freeport": -1, "rmq/internal/scratch": 6, "rmq/internal/companion": 6, "rmq/rmqtest": 7,
 	"rmq/internal/binenc": -1, "rmq/internal/buffers": -1, "rmq/internal/ieee": -1, "rmq/internal/vfs": -1, "rmq/internal/run": -1, "rmq/internal/watermark": -1, "rmq/internal/config": -1, "rmq/internal/diskstats": -1, "rmq/internal/version": -1, "rmq/internal/sharedkey": -1,
 	"rmq/internal/sendtime": -1, "rmq/internal/sendtime/storeevents": 3,
@@ -45,7 +45,7 @@ var floors = map[string]int{
 // hold the Broker, which imports them.
 var brokerOrder = strings.Fields(`
 	reject names fair shardmap stats conf node metrics rpc longpoll feature
-	tables metadata register clients delay pull receive produce progress reconfig tiering storage slave admin monitor convert restore`)
+	tables metadata register clients clocks delay pull receive produce progress reconfig tiering storage slave admin monitor convert restore`)
 
 // engineOrder is the same for engine/internal, so that no part can know the Store.
 var engineOrder = strings.Fields(`logmap disk layout frame keyindex queue commit commitlog repair`)

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"rmq/auth"
 	"rmq/broker/internal/feature"
@@ -39,7 +40,8 @@ func New(n *node.Node, log *tables.Log, meta *metadata.Service) *Service {
 	svc := &Service{Node: n, tables: log, meta: meta, timerLate: stats.NewHistogram(stats.RPCBounds)}
 	svc.Schedule = &ScheduleService{
 		meta:          svc.tables,
-		clock:         n.Clock,
+		clock:         n.History.Now,
+		clockSteps:    n.History.Steps,
 		conf:          n.Conf,
 		log:           n.Log,
 		version:       n.StateVersion,
@@ -116,9 +118,15 @@ func (svc *Service) Load() (err error) {
 	return err
 }
 
-// Levels returns the number of delay levels.
-func (svc *Service) Levels() int {
-	return len(svc.Schedule.delays)
+// Delays returns the delay of each level.
+func (svc *Service) Delays() []time.Duration {
+	return svc.Schedule.delays
+}
+
+// ClockStepped wakes the deliveries, which sleep by the monotonic clock.
+func (svc *Service) ClockStepped() {
+	svc.Schedule.Arrive()
+	svc.Timer.Arrive()
 }
 
 // Arrive is called for new records in watched queues. It does not block.

@@ -21,6 +21,7 @@ import (
 	"rmq/broker/timer"
 	"rmq/engine"
 	"rmq/internal/background"
+	"rmq/internal/clockstep"
 	"rmq/internal/evidence"
 	"rmq/internal/run"
 	"rmq/message"
@@ -40,6 +41,7 @@ type ScheduleService struct {
 	store         node.Store
 	meta          tables.MetaLog
 	clock         func() time.Time
+	clockSteps    func() clockstep.Steps
 	conf          func() *conf.Config
 	host          netip.AddrPort // of this broker, in records
 	log           *slog.Logger
@@ -53,6 +55,7 @@ type ScheduleService struct {
 
 	seen   [][]arrival // of level i+1, for the goroutine that delivers
 	stalls []stall     // likewise
+	heads  []head      // likewise
 
 	mu      sync.Mutex
 	offsets []int64        // of level i+1: the first not delivered
@@ -256,6 +259,7 @@ func (s *ScheduleService) deliver(ctx context.Context) error {
 	s.clamp()
 	s.seen = make([][]arrival, len(s.delays))
 	s.stalls = make([]stall, len(s.delays))
+	s.heads = make([]head, len(s.delays))
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	saved := s.clock()
@@ -358,10 +362,16 @@ func (s *ScheduleService) deliverRange(ctx context.Context, level int, offset, e
 			}
 			due++
 		}
-		if due == 0 {
+		count := due
+		if left, ok := s.headLeft(level, offset); ok && left > 0 {
+			return offset, left, nil
+		} else if ok && len(entries) > 0 && time.UnixMilli(entries[0].TagsHash).Sub(now) > time.Second {
+			count = len(entries) // their times are by a clock that was ahead
+		}
+		if count == 0 {
 			return offset, next, nil
 		}
-		if offset, err = s.deliverRun(ctx, level, offset, due); err != nil {
+		if offset, err = s.deliverRun(ctx, level, offset, count, due); err != nil {
 			return offset, deliverRetry, err
 		}
 	}
@@ -390,8 +400,8 @@ func (s *ScheduleService) read(r *engine.ReadResult, level int, offset int64, co
 }
 
 // deliverRun stores up to count messages of a level again, from offset on. It returns the offset after those that wait
-// no more.
-func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int64, count int) (int64, error) {
+// no more. due is the number of those that are due by their queue entries.
+func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int64, count, due int) (int64, error) {
 	var r engine.ReadResult
 	defer r.Release()
 	if err := s.read(&r, level, offset, count); err != nil {
@@ -409,7 +419,14 @@ func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int6
 	// A record that cannot be restored keeps its place as an empty append, so that put moves the offset past it.
 	var as []*engine.Append
 	done := make(chan struct{}, r.Count())
+	due = s.countDue(&r, level, offset, due)
+	if due == 0 {
+		return offset, nil
+	}
 	r.Each(func(rec []byte) {
+		if len(as) == due {
+			return
+		}
 		encoded, err := s.restore(rec)
 		if err != nil {
 			s.undeliverable(message.TopicSchedule, level, offset+int64(len(as)), 1, err)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"rmq/broker/internal/clocks"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
@@ -27,7 +28,8 @@ func (svc *Service) newTimer() (*timer.Service, error) {
 		Read:      svc.Read,
 		Queue:     svc.meta.HomeOf,
 		Deleted:   svc.meta.Deletions.Covers,
-		Clock:     svc.Clock,
+		Clock:     svc.History.Now,
+		Steps:     svc.History.Steps,
 		StoreHost: svc.StoreHost,
 		Logger:    svc.Log,
 		Save: func(doc []byte) error {
@@ -158,6 +160,7 @@ func (svc *Service) timerCheckpoint(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		x.Resp.Body = svc.Timer.Doc()
 		return nil
 	}
+	x.Resp.Add(clocks.ExtClock, svc.History.Begin().String())
 	st := svc.Timer.State()
 	x.Resp.Body = st.Checkpoint()
 	return nil

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"rmq/broker/internal/node"
-	"rmq/internal/steady"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -73,12 +72,8 @@ func (svc *Service) Notes() (notes []string) {
 	return notes
 }
 
-// clockNotes describes a wall clock that disagrees with the time that has passed, or with the log.
+// clockNotes describes a wall clock that disagrees with the log.
 func (svc *Service) clockNotes() (notes []string) {
-	if step := svc.Steady.Ignored(); step != 0 {
-		notes = append(notes, fmt.Sprintf("the wall clock has stepped by %v, which is ignored for %v: correct it if it is wrong",
-			step, steady.Patience))
-	}
 	if !svc.Serving.Load() || svc.Conf().ResetStoreTime {
 		return notes
 	}

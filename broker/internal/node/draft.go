@@ -2,6 +2,7 @@ package node
 
 import (
 	"rmq/broker/internal/names"
+	"rmq/internal/clockstep"
 	"rmq/message"
 )
 
@@ -9,10 +10,11 @@ import (
 // buffers that are reused.
 type Draft struct {
 	message.Message
-	Batch bool   // Body is a batch of messages, Properties are those that the broker adds to each
-	Seen  Props  // found in the header of the request
-	Half  string // the real topic of a half message; "" for other messages
-	Due   int64  // when a timed message is to arrive, ms
+	Batch bool           // Body is a batch of messages, Properties are those that the broker adds to each
+	Seen  Props          // found in the header of the request
+	Half  string         // the real topic of a half message; "" for other messages
+	Due   int64          // when a timed message is to arrive, ms
+	Wait  clockstep.Wait // of a timed or delayed message
 }
 
 // Props has the properties of a message that matter to a broker.

@@ -14,11 +14,11 @@ import (
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/stats"
 	"rmq/engine"
+	"rmq/internal/clockstep"
 	"rmq/internal/config"
 	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/internal/sendtime"
-	"rmq/internal/steady"
 	"rmq/internal/vfs"
 	"rmq/remoting"
 )
@@ -40,9 +40,8 @@ type Node struct {
 	Env        Environment
 	Settings   atomic.Pointer[conf.Settings]
 	Log        *slog.Logger
-	Clock      func() time.Time // that of Steady
-	Steady     *steady.Clock
-	Wall       func() time.Time // with its steps, as in the times of files
+	Clock      func() time.Time
+	History    *clockstep.History // of Clock
 	TLS        conf.Encryption
 	StoreHost  netip.AddrPort // the address in records and message ids
 	HostMemory int64          // bytes, see the function hostMemory
@@ -80,13 +79,15 @@ func New(o Environment, log *slog.Logger, clock func() time.Time) *Node {
 	if clock == nil {
 		clock = time.Now
 	}
-	steadied := steady.New(clock, log)
+	boot := cmp.Or(o.BootID, host.BootID())
+	if o.Rebooted {
+		boot = ""
+	}
 	return &Node{
 		Env:        o,
 		Log:        log,
-		Clock:      steadied.Now,
-		Steady:     steadied,
-		Wall:       clock,
+		Clock:      clock,
+		History:    clockstep.New(clock, boot, log),
 		HostMemory: hostMemory(o.MemoryLimit),
 		Times:      sendtime.New(),
 		Loaded:     make(chan struct{}),

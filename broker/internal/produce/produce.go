@@ -143,7 +143,7 @@ func (svc *Service) Load() error {
 	svc.MaxSendBytes = svc.EngineOptions().MaxPending
 
 	// prepareTransaction refuses a delay, so it must see the message before the other two move it to their own topics.
-	svc.Transforms = []sendTransform{svc.prepareTransaction, svc.toTimer, delayLevels(svc.delay.Levels())}
+	svc.Transforms = []sendTransform{svc.prepareTransaction, svc.toTimer, svc.delayLevels(svc.delay.Delays())}
 	svc.Transact = svc.newTransactions()
 	if svc.Leader != nil {
 		svc.Forwarder = svc.newForwarder()

@@ -13,6 +13,7 @@ import (
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/clockstep"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -33,8 +34,17 @@ func (svc *Service) toTimer(d *node.Draft) *reject.Error {
 		return reject.New(protocol.ResponseSystemError, "timer message is not supported: timerWheelEnable is false")
 	}
 
-	now := svc.Clock()
-	due := d.Seen.When.Due(now.UnixMilli())
+	wait := svc.History.Begin()
+	now := time.UnixMilli(wait.From)
+	due := d.Seen.When.Due(wait.From)
+	switch named := due == d.Seen.When.Due(0); {
+	case d.Wait.After != 0: // a recall has the wait of its message
+	case named:
+		d.Wait = wait.Until(due, d.BornTimestamp)
+	default:
+		d.Wait = wait
+		d.Wait.For = due - wait.From
+	}
 	recalled := d.Properties.Get(message.PropTimerRecall)
 	recall := recalled != nil
 	// Bind a recall to its topic. Otherwise a user who may send to one topic could recall messages of another.
@@ -57,7 +67,7 @@ func (svc *Service) toTimer(d *node.Draft) *reject.Error {
 	}
 
 	d.Due = due
-	d.Replace(
+	svc.setWaiting(d,
 		message.PropTimerOut, strconv.FormatInt(message.TimerOut(due), 10),
 		message.PropRealTopic, d.Topic,
 		message.PropRealQueue, strconv.Itoa(int(d.QueueID)),
@@ -75,13 +85,17 @@ type recallHandle struct {
 	broker string
 	due    int64  // ms
 	uniq   string // the unique key of the message
+	wait   clockstep.Wait
 }
 
 const recallVersion = "v1"
 
-// append appends the handle as clients get it: "v1 TOPIC BROKER DUE UNIQ" in URL-safe base64.
+// append appends the handle as clients get it: "v1 TOPIC BROKER DUE UNIQ WAIT" in URL-safe base64. Apache's has no WAIT.
 func (h *recallHandle) append(dst []byte) []byte {
 	plain := fmt.Appendf(nil, "%s %s %s %d %s", recallVersion, h.topic, h.broker, h.due, h.uniq)
+	if h.wait.After != 0 {
+		plain = fmt.Appendf(plain, " %s", h.wait)
+	}
 	return base64.URLEncoding.AppendEncode(dst, plain)
 }
 
@@ -96,6 +110,9 @@ func parseRecallHandle(text string) (h recallHandle, err error) {
 		topic:  f[1],
 		broker: f[2],
 		uniq:   f[4],
+	}
+	if len(f) > 5 {
+		h.wait = clockstep.Parse([]byte(f[5]))
 	}
 	h.due, err = strconv.ParseInt(f[3], 10, 64)
 	if err != nil {
@@ -125,7 +142,10 @@ func (svc *Service) recallMessage(x *rpc.Exchange, h *protocol.RecallMessageHead
 	}
 
 	handle, err := parseRecallHandle(h.Handle)
-	now := svc.Clock()
+	now := svc.History.Now()
+	if due, ok := svc.History.Steps().Due(handle.wait); ok {
+		handle.due = due
+	}
 	left := time.UnixMilli(handle.due).Sub(now)
 	switch {
 	case err != nil:
@@ -146,7 +166,7 @@ func (svc *Service) recallMessage(x *rpc.Exchange, h *protocol.RecallMessageHead
 
 	// As in Apache, a recall is itself a timed message, due together with the one that it recalls. The timer reads both
 	// and drops both.
-	d := node.Draft{Message: message.Message{
+	d := node.Draft{Wait: handle.wait, Message: message.Message{
 		Topic:         h.Topic,
 		BornTimestamp: now.UnixMilli(),
 		BornHost:      svc.StoreHost,

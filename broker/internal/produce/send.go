@@ -385,7 +385,7 @@ func (svc *Service) prepareSend(
 		return nil, no
 	}
 	if d.Due > 0 && !strings.HasPrefix(to, message.RetryPrefix) {
-		handle := recallHandle{to, c.BrokerName, d.Due, string(op.resp.TransactionID)}
+		handle := recallHandle{to, c.BrokerName, d.Due, string(op.resp.TransactionID), d.Wait}
 		op.resp.RecallHandle = handle.append(nil)
 	}
 

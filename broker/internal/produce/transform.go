@@ -2,9 +2,11 @@ package produce
 
 import (
 	"strconv"
+	"time"
 
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
+	"rmq/internal/clockstep"
 	"rmq/message"
 )
 
@@ -14,13 +16,15 @@ type sendTransform func(d *node.Draft) *reject.Error
 
 // delayLevels puts a message with a delay level into the queue of its level; the [delay.ScheduleService]
 // brings it to its topic. Levels above the last count as the last.
-func delayLevels(levels int) sendTransform {
+func (svc *Service) delayLevels(delays []time.Duration) sendTransform {
 	return func(d *node.Draft) *reject.Error {
 		if d.Seen.When.Level == 0 || d.Batch { // the encoder refuses batches with a delivery time
 			return nil
 		}
-		level := min(d.Seen.When.Level, levels)
-		d.Replace(
+		level := min(d.Seen.When.Level, len(delays))
+		d.Wait = svc.History.Begin()
+		d.Wait.For = delays[level-1].Milliseconds()
+		svc.setWaiting(d,
 			message.PropDelay, strconv.Itoa(level),
 			message.PropRealTopic, d.Topic,
 			message.PropRealQueue, strconv.Itoa(int(d.QueueID)),
@@ -29,4 +33,15 @@ func delayLevels(levels int) sendTransform {
 		d.QueueID = int32(level - 1)
 		return nil
 	}
+}
+
+// setWaiting is [node.Draft.Replace] for a message that begins to wait. It adds d.Wait.
+func (svc *Service) setWaiting(d *node.Draft, pairs ...string) {
+	if d.Wait.After != 0 {
+		svc.History.Need()
+		pairs = append(pairs, clockstep.Property, d.Wait.String())
+	} else if d.Properties.Get(clockstep.Property) != nil {
+		d.Remove(clockstep.Property) // that of an earlier wait
+	}
+	d.Replace(pairs...)
 }

@@ -33,7 +33,7 @@ func (svc *Service) storedProgress(group, topic string, queueID int32) clients.P
 		return svc.receive.Lites.ProgressOf(c, queueID, end)
 	}
 	if q := svc.receive.Pops.Current(group, topic, queueID); q != nil {
-		open := q.Tally(svc.Clock().UnixMilli())
+		open := q.Tally(svc.receive.Pops.Now().UnixMilli())
 		next := open.Next - open.Open
 		return clients.Progress{
 			Next:     next,

@@ -374,10 +374,11 @@ func (h *Inheritance) lines(q groupQueue, open map[int64]int32) []byte {
 
 	// Each message is delivered at least once more before it becomes a dead letter. Those from next on come as new ones.
 	most := max(svc.Pops.lastDelivery(q.group)-1, 0)
-	now := svc.Clock().UnixMilli()
+	taken := svc.Clock().UnixMilli() - 1
+	due := svc.Pops.Now().UnixMilli()
 	for _, offset := range offsets {
 		if offset < next {
-			text = fmt.Appendf(text, "t %d %d %d - - %d\n", now-1, now, min(open[offset], most), offset)
+			text = fmt.Appendf(text, "t %d %d %d - - %d\n", taken, due, min(open[offset], most), offset)
 		}
 	}
 	return text

@@ -313,7 +313,7 @@ func (s *liteTopics) offer(q *pop.Queue) {
 	if p == nil {
 		return
 	}
-	ready := s.svc.Pops.advance(q, s.svc.Clock())
+	ready := s.svc.Pops.advance(q, s.svc.Pops.Now())
 	if q.Blocked() {
 		return // the last acknowledgement offers it
 	}
@@ -328,7 +328,7 @@ func (s *liteTopics) offer(q *pop.Queue) {
 // if that is soon. The sweep finds later ones, up to a second late.
 func (s *liteTopics) offerAt(q *pop.Queue, due int64) {
 	const soon = 10 * time.Second
-	if wait := time.UnixMilli(due).Sub(s.svc.Clock()); wait < soon {
+	if wait := time.UnixMilli(due).Sub(s.svc.Pops.Now()); wait < soon {
 		time.AfterFunc(wait+time.Millisecond, func() {
 			s.offer(q)
 		})
@@ -353,7 +353,7 @@ func (s *liteTopics) sweep() {
 		// Drop the subscriptions of silent clients. A new leader has not seen the clients yet, so it waits first.
 		now := svc.Clock()
 		ledSince := time.UnixMilli(svc.Pops.led.Load())
-		settled := now.Sub(ledSince) > liteSilence
+		settled := svc.Pops.Now().Sub(ledSince) > liteSilence
 		s.subs.Drop(func(_ lite.Binding, _ string, seen time.Time) bool {
 			return settled && now.Sub(seen) > liteSilence
 		})

@@ -226,7 +226,7 @@ type liteLags struct {
 func (s *liteTopics) tally(b lite.Binding, id lite.ID) pop.Tally {
 	k := liteKey(b, id)
 	if q := s.svc.Pops.Table.Find(k); q != nil {
-		return q.Tally(s.svc.Clock().UnixMilli())
+		return q.Tally(s.svc.Pops.Now().UnixMilli())
 	}
 	next, _ := s.svc.Pops.Table.Position(k)
 	return pop.Tally{Next: next, Low: next, Visible: next}

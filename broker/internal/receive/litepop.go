@@ -208,7 +208,7 @@ func (p *liteCall) take(x *lite.Index, id lite.ID) error {
 
 	q := s.Table.Enter(k)
 	defer q.Turn.Unlock()
-	now := s.svc.Clock()
+	now := s.Now()
 	s.advance(q, now)
 	if q.Blocked() {
 		return nil // the last acknowledgement offers it

@@ -187,11 +187,12 @@ func (svc *Service) changeInvisibleTime(x *rpc.Exchange, h *protocol.ChangeInvis
 	}
 
 	times, held, ok := d.q.Held(d.offset, d.taken)
-	due := svc.Clock().UnixMilli() + min(max(h.InvisibleTime, 0), maxInvisibleMillis)
+	now, offset := svc.History.Steady()
+	due := now.UnixMilli() + min(max(h.InvisibleTime, 0), maxInvisibleMillis)
 	failed := held && !h.Suspend
 	if failed && times >= svc.Pops.lastDelivery(h.ConsumerGroup) {
 		// The message has failed for the last time, so it need not wait for its move to the dead letters.
-		due = svc.Clock().UnixMilli()
+		due = now.UnixMilli()
 	}
 	if !ok || !d.q.Change(d.offset, d.taken, due, h.Suspend) {
 		return errTaken
@@ -205,6 +206,6 @@ func (svc *Service) changeInvisibleTime(x *rpc.Exchange, h *protocol.ChangeInvis
 	}
 	return x.Ext(protocol.ChangeInvisibleTimeResponse{
 		PopTime:       d.taken,
-		InvisibleTime: due - d.taken,
+		InvisibleTime: due + offset - d.taken,
 	})
 }

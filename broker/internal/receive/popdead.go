@@ -45,7 +45,7 @@ func (s *PopState) BuryFailed() {
 		return
 	}
 	for _, q := range s.Table.All() {
-		if !s.advance(q, s.svc.Clock()) || !s.buryIn(q) {
+		if !s.advance(q, s.Now()) || !s.buryIn(q) {
 			continue
 		}
 		s.progress(q)
@@ -82,7 +82,7 @@ func (s *PopState) giveUp(q *pop.Queue, m pop.Again) bool {
 
 // setAside lets the other messages of a queue pass one that cannot be handled now.
 func (s *PopState) setAside(q *pop.Queue, offset int64, why error) {
-	q.SetAside(offset, s.svc.Clock().Add(PopAside).UnixMilli())
+	q.SetAside(offset, s.Now().Add(PopAside).UnixMilli())
 	s.svc.StoreTrouble.Log(s.svc.Log, "a message of a pop consumer group is deferred, and later ones overtake it",
 		"group", q.Group, "topic", q.Topic, "queue", q.ID, "offset", offset, "err", why)
 }

@@ -185,9 +185,9 @@ func (s *popHolds) hold(p *popCall) {
 
 // more reports whether a queue of the call has messages that are new to the group or due for redelivery.
 func (p *popCall) more() bool {
-	now := p.s.svc.Clock()
+	now := p.s.Now()
 	for _, id := range p.ids {
-		if p.s.isPulled(p.h.ConsumerGroup, p.h.Topic, id, now) {
+		if p.s.isPulled(p.h.ConsumerGroup, p.h.Topic, id) {
 			continue
 		}
 		_, high, _ := p.s.svc.Store.QueueRange(p.h.Topic, id)

@@ -361,7 +361,7 @@ func (p *popCall) takeBack(no *reject.Error) {
 	p.body.release()
 	// If this node no longer leads, the next leader makes them due, see takeOver.
 	if p.wants == toTake && p.s.NotReady() == nil {
-		now := p.s.svc.Clock().UnixMilli()
+		now := p.s.Now().UnixMilli()
 		for _, d := range p.given {
 			d.q.Change(d.offset, d.taken, now, true)
 		}
@@ -443,7 +443,7 @@ func (p *popCall) byPriority() bool {
 // take takes messages of one queue: redeliveries first, then new ones.
 func (p *popCall) take(id int32) error {
 	s := p.s
-	if s.isPulled(p.h.ConsumerGroup, p.h.Topic, id, s.svc.Clock()) {
+	if s.isPulled(p.h.ConsumerGroup, p.h.Topic, id) {
 		return nil
 	}
 	if p.wants == toLook && s.Table.Find(p.key(id)) == nil {
@@ -463,7 +463,7 @@ func (p *popCall) take(id int32) error {
 	if p.wants == toTake {
 		s.catchUp(q)
 	}
-	now := s.svc.Clock()
+	now := s.Now()
 	s.advance(q, now)
 	if p.h.Order && q.Blocked() {
 		return nil
@@ -506,6 +506,7 @@ func (p *popCall) take(id int32) error {
 
 // newTake returns an empty take from q for this call.
 func (p *popCall) newTake(q *pop.Queue, now time.Time) pop.Take {
+	p.s.svc.History.Need()
 	t := pop.Take{
 		Next:    q.Next(),
 		Now:     p.popTime,

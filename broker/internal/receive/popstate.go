@@ -58,6 +58,21 @@ func newPopState(svc *Service) *PopState {
 	return s
 }
 
+// Now returns the time by which invisibility ends. Unlike the times in receipts, it does not follow steps of the clock.
+func (s *PopState) Now() time.Time {
+	now, _ := s.svc.History.Steady()
+	return now
+}
+
+// ClockStepped writes the due times again, by the new clock.
+func (s *PopState) ClockStepped() {
+	if s.NotReady() == nil {
+		now, offset := s.svc.History.Steady()
+		s.Table.SetClockOffset(offset, now.UnixMilli()+offset)
+		_ = s.save() // the periodic save repeats it, and logs a failure
+	}
+}
+
 // takeIn applies a whole table, or changes to it, that another node has written.
 func (s *PopState) takeIn(text []byte, whole bool) (err error) {
 	if !whole {
@@ -130,9 +145,9 @@ const PopPulled = 30 * time.Second
 
 // isPulled reports whether a member of the group pulls from a queue. Such members leave a share of the queues to those
 // that pop.
-func (s *PopState) isPulled(group, topic string, id int32, now time.Time) bool {
+func (s *PopState) isPulled(group, topic string, id int32) bool {
 	last := s.svc.clients.Offsets.LastPull([]byte(group), []byte(topic), id)
-	return now.UnixMilli()-last < PopPulled.Milliseconds()
+	return s.svc.Clock().Sub(time.UnixMilli(last)).Abs() < PopPulled // the clock may have stepped back
 }
 
 // progress copies the progress of a group to the table of offsets. A lite topic has no offset there, and may have more
@@ -209,9 +224,14 @@ func (s *PopState) takeOver() {
 	s.Table.FallBack(func(k pop.Key) (int64, bool) {
 		return s.svc.clients.Offsets.Query([]byte(k.Group), []byte(k.Topic), k.ID)
 	})
-	now := s.svc.Clock()
+	now, offset := s.svc.History.Steady()
 	s.led.Store(now.UnixMilli())
-	s.Table.Redate(now.UnixMilli())
+	if offset == 0 { // else ClockStepped follows, once the log has the step
+		s.Table.SetClockOffset(0, now.UnixMilli())
+		if !s.svc.History.Measured() {
+			s.Table.Redate(now.UnixMilli())
+		}
+	}
 	due := now.Add(PopDoubt).UnixMilli()
 	s.Table.DoubtSince(s.lastWritten()-PopAnswer.Milliseconds(), due)
 }
@@ -231,7 +251,7 @@ func (s *PopState) lastWritten() int64 {
 // Confirm writes a record once the newest answer counts as received, so that the next leader does not doubt it.
 func (s *PopState) Confirm() {
 	taken := s.answered.Load()
-	received := taken != 0 && s.svc.Clock().UnixMilli()-taken > PopAnswer.Milliseconds()
+	received := taken != 0 && s.svc.Clock().Sub(time.UnixMilli(taken)).Abs() > PopAnswer
 	if !received || s.NotReady() != nil {
 		return
 	}
@@ -298,7 +318,7 @@ func (s *PopState) doubt(cs *popConn) {
 			continue
 		}
 		for _, q := range r.queues {
-			due := s.svc.Clock().Add(PopDoubt).UnixMilli()
+			due := s.Now().Add(PopDoubt).UnixMilli()
 			q.Doubt(r.taken, r.taken, due)
 		}
 	}
@@ -308,7 +328,7 @@ func (s *PopState) doubt(cs *popConn) {
 // or if the table of offsets is newer: members have pulled since, or a reset is pending.
 func (s *PopState) Current(group, topic string, id int32) *pop.Queue {
 	q := s.Table.Find(pop.Key{Group: group, Topic: topic, ID: id})
-	if q == nil || s.isPulled(group, topic, id, s.svc.Clock()) || s.svc.clients.Offsets.HasReset(group, topic, id) {
+	if q == nil || s.isPulled(group, topic, id) || s.svc.clients.Offsets.HasReset(group, topic, id) {
 		return nil
 	}
 	committed, _ := s.svc.clients.Offsets.Query([]byte(group), []byte(topic), id)

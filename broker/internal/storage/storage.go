@@ -78,8 +78,7 @@ func (svc *Service) OpenStore(ctx context.Context) error {
 	o := svc.EngineOptions()
 	o.FS = svc.Env.FS
 	o.Logger = svc.Log
-	o.Clock = svc.Wall
-	o.StoreClock = svc.Clock
+	o.Clock = svc.Clock
 	o.BootID = svc.Env.BootID
 	o.Rebooted = svc.Env.Rebooted
 	o.Scrub.Others = svc.scrubOwn

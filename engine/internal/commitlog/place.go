@@ -145,8 +145,7 @@ func (l *CommitLog) place(a *Append, millis int64) (room, int64, error) {
 	from := c.filled.Load()
 	rec := c.Buf[from : from+need]
 
-	// Store times never decrease, even if the clock does: OffsetByTime searches them.
-	l.lastTime = max(l.lastTime, millis)
+	l.advanceTime(millis)
 	if l.put(a, rec, start) && c.bodies.Load() == from {
 		c.bodies.Store(from + need)
 	}

@@ -1,0 +1,55 @@
+package timer
+
+import (
+	"context"
+
+	"rmq/internal/clockstep"
+	"rmq/message"
+)
+
+// The queue has due times by the clock at which they were written. After a step of the clock a message is written again
+// with its new time:
+//
+//	forwards   when its old time has come, in place of its delivery
+//	back       at once, with all others, because the index cannot find it by its new time
+//
+// A recall has the wait of its message, so both get the same time.
+
+func (s *Service) steps() clockstep.Steps {
+	if s.o.Steps == nil {
+		return nil
+	}
+	return s.o.Steps()
+}
+
+// dueOf returns the time at which the record of e is due by the present clock.
+func (s *Service) dueOf(r *message.Record, e entry) int64 {
+	if steps := s.steps(); len(steps) > 1 {
+		if due, ok := steps.Due(clockstep.Parse(r.Properties.Get(clockstep.Property))); ok {
+			return due
+		}
+	}
+	return e.due()
+}
+
+// firstDue returns the time at which the record of e was due before any step. Recalls name their messages by it.
+func firstDue(r *message.Record, e entry) int64 {
+	if w := clockstep.Parse(r.Properties.Get(clockstep.Property)); w.After != 0 {
+		return w.FirstDue()
+	}
+	return e.due()
+}
+
+// redateAll writes all messages again that were read and wait. Nothing must have been delivered since begin.
+func (s *Service) redateAll(ctx context.Context) error {
+	for s.low < s.read {
+		chunk := s.low / chunkEntries
+		var wait []entry
+		s.waitingOf(chunk, anyDue, func(e entry) { wait = append(wait, e) })
+		if err := s.rewriteUpTo(ctx, wait, anyDue, min((chunk+1)*chunkEntries, s.read)); err != nil {
+			return err
+		}
+	}
+	s.awaited = s.copiedEnd
+	return nil
+}

@@ -91,8 +91,8 @@ func (r *renewing) renewIfDue(cc credentials.CredContext) (done <-chan struct{},
 	starts := r.running == nil && r.isDue()
 	if starts {
 		r.running = &renewal{group: run.New(context.Background(), "bucket keys"), done: make(chan struct{})}
-		r.running.group.Go("renew", func(ctx context.Context) error {
-			cc.Context = ctx
+		cc.Context = r.running.group.Context() // the renewal outlasts its request
+		r.running.group.Go("renew", func(context.Context) error {
 			r.renew(&cc)
 			return nil
 		})

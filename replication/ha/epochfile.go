@@ -58,7 +58,7 @@ func readRecord(fsys vfs.FS, name string) (record, error) {
 }
 
 // loadRecord reads the epoch file, or its copy if that is newer or the only sound one; an empty record if there is
-// neither. Two damaged ones are an error: a node that has forgotten its epochs could take another log for its own.
+// neither. Anything else is an error: a node that has forgotten its epochs could take another log for its own.
 func loadRecord(fsys vfs.FS, root string) (record, error) {
 	name := recordPath(root)
 	r, err := readRecord(fsys, name)
@@ -67,14 +67,24 @@ func loadRecord(fsys vfs.FS, root string) (record, error) {
 	// An earlier release writes no number, and no copy.
 	case spareErr == nil && (err != nil || r.Seq > 0 && r.Seq < spare.Seq):
 		return spare, nil //nolint:nilerr // the copy is there for that
-	case err == nil || errors.Is(err, fs.ErrNotExist):
+	case err == nil || errors.Is(err, fs.ErrNotExist) && errors.Is(spareErr, fs.ErrNotExist):
 		r.Seq = max(r.Seq, spare.Seq) // so that the next save outranks the copy
 		return r, nil
 	}
+
+	moveAside := func(name string) string { return fmt.Sprintf("mv %s %s.damaged", name, name) }
+	command := moveAside(name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		err = fmt.Errorf("it is missing, and %s cannot replace it: %w", recordName+copySuffix, spareErr)
+		command = moveAside(name + copySuffix)
+	case !errors.Is(spareErr, fs.ErrNotExist):
+		command += "; " + moveAside(name+copySuffix)
+	}
 	return record{}, fmt.Errorf("%s: %w: put a good copy there; "+
 		"or, if this broker has no master and no slaves, continue without it, which loses no message: "+
-		"'mv %s %s.damaged'; or move the whole directory away and let the node be filled from its peer",
-		name, err, name, name)
+		"'%s'; or move the whole directory away and let the node be filled from its peer",
+		name, err, command)
 }
 
 // saveRecord replaces the epoch file and then its copy, durably: at every moment the old or the new one is there whole.

@@ -75,5 +75,10 @@ func TestEpochFile(t *testing.T) {
 	spoil(recordPath("/s") + copySuffix)
 	_, err = loadRecord(heap, "/s")
 	require.ErrorIs(t, err, errRecord)
-	require.ErrorContains(t, err, "/s/rmq/epochs")
+	require.ErrorContains(t, err, "'mv /s/rmq/epochs /s/rmq/epochs.damaged; mv /s/rmq/epochs.copy /s/rmq/epochs.copy.damaged'")
+
+	require.NoError(t, heap.Remove(recordPath("/s")))
+	_, err = loadRecord(heap, "/s")
+	require.ErrorIs(t, err, errRecord, "the corrupt copy shows that there was a history")
+	require.ErrorContains(t, err, "'mv /s/rmq/epochs.copy /s/rmq/epochs.copy.damaged'")
 }

@@ -358,8 +358,8 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 
 	store := n.o.storeOptions()
 	store.EnsureDefaults()
-	readLog := func(pos int64, bytes int) ([]byte, error) {
-		return n.readLog(store, pos, bytes)
+	readLog := func(q bytesQuery) ([]byte, error) {
+		return n.readLog(store, q)
 	}
 	n.net = newNetwork(netOptions{
 		Group:        n.o.Group,

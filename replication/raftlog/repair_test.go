@@ -429,6 +429,25 @@ func TestLostEverywhere(t *testing.T) {
 	require.Equal(t, c.high(c.leader(), "t", 0), c.high(n, "t", 0))
 }
 
+// Proves that a member with an empty directory is not taken for one whose disk returns zeros, and that earlier releases
+// still get the zeros that they expect.
+func TestEmptyMemberIsNotAwaited(t *testing.T) {
+	t.Parallel()
+	c, _, at := filledCluster(t, engine.SyncFlush)
+	for _, id := range c.ids {
+		c.stop(id)
+		c.rot(id, at[3].Pos+1000, 1)
+	}
+	c.wipe(c.ids[2])
+	empty := c.start(c.ids[2])
+	b, err := empty.readLog(empty.logs.engine.Options(), bytesQuery{Pos: at[3].Pos, Bytes: 100})
+	require.NoError(t, err)
+	require.Len(t, b, committedBytes+100)
+
+	c.start(c.ids[1])
+	require.NoError(t, c.start(c.ids[0]).Repair(t.Context(), at[3].Pos, 1))
+}
+
 // Proves that members which have all lost their first segment do not take each other's zeros for a failing disk.
 func TestFirstSegmentLostEverywhere(t *testing.T) {
 	t.Parallel()

@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -30,6 +31,8 @@ const replicaTimeout = 10 * time.Second
 type bytesQuery struct {
 	Pos   int64
 	Bytes int
+	// MayOmit allows a response without bytes if the log does not have the range. Releases up to 0.5 neither set nor read it.
+	MayOmit bool
 }
 
 const committedBytes = 8
@@ -42,7 +45,7 @@ func (n *network) serveRepair(c net.Conn, r *bufio.Reader) {
 			return
 		}
 		h := header{kind: kindBytes, flags: flagResponse}
-		b, err := n.o.ReadLog(q.Pos, q.Bytes)
+		b, err := n.o.ReadLog(q)
 		if err != nil {
 			h.flags |= flagError
 			b = []byte(err.Error())
@@ -54,14 +57,23 @@ func (n *network) serveRepair(c net.Conn, r *bufio.Reader) {
 }
 
 // readLog returns the response to a [bytesQuery]. store has the options of the node's store.
-func (n *Node) readLog(store engine.Options, pos int64, bytes int) ([]byte, error) {
+func (n *Node) readLog(store engine.Options, q bytesQuery) ([]byte, error) {
 	// The position comes first: bytes that are read before they are committed may yet be replaced.
 	head := binary.BigEndian.AppendUint64(nil, uint64(n.shown()))
-	if bytes == 0 {
+	if q.Bytes == 0 {
 		return head, nil // a probe of the link must not wait for the disk
 	}
-	b, err := engine.ReadSegments(store, pos, bytes)
+	b, err := engine.ReadSegments(store, q.Pos, q.Bytes)
+	// Zeros may come from a failing disk, so the peer would wait. Other bytes beyond the log are a truncated end, which it needs.
+	if q.MayOmit && n.lacks(q.Pos, q.Pos+int64(q.Bytes)) && len(bytes.Trim(b, "\x00")) == 0 {
+		b = nil
+	}
 	return append(head, b...), err
+}
+
+// lacks reports whether [from, to) is known to be outside the log.
+func (n *Node) lacks(from, to int64) bool {
+	return n.net.isOpen() && (from >= n.logs.engine.Written() || to <= n.logs.engine.Begin())
 }
 
 // shown returns the position up to which the log is known to be committed; 0 while the store opens.
@@ -175,11 +187,11 @@ func (r *replica) read(ctx context.Context, pos int64, n int) (b []byte, err err
 
 // readBytes is read for a peer of this release.
 func (r *replica) readBytes(ctx context.Context, pos int64, n int) ([]byte, error) {
-	b, err := r.ask(ctx, kindBytes, bytesQuery{pos, n})
+	b, err := r.ask(ctx, kindBytes, bytesQuery{Pos: pos, Bytes: n, MayOmit: true})
 	if err != nil {
 		return nil, err
 	}
-	if len(b) != committedBytes+n {
+	if len(b) != committedBytes+n && len(b) != committedBytes {
 		return nil, fmt.Errorf("%w: %d bytes in response to a request for %d", errWire, len(b), n)
 	}
 	r.shared = min(int64(binary.BigEndian.Uint64(b)), r.n.shown())

@@ -63,7 +63,7 @@ type netOptions struct {
 	Dial         func(ctx context.Context, id, addr string) (net.Conn, error)
 	Logger       *slog.Logger
 	// ReadLog answers a [bytesQuery]. Neither Log nor any function below is called before Opened is closed.
-	ReadLog func(pos int64, n int) ([]byte, error)
+	ReadLog func(bytesQuery) ([]byte, error)
 	// Opened is closed when the stores of the node are open; nil: they are.
 	Opened <-chan struct{}
 	// Handle answers the rare requests that are not raft's; its result travels as JSON.

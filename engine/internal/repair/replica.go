@@ -24,6 +24,8 @@ type Replica interface {
 	// ReadAt returns the result of [ReadSegments] on that replica. An error means that the replica may have the bytes.
 	// The store then requests none (n is 0), to tell a bad page from an unreachable replica. ReadAt must work while Open
 	// runs, on both sides. Calls do not overlap.
+	//
+	// A replica whose log does not have the range should return no bytes: zeros alone look like a failing disk.
 	ReadAt(ctx context.Context, pos int64, n int) ([]byte, error)
 }
 

@@ -107,7 +107,7 @@ func (s *Store) readQueue(r *ReadResult, query *ReadQuery) error {
 	return s.scanQueue(r, q, query)
 }
 
-// maxUnreadable is the largest number of messages that one error skips, because each of them is read to find out.
+// maxUnreadable bounds the records that one error probes. A range that was given up takes one probe.
 const maxUnreadable = 64
 
 // unreadable returns the error for a read that has met damage at offset. It probes the next records to find the end of
@@ -116,7 +116,7 @@ func (s *Store) unreadable(q *ConsumeQueue, offset int64, err error) error {
 	var e [1]format.CQEntry
 	next := offset + 1
 	good := false
-	for ; next <= offset+maxUnreadable; next++ {
+	for range maxUnreadable {
 		n, _ := q.Read(next, e[:]) // the reader that continues there gets the error
 		if n == 0 {
 			break
@@ -130,6 +130,7 @@ func (s *Store) unreadable(q *ConsumeQueue, offset int64, err error) error {
 		if good {
 			break
 		}
+		next = s.afterLoss(q, next, e[0].Offset)
 	}
 	if errors.Is(err, vfs.ErrIO) && !good {
 		return err
@@ -141,6 +142,17 @@ func (s *Store) unreadable(q *ConsumeQueue, offset int64, err error) error {
 		Next:   next,
 		Err:    err,
 	}
+}
+
+// afterLoss returns the first offset of q that may be readable after the unreadable one whose record was at pos.
+func (s *Store) afterLoss(q *ConsumeQueue, offset, pos int64) int64 {
+	if end := s.heal.LostUntil(pos); end > pos {
+		isLost := func(_ int64, e format.CQEntry) (bool, error) { return e.Offset < end, nil }
+		if next, err := q.Search(q.Read, offset+1, q.Max(), isLost); err == nil {
+			return next
+		}
+	}
+	return offset + 1
 }
 
 // entriesAtOnce is the number of queue entries that scanQueue reads in one step.

@@ -242,7 +242,7 @@ const (
 // addRepaired adds the record of a trusted entry. If the log is corrupt there, it has it repaired and reads again.
 func (s *Store) addRepaired(r *ReadResult, at queue.Slot, e format.CQEntry, from source) error {
 	err := s.addRange(r, at, e.Offset, int(e.Size), from)
-	if err == nil || !IsDamage(err) {
+	if err == nil || !IsDamage(err) || s.heal.IsLost(e.Offset) {
 		return err
 	}
 	if err := s.heal.RepairBriefly(e.Offset, int(e.Size)); err != nil {
@@ -384,7 +384,7 @@ func (s *Store) Lookup(pos int64) (*ReadResult, error) {
 
 	// A corrupt head looks like a wrong position, so both go to the repair. Memory needs none.
 	n, err := s.addAt(r, pos)
-	if repair.IsSuspect(err) && !s.log.InMemory(pos) {
+	if repair.IsSuspect(err) && !s.log.InMemory(pos) && !s.heal.IsLost(pos) {
 		if err := s.heal.RepairBriefly(pos, n); err != nil {
 			return r, err
 		}
@@ -483,6 +483,9 @@ func (s *Store) OffsetByTime(topic string, queueID int32, millis int64, bound Ti
 	}
 	first := q.Min()
 	isBefore := func(offset int64, e format.CQEntry) (bool, error) {
+		if s.heal.IsLost(e.Offset) {
+			return false, queue.ErrNoRecord
+		}
 		t, err := s.storeTime(q.Slot(offset), e)
 		t = s.log.Setback.Load().Bound(e.Offset, t)
 		switch {

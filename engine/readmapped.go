@@ -223,7 +223,7 @@ func (s *Store) mapRaw(pos int64, limit int, upto Upto, verify bool) *RawResult 
 		if verify {
 			c := s.log.FileCopy()
 			c.Borrow(span.Pos, b)
-			_, err = c.Verify(c.FrameBefore(pos, s.log.First(), written), pos+n, written)
+			err = s.heal.Verify(c, pos, pos+n, written)
 		}
 	})
 	if !read || err != nil {

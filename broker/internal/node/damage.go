@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"path"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,6 +29,7 @@ type damage struct {
 
 	mu     sync.Mutex
 	seen   map[int64]*unreadable // by position in the log
+	runs   map[runEnd]int64      // the lowest offset that was skipped and counted
 	logged time.Time
 	waited time.Time // when a reader last had to wait at an I/O error
 
@@ -36,12 +38,18 @@ type damage struct {
 
 // unreadable is a record that cannot be read.
 type unreadable struct {
-	since  time.Time // when a reader first met it
-	last   time.Time // when one last did
-	passed bool      // it has been skipped and counted
+	since time.Time // when a reader first met it
+	last  time.Time // when one last did
 }
 
-// maxUnreadable bounds damage.seen. Above it the records are forgotten, and counted again when a reader meets them.
+// runEnd identifies consecutive lost messages. Readers, such as those of timers, may enter them at any offset.
+type runEnd struct {
+	topic string
+	queue int32
+	next  int64
+}
+
+// maxUnreadable bounds seen and runs. Above it the records are forgotten, and counted again when a reader meets them.
 const maxUnreadable = 10_000
 
 // at returns the entry for the record at pos, and creates it if it is missing. Called with mu held.
@@ -59,6 +67,20 @@ func (d *damage) at(pos int64, now time.Time) *unreadable {
 	}
 	u.last = now
 	return u
+}
+
+// uncounted returns how many of the count messages from the first of q on are skipped for the first time. Called with mu held.
+func (d *damage) uncounted(q *engine.ReadQuery, count int64) int64 {
+	end := runEnd{strings.Clone(q.Topic), q.QueueID, q.Offset + count}
+	if counted, ok := d.runs[end]; ok {
+		count = max(counted-q.Offset, 0)
+	} else if d.runs == nil || len(d.runs) >= maxUnreadable {
+		d.runs = map[runEnd]int64{}
+	}
+	if count > 0 {
+		d.runs[end] = q.Offset
+	}
+	return count
 }
 
 // DiskFails describes the state that [damage.WaitsForDisk] reports.
@@ -149,12 +171,11 @@ func (n *Node) passOver(q *engine.ReadQuery, pos, count int64, err error) bool {
 		}
 		return false
 	}
-	if u.passed {
+	if count = d.uncounted(q, count); count == 0 {
 		return true
 	}
 
 	// Log the first 100 records, then at most one a second.
-	u.passed = true
 	total := d.Passed.Add(count)
 	evidence.SkipRecord.Record(n.Log, count) // scripts read the fields below in their order
 	if len(d.seen) <= 100 || now.Sub(d.logged) >= time.Second {

@@ -23,3 +23,12 @@ func TestIOErrorsSkipNoMessage(t *testing.T) {
 		require.True(t, n.Damage.WaitsForDisk())
 	})
 }
+
+// Proves that lost messages are counted once, wherever readers enter their range.
+func TestLostRangeIsCountedOnce(t *testing.T) {
+	n := &Node{Log: slog.New(slog.DiscardHandler)}
+	for _, offset := range []int64{500, 700, 100, 101, 500} {
+		require.True(t, n.passOver(&engine.ReadQuery{Topic: "T", Offset: offset}, offset*200, 1000-offset, &engine.CorruptionError{}))
+	}
+	require.EqualValues(t, 900, n.Damage.Passed.Load())
+}

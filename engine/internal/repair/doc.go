@@ -7,4 +7,5 @@
 //	repair combine           from which copy; from parts of several
 //	replica donor *segments  other copies; reading one; missing files
 //	lossproof refetch        the evidence that records are gone; taking them back
+//	lostrange                passing them in one step
 package repair

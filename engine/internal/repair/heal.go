@@ -68,6 +68,8 @@ type Healer struct {
 	// walked is where the last walk from the start of a segment has stopped, and cuts belongs to it.
 	walked, cuts int64
 
+	lostRanges lostRanges
+
 	mu         sync.Mutex // guards the next fields, and those of the jobs
 	jobs       []*repairJob
 	unexported map[int64]time.Time // when an export has first met the bad sector at a position
@@ -150,8 +152,7 @@ func (h *Healer) Repair(ctx context.Context, pos int64, n int) error {
 		return err
 	}
 
-	c := h.log.FileCopy()
-	_, err := c.Verify(c.FrameBefore(pos, h.log.First(), limit), to, limit)
+	err := h.Verify(h.log.FileCopy(), pos, to, limit)
 	if err == nil || errors.Is(err, disk.ErrOffsetTooSmall) {
 		return nil
 	}

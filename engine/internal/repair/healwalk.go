@@ -57,7 +57,7 @@ func (h *Healer) WalkSound(
 // fillers replaced it. It returns false if pos is inside a message.
 func (h *Healer) afterFiller(pos, end int64) (next int64, ok bool) {
 	c := h.log.FileCopy()
-	for at := c.FrameBefore(pos, h.log.First(), end); at < pos; at = next {
+	for at := h.frameBefore(c, pos, end); at < pos; at = next {
 		f, err := c.FrameAt(at, end)
 		if err != nil {
 			break

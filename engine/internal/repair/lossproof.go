@@ -195,7 +195,8 @@ func (h *Healer) recordOutcome(slot queue.Slot, pos int64) evidence.Outcome {
 	file := h.log.FileCopy()
 	limit := h.log.Written.Load()
 	outcome := evidence.Gone
-	_, err := file.EachFrame(file.FrameBefore(pos, h.log.First(), limit), pos+1, limit, func(at int64, f frame.Sound) {
+	begin := h.frameBefore(file, pos, limit)
+	_, err := file.EachFrame(begin, pos+1, limit, func(at int64, f frame.Sound) {
 		h.log.EachRecord(f.B, at, func(_ []byte, rec *message.Record) {
 			if rec.PhysicalOffset == pos && !rec.IsFiller() && slot.Check(rec) == nil && pos+int64(rec.Size) <= h.log.Visible.Load() {
 				outcome = evidence.Here
@@ -207,6 +208,8 @@ func (h *Healer) recordOutcome(slot queue.Slot, pos int64) evidence.Outcome {
 		return evidence.Gone // pos is outside the log
 	case err != nil:
 		return evidence.Unknown
+	case outcome == evidence.Gone:
+		h.measureLoss(begin, pos)
 	}
 	return outcome
 }

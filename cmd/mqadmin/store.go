@@ -8,6 +8,7 @@ import (
 	"math"
 	"path"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -285,6 +286,9 @@ it fetches the records itself.`,
 				return err
 			}
 
+			o.Waiting = func(why error, wait time.Duration) {
+				fmt.Fprintf(cmd.ErrOrStderr(), "mqadmin: %v: waiting %.0f s in case the disk recovers\n", why, wait.Seconds())
+			}
 			r, err := storetool.Repair(cmd.Context(), opt, o)
 			if err != nil {
 				return err

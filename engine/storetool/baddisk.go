@@ -54,12 +54,14 @@ func (d *badDisk) confirm() error {
 }
 
 // showsData returns an error if a directory has files, and all of them read as zeros or not at all. That is a disk which
-// fails as a whole, so reads that agree with each other prove nothing.
+// fails as a whole, so reads that agree with each other prove nothing. The holes of sparse files do not count: no
+// disk has their bytes.
 func (d *badDisk) showsData(dir string) error {
 	entries, err := disk.ReadDirOrNone(d, dir)
 	probe := newBadDisk(d.FS)
 	for _, e := range entries {
 		for x := (extent{name: path.Join(dir, e.Name()), n: readAhead}); !e.IsDir(); x.off += readAhead {
+			x.off = d.afterHole(x.name, x.off)
 			b, failed := probe.readRange(x, true)
 			if failed != nil || !allZero(b) {
 				return failed
@@ -74,6 +76,20 @@ func (d *badDisk) showsData(dir string) error {
 		return fmt.Errorf("no file in %s can be read: %w: check the disk, and run the command again", dir, vfs.ErrIO)
 	}
 	return err
+}
+
+// afterHole is [nextData] for a file that is not open. It returns off after an error, which the next read reports.
+func (d *badDisk) afterHole(name string, off int64) int64 {
+	f, err := d.FS.OpenFile(name, os.O_RDONLY, 0)
+	if err != nil {
+		return off
+	}
+	defer func() { _ = f.Close() }() // read only
+	info, err := f.Stat()
+	if err != nil {
+		return off
+	}
+	return nextData(f, off, info.Size())
 }
 
 var errOnlyZeros = errors.New("all files read as zeros")

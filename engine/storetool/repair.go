@@ -31,6 +31,8 @@ type RepairOptions struct {
 	// Truncating is called with the root of the result before a framed log loses an end that may have been acknowledged.
 	// The owner of the log must record that. nil: such a log is refused.
 	Truncating func(root, why string) error
+	// Waiting is called before the repair waits for a disk that may recover. nil: nothing is called.
+	Waiting func(why error, wait time.Duration)
 	// Clock gives the time in the names of files that are kept aside. nil: time.Now.
 	Clock func() time.Time
 }

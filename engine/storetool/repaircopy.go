@@ -106,6 +106,9 @@ func (r *repairer) copy(ctx context.Context) (err error) {
 func (r *repairer) confirm(ctx context.Context) error {
 	err := r.diskWorks()
 	if errors.Is(err, errOnlyZeros) {
+		if !r.outwaited && r.o.Waiting != nil {
+			r.o.Waiting(err, evidence.Patience)
+		}
 		if !r.outwaited && !run.Sleep(ctx, evidence.Patience, nil) {
 			return context.Cause(ctx)
 		}

@@ -13,7 +13,8 @@ import (
 // position at or after stop. b and rec are valid during the call.
 //
 // At a bad sector it returns [ErrRepairing], until calls have failed there for 75 s. Then it leaves the records out.
-func (s *Store) Export(ctx context.Context, pos, stop int64, f func(pos int64, b []byte, rec *message.Record)) (int64, error) {
+func (s *Store) Export(ctx context.Context, pos, stop int64, f func(pos int64, b []byte, rec *message.Record)) (_ int64, err error) {
+	defer s.endRead(&err)
 	done := pos // a walk that is repeated after a repair may meet a frame again
 	once := func(at int64, b []byte, rec *message.Record) {
 		if at >= done {
@@ -26,13 +27,17 @@ func (s *Store) Export(ctx context.Context, pos, stop int64, f func(pos int64, b
 	reader.Other = func(at int64, b []byte) { once(at, b, nil) }
 	defer reader.Close()
 	return s.heal.WalkReadable(ctx, reader, pos, s.log.Visible.Load(), s.heal.MayLeaveOut, func(at int64, rec *message.Record) bool {
+		if s.closed.Load() {
+			return false
+		}
 		once(at, rec.Bytes(), rec)
 		return true
 	})
 }
 
 // QueueOffsetsAt returns the next offset that each queue had when the log ended at pos, which must be dispatched.
-func (s *Store) QueueOffsetsAt(pos int64) ([]QueueOffset, error) {
+func (s *Store) QueueOffsetsAt(pos int64) (_ []QueueOffset, err error) {
+	defer s.endRead(&err)
 	return s.queues.OffsetsAt(pos)
 }
 

@@ -18,6 +18,7 @@
 // This package has the API and assembles the parts below internal, which DESIGN.md draws.
 //
 //	store options errors events framing   open, close, tuning; the released types
+//	closing                               calls that overlap Close
 //	append raw truncate topics healing    the API of the log, of queues and of repairs
 //	recover derived                       the start; the log as queues and index see it
 //	dispatch* watch                       feeding queues and index; waiting for arrivals

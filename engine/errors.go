@@ -15,7 +15,7 @@ import (
 
 // Errors that a caller may branch on.
 var (
-	// ErrClosed is returned by every call after Close.
+	// ErrClosed is returned by calls after Close, and by reads and waits that overlap it.
 	ErrClosed = mappedfile.ErrClosed
 	// ErrIndeterminate is returned when the wait ended after the record got its offset, so that it may exist.
 	ErrIndeterminate = disk.ErrIndeterminate

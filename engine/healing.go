@@ -52,7 +52,8 @@ func ReadSegments(o Options, pos int64, n int) ([]byte, error) {
 //
 // Errors: [ErrRepairing] if a replica is unreachable or ctx ends first; the repair then goes on in the background. A
 // [CorruptionError] if the disk cannot read bytes that no replica has.
-func (s *Store) Repair(ctx context.Context, pos int64, n int) error {
+func (s *Store) Repair(ctx context.Context, pos int64, n int) (err error) {
+	defer s.endRead(&err)
 	return s.heal.Repair(ctx, pos, n)
 }
 
@@ -62,13 +63,22 @@ func (s *Store) Unrepaired() (Corruption, bool) {
 }
 
 // AcceptLoss ends the wait for unreachable replicas: corruption that waits for one now is replaced by fillers.
-func (s *Store) AcceptLoss(ctx context.Context) error {
+func (s *Store) AcceptLoss(ctx context.Context) (err error) {
+	defer s.endRead(&err)
 	return s.heal.AcceptLoss(ctx)
 }
 
 // Refetch requests the records that were lost recently from replicas and archive again. The store does that by itself
 // from time to time. Call it when an [Archive] has become readable, so that no reader skips them first.
 func (s *Store) Refetch(ctx context.Context) (err error) {
+	if err := s.beginChange(); err != nil {
+		return err
+	}
+	defer s.endChange()
+	defer s.endRead(&err)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.group.Context(), cancel)()
 	return s.heal.Refetch(ctx)
 }
 
@@ -85,6 +95,9 @@ func (s *Store) EndsFilled(from, to int64) (filled bool) {
 // Scrub starts a cycle now. If one is under way, another follows it. It does not wait; see [Store.ScrubStatus]. With
 // acceptLoss that cycle gives up records that wait for an unreachable replica, or that the disk cannot read.
 func (s *Store) Scrub(acceptLoss bool) error {
+	if s.closed.Load() {
+		return ErrClosed
+	}
 	s.heal.Scrub(acceptLoss)
 	return nil
 }

@@ -431,6 +431,10 @@ func (k *keeper) close() error {
 
 // Checkpoint writes queues and index so that a recovery from now on begins here.
 func (s *Store) Checkpoint(ctx context.Context) error {
+	if err := s.beginChange(); err != nil {
+		return err
+	}
+	defer s.endChange()
 	s.keeper.mu.Lock()
 	defer s.keeper.mu.Unlock()
 	return s.keeper.checkpointLocked(ctx, stopNone)

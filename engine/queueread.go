@@ -60,12 +60,21 @@ func (s *Store) Get(topic string, queueID int32, offset int64, maxCount, maxByte
 
 // Read is [Store.Get] with a filter and into a result of the caller's, which is new or released:
 // records that are still in memory come without an allocation. Errors as with Get.
-func (s *Store) Read(r *ReadResult, query *ReadQuery) error {
+func (s *Store) Read(r *ReadResult, query *ReadQuery) (err error) {
 	if query.Borrow {
-		return s.readBorrowed(r, query)
+		err = s.readBorrowed(r, query)
+	} else {
+		defer r.loan.Reset() // the records are copies
+		err = s.readQueue(r, query)
 	}
-	defer r.loan.Reset() // the records are copies
-	return s.readQueue(r, query)
+	if s.closed.Load() {
+		// The read may have passed over the records of closed files as expired.
+		r.Release()
+		r.NextOffset = query.Offset
+		r.LastPos = -1
+		return ErrClosed
+	}
+	return err
 }
 
 func (s *Store) readQueue(r *ReadResult, query *ReadQuery) error {
@@ -379,7 +388,8 @@ func coldEnd(r *ReadResult) error {
 // Entries reads up to limit entries of a queue from offset on; fewer come where the queue ends, none
 // at its end. [ErrNotFound] without such a queue, [ErrOffsetTooSmall] below its minimum. Corrupt entries are
 // rebuilt as in [Store.Get].
-func (s *Store) Entries(topic string, queueID int32, offset int64, limit int) ([]format.CQEntry, error) {
+func (s *Store) Entries(topic string, queueID int32, offset int64, limit int) (_ []format.CQEntry, err error) {
+	defer s.endRead(&err)
 	q := s.queues.Lookup(topic, queueID)
 	if q == nil {
 		return nil, ErrNotFound

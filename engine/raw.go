@@ -69,6 +69,14 @@ const (
 // ReadRaw returns at most limit bytes of the log from pos on, inside one segment and below the
 // chosen mark. If there is nothing to read, the result has no bytes. Release the result.
 func (s *Store) ReadRaw(pos int64, limit int, upto Upto) (*RawResult, error) {
+	r, err := s.readRaw(pos, limit, upto)
+	if err != nil {
+		s.endRead(&err)
+	}
+	return r, err
+}
+
+func (s *Store) readRaw(pos int64, limit int, upto Upto) (*RawResult, error) {
 	end := s.mark(upto).Load()
 	switch {
 	case s.closed.Load():
@@ -171,7 +179,8 @@ func (h *holds) lowest(limit int64) int64 {
 // NewVerifier returns a verifier for the bytes that continue the log. Nothing may be appended meanwhile.
 //
 // Errors: those of [Store.WholeEnd].
-func (s *Store) NewVerifier(ctx context.Context) (*Verifier, error) {
+func (s *Store) NewVerifier(ctx context.Context) (_ *Verifier, err error) {
+	defer s.endRead(&err)
 	pos, err := s.WholeEnd(ctx)
 	if err != nil {
 		return nil, err
@@ -185,7 +194,8 @@ func (s *Store) NewVerifier(ctx context.Context) (*Verifier, error) {
 // another log may have ended inside a record.
 //
 // Errors: those of [Store.Repair], or a [CorruptionError] without Options.Replicas.
-func (s *Store) WholeEnd(ctx context.Context) (int64, error) {
+func (s *Store) WholeEnd(ctx context.Context) (_ int64, err error) {
+	defer s.endRead(&err)
 	r := s.log.Reader()
 	defer r.Close()
 	visit := func(int64, *message.Record) bool { return true }

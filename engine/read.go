@@ -370,7 +370,8 @@ func (r *ReadResult) drop() {
 }
 
 // Lookup reads the one record at pos. The result must be released, also after an error.
-func (s *Store) Lookup(pos int64) (*ReadResult, error) {
+func (s *Store) Lookup(pos int64) (_ *ReadResult, err error) {
+	defer s.endRead(&err)
 	r := &ReadResult{LastPos: pos}
 	if s.closed.Load() {
 		return r, ErrClosed
@@ -448,7 +449,8 @@ func (s *Store) readInto(pos int64, dst []byte) error {
 // QueryKey finds records by message key or unique key, stored from begin to end (milliseconds,
 // inclusive), at most limit of them, newest files first; positions ascend. Two keys may share a
 // hash, so the caller compares. While a corrupt index is rebuilt the error wraps [ErrRepairing].
-func (s *Store) QueryKey(topic, key string, limit int, begin, end int64) ([]int64, error) {
+func (s *Store) QueryKey(topic, key string, limit int, begin, end int64) (_ []int64, err error) {
+	defer s.endRead(&err)
 	if s.index == nil {
 		return nil, fmt.Errorf("messageIndexEnable is off: %w", ErrUnsupported)
 	}
@@ -476,7 +478,8 @@ const (
 
 // OffsetByTime finds the queue offset of the record stored at millis, by binary search over store
 // times, which never decrease along a queue. Those that were reset count as the time of their reset.
-func (s *Store) OffsetByTime(topic string, queueID int32, millis int64, bound TimeBound) (int64, error) {
+func (s *Store) OffsetByTime(topic string, queueID int32, millis int64, bound TimeBound) (_ int64, err error) {
+	defer s.endRead(&err)
 	q := s.queues.Lookup(topic, queueID)
 	if q == nil {
 		return 0, ErrNotFound
@@ -529,7 +532,8 @@ func (s *Store) storeTime(at queue.Slot, e format.CQEntry) (int64, error) {
 
 // StoreTime returns the store time of the record at offset of a queue, in milliseconds. A lost record is an
 // [UnreadableError].
-func (s *Store) StoreTime(topic string, queueID int32, offset int64) (int64, error) {
+func (s *Store) StoreTime(topic string, queueID int32, offset int64) (_ int64, err error) {
+	defer s.endRead(&err)
 	q := s.queues.Lookup(topic, queueID)
 	if q == nil {
 		return 0, ErrNotFound
@@ -549,12 +553,13 @@ func (s *Store) StoreTime(topic string, queueID int32, offset int64) (int64, err
 // verified, until f returns false. It returns the position after the last one. rec is valid
 // during the call of f. With Options.Replicas it repairs corruption, and passes over lost records and
 // bad sectors.
-func (s *Store) Scan(ctx context.Context, pos int64, f func(pos int64, rec *message.Record) bool) (int64, error) {
+func (s *Store) Scan(ctx context.Context, pos int64, f func(pos int64, rec *message.Record) bool) (_ int64, err error) {
+	defer s.endRead(&err)
 	reader := s.log.Reader()
 	reader.InUnit = true
 	defer reader.Close()
 	visit := func(at int64, r *message.Record) bool {
-		return ctx.Err() == nil && f(at, r)
+		return ctx.Err() == nil && !s.closed.Load() && f(at, r)
 	}
 	return s.heal.WalkReadable(ctx, reader, pos, s.log.Visible.Load(), nil, visit)
 }

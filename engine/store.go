@@ -51,6 +51,8 @@ type Store struct {
 	closing sync.Mutex // held over all of Close; guards err
 	closed  atomic.Bool
 	err     error // of the first Close
+
+	changing sync.RWMutex // see beginChange; Close keeps it
 }
 
 // Open opens the store in o.Dir, creating it if there is none, adopting it if Apache RocketMQ
@@ -234,7 +236,7 @@ func (s *Store) start() {
 		s.refuseAppends(refusedDispatch, s.o.spaceFor(err))
 	}
 	if s.o.heals() {
-		s.disp.repair = s.Repair
+		s.disp.repair = s.heal.Repair
 	}
 	s.heal.Start(s.group)
 	s.group.Go("acked", s.keeper.acked.run)
@@ -257,6 +259,8 @@ func (s *Store) start() {
 // Close refuses further appends, waits until all records are on disk and dispatched, writes
 // everything derived, and leaves a clean store. A poisoned store is left as after a crash.
 // It returns the first error; a second call does nothing and returns the same.
+//
+// Reads and waits that are under way end with [ErrClosed]. An append that has its offset completes.
 func (s *Store) Close() error {
 	s.closing.Lock()
 	defer s.closing.Unlock()
@@ -268,6 +272,7 @@ func (s *Store) Close() error {
 	s.err = s.log.Drain()
 	s.group.Cancel()
 	s.err = errors.Join(s.err, s.group.Wait())
+	s.changing.Lock()
 	if s.err == nil && !s.o.DispatchDisabled {
 		s.err = s.disp.finish()
 	}
@@ -321,6 +326,9 @@ func (s *Store) Options() Options {
 // Tune applies the retention, the flush intervals, the checkpoint period and the pace of the scrubber of o to a running
 // store. It ignores the other options.
 func (s *Store) Tune(o Options) error {
+	if s.closed.Load() {
+		return ErrClosed
+	}
 	next := s.Options()
 	next.FlushInterval = o.FlushInterval
 	next.FlushLeastPages = o.FlushLeastPages

@@ -39,9 +39,10 @@ func (s *Store) QueuesOf(topic string) (next map[int32]int64, hasMessages bool) 
 // The result depends on the log alone, not on the time of the call. So each copy of a log can apply a deletion when it
 // learns of it, and again after its queues were rebuilt. If there is nothing to remove, the call writes nothing.
 func (s *Store) RemoveBefore(points map[string]LogPoint) (changed []string, err error) {
-	if s.closed.Load() {
-		return nil, ErrClosed
+	if err := s.beginChange(); err != nil {
+		return nil, err
 	}
+	defer s.endChange()
 	if len(points) == 0 {
 		return nil, nil
 	}
@@ -92,9 +93,10 @@ func (s *Store) RemoveTopic(topic string) error {
 
 // RemoveTopics is RemoveTopic for many, with one sync for all.
 func (s *Store) RemoveTopics(topics []string) error {
-	if s.closed.Load() {
-		return ErrClosed
+	if err := s.beginChange(); err != nil {
+		return err
 	}
+	defer s.endChange()
 	s.awaitQueues()
 	return s.queues.Remove(topics...)
 }
@@ -105,9 +107,10 @@ const removeWait = time.Second
 // RemoveExpiredQueues removes the files of queues, and of parts of them, whose records the log no
 // longer holds. Retention does it by itself.
 func (s *Store) RemoveExpiredQueues() error {
-	if s.closed.Load() {
-		return ErrClosed
+	if err := s.beginChange(); err != nil {
+		return err
 	}
+	defer s.endChange()
 	return s.queues.DeleteBefore(s.Min())
 }
 
@@ -142,9 +145,10 @@ func (s *Store) DormantQueues(pos int64) []QueueOffset {
 // Adopting a list again, or an older one, changes nothing. Safe beside appends. An impossible entry is an error, and
 // then nothing is adopted.
 func (s *Store) AdoptQueueOffsets(list []QueueOffset) error {
-	if s.closed.Load() {
-		return ErrClosed
+	if err := s.beginChange(); err != nil {
+		return err
 	}
+	defer s.endChange()
 	for _, o := range list {
 		if !o.Possible() {
 			return fmt.Errorf("next offset %d of queue %q/%d cannot be true: no queue offset was adopted",

@@ -221,6 +221,10 @@ func (s *Store) Mend(pos int64, b []byte) error {
 	if err := l.Rejection(false); err != nil {
 		return err
 	}
+	if err := s.beginChange(); err != nil {
+		return err
+	}
+	defer s.endChange()
 
 	end := pos + int64(len(b))
 	limit := min(l.Flushed.Load(), l.Visible.Load())

@@ -42,6 +42,8 @@ type queueFiles struct {
 	mu   sync.Mutex // leaf
 	open map[queueFileKey]*queueFile
 	used list.List // of *queueFile; the front was used last
+
+	closed bool // no file stays open after its use
 }
 
 // acquire returns the open file, or nil if it is not in the cache.
@@ -63,9 +65,12 @@ func (c *queueFiles) add(k queueFileKey, f vfs.File) (*queueFile, error) {
 	var out []vfs.File
 	c.mu.Lock()
 	x := c.open[k]
-	if x != nil {
+	switch {
+	case x != nil:
 		out = append(out, f)
-	} else {
+	case c.closed:
+		x = &queueFile{key: k, f: f, dropped: true}
+	default:
 		x = &queueFile{key: k, f: f}
 		c.open[k] = x
 		x.place = c.used.PushFront(x)
@@ -120,6 +125,14 @@ func (c *queueFiles) drop(k queueFileKey) error {
 		return x.f.Close()
 	}
 	return nil
+}
+
+// close is closeAll for good: a reader that is still under way may open a file afterwards.
+func (c *queueFiles) close() error {
+	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	return c.closeAll()
 }
 
 // closeAll drops everything.

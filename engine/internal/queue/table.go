@@ -15,6 +15,7 @@ import (
 	"rmq/engine/format"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
+	"rmq/engine/mappedfile"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/message"
@@ -66,9 +67,10 @@ type Table struct {
 
 	seed   maphash.Seed
 	index  atomic.Pointer[queueIndex]
-	mu     sync.Mutex // leaf: guards changes of index, and the next two fields
+	mu     sync.Mutex // leaf: guards changes of index, and the next three fields
 	known  []*ConsumeQueue
 	topics map[string][]*ConsumeQueue
+	closed bool
 
 	rebuilding atomic.Bool  // between reset and rebuilt: a gap in queue offsets is closed with fillers
 	relieveAt  atomic.Int64 // pending bytes at which a put makes room itself
@@ -257,6 +259,10 @@ func (t *Table) create(hash uint64, topic []byte, id int32) *ConsumeQueue {
 		q.end = math.MaxInt64 // put skips every record
 	}
 
+	if t.closed {
+		q.mark.Fail(mappedfile.ErrClosed)
+	}
+
 	index.insert(hash, q)
 	t.known = append(t.known, q)
 	t.topics[name] = append(others, q)
@@ -327,11 +333,18 @@ func (t *Table) PendingBytes() int64 {
 	return t.arena.used.Load()
 }
 
-// Close closes files. It writes nothing.
+// Close ends all waits for entries, and closes files. It writes nothing.
 func (t *Table) Close() error {
+	t.mu.Lock()
+	t.closed = true
+	t.mu.Unlock()
+	for _, q := range t.All() {
+		q.mark.Fail(mappedfile.ErrClosed)
+	}
+
 	t.maint.Lock()
 	defer t.maint.Unlock()
-	return errors.Join(t.files.closeAll(), t.journal.close())
+	return errors.Join(t.files.close(), t.journal.close())
 }
 
 // HashOf is Hash for a topic as a string.

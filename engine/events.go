@@ -18,6 +18,7 @@ type EventListener struct {
 	Stall      func(StallEvent)
 	Poison     func(error)
 	// Opened gets the store before Open returns it. A program finds the engine this way below a log that hides it.
+	// Retention starts afterwards, and Opened may call [Store.Hold].
 	Opened func(*Store)
 	// Arrive is called for every record of a watched queue ([Store.Watch]) once it can be read by queue offset. It may
 	// be called for other queues, too. The Arrival is valid during the call.

@@ -41,12 +41,16 @@ func (q *ReadQuery) accepts(rec []byte) bool {
 }
 
 // Get reads up to maxCount records of maxBytes in all from a queue, beginning at offset. The first
-// record comes whatever its size. If there is none, Status has the reason.
+// record comes whatever its size. If there is none, Status has the reason. At the end of the queue it waits up to a second for
+// records that are visible and not dispatched yet, so it finds one that was just appended.
 //
 // Corrupt entries are rebuilt from the log, and corrupt records are fetched from a replica. Until then the error wraps
 // [ErrRepairing]. A lost record ends the read with an [UnreadableError], which has the next readable offset. The records
 // before it are still in the result, which must be released even then. After any other error a reader must not skip.
 func (s *Store) Get(topic string, queueID int32, offset int64, maxCount, maxBytes int) (*ReadResult, error) {
+	if _, high, _ := s.QueueRange(topic, queueID); offset >= high {
+		s.awaitQueues()
+	}
 	r := &ReadResult{}
 	err := s.Read(r, &ReadQuery{
 		Topic:    topic,
@@ -59,7 +63,7 @@ func (s *Store) Get(topic string, queueID int32, offset int64, maxCount, maxByte
 }
 
 // Read is [Store.Get] with a filter and into a result of the caller's, which is new or released:
-// records that are still in memory come without an allocation. Errors as with Get.
+// records that are still in memory come without an allocation. It does not wait for the dispatcher. Errors as with Get.
 func (s *Store) Read(r *ReadResult, query *ReadQuery) (err error) {
 	if query.Borrow {
 		err = s.readBorrowed(r, query)

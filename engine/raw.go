@@ -142,7 +142,8 @@ type holds struct {
 // Hold pins the log from a position on, for a replica or a reader that will come back.
 type Hold struct{ h *holds }
 
-// Hold stops retention at pos until it is moved or released.
+// Hold stops retention at pos until it is moved or released. Retention starts with [Open]: to come before it, call Hold in
+// [EventListener].Opened.
 func (s *Store) Hold(pos int64) *Hold {
 	h := &Hold{&s.holds}
 	h.Move(pos)

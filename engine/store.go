@@ -77,6 +77,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	if s.o.Events.Opened != nil {
 		s.o.Events.Opened(s)
 	}
+	s.group.TryGo("cleaner", s.runCleaner) // only now, so that Opened can hold the log first
 
 	what := "store open"
 	if !s.report.New && !s.report.Clean {
@@ -224,7 +225,7 @@ func (s *Store) maxUnflushed() int64 {
 	return s.o.MaxUnflushed
 }
 
-// start starts the goroutines of the store.
+// start starts the goroutines of the store, except the cleaner.
 func (s *Store) start() {
 	s.group = run.New(context.Background(), "engine")
 	s.queues.Group = s.group
@@ -251,7 +252,6 @@ func (s *Store) start() {
 	s.cleaner = newCleaner(storeTarget{s}, s.o.Retention, s.o.Clock, s.cleaned)
 	s.cleaner.log = s.o.Logger
 	s.cleaner.archived = s.o.Archive != nil
-	s.group.Go("cleaner", s.runCleaner)
 	s.group.Go("standstill", s.watchDisk)
 	s.group.Go("touch", s.touchDisk)
 }

@@ -51,15 +51,15 @@ func (s *Store) RemoveBefore(points map[string]LogPoint) (changed []string, err 
 	return s.queues.RemoveBefore(points)
 }
 
-// awaitQueues waits a moment for the dispatcher. Records of a topic that it has not reached, as on a full disk, would
+// awaitQueues waits a moment for the dispatcher. After a removal, records that it had not reached, as on a full disk, would
 // follow a gap in a new queue.
 func (s *Store) awaitQueues() {
-	if s.o.DispatchDisabled {
+	if s.o.DispatchDisabled || s.Dispatched() >= s.Visible() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), removeWait)
+	ctx, cancel := context.WithTimeout(context.Background(), queuesWait)
 	defer cancel()
-	_ = s.log.Dispatched.Wait(ctx, s.log.Visible.Load())
+	_ = s.WaitDispatchedPos(ctx, s.Visible())
 }
 
 // QueueName is one queue of a topic.
@@ -101,8 +101,8 @@ func (s *Store) RemoveTopics(topics []string) error {
 	return s.queues.Remove(topics...)
 }
 
-// removeWait bounds how long a removal waits for the queues to have everything.
-const removeWait = time.Second
+// queuesWait bounds the wait for the queues to have everything.
+const queuesWait = time.Second
 
 // RemoveExpiredQueues removes the files of queues, and of parts of them, whose records the log no
 // longer holds. Retention does it by itself.

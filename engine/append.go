@@ -1,9 +1,12 @@
 package engine
 
 import (
+	"cmp"
 	"context"
+	"net/netip"
 
 	"rmq/engine/internal/commitlog"
+	"rmq/message"
 )
 
 // The types of an append. `go doc rmq/engine/internal/commitlog.Append` has their fields.
@@ -18,7 +21,23 @@ type (
 	CommitLog = commitlog.CommitLog
 )
 
-// Append stores one encoded record or message batch and returns when it may be acked.
+// AppendMessage encodes m with a checksum over the whole record, and stores it like [Store.Append]. Only the topic is
+// required: missing hosts become 0.0.0.0:0, and a missing BornTimestamp the present time.
+func (s *Store) AppendMessage(ctx context.Context, m message.Message) (Result, error) {
+	nowhere := netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
+	m.BornHost = cmp.Or(m.BornHost, nowhere)
+	m.StoreHost = cmp.Or(m.StoreHost, nowhere)
+	m.BornTimestamp = cmp.Or(m.BornTimestamp, s.o.Clock().UnixMilli())
+	m.CRCSlot = true
+	rec, err := message.AppendRecord(nil, &m)
+	if err != nil {
+		return Result{}, err
+	}
+	return s.Append(ctx, rec)
+}
+
+// Append stores one encoded record or message batch and returns when it may be acked. Encode it with
+// [message.Message].CRCSlot, or only its body has a checksum.
 //
 // rec is not kept. Errors: [TooLargeError], [ErrUnsupported] and those of the message package
 // for bytes that are not a record; [ErrBusy] when ctx ended before the record got an offset;

@@ -2,6 +2,9 @@
 // records for all topics, a consume queue per topic queue, a hash index by key, a checkpoint.
 // On disk it is the store of Apache RocketMQ 4.9 and 5.x, byte for byte.
 //
+// For a durable queue, use [Open], [Store.AppendMessage], [Store.Consumer] and [Store.Trim] as in the example. The other
+// calls serve brokers and replication, and so do the defaults of [Options]: they delete messages that nobody has read.
+//
 // The store has several positions in the log. Each is the end of the records that have reached a state:
 //
 //	appended     the record has its offset
@@ -20,6 +23,7 @@
 //	store options errors events framing   open, close, tuning; the released types
 //	closing                               calls that overlap Close
 //	append raw truncate topics healing    the API of the log, of queues and of repairs
+//	consumer* trim                        named readers and their offsets; deleting consumed messages
 //	recover derived                       the start; the log as queues and index see it
 //	dispatch* watch                       feeding queues and index; waiting for arrivals
 //	read* queueread archive               reads by position, key, time and queue offset; for an archive

@@ -2,80 +2,55 @@ package engine_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"log"
-	"net/netip"
 	"os"
 
 	"rmq/engine"
 	"rmq/message"
 )
 
-// A store without a broker: write a message, and read it back.
+// A durable queue without a broker. The second run resumes where the first has committed.
 func Example() {
-	dir, err := os.MkdirTemp("", "store")
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer func() { _ = os.RemoveAll(dir) }()
-	if err := writeAndRead(context.Background(), dir); err != nil {
-		log.Print(err)
-	}
-	// Output: Orders, queue 0, offset 0: hello
+	dir, err := os.MkdirTemp("", "queue")
+	must(err)
+	defer os.RemoveAll(dir)
+	runQueue(context.Background(), dir, "apples", "pears")
+	runQueue(context.Background(), dir, "plums")
+	// Output:
+	// 0 apples
+	// 1 pears
+	// 2 plums
 }
 
-func writeAndRead(ctx context.Context, dir string) (err error) {
+func runQueue(ctx context.Context, dir string, orders ...string) {
 	s, err := engine.Open(ctx, engine.Options{
 		Dir:          dir,
-		Flush:        engine.SyncFlush,
-		SegmentBytes: 1 << 20,
-		// By default a store deletes messages after 72 hours, and at any age once its disk is 85 % full, even if it
-		// was opened only to read. Without a Logger it does so silently.
-		Retention: engine.RetentionOptions{Disabled: true},
+		Flush:        engine.SyncFlush,                        // an append is on disk when it returns
+		SegmentBytes: 8 << 20,                                 // two segments are allocated at once
+		Retention:    engine.RetentionOptions{Disabled: true}, // only Trim deletes messages
 	})
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if cerr := s.Close(); err == nil {
-			err = cerr
+	must(err)
+	go func() {
+		for _, order := range orders {
+			_, err := s.AppendMessage(ctx, message.Message{Topic: "Orders", Body: []byte(order)}) // adds a checksum
+			must(err)
 		}
 	}()
-	host := netip.MustParseAddrPort("127.0.0.1:10911")
-	rec, err := message.AppendRecord(nil, &message.Message{
-		Topic:     "Orders",
-		Body:      []byte("hello"),
-		BornHost:  host,
-		StoreHost: host,
-	})
+
+	billing, err := s.Consumer("billing", "Orders", 0)
+	must(err)
+	for range orders {
+		m, err := billing.Next(ctx) // waits at the tail
+		must(err)
+		fmt.Println(m.QueueOffset, string(m.Body))
+	}
+	must(billing.Commit(ctx))
+	must(s.Trim(ctx))
+	must(s.Close())
+}
+
+func must(err error) {
 	if err != nil {
-		return err
+		panic(err)
 	}
-	res, err := s.Append(ctx, rec) // on disk when it returns
-	if err != nil {
-		return err
-	}
-	// A message can be read by queue offset shortly after it is in the log.
-	if err := s.WaitDispatched(ctx, "Orders", 0, res.QueueOffset+1); err != nil {
-		return err
-	}
-	// Borrow reads without a copy. Without it, or with Get, the records need no Use and are valid until Release.
-	var r engine.ReadResult
-	defer r.Release()
-	query := engine.ReadQuery{Topic: "Orders", Offset: res.QueueOffset, MaxCount: 32, MaxBytes: 64 << 10, Borrow: true}
-	if err := s.Read(&r, &query); err != nil {
-		return err
-	}
-	var text []byte
-	revoked := r.Use(func() {
-		r.Each(func(rec []byte) {
-			var m message.Record
-			if err = message.ParseRecord(rec, &m); err == nil {
-				text = fmt.Appendf(text, "%s, queue %d, offset %d: %s\n", m.Topic, m.QueueID, m.QueueOffset, m.Body)
-			}
-		})
-	})
-	fmt.Printf("%s", text)
-	return errors.Join(err, revoked)
 }

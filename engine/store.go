@@ -42,6 +42,8 @@ type Store struct {
 	group *run.Group // everything but the writer
 	holds holds
 
+	consumers consumers
+
 	cleaner *Cleaner
 	removed atomic.Int64 // bytes that retention has removed
 	forced  atomic.Int64 // the part of removed that had not expired yet
@@ -137,6 +139,9 @@ func (s *Store) recoverAll(ctx context.Context) error {
 	}
 	if err == nil {
 		err = s.recover(ctx, ld)
+	}
+	if err == nil {
+		err = s.recoverConsumers()
 	}
 	if IsFull(err) {
 		return s.o.NoRoom(err)

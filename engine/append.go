@@ -9,18 +9,6 @@ import (
 	"rmq/message"
 )
 
-// The types of an append. `go doc rmq/engine/internal/commitlog.Append` has their fields.
-type (
-	// Append is one record, or one message batch, on its way into the log. Fill in Record and Done, and hand it to [Store.Submit].
-	Append = commitlog.Append
-	// Result is the place of a stored record.
-	Result = commitlog.Result
-	// Frame is a header with records or other bytes, on its way into a framed log.
-	Frame = commitlog.Frame
-	// CommitLog is the one sequential log of all topics.
-	CommitLog = commitlog.CommitLog
-)
-
 // AppendMessage encodes m with a checksum over the whole record, and stores it like [Store.Append]. Only the topic is
 // required: missing hosts become 0.0.0.0:0, and a missing BornTimestamp the present time.
 func (s *Store) AppendMessage(ctx context.Context, m message.Message) (Result, error) {
@@ -97,3 +85,6 @@ func (s *Store) WriteFrame(ctx context.Context, pos int64, b []byte) error {
 func (s *Store) Abandon(err error) {
 	s.log.Abandon(err)
 }
+
+// CommitLog is the one sequential log of all topics. No call returns one: use the methods of [Store].
+type CommitLog = commitlog.CommitLog

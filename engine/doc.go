@@ -21,6 +21,7 @@
 // This package has the API and assembles the parts below internal, which DESIGN.md draws.
 //
 //	store options errors events framing   open, close, tuning; the released types
+//	aliases                               the types that the parts declare
 //	closing                               calls that overlap Close
 //	append raw truncate topics healing    the API of the log, of queues and of repairs
 //	consumer* trim                        named readers and their offsets; deleting consumed messages

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"path"
 
-	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/logmap"
@@ -41,12 +40,6 @@ var (
 	ErrUnsupported = disk.ErrUnsupported
 )
 
-// FileError names the operation that failed and its file.
-type FileError = mappedfile.FileError
-
-// SpaceError is a write refused for want of disk space; writes resume by themselves.
-type SpaceError = mappedfile.SpaceError
-
 // IsFull reports whether err comes from a full disk or an exhausted quota.
 func IsFull(err error) bool {
 	return mappedfile.IsFull(err)
@@ -72,22 +65,8 @@ func (e *UnreadableError) Error() string {
 
 func (e *UnreadableError) Unwrap() error { return e.Err }
 
-// CorruptionError is corruption that recovery must not truncate by itself, with its Path and Offset.
-type CorruptionError = disk.CorruptionError
-
 // IsDamage reports whether err comes from corrupt, missing or short files of a store, so that another copy of the log is needed.
 func IsDamage(err error) bool { return disk.IsDamage(err) }
-
-type (
-	// MismatchError means that a directory was written with other options.
-	MismatchError = layout.MismatchError
-	// FormatError means that the log has another framing.
-	FormatError = layout.FormatError
-	// VersionError means that a newer release has written a directory.
-	VersionError = layout.VersionError
-	// RefusedError means that a directory has parts that the engine does not support.
-	RefusedError = layout.RefusedError
-)
 
 // RefuseForeign returns a [*RefusedError] for parts of an Apache directory that locate messages in ways the engine does not
 // maintain: batch queues, RocksDB, extension units, light queues.
@@ -100,6 +79,3 @@ func RefuseForeign(fsys vfs.FS, root, queueDir string) error {
 		QueueDir:     queueDir,
 	})
 }
-
-// TooLargeError is a record whose Size is above the Limit.
-type TooLargeError = commitlog.TooLargeError

@@ -3,7 +3,6 @@ package engine
 import (
 	"time"
 
-	"rmq/engine/internal/commitlog"
 	"rmq/message"
 )
 
@@ -37,15 +36,6 @@ type Arrival struct {
 	// records of the queue that are readable already.
 	Enough bool
 }
-
-type (
-	// FlushEvent is one sync.
-	FlushEvent = commitlog.FlushEvent
-	// RollEvent is the step from one segment to the next.
-	RollEvent = commitlog.RollEvent
-	// StallEvent is an append that had to wait.
-	StallEvent = commitlog.StallEvent
-)
 
 // CheckpointEvent is one write-out of derived files.
 type CheckpointEvent struct {

@@ -9,28 +9,6 @@ import (
 	"rmq/engine/internal/repair"
 )
 
-// The types of repairs and of the scrubber. `go doc rmq/engine/internal/repair.Replica` has methods and fields.
-type (
-	// Replica is another copy of the log, with the same bytes at the same positions.
-	Replica = repair.Replica
-	// History is a Replica that reports how far its log is ours.
-	History = repair.History
-	// Lineage is a framing whose frames show their history.
-	Lineage = repair.Lineage
-	// Archive is a copy of the older log, such as in a bucket.
-	Archive = repair.Archive
-	// Dropped is an end of the log that Open truncates although it may have been acknowledged.
-	Dropped = repair.Dropped
-	// Corruption is a place in the log that waits for its repair.
-	Corruption = repair.Corruption
-	// ScrubOptions configure the scrubber.
-	ScrubOptions = repair.ScrubOptions
-	// ScrubCycle is one pass of the scrubber.
-	ScrubCycle = repair.ScrubCycle
-	// ScrubStatus is the progress of the scrubber.
-	ScrubStatus = repair.ScrubStatus
-)
-
 // MaxReplicaRead is the most that one read of a [Replica] asks for, in bytes.
 const MaxReplicaRead = repair.MaxReplicaRead
 

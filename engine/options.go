@@ -15,12 +15,8 @@ import (
 	"rmq/internal/host"
 	"rmq/internal/sendtime"
 	"rmq/internal/vfs"
-	"rmq/internal/watermark"
 	"rmq/message"
 )
-
-// WriteMode is the way in which bytes get into a segment.
-type WriteMode = commitlog.WriteMode
 
 // The write modes.
 const (
@@ -35,9 +31,6 @@ func WriteModeNames() []string { return commitlog.WriteModeNames() }
 
 // ParseWriteMode accepts the [WriteModeNames].
 func ParseWriteMode(s string) (WriteMode, error) { return commitlog.ParseWriteMode(s) }
-
-// FlushMode sets when a record may be acknowledged.
-type FlushMode = commitlog.FlushMode
 
 // The flush modes, by the names of the Java property flushDiskType.
 const (
@@ -286,9 +279,6 @@ func (o *Options) bootID() string {
 	}
 	return host.BootID()
 }
-
-// Mark is a position that only advances, for [Options.AckMarks]. The zero value is at 0. Advance moves it, Load reads it.
-type Mark = watermark.Mark
 
 // heals reports the policy for corrupt records: true repairs or fills them, false reports them and leaves them as they are.
 func (o *Options) heals() bool { return o.Replicas != nil }

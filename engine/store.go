@@ -61,7 +61,7 @@ type Store struct {
 // wrote it, and recovering it if it was not closed cleanly. [Store.Recovery] reports what Open
 // found and did.
 //
-// Errors: a wrong option; a store in use, with the holder's process; a directory of another
+// Errors: a wrong option; [LockedError] for a store in use; a directory of another
 // cluster, of other file sizes, of a newer format, or with parts the engine does not support;
 // [CorruptionError] for damage below the flushed position; [SpaceError].
 func Open(ctx context.Context, o Options) (*Store, error) {

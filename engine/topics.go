@@ -172,14 +172,8 @@ func (s *Store) AdoptQueueOffsets(list []QueueOffset) error {
 	return s.queues.SaveRows(raised)
 }
 
-type (
-	// ConsumeQueue is one queue of a topic.
-	ConsumeQueue = queue.ConsumeQueue
-	// QueueOffset is the offset that the next message of a queue gets.
-	QueueOffset = queue.QueueOffset
-	// LogPoint is a point between two records that means the same on all copies of a log.
-	LogPoint = queue.LogPoint
-)
+// ConsumeQueue is one queue of a topic. No call returns one: use the methods of [Store].
+type ConsumeQueue = queue.ConsumeQueue
 
 // LoadQueueOffsets reads the saved offsets of the store in root, for queues without messages: no queue continues below
 // its offset. It returns nil and no error if there is no such file, and a [CorruptionError] if the file is damaged.

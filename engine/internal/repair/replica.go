@@ -29,7 +29,7 @@ type Replica interface {
 	ReadAt(ctx context.Context, pos int64, n int) ([]byte, error)
 }
 
-// History is a [Replica] that knows how far its log is ours. Without it a replica counts only where it also has frames
+// History is a [Replica] that reports how far its log is ours. Without it a replica counts only where it also has frames
 // that follow the corruption.
 type History interface {
 	// Shared returns the position up to which both logs have one history, as of the last ReadAt.

@@ -11,6 +11,7 @@ import (
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/queue"
+	"rmq/internal/topicdirs"
 	"rmq/message"
 )
 
@@ -56,7 +57,7 @@ func (s *Store) scrubDerived(ctx context.Context, pace func(bytes int) error) (i
 
 // loadQueues loads the queues of the store, or notes in ld that they must be rebuilt from the log.
 func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error {
-	dirs, err := layout.ReadTopicDirs(s.o.FS, s.o.QueueDir)
+	dirs, err := topicdirs.Read(s.o.FS, s.o.QueueDir)
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 // the journal, and when the store moves to a file system that takes every name.
 func TestTopicsOnFoldingFileSystem(t *testing.T) {
 	heap := vfstest.NewHeap()
-	o := small(enginetest.FoldingFS{FS: heap}, "/s")
+	o := small(vfstest.FoldingFS{FS: heap}, "/s")
 	o.Retention.Disabled = true
 	var all []sent
 	use := func(topics ...string) *Store {

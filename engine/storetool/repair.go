@@ -15,6 +15,7 @@ import (
 	"rmq/engine"
 	"rmq/engine/format"
 	"rmq/engine/internal/layout"
+	"rmq/internal/topicdirs"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -120,8 +121,8 @@ type repairer struct {
 
 	locks layout.Locks // of the root, then of the log if it is repaired in place
 
-	out       Options           // of the result: those of s, unless place has set other directories
-	topicDirs *layout.TopicDirs // of the result, once its queues are rebuilt
+	out       Options          // of the result: those of s, unless place has set other directories
+	topicDirs *topicdirs.Names // of the result, once its queues are rebuilt
 
 	// The plan.
 	begin    int64   // of the log
@@ -474,7 +475,7 @@ func (r *repairer) derive(ctx context.Context) error {
 		return err
 	}
 	_ = r.fs.Remove(path.Dir(root)) // it stays if there is something of ours in it
-	if r.topicDirs, err = layout.ReadTopicDirs(r.fs, r.out.QueueDir); err != nil {
+	if r.topicDirs, err = topicdirs.Read(r.fs, r.out.QueueDir); err != nil {
 		return err
 	}
 	if err := r.putLost(); err != nil {

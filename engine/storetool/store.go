@@ -15,6 +15,7 @@ import (
 	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
+	"rmq/internal/topicdirs"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -68,7 +69,7 @@ func (inputError) Is(err error) bool {
 
 // Store is a store directory opened for inspection. Not for concurrent use.
 type Store struct {
-	topicDirs *layout.TopicDirs
+	topicDirs *topicdirs.Names
 	o         Options
 	disk      *badDisk     // is o.FS
 	units     engine.Units // o.Framing, if it has units
@@ -345,7 +346,7 @@ func (s *Store) loadQueues() error {
 	if err != nil {
 		return err
 	}
-	if s.topicDirs, err = layout.ReadTopicDirs(s.o.FS, s.o.QueueDir); err != nil {
+	if s.topicDirs, err = topicdirs.Read(s.o.FS, s.o.QueueDir); err != nil {
 		return err
 	}
 	counts := map[int64]int{}

@@ -18,7 +18,7 @@ import (
 func TestRepairOnFoldingFileSystem(t *testing.T) {
 	for _, lost := range []string{"Orders", "a|b"} {
 		t.Run(lost, func(t *testing.T) {
-			fsys := enginetest.FoldingFS{FS: vfstest.NewHeap()}
+			fsys := vfstest.FoldingFS{FS: vfstest.NewHeap()}
 			o := engine.Options{FS: fsys, Dir: "/s", SegmentBytes: 16 << 10, QueueFileBytes: 400, MaxHashSlots: 50, MaxIndexEntries: 100}
 			s, err := engine.Open(t.Context(), o)
 			require.NoError(t, err)

@@ -18,6 +18,7 @@ import (
 	"rmq/broker/pop"
 	"rmq/engine"
 	"rmq/internal/run"
+	"rmq/internal/topicdirs"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -48,6 +49,7 @@ type liteTopics struct {
 	mu      sync.Mutex                             // held over the I/O of opening and removing an index
 	version protocol.DataVersion                   // the version of the topic table that parents reflects
 	closed  bool
+	dirs    func() *topicdirs.Names // of the indexes
 
 	summing sync.Mutex        // guards sums
 	sums    map[string]lagSum // by group
@@ -61,6 +63,7 @@ type liteParent struct {
 
 func newLiteTopics(svc *Service) *liteTopics {
 	s := &liteTopics{svc: svc, sums: map[string]lagSum{}}
+	s.dirs = sync.OnceValue(s.readDirs)
 	s.subs = lite.NewSubscriptions(svc.Clock, s.saver.Changed)
 	s.saver = tables.Saver{
 		Log:    svc.tables,
@@ -88,6 +91,15 @@ func (s *liteTopics) takeIn(text []byte, whole bool) (err error) {
 // dir returns the directory that has a subdirectory for the index of each parent.
 func (s *liteTopics) dir() string {
 	return path.Join(s.svc.Conf().StoreDir(), "rmq", "lite")
+}
+
+// readDirs returns the names of those subdirectories.
+func (s *liteTopics) readDirs() *topicdirs.Names {
+	dirs, err := topicdirs.Read(s.svc.Env.FS, s.dir())
+	if err != nil {
+		s.svc.Log.Warn("cannot list the indexes of lite topics", "dir", s.dir(), "err", err)
+	}
+	return dirs
 }
 
 // run maintains indexes, subscriptions and positions until ctx ends, then closes the indexes.
@@ -161,7 +173,7 @@ func (s *liteTopics) start(topic string) *liteParent {
 		Store:  svc.Sound(),
 		Topic:  topic,
 		FS:     svc.Env.FS,
-		Dir:    path.Join(s.dir(), topic),
+		Dir:    path.Join(s.dir(), s.dirs().Name(topic)),
 		Clock:  svc.Clock,
 		Logger: svc.Log,
 		News: func(ids []lite.ID) {
@@ -217,7 +229,7 @@ func (s *liteTopics) removeStrays() {
 	defer s.mu.Unlock()
 	entries, _ := s.svc.Env.FS.ReadDir(s.dir()) // most stores have no such directory
 	for _, e := range entries {
-		if (*s.parents.Load())[e.Name()] == nil {
+		if (*s.parents.Load())[s.dirs().Topic(e.Name())] == nil {
 			_ = s.svc.Env.FS.RemoveAll(path.Join(s.dir(), e.Name())) // the next start tries again
 		}
 	}

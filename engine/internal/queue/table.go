@@ -14,9 +14,9 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/frame"
-	"rmq/engine/internal/layout"
 	"rmq/engine/mappedfile"
 	"rmq/internal/run"
+	"rmq/internal/topicdirs"
 	"rmq/internal/vfs"
 	"rmq/message"
 )
@@ -27,7 +27,7 @@ type Options struct {
 	Dir        string // <root>/consumequeue
 	FileBytes  int64  // a multiple of 20
 	Logger     *slog.Logger
-	TopicDirs  *layout.TopicDirs
+	TopicDirs  *topicdirs.Names
 	Log        frame.Log    // from which corrupt entries are rebuilt; nil: they are errors
 	Dispatched func() int64 // the queues have the log up to there; may be nil
 	Plain      bool         // Apache's broker may have written the log

@@ -1,4 +1,4 @@
-package layout
+package topicdirs
 
 import (
 	"strings"
@@ -13,7 +13,7 @@ func TestTopicDirs(t *testing.T) {
 	piece := rapid.SampledFrom([]string{"a", "A", "|", "!", "!7c", ".rmq~1", ".RMQ~1", "nul", "COM1", ".", " ", "é", "É", "%", "\n"})
 	topic := rapid.Map(rapid.SliceOfN(piece, 1, 3), func(pieces []string) string { return strings.Join(pieces, "") })
 	rapid.Check(t, func(t *rapid.T) {
-		d := &TopicDirs{of: map[string]string{}, taken: map[string]bool{}}
+		d := &Names{of: map[string]string{}, taken: map[string]bool{}}
 		owner := map[string]string{}
 		for _, topic := range rapid.SliceOfN(topic, 1, 40).Draw(t, "topics") {
 			name := d.Name(topic)
@@ -30,7 +30,7 @@ func TestTopicDirs(t *testing.T) {
 
 // Proves the names that the format describes.
 func TestTopicDirsKeepNames(t *testing.T) {
-	d := &TopicDirs{of: map[string]string{}, taken: map[string]bool{}}
+	d := &Names{of: map[string]string{}, taken: map[string]bool{}}
 	for _, c := range [][2]string{{"orders", "orders"}, {"Orders", "Orders.rmq~1"}, {"ORDERS", "ORDERS.rmq~2"}, {"a|b", "a!7cb.rmq~1"}, {"%RETRY%g", "%RETRY%g"}} {
 		require.Equal(t, c[1], d.Name(c[0]))
 	}

@@ -1,4 +1,5 @@
-package layout
+// Package topicdirs gives each topic a directory of its own on any file system.
+package topicdirs
 
 import (
 	"errors"
@@ -14,13 +15,13 @@ import (
 	"rmq/internal/vfs"
 )
 
-// TopicDirs names the directories of topics on a file system that ignores case, or rejects some characters. A nil
-// TopicDirs is for any other: there a directory has the name of its topic. Safe for concurrent use.
+// Names has the directories of topics on a file system that ignores case, or rejects some characters. A nil
+// Names is for any other: there a directory has the name of its topic. Safe for concurrent use.
 //
 // A topic keeps its own name where it can, so that Apache's broker finds it. Otherwise each byte that Windows rejects
 // becomes ! and two hexadecimal digits, and a number makes the name unique: a|b is a!7cb.rmq~1, and Orders beside orders
 // is Orders.rmq~1.
-type TopicDirs struct {
+type Names struct {
 	mu    sync.Mutex
 	of    map[string]string // by topic
 	taken map[string]bool   // names of directories, in lower case
@@ -35,19 +36,19 @@ var (
 	deviceName = regexp.MustCompile(`(?i)^(con|prn|aux|nul|com[0-9]|lpt[0-9]) *(\.|$)`)
 )
 
-// ReadTopicDirs returns the names of the directories in queueDir, nil if every topic can keep its own name there.
-func ReadTopicDirs(fsys vfs.FS, queueDir string) (*TopicDirs, error) {
+// Read returns the names of the directories in dir, nil if every topic can keep its own name there.
+func Read(fsys vfs.FS, dir string) (*Names, error) {
 	if runtime.GOOS == "linux" {
 		// Linux may have such a file system too, as in a container on a Mac.
-		if folds, err := ignoresCase(fsys, path.Clean(queueDir)); !folds {
+		if folds, err := ignoresCase(fsys, path.Clean(dir)); !folds {
 			return nil, err
 		}
 	}
-	entries, err := fsys.ReadDir(queueDir)
+	entries, err := fsys.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	d := &TopicDirs{of: map[string]string{}, taken: map[string]bool{}}
+	d := &Names{of: map[string]string{}, taken: map[string]bool{}}
 	for _, e := range entries {
 		d.of[d.Topic(e.Name())] = e.Name()
 		d.taken[strings.ToLower(e.Name())] = true
@@ -55,9 +56,13 @@ func ReadTopicDirs(fsys vfs.FS, queueDir string) (*TopicDirs, error) {
 	return d, nil
 }
 
-// ignoresCase reports whether dir is also found under a name in another case that its parent does not list.
+// ignoresCase reports whether dir is also found under a name in another case that its parent does not list. For a dir
+// that does not exist yet, its parent decides.
 func ignoresCase(fsys vfs.FS, dir string) (bool, error) {
 	parent, name := path.Dir(dir), path.Base(dir)
+	if _, err := fsys.Stat(dir); errors.Is(err, fs.ErrNotExist) && parent != dir {
+		return ignoresCase(fsys, parent)
+	}
 	other := strings.ToUpper(name)
 	if other == name {
 		other = strings.ToLower(name)
@@ -81,7 +86,7 @@ func ignoresCase(fsys vfs.FS, dir string) (bool, error) {
 }
 
 // Name returns the name of the directory of topic, which need not exist yet.
-func (d *TopicDirs) Name(topic string) string {
+func (d *Names) Name(topic string) string {
 	if d == nil {
 		return topic
 	}
@@ -119,7 +124,7 @@ func escape(topic string) string {
 }
 
 // Topic returns the topic whose directory has this name.
-func (d *TopicDirs) Topic(name string) string {
+func (d *Names) Topic(name string) string {
 	if d == nil {
 		return name
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/quota"
 	"rmq/remoting/protocol"
 )
 
@@ -24,18 +25,24 @@ func (p *peer) quotaUsage() (all []protocol.QuotaUsage) {
 	return all
 }
 
-// Proves that a send above its topic's quota is stored at once and its response delayed, that debt then rejects sends of
-// every kind to this topic only, and that a change applies at once.
+// sendInDebt returns when a send to T is stored at offset. Its response still waits, so the quota rejects further sends.
+func (p *peer) sendInDebt(offset int64) {
+	p.tb.Helper()
+	require.NoError(p.tb, p.conn.Start(sendCall(sendRequest("T", 0, "alone"), make(chan error, 1))))
+	require.Len(p.tb, p.pull("G", "T", 0, offset, "*", time.Minute).records, 1)
+}
+
+// Proves that a send above its topic's quota is stored at once and its response delayed, that debt rejects further sends
+// of every kind meanwhile, to this topic only, and that a change applies at once.
 func TestSendQuota(t *testing.T) {
 	b, p := startSmall(t)
 	p.setTopic("T", "+quota.send.bytes=1KiB")
 	began := time.Now()
-	done := make(chan error, 1)
-	require.NoError(t, p.conn.Start(sendCall(sendRequest("T", 0, hugeDebt), done)))
-	require.Len(t, p.pull("G", "T", 0, 0, "*", time.Minute).records, 1)
-	p.send("Other", 0, "free")
-	require.NoError(t, <-done)
+	delayed := p.ask(sendRequest("T", 0, hugeDebt), nil)
 	require.GreaterOrEqual(t, time.Since(began), time.Second)
+	require.Equal(t, quota.Amount{Bytes: 1024}, quota.Stated(string(delayed.Remark)))
+	p.sendInDebt(1)
+	p.send("Other", 0, "free")
 
 	for _, req := range []*protocol.Command{
 		sendRequest("T", 0, "plain"),
@@ -51,7 +58,7 @@ func TestSendQuota(t *testing.T) {
 	require.Regexp(t, `\nrmq_quota_rejected_total{[^}]*name="T"[^}]*} 3`, scraped(b))
 
 	p.setTopic("T", "-quota.send.bytes,+quota.send.messages=1")
-	p.ask(batchRequest(t, 1000, 10, nil), nil)
+	require.NoError(t, p.conn.Start(sendCall(batchRequest(t, 1000, 10, nil), make(chan error, 1))))
 	p.refused(sendRequest("T", 0, "a batch counts by its messages"), protocol.ResponseFlowControl)
 	p.setTopic("T", "-quota.send.messages")
 	p.send("T", 0, "free again")
@@ -128,6 +135,7 @@ func TestUserQuota(t *testing.T) {
 	require.Equal(t, "+quota.send.bytes=1KiB", alice.Attributes)
 
 	connectAs(t, follow, "alice", "a").send("T", 0, hugeDebt)
+	connectAs(t, lead, "alice", "a").sendInDebt(1)
 	for i, b := range []*Broker{lead, follow} {
 		req := with(sendRequest("T"+strconv.Itoa(i), 0, "x"), protocol.ExtForwardedUser, "root")
 		require.Contains(t, connectAs(t, b, "alice", "a").refused(req, protocol.ResponseFlowControl), "the user alice")

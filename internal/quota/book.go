@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// Patience is the longest wait of a request that is no long poll. Clients give up after 3 s.
+	// Patience is the longest wait of a pull or pop that is not a long poll, and the debt from which sends are rejected.
 	Patience = time.Second
 	// burst is the time for which an idle quota saves up.
 	burst = 250 * time.Millisecond
@@ -42,6 +42,7 @@ type meter struct {
 	at              time.Time
 
 	responses []response // oldest first
+	lastDue   time.Time  // of the response to the newest send
 	line      []*request // oldest first
 
 	delayed   time.Duration
@@ -115,6 +116,18 @@ func (e *ExceededError) Error() string {
 	}
 	return fmt.Sprintf("the %s %s exceeds its quota of %s a second: %s less, or raise it",
 		e.Kind.Owner(), e.Name, strings.Join(set, " and "), e.Kind.Action())
+}
+
+// Stated returns the send quota in the text of an [ExceededError], and the zero value for any other text. The Go client
+// reads its rate from that text, so it has to keep each key=value between blanks.
+func Stated(remark string) Amount {
+	attributes := map[string]string{}
+	for word := range strings.FieldsSeq(remark) {
+		if key, value, ok := strings.Cut(word, "="); ok {
+			attributes[key] = value
+		}
+	}
+	return TopicSend.Rates(attributes)
 }
 
 func (m *meter) reject(now time.Time) error {

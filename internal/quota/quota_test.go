@@ -78,6 +78,33 @@ func TestSendersAreSlowed(t *testing.T) {
 	})
 }
 
+// Proves that a lone synchronous producer gets every response in time, that it keeps to the quota if its batches allow that,
+// and that larger ones leave a bounded debt.
+func TestLoneSenderNeverFails(t *testing.T) {
+	const rate, batches = 200, 50
+	for _, size := range []int64{100, 300, 490, 1000, 100_000} {
+		withBook(t, func(b *Book, set func(Account, Amount)) {
+			set(topic, Amount{Messages: rate})
+			set(alice, Amount{Messages: 2 * rate})
+			send := func(messages int64) time.Duration {
+				began := time.Now()
+				require.NoError(t, sendAndWait(b, Accounts{topic, alice}, Amount{Messages: messages}), size)
+				require.LessOrEqual(t, time.Since(began), maxDelay+tick, size)
+				return time.Since(began)
+			}
+			var took time.Duration
+			for range batches {
+				took += send(size)
+			}
+			require.InEpsilon(t, min(time.Duration(size)*time.Second/rate, maxDelay), took/batches, 0.03, size)
+
+			send(1)
+			time.Sleep(maxDebt)
+			require.Zero(t, send(1), size)
+		})
+	}
+}
+
 // Proves that a message far above a quota gets through, that its debt rejects others without charging their second quota,
 // and that a raised quota or a refund ends the debt at once.
 func TestOversizedSend(t *testing.T) {
@@ -87,6 +114,8 @@ func TestOversizedSend(t *testing.T) {
 		began := time.Now()
 		require.NoError(t, sendAndWait(b, Accounts{topic}, Amount{1, 4 << 20}))
 		require.LessOrEqual(t, time.Since(began), Patience+tick)
+		_, err := b.Send(Accounts{topic}, Amount{1, 1}, time.Now()) // its response waits
+		require.NoError(t, err)
 		for range 5 {
 			require.EqualError(t, sendAndWait(b, Accounts{topic, alice}, Amount{1, 1}),
 				"the topic T exceeds its quota of quota.send.bytes=102400 a second: send less, or raise it")

@@ -5,12 +5,19 @@ import (
 	"time"
 )
 
+const (
+	// maxDelay bounds the wait of a response. Clients give up after 3 s, and need a part of that for the network.
+	maxDelay = 2500 * time.Millisecond
+	// maxDebt bounds the debt that a send takes over. Batches above maxDelay would pile it up for as long as they come.
+	maxDebt = 10 * time.Second
+)
+
 // Charge records the cost of a send. A send without a quota has the zero value.
 type Charge struct {
 	accounts Accounts
 	amount   Amount
-	slowest  Account   // the quota that sets due
-	due      time.Time // of the response; zero: at once
+	slowest  ExceededError // the quota that sets due
+	due      time.Time     // of the response; zero: at once
 }
 
 // response is a delayed response.
@@ -19,29 +26,41 @@ type response struct {
 	write      func()
 }
 
-// Send charges a send, whatever its size, unless a quota is in debt for more than [Patience]. Then it charges none, and
-// returns an [ExceededError].
+// Send charges a send, whatever its size. It charges nothing and returns an [ExceededError] if a quota is in debt for more
+// than [Patience] while an earlier response waits for it. So a lone synchronous producer is never rejected.
 func (b *Book) Send(accounts Accounts, n Amount, now time.Time) (Charge, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	all := b.metersOf(accounts, now)
 	for _, m := range all {
-		if m != nil && m.debt() > Patience.Seconds() {
+		if m != nil && m.debt() > Patience.Seconds() && now.Before(m.lastDue) {
 			return Charge{}, m.reject(now)
 		}
 	}
 
-	all.take(n)
 	c := Charge{accounts: accounts, amount: n}
-	longest := 0.0
 	for _, m := range all {
-		if m != nil && m.debt() > longest {
-			longest = m.debt()
-			c.slowest = m.Account
-			c.due = now.Add(time.Duration(min(longest, Patience.Seconds()) * float64(time.Second)))
+		if m == nil {
+			continue
+		}
+		delay := m.send(n)
+		m.lastDue = now.Add(delay)
+		if delay > 0 && m.lastDue.After(c.due) {
+			c.slowest = ExceededError{m.Account, m.rates}
+			c.due = m.lastDue
 		}
 	}
 	return c, nil
+}
+
+// send charges n, and returns the delay of its response.
+func (m *meter) send(n Amount) time.Duration {
+	m.messages = max(m.messages, -float64(m.rates.Messages)*maxDebt.Seconds())
+	m.bytes = max(m.bytes, -float64(m.rates.Bytes)*maxDebt.Seconds())
+	// The first send in debt waits less: its client may have spent a part of its timeout on connecting.
+	longest := min(m.debt()+Patience.Seconds(), maxDelay.Seconds())
+	meters{m}.take(n)
+	return time.Duration(min(m.debt(), longest) * float64(time.Second))
 }
 
 // debt returns the seconds until no balance is negative.
@@ -56,12 +75,21 @@ func (b *Book) Refund(c *Charge) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.metersOf(c.accounts, time.Now()).take(Amount{-c.amount.Messages, -c.amount.Bytes})
+	all := b.metersOf(c.accounts, time.Now())
+	all.take(Amount{-c.amount.Messages, -c.amount.Bytes})
+	for _, m := range all {
+		if m != nil && !m.lastDue.After(c.due) {
+			m.lastDue = time.Time{} // its response does not wait
+		}
+	}
 	*c = Charge{}
 }
 
 // Delays reports whether the response has to go through [Book.Delay].
-func (c *Charge) Delays() bool { return !c.due.IsZero() }
+func (c *Charge) Delays() bool { return !c.due.IsZero() && time.Now().Before(c.due) }
+
+// Remark names the quota that delays the response, for [Stated].
+func (c *Charge) Remark() string { return c.slowest.Error() }
 
 // Delay calls write when the response is due. write must not block. The debt bounds the waiting responses to those of
 // one second of the quota.
@@ -70,7 +98,7 @@ func (b *Book) Delay(c *Charge, write func()) {
 	b.mu.Lock()
 	waits := !b.closed && now.Before(c.due)
 	if waits {
-		m := b.metersOf(Accounts{c.slowest}, now)[0]
+		m := b.metersOf(Accounts{c.slowest.Account}, now)[0]
 		m.responses = append(m.responses, response{now, c.due, write})
 		b.watch(m, now)
 	}

@@ -40,6 +40,9 @@ func (svc *Service) charge(op *sendOp, req *protocol.Command, h *protocol.SendHe
 // respondLater sends the response when its quota has caught up. The send no longer counts as queued meanwhile.
 func (op *sendOp) respondLater() {
 	wire := op.cs.Wire
+	if op.code == protocol.ResponseSuccess {
+		op.remark = op.charge.Remark()
+	}
 	response := op.timedAnswer(nil)
 	op.cs.svc.meta.Quotas.Delay(&op.charge, func() {
 		wire.End(append(wire.Begin(), response...))

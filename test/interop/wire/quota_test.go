@@ -301,7 +301,7 @@ func crowdKeepsQuota(t *testing.T, s *server5, metrics string, ready func(), rea
 	require.Zero(t, metricSum(t, metrics, "rmq_quota_rejected_total"))
 }
 
-// A message of 40 s of both quotas is sent and received. Its debt rejects the next one, until the quota is raised.
+// A message of 40 s of both quotas is sent and received. Its debt delays the next one, and does not fail it.
 func quotaLargeMessage(t *testing.T, ready func()) {
 	s, _ := quotaServer(t)
 	mustAdmin(t, s.namesrv, "updateTopic -t Large -a +quota.send.bytes=100KiB")
@@ -314,11 +314,12 @@ func quotaLargeMessage(t *testing.T, ready func()) {
 	t.Logf("4 MiB were acknowledged after %v", f.waits("Large"))
 
 	f.send(t, "Large", 1, 1, 100, 0)
-	f.await(t, "ERR", 1)
-	require.Contains(t, f.failures()[0], "the topic Large exceeds its quota of quota.send.bytes=102400")
+	f.await(t, "ACK", 2)
+	require.Greater(t, f.waits("Large")[1], 2*time.Second)
 	mustAdmin(t, s.namesrv, "updateTopic -t Large -a +quota.send.bytes=100MiB")
 	f.send(t, "Large", 1, 1, 100, 0)
-	f.await(t, "ACK", 2)
+	f.await(t, "ACK", 3)
+	require.Empty(t, f.failures())
 
 	r.await(t, "GOT", 1)
 	mustAdmin(t, s.namesrv, "updateSubGroup -g Slow --attributes -quota.receive.bytes")

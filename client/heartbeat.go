@@ -53,11 +53,7 @@ func (c *Client) heartbeatTo(ctx context.Context, l *link) error {
 	if len(producers)+len(consumers) == 0 {
 		return nil
 	}
-	data := protocol.HeartbeatData{
-		ClientID:        c.id,
-		ProducerDataSet: []protocol.ProducerData{},
-		ConsumerDataSet: []protocol.ConsumerData{},
-	}
+	data := c.emptyHeartbeat()
 	for _, p := range producers {
 		data.ProducerDataSet = append(data.ProducerDataSet, protocol.ProducerData{GroupName: p.opt.Group})
 	}
@@ -69,6 +65,14 @@ func (c *Client) heartbeatTo(ctx context.Context, l *link) error {
 	}
 	_, err := c.call(ctx, l.addr, protocol.RequestHeartBeat, nil, protocol.EncodeBody(data))
 	return err
+}
+
+func (c *Client) emptyHeartbeat() protocol.HeartbeatData {
+	return protocol.HeartbeatData{
+		ClientID:        c.id,
+		ProducerDataSet: []protocol.ProducerData{},
+		ConsumerDataSet: []protocol.ConsumerData{},
+	}
 }
 
 // unregister removes a group of this client at every broker. The caller must have taken the group out of the client.

@@ -16,6 +16,8 @@ import (
 type link struct {
 	addr string
 	conn atomic.Pointer[remoting.Conn] // the newest; it may be closed
+	// redialled is set once a connection has replaced another. See confirmed.
+	redialled atomic.Bool
 	// silent is set from a missed response until the next one. Work that spans several brokers skips a silent one.
 	silent  atomic.Bool
 	probing atomic.Bool
@@ -41,10 +43,38 @@ func (l *link) received() int64 {
 // conn returns the connection to addr, and dials it if necessary.
 func (c *Client) conn(ctx context.Context, addr string) (*remoting.Conn, error) {
 	conn, err := c.rpc.Conn(ctx, addr)
-	if err == nil {
-		c.link(addr).conn.Store(conn)
+	if err != nil {
+		return nil, err
 	}
-	return conn, err
+	l := c.link(addr)
+	if old := l.conn.Load(); old != nil && old != conn {
+		l.redialled.Store(true)
+	}
+	l.conn.Store(conn)
+	return conn, nil
+}
+
+// confirmed reports whether messages may be written to conn. A TCP proxy accepts connections for a dead broker too, and a send
+// there has an unknown outcome. So after the loss of a connection, the next one needs a response first.
+func (c *Client) confirmed(addr string, conn *remoting.Conn) bool {
+	return conn.Received() > 0 || !c.link(addr).redialled.Load()
+}
+
+// connect makes sure that there is a confirmed connection to a broker.
+func (c *Client) connect(ctx context.Context, brokerName, addr string) error {
+	conn, err := c.conn(ctx, addr)
+	if err != nil || c.confirmed(addr, conn) {
+		return err
+	}
+	defer c.owe(brokerName, addr).paid()
+	return c.ping(ctx, conn)
+}
+
+// ping waits for any response to a heartbeat without groups, for which a broker needs neither its disk nor its replicas.
+func (c *Client) ping(ctx context.Context, conn *remoting.Conn) error {
+	body := protocol.EncodeBody(c.emptyHeartbeat())
+	_, err := conn.Call(ctx, c.newRequest(protocol.RequestHeartBeat, nil, body))
+	return err
 }
 
 // warmConn returns the connection to addr if it is already open, else nil. It never blocks.

@@ -496,7 +496,7 @@ func (p *Producer) attempt(ctx context.Context, s *sending) (*SendResult, error)
 
 		began := time.Now()
 		// Dial first. If that fails, nothing was sent; a connection that breaks later leaves the outcome open.
-		if _, err := p.c.conn(ctx, addr); err != nil {
+		if err := p.c.connect(ctx, q.BrokerName, addr); err != nil {
 			p.note(q.BrokerName, time.Since(began), false, false)
 			if time.Since(began) >= p.c.patience() {
 				p.c.suspect(p.c.link(addr))

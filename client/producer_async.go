@@ -74,7 +74,7 @@ func (a *async) startNow() bool {
 		return false
 	}
 	conn := a.p.c.warmConn(addr)
-	if conn == nil {
+	if conn == nil || !a.p.c.confirmed(addr, conn) {
 		return false
 	}
 

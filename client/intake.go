@@ -40,6 +40,7 @@ type topicOfGroup struct{ topic, group string }
 type inlet struct {
 	window   window
 	reserved int
+	byGroup  map[string]int // the parts of reserved
 	guess    int // at the response to the first pull of a queue
 	taps     map[*tap]struct{}
 }
@@ -56,6 +57,7 @@ type tap struct {
 	// The last response predicts the next: the size of a message, and whether more are waiting.
 	each    pullSize
 	backlog bool
+	late    bool // it took far longer than the window allows for
 	first   bool // there is none yet
 
 	// The current pull.
@@ -82,7 +84,12 @@ func (c *Client) newTap(group string, q MessageQueue) *tap {
 	defer in.mu.Unlock()
 	l := in.inlets[q.BrokerName]
 	if l == nil {
-		l = &inlet{window: window{bytes: firstWindow, delay: pullDelay}, guess: firstWindow / 8, taps: map[*tap]struct{}{}}
+		l = &inlet{
+			window:  window{bytes: firstWindow, delay: pullDelay},
+			byGroup: map[string]int{},
+			guess:   firstWindow / 8,
+			taps:    map[*tap]struct{}{},
+		}
 		in.inlets[q.BrokerName] = l
 	}
 	t := &tap{in: in, inlet: l, topic: topicOfGroup{q.Topic, group}, first: true, backlog: true, granted: make(chan struct{}, 1)}
@@ -157,10 +164,36 @@ func (t *tap) room() int {
 	return 0
 }
 
+// share returns the bytes of the link that t may use, and how many of them are reserved.
+//
+// The pulls of a consumer group may fill the window while they wait at the broker, as for a quota. So each group has an equal
+// part beside a full window, unless late responses show that the link itself is full.
+func (t *tap) share() (bytes, reserved int) {
+	l := t.inlet
+	if l.reserved < l.window.bytes || t.late {
+		return l.window.bytes, l.reserved
+	}
+	groups := len(l.byGroup)
+	own := l.byGroup[t.topic.group]
+	if own == 0 {
+		groups++
+	}
+	return l.window.bytes / groups, own
+}
+
+func (t *tap) reserveLink(bytes int) {
+	l := t.inlet
+	l.reserved += bytes
+	if l.byGroup[t.topic.group] += bytes; l.byGroup[t.topic.group] == 0 {
+		delete(l.byGroup, t.topic.group)
+	}
+}
+
 // grant sizes the next pull, and reports whether it may leave now. t.count has the most messages that the consumer wants.
 func (t *tap) grant() bool {
 	l := t.inlet
-	if t.backlog && l.reserved >= l.window.bytes {
+	share, reserved := t.share()
+	if t.backlog && reserved >= share {
 		return false
 	}
 	room := t.room()
@@ -169,7 +202,7 @@ func (t *tap) grant() bool {
 	}
 
 	// All held pulls may get their responses at once.
-	t.maxBytes = max(l.window.bytes/4, (l.window.bytes-l.reserved)/min(len(l.taps), 2))
+	t.maxBytes = max(share/4, (share-reserved)/min(len(l.taps), 2))
 	if !t.backlog {
 		t.maxBytes = l.window.bytes / len(l.taps)
 	}
@@ -187,7 +220,7 @@ func (t *tap) grant() bool {
 			t.reserved.stored = l.guess
 		}
 		t.maxBytes = min(t.maxBytes, 2*t.reserved.stored)
-		l.reserved += t.reserved.stored
+		t.reserveLink(t.reserved.stored)
 		t.charge(t.reserved.memory)
 	}
 	t.began = l.window.mark(time.Now())
@@ -195,7 +228,7 @@ func (t *tap) grant() bool {
 }
 
 func (t *tap) unreserve() {
-	t.inlet.reserved -= t.reserved.stored
+	t.reserveLink(-t.reserved.stored)
 	t.charge(-t.reserved.memory)
 	t.reserved = pullSize{}
 }
@@ -257,6 +290,7 @@ func (t *tap) settle(res *PullResult) (kept bool) {
 
 	p := res.pulled
 	t.inlet.window.observe(t.began, len(p.body), now, timed)
+	t.late = timed && now.Sub(t.began.at) > 2*t.inlet.window.target()
 	t.inlet.guess = max(t.inlet.guess, len(p.body))
 	t.each = pullSize{len(p.body) / res.found, p.memory / len(p.records)}
 	if !t.fits(p.memory) {

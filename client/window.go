@@ -17,6 +17,7 @@ type window struct {
 	delay     time.Duration // that is tolerated
 	roundTrip time.Duration // the shortest so far
 	moved     int64         // bytes of all requests that have ended
+	newest    time.Time     // the latest start among them
 }
 
 // windowMark is the state of a window at the start of a request.
@@ -27,6 +28,9 @@ type windowMark struct {
 
 func (w *window) mark(now time.Time) windowMark { return windowMark{now, w.moved} }
 
+// target returns the response time of a link that is just full.
+func (w *window) target() time.Duration { return min(w.roundTrip, 2*w.delay) + w.delay }
+
 // observe counts a request that has moved n bytes. It may lower the estimate only if the broker had no reason to hold it.
 func (w *window) observe(from windowMark, n int, now time.Time, mayShrink bool) {
 	took := max(now.Sub(from.at), time.Microsecond)
@@ -35,11 +39,17 @@ func (w *window) observe(from windowMark, n int, now time.Time, mayShrink bool) 
 	}
 	w.moved += int64(n)
 
-	target := min(w.roundTrip, 2*w.delay) + w.delay
+	// A link keeps the order. So a request that a much later one has overtaken has waited at the broker.
+	overtaken := w.newest.Sub(from.at) > w.delay/2
+	if from.at.After(w.newest) {
+		w.newest = from.at
+	}
+
+	target := w.target()
 	estimate := float64(w.moved-from.moved) * min(float64(target)/float64(took), windowGrowth)
 	bytes := int(min(max(estimate, minWindow), maxWindow))
 	// A quick response with few bytes shows a light load, not a slow link.
-	if bytes > w.bytes || mayShrink && took > target {
+	if bytes > w.bytes || mayShrink && !overtaken && took > target {
 		w.bytes = bytes
 	}
 }

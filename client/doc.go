@@ -52,7 +52,8 @@
 //		messages; the choice of a queue
 //	producer producer_* request trace
 //		sends. Those of SendAsync and AutoBatch pass producer_gather, producer_view (which lane), producer_room (back-pressure),
-//		producer_lane and producer_batch (when, and how many), producer_async and producer_callbacks
+//		producer_lane and producer_batch (when, and how many), producer_async and producer_callbacks.
+//		producer_outlet has the window for a broker, which producer_echo keeps open if the link is not the reason for a delay
 //	transaction recall
 //		sends with an outcome to come; timed messages taken back
 //	pullconsumer readahead

@@ -41,7 +41,7 @@ type inlet struct {
 	window   window
 	reserved int
 	byGroup  map[string]int // the parts of reserved
-	guess    int // at the response to the first pull of a queue
+	guess    int            // at the response to the first pull of a queue
 	taps     map[*tap]struct{}
 }
 
@@ -289,7 +289,7 @@ func (t *tap) settle(res *PullResult) (kept bool) {
 	}
 
 	p := res.pulled
-	t.inlet.window.observe(t.began, len(p.body), now, timed)
+	t.inlet.window.observe(t.began, len(p.body), now, 0, timed)
 	t.late = timed && now.Sub(t.began.at) > 2*t.inlet.window.target()
 	t.inlet.guess = max(t.inlet.guess, len(p.body))
 	t.each = pullSize{len(p.body) / res.found, p.memory / len(p.records)}

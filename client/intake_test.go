@@ -56,7 +56,7 @@ func TestWindowFollowsLink(t *testing.T) {
 		for range 10 {
 			from := w.mark(now)
 			now = now.Add(roundTrip + time.Duration(w.bytes)*time.Second/time.Duration(rate))
-			w.observe(from, w.bytes, now, true)
+			w.observe(from, w.bytes, now, 0, true)
 		}
 		require.InEpsilon(t, float64(rate)*pullDelay.Seconds(), w.bytes, 0.2, fmt.Sprint(rate))
 	}

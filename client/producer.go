@@ -93,7 +93,8 @@ func (o *ProducerOptions) Validate() error {
 // Producer sends messages (org.apache.rocketmq.client.producer.DefaultMQProducer). Safe for concurrent use.
 //
 // Goroutines: "callbacks" runs the callbacks of asynchronous sends, in the order in which the sends
-// end; an asynchronous send that must look up a route or try again does so in one of its own. "clock" finds stalled brokers.
+// end; an asynchronous send that must look up a route or try again does so in one of its own. "clock" finds stalled brokers,
+// and starts a "ping" for slow ones.
 type Producer struct {
 	c       *Client
 	opt     ProducerOptions
@@ -329,6 +330,7 @@ type sending struct {
 
 	last    MessageQueue // of the previous attempt
 	route   *topicRoute  // by which that queue was chosen
+	written time.Time    // when that attempt went to its connection; only in a lane
 	unknown error        // of the first attempt that may have stored the message
 	broken  string       // address of a connection that ended before its answer came
 }
@@ -510,6 +512,9 @@ func (p *Producer) attempt(ctx context.Context, s *sending) (*SendResult, error)
 			return nil, p.post(ctx, s, q, addr)
 		}
 
+		if s.lane != nil {
+			s.written = time.Now()
+		}
 		owed := p.c.owe(q.BrokerName, addr)
 		req := p.request(s, q)
 		resp, err := p.c.rpc.Call(ctx, addr, req)

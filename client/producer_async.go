@@ -32,7 +32,6 @@ type async struct {
 	queue  MessageQueue
 	queues int // that the topic had then
 	addr   string
-	began  time.Time
 	owed   *pulse
 	res    *SendResult
 	err    error
@@ -84,11 +83,11 @@ func (a *async) startNow() bool {
 	a.queue = q
 	a.queues = len(r.publish)
 	a.addr = addr
-	a.began = a.batch.began.at
+	a.s.written = a.batch.began.at
 	h := a.p.header(a.s, q)
 	code := sendCode(a.s.batch)
 	a.call = remoting.Call{
-		Timeout: min(a.p.opt.AttemptTimeout, a.deadline.Sub(a.began)),
+		Timeout: min(a.p.opt.AttemptTimeout, a.deadline.Sub(a.s.written)),
 		Body:    a.batch,
 		Done:    a.answered,
 		Build: func(dst []byte, opaque int32) []byte {
@@ -109,7 +108,7 @@ func (a *async) startNow() bool {
 // answered handles the end of the first attempt. It runs on the connection's reader.
 func (a *async) answered(call *remoting.Call) {
 	a.owed.paid()
-	res, err := a.p.answer(a.s, a.queue, a.addr, call.Response, call.Err, time.Since(a.began))
+	res, err := a.p.answer(a.s, a.queue, a.addr, call.Response, call.Err, time.Since(a.s.written))
 
 	if err == nil {
 		a.batch.lane.succeeded(a.queues)

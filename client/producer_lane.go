@@ -85,7 +85,7 @@ func (l *lane) usable() bool {
 // have messages for other brokers too.
 func (l *lane) congested() bool {
 	o := l.outlet.Load()
-	full := o.queued.Load() >= o.room.Load()
+	full := o.queued.Load() >= o.room.Load() || o.draining.Load()
 	if n := l.backlog.Load(); n > 1 && l.chosen() {
 		// Each batch takes a round trip, however small it is.
 		took := o.took.Load()
@@ -360,13 +360,13 @@ func (l *lane) ended(b *batch, res *SendResult, err error) {
 	b.outlet.sent.Add(-int64(b.size()))
 	if b.outlet.broker == "" {
 		l.p.viewOf(l.key.Topic) // the lane may have a broker by now
-		b.outlet.observe(b.began, b.size(), err == nil)
+		b.outlet.observe(b, err == nil)
 	}
 	if o := l.outlet.Load(); o.broker == b.send.last.BrokerName && o.broker != "" {
 		if o != b.outlet {
 			b.began = o.begin(0, b.began.at)
 		}
-		o.observe(b.began, b.size(), res != nil)
+		o.observe(b, res != nil)
 	}
 
 	blocks := b.blocks

@@ -26,11 +26,12 @@ type outlet struct {
 	broker  string
 	farFrom time.Duration
 
-	queued  atomic.Int64 // bytes of messages without an outcome
-	sends   atomic.Int64 // asynchronous ones among those messages
-	sent    atomic.Int64 // bytes under way
-	stalled atomic.Bool  // messages are queued, and the broker has stored none for long
-	limit   atomic.Int64 // bytes of a batch that the broker takes
+	queued   atomic.Int64 // bytes of messages without an outcome
+	sends    atomic.Int64 // asynchronous ones among those messages
+	sent     atomic.Int64 // bytes under way
+	stalled  atomic.Bool  // messages are queued, and the broker has stored none for long
+	draining atomic.Bool  // see Producer.ping
+	limit    atomic.Int64 // bytes of a batch that the broker takes
 
 	// Copies of the figures below, for each message.
 	room atomic.Int64 // window.bytes
@@ -39,6 +40,7 @@ type outlet struct {
 
 	mu       sync.Mutex
 	window   window
+	echoes   echoes
 	progress time.Time // when a batch was last stored or found too large; zero: none was queued at the last tick
 	transfer time.Time // until then a slow link may be busy with a large message
 	learned  time.Time // when limit was lowered
@@ -71,14 +73,14 @@ func (o *outlet) begin(n int, now time.Time) windowMark {
 	return o.window.mark(now)
 }
 
-// observe adapts the window to the outcome of a request of n bytes.
-func (o *outlet) observe(from windowMark, n int, stored bool) {
+// observe adapts the window to the outcome of the request of b.
+func (o *outlet) observe(b *batch, stored bool) {
 	now := time.Now()
-	took := now.Sub(from.at)
+	took := now.Sub(b.began.at)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if stored {
-		o.window.observe(from, n, now, true)
+		o.window.observe(b.began, b.size(), now, o.echoes.held(b.send.written, now), true)
 		o.progress = now
 		o.transfer = time.Time{}
 		o.took.Store(int64(took))
@@ -151,6 +153,7 @@ func (p *Producer) tick(now time.Time) (active bool) {
 	p.mu.Lock()
 	for _, o := range p.outlets {
 		active = o.tick(now, min(p.opt.Timeout/3, time.Second), p.c.isSilent(o.broker)) || active
+		p.pingIfLate(o, now)
 		anyStalled = anyStalled || o.stalled.Load()
 	}
 	if anyStalled {

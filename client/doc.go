@@ -26,11 +26,12 @@
 //     Assign returns. A queue that appears later is read from its beginning.
 //  2. Order. Messages that one goroutine sends with one key ([ByShardingKey]) are stored in that order, with or without
 //     AutoBatch. The exception is a message with an unknown outcome, which may be stored after later ones.
-//  3. Every call ends within its timeout, counted from the call. Only the wait of [Producer.SendAsync] for room is back-pressure,
-//     which its context bounds. A callback or a handler may call anything.
+//  3. Every call ends within its timeout, counted from the call. The exceptions are back-pressure, which the context bounds:
+//     [Producer.SendAsync] waits for room, and sends wait for a quota. A callback or a handler may call anything.
 //  4. Memory is bounded for the whole client: 64 MiB for consumers, unpacked and with the responses on their way, and 64 MiB for
 //     producers. Pulls and batches shrink on a slow link.
-//  5. One sick broker, queue or topic holds up no other, at the start as well. A changed route costs a refresh, not a failed send.
+//  5. One sick broker, queue or topic holds up no other, at the start as well, and neither does a topic or consumer group at its
+//     quota. A changed route costs a refresh, not a failed send.
 //  6. AutoBatch is no worse than plain sends. It learns the limit of the broker, and mixed sizes do not break its batches.
 //
 // # Locks
@@ -53,7 +54,7 @@
 //	producer producer_* request trace
 //		sends. Those of SendAsync and AutoBatch pass producer_gather, producer_view (which lane), producer_room (back-pressure),
 //		producer_lane and producer_batch (when, and how many), producer_async and producer_callbacks.
-//		producer_outlet has the window for a broker, which producer_echo keeps open if the link is not the reason for a delay
+//		producer_outlet has the window for a broker, which producer_echo keeps open at a slow disk, and producer_quota bounds
 //	transaction recall
 //		sends with an outcome to come; timed messages taken back
 //	pullconsumer readahead

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/quota"
 	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting"
@@ -23,6 +24,7 @@ type ProducerOptions struct {
 	Group string
 	// Timeout bounds a send with all its attempts, from its call, when the context sets no earlier end. Default 3 s.
 	// Messages that share a request end with the oldest, so each gets at least half of it.
+	// It begins again after a wait for a quota, which only the context of Send or Close bounds.
 	Timeout time.Duration
 	// AttemptTimeout bounds one attempt, so that a broker that hangs leaves time for another. Default:
 	// the Timeout.
@@ -126,9 +128,9 @@ type Producer struct {
 	used      map[string]bool // topics sent to
 	lastTopic string          // one of them
 	lanes     map[MessageQueue]*lane
-	views     map[string]*view   // by topic
-	outlets   map[string]*outlet // by broker name
-	met       map[string]bool    // request topics whose brokers have had a heartbeat from this client
+	views     map[string]*view // by topic
+	outlets   map[outletKey]*outlet
+	met       map[string]bool // request topics whose brokers have had a heartbeat from this client
 }
 
 // SendStatus reports how safely a message was stored.
@@ -185,7 +187,7 @@ func (c *Client) NewProducer(o ProducerOptions) (*Producer, error) {
 		c:       c,
 		opt:     o,
 		farFrom: farRoundTrip,
-		outlets: map[string]*outlet{},
+		outlets: map[outletKey]*outlet{},
 		views:   map[string]*view{},
 		active:  make(chan struct{}, 1),
 		ended:   endings{wake: make(chan struct{}, 1)},
@@ -331,6 +333,8 @@ type sending struct {
 	last    MessageQueue // of the previous attempt
 	route   *topicRoute  // by which that queue was chosen
 	written time.Time    // when that attempt went to its connection; only in a lane
+	quota   quota.Amount // that has delayed or rejected it
+	awaited MessageQueue // whose earlier asynchronous sends have ended
 	unknown error        // of the first attempt that may have stored the message
 	broken  string       // address of a connection that ended before its answer came
 }
@@ -445,9 +449,29 @@ func (p *Producer) planned(s *sending, opts []SendOption) (*sending, error) {
 	return s, nil
 }
 
-// run makes the attempts of a send.
+// run makes the attempts of a send, and repeats them for as long as it waits for a quota.
 func (p *Producer) run(ctx context.Context, s *sending) (*SendResult, error) {
-	ctx, cancel := context.WithDeadline(ctx, s.began.Add(p.opt.Timeout))
+	attempts := s.attempts
+	for began := s.began; ; began = time.Now() {
+		res, err := p.runUntil(ctx, s, began.Add(p.opt.Timeout))
+		if !s.waitsForQuota(err) {
+			return res, err
+		}
+		if !errors.Is(err, errBehindQuota) {
+			pauseForQuota(ctx)
+		}
+		switch {
+		case ctx.Err() != nil:
+			return nil, fmt.Errorf("%w: %w", ctx.Err(), err)
+		case p.closed.Load():
+			return nil, fmt.Errorf("%w: %w", ErrClosed, err)
+		}
+		s.attempts = attempts
+	}
+}
+
+func (p *Producer) runUntil(ctx context.Context, s *sending, deadline time.Time) (*SendResult, error) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	res, err := p.attempt(ctx, s)
 	return p.retry(ctx, s, res, err)
@@ -571,6 +595,9 @@ func (p *Producer) answer(
 	}
 
 	p.note(q.BrokerName, took, true, resp.Code == int32(protocol.ResponseSuccess))
+	if len(resp.Remark) > 0 {
+		s.quota = quota.Stated(string(resp.Remark))
+	}
 	status, stored := statusOf(protocol.ResponseCode(resp.Code))
 	if err := resp.Err(); !stored {
 		if saysUnknown(err) {
@@ -628,7 +655,7 @@ func (p *Producer) choose(ctx context.Context, s *sending) (MessageQueue, error)
 	}
 	q, err := p.chooseIn(r, s)
 	if err == nil && s.plan.selector != nil && s.lane == nil {
-		err = p.awaitEarlier(ctx, s.msg.Topic, q)
+		err = p.awaitEarlier(ctx, s, q)
 	}
 	return q, err
 }

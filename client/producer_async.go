@@ -146,5 +146,16 @@ func (a *async) slowly(ctx context.Context) error {
 }
 
 func (a *async) finish(res *SendResult, err error) {
-	a.batch.lane.ended(a.batch, res, err)
+	b := a.batch
+	b.lane.observe(b, res, err)
+	if !a.s.waitsForQuota(err) {
+		b.lane.ended(b, res, err)
+		return
+	}
+	// The request counts as under way during the pause, so that no other takes its place.
+	a.p.group.Go("quota", func(ctx context.Context) error {
+		pauseForQuota(ctx)
+		b.lane.ended(b, res, err)
+		return nil
+	})
 }

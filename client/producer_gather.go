@@ -23,10 +23,10 @@ type SendCallback func(res *SendResult, err error)
 // topic waits for its route.
 //
 // SendAsync waits for room: while ProducerOptions.MaxInFlight sends are under way, while those of the client take 32 MiB, and
-// while a slow link could not carry one more in time.
+// while a slow link or a quota could not carry one more in time.
 //
 // After an error nothing was sent and done is not called: m is illegal, or ctx has ended. The time limit of the send is
-// ProducerOptions.Timeout, without the wait for room. ctx has no effect on it once SendAsync has returned.
+// ProducerOptions.Timeout, without the waits for room and for a quota. ctx has no effect on it once SendAsync has returned.
 func (p *Producer) SendAsync(ctx context.Context, m *Message, done SendCallback, opts ...SendOption) error {
 	if done == nil {
 		done = func(*SendResult, error) {}

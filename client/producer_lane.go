@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/quota"
 	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -289,6 +290,10 @@ func (l *lane) next() *batch {
 	b.blocks = l.chosen() && slices.ContainsFunc(b.parts, func(to part) bool { return to.callback != nil })
 	l.blocked = b.blocks
 	l.began = time.Now()
+	if o := l.outlet.Load(); l.p.throttled(o, l.began) {
+		b.moveTo(o)
+		b.call.deadline = l.began.Add(l.p.opt.Timeout)
+	}
 	b.began = b.outlet.begin(b.size(), l.began)
 	return b
 }
@@ -354,21 +359,30 @@ func (l *lane) await(ctx context.Context, retired bool) bool {
 	return true
 }
 
-// ended runs when the request of b has ended. It gives each message its result, then starts the next request of the lane. That
-// one may end at once, and its callbacks must not overtake these.
-func (l *lane) ended(b *batch, res *SendResult, err error) {
-	b.outlet.sent.Add(-int64(b.size()))
-	if b.outlet.broker == "" {
+// observe adapts the outlet to the outcome of the request of b.
+func (l *lane) observe(b *batch, res *SendResult, err error) {
+	limited := b.send.quota != quota.Amount{}
+	if limited {
+		l.separate()
+	} else if b.outlet.broker == "" {
 		l.p.viewOf(l.key.Topic) // the lane may have a broker by now
 		b.outlet.observe(b, err == nil)
 	}
-	if o := l.outlet.Load(); o.broker == b.send.last.BrokerName && o.broker != "" {
+	o := l.outlet.Load()
+	direct := o.broker == b.send.last.BrokerName && o.broker != ""
+	// The lane waits for a quota also if another broker has stated it.
+	if direct || o.topic != "" && limited {
 		if o != b.outlet {
 			b.began = o.begin(0, b.began.at)
 		}
 		o.observe(b, res != nil)
 	}
+}
 
+// ended runs when the request of b has ended. It gives each message its result, then starts the next request of the lane. That
+// one may end at once, and its callbacks must not overtake these.
+func (l *lane) ended(b *batch, res *SendResult, err error) {
+	b.outlet.sent.Add(-int64(b.size()))
 	blocks := b.blocks
 	var finished int64
 	again := l.repeat(b, err)
@@ -381,6 +395,11 @@ func (l *lane) ended(b *batch, res *SendResult, err error) {
 	l.mu.Lock()
 	l.waiting = slices.Insert(l.waiting, 0, again...)
 	l.backlog.Add(int64(len(again)))
+	if o := l.outlet.Load(); o.topic != "" {
+		for _, waiting := range l.waiting {
+			waiting.moveTo(o)
+		}
+	}
 	if l.finished += finished; l.finished == l.accepted {
 		l.passed.Store(false)
 	}
@@ -401,6 +420,9 @@ func (l *lane) repeat(b *batch, err error) []*batch {
 	illegal := hasCode(err, protocol.ResponseMessageIllegal)
 	switch {
 	case err == nil || isUnknown(err):
+	case b.send.waitsForQuota(err):
+		b.call.deadline = time.Now().Add(l.p.opt.Timeout)
+		return b.chop(l.batchBytes())
 	case illegal && len(b.parts) > 1:
 		o.rejected(b.size(), err)
 		b.suspect = true

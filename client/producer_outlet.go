@@ -1,12 +1,15 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"regexp"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"rmq/internal/quota"
 )
 
 const (
@@ -21,9 +24,12 @@ const (
 	limitMemory = time.Minute
 )
 
+// outletKey names an outlet. topic is empty except for a topic that has met a quota: see lane.separate.
+type outletKey struct{ broker, topic string }
+
 // outlet is the way of a producer's lanes to one broker. Lanes without a route share the one of the name "". Safe for concurrent use.
 type outlet struct {
-	broker  string
+	outletKey
 	farFrom time.Duration
 
 	queued   atomic.Int64 // bytes of messages without an outcome
@@ -34,28 +40,36 @@ type outlet struct {
 	limit    atomic.Int64 // bytes of a batch that the broker takes
 
 	// Copies of the figures below, for each message.
-	room atomic.Int64 // window.bytes
+	room atomic.Int64 // window.bytes, within the allowance
 	took atomic.Int64 // the last response time
 	far  atomic.Bool
 
-	mu       sync.Mutex
-	window   window
-	echoes   echoes
-	progress time.Time // when a batch was last stored or found too large; zero: none was queued at the last tick
-	transfer time.Time // until then a slow link may be busy with a large message
-	learned  time.Time // when limit was lowered
+	mu        sync.Mutex
+	window    window
+	echoes    echoes
+	allowance allowance
+	progress  time.Time // when a batch was last stored, or rejected for its size or a quota; zero: none was queued at the last tick
+	transfer  time.Time // until then a slow link may be busy with a large message
+	learned   time.Time // when limit was lowered
 }
 
-// outletLocked returns the outlet to a broker. The caller holds mu.
-func (p *Producer) outletLocked(broker string) *outlet {
-	o := p.outlets[broker]
-	if o == nil {
-		first := min(max(slowRate*p.sendDelay().Seconds(), 2*minWindow), maxWindow)
-		o = &outlet{broker: broker, farFrom: p.farFrom, window: window{bytes: int(first), delay: p.sendDelay()}}
-		o.room.Store(int64(first))
-		o.limit.Store(maxBatchBytes)
-		p.outlets[broker] = o
+// outletLocked returns the outlet for a topic at a broker. The caller holds mu.
+func (p *Producer) outletLocked(broker, topic string) *outlet {
+	if own := p.outlets[outletKey{broker, topic}]; own != nil {
+		return own
 	}
+	shared := outletKey{broker: broker}
+	if p.outlets[shared] == nil {
+		p.outlets[shared] = p.newOutlet(shared)
+	}
+	return p.outlets[shared]
+}
+
+func (p *Producer) newOutlet(key outletKey) *outlet {
+	first := min(max(slowRate*p.sendDelay().Seconds(), 2*minWindow), maxWindow)
+	o := &outlet{outletKey: key, farFrom: p.farFrom, window: window{bytes: int(first), delay: p.sendDelay()}}
+	o.room.Store(int64(first))
+	o.limit.Store(maxBatchBytes)
 	return o
 }
 
@@ -79,17 +93,21 @@ func (o *outlet) observe(b *batch, stored bool) {
 	took := now.Sub(b.began.at)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if stored {
-		o.window.observe(b.began, b.size(), now, o.echoes.held(b.send.written, now), true)
+	limited := b.send.quota != quota.Amount{}
+	if stored || limited {
+		o.allowance.observe(b.send.quota, len(b.parts), b.size(), now)
 		o.progress = now
+		o.stalled.Store(false)
+	}
+	if stored {
+		o.window.observe(b.began, b.size(), now, o.echoes.held(b.send.written, now), !limited)
 		o.transfer = time.Time{}
 		o.took.Store(int64(took))
 		o.far.Store(o.window.roundTrip >= o.farFrom)
-		o.stalled.Store(false)
 	} else if took > 3*o.window.delay {
 		o.window.bytes = minWindow
 	}
-	o.room.Store(int64(o.window.bytes))
+	o.room.Store(int64(min(o.window.bytes, cmp.Or(o.allowance.bytes, maxWindow))))
 }
 
 var statedLimit = regexp.MustCompile(`the limit is (\d+) \(maxMessageSize\)`)
@@ -152,8 +170,12 @@ func (p *Producer) tick(now time.Time) (active bool) {
 	anyStalled := false
 	p.mu.Lock()
 	for _, o := range p.outlets {
-		active = o.tick(now, min(p.opt.Timeout/3, time.Second), p.c.isSilent(o.broker)) || active
-		p.pingIfLate(o, now)
+		patience := p.opt.Timeout
+		if !p.throttled(o, now) {
+			patience = min(p.opt.Timeout/3, time.Second)
+			p.pingIfLate(o, now)
+		}
+		active = o.tick(now, patience, p.c.isSilent(o.broker)) || active
 		anyStalled = anyStalled || o.stalled.Load()
 	}
 	if anyStalled {

@@ -125,6 +125,7 @@ func retryable(err error) bool {
 	if !answered {
 		return !errors.As(err, new(*LimitError)) &&
 			!errors.Is(err, ErrNoRoute) &&
+			!errors.Is(err, errBehindQuota) &&
 			!errors.Is(err, context.Canceled) &&
 			!errors.Is(err, ErrClosed)
 	}
@@ -148,7 +149,7 @@ func retryable(err error) bool {
 // verdict returns the result of a send: a refusal does not undo an earlier attempt that may have been stored.
 func (p *Producer) verdict(s *sending, res *SendResult, err error) (*SendResult, error) {
 	// A batch that AutoBatch made has no id. Its messages are traced one by one in batch.end.
-	if p.trace != nil && s.id != "" {
+	if p.trace != nil && s.id != "" && !s.waitsForQuota(err) {
 		p.trace.sent(p.opt.Group, s, res)
 	}
 	if err != nil && s.unknown != nil && !errors.As(err, new(*UnknownOutcomeError)) {

@@ -72,7 +72,7 @@ func (p *Producer) newView(topic string, r *topicRoute, old *view) *view {
 	// The same lane serves before and after the look-up, which keeps the order in a topic of one queue.
 	l := p.laneLocked(MessageQueue{Topic: topic, QueueID: anyQueue})
 	if len(queues) > 0 {
-		l.outlet.Store(p.outletLocked(queues[0].BrokerName))
+		l.outlet.Store(p.outletLocked(queues[0].BrokerName, topic))
 	}
 	v.lanes = []*lane{l}
 	return v
@@ -116,7 +116,7 @@ func (v *view) anyLane() *lane {
 func (p *Producer) laneLocked(key MessageQueue) *lane {
 	l := p.lanes[key]
 	if l == nil {
-		l = newLane(p, key, p.outletLocked(key.BrokerName))
+		l = newLane(p, key, p.outletLocked(key.BrokerName, key.Topic))
 		p.lanes[key] = l
 	}
 	return l
@@ -182,14 +182,26 @@ func chosenKey(topic string, q MessageQueue) MessageQueue {
 }
 
 // awaitEarlier keeps a send outside the lanes from overtaking the asynchronous ones for its queue.
-func (p *Producer) awaitEarlier(ctx context.Context, topic string, q MessageQueue) error {
-	if !p.ordering.Load() {
+func (p *Producer) awaitEarlier(ctx context.Context, s *sending, q MessageQueue) error {
+	if !p.ordering.Load() || s.awaited == q {
 		return nil
 	}
+	topic := s.msg.Topic
 	if err := p.awaitLanes(ctx, true, p.viewOf(topic).retiring()...); err != nil {
 		return err
 	}
-	return p.awaitLanes(ctx, false, chosenKey(topic, q))
+	err := p.awaitLanes(ctx, false, chosenKey(topic, q))
+
+	p.mu.Lock()
+	o := p.outletLocked(q.BrokerName, topic)
+	p.mu.Unlock()
+	if !p.throttled(o, time.Now()) {
+		return err
+	}
+	if err == nil {
+		s.awaited = q
+	}
+	return errBehindQuota
 }
 
 // awaitLanes waits until the asynchronous sends that are in the lanes of queues now have ended.

@@ -50,7 +50,7 @@ func createUser(f *flags) action {
 	name := f.need("username", "u", "name of the user")
 	password := f.need("password", "p", "password of the user, the secret key of its clients")
 	kind := f.text("user-type", "t", "", "Normal, or Super for one who may do everything (default Normal)")
-	attributes := f.text("attributes", "", "", "quotas to set, like +quota.send.messages=2000,+quota.receive.bytes=10MiB")
+	attributes := f.attributes("", "quotas to set, like +quota.send.messages=2000,+quota.receive.bytes=10MiB")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if err := checkUserChanges(ctx, t, to, *attributes); err != nil {
 			return nil, err
@@ -69,7 +69,7 @@ func updateUser(f *flags) action {
 	password := f.text("password", "p", "", "new password")
 	kind := f.text("user-type", "t", "", "Normal or Super")
 	status := f.text("user-status", "s", "", "enable or disable")
-	attributes := f.text("attributes", "", "", "quotas to set and remove, like +quota.send.messages=2000,-quota.receive.bytes")
+	attributes := f.attributes("", "quotas to set and remove, like +quota.send.messages=2000,-quota.receive.bytes")
 	return func(ctx context.Context, t *tool) (any, error) {
 		u := protocol.UserInfo{
 			Password:   *password,

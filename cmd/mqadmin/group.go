@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"rmq/client"
+	"rmq/internal/attribute/unused"
 	"rmq/internal/overview"
 	"rmq/internal/quota"
 	"rmq/message"
@@ -102,7 +103,7 @@ func updateSubGroup(f *flags) action {
 	brokerID := f.number("broker-id", "i", 0, "id of the broker to consume from")
 	slowly := f.number("which-broker-when-consume-slowly", "w", 1, "id of the broker to consume from when far behind")
 	notify := f.truth("notify-consumer-ids-changed", "a", true, "tell members when others come and go")
-	attributes := f.text("attributes", "", "", "attributes to set and remove, like +key=value,-key")
+	attributes := f.attributes("", "attributes to set and remove, like +key=value,-key")
 
 	return func(ctx context.Context, t *tool) (any, error) {
 		const most = 1 << 16
@@ -127,6 +128,7 @@ func updateSubGroup(f *flags) action {
 		}
 
 		var sent []*protocol.SubscriptionGroupConfig
+		var warnings []string
 		res, err := perBroker(ctx, t, to.masters, "create subscription group to %s success.", func(addr string) error {
 			current, err := groupSettings.at(ctx, t, addr, *group)
 			if err != nil {
@@ -144,6 +146,7 @@ func updateSubGroup(f *flags) action {
 			set(u, "broker-id", &cfg.BrokerID, *brokerID)
 			set(u, "which-broker-when-consume-slowly", &cfg.WhichBrokerWhenConsumeSlowly, *slowly)
 			set(u, "notify-consumer-ids-changed", &cfg.NotifyConsumerIDsChangedEnable, *notify)
+			warnings = append(warnings, unused.OfGroup(changedAttributes(cfg.Attributes, changes))...)
 			cfg.Attributes = changes
 			sent = append(sent, cfg)
 			return t.admin.CreateGroup(ctx, addr, cfg)
@@ -152,6 +155,7 @@ func updateSubGroup(f *flags) action {
 		if r, ok := res.(*report); ok && err == nil {
 			brokers := r.data.(*done).Brokers
 			r.data = &groupChange{brokers, sent[0]}
+			t.noteEach(warnings)
 			for _, cfg := range sent {
 				r.andOnce(groupText(cfg))
 			}
@@ -174,6 +178,9 @@ func parseAttributes(text string) (map[string]string, error) {
 		if len(name) < 2 || !isChange {
 			return nil, usage("--attributes=%s: %q is not a change of an attribute: write +key=value or -key",
 				text, part)
+		}
+		if earlier, ok := out[name]; ok && earlier != value {
+			return nil, usage("--attributes=%s: %s has two values: give one", text, name[1:])
 		}
 		out[name] = value
 	}

@@ -55,6 +55,7 @@ func realMain(args []string, stdout, stderr io.Writer) int {
 
 	root := newRootCmd(stdout, stderr)
 	root.SetArgs(args)
+	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) { noteRepeated(cmd.Flags(), args, stderr) }
 	err := root.ExecuteContext(ctx)
 
 	code := exitCode(ctx, err)
@@ -62,6 +63,27 @@ func realMain(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintln(stderr, "mqadmin:", oneLine(err))
 	}
 	return code
+}
+
+// noteRepeated warns of each value in args that a later one of the same flag replaces. That is not an error, since a script may
+// override its own defaults. The values are left out, because one may be a password.
+func noteRepeated(declared *pflag.FlagSet, args []string, stderr io.Writer) {
+	again := pflag.NewFlagSet("", pflag.ContinueOnError)
+	again.SetOutput(io.Discard)
+	again.SetNormalizeFunc(kebab)
+	again.AddFlagSet(declared)
+	given := map[string]string{}
+	_ = again.ParseAll(args, func(l *pflag.Flag, value string) error { // the command has reported any error
+		switch l.Value.(type) {
+		case pflag.SliceValue, *changeList:
+			return nil
+		}
+		if earlier, ok := given[l.Name]; ok && earlier != value {
+			fmt.Fprintf(stderr, "mqadmin: %s is given more than once: only the last value counts\n", flagName(l))
+		}
+		given[l.Name] = value
+		return nil
+	})
 }
 
 // exitCode returns the exit code for a command's error.

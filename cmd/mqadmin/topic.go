@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"rmq/client"
+	"rmq/internal/attribute/unused"
 	"rmq/internal/overview"
 	"rmq/internal/quota"
 	"rmq/remoting/protocol"
@@ -63,7 +64,7 @@ func updateTopic(f *flags) action {
 	order := f.truth("order", "o", false, "keep messages in order while brokers are away")
 	unit := f.truth("unit", "u", false, "the topic belongs to a unit")
 	unitSub := f.truth("has-unit-sub", "s", false, "the topic has subscriptions of units")
-	attributes := f.text("attributes", "a", "", "attributes to set and remove, like +key=value,-key")
+	attributes := f.attributes("a", "attributes to set and remove, like +key=value,-key")
 
 	return func(ctx context.Context, t *tool) (any, error) {
 		readQueues, err := queueCount("read-queue-nums", *reads)
@@ -136,10 +137,15 @@ func updateTopic(f *flags) action {
 			r.and("set %s orderConf. isOrder=true, orderConf=[%s]", scope, change.Order)
 		}
 
+		var warnings []string
 		for _, addr := range brokers {
-			sent[addr].Attributes = signed
-			r.andOnce(topicText(sent[addr]))
+			cfg := sent[addr]
+			cfg.Attributes = changedAttributes(cfg.Attributes, signed)
+			warnings = append(warnings, unused.OfTopic(cfg)...)
+			cfg.Attributes = signed
+			r.andOnce(topicText(cfg))
 		}
+		t.noteEach(warnings)
 		return r, nil
 	}
 }

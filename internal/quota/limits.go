@@ -82,8 +82,10 @@ func parse(value string, bytes bool) int64 {
 	return max(n, 0)
 }
 
-// IsKey reports whether an attribute is meant as a quota.
-func IsKey(key string) bool { return strings.HasPrefix(strings.ToLower(key), prefix) }
+// IsKey reports whether an attribute is meant as a quota, however it is spelt.
+func IsKey(key string) bool {
+	return strings.HasPrefix(strings.ToLower(key), prefix) || config.Nearest(key, Keys(UserSend, UserReceive)) != ""
+}
 
 // Check rejects an attribute that sets no quota of these kinds. The caller names the key.
 func Check(key, value string, of ...Kind) error {

@@ -10,6 +10,7 @@ import (
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/broker/lite"
+	"rmq/internal/attribute/unused"
 	"rmq/remoting/protocol"
 )
 
@@ -30,6 +31,9 @@ func (svc *Service) checkGroup(c *protocol.SubscriptionGroupConfig) error {
 	}
 	attributes, err := metadata.AlterGroupAttributes(current, c.Attributes)
 	c.Attributes = attributes
+	for _, notice := range unused.OfGroup(attributes) {
+		svc.Log.Warn("unused attribute", "group", c.GroupName, "notice", notice)
+	}
 	return err
 }
 

@@ -11,6 +11,7 @@ import (
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/internal/attribute"
+	"rmq/internal/attribute/unused"
 	"rmq/internal/evidence"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -60,6 +61,9 @@ func (svc *Service) wantedTopic(
 	}
 	if err != nil {
 		return nil, reject.Errorf(protocol.ResponseSystemError, "topic %s: %s", c.TopicName, err)
+	}
+	for _, notice := range unused.OfTopic(c) {
+		svc.Log.Warn("unused attribute", "topic", c.TopicName, "notice", notice)
 	}
 	return c, nil
 }

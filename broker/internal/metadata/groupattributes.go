@@ -24,7 +24,7 @@ var groupAttributes = map[string]func(value string) error{
 
 // AlterGroupAttributes applies changes to a group's attributes now: -key removes one, +key sets it. A key without a
 // sign is set too, because consoles send back what they have read. Keys that are not in groupAttributes are stored
-// unchecked, for whatever uses them.
+// unchecked, for whatever uses them. So is a value that stays, which must not block other changes.
 func AlterGroupAttributes(now, changes map[string]string) (map[string]string, error) {
 	if len(changes) == 0 && len(now) == 0 {
 		return changes, nil
@@ -34,8 +34,19 @@ func AlterGroupAttributes(now, changes map[string]string) (map[string]string, er
 	maps.Copy(next, now)
 	for signed, value := range changes {
 		key := strings.TrimLeft(signed, "+-")
-		delete(next, "+"+key) // earlier releases stored the sign
+		old, has := now[key]
+		if !has {
+			old, has = now["+"+key] // earlier releases stored the sign
+		}
+		delete(next, "+"+key)
 		if strings.HasPrefix(signed, "-") {
+			if _, set := changes["+"+key]; set {
+				return nil, reject.Invalidf("attribute %s is both set and removed: give one change", key)
+			}
+			// The quota that was meant would stay.
+			if err := quota.Check(key, "1", quota.GroupReceive); err != nil && quota.IsKey(key) && !has {
+				return nil, reject.Invalidf("attribute %s: %v", key, err)
+			}
 			delete(next, key)
 			continue
 		}
@@ -43,7 +54,7 @@ func AlterGroupAttributes(now, changes map[string]string) (map[string]string, er
 		if quota.IsKey(key) {
 			check = checkQuota(key, quota.GroupReceive)
 		}
-		if check != nil {
+		if stays := has && old == value; check != nil && !stays {
 			if err := check(value); err != nil {
 				return nil, reject.Invalidf("attribute %s: %v", key, err)
 			}

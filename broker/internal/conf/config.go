@@ -448,6 +448,7 @@ func (c *Config) FastPort() int {
 func (c *Config) review(r *config.Review) {
 	c.reviewIdentity(r)
 	c.reviewExternal(r)
+	c.reviewAdvertised(r)
 	c.reviewExporter(r)
 	c.reviewStore(r)
 	c.reviewTier(r)

@@ -14,9 +14,15 @@ const thisHost = "local"
 
 // reviewExternal checks the keys for clients on another network.
 func (c *Config) reviewExternal(r *config.Review) {
-	if _, err := c.directNetworks(); err != nil {
+	networks, err := c.directNetworks()
+	if err != nil {
 		r.Refuse("directClientsFrom", "use addresses such as 10.0.0.7, networks such as 10.0.0.0/24, "+
 			"or local for this host, separated by ;")
+	}
+	for _, p := range networks {
+		if p.IsSingleIP() && !isOneHost(p.Addr().String()) {
+			r.Note("directClientsFrom", "no client has the address "+p.Addr().String()+": use a network such as 10.0.0.0/24")
+		}
 	}
 	if c.ExternalAddress == "" {
 		if len(c.DirectClientsFrom) > 0 {

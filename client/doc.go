@@ -54,7 +54,7 @@
 //	producer producer_* request trace
 //		sends. Those of SendAsync and AutoBatch pass producer_gather, producer_view (which lane), producer_room (back-pressure),
 //		producer_lane and producer_batch (when, and how many), producer_async and producer_callbacks.
-//		producer_outlet has the window for a broker, which producer_echo keeps open at a slow disk, and producer_quota bounds
+//		producer_outlet has the window for a broker; producer_echo, producer_drain and producer_quota find the reason for a delay
 //	transaction recall
 //		sends with an outcome to come; timed messages taken back
 //	pullconsumer readahead

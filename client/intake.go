@@ -290,7 +290,7 @@ func (t *tap) settle(res *PullResult) (kept bool) {
 
 	p := res.pulled
 	t.inlet.window.observe(t.began, len(p.body), now, 0, timed)
-	t.late = timed && now.Sub(t.began.at) > 2*t.inlet.window.target()
+	t.late = timed && now.Sub(t.began.at) > 2*t.inlet.window.target(0)
 	t.inlet.guess = max(t.inlet.guess, len(p.body))
 	t.each = pullSize{len(p.body) / res.found, p.memory / len(p.records)}
 	if !t.fits(p.memory) {

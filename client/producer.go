@@ -96,7 +96,7 @@ func (o *ProducerOptions) Validate() error {
 //
 // Goroutines: "callbacks" runs the callbacks of asynchronous sends, in the order in which the sends
 // end; an asynchronous send that must look up a route or try again does so in one of its own. "clock" finds stalled brokers,
-// and starts a "ping" for slow ones.
+// and starts "ping" and "drain" for slow ones.
 type Producer struct {
 	c       *Client
 	opt     ProducerOptions

@@ -6,12 +6,8 @@ import (
 	"time"
 )
 
-const (
-	// maxEchoes covers the timeout of a send, with one ping a tick.
-	maxEchoes = 32
-	// drainPeriod is the least time between two measurements of an empty link. Each idles it for two round trips.
-	drainPeriod = 30 * time.Second
-)
+// maxEchoes covers the timeout of a send, with one ping a tick.
+const maxEchoes = 32
 
 // echoes distinguish a slow broker from a full link, while responses are late. A ping queues on the link behind the requests
 // that were written before it, and does not wait for the store:
@@ -21,10 +17,13 @@ const (
 type echoes struct {
 	recent  []echo // oldest first
 	pinging bool
-	drained time.Time // when the empty link was last measured
 }
 
 type echo struct{ sent, back time.Time }
+
+func (e *echoes) backSince(t time.Time) bool {
+	return len(e.recent) > 0 && e.recent[len(e.recent)-1].back.After(t)
+}
 
 // held returns a lower bound of the time for which the broker has had a request.
 func (e *echoes) held(written, now time.Time) time.Duration {
@@ -45,45 +44,22 @@ func (p *Producer) pingIfLate(o *outlet, now time.Time) {
 	if !late || e.pinging {
 		return
 	}
-
-	// If even the smallest window has not helped, the round trip itself may have grown. Only an empty link shows that.
-	drain := o.window.bytes == minWindow && took > o.window.target() && !o.stalled.Load() && now.Sub(e.drained) > drainPeriod
-	if drain {
-		e.drained = now
-	}
 	e.pinging = p.group.TryGo("ping", func(ctx context.Context) error {
-		p.ping(ctx, o, drain)
+		x, ok := p.ping(ctx, o)
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		e.pinging = false
+		if ok {
+			e.recent = append(e.recent[max(len(e.recent)-maxEchoes, 0):], x)
+		}
 		return nil
 	})
 }
 
-// ping records an echo of the broker of o. With drain, SendAsync waits meanwhile, and the echo is the new round trip.
-func (p *Producer) ping(ctx context.Context, o *outlet, drain bool) {
-	ctx, cancel := context.WithTimeout(ctx, p.opt.Timeout)
-	defer cancel()
-	o.draining.Store(drain)
-	for drain && o.sends.Load() > 0 && sleep(ctx, busyDelay) {
-	}
-	empty := drain && o.sent.Load() == 0
+// ping returns an echo of the broker of o, if it is connected and responds.
+func (p *Producer) ping(ctx context.Context, o *outlet) (_ echo, ok bool) {
 	sent := time.Now()
 	conn := p.c.warmConn(p.c.routes.master(o.broker))
-	responded := conn != nil && p.c.ping(ctx, conn) == nil
-	back := time.Now()
-	o.draining.Store(false)
-	p.c.room.changed.broadcast()
-
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	e := &o.echoes
-	e.pinging = false
-	if !responded {
-		return
-	}
-	if empty {
-		o.window.roundTrip = back.Sub(sent)
-	}
-	if len(e.recent) == maxEchoes {
-		e.recent = slices.Delete(e.recent, 0, 1)
-	}
-	e.recent = append(e.recent, echo{sent, back})
+	ok = conn != nil && p.c.ping(ctx, conn) == nil
+	return echo{sent, time.Now()}, ok
 }

@@ -86,7 +86,7 @@ func (l *lane) usable() bool {
 // have messages for other brokers too.
 func (l *lane) congested() bool {
 	o := l.outlet.Load()
-	full := o.queued.Load() >= o.room.Load() || o.draining.Load()
+	full := o.queued.Load() >= o.room.Load() || o.sends.Load() >= o.most.Load()
 	if n := l.backlog.Load(); n > 1 && l.chosen() {
 		// Each batch takes a round trip, however small it is.
 		took := o.took.Load()

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"math"
 	"regexp"
 	"strconv"
 	"sync"
@@ -32,12 +33,12 @@ type outlet struct {
 	outletKey
 	farFrom time.Duration
 
-	queued   atomic.Int64 // bytes of messages without an outcome
-	sends    atomic.Int64 // asynchronous ones among those messages
-	sent     atomic.Int64 // bytes under way
-	stalled  atomic.Bool  // messages are queued, and the broker has stored none for long
-	draining atomic.Bool  // see Producer.ping
-	limit    atomic.Int64 // bytes of a batch that the broker takes
+	queued  atomic.Int64 // bytes of messages without an outcome
+	sends   atomic.Int64 // asynchronous ones among those messages
+	sent    atomic.Int64 // bytes under way
+	stalled atomic.Bool  // messages are queued, and the broker has stored none for long
+	most    atomic.Int64 // of sends, from which SendAsync waits; a drain lowers it
+	limit   atomic.Int64 // bytes of a batch that the broker takes
 
 	// Copies of the figures below, for each message.
 	room atomic.Int64 // window.bytes, within the allowance
@@ -47,6 +48,8 @@ type outlet struct {
 	mu        sync.Mutex
 	window    window
 	echoes    echoes
+	drain     drain
+	slowest   sample // among the recent ones, see damp
 	allowance allowance
 	progress  time.Time // when a batch was last stored, or rejected for its size or a quota; zero: none was queued at the last tick
 	transfer  time.Time // until then a slow link may be busy with a large message
@@ -69,6 +72,7 @@ func (p *Producer) newOutlet(key outletKey) *outlet {
 	first := min(max(slowRate*p.sendDelay().Seconds(), 2*minWindow), maxWindow)
 	o := &outlet{outletKey: key, farFrom: p.farFrom, window: window{bytes: int(first), delay: p.sendDelay()}}
 	o.room.Store(int64(first))
+	o.most.Store(math.MaxInt64)
 	o.limit.Store(maxBatchBytes)
 	return o
 }
@@ -100,13 +104,20 @@ func (o *outlet) observe(b *batch, stored bool) {
 		o.stalled.Store(false)
 	}
 	if stored {
-		o.window.observe(b.began, b.size(), now, o.echoes.held(b.send.written, now), !limited)
+		o.adapt(b, now, !limited)
 		o.transfer = time.Time{}
 		o.took.Store(int64(took))
 		o.far.Store(o.window.roundTrip >= o.farFrom)
 	} else if took > 3*o.window.delay {
 		o.window.bytes = minWindow
 	}
+	if limited || !o.undecided() {
+		o.setRoom()
+	}
+}
+
+// setRoom publishes the window. The caller holds mu.
+func (o *outlet) setRoom() {
 	o.room.Store(int64(min(o.window.bytes, cmp.Or(o.allowance.bytes, maxWindow))))
 }
 
@@ -135,6 +146,7 @@ func (o *outlet) tick(now time.Time, patience time.Duration, silent bool) (activ
 	if now.Sub(o.learned) > limitMemory {
 		o.limit.Store(maxBatchBytes)
 	}
+	patience = max(patience, 5*min(o.drain.wait, o.window.delay)) // a burst at a slow disk takes several syncs
 	switch {
 	case o.queued.Load() == 0:
 		o.progress = time.Time{}
@@ -174,6 +186,7 @@ func (p *Producer) tick(now time.Time) (active bool) {
 		if !p.throttled(o, now) {
 			patience = min(p.opt.Timeout/3, time.Second)
 			p.pingIfLate(o, now)
+			p.drainIfDue(o)
 		}
 		active = o.tick(now, patience, p.c.isSilent(o.broker)) || active
 		anyStalled = anyStalled || o.stalled.Load()

@@ -28,12 +28,14 @@ type windowMark struct {
 
 func (w *window) mark(now time.Time) windowMark { return windowMark{now, w.moved} }
 
-// target returns the response time of a link that is just full.
-func (w *window) target() time.Duration { return min(w.roundTrip, 2*w.delay) + w.delay }
+// target returns the response time of a link that is just full. excused is a time at the broker that no window would shorten.
+// The bound keeps a margin to the timeout of sends, which is six delays.
+func (w *window) target(excused time.Duration) time.Duration {
+	return min(min(w.roundTrip, 2*w.delay)+w.delay+excused, 9*w.delay/2)
+}
 
 // observe counts a request that has moved n bytes. It may lower the estimate only if the broker had no reason to hold it.
-// held is a time that the request is known to have spent at the broker.
-func (w *window) observe(from windowMark, n int, now time.Time, held time.Duration, mayShrink bool) {
+func (w *window) observe(from windowMark, n int, now time.Time, excused time.Duration, mayShrink bool) {
 	took := max(now.Sub(from.at), time.Microsecond)
 	if w.roundTrip == 0 || took < w.roundTrip {
 		w.roundTrip = took
@@ -46,9 +48,7 @@ func (w *window) observe(from windowMark, n int, now time.Time, held time.Durati
 		w.newest = from.at
 	}
 
-	// A smaller window would not shorten a wait for the disk or for a replica. It counts twice, since messages by key first wait
-	// for the request before theirs. The bound keeps the queue of an overloaded broker within the timeout of six delays.
-	target := min(w.target()+2*held, 9*w.delay/2)
+	target := w.target(excused)
 	estimate := float64(w.moved-from.moved) * min(float64(target)/float64(took), windowGrowth)
 	bytes := int(min(max(estimate, minWindow), maxWindow))
 	// A quick response with few bytes shows a light load, not a slow link.

@@ -15,6 +15,7 @@ import (
 	"rmq/broker"
 	"rmq/client"
 	"rmq/internal/lab/memnet"
+	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
 	"rmq/namesrv"
@@ -51,6 +52,7 @@ type node struct {
 	ip     string
 	keys   string
 	disk   *vfstest.Heap
+	before func(vfstest.Call) // sees each call to the disk; may be nil
 	host   *memnet.Host
 	broker *broker.Broker // nil after a kill
 	frozen atomic.Pointer[freeze]
@@ -105,10 +107,16 @@ func (n *node) start() {
 			return nil
 		},
 	}
+	var disk vfs.FS = n.disk
+	if n.before != nil {
+		faulty := vfstest.NewFaulty(n.disk)
+		faulty.Before(n.before)
+		disk = faulty
+	}
 	n.host = n.c.net.Host(n.ip)
 	n.broker, err = broker.New(broker.Options{
 		Settings:     s,
-		FS:           n.disk,
+		FS:           disk,
 		Dial:         n.host.Dial,
 		Listen:       n.host.Listen,
 		BootID:       n.name,
@@ -173,9 +181,10 @@ func (c *cluster) call(n *node, req *protocol.Command) {
 
 // topic has the same number of queues on each of its brokers.
 type topic struct {
-	name   string
-	nodes  []*node
-	queues []client.MessageQueue // in the order of a route
+	name       string
+	attributes string // changes, which resize applies
+	nodes      []*node
+	queues     []client.MessageQueue // in the order of a route
 }
 
 // queueOf returns the queue of a sharding key, by Java's hash.
@@ -196,6 +205,7 @@ func (c *cluster) resize(tp *topic, queues int) {
 	tp.queues = nil
 	for _, n := range tp.nodes {
 		c.call(n, virtual.Request(protocol.RequestUpdateAndCreateTopic, "topic", tp.name, "defaultTopic", "TBW102", "perm", "6",
+			"attributes", tp.attributes,
 			"readQueueNums", strconv.Itoa(queues), "writeQueueNums", strconv.Itoa(queues), "topicFilterType", "SINGLE_TAG", "order", "false"))
 		for id := range int32(queues) {
 			tp.queues = append(tp.queues, client.MessageQueue{Topic: tp.name, BrokerName: n.name, QueueID: id})

@@ -7,10 +7,11 @@
 //	sim_test.go       which seeds run, each in a process of its own
 //	trial_test.go     the table of scenarios, violations and time limits
 //	cluster_test.go   the servers, their faults, and an operator
-//	link_test.go      round trip and bandwidth
+//	link_test.go      round trip, bandwidth and a TCP proxy
 //	app_test.go       the process of an application, and its bodies
 //	producer_test.go  producers, and the checks of every send
 //	consumer_test.go  consumer groups, and the checks of every delivery
 //	faults_test.go    the scenarios with faults and changes
 //	loads_test.go     the scenarios with floods and backlogs
+//	waits_test.go     the scenarios with slow disks and quotas, and their floors for throughput
 package clientsim

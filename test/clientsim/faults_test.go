@@ -4,6 +4,7 @@ package clientsim
 
 import (
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -100,7 +101,7 @@ func newCrew(t *trial, name string, tp *topic) *crew {
 func forward(a *app, tp *topic, id int32) {
 	api, err := a.client.NewProducer(client.ProducerOptions{Group: fmt.Sprint("forward-", id)})
 	if err == nil { // the client may be closing
-		(&producer{app: a, api: api, topic: tp}).send("", []byte("forwarded"))
+		(&producer{app: a, api: api, topic: tp, limit: timeout}).send("", []byte("forwarded"))
 	}
 }
 
@@ -252,4 +253,28 @@ func fewerQueues(t *trial) {
 		t.violate(isolation, "%v fails after the topic has lost queues: %v", s, s.err)
 	}
 	t.resize(tp, queues) // so that checkStored can read them all
+}
+
+// behindProxy moves a broker to another machine, while a TCP proxy still accepts connections for the old one. No later send may fail.
+func behindProxy(t *trial) {
+	tp := t.newTopic("Proxy", t.nodes[:1], 4)
+	p := t.newApp(fastLink).newProducer(tp, t.oneIn(2), defaultCompression)
+	p.link.proxied.Store(true)
+	p.send("", []byte("connect"))
+	time.Sleep(time.Second)
+
+	n := tp.nodes[0]
+	n.kill()
+	const successorIP = "10.0.0.7"
+	n.keys = strings.ReplaceAll(n.keys, n.ip, successorIP)
+	n.ip = successorIP
+	time.Sleep(time.Second)
+	t.heal()
+	time.Sleep(time.Second)
+
+	l := t.drawLoad(40, time.Second)
+	l.keyedPercent = 100
+	p.run(l)
+	t.settle()
+	p.checkNoFailure("behind a proxy")
 }

@@ -5,6 +5,7 @@ package clientsim
 import (
 	"bytes"
 	"context"
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -25,8 +26,10 @@ type link struct {
 	cluster       *cluster
 	host          *memnet.Host
 	rtt           time.Duration
-	rate          int // bytes a second, in each direction
-	bufferPackets int // the send buffer of a socket
+	rate          int          // bytes a second, in each direction
+	bufferPackets int          // the send buffer of a socket
+	proxied       atomic.Bool  // a TCP proxy accepts each connection, and closes it if the server is away
+	detour        atomic.Int64 // nanoseconds that are added to each direction
 	up, down      direction
 }
 
@@ -51,6 +54,12 @@ func (l *link) DialContext(ctx context.Context, _, addr string) (net.Conn, error
 	}
 	run.Sleep(ctx, l.rtt, nil)
 	server, err := l.host.Dial(ctx, addr)
+	if err != nil && l.proxied.Load() {
+		near, far := net.Pipe()
+		go io.Copy(io.Discard, far)
+		time.AfterFunc(l.rtt, func() { far.Close() })
+		return near, nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +94,7 @@ func (l *link) carry(from, to net.Conn, d *direction, addr string) {
 			}
 			if !reset.Load() {
 				time.Sleep(time.Until(d.reserve(len(data), l.rate)))
-				underWay <- packet{data: data, arrives: time.Now().Add(l.rtt / 2)}
+				underWay <- packet{data: data, arrives: time.Now().Add(l.rtt/2 + time.Duration(l.detour.Load()))}
 			}
 		}
 	}()

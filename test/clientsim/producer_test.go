@@ -42,13 +42,14 @@ type producer struct {
 	api       *client.Producer
 	topic     *topic
 	autoBatch bool
+	limit     time.Duration // of a send
 	callback  func(s *send) // the application's part of each callback; may be nil
 }
 
 func (a *app) newProducer(tp *topic, autoBatch bool, c protocol.Compression) *producer {
 	api, err := a.client.NewProducer(client.ProducerOptions{Group: "producers", AutoBatch: autoBatch, Compression: c})
 	must(err)
-	return &producer{app: a, api: api, topic: tp, autoBatch: autoBatch}
+	return &producer{app: a, api: api, topic: tp, autoBatch: autoBatch, limit: timeout}
 }
 
 const defaultCompression protocol.Compression = 0
@@ -87,7 +88,7 @@ func (p *producer) end(s *send, res *client.SendResult, err error) {
 
 func (p *producer) send(key string, body []byte) {
 	s, m, opts := p.begin(key, body)
-	p.t.within(timeout, "Send", func() {
+	p.t.within(p.limit, "Send", func() {
 		res, err := p.api.Send(forever, m, opts...)
 		p.end(s, res, err)
 	})
@@ -100,7 +101,7 @@ func (p *producer) sendAsync(key string, body []byte) {
 	returned := make(chan time.Time, 1)
 	done := func(res *client.SendResult, err error) {
 		if len(returned) > 0 {
-			if took := clock().Sub(<-returned); took > timeout {
+			if took := clock().Sub(<-returned); took > p.limit {
 				p.t.violate(callsEnd, "%v was called back %v after SendAsync returned, beyond other callbacks: %v", s, took, err)
 			}
 		}
@@ -202,9 +203,15 @@ func (t *trial) checkStored() {
 		return
 	}
 	stored := map[client.MessageQueue][]int32{}
-	for _, q := range sends[0].by.topic.queues { // the producers of a scenario share a topic
-		stored[q] = t.stored(q)
-		t.checkOrder(q, stored[q], sends)
+	topics := map[*topic]bool{}
+	for _, s := range sends {
+		topics[s.by.topic] = true
+	}
+	for tp := range topics {
+		for _, q := range tp.queues {
+			stored[q] = t.stored(q)
+			t.checkOrder(q, stored[q], sends)
+		}
 	}
 	for _, s := range sends {
 		if ids := stored[s.queue]; s.acknowledged() && (s.offset >= int64(len(ids)) || ids[s.offset] != s.id) {

@@ -48,6 +48,10 @@ var scenarios = []struct {
 	{"slow-pulls", slowPulls, 0},
 	{"flood", flood, 0},
 	{"restart", restart, 0},
+	{"send-quota", sendQuota, 1},
+	{"receive-quota", receiveQuota, 0},
+	{"proxy", behindProxy, 1},
+	{"slow-broker", slowBroker, 0}, // last, since it leaves a broker with sync flush
 }
 
 // trial is one run of a scenario.

@@ -146,7 +146,10 @@ func (o *outlet) tick(now time.Time, patience time.Duration, silent bool) (activ
 	if now.Sub(o.learned) > limitMemory {
 		o.limit.Store(maxBatchBytes)
 	}
-	patience = max(patience, 5*min(o.drain.wait, o.window.delay)) // a burst at a slow disk takes several syncs
+	// A broker that returns pings is slow, not gone. As a stalled one it would get more messages than can leave in time.
+	if o.echoes.backSince(now.Add(-patience)) {
+		patience = max(patience, 11*o.window.delay/2)
+	}
 	switch {
 	case o.queued.Load() == 0:
 		o.progress = time.Time{}

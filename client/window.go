@@ -31,7 +31,7 @@ func (w *window) mark(now time.Time) windowMark { return windowMark{now, w.moved
 // target returns the response time of a link that is just full. excused is a time at the broker that no window would shorten.
 // The bound keeps a margin to the timeout of sends, which is six delays.
 func (w *window) target(excused time.Duration) time.Duration {
-	return min(min(w.roundTrip, 2*w.delay)+w.delay+excused, 9*w.delay/2)
+	return min(min(w.roundTrip, 2*w.delay)+w.delay+excused, 5*w.delay)
 }
 
 // observe counts a request that has moved n bytes. It may lower the estimate only if the broker had no reason to hold it.

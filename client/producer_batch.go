@@ -29,11 +29,12 @@ type batch struct {
 	plan   sendPlan
 	full   bool // it takes no more messages
 	// closes is the value of Producer.clock from which it takes no more. Its messages share the deadline of the first.
-	closes   int64
-	suspect  bool  // its messages were in a batch that a broker has rejected
-	accepted int64 // asynchronous sends that its end adds to lane.finished
-	blocks   bool  // see lane.blocked
-	began    windowMark
+	closes    int64
+	suspect   bool  // its messages were in a batch that a broker has rejected
+	throttled bool  // it has waited for a quota
+	accepted  int64 // asynchronous sends that its end adds to lane.finished
+	blocks    bool  // see lane.blocked
+	began     windowMark
 
 	items *[]byte   // the body of the request; from package buffers
 	keys  []keyTail // of the messages

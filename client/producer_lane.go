@@ -395,11 +395,7 @@ func (l *lane) ended(b *batch, res *SendResult, err error) {
 	l.mu.Lock()
 	l.waiting = slices.Insert(l.waiting, 0, again...)
 	l.backlog.Add(int64(len(again)))
-	if o := l.outlet.Load(); o.topic != "" {
-		for _, waiting := range l.waiting {
-			waiting.moveTo(o)
-		}
-	}
+	l.followQuota(res != nil)
 	if l.finished += finished; l.finished == l.accepted {
 		l.passed.Store(false)
 	}

@@ -86,6 +86,25 @@ func (l *lane) separate() {
 	l.outlet.Store(p.outlets[key])
 }
 
+// followQuota updates the waiting batches after a request has ended. The backlog that a quota has caused may outlast it, so its
+// timeout begins again with each stored request. The caller holds mu.
+func (l *lane) followQuota(stored bool) {
+	o := l.outlet.Load()
+	if o.topic == "" {
+		return
+	}
+	now := time.Now()
+	throttled := l.p.throttled(o, now)
+	deadline := now.Add(l.p.opt.Timeout)
+	for _, b := range l.waiting {
+		b.moveTo(o)
+		b.throttled = b.throttled || throttled
+		if b.throttled && stored {
+			b.call.deadline = deadline
+		}
+	}
+}
+
 // moveTo counts a waiting batch at o.
 func (b *batch) moveTo(o *outlet) {
 	if b.outlet == o {

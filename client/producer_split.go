@@ -20,6 +20,7 @@ func (b *batch) divide(pieceOf func(i int, item []byte) int) (pieces []*batch) {
 			piece.outlet = b.outlet
 			piece.plan = b.plan
 			piece.suspect = b.suspect
+			piece.throttled = b.throttled
 			piece.full = true
 			piece.call.deadline = b.call.deadline
 			pieces = append(pieces, piece)

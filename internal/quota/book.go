@@ -41,9 +41,10 @@ type meter struct {
 	messages, bytes float64 // the balance; 0 without a limit
 	at              time.Time
 
-	responses []response // oldest first
-	lastDue   time.Time  // of the response to the newest send
-	line      []*request // oldest first
+	responses []response    // oldest first
+	lastDue   time.Time     // of the response to the newest send
+	lastDelay time.Duration // of that response
+	line      []*request    // oldest first
 
 	delayed   time.Duration
 	rejected  int64

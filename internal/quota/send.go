@@ -57,10 +57,15 @@ func (b *Book) Send(accounts Accounts, n Amount, now time.Time) (Charge, error) 
 func (m *meter) send(n Amount) time.Duration {
 	m.messages = max(m.messages, -float64(m.rates.Messages)*maxDebt.Seconds())
 	m.bytes = max(m.bytes, -float64(m.rates.Bytes)*maxDebt.Seconds())
-	// The first send in debt waits less: its client may have spent a part of its timeout on connecting.
-	longest := min(m.debt()+Patience.Seconds(), maxDelay.Seconds())
+	owed := m.debt() > 0
 	meters{m}.take(n)
-	return time.Duration(min(m.debt(), longest) * float64(time.Second))
+	// Delays grow in steps: the first sends of a client may have spent a part of their timeout on connecting.
+	longest := min(max(m.lastDelay+Patience/2, Patience), maxDelay)
+	if !owed {
+		longest = Patience
+	}
+	m.lastDelay = time.Duration(min(m.debt(), longest.Seconds()) * float64(time.Second))
+	return m.lastDelay
 }
 
 // debt returns the seconds until no balance is negative.

@@ -315,7 +315,7 @@ func quotaLargeMessage(t *testing.T, ready func()) {
 
 	f.send(t, "Large", 1, 1, 100, 0)
 	f.await(t, "ACK", 2)
-	require.Greater(t, f.waits("Large")[1], 2*time.Second)
+	require.Greater(t, f.waits("Large")[0], time.Second/2)
 	mustAdmin(t, s.namesrv, "updateTopic -t Large -a +quota.send.bytes=100MiB")
 	f.send(t, "Large", 1, 1, 100, 0)
 	f.await(t, "ACK", 3)

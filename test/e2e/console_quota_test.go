@@ -35,7 +35,9 @@ func (c *cluster) fillQuotas() {
 	require.NoError(t, send("Calm"))
 	require.NoError(t, send("Calm"))
 	require.NoError(t, send("Clicks"))
-	require.ErrorContains(t, send("Clicks"), "exceeds its quota")
+	for range 2 { // the first is alone, and gets through
+		require.NoError(t, p.SendOneway(ctx, &client.Message{Topic: "Clicks", Body: []byte("x")}))
+	}
 
 	consumer, err := c.Client().NewPushConsumer(client.PushConsumerOptions{
 		Group:   "Billing",

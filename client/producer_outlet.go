@@ -21,6 +21,8 @@ const (
 	farDepth = 8
 	// slowRate is the bytes a second that a link of unknown speed is expected to move.
 	slowRate = 128 << 10
+	// slowPatience bounds the time without progress after which a broker that returns pings counts as stalled.
+	slowPatience = 2750 * time.Millisecond
 	// limitMemory is the lifetime of a learned limit. The broker's may be raised.
 	limitMemory = time.Minute
 )
@@ -148,7 +150,7 @@ func (o *outlet) tick(now time.Time, patience time.Duration, silent bool) (activ
 	}
 	// A broker that returns pings is slow, not gone. As a stalled one it would get more messages than can leave in time.
 	if o.echoes.backSince(now.Add(-patience)) {
-		patience = max(patience, 11*o.window.delay/2)
+		patience = max(patience, min(11*o.window.delay/2, slowPatience))
 	}
 	switch {
 	case o.queued.Load() == 0:

@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	quotas "rmq/internal/quota"
 	"rmq/message"
 	"rmq/proxy/v2"
 	"rmq/remoting/protocol"
@@ -65,6 +66,12 @@ func (s *Server) SendMessage(ctx context.Context, req *v2.SendMessageRequest) (*
 		c.begins(ctx, first.Topic.ResourceNamespace, topic)
 	}
 
+	// The messages wait for a quota one by one. They leave a third of the time for storing the rest.
+	var waitsEnd time.Time
+	if deadline, ok := ctx.Deadline(); ok && len(req.Messages) > 1 {
+		waitsEnd = deadline.Add(-time.Until(deadline) / 3)
+	}
+
 	resp := &v2.SendMessageResponse{Status: statusOK}
 	failed := map[string]*v2.Status{} // by order key
 	for i, m := range req.Messages {
@@ -72,7 +79,7 @@ func (s *Server) SendMessage(ctx context.Context, req *v2.SendMessageRequest) (*
 		key := orderKey(m.SystemProperties)
 		entry := &v2.SendResultEntry{Status: failed[key]}
 		if entry.Status == nil {
-			entry, r = s.sendChecked(ctx, c, r, topic, m)
+			entry, r = s.sendChecked(ctx, c, r, topic, m, waitsEnd)
 		}
 		if key != "" && entry.Status.Code != v2.Code_OK {
 			failed[key] = entry.Status
@@ -94,13 +101,15 @@ func orderKey(p *v2.SystemProperties) string {
 	return cmp.Or(p.GetMessageGroup(), p.GetLiteTopic())
 }
 
-// sendChecked stores a message that has passed [Server.check], and returns the route for the next one.
+// sendChecked stores a message that has passed [Server.check], and returns the route for the next one. No quota delays it
+// beyond waitsEnd, unless that is zero.
 func (s *Server) sendChecked(
 	ctx context.Context,
 	c *client,
 	r *route,
 	topic string,
 	m *v2.Message,
+	waitsEnd time.Time,
 ) (*v2.SendResultEntry, *route) {
 	if m.SystemProperties.BodyEncoding == v2.Encoding_GZIP {
 		// A small request may unpack to gigabytes, so only one of its bodies is unpacked at a time.
@@ -120,12 +129,12 @@ func (s *Server) sendChecked(
 		m = &v2.Message{Body: plain.Bytes(), UserProperties: m.UserProperties, SystemProperties: m.SystemProperties}
 	}
 
-	entry := s.sendOne(ctx, c, r, topic, m)
+	entry := s.sendOne(ctx, c, r, topic, m, waitsEnd)
 	code := entry.Status.Code
 	if code == v2.Code_BAD_REQUEST || code == v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE {
 		// The topic may have fewer queues or another type by now. Nothing was stored, so a second attempt is safe.
 		if newer, err := s.find(ctx, c, topic, 0); err == nil {
-			return s.sendOne(ctx, c, newer, topic, m), newer
+			return s.sendOne(ctx, c, newer, topic, m, waitsEnd), newer
 		}
 	}
 	return entry, r
@@ -270,6 +279,7 @@ func (s *Server) sendOne(
 	r *route,
 	topic string,
 	m *v2.Message,
+	waitsEnd time.Time,
 ) *v2.SendResultEntry {
 	p := m.SystemProperties
 	kind := kindOf(p)
@@ -294,6 +304,9 @@ func (s *Server) sendOne(
 
 	// A send that may have reached a leader is not repeated: the message could be stored twice.
 	send := sendRequest(topic, q.id, m)
+	if !waitsEnd.IsZero() {
+		send.AddInt(quotas.ExtMaxWait, max(time.Until(waitsEnd).Milliseconds(), 0))
+	}
 	resp, st := s.callLeader(ctx, c, topic, q.broker.BrokerName, false, send)
 	entry := &v2.SendResultEntry{Status: st}
 	if resp == nil || !protocol.ResponseCode(resp.Code).Stored() {

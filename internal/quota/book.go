@@ -44,6 +44,7 @@ type meter struct {
 	responses []response    // oldest first
 	lastDue   time.Time     // of the response to the newest send
 	lastDelay time.Duration // of that response
+	hurried   int64         // see maxHurried
 	line      []*request    // oldest first
 
 	delayed   time.Duration

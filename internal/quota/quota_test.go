@@ -31,7 +31,7 @@ func withBook(t *testing.T, test func(b *Book, set func(Account, Amount))) {
 
 // sendAndWait sends as a synchronous producer does.
 func sendAndWait(b *Book, to Accounts, n Amount) error {
-	c, err := b.Send(to, n, time.Now())
+	c, err := b.Send(to, n, time.Now(), maxDelay)
 	if c.Delays() {
 		responded := make(chan struct{})
 		b.Delay(&c, func() { close(responded) })
@@ -114,7 +114,7 @@ func TestOversizedSend(t *testing.T) {
 		began := time.Now()
 		require.NoError(t, sendAndWait(b, Accounts{topic}, Amount{1, 4 << 20}))
 		require.LessOrEqual(t, time.Since(began), Patience+tick)
-		_, err := b.Send(Accounts{topic}, Amount{1, 1}, time.Now()) // its response waits
+		_, err := b.Send(Accounts{topic}, Amount{1, 1}, time.Now(), maxDelay) // its response waits
 		require.NoError(t, err)
 		for range 5 {
 			require.EqualError(t, sendAndWait(b, Accounts{topic, alice}, Amount{1, 1}),
@@ -123,7 +123,7 @@ func TestOversizedSend(t *testing.T) {
 		set(topic, Amount{Bytes: 100 << 20})
 		require.NoError(t, sendAndWait(b, Accounts{topic, alice}, Amount{1, 1}))
 
-		c, err := b.Send(Accounts{topic}, Amount{1, 1 << 30}, time.Now())
+		c, err := b.Send(Accounts{topic}, Amount{1, 1 << 30}, time.Now(), maxDelay)
 		require.NoError(t, err)
 		b.Refund(&c)
 		require.NoError(t, sendAndWait(b, Accounts{topic}, Amount{1, 1}))
@@ -207,5 +207,16 @@ func TestCheck(t *testing.T) {
 	for _, value := range []string{"", "0", "-1", "1.5", "10k", "ten", "99999999999999999999"} {
 		require.ErrorContains(t, Check("quota.send.messages", value, TopicSend), "use a whole number of messages", value)
 		require.Zero(t, TopicSend.Rates(map[string]string{"quota.send.messages": value}), value)
+	}
+}
+
+// Proves that a send keeps its own limit of the delay, and that a client cannot evade its quota with that.
+func TestSendWithin(t *testing.T) {
+	b := &Book{Rates: func(Account) Amount { return Amount{Bytes: 1024} }}
+	now := time.Now()
+	for i := range 8 {
+		c, err := b.Send(Accounts{{TopicSend, "T"}}, Amount{1, 1 << 20}, now, 0)
+		require.NoError(t, err)
+		require.Equal(t, i < 7, c.due.IsZero(), "send %d", i)
 	}
 }

@@ -10,7 +10,15 @@ const (
 	maxDelay = 2500 * time.Millisecond
 	// maxDebt bounds the debt that a send takes over. Batches above maxDelay would pile it up for as long as they come.
 	maxDebt = 10 * time.Second
+	// maxHurried bounds the bytes of the sends in a row whose delays are cut short, each with hurriedCost more than its body. Any
+	// client can ask for that, and must not get much more than by one large batch.
+	maxHurried  = 8 << 20
+	hurriedCost = 64
 )
+
+// ExtMaxWait is the ext field of a send with the milliseconds for which a quota may delay it. The proxy sets it for the
+// messages of a gRPC batch, which share one deadline.
+const ExtMaxWait = "rmqMaxQuotaWait"
 
 // Charge records the cost of a send. A send without a quota has the zero value.
 type Charge struct {
@@ -28,7 +36,8 @@ type response struct {
 
 // Send charges a send, whatever its size. It charges nothing and returns an [ExceededError] if a quota is in debt for more
 // than [Patience] while an earlier response waits for it. So a lone synchronous producer is never rejected.
-func (b *Book) Send(accounts Accounts, n Amount, now time.Time) (Charge, error) {
+// The response waits no longer than limit; later sends wait for the rest.
+func (b *Book) Send(accounts Accounts, n Amount, now time.Time, limit time.Duration) (Charge, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	all := b.metersOf(accounts, now)
@@ -43,7 +52,7 @@ func (b *Book) Send(accounts Accounts, n Amount, now time.Time) (Charge, error) 
 		if m == nil {
 			continue
 		}
-		delay := m.send(n)
+		delay := m.shorten(m.send(n), limit, n)
 		m.lastDue = now.Add(delay)
 		if delay > 0 && m.lastDue.After(c.due) {
 			c.slowest = ExceededError{m.Account, m.rates}
@@ -66,6 +75,19 @@ func (m *meter) send(n Amount) time.Duration {
 	}
 	m.lastDelay = time.Duration(min(m.debt(), longest.Seconds()) * float64(time.Second))
 	return m.lastDelay
+}
+
+// shorten returns the delay of a send within its limit, as far as maxHurried allows.
+func (m *meter) shorten(delay, limit time.Duration, n Amount) time.Duration {
+	m.hurried += n.Bytes + n.Messages*hurriedCost
+	switch {
+	case limit >= min(delay, Patience):
+		delay = min(delay, limit)
+	case m.hurried <= maxHurried:
+		return max(limit, 0)
+	}
+	m.hurried = 0
+	return delay
 }
 
 // debt returns the seconds until no balance is negative.

@@ -1,7 +1,9 @@
 package produce
 
 import (
+	"strconv"
 	"strings"
+	"time"
 
 	"rmq/broker/internal/reject"
 	"rmq/internal/quota"
@@ -30,8 +32,14 @@ func (svc *Service) charge(op *sendOp, req *protocol.Command, h *protocol.SendHe
 			n.Bytes += int64(len(body))
 		}
 	}
+	limit := time.Hour
+	if text := req.GetString(quota.ExtMaxWait); text != "" {
+		if millis, err := strconv.ParseInt(text, 10, 32); err == nil {
+			limit = time.Duration(millis) * time.Millisecond
+		}
+	}
 	var err error
-	if op.charge, err = svc.meta.Quotas.Send(accounts, n, op.began); err != nil {
+	if op.charge, err = svc.meta.Quotas.Send(accounts, n, op.began, limit); err != nil {
 		return reject.New(protocol.ResponseFlowControl, err.Error())
 	}
 	return nil

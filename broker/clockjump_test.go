@@ -152,6 +152,7 @@ func TestClockSteps(t *testing.T) {
 					case "undo":
 						require.Empty(t, s.pass(0))
 						s.clock.Step(-step)
+						s.clock.Pass(time.Second)
 						s.send("T", 0, "dated")
 						require.WithinDuration(t, s.clock.Now(), time.UnixMilli(s.await("T", 0, 0).StoreTimestamp), time.Minute)
 					}
@@ -189,6 +190,17 @@ func TestLeaderWithOtherClock(t *testing.T) {
 		elect("2", second)
 		second.end()
 	}
+}
+
+// Proves that a wrong step forwards dates no message in the future, which the next leader could not undo.
+func TestStoreTimesDuringStep(t *testing.T) {
+	t.Parallel()
+	var clock steadytest.Clock
+	p := connect(t, startBroker(t, Options{Clock: clock.Now, Settings: settings(t, t.TempDir())}))
+	clock.Step(24 * time.Hour)
+	clock.Pass(time.Second)
+	p.send("T", 0, "dated")
+	require.WithinDuration(t, time.Now(), time.UnixMilli(p.await("T", 0, 0).StoreTimestamp), time.Hour)
 }
 
 // Proves that a named time follows the corrected clock.

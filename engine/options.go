@@ -160,7 +160,7 @@ type Options struct {
 	Logger *slog.Logger     // nil: silent
 	Events EventListener    // called for flushes, rolls, stalls
 	Clock  func() time.Time // nil: time.Now
-	// StoreClock gives the store times. nil: Clock.
+	// StoreClock gives the store times. nil: Clock, whose steps forwards are ignored until they have lasted for 15 minutes.
 	StoreClock func() time.Time
 	// ResetStoreTime dates new records by the clock even if the log ends with one that is over a minute ahead of it.
 	ResetStoreTime bool

@@ -92,8 +92,6 @@ func (h *History) record(now time.Time, step Step) {
 	step.ID = max(step.At, steps.last().ID+1)
 	h.table.Steps = append(slices.Clone(steps[max(len(steps)+1-maxSteps, 0):]), step)
 	h.total += step.By
-	// The record of a step back also brings store times back, which a later start could not do.
-	h.needed = h.needed || step.By < 0
 	h.anchor(now)
 }
 

@@ -66,6 +66,7 @@ func (svc *Service) Run(g *run.Group) {
 		return
 	}
 	node.GoEvery(g, "clock steps", savePeriod, func() {
+		svc.StoreClock.Now() // its patience counts from when it notices a step
 		if err := svc.Save(); err != nil {
 			svc.StoreTrouble.Log(svc.Log, "cannot save the steps of the clock, trying again", "err", err)
 		}

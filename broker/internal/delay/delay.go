@@ -41,6 +41,7 @@ func New(n *node.Node, log *tables.Log, meta *metadata.Service) *Service {
 	svc.Schedule = &ScheduleService{
 		meta:          svc.tables,
 		clock:         n.History.Now,
+		storeClock:    n.StoreClock.Now,
 		clockSteps:    n.History.Steps,
 		conf:          n.Conf,
 		log:           n.Log,

@@ -41,6 +41,7 @@ type ScheduleService struct {
 	store         node.Store
 	meta          tables.MetaLog
 	clock         func() time.Time
+	storeClock    func() time.Time
 	clockSteps    func() clockstep.Steps
 	conf          func() *conf.Config
 	host          netip.AddrPort // of this broker, in records
@@ -349,7 +350,7 @@ func (s *ScheduleService) deliverRange(ctx context.Context, level int, offset, e
 		// The queue entries of a level have the due time where others have the hash of a tag.
 		due := 0
 		next := nothingDue
-		now := s.clock()
+		now := s.storeClock()
 		for _, e := range entries {
 			wait := time.UnixMilli(e.TagsHash).Sub(now)
 			if wait > s.delays[level] {

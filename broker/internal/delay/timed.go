@@ -140,7 +140,7 @@ func (svc *Service) rewriteAge() time.Duration {
 	nearlyFull := err == nil && node.UsedRatio(u)*100 >= float64(c.DiskCleanForcibly-margin)
 	if nearlyFull {
 		if oldest := svc.Earliest(); oldest > 0 {
-			logAge := svc.Clock().Sub(time.UnixMilli(oldest))
+			logAge := svc.StoreClock.Now().Sub(time.UnixMilli(oldest))
 			age = min(age, logAge/rewriteShare)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/node"
+	"rmq/internal/steady"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -72,8 +73,12 @@ func (svc *Service) Notes() (notes []string) {
 	return notes
 }
 
-// clockNotes describes a wall clock that disagrees with the log.
+// clockNotes describes a wall clock that disagrees with store times.
 func (svc *Service) clockNotes() (notes []string) {
+	if step := svc.StoreClock.Ignored(); step != 0 {
+		notes = append(notes, fmt.Sprintf("the wall clock has stepped by %v, which store times ignore for %v: correct it if it is wrong",
+			step, steady.Patience))
+	}
 	if !svc.Serving.Load() || svc.Conf().ResetStoreTime {
 		return notes
 	}

@@ -19,6 +19,7 @@ import (
 	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/internal/sendtime"
+	"rmq/internal/steady"
 	"rmq/internal/vfs"
 	"rmq/remoting"
 )
@@ -42,6 +43,7 @@ type Node struct {
 	Log        *slog.Logger
 	Clock      func() time.Time
 	History    *clockstep.History // of Clock
+	StoreClock *steady.Clock      // for store times, and what is compared with them
 	TLS        conf.Encryption
 	StoreHost  netip.AddrPort // the address in records and message ids
 	HostMemory int64          // bytes, see the function hostMemory
@@ -88,6 +90,7 @@ func New(o Environment, log *slog.Logger, clock func() time.Time) *Node {
 		Log:        log,
 		Clock:      clock,
 		History:    clockstep.New(clock, boot, log),
+		StoreClock: steady.New(clock, log),
 		HostMemory: hostMemory(o.MemoryLimit),
 		Times:      sendtime.New(),
 		Loaded:     make(chan struct{}),

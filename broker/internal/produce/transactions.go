@@ -259,7 +259,7 @@ func (svc *Service) newTransactions() *transaction.Service {
 	return transaction.New(transaction.Options{
 		Store:  svc.Sound(),
 		Broker: TransactionHost{svc},
-		Clock:  svc.Clock,
+		Clock:  svc.StoreClock.Now,
 		Logger: svc.Log,
 	})
 }

@@ -28,7 +28,7 @@ var (
 // collects one sum for each group.
 func (svc *Service) Collect(m metrics.Scrape) {
 	type groupTopic struct{ group, topic string }
-	now := svc.Clock().UnixMilli()
+	now := svc.StoreClock.Now().UnixMilli()
 	var pairs []groupTopic
 	svc.EachConsumed(func(group, topic string) bool {
 		pairs = append(pairs, groupTopic{group, topic})

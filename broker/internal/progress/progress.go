@@ -121,7 +121,7 @@ func (svc *Service) beginOf(group, topic string, queueID int32) int64 {
 	case members == nil:
 		return low // it is not known where they would begin: count all there is
 	case from == protocol.ConsumeFromTimestamp:
-		since := svc.Clock().Add(-consumeTimestampDefault).UnixMilli()
+		since := svc.StoreClock.Now().Add(-consumeTimestampDefault).UnixMilli()
 		search := svc.OffsetByTime
 		if svc.Cold(topic, queueID, low) {
 			search = svc.Local().OffsetByTime // a scrape must not wait for the bucket

@@ -79,6 +79,7 @@ func (svc *Service) OpenStore(ctx context.Context) error {
 	o.FS = svc.Env.FS
 	o.Logger = svc.Log
 	o.Clock = svc.Clock
+	o.StoreClock = svc.StoreClock.Now
 	o.BootID = svc.Env.BootID
 	o.Rebooted = svc.Env.Rebooted
 	o.Scrub.Others = svc.scrubOwn

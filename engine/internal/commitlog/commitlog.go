@@ -94,7 +94,6 @@ type CommitLog struct {
 
 	DispatchedTime atomic.Int64                   // store time of the newest dispatched record
 	now            func() time.Time               // for store times
-	clock          *steady.Clock                  // nil with Options.StoreClock
 	Setback        atomic.Pointer[layout.Setback] // nil: there was none
 }
 
@@ -116,8 +115,7 @@ func New(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.Cache, qu
 		SyncFlush: o.Flush == SyncFlush,
 	})
 	if l.now = o.StoreClock; l.now == nil {
-		l.clock = steady.New(o.Clock)
-		l.now = l.clock.Now
+		l.now = steady.New(o.Clock, o.Logger).Now
 	}
 	l.Pages = &recycler{l: l, cpu: host.ThreadCPU, kept: keptCached, kick: make(chan struct{}, 1)}
 	l.postponed.kick = make(chan struct{}, 1)

@@ -66,7 +66,7 @@ func (l *CommitLog) placeFrame(f *Frame, need, millis int64) (room, int64, error
 	b := c.Buf[from : from+need]
 	n := f.Header + copy(b[f.Header:], f.Body)
 	if len(f.As) > 0 {
-		l.advanceTime(millis)
+		l.lastTime = max(l.lastTime, millis)
 	}
 	for _, a := range f.As {
 		rec := b[n : n+len(a.Record)]

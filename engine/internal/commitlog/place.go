@@ -145,7 +145,8 @@ func (l *CommitLog) place(a *Append, millis int64) (room, int64, error) {
 	from := c.filled.Load()
 	rec := c.Buf[from : from+need]
 
-	l.advanceTime(millis)
+	// Store times never decrease, even if the clock does: OffsetByTime searches them.
+	l.lastTime = max(l.lastTime, millis)
 	if l.put(a, rec, start) && c.bodies.Load() == from {
 		c.bodies.Store(from + need)
 	}

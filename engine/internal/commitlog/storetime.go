@@ -5,39 +5,16 @@ import (
 
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/queue"
-	"rmq/internal/steady"
 	"rmq/message"
 )
 
-// Store times do not decrease, because OffsetByTime searches them. So one record from a clock that was ahead dates all
-// later ones. After a step back, a start or a change of leader either clock may be the wrong one, and times that are too
-// early would make messages expire. So store times go back only by Options.ResetStoreTime, or when the clock returns from
-// a step forwards.
-
-// advanceTime sets the time of the next record from a reading of the clock. Called with mu held.
-func (l *CommitLog) advanceTime(millis int64) {
-	if millis != l.lastTime {
-		l.changeTime(millis)
-	}
-}
-
-func (l *CommitLog) changeTime(millis int64) {
-	switch {
-	case l.clock != nil && l.clock.TakenBack():
-		if ahead := l.ahead(l.lastTime); ahead > 0 {
-			l.lastTime = 0
-			l.o.Logger.Warn("store times are set back to the clock", "by", ahead, "why", "a step forwards was taken back")
-		}
-		fallthrough
-	case millis-l.lastTime > steady.Slack.Milliseconds():
-		millis = l.now().UnixMilli() // the reading was taken without mu, perhaps before a step back
-	}
-	l.lastTime = max(l.lastTime, millis)
-}
+// Store times never decrease, so one record from a clock that was ahead dates all later ones. A step forwards while
+// the store is open is ignored, see package steady. Across a start or a change of leader either clock may be the wrong
+// one, and times that are too early would make messages expire. So only Options.ResetStoreTime sets store times back.
 
 // ahead returns by how much a store time is ahead of the clock, or 0 if clocks may well differ by that.
 func (l *CommitLog) ahead(storeTime int64) time.Duration {
-	if d := time.UnixMilli(storeTime).Sub(l.now()); d > steady.Slack {
+	if d := time.UnixMilli(storeTime).Sub(l.now()); d > time.Minute {
 		return d.Round(time.Second)
 	}
 	return 0

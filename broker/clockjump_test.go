@@ -12,6 +12,7 @@ import (
 
 	"rmq/internal/clockstep"
 	"rmq/internal/steady/steadytest"
+	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
@@ -201,6 +202,42 @@ func TestStoreTimesDuringStep(t *testing.T) {
 	clock.Pass(time.Second)
 	p.send("T", 0, "dated")
 	require.WithinDuration(t, time.Now(), time.UnixMilli(p.await("T", 0, 0).StoreTimestamp), time.Hour)
+}
+
+// Proves that a wrong step forwards ends no wait that began before steps were recorded, as in an earlier release.
+func TestStepAfterUpgrade(t *testing.T) {
+	t.Parallel()
+	s, dir := &stepping{clock: new(steadytest.Clock)}, t.TempDir()
+	wallOnly := func() time.Time { return s.clock.Now().Round(0) }
+	s.peer = connect(t, startBroker(t, Options{Clock: wallOnly, Settings: settings(t, dir, steppingKeys...)}))
+	s.begin()
+	require.NoError(t, stopBroker(s.b))
+	s.peer = connect(t, startBroker(t, Options{Clock: s.clock.Now, Settings: settings(t, dir, steppingKeys...)}))
+	s.clock.Step(8 * time.Hour)
+	require.Empty(t, s.pass(10*time.Minute))
+	s.clock.Step(-8 * time.Hour)
+	s.end()
+}
+
+// Proves that the broker's optional properties neither reject nor lose a message whose own are near the limit.
+func TestWaitWithFullProperties(t *testing.T) {
+	t.Parallel()
+	var clock steadytest.Clock
+	p := connect(t, startBroker(t, Options{Clock: clock.Now, Settings: settings(t, t.TempDir())}))
+	for key, waitsIn := range map[string]string{"DELAY": message.TopicSchedule, "TIMER_DELAY_SEC": message.TopicTimer} {
+		p.send(key, 0, "small", key, "1", "pad", "x")
+		p.dispatched()
+		rec, err := p.b.receive.RecordAt(waitsIn, 0, 0)
+		require.NoError(t, err)
+		var small message.Record
+		require.NoError(t, message.ParseRecord(rec, &small))
+		needed := message.AppendPropertiesWithout(message.Properties(nil), small.Properties, clockstep.Property, message.PropCRC)
+		p.send(key, 0, "full", key, "1", "pad", strings.Repeat("x", message.MaxPropertiesBytes-len(needed)))
+		clock.Pass(2 * time.Second)
+		p.b.delay.ClockStepped()
+		p.await(key, 0, 0)
+		require.Equal(t, "full", string(p.await(key, 0, 1).Body))
+	}
 }
 
 // Proves that a named time follows the corrected clock.

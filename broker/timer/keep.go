@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/engine"
+	"rmq/internal/clockstep"
 	"rmq/internal/evidence"
 	"rmq/message"
 )
@@ -187,12 +188,17 @@ func (s *Service) copyOf(m *message.Record, e entry) *move {
 	// The copy has the position of its original, so that Service.delivered can match the two after a restart.
 	m.PreparedTransactionOffset = m.PhysicalOffset
 	times, _ := strconv.Atoi(string(m.Properties.Get(propRolled)))
-	copied, err := again(m, message.TopicTimer, 0, s.o.StoreHost, []string{
-		message.PropTimerOut, strconv.FormatInt(message.TimerOut(s.dueOf(m, e)), 10),
-		propRolled, strconv.Itoa(times + 1),
-	})
+	due := s.dueOf(m, e)
+	set := []string{message.PropTimerOut, strconv.FormatInt(message.TimerOut(due), 10)}
+	if due != e.due() {
+		set = append(set, clockstep.Property, waitOf(m, e, s.steps()).String())
+	}
+	copied, err := again(m, message.TopicTimer, 0, s.o.StoreHost, append(set, propRolled, strconv.Itoa(times+1)))
+	if err != nil { // the properties may have no room for the count
+		copied, err = again(m, message.TopicTimer, 0, s.o.StoreHost, set)
+	}
 	if err != nil {
-		s.o.Skipped(e.offset, err) // its delivery would need even more room for properties
+		s.o.Skipped(e.offset, err)
 		return nil
 	}
 	return &move{

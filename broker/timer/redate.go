@@ -22,10 +22,19 @@ func (s *Service) steps() clockstep.Steps {
 	return s.o.Steps()
 }
 
+// waitOf returns the wait of the record of e. It assumes one only if a copy has room to keep it.
+func waitOf(r *message.Record, e entry, steps clockstep.Steps) clockstep.Wait {
+	w := clockstep.Parse(r.Properties.Get(clockstep.Property))
+	if w.After == 0 && len(r.Properties)+clockstep.Room <= message.MaxPropertiesBytes {
+		return steps.Assume(e.due())
+	}
+	return w
+}
+
 // dueOf returns the time at which the record of e is due by the present clock.
 func (s *Service) dueOf(r *message.Record, e entry) int64 {
 	if steps := s.steps(); len(steps) > 1 {
-		if due, ok := steps.Due(clockstep.Parse(r.Properties.Get(clockstep.Property))); ok {
+		if due, ok := steps.Due(waitOf(r, e, steps)); ok {
 			return due
 		}
 	}

@@ -549,6 +549,9 @@ func (s *Service) restore(rec []byte, e entry) (*move, error) {
 	now := strconv.FormatInt(s.o.Clock().UnixMilli(), 10)
 	stored := strconv.FormatInt(r.StoreTimestamp, 10)
 	encoded, err := Restore(&r, s.o.StoreHost, s.o.Queue, propEnqueued, stored, propDequeued, now)
+	if err != nil { // the properties may have no room for the two times
+		encoded, err = Restore(&r, s.o.StoreHost, s.o.Queue)
+	}
 	if err != nil {
 		return nil, err
 	}

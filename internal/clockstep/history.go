@@ -92,6 +92,7 @@ func (h *History) record(now time.Time, step Step) {
 	step.ID = max(step.At, steps.last().ID+1)
 	h.table.Steps = append(slices.Clone(steps[max(len(steps)+1-maxSteps, 0):]), step)
 	h.total += step.By
+	h.needed = h.needed || step.By > 0 // for the waits of [Steps.Assume]
 	h.anchor(now)
 }
 

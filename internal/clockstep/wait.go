@@ -14,6 +14,9 @@ import (
 // Property has the [Wait] of a message, until that is delivered.
 const Property = "__RMQ_WAIT"
 
+// Room is the most that [Property] adds to the properties of a message. A message without that room waits without it.
+const Room = len(Property) + 4*len("1234567890.") + 1
+
 // Patience is the longest time for which a step forwards delays a message beyond the time that its producer named.
 // A wrong step is usually taken back by then.
 const Patience = 15 * time.Minute
@@ -97,6 +100,15 @@ func (s Steps) last() Step {
 		return Step{}
 	}
 	return s[len(s)-1]
+}
+
+// Assume returns the wait of a message that has only a due time, such as one from an earlier release. That time counts
+// as named before all steps. The result is zero if it had passed by then.
+func (s Steps) Assume(due int64) Wait {
+	if len(s) == 0 || due <= s[0].At {
+		return Wait{}
+	}
+	return Wait{After: s[0].ID, From: s[0].At}.Until(due, 0)
 }
 
 // LastBack returns the id of the last step that has made due times earlier, or 0.

@@ -143,7 +143,11 @@ func (svc *Service) recallMessage(x *rpc.Exchange, h *protocol.RecallMessageHead
 
 	handle, err := parseRecallHandle(h.Handle)
 	now := svc.History.Now()
-	if due, ok := svc.History.Steps().Due(handle.wait); ok {
+	steps := svc.History.Steps()
+	if handle.wait.After == 0 {
+		handle.wait = steps.Assume(handle.due)
+	}
+	if due, ok := steps.Due(handle.wait); ok {
 		handle.due = due
 	}
 	left := time.UnixMilli(handle.due).Sub(now)

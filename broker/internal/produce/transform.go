@@ -35,13 +35,14 @@ func (svc *Service) delayLevels(delays []time.Duration) sendTransform {
 	}
 }
 
-// setWaiting is [node.Draft.Replace] for a message that begins to wait. It adds d.Wait.
+// setWaiting is [node.Draft.Replace] for a message that begins to wait. It adds d.Wait if there is room.
 func (svc *Service) setWaiting(d *node.Draft, pairs ...string) {
-	if d.Wait.After != 0 {
-		svc.History.Need()
-		pairs = append(pairs, clockstep.Property, d.Wait.String())
-	} else if d.Properties.Get(clockstep.Property) != nil {
+	if d.Properties.Get(clockstep.Property) != nil {
 		d.Remove(clockstep.Property) // that of an earlier wait
 	}
 	d.Replace(pairs...)
+	if d.Wait.After != 0 && len(d.Properties)+clockstep.Room <= message.MaxPropertiesBytes {
+		svc.History.Need()
+		d.Properties = message.AppendProperty(d.Properties, clockstep.Property, d.Wait.String())
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"rmq/broker/internal/receive"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/steady/steadytest"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -210,14 +211,15 @@ func TestDeadLetterWithFullProperties(t *testing.T) {
 // Proves that the next leader leaves a message with its living client if the answer had time to arrive.
 func TestOldDeliveryIsNotDoubted(t *testing.T) {
 	t.Parallel()
-	var clock movedClock
+	var clock steadytest.Clock
 	dir := t.TempDir()
-	b := startBroker(t, Options{Settings: settings(t, dir), Clock: clock.now})
+	b := startBroker(t, Options{Settings: settings(t, dir), Clock: clock.Now})
 	p := connect(t, b)
+	clock.Step(time.Hour) // store times stay behind
 	p.send("t", 0, "0")
 	p.dispatched()
 	require.Len(t, p.pop(popRequest("g", "t", 0, 0, "holdFor=c1", "attemptId=a")), 1)
-	clock.move(receive.PopAnswer + time.Second)
+	clock.Pass(receive.PopAnswer + time.Second)
 	b.mux.Conns.Range(func(k, _ any) bool { // connections measure the age of their answers by the real clock
 		cs := b.receive.Conns.Of(k.(*rpc.Conn))
 		cs.Mu.Lock()
@@ -228,9 +230,9 @@ func TestOldDeliveryIsNotDoubted(t *testing.T) {
 	b.receive.Pops.Confirm()
 	require.NoError(t, stopBroker(b))
 
-	p = connect(t, startBroker(t, Options{Settings: settings(t, dir), Clock: clock.now}))
+	p = connect(t, startBroker(t, Options{Settings: settings(t, dir), Clock: clock.Now}))
 	p.beat("c1", "g", "t")
-	clock.move(receive.PopDoubt + time.Second)
+	clock.Pass(receive.PopDoubt + time.Second)
 	require.Empty(t, p.pop(popRequest("g", "t", 0, 0)))
 }
 

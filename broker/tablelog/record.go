@@ -46,6 +46,7 @@ func (h *head) newest(offset int64) int64 {
 func encode(
 	host netip.AddrPort,
 	queue int32,
+	born int64,
 	h head,
 	text []byte,
 ) (rec []byte, tag int64, err error) {
@@ -59,13 +60,14 @@ func encode(
 	crc := crc32.ChecksumIEEE(body)
 	sum := strconv.FormatUint(uint64(crc), 36)
 	rec, err = message.AppendRecord(nil, &message.Message{
-		Topic:      Topic,
-		QueueID:    queue,
-		BornHost:   host,
-		StoreHost:  host,
-		Body:       body,
-		CRCSlot:    true,
-		Properties: message.AppendProperty(message.Properties(nil), message.PropTags, sum),
+		Topic:         Topic,
+		QueueID:       queue,
+		BornTimestamp: born,
+		BornHost:      host,
+		StoreHost:     host,
+		Body:          body,
+		CRCSlot:       true,
+		Properties:    message.AppendProperty(message.Properties(nil), message.PropTags, sum),
 	})
 	return rec, message.TagHash([]byte(sum)), err
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/netip"
 	"sync"
+	"time"
 
 	"rmq/engine"
 	"rmq/engine/format"
@@ -32,6 +33,8 @@ type Options struct {
 	PartBytes int
 	// SegmentBytes is the size of a segment of the log.
 	SegmentBytes int64
+	// Clock gives the born times of records; nil: they have none.
+	Clock func() time.Time
 }
 
 const (

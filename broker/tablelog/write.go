@@ -230,11 +230,18 @@ func (t *Table) records(text []byte, whole bool) (as []*engine.Append, tag int64
 		part := text[h.Part*size:]
 		part = part[:min(len(part), size)]
 		var rec []byte
-		rec, tag, err = encode(t.o.Host, t.o.Queue, h, part)
+		rec, tag, err = encode(t.o.Host, t.o.Queue, t.born(), h, part)
 		if err != nil {
 			return nil, 0, err
 		}
 		as = append(as, &engine.Append{Record: rec, Own: true})
 	}
 	return as, tag, nil
+}
+
+func (t *Table) born() int64 {
+	if t.o.Clock == nil {
+		return 0
+	}
+	return t.o.Clock().UnixMilli()
 }

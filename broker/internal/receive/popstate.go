@@ -245,6 +245,9 @@ func (s *PopState) lastWritten() int64 {
 	if message.ParseRecord(rec, &m) != nil {
 		return 0
 	}
+	if m.BornTimestamp != 0 { // by the clock of receipts, from which store times differ after a step
+		return m.BornTimestamp
+	}
 	return m.StoreTimestamp
 }
 

@@ -101,6 +101,7 @@ func (l *Log) Open(ctx context.Context) {
 			Stored:       reject.Stored,
 			PartBytes:    TablePartBytes(o.SegmentBytes),
 			SegmentBytes: o.SegmentBytes,
+			Clock:        l.node.Clock,
 		})
 		store.Watch(tablelog.Topic, t.spec.Queue)
 	}

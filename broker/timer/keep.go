@@ -185,14 +185,15 @@ func (s *Service) copyOf(m *message.Record, e entry) *move {
 		return nil
 	}
 
+	due := s.dueOf(m, e)
+	set := []string{message.PropTimerOut, strconv.FormatInt(message.TimerOut(due), 10)}
+	if due != e.due() || m.Properties.Get(clockstep.Property) != nil {
+		set = append(set, clockstep.Property, waitOf(m, e, s.steps()).String())
+	}
+
 	// The copy has the position of its original, so that Service.delivered can match the two after a restart.
 	m.PreparedTransactionOffset = m.PhysicalOffset
 	times, _ := strconv.Atoi(string(m.Properties.Get(propRolled)))
-	due := s.dueOf(m, e)
-	set := []string{message.PropTimerOut, strconv.FormatInt(message.TimerOut(due), 10)}
-	if due != e.due() {
-		set = append(set, clockstep.Property, waitOf(m, e, s.steps()).String())
-	}
 	copied, err := again(m, message.TopicTimer, 0, s.o.StoreHost, append(set, propRolled, strconv.Itoa(times+1)))
 	if err != nil { // the properties may have no room for the count
 		copied, err = again(m, message.TopicTimer, 0, s.o.StoreHost, set)

@@ -22,9 +22,20 @@ func (s *Service) steps() clockstep.Steps {
 	return s.o.Steps()
 }
 
+// notedWait returns the wait in the record of e, unless that is for another time: an earlier release leaves the
+// property in a message that is delivered and sent again.
+func notedWait(r *message.Record, e entry) clockstep.Wait {
+	w := clockstep.Parse(r.Properties.Get(clockstep.Property))
+	isCopy := r.PreparedTransactionOffset != 0 || r.Properties.Get(propRolled) != nil
+	if w.FirstDue() == e.due() || isCopy || r.Properties.Get(message.PropTimerRecall) != nil {
+		return w
+	}
+	return clockstep.Wait{}
+}
+
 // waitOf returns the wait of the record of e. It assumes one only if a copy has room to keep it.
 func waitOf(r *message.Record, e entry, steps clockstep.Steps) clockstep.Wait {
-	w := clockstep.Parse(r.Properties.Get(clockstep.Property))
+	w := notedWait(r, e)
 	if w.After == 0 && len(r.Properties)+clockstep.Room <= message.MaxPropertiesBytes {
 		return steps.Assume(e.due())
 	}
@@ -43,7 +54,7 @@ func (s *Service) dueOf(r *message.Record, e entry) int64 {
 
 // firstDue returns the time at which the record of e was due before any step. Recalls name their messages by it.
 func firstDue(r *message.Record, e entry) int64 {
-	if w := clockstep.Parse(r.Properties.Get(clockstep.Property)); w.After != 0 {
+	if w := notedWait(r, e); w.After != 0 {
 		return w.FirstDue()
 	}
 	return e.due()

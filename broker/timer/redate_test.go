@@ -87,3 +87,22 @@ func TestSteppingClock(t *testing.T) {
 		pass(10_000)
 	})
 }
+
+// Proves that the property of an earlier wait does not end the present one.
+func TestStaleWait(t *testing.T) {
+	w := newWorld(t)
+	defer w.store.Close()
+	w.start(10, 5)
+	now := w.clock.Load()
+	w.o.Steps = func() clockstep.Steps { return clockstep.Steps{{ID: 1}, {ID: 2, At: now + 120_000, By: 120_000}} }
+	w.send("first", now+3600_000) // position 0 cannot mark a copy
+	w.send("again", now+60_000, clockstep.Property, clockstep.Wait{After: 1, From: now - 2000, For: 1000}.String())
+	w.clock.Add(120_000)
+	for range 3 { // a copy needs another run
+		w.run()
+	}
+	require.Empty(t, w.arrived(0))
+	w.clock.Add(60_000)
+	w.run()
+	require.Equal(t, []string{"again"}, w.arrived(0))
+}

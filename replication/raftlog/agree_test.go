@@ -60,18 +60,24 @@ func TestAgreeAfterRetention(t *testing.T) {
 		n.Hold(int64(i+1) * 64 << 10)
 		require.Eventually(t, func() bool { n.DeleteExpired(); return n.Min() == int64(i+1)*64<<10 }, patience, 5*time.Millisecond)
 	}
-	lead.agree(lead.prop.current())
+	// A leader repeats a comparison whose response was late.
+	agreeUntil := func(done func() bool) {
+		require.Eventually(t, func() bool {
+			lead.agree(lead.prop.current())
+			return done()
+		}, patience, 5*time.Millisecond)
+	}
 	for _, f := range c.followers() {
-		first := max(lead.logs.Start().Index, f.logs.Start().Index) + 1
-		require.GreaterOrEqual(t, lead.agreed[raft.ServerID(f.id.ID)], first+agreeEntries-1, "compared with %s, from %d on", f.id.ID, first)
+		agreeUntil(func() bool {
+			return lead.agreed[raft.ServerID(f.id.ID)] >= max(lead.logs.Start().Index, f.logs.Start().Index)+agreeEntries
+		})
 	}
 	require.Nil(t, differs.Load())
 
 	clear(lead.agreed)
 	f := c.followers()[0]
 	c.rewrite(f, max(lead.logs.Start().Index, f.logs.Start().Index)+agreeEntries/2)
-	lead.agree(lead.prop.current())
-	require.NotNil(t, differs.Load())
+	agreeUntil(func() bool { return differs.Load() != nil })
 	require.Contains(t, *differs.Load(), "differ between")
 
 	id := lead.o.SelfID

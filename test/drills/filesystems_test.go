@@ -101,7 +101,7 @@ func smallStore(disk string, more ...string) []string {
 	}, more...)
 }
 
-// loadedBroker starts a single broker on disk, and sends it some messages of 16 KiB.
+// loadedBroker starts a single broker on disk, and each of two producers sends it messages of 16 KiB.
 func loadedBroker(t *testing.T, disk string, messages int64, flags ...string) (*node, *load) {
 	t.Helper()
 	c := newCluster(t, 1, []string{"conf/single/broker.conf"}, smallStore(disk, flags...)...)
@@ -231,7 +231,7 @@ func TestFileSystemSharedBlocks(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			disk := mountImage(t, kind, 512)
-			b, _ := loadedBroker(t, disk, 4000)
+			b, _ := loadedBroker(t, disk, 2500)
 			deleted := func() float64 { return metric(t, b, "rmq_log_removed_bytes_total", `forced="true"`) / smallSegment }
 			stopped := func() bool { return metric(t, b, "rmq_early_deletion_stopped", "") == 1 }
 			command(t, "cp", "-a", share, disk+"/store/commitlog", disk+"/backup")

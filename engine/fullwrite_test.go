@@ -61,3 +61,21 @@ func writeOnFullDisk(t *testing.T, flush FlushMode, write WriteMode) {
 	check(t, s, all)
 	require.NoError(t, s.Close())
 }
+
+// Proves that appends resume after the next segment has found no room, although the pace of its zeros would wait for appends.
+func TestResumeEarlyInSegment(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		fsys := vfstest.NewFaulty(vfstest.NewHeap(), vfstest.Rule{Op: vfs.OpAllocate, Match: "*/prepared/*1048576", Err: syscall.ENOSPC})
+		o := small(fsys, "/s")
+		o.Flush = SyncFlush
+		o.SegmentBytes = 1 << 20
+		s := open(t, o)
+		fill(t, s, 1, 1)
+		time.Sleep(2 * time.Second) // virtual
+		require.ErrorAs(t, s.Refusal(), new(*SpaceError))
+		fsys.Clear()
+		time.Sleep(2 * time.Second)
+		require.NoError(t, s.Refusal())
+		require.NoError(t, s.Close())
+	})
+}

@@ -267,9 +267,10 @@ func (a *Allocator) Run(ctx context.Context) error {
 			}
 		}
 
-		// hurry may still be set for the previous file. Keep it only if an append waits for this one.
+		// hurry may still be set for the previous file. Keep it only if an append waits for this one. After a failure
+		// appends are rejected until the file exists, so its zeros must not wait for the log to grow.
 		a.mu.Lock()
-		a.hurry.Store(a.urgent >= next)
+		a.hurry.Store(a.urgent >= next || a.err != nil)
 		a.mu.Unlock()
 		err := a.make(ctx, next)
 		if ctx.Err() != nil {

@@ -345,23 +345,34 @@ func TestGather(t *testing.T) {
 		p.send("U", 0, "between")
 	}
 	p.dispatched()
-	gather := func(topic string) []remoting.Range {
+	gather := func(topic string, leastRuns int) {
 		op := b.pull.PullPool.Get().(*pull.PullOp)
 		defer op.Release()
 		require.NoError(t, b.node.Store.Read(&op.Result, &engine.ReadQuery{Topic: topic, MaxCount: 32, MaxBytes: 1 << 20, InMemory: true}))
 		op.Gather(&op.Result)
 		var all []byte
-		op.Result.Each(func(rec []byte) { all = append(all, rec...) })
+		// The broker's own records, such as metadata, may split a run.
+		runs, end := 0, int64(-1)
+		op.Result.Each(func(rec []byte) {
+			all = append(all, rec...)
+			var r message.Record
+			require.NoError(t, message.ParseRecord(rec, &r))
+			if r.PhysicalOffset != end {
+				runs++
+			}
+			end = r.PhysicalOffset + int64(len(rec))
+		})
 		var got []byte
 		for _, r := range op.Ranges() {
 			got = append(got, r.Bytes...)
 		}
 		require.Equal(t, all, got)
-		return append([]remoting.Range(nil), op.Ranges()...)
+		require.GreaterOrEqual(t, runs, leastRuns)
+		require.Len(t, op.Ranges(), runs, topic)
 	}
-	require.Len(t, gather("T"), 2)
-	require.Len(t, gather("big"), 1)
-	require.Len(t, gather("mixed"), 4)
+	gather("T", 2)
+	gather("big", 1)
+	gather("mixed", 4)
 }
 
 // Pulls and sends at once: a consumer that waits for the next message gets each of them in order, once.

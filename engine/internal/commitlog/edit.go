@@ -21,8 +21,8 @@ type Editing struct {
 // Edit calls f with all locks of the log, unless the log has ended or cannot be written. The owner's locks have their places in
 // the lock order: a checkpoint flushes the log, and the dispatcher reads it. dispatcher may be nil.
 func (l *CommitLog) Edit(checkpoints, dispatcher sync.Locker, f func(*Editing) error) error {
-	defer l.pipeline.PauseWrites()() // records with an offset go to the file first, so that a truncation can copy them
-	for _, lock := range []sync.Locker{checkpoints, l.pipeline.Syncs(), dispatcher, &l.mu} {
+	defer l.pauseAll(checkpoints)() // records with an offset go to the file first, so that a truncation can copy them
+	for _, lock := range []sync.Locker{dispatcher, &l.mu} {
 		if lock != nil {
 			lock.Lock()
 			defer lock.Unlock()
@@ -152,7 +152,6 @@ func (e *Editing) dropAfter(pos int64) {
 func (l *CommitLog) Reattach(m *mappedfile.MappedFile, checkpoints sync.Locker) (bool, error) {
 	l.reattaching.Lock()
 	defer l.reattaching.Unlock()
-	changes := func() int64 { return l.Cuts.Load() + l.Overwrites.Load() }
 
 	resume := l.pauseAll(checkpoints)
 	defer func() { resume() }()
@@ -164,14 +163,19 @@ func (l *CommitLog) Reattach(m *mappedfile.MappedFile, checkpoints sync.Locker) 
 	}
 
 	// Appends have left this segment, and need not wait for its copy.
-	before := changes()
+	before := l.Edits()
 	resume()
 	resume = func() {}
 	err := l.Files.ReattachIf(m, m.End(), func() bool {
 		resume = l.pauseAll(checkpoints)
-		return changes() == before
+		return l.Edits() == before
 	})
 	return !errors.Is(err, mappedfile.ErrOther), err
+}
+
+// Edits counts the changes of bytes that were written before.
+func (l *CommitLog) Edits() int64 {
+	return l.Cuts.Load() + l.Overwrites.Load()
 }
 
 // pauseAll keeps segments from being written, synced or retired.

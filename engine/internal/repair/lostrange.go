@@ -37,11 +37,6 @@ const (
 	longBlankBytes = 64 << 10
 )
 
-// edits counts the changes of bytes that were written before.
-func (h *Healer) edits() int64 {
-	return h.log.Cuts.Load() + h.log.Overwrites.Load()
-}
-
 func (l *lostRanges) all() []lostRange {
 	if known := l.known.Load(); known != nil {
 		return *known
@@ -64,7 +59,7 @@ func (l *lostRanges) add(r lostRange) {
 // lostAt returns the known range that has pos.
 func (h *Healer) lostAt(pos int64) (lostRange, bool) {
 	for _, r := range h.lostRanges.all() {
-		if r.from <= pos && pos < r.to && r.edits == h.edits() {
+		if r.from <= pos && pos < r.to && r.edits == h.log.Edits() {
 			return r, true
 		}
 	}
@@ -118,7 +113,7 @@ func (h *Healer) measureLoss(begin, pos int64) {
 // rangeAround returns the range between the last message that begins up to pos and the next one. It ends earlier at
 // bytes that cannot be verified.
 func (h *Healer) rangeAround(begin, pos int64) lostRange {
-	r := lostRange{from: begin, edits: h.edits()}
+	r := lostRange{from: begin, edits: h.log.Edits()}
 	r.to = min(h.log.Written.Load(), h.log.SegmentEnd(pos))
 	file := h.log.FileCopy()
 	for at := begin; at < r.to; {

@@ -201,6 +201,7 @@ const (
 	RequestForwardFor      RequestCode = 930030 // FORWARD_FOR
 	RequestCancelPop       RequestCode = 930031 // CANCEL_POP
 	RequestGetQuotaUsage   RequestCode = 930032 // GET_QUOTA_USAGE
+	RequestGetHealth       RequestCode = 930036 // GET_HEALTH
 	RequestScrub           RequestCode = 930040 // SCRUB
 	RequestGiveUpObject    RequestCode = 930050 // GIVE_UP_OBJECT
 	RequestRenewBucket     RequestCode = 930051 // RENEW_BUCKET
@@ -340,6 +341,7 @@ var requestCodeNames = map[RequestCode]string{
 	RequestGetMessageState:                      "GET_MESSAGE_STATE",
 	RequestForwardFor:                           "FORWARD_FOR",
 	RequestGetQuotaUsage:                        "GET_QUOTA_USAGE",
+	RequestGetHealth:                            "GET_HEALTH",
 	RequestCancelPop:                            "CANCEL_POP",
 	RequestScrub:                                "SCRUB",
 	RequestGiveUpObject:                         "GIVE_UP_OBJECT",

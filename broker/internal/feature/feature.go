@@ -6,6 +6,7 @@ import (
 
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/health"
 	"rmq/internal/run"
 	"rmq/replication"
 )
@@ -44,6 +45,9 @@ type Feature interface {
 	Disconnect(c *rpc.Conn)
 	// Collect emits the metrics of the feature.
 	Collect(m metrics.Scrape)
+	// Conditions returns the faults that the feature has now. It is called at least once a second while the broker
+	// serves, from any goroutine, and must not wait for a disk or the network.
+	Conditions() []health.Condition
 
 	// Stop answers the requests that wait, because the broker stops.
 	Stop()
@@ -88,6 +92,9 @@ func (Base) Disconnect(*rpc.Conn) {}
 
 // Collect implements [Feature].
 func (Base) Collect(metrics.Scrape) {}
+
+// Conditions implements [Feature].
+func (Base) Conditions() []health.Condition { return nil }
 
 // Stop implements [Feature].
 func (Base) Stop() {}

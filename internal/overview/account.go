@@ -1,0 +1,113 @@
+package overview
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"rmq/internal/health"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+)
+
+// account joins the responses of all nodes, and adds the conditions that no node can report of itself.
+func account(servers, brokers []*probe) *health.Cluster {
+	brokers = withoutRemoved(brokers)
+	slices.SortFunc(brokers, func(a, b *probe) int {
+		return cmp.Or(cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(a.Broker, b.Broker), cmp.Compare(a.Addr, b.Addr))
+	})
+	all := slices.Concat(servers, brokers)
+	for _, p := range all {
+		p.readResponses()
+	}
+	if len(brokers) == 0 {
+		noteNoRoutes(servers)
+	}
+	byName := map[string][]*probe{}
+	for _, p := range brokers {
+		byName[p.Broker] = append(byName[p.Broker], p)
+	}
+	for _, replicas := range byName {
+		noteNoMaster(replicas)
+	}
+
+	c := &health.Cluster{Time: time.Now()}
+	var conditions []health.Condition
+	for _, p := range all {
+		p.Status = health.Worst(p.Conditions)
+		c.Nodes = append(c.Nodes, p.Node)
+		conditions = append(conditions, p.Conditions...)
+	}
+	c.Status = health.Worst(conditions)
+	return c
+}
+
+// withoutRemoved leaves out the departed brokers that the leader of their raft group does not count as members.
+func withoutRemoved(brokers []*probe) []*probe {
+	return slices.DeleteFunc(slices.Clone(brokers), func(p *probe) bool {
+		return !p.listed && p.err != nil && slices.ContainsFunc(brokers, func(l *probe) bool {
+			leads := l != p && l.Broker == p.Broker && l.status.Role == replication.Leader
+			return leads && l.status.Mode.Properties().Elects && !slices.ContainsFunc(l.status.Peers, p.is)
+		})
+	})
+}
+
+// readResponses sets the conditions of p that follow from its own responses.
+func (p *probe) readResponses() {
+	_, rejected := errors.AsType[*protocol.RemoteError](p.err)
+	p.Responds = p.err == nil || rejected
+	p.Conditions = []health.Condition{}
+	switch {
+	case rejected:
+		p.add(health.Unknown.New("it rejects the request for its health: %v", p.err))
+	case p.err != nil:
+		c := health.Unreachable.New("it does not respond: %v", p.err)
+		c.Since = p.departed
+		p.add(c)
+	case p.report == nil:
+		p.add(health.NotReported.New("it responds, but lists no conditions: it runs Apache RocketMQ or an earlier rmq"))
+	default:
+		p.add(p.report.Conditions...)
+	}
+}
+
+func (p *probe) add(c ...health.Condition) {
+	p.Conditions = append(p.Conditions, c...)
+}
+
+// escalate gives p, which does not respond, the severity and the effect of what its absence causes.
+func (p *probe) escalate(caused health.Condition) {
+	p.Conditions[0].Severity = caused.Severity
+	p.Conditions[0].Effect = caused.What + ", so " + caused.Effect
+}
+
+// noteNoRoutes marks the name servers, none of which has listed a broker.
+func noteNoRoutes(servers []*probe) {
+	c := health.NoRoutes.New("no name server lists a broker of the cluster")
+	for _, p := range servers {
+		if !p.Responds {
+			p.escalate(c)
+		} else if p.err == nil {
+			p.add(c)
+		}
+	}
+}
+
+// noteNoMaster marks the nodes of one broker name if none of them leads.
+func noteNoMaster(replicas []*probe) {
+	for _, p := range replicas {
+		// A node that has rejected the request may lead.
+		if p.Responds && (p.Role == "" || p.Role == "master" || p.status.Role == replication.Leader) {
+			return
+		}
+	}
+	c := health.NoMaster.New("%s has no master or leader that responds", replicas[0].Broker)
+	for _, p := range replicas {
+		if !p.Responds {
+			p.escalate(c)
+		} else if health.Worst(p.Conditions) != health.Critical {
+			p.add(c)
+		}
+	}
+}

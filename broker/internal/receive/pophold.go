@@ -183,10 +183,15 @@ func (s *popHolds) hold(p *popCall) {
 	}
 }
 
-// more reports whether a queue of the call has messages that are new to the group or due for redelivery.
+// more reports whether a queue of the call has messages that are new to the group or due for redelivery. A held
+// call may be woken and run meanwhile, so more reads nothing that a run changes, such as ids.
 func (p *popCall) more() bool {
 	now := p.s.Now()
-	for _, id := range p.ids {
+	first, end := int32(0), p.filter.Topic.ReadQueueNums
+	if p.h.QueueID >= 0 {
+		first, end = p.h.QueueID, p.h.QueueID+1
+	}
+	for id := first; id < end; id++ {
 		if p.s.isPulled(p.h.ConsumerGroup, p.h.Topic, id) {
 			continue
 		}

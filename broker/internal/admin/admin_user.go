@@ -2,19 +2,45 @@ package admin
 
 import (
 	"bytes"
+	"encoding/json"
 	"time"
 
 	"rmq/auth"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/fingerprint"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 
 // answerUsers answers any request about users or policies on this node. It relays nothing.
 func (svc *Service) answerUsers(x *rpc.Exchange, _ *rpc.NoHeader) (err error) {
-	x.Resp, err = auth.Answer(x.Req, svc.meta.Users)
+	users := svc.meta.Users
+	var h fingerprint.Header
+	compares := protocol.RequestCode(x.Req.Code) == protocol.RequestAuthListUser && protocol.DecodeExt(x.Req, &h) == nil && h.Wanted
+	if compares && users.Required() && users.Guard.Super(x.Req) {
+		x.Resp.Body, err = svc.fingerprints()
+		return err
+	}
+	x.Resp, err = auth.Answer(x.Req, users)
 	return err
+}
+
+// fingerprints returns all users with the fingerprints of their passwords.
+func (svc *Service) fingerprints() ([]byte, error) {
+	var stored struct {
+		Users []fingerprint.User `json:"users"`
+	}
+	if err := json.Unmarshal(svc.meta.Users.Encode(), &stored); err != nil {
+		return nil, err
+	}
+	secret := svc.Conf().Node().SecretKey
+	for i := range stored.Users {
+		u := &stored.Users[i]
+		u.Fingerprint = fingerprint.Of(secret, u.Username, u.Password)
+		u.Password = ""
+	}
+	return json.Marshal(stored.Users)
 }
 
 // bySuper lets only super users change super users. It must run before the request is relayed, because the other

@@ -3,6 +3,8 @@
 //
 //	resource.go   resources and actions
 //	right.go      the right that a request needs; the request tables of broker and namesrv have one for each code
+//	system.go     the topics and groups that all users share, and those of the broker
+//	caller.go     rights to the topics that are found while a request is served
 //	bodies.go     rights of requests that name their resources in the body
 //	signature.go  signing requests, and verifying them
 //	table.go      users and their policies

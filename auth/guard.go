@@ -53,6 +53,7 @@ type Session struct {
 
 	checked *Rules // in force when the last request was checked
 	proven  bool   // that request was authenticated as key
+	limited bool   // policies applied to it
 
 	// The last sender, cached for as long as the access key and the rules stay the same.
 	rules  *Rules
@@ -115,6 +116,7 @@ func (g *Guard) Check(s *Session, right *Right, req *protocol.Command, message b
 	r := g.rules.Load()
 	s.checked = r
 	s.proven = false
+	s.limited = false
 	s.found = false
 
 	// Some requests need no sender.
@@ -148,6 +150,8 @@ func (g *Guard) Check(s *Session, right *Right, req *protocol.Command, message b
 		return nil
 	}
 
+	s.limited = true
+
 	// Finding the needs may parse the body, so it comes last.
 	needs, err := s.find(right, req)
 	if err != nil {
@@ -159,21 +163,7 @@ func (g *Guard) Check(s *Session, right *Right, req *protocol.Command, message b
 // Allowed returns nil if the user of a request that [Guard.Check] let pass may also do one of the actions with a topic.
 // The topic of some requests is found only while they are served.
 func (g *Guard) Allowed(req *protocol.Command, from netip.Addr, name []byte, oneOf Actions) *Refusal {
-	r := g.rules.Load()
-	if r.unlimited(req) {
-		return nil
-	}
-	key := req.GetString(fieldAccessKey)
-	s := Session{
-		From:  from,
-		rules: r,
-		key:   key,
-		who:   r.Table.users[key],
-	}
-	if s.who == nil {
-		return &Refusal{badKeys, "user " + key + " is gone"}
-	}
-	return s.allowed([]Need{topic(name, oneOf)})
+	return g.Caller(req, from, netip.Addr{}).CheckTopic(name, oneOf)
 }
 
 // Sender returns the user or node that sent a request which [Guard.Check] let pass, or "" if it was not authenticated.
@@ -191,14 +181,7 @@ func (g *Guard) Grants(sender string, from netip.Addr, name []byte, oneOf Action
 	if r == nil || !r.Authorize {
 		return true
 	}
-	if len(r.Nodes.Secrets(sender)) > 0 {
-		return true
-	}
-	u := r.Table.users[sender]
-	if u == nil || u.disabled {
-		return false
-	}
-	return u.super || u.allows(topic(name, oneOf), from)
+	return r.Caller(sender, from, netip.Addr{}).CheckTopic(name, oneOf) == nil
 }
 
 // Unlimited reports whether [Guard.Allowed] lets a request pass whatever it is about.
@@ -280,6 +263,9 @@ var plainName = regexp.MustCompile(`^[%|*\w-]{1,255}$`)
 // grant returns a hint with the command that gives the user the missing right. People will paste it into a shell, so it
 // is empty if a name has unusual characters.
 func (s *Session) grant(n Need) string {
+	if isBookkeeping(n.Type, n.Name) && n.Actions&onBookkeeping == 0 {
+		return ". It has the broker's own records, and is for super users only"
+	}
 	name := string(n.Name)
 	at := "-c " + s.rules.Cluster
 	if n.Type == ClusterResource {

@@ -129,6 +129,11 @@ var retryPrefix = []byte("%RETRY%")
 func topic(name []byte, oneOf Actions) Need {
 	g, ok := bytes.CutPrefix(name, retryPrefix)
 	if !ok {
+		looks := oneOf&(Sub|Get) == Sub|Get && IsShared(name)
+		creates := oneOf&Pub != 0 && string(name) == templateTopic
+		if looks || creates {
+			oneOf |= unlessDenied
+		}
 		return Need{TopicResource, name, oneOf}
 	}
 	// Consumers publish to the retry topic when they give a message back, so the right to consume is enough.
@@ -192,7 +197,9 @@ var Send = From(func(needs []Need, req *protocol.Command) ([]Need, error) {
 			if len(f.Value) == 0 {
 				break
 			}
-			return append(needs, topic(f.Value, Pub)), nil
+			need := topic(f.Value, Pub)
+			need.Actions &^= unlessDenied // that is for using the template, not for storing messages in it
+			return append(needs, need), nil
 		}
 	}
 	return nil, errors.New("the request names no topic")
@@ -201,3 +208,22 @@ var Send = From(func(needs []Need, req *protocol.Command) ([]Need, error) {
 // Pull is the right that a pull needs: to consume in the group, and from the topic unless that is the group's retry
 // topic.
 var Pull = Every(Group("consumerGroup", Sub), Topic("topic", Sub))
+
+// PullOrLook is [Pull], except for a tool that reads a queue under the group of tools. It needs no right to that group,
+// nor to a topic in which the messages of all topics wait.
+var PullOrLook = From(func(needs []Need, req *protocol.Command) ([]Need, error) {
+	needs, err := Pull.Needs(needs, req)
+	if name, _ := req.Get("consumerGroup"); err != nil || string(name) != toolsGroup {
+		return needs, err
+	}
+	ofGroup, ofTopic := &needs[len(needs)-2], &needs[len(needs)-1]
+	ofGroup.Actions |= unlessDenied
+	if ofTopic.Type == TopicResource && IsShared(ofTopic.Name) {
+		ofTopic.Actions |= unlessDenied
+	}
+	return needs, nil
+})
+
+// Route are the actions of which a user needs one for the route of a topic. Unlike elsewhere, a policy that denies one
+// of them does not override a wider one that allows another.
+const Route = Pub | Sub | Get

@@ -439,17 +439,38 @@ func (e *entry) info() protocol.PolicyEntryInfo {
 	return i
 }
 
-// allows reports whether the user has the right n from an address. If several entries match, the one with the most
-// specific resource wins, and Deny wins a tie. Default entries apply only if no custom one matches.
+// allows reports whether the user has the right n from an address.
 func (u *user) allows(n Need, from netip.Addr) bool {
-	for _, entries := range u.policies {
+	if n.Actions&Route != Route {
+		return u.decide(n, from).allowed
+	}
+	return slices.ContainsFunc([]Actions{Pub, Sub, Get}, func(one Actions) bool {
+		return u.decide(Need{n.Type, n.Name, n.Actions&^Route | one}, from).allowed
+	})
+}
+
+// verdict is the decision about one need.
+type verdict struct {
+	allowed bool
+	by      *entry // nil: no policy matches
+	kind    int    // of that policy
+}
+
+// decide finds the policy for a need. If several entries match, the one with the most specific resource wins, and Deny
+// wins a tie. Default entries apply only if no custom one matches.
+func (u *user) decide(n Need, from netip.Addr) verdict {
+	if isBookkeeping(n.Type, n.Name) {
+		n.Actions &= onBookkeeping
+	}
+	open := n.Actions&unlessDenied != 0
+	for kind, entries := range u.policies {
 		var best *entry
 		for i := range entries {
 			e := &entries[i]
 			applies := e.actions&n.Actions != 0 &&
 				e.resource.Matches(n.Type, n.Name) &&
 				e.covers(from)
-			if !applies {
+			if !applies || open && e.resource.Pattern == AnyName && e.decision == Deny {
 				continue
 			}
 			if best == nil || e.before(best) {
@@ -457,10 +478,10 @@ func (u *user) allows(n Need, from netip.Addr) bool {
 			}
 		}
 		if best != nil {
-			return best.decision == Allow
+			return verdict{allowed: best.decision == Allow, by: best, kind: kind}
 		}
 	}
-	return false
+	return verdict{allowed: open}
 }
 
 // covers reports whether e applies to requests from addr.

@@ -47,6 +47,7 @@ func TestSendQuota(t *testing.T) {
 	for _, req := range []*protocol.Command{
 		sendRequest("T", 0, "plain"),
 		sendRequest("T", 0, "delayed", "DELAY", "1"),
+		sendRequest("%RETRY%G", 0, "as a retry", "RETRY_TOPIC", "T"),
 		batchRequest(t, 2, 10, nil),
 	} {
 		require.Contains(t, p.refused(req, protocol.ResponseFlowControl), "the topic T exceeds its quota of quota.send.bytes=1024")
@@ -54,8 +55,8 @@ func TestSendQuota(t *testing.T) {
 	usage := p.quotaUsage()
 	require.Len(t, usage, 1)
 	usage[0].DelayedMillis = 0
-	require.Equal(t, protocol.QuotaUsage{Owner: "topic", Name: "T", Action: "send", Bytes: 1024, Rejected: 3, Limiting: true}, usage[0])
-	require.Regexp(t, `\nrmq_quota_rejected_total{[^}]*name="T"[^}]*} 3`, scraped(b))
+	require.Equal(t, protocol.QuotaUsage{Owner: "topic", Name: "T", Action: "send", Bytes: 1024, Rejected: 4, Limiting: true}, usage[0])
+	require.Regexp(t, `\nrmq_quota_rejected_total{[^}]*name="T"[^}]*} 4`, scraped(b))
 
 	p.setTopic("T", "-quota.send.bytes,+quota.send.messages=1")
 	require.NoError(t, p.conn.Start(sendCall(batchRequest(t, 1000, 10, nil), make(chan error, 1))))

@@ -151,6 +151,17 @@ func (a *Admin) ResumeTransaction(ctx context.Context, offsetID string) error {
 		return err
 	}
 	h := protocol.ResumeCheckHalfMessageHeader{MsgID: offsetID}
+	err = a.do(ctx, addr, protocol.RequestResumeCheckHalfMessage, h, nil)
+	if !hasCode(err, protocol.ResponseNoPermission) {
+		return err
+	}
+
+	// Without a topic the request needs a right to the cluster. With one, the right to that topic is enough.
+	m, unread := a.MessageByOffsetID(ctx, offsetID)
+	if unread != nil {
+		return err
+	}
+	h.Topic = m.Property(message.PropRealTopic)
 	return a.do(ctx, addr, protocol.RequestResumeCheckHalfMessage, h, nil)
 }
 

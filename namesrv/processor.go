@@ -48,7 +48,7 @@ var processors = map[protocol.RequestCode]row{
 	protocol.RequestGetNonce:             {auth.Anyone, (*NameServer).answerNonce},
 	protocol.RequestGetBrokerMemberGroup: {auth.Cluster(auth.Get), parsed((*NameServer).brokerMemberGroup)},
 
-	protocol.RequestGetRouteInfoByTopic:           {auth.Topic("topic", auth.Pub|auth.Sub|auth.Get), parsed((*NameServer).routeInfo)},
+	protocol.RequestGetRouteInfoByTopic:           {auth.Topic("topic", auth.Route), parsed((*NameServer).routeInfo)},
 	protocol.RequestGetBrokerClusterInfo:          {auth.Cluster(auth.Get), (*NameServer).clusterInfo},
 	protocol.RequestGetAllTopicListFromNameServer: {auth.Cluster(auth.Get | auth.List), (*NameServer).allTopics},
 	protocol.RequestGetTopicsByCluster:            {auth.Cluster(auth.Get | auth.List), parsed((*NameServer).topicsByCluster)},

@@ -22,7 +22,8 @@ func (svc *Service) queryMessage(x *rpc.Exchange, h *protocol.QueryMessageHeader
 		limit = c.QueryMax
 	}
 	limit = max(min(limit, c.QueryCap), 1)
-	positions, err := svc.withKey(h, limit)
+	who := svc.meta.Caller(x.Conn, x.Req)
+	positions, err := svc.withKey(who, h, limit)
 	if err != nil {
 		return err
 	}
@@ -61,7 +62,7 @@ const maxKeyEntries = 1 << 14
 // withKey returns the positions of the newest messages that match a query, limit of them at most. The index has hashes
 // and whole seconds only, and an entry for each key of a message. So withKey compares the messages themselves, and
 // reads more entries if too few are left.
-func (svc *Service) withKey(h *protocol.QueryMessageHeader, limit int) ([]int64, error) {
+func (svc *Service) withKey(who auth.Caller, h *protocol.QueryMessageHeader, limit int) ([]int64, error) {
 	for ask := limit; ; ask *= 4 {
 		named, err := svc.Store.QueryKey(h.Topic, h.Key, ask, h.BeginTimestamp, h.EndTimestamp)
 		if err != nil {
@@ -70,7 +71,7 @@ func (svc *Service) withKey(h *protocol.QueryMessageHeader, limit int) ([]int64,
 
 		all := len(named) < ask || ask >= maxKeyEntries
 		found := slices.DeleteFunc(slices.Compact(named), func(pos int64) bool {
-			return !svc.meant(h, pos)
+			return !svc.meant(who, h, pos)
 		})
 		if all || len(found) >= limit {
 			return found[max(0, len(found)-limit):], nil
@@ -79,7 +80,7 @@ func (svc *Service) withKey(h *protocol.QueryMessageHeader, limit int) ([]int64,
 }
 
 // meant reports whether the message at pos matches a query. An unreadable one does, so that the caller reports it.
-func (svc *Service) meant(h *protocol.QueryMessageHeader, pos int64) (yes bool) {
+func (svc *Service) meant(who auth.Caller, h *protocol.QueryMessageHeader, pos int64) (yes bool) {
 	r, err := svc.Store.Lookup(pos)
 	if r == nil {
 		return true
@@ -103,6 +104,7 @@ func (svc *Service) meant(h *protocol.QueryMessageHeader, pos int64) (yes bool) 
 			return
 		}
 		yes = string(uniq) == h.Key || slices.Contains(strings.Split(string(keys), " "), h.Key)
+		yes = yes && svc.meta.CheckMessage(who, &m, auth.Sub|auth.Get) == nil
 	})
 	return yes
 }
@@ -120,11 +122,13 @@ func (svc *Service) record(x *rpc.Exchange, pos int64, topic string) (full bool,
 	}
 
 	if topic != "" {
+		// The search has not checked the right to a message that it could not read.
+		who := svc.meta.Caller(x.Conn, x.Req)
 		other := false
 		r.Each(func(rec []byte) {
 			var m message.Record
 			err = message.ParseRecord(rec, &m)
-			other = string(m.Topic) != topic
+			other = string(m.Topic) != topic || svc.meta.CheckMessage(who, &m, auth.Sub|auth.Get) != nil
 		})
 		if err != nil || other {
 			return false, err

@@ -93,6 +93,14 @@ func (svc *Service) consumeDirectly(x *rpc.Exchange, h *protocol.ConsumeMessageD
 	if clientID == "" && len(members) > 0 {
 		clientID = members[0].ClientID
 	}
+	for _, ch := range members {
+		if ch.ClientID != clientID {
+			continue
+		}
+		if no := svc.meta.CheckAt(svc.clients.Caller(ch), id.Pos, auth.Sub); no != nil {
+			return no
+		}
+	}
 
 	// The broker's values replace any that the request has.
 	req := forClient(x)

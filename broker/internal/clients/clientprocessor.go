@@ -84,11 +84,18 @@ func (svc *Service) heartbeat(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		ch.Protocol = protocol.ClientGRPC
 	}
 
+	signed := x.Req.Clone()
+
 	// Register first and check hasLeft afterwards: the client may leave while this heartbeat is being served.
 	for i := range d.ConsumerDataSet {
 		consumer := &d.ConsumerDataSet[i]
 		consumer.NameEnums()
-		svc.consumerHeartbeat(ch, consumer, d.WithoutSub)
+		member := ch
+		member.admitted = &admission{heartbeat: signed}
+		for j := range consumer.SubscriptionDataSet {
+			member.admitted.topics = append(member.admitted.topics, consumer.SubscriptionDataSet[j].Topic)
+		}
+		svc.consumerHeartbeat(member, consumer, d.WithoutSub)
 		group := consumer.GroupName
 		if svc.hasLeft(x, membership{group: group}) {
 			svc.Consumers.Unregister(x.Conn, group, svc.Consumers.notifies(group))
@@ -167,12 +174,16 @@ func (svc *Service) consumerHeartbeat(ch ClientChannel, d *protocol.ConsumerData
 		}
 	}
 
+	own := h.Subscriptions
+	if !withoutSub {
+		h.Subscriptions = append(h.Subscriptions, svc.subscriptionsOfOthers(&ch, h.Group)...)
+	}
 	svc.Consumers.Register(ch, &h)
 	svc.Locks.found(h.Group, ch.ClientID)
 
 	// A pull held under the old subscription could move the group past messages that only the new one selects.
 	// If s was not stored, the group already had it or has a newer one.
-	for _, s := range h.Subscriptions {
+	for _, s := range own {
 		topic := svc.meta.Topics.Get(s.Topic)
 		if topic != nil && svc.Consumers.Subscription(h.Group, s.Topic) == s {
 			svc.OnResubscribed(h.Group, topic)

@@ -12,7 +12,6 @@ import (
 	"rmq/broker/internal/tables"
 	"rmq/engine"
 	"rmq/internal/run"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -122,6 +121,7 @@ func (svc *Service) Run(g *run.Group) {
 	node.GoEvery(g, "client-return", returnPeriod, func() {
 		svc.Locks.lose(svc.Consumers.ExpireAbsent())
 	})
+	node.GoEvery(g, "revoked-members", returnPeriod, svc.RemoveRevoked)
 	node.GoEvery(g, "lost-locks", returnPeriod, svc.freeLostLocks)
 	node.GoEvery(g, "client-expiry", expirePeriod, svc.expire)
 	node.GoEvery(g, "consumer-notices", noticePeriod, svc.Consumers.flushNotices)
@@ -214,21 +214,6 @@ func (svc *Service) mayLack() bool {
 	crashed := !r.New && !r.Clean
 	rebooted := r.Rebooted || svc.Env.Rebooted
 	return crashed && rebooted || r.Dropped != nil
-}
-
-// Grants reports whether a registered client may do one of the actions with a topic, from each of its addresses.
-func (svc *Service) Grants(ch *ClientChannel, topic []byte, oneOf auth.Actions) bool {
-	guard := &svc.meta.Users.Guard
-	from := ch.Conn.RemoteAddr().Addr()
-	if c, ok := ch.Conn.(*remoting.Conn); ok {
-		cs := rpc.StateOf(c)
-		from = cs.Source(svc.Conf())
-		claimed := cs.Claimed.Load()
-		if claimed != nil && !guard.Grants(ch.User, claimed.Addr(), topic, oneOf) {
-			return false
-		}
-	}
-	return guard.Grants(ch.User, from, topic, oneOf)
 }
 
 // NoteBegin records the first pull of a group that has committed nothing. Only members count, not a tool that inspects

@@ -39,6 +39,8 @@ type ClientChannel struct {
 	Version  int32
 	Protocol string    // "" for remoting, see [protocol.ExtProtocol]
 	Seen     time.Time // last heartbeat; guarded by the manager
+
+	admitted *admission // nil for a producer, and for a member from before a restart
 }
 
 // ConsumerTraits are the settings that members of a group report; the last one wins.
@@ -196,6 +198,9 @@ func (m *ConsumerManager) Register(ch ClientChannel, h *ConsumerHeartbeat) bool 
 func (m *ConsumerManager) join(g *ConsumerGroupInfo, ch ClientChannel) bool {
 	ch.Seen = m.clock()
 	old := g.channels[ch.Conn]
+	if old != nil && old.admitted != nil && ch.admitted != nil && ch.admitted.topics == nil {
+		ch.admitted.topics = old.admitted.topics // a heartbeat may leave out subscriptions that have not changed
+	}
 	g.channels[ch.Conn] = &ch
 	if old != nil {
 		if old.ClientID != ch.ClientID {

@@ -7,6 +7,8 @@
 //		the feature, its requests and its metrics
 //	consumermanager producermanager online
 //		who is connected, and who was before a restart
+//	rights
+//		the rights of members, and the removal of those that have lost them
 //	rebalancelock lostlocks
 //		locks on queues; those of clients that have died
 //	consumeroffset consumeroffset_replica offsetbounds

@@ -317,11 +317,7 @@ func (d *deletions) Covers(r *message.Record) bool {
 		c := d.GetBytes(topic)
 		return c != nil && c.Before.Follows(r.PhysicalOffset, r.StoreTimestamp)
 	}
-	topic := r.Topic
-	switch string(topic) {
-	case message.TopicSchedule, message.TopicTimer, names.TopicTransHalf, names.TopicTransMaxTime:
-		topic = r.Properties.Get(message.PropRealTopic)
-	}
+	topic := names.Destination(r)
 	if deleted(topic) {
 		return true
 	}

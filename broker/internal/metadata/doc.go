@@ -6,6 +6,8 @@
 //		the feature and its tables
 //	topic* subscriptiongroup groupattributes users
 //		the managers
+//	rights
+//		who may get a message that waits outside its topic
 //	configtable configload
 //		the table under topics and consumer groups; reading its file
 //	deletions retention quotas

@@ -1,21 +1,14 @@
 package metadata
 
 import (
-	"context"
-	"errors"
 	"log/slog"
 	"sync"
-	"time"
 
 	"rmq/auth"
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
-	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/tables"
-	"rmq/message"
-	"rmq/remoting"
-	"rmq/remoting/protocol"
 )
 
 // UserManager is the table of users and their rights (org.apache.rocketmq.auth). A change applies from the next request
@@ -146,50 +139,4 @@ func (m *UserManager) Change(f func(t *auth.Table) (*auth.Table, error)) error {
 		return err
 	}
 	return reject.UnlessStored(m.saver.Save())
-}
-
-// CopyWait is the time for which a follower waits for a message that its leader has just acknowledged.
-const CopyWait = 500 * time.Millisecond
-
-// Allows returns nil if the sender of a request may do one of the actions with the topic of the message at pos in the
-// log. The topic in such a request proves nothing: it may be another one, or missing.
-func (svc *Service) Allows(c *remoting.Conn, req *protocol.Command, pos int64, oneOf auth.Actions) error {
-	if svc.Users.Guard.Unlimited(req) {
-		return nil
-	}
-	if !svc.Leads() {
-		ctx, cancel := context.WithTimeout(context.Background(), CopyWait)
-		_ = svc.Store.WaitDispatchedPos(ctx, pos+1) // lookup fails if the message has not come
-		cancel()
-	}
-
-	r, err := svc.Lookup(pos)
-	defer r.Release()
-	if errors.Is(err, ErrDeleted) {
-		return nil // no request can read or store it
-	}
-	if err != nil {
-		return NoMessageAt(pos, err)
-	}
-
-	var no *auth.Refusal
-	r.Each(func(rec []byte) {
-		var m message.Record
-		if err = message.ParseRecord(rec, &m); err != nil {
-			return
-		}
-
-		// The message of a transaction waits in a system topic, but the rights of its real topic apply.
-		topic := m.Topic
-		real := m.Properties.Get(message.PropRealTopic)
-		inTransaction := string(topic) == names.TopicTransHalf || string(topic) == names.TopicTransMaxTime
-		if inTransaction && len(real) > 0 {
-			topic = real
-		}
-		no = svc.Users.Guard.Allowed(req, rpc.StateOf(c).Source(svc.Conf()), topic, oneOf)
-	})
-	if no != nil {
-		return reject.Errorf(protocol.ResponseNoPermission, "%s", no.Remark)
-	}
-	return err
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/auth"
 	"rmq/broker/internal/reject"
 	"rmq/broker/tablelog"
 	"rmq/broker/transaction"
@@ -98,6 +99,25 @@ func IsRetryTopic(topic string) bool {
 // IsDLQTopic reports whether a topic has a consumer group's dead letters.
 func IsDLQTopic(topic string) bool {
 	return strings.HasPrefix(topic, message.DLQPrefix)
+}
+
+// IsOfGroup reports whether a topic has a consumer group's retries or dead letters.
+func IsOfGroup[T string | []byte](topic T) bool {
+	has := func(prefix string) bool {
+		return len(topic) >= len(prefix) && string(topic[:len(prefix)]) == prefix
+	}
+	return has(message.RetryPrefix) || has(message.DLQPrefix)
+}
+
+// Destination returns the topic in which consumers find a message: its topic, unless it waits for its time or for the end
+// of its transaction.
+func Destination(m *message.Record) []byte {
+	if auth.IsShared(m.Topic) {
+		if topic := m.Properties.Get(message.PropRealTopic); len(topic) > 0 {
+			return topic
+		}
+	}
+	return m.Topic
 }
 
 // CanSendTo reports whether clients may send to a topic.

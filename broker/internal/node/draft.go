@@ -92,8 +92,11 @@ func RetryDraft(m *message.Record) Draft {
 		Properties:     m.Properties,
 	}}
 	set := []string{message.PropWait, "false"}
-	if len(m.Properties.Get(names.PropRetryTopic)) == 0 {
-		set = append(set, names.PropRetryTopic, string(m.Topic))
+	// The property decides who may read the copy. In an ordinary topic it is only the producer's word, or is left over
+	// from a retry that an application has passed on.
+	topic := names.Destination(m)
+	if !names.IsOfGroup(topic) || len(m.Properties.Get(names.PropRetryTopic)) == 0 {
+		set = append(set, names.PropRetryTopic, string(topic))
 	}
 	if len(m.Properties.Get(names.PropOriginMessageID)) == 0 {
 		set = append(set, names.PropOriginMessageID, m.ID().String())

@@ -8,6 +8,8 @@
 //		sends; batches; those that may block; lite topics and priorities
 //	turns sendquota
 //		when the sends of a client go to the store, and whose are rejected; quotas
+//	rights
+//		the rights that a send needs beyond that to its topic
 //	sendtime
 //		where sends spend their time, for the metrics and the benchmark
 //	transform uniqkey recall

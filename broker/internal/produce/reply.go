@@ -62,6 +62,7 @@ func (r *replies) serve(cs *sendConn, req *protocol.Command) {
 		r.svc.refuseSend(cs, req, no)
 		return
 	}
+	cs.dropClaimedHost(req, &h)
 
 	select {
 	case r.slots <- struct{}{}:

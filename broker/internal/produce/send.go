@@ -189,6 +189,7 @@ func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
 		svc.refuseSend(cs, req, reject.New(protocol.ResponseSystemError, err.Error()))
 		return
 	}
+	cs.dropClaimedHost(req, h)
 	if cs.parking.Load() {
 		cs.park(req)
 		return
@@ -196,6 +197,10 @@ func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
 
 	led := svc.Leads()
 	topic, no := svc.checkSend(cs, h)
+	if cs.needsMoreRights(h, topic) {
+		cs.park(req)
+		return
+	}
 	if no != nil {
 		switch {
 		case svc.forward(cs, req, h):

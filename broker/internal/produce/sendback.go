@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"strconv"
 
-	"rmq/auth"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
@@ -37,8 +36,8 @@ const FirstRetryLevel = 3
 func (svc *Service) sendBack(c *remoting.Conn, req *protocol.Command) *protocol.Command {
 	pos, err := strconv.ParseInt(req.GetString("offset"), 10, 64)
 	if err == nil {
-		if no := svc.meta.Allows(c, req, pos, auth.Sub); no != nil {
-			return reject.Of(no).Answer(req)
+		if no := svc.checkSendBack(svc.meta.Caller(c, req), req.GetString("group"), pos); no != nil {
+			return no.Answer(req)
 		}
 	}
 	if resp := svc.mux.AskLeader(req); resp != nil {

@@ -119,7 +119,7 @@ func (svc *Service) createTopics(cs *sendConn, reqs []*protocol.Command) {
 			continue
 		}
 		topic, no := svc.checkSend(cs, &h)
-		if topic == nil && no == nil {
+		if topic == nil && no == nil && svc.checkRights(svc.meta.Caller(cs.Wire, req), req, &h) == nil {
 			wish := metadata.TopicWish{
 				Topic:           string(h.Topic),
 				DefaultTopic:    string(h.DefaultTopic),
@@ -142,11 +142,17 @@ func (svc *Service) sendSlowly(cs *sendConn, req *protocol.Command) {
 	}()
 
 	var h protocol.SendHeader
+	if err := protocol.ParseSendHeader(req, &h); err != nil {
+		svc.refuseSend(cs, req, reject.New(protocol.ResponseSystemError, err.Error()))
+		return
+	}
+	if no := svc.checkRights(svc.meta.Caller(cs.Wire, req), req, &h); no != nil {
+		svc.refuseSend(cs, req, no)
+		return
+	}
+
 	led := svc.Leads()
 	op, no := func() (*sendOp, *reject.Error) {
-		if err := protocol.ParseSendHeader(req, &h); err != nil {
-			return nil, reject.New(protocol.ResponseSystemError, err.Error())
-		}
 		found, no := svc.checkSend(cs, &h)
 		if no != nil {
 			return nil, no

@@ -55,9 +55,10 @@ type PullParams struct {
 	sub      *protocol.SubscriptionData // the group's subscription when the pull came; nil if it had none
 	began    time.Time
 	rules    *auth.Rules // the rules of access control that admitted the pull
-	user     string      // whose quota applies
-	beyond   bool        // the offset is outside this node's copy: the pull waits for a leader, not for records
-	led      bool        // this node led when the pull came
+	Caller   auth.Caller
+	user     string // whose quota applies
+	beyond   bool   // the offset is outside this node's copy: the pull waits for a leader, not for records
+	led      bool   // this node led when the pull came
 }
 
 // Wants reports whether a record with this hash in its queue entry may match the tags of the pull.
@@ -90,6 +91,7 @@ type PullOp struct {
 	property filter.Lookup
 	rec      message.Record // scratch of accepts
 	props    message.Properties
+	screen   Screen
 	query    engine.ReadQuery
 	Result   engine.ReadResult
 	later    bool  // the client reads too slowly, and must repeat the pull
@@ -136,6 +138,7 @@ func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
 		bytes:   h.MaxMsgBytes,
 		began:   time.Now(),
 		rules:   cs.User.Rules(),
+		Caller:  cs.User.Caller(),
 		user:    cs.Sender().User,
 	}
 	if no, why := svc.checkPull(&op.PullParams, h); no != nil {
@@ -388,7 +391,7 @@ func (op *PullOp) read(inMemory bool) bool {
 	if op.Codes != nil {
 		op.query.Match = op.match
 	}
-	filtered := op.Selector != nil || svc.meta.Deletions.MayCover(op.Topic.TopicName)
+	filtered := op.Selector != nil || op.Screened() || svc.meta.Deletions.MayCover(op.Topic.TopicName)
 	if filtered {
 		op.query.Accept = op.accept
 	}
@@ -400,7 +403,9 @@ func (op *PullOp) read(inMemory bool) bool {
 		op.query.MaxScan = max(configured, requested)
 	}
 
+	op.screen = Screen{}
 	err := svc.Read(&op.Result, &op.query)
+	op.screen.End(&op.PullParams, &op.Result)
 	if inMemory && errors.Is(err, engine.ErrCold) {
 		op.Result.Release()
 		return false
@@ -493,6 +498,13 @@ func (op *PullOp) finish() {
 			MaxOffset:       r.MaxOffset,
 		}
 		op.end(protocol.ResponseSystemError, "store getMessage failed: "+op.err.Error())
+		op.Release()
+		return
+	}
+
+	if no := op.screen.Refusal; no != nil && r.Count() == 0 {
+		op.resp = protocol.PullResponse{NextBeginOffset: op.offset}
+		op.end(no.Code, no.Remark)
 		op.Release()
 		return
 	}
@@ -728,6 +740,7 @@ func (op *PullOp) Release() {
 	op.err = nil
 	op.rec = message.Record{}
 	op.props = nil
+	op.screen = Screen{}
 	op.owner.PullPool.Put(op)
 }
 

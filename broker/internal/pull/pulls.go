@@ -10,6 +10,7 @@ import (
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/run"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -27,6 +28,7 @@ type Service struct {
 	selectors   selectors
 	PullPool    sync.Pool
 	PullTrouble node.Trouble
+	stalls      run.Seldom // by group, see Screen
 }
 
 // pullConn is the state of the pulls of one connection.
@@ -53,8 +55,8 @@ func New(n *node.Node, mux *rpc.Mux, meta *metadata.Service, members *clients.Se
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	serve := func(c *rpc.Conn, req *protocol.Command) { svc.ServePull(svc.Conns.Of(c), req) }
-	m.RegisterHot(protocol.RequestPullMessage, rpc.FamilyPull, auth.Pull, serve)
-	m.RegisterHot(protocol.RequestLitePullMessage, rpc.FamilyLitePull, auth.Pull, serve)
+	m.RegisterHot(protocol.RequestPullMessage, rpc.FamilyPull, auth.PullOrLook, serve)
+	m.RegisterHot(protocol.RequestLitePullMessage, rpc.FamilyLitePull, auth.PullOrLook, serve)
 	m.Register(protocol.RequestCheckClientConfig, rpc.FamilyClient, auth.CheckClient, rpc.Handle(svc.checkClientConfig))
 }
 

@@ -47,16 +47,16 @@ func (s *selectors) get(text []byte) (*filter.Selector, error) {
 	return c.selector, c.err
 }
 
-// accepts reports whether a record matches the group's expression.
+// accepts reports whether a record is for this reader, and matches the group's expression.
 func (op *PullOp) accepts(rec []byte) bool {
 	if err := message.ParseRecord(rec, &op.rec); err != nil {
-		return true // the consumer that gets it reports the damage
+		return !op.Screened() // the consumer that gets it reports the damage
 	}
 	if op.owner.meta.Deletions.Covers(&op.rec) {
 		return false
 	}
 	op.props = op.rec.Properties
-	return op.Selector == nil || op.Selector.Match(nil, op.property)
+	return op.screen.Admits(&op.PullParams, &op.rec) && (op.Selector == nil || op.Selector.Match(nil, op.property))
 }
 
 // lookup returns a property of the record that accepts has parsed.

@@ -9,7 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"rmq/auth"
 	"rmq/broker/internal/longpoll"
+	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/pull"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
@@ -51,6 +53,7 @@ type popCall struct {
 	req    *protocol.Command
 	h      protocol.PopMessageHeader
 	filter pull.PullParams // topic, group and subscription
+	screen pull.Screen     // of the queue that is being read
 	tags   []string        // the wanted tags, see accepts
 	began  time.Time
 	poll   longpoll.Poll
@@ -67,6 +70,7 @@ type popCall struct {
 	// The result of one run, see reset.
 	begun   bool          // the group was new to a queue
 	full    *reject.Error // the group gets no new messages
+	denied  *reject.Error // a queue has stopped at a message to which the user has no right
 	queues  []*pop.Queue  // the queues that messages were taken from
 	given   []delivery    // the messages that were taken
 	alone   bool          // the answer has a message that no other may accompany
@@ -185,6 +189,7 @@ func (p *popCall) check() *reject.Error {
 	p.cs = svc.Conns.Of(rpc.StateOf(p.conn))
 	p.user = rpc.StateOf(p.conn).Sender().User
 	p.filter = svc.pull.ParamsFor(rpc.StateOf(p.conn))
+	p.filter.Caller = svc.meta.Caller(p.conn, p.req)
 	c := svc.Conf()
 	if c.BrokerPermission&protocol.PermRead == 0 {
 		remark := fmt.Sprintf("the broker[%s] pulling message is forbidden", c.BrokerIP1)
@@ -261,11 +266,13 @@ func (p *popCall) Run() {
 	for _, id := range p.ids {
 		count := p.count
 		rest := p.rest
+		p.screen = pull.Screen{}
 		if err := p.take(id); err != nil {
 			failure = err
 			svc.pull.PullTrouble.Log(svc.Log, "pop",
 				"topic", p.h.Topic, "queue", id, "group", p.h.ConsumerGroup, "err", err)
 		}
+		p.denied = cmp.Or(p.denied, p.screen.Refusal)
 		// A read from the bucket may be short. Lower priorities must not fill the response then.
 		if short := p.count > count && p.rest > rest; p.filled() || p.ranked && short {
 			break
@@ -299,6 +306,10 @@ func (p *popCall) Run() {
 func (p *popCall) endEmpty(failure error) {
 	if failure != nil {
 		p.refuseWith(reject.New(protocol.ResponseSystemError, "store getMessage failed: "+failure.Error()))
+		return
+	}
+	if p.denied != nil {
+		p.refuseWith(p.denied)
 		return
 	}
 	p.s.svc.PopHolds.hold(p)
@@ -378,6 +389,7 @@ func (p *popCall) takeBack(no *reject.Error) {
 func (p *popCall) reset() {
 	p.begun = false
 	p.full = p.overLimit()
+	p.denied = nil
 	p.queues = nil
 	p.given = nil
 	p.alone = false
@@ -541,6 +553,9 @@ func (p *popCall) again(
 		if rec == nil {
 			continue
 		}
+		if p.withholds(rec) {
+			return records, true, nil
+		}
 		if len(records) > 0 && size+len(rec) > p.mostBytes() {
 			return records, true, nil
 		}
@@ -569,6 +584,18 @@ func (p *popCall) again(
 		}
 	}
 	return records, len(ready) > n, nil
+}
+
+// withholds reports whether the user has no right to a message that was delivered before, maybe to another user.
+func (p *popCall) withholds(rec []byte) bool {
+	if !p.filter.Screened() {
+		return false
+	}
+	var m message.Record
+	_ = message.ParseRecord(rec, &m) // the store has checked it
+	no := metadata.Denied(p.s.svc.meta.CheckMessage(p.filter.Caller, &m, auth.Sub))
+	p.denied = cmp.Or(p.denied, no)
+	return no != nil
 }
 
 // redelivery reads a message that is ready. It returns nil for one that this call leaves out: it has ended, or cannot
@@ -614,12 +641,16 @@ func (p *popCall) fresh(
 		MaxBytes: p.mostBytes() - p.body.bytes,
 		Borrow:   true,
 	}
-	if p.filter.Codes != nil || p.filter.Selector != nil || p.s.svc.meta.Deletions.MayCover(q.Topic) {
+	if p.filter.Codes != nil || p.filter.Selector != nil || p.filter.Screened() || p.s.svc.meta.Deletions.MayCover(q.Topic) {
 		query.MaxScan = popScan
 		query.Match = p.filter.Wants
 		query.Accept = p.accepts
 	}
+	if p.filter.Screened() {
+		query.Match = nil // the user's tags must not move the group past the messages of others
+	}
 	err := p.s.svc.Read(r, &query)
+	p.screen.End(&p.filter, r)
 	// The records that were read before an error are still delivered.
 	if err != nil && r.Count() == 0 {
 		return records, err
@@ -670,8 +701,8 @@ func (p *popCall) accepts(rec []byte) bool {
 	var m message.Record
 	switch {
 	case message.ParseRecord(rec, &m) != nil:
-		return true // the consumer that gets it reports the damage
-	case p.s.svc.meta.Deletions.Covers(&m):
+		return !p.filter.Screened() // the consumer that gets it reports the damage
+	case p.s.svc.meta.Deletions.Covers(&m), !p.screen.Admits(&p.filter, &m):
 		return false
 	case p.filter.Selector != nil:
 		return p.filter.Selector.Match(nil, m.Properties.Get)

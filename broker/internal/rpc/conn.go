@@ -43,6 +43,14 @@ func (cs *Conn) Source(c *conf.Config) netip.Addr {
 	return s.addr
 }
 
+// ClaimedAddr returns the address in Claimed, which is not valid if there is none.
+func (cs *Conn) ClaimedAddr() netip.Addr {
+	if claimed := cs.Claimed.Load(); claimed != nil {
+		return claimed.Addr()
+	}
+	return netip.Addr{}
+}
+
 // Sender is the authenticated sender of a connection's latest request.
 type Sender struct {
 	User string // "" for a node, and without authentication

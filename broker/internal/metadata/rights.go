@@ -1,0 +1,107 @@
+package metadata
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"time"
+
+	"rmq/auth"
+	"rmq/broker/internal/names"
+	"rmq/broker/internal/reject"
+	"rmq/broker/internal/rpc"
+	"rmq/message"
+	"rmq/remoting"
+	"rmq/remoting/protocol"
+)
+
+// Caller returns the sender of a request. It may be called on any goroutine.
+func (svc *Service) Caller(c *remoting.Conn, req *protocol.Command) auth.Caller {
+	cs := rpc.StateOf(c)
+	return svc.Users.Guard.Caller(req, cs.Source(svc.Conf()), cs.ClaimedAddr())
+}
+
+// CheckMessage returns nil if who may do one of the actions with a message. A message has the rights of its own topic
+// wherever it waits. A retry or dead letter also needs the right to its place, which belongs to a consumer group:
+//
+//	SCHEDULE_TOPIC_XXXX ──REAL_TOPIC──► %RETRY%billing ──RETRY_TOPIC──► orders
+//	no right                            Group:billing                   Topic:orders
+func (svc *Service) CheckMessage(who auth.Caller, m *message.Record, oneOf auth.Actions) *auth.Refusal {
+	if !who.Limited() {
+		return nil
+	}
+	topic := names.Destination(m)
+	if no := who.CheckMessage(topic, oneOf); no != nil || !names.IsOfGroup(topic) {
+		return no
+	}
+	if own := svc.OwnTopic(topic, m.Properties); own != nil {
+		return who.CheckMessage(own, oneOf)
+	}
+	return nil
+}
+
+// OwnTopic returns the topic to which a message in a retry or dead-letter topic was first sent, or nil if it has none.
+func (svc *Service) OwnTopic(place []byte, props message.Properties) []byte {
+	if own := props.Get(names.PropRetryTopic); len(own) > 0 {
+		return own
+	}
+	// Apache's broker keeps the retries of pop consumers in %RETRY%GROUP_TOPIC, or with a plus, without the property.
+	name, isRetry := bytes.CutPrefix(place, []byte(message.RetryPrefix))
+	for i, c := range name {
+		splits := isRetry && (c == '_' || c == '+')
+		if splits && svc.Groups.GetBytes(name[:i]) != nil && svc.Topics.GetBytes(name[i+1:]) != nil {
+			return name[i+1:]
+		}
+	}
+	return nil
+}
+
+// Denied returns the response for a refusal, or nil.
+func Denied(no *auth.Refusal) *reject.Error {
+	if no == nil {
+		return nil
+	}
+	return reject.New(protocol.ResponseNoPermission, no.Remark)
+}
+
+// CopyWait is the time for which a follower waits for a message that its leader has just acknowledged.
+const CopyWait = 500 * time.Millisecond
+
+// Allows returns nil if the sender of a request may do one of the actions with the topic of the message at pos in the
+// log. The topic in such a request proves nothing: it may be another one, or missing.
+func (svc *Service) Allows(c *remoting.Conn, req *protocol.Command, pos int64, oneOf auth.Actions) error {
+	return svc.CheckAt(svc.Caller(c, req), pos, oneOf)
+}
+
+// CheckAt is [Service.CheckMessage] for the message at pos in the log.
+func (svc *Service) CheckAt(who auth.Caller, pos int64, oneOf auth.Actions) error {
+	if !who.Limited() {
+		return nil
+	}
+	if !svc.Leads() {
+		ctx, cancel := context.WithTimeout(context.Background(), CopyWait)
+		_ = svc.Store.WaitDispatchedPos(ctx, pos+1) // lookup fails if the message has not come
+		cancel()
+	}
+
+	r, err := svc.Lookup(pos)
+	defer r.Release()
+	if errors.Is(err, ErrDeleted) {
+		return nil // no request can read or store it
+	}
+	if err != nil {
+		return NoMessageAt(pos, err)
+	}
+
+	var no *auth.Refusal
+	r.Each(func(rec []byte) {
+		var m message.Record
+		if err = message.ParseRecord(rec, &m); err == nil {
+			no = svc.CheckMessage(who, &m, oneOf)
+		}
+	})
+	if no != nil {
+		return Denied(no)
+	}
+	return err
+}

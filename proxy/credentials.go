@@ -107,6 +107,17 @@ func (s *Server) login(ctx context.Context) (auth.Credentials, string) {
 	return who, ""
 }
 
+// checkRoute rejects a client whose user has no right to a topic. No request for a route reaches the broker, which checks
+// all others.
+func (s *Server) checkRoute(c *client, topic string) *v2.Status {
+	from := s.broker.Config().Source(c.host, netip.Addr{})
+	who := s.broker.Users.Guard.Rules().Caller(c.user, from, netip.Addr{})
+	if no := who.CheckTopic([]byte(topic), auth.Route); no != nil {
+		return statusf(v2.Code_UNAUTHORIZED, "%s", no.Remark)
+	}
+	return nil
+}
+
 // languages maps the languages whose names in settings differ from those of remoting.
 var languages = map[v2.Language]protocol.Language{
 	v2.Language_GOLANG:  protocol.Go,

@@ -290,6 +290,9 @@ func (s *Server) queues(
 		return nil, no
 	}
 	name := c.topicName(ctx, topic, 0)
+	if no := s.checkRoute(c, name); no != nil {
+		return nil, no
+	}
 	r, err := s.find(ctx, c, name, 0)
 	if err != nil {
 		return nil, routeRefusal(name, err)

@@ -49,6 +49,7 @@ type Conn struct {
 	state    atomic.Pointer[any]
 
 	inProcess bool                           // it needs no TLS
+	spare     *spare                         // nil unless its descriptor is from the reserve
 	client    atomic.Pointer[netip.AddrPort] // takes the place of remote, see ForwardFor
 
 	in    *inbox // the reader's; nil while it waits

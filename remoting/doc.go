@@ -26,6 +26,7 @@
 //	conn calls payload borrowed  the API of a connection: answers, requests, bodies that are not copied
 //	reader writer buffer         incoming frames; who writes when; borrowed memory
 //	account forwarded turns      limits by address and user; memory for large frames, in turns
+//	spare                        connections for nodes and tools when descriptors are short
 //	socket_linux sealed_linux    TCP by its descriptor, and the same with TLS
 //	readloop_linux hangup_linux  one read for each request; the ends of connections that this would miss
 //	stream socket_plain tls      any net.Conn; TCP on other systems and with the build tag plain; the handshake

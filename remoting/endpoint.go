@@ -45,8 +45,8 @@ type Stats struct {
 	Unsent            int64 // bytes queued now
 	Panics            int64 // requests whose serving has panicked
 
-	// Refusals: connections and requests by [ClientLimits], frames by their length or because they break the rules of
-	// the wire.
+	// Refusals: connections and requests by [ClientLimits], connections also for lack of descriptors, frames by their
+	// length or because they break the rules of the wire.
 	RefusedConns, RefusedRequests, RefusedFrames int64
 }
 
@@ -96,7 +96,8 @@ type endpoint struct {
 	accounts     map[owner]*account // with connections, or with requests of the last second
 	refusedConns int64
 	conns        []*Conn
-	past         Stats // of closed connections
+	spares       []*Conn // of those, the spare ones, oldest first
+	past         Stats   // of closed connections
 	opened       int64
 	closed       bool
 }
@@ -130,6 +131,9 @@ func (e *endpoint) add(c *Conn) error {
 	}
 	c.index = len(e.conns)
 	e.conns = append(e.conns, c)
+	if c.spare != nil {
+		e.spares = append(e.spares, c)
+	}
 	e.opened++
 	return nil
 }
@@ -144,6 +148,7 @@ func (e *endpoint) forget(c *Conn) {
 	e.conns[last] = nil
 	e.conns = e.conns[:last]
 	c.stats.addTo(&e.past)
+	e.dropSpare(c)
 	if c.home != nil {
 		e.dismiss(c)
 	}

@@ -176,6 +176,8 @@ func (c *Conn) serve() error {
 		case in.req.IsResponse():
 			responses++
 			c.answered(&in.req)
+		case c.spare != nil && !c.spare.serves(&in.req, c.ep.clock.Load()):
+			return c.rejectSpare()
 		case !c.withinRate(&in.req):
 			refused++
 			c.refuse(&in.req)

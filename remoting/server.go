@@ -173,31 +173,39 @@ func (s *Server) accept(ctx context.Context, l net.Listener, name string) {
 }
 
 func (s *Server) serve(nc net.Conn, listener string) {
-	err := host.CheckDescriptor(nc)
-	if err != nil {
+	places, err := host.SpareDescriptors(nc)
+	switch {
+	case err == nil:
+		err = s.ServeConn(nc, listener)
+	case places > 0:
+		err = s.serveConn(nc, listener, false, &spare{shortage: err})
+		s.ep.trimSpares(places)
+	default:
+		s.ep.countRejection()
 		_ = nc.Close() // nothing was read or written
-	} else if err = s.ServeConn(nc, listener); err == nil {
-		return
 	}
+	if err != nil {
+		s.ep.logRejection(addrPort(nc.RemoteAddr()), err)
+	}
+}
 
-	// Warn once a minute for each address, and not at all while the server closes.
+// logRejection warns once a minute for each address, and not at all while the server closes.
+func (e *endpoint) logRejection(peer netip.AddrPort, err error) {
 	level := slog.LevelDebug
-	from := addrPort(nc.RemoteAddr()).Addr()
-	if !errors.Is(err, ErrClosed) && s.ep.told.Due("connection "+from.String()) {
+	if !errors.Is(err, ErrClosed) && e.told.Due("connection "+peer.Addr().String()) {
 		level = slog.LevelWarn
 	}
-	s.ep.log.Log(s.ep.group.Context(), level, "connection rejected",
-		"peer", nc.RemoteAddr(), "err", err)
+	e.log.Log(e.group.Context(), level, "connection rejected", "peer", peer, "err", err)
 }
 
 // ServeConn serves a connection that the caller accepted, under the name of a listener. nc is closed in any case.
 func (s *Server) ServeConn(nc net.Conn, listener string) error {
-	return s.serveConn(nc, listener, false)
+	return s.serveConn(nc, listener, false, nil)
 }
 
 // ServeInProcess is [Server.ServeConn] for a connection whose bytes never leave the process. RequireTLS does not apply.
 func (s *Server) ServeInProcess(nc net.Conn, listener string) error {
-	return s.serveConn(nc, listener, true)
+	return s.serveConn(nc, listener, true, nil)
 }
 
 // Connect returns the client's end of a new connection within the process. The handler sees from as the address of its
@@ -219,12 +227,13 @@ type onBehalf struct {
 // RemoteAddr returns the address of the client for which the connection was made.
 func (c *onBehalf) RemoteAddr() net.Addr { return c.from }
 
-func (s *Server) serveConn(nc net.Conn, listener string, inProcess bool) error {
+func (s *Server) serveConn(nc net.Conn, listener string, inProcess bool, sp *spare) error {
 	c, err := newConn(&s.ep, nc, listener)
 	if err != nil {
 		return errors.Join(err, nc.Close())
 	}
 	c.inProcess = inProcess
+	c.spare = sp
 
 	// Close takes this lock before it waits for the group, so Go cannot come too late.
 	s.mu.Lock()

@@ -11,11 +11,17 @@ type Report struct {
 
 // Departed is a broker that was registered at a name server, and that no other has replaced.
 type Departed struct {
-	Cluster string    `json:"cluster"`
-	Broker  string    `json:"broker"`
-	ID      int64     `json:"brokerId"`
-	Addr    string    `json:"addr"`
-	Since   time.Time `json:"since"`
+	Cluster  string    `json:"cluster"`
+	Broker   string    `json:"broker"`
+	ID       int64     `json:"brokerId"`
+	Addr     string    `json:"addr"`
+	External string    `json:"external,omitempty"` // only at the external port
+	Since    time.Time `json:"since"`
+}
+
+// ForgetHeader is the header of FORGET_BROKER, which removes departed brokers from the list of a name server.
+type ForgetHeader struct {
+	Broker string `ext:"broker"` // a name or an address
 }
 
 // NameServer is the role of a name server in [Node].

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -12,9 +13,10 @@ type Severity string
 
 // The severities, from the least urgent.
 const (
-	OK       Severity = "ok"       // no fault
-	Warning  Severity = "warning"  // redundancy is lost, or service will be
-	Critical Severity = "critical" // service or messages are lost
+	OK        Severity = "ok"       // no fault
+	Unchecked Severity = "unknown"  // no fault is known, but the node cannot list its conditions
+	Warning   Severity = "warning"  // redundancy is lost, or service will be
+	Critical  Severity = "critical" // service or messages are lost
 )
 
 // rank orders severities. One of a later release counts as the most urgent.
@@ -22,10 +24,12 @@ func (s Severity) rank() int {
 	switch s {
 	case OK:
 		return 0
-	case Warning:
+	case Unchecked:
 		return 1
+	case Warning:
+		return 2
 	}
-	return 2
+	return 3
 }
 
 // Condition is a fault that lasts. [Kind.New] makes one.
@@ -38,6 +42,8 @@ type Condition struct {
 	Since    time.Time `json:"since,omitzero"` // zero: not known
 	Effect   string    `json:"effect"`         // on messages
 	Action   string    `json:"action"`
+
+	explained bool // What includes the action
 }
 
 // About returns c with a subject.
@@ -54,7 +60,7 @@ func (c Condition) Do(action string) Condition {
 
 // String returns the line of /readyz.
 func (c Condition) String() string {
-	if c.Action == "" {
+	if c.Action == "" || c.explained {
 		return c.What
 	}
 	return c.What + ": " + c.Action
@@ -83,6 +89,26 @@ func Lines(all []Condition) (reasons, notes []string) {
 	return reasons, notes
 }
 
+// The metric of conditions, which brokers and name servers export. [Series] returns the values of its labels.
+const (
+	MetricName = "rmq_condition"
+	MetricHelp = "1 for each fault that this node has now; mqadmin health describes it."
+)
+
+// Series returns each distinct kind, severity and subject.
+func Series(all []Condition) (series [][3]string) {
+	for _, c := range all {
+		labels := [3]string{string(c.Kind), string(c.Severity), strings.ToValidUTF8(c.Subject, "?")}
+		if !slices.Contains(series, labels) {
+			series = append(series, labels)
+		}
+	}
+	return series
+}
+
+// Period is the time between two updates of a [List] that nobody reads, and so the precision of its dates.
+const Period = time.Second
+
 // List records when the conditions of a node began. The zero value is usable. Safe for concurrent use.
 type List struct {
 	mu    sync.Mutex
@@ -94,13 +120,13 @@ type identity struct {
 	subject string
 }
 
-// Update takes all conditions that hold now, and returns them dated, the most urgent first. It leaves out those that
-// have not yet lasted for the patience of their kind.
-func (l *List) Update(now time.Time, found []Condition) (all []Condition) {
+// Update returns the conditions that find returns, dated, the most urgent first. It leaves out those that have not yet
+// lasted for the patience of their kind. find runs under a lock, so that an older result cannot replace a newer one.
+func (l *List) Update(now time.Time, find func() []Condition) (all []Condition) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	began := map[identity]time.Time{}
-	for _, c := range found {
+	for _, c := range find() {
 		id := identity{c.Kind, c.Subject}
 		c.Since = cmp.Or(l.began[id], c.Since, now)
 		began[id] = c.Since

@@ -3,6 +3,7 @@
 //
 //	kinds.go      the kinds of conditions: severity, effect on messages, and what to do
 //	condition.go  one condition, and the list that dates them
+//	measures.go   the rules for counters, clocks and descriptors
 //	cluster.go    the report of a node, and the account of a cluster, which overview.Health gathers
 //
 // To report a new fault of a broker, add its kind, and return it from the method Conditions of the feature that

@@ -13,6 +13,7 @@ type Kind string
 // The process and its port.
 const (
 	NotServing        Kind = "not-serving"
+	PortClosed        Kind = "port-closed"
 	NoPermission      Kind = "no-permission"
 	Unregistered      Kind = "unregistered"
 	NameServerMissing Kind = "name-server-missing"
@@ -37,6 +38,7 @@ const (
 // Disks and stored data.
 const (
 	StoreFailed          Kind = "store-failed"
+	WritesFail           Kind = "writes-fail"
 	DiskFilling          Kind = "disk-filling"
 	DiskFull             Kind = "disk-full"
 	DiskSlow             Kind = "disk-slow"
@@ -46,7 +48,6 @@ const (
 	EarlyDeletionStopped Kind = "early-deletion-stopped"
 	Corruption           Kind = "corruption"
 	CorruptionBlocks     Kind = "corruption-blocks"
-	CorruptionRepaired   Kind = "corruption-repaired"
 	MessagesSkipped      Kind = "messages-skipped"
 	ScrubOverdue         Kind = "scrub-overdue"
 )
@@ -72,11 +73,11 @@ const (
 
 // Found from outside, by the program that gathers the account of a cluster.
 const (
-	Unreachable Kind = "unreachable"
-	NoMaster    Kind = "no-master"
-	NoRoutes    Kind = "no-routes"
-	Unknown     Kind = "unknown"
-	NotReported Kind = "not-reported"
+	Unreachable    Kind = "unreachable"
+	NoMaster       Kind = "no-master"
+	NoRoutes       Kind = "no-routes"
+	ReportRejected Kind = "report-rejected"
+	NotReported    Kind = "not-reported"
 )
 
 // traits are common to the conditions of a kind.
@@ -95,6 +96,11 @@ var kinds = map[Kind]traits{
 		severity: Critical,
 		unready:  true,
 		effect:   "it takes no requests",
+	},
+	PortClosed: {
+		severity: Warning,
+		effect:   "the clients of that port are not served",
+		action:   "choose a free port, and restart the broker",
 	},
 	NoPermission: {
 		severity: Critical,
@@ -122,7 +128,7 @@ var kinds = map[Kind]traits{
 	ConnectionsFull: {
 		severity: Critical,
 		effect:   "new clients are rejected; connected ones are served",
-		action:   "raise the limit, or stop the client that leaks connections",
+		action:   "raise the limit (ulimit -n), or stop the client that leaks connections",
 	},
 	SettingsDiffer: {
 		severity: Warning,
@@ -189,6 +195,12 @@ var kinds = map[Kind]traits{
 		effect:   "sends are rejected",
 		action:   "start the broker again, it recovers what is on the disk",
 	},
+	WritesFail: {
+		severity: Critical,
+		unready:  true,
+		effect:   "sends are rejected",
+		action:   "check the disk, and see the log",
+	},
 	DiskFilling: {
 		severity: Warning,
 		effect:   "if it fills further, messages are deleted early or sends are rejected",
@@ -198,7 +210,7 @@ var kinds = map[Kind]traits{
 		severity: Critical,
 		unready:  true,
 		effect:   "sends are rejected",
-		action:   "sends resume when there is room",
+		action:   "make room; sends resume by themselves",
 	},
 	DiskSlow: {
 		severity: Warning,
@@ -214,7 +226,7 @@ var kinds = map[Kind]traits{
 	DiskFailing: {
 		severity: Critical,
 		effect:   "consumers wait for the messages that cannot be read",
-		action:   "see the kernel's log",
+		action:   "repair the disk, or give the messages up with mqadmin scrub --accept-loss",
 	},
 	EarlyDeletion: {
 		severity: Critical,
@@ -229,18 +241,13 @@ var kinds = map[Kind]traits{
 	Corruption: {
 		severity: Critical,
 		effect:   "the messages in it cannot be read from this node",
-		action:   "run mqadmin scrub, start the replica that it names, and replace the disk",
+		action:   "start all replicas, run mqadmin scrub --wait, and check the disk",
 	},
 	CorruptionBlocks: {
 		severity: Critical,
 		unready:  true,
 		effect:   "consumers get no messages after it",
-		action:   "see mqadmin scrub",
-	},
-	CorruptionRepaired: {
-		severity: Warning,
-		effect:   "nothing is lost",
-		action:   "check the disk",
+		action:   "start the replica, or give the messages up with mqadmin scrub --accept-loss",
 	},
 	MessagesSkipped: {
 		severity: Critical,
@@ -306,7 +313,7 @@ var kinds = map[Kind]traits{
 	},
 	ClockSkew: {
 		severity: Warning,
-		effect:   "timers and retention are early or late by that much",
+		effect:   "messages for a fixed time are early or late by that much",
 		action:   "synchronise the clocks with NTP",
 	},
 
@@ -325,13 +332,13 @@ var kinds = map[Kind]traits{
 		effect:   "new clients find no broker",
 		action:   "start the name servers and brokers, or correct the addresses and the cluster's name",
 	},
-	Unknown: {
+	ReportRejected: {
 		severity: Warning,
 		effect:   "its faults are not shown",
 		action:   "use a user with the right Get on the cluster, or see its /readyz",
 	},
 	NotReported: {
-		severity: OK,
+		severity: Unchecked,
 		effect:   "faults of its disks, data and certificates are not shown",
 		action:   "see its own log and metrics",
 	},
@@ -353,4 +360,11 @@ func (k Kind) New(format string, args ...any) Condition {
 		Effect:   t.effect,
 		Action:   t.action,
 	}
+}
+
+// Explained is New for a text that already includes what to do, as errors do.
+func (k Kind) Explained(what string) Condition {
+	c := k.New("%s", what)
+	c.explained = true
+	return c
 }

@@ -21,6 +21,7 @@ func account(servers, brokers []*probe) *health.Cluster {
 	for _, p := range all {
 		p.readResponses()
 	}
+	noteSkew(all)
 	if len(brokers) == 0 {
 		noteNoRoutes(servers)
 	}
@@ -60,13 +61,19 @@ func (p *probe) readResponses() {
 	p.Conditions = []health.Condition{}
 	switch {
 	case rejected:
-		p.add(health.Unknown.New("it rejects the request for its health: %v", p.err))
+		p.add(health.ReportRejected.New("it rejects the request for its health: %v", p.err))
 	case p.err != nil:
 		c := health.Unreachable.New("it does not respond: %v", p.err)
 		c.Since = p.departed
+		if !p.departed.IsZero() {
+			c.Action += "; if it was removed on purpose, run mqadmin health --forget " + p.Addr
+		}
 		p.add(c)
 	case p.report == nil:
 		p.add(health.NotReported.New("it responds, but lists no conditions: it runs Apache RocketMQ or an earlier rmq"))
+		if p.status.Role == replication.ReadOnly {
+			p.add(health.ReadOnly.New("no messages are taken: %s", p.status.Why))
+		}
 	default:
 		p.add(p.report.Conditions...)
 	}
@@ -108,6 +115,24 @@ func noteNoMaster(replicas []*probe) {
 			p.escalate(c)
 		} else if health.Worst(p.Conditions) != health.Critical {
 			p.add(c)
+		}
+	}
+}
+
+// noteSkew marks the nodes whose clocks differ from the median. The clock of this host only breaks a tie.
+func noteSkew(all []*probe) {
+	timed := slices.DeleteFunc(slices.Clone(all), func(p *probe) bool { return p.report == nil })
+	if len(timed) == 0 {
+		return
+	}
+	slices.SortFunc(timed, func(a, b *probe) int { return cmp.Compare(a.ahead, b.ahead) })
+	median := timed[len(timed)/2]
+	if lower := timed[(len(timed)-1)/2]; lower.ahead.Abs() < median.ahead.Abs() {
+		median = lower
+	}
+	for _, p := range timed {
+		if !slices.ContainsFunc(p.Conditions, func(c health.Condition) bool { return c.Kind == health.ClockSkew }) {
+			p.add(health.Skew(p.ahead-median.ahead, p.margin+median.margin, median.Addr)...)
 		}
 	}
 }

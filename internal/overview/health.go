@@ -33,6 +33,9 @@ type probe struct {
 	report *health.Report // nil if it has sent none
 	status replication.Status
 	routes protocol.ClusterInfo // of a name server
+
+	ahead  time.Duration // its clock against that of this host
+	margin time.Duration // the error of ahead
 }
 
 // Health returns the conditions of the name servers and of the brokers of one cluster, or with "" of all. It does not
@@ -90,6 +93,7 @@ func (p *probe) askBroker(ctx context.Context, a *client.Admin) error {
 
 // askReport leaves the report nil if the node does not support the request.
 func (p *probe) askReport(ctx context.Context, a *client.Admin) error {
+	sent := time.Now()
 	resp, err := a.Invoke(ctx, p.Addr, protocol.RequestGetHealth, nil, nil)
 	if err != nil || protocol.ResponseCode(resp.Code) == protocol.ResponseRequestCodeNotSupported {
 		return err
@@ -97,7 +101,14 @@ func (p *probe) askReport(ctx context.Context, a *client.Admin) error {
 	if err := resp.Err(); err != nil {
 		return err
 	}
-	return json.Unmarshal(resp.Body, &p.report)
+	var report health.Report
+	if err := json.Unmarshal(resp.Body, &report); err != nil {
+		return err
+	}
+	p.report = &report
+	p.margin = time.Since(sent) / 2
+	p.ahead = report.Time.Sub(sent.Add(p.margin))
+	return nil
 }
 
 // brokersAt returns the brokers that any of the name servers lists or has lost.
@@ -122,7 +133,7 @@ func brokersAt(servers []*probe, cluster string) (all []*probe) {
 			continue
 		}
 		for _, d := range s.report.Departed {
-			n := health.Node{Cluster: d.Cluster, Broker: d.Broker, Addr: d.Addr}
+			n := health.Node{Cluster: d.Cluster, Broker: d.Broker, Addr: cmp.Or(d.External, d.Addr)}
 			add(&probe{Node: n, id: d.ID, internal: d.Addr, departed: d.Since})
 		}
 	}

@@ -1,0 +1,71 @@
+package overview
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/internal/health"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+)
+
+// Proves what the account makes of nodes that are silent, removed, of another release, forbidden, or have a wrong clock.
+func TestAccount(t *testing.T) {
+	node := func(addr string, changes ...func(*probe)) *probe {
+		p := &probe{Node: health.Node{Broker: "a", Addr: addr, Role: "follower"}, internal: addr, listed: true, report: &health.Report{}}
+		for _, change := range changes {
+			change(p)
+		}
+		return p
+	}
+	leads := func(p *probe) {
+		peers := []replication.Peer{{ID: "n1", Client: "y"}}
+		p.status = replication.Status{Mode: replication.Raft, Role: replication.Leader, Peers: peers}
+	}
+	old := func(p *probe) { p.report = nil }
+	fails := func(err error) func(*probe) {
+		return func(p *probe) {
+			p.report = nil
+			p.Role = ""
+			p.err = err
+		}
+	}
+	silent := fails(context.DeadlineExceeded)
+	departed := func(p *probe) { p.listed = false }
+	ahead := func(p *probe) { p.ahead = 4 * time.Second }
+	far := func(p *probe) { p.margin = 3 * time.Second }
+
+	for _, c := range []struct {
+		name    string
+		brokers []*probe
+		want    string
+	}{
+		{"healthy", []*probe{node("x", leads), node("y")}, "ok"},
+		{"dead member", []*probe{node("x", leads)}, "warning y:unreachable"},
+		{"frozen member", []*probe{node("x", leads), node("y", silent)}, "warning y:unreachable"},
+		{"removed member", []*probe{node("x", leads), node("y"), node("z", silent, departed)}, "ok"},
+		{"dead leader", []*probe{node("x", silent, departed), node("y")}, "critical x:unreachable y:no-master"},
+		{"earlier release", []*probe{node("x", leads, old), node("y")}, "unknown x:not-reported"},
+		{"no right", []*probe{node("x", fails(&protocol.RemoteError{}))}, "warning x:report-rejected"},
+		{"wrong clock", []*probe{node("x", leads, ahead), node("y")}, "warning x:clock-skew"},
+		{"slow link", []*probe{node("x", leads, ahead, far), node("y")}, "ok"},
+		{"no broker", nil, "critical namesrv:no-routes"},
+	} {
+		unlisted := unlistedReplicas(c.brokers)
+		for _, p := range unlisted {
+			silent(p)
+		}
+		a := account([]*probe{node("namesrv")}, append(c.brokers, unlisted...))
+		got := string(a.Status)
+		for _, n := range a.Nodes {
+			for _, found := range n.Conditions {
+				got += fmt.Sprintf(" %s:%s", n.Addr, found.Kind)
+			}
+		}
+		require.Equal(t, c.want, got, c.name)
+	}
+}

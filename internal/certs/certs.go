@@ -19,7 +19,6 @@ import (
 	"math/big"
 	"net"
 	"os"
-	"slices"
 	"sync"
 	"time"
 
@@ -33,7 +32,8 @@ type Files struct {
 	Key   string // its private key
 	Trust string // CA certificates that the other side's must come from
 
-	// PeerTrust has the CA certificates by which other nodes verify Cert. One that they would reject gets a warning.
+	// PeerTrust has the CA certificates by which other nodes verify Cert. One that they would reject does not
+	// replace one that they accept.
 	PeerTrust, PeerTrustName string
 
 	Password string // of the private key, if it has one
@@ -42,6 +42,7 @@ type Files struct {
 	CertName, KeyName, TrustName, PasswordName string
 
 	Logger *slog.Logger // nil: none
+	Watch  *Watch       // reports the faults of these files; nil: none
 }
 
 // Server returns the configuration of a server. Without Cert it has a self-signed certificate, made when the first
@@ -56,7 +57,7 @@ func (f Files) Server(auth tls.ClientAuthType) (*tls.Config, error) {
 		}, nil
 	}
 
-	w, err := watch(f, auth)
+	w, err := watch(f, auth, x509.ExtKeyUsageServerAuth)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +86,7 @@ func Expiry(config *tls.Config) (time.Time, bool) {
 // whatever name it bears, since nodes change their addresses. With verify alone it must come from a CA that this host
 // trusts, for the name that was dialled. With neither any certificate will do.
 func (f Files) Client(verify bool) (*tls.Config, error) {
-	w, err := watch(f, tls.NoClientCert)
+	w, err := watch(f, tls.NoClientCert, x509.ExtKeyUsageClientAuth)
 	if err != nil {
 		return nil, err
 	}
@@ -138,29 +139,40 @@ type loaded struct {
 }
 
 func (l *loaded) verify(cs tls.ConnectionState) error {
-	o := x509.VerifyOptions{Roots: l.trust, Intermediates: x509.NewCertPool()}
-	for _, c := range cs.PeerCertificates[1:] {
+	_, err := chainsOf(cs.PeerCertificates, l.trust, x509.ExtKeyUsageServerAuth)
+	return err
+}
+
+// chainsOf verifies the certificates that one side of a handshake sends.
+func chainsOf(sent []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) ([][]*x509.Certificate, error) {
+	o := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{usage}}
+	for _, c := range sent[1:] {
 		o.Intermediates.AddCert(c)
 	}
-	_, err := cs.PeerCertificates[0].Verify(o)
-	return err
+	return sent[0].Verify(o)
 }
 
 // watched are files that are checked for changes whenever a connection begins.
 type watched struct {
 	Files
-	auth tls.ClientAuthType
+	auth  tls.ClientAuthType
+	usage x509.ExtKeyUsage // of Cert
 
 	mu    sync.Mutex
 	now   *loaded
-	seen  [3]stamp  // of Cert, Key and Trust at the last load
+	seen  [4]stamp  // of Cert, Key, Trust and PeerTrust at the last load
 	tried time.Time // when the last load began
 	wrong string    // the error that was logged, "" once all is well
+
+	verdict verdict // on the certificate in force
 }
 
-func watch(f Files, auth tls.ClientAuthType) (*watched, error) {
+func watch(f Files, auth tls.ClientAuthType, usage x509.ExtKeyUsage) (*watched, error) {
 	f.Logger = cmp.Or(f.Logger, slog.New(slog.DiscardHandler))
-	w := &watched{Files: f, auth: auth}
+	w := &watched{Files: f, auth: auth, usage: usage}
+	if f.Watch != nil {
+		f.Watch.files = append(f.Watch.files, w)
+	}
 	return w, w.load()
 }
 
@@ -172,8 +184,8 @@ type stamp struct {
 	inode   uint64
 }
 
-func (w *watched) stamps() (s [3]stamp) {
-	for i, name := range []string{w.Cert, w.Key, w.Trust} {
+func (w *watched) stamps() (s [4]stamp) {
+	for i, name := range []string{w.Cert, w.Key, w.Trust, w.PeerTrust} {
 		if info, err := os.Stat(name); err == nil {
 			s[i] = stamp{
 				changed: info.ModTime(),
@@ -215,19 +227,14 @@ func (l *loaded) expiry() string {
 	return l.cert.Leaf.NotAfter.Format(time.DateOnly)
 }
 
-// load reads the files. The previous ones stay after an error.
+// load reads the files. After an error the previous certificate stays. New CAs still take effect then, so that a
+// bad certificate cannot delay the removal of a CA.
 func (w *watched) load() error {
 	// Take the stamps before reading: a file that changes in between is then loaded again for the next connection.
 	w.seen = w.stamps()
 	w.tried = time.Now()
 
 	next := &loaded{}
-	var err error
-	if w.Cert != "" || w.Key != "" {
-		if next.cert, err = w.pair(); err != nil {
-			return err
-		}
-	}
 	if w.Trust != "" {
 		text, err := config.ReadText(w.Trust)
 		if err != nil {
@@ -236,6 +243,13 @@ func (w *watched) load() error {
 		next.trust = x509.NewCertPool()
 		if !next.trust.AppendCertsFromPEM(text) {
 			return fmt.Errorf("%s: %s has no certificate: it must hold those of the CAs, in PEM", w.TrustName, w.Trust)
+		}
+	}
+
+	var err error
+	if w.Cert != "" || w.Key != "" {
+		if next.cert, err = w.choose(); next.cert == nil {
+			return err
 		}
 	}
 
@@ -249,7 +263,7 @@ func (w *watched) load() error {
 		next.server.Certificates = []tls.Certificate{*next.cert}
 	}
 	w.now = next
-	return nil
+	return err
 }
 
 // pair reads the certificate and its key.
@@ -282,30 +296,33 @@ func (w *watched) pair() (*tls.Certificate, error) {
 		// Most clients do not verify it: a refusal to start would hurt more.
 		w.Logger.Warn("clients that verify the certificate will reject it", "err", err)
 	}
-	w.warnOfRejection(&pair)
 	return &pair, nil
 }
 
-// warnOfRejection logs if peers will reject a certificate. It is used anyway: their clocks and CA files may differ.
-func (w *watched) warnOfRejection(pair *tls.Certificate) {
-	if begin := pair.Leaf.NotBefore; time.Now().Before(begin) {
-		w.Logger.Warn("the certificate is not valid yet", w.CertName, w.Cert, "from", begin, "fix", "check the clock, or wait")
-		return
+// choose returns the certificate to use: that of the files, or with an error the previous one, if there is one.
+//
+// The previous one stays only if peers accept it and would reject the new one. If they reject both, keeping it gains
+// nothing, and PeerTrust may not be meant for this certificate at all: clients can have a CA of their own.
+func (w *watched) choose() (*tls.Certificate, error) {
+	var previous *tls.Certificate
+	if w.now != nil {
+		previous = w.now.cert
+		w.verdict = w.judge(previous)
 	}
-	if w.PeerTrust == "" {
-		return
-	}
-	peer := loaded{trust: x509.NewCertPool()}
-	text, err := config.ReadText(w.PeerTrust)
-	peer.trust.AppendCertsFromPEM(text)
-	chain, bad := x509.ParseCertificates(slices.Concat(pair.Certificate...))
-	if err = cmp.Or(err, bad); err == nil {
-		err = peer.verify(tls.ConnectionState{PeerCertificates: chain})
-	}
+	next, err := w.pair()
 	if err != nil {
-		w.Logger.Warn("other nodes will reject the certificate", w.CertName, w.Cert, "err", err,
-			"fix", "add its CA to "+w.PeerTrustName+" on all nodes, or put the previous certificate back")
+		return previous, err
 	}
+
+	v := w.judge(next)
+	if v.err != nil {
+		if previous != nil && w.verdict.err == nil {
+			return previous, v.err
+		}
+		w.Logger.Warn("peers may reject the certificate", "err", v.err)
+	}
+	w.verdict = v
+	return next, nil
 }
 
 // selfSigned makes a certificate for clients that do not verify it.

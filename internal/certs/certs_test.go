@@ -1,14 +1,12 @@
 package certs
 
 import (
-	"bytes"
 	"crypto"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
-	"log/slog"
 	"math/big"
 	"os"
 	"path/filepath"
@@ -130,21 +128,4 @@ func TestResumedSessionOfOldCA(t *testing.T) {
 	trust(next)
 	_, err = connect()
 	require.ErrorContains(t, err, "unknown authority")
-}
-
-// Proves that a renewed certificate gets a warning if the other nodes do not trust its CA, and only then.
-func TestUntrustedRenewal(t *testing.T) {
-	ca := certtest.NewCA(t)
-	var log bytes.Buffer
-	f := Files{PeerTrust: ca.File, Logger: slog.New(slog.NewTextHandler(&log, nil))}
-	f.Cert, f.Key = ca.Issue(t, "node", time.Hour)
-	server, err := f.Server(tls.NoClientCert)
-	require.NoError(t, err)
-	require.Empty(t, log.String())
-
-	cert, key := certtest.NewCA(t).Issue(t, "node", time.Hour)
-	require.NoError(t, errors.Join(os.Rename(cert, f.Cert), os.Rename(key, f.Key)))
-	_, err = server.GetConfigForClient(nil)
-	require.NoError(t, err)
-	require.Contains(t, log.String(), "other nodes will reject")
 }

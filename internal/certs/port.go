@@ -13,6 +13,7 @@ import (
 type Port struct {
 	Config   *tls.Config // nil: TLS is refused
 	Required bool        // connections without TLS are refused
+	Watch    *Watch      // of the certificates of the node; may be nil
 }
 
 // handshake is the first byte of a TLS connection. No protocol of ours or of Apache's begins with it.

@@ -103,6 +103,11 @@ func (c *TLSClientConfig) ReviewTLSClient(r *config.Review) {
 
 // ClientTLS reads the certificates.
 func (c *TLSClientConfig) ClientTLS(log *slog.Logger) (*tls.Config, error) {
+	return c.NodeClientTLS(log, "", nil)
+}
+
+// NodeClientTLS is ClientTLS for a node whose peers verify it by the CA file peerTrust.
+func (c *TLSClientConfig) NodeClientTLS(log *slog.Logger, peerTrust string, watch *certs.Watch) (*tls.Config, error) {
 	return certs.Files{
 		Cert:         c.TLSClientCert,
 		Key:          c.TLSClientKey,
@@ -113,6 +118,10 @@ func (c *TLSClientConfig) ClientTLS(log *slog.Logger) (*tls.Config, error) {
 		KeyName:      "tls.client.keyPath",
 		TrustName:    "tls.client.trustCertPath",
 		PasswordName: "tls.client.keyPassword",
+
+		PeerTrust:     peerTrust,
+		PeerTrustName: "tls.server.trustCertPath",
+		Watch:         watch,
 	}.Client(c.TLSAuthServer)
 }
 
@@ -172,6 +181,7 @@ func (c *TLSConfig) ServerTLS(log *slog.Logger) (certs.Port, error) {
 
 // NodeTLS is ServerTLS for a server whose peers verify it by the CA file peerTrust.
 func (c *TLSConfig) NodeTLS(log *slog.Logger, peerTrust string) (port certs.Port, err error) {
+	port.Watch = &certs.Watch{}
 	if c.TLSMode == TLSDisabled {
 		return port, nil
 	}
@@ -201,6 +211,7 @@ func (c *TLSConfig) NodeTLS(log *slog.Logger, peerTrust string) (port certs.Port
 
 		PeerTrust:     peerTrust,
 		PeerTrustName: "tls.client.trustCertPath",
+		Watch:         port.Watch,
 	}
 	port.Required = c.TLSMode == TLSEnforcing
 	port.Config, err = files.Server(auth)

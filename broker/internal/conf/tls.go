@@ -38,7 +38,14 @@ func (c *Config) ReadTLS(log *slog.Logger) (e Encryption, err error) {
 		return e, err
 	}
 	e.stock, _ = auth.ParseNetworks(c.HAStockPeers) // reviewReplication has checked them
-	e.Client, err = c.ClientTLS(log)
+	if !c.TLS {
+		return e, nil
+	}
+	peerTrust := c.TLSTrust
+	if c.TLSNeedClientAuth == "none" {
+		peerTrust = ""
+	}
+	e.Client, err = c.NodeClientTLS(log, peerTrust, e.Port.Watch)
 	return e, err
 }
 

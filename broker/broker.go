@@ -33,6 +33,7 @@ import (
 	"rmq/broker/tablelog"
 	"rmq/engine"
 	"rmq/internal/evidence"
+	"rmq/internal/health"
 	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
@@ -201,8 +202,18 @@ func assemble(o Options) *Broker {
 		Progress: b.progress,
 		Reconfig: b.reconfig,
 		Storage:  b.storage,
+
+		AllConditions: b.conditions,
 	}))
 	return b
+}
+
+// conditions returns the faults of all features.
+func (b *Broker) conditions() (all []health.Condition) {
+	for _, f := range b.features {
+		all = append(all, f.Conditions()...)
+	}
+	return all
 }
 
 // add makes f a feature of b.

@@ -38,6 +38,7 @@ func settings(tb testing.TB, dir string, more ...string) *Settings {
 		"mappedFileSizeCommitLog": strconv.Itoa(4 << 20), "mappedFileSizeConsumeQueue": "20000", "maxHashSlotNum": "1000", "maxIndexNum": "4000",
 		"maxMessageSize":   "1048576",
 		"syncFlushTimeout": "30000", "slaveTimeout": "30000", // this machine or its disk may be busy
+		"diskMaxUsedSpaceRatio": "95", // or rather full, which would be a condition
 	}
 	for _, kv := range more {
 		k, v, _ := strings.Cut(kv, "=")

@@ -48,6 +48,9 @@ func (b *Broker) Ready() []string { return b.monitor.Ready() }
 // Notes returns faults that an operator should mend although the broker is ready.
 func (b *Broker) Notes() (notes []string) { return b.monitor.Notes() }
 
+// NoteClosedPort adds to the broker's conditions that the program could not open a port for it. why includes the fix.
+func (b *Broker) NoteClosedPort(why string) { b.monitor.NoteClosedPort(why) }
+
 // Metrics returns the handler for scrapes by Prometheus.
 func (b *Broker) Metrics() http.Handler {
 	c := b.node.Conf()

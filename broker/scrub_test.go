@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/health"
 	"rmq/remoting/protocol"
 )
 
@@ -64,6 +65,7 @@ func TestScrub(t *testing.T) {
 	st = p.scrub()
 	require.Positive(t, st.Last.Unrepaired)
 	require.Contains(t, strings.Join(b.Ready(), "; "), "--accept-loss")
+	require.True(t, has(b, health.CorruptionBlocks))
 	// The read cache may still have the sound bytes.
 	if got := p.pull("G", "T", 0, 1, "*", 0); got.code != protocol.ResponseSystemError {
 		require.Equal(t, []string{"plain one", "plain two"}, got.bodies())
@@ -72,6 +74,8 @@ func TestScrub(t *testing.T) {
 	st = p.scrub("acceptLoss", "true")
 	require.EqualValues(t, 1, st.Lost, "%+v", st)
 	require.Empty(t, st.Waiting)
+	require.False(t, has(b, health.CorruptionBlocks))
+	require.True(t, has(b, health.MessagesSkipped))
 	require.NoError(t, stopBroker(b))
 	b = startBroker(t, Options{Settings: s})
 	require.Equal(t, []string{"plain zero", "plain two"}, connect(t, b).consume("T", 0, 0))

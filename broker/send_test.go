@@ -13,6 +13,7 @@ import (
 
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
+	"rmq/internal/health"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -185,6 +186,7 @@ func TestDiskFull(t *testing.T) {
 	require.NotContains(t, remark, reject.UnknownOutcome)
 	require.Len(t, b.Ready(), 1)
 	require.Contains(t, b.Ready()[0], "no messages are taken: ")
+	require.True(t, has(b, health.DiskFull))
 	fs.Clear()
 	require.Eventually(t, func() bool { return p.call(sendRequest("T", 0, body)).Code == 0 }, eventually, 10*time.Millisecond)
 	require.Empty(t, b.Ready())

@@ -23,7 +23,7 @@ func meet(lead *Broker, others map[string]*Broker) {
 	for id, b := range others {
 		p := replication.Peer{ID: id, Quiet: -1}
 		if b != nil {
-			p.Client = b.node.Advertised()
+			p = replication.Peer{ID: id, Client: b.node.Advertised(), InSync: true}
 		}
 		f.st.Peers = append(f.st.Peers, p)
 	}

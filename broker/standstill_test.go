@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/reject"
+	"rmq/internal/health"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/remoting"
@@ -32,6 +33,7 @@ func TestDiskStandsStill(t *testing.T) {
 	require.Contains(t, strings.Join(b.Ready(), "\n"), file+" has not returned since")
 	require.Contains(t, p.require(p.call(sendRequest("T", 0, "refused")), protocol.ResponseServiceNotAvailable), file)
 	require.Empty(t, b.Alive())
+	require.True(t, has(b, health.DiskStalled))
 
 	fsys.Clear()
 	disk.Open()

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/storetool"
+	"rmq/internal/health"
 	"rmq/internal/objectstore/s3test"
 	"rmq/internal/run"
 	"rmq/internal/vfs/vfstest"
@@ -219,6 +220,7 @@ func TestTierAwayUntilDiskIsFull(t *testing.T) {
 	}
 	until(t, "sends are rejected", full)
 	require.Positive(t, metric(t, p.b, "rmq_tier_failures_total"))
+	until(t, "it is reported", func() bool { return has(p.b, health.BucketFailing) })
 	require.NoError(t, stopBroker(p.b))
 	p = start()
 	until(t, "sends are rejected again", full)

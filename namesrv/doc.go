@@ -19,6 +19,7 @@
 //	routeinfo routequery  the brokers and topics
 //	ways                  the addresses that producers use when a leader dies
 //	external              the port for clients on another network
+//	health departed       its own conditions; the brokers that have left
 //	kvconfig              the key-value pairs
 //	processor             one function for each request
 package namesrv

@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"rmq/internal/certs"
+	"rmq/internal/health"
 	"rmq/remoting/protocol"
 )
 
@@ -53,6 +54,8 @@ var (
 	expiryDesc = prometheus.NewDesc("rocketmq_namesrv_certificate_expiry_timestamp_seconds",
 		"When the certificate of this server expires, in seconds since 1970. Absent where it signs its own.",
 		nil, nil)
+	conditionDesc = prometheus.NewDesc(health.MetricName, health.MetricHelp,
+		[]string{"kind", "severity", "subject"}, nil)
 	waitingDesc = prometheus.NewDesc("rocketmq_namesrv_waiting_changes",
 		"Changes that wait for the disk.", nil, nil)
 )
@@ -69,6 +72,7 @@ func (n *NameServer) Describe(ch chan<- *prometheus.Desc) {
 		panicsDesc,
 		limitedDesc,
 		expiryDesc,
+		conditionDesc,
 	}
 	for _, d := range descs {
 		ch <- d
@@ -92,6 +96,9 @@ func (n *NameServer) Collect(ch chan<- prometheus.Metric) {
 	gauge(waitingDesc, int(n.metrics.waiting.Load()))
 	if end, ok := certs.Expiry(n.tls.Config); ok {
 		gauge(expiryDesc, int(end.Unix()))
+	}
+	for _, labels := range health.Series(n.conditions()) {
+		ch <- prometheus.MustNewConstMetric(conditionDesc, prometheus.GaugeValue, 1, labels[:]...)
 	}
 
 	stats := n.server.Stats()

@@ -16,6 +16,7 @@ import (
 
 	"rmq/auth"
 	"rmq/internal/certs"
+	"rmq/internal/health"
 	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
@@ -62,6 +63,8 @@ type NameServer struct {
 	denials     run.Seldom // limits how often a denial is logged
 	metrics     *metrics
 	tls         certs.Port
+	list        health.List
+	probed      atomic.Pointer[[]health.Condition]
 
 	group   *run.Group
 	server  *remoting.Server
@@ -187,6 +190,7 @@ func build(ctx context.Context, o Options) (*NameServer, error) {
 	n.server.Limit(remoting.ClientLimits{Conns: c.MaxConns, Requests: c.MaxRequests})
 
 	n.group.Go("scan", n.scan)
+	n.group.Go("health", n.probe)
 	n.group.Go("writer", n.write)
 	return n, nil
 }
@@ -198,18 +202,6 @@ func (n *NameServer) Users() *auth.Table {
 
 // Addr returns the address on which the name server listens.
 func (n *NameServer) Addr() netip.AddrPort { return n.addr }
-
-// Ready returns the reasons why the name server cannot serve routes now, or none if it can.
-func (n *NameServer) Ready() []string {
-	if n.stopped.Load() {
-		return []string{"the name server is stopping"}
-	}
-	if left := time.Until(n.ready); left > 0 {
-		why := fmt.Sprintf("waiting for brokers for another %s (needWaitForService)", left.Round(time.Second))
-		return []string{why}
-	}
-	return nil
-}
 
 // Shutdown stops taking requests, answers those it has, and closes all connections. When ctx ends, it gives up the
 // requests that still wait for the disk.

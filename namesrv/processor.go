@@ -72,6 +72,9 @@ var processors = map[protocol.RequestCode]row{
 	protocol.RequestAuthGetACL:     {auth.Cluster(auth.Get), (*NameServer).answerUsers},
 	protocol.RequestAuthListACL:    {auth.Cluster(auth.Get), (*NameServer).answerUsers},
 
+	protocol.RequestGetHealth:    {auth.Cluster(auth.Get), (*NameServer).answerHealth},
+	protocol.RequestForgetBroker: {auth.Cluster(auth.Update), parsed((*NameServer).forgetBroker)},
+
 	protocol.RequestPutKVConfig:            {auth.Cluster(auth.Update), (*NameServer).later},
 	protocol.RequestDeleteKVConfig:         {auth.Cluster(auth.Update), (*NameServer).later},
 	protocol.RequestGetKVConfig:            {auth.Cluster(auth.Get), parsed((*NameServer).kvConfig)},

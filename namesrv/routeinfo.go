@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"rmq/internal/health"
 	"rmq/remoting/protocol"
 )
 
@@ -40,6 +41,7 @@ type RouteInfoManager struct {
 	clusters map[string]map[string]struct{}  // broker names by cluster; each is in brokers
 	live     map[brokerKey]*liveBroker
 	external map[brokerKey]string // see setExternal
+	departed []health.Departed    // oldest first
 	notes    []note               // logged once mu is free, because logging may block
 }
 
@@ -194,6 +196,7 @@ func (m *RouteInfoManager) Register(r *Registration) (Master, error) {
 		mayLead: r.ID == 0 || r.Member,
 	}
 	if before == nil {
+		m.arrive(r)
 		m.note(slog.LevelInfo, "broker registered",
 			"broker", r.Name, "id", r.ID, "addr", r.Addr, "cluster", r.Cluster,
 			"topics", len(r.Topics.TopicConfigTable))
@@ -244,6 +247,7 @@ func (m *RouteInfoManager) place(r *Registration, b *protocol.BrokerData) *proto
 			m.note(slog.LevelWarn, "broker takes the place of another one",
 				"broker", r.Name, "id", r.ID, "addr", r.Addr, "other", other)
 			delete(m.live, brokerKey{r.Name, other})
+			m.depart(brokerKey{r.Name, other})
 		}
 		if b.Cluster != r.Cluster {
 			m.leaveCluster(b.Cluster, r.Name)
@@ -375,6 +379,7 @@ func (m *RouteInfoManager) removeWhere(why string, is func(*liveBroker) bool) []
 // remove removes one process and logs why. The caller holds mu.
 func (m *RouteInfoManager) remove(key brokerKey, why string) {
 	delete(m.live, key)
+	m.depart(key)
 	if m.drop(key) {
 		m.note(slog.LevelInfo, "broker gone", "broker", key.name, "addr", key.addr, "why", why)
 	}

@@ -18,6 +18,7 @@ import (
 func clusterCommands() []command {
 	return []command{
 		{"clusterList", "List clusters and brokers with their load", clusterList},
+		{"health", "Check all brokers and name servers; exit 1 if one has a fault", clusterHealth},
 		{"clusterRT", "Send messages to every broker and show how long it takes", clusterRT},
 	}
 }

@@ -162,6 +162,7 @@ func run(
 		Ports:    listening + "\n" + c.Protection(c.TLSMode, n.Users()),
 		Metrics:  promhttp.HandlerFor(registry, promhttp.HandlerOpts{}),
 		Ready:    n.Ready,
+		Notes:    n.Notes,
 		Shutdown: n.Shutdown,
 		Reload: func() error {
 			if err := f.Read(); err != nil {

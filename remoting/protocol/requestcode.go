@@ -202,6 +202,7 @@ const (
 	RequestCancelPop       RequestCode = 930031 // CANCEL_POP
 	RequestGetQuotaUsage   RequestCode = 930032 // GET_QUOTA_USAGE
 	RequestGetHealth       RequestCode = 930036 // GET_HEALTH
+	RequestForgetBroker    RequestCode = 930037 // FORGET_BROKER
 	RequestScrub           RequestCode = 930040 // SCRUB
 	RequestGiveUpObject    RequestCode = 930050 // GIVE_UP_OBJECT
 	RequestRenewBucket     RequestCode = 930051 // RENEW_BUCKET
@@ -342,6 +343,7 @@ var requestCodeNames = map[RequestCode]string{
 	RequestForwardFor:                           "FORWARD_FOR",
 	RequestGetQuotaUsage:                        "GET_QUOTA_USAGE",
 	RequestGetHealth:                            "GET_HEALTH",
+	RequestForgetBroker:                         "FORGET_BROKER",
 	RequestCancelPop:                            "CANCEL_POP",
 	RequestScrub:                                "SCRUB",
 	RequestGiveUpObject:                         "GIVE_UP_OBJECT",

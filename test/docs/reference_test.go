@@ -31,9 +31,10 @@ const evidenceFile = "testdata/evidence.txt"
 func TestReference(t *testing.T) {
 	shown := readEvidence(t)
 	for name, text := range map[string]string{
-		"requests.md": requestsPage(t, shown),
-		"keys.md":     keysPage(t, shown),
-		"metrics.md":  metricsPage(t),
+		"requests.md":   requestsPage(t, shown),
+		"keys.md":       keysPage(t, shown),
+		"metrics.md":    metricsPage(t),
+		"conditions.md": conditionsPage(t),
 	} {
 		path := filepath.Join("../../docs/reference", name)
 		if *update {

@@ -5,6 +5,7 @@ package clocks
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/broker/internal/feature"
@@ -24,7 +25,7 @@ const ExtClock = "rmqClock"
 
 const (
 	savePeriod    = 250 * time.Millisecond
-	comparePeriod = time.Minute            // clocks drift by milliseconds in that time
+	comparePeriod = 10 * time.Second       // a wrong clock is reported after at most that time
 	firstRetry    = 250 * time.Millisecond // it doubles
 	// compareTimeout bounds the age of a reading. An old one makes delays longer after a failover, and never shorter.
 	compareTimeout = time.Second
@@ -40,6 +41,7 @@ type Service struct {
 
 	newLeader chan struct{}
 	saving    sync.Mutex // held over the I/O of Save
+	skew      atomic.Pointer[skew]
 }
 
 // New makes the feature and registers its table.
@@ -135,5 +137,8 @@ func (svc *Service) Compare(ctx context.Context, addr string) bool {
 	}
 	reading := clockstep.Parse([]byte(resp.GetString(ExtClock)))
 	svc.History.Compare(reading)
+	if reading.From != 0 {
+		svc.skew.Store(&skew{leader: addr, ahead: svc.Clock().Sub(time.UnixMilli(reading.From))})
+	}
 	return reading.After != 0
 }

@@ -1,138 +1,101 @@
 package monitor
 
 import (
-	"fmt"
+	"encoding/json"
 	"slices"
 	"time"
 
-	"rmq/broker/internal/node"
-	"rmq/internal/steady"
+	"rmq/broker/internal/rpc"
+	"rmq/internal/health"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
+
+// Health returns the conditions of the whole broker, the most urgent first. It waits for no disk and no other node.
+func (svc *Service) Health() []health.Condition {
+	if !svc.Serving.Load() {
+		return []health.Condition{health.NotServing.New("the broker is starting or stopping")}
+	}
+	return svc.list.Update(time.Now(), svc.AllConditions)
+}
+
+// answerHealth answers GET_HEALTH.
+func (svc *Service) answerHealth(x *rpc.Exchange, _ *rpc.NoHeader) (err error) {
+	x.Resp.Body, err = json.Marshal(health.Report{Conditions: svc.Health(), Time: svc.Clock()})
+	return err
+}
 
 // Alive returns the reasons to replace the process: faults that it cannot recover from. A stalled disk is not one.
 // The next process would wait for it too, and this one resumes by itself.
 func (svc *Service) Alive() []string {
-	if err := svc.Poison.Load(); err != nil {
-		why := fmt.Sprintf("the store has failed: %v: start the broker again, it recovers what is on the disk", *err)
-		return []string{why}
-	}
-	return nil
-}
-
-// quietMaster is the silence after which a slave counts as cut off from its master. Apache's master sends something
-// every 5 seconds.
-const quietMaster = 15 * time.Second
-
-// unready returns the reasons why a node cannot play its part in replication.
-func unready(st replication.Status) []string {
-	inSync := func(p replication.Peer) bool {
-		return p.InSync
-	}
-	syncMaster := st.Role == replication.Leader && st.Mode.Properties().WaitsForSlave()
-
-	switch {
-	case st.Role == replication.ReadOnly:
-		return []string{"no messages are taken: " + st.Why}
-	case syncMaster && !slices.ContainsFunc(st.Peers, inSync):
-		return []string{"no slave is in sync, so sends fail with SLAVE_NOT_AVAILABLE: start one, or see mqadmin haStatus"}
-	case st.Refilling:
-		return []string{"this member is copying the log and has no vote yet: do not stop another one meanwhile"}
-	case st.Role == replication.Follower && st.Quiet < 0:
-		return []string{"this slave has not found its master yet"}
-	case st.Role == replication.Follower && st.Quiet > quietMaster:
-		why := fmt.Sprintf("this slave has heard nothing of its master for %v: start that again, or promote a slave; "+
-			"if the master runs, check the link and its MTU",
-			st.Quiet.Round(time.Second))
-		return []string{why}
-	}
-	return nil
-}
-
-// Notes returns faults that an operator should mend although the broker is ready. One is a difference between the
-// files of members. A rolling change makes them differ for a while, and would stall if the first member became unready.
-func (svc *Service) Notes() (notes []string) {
-	for _, d := range svc.Reconfig.Differences() {
-		if !svc.Reconfig.LetsIn(&d) {
-			notes = append(notes, svc.Reconfig.Describe(&d))
-		}
-	}
-	if b := svc.Absent.Load(); b != nil {
-		notes = append(notes, b.Err.Error())
-	}
-	if svc.Damage.WaitsForDisk() {
-		notes = append(notes, node.DiskFails)
-	}
-	if svc.Serving.Load() {
-		if i := svc.Impairment(); i.Part != "" && !i.Cut {
-			notes = append(notes, i.Why)
-		}
-	}
-	notes = append(notes, svc.clockNotes()...)
-	return notes
-}
-
-// clockNotes describes a wall clock that disagrees with store times.
-func (svc *Service) clockNotes() (notes []string) {
-	if step := svc.StoreClock.Ignored(); step != 0 {
-		notes = append(notes, fmt.Sprintf("the wall clock has stepped by %v, which store times ignore for %v: correct it if it is wrong",
-			step, steady.Patience))
-	}
-	if !svc.Serving.Load() || svc.Conf().ResetStoreTime {
-		return notes
-	}
-	if ahead := time.UnixMilli(svc.Store.Stats().LastStoreTime).Sub(svc.Clock()); ahead > time.Minute {
-		notes = append(notes, fmt.Sprintf("store times are %v ahead of the clock: correct it, or restart each node with resetStoreTime=true",
-			ahead.Round(time.Second)))
-	}
-	return notes
+	reasons, _ := health.Lines(svc.storeFailure())
+	return reasons
 }
 
 // Ready returns the reasons to send the broker no work now.
 func (svc *Service) Ready() []string {
-	if !svc.Serving.Load() {
-		return []string{"the broker is starting or stopping"}
-	}
+	reasons, _ := health.Lines(svc.Health())
+	return reasons
+}
 
-	not := svc.Alive()
-	c := svc.Conf()
+// Notes returns the conditions under which the broker is still ready.
+func (svc *Service) Notes() []string {
+	_, notes := health.Lines(svc.Health())
+	return notes
+}
+
+// Conditions implements [feature.Feature], for the parts of a broker that are not features.
+func (svc *Service) Conditions() []health.Condition {
+	all := slices.Concat(svc.registration(), svc.rejection(), replicaConditions(svc.Store.Status()), svc.impairment(), svc.settings())
+	// The store and replication may give the same reason.
+	all = slices.CompactFunc(all, func(a, b health.Condition) bool { return a.What == b.What })
+	svc.mu.Lock()
+	defer svc.mu.Unlock()
+	return slices.Concat(all, svc.probed, svc.closedPorts)
+}
+
+// Probe updates the conditions that take system calls to find. It blocks while a disk hangs.
+func (svc *Service) Probe() {
+	all := slices.Concat(health.Descriptors(), svc.certificates(), svc.disks())
+	svc.mu.Lock()
+	defer svc.mu.Unlock()
+	svc.probed = all
+}
+
+// NoteClosedPort adds a condition that lasts as long as the process.
+func (svc *Service) NoteClosedPort(why string) {
+	svc.mu.Lock()
+	defer svc.mu.Unlock()
+	svc.closedPorts = append(svc.closedPorts, health.PortClosed.Explained(why))
+}
+
+func (svc *Service) certificates() []health.Condition {
+	// No node verifies a broker without replicas, and its clients may well have another CA than its name servers.
+	st := svc.Store.Status()
+	alone := svc.Leads() && len(st.Peers) == 0 && !st.Mode.Properties().WaitsForSlave()
+	return slices.DeleteFunc(svc.TLS.Port.Watch.Conditions(), func(c health.Condition) bool {
+		return alone && c.Kind == health.CertificateRejected
+	})
+}
+
+func (svc *Service) registration() []health.Condition {
 	known, all := svc.Register.Registrar.Registered()
-	if all > 0 && known == 0 {
-		text := fmt.Sprintf("none of %d name servers knows the broker, so that clients do not find it: see namesrvAddr=%v",
-			all, c.NamesrvAddr)
-		if err := svc.Register.Registrar.Failure(); err != nil {
-			text += ": " + err.Error()
-		}
-		not = append(not, text)
+	if known == all {
+		return nil
 	}
+	c := health.NameServerMissing.New("the broker is not registered at %d of %d name servers", all-known, all)
+	if known == 0 {
+		c = health.Unregistered.New("none of %d name servers knows the broker, so that clients do not find it: see namesrvAddr=%v",
+			all, svc.Conf().NamesrvAddr)
+	}
+	if err := svc.Register.Registrar.Failure(); err != nil {
+		c.What += ": " + err.Error()
+	}
+	return []health.Condition{c}
+}
 
-	// Alive has already reported a poisoned store. The store and replication may give the same reason; list it once.
-	if svc.Poison.Load() == nil {
-		if err := svc.Can.State.Refusal(); err != nil {
-			not = append(not, "no messages are taken: "+err.Error())
-		}
+func (svc *Service) settings() []health.Condition {
+	if svc.Conf().BrokerPermission&(protocol.PermRead|protocol.PermWrite) == 0 {
+		return []health.Condition{health.NoPermission.New("brokerPermission allows neither reading nor writing")}
 	}
-	if i := svc.Impairment(); i.Cut {
-		not = append(not, i.Why)
-	}
-	if why := svc.Storage.WaitsAtCorruption(); why != "" {
-		not = append(not, why)
-	}
-	for _, why := range unready(svc.Store.Status()) {
-		if !slices.Contains(not, why) {
-			not = append(not, why)
-		}
-	}
-
-	// Of the differences between members, only missing access control makes this one unready. Notes has the others.
-	for _, d := range svc.Reconfig.Differences() {
-		if svc.Reconfig.LetsIn(&d) {
-			not = append(not, "access control is off at this member: "+svc.Reconfig.Describe(&d))
-		}
-	}
-	if c.BrokerPermission&(protocol.PermRead|protocol.PermWrite) == 0 {
-		not = append(not, "brokerPermission allows neither reading nor writing")
-	}
-	return not
+	return nil
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/engine"
+	"rmq/internal/health"
 	"rmq/replication"
 )
 
@@ -48,4 +50,57 @@ func TestRefillingIsNotReady(t *testing.T) {
 	require.Empty(t, unready(st))
 	st.Refilling = true
 	require.Len(t, unready(st), 1)
+}
+
+func unready(st replication.Status) []string {
+	reasons, _ := health.Lines(replicaConditions(st))
+	return reasons
+}
+
+// Proves that a leader names a replica that is gone, frozen or behind, and stays ready.
+func TestReplicas(t *testing.T) {
+	for _, c := range []struct {
+		peer replication.Peer
+		want health.Kind
+	}{
+		{replication.Peer{InSync: true, Quiet: 5 * time.Second, LagBytes: 1 << 20}, ""},
+		{replication.Peer{Quiet: -1}, health.ReplicaMissing},
+		{replication.Peer{Quiet: 7 * time.Second}, health.ReplicaMissing},
+		{replication.Peer{InSync: true, Quiet: time.Minute}, health.ReplicaMissing},
+		{replication.Peer{LagBytes: 1 << 20}, health.ReplicaBehind},
+		{replication.Peer{InSync: true, LagBytes: 1 << 30}, health.ReplicaBehind},
+	} {
+		for _, mode := range []replication.Mode{replication.Async, replication.Raft} {
+			st := replication.Status{Mode: mode, Role: replication.Leader, Peers: []replication.Peer{c.peer}}
+			var got health.Kind
+			for _, found := range replicaConditions(st) {
+				got += found.Kind
+			}
+			require.Equal(t, c.want, got, "%+v", c.peer)
+			require.Empty(t, unready(st))
+		}
+	}
+}
+
+// Proves that only repeated slow syncs of little data make a slow disk, and that a fast sync or idleness ends that.
+func TestSlowSyncs(t *testing.T) {
+	var times syncTimes
+	var stats engine.Stats
+	now := time.Now()
+	slowAfter := func(syncs int, took time.Duration, bytes int64) (slow bool) {
+		for range syncs {
+			now = now.Add(time.Second)
+			stats.Flushes++
+			stats.FlushNanos += int64(took)
+			stats.Flushed += bytes
+			slow = times.slow(now, &stats) > 0
+		}
+		return slow
+	}
+	require.False(t, slowAfter(5, time.Second, 100<<20), "a busy disk")
+	require.False(t, slowAfter(2, time.Second, 100))
+	require.True(t, slowAfter(1, time.Second, 100))
+	require.False(t, slowAfter(1, time.Millisecond, 100))
+	require.True(t, slowAfter(3, time.Second, 100))
+	require.Zero(t, times.slow(now.Add(time.Minute), &stats))
 }

@@ -13,6 +13,7 @@ import (
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/stats"
 	"rmq/internal/certs"
+	"rmq/internal/health"
 	"rmq/replication"
 )
 
@@ -85,6 +86,8 @@ var (
 	descImpaired = metrics.Desc("rmq_replication_impaired",
 		"1 while the disk or the link of this node slows its raft group down: /readyz has the details.",
 		"part")
+	descCondition = metrics.Desc(health.MetricName, health.MetricHelp,
+		"kind", "severity", "subject")
 	descCanWork = metrics.Desc("rmq_ready", "1: this broker takes work; 0: /readyz says why not.")
 	descDiffers = metrics.Desc("rmq_config_differences",
 		"Settings that must be equal at the nodes with the same messages, and are not: /readyz names them.")
@@ -244,10 +247,8 @@ func (svc *Service) collectStorage(m metrics.Scrape) {
 // collectDisks emits the usage of the disks. One that gives no figures has no series, so that it does not look empty.
 func (svc *Service) collectDisks(m metrics.Scrape) {
 	c := svc.Conf()
-	dirs := []string{c.StorePathRootDir, c.StorePathConsumeQueue, c.StorePathCommitLog}
-	slices.Sort(dirs)
 	var ratios []float64
-	for _, dir := range slices.Compact(dirs) {
+	for _, dir := range svc.storeDirs() {
 		u, err := svc.Env.FS.Usage(dir)
 		if err != nil || u.Total <= 0 {
 			continue
@@ -265,8 +266,12 @@ func (svc *Service) collectDisks(m metrics.Scrape) {
 
 // collectHealth emits the metrics for alerts. Each is a series of its own, whose name does not change with its value.
 func (svc *Service) collectHealth(m metrics.Scrape) {
+	conditions := svc.Health()
+	for _, labels := range health.Series(conditions) {
+		m.Gauge(descCondition, 1, labels[:]...)
+	}
 	ready := 0.0
-	if len(svc.Ready()) == 0 {
+	if reasons, _ := health.Lines(conditions); len(reasons) == 0 {
 		ready = 1
 	}
 	m.Gauge(descCanWork, ready)
@@ -295,7 +300,7 @@ func (svc *Service) collectHealth(m metrics.Scrape) {
 	// A slave counts only its master.
 	if st.Role == replication.Follower && !st.Mode.Properties().Elects {
 		expected = 1
-		if st.Quiet >= 0 && st.Quiet <= quietMaster {
+		if st.Quiet >= 0 && st.Quiet <= quietLimit {
 			inSync = 1
 			connected = 1
 		}

@@ -1,6 +1,8 @@
 package monitor
 
 import (
+	"sync"
+
 	"rmq/auth"
 	"rmq/broker/internal/delay"
 	"rmq/broker/internal/feature"
@@ -15,6 +17,7 @@ import (
 	"rmq/broker/internal/slave"
 	"rmq/broker/internal/stats"
 	"rmq/broker/internal/storage"
+	"rmq/internal/health"
 	"rmq/internal/run"
 	"rmq/remoting/protocol"
 )
@@ -30,6 +33,9 @@ type Observed struct {
 	Progress *progress.Service
 	Reconfig *reconfig.Service
 	Storage  *storage.Service
+
+	// AllConditions returns those of all features, this one included.
+	AllConditions func() []health.Condition
 }
 
 // Service reports on the whole broker: readiness, runtime information, history, and the metrics of its traffic,
@@ -40,6 +46,13 @@ type Service struct {
 	Observed
 
 	history history
+	list    health.List
+	forced  health.Counter // of the bytes that were deleted early
+	syncs   syncTimes
+
+	mu          sync.Mutex
+	probed      []health.Condition // see Probe
+	closedPorts []health.Condition
 }
 
 // New makes the feature.
@@ -53,6 +66,7 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	admin := m.Family(rpc.FamilyAdmin)
 	admin(protocol.RequestViewBrokerStatsData, mayGet, rpc.Handle(svc.viewStats))
 	admin(protocol.RequestGetBrokerRuntimeInfo, RuntimeInfoRight, rpc.Handle(svc.runtimeInfo))
+	admin(protocol.RequestGetHealth, mayGet, rpc.Handle(svc.answerHealth))
 	admin(protocol.RequestGetHistory, mayGet, rpc.Handle(svc.answerHistory))
 	admin(protocol.RequestGetBrokerHAStatus, mayGet, rpc.Handle(svc.haStatus))
 	admin(protocol.RequestGetBrokerEpochCache, mayGet, rpc.Handle(svc.epochs))
@@ -62,6 +76,13 @@ func (svc *Service) Routes(m *rpc.Mux) {
 func (svc *Service) Run(g *run.Group) {
 	node.GoEvery(g, "stats", stats.StatsPeriod, svc.Stats.Sample)
 	node.GoEvery(g, "history", historyStep, svc.SampleHistory)
+	svc.Probe()
+	node.GoEvery(g, "probe", health.Period, svc.Probe)
+}
+
+// Serve implements [feature.Feature].
+func (svc *Service) Serve(g *run.Group) {
+	node.GoEvery(g, "health", health.Period, func() { svc.Health() }) // dates the conditions
 }
 
 // Collect implements [feature.Feature].

@@ -122,12 +122,7 @@ func (svc *Service) Collect(m metrics.Scrape) {
 		unrepaired = max(unrepaired, 1)
 	}
 	m.Gauge(descUnrepaired, float64(unrepaired))
-
-	since := svc.Stats.Boot
-	if st.Last.Began > 0 {
-		since = time.UnixMilli(st.Last.Began)
-	}
-	m.Gauge(descScrubAge, svc.Clock().Sub(since).Seconds())
+	m.Gauge(descScrubAge, svc.scrubAge(&st).Seconds())
 }
 
 // AwaitScrub returns when the scrubber no longer checks the files of a broker that has stopped serving.

@@ -15,6 +15,7 @@ import (
 	"rmq/broker/internal/tables"
 	"rmq/broker/internal/tiering"
 	"rmq/engine"
+	"rmq/internal/health"
 	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/internal/sendtime/storeevents"
@@ -45,6 +46,7 @@ type Service struct {
 	opening Options
 
 	scrubbing sync.Mutex // held while the scrubber checks the broker's files
+	losses    health.Counter
 }
 
 // New makes the feature.

@@ -23,6 +23,7 @@ import (
 	"rmq/broker/tablelog"
 	"rmq/broker/tier"
 	"rmq/engine"
+	"rmq/internal/health"
 	"rmq/internal/objectstore"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
@@ -48,6 +49,8 @@ type Service struct {
 	bucket     objectstore.Bucket // nil without a bucket
 	tier       *tier.Tier         // likewise
 	complained run.Seldom
+	failures   health.Counter
+	lossMillis atomic.Int64 // see measureLoss
 
 	engine *engine.Store
 	inLog  atomic.Pointer[tier.Manifest] // as of the start; without a bucket, the newest
@@ -312,6 +315,7 @@ func (svc *Service) Run(g *run.Group) {
 		return
 	}
 	svc.tier.Run(g)
+	node.GoEvery(g, "tier-loss", health.Period, svc.measureLoss)
 	if svc.tier.Manifest() == nil {
 		return // Load has probed the bucket
 	}

@@ -180,18 +180,15 @@ func (p *proxyFlags) notices(c *broker.Config) (all []config.Notice) {
 
 // reportTakenPort tells an operator who has asked for the gRPC port that another process has it. The broker runs all
 // the same, as in earlier releases.
-func reportTakenPort(r *process.Running, port int, log *daemon.Log) {
+func reportTakenPort(r *process.Running, b *broker.Broker, port int, log *daemon.Log) {
 	text := fmt.Sprintf("gRPC clients are NOT served: another process has the port %d; "+
 		"set grpcServerPort to a free one, or to 0, and start again", port)
-	reportClosedPort(r, log, text)
+	reportClosedPort(r, b, log, text)
 }
 
-// reportClosedPort puts text into the log, the lines at the start, and /readyz.
-func reportClosedPort(r *process.Running, log *daemon.Log, text string) {
+// reportClosedPort puts text into the log, the lines at the start, and the conditions of b.
+func reportClosedPort(r *process.Running, b *broker.Broker, log *daemon.Log, text string) {
 	log.Error(text)
 	r.Ports += "\n" + text
-	notes := r.Notes
-	r.Notes = func() []string {
-		return append(notes(), text)
-	}
+	b.NoteClosedPort(text)
 }

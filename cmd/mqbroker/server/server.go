@@ -285,14 +285,14 @@ func start(
 		return nil, nil, errors.Join(err, r.Shutdown(ctx))
 	}
 	if addr := c.ExporterAddr(); addr != "" {
-		export(ctx, r, addr, log)
+		export(ctx, r, b, addr, log)
 	}
 	proxyWanted := m.proxy.wanted()
 	switch {
 	case grpc != nil && proxyWanted:
 		r.Boot += "\n" + proxyBoot
 	case grpc == nil && c.GRPCPort != 0 && (proxyWanted || settings.Origin("grpcServerPort") != config.Default):
-		reportTakenPort(r, c.GRPCPort, log)
+		reportTakenPort(r, b, c.GRPCPort, log)
 	}
 	return r, b, nil
 }

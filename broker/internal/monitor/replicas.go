@@ -1,0 +1,73 @@
+package monitor
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"rmq/internal/health"
+	"rmq/replication"
+)
+
+const (
+	// quietLimit is the silence after which a node counts as cut off. Apache's send something every 5 seconds.
+	quietLimit = 15 * time.Second
+	// quietOutOfSync replaces it for a replica that its leader no longer counts as in sync.
+	quietOutOfSync = 6 * time.Second
+	// maxLagBytes applies even if the settings count such a replica as in sync.
+	maxLagBytes = 256 << 20
+)
+
+// replicaConditions returns the faults of a node's own part in replication, and on a leader those of its replicas.
+func replicaConditions(st replication.Status) (all []health.Condition) {
+	inSync := func(p replication.Peer) bool {
+		return p.InSync
+	}
+	syncMaster := st.Role == replication.Leader && st.Mode.Properties().WaitsForSlave()
+
+	switch {
+	case st.Role == replication.ReadOnly:
+		all = append(all, health.ReadOnly.Explained(noMessages+st.Why))
+	case syncMaster && !slices.ContainsFunc(st.Peers, inSync):
+		all = append(all, health.NoSlaveInSync.New("no slave is in sync, so sends fail with SLAVE_NOT_AVAILABLE"))
+	case st.Refilling:
+		all = append(all, health.Refilling.New("this member is copying the log and has no vote yet"))
+	case st.Role == replication.Follower && st.Quiet < 0:
+		all = append(all, health.MasterMissing.New("this slave has not found its master yet"))
+	case st.Role == replication.Follower && st.Quiet > quietLimit:
+		c := health.MasterMissing.New("this slave has heard nothing of its master for %v", st.Quiet.Round(time.Second))
+		all = append(all, c.Do("start that again, or promote a slave; if the master runs, check the link and its MTU"))
+	}
+
+	for _, p := range st.Peers {
+		name := p.ID + " at " + cmp.Or(p.Client, p.Addr)
+		var c health.Condition
+		switch {
+		case p.Quiet < 0:
+			c = health.ReplicaMissing.New("replica %s is not connected", name)
+		case p.Quiet > quietLimit, p.Quiet > quietOutOfSync && !p.InSync:
+			c = health.ReplicaMissing.New("replica %s has not responded for %v", name, p.Quiet.Round(time.Second))
+		case !p.InSync, p.LagBytes > maxLagBytes:
+			c = health.ReplicaBehind.New("replica %s is not in sync, and lags by %s", name, humanBytes(p.LagBytes))
+		default:
+			continue
+		}
+		all = append(all, c.About(p.ID))
+	}
+	return all
+}
+
+// impairment returns the fault with which this member slows its raft group down.
+func (svc *Service) impairment() []health.Condition {
+	i := svc.Impairment()
+	kind := health.LinkSlow
+	switch {
+	case i.Part == "":
+		return nil
+	case i.Cut:
+		kind = health.LinkCut
+	case i.Part == "disk":
+		kind = health.DiskSlow
+	}
+	return []health.Condition{kind.Explained(i.Why)}
+}

@@ -1,0 +1,88 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"rmq/internal/health"
+	"rmq/internal/overview"
+	"rmq/remoting/protocol"
+)
+
+// healthAccount is the result of mqadmin health.
+type healthAccount struct{ *health.Cluster }
+
+func (a healthAccount) text(p *page) {
+	table := [][]string{{"#Node", "#Addr", "#Role", "#Status"}}
+	for _, n := range a.Nodes {
+		table = append(table, []string{nodeName(&n), cmp.Or(n.Addr, "-"), cmp.Or(n.Role, "-"), string(n.Status)})
+	}
+	p.grid(table)
+
+	for _, n := range a.Nodes {
+		for _, c := range n.Conditions {
+			p.line("")
+			p.line("%s: %s at %s", c.Severity, c.Kind, strings.TrimSpace(nodeName(&n)+" "+n.Addr))
+			p.line("  what:   %s", c.What)
+			if !c.Since.IsZero() {
+				p.line("  since:  %s", c.Since.Local().Format(time.DateTime))
+			}
+			p.line("  effect: %s", c.Effect)
+			p.line("  action: %s", cmp.Or(c.Action, "wait"))
+		}
+	}
+}
+
+// nodeName returns a name like broker-a/n1. The replica id of a master or slave already has the broker's name.
+func nodeName(n *health.Node) string {
+	if n.Replica == "" || strings.HasPrefix(n.Replica, n.Broker+":") {
+		return cmp.Or(n.Broker, "namesrv")
+	}
+	return n.Broker + "/" + n.Replica
+}
+
+func clusterHealth(f *flags) action {
+	cluster := f.text("clusterName", "c", "", "check only the brokers of this cluster")
+	forget := f.text("forget", "", "", "first stop expecting a broker that was removed on purpose: its name or address")
+	return func(ctx context.Context, t *tool) (any, error) {
+		if *forget != "" {
+			if err := forgetBroker(ctx, t, *forget); err != nil {
+				return nil, err
+			}
+		}
+		a := healthAccount{overview.Health(ctx, t.admin, *cluster)}
+		if ctx.Err() != nil {
+			return nil, context.Cause(ctx) // the nodes are not at fault
+		}
+		if a.Status == health.Warning || a.Status == health.Critical {
+			return a, fmt.Errorf("the cluster is not healthy: %s", a.Status)
+		}
+		return a, nil
+	}
+}
+
+// forgetBroker removes a departed broker from the lists of all name servers.
+func forgetBroker(ctx context.Context, t *tool, which string) error {
+	servers := t.admin.NameServers()
+	var found atomic.Bool
+	err := overview.Each(ctx, len(servers), func(ctx context.Context, i int) error {
+		resp, err := t.admin.Invoke(ctx, servers[i], protocol.RequestForgetBroker, &health.ForgetHeader{Broker: which}, nil)
+		if err != nil {
+			return err
+		}
+		switch protocol.ResponseCode(resp.Code) {
+		case protocol.ResponseQueryNotFound, protocol.ResponseRequestCodeNotSupported:
+			return nil
+		}
+		found.Store(true)
+		return resp.Err()
+	})
+	if err == nil && !found.Load() {
+		return fmt.Errorf("no name server misses a broker %q: stop it first, and use the name or address that mqadmin health shows", which)
+	}
+	return err
+}

@@ -73,7 +73,7 @@ func (t *tool) client() *client.Client {
 
 // note prints a remark beside the result.
 func (t *tool) note(format string, args ...any) {
-	fmt.Fprintf(t.stderr, "mqadmin: "+format+"\n", args...)
+	fmt.Fprintln(t.stderr, "mqadmin:", textf(format, args...))
 }
 
 // defaultNamesrv is used when neither -n nor NAMESRV_ADDR is set.

@@ -137,7 +137,7 @@ func (m *memberState) text(p *page) {
 		}
 	}
 	if m.Stacks != "" {
-		p.line("\n\n#Consumer jstack#\n%s", m.Stacks)
+		p.line("\n\n#Consumer jstack#\n%s", multiline(m.Stacks))
 	}
 }
 

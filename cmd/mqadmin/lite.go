@@ -62,7 +62,7 @@ func askLite[T any](
 	var p page
 	p.grid(table)
 	text := strings.TrimSuffix(p.String(), "\n")
-	return newReport(answers, "%s", text), errors.Join(errs...)
+	return newReport(answers, "%s", multiline(text)), errors.Join(errs...)
 }
 
 // mastersOf returns the addresses of the masters that have a topic. If name is set, it returns only that broker's.

@@ -151,7 +151,7 @@ func (f *found) text(p *page) {
 	line("System Flag:", f.SysFlag)
 	line("Properties:", javaMap(f.Properties))
 	if f.inline {
-		line("Message Body:", string(f.readAs))
+		line("Message Body:", multiline(f.readAs))
 	} else {
 		line("Message Body Path:", f.BodyPath)
 	}

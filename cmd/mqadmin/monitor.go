@@ -83,7 +83,7 @@ func watch(ctx context.Context, t *tool, group string, l limits) error {
 			Kind:   kind,
 			Detail: fmt.Sprintf(format, args...),
 		}
-		text := fmt.Sprintf("%s %s %s: %s", x.Time, x.Kind, x.Group, x.Detail)
+		text := textf("%s %s %s: %s", x.Time, x.Kind, x.Group, x.Detail)
 		if t.json {
 			line, err := marshal(x)
 			failed = errors.Join(failed, err)

@@ -106,7 +106,7 @@ func consumeSamples(ctx context.Context, c *client.Client, out io.Writer) error 
 	for {
 		select {
 		case line := <-lines:
-			fmt.Fprintln(out, line)
+			fmt.Fprintln(out, escaped(line, ""))
 		case <-ctx.Done():
 			return nil
 		}

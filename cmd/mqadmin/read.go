@@ -112,16 +112,16 @@ func (t *tool) print(m *client.MessageExt, body bool, c charset) error {
 
 	text := ""
 	if body {
-		text = " BODY: " + string(s.readAs)
+		text = " BODY: " + bodyFor(t.out, string(s.readAs))
 	}
-	_, err := fmt.Fprintf(t.out, "MSGID: %s %s%s\n", m.ID(), s.javaText(), text)
+	_, err := fmt.Fprintf(t.out, "MSGID: %s %s%s\n", escaped(m.ID(), ""), escaped(s.javaText(), ""), text)
 	return err
 }
 
 // say prints a line between messages. With --json it prints nothing.
 func (t *tool) say(format string, args ...any) {
 	if !t.json {
-		fmt.Fprintf(t.out, format+"\n", args...)
+		fmt.Fprintln(t.out, textf(format, args...))
 	}
 }
 

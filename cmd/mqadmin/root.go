@@ -119,7 +119,7 @@ func oneLine(err error) string {
 	lines := strings.FieldsFunc(err.Error(), func(r rune) bool {
 		return r == '\n'
 	})
-	return strings.Join(lines, "; ")
+	return escaped(strings.Join(lines, "; "), "")
 }
 
 func newRootCmd(stdout, stderr io.Writer) *cobra.Command {

@@ -23,7 +23,7 @@ type shown interface{ text(p *page) }
 type page struct{ strings.Builder }
 
 func (p *page) line(format string, args ...any) {
-	fmt.Fprintf(p, format+"\n", args...)
+	p.WriteString(textf(format, args...) + "\n")
 }
 
 // show writes a result: as JSON by its json tags, or as the text that stock tools print.
@@ -110,6 +110,11 @@ func (p *page) columns(rows any, without ...string) {
 
 // grid aligns cells in columns, with two blanks between columns and none at the end of a line.
 func (p *page) grid(table [][]string) {
+	for _, row := range table {
+		for i, cell := range row {
+			row[i] = escaped(cell, "\t")
+		}
+	}
 	p.WriteString(columns.Text(table))
 }
 
@@ -147,13 +152,13 @@ func newReport(data any, format string, args ...any) *report {
 
 // and adds a line.
 func (r *report) and(format string, args ...any) *report {
-	r.lines = append(r.lines, fmt.Sprintf(format, args...))
+	r.lines = append(r.lines, textf(format, args...))
 	return r
 }
 
 func (r *report) text(p *page) {
 	for _, l := range r.lines {
-		p.line("%s", l)
+		p.line("%s", multiline(l))
 	}
 }
 

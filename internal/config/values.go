@@ -311,9 +311,10 @@ func (k *Keys[T]) apply(v *Values[T], r *Review, s Setting, here map[string]Sett
 		guards := func(key string) bool {
 			return k.spec.Guards != nil && k.spec.Guards(key)
 		}
+		asks := k.spec.Guards != nil && AsksForGuard(name, value)
 		// Beyond maxUnknown, keys are only counted, unless they guard something.
 		r.unknown++
-		if r.unknown > maxUnknown && !guards(name) {
+		if r.unknown > maxUnknown && !guards(name) && !asks {
 			r.lastUnknown = Notice{Key: s.Key, From: s.From}
 			return
 		}
@@ -322,8 +323,11 @@ func (k *Keys[T]) apply(v *Values[T], r *Review, s Setting, here map[string]Sett
 		if near != "" {
 			text += ", did you mean " + near + "?"
 		}
+		if asks && !guards(near) {
+			text = ErrUnknownKey.Error() + ", and would protect nothing: " + GuardKeys
+		}
 		// A misspelt guard would silently leave its protection off.
-		if strict || guards(name) || guards(near) {
+		if strict || asks || guards(name) || guards(near) {
 			r.errs = append(r.errs, &ValueError{s.Key, value, s.From, text, ErrUnknownKey})
 			return
 		}

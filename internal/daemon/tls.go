@@ -73,7 +73,7 @@ func (c *TLSConfig) review(r *config.Review) {
 	r.Absolute("tls.server.keyPath", &c.TLSKey)
 	r.Absolute("tls.server.trustCertPath", &c.TLSTrust)
 	switch {
-	case c.TLSMode == TLSDisabled:
+	case c.TLSMode == TLSDisabled && c.TLSNeedClientAuth != "require":
 	case c.TLSCert == "" && c.TLSKey == "" && !c.TLSTestMode:
 		r.Refuse("tls.server.certPath",
 			"name the certificate, and its key in tls.server.keyPath, or set tls.server.mode=disabled")
@@ -82,6 +82,11 @@ func (c *TLSConfig) review(r *config.Review) {
 			"who wants certificates of clients needs one: name it, and its key in tls.server.keyPath")
 	case c.TLSNeedClientAuth == "require" && !c.TLSAuthClient && c.TLSTrust == "":
 		r.Refuse("tls.server.trustCertPath", "any certificate of a client would do: name the CA of the clients")
+	case c.TLSNeedClientAuth == "require" && c.TLSMode != TLSEnforcing:
+		r.Refuse("tls.server.need.client.auth",
+			"clients without TLS would need no certificate: set tls.server.mode=enforcing, or use optional until they have moved")
+	case c.TLSAuthClient && c.TLSNeedClientAuth == "none":
+		r.Refuse("tls.server.authClient", "no client is asked for a certificate: set tls.server.need.client.auth too, or remove this key")
 	}
 }
 

@@ -148,6 +148,28 @@ func (p *proxyFlags) take(name, key string, settings []config.Setting) []config.
 	return append(settings, config.Setting{Key: key, Value: value, From: config.Origin(p.file)})
 }
 
+// checkGuards returns an error if the file asks for protection that a broker with the configuration c lacks.
+func (p *proxyFlags) checkGuards(c *broker.Config) error {
+	for _, key := range slices.Sorted(maps.Keys(p.keys)) {
+		var met bool
+		switch lower := strings.ToLower(key); {
+		case key == "tlsTestModeEnable", key == "enableAclRpcHookForClusterMode", key == "migrateAuthFromV1Enabled":
+			continue // they demand nothing of clients
+		case strings.Contains(lower, "tls"), strings.Contains(lower, "ssl"):
+			met = c.TLSMode == daemon.TLSEnforcing
+		case strings.Contains(lower, "authentication"):
+			met = c.Authentication
+		default:
+			met = c.Authorization
+		}
+		if !met && config.AsksForGuard(key, p.keys[key]) {
+			return fmt.Errorf("%s=%s in %s would protect nothing, since the gRPC port follows the broker's file: there %s",
+				key, p.keys[key], p.file, config.GuardKeys)
+		}
+	}
+	return nil
+}
+
 // notices has one for each key of the file that has no effect on a broker with the configuration c.
 func (p *proxyFlags) notices(c *broker.Config) (all []config.Notice) {
 	for _, key := range slices.Sorted(maps.Keys(p.keys)) {

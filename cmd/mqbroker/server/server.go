@@ -121,6 +121,9 @@ func read(f *process.Flags, m *mode) (*broker.Settings, []config.Notice, error) 
 	}
 
 	settings, kept, err := broker.WithKeptChanges(settings)
+	if err == nil {
+		err = px.checkGuards(settings.Get())
+	}
 	return settings, append(notices, kept...), err
 }
 

@@ -109,11 +109,13 @@ var serverTLSKeys = group{"TLS for incoming connections", []text{
 		key: "tls.server.need.client.auth",
 		meaning: "Whether TLS clients must present a certificate (mutual TLS). " +
 			"`optional` and `require` need `tls.server.certPath`. " +
-			"`require` always verifies the certificate, and needs `tls.server.trustCertPath` or `tls.server.authClient`.",
+			"`require` always verifies the certificate, and needs `tls.server.mode=enforcing` and " +
+			"`tls.server.trustCertPath` or `tls.server.authClient`.",
 	},
 	{
 		key:     "tls.server.authClient",
-		meaning: "Verify client certificates even if `tls.server.trustCertPath` is empty, then against the system's CAs.",
+		meaning: "Verify client certificates even if `tls.server.trustCertPath` is empty, then against the system's CAs. " +
+			"Needs `tls.server.need.client.auth`.",
 	},
 }}
 

@@ -8,6 +8,7 @@
 //	bodies.go     rights of requests that name their resources in the body
 //	signature.go  signing requests, and verifying them
 //	table.go      users and their policies
+//	effect.go     rejecting changes of users and policies that would have no effect
 //	attributes.go the quotas of a user
 //	plain.go      accounts of RocketMQ 4.9
 //	nodes.go      authentication between brokers and name servers

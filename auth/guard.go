@@ -127,7 +127,7 @@ func (g *Guard) Check(s *Session, right *Right, req *protocol.Command, message b
 	if right.who == aNode && anyNode {
 		return nil
 	}
-	if right.who == aUser && r.unsigned(req) {
+	if right.who == aUser && !right.super && r.unsigned(req) {
 		return nil
 	}
 
@@ -145,6 +145,11 @@ func (g *Guard) Check(s *Session, right *Right, req *protocol.Command, message b
 			Remark: "access denied: only brokers and name servers send this request, " +
 				"with innerClientAuthenticationCredentials",
 			Why: "user " + s.key + " is no node",
+		}
+	case right.super && !s.who.super:
+		return &Refusal{
+			Remark: "access denied: only a super user may change users and policies",
+			Why:    "user " + s.key + " is not a super user",
 		}
 	case !r.Authorize, s.who.super, slices.Contains(r.Unchecked, protocol.RequestCode(req.Code)):
 		return nil

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -133,20 +134,24 @@ func plainEntry(resource string, allowed Actions) protocol.PolicyEntryInfo {
 
 // plainHeader is the header of UPDATE_AND_CREATE_ACL_CONFIG and DELETE_ACL_CONFIG.
 type plainHeader struct {
-	AccessKey        string `ext:"accessKey,required"`
-	SecretKey        string `ext:"secretKey"`
-	White            string `ext:"whiteRemoteAddress"`
-	Admin            bool   `ext:"admin"`
-	DefaultTopicPerm string `ext:"defaultTopicPerm"`
-	DefaultGroupPerm string `ext:"defaultGroupPerm"`
-	TopicPerms       string `ext:"topicPerms"`
-	GroupPerms       string `ext:"groupPerms"`
+	AccessKey        string  `ext:"accessKey,required"`
+	SecretKey        string  `ext:"secretKey"`
+	White            string  `ext:"whiteRemoteAddress"`
+	Admin            bool    `ext:"admin"`
+	DefaultTopicPerm string  `ext:"defaultTopicPerm"`
+	DefaultGroupPerm string  `ext:"defaultGroupPerm"`
+	TopicPerms       *string `ext:"topicPerms"` // nil keeps the list
+	GroupPerms       *string `ext:"groupPerms"`
 }
 
 // putPlain makes or changes an account as the tools of 4.9 request it. Settings without an equivalent are refused.
+// As in 4.9, a list of topics or groups replaces the old one, and a missing field keeps its value.
 func (t *Table) putPlain(h *plainHeader) (*Table, error) {
-	list := func(text string) []string {
-		return strings.FieldsFunc(text, func(r rune) bool {
+	list := func(text *string) []string {
+		if text == nil {
+			return nil
+		}
+		return strings.FieldsFunc(*text, func(r rune) bool {
 			return r == ','
 		})
 	}
@@ -160,13 +165,25 @@ func (t *Table) putPlain(h *plainHeader) (*Table, error) {
 		TopicPerms:       list(h.TopicPerms),
 		GroupPerms:       list(h.GroupPerms),
 	}
+	old := t.users[a.AccessKey]
+	if old != nil {
+		kept := *old
+		if h.TopicPerms != nil {
+			a.DefaultTopicPerm = cmp.Or(a.DefaultTopicPerm, kept.dropList(TopicResource))
+		}
+		if h.GroupPerms != nil {
+			a.DefaultGroupPerm = cmp.Or(a.DefaultGroupPerm, kept.dropList(GroupResource))
+		}
+		t = t.with(&kept)
+	}
 	u, acl, left := a.Convert()
 	if len(left) > 0 {
 		return nil, fmt.Errorf("nothing is changed: %s", strings.Join(left, "; "))
 	}
 
 	change := t.CreateUser
-	if t.users[u.Username] != nil {
+	if old != nil {
+		u.UserStatus = "" // an account has no status, and a disabled user stays so
 		change = t.UpdateUser
 	}
 	next, err := change(u)
@@ -174,4 +191,17 @@ func (t *Table) putPlain(h *plainHeader) (*Table, error) {
 		return next, err
 	}
 	return next.PutACL(acl)
+}
+
+// dropList removes the entries for a type of resource from a copy of a user, except the default for all names. It
+// returns that default as a permission of 4.9 if it is one that allows something.
+func (u *user) dropList(of ResourceType) (defaultPerm string) {
+	u.deleteEntries(func(kind int, e entry) bool {
+		isDefault := kind == byDefault && e.resource == Resource{of, "", AnyName}
+		if isDefault && e.decision == Allow && e.actions&^(Pub|Sub) == 0 && len(e.from) == 0 {
+			defaultPerm = strings.ToUpper(strings.Join(e.actions.Names(), "|"))
+		}
+		return e.resource.Type == of && !isDefault
+	})
+	return defaultPerm
 }

@@ -22,6 +22,11 @@ type Users interface {
 // Answer answers the requests about users and policies (AUTH_CREATE_USER to AUTH_LIST_ACL, and those of 4.9 that
 // change accounts). An error means that a change was not stored.
 func Answer(req *protocol.Command, users Users) (*protocol.Command, error) {
+	return answer(req, users, func(_, _ *Table) error { return nil })
+}
+
+// answer implements [Answer]. check may reject a change.
+func answer(req *protocol.Command, users Users, check func(old, next *Table) error) (*protocol.Command, error) {
 	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
 	refuse := func(code protocol.ResponseCode, err error) (*protocol.Command, error) {
 		return protocol.NewResponse(req, code, err.Error()), nil
@@ -117,6 +122,9 @@ func Answer(req *protocol.Command, users Users) (*protocol.Command, error) {
 			if refused == nil && users.Required() && t.HasSuper() && !next.HasSuper() {
 				refused = errLastSuper
 			}
+			if refused == nil {
+				refused = check(t, next)
+			}
 			return next, refused
 		})
 		if refused != nil {
@@ -140,7 +148,9 @@ func userOf(req *protocol.Command, name string) (u protocol.UserInfo, err error)
 	return u, err
 }
 
-// AboutSuper reports whether a request creates or changes a super user. Only a super user may send such a request.
+// AboutSuper reports whether a request creates or changes a super user.
+//
+// Deprecated: Every change of a user needs the right [SuperUser].
 func AboutSuper(req *protocol.Command, t *Table) bool {
 	for _, field := range []string{"username", "accessKey", "subject"} { // accessKey is of 4.9
 		name := strings.TrimPrefix(req.GetString(field), subjectPrefix)
@@ -156,6 +166,8 @@ func AboutSuper(req *protocol.Command, t *Table) bool {
 }
 
 // OnlySuper is the remark that other users get for such a request.
+//
+// Deprecated: [Guard.Check] rejects it.
 const OnlySuper = "access denied: only a super user may make or change one"
 
 // accessKeys are the live keys of the configuration that decide who may do what.
@@ -167,6 +179,7 @@ var accessKeys = []string{
 	"anonymousAdminFrom",
 	"externalAddress",
 	"directClientsFrom",
+	"namesrvAddr", // a name server directs gRPC sends, and requests with the signature of a node
 }
 
 // CheckConfig returns nil if the sender of a request that [Guard.Check] let pass may make these changes to the

@@ -11,8 +11,9 @@ import (
 // Right is the permission that a request requires. The request tables of broker and name server have one for every
 // code; neither program starts with a zero value there.
 type Right struct {
-	who  who
-	find []finder // what a user needs, for who == aUser
+	who   who
+	find  []finder // what a user needs, for who == aUser
+	super bool     // no policy grants it
 }
 
 // who is the kind of sender that a request is for.
@@ -42,6 +43,9 @@ var Node = Right{who: aNode}
 
 // User is the right of requests that every user may send.
 var User = Right{who: aUser}
+
+// SuperUser is the right of requests that change users and policies. A policy that granted it would grant everything.
+var SuperUser = Right{who: aUser, find: Cluster(Update).find, super: true}
 
 // Cluster is a right to the cluster as a whole.
 func Cluster(oneOf Actions) Right {
@@ -81,6 +85,7 @@ func Every(rights ...Right) Right {
 	all := Right{who: aUser}
 	for _, r := range rights {
 		all.find = append(all.find, r.find...)
+		all.super = all.super || r.super
 	}
 	return all
 }
@@ -162,6 +167,11 @@ func (r Right) ForAnyone() bool {
 // ForNodes reports whether only nodes may send the request.
 func (r Right) ForNodes() bool {
 	return r.who == aNode
+}
+
+// ForSuperUsers reports whether only super users and nodes may send the request.
+func (r Right) ForSuperUsers() bool {
+	return r.super
 }
 
 // ForUsers reports whether every user may send the request, whatever its content.

@@ -81,7 +81,8 @@ func ParseTable(doc []byte) (*Table, error) {
 	}
 	for _, a := range d.ACLs {
 		var err error
-		if t, err = t.PutACL(a); err != nil {
+		// Earlier releases have stored policies without an effect.
+		if t, err = t.putACL(a, func(*user, int, *entry) error { return nil }); err != nil {
 			return nil, fmt.Errorf("policies of %q: %w", a.Subject, err)
 		}
 	}
@@ -299,8 +300,13 @@ func (t *Table) subject(text string) (*user, error) {
 	return nil, &UnknownUserError{name}
 }
 
-// PutACL adds policy entries to those of a user; one for the same resource is replaced.
+// PutACL adds policy entries to those of a user; one for the same resource is replaced. It rejects an entry that
+// can have no effect.
 func (t *Table) PutACL(a protocol.ACLInfo) (*Table, error) {
+	return t.putACL(a, (*user).checkEffect)
+}
+
+func (t *Table) putACL(a protocol.ACLInfo, check func(*user, int, *entry) error) (*Table, error) {
 	old, err := t.subject(a.Subject)
 	if err != nil {
 		return nil, err
@@ -316,6 +322,9 @@ func (t *Table) PutACL(a protocol.ACLInfo) (*Table, error) {
 		entries := slices.Clone(u.policies[kind])
 		for _, text := range p.Entries {
 			e, err := parseEntry(text)
+			if err == nil {
+				err = check(old, kind, &e)
+			}
 			if err != nil {
 				return nil, err
 			}
@@ -330,13 +339,14 @@ func (t *Table) PutACL(a protocol.ACLInfo) (*Table, error) {
 		}
 		u.policies[kind] = entries
 	}
-	if len(u.policies[custom])+len(u.policies[byDefault]) == 0 {
+	if !slices.ContainsFunc(a.Policies, func(p protocol.PolicyInfo) bool { return len(p.Entries) > 0 }) {
 		return nil, errors.New("no policy entry: want a resource, actions and a decision")
 	}
 	return t.with(&u), nil
 }
 
-// DeleteACL removes the entry of a user for a resource, or all of its policies if none is named.
+// DeleteACL removes the entries of a user for resources, with commas between them, or all of its policies if none is
+// named. Without a type it removes the custom entry, and a default one that allows: Apache's tool cannot name the type.
 func (t *Table) DeleteACL(subject, policyType, resource string) (*Table, error) {
 	old, err := t.subject(subject)
 	if err != nil {
@@ -352,15 +362,39 @@ func (t *Table) DeleteACL(subject, policyType, resource string) (*Table, error) 
 	if kind < 0 {
 		return nil, fmt.Errorf("policy type %q: want Custom or Default", policyType)
 	}
-	r, err := ParseResource(resource)
+	resources, err := old.resourcesIn(resource)
 	if err != nil {
 		return nil, err
 	}
-	entries := slices.Clone(u.policies[kind])
-	u.policies[kind] = slices.DeleteFunc(entries, func(e entry) bool {
-		return e.resource == r
+	u.deleteEntries(func(of int, e entry) bool {
+		meant := of == kind || policyType == "" && e.decision == Allow
+		return meant && slices.Contains(resources, e.resource)
 	})
 	return t.with(&u), nil
+}
+
+// resourcesIn reads a list with commas, unless u has an entry for the whole text. Earlier releases have stored names with
+// commas and spaces.
+func (u *user) resourcesIn(text string) (all []Resource, err error) {
+	whole, _ := ParseResource(text) // no entry has the zero value
+	if slices.ContainsFunc(slices.Concat(u.policies[:]...), func(e entry) bool { return e.resource == whole }) {
+		return []Resource{whole}, nil
+	}
+	for part := range strings.SplitSeq(text, ",") {
+		r, err := ParseResource(strings.TrimLeft(part, " "))
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, r)
+	}
+	return all, nil
+}
+
+// deleteEntries removes entries from a copy of a user.
+func (u *user) deleteEntries(remove func(kind int, e entry) bool) {
+	for kind, entries := range u.policies {
+		u.policies[kind] = slices.DeleteFunc(slices.Clone(entries), func(e entry) bool { return remove(kind, e) })
+	}
 }
 
 // ACL returns the policies of a user; false if there are none.

@@ -157,7 +157,7 @@ func TestPlainAccounts(t *testing.T) {
 	require.Empty(t, ask(update, "accessKey", "x", "secretKey", "12345678", "topicPerms", "a=PUB,b=SUB", "admin", "false"))
 	require.Empty(t, ask(update, "accessKey", "x", "secretKey", "87654321", "topicPerms", "a=DENY"))
 	require.Equal(t, "87654321", users.table.users["x"].password)
-	require.Len(t, users.table.ListACLs("x", "")[0].Policies[0].Entries, 2)
+	require.Len(t, users.table.ListACLs("x", "")[0].Policies[0].Entries, 1, "a list replaces the old one")
 	require.Contains(t, ask(update, "accessKey", "x", "secretKey", "1", "whiteRemoteAddress", "*"), "nothing is changed")
 	require.Contains(t, ask(update, "accessKey", "x", "topicPerms", "a=PBU"), "nothing is changed")
 	require.Equal(t, "87654321", users.table.users["x"].password)

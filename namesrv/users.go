@@ -95,17 +95,10 @@ func (u *users) Change(f func(t *auth.Table) (*auth.Table, error)) error {
 	return nil
 }
 
-// changeUsers passes a request that changes users or their policies to the writer, because it waits for the disk.
-func (n *NameServer) changeUsers(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-	if auth.AboutSuper(req, n.users.Table()) && !n.users.guard.Super(req) {
-		return protocol.NewResponse(req, protocol.ResponseNoPermission, auth.OnlySuper)
-	}
-	return n.later(c, req)
-}
-
 // answerUsers serves a request about users or policies: a query on the connection's reader, a change on the writer.
 func (n *NameServer) answerUsers(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
-	resp, err := auth.Answer(req, n.users)
+	server := auth.Server{Nodes: &n.settings.Load().Get().NodeConfig}
+	resp, err := server.Answer(req, n.users)
 	if err != nil {
 		return n.done(req, err)
 	}

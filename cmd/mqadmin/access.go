@@ -288,25 +288,6 @@ func keepSources(ctx context.Context, t *tool, addr, subject string, entries []p
 	return nil
 }
 
-func deleteACL(f *flags) action {
-	to := f.needTarget("at")
-	subject := f.need("subject", "s", "the user, like User:alice")
-	resource := f.text("resources", "r", "", "only the policy for this (default all)")
-	return func(ctx context.Context, t *tool) (any, error) {
-		old, err := findPolicies(ctx, t, to, *subject, *resource)
-		if err == nil && len(old) == 0 {
-			t.note("%s had no such policy", subjectOf(*subject))
-		}
-		return perBroker(ctx, t, to.all, "delete acl to %s success.", func(addr string) error {
-			header := &protocol.ACLHeader{
-				Subject:  subjectOf(*subject),
-				Resource: *resource,
-			}
-			return t.ask(ctx, addr, protocol.RequestAuthDeleteACL, header, nil, nil)
-		})
-	}
-}
-
 type aclRow struct {
 	Subject  string `json:"subject" col:"#Subject"`
 	Type     string `json:"policyType" col:"#PolicyType"`
@@ -371,11 +352,21 @@ func policiesFor(a protocol.ACLInfo, resource string) []aclRow {
 	return slices.DeleteFunc(rows, func(r aclRow) bool { return resource != "" && !r.isFor(resource) })
 }
 
-// isFor reports whether r is a custom policy for a resource, however its type is spelled.
+// isFor reports whether r is a custom policy for a resource.
 func (r aclRow) isFor(resource string) bool {
+	return r.names(resource) && r.Type == protocol.PolicyCustom
+}
+
+// names reports whether r is a policy for a resource, however its type is spelled.
+func (r aclRow) names(resource string) bool {
 	wanted, err := auth.ParseResource(resource)
 	has, _ := auth.ParseResource(r.Resource) // the server has parsed it before
-	return err == nil && has == wanted && r.Type == protocol.PolicyCustom
+	return err == nil && has == wanted
+}
+
+// policy describes r within a sentence.
+func (r aclRow) policy() string {
+	return r.Decision + " " + r.Actions + " on " + r.Resource
 }
 
 func getACL(f *flags) action {

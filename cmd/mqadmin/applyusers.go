@@ -88,7 +88,8 @@ func (d *declared) applyUsers(ctx context.Context, t *tool, addr string) error {
 		}
 		err := t.ask(ctx, addr, code, &protocol.UserHeader{Username: u.Name}, info, nil)
 		if err == nil {
-			err = u.applyPolicies(ctx, t, addr)
+			acl := protocol.ACLInfo{Subject: subjectOf(u.Name), Policies: []protocol.PolicyInfo{u.policy()}}
+			err = replacePolicies(ctx, t, addr, acl)
 		}
 		if err != nil {
 			return fmt.Errorf("user %s: %w", u.Name, err)
@@ -112,14 +113,13 @@ func (u *declaredUser) policy() protocol.PolicyInfo {
 	return policy
 }
 
-// applyPolicies leaves the user with the declared policies only. It adds before it deletes, so that a right which stays
-// is never missing.
-func (u *declaredUser) applyPolicies(ctx context.Context, t *tool, addr string) error {
-	policy := u.policy()
-	subject := subjectOf(u.Name)
-	if len(policy.Entries) > 0 {
-		acl := &protocol.ACLInfo{Policies: []protocol.PolicyInfo{policy}}
-		if err := t.ask(ctx, addr, protocol.RequestAuthCreateACL, &protocol.ACLHeader{Subject: subject}, acl, nil); err != nil {
+// replacePolicies leaves a user with the policies of acl only. It adds before it deletes, so that a right which stays is
+// never missing.
+func replacePolicies(ctx context.Context, t *tool, addr string, acl protocol.ACLInfo) error {
+	subject := acl.Subject
+	wanted := aclRows([]protocol.ACLInfo{acl})
+	if len(wanted) > 0 {
+		if err := t.ask(ctx, addr, protocol.RequestAuthCreateACL, &protocol.ACLHeader{Subject: subject}, &acl, nil); err != nil {
 			return err
 		}
 	}
@@ -129,7 +129,7 @@ func (u *declaredUser) applyPolicies(ctx context.Context, t *tool, addr string) 
 		return err
 	}
 	for _, row := range aclRows([]protocol.ACLInfo{now}) {
-		stays := slices.ContainsFunc(policy.Entries, func(e protocol.PolicyEntryInfo) bool { return row.isFor(e.Resource) })
+		stays := slices.ContainsFunc(wanted, func(w aclRow) bool { return w.Type == row.Type && row.names(w.Resource) })
 		if stays {
 			continue
 		}
@@ -137,6 +137,7 @@ func (u *declaredUser) applyPolicies(ctx context.Context, t *tool, addr string) 
 		if err := t.ask(ctx, addr, protocol.RequestAuthDeleteACL, header, nil, nil); err != nil {
 			return err
 		}
+		t.note("deleted a policy of %s at %s that the file does not have: %s", subject, addr, row.policy())
 	}
 	return nil
 }

@@ -135,14 +135,7 @@ func importACL(f *flags) action {
 				if err != nil {
 					return fmt.Errorf("user %s: %w", u.Username, err)
 				}
-				// Administrators need no policies.
-				if len(acls[i].Policies) == 0 {
-					continue
-				}
-				acl := &acls[i]
-				aclHeader := &protocol.ACLHeader{Subject: acl.Subject}
-				err = t.ask(ctx, addr, protocol.RequestAuthUpdateACL, aclHeader, acl, nil)
-				if err != nil {
+				if err := replacePolicies(ctx, t, addr, acls[i]); err != nil {
 					return fmt.Errorf("policies of %s: %w", u.Username, err)
 				}
 			}

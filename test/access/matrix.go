@@ -92,7 +92,7 @@ func Matrix(t *testing.T, addr, cluster string, rights map[protocol.RequestCode]
 		{"a stranger", auth.Credentials{}, auth.Right.ForAnyone},
 		{"a wrong password", wrong, auth.Right.ForAnyone},
 		{"a user without the right", unallowed, func(r auth.Right) bool { return r.ForAnyone() || r.ForUsers() }},
-		{"a user with the right", allowed, func(r auth.Right) bool { return !r.ForNodes() }},
+		{"a user with the right", allowed, func(r auth.Right) bool { return !r.ForNodes() && !r.ForSuperUsers() }},
 		{"a super user", Root, func(r auth.Right) bool { return !r.ForNodes() }},
 		{"a node", Node, func(auth.Right) bool { return true }},
 	} {

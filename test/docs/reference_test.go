@@ -217,6 +217,8 @@ func needs(t *testing.T, r auth.Right) string {
 		return "-"
 	case r.ForNodes():
 		return "node"
+	case r.ForSuperUsers():
+		return "super user"
 	}
 	req := protocol.NewRequest(0)
 	for field, value := range map[string]string{

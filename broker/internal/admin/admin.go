@@ -132,8 +132,8 @@ func (svc *Service) clientRoutes(m *rpc.Mux) {
 
 func (svc *Service) userRoutes(m *rpc.Mux) {
 	get := rpc.Handle(svc.answerUsers)
-	change := svc.bySuper(svc.copiedFromMaster(m.Relayed(get))) // tools send changes to every node of a cluster
-	mayGet, mayChange := auth.Cluster(auth.Get), auth.Cluster(auth.Update)
+	change := svc.copiedFromMaster(m.Relayed(get)) // tools send changes to every node of a cluster
+	mayGet, mayChange := auth.Cluster(auth.Get), auth.SuperUser
 	admin := m.Family(rpc.FamilyAdmin)
 	admin(protocol.RequestAuthCreateUser, mayChange, change)
 	admin(protocol.RequestAuthUpdateUser, mayChange, change)
@@ -145,7 +145,7 @@ func (svc *Service) userRoutes(m *rpc.Mux) {
 	admin(protocol.RequestAuthDeleteACL, mayChange, change)
 	admin(protocol.RequestAuthGetUser, mayGet, get)
 	admin(protocol.RequestAuthListUser, mayGet, get)
-	admin(protocol.RequestAuthGetACL, mayReadACL, get)
+	admin(protocol.RequestAuthGetACL, mayGet, get)
 	admin(protocol.RequestAuthListACL, mayGet, get)
 
 	const why = "this broker has the access control of 5.x: "
@@ -176,7 +176,6 @@ func (svc *Service) Collect(m metrics.Scrape) {
 var (
 	mayReadTopic = orForUpdate(auth.Topic("topic", auth.Get), auth.Topic("topic", auth.Create))
 	mayReadGroup = orForUpdate(auth.Group("group", auth.Get), auth.Group("group", auth.Create))
-	mayReadACL   = orForUpdate(auth.Cluster(auth.Get), auth.Cluster(auth.Update))
 )
 
 // orForUpdate requires read, or change if the request has [protocol.ExtForUpdate]. One right with both actions would let

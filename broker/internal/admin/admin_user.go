@@ -22,7 +22,9 @@ func (svc *Service) answerUsers(x *rpc.Exchange, _ *rpc.NoHeader) (err error) {
 		x.Resp.Body, err = svc.fingerprints()
 		return err
 	}
-	x.Resp, err = auth.Answer(x.Req, users)
+	c := svc.Conf()
+	server := auth.Server{Cluster: c.BrokerClusterName, Nodes: &c.NodeConfig}
+	x.Resp, err = server.Answer(x.Req, users)
 	return err
 }
 
@@ -41,17 +43,6 @@ func (svc *Service) fingerprints() ([]byte, error) {
 		u.Password = ""
 	}
 	return json.Marshal(stored.Users)
-}
-
-// bySuper lets only super users change super users. It must run before the request is relayed, because the other
-// nodes treat a relayed request as this node's own.
-func (svc *Service) bySuper(f rpc.Processor) rpc.Processor {
-	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-		if auth.AboutSuper(req, svc.meta.Users.Table()) && !svc.meta.Users.Guard.Super(req) {
-			return protocol.NewResponse(req, protocol.ResponseNoPermission, auth.OnlySuper)
-		}
-		return f(c, req)
-	}
 }
 
 // copiedFromMaster lets a tool on the master's host change users on all nodes of a cluster, although the master rejects

@@ -227,8 +227,8 @@ func (svc *Service) endElsewhere(req *protocol.Command) *protocol.Command {
 	return endAnswer(transaction.ErrNotMaster).Answer(req)
 }
 
-// mayResume limits a request with a topic to messages of that topic. Like bySuper, it checks before the request is
-// relayed.
+// mayResume limits a request with a topic to messages of that topic. It checks before the request is relayed,
+// because the leader takes a relayed request as a node's.
 func (svc *Service) mayResume(f rpc.Processor) rpc.Processor {
 	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
 		id, err := message.ParseID(req.GetString("msgId"))

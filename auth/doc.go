@@ -16,5 +16,6 @@
 //	local.go      who may change something while there are no users
 //	config.go     the keys of the configuration
 //	requests.go   the requests about users and policies
+//	explain.go    whether a user may do something, and why
 //	guard.go      the decision whether a request is answered
 package auth

@@ -135,7 +135,7 @@ func TestExternalAddressOutlastsItsBroker(t *testing.T) {
 func TestExternalPortChangesNothing(t *testing.T) {
 	queries := strings.Fields(`GET_NONCE GET_BROKER_MEMBER_GROUP GET_ROUTEINFO_BY_TOPIC GET_BROKER_CLUSTER_INFO
 		GET_ALL_TOPIC_LIST_FROM_NAMESERVER GET_TOPICS_BY_CLUSTER GET_SYSTEM_TOPIC_LIST_FROM_NS GET_UNIT_TOPIC_LIST
-		GET_HAS_UNIT_SUB_TOPIC_LIST GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST AUTH_GET_USER AUTH_LIST_USER AUTH_GET_ACL AUTH_LIST_ACL
+		GET_HAS_UNIT_SUB_TOPIC_LIST GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST AUTH_GET_USER AUTH_LIST_USER AUTH_GET_ACL AUTH_LIST_ACL CHECK_ACL
 		GET_KV_CONFIG GET_KVLIST_BY_NAMESPACE GET_NAMESRV_CONFIG GET_HEALTH`)
 	node := auth.NewSigner(auth.Credentials{AccessKey: "node", SecretKey: "secret"})
 	for _, keys := range []string{"", "anonymousAdminFrom=*", `innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"secret"}`} {

@@ -70,6 +70,7 @@ var processors = map[protocol.RequestCode]row{
 	protocol.RequestAuthUpdateACL:  {auth.SuperUser, (*NameServer).later},
 	protocol.RequestAuthDeleteACL:  {auth.SuperUser, (*NameServer).later},
 	protocol.RequestAuthGetACL:     {auth.Cluster(auth.Get), (*NameServer).answerUsers},
+	protocol.RequestCheckACL:       {auth.Explain, (*NameServer).checkACL},
 	protocol.RequestAuthListACL:    {auth.Cluster(auth.Get), (*NameServer).answerUsers},
 
 	protocol.RequestGetHealth:    {auth.Cluster(auth.Get), (*NameServer).answerHealth},

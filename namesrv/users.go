@@ -104,3 +104,8 @@ func (n *NameServer) answerUsers(_ *remoting.Conn, req *protocol.Command) *proto
 	}
 	return resp
 }
+
+// checkACL answers CHECK_ACL.
+func (n *NameServer) checkACL(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
+	return n.users.guard.Explain(req)
+}

@@ -30,6 +30,7 @@ func accessCommands() []command {
 		{"deleteAcl", "Delete policies of a user", deleteACL},
 		{"getAcl", "Show the policies of a user", getACL},
 		{"listAcl", "List the policies of all users", listACL},
+		{"checkAcl", "Show whether a user may do something, and by which policy", checkACL},
 		{"copyAcl", "Copy policies from one broker to another", copyACL},
 		{"importAcl", "Make users and policies of a plain_acl.yml of RocketMQ 4.9", importACL},
 	}

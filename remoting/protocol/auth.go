@@ -65,3 +65,19 @@ type ListACLsHeader struct {
 	SubjectFilter  string `ext:"subjectFilter"`
 	ResourceFilter string `ext:"resourceFilter"`
 }
+
+// CheckACLHeader is the header of CHECK_ACL, which only rmq has: whether a user may do an action with a resource.
+type CheckACLHeader struct {
+	Username string `ext:"username,required"`
+	Resource string `ext:"resource,required"`
+	Action   string `ext:"action,required"`
+	SourceIP string `ext:"sourceIp"` // "": an unknown address
+}
+
+// ACLVerdict is the body of the response to CHECK_ACL.
+type ACLVerdict struct {
+	Allowed    bool             `json:"allowed"`
+	Reason     string           `json:"reason"`
+	PolicyType string           `json:"policyType,omitempty"`
+	Policy     *PolicyEntryInfo `json:"policy,omitempty"` // nil: no policy has decided
+}

@@ -201,6 +201,7 @@ const (
 	RequestForwardFor      RequestCode = 930030 // FORWARD_FOR
 	RequestCancelPop       RequestCode = 930031 // CANCEL_POP
 	RequestGetQuotaUsage   RequestCode = 930032 // GET_QUOTA_USAGE
+	RequestCheckACL        RequestCode = 930033 // CHECK_ACL
 	RequestGetHealth       RequestCode = 930036 // GET_HEALTH
 	RequestForgetBroker    RequestCode = 930037 // FORGET_BROKER
 	RequestScrub           RequestCode = 930040 // SCRUB
@@ -342,6 +343,7 @@ var requestCodeNames = map[RequestCode]string{
 	RequestGetMessageState:                      "GET_MESSAGE_STATE",
 	RequestForwardFor:                           "FORWARD_FOR",
 	RequestGetQuotaUsage:                        "GET_QUOTA_USAGE",
+	RequestCheckACL:                             "CHECK_ACL",
 	RequestGetHealth:                            "GET_HEALTH",
 	RequestForgetBroker:                         "FORGET_BROKER",
 	RequestCancelPop:                            "CANCEL_POP",

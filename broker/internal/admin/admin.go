@@ -147,6 +147,7 @@ func (svc *Service) userRoutes(m *rpc.Mux) {
 	admin(protocol.RequestAuthListUser, mayGet, get)
 	admin(protocol.RequestAuthGetACL, mayGet, get)
 	admin(protocol.RequestAuthListACL, mayGet, get)
+	admin(protocol.RequestCheckACL, auth.Explain, svc.checkACL)
 
 	const why = "this broker has the access control of 5.x: "
 	m.RefuseCode(protocol.RequestGetBrokerClusterACLInfo, why+"see mqadmin listUser and listAcl")

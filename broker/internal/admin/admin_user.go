@@ -45,6 +45,11 @@ func (svc *Service) fingerprints() ([]byte, error) {
 	return json.Marshal(stored.Users)
 }
 
+// checkACL answers CHECK_ACL.
+func (svc *Service) checkACL(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
+	return svc.meta.Users.Guard.Explain(req)
+}
+
 // copiedFromMaster lets a tool on the master's host change users on all nodes of a cluster, although the master rejects
 // what a slave without credentials relays. The slave gets the change through the log.
 func (svc *Service) copiedFromMaster(relay rpc.Processor) rpc.Processor {

@@ -63,7 +63,7 @@ users: []
 #   secret: shop # a Secret with the key password
 #   super: false
 #   attributes: {quota.send.bytes: 10MiB}
-#   allow: [{resources: ["Topic:Orders", "Group:*"], actions: [Pub, Sub]}]
+#   allow: [{resources: ["Topic:Orders", "Group:billing"], actions: [Pub, Sub]}]
 # With users the console needs a login: a Secret with the key passwords, whose lines are name:password.
 consoleSecret: ""
 

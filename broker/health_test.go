@@ -55,7 +55,7 @@ func TestPlantedFaults(t *testing.T) {
 		disk := &filledDisk{FS: vfs.OS}
 		b := startBroker(t, Options{FS: disk, Settings: settings(t, t.TempDir(), "diskMaxUsedSpaceRatio=75",
 			"mappedFileSizeCommitLog=65536", "maxMessageSize=16384", "cleanResourceInterval=10", "deleteCommitLogFilesInterval=1",
-			"flushIntervalCommitLog=10")})
+			"flushIntervalCommitLog=10", "flushConsumerOffsetInterval=50")})
 		require.Empty(t, b.Notes())
 		disk.percent.Store(80)
 		awaitNote(t, b, health.DiskFilling)
@@ -70,6 +70,9 @@ func TestPlantedFaults(t *testing.T) {
 		}
 		disk.percent.Store(88)
 		awaitNote(t, b, health.EarlyDeletion)
+		awaitNote(t, b, health.EarlyDeletionStopped)
+		disk.percent.Store(10)
+		until(t, "it has room again", func() bool { return !has(b, health.EarlyDeletionStopped) })
 	})
 
 	t.Run("slave", func(t *testing.T) {

@@ -226,7 +226,7 @@ func TestHTTP(t *testing.T) {
 
 	for from, want := range map[string]int{"10.0.0.9:5": 403, "[::1]:5": 200, "[::ffff:127.0.0.1]:5": 200, "": 403} {
 		w := httptest.NewRecorder()
-		r := httptest.NewRequest(http.MethodGet, "/debug/pprof/cmdline", nil)
+		r := httptest.NewRequest(http.MethodGet, "/debug/pprof/", nil)
 		r.RemoteAddr, r.Host = from, "localhost:80"
 		o.handler().ServeHTTP(w, r)
 		require.Equal(t, want, w.Code, from)

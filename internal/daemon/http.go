@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -22,9 +23,12 @@ import (
 type HTTPOptions struct {
 	Address string // host, or "" for all addresses
 	Port    int
-	AnyPort bool // take another one where Port is in use
+	AnyPort bool        // take another one where Port is in use
+	TLS     *tls.Config // the port also serves HTTPS; nil: only HTTP
 	Metrics http.Handler
 	Console http.Handler // everything that has no path of its own; nil: 404
+	// Guard wraps the profiles, to demand a login; nil: they need none.
+	Guard func(http.Handler) http.Handler
 	// Alive and Ready return the reasons why the process is not alive or not ready, if any. They must not block.
 	Alive, Ready func() []string
 	// Notes are lines that /readyz shows beside its answer; nil: none. They must not block.
@@ -37,7 +41,7 @@ type HTTPOptions struct {
 //	/metrics        Options.Metrics
 //	/healthz        200 ok, or 503 and a line for each reason why the process should be replaced
 //	/readyz         200 ok, or 503 and a line for each reason why it should get no work now; then the Notes
-//	/debug/pprof/   profiles, for this host only: 403 for others
+//	/debug/pprof/   profiles, for this host only, and behind Options.Guard
 //	/               Options.Console
 //
 // Goroutine: http/serve, and one a request.
@@ -67,7 +71,10 @@ func ListenHTTP(ctx context.Context, o HTTPOptions) (*HTTPServer, error) {
 		return nil, fmt.Errorf("console, health and metrics: %w", cause)
 	}
 
-	return serveHTTP(ctx, l, o.handler(), o.Logger), nil
+	if o.TLS != nil {
+		l = eitherListener{l, o.TLS}
+	}
+	return serveHTTP(ctx, l, withTLSState(o.handler()), o.Logger), nil
 }
 
 // ListenMetrics starts a server on addr that has nothing but metrics, at /metrics and at /.
@@ -90,6 +97,7 @@ func serveHTTP(ctx context.Context, l net.Listener, handler http.Handler, log *s
 		group: run.New(context.WithoutCancel(ctx), "http"),
 		srv: &http.Server{
 			Handler:           handler,
+			ConnContext:       withConn,
 			ReadHeaderTimeout: 5 * time.Second,
 			IdleTimeout:       2 * time.Minute,
 			MaxHeaderBytes:    16 << 10,
@@ -145,11 +153,20 @@ func (o *HTTPOptions) handler() http.Handler {
 	}
 	mux.HandleFunc("GET /healthz", reasons(o.Alive, nil))
 	mux.HandleFunc("GET /readyz", reasons(o.Ready, o.Notes))
-	mux.HandleFunc("/debug/pprof/", fromHere(pprof.Index))
-	mux.HandleFunc("/debug/pprof/cmdline", fromHere(pprof.Cmdline))
-	mux.HandleFunc("/debug/pprof/profile", fromHere(pprof.Profile))
-	mux.HandleFunc("/debug/pprof/symbol", fromHere(pprof.Symbol))
-	mux.HandleFunc("/debug/pprof/trace", fromHere(pprof.Trace))
+
+	// There is no page for the command line, which may have secrets.
+	for name, page := range map[string]http.HandlerFunc{
+		"":        pprof.Index,
+		"profile": pprof.Profile,
+		"symbol":  pprof.Symbol,
+		"trace":   pprof.Trace,
+	} {
+		var h http.Handler = page
+		if o.Guard != nil {
+			h = o.Guard(h)
+		}
+		mux.Handle("/debug/pprof/"+name, fromHere(h))
+	}
 	return mux
 }
 
@@ -174,13 +191,13 @@ func reasons(why, notes func() []string) http.HandlerFunc {
 }
 
 // fromHere restricts h to requests from this host.
-func fromHere(h http.HandlerFunc) http.HandlerFunc {
+func fromHere(h http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !FromThisHost(r) {
 			http.Error(w, "profiles are for this host only: ask through a loopback address", http.StatusForbidden)
 			return
 		}
-		h(w, r)
+		h.ServeHTTP(w, r)
 	}
 }
 
@@ -192,7 +209,7 @@ func FromThisHost(r *http.Request) bool {
 	if err != nil || !from.Addr().Unmap().IsLoopback() {
 		return false
 	}
-	if r.Header.Get("X-Forwarded-For") != "" || r.Header.Get("Forwarded") != "" {
+	if Proxied(r) {
 		return false
 	}
 
@@ -202,4 +219,15 @@ func FromThisHost(r *http.Request) bool {
 	}
 	_, err = netip.ParseAddr(host)
 	return err == nil || strings.EqualFold(host, "localhost")
+}
+
+// Proxied reports whether a request shows that a proxy has forwarded it. A plain proxy_pass of nginx adds no header,
+// but uses HTTP/1.0, which no browser does.
+func Proxied(r *http.Request) bool {
+	for _, name := range []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"} {
+		if r.Header.Get(name) != "" {
+			return true
+		}
+	}
+	return !r.ProtoAtLeast(1, 1)
 }

@@ -13,6 +13,7 @@
 //	plain.go      accounts of RocketMQ 4.9
 //	nodes.go      authentication between brokers and name servers
 //	audit.go      the log of changes
+//	permit.go     a copy of one user's rights, for the console
 //	local.go      who may change something while there are no users
 //	config.go     the keys of the configuration
 //	requests.go   the requests about users and policies

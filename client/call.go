@@ -31,7 +31,7 @@ func (c *Client) invoke(ctx context.Context, addr string, req *protocol.Command)
 	l := c.link(addr)
 	began := time.Now()
 	received := l.received()
-	resp, err := c.rpc.Call(ctx, addr, req)
+	resp, err := c.relayed(ctx, addr, req)
 	if err != nil {
 		if errors.Is(err, context.DeadlineExceeded) && time.Since(began) >= c.patience() && l.received() == received {
 			c.suspect(l)
@@ -40,6 +40,24 @@ func (c *Client) invoke(ctx context.Context, addr string, req *protocol.Command)
 	}
 	l.silent.Store(false)
 	return resp, nil
+}
+
+// relay is a Dialer that also chooses the connection for each request of invoke. The console is one: it signs some
+// requests as a node, and passes the others to direct.
+type relay interface {
+	Relay(
+		ctx context.Context,
+		addr string,
+		req *protocol.Command,
+		direct func(context.Context, string, *protocol.Command) (*protocol.Command, error),
+	) (*protocol.Command, error)
+}
+
+func (c *Client) relayed(ctx context.Context, addr string, req *protocol.Command) (*protocol.Command, error) {
+	if r, ok := c.opt.Dialer.(relay); ok {
+		return r.Relay(ctx, addr, req, c.rpc.Call)
+	}
+	return c.rpc.Call(ctx, addr, req)
 }
 
 // call sends a request and returns the answer. Any code other than success also yields an error that wraps a

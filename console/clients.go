@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"rmq/auth"
 	"rmq/client"
 	"rmq/internal/overview"
 	"rmq/message"
@@ -58,7 +59,8 @@ func viewClients(ctx context.Context, v *visit) (any, error) {
 	d := &clientsView{Kind: v.form.Get("kind")}
 	var all connections
 	var errs []error
-	if d.Kind != "consumer" {
+	// Producer groups belong to no topic, so no right to a topic covers them.
+	if d.Kind == "producer" || d.Kind == "" && v.access.mayCluster("", auth.Get) {
 		errs = append(errs, all.producers(ctx, v))
 	}
 	if d.Kind != "producer" {

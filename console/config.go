@@ -13,12 +13,13 @@ import (
 )
 
 var configPage = &page{
-	path:    "/config",
-	nav:     "/config",
-	file:    "config.html",
-	title:   "Configuration",
-	view:    viewConfig,
-	actions: map[string]action{"set": setConfig},
+	path:      "/config",
+	nav:       "/config",
+	file:      "config.html",
+	title:     "Configuration",
+	view:      viewConfig,
+	ofCluster: true,
+	actions:   map[string]action{"set": setConfig},
 }
 
 type configView struct {

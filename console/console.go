@@ -8,36 +8,40 @@ import (
 	"io/fs"
 	"log/slog"
 	"net/http"
-	"strings"
 	"sync"
+	"sync/atomic"
 
 	"rmq/auth"
-	"rmq/client"
+	"rmq/internal/overview"
 )
 
 // Options configure which cluster a [Console] shows, and who may use it.
 type Options struct {
 	NameServers []string // host:port
-	// PasswordFile has a line name:password for each user of the console. If it is "", only browsers of this host are
-	// served, and they need no password.
+	// PasswordFile has a line name:password for each operator, who may do everything. Where brokers require users,
+	// those log in too. Without either, only browsers of this host are served, and they need no password.
 	PasswordFile string
 	TLS          *tls.Config // of connections to name servers and brokers; nil: none
-	// Credentials sign the console's requests. They are used only with a PasswordFile: otherwise every user of this
-	// host would have their rights.
+	// Credentials are the node secret. It signs the requests of operators, and those for the lists that users see.
 	Credentials auth.Credentials
 	Logger      *slog.Logger // nil: none
+	// UsersNeedTLS makes the brokers' users log in over HTTPS, or from this host.
+	UsersNeedTLS bool
 }
 
 // Console serves the pages. Safe for concurrent use.
 type Console struct {
-	o     Options
-	token string // against forged requests: all our forms carry it, and no other site can read it
-	mux   *http.ServeMux
-	notes notes
+	o        Options
+	key      []byte // of the tokens in forms
+	mux      *http.ServeMux
+	notes    notes
+	sessions sessions
+	throttle func() *throttle // made for the first login
+	closed   atomic.Bool
 
-	mu     sync.Mutex
-	client *client.Client // made for the first page, so that a console that is never opened costs nothing
-	closed bool
+	// The last findings about the cluster, for the time in which it does not respond.
+	lastBrokers atomic.Pointer[[]overview.Node]
+	lastDemand  atomic.Pointer[demand]
 }
 
 // New makes a console. It connects to no node before the first page. The error is about the password file.
@@ -51,10 +55,12 @@ func New(o Options) (*Console, error) {
 	}
 
 	c := &Console{
-		o:     o,
-		token: rand.Text(),
-		mux:   http.NewServeMux(),
-		notes: notes{texts: map[string]note{}},
+		o:        o,
+		key:      []byte(rand.Text()),
+		mux:      http.NewServeMux(),
+		notes:    notes{texts: map[string]note{}},
+		sessions: sessions{byID: map[string]session{}},
+		throttle: sync.OnceValue(newThrottle),
 	}
 	files, err := fs.Sub(static, "static")
 	if err != nil {
@@ -68,71 +74,39 @@ func New(o Options) (*Console, error) {
 		if path == "/" {
 			path = "/{$}"
 		}
-		c.mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
-			c.show(w, r, p)
-		})
-		c.mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
-			c.act(w, r, p)
-		})
+		c.mux.Handle("GET "+path, c.admitted(func(w http.ResponseWriter, r *http.Request, a *access) {
+			c.show(w, r, a, p)
+		}))
+		c.mux.Handle("POST "+path, c.admitted(func(w http.ResponseWriter, r *http.Request, a *access) {
+			c.act(w, r, a, p)
+		}))
 	}
-	c.mux.HandleFunc("GET /dead/export", c.exportDead)
-	c.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		why := say("there is no page %s", r.URL.Path)
-		c.refuse(w, r, &refusal{http.StatusNotFound, why})
+	c.mux.Handle("GET /dead/export", c.admitted(c.exportDead))
+	c.mux.HandleFunc("GET /login", func(w http.ResponseWriter, r *http.Request) {
+		c.refuse(w, r, nil, c.askForLogin(r))
 	})
+	c.mux.HandleFunc("POST /login", c.logIn)
+	c.mux.HandleFunc("POST /logout", c.logOut)
+	c.mux.Handle("/", c.admitted(func(w http.ResponseWriter, r *http.Request, a *access) {
+		why := say("there is no page %s", r.URL.Path)
+		c.refuse(w, r, a, &refusal{http.StatusNotFound, why})
+	}))
 	return c, nil
 }
 
-// Close drops the connections.
-func (c *Console) Close(ctx context.Context) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.closed = true
-	if c.client == nil {
-		return nil
-	}
-	return c.client.Close(ctx)
-}
-
-var errNoServers = say(
-	"this broker has no name server, and without one the console finds no cluster: set namesrvAddr, or start the broker with --with-namesrv",
-)
-
-// admin returns the client of the cluster, and creates it at the first call.
-func (c *Console) admin() (*client.Admin, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case len(c.o.NameServers) == 0:
-		return nil, errNoServers
-	case c.closed:
-		return nil, say("this process is stopping")
-	case c.client == nil:
-		var signed auth.Credentials
-		if c.o.PasswordFile != "" {
-			signed = c.o.Credentials
-		}
-		made, err := client.New(client.Options{
-			NameServers: strings.Join(c.o.NameServers, ";"),
-			TLS:         c.o.TLS,
-			Credentials: signed,
-			Logger:      c.o.Logger,
-		})
-		if err != nil {
-			return nil, err
-		}
-		c.client = made
-	}
-	return c.client.Admin(), nil
+// Close makes the console reject further requests. Each running one closes its own connections.
+func (c *Console) Close(context.Context) error {
+	c.closed.Store(true)
+	return nil
 }
 
 // reader returns the reader who sent a request, with advice in case the cluster denies the console access.
-func (c *Console) reader(r *http.Request) reader {
+func (a *access) reader(r *http.Request) reader {
 	who := readerOf(r)
 	switch {
-	case c.o.PasswordFile == "":
+	case a.Name == "":
 		who.advice = adviceNoPasswordFile
-	case c.o.Credentials.AccessKey == "":
+	case !a.user && !a.hasSecret():
 		who.advice = adviceNoCredentials
 	}
 	return who
@@ -140,18 +114,11 @@ func (c *Console) reader(r *http.Request) reader {
 
 // Advice for an operator whose console the cluster denies access. Each is a key of [texts].
 const (
-	adviceNoPasswordFile = "This cluster requires users, and the console signs its requests only with a consolePasswordFile: name one in the configuration of this server."
+	adviceNoPasswordFile = "A part of this cluster requires users: log in at /login, or name a consolePasswordFile in the configuration of this server."
 	adviceNoCredentials  = "The console signs its requests with innerClientAuthenticationCredentials: set it in the configuration of this server, the same as at all nodes."
 )
 
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	protect(w.Header())
-	if no := c.admit(r); no != nil {
-		if no.code == http.StatusUnauthorized {
-			w.Header().Set("WWW-Authenticate", `Basic realm="rmq console", charset="UTF-8"`)
-		}
-		c.refuse(w, r, no)
-		return
-	}
 	c.mux.ServeHTTP(w, r)
 }

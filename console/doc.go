@@ -8,7 +8,10 @@
 //	console.go            options, and the routing of requests
 //	page.go               pages, their actions, and rendering
 //	reader.go, texts.go   languages, time zones, errors; every sentence in English and Chinese
-//	guard.go              who may see and change what
+//	guard.go              who is admitted; with passwords.go, sessions.go and throttle.go
+//	access.go             the connections of one HTTP request
+//	permits.go            the rights of a user, from each broker
+//	relay.go              who signs a request to the cluster, and what a user sees of the response
 //	show.go               formats of numbers, and paging of lists
 //	charts.go             the brokers' history of the last hours, as SVG
 //	quotas.go             who is limited by a quota, for several pages

@@ -39,6 +39,7 @@ func TestAdmission(t *testing.T) {
 		{"a name that was made to lead here", open, here, "evil.example:10918", nil, 403},
 		{"a name that looks like an address", open, here, "127.0.0.1.evil.example", nil, 403},
 		{"through a proxy", open, here, "127.0.0.1:10918", func(r *http.Request) { r.Header.Set("X-Forwarded-For", "10.0.0.9") }, 403},
+		{"through a plain nginx", open, here, "127.0.0.1:10918", func(r *http.Request) { r.ProtoMinor = 0 }, 403},
 		{"no password", closed, here, "localhost", nil, 401},
 		{"password", closed, "10.0.0.9:5", "mq.example", func(r *http.Request) { r.SetBasicAuth("bob", "secret") }, 200},
 		{"password with a colon", closed, "10.0.0.9:5", "mq.example", func(r *http.Request) { r.SetBasicAuth("ann", "a:b c") }, 200},
@@ -54,7 +55,9 @@ func TestAdmission(t *testing.T) {
 			w := httptest.NewRecorder()
 			c.c.ServeHTTP(w, r)
 			want := c.want
-			if want == 200 && path == "/nothing" {
+			if path != "/nothing" {
+				want = 200 // the login form needs it
+			} else if want == 200 {
 				want = 404
 			}
 			require.Equal(t, want, w.Code, "%s %s: %s", c.name, path, w.Body)
@@ -63,7 +66,7 @@ func TestAdmission(t *testing.T) {
 		}
 	}
 
-	for token, want := range map[string]int{"": 403, "x": 403, open.token: 400} { // 400: it has no such action
+	for token, want := range map[string]int{"": 403, "x": 403, open.token(login{Name: "ann"}): 403, open.token(login{}): 400} { // 400: it has no such action
 		r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader("do=nothing&token="+token))
 		r.RemoteAddr, r.Host = here, "localhost"
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
@@ -74,7 +77,9 @@ func TestAdmission(t *testing.T) {
 
 	require.NoError(t, os.Remove(file))
 	w := httptest.NewRecorder()
-	closed.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+	r := httptest.NewRequest(http.MethodGet, "/", nil)
+	r.SetBasicAuth("bob", "secret")
+	closed.ServeHTTP(w, r)
 	require.Equal(t, http.StatusServiceUnavailable, w.Code, "without its file it refuses all users")
 }
 
@@ -110,7 +115,7 @@ func TestUnsigned(t *testing.T) {
 		{Options{Credentials: auth.Credentials{AccessKey: "node", SecretKey: "s"}}, keys[1]},
 		{Options{PasswordFile: "p", Credentials: auth.Credentials{AccessKey: "node", SecretKey: "s"}}, ""},
 	} {
-		who := (&Console{o: c.o}).reader(httptest.NewRequest(http.MethodGet, "/", nil))
+		who := (&access{o: &c.o, login: login{Name: c.o.PasswordFile}}).reader(httptest.NewRequest(http.MethodGet, "/", nil))
 		for _, key := range keys {
 			require.Equal(t, key == c.want, strings.Contains(who.explain(no), key), "%s: %+v", key, c.o)
 			require.NotContains(t, who.explain(&protocol.RemoteError{Code: protocol.ResponseSystemError}), key)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/auth"
 	"rmq/client"
 	"rmq/internal/overview"
 	"rmq/remoting/protocol"
@@ -184,7 +185,9 @@ func viewLite(ctx context.Context, v *visit) (any, error) {
 		d.Count += info.TopicOffset.MaxOffset - info.TopicOffset.MinOffset
 		d.Last = max(d.Last, info.TopicOffset.LastUpdateTimestamp)
 		for _, s := range info.Subscriber {
-			clients[s.Group] = append(clients[s.Group], s.ClientID)
+			if v.access.may(auth.GroupResource, s.Group, auth.All) {
+				clients[s.Group] = append(clients[s.Group], s.ClientID)
+			}
 		}
 		q := client.MessageQueue{
 			Topic:      d.Topic,

@@ -2,6 +2,7 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"embed"
@@ -10,10 +11,14 @@ import (
 	"mime"
 	"net/http"
 	"net/url"
+	"strings"
 	"sync"
 	"time"
 
+	"rmq/auth"
 	"rmq/client"
+	"rmq/message"
+	"rmq/remoting/protocol"
 )
 
 // page is one address of the console.
@@ -22,6 +27,8 @@ type page struct {
 	file  string // its template in pages/
 	title string
 	nav   string // path of the entry to mark in the navigation; a page with nav == path is such an entry
+	// ofCluster leaves the page out of the navigation of a user without Get on the cluster.
+	ofCluster bool
 	// view gathers the data of the page. It may return partial data together with an error.
 	view func(ctx context.Context, v *visit) (any, error)
 	// actions handle the forms of the page, by the value of their field "do".
@@ -35,7 +42,15 @@ type action func(ctx context.Context, v *visit) (*text, error)
 type visit struct {
 	reader
 	*client.Admin
-	form url.Values // the query of the address, or the form that was sent
+	form   url.Values // the query of the address, or the form that was sent
+	access *access
+}
+
+func (a *access) visit(r *http.Request, form url.Values) (*visit, error) {
+	if a.client == nil {
+		return nil, errNoServers
+	}
+	return &visit{a.reader(r), a.client.Admin(), form, a}, nil
 }
 
 var pages = []*page{
@@ -81,6 +96,9 @@ type shown struct {
 	Nav      string
 	Pages    []*page
 	Token    string
+	Login    *access // nil if the visitor was not admitted
+	Session  bool    // the visitor can log out
+	Next     string  // the page after the login form; "": there is no such form
 	Note     note
 	Error    string
 	Data     any
@@ -101,7 +119,7 @@ const (
 )
 
 // show serves a GET of a page.
-func (c *Console) show(w http.ResponseWriter, r *http.Request, p *page) {
+func (c *Console) show(w http.ResponseWriter, r *http.Request, a *access, p *page) {
 	q := r.URL.Query()
 	// A change of language goes into a cookie. The redirect takes it out of the address.
 	if to := q.Get("language"); to != "" {
@@ -113,16 +131,17 @@ func (c *Console) show(w http.ResponseWriter, r *http.Request, p *page) {
 
 	ctx, cancel := context.WithTimeout(r.Context(), viewTime)
 	defer cancel()
-	who := c.reader(r)
+	who := a.reader(r)
 	s := &shown{
 		Title: p.title,
 		Nav:   p.nav,
+		Login: a,
 		Note:  c.notes.take(q.Get("note")),
 	}
 	q.Del("note")
-	a, err := c.admin()
+	v, err := a.visit(r, q)
 	if err == nil {
-		s.Data, err = p.view(ctx, &visit{who, a, q})
+		s.Data, err = p.view(ctx, v)
 	}
 
 	// A page with partial data shows the error, but still counts as a success.
@@ -130,10 +149,7 @@ func (c *Console) show(w http.ResponseWriter, r *http.Request, p *page) {
 	if err != nil {
 		s.Error = who.explain(err)
 		if s.Data == nil {
-			code = http.StatusBadGateway
-			if errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrNoRoute) {
-				code = http.StatusNotFound
-			}
+			code = statusOf(err)
 		}
 	}
 
@@ -143,15 +159,26 @@ func (c *Console) show(w http.ResponseWriter, r *http.Request, p *page) {
 	}
 	q.Set("language", string(other[who.lang]))
 	s.OtherURL = template.URL(p.path + "?" + q.Encode()) //nolint:gosec // encoded
-	c.render(w, who, code, p.file, s)
+	c.render(w, r, code, p.file, s)
+}
+
+// statusOf returns the HTTP status for an error of the cluster.
+func statusOf(err error) int {
+	switch {
+	case answered(err, protocol.ResponseNoPermission):
+		return http.StatusForbidden
+	case errors.Is(err, client.ErrNotFound), errors.Is(err, client.ErrNoRoute):
+		return http.StatusNotFound
+	}
+	return http.StatusBadGateway
 }
 
 // act runs the action of a form, then redirects to the page, so that a reload does not repeat the action.
-func (c *Console) act(w http.ResponseWriter, r *http.Request, p *page) {
+func (c *Console) act(w http.ResponseWriter, r *http.Request, a *access, p *page) {
 	name := r.PostForm.Get("do")
 	do := p.actions[name]
 	if do == nil {
-		c.refuse(w, r, &refusal{http.StatusBadRequest, say("this page has no such action")})
+		c.refuse(w, r, a, &refusal{http.StatusBadRequest, say("this page has no such action")})
 		return
 	}
 
@@ -159,9 +186,8 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request, p *page) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), actionTime)
 	defer cancel()
 	var done *text
-	a, err := c.admin()
+	v, err := a.visit(r, r.PostForm)
 	if err == nil {
-		v := &visit{c.reader(r), a, r.PostForm}
 		done, err = do(ctx, v)
 	}
 
@@ -170,7 +196,7 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request, p *page) {
 		n = note{Text: err, Bad: true}
 	}
 	c.o.Logger.Info("audit",
-		"console", p.path, "do", name, "peer", r.RemoteAddr, "result", n.Text.Error())
+		"console", p.path, "do", name, "user", cmp.Or(a.Name, "none"), "peer", r.RemoteAddr, "result", n.Text.Error())
 
 	path := p.path
 	q := r.URL.Query()
@@ -184,20 +210,23 @@ func (c *Console) act(w http.ResponseWriter, r *http.Request, p *page) {
 }
 
 // exportDead serves the dead letters of a group as a download. It has no timeout of its own.
-func (c *Console) exportDead(w http.ResponseWriter, r *http.Request) {
-	a, err := c.admin()
+func (c *Console) exportDead(w http.ResponseWriter, r *http.Request, a *access) {
+	q := r.URL.Query()
+	v, err := a.visit(r, q)
+	if err == nil {
+		// Once the download has begun, it cannot report a missing right.
+		_, err = v.Route(r.Context(), message.DLQPrefix+q.Get("group"))
+	}
 	if err != nil {
-		c.refuse(w, r, &refusal{http.StatusBadGateway, err})
+		c.refuse(w, r, a, &refusal{statusOf(err), err})
 		return
 	}
 
-	q := r.URL.Query()
 	filename := "dead-letters-" + q.Get("group") + ".jsonl"
 	disposition := mime.FormatMediaType("attachment", map[string]string{"filename": filename})
 	w.Header().Set("Content-Type", "application/x-ndjson; charset=utf-8")
 	w.Header().Set("Content-Disposition", disposition)
 
-	v := &visit{c.reader(r), a, q}
 	if err := exportDead(r.Context(), v, w); err != nil {
 		c.o.Logger.Warn("a download of dead letters broke off", "err", err)
 		// Abort the response, so that the browser does not take a partial file for a complete one.
@@ -205,31 +234,43 @@ func (c *Console) exportDead(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// refuse answers with a page that shows only the reason of the refusal.
-func (c *Console) refuse(w http.ResponseWriter, r *http.Request, no *refusal) {
-	who := c.reader(r)
-	s := &shown{
-		Title: "Rejected",
-		Error: who.explain(no.why),
+// refuse answers with a page that shows only the reason of the refusal, or the login form. a may be nil.
+func (c *Console) refuse(w http.ResponseWriter, r *http.Request, a *access, no *refusal) {
+	s := &shown{Title: "Rejected", Login: a}
+	if no.why != nil {
+		s.Error = readerOf(r).explain(no.why)
 	}
-	c.render(w, who, no.code, "", s)
+	if no.code == http.StatusUnauthorized {
+		s.Title = "Log in"
+		s.Next = ownPage(cmp.Or(r.PostForm.Get("next"), r.URL.RequestURI()))
+		// With this header a browser would cover the form with a dialogue, from which there is no logout.
+		if !strings.Contains(r.Header.Get("Accept"), "text/html") {
+			w.Header().Set("WWW-Authenticate", `Basic realm="rmq console", charset="UTF-8"`)
+		}
+	}
+	c.render(w, r, no.code, "", s)
 }
 
 // render writes the template file as a response with the given status. File "" is the bare layout.
 func (c *Console) render(
 	w http.ResponseWriter,
-	who reader,
+	r *http.Request,
 	code int,
 	file string,
 	s *shown,
 ) {
-	s.Token = c.token
-	s.Now = time.Now().In(who.zone)
-	for _, p := range pages {
-		if p.nav == p.path {
-			s.Pages = append(s.Pages, p)
+	who := readerOf(r)
+	if a := s.Login; a != nil {
+		who = a.reader(r)
+		s.Token = c.token(a.login)
+		_, s.Session = c.sessions.find(sessionID(r))
+		for _, p := range pages {
+			if p.nav == p.path && (!p.ofCluster || a.mayCluster("", auth.Get)) {
+				s.Pages = append(s.Pages, p)
+			}
 		}
 	}
+	s.Now = time.Now().In(who.zone)
 
 	// Render into a buffer, so that a template that fails can still get an error status.
 	var b bytes.Buffer

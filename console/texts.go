@@ -393,13 +393,21 @@ var texts = map[string]string{
 	"The server rejected the request: %s": "服务端拒绝了请求：%s",
 	"No connection: %s":                   "连接失败：%s",
 	"this broker has no name server, and without one the console finds no cluster: set namesrvAddr, or start the broker with --with-namesrv":          "该 Broker 没有配置 NameServer，控制台无法获取集群信息：请设置 namesrvAddr，或使用 --with-namesrv 启动",
-	"This cluster requires users, and the console signs its requests only with a consolePasswordFile: name one in the configuration of this server.":  "集群已开启访问控制，控制台只有在设置了 consolePasswordFile 后才会对请求签名：请在本节点的配置中设置 consolePasswordFile。",
 	"The console signs its requests with innerClientAuthenticationCredentials: set it in the configuration of this server, the same as at all nodes.": "控制台使用 innerClientAuthenticationCredentials 对请求签名：请在本节点的配置中设置，并与所有节点保持一致。",
 	"this page is older than the process that serves it, or the request came from elsewhere: nothing was changed. Load the page again":                "页面已过期（节点重启过），或请求来自其他网站，没有做任何修改。请刷新页面后重试",
 	"the consolePasswordFile of this server cannot be read, its log says why":                                                                         "无法读取本节点的 consolePasswordFile，原因请查看日志",
-	"give a name and password of the consolePasswordFile of this server":                                                                              "请输入本节点 consolePasswordFile 中的用户名和密码",
 	"without consolePasswordFile the console is for browsers of its own host: open it there, by an address or as localhost":                           "没有设置 consolePasswordFile 时，控制台只能在本机通过 IP 地址或 localhost 访问",
 	"a form has at most %s bytes":  "提交的内容不能超过 %s 字节",
 	"this form cannot be read: %s": "提交的内容无法解析：%s",
 	"use GET or POST":              "请使用 GET 或 POST 方法",
+
+	// Logins
+	"Log in":                               "登录",
+	"Log out":                              "退出登录",
+	"unknown user or wrong password":       "用户名或密码错误",
+	"only a super user may open this page": "只有超级用户可以打开此页面",
+	"no broker can check the login: %s":    "没有 Broker 能验证此次登录：%s",
+	"this server requires TLS: open the same address with https://":                                                               "本节点要求使用 TLS：请用 https:// 打开同一地址",
+	"broker %s checks no logins: set authenticationEnabled there, or log in by the consolePasswordFile":                           "Broker %s 不验证登录：请为其开启 authenticationEnabled，或使用 consolePasswordFile 中的账号登录",
+	"A part of this cluster requires users: log in at /login, or name a consolePasswordFile in the configuration of this server.": "集群的部分节点要求认证：请在 /login 登录，或在本节点的配置中设置 consolePasswordFile。",
 }

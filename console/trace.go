@@ -3,9 +3,11 @@ package console
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
+	"rmq/auth"
 	"rmq/client"
 	"rmq/internal/overview"
 )
@@ -49,6 +51,10 @@ func viewTrace(ctx context.Context, v *visit) (any, error) {
 	if d.Topic == "" {
 		d.Topic = overview.TraceTopic
 	}
+	// All teams write to the usual topic, so none has the right to read it.
+	if d.Topic == overview.TraceTopic {
+		ctx = unfiltered(ctx)
+	}
 	if d.Find == "" {
 		// There is nothing to search for yet, but the page can already warn that no client traces.
 		_, err := v.Route(ctx, d.Topic)
@@ -65,7 +71,14 @@ func viewTrace(ctx context.Context, v *visit) (any, error) {
 		return d, nil
 	}
 
+	// Another cluster may have other users, and topics of the same names.
+	found = slices.DeleteFunc(found, func(m *client.MessageExt) bool {
+		return !v.access.mayEnter(m.Queue.BrokerName)
+	})
 	for _, t := range overview.Traces(found, d.Find) {
+		if !v.access.trim(t) {
+			continue
+		}
 		m := tracedMessage{Trace: t}
 		for _, a := range t.Attempts {
 			last := len(m.Groups) - 1
@@ -78,6 +91,25 @@ func viewTrace(ctx context.Context, v *visit) (any, error) {
 		d.Messages = append(d.Messages, m)
 	}
 	return d, err
+}
+
+// trim removes from a trace what the login may not see, and reports whether anything is left.
+func (a *access) trim(t *overview.Trace) bool {
+	t.Sends = slices.DeleteFunc(t.Sends, func(s overview.TracedSend) bool {
+		return !a.may(auth.TopicResource, s.Topic, auth.All)
+	})
+	t.Ends = slices.DeleteFunc(t.Ends, func(e overview.TracedEnd) bool {
+		return !a.may(auth.TopicResource, e.Topic, auth.All)
+	})
+	t.Attempts = slices.DeleteFunc(t.Attempts, func(at *overview.TracedAttempt) bool {
+		return !a.may(auth.GroupResource, at.Group, auth.All)
+	})
+	// Producers choose the ids, so sends to several topics may share one.
+	t.Topic = ""
+	for _, s := range t.Sends {
+		t.Topic = s.Topic
+	}
+	return len(t.Sends)+len(t.Ends)+len(t.Attempts) > 0
 }
 
 // Since formats the time from the first send to at. It returns "" if either is unknown.

@@ -13,12 +13,13 @@ import (
 )
 
 var usersPage = &page{
-	path:    "/users",
-	nav:     "/users",
-	file:    "users.html",
-	title:   "Users",
-	view:    viewUsers,
-	actions: map[string]action{"create": createUser},
+	path:      "/users",
+	nav:       "/users",
+	file:      "users.html",
+	title:     "Users",
+	view:      viewUsers,
+	ofCluster: true,
+	actions:   map[string]action{"create": createUser},
 }
 
 var userPage = &page{

@@ -24,6 +24,7 @@ type Trace struct {
 
 // TracedSend is one attempt of a producer to send the message.
 type TracedSend struct {
+	Topic       string
 	Group, Host string
 	At          time.Time
 	Took        time.Duration
@@ -35,6 +36,7 @@ type TracedSend struct {
 
 // TracedEnd is a producer that ended the transaction of the message.
 type TracedEnd struct {
+	Topic       string
 	Group, Host string
 	At          time.Time
 	State       string // COMMIT_MESSAGE, ROLLBACK_MESSAGE, UNKNOW
@@ -77,6 +79,7 @@ func Traces(msgs []*client.MessageExt, wanted string) []*Trace {
 				if t := of(r.at(5), r.at(7)); t != nil {
 					t.Topic = r.at(4)
 					t.Sends = append(t.Sends, TracedSend{
+						Topic:     r.at(4),
 						Group:     r.at(3),
 						Host:      host,
 						At:        r.time(1),
@@ -91,6 +94,7 @@ func Traces(msgs []*client.MessageExt, wanted string) []*Trace {
 			case "EndTransaction":
 				if t := of(r.at(5), r.at(7)); t != nil {
 					t.Ends = append(t.Ends, TracedEnd{
+						Topic:   r.at(4),
 						Group:   r.at(3),
 						Host:    host,
 						At:      r.time(1),

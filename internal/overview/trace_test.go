@@ -32,7 +32,7 @@ func TestTraces(t *testing.T) {
 	require.Len(t, one, 1)
 	require.Equal(t, both[1], one[0])
 	require.Equal(t, "OFFSET", one[0].Sends[0].OffsetID)
-	require.Equal(t, []TracedEnd{{Group: "P", Host: "10.0.0.7", At: time.UnixMilli(1005), State: "COMMIT_MESSAGE", Checked: true}}, one[0].Ends)
+	require.Equal(t, []TracedEnd{{Topic: "T", Group: "P", Host: "10.0.0.7", At: time.UnixMilli(1005), State: "COMMIT_MESSAGE", Checked: true}}, one[0].Ends)
 	require.Equal(t, []*TracedAttempt{
 		{Group: "A", Host: "10.0.0.7", At: time.UnixMilli(2000), Retry: 2, request: "R2"},
 		{Group: "G", Host: "10.0.0.7", At: time.UnixMilli(1010), Took: 5 * time.Millisecond, Done: true, request: "R1"},

@@ -207,6 +207,7 @@ const (
 	RequestScrub           RequestCode = 930040 // SCRUB
 	RequestGiveUpObject    RequestCode = 930050 // GIVE_UP_OBJECT
 	RequestRenewBucket     RequestCode = 930051 // RENEW_BUCKET
+	RequestGetPermit       RequestCode = 930070 // GET_PERMIT
 )
 
 var requestCodeNames = map[RequestCode]string{
@@ -350,6 +351,7 @@ var requestCodeNames = map[RequestCode]string{
 	RequestScrub:                                "SCRUB",
 	RequestGiveUpObject:                         "GIVE_UP_OBJECT",
 	RequestRenewBucket:                          "RENEW_BUCKET",
+	RequestGetPermit:                            "GET_PERMIT",
 	RequestDeleteTopicList:                      "DELETE_TOPIC_LIST",
 	RequestResetMasterFlushOffset:               "RESET_MASTER_FLUSH_OFFSET",
 	RequestControllerAlterSyncStateSet:          "CONTROLLER_ALTER_SYNC_STATE_SET",

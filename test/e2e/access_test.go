@@ -123,7 +123,7 @@ func TestConsoleOfProtectedCluster(t *testing.T) {
 	c := startClusterWith(t, access.Keys(), "broker-a")
 	passwords := filepath.Join(t.TempDir(), "passwords")
 	require.NoError(t, os.WriteFile(passwords, []byte("ann:long enough\n"), 0o600))
-	for file, want := range map[string]string{passwords: "broker-a", "": "access denied"} {
+	for file, want := range map[string]string{passwords: "broker-a", "": "Log in"} {
 		con, err := console.New(console.Options{NameServers: []string{c.NameServer}, PasswordFile: file, Credentials: access.Node, Logger: c.log})
 		require.NoError(t, err)
 		s := httptest.NewServer(con)

@@ -118,7 +118,7 @@ func TestConsoleNamesPasswordFile(t *testing.T) {
 	v := c.console()
 	for _, path := range []string{"/", "/topics", "/clients", "/users"} {
 		_, page := v.read(v.http.Get(v.url + path))
-		require.Contains(t, said(page), "name one in the configuration of this server", path)
+		require.Contains(t, said(page), "name a consolePasswordFile in the configuration of this server", path)
 	}
 }
 

@@ -31,6 +31,7 @@ type Mux struct {
 func New(n *node.Node) *Mux {
 	mux := &Mux{Node: n}
 	mux.Register(protocol.RequestForwardFor, familyReader, auth.Anyone, mux.forwardFor)
+	mux.Register(protocol.RequestGetPermit, familyReader, auth.User, permit)
 	return mux
 }
 

@@ -338,11 +338,16 @@ func listenHTTP(
 		return nil, "", nil
 	}
 
+	port, err := c.ServerTLS(log)
+	if err != nil {
+		return nil, "", err
+	}
 	con, err := console.New(console.Options{
 		NameServers:  r.Servers,
 		TLS:          r.TLS,
 		Credentials:  r.Node,
 		PasswordFile: c.Passwords,
+		UsersNeedTLS: port.Required,
 		Logger:       log,
 	})
 	if err != nil {
@@ -354,6 +359,8 @@ func listenHTTP(
 		AnyPort: c.AnyHTTPPort,
 		Metrics: r.Metrics,
 		Console: con,
+		Guard:   con.Guard,
+		TLS:     port.Config,
 		Alive:   r.Alive,
 		Ready:   r.Ready,
 		Notes:   r.Notes,
@@ -372,7 +379,7 @@ func listenHTTP(
 	return &pages{h, con}, where, nil
 }
 
-// Shutdown ends the requests, then closes the console's connections.
+// Shutdown ends the requests, then closes the console.
 func (p *pages) Shutdown(ctx context.Context) error {
 	return errors.Join(p.HTTPServer.Shutdown(ctx), p.console.Close(ctx))
 }

@@ -1,11 +1,15 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
+	"rmq/auth"
 	"rmq/client"
+	"rmq/internal/health"
 	"rmq/internal/overview"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -25,6 +29,7 @@ var clusterPage = &page{
 
 // clusterView is the data of the first page.
 type clusterView struct {
+	Health  *healthView
 	Servers []string
 	Brokers []brokerRow
 	Quotas  []quotaRow
@@ -33,15 +38,54 @@ type clusterView struct {
 
 type brokerRow struct {
 	overview.Broker
-	Lag   string // how many bytes it is behind its leader
-	Late  bool   // it is not in sync
-	First bool   // it is the first row of its broker name
+	Lag   string          // how many bytes it is behind its leader
+	State health.Severity // "" if it registered after the account was made
+	First bool            // it is the first row of its broker name
 }
 
 func viewCluster(ctx context.Context, v *visit) (any, error) {
+	d := &clusterView{Servers: v.NameServers()}
+	err := overview.Each(ctx, 2, func(ctx context.Context, i int) error {
+		if i == 0 {
+			d.Health = askHealth(ctx, v)
+			return nil
+		}
+		return d.askLoads(ctx, v)
+	})
+	if d.Health != nil {
+		d.addStates(v)
+	}
+	return d, err
+}
+
+// addStates gives each row the status of its node, and adds rows for the nodes that no name server lists.
+func (d *clusterView) addStates(v *visit) {
+	for _, n := range d.Health.Nodes {
+		if n.Broker == "" || !v.access.mayCluster(n.Cluster, auth.Get) {
+			continue
+		}
+		i := slices.IndexFunc(d.Brokers, func(b brokerRow) bool { return n.Addr != "" && b.Addr == n.Addr })
+		if i >= 0 {
+			d.Brokers[i].State = n.Status
+			continue
+		}
+		b := overview.Broker{Cluster: n.Cluster, Broker: n.Broker, Addr: n.Addr, Err: client.ErrNoBroker}
+		d.Brokers = append(d.Brokers, brokerRow{Broker: b, State: n.Status})
+	}
+	slices.SortStableFunc(d.Brokers, func(a, b brokerRow) int {
+		return cmp.Or(cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(a.Broker.Broker, b.Broker.Broker))
+	})
+}
+
+// askLoads fills in the figures of the registered brokers.
+func (d *clusterView) askLoads(ctx context.Context, v *visit) error {
+	if !v.access.mayCluster("", auth.Get) {
+		d.Quotas = limiting(ctx, v, "", "")
+		return nil
+	}
 	nodes, err := overview.Nodes(ctx, v.Admin, "")
 	if err != nil {
-		return nil, err
+		return err
 	}
 	short, cancel := context.WithTimeout(ctx, partTime)
 	defer cancel()
@@ -55,7 +99,6 @@ func viewCluster(ctx context.Context, v *visit) (any, error) {
 		}
 	}
 
-	d := clusterView{Servers: v.NameServers()}
 	var responding []overview.Node
 	for i, b := range rows {
 		if b.Err == nil {
@@ -66,7 +109,6 @@ func viewCluster(ctx context.Context, v *visit) (any, error) {
 		p, ok := peers[b.Addr]
 		if ok && b.Status.Role == replication.Follower {
 			row.Lag = byteText(p.LagBytes)
-			row.Late = !p.InSync
 		}
 		d.Brokers = append(d.Brokers, row)
 	}
@@ -76,7 +118,7 @@ func viewCluster(ctx context.Context, v *visit) (any, error) {
 	in := v.draw("In/s", h.in, h.end)
 	out := v.draw("Out/s", h.out, h.end)
 	d.Charts = append(in, out...)
-	return d, nil
+	return nil
 }
 
 // byteText formats a number of bytes, such as 1.5 MiB.

@@ -14,6 +14,7 @@
 //	relay.go              who signs a request to the cluster, and what a user sees of the response
 //	show.go               formats of numbers, and paging of lists
 //	charts.go             the brokers' history of the last hours, as SVG
+//	health.go             the conditions of all nodes
 //	quotas.go             who is limited by a quota, for several pages
 //
 // The other files have one page each, with its actions: cluster.go, topics.go, lite.go, groups.go, clients.go,

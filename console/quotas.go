@@ -28,10 +28,10 @@ func limitingAt(ctx context.Context, v *visit, nodes []overview.Node) []quotaRow
 	return rows
 }
 
-// limiting is limitingAt for all brokers and one kind of owner. name selects one owner, and "" all.
+// limiting is limitingAt for all brokers. owner selects a kind of owner and name one of them; "" selects all.
 func limiting(ctx context.Context, v *visit, owner, name string) []quotaRow {
 	nodes, _ := overview.Nodes(ctx, v.Admin, "") // the rest of the page reports that error
 	return slices.DeleteFunc(limitingAt(ctx, v, nodes), func(q quotaRow) bool {
-		return q.Owner != owner || name != "" && q.Name != name
+		return owner != "" && q.Owner != owner || name != "" && q.Name != name
 	})
 }

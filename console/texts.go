@@ -108,7 +108,6 @@ var texts = map[string]string{
 	"%s repaired, %s lost, %s unrepaired": "已修复 %s 处，丢失 %s 处，未修复 %s 处",
 	"running":                             "进行中",
 	"not yet":                             "尚未开始",
-	"not in sync":                         "副本未同步",
 	"ok":                                  "正常",
 	"No broker is registered here.":       "没有 Broker 注册到 NameServer。",
 	"Name servers":                        "NameServer",
@@ -131,8 +130,7 @@ var texts = map[string]string{
 	"topic %s is there already: change it with mqadmin updateTopic": "主题 %s 已存在，如需修改请使用 mqadmin updateTopic",
 	"broker %s: %s": "Broker %s：%s",
 	"topic %s has %s queues at each of %s brokers": "主题 %s 已创建，每个 Broker 有 %s 个队列，共 %s 个 Broker",
-	"Topic %s": "主题 %s",
-	"No consumer group has consumed this topic.": "该主题还没有被消费组消费过。",
+	"No consumer group has consumed this topic.":   "该主题还没有被消费组消费过。",
 	"Send a message":            "发送消息",
 	"Keys, with blanks between": "Key（多个以空格分隔）",
 	"message %s is stored: %s":  "消息 %s 发送成功：%s",
@@ -153,7 +151,6 @@ var texts = map[string]string{
 	// Lite topics
 	"Lite topic":                "轻量主题",
 	"Lite topics":               "轻量主题",
-	"Lite topic %s":             "轻量主题 %s",
 	"Subscribers":               "订阅者",
 	"Expiry of a lite topic":    "轻量主题过期时间",
 	"%s after its last message": "最后一条消息之后 %s",
@@ -180,7 +177,6 @@ var texts = map[string]string{
 	"The lag counts every message that is not acknowledged. It includes those in flight, which a member has received, and those that are retried after a failure.": "堆积是所有未确认的消息数，包括消费者已收到、正在处理的消息，以及消费失败后正在重试的消息。",
 
 	// Groups
-	"Consumer group %s":    "消费组 %s",
 	"Subscriptions":        "订阅关系",
 	"No member is online.": "没有在线的消费者。",
 	"Lag by queue":         "各队列消费进度",
@@ -203,7 +199,6 @@ var texts = map[string]string{
 	"%q is not a time: write one like 2026-01-31T23:59:59": "%q 不是有效的时间，格式如 2026-01-31T23:59:59",
 
 	// Messages
-	"Message %s":             "消息 %s",
 	"Message id":             "消息 ID",
 	"Stored":                 "存储时间",
 	"Stored from":            "存储时间从",
@@ -284,7 +279,6 @@ var texts = map[string]string{
 	"all":                                   "全部",
 	"Part of a group, client id or address": "按组名、客户端 ID 或地址搜索",
 	"consumer group %s: %s":                 "消费组 %s：%s",
-	"Client %s":                             "客户端 %s",
 	"Speed by topic":                        "消费速度",
 	"Consumed/s":                            "消费成功 TPS",
 	"Failed/s":                              "消费失败 TPS",
@@ -337,9 +331,8 @@ var texts = map[string]string{
 	"A trace shows who sent a message, where it was stored, and each attempt of each consumer group to consume it.":                                                      "消息轨迹展示一条消息由谁发送、存储在哪里，以及每个消费组每次消费的时间和结果。",
 
 	// Users
-	"Users":   "用户",
-	"User":    "用户",
-	"User %s": "用户 %s",
+	"Users": "用户",
+	"User":  "用户",
 	"Access control is off: every client may do everything, and no password is asked for. docs/SECURITY.md says how to turn it on.": "访问控制未开启：任何客户端无需密码即可执行所有操作。开启方法见 docs/SECURITY.md。",
 	"enabled":                             "启用",
 	"disabled":                            "禁用",
@@ -410,4 +403,20 @@ var texts = map[string]string{
 	"this server requires TLS: open the same address with https://":                                                               "本节点要求使用 TLS：请用 https:// 打开同一地址",
 	"broker %s checks no logins: set authenticationEnabled there, or log in by the consolePasswordFile":                           "Broker %s 不验证登录：请为其开启 authenticationEnabled，或使用 consolePasswordFile 中的账号登录",
 	"A part of this cluster requires users: log in at /login, or name a consolePasswordFile in the configuration of this server.": "集群的部分节点要求认证：请在 /login 登录，或在本节点的配置中设置 consolePasswordFile。",
+
+	// Health
+	"All is well.":                                "一切正常。",
+	"Warning: the cluster needs attention.":       "警告：集群需要处理。",
+	"Critical: service or messages are affected.": "严重：服务或消息已受影响。",
+	"warning":    "警告",
+	"critical":   "严重",
+	"Since":      "开始时间",
+	"Effect":     "影响",
+	"What to do": "处理方法",
+	"The details of the brokers need the right Get on the cluster.": "查看 Broker 详情需要集群的 Get 权限。",
+	"This page is out of date: it shows the state of %s.":           "页面已过时：显示的是 %s 的状态。",
+	"Load it again":          "重新加载",
+	"The masters differ: %s": "各 Master 不一致：%s",
+	"broker %s (%s) has no master now, and may have other users": "Broker %s（%s）当前没有 Master，其用户可能不同",
+	"the other masters have the change; repeat it later: %s":     "其他 Master 已完成修改，请稍后再执行一次：%s",
 }

@@ -89,7 +89,7 @@ func TestEveryTextHasBothLanguages(t *testing.T) {
 	for text := range forReaders {
 		require.NotEmpty(t, texts[text], "say %q in Chinese too, in texts.go", text)
 	}
-	words := strings.Fields("master slave leader follower read-only none async sync raft CLUSTERING BROADCASTING COMMIT_MESSAGE ROLLBACK_MESSAGE UNKNOW All") // of brokers and clients
+	words := strings.Fields("master slave leader follower read-only none async sync raft CLUSTERING BROADCASTING COMMIT_MESSAGE ROLLBACK_MESSAGE UNKNOW All critical") // of brokers and clients
 	for english, chinese := range texts {
 		require.NotEmpty(t, chinese, english)
 		require.True(t, all[english] || slices.Contains(words, english), "nothing says %q any more", english)

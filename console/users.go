@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/overview"
+	"rmq/internal/userdiff"
 	"rmq/remoting/protocol"
 )
 
@@ -39,10 +41,11 @@ var userPage = &page{
 // usersView has no passwords: brokers never return them.
 type usersView struct {
 	pager
-	Cluster  string
-	Clusters []string
-	Required bool // the cluster requires authentication
-	Users    []protocol.UserInfo
+	Cluster     string
+	Clusters    []string
+	Required    bool // all masters require authentication
+	Users       []protocol.UserInfo
+	Differences []userdiff.Difference
 }
 
 func viewUsers(ctx context.Context, v *visit) (any, error) {
@@ -57,36 +60,49 @@ func viewUsers(ctx context.Context, v *visit) (any, error) {
 		d.Cluster = d.Clusters[0]
 	}
 
-	// Users are the same at all brokers, so one master is enough.
-	masters, err := v.Masters(ctx, d.Cluster)
+	all, masters, err := compareUsers(ctx, v, d.Cluster)
 	if err != nil {
 		return nil, err
 	}
-	keys, err := v.BrokerConfig(ctx, masters[0])
-	if err != nil {
-		return nil, err
-	}
-	d.Required = keys["authenticationEnabled"] == "true"
-
-	var users []protocol.UserInfo
-	noFilter := &protocol.ListUsersHeader{}
-	err = overview.Ask(ctx, v.Admin, masters[0], protocol.RequestAuthListUser, noFilter, nil, &users)
-	if err != nil {
-		return nil, err
-	}
+	d.Differences = all.Differences
+	// A master that does not respond is among the unreached ones.
+	open := make([]bool, len(masters))
+	short, cancel := context.WithTimeout(ctx, partTime)
+	defer cancel()
+	_ = overview.Each(short, len(masters), func(ctx context.Context, i int) error {
+		keys, err := v.BrokerConfig(ctx, masters[i])
+		open[i] = err == nil && keys["authenticationEnabled"] != "true"
+		return nil
+	})
+	d.Required = !slices.Contains(open, true)
 
 	nameOf := func(u protocol.UserInfo) string {
 		return u.Username
 	}
-	d.Users, d.pager = part(users, nameOf, v.form)
-	return d, nil
+	d.Users, d.pager = part(all.Users, nameOf, v.form)
+	return d, errors.Join(all.Unreached...)
+}
+
+// compareUsers reads the users of all masters of a cluster.
+func compareUsers(ctx context.Context, v *visit, cluster string) (all *userdiff.Comparison, masters []string, err error) {
+	if masters, err = v.Masters(ctx, cluster); err != nil {
+		return nil, nil, err
+	}
+	short, cancel := context.WithTimeout(ctx, partTime)
+	defer cancel()
+	if all, err = userdiff.Read(short, v.Admin, masters); err != nil {
+		return nil, nil, err
+	}
+	all.Unreached = append(all.Unreached, missingMasters(ctx, v, cluster))
+	return all, masters, nil
 }
 
 type userView struct {
 	Cluster string
 	protocol.UserInfo
-	Policies []policyRow
-	Actions  []string
+	Policies    []policyRow
+	Actions     []string
+	Differences []userdiff.Difference
 }
 
 type policyRow struct {
@@ -103,26 +119,22 @@ func viewUser(ctx context.Context, v *visit) (any, error) {
 		Actions: policyActions,
 	}
 	name := v.form.Get("name")
-	masters, err := v.Masters(ctx, d.Cluster)
+	all, _, err := compareUsers(ctx, v, d.Cluster)
 	if err != nil {
 		return nil, err
 	}
-
-	userHeader := &protocol.UserHeader{Username: name}
-	err = overview.Ask(ctx, v.Admin, masters[0], protocol.RequestAuthGetUser, userHeader, nil, &d.UserInfo)
-	if err != nil {
-		return nil, err
+	at := slices.IndexFunc(all.Users, func(u protocol.UserInfo) bool { return u.Username == name })
+	if at < 0 {
+		return nil, errors.Join(append(all.Unreached, fmt.Errorf("user %s: %w", name, client.ErrNotFound))...)
 	}
-	if d.Username == "" {
-		return nil, fmt.Errorf("user %s: %w", name, client.ErrNotFound)
-	}
+	d.UserInfo = all.Users[at]
+	d.Differences = slices.DeleteFunc(all.Differences, func(x userdiff.Difference) bool { return x.User != name })
 
 	var acl protocol.ACLInfo
-	aclHeader := &protocol.ACLHeader{Subject: subject(name)}
-	err = overview.Ask(ctx, v.Admin, masters[0], protocol.RequestAuthGetACL, aclHeader, nil, &acl)
-	if err != nil {
-		// The page can still show the user, without the policies.
-		return d, err
+	for _, one := range all.ACLs {
+		if one.Subject == subject(name) {
+			acl = one
+		}
 	}
 	for _, p := range acl.Policies {
 		for _, e := range p.Entries {
@@ -132,7 +144,7 @@ func viewUser(ctx context.Context, v *visit) (any, error) {
 			})
 		}
 	}
-	return d, nil
+	return d, errors.Join(append(all.Unreached, all.ACLErr)...)
 }
 
 // subject returns the name of a user in policies.
@@ -146,12 +158,17 @@ func changeAll(ctx context.Context, v *visit, code protocol.RequestCode, header,
 	if err != nil {
 		return err
 	}
-	return overview.Each(ctx, len(masters), func(ctx context.Context, i int) error {
+	missing := missingMasters(ctx, v, v.form.Get("cluster"))
+	err = overview.Each(ctx, len(masters), func(ctx context.Context, i int) error {
 		if err := overview.Ask(ctx, v.Admin, masters[i], code, header, about, nil); err != nil {
 			return say("broker %s: %s", masters[i], err)
 		}
 		return nil
 	})
+	if err == nil && missing != nil {
+		return say("the other masters have the change; repeat it later: %s", missing)
+	}
+	return errors.Join(err, missing)
 }
 
 func createUser(ctx context.Context, v *visit) (*text, error) {

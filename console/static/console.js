@@ -32,17 +32,46 @@ document.addEventListener('keydown', (e) => {
 	else to.focus();
 });
 
-// Tables with data-live are read again every five seconds while somebody looks at them.
-if (document.querySelector('[data-live]')) {
-	setInterval(async () => {
-		if (document.hidden || document.querySelector('[data-live]:focus-within')) return;
-		try {
-			const answer = await fetch(location.href);
-			const page = new DOMParser().parseFromString(await answer.text(), 'text/html');
-			for (const old of document.querySelectorAll('[data-live], footer')) {
-				const now = old.id ? page.getElementById(old.id) : page.querySelector('footer');
-				if (now && !old.matches('.charts:hover')) old.replaceWith(now); // somebody reads its values
-			}
-		} catch { /* the server is away: the footer says how old this is */ }
-	}, 5000);
+// Parts with data-live are read again while somebody looks at them. The time of the page advances only together with all of
+// them, and a page that is not renewed is marked as old.
+const live = document.querySelector('[data-live]') !== null;
+const period = 5000;
+const oldAfter = live ? 20000 : 300000;
+let readAt = Date.now();
+
+function markOld() {
+	const notice = document.getElementById('old');
+	if (!notice) return;
+	notice.className = 'bad';
+	notice.hidden = false;
 }
+
+async function refresh() {
+	try {
+		const response = await fetch(location.href, {headers: {Accept: 'text/html'}, signal: AbortSignal.timeout(30000)});
+		if (response.status === 401) return location.reload(); // the login has ended
+		const page = new DOMParser().parseFromString(await response.text(), 'text/html');
+		const error = page.getElementById('error');
+		if (error) document.getElementById('error').replaceWith(error);
+		if (!response.ok || !error) return markOld();
+		for (const old of document.querySelectorAll('[data-live], #old')) {
+			const now = page.getElementById(old.id);
+			if (!now) old.hidden = true;
+			else if (!old.matches('.charts:hover')) old.replaceWith(now); // somebody reads its values
+		}
+		document.querySelector('footer').replaceWith(page.querySelector('footer'));
+		readAt = Date.now();
+	} catch {
+		markOld();
+	}
+}
+
+async function keepFresh() {
+	if (!document.hidden && !document.querySelector('[data-live] :focus-visible')) await refresh();
+	setTimeout(keepFresh, period);
+}
+
+if (live) setTimeout(keepFresh, period);
+setInterval(() => {
+	if (Date.now() - readAt > oldAfter) markOld();
+}, 1000);

@@ -15,6 +15,8 @@
 //	show.go               formats of numbers, and paging of lists
 //	charts.go             the brokers' history of the last hours, as SVG
 //	health.go             the conditions of all nodes
+//	causes.go, states.go  why a consumer group lags; where a message is in its life
+//	settings.go           the forms that change a topic or a consumer group
 //	quotas.go             who is limited by a quota, for several pages
 //
 // The other files have one page each, with its actions: cluster.go, topics.go, lite.go, groups.go, clients.go,

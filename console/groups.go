@@ -29,12 +29,13 @@ var groupPage = &page{
 	file:    "group.html",
 	title:   "Consumer group",
 	view:    viewGroup,
-	actions: map[string]action{"reset": resetOffsets},
+	actions: map[string]action{"reset": resetOffsets, "change": changeGroup},
 }
 
 type groupsView struct {
 	pager
 	Groups []overview.Group
+	Causes map[string][]error // of their lags
 }
 
 func viewGroups(ctx context.Context, v *visit) (any, error) {
@@ -76,10 +77,28 @@ func viewGroups(ctx context.Context, v *visit) (any, error) {
 		d.Groups[i].Limited = slices.ContainsFunc(quotas, func(q quotaRow) bool { return q.Name == names[i] })
 		return nil
 	})
+	d.Causes = causesOf(ctx, v, d.Groups)
 	slices.SortStableFunc(d.Groups, func(a, b overview.Group) int {
 		return worstFirst(a.Lag, b.Lag)
 	})
 	return d, errors.Join(listErr, err)
+}
+
+// causesOf returns the causes of the lags of those groups that have one.
+func causesOf(ctx context.Context, v *visit, groups []overview.Group) map[string][]error {
+	nodes, _ := overview.Nodes(ctx, v.Admin, "") // the rest of the page reports that error
+	found := make([][]error, len(groups))
+	_ = overview.Each(ctx, len(groups), func(ctx context.Context, i int) error {
+		if g := groups[i]; g.Lag.Messages > 0 && g.Error == "" {
+			found[i] = lagCauses(ctx, v, nodes, g.Group, g.Count, g.Lag)
+		}
+		return nil
+	})
+	byName := map[string][]error{}
+	for i, g := range groups {
+		byName[g.Group] = found[i]
+	}
+	return byName
 }
 
 // worstFirst orders the groups that fall behind before the others, and then by their lag.
@@ -120,6 +139,8 @@ type groupView struct {
 	Dead          bool     // it has dead letters
 	Quotas        []quotaRow
 	Charts        []chart
+	Causes        []error // of its lag
+	Settings      []setting
 }
 
 // lagRow is the progress of a group in one queue.
@@ -185,7 +206,18 @@ func viewGroup(ctx context.Context, v *visit) (any, error) {
 	}
 
 	// This comes late, so that a broker that hangs takes no time from the rest of the page.
-	d.Quotas = limiting(ctx, v, overview.OwnerGroup, d.Name)
+	nodes, _ := overview.Nodes(ctx, v.Admin, "") // ConsumeStats has reported that error
+	_ = overview.Each(ctx, 3, func(ctx context.Context, i int) error {
+		switch i {
+		case 0:
+			d.Quotas = limiting(ctx, v, overview.OwnerGroup, d.Name)
+		case 1:
+			d.Causes = lagCauses(ctx, v, nodes, d.Name, len(d.Members), d.Lag)
+		default:
+			d.Settings = settingsOfGroup(ctx, v, nodes, d.Name)
+		}
+		return nil
+	})
 	if len(d.Members) > 0 {
 		d.Type = overview.TypeOf(cc, d.Lag)
 	}

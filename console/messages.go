@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"rmq/auth"
 	"rmq/client"
 	"rmq/internal/overview"
 	"rmq/message"
@@ -71,6 +72,7 @@ type messageRow struct {
 	Binary        bool
 	OriginalTopic string // of a dead letter
 	Resent        bool   // it was sent to its group again
+	State         error  // of a message that is not in its topic; otherwise nil
 }
 
 const (
@@ -161,7 +163,7 @@ func viewMessages(ctx context.Context, v *visit) (any, error) {
 		var m *client.MessageExt
 		if m, err = v.Message(ctx, d.Topic, d.ID); err == nil {
 			// An offset id finds a message without its topic, so fill that in.
-			d.Topic = m.Topic
+			d.Topic = ownTopic(m)
 			found = append(found, m)
 		}
 	case d.Topic == "" && d.Key != "":
@@ -188,12 +190,34 @@ func viewMessages(ctx context.Context, v *visit) (any, error) {
 	}
 
 	for _, m := range found {
-		d.Messages = append(d.Messages, newMessageRow(ctx, m))
+		d.Messages = append(d.Messages, foundRow(ctx, v, m))
 	}
 	if errors.Is(err, client.ErrNotFound) {
-		return d, nil
+		err = nil
+	}
+	mayWait := d.ID == "" && d.Key != "" || d.ID != "" && len(found) == 0
+	if err == nil && d.Topic != "" && mayWait {
+		var waiting []messageRow
+		waiting, err = findWaiting(ctx, v, d.Topic, cmp.Or(d.ID, d.Key), from, until)
+		d.Messages = append(d.Messages, waiting...)
 	}
 	return d, err
+}
+
+// foundRow returns the row of a message that a search has found.
+func foundRow(ctx context.Context, v *visit, m *client.MessageExt) messageRow {
+	row := newMessageRow(ctx, m)
+	// Reading a queue needs Sub. Get is enough to read a message by its id.
+	if isWaiting(m) || !v.access.may(auth.TopicResource, m.Topic, auth.Sub) {
+		row.At = m.OffsetID()
+	}
+	if isWaiting(m) {
+		row.State = say("unknown")
+		if h, err := holderOf(ctx, v, m); err == nil {
+			row.State = h.waitingState(ctx, v, m)
+		}
+	}
+	return row
 }
 
 // browse returns the first maxRows messages of a topic that were stored between from and until. If from is zero, it
@@ -332,7 +356,7 @@ type messageView struct {
 	Hex        bool
 	Cut        bool // there is more of the body
 	BodyErr    string
-	Tracks     []client.Track
+	Tracks     []groupState
 }
 
 // maxShown limits the bytes of a body that a page shows.
@@ -346,7 +370,7 @@ func viewMessage(ctx context.Context, v *visit) (any, error) {
 
 	d := &messageView{
 		messageRow: newMessageRow(ctx, m),
-		Topic:      m.Topic,
+		Topic:      ownTopic(m),
 		OffsetID:   m.OffsetID(),
 		Born:       m.BornTime,
 		BornHost:   m.BornHost.String(),
@@ -374,7 +398,14 @@ func viewMessage(ctx context.Context, v *visit) (any, error) {
 		d.BodyErr = m.BodyErr.Error()
 	}
 
-	d.Tracks, err = v.Tracks(ctx, m)
+	h, err := holderOf(ctx, v, m)
+	switch {
+	case err != nil:
+	case isWaiting(m):
+		d.State = h.waitingState(ctx, v, m)
+	default:
+		d.Tracks, err = h.groupStates(ctx, v, m)
+	}
 	return d, err
 }
 

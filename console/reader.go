@@ -297,9 +297,6 @@ func (r reader) functions() template.FuncMap {
 	zone := func() string {
 		return r.zoneName(time.Now())
 	}
-	track := func(s client.TrackStatus) string {
-		return r.say(tracks[s])
-	}
 	model := func(name string) string {
 		if name == protocol.LiteSelective {
 			name = "lite topics"
@@ -326,7 +323,6 @@ func (r reader) functions() template.FuncMap {
 		"rate":     rate,
 		"percent":  percent,
 		"bytes":    byteText,
-		"track":    track,
 		"model":    model,
 		"lang":     lang,
 	}

@@ -8,6 +8,7 @@ import (
 
 	"rmq/auth"
 	"rmq/client"
+	"rmq/internal/holdup"
 	"rmq/remoting/protocol"
 )
 
@@ -161,6 +162,13 @@ var summaries = map[protocol.RequestCode]summary{
 	protocol.RequestGetMessageState:            {},
 	protocol.RequestQueryTopicConsumeByWho: {filter: editing(func(p permits, b *protocol.GroupList) {
 		b.GroupList = slices.DeleteFunc(b.GroupList, func(g string) bool { return !p.seesGroup(g) })
+	})},
+	protocol.RequestGetLagCauses: {filter: editing(func(p permits, b *[]holdup.Cause) {
+		for i, c := range *b {
+			if !p.seesTopic(c.Topic) {
+				(*b)[i].Topic = "…"
+			}
+		}
 	})},
 	protocol.RequestGetConsumeStats: {filter: editing(func(p permits, b *protocol.ConsumeStats) {
 		keepKeys(b.OffsetTable, func(q client.MessageQueue) bool { return p.seesTopic(q.Topic) })

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -33,6 +34,7 @@ var topicPage = &page{
 	actions: map[string]action{
 		"send":   sendMessage,
 		"type":   setMessageType,
+		"change": changeTopic,
 		"delete": deleteTopic,
 	},
 }
@@ -211,13 +213,14 @@ func setMessageType(ctx context.Context, v *visit) (*text, error) {
 
 type topicView struct {
 	topicRow
-	Type   string
-	Types  []messageType
-	Queues []queueRow
-	Groups []string
-	Quotas []quotaRow
-	Charts []chart
-	Lite   *parentView // nil unless the type is LITE
+	Type     string
+	Types    []messageType
+	Settings []setting
+	Queues   []queueRow
+	Groups   []string
+	Quotas   []quotaRow
+	Charts   []chart
+	Lite     *parentView // nil unless the type is LITE
 }
 
 type queueRow struct {
@@ -245,8 +248,9 @@ func viewTopic(ctx context.Context, v *visit) (any, error) {
 	d.Type = anyType
 	if len(masters) > 0 {
 		cfg, err := v.Topic(ctx, masters[0], name)
-		if err == nil && cfg.Attributes["message.type"] != "" {
-			d.Type = cfg.Attributes["message.type"]
+		if err == nil {
+			d.Type = cmp.Or(cfg.Attributes["message.type"], anyType)
+			d.Settings = settingsOfTopic(cfg)
 		}
 	}
 	d.Types = typesWith(d.Type)

@@ -392,6 +392,28 @@ func (s *Service) moveOn(r *leadership, j *job) {
 	}
 }
 
+// IsOpen reports whether the transaction of the half message at pos still waits for its outcome.
+func (s *Service) IsOpen(ctx context.Context, pos int64) (bool, error) {
+	r, err := s.currentLeadership(ctx)
+	if err != nil {
+		return false, err
+	}
+	var half message.Record
+	release, err := s.lookup(pos, &half)
+	defer release()
+	if err != nil {
+		return false, err
+	}
+	if string(half.Topic) != HalfTopic {
+		return false, fmt.Errorf("%w: the message at %d is not a half message", ErrNotFound, pos)
+	}
+	if s.inDoubt(r, &half) {
+		return false, ErrBusy
+	}
+	p := placeOf(&half)
+	return !s.find(r, &p), nil
+}
+
 // Resume makes the service check a transaction again from the start, an open one or one that was given up. pos is the
 // log position of its message.
 func (s *Service) Resume(ctx context.Context, pos int64) error {

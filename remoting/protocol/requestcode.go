@@ -208,6 +208,9 @@ const (
 	RequestGiveUpObject    RequestCode = 930050 // GIVE_UP_OBJECT
 	RequestRenewBucket     RequestCode = 930051 // RENEW_BUCKET
 	RequestGetPermit       RequestCode = 930070 // GET_PERMIT
+
+	RequestGetLagCauses        RequestCode = 930071 // GET_LAG_CAUSES
+	RequestGetTransactionState RequestCode = 930072 // GET_TRANSACTION_STATE
 )
 
 var requestCodeNames = map[RequestCode]string{
@@ -352,6 +355,8 @@ var requestCodeNames = map[RequestCode]string{
 	RequestGiveUpObject:                         "GIVE_UP_OBJECT",
 	RequestRenewBucket:                          "RENEW_BUCKET",
 	RequestGetPermit:                            "GET_PERMIT",
+	RequestGetLagCauses:                         "GET_LAG_CAUSES",
+	RequestGetTransactionState:                  "GET_TRANSACTION_STATE",
 	RequestDeleteTopicList:                      "DELETE_TOPIC_LIST",
 	RequestResetMasterFlushOffset:               "RESET_MASTER_FLUSH_OFFSET",
 	RequestControllerAlterSyncStateSet:          "CONTROLLER_ALTER_SYNC_STATE_SET",

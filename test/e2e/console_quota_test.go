@@ -69,7 +69,7 @@ func TestConsoleQuotas(t *testing.T) {
 	require.NotContains(t, page, "Calm")
 	require.Regexp(t, topic, v.page("/topic?name=Clicks"))
 	require.Regexp(t, group, v.page("/group?name=Billing"))
-	require.NotContains(t, v.page("/topic?name=Calm"), "quota")
+	require.NotContains(t, v.page("/topic?name=Calm"), "Limited by a quota")
 
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, v.url, nil)
 	require.NoError(t, err)

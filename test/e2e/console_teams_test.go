@@ -36,6 +36,7 @@ func startTeams(t *testing.T) *teams {
 	t.Helper()
 	keys := access.Keys()
 	keys["traceTopicEnable"] = "true"
+	keys["recallMessageEnable"] = "true"
 	c := &teams{cluster: startClusterWith(t, keys), first: map[string]*client.SendResult{}}
 	c.logFile = filepath.Join(c.dir, "log")
 	log, err := os.Create(c.logFile)

@@ -114,7 +114,7 @@ func TestConsoleCluster(t *testing.T) {
 	c := startCluster(t, "broker-a", "broker-b")
 	v := c.visit()
 	page := v.page("/")
-	require.Regexp(t, `\|broker-a DefaultCluster\|master async\|`+c.brokers["broker-a"].addr()+`\|0\|0\|–\| ?\d+%\|(not yet|running|ok)[^|]*\|ok\|`, page)
+	require.Regexp(t, `\|broker-a DefaultCluster\|master async\|`+c.brokers["broker-a"].addr()+`\|0\|0\|–\| ?\d+%\|(not yet|running|ok)[^|]*\|(ok|warning)\|`, page) // the disk of this host may be filling
 	require.Regexp(t, `\|broker-b DefaultCluster\|master async\|`+c.brokers["broker-b"].addr(), page)
 
 	writable := func() (names []string) {
@@ -268,7 +268,7 @@ func TestConsoleMessages(t *testing.T) {
 	})
 	order := regexp.MustCompile(`order (\d+) <script>document.title='run'</script>`).FindStringSubmatch(page)
 	require.NotNil(t, order, page)
-	for _, text := range []string{"<b>new</b>", `"><img src=x>`, "javascript:alert(1)", "|Bank|offline|"} {
+	for _, text := range []string{"<b>new</b>", `"><img src=x>`, "javascript:alert(1)", "|Bank|failed: a dead letter since "} {
 		require.Contains(t, page, text)
 	}
 	_, source := v.read(v.http.Get(v.url + newest[0]))

@@ -113,6 +113,7 @@ func (svc *Service) groupRoutes(m *rpc.Mux) {
 	admin(protocol.RequestUpdateAndGetGroupForbidden, mayUpdate, m.Leading(rpc.Handle(svc.groupForbidden)))
 	admin(protocol.RequestQuerySubscriptionByConsumer, rpc.GroupAndTopic("group", auth.Get), rpc.Handle(svc.subscription))
 	admin(protocol.RequestGetConsumeStats, mayReadStats, m.Current(rpc.Handle(svc.consumeStats)))
+	admin(protocol.RequestGetLagCauses, auth.Group("group", auth.Get), rpc.Handle(svc.lagCauses))
 	admin(protocol.RequestGetMessageState, rpc.GroupAndTopic("consumerGroup", auth.Get), m.Current(rpc.Handle(svc.messageState)))
 	admin(protocol.RequestGetBrokerConsumeStats, auth.Cluster(auth.Get), m.Current(rpc.Handle(svc.brokerConsumeStats)))
 	admin(protocol.RequestInvokeBrokerToResetOffset, mayUpdate, m.ByLeader(m.Current(rpc.Handle(svc.resetOffset))))

@@ -138,6 +138,7 @@ func (svc *Service) consumerHeartbeat(ch ClientChannel, d *protocol.ConsumerData
 		svc.Log.Error("consumer groups cannot be saved, trying again", "group", d.GroupName, "err", err)
 	}
 
+	svc.noteUser(&ch, group.GroupName)
 	h := ConsumerHeartbeat{
 		Group:  group.GroupName,
 		notify: group.NotifyConsumerIDsChangedEnable,

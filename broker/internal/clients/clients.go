@@ -36,7 +36,8 @@ type Service struct {
 	leavings  rpc.Slot[leavings]
 	Inherited int64 // the end of the log when this node began to lead
 
-	restored restoration
+	restored  restoration
+	lastUsers lastUsers
 }
 
 // New makes the feature and registers its tables.

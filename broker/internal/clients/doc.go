@@ -9,6 +9,8 @@
 //		who is connected, and who was before a restart
 //	rights
 //		the rights of members, and the removal of those that have lost them
+//	groupusers
+//		the users who consume in a group
 //	rebalancelock lostlocks
 //		locks on queues; those of clients that have died
 //	consumeroffset consumeroffset_replica offsetbounds

@@ -129,6 +129,8 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	m.Shortcut(protocol.RequestEndTransaction, svc.endNow)
 	resume := svc.mayResume(m.Relayed(rpc.Handle(svc.resumeCheck)))
 	m.Register(protocol.RequestResumeCheckHalfMessage, rpc.FamilyAdmin, resumeCheckRight, resume)
+	mayView := auth.TopicIfNamed("topic", auth.Sub|auth.Get)
+	m.Register(protocol.RequestGetTransactionState, rpc.FamilyQuery, mayView, rpc.Handle(svc.transactionState))
 }
 
 // Load implements [feature.Feature].

@@ -15,6 +15,7 @@ import (
 	"rmq/broker/internal/rpc"
 	"rmq/broker/transaction"
 	"rmq/engine"
+	"rmq/internal/holdup"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -250,6 +251,20 @@ func (svc *Service) resumeCheck(_ *rpc.Exchange, h *protocol.ResumeCheckHalfMess
 	ctx, cancel := context.WithTimeout(context.Background(), svc.AppendWait())
 	defer cancel()
 	return svc.Transact.Resume(ctx, id.Pos)
+}
+
+// transactionState answers GET_TRANSACTION_STATE, for those who may view the half message.
+func (svc *Service) transactionState(x *rpc.Exchange, h *protocol.ViewMessageHeader) error {
+	if no := svc.meta.Allows(x.Conn, x.Req, h.Offset, auth.Sub|auth.Get); no != nil {
+		return no
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), svc.AppendWait())
+	defer cancel()
+	open, err := svc.Transact.IsOpen(ctx, h.Offset)
+	if err != nil {
+		return err
+	}
+	return x.Body(holdup.Transaction{Open: open})
 }
 
 // TransactionHost adapts a broker to [Transaction.Broker].

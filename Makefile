@@ -77,7 +77,7 @@ bench-quick: build ## measure flush × replication in under 90 s, and write repo
 # Left to test-long, which CI runs: packages whose tests measure real servers, and sweeps and long random runs of the others.
 LONG_PACKAGES = bench/driver/embedded bench/driver/wire bench/failover bench/probe cmd/rmqbench test/hosts test/plugin
 LONG_TESTS    = EveryCallFails PowerCutAtEveryCall QueuePowerCut QueueJournalOutlivesKills StockCheckpointIsBehind CopiesModel
-LONG_TESTS   += RandomDamage BadRequests RegisterManyTopics Chaos RandomLives ConvertRecorded ConsoleInBrowser Guides
+LONG_TESTS   += RandomDamage BadRequests RegisterManyTopics Chaos RandomLives ConvertRecorded ConsoleInBrowser ConsoleTeamsInBrowser Guides
 LONG_TESTS   += HTMLPicture CompareAnswer ExitCodes EqualRunsSeldomFail IntervalsCoverWhatTheySay OwnDiskMisreads
 empty        :=
 either        = ($(subst $(empty) $(empty),|,$(strip $(1))))
@@ -258,7 +258,7 @@ AGAINST_ENGINE = --against=$$old/rmqbench --reps=8 --duration=1s --warmup=500ms 
 browser: ## the console in headless Chromium; PICTURES=DIR keeps a picture of each page
 	@[ -n "$$CHROMIUM" ] || command -v chromium || command -v chromium-browser || command -v google-chrome || \
 		{ echo "make browser: no Chromium: install it (apt install chromium), or put its path into CHROMIUM"; exit 1; }
-	$(if $(PICTURES),mkdir -p $(PICTURES) && RMQ_PICTURES=$(abspath $(PICTURES))) $(GO) test -count=1 -v -run TestConsoleInBrowser ./test/e2e
+	$(if $(PICTURES),mkdir -p $(PICTURES) && RMQ_PICTURES=$(abspath $(PICTURES))) $(GO) test -count=1 -v -run 'TestConsole.*InBrowser' ./test/e2e
 
 e2e: build ## the commands themselves, clusters with the Go client, then a quick run
 	$(GO) test -count=1 ./cmd/... ./test/e2e
@@ -273,4 +273,5 @@ clean: ## remove what was built
 clean-tree:
 	@[ -z "$$(git status --porcelain)" ] || { echo "the working tree is not clean:"; git status --short; exit 1; }
 
+ci: export RMQ_NEEDS_BROWSER = 1
 ci: fmt-check vet test-long api tidy-check generate lint race-short fuzz-smoke explore-short sweep-short drills-short soak-short robust-short filesystems corruption-short conformance bucket-test guides interop-store interop-short test-plain cross chart-test package-test k8s-short clean-tree ## what CI runs after the tests

@@ -39,7 +39,7 @@ type answer struct {
 	Error  *struct{ Message string }
 }
 
-// startBrowser skips the test where there is no Chromium.
+// startBrowser skips the test where there is no Chromium, except under make ci.
 func startBrowser(t *testing.T) *browser {
 	t.Helper()
 	program := os.Getenv("CHROMIUM")
@@ -49,6 +49,7 @@ func startBrowser(t *testing.T) *browser {
 		}
 	}
 	if program == "" {
+		require.Empty(t, os.Getenv("RMQ_NEEDS_BROWSER"), "no Chromium: install it (apt install chromium), or put its path into CHROMIUM")
 		t.Skip("no Chromium: put chromium on PATH, or its path into CHROMIUM, to test the console in a browser")
 	}
 	args := []string{

@@ -67,7 +67,7 @@ func TestConsoleInBrowser(t *testing.T) {
 		require.NotEqual(t, "run", b.eval("document.title"), "what users have stored was run")
 	}
 
-	b.look(1300, false)
+	b.look(1280, false)
 	b.open(v.url + "/")
 	require.Contains(t, b.press("wipe", map[string]string{"broker": "broker-a"}), "producers leave broker broker-a")
 	route, err := a.Route(t.Context(), "Orders")
@@ -108,19 +108,101 @@ func TestConsoleInBrowser(t *testing.T) {
 	config, err := a.BrokerConfig(t.Context(), c.brokers["broker-a"].addr())
 	require.NoError(t, err)
 	require.Equal(t, "false", config["autoCreateTopicEnable"])
+
+	c.brokers["broker-b"].stop(t)
+	b.open(v.url + "/")
+	require.Contains(t, b.text(), "What to do")
+	b.looks("cluster-fault")
 	b.clean(v.url)
 }
 
-// looks takes pictures of the page as different people see it, and fails where something is wider than the window.
+// Proves in Chromium that two teams log in one after the other, and that each sees and changes only its own; that an open page looks
+// old while the cluster does not respond; and that it ends with its user's rights.
+func TestConsoleTeamsInBrowser(t *testing.T) {
+	b := startBrowser(t)
+	c := startTeams(t)
+	v := c.console(withSecret)
+	logIn := func(user, password string) string {
+		return b.press("login", map[string]string{"user": user, "password": password})
+	}
+	b.open(v.url + "/topics")
+	b.awaitLoad() // the page comes again in the zone of the browser
+	require.Contains(t, logIn("red", "guess"), "unknown user or wrong password")
+	b.looks("login")
+
+	for _, team := range [][2]string{{"red", "blue"}, {"blue", "red"}} {
+		own, other := team[0], team[1]
+		b.open(v.url + "/topics")
+		require.Contains(t, logIn(own, own+"-secret"), own+"-orders")
+		for path, want := range pagesOf(own) {
+			b.open(v.url + path)
+			require.Contains(t, b.text(), want, path)
+			require.NotContains(t, b.text(), other+"-", path)
+		}
+		for path, hidden := range pagesOf(other) {
+			b.open(v.url + path)
+			require.NotContains(t, b.text(), hidden, path)
+		}
+		require.Contains(t, b.press("logout", nil), "Log in")
+	}
+
+	logIn("blue", "blue-secret")
+	b.looks("team-cluster")
+	b.open(v.url + "/trace?find=k")
+	b.looks("team-trace")
+	b.open(v.url + "/topic?name=blue-orders")
+	require.Contains(t, b.press("change", map[string]string{"reserve.time": "5"}), "is changed: reserve.time=5\n")
+	b.open(v.url + "/group?name=blue-billing")
+	require.Contains(t, b.press("change", map[string]string{"consumeEnable": "false"}), "consuming is switched off")
+	b.eval("document.querySelector('details').open = true")
+	b.looks("team-group")
+
+	const isOld = "refresh().then(() => !document.getElementById('old').hidden)"
+	require.Equal(t, false, b.eval(isOld))
+	c.brokers["broker-a"].stop(t)
+	require.Equal(t, true, b.eval(isOld))
+	b.eval("document.querySelector('footer').id = 'kept'")
+	require.Equal(t, "kept", b.eval("refresh().then(() => document.querySelector('footer').id)"), "the time of the page")
+	b.looks("old")
+	c.start("broker-a")
+	c.routed("%RETRY%blue-billing")
+	require.Equal(t, false, b.eval(isOld))
+
+	b.loaded(func() {
+		c.ask(protocol.RequestAuthUpdateUser, &protocol.UserHeader{Username: "blue"}, &protocol.UserInfo{UserStatus: "disable"})
+	})
+	require.Contains(t, b.text(), "Log in")
+	require.NotContains(t, b.text(), "blue-")
+}
+
+// misfits lists the names and addresses in tables and headings that break, and a table that has to be scrolled.
+const misfits = `{
+	const main = document.querySelector('main');
+	const found = main.scrollWidth > main.clientWidth ? ['main has ' + main.scrollWidth + ' px'] : [];
+	for (const texts = document.createTreeWalker(main, NodeFilter.SHOW_TEXT); texts.nextNode();) {
+		const node = texts.currentNode;
+		if (!node.parentElement.closest('td, th, h1, h2') || node.parentElement.closest('.text')) continue;
+		for (const word of node.data.matchAll(/[!-~]+/g)) {
+			const range = new Range();
+			range.setStart(node, word.index);
+			range.setEnd(node, word.index + word[0].length);
+			if (word[0].length <= 32 && range.getClientRects().length > 1) found.push(word[0]);
+		}
+	}
+	found;
+}`
+
+// looks takes pictures of the page as different people see it, and fails where something is wider than the window or breaks.
 func (b *browser) looks(name string) {
 	b.t.Helper()
 	for _, look := range []struct {
 		name  string
 		width int
 		dark  bool
-	}{{"wide", 1300, false}, {"phone", 390, false}, {"dark", 1300, true}} {
+	}{{"wide", 1280, false}, {"phone", 390, false}, {"dark", 1280, true}} {
 		b.look(look.width, look.dark)
 		require.LessOrEqual(b.t, b.eval("document.documentElement.scrollWidth"), float64(look.width), "%s is wider than the window of a %s", name, look.name)
+		require.Empty(b.t, b.eval(misfits), "%s, %s", name, look.name)
 		b.picture(name + "-" + look.name)
 	}
 }

@@ -43,6 +43,7 @@ type Config struct {
 	Controller bool `prop:"enableControllerInNamesrv"` // refused
 
 	daemon.Config
+	daemon.TLSClientConfig // of the console
 	auth.AccessConfig
 }
 
@@ -121,6 +122,7 @@ func keys() *config.Keys[Config] {
 		Complete: func(c *Config, r *config.Review) {
 			c.CompleteHTTP(r, c.ListenPort, c.BindAddress)
 			c.Review(r)
+			c.ReviewTLSClient(r)
 			c.ReviewAuth(r)
 
 			if c.Authentication && c.NodeCredentials == "" {
@@ -184,8 +186,7 @@ var inert = []config.Inert{
 	{Why: "access control is built in, and users are stored beside kvConfigPath", Keys: strings.Fields(`
 		authConfigPath authenticationMetadataProvider authenticationProvider authenticationStrategy
 		authorizationMetadataProvider authorizationProvider authorizationStrategy`)},
-	{Why: "a name server opens no connections", Keys: strings.Fields(`
-		tls.enable tls.client.certPath tls.client.keyPath tls.client.keyPassword tls.client.trustCertPath tls.client.authServer`)},
+	{Why: "the console uses TLS if tls.server.mode is enforcing", Keys: []string{"tls.enable"}},
 	{Why: "connections are served by goroutines", Keys: strings.Fields(`
 		clientRequestThreadPoolNums clientRequestThreadPoolQueueCapacity defaultThreadPoolNums
 		serverWorkerThreads serverCallbackExecutorThreads serverSelectorThreads serverOnewaySemaphoreValue

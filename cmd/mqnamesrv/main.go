@@ -122,7 +122,12 @@ func run(
 		debug.SetMemoryLimit(limit / 10 * 9)
 	}
 
-	encrypted, err := settings.Get().ConsoleTLS(log.Logger)
+	encrypted, err := settings.Get().ConsoleTLSAs(settings.Get().TLSClientConfig, log.Logger)
+	if err != nil {
+		// A file of keys that is shared with brokers may name files that only their hosts have.
+		log.Logger.Warn("the console ignores the tls.client keys", "err", err)
+		encrypted, err = settings.Get().ConsoleTLS(log.Logger)
+	}
 	if err != nil {
 		return nil, err
 	}

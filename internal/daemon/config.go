@@ -18,7 +18,7 @@ type Config struct {
 	LogMaxFiles int         `prop:"logMaxFiles,min=1,max=99"` // renamed files to keep: logFile.1 is the newest
 	HTTPPort    int         `prop:"httpPort,max=65535"`       // console, metrics, health, profiles; 0: none
 	HTTPAddress string      `prop:"httpAddress"`              // "": all addresses
-	Passwords   string      `prop:"consolePasswordFile"`      // lines name:password; "": the console is for this host only
+	Passwords   string      `prop:"consolePasswordFile"`      // lines name:password, of the console's operators
 
 	// Limits against careless clients. MaxRequests applies to each user, or to each address if there are no users.
 	MaxFrameBytes config.Size `prop:"frameMaxLength,min=65536,max=16M"`

@@ -167,14 +167,23 @@ func ToolTLS(on bool, file string) (*tls.Config, error) {
 // ConsoleTLS returns the client configuration for the console of a process that opens no other connections. The
 // console calls name servers and brokers with this server's certificate, in case they require TLS as this one does.
 func (c *TLSConfig) ConsoleTLS(log *slog.Logger) (*tls.Config, error) {
+	return c.ConsoleTLSAs(TLSClientConfig{}, log)
+}
+
+// ConsoleTLSAs is ConsoleTLS with the client keys in as, which are needed where clients and servers have different CAs.
+func (c *TLSConfig) ConsoleTLSAs(as TLSClientConfig, log *slog.Logger) (*tls.Config, error) {
 	if c.TLSMode != TLSEnforcing {
 		return nil, nil
 	}
-	as := TLSClientConfig{
-		TLSClientCert:        c.TLSCert,
-		TLSClientKey:         c.TLSKey,
-		TLSClientKeyPassword: c.TLSKeyPassword,
-		TLSClientTrust:       c.TLSTrust,
+	if as.TLSClientTrust == "" {
+		as.TLSClientTrust = c.TLSTrust
+	}
+	// A server that only asks for a certificate would reject one from the CA of the servers.
+	twoCAs := c.TLSTrust != "" && c.TLSTrust != as.TLSClientTrust
+	if as.TLSClientCert == "" && (!twoCAs || c.TLSNeedClientAuth == "require") {
+		as.TLSClientCert = c.TLSCert
+		as.TLSClientKey = c.TLSKey
+		as.TLSClientKeyPassword = c.TLSKeyPassword
 	}
 	return as.ClientTLS(log)
 }

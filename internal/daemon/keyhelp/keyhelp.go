@@ -74,7 +74,7 @@ func Broker(known []config.Known) Reference {
 func NameServer(known []config.Known) Reference {
 	return join(known,
 		namesrvKeys, routeKeys, connectionKeys,
-		accessKeys, serverTLSKeys,
+		accessKeys, serverTLSKeys, consoleTLSKeys,
 		processKeys, logKeys, httpKeys,
 		namesrvUnsupportedKeys)
 }

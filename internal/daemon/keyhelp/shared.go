@@ -39,9 +39,10 @@ var httpKeys = group{"Console and health checks", []text{
 		meaning:  "Address on which `httpPort` listens. Empty: all addresses.",
 	},
 	{
-		key:     "consolePasswordFile",
-		syntax:  "path",
-		meaning: "File with a line `name:password` for each console user. Empty: the console serves only its own host.",
+		key:    "consolePasswordFile",
+		syntax: "path",
+		meaning: "File with a line `name:password` for each operator, who may do everything in the console. " +
+			"Empty: it serves the brokers' users, or without those only its own host.",
 	},
 }}
 
@@ -65,6 +66,33 @@ var connectionKeys = group{"Connection limits", []text{
 		meaning: "Rate limit for each user, or for each IP address without authentication. " +
 			"Requests above it get `SYSTEM_BUSY`. " +
 			"0: no limit.",
+	},
+}}
+
+var consoleTLSKeys = group{"TLS for the connections of the console", []text{
+	{
+		key:     "tls.client.certPath",
+		syntax:  "path",
+		meaning: "PEM file with the certificate that the console presents to nodes. Empty: `tls.server.certPath`.",
+	},
+	{
+		key:     "tls.client.keyPath",
+		syntax:  "path",
+		meaning: "PEM file with the private key for `tls.client.certPath`.",
+	},
+	{
+		key:     "tls.client.keyPassword",
+		syntax:  "text",
+		meaning: "Password of an encrypted PKCS #8 key in `tls.client.keyPath`.",
+	},
+	{
+		key:     "tls.client.trustCertPath",
+		syntax:  "path",
+		meaning: "PEM file with the CAs of the nodes' certificates. Empty: `tls.server.trustCertPath`.",
+	},
+	{
+		key:     "tls.client.authServer",
+		meaning: "Without either file of CAs, verify certificate and host name against the system's CAs.",
 	},
 }}
 
@@ -113,7 +141,7 @@ var serverTLSKeys = group{"TLS for incoming connections", []text{
 			"`tls.server.trustCertPath` or `tls.server.authClient`.",
 	},
 	{
-		key:     "tls.server.authClient",
+		key: "tls.server.authClient",
 		meaning: "Verify client certificates even if `tls.server.trustCertPath` is empty, then against the system's CAs. " +
 			"Needs `tls.server.need.client.auth`.",
 	},

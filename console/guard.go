@@ -122,7 +122,7 @@ func peerOf(r *http.Request) netip.Addr {
 	return from.Addr()
 }
 
-// demand says whether some, or all, of the responding brokers require users.
+// demand records whether some, or all, of the responding brokers require users.
 type demand struct {
 	some, all bool
 	at        time.Time // zero: no broker has responded yet

@@ -41,7 +41,7 @@ func (a *access) may(t auth.ResourceType, name string, oneOf auth.Actions) bool 
 	return !a.user || a.permits.allow(t, name, oneOf)
 }
 
-// mayCluster is may for one cluster of several; "" stands for any.
+// mayCluster is may for one cluster of several; "" means any.
 func (a *access) mayCluster(name string, oneOf auth.Actions) bool {
 	return !a.user || slices.ContainsFunc(a.permits, func(p *auth.Permit) bool {
 		return (name == "" || p.Cluster == name) && p.Allows(auth.ClusterResource, "", oneOf)

@@ -64,7 +64,7 @@ users: []
 #   super: false
 #   attributes: {quota.send.bytes: 10MiB}
 #   allow: [{resources: ["Topic:Orders", "Group:billing"], actions: [Pub, Sub]}]
-# With users the console needs a login: a Secret with the key passwords, whose lines are name:password.
+# Operators of the console, beside the users: a Secret with the key passwords, whose lines are name:password.
 consoleSecret: ""
 
 # A Secret whose keys are keys of the configuration, with at least innerClientAuthenticationCredentials.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -56,7 +57,7 @@ func createUser(f *flags) action {
 		if err := checkUserChanges(ctx, t, to, *attributes); err != nil {
 			return nil, err
 		}
-		return perBroker(ctx, t, to.all, "create user to %s success.", func(addr string) error {
+		return perUserTable(ctx, t, to, to.all, "create user to %s success.", func(addr string) error {
 			user := &protocol.UserInfo{Password: *password, UserType: *kind, Attributes: *attributes}
 			header := &protocol.UserHeader{Username: *name}
 			return t.ask(ctx, addr, protocol.RequestAuthCreateUser, header, user, nil)
@@ -84,7 +85,7 @@ func updateUser(f *flags) action {
 		if err := checkUserChanges(ctx, t, to, *attributes); err != nil {
 			return nil, err
 		}
-		return perBroker(ctx, t, to.all, "update user to %s success.", func(addr string) error {
+		return perUserTable(ctx, t, to, to.all, "update user to %s success.", func(addr string) error {
 			header := &protocol.UserHeader{Username: *name}
 			return t.ask(ctx, addr, protocol.RequestAuthUpdateUser, header, &u, nil)
 		})
@@ -99,7 +100,7 @@ func deleteUser(f *flags) action {
 		if err == nil && u.Username == "" {
 			t.note("there was no user %s", *name)
 		}
-		return perBroker(ctx, t, to.all, "delete user to %s success.", func(addr string) error {
+		return perUserTable(ctx, t, to, to.all, "delete user to %s success.", func(addr string) error {
 			header := &protocol.UserHeader{Username: *name}
 			return t.ask(ctx, addr, protocol.RequestAuthDeleteUser, header, nil, nil)
 		})
@@ -151,12 +152,14 @@ func findUser(
 	to *target,
 	name string,
 ) (u protocol.UserInfo, err error) {
-	err = firstOf(ctx, t, to, func(addr string) (bool, error) {
-		header := &protocol.UserHeader{Username: name}
-		err := t.ask(ctx, addr, protocol.RequestAuthGetUser, header, nil, &u)
-		return u.Username != "", err
-	})
-	return u, err
+	c, err := allUsers(ctx, t, to)
+	if err != nil {
+		return u, err
+	}
+	if i := slices.IndexFunc(c.Users, func(u protocol.UserInfo) bool { return u.Username == name }); i >= 0 {
+		u = c.Users[i]
+	}
+	return u, nil
 }
 
 func getUser(f *flags) action {
@@ -164,14 +167,14 @@ func getUser(f *flags) action {
 	name := f.need("username", "u", "name of the user")
 	wide := f.showAttributes()
 	return func(ctx context.Context, t *tool) (any, error) {
-		u, err := findUser(ctx, t, to, *name)
-		if err == nil && u.Username == "" {
+		c, err := compareUsers(ctx, t, to, func(user string) bool { return user == *name })
+		if err == nil && len(c.Users) == 0 {
 			err = errors.New("there is no user " + *name + ": see mqadmin listUser")
 		}
 		if err != nil {
 			return nil, err
 		}
-		return userTable([]protocol.UserInfo{u}, *wide), nil
+		return userTable(c.Users, *wide), nil
 	}
 }
 
@@ -180,33 +183,12 @@ func listUser(f *flags) action {
 	filter := f.text("filter", "f", "", "only users with this in their names")
 	wide := f.showAttributes()
 	return func(ctx context.Context, t *tool) (any, error) {
-		var all []protocol.UserInfo
-		err := firstOf(ctx, t, to, func(addr string) (bool, error) {
-			header := &protocol.ListUsersHeader{Filter: *filter}
-			return true, t.ask(ctx, addr, protocol.RequestAuthListUser, header, nil, &all)
-		})
+		c, err := compareUsers(ctx, t, to, func(user string) bool { return strings.Contains(user, *filter) })
 		if err != nil {
 			return nil, err
 		}
-		return userTable(all, *wide), nil
+		return userTable(c.Users, *wide), nil
 	}
-}
-
-// firstOf queries one master after the other until one has the answer: users are the same at all of them.
-func firstOf(
-	ctx context.Context,
-	t *tool,
-	to *target,
-	ask func(addr string) (bool, error),
-) error {
-	addrs, err := to.masters(ctx, t)
-	for _, addr := range addrs {
-		var found bool
-		if found, err = ask(addr); err != nil || found {
-			return err
-		}
-	}
-	return err
 }
 
 // subjectOf returns the name of a user in policies.
@@ -245,18 +227,17 @@ func putACL(f *flags, code protocol.RequestCode, what string) action {
 		}
 
 		// createAcl replaces an existing policy for the same resource, so show the user the old one.
+		old, _ := findPolicies(ctx, t, to, *subject) // the request below meets an error again
 		for _, e := range p.Entries {
-			// Ignore an error here: the request below meets it again.
-			old, _ := findPolicies(ctx, t, to, *subject, e.Resource)
 			for _, r := range old {
-				if code == protocol.RequestAuthCreateACL {
+				if code == protocol.RequestAuthCreateACL && r.isFor(e.Resource) {
 					t.note("%s had a policy for %s, which the new one replaces: %s %s from %s",
 						r.Subject, r.Resource, r.Decision, r.Actions, r.From)
 				}
 			}
 		}
 
-		return perBroker(ctx, t, to.all, what+" acl to %s success.", func(addr string) error {
+		return perUserTable(ctx, t, to, to.all, what+" acl to %s success.", func(addr string) error {
 			if code == protocol.RequestAuthUpdateACL && !f.Changed("source-ip") {
 				if err := keepSources(ctx, t, addr, *subject, p.Entries); err != nil {
 					return err
@@ -318,33 +299,23 @@ func aclRows(acls []protocol.ACLInfo) []aclRow {
 	return rows
 }
 
-// findACL looks up the policies of a user. If there are none, a.Subject is empty.
-func findACL(
-	ctx context.Context,
-	t *tool,
-	to *target,
-	subject string,
-) (a protocol.ACLInfo, err error) {
-	err = firstOf(ctx, t, to, func(addr string) (bool, error) {
-		header := &protocol.ACLHeader{Subject: subjectOf(subject)}
-		err := t.ask(ctx, addr, protocol.RequestAuthGetACL, header, nil, &a)
-		return a.Subject != "", err
-	})
-	return a, err
-}
-
-// findPolicies returns a user's policies for a resource, or for all if none is named.
+// findPolicies returns the policies that any master has for a user.
 func findPolicies(
 	ctx context.Context,
 	t *tool,
 	to *target,
-	subject, resource string,
+	subject string,
 ) ([]aclRow, error) {
-	a, err := findACL(ctx, t, to, subject)
+	c, err := allUsers(ctx, t, to)
 	if err != nil {
 		return nil, err
 	}
-	return policiesFor(a, resource), nil
+	for _, a := range c.ACLs {
+		if a.Subject == subjectOf(subject) {
+			return policiesFor(a, ""), c.ACLErr
+		}
+	}
+	return nil, c.ACLErr
 }
 
 // policiesFor returns the policies in a for a resource, or for all if none is named.
@@ -374,11 +345,14 @@ func getACL(f *flags) action {
 	to := f.needTarget("ask")
 	subject := f.need("subject", "s", "the user, like User:alice")
 	return func(ctx context.Context, t *tool) (any, error) {
-		a, err := findACL(ctx, t, to, *subject)
+		c, err := compareUsers(ctx, t, to, func(user string) bool { return "User:"+user == subjectOf(*subject) })
+		if err == nil && len(c.Users) == 0 {
+			err = fmt.Errorf("there is no user %q: see mqadmin listUser", strings.TrimPrefix(*subject, "User:"))
+		}
 		if err != nil {
 			return nil, err
 		}
-		return aclRows([]protocol.ACLInfo{a}), nil
+		return aclRows(c.ACLs), c.ACLErr
 	}
 }
 
@@ -387,15 +361,11 @@ func listACL(f *flags) action {
 	subject := f.text("subject", "s", "", "only users with this in their names")
 	resource := f.text("resource", "r", "", "only policies with this in their resources")
 	return func(ctx context.Context, t *tool) (any, error) {
-		var all []protocol.ACLInfo
-		err := firstOf(ctx, t, to, func(addr string) (bool, error) {
-			filter := &protocol.ListACLsHeader{SubjectFilter: *subject, ResourceFilter: *resource}
-			return true, t.ask(ctx, addr, protocol.RequestAuthListACL, filter, nil, &all)
-		})
+		c, err := compareUsers(ctx, t, to, func(user string) bool { return strings.Contains("User:"+user, *subject) })
 		if err != nil {
 			return nil, err
 		}
-		return aclRows(all), nil
+		return slices.DeleteFunc(aclRows(c.ACLs), func(r aclRow) bool { return !strings.Contains(r.Resource, *resource) }), c.ACLErr
 	}
 }
 

@@ -148,6 +148,11 @@ func apply(f *flags) action {
 			return nil, err
 		}
 
+		// Not an error: a chart that has removed a broker applies its file too. The list of brokers makes it one.
+		if err := absentMasters(ctx, t, &target{cluster: *cluster}); err != nil && len(d.Users) > 0 {
+			t.note("%v", err)
+		}
+
 		result := &done{}
 		r := &report{data: result}
 		for _, m := range masters {

@@ -15,7 +15,7 @@ func deleteACL(f *flags) action {
 	subject := f.need("subject", "s", "the user, like User:alice")
 	resources := f.text("resources", "r", "", "only the policies for these, with commas (default all)")
 	return func(ctx context.Context, t *tool) (any, error) {
-		have, err := findPolicies(ctx, t, to, *subject, "")
+		have, err := findPolicies(ctx, t, to, *subject)
 		if err != nil {
 			// The brokers that respond still lose the policies.
 			t.note("the policies of %s cannot be read: %v", subjectOf(*subject), err)
@@ -27,7 +27,7 @@ func deleteACL(f *flags) action {
 		if u, err := findUser(ctx, t, to, strings.TrimPrefix(*subject, "User:")); err == nil && u.UserType == protocol.UserSuper {
 			return nil, fmt.Errorf("nothing is changed: the super user %s needs no policy: run mqadmin updateUser -t Normal first", u.Username)
 		}
-		return perBroker(ctx, t, to.all, "delete acl to %s success.", func(addr string) error {
+		return perUserTable(ctx, t, to, to.all, "delete acl to %s success.", func(addr string) error {
 			for _, header := range deletions {
 				if err := t.ask(ctx, addr, protocol.RequestAuthDeleteACL, &header, nil, nil); err != nil {
 					return err

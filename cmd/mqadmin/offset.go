@@ -41,7 +41,7 @@ type resetReport struct {
 
 func (r *resetReport) text(p *page) {
 	if r.head != "" {
-		p.line("%s", multiline(r.head))
+		p.line("%s", r.head)
 	}
 	p.columns(r.Queues)
 }

@@ -17,7 +17,7 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// Comparison is what the masters have together.
+// Comparison joins the tables of the masters.
 type Comparison struct {
 	// Users has the users of any master, by name. Where masters differ, it has the version that may do more.
 	Users []protocol.UserInfo
@@ -35,7 +35,7 @@ type Difference struct {
 	Text string // a sentence that names the user and the masters
 }
 
-// master is what one has responded.
+// master has the responses of one.
 type master struct {
 	addr   string
 	users  map[string]fingerprint.User

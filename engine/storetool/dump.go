@@ -565,7 +565,7 @@ func (d *dumper) record(pos int64, r *message.Record) error {
 		// Values and body are quoted because they may hold any bytes, including line breaks.
 		var b strings.Builder
 		r.Properties.Each(func(name, value []byte) bool {
-			fmt.Fprintf(&b, " %s=%s", name, strconv.Quote(string(value)))
+			fmt.Fprintf(&b, " %s=%s", strings.Trim(strconv.Quote(string(name)), `"`), strconv.Quote(string(value)))
 			return true
 		})
 		if d.o.BodyBytes > 0 {

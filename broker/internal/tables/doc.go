@@ -2,8 +2,8 @@
 //
 // # Files
 //
-//	tablespec tables saver tableseal
-//		what a table declares; writing and following; gathering changes; encryption
+//	tablespec tables saver tableseal rotation
+//		what a table declares; writing and following; gathering changes; encryption, and a change of its secret
 //	tableload tablecopies tablecut
 //		how a start joins file and log; exports and their repair; all tables as of one position
 //	tablefile tableorigin configfile ownfiles

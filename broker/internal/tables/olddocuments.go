@@ -126,7 +126,7 @@ func (l *Log) MeetOldNodes(stopping bool) {
 		there, _ := l.docs.inLog(t.name)
 		refresh := stopping && there
 		wanted := old || refresh
-		if t.spec.LogOnly || !wanted {
+		if t.spec.LogOnly || !wanted || t.unread.Load() != nil {
 			continue
 		}
 
@@ -169,6 +169,7 @@ func (l *Log) TakeDocument(name string, doc []byte) error {
 		text = t.spec.FromDocument(text)
 	}
 	t.Elsewhere.Store(true)
+	t.unread.Store(nil)
 	t.keep(text)
 	return t.spec.Apply(text, true)
 }

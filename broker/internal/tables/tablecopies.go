@@ -98,6 +98,9 @@ func (t *keptTable) snapshot() (from Origin, doc []byte) {
 	if t.UnderWay() {
 		return from, nil // the log may never get that change
 	}
+	if t.unread.Load() != nil {
+		return from, nil // the next start would take the file for the record that its mark names
+	}
 
 	from = Origin{
 		Table:     t.name,

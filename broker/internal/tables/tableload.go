@@ -113,6 +113,11 @@ func (l *Log) Load(name string, parse func(b []byte) error) error {
 		return err
 	}
 
+	if t.spec.Secret && saved.from != nil && !saved.from.Elsewhere {
+		t.filed = saved.texts[0]
+		t.filedMark = saved.from.Mark
+	}
+
 	got, err := l.join(t, saved)
 	for began := time.Now(); l.mayPass(err, time.Since(began)); {
 		if l.trouble.Due("load " + name) {
@@ -144,7 +149,10 @@ func (l *Log) Load(name string, parse func(b []byte) error) error {
 	for _, text := range got.texts {
 		err = cmp.Or(err, apply(text, true))
 	}
-	err = cmp.Or(err, l.applyTexts(t, got.fromLog, got.lost, apply))
+	// A replica starts without a table that it cannot unseal, since its leader may have sealed it again.
+	if bad := l.applyTexts(t, got.fromLog, got.lost, apply); !errors.Is(bad, errNoSecret) || !l.HasLeader() {
+		err = cmp.Or(err, bad)
+	}
 	if t.spec.Saver != nil {
 		t.saver = t.spec.Saver()
 		t.text = nil
@@ -182,6 +190,10 @@ func (l *Log) join(t *keptTable, s *savedTable) (got *loadedTable, err error) {
 		got.resumed = true
 		got.elsewhere = from.Elsewhere
 		got.ahead = from.Ahead
+		if t.filed != nil && !t.filedMatches() {
+			got.resumed = false
+			t.Forget()
+		}
 	case from.Next <= low || from.Pos < l.node.Store.Min():
 		// The log never had the table, as that of a slave of Apache's master, or retention has removed the record.
 	case !progress && s.newest && l.outlivesLog(t, from):
@@ -322,9 +334,13 @@ func (l *Log) applyTexts(
 	applyAll := func(texts []tablelog.Text) (err error) {
 		for _, x := range texts {
 			text, bad := t.spec.unseal(l.node.Conf(), x.Bytes)
+			if bad != nil && t.filedIsNewest(x.Bytes) {
+				text, bad = t.filed, nil
+			}
 			if bad == nil {
 				bad = apply(text, x.Whole)
 			}
+			t.noteRead(bad)
 			err = cmp.Or(err, bad)
 		}
 		return err

@@ -55,6 +55,15 @@ type keptTable struct {
 	taking sync.Mutex
 	file   tableCopy
 
+	// The table of the file at the start, for a record that is sealed with a secret which this node no longer has.
+	filed     []byte
+	filedMark tablelog.Mark
+
+	unread  atomic.Pointer[error] // why this node cannot use the newest record of a secret table
+	failing atomic.Pointer[error] // why the store could not deliver records at the last attempt
+	applied atomic.Int64          // the queue offset up to which this node has followed
+	reseal  atomic.Bool           // the log has the table, and not sealed with this node's secret
+
 	open openWrites // under the saver's lock, or turn
 
 	// For tables without a saver.
@@ -156,6 +165,9 @@ func (l *Log) Share(name string, doc []byte) error {
 func (l *Log) write(t *keptTable, take, encode func() []byte) error {
 	ctx, cancel := context.WithTimeout(context.Background(), l.node.Conf().SlaveTimeout)
 	defer cancel()
+	if why := t.unread.Load(); why != nil {
+		return *why // the table here is not the newest, and would replace that
+	}
 	if err := t.Ready(ctx); err != nil {
 		return err // the changes stay with the saver
 	}
@@ -189,6 +201,7 @@ func (l *Log) write(t *keptTable, take, encode func() []byte) error {
 	}
 	if t.open.whole {
 		t.inLog()
+		t.reseal.Store(false)
 		l.release()
 	}
 	t.open = openWrites{}
@@ -293,9 +306,13 @@ func (l *Log) takeIn(t *keptTable) (read bool, err error) {
 	texts, gone, err := t.Read()
 	lost, _ := errors.AsType[*tablelog.LostError](err)
 	if err != nil && lost == nil {
+		if !errors.Is(err, tablelog.ErrMoved) {
+			t.failing.Store(new(err))
+		}
 		return false, err
 	}
 	err = nil
+	defer t.failing.Store(nil)
 
 	if t.spec.Joined && len(texts) > 1 && texts[0].Whole {
 		docs := make([][]byte, len(texts))
@@ -318,6 +335,11 @@ func (l *Log) takeIn(t *keptTable) (read bool, err error) {
 	if gone && !t.Elsewhere.Load() && t.spec.Reset != nil {
 		t.spec.Reset()
 	}
+	if gone {
+		t.unread.Store(nil)
+	}
+	mark, _ := t.Mark()
+	t.applied.Store(mark.Next)
 	return true, cmp.Or(err, bad)
 }
 
@@ -331,6 +353,7 @@ func (l *Log) Forget() {
 // TakeOver is called when this node begins to lead. The tables that the log lacks are written whole with the next flush.
 func (l *Log) TakeOver() {
 	for _, t := range l.all {
+		l.checkSeal(t)
 		if !t.Elsewhere.Load() {
 			continue
 		}
@@ -383,6 +406,9 @@ func (l *Log) flushLog() (files bool, err error) {
 	}
 
 	for _, t := range l.all {
+		if t.unread.Load() != nil {
+			continue
+		}
 		inherited := t.spec.Eager && t.Elsewhere.Load()
 		old := l.node.Writes() && (t.Old() || inherited)
 		if old && t.saver != nil {

@@ -51,7 +51,7 @@ func (t *Spec) Seal(c *conf.Config, text []byte) ([]byte, error) {
 // unseal decrypts a text of seal. It returns other texts as they are.
 func (t *Spec) unseal(c *conf.Config, text []byte) ([]byte, error) {
 	var s sealedText
-	if !t.Secret || !bytes.Contains(text, []byte(`"sealed":`)) {
+	if !t.Secret || !isSealed(text) {
 		return text, nil
 	}
 	if err := json.Unmarshal(text, &s); err != nil {
@@ -60,15 +60,25 @@ func (t *Spec) unseal(c *conf.Config, text []byte) ([]byte, error) {
 
 	keys, _ := c.Keys()
 	for _, secret := range keys.Secrets(s.AccessKey) {
-		box, err := sealer(secret)
-		if err != nil {
-			return nil, err
-		}
-		if plain, err := box.Open(nil, s.Nonce, s.Sealed, nil); err == nil {
+		if plain, ok := s.open(secret); ok {
 			return plain, nil
 		}
 	}
 	return nil, fmt.Errorf("the users in the log are sealed with the secret of %s: %w", s.AccessKey, errNoSecret)
+}
+
+func isSealed(text []byte) bool {
+	return bytes.Contains(text, []byte(`"sealed":`))
+}
+
+// open decrypts s, and reports whether secret is the right one.
+func (s *sealedText) open(secret string) ([]byte, bool) {
+	box, err := sealer(secret)
+	if err != nil || len(s.Nonce) != box.NonceSize() {
+		return nil, false
+	}
+	plain, err := box.Open(nil, s.Nonce, s.Sealed, nil)
+	return plain, err == nil
 }
 
 var errNoSecret = errors.New("this node does not know it: " +

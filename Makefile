@@ -79,6 +79,7 @@ LONG_PACKAGES = bench/driver/embedded bench/driver/wire bench/failover bench/pro
 LONG_TESTS    = EveryCallFails PowerCutAtEveryCall QueuePowerCut QueueJournalOutlivesKills StockCheckpointIsBehind CopiesModel
 LONG_TESTS   += RandomDamage BadRequests RegisterManyTopics Chaos RandomLives ConvertRecorded ConsoleInBrowser ConsoleTeamsInBrowser Guides
 LONG_TESTS   += HTMLPicture CompareAnswer ExitCodes EqualRunsSeldomFail IntervalsCoverWhatTheySay OwnDiskMisreads
+LONG_TESTS   += AccessModel AdmissionAfterRotation AdmissionByFiles AdmissionOfLaggingSlave AdmissionWithoutSecret
 empty        :=
 either        = ($(subst $(empty) $(empty),|,$(strip $(1))))
 LONG          = Test$(call either,$(LONG_TESTS))

@@ -188,6 +188,7 @@ func assemble(o Options) *Broker {
 	b.produce = add(b, produce.New(n, b.mux, b.meta, b.register, b.clients, b.delay, b.receive))
 	b.progress = add(b, progress.New(n, b.meta, b.clients, b.pull, b.receive))
 	b.reconfig = add(b, reconfig.New(n, b.mux, b.tables, b.meta, b.register, changes))
+	b.slave.Unfit = b.reconfig.Unfit
 	b.tiering = add(b, tiering.New(n, b.tables, b.meta, b.clients))
 	opening.Tier = b.tiering
 	b.storage = add(b, storage.New(n, b.tables, b.meta, b.receive, opening))

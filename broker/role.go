@@ -49,6 +49,7 @@ func (b *Broker) applyRoles() {
 	st := b.node.Role()
 	leads := st.Role == replication.Leader
 	b.tables.ApplyDocuments()
+	defer b.reconfig.Admit()
 
 	if leads && !b.node.Leads() && !b.inherit() {
 		return
@@ -144,6 +145,7 @@ func (b *Broker) takeOver(st replication.Status) {
 	}
 	b.tables.TakeOver()
 	b.beginToLead(node.Writing)
+	b.reconfig.Admit()
 
 	b.node.Tasks.TryGo("write tables", func(context.Context) error {
 		_ = b.saveTables() // a failure is logged, and the save is repeated

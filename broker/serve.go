@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"slices"
 	"time"
 
 	"rmq/auth"
@@ -34,6 +35,13 @@ func (b *Broker) Serve(c *remoting.Conn, req *protocol.Command) {
 
 	cs.User.From = cs.Source(b.node.Conf())
 	no := b.Users.Guard.Check(&cs.User, &r.Right, req, r.Hot != nil)
+	if no != nil && cs.User.Rules() != b.meta.OwnGuard().Rules() {
+		var why error
+		if no, why = b.checkSuspended(cs, r, req); why != nil {
+			rpc.Reply(c, req, reject.New(protocol.ResponseServiceNotAvailable, reject.NotAvailable+why.Error()))
+			return
+		}
+	}
 	if no == nil && r.Family == rpc.FamilyAdmin {
 		no = b.denies(cs, &r.Right, req)
 	}
@@ -54,6 +62,30 @@ func (b *Broker) Serve(c *remoting.Conn, req *protocol.Command) {
 	}
 
 	b.mux.Dispatch(cs, r, req)
+}
+
+// diagnoses are the requests that a suspended node serves, by the users that it has. They give no messages.
+var diagnoses = []protocol.RequestCode{
+	protocol.RequestGetHealth,
+	protocol.RequestGetBrokerRuntimeInfo,
+	protocol.RequestGetBrokerConfig,
+	protocol.RequestGetBrokerHAStatus,
+	protocol.RequestGetBrokerEpochCache,
+	protocol.RequestPromoteReplica, // it has a check of its own
+}
+
+// checkSuspended checks a request again that was rejected during a suspension. why is set if it is still not served.
+func (b *Broker) checkSuspended(cs *rpc.Conn, r *rpc.Route, req *protocol.Command) (no *auth.Refusal, why error) {
+	code := protocol.RequestCode(req.Code)
+	own := b.meta.OwnGuard()
+	mends := code == protocol.RequestUpdateBrokerConfig && b.reconfig.MayMend(req)
+	if (mends || slices.Contains(diagnoses, code)) && own.Check(&cs.User, &r.Right, req, false) == nil {
+		return nil, nil
+	}
+	if why := b.Users.Suspended(); why != nil {
+		return nil, why
+	}
+	return b.Users.Guard.Check(&cs.User, &r.Right, req, r.Hot != nil), nil
 }
 
 // denies checks a request of tools or other nodes while authentication is off. It returns nil if the request may pass.

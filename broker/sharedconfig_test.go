@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/reconfig"
@@ -80,30 +81,29 @@ func TestGroupChangesTogether(t *testing.T) {
 }
 
 // Proves that members whose files differ in a key that must be equal say so, each with the value of the other one and the command that mends
-// it, and that one which lets in whom the others refuse takes no work.
+// it.
 func TestMembersThatDiffer(t *testing.T) {
 	h := newHub()
-	secret := `innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"secret-of-nodes"}`
-	first := `initAuthenticationUser={"username":"root","password":"12345678"}`
-	strict, lax := startMember(t, h, 0, secret, first, "authenticationEnabled=true"), startMember(t, h, 1, secret, first, "slaveTimeout=4000", "sendMessageThreadPoolNums=99")
-	h.electMember(t, strict, 0, lax)
-	meet(strict, map[string]*Broker{"n1": lax})
-	for _, b := range []*Broker{strict, lax} {
-		require.Empty(t, b.Notes())
+	lead, follow := startMember(t, h, 0), startMember(t, h, 1, "slaveTimeout=4000", "sendMessageThreadPoolNums=99")
+	h.electMember(t, lead, 0, follow)
+	meet(lead, map[string]*Broker{"n1": follow})
+	notes := func(b *Broker) string {
 		b.reconfig.ReportDifferences(b.reconfig.CompareConfig(t.Context()))
-		require.Regexp(t, `\nrmq_config_differences{[^}]*} 2\n`, scraped(b))
+		return strings.Join(b.Notes(), "\n")
 	}
-	require.Len(t, strict.Notes(), 2)
-	require.Contains(t, strict.Notes()[0], "authenticationEnabled is true here and false at n1 at "+lax.node.Advertised())
-	require.Contains(t, strict.Notes()[0], "mqadmin updateBrokerConfig -b "+strict.node.Advertised()+" -k authenticationEnabled")
-	require.Empty(t, strict.Ready())
-	require.Len(t, lax.Notes(), 1)
-	require.Contains(t, lax.Notes()[0], "slaveTimeout is 4000 here and 30000 at n0")
-	require.Contains(t, strings.Join(lax.Ready(), "\n"), "access control is off at this member: authenticationEnabled is false here and true at n0")
+	for b, text := range map[*Broker]string{
+		lead:   "slaveTimeout is 30000 here and 4000 at n1 at " + follow.node.Advertised(),
+		follow: "slaveTimeout is 4000 here and 30000 at n0",
+	} {
+		// The node's own comparison withdraws a difference that it sees for the first time.
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			require.Contains(c, notes(b), text)
+			require.Contains(c, notes(b), "mqadmin updateBrokerConfig -b "+b.node.Advertised()+" -k slaveTimeout")
+			require.Regexp(c, `\nrmq_config_differences{[^}]*} 1\n`, scraped(b))
+		}, eventually, time.Millisecond)
+		require.Empty(t, b.Ready())
+	}
 
-	// What the leader says again reaches the one that differs.
-	connect(t, lax).change("authenticationEnabled=true\n")
-	require.True(t, lax.node.Conf().Authentication)
-	lax.reconfig.ReportDifferences(lax.reconfig.CompareConfig(t.Context()))
-	require.Empty(t, lax.Ready())
+	connect(t, follow).change("slaveTimeout=30000\n")
+	until(t, "the difference ends", func() bool { return !strings.Contains(notes(follow), "slaveTimeout") })
 }

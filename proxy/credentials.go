@@ -57,6 +57,9 @@ func (s *Server) caller(ctx context.Context) (*caller, *v2.Status) {
 		}
 	}
 
+	if why := s.broker.Users.Suspended(); why != nil {
+		return nil, statusf(codeAway, "%v", why)
+	}
 	if s.broker.Users.Required() {
 		var why string
 		c.credentials, why = s.login(ctx)

@@ -23,6 +23,13 @@ const (
 	AccessControlOff  Kind = "access-control-off"
 )
 
+// Users.
+const (
+	UsersUnreadable    Kind = "users-unreadable"
+	UsersBehind        Kind = "users-behind"
+	FormerSecretNeeded Kind = "former-secret-needed"
+)
+
 // Replication.
 const (
 	ReadOnly       Kind = "read-only"
@@ -138,8 +145,26 @@ var kinds = map[Kind]traits{
 	AccessControlOff: {
 		severity: Critical,
 		unready:  true,
-		effect:   "this node would admit clients that its replicas reject",
+		effect:   "this node serves no clients, and does not lead",
 		action:   "make the settings equal with mqadmin updateBrokerConfig",
+	},
+
+	UsersUnreadable: {
+		severity: Critical,
+		unready:  true,
+		effect:   "this node serves no clients, and does not lead",
+		action:   "it resumes when it can",
+	},
+	UsersBehind: {
+		severity: Warning,
+		unready:  true,
+		effect:   "this node serves no clients",
+		action:   "check its disk and its link to the leader",
+	},
+	FormerSecretNeeded: {
+		severity: Warning,
+		effect:   "a new replica or a restore could not read the users without it",
+		action:   "keep formerNodeCredentials until this has ended",
 	},
 
 	ReadOnly: {

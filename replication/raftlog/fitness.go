@@ -47,6 +47,7 @@ type impairment struct {
 type fitness struct {
 	impaired atomic.Pointer[impairment] // nil: none
 	starves  atomic.Bool                // at the last look this leader's entries did not reach a follower
+	declines atomic.Bool                // see [Node.DeclineLead]
 
 	mu         sync.Mutex
 	restsUntil time.Time // it was impaired or stalled not long ago
@@ -55,13 +56,19 @@ type fitness struct {
 func (f *fitness) unfit(now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.impaired.Load() != nil || now.Before(f.restsUntil)
+	return f.impaired.Load() != nil || f.declines.Load() || now.Before(f.restsUntil)
 }
 
 func (f *fitness) rest(d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.restsUntil = time.Now().Add(d)
+}
+
+// DeclineLead makes this node leave elections to the others and get no hand-over, or ends that. It is still elected if
+// no other member can be.
+func (n *Node) DeclineLead(decline bool) {
+	n.fitness.declines.Store(decline)
 }
 
 // Impairment returns what slows this node down, "disk" or "link", and a line for the operator; "" if nothing does. cut is

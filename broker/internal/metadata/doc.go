@@ -8,6 +8,8 @@
 //		the managers
 //	rights
 //		who may get a message that waits outside its topic
+//	suspension
+//		a time in which the node serves no clients
 //	configtable configload
 //		the table under topics and consumer groups; reading its file
 //	deletions retention quotas

@@ -3,6 +3,7 @@ package metadata
 import (
 	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"rmq/auth"
 	"rmq/broker/internal/conf"
@@ -17,6 +18,9 @@ type UserManager struct {
 	conf  func() *conf.Config
 	log   *slog.Logger
 	Guard auth.Guard
+
+	own        auth.Guard                 // Guard without a suspension
+	suspension atomic.Pointer[suspension] // changes under mu
 
 	mu    sync.Mutex
 	table *auth.Table
@@ -47,14 +51,14 @@ func (m *UserManager) load() error {
 	defer m.mu.Unlock()
 	m.addFirst()
 	m.enforce()
-	if m.Guard.Rules() != nil && !m.table.HasSuper() {
-		m.log.Warn(auth.NoSuper)
-	}
 	return nil
 }
 
 // addFirst creates the first user of the configuration if there is no super user. Called with mu held.
 func (m *UserManager) addFirst() {
+	if m.unusable() != nil {
+		return // there may be one
+	}
 	if next := m.conf().WithFirstUser(m.table); next != m.table {
 		m.table = next
 		m.saver.Changed()
@@ -69,6 +73,17 @@ func (m *UserManager) lead() {
 	defer m.mu.Unlock()
 	m.addFirst()
 	m.enforce()
+	if m.Required() && !m.table.HasSuper() && m.unusable() == nil {
+		m.log.Warn(auth.NoSuper)
+	}
+}
+
+// unusable returns why the table here is not that of the log, or nil.
+func (m *UserManager) unusable() error {
+	if log, ok := m.saver.Log.(*tables.Log); ok {
+		return log.Unusable(names.UsersName)
+	}
+	return nil
 }
 
 // read replaces the table during load. It takes no lock, and does not put the table in force.
@@ -109,8 +124,13 @@ func (m *UserManager) Reconfigure() {
 
 // enforce puts table and configuration in force. Called with mu held.
 func (m *UserManager) enforce() {
-	c := m.conf()
-	m.Guard.Set(c.Rules(c.BrokerClusterName, m.table))
+	rules := m.renewOwn()
+	if m.suspension.Load() != nil {
+		c := m.conf()
+		rules = &auth.Rules{Authorize: true, Cluster: c.BrokerClusterName, Table: &auth.Table{}}
+		rules.Nodes, _ = c.Keys() // the review has checked them
+	}
+	m.Guard.Set(rules)
 }
 
 // Table returns the current table.
@@ -122,11 +142,14 @@ func (m *UserManager) Table() *auth.Table {
 
 // Required implements [auth.Users].
 func (m *UserManager) Required() bool {
-	return m.Guard.Rules() != nil
+	return m.own.Rules() != nil
 }
 
 // Change implements [auth.Users]. It replaces the table with the result of f, and returns when that is durable.
 func (m *UserManager) Change(f func(t *auth.Table) (*auth.Table, error)) error {
+	if err := m.unusable(); err != nil {
+		return err
+	}
 	m.mu.Lock()
 	next, err := f(m.table)
 	if err == nil && next != m.table {

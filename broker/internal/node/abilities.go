@@ -47,6 +47,7 @@ type abilities struct {
 	Gaps      interface{ MayLack() bool }
 	Checker   interface{ CheckFiles() (int, error) }
 	Timeouts  interface{ SetSlaveTimeout(time.Duration) }
+	Decliner  interface{ DeclineLead(bool) }
 	Impaired  interface {
 		Impairment() (part, why string, cut bool)
 	}
@@ -72,6 +73,7 @@ func AbilitiesOf(layers ...any) (can abilities, err error) {
 
 	find(&can.Promoter, layers)
 	find(&can.Impaired, layers)
+	find(&can.Decliner, layers)
 	find(&can.Group, layers)
 	find(&can.Chronicle, layers)
 	find(&can.Gaps, layers)

@@ -20,6 +20,9 @@ func (svc *Service) brokerConfig(x *rpc.Exchange, h *protocol.ConfigHeader) erro
 	for _, kv := range fixedConfig {
 		x.Resp.Body = config.AppendProperty(x.Resp.Body, kv[0], kv[1])
 	}
+	if svc.Conf().FromNode(x.Req) {
+		protocol.EncodeExt(x.Resp, svc.standing())
+	}
 	version := protocol.EncodeBody(svc.configVersion.Load())
 	return x.Ext(protocol.GetBrokerConfigResponse{Version: string(version)})
 }
@@ -68,8 +71,16 @@ func (svc *Service) changeConfig(x *rpc.Exchange, settings []config.Setting) (re
 	if err != nil {
 		return nil, reject.Errorf(protocol.ResponseSystemError, "%s", err)
 	}
-	if err := svc.meta.Users.Guard.CheckConfig(x.Req, changes); err != nil {
+	if err := svc.meta.OwnGuard().CheckConfig(x.Req, changes); err != nil {
 		return nil, reject.Errorf(protocol.ResponseNoPermission, "%s", err)
+	}
+
+	// A request that goes to all replicas decides anew what they require.
+	if svc.Conf().Elects() || svc.Conf().FromNode(x.Req) {
+		for _, s := range settings {
+			svc.admission.require(sharedKeys()[s.Key], "false", "")
+		}
+		defer svc.Admit()
 	}
 
 	for _, n := range notices {

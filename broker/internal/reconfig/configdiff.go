@@ -5,11 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
-	"rmq/broker/internal/node"
 	"rmq/internal/config"
-	"rmq/internal/run"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -36,28 +35,43 @@ func (svc *Service) watchConfig(ctx context.Context) error {
 	}
 
 	var last []configDifference
-	var logged run.Seldom
-	node.Every(ctx, comparePeriod, func() {
-		svc.configuring.Lock()
-		waiting := svc.shared.waiting
-		svc.configuring.Unlock()
-		if waiting != nil {
-			if err := svc.adoptSharedConfig(waiting); err != nil {
-				if logged.Due(err.Error()) {
-					svc.Log.Error("this member cannot make a change that its raft group has made to its configuration", "err", err)
-				}
-			}
-		}
-
-		now := svc.CompareConfig(ctx)
+	var lastAt time.Time
+	for {
+		svc.retryShared()
+		st := svc.Store.Status()
+		version := svc.configVersion.Load()
+		others := svc.askReplicas(ctx, st)
+		now := svc.differencesFrom(others)
 		isNew := func(d configDifference) bool {
 			return !slices.Contains(last, d)
 		}
-		lasting := slices.DeleteFunc(slices.Clone(now), isNew)
-		last = now
-		svc.ReportDifferences(lasting)
-	})
-	return nil
+		if time.Since(lastAt) >= comparePeriod {
+			svc.ReportDifferences(slices.DeleteFunc(slices.Clone(now), isNew))
+			last, lastAt = now, time.Now()
+		}
+		if version == svc.configVersion.Load() { // else the responses may be older than the settings here
+			svc.agree(ctx, st.Role, others)
+		}
+
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-svc.admission.kick:
+		case <-time.After(svc.admission.period()):
+		}
+	}
+}
+
+// retryShared applies a change of the leader that could not be applied when it came.
+func (svc *Service) retryShared() {
+	svc.configuring.Lock()
+	defer svc.configuring.Unlock()
+	if svc.shared.waiting == nil {
+		return
+	}
+	if err := svc.adoptLocked(svc.shared.waiting); err != nil && svc.shared.trouble.Due(err.Error()) {
+		svc.Log.Error("this node cannot make a change that its leader has made to its configuration", "err", err)
+	}
 }
 
 // ReportDifferences logs the differences that are new since the last report, and stores all for health and metrics.
@@ -84,12 +98,6 @@ func (svc *Service) fixOf(d *configDifference) string {
 	return fmt.Sprintf("mqadmin updateBrokerConfig %s -k %s -v VALUE", where, d.key)
 }
 
-// LetsIn reports whether d means that this member of a group admits clients that the other member refuses.
-func (svc *Service) LetsIn(d *configDifference) bool {
-	accessKey := d.key == "authenticationEnabled" || d.key == "authorizationEnabled"
-	return svc.Conf().Elects() && d.here == "false" && accessKey
-}
-
 // Describe returns a difference as a text for health checks.
 func (svc *Service) Describe(d *configDifference) string {
 	return fmt.Sprintf("%s is %s here and %s at %s, where the same messages are: %s",
@@ -106,31 +114,49 @@ func (svc *Service) Differences() []configDifference {
 
 // CompareConfig returns the shared keys in which this node differs from its leader and its peers. It skips nodes that
 // do not answer.
-func (svc *Service) CompareConfig(ctx context.Context) (all []configDifference) {
-	// Apache's slaves are left out: they have other defaults.
-	others := map[string]string{} // client addresses, by id
-	st := svc.Store.Status()
+func (svc *Service) CompareConfig(ctx context.Context) []configDifference {
+	return svc.differencesFrom(svc.askReplicas(ctx, svc.Store.Status()))
+}
+
+// replica is another node with the same log.
+type replica struct {
+	id, addr string
+	keys     map[string]string // the shared ones; nil: it does not respond
+	standing
+}
+
+func (r *replica) name() string { return r.id + " at " + r.addr }
+
+// askReplicas asks the leader and the peers for their settings. Apache's slaves are left out: they have other defaults.
+func (svc *Service) askReplicas(ctx context.Context, st replication.Status) (others []replica) {
 	if st.Role == replication.Follower {
-		others[st.Leader] = st.Client
+		others = append(others, replica{id: st.Leader, addr: st.Client})
 	}
 	for _, p := range st.Peers {
 		if !p.Stock {
-			others[p.ID] = p.Client
+			others = append(others, replica{id: p.ID, addr: p.Client})
 		}
 	}
-
-	for id, addr := range others {
-		if addr == "" || addr == svc.Conf().ClientAddr() {
-			continue
+	var wait sync.WaitGroup
+	for i := range others {
+		if r := &others[i]; r.addr != "" && r.addr != svc.Conf().ClientAddr() {
+			wait.Go(func() { r.keys = svc.sharedKeysOf(ctx, r.addr, &r.standing) })
 		}
-		for key, there := range svc.sharedKeysOf(ctx, addr) {
+	}
+	wait.Wait()
+	return others
+}
+
+func (svc *Service) differencesFrom(others []replica) (all []configDifference) {
+	for _, r := range others {
+		for key, there := range r.keys {
 			here, _ := svc.Settings.Load().Text(key)
 			if here != there {
 				all = append(all, configDifference{
 					key:   key,
 					here:  here,
 					there: there,
-					node:  id + " at " + addr,
+					node:  r.name(),
 				})
 			}
 		}
@@ -143,12 +169,15 @@ func (svc *Service) CompareConfig(ctx context.Context) (all []configDifference) 
 }
 
 // sharedKeysOf returns the values of the shared keys on another node, or nil if the node does not answer.
-func (svc *Service) sharedKeysOf(ctx context.Context, addr string) map[string]string {
+func (svc *Service) sharedKeysOf(ctx context.Context, addr string, s *standing) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, comparePeriod)
 	defer cancel()
 	req := protocol.NewRequest(protocol.RequestGetBrokerConfig)
 	resp, err := svc.Peers.Call(ctx, addr, req)
-	if err != nil || resp.Err() != nil {
+	if err == nil && resp.Code == int32(protocol.ResponseNoPermission) {
+		return map[string]string{switchKeys[0]: "true"} // it requires users, and this node lacks its secret
+	}
+	if err != nil || resp.Err() != nil || protocol.DecodeExt(resp, s) != nil {
 		return nil
 	}
 	properties, err := config.ParseProperties(resp.Body)
@@ -165,7 +194,7 @@ func (svc *Service) sharedKeysOf(ctx context.Context, addr string) map[string]st
 
 	// A node without this key is a broker of Apache, which has other defaults.
 	if _, ours := values["writeForwardingEnable"]; !ours {
-		return nil
+		clear(values)
 	}
 	return values
 }

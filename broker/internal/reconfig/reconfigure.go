@@ -43,6 +43,8 @@ type Service struct {
 	configuring   sync.Mutex // one change of settings at a time; held over the I/O
 	configVersion atomic.Pointer[protocol.DataVersion]
 	shared        groupConfig
+	ledSince      atomic.Int64 // when this node last took up or gave up the lead, ms
+	admission     admission
 }
 
 // New makes the feature and registers its table.
@@ -55,12 +57,13 @@ func New(
 	o Options,
 ) *Service {
 	svc := &Service{
-		Node:     n,
-		mux:      mux,
-		tables:   log,
-		meta:     meta,
-		register: registry,
-		changes:  o,
+		Node:      n,
+		mux:       mux,
+		tables:    log,
+		meta:      meta,
+		register:  registry,
+		changes:   o,
+		admission: admission{kick: make(chan struct{}, 1), required: map[string]string{}},
 	}
 	svc.tables.Register(tables.Spec{
 		Name:      sharedConfigName,
@@ -183,6 +186,7 @@ func (svc *Service) reconfigure(by string, next *conf.Settings, changes []config
 		pair.SetSlaveTimeout(c.SlaveTimeout)
 	}
 	svc.mux.SizeExecutors(c)
+	svc.Admit() // first, so that a node which must not open never does
 	svc.meta.Users.Reconfigure()
 	if svc.mux.Server != nil { // else it starts with them
 		svc.mux.Server.Limit(remoting.ClientLimits{Conns: c.MaxConns, Requests: c.MaxRequests})
@@ -229,6 +233,12 @@ func (svc *Service) Reload(next *conf.Settings) error {
 	}
 	if len(changes) == 0 {
 		return nil
+	}
+	if svc.Leads() {
+		for _, c := range changes {
+			svc.admission.require(c.Key, "false", "") // the operator has spoken at the leader
+		}
+		defer run.Wake(svc.admission.kick) // to publish that
 	}
 	return svc.reconfigure("reload", now, changes)
 }

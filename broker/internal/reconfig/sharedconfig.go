@@ -13,8 +13,10 @@ import (
 	"time"
 
 	"rmq/broker/internal/conf"
+	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/internal/config"
+	"rmq/internal/run"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -22,7 +24,7 @@ import (
 // Clients must see one configuration in a group. Any member may lead in a second, and must not then admit clients that
 // the others refuse, or remove messages that the others keep. So a change of a shared key at run time changes the whole
 // group, whichever member got the request. It goes to the members at once, and into the log of the group, where a
-// member that was away finds it.
+// member that was away finds it. A master does the same for its slaves, with the keys of access control alone.
 
 // ownKeys are the live keys that may differ between the members of a group: they depend on the machine and its disk, or
 // set the time of a member's housekeeping. All other live keys are shared.
@@ -84,9 +86,11 @@ type groupConfig struct {
 	sharing sync.Mutex // one change goes to the group at a time; held while it does
 
 	// Guarded by Service.configuring.
-	made    sharedConfig // the changes that are in force here
-	number  int64        // of the last change that this member tried to make
-	waiting []byte       // a document that could not be applied yet
+	made    sharedConfig            // the changes that are in force here
+	number  int64                   // of the last change that this member tried to make
+	waiting []byte                  // a document that could not be applied yet
+	logged  map[string]sharedChange // the newest in the log
+	trouble run.Seldom
 
 	differences atomic.Pointer[[]configDifference]
 }
@@ -112,9 +116,6 @@ func (c *sharedConfig) encode() []byte {
 // loadSharedConfig applies the changes that the group has made and that the configuration of this member lacks. It is
 // called before the first client is served.
 func (svc *Service) loadSharedConfig() {
-	if !svc.Conf().Elects() {
-		return
-	}
 	svc.configuring.Lock()
 	defer svc.configuring.Unlock()
 
@@ -127,7 +128,14 @@ func (svc *Service) loadSharedConfig() {
 			"it makes them again",
 			"err", err)
 	}
+	for key, c := range svc.shared.made.Keys {
+		svc.admission.require(key, c.Value, inLog) // the log may be hidden until there is a leader
+	}
+	covered := len(svc.shared.made.Covers)
 	svc.Settings.Store(svc.WithShared(svc.Settings.Load()))
+	if len(svc.shared.made.Covers) < covered {
+		svc.noteShared(nil) // or the earlier value in the file would not count if the operator went back to it
+	}
 }
 
 // WithShared returns s, as it was read from file and flags, with the changes of the group that are missing there.
@@ -163,6 +171,9 @@ func (svc *Service) WithShared(s *conf.Settings) *conf.Settings {
 	return next
 }
 
+// inLog describes where a switch of access control is on.
+const inLog = "in the log"
+
 // OfGroup is the origin of values that the group has changed.
 const OfGroup config.Origin = "a change of the group"
 
@@ -197,16 +208,36 @@ func (svc *Service) cover(old *conf.Settings, changes []config.Change, kept bool
 func (svc *Service) adoptSharedConfig(doc []byte) error {
 	svc.configuring.Lock()
 	defer svc.configuring.Unlock()
+	return svc.adoptLocked(doc)
+}
+
+// adoptLocked is adoptSharedConfig with configuring held.
+func (svc *Service) adoptLocked(doc []byte) error {
 	svc.shared.waiting = nil
 	in, err := parseSharedConfig(doc)
 	if err != nil {
 		return err
 	}
 
+	svc.shared.logged = in.Keys
+	defer svc.Admit()
+
+	// A raft member's file may turn a switch off again, since all members together must be able to. A slave's may not.
+	role := svc.Role().Role
+	slave := !svc.Elects() && role == replication.Follower
 	var news []config.Setting
 	for key, change := range in.Keys {
+		made := svc.shared.made.Keys[key].Number
+		if change.Number >= made {
+			svc.admission.require(key, change.Value, inLog)
+		}
+		isSwitch := slices.Contains(switchKeys, key)
+		if isSwitch && made == 0 && role == replication.Leader && svc.isOn(key) {
+			continue // the log of a restored or converted store is older than the file
+		}
+		again := slave && isSwitch && change.Number >= made && change.Value == "true" && !svc.isOn(key)
 		// A key that is not shared here is from a later release.
-		if change.Number > svc.shared.made.Keys[key].Number && sharedKeys()[key] != "" {
+		if (change.Number > made || again) && sharedKeys()[key] != "" {
 			news = append(news, config.Setting{
 				Key:   key,
 				Value: change.Value,
@@ -227,6 +258,7 @@ func (svc *Service) adoptSharedConfig(doc []byte) error {
 		return err
 	}
 	svc.noteShared(in.Keys)
+	run.Wake(svc.admission.kick) // the leader may have made later changes
 	return nil
 }
 
@@ -254,17 +286,15 @@ const shareLimit = 2 * time.Second
 // of members that have them, and complete reports whether all do. relayed means that the request came from another
 // member.
 func (svc *Service) share(settings []config.Setting, relayed bool) (remark string, complete bool) {
-	if !svc.Conf().Elects() {
-		return "", true
-	}
-	values := map[string]string{}
-	now := svc.Settings.Load()
+	master := svc.Leads() && svc.Role().Mode.Properties().Replicated() && svc.Conf().NodeCredentials != ""
+	var keys []string
 	for _, s := range settings {
-		if key := sharedKeys()[s.Key]; key != "" {
-			values[key], _ = now.Text(key)
+		key := sharedKeys()[s.Key]
+		if key != "" && svc.Conf().Elects() || master && slices.Contains(accessKeys, key) {
+			keys = append(keys, key)
 		}
 	}
-	if len(values) == 0 {
+	if len(keys) == 0 {
 		return "", true
 	}
 
@@ -273,7 +303,8 @@ func (svc *Service) share(settings []config.Setting, relayed bool) (remark strin
 	st := svc.Store.Status()
 	switch {
 	case st.Role == replication.Leader:
-		return svc.shareAsLeader(ctx, values, st.Peers)
+		ours := slices.DeleteFunc(slices.Clone(st.Peers), func(p replication.Peer) bool { return p.Stock })
+		return svc.shareAsLeader(ctx, keys, ours)
 	case relayed: // the leader sends it to the others
 		return "", true
 	case st.Role != replication.Follower || st.Client == "":
@@ -281,7 +312,7 @@ func (svc *Service) share(settings []config.Setting, relayed bool) (remark strin
 	}
 
 	// Only the leader can write the log, so a follower passes the change to it.
-	remark, err := svc.tellConfig(ctx, st.Client, values)
+	remark, err := svc.tellConfig(ctx, st.Client, svc.valuesOf(keys))
 	if err != nil {
 		return fmt.Sprintf("only this member has changed, the leader at %s has not: %v: make the change again there",
 			st.Client, err), false
@@ -289,11 +320,20 @@ func (svc *Service) share(settings []config.Setting, relayed bool) (remark strin
 	return remark, true
 }
 
+func (svc *Service) valuesOf(keys []string) map[string]string {
+	values := map[string]string{}
+	now := svc.Settings.Load()
+	for _, key := range keys {
+		values[key], _ = now.Text(key)
+	}
+	return values
+}
+
 // shareAsLeader puts the changes into the log, where members that are away find them, and waits until the others have
 // applied them.
 func (svc *Service) shareAsLeader(
 	ctx context.Context,
-	values map[string]string,
+	keys []string,
 	peers []replication.Peer,
 ) (remark string, complete bool) {
 	svc.shared.sharing.Lock()
@@ -301,9 +341,10 @@ func (svc *Service) shareAsLeader(
 
 	// The document has the last change of every key. The new number must exceed those of earlier leaders too.
 	svc.configuring.Lock()
+	values := svc.valuesOf(keys)
 	doc := sharedConfig{Keys: map[string]sharedChange{}}
 	maps.Copy(doc.Keys, svc.shared.made.Keys)
-	for _, c := range doc.Keys {
+	for _, c := range slices.AppendSeq(slices.Collect(maps.Values(doc.Keys)), maps.Values(svc.shared.logged)) {
 		svc.shared.number = max(svc.shared.number, c.Number)
 	}
 	svc.shared.number++
@@ -313,8 +354,12 @@ func (svc *Service) shareAsLeader(
 	svc.configuring.Unlock()
 
 	logErr := svc.tables.Share(sharedConfigName, doc.encode())
+	if !svc.Elects() {
+		logErr = reject.UnlessStored(logErr) // a slave that is away gets it later
+	}
 	if logErr == nil {
 		svc.configuring.Lock()
+		svc.shared.logged = doc.Keys
 		svc.noteShared(doc.Keys)
 		svc.configuring.Unlock()
 	}
@@ -341,11 +386,14 @@ func (svc *Service) shareAsLeader(
 	lacking = slices.DeleteFunc(lacking, func(s string) bool {
 		return s == ""
 	})
+	if !svc.Elects() && logErr == nil {
+		return strings.Join(lacking, "; "), len(lacking) == 0
+	}
 	members := 1 + len(peers)
 	remark = fmt.Sprintf("%d of %d members of the group have changed", members-len(lacking), members)
 	if logErr != nil {
 		lacking = append(lacking, fmt.Sprintf(
-			"the log of the raft group does not have the change, make it again when a majority runs: %v", logErr))
+			"the log does not have the change, make it again when the replicas run: %v", logErr))
 	}
 	parts := append([]string{remark}, lacking...)
 	return strings.Join(parts, "; "), len(lacking) == 0

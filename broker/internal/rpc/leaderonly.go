@@ -37,6 +37,9 @@ func (mux *Mux) Leading(f Processor) Processor {
 // ExtRelayed marks a request that another node has handed on.
 const ExtRelayed = "relayed"
 
+// extAnonymous marks one whose sender that node has not authenticated. The signature of the node must not vouch for it.
+const extAnonymous = "rmqAnonymous"
+
 // leaderChangeWait bounds the wait for the leader to make a change.
 const leaderChangeWait = 3 * time.Second
 
@@ -47,6 +50,10 @@ func (mux *Mux) Relayed(f Processor) Processor {
 		st := mux.Role()
 		hasLeader := st.Role == replication.Follower && st.Client != ""
 		alreadyRelayed := req.GetString(ExtRelayed) != ""
+		if req.GetString(extAnonymous) != "" && mux.Conf().Authentication {
+			return protocol.NewResponse(req, protocol.ResponseNoPermission,
+				"access denied: the leader requires users, and this replica does not yet: send the request to the leader")
+		}
 		if mux.Leads() || !hasLeader || alreadyRelayed {
 			return here(c, req)
 		}
@@ -55,6 +62,9 @@ func (mux *Mux) Relayed(f Processor) Processor {
 		defer cancel()
 		again := req.Clone()
 		again.Add(ExtRelayed, "true")
+		if c := mux.Conf(); !c.Authentication && !c.FromNode(req) {
+			again.Add(extAnonymous, "true")
+		}
 		resp, err := mux.Peers.Call(ctx, st.Client, again)
 		if err != nil { // the leader is gone, or about to be replaced
 			return here(c, req)

@@ -25,6 +25,9 @@ func (svc *Service) promote(x *rpc.Exchange, h *protocol.PromoteHeader) error {
 		return reject.Errorf(protocol.ResponseSystemError, "%s elects its leader: use transferLeader", svc.Conf().NodeName())
 	}
 
+	if why := svc.Unfit(); why != nil {
+		return reject.New(protocol.ResponseSystemError, "not promoted: "+why.Error())
+	}
 	if why := svc.Unreached.Load(); why != nil {
 		return reject.New(protocol.ResponseSystemError, (*why).Error())
 	}

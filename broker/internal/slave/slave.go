@@ -26,6 +26,8 @@ type Service struct {
 	register *register.Service
 	clients  *clients.Service
 
+	Unfit func() error // returns why this node must not be promoted
+
 	HAMaster   atomic.Pointer[string] // on a slave: the HA address of the master to follow
 	tablesCome atomic.Bool            // on a slave: the master answered the last request for its tables
 }

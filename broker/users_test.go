@@ -13,6 +13,7 @@ import (
 	"rmq/auth"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/slave"
+	"rmq/client"
 	"rmq/internal/lab/labtest"
 	"rmq/message"
 	"rmq/remoting"
@@ -179,7 +180,15 @@ func TestTransactionsAreNotShownToOthers(t *testing.T) {
 		return request(protocol.RequestResumeCheckHalfMessage, "topic", topic, "msgId", given.ID().String())
 	}
 	peers["eve"].refused(again("Own"), protocol.ResponseNoPermission)
-	peers["shop"].ask(again("T"), nil)
+
+	// A tool names the topic when it has no right to the cluster. Without a name server it uses the address in the id.
+	tool, err := client.New(client.Options{
+		NameServers: b.node.Conf().ClientAddr(),
+		Credentials: auth.Credentials{AccessKey: "shop", SecretKey: "p"},
+	})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, tool.Close(t.Context())) }()
+	require.NoError(t, tool.Admin().ResumeTransaction(t.Context(), given.ID().String()))
 }
 
 // Proves that the first user of the configuration is made in a group whose log has a table without one, as after all its nodes ran

@@ -28,8 +28,8 @@ func Answer(req *protocol.Command, users Users) (*protocol.Command, error) {
 // answer implements [Answer]. check may reject a change.
 func answer(req *protocol.Command, users Users, check func(old, next *Table) error) (*protocol.Command, error) {
 	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
-	refuse := func(code protocol.ResponseCode, err error) (*protocol.Command, error) {
-		return protocol.NewResponse(req, code, err.Error()), nil
+	refuse := func(err error) (*protocol.Command, error) {
+		return protocol.NewResponse(req, protocol.ResponseInvalidParameter, err.Error()), nil
 	}
 
 	// Decode all headers, whatever the code: none has a required field, and those that do not apply stay empty.
@@ -39,7 +39,7 @@ func answer(req *protocol.Command, users Users, check func(old, next *Table) err
 	var filter protocol.ListUsersHeader
 	for _, h := range []any{&user, &acl, &list, &filter} {
 		if err := protocol.DecodeExt(req, h); err != nil {
-			return refuse(protocol.ResponseInvalidParameter, err)
+			return refuse(err)
 		}
 	}
 
@@ -59,7 +59,7 @@ func answer(req *protocol.Command, users Users, check func(old, next *Table) err
 	case protocol.RequestAuthGetACL:
 		a, ok, err := t.ACL(acl.Subject)
 		if err != nil {
-			return refuse(protocol.ResponseInvalidParameter, err)
+			return refuse(err)
 		}
 		if ok {
 			body = &a
@@ -80,7 +80,7 @@ func answer(req *protocol.Command, users Users, check func(old, next *Table) err
 	case protocol.RequestUpdateAndCreateACLConfig, protocol.RequestDeleteACLConfig:
 		var h plainHeader
 		if err := protocol.DecodeExt(req, &h); err != nil {
-			return refuse(protocol.ResponseInvalidParameter, err)
+			return refuse(err)
 		}
 		change = func(t *Table) (*Table, error) {
 			return t.putPlain(&h)
@@ -93,7 +93,7 @@ func answer(req *protocol.Command, users Users, check func(old, next *Table) err
 	case protocol.RequestAuthCreateUser, protocol.RequestAuthUpdateUser:
 		u, err := userOf(req, user.Username)
 		if err != nil {
-			return refuse(protocol.ResponseInvalidParameter, err)
+			return refuse(err)
 		}
 		change = func(t *Table) (*Table, error) {
 			return t.UpdateUser(u)
@@ -106,7 +106,7 @@ func answer(req *protocol.Command, users Users, check func(old, next *Table) err
 	default:
 		var a protocol.ACLInfo
 		if err := protocol.DecodeBody(req.Body, &a); err != nil {
-			return refuse(protocol.ResponseInvalidParameter, err)
+			return refuse(err)
 		}
 		a.Subject = acl.Subject
 		change = func(t *Table) (*Table, error) {
@@ -128,7 +128,7 @@ func answer(req *protocol.Command, users Users, check func(old, next *Table) err
 			return next, refused
 		})
 		if refused != nil {
-			return refuse(protocol.ResponseInvalidParameter, refused)
+			return refuse(refused)
 		}
 		return resp, err
 	}

@@ -34,16 +34,17 @@ const FirstRetryLevel = 3
 // sendBack takes back a message that a consumer could not process (36). The message is redelivered through the retry
 // topic of the group, later each time, and ends among its dead letters.
 func (svc *Service) sendBack(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-	pos, err := strconv.ParseInt(req.GetString("offset"), 10, 64)
-	if err == nil {
-		if no := svc.checkSendBack(svc.meta.Caller(c, req), req.GetString("group"), pos); no != nil {
-			return no.Answer(req)
-		}
+	var h SendBackHeader
+	if err := protocol.DecodeExt(req, &h); err != nil {
+		return reject.New(protocol.ResponseSystemError, err.Error()).Answer(req)
+	}
+	if no := svc.checkSendBack(svc.meta.Caller(c, req), h.Group, h.Offset); no != nil {
+		return no.Answer(req)
 	}
 	if resp := svc.mux.AskLeader(req); resp != nil {
 		return resp
 	}
-	no := svc.takeBack(req)
+	no := svc.takeBack(req, &h)
 	if no == nil {
 		return protocol.NewResponse(req, protocol.ResponseSuccess, "")
 	}
@@ -51,13 +52,9 @@ func (svc *Service) sendBack(c *remoting.Conn, req *protocol.Command) *protocol.
 }
 
 // takeBack stores the retry or the dead letter for a request of sendBack.
-func (svc *Service) takeBack(req *protocol.Command) *reject.Error {
+func (svc *Service) takeBack(req *protocol.Command, h *SendBackHeader) *reject.Error {
 	if !svc.Leads() {
 		return svc.NotLeading()
-	}
-	var h SendBackHeader
-	if err := protocol.DecodeExt(req, &h); err != nil {
-		return reject.New(protocol.ResponseSystemError, err.Error())
 	}
 	group := svc.meta.Groups.Find(h.Group)
 	if group == nil {

@@ -260,6 +260,6 @@ func TestTransactionsOfUsersInGroups(t *testing.T) {
 	for range 3 {
 		sent := eve.call(half("T", "x"))
 		eve.require(sent, protocol.ResponseSuccess)
-		eve.ask(ended(t, sent, message.FlagCommit), nil)
+		eve.ask(with(ended(t, sent, message.FlagCommit), "topic", names.TopicTransHalf), nil) // as Java 5.x answers a check
 	}
 }

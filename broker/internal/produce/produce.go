@@ -124,8 +124,7 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	m.Register(protocol.RequestRecallMessage, rpc.FamilySend, auth.Topic("topic", auth.Pub), recall)
 
 	// endNow ends a transaction on the reader if it can. Otherwise endTransaction does it on the executor.
-	mayEnd := auth.TopicIfNamed("topic", auth.Pub)
-	m.Register(protocol.RequestEndTransaction, rpc.FamilyTransaction, mayEnd, svc.endTransaction)
+	m.Register(protocol.RequestEndTransaction, rpc.FamilyTransaction, endRight, svc.endTransaction)
 	m.Shortcut(protocol.RequestEndTransaction, svc.endNow)
 	resume := svc.mayResume(m.Relayed(rpc.Handle(svc.resumeCheck)))
 	m.Register(protocol.RequestResumeCheckHalfMessage, rpc.FamilyAdmin, resumeCheckRight, resume)

@@ -70,6 +70,16 @@ func (svc *Service) prepareTransaction(d *node.Draft) *reject.Error {
 	return nil
 }
 
+// endRight ignores the topic of half messages, which Java 5.x repeats from a check. endTransaction checks the message's own.
+var endRight = auth.From(func(needs []auth.Need, req *protocol.Command) ([]auth.Need, error) {
+	if topic, _ := req.Get("topic"); string(topic) == names.TopicTransHalf {
+		return needs, nil
+	}
+	return namedTopicRight.Needs(needs, req)
+})
+
+var namedTopicRight = auth.TopicIfNamed("topic", auth.Pub)
+
 // endTransaction takes the outcome of a transaction (37). An unknown one gets no answer.
 func (svc *Service) endTransaction(c *remoting.Conn, req *protocol.Command) *protocol.Command {
 	var h protocol.EndTransactionHeader

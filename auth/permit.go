@@ -73,6 +73,7 @@ func (p *Permit) Allows(t ResourceType, name string, oneOf Actions) bool {
 		}
 		if t == TopicResource {
 			n = topic(n.Name, n.Actions)
+			n.Actions &^= unlessDenied // a topic that all users share is not this user's own
 		}
 		if p.who.allows(n, p.From) && (!p.Claimed.IsValid() || p.who.allows(n, p.Claimed)) {
 			return true

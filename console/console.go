@@ -27,6 +27,11 @@ type Options struct {
 	Logger      *slog.Logger // nil: none
 	// UsersNeedTLS makes the brokers' users log in over HTTPS, or from this host.
 	UsersNeedTLS bool
+
+	// Broker is the address of the broker that serves this console, if one does. It checks logins while no name server responds.
+	Broker string
+	// UsersRequired reports whether that broker requires users now. nil: the registered brokers are asked.
+	UsersRequired func() bool
 }
 
 // Console serves the pages. Safe for concurrent use.
@@ -61,6 +66,9 @@ func New(o Options) (*Console, error) {
 		notes:    notes{texts: map[string]note{}},
 		sessions: sessions{byID: map[string]session{}},
 		throttle: sync.OnceValue(newThrottle),
+	}
+	if o.Broker != "" {
+		c.lastBrokers.Store(&[]overview.Node{{Addr: o.Broker}})
 	}
 	files, err := fs.Sub(static, "static")
 	if err != nil {

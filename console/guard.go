@@ -130,6 +130,10 @@ type demand struct {
 
 // demand asks the brokers whether they require users. If none responds, their last response holds.
 func (c *Console) demand(r *http.Request) (last demand) {
+	if c.o.UsersRequired != nil {
+		required := c.o.UsersRequired()
+		return demand{some: required, all: required, at: time.Now()}
+	}
 	if d := c.lastDemand.Load(); d != nil {
 		last = *d
 	}

@@ -125,7 +125,7 @@ func run(
 	encrypted, err := settings.Get().ConsoleTLSAs(settings.Get().TLSClientConfig, log.Logger)
 	if err != nil {
 		// A file of keys that is shared with brokers may name files that only their hosts have.
-		log.Logger.Warn("the console ignores the tls.client keys", "err", err)
+		log.Warn("the console ignores the tls.client keys", "err", err)
 		encrypted, err = settings.Get().ConsoleTLS(log.Logger)
 	}
 	if err != nil {

@@ -111,7 +111,7 @@ func TestConsoleInBrowser(t *testing.T) {
 
 	c.brokers["broker-b"].stop(t)
 	b.open(v.url + "/")
-	require.Contains(t, b.text(), "What to do")
+	require.Contains(t, b.text(), "broker-b")
 	b.looks("cluster-fault")
 	b.clean(v.url)
 }

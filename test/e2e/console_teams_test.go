@@ -20,6 +20,7 @@ import (
 	"rmq/internal/overview"
 	"rmq/remoting/protocol"
 	"rmq/test/access"
+	"rmq/test/local"
 )
 
 // teams is a cluster with access control. The users red and blue each have a topic with two messages, a trace, and a
@@ -196,6 +197,8 @@ func TestConsoleTeams(t *testing.T) {
 			require.NotContains(t, page, want, path)
 		}
 	}
+	require.NotContains(t, red.page("/topics?all=1"), "TBW102")
+	require.NotContains(t, red.page("/dead?group=blue-billing"), "has no dead letters")
 	require.Equal(t, http.StatusForbidden, red.status("/users"))
 	require.NotContains(t, red.page("/config?node="+c.NameServer), "kvConfigPath")
 	require.Contains(t, red.press("/", "wipe", "broker", "broker-a"), "needs Update on the cluster")
@@ -251,4 +254,24 @@ func TestConsoleLogins(t *testing.T) {
 	for user, want := range map[string]int{"olga": 200, "root": 200, "blue": 403, "nobody": 401} {
 		require.Equal(t, want, get(profiles, "/debug/pprof/", user, "127.0.0.1"), user)
 	}
+}
+
+// Proves that a broker's console, first opened while the name server is down, demands a login and shows the fault. Its details
+// need a right to the cluster.
+func TestConsoleLoginWithoutNameServer(t *testing.T) {
+	c := startTeams(t)
+	ns, err := local.Namesrv(t.TempDir(), nil, c.log)
+	require.NoError(t, err)
+	v := c.console(withSecret, func(o *console.Options) {
+		o.NameServers = []string{ns.Addr().String()}
+		o.Broker = c.addr
+		o.UsersRequired = func() bool { return true }
+	})
+	require.NoError(t, local.Stop(ns.Shutdown))
+
+	require.Equal(t, http.StatusUnauthorized, v.status("/"))
+	require.Regexp(t, `(?s)Critical.*What to do`, v.as("root").page("/"))
+	page := v.as("red").page("/")
+	require.Contains(t, page, "Critical")
+	require.NotContains(t, page, "What to do")
 }

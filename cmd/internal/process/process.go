@@ -125,6 +125,9 @@ type Running struct {
 	Servers []string    // the name servers that the console queries
 	TLS     *tls.Config // for the console's connections; nil: none
 	Node    auth.Credentials
+	// Broker and UsersRequired: see [console.Options].
+	Broker        string
+	UsersRequired func() bool
 	// Alive, Ready and Notes: see [daemon.HTTPOptions].
 	Alive, Ready, Notes func() []string
 	// Failed delivers the error that ends the process. nil: it cannot fail.
@@ -343,12 +346,14 @@ func listenHTTP(
 		return nil, "", err
 	}
 	con, err := console.New(console.Options{
-		NameServers:  r.Servers,
-		TLS:          r.TLS,
-		Credentials:  r.Node,
-		PasswordFile: c.Passwords,
-		UsersNeedTLS: port.Required,
-		Logger:       log,
+		NameServers:   r.Servers,
+		TLS:           r.TLS,
+		Credentials:   r.Node,
+		PasswordFile:  c.Passwords,
+		UsersNeedTLS:  port.Required,
+		Broker:        r.Broker,
+		UsersRequired: r.UsersRequired,
+		Logger:        log,
 	})
 	if err != nil {
 		return nil, "", fmt.Errorf("consolePasswordFile: %w", err)

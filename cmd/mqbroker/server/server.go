@@ -284,6 +284,8 @@ func start(
 			return errors.Join(err, m.dev.remove())
 		},
 	}
+	r.Broker = c.ClientAddr()
+	r.UsersRequired = func() bool { return b.Users.Guard.Rules() != nil }
 	if err := m.dev.started(ctx, r, b, grpc); err != nil {
 		return nil, nil, errors.Join(err, r.Shutdown(ctx))
 	}

@@ -25,6 +25,9 @@ func (b *Broker) Connect(from net.Addr) (net.Conn, error) {
 	return b.mux.Server.Connect(from, rpc.ListenerMain)
 }
 
+// CountRejectedConn adds a connection that a front end has rejected at a limit to the metric rmq_limited_total.
+func (b *Broker) CountRejectedConn() { b.mux.Server.CountRejectedConn() }
+
 // Leads reports whether this node takes messages for its name.
 func (b *Broker) Leads() bool { return b.node.Leads() }
 

@@ -33,6 +33,7 @@ func (l *listener) Accept() (net.Conn, error) {
 			return conn, nil
 		}
 
+		l.s.broker.CountRejectedConn()
 		_ = conn.Close() // nothing was read or written
 		if from := hostOf(tcp); l.s.told.Due("connections " + from.String()) {
 			l.s.log.Warn("a gRPC connection was closed: "+why, "peer", from)

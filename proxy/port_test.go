@@ -111,6 +111,9 @@ func TestConnectionLimit(t *testing.T) {
 	require.True(t, ok)
 	_, ok = greeted()
 	require.False(t, ok)
+	scrape := httptest.NewRecorder()
+	r.s.broker.Metrics().ServeHTTP(scrape, httptest.NewRequestWithContext(t.Context(), "GET", "/metrics", nil))
+	require.Regexp(t, `rmq_limited_total{[^}]*what="connections"} [1-9]`, scrape.Body.String())
 	labtest.Eventually(t, eventually, "the log names the key", func() bool { return strings.Contains(log.String(), "maxConnectionsPerAddress allows") })
 	require.NoError(t, first.Close())
 	require.Eventually(t, func() bool {

@@ -198,6 +198,9 @@ func (e *endpoint) logRejection(peer netip.AddrPort, err error) {
 	e.log.Log(e.group.Context(), level, "connection rejected", "peer", peer, "err", err)
 }
 
+// CountRejectedConn adds a connection that the caller has accepted and then rejected to RefusedConns.
+func (s *Server) CountRejectedConn() { s.ep.countRejection() }
+
 // ServeConn serves a connection that the caller accepted, under the name of a listener. nc is closed in any case.
 func (s *Server) ServeConn(nc net.Conn, listener string) error {
 	return s.serveConn(nc, listener, false, nil)

@@ -23,8 +23,8 @@ func has(b *Broker, kind health.Kind) bool {
 	return slices.ContainsFunc(b.monitor.Health(), func(c health.Condition) bool { return c.Kind == kind })
 }
 
-// awaitNote waits for a condition, and checks that the request, /readyz and the metrics agree on it, and that b stays ready.
-func awaitNote(t *testing.T, b *Broker, kind health.Kind) {
+// awaitCondition waits for a condition, and checks that the request, /readyz and the metrics agree on it.
+func awaitCondition(t *testing.T, b *Broker, kind health.Kind) {
 	t.Helper()
 	until(t, string(kind), func() bool { return has(b, kind) })
 	var report health.Report
@@ -32,8 +32,18 @@ func awaitNote(t *testing.T, b *Broker, kind health.Kind) {
 	i := slices.IndexFunc(report.Conditions, func(c health.Condition) bool { return c.Kind == kind })
 	require.GreaterOrEqual(t, i, 0)
 	require.NotZero(t, report.Conditions[i].Since)
-	require.NotEmpty(t, b.Notes())
+	if report.Conditions[i].Unready {
+		require.NotEmpty(t, b.Ready())
+	} else {
+		require.NotEmpty(t, b.Notes())
+	}
 	require.Regexp(t, `\nrmq_condition{[^}]*kind="`+string(kind)+`"[^}]*} 1\n`, scraped(b))
+}
+
+// awaitNote is awaitCondition for one under which b stays ready.
+func awaitNote(t *testing.T, b *Broker, kind health.Kind) {
+	t.Helper()
+	awaitCondition(t, b, kind)
 	until(t, "it is ready", func() bool { return len(b.Ready()) == 0 })
 }
 
@@ -93,8 +103,18 @@ func TestPlantedFaults(t *testing.T) {
 
 		require.NoError(t, stopBroker(slave))
 		awaitNote(t, b, health.ReplicaMissing)
-		startBroker(t, o)
-		until(t, "it is back", func() bool { return !has(b, health.ReplicaMissing) })
+		p := connect(t, b)
+		forget := func(which string) *protocol.Command { return request(protocol.RequestForgetBroker, "broker", which) }
+		for _, which := range []string{slave.node.Advertised(), "broker-a:1", "broker-a"} {
+			slave = startBroker(t, o)
+			until(t, "it is back", func() bool { return len(b.Replication().Peers) == 1 && !has(b, health.ReplicaMissing) })
+			p.refused(forget(which), protocol.ResponseQueryNotFound)
+			require.NoError(t, stopBroker(slave))
+			awaitNote(t, b, health.ReplicaMissing)
+			p.refused(forget("broker-b"), protocol.ResponseQueryNotFound)
+			p.ask(forget(which), nil)
+			require.False(t, has(b, health.ReplicaMissing))
+		}
 	})
 
 	t.Run("certificate", func(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -65,12 +66,36 @@ func clusterHealth(f *flags) action {
 	}
 }
 
-// forgetBroker removes a departed broker from the lists of all name servers.
+// forgetRequest is a FORGET_BROKER for the node at addr.
+type forgetRequest struct{ addr, broker string }
+
+// forgetRequests returns one for each name server, and for each master that misses a slave.
+func forgetRequests(nodes []health.Node, which string) (all []forgetRequest) {
+	// A master does not have the external address of its slave.
+	slave := which
+	for _, n := range nodes {
+		if n.Addr == which && !n.Responds {
+			slave = cmp.Or(n.Replica, which)
+		}
+	}
+	missesReplica := func(c health.Condition) bool { return c.Kind == health.ReplicaMissing }
+	for _, n := range nodes {
+		if n.Role == health.NameServer {
+			all = append(all, forgetRequest{n.Addr, which})
+		} else if slices.ContainsFunc(n.Conditions, missesReplica) {
+			all = append(all, forgetRequest{n.Addr, slave})
+		}
+	}
+	return all
+}
+
+// forgetBroker makes all nodes stop expecting a departed broker.
 func forgetBroker(ctx context.Context, t *tool, which string) error {
-	servers := t.admin.NameServers()
+	requests := forgetRequests(overview.Health(ctx, t.admin, "").Nodes, which)
 	var found atomic.Bool
-	err := overview.Each(ctx, len(servers), func(ctx context.Context, i int) error {
-		resp, err := t.admin.Invoke(ctx, servers[i], protocol.RequestForgetBroker, &health.ForgetHeader{Broker: which}, nil)
+	err := overview.Each(ctx, len(requests), func(ctx context.Context, i int) error {
+		r := requests[i]
+		resp, err := t.admin.Invoke(ctx, r.addr, protocol.RequestForgetBroker, &health.ForgetHeader{Broker: r.broker}, nil)
 		if err != nil {
 			return err
 		}
@@ -82,7 +107,8 @@ func forgetBroker(ctx context.Context, t *tool, which string) error {
 		return resp.Err()
 	})
 	if err == nil && !found.Load() {
-		return fmt.Errorf("no name server misses a broker %q: stop it first, and use the name or address that mqadmin health shows", which)
+		return fmt.Errorf("no name server or master misses a broker %q: stop it first, "+
+			"and use the name or address that mqadmin health shows; for a raft member, use mqadmin raftPeer remove", which)
 	}
 	return err
 }

@@ -19,9 +19,9 @@ type Departed struct {
 	Since    time.Time `json:"since"`
 }
 
-// ForgetHeader is the header of FORGET_BROKER, which removes departed brokers from the list of a name server.
+// ForgetHeader is the header of FORGET_BROKER, after which a name server or a master no longer expects a broker.
 type ForgetHeader struct {
-	Broker string `ext:"broker"` // a name or an address
+	Broker string `ext:"broker"` // a name or an address; for a master also a replica id
 }
 
 // NameServer is the role of a name server in [Node].

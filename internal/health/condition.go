@@ -58,6 +58,11 @@ func (c Condition) Do(action string) Condition {
 	return c
 }
 
+// OrForget returns c with the further action for a broker at addr that is not meant to return.
+func (c Condition) OrForget(addr string) Condition {
+	return c.Do(c.Action + "; if it was removed on purpose, run mqadmin health --forget " + addr)
+}
+
 // String returns the line of /readyz.
 func (c Condition) String() string {
 	if c.Action == "" || c.explained {

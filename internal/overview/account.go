@@ -66,7 +66,7 @@ func (p *probe) readResponses() {
 		c := health.Unreachable.New("it does not respond: %v", p.err)
 		c.Since = p.departed
 		if !p.departed.IsZero() {
-			c.Action += "; if it was removed on purpose, run mqadmin health --forget " + p.Addr
+			c = c.OrForget(p.Addr)
 		}
 		p.add(c)
 	case p.report == nil:

@@ -21,6 +21,8 @@ type replica struct {
 	addr   string // its replication port; for an Apache slave, the remote address
 	old    bool   // it needs the tables of the broker as documents
 
+	forgotten bool // an operator has removed it on purpose; its position still counts for expendable
+
 	conn     *peerConn // nil: not connected
 	written  int64     // position up to which it has acked the write
 	durable  int64     // position up to which it has acked the sync
@@ -361,7 +363,19 @@ func (g *GroupTransfer) oldNodes() bool {
 	return false
 }
 
-// peers returns all replicas, sorted by id.
+// forget hides a disconnected replica from peers, and reports whether there is one with this id.
+func (g *GroupTransfer) forget(id string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	r := g.replicas[id]
+	if r == nil || r.conn != nil {
+		return false
+	}
+	r.forgotten = true
+	return true
+}
+
+// peers returns the replicas that are not forgotten, sorted by id.
 func (g *GroupTransfer) peers() []replication.Peer {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -370,6 +384,9 @@ func (g *GroupTransfer) peers() []replication.Peer {
 	now := time.Now()
 	var all []replication.Peer
 	for _, r := range g.replicas {
+		if r.forgotten {
+			continue
+		}
 		p := replication.Peer{
 			ID:       r.id,
 			Addr:     r.addr,

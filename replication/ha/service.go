@@ -566,6 +566,12 @@ func (s *Service) Status() replication.Status {
 	return st
 }
 
+// ForgetSlave removes a disconnected slave from the peers in Status until it connects again, and reports whether there
+// is one with this id. It changes neither what acks wait for nor where repairs look for copies.
+func (s *Service) ForgetSlave(id string) bool {
+	return s.transfer.forget(id)
+}
+
 // Hops implements [replication.Timed].
 func (s *Service) Hops() replication.Hops {
 	h := s.hops.Hops()

@@ -67,6 +67,7 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	admin(protocol.RequestViewBrokerStatsData, mayGet, rpc.Handle(svc.viewStats))
 	admin(protocol.RequestGetBrokerRuntimeInfo, RuntimeInfoRight, rpc.Handle(svc.runtimeInfo))
 	admin(protocol.RequestGetHealth, mayGet, rpc.Handle(svc.answerHealth))
+	admin(protocol.RequestForgetBroker, auth.Cluster(auth.Update), rpc.Handle(svc.forgetSlaves))
 	admin(protocol.RequestGetHistory, mayGet, rpc.Handle(svc.answerHistory))
 	admin(protocol.RequestGetBrokerHAStatus, mayGet, rpc.Handle(svc.haStatus))
 	admin(protocol.RequestGetBrokerEpochCache, mayGet, rpc.Handle(svc.epochs))

@@ -2,10 +2,15 @@ package monitor
 
 import (
 	"cmp"
+	"net"
 	"slices"
+	"strings"
 	"time"
 
+	"rmq/broker/internal/reject"
+	"rmq/broker/internal/rpc"
 	"rmq/internal/health"
+	"rmq/remoting/protocol"
 	"rmq/replication"
 )
 
@@ -45,6 +50,9 @@ func replicaConditions(st replication.Status) (all []health.Condition) {
 		switch {
 		case p.Quiet < 0:
 			c = health.ReplicaMissing.New("replica %s is not connected", name)
+			if !st.Mode.Properties().HasMembers() {
+				c = c.OrForget(cmp.Or(p.Client, p.Addr))
+			}
 		case p.Quiet > quietLimit, p.Quiet > quietOutOfSync && !p.InSync:
 			c = health.ReplicaMissing.New("replica %s has not responded for %v", name, p.Quiet.Round(time.Second))
 		case !p.InSync, p.LagBytes > maxLagBytes:
@@ -55,6 +63,33 @@ func replicaConditions(st replication.Status) (all []health.Condition) {
 		all = append(all, c.About(p.ID))
 	}
 	return all
+}
+
+// forgetSlaves answers FORGET_BROKER: this master stops expecting the disconnected slaves that the request names.
+func (svc *Service) forgetSlaves(_ *rpc.Exchange, h *health.ForgetHeader) error {
+	if h.Broker == "" {
+		return reject.Invalid("the field broker is empty: give the name or address of a slave")
+	}
+	found := false
+	for _, p := range svc.Store.Status().Peers {
+		named := h.Broker == svc.Conf().BrokerName || isNamed(&p, h.Broker)
+		if named && svc.Can.Slaves != nil && svc.Can.Slaves.ForgetSlave(p.ID) {
+			svc.Log.Info("departed slave forgotten", "slave", p.ID, "addr", cmp.Or(p.Client, p.Addr))
+			found = true
+		}
+	}
+	if !found {
+		return reject.New(protocol.ResponseQueryNotFound, "no such slave has left this broker")
+	}
+	return nil
+}
+
+// isNamed reports whether name is the id or the address of p. Of an Apache slave, a master has only the host.
+func isNamed(p *replication.Peer, name string) bool {
+	if host, _, err := net.SplitHostPort(name); err == nil && p.Stock {
+		return strings.HasPrefix(p.Addr, net.JoinHostPort(host, ""))
+	}
+	return name == p.ID || name == cmp.Or(p.Client, p.Addr)
 }
 
 // impairment returns the fault with which this member slows its raft group down.

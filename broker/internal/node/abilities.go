@@ -48,6 +48,7 @@ type abilities struct {
 	Checker   interface{ CheckFiles() (int, error) }
 	Timeouts  interface{ SetSlaveTimeout(time.Duration) }
 	Decliner  interface{ DeclineLead(bool) }
+	Slaves    interface{ ForgetSlave(id string) bool }
 	Impaired  interface {
 		Impairment() (part, why string, cut bool)
 	}
@@ -79,6 +80,7 @@ func AbilitiesOf(layers ...any) (can abilities, err error) {
 	find(&can.Gaps, layers)
 	find(&can.Checker, layers)
 	find(&can.Timeouts, layers)
+	find(&can.Slaves, layers)
 	find(&can.Mixed, layers)
 	return can, nil
 }

@@ -67,3 +67,21 @@ func TestStandstillOfLeader(t *testing.T) {
 	require.Contains(t, remark, "has not returned since")
 	b.node.Store.(*fifth).acked.Advance(1 << 60) // a broker that stops waits for its last records
 }
+
+// Proves that a master reports a disk that hangs while it saves the arrival of a slave.
+func TestHealthWhileEpochFileHangs(t *testing.T) {
+	t.Parallel()
+	disk := vfstest.NewGate()
+	fsys := vfstest.NewFaulty(vfs.OS)
+	keys := nodesOf(t, "pair")
+	b := startBroker(t, Options{Settings: settings(t, t.TempDir(), keys[0]...), FS: fsys})
+	defer disk.Open()
+	fsys.Add(vfstest.Rule{Op: vfs.OpWrite, Match: "*/epochs*", Stall: disk})
+	startBroker(t, Options{Settings: settings(t, t.TempDir(), keys[1]...)})
+
+	until(t, "the save hangs", func() bool { return b.node.Standstill() != nil })
+	awaitCondition(t, b, health.DiskStalled)
+	p := connect(t, b)
+	p.ask(request(protocol.RequestGetBrokerRuntimeInfo), nil)
+	p.refused(sendRequest("broker-a", 0, "rejected"), protocol.ResponseServiceNotAvailable)
+}

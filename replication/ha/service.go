@@ -47,6 +47,8 @@ type Service struct {
 	// applying is held to change the log of a node that does not lead.
 	applying sync.Mutex
 	epochs   atomic.Pointer[Epochs]
+	// saving is the result of roleLocked while the epoch file is saved, and otherwise nil.
+	saving atomic.Pointer[replication.Status]
 
 	mu          sync.Mutex // guards what follows; also held while the epoch file is saved
 	rec         record
@@ -342,6 +344,10 @@ func (s *Service) leadLocked(promoted bool) error {
 
 // saveLocked writes rec to disk and makes it the current record. Called with mu held.
 func (s *Service) saveLocked(rec record) error {
+	st := s.roleLocked()
+	s.saving.Store(&st)
+	defer s.saving.Store(nil)
+
 	rec.Seq = s.rec.Seq + 1
 	if err := saveRecord(s.o.Engine.FS, s.o.Engine.Dir, rec); err != nil {
 		return err
@@ -531,7 +537,23 @@ func (s *Service) Reigns() ([]replication.Reign, error) {
 
 // Status implements [replication.Log].
 func (s *Service) Status() replication.Status {
+	// A save holds mu for as long as the disk hangs, and the node must still report its health.
+	if st := s.saving.Load(); st != nil {
+		return s.withProgress(*st)
+	}
+	return s.settledStatus()
+}
+
+// settledStatus is Status, but waits for a save that is under way.
+func (s *Service) settledStatus() replication.Status {
 	s.mu.Lock()
+	st := s.roleLocked()
+	s.mu.Unlock()
+	return s.withProgress(st)
+}
+
+// roleLocked returns the part of the status that mu guards.
+func (s *Service) roleLocked() replication.Status {
 	st := replication.Status{
 		Mode:   s.mode,
 		Role:   s.Role(),
@@ -555,8 +577,11 @@ func (s *Service) Status() replication.Status {
 			st.Quiet = time.Since(s.lastSeen.at)
 		}
 	}
-	s.mu.Unlock()
+	return st
+}
 
+// withProgress adds the positions of this node and of its slaves to st.
+func (s *Service) withProgress(st replication.Status) replication.Status {
 	st.Confirm = s.Visible()
 	st.Written = s.Written()
 	st.Durable = s.Flushed()
@@ -632,7 +657,7 @@ func (s *Service) reportRoles(ctx context.Context) error {
 			return nil
 		case <-s.kick:
 			if s.o.Events.Role != nil {
-				s.o.Events.Role(s.Status())
+				s.o.Events.Role(s.settledStatus())
 			}
 		}
 	}

@@ -80,6 +80,7 @@ LONG_TESTS    = EveryCallFails PowerCutAtEveryCall QueuePowerCut QueueJournalOut
 LONG_TESTS   += RandomDamage BadRequests RegisterManyTopics Chaos RandomLives ConvertRecorded ConsoleInBrowser ConsoleTeamsInBrowser Guides
 LONG_TESTS   += HTMLPicture CompareAnswer ExitCodes EqualRunsSeldomFail IntervalsCoverWhatTheySay OwnDiskMisreads
 LONG_TESTS   += AccessModel AdmissionAfterRotation AdmissionByFiles AdmissionOfLaggingSlave AdmissionWithoutSecret
+LONG_TESTS   += LastingFaults
 empty        :=
 either        = ($(subst $(empty) $(empty),|,$(strip $(1))))
 LONG          = Test$(call either,$(LONG_TESTS))

@@ -447,16 +447,22 @@ func startNodes(t *testing.T, all []*Settings) (nodes []*Broker) {
 	for _, s := range all {
 		nodes = append(nodes, startBroker(t, Options{Settings: s}))
 	}
-	until(t, "the first node leads the others", func() bool {
+	awaitInSync(t, nodes[0], len(nodes)-1)
+	return nodes
+}
+
+// awaitInSync waits until b leads so many replicas that are in sync.
+func awaitInSync(t *testing.T, b *Broker, replicas int) {
+	t.Helper()
+	until(t, "it leads the others", func() bool {
 		inSync := 0
-		for _, p := range nodes[0].Replication().Peers {
+		for _, p := range b.Replication().Peers {
 			if p.InSync {
 				inSync++
 			}
 		}
-		return nodes[0].node.Writes() && inSync == len(nodes)-1
+		return b.node.Writes() && inSync == replicas
 	})
-	return nodes
 }
 
 // Proves that after the loss of all disks each topology comes back with its messages, ids, metadata, offsets and all that

@@ -47,6 +47,7 @@ type impairment struct {
 type fitness struct {
 	impaired atomic.Pointer[impairment] // nil: none
 	starves  atomic.Bool                // at the last look this leader's entries did not reach a follower
+	bestTrip atomic.Int64               // the shortest round trip to a majority so far, in nanoseconds; 0: none
 	declines atomic.Bool                // see [Node.DeclineLead]
 
 	mu         sync.Mutex
@@ -80,7 +81,25 @@ func (n *Node) Impairment() (part, why string, cut bool) {
 	if write := n.disk.median(); write > slowWrite {
 		return partDisk, fmt.Sprintf("the disk is slow: a write takes %v: check that of %s", rounded(write), n.o.dir()), false
 	}
+	if i := n.slowedLink(); i != nil {
+		return i.part, i.why, false
+	}
 	return "", "", false
+}
+
+// slowedLink describes links that have become much slower than they were, and than those of another member. The verdict
+// of outpaced misses them at a follower, and at a leader that has handed over to change its timeouts. A member that has
+// always been far away is not impaired.
+func (n *Node) slowedLink() *impairment {
+	mine := vitals{Trip: time.Duration(n.majorityTrip.Load())}
+	best := vitals{Trip: time.Duration(n.fitness.bestTrip.Load())}
+	if slowerPart(&mine, &best) == "" {
+		return nil
+	}
+	if faster := n.fasterVoters(&mine); len(faster) > 0 {
+		return n.slowerThan(&mine, &faster[0])
+	}
+	return nil
 }
 
 func rounded(d time.Duration) time.Duration { return d.Round(100 * time.Microsecond) }

@@ -67,6 +67,9 @@ func (n *Node) pace(ctx context.Context) error {
 	for range run.Ticks(ctx, n.o.times.measure) {
 		toMajority, toLeader := n.roundTrips()
 		n.majorityTrip.Store(int64(toMajority))
+		if best := time.Duration(n.fitness.bestTrip.Load()); toMajority > 0 && (best == 0 || toMajority < best) {
+			n.fitness.bestTrip.Store(int64(toMajority))
+		}
 		trip := max(toMajority, toLeader)
 		need := paceFor(trip, n.o.HeartbeatTimeout)
 		// A step down needs twice the margin, so that a round trip near a threshold does not change the step back

@@ -8,7 +8,7 @@ import (
 	"rmq/auth"
 	"rmq/internal/health"
 	"rmq/internal/overview"
-	"rmq/remoting/protocol"
+	"rmq/internal/userdiff"
 )
 
 // healthView is the account of package health. The console adds no judgement of its own.
@@ -48,19 +48,9 @@ func askHealth(ctx context.Context, v *visit) *healthView {
 
 // missingMasters names the brokers of a cluster that should have a master, and have none at the name servers.
 func missingMasters(ctx context.Context, v *visit, cluster string) error {
-	info, err := v.Cluster(ctx)
-	if err != nil {
-		return err
+	names, err := userdiff.Absent(unfiltered(ctx), v.Admin, cluster)
+	for _, name := range names {
+		err = errors.Join(err, say("broker %s has no master now, and may have other users", name))
 	}
-	ctx, cancel := context.WithTimeout(ctx, 3*partTime)
-	defer cancel()
-	named := map[string]bool{"": true} // name servers
-	var errs []error
-	for _, n := range overview.Health(unfiltered(ctx), v.Admin, cluster).Nodes {
-		if !named[n.Broker] && info.BrokerAddrTable[n.Broker].BrokerAddrs[protocol.MasterID] == "" {
-			errs = append(errs, say("broker %s (%s) has no master now, and may have other users", n.Broker, n.Addr))
-		}
-		named[n.Broker] = true
-	}
-	return errors.Join(errs...)
+	return err
 }

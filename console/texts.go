@@ -405,6 +405,7 @@ var texts = map[string]string{
 	"A part of this cluster requires users: log in at /login, or name a consolePasswordFile in the configuration of this server.": "集群的部分节点要求认证：请在 /login 登录，或在本节点的配置中设置 consolePasswordFile。",
 
 	// Health
+	"No fault is known, but some nodes do not report theirs.": "未发现故障，但部分节点不报告自身状况。",
 	"All is well.":                                "一切正常。",
 	"Warning: the cluster needs attention.":       "警告：集群需要处理。",
 	"Critical: service or messages are affected.": "严重：服务或消息已受影响。",
@@ -418,8 +419,8 @@ var texts = map[string]string{
 	"This page is out of date: it shows the state of %s.":           "页面已过时：显示的是 %s 的状态。",
 	"Load it again":          "重新加载",
 	"The masters differ: %s": "各 Master 不一致：%s",
-	"broker %s (%s) has no master now, and may have other users": "Broker %s（%s）当前没有 Master，其用户可能不同",
-	"the other masters have the change; repeat it later: %s":     "其他 Master 已完成修改，请稍后再执行一次：%s",
+	"broker %s has no master now, and may have other users":  "Broker %s 当前没有 Master，其用户可能不同",
+	"the other masters have the change; repeat it later: %s": "其他 Master 已完成修改，请稍后再执行一次：%s",
 
 	// Settings
 	"Settings":            "设置",

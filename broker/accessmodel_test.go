@@ -289,7 +289,7 @@ func (m *accessModel) tryReads(b *Broker, u *plainUser, w *waiting, try attempt)
 	consumed := strings.HasSuffix(place, w.team) // not a topic that all teams share
 	for _, group := range modelTeams {
 		member := may && u.may("Sub", "Group:"+group)
-		if member && !(consumed && group == w.team) {
+		if member && (!consumed || group != w.team) {
 			continue // allowed or not, it gives nothing that the user may not read
 		}
 		try("pull", pull(group), member, gives)

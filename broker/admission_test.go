@@ -1,14 +1,17 @@
 package broker
 
 import (
+	"encoding/json"
 	"os"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/fingerprint"
 	"rmq/internal/objectstore/s3test"
 	"rmq/remoting/protocol"
 )
@@ -134,7 +137,7 @@ func TestAdmissionFollowsSwitch(t *testing.T) {
 		s.settle()
 
 		s.stopAll()
-		require.True(t, s.start(i).Users.Required(), "without a leader, and with the switch off in its own settings")
+		until(t, "it closes without a leader, and with the switch off in its own settings", s.start(i).Users.Required)
 	})
 }
 
@@ -183,4 +186,85 @@ func TestAdmissionOfLaggingSlave(t *testing.T) {
 	s.root().ask(withBody(request(protocol.RequestAuthUpdateUser, "username", "eve"), `{"password":"e"}`), nil)
 	until(t, "the slave serves again", eve.readsT)
 	require.Less(t, s.nodes[1].node.Store.Max(), master.node.Store.Max())
+}
+
+// reload is SIGHUP after more was added to the file of node i.
+func (s *replicaSet) reload(i int, more ...string) {
+	require.NoError(s.t, s.nodes[i].Reload(settings(s.t, s.dirs[i], slices.Concat(s.keys[i], more)...)))
+}
+
+// Proves that a slave which reads its old file again neither opens nor stays suspended.
+func TestAdmissionAfterReloadOfSlave(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "pair")
+	s.addReader()
+	s.root().change(switchOn)
+	s.settle()
+	s.restart(1, protected...)
+	s.settle()
+	s.reload(1, strings.Fields(switchOff)...)
+	require.False(t, connect(t, s.nodes[1]).readsT())
+	until(t, "the slave serves users", connectAs(t, s.nodes[1], "eve", "e").readsT)
+}
+
+// Proves that a whitelist which is removed from the leader's file closes at its replicas too.
+func TestAdmissionAfterReloadOfWhitelist(t *testing.T) {
+	t.Parallel()
+	eachReplicaSet(t, func(t *testing.T, s *replicaSet) {
+		s.addReader()
+		stranger := connect(t, s.nodes[s.follower()])
+		require.True(t, stranger.readsT())
+		s.reload(s.leader(), "authenticationWhitelist=")
+		until(t, "the replica closes", func() bool { return !stranger.readsT() })
+	}, append(slices.Clone(protected), "authenticationWhitelist=11")...)
+}
+
+// Proves that the log stops requiring users when all files give up the switches and the secret at once.
+func TestAdmissionAfterRemovalOfSecret(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "pair")
+	s.root().change(switchOn)
+	s.addReader()
+	s.stopAll()
+	for i := range s.nodes {
+		s.start(i, secrets("", "")...)
+	}
+	for _, b := range s.nodes {
+		until(t, "the node has noted the change", func() bool {
+			text, err := os.ReadFile(path.Join(b.node.Conf().MetaDir(), "sharedConfig.json"))
+			return err == nil && !strings.Contains(string(text), `"true"`)
+		})
+		until(t, "the node opens", connect(t, b).readsT)
+	}
+}
+
+// Proves that the signature of a replica does not vouch for a change whose sender it has not authenticated.
+func TestRelayOfAnonymousChange(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "pair")
+	s.addReader()
+	// Only the master's setting changes, as in the moment before the slave follows.
+	master := s.nodes[0].node
+	master.Settings.Store(settings(t, s.dirs[0], slices.Concat(s.keys[0], protected)...))
+	connect(t, s.nodes[1]).call(request(protocol.RequestAuthDeleteUser, "username", "eve"))
+	_, kept := s.nodes[0].Users.Table().User("eve")
+	require.True(t, kept)
+}
+
+// Proves that a super user can tell whether two masters have the same password for a user, and is not shown it.
+func TestPasswordsOfTwoMasters(t *testing.T) {
+	t.Parallel()
+	a, b := startProtected(t), startProtected(t)
+	a.newUser(t, "eve", "Topic:A")
+	b.newUser(t, "eve", "Topic:A")
+	ofEve := func(p *peer) string {
+		var users []fingerprint.User
+		require.NoError(t, json.Unmarshal(p.call(request(protocol.RequestAuthListUser, "rmqFingerprints", "true")).Body, &users))
+		eve := users[slices.IndexFunc(users, func(u fingerprint.User) bool { return u.Username == "eve" })]
+		require.Empty(t, eve.Password)
+		return eve.Fingerprint
+	}
+	require.False(t, fingerprint.Differ(ofEve(a), ofEve(b)))
+	b.ask(withBody(request(protocol.RequestAuthUpdateUser, "username", "eve"), `{"password":"changed"}`), nil)
+	require.True(t, fingerprint.Differ(ofEve(a), ofEve(b)))
 }

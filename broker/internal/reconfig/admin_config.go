@@ -16,12 +16,13 @@ var fixedConfig = [][2]string{{"filterServerNums", "0"}}
 
 // brokerConfig answers 26: all keys as a property file.
 func (svc *Service) brokerConfig(x *rpc.Exchange, h *protocol.ConfigHeader) error {
+	// The standing first, so that the keys are at least as new.
+	if svc.Conf().FromNode(x.Req) {
+		protocol.EncodeExt(x.Resp, svc.standing())
+	}
 	x.Resp.Body = svc.Settings.Load().AppendText(nil, h.Origins)
 	for _, kv := range fixedConfig {
 		x.Resp.Body = config.AppendProperty(x.Resp.Body, kv[0], kv[1])
-	}
-	if svc.Conf().FromNode(x.Req) {
-		protocol.EncodeExt(x.Resp, svc.standing())
 	}
 	version := protocol.EncodeBody(svc.configVersion.Load())
 	return x.Ext(protocol.GetBrokerConfigResponse{Version: string(version)})

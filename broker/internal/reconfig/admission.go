@@ -11,6 +11,7 @@ import (
 
 	"rmq/auth"
 	"rmq/broker/internal/names"
+	"rmq/internal/config"
 	"rmq/internal/health"
 	"rmq/internal/run"
 	"rmq/remoting/protocol"
@@ -39,6 +40,8 @@ type standing struct {
 	Users     string `ext:"rmqUsers"`    // their digest
 	UsersEnd  int64  `ext:"rmqUsersEnd"` // the end of their queue in the log
 	Suspended bool   `ext:"rmqSuspended"`
+
+	ConfigApplied int64 `ext:"rmqConfigApplied"` // the queue offset up to which it has the group's changes
 }
 
 // admission tracks the access control of the other replicas.
@@ -149,7 +152,8 @@ func (svc *Service) usersDigest() string {
 
 func (svc *Service) standing() *standing {
 	_, end := svc.tables.Offsets(names.UsersName)
-	return &standing{Users: svc.usersDigest(), UsersEnd: end, Suspended: svc.fault() != nil}
+	applied, _ := svc.tables.Offsets(sharedConfigName)
+	return &standing{Users: svc.usersDigest(), UsersEnd: end, Suspended: svc.fault() != nil, ConfigApplied: applied}
 }
 
 func (svc *Service) fault() *health.Condition {
@@ -229,6 +233,36 @@ func (svc *Service) hearLeader(others []replica) {
 	a.starts = time.Time{}
 }
 
+// followMaster turns on the switches that a slave must have, whatever its file says. A raft member keeps its file's
+// value, since the files of all members together must be able to turn a switch off.
+func (svc *Service) followMaster() {
+	if svc.Elects() || svc.Role().Role != replication.Follower {
+		return
+	}
+	svc.configuring.Lock()
+	defer svc.configuring.Unlock()
+
+	var missing []config.Setting
+	svc.admission.mu.Lock()
+	for key := range svc.admission.required {
+		if !svc.isOn(key) {
+			missing = append(missing, config.Setting{Key: key, Value: "true", From: OfGroup})
+		}
+	}
+	svc.admission.mu.Unlock()
+	if len(missing) == 0 {
+		return
+	}
+
+	next, changes, _, err := svc.Settings.Load().Update(missing)
+	if err == nil {
+		_, err = svc.putInForce("the master", next, changes)
+	}
+	if err != nil && svc.shared.trouble.Due(err.Error()) {
+		svc.Log.Warn("this slave cannot turn on its master's access control yet", "err", err)
+	}
+}
+
 // hearMembers takes an elected leader's comparison. A switch goes off only if it is off at all members, so that one
 // wrong file does not open the group.
 func (svc *Service) hearMembers(others []replica) {
@@ -237,11 +271,20 @@ func (svc *Service) hearMembers(others []replica) {
 			svc.admission.require(key, "false", "")
 		}
 	}
+	_, end := svc.tables.Offsets(sharedConfigName)
 	for _, d := range svc.Differences() {
-		if d.there == "true" {
+		if turnedOn(others, &d, end) {
 			svc.admission.require(d.key, d.there, "at "+d.node)
 		}
 	}
+}
+
+// turnedOn reports whether the member of d has its key on after the group's changes up to end. One that has still to
+// read the change which turned it off must not suspend the leader.
+func turnedOn(others []replica, d *configDifference, end int64) bool {
+	return d.there == "true" && slices.ContainsFunc(others, func(r replica) bool {
+		return r.name() == d.node && r.keys[d.key] == "true" && r.ConfigApplied >= end
+	})
 }
 
 // agree acts on a comparison that this node has made in a role.
@@ -249,6 +292,7 @@ func (svc *Service) agree(ctx context.Context, role replication.Role, others []r
 	switch {
 	case role != replication.Leader:
 		svc.hearLeader(others)
+		svc.followMaster()
 	case svc.Elects():
 		svc.hearMembers(others)
 	}
@@ -289,7 +333,7 @@ func (svc *Service) publishSwitches(ctx context.Context) {
 		return svc.isOn(key) == (svc.shared.logged[key].Value == "true")
 	})
 	svc.configuring.Unlock()
-	if len(keys) == 0 || svc.Conf().NodeCredentials == "" {
+	if c := svc.Conf(); len(keys) == 0 || c.Authentication && c.NodeCredentials == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, shareLimit)

@@ -219,12 +219,31 @@ func (svc *Service) reconfigure(by string, next *conf.Settings, changes []config
 
 // Reload applies the live keys of next, the configuration as it was read again.
 func (svc *Service) Reload(next *conf.Settings) error {
+	defer run.Wake(svc.admission.kick)
+	changes, err := svc.reload(next)
+	if err != nil || !svc.Leads() {
+		return err
+	}
+	var access []config.Setting
+	for _, c := range changes {
+		if slices.Contains(accessKeys, c.Key) {
+			access = append(access, config.Setting{Key: c.Key})
+		}
+	}
+	if remark, complete := svc.share(access, false); !complete {
+		svc.Log.Warn("configuration", "notice", remark)
+	}
+	return nil
+}
+
+// reload is Reload for this node alone.
+func (svc *Service) reload(next *conf.Settings) ([]config.Change, error) {
 	svc.configuring.Lock()
 	defer svc.configuring.Unlock()
 
 	now, changes, waiting, err := svc.Settings.Load().Reload(svc.WithShared(next))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, c := range waiting {
 		c = c.Shown()
@@ -232,13 +251,12 @@ func (svc *Service) Reload(next *conf.Settings) error {
 			"key", c.Key, "in force", c.Old, "configured", c.New)
 	}
 	if len(changes) == 0 {
-		return nil
+		return nil, nil
 	}
 	if svc.Leads() {
 		for _, c := range changes {
 			svc.admission.require(c.Key, "false", "") // the operator has spoken at the leader
 		}
-		defer run.Wake(svc.admission.kick) // to publish that
 	}
-	return svc.reconfigure("reload", now, changes)
+	return changes, svc.reconfigure("reload", now, changes)
 }

@@ -222,9 +222,7 @@ func (svc *Service) adoptLocked(doc []byte) error {
 	svc.shared.logged = in.Keys
 	defer svc.Admit()
 
-	// A raft member's file may turn a switch off again, since all members together must be able to. A slave's may not.
 	role := svc.Role().Role
-	slave := !svc.Elects() && role == replication.Follower
 	var news []config.Setting
 	for key, change := range in.Keys {
 		made := svc.shared.made.Keys[key].Number
@@ -235,9 +233,8 @@ func (svc *Service) adoptLocked(doc []byte) error {
 		if isSwitch && made == 0 && role == replication.Leader && svc.isOn(key) {
 			continue // the log of a restored or converted store is older than the file
 		}
-		again := slave && isSwitch && change.Number >= made && change.Value == "true" && !svc.isOn(key)
 		// A key that is not shared here is from a later release.
-		if (change.Number > made || again) && sharedKeys()[key] != "" {
+		if change.Number > made && sharedKeys()[key] != "" {
 			news = append(news, config.Setting{
 				Key:   key,
 				Value: change.Value,

@@ -49,6 +49,10 @@ func (c *AccessConfig) ReviewAuth(r *config.Review) {
 		r.Refuse("initAuthenticationUser", `use {"username":"NAME","password":"PASSWORD"}`)
 	}
 	c.ReviewNodes(r)
+	if c.Authentication && c.FormerNode == "none" {
+		r.Note("formerNodeCredentials",
+			"any host can still register a broker or copy the messages: remove this key once all nodes have the secret")
+	}
 
 	whitelists := map[string]string{
 		"authenticationWhitelist": c.Unsigned,

@@ -179,10 +179,6 @@ var inert = []config.Inert{
 		Why:  "a name server that stops always responds to the requests that it has accepted",
 		Keys: strings.Fields("enableShutdownGracefully shutdownWaitTimeSeconds"),
 	},
-	{
-		Why:  "TLS 1.2 and 1.3 are always offered, with a fixed set of secure ciphers",
-		Keys: strings.Fields("tls.ciphers tls.protocols"),
-	},
 	{Why: "access control is built in, and users are stored beside kvConfigPath", Keys: strings.Fields(`
 		authConfigPath authenticationMetadataProvider authenticationProvider authenticationStrategy
 		authorizationMetadataProvider authorizationProvider authorizationStrategy`)},

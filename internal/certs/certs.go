@@ -38,6 +38,9 @@ type Files struct {
 
 	Password string // of the private key, if it has one
 
+	MinVersion uint16   // of TLS at a server; 1.2 at least
+	Ciphers    []uint16 // of TLS 1.2 at a server; nil: all secure ones
+
 	// The names of Cert, Key, Trust and Password, as they appear in messages.
 	CertName, KeyName, TrustName, PasswordName string
 
@@ -51,7 +54,8 @@ func (f Files) Server(auth tls.ClientAuthType) (*tls.Config, error) {
 	if f.Cert == "" && f.Key == "" && auth == tls.NoClientCert {
 		own := sync.OnceValues(selfSigned)
 		return &tls.Config{
-			MinVersion:                  tls.VersionTLS12,
+			MinVersion:                  max(f.MinVersion, tls.VersionTLS12),
+			CipherSuites:                f.Ciphers,
 			DynamicRecordSizingDisabled: true,
 			GetCertificate:              func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return own() },
 		}, nil
@@ -254,7 +258,8 @@ func (w *watched) load() error {
 	}
 
 	next.server = &tls.Config{
-		MinVersion:                  tls.VersionTLS12,
+		MinVersion:                  max(w.MinVersion, tls.VersionTLS12),
+		CipherSuites:                w.Ciphers,
 		DynamicRecordSizingDisabled: true,
 		ClientAuth:                  w.auth,
 		ClientCAs:                   next.trust,

@@ -13,6 +13,8 @@ func AsksForGuard(key, value string) bool {
 	switch strings.ToLower(value) {
 	case "true", "yes", "on", "1", "enabled", "enforcing", "require", "required":
 		return guardWord.MatchString(key)
+	case "tls", "ssl", "sasl_ssl", "sasl_plaintext":
+		return true
 	}
 	return false
 }

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 
 	"rmq/internal/certs"
@@ -24,6 +25,8 @@ type TLSConfig struct {
 	TLSTrust          string `prop:"tls.server.trustCertPath"`
 	TLSNeedClientAuth string `prop:"tls.server.need.client.auth,oneof=none|optional|require"`
 	TLSAuthClient     bool   `prop:"tls.server.authClient"` // a client's certificate must come from a trusted CA
+	TLSProtocols      string `prop:"tls.protocols"`
+	TLSCiphers        string `prop:"tls.ciphers"`
 }
 
 // Values of tls.server.mode.
@@ -72,6 +75,12 @@ func (c *TLSConfig) review(r *config.Review) {
 	r.Absolute("tls.server.certPath", &c.TLSCert)
 	r.Absolute("tls.server.keyPath", &c.TLSKey)
 	r.Absolute("tls.server.trustCertPath", &c.TLSTrust)
+	if _, err := c.minVersion(); err != nil {
+		r.Refuse("tls.protocols", err.Error())
+	}
+	if _, err := c.ciphers(); err != nil {
+		r.Refuse("tls.ciphers", err.Error())
+	}
 	switch {
 	case c.TLSMode == TLSDisabled && c.TLSNeedClientAuth != "require":
 	case c.TLSCert == "" && c.TLSKey == "" && !c.TLSTestMode:
@@ -88,6 +97,36 @@ func (c *TLSConfig) review(r *config.Review) {
 	case c.TLSAuthClient && c.TLSNeedClientAuth == "none":
 		r.Refuse("tls.server.authClient", "no client is asked for a certificate: set tls.server.need.client.auth too, or remove this key")
 	}
+}
+
+func commaList(text string) []string {
+	return strings.Fields(strings.ReplaceAll(text, ",", " "))
+}
+
+// minVersion returns the oldest version of TLS that tls.protocols allows.
+func (c *TLSConfig) minVersion() (uint16, error) {
+	switch names := commaList(c.TLSProtocols); {
+	case len(names) == 0, slices.Contains(names, "TLSv1.2"):
+		return tls.VersionTLS12, nil
+	case slices.Contains(names, "TLSv1.3"):
+		return tls.VersionTLS13, nil
+	}
+	return 0, errors.New("it names no supported version: use TLSv1.3, or TLSv1.2,TLSv1.3")
+}
+
+// ciphers returns the secure cipher suites of tls.ciphers; nil if the key is not set.
+func (c *TLSConfig) ciphers() (ids []uint16, err error) {
+	names := commaList(c.TLSCiphers)
+	for _, suite := range tls.CipherSuites() {
+		if slices.Contains(names, suite.Name) {
+			ids = append(ids, suite.ID)
+		}
+	}
+	ofOpenSSL := strings.Contains(c.TLSCiphers, "-") // to skip such a name would lock its clients out
+	if ofOpenSSL || len(names) > 0 && len(ids) == 0 {
+		return nil, errors.New("use the IANA names of secure cipher suites, such as TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384")
+	}
+	return ids, nil
 }
 
 // TLSClientConfig has the keys of TLS for connections that a process opens.
@@ -148,11 +187,7 @@ func ToolTLS(on bool, file string) (*tls.Config, error) {
 	keys := config.KeysOf(config.Spec[TLSClientConfig]{
 		Inert: []config.Inert{
 			{Why: "it is for servers", Keys: config.KeysOf(config.Spec[TLSConfig]{}).Names()},
-			{Why: "TLS is on, with the ciphers that are safe", Keys: []string{
-				"tls.enable",
-				"tls.ciphers",
-				"tls.protocols",
-			}},
+			{Why: "TLS is on", Keys: []string{"tls.enable"}},
 		},
 		Complete: func(c *TLSClientConfig, r *config.Review) { c.ReviewTLSClient(r) },
 	})
@@ -227,6 +262,8 @@ func (c *TLSConfig) NodeTLS(log *slog.Logger, peerTrust string) (port certs.Port
 		PeerTrustName: "tls.client.trustCertPath",
 		Watch:         port.Watch,
 	}
+	files.MinVersion, _ = c.minVersion() // both were reviewed
+	files.Ciphers, _ = c.ciphers()
 	port.Required = c.TLSMode == TLSEnforcing
 	port.Config, err = files.Server(auth)
 	return port, err

@@ -1,6 +1,8 @@
 package daemon
 
 import (
+	"crypto/tls"
+	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -34,4 +36,30 @@ func TestToolTLSFile(t *testing.T) {
 	require.NoError(t, os.WriteFile(name, []byte("tls.client.trustCertPth=/ca.pem\n"), 0o600))
 	_, err = ToolTLS(false, name)
 	require.EqualError(t, err, name+":1: tls.client.trustCertPth: unknown key, did you mean tls.client.trustCertPath?")
+}
+
+// Proves that tls.protocols and tls.ciphers take effect or are rejected.
+func TestTLSProtocolsAndCiphers(t *testing.T) {
+	const suite = tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256
+	keys := config.KeysOf(config.Spec[TLSConfig]{Complete: (*TLSConfig).review})
+	connect := func(key, value string, version uint16) error {
+		loaded, _, err := keys.Load(defaultTLS(), true, []config.Setting{{Key: key, Value: value}})
+		if err != nil {
+			return err
+		}
+		port, err := loaded.Get().ServerTLS(nil)
+		require.NoError(t, err)
+		here, there := net.Pipe()
+		defer here.Close()
+		go func() { _ = tls.Server(there, port.Config).HandshakeContext(t.Context()) }()
+		client := &tls.Config{InsecureSkipVerify: true, MaxVersion: version, CipherSuites: []uint16{suite}}
+		return tls.Client(here, client).HandshakeContext(t.Context())
+	}
+	require.NoError(t, connect("tls.protocols", "TLSv1.1, TLSv1.2", tls.VersionTLS12))
+	require.NoError(t, connect("tls.protocols", "TLSv1.3", tls.VersionTLS13))
+	require.ErrorContains(t, connect("tls.protocols", "TLSv1.3", tls.VersionTLS12), "protocol version")
+	require.ErrorContains(t, connect("tls.protocols", "1.3", tls.VersionTLS13), "use TLSv1.3")
+	require.NoError(t, connect("tls.ciphers", tls.CipherSuiteName(suite), tls.VersionTLS12))
+	require.ErrorContains(t, connect("tls.ciphers", "TLS_AES_256_GCM_SHA384", tls.VersionTLS12), "handshake failure")
+	require.ErrorContains(t, connect("tls.ciphers", "HIGH", tls.VersionTLS12), "IANA names")
 }

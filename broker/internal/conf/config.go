@@ -618,7 +618,7 @@ func (c *Config) absentFeatures() []absentFeature {
 		{c.MultiDispatch, "enableMultiDispatch",
 			"this version puts a message into one queue only, and lite topics work without the key"},
 		{c.LMQ, "enableLmq", "this version has no light queues, and lite topics work without the key"},
-		{c.ACL && !c.Authentication, "aclEnable",
+		{c.ACL && !c.Authorization, "aclEnable",
 			"access control is that of 5.x: set authenticationEnabled and authorizationEnabled, " +
 				"and see mqadmin importAcl for plain_acl.yml"},
 	}
@@ -631,7 +631,7 @@ func (c *Config) reviewAbsent(r *config.Review) {
 			r.Refuse(absent.key, absent.want+": use false")
 		}
 	}
-	if c.ACL && c.Authentication {
+	if c.ACL && c.Authorization {
 		r.Note("aclEnable",
 			"it changes nothing beside authenticationEnabled=true: plain_acl.yml is not read, see mqadmin importAcl")
 	}

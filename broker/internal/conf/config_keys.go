@@ -207,7 +207,6 @@ var inert = []config.Inert{
 		commitLogRecoverMaxNum checkCommitLogOffsetOnRecover`)},
 	{Why: "index files are the only index, see messageIndexEnable", Keys: Names(`
 		indexFileReadEnable indexFileWriteEnable`)},
-	{Why: "TLS 1.2 and 1.3 are always offered, with a fixed set of secure ciphers", Keys: Names(`tls.ciphers tls.protocols`)},
 	{Why: "there is one log of the process, see logFile", Keys: Names(`
 		isolateLogEnable`)},
 	{Why: "there are no filter servers", Keys: Names(`

@@ -350,7 +350,7 @@ func TestConfigNotices(t *testing.T) {
 		"timerPrecisionMs=100":              "timerPrecisionMs: has no effect here: timed messages arrive to the millisecond",
 		"defaultTopicQueueNum=3":            "defaultTopicQueueNum: unknown key, did you mean defaultTopicQueueNums?",
 		"fileReserverdTime=48":              "fileReserverdTime: read as fileReservedTime=48",
-		"aclEnable=true\nauthenticationEnabled=true\ninnerClientAuthenticationCredentials={\"accessKey\":\"a\",\"secretKey\":\"b\"}": "aclEnable: it changes nothing beside authenticationEnabled=true: plain_acl.yml is not read, see mqadmin importAcl",
+		"aclEnable=true\nauthenticationEnabled=true\nauthorizationEnabled=true\ninnerClientAuthenticationCredentials={\"accessKey\":\"a\",\"secretKey\":\"b\"}": "aclEnable: it changes nothing beside authenticationEnabled=true: plain_acl.yml is not read, see mqadmin importAcl",
 	} {
 		_, notices, err := onHost(text, "NAMESRV_ADDR=a:1")
 		require.NoError(t, err)
@@ -441,4 +441,14 @@ func TestConfigUpdate(t *testing.T) {
 		_, _, _, err := s.Update(set(key, "4"))
 		require.ErrorIs(t, err, kind, key)
 	}
+}
+
+// Proves that keys which leave a door open beside authentication do not pass in silence.
+func TestHalfGuarded(t *testing.T) {
+	const users = "authenticationEnabled=true\n" + `innerClientAuthenticationCredentials={"accessKey":"a","secretKey":"b"}` + "\n"
+	_, _, err := onHost(users + "aclEnable=true")
+	require.ErrorContains(t, err, "set authenticationEnabled and authorizationEnabled")
+	_, notices, err := onHost(users + "formerNodeCredentials=none")
+	require.NoError(t, err)
+	require.Contains(t, strings.Join(said(notices), "|"), "any host can still")
 }

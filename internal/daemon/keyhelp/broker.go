@@ -247,7 +247,7 @@ var unsupportedKeys = group{"Unsupported features", []text{
 	{
 		key: "aclEnable",
 		meaning: "In Apache, enables the access control of 4.x. " +
-			"With `authenticationEnabled=true` the key is ignored with a warning, not rejected.",
+			"With `authorizationEnabled=true` the key is ignored with a warning, not rejected.",
 	},
 	{
 		key: "readOnlyCommitLogStorePaths",

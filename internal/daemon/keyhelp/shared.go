@@ -145,6 +145,17 @@ var serverTLSKeys = group{"TLS for incoming connections", []text{
 		meaning: "Verify client certificates even if `tls.server.trustCertPath` is empty, then against the system's CAs. " +
 			"Needs `tls.server.need.client.auth`.",
 	},
+	{
+		key:     "tls.protocols",
+		syntax:  "`TLSv1.3` or `TLSv1.2,TLSv1.3`",
+		meaning: "`TLSv1.3` rejects clients of TLS 1.2. TLS 1.3 is always offered, and versions before 1.2 never. Empty: 1.2 and 1.3.",
+	},
+	{
+		key:    "tls.ciphers",
+		syntax: "IANA names, separated by `,`",
+		meaning: "Cipher suites that TLS 1.2 may use. " +
+			"Insecure ones are never used, and those of TLS 1.3 are fixed. Empty: all secure ones.",
+	},
 }}
 
 var accessKeys = group{"Access control", []text{

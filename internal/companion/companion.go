@@ -51,6 +51,8 @@ func Start(ctx context.Context, c *broker.Config, getenv func(string) string, o 
 		"tls.server.trustCertPath":    c.TLSTrust,
 		"tls.server.need.client.auth": c.TLSNeedClientAuth,
 		"tls.server.authClient":       strconv.FormatBool(c.TLSAuthClient),
+		"tls.protocols":               c.TLSProtocols,
+		"tls.ciphers":                 c.TLSCiphers,
 
 		"innerClientAuthenticationCredentials": c.NodeCredentials,
 		"formerNodeCredentials":                c.FormerNode,

@@ -2,7 +2,7 @@
 // message can be read, once and at its acknowledged offset, after each fault that the class survives.
 //
 // It runs real brokers on loopback, under load. A power cut is a kill after which a random part of the writes that were not
-// synced is undone. The suite does not partition the network, and does not test how a mode replaces a dead node.
+// synced is undone. A mode that fails over must also go on while any one node is frozen, cut off or down.
 //
 // RMQ_SEED repeats the random choices of a run. RMQ_ROUNDS sets how often each fault is injected; the default is 2.
 package conformance
@@ -26,6 +26,7 @@ func Run(t *testing.T, program string, names ...string) {
 	programs := cluster.Programs{Dir: t.TempDir()}
 	broker := filepath.Join(programs.Dir, "mqbroker")
 	build(t, broker, program)
+	programs.FaultsDir = programs.Dir
 	build(t, filepath.Join(programs.Dir, "mqnamesrv"), "rmq/cmd/mqnamesrv")
 	check(t, cluster.AddModes(t.Context(), broker))
 

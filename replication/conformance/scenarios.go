@@ -35,6 +35,12 @@ var scenarios = []scenario{
 	{"power-follower", modes.Mode.Replicated, func(x *trial) { x.cutPower(x.anyFollower()) }},
 	{"power-all", modes.Mode.Replicated, func(x *trial) { x.cutPower(x.cluster.Nodes...) }},
 	{"copies", modes.Mode.Waits, (*trial).countCopies},
+	{"freeze-leader", modes.Mode.Replicated, func(x *trial) { x.freeze(x.leader) }},
+	{"freeze-follower", modes.Mode.Replicated, func(x *trial) { x.freeze(x.anyFollower()) }},
+	{"partition-leader", modes.Mode.Replicated, func(x *trial) { x.partition(x.leader) }},
+	{"partition-follower", modes.Mode.Replicated, func(x *trial) { x.partition(x.anyFollower()) }},
+	{"down-leader", replacesLeader, func(x *trial) { x.keepDown(x.leader) }},
+	{"down-follower", modes.Mode.Replicated, func(x *trial) { x.keepDown(x.anyFollower()) }},
 }
 
 func (x *trial) followers() []*cluster.Node {

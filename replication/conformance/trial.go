@@ -20,7 +20,8 @@ import (
 const (
 	topic        = "Conformance"
 	queues       = 4
-	producers    = 16 // each waits for its response
+	producers    = 16            // each waits for its response
+	lanes        = 4 * producers // a producer moves to another lane when its last message may still be on its way
 	bodyBytes    = 1000
 	segmentBytes = 1 << 20 // so that the log rolls in most rounds
 	runID        = 1
@@ -37,12 +38,14 @@ type trial struct {
 	leader  *cluster.Node
 	mayLose bool // a fault was injected that the class does not survive
 
-	stopLoad func()
+	stopLoad  func()
+	firstLane int64         // of the next load
+	away      *cluster.Node // frozen or cut off, so its claim to lead does not count
 
 	mu      sync.Mutex
-	sent    [producers]int64 // by producer; its k-th message has the number k*producers + producer
-	offsets map[int64]int64  // of the acknowledged messages in their queues, by number
-	lastErr error            // of a send
+	sent    [lanes]int64    // by lane; its k-th message has the number k*lanes + lane
+	offsets map[int64]int64 // of the acknowledged messages in their queues, by number
+	lastErr error           // of a send
 }
 
 func start(t *testing.T, programs cluster.Programs, mode modes.Mode, flush string, r *rand.Rand) *trial {
@@ -55,6 +58,7 @@ func start(t *testing.T, programs cluster.Programs, mode modes.Mode, flush strin
 		Flush:        flush,
 		Repl:         mode.Name,
 		SegmentBytes: segmentBytes,
+		Links:        true,
 		Conf: []string{
 			"autoCreateTopicEnable=false", // it would hide a lost topic
 			"grpcServerPort=0",
@@ -93,7 +97,7 @@ func (x *trial) await(what string, try func() error) {
 	x.Helper()
 	for end := time.Now().Add(patience); ; {
 		var err error
-		x.leader, err = x.cluster.Leader(x.Context())
+		x.leader, err = x.cluster.LeaderBeside(x.Context(), x.away)
 		check(x.T, err)
 		if err = try(); err == nil {
 			return
@@ -134,9 +138,10 @@ func (x *trial) load(n int) error {
 	ended := make(chan struct{}, producers)
 	var running sync.WaitGroup
 	addr := x.leader.Addr
+	first := x.firstLane
 	for p := range int64(producers) {
 		running.Go(func() {
-			x.produce(ctx, addr, p, acks)
+			x.produce(ctx, addr, first+p, acks)
 			ended <- struct{}{}
 		})
 	}
@@ -152,6 +157,8 @@ func (x *trial) load(n int) error {
 		case <-ended:
 			if left--; left == 0 {
 				x.stopLoad()
+				x.mu.Lock()
+				defer x.mu.Unlock()
 				return x.lastErr
 			}
 		}
@@ -160,12 +167,12 @@ func (x *trial) load(n int) error {
 }
 
 // produce sends messages one at a time, until one is not acknowledged. It never sends a message twice.
-func (x *trial) produce(ctx context.Context, addr string, producer int64, acks chan<- struct{}) {
+func (x *trial) produce(ctx context.Context, addr string, lane int64, acks chan<- struct{}) {
 	payload := ledger.NewPayload(runID, bodyBytes, 1, 1)
 	for {
 		x.mu.Lock()
-		number := x.sent[producer]*producers + producer
-		x.sent[producer]++
+		number := x.sent[lane]*lanes + lane
+		x.sent[lane]++
 		x.mu.Unlock()
 
 		body := payload.Body()
@@ -232,7 +239,7 @@ func (x *trial) recover() {
 func (x *trial) audit() {
 	x.Helper()
 	books := &ledger.Books{
-		Lane: func(n int64) int { return int(n % producers) },
+		Lane: func(n int64) int { return int(n % lanes) },
 		Place: func(n int64) (int32, int64) {
 			if offset, ok := x.offsets[n]; ok {
 				return queueOf(n), offset
@@ -241,7 +248,7 @@ func (x *trial) audit() {
 		},
 	}
 	for _, k := range x.sent {
-		books.Sent = max(books.Sent, k*producers)
+		books.Sent = max(books.Sent, k*lanes)
 	}
 	for n := range x.offsets {
 		books.Acked.Add(n)

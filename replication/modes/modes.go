@@ -26,6 +26,8 @@ type Mode struct {
 	Nodes int    `json:"nodes"` // in a test or a benchmark
 	// Elects is set if the nodes elect a new leader by themselves. Followers then forward requests to it.
 	Elects bool `json:"elects,omitempty"`
+	// TakesOver is set instead if a follower replaces a dead leader by itself, and no majority has agreed on their log.
+	TakesOver bool `json:"takes_over,omitempty"`
 	// AsyncClass and SyncClass are its durability classes under asynchronous and synchronous flush, see results.Class.
 	AsyncClass string `json:"async_class"`
 	SyncClass  string `json:"sync_class"`
@@ -78,6 +80,17 @@ func (m Mode) Waits() bool { return classes[m.SyncClass].waits }
 
 // Lags reports whether the other nodes may lack acknowledged messages.
 func (m Mode) Lags() bool { return m.Replicated() && !m.Waits() }
+
+// FailsOver reports whether another node may lead at any moment, without an operator. Followers then forward requests,
+// all nodes share their settings, and a node that has lost the lead makes clients retry.
+func (m Mode) FailsOver() bool { return m.Elects || m.TakesOver }
+
+// Consensus reports whether a record counts only once a majority has it. A new leader then has, and shows, all that its
+// predecessors have committed. Otherwise a leader may go on alone, and its successor may lack the end of its log.
+func (m Mode) Consensus() bool { return m.Elects }
+
+// Promotes reports whether a leader's epoch also rises when it restarts, so that only a promotion marks a new leader.
+func (m Mode) Promotes() bool { return m.HasSlaves() || !m.FailsOver() }
 
 // HasSlaves reports whether a master has slaves, which an operator promotes.
 func (m Mode) HasSlaves() bool { return m.Replicated() && m.role != "" }

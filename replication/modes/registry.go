@@ -3,6 +3,7 @@ package modes
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -106,6 +107,8 @@ func AddDescribed(text string) error {
 
 func (m Mode) validate() error {
 	switch {
+	case m.TakesOver && (m.Elects || m.Nodes < 2):
+		return errors.New("TakesOver is for two or more nodes that do not elect: clear it or Elects")
 	case !validName.MatchString(m.Name) || m.Name == "group": // rmqbench takes "group" for raft
 		return fmt.Errorf("name it with up to 24 lower-case letters, digits and hyphens, other than %q", "group")
 	case !validLabel.MatchString(m.Label):

@@ -32,6 +32,11 @@ func TestSuiteFindsFaults(t *testing.T) {
 			"async-flush/copies", "acknowledged messages are on fewer than 1 followers",
 		},
 		{
+			"the head acknowledges while it is cut off",
+			"n.Engine.AckMarks = []*engine.Mark{&c.acked}", "",
+			"async-flush/partition-leader", "a leader that is cut off acknowledges",
+		},
+		{
 			"the followers do not sync",
 			"c := &chain{node: n}", "c := &chain{node: n}\nif n.Self > 0 { n.Engine.Flush = engine.AsyncFlush }",
 			"^sync-flush/copies", "acknowledged messages are on fewer than 1 followers",

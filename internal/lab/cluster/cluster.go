@@ -160,11 +160,11 @@ func (c *Cluster) Status(ctx context.Context, n *Node) (replication.Status, repl
 }
 
 // lead returns the node that reports itself as leader in the newest epoch; nil if none does.
-func (c *Cluster) lead(ctx context.Context) (*Node, replication.Status) {
+func (c *Cluster) lead(ctx context.Context, ignored ...*Node) (*Node, replication.Status) {
 	var best *Node
 	var of replication.Status
 	for _, n := range c.Nodes {
-		if !n.up() {
+		if !n.up() || slices.Contains(ignored, n) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -179,9 +179,14 @@ func (c *Cluster) lead(ctx context.Context) (*Node, replication.Status) {
 }
 
 // Leader returns the node that takes messages, waiting until one does.
-func (c *Cluster) Leader(ctx context.Context) (leader *Node, err error) {
+func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
+	return c.LeaderBeside(ctx, nil)
+}
+
+// LeaderBeside is [Cluster.Leader] for all nodes but one.
+func (c *Cluster) LeaderBeside(ctx context.Context, ignored *Node) (leader *Node, err error) {
 	err = c.await(ctx, "a leader", func() (bool, string) {
-		leader, _ = c.lead(ctx)
+		leader, _ = c.lead(ctx, ignored)
 		return leader != nil, noLeader
 	})
 	return leader, err
@@ -336,7 +341,7 @@ func (c *Cluster) Restart(ctx context.Context) error {
 func (c *Cluster) StopNodes() error {
 	var errs []error
 	var asked []*Process
-	if mode := c.Spec.Mode(); mode.Replicated() && !mode.Elects && c.Spec.Placement == nil {
+	if mode := c.Spec.Mode(); mode.Replicated() && !mode.FailsOver() && c.Spec.Placement == nil {
 		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 		leader, _ := c.lead(ctx)
 		cancel()

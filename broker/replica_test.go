@@ -54,10 +54,11 @@ type hub struct {
 	leader *fifth
 	docs   map[string][]byte
 	fail   error // of the broker's own appends and documents
-	hold   bool  // acks wait for fifth.acked
+	mode   replication.Mode
+	hold   bool // acks wait for fifth.acked
 }
 
-func newHub() *hub { return &hub{docs: map[string][]byte{}} }
+func newHub() *hub { return &hub{mode: replication.Raft, docs: map[string][]byte{}} }
 
 // copyLog brings the log of a node up to that of the leader.
 func (h *hub) copyLog(f *fifth) error {
@@ -97,7 +98,7 @@ func (h *hub) open(id string) func(context.Context, engine.Options, replication.
 		if !h.hold {
 			f.acked.Advance(1 << 60)
 		}
-		f.st = replication.Status{Mode: replication.Raft, Role: replication.ReadOnly, ID: id, Why: "an election runs"}
+		f.st = replication.Status{Mode: h.mode, Role: replication.ReadOnly, ID: id, Why: "an election runs"}
 		f.group = run.New(context.Background(), "copy the log")
 		f.group.Go("copy", func(ctx context.Context) error {
 			for range run.Ticks(ctx, time.Millisecond) {

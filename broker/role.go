@@ -132,7 +132,7 @@ func (b *Broker) awaitLog() bool {
 	defer cancel()
 	end := b.node.Store.Max()
 	// Readers already see all that an elected leader has received.
-	if !b.node.Elects() {
+	if !b.node.Mode().Consensus() {
 		end = b.node.Store.Status().Written
 	}
 	return b.node.Store.WaitDispatchedPos(ctx, end) == nil

@@ -24,8 +24,8 @@ func (s *configSpread) after(ctx context.Context, asked string) (lines []string)
 	// Start from the leader, whose status lists the replicas, and handle each group only once.
 	addr := asked
 	st, ok := s.status(ctx, addr)
-	raftFollower := st.Mode.Properties().Elects && st.Role == replication.Follower
-	if ok && raftFollower && st.Client != "" {
+	follower := st.Mode.Properties().FailsOver() && st.Role == replication.Follower
+	if ok && follower && st.Client != "" {
 		addr = st.Client
 		st, ok = s.status(ctx, addr)
 	}
@@ -40,7 +40,7 @@ func (s *configSpread) after(ctx context.Context, asked string) (lines []string)
 	if err != nil || !ok {
 		return nil
 	}
-	if !st.Mode.Properties().Elects {
+	if !st.Mode.Properties().FailsOver() {
 		if s.asked {
 			return nil
 		}

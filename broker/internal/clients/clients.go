@@ -156,7 +156,7 @@ func (svc *Service) closed(conn clientConn) {
 func (svc *Service) Inherit() error {
 	svc.Inherited = max(svc.Store.Max(), svc.Store.Status().Written)
 	takeovers := svc.bind(svc.Inherited)
-	if len(takeovers) == 0 || !svc.Elects() {
+	if len(takeovers) == 0 || !svc.Mode().Consensus() {
 		return nil
 	}
 	return svc.replicate(takeovers)
@@ -173,7 +173,7 @@ func (svc *Service) KeepLocalOffsets() {
 // TakeOver implements [feature.Feature].
 func (svc *Service) TakeOver(replication.Status) {
 	patience := ReturnLate
-	if svc.Elects() {
+	if svc.Mode().FailsOver() {
 		// Clients may renew their locks elsewhere until they request routes again.
 		patience = lockMaxLive
 	}
@@ -183,7 +183,7 @@ func (svc *Service) TakeOver(replication.Status) {
 // Resign implements [feature.Feature].
 func (svc *Service) Resign(replication.Status) {
 	// Only an elected leader is sure to have the messages that the offsets refer to.
-	if svc.Elects() {
+	if svc.Mode().Consensus() {
 		svc.Offsets.stray()
 	}
 }
@@ -205,7 +205,7 @@ func (svc *Service) mayLack() bool {
 	if st := svc.Store.Stats(); st.Losses+st.Fillers > 0 {
 		return true
 	}
-	if svc.Elects() {
+	if svc.Mode().Consensus() {
 		return svc.Can.Gaps != nil && svc.Can.Gaps.MayLack()
 	}
 	if svc.Consumers.followed.Load() {

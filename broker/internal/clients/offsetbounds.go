@@ -197,7 +197,7 @@ func (svc *Service) ApplyBounds() {
 			q.committed = min(q.committed, bound)
 		}
 	})
-	if svc.Elects() {
+	if svc.Mode().Consensus() {
 		// The file of another member may have offsets that the log has lost. Only a whole table removes them.
 		m.changedWhole()
 	}
@@ -206,7 +206,7 @@ func (svc *Service) ApplyBounds() {
 // PromotedAt returns the end of the log at the last promotion of a slave, below 0 if there was none.
 func (svc *Service) PromotedAt() int64 {
 	log := svc.Can.Chronicle
-	if log == nil || svc.Elects() {
+	if log == nil || svc.Mode().Consensus() {
 		return -1
 	}
 	epochs, err := log.Reigns()

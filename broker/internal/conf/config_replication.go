@@ -50,6 +50,9 @@ func (c *Config) plugin() (replication.Mode, bool) {
 // Elects reports whether the nodes elect their leader.
 func (c *Config) Elects() bool { return c.Mode().Properties().Elects }
 
+// FailsOver reports whether another node may lead at any moment, without an operator.
+func (c *Config) FailsOver() bool { return c.Mode().Properties().FailsOver() }
+
 // HasMembers reports whether dLegerPeers lists the nodes.
 func (c *Config) HasMembers() bool { return c.Mode().Properties().HasMembers() }
 

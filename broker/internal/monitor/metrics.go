@@ -298,7 +298,7 @@ func (svc *Service) collectHealth(m metrics.Scrape) {
 		expected = max(expected, 1)
 	}
 	// A slave counts only its master.
-	if st.Role == replication.Follower && !st.Mode.Properties().Elects {
+	if st.Role == replication.Follower && !st.Mode.Properties().Consensus() {
 		expected = 1
 		if st.Quiet >= 0 && st.Quiet <= quietLimit {
 			inSync = 1

@@ -131,7 +131,7 @@ func (n *Node) Begin(ctx context.Context) (err error) {
 		Credentials: n.Conf().Node(),
 		Logger:      n.Log,
 	}
-	if n.Peers, err = remoting.NewClient(ctx, o); err != nil || !n.Conf().Elects() {
+	if n.Peers, err = remoting.NewClient(ctx, o); err != nil || !n.Conf().FailsOver() {
 		return err
 	}
 	o.Name = "forward"

@@ -10,6 +10,7 @@ import (
 	"rmq/internal/sendtime"
 	"rmq/remoting/protocol"
 	"rmq/replication"
+	"rmq/replication/modes"
 )
 
 // Stage is how far a node has taken up the lead that its log reports.
@@ -93,17 +94,17 @@ func (n *Node) Leads() bool { return Stage(n.roles.stage.Load()) >= Leading }
 // Writes reports whether this node leads, and has applied all metadata that its predecessor wrote.
 func (n *Node) Writes() bool { return Stage(n.roles.stage.Load()) == Writing }
 
-// Elects reports whether the nodes of this log elect their leader.
-func (n *Node) Elects() bool { return n.Role().Mode.Properties().Elects }
+// Mode returns the properties of the log's replication mode.
+func (n *Node) Mode() modes.Mode { return n.Role().Mode.Properties() }
 
 // StateVersion is the epoch that data versions carry.
 func (n *Node) StateVersion() int64 {
 	return n.Role().Epoch
 }
 
-// SavePeriod returns the time between two saves of progress: as configured, but replicatedSave at most under raft.
+// SavePeriod returns the time between two saves of progress: as configured, but replicatedSave at most with failover.
 func (n *Node) SavePeriod(configured time.Duration) time.Duration {
-	if n.Elects() {
+	if n.Mode().FailsOver() {
 		return min(configured, replicatedSave)
 	}
 	return configured

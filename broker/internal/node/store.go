@@ -83,7 +83,7 @@ func (n *Node) RefusalOf(err error, taken bool) *reject.Error {
 		// After losing the lead, a node cannot know whether its last records stay. Code 14 makes clients try again,
 		// while 10 would count as stored. Take the role from the store, because the log fails the waiting appends
 		// before it reports the change.
-		if n.Elects() {
+		if n.Mode().FailsOver() {
 			if st := n.Store.Status(); st.Role != replication.Leader {
 				client := st.Client
 				if st.Leader == st.ID {

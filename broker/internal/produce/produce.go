@@ -178,7 +178,7 @@ func (svc *Service) Sweep(now time.Time) {
 	}
 	svc.gate.Sweep(clock())
 	limit := svc.SendLimits()
-	if svc.Elects() && svc.Standstill() != nil && !svc.Elected() {
+	if svc.Mode().FailsOver() && svc.Standstill() != nil && !svc.Elected() {
 		// Another member is about to lead. End the waits now, so that clients which retry reach it in time.
 		limit = node.SendLimits{}
 	}

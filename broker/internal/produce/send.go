@@ -651,7 +651,7 @@ func (cs *sendConn) expire(now time.Time, limit node.SendLimits) {
 				op.remark = fmt.Sprintf("%sthe message is stored at %d, but not yet safe after %v: %v",
 					reject.UnknownOutcome, op.Result.Pos, patience, late)
 				if still := cs.svc.Standstill(); still != nil {
-					if op.end == nil && cs.svc.Elects() {
+					if op.end == nil && cs.svc.Mode().FailsOver() {
 						// Another member takes the lead and may lack the message. This code makes clients retry.
 						op.code = protocol.ResponseServiceNotAvailable
 					}

@@ -77,7 +77,7 @@ func (svc *Service) changeConfig(x *rpc.Exchange, settings []config.Setting) (re
 	}
 
 	// A request that goes to all replicas decides anew what they require.
-	if svc.Conf().Elects() || svc.Conf().FromNode(x.Req) {
+	if svc.Conf().FailsOver() || svc.Conf().FromNode(x.Req) {
 		for _, s := range settings {
 			svc.admission.require(sharedKeys()[s.Key], "false", "")
 		}

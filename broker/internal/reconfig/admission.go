@@ -82,7 +82,7 @@ func (svc *Service) Admit() {
 	defer a.mu.Unlock()
 	if svc.Writes() {
 		a.starts, a.heard, a.due = time.Time{}, nil, nil
-		if !svc.Elects() {
+		if !svc.Mode().FailsOver() {
 			clear(a.required) // the operator has made this node the master, and its settings count
 		}
 	}
@@ -236,7 +236,7 @@ func (svc *Service) hearLeader(others []replica) {
 // followMaster turns on the switches that a slave must have, whatever its file says. A raft member keeps its file's
 // value, since the files of all members together must be able to turn a switch off.
 func (svc *Service) followMaster() {
-	if svc.Elects() || svc.Role().Role != replication.Follower {
+	if svc.Mode().FailsOver() || svc.Role().Role != replication.Follower {
 		return
 	}
 	svc.configuring.Lock()
@@ -293,7 +293,7 @@ func (svc *Service) agree(ctx context.Context, role replication.Role, others []r
 	case role != replication.Leader:
 		svc.hearLeader(others)
 		svc.followMaster()
-	case svc.Elects():
+	case svc.Mode().FailsOver():
 		svc.hearMembers(others)
 	}
 	svc.Admit()

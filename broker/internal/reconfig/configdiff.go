@@ -92,7 +92,7 @@ func (svc *Service) ReportDifferences(now []configDifference) {
 func (svc *Service) fixOf(d *configDifference) string {
 	c := svc.Conf()
 	where := "-b " + c.ClientAddr() // a change of the group
-	if !c.Elects() {
+	if !c.FailsOver() {
 		where = "-c " + c.BrokerClusterName + " -a true"
 	}
 	return fmt.Sprintf("mqadmin updateBrokerConfig %s -k %s -v VALUE", where, d.key)

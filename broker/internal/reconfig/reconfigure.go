@@ -118,7 +118,7 @@ func (svc *Service) putInForce(
 	kept := false
 	if svc.changes.KeepChanges {
 		mine := changes
-		if next.Get().Elects() { // the group keeps the others
+		if next.Get().FailsOver() { // the group keeps the others
 			mine = slices.DeleteFunc(slices.Clone(changes), func(c config.Change) bool {
 				return !own(c)
 			})
@@ -135,7 +135,7 @@ func (svc *Service) putInForce(
 		return "", err
 	case kept:
 		return "kept in " + keptFile(next.Get()) + ": " + unsaved.Error(), err
-	case next.Get().Elects() && !slices.ContainsFunc(changes, own):
+	case next.Get().FailsOver() && !slices.ContainsFunc(changes, own):
 		return "the raft group keeps the change, the configuration of this member does not: " + unsaved.Error(), err
 	}
 	return "changed until the broker stops: " + unsaved.Error(), err

@@ -180,7 +180,7 @@ const OfGroup config.Origin = "a change of the group"
 // cover records in Covers which changes the configuration of this member lacks. kept reports whether they were written
 // to its file. Called with configuring held.
 func (svc *Service) cover(old *conf.Settings, changes []config.Change, kept bool) {
-	if !svc.Conf().Elects() {
+	if !svc.Conf().FailsOver() {
 		return
 	}
 	covers := svc.shared.made.Covers
@@ -287,7 +287,7 @@ func (svc *Service) share(settings []config.Setting, relayed bool) (remark strin
 	var keys []string
 	for _, s := range settings {
 		key := sharedKeys()[s.Key]
-		if key != "" && svc.Conf().Elects() || master && slices.Contains(accessKeys, key) {
+		if key != "" && svc.Conf().FailsOver() || master && slices.Contains(accessKeys, key) {
 			keys = append(keys, key)
 		}
 	}
@@ -351,7 +351,7 @@ func (svc *Service) shareAsLeader(
 	svc.configuring.Unlock()
 
 	logErr := svc.tables.Share(sharedConfigName, doc.encode())
-	if !svc.Elects() {
+	if !svc.Mode().Consensus() {
 		logErr = reject.UnlessStored(logErr) // a slave that is away gets it later
 	}
 	if logErr == nil {
@@ -383,7 +383,7 @@ func (svc *Service) shareAsLeader(
 	lacking = slices.DeleteFunc(lacking, func(s string) bool {
 		return s == ""
 	})
-	if !svc.Elects() && logErr == nil {
+	if !svc.Mode().FailsOver() && logErr == nil {
 		return strings.Join(lacking, "; "), len(lacking) == 0
 	}
 	members := 1 + len(peers)

@@ -18,7 +18,7 @@ const changeWait = 4 * time.Second
 // promote answers PROMOTE_REPLICA.
 func (svc *Service) promote(x *rpc.Exchange, h *protocol.PromoteHeader) error {
 	log := svc.Can.Promoter
-	if log == nil && !svc.Elects() {
+	if log == nil && !svc.Mode().FailsOver() {
 		return svc.notInMode("promotion")
 	}
 	if log == nil {

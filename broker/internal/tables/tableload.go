@@ -242,7 +242,7 @@ func (l *Log) outlivesLog(t *keptTable, from *Origin) bool {
 // HasLeader reports whether the log of this node is, or may become, a copy of another node's.
 func (l *Log) HasLeader() bool {
 	st := l.node.Role()
-	return st.Mode.Properties().Elects || st.Role == replication.Follower
+	return st.Mode.Properties().FailsOver() || st.Role == replication.Follower
 }
 
 // logHasAll reports whether this broker has kept its tables in this log before. A table without a record there has then

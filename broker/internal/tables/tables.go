@@ -238,7 +238,7 @@ func (l *Log) Persist(ctx context.Context) error {
 	if l.node.Store.Options().Flush == engine.SyncFlush {
 		return nil
 	}
-	if l.node.Elects() {
+	if l.node.Mode().Consensus() {
 		return l.node.Store.SaveMeta(ctx, syncName, nil)
 	}
 	return l.node.Can.Flusher.Flush(ctx)

@@ -114,7 +114,7 @@ func CloseBucket(b objectstore.Bucket) {
 
 // Promotes is [tier.Options.Promotes] for a configuration. A single node counts too: it may be a master without a slave.
 func Promotes(c *conf.Config) bool {
-	return !c.Elects()
+	return c.Mode().Properties().Promotes()
 }
 
 // Archive returns the tier for the options of the store that is about to be opened, or nil.
@@ -196,7 +196,7 @@ func (svc *Service) commit(manifest []byte) error {
 	switch {
 	case !svc.Writes():
 		return svc.NotLeader() // a save is then left out without an error
-	case svc.Elects():
+	case svc.Mode().Consensus():
 		return err
 	}
 	// A master goes on without its slave. One that lacks the commit does not rely on it either.
@@ -229,7 +229,7 @@ func (svc *Service) Load() error {
 		return nil // a store that has used its bucket starts during an outage too, see Run
 	}
 	err := svc.tier.Probe(svc.Tasks.Context())
-	switch joins := svc.Elects() || svc.Role().Role != replication.Leader; {
+	switch joins := svc.Mode().FailsOver() || svc.Role().Role != replication.Leader; {
 	case err == nil:
 	case joins && !objectstore.Lasts(err):
 		// A node with a new disk gets its log from the others, which need it as a replica.
@@ -365,7 +365,7 @@ func (svc *Service) assign(master bool, epoch int64) {
 // generation returns the number by which a leader outranks its predecessors in the bucket. A master also takes a new
 // epoch when it starts, as does a copy of its directory, so only promotions count.
 func (svc *Service) generation(epoch int64) int64 {
-	if svc.Elects() {
+	if !svc.Mode().Promotes() {
 		return epoch
 	}
 	return epoch / ha.PromotionStep

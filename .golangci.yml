@@ -75,7 +75,7 @@ linters:
             - {pkg: "rmq/bench", desc: "imports go down"}
             - {pkg: "github.com/spf13", desc: "flags belong to cmd"}
         replication:
-          files: ["**/replication/*.go", "**/replication/ha/*.go", "**/replication/raftlog/*.go", "!$test"]
+          files: ["**/replication/*.go", "**/replication/ha/*.go", "**/replication/raftlog/**", "!$test"]
           deny:
             - {pkg: "rmq/remoting", desc: "it has a wire of its own"}
             - {pkg: "rmq/client", desc: "imports never go sideways"}

@@ -51,9 +51,12 @@ var brokerOrder = strings.Fields(`
 // engineOrder is the same for engine/internal, so that no part can know the Store.
 var engineOrder = strings.Fields(`logmap disk layout frame keyindex queue commit commitlog repair`)
 
+// raftlogOrder is the same for replication/raftlog/internal, so that no part can know the Node.
+var raftlogOrder = strings.Fields(`gate serverid leadership storage transport repair identity`)
+
 // placeOf returns the package that p is a part of, and the place of p in its order. That package itself comes last.
 func placeOf(p string) (whole string, place int) {
-	for whole, order := range map[string][]string{"rmq/broker": brokerOrder, "rmq/engine": engineOrder} {
+	for whole, order := range map[string][]string{"rmq/broker": brokerOrder, "rmq/engine": engineOrder, "rmq/replication/raftlog": raftlogOrder} {
 		name, part := strings.CutPrefix(p, whole+"/internal/")
 		switch i := slices.Index(order, name); {
 		case p == whole:
@@ -68,7 +71,7 @@ func placeOf(p string) (whole string, place int) {
 }
 
 // testOnly are rooms that no program links.
-var testOnly = []string{"rmq/engine/internal/enginetest", "rmq/broker/internal/brokertest", "rmq/internal/archtest", "rmq/internal/virtualtime", "rmq/internal/certs/certtest", "rmq/internal/crashtest", "rmq/internal/lab/labtest", "rmq/internal/objectstore/s3test", "rmq/internal/vfs/powercut", "rmq/internal/vfs/vfstest", "rmq/replication/conformance", "rmq/results/resultstest", "rmq/test"}
+var testOnly = []string{"rmq/engine/internal/enginetest", "rmq/broker/internal/brokertest", "rmq/internal/archtest", "rmq/internal/virtualtime", "rmq/internal/certs/certtest", "rmq/internal/crashtest", "rmq/internal/lab/labtest", "rmq/internal/objectstore/s3test", "rmq/internal/vfs/powercut", "rmq/internal/vfs/vfstest", "rmq/replication/conformance", "rmq/replication/raftlog/internal/raftlogtest", "rmq/results/resultstest", "rmq/test"}
 
 // never are packages that must not be reached by any detour, though the floors would allow it.
 var never = map[string][]string{

@@ -8,6 +8,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/vfs"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // hashQuery requests the hash of a run of entries.
@@ -38,7 +39,7 @@ func (n *Node) hash(q hashQuery) (hashReply, error) {
 		return r, err
 	}
 
-	r.Sum, r.Filled, err = n.logs.hash(q.From, q.To)
+	r.Sum, r.Filled, err = n.logs.HashFilled(q.From, q.To)
 	r.Known = err == nil && !r.Filled // after an error retention was quicker, or a repair is pending
 	return r, nil
 }
@@ -98,7 +99,7 @@ func (n *Node) compare(s raft.Server, from, to uint64) uint64 {
 	case theirs.Sum != mine.Sum:
 		err := fmt.Errorf("entries %d to %d are committed and differ between %s and %s: "+
 			"stop both and compare their logs (storetool)", from, to, n.id.ID, s.ID)
-		saveErr := newDocFile(n.o.Engine.FS, n.logs.dir, differsName).save(err.Error())
+		saveErr := storage.NewDocFile(n.o.Engine.FS, n.o.ownDir(), differsName).Save(err.Error())
 		n.fatal(errors.Join(err, saveErr))
 	}
 	return to
@@ -110,12 +111,12 @@ const differsName = "differs"
 
 // refuseDiffering returns the error of a node that has found a difference, until an operator has chosen the right log.
 func refuseDiffering(fsys vfs.FS, dir string) error {
-	file := newDocFile(fsys, dir, differsName)
+	file := storage.NewDocFile(fsys, dir, differsName)
 	what := "committed entries differ from those of another member"
-	found, err := file.load(&what)
+	found, err := file.Load(&what)
 	if !found && !engine.IsDamage(err) {
 		return err
 	}
 	return fmt.Errorf("%s; this node does not start before: if its log is the right one remove %s, "+
-		"else move its whole directory away and start it empty", what, file.name)
+		"else move its whole directory away and start it empty", what, file.Name)
 }

@@ -13,24 +13,25 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // rewrite gives a member another frame in the place of a committed one, with checksums that hold.
 func (c *cluster) rewrite(n *Node, index uint64) {
 	c.tb.Helper()
-	e, err := n.logs.entry(index)
+	e, err := n.logs.Entry(index)
 	require.NoError(c.tb, err)
 	seg := n.Store.Options().SegmentBytes
-	f, err := c.disks[n.o.SelfID].OpenFile(path.Join("store", "raft-"+n.o.SelfID, "commitlog", format.FileName(e.pos-e.pos%seg)), os.O_RDWR, 0)
+	f, err := c.disks[n.o.SelfID].OpenFile(path.Join("store", "raft-"+n.o.SelfID, "commitlog", format.FileName(e.Pos-e.Pos%seg)), os.O_RDWR, 0)
 	require.NoError(c.tb, err)
-	b := make([]byte, HeaderBytes)
-	_, err = f.ReadAt(b, e.pos%seg)
+	b := make([]byte, e.Len)
+	_, err = f.ReadAt(b, e.Pos%seg)
 	require.NoError(c.tb, err)
-	h, err := ParseHeader(b)
+	h, err := storage.ParseHeader(b)
 	require.NoError(c.tb, err)
 	h.Hint++
-	h.put(b)
-	_, err = f.WriteAt(b, e.pos%seg)
+	h.Seal(b, h.Pos)
+	_, err = f.WriteAt(b, e.Pos%seg)
 	require.NoError(c.tb, err)
 	require.NoError(c.tb, f.Close())
 }

@@ -3,13 +3,13 @@ package raftlog
 import (
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/hashicorp/raft"
 
 	"rmq/engine"
 	"rmq/internal/host"
+	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // identity is the name of this node in the group: its id with an incarnation, n0#1. It is kept in rmq/raft/identity.
@@ -33,7 +33,7 @@ type identity struct {
 	// Lost names the corruption through which the node has lost entries or votes, until it has a new identity.
 	Lost string `json:"lost,omitempty"`
 
-	file    *docFile
+	file    *storage.DocFile
 	amnesia bool // it may have lost entries that it acknowledged, and has no new identity yet
 }
 
@@ -63,26 +63,6 @@ func (p *peerInfo) heir() heir {
 
 const identityName = "identity"
 
-// memberName is an id without its incarnation.
-func memberName(id string) string {
-	name, _, _ := strings.Cut(id, "#")
-	return name
-}
-
-// incarnation is the number in an id, 0 if there is none.
-func incarnation(id string) int {
-	_, n, _ := strings.Cut(id, "#")
-	k, err := strconv.Atoi(n)
-	if err != nil {
-		return 0
-	}
-	return k
-}
-
-func memberID(name string, incarnation int) string {
-	return fmt.Sprintf("%s#%d", name, incarnation)
-}
-
 // loadIdentity reads the node's identity and finds out whether it may have forgotten. It changes nothing, since the node
 // may not start; [identity.opened] does.
 func loadIdentity(o *Options) (identity, error) {
@@ -92,10 +72,10 @@ func loadIdentity(o *Options) (identity, error) {
 	}
 
 	dir := o.ownDir()
-	id := identity{file: newDocFile(o.Engine.FS, dir, identityName)}
-	known, err := id.file.load(&id)
+	id := identity{file: storage.NewDocFile(o.Engine.FS, dir, identityName)}
+	known, err := id.file.Load(&id)
 	if known && id.Group == "" {
-		err = id.file.corrupt("it has the content of another file", nil)
+		err = id.file.Corrupt("it has the content of another file", nil)
 	}
 	if engine.IsDamage(err) {
 		// The log shows who this node was, see checkIdentity.
@@ -111,7 +91,7 @@ func loadIdentity(o *Options) (identity, error) {
 			return id, fmt.Errorf("%s belongs to raft group %q, dLegerGroup is %q: "+
 				"correct the name, or name another storePathRootDir", dir, id.Group, o.Group)
 		}
-		if id.ID != "" && memberName(id.ID) != o.SelfID {
+		if id.ID != "" && serverid.Name(id.ID) != o.SelfID {
 			return id, fmt.Errorf("%s belongs to %s, dLegerSelfId is %q: correct it", dir, id.ID, o.SelfID)
 		}
 	}
@@ -207,7 +187,7 @@ func (id *identity) distrust() error {
 // save makes the identity durable. clean marks an orderly stop.
 func (id *identity) save(clean bool) error {
 	id.Clean = clean
-	return id.file.save(id)
+	return id.file.Save(id)
 }
 
 // remember decides how a node continues that may have lost acknowledged entries. If any node of the group still has
@@ -236,7 +216,7 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 	longest := mine.heir()
 	term := mine.Term
 	for _, s := range servers {
-		name := memberName(string(s.ID))
+		name := serverid.Name(string(s.ID))
 		if s.Suffrage != raft.Voter {
 			continue
 		}
@@ -286,7 +266,7 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 	// That log may have let in a new incarnation of this node, which has lost the entry.
 	member := n.net.self()
 	for _, s := range source.Servers {
-		if memberName(s.ID) == n.o.SelfID {
+		if serverid.Name(s.ID) == n.o.SelfID {
 			member = s.ID
 		}
 	}
@@ -304,7 +284,7 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 		return false, err
 	}
 	// The node keeps its identity, and may have lost a vote. No candidate has counted one in a later term than its own.
-	if err := n.votes.abstain(term); err != nil {
+	if err := n.votes.Abstain(term); err != nil {
 		return false, err
 	}
 
@@ -335,7 +315,7 @@ func knownAsVoter(id raft.ServerID, others map[string]*peerInfo) bool {
 
 // droppedTo returns where the log ended before the start truncated a corrupt end; 0 if it has truncated none.
 func (n *Node) droppedTo() int64 {
-	if d := n.logs.engine.Recovery().Dropped; d != nil && !d.PowerCut {
+	if d := n.logs.Engine().Recovery().Dropped; d != nil && !d.PowerCut {
 		return d.To
 	}
 	return 0
@@ -381,7 +361,7 @@ func (n *Node) disinherit(s *peerInfo) {
 
 // recall returns the membership at the end of the log, before the library has read it.
 func (n *Node) recall(last uint64) ([]raft.Server, error) {
-	c, _, err := n.logs.members.asOf(last)
+	c, _, err := n.logs.Members().AsOf(last)
 	if err != nil {
 		return nil, err
 	}
@@ -407,9 +387,8 @@ func (n *Node) learnMembers(others map[string]*peerInfo) ([]raft.Server, error) 
 		c = firstMembership(n.o.Peers)
 	}
 
-	n.logs.members.learn(membership{max(n.logs.Start().Index, 1), raft.EncodeConfiguration(c)})
 	n.configured(c, 0)
-	return c.Servers, n.logs.members.save(n.logs)
+	return c.Servers, n.logs.LearnMembers(c)
 }
 
 // enterAgain takes the next incarnation; the log stays, and the leader repairs it. After a power cut a member without a
@@ -420,11 +399,11 @@ func (n *Node) enterAgain(mine peerInfo, group *peerInfo) (bool, error) {
 		return n.takePart(mine)
 	}
 
-	next := incarnation(n.id.ID) + 1
+	next := serverid.Incarnation(n.id.ID) + 1
 	mute := false
 	for _, s := range group.Servers {
-		if memberName(s.ID) == n.o.SelfID {
-			next = max(next, incarnation(s.ID)+1)
+		if serverid.Name(s.ID) == n.o.SelfID {
+			next = max(next, serverid.Incarnation(s.ID)+1)
 			mute = s.ID == n.id.ID && !s.Voter
 		}
 	}
@@ -434,7 +413,7 @@ func (n *Node) enterAgain(mine peerInfo, group *peerInfo) (bool, error) {
 		return false, n.become(n.id.ID)
 	}
 	n.setEntering(true)
-	return false, n.become(memberID(n.o.SelfID, next))
+	return false, n.become(serverid.New(n.o.SelfID, next))
 }
 
 // outdated gives this node amnesia, because the group has a later incarnation of it: an older copy of its directory was

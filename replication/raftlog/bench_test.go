@@ -6,9 +6,7 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
@@ -98,36 +96,4 @@ func benchNodes(b *testing.B, flush engine.FlushMode) *Node {
 	lead := nodes[<-leads]
 	require.NoError(b, lead.WaitPrepared(b.Context()))
 	return lead
-}
-
-// BenchmarkOpen opens the log of a member that was stopped in order, of a million entries and of ten times as many. It
-// prints the quickest start too: most of a start is waiting for a disk that others use.
-func BenchmarkOpen(b *testing.B) {
-	for _, entries := range []int{1 << 20, 10 << 20} {
-		b.Run(fmt.Sprintf("entries=%d", entries), func(b *testing.B) {
-			o := LogStoreOptions{Engine: engine.Options{Dir: b.TempDir() + "/raft-n0", SegmentBytes: 16 << 20, IndexDisabled: true}}
-			o.Engine.Retention.Disabled = true
-			s := openLog(b, o)
-			logs := make([]*raft.Log, 64)
-			for last := 0; last < entries; last += len(logs) {
-				for i := range logs {
-					logs[i] = &raft.Log{Index: uint64(last + i + 1), Term: 1, Type: raft.LogBarrier}
-				}
-				require.NoError(b, s.StoreLogs(logs))
-				s.Commit(uint64(last + len(logs)))
-			}
-			require.NoError(b, s.Engine().WaitDispatchedPos(b.Context(), s.Engine().Appended()))
-			require.NoError(b, s.Close())
-			best := time.Hour
-			for b.Loop() {
-				began := time.Now()
-				s := openLog(b, o)
-				best = min(best, time.Since(began))
-				b.StopTimer()
-				require.NoError(b, s.Close())
-				b.StartTimer()
-			}
-			b.ReportMetric(float64(best.Microseconds())/1000, "best-ms")
-		})
-	}
 }

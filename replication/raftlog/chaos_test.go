@@ -23,6 +23,7 @@ import (
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/raftlogtest"
 )
 
 // queueOp is the append of a value to a queue.
@@ -331,7 +332,7 @@ func (c *cluster) trouble(rng *rand.Rand) {
 		c.isolate(id, false)
 	case 4: // the disk hangs
 		g := vfstest.NewGate()
-		stallLog(c.fault[id], g)
+		raftlogtest.StallLog(c.fault[id], g)
 		pause()
 		g.Open()
 		c.fault[id].Clear()

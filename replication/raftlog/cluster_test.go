@@ -23,6 +23,8 @@ import (
 	lab "rmq/internal/lab/cluster"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/raftlogtest"
+	"rmq/replication/raftlog/internal/serverid"
 )
 
 func TestMain(m *testing.M) {
@@ -115,7 +117,7 @@ func (c *cluster) options(id string) Options {
 		},
 		Group: "g", SelfID: id, Peers: peers, Client: "client-of-" + id, BootID: cmp.Or(c.boots[id], c.boot),
 		Dial: func(ctx context.Context, to, addr string) (net.Conn, error) {
-			return c.dial(ctx, id, memberName(to), addr)
+			return c.dial(ctx, id, serverid.Name(to), addr)
 		},
 	}
 	if os.Getenv("RAFT_LOG") != "" {
@@ -485,7 +487,7 @@ func TestLeaderAddressComesLate(t *testing.T) {
 		o.HeartbeatTimeout = calm
 		dial := o.Dial
 		o.Dial = func(ctx context.Context, to, addr string) (net.Conn, error) {
-			if memberName(to) == lead {
+			if serverid.Name(to) == lead {
 				select {
 				case <-reach:
 				case <-ctx.Done():
@@ -494,7 +496,7 @@ func TestLeaderAddressComesLate(t *testing.T) {
 			return dial(ctx, to, addr)
 		}
 		o.Events.Role = func(st replication.Status) {
-			if st.Role == replication.Follower && memberName(st.Leader) == lead {
+			if st.Role == replication.Follower && serverid.Name(st.Leader) == lead {
 				told <- st.Client
 			}
 		}
@@ -512,3 +514,5 @@ func TestLeaderAddressComesLate(t *testing.T) {
 	close(reach)
 	require.Equal(t, "client-of-"+lead, next())
 }
+
+var record = raftlogtest.Record

@@ -8,15 +8,15 @@
 // # One message
 //
 // [Node.SubmitFront] puts it into a batch, and the proposer gives the batch to the raft library as one entry. The
-// library calls [LogStore.StoreLogs], where the batch becomes a frame with a position, and a pipeline for each follower
+// library calls [storage.LogStore.StoreLogs], where the batch becomes a frame with a position, and a pipeline for each follower
 // sends the frame. A follower answers once its own disk has the frame (serve.go). When a majority has it, the library
-// calls the state machine, which calls [LogStore.Commit]. Readers may see the message, and the engine acknowledges it,
+// calls the state machine, which calls [storage.LogStore.Commit]. Readers may see the message, and the engine acknowledges it,
 // as soon as the disk of this node has it as well. Under asynchronous flush the page cache counts as the disk.
 // gates.go names the rules that this rests on.
 //
 // # Files
 //
-//	node open proposer batch                the API; opening of the files; appends on their way to the library
+//	node open proposer                      the API; opening of the files; appends on their way to the library
 //	instance takeover pace                  start and stop of the library; elections; timeouts
 //	watchdog lookout                        disks that hang, snapshots, duties of a leader; members that are away
 //	vitals diskprobe                        what members measure and compare; a stall beside the disks of the others
@@ -24,12 +24,10 @@
 //	membership members amnesia              how a node joins; memberships in the log; identities, and nodes that may have forgotten
 //	origin lineage strangers                the identity of a log; two logs compared in a greeting; members with another log
 //	gap                                     leaders whose log may lack acknowledged entries
-//	logstore logstart sidecar frame         entries; where the log begins, and its opening; index files; the bytes of a frame
+//	stores aliases offline                  the exported names of package storage; tools for a stopped member
 //	seed                                    a group that begins with messages
-//	replica repair fill stretch             corruption: the logs of other members; raft's own reads; frames that all have lost
-//	agree files verify                      logs compared with each other; small files and their check
-//	fsm snapshot install                    what is committed; snapshots; a snapshot from the leader
-//	stable reigns                           vote and term; who led when
+//	replica agree                           the logs of other members as copies; logs compared with each other
+//	fsm install                             what is committed; a snapshot from the leader
 //	transport peer pipeline serve wire      the network: its start; one other node; appends; incoming requests; bytes
-//	gates hclog refuse                      guards that tests switch off; logs of the library; directories of others
+//	hclog                                   logs of the library
 package raftlog

@@ -18,6 +18,8 @@ import (
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // Proves that a follower takes over as soon as the leader's process is gone, long before any heartbeat
@@ -68,7 +70,7 @@ func letsSlowVote(t *testing.T) bool {
 	term := lead.instance.Load().raft.CurrentTerm()
 	g := vfstest.NewGate()
 	defer g.Open()
-	c.fault[fs[0].o.SelfID].Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/" + voteName, Stall: g})
+	c.fault[fs[0].o.SelfID].Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/vote", Stall: g})
 	first, second := fs[0].instance.Load().raft, fs[1].instance.Load().raft
 	end := time.Now().Add(2*takeOverStagger + takeOverAsk) // it does not wait for ever
 	c.kill(lead.o.SelfID, false, 0)
@@ -94,7 +96,7 @@ func TestTermBeforeAnswer(t *testing.T) {
 	p := lead.net.peer(raft.ServerID(f.id.ID), raft.ServerAddress(c.peers[f.o.SelfID]))
 	g := vfstest.NewGate()
 	t.Cleanup(g.Open)
-	c.fault[f.o.SelfID].Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/" + voteName, Stall: g})
+	c.fault[f.o.SelfID].Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/vote", Stall: g})
 	ask := voteRequest{Term: f.instance.Load().raft.CurrentTerm() + 5, Transfer: true} // of a candidate with an empty log
 	var reply voteReply
 	require.Error(t, p.askWithin(moment, kindVote, ask, &reply))
@@ -119,8 +121,9 @@ func TestTermBeforeAnswer(t *testing.T) {
 	require.NoError(t, <-stored)
 	require.NoError(t, p.askWithin(patience, kindVote, ask, &reply))
 	require.Equal(t, voteReply{Term: ask.Term}, reply)
-	again := openStableAt(t, c.disks[f.o.SelfID].CrashImage(1), f.o.dir()+"/rmq/raft")
-	require.Equal(t, ask.Term, again.term())
+	again, err := storage.OpenStable(c.disks[f.o.SelfID].CrashImage(1), f.o.dir()+"/rmq/raft")
+	require.NoError(t, err)
+	require.Equal(t, ask.Term, again.Term())
 	require.NoError(t, again.Close())
 }
 
@@ -253,7 +256,7 @@ func TestWiped(t *testing.T) {
 	require.Eventually(t, func() bool { return n.Status().Refilling }, patience, 5*time.Millisecond)
 	gate.Open()
 	require.Eventually(t, func() bool { return n.net.self() != "" && n.net.self() != old && n.mayVote() }, patience, 5*time.Millisecond)
-	require.Equal(t, memberID(id, incarnation(old)+1), n.net.self())
+	require.Equal(t, serverid.New(id, serverid.Incarnation(old)+1), n.net.self())
 	c.send("t", 0, "last")
 	c.same()
 	require.Eventually(t, func() bool { return !n.Status().Refilling }, patience, 5*time.Millisecond)
@@ -287,7 +290,7 @@ func TestAmnesia(t *testing.T) {
 			n := c.start(id)
 			want := old
 			if flush == engine.AsyncFlush {
-				want = memberID(id, incarnation(old)+1)
+				want = serverid.New(id, serverid.Incarnation(old)+1)
 			}
 			require.Eventually(t, func() bool { return n.net.self() == want && n.mayVote() }, patience, 5*time.Millisecond)
 			c.send("t", 0, "last")
@@ -316,7 +319,7 @@ func TestAmnesiaThenLeads(t *testing.T) {
 				require.Eventually(t, func() bool { return strings.Contains(n.Status().Why, "waits for a leader") }, patience, 5*time.Millisecond)
 				c.isolate(id, false)
 			}
-			require.Eventually(t, func() bool { return n.net.self() == memberID(id, 2) && n.mayVote() }, patience, 5*time.Millisecond)
+			require.Eventually(t, func() bool { return n.net.self() == serverid.New(id, 2) && n.mayVote() }, patience, 5*time.Millisecond)
 			c.caughtUp()
 			lead := c.leader().o.SelfID
 			require.NotEqual(t, other, lead)

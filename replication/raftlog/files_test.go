@@ -17,8 +17,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/engine/format"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
+	"rmq/replication/raftlog/internal/serverid"
 )
 
 func ownFile(id string, name ...string) string {
@@ -101,7 +103,7 @@ func agedCluster(t *testing.T) (c *cluster, id string, older *vfstest.Heap) {
 // votesAs waits until n votes under an incarnation.
 func (c *cluster) votesAs(n *Node, incarnation int) {
 	c.tb.Helper()
-	want := memberID(n.o.SelfID, incarnation)
+	want := serverid.New(n.o.SelfID, incarnation)
 	require.EventuallyWithT(c.tb, func(t *assert.CollectT) {
 		assert.Equal(t, want, n.net.self())
 		assert.True(t, n.mayVote(), "%+v", n.Status())
@@ -120,21 +122,23 @@ func TestCorruptFiles(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, repaired)
 	sound := disk.KillImage()
-	first, last := n.logs.side.bounds()
+	first, last := n.logs.Bounds()
 	sum, err := n.logs.Hash(first, last)
 	require.NoError(t, err)
 	members := n.instance.Load().servers()
 
-	files := []string{identityName, voteName, startName, membersName,
-		path.Join(snapshotDir, n.snaps.list[0].id()),
-		path.Join(indexDir, path.Base(n.logs.side.name(n.logs.side.segs[0].start))),
+	snapshots, err := sound.ReadDir(ownFile(id, "snapshots"))
+	require.NoError(t, err)
+	files := []string{"identity", "vote", "start", "members",
+		path.Join("snapshots", snapshots[len(snapshots)-1].Name()),
+		path.Join("index", format.FileName(n.Min())),
 	}
 	restart := func(t *testing.T, fsys vfs.FS, amnesia bool) {
 		for range 2 {
 			n := c.openAlone(id, fsys)
 			defer n.Close()
 			require.Equal(t, amnesia, n.forgetful())
-			require.Equal(t, memberID(id, 2), n.net.self())
+			require.Equal(t, serverid.New(id, 2), n.net.self())
 			got, err := n.logs.Hash(first, last)
 			require.NoError(t, err)
 			require.Equal(t, sum, got)
@@ -162,7 +166,7 @@ func TestCorruptFiles(t *testing.T) {
 		if b, err := vfs.ReadFile(older, name); err == nil {
 			kinds["older"] = b
 		}
-		amnesia := file == identityName || file == voteName
+		amnesia := file == "identity" || file == "vote"
 		for kind, bad := range kinds {
 			t.Run(fmt.Sprint(file, " ", kind), func(t *testing.T) {
 				overwrite(t, disk, name, bad)
@@ -211,25 +215,4 @@ func TestFilesGone(t *testing.T) {
 	c.startAll()
 	require.Equal(t, high+1, c.send("t", 0, "after").QueueOffset)
 	c.same()
-}
-
-// Proves that a log which begins after a snapshot finds that place again without the start file, also if it begins
-// with a blank.
-func TestStartFromFrames(t *testing.T) {
-	t.Parallel()
-	for _, left := range []int64{5000, 100} {
-		heap := vfstest.NewHeap()
-		o := small(heap, engine.SyncFlush)
-		s := openLog(t, o)
-		start := Start{Index: 7, Term: 2, Pos: 3*o.Engine.SegmentBytes - left}
-		require.NoError(t, s.restartAt(t.Context(), start))
-		lead(t, s, 8, 3, []byte("kept"))
-		require.NoError(t, s.Close())
-
-		overwrite(t, heap, path.Join(nodeDir, "rmq", "raft", startName), nil)
-		s = openLog(t, o)
-		require.Equal(t, start, s.Start())
-		require.Contains(t, string(bytesOf(t, s, 8, 3)), "kept")
-		require.NoError(t, s.Close())
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/internal/run"
+	"rmq/replication/raftlog/internal/serverid"
 )
 
 // The library keeps a leader for as long as its heartbeats arrive. This file and starve.go replace one that cannot
@@ -132,7 +133,7 @@ func (n *Node) fasterVoters(mine *vitals) []voter {
 
 // slowerThan describes this node beside a faster voter.
 func (n *Node) slowerThan(mine *vitals, v *voter) *impairment {
-	name := memberName(string(v.ID))
+	name := serverid.Name(string(v.ID))
 	if slowerPart(mine, &v.vitals) == partDisk {
 		return &impairment{part: partDisk, why: fmt.Sprintf("the disk is slow: a write takes %v, and %v at %s: check that of %s",
 			rounded(mine.Write), rounded(v.Write), name, n.o.dir())}

@@ -3,7 +3,6 @@ package raftlog
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,57 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/internal/watermark"
+	"rmq/replication/raftlog/internal/storage"
 )
-
-// metaMagic begins the payload of a META frame, so that it is never taken for the token of a batch. A document that
-// may be late begins with metaGated instead.
-const metaMagic = "RMQMETA\x01"
-
-// meta is a document of the broker on its way through the log:
-//
-//	0       8    16         18     n     m
-//	+-------+----+----------+------+-----+
-//	| magic | id | name len | name | doc |
-//	+-------+----+----------+------+-----+
-//
-// The node that proposed a document recognises it by the id.
-type meta struct {
-	id   uint64
-	name string
-	doc  []byte
-}
-
-const metaHeadBytes = 10 // id and length of the name
-
-func (m *meta) append(b []byte, magic string) []byte {
-	b = append(b, magic...)
-	b = binary.BigEndian.AppendUint64(b, m.id)
-	b = binary.BigEndian.AppendUint16(b, uint16(len(m.name)))
-	b = append(b, m.name...)
-	return append(b, m.doc...)
-}
-
-// parseMeta decodes a document. ok is false if b does not begin with the magic of one.
-func parseMeta(b []byte) (m meta, ok bool, err error) {
-	if !bytes.HasPrefix(b, []byte(metaMagic)) && !bytes.HasPrefix(b, []byte(metaGated)) {
-		return m, false, nil
-	}
-	b = b[len(metaMagic):]
-	nameEnd := metaHeadBytes
-	if len(b) >= metaHeadBytes {
-		nameEnd += int(binary.BigEndian.Uint16(b[8:]))
-	}
-	if len(b) < nameEnd {
-		return m, true, fmt.Errorf("%w: a metadata table of %d bytes", errWire, len(b))
-	}
-
-	m = meta{
-		id:   binary.BigEndian.Uint64(b),
-		name: string(b[metaHeadBytes:nameEnd]),
-		doc:  b[nameEnd:],
-	}
-	return m, true, nil
-}
 
 // fsm receives the committed entries from the library. For messages it uses only the position: the engine dispatches
 // them from the log. Of the broker's documents it keeps the newest of each name and passes it on. It implements
@@ -93,12 +43,12 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		case raft.LogConfiguration:
 			f.n.configured(raft.DecodeConfiguration(l.Data), l.Index)
 		case raft.LogCommand:
-			m, ok, err := parseMeta(l.Data)
+			m, ok, err := storage.ParseDocument(l.Data)
 			switch {
 			case err != nil:
 				f.n.o.Logger.Error("a metadata table in the log cannot be read", "index", l.Index, "error", err)
-			case m.name == originDoc:
-				f.n.applyOrigin(m.doc, l.Index)
+			case m.Name == originDoc:
+				f.n.applyOrigin(m.Doc, l.Index)
 			case ok:
 				f.keep(m)
 			}
@@ -106,7 +56,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	}
 
 	last := logs[len(logs)-1].Index
-	watermark.Inline(&f.n.logs.commitPos, func() {
+	watermark.Inline(f.n.logs.CommitMark(), func() {
 		f.n.logs.Commit(last)
 		if end, ok := f.n.logs.End(last); ok {
 			f.n.committed.Store(max(end, f.n.committed.Load()))
@@ -120,16 +70,16 @@ func (f *fsm) Apply(l *raft.Log) any {
 }
 
 // keep stores a document and passes it to the broker, unless this node has proposed it.
-func (f *fsm) keep(m meta) {
-	doc := bytes.Clone(m.doc)
+func (f *fsm) keep(m storage.Document) {
+	doc := bytes.Clone(m.Doc)
 	f.mu.Lock()
-	mine := f.mine[m.id]
-	delete(f.mine, m.id)
-	f.docs[m.name] = doc
+	mine := f.mine[m.ID]
+	delete(f.mine, m.ID)
+	f.docs[m.Name] = doc
 	f.mu.Unlock()
 
 	if notify := f.n.o.Events.Meta; notify != nil && !mine {
-		notify(m.name, doc)
+		notify(m.Name, doc)
 	}
 }
 
@@ -148,7 +98,7 @@ func (f *fsm) forget(id uint64) {
 }
 
 // snapshotDoc is the content of a snapshot beside raft's own: documents of the broker. The
-// [SnapshotStore] adds where the log begins.
+// [storage.SnapshotStore] adds where the log begins.
 type snapshotDoc struct {
 	Docs map[string][]byte `json:"docs"`
 }
@@ -215,7 +165,7 @@ func (n *Node) SaveMeta(ctx context.Context, name string, doc []byte) error {
 		return n.notLeader()
 	}
 
-	limit := bodyLimit(n.Store) - int64(len(metaMagic)+metaHeadBytes+len(name))
+	limit := storage.BodyLimit(n.Store) - int64(len(storage.MetaMagic)+storage.MetaHeadBytes+len(name))
 	if len(name) > math.MaxUint16 || int64(len(doc)) > limit {
 		return fmt.Errorf("metadata table %.100s of %d bytes: the log of raft group %s has room for %d bytes, "+
 			"other members keep what they have of it: "+
@@ -223,12 +173,12 @@ func (n *Node) SaveMeta(ctx context.Context, name string, doc []byte) error {
 			name, len(doc), n.o.Group, max(limit, 0))
 	}
 
-	m := meta{n.metaID.Add(1), name, doc}
+	m := storage.Document{n.metaID.Add(1), name, doc}
 	// The state machine must not pass this node's own document to Events.Meta.
-	n.fsm.expect(m.id)
-	magic := metaMagic
+	n.fsm.expect(m.ID)
+	magic := storage.MetaMagic
 	if n.o.Gated != nil && n.o.Gated(name) {
-		magic = metaGated
+		magic = storage.MetaGated
 	}
 
 	// The library's future takes no context, so it is awaited on another goroutine.
@@ -236,19 +186,19 @@ func (n *Node) SaveMeta(ctx context.Context, name string, doc []byte) error {
 	propose := func(ctx context.Context) error {
 		var f raft.ApplyFuture
 		err := t.in.do(func(r *raft.Raft) raft.Future {
-			entry := raft.Log{Data: m.append(nil, magic)}
+			entry := raft.Log{Data: m.Append(nil, magic)}
 			f = r.ApplyLog(entry, 0)
 			return f
 		})
-		n.fsm.forget(m.id)
-		if err == nil && magic == metaGated {
+		n.fsm.forget(m.ID)
+		if err == nil && magic == storage.MetaGated {
 			err = n.logs.WaitDurable(ctx, f.Index()) // the library counts what is only written
 		}
 		done <- err
 		return nil
 	}
 	if !n.group.TryGo("meta", propose) {
-		n.fsm.forget(m.id)
+		n.fsm.forget(m.ID)
 		return n.notLeader()
 	}
 

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"testing"
@@ -10,24 +11,19 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/raftlogtest"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // stall holds every sync of a node's log until the returned gate is opened.
 func (c *cluster) stall(id string) *vfstest.Gate {
 	g := vfstest.NewGate()
-	stallLog(c.fault[id], g)
+	raftlogtest.StallLog(c.fault[id], g)
 	c.tb.Cleanup(g.Open)
 	return g
-}
-
-// stallLog makes syncs of segments wait; they keep the name under which they were prepared.
-func stallLog(f *vfstest.Faulty, g *vfstest.Gate) {
-	for _, dir := range []string{"commitlog", "rmq/prepared"} {
-		f.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/" + dir + "/*", Stall: g})
-	}
 }
 
 // copies is how many nodes have synced the log up to end.
@@ -42,10 +38,10 @@ func (c *cluster) copies(end int64) int {
 }
 
 // underGate runs a test with a gate on and off; broken says whether the promise is expected to be broken.
-func underGate(t *testing.T, off gate, test func(t *testing.T, c *cluster, broken bool)) {
+func underGate(t *testing.T, off gate.Gate, test func(t *testing.T, c *cluster, broken bool)) {
 	for _, broken := range []bool{false, true} {
 		t.Run(map[bool]string{false: "on", true: "off"}[broken], func(t *testing.T) {
-			g := &gates{}
+			g := &gate.Set{}
 			c := startCluster(t, engine.SyncFlush, 3, func(_ string, o *Options) {
 				o.gates, o.HeartbeatTimeout = g, calm
 				x := defaultTimes
@@ -53,7 +49,7 @@ func underGate(t *testing.T, off gate, test func(t *testing.T, c *cluster, broke
 				o.times = &x
 			})
 			if broken {
-				g.switchOff(off)
+				g.SwitchOff(off)
 			}
 			test(t, c, broken)
 		})
@@ -74,7 +70,7 @@ func long(broken bool) time.Duration {
 // does not when followers answer before they have synced.
 func TestGateFollower(t *testing.T) {
 	t.Parallel()
-	underGate(t, gateFollower, func(t *testing.T, c *cluster, broken bool) {
+	underGate(t, gate.Follower, func(t *testing.T, c *cluster, broken bool) {
 		lead := c.leader()
 		var stalls []*vfstest.Gate
 		for _, f := range c.followers() {
@@ -109,7 +105,7 @@ func TestGateFollower(t *testing.T) {
 // that it does when the leader tells the library's commit index as it is.
 func TestGateLeader(t *testing.T) {
 	t.Parallel()
-	underGate(t, gateLeader, func(t *testing.T, c *cluster, broken bool) {
+	underGate(t, gate.Leader, func(t *testing.T, c *cluster, broken bool) {
 		lead := c.leader()
 		fs := c.followers()
 		c.isolate(fs[1].o.SelfID, true)
@@ -138,7 +134,7 @@ func TestGateLeader(t *testing.T) {
 // it is not when entries which are no messages are not synced before they count.
 func TestGateInline(t *testing.T) {
 	t.Parallel()
-	underGate(t, gateInline, func(t *testing.T, c *cluster, broken bool) {
+	underGate(t, gate.Inline, func(t *testing.T, c *cluster, broken bool) {
 		lead := c.leader()
 		fs := c.followers()
 		c.isolate(fs[1].o.SelfID, true)
@@ -155,70 +151,6 @@ func TestGateInline(t *testing.T) {
 		g.Open()
 		c.isolate(fs[1].o.SelfID, false)
 	})
-}
-
-// Rule 4: proves that what is written in the place of a tail that was cut is not taken for durable because
-// the tail was, and that it would be if the cut did not lower what is.
-func TestGateTruncate(t *testing.T) {
-	t.Parallel()
-	for _, broken := range []bool{false, true} {
-		fault := vfstest.NewFaulty(vfstest.NewHeap())
-		o := small(fault, engine.SyncFlush)
-		o.gates = &gates{}
-		s := openLog(t, o)
-		lead(t, s, 1, 1, []byte("a"))
-		lead(t, s, 2, 1, []byte("b"))
-		require.NoError(t, s.WaitDurable(t.Context(), 2))
-		if broken {
-			o.gates.switchOff(gateTruncate)
-			s.DurableIndex()
-		}
-		require.NoError(t, s.DeleteRange(2, 2))
-		g := vfstest.NewGate()
-		stallLog(fault, g)
-		lead(t, s, 2, 2, []byte("c"))
-		ctx, cancel := context.WithTimeout(t.Context(), moment)
-		err := s.WaitDurable(ctx, 2)
-		cancel()
-		if broken {
-			require.NoError(t, err)
-			require.EqualValues(t, 2, s.DurableIndex())
-		} else {
-			require.Error(t, err, "durable without a sync")
-			require.EqualValues(t, 1, s.DurableIndex())
-		}
-		g.Open()
-		require.NoError(t, s.Close())
-	}
-}
-
-// Rule 5: proves that a snapshot stands for a log that is on disk, and that a power cut leaves it without
-// when it does not wait for that.
-func TestGateSnapshot(t *testing.T) {
-	t.Parallel()
-	for _, broken := range []bool{false, true} {
-		heap := vfstest.NewHeap()
-		o := small(heap, engine.AsyncFlush)
-		o.Engine.FlushInterval, o.Engine.FlushThorough = time.Hour, time.Hour
-		o.gates = &gates{}
-		if broken {
-			o.gates.switchOff(gateSnapshot)
-		}
-		s := openLog(t, o)
-		for i := range uint64(5) {
-			lead(t, s, i+1, 1, []byte("a"))
-		}
-		s.Commit(5)
-		snaps, err := OpenSnapshots(heap, s.dir, s)
-		require.NoError(t, err)
-		k, err := snaps.Create(1, 5, 1, raft.Configuration{}, 0, nil)
-		require.NoError(t, err)
-		require.NoError(t, k.Close())
-		end, ok := s.End(5)
-		require.True(t, ok)
-		require.Equal(t, broken, s.Engine().Flushed() < end, "flushed %d of %d", s.Engine().Flushed(), end)
-		require.NoError(t, s.Close())
-	}
 }
 
 // Hazard H4: proves that a leader whose disk hangs lets another one lead, and that it stops to speak as a
@@ -351,6 +283,6 @@ func TestSaveMetaMarksGated(t *testing.T) {
 		var l raft.Log
 		require.NoError(t, n.logs.GetLog(last, &l))
 		require.Contains(t, string(l.Data), name)
-		require.Equal(t, name == "offsets", gated(l.Data), name)
+		require.Equal(t, name == "offsets", bytes.HasPrefix(l.Data, []byte(storage.MetaGated)), name)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -22,6 +23,8 @@ import (
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/serverid"
 )
 
 // tracked is a log that knows what is committed, all of it, and so lets the library replay it while it starts.
@@ -38,7 +41,7 @@ const restartEnv = "RMQ_TEST_RESTART"
 func TestCommittedLogsAtStart(t *testing.T) {
 	if os.Getenv(restartEnv) != "" {
 		var entries uint64
-		var off gate
+		var off gate.Gate
 		_, err := fmt.Sscan(os.Getenv(restartEnv), &entries, &off)
 		require.NoError(t, err)
 		restartOver(t, entries, off)
@@ -47,9 +50,9 @@ func TestCommittedLogsAtStart(t *testing.T) {
 	const most = 128 * 64 // batches in the channel, entries in a batch
 	for _, c := range []struct {
 		entries uint64
-		off     gate
+		off     gate.Gate
 		started bool
-	}{{most + 200, 0, true}, {most, replayCommitted, true}, {most + 1, replayCommitted, false}} {
+	}{{most + 200, 0, true}, {most, gate.ReplayCommitted, true}, {most + 1, gate.ReplayCommitted, false}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
@@ -64,10 +67,10 @@ func TestCommittedLogsAtStart(t *testing.T) {
 
 // restartOver makes an instance over a log, in a bubble, where what can never go on is told from what is slow, says
 // whether it was made, and ends the process.
-func restartOver(t *testing.T, entries uint64, off gate) {
+func restartOver(t *testing.T, entries uint64, off gate.Gate) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &Node{o: Options{gates: &gates{}, Logger: slog.New(slog.DiscardHandler), HeartbeatTimeout: time.Hour}}
-		n.o.gates.switchOff(off)
+		n := &Node{o: Options{gates: &gate.Set{}, Logger: slog.New(slog.DiscardHandler), HeartbeatTimeout: time.Hour}}
+		n.o.gates.SwitchOff(off)
 		n.id.ID = "n0#1"
 		log := tracked{memory{raft.NewInmemStore()}}
 		for i := range entries {
@@ -109,10 +112,10 @@ func (c counter) Handle(_ context.Context, r slog.Record) error {
 // again refuses what comes after the snapshot again and again, for it believes that it still has the tail.
 func TestSnapshotOntoLongerLog(t *testing.T) {
 	t.Parallel()
-	for _, off := range []gate{0, freshInstance} {
+	for _, off := range []gate.Gate{0, gate.FreshInstance} {
 		t.Run(fmt.Sprint(off), func(t *testing.T) {
-			g := &gates{}
-			g.switchOff(off)
+			g := &gate.Set{}
+			g.SwitchOff(off)
 			var refused atomic.Int64
 			c := startCluster(t, engine.AsyncFlush, 3, func(id string, o *Options) {
 				expired(id, o)
@@ -140,7 +143,7 @@ func TestSnapshotOntoLongerLog(t *testing.T) {
 				require.NoError(t, err)
 				require.Less(t, last, n.instance.Load().raft.LastIndex(), "the library counts entries that are gone")
 				require.Less(t, n.Visible(), c.leader().Visible())
-				g.bits.Store(0) // the snapshot comes again
+				g.Reset() // the snapshot comes again
 			}
 			c.send("t", 0, "last")
 			c.same()
@@ -156,10 +159,10 @@ func TestSnapshotOntoLongerLog(t *testing.T) {
 // can; and that an instance which lives on refuses everything from then on, for it believes that it still has the tail.
 func TestRefusedAfterCut(t *testing.T) {
 	t.Parallel()
-	for _, off := range []gate{0, freshInstance} {
+	for _, off := range []gate.Gate{0, gate.FreshInstance} {
 		t.Run(fmt.Sprint(off), func(t *testing.T) {
-			g := &gates{}
-			g.switchOff(off)
+			g := &gate.Set{}
+			g.SwitchOff(off)
 			var refused atomic.Int64
 			c := startCluster(t, engine.AsyncFlush, 3, func(id string, o *Options) {
 				expired(id, o)
@@ -206,11 +209,16 @@ func TestOldSnapshot(t *testing.T) {
 		lead.DeleteExpired()
 		return f.logs.Start().Index > lead.logs.Start().Index+5 && lead.logs.Start().Index > 0
 	}, patience, 20*time.Millisecond)
-	x, err := lead.snaps.logStart(lead.logs.Start())
+	served, err := lead.snaps.List()
+	require.NoError(t, err)
+	x, r, err := lead.snaps.Open(served[0].ID)
+	require.NoError(t, err)
+	data, err := io.ReadAll(r)
 	require.NoError(t, err)
 	start, committed := f.logs.Start(), f.logs.Committed()
 	reply, err := f.install(t.Context(), hello{From: lead.id.ID}, &snapshotOffer{
-		Term: uint64(lead.Status().Epoch), Index: x.Index, IndexTerm: x.Term, Configuration: x.Config, ConfigurationIndex: x.ConfigIndex, Data: x.Data,
+		Term: uint64(lead.Status().Epoch), Index: x.Index, IndexTerm: x.Term,
+		Configuration: raft.EncodeConfiguration(x.Configuration), ConfigurationIndex: x.ConfigurationIndex, Data: data,
 	})
 	require.NoError(t, err)
 	require.True(t, reply.Success, "it needs no other one")
@@ -262,7 +270,7 @@ func TestExpiredQueueGoesOn(t *testing.T) {
 	c.stop(wiped)
 	c.wipe(wiped)
 	n := c.start(wiped)
-	require.Eventually(t, func() bool { return n.net.self() == memberID(wiped, 2) && n.mayVote() }, patience, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return n.net.self() == serverid.New(wiped, 2) && n.mayVote() }, patience, 5*time.Millisecond)
 	c.caughtUp()
 	c.stop(bare)
 	require.NoError(t, c.disks[bare].Remove("store/raft-"+bare+"/rmq/queues.journal"))
@@ -297,13 +305,11 @@ func TestSnapshotAheadOfLog(t *testing.T) {
 	c.send("t", 0, "second")
 	last := c.send("t", 0, "third")
 	require.Eventually(t, func() bool { // a snapshot has them
-		n.snaps.mu.Lock()
-		defer n.snaps.mu.Unlock()
-		end, ok := n.logs.End(n.snaps.list[0].Index)
+		end, ok := n.logs.End(n.snaps.Covered())
 		return ok && end >= last.Pos
 	}, patience, time.Millisecond)
 	c.stop(id)
-	dir := "store/raft-" + id + "/rmq/raft/" + snapshotDir
+	dir := "store/raft-" + id + "/rmq/raft/snapshots"
 	files, err := c.disks[id].ReadDir(dir)
 	require.NoError(t, err)
 	for _, f := range files {
@@ -316,7 +322,7 @@ func TestSnapshotAheadOfLog(t *testing.T) {
 	}
 	c.disks[id] = old
 	n = c.start(id)
-	require.Eventually(t, func() bool { return n.net.self() == memberID(id, 2) && n.mayVote() }, patience, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return n.net.self() == serverid.New(id, 2) && n.mayVote() }, patience, 5*time.Millisecond)
 	c.send("t", 0, "last")
 	c.same()
 }

@@ -21,6 +21,8 @@ import (
 	lab "rmq/internal/lab/cluster"
 	"rmq/internal/run"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/serverid"
 )
 
 // memory is a log in memory behind the transport: entries travel as their data.
@@ -53,12 +55,12 @@ func (memory) WaitDurable(context.Context, uint64) error { return nil }
 func (memory) Positions() (int64, int64)                 { return 0, 0 }
 
 // end is a network of one node of a test.
-func end(t *testing.T, name string, log frames, g *gates) (*network, string) {
+func end(t *testing.T, name string, log frames, g *gate.Set) (*network, string) {
 	t.Helper()
 	return endAt(t, "127.0.0.1:0", name, log, g)
 }
 
-func endAt(t *testing.T, addr, name string, log frames, g *gates) (*network, string) {
+func endAt(t *testing.T, addr, name string, log frames, g *gate.Set) (*network, string) {
 	t.Helper()
 	ln, err := net.Listen("tcp", addr)
 	require.NoError(t, err)
@@ -70,7 +72,7 @@ func endAt(t *testing.T, addr, name string, log frames, g *gates) (*network, str
 		MayLead: func(_, _ uint64) error { return nil },
 		Lost:    func(raft.ServerID) {}, Met: func() {}, gates: g, hops: &replication.HopTimers{},
 	})
-	n.setID(memberID(name, 1))
+	n.setID(serverid.New(name, 1))
 	n.start()
 	t.Cleanup(func() { require.NoError(t, n.close()) })
 	return n, ln.Addr().String()
@@ -119,10 +121,10 @@ func follower(t *testing.T, n *network, m memory, fsm raft.FSM, leader string) *
 // both it applies them.
 func TestUnverifiedSuffix(t *testing.T) {
 	t.Parallel()
-	for _, off := range []gate{0, clampSend, clampReceive, clampSend | clampReceive} {
+	for _, off := range []gate.Gate{0, gate.ClampSend, gate.ClampReceive, gate.ClampSend | gate.ClampReceive} {
 		t.Run(fmt.Sprint(off), func(t *testing.T) {
-			g := &gates{}
-			g.switchOff(off)
+			g := &gate.Set{}
+			g.SwitchOff(off)
 			stale := memory{raft.NewInmemStore()}
 			for i := uint64(1); i <= 20; i++ {
 				require.NoError(t, stale.StoreLog(&raft.Log{Index: i, Term: 1, Data: []byte(fmt.Sprint("old ", i))}))
@@ -145,7 +147,7 @@ func TestUnverifiedSuffix(t *testing.T) {
 			}
 			send(&raft.AppendEntriesRequest{PrevLogEntry: 10, PrevLogTerm: 1, LeaderCommitIndex: 15})
 			want := 10
-			if off == clampSend|clampReceive {
+			if off == gate.ClampSend|gate.ClampReceive {
 				want = 15 // five of them are not what the leader has committed
 			}
 			require.Eventually(t, func() bool { return len(fsm.list()) >= want }, patience, time.Millisecond)
@@ -171,10 +173,10 @@ func TestUnverifiedSuffix(t *testing.T) {
 // answers.
 func TestPipelineFailsForward(t *testing.T) {
 	t.Parallel()
-	for _, off := range []gate{0, failForward} {
+	for _, off := range []gate.Gate{0, gate.FailForward} {
 		t.Run(fmt.Sprint(off), func(t *testing.T) {
-			g := &gates{}
-			g.switchOff(off)
+			g := &gate.Set{}
+			g.SwitchOff(off)
 			log := memory{raft.NewInmemStore()}
 			leader, _ := end(t, "n0", log, g)
 			f, addr := end(t, "n1", log, g)
@@ -233,7 +235,7 @@ func TestPipelineFailsForward(t *testing.T) {
 // wait twice as long, up to ten seconds, after the peer is back. The end of the instance ends the wait.
 func TestAppendWaitsForPeer(t *testing.T) {
 	t.Parallel()
-	log, g := memory{raft.NewInmemStore()}, &gates{}
+	log, g := memory{raft.NewInmemStore()}, &gate.Set{}
 	leader, _ := end(t, "n0", log, g)
 	port, err := lab.FreePorts(t.Context(), 1)
 	require.NoError(t, err)
@@ -317,7 +319,7 @@ func (f *flaky) StoreLogs(logs []*raft.Log) error {
 // faults stop.
 func TestFlakyFollower(t *testing.T) {
 	t.Parallel()
-	g := &gates{}
+	g := &gate.Set{}
 	stores := []*flaky{{memory: memory{raft.NewInmemStore()}}, {memory: memory{raft.NewInmemStore()}}, {memory: memory{raft.NewInmemStore()}}}
 	var conf raft.Configuration
 	var nets []*network
@@ -386,10 +388,10 @@ func TestManyEntriesAtStart(t *testing.T) {
 // started again, and that it would refuse for good otherwise.
 func TestStuckTransfer(t *testing.T) {
 	t.Parallel()
-	for _, off := range []gate{0, restartStuck} {
+	for _, off := range []gate.Gate{0, gate.RestartStuck} {
 		t.Run(fmt.Sprint(off), func(t *testing.T) {
-			g := &gates{}
-			g.switchOff(off)
+			g := &gate.Set{}
+			g.SwitchOff(off)
 			c := startCluster(t, engine.AsyncFlush, 1, func(_ string, o *Options) { o.gates, o.HeartbeatTimeout = g, 50*time.Millisecond })
 			n := c.leader()
 			old := n.instance.Load()
@@ -551,7 +553,7 @@ func TestRequestOutlivesTransport(t *testing.T) {
 	for i := range uint64(entries) {
 		require.NoError(t, log.StoreLog(&raft.Log{Index: i + 1, Term: 1, Data: bytes.Repeat([]byte{byte('a' + i%26)}, 5000)}))
 	}
-	g := &gates{}
+	g := &gate.Set{}
 	leader, _ := end(t, "n0", log, g)
 	f, addr := end(t, "n1", memory{raft.NewInmemStore()}, g)
 	from := leader.attach()

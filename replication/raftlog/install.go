@@ -5,13 +5,16 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // install takes the snapshot of a leader whose log begins after the end of this one. The library must not
 // do it: a running instance does not forget what it had (hazard H6). It is stopped, the snapshot is put
 // where the next instance finds it, the log begins again after it, and that instance is started.
 func (n *Node) install(ctx context.Context, from hello, s *snapshotOffer) (snapshotReply, error) {
-	term, err := n.votes.GetUint64([]byte(keyCurrentTerm))
+	term, err := n.votes.GetUint64([]byte(storage.KeyCurrentTerm))
 	if err != nil {
 		term = 0 // none yet
 	}
@@ -20,7 +23,7 @@ func (n *Node) install(ctx context.Context, from hello, s *snapshotOffer) (snaps
 	}
 
 	restart := n.restartRaft
-	if n.o.gates.off(freshInstance) {
+	if n.o.gates.Off(gate.FreshInstance) {
 		restart = func(change func() error) error {
 			return change()
 		}

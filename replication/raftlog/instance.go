@@ -13,6 +13,8 @@ import (
 	"rmq/engine"
 	"rmq/internal/run"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // instance is one run of the library. It stays inside this package: its commit index runs ahead of what
@@ -108,7 +110,7 @@ func (n *Node) raftConfig() *raft.Config {
 	c.ShutdownOnRemove = false
 
 	// The engine keeps the committed entries, and the library hangs if it replays them (hazard H5).
-	c.RestoreCommittedLogs = n.o.gates.off(replayCommitted)
+	c.RestoreCommittedLogs = n.o.gates.Off(gate.ReplayCommitted)
 	// The library's compaction never runs: retention is the engine's.
 	c.TrailingLogs = 1 << 62
 	// The library takes no snapshots by itself: this package does, see snapshots.
@@ -122,8 +124,8 @@ func (n *Node) raftConfig() *raft.Config {
 // timedLog is the log as the library writes it. It saves a term before the entries of that term, and times the
 // writes. It implements [raft.LogStore].
 type timedLog struct {
-	*LogStore
-	votes *StableStore
+	*storage.LogStore
+	votes *storage.StableStore
 	took  *replication.HopTimer
 	// since is the time at which the running StoreLogs began, in nanoseconds since 1970; 0: none runs.
 	since *atomic.Int64
@@ -185,7 +187,7 @@ func (n *Node) startRaft() error {
 
 	follows := func(term uint64, beat func()) bool {
 		ran := false
-		n.votes.within(term, func() {
+		n.votes.Within(term, func() {
 			ran = r.State() == raft.Follower && r.CurrentTerm() == term
 			if ran {
 				beat()
@@ -460,4 +462,41 @@ func (p *proposer) current() *leadership {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.leadership
+}
+
+// patientLog is the log for an instance of raft. If raft cannot read an entry that it has counted, it ends the process,
+// with a trace and no advice. So patientLog waits for the repair instead. It implements [raft.LogStore].
+type patientLog struct {
+	timedLog
+	n *Node
+}
+
+func (l patientLog) GetLog(index uint64, log *raft.Log) error {
+	var waiting run.Seldom
+	for {
+		err := l.timedLog.GetLog(index, log)
+		if err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, engine.ErrClosed) {
+			return err
+		}
+		if waiting.Due("") {
+			l.n.o.Logger.Warn("raft waits for an entry that is corrupt or unreadable: check the disk, and start the other members", "error", err)
+		}
+		if !run.Sleep(l.n.group.Context(), storage.RepairPause, nil) {
+			// The node is closing: this instance applies nothing that is kept.
+			*log = raft.Log{
+				Index: index,
+				Term:  log.Term,
+				Type:  raft.LogNoop,
+			}
+			return nil
+		}
+	}
+}
+
+func (l patientLog) StoreLogs(logs []*raft.Log) error {
+	err := l.timedLog.StoreLogs(logs)
+	if err != nil && !l.n.o.gates.Off(gate.FreshInstance) {
+		l.n.group.TryGo("recount", l.n.recount)
+	}
+	return err
 }

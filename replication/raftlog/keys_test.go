@@ -19,6 +19,7 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/internal/sharedkey"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/serverid"
 )
 
 // lockedNetwork is one end that serves nothing but greetings.
@@ -33,7 +34,7 @@ func lockedNetwork(t *testing.T, name string, keys *sharedkey.Ring, log io.Write
 		Handle: func(context.Context, hello, kind, []byte) (any, error) { return nil, errNotReady },
 		Lost:   func(raft.ServerID) {}, Met: func() {}, hops: &replication.HopTimers{},
 	})
-	n.setID(memberID(name, 1))
+	n.setID(serverid.New(name, 1))
 	n.start()
 	t.Cleanup(func() { require.NoError(t, n.close()) })
 	return n
@@ -63,7 +64,7 @@ func TestKeys(t *testing.T) {
 		c, reply, err := a.dial(t.Context(), "b", b.o.Addr, laneControl)
 		if tc.want == nil {
 			require.NoError(t, err, name)
-			require.Equal(t, memberID("b", 1), reply.ID, name)
+			require.Equal(t, serverid.New("b", 1), reply.ID, name)
 			a.drop(c)
 			continue
 		}

@@ -2,10 +2,11 @@ package raftlog
 
 import (
 	"cmp"
-	"hash/crc64"
 	"io"
 	"net"
 	"time"
+
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // lineage describes a log in the first messages of a connection. Two origins decide whether the logs belong together.
@@ -24,7 +25,7 @@ type mark struct {
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
 	End   int64  `json:"end"`
-	Sum   uint64 `json:"sum,omitempty"` // [LogStore.Hash] of the entry; 0: it is the last before the log
+	Sum   uint64 `json:"sum,omitempty"` // [storage.LogStore.Hash] of the entry; 0: it is the last before the log
 }
 
 // kinship is the result of comparing two logs.
@@ -36,13 +37,8 @@ const (
 	unrelated
 )
 
-// markSearch bounds the search for an entry with content. Those of elections can be equal in unrelated logs.
-const markSearch = 64
-
-func markOf(h *Header) mark {
-	var b [HeaderBytes]byte
-	h.put(b[:])
-	return mark{Index: h.Index, Term: h.Term, End: h.End(), Sum: crc64.Checksum(b[:], hashTable)}
+func markOf(h *storage.Header) mark {
+	return mark{Index: h.Index, Term: h.Term, End: h.End(), Sum: storage.HashOf(h)}
 }
 
 // contradicts reports whether m has the lower index and yet comes later. In one log index, term and position grow together.
@@ -75,50 +71,12 @@ func (h *lineage) compare(other *lineage) kinship {
 	return undecided
 }
 
-// soundHeader returns the header of an entry, or nil if it is missing, corrupt or filled: those prove no difference.
-func (s *LogStore) soundHeader(index uint64) *Header {
-	e, err := s.entry(index)
-	if err != nil {
-		return nil
-	}
-	h, err := s.headerOnce(e.pos, e.end())
-	if err != nil || h == nil || h.Index != index || h.Filled {
-		return nil
-	}
-	return h
-}
-
-// recentContent returns the newest sound header of messages or a document up to the entry last, or nil.
-func (s *LogStore) recentContent(last uint64) *Header {
-	for back := range min(last, markSearch) {
-		if h := s.soundHeader(last - back); h != nil && (h.Type == FrameData || h.Type == FrameMeta) {
-			return h
-		}
-	}
-	return nil
-}
-
-// surelyCommitted is Committed without the entries in doubt, except those that a later frame shows as confirmed.
-func (s *LogStore) surelyCommitted() uint64 {
-	last := s.Committed()
-	doubted := s.doubted.Load()
-	if doubted == 0 || last < doubted {
-		return last
-	}
-	if h := s.recentContent(last); h != nil {
-		if confirmed, err := s.below(h.Hint); err == nil {
-			return max(confirmed, doubted-1)
-		}
-	}
-	return doubted - 1
-}
-
-// check compares the entry index of another log, which is committed there and has the hash sum, with this log.
-func (s *LogStore) check(index, sum uint64) kinship {
-	if sum == 0 || index > s.surelyCommitted() {
+// checkEntry compares the entry index of another log, which is committed there and has the hash sum, with this log.
+func checkEntry(s *storage.LogStore, index, sum uint64) kinship {
+	if sum == 0 || index > s.SurelyCommitted() {
 		return undecided
 	}
-	switch h := s.soundHeader(index); {
+	switch h := s.SoundHeader(index); {
 	case h == nil:
 		return undecided
 	case markOf(h).Sum == sum:
@@ -133,7 +91,7 @@ func (n *Node) lineage(read bool) *lineage {
 	if read && n.net.isOpen() {
 		start := n.logs.Start()
 		h.First = start.Index + 1
-		if header := n.logs.recentContent(n.logs.surelyCommitted()); header != nil {
+		if header := n.logs.RecentContent(n.logs.SurelyCommitted()); header != nil {
 			h.Mark = markOf(header)
 		} else if start.Index > 0 {
 			h.Mark = mark{Index: start.Index, Term: start.Term, End: start.Pos}
@@ -166,7 +124,7 @@ func (n *Node) compareOld(c net.Conn, mine *lineage) (kinship, error) {
 
 	// The end of its committed entries is not known, so step back further and further.
 	for index, step := min(mine.Mark.Index, peer.LastIndex), uint64(1); index >= mine.First; step *= 8 {
-		if h := n.logs.recentContent(index); h != nil {
+		if h := n.logs.RecentContent(index); h != nil {
 			index = h.Index
 		}
 		var theirs hashReply
@@ -174,7 +132,7 @@ func (n *Node) compareOld(c net.Conn, mine *lineage) (kinship, error) {
 			return undecided, err
 		}
 		if theirs.Known {
-			return n.logs.check(index, theirs.Sum), nil
+			return checkEntry(n.logs, index, theirs.Sum), nil
 		}
 		oldest := max(mine.First, theirs.First)
 		if index <= oldest {

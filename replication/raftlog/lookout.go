@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/internal/run"
+	"rmq/replication/raftlog/internal/serverid"
 )
 
 const (
@@ -76,7 +77,7 @@ func (n *Node) missing() (who []string, why string, majority bool) {
 			p := n.net.peer(s.ID, s.Address)
 			there = p.online()
 			if !there {
-				name := memberName(string(s.ID))
+				name := serverid.Name(string(s.ID))
 				who = append(who, fmt.Sprintf("%s at %s", name, s.Address))
 				if text := p.lastTrouble(); text != "" {
 					reasons = append(reasons, text)

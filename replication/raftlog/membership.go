@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/internal/run"
+	"rmq/replication/raftlog/internal/serverid"
 )
 
 const (
@@ -86,12 +87,12 @@ func (n *Node) look() (peerInfo, error) {
 		Peers:    n.o.Peers,
 	}
 	var err error
-	if s.LastIndex, s.LastTerm, err = n.last(); err != nil {
+	if s.LastIndex, s.LastTerm, err = n.snaps.Last(); err != nil {
 		return s, err
 	}
 
 	// The other node decides by the answer whether to campaign too, so this does not wait for the disk.
-	s.Term = n.votes.term()
+	s.Term = n.votes.Term()
 	_, s.Corrupt = n.Unrepaired()
 	s.Unfit = n.fitness.unfit(time.Now())
 	s.Fresh = s.LastIndex <= 1 && s.Term <= 1
@@ -113,26 +114,6 @@ func (n *Node) look() (peerInfo, error) {
 		n.mu.Unlock()
 	}
 	return s, nil
-}
-
-// last is the newest entry of the log, or of the snapshot that it follows.
-func (n *Node) last() (index, term uint64, err error) {
-	if index, err = n.logs.LastIndex(); err != nil {
-		return 0, 0, err
-	}
-	if index == 0 {
-		metas, err := n.snaps.List()
-		if err != nil || len(metas) == 0 {
-			return 0, 0, err
-		}
-		return metas[0].Index, metas[0].Term, nil
-	}
-
-	e, err := n.logs.entry(index)
-	if err != nil {
-		return 0, 0, err
-	}
-	return index, e.term, nil
 }
 
 // handle answers the requests of other nodes that are not raft's.
@@ -242,7 +223,7 @@ func (n *Node) correctName(ctx context.Context) {
 // listsOther reports whether a leader among others has another incarnation of id as a member.
 func listsOther(others map[string]*peerInfo, id string) bool {
 	other := func(m member) bool {
-		return memberName(m.ID) == memberName(id) && m.ID != id
+		return serverid.Name(m.ID) == serverid.Name(id) && m.ID != id
 	}
 	for _, s := range others {
 		if s.Leader == s.ID && slices.ContainsFunc(s.Servers, other) {
@@ -362,7 +343,7 @@ func (n *Node) askIn(mine peerInfo) (bool, error) {
 			continue
 		}
 		for _, m := range s.Servers {
-			if memberName(m.ID) == n.o.SelfID && incarnation(m.ID) > incarnation(n.id.ID) {
+			if serverid.Name(m.ID) == n.o.SelfID && serverid.Incarnation(m.ID) > serverid.Incarnation(n.id.ID) {
 				return false, n.outdated(m.ID)
 			}
 		}
@@ -386,7 +367,7 @@ func (n *Node) askAll(mine peerInfo) map[string]*peerInfo {
 	n.mu.Lock()
 	// The log may have members that are not in the file yet, or newer addresses.
 	for _, s := range n.config.Servers {
-		name := memberName(string(s.ID))
+		name := serverid.Name(string(s.ID))
 		addrs[name] = string(s.Address)
 	}
 	n.mu.Unlock()
@@ -477,7 +458,7 @@ func (n *Node) bootstrap(mine peerInfo, others map[string]*peerInfo) (bool, erro
 	if mine.LastIndex == 0 {
 		c := firstMembership(n.o.Peers)
 		conf := n.raftConfig()
-		conf.LocalID = raft.ServerID(memberID(n.o.SelfID, 1))
+		conf.LocalID = raft.ServerID(serverid.New(n.o.SelfID, 1))
 		logs := timedLog{
 			LogStore: n.logs,
 			votes:    n.votes,
@@ -489,7 +470,7 @@ func (n *Node) bootstrap(mine peerInfo, others map[string]*peerInfo) (bool, erro
 			return false, fmt.Errorf("start raft group %s: %w", n.o.Group, err)
 		}
 	}
-	return false, n.become(memberID(n.o.SelfID, 1))
+	return false, n.become(serverid.New(n.o.SelfID, 1))
 }
 
 // become takes an identity; the next attempt takes part under it.
@@ -517,11 +498,11 @@ func (n *Node) enterAnew(group *peerInfo) (bool, error) {
 	next := 1
 	known := false
 	for _, s := range group.Servers {
-		if memberName(s.ID) != n.o.SelfID {
+		if serverid.Name(s.ID) != n.o.SelfID {
 			continue
 		}
 		known = true
-		next = incarnation(s.ID)
+		next = serverid.Incarnation(s.ID)
 		if s.Voter {
 			next++
 		}
@@ -539,7 +520,7 @@ func (n *Node) enterAnew(group *peerInfo) (bool, error) {
 	if !known {
 		next = 2 // it may have been removed on the way in
 	}
-	return false, n.become(memberID(n.o.SelfID, next))
+	return false, n.become(serverid.New(n.o.SelfID, next))
 }
 
 // notice logs a difference between the peers in the file and those in the log. The log counts.
@@ -550,7 +531,7 @@ func (n *Node) notice() {
 
 	inLog := map[string]string{}
 	for _, s := range servers {
-		name := memberName(string(s.ID))
+		name := serverid.Name(string(s.ID))
 		inLog[name] = string(s.Address)
 	}
 	if !maps.Equal(inLog, n.o.Peers) {
@@ -592,17 +573,17 @@ func (n *Node) letIn(j join) error {
 	n.changing.Lock()
 	defer n.changing.Unlock()
 
-	name := memberName(j.ID)
+	name := serverid.Name(j.ID)
 	_, known := n.o.Peers[name]
 	for _, s := range t.in.servers() {
-		if memberName(string(s.ID)) != name {
+		if serverid.Name(string(s.ID)) != name {
 			continue
 		}
 		known = true
 		if string(s.ID) == j.ID {
 			return nil
 		}
-		if incarnation(string(s.ID)) > incarnation(j.ID) {
+		if serverid.Incarnation(string(s.ID)) > serverid.Incarnation(j.ID) {
 			return fmt.Errorf("%s is older than member %s: an older copy of its directory was put back",
 				j.ID, s.ID)
 		}
@@ -628,7 +609,7 @@ func (n *Node) letIn(j join) error {
 		}
 	}
 
-	if !known && !n.logs.members.returns(name) {
+	if !known && !n.logs.Members().Returns(name) {
 		return fmt.Errorf("%s is not a member of raft group %s: mqadmin raftPeer add", name, n.o.Group)
 	}
 	return n.change(t, func(r *raft.Raft) raft.Future {
@@ -660,14 +641,14 @@ func (n *Node) AddPeer(_ context.Context, id, addr string) error {
 	}
 	for _, s := range t.in.servers() {
 		switch {
-		case memberName(string(s.ID)) == id:
+		case serverid.Name(string(s.ID)) == id:
 			return fmt.Errorf("%s is a member already, as %s at %s", id, s.ID, s.Address)
 		case string(s.Address) == addr:
 			return fmt.Errorf("%s is the address of member %s", addr, s.ID)
 		}
 	}
 	return n.change(t, func(r *raft.Raft) raft.Future {
-		first := raft.ServerID(memberID(id, 1))
+		first := raft.ServerID(serverid.New(id, 1))
 		return r.AddNonvoter(first, raft.ServerAddress(addr), 0, changeTimeout)
 	})
 }
@@ -725,7 +706,7 @@ func (n *Node) RemovePeer(_ context.Context, id string) error {
 func (t *leadership) member(id string) (raft.Server, error) {
 	servers := t.in.servers()
 	for _, s := range servers {
-		if string(s.ID) == id || memberName(string(s.ID)) == id {
+		if string(s.ID) == id || serverid.Name(string(s.ID)) == id {
 			return s, nil
 		}
 	}
@@ -747,10 +728,10 @@ func (n *Node) lag(s raft.Server) (int64, bool) {
 func (n *Node) reinstate(t *leadership) {
 	for _, s := range t.in.servers() {
 		id := string(s.ID)
-		if s.Suffrage == raft.Voter || incarnation(id) < 2 {
+		if s.Suffrage == raft.Voter || serverid.Incarnation(id) < 2 {
 			continue
 		}
-		if !n.logs.members.voted(memberName(id)) {
+		if !n.logs.Members().Voted(serverid.Name(id)) {
 			continue
 		}
 

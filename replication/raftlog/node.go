@@ -21,6 +21,9 @@ import (
 	"rmq/internal/sharedkey"
 	"rmq/internal/vfs"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // LossPolicy selects how a group goes on after every voter may have lost acknowledged messages.
@@ -75,7 +78,7 @@ type Options struct {
 	Secure func(ctx context.Context, conn net.Conn) (net.Conn, error)
 	BootID string // of the machine; "": read from the kernel
 
-	gates *gates
+	gates *gate.Set
 	times *times
 }
 
@@ -122,9 +125,9 @@ func (o *Options) EnsureDefaults() {
 	}
 
 	for _, name := range o.GatesOff {
-		o.gates = cmp.Or(o.gates, &gates{})
-		if g, err := parseGate(name); err == nil { // Validate complains
-			o.gates.switchOff(g)
+		o.gates = cmp.Or(o.gates, &gate.Set{})
+		if g, err := gate.Parse(name); err == nil { // Validate complains
+			o.gates.SwitchOff(g)
 		}
 	}
 
@@ -156,7 +159,7 @@ func (o *Options) Validate() error {
 		complain("preferredLeaderId %q is not among dLegerPeers %s", o.Preferred, peerList(o.Peers))
 	}
 	for _, name := range o.GatesOff {
-		if _, err := parseGate(name); err != nil {
+		if _, err := gate.Parse(name); err != nil {
 			errs = append(errs, err)
 		}
 	}
@@ -218,9 +221,9 @@ func peerList(peers map[string]string) string {
 type Node struct {
 	*engine.Store
 	o     Options
-	logs  *LogStore
-	votes *StableStore
-	snaps *SnapshotStore
+	logs  *storage.LogStore
+	votes *storage.StableStore
+	snaps *storage.SnapshotStore
 	id    identity
 	net   *network
 	fsm   *fsm
@@ -308,7 +311,7 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 	if err := n.identify(); err != nil {
 		return nil, err
 	}
-	n.replicas.saved = savedMembers(&n.o)
+	n.replicas.saved = storage.SavedMembers(n.o.Engine.FS, n.o.ownDir())
 	n.replicas.byName = map[string]*replica{}
 
 	// The node listens before its store opens, so that members which start together can repair each other. If it cannot,
@@ -367,7 +370,7 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 		Addr:         addr,
 		Client:       n.o.Client,
 		SegmentBytes: store.SegmentBytes,
-		Format:       frameVersion,
+		Format:       storage.FrameVersion,
 		Log:          logFrames{n},
 		Listener:     n.o.Listener,
 		Secure:       n.o.Secure,
@@ -401,7 +404,7 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 type logFrames struct{ n *Node }
 
 func (l logFrames) Frame(index, term uint64) (*engine.RawResult, error) {
-	return l.n.logs.borrowFrame(index, term)
+	return l.n.logs.BorrowFrame(index, term)
 }
 
 func (l logFrames) DurableIndex() uint64 {
@@ -535,7 +538,7 @@ func (n *Node) Status() replication.Status {
 	default:
 		st.Role = replication.Follower
 		st.Client = n.net.clientOf(leader)
-		st.Refilling = incarnation(st.ID) > 1 && !slices.ContainsFunc(servers, func(s raft.Server) bool {
+		st.Refilling = serverid.Incarnation(st.ID) > 1 && !slices.ContainsFunc(servers, func(s raft.Server) bool {
 			return string(s.ID) == st.ID && s.Suffrage == raft.Voter
 		})
 		st.Why = ""
@@ -596,7 +599,7 @@ func (n *Node) close() error {
 	}
 
 	// The library stops only after its StoreLogs, which waits for as long as the disk is full.
-	defer time.AfterFunc(n.o.times.drain, n.logs.endWrites).Stop()
+	defer time.AfterFunc(n.o.times.drain, n.logs.EndWrites).Stop()
 	n.prop.stop()
 	n.group.Cancel()
 	err := n.stopRaft()
@@ -615,4 +618,14 @@ func (n *Node) close() error {
 		err = n.id.closed()
 	}
 	return err
+}
+
+// Reigns implements [replication.Chronicle]. It lists the terms of all entries on this node, committed or not.
+// Each term costs a binary search in the index. It may fail if the log is cut meanwhile.
+func (n *Node) Reigns() ([]replication.Reign, error) {
+	rs, err := n.logs.Reigns()
+	if errors.Is(err, raft.ErrLogNotFound) {
+		err = fmt.Errorf("the log was truncated while its terms were read: ask again: %w", err)
+	}
+	return rs, err
 }

@@ -4,10 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"path"
 
 	"rmq/engine"
+	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // dir returns the directory of the node's files.
@@ -50,32 +51,32 @@ func (n *Node) identify() (err error) {
 // openStores opens the log, the snapshots and the vote of this node, and loads the newest snapshot. Where the files
 // show that the node has lost something that it promised, it records its amnesia before that evidence is overwritten.
 func (n *Node) openStores(ctx context.Context) (err error) {
-	logOptions := LogStoreOptions{
+	logOptions := storage.Options{
 		Engine: n.o.storeOptions(),
 		Logger: n.o.Logger,
-		gates:  n.o.gates,
-		lost:   n.forget,
+		Gates:  n.o.gates,
+		Lost:   n.forget,
 	}
 	if n.net != nil { // a seed has no peers yet
 		logOptions.Engine.Replicas = n.otherCopies
 	}
-	if n.logs, err = OpenLogStore(ctx, logOptions); err != nil {
+	if n.logs, err = storage.OpenLogStore(ctx, logOptions); err != nil {
 		return err
 	}
 	n.Store = n.logs.Engine()
 
-	n.snaps, err = OpenSnapshots(n.o.Engine.FS, n.o.ownDir(), n.logs)
+	n.snaps, err = storage.OpenSnapshots(n.o.Engine.FS, n.o.ownDir(), n.logs)
 	if err == nil {
 		err = n.checkIdentity()
 	}
 	if err == nil {
-		err = n.openVotes()
+		n.votes, err = storage.RecoverVotes(n.logs)
 	}
 	if err != nil {
 		return errors.Join(err, n.logs.Close())
 	}
 	if n.id.amnesia || n.id.Entering {
-		n.logs.doubted.Store(n.snaps.covered() + 1)
+		n.logs.Doubt(n.snaps.Covered() + 1)
 	}
 	n.resolved.Store(n.id.Resolved)
 	n.heir.Store(n.id.Heir)
@@ -97,64 +98,49 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 // checkIdentity compares the identity with the memberships in the log. A lost or older identity no longer shows whether
 // the node has forgotten, so it counts as amnesia.
 func (n *Node) checkIdentity() error {
-	_, last := n.logs.side.bounds()
+	_, last := n.logs.Bounds()
 	if last == 0 || last == 1 && n.id.ID == "" {
 		return nil // a new node, which writes the first entry before its identity
 	}
 
-	listed := memberID(n.o.SelfID, 1)
-	c, _, unknown := n.logs.members.asOf(last)
+	listed := serverid.New(n.o.SelfID, 1)
+	c, _, unknown := n.logs.Members().AsOf(last)
 	for _, s := range c.Servers {
-		if memberName(string(s.ID)) == n.o.SelfID {
+		if serverid.Name(string(s.ID)) == n.o.SelfID {
 			listed = string(s.ID)
 		}
 	}
 	switch {
-	case incarnation(n.id.ID) < incarnation(listed):
+	case serverid.Incarnation(n.id.ID) < serverid.Incarnation(listed):
 		n.id.ID = listed
-		return n.forget(n.id.file.name + " was corrupt, missing or older than the log")
+		return n.forget(n.id.file.Name + " was corrupt, missing or older than the log")
 	case unknown != nil:
 		return n.forget("no file has the membership of the raft group any more")
 	}
 	return nil
 }
 
-// openVotes opens the vote file. A node that may have lost a vote must not vote again under its identity.
-func (n *Node) openVotes() error {
-	fsys := n.o.Engine.FS
-	name := path.Join(n.o.ownDir(), voteName)
-	rec, err := loadVote(fsys, name)
-	// A term is on disk before any of its entries is stored. An empty log has the term of a snapshot, which is not.
-	logTerm := uint64(0)
-	if last, _ := n.logs.LastIndex(); last > 0 {
-		logTerm = n.logs.tailTerm
-	}
-
-	why := ""
-	switch {
-	case engine.IsDamage(err):
-		why = err.Error()
-	case err != nil:
-		return err
-	case rec.seq == 0:
-		why = name + " is missing or empty" // it is written before the identity
-	case rec.term < logTerm:
-		why = fmt.Sprintf("%s has term %d, and the log has entries of term %d", name, rec.term, logTerm)
-	}
-	if why != "" {
-		if err := n.forget(why); err != nil {
-			return err
-		}
-		rec.term = max(rec.term, logTerm)
-	}
-
-	if n.votes, err = newStable(fsys, name, rec); err != nil {
-		return err
-	}
-	n.votes.gates = n.o.gates
-	return nil
-}
-
 func (n *Node) closeStores() error {
 	return errors.Join(n.votes.Close(), n.logs.Close())
+}
+
+// CheckFiles verifies the files below rmq/raft on the disk. It rewrites those that are corrupt, missing or out of date:
+// the index from the log, the others from memory. It returns their number. After an error it still checks the rest.
+func (n *Node) CheckFiles() (repaired int, err error) {
+	n.checking.Lock()
+	defer n.checking.Unlock()
+	if n.group.Context().Err() != nil {
+		return 0, engine.ErrClosed
+	}
+
+	checks := append([]storage.Check{n.id.file.Check, n.origin.file.Check}, storage.Checks(n.logs, n.votes, n.snaps)...)
+	for _, check := range checks {
+		names, failed := check()
+		err = errors.Join(err, failed)
+		repaired += len(names)
+		for _, name := range names {
+			n.o.Logger.Warn("a corrupt file was rewritten, nothing is lost: check the disk", "path", name)
+		}
+	}
+	return repaired, err
 }

@@ -12,6 +12,8 @@ import (
 	"rmq/engine"
 	"rmq/internal/run"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // origin identifies the history of a raft group. Names, indexes and terms do not: a group that begins anew repeats them.
@@ -39,7 +41,7 @@ func (o origin) encode() []byte {
 
 // originStore has the origin of this node's log.
 type originStore struct {
-	file   *docFile
+	file   *storage.DocFile
 	saving sync.Mutex
 	known  atomic.Pointer[origin]
 	// searched is the first entry from which on a committed origin would be known; 0: there is no such entry.
@@ -55,9 +57,9 @@ func (s *originStore) get() origin {
 
 // load reads the file. It changes nothing.
 func (s *originStore) load(o *Options) error {
-	s.file = newDocFile(o.Engine.FS, o.ownDir(), originName)
+	s.file = storage.NewDocFile(o.Engine.FS, o.ownDir(), originName)
 	var saved origin
-	_, err := s.file.load(&saved)
+	_, err := s.file.Load(&saved)
 	if engine.IsDamage(err) {
 		o.Logger.Warn("raft origin is rebuilt from the log or another member", "error", err)
 		return nil
@@ -77,7 +79,7 @@ func (n *Node) setOrigin(o origin) {
 	s.known.Store(&o)
 	n.strangers.recheck(o.ID)
 	n.o.Logger.Info("raft origin", "group", n.o.Group, "origin", o.ID)
-	if err := s.file.save(o); err != nil {
+	if err := s.file.Save(o); err != nil {
 		n.o.Logger.Warn("cannot save the raft origin: the next start reads it from the log", "error", err)
 	}
 }
@@ -93,37 +95,22 @@ func (n *Node) applyOrigin(doc []byte, index uint64) {
 // searchOrigin looks for the origin in the committed entries after the newest snapshot. The library applies them only
 // once a leader has connected, which depends on the origin.
 func (n *Node) searchOrigin(hasSnapshot bool) {
-	from := n.snaps.covered() + 1
+	from := n.snaps.Covered() + 1
 	searched := from
 	if hasSnapshot {
 		searched = 1
 	}
-	for index, last := from, n.logs.surelyCommitted(); index <= last; index++ {
-		m, ok := n.logs.documentAt(index)
+	for index, last := from, n.logs.SurelyCommitted(); index <= last; index++ {
+		m, ok := n.logs.DocumentAt(index)
 		if !ok {
 			searched = index + 1
 		}
-		if m.name == originDoc {
-			n.applyOrigin(m.doc, index)
+		if m.Name == originDoc {
+			n.applyOrigin(m.Doc, index)
 			return
 		}
 	}
 	n.origin.searched.Store(searched)
-}
-
-// documentAt returns the document in an entry, if it has one. ok is false if that is unknown; nothing is repaired.
-func (s *LogStore) documentAt(index uint64) (m meta, ok bool) {
-	e, err := s.entry(index)
-	if err != nil || e.kind != FrameMeta {
-		return m, err == nil
-	}
-	r, err := s.readOnce(index, e)
-	if err != nil {
-		return m, false
-	}
-	defer r.Release()
-	m, ok, err = parseMeta(append([]byte(nil), Payload(r.Bytes)...))
-	return m, ok && err == nil
 }
 
 // seekOrigin runs until this node has an origin: that of another member with the same log, or a new one.
@@ -156,7 +143,7 @@ func (n *Node) allLackOrigin(ctx context.Context) bool {
 	}
 	all := true
 	for _, s := range in.servers() {
-		name := memberName(string(s.ID))
+		name := serverid.Name(string(s.ID))
 		if name == n.o.SelfID {
 			continue
 		}

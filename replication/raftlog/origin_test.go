@@ -12,6 +12,8 @@ import (
 	"rmq/engine"
 	"rmq/internal/vfs"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // sameOrigin waits until all nodes that run have one origin, and returns it.
@@ -31,25 +33,25 @@ func (c *cluster) sameOrigin() (id string) {
 
 // writeReleased gives a member a directory as older releases leave it: committed entries of one term, and no origin.
 // tail is appended and not committed.
-func (c *cluster) writeReleased(id, content string, term uint64, entries int, tail ...meta) {
+func (c *cluster) writeReleased(id, content string, term uint64, entries int, tail ...storage.Document) {
 	n := &Node{o: c.options(id)}
 	n.o.EnsureDefaults()
 	require.NoError(c.tb, n.identify())
 	require.NoError(c.tb, n.openStores(c.tb.Context()))
 	logs := []*raft.Log{{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(firstMembership(c.peers))}}
 	for i := range entries + len(tail) {
-		doc := meta{name: "topics", doc: []byte(content)}
+		doc := storage.Document{Name: "topics", Doc: []byte(content)}
 		if i >= entries {
 			doc = tail[i-entries]
 		}
-		logs = append(logs, &raft.Log{Index: uint64(i + 2), Term: term, Data: doc.append(nil, metaMagic)})
+		logs = append(logs, &raft.Log{Index: uint64(i + 2), Term: term, Data: doc.Append(nil, storage.MetaMagic)})
 	}
 	require.NoError(c.tb, n.logs.StoreLogs(logs))
 	n.logs.Commit(uint64(entries + 1))
-	require.NoError(c.tb, n.WaitDispatchedPos(c.tb.Context(), n.logs.commitPos.Load()))
-	require.NoError(c.tb, n.votes.SetUint64([]byte(keyCurrentTerm), term))
+	require.NoError(c.tb, n.WaitDispatchedPos(c.tb.Context(), n.logs.CommitMark().Load()))
+	require.NoError(c.tb, n.votes.SetUint64([]byte(storage.KeyCurrentTerm), term))
 	require.NoError(c.tb, n.votes.Settle())
-	require.NoError(c.tb, n.id.become(memberID(id, 1), &n.o))
+	require.NoError(c.tb, n.id.become(serverid.New(id, 1), &n.o))
 	require.NoError(c.tb, n.closeStores())
 }
 
@@ -66,7 +68,7 @@ func (c *cluster) requireStranger() {
 	for _, pair := range [][2]string{{"n0", "n2"}, {"n2", "n0"}} {
 		source := &replica{n: c.node(pair[0]), name: pair[1], addr: c.peers[pair[1]]}
 		require.Eventually(c.tb, func() bool { return len(source.n.strangers.current()) > 0 }, patience, time.Millisecond)
-		_, err := source.ReadAt(c.tb.Context(), 0, HeaderBytes)
+		_, err := source.ReadAt(c.tb.Context(), 0, storage.HeaderBytes)
 		require.ErrorContains(c.tb, err, "different origins")
 	}
 	c.kill("n1", false, 0)
@@ -124,7 +126,7 @@ func TestOriginNeverSplitsGroup(t *testing.T) {
 	c := newCluster(t, engine.SyncFlush, 3)
 	c.writeReleased("n0", "sound", 2, 20)
 	c.writeReleased("n1", "sound", 2, 5)
-	c.writeReleased("n2", "sound", 2, 20, meta{name: originDoc, doc: origin{ID: "uncommitted"}.encode()})
+	c.writeReleased("n2", "sound", 2, 20, storage.Document{Name: originDoc, Doc: origin{ID: "uncommitted"}.encode()})
 	c.start("n0")
 	c.start("n1")
 	c.send("t", 0, "without n2")
@@ -162,8 +164,8 @@ func TestCompareWithOlderRelease(t *testing.T) {
 	c := newCluster(t, engine.SyncFlush, 3)
 	c.adapt = calmly
 	c.writeReleased("n0", "sound", 2, 200)
-	c.writeReleased("n1", "sound", 2, 9, meta{name: "never committed"})
-	c.writeReleased("n2", "other", 2, 9, meta{name: "never committed"})
+	c.writeReleased("n1", "sound", 2, 9, storage.Document{Name: "never committed"})
+	c.writeReleased("n2", "other", 2, 9, storage.Document{Name: "never committed"})
 	n := c.start("n0")
 	for name, want := range map[string]kinship{"n1": related, "n2": unrelated} {
 		c.start(name)

@@ -12,6 +12,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/run"
+	"rmq/replication/raftlog/internal/serverid"
 )
 
 // slowConn is a connection on which every byte takes a while, in both directions.
@@ -127,7 +128,7 @@ func slowLinks(t *testing.T) (c *cluster, delays map[string]*atomic.Int64) {
 				return nil, err
 			}
 			return slowDown(conn, links, func() time.Duration {
-				return time.Duration(max(delays[id].Load(), delays[memberName(to)].Load()))
+				return time.Duration(max(delays[id].Load(), delays[serverid.Name(to)].Load()))
 			}), nil
 		}
 	}

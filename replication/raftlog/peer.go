@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/internal/host"
+	"rmq/replication/raftlog/internal/serverid"
 )
 
 // peer returns the peer of an id, and starts to keep its control connection.
@@ -50,7 +51,7 @@ type bufferedConn struct {
 
 // keep maintains the control connection until the peer is forgotten.
 func (p *peer) keep() error {
-	if memberName(string(p.id)) == p.net.o.Name && p.addr == p.net.o.Addr {
+	if serverid.Name(string(p.id)) == p.net.o.Name && p.addr == p.net.o.Addr {
 		// This is the node's own identity from before it lost its directory: a call would reach this very node.
 		<-p.ctx.Done()
 		return nil

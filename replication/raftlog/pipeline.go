@@ -16,6 +16,8 @@ import (
 	"rmq/engine"
 	"rmq/internal/background"
 	"rmq/internal/borrow"
+	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 const (
@@ -79,7 +81,7 @@ func (n *network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, er
 		g.bytes += int64(len(r.Bytes))
 		kind := e.Type
 		err = r.Use(func() {
-			if filled(r.Bytes) {
+			if storage.Filled(r.Bytes) {
 				kind = raft.LogCommand // whatever it was, the follower stores it verbatim
 			}
 		})
@@ -95,10 +97,10 @@ func (n *network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, er
 		})
 	}
 
-	if !n.o.gates.off(gateLeader) {
+	if !n.o.gates.Off(gate.Leader) {
 		w.commit = min(w.commit, n.o.Log.DurableIndex())
 	}
-	if !n.o.gates.off(clampSend) {
+	if !n.o.gates.Off(gate.ClampSend) {
 		w.clamp()
 	}
 
@@ -521,7 +523,7 @@ func (l *pipeline) decode() error {
 		} else {
 			l.p.answered(a, f.resp)
 			// After a refusal the appends in flight do not fit the follower's log either.
-			if !a.success && !l.t.net.o.gates.off(failForward) {
+			if !a.success && !l.t.net.o.gates.Off(gate.FailForward) {
 				l.fail()
 			}
 			if len(f.req.Entries) > 0 {

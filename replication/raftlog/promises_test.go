@@ -16,6 +16,8 @@ import (
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // These tests start a member twice, or end it in the middle, while it still has to keep a promise of before: see "Promises that a
@@ -260,7 +262,7 @@ func TestLeaderDiesWhileItLetsIn(t *testing.T) {
 }
 
 func named(c raft.Configuration, name string) (raft.Server, bool) {
-	return membership{Data: raft.EncodeConfiguration(c)}.named(name)
+	return serverid.Find(c.Servers, name)
 }
 
 // Proves that a table of any size leaves the group its leader: one that fits into a segment is kept, a longer one is refused.
@@ -269,8 +271,8 @@ func TestTablesOfAnySize(t *testing.T) {
 	c := startCluster(t, engine.AsyncFlush, 3, calmly)
 	lead := c.leader()
 	term := lead.Status().Epoch
-	limit := int(bodyLimit(lead.Store)) - len(metaMagic) - metaHeadBytes - len("offsets")
-	for _, size := range []int{0, limit - 1, limit, limit + 1, limit + HeaderBytes, limit + 1000, 3 * limit, 100 << 20} {
+	limit := int(storage.BodyLimit(lead.Store)) - len(storage.MetaMagic) - storage.MetaHeadBytes - len("offsets")
+	for _, size := range []int{0, limit - 1, limit, limit + 1, limit + storage.HeaderBytes, limit + 1000, 3 * limit, 100 << 20} {
 		err := lead.SaveMeta(t.Context(), "offsets", make([]byte, size))
 		if size <= limit {
 			require.NoError(t, err, "%d of %d bytes", size, limit)
@@ -297,6 +299,6 @@ func TestFailedSyncOutlivesRestarts(t *testing.T) {
 	c.stop(id)
 	c.disks[id].ForgetDirtyBelow("store/raft-" + id + "/commitlog")
 	n := c.start(id)
-	require.Eventually(t, func() bool { return n.net.self() == memberID(id, 2) && n.mayVote() }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return n.net.self() == serverid.New(id, 2) && n.mayVote() }, patience, time.Millisecond)
 	c.same()
 }

@@ -15,6 +15,7 @@ import (
 	"rmq/internal/gather"
 	"rmq/internal/run"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 const (
@@ -47,7 +48,7 @@ type proposer struct {
 
 	mu          sync.Mutex
 	leadership  *leadership // nil: this node does not lead
-	batches     []*Batch
+	batches     []*storage.Batch
 	queued      int64         // bytes in batches
 	inFlight    int           // appends that were proposed and not answered yet
 	outstanding int           // appends in flight and in the next batch, at the last commit
@@ -69,7 +70,7 @@ type leadership struct {
 }
 
 type proposal struct {
-	batch      *Batch
+	batch      *storage.Batch
 	future     raft.ApplyFuture
 	leadership *leadership
 	began      time.Time
@@ -198,7 +199,7 @@ func (p *proposer) take(as []*engine.Append) (n int, t *leadership, need int64, 
 		end := p.n.Appended() + p.queued + int64(len(a.Record))
 		// A record that is larger than the window is taken when nothing else is under way.
 		behind := end - p.n.Visible()
-		if behind > p.window && behind > int64(len(a.Record))+HeaderBytes {
+		if behind > p.window && behind > int64(len(a.Record))+storage.HeaderBytes {
 			return n, p.leadership, end - p.window, nil
 		}
 		if err := p.add(a); err != nil {
@@ -211,7 +212,7 @@ func (p *proposer) take(as []*engine.Append) (n int, t *leadership, need int64, 
 
 // add puts a into the newest batch, or a new one. Called with mu held.
 func (p *proposer) add(a *engine.Append) error {
-	var b *Batch
+	var b *storage.Batch
 	if k := len(p.batches); k > 0 {
 		last := p.batches[k-1]
 		if last.Bytes()+len(a.Record) <= batchBytes && last.Len() < batchMessages {
@@ -298,7 +299,7 @@ func (p *proposer) propose(ctx context.Context) error {
 
 // next takes the batch that is to be proposed now, if there is one. held is set if one waits for more appends, which
 // an overdue one does not.
-func (p *proposer) next(overdue bool) (_ *Batch, _ *leadership, held bool) {
+func (p *proposer) next(overdue bool) (_ *storage.Batch, _ *leadership, held bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.leadership == nil || len(p.batches) == 0 {
@@ -401,7 +402,7 @@ func (p *proposer) refusal(err error) error {
 }
 
 // refuse completes the appends of a batch that is not, and never will be, in the log.
-func (p *proposer) refuse(b *Batch, err error) {
+func (p *proposer) refuse(b *storage.Batch, err error) {
 	for _, a := range b.Abandon() {
 		a.Err = err
 		a.Done(a)

@@ -7,10 +7,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // Proves that many synchronous producers share two batches, and that few wait for nothing.
 func TestBatchIsHeld(t *testing.T) {
+	logs := newCluster(t, engine.AsyncFlush, 1).start("n0").logs
 	for name, c := range map[string]struct {
 		appends, bytes, inFlight, outstanding int
 		held                                  bool
@@ -22,8 +24,11 @@ func TestBatchIsHeld(t *testing.T) {
 		"half of them":              {appends: 32, inFlight: 2, outstanding: 64},
 		"full":                      {appends: 1, bytes: batchBytes, inFlight: 64},
 	} {
-		b := &Batch{as: make([]*engine.Append, c.appends), bytes: c.bytes}
-		p := proposer{batches: []*Batch{b}, inFlight: c.inFlight, outstanding: c.outstanding}
+		b := logs.Batch()
+		for range c.appends {
+			require.NoError(t, b.Add(&engine.Append{Record: record("t", 0, make([]byte, c.bytes)), Done: func(*engine.Append) {}}))
+		}
+		p := proposer{batches: []*storage.Batch{b}, inFlight: c.inFlight, outstanding: c.outstanding}
 		require.Equal(t, c.held, p.held(), name)
 	}
 }

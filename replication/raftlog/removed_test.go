@@ -10,6 +10,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/run"
+	"rmq/replication/raftlog/internal/serverid"
 )
 
 // Proves that a member which is removed while it is away is not called for ever: the library sends it what removes it,
@@ -18,7 +19,7 @@ func TestRemovedWhileAway(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, engine.SyncFlush, 3, calmly)
 	away := c.followers()[0].o.SelfID
-	id, addr := raft.ServerID(memberID(away, 1)), raft.ServerAddress(c.peers[away])
+	id, addr := raft.ServerID(serverid.New(away, 1)), raft.ServerAddress(c.peers[away])
 	c.kill(away, false, 1)
 	lead := c.leader()
 	require.NoError(t, lead.RemovePeer(t.Context(), away))

@@ -26,6 +26,8 @@ import (
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/message"
+	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 const mendSegment = 64 << 10
@@ -226,7 +228,7 @@ func TestRepairAtStart(t *testing.T) {
 		c.everything(n, sent)
 		require.NoError(t, n.Repair(t.Context(), 0, int(end)))
 		require.Equal(t, sound, c.log(id, end), id)
-		require.Equal(t, memberID(id, 1), n.net.self())
+		require.Equal(t, serverid.New(id, 1), n.net.self())
 	}
 }
 
@@ -236,7 +238,7 @@ func TestLostTail(t *testing.T) {
 	t.Parallel()
 	for name, lose := range map[string]func(c *cluster, id string, from, to int64){
 		"flipped": func(c *cluster, id string, from, _ int64) { c.rot(id, from+100, 1) },
-		"zeroed":  func(c *cluster, id string, from, to int64) { c.zero(id, from-HeaderBytes, to) },
+		"zeroed":  func(c *cluster, id string, from, to int64) { c.zero(id, from-storage.HeaderBytes, to) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -301,7 +303,7 @@ func TestAllLoseTails(t *testing.T) {
 		c.stop(id)
 	}
 	for i, id := range c.ids {
-		pos := at[55+i].Pos - HeaderBytes
+		pos := at[55+i].Pos - storage.HeaderBytes
 		c.zero(id, pos, pos-pos%mendSegment+mendSegment)
 	}
 	c.startTogether()
@@ -338,7 +340,7 @@ func TestLastFrameCorruptEverywhere(t *testing.T) {
 				c.stop(n.o.SelfID)
 			}
 			for i := range c.ids {
-				tc.spoil(c, i, last.Pos-HeaderBytes, last.Pos+int64(len(batch)))
+				tc.spoil(c, i, last.Pos-storage.HeaderBytes, last.Pos+int64(len(batch)))
 			}
 
 			c.startAll()
@@ -361,10 +363,10 @@ func TestLaggingMemberNamesLoss(t *testing.T) {
 	c.send("t", 0, "acked by two")
 	end := c.leader().Written()
 	for _, id := range c.ids {
-		lost := at[58].Pos - HeaderBytes
+		lost := at[58].Pos - storage.HeaderBytes
 		if id != lagging {
 			c.stop(id)
-			lost = at[57].Pos - HeaderBytes
+			lost = at[57].Pos - storage.HeaderBytes
 		}
 		c.zero(id, lost, lost-lost%mendSegment+mendSegment)
 	}
@@ -379,7 +381,7 @@ func TestLaggingMemberNamesLoss(t *testing.T) {
 	c.send("t", 0, "after")
 	named := regexp.MustCompile(`in this range are lost" from=(\d+) to=(\d+)`).FindStringSubmatch(said.String())
 	require.NotNil(t, named, said.String())
-	require.Equal(t, fmt.Sprint(at[58].Pos-HeaderBytes), named[1])
+	require.Equal(t, fmt.Sprint(at[58].Pos-storage.HeaderBytes), named[1])
 	to, err := strconv.ParseInt(named[2], 10, 64)
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, to, end)
@@ -393,11 +395,11 @@ func TestRepairFromShorterLog(t *testing.T) {
 		c.stop(id)
 	}
 	last := len(at) - 1
-	frame := func(i int) int64 { return at[i].Pos - HeaderBytes }
+	frame := func(i int) int64 { return at[i].Pos - storage.HeaderBytes }
 	for _, id := range c.ids[1:] {
 		c.zero(id, frame(last-1), frame(last)-frame(last)%mendSegment+mendSegment)
 	}
-	c.zero(c.ids[0], frame(last-2), frame(last-1)+HeaderBytes)
+	c.zero(c.ids[0], frame(last-2), frame(last-1)+storage.HeaderBytes)
 	c.startTogether()
 	c.send("t", 0, "after")
 	c.everything(c.leader(), append(sent, "after"))
@@ -440,7 +442,7 @@ func TestEmptyMemberIsNotAwaited(t *testing.T) {
 	}
 	c.wipe(c.ids[2])
 	empty := c.start(c.ids[2])
-	b, err := empty.readLog(empty.logs.engine.Options(), bytesQuery{Pos: at[3].Pos, Bytes: 100})
+	b, err := empty.readLog(empty.logs.Engine().Options(), bytesQuery{Pos: at[3].Pos, Bytes: 100})
 	require.NoError(t, err)
 	require.Len(t, b, committedBytes+100)
 
@@ -489,7 +491,7 @@ func TestFilledFramesReturn(t *testing.T) {
 func TestLostChangeOfTerm(t *testing.T) {
 	t.Parallel()
 	c, sent, _ := filledCluster(t, engine.SyncFlush)
-	from := c.send("t", 0, "lost").Pos - HeaderBytes
+	from := c.send("t", 0, "lost").Pos - storage.HeaderBytes
 	require.NoError(t, c.leader().SaveMeta(t.Context(), "topics", []byte("{}")))
 	old := c.leader().o.SelfID
 	c.stop(old)

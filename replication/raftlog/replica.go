@@ -18,6 +18,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/engine"
+	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // The members of a group are the engine's replicas: equal entries have equal bytes at equal positions on all of them.
@@ -73,7 +75,7 @@ func (n *Node) readLog(store engine.Options, q bytesQuery) ([]byte, error) {
 
 // lacks reports whether [from, to) is known to be outside the log.
 func (n *Node) lacks(from, to int64) bool {
-	return n.net.isOpen() && (from >= n.logs.engine.Written() || to <= n.logs.engine.Begin())
+	return n.net.isOpen() && (from >= n.logs.Engine().Written() || to <= n.logs.Engine().Begin())
 }
 
 // shown returns the position up to which the log is known to be committed; 0 while the store opens.
@@ -91,16 +93,6 @@ type replicaSet struct {
 	byName map[string]*replica
 }
 
-// savedMembers returns the newest membership in the members file, nil if that cannot be read.
-func savedMembers(o *Options) []raft.Server {
-	var list []membership
-	found, _ := newDocFile(o.Engine.FS, o.ownDir(), membersName).load(&list) // the log store reports corruption
-	if !found || len(list) == 0 {
-		return nil
-	}
-	return raft.DecodeConfiguration(list[len(list)-1].Data).Servers
-}
-
 // otherCopies is [engine.Options.Replicas]. Until the log has been read, any configured or saved peer may be a member.
 func (n *Node) otherCopies() []engine.Replica {
 	n.mu.Lock()
@@ -116,7 +108,7 @@ func (n *Node) otherCopies() []engine.Replica {
 		servers = set.saved
 	}
 	for _, s := range servers {
-		addrs[memberName(string(s.ID))] = string(s.Address)
+		addrs[serverid.Name(string(s.ID))] = string(s.Address)
 	}
 	delete(addrs, n.o.SelfID)
 
@@ -232,11 +224,11 @@ type framePart struct {
 
 // framePart answers a frameQuery, if this node's copy of the frame is sound.
 func (n *Node) framePart(q frameQuery) (framePart, error) {
-	e, err := n.logs.named(q.Index, q.Term)
+	e, err := n.logs.Named(q.Index, q.Term)
 	if err != nil {
 		return framePart{}, err
 	}
-	r, err := n.logs.readOnce(q.Index, e)
+	r, err := n.logs.ReadOnce(q.Index, e)
 	if err != nil {
 		return framePart{}, err
 	}
@@ -257,18 +249,18 @@ func (r *replica) readByFrames(ctx context.Context, pos int64, n int) ([]byte, e
 		return nil, errOldPeer
 	}
 	logs := r.n.logs
-	b, err := engine.ReadSegments(logs.engine.Options(), pos, n)
-	if err != nil && !isCorrupt(err) || b == nil {
+	b, err := engine.ReadSegments(logs.Engine().Options(), pos, n)
+	if err != nil && !storage.IsCorrupt(err) || b == nil {
 		return nil, err
 	}
-	before, err := logs.below(pos)
+	before, err := logs.Below(pos)
 	if err != nil {
 		return nil, err
 	}
 
 	for index := before + 1; ; index++ {
-		e, err := logs.entry(index)
-		if errors.Is(err, raft.ErrLogNotFound) || err == nil && e.pos >= pos+int64(n) {
+		e, err := logs.Entry(index)
+		if errors.Is(err, raft.ErrLogNotFound) || err == nil && e.Pos >= pos+int64(n) {
 			return b, nil
 		}
 		if err != nil {
@@ -276,21 +268,21 @@ func (r *replica) readByFrames(ctx context.Context, pos int64, n int) ([]byte, e
 		}
 
 		var frame []byte
-		if own, err := logs.readOnce(index, e); err == nil {
+		if own, err := logs.ReadOnce(index, e); err == nil {
 			frame = slices.Clone(own.Bytes)
 			own.Release()
 		} else if frame, err = r.fetchFrame(ctx, index, e); err != nil {
 			return nil, err
 		}
-		copy(b[max(e.pos-pos, 0):], frame[max(pos-e.pos, 0):])
+		copy(b[max(e.Pos-pos, 0):], frame[max(pos-e.Pos, 0):])
 	}
 }
 
 // fetchFrame requests the frame of e. The engine verifies it.
-func (r *replica) fetchFrame(ctx context.Context, index uint64, e entry) ([]byte, error) {
+func (r *replica) fetchFrame(ctx context.Context, index uint64, e storage.Entry) ([]byte, error) {
 	var frame []byte
-	for len(frame) < int(e.len) {
-		b, err := r.ask(ctx, kindFrame, frameQuery{index, e.term, len(frame)})
+	for len(frame) < int(e.Len) {
+		b, err := r.ask(ctx, kindFrame, frameQuery{index, e.Term, len(frame)})
 		if err != nil {
 			return nil, err
 		}
@@ -303,8 +295,8 @@ func (r *replica) fetchFrame(ctx context.Context, index uint64, e entry) ([]byte
 			break
 		}
 	}
-	if len(frame) != int(e.len) {
-		return nil, fmt.Errorf("its entry %d has %d bytes instead of %d", index, len(frame), e.len)
+	if len(frame) != int(e.Len) {
+		return nil, fmt.Errorf("its entry %d has %d bytes instead of %d", index, len(frame), e.Len)
 	}
 	return frame, nil
 }

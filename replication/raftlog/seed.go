@@ -13,6 +13,8 @@ import (
 
 	"rmq/engine"
 	"rmq/message"
+	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // A group can begin with messages. One member, the seed, has them in its log; the others start empty.
@@ -34,9 +36,9 @@ const (
 // Seed writes the directory of the first member of a new group. Not for concurrent use.
 type Seed struct {
 	n      *Node
-	header Header // of the frame that is being filled
-	frame  []byte // empty between two frames
-	end    int64  // of the last frame that was written
+	header storage.Header // of the frame that is being filled
+	frame  []byte         // empty between two frames
+	end    int64          // of the last frame that was written
 }
 
 // OpenSeed creates the directory of the member o.SelfID. Its log begins at the first segment from position from on.
@@ -54,7 +56,7 @@ func OpenSeed(ctx context.Context, o Options, from int64) (*Seed, error) {
 		return nil, err
 	}
 
-	s := &Seed{n: n, header: Header{Index: seedStart}}
+	s := &Seed{n: n, header: storage.Header{Index: seedStart}}
 	if err := s.begin(ctx, from); err != nil {
 		return nil, errors.Join(err, n.closeStores())
 	}
@@ -65,7 +67,7 @@ func OpenSeed(ctx context.Context, o Options, from int64) (*Seed, error) {
 // of queues without messages.
 func (s *Seed) begin(ctx context.Context, from int64) error {
 	n := s.n
-	if last, _, err := n.last(); err != nil || last > 0 {
+	if last, _, err := n.snaps.Last(); err != nil || last > 0 {
 		return cmp.Or(err, fmt.Errorf("%s has a log already", n.o.dir()))
 	}
 	segment := n.Options().SegmentBytes
@@ -75,7 +77,7 @@ func (s *Seed) begin(ctx context.Context, from int64) error {
 	if err != nil {
 		return err
 	}
-	data, err := n.snaps.envelope(s.end, body)
+	data, err := n.snaps.Envelope(s.end, body)
 	if err != nil {
 		return err
 	}
@@ -90,7 +92,7 @@ func (s *Seed) begin(ctx context.Context, from int64) error {
 func firstMembership(peers map[string]string) (c raft.Configuration) {
 	for name, addr := range peers {
 		c.Servers = append(c.Servers, raft.Server{
-			ID:      raft.ServerID(memberID(name, 1)),
+			ID:      raft.ServerID(serverid.New(name, 1)),
 			Address: raft.ServerAddress(addr),
 		})
 	}
@@ -100,7 +102,7 @@ func firstMembership(peers map[string]string) (c raft.Configuration) {
 
 // Add appends one record with the given queue offset and store time, and returns its position.
 func (s *Seed) Add(rec []byte, queueOffset, storeMillis int64) (pos int64, err error) {
-	if limit := bodyLimit(s.n.Store); int64(len(rec)) > limit {
+	if limit := storage.BodyLimit(s.n.Store); int64(len(rec)) > limit {
 		return 0, &engine.TooLargeError{Size: int64(len(rec)), Limit: limit}
 	}
 
@@ -112,7 +114,7 @@ func (s *Seed) Add(rec []byte, queueOffset, storeMillis int64) (pos int64, err e
 		}
 	}
 	if len(s.frame) == 0 {
-		s.beginFrame(HeaderBytes + len(rec))
+		s.beginFrame(storage.HeaderBytes + len(rec))
 	}
 
 	at := len(s.frame)
@@ -126,7 +128,7 @@ func (s *Seed) Add(rec []byte, queueOffset, storeMillis int64) (pos int64, err e
 // fits reports whether a frame at pos leaves room for a blank in its segment.
 func (s *Seed) fits(pos int64, size int) bool {
 	segment := s.n.Options().SegmentBytes
-	return pos%segment+int64(size)+blankBytes <= segment
+	return pos%segment+int64(size)+storage.BlankBytes <= segment
 }
 
 // beginFrame begins the next frame, which has at least size bytes.
@@ -136,14 +138,14 @@ func (s *Seed) beginFrame(size int) {
 		segment := s.n.Options().SegmentBytes
 		pos += segment - pos%segment
 	}
-	s.header = Header{
-		Type:     FrameData,
+	s.header = storage.Header{
+		Type:     storage.FrameData,
 		Index:    s.header.Index + 1,
 		Term:     seedTerm,
 		PrevTerm: seedTerm,
 		Pos:      pos,
 	}
-	s.frame = append(s.frame, make([]byte, HeaderBytes)...)
+	s.frame = append(s.frame, make([]byte, storage.HeaderBytes)...)
 }
 
 // EndFrame writes the records that were added, and returns the end of the log. A scan can begin there.
@@ -152,7 +154,7 @@ func (s *Seed) EndFrame() (end int64, err error) {
 		return s.end, nil
 	}
 	h := &s.header
-	h.seal(s.frame, h.Pos)
+	h.Seal(s.frame, h.Pos)
 	entry := &raft.Log{
 		Index: h.Index,
 		Term:  seedTerm,
@@ -186,17 +188,17 @@ func (s *Seed) Finish(ctx context.Context, empty []engine.QueueOffset) error {
 	}
 
 	// Each seed begins a history of its own, even if two are made of one source.
-	doc := meta{name: originDoc, doc: newOrigin().encode()}
+	doc := storage.Document{Name: originDoc, Doc: newOrigin().encode()}
 	entry := &raft.Log{
 		Index: s.header.Index + 1,
 		Term:  seedTerm,
 		Type:  raft.LogCommand,
-		Data:  doc.append(nil, metaMagic),
+		Data:  doc.Append(nil, storage.MetaMagic),
 	}
 	if err := n.logs.StoreLog(entry); err != nil {
 		return err
 	}
-	n.applyOrigin(doc.doc, entry.Index)
+	n.applyOrigin(doc.Doc, entry.Index)
 	n.logs.Commit(entry.Index)
 
 	members := &raft.Log{
@@ -207,9 +209,9 @@ func (s *Seed) Finish(ctx context.Context, empty []engine.QueueOffset) error {
 	}
 	return errors.Join(
 		n.logs.StoreLog(members),
-		n.votes.SetUint64([]byte(keyCurrentTerm), seedTerm),
+		n.votes.SetUint64([]byte(storage.KeyCurrentTerm), seedTerm),
 		n.votes.Settle(),
-		n.id.become(memberID(n.o.SelfID, 1), &n.o),
+		n.id.become(serverid.New(n.o.SelfID, 1), &n.o),
 		n.id.closed(),
 	)
 }
@@ -242,7 +244,7 @@ func (n *Node) joinSeed(seed *peerInfo, others map[string]*peerInfo) (bool, erro
 	}
 
 	self := member{
-		ID:    memberID(n.o.SelfID, 1),
+		ID:    serverid.New(n.o.SelfID, 1),
 		Addr:  n.o.Peers[n.o.SelfID],
 		Voter: true,
 	}

@@ -19,6 +19,9 @@ import (
 	"rmq/internal/run"
 	"rmq/internal/sharedkey"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // accept serves connections until the network closes.
@@ -144,7 +147,7 @@ func (n *network) welcome(c net.Conn, r *bufio.Reader) (hello, error) {
 		reply.Bytes = true
 		reply.Refused, reply.Early = n.refusal(&h)
 		// A stranger may also have other incarnations in its membership, and its origin is the better explanation.
-		addressed := h.Group == n.o.Group && h.Name != n.o.Name && memberName(h.To) == n.o.Name
+		addressed := h.Group == n.o.Group && h.Name != n.o.Name && serverid.Name(h.To) == n.o.Name
 		if n.o.Screen != nil && (addressed || reply.Refused == "") {
 			n.o.Screen.screenCaller(c, &h, &reply)
 		}
@@ -280,8 +283,8 @@ func (n *network) take(
 	}
 	for _, e := range w.entries {
 		// The log verifies the frames of commands. Of the others it gets only the payload, see request.
-		if e.kind != raft.LogCommand && len(e.frame) >= HeaderBytes {
-			if _, err := ParseFrame(e.frame); err != nil {
+		if e.kind != raft.LogCommand && len(e.frame) >= storage.HeaderBytes {
+			if _, err := storage.ParseFrame(e.frame); err != nil {
 				return nil, fmt.Errorf("entry %d: %w", e.index, err)
 			}
 		}
@@ -303,7 +306,7 @@ func (n *network) take(
 
 // request converts an append from the wire into the library's request.
 func (n *network) request(w *appendRequest, h hello) *raft.AppendEntriesRequest {
-	if !n.o.gates.off(clampReceive) {
+	if !n.o.gates.Off(gate.ClampReceive) {
 		w.clamp()
 	}
 	q := &raft.AppendEntriesRequest{
@@ -323,8 +326,8 @@ func (n *network) request(w *appendRequest, h hello) *raft.AppendEntriesRequest 
 				Type:  e.kind,
 				Data:  e.frame,
 			}
-			if e.kind != raft.LogCommand && len(e.frame) >= HeaderBytes {
-				logs[i].Data = Payload(e.frame) // the library reads it; the log makes the same frame of it
+			if e.kind != raft.LogCommand && len(e.frame) >= storage.HeaderBytes {
+				logs[i].Data = storage.Payload(e.frame) // the library reads it; the log makes the same frame of it
 			}
 			q.Entries[i] = &logs[i]
 		}
@@ -407,7 +410,7 @@ func (n *network) settle(ctx context.Context, q *pendingAnswer, b []byte) ([]byt
 
 	// The leader counts a success towards the commit, so the entries must be durable here first.
 	stored := time.Now()
-	if resp.Success && q.last > 0 && !n.o.gates.off(gateFollower) {
+	if resp.Success && q.last > 0 && !n.o.gates.Off(gate.Follower) {
 		if err := n.o.Log.WaitDurable(ctx, q.last); err != nil {
 			return b, fmt.Errorf("entry %d does not become durable: %w", q.last, err)
 		}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"rmq/replication/raftlog/internal/serverid"
 )
 
 // Commits also stop while the library waits for a disk at one of the nodes. So a link is blamed only if a large message
@@ -124,7 +126,7 @@ func (n *Node) linksCarry(ctx context.Context) bool {
 func (n *Node) giveWay(starved []voter, majority int) {
 	var names []string
 	for _, v := range starved {
-		names = append(names, fmt.Sprintf("%s at %s", memberName(string(v.ID)), v.Address))
+		names = append(names, fmt.Sprintf("%s at %s", serverid.Name(string(v.ID)), v.Address))
 	}
 	n.impair(&impairment{part: partLink, cut: true, why: "the link to " + strings.Join(names, " and to ") +
 		" passes heartbeats but no entries: check its MTU and firewall; this node resumes by itself"})

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"rmq/replication/raftlog/internal/serverid"
 )
 
 // A stranger has the name of a member and a log of another origin. Both ends check each new connection, so a stranger
@@ -109,7 +111,7 @@ func (n *Node) judge(c net.Conn, mine, theirs *lineage, read bool) kinship {
 	}
 	k := mine.compare(theirs)
 	if k == undecided && read && n.net.isOpen() {
-		k = n.logs.check(theirs.Mark.Index, theirs.Mark.Sum)
+		k = checkEntry(n.logs, theirs.Mark.Index, theirs.Mark.Sum)
 	}
 	return k
 }
@@ -135,7 +137,7 @@ func (n *Node) screenCaller(c net.Conn, h *hello, reply *helloReply) {
 
 // screenCallee returns an error if the response to this node's hello h comes from a stranger.
 func (n *Node) screenCallee(c net.Conn, h *hello, reply *helloReply) (err error) {
-	name := memberName(h.To)
+	name := serverid.Name(h.To)
 	mine, theirs := h.Lineage, reply.Lineage
 	k := undecided
 	switch {

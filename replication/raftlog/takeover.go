@@ -10,6 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 const (
@@ -105,7 +107,7 @@ func (n *Node) takeOver(ctx context.Context, in *instance, dead raft.ServerID) {
 	if replaced || in.raft.State() != raft.Follower {
 		return
 	}
-	voted, err := n.votes.GetUint64([]byte(keyLastVoteTerm))
+	voted, err := n.votes.GetUint64([]byte(storage.KeyLastVoteTerm))
 	if err == nil && voted > term {
 		return // this node has voted in a newer term
 	}
@@ -139,7 +141,7 @@ func (q candidateRank) wait() time.Duration {
 
 // rank queries the length of the other voters' logs, all at once, and returns this node's position.
 func (n *Node) rank(dead raft.ServerID) (q candidateRank) {
-	index, term, err := n.last()
+	index, term, err := n.snaps.Last()
 	if err != nil {
 		return q
 	}
@@ -317,9 +319,9 @@ func (n *Node) unstick(t *leadership) {
 	})
 }
 
-// restartStuck replaces an instance that refuses to apply though no transfer is under way.
+// gate.RestartStuck replaces an instance that refuses to apply though no transfer is under way.
 func (n *Node) restartStuck() {
-	if n.o.gates.off(restartStuck) {
+	if n.o.gates.Off(gate.RestartStuck) {
 		return
 	}
 	n.group.Go("restart raft", func(ctx context.Context) error {

@@ -20,6 +20,8 @@ import (
 	"rmq/internal/run"
 	"rmq/internal/sharedkey"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/serverid"
 )
 
 // frames is the part of the log that the transport uses.
@@ -79,7 +81,7 @@ type netOptions struct {
 	// Screen checks the log of each peer, also before Opened is closed; nil: any will do.
 	Screen screen
 
-	gates *gates
+	gates *gate.Set
 	hops  *replication.HopTimers
 }
 
@@ -182,7 +184,7 @@ func (n *network) self() string {
 func (n *network) named(name, addr string) *peer {
 	n.mu.Lock()
 	for id, p := range n.peers {
-		if memberName(string(id)) == name && p.addr == addr {
+		if serverid.Name(string(id)) == name && p.addr == addr {
 			n.mu.Unlock()
 			return p
 		}
@@ -309,16 +311,16 @@ func (n *network) refusal(h *hello) (why string, early bool) {
 	case h.Name == n.o.Name:
 		return fmt.Sprintf("%s has the id of the node that it calls, %s at %s: give each its own dLegerSelfId",
 			who, n.o.Name, n.o.Addr), false
-	case self == "" && h.To != n.o.Name && memberName(h.To) == n.o.Name:
+	case self == "" && h.To != n.o.Name && serverid.Name(h.To) == n.o.Name:
 		return fmt.Sprintf("%s calls %s, and %s at %s has no identity yet: "+
 			"it starts for the first time, or without its directory, and takes part once it has one",
 			who, h.To, n.o.Name, n.o.Addr), true
-	case memberName(h.To) == n.o.Name && h.To != n.o.Name && incarnation(h.To) < incarnation(self):
+	case serverid.Name(h.To) == n.o.Name && h.To != n.o.Name && serverid.Incarnation(h.To) < serverid.Incarnation(self):
 		run.Wake(n.misnamed)
 		return fmt.Sprintf("%s calls %s, and %s at %s is %s now, since it was started without its directory",
 			who, h.To, n.o.Name, n.o.Addr, self), true
 	case h.To != "" && h.To != n.o.Name && h.To != self:
-		if memberName(h.To) == n.o.Name {
+		if serverid.Name(h.To) == n.o.Name {
 			run.Wake(n.misnamed)
 		}
 		return fmt.Sprintf("%s calls %s, but at %s is %s", who, h.To, n.o.Addr, orName(self, n.o.Name)), false

@@ -100,7 +100,7 @@ func (n *Node) vitals() vitals {
 	return vitals{
 		Write:    n.disk.median(),
 		Stalled:  time.Duration(n.disk.stalled.Load()),
-		Vote:     time.Duration(n.votes.took.Load()),
+		Vote:     n.votes.SyncTime(),
 		Trip:     time.Duration(n.majorityTrip.Load()),
 		Received: n.net.received.Load(),
 		Unfit:    n.fitness.unfit(time.Now()),

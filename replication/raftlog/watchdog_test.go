@@ -1,6 +1,8 @@
 package raftlog
 
 import (
+	"errors"
+	"os"
 	"syscall"
 	"testing"
 	"time"
@@ -65,5 +67,45 @@ func TestLeaderWithFullDiskStops(t *testing.T) {
 	c.fault[full.o.SelfID].Clear()
 	c.start(full.o.SelfID)
 	c.send("t", 0, "after")
+	c.same()
+}
+
+// TestNearlyFullDisks proves that a group whose disks are all above the warning level refuses producers and nothing
+// else: offsets are committed, and when the leader dies another one leads.
+func TestNearlyFullDisks(t *testing.T) {
+	c := startCluster(t, engine.AsyncFlush, 3, func(id string, o *Options) {
+		quick(id, o)
+		o.Engine.Retention.Interval = 10 * time.Millisecond
+		o.Engine.Retention.ForceDisabled = true
+	})
+	for _, id := range c.ids {
+		ballast, err := c.disks[id].OpenFile("/ballast", os.O_RDWR|os.O_CREATE, 0o644)
+		require.NoError(t, err)
+		require.NoError(t, ballast.Allocate(0, 64<<20)) // a twentieth of it is room enough for all that follows
+		require.NoError(t, ballast.Close())
+		u, err := c.disks[id].Usage("/")
+		require.NoError(t, err)
+		c.disks[id].SetCapacity((u.Total - u.Free) * 100 / 95)
+	}
+	for _, id := range c.ids {
+		require.Eventually(t, func() bool { return c.node(id).Refusal() != nil }, patience, time.Millisecond)
+	}
+	save := func(text string) {
+		t.Helper()
+		require.Eventually(t, func() bool { return c.leader().SaveMeta(t.Context(), "offsets", []byte(text)) == nil }, patience, time.Millisecond)
+	}
+	save("1")
+	require.Eventually(t, func() bool {
+		_, err := c.leader().Append(t.Context(), record("t", 0, nil))
+		return errors.As(err, new(*engine.DiskLevelError))
+	}, patience, time.Millisecond)
+	lead := c.leader()
+	c.kill(lead.o.SelfID, false, 0)
+	save("2")
+	for _, id := range c.ids {
+		c.disks[id].SetCapacity(1 << 40)
+	}
+	c.start(lead.o.SelfID)
+	c.send("t", 0, "second")
 	c.same()
 }

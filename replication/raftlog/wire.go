@@ -11,6 +11,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/sharedkey"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // Messages between nodes: a header of 16 bytes, big-endian, and a body.
@@ -53,7 +54,7 @@ const (
 	appendRespBytes  = 44
 	maxFirstBody     = 16 << 10 // limit until the peer has identified itself
 	maxSmallBody     = 1 << 20  // of every other message but appends and snapshots
-	maxLargeBody     = 96 << 20 // of those
+	maxLargeBody     = storage.MaxSentFrame + appendFixedBytes + entryFixedBytes
 	greeting         = "rmqraft\x01"
 )
 

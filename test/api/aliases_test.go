@@ -13,6 +13,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -20,12 +21,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var update = flag.Bool("update", false, "write the comments of engine/aliases.go")
+var update = flag.Bool("update", false, "write the comments of each aliases.go")
 
-const aliasesFile = "../../engine/aliases.go"
-
-// opaque are the aliases of which no call returns a value. They exist because a release had their names.
-var opaque = []string{"CommitLog", "ConsumeQueue"}
+// opaque are the aliases without exported fields that no user needs. They exist because a release had their names.
+var opaque = []string{"CommitLog", "ConsumeQueue", "LogStore", "Batch", "StableStore", "SnapshotStore"}
 
 // source is a parsed package.
 type source struct {
@@ -75,27 +74,33 @@ func prefixLines(prefix, text string) (out string) {
 	return out
 }
 
-// Proves that `go doc rmq/engine` shows the fields and methods of every type. It does not follow an alias, so the comment of
+// Proves that `go doc` shows the fields and methods of every type. It does not follow an alias, so the comment of
 // each must repeat the declaration.
 func TestAliasesShowTheirFields(t *testing.T) {
+	for _, dir := range []string{"engine", "replication/raftlog"} {
+		t.Run(dir, func(t *testing.T) { checkAliases(t, dir) })
+	}
+}
+
+func checkAliases(t *testing.T, dir string) {
+	aliasesFile := "../../" + dir + "/aliases.go"
 	have, err := os.ReadFile(aliasesFile)
 	require.NoError(t, err)
-	head, _, _ := strings.Cut(string(have), "\n)\n") // up to the end of the imports
-	text := head + "\n)\n"
+	text := regexp.MustCompile(`(?s)^.*?\nimport (\(.*?\)|".*?")\n`).FindString(string(have))
 
-	engine := parsePackage(t, "rmq/engine")
+	whole := parsePackage(t, "rmq/"+dir)
 	parts := map[string]source{}
-	for _, d := range engine.Types {
+	for _, d := range whole.Types {
 		spec := d.Decl.Specs[0].(*ast.TypeSpec)
 		target, ok := spec.Type.(*ast.SelectorExpr)
 		if !ok || slices.Contains(opaque, d.Name) {
 			continue
 		}
-		require.Equal(t, "aliases.go", filepath.Base(engine.fset.File(spec.Pos()).Name()), "move %s there", d.Name)
+		require.Equal(t, "aliases.go", filepath.Base(whole.fset.File(spec.Pos()).Name()), "move %s there", d.Name)
 		part := fmt.Sprint(target.X)
 		if parts[part].Package == nil {
-			i := slices.IndexFunc(engine.Imports, func(p string) bool { return path.Base(p) == part })
-			parts[part] = parsePackage(t, engine.Imports[i])
+			i := slices.IndexFunc(whole.Imports, func(p string) bool { return path.Base(p) == part })
+			parts[part] = parsePackage(t, whole.Imports[i])
 		}
 		text += fmt.Sprintf("\n%stype %s = %s.%s\n", parts[part].describe(t, target.Sel.Name), d.Name, part, target.Sel)
 	}

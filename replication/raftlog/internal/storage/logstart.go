@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"cmp"
@@ -37,15 +37,15 @@ type savedStart struct {
 // rmq/broken. Errors come from [engine.Open]. Corruption is repaired from o.Engine.Replicas, and is an
 // [engine.CorruptionError] without them. OpenLogStore refuses a store that is not a raft log, and a directory below a
 // plain store or below one of Apache's DLedger.
-func OpenLogStore(ctx context.Context, o LogStoreOptions) (*LogStore, error) {
+func OpenLogStore(ctx context.Context, o Options) (*LogStore, error) {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.Engine.EnsureDefaults()
 	if err := refuseOthers(&o.Engine); err != nil {
 		return nil, err
 	}
 
-	if o.lost == nil {
-		o.lost = func(string) error { return nil }
+	if o.Lost == nil {
+		o.Lost = func(string) error { return nil }
 	}
 
 	s := &LogStore{o: o}
@@ -56,7 +56,7 @@ func OpenLogStore(ctx context.Context, o LogStoreOptions) (*LogStore, error) {
 	e.Hidden = true
 	e.AckMarks = append(e.AckMarks, &s.commitPos)
 	e.Dropping = func(d engine.Dropped) error {
-		return o.lost(fmt.Sprintf("the log reached %d and is truncated at %d: %v", d.To, d.From, d.Reason))
+		return o.Lost(fmt.Sprintf("the log reached %d and is truncated at %d: %v", d.To, d.From, d.Reason))
 	}
 	var err error
 	if s.engine, err = engine.Open(ctx, e); err != nil {
@@ -108,7 +108,7 @@ func (s *LogStore) open(ctx context.Context) error {
 	}
 	s.hold.Move(s.Start().Pos)
 	if x := s.saved.Indexed; s.differs(x.Index, x.Term) {
-		if err := s.o.lost(fmt.Sprintf("entry %d had term %d, and the log has an older one", x.Index, x.Term)); err != nil {
+		if err := s.o.Lost(fmt.Sprintf("entry %d had term %d, and the log has an older one", x.Index, x.Term)); err != nil {
 			return err
 		}
 		if err := s.unindex(Start{}); err != nil {
@@ -117,7 +117,7 @@ func (s *LogStore) open(ctx context.Context) error {
 	}
 
 	// The entries that readers could see before this start are committed.
-	commit, err := s.below(s.engine.Visible())
+	commit, err := s.Below(s.engine.Visible())
 	if err != nil {
 		return err
 	}
@@ -128,14 +128,14 @@ func (s *LogStore) open(ctx context.Context) error {
 
 // differs reports whether the log has the entry index with another term.
 func (s *LogStore) differs(index, term uint64) bool {
-	e, err := s.entry(index)
-	return err == nil && e.term != term
+	e, err := s.Entry(index)
+	return err == nil && e.Term != term
 }
 
 // loadStart reads the start file and the members file. The frames have what either has lost.
 func (s *LogStore) loadStart() error {
-	s.startFile = newDocFile(s.engine.Options().FS, s.dir, startName)
-	if _, err := s.startFile.load(&s.saved); engine.IsDamage(err) {
+	s.startFile = NewDocFile(s.engine.Options().FS, s.dir, startName)
+	if _, err := s.startFile.Load(&s.saved); engine.IsDamage(err) {
 		s.o.Logger.Warn("the start of the log is read from its frames", "error", err)
 		s.saved = savedStart{}
 	} else if err != nil {
@@ -148,7 +148,7 @@ func (s *LogStore) loadStart() error {
 	}
 	indexed, written := s.saved.Indexed.Pos, s.engine.Written()
 	if indexed > written {
-		if err := s.o.lost(fmt.Sprintf("the log was on disk up to %d and ends at %d", indexed, written)); err != nil {
+		if err := s.o.Lost(fmt.Sprintf("the log was on disk up to %d and ends at %d", indexed, written)); err != nil {
 			return err
 		}
 	} else if complete {
@@ -199,7 +199,7 @@ func (s *LogStore) find(ctx context.Context) error {
 	if h != nil && x.Index > start.Index && x.Pos <= written {
 		s.side.adopt(h.Pos, x)
 		e, _, err := s.side.at(x.Index)
-		indexed := err == nil && e.end() == x.Pos && e.term == x.Term
+		indexed := err == nil && e.End() == x.Pos && e.Term == x.Term
 		if indexed && s.hasFrame(x.Index, e, written) {
 			s.tailTerm = x.Term
 			s.tailPos = x.Pos
@@ -240,10 +240,10 @@ func (s *LogStore) findSegment(start, begin, end int64) error {
 	_, last := s.side.bounds()
 	term := s.tailTerm
 	believed := true
-	err := s.side.load(start, begin, end, func(index uint64, e entry) {
+	err := s.side.load(start, begin, end, func(index uint64, e Entry) {
 		s.members.found(e.kind, index)
-		believed = believed && e.term >= term
-		term = e.term
+		believed = believed && e.Term >= term
+		term = e.Term
 	})
 	if err != nil {
 		return err
@@ -270,21 +270,21 @@ func (s *LogStore) findSegment(start, begin, end int64) error {
 			if err != nil {
 				return err
 			}
-			s.tailTerm = e.term
-			s.tailPos = e.end()
-			begin = e.end()
+			s.tailTerm = e.Term
+			s.tailPos = e.End()
+			begin = e.End()
 		}
 	}
 	return s.hop(begin, end)
 }
 
 // hasFrame reports whether the log has the frame of e, with this index, below end.
-func (s *LogStore) hasFrame(index uint64, e entry, end int64) bool {
-	h, err := s.headerAt(e.pos, end)
+func (s *LogStore) hasFrame(index uint64, e Entry, end int64) bool {
+	h, err := s.headerAt(e.Pos, end)
 	if err != nil || h == nil {
 		return false
 	}
-	return h.Index == index && h.Term == e.term && h.Type == e.kind && h.End() == e.end()
+	return h.Index == index && h.Term == e.Term && h.Type == e.kind && h.End() == e.End()
 }
 
 // hop indexes the frames in [pos, end), of one segment, by their headers.
@@ -317,7 +317,7 @@ func (s *LogStore) hop(pos, end int64) error {
 }
 
 // frames visits the frames of the segment at start until visit returns false.
-func (s *LogStore) frames(start int64, visit func(index uint64, e entry) bool) error {
+func (s *LogStore) frames(start int64, visit func(index uint64, e Entry) bool) error {
 	s.o.Logger.Warn("the index of a segment is damaged: it is made again from the frames", "segment", start)
 	pos := max(start, s.start.Load().Pos)
 	end := min(start+s.engine.Options().SegmentBytes, s.engine.Written())
@@ -372,14 +372,14 @@ func (s *LogStore) moveStart(old *Start) {
 	if err != nil {
 		return // next time
 	}
-	h, err := s.headerAt(e.pos, e.end())
+	h, err := s.headerAt(e.Pos, e.End())
 	if err != nil || h == nil {
 		return
 	}
 	start := &Start{
 		Index: first - 1,
 		Term:  prevTerm(h),
-		Pos:   e.pos,
+		Pos:   e.Pos,
 	}
 	s.start.CompareAndSwap(old, start)
 }
@@ -400,16 +400,16 @@ func (s *LogStore) Retain(index uint64) error {
 
 // saveIndex makes the index and the memberships up to an entry durable, and notes it for the next start.
 func (s *LogStore) saveIndex(index uint64) error {
-	e, err := s.entry(index)
+	e, err := s.Entry(index)
 	if err != nil {
 		return err
 	}
 	if err := errors.Join(s.members.save(s), s.side.sync()); err != nil {
 		return err
 	}
-	_, members, _ := s.members.asOf(index) // 0 if none is known
+	_, members, _ := s.members.AsOf(index) // 0 if none is known
 	return s.save(func(x *savedStart) {
-		x.Indexed = Start{index, e.term, e.end()}
+		x.Indexed = Start{index, e.Term, e.End()}
 		x.Members = members
 	})
 }
@@ -434,7 +434,7 @@ func (s *LogStore) save(change func(*savedStart)) error {
 	defer s.saving.Unlock()
 	x := s.saved
 	change(&x)
-	if err := s.startFile.save(x); err != nil {
+	if err := s.startFile.Save(x); err != nil {
 		return err
 	}
 	s.saved = x

@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"context"
@@ -14,19 +14,20 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/watermark"
+	"rmq/replication/raftlog/internal/gate"
 )
 
-// LogStoreOptions configure a log store.
-type LogStoreOptions struct {
+// Options configure a log store.
+type Options struct {
 	// Engine are the options of the store that contains the log. Dir is the node's own directory. Format,
 	// Framing, Hidden and AckMarks are set here.
 	Engine engine.Options
 	Logger *slog.Logger // nil: silent
 
-	gates *gates
-	// lost is called when the opening finds that the log has lost entries that it may have acknowledged, before the
+	Gates *gate.Set
+	// Lost is called when the opening finds that the log has lost entries that it may have acknowledged, before the
 	// evidence is gone. An error ends the opening. nil: nothing is called.
-	lost func(why string) error
+	Lost func(why string) error
 }
 
 // LogStore is the raft log over the segments of an [engine.Store]: it implements raft.LogStore and
@@ -35,7 +36,7 @@ type LogStoreOptions struct {
 // An entry is a frame. Its data is
 //
 //   - on a leader: the token of a [Batch], whose records are stamped and appended when the entry gets its position;
-//     or a document, beginning with metaMagic;
+//     or a document, beginning with MetaMagic;
 //   - on a follower: the frame as the leader wrote it; or, for the library's own entries, the payload from which
 //     the same frame is made.
 //
@@ -50,7 +51,7 @@ type LogStore struct {
 	writes    context.Context // ends the wait of a frame for room on the disk
 	endWrites context.CancelFunc
 
-	o         LogStoreOptions
+	o         Options
 	engine    *engine.Store
 	dir       string         // rmq/raft
 	commitPos watermark.Mark // end of the committed entries; acks wait for it
@@ -72,13 +73,13 @@ type LogStore struct {
 	// doubted is the first entry that only the files of a node with amnesia show as committed; 0: none. An older version
 	// of a segment may have brought back a tail that was never committed.
 	doubted atomic.Uint64
-	highest atomic.Int64 // for gateTruncate
+	highest atomic.Int64 // for gate.Truncate
 	start   atomic.Pointer[Start]
-	members memberLog
+	members Memberships
 
 	saving    sync.Mutex // over saved
 	saved     savedStart
-	startFile *docFile
+	startFile *DocFile
 }
 
 var (
@@ -91,9 +92,9 @@ const (
 	FormatRaft = "raft"
 
 	metaPrefix = "RMQMETA"
-	// metaGated begins the payload of a document that is gated like messages; any other version of the
+	// MetaGated begins the payload of a document that is gated like messages; any other version of the
 	// prefix is synced before StoreLogs returns.
-	metaGated = metaPrefix + "\x02"
+	MetaGated = metaPrefix + "\x02"
 
 	startName = "start"
 	indexDir  = "index"
@@ -114,6 +115,15 @@ func (s *LogStore) push(h *Header) error {
 
 // Engine returns the store of the log. It lives as long as the log store.
 func (s *LogStore) Engine() *engine.Store { return s.engine }
+
+// CommitMark returns the end of the committed entries.
+func (s *LogStore) CommitMark() *watermark.Mark { return &s.commitPos }
+
+// EndWrites makes writes fail that wait for room on the disk, now or later.
+func (s *LogStore) EndWrites() { s.endWrites() }
+
+// Bounds returns the first and the last index. In an empty log the last is that of its start, and the first one above.
+func (s *LogStore) Bounds() (first, last uint64) { return s.side.bounds() }
 
 // Start returns the last entry before the log: retention moves it.
 func (s *LogStore) Start() Start {
@@ -146,8 +156,8 @@ func (s *LogStore) LastIndex() (uint64, error) {
 	return last, nil
 }
 
-// entry looks an index up; raft.ErrLogNotFound if the log does not have it.
-func (s *LogStore) entry(index uint64) (entry, error) {
+// Entry looks an index up; raft.ErrLogNotFound if the log does not have it.
+func (s *LogStore) Entry(index uint64) (Entry, error) {
 	e, found, err := s.side.at(index)
 	switch {
 	case err != nil:
@@ -155,7 +165,7 @@ func (s *LogStore) entry(index uint64) (entry, error) {
 	case !found:
 		return e, raft.ErrLogNotFound
 	}
-	if e.pos < s.engine.Min() {
+	if e.Pos < s.engine.Min() {
 		s.retired()
 		return e, raft.ErrLogNotFound
 	}
@@ -176,7 +186,7 @@ func (s *LogStore) GetLog(index uint64, l *raft.Log) error {
 }
 
 func (s *LogStore) getLog(index uint64, l *raft.Log) error {
-	e, err := s.entry(index)
+	e, err := s.Entry(index)
 	if errors.Is(err, raft.ErrLogNotFound) {
 		if start := s.Start(); index > 0 && index == start.Index {
 			*l = raft.Log{
@@ -193,7 +203,7 @@ func (s *LogStore) getLog(index uint64, l *raft.Log) error {
 
 	*l = raft.Log{
 		Index: index,
-		Term:  e.term,
+		Term:  e.Term,
 		Type:  e.kind.logType(),
 	}
 	// A membership is known without a read, also if no member has a sound copy of its frame any more.
@@ -219,7 +229,7 @@ func (s *LogStore) getLog(index uint64, l *raft.Log) error {
 		return err
 	}
 	defer r.Release()
-	if filled(r.Bytes) {
+	if Filled(r.Bytes) {
 		l.Type = raft.LogCommand
 		return nil
 	}
@@ -231,20 +241,20 @@ func (s *LogStore) getLog(index uint64, l *raft.Log) error {
 // returns an error: raft.ErrLogNotFound or another. Bytes from a file have been verified, and repaired from another
 // node if need be.
 func (s *LogStore) Frame(index, term uint64) (*engine.RawResult, error) {
-	e, err := s.named(index, term)
+	e, err := s.Named(index, term)
 	if err != nil {
 		return nil, err
 	}
 	return s.read(index, e)
 }
 
-// borrowFrame is Frame without a copy, see [engine.Store.BorrowRaw]. It leaves every failure to an ordinary read.
-func (s *LogStore) borrowFrame(index, term uint64) (*engine.RawResult, error) {
-	e, err := s.named(index, term)
+// BorrowFrame is Frame without a copy, see [engine.Store.BorrowRaw]. It leaves every failure to an ordinary read.
+func (s *LogStore) BorrowFrame(index, term uint64) (*engine.RawResult, error) {
+	e, err := s.Named(index, term)
 	if err != nil {
 		return nil, err
 	}
-	if r, err := s.engine.BorrowRaw(e.pos, int(e.len), engine.UptoWritten); err == nil {
+	if r, err := s.engine.BorrowRaw(e.Pos, int(e.Len), engine.UptoWritten); err == nil {
 		if r.Use(func() { err = e.verify(index, r) }) == nil && err == nil {
 			return r, nil
 		}
@@ -253,10 +263,10 @@ func (s *LogStore) borrowFrame(index, term uint64) (*engine.RawResult, error) {
 	return s.read(index, e)
 }
 
-// named returns the entry of index if it has this term.
-func (s *LogStore) named(index, term uint64) (entry, error) {
-	e, err := s.entry(index)
-	if err == nil && e.term != term {
+// Named returns the entry of index if it has this term.
+func (s *LogStore) Named(index, term uint64) (Entry, error) {
+	e, err := s.Entry(index)
+	if err == nil && e.Term != term {
 		err = raft.ErrLogNotFound
 	}
 	return e, err
@@ -274,12 +284,12 @@ func (s *LogStore) Batch() *Batch {
 
 // End is the position after the frame of index; false if the log does not have it.
 func (s *LogStore) End(index uint64) (int64, bool) {
-	e, err := s.entry(index)
-	return e.end(), err == nil
+	e, err := s.Entry(index)
+	return e.End(), err == nil
 }
 
-// below returns the last index whose frame ends at or below pos.
-func (s *LogStore) below(pos int64) (uint64, error) {
+// Below returns the last index whose frame ends at or below pos.
+func (s *LogStore) Below(pos int64) (uint64, error) {
 	return s.side.below(pos)
 }
 
@@ -289,7 +299,7 @@ func (s *LogStore) durable() int64 {
 	if s.engine.Options().Flush == engine.SyncFlush {
 		pos = s.engine.Flushed()
 	}
-	if s.o.gates.off(gateTruncate) { // as if a cut did not lower it
+	if s.o.Gates.Off(gate.Truncate) { // as if a cut did not lower it
 		s.highest.Store(max(pos, s.highest.Load()))
 		pos = min(s.highest.Load(), s.engine.Written())
 	}
@@ -298,7 +308,7 @@ func (s *LogStore) durable() int64 {
 
 // DurableIndex returns the last index that is as safe as the flush mode promises: on disk, or in the page cache.
 func (s *LogStore) DurableIndex() uint64 {
-	index, err := s.below(s.durable())
+	index, err := s.Below(s.durable())
 	if err != nil {
 		s.o.Logger.Error("index of the log", "error", err)
 		return s.commitIndex.Load()
@@ -308,14 +318,14 @@ func (s *LogStore) DurableIndex() uint64 {
 
 // WaitDurable returns when index is that safe, or raft.ErrLogNotFound if the log does not have it.
 func (s *LogStore) WaitDurable(ctx context.Context, index uint64) error {
-	e, err := s.entry(index)
+	e, err := s.Entry(index)
 	if err != nil {
 		if index <= s.Start().Index {
 			return nil
 		}
 		return err
 	}
-	if s.durable() >= e.end() {
+	if s.durable() >= e.End() {
 		return nil
 	}
 
@@ -323,7 +333,7 @@ func (s *LogStore) WaitDurable(ctx context.Context, index uint64) error {
 	if s.engine.Options().Flush == engine.SyncFlush {
 		upto = engine.UptoFlushed
 	}
-	return s.engine.WaitRaw(ctx, e.end()-1, upto)
+	return s.engine.WaitRaw(ctx, e.End()-1, upto)
 }
 
 // flushTo returns when the log is on disk up to pos, whatever the flush mode.
@@ -390,7 +400,7 @@ func (s *LogStore) StoreLogs(logs []*raft.Log) error {
 		sync = sync || mustSync
 	}
 
-	if !sync || s.o.gates.off(gateInline) {
+	if !sync || s.o.Gates.Off(gate.Inline) {
 		return nil
 	}
 	return s.engine.Flush(context.Background())
@@ -469,7 +479,7 @@ func (s *LogStore) storeOne(l *raft.Log) (sync bool, err error) {
 		}
 		f.Header = HeaderBytes
 		f.Body = l.Data
-		f.Seal = h.seal
+		f.Seal = h.Seal
 	}
 
 	err = s.engine.AppendFrame(s.writes, f)
@@ -531,7 +541,7 @@ func (s *LogStore) inline(kind FrameType, data []byte) bool {
 
 // gated reports whether data is a document that may be durable later.
 func gated(data []byte) bool {
-	return len(data) >= len(metaGated) && string(data[:len(metaGated)]) == metaGated
+	return len(data) >= len(MetaGated) && string(data[:len(MetaGated)]) == MetaGated
 }
 
 // DeleteRange implements raft.LogStore: it cuts the tail that begins with low. It never cuts committed entries,
@@ -573,12 +583,12 @@ func (s *LogStore) cut(index uint64) error {
 			pos = start.Pos
 			term = start.Term
 		} else {
-			e, err := s.entry(index - 1)
+			e, err := s.Entry(index - 1)
 			if err != nil {
 				return err
 			}
-			pos = e.end()
-			term = e.term
+			pos = e.End()
+			term = e.Term
 		}
 	}
 
@@ -608,19 +618,19 @@ func (s *LogStore) cut(index uint64) error {
 // Hash returns a hash of the headers of the entries in [from, to], to compare the logs of two nodes. The checksums
 // in the headers cover the bodies. It returns raft.ErrLogNotFound if an entry is missing.
 func (s *LogStore) Hash(from, to uint64) (uint64, error) {
-	sum, _, err := s.hash(from, to)
+	sum, _, err := s.HashFilled(from, to)
 	return sum, err
 }
 
-// hash is Hash, and also reports whether a frame has fillers. Another node may not have replaced its copy yet.
-func (s *LogStore) hash(from, to uint64) (sum uint64, anyFilled bool, err error) {
+// HashFilled is Hash, and also reports whether a frame has fillers. Another node may not have replaced its copy yet.
+func (s *LogStore) HashFilled(from, to uint64) (sum uint64, anyFilled bool, err error) {
 	var b [HeaderBytes]byte
 	for index := from; index <= to; index++ {
-		e, err := s.entry(index)
+		e, err := s.Entry(index)
 		if err != nil {
 			return 0, false, err
 		}
-		h, err := s.headerOnce(e.pos, e.end())
+		h, err := s.headerOnce(e.Pos, e.End())
 		if err == nil && h != nil && h.Index == index {
 			h.put(b[:])
 		} else {
@@ -633,7 +643,7 @@ func (s *LogStore) hash(from, to uint64) (sum uint64, anyFilled bool, err error)
 			r.Release()
 		}
 		sum = crc64.Update(sum, hashTable, b[:])
-		anyFilled = anyFilled || filled(b[:])
+		anyFilled = anyFilled || Filled(b[:])
 	}
 	return sum, anyFilled, nil
 }

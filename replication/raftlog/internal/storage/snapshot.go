@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"bytes"
@@ -19,6 +19,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/vfs"
+	"rmq/replication/raftlog/internal/gate"
 )
 
 // SnapshotStore keeps snapshots in rmq/raft/snapshots: raft's figures, where the log goes on, and what the
@@ -50,7 +51,7 @@ type snapshot struct {
 	// Staged marks a snapshot that a leader has sent, while the log must not begin after it yet.
 	Staged bool `json:"staged,omitempty"`
 
-	file *docFile
+	file *DocFile
 }
 
 // envelope is the data of a snapshot on the wire.
@@ -113,10 +114,10 @@ func OpenSnapshots(fsys vfs.FS, dir string, log *LogStore) (*SnapshotStore, erro
 
 // load adds the snapshot in a file to the list.
 func (s *SnapshotStore) load(name string) error {
-	x := &snapshot{file: newDocFile(s.fs, s.dir, name)}
-	_, err := x.file.load(x)
+	x := &snapshot{file: NewDocFile(s.fs, s.dir, name)}
+	_, err := x.file.Load(x)
 	if err == nil && (x.id() != name || len(x.Config) == 0) {
-		err = x.file.corrupt("it has the content of another file", nil)
+		err = x.file.Corrupt("it has the content of another file", nil)
 	}
 	if engine.IsDamage(err) {
 		s.log.o.Logger.Warn("a corrupt snapshot is removed, the next one replaces it", "error", err)
@@ -141,7 +142,7 @@ func (s *SnapshotStore) locate() error {
 			return s.log.restartAt(context.Background(), Start{x.Index, x.Term, e.Pos})
 		}
 	}
-	if err := s.log.o.lost(fmt.Sprintf("the log has lost all its entries before %d", start.Pos)); err != nil {
+	if err := s.log.o.Lost(fmt.Sprintf("the log has lost all its entries before %d", start.Pos)); err != nil {
 		return err
 	}
 	return s.log.restartAt(context.Background(), Start{})
@@ -152,14 +153,14 @@ func (s *SnapshotStore) locate() error {
 // would read its tables without them.
 func (s *SnapshotStore) commit() {
 	for _, x := range s.list {
-		e, err := s.log.entry(x.Index)
-		if err != nil || e.term != x.Term {
+		e, err := s.log.Entry(x.Index)
+		if err != nil || e.Term != x.Term {
 			continue
 		}
 
 		s.log.Commit(x.Index)
 		ctx, cancel := context.WithTimeout(context.Background(), snapshotWait)
-		err = s.log.engine.WaitDispatchedPos(ctx, e.end())
+		err = s.log.engine.WaitDispatchedPos(ctx, e.End())
 		cancel()
 		if err != nil {
 			s.log.o.Logger.Warn("the queues do not have all messages of the newest snapshot yet",
@@ -201,7 +202,7 @@ func (s *SnapshotStore) compare() error {
 			"last", last, "snapshot", x.Index, "sent by a leader", x.Staged)
 		if !x.Staged {
 			why := fmt.Sprintf("the log lacks entry %d of term %d, of which it has a snapshot", x.Index, x.Term)
-			if err := s.log.o.lost(why); err != nil {
+			if err := s.log.o.Lost(why); err != nil {
 				return err
 			}
 		}
@@ -218,8 +219,8 @@ func (s *SnapshotStore) compare() error {
 	return nil
 }
 
-// covered returns the last entry that a snapshot or the start of the log shows as committed.
-func (s *SnapshotStore) covered() uint64 {
+// Covered returns the last entry that a snapshot or the start of the log shows as committed.
+func (s *SnapshotStore) Covered() uint64 {
 	index := s.log.Start().Index
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -235,7 +236,7 @@ func (s *SnapshotStore) check() (repaired []string, err error) {
 	list := slices.Clone(s.list)
 	s.mu.Unlock()
 	for _, x := range list {
-		names, failed := x.file.check()
+		names, failed := x.file.Check()
 		repaired = append(repaired, names...)
 		err = errors.Join(err, failed)
 	}
@@ -292,7 +293,7 @@ func (s *SnapshotStore) logStart(start Start) (*snapshot, error) {
 	if body == nil {
 		body = []byte("{}")
 	}
-	data, err := s.envelope(start.Pos, body)
+	data, err := s.Envelope(start.Pos, body)
 	return &snapshot{
 		Index:       start.Index,
 		Term:        start.Term,
@@ -302,8 +303,8 @@ func (s *SnapshotStore) logStart(start Start) (*snapshot, error) {
 	}, err
 }
 
-// envelope encodes the data of a snapshot that ends at pos. body is the state machine's part.
-func (s *SnapshotStore) envelope(pos int64, body []byte) ([]byte, error) {
+// Envelope encodes the data of a snapshot that ends at pos. body is the state machine's part.
+func (s *SnapshotStore) Envelope(pos int64, body []byte) ([]byte, error) {
 	e := envelope{
 		Pos:          pos,
 		SegmentBytes: s.log.engine.Options().SegmentBytes,
@@ -413,8 +414,8 @@ func (s *SnapshotStore) staged() (Start, error) {
 func (s *SnapshotStore) publish(x *snapshot) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	x.file = newDocFile(s.fs, s.dir, x.id())
-	if err := x.file.save(x); err != nil {
+	x.file = NewDocFile(s.fs, s.dir, x.id())
+	if err := x.file.Save(x); err != nil {
 		return err
 	}
 	s.list = slices.DeleteFunc(s.list, func(o *snapshot) bool {
@@ -482,7 +483,7 @@ func (k *sink) Close() error {
 	if !ok {
 		return fmt.Errorf("snapshot of entry %d: %w", k.x.Index, raft.ErrLogNotFound)
 	}
-	if !log.o.gates.off(gateSnapshot) {
+	if !log.o.Gates.Off(gate.Snapshot) {
 		if err := log.flushTo(context.Background(), end); err != nil {
 			return err
 		}
@@ -498,7 +499,7 @@ func (k *sink) Close() error {
 	}
 
 	var err error
-	if k.x.Data, err = k.s.envelope(end, k.body.Bytes()); err != nil {
+	if k.x.Data, err = k.s.Envelope(end, k.body.Bytes()); err != nil {
 		return err
 	}
 	if err := k.s.publish(k.x); err != nil {
@@ -511,3 +512,23 @@ var (
 	_ raft.SnapshotStore = (*SnapshotStore)(nil)
 	_ raft.SnapshotSink  = (*sink)(nil)
 )
+
+// Last returns the newest entry of the log, or of the snapshot that it follows.
+func (s *SnapshotStore) Last() (index, term uint64, err error) {
+	if index, err = s.log.LastIndex(); err != nil {
+		return 0, 0, err
+	}
+	if index == 0 {
+		metas, err := s.List()
+		if err != nil || len(metas) == 0 {
+			return 0, 0, err
+		}
+		return metas[0].Index, metas[0].Term, nil
+	}
+
+	e, err := s.log.Entry(index)
+	if err != nil {
+		return 0, 0, err
+	}
+	return index, e.Term, nil
+}

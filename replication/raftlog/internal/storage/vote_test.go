@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
+	"rmq/replication/raftlog/internal/gate"
 )
 
 var _ raft.StableStore = (*StableStore)(nil)
@@ -34,7 +35,7 @@ func openStableAt(tb testing.TB, fsys vfs.FS, dir string) *StableStore {
 
 // vote is what the library does to vote.
 func vote(s raft.StableStore, term uint64, candidate string) error {
-	if err := s.SetUint64([]byte(keyLastVoteTerm), term); err != nil {
+	if err := s.SetUint64([]byte(KeyLastVoteTerm), term); err != nil {
 		return err
 	}
 	return s.Set([]byte(keyLastVoteCand), []byte(candidate))
@@ -45,16 +46,16 @@ func vote(s raft.StableStore, term uint64, candidate string) error {
 func TestStable(t *testing.T) {
 	fsys := vfstest.NewHeap()
 	s := openStable(t, fsys)
-	_, err := s.GetUint64([]byte(keyCurrentTerm))
+	_, err := s.GetUint64([]byte(KeyCurrentTerm))
 	require.EqualError(t, err, "not found")
 	_, err = s.Get([]byte(keyLastVoteCand))
 	require.EqualError(t, err, "not found")
 	for term := uint64(1); term < 8; term++ {
-		require.NoError(t, s.SetUint64([]byte(keyCurrentTerm), term))
+		require.NoError(t, s.SetUint64([]byte(KeyCurrentTerm), term))
 		if term%2 == 0 { // also alone
 			require.NoError(t, s.Settle())
 			again := openStable(t, fsys.CrashImage(term))
-			got, err := again.GetUint64([]byte(keyCurrentTerm))
+			got, err := again.GetUint64([]byte(KeyCurrentTerm))
 			require.NoError(t, err)
 			require.Equal(t, term, got)
 			require.NoError(t, again.Close())
@@ -62,10 +63,10 @@ func TestStable(t *testing.T) {
 		require.NoError(t, vote(s, term, "127.0.0.1:40911"))
 		require.NoError(t, s.Settle())
 		again := openStable(t, fsys.CrashImage(term))
-		got, err := again.GetUint64([]byte(keyCurrentTerm))
+		got, err := again.GetUint64([]byte(KeyCurrentTerm))
 		require.NoError(t, err)
 		require.Equal(t, term, got)
-		got, err = again.GetUint64([]byte(keyLastVoteTerm))
+		got, err = again.GetUint64([]byte(KeyLastVoteTerm))
 		require.NoError(t, err)
 		require.Equal(t, term, got)
 		cand, err := again.Get([]byte(keyLastVoteCand))
@@ -89,28 +90,28 @@ func TestTornVote(t *testing.T) {
 	read := func(img *vfstest.Heap) pair {
 		s := openStable(t, img)
 		defer s.Close()
-		term, err := s.GetUint64([]byte(keyLastVoteTerm))
+		term, err := s.GetUint64([]byte(KeyLastVoteTerm))
 		require.NoError(t, err)
 		cand, err := s.Get([]byte(keyLastVoteCand))
 		require.NoError(t, err)
 		return pair{term, string(cand)}
 	}
 	old, next, torn := pair{4, "a"}, pair{5, "b"}, pair{5, "a"}
-	for _, off := range []gate{0, oneVote} {
+	for _, off := range []gate.Gate{0, gate.OneVote} {
 		heap := vfstest.NewHeap()
 		var images []*vfstest.Heap
 		fsys := vfstest.NewFaulty(heap)
 		s := openStable(t, fsys)
-		s.gates = &gates{}
+		s.gates = &gate.Set{}
 		require.NoError(t, vote(s, old.term, old.cand))
-		s.gates.switchOff(off)
+		s.gates.SwitchOff(off)
 		fsys.Before(func(vfstest.Call) {
 			for seed := range uint64(8) {
 				images = append(images, heap.CrashImage(seed))
 			}
 			images = append(images, heap.KillImage())
 		})
-		require.NoError(t, s.SetUint64([]byte(keyLastVoteTerm), next.term))
+		require.NoError(t, s.SetUint64([]byte(KeyLastVoteTerm), next.term))
 		between := old
 		if off != 0 {
 			between = torn
@@ -135,10 +136,10 @@ func TestTornVote(t *testing.T) {
 func TestStableFails(t *testing.T) {
 	fsys := vfstest.NewFaulty(vfstest.NewHeap())
 	s := openStable(t, fsys)
-	require.NoError(t, s.SetUint64([]byte(keyCurrentTerm), 1))
+	require.NoError(t, s.SetUint64([]byte(KeyCurrentTerm), 1))
 	fsys.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*vote", Nth: 1, Err: syscall.EIO})
 	require.ErrorIs(t, vote(s, 2, "a"), syscall.EIO)
-	require.ErrorIs(t, s.SetUint64([]byte(keyCurrentTerm), 3), syscall.EIO)
+	require.ErrorIs(t, s.SetUint64([]byte(KeyCurrentTerm), 3), syscall.EIO)
 	require.NoError(t, s.Close())
 
 	f, err := fsys.OpenFile(path.Join("/r", voteName), 2, 0)
@@ -180,11 +181,11 @@ func TestVoteAfterFailedSync(t *testing.T) {
 // note its own term meanwhile, and that none of an older or newer term is handled beside the library's main goroutine.
 func TestTermWaitsForHeartbeat(t *testing.T) {
 	s := openStable(t, vfstest.NewHeap())
-	key := []byte(keyCurrentTerm)
+	key := []byte(KeyCurrentTerm)
 	require.NoError(t, s.SetUint64(key, 4))
 	workers := run.New(t.Context(), "test")
 	set := make(chan error, 1)
-	require.True(t, s.within(4, func() {
+	require.True(t, s.Within(4, func() {
 		workers.Go("elect", func(context.Context) error {
 			set <- s.SetUint64(key, 5)
 			return nil
@@ -195,12 +196,12 @@ func TestTermWaitsForHeartbeat(t *testing.T) {
 			t.Fatal("the term has changed under a heartbeat")
 		case <-time.After(moment):
 		}
-		require.EqualValues(t, 4, s.term())
+		require.EqualValues(t, 4, s.Term())
 	}))
 	require.NoError(t, <-set)
 	require.NoError(t, workers.Wait())
 	for _, term := range []uint64{4, 6} {
-		require.False(t, s.within(term, func() { t.Fatal("handled") }))
+		require.False(t, s.Within(term, func() { t.Fatal("handled") }))
 	}
 	require.NoError(t, s.Close())
 }
@@ -212,7 +213,7 @@ func TestVoteOnFullDisk(t *testing.T) {
 	s := openStable(t, fsys)
 	fsys.Add(vfstest.Rule{Op: vfs.OpWrite, Err: syscall.ENOSPC})
 	require.ErrorIs(t, vote(s, 2, "a"), syscall.ENOSPC)
-	require.NoError(t, s.SetUint64([]byte(keyCurrentTerm), 3))
+	require.NoError(t, s.SetUint64([]byte(KeyCurrentTerm), 3))
 	require.ErrorIs(t, s.Settle(), syscall.ENOSPC)
 	repaired, err := s.check()
 	require.NoError(t, err)

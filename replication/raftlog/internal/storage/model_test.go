@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"context"
@@ -30,7 +30,7 @@ type modelEntry struct {
 type modelNode struct {
 	fs    *vfstest.Heap
 	fault *vfstest.Faulty // before fs
-	o     LogStoreOptions
+	o     Options
 	s     *LogStore
 	last  uint64
 }
@@ -222,7 +222,7 @@ func (m *modelLog) crash(t *rapid.T) {
 		img = n.fs.KillImage()
 	case "power cut":
 		var err error
-		if least, err = n.s.below(n.s.engine.Flushed()); err != nil {
+		if least, err = n.s.Below(n.s.engine.Flushed()); err != nil {
 			t.Fatalf("below: %v", err)
 		}
 		img = n.fs.CrashImage(rapid.Uint64().Draw(t, "seed"))
@@ -298,7 +298,7 @@ func (m *modelLog) join(t *rapid.T) {
 	if err != nil {
 		t.Fatalf("snapshots: %v", err)
 	}
-	data, err := from.envelope(start.Pos, nil)
+	data, err := from.Envelope(start.Pos, nil)
 	if err == nil {
 		err = to.Stage(start.Index, start.Term, raft.Configuration{}, start.Index, data)
 	}

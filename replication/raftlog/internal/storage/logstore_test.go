@@ -1,9 +1,8 @@
-package raftlog
+package storage
 
 import (
 	"context"
 	"fmt"
-	"net/netip"
 	"os"
 	"path"
 	"slices"
@@ -18,35 +17,21 @@ import (
 	"rmq/engine"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
-	"rmq/message"
 	"rmq/replication"
 )
 
 const nodeDir = "/store/raft-n0"
 
-var testHost = netip.MustParseAddrPort("10.0.0.1:10911")
-
-// record is one message.
-func record(topic string, queue int32, body []byte) []byte {
-	rec, err := message.AppendRecord(nil, &message.Message{
-		Topic: topic, QueueID: queue, BornTimestamp: 1_700_000_000_000, BornHost: testHost, StoreHost: testHost, Body: body,
-	})
-	if err != nil {
-		panic(err)
-	}
-	return rec
-}
-
 // small are options under which segments roll all the time.
-func small(fsys vfs.FS, flush engine.FlushMode) LogStoreOptions {
-	return LogStoreOptions{Engine: engine.Options{
+func small(fsys vfs.FS, flush engine.FlushMode) Options {
+	return Options{Engine: engine.Options{
 		FS: fsys, Dir: nodeDir, Flush: flush, SegmentBytes: 16 << 10, QueueFileBytes: 400, MaxHashSlots: 64, MaxIndexEntries: 128,
 		MaxMessageBytes: 4 << 10, MaxUnflushed: 1 << 20, MaxPending: 256 << 10, TailCache: 32 << 10, CheckpointBytes: 64 << 10,
 		FlushInterval: time.Millisecond, FlushThorough: 5 * time.Millisecond,
 	}}
 }
 
-func openLog(tb testing.TB, o LogStoreOptions) *LogStore {
+func openLog(tb testing.TB, o Options) *LogStore {
 	tb.Helper()
 	s, err := OpenLogStore(context.Background(), o)
 	require.NoError(tb, err)
@@ -237,23 +222,23 @@ func TestDeleteRange(t *testing.T) {
 func TestReigns(t *testing.T) {
 	heap := vfstest.NewHeap()
 	s := openLog(t, small(heap, engine.AsyncFlush))
-	none, err := s.reigns()
+	none, err := s.Reigns()
 	require.NoError(t, err)
 	require.Empty(t, none)
 	last := script(t, s)
 	at := func(index uint64) int64 {
-		e, err := s.entry(index)
+		e, err := s.Entry(index)
 		require.NoError(t, err)
-		return e.pos
+		return e.Pos
 	}
 	want := []replication.Reign{{Epoch: 1, Start: at(1)}, {Epoch: 2, Start: at(2)}, {Epoch: 3, Start: at(23)}, {Epoch: 4, Start: at(43)}}
-	got, err := s.reigns()
+	got, err := s.Reigns()
 	require.NoError(t, err)
 	require.Equal(t, want, got)
 	require.NoError(t, s.DeleteRange(30, last))
 	lead(t, s, 30, 7, []byte("x"))
 	want = append(want[:3], replication.Reign{Epoch: 7, Start: at(30)})
-	got, err = s.reigns()
+	got, err = s.Reigns()
 	require.NoError(t, err)
 	require.Equal(t, want, got)
 	require.NoError(t, s.Close())
@@ -418,7 +403,7 @@ func TestLongLogOpens(t *testing.T) {
 			s := openLog(t, small(f, engine.AsyncFlush))
 			calls[name] = append(calls[name], n.Load())
 			for _, i := range members {
-				_, at, err := s.members.asOf(i)
+				_, at, err := s.members.AsOf(i)
 				require.NoError(t, err)
 				require.Equal(t, i, at, name)
 			}
@@ -433,7 +418,7 @@ func TestLongLogOpens(t *testing.T) {
 			last, err := s.LastIndex()
 			require.NoError(t, err)
 			require.LessOrEqual(t, last, entries-2)
-			_, at, err := s.members.asOf(entries)
+			_, at, err := s.members.AsOf(entries)
 			require.NoError(t, err)
 			require.Equal(t, entries/2, at, "the last one was cut")
 			require.NoError(t, s.Close())
@@ -510,4 +495,25 @@ func TestFrameDuringCut(t *testing.T) {
 	require.NoError(t, s.Engine().TruncateTo(end))
 	_, err := s.Frame(2, 1)
 	require.ErrorIs(t, err, raft.ErrLogNotFound)
+}
+
+// Proves that a log which begins after a snapshot finds that place again without the start file, also if it begins
+// with a blank.
+func TestStartFromFrames(t *testing.T) {
+	t.Parallel()
+	for _, left := range []int64{5000, 100} {
+		heap := vfstest.NewHeap()
+		o := small(heap, engine.SyncFlush)
+		s := openLog(t, o)
+		start := Start{Index: 7, Term: 2, Pos: 3*o.Engine.SegmentBytes - left}
+		require.NoError(t, s.restartAt(t.Context(), start))
+		lead(t, s, 8, 3, []byte("kept"))
+		require.NoError(t, s.Close())
+
+		require.NoError(t, heap.RemoveAll(path.Join(nodeDir, "rmq", "raft", startName)))
+		s = openLog(t, o)
+		require.Equal(t, start, s.Start())
+		require.Contains(t, string(bytesOf(t, s, 8, 3)), "kept")
+		require.NoError(t, s.Close())
+	}
 }

@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"encoding/binary"
@@ -96,7 +96,7 @@ func (b *Batch) Add(a *engine.Append) error {
 		return err
 	}
 	size := int64(b.bytes + len(a.Record))
-	if limit := bodyLimit(b.set.engine); size > limit {
+	if limit := BodyLimit(b.set.engine); size > limit {
 		return &engine.TooLargeError{Size: size, Limit: limit}
 	}
 	b.as = append(b.as, a)
@@ -104,12 +104,11 @@ func (b *Batch) Add(a *engine.Append) error {
 	return nil
 }
 
-// bodyLimit returns the largest body of a frame. It must fit into a segment beside a blank, into an index entry, and
+// BodyLimit returns the largest body of a frame. It must fit into a segment beside a blank, into an index entry, and
 // into one request to a follower. If a leader cannot store or send an entry, the group loses its leader.
-func bodyLimit(e *engine.Store) int64 {
+func BodyLimit(e *engine.Store) int64 {
 	inSegment := e.Options().SegmentBytes - 8
-	const inRequest = maxLargeBody - appendFixedBytes - entryFixedBytes
-	return min(inSegment, maxFrameBytes, inRequest) - HeaderBytes
+	return min(inSegment, maxFrameBytes, MaxSentFrame) - HeaderBytes
 }
 
 // Bytes is the size of the records.
@@ -162,11 +161,11 @@ func (b *Batch) fill(l *raft.Log, prevTerm uint64, hint int64) *engine.Frame {
 }
 
 func (b *Batch) seal(frame []byte, pos int64) {
-	b.header.seal(frame, pos)
+	b.header.Seal(frame, pos)
 }
 
-// seal completes the header of frame, which is at pos, with the checksum of its body.
-func (h *Header) seal(frame []byte, pos int64) {
+// Seal completes the header of frame, which is at pos, with the checksum of its body.
+func (h *Header) Seal(frame []byte, pos int64) {
 	body := frame[HeaderBytes:]
 	h.Pos = pos
 	h.BodyLen = int32(len(body))

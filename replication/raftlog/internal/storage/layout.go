@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"slices"
@@ -26,9 +26,6 @@ type gap struct {
 	closes     bool // only the room for a blank is left after to
 	headers    int64
 }
-
-// maxGuessedFrame bounds a new frame, so that a leader can send it.
-const maxGuessedFrame = maxLargeBody - appendFixedBytes - entryFixedBytes
 
 // with returns s with g, unless g has no bytes and ends no frame.
 func (s stretch) with(g gap) stretch {
@@ -60,7 +57,7 @@ func (g *gap) most() int64 {
 
 // wanted returns the number of headers with which g has no frame that is too long, and no blank that is.
 func (g *gap) wanted() int64 {
-	n := (g.to - g.from) / maxGuessedFrame
+	n := (g.to - g.from) / MaxSentFrame
 	if g.opens {
 		n++
 	}
@@ -129,7 +126,7 @@ func (g *gap) starts() []int64 {
 	pos := g.from
 	for range g.headers {
 		starts = append(starts, pos)
-		body := min(slack, maxGuessedFrame-HeaderBytes)
+		body := min(slack, MaxSentFrame-HeaderBytes)
 		slack -= body
 		pos += HeaderBytes + body
 	}

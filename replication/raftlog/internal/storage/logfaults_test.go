@@ -1,9 +1,8 @@
-package raftlog
+package storage
 
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path"
@@ -145,9 +144,9 @@ func TestBlankAtTheEnd(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, index-1, last)
 	require.NoError(t, s.StoreLog(&raft.Log{Index: index, Term: 2, Type: raft.LogNoop}))
-	e, err := s.entry(index)
+	e, err := s.Entry(index)
 	require.NoError(t, err)
-	require.Equal(t, end, e.pos, "where its leader would put it")
+	require.Equal(t, end, e.Pos, "where its leader would put it")
 	require.NoError(t, s.Close())
 }
 
@@ -223,7 +222,7 @@ func TestRestart(t *testing.T) {
 			snaps, err := OpenSnapshots(fsys, path.Join(nodeDir, "rmq/raft"), s)
 			require.NoError(t, err)
 			start := Start{Index: 500, Term: 9, Pos: 40<<10 + 1000}
-			data, err := snaps.envelope(start.Pos, []byte("docs"))
+			data, err := snaps.Envelope(start.Pos, []byte("docs"))
 			require.NoError(t, err)
 			members := raft.DecodeConfiguration(configuration("x", "y"))
 			require.NoError(t, snaps.Stage(start.Index, start.Term, members, 444, data))
@@ -348,7 +347,7 @@ func FuzzRecovery(f *testing.F) {
 // and written by a follower; no sync is waited for.
 func BenchmarkStoreLogs(b *testing.B) {
 	open := func(b *testing.B) *LogStore {
-		return openLog(b, LogStoreOptions{Engine: engine.Options{Dir: path.Join(b.TempDir(), "raft-n0"), IndexDisabled: true}})
+		return openLog(b, Options{Engine: engine.Options{Dir: path.Join(b.TempDir(), "raft-n0"), IndexDisabled: true}})
 	}
 	b.Run("leader", func(b *testing.B) {
 		s := open(b)
@@ -386,49 +385,41 @@ func BenchmarkStoreLogs(b *testing.B) {
 				h.Pos += seg - h.Pos%seg
 			}
 			pos := h.Pos
-			h.seal(f, pos)
+			h.Seal(f, pos)
 			require.NoError(b, s.StoreLog(&raft.Log{Index: h.Index, Term: 1, Data: f}))
 			h.Pos, h.PrevTerm = pos+int64(len(f)), 1
 		}
 	})
 }
 
-// TestNearlyFullDisks proves that a group whose disks are all above the warning level refuses producers and nothing
-// else: offsets are committed, and when the leader dies another one leads.
-func TestNearlyFullDisks(t *testing.T) {
-	c := startCluster(t, engine.AsyncFlush, 3, func(id string, o *Options) {
-		quick(id, o)
-		o.Engine.Retention.Interval = 10 * time.Millisecond
-		o.Engine.Retention.ForceDisabled = true
-	})
-	for _, id := range c.ids {
-		ballast, err := c.disks[id].OpenFile("/ballast", os.O_RDWR|os.O_CREATE, 0o644)
-		require.NoError(t, err)
-		require.NoError(t, ballast.Allocate(0, 64<<20)) // a twentieth of it is room enough for all that follows
-		require.NoError(t, ballast.Close())
-		u, err := c.disks[id].Usage("/")
-		require.NoError(t, err)
-		c.disks[id].SetCapacity((u.Total - u.Free) * 100 / 95)
+// BenchmarkOpen opens the log of a member that was stopped in order, of a million entries and of ten times as many. It
+// prints the quickest start too: most of a start is waiting for a disk that others use.
+func BenchmarkOpen(b *testing.B) {
+	for _, entries := range []int{1 << 20, 10 << 20} {
+		b.Run(fmt.Sprintf("entries=%d", entries), func(b *testing.B) {
+			o := Options{Engine: engine.Options{Dir: b.TempDir() + "/raft-n0", SegmentBytes: 16 << 20, IndexDisabled: true}}
+			o.Engine.Retention.Disabled = true
+			s := openLog(b, o)
+			logs := make([]*raft.Log, 64)
+			for last := 0; last < entries; last += len(logs) {
+				for i := range logs {
+					logs[i] = &raft.Log{Index: uint64(last + i + 1), Term: 1, Type: raft.LogBarrier}
+				}
+				require.NoError(b, s.StoreLogs(logs))
+				s.Commit(uint64(last + len(logs)))
+			}
+			require.NoError(b, s.Engine().WaitDispatchedPos(b.Context(), s.Engine().Appended()))
+			require.NoError(b, s.Close())
+			best := time.Hour
+			for b.Loop() {
+				began := time.Now()
+				s := openLog(b, o)
+				best = min(best, time.Since(began))
+				b.StopTimer()
+				require.NoError(b, s.Close())
+				b.StartTimer()
+			}
+			b.ReportMetric(float64(best.Microseconds())/1000, "best-ms")
+		})
 	}
-	for _, id := range c.ids {
-		require.Eventually(t, func() bool { return c.node(id).Refusal() != nil }, patience, time.Millisecond)
-	}
-	save := func(text string) {
-		t.Helper()
-		require.Eventually(t, func() bool { return c.leader().SaveMeta(t.Context(), "offsets", []byte(text)) == nil }, patience, time.Millisecond)
-	}
-	save("1")
-	require.Eventually(t, func() bool {
-		_, err := c.leader().Append(t.Context(), record("t", 0, nil))
-		return errors.As(err, new(*engine.DiskLevelError))
-	}, patience, time.Millisecond)
-	lead := c.leader()
-	c.kill(lead.o.SelfID, false, 0)
-	save("2")
-	for _, id := range c.ids {
-		c.disks[id].SetCapacity(1 << 40)
-	}
-	c.start(lead.o.SelfID)
-	c.send("t", 0, "second")
-	c.same()
 }

@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"strings"
@@ -31,7 +31,7 @@ func TestMemberHistory(t *testing.T) {
 		{"older memberships are forgotten", "2", false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var m memberLog
+			var m Memberships
 			for i, text := range strings.Fields(c.n) {
 				conf := raft.Configuration{Servers: []raft.Server{{ID: "n0#1", Address: "a"}}}
 				if text != "-" {
@@ -43,10 +43,10 @@ func TestMemberHistory(t *testing.T) {
 				}
 				m.list = append(m.list, membership{uint64(i + 1), raft.EncodeConfiguration(conf)})
 			}
-			require.Equal(t, c.returns, m.returns("n3"))
+			require.Equal(t, c.returns, m.Returns("n3"))
 			require.Equal(t, c.returns, m.anyReturning())
 			if !strings.HasSuffix(c.n, "-") {
-				require.Equal(t, c.voted, m.voted("n3"))
+				require.Equal(t, c.voted, m.Voted("n3"))
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"bytes"
@@ -41,7 +41,7 @@ func randomLog(rng *rand.Rand) (log []byte, frames []Header) {
 		if prev.Index == 0 {
 			pos = 0
 		}
-		if left := fillSegment - pos%fillSegment; int64(size+blankBytes) > left {
+		if left := fillSegment - pos%fillSegment; int64(size+BlankBytes) > left {
 			if pos+left == int64(len(log)) {
 				return log[:pos], frames
 			}
@@ -55,7 +55,7 @@ func randomLog(rng *rand.Rand) (log []byte, frames []Header) {
 			}
 			at += int64(copy(log[at:], rec))
 		}
-		h.seal(log[pos:at], pos)
+		h.Seal(log[pos:at], pos)
 		frames = append(frames, h)
 		prev = h
 	}
@@ -98,7 +98,7 @@ func readBack(t *testing.T, log []byte) (last uint64, messages map[int64][]byte)
 		require.Equal(t, prev.Index+1, h.Index)
 		require.EqualValues(t, prev.Term, h.PrevTerm)
 		require.GreaterOrEqual(t, h.Term, prev.Term)
-		require.LessOrEqual(t, pos%fillSegment+int64(h.Len())+blankBytes, int64(fillSegment))
+		require.LessOrEqual(t, pos%fillSegment+int64(h.Len())+BlankBytes, int64(fillSegment))
 		for at := pos + HeaderBytes; h.Type == FrameData && at < h.End(); {
 			var r message.Record
 			require.NoError(t, message.ParseRecord(log[at:h.End()], &r))
@@ -191,11 +191,11 @@ func TestFillSkipsBodies(t *testing.T) {
 	log := slices.Concat(make([]byte, outerPos), outer, sound, make([]byte, HeaderBytes))
 	end := int64(len(log) - HeaderBytes)
 	before := Header{Type: FrameNoop, Index: 1, Term: 1}
-	before.seal(log[:HeaderBytes], 0)
+	before.Seal(log[:HeaderBytes], 0)
 	data := Header{Type: FrameData, Index: 2, Term: 1, PrevTerm: 1, Messages: 2}
-	data.seal(log[HeaderBytes:end], HeaderBytes)
+	data.Seal(log[HeaderBytes:end], HeaderBytes)
 	after := Header{Type: FrameNoop, Index: 3, Term: 1, PrevTerm: 1}
-	after.seal(log[end:], end)
+	after.Seal(log[end:], end)
 
 	for field, at := range map[string]int{"size": 2, "magic": 5, "body length": 86, "body": 100} {
 		for header := range byte(2) {

@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"errors"
@@ -10,13 +10,15 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/engine"
+	"rmq/internal/vfs"
+	"rmq/replication/raftlog/internal/serverid"
 )
 
-// memberLog has the memberships with their first index, even after retention has removed their entries from the
+// Memberships has the memberships with their first index, even after retention has removed their entries from the
 // log. A snapshot at the start of the log needs the membership at that place. The file is
 // rmq/raft/members, written before retention may go on.
-type memberLog struct {
-	file *docFile
+type Memberships struct {
+	file *DocFile
 
 	mu    sync.Mutex
 	list  []membership // by index
@@ -34,7 +36,7 @@ type membership struct {
 const membersName = "members"
 
 // found notes an entry of the log that has not been read yet, if it is a membership.
-func (m *memberLog) found(kind FrameType, index uint64) {
+func (m *Memberships) found(kind FrameType, index uint64) {
 	if kind == FrameConfig {
 		m.looks = append(m.looks, index)
 	}
@@ -42,9 +44,9 @@ func (m *memberLog) found(kind FrameType, index uint64) {
 
 // loadFile reads the file, and reports whether it has the memberships that the start file relies on. If not, they have
 // to be found in the log.
-func (m *memberLog) loadFile(s *LogStore) (complete bool, err error) {
-	m.file = newDocFile(s.engine.Options().FS, s.dir, membersName)
-	_, err = m.file.load(&m.list)
+func (m *Memberships) loadFile(s *LogStore) (complete bool, err error) {
+	m.file = NewDocFile(s.engine.Options().FS, s.dir, membersName)
+	_, err = m.file.Load(&m.list)
 	if engine.IsDamage(err) {
 		m.list = nil
 	} else if err != nil {
@@ -57,13 +59,13 @@ func (m *memberLog) loadFile(s *LogStore) (complete bool, err error) {
 		return true, nil
 	}
 	s.o.Logger.Warn("the file of memberships is corrupt, missing or out of date: it is rebuilt from log and snapshots",
-		"path", m.file.name, "error", err)
+		"path", m.file.Name, "error", err)
 	return false, nil
 }
 
 // load replaces the memberships that the file does not cover by the entries found in the log. No other goroutine has m
 // yet.
-func (m *memberLog) load(s *LogStore) error {
+func (m *Memberships) load(s *LogStore) error {
 	m.saved = len(m.list)
 	// An entry that no member could supply is known from the file only, so the file's version stays.
 	var unread error
@@ -100,7 +102,7 @@ func (m *memberLog) load(s *LogStore) error {
 }
 
 // add puts c in its place. Called with mu held.
-func (m *memberLog) add(c membership) {
+func (m *Memberships) add(c membership) {
 	i := sort.Search(len(m.list), func(i int) bool {
 		return m.list[i].Index >= c.Index
 	})
@@ -111,14 +113,14 @@ func (m *memberLog) add(c membership) {
 }
 
 // learn records a membership that comes from a snapshot or from another member.
-func (m *memberLog) learn(c membership) {
+func (m *Memberships) learn(c membership) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.add(c)
 }
 
 // at returns the membership of the entry index, nil if it has none.
-func (m *memberLog) at(index uint64) []byte {
+func (m *Memberships) at(index uint64) []byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, c := range slices.Backward(m.list) {
@@ -134,8 +136,8 @@ func (m *memberLog) at(index uint64) []byte {
 
 // atStart returns the membership for a snapshot of the start of the log, and its index. If that one was lost, the
 // oldest that is known stands in for it. The log that follows the snapshot corrects it.
-func (m *memberLog) atStart(start uint64) (c raft.Configuration, at uint64) {
-	c, at, err := m.asOf(start)
+func (m *Memberships) atStart(start uint64) (c raft.Configuration, at uint64) {
+	c, at, err := m.AsOf(start)
 	if err == nil {
 		return c, at
 	}
@@ -148,7 +150,7 @@ func (m *memberLog) atStart(start uint64) (c raft.Configuration, at uint64) {
 }
 
 // note records an entry that has just been stored, if it is a membership.
-func (m *memberLog) note(kind FrameType, index uint64, data []byte) {
+func (m *Memberships) note(kind FrameType, index uint64, data []byte) {
 	if kind != FrameConfig {
 		return
 	}
@@ -158,7 +160,7 @@ func (m *memberLog) note(kind FrameType, index uint64, data []byte) {
 }
 
 // cut forgets the memberships from index on.
-func (m *memberLog) cut(index uint64) {
+func (m *Memberships) cut(index uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.list = slices.DeleteFunc(m.list, func(c membership) bool {
@@ -169,8 +171,8 @@ func (m *memberLog) cut(index uint64) {
 	}
 }
 
-// asOf returns the membership in force at index, and the index of its entry.
-func (m *memberLog) asOf(index uint64) (c raft.Configuration, at uint64, err error) {
+// AsOf returns the membership in force at index, and the index of its entry.
+func (m *Memberships) AsOf(index uint64) (c raft.Configuration, at uint64, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, x := range slices.Backward(m.list) {
@@ -183,17 +185,12 @@ func (m *memberLog) asOf(index uint64) (c raft.Configuration, at uint64, err err
 
 // named returns the member with this name.
 func (c membership) named(name string) (s raft.Server, ok bool) {
-	for _, s := range raft.DecodeConfiguration(c.Data).Servers {
-		if memberName(string(s.ID)) == name {
-			return s, true
-		}
-	}
-	return s, false
+	return serverid.Find(raft.DecodeConfiguration(c.Data).Servers, name)
 }
 
-// voted reports whether a member that has no vote lost it in order to be let in again. It is false for a member that
+// Voted reports whether a member that has no vote lost it in order to be let in again. It is false for a member that
 // an operator has added, or removed and added, without a vote. It is true if the log does not go back that far.
-func (m *memberLog) voted(name string) bool {
+func (m *Memberships) Voted(name string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var next raft.Server // the member in the membership after this one
@@ -203,7 +200,7 @@ func (m *memberLog) voted(name string) bool {
 		case !ok:
 		case s.Suffrage == raft.Voter:
 			return s.ID == next.ID
-		case i > 0 && incarnation(string(s.ID)) == 1: // operators add the first incarnation
+		case i > 0 && serverid.Incarnation(string(s.ID)) == 1: // operators add the first incarnation
 			before, ok := m.list[i-1].named(name)
 			if !ok || before.ID != s.ID {
 				return false
@@ -214,9 +211,9 @@ func (m *memberLog) voted(name string) bool {
 	return true
 }
 
-// returns reports whether a name was removed to be let in again, and its next incarnation was not added: the leader
+// Returns reports whether a name was removed to be let in again, and its next incarnation was not added: the leader
 // died in between.
-func (m *memberLog) returns(name string) bool {
+func (m *Memberships) Returns(name string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.returning(name)
@@ -224,7 +221,7 @@ func (m *memberLog) returns(name string) bool {
 
 // returning is returns with mu held. A member that was let in again had lost its vote before it was removed; one that
 // an operator removed had not, or never had one.
-func (m *memberLog) returning(name string) bool {
+func (m *Memberships) returning(name string) bool {
 	var last raft.Server // the member in the newest membership that has it
 	for i, c := range slices.Backward(m.list) {
 		s, ok := c.named(name)
@@ -244,10 +241,10 @@ func (m *memberLog) returning(name string) bool {
 }
 
 // anyReturning is returning for all names that the log has. Called with mu held.
-func (m *memberLog) anyReturning() bool {
+func (m *Memberships) anyReturning() bool {
 	for _, c := range m.list {
 		for _, s := range raft.DecodeConfiguration(c.Data).Servers {
-			name := memberName(string(s.ID))
+			name := serverid.Name(string(s.ID))
 			if m.returning(name) {
 				return true
 			}
@@ -258,7 +255,7 @@ func (m *memberLog) anyReturning() bool {
 
 // save writes the memberships that the file lacks, and drops those that no start of the log can need any more. It
 // keeps all while a member is on its way back in.
-func (m *memberLog) save(s *LogStore) error {
+func (m *Memberships) save(s *LogStore) error {
 	start := s.Start()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -275,10 +272,29 @@ func (m *memberLog) save(s *LogStore) error {
 	}
 
 	list := m.list[old:]
-	if err := m.file.save(list); err != nil {
+	if err := m.file.Save(list); err != nil {
 		return err
 	}
 	m.list = slices.Clone(list)
 	m.saved = len(list)
 	return nil
+}
+
+// SavedMembers returns the newest membership in the members file, nil if that cannot be read.
+func SavedMembers(fsys vfs.FS, dir string) []raft.Server {
+	var list []membership
+	found, _ := NewDocFile(fsys, dir, membersName).Load(&list) // the log store reports corruption
+	if !found || len(list) == 0 {
+		return nil
+	}
+	return raft.DecodeConfiguration(list[len(list)-1].Data).Servers
+}
+
+// Members returns the memberships of the log.
+func (s *LogStore) Members() *Memberships { return &s.members }
+
+// LearnMembers saves c as the membership at the start of a log that has lost its own.
+func (s *LogStore) LearnMembers(c raft.Configuration) error {
+	s.members.learn(membership{max(s.Start().Index, 1), raft.EncodeConfiguration(c)})
+	return s.members.save(s)
 }

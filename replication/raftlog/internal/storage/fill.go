@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"bytes"
@@ -31,7 +31,7 @@ func (Framing) Precedes(frame, later []byte) bool {
 // Filled reports whether the frame at the start of b is marked with [Header.Filled]. The engine requests such frames
 // from the other members again.
 func (Framing) Filled(b []byte) bool {
-	return filled(b)
+	return Filled(b)
 }
 
 // Fill implements [engine.Filler]. It keeps every header and every record that is sound in any copy, and puts fillers
@@ -89,7 +89,7 @@ func (f *filler) limit(pos int64) int64 {
 }
 
 func (f *filler) putBlank(pos int64) error {
-	var b [blankBytes]byte
+	var b [BlankBytes]byte
 	message.PutBlank(b[:], int32(f.segmentEnd(pos)-pos))
 	return f.Write(pos, b[:])
 }
@@ -215,7 +215,7 @@ func (f *filler) refill(h Header) error {
 		if h.BodyLen < message.MinFillerBytes {
 			h.Type = FrameMeta // a body of zeros is no document, and every release passes over it
 		}
-		h.seal(frame, h.Pos)
+		h.Seal(frame, h.Pos)
 	}
 	return f.Write(h.Pos, frame)
 }
@@ -307,7 +307,7 @@ func (f *filler) survey(pos int64) (s stretch, next Header, err error) {
 			pos += int64(size)
 			g = gap{span: span{from: pos}}
 		case pos%f.SegmentBytes == 0:
-			g.to = pos - blankBytes
+			g.to = pos - BlankBytes
 			g.closes = true
 			s = s.with(g)
 			g = gap{span: span{from: pos}, opens: true}
@@ -341,7 +341,7 @@ func (f *filler) nextSound(pos *int64) (size int, h Header, err error) {
 		}
 		for _, b := range copies {
 			if carries(b, recordPosAt, *pos) {
-				size = max(size, min(message.RecordSize(b), maxLargeBody))
+				size = max(size, min(message.RecordSize(b), MaxSentFrame))
 			}
 		}
 		if copies, err = f.copies(*pos, max(size, engine.MaxReplicaRead/2)); err != nil {

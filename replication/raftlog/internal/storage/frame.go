@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"encoding/binary"
@@ -49,11 +49,14 @@ func (t FrameType) logType() raft.LogType {
 // HeaderBytes is the length of a frame's header.
 const HeaderBytes = 64
 
+// MaxSentFrame is the longest frame that a leader can send: 96 MiB less the fixed fields of its request.
+const MaxSentFrame = 96<<20 - 60
+
 const (
 	frameMagic   = 0x524D5146 // "RMQF": neither a record's nor a blank's
-	frameVersion = 1
+	FrameVersion = 1
 	flagFilled   = 1 // in the low byte of the flags
-	blankBytes   = 8 // a frame leaves room for a blank in its segment
+	BlankBytes   = 8 // a frame leaves room for a blank in its segment
 )
 
 // Header precedes every entry of the log: 64 bytes, big-endian, directly followed by the body.
@@ -95,7 +98,7 @@ func (h *Header) put(b []byte) {
 	b = b[:HeaderBytes]
 	be.PutUint32(b, uint32(h.Len()))
 	be.PutUint32(b[4:], frameMagic)
-	b[8] = frameVersion
+	b[8] = FrameVersion
 	b[9] = byte(h.Type)
 	b[10] = 0
 	b[11] = 0
@@ -126,8 +129,8 @@ func isFrame(b []byte) bool {
 	return len(b) >= 8 && binary.BigEndian.Uint32(b[4:]) == frameMagic
 }
 
-// filled returns [Header.Filled] of the frame at the start of b.
-func filled(b []byte) bool {
+// Filled returns [Header.Filled] of the frame at the start of b.
+func Filled(b []byte) bool {
 	return len(b) >= HeaderBytes && isFrame(b) && b[11]&flagFilled != 0
 }
 
@@ -159,12 +162,12 @@ func ParseHeader(b []byte) (Header, error) {
 	if crc32.Checksum(b[:60], binenc.Castagnoli) != be.Uint32(b[60:]) {
 		return h, fmt.Errorf("%w: checksum of the header", ErrFrameDamage)
 	}
-	if b[8] != frameVersion {
-		return h, fmt.Errorf("frame of version %d, this program knows %d: use a newer one", b[8], frameVersion)
+	if b[8] != FrameVersion {
+		return h, fmt.Errorf("frame of version %d, this program knows %d: use a newer one", b[8], FrameVersion)
 	}
 	h = Header{
 		Type:     FrameType(b[9]),
-		Filled:   filled(b),
+		Filled:   Filled(b),
 		Messages: int32(be.Uint32(b[12:])),
 		Index:    be.Uint64(b[16:]),
 		Term:     be.Uint64(b[24:]),

@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"bytes"
@@ -17,6 +17,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/binenc"
 	"rmq/internal/vfs"
+	"rmq/replication/raftlog/internal/gate"
 )
 
 // StableStore keeps the term and the vote of a node: one record, written and synced as a whole, in the
@@ -40,9 +41,9 @@ import (
 //
 // The checksum is CRC-32C of the rest of the slot.
 type StableStore struct {
-	gates *gates // set before other goroutines use the store
+	gates *gate.Set // set before other goroutines use the store
 
-	steady sync.RWMutex // held for reading while the term must not change, see [StableStore.within]
+	steady sync.RWMutex // held for reading while the term must not change, see [StableStore.Within]
 
 	mu     sync.Mutex // held over its I/O: a vote waits for the disk
 	fs     vfs.FS
@@ -69,8 +70,8 @@ const (
 	voteSlotBytes = 512
 	voteHeadBytes = 30
 
-	keyCurrentTerm  = "CurrentTerm"
-	keyLastVoteTerm = "LastVoteTerm"
+	KeyCurrentTerm  = "CurrentTerm"
+	KeyLastVoteTerm = "LastVoteTerm"
 	keyLastVoteCand = "LastVoteCand"
 )
 
@@ -261,8 +262,8 @@ func (s *StableStore) Settle() error {
 	return s.write(s.rec)
 }
 
-// abstain makes this node give no further vote up to term. Raft does not run.
-func (s *StableStore) abstain(term uint64) error {
+// Abstain makes this node give no further vote up to term. Raft does not run.
+func (s *StableStore) Abstain(term uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	term = max(term, s.rec.term)
@@ -272,8 +273,8 @@ func (s *StableStore) abstain(term uint64) error {
 	return s.write(voteRecord{term: term, voteTerm: term, candidate: "nobody"})
 }
 
-// within runs f if term is the present term, and reports whether it did. A change of the term waits until f returns.
-func (s *StableStore) within(term uint64, f func()) bool {
+// Within runs f if term is the present term, and reports whether it did. A change of the term waits until f returns.
+func (s *StableStore) Within(term uint64, f func()) bool {
 	s.steady.RLock()
 	defer s.steady.RUnlock()
 	if s.known.Load() != term {
@@ -283,8 +284,13 @@ func (s *StableStore) within(term uint64, f func()) bool {
 	return true
 }
 
-// term is the newest term, without waiting for a vote that is being written.
-func (s *StableStore) term() uint64 {
+// SyncTime returns the duration of the last write.
+func (s *StableStore) SyncTime() time.Duration {
+	return time.Duration(s.took.Load())
+}
+
+// Term is the newest term, without waiting for a vote that is being written.
+func (s *StableStore) Term() uint64 {
 	return s.known.Load()
 }
 
@@ -314,7 +320,7 @@ func (s *StableStore) Get(key []byte) ([]byte, error) {
 // SetUint64 implements raft.StableStore: CurrentTerm is durable once Settle or Set has returned, LastVoteTerm once its
 // candidate has been set.
 func (s *StableStore) SetUint64(key []byte, val uint64) error {
-	if string(key) == keyCurrentTerm {
+	if string(key) == KeyCurrentTerm {
 		if val == s.known.Load() {
 			return nil // as a heartbeat does within its term
 		}
@@ -326,16 +332,16 @@ func (s *StableStore) SetUint64(key []byte, val uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch string(key) {
-	case keyLastVoteTerm:
+	case KeyLastVoteTerm:
 		// The term of a vote reaches the disk with its candidate, in Set.
 		s.staged = val
-		if s.gates.off(oneVote) {
+		if s.gates.Off(gate.OneVote) {
 			rec := s.rec
 			rec.voteTerm = val
 			return s.write(rec)
 		}
 		return nil
-	case keyCurrentTerm:
+	case KeyCurrentTerm:
 		if s.failed != nil {
 			return s.failed
 		}
@@ -353,9 +359,9 @@ func (s *StableStore) GetUint64(key []byte) (uint64, error) {
 	defer s.mu.Unlock()
 	v := uint64(0)
 	switch string(key) {
-	case keyLastVoteTerm:
+	case KeyLastVoteTerm:
 		v = s.rec.voteTerm
-	case keyCurrentTerm:
+	case KeyCurrentTerm:
 		v = s.rec.term
 	}
 	if v == 0 {
@@ -367,4 +373,42 @@ func (s *StableStore) GetUint64(key []byte) (uint64, error) {
 // Close closes the file. A term that is not settled is lost, but it was never sent to another node.
 func (s *StableStore) Close() error {
 	return s.f.Close()
+}
+
+// RecoverVotes opens the vote file beside log. It reports a vote that may be lost as the log reports lost entries: the
+// node must not vote again under its identity.
+func RecoverVotes(log *LogStore) (*StableStore, error) {
+	fsys := log.o.Engine.FS
+	name := path.Join(log.dir, voteName)
+	rec, err := loadVote(fsys, name)
+	// A term is on disk before any of its entries is stored. An empty log has the term of a snapshot, which is not.
+	logTerm := uint64(0)
+	if last, _ := log.LastIndex(); last > 0 {
+		logTerm = log.tailTerm
+	}
+
+	why := ""
+	switch {
+	case engine.IsDamage(err):
+		why = err.Error()
+	case err != nil:
+		return nil, err
+	case rec.seq == 0:
+		why = name + " is missing or empty" // it is written before the identity
+	case rec.term < logTerm:
+		why = fmt.Sprintf("%s has term %d, and the log has entries of term %d", name, rec.term, logTerm)
+	}
+	if why != "" {
+		if err := log.o.Lost(why); err != nil {
+			return nil, err
+		}
+		rec.term = max(rec.term, logTerm)
+	}
+
+	s, err := newStable(fsys, name, rec)
+	if err != nil {
+		return nil, err
+	}
+	s.gates = log.o.Gates
+	return s, nil
 }

@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"cmp"
@@ -19,11 +19,11 @@ import (
 
 const (
 	repairWait  = 2 * time.Second        // of one read; the repair goes on in the background
-	repairPause = 100 * time.Millisecond // before a read that cannot do without the frame tries again
+	RepairPause = 100 * time.Millisecond // before a read that cannot do without the frame tries again
 )
 
-// isCorrupt reports whether a read of the log failed in a way that another copy can repair.
-func isCorrupt(err error) bool {
+// IsCorrupt reports whether a read of the log failed in a way that another copy can repair.
+func IsCorrupt(err error) bool {
 	return engine.IsDamage(err) || errors.Is(err, vfs.ErrIO)
 }
 
@@ -43,39 +43,39 @@ func (s *LogStore) repair(pos int64, n int) error {
 		if waiting.Due("") {
 			s.o.Logger.Warn("the start waits for a copy of a corrupt entry: start the other members", "error", err)
 		}
-		if !run.Sleep(*opening, repairPause, nil) {
+		if !run.Sleep(*opening, RepairPause, nil) {
 			return err
 		}
 	}
 }
 
 // read returns the bytes of the frame of e, repaired if they were corrupt.
-func (s *LogStore) read(index uint64, e entry) (*engine.RawResult, error) {
-	r, err := s.readOnce(index, e)
-	if !isCorrupt(err) {
+func (s *LogStore) read(index uint64, e Entry) (*engine.RawResult, error) {
+	r, err := s.ReadOnce(index, e)
+	if !IsCorrupt(err) {
 		return r, err
 	}
-	if err := s.repair(e.pos, int(e.len)); err != nil {
+	if err := s.repair(e.Pos, int(e.Len)); err != nil {
 		return nil, fmt.Errorf("entry %d: %w", index, err)
 	}
-	r, err = s.readOnce(index, e)
-	if !isCorrupt(err) || s.o.Engine.Replicas == nil {
+	r, err = s.ReadOnce(index, e)
+	if !IsCorrupt(err) || s.o.Engine.Replicas == nil {
 		return r, err
 	}
 
 	// The log is sound, so the index is wrong: fillers have replaced frames whose bounds were lost.
-	if err := s.reindex(e.pos); err != nil {
+	if err := s.reindex(e.Pos); err != nil {
 		return nil, err
 	}
-	if e, err = s.named(index, e.term); err != nil {
+	if e, err = s.Named(index, e.Term); err != nil {
 		return nil, err
 	}
-	return s.readOnce(index, e)
+	return s.ReadOnce(index, e)
 }
 
-// readOnce returns the bytes of the frame of e, without a repair.
-func (s *LogStore) readOnce(index uint64, e entry) (*engine.RawResult, error) {
-	r, err := s.engine.ReadRaw(e.pos, int(e.len), engine.UptoWritten)
+// ReadOnce returns the bytes of the frame of e, without a repair.
+func (s *LogStore) ReadOnce(index uint64, e Entry) (*engine.RawResult, error) {
+	r, err := s.engine.ReadRaw(e.Pos, int(e.Len), engine.UptoWritten)
 	switch {
 	case errors.Is(err, engine.ErrOffsetTooSmall), errors.Is(err, engine.ErrOffsetTooLarge):
 		return nil, raft.ErrLogNotFound // retention or a cut was quicker
@@ -97,14 +97,14 @@ func (s *LogStore) readOnce(index uint64, e entry) (*engine.RawResult, error) {
 	}
 	return nil, &engine.CorruptionError{
 		Path:   s.o.Engine.CommitLogDir,
-		Offset: e.pos,
+		Offset: e.Pos,
 		What:   fmt.Sprintf("the frame of entry %d", index),
 		Err:    err,
 	}
 }
 
 // verify returns an error unless r has the frame of e. Bytes from memory were verified when they were stored.
-func (e entry) verify(index uint64, r *engine.RawResult) error {
+func (e Entry) verify(index uint64, r *engine.RawResult) error {
 	h, err := ParseHeader(r.Bytes)
 	switch {
 	case err != nil:
@@ -121,7 +121,7 @@ func (e entry) verify(index uint64, r *engine.RawResult) error {
 // log.
 func (s *LogStore) headerAt(pos, end int64) (*Header, error) {
 	h, err := s.headerOnce(pos, end)
-	if !isCorrupt(err) {
+	if !IsCorrupt(err) {
 		return h, err
 	}
 	if err := s.repair(pos, 1); err != nil {
@@ -161,7 +161,7 @@ func (s *LogStore) headerOnce(pos, end int64) (*Header, error) {
 // isFilled reports whether the frame of index has fillers in place of its content.
 func (s *LogStore) isFilled(index uint64) (bool, error) {
 	var r *engine.RawResult
-	e, err := s.entry(index)
+	e, err := s.Entry(index)
 	if err == nil {
 		r, err = s.read(index, e)
 	}
@@ -172,7 +172,7 @@ func (s *LogStore) isFilled(index uint64) (bool, error) {
 		return false, err
 	}
 	defer r.Release()
-	return filled(r.Bytes), nil
+	return Filled(r.Bytes), nil
 }
 
 // reindex takes the entries of the segment with pos from its frames again.
@@ -186,41 +186,4 @@ func (s *LogStore) reindex(pos int64) error {
 		s.moveStart(old)
 	}
 	return nil
-}
-
-// patientLog is the log for an instance of raft. If raft cannot read an entry that it has counted, it ends the process,
-// with a trace and no advice. So patientLog waits for the repair instead. It implements [raft.LogStore].
-type patientLog struct {
-	timedLog
-	n *Node
-}
-
-func (l patientLog) GetLog(index uint64, log *raft.Log) error {
-	var waiting run.Seldom
-	for {
-		err := l.timedLog.GetLog(index, log)
-		if err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, engine.ErrClosed) {
-			return err
-		}
-		if waiting.Due("") {
-			l.n.o.Logger.Warn("raft waits for an entry that is corrupt or unreadable: check the disk, and start the other members", "error", err)
-		}
-		if !run.Sleep(l.n.group.Context(), repairPause, nil) {
-			// The node is closing: this instance applies nothing that is kept.
-			*log = raft.Log{
-				Index: index,
-				Term:  log.Term,
-				Type:  raft.LogNoop,
-			}
-			return nil
-		}
-	}
-}
-
-func (l patientLog) StoreLogs(logs []*raft.Log) error {
-	err := l.timedLog.StoreLogs(logs)
-	if err != nil && !l.n.o.gates.off(freshInstance) {
-		l.n.group.TryGo("recount", l.n.recount)
-	}
-	return err
 }

@@ -1,4 +1,4 @@
-package raftlog
+package storage
 
 import (
 	"encoding/binary"
@@ -18,25 +18,25 @@ import (
 	"rmq/internal/vfs"
 )
 
-// entry is the place of the frame of one index.
-type entry struct {
-	pos  int64
-	term uint64
-	len  int32
+// Entry is the place of the frame of one index.
+type Entry struct {
+	Pos  int64
+	Term uint64
+	Len  int32
 	kind FrameType
 }
 
-// end returns the position after the frame.
-func (e entry) end() int64 {
-	return e.pos + int64(e.len)
+// End returns the position after the frame.
+func (e Entry) End() int64 {
+	return e.Pos + int64(e.Len)
 }
 
 // entry returns the index entry of the frame.
-func (h *Header) entry() entry {
-	return entry{
-		pos:  h.Pos,
-		term: h.Term,
-		len:  int32(h.Len()),
+func (h *Header) entry() Entry {
+	return Entry{
+		Pos:  h.Pos,
+		Term: h.Term,
+		Len:  int32(h.Len()),
 		kind: h.Type,
 	}
 }
@@ -79,14 +79,14 @@ type sidecar struct {
 	seg int64 // bytes of a segment
 
 	// frames visits the frames of a segment, from its first, until visit returns false.
-	frames func(start int64, visit func(index uint64, e entry) bool) error
+	frames func(start int64, visit func(index uint64, e Entry) bool) error
 
 	mu     sync.RWMutex
 	segs   []*sideSegment // of every segment of the log, oldest first
 	oldest uint64         // index; last + 1 while there is none
 	last   uint64         // newest index; that before the first while there is none
 	filed  uint64         // newest index that a file has
-	mem    []entry        // the newest ones
+	mem    []Entry        // the newest ones
 	base   uint64         // index of mem[0]
 	dirty  []vfs.File     // files with entries that may not be on disk
 	gone   []*sideSegment // cut, and their files may still be there
@@ -169,10 +169,10 @@ func (s *sidecar) bounds() (first, last uint64) {
 }
 
 // add appends the entry of the next index.
-func (s *sidecar) add(e entry) error {
+func (s *sidecar) add(e Entry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	start := e.pos - e.pos%s.seg
+	start := e.Pos - e.Pos%s.seg
 	k := len(s.segs)
 	if k == 0 || s.segs[k-1].start != start {
 		// Write the waiting entries first: file writes only to the newest segment.
@@ -208,7 +208,7 @@ func (s *sidecar) settle() error {
 		// Only entries that a file has can be dropped.
 		filed := len(s.mem) - int(s.last-s.filed)
 		drop := min(len(s.mem)-sideMemory/2, filed)
-		s.mem = append(make([]entry, 0, sideMemory), s.mem[drop:]...)
+		s.mem = append(make([]Entry, 0, sideMemory), s.mem[drop:]...)
 		s.base += uint64(drop)
 	}
 	return nil
@@ -291,7 +291,7 @@ func (s *sidecar) open(g *sideSegment) error {
 func (s *sidecar) remake(g *sideSegment) ([]byte, error) {
 	var b []byte
 	var base uint64
-	err := s.frames(g.start, func(index uint64, e entry) bool {
+	err := s.frames(g.start, func(index uint64, e Entry) bool {
 		if b == nil {
 			base = index
 			b = s.head(g.start, index)
@@ -352,7 +352,7 @@ func (s *sidecar) refresh(pos int64) error {
 func (s *sidecar) beginWith(index uint64) {
 	s.oldest = max(s.oldest, index)
 	if s.oldest > s.base {
-		s.mem = append([]entry(nil), s.mem[s.oldest-s.base:]...)
+		s.mem = append([]Entry(nil), s.mem[s.oldest-s.base:]...)
 		s.base = s.oldest
 	}
 }
@@ -449,12 +449,12 @@ func (s *sidecar) head(start int64, base uint64) []byte {
 	return be.AppendUint32(b, crc32.Checksum(b, binenc.Castagnoli))
 }
 
-func appendEntry(b []byte, start int64, index uint64, e entry) []byte {
+func appendEntry(b []byte, start int64, index uint64, e Entry) []byte {
 	be := binary.BigEndian
-	b = be.AppendUint32(b, uint32(e.pos-start))
-	b = be.AppendUint32(b, uint32(e.kind)<<28|uint32(e.len))
-	b = be.AppendUint16(b, uint16(e.term>>32))
-	b = be.AppendUint32(b, uint32(e.term))
+	b = be.AppendUint32(b, uint32(e.Pos-start))
+	b = be.AppendUint32(b, uint32(e.kind)<<28|uint32(e.Len))
+	b = be.AppendUint16(b, uint16(e.Term>>32))
+	b = be.AppendUint32(b, uint32(e.Term))
 	check := entryCheck(b[len(b)-14:], index)
 	return be.AppendUint16(b, check)
 }
@@ -468,23 +468,23 @@ func entryCheck(b []byte, index uint64) uint16 {
 	return uint16(crc32.Checksum(with[:], binenc.Castagnoli))
 }
 
-func parseEntry(b []byte, start int64, index uint64) (entry, bool) {
+func parseEntry(b []byte, start int64, index uint64) (Entry, bool) {
 	be := binary.BigEndian
 	word := be.Uint32(b[4:])
-	e := entry{
-		pos:  start + int64(be.Uint32(b)),
-		len:  int32(word & maxFrameBytes),
+	e := Entry{
+		Pos:  start + int64(be.Uint32(b)),
+		Len:  int32(word & maxFrameBytes),
 		kind: FrameType(word >> 28),
-		term: uint64(be.Uint16(b[8:]))<<32 | uint64(be.Uint32(b[10:])),
+		Term: uint64(be.Uint16(b[8:]))<<32 | uint64(be.Uint32(b[10:])),
 	}
 	ok := be.Uint16(b[14:]) == entryCheck(b[:14], index) &&
-		e.len >= HeaderBytes &&
+		e.Len >= HeaderBytes &&
 		e.kind >= FrameData && e.kind <= FrameMeta
 	return e, ok
 }
 
 // at looks an index up; found is false if there is none. The error is [errSidecar] if its file is damaged.
-func (s *sidecar) at(index uint64) (e entry, found bool, err error) {
+func (s *sidecar) at(index uint64) (e Entry, found bool, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.atLocked(index)
@@ -492,9 +492,9 @@ func (s *sidecar) at(index uint64) (e entry, found bool, err error) {
 
 // atLocked finds an entry in memory or in the file of its segment. An entry that is damaged there is made again from
 // the frames, once. The caller holds mu.
-func (s *sidecar) atLocked(index uint64) (e entry, found bool, err error) {
+func (s *sidecar) atLocked(index uint64) (e Entry, found bool, err error) {
 	if index > s.last || index < s.oldest {
-		return entry{}, false, nil
+		return Entry{}, false, nil
 	}
 	if index >= s.base {
 		return s.mem[index-s.base], true, nil
@@ -565,9 +565,9 @@ func (s *sidecar) below(pos int64) (uint64, error) {
 	defer s.mu.RUnlock()
 
 	k := len(s.mem)
-	if k > 0 && (s.mem[0].end() <= pos || s.base == s.oldest) {
+	if k > 0 && (s.mem[0].End() <= pos || s.base == s.oldest) {
 		n := sort.Search(k, func(i int) bool {
-			return s.mem[i].end() > pos
+			return s.mem[i].End() > pos
 		})
 		return s.base + uint64(n) - 1, nil
 	}
@@ -585,7 +585,7 @@ func (s *sidecar) below(pos int64) (uint64, error) {
 	n := sort.Search(int(high-low), func(i int) bool {
 		e, _, err := s.atLocked(low + uint64(i))
 		bad = errors.Join(bad, err)
-		return e.end() > pos
+		return e.End() > pos
 	})
 	return low + uint64(n) - 1, bad
 }
@@ -678,7 +678,7 @@ func (s *sidecar) retire(pos int64) error {
 // load reads the index file of the segment at start, and adds the entries after the newest one as long as they are
 // plausible: their checksums match, they are contiguous, begin at pos and end at or below end. As many as fit are kept
 // in memory. Later entries have to be found by their frames. A file that is missing or does not match adds nothing.
-func (s *sidecar) load(start, pos, end int64, visit func(index uint64, e entry)) error {
+func (s *sidecar) load(start, pos, end int64, visit func(index uint64, e Entry)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -719,7 +719,7 @@ func (s *sidecar) load(start, pos, end int64, visit func(index uint64, e entry))
 }
 
 // loadFile is load for a file that is open.
-func (s *sidecar) loadFile(g *sideSegment, pos, end int64, visit func(index uint64, e entry)) error {
+func (s *sidecar) loadFile(g *sideSegment, pos, end int64, visit func(index uint64, e Entry)) error {
 	buf := make([]byte, 64<<10*sideEntry)
 	n, err := g.f.ReadAt(buf[:sideHead], 0)
 	if string(buf[:n]) != string(s.head(g.start, g.base)) {
@@ -730,17 +730,17 @@ func (s *sidecar) loadFile(g *sideSegment, pos, end int64, visit func(index uint
 		n, err := g.f.ReadAt(buf, g.place(s.last+1))
 		for b := buf[:n]; len(b) >= sideEntry; b = b[sideEntry:] {
 			e, ok := parseEntry(b, g.start, s.last+1)
-			if !ok || e.pos != pos || e.end() > end {
+			if !ok || e.Pos != pos || e.End() > end {
 				return ignoreLoss(err)
 			}
 			if len(s.mem) >= sideMemory {
-				s.mem = append(make([]entry, 0, sideMemory), s.mem[sideMemory/2:]...)
+				s.mem = append(make([]Entry, 0, sideMemory), s.mem[sideMemory/2:]...)
 				s.base += sideMemory / 2
 			}
 			s.mem = append(s.mem, e)
 			s.last++
 			s.filed = s.last
-			pos = e.end()
+			pos = e.End()
 			visit(s.last, e)
 		}
 		if err != nil {

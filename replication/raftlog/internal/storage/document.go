@@ -1,0 +1,73 @@
+package storage
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+)
+
+// MetaMagic begins the payload of a META frame, so that it is never taken for the token of a batch. A document that
+// may be late begins with MetaGated instead.
+const MetaMagic = "RMQMETA\x01"
+
+// Document is a document of the broker on its way through the log:
+//
+//	0       8    16         18     n     m
+//	+-------+----+----------+------+-----+
+//	| magic | id | name len | name | doc |
+//	+-------+----+----------+------+-----+
+//
+// The node that proposed a document recognises it by the id.
+type Document struct {
+	ID   uint64
+	Name string
+	Doc  []byte
+}
+
+const MetaHeadBytes = 10 // id and length of the name
+
+// Append encodes m after b.
+func (m *Document) Append(b []byte, magic string) []byte {
+	b = append(b, magic...)
+	b = binary.BigEndian.AppendUint64(b, m.ID)
+	b = binary.BigEndian.AppendUint16(b, uint16(len(m.Name)))
+	b = append(b, m.Name...)
+	return append(b, m.Doc...)
+}
+
+// ParseDocument decodes a document. ok is false if b does not begin with the magic of one.
+func ParseDocument(b []byte) (m Document, ok bool, err error) {
+	if !bytes.HasPrefix(b, []byte(MetaMagic)) && !bytes.HasPrefix(b, []byte(MetaGated)) {
+		return m, false, nil
+	}
+	b = b[len(MetaMagic):]
+	nameEnd := MetaHeadBytes
+	if len(b) >= MetaHeadBytes {
+		nameEnd += int(binary.BigEndian.Uint16(b[8:]))
+	}
+	if len(b) < nameEnd {
+		return m, true, fmt.Errorf("malformed message: a metadata table of %d bytes", len(b))
+	}
+
+	m = Document{
+		ID:   binary.BigEndian.Uint64(b),
+		Name: string(b[MetaHeadBytes:nameEnd]),
+		Doc:  b[nameEnd:],
+	}
+	return m, true, nil
+}
+
+// DocumentAt returns the document in an entry, if it has one. ok is false if that is unknown; nothing is repaired.
+func (s *LogStore) DocumentAt(index uint64) (m Document, ok bool) {
+	e, err := s.Entry(index)
+	if err != nil || e.kind != FrameMeta {
+		return m, err == nil
+	}
+	r, err := s.ReadOnce(index, e)
+	if err != nil {
+		return m, false
+	}
+	defer r.Release()
+	m, ok, err = ParseDocument(append([]byte(nil), Payload(r.Bytes)...))
+	return m, ok && err == nil
+}

@@ -1,0 +1,18 @@
+package storage
+
+import (
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"rmq/replication/raftlog/internal/raftlogtest"
+)
+
+const moment = 300 * time.Millisecond // long enough for what must not happen
+
+var record = raftlogtest.Record
+
+func TestMain(m *testing.M) {
+	goleak.VerifyTestMain(m)
+}

@@ -9,6 +9,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/vfs"
 	"rmq/replication/raftlog/internal/storage"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // hashQuery requests the hash of a run of entries.
@@ -30,7 +31,7 @@ const (
 // hash answers a hashQuery.
 func (n *Node) hash(q hashQuery) (hashReply, error) {
 	if q.To < q.From || q.To-q.From >= agreeEntries {
-		return hashReply{}, fmt.Errorf("%w: the hash of entries %d to %d", errWire, q.From, q.To)
+		return hashReply{}, fmt.Errorf("%w: the hash of entries %d to %d", transport.ErrWire, q.From, q.To)
 	}
 
 	first, err := n.logs.FirstIndex()
@@ -83,13 +84,13 @@ func (n *Node) compare(s raft.Server, from, to uint64) uint64 {
 	if mine.Filled {
 		return to
 	}
-	p := n.net.peer(s.ID, s.Address)
-	if err != nil || !mine.Known || !p.online() {
+	p := n.net.Peer(s.ID, s.Address)
+	if err != nil || !mine.Known || !p.Online() {
 		return 0
 	}
 
 	var theirs hashReply
-	err = p.ask(kindHash, hashQuery{from, to}, &theirs)
+	err = p.Ask(transport.KindHash, hashQuery{from, to}, &theirs)
 	switch {
 	case err != nil:
 		return 0

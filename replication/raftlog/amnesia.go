@@ -264,7 +264,7 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 	}
 
 	// That log may have let in a new incarnation of this node, which has lost the entry.
-	member := n.net.self()
+	member := n.net.Self()
 	for _, s := range source.Servers {
 		if serverid.Name(s.ID) == n.o.SelfID {
 			member = s.ID
@@ -294,7 +294,7 @@ func (n *Node) remember(mine peerInfo, others map[string]*peerInfo) (bool, error
 	n.id.Entering = false
 	n.mu.Unlock()
 	n.resolved.Store(true)
-	n.net.gaps.cause()
+	n.gaps.cause()
 	n.heir.Store(&longest)
 	return false, n.become(member)
 }

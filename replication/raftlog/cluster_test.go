@@ -21,6 +21,7 @@ import (
 
 	"rmq/engine"
 	lab "rmq/internal/lab/cluster"
+	"rmq/internal/sharedkey"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/raftlogtest"
@@ -252,7 +253,7 @@ func (c *cluster) startAll() {
 		}
 		return true
 	}, patience, time.Millisecond)
-	require.NoError(c.tb, first.instance.Load().campaign(c.tb.Context()))
+	require.NoError(c.tb, first.instance.Load().t.Campaign(c.tb.Context()))
 }
 
 func (c *cluster) node(id string) *Node {
@@ -281,8 +282,8 @@ func (c *cluster) stop(id string) {
 func (c *cluster) kill(id string, power bool, seed uint64) {
 	c.tb.Helper()
 	n := c.node(id)
-	n.net.muted.Store(true)
-	_ = n.net.close() // what it has told others is on its disk from here on
+	n.net.Muted.Store(true)
+	_ = n.net.Close() // what it has told others is on its disk from here on
 	c.mu.Lock()
 	delete(c.nodes, id)
 	old := c.disks[id]
@@ -466,8 +467,8 @@ func (n *Node) abort() {
 		n.mu.Lock()
 		n.closing = true
 		n.mu.Unlock()
-		n.net.muted.Store(true)
-		_ = n.net.close() // it may be closed already
+		n.net.Muted.Store(true)
+		_ = n.net.Close() // it may be closed already
 		n.prop.stop()
 		n.group.Cancel()
 		n.err = errors.Join(n.stopRaft(), n.group.Wait(), n.closeStores())
@@ -516,3 +517,12 @@ func TestLeaderAddressComesLate(t *testing.T) {
 }
 
 var record = raftlogtest.Record
+
+// Proves that a group whose members have keys elects a leader and takes messages.
+func TestGroupWithKeys(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, engine.AsyncFlush, 3, func(_ string, o *Options) {
+		o.Keys = &sharedkey.Ring{Keys: []sharedkey.Key{{Name: "nodes", Secret: "correct horse"}}}
+	})
+	c.same()
+}

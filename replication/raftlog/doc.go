@@ -28,6 +28,5 @@
 //	seed                                    a group that begins with messages
 //	replica agree                           the logs of other members as copies; logs compared with each other
 //	fsm install                             what is committed; a snapshot from the leader
-//	transport peer pipeline serve wire      the network: its start; one other node; appends; incoming requests; bytes
 //	hclog                                   logs of the library
 package raftlog

@@ -20,6 +20,7 @@ import (
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // Proves that a follower takes over as soon as the leader's process is gone, long before any heartbeat
@@ -93,13 +94,13 @@ func TestTermBeforeAnswer(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, engine.SyncFlush, 3, func(_ string, o *Options) { o.HeartbeatTimeout = patience }) // no other node raises the term
 	lead, f := c.leader(), c.followers()[0]
-	p := lead.net.peer(raft.ServerID(f.id.ID), raft.ServerAddress(c.peers[f.o.SelfID]))
+	p := lead.net.Peer(raft.ServerID(f.id.ID), raft.ServerAddress(c.peers[f.o.SelfID]))
 	g := vfstest.NewGate()
 	t.Cleanup(g.Open)
 	c.fault[f.o.SelfID].Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/vote", Stall: g})
-	ask := voteRequest{Term: f.instance.Load().raft.CurrentTerm() + 5, Transfer: true} // of a candidate with an empty log
-	var reply voteReply
-	require.Error(t, p.askWithin(moment, kindVote, ask, &reply))
+	ask := transport.VoteRequest{Term: f.instance.Load().raft.CurrentTerm() + 5, Transfer: true} // of a candidate with an empty log
+	var reply transport.VoteReply
+	require.Error(t, p.AskWithin(moment, transport.KindVote, ask, &reply))
 	require.Equal(t, ask.Term, f.instance.Load().raft.CurrentTerm())
 	end := f.Appended()
 	stored := make(chan error, 1)
@@ -119,8 +120,8 @@ func TestTermBeforeAnswer(t *testing.T) {
 	require.Equal(t, end, f.Appended())
 	g.Open()
 	require.NoError(t, <-stored)
-	require.NoError(t, p.askWithin(patience, kindVote, ask, &reply))
-	require.Equal(t, voteReply{Term: ask.Term}, reply)
+	require.NoError(t, p.AskWithin(patience, transport.KindVote, ask, &reply))
+	require.Equal(t, transport.VoteReply{Term: ask.Term}, reply)
 	again, err := storage.OpenStable(c.disks[f.o.SelfID].CrashImage(1), f.o.dir()+"/rmq/raft")
 	require.NoError(t, err)
 	require.Equal(t, ask.Term, again.Term())
@@ -255,17 +256,17 @@ func TestWiped(t *testing.T) {
 	c.isolate(id, false)
 	require.Eventually(t, func() bool { return n.Status().Refilling }, patience, 5*time.Millisecond)
 	gate.Open()
-	require.Eventually(t, func() bool { return n.net.self() != "" && n.net.self() != old && n.mayVote() }, patience, 5*time.Millisecond)
-	require.Equal(t, serverid.New(id, serverid.Incarnation(old)+1), n.net.self())
+	require.Eventually(t, func() bool { return n.net.Self() != "" && n.net.Self() != old && n.mayVote() }, patience, 5*time.Millisecond)
+	require.Equal(t, serverid.New(id, serverid.Incarnation(old)+1), n.net.Self())
 	c.send("t", 0, "last")
 	c.same()
 	require.Eventually(t, func() bool { return !n.Status().Refilling }, patience, 5*time.Millisecond)
 	require.Zero(t, complaints.Load(), "to start it empty is what the manual says")
 	lead := c.leader()
-	p := lead.net.peer(raft.ServerID(old), raft.ServerAddress(c.peers[id]))
-	var reply voteReply
-	require.Error(t, p.ask(kindVote, voteRequest{Term: 99, LastIndex: 1 << 40, LastTerm: 98}, &reply))
-	lead.net.retain(map[raft.ServerID]bool{})
+	p := lead.net.Peer(raft.ServerID(old), raft.ServerAddress(c.peers[id]))
+	var reply transport.VoteReply
+	require.Error(t, p.Ask(transport.KindVote, transport.VoteRequest{Term: 99, LastIndex: 1 << 40, LastTerm: 98}, &reply))
+	lead.net.Retain(map[raft.ServerID]bool{})
 }
 
 // Proves that a node which acked from the page cache and lost power is let in as a new member, keeping what it has,
@@ -292,7 +293,7 @@ func TestAmnesia(t *testing.T) {
 			if flush == engine.AsyncFlush {
 				want = serverid.New(id, serverid.Incarnation(old)+1)
 			}
-			require.Eventually(t, func() bool { return n.net.self() == want && n.mayVote() }, patience, 5*time.Millisecond)
+			require.Eventually(t, func() bool { return n.net.Self() == want && n.mayVote() }, patience, 5*time.Millisecond)
 			c.send("t", 0, "last")
 			c.same()
 		})
@@ -319,7 +320,7 @@ func TestAmnesiaThenLeads(t *testing.T) {
 				require.Eventually(t, func() bool { return strings.Contains(n.Status().Why, "waits for a leader") }, patience, 5*time.Millisecond)
 				c.isolate(id, false)
 			}
-			require.Eventually(t, func() bool { return n.net.self() == serverid.New(id, 2) && n.mayVote() }, patience, 5*time.Millisecond)
+			require.Eventually(t, func() bool { return n.net.Self() == serverid.New(id, 2) && n.mayVote() }, patience, 5*time.Millisecond)
 			c.caughtUp()
 			lead := c.leader().o.SelfID
 			require.NotEqual(t, other, lead)

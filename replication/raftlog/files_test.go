@@ -105,7 +105,7 @@ func (c *cluster) votesAs(n *Node, incarnation int) {
 	c.tb.Helper()
 	want := serverid.New(n.o.SelfID, incarnation)
 	require.EventuallyWithT(c.tb, func(t *assert.CollectT) {
-		assert.Equal(t, want, n.net.self())
+		assert.Equal(t, want, n.net.Self())
 		assert.True(t, n.mayVote(), "%+v", n.Status())
 	}, patience, time.Millisecond)
 }
@@ -138,7 +138,7 @@ func TestCorruptFiles(t *testing.T) {
 			n := c.openAlone(id, fsys)
 			defer n.Close()
 			require.Equal(t, amnesia, n.forgetful())
-			require.Equal(t, serverid.New(id, 2), n.net.self())
+			require.Equal(t, serverid.New(id, 2), n.net.Self())
 			got, err := n.logs.Hash(first, last)
 			require.NoError(t, err)
 			require.Equal(t, sum, got)

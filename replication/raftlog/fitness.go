@@ -12,6 +12,7 @@ import (
 
 	"rmq/internal/run"
 	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // The library keeps a leader for as long as its heartbeats arrive. This file and starve.go replace one that cannot
@@ -92,8 +93,8 @@ func (n *Node) Impairment() (part, why string, cut bool) {
 // of outpaced misses them at a follower, and at a leader that has handed over to change its timeouts. A member that has
 // always been far away is not impaired.
 func (n *Node) slowedLink() *impairment {
-	mine := vitals{Trip: time.Duration(n.majorityTrip.Load())}
-	best := vitals{Trip: time.Duration(n.fitness.bestTrip.Load())}
+	mine := transport.Vitals{Trip: time.Duration(n.majorityTrip.Load())}
+	best := transport.Vitals{Trip: time.Duration(n.fitness.bestTrip.Load())}
 	if slowerPart(&mine, &best) == "" {
 		return nil
 	}
@@ -108,12 +109,12 @@ func rounded(d time.Duration) time.Duration { return d.Round(100 * time.Microsec
 // impair records and logs a verdict.
 func (n *Node) impair(i *impairment) {
 	if was := n.fitness.impaired.Swap(i); was == nil || was.part != i.part || was.cut != i.cut {
-		n.o.Logger.Error("this node should not lead for now", "group", n.o.Group, "id", n.net.self(), "error", i.why)
+		n.o.Logger.Error("this node should not lead for now", "group", n.o.Group, "id", n.net.Self(), "error", i.why)
 	}
 }
 
 // slowerPart returns the part in which a is much slower than b, or "".
-func slowerPart(a, b *vitals) string {
+func slowerPart(a, b *transport.Vitals) string {
 	switch {
 	case b.Write > 0 && a.Write > slowFactor*b.Write+diskMargin:
 		return partDisk
@@ -124,17 +125,17 @@ func slowerPart(a, b *vitals) string {
 }
 
 // fasterVoters returns the voters that are much faster than this node in one part, and not much slower in the other.
-func (n *Node) fasterVoters(mine *vitals) []voter {
+func (n *Node) fasterVoters(mine *transport.Vitals) []voter {
 	others, _ := n.otherVoters()
 	return slices.DeleteFunc(others, func(v voter) bool {
-		return slowerPart(mine, &v.vitals) == "" || slowerPart(&v.vitals, mine) != ""
+		return slowerPart(mine, &v.Vitals) == "" || slowerPart(&v.Vitals, mine) != ""
 	})
 }
 
 // slowerThan describes this node beside a faster voter.
-func (n *Node) slowerThan(mine *vitals, v *voter) *impairment {
+func (n *Node) slowerThan(mine *transport.Vitals, v *voter) *impairment {
 	name := serverid.Name(string(v.ID))
-	if slowerPart(mine, &v.vitals) == partDisk {
+	if slowerPart(mine, &v.Vitals) == partDisk {
 		return &impairment{part: partDisk, why: fmt.Sprintf("the disk is slow: a write takes %v, and %v at %s: check that of %s",
 			rounded(mine.Write), rounded(v.Write), name, n.o.dir())}
 	}
@@ -179,7 +180,7 @@ func (n *Node) convalesce(ctx context.Context) {
 	}
 	n.fitness.rest(n.o.times.rest)
 	if n.fitness.impaired.CompareAndSwap(i, nil) {
-		n.o.Logger.Info("this node keeps up with the others again", "group", n.o.Group, "id", n.net.self(), "part", i.part)
+		n.o.Logger.Info("this node keeps up with the others again", "group", n.o.Group, "id", n.net.Self(), "part", i.part)
 	}
 }
 
@@ -195,7 +196,7 @@ func (n *Node) referee(ctx context.Context) error {
 			starved = commits.starved(n, in, others, now)
 		} else {
 			commits = commitWatch{}
-			n.net.yields.Store(false)
+			n.net.Yields.Store(false)
 		}
 		n.fitness.starves.Store(len(starved) > 0)
 		if len(starved) > 0 {
@@ -211,23 +212,23 @@ func (n *Node) referee(ctx context.Context) error {
 			led = now
 		}
 		chance := len(others) >= majority && now.Sub(led) < 2*n.heartbeat()+4*in.raft.ReloadableConfig().ElectionTimeout
-		n.net.abstains.Store(chance && n.fitness.unfit(now))
+		n.net.Abstains.Store(chance && n.fitness.unfit(now))
 	}
 	return nil
 }
 
 // timeElections gives an election the time that the votes of a majority need to reach their disks.
 func (n *Node) timeElections(in *instance, others []voter, majority int) {
-	syncTime := func(v *vitals) time.Duration { return max(v.Write, v.Vote) }
+	syncTime := func(v *transport.Vitals) time.Duration { return max(v.Write, v.Vote) }
 	var theirs []time.Duration
 	for _, v := range others {
-		theirs = append(theirs, syncTime(&v.vitals))
+		theirs = append(theirs, syncTime(&v.Vitals))
 	}
 	slices.Sort(theirs)
 	mine := n.vitals()
 	need := slices.Max(append(theirs[:min(majority-1, len(theirs))], syncTime(&mine)))
 	timeout := min(electionSyncs*need, maxElectionTimeout)
-	n.net.votePatience.Store(int64(timeout))
+	n.net.VotePatience.Store(int64(timeout))
 
 	c := in.raft.ReloadableConfig()
 	if timeout = max(timeout, c.HeartbeatTimeout); timeout != c.ElectionTimeout {

@@ -15,6 +15,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // narrowConn loses the first large write and all after it while narrow is set, like a link with a wrong MTU.
@@ -108,7 +109,7 @@ func TestDeadDataConnections(t *testing.T) {
 	}
 	mu.Unlock()
 
-	ctx, cancel := context.WithTimeout(t.Context(), dataTimeout/2)
+	ctx, cancel := context.WithTimeout(t.Context(), patience/2)
 	defer cancel()
 	_, err := c.node("n0").Append(ctx, record("t", 0, make([]byte, 2000)))
 	require.NoError(t, err)
@@ -120,7 +121,7 @@ func (c *cluster) requireUnfit(n *Node) {
 	lead := c.leader()
 	others, _ := lead.otherVoters()
 	for _, v := range others {
-		if string(v.ID) == n.net.self() {
+		if string(v.ID) == n.net.Self() {
 			require.False(c.tb, lead.fitToLead(v.Server))
 			return
 		}
@@ -150,15 +151,15 @@ func TestSlowLeader(t *testing.T) {
 func TestSlowerPart(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {
-		a, b vitals
+		a, b transport.Vitals
 		want string
 	}{
-		{vitals{Write: 20 * ms}, vitals{Write: ms / 10}, ""},
-		{vitals{Write: 900 * ms}, vitals{Write: 300 * ms}, ""},
-		{vitals{Write: 50 * ms}, vitals{Write: ms}, partDisk},
-		{vitals{Trip: 60 * ms}, vitals{Trip: ms}, ""},
-		{vitals{Trip: 200 * ms}, vitals{Trip: ms}, partLink},
-		{vitals{Write: time.Second, Trip: time.Second}, vitals{}, ""},
+		{transport.Vitals{Write: 20 * ms}, transport.Vitals{Write: ms / 10}, ""},
+		{transport.Vitals{Write: 900 * ms}, transport.Vitals{Write: 300 * ms}, ""},
+		{transport.Vitals{Write: 50 * ms}, transport.Vitals{Write: ms}, partDisk},
+		{transport.Vitals{Trip: 60 * ms}, transport.Vitals{Trip: ms}, ""},
+		{transport.Vitals{Trip: 200 * ms}, transport.Vitals{Trip: ms}, partLink},
+		{transport.Vitals{Write: time.Second, Trip: time.Second}, transport.Vitals{}, ""},
 	} {
 		require.Equal(t, c.want, slowerPart(&c.a, &c.b), "%+v", c)
 	}
@@ -188,7 +189,7 @@ func TestNoHeartbeatOfDeposedLeader(t *testing.T) {
 	}
 	require.NoError(t, beat())
 	require.NoError(t, old.Handover(t.Context()))
-	require.ErrorIs(t, beat(), errMuted)
+	require.ErrorIs(t, beat(), transport.ErrMuted)
 }
 
 // Proves that a small batch does not wait for the commit of a larger one before it.
@@ -234,5 +235,5 @@ func TestResponseDoesNotWaitForLaterSync(t *testing.T) {
 	c.fault[id].Clear()
 	c.stall(id)
 	first.Open()
-	require.Eventually(t, acked.Load, dataTimeout/2, time.Millisecond)
+	require.Eventually(t, acked.Load, patience/2, time.Millisecond)
 }

@@ -16,6 +16,7 @@ import (
 
 	"rmq/internal/watermark"
 	"rmq/replication/raftlog/internal/storage"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // fsm receives the committed entries from the library. For messages it uses only the position: the engine dispatches
@@ -125,13 +126,13 @@ func (f *fsm) load(b []byte) error {
 
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if f.n.group.Context().Err() != nil {
-		return nil, errNotReady // an entry may have been passed over, see [patientLog]
+		return nil, transport.ErrNotReady // an entry may have been passed over, see [patientLog]
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	doc := snapshotDoc{maps.Clone(f.docs)}
 	if o := f.n.origin.get(); o.ID != "" {
-		doc.Docs[originDoc] = o.encode()
+		doc.Docs[originDoc] = o.Encode()
 	}
 	return &fsmSnapshot{f.n, doc}, nil
 }
@@ -213,5 +214,5 @@ func (n *Node) SaveMeta(ctx context.Context, name string, doc []byte) error {
 // OldNodes reports whether a connected member keeps the tables of the broker in entries of their own, as releases up
 // to 78ad959 do.
 func (n *Node) OldNodes() bool {
-	return slices.ContainsFunc(n.net.known(), (*peer).needsDocuments)
+	return slices.ContainsFunc(n.net.Known(), (*transport.Peer).NeedsDocuments)
 }

@@ -71,5 +71,5 @@ func (g *gaps) noteLeader() {
 
 // MayLack reports, once, whether this log may lack acked messages because too many members have lost power.
 func (n *Node) MayLack() bool {
-	return n.net.gaps.pending.take()
+	return n.gaps.pending.take()
 }

@@ -24,11 +24,13 @@ import (
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/raftlogtest"
 	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // tracked is a log that knows what is committed, all of it, and so lets the library replay it while it starts.
-type tracked struct{ memory }
+type tracked struct{ raftlogtest.Memory }
 
 func (tracked) StageCommitIndex(uint64) error     { return nil }
 func (l tracked) GetCommitIndex() (uint64, error) { return l.LastIndex() }
@@ -72,7 +74,7 @@ func restartOver(t *testing.T, entries uint64, off gate.Gate) {
 		n := &Node{o: Options{gates: &gate.Set{}, Logger: slog.New(slog.DiscardHandler), HeartbeatTimeout: time.Hour}}
 		n.o.gates.SwitchOff(off)
 		n.id.ID = "n0#1"
-		log := tracked{memory{raft.NewInmemStore()}}
+		log := tracked{raftlogtest.NewMemory()}
 		for i := range entries {
 			require.NoError(t, log.StoreLog(&raft.Log{Index: i + 1, Term: 1, Data: []byte("x")}))
 		}
@@ -80,7 +82,7 @@ func restartOver(t *testing.T, entries uint64, off gate.Gate) {
 		var made atomic.Bool
 		workers.Go("start", func(context.Context) error {
 			_, tr := raft.NewInmemTransport("")
-			_, err := raft.NewRaft(n.raftConfig(), &applied{}, log, raft.NewInmemStore(), raft.NewInmemSnapshotStore(), tr)
+			_, err := raft.NewRaft(n.raftConfig(), &raftlogtest.Applied{}, log, raft.NewInmemStore(), raft.NewInmemSnapshotStore(), tr)
 			made.Store(err == nil)
 			return err
 		})
@@ -216,7 +218,7 @@ func TestOldSnapshot(t *testing.T) {
 	data, err := io.ReadAll(r)
 	require.NoError(t, err)
 	start, committed := f.logs.Start(), f.logs.Committed()
-	reply, err := f.install(t.Context(), hello{From: lead.id.ID}, &snapshotOffer{
+	reply, err := f.install(t.Context(), transport.Hello{From: lead.id.ID}, &transport.SnapshotOffer{
 		Term: uint64(lead.Status().Epoch), Index: x.Index, IndexTerm: x.Term,
 		Configuration: raft.EncodeConfiguration(x.Configuration), ConfigurationIndex: x.ConfigurationIndex, Data: data,
 	})
@@ -270,7 +272,7 @@ func TestExpiredQueueGoesOn(t *testing.T) {
 	c.stop(wiped)
 	c.wipe(wiped)
 	n := c.start(wiped)
-	require.Eventually(t, func() bool { return n.net.self() == serverid.New(wiped, 2) && n.mayVote() }, patience, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return n.net.Self() == serverid.New(wiped, 2) && n.mayVote() }, patience, 5*time.Millisecond)
 	c.caughtUp()
 	c.stop(bare)
 	require.NoError(t, c.disks[bare].Remove("store/raft-"+bare+"/rmq/queues.journal"))
@@ -322,7 +324,7 @@ func TestSnapshotAheadOfLog(t *testing.T) {
 	}
 	c.disks[id] = old
 	n = c.start(id)
-	require.Eventually(t, func() bool { return n.net.self() == serverid.New(id, 2) && n.mayVote() }, patience, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return n.net.Self() == serverid.New(id, 2) && n.mayVote() }, patience, 5*time.Millisecond)
 	c.send("t", 0, "last")
 	c.same()
 }

@@ -8,18 +8,19 @@ import (
 
 	"rmq/replication/raftlog/internal/gate"
 	"rmq/replication/raftlog/internal/storage"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // install takes the snapshot of a leader whose log begins after the end of this one. The library must not
 // do it: a running instance does not forget what it had (hazard H6). It is stopped, the snapshot is put
 // where the next instance finds it, the log begins again after it, and that instance is started.
-func (n *Node) install(ctx context.Context, from hello, s *snapshotOffer) (snapshotReply, error) {
+func (n *Node) install(ctx context.Context, from transport.Hello, s *transport.SnapshotOffer) (transport.SnapshotReply, error) {
 	term, err := n.votes.GetUint64([]byte(storage.KeyCurrentTerm))
 	if err != nil {
 		term = 0 // none yet
 	}
 	if s.Term < term {
-		return snapshotReply{Term: term}, nil
+		return transport.SnapshotReply{Term: term}, nil
 	}
 
 	restart := n.restartRaft
@@ -53,15 +54,15 @@ func (n *Node) install(ctx context.Context, from hello, s *snapshotOffer) (snaps
 		return n.fsm.load(b)
 	})
 	if err != nil {
-		return snapshotReply{}, fmt.Errorf("install snapshot of %s: %w", from.From, err)
+		return transport.SnapshotReply{}, fmt.Errorf("install snapshot of %s: %w", from.From, err)
 	}
-	return snapshotReply{Term: s.Term, Success: true}, nil
+	return transport.SnapshotReply{Term: s.Term, Success: true}, nil
 }
 
 // covers reports whether the log needs nothing of the snapshot. That is so if it has committed the snapshot's entry,
 // even if retention has removed it here and not yet at the sender. It is also so if it has that entry: later ones are
 // compared as they come. Dropping the log for such a snapshot would drop entries that this node has helped to commit.
-func (n *Node) covers(s *snapshotOffer) bool {
+func (n *Node) covers(s *transport.SnapshotOffer) bool {
 	if s.Index <= n.logs.Committed() {
 		return true
 	}

@@ -15,13 +15,14 @@ import (
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/gate"
 	"rmq/replication/raftlog/internal/storage"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // instance is one run of the library. It stays inside this package: its commit index runs ahead of what
 // is committed, see DESIGN.md.
 type instance struct {
 	raft *raft.Raft
-	t    *transport
+	t    *transport.Transport
 	seen chan raft.Observation
 	obs  *raft.Observer
 
@@ -167,7 +168,7 @@ func (n *Node) startRaft() error {
 	}
 
 	in := &instance{
-		t:    n.net.attach(),
+		t:    n.net.Attach(),
 		seen: make(chan raft.Observation, 64),
 	}
 	timed := timedLog{
@@ -183,7 +184,6 @@ func (n *Node) startRaft() error {
 	}
 	n.snaps.Serve(true)
 	in.raft = r
-	in.t.raft.Store(r)
 
 	follows := func(term uint64, beat func()) bool {
 		ran := false
@@ -195,7 +195,7 @@ func (n *Node) startRaft() error {
 		})
 		return ran
 	}
-	in.t.follows.Store(&follows)
+	in.t.Started(r, follows)
 
 	in.obs = raft.NewObserver(in.seen, true, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
@@ -252,7 +252,7 @@ func (n *Node) restartRaft(change func() error) error {
 	closing := n.closing
 	n.mu.Unlock()
 	if closing {
-		return errNotReady
+		return transport.ErrNotReady
 	}
 
 	if change != nil {
@@ -375,7 +375,7 @@ func (n *Node) reportRole() {
 	if st.Leader != "" {
 		n.inherited()
 		n.strangers.outvoted.Store(false)
-		n.net.gaps.noteLeader()
+		n.gaps.noteLeader()
 	}
 	close(n.news)
 	n.news = make(chan struct{})
@@ -442,7 +442,7 @@ func (n *Node) setWhy(why string) {
 // fatal ends this node's part for good: it stays readable.
 func (n *Node) fatal(err error) {
 	n.o.Logger.Error("raft node stops", "group", n.o.Group, "id", n.id.ID, "error", err)
-	n.net.muted.Store(true)
+	n.net.Muted.Store(true)
 	if errors.Is(err, engine.ErrPoisoned) {
 		n.mu.Lock()
 		if ferr := n.id.distrust(); ferr != nil {

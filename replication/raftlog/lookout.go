@@ -24,8 +24,8 @@ func (n *Node) lookout(ctx context.Context) error {
 	var loggedAt time.Time
 	var advised run.Seldom
 	for now := range run.Ticks(ctx, lookoutPeriod) {
-		if n.lineage(false).Led {
-			n.net.gaps.noteLeader() // a flagged vote may arrive after the election
+		if n.Lineage(false).Led {
+			n.gaps.noteLeader() // a flagged vote may arrive after the election
 		}
 		if advice := n.estranged(); advice != "" {
 			if advised.Due(advice) {
@@ -72,14 +72,14 @@ func (n *Node) missing() (who []string, why string, majority bool) {
 	var voters, here int
 	var reasons []string
 	for _, s := range in.servers() {
-		there := string(s.ID) == n.net.self()
+		there := string(s.ID) == n.net.Self()
 		if !there {
-			p := n.net.peer(s.ID, s.Address)
-			there = p.online()
+			p := n.net.Peer(s.ID, s.Address)
+			there = p.Online()
 			if !there {
 				name := serverid.Name(string(s.ID))
 				who = append(who, fmt.Sprintf("%s at %s", name, s.Address))
-				if text := p.lastTrouble(); text != "" {
+				if text := p.LastTrouble(); text != "" {
 					reasons = append(reasons, text)
 				}
 			}
@@ -94,13 +94,6 @@ func (n *Node) missing() (who []string, why string, majority bool) {
 	}
 	majority = here > voters/2 || voters == 0
 	return who, strings.Join(reasons, "; "), majority
-}
-
-// lastTrouble returns the reason of the last failed connection.
-func (p *peer) lastTrouble() string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.trouble
 }
 
 // aboutPeers are names of arguments in the library's log lines about peers that do not answer. There are many such

@@ -14,6 +14,7 @@ import (
 
 	"rmq/internal/run"
 	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 const (
@@ -78,7 +79,7 @@ type join struct{ ID, Addr string }
 func (n *Node) look() (peerInfo, error) {
 	s := peerInfo{
 		Name:     n.o.SelfID,
-		ID:       n.net.self(),
+		ID:       n.net.Self(),
 		Addr:     n.o.Peers[n.o.SelfID],
 		Client:   n.o.Client,
 		Amnesia:  n.forgetful() || n.entering(),
@@ -117,9 +118,9 @@ func (n *Node) look() (peerInfo, error) {
 }
 
 // handle answers the requests of other nodes that are not raft's.
-func (n *Node) handle(ctx context.Context, from hello, k kind, body []byte) (any, error) {
+func (n *Node) handle(ctx context.Context, from transport.Hello, k transport.Kind, body []byte) (any, error) {
 	switch k {
-	case kindPeek:
+	case transport.KindPeek:
 		var s peerInfo
 		if err := json.Unmarshal(body, &s); err != nil {
 			return nil, err
@@ -130,40 +131,40 @@ func (n *Node) handle(ctx context.Context, from hello, k kind, body []byte) (any
 		mine, err := n.look()
 		if s.Amnesia && mine.Leader == "" && from.Lineage == nil {
 			// An older release does not flag its votes. It may have been in the majority that acked what this node lacks.
-			n.net.gaps.pending.raise()
+			n.gaps.pending.raise()
 		}
 		return mine, err
-	case kindJoin:
+	case transport.KindJoin:
 		var j join
 		if err := json.Unmarshal(body, &j); err != nil {
 			return nil, err
 		}
 		return struct{}{}, n.letIn(j)
-	case kindSnapshot:
-		var s snapshotOffer
+	case transport.KindSnapshot:
+		var s transport.SnapshotOffer
 		if err := json.Unmarshal(body, &s); err != nil {
 			return nil, err
 		}
 		return n.install(ctx, from, &s)
-	case kindFrame:
+	case transport.KindFrame:
 		var q frameQuery
 		if err := json.Unmarshal(body, &q); err != nil {
 			return nil, err
 		}
 		return n.framePart(q)
-	case kindPing:
-		if string(body) == diskPing {
+	case transport.KindPing:
+		if string(body) == transport.DiskPing {
 			return struct{}{}, n.syncForProbe(ctx)
 		}
 		return n.vitals(), nil
-	case kindHash:
+	case transport.KindHash:
 		var q hashQuery
 		if err := json.Unmarshal(body, &q); err != nil {
 			return nil, err
 		}
 		return n.hash(q)
 	}
-	return nil, fmt.Errorf("%w: kind %d", errWire, k)
+	return nil, fmt.Errorf("%w: kind %d", transport.ErrWire, k)
 }
 
 // noteFresh notes a node that is as empty as this one.
@@ -210,7 +211,7 @@ func (n *Node) correctName(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.net.misnamed:
+		case <-n.net.Misnamed:
 		}
 		mine, err := n.look()
 		if err == nil && mine.Leader == "" && listsOther(n.askAll(mine), mine.ID) {
@@ -240,7 +241,7 @@ func (n *Node) tryAdmit() (done bool, err error) {
 		return false, err
 	}
 
-	if n.net.self() != "" && !n.forgetful() {
+	if n.net.Self() != "" && !n.forgetful() {
 		if n.entering() && !n.isMember() {
 			// The nodes that would let it in may have forgotten too.
 			if others, err := oneOrigin(n.askAll(mine)); err == nil && !led(others) {
@@ -290,7 +291,7 @@ func (n *Node) takePart(mine peerInfo) (bool, error) {
 
 	if n.entering() {
 		n.setEntering(false)
-		if err := n.become(n.net.self()); err != nil {
+		if err := n.become(n.net.Self()); err != nil {
 			return false, err
 		}
 	}
@@ -349,9 +350,9 @@ func (n *Node) askIn(mine peerInfo) (bool, error) {
 		}
 
 		var ok struct{}
-		p := n.net.peer(raft.ServerID(s.ID), raft.ServerAddress(s.Addr))
+		p := n.net.Peer(raft.ServerID(s.ID), raft.ServerAddress(s.Addr))
 		request := join{n.id.ID, mine.Addr}
-		err := p.askWithin(2*changeTimeout, kindJoin, request, &ok)
+		err := p.AskWithin(2*changeTimeout, transport.KindJoin, request, &ok)
 		if err != nil {
 			return false, fmt.Errorf("%s is not let into raft group %s: %w", n.id.ID, n.o.Group, err)
 		}
@@ -385,11 +386,11 @@ func (n *Node) askAll(mine peerInfo) map[string]*peerInfo {
 		asked++
 		n.group.Go("peek", func(context.Context) error {
 			var r result
-			r.err = n.net.named(name, addr).ask(kindPeek, mine, &r.s)
+			r.err = n.net.Named(name, addr).Ask(transport.KindPeek, mine, &r.s)
 			if r.err != nil {
 				// It may have another incarnation by now.
-				p := n.net.peer(raft.ServerID(name), raft.ServerAddress(addr))
-				r.err = p.ask(kindPeek, mine, &r.s)
+				p := n.net.Peer(raft.ServerID(name), raft.ServerAddress(addr))
+				r.err = p.Ask(transport.KindPeek, mine, &r.s)
 			}
 			results <- r
 			return nil
@@ -479,7 +480,7 @@ func (n *Node) become(id string) error {
 	err := n.id.become(id, &n.o)
 	n.mu.Unlock()
 	if err == nil {
-		n.net.setID(id)
+		n.net.SetID(id)
 		n.o.Logger.Info("raft identity", "group", n.o.Group, "id", id)
 	}
 	return err
@@ -548,14 +549,14 @@ func (n *Node) configured(c raft.Configuration, _ uint64) {
 	}
 
 	keep := map[raft.ServerID]bool{}
-	self := n.net.self()
+	self := n.net.Self()
 	for _, s := range c.Servers {
 		if string(s.ID) != self {
 			keep[s.ID] = true
-			n.net.peer(s.ID, s.Address)
+			n.net.Peer(s.ID, s.Address)
 		}
 	}
-	n.net.retain(keep) // connections to removed members end
+	n.net.Retain(keep) // connections to removed members end
 
 	n.mu.Lock()
 	n.config = c
@@ -715,12 +716,12 @@ func (t *leadership) member(id string) (raft.Server, error) {
 
 // lag returns by how many bytes a peer lags; false if it is not connected.
 func (n *Node) lag(s raft.Server) (int64, bool) {
-	p := n.net.peer(s.ID, s.Address)
-	written := p.written.Load()
-	heard := time.Unix(0, p.heard.Load())
+	p := n.net.Peer(s.ID, s.Address)
+	written := p.Written.Load()
+	heard := time.Unix(0, p.Heard.Load())
 	quiet := time.Since(heard)
 	behind := max(0, n.Written()-written)
-	return behind, p.online() && written > 0 && quiet < n.heartbeat()
+	return behind, p.Online() && written > 0 && quiet < n.heartbeat()
 }
 
 // reinstate gives a vote to each new incarnation that has caught up and replaces a voter. A member that an operator

@@ -24,6 +24,7 @@ import (
 	"rmq/replication/raftlog/internal/gate"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // LossPolicy selects how a group goes on after every voter may have lost acknowledged messages.
@@ -225,7 +226,7 @@ type Node struct {
 	votes *storage.StableStore
 	snaps *storage.SnapshotStore
 	id    identity
-	net   *network
+	net   *transport.Network
 	fsm   *fsm
 	prop  *proposer
 	group *run.Group
@@ -240,11 +241,12 @@ type Node struct {
 	disk         diskMeter
 	probed       chan struct{} // capacity 1: a sync for a peer is under way
 	fitness      fitness
-	majorityTrip atomic.Int64 // see [vitals.Trip]
+	gaps         gaps
+	majorityTrip atomic.Int64 // see [transport.Vitals.Trip]
 
 	origin      originStore
 	strangers   strangers
-	lastLineage atomic.Pointer[lineage]
+	lastLineage atomic.Pointer[transport.Lineage]
 
 	raftMu   sync.Mutex // held while raft is started or stopped
 	instance atomic.Pointer[instance]
@@ -319,19 +321,19 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 	opened := make(chan struct{})
 	listenErr := n.listen(ctx, opened)
 	if err := n.openStores(ctx); err != nil {
-		return nil, errors.Join(err, n.net.close())
+		return nil, errors.Join(err, n.net.Close())
 	}
 	// The identity must record this start before the node takes part in anything.
 	if err = listenErr; err == nil {
 		err = n.id.opened(&n.o)
 	}
 	if err != nil {
-		return nil, errors.Join(err, n.net.close(), n.closeStores())
+		return nil, errors.Join(err, n.net.Close(), n.closeStores())
 	}
 	n.prop = newProposer(n, o.Window)
-	n.net.setID(n.id.ID)
+	n.net.SetID(n.id.ID)
 	if n.id.Resolved {
-		n.net.gaps.cause()
+		n.gaps.cause()
 	}
 	close(opened)
 
@@ -361,10 +363,10 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 
 	store := n.o.storeOptions()
 	store.EnsureDefaults()
-	readLog := func(q bytesQuery) ([]byte, error) {
+	readLog := func(q transport.BytesQuery) ([]byte, error) {
 		return n.readLog(store, q)
 	}
-	n.net = newNetwork(netOptions{
+	n.net = transport.New(transport.Options{
 		Group:        n.o.Group,
 		Name:         n.o.SelfID,
 		Addr:         addr,
@@ -382,11 +384,13 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 		Opened:       opened,
 		Settle:       func() error { return n.votes.Settle() },
 		MayLead:      n.mayLead,
+		Gap:          n.gaps.caused.isSet,
+		GapSeen:      n.gaps.pending.raise,
 		Lost:         n.lostPeer,
 		Met:          n.poke,
 		Screen:       n,
-		gates:        n.o.gates,
-		hops:         &n.hops,
+		Gates:        n.o.gates,
+		Hops:         &n.hops,
 	})
 	if err != nil {
 		of := "the entry " + n.o.SelfID + " of dLegerPeers"
@@ -396,11 +400,11 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 			Port: of,
 		}
 	}
-	n.net.start()
+	n.net.Start()
 	return nil
 }
 
-// logFrames adapts the log, which is opened after the network has started, to the network's [frames].
+// logFrames adapts the log, which is opened after the network has started, to the network's [transport.Log].
 type logFrames struct{ n *Node }
 
 func (l logFrames) Frame(index, term uint64) (*engine.RawResult, error) {
@@ -487,7 +491,7 @@ func (n *Node) Status() replication.Status {
 	st := replication.Status{
 		Mode:    replication.Raft,
 		Role:    replication.ReadOnly,
-		ID:      n.net.self(),
+		ID:      n.net.Self(),
 		Written: n.Written(),
 		Durable: n.Flushed(),
 		Confirm: n.Visible(),
@@ -537,7 +541,7 @@ func (n *Node) Status() replication.Status {
 		}
 	default:
 		st.Role = replication.Follower
-		st.Client = n.net.clientOf(leader)
+		st.Client = n.net.ClientOf(leader)
 		st.Refilling = serverid.Incarnation(st.ID) > 1 && !slices.ContainsFunc(servers, func(s raft.Server) bool {
 			return string(s.ID) == st.ID && s.Suffrage == raft.Voter
 		})
@@ -551,23 +555,23 @@ func (n *Node) peerStatus(servers []raft.Server, written int64) []replication.Pe
 	var ps []replication.Peer
 	now := time.Now().UnixNano()
 	for _, s := range servers {
-		if string(s.ID) == n.net.self() {
+		if string(s.ID) == n.net.Self() {
 			continue
 		}
 
-		p := n.net.peer(s.ID, s.Address)
+		p := n.net.Peer(s.ID, s.Address)
 		q := replication.Peer{
 			ID:       string(s.ID),
 			Addr:     string(s.Address),
-			Client:   n.net.clientOf(s.ID),
-			Written:  p.written.Load(),
-			Durable:  p.durable.Load(),
+			Client:   n.net.ClientOf(s.ID),
+			Written:  p.Written.Load(),
+			Durable:  p.Durable.Load(),
 			Voter:    s.Suffrage == raft.Voter,
-			BytesOut: p.bytesOut.Load(),
+			BytesOut: p.BytesOut.Load(),
 			Quiet:    -1,
 		}
-		if p.online() {
-			quiet := now - p.heard.Load()
+		if p.Online() {
+			quiet := now - p.Heard.Load()
 			q.Quiet = time.Duration(max(0, quiet))
 		}
 		q.LagBytes = max(0, written-q.Written)
@@ -603,7 +607,7 @@ func (n *Node) close() error {
 	n.prop.stop()
 	n.group.Cancel()
 	err := n.stopRaft()
-	err = errors.Join(err, n.net.close(), n.group.Wait())
+	err = errors.Join(err, n.net.Close(), n.group.Wait())
 	n.checking.Lock()
 	defer n.checking.Unlock()
 	err = errors.Join(err, n.votes.Close())

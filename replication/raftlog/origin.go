@@ -14,51 +14,38 @@ import (
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
+	"rmq/replication/raftlog/internal/transport"
 )
-
-// origin identifies the history of a raft group. Names, indexes and terms do not: a group that begins anew repeats them.
-//
-// It is a document in the log, so raft agrees on it, snapshots keep it, and older releases pass it on. It counts only
-// once it is committed. The file rmq/raft/origin is a copy, for the time in which the store opens.
-type origin struct {
-	ID    string `json:"origin,omitempty"` // random; "": not known
-	Index uint64 `json:"since,omitempty"`  // of its entry; 0: not known
-}
 
 const (
 	originName = "origin"     // of the file
 	originDoc  = "raftOrigin" // of the document
 )
 
-func newOrigin() origin {
-	return origin{ID: rand.Text()}
-}
-
-func (o origin) encode() []byte {
-	doc, _ := json.Marshal(o) // it has only a text and a number
-	return doc
+func newOrigin() transport.Origin {
+	return transport.Origin{ID: rand.Text()}
 }
 
 // originStore has the origin of this node's log.
 type originStore struct {
 	file   *storage.DocFile
 	saving sync.Mutex
-	known  atomic.Pointer[origin]
+	known  atomic.Pointer[transport.Origin]
 	// searched is the first entry from which on a committed origin would be known; 0: there is no such entry.
 	searched atomic.Uint64
 }
 
-func (s *originStore) get() origin {
+func (s *originStore) get() transport.Origin {
 	if o := s.known.Load(); o != nil {
 		return *o
 	}
-	return origin{}
+	return transport.Origin{}
 }
 
 // load reads the file. It changes nothing.
 func (s *originStore) load(o *Options) error {
 	s.file = storage.NewDocFile(o.Engine.FS, o.ownDir(), originName)
-	var saved origin
+	var saved transport.Origin
 	_, err := s.file.Load(&saved)
 	if engine.IsDamage(err) {
 		o.Logger.Warn("raft origin is rebuilt from the log or another member", "error", err)
@@ -69,7 +56,7 @@ func (s *originStore) load(o *Options) error {
 }
 
 // setOrigin makes o, which is committed in this log, the origin of this node.
-func (n *Node) setOrigin(o origin) {
+func (n *Node) setOrigin(o transport.Origin) {
 	s := &n.origin
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -86,7 +73,7 @@ func (n *Node) setOrigin(o origin) {
 
 // applyOrigin takes the origin from the document in entry index, or with index 0 from that in a snapshot.
 func (n *Node) applyOrigin(doc []byte, index uint64) {
-	o := origin{Index: index}
+	o := transport.Origin{Index: index}
 	if json.Unmarshal(doc, &o) == nil {
 		n.setOrigin(o)
 	}
@@ -147,9 +134,9 @@ func (n *Node) allLackOrigin(ctx context.Context) bool {
 		if name == n.o.SelfID {
 			continue
 		}
-		c, reply, err := n.net.dial(ctx, raft.ServerID(name), string(s.Address), laneControl)
+		c, reply, err := n.net.Dial(ctx, raft.ServerID(name), string(s.Address), transport.LaneControl)
 		if err == nil {
-			n.net.drop(c)
+			n.net.Drop(c)
 		}
 		all = all && err == nil && reply.Lineage != nil && reply.Lineage.ID == ""
 	}
@@ -161,7 +148,7 @@ func (n *Node) proposeOrigin(t *leadership) {
 	if n.prop.current() != t {
 		return
 	}
-	if err := n.SaveMeta(t.ctx, originDoc, newOrigin().encode()); err != nil {
+	if err := n.SaveMeta(t.ctx, originDoc, newOrigin().Encode()); err != nil {
 		n.o.Logger.Debug("raft origin is left to the next leader", "error", err)
 	}
 }

@@ -12,8 +12,10 @@ import (
 	"rmq/engine"
 	"rmq/internal/vfs"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/raftlogtest"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // sameOrigin waits until all nodes that run have one origin, and returns it.
@@ -126,7 +128,7 @@ func TestOriginNeverSplitsGroup(t *testing.T) {
 	c := newCluster(t, engine.SyncFlush, 3)
 	c.writeReleased("n0", "sound", 2, 20)
 	c.writeReleased("n1", "sound", 2, 5)
-	c.writeReleased("n2", "sound", 2, 20, storage.Document{Name: originDoc, Doc: origin{ID: "uncommitted"}.encode()})
+	c.writeReleased("n2", "sound", 2, 20, storage.Document{Name: originDoc, Doc: transport.Origin{ID: "uncommitted"}.Encode()})
 	c.start("n0")
 	c.start("n1")
 	c.send("t", 0, "without n2")
@@ -139,7 +141,7 @@ func TestOriginNeverSplitsGroup(t *testing.T) {
 	for _, damage := range []func() error{
 		func() error { return c.disks["n2"].Remove(file) },
 		func() error { return vfs.ReplaceFile(c.disks["n2"], file, []byte("garbage")) },
-		func() error { return vfs.ReplaceFile(c.disks["n2"], file, vfs.Seal(newOrigin().encode())) },
+		func() error { return vfs.ReplaceFile(c.disks["n2"], file, vfs.Seal(newOrigin().Encode())) },
 		func() error { c.wipe("n2"); return nil },
 	} {
 		c.send("t", 0, "more")
@@ -167,15 +169,14 @@ func TestCompareWithOlderRelease(t *testing.T) {
 	c.writeReleased("n1", "sound", 2, 9, storage.Document{Name: "never committed"})
 	c.writeReleased("n2", "other", 2, 9, storage.Document{Name: "never committed"})
 	n := c.start("n0")
+	older := transport.New(transport.Options{
+		Group: "g", Name: "unsuspected", SegmentBytes: n.Options().SegmentBytes, Format: storage.FrameVersion, Dial: raftlogtest.Dial,
+	})
 	for name, want := range map[string]kinship{"n1": related, "n2": unrelated} {
 		c.start(name)
-		conn, err := c.dial(t.Context(), "n0", name, c.peers[name])
+		conn, _, err := older.Dial(t.Context(), raft.ServerID(name), c.peers[name], transport.LaneControl)
 		require.NoError(t, err)
-		h := n.net.hello(raft.ServerID(name), laneControl)
-		h.Name = "unsuspected"
-		_, err = n.net.greet(conn, h)
-		require.NoError(t, err)
-		got, err := n.compareOld(conn, n.lineage(true))
+		got, err := n.compareOld(conn, n.Lineage(true))
 		require.NoError(t, err)
 		require.Equal(t, want, got, name)
 		require.NoError(t, conn.Close())
@@ -184,22 +185,22 @@ func TestCompareWithOlderRelease(t *testing.T) {
 
 // Proves what follows for logs without a common entry.
 func TestCompareLineages(t *testing.T) {
-	group := lineage{origin: origin{"a", 50}, First: 100, Mark: mark{200, 5, 2000, 1}}
+	group := transport.Lineage{Origin: transport.Origin{"a", 50}, First: 100, Mark: transport.Mark{200, 5, 2000, 1}}
 	for name, c := range map[string]struct {
-		other lineage
+		other transport.Lineage
 		want  kinship
 	}{
-		"empty":                   {lineage{First: 1, Searched: 1}, undecided},
-		"opening":                 {lineage{origin: origin{ID: "a"}}, related},
-		"opening stranger":        {lineage{origin: origin{ID: "b"}}, unrelated},
-		"away since the upgrade":  {lineage{First: 1, Mark: mark{40, 2, 400, 1}, Searched: 1}, undecided},
-		"earlier in a later term": {lineage{First: 1, Mark: mark{40, 6, 400, 1}}, unrelated},
-		"source of a conversion":  {lineage{First: 300, Mark: mark{400, 6, 900, 1}}, unrelated},
-		"past the origin":         {lineage{First: 300, Mark: mark{400, 6, 4000, 1}, Searched: 1}, unrelated},
-		"snapshots lost":          {lineage{First: 300, Mark: mark{400, 6, 4000, 1}, Searched: 300}, undecided},
+		"empty":                   {transport.Lineage{First: 1, Searched: 1}, undecided},
+		"opening":                 {transport.Lineage{Origin: transport.Origin{ID: "a"}}, related},
+		"opening stranger":        {transport.Lineage{Origin: transport.Origin{ID: "b"}}, unrelated},
+		"away since the upgrade":  {transport.Lineage{First: 1, Mark: transport.Mark{40, 2, 400, 1}, Searched: 1}, undecided},
+		"earlier in a later term": {transport.Lineage{First: 1, Mark: transport.Mark{40, 6, 400, 1}}, unrelated},
+		"source of a conversion":  {transport.Lineage{First: 300, Mark: transport.Mark{400, 6, 900, 1}}, unrelated},
+		"past the origin":         {transport.Lineage{First: 300, Mark: transport.Mark{400, 6, 4000, 1}, Searched: 1}, unrelated},
+		"snapshots lost":          {transport.Lineage{First: 300, Mark: transport.Mark{400, 6, 4000, 1}, Searched: 300}, undecided},
 	} {
-		require.Equal(t, c.want, group.compare(&c.other), name)
-		require.Equal(t, c.want, c.other.compare(&group), name)
+		require.Equal(t, c.want, compare(&group, &c.other), name)
+		require.Equal(t, c.want, compare(&c.other, &group), name)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/internal/run"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // The timeouts of the library follow the round trips between the nodes. A heartbeat and its answer take one round
@@ -19,32 +20,10 @@ import (
 // the instance. Two round trips count: the one that a node needs to reach a majority, and the one to its leader. So
 // one slow node has longer timeouts and does not slow the others down.
 const (
-	maxPace     = 3         // the most doublings of the timeouts
-	paceTrips   = 5         // round trips that fit into the heartbeat timeout
-	paceSamples = 4         // the shortest of this many round trips counts: a stalled machine is not a slow link
-	paceCalm    = 120       // measurements in a row that must allow a step down
-	paceTimeout = deadAfter // of a measurement
+	maxPace   = 3   // the most doublings of the timeouts
+	paceTrips = 5   // round trips that fit into the heartbeat timeout
+	paceCalm  = 120 // measurements in a row that must allow a step down
 )
-
-// trips are the newest round trips to a peer. Its peer's mu guards it.
-type trips struct {
-	taken [paceSamples]time.Duration
-	n     int
-}
-
-// add takes a measurement.
-func (r *trips) add(d time.Duration) {
-	r.taken[r.n%paceSamples] = d
-	r.n++
-}
-
-// least is the shortest of the newest round trips, 0 as long as there are too few.
-func (r *trips) least() time.Duration {
-	if r.n < paceSamples {
-		return 0
-	}
-	return slices.Min(r.taken[:])
-}
 
 // paceFor returns the number of times that beat must be doubled to cover trip with its margin.
 func paceFor(trip, beat time.Duration) int {
@@ -90,8 +69,8 @@ func (n *Node) pace(ctx context.Context) error {
 			calm = 0
 		}
 
-		for _, p := range n.net.known() {
-			p.measure()
+		for _, p := range n.net.Known() {
+			p.Measure()
 		}
 	}
 	return nil
@@ -111,10 +90,10 @@ func (n *Node) roundTrips() (toMajority, toLeader time.Duration) {
 		if s.Suffrage == raft.Voter {
 			voters++
 		}
-		if string(s.ID) == n.net.self() {
+		if string(s.ID) == n.net.Self() {
 			continue
 		}
-		trip := n.net.peer(s.ID, s.Address).trip()
+		trip := n.net.Peer(s.ID, s.Address).Trip()
 		if trip > 0 && s.Suffrage == raft.Voter {
 			taken = append(taken, trip)
 		}
@@ -130,36 +109,6 @@ func (n *Node) roundTrips() (toMajority, toLeader time.Duration) {
 		toMajority = taken[others-1]
 	}
 	return toMajority, toLeader
-}
-
-// trip is the round trip to a peer that is connected; 0 if it has not been measured.
-func (p *peer) trip() time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.control == nil {
-		return 0
-	}
-	return p.trips.least()
-}
-
-// measure takes the time of a round trip and fetches the peer's vitals, unless the last one has not ended.
-func (p *peer) measure() {
-	if !p.online() || !p.measuring.CompareAndSwap(false, true) {
-		return
-	}
-	p.net.group.TryGo("measure", func(context.Context) error {
-		defer p.measuring.Store(false)
-		var pong vitals
-		began := time.Now()
-		if err := p.askWithin(paceTimeout, kindPing, []byte{}, &pong); err != nil {
-			return nil // it is measured again
-		}
-		p.mu.Lock()
-		p.trips.add(time.Since(began))
-		p.vitals = pong
-		p.mu.Unlock()
-		return nil
-	})
 }
 
 // repace replaces the instance by one with other timeouts. A leader hands over first.
@@ -178,7 +127,7 @@ func (n *Node) repace(ctx context.Context, step int) {
 	}
 
 	n.paced.Store(int32(step))
-	n.net.patience.Store(int64(n.heartbeat() / 2))
+	n.net.Patience.Store(int64(n.heartbeat() / 2))
 	n.o.Logger.Warn("the timeouts of this node follow the round trips to the others",
 		"heartbeat timeout", n.heartbeat(), "before", old)
 
@@ -189,7 +138,7 @@ func (n *Node) repace(ctx context.Context, step int) {
 		return // the next one has them
 	}
 	err := n.restartRaft(nil)
-	if err != nil && !errors.Is(err, errNotReady) && ctx.Err() == nil {
+	if err != nil && !errors.Is(err, transport.ErrNotReady) && ctx.Err() == nil {
 		n.fatal(err)
 	}
 }

@@ -202,14 +202,4 @@ func TestPaceFor(t *testing.T) {
 		require.Equal(t, want, paceFor(trip, beat), trip)
 	}
 	require.Equal(t, 1, paceFor(300*time.Millisecond, time.Second))
-	var r trips
-	for _, d := range []time.Duration{9, 7, 8} {
-		r.add(d)
-		require.Zero(t, r.least(), "too few")
-	}
-	r.add(100)
-	require.EqualValues(t, 7, r.least())
-	r.add(100)
-	r.add(100)
-	require.EqualValues(t, 8, r.least())
 }

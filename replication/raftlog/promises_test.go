@@ -172,7 +172,7 @@ func TestNoVoteAfterPowerCut(t *testing.T) {
 		unsynced(id, o)
 	})
 	none := func(n *Node, id string) {
-		require.Eventually(t, func() bool { return n.net.self() == id && n.isMember() && !n.forgetful() }, patience, time.Millisecond)
+		require.Eventually(t, func() bool { return n.net.Self() == id && n.isMember() && !n.forgetful() }, patience, time.Millisecond)
 		c.send("t", 0, "after a power cut")
 		c.caughtUp()
 		require.Never(t, n.mayVote, 20*n.o.times.prefer, time.Millisecond)
@@ -186,7 +186,7 @@ func TestNoVoteAfterPowerCut(t *testing.T) {
 	require.Eventually(t, c.node("n3").mayVote, patience, time.Millisecond)
 	c.losePower("n3", 2)
 	n := c.start("n3")
-	require.Eventually(t, func() bool { return n.net.self() == "n3#2" && n.mayVote() }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return n.net.Self() == "n3#2" && n.mayVote() }, patience, time.Millisecond)
 
 	// It is stopped first, so its own log does not have the removal.
 	c.stop("n3")
@@ -247,7 +247,7 @@ func TestLeaderDiesWhileItLetsIn(t *testing.T) {
 				}
 				return true
 			}, patience, time.Millisecond)
-			lead.net.muted.Store(true)
+			lead.net.Muted.Store(true)
 			gate.Open()
 			c.kill(lead.o.SelfID, false, 0)
 			c.send("t", 0, "third")
@@ -299,6 +299,6 @@ func TestFailedSyncOutlivesRestarts(t *testing.T) {
 	c.stop(id)
 	c.disks[id].ForgetDirtyBelow("store/raft-" + id + "/commitlog")
 	n := c.start(id)
-	require.Eventually(t, func() bool { return n.net.self() == serverid.New(id, 2) && n.mayVote() }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return n.net.Self() == serverid.New(id, 2) && n.mayVote() }, patience, time.Millisecond)
 	c.same()
 }

@@ -31,7 +31,7 @@ func TestPowerCutDuringReadmission(t *testing.T) {
 		lead.changing.Lock() // it lets nobody in
 		n := c.start(first)
 		require.Eventually(t, n.entering, patience, time.Millisecond)
-		lead.net.muted.Store(true)
+		lead.net.Muted.Store(true)
 		disk := c.disks[lead.o.SelfID].CrashImage(2)
 		lead.changing.Unlock()
 		c.losePower(lead.o.SelfID, 2)
@@ -87,5 +87,5 @@ func TestEnteringKeepsIncarnation(t *testing.T) {
 	n.setEntering(true)
 	_, err = n.remember(mine, map[string]*peerInfo{other.Name: &other})
 	require.NoError(t, err)
-	require.Equal(t, mine.ID, n.net.self())
+	require.Equal(t, mine.ID, n.net.Self())
 }

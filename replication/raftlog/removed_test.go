@@ -46,8 +46,8 @@ func TestRemovedWhileAway(t *testing.T) {
 	require.NoError(t, g.Wait())
 	called := time.Now()
 	require.Eventually(t, func() bool {
-		for _, p := range lead.net.known() {
-			if p.id == id {
+		for _, p := range lead.net.Known() {
+			if p.ID == id {
 				called = time.Now()
 			}
 		}

@@ -1,7 +1,6 @@
 package raftlog
 
 import (
-	"bufio"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -28,6 +27,7 @@ import (
 	"rmq/message"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 const mendSegment = 64 << 10
@@ -228,7 +228,7 @@ func TestRepairAtStart(t *testing.T) {
 		c.everything(n, sent)
 		require.NoError(t, n.Repair(t.Context(), 0, int(end)))
 		require.Equal(t, sound, c.log(id, end), id)
-		require.Equal(t, serverid.New(id, 1), n.net.self())
+		require.Equal(t, serverid.New(id, 1), n.net.Self())
 	}
 }
 
@@ -442,9 +442,9 @@ func TestEmptyMemberIsNotAwaited(t *testing.T) {
 	}
 	c.wipe(c.ids[2])
 	empty := c.start(c.ids[2])
-	b, err := empty.readLog(empty.logs.Engine().Options(), bytesQuery{Pos: at[3].Pos, Bytes: 100})
+	b, err := empty.readLog(empty.logs.Engine().Options(), transport.BytesQuery{Pos: at[3].Pos, Bytes: 100})
 	require.NoError(t, err)
-	require.Len(t, b, committedBytes+100)
+	require.Len(t, b, transport.CommittedBytes+100)
 
 	c.start(c.ids[1])
 	require.NoError(t, c.start(c.ids[0]).Repair(t.Context(), at[3].Pos, 1))
@@ -566,9 +566,9 @@ func TestOldReplica(t *testing.T) {
 	require.NoError(t, err)
 
 	r := &replica{n: n, name: other.o.SelfID, addr: c.peers[other.o.SelfID], old: true}
-	conn, _, err := n.net.dial(t.Context(), raft.ServerID(r.name), r.addr, laneControl)
+	conn, _, err := n.net.Dial(t.Context(), raft.ServerID(r.name), r.addr, transport.LaneControl)
 	require.NoError(t, err)
-	r.c = &bufferedConn{conn, bufio.NewReader(conn)}
+	r.c = transport.NewConn(conn)
 	c.rot(n.o.SelfID, at[3].Pos-100, 200)
 	got, err := r.read(t.Context(), pos, len(sound))
 	require.NoError(t, err)

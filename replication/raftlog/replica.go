@@ -1,7 +1,6 @@
 package raftlog
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/binary"
@@ -10,56 +9,22 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"net"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"rmq/engine"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // The members of a group are the engine's replicas: equal entries have equal bytes at equal positions on all of them.
 // The bytes travel on connections of their own, which delay no heartbeat and work while the stores are still opening.
 
-// replicaTimeout bounds one request for bytes, of up to [engine.MaxReplicaRead].
-const replicaTimeout = 10 * time.Second
-
-// bytesQuery requests bytes of the log. The response has the committed position of the log in [committedBytes], 0 while
-// the store opens, and then exactly those bytes, unverified.
-type bytesQuery struct {
-	Pos   int64
-	Bytes int
-	// MayOmit allows a response without bytes if the log does not have the range. Releases up to 0.5 neither set nor read it.
-	MayOmit bool
-}
-
-const committedBytes = 8
-
-// serveRepair answers requests for bytes, one at a time.
-func (n *network) serveRepair(c net.Conn, r *bufio.Reader) {
-	for {
-		var q bytesQuery
-		if readFirst(r, kindBytes, &q) != nil {
-			return
-		}
-		h := header{kind: kindBytes, flags: flagResponse}
-		b, err := n.o.ReadLog(q)
-		if err != nil {
-			h.flags |= flagError
-			b = []byte(err.Error())
-		}
-		if c.SetWriteDeadline(time.Now().Add(replicaTimeout)) != nil || writeMessage(c, h, b) != nil {
-			return
-		}
-	}
-}
-
-// readLog returns the response to a [bytesQuery]. store has the options of the node's store.
-func (n *Node) readLog(store engine.Options, q bytesQuery) ([]byte, error) {
+// readLog returns the response to a [transport.BytesQuery]. store has the options of the node's store.
+func (n *Node) readLog(store engine.Options, q transport.BytesQuery) ([]byte, error) {
 	// The position comes first: bytes that are read before they are committed may yet be replaced.
 	head := binary.BigEndian.AppendUint64(nil, uint64(n.shown()))
 	if q.Bytes == 0 {
@@ -75,12 +40,12 @@ func (n *Node) readLog(store engine.Options, q bytesQuery) ([]byte, error) {
 
 // lacks reports whether [from, to) is known to be outside the log.
 func (n *Node) lacks(from, to int64) bool {
-	return n.net.isOpen() && (from >= n.logs.Engine().Written() || to <= n.logs.Engine().Begin())
+	return n.net.IsOpen() && (from >= n.logs.Engine().Written() || to <= n.logs.Engine().Begin())
 }
 
 // shown returns the position up to which the log is known to be committed; 0 while the store opens.
 func (n *Node) shown() int64 {
-	if !n.net.isOpen() {
+	if !n.net.IsOpen() {
 		return 0
 	}
 	return n.Visible()
@@ -130,8 +95,8 @@ type replica struct {
 	name string // without the incarnation: any of them will do
 	addr string
 
-	c   *bufferedConn // nil: none yet. The network closes it
-	old bool          // the peer of c knows only requests for frames
+	c   *transport.Conn // nil: none yet. The network closes it
+	old bool            // the peer of c knows only requests for frames
 
 	shared int64
 }
@@ -152,11 +117,11 @@ func (r *replica) ReadAt(ctx context.Context, pos int64, n int) ([]byte, error) 
 			return b, nil
 		}
 	}
-	c, reply, err := r.n.net.dial(ctx, raft.ServerID(r.name), r.addr, laneRepair)
+	c, reply, err := r.n.net.Dial(ctx, raft.ServerID(r.name), r.addr, transport.LaneRepair)
 	if err != nil {
 		return nil, err
 	}
-	r.c = &bufferedConn{c, bufio.NewReader(c)}
+	r.c = transport.NewConn(c)
 	r.old = !reply.Bytes
 	return r.read(ctx, pos, n)
 }
@@ -170,7 +135,7 @@ func (r *replica) read(ctx context.Context, pos int64, n int) (b []byte, err err
 		b, err = r.readBytes(ctx, pos, n)
 	}
 	if err != nil {
-		r.n.net.drop(r.c.Conn)
+		r.n.net.Drop(r.c.Conn)
 		r.c = nil
 		return nil, err
 	}
@@ -179,31 +144,15 @@ func (r *replica) read(ctx context.Context, pos int64, n int) (b []byte, err err
 
 // readBytes is read for a peer of this release.
 func (r *replica) readBytes(ctx context.Context, pos int64, n int) ([]byte, error) {
-	b, err := r.ask(ctx, kindBytes, bytesQuery{Pos: pos, Bytes: n, MayOmit: true})
+	b, err := r.c.Ask(ctx, transport.KindBytes, transport.BytesQuery{Pos: pos, Bytes: n, MayOmit: true})
 	if err != nil {
 		return nil, err
 	}
-	if len(b) != committedBytes+n && len(b) != committedBytes {
-		return nil, fmt.Errorf("%w: %d bytes in response to a request for %d", errWire, len(b), n)
+	if len(b) != transport.CommittedBytes+n && len(b) != transport.CommittedBytes {
+		return nil, fmt.Errorf("%w: %d bytes in response to a request for %d", transport.ErrWire, len(b), n)
 	}
 	r.shared = min(int64(binary.BigEndian.Uint64(b)), r.n.shown())
-	return b[committedBytes:], nil
-}
-
-// ask sends one request and returns the body of the response.
-func (r *replica) ask(ctx context.Context, k kind, query any) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
-	defer cancel()
-	c := r.c
-	stop := context.AfterFunc(ctx, func() {
-		_ = c.Close() // this ends the call
-	})
-	defer stop()
-
-	if err := writeJSON(c, header{kind: k}, query); err != nil {
-		return nil, err
-	}
-	return c.readBody(0, nil)
+	return b[transport.CommittedBytes:], nil
 }
 
 // Releases up to 6f888b8 request and serve whole frames, by index and term.
@@ -234,7 +183,7 @@ func (n *Node) framePart(q frameQuery) (framePart, error) {
 	}
 	defer r.Release()
 	if q.From < 0 || q.From > len(r.Bytes) {
-		return framePart{}, fmt.Errorf("%w: byte %d of a frame of %d", errWire, q.From, len(r.Bytes))
+		return framePart{}, fmt.Errorf("%w: byte %d of a frame of %d", transport.ErrWire, q.From, len(r.Bytes))
 	}
 	end := min(q.From+framePartBytes, len(r.Bytes))
 	return framePart{slices.Clone(r.Bytes[q.From:end])}, nil
@@ -245,7 +194,7 @@ var errOldPeer = errors.New("it runs an older release, which repairs only a stor
 // readByFrames is ReadAt for a peer of an older release. The result has this node's own bytes, with the peer's version
 // of each frame that is corrupt here. A frame that the peer does not supply is an error, so nothing is given up as lost.
 func (r *replica) readByFrames(ctx context.Context, pos int64, n int) ([]byte, error) {
-	if !r.n.net.isOpen() || n == 0 { // its errors must not pass for bad pages
+	if !r.n.net.IsOpen() || n == 0 { // its errors must not pass for bad pages
 		return nil, errOldPeer
 	}
 	logs := r.n.logs
@@ -282,7 +231,7 @@ func (r *replica) readByFrames(ctx context.Context, pos int64, n int) ([]byte, e
 func (r *replica) fetchFrame(ctx context.Context, index uint64, e storage.Entry) ([]byte, error) {
 	var frame []byte
 	for len(frame) < int(e.Len) {
-		b, err := r.ask(ctx, kindFrame, frameQuery{index, e.Term, len(frame)})
+		b, err := r.c.Ask(ctx, transport.KindFrame, frameQuery{index, e.Term, len(frame)})
 		if err != nil {
 			return nil, err
 		}

@@ -188,7 +188,7 @@ func (s *Seed) Finish(ctx context.Context, empty []engine.QueueOffset) error {
 	}
 
 	// Each seed begins a history of its own, even if two are made of one source.
-	doc := storage.Document{Name: originDoc, Doc: newOrigin().encode()}
+	doc := storage.Document{Name: originDoc, Doc: newOrigin().Encode()}
 	entry := &raft.Log{
 		Index: s.header.Index + 1,
 		Term:  seedTerm,

@@ -1,7 +1,6 @@
 package raftlog
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -14,13 +13,11 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // Commits also stop while the library waits for a disk at one of the nodes. So a link is blamed only if a large message
 // that needs no sync does not get through either.
-
-// probeBytes exceed the MTU of any link.
-const probeBytes = 96 << 10
 
 // commitWatch measures for how long a leader has committed nothing, and each follower has received nothing.
 type commitWatch struct {
@@ -58,7 +55,7 @@ func (w *commitWatch) starved(n *Node, in *instance, others []voter, now time.Ti
 		}
 		// A large entry on a slow link is under way for long. If the follower has it, its responses are missing.
 		waited := stuck
-		if written := v.peer.written.Load(); written < w.awaited {
+		if written := v.peer.Written.Load(); written < w.awaited {
 			waited = min(stuck, f.received.look(now, v.Received+written, math.MaxInt64, 0))
 		}
 		if f.starved(n, &v, waited, now) {
@@ -75,8 +72,8 @@ func (f *followerWatch) starved(n *Node, v *voter, waited time.Duration, now tim
 	case waited < limit/3:
 	case f.probed.IsZero():
 		f.probed = now
-		n.net.group.TryGo("link probe", func(ctx context.Context) error {
-			f.passed.Store(v.peer.probe(ctx) == nil)
+		n.group.TryGo("link probe", func(ctx context.Context) error {
+			f.passed.Store(v.peer.Probe(ctx) == nil)
 			return nil
 		})
 	case !f.passed.Load():
@@ -84,29 +81,9 @@ func (f *followerWatch) starved(n *Node, v *voter, waited time.Duration, now tim
 	case waited > 2*limit && !f.redialed && v.Stalled == 0 && n.disk.stalled.Load() == 0:
 		// The link works. A firewall may have forgotten this one connection.
 		f.redialed = true
-		v.peer.breakData()
+		v.peer.BreakData()
 	}
 	return false
-}
-
-// probe sends a large request for no bytes of the log. It has a connection of its own, because a packet that is too
-// large blocks all that follow. Any response will do.
-func (p *peer) probe(ctx context.Context) error {
-	c, _, err := p.net.dial(ctx, p.id, p.addr, laneRepair)
-	if err != nil {
-		return err
-	}
-	defer p.net.drop(c)
-	if err := c.SetDeadline(time.Now().Add(deadAfter + 4*time.Duration(p.net.patience.Load()))); err != nil {
-		return err
-	}
-	query := append(bytes.Repeat([]byte(" "), probeBytes), "{}"...)
-	if err := writeMessage(c, header{kind: kindBytes}, query); err != nil {
-		return err
-	}
-	var scratch [headerBytes]byte
-	_, err = readHeader(c, &scratch)
-	return err
 }
 
 // linksCarry reports whether large messages reach a majority.
@@ -114,7 +91,7 @@ func (n *Node) linksCarry(ctx context.Context) bool {
 	others, majority := n.otherVoters()
 	reached := 1
 	for _, v := range others {
-		if reached < majority && v.peer.probe(ctx) == nil {
+		if reached < majority && v.peer.Probe(ctx) == nil {
 			reached++
 		}
 	}
@@ -130,13 +107,13 @@ func (n *Node) giveWay(starved []voter, majority int) {
 	}
 	n.impair(&impairment{part: partLink, cut: true, why: "the link to " + strings.Join(names, " and to ") +
 		" passes heartbeats but no entries: check its MTU and firewall; this node resumes by itself"})
-	if len(starved) < majority || n.net.yields.Swap(true) {
+	if len(starved) < majority || n.net.Yields.Swap(true) {
 		return
 	}
-	n.net.abstains.Store(true)
+	n.net.Abstains.Store(true)
 	for _, v := range starved {
-		v.peer.breakData()
+		v.peer.BreakData()
 	}
-	longest := slices.MaxFunc(starved, func(a, b voter) int { return cmp.Compare(a.peer.written.Load(), b.peer.written.Load()) })
-	_ = longest.peer.ask(kindTimeoutNow, struct{}{}, &struct{}{}) // without it the election begins after the heartbeat timeout
+	longest := slices.MaxFunc(starved, func(a, b voter) int { return cmp.Compare(a.peer.Written.Load(), b.peer.Written.Load()) })
+	_ = longest.peer.Ask(transport.KindTimeoutNow, struct{}{}, &struct{}{}) // without it the election begins after the heartbeat timeout
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // A stranger has the name of a member and a log of another origin. Both ends check each new connection, so a stranger
@@ -87,41 +88,33 @@ func (s *strangers) recheck(id string) {
 	}
 }
 
-// screen is the part of a node that keeps strangers off its network.
-type screen interface {
-	lineage(read bool) *lineage
-	screenCaller(c net.Conn, h *hello, reply *helloReply)
-	screenCallee(c net.Conn, h *hello, reply *helloReply) error
-	unwatch(c net.Conn)
-}
-
-// unwatch forgets a connection that has ended.
-func (n *Node) unwatch(c net.Conn) {
+// Unwatch forgets a connection that has ended.
+func (n *Node) Unwatch(c net.Conn) {
 	n.strangers.mu.Lock()
 	defer n.strangers.mu.Unlock()
 	delete(n.strangers.unchecked, c)
 }
 
-// judge compares this log with that of the peer of c. read is as for [Node.lineage].
-func (n *Node) judge(c net.Conn, mine, theirs *lineage, read bool) kinship {
+// judge compares this log with that of the peer of c. read is as for [Node.Lineage].
+func (n *Node) judge(c net.Conn, mine, theirs *transport.Lineage, read bool) kinship {
 	// An empty log fits any other, but only until it is filled.
 	if mine.ID == "" && (theirs.ID != "" || mine.Mark.Index == 0 && theirs.Mark.Index > 0) {
 		n.strangers.watch(c, theirs.ID)
-		mine.origin = n.origin.get() // it may have come just before the watch
+		mine.Origin = n.origin.get() // it may have come just before the watch
 	}
-	k := mine.compare(theirs)
-	if k == undecided && read && n.net.isOpen() {
+	k := compare(mine, theirs)
+	if k == undecided && read && n.net.IsOpen() {
 		k = checkEntry(n.logs, theirs.Mark.Index, theirs.Mark.Sum)
 	}
 	return k
 }
 
-// screenCaller completes the response to the hello h, and makes it a rejection for a stranger.
-func (n *Node) screenCaller(c net.Conn, h *hello, reply *helloReply) {
+// ScreenCaller completes the response to the hello h, and makes it a rejection for a stranger.
+func (n *Node) ScreenCaller(c net.Conn, h *transport.Hello, reply *transport.HelloReply) {
 	if theirs := h.Lineage; theirs == nil {
 		_, reply.Stranger = n.strangers.current()[h.Name] // an older release is checked when this node calls it
 	} else {
-		reply.Lineage = n.lineage(theirs.ID == "" || n.origin.get().ID == "")
+		reply.Lineage = n.Lineage(theirs.ID == "" || n.origin.get().ID == "")
 		k := n.judge(c, reply.Lineage, theirs, true)
 		reply.Lineage.Matched = k == related
 		reply.Stranger = k == unrelated
@@ -135,8 +128,8 @@ func (n *Node) screenCaller(c net.Conn, h *hello, reply *helloReply) {
 	}
 }
 
-// screenCallee returns an error if the response to this node's hello h comes from a stranger.
-func (n *Node) screenCallee(c net.Conn, h *hello, reply *helloReply) (err error) {
+// ScreenCallee returns an error if the response to this node's hello h comes from a stranger.
+func (n *Node) ScreenCallee(c net.Conn, h *transport.Hello, reply *transport.HelloReply) (err error) {
 	name := serverid.Name(h.To)
 	mine, theirs := h.Lineage, reply.Lineage
 	k := undecided
@@ -144,23 +137,23 @@ func (n *Node) screenCallee(c net.Conn, h *hello, reply *helloReply) (err error)
 	case reply.Stranger:
 		k = unrelated
 	case theirs != nil:
-		k = n.judge(c, mine, theirs, h.Lane.mayRead())
+		k = n.judge(c, mine, theirs, h.Lane.MayRead())
 		if k == undecided && theirs.Matched {
 			k = related
 		}
-	case h.Lane == laneControl:
+	case h.Lane == transport.LaneControl:
 		if k, err = n.compareOld(c, mine); err != nil {
 			return err
 		}
 	}
 
-	rejection := &refusedError{why: n.differentOrigins(name), stranger: true}
+	rejection := &transport.RefusedError{Why: n.differentOrigins(name), Stranger: true}
 	_, known := n.strangers.current()[name]
 	switch {
 	case k == unrelated:
 		n.strangers.add(name, theirs != nil && theirs.Led)
 		return rejection
-	case h.Lane == laneControl:
+	case h.Lane == transport.LaneControl:
 		n.strangers.remove(name)
 	case k == undecided && known:
 		return rejection // the other lanes have less evidence
@@ -168,7 +161,7 @@ func (n *Node) screenCallee(c net.Conn, h *hello, reply *helloReply) (err error)
 
 	// Logs that share an entry share all before it, and so the entry of the origin.
 	if k == related && theirs != nil && n.origin.get().ID == "" && min(mine.Mark.Index, theirs.Mark.Index) >= theirs.Index {
-		n.setOrigin(theirs.origin)
+		n.setOrigin(theirs.Origin)
 	}
 	return nil
 }
@@ -194,7 +187,7 @@ func (n *Node) estranged() string {
 			led++
 		}
 	}
-	if 2*len(names) < len(n.o.Peers) || len(names) == 0 || n.lineage(false).Led {
+	if 2*len(names) < len(n.o.Peers) || len(names) == 0 || n.Lineage(false).Led {
 		return ""
 	}
 

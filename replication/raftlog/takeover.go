@@ -12,6 +12,7 @@ import (
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/gate"
 	"rmq/replication/raftlog/internal/storage"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 const (
@@ -113,7 +114,7 @@ func (n *Node) takeOver(ctx context.Context, in *instance, dead raft.ServerID) {
 	}
 
 	n.o.Logger.Info("the leader's process is gone: this node takes over", "leader", dead)
-	if err := in.campaign(ctx); err != nil {
+	if err := in.t.Campaign(ctx); err != nil {
 		n.o.Logger.Warn("this node cannot take over from the leader whose process is gone", "error", err)
 	}
 }
@@ -163,14 +164,14 @@ func (n *Node) rank(dead raft.ServerID) (q candidateRank) {
 		if s.ID == dead || string(s.ID) == mine.ID || s.Suffrage != raft.Voter {
 			continue
 		}
-		p := n.net.peer(s.ID, s.Address)
-		if !p.online() { // it cannot become a candidate either
+		p := n.net.Peer(s.ID, s.Address)
+		if !p.Online() { // it cannot become a candidate either
 			continue
 		}
 		asked++
 		n.group.Go("rank", func(context.Context) error {
 			var o peerInfo
-			if err := p.askWithin(takeOverAsk, kindPeek, mine, &o); err != nil {
+			if err := p.AskWithin(takeOverAsk, transport.KindPeek, mine, &o); err != nil {
 				answers <- answer{string(s.ID), nil}
 			} else {
 				answers <- answer{string(s.ID), &o}
@@ -202,17 +203,6 @@ func (n *Node) rank(dead raft.ServerID) (q candidateRank) {
 		}
 	}
 	return q
-}
-
-// campaign makes the library start an election now: it receives the request by which a leader hands over.
-func (in *instance) campaign(ctx context.Context) error {
-	head := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
-	ch, err := in.t.deliver(ctx, &raft.TimeoutNowRequest{RPCHeader: head})
-	if err != nil {
-		return err
-	}
-	_, err = in.t.await(ctx, ch)
-	return err
 }
 
 // Handover implements [replication.Log].
@@ -285,7 +275,7 @@ func (n *Node) successor(t *leadership, id string) (raft.Server, error) {
 			continue
 		}
 		lag, ok := n.lag(s)
-		if v, _ := n.net.peer(s.ID, s.Address).lastVitals(); v.Unfit {
+		if v, _ := n.net.Peer(s.ID, s.Address).LastVitals(); v.Unfit {
 			lag += n.o.Window // behind every member that is in sync
 		}
 		if ok && (least < 0 || lag < least) {

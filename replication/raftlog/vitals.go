@@ -2,7 +2,6 @@ package raftlog
 
 import (
 	"context"
-	"io"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,18 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/internal/run"
+	"rmq/replication/raftlog/internal/transport"
 )
-
-// vitals are the measurements by which members compare each other. They are the response to a ping. Releases up to
-// 93a815b8 send none, which reads as zeros.
-type vitals struct {
-	Write    time.Duration // the median time until an entry is as safe as the flush mode promises; 0: too few samples
-	Stalled  time.Duration // the present stall of the disk
-	Vote     time.Duration // the time that the last vote took to sync
-	Trip     time.Duration // the round trip to a majority; 0: not measured
-	Received int64         // bytes of appends, also of incomplete ones
-	Unfit    bool          // it should not lead now, see [fitness]
-}
 
 const (
 	writeSamples  = 5
@@ -61,7 +50,7 @@ func (m *diskMeter) add(took time.Duration) {
 	m.n++
 }
 
-// median returns [vitals.Write].
+// median returns [transport.Vitals.Write].
 func (m *diskMeter) median() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -96,13 +85,13 @@ func (n *Node) meter(ctx context.Context) error {
 }
 
 // vitals returns those of this node. It does not wait for the disk.
-func (n *Node) vitals() vitals {
-	return vitals{
+func (n *Node) vitals() transport.Vitals {
+	return transport.Vitals{
 		Write:    n.disk.median(),
 		Stalled:  time.Duration(n.disk.stalled.Load()),
 		Vote:     n.votes.SyncTime(),
 		Trip:     time.Duration(n.majorityTrip.Load()),
-		Received: n.net.received.Load(),
+		Received: n.net.Received.Load(),
 		Unfit:    n.fitness.unfit(time.Now()),
 	}
 }
@@ -110,8 +99,8 @@ func (n *Node) vitals() vitals {
 // voter is another voter that is connected, with its newest vitals.
 type voter struct {
 	raft.Server
-	vitals
-	peer *peer
+	transport.Vitals
+	peer *transport.Peer
 }
 
 // otherVoters returns those that are connected, and the size of a majority of all voters.
@@ -126,31 +115,13 @@ func (n *Node) otherVoters() (others []voter, majority int) {
 			continue
 		}
 		voters++
-		if string(s.ID) == n.net.self() {
+		if string(s.ID) == n.net.Self() {
 			continue
 		}
-		p := n.net.peer(s.ID, s.Address)
-		if v, online := p.lastVitals(); online {
+		p := n.net.Peer(s.ID, s.Address)
+		if v, online := p.LastVitals(); online {
 			others = append(others, voter{s, v, p})
 		}
 	}
 	return others, voters/2 + 1
-}
-
-func (p *peer) lastVitals() (v vitals, online bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.vitals, p.control != nil
-}
-
-// countingReader adds the bytes that it reads to n.
-type countingReader struct {
-	r io.Reader
-	n *atomic.Int64
-}
-
-func (c countingReader) Read(b []byte) (int, error) {
-	k, err := c.r.Read(b)
-	c.n.Add(int64(k))
-	return k, err
 }

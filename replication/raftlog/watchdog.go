@@ -10,6 +10,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/run"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // watchdog checks whether the log hangs because of the disk. The library would go on leading, because its heartbeats
@@ -68,13 +69,13 @@ func (n *Node) hang(err error) {
 	switch {
 	case err == nil && was != nil:
 		n.fitness.rest(n.o.times.rest)
-		n.net.abstains.Store(true) // until referee has looked
+		n.net.Abstains.Store(true) // until referee has looked
 		n.hangs.Store(nil)
-		n.net.hangs.Store(false)
+		n.net.Hangs.Store(false)
 		n.o.Logger.Info("the log resumes: this node takes part again", "group", n.o.Group, "id", n.id.ID)
 	case err != nil && was == nil:
 		n.hangs.Store(&err)
-		n.net.hangs.Store(true)
+		n.net.Hangs.Store(true)
 		n.o.Logger.Error("this node does not lead for now",
 			"group", n.o.Group, "id", n.id.ID, "error", err)
 		n.group.Go("give up the lead", func(context.Context) error {
@@ -214,7 +215,7 @@ func (n *Node) relieve(t *leadership) bool {
 		return true
 	}
 	for _, s := range t.in.servers() {
-		if string(s.ID) != n.net.self() && n.fitToLead(s) {
+		if string(s.ID) != n.net.Self() && n.fitToLead(s) {
 			n.o.Logger.Warn("this node cannot repair its log and hands over the lead",
 				"to", s.ID, "pos", c.Pos, "error", c.Err)
 			return n.handTo(t, s, "the member does not take over")
@@ -234,18 +235,18 @@ func (n *Node) fitToLead(s raft.Server) bool {
 	if err != nil {
 		return false
 	}
-	p := n.net.peer(s.ID, s.Address)
+	p := n.net.Peer(s.ID, s.Address)
 	own := n.vitals()
-	if v, _ := p.lastVitals(); slowerPart(&v, &own) != "" {
+	if v, _ := p.LastVitals(); slowerPart(&v, &own) != "" {
 		return false
 	}
 	var theirs peerInfo
-	return p.ask(kindPeek, mine, &theirs) == nil && !theirs.Corrupt && !theirs.Unfit
+	return p.Ask(transport.KindPeek, mine, &theirs) == nil && !theirs.Corrupt && !theirs.Unfit
 }
 
 // handTo hands leadership to s. If s does not take over, it logs failure and returns false.
 func (n *Node) handTo(t *leadership, s raft.Server, failure string) bool {
-	election := time.Duration(n.net.votePatience.Load())
+	election := time.Duration(n.net.VotePatience.Load())
 	ctx, cancel := context.WithTimeout(t.ctx, n.o.times.drain+2*n.heartbeat()+election)
 	defer cancel()
 	err := n.Transfer(ctx, string(s.ID))

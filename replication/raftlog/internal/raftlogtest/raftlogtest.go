@@ -2,8 +2,17 @@
 package raftlogtest
 
 import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
 	"net/netip"
+	"sync"
 
+	"github.com/hashicorp/raft"
+
+	"rmq/engine"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -27,4 +36,66 @@ func StallLog(f *vfstest.Faulty, g *vfstest.Gate) {
 	for _, dir := range []string{"commitlog", "rmq/prepared"} {
 		f.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/" + dir + "/*", Stall: g})
 	}
+}
+
+// Memory is a log in memory behind the transport: entries travel as their data.
+type Memory struct{ *raft.InmemStore }
+
+// NewMemory returns an empty log.
+func NewMemory() Memory { return Memory{raft.NewInmemStore()} }
+
+// StoreLogs keeps copies: what comes off the wire lies in a buffer that is used again.
+func (m Memory) StoreLogs(logs []*raft.Log) error {
+	var own []*raft.Log
+	for _, l := range logs {
+		c := *l
+		c.Data = bytes.Clone(l.Data)
+		own = append(own, &c)
+	}
+	return m.InmemStore.StoreLogs(own)
+}
+
+func (m Memory) Frame(index, term uint64) (*engine.RawResult, error) {
+	var l raft.Log
+	if err := m.GetLog(index, &l); err != nil || l.Term != term {
+		return nil, raft.ErrLogNotFound
+	}
+	return &engine.RawResult{Bytes: l.Data}, nil
+}
+
+func (m Memory) DurableIndex() uint64 {
+	last, _ := m.LastIndex()
+	return last
+}
+
+func (Memory) WaitDurable(context.Context, uint64) error { return nil }
+
+func (Memory) Positions() (int64, int64) { return 0, 0 }
+
+// Applied is a state machine that remembers what it was given.
+type Applied struct {
+	mu    sync.Mutex
+	datas []string
+}
+
+func (a *Applied) Apply(l *raft.Log) any {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.datas = append(a.datas, string(l.Data))
+	return nil
+}
+
+func (a *Applied) List() []string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return append([]string(nil), a.datas...)
+}
+
+func (*Applied) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
+
+func (*Applied) Restore(io.ReadCloser) error { return nil }
+
+// Dial connects over TCP.
+func Dial(ctx context.Context, _, addr string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", addr)
 }

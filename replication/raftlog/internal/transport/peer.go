@@ -1,4 +1,4 @@
-package raftlog
+package transport
 
 import (
 	"bufio"
@@ -18,8 +18,37 @@ import (
 	"rmq/replication/raftlog/internal/serverid"
 )
 
-// peer returns the peer of an id, and starts to keep its control connection.
-func (n *network) peer(id raft.ServerID, addr raft.ServerAddress) *peer {
+// Peer is another node as seen from here.
+type Peer struct {
+	net    *Network
+	ID     raft.ServerID
+	addr   string
+	ctx    context.Context
+	cancel context.CancelFunc
+
+	mu      sync.Mutex
+	control *call         // nil while there is none
+	up      chan struct{} // closed when control is there
+	data    []net.Conn    // in use, to be broken with the control connection
+	trouble string        // the last one that was logged
+	plain   *Conn         // idle connection for appends outside a pipeline
+	client  string        // where clients reach it
+	met     bool          // it has been connected since it was lost last
+	old     bool          // it needs the tables of the broker as documents
+	trips   trips
+	vitals  Vitals // from its last response to a ping
+
+	measuring atomic.Bool
+	disk      diskProbe
+
+	Heard    atomic.Int64 // when it last answered, in nanoseconds since 1970
+	Written  atomic.Int64 // end of its log, from its newest answer
+	Durable  atomic.Int64 // end of the synced part of its log, from the same
+	BytesOut atomic.Int64
+}
+
+// Peer returns the peer of an id, and starts to keep its control connection.
+func (n *Network) Peer(id raft.ServerID, addr raft.ServerAddress) *Peer {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p := n.peers[id]
@@ -29,9 +58,9 @@ func (n *network) peer(id raft.ServerID, addr raft.ServerAddress) *peer {
 	if p != nil {
 		p.cancel()
 	}
-	p = &peer{
+	p = &Peer{
 		net:  n,
-		id:   id,
+		ID:   id,
 		addr: string(addr),
 		up:   make(chan struct{}),
 	}
@@ -44,23 +73,29 @@ func (n *network) peer(id raft.ServerID, addr raft.ServerAddress) *peer {
 	return p
 }
 
-type bufferedConn struct {
+// Conn is a connection whose responses come in the order of its requests.
+type Conn struct {
 	net.Conn
 	r *bufio.Reader
 }
 
+// NewConn wraps a connection from [Network.Dial].
+func NewConn(c net.Conn) *Conn {
+	return &Conn{c, bufio.NewReader(c)}
+}
+
 // keep maintains the control connection until the peer is forgotten.
-func (p *peer) keep() error {
-	if serverid.Name(string(p.id)) == p.net.o.Name && p.addr == p.net.o.Addr {
+func (p *Peer) keep() error {
+	if serverid.Name(string(p.ID)) == p.net.o.Name && p.addr == p.net.o.Addr {
 		// This is the node's own identity from before it lost its directory: a call would reach this very node.
 		<-p.ctx.Done()
 		return nil
 	}
 
 	wait := minRedial
-	defer p.breakData()
+	defer p.BreakData()
 	for p.ctx.Err() == nil {
-		c, reply, err := p.net.dial(p.ctx, p.id, p.addr, laneControl)
+		c, reply, err := p.net.Dial(p.ctx, p.ID, p.addr, LaneControl)
 		if err != nil {
 			p.failed(err)
 			select {
@@ -74,13 +109,13 @@ func (p *peer) keep() error {
 		wait = minRedial
 		p.connected(c, reply)
 		p.lost()
-		p.net.drop(c)
+		p.net.Drop(c)
 	}
 	return nil
 }
 
 // failed notes that the peer cannot be reached, and reports it if the peer's process is gone.
-func (p *peer) failed(err error) {
+func (p *Peer) failed(err error) {
 	if p.ctx.Err() != nil {
 		return
 	}
@@ -94,28 +129,28 @@ func (p *peer) failed(err error) {
 	p.trouble = err.Error()
 	p.mu.Unlock()
 	if gone {
-		p.net.o.Lost(p.id)
+		p.net.o.Lost(p.ID)
 	}
 
-	var refused *refusedError
+	var refused *RefusedError
 	switch {
 	case !news:
-	case errors.As(err, &refused) && refused.stranger:
+	case errors.As(err, &refused) && refused.Stranger:
 		p.net.o.Logger.Warn("raft peer has a log of another origin",
-			"peer", p.id, "addr", p.addr, "why", refused.why)
+			"peer", p.ID, "addr", p.addr, "why", refused.Why)
 	case errors.As(err, &refused) && refused.early:
 		p.net.o.Logger.Info("raft peer is not ready",
-			"peer", p.id, "addr", p.addr, "why", refused.why)
+			"peer", p.ID, "addr", p.addr, "why", refused.Why)
 	case errors.As(err, &refused):
 		p.net.o.Logger.Error("raft peer rejects this node",
-			"peer", p.id, "addr", p.addr, "why", refused.why)
+			"peer", p.ID, "addr", p.addr, "why", refused.Why)
 	default:
-		p.net.o.Logger.Debug("raft peer cannot be reached", "peer", p.id, "addr", p.addr, "error", err)
+		p.net.o.Logger.Debug("raft peer cannot be reached", "peer", p.ID, "addr", p.addr, "error", err)
 	}
 }
 
 // connected serves a control connection until it ends.
-func (p *peer) connected(c net.Conn, reply helloReply) {
+func (p *Peer) connected(c net.Conn, reply HelloReply) {
 	k := &call{c: c, waiting: map[uint64]chan answer{}}
 	k.lastRead.Store(time.Now().UnixNano())
 	stop := context.AfterFunc(p.ctx, func() {
@@ -133,55 +168,55 @@ func (p *peer) connected(c net.Conn, reply helloReply) {
 	p.mu.Unlock()
 
 	p.net.o.Met()
-	p.heard.Store(time.Now().UnixNano())
-	k.read(&p.heard)
+	p.Heard.Store(time.Now().UnixNano())
+	k.read(&p.Heard)
 }
 
 // lost forgets the control connection, and with it the data connections: liveness is judged here.
-func (p *peer) lost() {
+func (p *Peer) lost() {
 	p.mu.Lock()
 	p.control.fail()
 	p.control = nil
 	p.up = make(chan struct{})
 	p.mu.Unlock()
-	p.breakData()
+	p.BreakData()
 }
 
-// breakData closes all data connections to the peer.
-func (p *peer) breakData() {
+// BreakData closes all data connections to the peer.
+func (p *Peer) BreakData() {
 	p.mu.Lock()
 	conns := p.data
 	p.data = nil
 	p.plain = nil
 	p.mu.Unlock()
 	for _, c := range conns {
-		p.net.drop(c)
+		p.net.Drop(c)
 	}
 }
 
-// needsDocuments reports whether the peer is connected and of a release that keeps the tables of the broker outside
+// NeedsDocuments reports whether the peer is connected and of a release that keeps the tables of the broker outside
 // its messages.
-func (p *peer) needsDocuments() bool {
+func (p *Peer) NeedsDocuments() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.control != nil && p.old
 }
 
-// online reports whether the control connection is there.
-func (p *peer) online() bool {
+// Online reports whether the control connection is there.
+func (p *Peer) Online() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.control != nil
 }
 
-// ask sends a request on the control lane and waits for its answer; both are JSON unless they are bytes.
-func (p *peer) ask(k kind, req, resp any) error {
-	patience := time.Duration(p.net.patience.Load())
-	return p.askWithin(max(controlTimeout, patience), k, req, resp)
+// Ask sends a request on the control lane and waits for its answer; both are JSON unless they are bytes.
+func (p *Peer) Ask(k Kind, req, resp any) error {
+	patience := time.Duration(p.net.Patience.Load())
+	return p.AskWithin(max(controlTimeout, patience), k, req, resp)
 }
 
-// askWithin is ask with the timeout d, which includes the wait for a connection.
-func (p *peer) askWithin(d time.Duration, k kind, req, resp any) error {
+// AskWithin is ask with the timeout d, which includes the wait for a connection.
+func (p *Peer) AskWithin(d time.Duration, k Kind, req, resp any) error {
 	body, ok := req.([]byte)
 	if !ok {
 		var err error
@@ -201,19 +236,19 @@ func (p *peer) askWithin(d time.Duration, k kind, req, resp any) error {
 		// The connection may come within the time that the caller grants.
 		case <-up:
 		case <-ctx.Done():
-			return fmt.Errorf("%s at %s is not connected", p.id, p.addr)
+			return fmt.Errorf("%s at %s is not connected", p.ID, p.addr)
 		}
 		p.mu.Lock()
 		c = p.control
 		p.mu.Unlock()
 		if c == nil {
-			return fmt.Errorf("%s at %s is not connected", p.id, p.addr)
+			return fmt.Errorf("%s at %s is not connected", p.ID, p.addr)
 		}
 	}
 
 	b, err := c.roundTrip(ctx, k, body)
 	if err != nil {
-		return fmt.Errorf("%s at %s: %w", p.id, p.addr, err)
+		return fmt.Errorf("%s at %s: %w", p.ID, p.addr, err)
 	}
 	if out, ok := resp.(*[]byte); ok {
 		*out = b
@@ -240,7 +275,7 @@ type answer struct {
 }
 
 // roundTrip sends one request and waits for its answer. Safe for concurrent use.
-func (k *call) roundTrip(ctx context.Context, kd kind, body []byte) ([]byte, error) {
+func (k *call) roundTrip(ctx context.Context, kd Kind, body []byte) ([]byte, error) {
 	// Register before the write: the answer may arrive before write returns.
 	ch := make(chan answer, 1)
 	k.mu.Lock()
@@ -339,4 +374,20 @@ func (k *call) fail() {
 		default:
 		}
 	}
+}
+
+// header fills in what is not sent.
+func (p *Peer) header() raft.RPCHeader {
+	return raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax,
+		ID:              []byte(p.ID),
+		Addr:            []byte(p.addr),
+	}
+}
+
+// LastTrouble returns the reason of the last failed connection.
+func (p *Peer) LastTrouble() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.trouble
 }

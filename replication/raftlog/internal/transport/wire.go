@@ -1,4 +1,4 @@
-package raftlog
+package transport
 
 import (
 	"encoding/binary"
@@ -10,11 +10,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/engine"
-	"rmq/internal/sharedkey"
 	"rmq/replication/raftlog/internal/storage"
 )
 
-// Messages between nodes: a header of 16 bytes, big-endian, and a body.
+// Kind is the type of a message between nodes, which has a header of 16 bytes, big-endian, and a body.
 //
 //	0        4      5       6      8          16
 //	+--------+------+-------+------+----------+------+
@@ -24,22 +23,23 @@ import (
 // length counts the body. A response carries the id of its request. The bodies of appends and their
 // responses have fixed fields, and bytes of the log travel as they are; all others are JSON, since they are rare.
 // Raft's own headers are not sent: the hello at the start of a connection has identified the sender.
-type kind uint8
+type Kind uint8
 
+// The kinds of messages.
 const (
-	kindHello kind = iota + 1
-	kindAppend
-	kindVote
+	kindHello Kind = iota + 1
+	KindAppend
+	KindVote
 	kindPreVote
-	kindTimeoutNow
-	kindSnapshot
-	kindPeek
-	kindJoin
-	kindHash
-	kindPing
-	kindFrame
+	KindTimeoutNow
+	KindSnapshot
+	KindPeek
+	KindJoin
+	KindHash
+	KindPing
+	KindFrame
 	kindKey // a [sharedkey.Message], the second after a hello
-	kindBytes
+	KindBytes
 )
 
 const (
@@ -58,12 +58,13 @@ const (
 	greeting         = "rmqraft\x01"
 )
 
-var errWire = errors.New("malformed message")
+// ErrWire is returned for bytes that break the protocol.
+var ErrWire = errors.New("malformed message")
 
 // header is the fixed part of a message.
 type header struct {
 	length uint32
-	kind   kind
+	kind   Kind
 	flags  uint8
 	id     uint64
 }
@@ -80,7 +81,7 @@ func (h header) put(b []byte) {
 func parseHeader(b []byte) header {
 	return header{
 		length: binary.BigEndian.Uint32(b),
-		kind:   kind(b[4]),
+		kind:   Kind(b[4]),
 		flags:  b[5],
 		id:     binary.BigEndian.Uint64(b[8:]),
 	}
@@ -91,10 +92,10 @@ func (h header) limit() uint32 {
 	switch h.kind {
 	case kindHello, kindKey:
 		return maxFirstBody
-	case kindAppend, kindSnapshot:
+	case KindAppend, KindSnapshot:
 		return maxLargeBody
-	case kindBytes:
-		return committedBytes + engine.MaxReplicaRead
+	case KindBytes:
+		return CommittedBytes + engine.MaxReplicaRead
 	}
 	return maxSmallBody
 }
@@ -106,7 +107,7 @@ func readHeader(r io.Reader, b *[headerBytes]byte) (header, error) {
 	}
 	h := parseHeader(b[:])
 	if h.length > h.limit() {
-		return h, fmt.Errorf("%w: a body of %d bytes, the limit is %d", errWire, h.length, h.limit())
+		return h, fmt.Errorf("%w: a body of %d bytes, the limit is %d", ErrWire, h.length, h.limit())
 	}
 	return h, nil
 }
@@ -147,7 +148,7 @@ func (q *appendRequest) appendHead(b []byte) []byte {
 // parseAppend reads a body; the frames are slices of it.
 func parseAppend(b []byte) (*appendRequest, error) {
 	if len(b) < appendFixedBytes {
-		return nil, fmt.Errorf("%w: an append of %d bytes", errWire, len(b))
+		return nil, fmt.Errorf("%w: an append of %d bytes", ErrWire, len(b))
 	}
 
 	q := &appendRequest{
@@ -160,7 +161,7 @@ func parseAppend(b []byte) (*appendRequest, error) {
 	b = b[appendFixedBytes:]
 	// Checked before make: the count comes from the network.
 	if n > len(b)/entryFixedBytes {
-		return nil, fmt.Errorf("%w: %d entries in %d bytes", errWire, n, len(b))
+		return nil, fmt.Errorf("%w: %d entries in %d bytes", ErrWire, n, len(b))
 	}
 
 	heads := b[:n*entryFixedBytes]
@@ -170,11 +171,11 @@ func parseAppend(b []byte) (*appendRequest, error) {
 		h := heads[i*entryFixedBytes:]
 		size := int(binary.BigEndian.Uint32(h[20:]))
 		if size > len(frames) {
-			return nil, fmt.Errorf("%w: entry %d has %d bytes, %d are left", errWire, i, size, len(frames))
+			return nil, fmt.Errorf("%w: entry %d has %d bytes, %d are left", ErrWire, i, size, len(frames))
 		}
 		kind := binary.BigEndian.Uint32(h[16:])
 		if kind > uint32(raft.LogConfiguration) {
-			return nil, fmt.Errorf("%w: entry %d is of type %d", errWire, i, kind)
+			return nil, fmt.Errorf("%w: entry %d is of type %d", ErrWire, i, kind)
 		}
 		q.entries[i] = wireEntry{
 			index: binary.BigEndian.Uint64(h),
@@ -185,13 +186,13 @@ func parseAppend(b []byte) (*appendRequest, error) {
 		want := q.prev + uint64(i) + 1
 		if q.entries[i].index != want {
 			return nil, fmt.Errorf("%w: entry %d has index %d, it follows %d",
-				errWire, i, q.entries[i].index, want-1)
+				ErrWire, i, q.entries[i].index, want-1)
 		}
 		frames = frames[size:]
 	}
 
 	if len(frames) > 0 {
-		return nil, fmt.Errorf("%w: %d bytes after the last entry", errWire, len(frames))
+		return nil, fmt.Errorf("%w: %d bytes after the last entry", ErrWire, len(frames))
 	}
 	return q, nil
 }
@@ -236,7 +237,7 @@ func (p *appendResponse) append(b []byte) []byte {
 
 func parseAppendResponse(b []byte) (appendResponse, error) {
 	if len(b) != appendRespBytes {
-		return appendResponse{}, fmt.Errorf("%w: a response of %d bytes", errWire, len(b))
+		return appendResponse{}, fmt.Errorf("%w: a response of %d bytes", ErrWire, len(b))
 	}
 	bits := binary.BigEndian.Uint32(b[16:])
 	return appendResponse{
@@ -254,68 +255,35 @@ func parseAppendResponse(b []byte) (appendResponse, error) {
 // lane is the purpose of a connection.
 type lane string
 
+// The lanes.
 const (
 	laneData    lane = "data"    // appends
-	laneControl lane = "control" // heartbeats, votes and everything else
-	laneRepair  lane = "repair"  // bytes of the log; older releases take it for the control lane
+	LaneControl lane = "control" // heartbeats, votes and everything else
+	LaneRepair  lane = "repair"  // bytes of the log; older releases take it for the control lane
 )
 
-// mayRead reports whether the node that dials may read its log meanwhile. A rebuild of the index may be waiting for the repair.
-func (l lane) mayRead() bool {
-	return l != laneRepair
+// MayRead reports whether the node that dials may read its log meanwhile. A rebuild of the index may be waiting for the repair.
+func (l lane) MayRead() bool {
+	return l != LaneRepair
 }
 
-// hello opens a connection. Group, constants and the addressee must agree.
-type hello struct {
-	Lane         lane   `json:"lane"`
-	Group        string `json:"group"`
-	From         string `json:"from"` // server id, "" before this node has one
-	Name         string `json:"name"` // the id without its incarnation
-	Addr         string `json:"addr"`
-	To           string `json:"to"` // server id, or a bare name while it is not known
-	Client       string `json:"client"`
-	SegmentBytes int64  `json:"segmentBytes"`
-	Format       int    `json:"format"`
-
-	Lineage *lineage `json:"lineage,omitempty"` // nil: a release up to 93a815b8
-
-	Key *sharedkey.Message `json:"key,omitempty"` // the first; nil: this node has no keys
-}
-
-// helloReply accepts or refuses.
-type helloReply struct {
-	ID      string `json:"id"`
-	Client  string `json:"client"`
-	Refused string `json:"refused,omitempty"`
-	Early   bool   `json:"early,omitempty"` // it will pass: the node that was called has no identity yet
-	// Tables is set by nodes that read the tables of the broker from the log. Releases up to 78ad959 need them as
-	// documents.
-	Tables bool `json:"tables,omitempty"`
-	// Bytes is set by nodes that serve kindBytes on the repair lane.
-	Bytes bool `json:"bytes,omitempty"`
-
-	Lineage  *lineage `json:"lineage,omitempty"`  // nil: one of the two runs an older release
-	Stranger bool     `json:"stranger,omitempty"` // the reason of Refused is that the logs have different origins
-
-	Key *sharedkey.Message `json:"key,omitempty"` // nil: no key is asked for
-}
-
-// voteRequest is a request for a vote or a pre-vote.
-type voteRequest struct {
+// VoteRequest is a request for a vote or a pre-vote.
+type VoteRequest struct {
 	Term      uint64
 	LastIndex uint64
 	LastTerm  uint64
 	Transfer  bool
 }
 
-type voteReply struct {
+// VoteReply is the response to a [VoteRequest].
+type VoteReply struct {
 	Term    uint64
 	Granted bool
-	Gap     bool `json:",omitempty"` // see gap.go
+	Gap     bool `json:",omitempty"` // see [Options.Gap]
 }
 
-// snapshotOffer is an InstallSnapshot; its data, metadata only, is small.
-type snapshotOffer struct {
+// SnapshotOffer is an InstallSnapshot; its data, metadata only, is small.
+type SnapshotOffer struct {
 	Term               uint64 // of the leader
 	Index              uint64 // of the last entry in the snapshot
 	IndexTerm          uint64 // of that entry
@@ -324,7 +292,8 @@ type snapshotOffer struct {
 	Data               []byte
 }
 
-type snapshotReply struct {
+// SnapshotReply is the response to a [SnapshotOffer].
+type SnapshotReply struct {
 	Term    uint64
 	Success bool
 }
@@ -347,4 +316,12 @@ func writeMessage(w io.Writer, h header, body []byte) error {
 	h.put(b)
 	_, err := w.Write(append(b, body...))
 	return err
+}
+
+func readJSON(r io.Reader, h header, v any) error {
+	b := make([]byte, h.length)
+	if _, err := io.ReadFull(r, b); err != nil {
+		return err
+	}
+	return json.Unmarshal(b, v)
 }

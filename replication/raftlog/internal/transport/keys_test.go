@@ -1,4 +1,4 @@
-package raftlog
+package transport
 
 import (
 	"bufio"
@@ -15,7 +15,6 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/sharedkey"
 	"rmq/replication"
@@ -23,20 +22,20 @@ import (
 )
 
 // lockedNetwork is one end that serves nothing but greetings.
-func lockedNetwork(t *testing.T, name string, keys *sharedkey.Ring, log io.Writer) *network {
+func lockedNetwork(t *testing.T, name string, keys *sharedkey.Ring, log io.Writer) *Network {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	n := newNetwork(netOptions{
+	n := New(Options{
 		Group: "g", Name: name, Addr: ln.Addr().String(), Listener: ln, Keys: keys, Logger: slog.New(slog.NewTextHandler(log, nil)),
 		Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 		},
-		Handle: func(context.Context, hello, kind, []byte) (any, error) { return nil, errNotReady },
-		Lost:   func(raft.ServerID) {}, Met: func() {}, hops: &replication.HopTimers{},
+		Handle: func(context.Context, Hello, Kind, []byte) (any, error) { return nil, ErrNotReady },
+		Lost:   func(raft.ServerID) {}, Met: func() {}, Hops: &replication.HopTimers{},
 	})
-	n.setID(serverid.New(name, 1))
-	n.start()
-	t.Cleanup(func() { require.NoError(t, n.close()) })
+	n.SetID(serverid.New(name, 1))
+	n.Start()
+	t.Cleanup(func() { require.NoError(t, n.Close()) })
 	return n
 }
 
@@ -61,11 +60,11 @@ func TestKeys(t *testing.T) {
 	} {
 		var log labtest.Text
 		a, b := lockedNetwork(t, "a", tc.calls, &log), lockedNetwork(t, "b", tc.called, &log)
-		c, reply, err := a.dial(t.Context(), "b", b.o.Addr, laneControl)
+		c, reply, err := a.Dial(t.Context(), "b", b.o.Addr, LaneControl)
 		if tc.want == nil {
 			require.NoError(t, err, name)
 			require.Equal(t, serverid.New("b", 1), reply.ID, name)
-			a.drop(c)
+			a.Drop(c)
 			continue
 		}
 		require.ErrorContains(t, err, tc.want.Error(), name)
@@ -83,7 +82,7 @@ func TestKeys(t *testing.T) {
 		c, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 		return &overheard{c, &heard}, err
 	}
-	_, _, err := a.dial(t.Context(), "b", b.o.Addr, laneControl)
+	_, _, err := a.Dial(t.Context(), "b", b.o.Addr, LaneControl)
 	require.NoError(t, err)
 	c, err := net.Dial("tcp", b.o.Addr)
 	require.NoError(t, err)
@@ -91,12 +90,12 @@ func TestKeys(t *testing.T) {
 	_, err = io.WriteString(c, heard.String())
 	require.NoError(t, err)
 	r := bufio.NewReader(c)
-	var reply helloReply
+	var reply HelloReply
 	for range 2 {
 		var scratch [headerBytes]byte
 		h, err := readHeader(r, &scratch)
 		require.NoError(t, err)
-		reply = helloReply{}
+		reply = HelloReply{}
 		require.NoError(t, readJSON(r, h, &reply))
 	}
 	require.Contains(t, reply.Refused, sharedkey.ErrForged.Error())
@@ -129,7 +128,7 @@ func TestFailedHandshake(t *testing.T) {
 	c, err := net.Dial("tcp", o.Addr)
 	require.NoError(t, err)
 	defer c.Close()
-	newNetwork(o).serve(t.Context(), c, nil)
+	New(o).serve(t.Context(), c, nil)
 	require.Contains(t, log.String(), "from="+c.RemoteAddr().String()+` error="no handshake"`)
 }
 
@@ -143,15 +142,6 @@ func (o *overheard) Write(b []byte) (int, error) {
 	return o.Conn.Write(b)
 }
 
-// Proves that a group whose members have keys elects a leader and takes messages.
-func TestGroupWithKeys(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, engine.AsyncFlush, 3, func(_ string, o *Options) {
-		o.Keys = &sharedkey.Ring{Keys: []sharedkey.Key{{Name: "nodes", Secret: "correct horse"}}}
-	})
-	c.same()
-}
-
 // Proves that silent connections are bounded and keep no member out.
 func TestSilentConnectionsKeepNoMemberOut(t *testing.T) {
 	var log labtest.Text
@@ -161,7 +151,7 @@ func TestSilentConnectionsKeepNoMemberOut(t *testing.T) {
 		require.NoError(t, err)
 		defer c.Close()
 	}
-	c, _, err := a.dial(t.Context(), "b", b.o.Addr, laneControl)
+	c, _, err := a.Dial(t.Context(), "b", b.o.Addr, LaneControl)
 	require.NoError(t, err)
-	a.drop(c)
+	a.Drop(c)
 }

@@ -1,7 +1,6 @@
-package raftlog
+package transport
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -49,9 +48,9 @@ func (g *gathered) release() {
 // gather collects the frames that q sends. It may take entries off q. The library allows that: it counts the entries
 // that are left as sent. The commit index is lowered twice: to the entries that are durable here (the library counts
 // this node's copy as soon as it is written), and to those that the request verifies.
-func (n *network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, error) {
+func (n *Network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, error) {
 	if n.silent() {
-		return nil, errMuted
+		return nil, ErrMuted
 	}
 
 	g := &gathered{}
@@ -97,10 +96,10 @@ func (n *network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, er
 		})
 	}
 
-	if !n.o.gates.Off(gate.Leader) {
+	if !n.o.Gates.Off(gate.Leader) {
 		w.commit = min(w.commit, n.o.Log.DurableIndex())
 	}
-	if !n.o.gates.Off(gate.ClampSend) {
+	if !n.o.Gates.Off(gate.ClampSend) {
 		w.clamp()
 	}
 
@@ -109,7 +108,7 @@ func (n *network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, er
 	bodyBytes := int64(len(g.head)) - headerBytes + g.bytes
 	h := header{
 		length: uint32(bodyBytes),
-		kind:   kindAppend,
+		kind:   KindAppend,
 		id:     id,
 	}
 	h.put(g.head)
@@ -122,18 +121,18 @@ func (n *network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, er
 }
 
 // openData dials a data connection.
-func (p *peer) openData() (*bufferedConn, error) {
-	c, _, err := p.net.dial(p.ctx, p.id, p.addr, laneData)
+func (p *Peer) openData() (*Conn, error) {
+	c, _, err := p.net.Dial(p.ctx, p.ID, p.addr, laneData)
 	if err != nil {
 		return nil, err
 	}
 	p.mu.Lock()
 	p.data = append(p.data, c)
 	p.mu.Unlock()
-	return &bufferedConn{c, bufio.NewReader(c)}, nil
+	return NewConn(c), nil
 }
 
-func (p *peer) closeData(c *bufferedConn) {
+func (p *Peer) closeData(c *Conn) {
 	p.mu.Lock()
 	for i := range p.data {
 		if p.data[i] == c.Conn {
@@ -142,11 +141,11 @@ func (p *peer) closeData(c *bufferedConn) {
 		}
 	}
 	p.mu.Unlock()
-	p.net.drop(c.Conn)
+	p.net.Drop(c.Conn)
 }
 
 // takePlain returns the idle connection, or a new one.
-func (p *peer) takePlain() (*bufferedConn, error) {
+func (p *Peer) takePlain() (*Conn, error) {
 	p.mu.Lock()
 	c := p.plain
 	p.plain = nil
@@ -158,7 +157,7 @@ func (p *peer) takePlain() (*bufferedConn, error) {
 }
 
 // givePlain keeps a connection on which nothing is under way.
-func (p *peer) givePlain(c *bufferedConn) {
+func (p *Peer) givePlain(c *Conn) {
 	p.mu.Lock()
 	if p.plain == nil {
 		p.plain = c
@@ -171,12 +170,12 @@ func (p *peer) givePlain(c *bufferedConn) {
 }
 
 // readBody reads the answer with the given id.
-func (c *bufferedConn) readBody(id uint64, b []byte) ([]byte, error) {
+func (c *Conn) readBody(id uint64, b []byte) ([]byte, error) {
 	return c.readBodySince(time.Now(), id, b)
 }
 
 // readBodySince is readBody for a wait that has begun earlier.
-func (c *bufferedConn) readBodySince(began time.Time, id uint64, b []byte) ([]byte, error) {
+func (c *Conn) readBodySince(began time.Time, id uint64, b []byte) ([]byte, error) {
 	if err := c.SetReadDeadline(began.Add(dataTimeout)); err != nil {
 		return nil, err
 	}
@@ -187,7 +186,7 @@ func (c *bufferedConn) readBodySince(began time.Time, id uint64, b []byte) ([]by
 	}
 
 	if h.id != id {
-		return nil, fmt.Errorf("%w: response %d, expected %d", errWire, h.id, id)
+		return nil, fmt.Errorf("%w: response %d, expected %d", ErrWire, h.id, id)
 	}
 	if int(h.length) > cap(b) {
 		b = make([]byte, h.length)
@@ -203,7 +202,7 @@ func (c *bufferedConn) readBodySince(began time.Time, id uint64, b []byte) ([]by
 }
 
 // exchange sends one request on a data connection and waits for the answer.
-func (p *peer) exchange(t *transport, k kind, body []byte, reply any) error {
+func (p *Peer) exchange(t *Transport, k Kind, body []byte, reply any) error {
 	c, err := p.takePlain()
 	if err != nil {
 		return err
@@ -225,7 +224,7 @@ func (p *peer) exchange(t *transport, k kind, body []byte, reply any) error {
 }
 
 // answered fills resp from the wire and notes how far the peer is.
-func (p *peer) answered(a appendResponse, resp *raft.AppendEntriesResponse) {
+func (p *Peer) answered(a appendResponse, resp *raft.AppendEntriesResponse) {
 	*resp = raft.AppendEntriesResponse{
 		RPCHeader:      p.header(),
 		Term:           a.term,
@@ -233,13 +232,13 @@ func (p *peer) answered(a appendResponse, resp *raft.AppendEntriesResponse) {
 		Success:        a.success,
 		NoRetryBackoff: a.noBackoff,
 	}
-	p.written.Store(a.written)
-	p.durable.Store(a.durable)
-	p.heard.Store(time.Now().UnixNano())
+	p.Written.Store(a.written)
+	p.Durable.Store(a.durable)
+	p.Heard.Store(time.Now().UnixNano())
 }
 
 // AppendEntries is the plain way: a heartbeat on the control lane, or an append that waits for its answer.
-func (t *transport) AppendEntries(
+func (t *Transport) AppendEntries(
 	id raft.ServerID,
 	addr raft.ServerAddress,
 	q *raft.AppendEntriesRequest,
@@ -249,14 +248,14 @@ func (t *transport) AppendEntries(
 		return err
 	}
 	if r := t.raft.Load(); r != nil && (r.State() != raft.Leader || r.CurrentTerm() != q.Term) {
-		return errMuted // hazard H15
+		return ErrMuted // hazard H15
 	}
-	p := t.net.peer(id, addr)
+	p := t.net.Peer(id, addr)
 	if isHeartbeat(q) {
 		// This node has stopped for good (fatal), or its disk hangs. Without its heartbeats the others elect a leader
 		// that works.
 		if t.net.silent() {
-			return errMuted
+			return ErrMuted
 		}
 		return p.beat(q, resp)
 	}
@@ -277,7 +276,7 @@ func (t *transport) AppendEntries(
 	err = borrow.Write(c.Conn, &g.bufs, g.pinned)
 	g.release()
 	if err == nil {
-		p.bytesOut.Add(g.bytes)
+		p.BytesOut.Add(g.bytes)
 		var b []byte
 		if b, err = c.readBody(1, nil); err == nil {
 			var a appendResponse
@@ -289,7 +288,7 @@ func (t *transport) AppendEntries(
 	if err != nil {
 		// An answer that is still on its way would be taken for that of the next request.
 		p.closeData(c)
-		return fmt.Errorf("append to %s at %s: %w", p.id, p.addr, err)
+		return fmt.Errorf("append to %s at %s: %w", p.ID, p.addr, err)
 	}
 	p.givePlain(c)
 	return nil
@@ -300,7 +299,7 @@ func (t *transport) AppendEntries(
 //
 // For a peer that is not a member, any more or yet, it waits only a while. The library keeps calling a removed member
 // until it has sent the removal, or has failed to.
-func (p *peer) awaitUp(t *transport) error {
+func (p *Peer) awaitUp(t *Transport) error {
 	p.mu.Lock()
 	up := p.up
 	p.mu.Unlock()
@@ -312,22 +311,22 @@ func (p *peer) awaitUp(t *transport) error {
 		case <-up:
 			return nil
 		case <-t.done:
-			return errNotReady
+			return ErrNotReady
 		case <-p.ctx.Done():
 			return context.Cause(p.ctx)
 		case <-late.C:
 			if p.net.expel(p) {
-				return fmt.Errorf("%s at %s is not connected, and is not a member", p.id, p.addr)
+				return fmt.Errorf("%s at %s is not connected, and is not a member", p.ID, p.addr)
 			}
 		}
 	}
 }
 
 // beat sends a heartbeat on the control lane.
-func (p *peer) beat(q *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (p *Peer) beat(q *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	w := appendRequest{term: q.Term}
 	var b []byte
-	if err := p.ask(kindAppend, w.appendHead(nil), &b); err != nil {
+	if err := p.Ask(KindAppend, w.appendHead(nil), &b); err != nil {
 		return err
 	}
 	a, err := parseAppendResponse(b)
@@ -342,9 +341,9 @@ func (p *peer) beat(q *raft.AppendEntriesRequest, resp *raft.AppendEntriesRespon
 // answer without success included, breaks it for good: every later send fails at once (hazard H3).
 // It implements [raft.AppendPipeline].
 type pipeline struct {
-	t    *transport
-	p    *peer
-	c    *bufferedConn
+	t    *Transport
+	p    *Peer
+	c    *Conn
 	sent chan *inFlight
 	done chan raft.AppendFuture
 
@@ -378,11 +377,11 @@ func (f *inFlight) Response() *raft.AppendEntriesResponse { return f.resp }
 var errBroken = errors.New("the pipeline is broken")
 
 // AppendEntriesPipeline implements [raft.Transport].
-func (t *transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddress) (raft.AppendPipeline, error) {
+func (t *Transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddress) (raft.AppendPipeline, error) {
 	if err := t.up(); err != nil {
 		return nil, err
 	}
-	p := t.net.peer(id, addr)
+	p := t.net.Peer(id, addr)
 	c, err := p.takePlain()
 	if err != nil {
 		return nil, err
@@ -440,10 +439,10 @@ func (l *pipeline) AppendEntries(
 		return nil, err
 	}
 	f.wrote = time.Now()
-	l.p.bytesOut.Add(g.bytes)
+	l.p.BytesOut.Add(g.bytes)
 	if len(q.Entries) > 0 {
 		l.sentAt = f.wrote
-		l.t.net.o.hops.Send.Add(f.wrote.Sub(f.start))
+		l.t.net.o.Hops.Send.Add(f.wrote.Sub(f.start))
 	}
 
 	// The decoder reads the answers in the order of this channel.
@@ -523,11 +522,11 @@ func (l *pipeline) decode() error {
 		} else {
 			l.p.answered(a, f.resp)
 			// After a refusal the appends in flight do not fit the follower's log either.
-			if !a.success && !l.t.net.o.gates.Off(gate.FailForward) {
+			if !a.success && !l.t.net.o.Gates.Off(gate.FailForward) {
 				l.fail()
 			}
 			if len(f.req.Entries) > 0 {
-				hops := l.t.net.o.hops
+				hops := l.t.net.o.Hops
 				hops.RemoteAppend.Add(time.Duration(a.appendNanos))
 				hops.RemoteFlush.Add(time.Duration(a.flushNanos))
 			}

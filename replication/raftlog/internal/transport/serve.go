@@ -1,4 +1,4 @@
-package raftlog
+package transport
 
 import (
 	"bufio"
@@ -17,15 +17,13 @@ import (
 
 	"rmq/internal/buffers"
 	"rmq/internal/run"
-	"rmq/internal/sharedkey"
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/gate"
-	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
 )
 
 // accept serves connections until the network closes.
-func (n *network) accept(ctx context.Context) error {
+func (n *Network) accept(ctx context.Context) error {
 	for {
 		c, err := n.o.Listener.Accept()
 		if ctx.Err() != nil {
@@ -54,7 +52,7 @@ func (n *network) accept(ctx context.Context) error {
 		}
 
 		n.group.Go("serve", func(ctx context.Context) error {
-			defer n.drop(c)
+			defer n.Drop(c)
 			defer leave(false)
 			known := func() {
 				leave(true)
@@ -67,14 +65,14 @@ func (n *network) accept(ctx context.Context) error {
 
 // serve greets the node that has connected and answers it until the connection ends. It calls known when the node has
 // proven itself.
-func (n *network) serve(ctx context.Context, c net.Conn, known func()) {
+func (n *Network) serve(ctx context.Context, c net.Conn, known func()) {
 	from := c.RemoteAddr() // no connection comes back from a TLS handshake that failed
 	c, err := n.secure(ctx, c)
 	var r *bufio.Reader
-	var h hello
+	var h Hello
 	if err == nil {
 		if n.o.Screen != nil {
-			defer n.o.Screen.unwatch(c)
+			defer n.o.Screen.Unwatch(c)
 		}
 		r = bufio.NewReader(c)
 		h, err = n.welcome(c, r)
@@ -85,7 +83,7 @@ func (n *network) serve(ctx context.Context, c net.Conn, known func()) {
 		hungUp := errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed)
 		if !hungUp && n.told.Due(err.Error()) {
 			level := slog.LevelWarn
-			var refused *refusedError
+			var refused *RefusedError
 			if errors.As(err, &refused) && refused.early {
 				level = slog.LevelInfo
 			}
@@ -99,131 +97,29 @@ func (n *network) serve(ctx context.Context, c net.Conn, known func()) {
 	switch h.Lane {
 	case laneData:
 		n.serveData(ctx, c, r, h)
-	case laneRepair:
+	case LaneRepair:
 		n.serveRepair(c, r)
 	default:
 		n.serveControl(ctx, c, r, h)
 	}
 }
 
-// secure returns the connection to speak on. From here on the peer has helloTimeout.
-func (n *network) secure(ctx context.Context, c net.Conn) (net.Conn, error) {
-	err := c.SetDeadline(time.Now().Add(helloTimeout))
-	if err != nil || n.o.Secure == nil {
-		return c, err
-	}
-	return n.o.Secure(ctx, c)
-}
-
-// welcome reads the hello and answers it.
-func (n *network) welcome(c net.Conn, r *bufio.Reader) (hello, error) {
-	var h hello
-	var magic [len(greeting)]byte
-	if _, err := io.ReadFull(r, magic[:]); err != nil {
-		return h, err
-	}
-	if string(magic[:]) != greeting {
-		return h, fmt.Errorf("%w: it does not begin as a node of a raft group does; "+
-			"is this port in dLegerPeers of something else?", errWire)
-	}
-	if err := readFirst(r, kindHello, &h); err != nil {
-		return h, err
-	}
-
-	// The other node gets the reason too, and logs it. A peer without the key gets no other information.
-	key, err := n.challenge(c, r, &h)
-	if err == nil && h.Lane != laneRepair {
-		if err := n.awaitOpen(); err != nil {
-			return h, err
-		}
-	}
-	reply := helloReply{Key: key}
-	if err != nil {
-		reply.Refused = fmt.Sprintf("node %s (%s): %v: %s", h.Name, h.Addr, err, sharedkey.Fix)
-	} else {
-		reply.ID = *n.id.Load()
-		reply.Client = n.o.Client
-		reply.Tables = true
-		reply.Bytes = true
-		reply.Refused, reply.Early = n.refusal(&h)
-		// A stranger may also have other incarnations in its membership, and its origin is the better explanation.
-		addressed := h.Group == n.o.Group && h.Name != n.o.Name && serverid.Name(h.To) == n.o.Name
-		if n.o.Screen != nil && (addressed || reply.Refused == "") {
-			n.o.Screen.screenCaller(c, &h, &reply)
-		}
-	}
-
-	head := header{kind: kindHello, flags: flagResponse}
-	if err := writeJSON(c, head, reply); err != nil {
-		return h, err
-	}
-	if reply.Refused != "" {
-		return h, &refusedError{why: reply.Refused, early: reply.Early}
-	}
-	return h, c.SetDeadline(time.Time{})
-}
-
-// readFirst reads one of the first messages of a connection, which is to be of kind k.
-func readFirst(r io.Reader, k kind, v any) error {
-	var scratch [headerBytes]byte
-	rh, err := readHeader(r, &scratch)
-	if err == nil && rh.kind != k {
-		err = fmt.Errorf("%w: kind %d where %d is expected", errWire, rh.kind, k)
-	}
-	if err != nil {
-		return err
-	}
-	return readJSON(r, rh, v)
-}
-
-// challenge makes the node that sent h prove that it has the keys, if this one has keys, and returns the proof of this
-// one.
-func (n *network) challenge(
-	c net.Conn,
-	r io.Reader,
-	h *hello,
-) (*sharedkey.Message, error) {
-	keys := n.o.Keys
-	switch {
-	case keys == nil, h.Key == nil && keys.Open:
-		return nil, nil
-	case h.Key == nil:
-		return nil, sharedkey.ErrNone
-	}
-
-	ch, m, err := keys.Challenge(keyPurpose, *h.Key)
-	if err != nil {
-		return nil, err
-	}
-	head := header{kind: kindHello, flags: flagResponse}
-	if err := writeJSON(c, head, helloReply{Key: &m}); err != nil {
-		return nil, err
-	}
-
-	var answer sharedkey.Message
-	if err := readFirst(r, kindKey, &answer); err != nil {
-		return nil, err
-	}
-	m, err = ch.Check(answer)
-	return &m, err
-}
-
 // pendingAnswer is an append whose answer waits: first for raft, then for the disk.
 type pendingAnswer struct {
 	id     uint64
 	answer <-chan raft.RPCResponse
-	to     *transport
+	to     *Transport
 	last   uint64  // the last entry, 0 when there is none
 	body   *[]byte // the request's buffer, which goes back to the pool after the answer
 	began  time.Time
 	direct any // the answer to a request that does not go through raft
-	kind   kind
+	kind   Kind
 	err    error
 }
 
 // serveData takes appends in order; a second goroutine answers them in order. The buffers go back once
 // raft has answered: the log keeps no pointer into them.
-func (n *network) serveData(ctx context.Context, c net.Conn, r *bufio.Reader, h hello) {
+func (n *Network) serveData(ctx context.Context, c net.Conn, r *bufio.Reader, h Hello) {
 	queue := make(chan *pendingAnswer, pipelineDepth)
 	answered := make(chan struct{})
 	n.group.Go("answer", func(ctx context.Context) error {
@@ -233,7 +129,7 @@ func (n *network) serveData(ctx context.Context, c net.Conn, r *bufio.Reader, h 
 	})
 
 	var scratch [headerBytes]byte
-	counted := &countingReader{r, &n.received}
+	counted := &countingReader{r, &n.Received}
 	for {
 		rh, err := readHeader(r, &scratch)
 		if err != nil {
@@ -256,11 +152,11 @@ func (n *network) serveData(ctx context.Context, c net.Conn, r *bufio.Reader, h 
 }
 
 // take hands one request of the data lane to raft.
-func (n *network) take(
+func (n *Network) take(
 	ctx context.Context,
 	rh header,
 	body *[]byte,
-	h hello,
+	h Hello,
 ) (*pendingAnswer, error) {
 	q := &pendingAnswer{
 		id:    rh.id,
@@ -269,12 +165,12 @@ func (n *network) take(
 		began: time.Now(),
 	}
 	switch rh.kind {
-	case kindSnapshot:
+	case KindSnapshot:
 		q.direct, q.err = n.o.Handle(ctx, h, rh.kind, *body)
 		return q, nil
-	case kindAppend:
+	case KindAppend:
 	default:
-		return nil, fmt.Errorf("%w: kind %d on the data lane", errWire, rh.kind)
+		return nil, fmt.Errorf("%w: kind %d on the data lane", ErrWire, rh.kind)
 	}
 
 	w, err := parseAppend(*body)
@@ -292,7 +188,7 @@ func (n *network) take(
 	t := n.sink.Load()
 	if t == nil {
 		// An error in q becomes the answer and keeps the connection. A returned error would end it.
-		q.err = errNotReady
+		q.err = ErrNotReady
 		return q, nil
 	}
 
@@ -305,8 +201,8 @@ func (n *network) take(
 }
 
 // request converts an append from the wire into the library's request.
-func (n *network) request(w *appendRequest, h hello) *raft.AppendEntriesRequest {
-	if !n.o.gates.Off(gate.ClampReceive) {
+func (n *Network) request(w *appendRequest, h Hello) *raft.AppendEntriesRequest {
+	if !n.o.Gates.Off(gate.ClampReceive) {
 		w.clamp()
 	}
 	q := &raft.AppendEntriesRequest{
@@ -335,7 +231,7 @@ func (n *network) request(w *appendRequest, h hello) *raft.AppendEntriesRequest 
 	return q
 }
 
-func fromHello(h hello) raft.RPCHeader {
+func fromHello(h Hello) raft.RPCHeader {
 	return raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax,
 		ID:              []byte(h.From),
@@ -344,7 +240,7 @@ func fromHello(h hello) raft.RPCHeader {
 }
 
 // answerData answers what comes through the queue until it is closed.
-func (n *network) answerData(ctx context.Context, c net.Conn, queue <-chan *pendingAnswer) {
+func (n *Network) answerData(ctx context.Context, c net.Conn, queue <-chan *pendingAnswer) {
 	w := bufio.NewWriter(c)
 	var b []byte
 	bad := false
@@ -390,7 +286,7 @@ func (n *network) answerData(ctx context.Context, c net.Conn, queue <-chan *pend
 }
 
 // settle waits until a request may be answered and appends the body of the answer to b.
-func (n *network) settle(ctx context.Context, q *pendingAnswer, b []byte) ([]byte, error) {
+func (n *Network) settle(ctx context.Context, q *pendingAnswer, b []byte) ([]byte, error) {
 	if q.err != nil {
 		return b, q.err
 	}
@@ -400,7 +296,7 @@ func (n *network) settle(ctx context.Context, q *pendingAnswer, b []byte) ([]byt
 	}
 
 	r, err := q.to.await(ctx, q.answer)
-	if errors.Is(err, errNotReady) || ctx.Err() != nil {
+	if errors.Is(err, ErrNotReady) || ctx.Err() != nil {
 		q.body = nil // the library has not answered: it may be reading the entries still
 	}
 	resp, err := n.appended(r, err)
@@ -410,7 +306,7 @@ func (n *network) settle(ctx context.Context, q *pendingAnswer, b []byte) ([]byt
 
 	// The leader counts a success towards the commit, so the entries must be durable here first.
 	stored := time.Now()
-	if resp.Success && q.last > 0 && !n.o.gates.Off(gate.Follower) {
+	if resp.Success && q.last > 0 && !n.o.Gates.Off(gate.Follower) {
 		if err := n.o.Log.WaitDurable(ctx, q.last); err != nil {
 			return b, fmt.Errorf("entry %d does not become durable: %w", q.last, err)
 		}
@@ -428,7 +324,7 @@ func clip(d time.Duration) uint32 {
 }
 
 // response converts the library's answer for the wire, and adds the positions of this node's log.
-func (n *network) response(r *raft.AppendEntriesResponse) *appendResponse {
+func (n *Network) response(r *raft.AppendEntriesResponse) *appendResponse {
 	a := &appendResponse{
 		term:      r.Term,
 		lastLog:   r.LastLog,
@@ -441,7 +337,7 @@ func (n *network) response(r *raft.AppendEntriesResponse) *appendResponse {
 
 // serveControl serves the control lane. It answers plain heartbeats at once, on this goroutine. Every other request,
 // and a heartbeat that changes the term or the role, runs on a goroutine of its own.
-func (n *network) serveControl(ctx context.Context, c net.Conn, r *bufio.Reader, h hello) {
+func (n *Network) serveControl(ctx context.Context, c net.Conn, r *bufio.Reader, h Hello) {
 	out := &call{c: c}
 	var busy sync.WaitGroup
 	defer busy.Wait()
@@ -458,7 +354,7 @@ func (n *network) serveControl(ctx context.Context, c net.Conn, r *bufio.Reader,
 		if _, err := io.ReadFull(r, body); err != nil {
 			return
 		}
-		if rh.kind == kindAppend {
+		if rh.kind == KindAppend {
 			// A heartbeat must not wait behind a request that takes long: a late answer costs the leader its lease.
 			if b, past, err := n.heartbeat(body, h); past {
 				n.reply(ctx, out, rh, b, err)
@@ -477,7 +373,7 @@ func (n *network) serveControl(ctx context.Context, c net.Conn, r *bufio.Reader,
 }
 
 // reply answers the request rh on the control lane: with body, or with the text of err.
-func (n *network) reply(ctx context.Context, out *call, rh header, body []byte, err error) {
+func (n *Network) reply(ctx context.Context, out *call, rh header, body []byte, err error) {
 	h := header{
 		kind:  rh.kind,
 		flags: flagResponse,
@@ -496,19 +392,19 @@ func (n *network) reply(ctx context.Context, out *call, rh header, body []byte, 
 // term. The term cannot change meanwhile. Otherwise past is false, and the heartbeat must go through that goroutine.
 // If it did not, the library would change the term concurrently. A leader that has been away would then store its
 // waiting appends under the term of its successor, as entries that look like the successor's.
-func (n *network) heartbeat(body []byte, h hello) (b []byte, past bool, err error) {
+func (n *Network) heartbeat(body []byte, h Hello) (b []byte, past bool, err error) {
 	w, err := parseAppend(body)
 	if err != nil {
 		return nil, true, err
 	}
 	t := n.sink.Load()
 	if t == nil {
-		return nil, true, errNotReady
+		return nil, true, ErrNotReady
 	}
 	cb := t.heartbeat.Load()
 	isAppend := len(w.entries) > 0 || w.prev > 0 || w.commit > 0
 	if cb == nil || isAppend {
-		return nil, true, fmt.Errorf("%w: no heartbeat", errWire)
+		return nil, true, fmt.Errorf("%w: no heartbeat", ErrWire)
 	}
 
 	ch := make(chan raft.RPCResponse, 1)
@@ -527,12 +423,12 @@ func (n *network) heartbeat(body []byte, h hello) (b []byte, past bool, err erro
 		b, err = n.beaten(r.Response, r.Error)
 		return b, true, err
 	default:
-		return nil, true, errNotReady
+		return nil, true, ErrNotReady
 	}
 }
 
 // appended returns the library's answer to an append, once this node's term is on disk.
-func (n *network) appended(r any, err error) (*raft.AppendEntriesResponse, error) {
+func (n *Network) appended(r any, err error) (*raft.AppendEntriesResponse, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -544,7 +440,7 @@ func (n *network) appended(r any, err error) (*raft.AppendEntriesResponse, error
 }
 
 // beaten encodes the library's answer to a heartbeat.
-func (n *network) beaten(r any, err error) ([]byte, error) {
+func (n *Network) beaten(r any, err error) ([]byte, error) {
 	resp, err := n.appended(r, err)
 	if err != nil {
 		return nil, err
@@ -553,14 +449,14 @@ func (n *network) beaten(r any, err error) ([]byte, error) {
 }
 
 // handleHeartbeat is heartbeat by way of the library's main goroutine.
-func (n *network) handleHeartbeat(ctx context.Context, body []byte, h hello) ([]byte, error) {
+func (n *Network) handleHeartbeat(ctx context.Context, body []byte, h Hello) ([]byte, error) {
 	w, err := parseAppend(body)
 	if err != nil {
 		return nil, err
 	}
 	t := n.sink.Load()
 	if t == nil {
-		return nil, errNotReady
+		return nil, ErrNotReady
 	}
 	ch, err := t.deliver(ctx, n.request(w, h))
 	if err != nil {
@@ -570,11 +466,11 @@ func (n *network) handleHeartbeat(ctx context.Context, body []byte, h hello) ([]
 }
 
 // handle answers a request of the control lane that may wait for others.
-func (n *network) handle(ctx context.Context, k kind, body []byte, h hello) ([]byte, error) {
+func (n *Network) handle(ctx context.Context, k Kind, body []byte, h Hello) ([]byte, error) {
 	switch k {
-	case kindAppend:
+	case KindAppend:
 		return n.handleHeartbeat(ctx, body, h)
-	case kindVote, kindPreVote, kindTimeoutNow:
+	case KindVote, kindPreVote, KindTimeoutNow:
 	default:
 		v, err := n.o.Handle(ctx, h, k, body)
 		if err != nil {
@@ -585,7 +481,7 @@ func (n *network) handle(ctx context.Context, k kind, body []byte, h hello) ([]b
 
 	t := n.sink.Load()
 	if t == nil {
-		return nil, errNotReady
+		return nil, ErrNotReady
 	}
 
 	// The log of an earlier incarnation is gone: its vote would help to elect a leader that lacks entries which it had
@@ -596,11 +492,11 @@ func (n *network) handle(ctx context.Context, k kind, body []byte, h hello) ([]b
 			h.To, orName(self, n.o.Name))
 	}
 
-	var v voteRequest
+	var v VoteRequest
 	if err := json.Unmarshal(body, &v); err != nil {
 		return nil, err
 	}
-	if k != kindTimeoutNow {
+	if k != KindTimeoutNow {
 		if err := n.o.MayLead(v.LastTerm, v.LastIndex); err != nil {
 			return nil, err
 		}
@@ -608,7 +504,7 @@ func (n *network) handle(ctx context.Context, k kind, body []byte, h hello) ([]b
 
 	var cmd any = &raft.TimeoutNowRequest{RPCHeader: fromHello(h)}
 	switch k {
-	case kindVote:
+	case KindVote:
 		cmd = &raft.RequestVoteRequest{
 			RPCHeader:          fromHello(h),
 			Term:               v.Term,
@@ -631,20 +527,20 @@ func (n *network) handle(ctx context.Context, k kind, body []byte, h hello) ([]b
 	}
 	r, err := t.await(ctx, ch)
 	// A term that is not on disk yet could be forgotten in a crash, and this node could vote twice in it. The answer to
-	// kindTimeoutNow has no term.
-	if err == nil && k != kindTimeoutNow {
+	// KindTimeoutNow has no term.
+	if err == nil && k != KindTimeoutNow {
 		err = n.o.Settle()
 	}
 	if err != nil {
 		return nil, err
 	}
 
-	gap := n.gaps.caused.isSet()
+	gap := n.o.Gap != nil && n.o.Gap()
 	switch r := r.(type) {
 	case *raft.RequestVoteResponse:
-		return json.Marshal(voteReply{r.Term, r.Granted, gap})
+		return json.Marshal(VoteReply{r.Term, r.Granted, gap})
 	case *raft.RequestPreVoteResponse:
-		return json.Marshal(voteReply{r.Term, r.Granted, gap})
+		return json.Marshal(VoteReply{r.Term, r.Granted, gap})
 	}
 	return []byte("{}"), nil
 }

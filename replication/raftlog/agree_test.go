@@ -13,6 +13,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/replication/raftlog/internal/repair"
 	"rmq/replication/raftlog/internal/storage"
 )
 
@@ -40,11 +41,12 @@ func (c *cluster) rewrite(n *Node, index uint64) {
 // elsewhere, and that a difference stops it, also at its next start; and that it reads the newest entries only, however long the log is.
 func TestAgreeAfterRetention(t *testing.T) {
 	t.Parallel()
+	const agreeEntries = 1024 // compared at a time
 	var differs atomic.Pointer[string]
 	c := newCluster(t, engine.AsyncFlush, 3)
 	c.adapt = func(_ string, o *Options) {
 		x := defaultTimes
-		x.prefer, x.snapshot = time.Hour, 50*time.Millisecond // the test calls agree
+		x.prefer, x.snapshot = time.Hour, 50*time.Millisecond // the test calls audit
 		o.times, o.HeartbeatTimeout = &x, calm
 		o.Engine.SegmentBytes, o.Engine.MaxMessageBytes, o.Engine.TailCache = 64<<10, 4<<10, 1
 		o.Engine.Retention.Pause = time.Millisecond
@@ -64,18 +66,18 @@ func TestAgreeAfterRetention(t *testing.T) {
 	// A leader repeats a comparison whose response was late.
 	agreeUntil := func(done func() bool) {
 		require.Eventually(t, func() bool {
-			lead.agree(lead.prop.current())
+			lead.audit(lead.instance.Load())
 			return done()
 		}, patience, 5*time.Millisecond)
 	}
 	for _, f := range c.followers() {
 		agreeUntil(func() bool {
-			return lead.agreed[raft.ServerID(f.id.ID)] >= max(lead.logs.Start().Index, f.logs.Start().Index)+agreeEntries
+			return lead.auditor.Agreed(raft.ServerID(f.id.ID)) >= max(lead.logs.Start().Index, f.logs.Start().Index)+agreeEntries
 		})
 	}
 	require.Nil(t, differs.Load())
 
-	clear(lead.agreed)
+	lead.auditor = repair.NewAuditor(lead.logs, lead.net, lead.o.ownDir())
 	f := c.followers()[0]
 	c.rewrite(f, max(lead.logs.Start().Index, f.logs.Start().Index)+agreeEntries/2)
 	agreeUntil(func() bool { return differs.Load() != nil })
@@ -85,7 +87,7 @@ func TestAgreeAfterRetention(t *testing.T) {
 	c.stop(id)
 	_, err := Open(t.Context(), c.options(id))
 	require.ErrorContains(t, err, "differ between")
-	file := "store/raft-" + id + "/rmq/raft/" + differsName
+	file := "store/raft-" + id + "/rmq/raft/differs"
 	require.ErrorContains(t, err, "remove "+file)
 	require.NoError(t, c.disks[id].Remove(file))
 	c.start(id)

@@ -26,7 +26,6 @@
 //	gap                                     leaders whose log may lack acknowledged entries
 //	stores aliases offline                  the exported names of package storage; tools for a stopped member
 //	seed                                    a group that begins with messages
-//	replica agree                           the logs of other members as copies; logs compared with each other
 //	fsm install                             what is committed; a snapshot from the leader
 //	hclog                                   logs of the library
 package raftlog

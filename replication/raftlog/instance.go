@@ -286,6 +286,13 @@ func (n *Node) recount(ctx context.Context) error {
 	return nil
 }
 
+// audit stops this leader if its committed entries differ from those of another member.
+func (n *Node) audit(in *instance) {
+	if err := n.auditor.Audit(in.servers()); err != nil {
+		n.fatal(err)
+	}
+}
+
 // poke wakes [Node.roles] to check the role again.
 func (n *Node) poke() {
 	run.Wake(n.changed)

@@ -3,6 +3,7 @@ package raftlog
 import (
 	"net"
 
+	"rmq/replication/raftlog/internal/repair"
 	"rmq/replication/raftlog/internal/storage"
 	"rmq/replication/raftlog/internal/transport"
 )
@@ -106,8 +107,8 @@ func (n *Node) compareOld(c net.Conn, mine *transport.Lineage) (kinship, error) 
 		if h := n.logs.RecentContent(index); h != nil {
 			index = h.Index
 		}
-		var theirs hashReply
-		if err := transport.AskAlone(c, transport.KindHash, hashQuery{index, index}, &theirs); err != nil {
+		var theirs repair.HashReply
+		if err := transport.AskAlone(c, transport.KindHash, repair.HashQuery{index, index}, &theirs); err != nil {
 			return undecided, err
 		}
 		if theirs.Known {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/internal/run"
+	"rmq/replication/raftlog/internal/repair"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/transport"
 )
@@ -147,22 +148,22 @@ func (n *Node) handle(ctx context.Context, from transport.Hello, k transport.Kin
 		}
 		return n.install(ctx, from, &s)
 	case transport.KindFrame:
-		var q frameQuery
+		var q repair.FrameQuery
 		if err := json.Unmarshal(body, &q); err != nil {
 			return nil, err
 		}
-		return n.framePart(q)
+		return repair.ReadFrame(n.logs, q)
 	case transport.KindPing:
 		if string(body) == transport.DiskPing {
 			return struct{}{}, n.syncForProbe(ctx)
 		}
 		return n.vitals(), nil
 	case transport.KindHash:
-		var q hashQuery
+		var q repair.HashQuery
 		if err := json.Unmarshal(body, &q); err != nil {
 			return nil, err
 		}
-		return n.hash(q)
+		return repair.Hash(n.logs, q)
 	}
 	return nil, fmt.Errorf("%w: kind %d", transport.ErrWire, k)
 }

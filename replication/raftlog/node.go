@@ -22,6 +22,7 @@ import (
 	"rmq/internal/vfs"
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/repair"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
 	"rmq/replication/raftlog/internal/transport"
@@ -236,7 +237,9 @@ type Node struct {
 	paced   atomic.Int32  // how often the timeouts are doubled, see pace
 	changed chan struct{} // capacity 1: the role may have changed
 
-	replicas replicaSet
+	replicas repair.Replicas
+	auditor  *repair.Auditor
+	saved    []raft.Server // the membership in the members file, as it was before the store was opened
 
 	disk         diskMeter
 	probed       chan struct{} // capacity 1: a sync for a peer is under way
@@ -261,13 +264,12 @@ type Node struct {
 	fresh   map[string]bool      // peers that were seen with an empty log
 	struck  map[string]time.Time // when the process of a leader was last seen to be gone
 
-	resolved  atomic.Bool              // it goes on though it has forgotten
-	heir      atomic.Pointer[heir]     // whose log is to lead then
-	hangs     atomic.Pointer[error]    // why the log makes no progress, nil while it does
-	changing  sync.Mutex               // one change of the membership at a time
-	agreed    map[raft.ServerID]uint64 // duties: entries compared with a peer
-	committed atomic.Int64             // end of the last committed frame
-	storing   atomic.Int64             // see timedLog
+	resolved  atomic.Bool           // it goes on though it has forgotten
+	heir      atomic.Pointer[heir]  // whose log is to lead then
+	hangs     atomic.Pointer[error] // why the log makes no progress, nil while it does
+	changing  sync.Mutex            // one change of the membership at a time
+	committed atomic.Int64          // end of the last committed frame
+	storing   atomic.Int64          // see timedLog
 
 	checking sync.Mutex // held by CheckFiles, so that the files are not closed meanwhile
 
@@ -307,14 +309,12 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 		news:    make(chan struct{}),
 		fresh:   map[string]bool{},
 		struck:  map[string]time.Time{},
-		agreed:  map[raft.ServerID]uint64{},
 	}
 	n.metaID.Store(rand.Uint64()) // so that ids of two runs do not meet
 	if err := n.identify(); err != nil {
 		return nil, err
 	}
-	n.replicas.saved = storage.SavedMembers(n.o.Engine.FS, n.o.ownDir())
-	n.replicas.byName = map[string]*replica{}
+	n.saved = storage.SavedMembers(n.o.Engine.FS, n.o.ownDir())
 
 	// The node listens before its store opens, so that members which start together can repair each other. If it cannot,
 	// an error of the store comes first: a directory that is in use explains an address that is.
@@ -330,6 +330,7 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 	if err != nil {
 		return nil, errors.Join(err, n.net.Close(), n.closeStores())
 	}
+	n.auditor = repair.NewAuditor(n.logs, n.net, o.ownDir())
 	n.prop = newProposer(n, o.Window)
 	n.net.SetID(n.id.ID)
 	if n.id.Resolved {
@@ -363,9 +364,6 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 
 	store := n.o.storeOptions()
 	store.EnsureDefaults()
-	readLog := func(q transport.BytesQuery) ([]byte, error) {
-		return n.readLog(store, q)
-	}
 	n.net = transport.New(transport.Options{
 		Group:        n.o.Group,
 		Name:         n.o.SelfID,
@@ -380,7 +378,7 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 		Logger:       n.o.Logger,
 		Keys:         n.o.Keys,
 		Handle:       n.handle,
-		ReadLog:      readLog,
+		ReadLog:      n.replicas.ReadLog,
 		Opened:       opened,
 		Settle:       func() error { return n.votes.Settle() },
 		MayLead:      n.mayLead,
@@ -392,6 +390,7 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 		Gates:        n.o.gates,
 		Hops:         &n.hops,
 	})
+	n.replicas = repair.Replicas{Store: store, Net: n.net, Log: n.openLog}
 	if err != nil {
 		of := "the entry " + n.o.SelfID + " of dLegerPeers"
 		return &run.ListenError{

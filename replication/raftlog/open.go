@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"path"
 
 	"rmq/engine"
+	"rmq/replication/raftlog/internal/repair"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
 )
@@ -38,7 +40,7 @@ func (n *Node) identify() (err error) {
 	if err := n.o.Engine.FS.MkdirAll(n.o.ownDir(), 0o700); err != nil {
 		return err
 	}
-	if err := refuseDiffering(n.o.Engine.FS, n.o.ownDir()); err != nil {
+	if err := repair.RefuseDiffering(n.o.Engine.FS, n.o.ownDir()); err != nil {
 		return err
 	}
 	if err := n.origin.load(&n.o); err != nil {
@@ -143,4 +145,30 @@ func (n *Node) CheckFiles() (repaired int, err error) {
 		}
 	}
 	return repaired, err
+}
+
+// openLog returns the log, or nil while the stores open.
+func (n *Node) openLog() *storage.LogStore {
+	if !n.net.IsOpen() {
+		return nil
+	}
+	return n.logs
+}
+
+// otherCopies is [engine.Options.Replicas]. Until the log has been read, any configured or saved peer may be a member.
+func (n *Node) otherCopies() []engine.Replica {
+	n.mu.Lock()
+	servers := n.config.Servers
+	n.mu.Unlock()
+
+	addrs := map[string]string{}
+	if len(servers) == 0 {
+		maps.Copy(addrs, n.o.Peers)
+		servers = n.saved
+	}
+	for _, s := range servers {
+		addrs[serverid.Name(string(s.ID))] = string(s.Address)
+	}
+	delete(addrs, n.o.SelfID)
+	return n.replicas.Of(addrs)
 }

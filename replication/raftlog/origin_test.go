@@ -13,6 +13,7 @@ import (
 	"rmq/internal/vfs"
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/raftlogtest"
+	"rmq/replication/raftlog/internal/repair"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
 	"rmq/replication/raftlog/internal/transport"
@@ -68,8 +69,9 @@ func (c *cluster) requireStranger() {
 	require.Equal(c.tb, written, stranger.Written())
 
 	for _, pair := range [][2]string{{"n0", "n2"}, {"n2", "n0"}} {
-		source := &replica{n: c.node(pair[0]), name: pair[1], addr: c.peers[pair[1]]}
-		require.Eventually(c.tb, func() bool { return len(source.n.strangers.current()) > 0 }, patience, time.Millisecond)
+		n := c.node(pair[0])
+		source := (&repair.Replicas{Net: n.net, Log: n.openLog}).Of(map[string]string{pair[1]: c.peers[pair[1]]})[0]
+		require.Eventually(c.tb, func() bool { return len(n.strangers.current()) > 0 }, patience, time.Millisecond)
 		_, err := source.ReadAt(c.tb.Context(), 0, storage.HeaderBytes)
 		require.ErrorContains(c.tb, err, "different origins")
 	}

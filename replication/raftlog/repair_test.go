@@ -16,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
@@ -442,7 +441,7 @@ func TestEmptyMemberIsNotAwaited(t *testing.T) {
 	}
 	c.wipe(c.ids[2])
 	empty := c.start(c.ids[2])
-	b, err := empty.readLog(empty.logs.Engine().Options(), transport.BytesQuery{Pos: at[3].Pos, Bytes: 100})
+	b, err := empty.replicas.ReadLog(transport.BytesQuery{Pos: at[3].Pos, Bytes: 100})
 	require.NoError(t, err)
 	require.Len(t, b, transport.CommittedBytes+100)
 
@@ -554,29 +553,6 @@ func TestCorruptLeaderHandsOver(t *testing.T) {
 	}
 	term := second.Status().Epoch
 	require.Never(t, func() bool { return second.Status().Epoch != term }, 10*second.o.times.prefer, time.Millisecond)
-}
-
-// Proves that a peer of an older release supplies corrupt frames, and is not taken for one that has lost a frame.
-func TestOldReplica(t *testing.T) {
-	t.Parallel()
-	c, _, at := filledCluster(t, engine.AsyncFlush)
-	n, other := c.followers()[0], c.followers()[1]
-	pos := at[3].Pos - 5000
-	sound, err := engine.ReadSegments(n.Options(), pos, 10_000)
-	require.NoError(t, err)
-
-	r := &replica{n: n, name: other.o.SelfID, addr: c.peers[other.o.SelfID], old: true}
-	conn, _, err := n.net.Dial(t.Context(), raft.ServerID(r.name), r.addr, transport.LaneControl)
-	require.NoError(t, err)
-	r.c = transport.NewConn(conn)
-	c.rot(n.o.SelfID, at[3].Pos-100, 200)
-	got, err := r.read(t.Context(), pos, len(sound))
-	require.NoError(t, err)
-	require.Equal(t, sound, got)
-
-	c.rot(other.o.SelfID, at[3].Pos, 1)
-	_, err = r.read(t.Context(), pos, len(sound))
-	require.ErrorContains(t, err, "corrupt")
 }
 
 // other is a node that is not n.

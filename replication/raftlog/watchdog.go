@@ -188,7 +188,7 @@ func (n *Node) duties(ctx context.Context) error {
 		if time.Since(refused) > preferAgain && (!n.relieve(t) || !n.outpaced(t) || !n.prefer(t)) {
 			refused = time.Now()
 		}
-		n.agree(t)
+		n.audit(t.in)
 	}
 }
 

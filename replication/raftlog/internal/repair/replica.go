@@ -1,4 +1,4 @@
-package raftlog
+package repair
 
 import (
 	"bytes"
@@ -15,7 +15,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/engine"
-	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
 	"rmq/replication/raftlog/internal/transport"
 )
@@ -23,75 +22,70 @@ import (
 // The members of a group are the engine's replicas: equal entries have equal bytes at equal positions on all of them.
 // The bytes travel on connections of their own, which delay no heartbeat and work while the stores are still opening.
 
-// readLog returns the response to a [transport.BytesQuery]. store has the options of the node's store.
-func (n *Node) readLog(store engine.Options, q transport.BytesQuery) ([]byte, error) {
-	// The position comes first: bytes that are read before they are committed may yet be replaced.
-	head := binary.BigEndian.AppendUint64(nil, uint64(n.shown()))
-	if q.Bytes == 0 {
-		return head, nil // a probe of the link must not wait for the disk
-	}
-	b, err := engine.ReadSegments(store, q.Pos, q.Bytes)
-	// Zeros may come from a failing disk, so the peer would wait. Other bytes beyond the log are a truncated end, which it needs.
-	if q.MayOmit && n.lacks(q.Pos, q.Pos+int64(q.Bytes)) && len(bytes.Trim(b, "\x00")) == 0 {
-		b = nil
-	}
-	return append(head, b...), err
-}
+// Replicas are the logs of the other members as copies for this node's engine, and this log as a copy for theirs.
+// Safe for concurrent use.
+type Replicas struct {
+	Store engine.Options // of this node, with defaults
+	Net   *transport.Network
+	Log   func() *storage.LogStore // returns nil while the store opens
 
-// lacks reports whether [from, to) is known to be outside the log.
-func (n *Node) lacks(from, to int64) bool {
-	return n.net.IsOpen() && (from >= n.logs.Engine().Written() || to <= n.logs.Engine().Begin())
-}
-
-// shown returns the position up to which the log is known to be committed; 0 while the store opens.
-func (n *Node) shown() int64 {
-	if !n.net.IsOpen() {
-		return 0
-	}
-	return n.Visible()
-}
-
-// replicaSet keeps one replica for each other member.
-type replicaSet struct {
 	mu     sync.Mutex
-	saved  []raft.Server // the membership in the members file, as it was before the store was opened
 	byName map[string]*replica
 }
 
-// otherCopies is [engine.Options.Replicas]. Until the log has been read, any configured or saved peer may be a member.
-func (n *Node) otherCopies() []engine.Replica {
-	n.mu.Lock()
-	servers := n.config.Servers
-	n.mu.Unlock()
-
-	set := &n.replicas
-	set.mu.Lock()
-	defer set.mu.Unlock()
-	addrs := map[string]string{}
-	if len(servers) == 0 {
-		maps.Copy(addrs, n.o.Peers)
-		servers = set.saved
+// Of returns a replica for each of addrs, which has addresses by name. Replicas keep their connections between calls.
+func (s *Replicas) Of(addrs map[string]string) []engine.Replica {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byName == nil {
+		s.byName = map[string]*replica{}
 	}
-	for _, s := range servers {
-		addrs[serverid.Name(string(s.ID))] = string(s.Address)
-	}
-	delete(addrs, n.o.SelfID)
 
 	var list []engine.Replica
 	for _, name := range slices.Sorted(maps.Keys(addrs)) {
-		r := set.byName[name]
+		r := s.byName[name]
 		if r == nil || r.addr != addrs[name] {
-			r = &replica{n: n, name: name, addr: addrs[name]}
-			set.byName[name] = r
+			r = &replica{set: s, name: name, addr: addrs[name]}
+			s.byName[name] = r
 		}
 		list = append(list, r)
 	}
 	return list
 }
 
+// ReadLog returns the response to a [transport.BytesQuery].
+func (s *Replicas) ReadLog(q transport.BytesQuery) ([]byte, error) {
+	// The position comes first: bytes that are read before they are committed may yet be replaced.
+	head := binary.BigEndian.AppendUint64(nil, uint64(s.shown()))
+	if q.Bytes == 0 {
+		return head, nil // a probe of the link must not wait for the disk
+	}
+	b, err := engine.ReadSegments(s.Store, q.Pos, q.Bytes)
+	// Zeros may come from a failing disk, so the peer would wait. Other bytes beyond the log are a truncated end, which it needs.
+	if q.MayOmit && s.lacks(q.Pos, q.Pos+int64(q.Bytes)) && len(bytes.Trim(b, "\x00")) == 0 {
+		b = nil
+	}
+	return append(head, b...), err
+}
+
+// lacks reports whether [from, to) is known to be outside the log.
+func (s *Replicas) lacks(from, to int64) bool {
+	log := s.Log()
+	return log != nil && (from >= log.Engine().Written() || to <= log.Engine().Begin())
+}
+
+// shown returns the position up to which the log is known to be committed; 0 while the store opens.
+func (s *Replicas) shown() int64 {
+	log := s.Log()
+	if log == nil {
+		return 0
+	}
+	return log.Engine().Visible()
+}
+
 // replica is the log of another member. It implements [engine.Replica] and [engine.History].
 type replica struct {
-	n    *Node
+	set  *Replicas
 	name string // without the incarnation: any of them will do
 	addr string
 
@@ -117,7 +111,7 @@ func (r *replica) ReadAt(ctx context.Context, pos int64, n int) ([]byte, error) 
 			return b, nil
 		}
 	}
-	c, reply, err := r.n.net.Dial(ctx, raft.ServerID(r.name), r.addr, transport.LaneRepair)
+	c, reply, err := r.set.Net.Dial(ctx, raft.ServerID(r.name), r.addr, transport.LaneRepair)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +129,7 @@ func (r *replica) read(ctx context.Context, pos int64, n int) (b []byte, err err
 		b, err = r.readBytes(ctx, pos, n)
 	}
 	if err != nil {
-		r.n.net.Drop(r.c.Conn)
+		r.set.Net.Drop(r.c.Conn)
 		r.c = nil
 		return nil, err
 	}
@@ -151,7 +145,7 @@ func (r *replica) readBytes(ctx context.Context, pos int64, n int) ([]byte, erro
 	if len(b) != transport.CommittedBytes+n && len(b) != transport.CommittedBytes {
 		return nil, fmt.Errorf("%w: %d bytes in response to a request for %d", transport.ErrWire, len(b), n)
 	}
-	r.shared = min(int64(binary.BigEndian.Uint64(b)), r.n.shown())
+	r.shared = min(int64(binary.BigEndian.Uint64(b)), r.set.shown())
 	return b[transport.CommittedBytes:], nil
 }
 
@@ -160,33 +154,34 @@ func (r *replica) readBytes(ctx context.Context, pos int64, n int) ([]byte, erro
 // framePartBytes is the most of a frame that one response has.
 const framePartBytes = 512 << 10
 
-// frameQuery requests bytes of a frame.
-type frameQuery struct {
+// FrameQuery requests bytes of a frame.
+type FrameQuery struct {
 	Index uint64
 	Term  uint64
 	From  int // in the frame
 }
 
-type framePart struct {
+// FramePart is the response to a [FrameQuery].
+type FramePart struct {
 	Bytes []byte // at most framePartBytes; fewer: these are the last
 }
 
-// framePart answers a frameQuery, if this node's copy of the frame is sound.
-func (n *Node) framePart(q frameQuery) (framePart, error) {
-	e, err := n.logs.Named(q.Index, q.Term)
+// ReadFrame answers a FrameQuery, if this node's copy of the frame is sound.
+func ReadFrame(log *storage.LogStore, q FrameQuery) (FramePart, error) {
+	e, err := log.Named(q.Index, q.Term)
 	if err != nil {
-		return framePart{}, err
+		return FramePart{}, err
 	}
-	r, err := n.logs.ReadOnce(q.Index, e)
+	r, err := log.ReadOnce(q.Index, e)
 	if err != nil {
-		return framePart{}, err
+		return FramePart{}, err
 	}
 	defer r.Release()
 	if q.From < 0 || q.From > len(r.Bytes) {
-		return framePart{}, fmt.Errorf("%w: byte %d of a frame of %d", transport.ErrWire, q.From, len(r.Bytes))
+		return FramePart{}, fmt.Errorf("%w: byte %d of a frame of %d", transport.ErrWire, q.From, len(r.Bytes))
 	}
 	end := min(q.From+framePartBytes, len(r.Bytes))
-	return framePart{slices.Clone(r.Bytes[q.From:end])}, nil
+	return FramePart{slices.Clone(r.Bytes[q.From:end])}, nil
 }
 
 var errOldPeer = errors.New("it runs an older release, which repairs only a store that is open: upgrade it")
@@ -194,10 +189,10 @@ var errOldPeer = errors.New("it runs an older release, which repairs only a stor
 // readByFrames is ReadAt for a peer of an older release. The result has this node's own bytes, with the peer's version
 // of each frame that is corrupt here. A frame that the peer does not supply is an error, so nothing is given up as lost.
 func (r *replica) readByFrames(ctx context.Context, pos int64, n int) ([]byte, error) {
-	if !r.n.net.IsOpen() || n == 0 { // its errors must not pass for bad pages
+	logs := r.set.Log()
+	if logs == nil || n == 0 { // its errors must not pass for bad pages
 		return nil, errOldPeer
 	}
-	logs := r.n.logs
 	b, err := engine.ReadSegments(logs.Engine().Options(), pos, n)
 	if err != nil && !storage.IsCorrupt(err) || b == nil {
 		return nil, err
@@ -231,11 +226,11 @@ func (r *replica) readByFrames(ctx context.Context, pos int64, n int) ([]byte, e
 func (r *replica) fetchFrame(ctx context.Context, index uint64, e storage.Entry) ([]byte, error) {
 	var frame []byte
 	for len(frame) < int(e.Len) {
-		b, err := r.c.Ask(ctx, transport.KindFrame, frameQuery{index, e.Term, len(frame)})
+		b, err := r.c.Ask(ctx, transport.KindFrame, FrameQuery{index, e.Term, len(frame)})
 		if err != nil {
 			return nil, err
 		}
-		var part framePart
+		var part FramePart
 		if err := json.Unmarshal(b, &part); err != nil {
 			return nil, err
 		}

@@ -1,0 +1,130 @@
+package repair
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"net"
+	"os"
+	"path"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"rmq/engine"
+	"rmq/engine/format"
+	"rmq/internal/vfs/vfstest"
+	"rmq/replication/raftlog/internal/raftlogtest"
+	"rmq/replication/raftlog/internal/storage"
+	"rmq/replication/raftlog/internal/transport"
+)
+
+// member is a log and a network, without raft.
+type member struct {
+	Replicas
+	raft.Server
+}
+
+// startMember returns a member whose log has that many committed documents with one content.
+func startMember(t *testing.T, name, content string, entries uint64) *member {
+	o := storage.Options{Engine: engine.Options{
+		FS: vfstest.NewHeap(), Dir: "/store/raft", SegmentBytes: 1 << 20, IndexDisabled: true,
+	}}
+	log, err := storage.OpenLogStore(t.Context(), o)
+	require.NoError(t, err)
+	for i := range entries {
+		require.NoError(t, log.StoreLog(&raft.Log{Index: i + 1, Term: 1, Data: []byte(storage.MetaGated + content)}))
+	}
+	require.NoError(t, log.Close()) // so that reads come from the files
+	log, err = storage.OpenLogStore(t.Context(), o)
+	require.NoError(t, err)
+	log.Commit(entries)
+
+	handle := func(_ context.Context, _ transport.Hello, k transport.Kind, body []byte) (any, error) {
+		if k == transport.KindHash {
+			var q HashQuery
+			assert.NoError(t, json.Unmarshal(body, &q))
+			return Hash(log, q)
+		}
+		var q FrameQuery
+		assert.NoError(t, json.Unmarshal(body, &q))
+		return ReadFrame(log, q)
+	}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	m := &member{Server: raft.Server{ID: raft.ServerID(name), Address: raft.ServerAddress(ln.Addr().String())}}
+	m.Store = log.Engine().Options()
+	m.Log = func() *storage.LogStore { return log }
+	m.Net = transport.New(transport.Options{
+		Name: name, Listener: ln, Dial: raftlogtest.Dial, Logger: slog.New(slog.DiscardHandler),
+		ReadLog: m.ReadLog, Handle: handle, Met: func() {}, Lost: func(raft.ServerID) {},
+	})
+	m.Net.Start()
+	t.Cleanup(func() { require.NoError(t, errors.Join(m.Net.Close(), log.Close())) })
+	return m
+}
+
+// rot overwrites n bytes of the first segment.
+func (m *member) rot(t *testing.T, pos int64, n int) {
+	f, err := m.Store.FS.OpenFile(path.Join(m.Store.CommitLogDir, format.FileName(0)), os.O_RDWR, 0)
+	require.NoError(t, err)
+	_, err = f.WriteAt(bytes.Repeat([]byte{0xFF}, n), pos)
+	require.NoError(t, errors.Join(err, f.Close()))
+}
+
+// Proves that a replica supplies the bytes of its log, and none for a range after its end.
+func TestReplica(t *testing.T) {
+	a, b := startMember(t, "a", "x", 1), startMember(t, "b", "theirs", 1)
+	r := a.Of(map[string]string{"b": string(b.Address)})[0]
+	got, err := r.ReadAt(t.Context(), 0, 100)
+	require.NoError(t, err)
+	require.Contains(t, string(got), "theirs")
+
+	got, err = r.ReadAt(t.Context(), 5000, 100)
+	require.NoError(t, err)
+	require.Empty(t, got)
+}
+
+// Proves that a peer of an older release supplies corrupt frames, and is not taken for one that has lost a frame.
+func TestOldReplica(t *testing.T) {
+	const pos, bad = 4000, 9000
+	content := strings.Repeat("x", 3000)
+	a, b := startMember(t, "a", content, 10), startMember(t, "b", content, 10)
+	sound, err := engine.ReadSegments(a.Store, pos, 10_000)
+	require.NoError(t, err)
+
+	conn, _, err := a.Net.Dial(t.Context(), b.ID, string(b.Address), transport.LaneControl)
+	require.NoError(t, err)
+	r := &replica{set: &a.Replicas, c: transport.NewConn(conn), old: true}
+	a.rot(t, bad-100, 400)
+	got, err := r.read(t.Context(), pos, len(sound))
+	require.NoError(t, err)
+	require.Equal(t, sound, got)
+
+	b.rot(t, bad, 1)
+	_, err = r.read(t.Context(), pos, len(sound))
+	require.ErrorContains(t, err, "corrupt")
+}
+
+// Proves that equal logs pass an audit, and that a difference fails it and the next start.
+func TestAudit(t *testing.T) {
+	a := startMember(t, "a", "x", agreeEntries)
+	auditor := NewAuditor(a.Log(), a.Net, "/store")
+	audit := func(m *member) (err error) {
+		require.Eventually(t, func() bool {
+			err = auditor.Audit([]raft.Server{m.Server})
+			return auditor.Agreed(m.ID) == agreeEntries
+		}, time.Minute, time.Millisecond)
+		return err
+	}
+	require.NoError(t, audit(startMember(t, "b", "x", agreeEntries)))
+	require.NoError(t, RefuseDiffering(a.Store.FS, "/store"))
+	require.ErrorContains(t, audit(startMember(t, "c", "y", agreeEntries)), "differ between")
+	require.ErrorContains(t, RefuseDiffering(a.Store.FS, "/store"), "differ between")
+}

@@ -72,7 +72,7 @@ func TestAgreeAfterRetention(t *testing.T) {
 	}
 	for _, f := range c.followers() {
 		agreeUntil(func() bool {
-			return lead.auditor.Agreed(raft.ServerID(f.id.ID)) >= max(lead.logs.Start().Index, f.logs.Start().Index)+agreeEntries
+			return lead.auditor.Agreed(raft.ServerID(f.net.Self())) >= max(lead.logs.Start().Index, f.logs.Start().Index)+agreeEntries
 		})
 	}
 	require.Nil(t, differs.Load())

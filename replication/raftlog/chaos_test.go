@@ -287,7 +287,7 @@ func (c *cluster) whole() {
 	c.tb.Helper()
 	require.Eventually(c.tb, func() bool {
 		for _, id := range c.ids {
-			if n := c.node(id); n == nil || n.forgetful() || !n.mayVote() {
+			if n := c.node(id); n == nil || n.self.Forgetful() || !n.mayVote() {
 				return false
 			}
 		}

@@ -399,7 +399,7 @@ func (c *cluster) same() {
 		require.NoError(c.tb, err)
 		b, err := n.logs.Hash(low, high)
 		require.NoError(c.tb, err)
-		require.Equal(c.tb, a, b, "entries %d to %d of %s and %s", low, high, first.id.ID, n.id.ID)
+		require.Equal(c.tb, a, b, "entries %d to %d of %s and %s", low, high, first.net.Self(), n.net.Self())
 	}
 }
 

@@ -21,8 +21,7 @@
 //	watchdog lookout                        disks that hang, snapshots, duties of a leader; members that are away
 //	vitals diskprobe                        what members measure and compare; a stall beside the disks of the others
 //	fitness starve                          leaders that are slow; leaders whose entries do not arrive
-//	membership members amnesia              how a node joins; memberships in the log; identities, and nodes that may have forgotten
-//	origin lineage strangers                the identity of a log; two logs compared in a greeting; members with another log
+//	admit membership                        what package identity needs of the node; a leader's changes of the membership
 //	gap                                     leaders whose log may lack acknowledged entries
 //	stores aliases offline                  the exported names of package storage; tools for a stopped member
 //	seed                                    a group that begins with messages

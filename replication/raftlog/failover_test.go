@@ -67,7 +67,7 @@ func TestTakeOverSlowVote(t *testing.T) {
 func letsSlowVote(t *testing.T) bool {
 	c := startCluster(t, engine.SyncFlush, 3, calmly) // a vote that a very busy machine splits after all is made good in time
 	lead, fs := c.leader(), c.followers()
-	slices.SortFunc(fs, func(a, b *Node) int { return strings.Compare(a.id.ID, b.id.ID) })
+	slices.SortFunc(fs, func(a, b *Node) int { return strings.Compare(a.net.Self(), b.net.Self()) })
 	term := lead.instance.Load().raft.CurrentTerm()
 	g := vfstest.NewGate()
 	defer g.Open()
@@ -94,7 +94,7 @@ func TestTermBeforeAnswer(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, engine.SyncFlush, 3, func(_ string, o *Options) { o.HeartbeatTimeout = patience }) // no other node raises the term
 	lead, f := c.leader(), c.followers()[0]
-	p := lead.net.Peer(raft.ServerID(f.id.ID), raft.ServerAddress(c.peers[f.o.SelfID]))
+	p := lead.net.Peer(raft.ServerID(f.net.Self()), raft.ServerAddress(c.peers[f.o.SelfID]))
 	g := vfstest.NewGate()
 	t.Cleanup(g.Open)
 	c.fault[f.o.SelfID].Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/vote", Stall: g})
@@ -239,7 +239,7 @@ func TestWiped(t *testing.T) {
 	}
 	f := c.followers()[0]
 	id := f.o.SelfID
-	old := f.id.ID
+	old := f.net.Self()
 	c.stop(id)
 	c.wipe(id)
 	c.send("t", 0, "meanwhile")
@@ -282,10 +282,10 @@ func TestAmnesia(t *testing.T) {
 				c.send("t", 0, fmt.Sprint(i))
 			}
 			f := c.followers()[0]
-			id, old := f.o.SelfID, f.id.ID
+			id, old := f.o.SelfID, f.net.Self()
 			c.boot = "boot-2"
 			c.stop(id)
-			require.Equal(t, old, c.start(id).id.ID, "it was closed in order")
+			require.Equal(t, old, c.start(id).net.Self(), "it was closed in order")
 			c.boot = "boot-3"
 			c.kill(id, true, 7)
 			n := c.start(id)
@@ -386,7 +386,7 @@ func TestTotalPowerLoss(t *testing.T) {
 	for _, id := range c.ids[:2] {
 		n := c.start(id)
 		require.Eventually(t, func() bool { return strings.Contains(n.Status().Why, "waits for a leader") }, patience, 5*time.Millisecond)
-		require.False(t, n.resolved.Load())
+		require.False(t, n.self.Resolved())
 	}
 	c.start(longest)
 	c.send("t", 0, "fifth")

@@ -137,7 +137,7 @@ func TestCorruptFiles(t *testing.T) {
 		for range 2 {
 			n := c.openAlone(id, fsys)
 			defer n.Close()
-			require.Equal(t, amnesia, n.forgetful())
+			require.Equal(t, amnesia, n.self.Forgetful())
 			require.Equal(t, serverid.New(id, 2), n.net.Self())
 			got, err := n.logs.Hash(first, last)
 			require.NoError(t, err)

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/internal/watermark"
+	"rmq/replication/raftlog/internal/identity"
 	"rmq/replication/raftlog/internal/storage"
 	"rmq/replication/raftlog/internal/transport"
 )
@@ -42,14 +43,14 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	for _, l := range logs {
 		switch l.Type {
 		case raft.LogConfiguration:
-			f.n.configured(raft.DecodeConfiguration(l.Data), l.Index)
+			f.n.members.Set(raft.DecodeConfiguration(l.Data))
 		case raft.LogCommand:
 			m, ok, err := storage.ParseDocument(l.Data)
 			switch {
 			case err != nil:
 				f.n.o.Logger.Error("a metadata table in the log cannot be read", "index", l.Index, "error", err)
-			case m.Name == originDoc:
-				f.n.applyOrigin(m.Doc, l.Index)
+			case m.Name == identity.OriginDoc:
+				f.n.screen.ApplyOrigin(m.Doc, l.Index)
 			case ok:
 				f.keep(m)
 			}
@@ -110,8 +111,8 @@ func (f *fsm) load(b []byte) error {
 	if err := json.Unmarshal(b, &d); err != nil {
 		return fmt.Errorf("metadata of the snapshot: %w", err)
 	}
-	f.n.applyOrigin(d.Docs[originDoc], 0)
-	delete(d.Docs, originDoc)
+	f.n.screen.ApplyOrigin(d.Docs[identity.OriginDoc], 0)
+	delete(d.Docs, identity.OriginDoc)
 	f.mu.Lock()
 	maps.Copy(f.docs, d.Docs)
 	f.mu.Unlock()
@@ -131,8 +132,8 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	doc := snapshotDoc{maps.Clone(f.docs)}
-	if o := f.n.origin.get(); o.ID != "" {
-		doc.Docs[originDoc] = o.Encode()
+	if o := f.n.screen.Origin(); o.ID != "" {
+		doc.Docs[identity.OriginDoc] = o.Encode()
 	}
 	return &fsmSnapshot{f.n, doc}, nil
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A log can lack acknowledged entries only after a member has voted in spite of its amnesia, see [Node.remember]. Such a
+// A log can lack acknowledged entries only after a member has voted in spite of its amnesia, see [identity.Admission]. Such a
 // member flags its votes, so each leader that depends on it is informed.
 
 // gapTime is the time for which a gap concerns further leaders. The broker gives consumers as long to come back.

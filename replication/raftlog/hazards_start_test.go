@@ -73,7 +73,6 @@ func restartOver(t *testing.T, entries uint64, off gate.Gate) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &Node{o: Options{gates: &gate.Set{}, Logger: slog.New(slog.DiscardHandler), HeartbeatTimeout: time.Hour}}
 		n.o.gates.SwitchOff(off)
-		n.id.ID = "n0#1"
 		log := tracked{raftlogtest.NewMemory()}
 		for i := range entries {
 			require.NoError(t, log.StoreLog(&raft.Log{Index: i + 1, Term: 1, Data: []byte("x")}))
@@ -82,7 +81,7 @@ func restartOver(t *testing.T, entries uint64, off gate.Gate) {
 		var made atomic.Bool
 		workers.Go("start", func(context.Context) error {
 			_, tr := raft.NewInmemTransport("")
-			_, err := raft.NewRaft(n.raftConfig(), &raftlogtest.Applied{}, log, raft.NewInmemStore(), raft.NewInmemSnapshotStore(), tr)
+			_, err := raft.NewRaft(n.raftConfig("n0#1"), &raftlogtest.Applied{}, log, raft.NewInmemStore(), raft.NewInmemSnapshotStore(), tr)
 			made.Store(err == nil)
 			return err
 		})
@@ -218,7 +217,7 @@ func TestOldSnapshot(t *testing.T) {
 	data, err := io.ReadAll(r)
 	require.NoError(t, err)
 	start, committed := f.logs.Start(), f.logs.Committed()
-	reply, err := f.install(t.Context(), transport.Hello{From: lead.id.ID}, &transport.SnapshotOffer{
+	reply, err := f.install(t.Context(), transport.Hello{From: lead.net.Self()}, &transport.SnapshotOffer{
 		Term: uint64(lead.Status().Epoch), Index: x.Index, IndexTerm: x.Term,
 		Configuration: raft.EncodeConfiguration(x.Configuration), ConfigurationIndex: x.ConfigurationIndex, Data: data,
 	})

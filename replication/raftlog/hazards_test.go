@@ -35,7 +35,7 @@ func TestManyEntriesAtStart(t *testing.T) {
 		last = in.raft.ApplyLog(raft.Log{Data: b.Token()}, 0)
 	}
 	require.NoError(t, last.Error())
-	require.False(t, n.raftConfig().RestoreCommittedLogs)
+	require.False(t, n.raftConfig(n.net.Self()).RestoreCommittedLogs)
 	c.stop("n0")
 	c.start("n0")
 	c.send("t", 0, "last")
@@ -125,7 +125,7 @@ func TestTermChangesInTurn(t *testing.T) {
 		return nil
 	})
 	require.Eventually(t, func() bool { return lead.Appended() > begin }, patience, time.Millisecond)
-	p := f.net.Peer(raft.ServerID(lead.id.ID), raft.ServerAddress(c.peers[lead.o.SelfID]))
+	p := f.net.Peer(raft.ServerID(lead.net.Self()), raft.ServerAddress(c.peers[lead.o.SelfID]))
 	heartbeat := make([]byte, 36) // an append with nothing but a term
 	binary.BigEndian.PutUint64(heartbeat, term+5)
 	var b []byte

@@ -39,7 +39,7 @@ func (n *Node) install(ctx context.Context, from transport.Hello, s *transport.S
 			"this log is emptied and resumes after a snapshot",
 			"leader", from.From, "index", s.Index)
 
-		n.origin.searched.Store(0) // the leader may have lost the documents of its snapshots
+		n.screen.ForgetSearch() // the leader may have lost the documents of its snapshots
 		c := raft.DecodeConfiguration(s.Configuration)
 		if err := n.snaps.Stage(s.Index, s.IndexTerm, c, s.ConfigurationIndex, s.Data); err != nil {
 			return err

@@ -92,9 +92,9 @@ func (in *instance) settle(patience time.Duration) error {
 	return err
 }
 
-func (n *Node) raftConfig() *raft.Config {
+func (n *Node) raftConfig(id string) *raft.Config {
 	c := raft.DefaultConfig()
-	c.LocalID = raft.ServerID(n.id.ID)
+	c.LocalID = raft.ServerID(id)
 
 	beat := n.heartbeat()
 	c.HeartbeatTimeout = beat
@@ -133,6 +133,16 @@ type timedLog struct {
 	disk  *diskMeter
 }
 
+func (n *Node) timedLog() timedLog {
+	return timedLog{
+		LogStore: n.logs,
+		votes:    n.votes,
+		took:     &n.hops.Append,
+		since:    &n.storing,
+		disk:     &n.disk,
+	}
+}
+
 func (l timedLog) StoreLog(log *raft.Log) error {
 	return l.StoreLogs([]*raft.Log{log})
 }
@@ -162,7 +172,7 @@ func (n *Node) startRaft() error {
 	n.snaps.Serve(false)
 	if last, err := n.logs.LastIndex(); err == nil && last > 0 {
 		// The membership names the nodes from which corrupt frames can be fetched.
-		if _, err := n.recall(last); err != nil {
+		if _, err := n.members.Recall(n.logs, last); err != nil {
 			n.o.Logger.Warn("raft starts without knowing its members", "error", err)
 		}
 	}
@@ -171,14 +181,7 @@ func (n *Node) startRaft() error {
 		t:    n.net.Attach(),
 		seen: make(chan raft.Observation, 64),
 	}
-	timed := timedLog{
-		LogStore: n.logs,
-		votes:    n.votes,
-		took:     &n.hops.Append,
-		since:    &n.storing,
-		disk:     &n.disk,
-	}
-	r, err := raft.NewRaft(n.raftConfig(), n.fsm, patientLog{timed, n}, n.votes, n.snaps, in.t)
+	r, err := raft.NewRaft(n.raftConfig(n.net.Self()), n.fsm, patientLog{n.timedLog(), n}, n.votes, n.snaps, in.t)
 	if err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), in.t.Close())
 	}
@@ -212,7 +215,7 @@ func (n *Node) startRaft() error {
 		return nil
 	})
 
-	n.configured(r.GetConfiguration().Configuration(), 0)
+	n.members.Set(r.GetConfiguration().Configuration())
 	n.instance.Store(in)
 	n.poke()
 	return nil
@@ -248,10 +251,7 @@ func (n *Node) restartRaft(change func() error) error {
 	if err := n.stopRaftLocked(); err != nil {
 		return err
 	}
-	n.mu.Lock()
-	closing := n.closing
-	n.mu.Unlock()
-	if closing {
+	if n.isClosing() {
 		return transport.ErrNotReady
 	}
 
@@ -291,6 +291,22 @@ func (n *Node) audit(in *instance) {
 	if err := n.auditor.Audit(in.servers()); err != nil {
 		n.fatal(err)
 	}
+}
+
+func (n *Node) isClosing() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.closing
+}
+
+// hasLeader reports whether the library runs and has a leader.
+func (n *Node) hasLeader() bool {
+	in := n.instance.Load()
+	if in == nil {
+		return false
+	}
+	_, leader := in.raft.LeaderWithID()
+	return leader != ""
 }
 
 // poke wakes [Node.roles] to check the role again.
@@ -339,7 +355,7 @@ func (n *Node) takeOffice(ctx context.Context, in *instance) {
 	}
 
 	n.prop.lead(n.group.Context(), in, term)
-	n.o.Logger.Info("this node leads", "group", n.o.Group, "id", n.id.ID, "term", term)
+	n.o.Logger.Info("this node leads", "group", n.o.Group, "id", n.net.Self(), "term", term)
 	if in.raft.State() != raft.Leader {
 		// The lead was lost meanwhile, and roles may have missed that.
 		n.poke()
@@ -380,8 +396,8 @@ func (n *Node) reportRole() {
 	n.status = st
 	n.told = true
 	if st.Leader != "" {
-		n.inherited()
-		n.strangers.outvoted.Store(false)
+		n.self.NoteLeader()
+		n.screen.NoteLeader()
 		n.gaps.noteLeader()
 	}
 	close(n.news)
@@ -397,21 +413,6 @@ func (n *Node) reportRole() {
 		last.Why == st.Why
 	if n.o.Events.Role != nil && !same {
 		n.o.Events.Role(st)
-	}
-}
-
-// inherited lifts the conditions that [Node.remember] has set for the next election: the group has a leader. Called
-// with mu held.
-func (n *Node) inherited() {
-	if !n.id.Resolved {
-		return
-	}
-	n.resolved.Store(false)
-	n.heir.Store(nil)
-	n.id.Resolved = false
-	n.id.Heir = nil
-	if err := n.id.save(false); err != nil {
-		n.o.Logger.Warn("the end of the election after a loss of power cannot be saved", "error", err)
 	}
 }
 
@@ -448,15 +449,13 @@ func (n *Node) setWhy(why string) {
 
 // fatal ends this node's part for good: it stays readable.
 func (n *Node) fatal(err error) {
-	n.o.Logger.Error("raft node stops", "group", n.o.Group, "id", n.id.ID, "error", err)
+	n.o.Logger.Error("raft node stops", "group", n.o.Group, "id", n.net.Self(), "error", err)
 	n.net.Muted.Store(true)
 	if errors.Is(err, engine.ErrPoisoned) {
-		n.mu.Lock()
-		if ferr := n.id.distrust(); ferr != nil {
+		if ferr := n.self.Distrust(); ferr != nil {
 			n.o.Logger.Error("the failed disk cannot be noted: start this node empty, or it may vote without what it has acked",
 				"error", ferr)
 		}
-		n.mu.Unlock()
 	}
 	n.setWhy(err.Error())
 	if n.o.Fatal != nil {

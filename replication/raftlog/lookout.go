@@ -24,10 +24,10 @@ func (n *Node) lookout(ctx context.Context) error {
 	var loggedAt time.Time
 	var advised run.Seldom
 	for now := range run.Ticks(ctx, lookoutPeriod) {
-		if n.Lineage(false).Led {
+		if n.hasLeader() {
 			n.gaps.noteLeader() // a flagged vote may arrive after the election
 		}
-		if advice := n.estranged(); advice != "" {
+		if advice := n.screen.Estranged(); advice != "" {
 			if advised.Due(advice) {
 				n.o.Logger.Error("raft group rejects this member's log", "group", n.o.Group, "why", advice)
 				n.poke()

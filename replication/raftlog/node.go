@@ -22,6 +22,7 @@ import (
 	"rmq/internal/vfs"
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/identity"
 	"rmq/replication/raftlog/internal/repair"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
@@ -155,10 +156,10 @@ func (o *Options) Validate() error {
 		complain("storePathRootDir is empty: name a directory")
 	}
 	if _, ok := o.Peers[o.SelfID]; !ok {
-		complain("dLegerSelfId %q is not among dLegerPeers %s: add it, or correct the id", o.SelfID, peerList(o.Peers))
+		complain("dLegerSelfId %q is not among dLegerPeers %s: add it, or correct the id", o.SelfID, identity.PeerList(o.Peers))
 	}
 	if o.Preferred != "" && o.Peers[o.Preferred] == "" {
-		complain("preferredLeaderId %q is not among dLegerPeers %s", o.Preferred, peerList(o.Peers))
+		complain("preferredLeaderId %q is not among dLegerPeers %s", o.Preferred, identity.PeerList(o.Peers))
 	}
 	for _, name := range o.GatesOff {
 		if _, err := gate.Parse(name); err != nil {
@@ -201,18 +202,6 @@ func validName(id string) bool {
 	return id != "" && len(id) <= 64
 }
 
-// peerList formats peers as dLegerPeers has them: id-host:port, sorted and joined by semicolons.
-func peerList(peers map[string]string) string {
-	s := ""
-	for _, id := range slices.Sorted(maps.Keys(peers)) {
-		if s != "" {
-			s += ";"
-		}
-		s += id + "-" + peers[id]
-	}
-	return s
-}
-
 // Node is one member of a raft group. The embedded store serves reads. All methods are safe for concurrent
 // use; Close ends what was started.
 //
@@ -226,7 +215,6 @@ type Node struct {
 	logs  *storage.LogStore
 	votes *storage.StableStore
 	snaps *storage.SnapshotStore
-	id    identity
 	net   *transport.Network
 	fsm   *fsm
 	prop  *proposer
@@ -239,7 +227,6 @@ type Node struct {
 
 	replicas repair.Replicas
 	auditor  *repair.Auditor
-	saved    []raft.Server // the membership in the members file, as it was before the store was opened
 
 	disk         diskMeter
 	probed       chan struct{} // capacity 1: a sync for a peer is under way
@@ -247,25 +234,22 @@ type Node struct {
 	gaps         gaps
 	majorityTrip atomic.Int64 // see [transport.Vitals.Trip]
 
-	origin      originStore
-	strangers   strangers
-	lastLineage atomic.Pointer[transport.Lineage]
+	self      *identity.Self
+	screen    *identity.Screen
+	members   *identity.Membership
+	admission *identity.Admission
 
 	raftMu   sync.Mutex // held while raft is started or stopped
 	instance atomic.Pointer[instance]
 
 	mu      sync.Mutex
-	why     string // why the node takes no part
-	config  raft.Configuration
+	why     string             // why the node takes no part
 	status  replication.Status // as last reported to the broker
 	told    bool               // status is set
 	news    chan struct{}      // closed and replaced at every look at the status
 	closing bool
-	fresh   map[string]bool      // peers that were seen with an empty log
 	struck  map[string]time.Time // when the process of a leader was last seen to be gone
 
-	resolved  atomic.Bool           // it goes on though it has forgotten
-	heir      atomic.Pointer[heir]  // whose log is to lead then
 	hangs     atomic.Pointer[error] // why the log makes no progress, nil while it does
 	changing  sync.Mutex            // one change of the membership at a time
 	committed atomic.Int64          // end of the last committed frame
@@ -307,14 +291,12 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 		disk:    diskMeter{writes: make(chan loggedWrite)},
 		probed:  make(chan struct{}, 1),
 		news:    make(chan struct{}),
-		fresh:   map[string]bool{},
 		struck:  map[string]time.Time{},
 	}
 	n.metaID.Store(rand.Uint64()) // so that ids of two runs do not meet
 	if err := n.identify(); err != nil {
 		return nil, err
 	}
-	n.saved = storage.SavedMembers(n.o.Engine.FS, n.o.ownDir())
 
 	// The node listens before its store opens, so that members which start together can repair each other. If it cannot,
 	// an error of the store comes first: a directory that is in use explains an address that is.
@@ -325,15 +307,16 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 	}
 	// The identity must record this start before the node takes part in anything.
 	if err = listenErr; err == nil {
-		err = n.id.opened(&n.o)
+		err = n.self.Opened()
 	}
 	if err != nil {
 		return nil, errors.Join(err, n.net.Close(), n.closeStores())
 	}
 	n.auditor = repair.NewAuditor(n.logs, n.net, o.ownDir())
+	n.admission = n.newAdmission()
 	n.prop = newProposer(n, o.Window)
-	n.net.SetID(n.id.ID)
-	if n.id.Resolved {
+	n.net.SetID(n.self.ID())
+	if n.self.Resolved() {
 		n.gaps.cause()
 	}
 	close(opened)
@@ -341,7 +324,7 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 	n.group.Go("propose", n.prop.propose)
 	n.group.Go("reap", n.prop.reap)
 	n.group.Go("roles", n.roles)
-	n.group.Go("admit", n.admit)
+	n.group.Go("admit", n.admission.Run)
 	n.group.Go("watchdog", n.watchdog)
 	n.group.Go("meter", n.meter)
 	n.group.Go("referee", n.referee)
@@ -381,15 +364,16 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 		ReadLog:      n.replicas.ReadLog,
 		Opened:       opened,
 		Settle:       func() error { return n.votes.Settle() },
-		MayLead:      n.mayLead,
+		MayLead:      n.self.MayLead,
 		Gap:          n.gaps.caused.isSet,
 		GapSeen:      n.gaps.pending.raise,
 		Lost:         n.lostPeer,
 		Met:          n.poke,
-		Screen:       n,
+		Screen:       n.screen,
 		Gates:        n.o.gates,
 		Hops:         &n.hops,
 	})
+	n.members = identity.NewMembership(n.o.identityOptions(), n.net, n.poke)
 	n.replicas = repair.Replicas{Store: store, Net: n.net, Log: n.openLog}
 	if err != nil {
 		of := "the entry " + n.o.SelfID + " of dLegerPeers"
@@ -497,13 +481,13 @@ func (n *Node) Status() replication.Status {
 	}
 	n.mu.Lock()
 	st.Why = n.why
-	servers := n.config.Servers
 	n.mu.Unlock()
+	servers := n.members.Servers()
 
 	in := n.instance.Load()
 	if in == nil {
-		st.Why = cmp.Or(n.estranged(), st.Why, "raft does not run yet")
-		st.Foreign = n.strangers.outvoted.Load()
+		st.Why = cmp.Or(n.screen.Estranged(), st.Why, "raft does not run yet")
+		st.Foreign = n.screen.Outvoted()
 		return st
 	}
 	st.Epoch = int64(in.raft.CurrentTerm())
@@ -518,15 +502,15 @@ func (n *Node) Status() replication.Status {
 
 	switch st.Leader {
 	case "":
-		st.Why = cmp.Or(n.estranged(), st.Why)
-		st.Foreign = n.strangers.outvoted.Load()
+		st.Why = cmp.Or(n.screen.Estranged(), st.Why)
+		st.Foreign = n.screen.Outvoted()
 		if st.Why == "" {
 			st.Why = "an election is running: no leader is known"
 			now := in.servers()
-			if len(now) > 0 && !hasMember(now, st.ID) {
+			if len(now) > 0 && !identity.HasMember(now, st.ID) {
 				st.Why = fmt.Sprintf("%s was removed from raft group %s, whose members are %s: "+
 					"stop it, or let it in again (mqadmin raftPeer add)",
-					st.ID, n.o.Group, memberList(now))
+					st.ID, n.o.Group, identity.MemberList(now))
 			}
 		}
 	case st.ID:
@@ -616,9 +600,9 @@ func (n *Node) close() error {
 	err = errors.Join(err, n.logs.Close())
 	switch {
 	case errors.Is(poisoned, engine.ErrPoisoned):
-		err = errors.Join(err, n.id.distrust())
+		err = errors.Join(err, n.self.Distrust())
 	case err == nil && poisoned == nil:
-		err = n.id.closed()
+		err = n.self.Closed()
 	}
 	return err
 }

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"path"
 
 	"rmq/engine"
+	"rmq/internal/host"
+	"rmq/replication/raftlog/internal/identity"
 	"rmq/replication/raftlog/internal/repair"
-	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
 )
 
@@ -34,6 +34,23 @@ func (o *Options) storeOptions() engine.Options {
 	return e
 }
 
+// identityOptions returns the options for package identity.
+func (o *Options) identityOptions() identity.Options {
+	return identity.Options{
+		FS:         o.Engine.FS,
+		Root:       o.dir(),
+		Dir:        o.ownDir(),
+		Group:      o.Group,
+		Name:       o.SelfID,
+		Peers:      o.Peers,
+		Client:     o.Client,
+		BootID:     cmp.Or(o.BootID, host.BootID()),
+		Flush:      o.Engine.Flush,
+		LongestLog: o.AfterTotalPowerLoss == LongestLog,
+		Logger:     o.Logger,
+	}
+}
+
 // identify loads the identity of this node. It changes no file: another process may be using the directory.
 func (n *Node) identify() (err error) {
 	// The documents in the log may contain passwords, so other users of the machine must not read the directory.
@@ -43,10 +60,10 @@ func (n *Node) identify() (err error) {
 	if err := repair.RefuseDiffering(n.o.Engine.FS, n.o.ownDir()); err != nil {
 		return err
 	}
-	if err := n.origin.load(&n.o); err != nil {
+	if n.screen, err = identity.LoadScreen(n.o.identityOptions(), n.openLog, n.hasLeader); err != nil {
 		return err
 	}
-	n.id, err = loadIdentity(&n.o)
+	n.self, err = identity.LoadSelf(n.o.identityOptions())
 	return err
 }
 
@@ -57,7 +74,7 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 		Engine: n.o.storeOptions(),
 		Logger: n.o.Logger,
 		Gates:  n.o.gates,
-		Lost:   n.forget,
+		Lost:   n.self.Forget,
 	}
 	if n.net != nil { // a seed has no peers yet
 		logOptions.Engine.Replicas = n.otherCopies
@@ -69,7 +86,7 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 
 	n.snaps, err = storage.OpenSnapshots(n.o.Engine.FS, n.o.ownDir(), n.logs)
 	if err == nil {
-		err = n.checkIdentity()
+		err = n.self.CheckLog(n.logs)
 	}
 	if err == nil {
 		n.votes, err = storage.RecoverVotes(n.logs)
@@ -77,11 +94,9 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 	if err != nil {
 		return errors.Join(err, n.logs.Close())
 	}
-	if n.id.amnesia || n.id.Entering {
+	if n.self.Forgetful() || n.self.Entering() {
 		n.logs.Doubt(n.snaps.Covered() + 1)
 	}
-	n.resolved.Store(n.id.Resolved)
-	n.heir.Store(n.id.Heir)
 
 	n.fsm = newFSM(n)
 	b, err := n.snaps.Newest()
@@ -91,33 +106,8 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 	if err != nil {
 		return errors.Join(err, n.closeStores())
 	}
-	if n.origin.get().ID == "" || b == nil {
-		n.searchOrigin(b != nil)
-	}
-	return nil
-}
-
-// checkIdentity compares the identity with the memberships in the log. A lost or older identity no longer shows whether
-// the node has forgotten, so it counts as amnesia.
-func (n *Node) checkIdentity() error {
-	_, last := n.logs.Bounds()
-	if last == 0 || last == 1 && n.id.ID == "" {
-		return nil // a new node, which writes the first entry before its identity
-	}
-
-	listed := serverid.New(n.o.SelfID, 1)
-	c, _, unknown := n.logs.Members().AsOf(last)
-	for _, s := range c.Servers {
-		if serverid.Name(string(s.ID)) == n.o.SelfID {
-			listed = string(s.ID)
-		}
-	}
-	switch {
-	case serverid.Incarnation(n.id.ID) < serverid.Incarnation(listed):
-		n.id.ID = listed
-		return n.forget(n.id.file.Name + " was corrupt, missing or older than the log")
-	case unknown != nil:
-		return n.forget("no file has the membership of the raft group any more")
+	if n.screen.Origin().ID == "" || b == nil {
+		n.screen.SearchOrigin(n.logs, n.snaps, b != nil)
 	}
 	return nil
 }
@@ -135,7 +125,7 @@ func (n *Node) CheckFiles() (repaired int, err error) {
 		return 0, engine.ErrClosed
 	}
 
-	checks := append([]storage.Check{n.id.file.Check, n.origin.file.Check}, storage.Checks(n.logs, n.votes, n.snaps)...)
+	checks := append([]storage.Check{n.self.CheckFile, n.screen.CheckFile}, storage.Checks(n.logs, n.votes, n.snaps)...)
 	for _, check := range checks {
 		names, failed := check()
 		err = errors.Join(err, failed)
@@ -155,20 +145,7 @@ func (n *Node) openLog() *storage.LogStore {
 	return n.logs
 }
 
-// otherCopies is [engine.Options.Replicas]. Until the log has been read, any configured or saved peer may be a member.
+// otherCopies is [engine.Options.Replicas].
 func (n *Node) otherCopies() []engine.Replica {
-	n.mu.Lock()
-	servers := n.config.Servers
-	n.mu.Unlock()
-
-	addrs := map[string]string{}
-	if len(servers) == 0 {
-		maps.Copy(addrs, n.o.Peers)
-		servers = n.saved
-	}
-	for _, s := range servers {
-		addrs[serverid.Name(string(s.ID))] = string(s.Address)
-	}
-	delete(addrs, n.o.SelfID)
-	return n.replicas.Of(addrs)
+	return n.replicas.Of(n.members.Others())
 }

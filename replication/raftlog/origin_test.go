@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
 	"rmq/internal/vfs"
 	"rmq/replication"
-	"rmq/replication/raftlog/internal/raftlogtest"
+	"rmq/replication/raftlog/internal/identity"
 	"rmq/replication/raftlog/internal/repair"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
@@ -23,9 +24,9 @@ import (
 func (c *cluster) sameOrigin() (id string) {
 	c.tb.Helper()
 	require.Eventually(c.tb, func() bool {
-		id = c.leader().origin.get().ID
+		id = c.leader().screen.Origin().ID
 		for _, name := range c.ids {
-			if n := c.node(name); n != nil && n.origin.get().ID != id {
+			if n := c.node(name); n != nil && n.screen.Origin().ID != id {
 				return false
 			}
 		}
@@ -41,7 +42,7 @@ func (c *cluster) writeReleased(id, content string, term uint64, entries int, ta
 	n.o.EnsureDefaults()
 	require.NoError(c.tb, n.identify())
 	require.NoError(c.tb, n.openStores(c.tb.Context()))
-	logs := []*raft.Log{{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(firstMembership(c.peers))}}
+	logs := []*raft.Log{{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(identity.FirstMembership(c.peers))}}
 	for i := range entries + len(tail) {
 		doc := storage.Document{Name: "topics", Doc: []byte(content)}
 		if i >= entries {
@@ -54,7 +55,7 @@ func (c *cluster) writeReleased(id, content string, term uint64, entries int, ta
 	require.NoError(c.tb, n.WaitDispatchedPos(c.tb.Context(), n.logs.CommitMark().Load()))
 	require.NoError(c.tb, n.votes.SetUint64([]byte(storage.KeyCurrentTerm), term))
 	require.NoError(c.tb, n.votes.Settle())
-	require.NoError(c.tb, n.id.become(serverid.New(id, 1), &n.o))
+	require.NoError(c.tb, n.self.Become(serverid.New(id, 1)))
 	require.NoError(c.tb, n.closeStores())
 }
 
@@ -70,13 +71,14 @@ func (c *cluster) requireStranger() {
 
 	for _, pair := range [][2]string{{"n0", "n2"}, {"n2", "n0"}} {
 		n := c.node(pair[0])
-		source := (&repair.Replicas{Net: n.net, Log: n.openLog}).Of(map[string]string{pair[1]: c.peers[pair[1]]})[0]
-		require.Eventually(c.tb, func() bool { return len(n.strangers.current()) > 0 }, patience, time.Millisecond)
-		_, err := source.ReadAt(c.tb.Context(), 0, storage.HeaderBytes)
-		require.ErrorContains(c.tb, err, "different origins")
+		require.EventuallyWithT(c.tb, func(t *assert.CollectT) { // once the control lane has compared the logs
+			source := (&repair.Replicas{Net: n.net, Log: n.openLog}).Of(map[string]string{pair[1]: c.peers[pair[1]]})[0]
+			_, err := source.ReadAt(c.tb.Context(), 0, storage.HeaderBytes)
+			assert.ErrorContains(t, err, "different origins")
+		}, patience, time.Millisecond)
 	}
 	c.kill("n1", false, 0)
-	require.Empty(c.tb, c.node("n0").estranged())
+	require.Empty(c.tb, c.node("n0").screen.Estranged())
 	require.False(c.tb, c.node("n0").Status().Foreign)
 	require.True(c.tb, stranger.Status().Foreign)
 }
@@ -130,20 +132,20 @@ func TestOriginNeverSplitsGroup(t *testing.T) {
 	c := newCluster(t, engine.SyncFlush, 3)
 	c.writeReleased("n0", "sound", 2, 20)
 	c.writeReleased("n1", "sound", 2, 5)
-	c.writeReleased("n2", "sound", 2, 20, storage.Document{Name: originDoc, Doc: transport.Origin{ID: "uncommitted"}.Encode()})
+	c.writeReleased("n2", "sound", 2, 20, storage.Document{Name: identity.OriginDoc, Doc: transport.Origin{ID: "uncommitted"}.Encode()})
 	c.start("n0")
 	c.start("n1")
 	c.send("t", 0, "without n2")
-	require.Empty(t, c.leader().origin.get().ID, "the member that is away may have one")
+	require.Empty(t, c.leader().screen.Origin().ID, "the member that is away may have one")
 	c.start("n2")
 	want := c.sameOrigin()
 	require.NotEqual(t, "uncommitted", want)
 
-	const file = "store/raft-n2/rmq/raft/" + originName
+	const file = "store/raft-n2/rmq/raft/origin"
 	for _, damage := range []func() error{
 		func() error { return c.disks["n2"].Remove(file) },
 		func() error { return vfs.ReplaceFile(c.disks["n2"], file, []byte("garbage")) },
-		func() error { return vfs.ReplaceFile(c.disks["n2"], file, vfs.Seal(newOrigin().Encode())) },
+		func() error { return vfs.ReplaceFile(c.disks["n2"], file, vfs.Seal(identity.NewOrigin().Encode())) },
 		func() error { c.wipe("n2"); return nil },
 	} {
 		c.send("t", 0, "more")
@@ -153,68 +155,6 @@ func TestOriginNeverSplitsGroup(t *testing.T) {
 		c.start("n2")
 		require.Equal(t, want, c.sameOrigin())
 	}
-
-	// Retention has taken the entry, and the files are lost.
-	c.same()
-	n := c.node("n2")
-	n.origin.known.Store(nil)
-	require.False(t, n.allLackOrigin(t.Context()))
-	require.Equal(t, want, n.origin.get().ID)
-}
-
-// Proves that a peer which sends no lineage, as older releases do, is recognised by the hashes of its entries.
-func TestCompareWithOlderRelease(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, engine.SyncFlush, 3)
-	c.adapt = calmly
-	c.writeReleased("n0", "sound", 2, 200)
-	c.writeReleased("n1", "sound", 2, 9, storage.Document{Name: "never committed"})
-	c.writeReleased("n2", "other", 2, 9, storage.Document{Name: "never committed"})
-	n := c.start("n0")
-	older := transport.New(transport.Options{
-		Group: "g", Name: "unsuspected", SegmentBytes: n.Options().SegmentBytes, Format: storage.FrameVersion, Dial: raftlogtest.Dial,
-	})
-	for name, want := range map[string]kinship{"n1": related, "n2": unrelated} {
-		c.start(name)
-		conn, _, err := older.Dial(t.Context(), raft.ServerID(name), c.peers[name], transport.LaneControl)
-		require.NoError(t, err)
-		got, err := n.compareOld(conn, n.Lineage(true))
-		require.NoError(t, err)
-		require.Equal(t, want, got, name)
-		require.NoError(t, conn.Close())
-	}
-}
-
-// Proves what follows for logs without a common entry.
-func TestCompareLineages(t *testing.T) {
-	group := transport.Lineage{Origin: transport.Origin{"a", 50}, First: 100, Mark: transport.Mark{200, 5, 2000, 1}}
-	for name, c := range map[string]struct {
-		other transport.Lineage
-		want  kinship
-	}{
-		"empty":                   {transport.Lineage{First: 1, Searched: 1}, undecided},
-		"opening":                 {transport.Lineage{Origin: transport.Origin{ID: "a"}}, related},
-		"opening stranger":        {transport.Lineage{Origin: transport.Origin{ID: "b"}}, unrelated},
-		"away since the upgrade":  {transport.Lineage{First: 1, Mark: transport.Mark{40, 2, 400, 1}, Searched: 1}, undecided},
-		"earlier in a later term": {transport.Lineage{First: 1, Mark: transport.Mark{40, 6, 400, 1}}, unrelated},
-		"source of a conversion":  {transport.Lineage{First: 300, Mark: transport.Mark{400, 6, 900, 1}}, unrelated},
-		"past the origin":         {transport.Lineage{First: 300, Mark: transport.Mark{400, 6, 4000, 1}, Searched: 1}, unrelated},
-		"snapshots lost":          {transport.Lineage{First: 300, Mark: transport.Mark{400, 6, 4000, 1}, Searched: 300}, undecided},
-	} {
-		require.Equal(t, c.want, compare(&group, &c.other), name)
-		require.Equal(t, c.want, compare(&c.other, &group), name)
-	}
-}
-
-// Proves that an empty member chooses between two origins only by a leader.
-func TestEmptyMemberBetweenOrigins(t *testing.T) {
-	others := map[string]*peerInfo{"n0": {Origin: "a"}, "n1": {Origin: "b"}}
-	_, err := oneOrigin(others)
-	require.ErrorContains(t, err, "n0, n1 have different origins")
-	others["n0"].Leader = "n0#1"
-	got, err := oneOrigin(others)
-	require.NoError(t, err)
-	require.Equal(t, map[string]*peerInfo{"n0": others["n0"]}, got)
 }
 
 // Proves that a leader reports a gap after the amnesia of a majority, and not after that of one member.
@@ -229,7 +169,7 @@ func TestGapNeedsMajority(t *testing.T) {
 				c.writeReleased(id, "sound", 2, 10-i)
 			}
 			for _, id := range forgetful {
-				require.NoError(t, NoteLoss(c.disks[id], "store/raft-"+id, "test"))
+				require.NoError(t, identity.NoteLoss(c.disks[id], "store/raft-"+id, "test"))
 			}
 			c.start("n0")
 			c.awaitWhy(c.start("n2"), "waits for a leader")

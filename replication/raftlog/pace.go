@@ -79,9 +79,7 @@ func (n *Node) pace(ctx context.Context) error {
 // roundTrips returns those that the timeouts of this node have to cover: to the quickest voters that make a majority
 // with it, and to the leader. 0 if they have not been measured.
 func (n *Node) roundTrips() (toMajority, toLeader time.Duration) {
-	n.mu.Lock()
-	servers := n.config.Servers
-	n.mu.Unlock()
+	servers := n.members.Servers()
 	leader := raft.ServerID(n.Status().Leader)
 
 	voters := 0

@@ -16,6 +16,7 @@ import (
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/identity"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
 )
@@ -87,7 +88,7 @@ func TestAmnesiaOutlivesRestarts(t *testing.T) {
 			c.kill(lead, false, 0)
 			require.Less(t, c.start(cut).Written(), before, "the power cut has taken nothing")
 			end(c, cut)
-			require.True(t, c.start(cut).forgetful())
+			require.True(t, c.start(cut).self.Forgetful())
 			// The member that was away and the one that has forgotten are two of three. They must not elect a leader.
 			c.start(away)
 			require.Never(t, func() bool {
@@ -124,7 +125,7 @@ func TestLongestLogAfterRestarts(t *testing.T) {
 	for _, id := range c.ids[:2] {
 		n := c.node(id)
 		require.Less(t, n.Written(), c.node(longest).Written())
-		require.Eventually(t, n.resolved.Load, patience, time.Millisecond)
+		require.Eventually(t, n.self.Resolved, patience, time.Millisecond)
 	}
 	for _, id := range c.ids {
 		c.stop(id)
@@ -137,7 +138,7 @@ func TestLongestLogAfterRestarts(t *testing.T) {
 	require.Greater(t, c.high(c.leader(), "t", 0), acked.QueueOffset+1)
 	c.caughtUp()
 	for _, id := range c.ids {
-		require.Eventually(t, func() bool { return !c.node(id).resolved.Load() }, patience, time.Millisecond, "the group has a leader")
+		require.Eventually(t, func() bool { return !c.node(id).self.Resolved() }, patience, time.Millisecond, "the group has a leader")
 	}
 }
 
@@ -172,7 +173,7 @@ func TestNoVoteAfterPowerCut(t *testing.T) {
 		unsynced(id, o)
 	})
 	none := func(n *Node, id string) {
-		require.Eventually(t, func() bool { return n.net.Self() == id && n.isMember() && !n.forgetful() }, patience, time.Millisecond)
+		require.Eventually(t, func() bool { return n.net.Self() == id && n.members.HasSelf() && !n.self.Forgetful() }, patience, time.Millisecond)
 		c.send("t", 0, "after a power cut")
 		c.caughtUp()
 		require.Never(t, n.mayVote, 20*n.o.times.prefer, time.Millisecond)
@@ -255,7 +256,7 @@ func TestLeaderDiesWhileItLetsIn(t *testing.T) {
 
 			if lead = c.leader(); lead != n {
 				require.NoError(t, lead.RemovePeer(t.Context(), "n3"))
-				require.ErrorContains(t, lead.letIn(join{"n3#9", c.peers["n3"]}), "raftPeer add")
+				require.ErrorContains(t, lead.letIn(identity.Join{"n3#9", c.peers["n3"]}), "raftPeer add")
 			}
 		})
 	}

@@ -66,7 +66,7 @@ func (w *restartWorld) step() {
 	}
 	if w.node(id) == nil {
 		n := w.start(id)
-		w.t.Logf("%s starts, forgetful: %v", id, n.forgetful())
+		w.t.Logf("%s starts, forgetful: %v", id, n.self.Forgetful())
 		// It may be ended at any moment of its way back.
 		time.Sleep(time.Duration(w.rng.IntN(100)) * time.Millisecond)
 		return
@@ -120,7 +120,7 @@ func (w *restartWorld) settle() {
 	}
 	require.Eventually(w.t, func() bool {
 		for id, votes := range w.votes {
-			if n := w.node(id); n.forgetful() || !n.isMember() || n.mayVote() != votes {
+			if n := w.node(id); n.self.Forgetful() || !n.members.HasSelf() || n.mayVote() != votes {
 				return false
 			}
 		}

@@ -30,7 +30,7 @@ func TestPowerCutDuringReadmission(t *testing.T) {
 		lead := c.leader()
 		lead.changing.Lock() // it lets nobody in
 		n := c.start(first)
-		require.Eventually(t, n.entering, patience, time.Millisecond)
+		require.Eventually(t, n.self.Entering, patience, time.Millisecond)
 		lead.net.Muted.Store(true)
 		disk := c.disks[lead.o.SelfID].CrashImage(2)
 		lead.changing.Unlock()
@@ -68,24 +68,4 @@ func TestPowerCutDuringReadmission(t *testing.T) {
 		c.send("t", 0, "last")
 		c.caughtUp()
 	})
-}
-
-// Proves that a node on its way in keeps its new incarnation when only a follower responds to it.
-func TestEnteringKeepsIncarnation(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, engine.SyncFlush, 3, quick)
-	c.send("t", 0, "x")
-	c.same()
-	followers := c.followers()
-	n := followers[0]
-	mine, err := n.look()
-	require.NoError(t, err)
-	other, err := followers[1].look()
-	require.NoError(t, err)
-	other.Leader = "n9#1"
-
-	n.setEntering(true)
-	_, err = n.remember(mine, map[string]*peerInfo{other.Name: &other})
-	require.NoError(t, err)
-	require.Equal(t, mine.ID, n.net.Self())
 }

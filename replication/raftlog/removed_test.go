@@ -10,6 +10,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/run"
+	"rmq/replication/raftlog/internal/identity"
 	"rmq/replication/raftlog/internal/serverid"
 )
 
@@ -24,9 +25,7 @@ func TestRemovedWhileAway(t *testing.T) {
 	lead := c.leader()
 	require.NoError(t, lead.RemovePeer(t.Context(), away))
 	require.Eventually(t, func() bool {
-		lead.mu.Lock()
-		defer lead.mu.Unlock()
-		return !hasMember(lead.config.Servers, string(id))
+		return !identity.HasMember(lead.members.Servers(), string(id))
 	}, patience, time.Millisecond)
 	c.send("t", 0, "second")
 

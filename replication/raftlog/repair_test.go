@@ -259,9 +259,9 @@ func TestLostTail(t *testing.T) {
 			lose(c, lossy, acked.Pos, end)
 
 			c.start(away)
-			require.True(t, c.start(lossy).forgetful())
+			require.True(t, c.start(lossy).self.Forgetful())
 			c.kill(lossy, false, 0)
-			require.True(t, c.start(lossy).forgetful())
+			require.True(t, c.start(lossy).self.Forgetful())
 			c.start(full)
 			c.votesAs(c.node(lossy), 2)
 			c.caughtUp()

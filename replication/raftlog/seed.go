@@ -6,13 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/hashicorp/raft"
 
 	"rmq/engine"
 	"rmq/message"
+	"rmq/replication/raftlog/internal/identity"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
 )
@@ -25,8 +24,6 @@ import (
 // The membership comes last. A member with a part of the log is therefore not a voter in its own view, and never a
 // candidate. The seed needs a majority to be elected, and commits nothing until a majority has the whole log.
 const (
-	// seedTerm is the term of all entries. The first leader of any group has a higher one.
-	seedTerm = 1
 	// seedStart is the index of the snapshot. With 1 a leader would take the snapshot for an entry, see GetLog.
 	seedStart = 2
 	// seedFrameBytes is the size at which a frame is full.
@@ -81,23 +78,11 @@ func (s *Seed) begin(ctx context.Context, from int64) error {
 	if err != nil {
 		return err
 	}
-	alone := firstMembership(map[string]string{n.o.SelfID: n.o.Peers[n.o.SelfID]})
-	if err := n.snaps.Stage(seedStart, seedTerm, alone, 1, data); err != nil {
+	alone := identity.FirstMembership(map[string]string{n.o.SelfID: n.o.Peers[n.o.SelfID]})
+	if err := n.snaps.Stage(seedStart, identity.SeedTerm, alone, 1, data); err != nil {
 		return err
 	}
 	return n.logs.Restart(ctx, n.snaps)
-}
-
-// firstMembership returns the first incarnations of peers, as voters.
-func firstMembership(peers map[string]string) (c raft.Configuration) {
-	for name, addr := range peers {
-		c.Servers = append(c.Servers, raft.Server{
-			ID:      raft.ServerID(serverid.New(name, 1)),
-			Address: raft.ServerAddress(addr),
-		})
-	}
-	sortServers(c.Servers)
-	return c
 }
 
 // Add appends one record with the given queue offset and store time, and returns its position.
@@ -141,8 +126,8 @@ func (s *Seed) beginFrame(size int) {
 	s.header = storage.Header{
 		Type:     storage.FrameData,
 		Index:    s.header.Index + 1,
-		Term:     seedTerm,
-		PrevTerm: seedTerm,
+		Term:     identity.SeedTerm,
+		PrevTerm: identity.SeedTerm,
 		Pos:      pos,
 	}
 	s.frame = append(s.frame, make([]byte, storage.HeaderBytes)...)
@@ -157,7 +142,7 @@ func (s *Seed) EndFrame() (end int64, err error) {
 	h.Seal(s.frame, h.Pos)
 	entry := &raft.Log{
 		Index: h.Index,
-		Term:  seedTerm,
+		Term:  identity.SeedTerm,
 		Type:  raft.LogCommand,
 		Data:  s.frame,
 	}
@@ -188,69 +173,35 @@ func (s *Seed) Finish(ctx context.Context, empty []engine.QueueOffset) error {
 	}
 
 	// Each seed begins a history of its own, even if two are made of one source.
-	doc := storage.Document{Name: originDoc, Doc: newOrigin().Encode()}
+	doc := storage.Document{Name: identity.OriginDoc, Doc: identity.NewOrigin().Encode()}
 	entry := &raft.Log{
 		Index: s.header.Index + 1,
-		Term:  seedTerm,
+		Term:  identity.SeedTerm,
 		Type:  raft.LogCommand,
 		Data:  doc.Append(nil, storage.MetaMagic),
 	}
 	if err := n.logs.StoreLog(entry); err != nil {
 		return err
 	}
-	n.applyOrigin(doc.Doc, entry.Index)
+	n.screen.ApplyOrigin(doc.Doc, entry.Index)
 	n.logs.Commit(entry.Index)
 
 	members := &raft.Log{
 		Index: entry.Index + 1,
-		Term:  seedTerm,
+		Term:  identity.SeedTerm,
 		Type:  raft.LogConfiguration,
-		Data:  raft.EncodeConfiguration(firstMembership(n.o.Peers)),
+		Data:  raft.EncodeConfiguration(identity.FirstMembership(n.o.Peers)),
 	}
 	return errors.Join(
 		n.logs.StoreLog(members),
-		n.votes.SetUint64([]byte(storage.KeyCurrentTerm), seedTerm),
+		n.votes.SetUint64([]byte(storage.KeyCurrentTerm), identity.SeedTerm),
 		n.votes.Settle(),
-		n.id.become(serverid.New(n.o.SelfID, 1), &n.o),
-		n.id.closed(),
+		n.self.Become(serverid.New(n.o.SelfID, 1)),
+		n.self.Closed(),
 	)
 }
 
 // Close syncs and closes the files.
 func (s *Seed) Close() error {
 	return s.n.closeStores()
-}
-
-// seeded reports whether a peer has the log of a seed, or a part of it, and no entry of any leader.
-func (p *peerInfo) seeded() bool {
-	return p.LastTerm == seedTerm && p.LastIndex > 1
-}
-
-// joinSeed makes an empty node the first incarnation of its member, which the seed counts as a voter. seed has the
-// newest log among others.
-//
-// As for a new group, every peer must answer. If none has an entry of a leader, nothing was committed with the help of
-// this node, and its earlier votes can only have been for the seed.
-func (n *Node) joinSeed(seed *peerInfo, others map[string]*peerInfo) (bool, error) {
-	var missing []string
-	for _, name := range slices.Sorted(maps.Keys(n.o.Peers)) {
-		if name != n.o.SelfID && others[name] == nil {
-			missing = append(missing, name)
-		}
-	}
-	if len(missing) > 0 {
-		return false, fmt.Errorf("raft group %s is started once all of %s have been seen; %v not yet",
-			n.o.Group, peerList(n.o.Peers), missing)
-	}
-
-	self := member{
-		ID:    serverid.New(n.o.SelfID, 1),
-		Addr:  n.o.Peers[n.o.SelfID],
-		Voter: true,
-	}
-	if !slices.Contains(seed.Servers, self) {
-		return false, fmt.Errorf("the store of %s was converted for a raft group without %s at %s: "+
-			"correct dLegerPeers, or convert it again", seed.Name, n.o.SelfID, self.Addr)
-	}
-	return false, n.become(self.ID)
 }

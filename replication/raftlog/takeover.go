@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/identity"
 	"rmq/replication/raftlog/internal/storage"
 	"rmq/replication/raftlog/internal/transport"
 )
@@ -21,18 +21,6 @@ const (
 	takeOverRounds  = 6                      // while another node is a candidate
 	takeOverPause   = time.Second            // between two attempts for the same leader
 )
-
-func sortServers(s []raft.Server) {
-	slices.SortFunc(s, func(a, b raft.Server) int {
-		switch {
-		case a.ID < b.ID:
-			return -1
-		case a.ID > b.ID:
-			return 1
-		}
-		return 0
-	})
-}
 
 // lostPeer starts an election if the process of the leader has ended: its connection is closed, and its machine
 // refuses a new one. This is a hundred times faster than the heartbeat timeout. A wrong guess costs an election, never
@@ -64,10 +52,8 @@ func (n *Node) lostPeer(id raft.ServerID) {
 
 // mayVote reports whether this node is a voter.
 func (n *Node) mayVote() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, s := range n.config.Servers {
-		if string(s.ID) == n.id.ID {
+	for _, s := range n.members.Servers() {
+		if string(s.ID) == n.net.Self() {
 			return s.Suffrage == raft.Voter
 		}
 	}
@@ -150,13 +136,11 @@ func (n *Node) rank(dead raft.ServerID) (q candidateRank) {
 	if err != nil {
 		return q
 	}
-	n.mu.Lock()
-	servers := n.config.Servers
-	n.mu.Unlock()
+	servers := n.members.Servers()
 
 	type answer struct {
 		id string
-		*peerInfo
+		*identity.PeerInfo
 	}
 	answers := make(chan answer, len(servers))
 	asked := 0
@@ -170,7 +154,7 @@ func (n *Node) rank(dead raft.ServerID) (q candidateRank) {
 		}
 		asked++
 		n.group.Go("rank", func(context.Context) error {
-			var o peerInfo
+			var o identity.PeerInfo
 			if err := p.AskWithin(takeOverAsk, transport.KindPeek, mine, &o); err != nil {
 				answers <- answer{string(s.ID), nil}
 			} else {
@@ -182,7 +166,7 @@ func (n *Node) rank(dead raft.ServerID) (q candidateRank) {
 
 	for range asked {
 		a := <-answers
-		if a.peerInfo == nil {
+		if a.PeerInfo == nil {
 			q.silent++
 			if a.id < mine.ID {
 				q.below++
@@ -221,7 +205,7 @@ func (n *Node) Transfer(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	if string(to.ID) == n.id.ID {
+	if string(to.ID) == n.net.Self() {
 		return nil
 	}
 	return n.o.Events.HandOver(func() error {
@@ -246,7 +230,7 @@ func (n *Node) transfer(ctx context.Context, t *leadership, to raft.Server) erro
 	})
 	if err == nil {
 		err = n.await(ctx, func(st replication.Status) bool {
-			return st.Leader != "" && st.Leader != n.id.ID
+			return st.Leader != "" && st.Leader != n.net.Self()
 		})
 	}
 
@@ -271,7 +255,7 @@ func (n *Node) successor(t *leadership, id string) (raft.Server, error) {
 	var best raft.Server
 	least := int64(-1)
 	for _, s := range t.in.servers() {
-		if s.Suffrage != raft.Voter || string(s.ID) == n.id.ID {
+		if s.Suffrage != raft.Voter || string(s.ID) == n.net.Self() {
 			continue
 		}
 		lag, ok := n.lag(s)

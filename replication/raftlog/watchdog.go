@@ -10,6 +10,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/run"
+	"rmq/replication/raftlog/internal/identity"
 	"rmq/replication/raftlog/internal/transport"
 )
 
@@ -72,12 +73,12 @@ func (n *Node) hang(err error) {
 		n.net.Abstains.Store(true) // until referee has looked
 		n.hangs.Store(nil)
 		n.net.Hangs.Store(false)
-		n.o.Logger.Info("the log resumes: this node takes part again", "group", n.o.Group, "id", n.id.ID)
+		n.o.Logger.Info("the log resumes: this node takes part again", "group", n.o.Group, "id", n.net.Self())
 	case err != nil && was == nil:
 		n.hangs.Store(&err)
 		n.net.Hangs.Store(true)
 		n.o.Logger.Error("this node does not lead for now",
-			"group", n.o.Group, "id", n.id.ID, "error", err)
+			"group", n.o.Group, "id", n.net.Self(), "error", err)
 		n.group.Go("give up the lead", func(context.Context) error {
 			n.giveUpLead()
 			return nil
@@ -240,7 +241,7 @@ func (n *Node) fitToLead(s raft.Server) bool {
 	if v, _ := p.LastVitals(); slowerPart(&v, &own) != "" {
 		return false
 	}
-	var theirs peerInfo
+	var theirs identity.PeerInfo
 	return p.Ask(transport.KindPeek, mine, &theirs) == nil && !theirs.Corrupt && !theirs.Unfit
 }
 

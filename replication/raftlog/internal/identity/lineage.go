@@ -1,4 +1,4 @@
-package raftlog
+package identity
 
 import (
 	"net"
@@ -66,45 +66,42 @@ func checkEntry(s *storage.LogStore, index, sum uint64) kinship {
 }
 
 // Lineage describes this node's log. Without read it repeats the last mark, and touches neither index nor log.
-func (n *Node) Lineage(read bool) *transport.Lineage {
+func (s *Screen) Lineage(read bool) *transport.Lineage {
 	var h transport.Lineage
-	if read && n.net.IsOpen() {
-		start := n.logs.Start()
+	if read && s.log() != nil {
+		start := s.log().Start()
 		h.First = start.Index + 1
-		if header := n.logs.RecentContent(n.logs.SurelyCommitted()); header != nil {
+		if header := s.log().RecentContent(s.log().SurelyCommitted()); header != nil {
 			h.Mark = markOf(header)
 		} else if start.Index > 0 {
 			h.Mark = transport.Mark{Index: start.Index, Term: start.Term, End: start.Pos}
 		}
-		n.lastLineage.Store(new(h))
-	} else if last := n.lastLineage.Load(); last != nil {
+		s.lastLineage.Store(new(h))
+	} else if last := s.lastLineage.Load(); last != nil {
 		h = *last
 	}
 
 	// After the mark: an origin is set before its entry counts as committed.
-	h.Origin = n.origin.get()
-	h.Searched = n.origin.searched.Load()
-	if in := n.instance.Load(); in != nil {
-		_, leader := in.raft.LeaderWithID()
-		h.Led = leader != ""
-	}
+	h.Origin = s.Origin()
+	h.Searched = s.searched.Load()
+	h.Led = s.led()
 	return &h
 }
 
 // compareOld compares this log with that of an older release, which sends no lineage but serves hashes. c is a new
 // control connection.
-func (n *Node) compareOld(c net.Conn, mine *transport.Lineage) (kinship, error) {
+func (s *Screen) compareOld(c net.Conn, mine *transport.Lineage) (kinship, error) {
 	if mine.Mark.Sum == 0 {
 		return undecided, nil
 	}
-	var peer peerInfo
-	if err := transport.AskAlone(c, transport.KindPeek, peerInfo{}, &peer); err != nil {
+	var peer PeerInfo
+	if err := transport.AskAlone(c, transport.KindPeek, PeerInfo{}, &peer); err != nil {
 		return undecided, err
 	}
 
 	// The end of its committed entries is not known, so step back further and further.
 	for index, step := min(mine.Mark.Index, peer.LastIndex), uint64(1); index >= mine.First; step *= 8 {
-		if h := n.logs.RecentContent(index); h != nil {
+		if h := s.log().RecentContent(index); h != nil {
 			index = h.Index
 		}
 		var theirs repair.HashReply
@@ -112,7 +109,7 @@ func (n *Node) compareOld(c net.Conn, mine *transport.Lineage) (kinship, error) 
 			return undecided, err
 		}
 		if theirs.Known {
-			return checkEntry(n.logs, index, theirs.Sum), nil
+			return checkEntry(s.log(), index, theirs.Sum), nil
 		}
 		oldest := max(mine.First, theirs.First)
 		if index <= oldest {

@@ -1,4 +1,4 @@
-package raftlog
+package identity
 
 import (
 	"fmt"
@@ -89,47 +89,47 @@ func (s *strangers) recheck(id string) {
 }
 
 // Unwatch forgets a connection that has ended.
-func (n *Node) Unwatch(c net.Conn) {
-	n.strangers.mu.Lock()
-	defer n.strangers.mu.Unlock()
-	delete(n.strangers.unchecked, c)
+func (s *Screen) Unwatch(c net.Conn) {
+	s.strangers.mu.Lock()
+	defer s.strangers.mu.Unlock()
+	delete(s.strangers.unchecked, c)
 }
 
-// judge compares this log with that of the peer of c. read is as for [Node.Lineage].
-func (n *Node) judge(c net.Conn, mine, theirs *transport.Lineage, read bool) kinship {
+// judge compares this log with that of the peer of c. read is as for [Screen.Lineage].
+func (s *Screen) judge(c net.Conn, mine, theirs *transport.Lineage, read bool) kinship {
 	// An empty log fits any other, but only until it is filled.
 	if mine.ID == "" && (theirs.ID != "" || mine.Mark.Index == 0 && theirs.Mark.Index > 0) {
-		n.strangers.watch(c, theirs.ID)
-		mine.Origin = n.origin.get() // it may have come just before the watch
+		s.strangers.watch(c, theirs.ID)
+		mine.Origin = s.Origin() // it may have come just before the watch
 	}
 	k := compare(mine, theirs)
-	if k == undecided && read && n.net.IsOpen() {
-		k = checkEntry(n.logs, theirs.Mark.Index, theirs.Mark.Sum)
+	if k == undecided && read && s.log() != nil {
+		k = checkEntry(s.log(), theirs.Mark.Index, theirs.Mark.Sum)
 	}
 	return k
 }
 
 // ScreenCaller completes the response to the hello h, and makes it a rejection for a stranger.
-func (n *Node) ScreenCaller(c net.Conn, h *transport.Hello, reply *transport.HelloReply) {
+func (s *Screen) ScreenCaller(c net.Conn, h *transport.Hello, reply *transport.HelloReply) {
 	if theirs := h.Lineage; theirs == nil {
-		_, reply.Stranger = n.strangers.current()[h.Name] // an older release is checked when this node calls it
+		_, reply.Stranger = s.strangers.current()[h.Name] // an older release is checked when this node calls it
 	} else {
-		reply.Lineage = n.Lineage(theirs.ID == "" || n.origin.get().ID == "")
-		k := n.judge(c, reply.Lineage, theirs, true)
+		reply.Lineage = s.Lineage(theirs.ID == "" || s.Origin().ID == "")
+		k := s.judge(c, reply.Lineage, theirs, true)
 		reply.Lineage.Matched = k == related
 		reply.Stranger = k == unrelated
 		if reply.Stranger {
-			n.strangers.add(h.Name, theirs.Led)
+			s.strangers.add(h.Name, theirs.Led)
 		}
 	}
 	if reply.Stranger {
-		reply.Refused = n.differentOrigins(h.Name)
+		reply.Refused = s.differentOrigins(h.Name)
 		reply.Early = false
 	}
 }
 
 // ScreenCallee returns an error if the response to this node's hello h comes from a stranger.
-func (n *Node) ScreenCallee(c net.Conn, h *transport.Hello, reply *transport.HelloReply) (err error) {
+func (s *Screen) ScreenCallee(c net.Conn, h *transport.Hello, reply *transport.HelloReply) (err error) {
 	name := serverid.Name(h.To)
 	mine, theirs := h.Lineage, reply.Lineage
 	k := undecided
@@ -137,49 +137,49 @@ func (n *Node) ScreenCallee(c net.Conn, h *transport.Hello, reply *transport.Hel
 	case reply.Stranger:
 		k = unrelated
 	case theirs != nil:
-		k = n.judge(c, mine, theirs, h.Lane.MayRead())
+		k = s.judge(c, mine, theirs, h.Lane.MayRead())
 		if k == undecided && theirs.Matched {
 			k = related
 		}
 	case h.Lane == transport.LaneControl:
-		if k, err = n.compareOld(c, mine); err != nil {
+		if k, err = s.compareOld(c, mine); err != nil {
 			return err
 		}
 	}
 
-	rejection := &transport.RefusedError{Why: n.differentOrigins(name), Stranger: true}
-	_, known := n.strangers.current()[name]
+	rejection := &transport.RefusedError{Why: s.differentOrigins(name), Stranger: true}
+	_, known := s.strangers.current()[name]
 	switch {
 	case k == unrelated:
-		n.strangers.add(name, theirs != nil && theirs.Led)
+		s.strangers.add(name, theirs != nil && theirs.Led)
 		return rejection
 	case h.Lane == transport.LaneControl:
-		n.strangers.remove(name)
+		s.strangers.remove(name)
 	case k == undecided && known:
 		return rejection // the other lanes have less evidence
 	}
 
 	// Logs that share an entry share all before it, and so the entry of the origin.
-	if k == related && theirs != nil && n.origin.get().ID == "" && min(mine.Mark.Index, theirs.Mark.Index) >= theirs.Index {
-		n.setOrigin(theirs.Origin)
+	if k == related && theirs != nil && s.Origin().ID == "" && min(mine.Mark.Index, theirs.Mark.Index) >= theirs.Index {
+		s.setOrigin(theirs.Origin)
 	}
 	return nil
 }
 
 // differentOrigins is the text of a rejection. Both sides log it, so it has no advice.
-func (n *Node) differentOrigins(peer string) string {
+func (s *Screen) differentOrigins(peer string) string {
 	return fmt.Sprintf("the logs of %s and %s have different origins: one is of a former or another raft group %s",
-		min(peer, n.o.SelfID), max(peer, n.o.SelfID), n.o.Group)
+		min(peer, s.o.Name), max(peer, s.o.Name), s.o.Group)
 }
 
-// estranged returns advice for a node that has no leader because of strangers, else "". It blames this node's directory
+// Estranged returns advice for a node that has no leader because of strangers, else "". It blames this node's directory
 // only if a majority has another log and a leader.
-func (n *Node) estranged() string {
-	all := n.strangers.current()
+func (s *Screen) Estranged() string {
+	all := s.strangers.current()
 	var names []string
 	led := 0
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if n.o.Peers[name] == "" {
+		if s.o.Peers[name] == "" {
 			continue
 		}
 		names = append(names, name)
@@ -187,40 +187,21 @@ func (n *Node) estranged() string {
 			led++
 		}
 	}
-	if 2*len(names) < len(n.o.Peers) || len(names) == 0 || n.Lineage(false).Led {
+	if 2*len(names) < len(s.o.Peers) || len(names) == 0 || s.led() {
 		return ""
 	}
 
-	what := fmt.Sprintf("the log in %s has another origin than that of %s", n.o.dir(), strings.Join(names, ", "))
-	if 2*led <= len(n.o.Peers) {
+	what := fmt.Sprintf("the log in %s has another origin than that of %s", s.o.Root, strings.Join(names, ", "))
+	if 2*led <= len(s.o.Peers) {
 		return what + ": check storePathRootDir of each member, and keep all directories"
 	}
-	n.strangers.outvoted.Store(true)
+	s.strangers.outvoted.Store(true)
 	return what + ", which are the majority and have a leader: " +
 		"start this member on its right directory, or move this one away and start it empty"
 }
 
-// oneOrigin returns the peers that a node without an origin may rely on. If their origins differ, these are the
-// peers that have a leader.
-func oneOrigin(others map[string]*peerInfo) (map[string]*peerInfo, error) {
-	origins := func(peers map[string]*peerInfo) int {
-		ids := map[string]bool{}
-		for _, s := range peers {
-			ids[s.Origin] = true
-		}
-		delete(ids, "")
-		return len(ids)
-	}
-	if origins(others) <= 1 {
-		return others, nil
-	}
-	withLeader := maps.Clone(others)
-	maps.DeleteFunc(withLeader, func(_ string, s *peerInfo) bool {
-		return s.Leader == ""
-	})
-	if origins(withLeader) == 1 {
-		return withLeader, nil
-	}
-	return nil, fmt.Errorf("the logs of %s have different origins, so this member joins none: check storePathRootDir of each",
-		strings.Join(slices.Sorted(maps.Keys(others)), ", "))
-}
+// Outvoted reports whether a majority with a leader has rejected this node since it last had a leader itself.
+func (s *Screen) Outvoted() bool { return s.strangers.outvoted.Load() }
+
+// NoteLeader ends Outvoted.
+func (s *Screen) NoteLeader() { s.strangers.outvoted.Store(false) }

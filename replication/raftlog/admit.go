@@ -1,0 +1,91 @@
+package raftlog
+
+import (
+	"context"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"rmq/internal/run"
+	"rmq/replication"
+	"rmq/replication/raftlog/internal/identity"
+	"rmq/replication/raftlog/internal/transport"
+)
+
+// newAdmission assembles the admission of a node whose stores are open.
+func (n *Node) newAdmission() *identity.Admission {
+	return &identity.Admission{
+		Options: n.o.identityOptions(),
+		Self:    n.self,
+		Screen:  n.screen,
+		Members: n.members,
+		Log:     n.logs,
+		Votes:   n.votes,
+		Snaps:   n.snaps,
+		Net:     n.net,
+		Raft:    library{n},
+		Waiting: n.setWhy,
+		Gap:     n.gaps.cause,
+	}
+}
+
+// library implements [identity.Raft].
+type library struct{ n *Node }
+
+func (l library) Bootstrap(id string, c raft.Configuration) error {
+	return raft.BootstrapCluster(l.n.raftConfig(id), l.n.timedLog(), l.n.votes, l.n.snaps, nil, c)
+}
+
+func (l library) Start() error {
+	l.n.raftMu.Lock()
+	defer l.n.raftMu.Unlock()
+	if l.n.isClosing() {
+		return transport.ErrNotReady
+	}
+	return l.n.startRaft()
+}
+
+func (l library) Stop() error {
+	return l.n.stopRaft()
+}
+
+func (l library) Describe(p *identity.PeerInfo) {
+	p.Unfit = l.n.fitness.unfit(time.Now())
+	if in := l.n.instance.Load(); in != nil {
+		_, id := in.raft.LeaderWithID()
+		p.Leader = string(id)
+		p.Candidate = in.raft.State() == raft.Candidate
+		p.SetServers(in.servers())
+	}
+}
+
+// seekOrigin runs until this node has an origin: that of another member with the same log, or a new one.
+func (n *Node) seekOrigin(ctx context.Context) error {
+	takesPart := func(st replication.Status) bool {
+		return st.Role != replication.ReadOnly
+	}
+	for n.await(ctx, takesPart) == nil {
+		// A leader in office has applied the origin of any predecessor, so the order of these two reads matters.
+		t := n.prop.current()
+		if n.screen.Origin().ID != "" {
+			break
+		}
+		if in := n.instance.Load(); in != nil && n.screen.AllLackOrigin(ctx, n.net, in.servers()) && t != nil {
+			n.proposeOrigin(t)
+		}
+		if !run.Sleep(ctx, time.Second, nil) {
+			break
+		}
+	}
+	return nil
+}
+
+// proposeOrigin appends a new origin, unless the leadership t has ended.
+func (n *Node) proposeOrigin(t *leadership) {
+	if n.prop.current() != t {
+		return
+	}
+	if err := n.SaveMeta(t.ctx, identity.OriginDoc, identity.NewOrigin().Encode()); err != nil {
+		n.o.Logger.Debug("raft origin is left to the next leader", "error", err)
+	}
+}

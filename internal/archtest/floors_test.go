@@ -52,7 +52,7 @@ var brokerOrder = strings.Fields(`
 var engineOrder = strings.Fields(`logmap disk layout frame keyindex queue commit commitlog repair`)
 
 // raftlogOrder is the same for replication/raftlog/internal, so that no part can know the Node.
-var raftlogOrder = strings.Fields(`gate serverid leadership storage transport repair identity`)
+var raftlogOrder = strings.Fields(`gate serverid leadership meter storage transport repair identity`)
 
 // placeOf returns the package that p is a part of, and the place of p in its order. That package itself comes last.
 func placeOf(p string) (whole string, place int) {
@@ -101,6 +101,8 @@ var never = map[string][]string{
 	"rmq/namesrv":            {"rmq/engine", "rmq/broker", "rmq/replication", "github.com/spf13"},
 	"rmq/bench":              {"rmq/engine"},
 	"rmq/bench/probe":        {"rmq/engine", "rmq/message", "rmq/internal/vfs"},
+
+	"rmq/replication/raftlog/internal/leadership": {"rmq", "github.com", "net", "context"},
 }
 
 // only are modules that only these packages reach, and what is below them.

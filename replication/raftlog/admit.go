@@ -50,7 +50,7 @@ func (l library) Stop() error {
 }
 
 func (l library) Describe(p *identity.PeerInfo) {
-	p.Unfit = l.n.fitness.unfit(time.Now())
+	p.Unfit = l.n.state.Load().Unfit
 	if in := l.n.instance.Load(); in != nil {
 		_, id := in.raft.LeaderWithID()
 		p.Leader = string(id)
@@ -81,7 +81,7 @@ func (n *Node) seekOrigin(ctx context.Context) error {
 }
 
 // proposeOrigin appends a new origin, unless the leadership t has ended.
-func (n *Node) proposeOrigin(t *leadership) {
+func (n *Node) proposeOrigin(t *tenure) {
 	if n.prop.current() != t {
 		return
 	}

@@ -17,10 +17,9 @@
 // # Files
 //
 //	node open proposer                      the API; opening of the files; appends on their way to the library
-//	instance takeover pace                  start and stop of the library; elections; timeouts
-//	watchdog lookout                        disks that hang, snapshots, duties of a leader; members that are away
-//	vitals diskprobe                        what members measure and compare; a stall beside the disks of the others
-//	fitness starve                          leaders that are slow; leaders whose entries do not arrive
+//	instance transfer pace                  start and stop of the library; a hand-over; timeouts
+//	leadership actions                      the loop that feeds the state machine of package leadership; the work that it orders
+//	duties lookout                          snapshots, and the periodic work of a leader; members that are away
 //	admit membership                        what package identity needs of the node; a leader's changes of the membership
 //	gap                                     leaders whose log may lack acknowledged entries
 //	stores aliases offline                  the exported names of package storage; tools for a stopped member

@@ -18,6 +18,7 @@ import (
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/leadership"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
 	"rmq/replication/raftlog/internal/transport"
@@ -73,7 +74,7 @@ func letsSlowVote(t *testing.T) bool {
 	defer g.Open()
 	c.fault[fs[0].o.SelfID].Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/vote", Stall: g})
 	first, second := fs[0].instance.Load().raft, fs[1].instance.Load().raft
-	end := time.Now().Add(2*takeOverStagger + takeOverAsk) // it does not wait for ever
+	end := time.Now().Add(2*leadership.Stagger + leadership.PollTimeout) // it does not wait for ever
 	c.kill(lead.o.SelfID, false, 0)
 	for before := true; before; time.Sleep(time.Millisecond) {
 		state, at := second.State(), second.CurrentTerm()
@@ -107,7 +108,7 @@ func TestTermBeforeAnswer(t *testing.T) {
 	f.group.Go("store", func(context.Context) error {
 		_, err := f.logs.LastIndex()
 		if err == nil {
-			err = timedLog{f.logs, f.votes, &f.hops.Append, &f.storing, &f.disk}.StoreLogs(nil)
+			err = timedLog{f.logs, f.votes, &f.hops.Append, &f.storing, f.disk}.StoreLogs(nil)
 		}
 		stored <- err
 		return nil
@@ -126,26 +127,6 @@ func TestTermBeforeAnswer(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, ask.Term, again.Term())
 	require.NoError(t, again.Close())
-}
-
-// Proves in which order survivors campaign, whatever each of them has heard of the other: never two within half a stagger.
-func TestTakeOverQueue(t *testing.T) {
-	t.Parallel()
-	heard := func(ahead bool) candidateRank {
-		if ahead {
-			return candidateRank{ahead: 1}
-		}
-		return candidateRank{}
-	}
-	for _, longer := range []bool{false, true} { // the second has the longer log
-		for _, first := range []candidateRank{heard(longer), {silent: 1}} {
-			for _, second := range []candidateRank{heard(!longer), {silent: 1, below: 1}} {
-				apart := (first.wait() - second.wait()).Abs()
-				require.GreaterOrEqual(t, apart, takeOverStagger/2, "%+v and %+v", first, second)
-			}
-		}
-	}
-	require.Positive(t, candidateRank{busy: true}.wait(), "another one asks for votes")
 }
 
 // Proves that a hand-over loses no append that was accepted, and that none is stored twice.
@@ -437,4 +418,14 @@ func quick(_ string, o *Options) {
 	x := defaultTimes
 	x.prefer, x.snapshot = 20*time.Millisecond, 50*time.Millisecond
 	o.times = &x
+}
+
+// mayVote reports whether this node is a voter.
+func (n *Node) mayVote() bool {
+	for _, s := range n.members.Servers() {
+		if string(s.ID) == n.net.Self() {
+			return s.Suffrage == raft.Voter
+		}
+	}
+	return false
 }

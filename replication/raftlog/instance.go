@@ -14,6 +14,7 @@ import (
 	"rmq/internal/run"
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/gate"
+	"rmq/replication/raftlog/internal/meter"
 	"rmq/replication/raftlog/internal/storage"
 	"rmq/replication/raftlog/internal/transport"
 )
@@ -130,7 +131,7 @@ type timedLog struct {
 	took  *replication.HopTimer
 	// since is the time at which the running StoreLogs began, in nanoseconds since 1970; 0: none runs.
 	since *atomic.Int64
-	disk  *diskMeter
+	disk  *meter.Disk
 }
 
 func (n *Node) timedLog() timedLog {
@@ -139,7 +140,7 @@ func (n *Node) timedLog() timedLog {
 		votes:    n.votes,
 		took:     &n.hops.Append,
 		since:    &n.storing,
-		disk:     &n.disk,
+		disk:     n.disk,
 	}
 }
 
@@ -158,7 +159,7 @@ func (l timedLog) StoreLogs(logs []*raft.Log) error {
 	err := l.LogStore.StoreLogs(logs)
 	l.took.Add(time.Since(began))
 	if err == nil && len(logs) > 0 {
-		l.disk.offer(loggedWrite{logs[len(logs)-1].Index, began})
+		l.disk.Offer(logs[len(logs)-1].Index, began)
 	}
 	return err
 }
@@ -325,7 +326,7 @@ func (n *Node) roles(ctx context.Context) error {
 
 		in := n.instance.Load()
 		t := n.prop.current()
-		leads := in != nil && in.raft.State() == raft.Leader && n.hangs.Load() == nil
+		leads := in != nil && in.raft.State() == raft.Leader && n.state.Load().Stalled == nil
 		if t != nil {
 			ended := !leads || t.in != in || t.term != in.raft.CurrentTerm()
 			if ended {
@@ -464,7 +465,7 @@ func (n *Node) fatal(err error) {
 }
 
 // current returns the present leadership, nil if there is none.
-func (p *proposer) current() *leadership {
+func (p *proposer) current() *tenure {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.leadership

@@ -56,7 +56,7 @@ func (n *Node) handle(ctx context.Context, from transport.Hello, k transport.Kin
 		return repair.ReadFrame(n.logs, q)
 	case transport.KindPing:
 		if string(body) == transport.DiskPing {
-			return struct{}{}, n.syncForProbe(ctx)
+			return struct{}{}, n.disk.Sync(ctx)
 		}
 		return n.vitals(), nil
 	case transport.KindHash:
@@ -124,7 +124,7 @@ func (n *Node) letIn(j identity.Join) error {
 }
 
 // change makes one change of the membership.
-func (n *Node) change(t *leadership, f func(*raft.Raft) raft.Future) error {
+func (n *Node) change(t *tenure, f func(*raft.Raft) raft.Future) error {
 	err := t.in.do(f)
 	if errors.Is(err, raft.ErrEnqueueTimeout) {
 		return fmt.Errorf("another change of the membership has not been committed for %v: check the other nodes",
@@ -209,7 +209,7 @@ func (n *Node) RemovePeer(_ context.Context, id string) error {
 }
 
 // member finds a member by its id, with or without incarnation.
-func (t *leadership) member(id string) (raft.Server, error) {
+func (t *tenure) member(id string) (raft.Server, error) {
 	servers := t.in.servers()
 	for _, s := range servers {
 		if string(s.ID) == id || serverid.Name(string(s.ID)) == id {
@@ -231,7 +231,7 @@ func (n *Node) lag(s raft.Server) (int64, bool) {
 
 // reinstate gives a vote to each new incarnation that has caught up and replaces a voter. A member that an operator
 // has added without a vote stays so.
-func (n *Node) reinstate(t *leadership) {
+func (n *Node) reinstate(t *tenure) {
 	for _, s := range t.in.servers() {
 		id := string(s.ID)
 		if s.Suffrage == raft.Voter || serverid.Incarnation(id) < 2 {

@@ -23,6 +23,8 @@ import (
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/gate"
 	"rmq/replication/raftlog/internal/identity"
+	"rmq/replication/raftlog/internal/leadership"
+	"rmq/replication/raftlog/internal/meter"
 	"rmq/replication/raftlog/internal/repair"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
@@ -206,7 +208,7 @@ func validName(id string) bool {
 // use; Close ends what was started.
 //
 // Its goroutines: propose and reap (proposer), roles (follows raft's state and reports it), observe (wakes it),
-// admit (until the node is a member), watchdog, meter (times writes), referee (commits and elections), snapshots, duties
+// admit (until the node is a member), decide (leadership), watch store, meter (times writes), snapshots, duties
 // (of a leader), pace (timeouts), lookout (for members that are away), origin (until it has one), short ones for single
 // calls, and those of network, LogStore and the library.
 type Node struct {
@@ -228,9 +230,11 @@ type Node struct {
 	replicas repair.Replicas
 	auditor  *repair.Auditor
 
-	disk         diskMeter
-	probed       chan struct{} // capacity 1: a sync for a peer is under way
-	fitness      fitness
+	events chan event                        // for decide
+	state  atomic.Pointer[leadership.State]  // only decide writes it
+	faults atomic.Pointer[leadership.Faults] // see watchStore
+
+	disk         *meter.Disk
 	gaps         gaps
 	majorityTrip atomic.Int64 // see [transport.Vitals.Trip]
 
@@ -248,12 +252,10 @@ type Node struct {
 	told    bool               // status is set
 	news    chan struct{}      // closed and replaced at every look at the status
 	closing bool
-	struck  map[string]time.Time // when the process of a leader was last seen to be gone
 
-	hangs     atomic.Pointer[error] // why the log makes no progress, nil while it does
-	changing  sync.Mutex            // one change of the membership at a time
-	committed atomic.Int64          // end of the last committed frame
-	storing   atomic.Int64          // see timedLog
+	changing  sync.Mutex   // one change of the membership at a time
+	committed atomic.Int64 // end of the last committed frame
+	storing   atomic.Int64 // see timedLog
 
 	checking sync.Mutex // held by CheckFiles, so that the files are not closed meanwhile
 
@@ -288,11 +290,12 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 		o:       o,
 		group:   run.New(context.Background(), "raftlog"),
 		changed: make(chan struct{}, 1),
-		disk:    diskMeter{writes: make(chan loggedWrite)},
-		probed:  make(chan struct{}, 1),
+		events:  make(chan event),
+		disk:    meter.NewDisk(o.Engine.FS, o.ownDir(), o.Engine.Flush == engine.SyncFlush),
 		news:    make(chan struct{}),
-		struck:  map[string]time.Time{},
 	}
+	n.state.Store(&leadership.State{})
+	n.faults.Store(&leadership.Faults{})
 	n.metaID.Store(rand.Uint64()) // so that ids of two runs do not meet
 	if err := n.identify(); err != nil {
 		return nil, err
@@ -325,9 +328,9 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 	n.group.Go("reap", n.prop.reap)
 	n.group.Go("roles", n.roles)
 	n.group.Go("admit", n.admission.Run)
-	n.group.Go("watchdog", n.watchdog)
-	n.group.Go("meter", n.meter)
-	n.group.Go("referee", n.referee)
+	n.group.Go("decide", n.decide)
+	n.group.Go("watch store", n.watchStore)
+	n.background("meter", func(ctx context.Context) { n.disk.Run(ctx, n.logs.WaitDurable) })
 	n.group.Go("snapshots", n.snapshots)
 	n.group.Go("duties", n.duties)
 	n.group.Go("pace", n.pace)
@@ -493,10 +496,10 @@ func (n *Node) Status() replication.Status {
 	st.Epoch = int64(in.raft.CurrentTerm())
 	_, leader := in.raft.LeaderWithID()
 	st.Leader = string(leader)
-	hangs := n.hangs.Load()
+	hangs := n.state.Load().Stalled
 	if hangs != nil && (st.Leader == "" || st.Leader == st.ID) {
 		st.Leader = ""
-		st.Why = (*hangs).Error()
+		st.Why = hangs.Error()
 		return st
 	}
 

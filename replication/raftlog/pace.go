@@ -3,72 +3,29 @@ package raftlog
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"rmq/internal/run"
+	"rmq/replication/raftlog/internal/meter"
 	"rmq/replication/raftlog/internal/transport"
 )
-
-// The timeouts of the library follow the round trips between the nodes. A heartbeat and its answer take one round
-// trip, plus the library's pause between two heartbeats. A leader whose lease is shorter does not lead for long, and
-// over slower links no node leads at all. While the links are fast the timeouts are as configured.
-//
-// They change in steps, and each step doubles them. The lease is fixed for the life of an instance, so a step replaces
-// the instance. Two round trips count: the one that a node needs to reach a majority, and the one to its leader. So
-// one slow node has longer timeouts and does not slow the others down.
-const (
-	maxPace   = 3   // the most doublings of the timeouts
-	paceTrips = 5   // round trips that fit into the heartbeat timeout
-	paceCalm  = 120 // measurements in a row that must allow a step down
-)
-
-// paceFor returns the number of times that beat must be doubled to cover trip with its margin.
-func paceFor(trip, beat time.Duration) int {
-	step := 0
-	for step < maxPace && paceTrips*trip > beat<<step {
-		step++
-	}
-	return step
-}
 
 // heartbeat is the heartbeat timeout at present: as configured, or doubled for slow links.
 func (n *Node) heartbeat() time.Duration {
 	return n.o.HeartbeatTimeout << n.paced.Load()
 }
 
-// pace keeps measuring the round trips to all peers, and changes the timeouts when those require it. Longer
-// ones are taken at once, shorter ones after the links have been fast for a while.
+// pace keeps measuring the round trips to all peers, and changes the timeouts when those require it.
 func (n *Node) pace(ctx context.Context) error {
-	calm := 0
+	var pace meter.Pace
 	for range run.Ticks(ctx, n.o.times.measure) {
 		toMajority, toLeader := n.roundTrips()
 		n.majorityTrip.Store(int64(toMajority))
-		if best := time.Duration(n.fitness.bestTrip.Load()); toMajority > 0 && (best == 0 || toMajority < best) {
-			n.fitness.bestTrip.Store(int64(toMajority))
+		if step := pace.Step(max(toMajority, toLeader), n.o.HeartbeatTimeout); step != int(n.paced.Load()) {
+			n.repace(ctx, step)
 		}
-		trip := max(toMajority, toLeader)
-		need := paceFor(trip, n.o.HeartbeatTimeout)
-		// A step down needs twice the margin, so that a round trip near a threshold does not change the step back
-		// and forth.
-		relaxed := paceFor(2*trip, n.o.HeartbeatTimeout)
-		now := int(n.paced.Load())
-		switch {
-		case need > now:
-			calm = 0
-			n.repace(ctx, need)
-		case relaxed < now:
-			calm++
-			if calm >= paceCalm {
-				calm = 0
-				n.repace(ctx, relaxed)
-			}
-		default:
-			calm = 0
-		}
-
 		for _, p := range n.net.Known() {
 			p.Measure()
 		}
@@ -76,40 +33,27 @@ func (n *Node) pace(ctx context.Context) error {
 	return nil
 }
 
-// roundTrips returns those that the timeouts of this node have to cover: to the quickest voters that make a majority
-// with it, and to the leader. 0 if they have not been measured.
+// roundTrips returns those that the timeouts of this node have to cover, or 0 if they have not been measured. So one slow
+// node has longer timeouts, and does not slow the others down.
 func (n *Node) roundTrips() (toMajority, toLeader time.Duration) {
-	servers := n.members.Servers()
 	leader := raft.ServerID(n.Status().Leader)
-
-	voters := 0
-	var taken []time.Duration
-	for _, s := range servers {
+	var toVoters []time.Duration
+	for _, s := range n.members.Servers() {
+		var trip time.Duration
+		if string(s.ID) != n.net.Self() {
+			trip = n.net.Peer(s.ID, s.Address).Trip()
+		}
 		if s.Suffrage == raft.Voter {
-			voters++
-		}
-		if string(s.ID) == n.net.Self() {
-			continue
-		}
-		trip := n.net.Peer(s.ID, s.Address).Trip()
-		if trip > 0 && s.Suffrage == raft.Voter {
-			taken = append(taken, trip)
+			toVoters = append(toVoters, trip)
 		}
 		if s.ID == leader {
 			toLeader = trip
 		}
 	}
-
-	if len(taken) > 0 {
-		slices.Sort(taken)
-		// This node is one of the majority, so it needs voters/2 others.
-		others := min(max(voters/2, 1), len(taken))
-		toMajority = taken[others-1]
-	}
-	return toMajority, toLeader
+	return meter.MajorityTrip(toVoters), toLeader
 }
 
-// repace replaces the instance by one with other timeouts. A leader hands over first.
+// repace replaces the instance by one with other timeouts, because its lease is fixed. A leader hands over first.
 func (n *Node) repace(ctx context.Context, step int) {
 	old := n.heartbeat()
 	if n.prop.current() != nil {

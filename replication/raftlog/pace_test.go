@@ -191,15 +191,3 @@ func TestSlowMember(t *testing.T) {
 	}
 	c.same()
 }
-
-// Proves which step a round trip asks for.
-func TestPaceFor(t *testing.T) {
-	beat := 300 * time.Millisecond
-	for trip, want := range map[time.Duration]int{
-		0: 0, 40 * time.Millisecond: 0, 60 * time.Millisecond: 0, 61 * time.Millisecond: 1, 120 * time.Millisecond: 1, 240 * time.Millisecond: 2,
-		400 * time.Millisecond: 3, time.Minute: 3,
-	} {
-		require.Equal(t, want, paceFor(trip, beat), trip)
-	}
-	require.Equal(t, 1, paceFor(300*time.Millisecond, time.Second))
-}

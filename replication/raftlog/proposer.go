@@ -47,7 +47,7 @@ type proposer struct {
 	lastCommit atomic.Int64 // its duration in ns
 
 	mu          sync.Mutex
-	leadership  *leadership // nil: this node does not lead
+	leadership  *tenure // nil: this node does not lead
 	batches     []*storage.Batch
 	queued      int64         // bytes in batches
 	inFlight    int           // appends that were proposed and not answered yet
@@ -58,21 +58,19 @@ type proposer struct {
 	idle      chan struct{} // capacity 1: something was reaped
 }
 
-// leadership is one period in which this node leads.
-type leadership struct {
+// tenure is one period in which this node leads.
+type tenure struct {
 	term uint64
 	in   *instance
 	ctx  context.Context // canceled when the period ends
 	end  context.CancelFunc
 	shut bool // a transfer is under way: no appends are taken
-
-	slowSince time.Time // of duties, see outpaced
 }
 
 type proposal struct {
 	batch      *storage.Batch
 	future     raft.ApplyFuture
-	leadership *leadership
+	leadership *tenure
 	began      time.Time
 }
 
@@ -88,7 +86,7 @@ func newProposer(n *Node, window int64) *proposer {
 
 // lead starts a period of leadership.
 func (p *proposer) lead(ctx context.Context, in *instance, term uint64) {
-	t := &leadership{term: term, in: in}
+	t := &tenure{term: term, in: in}
 	t.ctx, t.end = context.WithCancel(ctx)
 	p.mu.Lock()
 	p.leadership = t
@@ -180,7 +178,7 @@ func (p *proposer) submit(ctx context.Context, as []*engine.Append) (n int, err 
 
 // take adds appends to batches while the window has room. need is the position that must become visible before the
 // next one fits. t is nil if this node takes no appends.
-func (p *proposer) take(as []*engine.Append) (n int, t *leadership, need int64, err error) {
+func (p *proposer) take(as []*engine.Append) (n int, t *tenure, need int64, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.leadership == nil || p.leadership.shut {
@@ -236,7 +234,7 @@ func (p *proposer) add(a *engine.Append) error {
 }
 
 // waitWindow waits until readers see need, the leadership ends, or ctx does.
-func (p *proposer) waitWindow(ctx context.Context, t *leadership, need int64) error {
+func (p *proposer) waitWindow(ctx context.Context, t *tenure, need int64) error {
 	wait, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stop := context.AfterFunc(t.ctx, cancel)
@@ -299,7 +297,7 @@ func (p *proposer) propose(ctx context.Context) error {
 
 // next takes the batch that is to be proposed now, if there is one. held is set if one waits for more appends, which
 // an overdue one does not.
-func (p *proposer) next(overdue bool) (_ *storage.Batch, _ *leadership, held bool) {
+func (p *proposer) next(overdue bool) (_ *storage.Batch, _ *tenure, held bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.leadership == nil || len(p.batches) == 0 {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"io"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -97,42 +96,13 @@ const (
 	// DiskPing is the body of a ping whose response waits for a sync. Older releases respond at once.
 	DiskPing = "disk"
 
-	diskProbePause   = time.Second
 	diskProbeTimeout = time.Minute
 )
 
-// diskProbe is the time of a sync at one peer.
-type diskProbe struct {
-	mu           sync.Mutex
-	began, ended time.Time // of the newest probe; it is running if it has not ended since
-	took         time.Duration
-}
-
-// SyncTime returns the time of the last probe, or of the running one if that is longer. It starts one if it is due.
-func (p *Peer) SyncTime(now time.Time) time.Duration {
-	d := &p.disk
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	switch {
-	case d.began.After(d.ended):
-		return max(d.took, now.Sub(d.began))
-	case now.Sub(d.ended) < diskProbePause:
-		return d.took
-	case now.Sub(d.ended) > 2*diskProbePause:
-		d.took = 0 // of an earlier stall
-	}
-
-	d.began = now
-	p.net.group.TryGo("disk probe", func(context.Context) error {
-		var pong []byte
-		_ = p.AskWithin(diskProbeTimeout, KindPing, []byte(DiskPing), &pong) // only the time counts
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.ended = time.Now()
-		d.took = d.ended.Sub(d.began)
-		return nil
-	})
-	return d.took
+// ProbeDisk returns when the peer has synced its disk, or cannot.
+func (p *Peer) ProbeDisk() {
+	var pong []byte
+	_ = p.AskWithin(diskProbeTimeout, KindPing, []byte(DiskPing), &pong) // only the time counts
 }
 
 // probeBytes exceed the MTU of any link.

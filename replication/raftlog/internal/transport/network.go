@@ -100,8 +100,7 @@ type Network struct {
 	guests replication.Guests
 	sink   atomic.Pointer[Transport] // of the running instance of raft; nil if none runs
 	Muted  atomic.Bool               // for good
-	Hangs  atomic.Bool               // while the disk does
-	Yields atomic.Bool               // until the library has stepped down
+	Silent atomic.Bool               // while the others must elect a leader without a hand-over
 	// Abstains is set while this node requests no pre-votes. A hand-over needs none.
 	Abstains atomic.Bool
 	// Patience is the timeout of a call on the control lane where links are slow; 0: no more than elsewhere.
@@ -283,5 +282,5 @@ func (n *Network) Known() []*Peer {
 
 // silent reports whether this node must neither lead nor become a candidate.
 func (n *Network) silent() bool {
-	return n.Muted.Load() || n.Hangs.Load() || n.Yields.Load()
+	return n.Muted.Load() || n.Silent.Load()
 }

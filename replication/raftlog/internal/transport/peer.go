@@ -39,7 +39,6 @@ type Peer struct {
 	vitals  Vitals // from its last response to a ping
 
 	measuring atomic.Bool
-	disk      diskProbe
 
 	Heard    atomic.Int64 // when it last answered, in nanoseconds since 1970
 	Written  atomic.Int64 // end of its log, from its newest answer

@@ -2,10 +2,14 @@ package raftlog
 
 import (
 	"context"
+	"errors"
 	"net"
+	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -15,6 +19,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
+	"rmq/replication/raftlog/internal/leadership"
 	"rmq/replication/raftlog/internal/transport"
 )
 
@@ -72,10 +77,12 @@ func TestLeaderThatCannotCommit(t *testing.T) {
 	narrow.Store(true)
 	c.sendUntil(func() bool { return c.leader() != old })
 	part, why, cut := old.Impairment()
-	require.Equal(t, partLink, part)
+	require.Equal(t, leadership.PartLink, part)
 	require.Contains(t, why, "MTU")
 	require.True(t, cut)
-	require.False(t, old.linksCarry(t.Context()))
+	for _, p := range old.others() {
+		require.Error(t, old.peer(p).Probe(t.Context()))
+	}
 	c.caughtUp()
 	c.requireUnfit(old)
 
@@ -119,17 +126,18 @@ func TestDeadDataConnections(t *testing.T) {
 func (c *cluster) requireUnfit(n *Node) {
 	c.tb.Helper()
 	lead := c.leader()
-	others, _ := lead.otherVoters()
-	for _, v := range others {
-		if string(v.ID) == n.net.Self() {
-			require.False(c.tb, lead.fitToLead(v.Server))
-			return
-		}
-	}
-	require.Fail(c.tb, "not connected", n.o.SelfID)
+	_, reports := lead.poll(leadership.Poll{Peers: lead.others(), Within: patience})
+	unfit := func(r leadership.Report) bool { return r.ID == n.net.Self() && r.Unfit }
+	require.True(c.tb, slices.ContainsFunc(reports, unfit), "%+v", reports)
 }
 
-// Proves that a preferred leader with a slow disk hands over, names the disk, and leads again once that is fast.
+// others returns the other members as the state machine observes them.
+func (n *Node) others() []leadership.Peer {
+	return n.observe(n.instance.Load(), time.Now()).Peers
+}
+
+// Proves that a preferred leader with a slow disk hands over, names the disk, and leads again once that is fast,
+// though no more messages arrive.
 func TestSlowLeader(t *testing.T) {
 	t.Parallel()
 	c := startPreferring(t, func(string, *Options) {})
@@ -137,44 +145,16 @@ func TestSlowLeader(t *testing.T) {
 	c.fault["n0"].Add(vfstest.Rule{Op: vfs.OpSync, Delay: 300 * time.Millisecond})
 	c.sendUntil(func() bool {
 		part, _, _ := old.Impairment()
-		return part == partDisk && c.leader() != old
+		return part == leadership.PartDisk && c.leader() != old
 	})
 	c.caughtUp()
 	c.requireUnfit(old)
 
 	c.fault["n0"].Clear()
-	c.sendUntil(func() bool { return c.leader() == old })
+	require.Eventually(t, func() bool { return c.leader() == old }, patience, time.Millisecond)
+	part, _, _ := old.Impairment()
+	require.Empty(t, part)
 	c.same()
-}
-
-// Proves that only a large difference counts, and none to a member that has sent no measurement.
-func TestSlowerPart(t *testing.T) {
-	const ms = time.Millisecond
-	for _, c := range []struct {
-		a, b transport.Vitals
-		want string
-	}{
-		{transport.Vitals{Write: 20 * ms}, transport.Vitals{Write: ms / 10}, ""},
-		{transport.Vitals{Write: 900 * ms}, transport.Vitals{Write: 300 * ms}, ""},
-		{transport.Vitals{Write: 50 * ms}, transport.Vitals{Write: ms}, partDisk},
-		{transport.Vitals{Trip: 60 * ms}, transport.Vitals{Trip: ms}, ""},
-		{transport.Vitals{Trip: 200 * ms}, transport.Vitals{Trip: ms}, partLink},
-		{transport.Vitals{Write: time.Second, Trip: time.Second}, transport.Vitals{}, ""},
-	} {
-		require.Equal(t, c.want, slowerPart(&c.a, &c.b), "%+v", c)
-	}
-}
-
-// Proves that two slow writes leave the median alone, and that a third does not.
-func TestDiskMeter(t *testing.T) {
-	var m diskMeter
-	require.Zero(t, m.median())
-	for _, took := range []time.Duration{1, 2, 3, 900, 800} {
-		m.add(took)
-	}
-	require.EqualValues(t, 3, m.median())
-	m.add(700)
-	require.EqualValues(t, 700, m.median())
 }
 
 // Hazard H15: proves that a node sends no heartbeat of a term that it does not lead in.
@@ -182,10 +162,10 @@ func TestNoHeartbeatOfDeposedLeader(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, engine.AsyncFlush, 3, calmly)
 	old := c.leader()
-	others, _ := old.otherVoters()
+	to := old.others()[0]
 	q := &raft.AppendEntriesRequest{Term: uint64(old.Status().Epoch)}
 	beat := func() error {
-		return old.instance.Load().t.AppendEntries(others[0].ID, others[0].Address, q, &raft.AppendEntriesResponse{})
+		return old.instance.Load().t.AppendEntries(raft.ServerID(to.ID), raft.ServerAddress(to.Addr), q, &raft.AppendEntriesResponse{})
 	}
 	require.NoError(t, beat())
 	require.NoError(t, old.Handover(t.Context()))
@@ -236,4 +216,107 @@ func TestResponseDoesNotWaitForLaterSync(t *testing.T) {
 	c.stall(id)
 	first.Open()
 	require.Eventually(t, acked.Load, patience/2, time.Millisecond)
+}
+
+// Proves that a leader serves again if it gives up the lead only after its log has resumed, and no election follows.
+func TestLeadsAgainAfterShortStall(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, engine.SyncFlush, 3, calmly)
+	c.send("t", 0, "before")
+	c.leader().prop.stop()
+	c.send("t", 0, "after")
+	c.same()
+}
+
+// Proves that a leader whose write finds the disk full is replaced, and can be stopped.
+func TestLeaderWithFullDiskStops(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, engine.SyncFlush, 3, nil)
+	c.send("t", 0, "before")
+	full := c.leader()
+	c.fault[full.o.SelfID].Add(vfstest.Rule{Op: vfs.OpWrite, Match: "*/prepared/*", Err: syscall.ENOSPC})
+	full.instance.Load().raft.Barrier(0)
+	require.Eventually(t, func() bool { return full.state.Load().Stalled != nil }, patience, time.Millisecond)
+	c.send("t", 0, "meanwhile")
+	require.ErrorIs(t, full.Close(), syscall.ENOSPC)
+
+	c.mu.Lock()
+	delete(c.nodes, full.o.SelfID)
+	c.mu.Unlock()
+	c.fault[full.o.SelfID].Clear()
+	c.start(full.o.SelfID)
+	c.send("t", 0, "after")
+	c.same()
+}
+
+// Proves that a leader which stops passes over a follower with a slow disk, though that has the whole log.
+func TestStopAvoidsSlowFollower(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, engine.SyncFlush, 3, func(id string, o *Options) {
+		quick(id, o)
+		calmly(id, o)
+	})
+	lead, fs := c.leader(), c.followers()
+	c.fault[fs[0].o.SelfID].Add(vfstest.Rule{Op: vfs.OpSync, Delay: 150 * time.Millisecond})
+	c.sendUntil(func() bool { return lead.others()[0].Unfit })
+	c.caughtUp()
+	c.stop(lead.o.SelfID)
+	require.Same(t, fs[1], c.leader())
+}
+
+// TestNearlyFullDisks proves that a group whose disks are all above the warning level refuses producers and nothing
+// else: offsets are committed, and when the leader dies another one leads.
+func TestNearlyFullDisks(t *testing.T) {
+	c := startCluster(t, engine.AsyncFlush, 3, func(id string, o *Options) {
+		quick(id, o)
+		o.Engine.Retention.Interval = 10 * time.Millisecond
+		o.Engine.Retention.ForceDisabled = true
+	})
+	for _, id := range c.ids {
+		ballast, err := c.disks[id].OpenFile("/ballast", os.O_RDWR|os.O_CREATE, 0o644)
+		require.NoError(t, err)
+		require.NoError(t, ballast.Allocate(0, 64<<20)) // a twentieth of it is room enough for all that follows
+		require.NoError(t, ballast.Close())
+		u, err := c.disks[id].Usage("/")
+		require.NoError(t, err)
+		c.disks[id].SetCapacity((u.Total - u.Free) * 100 / 95)
+	}
+	for _, id := range c.ids {
+		require.Eventually(t, func() bool { return c.node(id).Refusal() != nil }, patience, time.Millisecond)
+	}
+	save := func(text string) {
+		t.Helper()
+		require.Eventually(t, func() bool { return c.leader().SaveMeta(t.Context(), "offsets", []byte(text)) == nil }, patience, time.Millisecond)
+	}
+	save("1")
+	require.Eventually(t, func() bool {
+		_, err := c.leader().Append(t.Context(), record("t", 0, nil))
+		return errors.As(err, new(*engine.DiskLevelError))
+	}, patience, time.Millisecond)
+	lead := c.leader()
+	c.kill(lead.o.SelfID, false, 0)
+	save("2")
+	for _, id := range c.ids {
+		c.disks[id].SetCapacity(1 << 40)
+	}
+	c.start(lead.o.SelfID)
+	c.send("t", 0, "second")
+	c.same()
+}
+
+// Proves that decisions take effect while the locks are taken that others hold over I/O, and that a closed node ignores events.
+func TestDecidesWhileLocked(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, engine.AsyncFlush, 1, calmly)
+	n := c.leader()
+	n.raftMu.Lock()
+	n.mu.Lock()
+	n.DeclineLead(true)
+	unfit := n.vitals().Unfit
+	n.mu.Unlock()
+	n.raftMu.Unlock()
+	require.True(t, unfit)
+
+	c.stop(n.o.SelfID)
+	n.DeclineLead(false)
 }

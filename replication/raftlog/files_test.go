@@ -216,3 +216,22 @@ func TestFilesGone(t *testing.T) {
 	require.Equal(t, high+1, c.send("t", 0, "after").QueueOffset)
 	c.same()
 }
+
+// Proves that a member whose vote file fails stops with that error, and survives a later term.
+func TestVoteFileFails(t *testing.T) {
+	t.Parallel()
+	stopped := make(chan error, 1)
+	c := startCluster(t, engine.SyncFlush, 3, func(id string, o *Options) {
+		calmly(id, o)
+		o.Fatal = func(err error) { stopped <- err }
+	})
+	sick := c.node("n2")
+	c.fault["n2"].Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/vote", Err: syscall.EIO})
+	for _, id := range []string{"n1", "n0"} {
+		require.NoError(t, c.leader().Transfer(t.Context(), id))
+		c.send("t", 0, id)
+		require.Eventually(t, func() bool { return sick.Status().Epoch == c.leader().Status().Epoch }, patience, time.Millisecond)
+	}
+	require.ErrorIs(t, <-stopped, syscall.EIO)
+	c.stop("n2") // first, so that no hand-over waits for it
+}

@@ -89,7 +89,7 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 		err = n.self.CheckLog(n.logs)
 	}
 	if err == nil {
-		n.votes, err = storage.RecoverVotes(n.logs)
+		n.votes, err = storage.RecoverVotes(n.logs, n.voteFailed)
 	}
 	if err != nil {
 		return errors.Join(err, n.logs.Close())
@@ -110,6 +110,17 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 		n.screen.SearchOrigin(n.logs, n.snaps, b != nil)
 	}
 	return nil
+}
+
+// voteFailed stops a node that can store no further term or vote.
+func (n *Node) voteFailed(err error) {
+	if n.group == nil {
+		return // a seed returns the error
+	}
+	n.group.TryGo("vote failed", func(context.Context) error {
+		n.fatal(err)
+		return nil
+	})
 }
 
 func (n *Node) closeStores() error {

@@ -41,7 +41,8 @@ import (
 //
 // The checksum is CRC-32C of the rest of the slot.
 type StableStore struct {
-	gates *gate.Set // set before other goroutines use the store
+	gates     *gate.Set   // set before other goroutines use the store
+	onFailure func(error) // likewise; nil: none
 
 	steady sync.RWMutex // held for reading while the term must not change, see [StableStore.Within]
 
@@ -138,8 +139,7 @@ func (s *StableStore) check() (repaired []string, err error) {
 	}
 	if err := s.replace(); err != nil {
 		// Later votes might go to a file without a name.
-		s.failed = fmt.Errorf("vote could not be saved, open the node again: %w", err)
-		return nil, s.failed
+		return nil, s.fail(err)
 	}
 	return []string{s.name}, nil
 }
@@ -239,14 +239,22 @@ func (s *StableStore) write(rec voteRecord) error {
 	}
 	s.took.Store(int64(time.Since(began)))
 	if err != nil {
-		s.failed = fmt.Errorf("vote could not be saved, open the node again: %w", err)
-		return s.failed
+		return s.fail(err)
 	}
 
 	s.rec = rec
 	s.known.Store(rec.term)
 	s.ahead.Store(false)
 	return nil
+}
+
+// fail ends all writing, and returns the reason. Called with mu held.
+func (s *StableStore) fail(err error) error {
+	s.failed = fmt.Errorf("vote could not be saved, open the node again: %w", err)
+	if s.onFailure != nil {
+		s.onFailure(s.failed)
+	}
+	return s.failed
 }
 
 // Settle returns when the term is on disk.
@@ -342,9 +350,7 @@ func (s *StableStore) SetUint64(key []byte, val uint64) error {
 		}
 		return nil
 	case KeyCurrentTerm:
-		if s.failed != nil {
-			return s.failed
-		}
+		// The library panics at an error here. After a failed write Settle returns it, so nothing is promised in this term.
 		s.rec.term = val
 		s.known.Store(val)
 		s.ahead.Store(true)
@@ -376,8 +382,8 @@ func (s *StableStore) Close() error {
 }
 
 // RecoverVotes opens the vote file beside log. It reports a vote that may be lost as the log reports lost entries: the
-// node must not vote again under its identity.
-func RecoverVotes(log *LogStore) (*StableStore, error) {
+// node must not vote again under its identity. onFailure is called once if the file fails later, and must not block.
+func RecoverVotes(log *LogStore, onFailure func(error)) (*StableStore, error) {
 	fsys := log.o.Engine.FS
 	name := path.Join(log.dir, voteName)
 	rec, err := loadVote(fsys, name)
@@ -409,6 +415,7 @@ func RecoverVotes(log *LogStore) (*StableStore, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.onFailure = onFailure
 	s.gates = log.o.Gates
 	return s, nil
 }

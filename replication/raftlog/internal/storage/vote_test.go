@@ -139,7 +139,9 @@ func TestStableFails(t *testing.T) {
 	require.NoError(t, s.SetUint64([]byte(KeyCurrentTerm), 1))
 	fsys.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*vote", Nth: 1, Err: syscall.EIO})
 	require.ErrorIs(t, vote(s, 2, "a"), syscall.EIO)
-	require.ErrorIs(t, s.SetUint64([]byte(KeyCurrentTerm), 3), syscall.EIO)
+	require.NoError(t, s.SetUint64([]byte(KeyCurrentTerm), 3), "the library would panic")
+	require.ErrorIs(t, s.Settle(), syscall.EIO)
+	require.ErrorIs(t, vote(s, 3, "a"), syscall.EIO)
 	require.NoError(t, s.Close())
 
 	f, err := fsys.OpenFile(path.Join("/r", voteName), 2, 0)

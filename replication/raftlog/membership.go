@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"rmq/internal/run"
 	"rmq/replication/raftlog/internal/identity"
 	"rmq/replication/raftlog/internal/repair"
 	"rmq/replication/raftlog/internal/serverid"
@@ -249,4 +251,40 @@ func (n *Node) reinstate(t *tenure) {
 			}
 		}
 	}
+}
+
+// followMoves puts the new addresses of members into the log while this node leads.
+func (n *Node) followMoves(ctx context.Context) error {
+	for range run.Ticks(ctx, n.o.times.prefer) {
+		t := n.prop.current()
+		if t == nil {
+			continue
+		}
+		for _, s := range t.in.servers() {
+			// The wait outlasts the lease: if this node still leads then, it has a majority without the old address.
+			moved := n.net.NewAddress(t.ctx, serverid.Name(string(s.ID)), 3*n.heartbeat())
+			if err := n.readdress(t, s, moved); err != nil && t.ctx.Err() == nil {
+				n.o.Logger.Warn("cannot record the new address of a raft member", "id", s.ID, "error", err)
+			}
+		}
+	}
+	return nil
+}
+
+// readdress records the address moved for s. With "" it only completes a swap, see [identity.Readdress].
+func (n *Node) readdress(t *tenure, s raft.Server, moved string) error {
+	n.changing.Lock()
+	defer n.changing.Unlock()
+	servers := t.in.servers()
+	addr := identity.Readdress(servers, s, moved)
+	if addr == s.Address || !slices.Contains(servers, s) {
+		return nil
+	}
+	err := n.change(t, func(r *raft.Raft) raft.Future {
+		return r.AddNonvoter(s.ID, addr, 0, identity.ChangeTimeout) // a voter keeps its vote
+	})
+	if err == nil && moved != "" {
+		n.o.Logger.Info("raft member has moved", "group", n.o.Group, "id", s.ID, "from", s.Address, "to", moved)
+	}
+	return err
 }

@@ -209,7 +209,8 @@ func validName(id string) bool {
 //
 // Its goroutines: propose and reap (proposer), roles (follows raft's state and reports it), observe (wakes it),
 // admit (until the node is a member), decide (leadership), watch store, meter (times writes), snapshots, duties
-// (of a leader), pace (timeouts), lookout (for members that are away), origin (until it has one), short ones for single
+// (of a leader), pace (timeouts), lookout (for members that are away), origin (until it has one),
+// addresses (of members that move), short ones for single
 // calls, and those of network, LogStore and the library.
 type Node struct {
 	*engine.Store
@@ -335,6 +336,7 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 	n.group.Go("duties", n.duties)
 	n.group.Go("pace", n.pace)
 	n.group.Go("lookout", n.lookout)
+	n.group.Go("addresses", n.followMoves)
 	n.group.Go("origin", n.seekOrigin)
 	return n, nil
 }
@@ -363,6 +365,8 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 		Dial:         n.o.Dial,
 		Logger:       n.o.Logger,
 		Keys:         n.o.Keys,
+		Peers:        n.o.Peers,
+		Listed:       func(name string) (string, uint64) { return identity.Listed(n.openLog(), name) },
 		Handle:       n.handle,
 		ReadLog:      n.replicas.ReadLog,
 		Opened:       opened,

@@ -8,5 +8,5 @@
 //	origin lineage screen   the origin of a log; two logs compared; peers with another log
 //	admission amnesia       founding and joining a group; nodes that may have lost entries
 //	survey peerinfo         querying the other nodes; their responses
-//	membership              the members as this node has them
+//	membership readdress    the members as this node has them; their addresses in the log
 package identity

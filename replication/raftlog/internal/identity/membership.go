@@ -91,7 +91,7 @@ func (m *Membership) Others() map[string]string {
 func (m *Membership) notice() {
 	if inLog := addresses(m.Servers()); !maps.Equal(inLog, m.o.Peers) {
 		m.o.Logger.Warn("dLegerPeers differs from the membership that the raft group has agreed on, which rules: "+
-			"bring the file up to date",
+			"bring the file up to date, unless members are moving to its addresses",
 			"file", PeerList(m.o.Peers), "group", PeerList(inLog))
 	}
 }

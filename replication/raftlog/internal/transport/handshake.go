@@ -76,7 +76,8 @@ type Hello struct {
 	SegmentBytes int64  `json:"segmentBytes"`
 	Format       int    `json:"format"`
 
-	Lineage *Lineage `json:"lineage,omitempty"` // nil: a release up to 93a815b8
+	Lineage *Lineage    `json:"lineage,omitempty"` // nil: a release up to 93a815b8
+	Where   whereabouts `json:"where,omitzero"`
 
 	Key *sharedkey.Message `json:"key,omitempty"` // the first; nil: this node has no keys
 }
@@ -95,6 +96,8 @@ type HelloReply struct {
 
 	Lineage  *Lineage `json:"lineage,omitempty"`  // nil: one of the two runs an older release
 	Stranger bool     `json:"stranger,omitempty"` // the reason of Refused is that the logs have different origins
+	// Where is set, also in a rejection, if the node has the name that was called and is no stranger.
+	Where whereabouts `json:"where,omitzero"`
 
 	Key *sharedkey.Message `json:"key,omitempty"` // nil: no key is asked for
 }
@@ -111,6 +114,7 @@ func (n *Network) hello(to raft.ServerID, l lane) Hello {
 		Client:       n.o.Client,
 		SegmentBytes: n.o.SegmentBytes,
 		Format:       n.o.Format,
+		Where:        n.whereabouts(serverid.Name(string(to))),
 	}
 }
 
@@ -129,6 +133,8 @@ func (n *Network) refusal(h *Hello) (why string, early bool) {
 	case h.Format != n.o.Format:
 		return fmt.Sprintf("%s writes log format %d, %s writes %d: run the same release on all nodes of a raft group",
 			who, h.Format, n.o.Name, n.o.Format), false
+	case h.Where.Process == n.process && h.To == n.o.Name:
+		return "", false // this node tests its own address
 	case h.Name == n.o.Name:
 		return fmt.Sprintf("%s has the id of the node that it calls, %s at %s: give each its own dLegerSelfId",
 			who, n.o.Name, n.o.Addr), false
@@ -170,8 +176,8 @@ func (e *RefusedError) Error() string {
 	return "rejected: " + e.Why
 }
 
-// Dial opens a connection to a peer.
-func (n *Network) Dial(
+// dialAt opens a connection to one address. It also returns the response that has rejected it.
+func (n *Network) dialAt(
 	ctx context.Context,
 	id raft.ServerID,
 	addr string,
@@ -202,10 +208,13 @@ func (n *Network) Dial(
 	}
 	if n.o.Screen != nil && (err == nil || reply.Stranger) {
 		err = n.o.Screen.ScreenCallee(c, &h, &reply)
+		if err != nil {
+			reply = HelloReply{}
+		}
 	}
 	if err != nil {
 		n.Drop(c)
-		return nil, HelloReply{}, err
+		return nil, reply, err
 	}
 	return c, reply, nil
 }
@@ -242,7 +251,7 @@ func (n *Network) greet(c net.Conn, h Hello) (reply HelloReply, err error) {
 		errors.Is(err, sharedkey.ErrForged)
 	if disbelieved {
 		why := fmt.Sprintf("%s at %s is not believed: %v: %s", h.To, c.RemoteAddr(), err, sharedkey.Fix)
-		err = &RefusedError{Why: why}
+		return HelloReply{}, &RefusedError{Why: why}
 	}
 	return reply, err
 }
@@ -315,6 +324,13 @@ func (n *Network) welcome(c net.Conn, r *bufio.Reader) (Hello, error) {
 		addressed := h.Group == n.o.Group && h.Name != n.o.Name && serverid.Name(h.To) == n.o.Name
 		if n.o.Screen != nil && (addressed || reply.Refused == "") {
 			n.o.Screen.ScreenCaller(c, &h, &reply)
+		}
+		if !reply.Stranger && (addressed || reply.Refused == "") {
+			reply.Where = n.whereabouts(h.Name)
+			if why, early := n.misplaced(&h); why != "" {
+				reply.Refused = why
+				reply.Early = early
+			}
 		}
 	}
 

@@ -409,3 +409,15 @@ func TestRequestOutlivesTransport(t *testing.T) {
 		}
 	}
 }
+
+// Hazard H16: proves that a vote is not given again to another member that has taken the candidate's address.
+func TestVoteIsNotForAddress(t *testing.T) {
+	log := raftlogtest.NewMemory()
+	voter, _ := end(t, "n0", log, nil)
+	follower(t, voter, log, &raftlogtest.Applied{}, "")
+	for _, from := range []string{"n1#1", "n2#1", "n1#1"} {
+		b, err := voter.handle(t.Context(), KindVote, []byte(`{"Term":2}`), Hello{From: from, Addr: "host:1", To: "n0#1"})
+		require.NoError(t, err)
+		require.Contains(t, string(b), fmt.Sprint(`"Granted":`, from == "n1#1"))
+	}
+}

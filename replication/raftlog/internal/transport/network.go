@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"log/slog"
 	"maps"
@@ -62,6 +63,10 @@ type Options struct {
 	Secure       func(ctx context.Context, conn net.Conn) (net.Conn, error) // wraps accepted connections; nil: none
 	Dial         func(ctx context.Context, id, addr string) (net.Conn, error)
 	Logger       *slog.Logger
+	Peers        map[string]string // dLegerPeers
+	// Listed returns the address of a name in the newest membership, "" if it has none, and the index of that membership.
+	// nil: there is no membership.
+	Listed func(name string) (addr string, index uint64)
 	// ReadLog answers a [BytesQuery]. Neither Log nor any function below is called before Opened is closed.
 	ReadLog func(BytesQuery) ([]byte, error)
 	// Opened is closed when the stores of the node are open; nil: they are.
@@ -94,13 +99,15 @@ type Options struct {
 // Its goroutines: accept, one for each connection that others opened (and one that answers on its data
 // lane), and for each peer one that keeps the control connection.
 type Network struct {
-	o      Options
-	group  *run.Group
-	id     atomic.Pointer[string] // this node's id with its incarnation; "" while it has none
-	guests replication.Guests
-	sink   atomic.Pointer[Transport] // of the running instance of raft; nil if none runs
-	Muted  atomic.Bool               // for good
-	Silent atomic.Bool               // while the others must elect a leader without a hand-over
+	o       Options
+	group   *run.Group
+	id      atomic.Pointer[string] // this node's id with its incarnation; "" while it has none
+	process string                 // see [whereabouts]
+	book    addressBook
+	guests  replication.Guests
+	sink    atomic.Pointer[Transport] // of the running instance of raft; nil if none runs
+	Muted   atomic.Bool               // for good
+	Silent  atomic.Bool               // while the others must elect a leader without a hand-over
 	// Abstains is set while this node requests no pre-votes. A hand-over needs none.
 	Abstains atomic.Bool
 	// Patience is the timeout of a call on the control lane where links are slow; 0: no more than elsewhere.
@@ -123,12 +130,21 @@ func New(o Options) *Network {
 	if o.Settle == nil {
 		o.Settle = func() error { return nil }
 	}
+	if o.Listed == nil {
+		o.Listed = func(string) (string, uint64) { return "", 0 }
+	}
 	n := &Network{
 		o:        o,
 		group:    run.New(context.Background(), "raftlog/net"),
 		peers:    map[raft.ServerID]*Peer{},
 		open:     map[net.Conn]struct{}{},
 		Misnamed: make(chan struct{}, 1),
+		process:  rand.Text(),
+		book: addressBook{
+			sightings:   map[string]sighting{},
+			corrections: map[string]correction{},
+			claims:      map[string]claim{},
+		},
 	}
 	none := ""
 	n.id.Store(&none)

@@ -49,8 +49,17 @@ type Peer struct {
 // Peer returns the peer of an id, and starts to keep its control connection.
 func (n *Network) Peer(id raft.ServerID, addr raft.ServerAddress) *Peer {
 	n.mu.Lock()
-	defer n.mu.Unlock()
 	p := n.peers[id]
+	n.mu.Unlock()
+	if p != nil && p.addr == string(addr) {
+		return p
+	}
+
+	// During a move callers have different memberships, and would end each other's connections.
+	addr = raft.ServerAddress(n.listed(serverid.Name(string(id)), string(addr)))
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	p = n.peers[id]
 	if p != nil && p.addr == string(addr) {
 		return p
 	}
@@ -92,9 +101,12 @@ func (p *Peer) keep() error {
 	}
 
 	wait := minRedial
+	var lostAt time.Time
 	defer p.BreakData()
 	for p.ctx.Err() == nil {
-		c, reply, err := p.net.Dial(p.ctx, p.ID, p.addr, LaneControl)
+		// A dead address in dLegerPeers must not delay the news that the process has gone.
+		search := time.Since(lostAt) > maxRedial
+		c, reply, err := p.net.locate(p.ctx, p.ID, p.addr, LaneControl, search)
 		if err != nil {
 			p.failed(err)
 			select {
@@ -108,6 +120,7 @@ func (p *Peer) keep() error {
 		wait = minRedial
 		p.connected(c, reply)
 		p.lost()
+		lostAt = time.Now()
 		p.net.Drop(c)
 	}
 	return nil

@@ -231,11 +231,13 @@ func (n *Network) request(w *appendRequest, h Hello) *raft.AppendEntriesRequest 
 	return q
 }
 
+// fromHello returns the header of a request. The library records a vote by the candidate's address, which another member
+// may have later. So the id takes its place (hazard H16).
 func fromHello(h Hello) raft.RPCHeader {
 	return raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax,
 		ID:              []byte(h.From),
-		Addr:            []byte(h.Addr),
+		Addr:            []byte(h.From),
 	}
 }
 

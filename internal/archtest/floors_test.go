@@ -209,18 +209,20 @@ func TestFloors(t *testing.T) {
 	}
 }
 
-// Proves that the root of the broker only assembles: a feature belongs in a package of its own.
-func TestBrokerIsThin(t *testing.T) {
-	lines := 0
+// Proves that the roots of the broker and of raftlog only assemble: a feature belongs in a package of its own.
+func TestRootsAreThin(t *testing.T) {
+	lines := map[string]int{"broker": 0, "replication/raftlog": 0}
 	for _, name := range programs(t) {
-		if path.Dir(name) == "broker" {
+		if _, ok := lines[path.Dir(name)]; ok {
 			text, err := os.ReadFile(path.Join(root, name))
 			require.NoError(t, err)
-			lines += strings.Count(string(text), "\n")
+			lines[path.Dir(name)] += strings.Count(string(text), "\n")
 		}
 	}
-	require.Positive(t, lines)
-	require.LessOrEqual(t, lines, 4000)
+	for dir, n := range lines {
+		require.Positive(t, n, dir)
+		require.LessOrEqual(t, n, 4000, dir)
+	}
 }
 
 // Proves that the check of the floors can fail, once for every kind of rule.

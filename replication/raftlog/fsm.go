@@ -175,7 +175,7 @@ func (n *Node) SaveMeta(ctx context.Context, name string, doc []byte) error {
 			name, len(doc), n.o.Group, max(limit, 0))
 	}
 
-	m := storage.Document{n.metaID.Add(1), name, doc}
+	m := storage.Document{ID: n.metaID.Add(1), Name: name, Doc: doc}
 	// The state machine must not pass this node's own document to Events.Meta.
 	n.fsm.expect(m.ID)
 	magic := storage.MetaMagic

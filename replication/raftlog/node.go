@@ -210,8 +210,7 @@ func validName(id string) bool {
 // Its goroutines: propose and reap (proposer), roles (follows raft's state and reports it), observe (wakes it),
 // admit (until the node is a member), decide (leadership), watch store, meter (times writes), snapshots, duties
 // (of a leader), pace (timeouts), lookout (for members that are away), origin (until it has one),
-// addresses (of members that move), short ones for single
-// calls, and those of network, LogStore and the library.
+// addresses (of members that move), short ones for single calls, and those of transport, storage and the library.
 type Node struct {
 	*engine.Store
 	o     Options

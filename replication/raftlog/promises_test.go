@@ -256,7 +256,7 @@ func TestLeaderDiesWhileItLetsIn(t *testing.T) {
 
 			if lead = c.leader(); lead != n {
 				require.NoError(t, lead.RemovePeer(t.Context(), "n3"))
-				require.ErrorContains(t, lead.letIn(identity.Join{"n3#9", c.peers["n3"]}), "raftPeer add")
+				require.ErrorContains(t, lead.letIn(identity.Join{ID: "n3#9", Addr: c.peers["n3"]}), "raftPeer add")
 			}
 		})
 	}

@@ -105,7 +105,7 @@ func (s *Screen) compareOld(c net.Conn, mine *transport.Lineage) (kinship, error
 			index = h.Index
 		}
 		var theirs repair.HashReply
-		if err := transport.AskAlone(c, transport.KindHash, repair.HashQuery{index, index}, &theirs); err != nil {
+		if err := transport.AskAlone(c, transport.KindHash, repair.HashQuery{From: index, To: index}, &theirs); err != nil {
 			return undecided, err
 		}
 		if theirs.Known {

@@ -10,7 +10,7 @@ import (
 
 // Proves what follows for logs without a common entry.
 func TestCompareLineages(t *testing.T) {
-	group := transport.Lineage{Origin: transport.Origin{"a", 50}, First: 100, Mark: transport.Mark{200, 5, 2000, 1}}
+	group := transport.Lineage{Origin: transport.Origin{ID: "a", Index: 50}, First: 100, Mark: transport.Mark{Index: 200, Term: 5, End: 2000, Sum: 1}}
 	for name, c := range map[string]struct {
 		other transport.Lineage
 		want  kinship
@@ -18,11 +18,11 @@ func TestCompareLineages(t *testing.T) {
 		"empty":                   {transport.Lineage{First: 1, Searched: 1}, undecided},
 		"opening":                 {transport.Lineage{Origin: transport.Origin{ID: "a"}}, related},
 		"opening stranger":        {transport.Lineage{Origin: transport.Origin{ID: "b"}}, unrelated},
-		"away since the upgrade":  {transport.Lineage{First: 1, Mark: transport.Mark{40, 2, 400, 1}, Searched: 1}, undecided},
-		"earlier in a later term": {transport.Lineage{First: 1, Mark: transport.Mark{40, 6, 400, 1}}, unrelated},
-		"source of a conversion":  {transport.Lineage{First: 300, Mark: transport.Mark{400, 6, 900, 1}}, unrelated},
-		"past the origin":         {transport.Lineage{First: 300, Mark: transport.Mark{400, 6, 4000, 1}, Searched: 1}, unrelated},
-		"snapshots lost":          {transport.Lineage{First: 300, Mark: transport.Mark{400, 6, 4000, 1}, Searched: 300}, undecided},
+		"away since the upgrade":  {transport.Lineage{First: 1, Mark: transport.Mark{Index: 40, Term: 2, End: 400, Sum: 1}, Searched: 1}, undecided},
+		"earlier in a later term": {transport.Lineage{First: 1, Mark: transport.Mark{Index: 40, Term: 6, End: 400, Sum: 1}}, unrelated},
+		"source of a conversion":  {transport.Lineage{First: 300, Mark: transport.Mark{Index: 400, Term: 6, End: 900, Sum: 1}}, unrelated},
+		"past the origin":         {transport.Lineage{First: 300, Mark: transport.Mark{Index: 400, Term: 6, End: 4000, Sum: 1}, Searched: 1}, unrelated},
+		"snapshots lost":          {transport.Lineage{First: 300, Mark: transport.Mark{Index: 400, Term: 6, End: 4000, Sum: 1}, Searched: 300}, undecided},
 	} {
 		require.Equal(t, c.want, compare(&group, &c.other), name)
 		require.Equal(t, c.want, compare(&c.other, &group), name)

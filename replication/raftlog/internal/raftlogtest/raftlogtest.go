@@ -55,6 +55,7 @@ func (m Memory) StoreLogs(logs []*raft.Log) error {
 	return m.InmemStore.StoreLogs(own)
 }
 
+// Frame implements the log of package transport.
 func (m Memory) Frame(index, term uint64) (*engine.RawResult, error) {
 	var l raft.Log
 	if err := m.GetLog(index, &l); err != nil || l.Term != term {
@@ -63,13 +64,16 @@ func (m Memory) Frame(index, term uint64) (*engine.RawResult, error) {
 	return &engine.RawResult{Bytes: l.Data}, nil
 }
 
+// DurableIndex implements the log of package transport.
 func (m Memory) DurableIndex() uint64 {
 	last, _ := m.LastIndex()
 	return last
 }
 
+// WaitDurable implements the log of package transport.
 func (Memory) WaitDurable(context.Context, uint64) error { return nil }
 
+// Positions implements the log of package transport.
 func (Memory) Positions() (int64, int64) { return 0, 0 }
 
 // Applied is a state machine that remembers what it was given.
@@ -78,6 +82,7 @@ type Applied struct {
 	datas []string
 }
 
+// Apply implements [raft.FSM].
 func (a *Applied) Apply(l *raft.Log) any {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -85,14 +90,17 @@ func (a *Applied) Apply(l *raft.Log) any {
 	return nil
 }
 
+// List returns the data of all entries so far.
 func (a *Applied) List() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return append([]string(nil), a.datas...)
 }
 
+// Snapshot implements [raft.FSM].
 func (*Applied) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
 
+// Restore implements [raft.FSM].
 func (*Applied) Restore(io.ReadCloser) error { return nil }
 
 // Dial connects over TCP.

@@ -112,14 +112,14 @@ func (a *Auditor) compare(s raft.Server, from, to uint64) (uint64, error) {
 	}
 	p := a.net.Peer(s.ID, s.Address)
 	if err != nil || !mine.Known || !p.Online() {
-		return 0, nil
+		return 0, nil //nolint:nilerr // only a difference is an error
 	}
 
 	var theirs HashReply
 	err = p.Ask(transport.KindHash, HashQuery{from, to}, &theirs)
 	switch {
 	case err != nil:
-		return 0, nil
+		return 0, nil //nolint:nilerr // only a difference is an error
 	case theirs.Filled:
 	case !theirs.Known:
 		return max(theirs.First, 1) - 1, nil

@@ -24,7 +24,8 @@ type Document struct {
 	Doc  []byte
 }
 
-const MetaHeadBytes = 10 // id and length of the name
+// MetaHeadBytes is the size of the id and the length of the name.
+const MetaHeadBytes = 10
 
 // Append encodes m after b.
 func (m *Document) Append(b []byte, magic string) []byte {

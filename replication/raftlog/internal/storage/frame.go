@@ -52,6 +52,7 @@ const HeaderBytes = 64
 // MaxSentFrame is the longest frame that a leader can send: 96 MiB less the fixed fields of its request.
 const MaxSentFrame = 96<<20 - 60
 
+// Constants of the format.
 const (
 	frameMagic   = 0x524D5146 // "RMQF": neither a record's nor a blank's
 	FrameVersion = 1

@@ -17,6 +17,7 @@ import (
 
 // Raft reads frames as bytes, which the engine does not verify. So they are verified here, and the engine repairs them.
 
+// The waits for a repair.
 const (
 	repairWait  = 2 * time.Second        // of one read; the repair goes on in the background
 	RepairPause = 100 * time.Millisecond // before a read that cannot do without the frame tries again

@@ -7,6 +7,7 @@ import (
 	"rmq/replication"
 )
 
+// Reigns returns the position at which each term of the log begins.
 func (s *LogStore) Reigns() ([]replication.Reign, error) {
 	next, err := s.FirstIndex()
 	if err != nil || next == 0 {

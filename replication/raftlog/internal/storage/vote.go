@@ -41,8 +41,8 @@ import (
 //
 // The checksum is CRC-32C of the rest of the slot.
 type StableStore struct {
-	gates     *gate.Set   // set before other goroutines use the store
-	onFailure func(error) // likewise; nil: none
+	gates     *gate.Set    // set before other goroutines use the store
+	onFailure *func(error) // likewise; nil: none. A pointer keeps this released type comparable
 
 	steady sync.RWMutex // held for reading while the term must not change, see [StableStore.Within]
 
@@ -70,7 +70,10 @@ const (
 	voteName      = "vote"
 	voteSlotBytes = 512
 	voteHeadBytes = 30
+)
 
+// The library's keys.
+const (
 	KeyCurrentTerm  = "CurrentTerm"
 	KeyLastVoteTerm = "LastVoteTerm"
 	keyLastVoteCand = "LastVoteCand"
@@ -252,7 +255,7 @@ func (s *StableStore) write(rec voteRecord) error {
 func (s *StableStore) fail(err error) error {
 	s.failed = fmt.Errorf("vote could not be saved, open the node again: %w", err)
 	if s.onFailure != nil {
-		s.onFailure(s.failed)
+		(*s.onFailure)(s.failed)
 	}
 	return s.failed
 }
@@ -332,7 +335,7 @@ func (s *StableStore) SetUint64(key []byte, val uint64) error {
 		if val == s.known.Load() {
 			return nil // as a heartbeat does within its term
 		}
-		// Wait for the heartbeats that run in the old term, see within.
+		// Wait for the heartbeats that run in the old term, see Within.
 		s.steady.Lock()
 		defer s.steady.Unlock()
 	}
@@ -415,7 +418,7 @@ func RecoverVotes(log *LogStore, onFailure func(error)) (*StableStore, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.onFailure = onFailure
+	s.onFailure = &onFailure
 	s.gates = log.o.Gates
 	return s, nil
 }

@@ -79,21 +79,25 @@ func (t *Transport) await(ctx context.Context, ch <-chan raft.RPCResponse) (any,
 	}
 }
 
-// Consumer and the methods below implement [raft.Transport] and [raft.WithPreVote].
+// Consumer implements [raft.Transport].
 func (t *Transport) Consumer() <-chan raft.RPC { return t.requests }
 
+// LocalAddr implements [raft.Transport].
 func (t *Transport) LocalAddr() raft.ServerAddress {
 	return raft.ServerAddress(t.net.o.Addr)
 }
 
+// EncodePeer implements [raft.Transport].
 func (t *Transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte {
 	return []byte(addr)
 }
 
+// DecodePeer implements [raft.Transport].
 func (t *Transport) DecodePeer(b []byte) raft.ServerAddress {
 	return raft.ServerAddress(b)
 }
 
+// SetHeartbeatHandler implements [raft.Transport].
 func (t *Transport) SetHeartbeatHandler(cb func(rpc raft.RPC)) {
 	t.heartbeat.Store(&cb)
 }
@@ -146,6 +150,7 @@ func (t *Transport) ask(
 	return p.header(), p.AskWithin(max(controlTimeout, patience), k, q, reply)
 }
 
+// RequestVote implements [raft.Transport].
 func (t *Transport) RequestVote(
 	id raft.ServerID,
 	addr raft.ServerAddress,
@@ -167,6 +172,7 @@ func (t *Transport) RequestVote(
 	return err
 }
 
+// RequestPreVote implements [raft.WithPreVote].
 func (t *Transport) RequestPreVote(
 	id raft.ServerID,
 	addr raft.ServerAddress,
@@ -187,6 +193,7 @@ func (t *Transport) RequestPreVote(
 	return err
 }
 
+// TimeoutNow implements [raft.Transport].
 func (t *Transport) TimeoutNow(
 	id raft.ServerID,
 	addr raft.ServerAddress,
@@ -198,6 +205,7 @@ func (t *Transport) TimeoutNow(
 	return err
 }
 
+// InstallSnapshot implements [raft.Transport].
 func (t *Transport) InstallSnapshot(
 	id raft.ServerID,
 	addr raft.ServerAddress,

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
@@ -63,7 +62,9 @@ func startMember(t *testing.T, name, content string, entries uint64, screens boo
 			return PeerInfo{LastIndex: entries + 1}, nil
 		}
 		var q repair.HashQuery
-		assert.NoError(t, json.Unmarshal(body, &q))
+		if err := json.Unmarshal(body, &q); err != nil {
+			return nil, err
+		}
 		return repair.Hash(a.Log, q)
 	}
 	if screens {

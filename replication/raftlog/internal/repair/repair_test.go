@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
@@ -49,11 +48,15 @@ func startMember(t *testing.T, name, content string, entries uint64) *member {
 	handle := func(_ context.Context, _ transport.Hello, k transport.Kind, body []byte) (any, error) {
 		if k == transport.KindHash {
 			var q HashQuery
-			assert.NoError(t, json.Unmarshal(body, &q))
+			if err := json.Unmarshal(body, &q); err != nil {
+				return nil, err
+			}
 			return Hash(log, q)
 		}
 		var q FrameQuery
-		assert.NoError(t, json.Unmarshal(body, &q))
+		if err := json.Unmarshal(body, &q); err != nil {
+			return nil, err
+		}
 		return ReadFrame(log, q)
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

@@ -226,6 +226,7 @@ func (m *modelLog) crash(t *rapid.T) {
 			t.Fatalf("below: %v", err)
 		}
 		img = n.fs.CrashImage(rapid.Uint64().Draw(t, "seed"))
+		n.o.Engine.BootID += "+" // without a reboot, lost writes mean a failing disk, and the start waits for it
 	}
 	was := n.last
 	n.close(t)

@@ -3,6 +3,7 @@
 package drills
 
 import (
+	"fmt"
 	"os"
 	"testing"
 	"time"
@@ -74,6 +75,30 @@ func TestDrillUpgrade(t *testing.T) {
 			u.finish(t)
 		})
 	}
+}
+
+// Proves that a raft group with members of this release and the last one survives the kill of a leader of either.
+func TestDrillUpgradeKills(t *testing.T) {
+	c := newCluster(t, 1, nil)
+	nodes := group(t, c, 0, "conf/dledger/broker-n0.conf", "conf/dledger/broker-n1.conf", "conf/dledger/broker-n2.conf")
+	u := startOld(t, c, cluster.Programs{Dir: "../../bin/released/889325c"})
+	leader := func() *node { return awaitLeads(t, u.cl, nodes, nil) }
+	u.prepare(t, leader())
+	for _, upgraded := range nodes[:2] {
+		u.replace(t, upgraded, programs)
+		for i, n := range nodes {
+			labtest.Eventually(t, time.Minute, "the next one leads", func() bool {
+				_, err := programs.Admin(t.Context(), "transferLeader", "-b", leader().addr(), "-p", fmt.Sprint("n", i))
+				return err == nil && leader() == n
+			})
+			n.Kill()
+			u.tr.awaitAcked(t, "", 500)
+			n.start(t)
+			caughtUpWithin(t, leader(), n)
+		}
+	}
+	u.tr.finish(t)
+	closeClient(t, u.cl)
 }
 
 // upgrade is a cluster whose programs are replaced.

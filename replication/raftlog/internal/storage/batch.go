@@ -53,7 +53,7 @@ func (s *batches) get() *Batch {
 	} else {
 		b = &Batch{set: s, slot: uint16(len(s.all))}
 		b.frame.Header = HeaderBytes
-		b.frame.Seal = b.seal
+		b.frame.Seal = b.header.Seal
 		s.all = append(s.all, b)
 		if len(s.all) > 1<<16 {
 			panic("BUG: batches are not given back")
@@ -158,10 +158,6 @@ func (b *Batch) fill(l *raft.Log, prevTerm uint64, hint int64) *engine.Frame {
 	}
 	b.frame.As = b.as
 	return &b.frame
-}
-
-func (b *Batch) seal(frame []byte, pos int64) {
-	b.header.Seal(frame, pos)
 }
 
 // Seal completes the header of frame, which is at pos, with the checksum of its body.

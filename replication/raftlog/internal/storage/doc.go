@@ -5,7 +5,7 @@
 //
 //	frame batch document     the bytes of an entry; appends that become one; metadata in one
 //	logstore logstart        writing and truncating; where the log begins, and its opening
-//	index members terms      frames by index; the memberships of the log; where its terms begin
+//	index members            frames by index; the memberships of the log
 //	read committed           verified reads; entries that can be compared with another log
 //	fill layout              frames that all members have lost; the places of their new headers
 //	vote snapshot            term and vote; snapshots

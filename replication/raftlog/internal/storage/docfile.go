@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"os"
 	"path"
 	"sync"
 
@@ -115,6 +116,22 @@ func replaceFile(fsys vfs.FS, name string, b []byte) error {
 		return err
 	}
 	return errors.Join(fsys.SyncDir(path.Dir(dir)), vfs.ReplaceFile(fsys, name, b))
+}
+
+// replaceOpen is replaceFile for a file that is kept open in *f, which may be nil. After an error *f is unchanged.
+func replaceOpen(fsys vfs.FS, name string, b []byte, f *vfs.File) error {
+	if err := replaceFile(fsys, name, b); err != nil {
+		return err
+	}
+	opened, err := fsys.OpenFile(name, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	if *f != nil {
+		_ = (*f).Close() // it has no name any more
+	}
+	*f = opened
+	return nil
 }
 
 // readUncached reads a file from the disk rather than from the page cache. A file that is missing, or that gives an

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+
+	"rmq/internal/binenc"
 )
 
 // MetaMagic begins the payload of a META frame, so that it is never taken for the token of a batch. A document that
@@ -42,18 +44,12 @@ func ParseDocument(b []byte) (m Document, ok bool, err error) {
 		return m, false, nil
 	}
 	b = b[len(MetaMagic):]
-	nameEnd := MetaHeadBytes
-	if len(b) >= MetaHeadBytes {
-		nameEnd += int(binary.BigEndian.Uint16(b[8:]))
-	}
-	if len(b) < nameEnd {
-		return m, true, fmt.Errorf("malformed message: a metadata table of %d bytes", len(b))
-	}
-
-	m = Document{
-		ID:   binary.BigEndian.Uint64(b),
-		Name: string(b[MetaHeadBytes:nameEnd]),
-		Doc:  b[nameEnd:],
+	r := binenc.NewReader(b)
+	m.ID = uint64(r.I64())
+	m.Name = string(r.Bytes(int(r.U16())))
+	m.Doc = r.Rest()
+	if r.Err() != nil {
+		return Document{}, true, fmt.Errorf("malformed message: a metadata table of %d bytes", len(b))
 	}
 	return m, true, nil
 }

@@ -256,9 +256,9 @@ func (f *filler) rebuild(pos int64) (int64, error) {
 
 	term := prevTerm(&next)
 	entries := int64(next.Index - f.prev.Index - 1)
-	if f.prev.Index == 0 && (f.From > 0 || entries > s.room()) {
+	if f.prev.Index == 0 && (f.From > 0 || entries > s.sum((*gap).most)) {
 		// The log begins here, with an entry whose index is lost. Few entries will do.
-		entries = s.wanted()
+		entries = s.sum((*gap).wanted)
 		f.prev = Header{Index: next.Index - 1 - uint64(entries), Term: term}
 	}
 	frames, blanks, ok := s.lay(entries)

@@ -102,16 +102,6 @@ type sideSegment struct {
 	base uint64     // its first index; known once f is there
 }
 
-func newSidecar(fsys vfs.FS, dir string, segmentBytes int64) *sidecar {
-	return &sidecar{
-		fs:     fsys,
-		dir:    dir,
-		seg:    segmentBytes,
-		oldest: 1,
-		base:   1,
-	}
-}
-
 func (s *sidecar) name(start int64) string {
 	return path.Join(s.dir, format.FileName(start))
 }
@@ -246,7 +236,7 @@ func (s *sidecar) sync() error {
 	s.dirty = nil
 	s.mu.Unlock()
 	for _, f := range files {
-		if serr := f.SyncData(); !errors.Is(serr, fs.ErrClosed) { // cut meanwhile
+		if serr := f.SyncData(); !errors.Is(serr, fs.ErrClosed) { // cut or rebuilt meanwhile
 			err = errors.Join(err, serr)
 		}
 	}
@@ -307,17 +297,9 @@ func (s *sidecar) remake(g *sideSegment) ([]byte, error) {
 	}
 
 	// A new file, because the old one may have lost its name, or have a page that can be neither read nor written.
-	if err := replaceFile(s.fs, name, b); err != nil {
+	if err := replaceOpen(s.fs, name, b, &g.f); err != nil {
 		return nil, err
 	}
-	f, err := s.fs.OpenFile(name, os.O_RDWR, 0)
-	if err != nil {
-		return nil, err
-	}
-	if g.f != nil {
-		_ = g.f.Close() // it has no name any more; sync passes over a closed file
-	}
-	g.f = f
 	g.base = base
 	return b, nil
 }

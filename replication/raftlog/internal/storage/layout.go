@@ -71,9 +71,6 @@ func (s stretch) sum(of func(*gap) int64) (n int64) {
 	return n
 }
 
-func (s stretch) room() int64   { return s.sum((*gap).most) }
-func (s stretch) wanted() int64 { return s.sum((*gap).wanted) }
-
 // lay returns the places of that many frames, and of the blanks between them. It returns false if they do not fit.
 //
 // A follower begins a new segment only for a frame that does not fit into the old one. So frames reach to the end of

@@ -84,8 +84,14 @@ func (s *LogStore) open(ctx context.Context) error {
 		return err
 	}
 
-	s.side = newSidecar(fsys, dir, s.engine.Options().SegmentBytes)
-	s.side.frames = s.frames
+	s.side = &sidecar{
+		fs:     fsys,
+		dir:    dir,
+		seg:    s.engine.Options().SegmentBytes,
+		frames: s.frames,
+		oldest: 1,
+		base:   1,
+	}
 	if err := s.loadStart(); err != nil {
 		return err
 	}
@@ -291,11 +297,8 @@ func (s *LogStore) hasFrame(index uint64, e Entry, end int64) bool {
 func (s *LogStore) hop(pos, end int64) error {
 	for pos < end {
 		h, err := s.headerAt(pos, end)
-		if err != nil {
+		if err != nil || h == nil {
 			return err
-		}
-		if h == nil {
-			return nil
 		}
 
 		_, last := s.side.bounds()
@@ -445,9 +448,11 @@ func (s *LogStore) save(change func(*savedStart)) error {
 // dropped, as by retention; the rest is kept in rmq/broken. If a crash interrupts it, the next OpenLogStore
 // completes it.
 func (s *LogStore) Restart(ctx context.Context, snaps *SnapshotStore) error {
-	start, err := snaps.staged()
-	if err != nil {
-		return err
+	snaps.mu.Lock()
+	start := snaps.latest
+	snaps.mu.Unlock()
+	if start.Index == 0 {
+		return errors.New("BUG: no snapshot is staged")
 	}
 	if err := s.restartAt(ctx, start); err != nil {
 		return err

@@ -1,12 +1,12 @@
 package storage
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"hash/crc64"
 	"log/slog"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -336,14 +336,6 @@ func (s *LogStore) WaitDurable(ctx context.Context, index uint64) error {
 	return s.engine.WaitRaw(ctx, e.End()-1, upto)
 }
 
-// flushTo returns when the log is on disk up to pos, whatever the flush mode.
-func (s *LogStore) flushTo(ctx context.Context, pos int64) error {
-	if s.engine.Flushed() >= pos {
-		return nil
-	}
-	return s.engine.Flush(ctx)
-}
-
 // Commit notes that the entries up to index are committed. They become visible and are acknowledged as
 // soon as they are as safe on this node as the flush mode promises.
 func (s *LogStore) Commit(index uint64) {
@@ -450,8 +442,7 @@ func (s *LogStore) storeOne(l *raft.Log) (sync bool, err error) {
 	case raft.LogConfiguration:
 		kind = FrameConfig
 	case raft.LogCommand:
-		head := l.Data[:min(len(l.Data), len(metaPrefix))]
-		if strings.HasPrefix(string(head), metaPrefix) {
+		if bytes.HasPrefix(l.Data, []byte(metaPrefix)) {
 			kind = FrameMeta
 		} else if b, err = s.batches.find(l.Data); err != nil {
 			return false, err
@@ -532,16 +523,11 @@ func (s *LogStore) inline(kind FrameType, data []byte) bool {
 	case FrameConfig:
 		return true
 	case FrameMeta:
-		return !gated(data)
+		return !bytes.HasPrefix(data, []byte(MetaGated))
 	case FrameNoop:
 		return s.engine.Options().Flush == engine.SyncFlush
 	}
 	return false
-}
-
-// gated reports whether data is a document that may be durable later.
-func gated(data []byte) bool {
-	return len(data) >= len(MetaGated) && string(data[:len(MetaGated)]) == MetaGated
 }
 
 // DeleteRange implements raft.LogStore: it cuts the tail that begins with low. It never cuts committed entries,

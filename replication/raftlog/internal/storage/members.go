@@ -94,15 +94,17 @@ func (m *Memberships) load(s *LogStore) error {
 			return err
 		}
 		if l.Type == raft.LogConfiguration {
-			m.add(membership{index, l.Data})
+			m.learn(membership{index, l.Data})
 		}
 	}
 	m.looks = nil
 	return nil
 }
 
-// add puts c in its place. Called with mu held.
-func (m *Memberships) add(c membership) {
+// learn puts c in its place, unless its index is known.
+func (m *Memberships) learn(c membership) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	i := sort.Search(len(m.list), func(i int) bool {
 		return m.list[i].Index >= c.Index
 	})
@@ -110,13 +112,6 @@ func (m *Memberships) add(c membership) {
 		return
 	}
 	m.list = slices.Insert(m.list, i, c)
-}
-
-// learn records a membership that comes from a snapshot or from another member.
-func (m *Memberships) learn(c membership) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.add(c)
 }
 
 // at returns the membership of the entry index, nil if it has none.
@@ -151,12 +146,9 @@ func (m *Memberships) atStart(start uint64) (c raft.Configuration, at uint64) {
 
 // note records an entry that has just been stored, if it is a membership.
 func (m *Memberships) note(kind FrameType, index uint64, data []byte) {
-	if kind != FrameConfig {
-		return
+	if kind == FrameConfig {
+		m.learn(membership{index, slices.Clone(data)})
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.add(membership{index, slices.Clone(data)})
 }
 
 // cut forgets the memberships from index on.

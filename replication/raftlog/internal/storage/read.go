@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sort"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -13,6 +14,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
+	"rmq/replication"
 )
 
 // Raft reads frames as bytes, which the engine does not verify. So they are verified here, and the engine repairs them.
@@ -187,4 +189,30 @@ func (s *LogStore) reindex(pos int64) error {
 		s.moveStart(old)
 	}
 	return nil
+}
+
+// Reigns returns the position at which each term of the log begins.
+func (s *LogStore) Reigns() ([]replication.Reign, error) {
+	next, err := s.FirstIndex()
+	if err != nil || next == 0 {
+		return nil, err
+	}
+
+	last, err := s.LastIndex()
+	var rs []replication.Reign
+	for err == nil && next <= last {
+		var e Entry
+		if e, err = s.Entry(next); err != nil {
+			break
+		}
+		rs = append(rs, replication.Reign{Epoch: int64(e.Term), Start: e.Pos})
+
+		inTerm := sort.Search(int(last+1-next), func(i int) bool {
+			other, failed := s.Entry(next + uint64(i))
+			err = errors.Join(err, failed)
+			return failed != nil || other.Term > e.Term
+		})
+		next += uint64(inTerm)
+	}
+	return rs, err
 }

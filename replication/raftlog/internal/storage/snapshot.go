@@ -153,8 +153,8 @@ func (s *SnapshotStore) locate() error {
 // would read its tables without them.
 func (s *SnapshotStore) commit() {
 	for _, x := range s.list {
-		e, err := s.log.Entry(x.Index)
-		if err != nil || e.Term != x.Term {
+		e, err := s.log.Named(x.Index, x.Term)
+		if err != nil {
 			continue
 		}
 
@@ -228,19 +228,6 @@ func (s *SnapshotStore) Covered() uint64 {
 		index = max(index, s.list[0].Index)
 	}
 	return index
-}
-
-// check writes the files again that the disk does not have as they were written, and returns their names.
-func (s *SnapshotStore) check() (repaired []string, err error) {
-	s.mu.Lock()
-	list := slices.Clone(s.list)
-	s.mu.Unlock()
-	for _, x := range list {
-		names, failed := x.file.Check()
-		repaired = append(repaired, names...)
-		err = errors.Join(err, failed)
-	}
-	return repaired, err
 }
 
 func (x *snapshot) id() string {
@@ -400,16 +387,6 @@ func (s *SnapshotStore) Stage(index, term uint64, c raft.Configuration, configIn
 	return s.log.members.save(s.log)
 }
 
-// staged returns where the log goes on after the snapshot that was staged last.
-func (s *SnapshotStore) staged() (Start, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.latest.Index == 0 {
-		return Start{}, errors.New("BUG: no snapshot is staged")
-	}
-	return s.latest, nil
-}
-
 // publish writes x and removes older ones.
 func (s *SnapshotStore) publish(x *snapshot) error {
 	s.mu.Lock()
@@ -451,18 +428,14 @@ func (s *SnapshotStore) Create(
 
 // sink takes the state machine's part and publishes the snapshot when it is closed. It implements [raft.SnapshotSink].
 type sink struct {
+	bytes.Buffer
 	s    *SnapshotStore
 	x    *snapshot
-	body bytes.Buffer
 	done bool
 }
 
 func (k *sink) ID() string {
 	return k.x.id()
-}
-
-func (k *sink) Write(b []byte) (int, error) {
-	return k.body.Write(b)
 }
 
 func (k *sink) Cancel() error {
@@ -483,8 +456,8 @@ func (k *sink) Close() error {
 	if !ok {
 		return fmt.Errorf("snapshot of entry %d: %w", k.x.Index, raft.ErrLogNotFound)
 	}
-	if !log.o.Gates.Off(gate.Snapshot) {
-		if err := log.flushTo(context.Background(), end); err != nil {
+	if !log.o.Gates.Off(gate.Snapshot) && log.engine.Flushed() < end {
+		if err := log.engine.Flush(context.Background()); err != nil {
 			return err
 		}
 	}
@@ -499,7 +472,7 @@ func (k *sink) Close() error {
 	}
 
 	var err error
-	if k.x.Data, err = k.s.Envelope(end, k.body.Bytes()); err != nil {
+	if k.x.Data, err = k.s.Envelope(end, k.Bytes()); err != nil {
 		return err
 	}
 	if err := k.s.publish(k.x); err != nil {
@@ -508,10 +481,7 @@ func (k *sink) Close() error {
 	return log.Retain(k.x.Index)
 }
 
-var (
-	_ raft.SnapshotStore = (*SnapshotStore)(nil)
-	_ raft.SnapshotSink  = (*sink)(nil)
-)
+var _ raft.SnapshotStore = (*SnapshotStore)(nil)
 
 // Last returns the newest entry of the log, or of the snapshot that it follows.
 func (s *SnapshotStore) Last() (index, term uint64, err error) {

@@ -14,9 +14,15 @@ import (
 // Check verifies files of a running node on the disk, rewrites those that are corrupt, and returns their names.
 type Check func() (repaired []string, err error)
 
-// Checks returns the checks for all files of the three stores.
+// Checks returns the checks for the files that the three stores have now.
 func Checks(log *LogStore, votes *StableStore, snaps *SnapshotStore) []Check {
-	return []Check{votes.check, log.startFile.Check, log.members.file.Check, snaps.check, log.side.check}
+	checks := []Check{votes.check, log.startFile.Check, log.members.file.Check}
+	snaps.mu.Lock()
+	defer snaps.mu.Unlock()
+	for _, x := range snaps.list {
+		checks = append(checks, x.file.Check)
+	}
+	return append(checks, log.side.check)
 }
 
 // Findings has the reason for each corrupt or missing file of a stopped node, by path. Its methods change no file.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
-	"os"
 	"path"
 	"slices"
 	"sync"
@@ -102,7 +101,7 @@ func newStable(fsys vfs.FS, name string, rec voteRecord) (*StableStore, error) {
 		s.rec.seq++
 		s.rec.put(s.slot(s.rec.seq))
 	}
-	if err := s.replace(); err != nil {
+	if err := replaceOpen(s.fs, s.name, s.image[:], &s.f); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -111,22 +110,6 @@ func newStable(fsys vfs.FS, name string, rec voteRecord) (*StableStore, error) {
 // slot returns the part of the image for a record. The slots alternate, so that a write leaves the previous record.
 func (s *StableStore) slot(seq uint64) []byte {
 	return s.image[seq%2*voteSlotBytes:][:voteSlotBytes]
-}
-
-// replace writes the image to a new file. Called with mu held, or before other goroutines have s.
-func (s *StableStore) replace() error {
-	if err := replaceFile(s.fs, s.name, s.image[:]); err != nil {
-		return err
-	}
-	f, err := s.fs.OpenFile(s.name, os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	if s.f != nil {
-		_ = s.f.Close() // it has no name any more
-	}
-	s.f = f
-	return nil
 }
 
 // check writes the file again if the disk has other bytes, and then returns its name.
@@ -140,7 +123,7 @@ func (s *StableStore) check() (repaired []string, err error) {
 	if err != nil || bytes.Equal(b, s.image[:]) {
 		return nil, err
 	}
-	if err := s.replace(); err != nil {
+	if err := replaceOpen(s.fs, s.name, s.image[:], &s.f); err != nil {
 		// Later votes might go to a file without a name.
 		return nil, s.fail(err)
 	}
@@ -179,12 +162,7 @@ func loadVote(fsys vfs.FS, name string) (newest voteRecord, err error) {
 }
 
 func allZero(b []byte) bool {
-	for _, c := range b {
-		if c != 0 {
-			return false
-		}
-	}
-	return true
+	return bytes.Count(b, []byte{0}) == len(b)
 }
 
 func parseVote(b []byte) (voteRecord, bool) {

@@ -29,12 +29,7 @@ func (n *Network) serveRepair(c net.Conn, r *bufio.Reader) {
 		if readFirst(r, KindBytes, &q) != nil {
 			return
 		}
-		h := header{kind: KindBytes, flags: flagResponse}
-		b, err := n.o.ReadLog(q)
-		if err != nil {
-			h.flags |= flagError
-			b = []byte(err.Error())
-		}
+		h, b := header{kind: KindBytes}.response(n.o.ReadLog(q))
 		if c.SetWriteDeadline(time.Now().Add(replicaTimeout)) != nil || writeMessage(c, h, b) != nil {
 			return
 		}
@@ -53,5 +48,5 @@ func (c *Conn) Ask(ctx context.Context, k Kind, query any) ([]byte, error) {
 	if err := writeJSON(c, header{kind: k}, query); err != nil {
 		return nil, err
 	}
-	return c.readBody(0, nil)
+	return c.readBody(time.Now(), 0, nil)
 }

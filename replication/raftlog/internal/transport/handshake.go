@@ -107,7 +107,7 @@ func (n *Network) hello(to raft.ServerID, l lane) Hello {
 	return Hello{
 		Lane:         l,
 		Group:        n.o.Group,
-		From:         *n.id.Load(),
+		From:         n.Self(),
 		Name:         n.o.Name,
 		Addr:         n.o.Addr,
 		To:           string(to),
@@ -121,7 +121,7 @@ func (n *Network) hello(to raft.ServerID, l lane) Hello {
 // refusal returns the reason to refuse a connection with the hello h, "" if there is none. early is set if the reason
 // will pass: this node has no identity yet, and the other one calls it by one.
 func (n *Network) refusal(h *Hello) (why string, early bool) {
-	self := *n.id.Load()
+	self := n.Self()
 	who := fmt.Sprintf("node %s (%s)", h.Name, h.Addr)
 	switch {
 	case h.Group != n.o.Group:
@@ -150,16 +150,9 @@ func (n *Network) refusal(h *Hello) (why string, early bool) {
 		if serverid.Name(h.To) == n.o.Name {
 			run.Wake(n.Misnamed)
 		}
-		return fmt.Sprintf("%s calls %s, but at %s is %s", who, h.To, n.o.Addr, orName(self, n.o.Name)), false
+		return fmt.Sprintf("%s calls %s, but at %s is %s", who, h.To, n.o.Addr, cmp.Or(self, n.o.Name)), false
 	}
 	return "", false
-}
-
-func orName(id, name string) string {
-	if id == "" {
-		return name
-	}
-	return id
 }
 
 // RefusedError is a hello that was refused.
@@ -262,8 +255,7 @@ func askHello(c net.Conn, k Kind, v any) (reply HelloReply, err error) {
 		return reply, err
 	}
 
-	var scratch [headerBytes]byte
-	rh, err := readHeader(c, &scratch)
+	_, body, err := readMessage(c)
 	if errors.Is(err, io.EOF) {
 		return reply, fmt.Errorf("it hangs up without a word, %w: "+
 			"check that dLegerPeers gives the port of its log, and no other one", err)
@@ -271,22 +263,13 @@ func askHello(c net.Conn, k Kind, v any) (reply HelloReply, err error) {
 	if err != nil {
 		return reply, err
 	}
-	if err := readJSON(c, rh, &reply); err != nil {
+	if err := json.Unmarshal(body, &reply); err != nil {
 		return reply, err
 	}
 	if reply.Refused != "" {
 		return reply, &RefusedError{Why: reply.Refused, early: reply.Early}
 	}
 	return reply, nil
-}
-
-// secure returns the connection to speak on. From here on the peer has helloTimeout.
-func (n *Network) secure(ctx context.Context, c net.Conn) (net.Conn, error) {
-	err := c.SetDeadline(time.Now().Add(helloTimeout))
-	if err != nil || n.o.Secure == nil {
-		return c, err
-	}
-	return n.o.Secure(ctx, c)
 }
 
 // welcome reads the hello and answers it.
@@ -315,7 +298,7 @@ func (n *Network) welcome(c net.Conn, r *bufio.Reader) (Hello, error) {
 	if err != nil {
 		reply.Refused = fmt.Sprintf("node %s (%s): %v: %s", h.Name, h.Addr, err, sharedkey.Fix)
 	} else {
-		reply.ID = *n.id.Load()
+		reply.ID = n.Self()
 		reply.Client = n.o.Client
 		reply.Tables = true
 		reply.Bytes = true
@@ -354,7 +337,11 @@ func readFirst(r io.Reader, k Kind, v any) error {
 	if err != nil {
 		return err
 	}
-	return readJSON(r, rh, v)
+	body := make([]byte, rh.length) // only now: other kinds may be much longer
+	if _, err := io.ReadFull(r, body); err != nil {
+		return err
+	}
+	return json.Unmarshal(body, v)
 }
 
 // challenge makes the node that sent h prove that it has the keys, if this one has keys, and returns the proof of this
@@ -397,14 +384,9 @@ func AskAlone(c net.Conn, k Kind, query, reply any) error {
 	if err := writeJSON(c, header{kind: k}, query); err != nil {
 		return err
 	}
-	var scratch [headerBytes]byte
-	h, err := readHeader(c, &scratch)
-	switch {
-	case err != nil:
-	case h.flags&flagError != 0:
-		_, err = io.CopyN(io.Discard, c, int64(h.length))
-	default:
-		err = readJSON(c, h, reply)
+	h, body, err := readMessage(c)
+	if err == nil && h.flags&flagError == 0 {
+		err = json.Unmarshal(body, reply)
 	}
 	return cmp.Or(err, c.SetDeadline(time.Time{}))
 }

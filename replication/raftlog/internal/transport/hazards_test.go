@@ -37,6 +37,8 @@ func endAt(t *testing.T, addr, name string, log Log, g *gate.Set) (*Network, str
 	n := New(Options{
 		Group: "g", Name: name, Addr: ln.Addr().String(), Log: log, Listener: ln, Dial: raftlogtest.Dial, Logger: slog.New(slog.DiscardHandler),
 		Handle:  func(context.Context, Hello, Kind, []byte) (any, error) { return nil, ErrNotReady },
+		Settle:  func() error { return nil },
+		Gap:     func() bool { return false },
 		MayLead: func(_, _ uint64) error { return nil },
 		Lost:    func(raft.ServerID) {}, Met: func() {}, Gates: g, Hops: &replication.HopTimers{},
 	})

@@ -92,11 +92,10 @@ func TestKeys(t *testing.T) {
 	r := bufio.NewReader(c)
 	var reply HelloReply
 	for range 2 {
-		var scratch [headerBytes]byte
-		h, err := readHeader(r, &scratch)
+		_, body, err := readMessage(r)
 		require.NoError(t, err)
 		reply = HelloReply{}
-		require.NoError(t, readJSON(r, h, &reply))
+		require.NoError(t, json.Unmarshal(body, &reply))
 	}
 	require.Contains(t, reply.Refused, sharedkey.ErrForged.Error())
 	text, err := json.Marshal(reply)

@@ -56,9 +56,6 @@ func (r *trips) add(d time.Duration) {
 
 // least is the shortest of the newest round trips, 0 as long as there are too few.
 func (r *trips) least() time.Duration {
-	if r.n < tripSamples {
-		return 0
-	}
 	return slices.Min(r.taken[:])
 }
 

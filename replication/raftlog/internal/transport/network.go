@@ -77,7 +77,7 @@ type Options struct {
 	Settle func() error
 	// MayLead returns why this node does not help a log that ends at an entry to lead, or nil.
 	MayLead func(term, index uint64) error
-	// Gap reports whether this node votes although it may have lost entries; nil: never. Its votes are flagged then.
+	// Gap reports whether this node votes although it may have lost entries. Its votes are flagged then.
 	Gap func() bool
 	// GapSeen is called for each flagged vote that this node receives.
 	GapSeen func()
@@ -127,9 +127,6 @@ type Network struct {
 
 // New returns a network that can dial. It accepts connections from [Network.Start] on.
 func New(o Options) *Network {
-	if o.Settle == nil {
-		o.Settle = func() error { return nil }
-	}
 	if o.Listed == nil {
 		o.Listed = func(string) (string, uint64) { return "", 0 }
 	}
@@ -146,8 +143,7 @@ func New(o Options) *Network {
 			claims:      map[string]claim{},
 		},
 	}
-	none := ""
-	n.id.Store(&none)
+	n.id.Store(new(string))
 	return n
 }
 
@@ -200,14 +196,11 @@ func (n *Network) Self() string {
 
 // Named returns the peer with a name, whatever its incarnation.
 func (n *Network) Named(name, addr string) *Peer {
-	n.mu.Lock()
-	for id, p := range n.peers {
-		if serverid.Name(string(id)) == name && p.addr == addr {
-			n.mu.Unlock()
+	for _, p := range n.Known() {
+		if serverid.Name(string(p.ID)) == name && p.addr == addr {
 			return p
 		}
 	}
-	n.mu.Unlock()
 	return n.Peer(raft.ServerID(name), raft.ServerAddress(addr))
 }
 

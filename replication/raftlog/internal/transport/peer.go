@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/internal/host"
+	"rmq/internal/run"
 	"rmq/replication/raftlog/internal/serverid"
 )
 
@@ -75,9 +75,7 @@ func (n *Network) Peer(id raft.ServerID, addr raft.ServerAddress) *Peer {
 	p.ctx, p.cancel = context.WithCancel(n.group.Context())
 	n.peers[id] = p
 	// TryGo fails only while the node closes, and it needs no connection then.
-	n.group.TryGo("peer", func(context.Context) error {
-		return p.keep()
-	})
+	n.group.TryGo("peer", p.keep)
 	return p
 }
 
@@ -93,7 +91,7 @@ func NewConn(c net.Conn) *Conn {
 }
 
 // keep maintains the control connection until the peer is forgotten.
-func (p *Peer) keep() error {
+func (p *Peer) keep(context.Context) error {
 	if serverid.Name(string(p.ID)) == p.net.o.Name && p.addr == p.net.o.Addr {
 		// This is the node's own identity from before it lost its directory: a call would reach this very node.
 		<-p.ctx.Done()
@@ -109,10 +107,7 @@ func (p *Peer) keep() error {
 		c, reply, err := p.net.locate(p.ctx, p.ID, p.addr, LaneControl, search)
 		if err != nil {
 			p.failed(err)
-			select {
-			case <-p.ctx.Done():
-			case <-time.After(wait):
-			}
+			run.Sleep(p.ctx, wait, nil)
 			wait = min(2*wait, maxRedial)
 			continue
 		}
@@ -343,14 +338,9 @@ func (k *call) write(ctx context.Context, h header, body []byte) error {
 // read hands out answers until the connection ends.
 func (k *call) read(heard *atomic.Int64) {
 	r := bufio.NewReader(k.c)
-	var scratch [headerBytes]byte
 	for {
-		h, err := readHeader(r, &scratch)
+		h, body, err := readMessage(r)
 		if err != nil {
-			return
-		}
-		body := make([]byte, h.length)
-		if _, err := io.ReadFull(r, body); err != nil {
 			return
 		}
 
@@ -366,11 +356,9 @@ func (k *call) read(heard *atomic.Int64) {
 		k.mu.Lock()
 		ch := k.waiting[h.id]
 		k.mu.Unlock()
-		if ch != nil {
-			select {
-			case ch <- a:
-			default: // the peer has answered twice
-			}
+		select {
+		case ch <- a:
+		default: // or the peer has answered twice
 		}
 	}
 }

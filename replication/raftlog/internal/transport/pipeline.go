@@ -2,11 +2,11 @@ package transport
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -32,7 +32,6 @@ func isHeartbeat(q *raft.AppendEntriesRequest) bool {
 
 // gathered is an append ready to be sent. It pins the log's bytes until release.
 type gathered struct {
-	head   []byte
 	bufs   net.Buffers
 	pinned []*engine.RawResult
 	bytes  int64
@@ -104,16 +103,16 @@ func (n *Network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, er
 	}
 
 	headBytes := headerBytes + appendFixedBytes + len(w.entries)*entryFixedBytes
-	g.head = w.appendHead(make([]byte, headerBytes, headBytes))
-	bodyBytes := int64(len(g.head)) - headerBytes + g.bytes
+	head := w.appendHead(make([]byte, headerBytes, headBytes))
+	bodyBytes := int64(len(head)) - headerBytes + g.bytes
 	h := header{
 		length: uint32(bodyBytes),
 		kind:   KindAppend,
 		id:     id,
 	}
-	h.put(g.head)
+	h.put(head)
 
-	g.bufs = append(g.bufs, g.head)
+	g.bufs = append(g.bufs, head)
 	for _, r := range g.pinned {
 		g.bufs = append(g.bufs, r.Bytes)
 	}
@@ -134,12 +133,7 @@ func (p *Peer) openData() (*Conn, error) {
 
 func (p *Peer) closeData(c *Conn) {
 	p.mu.Lock()
-	for i := range p.data {
-		if p.data[i] == c.Conn {
-			p.data = append(p.data[:i], p.data[i+1:]...)
-			break
-		}
-	}
+	p.data = slices.DeleteFunc(p.data, func(open net.Conn) bool { return open == c.Conn })
 	p.mu.Unlock()
 	p.net.Drop(c.Conn)
 }
@@ -169,13 +163,8 @@ func (p *Peer) givePlain(c *Conn) {
 	}
 }
 
-// readBody reads the answer with the given id.
-func (c *Conn) readBody(id uint64, b []byte) ([]byte, error) {
-	return c.readBodySince(time.Now(), id, b)
-}
-
-// readBodySince is readBody for a wait that has begun earlier.
-func (c *Conn) readBodySince(began time.Time, id uint64, b []byte) ([]byte, error) {
+// readBody reads the answer with the given id, into b if it fits. Its timeout counts from began.
+func (c *Conn) readBody(began time.Time, id uint64, b []byte) ([]byte, error) {
 	if err := c.SetReadDeadline(began.Add(dataTimeout)); err != nil {
 		return nil, err
 	}
@@ -201,30 +190,30 @@ func (c *Conn) readBodySince(began time.Time, id uint64, b []byte) ([]byte, erro
 	return b, nil
 }
 
-// exchange sends one request on a data connection and waits for the answer.
-func (p *Peer) exchange(t *Transport, k Kind, body []byte, reply any) error {
-	c, err := p.takePlain()
-	if err != nil {
-		return err
-	}
-
-	err = writeMessage(c, header{kind: k, id: 1}, body)
+// finish ends a request on a connection from takePlain. Unless its write has failed with err, decode gets the answer.
+func (p *Peer) finish(c *Conn, err error, decode func([]byte) error) error {
+	var b []byte
 	if err == nil {
-		var b []byte
-		if b, err = c.readBody(1, nil); err == nil {
-			err = json.Unmarshal(b, reply)
-		}
+		b, err = c.readBody(time.Now(), 1, nil)
+	}
+	if err == nil {
+		err = decode(b)
 	}
 	if err != nil {
+		// An answer that is still on its way would be taken for that of the next request.
 		p.closeData(c)
 		return err
 	}
 	p.givePlain(c)
-	return t.up()
+	return nil
 }
 
 // answered fills resp from the wire and notes how far the peer is.
-func (p *Peer) answered(a appendResponse, resp *raft.AppendEntriesResponse) {
+func (p *Peer) answered(b []byte, resp *raft.AppendEntriesResponse) (appendResponse, error) {
+	a, err := parseAppendResponse(b)
+	if err != nil {
+		return a, err
+	}
 	*resp = raft.AppendEntriesResponse{
 		RPCHeader:      p.header(),
 		Term:           a.term,
@@ -235,6 +224,7 @@ func (p *Peer) answered(a appendResponse, resp *raft.AppendEntriesResponse) {
 	p.Written.Store(a.written)
 	p.Durable.Store(a.durable)
 	p.Heard.Store(time.Now().UnixNano())
+	return a, nil
 }
 
 // AppendEntries is the plain way: a heartbeat on the control lane, or an append that waits for its answer.
@@ -277,20 +267,14 @@ func (t *Transport) AppendEntries(
 	g.release()
 	if err == nil {
 		p.BytesOut.Add(g.bytes)
-		var b []byte
-		if b, err = c.readBody(1, nil); err == nil {
-			var a appendResponse
-			if a, err = parseAppendResponse(b); err == nil {
-				p.answered(a, resp)
-			}
-		}
 	}
+	err = p.finish(c, err, func(b []byte) error {
+		_, err := p.answered(b, resp)
+		return err
+	})
 	if err != nil {
-		// An answer that is still on its way would be taken for that of the next request.
-		p.closeData(c)
 		return fmt.Errorf("append to %s at %s: %w", p.ID, p.addr, err)
 	}
-	p.givePlain(c)
 	return nil
 }
 
@@ -329,12 +313,8 @@ func (p *Peer) beat(q *raft.AppendEntriesRequest, resp *raft.AppendEntriesRespon
 	if err := p.Ask(KindAppend, w.appendHead(nil), &b); err != nil {
 		return err
 	}
-	a, err := parseAppendResponse(b)
-	if err != nil {
-		return err
-	}
-	p.answered(a, resp)
-	return nil
+	_, err := p.answered(b, resp)
+	return err
 }
 
 // pipeline sends appends without waiting for the answers, which come in order. Its first failure, an
@@ -396,10 +376,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddr
 		ended:  make(chan struct{}),
 	}
 	l.room = sync.NewCond(&l.mu)
-	decode := func(context.Context) error {
-		return l.decode()
-	}
-	if !t.net.group.TryGo("pipeline", decode) {
+	if !t.net.group.TryGo("pipeline", l.decode) {
 		p.closeData(c)
 		return nil, net.ErrClosed
 	}
@@ -490,7 +467,7 @@ func (l *pipeline) fail() {
 
 // decode reads answers. However it ends, it hands the failed append to the library, whose decoder sees a failure in no
 // other way.
-func (l *pipeline) decode() error {
+func (l *pipeline) decode(context.Context) error {
 	defer close(l.ended)
 	defer l.fail()
 	buf := make([]byte, appendRespBytes)
@@ -511,16 +488,15 @@ func (l *pipeline) decode() error {
 		if f.wrote.After(began) {
 			began = f.wrote
 		}
-		b, err := l.c.readBodySince(began, f.id, buf)
+		b, err := l.c.readBody(began, f.id, buf)
 		var a appendResponse
 		if err == nil {
-			a, err = parseAppendResponse(b)
+			a, err = l.p.answered(b, f.resp)
 		}
 		if err != nil {
 			f.err = err
 			l.fail()
 		} else {
-			l.p.answered(a, f.resp)
 			// After a refusal the appends in flight do not fit the follower's log either.
 			if !a.success && !l.t.net.o.Gates.Off(gate.FailForward) {
 				l.fail()

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -67,7 +68,10 @@ func (n *Network) accept(ctx context.Context) error {
 // proven itself.
 func (n *Network) serve(ctx context.Context, c net.Conn, known func()) {
 	from := c.RemoteAddr() // no connection comes back from a TLS handshake that failed
-	c, err := n.secure(ctx, c)
+	err := c.SetDeadline(time.Now().Add(helloTimeout))
+	if err == nil && n.o.Secure != nil {
+		c, err = n.o.Secure(ctx, c)
+	}
 	var r *bufio.Reader
 	var h Hello
 	if err == nil {
@@ -106,14 +110,13 @@ func (n *Network) serve(ctx context.Context, c net.Conn, known func()) {
 
 // pendingAnswer is an append whose answer waits: first for raft, then for the disk.
 type pendingAnswer struct {
-	id     uint64
+	head   header // of the request
 	answer <-chan raft.RPCResponse
 	to     *Transport
 	last   uint64  // the last entry, 0 when there is none
 	body   *[]byte // the request's buffer, which goes back to the pool after the answer
 	began  time.Time
 	direct any // the answer to a request that does not go through raft
-	kind   Kind
 	err    error
 }
 
@@ -159,9 +162,8 @@ func (n *Network) take(
 	h Hello,
 ) (*pendingAnswer, error) {
 	q := &pendingAnswer{
-		id:    rh.id,
+		head:  rh,
 		body:  body,
-		kind:  rh.kind,
 		began: time.Now(),
 	}
 	switch rh.kind {
@@ -261,20 +263,11 @@ func (n *Network) answerData(ctx context.Context, c net.Conn, queue <-chan *pend
 			continue
 		}
 
-		h := header{
-			kind:  q.kind,
-			flags: flagResponse,
-			id:    q.id,
-		}
-		if err != nil {
-			h.flags |= flagError
-			b = append(b[:0], err.Error()...)
-		}
-		h.length = uint32(len(b))
+		h, body := q.head.response(b, err)
 		var head [headerBytes]byte
 		h.put(head[:])
 		_, err1 := w.Write(head[:])
-		_, err2 := w.Write(b)
+		_, err2 := w.Write(body)
 		err = errors.Join(err1, err2)
 		// If more answers wait, one flush covers them all.
 		if err == nil && len(queue) == 0 {
@@ -346,14 +339,9 @@ func (n *Network) serveControl(ctx context.Context, c net.Conn, r *bufio.Reader,
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	var scratch [headerBytes]byte
 	for {
-		rh, err := readHeader(r, &scratch)
+		rh, body, err := readMessage(r)
 		if err != nil {
-			return
-		}
-		body := make([]byte, rh.length)
-		if _, err := io.ReadFull(r, body); err != nil {
 			return
 		}
 		if rh.kind == KindAppend {
@@ -376,15 +364,7 @@ func (n *Network) serveControl(ctx context.Context, c net.Conn, r *bufio.Reader,
 
 // reply answers the request rh on the control lane: with body, or with the text of err.
 func (n *Network) reply(ctx context.Context, out *call, rh header, body []byte, err error) {
-	h := header{
-		kind:  rh.kind,
-		flags: flagResponse,
-		id:    rh.id,
-	}
-	if err != nil {
-		h.flags |= flagError
-		body = []byte(err.Error())
-	}
+	h, body := rh.response(body, err)
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
 	defer cancel()
 	_ = out.write(ctx, h, body) // it has closed the connection, which ends the reader
@@ -460,11 +440,7 @@ func (n *Network) handleHeartbeat(ctx context.Context, body []byte, h Hello) ([]
 	if t == nil {
 		return nil, ErrNotReady
 	}
-	ch, err := t.deliver(ctx, n.request(w, h))
-	if err != nil {
-		return nil, err
-	}
-	return n.beaten(t.await(ctx, ch))
+	return n.beaten(t.process(ctx, n.request(w, h)))
 }
 
 // handle answers a request of the control lane that may wait for others.
@@ -488,10 +464,10 @@ func (n *Network) handle(ctx context.Context, k Kind, body []byte, h Hello) ([]b
 
 	// The log of an earlier incarnation is gone: its vote would help to elect a leader that lacks entries which it had
 	// confirmed.
-	self := *n.id.Load()
+	self := n.Self()
 	if self == "" || h.To != self {
 		return nil, fmt.Errorf("%s is asked to vote, this is %s: it was wiped, or has been let in again",
-			h.To, orName(self, n.o.Name))
+			h.To, cmp.Or(self, n.o.Name))
 	}
 
 	var v VoteRequest
@@ -523,11 +499,7 @@ func (n *Network) handle(ctx context.Context, k Kind, body []byte, h Hello) ([]b
 		}
 	}
 
-	ch, err := t.deliver(ctx, cmd)
-	if err != nil {
-		return nil, err
-	}
-	r, err := t.await(ctx, ch)
+	r, err := t.process(ctx, cmd)
 	// A term that is not on disk yet could be forgotten in a crash, and this node could vote twice in it. The answer to
 	// KindTimeoutNow has no term.
 	if err == nil && k != KindTimeoutNow {
@@ -537,7 +509,7 @@ func (n *Network) handle(ctx context.Context, k Kind, body []byte, h Hello) ([]b
 		return nil, err
 	}
 
-	gap := n.o.Gap != nil && n.o.Gap()
+	gap := n.o.Gap()
 	switch r := r.(type) {
 	case *raft.RequestVoteResponse:
 		return json.Marshal(VoteReply{r.Term, r.Granted, gap})

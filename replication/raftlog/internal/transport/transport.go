@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -77,6 +78,15 @@ func (t *Transport) await(ctx context.Context, ch <-chan raft.RPCResponse) (any,
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+}
+
+// process is deliver and await.
+func (t *Transport) process(ctx context.Context, cmd any) (any, error) {
+	ch, err := t.deliver(ctx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	return t.await(ctx, ch)
 }
 
 // Consumer implements [raft.Transport].
@@ -225,7 +235,11 @@ func (t *Transport) InstallSnapshot(
 	if err := p.awaitUp(t); err != nil {
 		return err
 	}
-	offer, err := json.Marshal(SnapshotOffer{
+	c, err := p.takePlain()
+	if err != nil {
+		return err
+	}
+	err = writeJSON(c, header{kind: KindSnapshot, id: 1}, SnapshotOffer{
 		Term:               q.Term,
 		Index:              q.LastLogIndex,
 		IndexTerm:          q.LastLogTerm,
@@ -233,12 +247,10 @@ func (t *Transport) InstallSnapshot(
 		ConfigurationIndex: q.ConfigurationIndex,
 		Data:               b,
 	})
-	if err != nil {
-		return err
-	}
 
 	var reply SnapshotReply
-	if err := p.exchange(t, KindSnapshot, offer, &reply); err != nil {
+	err = p.finish(c, err, func(b []byte) error { return json.Unmarshal(b, &reply) })
+	if err := cmp.Or(err, t.up()); err != nil {
 		return err
 	}
 	*r = raft.InstallSnapshotResponse{
@@ -252,10 +264,6 @@ func (t *Transport) InstallSnapshot(
 // Campaign makes the library start an election now: it receives the request by which a leader hands over.
 func (t *Transport) Campaign(ctx context.Context) error {
 	head := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
-	ch, err := t.deliver(ctx, &raft.TimeoutNowRequest{RPCHeader: head})
-	if err != nil {
-		return err
-	}
-	_, err = t.await(ctx, ch)
+	_, err := t.process(ctx, &raft.TimeoutNowRequest{RPCHeader: head})
 	return err
 }

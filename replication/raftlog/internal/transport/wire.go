@@ -78,15 +78,6 @@ func (h header) put(b []byte) {
 	binary.BigEndian.PutUint64(b[8:], h.id)
 }
 
-func parseHeader(b []byte) header {
-	return header{
-		length: binary.BigEndian.Uint32(b),
-		kind:   Kind(b[4]),
-		flags:  b[5],
-		id:     binary.BigEndian.Uint64(b[8:]),
-	}
-}
-
 // limit returns the largest body of this kind.
 func (h header) limit() uint32 {
 	switch h.kind {
@@ -105,11 +96,38 @@ func readHeader(r io.Reader, b *[headerBytes]byte) (header, error) {
 	if _, err := io.ReadFull(r, b[:]); err != nil {
 		return header{}, err
 	}
-	h := parseHeader(b[:])
+	h := header{
+		length: binary.BigEndian.Uint32(b[:]),
+		kind:   Kind(b[4]),
+		flags:  b[5],
+		id:     binary.BigEndian.Uint64(b[8:]),
+	}
 	if h.length > h.limit() {
 		return h, fmt.Errorf("%w: a body of %d bytes, the limit is %d", ErrWire, h.length, h.limit())
 	}
 	return h, nil
+}
+
+// readMessage reads the next message into a new buffer.
+func readMessage(r io.Reader) (header, []byte, error) {
+	h, err := readHeader(r, new([headerBytes]byte))
+	if err != nil {
+		return h, nil, err
+	}
+	body := make([]byte, h.length)
+	_, err = io.ReadFull(r, body)
+	return h, body, err
+}
+
+// response returns the response to the request h: with body, or with the text of err.
+func (h header) response(body []byte, err error) (header, []byte) {
+	h.flags = flagResponse
+	if err != nil {
+		h.flags |= flagError
+		body = []byte(err.Error())
+	}
+	h.length = uint32(len(body))
+	return h, body
 }
 
 // appendRequest is an AppendEntries as it travels: the fixed part, then a fixed part for each entry, then
@@ -316,12 +334,4 @@ func writeMessage(w io.Writer, h header, body []byte) error {
 	h.put(b)
 	_, err := w.Write(append(b, body...))
 	return err
-}
-
-func readJSON(r io.Reader, h header, v any) error {
-	b := make([]byte, h.length)
-	if _, err := io.ReadFull(r, b); err != nil {
-		return err
-	}
-	return json.Unmarshal(b, v)
 }

@@ -32,7 +32,7 @@
 //	duties lookout              snapshots, and the periodic work of a leader; members that are away
 //	admit membership            what package identity needs of the node; a leader's changes of the membership
 //	gap                         leaders whose log may lack acknowledged entries
-//	stores aliases offline      the exported names of package storage; tools for a stopped member
+//	stores aliases              the exported names of package storage; tools for a stopped member
 //	seed                        a group that begins with messages
 //	fsm install                 what is committed; a snapshot from the leader
 //	hclog                       logs of the library

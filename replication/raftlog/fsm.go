@@ -135,7 +135,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if o := f.n.screen.Origin(); o.ID != "" {
 		doc.Docs[identity.OriginDoc] = o.Encode()
 	}
-	return &fsmSnapshot{f.n, doc}, nil
+	return doc, nil
 }
 
 // Restore implements [raft.FSM]. It is never called: nodes start with NoSnapshotRestoreOnStart, and what
@@ -144,21 +144,16 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	return errors.Join(errors.New("BUG: restored while running"), r.Close())
 }
 
-// fsmSnapshot implements [raft.FSMSnapshot].
-type fsmSnapshot struct {
-	n   *Node
-	doc snapshotDoc
-}
-
-func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
-	b, err := json.Marshal(s.doc)
+// Persist implements [raft.FSMSnapshot].
+func (d snapshotDoc) Persist(sink raft.SnapshotSink) error {
+	b, err := json.Marshal(d)
 	if err == nil {
 		_, err = sink.Write(b)
 	}
 	return err
 }
 
-func (*fsmSnapshot) Release() {}
+func (snapshotDoc) Release() {}
 
 // SaveMeta implements [replication.Log]. A document that does not fit into the log is refused.
 func (n *Node) SaveMeta(ctx context.Context, name string, doc []byte) error {

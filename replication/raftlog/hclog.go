@@ -19,25 +19,13 @@ func newBridge(to *slog.Logger) hclog.Logger {
 	return &bridge{hclog.NewNullLogger(), to}
 }
 
-func (b *bridge) level(l hclog.Level) slog.Level {
-	if l == hclog.Error {
-		return slog.LevelWarn
-	}
-	return slog.LevelDebug
-}
-
-func (b *bridge) enabled(l hclog.Level) bool {
-	return l > hclog.Trace && b.to.Enabled(context.Background(), b.level(l))
-}
-
-// Log and the methods below implement [hclog.Logger].
+// Log and the methods below are the part of [hclog.Logger] that writes lines.
 func (b *bridge) Log(l hclog.Level, msg string, args ...any) {
-	if peerTrouble(args) {
-		l = hclog.Debug
+	level := slog.LevelDebug
+	if l == hclog.Error && !peerTrouble(args) {
+		level = slog.LevelWarn
 	}
-	if b.enabled(l) {
-		b.to.Log(context.Background(), b.level(l), msg, args...)
-	}
+	b.to.Log(context.Background(), level, msg, args...)
 }
 
 func (b *bridge) Debug(msg string, args ...any) {
@@ -54,22 +42,6 @@ func (b *bridge) Warn(msg string, args ...any) {
 
 func (b *bridge) Error(msg string, args ...any) {
 	b.Log(hclog.Error, msg, args...)
-}
-
-func (b *bridge) IsDebug() bool {
-	return b.enabled(hclog.Debug)
-}
-
-func (b *bridge) IsInfo() bool {
-	return b.enabled(hclog.Info)
-}
-
-func (b *bridge) IsWarn() bool {
-	return b.enabled(hclog.Warn)
-}
-
-func (b *bridge) IsError() bool {
-	return b.enabled(hclog.Error)
 }
 
 func (b *bridge) With(args ...any) hclog.Logger {

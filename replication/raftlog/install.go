@@ -15,10 +15,7 @@ import (
 // do it: a running instance does not forget what it had (hazard H6). It is stopped, the snapshot is put
 // where the next instance finds it, the log begins again after it, and that instance is started.
 func (n *Node) install(ctx context.Context, from transport.Hello, s *transport.SnapshotOffer) (transport.SnapshotReply, error) {
-	term, err := n.votes.GetUint64([]byte(storage.KeyCurrentTerm))
-	if err != nil {
-		term = 0 // none yet
-	}
+	term, _ := n.votes.GetUint64([]byte(storage.KeyCurrentTerm)) // 0: none yet
 	if s.Term < term {
 		return transport.SnapshotReply{Term: term}, nil
 	}
@@ -29,7 +26,7 @@ func (n *Node) install(ctx context.Context, from transport.Hello, s *transport.S
 			return change()
 		}
 	}
-	err = restart(func() error {
+	err := restart(func() error {
 		if n.covers(s) {
 			// Starting raft again is enough: it may have counted entries that the log does not have.
 			return nil

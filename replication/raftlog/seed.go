@@ -140,13 +140,7 @@ func (s *Seed) EndFrame() (end int64, err error) {
 	}
 	h := &s.header
 	h.Seal(s.frame, h.Pos)
-	entry := &raft.Log{
-		Index: h.Index,
-		Term:  identity.SeedTerm,
-		Type:  raft.LogCommand,
-		Data:  s.frame,
-	}
-	if err := s.n.logs.StoreLog(entry); err != nil {
+	if err := s.store(h.Index, raft.LogCommand, s.frame); err != nil {
 		return 0, err
 	}
 
@@ -155,6 +149,15 @@ func (s *Seed) EndFrame() (end int64, err error) {
 	s.frame = s.frame[:0]
 	s.end = h.End()
 	return s.end, nil
+}
+
+func (s *Seed) store(index uint64, kind raft.LogType, data []byte) error {
+	return s.n.logs.StoreLog(&raft.Log{
+		Index: index,
+		Term:  identity.SeedTerm,
+		Type:  kind,
+		Data:  data,
+	})
 }
 
 // Finish appends the origin and the membership, and makes the directory that of a member. empty has the next offsets of queues without
@@ -174,26 +177,16 @@ func (s *Seed) Finish(ctx context.Context, empty []engine.QueueOffset) error {
 
 	// Each seed begins a history of its own, even if two are made of one source.
 	doc := storage.Document{Name: identity.OriginDoc, Doc: identity.NewOrigin().Encode()}
-	entry := &raft.Log{
-		Index: s.header.Index + 1,
-		Term:  identity.SeedTerm,
-		Type:  raft.LogCommand,
-		Data:  doc.Append(nil, storage.MetaMagic),
-	}
-	if err := n.logs.StoreLog(entry); err != nil {
+	index := s.header.Index + 1
+	if err := s.store(index, raft.LogCommand, doc.Append(nil, storage.MetaMagic)); err != nil {
 		return err
 	}
-	n.screen.ApplyOrigin(doc.Doc, entry.Index)
-	n.logs.Commit(entry.Index)
+	n.screen.ApplyOrigin(doc.Doc, index)
+	n.logs.Commit(index)
 
-	members := &raft.Log{
-		Index: entry.Index + 1,
-		Term:  identity.SeedTerm,
-		Type:  raft.LogConfiguration,
-		Data:  raft.EncodeConfiguration(identity.FirstMembership(n.o.Peers)),
-	}
+	members := raft.EncodeConfiguration(identity.FirstMembership(n.o.Peers))
 	return errors.Join(
-		n.logs.StoreLog(members),
+		s.store(index+1, raft.LogConfiguration, members),
 		n.votes.SetUint64([]byte(storage.KeyCurrentTerm), identity.SeedTerm),
 		n.votes.Settle(),
 		n.self.Become(serverid.New(n.o.SelfID, 1)),

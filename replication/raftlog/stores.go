@@ -6,6 +6,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/vfs"
+	"rmq/replication/raftlog/internal/identity"
 	"rmq/replication/raftlog/internal/storage"
 )
 
@@ -88,4 +89,16 @@ func ParseFrame(b []byte) (Header, error) {
 // Payload returns the body of a frame, which is the data that the library needs.
 func Payload(frame []byte) []byte {
 	return storage.Payload(frame)
+}
+
+// NoteLoss records in the directory of a member that no node has open that its log is about to lose entries. The member
+// then neither votes nor leads until it has caught up.
+func NoteLoss(fsys vfs.FS, root, why string) error {
+	return identity.NoteLoss(fsys, root, why)
+}
+
+// VerifyFiles checks the files below rmq/raft of a member's directory that no node has open. It changes nothing, and
+// returns the reason for each file that is corrupt or missing, by path.
+func VerifyFiles(fsys vfs.FS, root string) map[string]error {
+	return identity.VerifyFiles(fsys, root)
 }

@@ -73,7 +73,7 @@ func (a *Auditor) Agreed(id raft.ServerID) uint64 {
 // It looks at the newest runs only: older ones were compared when they were new, and a leader with a long log would
 // read all of it again. An error is a difference: this node must stop rather than hand out either version.
 // It does not start again until an operator has decided.
-func (a *Auditor) Audit(servers []raft.Server) (differences error) {
+func (a *Auditor) Audit(servers []raft.Server) error {
 	committed := a.log.Committed()
 	oldest := uint64(1)
 	if committed > agreeRuns*agreeEntries {
@@ -93,14 +93,16 @@ func (a *Auditor) Audit(servers []raft.Server) (differences error) {
 			}
 
 			upto, err := a.compare(s, from, to)
-			differences = errors.Join(differences, err)
 			if upto < from {
 				break
 			}
 			a.agreed[s.ID] = upto
+			if err != nil {
+				return err // at once: this node serves until then
+			}
 		}
 	}
-	return differences
+	return nil
 }
 
 // compare compares a run of entries with another node. It returns the last entry that needs no further comparison:

@@ -126,8 +126,15 @@ func TestAudit(t *testing.T) {
 		}, time.Minute, time.Millisecond)
 		return err
 	}
-	require.NoError(t, audit(startMember(t, "b", "x", agreeEntries)))
+	b := startMember(t, "b", "x", agreeEntries)
+	require.NoError(t, audit(b))
 	require.NoError(t, RefuseDiffering(a.Store.FS, "/store"))
-	require.ErrorContains(t, audit(startMember(t, "c", "y", agreeEntries)), "differ between")
+	c := startMember(t, "c", "y", agreeEntries)
+	require.ErrorContains(t, audit(c), "differ between")
 	require.ErrorContains(t, RefuseDiffering(a.Store.FS, "/store"), "differ between")
+
+	// The leader serves until Audit returns, so a difference must not wait for further members.
+	auditor = NewAuditor(a.Log(), a.Net, "/store")
+	require.ErrorContains(t, auditor.Audit([]raft.Server{c.Server, b.Server}), "differ between")
+	require.Zero(t, auditor.Agreed(b.ID))
 }

@@ -110,7 +110,7 @@ func (a *Admission) tryAdmit() (done bool, err error) {
 	if a.Net.Self() != "" && !a.Self.Forgetful() {
 		if a.Self.Entering() && !a.Members.HasSelf() {
 			// The nodes that would let it in may have forgotten too.
-			if others, err := oneOrigin(a.askAll(mine)); err == nil && !led(others) {
+			if others, err := oneOrigin(a.askAll(mine)); err == nil && leaderAmong(others) == nil {
 				return a.remember(mine, others)
 			}
 		}
@@ -161,26 +161,20 @@ func (a *Admission) takePart(mine PeerInfo) (bool, error) {
 
 // askIn sends the leader a request to let this node in.
 func (a *Admission) askIn(mine PeerInfo) (bool, error) {
-	for _, s := range a.askAll(mine) {
-		if s.Leader == "" || s.Leader != s.ID {
-			continue
-		}
-		for _, m := range s.Servers {
-			if serverid.Name(m.ID) == a.Name && serverid.Incarnation(m.ID) > serverid.Incarnation(a.Self.ID()) {
-				return false, a.outdated(m.ID)
-			}
-		}
-
-		var ok struct{}
-		p := a.Net.Peer(raft.ServerID(s.ID), raft.ServerAddress(s.Addr))
-		request := Join{a.Self.ID(), mine.Addr}
-		err := p.AskWithin(2*ChangeTimeout, transport.KindJoin, request, &ok)
-		if err != nil {
-			return false, fmt.Errorf("%s is not let into raft group %s: %w", a.Self.ID(), a.Group, err)
-		}
-		return false, fmt.Errorf("%s has been let into raft group %s and catches up", a.Self.ID(), a.Group)
+	id := a.Self.ID()
+	leader := leaderAmong(a.askAll(mine))
+	if leader == nil {
+		return false, fmt.Errorf("%s waits for a leader of raft group %s to let it in", id, a.Group)
 	}
-	return false, fmt.Errorf("%s waits for a leader of raft group %s to let it in", a.Self.ID(), a.Group)
+	if m, _ := leader.member(a.Name); serverid.Incarnation(m.ID) > serverid.Incarnation(id) {
+		return false, a.outdated(m.ID)
+	}
+
+	p := a.Net.Peer(raft.ServerID(leader.ID), raft.ServerAddress(leader.Addr))
+	if err := p.AskWithin(2*ChangeTimeout, transport.KindJoin, Join{id, mine.Addr}, &struct{}{}); err != nil {
+		return false, fmt.Errorf("%s is not let into raft group %s: %w", id, a.Group, err)
+	}
+	return false, fmt.Errorf("%s has been let into raft group %s and catches up", id, a.Group)
 }
 
 // bootstrap starts a new group, together with all others that are configured.
@@ -225,30 +219,20 @@ func (a *Admission) become(id string) error {
 // enterAnew chooses the identity under which a node without a log enters a group: its next incarnation,
 // unless the present one has no vote that could be cast twice.
 func (a *Admission) enterAnew(group *PeerInfo) (bool, error) {
-	next := 1
-	known := false
-	for _, s := range group.Servers {
-		if serverid.Name(s.ID) != a.Name {
-			continue
-		}
-		known = true
-		next = serverid.Incarnation(s.ID)
-		if s.Voter {
-			next++
-		}
-		if s.Addr != a.Peers[a.Name] {
-			return false, fmt.Errorf("raft group %s knows %s at %s, dLegerPeers gives it %s: "+
-				"correct the file, or remove the member and add it again (mqadmin raftPeer)",
-				a.Group, s.ID, s.Addr, a.Peers[a.Name])
-		}
-	}
-
+	m, known := group.member(a.Name)
 	_, listed := group.Peers[a.Name]
-	if !known && !listed {
+	next := serverid.Incarnation(m.ID)
+	switch {
+	case !known && !listed:
 		return false, fmt.Errorf("raft group %s exists and %s is not a member: mqadmin raftPeer add", a.Group, a.Name)
-	}
-	if !known {
+	case !known:
 		next = 2 // it may have been removed on the way in
+	case m.Addr != a.Peers[a.Name]:
+		return false, fmt.Errorf("raft group %s knows %s at %s, dLegerPeers gives it %s: "+
+			"correct the file, or remove the member and add it again (mqadmin raftPeer)",
+			a.Group, m.ID, m.Addr, a.Peers[a.Name])
+	case m.Voter:
+		next++
 	}
 	return false, a.become(serverid.New(a.Name, next))
 }

@@ -84,10 +84,8 @@ func (a *Admission) remember(mine PeerInfo, others map[string]*PeerInfo) (bool, 
 
 	// That log may have let in a new incarnation of this node, which has lost the entry.
 	member := a.Net.Self()
-	for _, s := range source.Servers {
-		if serverid.Name(s.ID) == a.Name {
-			member = s.ID
-		}
+	if m, ok := source.member(a.Name); ok {
+		member = m.ID
 	}
 
 	what := "total power loss: the longest log leads, messages that were only in page caches are lost"
@@ -177,14 +175,9 @@ func (a *Admission) enterAgain(mine PeerInfo, group *PeerInfo) (bool, error) {
 		return a.takePart(mine)
 	}
 
-	next := serverid.Incarnation(a.Self.ID()) + 1
-	mute := false
-	for _, s := range group.Servers {
-		if serverid.Name(s.ID) == a.Name {
-			next = max(next, serverid.Incarnation(s.ID)+1)
-			mute = s.ID == a.Self.ID() && !s.Voter
-		}
-	}
+	m, _ := group.member(a.Name)
+	next := max(serverid.Incarnation(a.Self.ID()), serverid.Incarnation(m.ID)) + 1
+	mute := m.ID == a.Self.ID() && !m.Voter
 
 	// Corruption may have taken the very entry that gave it a vote.
 	if mute && a.Self.get().Lost == "" && !a.votedIn(mine.LastIndex) {
@@ -207,10 +200,5 @@ func (a *Admission) outdated(later string) error {
 // acknowledgements counted, as those are synced first.
 func (a *Admission) votedIn(last uint64) bool {
 	servers, err := a.Members.Recall(a.Log, last)
-	if err != nil {
-		return true
-	}
-	return slices.ContainsFunc(servers, func(s raft.Server) bool {
-		return string(s.ID) == a.Self.ID() && s.Suffrage == raft.Voter
-	})
+	return err != nil || HasVoter(servers, a.Self.ID())
 }

@@ -4,9 +4,9 @@
 //
 // # Files
 //
-//	self record offline     this node's incarnation; its file; the files of a stopped member
+//	self record             this node's incarnation; its file, also at a stopped member
 //	origin lineage screen   the origin of a log; two logs compared; peers with another log
 //	admission amnesia       founding and joining a group; nodes that may have lost entries
-//	survey peerinfo         querying the other nodes; their responses
-//	membership readdress    the members as this node has them; their addresses in the log
+//	peerinfo                querying the other nodes
+//	membership              the members as this node has them, and their addresses
 package identity

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -112,6 +113,13 @@ func HasMember(servers []raft.Server, id string) bool {
 	})
 }
 
+// HasVoter is HasMember for a member with a vote.
+func HasVoter(servers []raft.Server, id string) bool {
+	return slices.ContainsFunc(servers, func(s raft.Server) bool {
+		return string(s.ID) == id && s.Suffrage == raft.Voter
+	})
+}
+
 // MemberList returns a membership as a text.
 func MemberList(servers []raft.Server) string {
 	var all []string
@@ -127,14 +135,11 @@ func MemberList(servers []raft.Server) string {
 
 // PeerList formats peers as dLegerPeers has them: id-host:port, sorted and joined by semicolons.
 func PeerList(peers map[string]string) string {
-	s := ""
+	var all []string
 	for _, id := range slices.Sorted(maps.Keys(peers)) {
-		if s != "" {
-			s += ";"
-		}
-		s += id + "-" + peers[id]
+		all = append(all, id+"-"+peers[id])
 	}
-	return s
+	return strings.Join(all, ";")
 }
 
 // FirstMembership returns the first incarnations of peers, as voters.
@@ -147,4 +152,36 @@ func FirstMembership(peers map[string]string) (c raft.Configuration) {
 	}
 	slices.SortFunc(c.Servers, func(a, b raft.Server) int { return cmp.Compare(a.ID, b.ID) })
 	return c
+}
+
+// The library changes one member at a time, and rejects a membership with one address twice. So members that swap
+// addresses need a second spelling for a moment: the port with a leading zero, which every release can dial.
+
+// Listed returns the address of a name in the newest membership of log, "" if it has none, and the index of that
+// membership. log may be nil.
+func Listed(log *storage.LogStore, name string) (addr string, index uint64) {
+	if log == nil {
+		return "", 0
+	}
+	c, index, _ := log.Members().AsOf(math.MaxUint64) // empty after an error
+	s, _ := serverid.Find(c.Servers, name)
+	return plainPort(string(s.Address)), index
+}
+
+// Readdress returns the address to record for s, one of servers. moved is its new address, or "".
+func Readdress(servers []raft.Server, s raft.Server, moved string) raft.ServerAddress {
+	addr := plainPort(cmp.Or(moved, string(s.Address)))
+	taken := func(other raft.Server) bool {
+		return other.ID != s.ID && string(other.Address) == addr
+	}
+	for slices.ContainsFunc(servers, taken) {
+		port := strings.LastIndex(addr, ":") + 1
+		addr = addr[:port] + "0" + addr[port:]
+	}
+	return raft.ServerAddress(addr)
+}
+
+func plainPort(addr string) string {
+	port := strings.LastIndex(addr, ":") + 1
+	return addr[:port] + cmp.Or(strings.TrimLeft(addr[port:], "0"), addr[port:])
 }

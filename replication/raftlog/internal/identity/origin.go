@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"net"
 	"sync"
 	"sync/atomic"
 
@@ -47,6 +48,10 @@ type Screen struct {
 // the node has a leader.
 func LoadScreen(o Options, log func() *storage.LogStore, led func() bool) (*Screen, error) {
 	s := &Screen{o: o, log: log, led: led, file: storage.NewDocFile(o.FS, o.Dir, originName)}
+	s.strangers.byName = map[string]stranger{}
+	s.strangers.unchecked = map[net.Conn]string{}
+	s.known.Store(&transport.Origin{})
+
 	var saved transport.Origin
 	_, err := s.file.Load(&saved)
 	if engine.IsDamage(err) {
@@ -59,10 +64,7 @@ func LoadScreen(o Options, log func() *storage.LogStore, led func() bool) (*Scre
 
 // Origin returns the origin, which is zero while it is not known.
 func (s *Screen) Origin() transport.Origin {
-	if o := s.known.Load(); o != nil {
-		return *o
-	}
-	return transport.Origin{}
+	return *s.known.Load()
 }
 
 // CheckFile is a [storage.Check].

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -8,7 +9,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"rmq/internal/run"
 	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/transport"
 )
 
 // PeerInfo is the state that nodes exchange outside the raft protocol.
@@ -38,8 +41,22 @@ type PeerInfo struct {
 func (p *PeerInfo) SetServers(servers []raft.Server) {
 	p.Servers = nil
 	for _, s := range servers {
-		p.Servers = append(p.Servers, memberOf(s))
+		p.Servers = append(p.Servers, Member{
+			ID:    string(s.ID),
+			Addr:  string(s.Address),
+			Voter: s.Suffrage == raft.Voter,
+		})
 	}
+}
+
+// member returns the incarnation of name in the membership of p. No membership has two.
+func (p *PeerInfo) member(name string) (Member, bool) {
+	for _, m := range p.Servers {
+		if serverid.Name(m.ID) == name {
+			return m, true
+		}
+	}
+	return Member{}, false
 }
 
 // Member is a [raft.Server] as nodes exchange it.
@@ -47,14 +64,6 @@ type Member struct {
 	ID    string
 	Addr  string
 	Voter bool
-}
-
-func memberOf(s raft.Server) Member {
-	return Member{
-		ID:    string(s.ID),
-		Addr:  string(s.Address),
-		Voter: s.Suffrage == raft.Voter,
-	}
 }
 
 func (m Member) server() raft.Server {
@@ -71,25 +80,22 @@ func (m Member) server() raft.Server {
 
 // listsOther reports whether a leader among others has another incarnation of id as a member.
 func listsOther(others map[string]*PeerInfo, id string) bool {
-	other := func(m Member) bool {
-		return serverid.Name(m.ID) == serverid.Name(id) && m.ID != id
-	}
 	for _, s := range others {
-		if s.Leader == s.ID && slices.ContainsFunc(s.Servers, other) {
+		if m, ok := s.member(serverid.Name(id)); ok && s.Leader == s.ID && m.ID != id {
 			return true
 		}
 	}
 	return false
 }
 
-// led reports whether one of the nodes leads.
-func led(others map[string]*PeerInfo) bool {
+// leaderAmong returns a node that leads, or nil.
+func leaderAmong(others map[string]*PeerInfo) *PeerInfo {
 	for _, s := range others {
 		if s.Leader != "" && s.Leader == s.ID {
-			return true
+			return s
 		}
 	}
-	return false
+	return nil
 }
 
 // found returns the answer with the newest log of those from an existing group, nil if there is none.
@@ -102,12 +108,7 @@ func found(others map[string]*PeerInfo) *PeerInfo {
 		if s.Leader != "" && s.Leader == s.ID && s.Origin != "" && (leader == nil || s.Term > leader.Term) {
 			leader = s
 		}
-		if best == nil {
-			best = s
-			continue
-		}
-		longerInTerm := s.LastTerm == best.LastTerm && s.LastIndex > best.LastIndex
-		if s.LastTerm > best.LastTerm || longerInTerm {
+		if best == nil || longer(s.heir(), best.heir()) {
 			best = s
 		}
 	}
@@ -153,4 +154,76 @@ func oneOrigin(others map[string]*PeerInfo) (map[string]*PeerInfo, error) {
 	}
 	return nil, fmt.Errorf("the logs of %s have different origins, so this member joins none: check storePathRootDir of each",
 		strings.Join(slices.Sorted(maps.Keys(others)), ", "))
+}
+
+// Look returns the state of this node.
+func (a *Admission) Look() (PeerInfo, error) {
+	s := PeerInfo{
+		Name:     a.Name,
+		ID:       a.Net.Self(),
+		Addr:     a.Peers[a.Name],
+		Client:   a.Client,
+		Amnesia:  a.Self.Forgetful() || a.Self.Entering(),
+		Resolved: a.Self.Resolved(),
+		Origin:   a.Screen.Origin().ID,
+		Peers:    a.Peers,
+	}
+	var err error
+	if s.LastIndex, s.LastTerm, err = a.Snaps.Last(); err != nil {
+		return s, err
+	}
+
+	// The other node decides by the answer whether to campaign too, so this does not wait for the disk.
+	s.Term = a.Votes.Term()
+	_, s.Corrupt = a.Log.Engine().Unrepaired()
+	s.Fresh = s.LastIndex <= 1 && s.Term <= 1
+	s.DroppedTo = a.droppedTo()
+
+	s.SetServers(a.Members.Servers())
+	a.Raft.Describe(&s)
+	return s, nil
+}
+
+// Observe takes note of the state of another node.
+func (a *Admission) Observe(p *PeerInfo) {
+	if p.Fresh {
+		a.fresh.Store(p.Name, true)
+	}
+	a.Self.disinherit(p)
+}
+
+// askAll queries the state of every other peer. Those that do not answer are not among the results.
+func (a *Admission) askAll(mine PeerInfo) map[string]*PeerInfo {
+	addrs := map[string]string{}
+	maps.Copy(addrs, a.Peers)
+	// The log may have members that are not in the file yet, or newer addresses.
+	maps.Copy(addrs, addresses(a.Members.Servers()))
+	delete(addrs, a.Name)
+
+	responses := make(chan *PeerInfo, len(addrs))
+	calls := run.New(context.Background(), "raftlog/peek")
+	for name, addr := range addrs {
+		calls.Go("peek", func(context.Context) error {
+			var s PeerInfo
+			err := a.Net.Named(name, addr).Ask(transport.KindPeek, mine, &s)
+			if err != nil {
+				// It may have another incarnation by now.
+				p := a.Net.Peer(raft.ServerID(name), raft.ServerAddress(addr))
+				err = p.Ask(transport.KindPeek, mine, &s)
+			}
+			if err == nil {
+				responses <- &s
+			}
+			return nil
+		})
+	}
+	_ = calls.Wait() // no call returns an error
+	close(responses)
+
+	all := map[string]*PeerInfo{}
+	for s := range responses {
+		a.Observe(s)
+		all[s.Name] = s
+	}
+	return all
 }

@@ -1,10 +1,11 @@
 package identity
 
 import (
-	"fmt"
+	"io/fs"
+	"path"
 
 	"rmq/engine"
-	"rmq/replication/raftlog/internal/serverid"
+	"rmq/internal/vfs"
 	"rmq/replication/raftlog/internal/storage"
 )
 
@@ -54,41 +55,6 @@ func longer(a, b heir) bool {
 	return a.Name < b.Name
 }
 
-// loadRecord reads the node's identity and finds out whether it may have forgotten.
-func loadRecord(o *Options) (record, error) {
-	dir := o.Dir
-	id := record{file: storage.NewDocFile(o.FS, dir, identityName)}
-	known, err := id.file.Load(&id)
-	if known && id.Group == "" {
-		err = id.file.Corrupt("it has the content of another file", nil)
-	}
-	if engine.IsDamage(err) {
-		// The log shows who this node was, see [Self.CheckLog].
-		o.Logger.Warn("the identity of this member is lost", "error", err)
-		return record{file: id.file}, nil
-	}
-	if err != nil {
-		return id, err
-	}
-
-	if known {
-		if id.Group != o.Group {
-			return id, fmt.Errorf("%s belongs to raft group %q, dLegerGroup is %q: "+
-				"correct the name, or name another storePathRootDir", dir, id.Group, o.Group)
-		}
-		if id.ID != "" && serverid.Name(id.ID) != o.Name {
-			return id, fmt.Errorf("%s belongs to %s, dLegerSelfId is %q: correct it", dir, id.ID, o.Name)
-		}
-	}
-
-	// Under asynchronous flush acknowledged entries may have been in the page cache only, and a reboot empties it.
-	powerCut := !id.Clean && id.BootID != o.BootID
-	if id.ID != "" && powerCut && id.Flush == engine.AsyncFlush.String() {
-		id.forgot()
-	}
-	return id, nil
-}
-
 // forgot notes that the node may have lost entries that it acknowledged.
 func (id *record) forgot() {
 	id.amnesia = true
@@ -106,19 +72,40 @@ func (id *record) saveLoss(why string) error {
 	return id.save(false)
 }
 
-// become takes a new id.
-func (id *record) become(member string, o *Options) error {
-	id.ID = member
-	id.Group = o.Group
-	id.BootID = o.BootID
-	id.Flush = o.Flush.String()
-	id.amnesia = false
-	id.Lost = ""
-	return id.save(false)
-}
-
 // save makes the identity durable. clean marks an orderly stop.
 func (id *record) save(clean bool) error {
 	id.Clean = clean
 	return id.file.Save(id)
+}
+
+// VerifyFiles checks the files below rmq/raft of a member's directory that no node has open. It changes nothing, and
+// returns the reason for each file that is corrupt or missing, by path.
+func VerifyFiles(fsys vfs.FS, root string) map[string]error {
+	dir := path.Join(root, "rmq", "raft")
+	bad := storage.Findings{}
+
+	var id record
+	file := storage.NewDocFile(fsys, dir, identityName)
+	known, err := file.Load(&id)
+	bad.Note(file.Name, err)
+	if term := bad.VerifyVote(fsys, dir, id.ID != "" && id.Clean); term > 0 && !known && err == nil {
+		bad.Note(file.Name, fs.ErrNotExist)
+	}
+	bad.VerifyDoc(fsys, dir, originName)
+	bad.VerifyLog(fsys, dir, id.Clean)
+	return bad
+}
+
+// NoteLoss records in the directory of a member that no node has open that its log is about to lose entries. The member
+// then neither votes nor leads until it has caught up.
+func NoteLoss(fsys vfs.FS, root, why string) error {
+	id := record{file: storage.NewDocFile(fsys, path.Join(root, "rmq", "raft"), identityName)}
+	known, err := id.file.Load(&id)
+	if engine.IsDamage(err) || err == nil && (!known || id.ID == "") {
+		return nil // it enters as a new incarnation anyway
+	}
+	if err != nil {
+		return err
+	}
+	return id.saveLoss(why)
 }

@@ -20,7 +20,7 @@ import (
 // strangerMemory is the time for which a rejection counts. A peer that runs is dialled again long before.
 const strangerMemory = 3 * time.Second
 
-// strangers remembers the results of these checks. The zero value is ready.
+// strangers remembers the results of these checks.
 type strangers struct {
 	// outvoted is set once a majority with a leader has rejected this node. It outlasts their elections, in which
 	// consumers would turn to this node, and ends when this node has a leader.
@@ -40,9 +40,6 @@ type stranger struct {
 func (s *strangers) add(name string, led bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.byName == nil {
-		s.byName = map[string]stranger{}
-	}
 	s.expireLocked()
 	s.byName[name] = stranger{time.Now(), led}
 }
@@ -69,9 +66,6 @@ func (s *strangers) expireLocked() {
 func (s *strangers) watch(c net.Conn, peerOrigin string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.unchecked == nil {
-		s.unchecked = map[net.Conn]string{}
-	}
 	s.unchecked[c] = peerOrigin
 }
 
@@ -79,7 +73,7 @@ func (s *strangers) watch(c net.Conn, peerOrigin string) {
 func (s *strangers) recheck(id string) {
 	s.mu.Lock()
 	conns := s.unchecked
-	s.unchecked = nil
+	s.unchecked = map[net.Conn]string{}
 	s.mu.Unlock()
 	for c, theirs := range conns {
 		if theirs != id {

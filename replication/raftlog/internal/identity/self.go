@@ -37,12 +37,41 @@ type Self struct {
 	rec record
 }
 
-// LoadSelf reads the identity file. It changes nothing, since the node may not start.
+// LoadSelf reads the node's identity and finds out whether it may have forgotten. It changes nothing, since the node may
+// not start.
 func LoadSelf(o Options) (*Self, error) {
-	rec, err := loadRecord(&o)
-	s := &Self{o: o, rec: rec}
-	s.heir.Store(rec.Heir)
-	return s, err
+	id := record{file: storage.NewDocFile(o.FS, o.Dir, identityName)}
+	known, err := id.file.Load(&id)
+	if known && id.Group == "" {
+		err = id.file.Corrupt("it has the content of another file", nil)
+	}
+	if engine.IsDamage(err) {
+		// The log shows who this node was, see [Self.CheckLog].
+		o.Logger.Warn("the identity of this member is lost", "error", err)
+		return &Self{o: o, rec: record{file: id.file}}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	if known {
+		if id.Group != o.Group {
+			return nil, fmt.Errorf("%s belongs to raft group %q, dLegerGroup is %q: "+
+				"correct the name, or name another storePathRootDir", o.Dir, id.Group, o.Group)
+		}
+		if id.ID != "" && serverid.Name(id.ID) != o.Name {
+			return nil, fmt.Errorf("%s belongs to %s, dLegerSelfId is %q: correct it", o.Dir, id.ID, o.Name)
+		}
+	}
+
+	// Under asynchronous flush acknowledged entries may have been in the page cache only, and a reboot empties it.
+	powerCut := !id.Clean && id.BootID != o.BootID
+	if id.ID != "" && powerCut && id.Flush == engine.AsyncFlush.String() {
+		id.forgot()
+	}
+	s := &Self{o: o, rec: id}
+	s.heir.Store(id.Heir)
+	return s, nil
 }
 
 func (s *Self) get() record {
@@ -69,12 +98,10 @@ func (s *Self) CheckFile() ([]string, error) { return s.rec.file.Check() }
 // Opened notes that the node runs, before it takes part in anything. A node that may have forgotten notes it only once
 // it has its new identity, so that every start until then finds the same state.
 func (s *Self) Opened() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.rec.amnesia {
+	if s.Forgetful() {
 		return nil
 	}
-	return s.rec.become(s.rec.ID, &s.o)
+	return s.Become(s.ID())
 }
 
 // Closed notes that the node was closed in order, with its whole log on disk. A node that has forgotten what it acked
@@ -104,7 +131,13 @@ func (s *Self) Distrust() error {
 func (s *Self) Become(id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.rec.become(id, &s.o)
+	s.rec.ID = id
+	s.rec.Group = s.o.Group
+	s.rec.BootID = s.o.BootID
+	s.rec.Flush = s.o.Flush.String()
+	s.rec.amnesia = false
+	s.rec.Lost = ""
+	return s.rec.save(false)
 }
 
 // CheckLog compares the identity with the memberships in the log. A lost or older identity no longer shows whether

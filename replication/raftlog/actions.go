@@ -86,7 +86,7 @@ func (n *Node) campaign(ctx context.Context, in *instance, a leadership.Campaign
 
 // poll queries all peers of a at once. It returns no reports if this node cannot read the end of its own log.
 func (n *Node) poll(a leadership.Poll) (own leadership.Report, peers []leadership.Report) {
-	mine, err := n.look()
+	mine, err := n.admission.Look()
 	if err != nil {
 		return own, nil
 	}

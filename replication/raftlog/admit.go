@@ -33,13 +33,13 @@ func (n *Node) newAdmission() *identity.Admission {
 type library struct{ n *Node }
 
 func (l library) Bootstrap(id string, c raft.Configuration) error {
-	return raft.BootstrapCluster(l.n.raftConfig(id), l.n.timedLog(), l.n.votes, l.n.snaps, nil, c)
+	return raft.BootstrapCluster(l.n.raftConfig(id), patientLog{l.n.logs, l.n}, l.n.votes, l.n.snaps, nil, c)
 }
 
 func (l library) Start() error {
 	l.n.raftMu.Lock()
 	defer l.n.raftMu.Unlock()
-	if l.n.isClosing() {
+	if l.n.closing.Load() {
 		return transport.ErrNotReady
 	}
 	return l.n.startRaft()
@@ -70,22 +70,16 @@ func (n *Node) seekOrigin(ctx context.Context) error {
 		if n.screen.Origin().ID != "" {
 			break
 		}
-		if in := n.instance.Load(); in != nil && n.screen.AllLackOrigin(ctx, n.net, in.servers()) && t != nil {
-			n.proposeOrigin(t)
+		in := n.instance.Load()
+		needed := in != nil && n.screen.AllLackOrigin(ctx, n.net, in.servers())
+		if needed && t != nil && n.prop.current() == t {
+			if err := n.SaveMeta(t.ctx, identity.OriginDoc, identity.NewOrigin().Encode()); err != nil {
+				n.o.Logger.Debug("raft origin is left to the next leader", "error", err)
+			}
 		}
 		if !run.Sleep(ctx, time.Second, nil) {
 			break
 		}
 	}
 	return nil
-}
-
-// proposeOrigin appends a new origin, unless the leadership t has ended.
-func (n *Node) proposeOrigin(t *tenure) {
-	if n.prop.current() != t {
-		return
-	}
-	if err := n.SaveMeta(t.ctx, identity.OriginDoc, identity.NewOrigin().Encode()); err != nil {
-		n.o.Logger.Debug("raft origin is left to the next leader", "error", err)
-	}
 }

@@ -46,7 +46,7 @@ func TestAgreeAfterRetention(t *testing.T) {
 	c := newCluster(t, engine.AsyncFlush, 3)
 	c.adapt = func(_ string, o *Options) {
 		x := defaultTimes
-		x.prefer, x.snapshot = time.Hour, 50*time.Millisecond // the test calls audit
+		x.Review, x.snapshot = time.Hour, 50*time.Millisecond // the test calls audit
 		o.times, o.HeartbeatTimeout = &x, calm
 		o.Engine.SegmentBytes, o.Engine.MaxMessageBytes, o.Engine.TailCache = 64<<10, 4<<10, 1
 		o.Engine.Retention.Pause = time.Millisecond

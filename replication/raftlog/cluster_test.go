@@ -464,9 +464,7 @@ func TestGroup(t *testing.T) {
 // abort ends the node without closing anything in order, for tests: what is on disk stays as it is.
 func (n *Node) abort() {
 	n.closed.Do(func() {
-		n.mu.Lock()
-		n.closing = true
-		n.mu.Unlock()
+		n.closing.Store(true)
 		n.net.Muted.Store(true)
 		_ = n.net.Close() // it may be closed already
 		n.prop.stop()

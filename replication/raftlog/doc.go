@@ -27,9 +27,9 @@
 // # Files
 //
 //	node open proposer          the API; opening of the files; appends on their way to the library
-//	instance transfer pace      start and stop of the library; a hand-over; timeouts
+//	instance transfer pace      start, stop and snapshots of the library; a hand-over; timeouts
 //	leadership actions          the loop that feeds the state machine of package leadership; the work that it orders
-//	duties lookout              snapshots, and the periodic work of a leader; members that are away
+//	lookout                     members that are away
 //	admit membership            what package identity needs of the node; a leader's changes of the membership
 //	gap                         leaders whose log may lack acknowledged entries
 //	stores aliases              the exported names of package storage; tools for a stopped member

@@ -18,6 +18,7 @@ import (
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
+	"rmq/replication/raftlog/internal/identity"
 	"rmq/replication/raftlog/internal/leadership"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/storage"
@@ -108,7 +109,7 @@ func TestTermBeforeAnswer(t *testing.T) {
 	f.group.Go("store", func(context.Context) error {
 		_, err := f.logs.LastIndex()
 		if err == nil {
-			err = timedLog{f.logs, f.votes, &f.hops.Append, &f.storing, f.disk}.StoreLogs(nil)
+			err = patientLog{f.logs, f}.StoreLogs(nil)
 		}
 		stored <- err
 		return nil
@@ -416,16 +417,11 @@ func TestPreferred(t *testing.T) {
 // quick shortens the waits of a node.
 func quick(_ string, o *Options) {
 	x := defaultTimes
-	x.prefer, x.snapshot = 20*time.Millisecond, 50*time.Millisecond
+	x.Review, x.snapshot = 20*time.Millisecond, 50*time.Millisecond
 	o.times = &x
 }
 
 // mayVote reports whether this node is a voter.
 func (n *Node) mayVote() bool {
-	for _, s := range n.members.Servers() {
-		if string(s.ID) == n.net.Self() {
-			return s.Suffrage == raft.Voter
-		}
-	}
-	return false
+	return identity.HasVoter(n.members.Servers(), n.net.Self())
 }

@@ -45,7 +45,7 @@ func underGate(t *testing.T, off gate.Gate, test func(t *testing.T, c *cluster, 
 			c := startCluster(t, engine.SyncFlush, 3, func(_ string, o *Options) {
 				o.gates, o.HeartbeatTimeout = g, calm
 				x := defaultTimes
-				x.stall = patience
+				x.Stall = patience
 				o.times = &x
 			})
 			if broken {
@@ -159,7 +159,7 @@ func TestHungDisk(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, engine.SyncFlush, 3, func(_ string, o *Options) {
 		x := defaultTimes
-		x.stall, x.drain = 100*time.Millisecond, 50*time.Millisecond
+		x.Stall, x.drain = 100*time.Millisecond, 50*time.Millisecond
 		o.times = &x
 	})
 	old := c.leader()
@@ -203,7 +203,7 @@ func TestCloseBesideHungDisks(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, engine.SyncFlush, 3, func(_ string, o *Options) {
 		x := defaultTimes
-		x.drain, x.stall = 50*time.Millisecond, patience
+		x.drain, x.Stall = 50*time.Millisecond, patience
 		o.times = &x
 	})
 	lead := c.leader()

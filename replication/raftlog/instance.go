@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -14,7 +13,6 @@ import (
 	"rmq/internal/run"
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/gate"
-	"rmq/replication/raftlog/internal/meter"
 	"rmq/replication/raftlog/internal/storage"
 	"rmq/replication/raftlog/internal/transport"
 )
@@ -68,6 +66,8 @@ func (in *instance) do(f func(*raft.Raft) raft.Future) error {
 	defer in.leave()
 	return f(in.raft).Error()
 }
+
+func barrier(r *raft.Raft) raft.Future { return r.Barrier(0) }
 
 // settle waits until all futures have ended. A leader without a majority steps down when its lease ends, which ends
 // everything that it has not committed. But if its members answer and store nothing, it keeps the lease. So after
@@ -123,47 +123,6 @@ func (n *Node) raftConfig(id string) *raft.Config {
 	return c
 }
 
-// timedLog is the log as the library writes it. It saves a term before the entries of that term, and times the
-// writes. It implements [raft.LogStore].
-type timedLog struct {
-	*storage.LogStore
-	votes *storage.StableStore
-	took  *replication.HopTimer
-	// since is the time at which the running StoreLogs began, in nanoseconds since 1970; 0: none runs.
-	since *atomic.Int64
-	disk  *meter.Disk
-}
-
-func (n *Node) timedLog() timedLog {
-	return timedLog{
-		LogStore: n.logs,
-		votes:    n.votes,
-		took:     &n.hops.Append,
-		since:    &n.storing,
-		disk:     n.disk,
-	}
-}
-
-func (l timedLog) StoreLog(log *raft.Log) error {
-	return l.StoreLogs([]*raft.Log{log})
-}
-
-func (l timedLog) StoreLogs(logs []*raft.Log) error {
-	began := time.Now()
-	l.since.Store(began.UnixNano())
-	defer l.since.Store(0)
-
-	if err := l.votes.Settle(); err != nil {
-		return err
-	}
-	err := l.LogStore.StoreLogs(logs)
-	l.took.Add(time.Since(began))
-	if err == nil && len(logs) > 0 {
-		l.disk.Offer(logs[len(logs)-1].Index, began)
-	}
-	return err
-}
-
 // startRaft makes the node take part under its identity. Called with raftMu held.
 func (n *Node) startRaft() error {
 	if n.instance.Load() != nil {
@@ -182,7 +141,7 @@ func (n *Node) startRaft() error {
 		t:    n.net.Attach(),
 		seen: make(chan raft.Observation, 64),
 	}
-	r, err := raft.NewRaft(n.raftConfig(n.net.Self()), n.fsm, patientLog{n.timedLog(), n}, n.votes, n.snaps, in.t)
+	r, err := raft.NewRaft(n.raftConfig(n.net.Self()), n.fsm, patientLog{n.logs, n}, n.votes, n.snaps, in.t)
 	if err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), in.t.Close())
 	}
@@ -252,7 +211,7 @@ func (n *Node) restartRaft(change func() error) error {
 	if err := n.stopRaftLocked(); err != nil {
 		return err
 	}
-	if n.isClosing() {
+	if n.closing.Load() {
 		return transport.ErrNotReady
 	}
 
@@ -264,27 +223,29 @@ func (n *Node) restartRaft(change func() error) error {
 	return n.startRaft()
 }
 
+// renewRaft replaces the instance. If that fails, the node stops, unless it is closing anyway.
+func (n *Node) renewRaft() {
+	if err := n.restartRaft(nil); err != nil && !n.closing.Load() {
+		n.fatal(err)
+	}
+}
+
 // recount replaces an instance of the library that counts entries which are not in the log. After it has cut a tail
 // and failed to store the entries in its place, the library still counts the tail. It would refuse everything from
 // then on, and claim the tail in elections (hazard H14).
-func (n *Node) recount(ctx context.Context) error {
+func (n *Node) recount(context.Context) {
 	n.raftMu.Lock() // until it has started
 	in := n.instance.Load()
 	n.raftMu.Unlock()
 	last, err := n.logs.LastIndex()
 	if in == nil || err != nil {
-		return nil //nolint:nilerr // a log that has failed ends the node elsewhere
+		return // a log that has failed ends the node elsewhere
 	}
-	if in.raft.LastIndex() <= max(last, n.logs.Start().Index) {
-		return nil
+	if in.raft.LastIndex() > max(last, n.logs.Start().Index) {
+		n.o.Logger.Warn("raft is started again after its log was truncated",
+			"counts", in.raft.LastIndex(), "last", last)
+		n.renewRaft()
 	}
-
-	n.o.Logger.Warn("raft is started again after its log was truncated",
-		"counts", in.raft.LastIndex(), "last", last)
-	if err := n.restartRaft(nil); err != nil && ctx.Err() == nil {
-		n.fatal(err)
-	}
-	return nil
 }
 
 // audit stops this leader if its committed entries differ from those of another member.
@@ -292,12 +253,6 @@ func (n *Node) audit(in *instance) {
 	if err := n.auditor.Audit(in.servers()); err != nil {
 		n.fatal(err)
 	}
-}
-
-func (n *Node) isClosing() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.closing
 }
 
 // hasLeader reports whether the library runs and has a leader.
@@ -368,9 +323,7 @@ func (n *Node) takeOffice(ctx context.Context, in *instance) {
 func (n *Node) settleIn(ctx context.Context, in *instance, term uint64) error {
 	end := time.Now().Add(2 * n.heartbeat())
 	for {
-		err := in.do(func(r *raft.Raft) raft.Future {
-			return r.Barrier(0)
-		})
+		err := in.do(barrier)
 		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 			return err
 		}
@@ -393,9 +346,7 @@ func (n *Node) reportRole() {
 	st := n.Status()
 	n.mu.Lock()
 	last := n.status
-	told := n.told
 	n.status = st
-	n.told = true
 	if st.Leader != "" {
 		n.self.NoteLeader()
 		n.screen.NoteLeader()
@@ -405,8 +356,8 @@ func (n *Node) reportRole() {
 	n.news = make(chan struct{})
 	n.mu.Unlock()
 
-	same := told &&
-		last.Role == st.Role &&
+	// Each status has a leader or a reason, so the first one differs from the zero value.
+	same := last.Role == st.Role &&
 		last.Leader == st.Leader &&
 		last.Epoch == st.Epoch &&
 		last.Client == st.Client &&
@@ -471,17 +422,18 @@ func (p *proposer) current() *tenure {
 	return p.leadership
 }
 
-// patientLog is the log for an instance of raft. If raft cannot read an entry that it has counted, it ends the process,
-// with a trace and no advice. So patientLog waits for the repair instead. It implements [raft.LogStore].
+// patientLog is the log as the library uses it. It implements [raft.LogStore].
 type patientLog struct {
-	timedLog
+	*storage.LogStore
 	n *Node
 }
 
+// GetLog waits for the repair of an entry. If raft cannot read one that it has counted, it ends the process, with a trace
+// and no advice.
 func (l patientLog) GetLog(index uint64, log *raft.Log) error {
 	var waiting run.Seldom
 	for {
-		err := l.timedLog.GetLog(index, log)
+		err := l.LogStore.GetLog(index, log)
 		if err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, engine.ErrClosed) {
 			return err
 		}
@@ -500,10 +452,56 @@ func (l patientLog) GetLog(index uint64, log *raft.Log) error {
 	}
 }
 
+func (l patientLog) StoreLog(log *raft.Log) error {
+	return l.StoreLogs([]*raft.Log{log})
+}
+
+// StoreLogs saves a term before the entries of that term, and times the write.
 func (l patientLog) StoreLogs(logs []*raft.Log) error {
-	err := l.timedLog.StoreLogs(logs)
-	if err != nil && !l.n.o.gates.Off(gate.FreshInstance) {
-		l.n.group.TryGo("recount", l.n.recount)
+	began := time.Now()
+	l.n.storing.Store(began.UnixNano())
+	defer l.n.storing.Store(0)
+
+	err := l.n.votes.Settle()
+	if err == nil {
+		err = l.LogStore.StoreLogs(logs)
+		l.n.hops.Append.Add(time.Since(began))
+	}
+	switch {
+	case err == nil && len(logs) > 0:
+		l.n.disk.Offer(logs[len(logs)-1].Index, began)
+	case err != nil && !l.n.o.gates.Off(gate.FreshInstance):
+		l.n.background("recount", l.n.recount)
 	}
 	return err
+}
+
+// snapshots takes a snapshot now and then. Snapshots keep the scan at start short and let retention drop segments.
+func (n *Node) snapshots(ctx context.Context) error {
+	last := time.Now()
+	at := int64(0)
+	for {
+		if !run.Sleep(ctx, min(time.Second, n.o.times.snapshot), nil) {
+			return nil
+		}
+
+		end := n.committed.Load()
+		if end == at {
+			continue
+		}
+		if time.Since(last) < n.o.times.snapshot && end-at < n.o.times.snapshotBytes {
+			continue
+		}
+
+		err := n.instance.Load().do(func(r *raft.Raft) raft.Future {
+			return r.Snapshot()
+		})
+		switch {
+		case err == nil, errors.Is(err, raft.ErrNothingNewToSnapshot):
+			last = time.Now()
+			at = end
+		case ctx.Err() == nil && !errors.Is(err, raft.ErrRaftShutdown):
+			n.o.Logger.Warn("no snapshot was taken", "error", err)
+		}
+	}
 }

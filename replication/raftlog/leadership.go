@@ -23,7 +23,7 @@ type event struct {
 
 // tick is the time between two observations.
 func (t *times) tick() time.Duration {
-	return min(t.stall/8, t.measure, t.prefer)
+	return min(t.Stall/8, t.measure, t.Review)
 }
 
 // decide feeds the state machine and applies its decisions. It must work while all else hangs, so it waits for no disk,
@@ -31,16 +31,11 @@ func (t *times) tick() time.Duration {
 func (n *Node) decide(ctx context.Context) error {
 	t := n.o.times
 	m := leadership.New(leadership.Config{
-		Preferred:  n.o.Preferred,
-		Dir:        n.o.dir(),
-		Window:     n.o.Window,
-		Tick:       t.tick(),
-		Review:     t.prefer,
-		Stall:      t.stall,
-		Stuck:      t.stuck,
-		Slow:       t.slow,
-		Unrepaired: t.unrepaired,
-		Rest:       t.rest,
+		Preferred: n.o.Preferred,
+		Dir:       n.o.dir(),
+		Window:    n.o.Window,
+		Tick:      t.tick(),
+		Times:     t.Times,
 	}, time.Now())
 	ticks := time.NewTicker(t.tick())
 	defer ticks.Stop()

@@ -43,7 +43,7 @@ func startPreferring(t *testing.T, adapt func(id string, o *Options)) *cluster {
 	t.Helper()
 	c := startCluster(t, engine.SyncFlush, 3, func(id string, o *Options) {
 		quick(id, o)
-		o.times.slow, o.times.rest = 200*time.Millisecond, 200*time.Millisecond
+		o.times.Slow, o.times.Rest = 200*time.Millisecond, 200*time.Millisecond
 		o.HeartbeatTimeout, o.Preferred = steady, "n0"
 		adapt(id, o)
 	})

@@ -17,58 +17,44 @@ import (
 	"rmq/replication/raftlog/internal/transport"
 )
 
-// look returns the state of this node.
-func (n *Node) look() (identity.PeerInfo, error) {
-	return n.admission.Look()
-}
-
 // handle answers the requests of other nodes that are not raft's.
 func (n *Node) handle(ctx context.Context, from transport.Hello, k transport.Kind, body []byte) (any, error) {
 	switch k {
 	case transport.KindPeek:
-		var s identity.PeerInfo
-		if err := json.Unmarshal(body, &s); err != nil {
-			return nil, err
-		}
-		// The request has the same facts about the other node as the answer has about this one.
-		n.admission.Observe(&s)
-		mine, err := n.look()
-		if s.Amnesia && mine.Leader == "" && from.Lineage == nil {
-			// An older release does not flag its votes. It may have been in the majority that acked what this node lacks.
-			n.gaps.pending.raise()
-		}
-		return mine, err
+		return decoded(body, func(s identity.PeerInfo) (any, error) {
+			// The request has the same facts about the other node as the answer has about this one.
+			n.admission.Observe(&s)
+			mine, err := n.admission.Look()
+			if s.Amnesia && mine.Leader == "" && from.Lineage == nil {
+				// An older release does not flag its votes. It may have been in the majority that acked what this node lacks.
+				n.gaps.pending.raise()
+			}
+			return mine, err
+		})
 	case transport.KindJoin:
-		var j identity.Join
-		if err := json.Unmarshal(body, &j); err != nil {
-			return nil, err
-		}
-		return struct{}{}, n.letIn(j)
+		return decoded(body, func(j identity.Join) (any, error) { return struct{}{}, n.letIn(j) })
 	case transport.KindSnapshot:
-		var s transport.SnapshotOffer
-		if err := json.Unmarshal(body, &s); err != nil {
-			return nil, err
-		}
-		return n.install(ctx, from, &s)
+		return decoded(body, func(s transport.SnapshotOffer) (any, error) { return n.install(ctx, from, &s) })
 	case transport.KindFrame:
-		var q repair.FrameQuery
-		if err := json.Unmarshal(body, &q); err != nil {
-			return nil, err
-		}
-		return repair.ReadFrame(n.logs, q)
+		return decoded(body, func(q repair.FrameQuery) (any, error) { return repair.ReadFrame(n.logs, q) })
 	case transport.KindPing:
 		if string(body) == transport.DiskPing {
 			return struct{}{}, n.disk.Sync(ctx)
 		}
 		return n.vitals(), nil
 	case transport.KindHash:
-		var q repair.HashQuery
-		if err := json.Unmarshal(body, &q); err != nil {
-			return nil, err
-		}
-		return repair.Hash(n.logs, q)
+		return decoded(body, func(q repair.HashQuery) (any, error) { return repair.Hash(n.logs, q) })
 	}
 	return nil, fmt.Errorf("%w: kind %d", transport.ErrWire, k)
+}
+
+// decoded calls serve with the request in body.
+func decoded[Q any](body []byte, serve func(Q) (any, error)) (any, error) {
+	var q Q
+	if err := json.Unmarshal(body, &q); err != nil {
+		return nil, err
+	}
+	return serve(q)
 }
 
 // letIn adds a node to the group and removes its earlier incarnation. The new one has no vote until it has caught up.
@@ -83,10 +69,7 @@ func (n *Node) letIn(j identity.Join) error {
 
 	name := serverid.Name(j.ID)
 	_, known := n.o.Peers[name]
-	for _, s := range t.in.servers() {
-		if serverid.Name(string(s.ID)) != name {
-			continue
-		}
+	if s, ok := serverid.Find(t.in.servers(), name); ok {
 		known = true
 		if string(s.ID) == j.ID {
 			return nil
@@ -231,6 +214,17 @@ func (n *Node) lag(s raft.Server) (int64, bool) {
 	return behind, p.Online() && written > 0 && quiet < n.heartbeat()
 }
 
+// duties runs the periodic work of a leader: it promotes members that have caught up, and compares the logs.
+func (n *Node) duties(ctx context.Context) error {
+	for run.Sleep(ctx, n.o.times.Review, nil) {
+		if t := n.prop.current(); t != nil {
+			n.reinstate(t)
+			n.audit(t.in)
+		}
+	}
+	return nil
+}
+
 // reinstate gives a vote to each new incarnation that has caught up and replaces a voter. A member that an operator
 // has added without a vote stays so.
 func (n *Node) reinstate(t *tenure) {
@@ -255,7 +249,7 @@ func (n *Node) reinstate(t *tenure) {
 
 // followMoves puts the new addresses of members into the log while this node leads.
 func (n *Node) followMoves(ctx context.Context) error {
-	for range run.Ticks(ctx, n.o.times.prefer) {
+	for range run.Ticks(ctx, n.o.times.Review) {
 		t := n.prop.current()
 		if t == nil {
 			continue

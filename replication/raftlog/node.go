@@ -89,29 +89,26 @@ type Options struct {
 
 // times are the waits of a node, shorter in tests.
 type times struct {
+	leadership.Times
 	snapshot      time.Duration // between snapshots
 	snapshotBytes int64         // bytes of log after which a snapshot is taken sooner: one segment
-	stall         time.Duration // how long a disk may hang before this node gives up the lead, at least
-	stuck         time.Duration // the same for commits
-	slow          time.Duration // how long a leader may be much slower than a follower
-	rest          time.Duration // how long a node stays unfit to lead after the cause has ended
-	prefer        time.Duration // between checks for the preferred leader
 	measure       time.Duration // between measurements of a round trip
 	drain         time.Duration // how long a hand-over waits for the appends under way
-	unrepaired    time.Duration // how long corruption may wait for its repair before this node hands over the lead
 }
 
 var defaultTimes = times{
 	snapshot:      30 * time.Second,
 	snapshotBytes: 1 << 30,
-	stall:         750 * time.Millisecond,
-	stuck:         1500 * time.Millisecond,
-	slow:          10 * time.Second,
-	rest:          30 * time.Second,
-	prefer:        time.Second,
 	measure:       250 * time.Millisecond,
 	drain:         time.Second,
-	unrepaired:    3 * time.Second,
+	Times: leadership.Times{
+		Review:     time.Second,
+		Stall:      750 * time.Millisecond,
+		Stuck:      1500 * time.Millisecond,
+		Slow:       10 * time.Second,
+		Unrepaired: 3 * time.Second,
+		Rest:       30 * time.Second,
+	},
 }
 
 // EnsureDefaults fills what was left zero.
@@ -246,21 +243,20 @@ type Node struct {
 	raftMu   sync.Mutex // held while raft is started or stopped
 	instance atomic.Pointer[instance]
 
-	mu      sync.Mutex
-	why     string             // why the node takes no part
-	status  replication.Status // as last reported to the broker
-	told    bool               // status is set
-	news    chan struct{}      // closed and replaced at every look at the status
-	closing bool
+	mu     sync.Mutex
+	why    string             // why the node takes no part
+	status replication.Status // as last reported to the broker
+	news   chan struct{}      // closed and replaced at every look at the status
 
 	changing  sync.Mutex   // one change of the membership at a time
 	committed atomic.Int64 // end of the last committed frame
-	storing   atomic.Int64 // see timedLog
+	storing   atomic.Int64 // when the running StoreLogs began, in nanoseconds since 1970; 0: none runs
 
 	checking sync.Mutex // held by CheckFiles, so that the files are not closed meanwhile
 
-	closed sync.Once
-	err    error
+	closing atomic.Bool
+	closed  sync.Once
+	err     error
 }
 
 var (
@@ -531,9 +527,7 @@ func (n *Node) Status() replication.Status {
 	default:
 		st.Role = replication.Follower
 		st.Client = n.net.ClientOf(leader)
-		st.Refilling = serverid.Incarnation(st.ID) > 1 && !slices.ContainsFunc(servers, func(s raft.Server) bool {
-			return string(s.ID) == st.ID && s.Suffrage == raft.Voter
-		})
+		st.Refilling = serverid.Incarnation(st.ID) > 1 && !identity.HasVoter(servers, st.ID)
 		st.Why = ""
 	}
 	return st
@@ -579,16 +573,9 @@ func (n *Node) Close() error {
 }
 
 func (n *Node) close() error {
-	n.mu.Lock()
-	n.closing = true
-	n.mu.Unlock()
-	if n.prop.current() != nil {
-		timeout := n.o.times.drain + 2*n.heartbeat()
-		ctx, cancel := context.WithTimeout(context.Background(), timeout)
-		if err := n.Handover(ctx); err != nil {
-			n.o.Logger.Warn("leadership was not handed over", "error", err)
-		}
-		cancel()
+	n.closing.Store(true)
+	if err := n.stepDown(context.Background()); err != nil {
+		n.o.Logger.Warn("leadership was not handed over", "error", err)
 	}
 
 	// The library stops only after its StoreLogs, which waits for as long as the disk is full.

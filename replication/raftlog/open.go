@@ -117,10 +117,7 @@ func (n *Node) voteFailed(err error) {
 	if n.group == nil {
 		return // a seed returns the error
 	}
-	n.group.TryGo("vote failed", func(context.Context) error {
-		n.fatal(err)
-		return nil
-	})
+	n.background("vote failed", func(context.Context) { n.fatal(err) })
 }
 
 func (n *Node) closeStores() error {

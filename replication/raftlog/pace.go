@@ -2,14 +2,12 @@ package raftlog
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"rmq/internal/run"
 	"rmq/replication/raftlog/internal/meter"
-	"rmq/replication/raftlog/internal/transport"
 )
 
 // heartbeat is the heartbeat timeout at present: as configured, or doubled for slow links.
@@ -56,16 +54,12 @@ func (n *Node) roundTrips() (toMajority, toLeader time.Duration) {
 // repace replaces the instance by one with other timeouts, because its lease is fixed. A leader hands over first.
 func (n *Node) repace(ctx context.Context, step int) {
 	old := n.heartbeat()
-	if n.prop.current() != nil {
-		hctx, cancel := context.WithTimeout(ctx, n.o.times.drain+2*old)
-		err := n.Handover(hctx)
-		if err != nil && ctx.Err() == nil {
-			n.o.Logger.Info("the timeouts change; no other member took the lead for that moment", "error", err)
-		}
-		cancel()
-	}
+	err := n.stepDown(ctx)
 	if ctx.Err() != nil {
 		return
+	}
+	if err != nil {
+		n.o.Logger.Info("the timeouts change; no other member took the lead for that moment", "error", err)
 	}
 
 	n.paced.Store(int32(step))
@@ -73,14 +67,7 @@ func (n *Node) repace(ctx context.Context, step int) {
 	n.o.Logger.Warn("the timeouts of this node follow the round trips to the others",
 		"heartbeat timeout", n.heartbeat(), "before", old)
 
-	n.mu.Lock()
-	closing := n.closing
-	n.mu.Unlock()
-	if n.instance.Load() == nil || closing {
-		return // the next one has them
-	}
-	err := n.restartRaft(nil)
-	if err != nil && !errors.Is(err, transport.ErrNotReady) && ctx.Err() == nil {
-		n.fatal(err)
+	if n.instance.Load() != nil && !n.closing.Load() { // else the next instance has them
+		n.renewRaft()
 	}
 }

@@ -176,7 +176,7 @@ func TestNoVoteAfterPowerCut(t *testing.T) {
 		require.Eventually(t, func() bool { return n.net.Self() == id && n.members.HasSelf() && !n.self.Forgetful() }, patience, time.Millisecond)
 		c.send("t", 0, "after a power cut")
 		c.caughtUp()
-		require.Never(t, n.mayVote, 20*n.o.times.prefer, time.Millisecond)
+		require.Never(t, n.mayVote, 20*n.o.times.Review, time.Millisecond)
 	}
 	c.addMember("n3", false)
 	c.losePower("n3", 1)

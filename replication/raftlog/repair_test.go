@@ -153,7 +153,7 @@ func filledCluster(t *testing.T, flush engine.FlushMode) (c *cluster, sent []str
 	c.adapt = func(id string, o *Options) {
 		quick(id, o)
 		o.times.snapshot = time.Hour
-		o.times.unrepaired = 0
+		o.times.Unrepaired = 0
 		o.Engine.SegmentBytes, o.Engine.TailCache = mendSegment, 1
 		o.HeartbeatTimeout = steady
 		o.AfterTotalPowerLoss = LongestLog
@@ -552,7 +552,7 @@ func TestCorruptLeaderHandsOver(t *testing.T) {
 		require.Eventually(t, func() bool { return c.leader() == second }, patience, time.Millisecond)
 	}
 	term := second.Status().Epoch
-	require.Never(t, func() bool { return second.Status().Epoch != term }, 10*second.o.times.prefer, time.Millisecond)
+	require.Never(t, func() bool { return second.Status().Epoch != term }, 10*second.o.times.Review, time.Millisecond)
 }
 
 // other is a node that is not n.

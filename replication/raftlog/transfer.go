@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"rmq/engine"
+	"rmq/internal/run"
 	"rmq/replication"
 	"rmq/replication/raftlog/internal/gate"
 	"rmq/replication/raftlog/internal/leadership"
@@ -17,6 +17,16 @@ import (
 // Handover implements [replication.Log].
 func (n *Node) Handover(ctx context.Context) error {
 	return n.Transfer(ctx, "")
+}
+
+// stepDown hands over within a limited time, if this node leads.
+func (n *Node) stepDown(ctx context.Context) error {
+	if n.prop.current() == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, n.o.times.drain+2*n.heartbeat())
+	defer cancel()
+	return n.Handover(ctx)
 }
 
 // Transfer implements [replication.Group]. This node stops taking appends, waits for those under way, and has the
@@ -79,21 +89,13 @@ func (n *Node) transfer(ctx context.Context, t *tenure, to leadership.Peer) erro
 
 // unstick restarts the library if it still refuses entries some time after a transfer has failed (hazard H7).
 func (n *Node) unstick(t *tenure) {
-	n.group.TryGo("unstick", func(ctx context.Context) error {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-t.ctx.Done():
-			return nil
-		case <-time.After(2 * n.heartbeat()):
+	n.background("unstick", func(context.Context) {
+		if !run.Sleep(t.ctx, 2*n.heartbeat(), nil) {
+			return
 		}
-		err := t.in.do(func(r *raft.Raft) raft.Future {
-			return r.Barrier(0)
-		})
-		if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		if errors.Is(t.in.do(barrier), raft.ErrLeadershipTransferInProgress) {
 			n.restartStuck()
 		}
-		return nil
 	})
 }
 
@@ -102,12 +104,8 @@ func (n *Node) restartStuck() {
 	if n.o.gates.Off(gate.RestartStuck) {
 		return
 	}
-	n.group.Go("restart raft", func(ctx context.Context) error {
+	n.background("restart raft", func(context.Context) {
 		n.o.Logger.Warn("raft still refuses to apply after a transfer that has ended: it is restarted")
-		err := n.restartRaft(nil)
-		if err != nil && ctx.Err() == nil {
-			n.fatal(err)
-		}
-		return nil
+		n.renewRaft()
 	})
 }

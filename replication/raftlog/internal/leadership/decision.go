@@ -39,8 +39,8 @@ const (
 	Preferred Reason = "preferred"
 )
 
-// Action is work for the machine's owner. Actions may take any time, and end in any order.
-type Action interface{ action() }
+// Action is work for the machine's owner: one of the types below. Actions may take any time, and end in any order.
+type Action any
 
 type (
 	// TakeOffice makes an elected member accept appends. It is repeated until the member does.
@@ -87,14 +87,3 @@ type (
 	// Redial closes the connections that carry entries to a peer.
 	Redial struct{ Peer }
 )
-
-func (TakeOffice) action() {}
-func (Resign) action()     {}
-func (HandOver) action()   {}
-func (Nominate) action()   {}
-func (Campaign) action()   {}
-func (Poll) action()       {}
-func (ProbeLink) action()  {}
-func (ProbeSync) action()  {}
-func (SampleDisk) action() {}
-func (Redial) action()     {}

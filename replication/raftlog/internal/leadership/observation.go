@@ -4,11 +4,15 @@ import "time"
 
 // Config has the settings of a [Machine].
 type Config struct {
-	Preferred string // the name of the member that leads when it can; "": none
-	Dir       string // of the log, for messages
-	Window    int64  // the most bytes between appended and committed
+	Preferred string        // the name of the member that leads when it can; "": none
+	Dir       string        // of the log, for messages
+	Window    int64         // the most bytes between appended and committed
+	Tick      time.Duration // between observations; a longer pause means that the process was stopped
+	Times
+}
 
-	Tick       time.Duration // between observations; a longer pause means that the process was stopped
+// Times are the waits of the rules.
+type Times struct {
 	Review     time.Duration // between checks for a recovery and for a better leader
 	Stall      time.Duration // how long a disk may stall, at least
 	Stuck      time.Duration // the same for commits

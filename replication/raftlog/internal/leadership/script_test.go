@@ -27,9 +27,11 @@ type member struct {
 
 func newMember(size int, preferred string) *member {
 	c := Config{
-		Preferred: preferred, Dir: "DIR", Window: 1600,
-		Tick: 100 * time.Millisecond, Review: time.Second, Stall: 750 * time.Millisecond, Stuck: 1500 * time.Millisecond,
-		Slow: 10 * time.Second, Unrepaired: 3 * time.Second, Rest: 30 * time.Second,
+		Preferred: preferred, Dir: "DIR", Window: 1600, Tick: 100 * time.Millisecond,
+		Times: Times{
+			Review: time.Second, Stall: 750 * time.Millisecond, Stuck: 1500 * time.Millisecond,
+			Slow: 10 * time.Second, Unrepaired: 3 * time.Second, Rest: 30 * time.Second,
+		},
 	}
 	fast := Speed{Write: time.Millisecond, Trip: time.Millisecond}
 	o := Observation{

@@ -189,6 +189,11 @@ func (n *Network) correct(h *Hello) {
 	}
 }
 
+// inPlace reports whether a caller has the address of its member, or has responded there. An older release always counts.
+func (n *Network) inPlace(h *Hello) bool {
+	return h.Where.Process == "" || n.listed(h.Name, h.Addr) == h.Addr || n.book.sighting(h.Name).Process == h.Where.Process
+}
+
 // misplaced is [Network.refusal] for a caller that is not the member whose name it has.
 func (n *Network) misplaced(h *Hello) (why string, early bool) {
 	if h.Where.Process == "" || h.From == "" || h.Lane == LaneRepair {
@@ -197,14 +202,14 @@ func (n *Network) misplaced(h *Hello) (why string, early bool) {
 	n.correct(h)
 	listed := n.listed(h.Name, h.Addr)
 	responded := n.lastResponse(h.Name) // first: a response of the caller itself comes after its sighting
-	if listed == h.Addr || n.book.sighting(h.Name).Process == h.Where.Process {
+	if n.inPlace(h) {
 		return "", false
 	}
 
 	what := fmt.Sprintf("node %s calls from %s, and raft group %s has it at %s", h.Name, h.Addr, n.o.Group, listed)
 	switch c := n.noteClaim(h, responded); {
 	case c.copied:
-		return what + ", where it has run at the same time: stop this copy, or stop that member and then restart this one", false
+		return what + ", where it has run at the same time: stop this copy; to move that member, stop it and copy its directory again", false
 	case !c.moved:
 		return what + ": stop it if it was replaced, else remove the member and add it again (mqadmin raftPeer)", false
 	}

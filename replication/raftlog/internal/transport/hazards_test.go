@@ -8,12 +8,14 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	lab "rmq/internal/lab/cluster"
@@ -422,4 +424,29 @@ func TestVoteIsNotForAddress(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, string(b), fmt.Sprint(`"Granted":`, from == "n1#1"))
 	}
+}
+
+// Proves that a member and its copy do not both get the vote of one term, and that after a move the old process gets none
+// over a connection that it has kept.
+func TestVoteIsNotForCopy(t *testing.T) {
+	log := raftlogtest.NewMemory()
+	voter, _ := end(t, "n0", log, nil)
+	follower(t, voter, log, &raftlogtest.Applied{}, "")
+	call := func(addr string, index uint64) Hello {
+		h := Hello{Name: "n1", From: "n1#1", Addr: addr, To: "n0#1", Where: whereabouts{Process: addr, Listed: addr, Index: index}}
+		why, _ := voter.misplaced(&h)
+		require.Empty(t, why)
+		return h
+	}
+	granted := func(h Hello, term int) bool {
+		b, _ := voter.handle(t.Context(), KindVote, fmt.Appendf(nil, `{"Term":%d}`, term), h)
+		return strings.Contains(string(b), `"Granted":true`)
+	}
+
+	old := call("old:1", 1)
+	require.True(t, granted(old, 2))
+	moved := call("new:1", 2)
+	assert.False(t, granted(moved, 2), "a second vote in one term")
+	assert.False(t, granted(old, 3), "a vote for a process that was replaced")
+	require.True(t, granted(moved, 3))
 }

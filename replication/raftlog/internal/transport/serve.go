@@ -234,12 +234,12 @@ func (n *Network) request(w *appendRequest, h Hello) *raft.AppendEntriesRequest 
 }
 
 // fromHello returns the header of a request. The library records a vote by the candidate's address, which another member
-// may have later. So the id takes its place (hazard H16).
+// may have later. So the id is added (hazard H16). Alone it would also match a copy of that member.
 func fromHello(h Hello) raft.RPCHeader {
 	return raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax,
 		ID:              []byte(h.From),
-		Addr:            []byte(h.From),
+		Addr:            []byte(h.From + "@" + h.Addr),
 	}
 }
 
@@ -468,6 +468,11 @@ func (n *Network) handle(ctx context.Context, k Kind, body []byte, h Hello) ([]b
 	if self == "" || h.To != self {
 		return nil, fmt.Errorf("%s is asked to vote, this is %s: it was wiped, or has been let in again",
 			h.To, cmp.Or(self, n.o.Name))
+	}
+
+	// A process that was frozen or cut off during a move still has its connections.
+	if !n.inPlace(&h) {
+		return nil, fmt.Errorf("%s has moved: stop its old process at %s", h.From, h.Addr)
 	}
 
 	var v VoteRequest

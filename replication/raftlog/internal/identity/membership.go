@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -163,8 +162,8 @@ func Listed(log *storage.LogStore, name string) (addr string, index uint64) {
 	if log == nil {
 		return "", 0
 	}
-	c, index, _ := log.Members().AsOf(math.MaxUint64) // empty after an error
-	s, _ := serverid.Find(c.Servers, name)
+	servers, index := log.Members().Newest()
+	s, _ := serverid.Find(servers, name)
 	return plainPort(string(s.Address)), index
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -18,7 +19,8 @@ import (
 // log. A snapshot at the start of the log needs the membership at that place. The file is
 // rmq/raft/members, written before retention may go on.
 type Memberships struct {
-	file *DocFile
+	file   *DocFile
+	newest atomic.Pointer[membership] // the last of list; nil: none
 
 	mu    sync.Mutex
 	list  []membership // by index
@@ -98,6 +100,7 @@ func (m *Memberships) load(s *LogStore) error {
 		}
 	}
 	m.looks = nil
+	m.publish()
 	return nil
 }
 
@@ -112,6 +115,7 @@ func (m *Memberships) learn(c membership) {
 		return
 	}
 	m.list = slices.Insert(m.list, i, c)
+	m.publish()
 }
 
 // at returns the membership of the entry index, nil if it has none.
@@ -158,9 +162,28 @@ func (m *Memberships) cut(index uint64) {
 	m.list = slices.DeleteFunc(m.list, func(c membership) bool {
 		return c.Index >= index
 	})
+	m.publish()
 	if len(m.list) < m.saved {
 		m.saved = -1
 	}
+}
+
+// publish follows each change of the end of the list.
+func (m *Memberships) publish() {
+	var last *membership
+	if len(m.list) > 0 {
+		last = new(m.list[len(m.list)-1])
+	}
+	m.newest.Store(last)
+}
+
+// Newest returns the last membership and its index, or zeros. It does not wait for a save, because greetings and the
+// leadership loop must work while the disk hangs.
+func (m *Memberships) Newest() ([]raft.Server, uint64) {
+	if c := m.newest.Load(); c != nil {
+		return raft.DecodeConfiguration(c.Data).Servers, c.Index
+	}
+	return nil, 0
 }
 
 // AsOf returns the membership in force at index, and the index of its entry.

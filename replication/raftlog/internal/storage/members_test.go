@@ -51,3 +51,22 @@ func TestMemberHistory(t *testing.T) {
 		})
 	}
 }
+
+// Proves that the newest membership follows appends and truncations, and can be read under the lock that a save holds.
+func TestNewestMembership(t *testing.T) {
+	var m Memberships
+	requireNewest := func(want uint64) {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		_, index := m.Newest()
+		require.Equal(t, want, index)
+	}
+	for _, index := range []uint64{3, 7, 5} {
+		m.note(FrameConfig, index, raft.EncodeConfiguration(raft.Configuration{}))
+	}
+	requireNewest(7)
+	m.cut(6)
+	requireNewest(5)
+	m.cut(1)
+	requireNewest(0)
+}

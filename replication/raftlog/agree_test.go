@@ -20,7 +20,7 @@ import (
 // rewrite gives a member another frame in the place of a committed one, with checksums that hold.
 func (c *cluster) rewrite(n *Node, index uint64) {
 	c.tb.Helper()
-	e, err := n.logs.Entry(index)
+	e, err := storage.EntryAt(n.logs, index)
 	require.NoError(c.tb, err)
 	seg := n.Store.Options().SegmentBytes
 	f, err := c.disks[n.o.SelfID].OpenFile(path.Join("store", "raft-"+n.o.SelfID, "commitlog", format.FileName(e.Pos-e.Pos%seg)), os.O_RDWR, 0)
@@ -31,7 +31,7 @@ func (c *cluster) rewrite(n *Node, index uint64) {
 	h, err := storage.ParseHeader(b)
 	require.NoError(c.tb, err)
 	h.Hint++
-	h.Seal(b, h.Pos)
+	storage.Seal(&h, b)
 	_, err = f.WriteAt(b, e.Pos%seg)
 	require.NoError(c.tb, err)
 	require.NoError(c.tb, f.Close())

@@ -77,9 +77,6 @@ type Framing = storage.Framing
 //
 //	// Len is the length of the whole frame in bytes.
 //	func (h *Header) Len() int
-//
-//	// Seal completes the header of frame, which is at pos, with the checksum of its body.
-//	func (h *Header) Seal(frame []byte, pos int64)
 type Header = storage.Header
 
 // Start is the last entry before the log.

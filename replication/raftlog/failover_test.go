@@ -126,7 +126,7 @@ func TestTermBeforeAnswer(t *testing.T) {
 	require.Equal(t, transport.VoteReply{Term: ask.Term}, reply)
 	again, err := storage.OpenStable(c.disks[f.o.SelfID].CrashImage(1), f.o.dir()+"/rmq/raft")
 	require.NoError(t, err)
-	require.Equal(t, ask.Term, again.Term())
+	require.Equal(t, ask.Term, storage.Term(again))
 	require.NoError(t, again.Close())
 }
 

@@ -21,6 +21,7 @@ import (
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 func ownFile(id string, name ...string) string {
@@ -122,7 +123,7 @@ func TestCorruptFiles(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, repaired)
 	sound := disk.KillImage()
-	first, last := n.logs.Bounds()
+	first, last := storage.Bounds(n.logs)
 	sum, err := n.logs.Hash(first, last)
 	require.NoError(t, err)
 	members := n.instance.Load().servers()

@@ -58,7 +58,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	}
 
 	last := logs[len(logs)-1].Index
-	watermark.Inline(f.n.logs.CommitMark(), func() {
+	watermark.Inline(storage.CommitMark(f.n.logs), func() {
 		f.n.logs.Commit(last)
 		if end, ok := f.n.logs.End(last); ok {
 			f.n.committed.Store(max(end, f.n.committed.Load()))

@@ -26,6 +26,7 @@ import (
 	"rmq/replication/raftlog/internal/gate"
 	"rmq/replication/raftlog/internal/raftlogtest"
 	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 	"rmq/replication/raftlog/internal/transport"
 )
 
@@ -306,7 +307,7 @@ func TestSnapshotAheadOfLog(t *testing.T) {
 	c.send("t", 0, "second")
 	last := c.send("t", 0, "third")
 	require.Eventually(t, func() bool { // a snapshot has them
-		end, ok := n.logs.End(n.snaps.Covered())
+		end, ok := n.logs.End(storage.Covered(n.snaps))
 		return ok && end >= last.Pos
 	}, patience, time.Millisecond)
 	c.stop(id)

@@ -150,7 +150,7 @@ func (n *Node) startRaft() error {
 
 	follows := func(term uint64, beat func()) bool {
 		ran := false
-		n.votes.Within(term, func() {
+		storage.WithinTerm(n.votes, term, func() {
 			ran = r.State() == raft.Follower && r.CurrentTerm() == term
 			if ran {
 				beat()

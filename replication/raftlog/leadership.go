@@ -12,6 +12,7 @@ import (
 	"rmq/internal/run"
 	"rmq/replication/raftlog/internal/leadership"
 	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 	"rmq/replication/raftlog/internal/transport"
 )
 
@@ -164,7 +165,7 @@ func (n *Node) vitals() transport.Vitals {
 	return transport.Vitals{
 		Write:    n.disk.Median(),
 		Stalled:  s.Stall,
-		Vote:     n.votes.SyncTime(),
+		Vote:     storage.SyncTime(n.votes),
 		Trip:     time.Duration(n.majorityTrip.Load()),
 		Received: n.net.Received.Load(),
 		Unfit:    s.Unfit,

@@ -14,6 +14,7 @@ import (
 	"rmq/replication/raftlog/internal/identity"
 	"rmq/replication/raftlog/internal/repair"
 	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 	"rmq/replication/raftlog/internal/transport"
 )
 
@@ -100,7 +101,7 @@ func (n *Node) letIn(j identity.Join) error {
 		}
 	}
 
-	if !known && !n.logs.Members().Returns(name) {
+	if !known && !storage.Members(n.logs).Returns(name) {
 		return fmt.Errorf("%s is not a member of raft group %s: mqadmin raftPeer add", name, n.o.Group)
 	}
 	return n.change(t, func(r *raft.Raft) raft.Future {
@@ -233,7 +234,7 @@ func (n *Node) reinstate(t *tenure) {
 		if s.Suffrage == raft.Voter || serverid.Incarnation(id) < 2 {
 			continue
 		}
-		if !n.logs.Members().Voted(serverid.Name(id)) {
+		if !storage.Members(n.logs).Voted(serverid.Name(id)) {
 			continue
 		}
 

@@ -393,7 +393,7 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 type logFrames struct{ n *Node }
 
 func (l logFrames) Frame(index, term uint64) (*engine.RawResult, error) {
-	return l.n.logs.BorrowFrame(index, term)
+	return storage.BorrowFrame(l.n.logs, index, term)
 }
 
 func (l logFrames) DurableIndex() uint64 {
@@ -579,7 +579,7 @@ func (n *Node) close() error {
 	}
 
 	// The library stops only after its StoreLogs, which waits for as long as the disk is full.
-	defer time.AfterFunc(n.o.times.drain, n.logs.EndWrites).Stop()
+	defer time.AfterFunc(n.o.times.drain, func() { storage.EndWrites(n.logs) }).Stop()
 	n.prop.stop()
 	n.group.Cancel()
 	err := n.stopRaft()
@@ -603,7 +603,7 @@ func (n *Node) close() error {
 // Reigns implements [replication.Chronicle]. It lists the terms of all entries on this node, committed or not.
 // Each term costs a binary search in the index. It may fail if the log is cut meanwhile.
 func (n *Node) Reigns() ([]replication.Reign, error) {
-	rs, err := n.logs.Reigns()
+	rs, err := storage.Reigns(n.logs)
 	if errors.Is(err, raft.ErrLogNotFound) {
 		err = fmt.Errorf("the log was truncated while its terms were read: ask again: %w", err)
 	}

@@ -95,7 +95,7 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 		return errors.Join(err, n.logs.Close())
 	}
 	if n.self.Forgetful() || n.self.Entering() {
-		n.logs.Doubt(n.snaps.Covered() + 1)
+		storage.Doubt(n.logs, storage.Covered(n.snaps)+1)
 	}
 
 	n.fsm = newFSM(n)

@@ -52,7 +52,7 @@ func (c *cluster) writeReleased(id, content string, term uint64, entries int, ta
 	}
 	require.NoError(c.tb, n.logs.StoreLogs(logs))
 	n.logs.Commit(uint64(entries + 1))
-	require.NoError(c.tb, n.WaitDispatchedPos(c.tb.Context(), n.logs.CommitMark().Load()))
+	require.NoError(c.tb, n.WaitDispatchedPos(c.tb.Context(), storage.CommitMark(n.logs).Load()))
 	require.NoError(c.tb, n.votes.SetUint64([]byte(storage.KeyCurrentTerm), term))
 	require.NoError(c.tb, n.votes.Settle())
 	require.NoError(c.tb, n.self.Become(serverid.New(id, 1)))

@@ -64,7 +64,7 @@ func OpenSeed(ctx context.Context, o Options, from int64) (*Seed, error) {
 // of queues without messages.
 func (s *Seed) begin(ctx context.Context, from int64) error {
 	n := s.n
-	if last, _, err := n.snaps.Last(); err != nil || last > 0 {
+	if last, _, err := storage.LastEntry(n.snaps); err != nil || last > 0 {
 		return cmp.Or(err, fmt.Errorf("%s has a log already", n.o.dir()))
 	}
 	segment := n.Options().SegmentBytes
@@ -74,7 +74,7 @@ func (s *Seed) begin(ctx context.Context, from int64) error {
 	if err != nil {
 		return err
 	}
-	data, err := n.snaps.Envelope(s.end, body)
+	data, err := storage.Envelope(n.snaps, s.end, body)
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func (s *Seed) EndFrame() (end int64, err error) {
 		return s.end, nil
 	}
 	h := &s.header
-	h.Seal(s.frame, h.Pos)
+	storage.Seal(h, s.frame)
 	if err := s.store(h.Index, raft.LogCommand, s.frame); err != nil {
 		return 0, err
 	}

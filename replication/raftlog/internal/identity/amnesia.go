@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 )
 
 // remember decides how a node continues that may have lost acknowledged entries. If any node of the group still has
@@ -101,7 +102,7 @@ func (a *Admission) remember(mine PeerInfo, others map[string]*PeerInfo) (bool, 
 		return false, err
 	}
 	// The node keeps its identity, and may have lost a vote. No candidate has counted one in a later term than its own.
-	if err := a.Votes.Abstain(term); err != nil {
+	if err := storage.Abstain(a.Votes, term); err != nil {
 		return false, err
 	}
 
@@ -164,7 +165,7 @@ func (a *Admission) learnMembers(others map[string]*PeerInfo) ([]raft.Server, er
 	}
 
 	a.Members.Set(c)
-	return c.Servers, a.Log.LearnMembers(c)
+	return c.Servers, storage.LearnMembers(a.Log, c)
 }
 
 // enterAgain takes the next incarnation; the log stays, and the leader repairs it. After a power cut a member without a

@@ -53,10 +53,10 @@ func compare(h, other *transport.Lineage) kinship {
 
 // checkEntry compares the entry index of another log, which is committed there and has the hash sum, with this log.
 func checkEntry(s *storage.LogStore, index, sum uint64) kinship {
-	if sum == 0 || index > s.SurelyCommitted() {
+	if sum == 0 || index > storage.SurelyCommitted(s) {
 		return undecided
 	}
-	switch h := s.SoundHeader(index); {
+	switch h := storage.SoundHeader(s, index); {
 	case h == nil:
 		return undecided
 	case markOf(h).Sum == sum:
@@ -71,7 +71,7 @@ func (s *Screen) Lineage(read bool) *transport.Lineage {
 	if read && s.log() != nil {
 		start := s.log().Start()
 		h.First = start.Index + 1
-		if header := s.log().RecentContent(s.log().SurelyCommitted()); header != nil {
+		if header := storage.RecentContent(s.log(), storage.SurelyCommitted(s.log())); header != nil {
 			h.Mark = markOf(header)
 		} else if start.Index > 0 {
 			h.Mark = transport.Mark{Index: start.Index, Term: start.Term, End: start.Pos}
@@ -101,7 +101,7 @@ func (s *Screen) compareOld(c net.Conn, mine *transport.Lineage) (kinship, error
 
 	// The end of its committed entries is not known, so step back further and further.
 	for index, step := min(mine.Mark.Index, peer.LastIndex), uint64(1); index >= mine.First; step *= 8 {
-		if h := s.log().RecentContent(index); h != nil {
+		if h := storage.RecentContent(s.log(), index); h != nil {
 			index = h.Index
 		}
 		var theirs repair.HashReply

@@ -62,7 +62,7 @@ func (m *Membership) Set(c raft.Configuration) {
 
 // Recall sets and returns the membership at the end of the log, before the library has read it.
 func (m *Membership) Recall(log *storage.LogStore, last uint64) ([]raft.Server, error) {
-	c, _, err := log.Members().AsOf(last)
+	c, _, err := storage.Members(log).AsOf(last)
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +162,7 @@ func Listed(log *storage.LogStore, name string) (addr string, index uint64) {
 	if log == nil {
 		return "", 0
 	}
-	servers, index := log.Members().Newest()
+	servers, index := storage.Members(log).Newest()
 	s, _ := serverid.Find(servers, name)
 	return plainPort(string(s.Address)), index
 }

@@ -99,13 +99,13 @@ func (s *Screen) ApplyOrigin(doc []byte, index uint64) {
 // SearchOrigin looks for the origin in the committed entries after the newest snapshot. The library applies them only
 // once a leader has connected, which depends on the origin.
 func (s *Screen) SearchOrigin(log *storage.LogStore, snaps *storage.SnapshotStore, hasSnapshot bool) {
-	from := snaps.Covered() + 1
+	from := storage.Covered(snaps) + 1
 	searched := from
 	if hasSnapshot {
 		searched = 1
 	}
-	for index, last := from, log.SurelyCommitted(); index <= last; index++ {
-		m, ok := log.DocumentAt(index)
+	for index, last := from, storage.SurelyCommitted(log); index <= last; index++ {
+		m, ok := storage.DocumentAt(log, index)
 		if !ok {
 			searched = index + 1
 		}

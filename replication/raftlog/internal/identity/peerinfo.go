@@ -11,6 +11,7 @@ import (
 
 	"rmq/internal/run"
 	"rmq/replication/raftlog/internal/serverid"
+	"rmq/replication/raftlog/internal/storage"
 	"rmq/replication/raftlog/internal/transport"
 )
 
@@ -169,12 +170,12 @@ func (a *Admission) Look() (PeerInfo, error) {
 		Peers:    a.Peers,
 	}
 	var err error
-	if s.LastIndex, s.LastTerm, err = a.Snaps.Last(); err != nil {
+	if s.LastIndex, s.LastTerm, err = storage.LastEntry(a.Snaps); err != nil {
 		return s, err
 	}
 
 	// The other node decides by the answer whether to campaign too, so this does not wait for the disk.
-	s.Term = a.Votes.Term()
+	s.Term = storage.Term(a.Votes)
 	_, s.Corrupt = a.Log.Engine().Unrepaired()
 	s.Fresh = s.LastIndex <= 1 && s.Term <= 1
 	s.DroppedTo = a.droppedTo()

@@ -143,13 +143,13 @@ func (s *Self) Become(id string) error {
 // CheckLog compares the identity with the memberships in the log. A lost or older identity no longer shows whether
 // the node has forgotten, so it counts as amnesia. No other goroutine uses s yet.
 func (s *Self) CheckLog(log *storage.LogStore) error {
-	_, last := log.Bounds()
+	_, last := storage.Bounds(log)
 	if last == 0 || last == 1 && s.rec.ID == "" {
 		return nil // a new node, which writes the first entry before its identity
 	}
 
 	listed := serverid.New(s.o.Name, 1)
-	c, _, unknown := log.Members().AsOf(last)
+	c, _, unknown := storage.Members(log).AsOf(last)
 	if m, ok := serverid.Find(c.Servers, s.o.Name); ok {
 		listed = string(m.ID)
 	}

@@ -41,7 +41,7 @@ func Hash(log *storage.LogStore, q HashQuery) (HashReply, error) {
 		return r, err
 	}
 
-	r.Sum, r.Filled, err = log.HashFilled(q.From, q.To)
+	r.Sum, r.Filled, err = storage.HashFilled(log, q.From, q.To)
 	r.Known = err == nil && !r.Filled // after an error retention was quicker, or a repair is pending
 	return r, nil
 }

@@ -168,11 +168,11 @@ type FramePart struct {
 
 // ReadFrame answers a FrameQuery, if this node's copy of the frame is sound.
 func ReadFrame(log *storage.LogStore, q FrameQuery) (FramePart, error) {
-	e, err := log.Named(q.Index, q.Term)
+	e, err := storage.EntryOfTerm(log, q.Index, q.Term)
 	if err != nil {
 		return FramePart{}, err
 	}
-	r, err := log.ReadOnce(q.Index, e)
+	r, err := storage.ReadOnce(log, q.Index, e)
 	if err != nil {
 		return FramePart{}, err
 	}
@@ -197,13 +197,13 @@ func (r *replica) readByFrames(ctx context.Context, pos int64, n int) ([]byte, e
 	if err != nil && !storage.IsCorrupt(err) || b == nil {
 		return nil, err
 	}
-	before, err := logs.Below(pos)
+	before, err := storage.Below(logs, pos)
 	if err != nil {
 		return nil, err
 	}
 
 	for index := before + 1; ; index++ {
-		e, err := logs.Entry(index)
+		e, err := storage.EntryAt(logs, index)
 		if errors.Is(err, raft.ErrLogNotFound) || err == nil && e.Pos >= pos+int64(n) {
 			return b, nil
 		}
@@ -212,7 +212,7 @@ func (r *replica) readByFrames(ctx context.Context, pos int64, n int) ([]byte, e
 		}
 
 		var frame []byte
-		if own, err := logs.ReadOnce(index, e); err == nil {
+		if own, err := storage.ReadOnce(logs, index, e); err == nil {
 			frame = slices.Clone(own.Bytes)
 			own.Release()
 		} else if frame, err = r.fetchFrame(ctx, index, e); err != nil {

@@ -53,7 +53,7 @@ func (s *batches) get() *Batch {
 	} else {
 		b = &Batch{set: s, slot: uint16(len(s.all))}
 		b.frame.Header = HeaderBytes
-		b.frame.Seal = b.header.Seal
+		b.frame.Seal = b.header.seal
 		s.all = append(s.all, b)
 		if len(s.all) > 1<<16 {
 			panic("BUG: batches are not given back")
@@ -160,8 +160,11 @@ func (b *Batch) fill(l *raft.Log, prevTerm uint64, hint int64) *engine.Frame {
 	return &b.frame
 }
 
-// Seal completes the header of frame, which is at pos, with the checksum of its body.
-func (h *Header) Seal(frame []byte, pos int64) {
+// Seal writes h, with the checksum of the body, to the start of frame.
+func Seal(h *Header, frame []byte) { h.seal(frame, h.Pos) }
+
+// seal completes the header of frame, which is at pos, with the checksum of its body.
+func (h *Header) seal(frame []byte, pos int64) {
 	body := frame[HeaderBytes:]
 	h.Pos = pos
 	h.BodyLen = int32(len(body))

@@ -6,8 +6,8 @@ import "hash/crc64"
 const markSearch = 64
 
 // SoundHeader returns the header of an entry, or nil if it is missing, corrupt or filled: those prove no difference.
-func (s *LogStore) SoundHeader(index uint64) *Header {
-	e, err := s.Entry(index)
+func SoundHeader(s *LogStore, index uint64) *Header {
+	e, err := EntryAt(s, index)
 	if err != nil {
 		return nil
 	}
@@ -19,9 +19,9 @@ func (s *LogStore) SoundHeader(index uint64) *Header {
 }
 
 // RecentContent returns the newest sound header of messages or a document up to the entry last, or nil.
-func (s *LogStore) RecentContent(last uint64) *Header {
+func RecentContent(s *LogStore, last uint64) *Header {
 	for back := range min(last, markSearch) {
-		if h := s.SoundHeader(last - back); h != nil && (h.Type == FrameData || h.Type == FrameMeta) {
+		if h := SoundHeader(s, last-back); h != nil && (h.Type == FrameData || h.Type == FrameMeta) {
 			return h
 		}
 	}
@@ -29,14 +29,14 @@ func (s *LogStore) RecentContent(last uint64) *Header {
 }
 
 // SurelyCommitted is Committed without the entries in doubt, except those that a later frame shows as confirmed.
-func (s *LogStore) SurelyCommitted() uint64 {
+func SurelyCommitted(s *LogStore) uint64 {
 	last := s.Committed()
 	doubted := s.doubted.Load()
 	if doubted == 0 || last < doubted {
 		return last
 	}
-	if h := s.RecentContent(last); h != nil {
-		if confirmed, err := s.Below(h.Hint); err == nil {
+	if h := RecentContent(s, last); h != nil {
+		if confirmed, err := Below(s, h.Hint); err == nil {
 			return max(confirmed, doubted-1)
 		}
 	}
@@ -44,7 +44,7 @@ func (s *LogStore) SurelyCommitted() uint64 {
 }
 
 // Doubt marks the entries from index on as committed only by the files of a node with amnesia: a leader may truncate them.
-func (s *LogStore) Doubt(index uint64) {
+func Doubt(s *LogStore, index uint64) {
 	s.doubted.Store(index)
 }
 

@@ -1,6 +1,9 @@
 // Package storage keeps the state of a raft member on its disk: entries as frames of the commit log ([LogStore]), term
 // and vote ([StableStore]), and snapshots ([SnapshotStore]). It has no network. See docs/reference/format/raftlog.md.
 //
+// Package raftlog exports the stores by aliases, so their methods are public API. Operations that only its parts need
+// are functions.
+//
 // # Files
 //
 //	frame batch document     the bytes of an entry; appends that become one; metadata in one

@@ -55,12 +55,12 @@ func ParseDocument(b []byte) (m Document, ok bool, err error) {
 }
 
 // DocumentAt returns the document in an entry, if it has one. ok is false if that is unknown; nothing is repaired.
-func (s *LogStore) DocumentAt(index uint64) (m Document, ok bool) {
-	e, err := s.Entry(index)
+func DocumentAt(s *LogStore, index uint64) (m Document, ok bool) {
+	e, err := EntryAt(s, index)
 	if err != nil || e.kind != FrameMeta {
 		return m, err == nil
 	}
-	r, err := s.ReadOnce(index, e)
+	r, err := ReadOnce(s, index, e)
 	if err != nil {
 		return m, false
 	}

@@ -215,7 +215,7 @@ func (f *filler) refill(h Header) error {
 		if h.BodyLen < message.MinFillerBytes {
 			h.Type = FrameMeta // a body of zeros is no document, and every release passes over it
 		}
-		h.Seal(frame, h.Pos)
+		h.seal(frame, h.Pos)
 	}
 	return f.Write(h.Pos, frame)
 }

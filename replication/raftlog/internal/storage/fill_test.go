@@ -55,7 +55,7 @@ func randomLog(rng *rand.Rand) (log []byte, frames []Header) {
 			}
 			at += int64(copy(log[at:], rec))
 		}
-		h.Seal(log[pos:at], pos)
+		h.seal(log[pos:at], pos)
 		frames = append(frames, h)
 		prev = h
 	}
@@ -191,11 +191,11 @@ func TestFillSkipsBodies(t *testing.T) {
 	log := slices.Concat(make([]byte, outerPos), outer, sound, make([]byte, HeaderBytes))
 	end := int64(len(log) - HeaderBytes)
 	before := Header{Type: FrameNoop, Index: 1, Term: 1}
-	before.Seal(log[:HeaderBytes], 0)
+	before.seal(log[:HeaderBytes], 0)
 	data := Header{Type: FrameData, Index: 2, Term: 1, PrevTerm: 1, Messages: 2}
-	data.Seal(log[HeaderBytes:end], HeaderBytes)
+	data.seal(log[HeaderBytes:end], HeaderBytes)
 	after := Header{Type: FrameNoop, Index: 3, Term: 1, PrevTerm: 1}
-	after.Seal(log[end:], end)
+	after.seal(log[end:], end)
 
 	for field, at := range map[string]int{"size": 2, "magic": 5, "body length": 86, "body": 100} {
 		for header := range byte(2) {

@@ -144,7 +144,7 @@ func TestBlankAtTheEnd(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, index-1, last)
 	require.NoError(t, s.StoreLog(&raft.Log{Index: index, Term: 2, Type: raft.LogNoop}))
-	e, err := s.Entry(index)
+	e, err := EntryAt(s, index)
 	require.NoError(t, err)
 	require.Equal(t, end, e.Pos, "where its leader would put it")
 	require.NoError(t, s.Close())
@@ -222,7 +222,7 @@ func TestRestart(t *testing.T) {
 			snaps, err := OpenSnapshots(fsys, path.Join(nodeDir, "rmq/raft"), s)
 			require.NoError(t, err)
 			start := Start{Index: 500, Term: 9, Pos: 40<<10 + 1000}
-			data, err := snaps.Envelope(start.Pos, []byte("docs"))
+			data, err := Envelope(snaps, start.Pos, []byte("docs"))
 			require.NoError(t, err)
 			members := raft.DecodeConfiguration(configuration("x", "y"))
 			require.NoError(t, snaps.Stage(start.Index, start.Term, members, 444, data))
@@ -385,7 +385,7 @@ func BenchmarkStoreLogs(b *testing.B) {
 				h.Pos += seg - h.Pos%seg
 			}
 			pos := h.Pos
-			h.Seal(f, pos)
+			h.seal(f, pos)
 			require.NoError(b, s.StoreLog(&raft.Log{Index: h.Index, Term: 1, Data: f}))
 			h.Pos, h.PrevTerm = pos+int64(len(f)), 1
 		}

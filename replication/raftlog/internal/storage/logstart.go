@@ -123,7 +123,7 @@ func (s *LogStore) open(ctx context.Context) error {
 	}
 
 	// The entries that readers could see before this start are committed.
-	commit, err := s.Below(s.engine.Visible())
+	commit, err := Below(s, s.engine.Visible())
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (s *LogStore) open(ctx context.Context) error {
 
 // differs reports whether the log has the entry index with another term.
 func (s *LogStore) differs(index, term uint64) bool {
-	e, err := s.Entry(index)
+	e, err := EntryAt(s, index)
 	return err == nil && e.Term != term
 }
 
@@ -403,7 +403,7 @@ func (s *LogStore) Retain(index uint64) error {
 
 // saveIndex makes the index and the memberships up to an entry durable, and notes it for the next start.
 func (s *LogStore) saveIndex(index uint64) error {
-	e, err := s.Entry(index)
+	e, err := EntryAt(s, index)
 	if err != nil {
 		return err
 	}

@@ -117,13 +117,13 @@ func (s *LogStore) push(h *Header) error {
 func (s *LogStore) Engine() *engine.Store { return s.engine }
 
 // CommitMark returns the end of the committed entries.
-func (s *LogStore) CommitMark() *watermark.Mark { return &s.commitPos }
+func CommitMark(s *LogStore) *watermark.Mark { return &s.commitPos }
 
 // EndWrites makes writes fail that wait for room on the disk, now or later.
-func (s *LogStore) EndWrites() { s.endWrites() }
+func EndWrites(s *LogStore) { s.endWrites() }
 
 // Bounds returns the first and the last index. In an empty log the last is that of its start, and the first one above.
-func (s *LogStore) Bounds() (first, last uint64) { return s.side.bounds() }
+func Bounds(s *LogStore) (first, last uint64) { return s.side.bounds() }
 
 // Start returns the last entry before the log: retention moves it.
 func (s *LogStore) Start() Start {
@@ -156,8 +156,8 @@ func (s *LogStore) LastIndex() (uint64, error) {
 	return last, nil
 }
 
-// Entry looks an index up; raft.ErrLogNotFound if the log does not have it.
-func (s *LogStore) Entry(index uint64) (Entry, error) {
+// EntryAt looks an index up; raft.ErrLogNotFound if the log does not have it.
+func EntryAt(s *LogStore, index uint64) (Entry, error) {
 	e, found, err := s.side.at(index)
 	switch {
 	case err != nil:
@@ -186,7 +186,7 @@ func (s *LogStore) GetLog(index uint64, l *raft.Log) error {
 }
 
 func (s *LogStore) getLog(index uint64, l *raft.Log) error {
-	e, err := s.Entry(index)
+	e, err := EntryAt(s, index)
 	if errors.Is(err, raft.ErrLogNotFound) {
 		if start := s.Start(); index > 0 && index == start.Index {
 			*l = raft.Log{
@@ -241,7 +241,7 @@ func (s *LogStore) getLog(index uint64, l *raft.Log) error {
 // returns an error: raft.ErrLogNotFound or another. Bytes from a file have been verified, and repaired from another
 // node if need be.
 func (s *LogStore) Frame(index, term uint64) (*engine.RawResult, error) {
-	e, err := s.Named(index, term)
+	e, err := EntryOfTerm(s, index, term)
 	if err != nil {
 		return nil, err
 	}
@@ -249,8 +249,8 @@ func (s *LogStore) Frame(index, term uint64) (*engine.RawResult, error) {
 }
 
 // BorrowFrame is Frame without a copy, see [engine.Store.BorrowRaw]. It leaves every failure to an ordinary read.
-func (s *LogStore) BorrowFrame(index, term uint64) (*engine.RawResult, error) {
-	e, err := s.Named(index, term)
+func BorrowFrame(s *LogStore, index, term uint64) (*engine.RawResult, error) {
+	e, err := EntryOfTerm(s, index, term)
 	if err != nil {
 		return nil, err
 	}
@@ -263,9 +263,9 @@ func (s *LogStore) BorrowFrame(index, term uint64) (*engine.RawResult, error) {
 	return s.read(index, e)
 }
 
-// Named returns the entry of index if it has this term.
-func (s *LogStore) Named(index, term uint64) (Entry, error) {
-	e, err := s.Entry(index)
+// EntryOfTerm returns the entry of index if it has this term.
+func EntryOfTerm(s *LogStore, index, term uint64) (Entry, error) {
+	e, err := EntryAt(s, index)
 	if err == nil && e.Term != term {
 		err = raft.ErrLogNotFound
 	}
@@ -284,12 +284,12 @@ func (s *LogStore) Batch() *Batch {
 
 // End is the position after the frame of index; false if the log does not have it.
 func (s *LogStore) End(index uint64) (int64, bool) {
-	e, err := s.Entry(index)
+	e, err := EntryAt(s, index)
 	return e.End(), err == nil
 }
 
 // Below returns the last index whose frame ends at or below pos.
-func (s *LogStore) Below(pos int64) (uint64, error) {
+func Below(s *LogStore, pos int64) (uint64, error) {
 	return s.side.below(pos)
 }
 
@@ -308,7 +308,7 @@ func (s *LogStore) durable() int64 {
 
 // DurableIndex returns the last index that is as safe as the flush mode promises: on disk, or in the page cache.
 func (s *LogStore) DurableIndex() uint64 {
-	index, err := s.Below(s.durable())
+	index, err := Below(s, s.durable())
 	if err != nil {
 		s.o.Logger.Error("index of the log", "error", err)
 		return s.commitIndex.Load()
@@ -318,7 +318,7 @@ func (s *LogStore) DurableIndex() uint64 {
 
 // WaitDurable returns when index is that safe, or raft.ErrLogNotFound if the log does not have it.
 func (s *LogStore) WaitDurable(ctx context.Context, index uint64) error {
-	e, err := s.Entry(index)
+	e, err := EntryAt(s, index)
 	if err != nil {
 		if index <= s.Start().Index {
 			return nil
@@ -470,7 +470,7 @@ func (s *LogStore) storeOne(l *raft.Log) (sync bool, err error) {
 		}
 		f.Header = HeaderBytes
 		f.Body = l.Data
-		f.Seal = h.Seal
+		f.Seal = h.seal
 	}
 
 	err = s.engine.AppendFrame(s.writes, f)
@@ -569,7 +569,7 @@ func (s *LogStore) cut(index uint64) error {
 			pos = start.Pos
 			term = start.Term
 		} else {
-			e, err := s.Entry(index - 1)
+			e, err := EntryAt(s, index-1)
 			if err != nil {
 				return err
 			}
@@ -604,15 +604,15 @@ func (s *LogStore) cut(index uint64) error {
 // Hash returns a hash of the headers of the entries in [from, to], to compare the logs of two nodes. The checksums
 // in the headers cover the bodies. It returns raft.ErrLogNotFound if an entry is missing.
 func (s *LogStore) Hash(from, to uint64) (uint64, error) {
-	sum, _, err := s.HashFilled(from, to)
+	sum, _, err := HashFilled(s, from, to)
 	return sum, err
 }
 
 // HashFilled is Hash, and also reports whether a frame has fillers. Another node may not have replaced its copy yet.
-func (s *LogStore) HashFilled(from, to uint64) (sum uint64, anyFilled bool, err error) {
+func HashFilled(s *LogStore, from, to uint64) (sum uint64, anyFilled bool, err error) {
 	var b [HeaderBytes]byte
 	for index := from; index <= to; index++ {
-		e, err := s.Entry(index)
+		e, err := EntryAt(s, index)
 		if err != nil {
 			return 0, false, err
 		}

@@ -222,23 +222,23 @@ func TestDeleteRange(t *testing.T) {
 func TestReigns(t *testing.T) {
 	heap := vfstest.NewHeap()
 	s := openLog(t, small(heap, engine.AsyncFlush))
-	none, err := s.Reigns()
+	none, err := Reigns(s)
 	require.NoError(t, err)
 	require.Empty(t, none)
 	last := script(t, s)
 	at := func(index uint64) int64 {
-		e, err := s.Entry(index)
+		e, err := EntryAt(s, index)
 		require.NoError(t, err)
 		return e.Pos
 	}
 	want := []replication.Reign{{Epoch: 1, Start: at(1)}, {Epoch: 2, Start: at(2)}, {Epoch: 3, Start: at(23)}, {Epoch: 4, Start: at(43)}}
-	got, err := s.Reigns()
+	got, err := Reigns(s)
 	require.NoError(t, err)
 	require.Equal(t, want, got)
 	require.NoError(t, s.DeleteRange(30, last))
 	lead(t, s, 30, 7, []byte("x"))
 	want = append(want[:3], replication.Reign{Epoch: 7, Start: at(30)})
-	got, err = s.Reigns()
+	got, err = Reigns(s)
 	require.NoError(t, err)
 	require.Equal(t, want, got)
 	require.NoError(t, s.Close())

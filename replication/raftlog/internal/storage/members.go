@@ -306,10 +306,10 @@ func SavedMembers(fsys vfs.FS, dir string) []raft.Server {
 }
 
 // Members returns the memberships of the log.
-func (s *LogStore) Members() *Memberships { return &s.members }
+func Members(s *LogStore) *Memberships { return &s.members }
 
 // LearnMembers saves c as the membership at the start of a log that has lost its own.
-func (s *LogStore) LearnMembers(c raft.Configuration) error {
+func LearnMembers(s *LogStore, c raft.Configuration) error {
 	s.members.learn(membership{max(s.Start().Index, 1), raft.EncodeConfiguration(c)})
 	return s.members.save(s)
 }

@@ -222,7 +222,7 @@ func (m *modelLog) crash(t *rapid.T) {
 		img = n.fs.KillImage()
 	case "power cut":
 		var err error
-		if least, err = n.s.Below(n.s.engine.Flushed()); err != nil {
+		if least, err = Below(n.s, n.s.engine.Flushed()); err != nil {
 			t.Fatalf("below: %v", err)
 		}
 		img = n.fs.CrashImage(rapid.Uint64().Draw(t, "seed"))
@@ -299,7 +299,7 @@ func (m *modelLog) join(t *rapid.T) {
 	if err != nil {
 		t.Fatalf("snapshots: %v", err)
 	}
-	data, err := from.Envelope(start.Pos, nil)
+	data, err := Envelope(from, start.Pos, nil)
 	if err == nil {
 		err = to.Stage(start.Index, start.Term, raft.Configuration{}, start.Index, data)
 	}

@@ -54,14 +54,14 @@ func (s *LogStore) repair(pos int64, n int) error {
 
 // read returns the bytes of the frame of e, repaired if they were corrupt.
 func (s *LogStore) read(index uint64, e Entry) (*engine.RawResult, error) {
-	r, err := s.ReadOnce(index, e)
+	r, err := ReadOnce(s, index, e)
 	if !IsCorrupt(err) {
 		return r, err
 	}
 	if err := s.repair(e.Pos, int(e.Len)); err != nil {
 		return nil, fmt.Errorf("entry %d: %w", index, err)
 	}
-	r, err = s.ReadOnce(index, e)
+	r, err = ReadOnce(s, index, e)
 	if !IsCorrupt(err) || s.o.Engine.Replicas == nil {
 		return r, err
 	}
@@ -70,14 +70,14 @@ func (s *LogStore) read(index uint64, e Entry) (*engine.RawResult, error) {
 	if err := s.reindex(e.Pos); err != nil {
 		return nil, err
 	}
-	if e, err = s.Named(index, e.Term); err != nil {
+	if e, err = EntryOfTerm(s, index, e.Term); err != nil {
 		return nil, err
 	}
-	return s.ReadOnce(index, e)
+	return ReadOnce(s, index, e)
 }
 
 // ReadOnce returns the bytes of the frame of e, without a repair.
-func (s *LogStore) ReadOnce(index uint64, e Entry) (*engine.RawResult, error) {
+func ReadOnce(s *LogStore, index uint64, e Entry) (*engine.RawResult, error) {
 	r, err := s.engine.ReadRaw(e.Pos, int(e.Len), engine.UptoWritten)
 	switch {
 	case errors.Is(err, engine.ErrOffsetTooSmall), errors.Is(err, engine.ErrOffsetTooLarge):
@@ -164,7 +164,7 @@ func (s *LogStore) headerOnce(pos, end int64) (*Header, error) {
 // isFilled reports whether the frame of index has fillers in place of its content.
 func (s *LogStore) isFilled(index uint64) (bool, error) {
 	var r *engine.RawResult
-	e, err := s.Entry(index)
+	e, err := EntryAt(s, index)
 	if err == nil {
 		r, err = s.read(index, e)
 	}
@@ -192,7 +192,7 @@ func (s *LogStore) reindex(pos int64) error {
 }
 
 // Reigns returns the position at which each term of the log begins.
-func (s *LogStore) Reigns() ([]replication.Reign, error) {
+func Reigns(s *LogStore) ([]replication.Reign, error) {
 	next, err := s.FirstIndex()
 	if err != nil || next == 0 {
 		return nil, err
@@ -202,13 +202,13 @@ func (s *LogStore) Reigns() ([]replication.Reign, error) {
 	var rs []replication.Reign
 	for err == nil && next <= last {
 		var e Entry
-		if e, err = s.Entry(next); err != nil {
+		if e, err = EntryAt(s, next); err != nil {
 			break
 		}
 		rs = append(rs, replication.Reign{Epoch: int64(e.Term), Start: e.Pos})
 
 		inTerm := sort.Search(int(last+1-next), func(i int) bool {
-			other, failed := s.Entry(next + uint64(i))
+			other, failed := EntryAt(s, next+uint64(i))
 			err = errors.Join(err, failed)
 			return failed != nil || other.Term > e.Term
 		})

@@ -153,7 +153,7 @@ func (s *SnapshotStore) locate() error {
 // would read its tables without them.
 func (s *SnapshotStore) commit() {
 	for _, x := range s.list {
-		e, err := s.log.Named(x.Index, x.Term)
+		e, err := EntryOfTerm(s.log, x.Index, x.Term)
 		if err != nil {
 			continue
 		}
@@ -220,7 +220,7 @@ func (s *SnapshotStore) compare() error {
 }
 
 // Covered returns the last entry that a snapshot or the start of the log shows as committed.
-func (s *SnapshotStore) Covered() uint64 {
+func Covered(s *SnapshotStore) uint64 {
 	index := s.log.Start().Index
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -280,7 +280,7 @@ func (s *SnapshotStore) logStart(start Start) (*snapshot, error) {
 	if body == nil {
 		body = []byte("{}")
 	}
-	data, err := s.Envelope(start.Pos, body)
+	data, err := Envelope(s, start.Pos, body)
 	return &snapshot{
 		Index:       start.Index,
 		Term:        start.Term,
@@ -291,7 +291,7 @@ func (s *SnapshotStore) logStart(start Start) (*snapshot, error) {
 }
 
 // Envelope encodes the data of a snapshot that ends at pos. body is the state machine's part.
-func (s *SnapshotStore) Envelope(pos int64, body []byte) ([]byte, error) {
+func Envelope(s *SnapshotStore, pos int64, body []byte) ([]byte, error) {
 	e := envelope{
 		Pos:          pos,
 		SegmentBytes: s.log.engine.Options().SegmentBytes,
@@ -472,7 +472,7 @@ func (k *sink) Close() error {
 	}
 
 	var err error
-	if k.x.Data, err = k.s.Envelope(end, k.Bytes()); err != nil {
+	if k.x.Data, err = Envelope(k.s, end, k.Bytes()); err != nil {
 		return err
 	}
 	if err := k.s.publish(k.x); err != nil {
@@ -483,8 +483,8 @@ func (k *sink) Close() error {
 
 var _ raft.SnapshotStore = (*SnapshotStore)(nil)
 
-// Last returns the newest entry of the log, or of the snapshot that it follows.
-func (s *SnapshotStore) Last() (index, term uint64, err error) {
+// LastEntry returns the newest entry of the log, or of the snapshot that it follows.
+func LastEntry(s *SnapshotStore) (index, term uint64, err error) {
 	if index, err = s.log.LastIndex(); err != nil {
 		return 0, 0, err
 	}
@@ -496,7 +496,7 @@ func (s *SnapshotStore) Last() (index, term uint64, err error) {
 		return metas[0].Index, metas[0].Term, nil
 	}
 
-	e, err := s.log.Entry(index)
+	e, err := EntryAt(s.log, index)
 	if err != nil {
 		return 0, 0, err
 	}

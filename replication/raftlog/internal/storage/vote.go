@@ -43,7 +43,7 @@ type StableStore struct {
 	gates     *gate.Set    // set before other goroutines use the store
 	onFailure *func(error) // likewise; nil: none. A pointer keeps this released type comparable
 
-	steady sync.RWMutex // held for reading while the term must not change, see [StableStore.Within]
+	steady sync.RWMutex // held for reading while the term must not change, see [WithinTerm]
 
 	mu     sync.Mutex // held over its I/O: a vote waits for the disk
 	fs     vfs.FS
@@ -252,7 +252,7 @@ func (s *StableStore) Settle() error {
 }
 
 // Abstain makes this node give no further vote up to term. Raft does not run.
-func (s *StableStore) Abstain(term uint64) error {
+func Abstain(s *StableStore, term uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	term = max(term, s.rec.term)
@@ -262,8 +262,8 @@ func (s *StableStore) Abstain(term uint64) error {
 	return s.write(voteRecord{term: term, voteTerm: term, candidate: "nobody"})
 }
 
-// Within runs f if term is the present term, and reports whether it did. A change of the term waits until f returns.
-func (s *StableStore) Within(term uint64, f func()) bool {
+// WithinTerm runs f if term is the present term, and reports whether it did. A change of the term waits until f returns.
+func WithinTerm(s *StableStore, term uint64, f func()) bool {
 	s.steady.RLock()
 	defer s.steady.RUnlock()
 	if s.known.Load() != term {
@@ -274,12 +274,12 @@ func (s *StableStore) Within(term uint64, f func()) bool {
 }
 
 // SyncTime returns the duration of the last write.
-func (s *StableStore) SyncTime() time.Duration {
+func SyncTime(s *StableStore) time.Duration {
 	return time.Duration(s.took.Load())
 }
 
 // Term is the newest term, without waiting for a vote that is being written.
-func (s *StableStore) Term() uint64 {
+func Term(s *StableStore) uint64 {
 	return s.known.Load()
 }
 
@@ -313,7 +313,7 @@ func (s *StableStore) SetUint64(key []byte, val uint64) error {
 		if val == s.known.Load() {
 			return nil // as a heartbeat does within its term
 		}
-		// Wait for the heartbeats that run in the old term, see Within.
+		// Wait for the heartbeats that run in the old term, see WithinTerm.
 		s.steady.Lock()
 		defer s.steady.Unlock()
 	}

@@ -187,7 +187,7 @@ func TestTermWaitsForHeartbeat(t *testing.T) {
 	require.NoError(t, s.SetUint64(key, 4))
 	workers := run.New(t.Context(), "test")
 	set := make(chan error, 1)
-	require.True(t, s.Within(4, func() {
+	require.True(t, WithinTerm(s, 4, func() {
 		workers.Go("elect", func(context.Context) error {
 			set <- s.SetUint64(key, 5)
 			return nil
@@ -198,12 +198,12 @@ func TestTermWaitsForHeartbeat(t *testing.T) {
 			t.Fatal("the term has changed under a heartbeat")
 		case <-time.After(moment):
 		}
-		require.EqualValues(t, 4, s.Term())
+		require.EqualValues(t, 4, Term(s))
 	}))
 	require.NoError(t, <-set)
 	require.NoError(t, workers.Wait())
 	for _, term := range []uint64{4, 6} {
-		require.False(t, s.Within(term, func() { t.Fatal("handled") }))
+		require.False(t, WithinTerm(s, term, func() { t.Fatal("handled") }))
 	}
 	require.NoError(t, s.Close())
 }

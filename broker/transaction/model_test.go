@@ -317,6 +317,7 @@ func TestClockStepsForwards(t *testing.T) {
 	w.mu.Unlock()
 	service.pass(t.Context(), r)
 	require.Empty(t, w.checks)
+	require.NoError(t, w.WaitDispatchedPos(t.Context(), w.Max())) // that pass has written the message again
 	w.pass(2 * testTimeout)
 	service.pass(t.Context(), r)
 	require.Len(t, w.checks, 1)
@@ -339,6 +340,7 @@ func TestClockSetBack(t *testing.T) {
 		w.pass(after)
 		require.NoError(t, w.WaitDispatchedPos(t.Context(), w.Max()))
 		w.checks = nil
+		require.NoError(t, w.WaitDispatchedPos(t.Context(), w.Max()))
 		service.pass(t.Context(), r)
 		return w.checks
 	}

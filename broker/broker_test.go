@@ -8,8 +8,10 @@ import (
 	"io"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -25,10 +27,37 @@ import (
 // ports finds a listenPort: the fast port is two below, that of replication up to two above.
 func ports(tb testing.TB) int {
 	tb.Helper()
-	first, err := cluster.FreePorts(tb.Context(), 5)
-	require.NoError(tb, err)
-	return first + 2
+	const n = 5
+	portsInUse.Lock()
+	defer portsInUse.Unlock()
+	for range 1000 {
+		first, err := cluster.FreePorts(tb.Context(), n)
+		require.NoError(tb, err)
+		if slices.ContainsFunc(portsInUse.firsts, func(p int) bool { return p > first-n && p < first+n }) {
+			continue
+		}
+		portsInUse.firsts = append(portsInUse.firsts, first)
+		release := func() {
+			portsInUse.Lock()
+			defer portsInUse.Unlock()
+			portsInUse.firsts = slices.DeleteFunc(portsInUse.firsts, func(p int) bool { return p == first })
+		}
+		tb.Cleanup(release)
+		portsInUse.firsts = portsInUse.firsts[max(0, len(portsInUse.firsts)-maxPortSets):]
+		return first + 2
+	}
+	require.Fail(tb, "all ports belong to running tests")
+	return 0
 }
+
+// portsInUse keeps the ports of a test from the others, also while its broker is down for a restart.
+var portsInUse struct {
+	sync.Mutex
+	firsts []int
+}
+
+// maxPortSets leaves room in the block of this process. Only a test that starts brokers in a loop reaches it.
+const maxPortSets = 40
 
 // settings are those of a small broker on the loopback.
 func settings(tb testing.TB, dir string, more ...string) *Settings {

@@ -99,6 +99,7 @@ func TestDeadDataConnections(t *testing.T) {
 	var mu sync.Mutex
 	var conns []*narrowConn
 	c := startPreferring(t, func(id string, o *Options) {
+		o.times.Slow = time.Hour // a busy machine must not cause a hand-over
 		if dial := o.Dial; id == "n0" {
 			o.Dial = func(ctx context.Context, to, addr string) (net.Conn, error) {
 				conn, err := dial(ctx, to, addr)

@@ -16,67 +16,47 @@ import (
 	"rmq/replication/raftlog/internal/transport"
 )
 
-// event is a call of the state machine from outside its loop.
-type event struct {
-	call func(*leadership.Machine)
-	done chan struct{}
-}
-
 // tick is the time between two observations.
 func (t *times) tick() time.Duration {
 	return min(t.Stall/8, t.measure, t.Review)
 }
 
-// decide feeds the state machine and applies its decisions. It must work while all else hangs, so it waits for no disk,
-// peer, callback or future of the library, and takes no lock that is held over one. It does not even log.
-func (n *Node) decide(ctx context.Context) error {
-	t := n.o.times
-	m := leadership.New(leadership.Config{
-		Preferred: n.o.Preferred,
-		Dir:       n.o.dir(),
-		Window:    n.o.Window,
-		Tick:      t.tick(),
-		Times:     t.Times,
+func newMachine(o *Options) *leadership.Machine {
+	return leadership.New(leadership.Config{
+		Preferred: o.Preferred,
+		Dir:       o.dir(),
+		Window:    o.Window,
+		Tick:      o.times.tick(),
+		Times:     o.times.Times,
 	}, time.Now())
-	ticks := time.NewTicker(t.tick())
-	defer ticks.Stop()
+}
 
-	for {
-		var wake <-chan time.Time
-		if at := n.state.Load().Wake; !at.IsZero() {
-			wake = time.After(time.Until(at))
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case now := <-ticks.C:
-			n.step(m, now, nil)
-		case <-wake:
-			n.step(m, time.Now(), nil)
-		case e := <-n.events:
-			n.step(m, time.Now(), e.call)
-			close(e.done)
-		}
+// decide runs a step at each tick.
+func (n *Node) decide(ctx context.Context) error {
+	for now := range run.Ticks(ctx, n.o.times.tick()) {
+		n.step(now, nil)
 	}
+	return nil
 }
 
 // withMachine runs call in a step of its own, and returns once its outcome is published. A closed node does not run it.
 func (n *Node) withMachine(call func(*leadership.Machine)) {
-	e := event{call, make(chan struct{})}
-	select {
-	case n.events <- e:
-		<-e.done
-	case <-n.group.Context().Done():
+	if n.group.Context().Err() == nil {
+		n.step(time.Now(), call)
 	}
 }
 
-func (n *Node) step(m *leadership.Machine, now time.Time, call func(*leadership.Machine)) {
+// step feeds the state machine and applies its decisions. It must work while all else hangs, so it waits for no disk,
+// peer, callback or future of the library, and takes no lock that is held over one. It does not even log.
+func (n *Node) step(now time.Time, call func(*leadership.Machine)) {
+	n.stepping.Lock()
+	defer n.stepping.Unlock()
 	in := n.instance.Load()
-	m.Observe(n.observe(in, now))
+	n.machine.Observe(n.observe(in, now))
 	if call != nil {
-		call(m)
+		call(n.machine)
 	}
-	state, actions := m.Decide()
+	state, actions := n.machine.Decide()
 	n.publish(in, &state)
 	for _, a := range actions {
 		n.background("leadership action", func(ctx context.Context) { n.perform(ctx, in, a) })
@@ -172,7 +152,7 @@ func (n *Node) vitals() transport.Vitals {
 	}
 }
 
-// watchStore reads the faults of the engine for [Node.decide]. That takes a lock which a truncation holds over its I/O.
+// watchStore reads the faults of the engine for [Node.step]. That takes a lock which a truncation holds over its I/O.
 func (n *Node) watchStore(ctx context.Context) error {
 	for now := range run.Ticks(ctx, n.o.times.tick()) {
 		refusal := n.Store.Refusal()
@@ -198,6 +178,12 @@ func (n *Node) publish(in *instance, s *leadership.State) {
 	n.net.Abstains.Store(s.Abstains) // before a silence ends
 	n.net.Silent.Store(s.Silent)
 	n.net.VotePatience.Store(int64(s.VoteTime))
+	if !s.Wake.IsZero() && !s.Wake.Equal(was.Wake) {
+		n.background("wake", func(ctx context.Context) {
+			run.Sleep(ctx, time.Until(s.Wake), nil)
+			n.withMachine(nil)
+		})
+	}
 	if (s.Stalled == nil) != (was.Stalled == nil) {
 		n.background("report", func(context.Context) { n.reportStall(s.Stalled) })
 	}
@@ -235,7 +221,7 @@ func (n *Node) reportImpairment(was, now leadership.Impairment) {
 
 // lostPeer reports that the process of a peer has ended: its connection is closed, and its machine refuses a new one.
 func (n *Node) lostPeer(id raft.ServerID) {
-	if n.instance.Load() != nil { // the network starts before the loop
+	if n.instance.Load() != nil { // the network starts before the stores are open
 		n.withMachine(func(m *leadership.Machine) { m.PeerGone(string(id)) })
 	}
 }

@@ -227,9 +227,10 @@ type Node struct {
 	replicas repair.Replicas
 	auditor  *repair.Auditor
 
-	events chan event                        // for decide
-	state  atomic.Pointer[leadership.State]  // only decide writes it
-	faults atomic.Pointer[leadership.Faults] // see watchStore
+	stepping sync.Mutex // guards machine; held for one step
+	machine  *leadership.Machine
+	state    atomic.Pointer[leadership.State]  // only step writes it
+	faults   atomic.Pointer[leadership.Faults] // see watchStore
 
 	disk         *meter.Disk
 	gaps         gaps
@@ -286,7 +287,6 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 		o:       o,
 		group:   run.New(context.Background(), "raftlog"),
 		changed: make(chan struct{}, 1),
-		events:  make(chan event),
 		disk:    meter.NewDisk(o.Engine.FS, o.ownDir(), o.Engine.Flush == engine.SyncFlush),
 		news:    make(chan struct{}),
 	}
@@ -313,6 +313,7 @@ func Open(ctx context.Context, o Options) (_ *Node, err error) {
 	}
 	n.auditor = repair.NewAuditor(n.logs, n.net, o.ownDir())
 	n.admission = n.newAdmission()
+	n.machine = newMachine(&o)
 	n.prop = newProposer(n, o.Window)
 	n.net.SetID(n.self.ID())
 	if n.self.Resolved() {

@@ -22,35 +22,24 @@ import (
 type instance struct {
 	raft *raft.Raft
 	t    *transport.Transport
-	seen chan raft.Observation
-	obs  *raft.Observer
 
 	mu sync.Mutex
 	// waiting counts the calls that wait for futures of the library. They must end before the library is shut down,
 	// because a shutdown leaves some futures unanswered.
-	waiting int
-	idle    chan struct{} // made once it is being shut down, and closed when nothing waits any more
+	waiting  sync.WaitGroup
+	stopping bool // no call may begin to wait; guarded by mu
 }
 
-// enter registers a call that will wait for a future. It returns false once the instance is being shut down.
+// enter registers a call that will wait for a future, and then calls waiting.Done. It returns false once the instance
+// is being shut down.
 func (in *instance) enter() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.idle != nil {
+	if in.stopping {
 		return false
 	}
-	in.waiting++
+	in.waiting.Add(1)
 	return true
-}
-
-// leave ends what enter began.
-func (in *instance) leave() {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.waiting--
-	if in.waiting == 0 && in.idle != nil {
-		close(in.idle)
-	}
 }
 
 // servers returns the library's newest membership, which may not be committed yet.
@@ -63,7 +52,7 @@ func (in *instance) do(f func(*raft.Raft) raft.Future) error {
 	if in == nil || !in.enter() {
 		return raft.ErrRaftShutdown
 	}
-	defer in.leave()
+	defer in.waiting.Done()
 	return f(in.raft).Error()
 }
 
@@ -72,25 +61,14 @@ func barrier(r *raft.Raft) raft.Future { return r.Barrier(0) }
 // settle waits until all futures have ended. A leader without a majority steps down when its lease ends, which ends
 // everything that it has not committed. But if its members answer and store nothing, it keeps the lease. So after
 // patience this node ignores their answers.
-func (in *instance) settle(patience time.Duration) error {
+func (in *instance) settle(patience time.Duration) {
 	in.mu.Lock()
-	in.idle = make(chan struct{})
-	if in.waiting == 0 {
-		close(in.idle)
-	}
+	in.stopping = true
 	in.mu.Unlock()
 
-	late := time.NewTimer(patience)
+	late := time.AfterFunc(patience, func() { _ = in.t.Close() }) // it cannot fail
 	defer late.Stop()
-	select {
-	case <-in.idle:
-		return nil
-	case <-late.C:
-	}
-
-	err := in.t.Close()
-	<-in.idle
-	return err
+	in.waiting.Wait()
 }
 
 func (n *Node) raftConfig(id string) *raft.Config {
@@ -137,10 +115,7 @@ func (n *Node) startRaft() error {
 		}
 	}
 
-	in := &instance{
-		t:    n.net.Attach(),
-		seen: make(chan raft.Observation, 64),
-	}
+	in := &instance{t: n.net.Attach()}
 	r, err := raft.NewRaft(n.raftConfig(n.net.Self()), n.fsm, patientLog{n.logs, n}, n.votes, n.snaps, in.t)
 	if err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), in.t.Close())
@@ -160,20 +135,14 @@ func (n *Node) startRaft() error {
 	}
 	in.t.Started(r, follows)
 
-	in.obs = raft.NewObserver(in.seen, true, func(o *raft.Observation) bool {
+	// poke never blocks, so the filter can call it, and the observer needs no channel.
+	r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.LeaderObservation, raft.RaftState:
-			return true
-		}
-		return false
-	})
-	r.RegisterObserver(in.obs)
-	n.group.Go("observe", func(context.Context) error {
-		for range in.seen {
 			n.poke()
 		}
-		return nil
-	})
+		return false
+	}))
 
 	n.members.Set(r.GetConfiguration().Configuration())
 	n.instance.Store(in)
@@ -195,11 +164,9 @@ func (n *Node) stopRaftLocked() error {
 	}
 
 	n.prop.stop()
-	err := in.settle(2 * n.heartbeat())
-	err = errors.Join(err, in.t.Close()) // ends what the library's goroutines wait for
+	in.settle(2 * n.heartbeat())
+	err := in.t.Close() // ends what the library's goroutines wait for
 	err = errors.Join(err, in.raft.Shutdown().Error())
-	in.raft.DeregisterObserver(in.obs)
-	close(in.seen)
 	n.poke()
 	return err
 }
@@ -480,11 +447,7 @@ func (l patientLog) StoreLogs(logs []*raft.Log) error {
 func (n *Node) snapshots(ctx context.Context) error {
 	last := time.Now()
 	at := int64(0)
-	for {
-		if !run.Sleep(ctx, min(time.Second, n.o.times.snapshot), nil) {
-			return nil
-		}
-
+	for run.Sleep(ctx, min(time.Second, n.o.times.snapshot), nil) {
 		end := n.committed.Load()
 		if end == at {
 			continue
@@ -504,4 +467,5 @@ func (n *Node) snapshots(ctx context.Context) error {
 			n.o.Logger.Warn("no snapshot was taken", "error", err)
 		}
 	}
+	return nil
 }

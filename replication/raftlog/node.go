@@ -204,7 +204,7 @@ func validName(id string) bool {
 // Node is one member of a raft group. The embedded store serves reads. All methods are safe for concurrent
 // use; Close ends what was started.
 //
-// Its goroutines: propose and reap (proposer), roles (follows raft's state and reports it), observe (wakes it),
+// Its goroutines: propose and reap (proposer), roles (follows raft's state and reports it),
 // admit (until the node is a member), decide (leadership), watch store, meter (times writes), snapshots, duties
 // (of a leader), pace (timeouts), lookout (for members that are away), origin (until it has one),
 // addresses (of members that move), short ones for single calls, and those of transport, storage and the library.

@@ -352,7 +352,7 @@ func (p *proposer) reap(context.Context) error {
 		err := raft.ErrRaftShutdown
 		if q.future != nil {
 			err = q.future.Error()
-			q.leadership.in.leave()
+			q.leadership.in.waiting.Done()
 		}
 		if err != nil {
 			// If the batch is in the log, refuse does nothing: the engine completes its appends.

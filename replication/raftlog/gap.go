@@ -1,7 +1,7 @@
 package raftlog
 
 import (
-	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -13,44 +13,31 @@ const gapTime = 2 * time.Minute
 
 // gapFlag is a flag that ends gapTime after the group has a leader again. The zero value is not set.
 type gapFlag struct {
-	mu  sync.Mutex
-	set bool
-	led time.Time // zero: no leader yet
+	led atomic.Pointer[time.Time] // nil: not set; the zero time: no leader yet
 }
 
 func (g *gapFlag) raise() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.set = true
-	g.led = time.Time{}
+	g.led.Store(&time.Time{})
 }
 
 // noteLeader starts the time.
 func (g *gapFlag) noteLeader() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.led.IsZero() {
-		g.led = time.Now()
+	if led := g.led.Load(); led != nil && led.IsZero() {
+		g.led.CompareAndSwap(led, new(time.Now()))
 	}
 }
 
 func (g *gapFlag) isSet() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.isSetLocked()
-}
-
-func (g *gapFlag) isSetLocked() bool {
-	return g.set && (g.led.IsZero() || time.Since(g.led) < gapTime)
+	return gapLasts(g.led.Load())
 }
 
 // take is isSet, and clears the flag.
 func (g *gapFlag) take() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	was := g.isSetLocked()
-	g.set = false
-	return was
+	return gapLasts(g.led.Swap(nil))
+}
+
+func gapLasts(led *time.Time) bool {
+	return led != nil && (led.IsZero() || time.Since(*led) < gapTime)
 }
 
 // gaps has the flags of one node.

@@ -96,18 +96,12 @@ func (n *Node) missing() (who []string, why string, majority bool) {
 	return who, strings.Join(reasons, "; "), majority
 }
 
-// aboutPeers are names of arguments in the library's log lines about peers that do not answer. There are many such
-// lines a second; lookout logs the state instead.
-var aboutPeers = map[any]bool{
-	"peer":      true,
-	"target":    true,
-	"server-id": true,
-}
-
-// peerTrouble reports whether the arguments of a log line have a key in aboutPeers.
+// peerTrouble reports whether args are those of a log line of the library about a peer that does not answer. There are
+// many such lines a second; lookout logs the state instead.
 func peerTrouble(args []any) bool {
 	for i := 0; i+1 < len(args); i += 2 {
-		if aboutPeers[args[i]] {
+		switch args[i] {
+		case "peer", "target", "server-id":
 			return true
 		}
 	}

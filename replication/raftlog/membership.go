@@ -84,19 +84,13 @@ func (n *Node) letIn(j identity.Join) error {
 				"old", s.ID, "new", j.ID)
 			// Take its vote first, which operators cannot do. If this leader dies between the next two changes,
 			// the lost vote shows the next leader that the member was being let in.
-			demote := func(r *raft.Raft) raft.Future {
-				return r.DemoteVoter(s.ID, 0, identity.ChangeTimeout)
-			}
-			if err := n.change(t, demote); err != nil {
+			if err := n.change(t, raft.DemoteVoter, s.ID, ""); err != nil {
 				return err
 			}
 		}
 
 		// First removed, then added: with both in the group one machine would count twice.
-		remove := func(r *raft.Raft) raft.Future {
-			return r.RemoveServer(s.ID, 0, identity.ChangeTimeout)
-		}
-		if err := n.change(t, remove); err != nil {
+		if err := n.change(t, raft.RemoveServer, s.ID, ""); err != nil {
 			return err
 		}
 	}
@@ -104,14 +98,23 @@ func (n *Node) letIn(j identity.Join) error {
 	if !known && !storage.Members(n.logs).Returns(name) {
 		return fmt.Errorf("%s is not a member of raft group %s: mqadmin raftPeer add", name, n.o.Group)
 	}
-	return n.change(t, func(r *raft.Raft) raft.Future {
-		return r.AddNonvoter(raft.ServerID(j.ID), raft.ServerAddress(j.Addr), 0, identity.ChangeTimeout)
-	})
+	return n.change(t, raft.AddNonvoter, raft.ServerID(j.ID), raft.ServerAddress(j.Addr))
 }
 
-// change makes one change of the membership.
-func (n *Node) change(t *tenure, f func(*raft.Raft) raft.Future) error {
-	err := t.in.do(f)
+// change makes one change of the membership. Only the commands that add a member use addr.
+func (n *Node) change(t *tenure, cmd raft.ConfigurationChangeCommand, id raft.ServerID, addr raft.ServerAddress) error {
+	err := t.in.do(func(r *raft.Raft) raft.Future {
+		switch cmd {
+		case raft.AddVoter:
+			return r.AddVoter(id, addr, 0, identity.ChangeTimeout)
+		case raft.DemoteVoter:
+			return r.DemoteVoter(id, 0, identity.ChangeTimeout)
+		case raft.RemoveServer:
+			return r.RemoveServer(id, 0, identity.ChangeTimeout)
+		default:
+			return r.AddNonvoter(id, addr, 0, identity.ChangeTimeout)
+		}
+	})
 	if errors.Is(err, raft.ErrEnqueueTimeout) {
 		return fmt.Errorf("another change of the membership has not been committed for %v: check the other nodes",
 			identity.ChangeTimeout)
@@ -139,10 +142,7 @@ func (n *Node) AddPeer(_ context.Context, id, addr string) error {
 			return fmt.Errorf("%s is the address of member %s", addr, s.ID)
 		}
 	}
-	return n.change(t, func(r *raft.Raft) raft.Future {
-		first := raft.ServerID(serverid.New(id, 1))
-		return r.AddNonvoter(first, raft.ServerAddress(addr), 0, identity.ChangeTimeout)
-	})
+	return n.change(t, raft.AddNonvoter, raft.ServerID(serverid.New(id, 1)), raft.ServerAddress(addr))
 }
 
 // PromotePeer implements [replication.Group]. It refuses a peer that lags by more than the window.
@@ -171,9 +171,7 @@ func (n *Node) PromotePeer(_ context.Context, id string) error {
 		return fmt.Errorf("%s has not caught up, it lags by %d bytes: try again once it has (mqadmin raftStatus)",
 			s.ID, lag)
 	}
-	return n.change(t, func(r *raft.Raft) raft.Future {
-		return r.AddVoter(s.ID, s.Address, 0, identity.ChangeTimeout)
-	})
+	return n.change(t, raft.AddVoter, s.ID, s.Address)
 }
 
 // RemovePeer implements [replication.Group].
@@ -189,9 +187,7 @@ func (n *Node) RemovePeer(_ context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	return n.change(t, func(r *raft.Raft) raft.Future {
-		return r.RemoveServer(s.ID, 0, identity.ChangeTimeout)
-	})
+	return n.change(t, raft.RemoveServer, s.ID, "")
 }
 
 // member finds a member by its id, with or without incarnation.
@@ -275,9 +271,7 @@ func (n *Node) readdress(t *tenure, s raft.Server, moved string) error {
 	if addr == s.Address || !slices.Contains(servers, s) {
 		return nil
 	}
-	err := n.change(t, func(r *raft.Raft) raft.Future {
-		return r.AddNonvoter(s.ID, addr, 0, identity.ChangeTimeout) // a voter keeps its vote
-	})
+	err := n.change(t, raft.AddNonvoter, s.ID, addr) // a voter keeps its vote
 	if err == nil && moved != "" {
 		n.o.Logger.Info("raft member has moved", "group", n.o.Group, "id", s.ID, "from", s.Address, "to", moved)
 	}

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
+	"regexp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -188,18 +189,7 @@ func (o *Options) Validate() error {
 	return errors.Join(errs...)
 }
 
-func validName(id string) bool {
-	for _, c := range id {
-		lower := 'a' <= c && c <= 'z'
-		upper := 'A' <= c && c <= 'Z'
-		digit := '0' <= c && c <= '9'
-		punctuation := c == '.' || c == '_' || c == '-'
-		if !lower && !upper && !digit && !punctuation {
-			return false
-		}
-	}
-	return id != "" && len(id) <= 64
-}
+var validName = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,64}$`).MatchString
 
 // Node is one member of a raft group. The embedded store serves reads. All methods are safe for concurrent
 // use; Close ends what was started.

@@ -203,6 +203,7 @@ func (p *proposer) take(as []*engine.Append) (n int, t *tenure, need int64, err 
 		if err := p.add(a); err != nil {
 			return n, p.leadership, 0, err
 		}
+		p.queued += int64(len(a.Record))
 		n++
 	}
 	return n, p.leadership, 0, nil
@@ -210,26 +211,18 @@ func (p *proposer) take(as []*engine.Append) (n int, t *tenure, need int64, err 
 
 // add puts a into the newest batch, or a new one. Called with mu held.
 func (p *proposer) add(a *engine.Append) error {
-	var b *storage.Batch
 	if k := len(p.batches); k > 0 {
 		last := p.batches[k-1]
 		if last.Bytes()+len(a.Record) <= batchBytes && last.Len() < batchMessages {
-			b = last
+			return last.Add(a)
 		}
 	}
-	if b != nil {
-		if err := b.Add(a); err != nil {
-			return err
-		}
-	} else {
-		b = p.n.logs.Batch()
-		if err := b.Add(a); err != nil {
-			b.Free()
-			return err
-		}
-		p.batches = append(p.batches, b)
+	b := p.n.logs.Batch()
+	if err := b.Add(a); err != nil {
+		b.Free()
+		return err
 	}
-	p.queued += int64(len(a.Record))
+	p.batches = append(p.batches, b)
 	return nil
 }
 
@@ -392,8 +385,7 @@ func (p *proposer) refusal(err error) error {
 	if bad := p.n.Refusal(); bad != nil {
 		return bad
 	}
-	var not *replication.NotLeaderError
-	if errors.As(err, &not) {
+	if _, ok := errors.AsType[*replication.NotLeaderError](err); ok {
 		return err
 	}
 	return fmt.Errorf("%s: %w", abandonedError, err)

@@ -28,7 +28,7 @@
 //
 //	node open proposer          the API; opening of the files; appends on their way to the library
 //	instance transfer pace      start, stop and snapshots of the library; a hand-over; timeouts
-//	leadership actions          the loop that feeds the state machine of package leadership; the work that it orders
+//	leadership actions          the step that feeds the state machine of package leadership; the work that it orders
 //	lookout                     members that are away
 //	admit membership            what package identity needs of the node; a leader's changes of the membership
 //	gap                         leaders whose log may lack acknowledged entries

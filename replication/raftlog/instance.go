@@ -30,8 +30,8 @@ type instance struct {
 	stopping bool // no call may begin to wait; guarded by mu
 }
 
-// enter registers a call that will wait for a future, and then calls waiting.Done. It returns false once the instance
-// is being shut down.
+// enter registers a call that will wait for a future; the caller ends it with waiting.Done. It returns false once the
+// instance is being shut down.
 func (in *instance) enter() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -37,12 +37,10 @@ func (d *DocFile) Load(v any) (bool, error) {
 
 	b, err := vfs.ReadFile(d.fs, d.Name)
 	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return false, nil
 	case errors.Is(err, vfs.ErrIO):
 		return false, d.Corrupt("the disk cannot read it", err)
 	case err != nil:
-		return false, err
+		return false, ignoreMissing(err)
 	}
 	body, ok := vfs.Unseal(b)
 	if !ok {
@@ -82,10 +80,15 @@ func (d *DocFile) remove() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.content = nil
-	if err := d.fs.Remove(d.Name); !errors.Is(err, fs.ErrNotExist) {
-		return err
+	return ignoreMissing(d.fs.Remove(d.Name))
+}
+
+// ignoreMissing drops the error for a file that does not exist.
+func ignoreMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // Check writes the file again if the disk has other bytes than were loaded or saved, and then returns its name.

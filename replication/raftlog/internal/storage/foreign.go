@@ -1,9 +1,7 @@
 package storage
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"path"
 	"strings"
 
@@ -23,10 +21,7 @@ func refuseOthers(o *engine.Options) error {
 	root := path.Dir(path.Clean(o.Dir))
 	for _, dir := range []string{root, o.Dir} {
 		entries, err := o.FS.ReadDir(dir)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err != nil {
+		if ignoreMissing(err) != nil {
 			return err
 		}
 		for _, e := range entries {
@@ -43,7 +38,7 @@ func refuseOthers(o *engine.Options) error {
 	// A broker without a group keeps its log here. A group would start beside it and hide its messages.
 	commitLog := path.Join(root, "commitlog")
 	segments, err := o.FS.ReadDir(commitLog)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if ignoreMissing(err) != nil {
 		return err
 	}
 	if len(segments) > 0 {

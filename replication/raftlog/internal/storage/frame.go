@@ -147,10 +147,7 @@ func isBlank(b []byte, pos, segmentBytes int64) bool {
 // an [ErrFrameDamage] with the field that is wrong.
 func ParseHeader(b []byte) (Header, error) {
 	var h Header
-	if len(b) < 8 {
-		return h, message.ErrShort
-	}
-	if !isFrame(b) {
+	if len(b) >= 8 && !isFrame(b) {
 		return h, ErrNoFrame
 	}
 	if len(b) < HeaderBytes {

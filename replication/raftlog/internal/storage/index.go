@@ -110,6 +110,12 @@ func (s *sidecar) name(start int64) string {
 func (s *sidecar) restart(last uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.forget(last)
+	return s.purge()
+}
+
+// forget is restart without a change to the files. Called with mu held.
+func (s *sidecar) forget(last uint64) {
 	s.gone = append(s.gone, s.segs...)
 	s.segs = nil
 	s.long = false
@@ -118,7 +124,6 @@ func (s *sidecar) restart(last uint64) error {
 	s.oldest = last + 1
 	s.base = last + 1
 	s.mem = nil
-	return s.purge()
 }
 
 // adopt takes the files of the segments from that of start to that of end as they are: they have the entries up to
@@ -144,11 +149,7 @@ func (s *sidecar) remove(g *sideSegment) error {
 		})
 		g.f = nil
 	}
-	gone := s.fs.Remove(s.name(g.start))
-	if !errors.Is(gone, fs.ErrNotExist) {
-		err = errors.Join(err, gone)
-	}
-	return err
+	return errors.Join(err, ignoreMissing(s.fs.Remove(s.name(g.start))))
 }
 
 // bounds are the first and the last index; the first is one above the last if there is none.
@@ -263,8 +264,7 @@ func (s *sidecar) open(g *sideSegment) error {
 	if _, err := f.ReadAt(head[:], 0); ignoreLoss(err) != nil {
 		return errors.Join(err, f.Close())
 	}
-	base := binary.BigEndian.Uint64(head[16:])
-	if string(head[:]) == string(s.head(g.start, base)) {
+	if base := s.validUpto(g.start, head[:]); base > 0 {
 		g.f = f
 		g.base = base
 		return nil
@@ -346,12 +346,7 @@ func (s *sidecar) check() (repaired []string, err error) {
 	s.mu.RUnlock()
 
 	for _, g := range segs {
-		// The first look takes no lock, so that appends do not wait for it. They may make the file look short.
-		b, failed := readUncached(s.fs, s.name(g.start))
-		rebuilt := false
-		if failed == nil {
-			rebuilt, failed = s.checkFile(g, b)
-		}
+		rebuilt, failed := s.checkFile(g)
 		if rebuilt {
 			repaired = append(repaired, s.name(g.start))
 		}
@@ -360,8 +355,13 @@ func (s *sidecar) check() (repaired []string, err error) {
 	return repaired, err
 }
 
-// checkFile rebuilds the file of g, which had the content b a moment ago, unless it has all its entries.
-func (s *sidecar) checkFile(g *sideSegment, b []byte) (rebuilt bool, err error) {
+// checkFile rebuilds the file of g, unless it has all its entries.
+func (s *sidecar) checkFile(g *sideSegment) (rebuilt bool, err error) {
+	// The first look takes no lock, so that appends do not wait for it. They may make the file look short.
+	b, err := readUncached(s.fs, s.name(g.start))
+	if err != nil {
+		return false, err
+	}
 	end := s.validUpto(g.start, b)
 
 	s.mu.RLock()
@@ -674,11 +674,8 @@ func (s *sidecar) load(start, pos, end int64, visit func(index uint64, e Entry))
 		}
 	} else {
 		f, err := s.fs.OpenFile(s.name(start), os.O_RDWR, 0)
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
 		if err != nil {
-			return err
+			return ignoreMissing(err)
 		}
 		g.f = f
 	}
@@ -744,18 +741,14 @@ func (s *sidecar) close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	errs := []error{s.file()}
-	for _, g := range append(s.segs, s.gone...) {
+	s.forget(s.last)
+	for _, g := range s.gone {
 		if g.f != nil {
 			errs = append(errs, g.f.Close())
 		}
 	}
 
-	s.segs = nil
 	s.gone = nil
 	s.dirty = nil
-	s.mem = nil
-	s.oldest = s.last + 1
-	s.filed = s.last
-	s.base = s.last + 1
 	return errors.Join(errs...)
 }

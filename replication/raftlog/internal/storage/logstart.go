@@ -197,8 +197,7 @@ func (s *LogStore) find(ctx context.Context) error {
 	if err := s.side.restart(start.Index); err != nil {
 		return err
 	}
-	s.tailTerm = start.Term
-	s.tailPos = pos
+	s.tail = start
 
 	// The saved mark spares reading the entries before it, but only if the index file and the log both agree with it.
 	x := s.saved.Indexed
@@ -207,25 +206,23 @@ func (s *LogStore) find(ctx context.Context) error {
 		e, _, err := s.side.at(x.Index)
 		indexed := err == nil && e.End() == x.Pos && e.Term == x.Term
 		if indexed && s.hasFrame(x.Index, e, written) {
-			s.tailTerm = x.Term
-			s.tailPos = x.Pos
+			s.tail = x
 		} else if err := s.side.restart(start.Index); err != nil {
 			return err
 		}
 	}
 
-	_, last := s.side.bounds()
-	s.members.from = last + 1
-	for at := s.tailPos - s.tailPos%seg; at < written; at += seg {
-		begin := max(at, s.tailPos)
+	s.members.from = s.tail.Index + 1
+	for at := s.tail.Pos - s.tail.Pos%seg; at < written; at += seg {
+		begin := max(at, s.tail.Pos)
 		if err := s.findSegment(at, begin, min(at+seg, written)); err != nil {
 			return err
 		}
 	}
 
 	// Readers may have seen the blank, if a power cut has taken the frame after it.
-	if s.engine.Appended() > s.tailPos {
-		return s.engine.Retract(ctx, s.tailPos)
+	if s.engine.Appended() > s.tail.Pos {
+		return s.engine.Retract(ctx, s.tail.Pos)
 	}
 	return nil
 }
@@ -243,8 +240,8 @@ func prevTerm(h *Header) uint64 {
 // findSegment indexes the frames in [begin, end), which belong to the segment at start. It uses the index file of the
 // segment if that agrees with the frames, and reads the frames after the last entry that the file has.
 func (s *LogStore) findSegment(start, begin, end int64) error {
-	_, last := s.side.bounds()
-	term := s.tailTerm
+	first := s.tail.Index + 1
+	term := s.tail.Term
 	believed := true
 	err := s.side.load(start, begin, end, func(index uint64, e Entry) {
 		s.members.found(e.kind, index)
@@ -257,28 +254,18 @@ func (s *LogStore) findSegment(start, begin, end int64) error {
 
 	// The index file is written without a sync. Its first and last entry are compared with their frames: if both fit,
 	// and terms never fall between them, so does the rest.
-	first := last + 1
-	_, last = s.side.bounds()
-	if last >= first {
-		for _, i := range []uint64{first, last} {
-			e, _, err := s.side.at(i)
-			if believed && (err != nil || !s.hasFrame(i, e, end)) {
-				believed = false
-			}
+	if _, last := s.side.bounds(); last >= first {
+		oldest, _, errOldest := s.side.at(first)
+		believed = believed && errOldest == nil && s.hasFrame(first, oldest, end)
+		newest, _, errNewest := s.side.at(last)
+		if believed && errNewest == nil && s.hasFrame(last, newest, end) {
+			s.tail = Start{last, newest.Term, newest.End()}
+			return s.hop(s.tail.Pos, end)
 		}
-		if !believed {
-			s.o.Logger.Warn("the index of a segment does not match its frames: it is rebuilt", "segment", start)
-			if err := s.side.cut(first); err != nil {
-				return err
-			}
-		} else {
-			e, _, err := s.side.at(last)
-			if err != nil {
-				return err
-			}
-			s.tailTerm = e.Term
-			s.tailPos = e.End()
-			begin = e.End()
+
+		s.o.Logger.Warn("the index of a segment does not match its frames: it is rebuilt", "segment", start)
+		if err := s.side.cut(first); err != nil {
+			return err
 		}
 	}
 	return s.hop(begin, end)
@@ -301,14 +288,8 @@ func (s *LogStore) hop(pos, end int64) error {
 			return err
 		}
 
-		_, last := s.side.bounds()
-		if err := s.follows(h, last+1, pos); err != nil {
-			return &engine.CorruptionError{
-				Path:   s.o.Engine.CommitLogDir,
-				Offset: pos,
-				What:   "its frames do not follow each other",
-				Err:    err,
-			}
+		if err := s.follows(h, s.tail.Index+1, pos); err != nil {
+			return s.corrupt(pos, "its frames do not follow each other", err)
 		}
 		if err := s.push(h); err != nil {
 			return err
@@ -343,9 +324,9 @@ func (s *LogStore) follows(h *Header, index uint64, pos int64) error {
 		return fmt.Errorf("entry %d where %d is due", h.Index, index)
 	case h.Pos != pos:
 		return fmt.Errorf("entry %d stands at %d and says %d", h.Index, pos, h.Pos)
-	case h.Term < s.tailTerm || h.PrevTerm != uint32(s.tailTerm):
+	case h.Term < s.tail.Term || h.PrevTerm != uint32(s.tail.Term):
 		return fmt.Errorf("entry %d of term %d, after term %d, says that it follows term %d",
-			h.Index, h.Term, s.tailTerm, h.PrevTerm)
+			h.Index, h.Term, s.tail.Term, h.PrevTerm)
 	}
 	return nil
 }
@@ -491,8 +472,7 @@ func (s *LogStore) restart(ctx context.Context, start Start) error {
 
 	s.members.cut(start.Index + 1)
 	s.refused.Store(0)
-	s.tailPos = start.Pos
-	s.tailTerm = start.Term
+	s.tail = start
 	s.start.Store(&start)
 	s.commitIndex.Store(start.Index)
 	s.commitPos.Rewind(start.Pos)

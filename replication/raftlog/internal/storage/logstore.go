@@ -59,11 +59,10 @@ type LogStore struct {
 	batches   batches
 	hold      *engine.Hold // pins the segments that no snapshot covers yet
 
-	mu       sync.Mutex // over StoreLogs, DeleteRange, Restart, and the repair of a sidecar
-	tailTerm uint64     // of the newest entry
-	tailPos  int64      // end of it
-	frame    engine.Frame
-	header   Header
+	mu     sync.Mutex // over StoreLogs, DeleteRange, Restart, and the repair of a sidecar
+	tail   Start      // the newest entry and its end
+	frame  engine.Frame
+	header Header
 	// refused is set after a failed cut: the first entry that is in the log though raft has dropped it; 0: none.
 	refused atomic.Uint64
 
@@ -108,8 +107,7 @@ func (s *LogStore) push(h *Header) error {
 	if err := s.side.add(h.entry()); err != nil {
 		return err
 	}
-	s.tailTerm = h.Term
-	s.tailPos = h.End()
+	s.tail = Start{h.Index, h.Term, h.End()}
 	return nil
 }
 
@@ -164,8 +162,7 @@ func EntryAt(s *LogStore, index uint64) (Entry, error) {
 		return e, err
 	case !found:
 		return e, raft.ErrLogNotFound
-	}
-	if e.Pos < s.engine.Min() {
+	case e.Pos < s.engine.Min():
 		s.retired()
 		return e, raft.ErrLogNotFound
 	}
@@ -383,7 +380,7 @@ func (s *LogStore) StoreLogs(logs []*raft.Log) error {
 		mustSync, err := s.storeOne(l)
 		if err != nil {
 			_, newLast := s.side.bounds()
-			if newLast != last || s.engine.Appended() > s.tailPos {
+			if newLast != last || s.engine.Appended() > s.tail.Pos {
 				s.refused.Store(last + 1)
 			}
 			err = fmt.Errorf("store entry %d of term %d: %w", l.Index, l.Term, err)
@@ -453,7 +450,7 @@ func (s *LogStore) storeOne(l *raft.Log) (sync bool, err error) {
 
 	h := &s.header
 	if b != nil {
-		f = b.fill(l, s.tailTerm, s.commitPos.Load())
+		f = b.fill(l, s.tail.Term, s.commitPos.Load())
 		h = &b.header
 	} else {
 		if len(l.Data) > maxFrameBytes-HeaderBytes {
@@ -466,7 +463,7 @@ func (s *LogStore) storeOne(l *raft.Log) (sync bool, err error) {
 			Type:     kind,
 			Index:    l.Index,
 			Term:     l.Term,
-			PrevTerm: uint32(s.tailTerm),
+			PrevTerm: uint32(s.tail.Term),
 		}
 		f.Header = HeaderBytes
 		f.Body = l.Data
@@ -561,43 +558,39 @@ func (s *LogStore) DeleteRange(low, high uint64) error {
 // cut makes the log end before index. The cut is durable when it returns. If the disk refuses it, for want of space,
 // the log is as it was.
 func (s *LogStore) cut(index uint64) error {
-	pos := s.tailPos
-	term := s.tailTerm
+	tail := s.tail
 	start := s.Start()
-	if _, last := s.side.bounds(); index <= last {
-		if index == start.Index+1 {
-			pos = start.Pos
-			term = start.Term
-		} else {
-			e, err := EntryAt(s, index-1)
-			if err != nil {
-				return err
-			}
-			pos = e.End()
-			term = e.Term
+	switch _, last := s.side.bounds(); {
+	case index > last: // only bytes after the newest entry are cut
+	case index == start.Index+1:
+		tail = start
+	default:
+		e, err := EntryAt(s, index-1)
+		if err != nil {
+			return err
 		}
+		tail = Start{index - 1, e.Term, e.End()}
 	}
 
-	if err := s.unindex(Start{index - 1, term, pos}); err != nil {
+	if err := s.unindex(tail); err != nil {
 		return err
 	}
 	// Cut the frames first. An index that ended before them would give the next entry, and every later one, the wrong
 	// position.
 	if index > s.commitIndex.Load() {
-		if err := s.engine.TruncateTo(pos); err != nil {
+		if err := s.engine.TruncateTo(tail.Pos); err != nil {
 			return err
 		}
 	} else { // see doubted
-		if err := s.engine.Retract(context.Background(), pos); err != nil {
+		if err := s.engine.Retract(context.Background(), tail.Pos); err != nil {
 			return err
 		}
 		s.commitIndex.Store(index - 1)
-		s.commitPos.Rewind(pos)
+		s.commitPos.Rewind(tail.Pos)
 	}
 
 	s.members.cut(index)
-	s.tailPos = pos
-	s.tailTerm = term
+	s.tail = tail
 	return s.side.cut(index)
 }
 

@@ -1,10 +1,10 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
-	"sort"
 	"sync"
 	"sync/atomic"
 
@@ -108,27 +108,25 @@ func (m *Memberships) load(s *LogStore) error {
 func (m *Memberships) learn(c membership) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	i := sort.Search(len(m.list), func(i int) bool {
-		return m.list[i].Index >= c.Index
-	})
-	if i < len(m.list) && m.list[i].Index == c.Index {
-		return
+	if i, known := m.search(c.Index); !known {
+		m.list = slices.Insert(m.list, i, c)
+		m.publish()
 	}
-	m.list = slices.Insert(m.list, i, c)
-	m.publish()
+}
+
+// search returns the place of index in the list, and whether it is there. Called with mu held.
+func (m *Memberships) search(index uint64) (int, bool) {
+	return slices.BinarySearchFunc(m.list, index, func(c membership, index uint64) int {
+		return cmp.Compare(c.Index, index)
+	})
 }
 
 // at returns the membership of the entry index, nil if it has none.
 func (m *Memberships) at(index uint64) []byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, c := range slices.Backward(m.list) {
-		if c.Index == index {
-			return c.Data
-		}
-		if c.Index < index {
-			break
-		}
+	if i, known := m.search(index); known {
+		return m.list[i].Data
 	}
 	return nil
 }
@@ -159,9 +157,8 @@ func (m *Memberships) note(kind FrameType, index uint64, data []byte) {
 func (m *Memberships) cut(index uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.list = slices.DeleteFunc(m.list, func(c membership) bool {
-		return c.Index >= index
-	})
+	kept, _ := m.search(index)
+	m.list = m.list[:kept]
 	m.publish()
 	if len(m.list) < m.saved {
 		m.saved = -1
@@ -275,10 +272,8 @@ func (m *Memberships) save(s *LogStore) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	old := 0
-	for old+1 < len(m.list) && m.list[old+1].Index <= start.Index {
-		old++
-	}
+	inLog, _ := m.search(start.Index + 1)
+	old := max(inLog-1, 0) // the last one before the log is in force at its start
 	if old > 0 && m.anyReturning() {
 		old = 0
 	}

@@ -30,6 +30,16 @@ func IsCorrupt(err error) bool {
 	return engine.IsDamage(err) || errors.Is(err, vfs.ErrIO)
 }
 
+// corrupt returns the error for corruption at pos of the log.
+func (s *LogStore) corrupt(pos int64, what string, err error) error {
+	return &engine.CorruptionError{
+		Path:   s.o.Engine.CommitLogDir,
+		Offset: pos,
+		What:   what,
+		Err:    err,
+	}
+}
+
 // repair has the engine repair n bytes at pos. While the log store opens it waits for the other members: they may just
 // be starting too.
 func (s *LogStore) repair(pos int64, n int) error {
@@ -98,12 +108,7 @@ func ReadOnce(s *LogStore, index uint64, e Entry) (*engine.RawResult, error) {
 	if now, _, indexErr := s.side.at(index); indexErr != nil || now != e {
 		return nil, raft.ErrLogNotFound
 	}
-	return nil, &engine.CorruptionError{
-		Path:   s.o.Engine.CommitLogDir,
-		Offset: e.Pos,
-		What:   fmt.Sprintf("the frame of entry %d", index),
-		Err:    err,
-	}
+	return nil, s.corrupt(e.Pos, fmt.Sprintf("the frame of entry %d", index), err)
 }
 
 // verify returns an error unless r has the frame of e. Bytes from memory were verified when they were stored.
@@ -153,12 +158,7 @@ func (s *LogStore) headerOnce(pos, end int64) (*Header, error) {
 			return &h, nil
 		}
 	}
-	return nil, &engine.CorruptionError{
-		Path:   s.o.Engine.CommitLogDir,
-		Offset: pos,
-		What:   "a frame is due",
-		Err:    cmp.Or(err, errFramePos),
-	}
+	return nil, s.corrupt(pos, "a frame is due", cmp.Or(err, errFramePos))
 }
 
 // isFilled reports whether the frame of index has fillers in place of its content.

@@ -54,6 +54,16 @@ type snapshot struct {
 	file *DocFile
 }
 
+// newSnapshot returns a snapshot without data.
+func newSnapshot(index, term uint64, c raft.Configuration, configIndex uint64) *snapshot {
+	return &snapshot{
+		Index:       index,
+		Term:        term,
+		ConfigIndex: configIndex,
+		Config:      raft.EncodeConfiguration(c),
+	}
+}
+
 // envelope is the data of a snapshot on the wire.
 type envelope struct {
 	Pos          int64  `json:"pos"` // after the entry of the snapshot
@@ -280,14 +290,9 @@ func (s *SnapshotStore) logStart(start Start) (*snapshot, error) {
 	if body == nil {
 		body = []byte("{}")
 	}
-	data, err := Envelope(s, start.Pos, body)
-	return &snapshot{
-		Index:       start.Index,
-		Term:        start.Term,
-		ConfigIndex: at,
-		Config:      raft.EncodeConfiguration(c),
-		Data:        data,
-	}, err
+	x := newSnapshot(start.Index, start.Term, c, at)
+	x.Data, err = Envelope(s, start.Pos, body)
+	return x, err
 }
 
 // Envelope encodes the data of a snapshot that ends at pos. body is the state machine's part.
@@ -368,14 +373,9 @@ func (s *SnapshotStore) Stage(index, term uint64, c raft.Configuration, configIn
 		return fmt.Errorf("snapshot of a log with mappedFileSizeCommitLog=%d, this node has %d: "+
 			"give all members the same", e.SegmentBytes, mine)
 	}
-	staged := &snapshot{
-		Index:       index,
-		Term:        term,
-		ConfigIndex: configIndex,
-		Config:      raft.EncodeConfiguration(c),
-		Data:        data,
-		Staged:      true,
-	}
+	staged := newSnapshot(index, term, c, configIndex)
+	staged.Data = data
+	staged.Staged = true
 	if err := s.publish(staged); err != nil {
 		return err
 	}
@@ -417,13 +417,7 @@ func (s *SnapshotStore) Create(
 	configIndex uint64,
 	_ raft.Transport,
 ) (raft.SnapshotSink, error) {
-	x := &snapshot{
-		Index:       index,
-		Term:        term,
-		ConfigIndex: configIndex,
-		Config:      raft.EncodeConfiguration(c),
-	}
-	return &sink{s: s, x: x}, nil
+	return &sink{s: s, x: newSnapshot(index, term, c, configIndex)}, nil
 }
 
 // sink takes the state machine's part and publishes the snapshot when it is closed. It implements [raft.SnapshotSink].

@@ -170,16 +170,14 @@ func parseVote(b []byte) (voteRecord, bool) {
 	if len(b) < voteSlotBytes || crc32.Checksum(b[4:], binenc.Castagnoli) != be.Uint32(b) {
 		return voteRecord{}, false
 	}
-	n := int(be.Uint16(b[28:]))
-	if n > voteSlotBytes-voteHeadBytes {
-		return voteRecord{}, false
+	r := binenc.NewReader(b[4:])
+	rec := voteRecord{
+		seq:       uint64(r.I64()),
+		term:      uint64(r.I64()),
+		voteTerm:  uint64(r.I64()),
+		candidate: string(r.Bytes(int(r.U16()))),
 	}
-	return voteRecord{
-		seq:       be.Uint64(b[4:]),
-		term:      be.Uint64(b[12:]),
-		voteTerm:  be.Uint64(b[20:]),
-		candidate: string(b[voteHeadBytes : voteHeadBytes+n]),
-	}, true
+	return rec, r.Err() == nil
 }
 
 // put encodes rec into the slot b.
@@ -371,7 +369,7 @@ func RecoverVotes(log *LogStore, onFailure func(error)) (*StableStore, error) {
 	// A term is on disk before any of its entries is stored. An empty log has the term of a snapshot, which is not.
 	logTerm := uint64(0)
 	if last, _ := log.LastIndex(); last > 0 {
-		logTerm = log.tailTerm
+		logTerm = log.tail.Term
 	}
 
 	why := ""

@@ -362,7 +362,10 @@ func TestForeignPeers(t *testing.T) {
 // FuzzParseAppend proves that no bytes make the decoder panic, and that what it accepts is what would be
 // sent.
 func FuzzParseAppend(f *testing.F) {
-	q := appendRequest{term: 3, prev: 7, prevTerm: 2, commit: 5, entries: []wireEntry{{8, 3, raft.LogCommand, []byte("frame")}, {9, 3, raft.LogNoop, nil}}}
+	q := appendRequest{term: 3, prev: 7, prevTerm: 2, commit: 5, entries: []raft.Log{
+		{Index: 8, Term: 3, Type: raft.LogCommand, Data: []byte("frame")},
+		{Index: 9, Term: 3, Type: raft.LogNoop},
+	}}
 	f.Add(append(q.appendHead(nil), "frame"...))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -373,7 +376,7 @@ func FuzzParseAppend(f *testing.F) {
 		}
 		out := q.appendHead(nil)
 		for _, e := range q.entries {
-			out = append(out, e.frame...)
+			out = append(out, e.Data...)
 		}
 		require.True(t, bytes.Equal(b, out))
 	})

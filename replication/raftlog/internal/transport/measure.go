@@ -43,20 +43,17 @@ func (c countingReader) Read(b []byte) (int, error) {
 const tripSamples = 4
 
 // trips are the newest round trips to a peer. Its peer's mu guards it.
-type trips struct {
-	taken [tripSamples]time.Duration
-	n     int
-}
+type trips [tripSamples]time.Duration
 
 // add takes a measurement.
 func (r *trips) add(d time.Duration) {
-	r.taken[r.n%tripSamples] = d
-	r.n++
+	copy(r[1:], r[:])
+	r[0] = d
 }
 
 // least is the shortest of the newest round trips, 0 as long as there are too few.
 func (r *trips) least() time.Duration {
-	return slices.Min(r.taken[:])
+	return slices.Min(r[:])
 }
 
 // Trip is the round trip to a peer that is connected; 0 if it has not been measured.

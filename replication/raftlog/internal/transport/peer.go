@@ -139,20 +139,17 @@ func (p *Peer) failed(err error) {
 		p.net.o.Lost(p.ID)
 	}
 
-	var refused *RefusedError
-	switch {
+	log := p.net.o.Logger.With("peer", p.ID, "addr", p.addr)
+	switch refused, ok := errors.AsType[*RefusedError](err); {
 	case !news:
-	case errors.As(err, &refused) && refused.Stranger:
-		p.net.o.Logger.Warn("raft peer has a log of another origin",
-			"peer", p.ID, "addr", p.addr, "why", refused.Why)
-	case errors.As(err, &refused) && refused.early:
-		p.net.o.Logger.Info("raft peer is not ready",
-			"peer", p.ID, "addr", p.addr, "why", refused.Why)
-	case errors.As(err, &refused):
-		p.net.o.Logger.Error("raft peer rejects this node",
-			"peer", p.ID, "addr", p.addr, "why", refused.Why)
+	case !ok:
+		log.Debug("raft peer cannot be reached", "error", err)
+	case refused.Stranger:
+		log.Warn("raft peer has a log of another origin", "why", refused.Why)
+	case refused.early:
+		log.Info("raft peer is not ready", "why", refused.Why)
 	default:
-		p.net.o.Logger.Debug("raft peer cannot be reached", "peer", p.ID, "addr", p.addr, "error", err)
+		log.Error("raft peer rejects this node", "why", refused.Why)
 	}
 }
 
@@ -211,9 +208,15 @@ func (p *Peer) NeedsDocuments() bool {
 
 // Online reports whether the control connection is there.
 func (p *Peer) Online() bool {
+	c, _ := p.connection()
+	return c != nil
+}
+
+// connection returns the control connection, nil if there is none, and a channel that is closed once there is one.
+func (p *Peer) connection() (c *call, up <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.control != nil
+	return p.control, p.up
 }
 
 // Ask sends a request on the control lane and waits for its answer; both are JSON unless they are bytes.
@@ -234,23 +237,17 @@ func (p *Peer) AskWithin(d time.Duration, k Kind, req, resp any) error {
 
 	ctx, cancel := context.WithTimeout(p.ctx, d)
 	defer cancel()
-	p.mu.Lock()
-	c := p.control
-	up := p.up
-	p.mu.Unlock()
+	c, up := p.connection()
 	if c == nil {
 		select {
 		// The connection may come within the time that the caller grants.
 		case <-up:
+			c, _ = p.connection()
 		case <-ctx.Done():
-			return fmt.Errorf("%s at %s is not connected", p.ID, p.addr)
 		}
-		p.mu.Lock()
-		c = p.control
-		p.mu.Unlock()
-		if c == nil {
-			return fmt.Errorf("%s at %s is not connected", p.ID, p.addr)
-		}
+	}
+	if c == nil {
+		return fmt.Errorf("%s at %s is not connected", p.ID, p.addr)
 	}
 
 	b, err := c.roundTrip(ctx, k, body)

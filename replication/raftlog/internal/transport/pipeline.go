@@ -59,6 +59,7 @@ func (n *Network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, er
 		prev:     q.PrevLogEntry,
 		prevTerm: q.PrevLogTerm,
 		commit:   q.LeaderCommitIndex,
+		entries:  make([]raft.Log, 0, len(q.Entries)),
 	}
 	for i, e := range q.Entries {
 		r, err := n.o.Log.Frame(e.Index, e.Term)
@@ -77,22 +78,18 @@ func (n *Network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, er
 		}
 		g.pinned = append(g.pinned, r)
 		g.bytes += int64(len(r.Bytes))
-		kind := e.Type
+		sent := *e
+		sent.Data = r.Bytes
 		err = r.Use(func() {
 			if storage.Filled(r.Bytes) {
-				kind = raft.LogCommand // whatever it was, the follower stores it verbatim
+				sent.Type = raft.LogCommand // whatever it was, the follower stores it verbatim
 			}
 		})
 		if err != nil {
 			g.release()
 			return nil, err
 		}
-		w.entries = append(w.entries, wireEntry{
-			index: e.Index,
-			term:  e.Term,
-			kind:  kind,
-			frame: r.Bytes,
-		})
+		w.entries = append(w.entries, sent)
 	}
 
 	if !n.o.Gates.Off(gate.Leader) {
@@ -214,13 +211,8 @@ func (p *Peer) answered(b []byte, resp *raft.AppendEntriesResponse) (appendRespo
 	if err != nil {
 		return a, err
 	}
-	*resp = raft.AppendEntriesResponse{
-		RPCHeader:      p.header(),
-		Term:           a.term,
-		LastLog:        a.lastLog,
-		Success:        a.success,
-		NoRetryBackoff: a.noBackoff,
-	}
+	*resp = a.AppendEntriesResponse
+	resp.RPCHeader = p.header()
 	p.Written.Store(a.written)
 	p.Durable.Store(a.durable)
 	p.Heard.Store(time.Now().UnixNano())
@@ -250,10 +242,7 @@ func (t *Transport) AppendEntries(
 		return p.beat(q, resp)
 	}
 
-	if err := p.awaitUp(t); err != nil {
-		return err
-	}
-	c, err := p.takePlain()
+	c, err := p.awaitPlain(t)
 	if err != nil {
 		return err
 	}
@@ -278,29 +267,27 @@ func (t *Transport) AppendEntries(
 	return nil
 }
 
-// awaitUp waits for a member that is away, until the instance of raft ends. Failing at once would do harm: the library
-// waits twice as long after each failure, up to ten seconds, and sends nothing meanwhile, even if the peer is back.
+// awaitPlain is takePlain, and waits for a member that is away until the instance of raft ends. Failing at once would do
+// harm: the library waits twice as long after each failure, up to ten seconds, and sends nothing meanwhile, even if the
+// peer is back.
 //
 // For a peer that is not a member, any more or yet, it waits only a while. The library keeps calling a removed member
 // until it has sent the removal, or has failed to.
-func (p *Peer) awaitUp(t *Transport) error {
-	p.mu.Lock()
-	up := p.up
-	p.mu.Unlock()
-
+func (p *Peer) awaitPlain(t *Transport) (*Conn, error) {
+	_, up := p.connection()
 	late := time.NewTimer(deadAfter)
 	defer late.Stop()
 	for {
 		select {
 		case <-up:
-			return nil
+			return p.takePlain()
 		case <-t.done:
-			return ErrNotReady
+			return nil, ErrNotReady
 		case <-p.ctx.Done():
-			return context.Cause(p.ctx)
+			return nil, context.Cause(p.ctx)
 		case <-late.C:
 			if p.net.expel(p) {
-				return fmt.Errorf("%s at %s is not connected, and is not a member", p.ID, p.addr)
+				return nil, fmt.Errorf("%s at %s is not connected, and is not a member", p.ID, p.addr)
 			}
 		}
 	}
@@ -498,7 +485,7 @@ func (l *pipeline) decode(context.Context) error {
 			l.fail()
 		} else {
 			// After a refusal the appends in flight do not fit the follower's log either.
-			if !a.success && !l.t.net.o.Gates.Off(gate.FailForward) {
+			if !a.Success && !l.t.net.o.Gates.Off(gate.FailForward) {
 				l.fail()
 			}
 			if len(f.req.Entries) > 0 {

@@ -27,21 +27,15 @@ import (
 func (n *Network) accept(ctx context.Context) error {
 	for {
 		c, err := n.o.Listener.Accept()
-		if ctx.Err() != nil {
-			if err == nil {
-				_ = c.Close() // too late
-			}
-			return nil
-		}
-		if err != nil {
+		if err != nil && ctx.Err() == nil {
 			n.o.Logger.Warn("connections of the raft group cannot be accepted", "addr", n.o.Addr, "error", err)
 			if !run.Sleep(ctx, maxRedial, nil) {
 				return nil
 			}
 			continue
 		}
-		if !n.track(c) {
-			return nil
+		if err != nil || !n.track(c) {
+			return nil //nolint:nilerr // the network closes
 		}
 
 		// A connection is a guest until its peer has proven itself, and may be closed for a newer one.
@@ -55,18 +49,15 @@ func (n *Network) accept(ctx context.Context) error {
 		n.group.Go("serve", func(ctx context.Context) error {
 			defer n.Drop(c)
 			defer leave(false)
-			known := func() {
-				leave(true)
-			}
-			n.serve(ctx, c, known)
+			n.serve(ctx, c, leave)
 			return nil
 		})
 	}
 }
 
-// serve greets the node that has connected and answers it until the connection ends. It calls known when the node has
+// serve greets the node that has connected and answers it until the connection ends. It calls leave when the node has
 // proven itself.
-func (n *Network) serve(ctx context.Context, c net.Conn, known func()) {
+func (n *Network) serve(ctx context.Context, c net.Conn, leave func(proven bool)) {
 	from := c.RemoteAddr() // no connection comes back from a TLS handshake that failed
 	err := c.SetDeadline(time.Now().Add(helloTimeout))
 	if err == nil && n.o.Secure != nil {
@@ -87,8 +78,7 @@ func (n *Network) serve(ctx context.Context, c net.Conn, known func()) {
 		hungUp := errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed)
 		if !hungUp && n.told.Due(err.Error()) {
 			level := slog.LevelWarn
-			var refused *RefusedError
-			if errors.As(err, &refused) && refused.early {
+			if refused, ok := errors.AsType[*RefusedError](err); ok && refused.early {
 				level = slog.LevelInfo
 			}
 			n.o.Logger.Log(ctx, level, "raft connection rejected",
@@ -97,7 +87,7 @@ func (n *Network) serve(ctx context.Context, c net.Conn, known func()) {
 		return
 	}
 
-	known()
+	leave(true)
 	switch h.Lane {
 	case laneData:
 		n.serveData(ctx, c, r, h)
@@ -116,7 +106,7 @@ type pendingAnswer struct {
 	last   uint64  // the last entry, 0 when there is none
 	body   *[]byte // the request's buffer, which goes back to the pool after the answer
 	began  time.Time
-	direct any // the answer to a request that does not go through raft
+	direct []byte // the answer to a request that does not go through raft
 	err    error
 }
 
@@ -168,7 +158,7 @@ func (n *Network) take(
 	}
 	switch rh.kind {
 	case KindSnapshot:
-		q.direct, q.err = n.o.Handle(ctx, h, rh.kind, *body)
+		q.direct, q.err = n.handle(ctx, rh.kind, *body, h)
 		return q, nil
 	case KindAppend:
 	default:
@@ -179,12 +169,13 @@ func (n *Network) take(
 	if err != nil {
 		return nil, err
 	}
-	for _, e := range w.entries {
-		// The log verifies the frames of commands. Of the others it gets only the payload, see request.
-		if e.kind != raft.LogCommand && len(e.frame) >= storage.HeaderBytes {
-			if _, err := storage.ParseFrame(e.frame); err != nil {
-				return nil, fmt.Errorf("entry %d: %w", e.index, err)
+	for i, e := range w.entries {
+		// The log verifies the frames of commands. Of the others it gets only the payload.
+		if e.Type != raft.LogCommand && len(e.Data) >= storage.HeaderBytes {
+			if _, err := storage.ParseFrame(e.Data); err != nil {
+				return nil, fmt.Errorf("entry %d: %w", e.Index, err)
 			}
+			w.entries[i].Data = storage.Payload(e.Data) // the library reads it; the log makes the same frame of it
 		}
 	}
 	t := n.sink.Load()
@@ -213,22 +204,10 @@ func (n *Network) request(w *appendRequest, h Hello) *raft.AppendEntriesRequest 
 		PrevLogEntry:      w.prev,
 		PrevLogTerm:       w.prevTerm,
 		LeaderCommitIndex: w.commit,
+		Entries:           make([]*raft.Log, len(w.entries)),
 	}
-	if len(w.entries) > 0 {
-		logs := make([]raft.Log, len(w.entries))
-		q.Entries = make([]*raft.Log, len(w.entries))
-		for i, e := range w.entries {
-			logs[i] = raft.Log{
-				Index: e.index,
-				Term:  e.term,
-				Type:  e.kind,
-				Data:  e.frame,
-			}
-			if e.kind != raft.LogCommand && len(e.frame) >= storage.HeaderBytes {
-				logs[i].Data = storage.Payload(e.frame) // the library reads it; the log makes the same frame of it
-			}
-			q.Entries[i] = &logs[i]
-		}
+	for i := range w.entries {
+		q.Entries[i] = &w.entries[i]
 	}
 	return q
 }
@@ -247,7 +226,6 @@ func fromHello(h Hello) raft.RPCHeader {
 func (n *Network) answerData(ctx context.Context, c net.Conn, queue <-chan *pendingAnswer) {
 	w := bufio.NewWriter(c)
 	var b []byte
-	bad := false
 	for q := range queue {
 		// Answers that are ready must not wait for the sync of later entries. A failed flush shows at the next write.
 		if w.Buffered() > 0 && q.last > n.o.Log.DurableIndex() {
@@ -258,23 +236,19 @@ func (n *Network) answerData(ctx context.Context, c net.Conn, queue <-chan *pend
 		if q.body != nil {
 			buffers.Put(q.body)
 		}
-		// After a failed write the queue is still drained, so that the reader does not block and the buffers go back.
-		if bad {
-			continue
-		}
 
+		// After a failed write w takes no more. The queue is still drained, so that the reader does not block and the
+		// buffers go back.
 		h, body := q.head.response(b, err)
 		var head [headerBytes]byte
 		h.put(head[:])
-		_, err1 := w.Write(head[:])
-		_, err2 := w.Write(body)
-		err = errors.Join(err1, err2)
+		_, _ = w.Write(head[:]) // the next write repeats its error
+		_, err = w.Write(body)
 		// If more answers wait, one flush covers them all.
 		if err == nil && len(queue) == 0 {
 			err = w.Flush()
 		}
 		if err != nil {
-			bad = true
 			_ = c.Close() // ends the reader too
 		}
 	}
@@ -286,8 +260,7 @@ func (n *Network) settle(ctx context.Context, q *pendingAnswer, b []byte) ([]byt
 		return b, q.err
 	}
 	if q.answer == nil {
-		body, err := json.Marshal(q.direct)
-		return append(b, body...), err
+		return append(b, q.direct...), nil
 	}
 
 	r, err := q.to.await(ctx, q.answer)
@@ -319,13 +292,8 @@ func clip(d time.Duration) uint32 {
 }
 
 // response converts the library's answer for the wire, and adds the positions of this node's log.
-func (n *Network) response(r *raft.AppendEntriesResponse) *appendResponse {
-	a := &appendResponse{
-		term:      r.Term,
-		lastLog:   r.LastLog,
-		success:   r.Success,
-		noBackoff: r.NoRetryBackoff,
-	}
+func (n *Network) response(r *raft.AppendEntriesResponse) appendResponse {
+	a := appendResponse{AppendEntriesResponse: *r}
 	a.written, a.durable = n.o.Log.Positions()
 	return a
 }
@@ -430,25 +398,10 @@ func (n *Network) beaten(r any, err error) ([]byte, error) {
 	return n.response(resp).append(nil), nil
 }
 
-// handleHeartbeat is heartbeat by way of the library's main goroutine.
-func (n *Network) handleHeartbeat(ctx context.Context, body []byte, h Hello) ([]byte, error) {
-	w, err := parseAppend(body)
-	if err != nil {
-		return nil, err
-	}
-	t := n.sink.Load()
-	if t == nil {
-		return nil, ErrNotReady
-	}
-	return n.beaten(t.process(ctx, n.request(w, h)))
-}
-
-// handle answers a request of the control lane that may wait for others.
+// handle answers a request that may wait for others.
 func (n *Network) handle(ctx context.Context, k Kind, body []byte, h Hello) ([]byte, error) {
 	switch k {
-	case KindAppend:
-		return n.handleHeartbeat(ctx, body, h)
-	case KindVote, kindPreVote, KindTimeoutNow:
+	case KindAppend, KindVote, kindPreVote, KindTimeoutNow:
 	default:
 		v, err := n.o.Handle(ctx, h, k, body)
 		if err != nil {
@@ -460,6 +413,14 @@ func (n *Network) handle(ctx context.Context, k Kind, body []byte, h Hello) ([]b
 	t := n.sink.Load()
 	if t == nil {
 		return nil, ErrNotReady
+	}
+
+	if k == KindAppend { // a heartbeat, by way of the library's main goroutine
+		w, err := parseAppend(body)
+		if err != nil {
+			return nil, err
+		}
+		return n.beaten(t.process(ctx, n.request(w, h)))
 	}
 
 	// The log of an earlier incarnation is gone: its vote would help to elect a leader that lacks entries which it had

@@ -232,10 +232,7 @@ func (t *Transport) InstallSnapshot(
 	}
 
 	p := t.net.Peer(id, addr)
-	if err := p.awaitUp(t); err != nil {
-		return err
-	}
-	c, err := p.takePlain()
+	c, err := p.awaitPlain(t)
 	if err != nil {
 		return err
 	}

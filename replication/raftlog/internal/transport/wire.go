@@ -136,15 +136,8 @@ type appendRequest struct {
 	term     uint64
 	prev     uint64 // index of the entry before the first
 	prevTerm uint64
-	commit   uint64 // the leader's commit index
-	entries  []wireEntry
-}
-
-type wireEntry struct {
-	index uint64
-	term  uint64
-	kind  raft.LogType
-	frame []byte
+	commit   uint64     // the leader's commit index
+	entries  []raft.Log // Data is the frame
 }
 
 // appendHead appends everything but the frames.
@@ -155,10 +148,10 @@ func (q *appendRequest) appendHead(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, q.commit)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(q.entries)))
 	for _, e := range q.entries {
-		b = binary.BigEndian.AppendUint64(b, e.index)
-		b = binary.BigEndian.AppendUint64(b, e.term)
-		b = binary.BigEndian.AppendUint32(b, uint32(e.kind))
-		b = binary.BigEndian.AppendUint32(b, uint32(len(e.frame)))
+		b = binary.BigEndian.AppendUint64(b, e.Index)
+		b = binary.BigEndian.AppendUint64(b, e.Term)
+		b = binary.BigEndian.AppendUint32(b, uint32(e.Type))
+		b = binary.BigEndian.AppendUint32(b, uint32(len(e.Data)))
 	}
 	return b
 }
@@ -184,7 +177,7 @@ func parseAppend(b []byte) (*appendRequest, error) {
 
 	heads := b[:n*entryFixedBytes]
 	frames := b[n*entryFixedBytes:]
-	q.entries = make([]wireEntry, n)
+	q.entries = make([]raft.Log, n)
 	for i := range q.entries {
 		h := heads[i*entryFixedBytes:]
 		size := int(binary.BigEndian.Uint32(h[20:]))
@@ -195,16 +188,16 @@ func parseAppend(b []byte) (*appendRequest, error) {
 		if kind > uint32(raft.LogConfiguration) {
 			return nil, fmt.Errorf("%w: entry %d is of type %d", ErrWire, i, kind)
 		}
-		q.entries[i] = wireEntry{
-			index: binary.BigEndian.Uint64(h),
-			term:  binary.BigEndian.Uint64(h[8:]),
-			kind:  raft.LogType(kind),
-			frame: frames[:size:size],
+		q.entries[i] = raft.Log{
+			Index: binary.BigEndian.Uint64(h),
+			Term:  binary.BigEndian.Uint64(h[8:]),
+			Type:  raft.LogType(kind),
+			Data:  frames[:size:size],
 		}
 		want := q.prev + uint64(i) + 1
-		if q.entries[i].index != want {
+		if q.entries[i].Index != want {
 			return nil, fmt.Errorf("%w: entry %d has index %d, it follows %d",
-				ErrWire, i, q.entries[i].index, want-1)
+				ErrWire, i, q.entries[i].Index, want-1)
 		}
 		frames = frames[size:]
 	}
@@ -225,25 +218,23 @@ func (q *appendRequest) clamp() {
 
 // appendResponse answers an append, with the position up to which the follower's disk has the log.
 type appendResponse struct {
-	term      uint64
-	lastLog   uint64
-	success   bool
-	noBackoff bool
-	written   int64 // position
-	durable   int64 // position
+	raft.AppendEntriesResponse // its header is not sent
+
+	written int64 // position
+	durable int64 // position
 
 	appendNanos uint32 // the time that the follower took to store the entries
 	flushNanos  uint32 // and then to make them durable
 }
 
-func (p *appendResponse) append(b []byte) []byte {
-	b = binary.BigEndian.AppendUint64(b, p.term)
-	b = binary.BigEndian.AppendUint64(b, p.lastLog)
+func (p appendResponse) append(b []byte) []byte {
+	b = binary.BigEndian.AppendUint64(b, p.Term)
+	b = binary.BigEndian.AppendUint64(b, p.LastLog)
 	var bits uint32
-	if p.success {
+	if p.Success {
 		bits |= 1
 	}
-	if p.noBackoff {
+	if p.NoRetryBackoff {
 		bits |= 2
 	}
 	b = binary.BigEndian.AppendUint32(b, bits)
@@ -259,10 +250,12 @@ func parseAppendResponse(b []byte) (appendResponse, error) {
 	}
 	bits := binary.BigEndian.Uint32(b[16:])
 	return appendResponse{
-		term:        binary.BigEndian.Uint64(b),
-		lastLog:     binary.BigEndian.Uint64(b[8:]),
-		success:     bits&1 != 0,
-		noBackoff:   bits&2 != 0,
+		AppendEntriesResponse: raft.AppendEntriesResponse{
+			Term:           binary.BigEndian.Uint64(b),
+			LastLog:        binary.BigEndian.Uint64(b[8:]),
+			Success:        bits&1 != 0,
+			NoRetryBackoff: bits&2 != 0,
+		},
 		written:     int64(binary.BigEndian.Uint64(b[20:])),
 		durable:     int64(binary.BigEndian.Uint64(b[28:])),
 		appendNanos: binary.BigEndian.Uint32(b[36:]),

@@ -24,18 +24,17 @@ import (
 // them from the log. Of the broker's documents it keeps the newest of each name and passes it on. It implements
 // [raft.BatchingFSM] and [raft.FSM].
 type fsm struct {
-	n *Node
+	n    *Node
+	mine sync.Map // its keys are the ids of documents that a SaveMeta here waits for
 
 	mu   sync.Mutex
 	docs map[string][]byte
-	mine map[uint64]bool // documents that a SaveMeta here waits for
 }
 
 func newFSM(n *Node) *fsm {
 	return &fsm{
 		n:    n,
 		docs: map[string][]byte{},
-		mine: map[uint64]bool{},
 	}
 }
 
@@ -74,29 +73,14 @@ func (f *fsm) Apply(l *raft.Log) any {
 // keep stores a document and passes it to the broker, unless this node has proposed it.
 func (f *fsm) keep(m storage.Document) {
 	doc := bytes.Clone(m.Doc)
+	_, mine := f.mine.LoadAndDelete(m.ID)
 	f.mu.Lock()
-	mine := f.mine[m.ID]
-	delete(f.mine, m.ID)
 	f.docs[m.Name] = doc
 	f.mu.Unlock()
 
 	if notify := f.n.o.Events.Meta; notify != nil && !mine {
 		notify(m.Name, doc)
 	}
-}
-
-// expect notes that this node has proposed the document with this id.
-func (f *fsm) expect(id uint64) {
-	f.mu.Lock()
-	f.mine[id] = true
-	f.mu.Unlock()
-}
-
-// forget undoes expect when no call waits for the document any more.
-func (f *fsm) forget(id uint64) {
-	f.mu.Lock()
-	delete(f.mine, id)
-	f.mu.Unlock()
 }
 
 // snapshotDoc is the content of a snapshot beside raft's own: documents of the broker. The
@@ -113,14 +97,8 @@ func (f *fsm) load(b []byte) error {
 	}
 	f.n.screen.ApplyOrigin(d.Docs[identity.OriginDoc], 0)
 	delete(d.Docs, identity.OriginDoc)
-	f.mu.Lock()
-	maps.Copy(f.docs, d.Docs)
-	f.mu.Unlock()
-
 	for name, doc := range d.Docs {
-		if notify := f.n.o.Events.Meta; notify != nil {
-			notify(name, doc)
-		}
+		f.keep(storage.Document{Name: name, Doc: doc})
 	}
 	return nil
 }
@@ -172,7 +150,7 @@ func (n *Node) SaveMeta(ctx context.Context, name string, doc []byte) error {
 
 	m := storage.Document{ID: n.metaID.Add(1), Name: name, Doc: doc}
 	// The state machine must not pass this node's own document to Events.Meta.
-	n.fsm.expect(m.ID)
+	n.fsm.mine.Store(m.ID, nil)
 	magic := storage.MetaMagic
 	if n.o.Gated != nil && n.o.Gated(name) {
 		magic = storage.MetaGated
@@ -187,7 +165,7 @@ func (n *Node) SaveMeta(ctx context.Context, name string, doc []byte) error {
 			f = r.ApplyLog(entry, 0)
 			return f
 		})
-		n.fsm.forget(m.ID)
+		n.fsm.mine.Delete(m.ID)
 		if err == nil && magic == storage.MetaGated {
 			err = n.logs.WaitDurable(ctx, f.Index()) // the library counts what is only written
 		}
@@ -195,7 +173,7 @@ func (n *Node) SaveMeta(ctx context.Context, name string, doc []byte) error {
 		return nil
 	}
 	if !n.group.TryGo("meta", propose) {
-		n.fsm.forget(m.ID)
+		n.fsm.mine.Delete(m.ID)
 		return n.notLeader()
 	}
 

@@ -1,7 +1,6 @@
 package raftlog
 
 import (
-	"context"
 	"log/slog"
 
 	"github.com/hashicorp/go-hclog"
@@ -19,29 +18,25 @@ func newBridge(to *slog.Logger) hclog.Logger {
 	return &bridge{hclog.NewNullLogger(), to}
 }
 
-// Log and the methods below are the part of [hclog.Logger] that writes lines.
-func (b *bridge) Log(l hclog.Level, msg string, args ...any) {
-	level := slog.LevelDebug
-	if l == hclog.Error && !peerTrouble(args) {
-		level = slog.LevelWarn
-	}
-	b.to.Log(context.Background(), level, msg, args...)
-}
-
+// Debug and the methods below are the part of [hclog.Logger] with which the library writes lines.
 func (b *bridge) Debug(msg string, args ...any) {
-	b.Log(hclog.Debug, msg, args...)
+	b.to.Debug(msg, args...)
 }
 
 func (b *bridge) Info(msg string, args ...any) {
-	b.Log(hclog.Info, msg, args...)
+	b.to.Debug(msg, args...)
 }
 
 func (b *bridge) Warn(msg string, args ...any) {
-	b.Log(hclog.Warn, msg, args...)
+	b.to.Debug(msg, args...)
 }
 
 func (b *bridge) Error(msg string, args ...any) {
-	b.Log(hclog.Error, msg, args...)
+	if peerTrouble(args) {
+		b.to.Debug(msg, args...)
+	} else {
+		b.to.Warn(msg, args...)
+	}
 }
 
 func (b *bridge) With(args ...any) hclog.Logger {

@@ -81,7 +81,10 @@ func (l Log) Skip(pos int64) int64 {
 	if body := l.exactly(r.bodyPos, n); len(body) == 0 || message.BodyCRC(body) != r.bodyCRC {
 		return pos + 1
 	}
-	if !r.placed {
+	witnessed := func(end int64) bool {
+		return end > 0 && (l.endsAt(end) || Carries(l.exactly(end, PeekBytes), end))
+	}
+	if !r.placed || !witnessed(r.bySize) && !witnessed(r.byParts) {
 		return r.bodyEnd
 	}
 	// One of the two lengths is right, so the shorter one passes no sound record.

@@ -139,6 +139,16 @@ func TestZerosIntoHeader(t *testing.T) {
 	}
 }
 
+// Proves that a record whose size and length of properties are both too large hides no sound record.
+func TestBothLengthsCorrupt(t *testing.T) {
+	log := make([]byte, testSegment)
+	second := copy(log, recordFor(t, 0, []byte("x")))
+	copy(log[second:], recordFor(t, second, nil))
+	log[0] ^= 1
+	log[bodyAt+len("x")+1+len("T")] ^= 1
+	require.Equal(t, []int{second}, walked(scannerOf(log, 0, 0), testSegment))
+}
+
 // Proves that a negative size is corruption at once, and not a record that needs more bytes.
 func TestNegativeSize(t *testing.T) {
 	log := make([]byte, testSegment)

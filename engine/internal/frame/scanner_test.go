@@ -110,23 +110,31 @@ func TestScanCorruptLog(t *testing.T) {
 			return n
 		}
 
+		// Only its lengths set a body apart. If one is corrupt, the rest of the record and its neighbours must be the witnesses.
+		unproven := map[int]bool{}
+		for i, r := range records {
+			lengthsHit := changed(r.from, r.from+bodyAt)+changed(r.forged, r.to) > 0
+			unproven[r.forged] = lengthsHit && changed(records[max(i-1, 0)].from, records[min(i+1, len(records)-1)].to+BlankBytes) > 1
+		}
+		proven := func(found []int) []int {
+			return slices.DeleteFunc(slices.Clone(found), func(pos int) bool { return unproven[pos] })
+		}
+
 		end := int64(len(log))
 		found := walked(scannerOf(log, 0, 0), end)
 		window := rapid.IntRange(1, 600).Draw(t, "window")
 		for _, chunk := range []int64{0, rapid.Int64Range(1, end).Draw(t, "chunk")} {
 			require.Equal(t, found, walked(scannerOf(log, window, chunk), end))
-			require.Equal(t, found, stepped(t, scannerOf(log, window, chunk), end))
+			// A cursor also has the start of a segment as a witness.
+			require.Equal(t, proven(found), proven(stepped(t, scannerOf(log, window, chunk), end)))
 		}
-		for i, r := range records {
+		for _, r := range records {
 			if changed(r.from, r.to) == 0 {
 				require.Contains(t, found, r.from)
 			}
-			// Only its lengths set a body apart. If one is corrupt, the rest of the record and its neighbours must be the witnesses.
-			lengthsHit := changed(r.from, r.from+bodyAt)+changed(r.forged, r.to) > 0
-			unproven := lengthsHit && changed(records[max(i-1, 0)].from, records[min(i+1, len(records)-1)].to+BlankBytes) > 1
-			found = slices.DeleteFunc(found, func(pos int) bool { return pos == r.from || pos == r.forged && unproven })
+			found = slices.DeleteFunc(found, func(pos int) bool { return pos == r.from })
 		}
-		require.Empty(t, found, "forged records")
+		require.Empty(t, proven(found), "forged records")
 	})
 }
 

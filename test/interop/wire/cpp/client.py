@@ -25,7 +25,7 @@ def message(body):
 
 
 def say(*words):
-    print(*words, flush=True)
+    os.write(1, (" ".join(words) + "\n").encode())  # one write, since the consumer has several threads
 
 
 producer = started(Producer("CppProducer"))

@@ -145,20 +145,24 @@ func (f *flags) showAttributes() *bool {
 	return f.flag("show-attributes", "", "add a column with the quotas; --json always has them")
 }
 
+// foundUser is a user with the policies that any master has for it.
+type foundUser struct {
+	protocol.UserInfo
+	policies []aclRow
+	aclErr   error // why some policies may be missing
+}
+
 // findUser looks up a user. If there is no such user, u.Username is empty.
-func findUser(
-	ctx context.Context,
-	t *tool,
-	to *target,
-	name string,
-) (u protocol.UserInfo, err error) {
+func findUser(ctx context.Context, t *tool, to *target, name string) (u foundUser, err error) {
 	c, err := allUsers(ctx, t, to)
 	if err != nil {
 		return u, err
 	}
 	if i := slices.IndexFunc(c.Users, func(u protocol.UserInfo) bool { return u.Username == name }); i >= 0 {
-		u = c.Users[i]
+		u.UserInfo = c.Users[i]
 	}
+	u.policies = aclRows(slices.DeleteFunc(c.ACLs, func(a protocol.ACLInfo) bool { return a.Subject != "User:"+name }))
+	u.aclErr = c.ACLErr
 	return u, nil
 }
 
@@ -227,9 +231,9 @@ func putACL(f *flags, code protocol.RequestCode, what string) action {
 		}
 
 		// createAcl replaces an existing policy for the same resource, so show the user the old one.
-		old, _ := findPolicies(ctx, t, to, *subject) // the request below meets an error again
+		old, _ := findUser(ctx, t, to, strings.TrimPrefix(*subject, "User:")) // the request below meets an error again
 		for _, e := range p.Entries {
-			for _, r := range old {
+			for _, r := range old.policies {
 				if code == protocol.RequestAuthCreateACL && r.isFor(e.Resource) {
 					t.note("%s had a policy for %s, which the new one replaces: %s %s from %s",
 						r.Subject, r.Resource, r.Decision, r.Actions, r.From)
@@ -299,29 +303,10 @@ func aclRows(acls []protocol.ACLInfo) []aclRow {
 	return rows
 }
 
-// findPolicies returns the policies that any master has for a user.
-func findPolicies(
-	ctx context.Context,
-	t *tool,
-	to *target,
-	subject string,
-) ([]aclRow, error) {
-	c, err := allUsers(ctx, t, to)
-	if err != nil {
-		return nil, err
-	}
-	for _, a := range c.ACLs {
-		if a.Subject == subjectOf(subject) {
-			return policiesFor(a, ""), c.ACLErr
-		}
-	}
-	return nil, c.ACLErr
-}
-
-// policiesFor returns the policies in a for a resource, or for all if none is named.
+// policiesFor returns the policies in a for a resource.
 func policiesFor(a protocol.ACLInfo, resource string) []aclRow {
 	rows := aclRows([]protocol.ACLInfo{a})
-	return slices.DeleteFunc(rows, func(r aclRow) bool { return resource != "" && !r.isFor(resource) })
+	return slices.DeleteFunc(rows, func(r aclRow) bool { return !r.isFor(resource) })
 }
 
 // isFor reports whether r is a custom policy for a resource.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -15,16 +16,16 @@ func deleteACL(f *flags) action {
 	subject := f.need("subject", "s", "the user, like User:alice")
 	resources := f.text("resources", "r", "", "only the policies for these, with commas (default all)")
 	return func(ctx context.Context, t *tool) (any, error) {
-		have, err := findPolicies(ctx, t, to, *subject)
-		if err != nil {
+		u, err := findUser(ctx, t, to, strings.TrimPrefix(*subject, "User:"))
+		if err = cmp.Or(err, u.aclErr); err != nil {
 			// The brokers that respond still lose the policies.
 			t.note("the policies of %s cannot be read: %v", subjectOf(*subject), err)
 		}
-		deletions, err := planDeletions(t, subjectOf(*subject), *resources, have)
+		deletions, err := planDeletions(t, subjectOf(*subject), *resources, u.policies)
 		if err != nil {
 			return nil, err
 		}
-		if u, err := findUser(ctx, t, to, strings.TrimPrefix(*subject, "User:")); err == nil && u.UserType == protocol.UserSuper {
+		if u.UserType == protocol.UserSuper {
 			return nil, fmt.Errorf("nothing is changed: the super user %s needs no policy: run mqadmin updateUser -t Normal first", u.Username)
 		}
 		return perUserTable(ctx, t, to, to.all, "delete acl to %s success.", func(addr string) error {

@@ -199,16 +199,8 @@ var clientTLSKeys = group{"TLS for outgoing connections", []text{
 		syntax:  "path",
 		meaning: "PEM file with the certificate that this broker presents to other nodes. Empty: it presents none.",
 	},
-	{
-		key:     "tls.client.keyPath",
-		syntax:  "path",
-		meaning: "PEM file with the private key for `tls.client.certPath`.",
-	},
-	{
-		key:     "tls.client.keyPassword",
-		syntax:  "text",
-		meaning: "Password of an encrypted PKCS #8 key in `tls.client.keyPath`.",
-	},
+	clientKeyPath,
+	clientKeyPassword,
 	{
 		key:    "tls.client.trustCertPath",
 		syntax: "path",

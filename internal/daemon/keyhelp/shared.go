@@ -75,16 +75,8 @@ var consoleTLSKeys = group{"TLS for the connections of the console", []text{
 		syntax:  "path",
 		meaning: "PEM file with the certificate that the console presents to nodes. Empty: `tls.server.certPath`.",
 	},
-	{
-		key:     "tls.client.keyPath",
-		syntax:  "path",
-		meaning: "PEM file with the private key for `tls.client.certPath`.",
-	},
-	{
-		key:     "tls.client.keyPassword",
-		syntax:  "text",
-		meaning: "Password of an encrypted PKCS #8 key in `tls.client.keyPath`.",
-	},
+	clientKeyPath,
+	clientKeyPassword,
 	{
 		key:     "tls.client.trustCertPath",
 		syntax:  "path",
@@ -219,3 +211,17 @@ var processKeys = group{"Process", []text{
 			"Those of the default stay protected even if left out.",
 	},
 }}
+
+// These mean the same for a broker and for the console of a name server.
+var (
+	clientKeyPath = text{
+		key:     "tls.client.keyPath",
+		syntax:  "path",
+		meaning: "PEM file with the private key for `tls.client.certPath`.",
+	}
+	clientKeyPassword = text{
+		key:     "tls.client.keyPassword",
+		syntax:  "text",
+		meaning: "Password of an encrypted PKCS #8 key in `tls.client.keyPath`.",
+	}
+)

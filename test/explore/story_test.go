@@ -62,7 +62,12 @@ const hangs = 20 * time.Second
 func play(t *testing.T, s story, next func(w *world) *event) (took time.Duration, log string, err error) {
 	watch := time.AfterFunc(hangs, func() {
 		stacks := make([]byte, 16<<20)
-		fmt.Fprintf(os.Stderr, "hangs: %v\n%s\n", s, stacks[:runtime.Stack(stacks, true)])
+		for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
+			if strings.Contains(stack, "synctest bubble") && !strings.Contains(stack, "(durable)") {
+				fmt.Fprintln(os.Stderr, stack) // only these stop the clock
+			}
+		}
+		fmt.Fprintf(os.Stderr, "hangs: %v\n", s)
 		os.Exit(2)
 	})
 	defer watch.Stop()

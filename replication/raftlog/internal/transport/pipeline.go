@@ -377,7 +377,9 @@ func (l *pipeline) AppendEntries(
 ) (raft.AppendFuture, error) {
 	if len(q.Entries) == 0 && l.busy() {
 		// The library is woken once for each batch, also if an earlier append has taken that along. It ignores the future,
-		// and sends the commit index again after CommitTimeout.
+		// and sends the commit index again after CommitTimeout. Only one is dropped: during a transfer the library repeats
+		// them without a pause until the follower responds.
+		l.sentAt = time.Time{}
 		return &inFlight{req: q, resp: resp}, nil
 	}
 	l.nextID++

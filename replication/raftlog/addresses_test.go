@@ -140,7 +140,7 @@ func TestOtherNodeAtNewAddress(t *testing.T) {
 	c.wipe("n2")
 	c.startAll()
 	c.awaitWhy(c.node("n2"), "mqadmin raftPeer")
-	c.awaitTrouble(c.node("n0"), "n2", "has no identity")
+	c.awaitTrouble(c.node("n0"), "n2", "has not brought")
 
 	c.stop("n2")
 	c.wipe("n2")

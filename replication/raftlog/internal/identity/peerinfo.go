@@ -180,6 +180,7 @@ func (a *Admission) Look() (PeerInfo, error) {
 	s.Fresh = s.LastIndex <= 1 && s.Term <= 1
 	s.DroppedTo = a.droppedTo()
 
+	_, s.ConfigIndex = storage.Members(a.Log).Newest()
 	s.SetServers(a.Members.Servers())
 	a.Raft.Describe(&s)
 	return s, nil

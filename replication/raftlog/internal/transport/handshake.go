@@ -76,8 +76,7 @@ type Hello struct {
 	SegmentBytes int64  `json:"segmentBytes"`
 	Format       int    `json:"format"`
 
-	Lineage *Lineage    `json:"lineage,omitempty"` // nil: a release up to 93a815b8
-	Where   whereabouts `json:"where,omitzero"`
+	Lineage *Lineage `json:"lineage,omitempty"` // nil: a release up to 93a815b8
 
 	Key *sharedkey.Message `json:"key,omitempty"` // the first; nil: this node has no keys
 }
@@ -96,8 +95,6 @@ type HelloReply struct {
 
 	Lineage  *Lineage `json:"lineage,omitempty"`  // nil: one of the two runs an older release
 	Stranger bool     `json:"stranger,omitempty"` // the reason of Refused is that the logs have different origins
-	// Where is set, also in a rejection, if the node has the name that was called and is no stranger.
-	Where whereabouts `json:"where,omitzero"`
 
 	Key *sharedkey.Message `json:"key,omitempty"` // nil: no key is asked for
 }
@@ -114,7 +111,6 @@ func (n *Network) hello(to raft.ServerID, l lane) Hello {
 		Client:       n.o.Client,
 		SegmentBytes: n.o.SegmentBytes,
 		Format:       n.o.Format,
-		Where:        n.whereabouts(serverid.Name(string(to))),
 	}
 }
 
@@ -133,8 +129,6 @@ func (n *Network) refusal(h *Hello) (why string, early bool) {
 	case h.Format != n.o.Format:
 		return fmt.Sprintf("%s writes log format %d, %s writes %d: run the same release on all nodes of a raft group",
 			who, h.Format, n.o.Name, n.o.Format), false
-	case h.Where.Process == n.process && h.To == n.o.Name:
-		return "", false // this node tests its own address
 	case h.Name == n.o.Name:
 		return fmt.Sprintf("%s has the id of the node that it calls, %s at %s: give each its own dLegerSelfId",
 			who, n.o.Name, n.o.Addr), false
@@ -169,16 +163,11 @@ func (e *RefusedError) Error() string {
 	return "rejected: " + e.Why
 }
 
-// dialAt opens a connection to one address. It also returns the response that has rejected it.
-func (n *Network) dialAt(
-	ctx context.Context,
-	id raft.ServerID,
-	addr string,
-	l lane,
-) (net.Conn, HelloReply, error) {
+// dialAt opens a connection to one address.
+func (n *Network) dialAt(ctx context.Context, addr string, h Hello) (net.Conn, HelloReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
-	c, err := n.o.Dial(ctx, string(id), addr)
+	c, err := n.o.Dial(ctx, h.To, addr)
 	if err != nil {
 		return nil, HelloReply{}, err
 	}
@@ -191,9 +180,8 @@ func (n *Network) dialAt(
 		_ = c.SetDeadline(time.Unix(1, 0))
 	})
 	defer stop()
-	h := n.hello(id, l)
 	if n.o.Screen != nil {
-		h.Lineage = n.o.Screen.Lineage(l.MayRead())
+		h.Lineage = n.o.Screen.Lineage(h.Lane.MayRead())
 	}
 	reply, err := n.greet(c, h)
 	if err == nil && !stop() {
@@ -201,9 +189,6 @@ func (n *Network) dialAt(
 	}
 	if n.o.Screen != nil && (err == nil || reply.Stranger) {
 		err = n.o.Screen.ScreenCallee(c, &h, &reply)
-		if err != nil {
-			reply = HelloReply{}
-		}
 	}
 	if err != nil {
 		n.Drop(c)
@@ -309,7 +294,6 @@ func (n *Network) welcome(c net.Conn, r *bufio.Reader) (Hello, error) {
 			n.o.Screen.ScreenCaller(c, &h, &reply)
 		}
 		if !reply.Stranger && (addressed || reply.Refused == "") {
-			reply.Where = n.whereabouts(h.Name)
 			if why, early := n.misplaced(&h); why != "" {
 				reply.Refused = why
 				reply.Early = early

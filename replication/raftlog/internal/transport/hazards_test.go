@@ -435,8 +435,12 @@ func TestVoteIsNotForCopy(t *testing.T) {
 	log := raftlogtest.NewMemory()
 	voter, _ := end(t, "n0", log, nil)
 	follower(t, voter, log, &raftlogtest.Applied{}, "")
-	call := func(addr string, index uint64) Hello {
-		h := Hello{Name: "n1", From: "n1#1", Addr: addr, To: "n0#1", Where: whereabouts{Process: addr, Listed: addr, Index: index}}
+	var listed atomic.Value
+	voter.o.Listed = func(string) (string, uint64) { return fmt.Sprint(listed.Load()), 1 }
+	voter.o.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }
+	call := func(addr string) Hello {
+		listed.Store(addr)
+		h := Hello{Name: "n1", From: "n1#1", Addr: addr, To: "n0#1"}
 		why, _ := voter.misplaced(&h)
 		require.Empty(t, why)
 		return h
@@ -446,10 +450,28 @@ func TestVoteIsNotForCopy(t *testing.T) {
 		return strings.Contains(string(b), `"Granted":true`)
 	}
 
-	old := call("old:1", 1)
+	old := call("old:1")
 	require.True(t, granted(old, 2))
-	moved := call("new:1", 2)
+	moved := call("new:1")
 	assert.False(t, granted(moved, 2), "a second vote in one term")
 	assert.False(t, granted(old, 3), "a vote for a process that was replaced")
 	require.True(t, granted(moved, 3))
+}
+
+// Proves that empty appends, which the library repeats during a transfer, reach the follower and so meet its back pressure.
+func TestOneEmptyAppendIsDropped(t *testing.T) {
+	log := raftlogtest.NewMemory()
+	leader, _ := end(t, "n0", log, nil)
+	_, addr := end(t, "n1", log, nil)
+	p, err := leader.Attach().AppendEntriesPipeline("n1#1", raft.ServerAddress(addr))
+	require.NoError(t, err)
+	defer p.Close()
+	l, ok := p.(*pipeline)
+	require.True(t, ok)
+	l.sentAt = time.Now().Add(time.Hour)
+	for sent := range uint64(2) {
+		_, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 1}, new(raft.AppendEntriesResponse))
+		require.NoError(t, err)
+		require.Equal(t, sent, l.nextID)
+	}
 }

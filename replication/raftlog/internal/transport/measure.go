@@ -105,7 +105,7 @@ const probeBytes = 96 << 10
 // Probe sends a large request for no bytes of the log. It has a connection of its own, because a packet that is too
 // large blocks all that follow. Any response will do.
 func (p *Peer) Probe(ctx context.Context) error {
-	c, err := p.dial(ctx, LaneRepair)
+	c, _, err := p.net.Dial(ctx, p.ID, p.addr, LaneRepair)
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"log/slog"
 	"maps"
@@ -99,11 +98,12 @@ type Options struct {
 // Its goroutines: accept, one for each connection that others opened (and one that answers on its data
 // lane), and for each peer one that keeps the control connection.
 type Network struct {
-	o       Options
-	group   *run.Group
-	id      atomic.Pointer[string] // this node's id with its incarnation; "" while it has none
-	process string                 // see [whereabouts]
-	book    addressBook
+	o     Options
+	group *run.Group
+	id    atomic.Pointer[string] // this node's id with its incarnation; "" while it has none
+
+	placing sync.Mutex
+	places  map[string]*place // by name
 	guests  replication.Guests
 	sink    atomic.Pointer[Transport] // of the running instance of raft; nil if none runs
 	Muted   atomic.Bool               // for good
@@ -136,12 +136,7 @@ func New(o Options) *Network {
 		peers:    map[raft.ServerID]*Peer{},
 		open:     map[net.Conn]struct{}{},
 		Misnamed: make(chan struct{}, 1),
-		process:  rand.Text(),
-		book: addressBook{
-			sightings:   map[string]sighting{},
-			corrections: map[string]correction{},
-			claims:      map[string]claim{},
-		},
+		places:   map[string]*place{},
 	}
 	n.id.Store(new(string))
 	return n

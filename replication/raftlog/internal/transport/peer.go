@@ -56,7 +56,7 @@ func (n *Network) Peer(id raft.ServerID, addr raft.ServerAddress) *Peer {
 	}
 
 	// During a move callers have different memberships, and would end each other's connections.
-	addr = raft.ServerAddress(n.listed(serverid.Name(string(id)), string(addr)))
+	addr = raft.ServerAddress(n.addressOf(serverid.Name(string(id)), string(addr)))
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p = n.peers[id]
@@ -99,12 +99,9 @@ func (p *Peer) keep(context.Context) error {
 	}
 
 	wait := minRedial
-	var lostAt time.Time
 	defer p.BreakData()
 	for p.ctx.Err() == nil {
-		// A dead address in dLegerPeers must not delay the news that the process has gone.
-		search := time.Since(lostAt) > maxRedial
-		c, reply, err := p.net.locate(p.ctx, p.ID, p.addr, LaneControl, search)
+		c, reply, err := p.net.Dial(p.ctx, p.ID, p.addr, LaneControl)
 		if err != nil {
 			p.failed(err)
 			run.Sleep(p.ctx, wait, nil)
@@ -115,7 +112,6 @@ func (p *Peer) keep(context.Context) error {
 		wait = minRedial
 		p.connected(c, reply)
 		p.lost()
-		lostAt = time.Now()
 		p.net.Drop(c)
 	}
 	return nil

@@ -118,7 +118,7 @@ func (n *Network) gather(q *raft.AppendEntriesRequest, id uint64) (*gathered, er
 
 // openData dials a data connection.
 func (p *Peer) openData() (*Conn, error) {
-	c, err := p.dial(p.ctx, laneData)
+	c, _, err := p.net.Dial(p.ctx, p.ID, p.addr, laneData)
 	if err != nil {
 		return nil, err
 	}

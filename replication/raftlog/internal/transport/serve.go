@@ -432,8 +432,8 @@ func (n *Network) handle(ctx context.Context, k Kind, body []byte, h Hello) ([]b
 	}
 
 	// A process that was frozen or cut off during a move still has its connections.
-	if !n.inPlace(&h) {
-		return nil, fmt.Errorf("%s has moved: stop its old process at %s", h.From, h.Addr)
+	if why, _ := n.misplaced(&h); why != "" {
+		return nil, errors.New(why)
 	}
 
 	var v VoteRequest

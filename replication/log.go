@@ -66,6 +66,9 @@ var (
 	// ErrNotEnoughReplicas: fewer in-sync replicas than minInSyncReplicas (or strict mode and none at
 	// all): nothing was stored. Under raft the record may be stored: it then comes with the unknown outcome.
 	ErrNotEnoughReplicas = errors.New("not enough replicas are in sync")
+	// ErrUnconfirmed comes with ErrReplicaTimeout or ErrNoReplica where one copy does not count as stored: the record stays
+	// hidden until a replica confirms it, and may be truncated.
+	ErrUnconfirmed = errors.New("one copy does not count as stored")
 	// ErrNotLeader matches every [NotLeaderError].
 	ErrNotLeader = errors.New("not the leader")
 )
@@ -192,6 +195,8 @@ type Log interface {
 type Reign struct {
 	Epoch int64
 	Start int64 // position in the log
+	// Lossless is set if a master has provably taken over all that its predecessor still had and had shown to readers.
+	Lossless bool
 }
 
 // Chronicle is implemented by logs that record their leaders.

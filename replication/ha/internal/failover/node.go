@@ -1,0 +1,72 @@
+package failover
+
+import "rmq/internal/witness"
+
+// Phase is the part that a node plays.
+type Phase string
+
+// The phases.
+const (
+	Waiting Phase = "waiting" // it has no session, and rejects appends
+	Elect   Phase = "elect"   // it has won a handshake, and waits for the first confirmation
+	Master  Phase = "master"  // it acknowledges what its partner has confirmed
+	Slave   Phase = "slave"   // it follows, as a partner or a spare
+	Alone   Phase = "alone"   // it needs no other node, as any master without automatic failover
+)
+
+// Saved is the machine's part of the epoch file.
+type Saved struct {
+	Alone   bool   `json:"alone,omitempty"`
+	Partner string `json:"partner,omitempty"` // at a spare: its master
+	Heard   int64  `json:"heard"`             // the newest epoch that the node knows of
+}
+
+// State describes a node's disk.
+type State struct {
+	Saved
+	Node      string `json:"node"`
+	LastEpoch int64  `json:"lastEpoch"` // of the last record
+	End       int64  `json:"end"`       // of the log
+	// Preferred breaks a tie between equal logs, so that a restart does not change the master.
+	Preferred bool `json:"preferred,omitempty"`
+}
+
+// Hello is one side of a handshake.
+type Hello struct {
+	State
+	Phase Phase `json:"phase"`
+}
+
+// Kind is the purpose of a message.
+type Kind string
+
+// The kinds of messages.
+const (
+	Offer   Kind = "offer"   // from the master: hold this ticket in place of any other
+	Taken   Kind = "taken"   // the response
+	Release Kind = "release" // continue alone
+)
+
+// Message travels in the stream between partners.
+type Message struct {
+	Kind   Kind           `json:"kind"`
+	Ticket witness.Ticket `json:"ticket,omitzero"`
+}
+
+// Node carries out the decisions. A call has taken effect when it returns, except that a message may be late or lost.
+// C is a connection; its zero value is none.
+type Node[C comparable] interface {
+	State() State
+	// Sync makes the whole log durable.
+	Sync() error
+	// Save replaces the epoch file. With newEpoch it begins an epoch above s.Heard. After an error either file may be there.
+	Save(s Saved, newEpoch bool) error
+	// Lead takes appends. From now on it acknowledges and shows only what is confirmed over partner, if there is one.
+	Lead(partner C)
+	// Resign takes no more appends, and acknowledges none of those that wait.
+	Resign()
+	// Send sends m once the log up to behind has been sent.
+	Send(c C, m Message, behind int64)
+	// Close applies and confirms nothing more from c.
+	Close(c C)
+}

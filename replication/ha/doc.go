@@ -1,5 +1,6 @@
 // Package ha keeps a log on slaves too: some time later (asynchronous replication), or before the ack
-// (synchronous dual write). One [Service] is the master or a slave; an operator may promote a slave.
+// (synchronous dual write). One [Service] is the master or a slave; they change roles by an operator's command, or
+// by themselves with [Options.Failover].
 //
 // The bytes of the log travel unchanged, over a stream of our own ([Header]) in which every frame
 // names its group and epoch. The same port serves the wire of Apache RocketMQ's default HA service
@@ -14,7 +15,10 @@
 //
 // # Files
 //
-//	service options                    the API; start, stop and changes of the role
+//	service options roles              the API; start and stop; changes of the role
+//	switchover                         a planned change of the master
+//	pair pairstream                    automatic failover: the effects of internal/failover; its frames
+//	supervise witnesses                its timeouts; polls and claims
 //	startwait promote                  a master that has just started; promotion, and what it may lose
 //	epochs epochfile                   who led from which position on, and the file that records it
 //	grouptransfer hops                 what each slave has, and so what may be acknowledged; times

@@ -18,6 +18,8 @@ type Epoch struct {
 	// Run identifies the master's process. A master whose directory was replaced by an older copy forgets an epoch,
 	// and may begin another with the same number and start; only Run then differs. "" if it is not known.
 	Run string `json:"run,omitempty"`
+	// Lossless is [replication.Reign.Lossless].
+	Lossless bool `json:"lossless,omitempty"`
 }
 
 // is reports whether two records describe the same epoch. The start counts only where a run is not known.
@@ -193,8 +195,23 @@ type record struct {
 	Lease bool `json:"lease,omitempty"`
 	// Peers are the nodes that have a copy of the log, the newest last. See fetch.go.
 	Peers []knownPeer `json:"peers,omitempty"`
+	// Node and Partner are the random ids of a pair with automatic failover. A spare has its master as Partner.
+	Node    string `json:"node,omitempty"`
+	Partner string `json:"partner,omitempty"`
+	// Successor is the id of the slave for which this master has stepped down, until it follows.
+	Successor string `json:"successor,omitempty"`
 	// Seq counts the saves, so that the newer of the file and its copy is known. Earlier releases drop it.
 	Seq int64 `json:"seq,omitempty"`
+}
+
+// lead makes r the record of a master that leads again after a restart.
+func (r *record) lead() {
+	r.Role = roleLeader
+	r.Leader = ""
+	r.Client = ""
+	r.Node = ""
+	r.Partner = ""
+	r.Successor = ""
 }
 
 // unannounced returns the replication addresses of replaced masters that have yet to receive the announcement.

@@ -33,12 +33,13 @@ const (
 	FrameAnnounce                      // S: the sender leads, in a higher epoch; a [Hello]
 	FrameKey                           // both: a [sharedkey.Message], before the hello
 	FrameFetch                         // S: asks for the log's bytes from Pos to End, for a repair; a [Hello]
+	FramePair                          // both: a heartbeat or a message of automatic failover; JSON
 	frameTypesEnd
 )
 
 func (t FrameType) String() string {
 	names := [...]string{
-		"", "greeting", "hello", "welcome", "data", "ack", "meta", "refuse", "bye", "announce", "key", "fetch",
+		"", "greeting", "hello", "welcome", "data", "ack", "meta", "refuse", "bye", "announce", "key", "fetch", "pair",
 	}
 	if int(t) < len(names) && t > 0 {
 		return names[t]
@@ -63,7 +64,7 @@ func (t FrameType) maxBody() int {
 		return MaxDataBytes
 	case FrameMeta:
 		return MaxMetaBytes + 2 + 255
-	case FrameRefuse, FrameKey:
+	case FrameRefuse, FrameKey, FramePair:
 		return maxTextBytes
 	}
 	return 0

@@ -2,6 +2,7 @@ package ha
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 	"sync"
@@ -51,17 +52,21 @@ type line struct {
 // in org.apache.rocketmq.store.ha). An ack costs one pass over the slaves, whatever number of
 // messages waits, and no allocation.
 type GroupTransfer struct {
-	store *engine.Store
-	sync  atomic.Bool // appends wait
-	need  int         // slaves before an ack
-	min   int         // slaves that must be in sync for an append to be taken
-	o     *Options
-	group atomic.Uint64 // of the log, once known
+	store  *engine.Store
+	sync   atomic.Bool // appends wait
+	need   int         // slaves before an ack
+	min    int         // slaves that must be in sync for an append to be taken
+	strict bool        // one copy never counts as stored
+	o      *Options
+	group  atomic.Uint64 // of the log, once known
 
 	log, meta line
 	available atomic.Bool  // enough slaves are in sync
 	count     atomic.Int32 // slaves that are in sync and whose acks count
 	leading   atomic.Bool
+	pairOnly  atomic.Bool // see policy
+	partner   atomic.Pointer[peerConn]
+	expected  atomic.Int64 // until this time on the clock of hops, appends wait for a slave that is not there yet
 	moved     atomic.Int64 // when the log's mark moved last, nanoseconds of the clock of hops
 	hops      *hopTimes
 
@@ -76,6 +81,7 @@ func newGroupTransfer(o *Options, hops *hopTimes) *GroupTransfer {
 	g := &GroupTransfer{
 		need:     o.InSyncReplicas - 1,
 		min:      o.MinInSyncReplicas - 1,
+		strict:   o.Strict || o.MinInSyncReplicas >= o.InSyncReplicas,
 		o:        o,
 		replicas: map[string]*replica{},
 		hops:     hops,
@@ -87,28 +93,79 @@ func newGroupTransfer(o *Options, hops *hopTimes) *GroupTransfer {
 	return g
 }
 
-// lead begins a leadership with the log at end.
-func (g *GroupTransfer) lead(sync bool, end int64) {
+// policy selects the slaves for which appends wait.
+type policy struct {
+	waits    bool
+	pairOnly bool      // only the acks of partner count, and nothing ends the wait for them
+	partner  *peerConn // nil: appends are rejected
+}
+
+// lead begins a leadership in which the log up to confirmed needs no slave.
+func (g *GroupTransfer) lead(p policy, confirmed int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-
-	g.sync.Store(sync)
-	g.leading.Store(true)
 	clear(g.replicas)
-	if !sync {
+	g.rewind(p, confirmed)
+	g.leading.Store(true)
+	g.apply(p)
+}
+
+// change replaces the policy within a leadership. No append may begin meanwhile.
+func (g *GroupTransfer) change(p policy) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.sync.Load() {
+		g.rewind(p, g.store.Appended())
+	}
+	g.apply(p)
+}
+
+// rewind makes the records after confirmed wait, if p does.
+func (g *GroupTransfer) rewind(p policy, confirmed int64) {
+	if p.waits {
+		g.log.replicated.Store(confirmed)
+		g.log.mark.Rewind(confirmed)
+		g.meta.mark.Rewind(g.docs())
+		g.meta.replicated.Store(0)
+	}
+}
+
+func (g *GroupTransfer) apply(p policy) {
+	g.partner.Store(p.partner)
+	g.pairOnly.Store(p.pairOnly)
+	g.sync.Store(p.waits)
+	if !p.waits {
+		g.store.SetConfirm(math.MaxInt64)
+		g.meta.confirmed(g.docs())
 		g.log.mark.Advance(math.MaxInt64)
 		g.meta.mark.Advance(math.MaxInt64)
-		g.available.Store(true)
-		g.store.SetConfirm(math.MaxInt64)
-		return
 	}
+	g.update(time.Now())
+}
 
-	g.available.Store(false)
-	g.log.replicated.Store(end)
-	g.log.mark.Rewind(end)
-	g.meta.mark.Rewind(g.docs())
-	g.meta.replicated.Store(0)
-	g.store.SetConfirm(end)
+// expectWait is the time that a slave gets to connect after a planned change.
+const expectWait = time.Second
+
+// expectSlave keeps appends from failing for want of a slave that is about to connect.
+func (g *GroupTransfer) expectSlave() {
+	g.expected.Store(g.hops.now() + int64(expectWait))
+}
+
+func (g *GroupTransfer) expects() bool {
+	return g.hops.now() < g.expected.Load()
+}
+
+// hides reports whether a record with one copy stays hidden.
+func (g *GroupTransfer) hides() bool {
+	return g.strict || g.pairOnly.Load()
+}
+
+// unconfirmed returns the error for a record that too few slaves have, for the reason err.
+func (g *GroupTransfer) unconfirmed(err error) error {
+	if g.hides() {
+		return fmt.Errorf("%w: %w", err, replication.ErrUnconfirmed)
+	}
+	return err
 }
 
 // follow ends the leadership. Appends that still wait are released with an unknown outcome.
@@ -126,10 +183,11 @@ func (g *GroupTransfer) follow() {
 // admit returns an error if too few slaves are in sync for an append to begin.
 func (g *GroupTransfer) admit() error {
 	n := int(g.count.Load())
-	if n < g.min {
-		return replication.ErrNotEnoughReplicas
+	few := n < g.min || g.o.Strict && g.sync.Load() && n < g.need
+	if g.pairOnly.Load() {
+		few = g.partner.Load() == nil
 	}
-	if g.o.Strict && g.sync.Load() && n < g.need {
+	if few && !g.expects() {
 		return replication.ErrNotEnoughReplicas
 	}
 	return nil
@@ -156,7 +214,7 @@ func (g *GroupTransfer) verdict(end int64) error {
 	case !g.leading.Load():
 		return engine.ErrIndeterminate
 	}
-	return replication.ErrNoReplica
+	return g.unconfirmed(replication.ErrNoReplica)
 }
 
 // connected registers conn as the connection of the replica id, and calls set on the new replica with mu held.
@@ -253,6 +311,16 @@ func (g *GroupTransfer) position(r *replica) int64 {
 	return r.written
 }
 
+// positionOf is position for the slave of c, if that is its stream.
+func (g *GroupTransfer) positionOf(c *peerConn) (pos int64, ok bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if r := g.replicas[c.pair.peer.ID]; r != nil && r.conn == c {
+		return g.position(r), true
+	}
+	return 0, false
+}
+
 // promises reports whether acks can ever wait for r. A stock slave does not report what it has synced.
 func (g *GroupTransfer) promises(r *replica) bool {
 	return !r.stock || !g.sync.Load() || g.o.Engine.Flush != engine.SyncFlush
@@ -268,7 +336,11 @@ func (g *GroupTransfer) update(now time.Time) {
 			!r.caughtUp.IsZero() &&
 			now.Sub(r.caughtUp) <= g.o.InSyncTime &&
 			end-r.written <= g.o.MaxLag
-		if r.inSync && g.promises(r) {
+		counts := r.inSync && g.promises(r)
+		if g.pairOnly.Load() {
+			counts = r.conn != nil && r.conn == g.partner.Load()
+		}
+		if counts {
 			g.positions = append(g.positions, g.position(r))
 			if !r.stock {
 				g.metas = append(g.metas, r.meta)
@@ -294,7 +366,7 @@ func (g *GroupTransfer) update(now time.Time) {
 		g.meta.confirmed(g.metas[m-g.need])
 		g.meta.mark.Advance(g.meta.replicated.Load())
 	}
-	g.available.Store(n >= g.need)
+	g.available.Store(n >= g.need || g.pairOnly.Load() || g.expects())
 	g.release()
 }
 
@@ -305,9 +377,13 @@ func (g *GroupTransfer) release() {
 	if !g.available.Load() {
 		pos = max(pos, g.store.Appended())
 	}
-	g.store.SetConfirm(pos)
+	if g.hides() {
+		g.store.SetConfirm(g.log.replicated.Load())
+	} else {
+		g.store.SetConfirm(pos)
+	}
 	g.log.mark.Advance(pos)
-	if len(g.metas) < g.need {
+	if len(g.metas) < g.need && !g.pairOnly.Load() {
 		g.meta.mark.Advance(g.docs())
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/run"
 	"rmq/replication"
+	"rmq/replication/ha/internal/failover"
 )
 
 const (
@@ -68,20 +69,30 @@ func (s *Service) follow(ctx context.Context) error {
 	last := ""
 	other := false // dial the leader from the epoch file, because the configured master is down
 	named := ""    // the newest address from the configuration or from Follow
+	failed := ""   // the address of the last attempt, if no stream came of it
 	for ctx.Err() == nil {
 		s.mu.Lock()
 		addr := s.master
 		if addr != named {
+			failed = ""
 			named = addr
 			other = false // the stored leader may have redirected us to this address
 		}
-		if other && s.rec.Leader != "" {
+		if (other || s.rec.Successor != "" && failed != s.rec.Leader) && s.rec.Leader != "" {
 			addr = s.rec.Leader
 		}
 		s.mu.Unlock()
 
-		noMaster := addr == "" || addr == s.o.Advertise
-		if s.Role() != replication.Follower || noMaster {
+		waits := s.Role() == replication.Follower && s.pair.view.Load().Phase == failover.Waiting
+		if waits && s.pair.active() && (failed != "" || addr == "" || addr == s.o.Advertise) {
+			if addr = s.pair.after(failed); addr == "" {
+				run.Sleep(ctx, announcePeriod, s.turn)
+				continue
+			}
+		}
+		if !waits || addr == "" || addr == s.o.Advertise {
+			failed = ""
+			wait = minBackoff
 			select {
 			case <-s.turn:
 			case <-ctx.Done():
@@ -93,7 +104,7 @@ func (s *Service) follow(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil //nolint:nilerr // it ended because the node closes
 		}
-		if errors.Is(err, errAgain) {
+		if errors.Is(err, errAgain) || errors.Is(err, failover.ErrLate) || s.Role() != replication.Follower {
 			wait = minBackoff
 			continue
 		}
@@ -101,7 +112,11 @@ func (s *Service) follow(ctx context.Context) error {
 		// The same error is logged only once, unless a stream has run in between.
 		what := "cannot follow the master, trying again"
 		lost := s.followed.Swap(false)
-		if text := fmt.Sprint(err); text != last || lost {
+		if failed = addr; lost {
+			failed = ""
+		}
+		// A node with automatic failover tries several addresses in turn.
+		if text := fmt.Sprint(err); lost || text != last && (!s.pair.active() || s.logged.Due(text)) {
 			if lost {
 				what = "connection to the master lost, reconnecting"
 			}
@@ -119,6 +134,9 @@ func (s *Service) follow(ctx context.Context) error {
 			longest = announcePeriod // a master that is started again waits for its slaves
 			other = !other
 		}
+		if s.pair.active() {
+			longest = announcePeriod
+		}
 		wait = min(2*wait, longest)
 	}
 	return nil
@@ -128,6 +146,7 @@ func (s *Service) follow(ctx context.Context) error {
 func (s *Service) session(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	turn := s.pair.view.Load().Turn
 	if err := s.awaitOwn(ctx); err != nil {
 		return err
 	}
@@ -137,7 +156,8 @@ func (s *Service) session(ctx context.Context, addr string) error {
 		return err
 	}
 	c := newPeerConn(s, conn)
-	defer c.close()
+	c.pair.turn = turn
+	defer s.pair.ended(c)
 	if !c.track() {
 		return nil
 	}
@@ -156,6 +176,9 @@ func (s *Service) session(ctx context.Context, addr string) error {
 	// A master of ours greets at once. One of Apache takes the preamble for a report of a slave at -1 and stays silent.
 	_, err = c.br.Peek(1)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
+		if s.pair.active() {
+			return errors.New("it does not greet: it hangs, or is a master of Apache, which needs enableControllerMode=false here")
+		}
 		host, admitted := s.stockPeer(conn.RemoteAddr())
 		if !admitted && s.o.Keys.Requires() {
 			return fmt.Errorf("it does not greet, so it is a master of Apache or a stranger, "+
@@ -186,6 +209,7 @@ func (s *Service) session(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
+	s.pair.introduce(&me)
 	if err := c.writeJSON(FrameHello, me); err != nil {
 		return err
 	}
@@ -242,13 +266,6 @@ func (s *Service) obey(
 		return errStale
 	}
 
-	// A promotion holds applying too, and may have come since the handshake began.
-	s.applying.Lock()
-	defer s.applying.Unlock()
-	if s.Role() != replication.Follower {
-		return errAgain
-	}
-
 	s.mu.Lock()
 	own := s.rec.Group
 	s.mu.Unlock()
@@ -256,6 +273,11 @@ func (s *Service) obey(
 	switch {
 	// The master has lost messages that this slave still has, and wants them back.
 	case want.Ahead && w.Do == StepPull:
+		s.applying.Lock()
+		defer s.applying.Unlock()
+		if s.Role() != replication.Follower {
+			return errAgain // a promotion has come since the handshake began
+		}
 		return s.giveBack(ctx, c, w.Pos)
 	case want.Refuse != "":
 		return errors.New(want.refusal())
@@ -266,9 +288,42 @@ func (s *Service) obey(
 			w.ID, w.Do, w.Pos, want.Do, want.Pos)
 	}
 
-	// The log changes before the epoch file does: after a crash in between the next handshake decides again.
+	c.pair.peer = w.Hello
+	master := cmp.Or(w.Pair, &failover.Hello{Phase: failover.Alone})
+	err := s.pair.step(func(m *pairMachine) error {
+		err := m.Follow(c, c.pair.turn, *master, func(saved failover.Saved) error {
+			return s.adopt(ctx, c, w, group, want.Own, saved)
+		})
+		if w.Do != StepStream {
+			m.Leave(c)
+		}
+		return err
+	})
+	// After a cut or a restart the log has changed, so a new handshake decides where the stream begins.
+	if err != nil || w.Do != StepStream {
+		return cmp.Or(err, errAgain)
+	}
+
+	s.changed()
+	s.followed.Store(true)
+	s.o.Logger.Info("following the master",
+		"master", w.ID, "from", w.Pos, "epoch", w.Epochs.Last(), "behind", w.End-w.Pos)
+	return s.stream(ctx, c, w)
+}
+
+// adopt makes the sender of w this node's master. The log changes before the epoch file does: after a crash in between the
+// next handshake decides again. own is [outcome.Own].
+func (s *Service) adopt(ctx context.Context, c *peerConn, w Welcome, group uint64, own int64, saved failover.Saved) error {
+	s.applying.Lock()
+	defer s.applying.Unlock()
+	end := s.Written()
 	s.mu.Lock()
 	rec := s.rec
+	s.pair.record(&rec, saved)
+	if w.Pair != nil || rec.Successor != "" {
+		s.master = w.Listen
+	}
+	rec.Successor = ""
 	rec.Group = group
 	rec.Mode = w.Mode
 	rec.Heard = max(rec.Heard, w.Epochs.Last())
@@ -284,7 +339,7 @@ func (s *Service) obey(
 	s.why = ""
 
 	if !slices.ContainsFunc(rec.Peers, func(p knownPeer) bool { return p.ID == w.ID && p.Until == 0 }) {
-		rec.Peers = s.peersUntil(me.End)
+		rec.Peers = s.peersUntil(end)
 	}
 	rec.Peers = s.withPeer(rec.Peers, c, &w.Hello)
 	delete(s.left, w.ID)
@@ -306,7 +361,7 @@ func (s *Service) obey(
 	case StepTruncate:
 		s.o.Logger.Warn("this broker has messages that the master does not have: "+
 			"its log is truncated, and a copy of what is cut out is kept",
-			"from", w.Pos, "bytes", me.End-w.Pos, "master", w.ID,
+			"from", w.Pos, "bytes", end-w.Pos, "master", w.ID,
 			"fix", "mqadmin store replay sends them again")
 		if err := s.Retract(ctx, w.Pos); err != nil {
 			return err
@@ -315,9 +370,9 @@ func (s *Service) obey(
 	case StepRestart:
 		s.o.Logger.Warn("the master no longer has the messages that come next here: "+
 			"this slave empties its log and resumes from the master's oldest",
-			"ends", me.End, "begins", w.Pos, "master", w.ID)
-		if want.Own < s.Written() {
-			if err := s.Retract(ctx, want.Own); err != nil {
+			"ends", end, "begins", w.Pos, "master", w.ID)
+		if own < s.Written() {
+			if err := s.Retract(ctx, own); err != nil {
 				return err
 			}
 		}
@@ -331,27 +386,9 @@ func (s *Service) obey(
 	}
 
 	s.mu.Lock()
-	err := s.saveLocked(rec)
+	defer s.mu.Unlock()
 	s.transfer.group.Store(group)
-	s.mu.Unlock()
-	if err != nil {
-		return err
-	}
-
-	// After a cut or a restart the log has changed, so a new handshake decides where the stream begins.
-	if w.Do != StepStream {
-		return errAgain
-	}
-
-	s.changed()
-	s.followed.Store(true)
-	s.o.Logger.Info("following the master",
-		"master", w.ID, "from", w.Pos, "epoch", w.Epochs.Last(), "behind", w.End-w.Pos)
-
-	// Each frame takes the lock for itself, so that a promotion can come between two frames.
-	s.applying.Unlock()
-	defer s.applying.Lock()
-	return s.stream(ctx, c, w)
+	return s.saveLocked(rec)
 }
 
 // giveBack sends what a master in the same epoch has lost.
@@ -422,6 +459,9 @@ func (s *Service) stream(ctx context.Context, c *peerConn, w Welcome) error {
 	if err := hc.ack(); err != nil {
 		return err
 	}
+	if w.Pair != nil {
+		s.pair.startBeats(c)
+	}
 	for {
 		h, body, err := c.read()
 		if err != nil {
@@ -442,6 +482,14 @@ func (hc *HAClient) take(ctx context.Context, h Header, body []byte) error {
 	s := hc.s
 	switch h.Type {
 	case FrameData:
+	case FramePair:
+		if hc.unacked > 0 { // it was left to the next frame
+			hc.unacked = 0
+			if err := hc.ack(); err != nil {
+				return err
+			}
+		}
+		return s.pair.receive(hc.c, body)
 	case FrameMeta:
 		name, doc, err := parseMeta(body)
 		if err != nil {
@@ -501,7 +549,10 @@ func (hc *HAClient) apply(ctx context.Context, h Header, body []byte) error {
 	s := hc.s
 	s.applying.Lock()
 	defer s.applying.Unlock()
-	if s.Role() != replication.Follower {
+	if hc.c.pair.released.Load() {
+		return nil
+	}
+	if s.Role() != replication.Follower || hc.c.closed.Load() {
 		return errAgain
 	}
 
@@ -566,12 +617,16 @@ func (hc *HAClient) epochOf(h Header) Epoch {
 func (hc *HAClient) ack() error {
 	s := hc.s
 	flushed := s.Flushed() // read first, so that it never exceeds the written position
+	written := s.Written()
+	if hc.c.pair.released.Load() {
+		return nil
+	}
 	return hc.c.write(Header{
 		Type:    FrameAck,
 		Flags:   s.stamp(),
 		Group:   hc.group,
 		Epoch:   hc.epoch,
-		Pos:     s.Written(),
+		Pos:     written,
 		Confirm: flushed,
 		End:     hc.meta.Load(),
 	}, nil)

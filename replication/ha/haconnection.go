@@ -12,6 +12,7 @@ import (
 	"rmq/internal/run"
 	"rmq/internal/watermark"
 	"rmq/replication"
+	"rmq/replication/ha/internal/failover"
 )
 
 // confirmDelay is the time for which a new confirmed position waits for a data frame to carry it.
@@ -162,10 +163,18 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 		}
 	}
 
+	c.pair.peer = peer.Hello
+	defer s.pair.ended(c)
+	rules, err := s.contest(ctx, c, h, peer)
+	if err != nil {
+		c.refuse(err.Error())
+		return err
+	}
 	own, err := s.hello(ctx)
 	if err != nil {
 		return err
 	}
+	own.Pair = rules
 	s.mu.Lock()
 	me := side{own, s.rec.Group}
 	mode := s.mode
@@ -177,11 +186,18 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 		Do:        got.Do,
 		Pos:       got.Pos,
 		Mode:      mode.String(),
-		Durable:   mode == replication.Sync && s.o.Engine.Flush == engine.SyncFlush,
+		Durable:   (mode == replication.Sync || rules != nil) && s.o.Engine.Flush == engine.SyncFlush,
 		Heartbeat: s.o.Heartbeat.Milliseconds(),
 	}
 
 	role := s.Role()
+	elect := rules != nil && rules.Phase == failover.Elect
+	switch {
+	case elect:
+		role = replication.Leader
+	case h.Type == FrameHello && peer.Pair != nil && rules == nil && role == replication.Leader && s.pair.welcomes() && got.Refuse == "":
+		return nil // it has begun to lead meanwhile, and a welcome without the rules would end the partnership
+	}
 	switch {
 	case got.Refuse != "": // below
 	// The peer has a newer leader than this node.
@@ -206,7 +222,7 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 		w.Do = StepNone
 		return c.writeJSON(FrameWelcome, w)
 	case role == replication.Follower:
-		if got.Demote && peer.Epochs.newest().By == me.ID {
+		if got.Demote && peer.Epochs.newest().By == me.ID && !s.pair.bound.Load() {
 			// This node stopped leading before its last start.
 			s.forgotEpoch(me, peer)
 		}
@@ -251,10 +267,31 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 	if w.Do != StepStream {
 		return nil
 	}
+	if rules != nil {
+		s.pair.startBeats(c)
+	}
+	if elect {
+		if err := s.pair.awaitConfirmation(c); err != nil {
+			return err
+		}
+	}
 	if err := s.sendQueueOffsets(c); err != nil {
 		return err
 	}
 	return s.replicate(ctx, c, peer, w.Pos)
+}
+
+// contest lets a hello make this node lead, after a switch-over or by the rules of automatic failover. It returns this node's
+// side of those rules, if it streams to peer under them.
+func (s *Service) contest(ctx context.Context, c *peerConn, h Header, peer side) (*failover.Hello, error) {
+	me := side{s.identity(), c.header(FrameWelcome).Group}
+	if h.Type != FrameHello || mismatch(me, peer).Refuse != "" {
+		return nil, nil
+	}
+	if err := s.succeed(ctx, peer); err != nil {
+		return nil, err
+	}
+	return s.pair.meet(c, peer)
 }
 
 // forgotEpoch reports that this node, which has stopped leading, has led in an epoch that only the peer has on record.
@@ -277,7 +314,7 @@ func (s *Service) forgotEpoch(me, peer side) {
 
 // logLostSlave logs that messages have one copy less from now on, unless this node is stopping.
 func (s *Service) logLostSlave(ctx context.Context, key string, who any) {
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || s.Role() == replication.Follower {
 		return
 	}
 
@@ -350,12 +387,20 @@ func (s *Service) replicate(ctx context.Context, c *peerConn, peer side, pos int
 // takeAcks reads acks. An ack beyond what was sent does not come from a slave of this log.
 func (s *Service) takeAcks(c *peerConn) error {
 	c.limit = 0
+	if c.pair.peer.Pair != nil {
+		c.limit = FramePair.maxBody()
+	}
 	for {
-		h, _, err := c.read()
+		h, body, err := c.read()
 		if err != nil {
 			return err
 		}
 		switch {
+		case h.Type == FramePair:
+			if err := s.pair.receive(c, body); err != nil {
+				return err
+			}
+			continue
 		case h.Type != FrameAck:
 			return fmt.Errorf("%v where an ack is expected", h.Type)
 		case h.Group != s.transfer.group.Load() || h.Epoch != s.epochs.Load().Last():
@@ -527,7 +572,7 @@ func (s *Service) reconcile(
 		s.o.Logger.Error("corruption: no slave has the damaged end of the log: the messages in this range are lost",
 			"from", s.Written(), "to", d.To)
 	}
-	return s.leadLocked(false)
+	return s.leadLocked(takeover{})
 }
 
 // pull copies the peer's log from pos on, and verifies it. pos is the end of this log, or a later position. In that

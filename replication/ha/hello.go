@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"rmq/internal/config"
+	"rmq/replication/ha/internal/failover"
 )
 
 // Hello is the first message of a node that dials another.
@@ -31,6 +32,10 @@ type Hello struct {
 	Tables bool `json:"tables,omitempty"`
 	// Users is the result of Options.Users at the side that has dialled, unless that requires keys.
 	Users string `json:"users,omitempty"`
+	// Pair is set by a node that dials, unless it runs a release up to 889325c2, and by a master with automatic failover.
+	Pair *failover.Hello `json:"pair,omitempty"`
+	// Successor is the id of the slave for which this node has stepped down.
+	Successor string `json:"successor,omitempty"`
 }
 
 // Welcome is the answer.
@@ -194,12 +199,13 @@ func aheadFix(m, s side) string {
 		m.ID, s.ID, s.Client, m.ID, s.ID)
 }
 
-// decide returns what slave s must do to follow master m. It compares epochs and positions only. For a [StepStream]
-// the caller also compares checksums of the logs before that position.
-func decide(m, s side) outcome {
-	// The logs belong to different groups. An empty one is given up: a node may have led before its first contact
-	// with its group.
-	others := m.Group != s.Group && m.Group != 0 && s.Group != 0
+func otherGroups(m, s side) bool {
+	return m.Group != s.Group && m.Group != 0 && s.Group != 0
+}
+
+// mismatch rejects two nodes that cannot share a log. An empty log of another group is given up: a node may have led before
+// its first contact with its group.
+func mismatch(m, s side) outcome {
 	switch {
 	case !config.SameName(m.Cluster, s.Cluster):
 		return refuse("check brokerClusterName, brokerName and haMasterAddress",
@@ -210,12 +216,23 @@ func decide(m, s side) outcome {
 			s.ID, s.SegmentBytes, m.ID, m.SegmentBytes)
 	case m.ID == s.ID:
 		return refuse("give each broker of a name a brokerId or address of its own", "both sides are %s", m.ID)
-	case others && !s.empty():
+	case otherGroups(m, s) && !s.empty():
 		return refuse(whoseCopy(m, s), "%s holds the log of group %016x, %s that of %016x, which is another one",
 			s.ID, s.Group, m.ID, m.Group)
+	}
+	return outcome{}
+}
+
+// decide returns what slave s must do to follow master m. It compares epochs and positions only. For a [StepStream]
+// the caller also compares checksums of the logs before that position.
+func decide(m, s side) outcome {
+	if o := mismatch(m, s); o.Refuse != "" {
+		return o
+	}
+	switch {
 	// Another master has led since this one did. But the newer epoch of a slave with an empty log of another group
 	// does not depose a master that has messages.
-	case s.Epochs.Last() > m.Epochs.Last() && (!others || m.empty()):
+	case s.Epochs.Last() > m.Epochs.Last() && (!otherGroups(m, s) || m.empty()):
 		return outcome{Demote: true}
 		// An empty log may begin anywhere. It stays where it is if the master has that position, and otherwise moves to
 		// the master's oldest.

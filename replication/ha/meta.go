@@ -89,14 +89,14 @@ func (s *Service) SaveMeta(ctx context.Context, name string, doc []byte) error {
 	defer cancel()
 	if err := g.meta.mark.Wait(ctx, seq); err != nil {
 		if errors.Is(err, context.DeadlineExceeded) {
-			return fmt.Errorf("save %s: %w", name, replication.ErrReplicaTimeout)
+			return fmt.Errorf("save %s: %w", name, g.unconfirmed(replication.ErrReplicaTimeout))
 		}
 		return err
 	}
 
 	// The mark also passes a document that too few slaves have.
 	if g.meta.replicated.Load() < seq {
-		return fmt.Errorf("save %s: %w", name, replication.ErrNoReplica)
+		return fmt.Errorf("save %s: %w", name, g.unconfirmed(replication.ErrNoReplica))
 	}
 	return nil
 }

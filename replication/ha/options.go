@@ -17,6 +17,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/config"
 	"rmq/internal/sharedkey"
+	"rmq/internal/witness"
 	"rmq/replication"
 )
 
@@ -52,6 +53,14 @@ type Options struct {
 	HoldOff      time.Duration // 0: 300 ms; how long a starting master waits in case one of its slaves was promoted
 	StockBeat    time.Duration `prop:"haSendHeartbeatInterval"` // 0: 5 s; of the stock wire
 	Housekeeping time.Duration `prop:"haHousekeepingInterval"`  // 0: 20 s; a silent connection is closed
+
+	// Failover lets a master and its slave replace each other, see replication/DESIGN.md. Only the epoch file then decides
+	// who leads, and Mode applies once it is off again.
+	Failover        bool           `prop:"enableControllerMode"`
+	FailoverTimeout time.Duration  `prop:"controllerHeartBeatTimeoutMills"` // 0: 1 s; without progress of the partner
+	Learner         bool           `prop:"asyncLearner"`                    // this slave stays a spare
+	Witnesses       witness.Client // nil: only a release lets a partner continue
+	Host            string         // the boot id of this machine; "": not known
 
 	// Keys prove that nodes belong together; nil: any node is believed. Apache's nodes cannot prove it: see StockPeers.
 	Keys *sharedkey.Ring
@@ -94,6 +103,7 @@ func (o *Options) EnsureDefaults() {
 	o.MaxLag = cmp.Or(o.MaxLag, 256<<20)
 	o.InSyncTime = cmp.Or(o.InSyncTime, 15*time.Second)
 	o.Heartbeat = cmp.Or(o.Heartbeat, time.Second)
+	o.FailoverTimeout = cmp.Or(o.FailoverTimeout, time.Second)
 	o.HoldOff = cmp.Or(o.HoldOff, 3*announcePeriod)
 	o.StockBeat = cmp.Or(o.StockBeat, 5*time.Second)
 	o.Housekeeping = cmp.Or(o.Housekeeping, 20*time.Second)
@@ -131,6 +141,10 @@ func (o *Options) Validate() error {
 	if negativeTime || noBeat || o.Housekeeping <= o.Heartbeat {
 		complain("haHousekeepingInterval is %v and the heartbeat %v: a connection must live longer than that",
 			o.Housekeeping, o.Heartbeat)
+	}
+
+	if o.FailoverTimeout < masterTicks*time.Millisecond {
+		complain("controllerHeartBeatTimeoutMills is %v: use at least %d", o.FailoverTimeout.Milliseconds(), masterTicks)
 	}
 
 	negativeSize := o.MaxLag < 0 || o.RateLimit < 0 || o.HoldBytes < 0

@@ -30,6 +30,8 @@ type peerConn struct {
 	peer  atomic.Pointer[string] // the peer's id, after the handshake
 	noted atomic.Bool            // the epoch file has the peer's host
 
+	pair pairConn
+
 	writing sync.Mutex // guards what follows
 	head    []byte
 	bufs    [2][]byte
@@ -56,10 +58,13 @@ func newPeerConn(s *Service, conn net.Conn) *peerConn {
 	c := &peerConn{
 		s:     s,
 		conn:  conn,
-		br:    bufio.NewReaderSize(conn, 64<<10),
 		head:  make([]byte, 0, HeaderBytes),
 		limit: maxHelloBytes,
 	}
+	c.br = bufio.NewReaderSize(countingReader{conn, &c.pair.reads}, 64<<10)
+	c.pair.turn = s.pair.view.Load().Turn
+	c.pair.wake = make(chan struct{}, 1)
+	c.pair.done = make(chan struct{})
 	c.heard.Store(s.hops.now())
 	return c
 }
@@ -84,6 +89,7 @@ func (c *peerConn) untrack() {
 func (c *peerConn) close() {
 	if !c.closed.Swap(true) {
 		_ = c.conn.Close() // the reader reports the error
+		close(c.pair.done)
 	}
 }
 
@@ -174,6 +180,10 @@ func (c *peerConn) refuse(why string) {
 func (c *peerConn) read() (Header, []byte, error) {
 	if _, err := io.ReadFull(c.br, c.in[:]); err != nil {
 		return Header{}, nil, err
+	}
+	if c.pair.released.Load() {
+		_, _ = io.Copy(io.Discard, c.br) // until the partner hangs up, or releaseWait ends
+		return Header{}, nil, io.EOF
 	}
 	h, err := ParseHeader(c.in[:])
 	if err != nil {

@@ -71,9 +71,18 @@ func (s *Service) report() replication.PromoteReport {
 const promoteFlush = time.Second
 
 // Promote implements [replication.Promoter]. Nothing keeps the old master from taking writes until it
-// learns the new epoch, which this node announces as soon as the old master can be reached. A stronger promise takes a
-// group with raft.
-func (s *Service) Promote(ctx context.Context, acceptLoss bool) (replication.PromoteReport, error) {
+// learns the new epoch, which this node announces as soon as the old master can be reached. [Service.Transfer] has no such risk.
+func (s *Service) Promote(ctx context.Context, acceptLoss bool) (r replication.PromoteReport, err error) {
+	err = s.pair.step(func(m *pairMachine) error {
+		if r, err = s.promote(ctx, acceptLoss); err == nil {
+			m.Overrule(true)
+		}
+		return err
+	})
+	return r, err
+}
+
+func (s *Service) promote(ctx context.Context, acceptLoss bool) (replication.PromoteReport, error) {
 	s.applying.Lock()
 	defer s.applying.Unlock()
 
@@ -123,7 +132,8 @@ func (s *Service) Promote(ctx context.Context, acceptLoss bool) (replication.Pro
 	if s.Role() == replication.Follower {
 		s.rec.Former = s.master
 	}
-	if err := s.leadLocked(s.Role() == replication.Follower); err != nil {
+	how := takeover{promoted: s.Role() == replication.Follower, lossless: r.MayLose == 0, showsAll: true}
+	if err := s.leadLocked(how); err != nil {
 		return r, err
 	}
 	s.endStartWaitLocked()

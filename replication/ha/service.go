@@ -33,6 +33,7 @@ type Service struct {
 	incarnation string
 	hops        hopTimes
 	transfer    *GroupTransfer
+	pair        *pair
 	stockPeers  []netip.Prefix
 	pace        pace
 	listener    net.Listener
@@ -41,9 +42,12 @@ type Service struct {
 
 	patience  atomic.Int64 // slaveTimeout, which may change
 	role      atomic.Int32
-	followed  atomic.Bool  // the present session has followed a master, and its loss was not logged yet
-	handsOver atomic.Bool  // Close leaves the lead to a slave
-	submit    sync.RWMutex // shared by appends; exclusive to end a leadership
+	followed  atomic.Bool   // the present session has followed a master, and its loss was not logged yet
+	handsOver atomic.Bool   // Close leaves the lead to a slave
+	submit    sync.RWMutex  // shared by appends; exclusive to end a leadership
+	held      chan struct{} // guarded by submit; appends wait until a switch-over closes it
+	switching sync.Mutex    // held during a switch-over
+	failsOver atomic.Bool   // the slaves of this master were welcomed with automatic failover
 	// applying is held to change the log of a node that does not lead.
 	applying sync.Mutex
 	epochs   atomic.Pointer[Epochs]
@@ -141,9 +145,8 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 	s.rec = rec
 	s.epochs.Store(&rec.Epochs)
 
-	// The epoch file outranks the configuration: a promoted slave leads, and its former master follows.
-	stillSlave := o.Slave && rec.Role != roleLeader
-	follower := stillSlave || rec.Role == roleFollower
+	s.pair = newPair(s)
+	follower := s.startsAsFollower()
 	if rec.Mode != "" {
 		last, err := replication.ParseMode(rec.Mode)
 		if err != nil {
@@ -164,6 +167,7 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 	if err := s.begin(follower); err != nil {
 		return nil, errors.Join(err, s.stopListening(), s.Store.Close())
 	}
+	s.pair.do(func(*pairMachine) {}) // the machine starts from the role
 	close(s.opened)
 	if _, err := s.CheckFiles(); err != nil {
 		s.o.Logger.Error("epoch file cannot be saved", "err", err)
@@ -172,6 +176,8 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 	s.group.Go("housekeeping", s.housekeeping)
 	s.group.Go("events", s.reportRoles)
 	s.group.Go("client", s.follow)
+	s.group.Go("supervisor", s.pair.supervise)
+	s.group.Go("witnesses", s.pair.poll)
 	s.group.Go("announcer", s.announce)
 	if s.started != nil {
 		s.group.Go("start-up wait", s.limitStartWait)
@@ -184,7 +190,7 @@ func (s *Service) openStore(ctx context.Context, follower bool) error {
 	var listenErr error
 	e := s.o.Engine
 	// Readers may not see the end of the log yet if another node can have replaced it.
-	e.Hidden = follower || s.mode == replication.Sync || len(s.rec.Slaves) > 0
+	e.Hidden = follower || s.o.Failover || s.mode == replication.Sync || len(s.rec.Slaves) > 0
 	// Also in an asynchronous pair: this node may follow a master in dual write later, and lead in its place.
 	e.AckMarks = []*watermark.Mark{&s.transfer.log.mark}
 	e.Verdict = s.transfer.verdict
@@ -240,108 +246,6 @@ func (s *Service) listen(ctx context.Context) (net.Listener, error) {
 	return l, nil
 }
 
-// begin starts the role of this node: it follows, waits read-only, or leads.
-func (s *Service) begin(follower bool) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	// Only a master keeps epochs that begin after its log's end: its slaves may have their bytes.
-	if follower {
-		s.rec.Epochs = s.rec.Epochs.upTo(s.Appended())
-	}
-	// Publish a copy: the next save overwrites the record while others read the epochs.
-	epochs := s.rec.Epochs
-	s.epochs.Store(&epochs)
-
-	log := s.o.Logger
-	switch {
-	case follower:
-		if !s.o.Slave {
-			log.Warn("another broker was promoted while this one was away: this master starts as its slave",
-				"leader", s.rec.Leader, "fix", "set brokerRole=SLAVE and a brokerId above 0, or promote this node")
-		}
-		if s.master == "" {
-			s.master = s.rec.Leader
-			s.mClient = s.rec.Client
-		}
-		s.role.Store(int32(replication.Follower))
-		s.changed()
-		return nil
-	case s.o.Slave:
-		log.Warn("this slave was promoted: it starts as master", "fix", "set brokerRole to a master's and brokerId=0")
-	}
-
-	if s.mode != s.o.Mode && !s.o.Slave {
-		log.Warn("this master and its slave stay in dual write, though brokerRole is ASYNC_MASTER here",
-			"fix", "set brokerRole=SYNC_MASTER; "+
-				"to end dual write, start this broker with that once, and then with ASYNC_MASTER")
-	}
-
-	// One of the slaves may have been promoted, see startwait.go.
-	if len(s.rec.Slaves) > 0 {
-		s.why = startWaitWhy
-		s.started = make(chan struct{})
-	}
-	if s.rec.Lost {
-		s.why = fmt.Sprintf("the machine went down under asynchronous flush, or its disk failed, "+
-			"so slaves may hold acked messages that this log has lost: waiting to hear of %d of %v; "+
-			"or promote this node and accept the loss",
-			s.rec.mustHear(s.o.InSyncReplicas), s.rec.Replicas)
-		log.Warn("this broker takes no messages yet", "why", s.why)
-	}
-	if s.rec.Lost || s.started != nil {
-		s.role.Store(int32(replication.ReadOnly))
-		s.changed()
-		return nil
-	}
-	return s.leadLocked(false)
-}
-
-// leadLocked starts a new epoch at the end of the log. The caller holds mu and appends nothing meanwhile. The epoch is
-// on disk before its first message is taken, so that no two leaders use the same number.
-func (s *Service) leadLocked(promoted bool) error {
-	rec := s.rec
-	if rec.Group == 0 {
-		rec.Group = newGroup()
-	}
-	end := s.Appended()
-	rec.Peers = s.peersUntil(end)
-	rec.Lease = false
-	rec.Lost = false
-	rec.Mode = s.mode.String()
-	rec.Asked = s.o.asked()
-	if s.Flushed() >= end {
-		// All earlier acked messages are on this disk.
-		rec.Replicas = nil
-	}
-
-	epoch := Epoch{
-		Epoch: rec.next(s.o.ID, promoted),
-		Start: end,
-		By:    s.o.ID,
-		Run:   s.incarnation,
-	}
-	rec.Epochs = rec.Epochs.add(epoch).prune(s.Min())
-	if promoted {
-		rec.Role = roleLeader
-		rec.Leader = ""
-		rec.Client = ""
-	}
-	if err := s.saveLocked(rec); err != nil {
-		return err
-	}
-
-	// The role changes last: appends begin as soon as they see it, and need the marks in place.
-	s.why = ""
-	s.transfer.group.Store(rec.Group)
-	s.transfer.lead(s.mode == replication.Sync, end)
-	s.role.Store(int32(replication.Leader))
-	s.o.Logger.Info("this node leads",
-		"epoch", rec.Epochs.Last(), "from", end, "mode", s.mode, "group", fmt.Sprintf("%016x", rec.Group))
-	s.changed()
-	return nil
-}
-
 // saveLocked writes rec to disk and makes it the current record. Called with mu held.
 func (s *Service) saveLocked(rec record) error {
 	st := s.roleLocked()
@@ -354,55 +258,11 @@ func (s *Service) saveLocked(rec record) error {
 	}
 	s.rec = rec
 	s.epochs.Store(&rec.Epochs)
+	if bound := rec.Partner != ""; s.pair.bound.Swap(bound) != bound {
+		s.changed()
+		run.Wake(s.pair.wakePoll)
+	}
 	return nil
-}
-
-// demote makes this master a slave of leader, because a peer has reported a newer epoch.
-func (s *Service) demote(epoch int64, leader, client string) error {
-	s.mu.Lock() // keeps leadLocked from making this node lead meanwhile
-	was := s.Role()
-	s.role.Store(int32(replication.Follower))
-	s.mu.Unlock()
-	if was == replication.Follower {
-		return nil
-	}
-
-	// The first call ends all waits for slaves, the second those of appends that came in between. Then no append runs
-	// any more, and readers see no more until the new leader confirms more.
-	s.transfer.follow()
-	s.submit.Lock()
-	s.transfer.follow()
-	s.SetConfirm(s.Visible())
-	s.submit.Unlock()
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	rec := s.rec
-	rec.Role = roleFollower
-	rec.Leader = leader
-	rec.Client = client
-	rec.Former = ""
-	rec.Mode = s.mode.String()
-	rec.Asked = s.o.asked()
-	rec.Heard = max(rec.Heard, epoch)
-
-	s.master = leader
-	s.mClient = client
-	s.mClientSent = false
-	s.why = ""
-	clear(s.reported)
-	clear(s.compared)
-	s.endStartWaitLocked()
-
-	err := s.saveLocked(rec)
-	for c := range s.conns {
-		c.close()
-	}
-	s.o.Logger.Warn("another broker is master now: this one becomes its slave",
-		"master", leader, "epoch", epoch, "own", rec.Epochs.Last())
-	s.changed()
-	run.Wake(s.turn)
-	return err
 }
 
 // Role returns the present role of the node.
@@ -412,18 +272,21 @@ func (s *Service) Role() replication.Role {
 
 // notLeader returns the error with which this node refuses an append.
 func (s *Service) notLeader() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return &replication.NotLeaderError{
-		Leader: s.mClient,
-		Epoch:  s.rec.Epochs.Last(),
-		Why:    s.why,
+	st := s.Status()
+	if st.Role == replication.Leader {
+		st.Client = "" // it has just begun to lead
 	}
+	return &replication.NotLeaderError{Leader: st.Client, Epoch: st.Epoch, Why: st.Why}
 }
 
 // enter begins an append. On nil the caller holds submit shared.
 func (s *Service) enter() error {
 	s.submit.RLock()
+	for held := s.held; held != nil; held = s.held {
+		s.submit.RUnlock()
+		<-held
+		s.submit.RLock()
+	}
 	if s.Role() != replication.Leader {
 		s.submit.RUnlock()
 		return s.notLeader()
@@ -483,8 +346,11 @@ func (s *Service) Append(ctx context.Context, rec []byte) (engine.Result, error)
 		if err := s.enter(); err != nil {
 			return engine.Result{}, err
 		}
-		defer s.submit.RUnlock()
-		return s.Store.Append(ctx, rec)
+		if !s.transfer.sync.Load() { // it cannot change now
+			defer s.submit.RUnlock()
+			return s.Store.Append(ctx, rec)
+		}
+		s.submit.RUnlock()
 	}
 	// An append that waited for slaves while it holds submit would keep demote from ending that wait.
 	return replication.SubmitWait(ctx, s, rec, func(a *engine.Append) (engine.Result, error) {
@@ -499,14 +365,19 @@ func (s *Service) Late(pos int64) error {
 	waitsForSlaves := s.transfer.sync.Load() && s.Role() == replication.Leader
 	// Callers count a record as stored after ErrReplicaTimeout, so this node must have it.
 	if waitsForSlaves && pos <= s.Ackable() && pos > s.transfer.log.replicated.Load() {
-		return replication.ErrReplicaTimeout
+		return s.transfer.unconfirmed(replication.ErrReplicaTimeout)
 	}
 	return engine.ErrIndeterminate
 }
 
-// Handover implements [replication.Log]. In a pair the operator chooses the next master, so Handover only waits until
-// all slaves in sync have the whole log. Each of them can then be promoted without a loss once this node is closed.
+// Handover implements [replication.Log]. A paired master switches over. Otherwise the operator chooses the next master,
+// so Handover only waits until all slaves in sync have the whole log. Each of them can then be promoted
+// without a loss once this node is closed.
 func (s *Service) Handover(ctx context.Context) error {
+	willing := func(c *peerConn) bool { return c.pair.lastBeat().Willing }
+	if s.pair.active() && slices.ContainsFunc(s.slaveStreams(), willing) {
+		return s.Transfer(ctx, "")
+	}
 	s.handsOver.Store(true)
 	end := s.Appended()
 	for s.Role() == replication.Leader {
@@ -530,7 +401,7 @@ func (s *Service) Handover(ctx context.Context) error {
 func (s *Service) Reigns() ([]replication.Reign, error) {
 	var rs []replication.Reign
 	for _, e := range *s.epochs.Load() {
-		rs = append(rs, replication.Reign{Epoch: e.Epoch, Start: e.Start})
+		rs = append(rs, replication.Reign{Epoch: e.Epoch, Start: e.Start, Lossless: e.Lossless})
 	}
 	return rs, nil
 }
@@ -577,6 +448,7 @@ func (s *Service) roleLocked() replication.Status {
 			st.Quiet = time.Since(s.lastSeen.at)
 		}
 	}
+	s.pair.describeWait(&st)
 	return st
 }
 
@@ -613,6 +485,7 @@ func (s *Service) Addr() string {
 // Close sends the slaves a last frame, ends all goroutines and closes the store.
 func (s *Service) Close() error {
 	s.once.Do(func() {
+		s.pair.release()
 		led := s.role.CompareAndSwap(int32(replication.Leader), int32(replication.ReadOnly))
 		// Appends that wait for slaves are released with an unknown outcome.
 		s.transfer.follow()
@@ -625,7 +498,7 @@ func (s *Service) Close() error {
 		s.submit.Unlock()
 
 		var heir *peerConn
-		if led && s.handsOver.Load() {
+		if led && s.handsOver.Load() && !s.pair.bound.Load() {
 			heir = s.leaveLead(conns)
 		}
 		for _, c := range conns {
@@ -696,6 +569,11 @@ func (s *Service) hello(ctx context.Context) (Hello, error) {
 	h.Leader = s.master
 	h.LeaderClient = s.mClient
 	h.Tables = true
+	h.Successor = s.rec.Successor
+	if s.Role() == replication.Follower && s.pair.active() && s.pair.view.Load().Session == nil {
+		h.Leader = "" // it waits
+		h.LeaderClient = ""
+	}
 	if s.Role() != replication.Follower {
 		h.Leader = s.o.Advertise
 		h.LeaderClient = s.o.Client

@@ -152,7 +152,7 @@ func (s *Service) endStartWaitLocked() {
 	if s.closed || s.Role() != replication.ReadOnly || s.rec.Lost {
 		return
 	}
-	if err := s.leadLocked(false); err != nil {
+	if err := s.leadLocked(takeover{}); err != nil {
 		s.why = "it cannot lead: " + err.Error()
 		s.o.Logger.Error("this node cannot lead", "err", err, "fix", "correct what the error names and start it again")
 		s.changed()

@@ -1,0 +1,165 @@
+package ha
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/internal/crashtest"
+	"rmq/internal/vfs/vfstest"
+	"rmq/internal/witness"
+	"rmq/replication"
+)
+
+// pairEvents befall a paired master m and its slave s. Each ends with both running and connected.
+var pairEvents = map[string]func(w *site, m, s *member){
+	"master loses power": func(_ *site, m, s *member) {
+		m.crash(7)
+		s.await("alone")
+		m.start()
+	},
+	"slave is killed": func(_ *site, m, s *member) {
+		s.crash(0)
+		m.await("alone")
+		s.start()
+	},
+	"master loses its disk": func(w *site, m, s *member) {
+		m.crash(0)
+		m.heap = vfstest.NewHeap()
+		require.Equal(w.t, replication.Follower, m.start().s.Role())
+		s.await("master")
+	},
+	"master is cut off": func(w *site, m, s *member) {
+		m.noWitness.Store(true)
+		w.cut(m, s, true)
+		s.await("alone")
+		m.await("waiting")
+		require.Contains(w.t, m.s.Status().Why, "waits for its partner "+s.o.Client)
+		m.noWitness.Store(false)
+		w.cut(m, s, false)
+	},
+	"slave is cut off": func(w *site, m, s *member) {
+		s.noWitness.Store(true)
+		w.cut(m, s, true)
+		m.await("alone")
+		s.await("waiting")
+		s.noWitness.Store(false)
+		w.cut(m, s, false)
+	},
+	"all restart": func(w *site, m, s *member) {
+		w.witness.Store(witness.New())
+		m.crash(3)
+		s.crash(0)
+		m.start()
+		s.start()
+	},
+	"witness restarts": func(w *site, _, _ *member) { w.witness.Store(witness.New()) },
+	"slave stops without a witness": func(_ *site, m, s *member) {
+		m.noWitness.Store(true)
+		s.close()
+		m.await("alone")
+		m.noWitness.Store(false)
+		s.start()
+	},
+	"master stops without a witness": func(w *site, m, s *member) {
+		s.noWitness.Store(true)
+		require.NoError(w.t, m.s.Handover(w.t.Context()))
+		m.close()
+		s.await("alone")
+		s.noWitness.Store(false)
+		m.start()
+	},
+	"off and on": func(w *site, m, s *member) {
+		m.s.SetFailover(false)
+		m.await("")
+		s.s.SetFailover(false)
+		s.await("")
+		require.Equal(w.t, replication.Leader, m.s.Role())
+		s.s.SetFailover(true)
+		m.s.SetFailover(true)
+	},
+}
+
+// Proves that a pair recovers by itself from each event, twice, with all acknowledged messages.
+func TestPairRecovers(t *testing.T) {
+	t.Parallel()
+	for name, event := range pairEvents {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			seed := crashtest.Seed(t)
+			flush := []func(*Options){nil, syncFlush}[rand.New(rand.NewPCG(seed, 0)).IntN(2)]
+			w, _, _ := newSite(t, both(withFailover, flush))
+			x := newSender(seed)
+			m, s := w.paired()
+			for range 2 {
+				require.NoError(t, x.send(m.node, 20))
+				w.during(x, func() { event(w, m, s) })
+				m, s = w.paired()
+				require.NoError(t, x.send(m.node, 1))
+				x.audit(m.node)
+				sameLog(t, m.node, s.node)
+			}
+		})
+	}
+}
+
+// Proves rule 1 for the real log, and that only an operator ends the wait of a node that has restarted.
+func TestPairWithoutWitnessWaits(t *testing.T) {
+	t.Parallel()
+	w, _, _ := newSite(t, withFailover)
+	m, s := w.paired()
+	x := newSender(1)
+	require.NoError(t, x.send(m.node, 3))
+	m.noWitness.Store(true)
+	s.noWitness.Store(true)
+	w.cut(m, s, true)
+	end := m.unconfirmed(x)
+	m.await("waiting")
+	require.Equal(t, end, m.s.Visible())
+
+	s.crash(0)
+	s.start().await("waiting")
+	_, err := s.s.Promote(t.Context(), false)
+	require.Error(t, err)
+	_, err = s.s.Promote(t.Context(), true)
+	require.NoError(t, err)
+	require.NoError(t, x.send(s.node, 3))
+	w.cut(m, s, false)
+	m.await("slave")
+	caughtUp(t, s.node, m.node)
+	x.audit(m.node)
+}
+
+// Proves that a spare's acks do not count, that it becomes the next partner, and that a copy of the partner is rejected.
+func TestSpare(t *testing.T) {
+	t.Parallel()
+	w, _, _ := newSite(t, withFailover)
+	m, s := w.paired()
+	x := newSender(1)
+	require.NoError(t, x.send(m.node, 3))
+	spare := w.members[2]
+	w.known.Store(3)
+	spare.heap = s.heap.KillImage()
+	spare.start()
+	eventually(t, func() bool { return strings.Contains(spare.log.String(), errCopy.Error()) }, "the copy is rejected")
+	spare.close()
+	spare.heap = vfstest.NewHeap()
+	spare.start().await("spare")
+	caughtUp(t, m.node, spare.node)
+	require.ErrorContains(t, m.s.Transfer(t.Context(), spare.o.ID), "is a spare")
+
+	m.noWitness.Store(true)
+	w.cut(m, s, true)
+	end := m.unconfirmed(x)
+	m.await("waiting")
+	require.Equal(t, end, m.s.Visible())
+	m.crash(0)
+	spare.await("slave")
+	w.paired()
+	require.NoError(t, x.send(s.node, 3))
+	s.crash(0)
+	spare.await("alone")
+	x.audit(spare.node)
+}

@@ -98,7 +98,7 @@ func (p *pair) State() failover.State {
 	st.Partner = s.rec.Partner
 	st.Heard = max(s.rec.Heard, s.rec.Epochs.Last())
 	st.LastEpoch, _ = s.rec.Epochs.At(st.End - 1)
-	st.Preferred = s.rec.Epochs.newest().By == s.o.ID || len(s.rec.Epochs) == 0 && !s.o.Slave
+	st.Preferred = s.rec.Epochs.newest().By == s.o.ID || len(s.rec.Epochs) == 0 && !s.o.Slave && !s.o.Learner
 	return st
 }
 

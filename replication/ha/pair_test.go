@@ -1,13 +1,16 @@
 package ha
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/crashtest"
+	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/internal/witness"
 	"rmq/replication"
@@ -162,4 +165,81 @@ func TestSpare(t *testing.T) {
 	s.crash(0)
 	spare.await("alone")
 	x.audit(spare.node)
+}
+
+// Proves that the node with a sound disk continues.
+func TestPairWithStalledDisk(t *testing.T) {
+	t.Parallel()
+	for _, who := range []string{"master", "slave"} {
+		t.Run(who, func(t *testing.T) {
+			t.Parallel()
+			w, _, _ := newSite(t, both(withFailover, syncFlush))
+			sick, sound := w.paired()
+			if who == "slave" {
+				sick, sound = sound, sick
+			}
+			gate := vfstest.NewGate()
+			defer gate.Open()
+			sick.disk.Add(vfstest.Rule{Op: vfs.OpSync, Stall: gate})
+			x := newSender(1)
+			w.during(x, func() {
+				sound.await("alone")
+				gate.Open()
+			})
+			m, _ := w.paired()
+			require.NoError(t, x.send(m.node, 1))
+			x.audit(m.node)
+		})
+	}
+}
+
+// Proves that a power cut of both nodes at each write of an epoch file, in a switch-over and the pairing after it, leaves
+// one master with all messages.
+func TestPairLosesPowerAtEachSave(t *testing.T) {
+	t.Parallel()
+	// A save has two renames. The successor saves "alone", its slave, and "paired"; the former master saves its master.
+	for step := range 8 {
+		t.Run(fmt.Sprint(step), func(t *testing.T) {
+			t.Parallel()
+			w, _, _ := newSite(t, both(withFailover, syncFlush, func(o *Options) { o.FailoverTimeout = time.Second }))
+			m, s := w.paired()
+			x := newSender(1)
+			require.NoError(t, x.send(m.node, 10))
+			gate := vfstest.NewGate()
+			[]*member{s, m}[step/6].disk.Add(vfstest.Rule{Op: vfs.OpRename, Match: "*epochs*", Nth: step%6 + 1, Stall: gate})
+			require.NoError(t, m.s.switchTo(t.Context(), m.s.pair.view.Load().Session))
+			<-gate.Arrived()
+
+			m.host.Down()
+			s.host.Down()
+			seed := crashtest.Seed(t)
+			images := map[*member]*vfstest.Heap{m: m.heap.CrashImage(seed), s: s.heap.CrashImage(seed)}
+			gate.Open()
+			m.close()
+			s.close()
+			for n, image := range images {
+				n.heap = image
+				n.o.Rebooted = true
+				n.start()
+			}
+			m, _ = w.paired()
+			require.NoError(t, x.send(m.node, 1))
+			x.audit(m.node)
+		})
+	}
+}
+
+// Proves that disks whose syncs take longer than the timeout change no master.
+func TestPairWithSlowDisks(t *testing.T) {
+	t.Parallel()
+	w, _, _ := newSite(t, both(withFailover, syncFlush, func(o *Options) { o.FailoverTimeout = time.Second }))
+	m, s := w.paired()
+	epoch := m.s.Status().Epoch
+	for _, n := range []*member{m, s} {
+		n.disk.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*commitlog*", Nth: 1, Delay: 2 * time.Second})
+	}
+	require.NoError(t, newSender(1).send(m.node, 1))
+	w.paired()
+	require.Equal(t, epoch, m.s.Status().Epoch)
+	require.Equal(t, replication.Leader, m.s.Role())
 }

@@ -222,7 +222,7 @@ func (p *pair) meet(c *peerConn, peer side) (mine *failover.Hello, err error) {
 // mayFound reports whether the name servers know no node but this one and peer.
 func (p *pair) mayFound(peer side) bool {
 	third := func(addr string) bool { return addr != p.s.o.Advertise && addr != peer.Listen }
-	return p.wanted.Load() && len(p.witnesses()) > 0 && !slices.ContainsFunc(p.knownNodes(), third)
+	return p.wanted.Load() && !p.s.o.Learner && len(p.witnesses()) > 0 && !slices.ContainsFunc(p.knownNodes(), third)
 }
 
 // awaitConfirmation makes the winner of a handshake lead. It leaves the ack to the stream's reader.

@@ -32,7 +32,7 @@ type Options struct {
 	Instance string
 	// Unit ends the client id, for deployments in units.
 	Unit string
-	// Zone limits routes to the brokers of that zone, and those without a master. Default: the environment variable
+	// Zone limits routes to the brokers of that zone, and those without a zone. Default: the environment variable
 	// ROCKETMQ_ZONE if ROCKETMQ_ZONE_MODE is true, else all zones.
 	Zone string
 

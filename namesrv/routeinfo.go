@@ -239,8 +239,8 @@ func (m *RouteInfoManager) place(r *Registration, b *protocol.BrokerData) *proto
 				next.BrokerAddrs[id] = addr
 			}
 		}
-		// The master's zone counts. Otherwise replicas in several zones would move the name with each registration.
-		if r.ID != protocol.MasterID && next.BrokerAddrs[protocol.MasterID] != "" {
+		// The last master's zone counts. Otherwise replicas in several zones would move the name with each registration.
+		if r.ID != protocol.MasterID {
 			next.ZoneName = b.ZoneName
 		}
 		if other := next.BrokerAddrs[r.ID]; other != "" {

@@ -34,11 +34,13 @@ func (m *RouteInfoManager) Route(topic string) (r protocol.TopicRouteData, ok bo
 }
 
 // keepZone removes the brokers of other zones from a result of Route (org.apache.rocketmq.namesrv.route.ZoneRouteRPCHook).
-// A broker without a master stays, so that consumers of any zone can drain its slaves.
+//
+// It differs from Apache's in two ways. A broker without a zone stays, because earlier releases register none. A broker
+// without a master stays in its zone: consumers that divide different lists of queues leave some without a consumer.
 func keepZone(r *protocol.TopicRouteData, zone string) {
 	kept := 0
 	for i, b := range r.BrokerDatas {
-		if strings.EqualFold(b.ZoneName, zone) || b.BrokerAddrs[protocol.MasterID] == "" {
+		if b.ZoneName == "" || strings.EqualFold(b.ZoneName, zone) {
 			r.BrokerDatas[kept] = b
 			r.QueueDatas[kept] = r.QueueDatas[i]
 			kept++

@@ -9,7 +9,7 @@ import (
 )
 
 // Proves that a client in zone mode gets the brokers whose master is in its zone, with their queues and ways, and those
-// without a master; and that other clients get all.
+// without a zone; that a broker without a master stays in one zone; and that other clients get all.
 func TestZones(t *testing.T) {
 	f := newFixture(t, "", nil)
 	c := f.dial()
@@ -19,6 +19,7 @@ func TestZones(t *testing.T) {
 		{"b", "0", "west", "false"},
 		{"c", "0", "", "false"},
 		{"d", "1", "north", "false"},
+		{"d", "2", "east", "false"},
 	} {
 		req := register(b.name, b.name+b.id, "__ZONE_NAME", b.zone, "writeForwarding", b.forwards, "enableActingMaster", "false")
 		req.Remove("brokerId")
@@ -31,9 +32,10 @@ func TestZones(t *testing.T) {
 		mode, zone string
 		want       []string
 	}{
-		{"true", "EAST", []string{"a", "d", "~1~a", "~2~a"}},
-		{"true", "west", []string{"b", "d"}},
-		{"true", "south", []string{"d"}},
+		{"true", "EAST", []string{"a", "c", "~1~a", "~1~c", "~2~a", "~2~c"}},
+		{"true", "west", []string{"b", "c"}},
+		{"true", "north", []string{"c", "d"}},
+		{"true", "south", []string{"c"}},
 		{"true", " ", all},
 		{"false", "east", all},
 	} {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/retire"
 	"rmq/internal/run"
 	"rmq/remoting/protocol"
 )
@@ -375,18 +376,41 @@ func (a *Admin) DeleteExpiredCommitLog(ctx context.Context, addr string) error {
 }
 
 // WipeWritePerm makes a broker read-only in the routes of every name server, and returns the number of topics that
-// each of them changed. This lasts until the broker registers a change.
+// each of them changed. An rmq broker stores this until [Admin.AddWritePerm]. With Apache's it lasts until the broker
+// registers a change.
 func (a *Admin) WipeWritePerm(ctx context.Context, brokerName string) (map[string]int, error) {
-	h := &protocol.WritePermHeader{BrokerName: brokerName}
-	answers, err := a.tellServers(ctx, protocol.RequestWipeWritePermOfBroker, h, nil)
+	answers, err := a.setWritePerm(ctx, protocol.RequestWipeWritePermOfBroker, brokerName)
 	return topicCounts(answers, "wipeTopicCount"), err
 }
 
 // AddWritePerm undoes [Admin.WipeWritePerm].
 func (a *Admin) AddWritePerm(ctx context.Context, brokerName string) (map[string]int, error) {
-	h := &protocol.WritePermHeader{BrokerName: brokerName}
-	answers, err := a.tellServers(ctx, protocol.RequestAddWritePermOfBroker, h, nil)
+	answers, err := a.setWritePerm(ctx, protocol.RequestAddWritePermOfBroker, brokerName)
 	return topicCounts(answers, "addTopicCount"), err
+}
+
+// setWritePerm sends a request to the name servers. Apache's and earlier ones do not pass it on, so then it also goes to the master.
+func (a *Admin) setWritePerm(ctx context.Context, code protocol.RequestCode, brokerName string) (map[string]*protocol.Command, error) {
+	h := &protocol.WritePermHeader{BrokerName: brokerName}
+	answers, err := a.tellServers(ctx, code, h, nil)
+	passedOn := true
+	for _, resp := range answers {
+		passedOn = passedOn && resp.GetString(retire.ExtStored) == "true"
+	}
+	if passedOn {
+		return answers, err
+	}
+
+	info, storeErr := a.Cluster(ctx)
+	if storeErr == nil {
+		if addr := info.BrokerAddrTable[brokerName].BrokerAddrs[protocol.MasterID]; addr != "" {
+			storeErr = a.do(ctx, addr, code, h, nil)
+		}
+	}
+	if storeErr != nil && !hasCode(storeErr, protocol.ResponseRequestCodeNotSupported) {
+		err = errors.Join(err, fmt.Errorf("broker %s has not stored the change, and may undo it: %w", brokerName, storeErr))
+	}
+	return answers, err
 }
 
 // PutKV stores a value at every name server.

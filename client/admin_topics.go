@@ -241,14 +241,20 @@ func (a *Admin) DeleteTopicFrom(ctx context.Context, addr, topic string) error {
 		return err
 	}
 
-	// Name servers remove a topic only from a whole cluster, so register the other brokers again at once.
+	// Apache's name servers ignore the broker's name and remove the topic from the whole cluster, so register the other
+	// brokers again at once.
 	leaving := func(q protocol.QueueData) bool {
 		return q.BrokerName == from.BrokerName
 	}
 	rest := protocol.TopicRouteData{
 		QueueDatas: slices.DeleteFunc(route.QueueDatas, leaving),
 	}
-	err = a.DeleteTopicRoute(ctx, topic, from.Cluster)
+	one := struct {
+		Topic   string `ext:"topic"`
+		Cluster string `ext:"clusterName"`
+		Broker  string `ext:"brokerName"`
+	}{topic, from.Cluster, from.BrokerName}
+	_, err = a.tellServers(ctx, protocol.RequestDeleteTopicInNameServer, &one, nil)
 	if len(rest.QueueDatas) > 0 {
 		h := &protocol.TopicHeader{Topic: topic}
 		body := protocol.EncodeBody(&rest)

@@ -18,6 +18,7 @@
 //
 //	routeinfo routequery  the brokers and topics
 //	ways                  the addresses that producers use when a leader dies
+//	writeperm             wipeWritePerm and addWritePerm, which brokers store
 //	external              the port for clients on another network
 //	health departed       its own conditions; the brokers that have left
 //	kvconfig              the key-value pairs

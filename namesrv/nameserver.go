@@ -291,6 +291,10 @@ func (n *NameServer) writeBatch(batch []job) {
 			n.configure(j)
 			continue
 		}
+		if code == protocol.RequestWipeWritePermOfBroker || code == protocol.RequestAddWritePermOfBroker {
+			n.passOn(j)
+			continue
+		}
 		if code >= protocol.RequestAuthCreateUser {
 			flush()
 			n.answerLate(j, n.answerUsers(j.conn, j.req))

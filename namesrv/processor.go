@@ -13,6 +13,7 @@ import (
 	"rmq/auth"
 	"rmq/internal/bakfile"
 	"rmq/internal/config"
+	"rmq/internal/retire"
 	"rmq/internal/vfs"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -58,8 +59,8 @@ var processors = map[protocol.RequestCode]row{
 	protocol.RequestGetHasUnitSubUnunitTopicList:  {auth.Cluster(auth.Get | auth.List), (*NameServer).ordinaryUnitSubTopics},
 	protocol.RequestRegisterTopicInNameServer:     {auth.Cluster(auth.Update), parsed((*NameServer).registerTopic)},
 	protocol.RequestDeleteTopicInNameServer:       {auth.Cluster(auth.Update), parsed((*NameServer).deleteTopic)},
-	protocol.RequestWipeWritePermOfBroker:         {auth.Cluster(auth.Update), parsed((*NameServer).wipeWritePerm)},
-	protocol.RequestAddWritePermOfBroker:          {auth.Cluster(auth.Update), parsed((*NameServer).addWritePerm)},
+	protocol.RequestWipeWritePermOfBroker:         {auth.Cluster(auth.Update), parsed((*NameServer).setWritePerm)},
+	protocol.RequestAddWritePermOfBroker:          {auth.Cluster(auth.Update), parsed((*NameServer).setWritePerm)},
 
 	protocol.RequestAuthCreateUser: {auth.SuperUser, (*NameServer).later},
 	protocol.RequestAuthUpdateUser: {auth.SuperUser, (*NameServer).later},
@@ -177,6 +178,7 @@ func (n *NameServer) registerBroker(
 		ActingMaster: h.EnableActingMaster,
 		Topics:       &body.TopicConfigSerializeWrapper,
 		Owner:        c,
+		storesPerm:   req.GetString(retire.ExtStored) == "true",
 		Exhaustive:   cfg.DeleteTopics && (h.Partial == nil || !*h.Partial),
 		Forwards:     h.WriteForwarding != nil && *h.WriteForwarding,
 		Member:       h.WriteForwarding != nil,
@@ -386,32 +388,16 @@ func (n *NameServer) deleteTopic(
 	req *protocol.Command,
 	h *protocol.DeleteTopicInNameServerHeader,
 ) *protocol.Command {
+	// Only rmq's tools name a broker.
+	if name := req.GetString("brokerName"); name != "" {
+		n.routes.deleteQueues(h.Topic, name)
+		n.log.Info("topic deleted", "topic", h.Topic, "broker", name, "by", c.RemoteAddr())
+		return succeed(req, nil, nil)
+	}
 	n.routes.DeleteTopic(h.Topic, h.ClusterName)
 	n.log.Info("topic deleted",
 		"topic", h.Topic, "cluster", h.ClusterName, "by", c.RemoteAddr())
 	return succeed(req, nil, nil)
-}
-
-func (n *NameServer) wipeWritePerm(
-	c *remoting.Conn,
-	req *protocol.Command,
-	h *protocol.WritePermHeader,
-) *protocol.Command {
-	count := n.routes.WipeWritePerm(h.BrokerName)
-	n.log.Info("write permission wiped",
-		"broker", h.BrokerName, "topics", count, "by", c.RemoteAddr())
-	return succeed(req, &protocol.WipeWritePermResponse{WipeTopicCount: int32(count)}, nil)
-}
-
-func (n *NameServer) addWritePerm(
-	c *remoting.Conn,
-	req *protocol.Command,
-	h *protocol.WritePermHeader,
-) *protocol.Command {
-	count := n.routes.AddWritePerm(h.BrokerName)
-	n.log.Info("write permission added",
-		"broker", h.BrokerName, "topics", count, "by", c.RemoteAddr())
-	return succeed(req, &protocol.AddWritePermResponse{AddTopicCount: int32(count)}, nil)
 }
 
 // kvChange parses a PUT_KV_CONFIG or DELETE_KV_CONFIG.

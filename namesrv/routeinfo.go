@@ -89,6 +89,8 @@ type liveBroker struct {
 	haAddr  string
 	forward bool // see Registration.Forwards
 	mayLead bool // it is a master, or a member of a raft group
+
+	storesPerm bool // see Registration
 }
 
 // Registration describes a broker as it registers (REGISTER_BROKER).
@@ -107,6 +109,9 @@ type Registration struct {
 	Member       bool // it belongs to a raft group
 	Exhaustive   bool // remove the broker's topics that Topics does not name
 	Owner        any  // the connection; must be comparable. When it closes, the broker is removed
+
+	// storesPerm is set if the broker stores its write permission. Its topics then always replace those in the routes.
+	storesPerm bool
 }
 
 // Master is the answer to a slave that registers. It is empty if there is no master.
@@ -175,7 +180,7 @@ func (m *RouteInfoManager) Register(r *Registration) (Master, error) {
 	b = m.place(r, b)
 
 	before := m.live[key]
-	changed := !known || before == nil || before.version != r.Topics.DataVersion
+	changed := r.storesPerm || !known || before == nil || before.version != r.Topics.DataVersion
 	// The master defines the queues. Without a master the slave with the lowest id does, if it is 5.0 or later.
 	leadingSlave := r.ID != 0 && r.ActingMaster != nil && r.ID == lowest(b.BrokerAddrs)
 	if r.ID == 0 || leadingSlave {
@@ -194,6 +199,8 @@ func (m *RouteInfoManager) Register(r *Registration) (Master, error) {
 		haAddr:  r.HAAddr,
 		forward: r.Forwards,
 		mayLead: r.ID == 0 || r.Member,
+
+		storesPerm: r.storesPerm,
 	}
 	if before == nil {
 		m.arrive(r)
@@ -500,4 +507,11 @@ func (m *RouteInfoManager) DeleteTopic(topic, cluster string) {
 	for name := range m.clusters[cluster] {
 		m.removeQueues(topic, name)
 	}
+}
+
+// deleteQueues removes a topic from one broker name.
+func (m *RouteInfoManager) deleteQueues(topic, name string) {
+	m.mu.Lock()
+	defer m.unlock()
+	m.removeQueues(topic, name)
 }

@@ -15,6 +15,7 @@ const (
 	NotServing        Kind = "not-serving"
 	PortClosed        Kind = "port-closed"
 	NoPermission      Kind = "no-permission"
+	Retired           Kind = "retired"
 	Unregistered      Kind = "unregistered"
 	NameServerMissing Kind = "name-server-missing"
 	DescriptorsLow    Kind = "descriptors-low"
@@ -114,6 +115,11 @@ var kinds = map[Kind]traits{
 		unready:  true,
 		effect:   "sends and pulls are rejected",
 		action:   "set it to 6 with mqadmin updateBrokerConfig",
+	},
+	Retired: {
+		severity: Warning,
+		effect:   "routes send no producers to this broker",
+		action:   "stop it once mqadmin pendingMessages shows nothing, or return it with mqadmin addWritePerm",
 	},
 	Unregistered: {
 		severity: Critical,

@@ -8,6 +8,8 @@
 //		the managers
 //	rights
 //		who may get a message that waits outside its topic
+//	retired
+//		a broker that has left the routes of producers
 //	suspension
 //		a time in which the node serves no clients
 //	configtable configload

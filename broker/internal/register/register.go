@@ -15,6 +15,7 @@ import (
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/node"
+	"rmq/internal/retire"
 	"rmq/internal/run"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -61,6 +62,8 @@ type Registrar struct {
 	Log    *slog.Logger
 	Lookup func(ctx context.Context, host string) ([]string, error)
 
+	handler remoting.Handler // of requests from name servers
+
 	client *remoting.Client
 	group  *run.Group
 	Lost   chan struct{} // a name server does not answer: resolve again
@@ -95,6 +98,7 @@ type nameServer struct {
 func (r *Registrar) Start(ctx context.Context) error {
 	client, err := remoting.NewClient(context.WithoutCancel(ctx), remoting.ClientOptions{
 		Name:        "broker-outer",
+		Handler:     r.handler,
 		Dialer:      r.dialer,
 		TLS:         r.tls,
 		Credentials: r.Conf().Node(),
@@ -538,10 +542,17 @@ func (r *Registrar) register(
 	w.DataVersion = version
 	w.DataVersion.StateVersion = epoch
 	w.TopicConfigTable = make(map[string]*protocol.TopicConfig, len(topics))
+	mask := ^int32(0)
+	if c.BrokerPermission != int(protocol.PermRead|protocol.PermWrite) {
+		mask = int32(c.BrokerPermission)
+	}
+	if r.Topics.Retired() {
+		mask &^= protocol.PermWrite
+	}
 	for _, topic := range topics {
-		if c.BrokerPermission != int(protocol.PermRead|protocol.PermWrite) {
+		if topic.Perm&mask != topic.Perm {
 			masked := *topic
-			masked.Perm &= int32(c.BrokerPermission)
+			masked.Perm &= mask
 			topic = &masked
 		}
 		w.TopicConfigTable[topic.TopicName] = topic
@@ -586,6 +597,7 @@ func (r *Registrar) register(
 		h.WriteForwarding = &way
 	}
 	protocol.EncodeExt(req, &h)
+	req.Add(retire.ExtStored, "true")
 
 	ctx, cancel := context.WithTimeout(ctx, c.RegisterTimeout)
 	defer cancel()

@@ -1,0 +1,56 @@
+package metadata
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"rmq/broker/internal/names"
+	"rmq/internal/health"
+	"rmq/remoting/protocol"
+)
+
+// attrRetired has the time since which a broker is retired. It is an attribute of a system topic, which clients cannot
+// change or copy. So it is saved, replicated and versioned with the topics that it affects, and earlier releases keep it.
+const attrRetired = "broker.retired"
+
+// retiredSince returns the value of attrRetired, "" if the broker is not retired.
+func (m *TopicConfigManager) retiredSince() string {
+	if c := m.Get(names.TopicSelfTest); c != nil {
+		return c.Attributes[attrRetired]
+	}
+	return ""
+}
+
+// Retired reports whether the broker registers its topics without the write permission. It accepts sends all the same:
+// those of clients with old routes, and retries.
+func (m *TopicConfigManager) Retired() bool {
+	return m.retiredSince() != ""
+}
+
+// SetRetired saves the state, and registers all topics again.
+func (m *TopicConfigManager) SetRetired(ctx context.Context, retired bool) error {
+	m.Mu.Lock()
+	since := m.retiredSince()
+	c := NewTopicConfig(names.TopicSelfTest, 1, protocol.PermRead|protocol.PermWrite)
+	if retired {
+		c.Attributes[attrRetired] = cmp.Or(since, m.clock().UTC().Format(time.RFC3339))
+	}
+	// Even an equal row makes a new version, with which Apache's name servers drop permissions that they have set.
+	m.apply(c)
+	m.Mu.Unlock()
+
+	if retired != (since != "") {
+		m.log.Info("write permission in routes changed", "retired", retired)
+	}
+	return m.publish(ctx)
+}
+
+// Conditions implements [feature.Feature].
+func (svc *Service) Conditions() []health.Condition {
+	since := svc.Topics.retiredSince()
+	if since == "" || !svc.Leads() {
+		return nil
+	}
+	return []health.Condition{health.Retired.New("wipeWritePerm has retired this broker at %s", since)}
+}

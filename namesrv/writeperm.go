@@ -1,0 +1,103 @@
+package namesrv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"rmq/internal/retire"
+	"rmq/remoting"
+	"rmq/remoting/protocol"
+)
+
+// storeWait bounds the wait for a broker to store its write permission. Apache's tool gives up at 3 s.
+const storeWait = 2800 * time.Millisecond
+
+// setWritePerm answers WIPE_WRITE_PERM_OF_BROKER and ADD_WRITE_PERM_OF_BROKER. An rmq broker stores the change and registers
+// it. For any other it is made in the routes here, and lasts until that broker registers changed topics.
+func (n *NameServer) setWritePerm(c *remoting.Conn, req *protocol.Command, h *protocol.WritePermHeader) *protocol.Command {
+	switch _, stores := n.routes.masterConn(h.BrokerName); {
+	case stores:
+		return n.later(c, req)
+	case isWipe(req):
+		return n.writePermChanged(c, req, n.routes.WipeWritePerm(h.BrokerName))
+	}
+	return n.writePermChanged(c, req, n.routes.AddWritePerm(h.BrokerName))
+}
+
+// passOn runs storeWritePerm beside the writer, which must not wait for a broker.
+func (n *NameServer) passOn(j job) {
+	started := n.group.TryGo("write permission", func(ctx context.Context) error {
+		n.answerLate(j, n.storeWritePerm(ctx, j))
+		return nil
+	})
+	if !started {
+		n.answerLate(j, refuse(j.req, errors.New("the name server is stopping")))
+	}
+}
+
+func isWipe(req *protocol.Command) bool {
+	return req.Code == int32(protocol.RequestWipeWritePermOfBroker)
+}
+
+// storeWritePerm passes a request on to the master, and returns the response for the tool.
+func (n *NameServer) storeWritePerm(ctx context.Context, j job) *protocol.Command {
+	h := &protocol.WritePermHeader{BrokerName: j.req.GetString("brokerName")}
+	master, _ := n.routes.masterConn(h.BrokerName)
+	if master == nil {
+		return refuse(j.req, fmt.Errorf("broker %s has no master to store its write permission: repeat this once it has", h.BrokerName))
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, storeWait)
+	defer cancel()
+	req := protocol.NewRequest(protocol.RequestCode(j.req.Code))
+	protocol.EncodeExt(req, h)
+	resp, err := master.Call(ctx, req)
+	if err == nil {
+		err = resp.Err()
+	}
+
+	// Operators also use this to keep producers from a broker that hangs, so it must work without the broker.
+	if isWipe(req) {
+		n.routes.WipeWritePerm(h.BrokerName)
+	}
+	if err != nil {
+		return refuse(j.req, fmt.Errorf("broker %s has not confirmed its write permission, and may undo the change: repeat this: %w",
+			h.BrokerName, err))
+	}
+	topics := n.routes.topicsWhere(func(queues queueList) bool { return queues.has(h.BrokerName) })
+	resp = n.writePermChanged(j.conn, j.req, len(topics))
+	resp.Add(retire.ExtStored, "true")
+	return resp
+}
+
+// writePermChanged logs a change, and returns its response.
+func (n *NameServer) writePermChanged(c *remoting.Conn, req *protocol.Command, topics int) *protocol.Command {
+	log := n.log.With("broker", req.GetString("brokerName"), "topics", topics, "by", c.RemoteAddr())
+	if isWipe(req) {
+		log.Info("write permission wiped")
+		return succeed(req, &protocol.WipeWritePermResponse{WipeTopicCount: int32(topics)}, nil)
+	}
+	log.Info("write permission added")
+	return succeed(req, &protocol.AddWritePermResponse{AddTopicCount: int32(topics)}, nil)
+}
+
+// masterConn returns the connection of a broker's master or nil, and whether the broker stores its write permission.
+func (m *RouteInfoManager) masterConn(name string) (master *remoting.Conn, stores bool) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	b := m.brokers[name]
+	if b == nil {
+		return nil, false
+	}
+	id := lowest(b.BrokerAddrs)
+	live := m.live[brokerKey{name, b.BrokerAddrs[id]}]
+	if live == nil {
+		return nil, false
+	}
+	if id == protocol.MasterID {
+		master, _ = live.owner.(*remoting.Conn)
+	}
+	return master, live.storesPerm
+}

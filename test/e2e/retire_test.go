@@ -1,0 +1,55 @@
+package e2e
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"rmq/internal/overview"
+	"rmq/remoting/protocol"
+	"rmq/test/local"
+)
+
+// Proves that a broker stores the wipeWritePerm that Apache's tool sends to a name server: it outlasts changes of topics,
+// a restart and an empty name server. addWritePerm then gives each topic its own permission back.
+func TestRetiredBrokerStaysRetired(t *testing.T) {
+	c := startCluster(t, "a")
+	c.Topic("T", 1)
+	ctx := t.Context()
+	admin := c.Client().Admin()
+	tell := func(code protocol.RequestCode) {
+		require.EventuallyWithT(t, func(t *assert.CollectT) {
+			require.NoError(t, overview.Ask(ctx, admin, c.NameServer, code, &protocol.WritePermHeader{BrokerName: "a"}, nil, nil))
+		}, patience, time.Millisecond)
+	}
+	has := func(topic string, perm int32) {
+		t.Helper()
+		require.Eventually(t, func() bool {
+			r, err := admin.Route(ctx, topic)
+			return err == nil && r.QueueDatas[0].Perm == perm
+		}, patience, time.Millisecond)
+	}
+
+	tell(protocol.RequestWipeWritePermOfBroker)
+	moving := protocol.NewTopicConfig("Moving", 1)
+	moving.Perm = protocol.PermRead
+	require.NoError(t, admin.CreateTopics(ctx, c.Brokers[0], []*protocol.TopicConfig{moving, protocol.NewTopicConfig("New", 1)}))
+	has("New", protocol.PermRead)
+	require.NoError(t, admin.DeleteTopicFrom(ctx, c.Brokers[0], "New"))
+	has("T", protocol.PermRead)
+
+	c.brokers["a"].stop(t)
+	empty, err := local.Namesrv(t.TempDir(), nil, c.log)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, local.Stop(empty.Shutdown)) }()
+	c.NameServer = empty.Addr().String()
+	c.start("a")
+	admin = c.Client().Admin()
+	has("T", protocol.PermRead)
+
+	tell(protocol.RequestAddWritePermOfBroker)
+	has("T", protocol.PermRead|protocol.PermWrite)
+	has("Moving", protocol.PermRead)
+}

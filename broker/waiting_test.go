@@ -48,6 +48,7 @@ func TestWaitingMessagesOutlastAbsentBucket(t *testing.T) {
 	clock.move(2 * time.Minute)
 	p.b.delay.Timer.Arrive()
 	arrived("new")
+	require.NotEmpty(t, p.pending("Delayed").Unknown, "unreadable messages may be pending")
 	require.Empty(t, p.pop(popRequest("P", "Jobs", time.Minute, 0)))
 	reset := request(protocol.RequestInvokeBrokerToResetOffset, "group", "P", "topic", "Jobs", "timestamp", "1", "isForce", "true")
 	require.Contains(t, p.refused(reset, protocol.ResponseSystemError), "DISABLE")

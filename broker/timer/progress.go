@@ -2,6 +2,7 @@ package timer
 
 import (
 	"maps"
+	"math"
 	"time"
 
 	"rmq/message"
@@ -67,6 +68,20 @@ func (s *Service) Progress() Progress {
 		p.Late = s.overdue
 	}
 	return p
+}
+
+// Pending returns the numbers of waiting messages by topic, and the ranges [from, to) of the timer queue that those do not
+// cover. The last range has no end. Recalled and deleted messages count until they are due.
+func (s *Service) Pending() (counted map[string]int64, uncounted [][2]int64) {
+	st := s.State()
+	if st.Gaps != nil {
+		for _, g := range st.Gaps.Ranges {
+			if g.first() == unseen {
+				uncounted = append(uncounted, [2]int64{g.From, g.To})
+			}
+		}
+	}
+	return st.Waiting, append(uncounted, [2]int64{st.Read, math.MaxInt64})
 }
 
 // AheadBounds are the upper bounds of the buckets of [Service.Ahead]. An Apache broker uses the same.

@@ -3,6 +3,7 @@ package transaction
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sort"
 	"strconv"
 	"time"
@@ -390,6 +391,19 @@ func (s *Service) moveOn(r *leadership, j *job) {
 		s.o.Logger.Warn("no producer could be asked for the outcome of a transaction",
 			"group", c.Group, "topic", j.place.topic, "msgId", c.UniqueKey, "err", err)
 	}
+}
+
+// Pending returns the ranges [from, to) of [HalfTopic] whose messages have no known outcome. The last range has no end.
+func (s *Service) Pending(ctx context.Context) ([][2]int64, error) {
+	r, err := s.currentLeadership(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	w := r.window
+	w.done = slices.Clone(w.done)
+	s.mu.Unlock()
+	return w.openRanges(), nil
 }
 
 // IsOpen reports whether the transaction of the half message at pos still waits for its outcome.

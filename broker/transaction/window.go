@@ -1,6 +1,9 @@
 package transaction
 
-import "math/bits"
+import (
+	"math"
+	"math/bits"
+)
 
 // window has the half messages that are finished: all below low, and those from low on whose bit is set.
 type window struct {
@@ -71,4 +74,16 @@ func (w *window) run(from, limit int64) int64 {
 		n++
 	}
 	return n
+}
+
+// openRanges returns the ranges [from, to) of open half messages. The last has no end.
+func (w *window) openRanges() (ranges [][2]int64) {
+	end := w.base + int64(len(w.done))*wordBits
+	from := w.open(w.low)
+	for from < end {
+		to := from + w.run(from, end-from)
+		ranges = append(ranges, [2]int64{from, to})
+		from = w.open(to)
+	}
+	return append(ranges, [2]int64{from, math.MaxInt64})
 }

@@ -257,6 +257,12 @@ func deleteSubGroup(f *flags) action {
 			line += " in cluster [" + literal(to.cluster) + "]"
 		}
 		line += " success."
+		derived := []string{message.RetryPrefix + *group, message.DLQPrefix + *group}
+		if to.cluster != "" {
+			if err := namePending(ctx, t, to, derived, false); err != nil {
+				return nil, err
+			}
+		}
 		res, err := perBroker(ctx, t, to.masters, line, func(addr string) error {
 			return t.admin.DeleteGroup(ctx, addr, *group, *offsets)
 		})
@@ -265,7 +271,6 @@ func deleteSubGroup(f *flags) action {
 		}
 
 		// The group is gone from the whole cluster, so its retry and dead letter topics go too.
-		derived := []string{message.RetryPrefix + *group, message.DLQPrefix + *group}
 		for _, topic := range derived {
 			if err := t.admin.DeleteTopic(ctx, to.cluster, topic); err != nil {
 				return res, fmt.Errorf("delete topic %s: %w", topic, err)

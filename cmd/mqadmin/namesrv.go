@@ -20,7 +20,7 @@ func namesrvCommands() []command {
 		{"updateNamesrvConfig", "Change a key of the configuration of the name servers", updateNamesrvConfig},
 		{"updateKvConfig", "Store a value with the name servers", updateKvConfig},
 		{"deleteKvConfig", "Remove a value from the name servers", deleteKvConfig},
-		{"wipeWritePerm", "Take a broker out of the routes that producers see",
+		{"wipeWritePerm", "Take a broker out of the routes that producers see, until addWritePerm",
 			perm("wipe", (*client.Admin).WipeWritePerm)},
 		{"addWritePerm", "Put a broker back into the routes that producers see",
 			perm("add", (*client.Admin).AddWritePerm)},
@@ -107,6 +107,9 @@ func permAction(f *flags, verb string, call permCall) action {
 		r := &report{data: data}
 		for _, addr := range slices.Sorted(maps.Keys(counts)) {
 			r.and("%s write perm of broker[%s] in name server[%s] OK, %d", verb, *name, addr, counts[addr])
+			if counts[addr] == 0 {
+				t.note("name server %s has no broker named %s: see mqadmin clusterList", addr, *name)
+			}
 		}
 		return r, err
 	}

@@ -23,6 +23,7 @@ func topicCommands() []command {
 		{"updateTopicList", "Create or change the topics in a file", updateTopicList},
 		{"updateTopicPerm", "Change who may read and write a topic", updateTopicPerm},
 		{"updateOrderConf", "Show, set or delete the queues of an ordered topic", updateOrderConf},
+		{"pendingMessages", "Count the messages that still wait at a broker, before you retire it or a topic", pendingMessages},
 		{"deleteTopic", "Delete a topic from brokers and name servers", deleteTopic},
 		{"deleteTopicList", "Delete the topics that a file names from a cluster", deleteTopicList},
 	}
@@ -383,6 +384,9 @@ func deleteTopicList(f *flags) action {
 		for _, topic := range missing {
 			t.note("topic %s does not exist in cluster %s", topic, *cluster)
 		}
+		if err := namePending(ctx, t, &target{cluster: *cluster}, topics, false); err != nil {
+			return nil, err
+		}
 		if err := t.admin.DeleteTopics(ctx, *cluster, topics); err != nil {
 			return nil, err
 		}
@@ -430,7 +434,11 @@ func checkDeletable(ctx context.Context, t *tool, cluster string, topics []strin
 func deleteTopic(f *flags) action {
 	topic := f.need("topic", "t", "name of the topic")
 	from := f.needTarget("delete it from")
+	force := f.flag("force", "", "with -b: delete a read-only topic although messages are pending")
 	return func(ctx context.Context, t *tool) (any, error) {
+		if err := namePending(ctx, t, from, []string{*topic}, from.addr != "" && !*force); err != nil {
+			return nil, err
+		}
 		if from.addr != "" {
 			if err := t.admin.DeleteTopicFrom(ctx, from.addr, *topic); err != nil {
 				return nil, err

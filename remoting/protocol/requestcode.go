@@ -209,6 +209,7 @@ const (
 	RequestRenewBucket     RequestCode = 930051 // RENEW_BUCKET
 	RequestGetPermit       RequestCode = 930070 // GET_PERMIT
 
+	RequestGetPendingMessages  RequestCode = 930011 // GET_PENDING_MESSAGES
 	RequestGetLagCauses        RequestCode = 930071 // GET_LAG_CAUSES
 	RequestGetTransactionState RequestCode = 930072 // GET_TRANSACTION_STATE
 )
@@ -355,6 +356,7 @@ var requestCodeNames = map[RequestCode]string{
 	RequestGiveUpObject:                         "GIVE_UP_OBJECT",
 	RequestRenewBucket:                          "RENEW_BUCKET",
 	RequestGetPermit:                            "GET_PERMIT",
+	RequestGetPendingMessages:                   "GET_PENDING_MESSAGES",
 	RequestGetLagCauses:                         "GET_LAG_CAUSES",
 	RequestGetTransactionState:                  "GET_TRANSACTION_STATE",
 	RequestDeleteTopicList:                      "DELETE_TOPIC_LIST",

@@ -58,6 +58,10 @@ func TestGuides(t *testing.T) {
 			if len(g.hosts()) > 1 && !all {
 				continue
 			}
+			for i, s := range g.steps {
+				// No producers run here, so there is no need to wait until they have left.
+				g.steps[i].commands = strings.ReplaceAll(s.commands, "pendingMessages ", "pendingMessages --idle 0s ")
+			}
 			t.Run(filepath.Base(page)+"/"+g.title, func(t *testing.T) {
 				t.Parallel()
 				require.NoError(t, g.play(t, dir, time.Minute))

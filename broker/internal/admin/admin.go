@@ -3,10 +3,12 @@ package admin
 import (
 	"rmq/auth"
 	"rmq/broker/internal/clients"
+	"rmq/broker/internal/delay"
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/node"
+	"rmq/broker/internal/produce"
 	"rmq/broker/internal/progress"
 	"rmq/broker/internal/pull"
 	"rmq/broker/internal/receive"
@@ -23,8 +25,10 @@ type Service struct {
 	mux      *rpc.Mux
 	meta     *metadata.Service
 	clients  *clients.Service
+	delay    *delay.Service
 	pull     *pull.Service
 	receive  *receive.Service
+	produce  *produce.Service
 	progress *progress.Service
 
 	// How long creations take: [0] those that failed, [1] those that succeeded.
@@ -38,8 +42,10 @@ func New(
 	mux *rpc.Mux,
 	meta *metadata.Service,
 	members *clients.Service,
+	delays *delay.Service,
 	pulls *pull.Service,
 	receiver *receive.Service,
+	sends *produce.Service,
 	groups *progress.Service,
 ) *Service {
 	svc := &Service{
@@ -47,8 +53,10 @@ func New(
 		mux:      mux,
 		meta:     meta,
 		clients:  members,
+		delay:    delays,
 		pull:     pulls,
 		receive:  receiver,
+		produce:  sends,
 		progress: groups,
 	}
 	for i := range svc.topicTimes {
@@ -85,6 +93,7 @@ func (svc *Service) topicRoutes(m *rpc.Mux) {
 	admin(protocol.RequestUpdateAndCreateTopicList, auth.CreateTopics, m.Leading(rpc.Timed(svc.topicTimes, svc.updateTopicList)))
 	admin(protocol.RequestDeleteTopicInBroker, auth.Topic("topic", auth.Delete), m.Relayed(rpc.Handle(svc.deleteTopic)))
 	admin(protocol.RequestDeleteTopicList, auth.DeleteTopics, m.Relayed(rpc.Handle(svc.deleteTopicList)))
+	admin(protocol.RequestGetPendingMessages, mayCount, rpc.Handle(svc.pendingMessages))
 	admin(protocol.RequestGetAllTopicConfig, mayList, rpc.Handle(svc.allTopics))
 	admin(protocol.RequestGetTopicConfig, mayReadTopic, rpc.Handle(svc.topicConfig))
 	admin(protocol.RequestGetTopicStatsInfo, mayGet, m.Current(rpc.Handle(svc.topicStats)))

@@ -40,6 +40,8 @@ func (svc *Service) deleteTopics(topics ...string) error {
 		return reject.Errorf(no.Code, "%s", no.Remark)
 	}
 
+	svc.logPending(topics)
+
 	gone := make(map[string]bool, len(topics))
 	var configs []*protocol.TopicConfig
 	var used []string // the topics that may have messages

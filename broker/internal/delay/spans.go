@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -132,4 +133,19 @@ func (s *ScheduleService) setAhead(level int, spans []span) {
 	if len(merged) > 1 {
 		s.ahead[level+1] = merged[1:]
 	}
+}
+
+// Pending returns the ranges [from, to) of undelivered messages, by the queue of their level. The last of each has no end.
+func (s *ScheduleService) Pending() [][][2]int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	levels := make([][][2]int64, len(s.offsets))
+	for level, from := range s.offsets {
+		for _, done := range s.ahead[level+1] {
+			levels[level] = append(levels[level], [2]int64{from, done.From})
+			from = done.To
+		}
+		levels[level] = append(levels[level], [2]int64{from, math.MaxInt64})
+	}
+	return levels
 }

@@ -40,6 +40,8 @@ const inheritPause = time.Second
 func (svc *Service) InheritPops(ctx context.Context) error {
 	svc.inheriting.Lock()
 	defer svc.inheriting.Unlock()
+	svc.searching.Store(true)
+	defer svc.searching.Store(false)
 
 	var trouble run.Seldom
 	for svc.Writes() {
@@ -382,4 +384,9 @@ func (h *Inheritance) lines(q groupQueue, open map[int64]int32) []byte {
 		}
 	}
 	return text
+}
+
+// Inheriting reports whether InheritPops is running, so that some open messages may not be known yet.
+func (svc *Service) Inheriting() bool {
+	return svc.searching.Load()
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/auth"
@@ -44,6 +45,7 @@ type Service struct {
 	modes      *requestModes
 	sweptRules *auth.Rules // of access control, at the last sweep
 	inheriting sync.Mutex  // one InheritPops at a time
+	searching  atomic.Bool // it is running
 }
 
 // popConn is the state of the pops of one connection.

@@ -104,7 +104,10 @@ func (m *Manifest) inherit(generation, pos int64) {
 		m.Inherited = map[int64]int64{}
 	}
 	m.Inherited[generation] = pos
-	maps.DeleteFunc(m.Inherited, func(g, _ int64) bool { return g < generation-kept })
+	// By their count, because failed elections skip numbers.
+	if len(m.Inherited) > 1+kept {
+		delete(m.Inherited, slices.Min(slices.Collect(maps.Keys(m.Inherited))))
+	}
 }
 
 // covers reports whether this history is known to have all messages of the head of a replaced master.
@@ -229,7 +232,7 @@ func (c *collector) compareUnknown(ctx context.Context, heads []objectstore.Obje
 
 		// The ends of the queues at the promotion are known while the log has that position, and no later promotion hides it.
 		pos := c.store.Max()
-		replaced := c.o.Promotes && generation == c.generation-1 && c.o.PromotedAt != nil
+		replaced := c.o.Promotes && generation == c.predecessor() && c.o.PromotedAt != nil
 		if replaced {
 			pos = max(c.o.PromotedAt(), 0)
 		}
@@ -242,6 +245,14 @@ func (c *collector) compareUnknown(ctx context.Context, heads []objectstore.Obje
 		}
 	}
 	return failure
+}
+
+// predecessor returns the generation that the last promotion has ended.
+func (c *collector) predecessor() int64 {
+	if c.o.Skipped == nil {
+		return c.generation - 1
+	}
+	return c.generation - 1 - c.o.Skipped()
 }
 
 // inheritIfAlone covers the unknown heads of a generation up to end, unless a twin has written any of them. The newest head

@@ -16,16 +16,24 @@ import (
 
 // split stops a master, and returns it restarted, with a function that promotes a slave which has its log until now.
 func (n *testNode) split() (master *testNode, promote func() *testNode) {
+	return n.splitSkipping(0)
+}
+
+// splitSkipping is split for a promotion after so many failed elections.
+func (n *testNode) splitSkipping(skipped int64) (master *testNode, promote func() *testNode) {
 	n.settle()
 	n.stop()
 	m := n.Manifest().clone()
-	m.Base++ // as a promotion does
+	m.Base += 1 + skipped // as a promotion does
 	end := n.store.Max()
 	disk := n.disk.KillImage()
 	model := maps.Clone(n.model)
 	require.NoError(n.t, vfs.ReplaceFile(disk, manifestFile, m.Encode()))
 	return n.restart(promotes), func() *testNode {
-		slave := n.start(disk, promotes, func(o *Options, _ *engine.Options) { o.PromotedAt = func() int64 { return end } })
+		slave := n.start(disk, promotes, func(o *Options, _ *engine.Options) {
+			o.PromotedAt = func() int64 { return end }
+			o.Skipped = func() int64 { return skipped }
+		})
 		for q, all := range model {
 			slave.model[q] = slices.Clone(all)
 		}
@@ -76,16 +84,21 @@ func TestStaleSlave(t *testing.T) {
 
 // Proves that a master is no twin of a slave that lacks only its metadata, and that its heads go after a day.
 func TestReplacedMaster(t *testing.T) {
+	t.Run("next generation", func(t *testing.T) { testReplacedMaster(t, 0) })
+	t.Run("after failed elections", func(t *testing.T) { testReplacedMaster(t, 2) })
+}
+
+func testReplacedMaster(t *testing.T, skipped int64) {
 	w := newWorld(t)
 	old := w.start(vfstest.NewHeap())
 	old.send("T", 0, 3, 100)
-	old, promote := old.split()
+	old, promote := old.splitSkipping(skipped)
 	old.settle()
 	old.stop()
 	slave := promote()
 	w.eventually("a restore chooses the slave", func() bool {
 		h, err := FindHead(t.Context(), w.bucket, prefix, "", true)
-		return err == nil && h.Manifest.Generation == 1
+		return err == nil && h.Manifest.Generation == 1+skipped
 	})
 	slave.rounds(2)
 	require.False(t, slave.Stats().Twin)

@@ -46,6 +46,9 @@ type Options struct {
 	Promotes bool
 	// PromotedAt returns the end of the log at the last promotion, below 0 if there was none. It may be nil.
 	PromotedAt func() int64
+	// Skipped returns the number of generations just before this one in which nothing was written, because their elections
+	// failed. It may be nil.
+	Skipped func() int64
 
 	ObjectBytes int64         // of the log in one cut; 0: 64 MiB
 	Uploads     int           // cuts under way at once, each in memory; 0: 1

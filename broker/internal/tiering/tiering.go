@@ -141,6 +141,7 @@ func (svc *Service) Archive() (_ engine.Archive, err error) {
 		TableQueue:  TableQueue,
 		Promotes:    Promotes(c),
 		PromotedAt:  svc.clients.PromotedAt,
+		Skipped:     svc.skipped,
 		ObjectBytes: int64(c.TierObjectBytes),
 		Uploads:     c.ObjectStoreUploads,
 		HeadPeriod:  c.TierHeadPeriod,
@@ -200,6 +201,7 @@ func (svc *Service) commit(manifest []byte) error {
 		return err
 	}
 	// A master goes on without its slave. One that lacks the commit does not rely on it either.
+	// Where a slave may take over by itself, an unconfirmed commit does not count as stored.
 	return reject.UnlessStored(err)
 }
 
@@ -369,6 +371,30 @@ func (svc *Service) generation(epoch int64) int64 {
 		return epoch
 	}
 	return epoch / ha.PromotionStep
+}
+
+// skipped implements [tier.Options.Skipped].
+func (svc *Service) skipped() int64 {
+	if svc.Can.Chronicle == nil {
+		return 0
+	}
+	reigns, err := svc.Can.Chronicle.Reigns()
+	if err != nil {
+		return 0 // the former master's heads then count as a second writer's, so nothing is deleted
+	}
+	return skipped(reigns)
+}
+
+// skipped counts the generations between the newest one and the last one before it that has a record.
+func skipped(reigns []replication.Reign) int64 {
+	last := len(reigns) - 1
+	for i := last - 1; i >= 0; i-- {
+		steps := reigns[last].Epoch/ha.PromotionStep - reigns[i].Epoch/ha.PromotionStep
+		if steps > 0 && reigns[i].Start < reigns[i+1].Start {
+			return steps - 1
+		}
+	}
+	return 0
 }
 
 // Close implements [feature.Feature].

@@ -475,7 +475,7 @@ func (s *ScheduleService) put(
 				why = err
 			}
 			switch {
-			case why == nil || reject.Stored(why): // it is in the log, even if other nodes lack it
+			case why == nil || reject.InLog(why): // it is in the log, even if other nodes lack it
 			case reject.NeverStored(why):
 				s.undeliverable(message.TopicSchedule, level, offset, 1, why)
 			default:

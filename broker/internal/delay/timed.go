@@ -36,7 +36,7 @@ func (svc *Service) newTimer() (*timer.Service, error) {
 			return svc.tables.Save(TimerName, doc)
 		},
 		Safe:    svc.Store.Max, // the record of the progress follows the messages that it refers to
-		Stored:  reject.Stored,
+		Stored:  reject.InLog,
 		Refused: reject.NeverStored,
 		Skipped: func(offset int64, err error) {
 			count := int64(1)

@@ -44,6 +44,7 @@ type abilities struct {
 	Promoter  replication.Promoter
 	Group     replication.Group
 	Chronicle replication.Chronicle
+	Roles     interface{ Role() replication.Role } // takes no lock, unlike Status
 	Gaps      interface{ MayLack() bool }
 	Checker   interface{ CheckFiles() (int, error) }
 	Timeouts  interface{ SetSlaveTimeout(time.Duration) }
@@ -77,6 +78,7 @@ func AbilitiesOf(layers ...any) (can abilities, err error) {
 	find(&can.Decliner, layers)
 	find(&can.Group, layers)
 	find(&can.Chronicle, layers)
+	find(&can.Roles, layers)
 	find(&can.Gaps, layers)
 	find(&can.Checker, layers)
 	find(&can.Timeouts, layers)

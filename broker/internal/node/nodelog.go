@@ -15,8 +15,8 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// StoreInternal stores a message of the broker itself and waits until it is safe. A message that other nodes lack
-// counts as stored, because after an error the client would send the same again.
+// StoreInternal stores a message of the broker itself and waits until it is safe. One that is [reject.Stored] is
+// a success, because after an error the client would send the same again.
 func (n *Node) StoreInternal(d *Draft) *reject.Error {
 	d.CRCSlot = true
 	rec, err := message.AppendRecord(nil, &d.Message)

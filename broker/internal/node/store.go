@@ -74,6 +74,17 @@ func (n *Node) Standstill() error {
 	return nil
 }
 
+// InPair reports whether this node is a master or a slave, with or without a partner.
+func (n *Node) InPair() bool {
+	return n.Can.Promoter != nil && n.Can.Roles != nil
+}
+
+// MayTruncate reports whether a master must expect to lose the records that it has not acknowledged: it has a successor,
+// or may get one at any moment. Their senders must not get codes 10 to 12, which clients count as stored.
+func (n *Node) MayTruncate() bool {
+	return n.InPair() && (n.Mode().FailsOver() || n.Can.Roles.Role() != replication.Leader)
+}
+
 // RefusalOf returns the answer for an error of the store. taken reports whether the record got an offset.
 func (n *Node) RefusalOf(err error, taken bool) *reject.Error {
 	if other, ok := errors.AsType[*replication.NotLeaderError](err); ok {
@@ -83,7 +94,7 @@ func (n *Node) RefusalOf(err error, taken bool) *reject.Error {
 		// After losing the lead, a node cannot know whether its last records stay. Code 14 makes clients try again,
 		// while 10 would count as stored. Take the role from the store, because the log fails the waiting appends
 		// before it reports the change.
-		if n.Mode().FailsOver() {
+		if n.Mode().FailsOver() && !n.InPair() {
 			if st := n.Store.Status(); st.Role != replication.Leader {
 				client := st.Client
 				if st.Leader == st.ID {
@@ -102,6 +113,9 @@ func (n *Node) RefusalOf(err error, taken bool) *reject.Error {
 	code, remark, known := reject.StoreCode(err)
 	if !known {
 		n.StoreTrouble.Log(n.Log, "store", "err", err)
+	}
+	if code.Stored() && n.MayTruncate() {
+		code = protocol.ResponseServiceNotAvailable
 	}
 	if taken {
 		remark = reject.UnknownOutcome + remark

@@ -601,7 +601,7 @@ func (op *sendOp) count(taken bool) {
 		return
 	}
 	// A stored half message has begun its transaction, even if no slave has it.
-	if op.draft.Half != "" && (op.Err == nil || reject.Stored(op.Err)) {
+	if op.draft.Half != "" && (op.Err == nil || reject.InLog(op.Err)) {
 		svc.Transact.Prepared(op.draft.Half)
 	}
 	if reject.UnlessStored(op.Err) != nil {
@@ -612,6 +612,17 @@ func (op *sendOp) count(taken bool) {
 	took := time.Since(op.began)
 	svc.Stats.Sent(op.stats, int64(r.Count), int64(r.Size), took)
 	op.recordTime(took)
+}
+
+// lateCode returns the response code of an operation that has waited too long. code and late name what it waits for.
+func (op *sendOp) lateCode(code protocol.ResponseCode, late error) protocol.ResponseCode {
+	switch {
+	case op.cs.svc.MayTruncate():
+		return protocol.ResponseServiceNotAvailable
+	case op.end != nil && !errors.Is(late, replication.ErrUnconfirmed):
+		return protocol.ResponseSuccess // the outcome of the transaction is decided
+	}
+	return code
 }
 
 // expire answers the operations that have waited too long for the store. They may still be stored.
@@ -644,10 +655,7 @@ func (cs *sendConn) expire(now time.Time, limit node.SendLimits) {
 			cs.inflight.remove(op)
 			op.expired = true
 			if !op.oneway {
-				if op.end != nil { // the outcome of the transaction is decided
-					code = protocol.ResponseSuccess
-				}
-				op.code = code
+				op.code = op.lateCode(code, late)
 				op.remark = fmt.Sprintf("%sthe message is stored at %d, but not yet safe after %v: %v",
 					reject.UnknownOutcome, op.Result.Pos, patience, late)
 				if still := cs.svc.Standstill(); still != nil {

@@ -361,7 +361,7 @@ func (h TransactionHost) Deleted(half *message.Record) bool {
 
 // Stored implements transaction.Broker.
 func (h TransactionHost) Stored(err error) bool {
-	return reject.Stored(err)
+	return reject.InLog(err)
 }
 
 // askTries is the number of producers of a group that one check tries.

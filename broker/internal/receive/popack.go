@@ -81,7 +81,7 @@ func (svc *Service) saveState(s *tables.Saver) error {
 		return node.ErrNotWriting
 	case err == nil || reject.Stored(err):
 		return nil
-	case errors.Is(err, engine.ErrIndeterminate), errors.Is(err, engine.ErrBusy):
+	case errors.Is(err, engine.ErrIndeterminate), errors.Is(err, engine.ErrBusy), reject.InLog(err):
 		return reject.Errorf(protocol.ResponseServiceNotAvailable, "service not available now: ask again, %v", err)
 	}
 	return err

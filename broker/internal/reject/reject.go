@@ -51,6 +51,8 @@ func Of(err error) *Error {
 		return New(no.Code, no.Remark)
 	case errors.As(err, &other):
 		return NotLeader(other)
+	case errors.Is(err, replication.ErrUnconfirmed):
+		return New(protocol.ResponseServiceNotAvailable, UnknownOutcome+err.Error())
 	case Stored(err):
 		code, text, _ := StoreCode(err)
 		return New(code, UnknownOutcome+text)
@@ -116,13 +118,19 @@ func StoreCode(err error) (code protocol.ResponseCode, remark string, known bool
 // NotAvailable begins the remarks of a node that does not lead.
 const NotAvailable = "service not available now: "
 
-// Stored reports whether an append or a save that ended with err is kept on this node all the same.
-func Stored(err error) bool {
+// InLog reports whether an append or a save that ended with err is in this node's log all the same, so that repeating it
+// would store it twice. Progress that is appended after it cannot survive without it. A response needs [Stored].
+func InLog(err error) bool {
 	return errors.Is(err, replication.ErrReplicaTimeout) || errors.Is(err, replication.ErrNoReplica)
 }
 
-// UnlessStored returns err, or nil if this node has stored the change and only other nodes lack it. They get it when
-// they are back.
+// Stored reports whether an append or a save that ended with err counts as a success: this node has it, and one copy is
+// enough.
+func Stored(err error) bool {
+	return InLog(err) && !errors.Is(err, replication.ErrUnconfirmed)
+}
+
+// UnlessStored returns err, or nil if the change is [Stored]. The other nodes get it when they are back.
 func UnlessStored(err error) error {
 	if Stored(err) {
 		return nil
@@ -133,7 +141,7 @@ func UnlessStored(err error) error {
 // UnlessElsewhere returns the error of a save, or nil if other nodes are the cause: they lack the change, or one of
 // them leads. In those cases the save is tried again, or the next leader has its own table.
 func UnlessElsewhere(err error) error {
-	if Stored(err) ||
+	if InLog(err) ||
 		errors.Is(err, replication.ErrNotLeader) ||
 		errors.Is(err, replication.ErrNotEnoughReplicas) ||
 		errors.Is(err, engine.ErrIndeterminate) {
@@ -151,7 +159,7 @@ func NeverStored(err error) bool {
 // SavingLevel returns the log level of a save that ended with err. It is lower if other nodes are down or another one
 // leads, which is no fault of this node.
 func SavingLevel(err error) slog.Level {
-	if Stored(err) || errors.Is(err, replication.ErrNotLeader) {
+	if InLog(err) || errors.Is(err, replication.ErrNotLeader) {
 		return slog.LevelWarn
 	}
 	return slog.LevelError

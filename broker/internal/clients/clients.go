@@ -37,6 +37,7 @@ type Service struct {
 	Inherited int64 // the end of the log when this node began to lead
 
 	restored  restoration
+	shared    sharedBounds
 	lastUsers lastUsers
 }
 
@@ -131,6 +132,9 @@ func (svc *Service) Run(g *run.Group) {
 // Serve implements [feature.Feature].
 func (svc *Service) Serve(g *run.Group) {
 	g.Go("return offsets", svc.returnOffsets)
+	if svc.InPair() {
+		node.GoEvery(g, "share bounds", tables.TablePeriod, svc.shareBounds)
+	}
 }
 
 // expire drops the producers, consumers and locks that have timed out.
@@ -156,6 +160,9 @@ func (svc *Service) closed(conn clientConn) {
 func (svc *Service) Inherit() error {
 	svc.Inherited = max(svc.Store.Max(), svc.Store.Status().Written)
 	takeovers := svc.bind(svc.Inherited)
+	if svc.InPair() {
+		svc.offerBounds(takeovers)
+	}
 	if len(takeovers) == 0 || !svc.Mode().Consensus() {
 		return nil
 	}
@@ -201,6 +208,10 @@ func (svc *Service) SaveOnline() error {
 // mayLack reports whether the log may lack messages that consumer groups have consumed: the machine went down, this node
 // had another master, or records were corrupt. A raft group keeps them unless a majority has lost power.
 func (svc *Service) mayLack() bool {
+	reign := svc.ownReign()
+	if reign.lossless && svc.hasPairBounds() {
+		return false
+	}
 	// If lost messages were the last of their queue, their offsets may be used again.
 	if st := svc.Store.Stats(); st.Losses+st.Fillers > 0 {
 		return true
@@ -208,7 +219,7 @@ func (svc *Service) mayLack() bool {
 	if svc.Mode().Consensus() {
 		return svc.Can.Gaps != nil && svc.Can.Gaps.MayLack()
 	}
-	if svc.Consumers.followed.Load() {
+	if svc.Consumers.followed.Load() && !reign.lossless && !reign.resumed {
 		return true
 	}
 	r := svc.Can.State.Recovery()

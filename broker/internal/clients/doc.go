@@ -13,6 +13,6 @@
 //		the users who consume in a group
 //	rebalancelock lostlocks
 //		locks on queues; those of clients that have died
-//	consumeroffset consumeroffset_replica offsetbounds
-//		offsets; on a follower; after a loss at the end of the log
+//	consumeroffset consumeroffset_replica offsetbounds pairbounds
+//		offsets; on a follower; after a loss at the end of the log; after a change of master
 package clients

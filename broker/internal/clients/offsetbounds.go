@@ -11,7 +11,6 @@ import (
 
 	"rmq/broker/internal/names"
 	"rmq/internal/evidence"
-	"rmq/replication/ha"
 )
 
 // A power cut may lose messages that groups have consumed, and so may the promotion of a slave. Consumers that stayed
@@ -22,12 +21,13 @@ import (
 //	new log:  0 1 2 3 | a b c d   the bound is 4; a pull from 7 is moved there
 //
 // A consumer may read from a follower, or be away, for the whole term of that leader. So the leader of a raft group
-// replicates its takeovers before it accepts a message, and later leaders apply them too.
+// replicates its takeovers before it accepts a message, and later leaders apply them too. For a master, see
+// pairbounds.go.
 
 // boundTime is the time that consumers have to come back. Those that read from a slave meanwhile may get messages again.
 const boundTime = 2 * time.Minute
 
-// BoundsName is the document that keeps the bounds over a restart, and in a raft group over a change of leader.
+// BoundsName is the document that keeps the bounds over a restart, and over a change of leader.
 const BoundsName = "consumerBounds"
 
 // bounds has the bounds of the latest takeover, and of earlier ones to which consumers may still have to come back.
@@ -144,11 +144,12 @@ func (svc *Service) bind(inherited int64) []takeover {
 
 	// A node that dies right after its promotion has saved no takeover, so add one for the last promotion. It does no
 	// harm to groups that have come back since: they have committed beyond that position.
-	promoted := svc.PromotedAt()
+	promotion := svc.lastPromotion()
+	promoted := promotion.Start
 	atPromotion := func(t takeover) bool {
 		return t.Pos == promoted
 	}
-	if promoted >= 0 && !slices.ContainsFunc(takeovers, atPromotion) {
+	if promoted >= 0 && !promotion.Lossless && !slices.ContainsFunc(takeovers, atPromotion) {
 		takeovers = append(takeovers, takeover{Pos: promoted, long: true})
 		slices.SortFunc(takeovers, func(x, y takeover) int {
 			return cmp.Compare(x.Pos, y.Pos)
@@ -201,27 +202,6 @@ func (svc *Service) ApplyBounds() {
 		// The file of another member may have offsets that the log has lost. Only a whole table removes them.
 		m.changedWhole()
 	}
-}
-
-// PromotedAt returns the end of the log at the last promotion of a slave, below 0 if there was none.
-func (svc *Service) PromotedAt() int64 {
-	log := svc.Can.Chronicle
-	if log == nil || svc.Mode().Consensus() {
-		return -1
-	}
-	epochs, err := log.Reigns()
-	if err != nil {
-		return -1
-	}
-	// Only a promotion takes the epoch past a multiple of PromotionStep.
-	for i := len(epochs) - 1; i > 0; i-- {
-		step := epochs[i].Epoch / ha.PromotionStep
-		stepBefore := epochs[i-1].Epoch / ha.PromotionStep
-		if step > stepBefore {
-			return epochs[i].Start
-		}
-	}
-	return -1
 }
 
 // of returns the bound of a queue for a group with the given committed offset, or a negative value if there is none.

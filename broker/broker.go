@@ -171,7 +171,7 @@ func assemble(o Options) *Broker {
 	}, o.Logger, o.Clock)
 	b := &Broker{o: o, node: n, mux: rpc.New(n), tables: tables.New(n, o.Meta)}
 	changes := reconfig.Options{ConfigFile: o.ConfigFile, KeepChanges: o.KeepChanges, Reconfigured: o.Reconfigured}
-	opening := storage.Options{Open: o.Open, Wrap: o.Wrap, GatesOff: o.GatesOff, Arrive: b.arrive, Yield: b.yield}
+	opening := storage.Options{Open: o.Open, Wrap: o.Wrap, GatesOff: o.GatesOff, Arrive: b.arrive, Yield: b.yieldHolding}
 
 	b.meta = add(b, metadata.New(n, b.tables))
 	b.register = add(b, register.New(n, b.meta))

@@ -46,7 +46,7 @@ func (b *Broker) runRoles(ctx context.Context) error {
 func (b *Broker) applyRoles() {
 	// Apply tables before the role, because a new leader gets requests for its topics at once. The status is read first,
 	// so the documents are no older than it. They come before the tables in the log, which are from later leaders.
-	st := b.node.Role()
+	st := b.node.NextRole()
 	leads := st.Role == replication.Leader
 	b.tables.ApplyDocuments()
 	defer b.reconfig.Admit()
@@ -210,6 +210,36 @@ func (b *Broker) yield(handover func() error) error {
 		b.reassign(yielding, onDuty) // unless another role has come since
 	}
 	return err
+}
+
+// yieldHolding is yield for the log, which calls it when a successor is ready. Sends wait for that node.
+func (b *Broker) yieldHolding(handover func() error) error {
+	if !b.node.Serving.Load() {
+		return b.yield(handover)
+	}
+	return b.yield(func() error {
+		b.holdSends()
+		err := handover()
+		if err != nil || b.logLeads() {
+			b.node.ResumeSends()
+		}
+		return err
+	})
+}
+
+// logLeads reports whether the log takes appends. The features learn of a change a moment later.
+func (b *Broker) logLeads() bool {
+	return b.node.Store.Status().Role == replication.Leader
+}
+
+// holdSends makes new sends wait for the next leader, and gives those that were accepted a moment to be stored.
+func (b *Broker) holdSends() {
+	const patience = 100 * time.Millisecond
+	b.node.HoldSends()
+	end := time.Now().Add(patience)
+	for b.produce.Storing() && time.Now().Before(end) {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // IsMaster reports whether this node leads.

@@ -180,7 +180,7 @@ func (svc *Service) KeepLocalOffsets() {
 // TakeOver implements [feature.Feature].
 func (svc *Service) TakeOver(replication.Status) {
 	patience := ReturnLate
-	if svc.Mode().FailsOver() {
+	if svc.LeadMoves() {
 		// Clients may renew their locks elsewhere until they request routes again.
 		patience = lockMaxLive
 	}
@@ -189,8 +189,8 @@ func (svc *Service) TakeOver(replication.Status) {
 
 // Resign implements [feature.Feature].
 func (svc *Service) Resign(replication.Status) {
-	// Only an elected leader is sure to have the messages that the offsets refer to.
-	if svc.Mode().Consensus() {
+	// A successor by force may lack the messages that the offsets refer to.
+	if svc.Mode().Consensus() || svc.InPair() && svc.Yielded() {
 		svc.Offsets.stray()
 	}
 }

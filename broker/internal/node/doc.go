@@ -4,8 +4,8 @@
 //
 //	node network
 //		the shared value; its ports and connections
-//	noderole
-//		the role that the log reports, and how far the broker has taken it up
+//	noderole handover
+//		the role that the log reports, and how far the broker has taken it up; requests during and after a change of leader
 //	store abilities tier absent
 //		the interface of the store; what a store can do beyond it; its bucket; a bucket that it does not use
 //	nodelog damage draft

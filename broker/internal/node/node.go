@@ -58,7 +58,7 @@ type Node struct {
 	Tasks        *run.Group // owns the goroutines that run until the store closes
 
 	Peers    *remoting.Client // calls other brokers
-	Leader   *remoting.Client // calls the leader for a client, and gives up early; nil if the mode elects none
+	Leader   *remoting.Client // calls the leader for a client, and gives up early
 	InRoutes atomic.Bool      // name servers list this follower in routes, under a name of its own
 
 	Loaded  chan struct{} // closed when all features have loaded
@@ -131,7 +131,7 @@ func (n *Node) Begin(ctx context.Context) (err error) {
 		Credentials: n.Conf().Node(),
 		Logger:      n.Log,
 	}
-	if n.Peers, err = remoting.NewClient(ctx, o); err != nil || !n.Conf().FailsOver() {
+	if n.Peers, err = remoting.NewClient(ctx, o); err != nil {
 		return err
 	}
 	o.Name = "forward"

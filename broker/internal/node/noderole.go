@@ -27,11 +27,15 @@ const (
 type roles struct {
 	kick  chan struct{} // wakes the goroutine that applies changes
 	stage atomic.Int32
+	held  atomic.Bool // see HoldSends
 
 	mu         sync.Mutex
-	status     replication.Status // the newest
-	known      bool               // status is set
-	leaderless time.Time          // since when no leader is known; zero while one is
+	status     replication.Status  // the newest
+	known      bool                // status is set
+	led        bool                // this process has led before that status
+	yielded    time.Time           // when this node last began to hand the lead over
+	deposed    *replication.Status // the newest with another leader, until NextRole is called
+	leaderless time.Time           // since when no leader is known; zero while one is
 }
 
 // Role returns the last status that the log has reported. Its peers and positions are as of that report.
@@ -41,10 +45,28 @@ func (n *Node) Role() replication.Status {
 	return n.roles.status
 }
 
+// NextRole returns the status to apply. That is the newest, unless this node has lost the lead and regained it since the
+// last call: it must first resign, and read what the other leader has written.
+func (n *Node) NextRole() replication.Status {
+	n.roles.mu.Lock()
+	defer n.roles.mu.Unlock()
+	deposed := n.roles.deposed
+	n.roles.deposed = nil
+	if deposed != nil && n.Leads() && n.roles.status.Role == replication.Leader {
+		n.WakeRoles()
+		return *deposed
+	}
+	return n.roles.status
+}
+
 // ReportRole takes a new status of the log. It does not block.
 func (n *Node) ReportRole(st replication.Status) {
 	n.roles.mu.Lock()
 	n.noteElection(st)
+	n.roles.led = n.roles.led || n.Leads()
+	if st.Role == replication.Follower && st.Leader != "" && st.Leader != st.ID {
+		n.roles.deposed = &st
+	}
 	n.roles.status = st
 	n.roles.known = true
 	n.roles.mu.Unlock()
@@ -86,7 +108,10 @@ func (n *Node) WakeRoles() { run.Wake(n.roles.kick) }
 func (n *Node) RoleNews() <-chan struct{} { return n.roles.kick }
 
 // SetStage moves the node to a stage, and returns the one before.
-func (n *Node) SetStage(s Stage) Stage { return Stage(n.roles.stage.Swap(int32(s))) }
+func (n *Node) SetStage(s Stage) Stage {
+	defer n.ResumeSends()
+	return Stage(n.roles.stage.Swap(int32(s)))
+}
 
 // Leads reports whether this node takes appends and does a leader's other work.
 func (n *Node) Leads() bool { return Stage(n.roles.stage.Load()) >= Leading }

@@ -18,7 +18,6 @@
 //		retries and dead letters; replies to requests
 //	transactions txmetrics
 //		the wire side of package transaction
-//	forward
-//	abandoned
-//		sends that a follower passes on to its leader
+//	forward abandoned resend
+//		sends that a follower passes on to its leader; those that are too old; those that meet a change of leader
 package produce

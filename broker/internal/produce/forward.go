@@ -18,8 +18,8 @@ import (
 	"rmq/replication"
 )
 
-// forwarder passes sends that reach a follower of a group on to the leader, because Apache's clients look for the
-// leader only every 30 seconds. The answer has the leader's ids and offsets. A send is forwarded at most once.
+// forwarder passes sends that reach a follower or a former master on to the leader, because Apache's clients look for the
+// leader only every 30 seconds. The answer has the leader's ids and offsets. A send makes one hop at most.
 //
 // The sends of a connection stay in order: they leave in the order in which they were read, over one connection to the
 // leader. While there is no leader they are parked. The next leader, which may be this node, then stores them. Their
@@ -32,6 +32,8 @@ type forwarder struct {
 	Parked atomic.Int64  // connections whose sends wait for a leader
 	news   chan struct{} // wakes reachLeader when the leader changes or is lost
 	freeze freezeWatch
+
+	rejections rejections
 
 	Mu      sync.Mutex
 	Since   time.Time // when the first send began to wait for a leader; zero while none waits
@@ -85,7 +87,7 @@ func (svc *Service) newForwarder() *forwarder {
 func (f *forwarder) Way() bool {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	if !f.enabled() || f.Reached.IsZero() {
+	if !f.svc.Mode().FailsOver() || !f.enabled() || f.Reached.IsZero() {
 		return false
 	}
 	return time.Since(f.Reached) < ReachGrace
@@ -93,7 +95,7 @@ func (f *forwarder) Way() bool {
 
 // enabled is false also while this node's links pass no large messages: they would wait there until their clients give up.
 func (f *forwarder) enabled() bool {
-	return f.svc.Conf().WriteForwarding && !f.svc.Impairment().Cut
+	return f.svc.Forwards() && !f.svc.Impairment().Cut
 }
 
 // reachLeader keeps a connection to the leader, and registers again when this node starts or stops being a way to it.
@@ -120,6 +122,9 @@ func (f *forwarder) reachLeader(ctx context.Context) error {
 
 // Look checks whether this node is a way to the leader, and records the time if it is.
 func (f *forwarder) Look(ctx context.Context) {
+	if !f.svc.Mode().FailsOver() {
+		return
+	}
 	reaches := len(f.svc.Store.Status().Peers) > 0 // a leader without followers would only be a way to itself
 	if !f.svc.Elected() {
 		reaches = f.leader() != nil || f.connect(ctx) != nil
@@ -138,10 +143,10 @@ func (f *forwarder) hear(resp *protocol.Command) {
 
 // forwards reports whether a send that this node cannot store is to be forwarded or parked, rather than refused.
 func (svc *Service) forwards(h *protocol.SendHeader) bool {
-	if svc.Forwarder == nil || svc.Leads() || !svc.Forwarder.enabled() {
+	if svc.TakesSends() || !svc.Forwarder.enabled() {
 		return false
 	}
-	return len(h.ForwardedFor) == 0 || svc.Elected()
+	return len(h.ForwardedFor) == 0 || svc.Elected() && !svc.Leads()
 }
 
 // forward passes a send on, or parks it until there is a leader, and reports whether it did either. Called on the
@@ -177,7 +182,7 @@ func (svc *Service) forwardSlowly(cs *sendConn, req *protocol.Command, h *protoc
 			return true
 		case l != nil:
 			// The link broke in the meantime: wait for the next one.
-		case svc.Leads():
+		case svc.TakesSends():
 			svc.sendSlowly(cs, req)
 			return true
 		default:
@@ -189,7 +194,7 @@ func (svc *Service) forwardSlowly(cs *sendConn, req *protocol.Command, h *protoc
 // runParked schedules the parked sends of a connection, and reports whether it could. Sends that wait for a leader get
 // a goroutine of their own, so that they do not occupy the workers.
 func (svc *Service) runParked(p parkedSends) bool {
-	if f := svc.Forwarder; f != nil && !svc.Leads() {
+	if f := svc.Forwarder; f != nil && !svc.TakesSends() {
 		f.Parked.Add(1)
 		ok := svc.Tasks.TryGo("forward", func(context.Context) error {
 			defer f.Parked.Add(-1)
@@ -222,7 +227,7 @@ func (f *forwarder) leader() *leaderLink {
 // await blocks until there is a leader and returns the link to it. It returns nil when this node leads, or when there
 // was no leader for too long. If here is set, it waits only for this node to lead.
 func (f *forwarder) await(ctx context.Context, here bool) *leaderLink {
-	for !f.svc.Leads() {
+	for !f.svc.TakesSends() {
 		if !here {
 			if l := f.leader(); l != nil {
 				return l
@@ -327,6 +332,7 @@ func (f *forwarder) follow(st replication.Status) {
 	defer f.Mu.Unlock()
 	if f.led || st.Client != "" {
 		f.Since = time.Time{}
+		f.rejections.end()
 	}
 	f.led = st.Client != ""
 }
@@ -374,6 +380,7 @@ type forwardedSend struct {
 	ser    protocol.Serialize
 	from   []byte // a buffer for the client's address
 	user   []byte // and for its user
+	frame  []byte // the request as it came, if it may be sent again; see resend.go
 }
 
 var (
@@ -401,6 +408,8 @@ func (f *forwarder) start(cs *sendConn, req *protocol.Command, l *leaderLink) bo
 
 	req.Remove(protocol.ExtForwardedUser) // the leader takes this node's word for it
 
+	s.keep(req)
+
 	// Sending changes the opaque and adds fields. Both are restored below, since the caller may use req again.
 	opaque := req.Opaque
 	fields := len(req.Ext)
@@ -426,7 +435,7 @@ func (f *forwarder) start(cs *sendConn, req *protocol.Command, l *leaderLink) bo
 
 	switch {
 	case errors.Is(err, remoting.ErrBusy):
-		const busy = "[OVERLOAD]system busy, start flow control for a while: the leader of the raft group cannot take more: "
+		const busy = "[OVERLOAD]system busy, start flow control for a while: the leader cannot take more: "
 		no := reject.New(protocol.ResponseSystemBusy, busy+err.Error())
 		svc.refuseSend(cs, req, no)
 	case errors.Is(err, protocol.ErrTooLarge):
@@ -461,9 +470,14 @@ func (s *forwardedSend) answered(call *remoting.Call) {
 		resp.Serialize = ser
 		switch code := protocol.ResponseCode(resp.Code); {
 		case code.Stored():
+			s.f.rejections.end()
 			resp.Add(protocol.ExtLeaderAddr, link.addr) // clients may send there directly
 		case code == protocol.ResponseServiceNotAvailable && strings.HasPrefix(string(resp.Remark), reject.NotAvailable):
 			s.f.leave(link)
+			if s.resend() {
+				s.end()
+				return
+			}
 		}
 	}
 	err := call.Err
@@ -473,7 +487,7 @@ func (s *forwardedSend) answered(call *remoting.Call) {
 	if resp != nil {
 		dst = protocol.AppendCommand(dst, resp)
 	} else {
-		remark := reject.UnknownOutcome + "the raft group's leader, " + link.addr + ", has not responded: " + err.Error()
+		remark := reject.UnknownOutcome + "the leader, " + link.addr + ", has not responded: " + err.Error()
 		header := &protocol.SendResponse{Region: svc.region, TraceOff: svc.traceOff}
 		dst = protocol.AppendSendResponse(dst, opaque, ser, protocol.ResponseServiceNotAvailable, remark, header)
 	}

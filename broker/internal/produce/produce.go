@@ -54,7 +54,7 @@ type Service struct {
 	MaxSendBytes int64 // the limit of SendBytes
 	Transact     *transaction.Service
 	lateSends    run.Seldom // by client: a slow disk makes thousands late at once
-	Forwarder    *forwarder // nil if the mode elects no leader
+	Forwarder    *forwarder
 }
 
 // sendConn is the state of the sends of one connection.
@@ -146,20 +146,23 @@ func (svc *Service) Load() error {
 	// prepareTransaction refuses a delay, so it must see the message before the other two move it to their own topics.
 	svc.Transforms = []sendTransform{svc.prepareTransaction, svc.toTimer, svc.delayLevels(svc.delay.Delays())}
 	svc.Transact = svc.newTransactions()
-	if svc.Leader != nil {
-		svc.Forwarder = svc.newForwarder()
-		svc.register.Registrar.Answered = svc.Forwarder.hear
-		svc.register.Registrar.Way = svc.Forwarder.Way
+	svc.Forwarder = svc.newForwarder()
+	r := svc.register.Registrar
+	r.Way = svc.Forwarder.Way
+	others := r.Answered
+	r.Answered = func(resp *protocol.Command) {
+		svc.Forwarder.hear(resp)
+		if others != nil {
+			others(resp)
+		}
 	}
 	return nil
 }
 
 // Serve implements [feature.Feature].
 func (svc *Service) Serve(g *run.Group) {
-	if svc.Forwarder != nil {
-		g.Go("reach the leader", svc.Forwarder.reachLeader)
-		g.Go("notice freezes", svc.Forwarder.freeze.run)
-	}
+	g.Go("reach the leader", svc.Forwarder.reachLeader)
+	g.Go("notice freezes", svc.Forwarder.freeze.run)
 }
 
 // SetMaster implements [feature.Feature].
@@ -197,12 +200,12 @@ func (svc *Service) Busy() bool { return svc.Storing() || !svc.Forwarder.idle() 
 func (svc *Service) StopForwarding() { svc.Forwarder.stop() }
 
 var descForwarded = metrics.Desc("rmq_sends_forwarded_total",
-	"Sends that this follower has forwarded to the leader of its raft group.")
+	"Sends that this follower or slave has forwarded to the leader.")
 
 // Collect implements [feature.Feature].
 func (svc *Service) Collect(m metrics.Scrape) {
-	if f := svc.Forwarder; f != nil {
-		m.Counter(descForwarded, f.passed.Load())
+	if svc.LeadMoves() {
+		m.Counter(descForwarded, svc.Forwarder.passed.Load())
 	}
 	svc.collectTransactions(m)
 	svc.collectTimes(m)

@@ -195,7 +195,7 @@ func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
 		return
 	}
 
-	led := svc.Leads()
+	led := svc.TakesSends()
 	topic, no := svc.checkSend(cs, h)
 	if cs.needsMoreRights(h, topic) {
 		cs.park(req)
@@ -204,7 +204,7 @@ func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
 	if no != nil {
 		switch {
 		case svc.forward(cs, req, h):
-		case !led && svc.Leads():
+		case !led && svc.TakesSends():
 			// This node has become the leader since the check. The executor checks the send again.
 			cs.park(req)
 		default:
@@ -233,7 +233,7 @@ func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
 // that does not exist yet.
 func (svc *Service) checkSend(cs *sendConn, h *protocol.SendHeader) (*metadata.TopicRow, *reject.Error) {
 	c := svc.Conf()
-	if !svc.Leads() {
+	if !svc.TakesSends() {
 		return nil, svc.NotLeading()
 	}
 	if no := svc.tooManyToStore(cs.originOf(h)); no != nil {

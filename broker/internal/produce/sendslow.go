@@ -41,6 +41,11 @@ func (cs *sendConn) park(req *protocol.Command) {
 		time.Sleep(time.Millisecond) // the connection is not read meanwhile
 		cs.Mu.Lock()
 	}
+	cs.parkAndUnlock(req)
+}
+
+// parkAndUnlock is the part of park that any goroutine may call, with Mu held.
+func (cs *sendConn) parkAndUnlock(req *protocol.Command) {
 	cs.countParked(1, req)
 	cs.Parked = append(cs.Parked, req.Clone())
 	first := !cs.parking.Load()
@@ -151,7 +156,7 @@ func (svc *Service) sendSlowly(cs *sendConn, req *protocol.Command) {
 		return
 	}
 
-	led := svc.Leads()
+	led := svc.TakesSends()
 	op, no := func() (*sendOp, *reject.Error) {
 		found, no := svc.checkSend(cs, &h)
 		if no != nil {
@@ -172,7 +177,7 @@ func (svc *Service) sendSlowly(cs *sendConn, req *protocol.Command) {
 	if no != nil {
 		switch {
 		case svc.forwardSlowly(cs, req, &h):
-		case !led && svc.Leads(): // this node has become the leader since the check
+		case !led && svc.TakesSends(): // this node has become the leader since the check
 			svc.sendSlowly(cs, req)
 		default:
 			svc.refuseSend(cs, req, no)

@@ -52,8 +52,10 @@ type Registrar struct {
 	orders func(ctx context.Context, table map[string]string)
 	// Answered is called with each answer of a name server. It may be nil.
 	Answered func(resp *protocol.Command)
-	// Way reports whether producers may send to the leader by way of this node. It is nil outside a group.
+	// Way reports whether producers may send to the leader by way of this node. It may be nil.
 	Way func() bool
+	// Yielded reports whether this node has just handed the lead over. It may be nil.
+	Yielded func() bool
 	// Foreign reports whether this node has the messages of another raft group, and must not be in routes. It may be nil.
 	Foreign func() bool
 
@@ -534,7 +536,7 @@ func (r *Registrar) register(
 	partial bool,
 ) error {
 	c := r.Conf()
-	id, epoch := r.Identity()
+	id, epoch := r.identityAt(ctx, conn)
 
 	var body protocol.RegisterBrokerBody
 	body.FilterServerList = []string{}
@@ -592,7 +594,7 @@ func (r *Registrar) register(
 	if partial {
 		h.Partial = &partial
 	}
-	if r.Way != nil {
+	if r.Way != nil && c.FailsOver() {
 		way := r.Way()
 		h.WriteForwarding = &way
 	}
@@ -655,6 +657,7 @@ func (r *Registrar) unregister(ctx context.Context, addr string) error {
 	}
 	var resp *protocol.Command
 	if err == nil {
+		r.identityAt(ctx, conn) // for its wait
 		resp, err = conn.Call(ctx, req)
 	}
 	if err == nil {

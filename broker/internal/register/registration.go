@@ -27,6 +27,7 @@ func New(n *node.Node, meta *metadata.Service) *Service {
 		Conf:     n.Conf,
 		Identity: svc.Identity,
 		Foreign:  func() bool { return svc.Role().Foreign },
+		Yielded:  n.Yielded,
 		dialer:   n.Dialer(),
 		orders:   meta.ApplyOrder,
 		Log:      n.Log,

@@ -79,17 +79,17 @@ func (mux *Mux) Relayed(f Processor) Processor {
 }
 
 // AskLeader passes a request to the leader of the group and returns the answer. It may block. It returns nil if this
-// node must answer itself: it leads, is not in a group, or has no leader.
+// node must answer itself: it leads, does not forward, or has no leader.
 func (mux *Mux) AskLeader(req *protocol.Command) *protocol.Command {
 	st := mux.Role()
-	if mux.Leader == nil || mux.Leads() {
+	if mux.Leads() {
 		return nil
 	}
 	if st.Role != replication.Follower || st.Client == "" {
 		return nil
 	}
 	relayed := req.GetString(ExtRelayed) != ""
-	if !mux.Conf().WriteForwarding || relayed {
+	if !mux.Forwards() || relayed {
 		return nil
 	}
 

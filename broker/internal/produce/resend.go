@@ -1,0 +1,56 @@
+package produce
+
+import (
+	"sync/atomic"
+	"time"
+
+	"rmq/broker/internal/rpc"
+	"rmq/remoting/protocol"
+)
+
+// A leader that hands over rejects the forwarded sends that are on their way to it. Apache's Java producer does not retry
+// a send with a queue selector, so the forwarding node parks the send for the next leader. A later send of the connection
+// may overtake it. Java's producer guarantees no order among sends in flight; other clients do, and get the rejection.
+
+// maxResendBytes is the largest body that is copied for another attempt.
+const maxResendBytes = 64 << 10
+
+// keep copies a request that may be sent again.
+func (s *forwardedSend) keep(req *protocol.Command) {
+	s.frame = s.frame[:0]
+	if req.Language == protocol.Java && !req.IsOneway() && len(req.Body) <= maxResendBytes {
+		s.frame = protocol.AppendCommand(s.frame, req)
+	}
+}
+
+// resend parks a send that the leader has not stored, and reports whether it did.
+func (s *forwardedSend) resend() bool {
+	const lengthBytes = 4
+	if len(s.frame) == 0 || !s.f.rejections.mayRetry(clock()) {
+		return false
+	}
+	var req protocol.Command
+	if protocol.ParseCommand(s.frame[lengthBytes:], &req) != nil {
+		return false
+	}
+	s.cs.Mu.Lock()
+	s.cs.parkAndUnlock(&req)
+	return true
+}
+
+// rejections is a run of forwarded sends that leaders have rejected.
+type rejections struct {
+	since atomic.Int64 // by [clock]; 0: the last send was stored
+}
+
+// mayRetry adds a rejection, and reports whether the run is still as short as a change of leader.
+func (r *rejections) mayRetry(now time.Duration) bool {
+	r.since.CompareAndSwap(0, int64(now))
+	return now-time.Duration(r.since.Load()) < rpc.LeaderWait
+}
+
+func (r *rejections) end() {
+	if r.since.Load() != 0 {
+		r.since.Store(0)
+	}
+}

@@ -113,6 +113,7 @@ type Broker struct {
 
 	duties  duties
 	serve   *run.Group // the goroutines that shutdown ends first
+	leaving leaving
 	ending  ending
 	denied  atomic.Int64 // requests that access control has refused
 	denials run.Seldom   // limits how often a denied request is logged
@@ -211,6 +212,9 @@ func assemble(o Options) *Broker {
 
 // conditions returns the faults of all features.
 func (b *Broker) conditions() (all []health.Condition) {
+	if b.node.Draining.Load() {
+		all = append(all, health.NotServing.New("the broker is stopping, and waits for its clients to move"))
+	}
 	for _, f := range b.features {
 		all = append(all, f.Conditions()...)
 	}
@@ -406,6 +410,7 @@ func (b *Broker) runSweep(ctx context.Context) error {
 				f.Sweep(now)
 			}
 			b.mux.Sweep(now)
+			b.noteRouted(now)
 		case <-b.node.Failed:
 			b.dying(ctx, *b.node.Poison.Load())
 		}

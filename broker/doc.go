@@ -3,8 +3,8 @@
 //
 // # Files
 //
-//	broker stop
-//		the list of features; start and stop
+//	broker drain stop
+//		the list of features; start; the wait for clients to move; stop
 //	role
 //		changes between leader and follower
 //	ports serve trust

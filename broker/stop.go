@@ -47,7 +47,7 @@ func (b *Broker) shutdown(ctx context.Context) error {
 	}
 
 	// Unregister while requests are still answered, so that clients can move.
-	b.register.Withdraw(ctx)
+	b.withdraw(ctx)
 	if loaded != nil {
 		b.SetRole(false)
 	}
@@ -55,7 +55,7 @@ func (b *Broker) shutdown(ctx context.Context) error {
 		f.Stop()
 	}
 
-	b.drain(ctx)
+	b.endRequests(ctx)
 	if b.mux.Server != nil {
 		if err := b.mux.Server.Shutdown(ctx); err != nil {
 			b.node.Log.Warn("stopping: clients did not read their last responses in time", "err", err)
@@ -91,7 +91,7 @@ func (b *Broker) handover(ctx context.Context) {
 	if !b.node.Serving.Load() || !b.node.Leads() {
 		return
 	}
-	if b.node.Poison.Load() != nil {
+	if b.node.Poison.Load() != nil || b.leaving.noSuccessor.Load() {
 		return
 	}
 
@@ -102,6 +102,7 @@ func (b *Broker) handover(ctx context.Context) {
 		return b.node.Store.Handover(ctx)
 	})
 	if err != nil {
+		b.leaving.noSuccessor.Store(true)
 		b.node.Log.Warn("no other member took the lead before this one stopped", "err", err)
 	}
 }
@@ -155,8 +156,8 @@ func (b *Broker) working() bool {
 	return b.produce.Busy() || b.mux.Busy()
 }
 
-// drain stops serving requests. Each request that was read is answered, or refused if its work has not begun.
-func (b *Broker) drain(ctx context.Context) {
+// endRequests stops serving requests. Each request that was read is answered, or refused if its work has not begun.
+func (b *Broker) endRequests(ctx context.Context) {
 	if b.mux.Server != nil {
 		b.part(ctx)
 		b.mux.Server.Stop()

@@ -350,7 +350,7 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels: {app: rmq}
-      terminationGracePeriodSeconds: 90
+      terminationGracePeriodSeconds: 90 # a stop drains for up to 35 s, then has 30 s for requests in flight
       containers:
         - name: broker
           command: [mqbroker, --strict-config, -c, /etc/rmq/chart/$(POD_NAME).conf, --config-dir=/etc/rmq/secret]

@@ -254,6 +254,13 @@ func (svc *Service) returnOffsets(ctx context.Context) error {
 	return nil
 }
 
+// ReturnLastOffsets is the last attempt of returnOffsets, before this node stops.
+func (svc *Service) ReturnLastOffsets(ctx context.Context) {
+	if svc.LeaderAnswers() && svc.Offsets.strays.Load() {
+		_ = svc.returnNow(ctx, svc.Role().Client) // consumers that still run commit them again
+	}
+}
+
 // returnNow makes one attempt to send the local offsets to the leader.
 func (svc *Service) returnNow(ctx context.Context, leader string) error {
 	ctx, cancel := context.WithTimeout(ctx, tables.TableTimeout)

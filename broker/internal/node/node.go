@@ -61,8 +61,9 @@ type Node struct {
 	Leader   *remoting.Client // calls the leader for a client, and gives up early
 	InRoutes atomic.Bool      // name servers list this follower in routes, under a name of its own
 
-	Loaded  chan struct{} // closed when all features have loaded
-	Serving atomic.Bool   // started, and not stopping
+	Loaded   chan struct{} // closed when all features have loaded
+	Serving  atomic.Bool   // started, and not stopping
+	Draining atomic.Bool   // it is about to stop, and waits for its clients to move
 
 	Damage       damage
 	StoreTrouble Trouble

@@ -90,7 +90,7 @@ func (svc *Service) Admit() {
 	before := a.fault
 	a.fault = svc.unfitLocked()
 	if d := svc.Can.Decliner; d != nil {
-		d.DeclineLead(a.fault != nil)
+		d.DeclineLead(a.fault != nil || svc.Draining.Load())
 	}
 	if a.fault == nil {
 		a.fault = svc.behindLocked()

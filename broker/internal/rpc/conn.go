@@ -22,6 +22,7 @@ type Conn struct {
 	Claimed atomic.Pointer[netip.AddrPort] // the client that an unproven FORWARD_FOR has named
 	sender  atomic.Pointer[Sender]
 	source  atomic.Pointer[source]
+	use     use
 	slots   []any
 }
 
@@ -141,6 +142,7 @@ func (mux *Mux) forwardFor(c *remoting.Conn, req *protocol.Command) *protocol.Co
 	}
 
 	cs := StateOf(c)
+	cs.use.setRelay()
 	if !mux.Conf().FromNode(req) {
 		cs.User.Claimed = client.Addr()
 		cs.Claimed.Store(&client)

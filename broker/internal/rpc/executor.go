@@ -422,6 +422,7 @@ func (mux *Mux) eachExecutor(f func(e *executor)) {
 
 // Sweep refuses the requests that have waited too long in their queues.
 func (mux *Mux) Sweep(now time.Time) {
+	mux.tick(now)
 	if mux.Conf().FastFailure {
 		mux.eachExecutor(func(e *executor) { e.sweep(now) })
 	}

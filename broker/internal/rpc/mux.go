@@ -21,6 +21,8 @@ type Mux struct {
 	Executors [families]*executor
 	Server    *remoting.Server // nil until the ports are open
 
+	second  atomic.Int64 // a coarse clock for requests, see clientuse.go
+	born    time.Time
 	openers []func(c *Conn) any   // by slot
 	Conns   sync.Map              // *Conn → struct{}
 	Unknown atomic.Int64          // requests with a code that is not served
@@ -29,7 +31,8 @@ type Mux struct {
 
 // New returns a mux with the requests that belong to no feature.
 func New(n *node.Node) *Mux {
-	mux := &Mux{Node: n}
+	mux := &Mux{Node: n, born: time.Now()}
+	mux.tick(mux.born)
 	mux.Register(protocol.RequestForwardFor, familyReader, auth.Anyone, mux.forwardFor)
 	mux.Register(protocol.RequestGetPermit, familyReader, auth.User, permit)
 	return mux
@@ -248,6 +251,7 @@ func (mux *Mux) RouteOf(cs *Conn, req *protocol.Command) *Route {
 
 // Dispatch serves a request that has passed access control. Called on the reader of the connection.
 func (mux *Mux) Dispatch(cs *Conn, r *Route, req *protocol.Command) {
+	mux.noteUse(cs, r, req)
 	c := cs.Wire
 	for _, before := range r.before {
 		if resp := before(c, req); resp != nil {

@@ -3,8 +3,9 @@
 //
 // If its configuration is wrong or it cannot start, a daemon prints the reason as one line on stderr and exits with 2.
 // It has changed nothing then. Under a supervisor it exits with 1 if the next start may succeed ([Supervised]).
-// SIGTERM and SIGINT make it drain and exit with 0; a second signal ends it at once. If it fails later, it exits with
-// 1 or with the error's own code ([ExitCoder]). SIGHUP makes it reopen its log file and reload its configuration.
+// SIGTERM and SIGINT make it drain and exit with 0. A further signal ends the wait for clients to move; after that wait
+// it ends the process at once. If it fails later, it exits with 1 or with the error's own code ([ExitCoder]).
+// SIGHUP makes it reopen its log file and reload its configuration.
 package process
 
 import (
@@ -133,7 +134,9 @@ type Running struct {
 	// Failed delivers the error that ends the process. nil: it cannot fail.
 	Failed <-chan error
 	// Reload reads the configuration again and applies the keys that can change at run time.
-	Reload   func() error
+	Reload func() error
+	// Leave waits for clients to move, after a signal and before Shutdown. It may be nil.
+	Leave    func(ctx context.Context)
 	Shutdown func(ctx context.Context) error
 	// Drain bounds Shutdown; 0 is 30 s.
 	Drain time.Duration
@@ -262,14 +265,14 @@ func serve(l *Loaded, file string, log *daemon.Log, stdout io.Writer) (code int,
 			}
 			running = true
 		case <-ctx.Done():
-			log.Info("stopping")
+			leave(r, log)
 		case failed = <-r.Failed:
 			log.Error("failed", "err", failed)
 			code = ExitFailed
 		}
 	}
 
-	// Restore the default handling, so that a second signal ends the process at once.
+	// Restore the default handling, so that a further signal ends the process at once.
 	stop()
 	err = errors.Join(failed, shutdown(r))
 	if c, ok := errors.AsType[ExitCoder](err); ok {
@@ -312,6 +315,16 @@ func startPatiently(ctx context.Context, l *Loaded, log *daemon.Log) (*Running, 
 		if !run.Sleep(ctx, 500*time.Millisecond, nil) {
 			return nil, err
 		}
+	}
+}
+
+// leave runs r.Leave until a second signal.
+func leave(r *Running, log *daemon.Log) {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	log.Info("stopping")
+	if r.Leave != nil {
+		r.Leave(ctx)
 	}
 }
 

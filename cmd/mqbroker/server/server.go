@@ -275,6 +275,7 @@ func start(
 		TLS:     encrypted,
 		Node:    c.Node(),
 		Failed:  failed,
+		Leave:   b.Drain,
 		Shutdown: func(ctx context.Context) error {
 			err := errors.Join(grpc.Shutdown(), b.Shutdown(ctx))
 			err = withDiskFailure(err, failed)

@@ -55,7 +55,7 @@ spec:
     spec:
       {{- include "rmq.bucketPod" $ | nindent 6 }}
       {{- include "rmq.placement" (list $v $group.name) | trim | nindent 6 }}
-      terminationGracePeriodSeconds: 90
+      terminationGracePeriodSeconds: 90 # a stop drains for up to 35 s, then has 30 s for requests in flight
       containers:
         - name: broker
           command: [mqbroker, --strict-config, -c, /etc/rmq/chart/$(POD_NAME).conf, --config-dir=/etc/rmq/secret]

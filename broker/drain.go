@@ -1,0 +1,117 @@
+package broker
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmq/internal/run"
+)
+
+const (
+	// routeLife is the 30 s for which Apache's clients keep a route, and some time to fetch the next.
+	routeLife = 32 * time.Second
+	// drainLimit leaves two seconds of 35 to the stop itself.
+	drainLimit = 33 * time.Second
+	// clientQuiet is longer than the 3 s for which Apache's consumers pause after an error.
+	clientQuiet = 5 * time.Second
+	// leaderGrace is the time for which a drain continues without a leader.
+	leaderGrace = time.Second
+	drainPoll   = 20 * time.Millisecond
+)
+
+// leaving is the state that Drain and Shutdown share.
+type leaving struct {
+	noSuccessor atomic.Bool // a hand-over has failed, and is not tried again
+	withdrawn   sync.Once
+
+	mu     sync.Mutex
+	routed time.Time // when routes last gave producers this node's address
+}
+
+// Drain prepares a [Broker.Shutdown] that clients do not notice. The node hands the lead over if its mode has failover,
+// leaves the routes, and serves and forwards until its clients have moved, for less than 35 s.
+//
+// It does not wait if no other node leads, nor for rmq's own clients, which move at once. The end of ctx ends the wait.
+// Only Shutdown may follow.
+func (b *Broker) Drain(ctx context.Context) {
+	n := b.node
+	if !n.Serving.Load() || n.Leads() && !n.Mode().FailsOver() {
+		return
+	}
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, drainLimit)
+	defer cancel()
+	b.noteRouted(began)
+	n.Draining.Store(true)
+	b.reconfig.Admit() // it declines the lead
+
+	// These two have their own limits, and Shutdown does not repeat them.
+	b.handover(context.WithoutCancel(ctx))
+	if b.logLeads() {
+		return
+	}
+	b.withdraw(context.WithoutCancel(ctx))
+
+	b.leaving.mu.Lock()
+	expiry := b.leaving.routed.Add(routeLife)
+	b.leaving.mu.Unlock()
+	if count := b.staying(expiry); count > 0 {
+		n.Log.Info("draining: waiting for clients to move", "connections", count, "atMost", drainLimit)
+		why := b.awaitClients(ctx, expiry)
+		n.Log.Info("drain ended", "why", why, "took", time.Since(began))
+	}
+	b.clients.ReturnLastOffsets(ctx)
+}
+
+// awaitClients blocks while waiting helps clients, and returns why it no longer does.
+func (b *Broker) awaitClients(ctx context.Context, expiry time.Time) (why string) {
+	led := time.Now()
+	for b.staying(expiry) > 0 {
+		if b.reachesLeader(ctx) {
+			led = time.Now()
+		}
+		switch {
+		case b.node.Poison.Load() != nil:
+			return "the store has failed"
+		case time.Since(led) > leaderGrace || b.node.Leads() && b.logLeads():
+			return "no other node leads"
+		case !run.Sleep(ctx, drainPoll, nil):
+			return "it was interrupted, or its time is up"
+		}
+	}
+	return "the clients have moved"
+}
+
+// reachesLeader reports whether another node leads and has its port open. A slave still names a master that has stopped.
+func (b *Broker) reachesLeader(ctx context.Context) bool {
+	if !b.node.LeaderAnswers() {
+		return false
+	}
+	_, err := b.node.Leader.Conn(ctx, b.node.Role().Client)
+	return err == nil
+}
+
+// staying counts the connections of clients that still depend on this node. Apache's clients keep a connection after they
+// have moved, and an idle one may send at any moment. So that counts until expiry, when no cached route has this node.
+func (b *Broker) staying(expiry time.Time) int {
+	if time.Now().Before(expiry) {
+		return b.mux.Clients(clientQuiet, 2*routeLife)
+	}
+	return b.mux.Clients(clientQuiet, 0)
+}
+
+// noteRouted records the time if routes send producers to this node.
+func (b *Broker) noteRouted(now time.Time) {
+	if b.node.Leads() || b.node.InRoutes.Load() {
+		b.leaving.mu.Lock()
+		defer b.leaving.mu.Unlock()
+		b.leaving.routed = now
+	}
+}
+
+// withdraw takes this node out of the routes.
+func (b *Broker) withdraw(ctx context.Context) {
+	b.leaving.withdrawn.Do(func() { b.register.Withdraw(ctx) })
+}

@@ -11,6 +11,7 @@ import (
 	"rmq/engine"
 	"rmq/message"
 	"rmq/remoting/protocol"
+	"rmq/replication"
 )
 
 // Every error of the store has an answer, and one that is not known is a SYSTEM_ERROR.
@@ -47,4 +48,13 @@ func TestStoreCodes(t *testing.T) {
 	code, _, known := StoreCode(errors.New("new"))
 	require.False(t, known)
 	require.Equal(t, protocol.ResponseSystemError, code)
+}
+
+// Proves that a record which needs a second copy is no success, and yet is not appended again.
+func TestUnconfirmedIsNotStored(t *testing.T) {
+	err := errors.Join(replication.ErrReplicaTimeout, replication.ErrUnconfirmed)
+	require.Error(t, UnlessStored(err))
+	require.True(t, InLog(err))
+	require.Equal(t, protocol.ResponseServiceNotAvailable, Of(err).Code)
+	require.NoError(t, UnlessStored(replication.ErrReplicaTimeout))
 }

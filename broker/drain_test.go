@@ -1,0 +1,82 @@
+package broker
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/broker/internal/brokertest"
+	"rmq/remoting/protocol"
+)
+
+// idleProducer connects as a Java producer that has sent only a heartbeat.
+func idleProducer(t *testing.T, b *Broker) *peer {
+	p := connect(t, b)
+	req := protocol.NewRequest(protocol.RequestHeartBeat)
+	req.Body = protocol.EncodeBody(protocol.HeartbeatData{ClientID: "idle"})
+	p.ask(fromJava(req), nil)
+	return p
+}
+
+// startDrain returns a function that reports whether the drain has ended.
+func startDrain(ctx context.Context, t *testing.T, b *Broker) (ended func() bool) {
+	running, end := context.WithCancel(t.Context())
+	brokertest.Spawn(t, func() {
+		defer end()
+		b.Drain(ctx)
+	})
+	return func() bool { return running.Err() != nil }
+}
+
+// Proves that a draining node forwards for a client with an old route, and what ends its wait.
+func TestDrainWaitsForClients(t *testing.T) {
+	t.Parallel()
+	for _, end := range []string{"the client leaves", "a second signal", "the master stops"} {
+		t.Run(end, func(t *testing.T) {
+			t.Parallel()
+			s := startReplicaSet(t, "pair")
+			old := s.nodes[0]
+			p := idleProducer(t, old)
+			old.noteRouted(time.Now())
+			switchOver(t, old, s.nodes[1])
+
+			ctx, interrupt := context.WithCancel(t.Context())
+			defer interrupt()
+			ended := startDrain(ctx, t, old)
+			until(t, "it is not ready", func() bool { return old.node.Draining.Load() && len(old.Ready()) > 0 })
+			p.send("T", 0, "forwarded")
+			require.False(t, ended())
+
+			switch end {
+			case "the client leaves":
+				require.NoError(t, p.conn.Close())
+			case "a second signal":
+				interrupt()
+			default:
+				s.stop(1)
+			}
+			require.Eventually(t, ended, routeLife/2, time.Millisecond)
+		})
+	}
+}
+
+// Proves that a stop waits neither for rmq's client, tools and other nodes, nor where that would help no client.
+func TestDrainWithoutWait(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "pair")
+	master, slave := s.nodes[0], s.nodes[1]
+	connect(t, master).send("T", 0, "rmq's client")
+	connect(t, master).ask(fromJava(topicRequest("U")), nil)
+	forwarded := fromJava(sendRequest("T", 0, "another node"))
+	forwarded.Add(protocol.ExtForwardedFor, "127.0.0.1:1")
+	connect(t, master).ask(forwarded, nil)
+	require.Zero(t, master.staying(time.Now().Add(routeLife)))
+
+	for _, b := range []*Broker{master, slave} {
+		idleProducer(t, b)
+		require.Eventually(t, startDrain(t.Context(), t, b), routeLife/2, time.Millisecond)
+	}
+	require.True(t, master.Leads())
+}

@@ -1,0 +1,104 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/broker/internal/brokertest"
+	"rmq/broker/internal/clients"
+	"rmq/remoting/protocol"
+)
+
+// switchOver makes the slave the master, and waits until both brokers have their new roles.
+func switchOver(t *testing.T, master, slave *Broker) {
+	t.Helper()
+	awaitInSync(t, master, 1)
+	log := master.node.Can.Promoter.(interface {
+		Transfer(ctx context.Context, id string) error
+	})
+	require.NoError(t, log.Transfer(t.Context(), ""))
+	until(t, "the roles are swapped", func() bool { return slave.node.Writes() && master.node.LeaderAnswers() })
+}
+
+// fromJava gives a request the language of Apache's Java client.
+func fromJava(req *protocol.Command) *protocol.Command {
+	req.Language = protocol.Java
+	return req
+}
+
+// Proves that clients with an old route continue at each former master, and then at the new one, with their offsets and locks.
+func TestSwitchOversKeepClients(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "pair")
+	old, next := s.nodes[0], s.nodes[1]
+	connect(t, old).send("T", 0, "first")
+	require.NoError(t, old.Groups.Put(protocol.NewSubscriptionGroupConfig("G")))
+	queue := brokertest.QueuesOf(0)
+	require.Equal(t, queue, old.Locks.TryLockBatch("G", queue, "owner"))
+
+	for offset := int64(1); offset <= 4; offset++ {
+		switchOver(t, old, next)
+		late := connect(t, old)
+		late.send("T", 0, "forwarded")
+		late.await("T", 0, offset)
+		old.Offsets.Commit([]byte("G"), []byte("T"), 0, offset+1)
+		old.clients.ReturnLastOffsets(t.Context())
+
+		until(t, "the master has the offset", func() bool { return next.Offsets.Offsets("G", "T")[0] == offset+1 })
+		require.Equal(t, protocol.ResponsePullNotFound, connect(t, next).pull("G", "T", 0, offset+1, "*", 0).code)
+		require.Empty(t, next.Locks.TryLockBatch("G", queue, "rival"))
+		require.Equal(t, queue, old.Locks.TryLockBatch("G", queue, "owner"))
+		old, next = next, old
+	}
+}
+
+// Proves that a consumer which is ahead of the log after a loss skips nothing, though it returns only after a switch-over.
+func TestBoundsReachPartner(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "pair")
+	connect(t, s.nodes[0]).send("T", 0, "survives")
+	lossAt := clients.BoundsAt(s.nodes[0].node.Store.Max(), s.nodes[0].node.Clock().Add(eventually))
+	require.NoError(t, s.nodes[0].tables.Save(clients.BoundsName, lossAt))
+	master := s.restart(0)
+	awaitInSync(t, master, 1)
+	s.settle()
+	connect(t, master).send("T", 0, "replaces a lost one")
+
+	switchOver(t, master, s.nodes[1])
+	got := connect(t, s.nodes[1]).pull("G", "T", 0, 2, "*", 0)
+	require.Equal(t, protocol.ResponsePullOffsetMoved, got.code)
+	require.EqualValues(t, 1, got.header.NextBeginOffset)
+}
+
+// Proves that a send which meets a hand-over is stored once, without a retry by its client: at the leader or through a
+// follower, and whether the hand-over succeeds or fails.
+func TestSendsWaitForHandOver(t *testing.T) {
+	for _, via := range []int{0, 2} {
+		for _, outcome := range []error{nil, errors.New("no successor")} {
+			t.Run(fmt.Sprint("via n", via, " ", outcome), func(t *testing.T) {
+				h := newHub()
+				nodes := []*Broker{startMember(t, h, 0), startMember(t, h, 1), startMember(t, h, 2)}
+				h.electMember(t, nodes[0], 0, nodes[1:]...)
+				p := connect(t, nodes[via])
+				p.send("T", 0, "before")
+
+				response := make(chan *protocol.Command, 1)
+				_ = nodes[0].yieldHolding(func() error {
+					brokertest.Spawn(t, func() { response <- p.call(fromJava(sendRequest("T", 0, "during"))) })
+					until(t, "the send waits", func() bool { return nodes[via].produce.Forwarder.Parked.Load() > 0 })
+					if outcome == nil {
+						h.electMember(t, nodes[1], 1, nodes[0], nodes[2])
+					}
+					return outcome
+				})
+				resp := <-response
+				p.require(resp, protocol.ResponseSuccess)
+				require.Equal(t, "1", resp.GetString("queueOffset"))
+			})
+		}
+	}
+}

@@ -238,6 +238,11 @@ func (g *GroupTransfer) connected(
 
 	g.replicas[id] = r
 	set(r)
+	for _, other := range g.replicas {
+		if other != r && !r.stock && other.addr == r.addr && other.conn == nil {
+			other.forgotten = true // the same node, restarted under another id
+		}
+	}
 	r.heard = time.Now()
 	if r.hold == nil {
 		r.hold = g.store.Hold(r.written)

@@ -95,7 +95,7 @@ func TestPairChanges(t *testing.T) {
 	require.Contains(t, scraped(slave), `role="follower"} 0`)
 
 	require.Contains(t, m.require(m.call(request(protocol.RequestPromoteReplica)), protocol.ResponseSystemError), "leads already")
-	require.Contains(t, m.require(m.call(request(protocol.RequestTransferLeader)), protocol.ResponseSystemError), "promote a slave")
+	require.Contains(t, m.require(m.call(request(protocol.RequestTransferLeader, "peer", "n7")), protocol.ResponseSystemError), "not a connected slave")
 	s.require(s.call(request(protocol.RequestMergeOffsets)), protocol.ResponseServiceNotAvailable)
 	require.NoError(t, stopBroker(master))
 	var resp *protocol.Command

@@ -192,6 +192,7 @@ func assemble(o Options) *Broker {
 	b.slave.Unfit = b.reconfig.Unfit
 	b.tiering = add(b, tiering.New(n, b.tables, b.meta, b.clients))
 	opening.Tier = b.tiering
+	opening.Witnesses = b.register.Witnesses()
 	b.storage = add(b, storage.New(n, b.tables, b.meta, b.receive, opening))
 	b.admin = add(b, admin.New(n, b.mux, b.meta, b.clients, b.delay, b.pull, b.receive, b.produce, b.progress))
 	b.monitor = add(b, monitor.New(n, monitor.Observed{

@@ -40,7 +40,8 @@ type Config struct {
 	// DeleteTopics makes a registration remove the broker's topics that it does not name.
 	DeleteTopics bool `prop:"deleteTopicWithBrokerRegistration,live"`
 
-	Controller bool `prop:"enableControllerInNamesrv"` // refused
+	Controller    bool `prop:"enableControllerInNamesrv"` // changes nothing
+	UncleanMaster bool `prop:"enableElectUncleanMaster"`  // rejected
 
 	daemon.Config
 	daemon.TLSClientConfig // of the console
@@ -108,8 +109,12 @@ func KnownKeys() []config.Known {
 	return keys().Known(DefaultConfig(""))
 }
 
-// noController is the reason for rejecting enableControllerInNamesrv.
-const noController = "this version has no controller mode"
+const (
+	// noController is the reason why the keys of Apache's controller have no effect.
+	noController = "automatic failover needs no controller: every name server is a witness, on its listenPort"
+	// noUncleanMaster is the reason for rejecting enableElectUncleanMaster.
+	noUncleanMaster = "a slave that may lack messages leads only after 'mqadmin promote --accept-loss'"
+)
 
 // keys returns the table of keys, with the checks that the tags of Config cannot express.
 func keys() *config.Keys[Config] {
@@ -117,7 +122,7 @@ func keys() *config.Keys[Config] {
 		Inert:  inert,
 		Guards: auth.Guards,
 		Rules: map[string]config.Rule{
-			"enableControllerInNamesrv": {Rejected: "true", Why: noController},
+			"enableElectUncleanMaster": {Rejected: "true", Why: noUncleanMaster},
 		},
 		Complete: func(c *Config, r *config.Review) {
 			c.CompleteHTTP(r, c.ListenPort, c.BindAddress)
@@ -150,7 +155,10 @@ func keys() *config.Keys[Config] {
 					"listenPort=%d and httpPort=%d are taken: use another port, or 0 for none", c.ListenPort, c.HTTPPort))
 			}
 			if c.Controller {
-				r.Refuse("enableControllerInNamesrv", noController+": use false")
+				r.Note("enableControllerInNamesrv", noController)
+			}
+			if c.UncleanMaster {
+				r.Refuse("enableElectUncleanMaster", noUncleanMaster+": use false")
 			}
 		},
 		Denied: func(c *Config) []string {
@@ -163,6 +171,11 @@ func keys() *config.Keys[Config] {
 
 // inert lists Apache's keys that have no effect here.
 var inert = []config.Inert{
+	{Why: noController, Keys: strings.Fields(`
+		controllerDLegerGroup controllerDLegerPeers controllerDLegerSelfId controllerStorePath controllerType
+		controllerThreadPoolNums controllerRequestThreadPoolQueueCapacity electMasterMaxRetryCount
+		notifyBrokerRoleChanged scanInactiveMasterInterval isProcessReadEvent mappedFileSize
+		jRaftGroupId jRaftServerId jRaftInitConf jRaftControllerRPCAddr jRaftElectionTimeoutMs jRaftSnapshotIntervalSecs`)},
 	{
 		Why:  "there are no acting masters",
 		Keys: strings.Fields("supportActingMaster notifyMinBrokerIdChanged"),

@@ -20,6 +20,7 @@ import (
 	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
+	"rmq/internal/witness"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -60,6 +61,7 @@ type NameServer struct {
 	routes      *RouteInfoManager
 	kv          *KVConfigManager
 	users       *users
+	witness     *witness.Witness
 	denials     run.Seldom // limits how often a denial is logged
 	metrics     *metrics
 	tls         certs.Port
@@ -151,6 +153,7 @@ func build(ctx context.Context, o Options) (*NameServer, error) {
 		missing:    o.Missing,
 		routes:     NewRouteInfoManager(o.Logger, time.Now),
 		kv:         kv,
+		witness:    witness.New(),
 		metrics:    newMetrics(),
 		group:      run.New(context.WithoutCancel(ctx), "namesrv"),
 		jobs:       make(chan job, c.DefaultQueue),

@@ -130,8 +130,9 @@ func TestRequests(t *testing.T) {
 		})
 	}
 	delete(codes, "NO_SUCH_REQUEST")
-	delete(codes, "GET_NONCE")  // its answer is another one each time
-	delete(codes, "GET_HEALTH") // likewise
+	delete(codes, "GET_NONCE")    // its answer is another one each time
+	delete(codes, "GET_HEALTH")   // likewise
+	delete(codes, "POLL_WITNESS") // likewise
 	for name := range codes {
 		require.True(t, asked[name], "no script asks for %s", name)
 	}

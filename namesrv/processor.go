@@ -15,6 +15,7 @@ import (
 	"rmq/internal/config"
 	"rmq/internal/retire"
 	"rmq/internal/vfs"
+	"rmq/internal/witness"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -46,6 +47,8 @@ var processors = map[protocol.RequestCode]row{
 	protocol.RequestUnregisterBroker:     {auth.Node, parsed((*NameServer).unregisterBroker)},
 	protocol.RequestQueryDataVersion:     {auth.Node, parsed((*NameServer).queryDataVersion)},
 	protocol.RequestBrokerHeartbeat:      {auth.Node, parsed((*NameServer).brokerHeartbeat)},
+	protocol.RequestPollWitness:          {auth.Node, parsed((*NameServer).pollWitness)},
+	protocol.RequestClaimTicket:          {auth.Node, parsed((*NameServer).claimTicket)},
 	protocol.RequestGetNonce:             {auth.Anyone, (*NameServer).answerNonce},
 	protocol.RequestGetBrokerMemberGroup: {auth.Cluster(auth.Get), parsed((*NameServer).brokerMemberGroup)},
 
@@ -182,6 +185,7 @@ func (n *NameServer) registerBroker(
 		Exhaustive:   cfg.DeleteTopics && (h.Partial == nil || !*h.Partial),
 		Forwards:     h.WriteForwarding != nil && *h.WriteForwarding,
 		Member:       h.WriteForwarding != nil,
+		anyID:        req.GetString(witness.ExtAnyID) == "true",
 	}
 	if h.HeartbeatTimeoutMillis != nil {
 		// The broker chooses the value: without the bounds it could overflow a Duration.

@@ -112,6 +112,7 @@ type Registration struct {
 
 	// storesPerm is set if the broker stores its write permission. Its topics then always replace those in the routes.
 	storesPerm bool
+	anyID      bool // ID is only a proposal, see freeID
 }
 
 // Master is the answer to a slave that registers. It is empty if there is no master.
@@ -162,6 +163,9 @@ func (m *RouteInfoManager) Register(r *Registration) (Master, error) {
 
 	key := brokerKey{r.Name, r.Addr}
 	b := m.brokers[r.Name]
+	if r.anyID && r.ID > 0 {
+		r.ID = freeID(r, b)
+	}
 	incumbent := m.incumbent(r, b)
 	if incumbent != nil && incumbent.version.StateVersion > r.Topics.DataVersion.StateVersion {
 		m.note(slog.LevelWarn, "broker ignored: another one with its name and id is in a later state",

@@ -8,7 +8,7 @@ import (
 	"rmq/replication/modes"
 )
 
-// pluginKey describes a mode that is not built in, for tools that lack it.
+// pluginKey describes a mode for tools that lack it: one that is not built in, or is newer than they are.
 const pluginKey = "replicationPlugin"
 
 // Info returns the state of a log as names and values, for the broker's runtime
@@ -26,7 +26,7 @@ func Info(l Log) map[string]string {
 		"replicationWritten":    decimal(s.Written),
 		"replicationDurable":    decimal(s.Durable),
 	}
-	if m := s.Mode.Properties(); m.Plugin() {
+	if m := s.Mode.Properties(); m.Plugin() || s.Mode == SyncFailover {
 		t[pluginKey] = modes.Describe(m)
 	}
 	if s.Why != "" {
@@ -65,7 +65,8 @@ func Info(l Log) map[string]string {
 // ParseInfo reads the result of [Info] from t, which may have other names too. ok is false if it is not there.
 // It adds the mode to the registry if that is not built in.
 func ParseInfo(t map[string]string) (s Status, h Hops, ok bool) {
-	if text := t[pluginKey]; text != "" && modes.AddDescribed(text) != nil {
+	builtIn := t["replicationMode"] == modes.SyncFailover
+	if text := t[pluginKey]; text != "" && !builtIn && modes.AddDescribed(text) != nil {
 		return s, h, false
 	}
 	mode, err := ParseMode(t["replicationMode"])

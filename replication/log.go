@@ -20,6 +20,8 @@ const (
 	Async             // on slaves, some time later
 	Sync              // on so many machines before the ack
 	Raft              // on a majority before the ack, which also elects the leader
+
+	SyncFailover // on a slave before the ack; either node continues alone if the other is lost
 )
 
 // Properties returns the description of m in the registry.

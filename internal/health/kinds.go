@@ -43,6 +43,13 @@ const (
 	LinkCut        Kind = "link-cut"
 )
 
+// Automatic failover of a master and its slave.
+const (
+	OneCopy           Kind = "one-copy"
+	NoWitness         Kind = "no-witness"
+	WitnessSharesHost Kind = "witness-shares-host"
+)
+
 // Disks and stored data.
 const (
 	StoreFailed          Kind = "store-failed"
@@ -218,6 +225,24 @@ var kinds = map[Kind]traits{
 		unready:  true,
 		effect:   "this member gets no new messages",
 		action:   "check the network of this member",
+	},
+
+	OneCopy: {
+		severity: Warning,
+		effect:   "new messages are lost with this disk, and no node can take over",
+		action:   "start its slave with enableControllerMode=true, or see mqadmin getSyncStateSet",
+	},
+	NoWitness: {
+		severity: Warning,
+		patience: 3 * time.Second,
+		effect:   "sends fail if either node is lost",
+		action:   "start an rmq name server of this release that both nodes have in namesrvAddr",
+	},
+	WitnessSharesHost: {
+		severity: Warning,
+		patience: 3 * time.Second,
+		effect:   "if that host is lost, sends fail until mqadmin promote",
+		action:   "run a name server on a third host, and add it to namesrvAddr of both nodes",
 	},
 
 	StoreFailed: {

@@ -212,6 +212,9 @@ const (
 	RequestGetPendingMessages  RequestCode = 930011 // GET_PENDING_MESSAGES
 	RequestGetLagCauses        RequestCode = 930071 // GET_LAG_CAUSES
 	RequestGetTransactionState RequestCode = 930072 // GET_TRANSACTION_STATE
+
+	RequestPollWitness RequestCode = 930110 // POLL_WITNESS
+	RequestClaimTicket RequestCode = 930111 // CLAIM_TICKET
 )
 
 var requestCodeNames = map[RequestCode]string{
@@ -339,6 +342,8 @@ var requestCodeNames = map[RequestCode]string{
 	RequestGetBrokerHAStatus:                    "GET_BROKER_HA_STATUS",
 	RequestPromoteReplica:                       "PROMOTE_REPLICA",
 	RequestTransferLeader:                       "TRANSFER_LEADER",
+	RequestPollWitness:                          "POLL_WITNESS",
+	RequestClaimTicket:                          "CLAIM_TICKET",
 	RequestChangeMember:                         "CHANGE_MEMBER",
 	RequestMergeOffsets:                         "MERGE_CONSUMER_OFFSET",
 	RequestGetNonce:                             "GET_NONCE",

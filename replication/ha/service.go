@@ -448,6 +448,9 @@ func (s *Service) roleLocked() replication.Status {
 			st.Quiet = time.Since(s.lastSeen.at)
 		}
 	}
+	if s.pair.active() {
+		st.Mode = replication.SyncFailover
+	}
 	s.pair.describeWait(&st)
 	return st
 }

@@ -1,7 +1,7 @@
 // Package modes is the registry of replication modes. Brokers, test clusters, benchmarks and reports read the properties
 // of a mode here, and compare no names. It imports nothing of rmq, so that a report needs no engine.
 //
-// Four modes are built in. A broker program adds its own with replication.Register. Other programs, such as rmqbench and
+// Five modes are built in. A broker program adds its own with replication.Register. Other programs, such as rmqbench and
 // mqadmin, [Add] those from the broker or the run that describes them.
 package modes
 
@@ -17,6 +17,8 @@ const (
 	Async = "async"
 	Sync  = "sync"
 	Raft  = "raft"
+
+	SyncFailover = "sync-failover"
 )
 
 // Mode describes one way to keep a log on other machines.
@@ -32,8 +34,8 @@ type Mode struct {
 	AsyncClass string `json:"async_class"`
 	SyncClass  string `json:"sync_class"`
 
-	role   string // brokerRole of the master, if that key selects the mode
-	key    string // the setting that selects it otherwise; "": replicationMode
+	role   string // brokerRole of the master, if the mode has one
+	key    string // the setting that selects it; "": the role, or else replicationMode
 	format string // of a log that is no plain commit log
 }
 
@@ -45,6 +47,10 @@ var builtIn = []Mode{
 	{
 		Name: Raft, Label: "raft, 3 nodes", Nodes: 3, Elects: true, AsyncClass: "D4", SyncClass: "D5",
 		key: "enableDLegerCommitLog=true", format: "raft",
+	},
+	{
+		Name: SyncFailover, Label: "sync slave, failover", Nodes: 2, TakesOver: true, AsyncClass: "D3", SyncClass: "D3f",
+		role: "SYNC_MASTER", key: "enableControllerMode=true",
 	},
 }
 
@@ -92,11 +98,11 @@ func (m Mode) Consensus() bool { return m.Elects }
 // Promotes reports whether a leader's epoch also rises when it restarts, so that only a promotion marks a new leader.
 func (m Mode) Promotes() bool { return m.HasSlaves() || !m.FailsOver() }
 
-// HasSlaves reports whether a master has slaves, which an operator promotes.
+// HasSlaves reports whether a master has slaves, which an operator can promote.
 func (m Mode) HasSlaves() bool { return m.Replicated() && m.role != "" }
 
 // WaitsForSlave reports whether a master acknowledges nothing while it has no slave.
-func (m Mode) WaitsForSlave() bool { return m.HasSlaves() && m.Waits() }
+func (m Mode) WaitsForSlave() bool { return m.HasSlaves() && m.Waits() && !m.TakesOver }
 
 // HasMembers reports whether dLegerPeers lists the nodes. Otherwise brokerRole makes each a master or a slave.
 func (m Mode) HasMembers() bool { return m.Known() && m.role == "" }
@@ -116,10 +122,10 @@ func (m Mode) Dir(root, id string) string {
 // Key returns the setting that selects m, at the leader if the nodes differ.
 func (m Mode) Key() string {
 	switch {
-	case m.role != "":
-		return "brokerRole=" + m.role
 	case m.key != "":
 		return m.key
+	case m.role != "":
+		return "brokerRole=" + m.role
 	}
 	return "replicationMode=" + m.Name
 }
@@ -127,8 +133,7 @@ func (m Mode) Key() string {
 // Keys returns the settings of node i, from 0 on, of the broker of that name. peers has the replication address of every
 // node.
 func (m Mode) Keys(brokerName string, i int, peers []string) []string {
-	switch {
-	case m.HasMembers():
+	if m.HasMembers() {
 		members := make([]string, len(peers))
 		for j, addr := range peers {
 			members[j] = NodeID(j) + "-" + addr
@@ -139,10 +144,17 @@ func (m Mode) Keys(brokerName string, i int, peers []string) []string {
 			"dLegerPeers=" + strings.Join(members, ";"),
 			"dLegerSelfId=" + NodeID(i),
 		}
-	case i > 0:
-		return []string{"brokerRole=SLAVE", "brokerId=" + strconv.Itoa(i)}
 	}
-	return []string{m.Key(), "brokerId=0"}
+
+	role := m.role
+	if i > 0 {
+		role = "SLAVE"
+	}
+	keys := []string{"brokerRole=" + role, "brokerId=" + strconv.Itoa(i)}
+	if m.key != "" {
+		keys = append(keys, m.key)
+	}
+	return keys
 }
 
 // NodeID returns the id of node i, as dLegerPeers has it.

@@ -20,7 +20,7 @@ func TestDescribe(t *testing.T) {
 	require.False(t, Named("chain").Known())
 
 	require.NoError(t, AddDescribed(Describe(chain)))
-	require.Equal(t, []string{None, Async, Sync, Raft, "chain"}, Names())
+	require.Equal(t, []string{None, Async, Sync, Raft, SyncFailover, "chain"}, Names())
 	require.Equal(t, []Mode{chain}, Plugins())
 
 	relabelled := chain
@@ -69,6 +69,8 @@ func TestProperties(t *testing.T) {
 		Sync:    "lags=false slaves=true members=false /r brokerRole=SYNC_MASTER [brokerRole=SLAVE brokerId=1]",
 		Raft:    "lags=false slaves=false members=true /r/raft-n1 enableDLegerCommitLog=true [enableDLegerCommitLog=true " + members + "]",
 		"chain": "lags=false slaves=false members=true /r replicationMode=chain [replicationMode=chain " + members + "]",
+
+		SyncFailover: "lags=false slaves=true members=false /r enableControllerMode=true [brokerRole=SLAVE brokerId=1 enableControllerMode=true]",
 	} {
 		m := Named(name)
 		require.NoError(t, m.validate())

@@ -146,7 +146,7 @@ type reason struct {
 
 // whyNot are the requests without an answer, by the reason.
 var whyNot = []reason{
-	{"not planned: controller mode", among(1001, 1018)},
+	{"not planned: automatic failover needs no controller", among(1001, 1018)},
 	{"not planned: broker container", among(902, 903)},
 	{"not planned: static topics", among(513, 513)},
 	{"not planned: acting master", among(905, 905)},

@@ -32,8 +32,8 @@ type Config struct {
 	RocketmqHome      string        `prop:"rocketmqHome,important"`
 	NamesrvAddr       []string      `prop:"namesrvAddr,important,live"`
 	BrokerClusterName string        `prop:"brokerClusterName,important"`
-	BrokerName        string        `prop:"brokerName,important"` // the host name
-	BrokerID          int64         `prop:"brokerId,important"`   // 0 for a master
+	BrokerName        string        `prop:"brokerName,important"`      // the host name
+	BrokerID          int64         `prop:"brokerId,important,min=-1"` // 0 for a master; -1: any
 	BrokerRole        string        `prop:"brokerRole,important,oneof=ASYNC_MASTER|SYNC_MASTER|SLAVE"`
 	BrokerIP1         string        `prop:"brokerIP1,important"` // for clients; bindAddress, or this host's address
 	BrokerIP2         string        `prop:"brokerIP2,important"` // for slaves; brokerIP1
@@ -226,6 +226,11 @@ type Config struct {
 	HAStrict         bool          `prop:"haStrict,important"`                       // store nothing below inSyncReplicas
 	HAStockPeers     []string      `prop:"haStockPeers,important"`                   // allowed addresses of Apache's slaves
 
+	// Automatic failover of a master and its slave.
+	ControllerMode  bool          `prop:"enableControllerMode,live"`
+	FailoverTimeout time.Duration `prop:"controllerHeartBeatTimeoutMills,unit=ms,clamp=100..600000"`
+	AsyncLearner    bool          `prop:"asyncLearner"` // this slave stays a spare
+
 	// Connections to name servers and other brokers.
 	TLS bool `prop:"useTLS"` // true with tls.server.mode=enforcing
 	daemon.TLSClientConfig
@@ -251,7 +256,7 @@ type Config struct {
 	AfterTotalPowerLoss string `prop:"afterTotalPowerLoss,important,oneof=longest-log|wait"`
 
 	// Features of Apache that this broker lacks. Switching one on is refused, see reviewAbsent.
-	ControllerMode    bool `prop:"enableControllerMode"`
+	UncleanMaster     bool `prop:"enableElectUncleanMaster"`
 	SlaveActingMaster bool `prop:"enableSlaveActingMaster"`
 	Duplication       bool `prop:"duplicationEnable"`
 	MultiDispatch     bool `prop:"enableMultiDispatch"`
@@ -520,6 +525,7 @@ func (c *Config) reviewIdentity(r *config.Review) {
 	}
 
 	switch {
+	case c.AnyID():
 	case c.BrokerRole == "SLAVE" && c.BrokerID == 0:
 		r.Refuse("brokerId", "a SLAVE needs a brokerId from 1 on, 0 is the master")
 	case c.BrokerRole != "SLAVE" && c.BrokerID != 0 && !c.HasMembers():
@@ -611,8 +617,7 @@ type absentFeature struct {
 
 func (c *Config) absentFeatures() []absentFeature {
 	return []absentFeature{
-		{c.ControllerMode, "enableControllerMode", "this version has no controller mode, " +
-			"but 'mqadmin store convert' makes a raft group of the master's store"},
+		{c.UncleanMaster, "enableElectUncleanMaster", "a slave that may lack messages leads only after 'mqadmin promote --accept-loss'"},
 		{c.SlaveActingMaster, "enableSlaveActingMaster", "this version has no acting masters"},
 		{c.Duplication, "duplicationEnable", "slaves get their copy from brokerRole"},
 		{c.MultiDispatch, "enableMultiDispatch",

@@ -66,15 +66,16 @@ var inert = []config.Inert{
 		enableConsumeQueueExt mappedFileSizeConsumeQueueExt bitMapLengthConsumeQueueExt mapperFileSizeBatchConsumeQueue`)},
 	{Why: "a replica detects its lag, and where its log diverges from the leader's, automatically", Keys: Names(`
 		syncMasterFlushOffsetWhenStartup syncFromLastFile storePathEpochFile storePathBrokerIdentity
-		haMaxTimeSlaveNotCatchup asyncLearner skipPreOnline`)},
+		haMaxTimeSlaveNotCatchup skipPreOnline`)},
 	{Why: "inSyncReplicas, minInSyncReplicas and haStrict set how many copies an ack needs", Keys: Names(`
-		totalReplicas allAckInSyncStateSet enableAutoInSyncReplicas`)},
+		totalReplicas enableAutoInSyncReplicas`)},
+	{Why: "with enableControllerMode an ack always waits for the partner; otherwise see inSyncReplicas", Keys: Names(`allAckInSyncStateSet`)},
 	{Why: "there are no acting masters", Keys: Names(`
 		enableRemoteEscape syncBrokerMemberGroupPeriod brokerHeartbeatInterval brokerNotActiveTimeoutMillis
 		lockInStrictMode isBrokerContainer isInBrokerContainer`)},
-	{Why: "there is no controller mode", Keys: Names(`
+	{Why: "automatic failover needs no controller: the name servers of namesrvAddr are its witnesses", Keys: Names(`
 		controllerAddr syncBrokerMetadataPeriod checkSyncStateSetPeriod syncControllerMetadataPeriod
-		controllerHeartBeatTimeoutMills brokerElectionPriority disappearTimeAfterStart fetchControllerAddrByDnsLookup
+		brokerElectionPriority disappearTimeAfterStart fetchControllerAddrByDnsLookup
 		sendHeartbeatTimeoutMillis`)},
 	{Why: "registrations and metadata are always sent whole",
 		Keys: Names(`enableSplitMetadata splitMetadataSize forwardTimeout cleanOfflineBrokerInterval`)},

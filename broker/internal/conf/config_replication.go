@@ -35,7 +35,15 @@ func (c *Config) Mode() replication.Mode {
 	switch {
 	case c.DLeger:
 		return replication.Raft
-	case c.BrokerRole == RoleSyncMaster:
+	case c.ControllerMode:
+		return replication.SyncFailover
+	}
+	return c.RoleMode()
+}
+
+// RoleMode returns the mode that brokerRole selects. It applies to a master and its slaves without automatic failover.
+func (c *Config) RoleMode() replication.Mode {
+	if c.BrokerRole == RoleSyncMaster {
 		return replication.Sync
 	}
 	return replication.Async
@@ -62,6 +70,8 @@ func (c *Config) OwnFormat() bool { return c.Mode().Properties().Format() != "" 
 // reviewReplication completes and checks the keys of replication.
 func (c *Config) reviewReplication(r *config.Review) {
 	switch {
+	case c.ControllerMode && (c.DLeger || c.ReplicationMode != ""):
+		r.Refuse("enableControllerMode", "it is for a master and its slave: remove it, or enableDLegerCommitLog and replicationMode")
 	case c.ReplicationMode != "":
 		c.reviewPlugin(r)
 	case c.DLeger:
@@ -124,8 +134,8 @@ func (c *Config) reviewRoles(r *config.Review) {
 			c.HAHeartbeat.Milliseconds()))
 	}
 
-	switch c.BrokerRole {
-	case RoleSyncMaster:
+	switch {
+	case c.BrokerRole == RoleSyncMaster:
 		// The default of 1 is raised too, but only a value that the user has set gets a notice.
 		if c.InSyncReplicas < 2 {
 			if r.Set("inSyncReplicas") {
@@ -133,7 +143,7 @@ func (c *Config) reviewRoles(r *config.Review) {
 			}
 			c.InSyncReplicas = 2
 		}
-	case roleAsyncMaster:
+	case c.BrokerRole == roleAsyncMaster && !c.ControllerMode:
 		if c.InSyncReplicas > 1 {
 			r.Note("inSyncReplicas", "ASYNC_MASTER waits for no slave: use SYNC_MASTER")
 		}
@@ -143,9 +153,33 @@ func (c *Config) reviewRoles(r *config.Review) {
 	}
 
 	// This comes last because inSyncReplicas may just have been raised.
-	if c.MinInSync > c.InSyncReplicas {
+	if c.ControllerMode {
+		c.reviewFailover(r)
+	} else if c.MinInSync > c.InSyncReplicas {
 		r.Refuse("minInSyncReplicas", fmt.Sprintf("use inSyncReplicas=%d or less", c.InSyncReplicas))
 	}
+}
+
+// reviewFailover checks the keys of a master or a slave with automatic failover.
+func (c *Config) reviewFailover(r *config.Review) {
+	const tooMany = "enableControllerMode=true keeps two copies: use 2 or less, or a raft group (enableDLegerCommitLog=true)"
+	if c.InSyncReplicas > 2 {
+		r.Refuse("inSyncReplicas", tooMany)
+	}
+	if c.MinInSync > 2 {
+		r.Refuse("minInSyncReplicas", tooMany)
+	}
+	if len(c.NamesrvAddr) == 0 {
+		r.Note("enableControllerMode", "without a name server as the witness, sends fail when either node is lost: set namesrvAddr")
+	}
+	if len(c.HAStockPeers) > 0 {
+		r.Note("enableControllerMode", "Apache's slaves of haStockPeers do not count as a copy, and never take over")
+	}
+}
+
+// AnyID reports whether brokerId is only a proposal: as a slave, this node takes the next one that is free.
+func (c *Config) AnyID() bool {
+	return (c.ControllerMode || c.BrokerID < 0) && !c.HasMembers()
 }
 
 // isAddress reports whether a is an address or a prefix of addresses.

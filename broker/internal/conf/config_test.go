@@ -267,7 +267,7 @@ func TestConfigErrors(t *testing.T) {
 		"memoryLimit=64M":                    "memoryLimit is 67108864: use 134217728 (128M) or more, or 0 for none",
 		"storeType=defaultRocksDB":           "storeType is defaultRocksDB: there is no other store than default here",
 		"fileReservedTime=0":                 "fileReservedTime is 0: use a whole number of h from 1 on",
-		"enableControllerMode=true":          "enableControllerMode is true: this version has no controller mode, but 'mqadmin store convert' makes a raft group of the master's store: use false",
+		"enableElectUncleanMaster=true":      "enableElectUncleanMaster is true: a slave that may lack messages leads only after 'mqadmin promote --accept-loss': use false",
 		"enableSlaveActingMaster=true":       "enableSlaveActingMaster is true: this version has no acting masters: use false",
 		"duplicationEnable=true":             "duplicationEnable is true: slaves get their copy from brokerRole: use false",
 		"haMasterAddress=a":                  "haMasterAddress is a: use host:port of the master, the port being its haListenPort",

@@ -151,6 +151,9 @@ func DefaultConfig() Config {
 		InSyncReplicas:   1,
 		MinInSync:        1,
 
+		// Automatic failover.
+		FailoverTimeout: time.Second,
+
 		// A group that elects its leader.
 		WriteForwarding:      true,
 		RaftHeartbeatTimeout: 300 * time.Millisecond,

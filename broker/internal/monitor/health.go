@@ -45,7 +45,15 @@ func (svc *Service) Notes() []string {
 
 // Conditions implements [feature.Feature], for the parts of a broker that are not features.
 func (svc *Service) Conditions() []health.Condition {
-	all := slices.Concat(svc.registration(), svc.rejection(), replicaConditions(svc.Store.Status()), svc.impairment(), svc.settings())
+	st := svc.Store.Status()
+	all := slices.Concat(
+		svc.registration(),
+		svc.rejection(),
+		replicaConditions(st),
+		failoverConditions(st.Role, svc.Failover(), svc.Conf()),
+		svc.impairment(),
+		svc.settings(),
+	)
 	// The store and replication may give the same reason.
 	all = slices.CompactFunc(all, func(a, b health.Condition) bool { return a.What == b.What })
 	svc.mu.Lock()
@@ -71,7 +79,7 @@ func (svc *Service) NoteClosedPort(why string) {
 func (svc *Service) certificates() []health.Condition {
 	// No node verifies a broker without replicas, and its clients may well have another CA than its name servers.
 	st := svc.Store.Status()
-	alone := svc.Leads() && len(st.Peers) == 0 && !st.Mode.Properties().WaitsForSlave()
+	alone := svc.Leads() && len(st.Peers) == 0 && !expectsSlave(st.Mode)
 	return slices.DeleteFunc(svc.TLS.Port.Watch.Conditions(), func(c health.Condition) bool {
 		return alone && c.Kind == health.CertificateRejected
 	})

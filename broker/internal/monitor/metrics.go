@@ -294,13 +294,13 @@ func (svc *Service) collectHealth(m metrics.Scrape) {
 
 	// A synchronous master needs a slave even before the first one has connected. An alert on fewer replicas than
 	// expected must fire then.
-	if st.Role == replication.Leader && st.Mode.Properties().WaitsForSlave() {
+	if st.Role == replication.Leader && expectsSlave(st.Mode) {
 		expected = max(expected, 1)
 	}
 	// A slave counts only its master.
 	if st.Role == replication.Follower && !st.Mode.Properties().Consensus() {
 		expected = 1
-		if st.Quiet >= 0 && st.Quiet <= quietLimit {
+		if st.Quiet >= 0 && st.Quiet <= quietLimit && !waits(st) {
 			inSync = 1
 			connected = 1
 		}

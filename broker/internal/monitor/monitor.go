@@ -94,4 +94,5 @@ func (svc *Service) Collect(m metrics.Scrape) {
 	svc.collectStorage(m)
 	svc.collectHealth(m)
 	svc.collectReplicas(m)
+	svc.collectFailover(m)
 }

@@ -23,6 +23,16 @@ const (
 	maxLagBytes = 256 << 20
 )
 
+// expectsSlave reports whether a master in this mode should have a slave, even if none has connected yet.
+func expectsSlave(m replication.Mode) bool {
+	return m.Properties().HasSlaves() && m.Properties().Waits()
+}
+
+// waits reports whether a node with automatic failover has no master, and must not take over.
+func waits(st replication.Status) bool {
+	return st.Mode == replication.SyncFailover && st.Role == replication.Follower && st.Leader == ""
+}
+
 // replicaConditions returns the faults of a node's own part in replication, and on a leader those of its replicas.
 func replicaConditions(st replication.Status) (all []health.Condition) {
 	inSync := func(p replication.Peer) bool {
@@ -37,6 +47,8 @@ func replicaConditions(st replication.Status) (all []health.Condition) {
 		all = append(all, health.NoSlaveInSync.New("no slave is in sync, so sends fail with SLAVE_NOT_AVAILABLE"))
 	case st.Refilling:
 		all = append(all, health.Refilling.New("this member is copying the log and has no vote yet"))
+	case waits(st):
+		all = append(all, health.MasterMissing.Explained(noMessages+st.Why))
 	case st.Role == replication.Follower && st.Quiet < 0:
 		all = append(all, health.MasterMissing.New("this slave has not found its master yet"))
 	case st.Role == replication.Follower && st.Quiet > quietLimit:

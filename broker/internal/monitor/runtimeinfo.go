@@ -51,6 +51,7 @@ func (svc *Service) runtimeInfo(x *rpc.Exchange, h *protocol.RuntimeInfoHeader) 
 	}
 	if !h.RoleOnly || !svc.Leads() {
 		maps.Copy(t, replication.Info(svc.Store))
+		svc.Failover().AddTo(t)
 	}
 	if h.ReplicationOnly || !h.RoleOnly {
 		// Other nodes send clients of RocketMQ 5 to this port, and the console shows it.

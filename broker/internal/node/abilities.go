@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rmq/engine"
+	"rmq/internal/witness"
 	"rmq/message"
 	"rmq/replication"
 )
@@ -56,6 +57,14 @@ type abilities struct {
 	// Mixed reports whether a leader has followers that keep tables as documents, or a follower such a leader. Apache's
 	// brokers count too.
 	Mixed interface{ OldNodes() bool }
+	// Switcher hands the lead over, in a raft group and at a master.
+	Switcher interface {
+		Transfer(ctx context.Context, id string) error
+	}
+	Pair interface {
+		SetFailover(on bool)
+		Failover() witness.State
+	}
 }
 
 // AbilitiesOf takes each ability from the first of the layers that has it. The layers are a store and what it wraps,
@@ -84,6 +93,8 @@ func AbilitiesOf(layers ...any) (can abilities, err error) {
 	find(&can.Timeouts, layers)
 	find(&can.Slaves, layers)
 	find(&can.Mixed, layers)
+	find(&can.Switcher, layers)
+	find(&can.Pair, layers)
 	return can, nil
 }
 
@@ -100,6 +111,14 @@ func find[T any](ability *T, layers []any) (ok bool) {
 // OldNodes reports whether this node now shares its log with a node that keeps tables as documents.
 func (n *Node) OldNodes() bool {
 	return n.Can.Mixed != nil && n.Can.Mixed.OldNodes()
+}
+
+// Failover returns the state of automatic failover. It is zero unless this node is a master or a slave that has it on.
+func (n *Node) Failover() (st witness.State) {
+	if n.Can.Pair != nil {
+		st = n.Can.Pair.Failover()
+	}
+	return st
 }
 
 // Impairment is a fault of a running node that slows its raft group down.

@@ -266,6 +266,9 @@ func (svc *Service) followMaster() {
 // hearMembers takes an elected leader's comparison. A switch goes off only if it is off at all members, so that one
 // wrong file does not open the group.
 func (svc *Service) hearMembers(others []replica) {
+	if len(others) == 0 && svc.Mode().HasSlaves() {
+		return // a slave that has taken over does not list its former master, whose switches still count
+	}
 	for _, key := range switchKeys {
 		if !slices.ContainsFunc(others, func(r replica) bool { return r.keys[key] != "false" }) {
 			svc.admission.require(key, "false", "")
@@ -315,10 +318,10 @@ func (svc *Service) handOver(ctx context.Context, others []replica) {
 		lacks := func(key string) bool {
 			return r.keys[key] != "true" && slices.ContainsFunc(others, func(o replica) bool { return o.keys[key] == "true" })
 		}
-		if svc.Can.Group == nil || r.Suspended || r.keys[switchKeys[0]] != "true" || slices.ContainsFunc(switchKeys, lacks) {
+		if svc.Can.Switcher == nil || r.Suspended || r.keys[switchKeys[0]] != "true" || slices.ContainsFunc(switchKeys, lacks) {
 			continue
 		}
-		err := svc.Can.Group.Transfer(ctx, r.id)
+		err := svc.Can.Switcher.Transfer(ctx, r.id)
 		svc.Log.Warn("this node does not know who may enter, and hands the lead over", "to", r.id, "err", err)
 		if err == nil {
 			return

@@ -92,7 +92,10 @@ func (svc *Service) ReportDifferences(now []configDifference) {
 func (svc *Service) fixOf(d *configDifference) string {
 	c := svc.Conf()
 	where := "-b " + c.ClientAddr() // a change of the group
-	if !c.FailsOver() {
+	switch {
+	case d.key == failoverKey:
+		where = "-b NODE"
+	case !c.FailsOver():
 		where = "-c " + c.BrokerClusterName + " -a true"
 	}
 	return fmt.Sprintf("mqadmin updateBrokerConfig %s -k %s -v VALUE", where, d.key)
@@ -187,7 +190,7 @@ func (svc *Service) sharedKeysOf(ctx context.Context, addr string, s *standing) 
 
 	values := map[string]string{}
 	for _, p := range properties {
-		if sharedKeys()[p.Key] == p.Key {
+		if sharedKeys()[p.Key] == p.Key || p.Key == failoverKey {
 			values[p.Key] = p.Value
 		}
 	}

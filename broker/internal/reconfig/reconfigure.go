@@ -185,6 +185,10 @@ func (svc *Service) reconfigure(by string, next *conf.Settings, changes []config
 	if pair := svc.Can.Timeouts; pair != nil {
 		pair.SetSlaveTimeout(c.SlaveTimeout)
 	}
+	if pair := svc.Can.Pair; pair != nil && old.ControllerMode != c.ControllerMode {
+		pair.SetFailover(c.ControllerMode)
+		svc.register.Registrar.Reregister()
+	}
 	svc.mux.SizeExecutors(c)
 	svc.Admit() // first, so that a node which must not open never does
 	svc.meta.Users.Reconfigure()

@@ -29,7 +29,7 @@ import (
 // ownKeys are the live keys that may differ between the members of a group: they depend on the machine and its disk, or
 // set the time of a member's housekeeping. All other live keys are shared.
 var ownKeys = conf.Names(`
-	logLevel
+	logLevel enableControllerMode
 	sendMessageThreadPoolNums pullMessageThreadPoolNums endTransactionThreadPoolNums
 	sendThreadPoolQueueCapacity pullThreadPoolQueueCapacity litePullThreadPoolQueueCapacity queryThreadPoolQueueCapacity
 	clientManagerThreadPoolQueueCapacity consumerManagerThreadPoolQueueCapacity heartbeatThreadPoolQueueCapacity
@@ -43,6 +43,9 @@ var ownKeys = conf.Names(`
 	accessMessageInMemoryMaxRatio scrubEnable scrubBytesPerSecond
 	externalAddress directClientsFrom
 	namesrvAddr registerNameServerPeriod registerBrokerTimeoutMills forceRegister`)
+
+// failoverKey decides whether a master and its slave share their keys, so it is not shared itself. They only compare it.
+const failoverKey = "enableControllerMode"
 
 // sharedKeys returns the keys that must be equal at all members. It maps each name and alias to the key's main name.
 var sharedKeys = sync.OnceValue(func() map[string]string {

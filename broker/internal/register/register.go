@@ -17,6 +17,7 @@ import (
 	"rmq/broker/internal/node"
 	"rmq/internal/retire"
 	"rmq/internal/run"
+	"rmq/internal/witness"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -413,7 +414,7 @@ func (r *Registrar) awaitName(ctx context.Context, conn *remoting.Conn, nameServ
 func (r *Registrar) rival(ctx context.Context, conn *remoting.Conn) (string, error) {
 	c := r.Conf()
 	id, _ := r.Identity()
-	configuredMaster := !c.HasMembers() && c.BrokerRole != conf.RoleSlave
+	configuredMaster := !c.HasMembers() && !c.FailsOver() && c.BrokerRole != conf.RoleSlave
 	if id != 0 || !configuredMaster {
 		return "", nil
 	}
@@ -599,6 +600,9 @@ func (r *Registrar) register(
 		h.WriteForwarding = &way
 	}
 	protocol.EncodeExt(req, &h)
+	if c.AnyID() {
+		req.Add(witness.ExtAnyID, "true")
+	}
 	req.Add(retire.ExtStored, "true")
 
 	ctx, cancel := context.WithTimeout(ctx, c.RegisterTimeout)

@@ -73,9 +73,11 @@ func (svc *Service) Identity() (id, epoch int64) {
 		number := strings.TrimPrefix(c.DLegerSelfID, "n")
 		n, _ := strconv.ParseInt(number, 10, 32)
 		return n + 1, st.Epoch
+	case c.AnyID(), st.Mode.Properties().FailsOver():
+		return max(c.BrokerID, 1), st.Epoch
 	case st.Role == replication.Follower && c.BrokerID == 0:
 		// This node was the master until another one was promoted, whose id is free now.
-		promoted := st.Leader[strings.LastIndexByte(st.Leader, ':')+1:]
+		promoted := strings.TrimPrefix(st.Leader, c.BrokerName+":")
 		n, err := strconv.ParseInt(promoted, 10, 64)
 		if err == nil && n > 0 {
 			return n, st.Epoch

@@ -86,18 +86,21 @@ func (svc *Service) raftGroup() (replication.Group, error) {
 		return nil, svc.notInMode("change of leader or members")
 	}
 	return nil, reject.Errorf(protocol.ResponseSystemError,
-		"%s is not in a raft group (enableDLegerCommitLog=false): with master-slave, promote a slave",
+		"%s is not in a raft group (enableDLegerCommitLog=false): a slave joins its master when it starts",
 		svc.Conf().NodeName())
 }
 
 // transferLeader answers TRANSFER_LEADER.
 func (svc *Service) transferLeader(_ *rpc.Exchange, h *protocol.TransferLeaderHeader) error {
+	ctx, cancel := context.WithTimeout(context.Background(), changeWait)
+	defer cancel()
+	if svc.Mode().HasSlaves() && svc.Can.Switcher != nil {
+		return svc.switchOver(ctx, h.Peer)
+	}
 	g, err := svc.raftGroup()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), changeWait)
-	defer cancel()
 	return g.Transfer(ctx, h.Peer)
 }
 

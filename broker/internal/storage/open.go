@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"rmq/broker/internal/node"
 	"rmq/engine"
 	"rmq/engine/storetool"
+	"rmq/internal/host"
 	"rmq/internal/vfs"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -143,6 +145,8 @@ var builtIn = map[replication.Mode]func(
 	replication.Async: (*Service).openPair,
 	replication.Sync:  (*Service).openPair,
 	replication.Raft:  (*Service).openGroup,
+
+	replication.SyncFailover: (*Service).openPair,
 }
 
 // openConfigured opens the storage in the configured mode.
@@ -259,6 +263,8 @@ func (svc *Service) openPair(
 	po.Events = events
 	po.Logger = svc.Log
 	po.Rebooted = svc.Env.Rebooted
+	po.Host = cmp.Or(svc.Env.BootID, host.BootID())
+	po.Witnesses = svc.opening.Witnesses
 	po.Users = svc.meta.UsersDigest
 	po.Ready = svc.Loaded // following may empty the log from which the tables are loaded
 	po.Lookup = svc.lookupAt
@@ -279,9 +285,12 @@ func (svc *Service) openPair(
 func pairOptions(c *conf.Config, o engine.Options) ha.Options {
 	po := ha.Options{
 		Engine:            o,
-		Mode:              c.Mode(),
+		Mode:              c.RoleMode(),
+		Failover:          c.ControllerMode,
+		FailoverTimeout:   c.FailoverTimeout,
+		Learner:           c.AsyncLearner,
 		Slave:             c.BrokerRole == conf.RoleSlave,
-		ID:                fmt.Sprintf("%s:%d", c.BrokerName, c.BrokerID),
+		ID:                replicaID(c),
 		Cluster:           c.BrokerClusterName + "/" + c.BrokerName,
 		Listen:            net.JoinHostPort(c.BindAddress, strconv.Itoa(c.HAListenPort)),
 		Advertise:         net.JoinHostPort(c.BrokerIP1, strconv.Itoa(c.HAListenPort)),
@@ -302,6 +311,14 @@ func pairOptions(c *conf.Config, o engine.Options) ha.Options {
 		po.RateLimit = int64(c.HAMaxBytesPerSec)
 	}
 	return po
+}
+
+// replicaID returns the id of a master or a slave in its log. Where both files may have the same brokerId, it has the address.
+func replicaID(c *conf.Config) string {
+	if c.AnyID() && c.BrokerID <= 0 {
+		return c.BrokerName + "@" + c.ClientAddr()
+	}
+	return fmt.Sprintf("%s:%d", c.BrokerName, c.BrokerID)
 }
 
 // convertHint is the way out for a store that a member of a group cannot open.

@@ -20,6 +20,7 @@ import (
 	"rmq/internal/run"
 	"rmq/internal/sendtime/storeevents"
 	"rmq/internal/vfs"
+	"rmq/internal/witness"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 	"rmq/replication/ha"
@@ -31,9 +32,10 @@ type Options struct {
 	Wrap     func(s node.Store) node.Store
 	GatesOff []string
 
-	Tier   *tiering.Service
-	Arrive func(a *engine.Arrival)
-	Yield  func(handover func() error) error
+	Tier      *tiering.Service
+	Witnesses witness.Client
+	Arrive    func(a *engine.Arrival)
+	Yield     func(handover func() error) error
 }
 
 // Service opens the store in the configured mode, and connects its scrubber to the files of the broker.

@@ -21,7 +21,7 @@ var identityKeys = group{"Identity and registration", []text{
 	{
 		key:     "brokerId",
 		unit:    "id",
-		meaning: "Replica number within `brokerName`. A master is always 0, and a slave needs 1 or more.",
+		meaning: "Replica number within `brokerName`. A master is always 0, and a slave needs 1 or more. -1: the name servers assign one.",
 	},
 	{
 		key:      "zoneName",
@@ -215,11 +215,13 @@ var clientTLSKeys = group{"TLS for outgoing connections", []text{
 	},
 }}
 
+var uncleanMaster = text{
+	key:     "enableElectUncleanMaster",
+	meaning: "In Apache, lets the controller elect a slave that is not in sync.",
+}
+
 var unsupportedKeys = group{"Unsupported features", []text{
-	{
-		key:     "enableControllerMode",
-		meaning: "In Apache, lets a controller elect the master.",
-	},
+	uncleanMaster,
 	{
 		key:     "enableSlaveActingMaster",
 		meaning: "In Apache, lets a slave take over some duties of a failed master.",

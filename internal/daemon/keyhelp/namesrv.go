@@ -76,6 +76,7 @@ var routeKeys = group{"Routes", []text{
 var namesrvUnsupportedKeys = group{"Unsupported features", []text{
 	{
 		key:     "enableControllerInNamesrv",
-		meaning: "In Apache, runs the failover controller in the name server.",
+		meaning: "In Apache, runs the failover controller in the name server. It changes nothing here: every name server is a witness.",
 	},
+	uncleanMaster,
 }}

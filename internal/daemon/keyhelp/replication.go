@@ -8,6 +8,21 @@ var masterSlaveKeys = group{"Master-slave replication", []text{
 			"`mqadmin promote` overrides the role, and a raft group ignores it.",
 	},
 	{
+		key: "enableControllerMode",
+		meaning: "Automatic failover: replicate synchronously, and let either node continue alone if the other is lost. " +
+			"Set it at both nodes; `brokerRole` then only selects the first master. " +
+			"Unlike in Apache there is no controller: a name server is the witness.",
+	},
+	{
+		key: "controllerHeartBeatTimeoutMills",
+		meaning: "With `enableControllerMode`, time without progress of its slave after which a master continues alone. " +
+			"A slave waits half as long again before it takes over. A killed process is noticed at once.",
+	},
+	{
+		key:     "asyncLearner",
+		meaning: "With `enableControllerMode`, keep this slave a spare: no acknowledgement waits for it, and it never takes over.",
+	},
+	{
 		key:  "inSyncReplicas",
 		unit: "replicas",
 		meaning: "Copies that a `SYNC_MASTER` waits for before it acknowledges a send, its own included. " +

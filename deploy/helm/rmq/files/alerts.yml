@@ -174,7 +174,7 @@ groups:
           summary: "The clock of {{ $labels.instance }} has stepped, or differs from that of its leader"
           action: "Run mqadmin health: it has the details and what to do."
       - alert: RmqDegraded
-        expr: rmq_condition{kind=~"port-closed|bucket-absent|former-secret-needed|retired"}
+        expr: rmq_condition{kind=~"port-closed|bucket-absent|former-secret-needed|retired|one-copy|no-witness|witness-shares-host"}
         for: 5m
         labels: {severity: warning}
         annotations:

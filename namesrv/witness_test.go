@@ -1,0 +1,39 @@
+package namesrv
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/remoting/protocol"
+)
+
+// Proves that the keys of Apache's embedded controller are accepted, with a notice.
+func TestControllerKeys(t *testing.T) {
+	text := "enableControllerInNamesrv=true\ncontrollerDLegerGroup=g\ncontrollerDLegerPeers=n0-127.0.0.1:1\ncontrollerDLegerSelfId=n0"
+	_, notices, err := LoadConfig(LoadOptions{Text: []byte(text), Strict: true})
+	require.NoError(t, err)
+	require.NotEmpty(t, notices)
+	require.Contains(t, notices[0].Text, noController)
+}
+
+// Proves that nodes which propose the same id are all listed, and that one moves up when its id is free.
+func TestAnyID(t *testing.T) {
+	m := NewRouteInfoManager(slog.New(slog.DiscardHandler), time.Now)
+	register := func(host string, id int64) map[int64]string {
+		_, err := m.Register(&Registration{
+			Cluster: "c", Name: "b", ID: id, Addr: host + ":1", HAAddr: "ip2:2", Topics: &protocol.TopicConfigWrapper{}, anyID: true,
+		})
+		require.NoError(t, err)
+		return m.MemberGroup("c", "b").BrokerAddrs
+	}
+	register("x", 1)
+	require.Equal(t, map[int64]string{1: "x:1", 2: "y:1"}, register("y", 1))
+	require.Equal(t, []string{"x:2", "y:2"}, m.replicationAddrs("c", "b"))
+	require.Empty(t, m.replicationAddrs("another", "b"))
+	register("x", 0)
+	require.Equal(t, map[int64]string{0: "x:1", 1: "y:1"}, register("y", 1))
+	require.Equal(t, map[int64]string{0: "y:1"}, register("y", 0))
+}

@@ -430,8 +430,7 @@ var absent = map[string][]string{
 	},
 	"reading passwords": {"copyUser"},
 	"a controller": {
-		"getSyncStateSet", "electMaster", "getControllerMetaData",
-		"getControllerConfig", "updateControllerConfig", "cleanBrokerMetadata",
+		"getControllerMetaData", "getControllerConfig", "updateControllerConfig", "cleanBrokerMetadata",
 	},
 	"replication":        {"resetMasterFlushOffset"},
 	"POP records":        {"exportPopRecord"},

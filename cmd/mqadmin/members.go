@@ -71,7 +71,11 @@ func (s *configSpread) after(ctx context.Context, asked string) (lines []string)
 		lines = append(lines, fmt.Sprintf("%s %s has not changed: %v", p.ID, p.Client, err))
 	}
 
-	summary := fmt.Sprintf("%d of %d members of the raft group have %s=%s", have, len(members), s.key, s.value)
+	nodes := "members of the raft group"
+	if st.Mode.Properties().HasSlaves() {
+		nodes = "replicas"
+	}
+	summary := fmt.Sprintf("%d of %d %s have %s=%s", have, len(members), nodes, s.key, s.value)
 	return append([]string{summary}, lines...)
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +18,9 @@ func replicaCommands() []command {
 		{"getBrokerEpoch", "Show which epochs have written the log of brokers", getBrokerEpoch},
 		{"raftStatus", "Show who leads a raft group and how far its members are", raftStatus},
 		{"raftPeer", "Add, promote or remove a member of a raft group", raftPeer},
-		{"transferLeader", "Make another member of a raft group lead it", transferLeader},
+		{"transferLeader", "Make another member of a raft group, or a slave, the leader", transferLeader},
+		{"electMaster", "Switch over from a running master to its slave, without loss", electMaster},
+		{"getSyncStateSet", "Show masters, their in-sync slaves and the state of automatic failover", getSyncStateSet},
 		{"promote", "Make a slave the master of its name", promote},
 	}
 }
@@ -177,11 +180,10 @@ func leaderOf(ctx context.Context, t *tool, addr string) (string, error) {
 	switch {
 	case err != nil:
 		return "", err
-	case !st.Mode.Properties().Elects || st.Role == replication.Leader:
-		// If the broker is not in a raft group, its answer to the request explains that.
+	case st.Role == replication.Leader:
 		return addr, nil
 	case st.Client == "":
-		return "", fmt.Errorf("broker %s knows no leader: %s", addr, st.Why)
+		return "", fmt.Errorf("broker %s knows no leader: %s", addr, cmp.Or(st.Why, "start the missing nodes"))
 	}
 	return st.Client, nil
 }
@@ -197,8 +199,8 @@ func (d changedAt) text(p *page) {
 }
 
 func transferLeader(f *flags) action {
-	addr := f.needAddress("broker-addr", "any member of the raft group, a `host:port`")
-	peer := f.text("peer", "p", "", "the member that shall lead, n0 for instance; else who is furthest")
+	addr := f.needAddress("broker-addr", "any node of the broker name, a `host:port`")
+	peer := f.text("peer", "p", "", "the member that shall lead, n0 for instance, or a slave's address; else who is furthest")
 	return func(ctx context.Context, t *tool) (any, error) {
 		leader, err := leaderOf(ctx, t, *addr)
 		if err != nil {

@@ -54,6 +54,7 @@ func realMain(args []string, stdout, stderr io.Writer) int {
 	}
 
 	root := newRootCmd(stdout, stderr)
+	args = spellOutBrokerName(args)
 	root.SetArgs(args)
 	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) { noteRepeated(cmd.Flags(), args, stderr) }
 	err := root.ExecuteContext(ctx)

@@ -141,6 +141,10 @@ func TestGroupAdmin(t *testing.T) {
 	for i, out := range client54.stockAdmin(t, g.ns, controller) {
 		require.Regexp(t, `CODE: 3 +DESC: +request type \d+ not supported`, out)
 		_, err := ourAdmin(t, g.ns, controller[i]...)
+		if controller[i][0] == "getSyncStateSet" { // ours asks the brokers
+			require.NoError(t, err)
+			continue
+		}
 		require.ErrorContains(t, err, "is for a controller, which this version does not have")
 	}
 	out, err := ourAdmin(t, g.ns, "clusterList", "-r")

@@ -25,7 +25,7 @@ BENCHTIME   ?= 1s
 TOOL         = $(GO) tool -modfile=tools/go.mod
 
 .PHONY: help help-all build programs install package package-test man bench-quick growth bench-grpc topics test test-long race race-short vet api compat-stores lint fmt fmt-check tidy tidy-check generate proto fuzz fuzz-smoke metamorphic mutate \
-	crash guides bench bench-process bench-compare bench-against browser e2e cover clean ci clean-tree go-version
+	crash guides procedures bench bench-process bench-compare bench-against browser e2e cover clean ci clean-tree go-version
 
 # The targets that `make help` lists, in this order.
 COMMON       = build test bench-quick install man package fmt lint race ci clean help-all
@@ -230,6 +230,9 @@ topics: build ## throughput, p99, memory and restart from one topic to a million
 guides: go-version ## run the commands of the manual and of the Chinese guides as they are printed, on hosts of their own (needs root)
 	@unshare --net --pid --fork --mount true 2>/dev/null || echo "* guides: NOT PLAYED, they need root and network namespaces *"
 	RMQ_GUIDES=all $(GO) test -count=1 -timeout 10m -run TestGuides ./test/docs
+
+procedures: go-version ## run each maintenance procedure of the manual twice, under traffic of all kinds (needs root)
+	RMQ_GUIDES=procedures $(GO) test -count=1 -timeout 30m -parallel 6 -run TestProcedures ./test/docs
 
 bench: ## the Go benchmarks, ready for benchstat; RMQ_BENCH_QUEUES=80000 for stores of the largest size
 	$(GO) test -run '^$$' -bench '$(BENCH)' -count $(COUNT) -timeout 2h ./engine ./engine/internal/... ./message ./namesrv

@@ -39,6 +39,7 @@ type guide struct {
 	page, title string
 	line        int
 	steps       []step
+	setup       int // the number of steps that come from those files
 }
 
 // step is some lines for the shell of one host.
@@ -83,6 +84,7 @@ func guides(t *testing.T, path string) []*guide {
 				require.NoError(t, err)
 				hosts = g.add(i+1, hosts, strings.Split(strings.TrimSpace(string(first)), "\n"))
 			}
+			g.setup = len(g.steps)
 		}
 		m := fence.FindStringSubmatch(lines[i])
 		if m == nil {

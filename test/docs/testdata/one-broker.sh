@@ -1,6 +1,7 @@
 # 192.168.1.10
 export NAMESRV_ADDR=192.168.1.10:9876
-nohup sh bin/mqnamesrv &
+echo anonymousAdminFrom=192.168.1.0/24 > namesrv.conf
+nohup sh bin/mqnamesrv -c namesrv.conf &
 printf 'brokerName=broker-a\nanonymousAdminFrom=192.168.1.0/24\nmappedFileSizeCommitLog=64M\n' > broker.conf
 nohup sh bin/mqbroker -c broker.conf &
 until bin/mqadmin clusterList | grep -q broker-a; do sleep 0.1; done

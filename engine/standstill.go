@@ -23,6 +23,9 @@ const (
 	// slowLimit is for all others: the sync of a gigabyte takes its time.
 	slowLimit   = 30 * time.Second
 	touchPeriod = 500 * time.Millisecond
+	// writeGrace is how long writes count as progress while appends wait for a sync. With standstillLimit it is the time
+	// after which clients give up.
+	writeGrace = 2 * time.Second
 )
 
 // StandstillError is an append refused because the disk hangs; appends resume by themselves.
@@ -85,6 +88,7 @@ func (s *Store) watchDisk(ctx context.Context) error {
 type stuckLog struct {
 	written, flushed int64         // the positions at the last look
 	ticks            time.Duration // how long they have been stuck
+	unsynced         time.Duration // how long appends have waited at this flushed position
 }
 
 // look is called once every standstillPeriod. It returns how long the log has been stuck.
@@ -93,7 +97,11 @@ func (k *stuckLog) look(l *CommitLog, flush FlushMode) time.Duration {
 	written := l.Written.Load()
 	awaitsSync := flush == SyncFlush && flushed < written
 	waits := written < l.Tail.Load() || awaitsSync
-	moved := written != k.written || flushed != k.flushed
+	k.unsynced += standstillPeriod
+	if !awaitsSync || flushed != k.flushed {
+		k.unsynced = 0
+	}
+	moved := flushed != k.flushed || written != k.written && k.unsynced <= writeGrace
 	if !waits || moved {
 		k.ticks = 0
 	} else {

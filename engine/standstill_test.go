@@ -52,3 +52,28 @@ func TestStandstill(t *testing.T) {
 		})
 	}
 }
+
+// Proves that further writes hide a slow sync, but not one that hangs.
+func TestStandstillDespiteWrites(t *testing.T) {
+	fsys := vfstest.NewFaulty(vfstest.NewHeap())
+	s := open(t, small(fsys, "/s"))
+	fill(t, s, 1, 1)
+	disk := vfstest.NewGate()
+	defer disk.Open()
+	fsys.Add(vfstest.Rule{Op: vfs.OpSync, Stall: disk})
+	_, err := s.Append(t.Context(), record("t", 0, nil, "a"))
+	require.NoError(t, err)
+
+	var log stuckLog
+	stuckAfter := func(d time.Duration) (stuck time.Duration) {
+		for range d / standstillPeriod {
+			log.written-- // as if a write had come since the last look
+			stuck = log.look(s.log, SyncFlush)
+		}
+		return stuck
+	}
+	require.Zero(t, stuckAfter(writeGrace))
+	require.Greater(t, stuckAfter(2*standstillLimit), standstillLimit)
+	disk.Open()
+	require.NoError(t, s.Close())
+}

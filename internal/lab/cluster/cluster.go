@@ -28,6 +28,9 @@ type Spec struct {
 	NameServers  int      // 0: one
 	Pages        bool     // brokers serve HTTP
 
+	// NameServerLinks puts a [Link] between each broker and each name server. Its To is [NameServerID].
+	NameServerLinks bool
+
 	// Beside makes these brokers a further master of another cluster, with its name servers and the given brokerName.
 	Beside *Cluster
 	Name   string
@@ -193,7 +196,7 @@ func (c *Cluster) LeaderBeside(ctx context.Context, ignored *Node) (leader *Node
 }
 
 // AwaitInSync returns when a node leads, the NameServer lists it as master, and all other running nodes are connected
-// and in sync.
+// and in sync. A pair with automatic failover must also have a witness.
 func (c *Cluster) AwaitInSync(ctx context.Context) error {
 	return c.await(ctx, "replicas in sync", func() (bool, string) {
 		leader, s := c.lead(ctx)
@@ -222,6 +225,9 @@ func (c *Cluster) AwaitInSync(ctx context.Context) error {
 			if p.InSync && p.Quiet >= 0 {
 				have++
 			}
+		}
+		if want > 0 && have >= want {
+			return c.paired(ctx)
 		}
 		return have >= want, fmt.Sprintf("%s leads, %d of %d replicas in sync: %+v",
 			leader.ID, have, want, s.Peers)

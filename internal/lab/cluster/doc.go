@@ -9,6 +9,7 @@
 //	node.go     a place where a program of ours runs, stops and runs again
 //	cluster.go  name servers and the brokers around one log
 //	layout.go   their addresses and configuration, on one machine or several
+//	failover.go the state of a pair with automatic failover
 //	logs.go     compares the logs of replicas byte by byte
 //	peers.go    where other systems are installed
 //	compilers.go  the threads in which JVMs compile

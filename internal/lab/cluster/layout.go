@@ -112,7 +112,11 @@ func (c *Cluster) layOut(ctx context.Context) error {
 		}
 	}
 	for i, node := range c.Nodes {
-		if err := node.configure(append(c.config(i, spots[i], known, peers), c.Spec.Placement.admins()...)...); err != nil {
+		reached, err := c.reach(ctx, node, known)
+		if err != nil {
+			return err
+		}
+		if err := node.configure(append(c.config(i, spots[i], reached, peers), c.Spec.Placement.admins()...)...); err != nil {
 			return err
 		}
 	}
@@ -149,6 +153,27 @@ func (c *Cluster) makeLinks(ctx context.Context, first int) error {
 		from.Faults = true
 	}
 	return nil
+}
+
+// NameServerID stands for a name server in a [Link].
+const NameServerID = "namesrv"
+
+// reach returns the addresses at which a broker reaches the name servers.
+func (c *Cluster) reach(ctx context.Context, from *Node, nameServers []string) (addrs []string, err error) {
+	if !c.Spec.NameServerLinks {
+		return nameServers, nil
+	}
+	for _, to := range nameServers {
+		l, err := NewLink(ctx, address(loopback, 0), to)
+		if err != nil {
+			return nil, err
+		}
+		l.From = from.ID
+		l.To = NameServerID
+		c.links = append(c.links, l)
+		addrs = append(addrs, l.Addr())
+	}
+	return addrs, nil
 }
 
 // Links are the ways from and to a node, or all of them for "".

@@ -64,7 +64,7 @@ func (x *Injector) Strike(ctx context.Context, event string) (began time.Time, e
 		})
 	case results.FailHandover:
 		x.later.Go("handover", func(ctx context.Context) error {
-			if !x.Spec.Mode().Elects {
+			if !x.Spec.Mode().FailsOver() {
 				return x.promote(ctx, n)
 			}
 			return x.admin(ctx, "transferLeader", "-n", x.NameServer, "-b", n.Addr)
@@ -138,12 +138,15 @@ func (x *Injector) Rest() error {
 }
 
 // goOn acts as an operator does when the process of the leader has ended: it starts a single broker again, and
-// promotes a slave. A group of three needs no operator. Dual write acknowledges nothing with one copy, so the node
-// that has ended is started again at once, as the slave of the other.
+// promotes a slave. A mode that fails over needs no operator. Dual write acknowledges nothing with one copy, so the
+// node that has ended is started again at once, as the slave of the other.
 func (x *Injector) goOn(ctx context.Context, n *cluster.Node) error {
 	patience := cmp.Or(x.Wait, time.Minute)
 	if err := n.Process.AwaitEnd(patience); errors.Is(err, cluster.ErrKilled) {
 		return err // any other way to end is part of the event
+	}
+	if x.Spec.Mode().FailsOver() {
+		return nil
 	}
 	if x.Spec.Mode().HasSlaves() {
 		if err := x.promote(ctx, n); err != nil {

@@ -3,6 +3,7 @@
 package explore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -96,7 +97,7 @@ func (b *books) answer(e *entry, resp *protocol.Command, err error) {
 		e.told = unknown
 	case resp.Code == int32(protocol.ResponseSuccess):
 		e.told = stored
-	case b.w.set.topology == raft && strings.Contains(string(resp.Remark), "[UNKNOWN_OUTCOME]"): // whatever the code: the next leader may lack it
+	case b.w.set.topology.failsOver() && strings.Contains(string(resp.Remark), "[UNKNOWN_OUTCOME]"): // whatever the code: the next leader may lack it
 		e.told = unknown
 	case resp.Code >= int32(protocol.ResponseFlushDiskTimeout) && resp.Code <= int32(protocol.ResponseFlushSlaveTimeout):
 		e.told = alone
@@ -161,7 +162,7 @@ const (
 func (b *books) shock(at time.Time, reach time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.w.set.topology == dual { // a master without its slave can write nothing down
+	if b.w.set.topology == dual || b.w.set.topology == failover { // a master without its slave can write nothing down
 		for _, m := range b.w.nodes {
 			reach = max(reach, at.Sub(m.met)+progressPeriod)
 		}
@@ -201,6 +202,10 @@ func (b *books) beforeCut(m *machine, st replication.Status) {
 		}
 	case dual:
 		b.excuse(st.Durable, forgetful < 2, why)
+	case failover:
+		if forgetful >= 2 || m.mayBeAlone() {
+			b.excuse(st.Durable, false, why)
+		}
 	case raft:
 		if forgetful >= 2 {
 			b.excuse(0, false, why+" and of another node")
@@ -257,7 +262,7 @@ func (b *books) note(leader *machine) {
 	epoch := leader.status().Epoch
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.split = b.split || epoch < b.newest
+	b.split = b.split || epoch < b.newest && b.w.set.topology != failover
 	b.newest = max(b.newest, epoch)
 }
 
@@ -416,6 +421,9 @@ func (w *world) settle() error {
 	}
 	w.bucket.away.Store(false)
 	w.heal()
+	if err := w.startWitness(); err != nil {
+		return broken("no start", "%v", err)
+	}
 	for len(w.ended) > 0 {
 		if err := w.nextToStart().start(); err != nil {
 			return broken("no start", "%v", err)
@@ -440,7 +448,7 @@ func (w *world) settle() error {
 	if err := w.pops.settle(); err != nil {
 		return err
 	}
-	return w.books.audit()
+	return cmp.Or(w.books.audit(), w.auditBucket())
 }
 
 // awaitWell waits until the nodes serve as their mode wants.

@@ -8,6 +8,7 @@
 //	corrupt_test.go  damage of files
 //	sick_test.go     slow drives, narrow links, and the progress of sends
 //	bucket_test.go   the bucket that nodes upload to
+//	failover_test.go the witness of a pair with automatic failover
 //	books_test.go    what was promised, and whether it was kept
 //	pop_test.go      consumers of RocketMQ 5
 //	story_test.go    one story from its begin to its judgement, and the shortest that fails

@@ -100,6 +100,11 @@ var all = []event{
 		}
 		return cmp.Or(noOther(w), noLeader(w))
 	}, (*world).narrowLeader},
+	{"cut link of pair", noWitness, func(w *world) error {
+		w.setApart(true)
+		return nil
+	}},
+	{"switch witness", noWitness, (*world).switchWitness},
 	{"slow disk of leader", noLeader, (*world).slowLeader},
 	{"slow disks", func(*world) string { return "" }, (*world).slowAll},
 	{"heal", func(w *world) string {
@@ -157,7 +162,7 @@ func nothingToStart(w *world) string {
 	switch {
 	case len(w.ended) == 0:
 		return "all nodes run"
-	case w.nextToStart().logHit && (w.cutOff != nil || w.narrow != nil):
+	case w.nextToStart().logHit && (w.cutOff != nil || w.narrow != nil || w.apart):
 		return "a start would wait for a replica that is cut off"
 	}
 	return ""
@@ -233,9 +238,13 @@ func (w *world) cutPower(m *machine) {
 // promote has another node lead.
 func (w *world) promote() error {
 	m := w.other()
-	if w.set.topology == raft {
+	if w.set.topology.failsOver() {
+		peer := m.name
+		if w.set.topology == failover {
+			peer = m.status().ID
+		}
 		if leader := w.leader(); leader != nil {
-			resp, err := w.clients.Call(leader, request(protocol.RequestTransferLeader, "peer", m.name))
+			resp, err := w.clients.Call(leader, request(protocol.RequestTransferLeader, "peer", peer))
 			w.log.note("the lead is given to %s: %v %v", m.name, resp, err)
 		}
 		return nil

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +20,7 @@ import (
 
 // TestExplore proves that acked messages are there, as often as their mode allows and never early, that no table speaks of what the log
 // lacks, and that every node comes back, whatever happens in whatever order. RMQ_EXPLORE=60m goes on for that long, RMQ_STORY plays one.
+// RMQ_SWITCHES=failover takes all settings that begin so.
 func TestExplore(t *testing.T) {
 	if text := os.Getenv("RMQ_STORY"); text != "" {
 		s, err := parseStory(text)
@@ -30,6 +32,10 @@ func TestExplore(t *testing.T) {
 	seed := crashtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	rows := pairwise(rand.New(rand.NewPCG(0, 0)))
+	if only := os.Getenv("RMQ_SWITCHES"); only != "" {
+		rows = slices.DeleteFunc(allSwitches(), func(s switches) bool { return !strings.HasPrefix(s.String(), only) })
+		require.NotEmpty(t, rows, "RMQ_SWITCHES is %q: use a prefix such as failover+sync", only)
+	}
 	first, n := share(t)
 	a := &atlas{played: map[step]int{}, refused: map[step]string{}}
 	for i := first; i < len(rows); i += n {

@@ -165,7 +165,7 @@ func (b *books) promise(kind string, by *machine) *entry {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	e := &entry{kind: kind, told: alone, at: time.Now(), by: by, pos: math.MaxInt64}
-	if b.w.set.topology == raft {
+	if b.w.set.topology.failsOver() {
 		e.told = stored
 	}
 	if st := by.status(); st.Role == replication.Leader { // else it has just ended, or another one leads: then it may have been said too late

@@ -66,11 +66,14 @@ func (m *machine) setSyncTime(d time.Duration) {
 }
 
 func (w *world) sick() bool {
-	return w.narrow != nil || slices.ContainsFunc(w.nodes, func(m *machine) bool { return m.syncTime > 0 })
+	return w.apart || w.narrow != nil || slices.ContainsFunc(w.nodes, func(m *machine) bool { return m.syncTime > 0 })
 }
 
 // heal mends all links and drives.
 func (w *world) heal() {
+	if w.apart {
+		w.setApart(false)
+	}
 	if w.cutOff != nil {
 		w.setCutOff(w.cutOff, false)
 	}
@@ -94,7 +97,7 @@ func (w *world) canWrite() bool {
 			sound++
 		}
 	}
-	return sound == len(w.nodes) || w.set.topology == raft && sound > len(w.nodes)/2
+	return sound == len(w.nodes) && !w.apart || w.set.topology == raft && sound > len(w.nodes)/2
 }
 
 // checkProgress requires that a send succeeds soon while enough nodes can write.
@@ -110,7 +113,7 @@ func (w *world) checkProgress() error {
 	return nil
 }
 
-// playSick runs test on a raft group under load, and audits it afterwards.
+// playSick runs test in a world, and audits it afterwards.
 func playSick(t *testing.T, set string, test func(w *world) error) {
 	t.Helper()
 	s, err := parseStory(set + "/1: wait")

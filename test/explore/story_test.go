@@ -87,6 +87,9 @@ func play(t *testing.T, s story, next func(w *world) *event) (took time.Duration
 }
 
 func (w *world) play(seed uint64, next func(w *world) *event) error {
+	if err := w.startWitness(); err != nil {
+		return broken("no start", "%v", err)
+	}
 	for _, m := range w.nodes {
 		if err := m.start(); err != nil {
 			return broken("no start", "%v", err)

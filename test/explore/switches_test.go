@@ -16,7 +16,12 @@ const (
 	async
 	dual // synchronous dual write
 	raft
+	failover // a pair with automatic failover
+	topologies
 )
+
+// failsOver reports whether leaders change without an operator, and confirm nothing that a successor may lack.
+func (t topology) failsOver() bool { return t == raft || t == failover }
 
 // switches are how a world is set up.
 type switches struct {
@@ -43,7 +48,7 @@ func (s switches) values() []int {
 }
 
 func (s switches) String() string {
-	words := []string{[]string{"single", "async", "dual", "raft"}[s.topology]}
+	words := []string{[]string{"single", "async", "dual", "raft", "failover"}[s.topology]}
 	for _, w := range []struct {
 		name string
 		on   bool
@@ -62,11 +67,11 @@ func parseSwitches(text string) (switches, error) {
 			return s, nil
 		}
 	}
-	return switches{}, fmt.Errorf("switches %q: the first is single, async, dual or raft, then any of +sync+calm+small+slow+load+tier in this order", text)
+	return switches{}, fmt.Errorf("switches %q: the first is single, async, dual, raft or failover, then any of +sync+calm+small+slow+load+tier in this order", text)
 }
 
 func allSwitches() (all []switches) {
-	for i := range 4 << 6 {
+	for i := range int(topologies) << 6 {
 		all = append(all, switches{topology(i >> 6), i&32 != 0, i&16 != 0, i&8 != 0, i&4 != 0, i&2 != 0, i&1 != 0})
 	}
 	return all

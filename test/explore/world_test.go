@@ -54,6 +54,8 @@ type world struct {
 	stays    actor          // a consumer
 	pops     *poppers
 	bucket   bucket
+	witness  nameServer
+	apart    bool // see setApart
 }
 
 // machine is a node with its drive, which outlives its processes.
@@ -88,7 +90,7 @@ func newWorld(set switches, seed uint64) *world {
 	w.bucket.disk.SetClock(time.Now)
 	count := 1
 	switch set.topology {
-	case async, dual:
+	case async, dual, failover:
 		count = 2
 	case raft:
 		count = 3
@@ -121,11 +123,15 @@ func (m *machine) settings() (*broker.Settings, error) {
 	switch m.w.set.topology {
 	case dual:
 		values["brokerRole"] = "SYNC_MASTER"
+	case failover:
+		values["enableControllerMode"] = "true"
+		values["brokerId"] = "-1"
+		values["namesrvAddr"] = witnessIP + ":9876"
 	case raft:
 		values["enableDLegerCommitLog"], values["dLegerGroup"], values["dLegerSelfId"] = "true", "g", m.name
 		values["dLegerPeers"] = "n0-10.0.0.1:10912;n1-10.0.0.2:10912;n2-10.0.0.3:10912"
 	}
-	if m.w.set.topology != raft && m.index > 0 {
+	if !m.w.set.topology.failsOver() && m.index > 0 {
 		values["brokerRole"], values["brokerId"], values["haMasterAddress"] = "SLAVE", strconv.Itoa(m.index), "10.0.0.1:10912"
 	}
 	var flags []config.Setting
@@ -142,7 +148,7 @@ func (m *machine) start() error {
 	if err != nil {
 		return err
 	}
-	if m.w.set.topology == raft && m.w.leader() == nil { // the last one has lost its majority, and has written nothing down since
+	if m.w.set.topology.failsOver() && m.w.leader() == nil { // the last one has lost its majority, and has written nothing down since
 		m.w.books.shock(time.Now(), time.Since(m.w.books.led)+progressPeriod)
 	}
 	m.host = m.w.net.Host(m.addr)
@@ -258,6 +264,7 @@ func (w *world) setCutOff(m *machine, yes bool) {
 		}
 	}
 	w.net.Cut(a, w.clients.Host, yes)
+	w.net.Cut(a, w.net.Host(witnessIP), yes)
 	w.cutOff = nil
 	if yes {
 		w.cutOff = m
@@ -275,6 +282,7 @@ func (w *world) close() {
 			m.end(func(h *vfstest.Heap) *vfstest.Heap { return h })
 		}
 	}
+	w.killWitness()
 	w.clients.Close()
 	w.zombies.Wait()
 }

@@ -1,0 +1,125 @@
+//go:build explore
+
+package explore
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"rmq/internal/lab/memnet"
+	"rmq/internal/vfs/vfstest"
+	"rmq/namesrv"
+	"rmq/replication"
+)
+
+const witnessIP = "10.0.0.8"
+
+// nameServer is the witness of a pair with automatic failover.
+type nameServer struct {
+	*namesrv.NameServer // nil: it does not run
+	host                *memnet.Host
+}
+
+func noWitness(w *world) string {
+	if w.set.topology != failover {
+		return "there is no witness"
+	}
+	return ""
+}
+
+// startWitness starts the name server, if the world has one that does not run.
+func (w *world) startWitness() error {
+	if w.set.topology != failover || w.witness.NameServer != nil {
+		return nil
+	}
+	s, _, err := namesrv.LoadConfig(namesrv.LoadOptions{Text: []byte("bindAddress=" + witnessIP), Getenv: func(string) string { return "" }})
+	if err != nil {
+		return err
+	}
+	w.witness.host = w.net.Host(witnessIP)
+	o := namesrv.Options{Settings: s, FS: vfstest.NewHeap(), Listen: w.witness.host.Listen, Logger: w.log.of("witness")}
+	w.witness.NameServer, err = namesrv.Start(context.Background(), o)
+	return err
+}
+
+func (w *world) killWitness() {
+	if w.witness.NameServer == nil {
+		return
+	}
+	w.witness.host.Down()
+	_ = w.witness.Shutdown(context.Background()) // it has no network, so it may fail in any way
+	w.witness.NameServer = nil
+}
+
+// switchWitness kills the name server, or starts it again.
+func (w *world) switchWitness() error {
+	if w.witness.NameServer == nil {
+		return w.startWitness()
+	}
+	w.killWitness()
+	return nil
+}
+
+// setApart cuts the link between the two nodes, or heals it. Both still reach the witness, the clients and the bucket.
+func (w *world) setApart(yes bool) {
+	w.apart = yes
+	w.net.Cut(w.net.Host(w.nodes[0].addr), w.net.Host(w.nodes[1].addr), yes)
+}
+
+// mayBeAlone reports whether a master may have acknowledged messages that the other node lacks.
+func (m *machine) mayBeAlone() bool {
+	st := m.status()
+	other := m.w.nodes[1-m.index].status()
+	return st.Role == replication.Leader && (other.Epoch != st.Epoch || other.Written < st.Confirm)
+}
+
+// auditBucket requires that no master has found a head that its log does not name. A master writes a head only after its
+// partner has confirmed the manifest that names it.
+func (w *world) auditBucket() error {
+	if w.set.topology == failover && w.bad == nil && strings.Contains(w.log.String(), "former master has written to the bucket") {
+		return broken("second writer", "a master has found a head of another history")
+	}
+	return nil
+}
+
+// Proves that a master which is cut off with an upload due writes no head, although it still reaches the bucket.
+func TestExploreUploadWhileCutOff(t *testing.T) {
+	heads := func(w *world) (n int) {
+		for _, name := range filesBelow(w.bucket.disk, bucketDir) {
+			if strings.Contains(name, "/heads/") {
+				n++
+			}
+		}
+		return n
+	}
+	for _, set := range []string{"failover+tier", "failover+sync+tier"} {
+		playSick(t, set, func(w *world) error {
+			time.Sleep(10 * time.Second)
+			w.killWitness() // or the slave would take over, and write heads
+			w.send("plain", 0, 0, nil)
+			w.setApart(true)
+			before := heads(w)
+			time.Sleep(time.Minute)
+			if now := heads(w); before == 0 || now != before {
+				return broken("second writer", "the bucket had %d heads before the partition, and has %d", before, now)
+			}
+			return nil
+		})
+	}
+}
+
+// Proves that a slave replaces a master that is killed, cut off or without power, with all that was uploaded and popped.
+func TestExploreTakeover(t *testing.T) {
+	for _, name := range []string{"kill leader", "isolate leader", "cut power of leader"} {
+		playSick(t, "failover+sync+load+tier", func(w *world) error {
+			old := w.leader()
+			if err := errors.Join(w.fill(), find(name).do(w)); err != nil {
+				return err
+			}
+			return w.replacedWithin(old, 5*time.Second, "continues alone")
+		})
+	}
+}

@@ -26,7 +26,7 @@ import (
 // has run at the same time as the member never takes its place.
 
 // claimMemory is the silence after which a claim is forgotten. A rejected process dials several times a second.
-const claimMemory = 3 * time.Second
+const claimMemory = time.Minute
 
 // whereabouts is the part of a response to KindPeek that concerns addresses.
 type whereabouts struct {
@@ -200,8 +200,8 @@ func (n *Network) examine(ctx context.Context, name string, p *place, addr strin
 		case moved && alone:
 			c.moved = began
 		case c.copied:
-			c.rejection = fmt.Sprintf("both have run at the same time, so stop this copy; to move that member, "+
-				"stop both for %v and copy its directory again", claimMemory)
+			c.rejection = "both have run at the same time, so stop this copy; to move that member, " +
+				"wait a minute, stop it and copy its directory again"
 		case w.Addr != "" && !moved:
 			c.rejection = "stop it if it was replaced, else remove the member and add it again (mqadmin raftPeer)"
 		}

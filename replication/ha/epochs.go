@@ -198,6 +198,8 @@ type record struct {
 	// Node and Partner are the random ids of a pair with automatic failover. A spare has its master as Partner.
 	Node    string `json:"node,omitempty"`
 	Partner string `json:"partner,omitempty"`
+	// Paired is set from the first partner on, until automatic failover is off. Before that a master keeps its Mode.
+	Paired bool `json:"paired,omitempty"`
 	// Successor is the id of the slave for which this master has stepped down, until it follows.
 	Successor string `json:"successor,omitempty"`
 	// Seq counts the saves, so that the newer of the file and its copy is known. Earlier releases drop it.

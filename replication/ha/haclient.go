@@ -526,6 +526,9 @@ func (hc *HAClient) take(ctx context.Context, h Header, body []byte) error {
 	}
 
 	if err := hc.apply(ctx, h, body); err != nil {
+		if !errors.Is(err, errAgain) {
+			s.pair.giveUp(hc.c)
+		}
 		return err
 	}
 

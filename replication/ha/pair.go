@@ -144,6 +144,7 @@ func (p *pair) Save(saved failover.Saved, newEpoch bool) error {
 func (p *pair) record(rec *record, saved failover.Saved) {
 	rec.Heard = saved.Heard
 	rec.Partner = saved.Partner
+	rec.Paired = saved.Alone || saved.Partner != ""
 	rec.Node = ""
 	if saved.Partner != "" {
 		rec.Node = p.node
@@ -163,7 +164,9 @@ func (p *pair) Lead(partner *peerConn) {
 	case s.Role() == replication.Leader:
 		s.transfer.change(s.policyLocked(partner))
 	default:
-		s.takeOfficeLocked(partner, partner == nil)
+		// Records of another master have had two copies.
+		inherited := s.rec.Epochs.upTo(s.Appended()-1).newest().By != s.o.ID
+		s.takeOfficeLocked(partner, partner == nil && inherited)
 	}
 }
 

@@ -243,3 +243,62 @@ func TestPairWithSlowDisks(t *testing.T) {
 	require.Equal(t, epoch, m.s.Status().Epoch)
 	require.Equal(t, replication.Leader, m.s.Role())
 }
+
+// Proves that a slave that cannot write lets its master continue.
+func TestPairWithFullSlave(t *testing.T) {
+	t.Parallel()
+	w, _, _ := newSite(t, withFailover)
+	m, s := w.paired()
+	m.noWitness.Store(true)
+	s.heap.SetCapacity(1)
+	w.during(newSender(1), func() { m.await("alone") })
+}
+
+// stranded returns a pair whose nodes both wait with their tickets. The master has a record beyond end that the slave lacks.
+func stranded(t *testing.T, change func(*Options)) (m, s *member, end int64) {
+	w, _, _ := newSite(t, both(withFailover, change))
+	m, s = w.paired()
+	x := newSender(1)
+	require.NoError(t, x.send(m.node, 3))
+	m.noWitness.Store(true)
+	s.noWitness.Store(true)
+	w.cut(m, s, true)
+	end = m.unconfirmed(x)
+	m.await("waiting")
+	return m, s, end
+}
+
+// Proves that a strict master that wins late does not show what only it has.
+func TestPairStrictAlone(t *testing.T) {
+	t.Parallel()
+	m, _, end := stranded(t, strictMode)
+	m.noWitness.Store(false)
+	m.await("alone")
+	require.Equal(t, end, m.s.Visible())
+}
+
+// Proves that an operator's promotion outranks a grant to the partner.
+func TestPairPromotionBeatsGrant(t *testing.T) {
+	t.Parallel()
+	m, s, _ := stranded(t, nil)
+	_, err := m.s.Promote(t.Context(), true)
+	require.NoError(t, err)
+	s.noWitness.Store(false)
+	s.await("alone")
+	m.w.cut(m, s, false)
+	s.await("slave")
+}
+
+// Proves that dual write continues while only the master has automatic failover on.
+func TestPairOnAtMasterFirst(t *testing.T) {
+	t.Parallel()
+	w, m, s := newSite(t, strictMode)
+	inSync(t, m.node, 1)
+	m.s.SetFailover(true)
+	s.await("spare")
+	inSync(t, m.node, 1)
+	require.NoError(t, newSender(1).send(m.node, 3))
+	require.Equal(t, m.s.Written(), s.s.Written())
+	s.s.SetFailover(true)
+	w.paired()
+}

@@ -88,6 +88,7 @@ func (p *pair) Send(c *peerConn, m failover.Message, behind int64) {
 		run.Wake(c.pair.wake)
 		return
 	}
+	await(p.s.group.Context(), releaseWait/2, func() bool { return c.sent.Load() >= behind || c.closed.Load() })
 	if c.sent.Load() < behind {
 		return // the partner claims its ticket instead
 	}
@@ -242,6 +243,19 @@ func (p *pair) awaitConfirmation(c *peerConn) error {
 		p.watch.renew = true // the slave may have lost its ticket
 		return nil
 	})
+}
+
+// giveUp releases the master of a slave that cannot store what comes over c. A new connection would fail in the same way, and
+// cost an election each time.
+func (p *pair) giveUp(c *peerConn) {
+	p.do(func(m *pairMachine) {
+		if m.View().Session == c && c.pair.peer.Pair != nil {
+			m.Release()
+		}
+	})
+	if c.pair.released.Load() {
+		_, _, _ = c.read() // until the master hangs up
+	}
 }
 
 // ended notes the end of c. A master keeps the session for now: with a grant it acknowledges the appends that wait.

@@ -16,7 +16,7 @@ import (
 // counts reports whether an ack relies on the page caches of several nodes, so that a power cut can take a message
 // from one.
 func (s *Service) counts() bool {
-	return s.o.Engine.Flush == engine.AsyncFlush && s.mode == replication.Sync && !s.pair.active()
+	return s.o.Engine.Flush == engine.AsyncFlush && s.mode == replication.Sync && !s.rec.Paired
 }
 
 // noteSlave saves that the slave of h follows, and calls connect. This node waits for it at its next start. If acks

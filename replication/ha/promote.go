@@ -132,6 +132,10 @@ func (s *Service) promote(ctx context.Context, acceptLoss bool) (replication.Pro
 	if s.Role() == replication.Follower {
 		s.rec.Former = s.master
 	}
+	if s.rec.Partner != "" {
+		// The partner may win its ticket unseen, and must still give way.
+		s.rec.Heard = max(s.rec.Heard, s.rec.Epochs.Last()) + PromotionStep
+	}
 	how := takeover{promoted: s.Role() == replication.Follower, lossless: r.MayLose == 0, showsAll: true}
 	if err := s.leadLocked(how); err != nil {
 		return r, err

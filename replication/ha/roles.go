@@ -162,7 +162,10 @@ func (s *Service) takeOfficeLocked(partner *peerConn, showsAll bool) {
 }
 
 func (s *Service) policyLocked(partner *peerConn) policy {
-	if partner == nil && !s.failsOver.Load() {
+	s.rec.Paired = s.rec.Paired && s.failsOver.Load()
+	// Until its slave has the setting too, a master keeps the promise that it has made so far.
+	plain := !s.failsOver.Load() || !s.rec.Paired && len(s.rec.Slaves) > 0
+	if partner == nil && plain {
 		return policy{waits: s.mode == replication.Sync}
 	}
 	waits := partner != nil || s.transfer.strict

@@ -49,7 +49,7 @@ func newSite(t *testing.T, change func(*Options)) (w *site, a, b *member) {
 		m.node = newNode(t, fmt.Sprint("a:", i), both(func(o *Options) {
 			o.Advertise = m.ip + ":1"
 			o.Witnesses = m
-			o.FailoverTimeout = 200 * time.Millisecond
+			o.FailoverTimeout = 500 * time.Millisecond
 			o.HoldOff = 20 * time.Millisecond
 			if o.Slave = i > 0; o.Slave {
 				o.Master = "10.0.0.1:1"

@@ -133,7 +133,8 @@ func (p *pair) reviewMaster(m *pairMachine, c *peerConn) {
 	position, attached := p.s.transfer.positionOf(c)
 	owes := attached && position == g.position && position < c.sent.Load()
 	g.position = position
-	if w.stuck++; c.listen() == 0 && !owes {
+	keepsUp := p.keepsUp(c)
+	if w.stuck++; g.silent == 0 && !owes {
 		w.stuck = 0
 	}
 	beat := c.pair.lastBeat()
@@ -146,11 +147,13 @@ func (p *pair) reviewMaster(m *pairMachine, c *peerConn) {
 	case w.stalled >= stallTicks:
 		p.s.o.Logger.Error("the disk of this master is stalled: it resigns, so that its slave takes over")
 		w.stalled = 0
+		c.close() // first: resigning waits for appends, which may wait for the disk
 		m.Leave(c)
 	case w.stuck >= masterTicks:
 		p.startClaim(v.Ticket)
 		p.resignIfCutOff(m)
-	case w.stuck == 0 && beat.Polled && v.Offered.Number == "" && p.wanted.Load():
+	// A new ticket would wait behind the slave's lag, and this node would have none meanwhile.
+	case keepsUp && beat.Polled && v.Offered.Number == "" && p.wanted.Load():
 		present, _ := p.witnessOf(v.Ticket)
 		if t, rank := p.newTicket(beat); w.renew || rank > p.rank(present, beat) {
 			w.renew = false

@@ -145,7 +145,7 @@ func (p *pair) probe(addr string, t witness.Ticket) {
 
 // startClaim claims t in the background, unless a claim is under way. The caller holds mu.
 func (p *pair) startClaim(t witness.Ticket) {
-	if p.watch.claiming || t.Run == "" || p.s.o.Witnesses == nil {
+	if p.watch.claiming || p.stalled.Load() || t.Run == "" || p.s.o.Witnesses == nil {
 		return
 	}
 	p.watch.claiming = true

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/brokertest"
 	"rmq/broker/internal/produce"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
@@ -139,6 +140,30 @@ func TestFollowerAsksLeader(t *testing.T) {
 	resp = f.call(request(protocol.RequestQueryConsumeTimeSpan, "topic", "T", "group", "g"))
 	f.require(resp, protocol.ResponseSuccess)
 	require.JSONEq(t, `{"consumeTimeSpanSet":[]}`, string(resp.Body))
+}
+
+// Proves that a master which has stepped down holds sends until its successor leads.
+func TestForwardsWaitForSuccessor(t *testing.T) {
+	h := newHub()
+	former, next := startMember(t, h, 0), startMember(t, h, 1)
+	h.electMember(t, former, 0, next)
+	steppedDown := former.node.Role()
+	steppedDown.Role = replication.Follower
+	steppedDown.Client = next.node.Advertised()
+	former.node.ReportRole(steppedDown)
+	until(t, "it has stepped down", func() bool { return !former.node.Leads() })
+
+	p := connect(t, former)
+	response := make(chan *protocol.Command, 1)
+	brokertest.Spawn(t, func() { response <- p.call(sendRequest("T", 0, "between")) })
+	until(t, "the send waits, or has failed", func() bool {
+		f := former.produce.Forwarder
+		f.Mu.Lock()
+		defer f.Mu.Unlock()
+		return !f.Since.IsZero() || len(response) > 0
+	})
+	h.electMember(t, next, 1, former)
+	p.require(<-response, protocol.ResponseSuccess)
 }
 
 // Proves that sends wait for a group that is about to elect a leader, in the order of their connection, wherever it is then; and

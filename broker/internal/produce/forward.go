@@ -143,10 +143,22 @@ func (f *forwarder) hear(resp *protocol.Command) {
 
 // forwards reports whether a send that this node cannot store is to be forwarded or parked, rather than refused.
 func (svc *Service) forwards(h *protocol.SendHeader) bool {
-	if svc.TakesSends() || !svc.Forwarder.enabled() {
+	switch {
+	case svc.TakesSends():
 		return false
+	case len(h.ForwardedFor) > 0:
+		return svc.nextLeader() && !svc.Leads()
 	}
-	return len(h.ForwardedFor) == 0 || svc.Elected() && !svc.Leads()
+	return svc.Forwarder.enabled()
+}
+
+// nextLeader reports whether this node leads, or is about to. In a pair it asks the log, because the former master may
+// follow and forward before the log has reported the new role here.
+func (svc *Service) nextLeader() bool {
+	if svc.InPair() {
+		return svc.Store.Status().Role == replication.Leader
+	}
+	return svc.Elected()
 }
 
 // forward passes a send on, or parks it until there is a leader, and reports whether it did either. Called on the
@@ -239,7 +251,7 @@ func (f *forwarder) await(ctx context.Context, here bool) *leaderLink {
 		if !f.Patient(time.Now()) {
 			return nil
 		}
-		if here && !f.svc.Elected() {
+		if here && !f.svc.nextLeader() {
 			return nil
 		}
 		if !run.Sleep(ctx, leaderPoll, nil) {
@@ -271,6 +283,10 @@ func (f *forwarder) found() {
 func (f *forwarder) connect(ctx context.Context) *leaderLink {
 	st := f.svc.Role()
 	if st.Role != replication.Follower || st.Client == "" {
+		return nil
+	}
+	// A master that has stepped down stays in its own epoch until its successor leads, which rejects sends until then.
+	if st.Leader == st.ID {
 		return nil
 	}
 	if f.doubts(st.Client, st.Epoch) {

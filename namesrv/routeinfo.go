@@ -87,8 +87,9 @@ type liveBroker struct {
 	timeout time.Duration
 	version protocol.DataVersion
 	haAddr  string
-	forward bool // see Registration.Forwards
-	mayLead bool // it is a master, or a member of a raft group
+	wants   int64 // the id that it has proposed, see freeID; 0: its id is fixed
+	forward bool  // see Registration.Forwards
+	mayLead bool  // it is a master, or a member of a raft group
 
 	storesPerm bool // see Registration
 }
@@ -163,8 +164,10 @@ func (m *RouteInfoManager) Register(r *Registration) (Master, error) {
 
 	key := brokerKey{r.Name, r.Addr}
 	b := m.brokers[r.Name]
+	var proposed int64
 	if r.anyID && r.ID > 0 {
-		r.ID = freeID(r, b)
+		proposed = r.ID
+		r.ID = freeID(b, r.Addr, proposed)
 	}
 	incumbent := m.incumbent(r, b)
 	if incumbent != nil && incumbent.version.StateVersion > r.Topics.DataVersion.StateVersion {
@@ -201,11 +204,13 @@ func (m *RouteInfoManager) Register(r *Registration) (Master, error) {
 		timeout: timeout,
 		version: r.Topics.DataVersion,
 		haAddr:  r.HAAddr,
+		wants:   proposed,
 		forward: r.Forwards,
 		mayLead: r.ID == 0 || r.Member,
 
 		storesPerm: r.storesPerm,
 	}
+	m.moveUp(b)
 	if before == nil {
 		m.arrive(r)
 		m.note(slog.LevelInfo, "broker registered",

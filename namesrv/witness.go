@@ -1,6 +1,7 @@
 package namesrv
 
 import (
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -52,12 +53,24 @@ func (m *RouteInfoManager) replicationAddrs(cluster, name string) (addrs []strin
 	return addrs
 }
 
-// freeID returns the first id from that of r on which no other node of b has. Nodes that wait for each other have no master
-// to assign ids, and must not displace each other.
-func freeID(r *Registration, b *protocol.BrokerData) int64 {
-	id := r.ID
-	for b != nil && b.BrokerAddrs[id] != "" && b.BrokerAddrs[id] != r.Addr {
+// freeID returns the first id, from the proposed one on, that no other node of b has.
+// Nodes that wait for each other have no master to assign ids, and must not displace each other.
+func freeID(b *protocol.BrokerData, addr string, proposed int64) int64 {
+	id := proposed
+	for b != nil && b.BrokerAddrs[id] != "" && b.BrokerAddrs[id] != addr {
 		id++
 	}
 	return id
+}
+
+// moveUp gives nodes the ids that have become free, as when one of two waiting nodes becomes the master. The caller holds mu,
+// and has not shared b yet.
+func (m *RouteInfoManager) moveUp(b *protocol.BrokerData) {
+	for _, id := range slices.Sorted(maps.Keys(b.BrokerAddrs)) {
+		addr := b.BrokerAddrs[id]
+		if live := m.live[brokerKey{b.BrokerName, addr}]; live != nil && live.wants > 0 {
+			delete(b.BrokerAddrs, id)
+			b.BrokerAddrs[freeID(b, addr, live.wants)] = addr
+		}
+	}
 }

@@ -33,7 +33,6 @@ func TestAnyID(t *testing.T) {
 	require.Equal(t, map[int64]string{1: "x:1", 2: "y:1"}, register("y", 1))
 	require.Equal(t, []string{"x:2", "y:2"}, m.replicationAddrs("c", "b"))
 	require.Empty(t, m.replicationAddrs("another", "b"))
-	register("x", 0)
-	require.Equal(t, map[int64]string{0: "x:1", 1: "y:1"}, register("y", 1))
+	require.Equal(t, map[int64]string{0: "x:1", 1: "y:1"}, register("x", 0))
 	require.Equal(t, map[int64]string{0: "y:1"}, register("y", 0))
 }

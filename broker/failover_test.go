@@ -77,6 +77,9 @@ func TestFailoverPair(t *testing.T) {
 			first, second := s.leader(), s.follower()
 			awaitKind(t, s.nodes[first], health.WitnessSharesHost)
 			s.root().send("T", 0, "paired")
+			slave := connectAs(t, s.nodes[second], "root", "r")
+			forced := slave.call(request(protocol.RequestPromoteReplica, "acceptLoss", "true"))
+			require.Contains(t, slave.require(forced, protocol.ResponseSystemError), "mqadmin electMaster")
 			s.root().ask(request(protocol.RequestTransferLeader, "peer", s.nodes[second].Config().ClientAddr()), nil)
 			awaitRole(t, s.nodes[first], false)
 			s.awaitTicket()
@@ -112,12 +115,25 @@ func TestFailoverOnAndOff(t *testing.T) {
 	s.awaitTicket()
 	require.Equal(t, 1, s.leader())
 	require.Len(t, s.nodes[1].Replication().Peers, 1)
+	s.root().change("fileReservedTime=1")
+	require.Equal(t, time.Hour, s.nodes[0].Config().FileReservedTime)
 
 	turn(1, false)
 	turn(0, false)
 	until(t, "the pair is synchronous again", func() bool {
 		return s.nodes[0].Replication().Mode == replication.Sync && s.nodes[1].Replication().Mode == replication.Sync
 	})
+
+	// The shared value returns neither at a restart nor at a new slave.
+	s.root().change("fileReservedTime=72")
+	s.stopAll()
+	s.start(1)
+	s.keys[0] = append(s.keys[0], "enableControllerMode=false", "brokerRole=SLAVE", "brokerId=2")
+	s.replaceDisk(0)
+	s.settle()
+	for _, b := range s.nodes {
+		require.Equal(t, 72*time.Hour, b.Config().FileReservedTime)
+	}
 }
 
 // Proves that no switch-over chooses a slave whose file lacks access control, and that it admits nobody after a takeover.

@@ -40,7 +40,7 @@ func (a healthAccount) text(p *page) {
 
 // nodeName returns a name like broker-a/n1. The replica id of a master or slave already has the broker's name.
 func nodeName(n *health.Node) string {
-	if n.Replica == "" || strings.HasPrefix(n.Replica, n.Broker+":") {
+	if n.Replica == "" || strings.HasPrefix(n.Replica, n.Broker+":") || strings.HasPrefix(n.Replica, n.Broker+"@") {
 		return cmp.Or(n.Broker, "namesrv")
 	}
 	return n.Broker + "/" + n.Replica

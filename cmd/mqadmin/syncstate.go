@@ -131,7 +131,7 @@ func syncStateOf(reports []nodeReport) syncState {
 	return s
 }
 
-// describeFailover says whether another node would replace a master in this state.
+// describeFailover reports whether another node would replace a master in this state.
 func describeFailover(mode replication.Mode, st witness.State) string {
 	switch {
 	case !mode.Properties().FailsOver():

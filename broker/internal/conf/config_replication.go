@@ -43,7 +43,8 @@ func (c *Config) Mode() replication.Mode {
 
 // RoleMode returns the mode that brokerRole selects. It applies to a master and its slaves without automatic failover.
 func (c *Config) RoleMode() replication.Mode {
-	if c.BrokerRole == RoleSyncMaster {
+	// Apache's files for controller mode have SLAVE at all nodes. Such a pair keeps two copies when failover is turned off.
+	if c.BrokerRole == RoleSyncMaster || c.BrokerRole == RoleSlave && c.ControllerMode {
 		return replication.Sync
 	}
 	return replication.Async

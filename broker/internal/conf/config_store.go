@@ -17,6 +17,9 @@ func (c *Config) NodeName() string {
 	if c.HasMembers() {
 		return c.BrokerName + " " + c.DLegerSelfID
 	}
+	if c.BrokerID < 0 {
+		return c.BrokerName + " at " + c.ClientAddr()
+	}
 	return fmt.Sprintf("%s %d", c.BrokerName, c.BrokerID)
 }
 
@@ -47,6 +50,8 @@ func (c *Config) OtherCopy() string {
 	case c.HasMembers():
 		return fmt.Sprintf("while a majority of the raft group runs, move %s away and start this node again: "+
 			"the leader refills it and no message is lost; without a majority %s", dir, repair)
+	case c.ControllerMode:
+		return fmt.Sprintf("if its partner is the master now, move %s away and start this node again; otherwise %s", dir, repair)
 	case c.BrokerRole == RoleSlave:
 		return fmt.Sprintf("or, since this slave knows no master to fetch from, move %s away and start it again: "+
 			"its master fills it", dir)

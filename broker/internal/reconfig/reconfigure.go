@@ -30,7 +30,7 @@ type Options struct {
 	Reconfigured func(c *conf.Config)
 }
 
-// Service changes the configuration at run time, on this node and on all members of its raft group.
+// Service changes the configuration at run time, on this node and on all nodes that may replace it.
 type Service struct {
 	feature.Base
 	*node.Node
@@ -136,7 +136,7 @@ func (svc *Service) putInForce(
 	case kept:
 		return "kept in " + keptFile(next.Get()) + ": " + unsaved.Error(), err
 	case next.Get().FailsOver() && !slices.ContainsFunc(changes, own):
-		return "the raft group keeps the change, the configuration of this member does not: " + unsaved.Error(), err
+		return svc.groupName() + " keeps the change, the configuration of this member does not: " + unsaved.Error(), err
 	}
 	return "changed until the broker stops: " + unsaved.Error(), err
 }

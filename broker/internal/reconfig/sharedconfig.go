@@ -24,7 +24,8 @@ import (
 // Clients must see one configuration in a group. Any member may lead in a second, and must not then admit clients that
 // the others refuse, or remove messages that the others keep. So a change of a shared key at run time changes the whole
 // group, whichever member got the request. It goes to the members at once, and into the log of the group, where a
-// member that was away finds it. A master does the same for its slaves, with the keys of access control alone.
+// member that was away finds it. A master does the same for its slaves, with the keys of access control alone
+// unless they fail over automatically.
 
 // ownKeys are the live keys that may differ between the members of a group: they depend on the machine and its disk, or
 // set the time of a member's housekeeping. All other live keys are shared.
@@ -167,11 +168,19 @@ func (svc *Service) WithShared(s *conf.Settings) *conf.Settings {
 		return s
 	}
 	for _, c := range changes {
-		svc.Log.Warn("the raft group has changed a key since this member was configured, and its value counts: "+
+		svc.Log.Warn(svc.groupName()+" has changed a key since this member was configured, and its value counts: "+
 			"correct the configuration",
 			"key", c.Key, "configured", c.Old, "in force", c.New)
 	}
 	return next
+}
+
+// groupName names the nodes that share their keys, in messages.
+func (svc *Service) groupName() string {
+	if svc.Conf().HasMembers() {
+		return "the raft group"
+	}
+	return "the master-slave pair"
 }
 
 // inLog describes where a switch of access control is on.
@@ -183,10 +192,18 @@ const OfGroup config.Origin = "a change of the group"
 // cover records in Covers which changes the configuration of this member lacks. kept reports whether they were written
 // to its file. Called with configuring held.
 func (svc *Service) cover(old *conf.Settings, changes []config.Change, kept bool) {
+	covers := svc.shared.made.Covers
 	if !svc.Conf().FailsOver() {
+		// A pair has turned automatic failover off. What it shared until then must not undo these changes at the next start.
+		before := len(covers)
+		for _, c := range changes {
+			delete(covers, c.Key)
+		}
+		if len(covers) < before {
+			svc.noteShared(nil)
+		}
 		return
 	}
-	covers := svc.shared.made.Covers
 	if covers == nil {
 		covers = map[string]string{}
 		svc.shared.made.Covers = covers
@@ -235,6 +252,9 @@ func (svc *Service) adoptLocked(doc []byte) error {
 		isSwitch := slices.Contains(switchKeys, key)
 		if isSwitch && made == 0 && role == replication.Leader && svc.isOn(key) {
 			continue // the log of a restored or converted store is older than the file
+		}
+		if svc.Mode().HasSlaves() && !svc.Conf().FailsOver() && !slices.Contains(accessKeys, key) {
+			continue // from a time with automatic failover; the log lacks the master's later changes
 		}
 		// A key that is not shared here is from a later release.
 		if change.Number > made && sharedKeys()[key] != "" {
@@ -308,7 +328,7 @@ func (svc *Service) share(settings []config.Setting, relayed bool) (remark strin
 	case relayed: // the leader sends it to the others
 		return "", true
 	case st.Role != replication.Follower || st.Client == "":
-		return "only this member has changed, as the raft group has no leader: make the change again when it has one", false
+		return "only this member has changed, as " + svc.groupName() + " has no leader: make the change again when it has one", false
 	}
 
 	// Only the leader can write the log, so a follower passes the change to it.

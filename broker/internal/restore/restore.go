@@ -128,7 +128,7 @@ func (r *restoration) check() error {
 	switch {
 	case c.Mode().Properties().Plugin():
 		return fmt.Errorf("replicationMode is %s: restore a single node, a master or a member of a raft group", c.Mode())
-	case c.BrokerRole == conf.RoleSlave && !c.HasMembers():
+	case c.BrokerRole == conf.RoleSlave && !c.HasMembers() && !c.ControllerMode:
 		return errors.New("brokerRole is SLAVE: restore the master, and start its slaves with empty directories")
 	case c.TierLevel == conf.TierDisabled:
 		return errors.New("tieredStorageLevel is DISABLE, and old messages stay in the bucket: remove that key")

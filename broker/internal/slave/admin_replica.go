@@ -8,6 +8,7 @@ import (
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/witness"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -25,6 +26,11 @@ func (svc *Service) promote(x *rpc.Exchange, h *protocol.PromoteHeader) error {
 		return reject.Errorf(protocol.ResponseSystemError, "%s elects its leader: use transferLeader", svc.Conf().NodeName())
 	}
 
+	if svc.Failover().Phase == witness.Slave {
+		return reject.Errorf(protocol.ResponseSystemError,
+			"not promoted: this slave is in contact with its master, and takes over by itself if that fails: "+
+				"to switch over, run 'mqadmin electMaster -b %s'", svc.Conf().ClientAddr())
+	}
 	if why := svc.Unfit(); why != nil {
 		return reject.New(protocol.ResponseSystemError, "not promoted: "+why.Error())
 	}

@@ -126,7 +126,7 @@ func (svc *Service) followTables(ctx context.Context) error {
 				svc.GuessMaster(ctx)
 			}
 			lack++
-			if st.Role == replication.Follower && lack == tableLack {
+			if st.Role == replication.Follower && lack == tableLack && !svc.Mode().FailsOver() {
 				svc.Log.Warn("this slave has no topics, consumer groups and offsets: "+
 					"the address at which its master serves clients is unknown; "+
 					"set namesrvAddr to the name servers that the master registers with",

@@ -72,7 +72,10 @@ func (svc *Service) successor(ctx context.Context, peers []replication.Peer, nam
 func (svc *Service) couldLead(ctx context.Context, addr string) error {
 	resp, err := svc.Peers.Call(ctx, addr, protocol.NewRequest(protocol.RequestGetHealth))
 	if err != nil {
-		return fmt.Errorf("%w: check its process and its listenPort", err)
+		return fmt.Errorf("it does not respond: %w: check its process and its listenPort", err)
+	}
+	if protocol.ResponseCode(resp.Code) == protocol.ResponseRequestCodeNotSupported {
+		return nil // an older release, which Transfer rejects with the fix
 	}
 	var report health.Report
 	if err := cmp.Or(resp.Err(), json.Unmarshal(resp.Body, &report)); err != nil {

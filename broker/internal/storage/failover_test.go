@@ -18,13 +18,13 @@ func TestFailoverOptions(t *testing.T) {
 		s, _, err := conf.LoadConfig(conf.LoadOptions{Text: []byte(text), Strict: true})
 		return s, err
 	}
-	s, err := load("controllerHeartBeatTimeoutMills=5000\nasyncLearner=true\nminInSyncReplicas=2")
+	s, err := load("controllerHeartBeatTimeoutMills=5000\nasyncLearner=true\nminInSyncReplicas=2\nbrokerRole=SLAVE")
 	require.NoError(t, err)
 	o := pairOptions(s.Get(), engine.Options{})
 	require.True(t, o.Failover)
 	require.True(t, o.Learner)
 	require.Equal(t, 5*time.Second, o.FailoverTimeout)
-	require.Equal(t, replication.Async, o.Mode)
+	require.Equal(t, replication.Sync, o.Mode)
 	require.Equal(t, "a@127.0.0.1:10911", o.ID)
 
 	for text, want := range map[string]string{

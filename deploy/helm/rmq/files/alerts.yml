@@ -32,6 +32,20 @@ groups:
         annotations:
           summary: "{{ $labels.node_id }}: messages have fewer copies than they should"
           action: "Run mqadmin haStatus, or raftStatus for a raft group, and start the node that is missing."
+      - alert: RmqOneCopy
+        expr: rmq_condition{kind="one-copy"}
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node_id }} continues alone: new messages have one copy"
+          action: "Run mqadmin getSyncStateSet, and start the node that is missing. Do not stop this master meanwhile."
+      - alert: RmqFailoverAtRisk
+        expr: rmq_condition{kind=~"no-witness|witness-shares-host"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node_id }} has no witness on a third host: the next fault may need an operator"
+          action: "Run a name server on a third host, and put it into namesrvAddr of the master and its slave."
       - alert: RmqReplicaBehind
         expr: rmq_condition{kind="replica-behind"}
         for: 2m
@@ -174,7 +188,7 @@ groups:
           summary: "The clock of {{ $labels.instance }} has stepped, or differs from that of its leader"
           action: "Run mqadmin health: it has the details and what to do."
       - alert: RmqDegraded
-        expr: rmq_condition{kind=~"port-closed|bucket-absent|former-secret-needed|retired|one-copy|no-witness|witness-shares-host"}
+        expr: rmq_condition{kind=~"port-closed|bucket-absent|former-secret-needed|retired"}
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -52,6 +52,7 @@ slaveTimeout=15
 		Mode: replication.Sync, ID: "b:0", Cluster: "c/b", Listen: ":20912", Advertise: "10.0.0.1:20912", Client: "10.0.0.1:10911", Master: "10.0.0.2:10912",
 		InSyncReplicas: 3, MinInSyncReplicas: 2, Strict: true, SlaveTimeout: 15 * time.Millisecond, MaxLag: 13 << 20, StockBeat: 11 * time.Millisecond,
 		Housekeeping: 12 * time.Millisecond, StockPeers: []string{"10.0.0.7", "10.1.0.0/16"}, StockBatch: 8 << 10, RateLimit: 14 << 20,
+		FailoverTimeout: time.Second,
 	}
 	require.Equal(t, want, pairOptions(s.Get(), engine.Options{}))
 

@@ -3,7 +3,6 @@ package broker
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"rmq/internal/run"
@@ -23,8 +22,7 @@ const (
 
 // leaving is the state that Drain and Shutdown share.
 type leaving struct {
-	noSuccessor atomic.Bool // a hand-over has failed, and is not tried again
-	withdrawn   sync.Once
+	withdrawn sync.Once
 
 	mu     sync.Mutex
 	routed time.Time // when routes last gave producers this node's address

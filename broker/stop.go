@@ -15,7 +15,7 @@ import (
 
 // Shutdown stops the broker: it unregisters from the name servers, ends held pulls and timers, serves the requests
 // that it has read, saves its tables, and closes the store last. ctx bounds how long clients may take to read their
-// answers. A second call does nothing and returns the same error.
+// answers. A second call does nothing and returns the same error. See also [Broker.Drain].
 func (b *Broker) Shutdown(ctx context.Context) error {
 	b.stopped.Do(func() {
 		b.stopErr = b.shutdown(ctx)
@@ -29,7 +29,10 @@ func (b *Broker) shutdown(ctx context.Context) error {
 		return nil
 	}
 
-	b.handover(ctx)
+	// A node that leads after a drain has no successor to wait for.
+	if !b.node.Draining.Load() {
+		b.handover(ctx)
+	}
 	served := b.node.Serving.Swap(false)
 	b.storage.AwaitScrub()
 	var errs []error
@@ -91,7 +94,7 @@ func (b *Broker) handover(ctx context.Context) {
 	if !b.node.Serving.Load() || !b.node.Leads() {
 		return
 	}
-	if b.node.Poison.Load() != nil || b.leaving.noSuccessor.Load() {
+	if b.node.Poison.Load() != nil {
 		return
 	}
 
@@ -102,7 +105,6 @@ func (b *Broker) handover(ctx context.Context) {
 		return b.node.Store.Handover(ctx)
 	})
 	if err != nil {
-		b.leaving.noSuccessor.Store(true)
 		b.node.Log.Warn("no other member took the lead before this one stopped", "err", err)
 	}
 }

@@ -5,12 +5,11 @@ import (
 	"sync"
 	"time"
 
+	"rmq/broker/internal/node"
 	"rmq/internal/run"
 )
 
 const (
-	// routeLife is the 30 s for which Apache's clients keep a route, and some time to fetch the next.
-	routeLife = 32 * time.Second
 	// drainLimit leaves two seconds of 35 to the stop itself.
 	drainLimit = 33 * time.Second
 	// clientQuiet is longer than the 3 s for which Apache's consumers pause after an error.
@@ -53,7 +52,7 @@ func (b *Broker) Drain(ctx context.Context) {
 	b.withdraw(context.WithoutCancel(ctx))
 
 	b.leaving.mu.Lock()
-	expiry := b.leaving.routed.Add(routeLife)
+	expiry := b.leaving.routed.Add(node.RouteLife)
 	b.leaving.mu.Unlock()
 	if count := b.staying(expiry); count > 0 {
 		n.Log.Info("draining: waiting for clients to move", "connections", count, "atMost", drainLimit)
@@ -95,7 +94,7 @@ func (b *Broker) reachesLeader(ctx context.Context) bool {
 // have moved, and an idle one may send at any moment. So that counts until expiry, when no cached route has this node.
 func (b *Broker) staying(expiry time.Time) int {
 	if time.Now().Before(expiry) {
-		return b.mux.Clients(clientQuiet, 2*routeLife)
+		return b.mux.Clients(clientQuiet, 2*node.RouteLife)
 	}
 	return b.mux.Clients(clientQuiet, 0)
 }

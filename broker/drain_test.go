@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
+	"rmq/broker/internal/node"
 	"rmq/remoting/protocol"
 )
 
@@ -57,7 +58,7 @@ func TestDrainWaitsForClients(t *testing.T) {
 			default:
 				s.stop(1)
 			}
-			require.Eventually(t, ended, routeLife/2, time.Millisecond)
+			require.Eventually(t, ended, node.RouteLife/2, time.Millisecond)
 		})
 	}
 }
@@ -72,11 +73,11 @@ func TestDrainWithoutWait(t *testing.T) {
 	forwarded := fromJava(sendRequest("T", 0, "another node"))
 	forwarded.Add(protocol.ExtForwardedFor, "127.0.0.1:1")
 	connect(t, master).ask(forwarded, nil)
-	require.Zero(t, master.staying(time.Now().Add(routeLife)))
+	require.Zero(t, master.staying(time.Now().Add(node.RouteLife)))
 
 	for _, b := range []*Broker{master, slave} {
 		idleProducer(t, b)
-		require.Eventually(t, startDrain(t.Context(), t, b), routeLife/2, time.Millisecond)
+		require.Eventually(t, startDrain(t.Context(), t, b), node.RouteLife/2, time.Millisecond)
 	}
 	require.True(t, master.Leads())
 }

@@ -25,10 +25,18 @@ func (n *Node) TakesSends() bool { return !n.roles.held.Load() && n.Leads() }
 const yieldTime = 2 * time.Second
 
 // Yielded reports whether this node has just handed the lead over, or tried to.
-func (n *Node) Yielded() bool {
+func (n *Node) Yielded() bool { return n.yieldedWithin(yieldTime) }
+
+// RouteLife is the 30 s for which Apache's clients keep a route, and some time to fetch the next.
+const RouteLife = 32 * time.Second
+
+// InOldRoutes reports whether clients may still have a route from before this node's last hand-over.
+func (n *Node) InOldRoutes() bool { return n.yieldedWithin(yieldTime + RouteLife) }
+
+func (n *Node) yieldedWithin(d time.Duration) bool {
 	n.roles.mu.Lock()
 	defer n.roles.mu.Unlock()
-	return time.Since(n.roles.yielded) < yieldTime
+	return time.Since(n.roles.yielded) < d
 }
 
 // LeadMoves reports whether clients may take a node for the leader that is not, because their routes are old. That is so in

@@ -209,7 +209,7 @@ func (op *PullOp) endsAtQueueEnd() bool {
 // checkPull validates a pull, in the same order as Apache, and fills in its group, topic and filter.
 func (svc *Service) checkPull(p *PullParams, h *protocol.PullHeader) (*reject.Error, Forbidden) {
 	c := svc.Conf()
-	if !c.SlaveRead && !svc.Leads() {
+	if !c.SlaveRead && !svc.Leads() && !svc.InOldRoutes() {
 		const remark = "[REJECTREQUEST]system busy, start flow control for a while: " +
 			"this broker does not lead, and slaveReadEnable is false"
 		return reject.New(protocol.ResponseSystemBusy, remark), forbidNothing

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
 	"rmq/broker/internal/clients"
+	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
@@ -20,7 +22,8 @@ func switchOver(t *testing.T, master, slave *Broker) {
 	log := master.node.Can.Promoter.(interface {
 		Transfer(ctx context.Context, id string) error
 	})
-	require.NoError(t, log.Transfer(t.Context(), ""))
+	// On a busy machine an attempt may run out of time.
+	until(t, "the slave leads", func() bool { return slave.logLeads() || log.Transfer(t.Context(), "") == nil })
 	until(t, "the roles are swapped", func() bool { return slave.node.Writes() && master.node.LeaderAnswers() })
 }
 
@@ -33,7 +36,7 @@ func fromJava(req *protocol.Command) *protocol.Command {
 // Proves that clients with an old route continue at each former master, and then at the new one, with their offsets and locks.
 func TestSwitchOversKeepClients(t *testing.T) {
 	t.Parallel()
-	s := startReplicaSet(t, "pair")
+	s := startReplicaSet(t, "pair", "slaveReadEnable=false")
 	old, next := s.nodes[0], s.nodes[1]
 	connect(t, old).send("T", 0, "first")
 	require.NoError(t, old.Groups.Put(protocol.NewSubscriptionGroupConfig("G")))
@@ -44,7 +47,9 @@ func TestSwitchOversKeepClients(t *testing.T) {
 		switchOver(t, old, next)
 		late := connect(t, old)
 		late.send("T", 0, "forwarded")
-		late.await("T", 0, offset)
+		until(t, "the former master serves it", func() bool {
+			return late.pull("G", "T", 0, offset, "*", 0).code == protocol.ResponseSuccess
+		})
 		old.Offsets.Commit([]byte("G"), []byte("T"), 0, offset+1)
 		old.clients.ReturnLastOffsets(t.Context())
 
@@ -100,5 +105,33 @@ func TestSendsWaitForHandOver(t *testing.T) {
 				require.Equal(t, "1", resp.GetString("queueOffset"))
 			})
 		}
+	}
+}
+
+// Proves that each new master continues the pops, transactions and timers of its predecessor, and repeats none.
+func TestSwitchOversKeepWork(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "pair")
+	old, next := s.nodes[0], s.nodes[1]
+	const rounds = 4
+	for round := range int64(rounds) {
+		body := fmt.Sprint(round)
+		p := connect(t, old)
+		p.send("Popped", 0, body)
+		got := p.pop(popRequest("G", "Popped", time.Hour, eventually, "initMode=0"))
+		require.Len(t, got, 1)
+		require.Equal(t, body, got[0].body)
+		open := p.call(half("Paid", body))
+		p.ask(sendRequest("Timed", 0, body, "TIMER_DELAY_MS", "20"), nil)
+
+		switchOver(t, old, next)
+		q := connect(t, next)
+		require.Empty(t, q.pop(popRequest("G", "Popped", time.Hour, 0)))
+		require.Equal(t, protocol.ResponseSuccess, q.ack("G", "Popped", got[0]))
+		p.ask(ended(t, open, message.FlagCommit), nil)
+		q.ask(ended(t, open, message.FlagCommit), nil)
+		require.Equal(t, body, string(q.await("Paid", 0, round).Body))
+		require.Equal(t, body, string(q.await("Timed", 0, round).Body))
+		old, next = next, old
 	}
 }

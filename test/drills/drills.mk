@@ -29,6 +29,10 @@ drills: build build-released drills-java ## failover tests of every topology of 
 drills-pop: programs ## consumers that speak gRPC under kills, promotions and power cuts, RMQ_ROUNDS=30 in each call; clients that vanish; ONLY=Faults/kill; adds to docs/reference/faults.md
 	RMQ_ROUNDS=$${RMQ_ROUNDS:-30} RMQ_RESULTS=$(CURDIR)/internal/lab/fault $(DRILLS) -v -timeout 60m -run '^TestPop$(ONLY)' ./test/drills; rc=$$?; $(GO) generate ./internal/lab/fault; exit $$rc
 
+.PHONY: drills-planned
+drills-planned: build drills-java ## switch-overs and rolling restarts under unmodified Java clients, 8 minutes; ONLY=restart-raft
+	$(DRILLS) -v -timeout 30m -parallel 5 -run '^TestPlanned$$/$(ONLY)' ./test/drills
+
 drills-java: # the unmodified Java consumers of the drills, where there is a JDK with Maven
 	@if command -v java >/dev/null && command -v mvn >/dev/null; then \
 		$(MAKE) --no-print-directory $(WIRE_JAVA)/target/client49/classpath $(WIRE_JAVA)/target/client54/classpath; \

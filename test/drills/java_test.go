@@ -38,19 +38,11 @@ func createGroup(t testing.TB, cl *client.Client, master *node, group string) {
 // again then, as the operator of an application would.
 func javaReads(t *testing.T, line, nameServers, topic, broker string, want int64) {
 	t.Helper()
-	target, err := filepath.Abs(filepath.Join("..", "interop", "wire", "java", "target", line))
-	require.NoError(t, err)
-	path, err := os.ReadFile(filepath.Join(target, "classpath"))
-	java, missing := exec.LookPath("java")
-	if err != nil || missing != nil {
+	argv, ok := javaCommand(t, line, "flow.Read", nameServers, topic, javaGroup(line), "60")
+	if !ok {
 		t.Logf("*** NOT PLAYED: no unmodified Java consumer (%s). Install a JDK and Maven, and run `make drills`. ***", line)
 		return
 	}
-	argv := []string{java, "-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Duser.home=" + t.TempDir(), "-Drocketmq.client.logUseSlf4j=true"}
-	for _, open := range []string{"java.nio", "sun.nio.ch", "jdk.internal.ref"} {
-		argv = append(argv, "--add-opens", "java.base/"+open+"=ALL-UNNAMED")
-	}
-	argv = append(argv, "-cp", filepath.Join(target, "classes")+":"+strings.TrimSpace(string(path)), "flow.Read", nameServers, topic, javaGroup(line), "60")
 	began, starts := time.Now(), 1
 	out, stop := startJava(t, line, argv)
 	defer func() { stop() }()
@@ -80,4 +72,22 @@ func startJava(t *testing.T, name string, argv []string) (output string, stop fu
 	p, err := cluster.Launch(t.TempDir(), name, exec.Command(argv[0], argv[1:]...))
 	require.NoError(t, err)
 	return p.Log, p.Kill
+}
+
+// javaCommand returns the command that runs a class with the client of a line, or false without Java or that build.
+func javaCommand(t *testing.T, line string, classAndArgs ...string) ([]string, bool) {
+	t.Helper()
+	target, err := filepath.Abs(filepath.Join("..", "interop", "wire", "java", "target", line))
+	require.NoError(t, err)
+	path, err := os.ReadFile(filepath.Join(target, "classpath"))
+	java, missing := exec.LookPath("java")
+	if err != nil || missing != nil {
+		return nil, false
+	}
+	argv := []string{java, "-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Duser.home=" + t.TempDir(), "-Drocketmq.client.logUseSlf4j=true"}
+	for _, open := range []string{"java.nio", "sun.nio.ch", "jdk.internal.ref"} {
+		argv = append(argv, "--add-opens", "java.base/"+open+"=ALL-UNNAMED")
+	}
+	argv = append(argv, "-cp", filepath.Join(target, "classes")+":"+strings.TrimSpace(string(path)))
+	return append(argv, classAndArgs...), true
 }

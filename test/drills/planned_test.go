@@ -1,0 +1,241 @@
+//go:build drills
+
+package drills
+
+import (
+	"net/http"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"rmq/client"
+	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/labtest"
+)
+
+const (
+	javaRouteLife = 35 * time.Second // after it every Java client has fetched a new route
+	longestPause  = 3 * time.Second  // from the start of a send to its delivery
+)
+
+// Proves that unmodified Java clients with default settings do not notice the manual's switch-over and rolling restart:
+// no plain send fails, no message is missed or comes twice, and none takes more than 3 s.
+func TestPlanned(t *testing.T) {
+	for name, scenario := range map[string]func(t *testing.T){
+		"switch-sync":      func(t *testing.T) { plannedPair(t, false).underJava((*planned).switchOvers) },
+		"switch-failover":  func(t *testing.T) { plannedPair(t, true).underJava((*planned).switchOvers) },
+		"restart-sync":     func(t *testing.T) { plannedPair(t, false).underJava((*planned).rollingRestarts) },
+		"restart-failover": func(t *testing.T) { plannedPair(t, true).underJava((*planned).rollingRestarts) },
+		"restart-raft":     func(t *testing.T) { plannedGroup(t).underJava((*planned).rollingRestarts) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			scenario(t)
+		})
+	}
+}
+
+// planned is the nodes of one broker name under maintenance.
+type planned struct {
+	*deployment
+	t         *testing.T
+	cl        *client.Client
+	failsOver bool
+}
+
+func plannedPair(t *testing.T, failsOver bool) *planned {
+	var flags []string
+	if failsOver {
+		flags = []string{"--enableControllerMode=true"}
+	}
+	c := newCluster(t, 2, []string{"conf/2m-2s-sync/broker-a.properties", "conf/2m-2s-sync/broker-a-s.properties"}, flags...)
+	c.start(t)
+	return &planned{deployment: c, t: t, cl: c.connect(t), failsOver: failsOver}
+}
+
+func plannedGroup(t *testing.T) *planned {
+	c, _, cl := startGroup(t, 2)
+	return &planned{deployment: c, t: t, cl: cl, failsOver: true}
+}
+
+func (p *planned) leader() *node { return awaitLeads(p.t, p.cl, p.brokers, nil) }
+
+func (p *planned) followers() []*node {
+	leader := p.leader()
+	return slices.DeleteFunc(slices.Clone(p.brokers), func(n *node) bool { return n == leader })
+}
+
+func (p *planned) awaitReady() {
+	for _, n := range p.brokers {
+		labtest.Eventually(p.t, time.Minute, n.addr()+" is ready", func() bool {
+			code, _ := n.page(p.t, "/readyz")
+			return code == http.StatusOK
+		})
+	}
+}
+
+func (p *planned) switchOver() {
+	old := p.leader()
+	p.t.Logf("%s switch-over from %s", time.Now().Format(time.StampMilli), old.addr())
+	out, err := mqadmin(p.t, "electMaster", "-n", p.nameServers(), "-b", p.followers()[0].addr())
+	require.NoError(p.t, err, out)
+	awaitLeads(p.t, p.cl, p.brokers, old)
+	p.awaitReady()
+}
+
+// switchOvers changes the master ten times: before any client has moved, after some have, and after all have.
+func (p *planned) switchOvers() {
+	pauses := []time.Duration{2 * time.Second, javaRouteLife / 2, javaRouteLife}
+	for i := range 10 {
+		p.switchOver()
+		time.Sleep(pauses[i%len(pauses)])
+	}
+}
+
+func (p *planned) rollingRestarts() {
+	for round := range rounds(p.t) {
+		if round > 0 {
+			time.Sleep(javaRouteLife / 2) // so that the node which started last has clients again
+		}
+		for _, n := range append(p.followers(), p.leader()) {
+			if !p.failsOver && n == p.leader() {
+				p.switchOver()
+			}
+			began := time.Now()
+			n.terminate(p.t)
+			p.t.Logf("%s stop of %s took %.1f s", began.Format(time.StampMilli), n.addr(), time.Since(began).Seconds())
+			require.Zero(p.t, n.ExitCode())
+			n.start(p.t)
+			p.awaitReady()
+		}
+	}
+}
+
+// underJava runs a procedure under the traffic of each release line, which has a topic of its name.
+func (p *planned) underJava(procedure func(*planned)) {
+	t := p.t
+	p.awaitReady()
+	var apps []*cluster.Process
+	for _, line := range javaLines {
+		createTopic(t, p.cl, p.leader(), line, 4)
+		apps = append(apps, p.startSteady(line))
+	}
+	for _, app := range apps {
+		p.awaitOutput(app, "READY")
+	}
+
+	from := time.Now()
+	procedure(p)
+	time.Sleep(javaRouteLife)
+	to := time.Now()
+	time.Sleep(2 * longestPause)
+	for _, app := range apps {
+		require.True(t, app.Running(), "%s has ended", app.Name)
+		app.Kill()
+		parseSteady(app.Output(), from, to).judge(t, app.Name)
+	}
+}
+
+// javaStarts admits one starting JVM at a time. A client with default settings does not start on a busy machine.
+var javaStarts sync.Mutex
+
+func (p *planned) startSteady(line string) *cluster.Process {
+	javaStarts.Lock()
+	defer javaStarts.Unlock()
+	argv, ok := javaCommand(p.t, line, "flow.Steady", p.nameServers(), line)
+	require.True(p.t, ok, "install a JDK and Maven, and run `make drills-planned`")
+	app, err := cluster.Launch(p.t.TempDir(), line, exec.Command(argv[0], argv[1:]...))
+	require.NoError(p.t, err)
+	p.t.Cleanup(app.Kill)
+	p.awaitOutput(app, "SENT")
+	return app
+}
+
+func (p *planned) awaitOutput(app *cluster.Process, word string) {
+	labtest.Eventually(p.t, 2*time.Minute, app.Name+" prints "+word, func() bool {
+		time.Sleep(100 * time.Millisecond) // it reads all again
+		text := app.Output()
+		require.True(p.t, app.Running(), text)
+		return strings.Contains(text, word)
+	})
+}
+
+// steadySend is one send of flow.Steady.
+type steadySend struct {
+	kind, key string
+	began     time.Time
+	status    string
+	line      string
+}
+
+// steadyRun is the output of flow.Steady.
+type steadyRun struct {
+	sends      []steadySend
+	deliveries map[[2]string][]time.Time // by kind of consumer, and key
+	repeated   map[string]int            // by kind of consumer
+}
+
+// parseSteady leaves out the sends outside from and to, and the repeated deliveries before from.
+func parseSteady(output string, from, to time.Time) *steadyRun {
+	r := &steadyRun{deliveries: map[[2]string][]time.Time{}, repeated: map[string]int{}}
+	for line := range strings.Lines(output) {
+		f := strings.Fields(line)
+		if len(f) < 4 {
+			continue
+		}
+		millis, err := strconv.ParseInt(f[3], 10, 64)
+		at := time.UnixMilli(millis)
+		switch {
+		case err != nil:
+		case f[0] == "GOT":
+			key := [2]string{f[1], f[2]}
+			if r.deliveries[key] != nil && at.After(from) {
+				r.repeated[f[1]]++
+			}
+			r.deliveries[key] = append(r.deliveries[key], at)
+		case f[0] == "SENT" && len(f) > 4 && at.After(from) && at.Before(to):
+			r.sends = append(r.sends, steadySend{kind: f[1], key: f[2], began: at, status: f[4], line: line})
+		}
+	}
+	return r
+}
+
+func (r *steadyRun) judge(t *testing.T, name string) {
+	const failed = "FAILED"
+	counts := map[string]map[string]int{"plain": {}, "selector": {}}
+	for _, s := range r.sends {
+		counts[s.kind][s.status]++
+		if s.status == failed && counts[s.kind][failed] <= 5 {
+			t.Logf("%s %s: %s", s.began.Format(time.StampMilli), name, s.line)
+		}
+	}
+	t.Logf("%s: plain sends %v, with a selector %v", name, counts["plain"], counts["selector"])
+	assert.NotZero(t, counts["plain"]["SEND_OK"], name)
+	assert.Zero(t, counts["plain"][failed], "%s: failed sends", name)
+
+	for _, kind := range []string{"concurrent", "orderly"} {
+		var pause time.Duration
+		var pausedAt time.Time
+		missed := 0
+		for _, s := range r.sends {
+			switch got := r.deliveries[[2]string{kind, s.key}]; {
+			case s.status == failed:
+			case got == nil:
+				missed++
+			case got[0].Sub(s.began) > pause:
+				pause, pausedAt = got[0].Sub(s.began), s.began
+			}
+		}
+		t.Logf("%s: %s consumers missed %d, got %d twice, paused for %v at most (%s)",
+			name, kind, missed, r.repeated[kind], pause, pausedAt.Format(time.StampMilli))
+		assert.Zero(t, missed+r.repeated[kind], "%s %s: missed or repeated", name, kind)
+		assert.LessOrEqual(t, pause, longestPause, "%s %s", name, kind)
+	}
+}

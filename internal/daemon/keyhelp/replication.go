@@ -113,7 +113,7 @@ var raftKeys = group{"Raft and custom replication", []text{
 	},
 	{
 		key: "writeForwardingEnable",
-		meaning: "Let followers forward writes to the leader, and let name servers give producers a " +
+		meaning: "Let followers and former masters forward writes to the leader, and let name servers give producers a " +
 			"second address of the raft group.",
 	},
 	{

@@ -365,8 +365,10 @@ func (p *partRun) replication(a, b, first, last *snapshot) *results.Replication 
 		}
 	}
 
+	var pair pairing
 	for i := range p.snaps {
 		s := &p.snaps[i]
+		r.Alone = r.Alone || pair.broken(s.target.Replicas)
 		measured := s.at >= a.at && s.at <= b.at
 		if t := s.target.Replicas; t != nil && measured {
 			r.Samples++

@@ -120,6 +120,10 @@ type Replicas struct {
 	Unflushed int64 // bytes that the leader has written and not synced
 	Hops      []ReplicaHop
 	Nodes     []ReplicaNode
+
+	// Under automatic failover, as the master reports them:
+	Unpaired bool   // it has no partner
+	Pairing  string // changes whenever it loses or gains one
 }
 
 // ReplicaHop adds up one kind of wait of replicated appends, since the target was opened.

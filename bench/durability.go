@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"strings"
 
 	"rmq/results"
@@ -54,6 +55,18 @@ func nodeSyncs(c Counters) map[string]int64 {
 		}
 	}
 	return counts
+}
+
+// pairing follows a master with automatic failover from one reading to the next.
+type pairing struct{ first string }
+
+// broken reports whether the master has been without its partner since the first reading. r may be nil.
+func (p *pairing) broken(r *Replicas) bool {
+	if r == nil || r.Pairing == "" {
+		return false
+	}
+	p.first = cmp.Or(p.first, r.Pairing)
+	return r.Unpaired || r.Pairing != p.first
 }
 
 // weakened returns the key of a broker's configuration that guarantees less than a cell asks for; "" if none does.

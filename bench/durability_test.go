@@ -58,3 +58,13 @@ func TestMaxBytesEndsALoadThatIsTooHigh(t *testing.T) {
 		})
 	}
 }
+
+// Proves that a master counts as alone even if it has paired again between two readings, but not if it missed a reading.
+func TestPairingBroken(t *testing.T) {
+	var p pairing
+	for _, r := range []*Replicas{nil, {Pairing: "n0/2"}, {}, {Pairing: "n0/2"}} {
+		require.False(t, p.broken(r))
+	}
+	require.True(t, p.broken(&Replicas{Pairing: "n0/4"}))
+	require.True(t, new(pairing).broken(&Replicas{Pairing: "n0/3", Unpaired: true}))
+}

@@ -101,6 +101,7 @@ func addResult(a, b *results.Result) {
 		p.AfterLoad = p.AfterLoad || q.AfterLoad
 	}
 	if p, q := a.Replication, b.Replication; p != nil && q != nil {
+		p.Alone = p.Alone || q.Alone
 		p.CatchUpS = max(p.CatchUpS, q.CatchUpS)
 		p.ClockS = max(p.ClockS, q.ClockS)
 	}

@@ -97,11 +97,13 @@ func SetNodes(r *results.Result, nodes []NodeUsage) {
 // addPeaks adds the largest memory of the node to r, and the state of replication as the node saw it.
 func (n NodeUsage) addPeaks(r *results.Result) {
 	var rss, anon int64
+	var pair pairing
 	for _, u := range n.Readings {
 		rss = max(rss, *cmp.Or(u.Target.RSSBytes, new(int64)))
 		anon = max(anon, *cmp.Or(u.Target.RSSAnonBytes, new(int64)))
 		if t, q := u.Target.Replicas, r.Replication; t != nil && q != nil && u.Target.Flushes != nil {
 			q.Samples++
+			q.Alone = q.Alone || pair.broken(t)
 			q.LagMaxBytes = max(q.LagMaxBytes, t.LagBytes)
 			q.UnflushedMaxBytes = max(q.UnflushedMaxBytes, t.Unflushed)
 		}

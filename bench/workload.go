@@ -102,6 +102,9 @@ func (w *Workload) Validate() error {
 	if c.Mode().Plugin() && c.Driver == "embedded" {
 		complain("--repl=%s with --driver=embedded: the mode is in the program of --broker, use wire", c.Repl)
 	}
+	if c.Mode().HasSlaves() && c.Mode().FailsOver() && c.Driver == "embedded" {
+		complain("--repl=%s with --driver=embedded: the mode needs a name server, use wire", c.Repl)
+	}
 	if c.Extra["path"] == PathLog && c.Topics != 1 {
 		complain("--path=log with --topics=%d: a ready batch is of one queue, use --topics=1", c.Topics)
 	}

@@ -38,7 +38,7 @@ func TestValidate(t *testing.T) {
 	bad.Cell.Rate, bad.Cell.Entropy, bad.Duration, bad.Warmup = "x", 2, 0, -1
 	err := bad.Validate()
 	for _, want := range []string{
-		"--flush=maybe is unknown: use async or sync", "--write=stone is unknown: use pwrite or mmap", "--repl=four is unknown: use none or async or sync or raft",
+		"--flush=maybe is unknown: use async or sync", "--write=stone is unknown: use pwrite or mmap", "--repl=four is unknown: use none or async or sync or raft or sync-failover",
 		"--arrival=late", "--topics=0 is out of range: use 1 to", "--queues=0", "--size=5B is out of range: use 32B", "--producers=0", "--window=0",
 		"--rate=x", "--entropy=2", "--duration=0s", "--warmup=-1ns",
 	} {

@@ -78,7 +78,7 @@ func (r *Result) syncsOfFasterHalf() float64 {
 // nodeSyncsGate checks the class against the nodes' own counts. The count of the device includes other processes.
 func nodeSyncsGate(l *gateList, c Cell, r *Result) {
 	counts := r.syncCounts(c)
-	if len(counts) == 0 {
+	if len(counts) == 0 || r.alone() { // a slave that was left behind owes no syncs, see copiesGate
 		return
 	}
 	need := int64(math.Floor(syncMargin * max(leastFlushes(r), r.syncsOfFasterHalf())))
@@ -100,4 +100,17 @@ func settingGate(l *gateList, r *Result) {
 	g := l.add(nameSetting, r.Weakened, "as the flags ask", false)
 	g.Breaks = true
 	g.Note = fmt.Sprintf("the target runs with %s, which is weaker than --flush and --repl ask for", r.Weakened)
+}
+
+func (r *Result) alone() bool { return r.Replication != nil && r.Replication.Alone }
+
+// copiesGate fails if a master has continued alone: the figures are then partly those of a single node.
+func copiesGate(l *gateList, r *Result) {
+	if !r.alone() {
+		return
+	}
+	g := l.add(nameCopies, "1", "2", false)
+	g.Breaks = true
+	g.Note = "the master was alone for a time, and acknowledged with one copy: " +
+		"repeat the run on a quiet machine, or raise controllerHeartBeatTimeoutMills"
 }

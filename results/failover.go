@@ -625,11 +625,16 @@ func (f *Failover) Pair() bool {
 	return modes.Named(f.Repl).HasSlaves()
 }
 
-// Broken counts the messages that break the promise of the replication. A pair does not promise to keep a message
-// because it was read: it loses those that the old master took and the new one never received.
+// MayLoseRead reports whether a message may be lost although it was read. A slave that an operator promotes lacks those
+// that the old master took and it never received.
+func (f *Failover) MayLoseRead() bool {
+	return f.Pair() && !modes.Named(f.Repl).FailsOver()
+}
+
+// Broken counts the messages that break the promise of the replication.
 func (f *Failover) Broken() int64 {
 	n := f.Damaged + f.Lost() - f.AllowedLost()
-	if !f.Pair() {
+	if !f.MayLoseRead() {
 		n += f.ReadAndGone()
 	}
 	return n

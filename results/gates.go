@@ -17,6 +17,7 @@ const (
 	nameEarlyAcks   = "early acks"
 	nameFlushes     = "durability class"
 	nameNodeSyncs   = "node syncs"
+	nameCopies      = "copies"
 	nameSetting     = "durability setting"
 	nameMeasured    = "measured time"
 	nameForeignCPU  = "foreign CPU"
@@ -220,6 +221,7 @@ func gatesOf(c Cell, r *Result, fsType string, cpus int, probe *Probe) []Gate {
 		killGate(&l, r)
 		earlyAcksGate(&l, c, r)
 		settingGate(&l, r)
+		copiesGate(&l, r)
 		nodeSyncsGate(&l, c, r)
 		flushGate(&l, c, r, fsType)
 		deviceBytesGate(&l, c, r, fsType)

@@ -46,6 +46,7 @@ func TestEachGateFails(t *testing.T) {
 		"full disk":        {"free disk", "sync", func(r *results.Result) { r.Resources.FreeDiskFrac = results.Ptr(0.14) }},
 		"errors":           {"errors", "sync", func(r *results.Result) { r.Counts.Failed = map[string]int64{"FLUSH_DISK_TIMEOUT": 1} }},
 		"no response":      {"errors", "sync", func(r *results.Result) { r.Counts.Unfinished, r.Counts.Acked = 1, r.Counts.Acked-1 }},
+		"master alone":     {"copies", "sync", func(r *results.Result) { r.Replication = &results.Replication{Alone: true} }},
 		"early ack":        {"early acks", "sync", func(r *results.Result) { r.Resources.EarlyAcks = results.Ptr(int64(1)) }},
 		"out of range":     {"samples in range", "sync", func(r *results.Result) { r.Counts.OutOfRange = 1 }},
 		"lost":             {"verify", "sync", func(r *results.Result) { r.Verify.Lost = 1 }},

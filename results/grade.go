@@ -100,6 +100,7 @@ var gateTitles = []struct{ name, title string }{
 	{nameUpload, "the upload keeps up"},
 	{nameKill, "messages read back after a kill"},
 	{nameFlushes, "flushes at the device"},
+	{nameCopies, "copies of acknowledged messages"},
 	{nameSetting, "durability that the target reports"},
 	{nameNodeSyncs, "syncs that the nodes counted"},
 	{nameMeasured, "time measured"},

@@ -351,6 +351,7 @@ type Resources struct {
 // Replication holds the figures of the nodes that hold one log. Bytes of the log are positions in it.
 type Replication struct {
 	Stock bool `json:"stock,omitempty"` // an external cluster: its documentation defines its acknowledgements
+	Alone bool `json:"alone,omitempty"` // a master with automatic failover had no partner at some time of the load
 	// Samples counts the queries to the leader during the measured phase. The two maxima are taken over these queries.
 	Samples           int   `json:"samples,omitempty"`
 	LagMaxBytes       int64 `json:"lag_max_bytes"`       // L: acknowledged and not on the farthest replica

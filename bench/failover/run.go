@@ -35,7 +35,7 @@ type Options struct {
 	Trials  int      // of kills
 	Others  int      // of every other event
 	Flush   string   // async, sync
-	Repl    string   // none, async, sync, raft
+	Repl    string   // none, async, sync, raft, sync-failover
 	Topics  int
 	Queues  int
 	Size    int   // of a body
@@ -179,6 +179,9 @@ func (o *Options) procedure() []string {
 		return []string{"one node: it is started again as soon as its process has ended"}
 	case modes.Named(o.Repl).Elects:
 		return nil
+	case modes.Named(o.Repl).TakesOver:
+		return []string{"each trial begins with both nodes paired; a node that continues alone acknowledges with one copy " +
+			"until the other is back; a partition also cuts the master off from the name server, which is the witness"}
 	}
 
 	notes := []string{

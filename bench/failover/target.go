@@ -86,6 +86,8 @@ func startOwn(ctx context.Context, o *Options, dir string, with rig) (Target, er
 		Links:        with == linkRig,
 		Disks:        with == diskRig,
 	}
+	// A master that still reaches its witness would continue alone, and nothing would fail over.
+	spec.NameServerLinks = spec.Links && spec.Mode().TakesOver
 	cl, err := wire.Start(ctx, d, dir, spec)
 	if err != nil {
 		return nil, err
@@ -117,7 +119,9 @@ func (o *Options) cannot(event string) string {
 	// The fault table has no cell for an event that does not apply to the mode.
 	row := fault.Event(event)
 	switch {
-	case row.Promise(fault.Mode(o.Repl, o.Flush)) != fault.NoCell:
+	case event == results.FailMTU && modes.Named(o.Repl).TakesOver:
+		return "it narrows the connections that a leader opens, and a master opens none"
+	case modes.Named(o.Repl).FailsOver(), row.Promise(fault.Mode(o.Repl, o.Flush)) != fault.NoCell:
 	case !modes.Named(o.Repl).Replicated():
 		return "there is one node only"
 	default:
@@ -125,7 +129,7 @@ func (o *Options) cannot(event string) string {
 	}
 
 	// The remaining events need special programs, or a command of mqadmin.
-	pair := modes.Named(o.Repl).HasSlaves()
+	pair := modes.Named(o.Repl).HasSlaves() && !modes.Named(o.Repl).FailsOver()
 	switch {
 	case rigOf(event) != noRig:
 		brokers, _ := filepath.Glob(filepath.Join(o.FaultsDir, "mqbroker"))

@@ -100,7 +100,7 @@ what became of every message; at the end all of it is read back.`,
 	fl := cmd.Flags()
 	fl.SortFlags = false
 	fl.StringVar(&f.repl, "repl", "raft",
-		"replication: none (the broker is started again), async, sync (the slave is promoted), raft")
+		"replication: none (the broker is started again), async, sync (the slave is promoted), raft, sync-failover")
 	fl.StringVar(&f.flush, "flush", "async", "when a message is acknowledged: async (page cache), sync (disk)")
 	fl.StringVar(&f.events, "events", "",
 		"some of "+strings.Join(results.FailoverEvents(), ", ")+" (default all but the last three, the faults of a sick leader)")

@@ -51,7 +51,7 @@ var Table = []*Factor{
 		Default: "async", label: words("%s flush"), Key: "flushDiskType", Always: true,
 	},
 	{
-		Name: "repl", Group: Storage, Help: "replication `modes`: none, async, sync (dual write), raft (or group)",
+		Name: "repl", Group: Storage, Help: "replication `modes`: none, async, sync (dual write), raft (or group), sync-failover",
 		Default: modes.None, Always: true,
 		parse: func(text string) (string, error) { return Mode(text), nil },
 		label: func(level string) string { return cmp.Or(modes.Named(level).Label, "replication "+level) },

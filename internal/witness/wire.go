@@ -42,14 +42,17 @@ func (s State) AddTo(info map[string]string) {
 	info["failoverPartner"] = s.Partner
 	info["failoverWitness"] = s.Witness
 	info["failoverSharedHost"] = strconv.FormatBool(s.SharedHost)
+	info["failoverChanges"] = strconv.FormatUint(s.Changes, 10)
 }
 
 // StateOf reads what [State.AddTo] has written.
 func StateOf(info map[string]string) State {
+	changes, _ := strconv.ParseUint(info["failoverChanges"], 10, 64) // 0 if it is missing
 	return State{
 		Phase:      info["failoverPhase"],
 		Partner:    info["failoverPartner"],
 		Witness:    info["failoverWitness"],
 		SharedHost: info["failoverSharedHost"] == "true",
+		Changes:    changes,
 	}
 }

@@ -39,6 +39,8 @@ type State struct {
 	Witness string // the address of a witness at which the ticket can be claimed; "": none
 	// SharedHost is set at a master whose witness runs on the host of one of the two nodes.
 	SharedHost bool
+	// Changes rises with each change of the phase, so that two readings show one between them.
+	Changes uint64
 }
 
 // Limits of a witness's memory.

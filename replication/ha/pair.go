@@ -211,6 +211,7 @@ func (s *Service) Failover() (st witness.State) {
 	}
 	v := p.view.Load()
 	st.Phase = string(v.Phase)
+	st.Changes = v.Turn
 	switch {
 	case v.Phase == failover.Elect:
 		st.Phase = string(failover.Waiting)

@@ -239,7 +239,7 @@ const byItself = "by itself"
 // failsOver returns how the service goes on when a node is dead.
 func (m *mode) failsOver() string {
 	switch {
-	case modes.Named(m.repl).Elects:
+	case modes.Named(m.repl).FailsOver():
 		return byItself
 	case !modes.Named(m.repl).HasSlaves():
 		return "no"

@@ -231,7 +231,7 @@ func (r *Failover) notes() []string {
 	}
 
 	// Capitals mark a broken promise. A pair makes none about messages that were only read.
-	if n := r.f.ReadAndGone(); n > 0 && r.f.Pair() {
+	if n := r.f.ReadAndGone(); n > 0 && r.f.MayLoseRead() {
 		ns = append(ns, fmt.Sprintf("read and gone, as master-slave allows: "+
 			"%d messages that consumers had read from the old master, "+
 			"that were never acknowledged, and that the new one never had", n))

@@ -13,7 +13,7 @@ import (
 // from the queues once the store is opened again, and that other drivers and more topics are refused by name.
 func TestLogOnly(t *testing.T) {
 	var cells []results.Cell
-	for _, repl := range bench.Repls {
+	for _, repl := range []string{"none", "async", "sync", "raft"} {
 		c := cellOf("async", "pwrite")
 		c.Repl, c.Rate, c.Topics, c.Keys, c.Window = repl, "max", 1, "uniform", 16
 		c.Extra = map[string]string{"path": bench.PathLog}

@@ -59,6 +59,10 @@ func (s System) Setting(c results.Cell) (peer.Setting, error) {
 		return peer.Setting{}, &bench.UnsupportedError{
 			Why: "rocketmq-dledger is a group of three: use --repl=group, or --driver=rocketmq",
 		}
+	case c.Mode().TakesOver:
+		return peer.Setting{}, &bench.UnsupportedError{
+			Why: "rocketmq has no --repl=" + c.Repl + ": use sync, or group for its controller mode",
+		}
 	case s.DLedger && c.Flush == "sync":
 		return peer.Setting{}, &bench.UnsupportedError{
 			Why: "rocketmq-dledger acknowledges from the page cache of a majority, whatever flushDiskType says: " +

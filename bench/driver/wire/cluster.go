@@ -15,6 +15,7 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/running"
 	"rmq/internal/lab/wan"
+	"rmq/internal/witness"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -42,7 +43,7 @@ func SpecOf(c results.Cell, segmentBytes int64) Spec {
 		Network: wan.Shape{RoundTrip: c.Duration(results.FactorLinkDelay), BytesPerS: c.Bytes(results.FactorLinkRate)},
 		// The load must go straight to the leader, also after a change of leader. With several masters the
 		// connections stay where they are.
-		Conf: []string{"writeForwardingEnable=" + strconv.FormatBool(c.Masters() > 1 && c.Mode().Elects)},
+		Conf: []string{"writeForwardingEnable=" + strconv.FormatBool(c.Masters() > 1 && c.Mode().FailsOver())},
 	}
 	if retain := c.Bytes(results.FactorRetain); retain > 0 {
 		spec.SegmentBytes = bench.RetainedSegment(retain)
@@ -282,6 +283,10 @@ func Count(c *Cluster, client *remoting.Client, to *bench.Counters, leader strin
 
 		if n.Addr != leader {
 			continue
+		}
+		if s := witness.StateOf(table); s.Phase != "" {
+			r.Unpaired = s.Partner == ""
+			r.Pairing = fmt.Sprint(n.ID, "/", s.Changes)
 		}
 		r.Unflushed = max(0, status.Written-status.Durable)
 		for _, p := range status.Peers {

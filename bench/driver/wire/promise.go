@@ -14,7 +14,7 @@ import (
 // Promise describes how the masters of a running cluster keep messages, in the words of the flags.
 type Promise struct {
 	Flush string // async, sync; "" if they do not report it
-	Repl  string // none, async, sync, raft; "" if they do not report it
+	Repl  string // none, async, sync, raft, sync-failover; "" if they do not report it
 	Why   string // the deciding keys: "flushDiskType=ASYNC_FLUSH, brokerRole=ASYNC_MASTER, no slave"
 }
 
@@ -82,6 +82,9 @@ func promiseOf(config map[string]string, slaves bool) Promise {
 	case strings.EqualFold(config["enableDLegerCommitLog"], "true"):
 		p.Repl = modes.Raft
 		why = append(why, "enableDLegerCommitLog=true")
+	case strings.EqualFold(config["enableControllerMode"], "true") && config["writeMode"] != "": // Apache has no writeMode
+		p.Repl = modes.SyncFailover
+		why = append(why, "enableControllerMode=true")
 	case role == "":
 	case strings.EqualFold(role, "SYNC_MASTER"):
 		p.Repl = modes.Sync

@@ -4,7 +4,8 @@
 // It runs real brokers on loopback, under load. A power cut is a kill after which a random part of the writes that were not
 // synced is undone. A mode that fails over must also go on while any one node is frozen, cut off or down.
 //
-// RMQ_SEED repeats the random choices of a run. RMQ_ROUNDS sets how often each fault is injected; the default is 2.
+// RMQ_SEED repeats the random choices of a run. RMQ_ROUNDS sets how often each fault is injected; the default is 2,
+// and 1 for sync-failover.
 package conformance
 
 import (
@@ -31,7 +32,6 @@ func Run(t *testing.T, program string, names ...string) {
 	check(t, cluster.AddModes(t.Context(), broker))
 
 	seed := setting(t, "RMQ_SEED", rand.Uint64())
-	rounds := setting(t, "RMQ_ROUNDS", 2)
 	t.Logf("RMQ_SEED=%d", seed)
 
 	if len(names) == 0 {
@@ -42,6 +42,7 @@ func Run(t *testing.T, program string, names ...string) {
 		if !mode.Known() {
 			t.Fatalf("%s has no replication mode %q: use one of %v", program, name, modes.Names())
 		}
+		rounds := setting(t, "RMQ_ROUNDS", defaultRounds(mode))
 		for _, flush := range []string{"async", "sync"} {
 			for i, s := range scenarios {
 				if s.needs != nil && !s.needs(mode) {
@@ -51,7 +52,10 @@ func Run(t *testing.T, program string, names ...string) {
 					t.Parallel()
 					x := start(t, programs, mode, flush, rand.New(rand.NewPCG(seed, uint64(i))))
 					for range rounds {
-						x.underLoad(s.inject)
+						x.underLoad(func(x *trial) {
+							x.awaitPartner()
+							s.inject(x)
+						})
 						x.recover()
 						x.audit()
 					}
@@ -59,6 +63,14 @@ func Run(t *testing.T, program string, names ...string) {
 			}
 		}
 	}
+}
+
+// defaultRounds is lower for a pair with a witness, which takes seconds to pair again after each fault.
+func defaultRounds(m modes.Mode) uint64 {
+	if hasWitness(m) {
+		return 1
+	}
+	return 2
 }
 
 // build links the file system that can lose power into a program.

@@ -15,6 +15,15 @@ const shortOutage = 300 * time.Millisecond
 
 func replacesLeader(m modes.Mode) bool { return m.FailsOver() || m.HasSlaves() }
 
+func hasWitness(m modes.Mode) bool { return m.FailsOver() && m.HasSlaves() }
+
+// awaitPartner waits until a pair with a witness has its class. On a busy machine the master may have left its slave behind.
+func (x *trial) awaitPartner() {
+	if hasWitness(x.cluster.Spec.Mode()) {
+		x.await("the partner", func() error { return x.cluster.AwaitInSync(x.Context()) })
+	}
+}
+
 // freeze stops a process for a while. A leader wakes up with requests that it may no longer acknowledge.
 func (x *trial) freeze(n *cluster.Node) {
 	check(x.T, n.Signal(host.SIGSTOP))

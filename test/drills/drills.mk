@@ -33,6 +33,17 @@ drills-pop: programs ## consumers that speak gRPC under kills, promotions and po
 drills-planned: build drills-java ## switch-overs and rolling restarts under unmodified Java clients, 8 minutes; ONLY=restart-raft
 	$(DRILLS) -v -timeout 30m -parallel 5 -run '^TestPlanned$$/$(ONLY)' ./test/drills
 
+.PHONY: drills-failover failover-faults failover-overload
+
+drills-failover: programs build-faults build-released ## a pair with automatic failover: a partition, a stalled disk, on, off and a downgrade
+	$(DRILLS) -v -timeout 15m -skip 'RandomFaults|Overload' ./test/drills/failover
+
+failover-faults: programs build-faults ## FAULTS=200 random kills, freezes, power cuts and cut links of such pairs, 50 each; SEED=N FAULTS=50 repeats one
+	RMQ_FAULTS=$(or $(FAULTS),200) RMQ_SEED=$(SEED) $(DRILLS) -v -timeout 0 -parallel 4 -run 'RandomFaults|AuditFinds' ./test/drills/failover
+
+failover-overload: programs ## OVERLOAD=10m of overload under each flush mode, which must change no master; FLUSH=sync takes one
+	RMQ_OVERLOAD=$(or $(OVERLOAD),10m) $(DRILLS) -v -timeout 0 -run 'Overload/^($(subst $(comma),|,$(FLUSH)))' ./test/drills/failover
+
 drills-java: # the unmodified Java consumers of the drills, where there is a JDK with Maven
 	@if command -v java >/dev/null && command -v mvn >/dev/null; then \
 		$(MAKE) --no-print-directory $(WIRE_JAVA)/target/client49/classpath $(WIRE_JAVA)/target/client54/classpath; \
@@ -90,6 +101,6 @@ drills-measure: build ## rmqbench sweep timers, transactions, invisible and lite
 	$(foreach sweep,$(MEASURE_$(ONLY)),$(BIN)/rmqbench sweep $(subst $(comma), ,$(sweep)) &&) true
 
 drills-short: build ## one round of the failover tests, and of kills under load; what CI runs
-	go vet -tags drills ./test/drills
+	go vet -tags drills ./test/drills ./test/drills/failover
 	go vet -tags faults ./cmd/mqbroker/...
 	RMQ_ROUNDS=1 $(DRILLS) -timeout 20m -run '^Test(DrillSingle|DrillTwoMasters|DrillGroup|DrillTimerSingle|Robust)' ./test/drills

@@ -49,15 +49,34 @@ func NewLink(ctx context.Context, at, to string) (*Link, error) {
 		return nil, err
 	}
 	k := &Link{
-		to:       to,
-		listener: l,
-		left:     -1,
-		changed:  make(chan struct{}),
-		conns:    map[net.Conn]bool{},
+		to:      to,
+		left:    -1,
+		changed: make(chan struct{}),
+		conns:   map[net.Conn]bool{},
 	}
 	k.group = run.New(context.WithoutCancel(ctx), "link to "+to)
-	k.group.Go("accept", k.accept)
+	k.serve(l)
 	return k, nil
+}
+
+func (k *Link) serve(l net.Listener) {
+	k.listener = l
+	k.group.Go("accept", func(ctx context.Context) error { return k.accept(ctx, l) })
+}
+
+// Refuse closes the port of the link, as the end of the process behind it would, or opens it again. Open connections
+// stay. It must not be called concurrently with other methods.
+func (k *Link) Refuse(ctx context.Context, yes bool) error {
+	_ = k.listener.Close() // it may be closed
+	if yes {
+		return nil
+	}
+	var lc net.ListenConfig
+	l, err := lc.Listen(ctx, "tcp", k.Addr())
+	if err == nil {
+		k.serve(l)
+	}
+	return err
 }
 
 // Addr returns the address on which the link listens.
@@ -163,9 +182,9 @@ func (k *Link) now() (LinkState, chan struct{}) {
 	return k.state, k.changed
 }
 
-func (k *Link) accept(ctx context.Context) error {
+func (k *Link) accept(ctx context.Context, l net.Listener) error {
 	for {
-		in, err := k.listener.Accept()
+		in, err := l.Accept()
 		if err != nil {
 			return nil //nolint:nilerr // the link is closed
 		}

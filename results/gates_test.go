@@ -28,7 +28,7 @@ func goodRep(t *testing.T, flush string) (results.Cell, *results.Rep, *results.E
 
 // Proves that each gate fails on its own cause and only that one, and that only what makes a number false breaks a result.
 func TestEachGateFails(t *testing.T) {
-	breaks := []string{"errors", "early acks", "verify", "measured time"}
+	breaks := []string{"copies", "errors", "early acks", "verify", "measured time"}
 	for name, c := range map[string]struct {
 		gate  string
 		flush string

@@ -23,8 +23,8 @@ const (
 	// slowLimit is for all others: the sync of a gigabyte takes its time.
 	slowLimit   = 30 * time.Second
 	touchPeriod = 500 * time.Millisecond
-	// writeGrace is how long writes count as progress while appends wait for a sync. With standstillLimit it is the time
-	// after which clients give up.
+	// Writes count as progress for writeGrace while appends wait for a sync. Together with standstillLimit it equals
+	// the timeout of a client.
 	writeGrace = 2 * time.Second
 )
 

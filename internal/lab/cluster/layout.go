@@ -155,7 +155,7 @@ func (c *Cluster) makeLinks(ctx context.Context, first int) error {
 	return nil
 }
 
-// NameServerID stands for a name server in a [Link].
+// NameServerID is the id of a name server in a [Link].
 const NameServerID = "namesrv"
 
 // reach returns the addresses at which a broker reaches the name servers.

@@ -236,7 +236,14 @@ func (p *pair) violations() map[string]string {
 	p.awaitAcks("")
 	p.stopLoad()
 	queue := map[int64]string{}
-	require.NoError(p.t, p.read(p.t.Context(), p.master(), topic, 0, func(s sighting) { queue[s.offset] = s.body }))
+	// Only a pull that finds nothing waits for the dispatcher, so read until one does.
+	for from, next := int64(-1), int64(0); from < next; {
+		from = next
+		require.NoError(p.t, p.read(p.t.Context(), p.master(), topic, from, func(s sighting) {
+			queue[s.offset] = s.body
+			next = s.offset + 1
+		}))
+	}
 	require.NotEmpty(p.t, p.history.delivered)
 
 	violations, changes := p.history.audit(queue)

@@ -94,7 +94,7 @@ func (w *witnesses) call(ctx context.Context, addr string, code protocol.Request
 	protocol.EncodeExt(req, header)
 	resp, err := w.exchange(ctx, &link, req)
 	if ctx.Err() != nil && time.Since(link.heard) > witnessSilence {
-		conn.Close()
+		_ = conn.Close() // the next call dials again
 	}
 
 	// A poll and a claim may overwrite each other's state here. That costs a repeated request at worst.

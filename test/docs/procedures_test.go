@@ -30,9 +30,13 @@ const (
 // from the files that the section names.
 type procedure struct {
 	page, title string
-	outage      bool     // the manual says that sends fail meanwhile
-	between     string   // commands between the rounds, which the manual leaves to its reader
-	again       []string // pairs of old and new text, which adapt the commands to the second round
+	// Where the manual has prose, or an example for another kind of cluster, page is "" and these stand in for it.
+	first    []string // files in testdata
+	commands string
+
+	outage  bool     // the manual says that sends fail meanwhile
+	between string   // commands between the rounds, which the manual leaves to its reader
+	again   []string // pairs of old and new text, which adapt the commands to the second round
 }
 
 // swap returns the pairs that exchange two names.
@@ -64,7 +68,59 @@ var procedures = []procedure{
 		between: "# 192.168.1.12\nrm -r ~/store",
 		again:   swap(host2, host3),
 	},
+	{title: "Restart name servers", first: []string{"raft.sh"}, commands: `# 192.168.1.10, 192.168.1.11, 192.168.1.12
+		bin/mqshutdown namesrv
+		nohup bin/mqnamesrv -c namesrv.conf &
+		bin/mqadmin ready --wait 1m`},
+	{title: "Restart a raft group", first: []string{"raft.sh"}, commands: "# 192.168.1.10, 192.168.1.11, 192.168.1.12" + restart},
+	{
+		title: "Restart a master and its slave", first: []string{"pair.sh"},
+		commands: "# 192.168.1.11" + restart + inSync + elect + "\n# 192.168.1.10" + restart + inSync,
+		again:    swap(host0, host1),
+	},
+	{
+		title: "Restart with automatic failover", first: []string{"pair.sh", "failover-on.sh"},
+		commands: "# 192.168.1.11, 192.168.1.10" + restart + paired,
+	},
+	{title: "Switch-over by command", first: []string{"pair.sh"}, commands: elect + inSync, again: swap(host0, host1)},
+	{
+		title: "Switch-over by a stop", first: []string{"pair.sh"}, outage: true,
+		commands: `bin/mqshutdown broker
+			bin/mqadmin promote -b 192.168.1.11:10911 || bin/mqadmin promote -b 192.168.1.11:10911 --accept-loss
+			sed -i 's/^brokerRole=.*/brokerRole=SLAVE/; s/^brokerId=.*/brokerId=2/' broker.conf
+			nohup bin/mqbroker -c broker.conf &` + inSync,
+		again: append(swap(host0, host1), "brokerId=2", "brokerId=3"),
+	},
+	{
+		title: "Switch automatic failover on and off", first: []string{"pair.sh"},
+		commands: `bin/mqadmin updateBrokerConfig -b 192.168.1.11:10911 -k enableControllerMode -v true
+			bin/mqadmin updateBrokerConfig -b 192.168.1.10:10911 -k enableControllerMode -v true` + paired + elect + paired + `
+			bin/mqadmin updateBrokerConfig -b 192.168.1.11:10911 -k enableControllerMode -v false
+			bin/mqadmin updateBrokerConfig -b 192.168.1.10:10911 -k enableControllerMode -v false` + inSync,
+		again: swap(host0, host1),
+	},
+	{
+		title: "Replace the disks of a master and its slave", first: []string{"pair.sh"},
+		commands: elect + `
+			bin/mqshutdown broker
+			rm -r ~/store
+			sed -i 's/^brokerRole=.*/brokerRole=SLAVE/; s/^brokerId=.*/brokerId=2/' broker.conf
+			nohup bin/mqbroker -c broker.conf &
+			bin/mqadmin ready --wait 1m` + inSync,
+		again: append(swap(host0, host1), "brokerId=2", "brokerId=3"),
+	},
 }
+
+// Steps that procedures share.
+const (
+	restart = `
+		bin/mqshutdown broker
+		nohup bin/mqbroker -c broker.conf &
+		bin/mqadmin ready --wait 1m`
+	elect  = "\nbin/mqadmin electMaster -b 192.168.1.11:10911"
+	inSync = "\nbin/mqadmin haStatus -c DefaultCluster | grep '#InSyncSlaveNum[[:space:]]*1'"
+	paired = "\nuntil bin/mqadmin getSyncStateSet | grep '#Failover[[:space:]]*ready'; do sleep 0.5; done"
+)
 
 // The commands around the rounds. The applications have a host of their own.
 const (
@@ -85,24 +141,43 @@ const (
 		cat audit`
 )
 
+// addText adds commands that are indented as Go source.
+func (g *guide) addText(commands string) {
+	g.add(g.line, defaultHosts, strings.Split(strings.ReplaceAll(commands, "\t", ""), "\n"))
+}
+
+// once returns the set-up and one round.
+func (p *procedure) once(t *testing.T) *guide {
+	t.Helper()
+	if p.page != "" {
+		all := guides(t, p.page)
+		at := slices.IndexFunc(all, func(g *guide) bool { return g.title == p.title })
+		require.GreaterOrEqual(t, at, 0, "%s has no commands under %q", p.page, p.title)
+		return all[at]
+	}
+	g := &guide{title: p.title}
+	for _, file := range p.first {
+		text, err := os.ReadFile("testdata/" + file)
+		require.NoError(t, err)
+		g.addText(string(text))
+	}
+	g.setup = len(g.steps)
+	g.addText(p.commands)
+	return g
+}
+
 // guide returns the set-up and the two rounds as one guide.
 func (p *procedure) guide(t *testing.T) *guide {
 	t.Helper()
-	all := guides(t, p.page)
-	at := slices.IndexFunc(all, func(g *guide) bool { return g.title == p.title })
-	require.GreaterOrEqual(t, at, 0, "%s has no commands under %q", p.page, p.title)
-	g := all[at]
+	g := p.once(t)
 	round := slices.Clone(g.steps[g.setup:])
 	g.steps = g.steps[:g.setup]
-	add := func(commands string) {
-		g.add(g.line, defaultHosts, strings.Split(strings.ReplaceAll(commands, "\t", ""), "\n"))
-	}
 
-	add(strings.Replace(startTraffic, "OUTAGE", strconv.FormatBool(p.outage), 1))
-	add(awaitTraffic)
+	g.addText(strings.Replace(startTraffic, "OUTAGE", strconv.FormatBool(p.outage), 1))
+	g.addText(awaitTraffic)
 	g.steps = append(g.steps, round...)
-	add(p.between)
-	add(awaitTraffic)
+	g.addText(p.between)
+	g.addText(awaitTraffic)
 	adapt := strings.NewReplacer(p.again...).Replace
 	for _, s := range round {
 		s.host = adapt(s.host)
@@ -113,8 +188,8 @@ func (p *procedure) guide(t *testing.T) *guide {
 		}
 		g.steps = append(g.steps, s)
 	}
-	add(awaitTraffic)
-	add(endTraffic)
+	g.addText(awaitTraffic)
+	g.addText(endTraffic)
 	return g
 }
 

@@ -109,18 +109,22 @@ func send(ctx context.Context, p *client.Producer, id string) (err error) {
 	case timed:
 		m.DeliverAt = time.Now().Add(delay)
 	case committed, checked, rolledBack:
-		ran := false
-		_, err = p.SendTransaction(ctx, m, func(context.Context, *client.SendResult) client.Outcome {
-			ran = true
-			return outcomes[kind]
-		})
-		if err == nil && !ran {
+		_, err = p.SendTransaction(ctx, m, func(context.Context, *client.SendResult) client.Outcome { return outcomes[kind] })
+		if hasOneCopy(err) {
 			return errOneCopy
 		}
 		return err
 	}
-	_, err = p.Send(ctx, m, options...)
+	if _, err = p.Send(ctx, m, options...); hasOneCopy(err) {
+		return nil // it is stored, and must arrive
+	}
 	return err
+}
+
+// hasOneCopy reports whether err is the response of a synchronous master whose slave is away.
+func hasOneCopy(err error) bool {
+	code, _ := client.CodeOf(err)
+	return code == protocol.ResponseSlaveNotAvailable || code == protocol.ResponseFlushSlaveTimeout
 }
 
 func startPulling(ctx context.Context, c *client.Client, a *audit) error {
@@ -176,20 +180,25 @@ func pop(ctx context.Context, admin *client.Admin, a *audit, broker, addr string
 		return
 	}
 	msgs, _ := client.DecodeMessages(resp.Body, broker)
+	acks := run.New(ctx, "ack")
 	for _, m := range msgs {
 		if !a.receive(popGroup, string(m.Body)) {
 			continue
 		}
-		resp, err := admin.Invoke(ctx, addr, protocol.RequestAckMessage, &protocol.AckMessageHeader{
-			ConsumerGroup: popGroup,
-			Topic:         topic,
-			QueueID:       m.Queue.QueueID,
-			Offset:        m.QueueOffset,
-			ExtraInfo: fmt.Sprintf("%d %d %d %d 0 %s %d %[1]d",
-				m.QueueOffset, h.PopTime, h.InvisibleTime, h.ReviveQid, broker, m.Queue.QueueID),
-		}, nil)
-		if err == nil && resp.Err() == nil {
-			a.finish(popGroup, string(m.Body))
-		}
+		acks.Go("one", func(ctx context.Context) error {
+			resp, err := admin.Invoke(ctx, addr, protocol.RequestAckMessage, &protocol.AckMessageHeader{
+				ConsumerGroup: popGroup,
+				Topic:         topic,
+				QueueID:       m.Queue.QueueID,
+				Offset:        m.QueueOffset,
+				ExtraInfo: fmt.Sprintf("%d %d %d %d 0 %s %d %[1]d",
+					m.QueueOffset, h.PopTime, h.InvisibleTime, h.ReviveQid, broker, m.Queue.QueueID),
+			}, nil)
+			if err == nil && resp.Err() == nil {
+				a.finish(popGroup, string(m.Body))
+			}
+			return nil
+		})
 	}
+	_ = acks.Wait() // they return no error
 }

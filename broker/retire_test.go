@@ -73,7 +73,10 @@ func TestPendingMessages(t *testing.T) {
 	p.ask(ended(t, open, message.FlagCommit), nil)
 	clock.move(20 * time.Minute)
 	b.delay.ClockStepped()
-	last := p.await("T", 0, 3)
+	var last message.Record
+	for offset := range int64(4) {
+		last = p.await("T", 0, offset)
+	}
 	p.await(retries, 0, 2)
 	p.commitTo("G", "T", 4)
 	p.commitTo("G", retries, 3)

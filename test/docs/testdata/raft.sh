@@ -21,3 +21,4 @@ END
 nohup sh bin/mqbroker -c broker.conf &
 # 192.168.1.10
 until [ $(bin/mqadmin clusterList | grep -c RaftNode00) = 3 ]; do sleep 0.1; done
+until bin/mqadmin health; do sleep 0.1; done

@@ -324,8 +324,7 @@ func (s *Service) logLostSlave(ctx context.Context, key string, who any) {
 			left++
 		}
 	}
-	// The lost slave is still counted until its connection is given back.
-	s.o.Logger.Warn("slave lost: start it again", key, who, "slaves left", max(left-1, 0))
+	s.o.Logger.Warn("slave lost: start it again", key, who, "slaves left", left)
 }
 
 // replicate streams to a slave from pos on, and takes its acks, until the connection ends.

@@ -249,6 +249,6 @@ func (p *pair) describeWait(st *replication.Status) {
 			cmp.Or(s.rec.Client, s.rec.Leader), promote)
 	default:
 		st.Why = "it waits for a master, since only two empty nodes choose one by themselves: " +
-			"start the other broker, or " + promote
+			"start the other broker, or run 'mqadmin promote --accept-loss' for the one that has the messages"
 	}
 }

@@ -19,7 +19,7 @@ type LossError struct {
 func (e *LossError) Error() string {
 	r := e.Report
 	if r.AgeMS < 0 {
-		return fmt.Sprintf("this node ends at %d and has never heard of a master: what it lacks cannot be told; "+
+		return fmt.Sprintf("this node ends at %d and has not heard of a master since its start: what it lacks cannot be told; "+
 			"accept the loss, or promote another",
 			r.End)
 	}

@@ -82,7 +82,7 @@ var procedures = []procedure{
 		title: "Restart with automatic failover", first: []string{"pair.sh", "failover-on.sh"},
 		commands: "# 192.168.1.11, 192.168.1.10" + restart + paired,
 	},
-	{page: operations, title: "Switch-over", again: swap(host0+":", host1+":")},
+	{page: operations, title: "Switch-over", again: swap(host0, host1)},
 	{
 		title: "Switch-over by a stop", first: []string{"pair.sh"}, outage: true,
 		commands: `bin/mqshutdown broker

@@ -205,3 +205,28 @@ func TestSendFindsPromotedSlave(t *testing.T) {
 	}, patience, 5*time.Millisecond)
 	require.Len(t, promoted.all("T"), 1)
 }
+
+// Proves that a send waits for the takeover of a slave that was away when the route was fetched.
+func TestSendAwaitsUnknownSlave(t *testing.T) {
+	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
+	cl := c.client(func(o *Options) { o.RouteInterval, o.HeartbeatInterval = time.Hour, time.Hour })
+	p := newProducer(t, cl, func(o *ProducerOptions) { o.Timeout = time.Hour })
+	_, err := p.Send(t.Context(), text("T", "1"))
+	require.NoError(t, err)
+
+	c.broker("broker-a").stop()
+	slave := c.start("broker-a")
+	c.createTopic("T", 1)
+	c.mu.Lock()
+	slave.slave = true
+	c.mu.Unlock()
+	slave.setIntercept(func(req *protocol.Command) *protocol.Command {
+		if protocol.RequestCode(req.Code) != protocol.RequestGetBrokerRuntimeInfo {
+			return nil
+		}
+		return replyBody(req, protocol.KVTable{Table: map[string]string{"replicationRole": "leader", "replicationEpoch": "7"}})
+	})
+	_, err = p.Send(t.Context(), text("T", "2"))
+	require.NoError(t, err)
+	require.Len(t, slave.all("T"), 1)
+}

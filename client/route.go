@@ -645,14 +645,30 @@ func (c *Client) leaderElsewhere(ctx context.Context, q MessageQueue, dead strin
 	return now != "" && now != dead
 }
 
-// findMaster fetches the route of topic again, and keeps it if the broker has a master in it.
+// findMaster fetches the route of topic again, and keeps it if the broker has a master in it. Otherwise it keeps
+// only the nodes: one that has returned since the last route may be about to take over.
 func (c *Client) findMaster(ctx context.Context, topic, brokerName string) {
 	hasMaster := func(b protocol.BrokerData) bool {
 		return b.BrokerName == brokerName && b.BrokerAddrs[protocol.MasterID] != ""
 	}
 	data, err := c.fetchRoute(ctx, topic)
-	if err == nil && slices.ContainsFunc(data.BrokerDatas, hasMaster) {
+	switch {
+	case err != nil:
+	case slices.ContainsFunc(data.BrokerDatas, hasMaster):
 		c.routes.put(topic, newTopicRoute(topic, data))
+	default:
+		c.routes.addNodes(brokerName, data)
+	}
+}
+
+// addNodes adds the addresses in a route to those of a known broker name.
+func (t *routeTable) addNodes(brokerName string, data *protocol.TopicRouteData) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, b := range data.BrokerDatas {
+		if known := t.brokers[brokerName]; b.BrokerName == brokerName && known != nil {
+			maps.Copy(known, b.BrokerAddrs)
+		}
 	}
 }
 

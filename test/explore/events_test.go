@@ -91,6 +91,7 @@ var all = []event{
 		}
 		return noLeader(w)
 	}, func(w *world) error {
+		w.expectTakeover()
 		w.setCutOff(w.leader(), true)
 		return nil
 	}},
@@ -101,6 +102,7 @@ var all = []event{
 		return cmp.Or(noOther(w), noLeader(w))
 	}, (*world).narrowLeader},
 	{"cut link of pair", noWitness, func(w *world) error {
+		w.expectTakeover()
 		w.setApart(true)
 		return nil
 	}},

@@ -69,6 +69,14 @@ func (w *world) setApart(yes bool) {
 	w.net.Cut(w.net.Host(w.nodes[0].addr), w.net.Host(w.nodes[1].addr), yes)
 }
 
+// expectTakeover notes that the master is about to lose its link, and cannot replicate its progress with delayed messages.
+func (w *world) expectTakeover() {
+	if w.set.topology == failover {
+		// It appends until it resigns, and keeps those records if it leads again.
+		w.books.shock(time.Now().Add(5*time.Second), progressPeriod)
+	}
+}
+
 // mayBeAlone reports whether a master may have acknowledged messages that the other node lacks.
 func (m *machine) mayBeAlone() bool {
 	st := m.status()

@@ -26,6 +26,7 @@ var large = []string{"PAD", strings.Repeat("x", 2*mtu)}
 
 // narrowLeader lets only small packets pass from the leader to the other nodes.
 func (w *world) narrowLeader() error {
+	w.expectTakeover()
 	w.setNarrow(w.leader(), true)
 	w.send("large", 0, 0, large)
 	return nil

@@ -95,6 +95,7 @@ func (svc *Service) Routes(m *rpc.Mux) {
 
 // Load implements [feature.Feature].
 func (svc *Service) Load() error {
+	svc.rememberLoss()
 	return svc.loadManagers(svc.meta.Options())
 }
 
@@ -222,6 +223,11 @@ func (svc *Service) mayLack() bool {
 	if svc.Consumers.followed.Load() && !reign.lossless && !reign.resumed {
 		return true
 	}
+	return svc.shared.lostBefore || svc.lostAtStart()
+}
+
+// lostAtStart reports whether the log may have lost its end before this process started.
+func (svc *Service) lostAtStart() bool {
 	r := svc.Can.State.Recovery()
 	crashed := !r.New && !r.Clean
 	rebooted := r.Rebooted || svc.Env.Rebooted

@@ -42,6 +42,8 @@ type takeover struct {
 	Until time.Time `json:"until"`
 	Pos   int64     `json:"pos"` // the end of the log at that time
 	long  bool      // it may have happened long ago
+	// Pending marks a loss after which the node has not led yet; see rememberLoss. It has no Until, so it bounds nothing.
+	Pending bool `json:"pending,omitempty"`
 }
 
 // BoundsAt returns the document [BoundsName] for a log that has lost its messages after pos. It applies to a node that

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"slices"
 	"sync"
 
 	"rmq/broker/internal/reject"
@@ -20,6 +21,28 @@ type sharedBounds struct {
 	led    bool   // this process has been the master
 	unsent []byte // of a master
 	saved  []byte // of a slave
+
+	lostBefore bool // an earlier process has found a loss, and the log has not grown since; set before the node serves
+}
+
+// rememberLoss keeps the evidence of a power cut over further restarts. With automatic failover a node may wait for its
+// partner for long, and only a master sets bounds.
+func (svc *Service) rememberLoss() {
+	if !svc.InPair() || !svc.Conf().FailsOver() {
+		return
+	}
+	end := svc.Store.Status().Written
+	var takeovers []takeover
+	err := svc.tables.Load(BoundsName, func(doc []byte) error { return json.Unmarshal(doc, &takeovers) })
+	svc.shared.lostBefore = slices.ContainsFunc(takeovers, func(t takeover) bool { return t.Pending && t.Pos >= end })
+	if err == nil && svc.lostAtStart() {
+		takeovers = slices.DeleteFunc(takeovers, func(t takeover) bool { return t.Pending })
+		doc, _ := json.Marshal(append(takeovers, takeover{Pos: end, Pending: true})) // it has only plain fields
+		err = svc.tables.Save(BoundsName, doc)
+	}
+	if err != nil {
+		svc.Log.Warn("after another restart consumers may pass over messages", "err", err)
+	}
 }
 
 // offerBounds sends the takeovers of a new master to its slaves.

@@ -41,12 +41,19 @@ func (s *forwardedSend) resend() bool {
 // rejections is a run of forwarded sends that leaders have rejected.
 type rejections struct {
 	since atomic.Int64 // by [clock]; 0: the last send was stored
+	last  atomic.Int64
 }
 
 // mayRetry adds a rejection, and reports whether the run is still as short as a change of leader.
 func (r *rejections) mayRetry(now time.Duration) bool {
-	r.since.CompareAndSwap(0, int64(now))
-	return now-time.Duration(r.since.Load()) < rpc.LeaderWait
+	// A run may end without a stored send, for instance because this node leads.
+	last := time.Duration(r.last.Swap(int64(now)))
+	since := time.Duration(r.since.Load())
+	if since == 0 || now-last > rpc.LeaderWait {
+		r.since.Store(int64(now))
+		return true
+	}
+	return now-since < rpc.LeaderWait
 }
 
 func (r *rejections) end() {

@@ -218,6 +218,7 @@ func (b *Broker) yieldHolding(handover func() error) error {
 		return b.yield(handover)
 	}
 	return b.yield(func() error {
+		b.clients.HandOverMembers()
 		b.holdSends()
 		err := handover()
 		if err != nil || b.logLeads() {

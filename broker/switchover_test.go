@@ -135,3 +135,24 @@ func TestSwitchOversKeepWork(t *testing.T) {
 		old, next = next, old
 	}
 }
+
+// Proves that a new leader lists the consumers that have not found it yet, so that no other member takes their queues.
+func TestSuccessorHasAllMembers(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "pair")
+	require.NoError(t, s.nodes[0].Groups.Put(protocol.NewSubscriptionGroupConfig("G")))
+	until(t, "the slave has the group", func() bool { return s.nodes[1].Groups.Get("G") != nil })
+	join := func(b *Broker, id string) {
+		req := protocol.NewRequest(protocol.RequestHeartBeat)
+		req.Body = protocol.EncodeBody(protocol.HeartbeatData{ClientID: id, ConsumerDataSet: []protocol.ConsumerData{{GroupName: "G"}}})
+		connect(t, b).ask(req, nil)
+	}
+	join(s.nodes[0], "late")
+	join(s.nodes[0], "prompt")
+	join(s.nodes[1], "prompt")
+
+	switchOver(t, s.nodes[0], s.nodes[1])
+	require.ElementsMatch(t, []string{"late", "prompt"}, s.nodes[1].Consumers.ClientIDs("G"))
+	join(s.nodes[1], "late")
+	require.ElementsMatch(t, []string{"late", "prompt"}, s.nodes[1].Consumers.ClientIDs("G"))
+}

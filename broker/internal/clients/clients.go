@@ -39,6 +39,7 @@ type Service struct {
 	restored  restoration
 	shared    sharedBounds
 	lastUsers lastUsers
+	membersAt int64 // of the last list that inheritMembers has read
 }
 
 // New makes the feature and registers its tables.
@@ -160,6 +161,7 @@ func (svc *Service) closed(conn clientConn) {
 // After an error the node must not lead until another call has succeeded.
 func (svc *Service) Inherit() error {
 	svc.Inherited = max(svc.Store.Max(), svc.Store.Status().Written)
+	svc.inheritMembers()
 	takeovers := svc.bind(svc.Inherited)
 	if svc.InPair() {
 		svc.offerBounds(takeovers)

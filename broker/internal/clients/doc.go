@@ -5,8 +5,8 @@
 //
 //	clients clientprocessor clientmetrics
 //		the feature, its requests and its metrics
-//	consumermanager producermanager online
-//		who is connected, and who was before a restart
+//	consumermanager producermanager online handover
+//		who is connected, and who was before a restart or a hand-over
 //	rights
 //		the rights of members, and the removal of those that have lost them
 //	groupusers

@@ -67,6 +67,10 @@ func (c *ClientChannel) absent() bool {
 
 // encode returns the document of the consumers that are online now.
 func (m *ConsumerManager) encode() []byte {
+	return protocol.EncodeBody(m.online())
+}
+
+func (m *ConsumerManager) online() onlineFile {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -102,7 +106,7 @@ func (m *ConsumerManager) encode() []byte {
 	slices.SortFunc(f.Groups, func(a, b onlineGroup) int {
 		return strings.Compare(a.Group, b.Group)
 	})
-	return protocol.EncodeBody(f)
+	return f
 }
 
 // touched marks the document as changed.

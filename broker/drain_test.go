@@ -81,3 +81,14 @@ func TestDrainWithoutWait(t *testing.T) {
 	}
 	require.True(t, master.Leads())
 }
+
+// Proves that an operator cannot give the lead to a raft member that is about to stop.
+func TestDrainingMemberGetsNoLead(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "raft")
+	awaitInSync(t, s.nodes[s.leader()], 2)
+	member := s.nodes[s.follower()]
+	member.Drain(t.Context())
+	transfer := request(protocol.RequestTransferLeader, "peer", member.Config().DLegerSelfID)
+	require.Contains(t, s.root().refused(transfer, protocol.ResponseSystemError), "is stopping")
+}

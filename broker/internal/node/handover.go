@@ -55,3 +55,6 @@ func (n *Node) LeadMoves() bool {
 func (n *Node) Forwards() bool {
 	return n.Conf().WriteForwarding && n.LeadMoves()
 }
+
+// DrainingText is the health condition of a node that drains. Its leader looks for these words.
+const DrainingText = "the broker is stopping, and waits for its clients to move"

@@ -1,11 +1,14 @@
 package slave
 
 import (
+	"bytes"
 	"context"
 	"net"
+	"strings"
 	"time"
 
 	"rmq/broker/internal/clients"
+	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/internal/witness"
@@ -107,7 +110,24 @@ func (svc *Service) transferLeader(_ *rpc.Exchange, h *protocol.TransferLeaderHe
 	if err != nil {
 		return err
 	}
+	if svc.drains(ctx, h.Peer) {
+		return reject.Errorf(protocol.ResponseSystemError, "%s is stopping: choose another member", h.Peer)
+	}
 	return g.Transfer(ctx, h.Peer)
+}
+
+// drains reports whether a member is known to be stopping. The log hands over to a named member even if that declines.
+func (svc *Service) drains(ctx context.Context, id string) bool {
+	ctx, cancel := context.WithTimeout(ctx, rpc.LeaderWait)
+	defer cancel()
+	for _, p := range svc.Store.Status().Peers {
+		name, _, _ := strings.Cut(p.ID, "#") // the rest is its incarnation
+		if (p.ID == id || name == id) && p.Client != "" {
+			resp, err := svc.Peers.Call(ctx, p.Client, protocol.NewRequest(protocol.RequestGetHealth))
+			return err == nil && bytes.Contains(resp.Body, []byte(node.DrainingText))
+		}
+	}
+	return false
 }
 
 // changeMember answers CHANGE_MEMBER.

@@ -22,6 +22,7 @@ import (
 
 const (
 	javaRouteLife = 35 * time.Second // after it every Java client has fetched a new route
+	stopGrace     = 90 * time.Second // as in the systemd unit and the chart
 	longestPause  = 3 * time.Second  // from the start of a send to its delivery
 )
 
@@ -109,7 +110,7 @@ func (p *planned) rollingRestarts() {
 				p.switchOver()
 			}
 			began := time.Now()
-			n.terminate(p.t)
+			require.NoError(p.t, n.Process.Stop(stopGrace))
 			p.t.Logf("%s stop of %s took %.1f s", began.Format(time.StampMilli), n.addr(), time.Since(began).Seconds())
 			require.Zero(p.t, n.ExitCode())
 			n.start(p.t)

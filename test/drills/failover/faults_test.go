@@ -12,6 +12,7 @@ import (
 
 	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs/powercut"
 	"rmq/remoting/protocol"
 	"rmq/test/virtual"
@@ -200,6 +201,10 @@ func TestAuditFindsTwoMasters(t *testing.T) {
 	slave := p.other(master)
 	heal := p.isolate(slave)
 	p.awaitAcks(master.Addr)
+	labtest.Eventually(t, patience, "the slave has given up its master", func() bool {
+		s, err := p.Failover(t.Context(), slave)
+		return err == nil && s.Partner == ""
+	})
 	p.must(slave, virtual.Request(protocol.RequestPromoteReplica, "acceptLoss", "true"))
 	p.awaitAcks(slave.Addr)
 	heal()

@@ -371,7 +371,7 @@ func (g *GroupTransfer) update(now time.Time) {
 		g.meta.confirmed(g.metas[m-g.need])
 		g.meta.mark.Advance(g.meta.replicated.Load())
 	}
-	g.available.Store(n >= g.need || g.pairOnly.Load() || g.expects())
+	g.available.Store(n >= g.need || g.partner.Load() != nil || g.expects())
 	g.release()
 }
 
@@ -388,7 +388,7 @@ func (g *GroupTransfer) release() {
 		g.store.SetConfirm(pos)
 	}
 	g.log.mark.Advance(pos)
-	if len(g.metas) < g.need && !g.pairOnly.Load() {
+	if len(g.metas) < g.need && g.partner.Load() == nil {
 		g.meta.mark.Advance(g.docs())
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"rmq/engine"
 	"rmq/internal/run"
@@ -29,6 +30,7 @@ type pair struct {
 	bound  atomic.Bool // the epoch file has a partner
 	view   atomic.Pointer[pairView]
 	polled atomic.Pointer[[]witness.Info] // nil before the first poll
+	ahead  atomic.Pointer[sighting]       // of a node with a newer log, while this one waited
 	// stalled is set while this node's disk hangs or has failed.
 	stalled atomic.Bool
 
@@ -69,6 +71,7 @@ func (p *pair) step(f func(*pairMachine) error) error {
 	err := f(p.machine)
 	v := p.machine.View()
 	if was := p.view.Swap(&v); was.Turn != v.Turn {
+		p.ahead.Store(nil)
 		if p.active() {
 			p.s.changed()
 			run.Wake(p.wake)
@@ -229,6 +232,33 @@ func (s *Service) Failover() (st witness.State) {
 	return st
 }
 
+// sighting is a hello of the node that clients reach at an address.
+type sighting struct {
+	client string
+	at     time.Time
+}
+
+// sightingLife is longer than a waiting node needs to dial all others.
+const sightingLife = 5 * time.Second
+
+func (p *pair) noteAhead(client string) {
+	news := p.betterChoice() == nil
+	p.ahead.Store(&sighting{client, time.Now()})
+	if news {
+		p.s.changed()
+	}
+}
+
+// betterChoice returns an error while a node with a newer log waits too. A promotion of this one would truncate that.
+func (p *pair) betterChoice() error {
+	seen := p.ahead.Load()
+	if seen == nil || time.Since(seen.at) > sightingLife {
+		return nil
+	}
+	return fmt.Errorf("%s waits for a master too, and has a newer log: start the missing broker, or run "+
+		"'mqadmin promote -b %[1]s --accept-loss'", seen.client)
+}
+
 // describeWait replaces the master in st by the reason, if this node waits. The caller holds Service.mu.
 func (p *pair) describeWait(st *replication.Status) {
 	s := p.s
@@ -242,8 +272,10 @@ func (p *pair) describeWait(st *replication.Status) {
 	st.Leader = ""
 	st.Client = ""
 	promote := fmt.Sprintf("run 'mqadmin promote -b %s --accept-loss'", s.o.Client)
-	switch {
+	switch better := p.betterChoice(); {
 	case st.Why != "":
+	case better != nil:
+		st.Why = better.Error()
 	case s.rec.Leader != "":
 		st.Why = fmt.Sprintf("it waits for its partner %s: start that broker; if its disk is lost, %s",
 			cmp.Or(s.rec.Client, s.rec.Leader), promote)

@@ -302,3 +302,36 @@ func TestPairOnAtMasterFirst(t *testing.T) {
 	s.s.SetFailover(true)
 	w.paired()
 }
+
+// Proves that an empty node cannot be promoted beside one that has the messages.
+func TestPairPromotesNewerLog(t *testing.T) {
+	t.Parallel()
+	m, s, _ := stranded(t, nil)
+	s.crash(0)
+	s.heap = vfstest.NewHeap()
+	m.w.cut(m, s, false)
+	s.start()
+	advice := "promote -b " + m.o.Client
+	eventually(t, func() bool { return strings.Contains(s.s.Status().Why, advice) }, "it names the other node")
+	_, err := s.s.Promote(t.Context(), true)
+	require.ErrorContains(t, err, advice)
+	_, err = m.s.Promote(t.Context(), true)
+	require.NoError(t, err)
+}
+
+// Proves that a strict master keeps no append waiting for a partner that is gone.
+func TestPairStrictLosesPartner(t *testing.T) {
+	t.Parallel()
+	w, _, _ := newSite(t, both(withFailover, strictMode))
+	m, s := w.paired()
+	s.close()
+	m.await("alone")
+	require.ErrorIs(t, newSender(1).send(m.node, 1), replication.ErrNotEnoughReplicas)
+
+	s.start()
+	w.paired()
+	s.noWitness.Store(true)
+	w.cut(m, s, true)
+	require.Error(t, newSender(1).send(m.node, 1))
+	require.Zero(t, m.s.Visible())
+}

@@ -167,7 +167,10 @@ func (p *pair) receive(c *peerConn, body []byte) error {
 	return p.step(func(m *pairMachine) error {
 		if f.Message.Kind == failover.Release && m.View().Session == c {
 			p.s.o.Logger.Info("released by the partner: this node continues alone", "partner", c.pair.peer.ID)
-			p.s.transfer.expectSlave()
+			// A slave that releases a master with automatic failover does not come back soon.
+			if m.View().Phase != failover.Master || !p.wanted.Load() {
+				p.s.transfer.expectSlave()
+			}
 		}
 		return m.Receive(c, *f.Message)
 	})
@@ -211,6 +214,9 @@ func (p *pair) meet(c *peerConn, peer side) (mine *failover.Hello, err error) {
 			return nil
 		}
 		p.meeting = &peer.Hello
+		if v.Phase == failover.Waiting && m.IsBehind(peer.Pair.State) {
+			p.noteAhead(peer.Client)
+		}
 		serves, err := m.Meet(c, c.pair.turn, *peer.Pair, p.mayFound(peer))
 		if hello := m.Hello(); serves {
 			mine = &hello

@@ -74,6 +74,9 @@ const promoteFlush = time.Second
 // learns the new epoch, which this node announces as soon as the old master can be reached. [Service.Transfer] has no such risk.
 func (s *Service) Promote(ctx context.Context, acceptLoss bool) (r replication.PromoteReport, err error) {
 	err = s.pair.step(func(m *pairMachine) error {
+		if err := s.pair.betterChoice(); err != nil {
+			return err
+		}
 		if r, err = s.promote(ctx, acceptLoss); err == nil {
 			m.Overrule(true)
 		}

@@ -87,6 +87,11 @@ func (m *Machine[C]) Follow(c C, turn uint64, master Hello, adopt func(Saved) er
 	return nil
 }
 
+// IsBehind reports whether peer has the newer log.
+func (m *Machine[C]) IsBehind(peer State) bool {
+	return m.compare(m.node.State(), peer) < 0
+}
+
 // partners is the first half of rule 8.
 func (m *Machine[C]) partners(a, b State) bool {
 	mutual := a.Partner != "" && a.Partner == b.Node && b.Partner == a.Node

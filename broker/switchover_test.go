@@ -127,7 +127,7 @@ func TestSwitchOversKeepWork(t *testing.T) {
 		switchOver(t, old, next)
 		q := connect(t, next)
 		require.Empty(t, q.pop(popRequest("G", "Popped", time.Hour, 0)))
-		require.Equal(t, protocol.ResponseSuccess, q.ack("G", "Popped", got[0]))
+		require.Equal(t, protocol.ResponseSuccess, p.ack("G", "Popped", got[0]), "by the old route")
 		p.ask(ended(t, open, message.FlagCommit), nil)
 		q.ask(ended(t, open, message.FlagCommit), nil)
 		require.Equal(t, body, string(q.await("Paid", 0, round).Body))

@@ -126,9 +126,9 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	m.RefuseCode(protocol.RequestPopRollback, rpc.NotSupported(int32(protocol.RequestPopRollback)))
 
 	finish := m.Family(rpc.FamilyAck)
-	finish(protocol.RequestAckMessage, auth.Pull, rpc.Handle(svc.ackMessage))
-	finish(protocol.RequestChangeMessageInvisibleTime, auth.Pull, rpc.Handle(svc.changeInvisibleTime))
-	finish(protocol.RequestBatchAckMessage, auth.AckBatch, rpc.Handle(svc.batchAck))
+	finish(protocol.RequestAckMessage, auth.Pull, m.ByLeader(rpc.Handle(svc.ackMessage)))
+	finish(protocol.RequestChangeMessageInvisibleTime, auth.Pull, m.ByLeader(rpc.Handle(svc.changeInvisibleTime)))
+	finish(protocol.RequestBatchAckMessage, auth.AckBatch, m.ByLeader(rpc.Handle(svc.batchAck)))
 
 	admin := m.Family(rpc.FamilyAdmin)
 	admin(protocol.RequestQueryAssignment, auth.QueryAssignment, m.ByLeader(rpc.Handle(svc.queryAssignment)))

@@ -185,7 +185,7 @@ func namePending(ctx context.Context, t *tool, from *target, topics []string, gu
 		switch {
 		case code == protocol.ResponseTopicNotExist:
 		case err != nil && guard && !uncountable:
-			return fmt.Errorf("nothing is deleted without --force: %w", err)
+			return fmt.Errorf("nothing is deleted: %w; at a master, --force deletes without a count", err)
 		case err != nil:
 			t.note("%v", err)
 		case guard && !b.Writable && b.Summary(retire.Untracked, retire.Dead) != "":

@@ -26,11 +26,12 @@ type pair struct {
 	s    *Service
 	node string // this node's random id
 
-	wanted atomic.Bool // Options.Failover, which may change
-	bound  atomic.Bool // the epoch file has a partner
-	view   atomic.Pointer[pairView]
-	polled atomic.Pointer[[]witness.Info] // nil before the first poll
-	ahead  atomic.Pointer[sighting]       // of a node with a newer log, while this one waited
+	wanted   atomic.Bool // Options.Failover, which may change
+	declines atomic.Bool // see DeclineLead
+	bound    atomic.Bool // the epoch file has a partner
+	view     atomic.Pointer[pairView]
+	polled   atomic.Pointer[[]witness.Info] // nil before the first poll
+	ahead    atomic.Pointer[sighting]       // of a node with a newer log, while this one waited
 	// stalled is set while this node's disk hangs or has failed.
 	stalled atomic.Bool
 
@@ -204,6 +205,12 @@ func (s *Service) SetFailover(on bool) {
 		run.Wake(s.pair.wakePoll)
 		run.Wake(s.turn)
 	}
+}
+
+// DeclineLead keeps a master with automatic failover from switching over to this node, or ends that. This node still
+// takes over from one that stops or fails.
+func (s *Service) DeclineLead(decline bool) {
+	s.pair.declines.Store(decline)
 }
 
 // Failover describes automatic failover at this node. It does not wait for the disk.

@@ -23,14 +23,15 @@ type pairFrame struct {
 
 // pairBeat is the heartbeat that both sides send ten times in a timeout. Safety depends on none of its fields.
 type pairBeat struct {
-	Willing bool     `json:"willing,omitempty"` // the sender has automatic failover on, and may be a partner
-	Paired  bool     `json:"paired,omitempty"`  // from a master: the receiver is its partner
-	Holds   bool     `json:"holds,omitempty"`   // the sender holds a ticket
-	Stalled bool     `json:"stalled,omitempty"` // its disk hangs or has failed
-	Polled  bool     `json:"polled,omitempty"`  // Runs is known
-	Runs    []string `json:"runs,omitempty"`    // of the witnesses that it reaches
-	Host    string   `json:"host,omitempty"`
-	Period  int64    `json:"periodMillis"` // of its heartbeats
+	Willing  bool     `json:"willing,omitempty"`  // the sender has automatic failover on, and may be a partner
+	Paired   bool     `json:"paired,omitempty"`   // from a master: the receiver is its partner
+	Holds    bool     `json:"holds,omitempty"`    // the sender holds a ticket
+	Stalled  bool     `json:"stalled,omitempty"`  // its disk hangs or has failed
+	Declines bool     `json:"declines,omitempty"` // it wants no switch-over
+	Polled   bool     `json:"polled,omitempty"`   // Runs is known
+	Runs     []string `json:"runs,omitempty"`     // of the witnesses that it reaches
+	Host     string   `json:"host,omitempty"`
+	Period   int64    `json:"periodMillis"` // of its heartbeats
 }
 
 // outgoing is a message that waits for the log up to behind.
@@ -127,13 +128,14 @@ const maxRuns = 32
 func (p *pair) beatFor(c *peerConn) *pairBeat {
 	v := p.view.Load()
 	b := &pairBeat{
-		Willing: p.wanted.Load() && (!p.s.o.Learner || v.Phase != failover.Slave),
-		Paired:  v.Phase == failover.Master && v.Session == c,
-		Holds:   v.Ticket.Number != "",
-		Stalled: p.stalled.Load(),
-		Polled:  p.polled.Load() != nil,
-		Host:    p.s.o.Host,
-		Period:  p.tick().Milliseconds(),
+		Willing:  p.wanted.Load() && (!p.s.o.Learner || v.Phase != failover.Slave),
+		Paired:   v.Phase == failover.Master && v.Session == c,
+		Holds:    v.Ticket.Number != "",
+		Stalled:  p.stalled.Load(),
+		Declines: p.declines.Load(),
+		Polled:   p.polled.Load() != nil,
+		Host:     p.s.o.Host,
+		Period:   p.tick().Milliseconds(),
 	}
 	all := p.witnesses()
 	for _, w := range all[:min(len(all), maxRuns)] {

@@ -94,6 +94,9 @@ func (s *Service) successor(ctx context.Context, id string) (*peerConn, error) {
 	}
 
 	to := c.pair.peer
+	if c.pair.lastBeat().Declines {
+		return nil, fmt.Errorf("%s is stopping, or could serve no clients: see mqadmin health", to.ID)
+	}
 	if err := s.reach(ctx, to.Listen); err != nil {
 		return nil, fmt.Errorf("it could not follow %s at %s: %w: check brokerIP1 and haListenPort there", to.ID, to.Listen, err)
 	}

@@ -110,3 +110,16 @@ func TestStrictHidesOneCopy(t *testing.T) {
 	b.start()
 	require.NoError(t, a.s.WaitVisible(t.Context(), a.s.Written()))
 }
+
+// Proves that a partner that declines the lead gets it only when its master stops.
+func TestSwitchOverDeclined(t *testing.T) {
+	t.Parallel()
+	w, _, _ := newSite(t, withFailover)
+	m, s := w.paired()
+	s.s.DeclineLead(true)
+	c := m.s.pair.view.Load().Session
+	eventually(t, func() bool { return c.pair.lastBeat().Declines }, "the master knows")
+	require.ErrorContains(t, m.s.Handover(t.Context()), "is stopping")
+	m.close()
+	s.await("alone")
+}

@@ -74,6 +74,7 @@ type Result struct {
 	Worst      []Sample   `json:"worst,omitempty"`     // the 100 slowest, slowest first
 	Breakdown  *Breakdown `json:"breakdown,omitempty"` // nil unless the target times its sends
 	Verify     *Verify    `json:"verify,omitempty"`
+	Fault      *Fault     `json:"fault,omitempty"` // nil unless the cell has one
 	// AfterKill is the audit of an embedded log that was killed under the same load; nil without one. All rounds share it.
 	AfterKill *Verify `json:"after_kill,omitempty"`
 	// Groups counts the messages that each consumer group got while messages were sent, and after.

@@ -225,6 +225,11 @@ var Table = []*Factor{
 		apply: applyObjective, BesideLoad: true,
 	},
 	{
+		Name: "fault", Group: Storage, Help: "`faults` that end the load, to measure loss and outage: none, kill, freeze, powercut",
+		Default: "none", Neutral: "none", parse: oneOf("none", "kill", "freeze", "powercut"), label: faultLabel,
+		Needs: ownServers, Local: true, BesideLoad: true,
+	},
+	{
 		Name: "dir", Group: Storage, Help: "`directories` for the stores, on the disks to measure (default OUT/data)",
 		split: splitDirs, label: words("in %s"), Needs: freshStore, BesideLoad: true, Free: true,
 	},
@@ -284,6 +289,11 @@ func applyPayload(c Levels, path string, given Given) {
 	if st, err := os.Stat(path); err == nil && !given("size") { // the plan rejects a file that cannot be read
 		c["size"] = FormatSize(st.Size())
 	}
+}
+
+func faultLabel(level string) string {
+	labels := map[string]string{"none": "no fault", "kill": "leader killed", "freeze": "leader frozen", "powercut": "power cut"}
+	return cmp.Or(labels[level], level)
 }
 
 const noReplicas = "is between replicas: use --repl=async, sync or raft"

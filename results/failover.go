@@ -60,6 +60,9 @@ type Failover struct {
 	Topics    int    `json:"topics"`
 	Queues    int    `json:"queues"`
 	SizeBytes int    `json:"size_bytes"`
+	// Write and Extra are as in [Cell]. Runs that predate them wrote with pwrite.
+	Write string            `json:"write,omitempty"`
+	Extra map[string]string `json:"extra,omitempty"`
 	// LogBytes is the minimum size of the log before the first trial.
 	LogBytes  int64   `json:"log_bytes"`
 	Rate      string  `json:"rate"` // as asked: "50%", "2000"
@@ -85,6 +88,22 @@ type Failover struct {
 	// part of the log. Whether they were lost is not known.
 	ExpiredBetween int64    `json:"expired_between,omitempty"`
 	Notes          []string `json:"notes,omitempty"`
+}
+
+// Cell returns the factors that all trials share.
+func (f *Failover) Cell() Cell {
+	return Cell{
+		Driver:    "wire",
+		Flush:     f.Flush,
+		Repl:      f.Repl,
+		Write:     cmp.Or(f.Write, "pwrite"),
+		Topics:    f.Topics,
+		Queues:    f.Queues,
+		SizeBytes: f.SizeBytes,
+		Rate:      f.Rate,
+		Consumers: f.Consumers,
+		Extra:     f.Extra,
+	}
 }
 
 // FailoverClient is one kind of client.

@@ -37,6 +37,9 @@ const (
 type Store struct {
 	dir string
 	mu  sync.Mutex
+
+	gathered *Run              // nil unless [Gather] made the store
+	sources  map[string]string // the directories of its repetitions, by RepPath
 }
 
 // Create makes dir ready for a new run and writes its manifest. It returns [ErrExists] if dir already holds a run, or
@@ -109,8 +112,11 @@ func Open(dir string) (*Store, error) {
 // Dir is the run's directory.
 func (s *Store) Dir() string { return s.dir }
 
-// RepDir is the directory of one repetition of a cell.
+// RepDir is the directory of one repetition of a cell; "" if it was gathered and has no files.
 func (s *Store) RepDir(c Cell, block int) string {
+	if s.gathered != nil {
+		return s.sources[RepPath(c, block)]
+	}
 	return filepath.Join(s.dir, RepPath(c, block))
 }
 
@@ -288,6 +294,9 @@ func decodeJSON(path, want string, b []byte, v any) error {
 
 // Manifest reads manifest.json, and adds its replication modes to the registry.
 func (s *Store) Manifest() (*Manifest, error) {
+	if s.gathered != nil {
+		return s.gathered.Manifest, nil
+	}
 	m := new(Manifest)
 	err := readJSON(filepath.Join(s.dir, ManifestFile), "a run manifest (JSON)", m)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
@@ -322,6 +331,9 @@ type CellRuns struct {
 // order of the manifest. A repetition without a result is skipped if the run is incomplete or the cell turned out to
 // be absent; otherwise it is an error.
 func (s *Store) Load() (*Run, error) {
+	if s.gathered != nil {
+		return s.gathered, nil
+	}
 	m, err := s.Manifest()
 	if err != nil {
 		return nil, err
@@ -408,6 +420,9 @@ func missing(err error, want string) error {
 
 // Hists reads the histograms of one repetition.
 func (s *Store) Hists(c Cell, block int) ([]Hist, error) {
+	if s.RepDir(c, block) == "" {
+		return nil, nil
+	}
 	path := filepath.Join(s.RepDir(c, block), HistFile)
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -426,6 +441,9 @@ func (s *Store) Hists(c Cell, block int) ([]Hist, error) {
 
 // Series reads the rows of one repetition.
 func (s *Store) Series(c Cell, block int) ([]Row, error) {
+	if s.RepDir(c, block) == "" {
+		return nil, nil
+	}
 	path := filepath.Join(s.RepDir(c, block), SeriesFile)
 	b, err := os.ReadFile(path)
 	if err != nil {

@@ -1,7 +1,7 @@
 package main
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmq/cmd/rmqbench/internal/resultdir"
 	"rmq/results"
 	"rmq/results/report"
 )
@@ -65,22 +66,19 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 				return usage("--format=%s is unknown: use text, md or json", format)
 			}
 
-			if html != "" || failIfSlower != "" {
-				if _, _, err := results.ReadFailover(dirs[0]); err == nil {
-					return usage("%s is a failover run: --html and --fail-if-slower compare runs of rmqbench run", dirs[0])
-				}
-			}
-			// Runs of rmqbench failover have figures and a table of their own.
-			compared, err := compareFailover(stdout, dirs, format, opt.Band)
-			if compared || err != nil {
-				return err
+			// Two failover runs also have the unavailable window, which is not a metric.
+			plain := by == "" && html == "" && failIfSlower == "" && metrics == ""
+			if plain && resultdir.Has(dirs[0], results.FailoverFile) && resultdir.Has(dirs[1], results.FailoverFile) {
+				return compareFailover(stdout, dirs, format, opt.Band)
 			}
 
 			var runs [2]*results.Run
 			for i, d := range dirs {
-				if runs[i], err = loadRun(d); err != nil {
+				r, err := openRun(d)
+				if err != nil {
 					return &exitError{exitUsage, err}
 				}
+				runs[i] = r.Run()
 				if err := strictly(runs[i], strict); err != nil {
 					return usage("--strict: %v", err)
 				}
@@ -131,39 +129,14 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 	return cmd
 }
 
-// loadRun reads the run in dir and checks it against its files.
-func loadRun(dir string) (*results.Run, error) {
-	st, err := results.Open(dir)
-	if err != nil {
-		return nil, err
+// compareFailover compares two failover runs.
+func compareFailover(stdout io.Writer, dirs []string, format string, band float64) error {
+	a, _, errA := results.ReadFailover(dirs[0])
+	b, _, errB := results.ReadFailover(dirs[1])
+	if err := cmp.Or(errA, errB); err != nil {
+		return &exitError{exitUsage, err}
 	}
-	r, err := st.Load()
-	if err != nil {
-		return nil, err
-	}
-	return r, st.Check(r)
-}
-
-// compareFailover compares two failover runs. done is false if the directories hold other runs.
-func compareFailover(
-	stdout io.Writer,
-	dirs []string,
-	format string,
-	band float64,
-) (done bool, err error) {
-	a, _, err := results.ReadFailover(dirs[0])
-	if errors.Is(err, results.ErrNoRun) || len(dirs) < 2 {
-		return false, nil
-	}
-	var b *results.Failover
-	if err == nil {
-		b, _, err = results.ReadFailover(dirs[1])
-	}
-	if err != nil {
-		return true, &exitError{exitUsage, err}
-	}
-	comparison := results.CompareFailover(a, b, band)
-	return true, report.CompareFailover(stdout, format, a, b, comparison)
+	return report.CompareFailover(stdout, format, a, b, results.CompareFailover(a, b, band))
 }
 
 // parsePercent reads a share below 1, as 5% or 0.05. The empty string is 0.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/results"
 	"rmq/results/report"
 )
 
@@ -41,11 +40,7 @@ func newExportCmd(stdout, stderr io.Writer) *cobra.Command {
 			if !slices.Contains(report.ExportFormats(), format) {
 				return usage("--format=%s is unknown: use %s", format, strings.Join(report.ExportFormats(), ", "))
 			}
-			if _, _, err := results.ReadFailover(dirs[0]); err == nil {
-				return usage("%s is a failover run: export takes runs of rmqbench run, report --json shows this one",
-					dirs[0])
-			}
-			r, err := report.Open(dirs[0])
+			r, err := openRun(dirs[0])
 			if err != nil {
 				return &exitError{exitUsage, err}
 			}

@@ -8,11 +8,14 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
 	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/cmd/rmqbench/internal/performance"
+	"rmq/cmd/rmqbench/internal/resultdir"
+	"rmq/cmd/rmqbench/internal/sweep"
 	"rmq/internal/host"
 	"rmq/results"
 	"rmq/results/report"
@@ -140,54 +143,72 @@ func writeFile(stderr io.Writer, path string, render func(io.Writer) error) erro
 // shown holds a function for each output format of one run.
 type shown struct{ text, md, html, json func(io.Writer) error }
 
-// onlyMarkdown is for results that have no other format.
-func onlyMarkdown(md func(io.Writer) error, fix string) *shown {
-	none := func(io.Writer) error { return usage("these results have no --html and no --json: %s", fix) }
-	return &shown{text: md, md: md, html: none, json: none}
-}
-
-// openReport reads the run in dir, of any kind. Its HTML page will be written to page. That page gets no links if dir
-// is the temporary folder of an archive (packed).
-func openReport(dir, page string, packed, details bool) (*shown, error) {
-	if performance.IsReport(dir) {
-		r, err := performance.Open(dir)
-		return onlyMarkdown(r.Page, "name the directory of one of its steps, after tar xf if it is an archive"), err
-	}
-	if run, err := outage.Read(dir); err == nil {
-		return onlyMarkdown(run.Headlined().Markdown, "use --md, or read "+outage.File), nil
-	} else if _, statErr := os.Stat(filepath.Join(dir, outage.File)); statErr == nil {
-		return nil, err
-	}
-
-	f, env, err := results.ReadFailover(dir)
-	if err == nil {
-		r := report.NewFailover(f, env)
-		return &shown{r.Text, r.Markdown, r.HTML, r.JSON}, nil
-	}
-	if !errors.Is(err, results.ErrNoRun) {
-		return nil, err
-	}
-
-	r, err := report.Open(dir)
-	if errors.Is(err, results.ErrNoRun) {
-		if cuts, cutErr := results.ReadPowerCuts(dir); cutErr == nil {
-			r := report.NewPowerCuts(cuts)
-			return &shown{r.Text, r.Markdown, r.HTML, r.JSON}, nil
-		}
+// openRun reads the results of any command as a run, and checks all its files.
+func openRun(dir string) (*report.Renderer, error) {
+	st, err := resultdir.Open(dir)
+	if errors.Is(err, results.ErrNoRun) && resultdir.Has(dir, sweep.TablesFile) {
+		return nil, usage("%s has the tables of scenarios, and no rounds: print them with rmqbench report, or with --md", dir)
 	}
 	if err != nil {
 		return nil, err
 	}
+	r, err := report.New(st)
+	if err != nil {
+		return nil, err
+	}
+	return r, st.Check(r.Run())
+}
 
-	html := func(w io.Writer) error {
-		base := "-"
-		if !packed {
-			base = report.LinkBase(page, dir)
+// openReport returns the report of dir: the pages of the command that wrote it, and otherwise those of a run.
+// Its HTML page will be written to page. That page gets no links if dir is the temporary folder of an archive (packed).
+func openReport(dir, page string, packed, details bool) (*shown, error) {
+	links := report.HTMLOptions{LinkBase: "-"}
+	if !packed && resultdir.Has(dir, results.ManifestFile) {
+		links.LinkBase = report.LinkBase(page, dir)
+	}
+	open := sync.OnceValues(func() (*report.Renderer, error) { return openRun(dir) })
+	ofRun := func(write func(*report.Renderer, io.Writer) error) func(io.Writer) error {
+		return func(w io.Writer) error {
+			r, err := open()
+			if err != nil {
+				return &exitError{exitUsage, err}
+			}
+			return write(r, w)
 		}
-		return r.HTML(w, report.HTMLOptions{LinkBase: base})
 	}
+	html := ofRun(func(r *report.Renderer, w io.Writer) error { return r.HTML(w, links) })
+	json := ofRun((*report.Renderer).JSON)
+
+	switch {
+	case performance.IsReport(dir) && !resultdir.Has(dir, sweep.TablesFile): // a sweep may have a point "topics" too
+		r, err := performance.Open(dir)
+		return &shown{r.Page, r.Page, html, json}, err
+	case resultdir.Has(dir, outage.File):
+		run, err := outage.Read(dir)
+		if err != nil {
+			return nil, err
+		}
+		return &shown{run.Headlined().Markdown, run.Headlined().Markdown, html, json}, nil
+	case resultdir.Has(dir, results.FailoverFile):
+		f, env, err := results.ReadFailover(dir)
+		if err != nil {
+			return nil, err
+		}
+		r := report.NewFailover(f, env)
+		return &shown{r.Text, r.Markdown, r.HTML, r.JSON}, nil
+	case resultdir.Has(dir, results.ManifestFile): // its report includes the power cuts beside it
+	case resultdir.Has(dir, results.PowerCutFile):
+		cuts, err := results.ReadPowerCuts(dir)
+		r := report.NewPowerCuts(cuts)
+		return &shown{r.Text, r.Markdown, r.HTML, r.JSON}, err
+	case resultdir.Has(dir, sweep.TablesFile):
+		tables, err := os.ReadFile(filepath.Join(dir, sweep.TablesFile))
+		return &shown{copyOf(tables), copyOf(tables), html, json}, err
+	}
+
+	text := (*report.Renderer).Text
 	if details {
-		return &shown{r.Details, r.Markdown, html, r.JSON}, nil
+		text = (*report.Renderer).Details
 	}
-	return &shown{r.Text, r.Markdown, html, r.JSON}, nil
+	return &shown{ofRun(text), ofRun((*report.Renderer).Markdown), html, json}, nil
 }

@@ -12,6 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/pflag"
+
+	"rmq/replication/modes"
 	"rmq/results"
 	"rmq/results/report"
 )
@@ -31,11 +34,28 @@ type Run struct {
 // System has the trials of one system. Each had a new cluster.
 type System struct {
 	Driver string         `json:"driver"`
+	Cell   results.Cell   `json:"cell,omitzero"` // see [Run.CellOf]
 	Target results.Target `json:"target"`
 	NextUS []float64      `json:"next_ack_us,omitempty"` // from the kill, for each trial
 	Acked  int            `json:"acked"`
 	Lost   int            `json:"lost"`
 	Absent string         `json:"absent,omitempty"` // why it has fewer trials, or none
+}
+
+// CellOf returns the factors of a system. Files that predate System.Cell have them only in the command.
+func (r *Run) CellOf(s System) results.Cell {
+	if s.Cell.Driver != "" {
+		return s.Cell
+	}
+	c := results.Cell{Driver: s.Driver, Repl: modes.Raft, Topics: 1, Queues: 1, Producers: 1, Window: 1, Rate: "100"}
+	fl := pflag.NewFlagSet("", pflag.ContinueOnError)
+	fl.ParseErrorsAllowlist.UnknownFlags = true
+	fl.StringVar(&c.Flush, "flush", "async", "")
+	size := fl.String("size", "1KiB", "")
+	_ = fl.Parse(r.Command) // the command has run, so it is valid
+	sizeBytes, _ := results.ParseSize(*size)
+	c.SizeBytes = int(sizeBytes)
+	return c
 }
 
 // Write writes the run into dir.

@@ -72,8 +72,8 @@ type point struct {
 	optional bool
 }
 
-// tablesFile in Options.Out has the tables as Markdown.
-const tablesFile = "tables.md"
+// TablesFile in Options.Out has the tables as Markdown.
+const TablesFile = "tables.md"
 
 // Run measures the points that are missing and prints the tables. It prints them after an error too, with the points
 // that are there.
@@ -88,7 +88,7 @@ func (s *Sweep) Run(ctx context.Context, o *Options, stdout, log io.Writer) erro
 	for _, t := range tables {
 		fmt.Fprintf(stdout, "%s\n%s%s\n", t.title, texttable.Ruled(t.rows, t.numeric()), t.note)
 	}
-	return errors.Join(failed, results.WriteFileAtomic(filepath.Join(o.Out, tablesFile), markdown(tables)))
+	return errors.Join(failed, results.WriteFileAtomic(filepath.Join(o.Out, TablesFile), markdown(tables)))
 }
 
 // measure measures the points that are missing, until the budget is spent.

@@ -1,0 +1,97 @@
+package results
+
+import (
+	"cmp"
+	"maps"
+	"path/filepath"
+	"slices"
+)
+
+// factorRun tells equal cells of different experiments apart. Its level is the directory of the later one.
+const factorRun = "run"
+
+// Gather returns a store, only for reading, that presents one or more runs below dir as a single run. It copies no files.
+// A cell that several runs have with the same settings and different seeds gets the rounds of all.
+// A repetition without a schema version has no files, and so no histograms and no series.
+func Gather(dir string, runs ...*Run) *Store {
+	m := *runs[0].Manifest
+	m.Cells = nil
+	m.Order = nil
+	m.Absent = nil
+	m.Searches = nil
+	m.Duets = nil
+	m.Notes = nil
+	m.BudgetS = 0
+	all := &Run{Dir: dir, Manifest: &m}
+	s := &Store{dir: dir, gathered: all, sources: map[string]string{}}
+
+	origins := map[string]*Manifest{} // by cell
+	for _, run := range runs {
+		all.Env = cmp.Or(all.Env, run.Env)
+		m.include(run.Manifest)
+		for _, c := range run.Cells {
+			cell := c.Cell
+			if first := origins[cell.ID()]; first != nil && !run.Manifest.repeats(first) {
+				name, _ := filepath.Rel(dir, run.Dir) // it is below dir
+				cell = cell.With(map[string]string{factorRun: name})
+			}
+			origins[cell.ID()] = run.Manifest
+			s.addRounds(cell, run.Dir, c.Reps)
+		}
+	}
+	m.Reps = len(m.Order)
+	return s
+}
+
+// include adds the state and the remarks of a part.
+func (m *Manifest) include(part *Manifest) {
+	m.Complete = m.Complete && part.Complete
+	m.Reason = cmp.Or(m.Reason, part.Reason)
+	m.Absent = append(m.Absent, part.Absent...)
+	m.Searches = append(m.Searches, part.Searches...)
+	m.Notes = slices.Compact(append(m.Notes, part.Notes...))
+	if part.Ended.After(m.Ended) {
+		m.Ended = part.Ended
+	}
+}
+
+// repeats reports whether a run has further rounds of another, as in a sweep.
+func (m *Manifest) repeats(other *Manifest) bool {
+	settings := func(m *Manifest) map[string]string {
+		config := maps.Clone(m.Config)
+		delete(config, "seed")
+		return config
+	}
+	return m.Seed != other.Seed && m.Version == other.Version && maps.Equal(settings(m), settings(other))
+}
+
+// addRounds appends repetitions of the run in dir to a cell of the gathered run.
+func (s *Store) addRounds(cell Cell, dir string, reps []*Rep) {
+	all := s.gathered
+	m := all.Manifest
+	id := cell.ID()
+	i := slices.IndexFunc(m.Cells, func(c Cell) bool { return c.ID() == id })
+	if i < 0 {
+		i = len(m.Cells)
+		m.Cells = append(m.Cells, cell)
+		all.Cells = append(all.Cells, &CellRuns{Cell: cell})
+	}
+
+	first := 0
+	if earlier := all.Cells[i].Reps; len(earlier) > 0 {
+		first = earlier[len(earlier)-1].Block + 1
+	}
+	for _, rep := range reps {
+		moved := *rep
+		moved.Cell = cell
+		moved.Block += first
+		if rep.Schema != 0 {
+			s.sources[RepPath(cell, moved.Block)] = filepath.Join(dir, RepPath(rep.Cell, rep.Block))
+		}
+		for len(m.Order) <= moved.Block {
+			m.Order = append(m.Order, nil)
+		}
+		m.Order[moved.Block] = append(m.Order[moved.Block], i)
+		all.Cells[i].Reps = append(all.Cells[i].Reps, &moved)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -23,18 +24,18 @@ func (v *cellView) typicalResult() *results.Result {
 }
 
 // breakdownBlock shows where the messages of each cell spent their time, and the causes of the slowest.
-func (r *Renderer) breakdownBlock(f form) *block {
-	b := &block{id: "time", title: "Where the time went"}
+func (r *Renderer) breakdownBlock(f page.Form) *page.Block {
+	b := &page.Block{ID: "time", Title: "Where the time went"}
 	cells := slices.DeleteFunc(slices.Clone(r.cells), func(v *cellView) bool {
 		return !v.ran() || !explained(v.typicalResult())
 	})
 	if slices.ContainsFunc(cells, func(v *cellView) bool { return v.neighbour() != nil }) {
-		b.title += " in the bulk job"
+		b.Title += " in the bulk job"
 	}
 	if len(cells) > breakdownCells {
-		b.fold = folded
-		if f == forTerminal {
-			b.title += fmt.Sprintf(": the %d settings with the highest p99; the report has all", breakdownCells)
+		b.Fold = page.Folded
+		if f == page.ForTerminal {
+			b.Title += fmt.Sprintf(": the %d settings with the highest p99; the report has all", breakdownCells)
 			slices.SortStableFunc(cells, func(a, b *cellView) int {
 				return cmp.Compare(b.typicalResult().Latency.Response.P99, a.typicalResult().Latency.Response.P99)
 			})
@@ -42,29 +43,29 @@ func (r *Renderer) breakdownBlock(f form) *block {
 		}
 	}
 
-	t := &table{}
+	t := &page.Table{}
 	var causes []string
 	for _, v := range cells {
 		res := v.typicalResult()
 		var label, name string
 		switch {
 		case len(r.cells) == 1:
-		case f == forTerminal: // its table has no room for names
+		case f == page.ForTerminal: // its table has no room for names
 			label = fmt.Sprint(v.Num)
 			name = label + ": " + v.Name + ". "
 		default:
 			label = v.Name + ":"
-			name = upperFirst(v.Name) + ". "
+			name = page.UpperFirst(v.Name) + ". "
 		}
 		breakdownRows(t, label, res.Breakdown)
 		if text := name + causesText(res.Worst); text != "" {
 			causes = append(causes, strings.TrimSpace(text))
 		}
 	}
-	if !t.empty() {
-		b.lead = breakdownLead
+	if !t.Empty() {
+		b.Lead = breakdownLead
 	}
-	return b.add(t, listOf("  ", causes))
+	return b.Add(t, page.ListOf("  ", causes))
 }
 
 // explained reports whether the target of a result has reported times or events.
@@ -73,20 +74,20 @@ func explained(res *results.Result) bool {
 }
 
 // breakdownRows adds the rows of one cell, with each part as a share of the latency. b may be nil.
-func breakdownRows(t *table, label string, b *results.Breakdown) {
+func breakdownRows(t *page.Table, label string, b *results.Breakdown) {
 	if b == nil {
 		return
 	}
 	add := func(name string, s results.Spent) {
-		row := t.row()
-		row.left("", strings.TrimSpace(label+" "+name))
-		row.right("time", results.FormatUS(s.TotalUS()))
+		row := t.Row()
+		row.Left("", strings.TrimSpace(label+" "+name))
+		row.Right("time", results.FormatUS(s.TotalUS()))
 		for part, us := range s.All {
 			share := "–"
 			if us > 0 {
 				share = fmt.Sprintf("%.0f%%", 100*us/s.TotalUS())
 			}
-			row.right(part, share)
+			row.Right(part, share)
 		}
 	}
 	add("median", b.Median)
@@ -125,20 +126,20 @@ func mostFirst(counts map[string]int) string {
 }
 
 // causeColumns adds the cause of one of the slowest messages, and its parts.
-func causeColumns(row *row, res *results.Result, w results.Sample) {
+func causeColumns(row *page.Row, res *results.Result, w results.Sample) {
 	if !explained(res) {
-		row.left("during", orDash(w.Cause))
+		row.Left("during", orDash(w.Cause))
 		return
 	}
-	row.left("cause", cmp.Or(w.Cause, results.Unexplained))
+	row.Left("cause", cmp.Or(w.Cause, results.Unexplained))
 	var parts []string
 	for part, us := range w.Spent.All {
 		if us >= w.ResponseUS/20 {
 			parts = append(parts, part+" "+results.FormatUS(us))
 		}
 	}
-	row.left("parts of 5 % or more", orDash(strings.Join(parts, ", ")))
-	row.left("during", orDash(w.During))
+	row.Left("parts of 5 % or more", orDash(strings.Join(parts, ", ")))
+	row.Left("during", orDash(w.During))
 }
 
 // gcPauseText prints the longest pause of the target's garbage collector, never that of the load generator alone.

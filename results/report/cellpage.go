@@ -11,6 +11,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -22,7 +23,7 @@ const (
 )
 
 // cellBlocks returns the part of the HTML page that belongs to each cell.
-func (r *Renderer) cellBlocks(o HTMLOptions) (blocks []part, err error) {
+func (r *Renderer) cellBlocks(o HTMLOptions) (blocks []page.Part, err error) {
 	for _, v := range r.cells {
 		if !v.ran() {
 			continue
@@ -37,25 +38,25 @@ func (r *Renderer) cellBlocks(o HTMLOptions) (blocks []part, err error) {
 }
 
 // cellBlock returns the card of one cell, with its figures, charts and details.
-func (r *Renderer) cellBlock(v *cellView, o HTMLOptions) (*block, error) {
+func (r *Renderer) cellBlock(v *cellView, o HTMLOptions) (*page.Block, error) {
 	s := v.any()
-	b := &block{
-		title: fmt.Sprintf("%d. %s", v.Num, upperFirst(v.Name)),
-		id:    v.Anchor(),
-		class: "card cell",
-		fold:  folded,
+	b := &page.Block{
+		Title: fmt.Sprintf("%d. %s", v.Num, page.UpperFirst(v.Name)),
+		ID:    v.Anchor(),
+		Class: "card cell",
+		Fold:  page.Folded,
 	}
 	if v.Num <= openCells {
-		b.fold = unfolded
+		b.Fold = page.Unfolded
 	}
-	b.chips = []chip{
+	b.Chips = []page.Chip{
 		classChip(s.Class),
-		{text: grade(v), class: gradeClass(v)},
-		{text: "limited by: " + r.limitedBy(v), tip: s.Why},
+		{Text: grade(v), Class: gradeClass(v)},
+		{Text: "limited by: " + r.limitedBy(v), Tip: s.Why},
 	}
 
 	if s.Claimed {
-		b.chips[0].text += " (claimed)"
+		b.Chips[0].Text += " (claimed)"
 	}
 
 	var factors []string
@@ -75,24 +76,24 @@ func (r *Renderer) cellBlock(v *cellView, o HTMLOptions) (*block, error) {
 	}
 
 	// Notes qualify the figures, so they start unfolded.
-	notes := folding("Notes", listOf("", cellNotes(v)))
-	notes.fold = unfolded
-	b.add(aside(strings.Join(factors, " · ")), figures)
-	b.add(charts...)
-	return b.add(
-		folding("Checks", cellGates(v)),
-		folding("Cost per million acknowledged messages", cellCost(v)),
+	notes := page.Folding("Notes", page.ListOf("", cellNotes(v)))
+	notes.Fold = page.Unfolded
+	b.Add(page.Aside(strings.Join(factors, " · ")), figures)
+	b.Add(charts...)
+	return b.Add(
+		page.Folding("Checks", cellGates(v)),
+		page.Folding("Cost per million acknowledged messages", cellCost(v)),
 		notes,
-		folding("Phases and raw data", aside(phaseText(typical(s).Part(s.Part))), v.rawData(o)),
-		commands{{"Repeat this cell", r.RepeatCommand(v.Cell)}},
+		page.Folding("Phases and raw data", page.Aside(phaseText(typical(s).Part(s.Part))), v.rawData(o)),
+		page.Commands{{What: "Repeat this cell", Line: r.RepeatCommand(v.Cell)}},
 	), nil
 }
 
 // classChip shows a durability class with its meaning.
-func classChip(c results.Class) chip {
-	return chip{
-		text:  string(c) + " · " + c.Means(),
-		class: "class",
+func classChip(c results.Class) page.Chip {
+	return page.Chip{
+		Text:  string(c) + " · " + c.Means(),
+		Class: "class",
 	}
 }
 
@@ -111,16 +112,16 @@ func gradeClass(v *cellView) string {
 }
 
 // rawData returns links to the files of every repetition.
-func (v *cellView) rawData(o HTMLOptions) (files links) {
+func (v *cellView) rawData(o HTMLOptions) (files page.Links) {
 	if o.LinkBase == "-" {
 		return nil
 	}
 	for _, rep := range v.Runs.Reps {
 		dir := path.Join(o.LinkBase, filepath.ToSlash(results.RepPath(rep.Cell, rep.Block)))
 		for _, name := range []string{results.ResultFile, results.HistFile, results.SeriesFile} {
-			files = append(files, link{
-				text: fmt.Sprintf("round %d %s", rep.Block+1, name),
-				path: path.Join(dir, name),
+			files = append(files, page.Link{
+				Text: fmt.Sprintf("round %d %s", rep.Block+1, name),
+				Path: path.Join(dir, name),
 			})
 		}
 	}
@@ -129,22 +130,22 @@ func (v *cellView) rawData(o HTMLOptions) (files links) {
 
 // cellCharts returns the charts of a cell, and its slowest messages. Where both parts ran, the charts of the closed
 // loop are folded. Those of the open loop are not, because its latencies count from the due time.
-func (r *Renderer) cellCharts(v *cellView) ([]part, error) {
+func (r *Renderer) cellCharts(v *cellView) ([]page.Part, error) {
 	if v.Num > drawnCells {
 		const note = "Charts are drawn for the first %d settings: report a run of fewer to see them all."
-		return []part{aside(fmt.Sprintf(note, drawnCells))}, nil
+		return []page.Part{page.Aside(fmt.Sprintf(note, drawnCells))}, nil
 	}
 
-	strips := chart{
-		title:   "Rounds",
-		picture: stripChart(v.strips(), false, "Rounds"),
+	strips := page.Chart{
+		Title:   "Rounds",
+		Picture: stripChart(v.strips(), false, "Rounds"),
 	}
-	strips.caption = `<span class="k-rep"></span> one round <span class="k-int"></span> spread and median ` +
+	strips.Caption = `<span class="k-rep"></span> one round <span class="k-int"></span> spread and median ` +
 		`<span class="k-lim"></span> limit of the probe. Each row has its own scale.`
 
-	var parts []part
+	var parts []page.Part
 	if v.neighbour() != nil {
-		parts = append(parts, aside("The charts and the slowest messages are those of the bulk job."))
+		parts = append(parts, page.Aside("The charts and the slowest messages are those of the bulk job."))
 	}
 	// Backward, so that the open loop comes first.
 	for _, s := range slices.Backward(v.parts()) {
@@ -157,13 +158,13 @@ func (r *Renderer) cellCharts(v *cellView) ([]part, error) {
 			return nil, err
 		}
 		if s == v.latencies() {
-			parts = append(parts, group("grid", nines, strips), series)
+			parts = append(parts, page.Group("grid", nines, strips), series)
 		} else {
 			title := "Charts of the " + partWord(s.Part)
-			parts = append(parts, folding(title, series, group("half", nines)))
+			parts = append(parts, page.Folding(title, series, page.Group("half", nines)))
 		}
 	}
-	slowest := folding("Slowest messages", worstTable(v.latencies()))
+	slowest := page.Folding("Slowest messages", worstTable(v.latencies()))
 	return append(parts, slowest), nil
 }
 
@@ -172,17 +173,17 @@ func cellNotes(v *cellView) []string {
 	var out []string
 	for _, s := range v.parts() {
 		for _, n := range alike(s.Notes) {
-			out = append(out, upperFirst(partWord(s.Part))+": "+n)
+			out = append(out, page.UpperFirst(partWord(s.Part))+": "+n)
 		}
 	}
 	return out
 }
 
 // figures returns the large numbers of a cell's page.
-func (r *Renderer) figures(v *cellView) (*facts, error) {
-	fs := &facts{class: "figures"}
+func (r *Renderer) figures(v *cellView) (*page.Facts, error) {
+	fs := &page.Facts{Class: "figures"}
 	add := func(name, value, note string) {
-		fs.items = append(fs.items, fact{name, value, note})
+		fs.Items = append(fs.Items, page.Fact{Name: name, Value: value, Note: note})
 	}
 
 	if s := v.Closed; s != nil {
@@ -273,35 +274,35 @@ func (v *cellView) strips() (rows []strip) {
 }
 
 // ninesOf draws the latencies of a part by percentile.
-func (r *Renderer) ninesOf(s *results.CellSummary) (chart, error) {
+func (r *Renderer) ninesOf(s *results.CellSummary) (page.Chart, error) {
 	response, err := r.pooled(s, results.HistResponse)
 	if err != nil {
-		return chart{}, err
+		return page.Chart{}, err
 	}
 	service, err := r.pooled(s, results.HistService)
 	if err != nil {
-		return chart{}, err
+		return page.Chart{}, err
 	}
 
 	first := s.Counted()[0].Part(s.Part)
 	limits := limitsOn([]*results.Result{first}, results.AxisLatency)
-	return chart{
-		title:   "Latency by percentile, " + partWord(s.Part),
-		picture: ninesChart(cmp.Or(response, service), service, limits, s.Part == results.PartOpen),
-		caption: htmlOf("%s samples of %s pooled; dotted where fewer than ten lie above.",
+	return page.Chart{
+		Title:   "Latency by percentile, " + partWord(s.Part),
+		Picture: ninesChart(cmp.Or(response, service), service, limits, s.Part == results.PartOpen),
+		Caption: page.HTMLOf("%s samples of %s pooled; dotted where fewer than ten lie above.",
 			results.FormatCount(float64(s.Samples)), count(len(s.Counted()), "round")),
 	}, nil
 }
 
 // seriesOf draws the typical repetition of a part second by second, in front of the others.
-func (r *Renderer) seriesOf(s *results.CellSummary) (chart, error) {
+func (r *Renderer) seriesOf(s *results.CellSummary) (page.Chart, error) {
 	rep := typical(s)
 	var rows []results.Row
 	var others [][]results.Row
 	for _, o := range s.Counted() {
 		rs, err := r.partRows(o, s.Part)
 		if err != nil {
-			return chart{}, err
+			return page.Chart{}, err
 		}
 		if o == rep {
 			rows = rs
@@ -311,16 +312,16 @@ func (r *Renderer) seriesOf(s *results.CellSummary) (chart, error) {
 	}
 
 	res := rep.Part(s.Part)
-	title := fmt.Sprintf("%s, second by second: round %d", upperFirst(partWord(s.Part)), rep.Block+1)
+	title := fmt.Sprintf("%s, second by second: round %d", page.UpperFirst(partWord(s.Part)), rep.Block+1)
 	if len(others) > 0 {
 		title += fmt.Sprintf(" (nearest to the median; the other %d faint)", len(others))
 	}
 	const hint = "Move the pointer, or focus the chart and use ← →, to read all panels at one second."
-	return chart{
-		title:   title,
-		picture: seriesChart(rows, others, panelsOf(res), markedEvents(res.Events), title),
-		caption: htmlOf(`%s <span class="js sub">%s</span>`, eventLegend(res.Events), hint),
-		wide:    true,
+	return page.Chart{
+		Title:   title,
+		Picture: seriesChart(rows, others, panelsOf(res), markedEvents(res.Events), title),
+		Caption: page.HTMLOf(`%s <span class="js sub">%s</span>`, eventLegend(res.Events), hint),
+		Wide:    true,
 	}, nil
 }
 
@@ -433,27 +434,27 @@ func panelsOf(res *results.Result) []panel {
 }
 
 // worstTable lists the slowest messages of the typical repetition.
-func worstTable(s *results.CellSummary) *table {
-	t := &table{}
+func worstTable(s *results.CellSummary) *page.Table {
+	t := &page.Table{}
 	res := typical(s).Part(s.Part)
 	worst := res.Worst
 	for _, w := range worst[:min(len(worst), worstShown)] {
-		row := t.row()
-		row.right("due at", secondsText(w.TS))
-		row.right("latency", results.FormatUS(w.ResponseUS))
-		row.right("service time", results.FormatUS(w.ServiceUS))
-		row.right("queueing", results.FormatUS(w.QueueingUS))
-		row.left("phase", w.Phase)
+		row := t.Row()
+		row.Right("due at", secondsText(w.TS))
+		row.Right("latency", results.FormatUS(w.ResponseUS))
+		row.Right("service time", results.FormatUS(w.ServiceUS))
+		row.Right("queueing", results.FormatUS(w.QueueingUS))
+		row.Left("phase", w.Phase)
 		causeColumns(row, res, w)
-		row.right("worker", fmt.Sprint(w.Worker))
-		row.right("sequence", fmt.Sprint(w.Seq))
+		row.Right("worker", fmt.Sprint(w.Worker))
+		row.Right("sequence", fmt.Sprint(w.Seq))
 	}
 	return t
 }
 
 // cellGates lists the gates of the typical repetition. A gate that failed only in another one shows that failure.
-func cellGates(v *cellView) *table {
-	t := &table{}
+func cellGates(v *cellView) *page.Table {
+	t := &page.Table{}
 	for _, s := range v.parts() {
 		for _, g := range typical(s).Part(s.Part).Gates {
 			for _, f := range s.Failed {
@@ -462,21 +463,21 @@ func cellGates(v *cellView) *table {
 					g.Status = "failed in another round"
 				}
 			}
-			gateColumns(t.row(), s.Part, g)
+			gateColumns(t.Row(), s.Part, g)
 		}
 	}
 	return t
 }
 
 // cellCost lists the resources that each part of a cell used.
-func cellCost(v *cellView) *table {
-	t := &table{}
+func cellCost(v *cellView) *page.Table {
+	t := &page.Table{}
 	for _, s := range v.parts() {
 		res := typical(s).Part(s.Part).Resources
-		row := t.row()
+		row := t.Row()
 		costColumns(row, s)
-		row.right("peak RSS", bytesText(res.RSSMaxBytes))
-		row.right("GC pause max", gcPauseText(v.Cell, res))
+		row.Right("peak RSS", bytesText(res.RSSMaxBytes))
+		row.Right("GC pause max", gcPauseText(v.Cell, res))
 	}
 	return t
 }

@@ -3,6 +3,7 @@ package report
 import (
 	"slices"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -10,16 +11,16 @@ import (
 const besideMatrix = 8
 
 // withCharts returns the matrix with the charts of all its cells.
-func (r *Renderer) withCharts(g *grid) *block {
+func (r *Renderer) withCharts(g page.Part) *page.Block {
 	class := "first"
 	if len(r.cells) > besideMatrix {
 		class = ""
 	}
-	return group(class, g).add(r.meritCharts()...)
+	return page.Group(class, g).Add(r.meritCharts()...)
 }
 
 // meritCharts puts the throughput of all cells on one axis, and the p99 of those at a fixed rate on another.
-func (r *Renderer) meritCharts() (charts []part) {
+func (r *Renderer) meritCharts() (charts []page.Part) {
 	var rates, latencies, missing []strip
 	p99 := func(r *results.Result) float64 { return r.Latency.Response.P99 }
 	for _, v := range r.cells {
@@ -51,11 +52,11 @@ func (r *Renderer) meritCharts() (charts []part) {
 }
 
 // chartOfCells draws a row for each cell on one axis.
-func (r *Renderer) chartOfCells(rows []strip, what string) chart {
-	c := chart{picture: stripChart(rows, true, what)}
-	c.caption = `<span class="k-rep"></span> one round <span class="k-int"></span> spread and median`
+func (r *Renderer) chartOfCells(rows []strip, what string) page.Chart {
+	c := page.Chart{Picture: stripChart(rows, true, what)}
+	c.Caption = `<span class="k-rep"></span> one round <span class="k-int"></span> spread and median`
 	if r.anyBroken() {
-		c.caption += ` <span class="k-bad">×</span> broken, left out`
+		c.Caption += ` <span class="k-bad">×</span> broken, left out`
 	}
 	return c
 }

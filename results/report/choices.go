@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/internal/verdict"
 	"rmq/results"
 )
@@ -133,8 +134,8 @@ func rangeText(values []float64, format func(float64) string) string {
 }
 
 // choiceTables returns the advice above the matrix.
-func (r *Renderer) choiceTables() *block {
-	b := group("")
+func (r *Renderer) choiceTables() *page.Block {
+	b := page.Group("")
 	for _, f := range r.fields() {
 		unit := "msg/s"
 		if f.rate > 0 {
@@ -143,29 +144,29 @@ func (r *Renderer) choiceTables() *block {
 		if f.objective != "" {
 			unit = "msg/s, " + f.objective
 		}
-		t := &table{class: "choices", bare: true}
+		t := &page.Table{Class: "choices", Bare: true}
 		above := ""
 		for _, c := range f.choices() {
 			take, figure, share := f.columns(c)
-			row := t.row()
+			row := t.Row()
 			if c.survives == above {
-				row.left("To survive", "")
+				row.Left("To survive", "")
 			} else {
-				row.left("To survive", c.survives)
+				row.Left("To survive", c.survives)
 			}
 			above = c.survives
-			row.left("take", take)
-			row.left(unit, figure)
-			row.left("of best", share)
+			row.Left("take", take)
+			row.Left(unit, figure)
+			row.Left("of best", share)
 
 			line := f.sentence(c)
 			if slices.Contains(r.varying, "repl") {
-				row.left("fails over", c.failsOver())
+				row.Left("fails over", c.failsOver())
 				line += "; fails over: " + c.failsOver()
 			}
-			t.narrow = append(t.narrow, line+".")
+			t.Narrow = append(t.Narrow, line+".")
 		}
-		b.add(group("", t, aside(strings.Join(f.caveats(), " "))))
+		b.Add(page.Group("", t, page.Aside(strings.Join(f.caveats(), " "))))
 	}
 	return b
 }

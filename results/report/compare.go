@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/internal/verdict"
 	"rmq/results"
 )
@@ -15,17 +16,17 @@ import (
 // CompareText writes a comparison for a terminal: the answer, the differences, then the values of A and B with their
 // ratio.
 func CompareText(w io.Writer, c *results.Comparison) error {
-	return forTerminal.write(w, comparePage(c, forTerminal))
+	return page.ForTerminal.Write(w, comparePage(c, page.ForTerminal))
 }
 
 // CompareMarkdown writes a comparison as Markdown.
 func CompareMarkdown(w io.Writer, c *results.Comparison) error {
-	return forMarkdown.write(w, comparePage(c, forMarkdown))
+	return page.ForMarkdown.Write(w, comparePage(c, page.ForMarkdown))
 }
 
 // CompareHTML writes a comparison as one page that fetches nothing.
 func CompareHTML(w io.Writer, c *results.Comparison) error {
-	return forHTML.write(w, comparePage(c, forHTML))
+	return page.ForHTML.Write(w, comparePage(c, page.ForHTML))
 }
 
 // CompareJSON writes a comparison as JSON.
@@ -37,40 +38,40 @@ func CompareJSON(w io.Writer, c *results.Comparison) error {
 }
 
 // comparePage builds the page of a comparison for one form of output.
-func comparePage(c *results.Comparison, f form) *block {
-	page := titled(compareAnswer(c))
+func comparePage(c *results.Comparison, f page.Form) *page.Block {
+	doc := page.Titled(compareAnswer(c))
 	// Markdown gets pasted into other pages, where a sentence is too long for a heading.
-	if f == forMarkdown {
-		page = titled("B against A", plain(page.title))
+	if f == page.ForMarkdown {
+		doc = page.Titled("B against A", page.Plain(doc.Title))
 	}
 
-	sides := &facts{class: "sides"}
+	sides := &page.Facts{Class: "sides"}
 	side := func(name, dir, label, taken string) {
 		if label != "" {
 			dir += ", label " + label
 		}
-		if taken != "" && f != forTerminal {
+		if taken != "" && f != page.ForTerminal {
 			dir += "; " + taken
 		}
-		sides.add(name, dir)
+		sides.Add(name, dir)
 	}
 	side("A", c.DirA, c.LabelA, c.TakenA)
 	side("B", c.DirB, c.LabelB, c.TakenB)
 
-	notes := listOf("", compareNotes(c))
-	if f == forTerminal {
-		page.add(group("", sides, plain(differText(c))))
-		page.add(compareTables(c)...)
-		return page.add(compareCounts(c), notes)
+	notes := page.ListOf("", compareNotes(c))
+	if f == page.ForTerminal {
+		doc.Add(page.Group("", sides, page.Plain(differText(c))))
+		doc.Add(compareTables(c)...)
+		return doc.Add(compareCounts(c), notes)
 	}
 
-	var differs part = differTable(c)
-	if differs.empty() {
-		differs = plain("No option.")
+	var differs page.Part = differTable(c)
+	if differs.Empty() {
+		differs = page.Plain("No option.")
 	}
-	page.add(sides, group("card", ratioChart(c)))
-	page.add(compareTables(c)...)
-	return page.add(compareCounts(c), titled("Notes", notes), titled("What differs", differs))
+	doc.Add(sides, page.Group("card", ratioChart(c)))
+	doc.Add(compareTables(c)...)
+	return doc.Add(compareCounts(c), page.Titled("Notes", notes), page.Titled("What differs", differs))
 }
 
 // differences returns the options that differ, each once.
@@ -91,13 +92,13 @@ func differences(c *results.Comparison) (all []results.Difference) {
 }
 
 // differTable lists every option that differs, with its value on both sides.
-func differTable(c *results.Comparison) *table {
-	t := &table{}
+func differTable(c *results.Comparison) *page.Table {
+	t := &page.Table{}
 	for _, d := range differences(c) {
-		row := t.row()
-		row.left("option", d.Name)
-		row.left("A", d.A)
-		row.left("B", d.B)
+		row := t.Row()
+		row.Left("option", d.Name)
+		row.Left("A", d.A)
+		row.Left("B", d.B)
 	}
 	return t
 }
@@ -230,9 +231,9 @@ func ratioOf(v float64) string {
 
 // compareTables returns a table for each metric with a row for each cell. Two runs of one cell make one table with a
 // row for each metric.
-func compareTables(c *results.Comparison) (blocks []part) {
+func compareTables(c *results.Comparison) (blocks []page.Part) {
 	single := len(c.Factors) == 0
-	var t *table
+	var t *page.Table
 	for _, m := range results.Metrics() {
 		all := slices.Concat(c.Cells, c.Overall)
 		rows := slices.DeleteFunc(all, func(x *results.CellComparison) bool {
@@ -244,20 +245,20 @@ func compareTables(c *results.Comparison) (blocks []part) {
 
 		// With a single cell, all metrics share the table that the first one begins.
 		if !single || t == nil {
-			t = &table{class: "card values"}
+			t = &page.Table{Class: "card values"}
 			title := metricTitle(m)
 			if single {
 				title = rows[0].Name
 			}
-			blocks = append(blocks, &block{title: title, parts: []part{t}})
+			blocks = append(blocks, &page.Block{Title: title, Parts: []page.Part{t}})
 		}
 
 		for _, x := range rows {
-			row := t.row()
+			row := t.Row()
 			name := x.Name
 			if single {
 				name = metricTitle(m)
-				row.left("", name)
+				row.Left("", name)
 			}
 			levels := x.Levels
 			// The mean of all cells has no levels: its name goes into the first column.
@@ -266,7 +267,7 @@ func compareTables(c *results.Comparison) (blocks []part) {
 				levels = append([]string{x.Name}, blanks...)
 			}
 			for i, f := range c.Factors {
-				row.left(f, levels[i])
+				row.Left(f, levels[i])
 			}
 			ratioColumns(row, name, x)
 		}
@@ -283,7 +284,7 @@ func metricTitle(m results.Metric) string {
 }
 
 // ratioColumns fills a row from A to the verdict, and adds the line that replaces it on a narrow terminal.
-func ratioColumns(row *row, name string, x *results.CellComparison) {
+func ratioColumns(row *page.Row, name string, x *results.CellComparison) {
 	value := results.FormatCount
 	if x.Metric.Unit == "us" {
 		value = timeText
@@ -304,14 +305,14 @@ func ratioColumns(row *row, name string, x *results.CellComparison) {
 		spread = j.interval()
 	}
 
-	row.right("A", side(x.A))
-	row.right("B", side(x.B))
-	row.right("ratio", ratio)
-	row.left("99 %", spread)
-	row.left("verdict", shortVerdict(x))
+	row.Right("A", side(x.A))
+	row.Right("B", side(x.B))
+	row.Right("ratio", ratio)
+	row.Left("99 %", spread)
+	row.Left("verdict", shortVerdict(x))
 
 	line := fmt.Sprintf("%s: %s → %s, %s", name, side(x.A), side(x.B), longVerdict(x))
-	row.table.narrow = append(row.table.narrow, line)
+	row.Table.Narrow = append(row.Table.Narrow, line)
 }
 
 // shortVerdict returns the verdict in the words of a table.
@@ -336,7 +337,7 @@ func longVerdict(x *results.CellComparison) string {
 }
 
 // compareCounts lists the stable counts of each cell, in the part that decides.
-func compareCounts(c *results.Comparison) *block {
+func compareCounts(c *results.Comparison) *page.Block {
 	var said []string
 	for _, x := range c.Cells {
 		counts := countsText(x.PerMessageA, x.PerMessageB)
@@ -347,7 +348,7 @@ func compareCounts(c *results.Comparison) *block {
 			said = append(said, counts)
 		}
 	}
-	return titled("Per message, B vs A", listOf("- ", said))
+	return page.Titled("Per message, B vs A", page.ListOf("- ", said))
 }
 
 // mostNotes bounds the notes of a page; JSON has all.
@@ -375,7 +376,7 @@ func compareNotes(c *results.Comparison) []string {
 		} else if len(c.Factors) > 0 {
 			w = in[w][0] + ": " + w
 		}
-		notes = append(notes, upperFirst(w)+".")
+		notes = append(notes, page.UpperFirst(w)+".")
 	}
 
 	if more := len(notes) - mostNotes; more > 0 {
@@ -388,7 +389,7 @@ func compareNotes(c *results.Comparison) []string {
 }
 
 // ratioChart draws all ratios of a comparison, metric by metric.
-func ratioChart(c *results.Comparison) chart {
+func ratioChart(c *results.Comparison) page.Chart {
 	var rows []ratioRow
 	for _, m := range results.Metrics() {
 		for _, x := range slices.Concat(c.Overall, c.Cells) {

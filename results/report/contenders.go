@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/internal/verdict"
 	"rmq/replication/modes"
 	"rmq/results"
@@ -177,7 +178,7 @@ func (f *field) align(factors []string) {
 
 	for _, m := range f.modes {
 		if !slices.Contains(kept, m) {
-			f.notes = append(f.notes, upperFirst(m.take)+" has no figure to compare, and is left out.")
+			f.notes = append(f.notes, page.UpperFirst(m.take)+" has no figure to compare, and is left out.")
 			continue
 		}
 		var cells []*cellView

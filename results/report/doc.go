@@ -2,8 +2,8 @@
 // file that fetches nothing. It reads the files of a run and nothing else, and the same files give
 // the same bytes.
 //
-// Every report builds a page: titled blocks of text, lists, tables and charts. Each form has one writer, which writes
-// any page. The answer comes first. A number carries its unit and its spread. A broken result is marked as broken and
+// Every report builds a page of rmq/internal/page.
+// The answer comes first. A number carries its unit and its spread. A broken result is marked as broken and
 // takes no part in a comparison.
 //
 // Charts are SVG written by this package (docs/reference/adr/0001-svg-charts.md). Every colour in them is a
@@ -11,8 +11,7 @@
 //
 // # Files
 //
-//	page table                    the parts of a page; a column is one line in the function of its table
-//	terminal markdown html width  the writers
+//	width                         line breaks for a terminal
 //	report run                    a run prepared for reports; the order of its page
 //	subject verdicts ratio        its first lines; its verdicts; the words and the chart of any verdict
 //	grid choices systems screen   its answer: the matrix, the best choices, tables of systems, a single cell

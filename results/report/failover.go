@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -53,17 +54,17 @@ var eventTitles = map[string]string{
 
 // Text writes the report for a terminal: tables, a chart of acknowledgements around each event, notes.
 func (r *Failover) Text(w io.Writer) error {
-	return forTerminal.write(w, r.page(forTerminal))
+	return page.ForTerminal.Write(w, r.page(page.ForTerminal))
 }
 
 // Markdown writes the report as Markdown.
 func (r *Failover) Markdown(w io.Writer) error {
-	return forMarkdown.write(w, r.page(forMarkdown))
+	return page.ForMarkdown.Write(w, r.page(page.ForMarkdown))
 }
 
 // HTML writes one self-contained page.
 func (r *Failover) HTML(w io.Writer) error {
-	return forHTML.write(w, r.page(forHTML))
+	return page.ForHTML.Write(w, r.page(page.ForHTML))
 }
 
 const (
@@ -77,7 +78,7 @@ const (
 )
 
 // page builds the report for one form of output.
-func (r *Failover) page(to form) *block {
+func (r *Failover) page(to page.Form) *page.Block {
 	f := r.f
 	state := "complete"
 	if !f.Complete {
@@ -94,33 +95,33 @@ func (r *Failover) page(to form) *block {
 		phrase("consumers", fmt.Sprint(f.Consumers)),
 		f.Seed)
 
-	page := titled(cmp.Or(f.Label, "rmqbench failover "+f.RunID), plain(setting), aside(load))
-	if to != forTerminal {
+	doc := page.Titled(cmp.Or(f.Label, "rmqbench failover "+f.RunID), page.Plain(setting), page.Aside(load))
+	if to != page.ForTerminal {
 		kill, one, all := f.Class.Survives()
 		const survive = "Acknowledged messages survive a process kill: %s · power cut of one node: %s · " +
 			"of all nodes at once: %s"
-		page.add(aside(hostLine(r.env)), aside(fmt.Sprintf(survive, kill, one, all)))
+		doc.Add(page.Aside(hostLine(r.env)), page.Aside(fmt.Sprintf(survive, kill, one, all)))
 	}
-	page.add(
-		(&block{title: "How long clients went without", lead: timesLead}).add(r.timesTable()),
-		(&block{title: "Under a sick leader", lead: sickLead}).add(r.sickTable()),
-		(&block{title: "Where the time goes", lead: stagesLead}).add(r.stagesTable()),
-		(&block{title: "What became of the messages", lead: countsLead}).add(r.countsTable()),
+	doc.Add(
+		(&page.Block{Title: "How long clients went without", Lead: timesLead}).Add(r.timesTable()),
+		(&page.Block{Title: "Under a sick leader", Lead: sickLead}).Add(r.sickTable()),
+		(&page.Block{Title: "Where the time goes", Lead: stagesLead}).Add(r.stagesTable()),
+		(&page.Block{Title: "What became of the messages", Lead: countsLead}).Add(r.countsTable()),
 	)
 
 	// A terminal draws the events in characters and ends there. Markdown gets no charts.
-	notes := listOf("note: ", r.notes())
+	notes := page.ListOf("note: ", r.notes())
 	switch to {
-	case forTerminal:
-		return page.add(group("", sketch(r.sparks)), notes)
-	case forHTML:
-		page.add(titled("Round the event", group("grid", r.charts()...)))
+	case page.ForTerminal:
+		return doc.Add(page.Group("", page.Sketch(r.sparks)), notes)
+	case page.ForHTML:
+		doc.Add(page.Titled("Round the event", page.Group("grid", r.charts()...)))
 	}
-	return page.add(
-		titled("Notes", notes),
-		titled("Clients", r.clientTable()),
-		titled("Trials", folding("Every trial", r.trialTable())),
-		titled("Repeat", commands{{"The whole run", strings.Join(f.Command, " ")}}),
+	return doc.Add(
+		page.Titled("Notes", notes),
+		page.Titled("Clients", r.clientTable()),
+		page.Titled("Trials", page.Folding("Every trial", r.trialTable())),
+		page.Titled("Repeat", page.Commands{{What: "The whole run", Line: strings.Join(f.Command, " ")}}),
 	)
 }
 
@@ -138,47 +139,47 @@ func msFigure(ms float64) string {
 }
 
 // figureColumns adds the median, p99 and maximum of a time.
-func figureColumns(row *row, name string, f results.FailoverFigure) {
-	row.right(name+" p50", msFigure(f.P50))
-	row.right("p99", msFigure(f.P99))
-	row.right("max", msFigure(f.Max))
+func figureColumns(row *page.Row, name string, f results.FailoverFigure) {
+	row.Right(name+" p50", msFigure(f.P50))
+	row.Right("p99", msFigure(f.P99))
+	row.Right("max", msFigure(f.Max))
 }
 
 // summaryRow adds the row of an event and a client.
-func summaryRow(t *table, s *results.FailoverSummary) *row {
-	row := t.row()
-	row.left("event", eventTitles[s.Event])
-	row.left("client", s.Client)
-	row.right("n", fmt.Sprint(s.Trials))
+func summaryRow(t *page.Table, s *results.FailoverSummary) *page.Row {
+	row := t.Row()
+	row.Left("event", eventTitles[s.Event])
+	row.Left("client", s.Client)
+	row.Right("n", fmt.Sprint(s.Trials))
 	return row
 }
 
 // timesTable shows how long each client had no service, event by event.
-func (r *Failover) timesTable() *table {
-	t := &table{}
+func (r *Failover) timesTable() *page.Table {
+	t := &page.Table{}
 	for _, s := range r.sum {
 		row := summaryRow(t, s)
 		if s.Trials == 0 {
 			continue
 		}
-		row.right("next ack p50", msFigure(s.NextAck.P50))
-		row.left("95 %", interval(s.NextAck.I50, msFigure))
-		row.right("p99", msFigure(s.NextAck.P99))
-		row.right("max", msFigure(s.NextAck.Max))
+		row.Right("next ack p50", msFigure(s.NextAck.P50))
+		row.Left("95 %", interval(s.NextAck.I50, msFigure))
+		row.Right("p99", msFigure(s.NextAck.P99))
+		row.Right("max", msFigure(s.NextAck.Max))
 		figureColumns(row, "window", s.Window)
-		row.right("95 % of rate p50", msFigure(s.To95.P50))
-		row.right("max", msFigure(s.To95.Max))
+		row.Right("95 % of rate p50", msFigure(s.To95.P50))
+		row.Right("max", msFigure(s.To95.Max))
 	}
 	return t
 }
 
 // stagesTable splits the time until the next ack into its stages.
-func (r *Failover) stagesTable() *table {
-	t := &table{}
+func (r *Failover) stagesTable() *page.Table {
+	t := &page.Table{}
 	for _, s := range r.f.Stages() {
-		row := t.row()
-		row.left("event", eventTitles[s.Event])
-		row.right("n", fmt.Sprint(s.Notice.N))
+		row := t.Row()
+		row.Left("event", eventTitles[s.Event])
+		row.Right("n", fmt.Sprint(s.Notice.N))
 		figureColumns(row, "noticed", s.Notice)
 		figureColumns(row, "a leader", s.Elect)
 		figureColumns(row, "client", s.Client)
@@ -187,23 +188,23 @@ func (r *Failover) stagesTable() *table {
 }
 
 // countsTable counts messages by their fate.
-func (r *Failover) countsTable() *table {
-	t := &table{}
+func (r *Failover) countsTable() *page.Table {
+	t := &page.Table{}
 	for _, s := range r.sum {
 		audited := "all"
 		if s.Unaudited > 0 {
 			audited += " but " + count(s.Unaudited, "trial")
 		}
 		row := summaryRow(t, s)
-		row.right("void", fmt.Sprint(s.Void))
-		row.right("due", results.FormatCount(float64(s.Due)))
-		row.right("delayed", fmt.Sprint(s.Delayed))
-		row.right("failed", fmt.Sprint(s.Failed))
-		row.right("unknown", fmt.Sprint(s.Unknown))
-		row.right("no response", fmt.Sprint(s.Unfinished))
-		row.right("duplicated", fmt.Sprint(s.Duplicated))
-		row.right("lost", r.lostText(s))
-		row.left("read back", audited)
+		row.Right("void", fmt.Sprint(s.Void))
+		row.Right("due", results.FormatCount(float64(s.Due)))
+		row.Right("delayed", fmt.Sprint(s.Delayed))
+		row.Right("failed", fmt.Sprint(s.Failed))
+		row.Right("unknown", fmt.Sprint(s.Unknown))
+		row.Right("no response", fmt.Sprint(s.Unfinished))
+		row.Right("duplicated", fmt.Sprint(s.Duplicated))
+		row.Right("lost", r.lostText(s))
+		row.Left("read back", audited)
 	}
 	return t
 }
@@ -312,10 +313,10 @@ func (r *Failover) lostText(s *results.FailoverSummary) string {
 }
 
 // sparks draws a line of acknowledgements around each event for each client.
-func (r *Failover) sparks(t *terminal) {
+func (r *Failover) sparks(t *page.Terminal) {
 	const name = 10 // columns before a line of bins
 	bin := 1        // tens of milliseconds a character
-	for sparkBins/bin+1 > t.width-name {
+	for sparkBins/bin+1 > t.Width-name {
 		bin++
 	}
 
@@ -323,7 +324,7 @@ func (r *Failover) sparks(t *terminal) {
 	for _, e := range results.FailoverEvents() {
 		for i, s := range r.of(e) {
 			if i == 0 {
-				t.say(fmt.Sprintf(legend, eventTitles[e], 10*bin))
+				t.Say(fmt.Sprintf(legend, eventTitles[e], 10*bin))
 			}
 			fmt.Fprintf(t, " %-8s %s\n", s.Client, spark(s, bin))
 		}
@@ -382,20 +383,20 @@ func spark(s *results.FailoverSummary, width int) string {
 	return strings.TrimRight(b.String(), " ")
 }
 
-func (r *Failover) clientTable() *table {
-	t := &table{}
+func (r *Failover) clientTable() *page.Table {
+	t := &page.Table{}
 	for _, c := range r.f.Clients {
-		row := t.row()
-		row.left("client", c.Name)
-		row.right("messages/s", results.FormatCount(c.RatePerS))
-		row.left("what", c.What)
+		row := t.Row()
+		row.Left("client", c.Name)
+		row.Right("messages/s", results.FormatCount(c.RatePerS))
+		row.Left("what", c.What)
 	}
 	return t
 }
 
 // trialTable has a row for each trial.
-func (r *Failover) trialTable() *table {
-	t := &table{}
+func (r *Failover) trialTable() *page.Table {
+	t := &page.Table{}
 	opt := func(ms *float64) string {
 		if ms == nil {
 			return "never"
@@ -404,40 +405,40 @@ func (r *Failover) trialTable() *table {
 	}
 
 	for _, x := range r.f.Trials {
-		row := t.row()
-		row.left("event", eventTitles[x.Event])
-		row.right("n", fmt.Sprint(x.N))
-		row.left("from", x.From)
-		row.left("to", x.To)
-		row.right("log", bytesText(x.LogBytes))
-		row.right("late above", msFigure(x.LateMS))
-		row.right("consumers silent", opt(x.ConsumerMS))
-		row.right("in sync after", results.FormatUS(x.HealS*1e6))
+		row := t.Row()
+		row.Left("event", eventTitles[x.Event])
+		row.Right("n", fmt.Sprint(x.N))
+		row.Left("from", x.From)
+		row.Left("to", x.To)
+		row.Right("log", bytesText(x.LogBytes))
+		row.Right("late above", msFigure(x.LateMS))
+		row.Right("consumers silent", opt(x.ConsumerMS))
+		row.Right("in sync after", results.FormatUS(x.HealS*1e6))
 		for _, c := range x.Clients {
-			row.right(c.Client+" next ack", opt(c.NextAckMS))
-			row.right(c.Client+" window", opt(c.WindowMS))
+			row.Right(c.Client+" next ack", opt(c.NextAckMS))
+			row.Right(c.Client+" window", opt(c.WindowMS))
 		}
-		row.left("void", x.Void)
+		row.Left("void", x.Void)
 	}
 	return t
 }
 
 // charts returns two charts for each event and client: the acknowledgements, and the time to the next one by trial.
-func (r *Failover) charts() (charts []part) {
+func (r *Failover) charts() (charts []page.Part) {
 	for _, e := range results.FailoverEvents() {
 		for _, s := range r.of(e) {
 			name := eventTitles[e] + ", " + s.Client
-			bins := chart{
-				title:   name + ": acknowledgements in bins of 10 ms",
-				picture: binsChart(s),
-				caption: htmlOf("mean of %s", count(s.Trials, "trial")),
+			bins := page.Chart{
+				Title:   name + ": acknowledgements in bins of 10 ms",
+				Picture: binsChart(s),
+				Caption: page.HTMLOf("mean of %s", count(s.Trials, "trial")),
 			}
-			gaps := chart{
-				title:   name + ": next ack, every trial",
-				picture: gapChart(s.NextAck),
-				caption: "each dot a trial, logarithmic",
+			gaps := page.Chart{
+				Title:   name + ": next ack, every trial",
+				Picture: gapChart(s.NextAck),
+				Caption: "each dot a trial, logarithmic",
 			}
-			charts = append(charts, group("card", bins), group("card", gaps))
+			charts = append(charts, page.Group("card", bins), page.Group("card", gaps))
 		}
 	}
 	return charts
@@ -539,17 +540,17 @@ func CompareFailover(w io.Writer, format string, a, b *results.Failover, cs []*r
 		})
 	}
 
-	t := &table{spare: []string{"A p99", "B p99"}}
+	t := &page.Table{Spare: []string{"A p99", "B p99"}}
 	var notes []string
 	for i, c := range cs {
-		row := t.row()
-		row.left("event", eventTitles[c.Event])
-		row.left("client", c.Client)
-		row.left("figure", c.Figure)
-		row.right("A p99", msFigure(c.A.P99))
-		row.right("B p99", msFigure(c.B.P99))
+		row := t.Row()
+		row.Left("event", eventTitles[c.Event])
+		row.Left("client", c.Client)
+		row.Left("figure", c.Figure)
+		row.Right("A p99", msFigure(c.A.P99))
+		row.Right("B p99", msFigure(c.B.P99))
 		ratioColumns(row, c.Client+", "+rows[i].Metric.Label, rows[i])
-		note := upperFirst(c.Why) + "."
+		note := page.UpperFirst(c.Why) + "."
 		if c.Why != "" && !slices.Contains(notes, note) {
 			notes = append(notes, note)
 		}
@@ -559,20 +560,20 @@ func CompareFailover(w io.Writer, format string, a, b *results.Failover, cs []*r
 		notes = append(notes, "An undecided verdict needs more trials: raise --trials.")
 	}
 
-	page := group("")
+	doc := page.Group("")
 	if len(rows) > 0 && rows[0].Ranked() {
-		page.add(plain(rankSentence(rows[0], 1)))
+		doc.Add(page.Plain(rankSentence(rows[0], 1)))
 	}
 	describe := func(f *results.Failover) string {
 		return fmt.Sprintf("%s: %s flush, replication %s, %s", f.RunID, f.Flush, f.Repl, results.FormatRate(f.RatePerS))
 	}
-	sides := &facts{}
-	sides.add("A", describe(a))
-	sides.add("B", describe(b))
-	page.add(group("", sides), group("", t), listOf("", notes))
+	sides := &page.Facts{}
+	sides.Add("A", describe(a))
+	sides.Add("B", describe(b))
+	doc.Add(page.Group("", sides), page.Group("", t), page.ListOf("", notes))
 
 	if format == "md" {
-		return forMarkdown.write(w, page)
+		return page.ForMarkdown.Write(w, doc)
 	}
-	return forTerminal.write(w, page)
+	return page.ForTerminal.Write(w, doc)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -13,18 +14,18 @@ const sickLead = "Each fault lasts for the whole trial. " +
 	"Before, after: the median latency in the second before the event, and in the second half of the trial."
 
 // sickTable shows whether and when the cluster got over a sick leader.
-func (r *Failover) sickTable() *table {
-	t := &table{}
+func (r *Failover) sickTable() *page.Table {
+	t := &page.Table{}
 	for _, s := range r.sum {
 		if s.Sick == nil {
 			continue
 		}
 		row := summaryRow(t, s)
-		row.right("fast p50", msFigure(s.Sick.Fast.P50))
-		row.right("max", msFigure(s.Sick.Fast.Max))
-		row.right("before", msFigure(s.Sick.Before.P50))
-		row.right("after", msFigure(s.Sick.After.P50))
-		row.right("elections", electionsText(s.Sick.Elections))
+		row.Right("fast p50", msFigure(s.Sick.Fast.P50))
+		row.Right("max", msFigure(s.Sick.Fast.Max))
+		row.Right("before", msFigure(s.Sick.Before.P50))
+		row.Right("after", msFigure(s.Sick.After.P50))
+		row.Right("elections", electionsText(s.Sick.Elections))
 	}
 	return t
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -80,11 +81,11 @@ func (v *cellView) tail() string {
 func (r *Renderer) notSustained() (said []sentence) {
 	for _, v := range r.cells {
 		if s := v.unsustained(); s != nil {
-			text := fmt.Sprintf("%s, %s: not sustained: %s.", upperFirst(v.Name), partWord(s.Part), s.NotTaken())
+			text := fmt.Sprintf("%s, %s: not sustained: %s.", page.UpperFirst(v.Name), partWord(s.Part), s.NotTaken())
 			said = append(said, sentence{
 				Text:    text,
 				Trouble: true,
-				Cell:    v,
+				Link:    v.Anchor(),
 			})
 		}
 	}

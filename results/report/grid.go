@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -112,57 +113,66 @@ func head(factor, level string) string {
 	return phrase(factor, level)
 }
 
-func (g *grid) empty() bool {
-	return len(g.rows) == 0
+// part returns the grid in a form.
+func (g *grid) part(f page.Form) page.Part {
+	switch f {
+	case page.ForTerminal:
+		return page.Sketch(g.draw)
+	case page.ForMarkdown:
+		return g.tables()
+	}
+	var w page.Web
+	g.shade(&w)
+	return page.Markup(w.HTML())
 }
 
 // tables returns the grid for Markdown, each of its blocks as a table.
-func (g *grid) tables() *block {
-	all := group("")
+func (g *grid) tables() *page.Block {
+	all := page.Group("")
 	for _, b := range g.blocks {
-		t := &table{}
+		t := &page.Table{}
 		for _, level := range g.rows {
-			row := t.row()
-			row.left("", head(g.rowFactor, level))
+			row := t.Row()
+			row.Left("", head(g.rowFactor, level))
 			for _, col := range g.cols {
 				lines := g.cellLines(b.cells[[2]string{level, col}])
 				lines = slices.DeleteFunc(lines, func(l string) bool {
 					return l == ""
 				})
-				row.left(head(g.colFactor, col), strings.Join(lines, ", "))
+				row.Left(head(g.colFactor, col), strings.Join(lines, ", "))
 			}
 		}
-		all.add(plain(upperFirst(b.title)), t)
+		all.Add(page.Plain(page.UpperFirst(b.title)), t)
 	}
 	return all
 }
 
 // shade writes the grid as HTML. It shades each cell by its rate or, at a fixed rate, its p99, so that the eye finds the fast ones.
-func (g *grid) shade(w *web) {
-	w.printf(`<div class="scroll">`)
+func (g *grid) shade(w *page.Web) {
+	w.Printf(`<div class="scroll">`)
 	for _, b := range g.blocks {
-		w.printf(`<table class="matrix"><caption>%s</caption><thead><tr><td></td>`, upperFirst(b.title))
+		w.Printf(`<table class="matrix"><caption>%s</caption><thead><tr><td></td>`, page.UpperFirst(b.title))
 		for _, col := range g.cols {
-			w.printf("<th>%s</th>", head(g.colFactor, col))
+			w.Printf("<th>%s</th>", head(g.colFactor, col))
 		}
-		w.printf("</tr></thead><tbody>")
+		w.Printf("</tr></thead><tbody>")
 		for _, row := range g.rows {
-			w.printf("\n<tr><th>%s</th>", head(g.rowFactor, row))
+			w.Printf("\n<tr><th>%s</th>", head(g.rowFactor, row))
 			for _, col := range g.cols {
 				v := b.cells[[2]string{row, col}]
 				g.shadeCell(w, v)
 			}
-			w.printf("</tr>")
+			w.Printf("</tr>")
 		}
-		w.printf("</tbody></table>")
+		w.Printf("</tbody></table>")
 	}
-	w.printf("</div>\n")
+	w.Printf("</div>\n")
 }
 
 // shadeCell writes one cell of the grid.
-func (g *grid) shadeCell(w *web, v *cellView) {
+func (g *grid) shadeCell(w *page.Web, v *cellView) {
 	if v == nil {
-		w.printf(`<td class="none">not run</td>`)
+		w.Printf(`<td class="none">not run</td>`)
 		return
 	}
 	class := fmt.Sprint("heat", g.heatOf(v))
@@ -175,8 +185,8 @@ func (g *grid) shadeCell(w *web, v *cellView) {
 		main += " BROKEN"
 	}
 
-	w.printf(`<td class="%s" title="%s"><a href="#%s"><b>%s</b> `, class, v.any().Class.Means(), v.Anchor(), main)
-	w.printf(`<small class="sub">%s</small><span>%s</span></a></td>`, v.spread(), second)
+	w.Printf(`<td class="%s" title="%s"><a href="#%s"><b>%s</b> `, class, v.any().Class.Means(), v.Anchor(), main)
+	w.Printf(`<small class="sub">%s</small><span>%s</span></a></td>`, v.spread(), second)
 }
 
 // heatStep is 0 (slowest) to 6 (fastest) on the log scale.
@@ -195,7 +205,7 @@ func heatStep(v, lo, hi float64) int {
 }
 
 // draw writes the grid to a terminal; columns that do not fit go below.
-func (g *grid) draw(t *terminal) {
+func (g *grid) draw(t *page.Terminal) {
 	left := 0
 	for _, row := range g.rows {
 		name := head(g.rowFactor, row)
@@ -204,13 +214,13 @@ func (g *grid) draw(t *terminal) {
 
 	for _, block := range g.blocks {
 		if block.title != "" {
-			t.say(upperFirst(block.title))
+			t.Say(page.UpperFirst(block.title))
 		}
 		for cols := g.cols; len(cols) > 0; {
-			drawn := g.band(&t.Builder, &block, cols, left, t.width)
+			drawn := g.band(&t.Builder, &block, cols, left, t.Width)
 			cols = cols[drawn:]
 		}
-		t.gap()
+		t.Gap()
 	}
 }
 
@@ -440,17 +450,17 @@ func (r *Renderer) openLoad() string {
 }
 
 // promises lists the durability classes of the run, each with the failure that loses a message.
-func (r *Renderer) promises() *facts {
-	f := &facts{
-		width: len(results.ClassD1L),
-		class: "promises",
+func (r *Renderer) promises() *page.Facts {
+	f := &page.Facts{
+		Width: len(results.ClassD1L),
+		Class: "promises",
 	}
 	for _, c := range r.classes() {
-		f.add(string(c), c.Means()+": "+c.Loses())
+		f.Add(string(c), c.Means()+": "+c.Loses())
 	}
 	claimed := func(s *results.CellSummary) bool { return s.Claimed }
 	if slices.ContainsFunc(r.sum.Cells, claimed) {
-		f.add("?", "claimed: no counter of the nodes has checked the class")
+		f.Add("?", "claimed: no counter of the nodes has checked the class")
 	}
 	return f
 }

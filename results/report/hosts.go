@@ -3,27 +3,28 @@ package report
 import (
 	"fmt"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
 // hostsBlock shows the machines of a run across several.
-func (r *Renderer) hostsBlock() *block {
-	t := &table{spare: []string{"address", "file system"}}
+func (r *Renderer) hostsBlock() *page.Block {
+	t := &page.Table{Spare: []string{"address", "file system"}}
 	for _, m := range r.run.Manifest.Machines {
-		row := t.row()
-		row.left("host", m.Name)
-		row.left("runs", map[string]string{results.RoleNode: "a broker", results.RoleLoad: "load"}[m.Role])
-		row.left("address", m.Address)
-		row.right("cores", fmt.Sprint(m.Env.Host.CPUs))
-		row.right("CPU used", r.mostCPU(m))
-		row.left("file system", orDash(m.Env.Disk.FSType))
+		row := t.Row()
+		row.Left("host", m.Name)
+		row.Left("runs", map[string]string{results.RoleNode: "a broker", results.RoleLoad: "load"}[m.Role])
+		row.Left("address", m.Address)
+		row.Right("cores", fmt.Sprint(m.Env.Host.CPUs))
+		row.Right("CPU used", r.mostCPU(m))
+		row.Left("file system", orDash(m.Env.Disk.FSType))
 		if m.Probe != nil {
 			if sync, ok := m.Probe.Find(results.LimitSync(results.StateWritten, 1)); ok {
-				row.right("one fsync", limitValue(sync.Value, sync.Unit))
+				row.Right("one fsync", limitValue(sync.Value, sync.Unit))
 			}
 		}
 	}
-	return (&block{id: "hosts", title: "Hosts", lead: "CPU used is the largest share of its cores in any measurement."}).add(t)
+	return (&page.Block{ID: "hosts", Title: "Hosts", Lead: "CPU used is the largest share of its cores in any measurement."}).Add(t)
 }
 
 // mostCPU returns the largest share of a machine's cores that its broker or its load has used.

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -79,24 +80,24 @@ func (r *Renderer) onlyCurves() bool {
 }
 
 // curveTable has a row for each rate of each curve.
-func (r *Renderer) curveTable() *table {
-	t := &table{}
+func (r *Renderer) curveTable() *page.Table {
+	t := &page.Table{}
 	for _, c := range r.loadCurves() {
 		name := c.name // only in its first row
 		for _, v := range c.points {
-			row := t.row()
+			row := t.Row()
 			if c.name != "" {
-				row.left("setting", name)
+				row.Left("setting", name)
 				name = ""
 			}
-			row.left("load", v.Cell.Rate)
-			row.right("msg/s", taken(v.Open))
-			row.right("p50", usText(v.Open.P50.Median))
-			row.right("p99", usText(v.Open.P99.Median))
-			row.right("p99.9", p999Text(v.Open))
-			row.right("max", usText(v.Open.Max))
+			row.Left("load", v.Cell.Rate)
+			row.Right("msg/s", taken(v.Open))
+			row.Right("p50", usText(v.Open.P50.Median))
+			row.Right("p99", usText(v.Open.P99.Median))
+			row.Right("p99.9", p999Text(v.Open))
+			row.Right("max", usText(v.Open.Max))
 			if v.Closed != nil {
-				row.right("full speed", results.FormatCount(v.Closed.Rate.Median))
+				row.Right("full speed", results.FormatCount(v.Closed.Rate.Median))
 			}
 		}
 	}
@@ -104,7 +105,7 @@ func (r *Renderer) curveTable() *table {
 }
 
 // curveCharts draws the curves, all with the same scale of latencies.
-func (r *Renderer) curveCharts() (charts []part) {
+func (r *Renderer) curveCharts() (charts []page.Part) {
 	curves := r.loadCurves()
 	lo, hi := math.Inf(1), 0.0
 	for _, c := range curves {
@@ -127,9 +128,9 @@ func (r *Renderer) curveCharts() (charts []part) {
 			title += ": " + c.name
 		}
 		if hi > 0 {
-			charts = append(charts, chart{
-				title:   title,
-				picture: c.chart(lo, hi),
+			charts = append(charts, page.Chart{
+				Title:   title,
+				Picture: c.chart(lo, hi),
 			})
 		}
 	}

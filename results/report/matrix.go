@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/replication/modes"
 	"rmq/results"
 )
@@ -18,21 +19,21 @@ func (r *Renderer) PublishMatrix(w io.Writer) error {
 	if err := r.finished(); err != nil {
 		return err
 	}
-	section := titled("", lines(r.conditions(), r.summarySetup()), listOf("", r.run.Manifest.Notes),
-		plain("Throughput (msg/s) and its spread:"), r.delayTable(), r.objectiveTables(), r.neighbourTable())
-	if shares, cheap := r.dualWrite(); !shares.empty() {
-		section.add(plain("Synchronous dual write as a share of asynchronous replication:"), shares, plain(cheap))
+	section := page.Titled("", lines(r.conditions(), r.summarySetup()), page.ListOf("", r.run.Manifest.Notes),
+		page.Plain("Throughput (msg/s) and its spread:"), r.delayTable(), r.objectiveTables(), r.neighbourTable())
+	if shares, cheap := r.dualWrite(); !shares.Empty() {
+		section.Add(page.Plain("Synchronous dual write as a share of asynchronous replication:"), shares, page.Plain(cheap))
 	}
 	var troubles []string
 	for _, s := range r.troubles() {
 		troubles = append(troubles, s.Text)
 	}
-	return forMarkdown.write(w, section.add(listOf("", troubles), r.again()))
+	return page.ForMarkdown.Write(w, section.Add(page.ListOf("", troubles), r.again()))
 }
 
 // again names the command of the run.
-func (r *Renderer) again() commands {
-	return commands{{line: strings.Join(r.run.Manifest.Command, " ")}}
+func (r *Renderer) again() page.Commands {
+	return page.Commands{{Line: strings.Join(r.run.Manifest.Command, " ")}}
 }
 
 // without returns the varying factors less some.
@@ -42,20 +43,20 @@ func (r *Renderer) without(factors ...string) []string {
 
 // byDelay fills a table that has a row for each name and a column for each link delay.
 type byDelay struct {
-	table
-	rows map[string]*row
+	page.Table
+	rows map[string]*page.Row
 }
 
 func (t *byDelay) put(name string, c results.Cell, value string) {
 	if t.rows[name] == nil {
-		t.rows[name] = t.row()
-		t.rows[name].left("setting", name)
+		t.rows[name] = t.Row()
+		t.rows[name].Left("setting", name)
 	}
-	t.rows[name].right(phrase(results.FactorLinkDelay, c.Level(results.FactorLinkDelay)), value)
+	t.rows[name].Right(phrase(results.FactorLinkDelay, c.Level(results.FactorLinkDelay)), value)
 }
 
-func (r *Renderer) delayTable() *table {
-	t := byDelay{table{unpadded: true}, map[string]*row{}}
+func (r *Renderer) delayTable() *page.Table {
+	t := byDelay{page.Table{Unpadded: true}, map[string]*page.Row{}}
 	for _, v := range r.cells {
 		if !v.ran() {
 			continue
@@ -70,7 +71,7 @@ func (r *Renderer) delayTable() *table {
 		}
 		t.put(shortName(v.Cell, r.without(results.FactorLinkDelay)), v.Cell, text)
 	}
-	return &t.table
+	return &t.Table
 }
 
 // cheapShare is the share from which on synchronous dual write costs "about 10 %", as RocketMQ's guides have it.
@@ -78,8 +79,8 @@ const cheapShare = 0.85
 
 // dualWrite sets each cell with a sync slave against that with an async one, and says where the difference is small.
 // Only full speed counts: at a fixed rate both have the offered load.
-func (r *Renderer) dualWrite() (shares *table, cheap string) {
-	t := byDelay{table{unpadded: true}, map[string]*row{}}
+func (r *Renderer) dualWrite() (shares *page.Table, cheap string) {
+	t := byDelay{page.Table{Unpadded: true}, map[string]*page.Row{}}
 	var where, open []string
 	for _, v := range r.cells {
 		other := v.Cell
@@ -106,5 +107,5 @@ func (r *Renderer) dualWrite() (shares *table, cheap string) {
 	if len(open) > 0 {
 		cheap += " It is undecided with: " + strings.Join(open, "; ") + "."
 	}
-	return &t.table, cheap
+	return &t.Table, cheap
 }

@@ -3,6 +3,7 @@ package report
 import (
 	"fmt"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -43,16 +44,16 @@ func failedText(n *results.NeighbourSummary) string {
 }
 
 // neighbourColumns adds the figures of a modest producer to a row.
-func neighbourColumns(row *row, n *results.NeighbourSummary) {
-	row.right("modest p50", withSpread(n.P50))
-	row.right("modest p99", withSpread(n.P99))
-	row.right("failed", failedText(n))
-	row.right("sent late, p99", usText(n.PaceP99))
+func neighbourColumns(row *page.Row, n *results.NeighbourSummary) {
+	row.Right("modest p50", withSpread(n.P50))
+	row.Right("modest p99", withSpread(n.P99))
+	row.Right("failed", failedText(n))
+	row.Right("sent late, p99", usText(n.PaceP99))
 }
 
 // neighbourTable sets the latency of each modest producer beside the throughput of its bulk job.
-func (r *Renderer) neighbourTable() *block {
-	t := &table{spare: []string{"sent late, p99", "durability"}}
+func (r *Renderer) neighbourTable() *page.Block {
+	t := &page.Table{Spare: []string{"sent late, p99", "durability"}}
 	for _, v := range r.cells {
 		n := v.neighbour()
 		if n == nil {
@@ -62,26 +63,26 @@ func (r *Renderer) neighbourTable() *block {
 		if v.broken() {
 			rate += " BROKEN"
 		}
-		row := t.row()
-		row.left("setting", v.Name)
-		row.left("durability", v.class())
-		row.right("bulk msg/s", rate)
+		row := t.Row()
+		row.Left("setting", v.Name)
+		row.Left("durability", v.class())
+		row.Right("bulk msg/s", rate)
 		if spread := countSpread(v.rate()); spread != "" {
-			row.left("spread", spread)
+			row.Left("spread", spread)
 		}
 		neighbourColumns(row, n)
 	}
-	if t.empty() {
-		return group("")
+	if t.Empty() {
+		return page.Group("")
 	}
-	return (&block{title: "A modest producer beside the bulk job", lead: neighbourLead}).add(t)
+	return (&page.Block{Title: "A modest producer beside the bulk job", Lead: neighbourLead}).Add(t)
 }
 
 // addNeighbour adds the modest producer to the headline of a single cell.
-func (v *cellView) addNeighbour(f *facts) {
+func (v *cellView) addNeighbour(f *page.Facts) {
 	if n := v.neighbour(); n != nil {
-		f.add("modest", fmt.Sprintf("p50 %s, p99 %s, %s failed", withSpread(n.P50), withSpread(n.P99), failedText(n)))
-		f.add("", fmt.Sprintf("from the due time, at %s; sent late by %s at p99", results.FormatRate(v.Cell.NeighbourPerS()), usText(n.PaceP99)))
+		f.Add("modest", fmt.Sprintf("p50 %s, p99 %s, %s failed", withSpread(n.P50), withSpread(n.P99), failedText(n)))
+		f.Add("", fmt.Sprintf("from the due time, at %s; sent late by %s at p99", results.FormatRate(v.Cell.NeighbourPerS()), usText(n.PaceP99)))
 	}
 }
 
@@ -89,8 +90,8 @@ func (v *cellView) addNeighbour(f *facts) {
 func (r *Renderer) failedNeighbours() (said []sentence) {
 	for _, v := range r.cells {
 		if n := v.neighbour(); n != nil && n.Failed > 0 {
-			text := fmt.Sprintf("%s: %s sends of the modest producer failed, so its latency is not compared.", upperFirst(v.Name), failedText(n))
-			said = append(said, sentence{Text: text, Trouble: true, Cell: v})
+			text := fmt.Sprintf("%s: %s sends of the modest producer failed, so its latency is not compared.", page.UpperFirst(v.Name), failedText(n))
+			said = append(said, sentence{Text: text, Trouble: true, Link: v.Anchor()})
 		}
 	}
 	return said

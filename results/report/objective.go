@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -70,40 +71,40 @@ func (v *cellView) finalLatency(kept bool) float64 {
 }
 
 // objectiveTables shows the highest rate at which each cell keeps its objective.
-func (r *Renderer) objectiveTables() *block {
-	all := group("")
+func (r *Renderer) objectiveTables() *page.Block {
+	all := page.Group("")
 	others := r.without(results.FactorObjective)
 	for _, objective := range r.objectives() {
-		t := &table{spare: []string{"of full speed"}}
+		t := &page.Table{Spare: []string{"of full speed"}}
 		for _, v := range r.cells {
 			if v.objective() == objective && v.ran() {
-				row := t.row()
-				row.left("setting", shortName(v.Cell, others))
+				row := t.Row()
+				row.Left("setting", shortName(v.Cell, others))
 				v.keptColumns(row)
 			}
 		}
-		b := &block{title: "Highest throughput with " + phrase(results.FactorObjective, objective), lead: objectiveLead}
-		all.add(b.add(t))
+		b := &page.Block{Title: "Highest throughput with " + phrase(results.FactorObjective, objective), Lead: objectiveLead}
+		all.Add(b.Add(t))
 	}
 	if rows := r.keptStrips(); len(rows) > 0 {
-		all.add(r.chartOfCells(rows, "highest throughput within the objective (msg/s)"))
+		all.Add(r.chartOfCells(rows, "highest throughput within the objective (msg/s)"))
 	}
 	return all
 }
 
-func (v *cellView) keptColumns(row *row) {
+func (v *cellView) keptColumns(row *page.Row) {
 	why := v.noKeptRate()
 	kept := v.Runs.KeptRate()
-	row.right("msg/s", cmp.Or(why, results.FormatCount(kept.Median)))
+	row.Right("msg/s", cmp.Or(why, results.FormatCount(kept.Median)))
 	if why != "" {
 		return
 	}
 	if spread := countSpread(kept); spread != "" {
-		row.left("spread", spread)
+		row.Left("spread", spread)
 	}
-	row.right("latency", usText(v.finalLatency(true)))
+	row.Right("latency", usText(v.finalLatency(true)))
 	if v.Closed != nil && v.rate().Median > 0 {
-		row.right("of full speed", results.FormatPercent(kept.Median/v.rate().Median))
+		row.Right("of full speed", results.FormatPercent(kept.Median/v.rate().Median))
 	}
 }
 
@@ -117,12 +118,12 @@ func (r *Renderer) missedObjectives() (said []sentence) {
 		if missedRounds(kept) == 0 {
 			continue
 		}
-		text := fmt.Sprintf("%s: no rate kept %s in %d of %s", upperFirst(shortName(v.Cell, r.without(results.FactorObjective))),
+		text := fmt.Sprintf("%s: no rate kept %s in %d of %s", page.UpperFirst(shortName(v.Cell, r.without(results.FactorObjective))),
 			phrase(results.FactorObjective, v.objective()), missedRounds(kept), count(kept.N, "round"))
 		if us := v.finalLatency(false); us > 0 {
 			text += "; at the lowest rate it was " + usText(us)
 		}
-		said = append(said, sentence{Text: text + ".", Trouble: true, Cell: v})
+		said = append(said, sentence{Text: text + ".", Trouble: true, Link: v.Anchor()})
 	}
 	return said
 }
@@ -134,8 +135,8 @@ func (r *Renderer) boundedSearches() (said []sentence) {
 	}
 	for _, v := range r.cells {
 		if slices.ContainsFunc(v.Runs.Reps, bounded) {
-			text := upperFirst(v.Name) + ": a higher rate may keep the objective, but did not fit into --max-bytes."
-			said = append(said, sentence{Text: text, Trouble: true, Cell: v})
+			text := page.UpperFirst(v.Name) + ": a higher rate may keep the objective, but did not fit into --max-bytes."
+			said = append(said, sentence{Text: text, Trouble: true, Link: v.Anchor()})
 		}
 	}
 	return said

@@ -7,6 +7,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -173,7 +174,7 @@ func (o OMBResult) latencies(
 		return h.Mean() / unit
 	}
 
-	total := "aggregated" + upperFirst(name)
+	total := "aggregated" + page.UpperFirst(name)
 	var means []float64
 	for _, h := range periods {
 		means = append(means, mean(h))

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"rmq/internal/factor"
+	"rmq/internal/page"
 	"rmq/internal/verdict"
 	"rmq/results"
 )
@@ -117,24 +118,24 @@ func Overview(w io.Writer, runs []*Renderer, headlines []string) error {
 		return strings.Join(all, "")
 	}
 
-	verdicts := &table{unpadded: true}
+	verdicts := &page.Table{Unpadded: true}
 	for _, c := range contests {
-		row := verdicts.row()
-		row.left("in", c.what)
-		row.left("an ack means", c.Class.Means())
-		row.right("rmq", c.Ours)
-		row.left("deciding rival", c.Rival)
-		row.left("verdict", c.Verdict+", "+c.Ratio)
+		row := verdicts.Row()
+		row.Left("in", c.what)
+		row.Left("an ack means", c.Class.Means())
+		row.Right("rmq", c.Ours)
+		row.Left("deciding rival", c.Rival)
+		row.Left("verdict", c.Verdict+", "+c.Ratio)
 		if c.Caveat != "" {
-			row.left("caveat", c.Caveat)
+			row.Left("caveat", c.Caveat)
 		}
 	}
 
-	last := markup(strings.Join(headlines, "\n"))
+	last := page.Markup(strings.Join(headlines, "\n"))
 	if len(runs) == 0 {
-		return forMarkdown.write(w, titled("", last))
+		return page.ForMarkdown.Write(w, page.Titled("", last))
 	}
-	return forMarkdown.write(w, titled("",
+	return page.ForMarkdown.Write(w, page.Titled("",
 		lines(fmt.Sprintf("Measured on %s, with clients and all nodes on one machine: %s.", distinct(days), distinct(machines))),
 		verdicts,
 		last))

@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -47,7 +48,7 @@ func (r *Renderer) Picture(w io.Writer) error {
 		if f.lowerWins {
 			better = "lower"
 		}
-		s.text("value", "start", 0, y+18, fmt.Sprintf("%s: %s, %s is better", upperFirst(t.class.Means()), f.name, better))
+		s.text("value", "start", 0, y+18, fmt.Sprintf("%s: %s, %s is better", page.UpperFirst(t.class.Means()), f.name, better))
 		s.text("axis", "start", 0, y+33, cmp.Or(t.load, wholeLoad(t.systems[0].of, nil, f.lowerWins)))
 		bars := r.bars(t)
 		drawBars(s, bars, f.format, left, y+headH)
@@ -139,7 +140,7 @@ func newImage(h float64, title string) *svg {
 
 // chartStyle returns the part of the page's style that charts need: the colours, and the rules for .chart.
 func chartStyle() string {
-	colours, rest, _ := strings.Cut(pageStyle, "* {")
+	colours, rest, _ := strings.Cut(page.Style, "* {")
 	var b strings.Builder
 	b.WriteString(colours)
 	for line := range strings.Lines(rest) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -19,17 +20,17 @@ func NewPowerCuts(p *results.PowerCuts) *PowerCuts {
 
 // Text writes the table for a terminal.
 func (p *PowerCuts) Text(w io.Writer) error {
-	return forTerminal.write(w, p.page("", forTerminal))
+	return page.ForTerminal.Write(w, p.page("", page.ForTerminal))
 }
 
 // Markdown writes it as Markdown.
 func (p *PowerCuts) Markdown(w io.Writer) error {
-	return forMarkdown.write(w, p.page("", forMarkdown))
+	return page.ForMarkdown.Write(w, p.page("", page.ForMarkdown))
 }
 
 // HTML writes it as one page that fetches nothing.
 func (p *PowerCuts) HTML(w io.Writer) error {
-	return forHTML.write(w, p.page("After a power cut", forHTML))
+	return page.ForHTML.Write(w, p.page("After a power cut", page.ForHTML))
 }
 
 // JSON writes the run as it is stored.
@@ -47,7 +48,7 @@ func (p *PowerCuts) Outcome(c *results.Cut) string {
 }
 
 // page builds the report for one form of output. title may be empty.
-func (p *PowerCuts) page(title string, f form) *block {
+func (p *PowerCuts) page(title string, f page.Form) *page.Block {
 	how := fmt.Sprintf("All nodes of a system lose their power at once, with messages in flight, "+
 		"%s after the first message of a new topic. "+
 		"A system that has synced nothing by then loses everything, "+
@@ -62,13 +63,13 @@ func (p *PowerCuts) page(title string, f form) *block {
 	const columns = "Missing: acknowledged, and not there afterwards. " +
 		"Back: until the system acknowledged again without an operator, at most. " +
 		"Guarantee: only where an acknowledgement guarantees that messages survive this."
-	return titled(title,
+	return page.Titled(title,
 		p.table(f),
-		plain(how),
-		plain(columns),
-		plain(p.busy()),
-		plain(upperFirst(kernelNote(p.run.Sysctl))),
-		listOf("- ", p.remarks(f)),
+		page.Plain(how),
+		page.Plain(columns),
+		page.Plain(p.busy()),
+		page.Plain(page.UpperFirst(kernelNote(p.run.Sysctl))),
+		page.ListOf("- ", p.remarks(f)),
 	)
 }
 
@@ -171,7 +172,7 @@ func cutName(c *results.Cut) string {
 }
 
 // table has a row for each system that was tested. A terminal has no room for the settings.
-func (p *PowerCuts) table(f form) *table {
+func (p *PowerCuts) table(f page.Form) *page.Table {
 	played := slices.DeleteFunc(slices.Clone(p.run.Systems), func(c *results.Cut) bool {
 		return len(c.Trials) == 0
 	})
@@ -183,30 +184,30 @@ func (p *PowerCuts) table(f form) *table {
 		return c.Total().Twice > 0
 	})
 
-	t := &table{}
+	t := &page.Table{}
 	for _, c := range played {
 		missing := "unknown"
 		if sum, back := readBack(c); back > 0 {
 			missing = results.FormatCount(float64(sum.Missing))
 		}
-		row := t.row()
-		row.left("system", cutName(c))
-		row.left("an ack means", c.Class.Means())
-		row.right("acked", results.FormatCount(float64(c.Total().Acked)))
-		row.right("missing", missing)
+		row := t.Row()
+		row.Left("system", cutName(c))
+		row.Left("an ack means", c.Class.Means())
+		row.Right("acked", results.FormatCount(float64(c.Total().Acked)))
+		row.Right("missing", missing)
 		if sum, _ := readBack(c); sum.LostS > 0 {
-			row.right("lost", results.FormatUS(sum.LostS*1e6))
+			row.Right("lost", results.FormatUS(sum.LostS*1e6))
 		}
 		if twice {
-			row.right("twice", fmt.Sprint(c.Total().Twice))
+			row.Right("twice", fmt.Sprint(c.Total().Twice))
 		}
-		row.right("back", backText(c))
-		row.left("guarantee", kept(c))
+		row.Right("back", backText(c))
+		row.Left("guarantee", kept(c))
 		if cuts {
-			row.right("cuts", fmt.Sprint(len(c.Trials)))
+			row.Right("cuts", fmt.Sprint(len(c.Trials)))
 		}
-		if f != forTerminal {
-			row.left("settings", results.SettingText(c.Target.Config))
+		if f != page.ForTerminal {
+			row.Left("settings", results.SettingText(c.Target.Config))
 		}
 	}
 	return t
@@ -234,10 +235,10 @@ func (p *PowerCuts) busy() string {
 }
 
 // remarks lists the failures and the systems that were not tested. For a terminal it adds the settings of each row.
-func (p *PowerCuts) remarks(f form) (out []string) {
+func (p *PowerCuts) remarks(f page.Form) (out []string) {
 	for _, c := range p.run.Systems {
 		var texts []string
-		if f == forTerminal && len(c.Trials) > 0 {
+		if f == page.ForTerminal && len(c.Trials) > 0 {
 			texts = append(texts, results.SettingText(c.Target.Config))
 		}
 		for _, t := range c.Trials {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -48,14 +49,14 @@ func (r *Renderer) introduction(tables []*systemsTable) string {
 		return load == ""
 	})
 	if len(loads) == 0 {
-		text := upperFirst(loadText(r.cells[0].Cell)) + ": " + what + "."
+		text := page.UpperFirst(loadText(r.cells[0].Cell)) + ": " + what + "."
 		if r.cells[0].Cell.Window <= 1 {
 			text += "\nThis says little about clients that keep many messages in flight."
 		}
 		return text
 	}
 
-	text := upperFirst(what) + ", under each of these loads:\n"
+	text := page.UpperFirst(what) + ", under each of these loads:\n"
 	for _, l := range loads {
 		text += "\n* " + l
 	}
@@ -73,7 +74,7 @@ func (r *Renderer) conditions() string {
 
 	text += ".**"
 	for _, note := range r.kernelNotes() {
-		text += "\n" + mdText(upperFirst(note)) + "."
+		text += "\n" + page.MdText(page.UpperFirst(note)) + "."
 	}
 	return text
 }
@@ -146,15 +147,15 @@ func promises(tables []*systemsTable) (all []*promise) {
 
 // block returns the tables of a promise, and below them the settings of its systems. all lists the promises of the
 // page.
-func (p *promise) block(all []*promise) *block {
-	loses := plain(upperFirst(p.class.Loses()) + ".")
-	b := titled(p.class.Means(), loses, p.advice(all))
+func (p *promise) block(all []*promise) *page.Block {
+	loses := page.Plain(page.UpperFirst(p.class.Loses()) + ".")
+	b := page.Titled(p.class.Means(), loses, p.advice(all))
 	var whys []string
 	for _, t := range p.tables {
 		if t.load == "" {
-			b.add(t.table())
+			b.Add(t.table())
 		} else {
-			b.add(titled(p.class.Means()+", "+t.load, t.table()))
+			b.Add(page.Titled(p.class.Means()+", "+t.load, t.table()))
 		}
 		for _, s := range t.systems {
 			for _, why := range []string{s.why, s.unranked()} {
@@ -164,8 +165,8 @@ func (p *promise) block(all []*promise) *block {
 			}
 		}
 	}
-	settings := titled(p.class.Means()+", settings", p.settings())
-	return b.add(settings, listOf("", whys))
+	settings := page.Titled(p.class.Means()+", settings", p.settings())
+	return b.Add(settings, page.ListOf("", whys))
 }
 
 // names returns the systems of a promise that have a figure, the fastest under the first load first.
@@ -181,8 +182,8 @@ func (p *promise) names() (names []string) {
 }
 
 // settings has a row for each system: the settings that it has under every load, then those that each load adds.
-func (p *promise) settings() *table {
-	out := &table{}
+func (p *promise) settings() *page.Table {
+	out := &page.Table{}
 	for _, name := range p.names() {
 		byLoad := map[string]map[string]string{}
 		var common map[string]string
@@ -205,16 +206,16 @@ func (p *promise) settings() *table {
 			})
 		}
 
-		row := out.row()
-		row.left("system", name)
-		row.left("always", orDash(results.SettingText(common)))
+		row := out.Row()
+		row.Left("system", name)
+		row.Left("always", orDash(results.SettingText(common)))
 		for _, t := range p.tables {
 			own := byLoad[t.load]
 			maps.DeleteFunc(own, func(key, _ string) bool {
 				return common[key] != ""
 			})
 			if len(p.tables) > 1 {
-				row.left("for "+t.load, orDash(results.SettingText(own)))
+				row.Left("for "+t.load, orDash(results.SettingText(own)))
 			}
 		}
 	}
@@ -251,7 +252,7 @@ var unusual = []struct {
 
 // advice points from the unusual settings of a promise to the tables with the usual ones. It also names systems that
 // wait for more nodes than the promise needs.
-func (p *promise) advice(all []*promise) markup {
+func (p *promise) advice(all []*promise) page.Markup {
 	var said []string
 	for _, u := range unusual {
 		if !p.sets(u.key, u.value) {
@@ -263,7 +264,7 @@ func (p *promise) advice(all []*promise) markup {
 		})
 		if measured {
 			anchor := strings.NewReplacer(",", "", " ", "-").Replace(u.usual.Means())
-			where = fmt.Sprintf("Its usual setting is measured under [%s](#%s).", upperFirst(u.usual.Means()), anchor)
+			where = fmt.Sprintf("Its usual setting is measured under [%s](#%s).", page.UpperFirst(u.usual.Means()), anchor)
 		}
 		said = append(said, fmt.Sprintf(u.text, "this guarantee"), where)
 	}
@@ -293,10 +294,10 @@ func (p *promise) sets(key, value string) bool {
 
 // recommendations returns a table for each load, with the fastest system for each promise and its settings.
 // A reader starts from a load, then chooses the promise, and only then the system.
-func recommendations(tables []*systemsTable) *block {
-	b := &block{title: "The fastest for each load and guarantee", lead: "A system is better only if it beats every other one."}
+func recommendations(tables []*systemsTable) *page.Block {
+	b := &page.Block{Title: "The fastest for each load and guarantee", Lead: "A system is better only if it beats every other one."}
 	for _, load := range loadsOf(tables) {
-		out := &table{}
+		out := &page.Table{}
 		for _, t := range tables {
 			f := t.mainFigure()
 			entries, failed := t.entries(f)
@@ -305,27 +306,27 @@ func recommendations(tables []*systemsTable) *block {
 				continue
 			}
 
-			row := out.row()
-			row.left("an acknowledgement means", t.class.Means())
-			row.left("what can be lost", t.class.Loses())
-			row.left("fastest", ranked[0].name)
-			row.right(f.name, f.format(ranked[0].value.Median))
+			row := out.Row()
+			row.Left("an acknowledgement means", t.class.Means())
+			row.Left("what can be lost", t.class.Loses())
+			row.Left("fastest", ranked[0].name)
+			row.Right(f.name, f.format(ranked[0].value.Median))
 			itself := func(e entry) bool { return e.cell == ranked[0].cell }
 			if rivals := slices.DeleteFunc(entries, itself); len(rivals) > 0 {
 				s := t.stand(f, ranked[0], rivals, failed)
 				said := fmt.Sprintf("%s, %s vs %s", s.decision.Verdict, s.figures(), s.rival.name)
-				row.left("verdict", strings.Join(append([]string{said}, s.caveats...), "; "))
+				row.Left("verdict", strings.Join(append([]string{said}, s.caveats...), "; "))
 			}
-			row.left("with", results.SettingText(f.cell(ranked[0].system).settings()))
+			row.Left("with", results.SettingText(f.cell(ranked[0].system).settings()))
 			if len(ranked) > 1 {
-				row.left("next", ranked[1].name+", "+f.format(ranked[1].value.Median))
+				row.Left("next", ranked[1].name+", "+f.format(ranked[1].value.Median))
 			}
 			// Its figure is a lower bound, and must not be hidden when even that is ahead.
 			if first := entries[0]; !first.ranked {
-				row.left("faster, but not ranked", first.name+", "+f.format(first.value.Median))
+				row.Left("faster, but not ranked", first.name+", "+f.format(first.value.Median))
 			}
 		}
-		b.add(titled(load, out))
+		b.Add(page.Titled(load, out))
 	}
 	return b
 }
@@ -370,42 +371,42 @@ func (r *Renderer) PublishPage(w io.Writer, beside Beside) error {
 		return err
 	}
 
-	page := titled("Benchmarks",
-		markup("<!-- Written by `make report`. -->"),
+	doc := page.Titled("Benchmarks",
+		page.Markup("<!-- Written by `make report`. -->"),
 		lines(r.introduction(tables),
 			"The systems ran one after the other, and every message was read back.",
 			"Systems share a table only where an acknowledgement guarantees the same."),
-		markup(r.conditions()),
-		listOf("", r.run.Manifest.Notes),
-		markup("!["+pictured(tables)+" of each system, one chart for each guarantee]("+beside.Rates+")"),
+		page.Markup(r.conditions()),
+		page.ListOf("", r.run.Manifest.Notes),
+		page.Markup("!["+pictured(tables)+" of each system, one chart for each guarantee]("+beside.Rates+")"),
 	)
 	if beside.Curves != "" {
-		page.add(
-			plain(curvesLegend),
-			markup("![Latency over load of all systems, one chart for each guarantee and load]("+beside.Curves+")"),
+		doc.Add(
+			page.Plain(curvesLegend),
+			page.Markup("![Latency over load of all systems, one chart for each guarantee and load]("+beside.Curves+")"),
 		)
 	}
 
 	all := promises(tables)
 	if len(all) > 1 {
-		page.add(recommendations(tables))
+		doc.Add(recommendations(tables))
 	}
 	for _, p := range all {
-		page.add(p.block(all))
+		doc.Add(p.block(all))
 	}
 
-	page.add(r.triedBlock(), r.steadyBlock(forMarkdown))
+	doc.Add(r.triedBlock(), r.steadyBlock(page.ForMarkdown))
 	if beside.OverTime != "" {
-		page.add(markup("![" + steadyTitle + "](" + beside.OverTime + ")"))
+		doc.Add(page.Markup("![" + steadyTitle + "](" + beside.OverTime + ")"))
 	}
 
 	// The same folder may hold power cuts of these systems. The page then shows whether they keep their promises.
 	if r.cuts != nil {
-		cuts := NewPowerCuts(r.cuts).page("After a power cut", forMarkdown)
-		cuts.add(plain(r.onlyCut()))
-		page.add(cuts)
+		cuts := NewPowerCuts(r.cuts).page("After a power cut", page.ForMarkdown)
+		cuts.Add(page.Plain(r.onlyCut()))
+		doc.Add(cuts)
 	}
-	return forMarkdown.write(w, page.add(r.method(beside.Run)))
+	return page.ForMarkdown.Write(w, doc.Add(r.method(beside.Run)))
 }
 
 // measured reports whether the run has a cell of a driver.
@@ -430,18 +431,18 @@ func (r *Renderer) onlyCut() string {
 }
 
 // lines returns a paragraph with a sentence a line; it leaves out empty ones.
-func lines(sentences ...string) markup {
+func lines(sentences ...string) page.Markup {
 	sentences = slices.DeleteFunc(sentences, func(s string) bool {
 		return s == ""
 	})
-	return markup(strings.Join(sentences, "\n"))
+	return page.Markup(strings.Join(sentences, "\n"))
 }
 
 // usualSegment is the size of log segments that brokers have by default. A short run fits into the first.
 const usualSegment = "1GiB"
 
 // method describes how the figures were measured, and how to measure them again.
-func (r *Renderer) method(archive string) *block {
+func (r *Renderer) method(archive string) *page.Block {
 	m := r.run.Manifest
 
 	// These sentences apply to some runs only; lines drops those that stay empty.
@@ -450,7 +451,7 @@ func (r *Renderer) method(archive string) *block {
 	if r.cuts != nil {
 		cuts = shownLegend(r.cuts)
 		for _, args := range append([][]string{r.cuts.Command}, r.cuts.Added...) {
-			again = append(again, command{line: strings.Join(args, " ")})
+			again = append(again, page.Command{Line: strings.Join(args, " ")})
 		}
 	}
 	if !r.equalLoads() {
@@ -471,7 +472,7 @@ func (r *Renderer) method(archive string) *block {
 			archive, archive, archive)
 	}
 
-	b := titled("How this was measured", lines(
+	b := page.Titled("How this was measured", lines(
 		r.legend(),
 		"**of rmq** is a system's throughput as a share of rmq's.",
 		"**msg/flush** is how many messages were acknowledged for each flush at the device.",
@@ -484,30 +485,30 @@ func (r *Renderer) method(archive string) *block {
 		segments,
 	))
 	for _, s := range r.troubles() {
-		b.add(plain(s.Text))
+		b.Add(page.Plain(s.Text))
 	}
 	howToRepeat := lines(run, "`make peers` installs the other systems. To measure again:")
-	return b.add(r.setupTable(), howToRepeat, again)
+	return b.Add(r.setupTable(), howToRepeat, again)
 }
 
 // setupTable names the load, the builds and the machine.
-func (r *Renderer) setupTable() *table {
+func (r *Renderer) setupTable() *page.Table {
 	m := r.run.Manifest
-	t := &table{}
-	t.named("when", m.Started.UTC().Format("2006-01-02"))
-	t.named("load", strings.Join(r.fixedFactors(), ", "))
-	t.named("name of the load", strings.Join(r.workloads(), ", "))
-	t.named("measured", fmt.Sprintf("%s each, after %s of warm-up", seconds(m.DurS), seconds(m.WarmupS)))
-	t.named("rmq", m.Version)
+	t := &page.Table{}
+	t.Named("when", m.Started.UTC().Format("2006-01-02"))
+	t.Named("load", strings.Join(r.fixedFactors(), ", "))
+	t.Named("name of the load", strings.Join(r.workloads(), ", "))
+	t.Named("measured", fmt.Sprintf("%s each, after %s of warm-up", seconds(m.DurS), seconds(m.WarmupS)))
+	t.Named("rmq", m.Version)
 	if r.cuts != nil {
-		t.named("power cuts", r.cuts.Started.UTC().Format("2006-01-02")+", rmq "+r.cuts.Version)
+		t.Named("power cuts", r.cuts.Started.UTC().Format("2006-01-02")+", rmq "+r.cuts.Version)
 	}
 
 	wanted := []string{"CPU", "RAM", "kernel", "virtualisation", "file system", "device", "write cache", "Go", "commit"}
 	env := r.envTable()
-	for i := range env.rows {
-		if row := env.line(i); slices.Contains(wanted, row[0]) {
-			t.named(row[0], row[1])
+	for i := range env.Rows {
+		if row := env.Line(i); slices.Contains(wanted, row[0]) {
+			t.Named(row[0], row[1])
 		}
 	}
 	return t

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/internal/texttable"
 	"rmq/internal/verdict"
 	"rmq/results"
@@ -109,18 +110,18 @@ func (row ratioRow) sentence() string {
 }
 
 // draw writes the row to a terminal, without a line break inside its verdict.
-func (row ratioRow) draw(t *terminal) {
+func (row ratioRow) draw(t *page.Terminal) {
 	const mark = "- "
 	first := row.name + ": " + row.words
 	rest := []string{row.caveat, row.counts}
-	if texttable.Width(mark+first) > t.width {
+	if texttable.Width(mark+first) > t.Width {
 		first = row.name + ":"
 		rest = slices.Insert(rest, 0, row.words)
 	}
-	t.item(mark, first)
+	t.Item(mark, first)
 	for _, line := range rest {
 		if line != "" {
-			t.item("  ", line)
+			t.Item("  ", line)
 		}
 	}
 }
@@ -137,12 +138,12 @@ func verdictAxis(band float64) ratioAxis {
 }
 
 // show returns the rows as a chart for HTML, and else as a list.
-func (a ratioAxis) show(f form, rows []ratioRow) part {
-	if f == forHTML {
-		return group("card", a.chart(rows))
+func (a ratioAxis) show(f page.Form, rows []ratioRow) page.Part {
+	if f == page.ForHTML {
+		return page.Group("card", a.chart(rows))
 	}
-	if f == forTerminal {
-		return sketch(func(t *terminal) {
+	if f == page.ForTerminal {
+		return page.Sketch(func(t *page.Terminal) {
 			for _, row := range rows {
 				row.draw(t)
 			}
@@ -152,33 +153,33 @@ func (a ratioAxis) show(f form, rows []ratioRow) part {
 	for _, row := range rows {
 		said = append(said, row.sentence()+spaced(row.counts))
 	}
-	return listOf("", said)
+	return page.ListOf("", said)
 }
 
 // chart draws all ratios on one axis, better to the right. It is made of boxes that are placed in percent of the width,
 // so that its text keeps its size on a phone.
-func (a ratioAxis) chart(rows []ratioRow) chart {
+func (a ratioAxis) chart(rows []ratioRow) page.Chart {
 	if len(rows) == 0 {
-		return chart{}
+		return page.Chart{}
 	}
 	sc, step := ratioScale(rows)
 
-	var w web
+	var w page.Web
 	at := func(class string, v float64, text string) {
-		w.printf(`<i class="%s" style="left:%.2f%%">%s</i>`, class, sc.at(v), text)
+		w.Printf(`<i class="%s" style="left:%.2f%%">%s</i>`, class, sc.at(v), text)
 	}
 	box := func(class string, from, to float64) {
 		lo, hi := sc.clamp(min(from, to)), sc.clamp(max(from, to))
-		w.printf(`<i class="%s" style="left:%.2f%%;width:%.2f%%"></i>`, class, lo, hi-lo)
+		w.Printf(`<i class="%s" style="left:%.2f%%;width:%.2f%%"></i>`, class, lo, hi-lo)
 	}
-	w.printf(`<div class="ratio"><span></span><div class="track">`)
+	w.Printf(`<div class="ratio"><span></span><div class="track">`)
 	at("tick", 1/step, fmt.Sprintf("%g× %s", step, a.left))
 	at("tick", 1, a.middle)
 	at("tick", step, fmt.Sprintf("%g× %s", step, a.right))
-	w.printf("</div></div>\n")
+	w.Printf("</div></div>\n")
 
 	for _, row := range rows {
-		w.printf(`<div class="ratio"><span>%s</span><div class="track">`, row.name)
+		w.Printf(`<div class="ratio"><span>%s</span><div class="track">`, row.name)
 		box("same", 1/(1+a.band), 1+a.band)
 		at("one", 1, "")
 		if row.high > 0 {
@@ -187,13 +188,13 @@ func (a ratioAxis) chart(rows []ratioRow) chart {
 		if row.ratio > 0 {
 			at("mark "+string(row.outcome), row.lead(row.ratio), "")
 		}
-		w.printf(`</div><span class="verdict">%s</span>`, row.words)
+		w.Printf(`</div><span class="verdict">%s</span>`, row.words)
 		if row.caveat+row.counts != "" {
-			w.printf(`<small><em>%s</em> %s</small>`, row.caveat, row.counts)
+			w.Printf(`<small><em>%s</em> %s</small>`, row.caveat, row.counts)
 		}
-		w.printf("</div>\n")
+		w.Printf("</div>\n")
 	}
-	return chart{picture: w.html(), caption: htmlOf("%s", a.caption)}
+	return page.Chart{Picture: w.HTML(), Caption: page.HTMLOf("%s", a.caption)}
 }
 
 // ratioScale returns a logarithmic scale that is symmetric about 1, and the ratio that gets a label.

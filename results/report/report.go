@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"rmq/internal/factor"
+	"rmq/internal/page"
 	"rmq/internal/verdict"
 	"rmq/results"
 )
@@ -233,6 +234,9 @@ func (v *cellView) parts() []*results.CellSummary {
 
 // Anchor is the cell's id within a page.
 func (v *cellView) Anchor() string {
+	if v == nil {
+		return ""
+	}
 	return fmt.Sprintf("cell-%d", v.Num)
 }
 
@@ -325,7 +329,7 @@ func (r *Renderer) name() string {
 	if m := r.run.Manifest; m.Label == "" || m.Smoke() {
 		return "rmqbench " + m.RunID
 	}
-	return printable(r.run.Manifest.Label)
+	return page.Printable(r.run.Manifest.Label)
 }
 
 // status is the run's state in a word or two.

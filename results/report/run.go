@@ -10,27 +10,28 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
 // Text writes the report for a terminal: the answer first, no line wider than the terminal. The other forms have the
 // details.
 func (r *Renderer) Text(w io.Writer) error {
-	return forTerminal.write(w, r.answer(forTerminal, false))
+	return page.ForTerminal.Write(w, r.answer(page.ForTerminal, false))
 }
 
 // Details is like [Renderer.Text], with every verdict, the durability classes and the breakdown of time.
 func (r *Renderer) Details(w io.Writer) error {
-	return forTerminal.write(w, r.answer(forTerminal, true))
+	return page.ForTerminal.Write(w, r.answer(page.ForTerminal, true))
 }
 
 // Markdown writes the report as Markdown: the content of the HTML page without its charts.
 func (r *Renderer) Markdown(w io.Writer) error {
-	page := r.answer(forMarkdown, true)
+	doc := r.answer(page.ForMarkdown, true)
 	for _, b := range r.details(nil, nil) {
-		page.add(b)
+		doc.Add(b)
 	}
-	return forMarkdown.write(w, page)
+	return page.ForMarkdown.Write(w, doc)
 }
 
 // HTML writes the page. It is one file that fetches nothing.
@@ -40,19 +41,19 @@ func (r *Renderer) HTML(w io.Writer, o HTMLOptions) error {
 		return err
 	}
 
-	var nav links
-	var details []part
+	var nav page.Links
+	var details []page.Part
 	for _, b := range r.details(cells, r.rawData(o)) {
 		details = append(details, b)
-		if !b.empty() {
-			nav = append(nav, link{text: b.title, id: b.id})
+		if !b.Empty() {
+			nav = append(nav, page.Link{Text: b.Title, ID: b.ID})
 		}
 	}
 
-	page := r.answer(forHTML, true)
-	page.add(group("nav", nav))
-	page.add(details...)
-	return forHTML.write(w, page)
+	doc := r.answer(page.ForHTML, true)
+	doc.Add(page.Group("nav", nav))
+	doc.Add(details...)
+	return page.ForHTML.Write(w, doc)
 }
 
 // HTMLOptions configures a page. The zero value is for a page in the run's directory.
@@ -84,19 +85,19 @@ func LinkBase(file, dir string) string {
 }
 
 // answer returns the part of the page that every form has: what was measured, the verdicts, the figures, and the caveats.
-func (r *Renderer) answer(f form, detailed bool) *block {
-	works := text{text: r.works(), class: "works"}
+func (r *Renderer) answer(f page.Form, detailed bool) *page.Block {
+	works := page.Text{Text: r.works(), Class: "works"}
 	if r.anyBroken() {
-		works.class += " bad"
+		works.Class += " bad"
 	}
-	page := titled(r.subject(), aside(r.title()), works, r.checkBlock(f))
+	doc := page.Titled(r.subject(), page.Aside(r.title()), works, r.checkBlock(f))
 	verdicts := r.verdictBlock(f, detailed)
 	if slices.Contains(r.varying, results.FactorBroker) {
-		page.add(verdicts, r.choiceTables())
+		doc.Add(verdicts, r.choiceTables())
 	} else {
-		page.add(r.choiceTables(), verdicts)
+		doc.Add(r.choiceTables(), verdicts)
 	}
-	page.add(r.headline(f, detailed), r.steadyBlock(f), r.hostsBlock())
+	doc.Add(r.headline(f, detailed), r.steadyBlock(f), r.hostsBlock())
 
 	var said []sentence
 	if detailed {
@@ -107,60 +108,60 @@ func (r *Renderer) answer(f form, detailed bool) *block {
 		if !detailed && r.run.Manifest.Smoke() && slices.Contains(r.kernelNotes(), n) {
 			continue // a first look is too short for write-back to matter
 		}
-		said = append(said, sentence{Text: upperFirst(n), Trouble: true})
+		said = append(said, sentence{Text: page.UpperFirst(n), Trouble: true})
 	}
-	page.add(list{items: said, mark: "- "})
-	if f != forTerminal {
-		page.add(r.circumstances()...)
+	doc.Add(page.List{Items: said, Mark: "- "})
+	if f != page.ForTerminal {
+		doc.Add(r.circumstances()...)
 	}
 	if detailed || len(r.cells) <= detailedCells && !r.run.Manifest.Smoke() {
-		page.add(r.triedBlock(), group("", r.promises()), r.breakdownBlock(f))
+		doc.Add(r.triedBlock(), page.Group("", r.promises()), r.breakdownBlock(f))
 	}
-	return page
+	return doc
 }
 
 // detailedCells is the most cells whose details a terminal gets without a request.
 const detailedCells = 2
 
 // headline returns the main figures in the shape that fits the run: tables of systems, one cell, curves, or the matrix.
-func (r *Renderer) headline(f form, detailed bool) *block {
-	b := group("")
+func (r *Renderer) headline(f page.Form, detailed bool) *page.Block {
+	b := page.Group("")
 	switch {
 	case r.comparesSystems():
-		b.add(r.objectiveTables())
+		b.Add(r.objectiveTables())
 		for _, t := range r.systems() {
-			card := &block{title: t.title(), class: "card"}
-			card.add(t.table(), listOf("  ", t.remarks()))
-			b.add(card)
+			card := &page.Block{Title: t.title(), Class: "card"}
+			card.Add(t.table(), page.ListOf("  ", t.remarks()))
+			b.Add(card)
 		}
-		return b.add(
-			group("", r.meritCharts()...),
-			group("grid", r.systemCurves()...),
-			aside(r.legend()),
+		return b.Add(
+			page.Group("", r.meritCharts()...),
+			page.Group("grid", r.systemCurves()...),
+			page.Aside(r.legend()),
 		)
-	case f == forTerminal && len(r.cells) == 1 && r.cells[0].ran():
-		return b.add(r.objectiveTables(), r.cells[0].screen())
+	case f == page.ForTerminal && len(r.cells) == 1 && r.cells[0].ran():
+		return b.Add(r.objectiveTables(), r.cells[0].screen())
 	}
 
 	// Where curves show all cells, the matrix would only repeat them.
 	g := r.grid()
-	g.codes = detailed && f == forTerminal // the other forms have a table of settings
-	if !g.empty() && !r.onlyCurves() {
-		b.add(
+	g.codes = detailed && f == page.ForTerminal // the other forms have a table of settings
+	if len(g.rows) > 0 && !r.onlyCurves() {
+		b.Add(
 			r.neighbourTable(),
 			r.objectiveTables(),
-			r.withCharts(g),
-			aside(r.legend()),
+			r.withCharts(g.part(f)),
+			page.Aside(r.legend()),
 		)
 	}
-	if t := r.curveTable(); !t.empty() {
-		b.add(group("grid", r.curveCharts()...), t, aside(curveLegend))
+	if t := r.curveTable(); !t.Empty() {
+		b.Add(page.Group("grid", r.curveCharts()...), t, page.Aside(curveLegend))
 	}
 	return b
 }
 
 // circumstances describes when, where and for how long the run was measured.
-func (r *Renderer) circumstances() []part {
+func (r *Renderer) circumstances() []page.Part {
 	m := r.run.Manifest
 	when := fmt.Sprintf("Run %s: %s, %s, after %s of warm-up, seed %d. Started %s",
 		m.RunID,
@@ -173,9 +174,9 @@ func (r *Renderer) circumstances() []part {
 		when += ", took " + longDuration(m.Ended.Sub(m.Started))
 	}
 
-	parts := []part{aside(when + "."), aside(hostLine(r.run.Env))}
+	parts := []page.Part{page.Aside(when + "."), page.Aside(hostLine(r.run.Env))}
 	if fixed := r.fixedFactors(); len(fixed) > 0 {
-		parts = append(parts, aside("The same in all: "+strings.Join(fixed, ", ")+"."))
+		parts = append(parts, page.Aside("The same in all: "+strings.Join(fixed, ", ")+"."))
 	}
 	return parts
 }
@@ -189,32 +190,32 @@ const (
 )
 
 // details returns the blocks below the answer; some may be empty. Only HTML has cells and raw data.
-func (r *Renderer) details(cells []part, raw links) []*block {
-	section := func(id, title, lead string, parts ...part) *block {
-		b := &block{
-			id:    id,
-			title: title,
-			lead:  lead,
+func (r *Renderer) details(cells []page.Part, raw page.Links) []*page.Block {
+	section := func(id, title, lead string, parts ...page.Part) *page.Block {
+		b := &page.Block{
+			ID:    id,
+			Title: title,
+			Lead:  lead,
 		}
-		return b.add(parts...)
+		return b.Add(parts...)
 	}
 
-	return []*block{
+	return []*page.Block{
 		section("settings", "All settings", "", r.settingsTable()),
 		section("replicas", "Replicas", replicasLead, r.replicaTable()),
 		section("target", "Brokers and consumers", "", r.targetTable()),
 		section("effects", "Effects", effectsLead,
 			r.mainEffectTable(),
-			folding("All ratios, latencies included", r.effectTable())),
+			page.Folding("All ratios, latencies included", r.effectTable())),
 		section("cells", "Each setting", "", cells...),
-		section("limits", "Limits of this machine", "", plain(r.probeNote()), r.probeTable()),
+		section("limits", "Limits of this machine", "", page.Plain(r.probeNote()), r.probeTable()),
 		section("checks", "Checks", checksLead, r.gateTable()),
 		section("cost", "Cost", "Per million acknowledged messages.", r.costTable()),
 		section("env", "Environment", "",
 			r.envTable(),
-			titled("Not controlled", listOf("", r.run.Manifest.NotControlled)),
-			titled("Notes", listOf("", r.notes()))),
-		section("repeat", "Repeat", "", r.repeats(), titled("Raw data", raw)),
+			page.Titled("Not controlled", page.ListOf("", r.run.Manifest.NotControlled)),
+			page.Titled("Notes", page.ListOf("", r.notes()))),
+		section("repeat", "Repeat", "", r.repeats(), page.Titled("Raw data", raw)),
 	}
 }
 
@@ -232,27 +233,27 @@ func (r *Renderer) probeNote() string {
 }
 
 // repeats returns the commands that measure the run and each of its cells again.
-func (r *Renderer) repeats() commands {
-	all := commands{{"The whole run", strings.Join(r.run.Manifest.Command, " ")}}
+func (r *Renderer) repeats() page.Commands {
+	all := page.Commands{{What: "The whole run", Line: strings.Join(r.run.Manifest.Command, " ")}}
 	for _, v := range r.cells {
-		all = append(all, command{
-			what: upperFirst(v.Name),
-			line: r.RepeatCommand(v.Cell),
+		all = append(all, page.Command{
+			What: page.UpperFirst(v.Name),
+			Line: r.RepeatCommand(v.Cell),
 		})
 	}
 	return all
 }
 
 // rawData returns links to the files of the run that exist.
-func (r *Renderer) rawData(o HTMLOptions) (files links) {
+func (r *Renderer) rawData(o HTMLOptions) (files page.Links) {
 	if o.LinkBase == "-" {
 		return nil
 	}
 	for _, name := range []string{results.ManifestFile, results.EnvFile, results.ProbeFile, results.HistoryFile} {
 		if _, err := os.Stat(filepath.Join(r.run.Dir, name)); err == nil {
-			files = append(files, link{
-				text: name,
-				path: path.Join(o.LinkBase, name),
+			files = append(files, page.Link{
+				Text: name,
+				Path: path.Join(o.LinkBase, name),
 			})
 		}
 	}
@@ -330,7 +331,7 @@ func (r *Renderer) works() string {
 	}
 	if !slices.ContainsFunc(r.cells, unbroken) {
 		// Nothing was lost, yet no figure may be used. The page gives the reasons further down.
-		return upperFirst(kept)
+		return page.UpperFirst(kept)
 	}
 	switch late {
 	case 0:

@@ -4,11 +4,12 @@ import (
 	"fmt"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
 // screen returns the headline of a run with a single cell, for a terminal.
-func (v *cellView) screen() *block {
+func (v *cellView) screen() *page.Block {
 	c := v.Cell
 	setting := fmt.Sprintf("%s, %s, %s, %s, %s bodies, %s × window %d",
 		phrase("flush", c.Flush),
@@ -26,14 +27,14 @@ func (v *cellView) screen() *block {
 		}
 	}
 
-	figures := &facts{width: 12}
+	figures := &page.Facts{Width: 12}
 	v.addSpeed(figures)
 	v.addCost(figures)
-	return group("", plain(setting), plain(strings.Join(more, ", ")), group("", figures))
+	return page.Group("", page.Plain(setting), page.Plain(strings.Join(more, ", ")), page.Group("", figures))
 }
 
 // addSpeed adds the rate and the latencies.
-func (v *cellView) addSpeed(f *facts) {
+func (v *cellView) addSpeed(f *page.Facts) {
 	if p := v.Closed; p != nil {
 		rate := takenRate(p)
 		if spread := countSpread(p.Rate); spread != "" {
@@ -46,10 +47,10 @@ func (v *cellView) addSpeed(f *facts) {
 		if v.broken() {
 			rate += " BROKEN"
 		}
-		f.add("throughput", fmt.Sprintf("%s at full speed, %d in flight", rate, p.InFly))
-		f.add("", limited(p))
+		f.Add("throughput", fmt.Sprintf("%s at full speed, %d in flight", rate, p.InFly))
+		f.Add("", limited(p))
 		if p.Grade != results.GradeNotSustained {
-			f.add("service time", v.whose()+percentiles(p))
+			f.Add("service time", v.whose()+percentiles(p))
 		}
 		v.addNeighbour(f)
 	}
@@ -57,7 +58,7 @@ func (v *cellView) addSpeed(f *facts) {
 	switch p := v.Open; {
 	case p == nil:
 	case p.Grade == results.GradeNotSustained:
-		f.add("latency", fmt.Sprintf("not sustained: took %s, %s without a response",
+		f.Add("latency", fmt.Sprintf("not sustained: took %s, %s without a response",
 			takenRate(p), count(int(p.Unanswered), "message")))
 	default:
 		at := results.FormatRate(p.Offered)
@@ -65,11 +66,11 @@ func (v *cellView) addSpeed(f *facts) {
 		if p.Rate.Median < 0.99*p.Offered {
 			at = takenRate(p)
 		}
-		f.add("latency", percentiles(p))
+		f.Add("latency", percentiles(p))
 		if v.Closed == nil && v.spread() != "" {
 			at += "; spread of p99 " + v.spread()
 		}
-		f.add("", "from the due time, at "+at)
+		f.Add("", "from the due time, at "+at)
 	}
 }
 
@@ -80,32 +81,32 @@ func percentiles(p *results.CellSummary) string {
 }
 
 // addCost adds the resources that the target used, and the figures of its replicas and consumers.
-func (v *cellView) addCost(f *facts) {
+func (v *cellView) addCost(f *page.Facts) {
 	s := v.any()
-	f.add("cost", fmt.Sprintf("%s of CPU, %s written, %s flushes for a million messages",
+	f.Add("cost", fmt.Sprintf("%s of CPU, %s written, %s flushes for a million messages",
 		optText(s.CPUSPerM, secondsText),
 		optText(s.BytesPerM, results.FormatBytes),
 		optText(s.FlushesPerM, results.FormatCount)))
 	if s.TargetCPUSPerM != nil {
-		f.add("brokers", fmt.Sprintf("%s of CPU and %s a message, %s of memory (%s without page cache)",
+		f.Add("brokers", fmt.Sprintf("%s of CPU and %s a message, %s of memory (%s without page cache)",
 			cpuText(s), callsText(s), bytesText(s.TargetRSS), bytesText(s.TargetRSSAnon)))
 	}
 	if q := s.Replication; q != nil {
-		f.add("replicas", fmt.Sprintf("%d nodes; at most %s not synced and %s not copied; caught up %s after the end",
+		f.Add("replicas", fmt.Sprintf("%d nodes; at most %s not synced and %s not copied; caught up %s after the end",
 			q.Nodes, bytesText(q.UnflushedMaxBytes), bytesText(q.LagMaxBytes), results.FormatUS(q.CatchUpS*1e6)))
 	}
 	if s.Bucket != nil {
-		f.add("bucket", bucketText(s.Bucket))
+		f.Add("bucket", bucketText(s.Bucket))
 	}
 	if s.E2EP50 > 0 {
-		f.add("consumed", fmt.Sprintf("%s, p50 %s and p99 %s after the due time",
+		f.Add("consumed", fmt.Sprintf("%s, p50 %s and p99 %s after the due time",
 			results.FormatRate(s.ConsumedPerS), usText(s.E2EP50), usText(s.E2EP99)))
 	}
 	for _, p := range v.parts() {
 		if p.Backlog != nil {
-			f.add("backlog", backlogText(p))
+			f.Add("backlog", backlogText(p))
 			if b := p.Backlog; b.P99DuringUS > 0 {
-				f.add("", fmt.Sprintf("p99 of the %sproducers %s before it, %s meanwhile", v.whose(), usText(b.P99BeforeUS), usText(b.P99DuringUS)))
+				f.Add("", fmt.Sprintf("p99 of the %sproducers %s before it, %s meanwhile", v.whose(), usText(b.P99BeforeUS), usText(b.P99DuringUS)))
 			}
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"slices"
+
+	"rmq/internal/page"
 )
 
 // ErrNoSection is wrapped by the error of [ReplaceSection] for a page that has neither marker of the section.
@@ -72,12 +74,12 @@ type Headlined struct {
 
 // Markdown writes the section.
 func (h Headlined) Markdown(w io.Writer) error {
-	t := &table{unpadded: true}
+	t := &page.Table{Unpadded: true}
 	for _, cells := range h.Rows[1:] {
-		row := t.row()
+		row := t.Row()
 		for i, head := range h.Rows[0] {
-			row.set(head, i == 0, cells[i])
+			row.Set(head, i == 0, cells[i])
 		}
 	}
-	return forMarkdown.write(w, titled("", plain(cmp.Or(h.Headline, "Nothing was measured.")), t, markup(h.About), listOf("", h.Remarks)))
+	return page.ForMarkdown.Write(w, page.Titled("", page.Plain(cmp.Or(h.Headline, "Nothing was measured.")), t, page.Markup(h.About), page.ListOf("", h.Remarks)))
 }

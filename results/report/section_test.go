@@ -16,20 +16,20 @@ func TestReplaceSection(t *testing.T) {
 		other = "<!-- begin generated: ab -->\nkept\n<!-- end generated: ab -->\n"
 		want  = "before\n" + begin + "\nnew\n\n" + end + other
 	)
-	for _, page := range []string{"before\n" + begin + end + other, "before\n" + begin + "old\n" + end + other, want} {
-		got, err := ReplaceSection([]byte(page), "a", []byte("new\n"))
+	for _, doc := range []string{"before\n" + begin + end + other, "before\n" + begin + "old\n" + end + other, want} {
+		got, err := ReplaceSection([]byte(doc), "a", []byte("new\n"))
 		require.NoError(t, err)
 		require.Equal(t, want, string(got))
 	}
 
-	for _, page := range []string{"", other, "a sentence about " + begin} {
-		_, err := ReplaceSection([]byte(page), "a", nil)
-		require.ErrorIs(t, err, ErrNoSection, page)
+	for _, doc := range []string{"", other, "a sentence about " + begin} {
+		_, err := ReplaceSection([]byte(doc), "a", nil)
+		require.ErrorIs(t, err, ErrNoSection, doc)
 	}
-	for _, page := range []string{begin, end, end + begin, begin + begin + end, begin + end + end} {
-		_, err := ReplaceSection([]byte(page), "a", nil)
-		require.ErrorContains(t, err, "once", page)
-		require.NotErrorIs(t, err, ErrNoSection, page)
+	for _, doc := range []string{begin, end, end + begin, begin + begin + end, begin + end + end} {
+		_, err := ReplaceSection([]byte(doc), "a", nil)
+		require.ErrorContains(t, err, "once", doc)
+		require.NotErrorIs(t, err, ErrNoSection, doc)
 	}
 }
 

@@ -6,15 +6,12 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
-// sentence is one finding of a report.
-type sentence struct {
-	Text    string
-	Trouble bool
-	Cell    *cellView // the target of a link; may be nil
-}
+// sentence is a finding, which may link to its cell.
+type sentence = page.Item
 
 // sentences returns all findings: the cost of each setting, then outliers, then the reasons to doubt the numbers.
 func (r *Renderer) sentences() []sentence {
@@ -71,7 +68,7 @@ func (r *Renderer) troubles() []sentence {
 		ss = append(ss, sentence{
 			Text:    fmt.Sprintf(format, a...),
 			Trouble: true,
-			Cell:    v,
+			Link:    v.Anchor(),
 		})
 	}
 
@@ -99,7 +96,7 @@ func (r *Renderer) troubles() []sentence {
 			if p.Valid > 0 {
 				which = fmt.Sprintf("%d of %d rounds broken and left out", p.Reps-p.Valid, p.Reps)
 			}
-			add(v, "%s, %s: %s: %s.", upperFirst(v.Name), partWord(p.Part), which, brokenText(p))
+			add(v, "%s, %s: %s: %s.", page.UpperFirst(v.Name), partWord(p.Part), which, brokenText(p))
 		}
 	}
 	if broken > brokenShown {
@@ -187,7 +184,7 @@ func (r *Renderer) tails() []sentence {
 		if c := worstCause(worst.Open); c != "" {
 			text += "; cause: " + c
 		}
-		ss = append(ss, sentence{Text: text + ".", Cell: worst})
+		ss = append(ss, sentence{Text: text + ".", Link: worst.Anchor()})
 	}
 
 	for _, v := range r.cells {
@@ -197,8 +194,8 @@ func (r *Renderer) tails() []sentence {
 		}
 		// Small groups are expected to write more: each flush writes at least one block.
 		if *s.WriteAmp > 1.3 && s.GroupSize >= 8 {
-			text := fmt.Sprintf("%s: the disk wrote %.1f bytes for each byte of log.", upperFirst(v.Name), *s.WriteAmp)
-			ss = append(ss, sentence{Text: text, Cell: v})
+			text := fmt.Sprintf("%s: the disk wrote %.1f bytes for each byte of log.", page.UpperFirst(v.Name), *s.WriteAmp)
+			ss = append(ss, sentence{Text: text, Link: v.Anchor()})
 		}
 	}
 	return ss
@@ -246,16 +243,6 @@ func spaced(s string) string {
 		return ""
 	}
 	return " " + s
-}
-
-// upperFirst begins s with a capital. It looks at the first byte only, which must be ASCII. The name rmq, keys and
-// paths keep their spelling.
-func upperFirst(s string) string {
-	word, _, _ := strings.Cut(s, " ")
-	if s == "" || strings.HasPrefix(s, "rmq") || word != strings.ToLower(word) || strings.ContainsAny(strings.TrimRight(word, "."), "=_./") {
-		return s
-	}
-	return strings.ToUpper(s[:1]) + s[1:]
 }
 
 func orUnknown(s string) string {

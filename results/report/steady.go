@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -47,26 +48,26 @@ func (r *Renderer) steadyParts() (all []steadyPart) {
 const steadyLead = "Retention ran, and consumers audited every message. The first third of the time against the last."
 
 // steadyBlock says whether throughput and p99 drift while retention runs.
-func (r *Renderer) steadyBlock(f form) *block {
+func (r *Renderer) steadyBlock(f page.Form) *page.Block {
 	parts := r.steadyParts()
-	b := (&block{id: "steady", title: "Over time", lead: steadyLead}).add(steadyTable(parts))
-	if f == forHTML && len(parts) > 0 {
+	b := (&page.Block{ID: "steady", Title: "Over time", Lead: steadyLead}).Add(steadyTable(parts))
+	if f == page.ForHTML && len(parts) > 0 {
 		s := newSVG(imageWidth, steadyHeight(parts), "chart", steadyTitle, "")
 		drawSteady(s, parts)
-		b.add(chart{picture: s.close(), wide: true})
+		b.Add(page.Chart{Picture: s.close(), Wide: true})
 	}
 	return b
 }
 
-func steadyTable(parts []steadyPart) *table {
-	t := &table{}
+func steadyTable(parts []steadyPart) *page.Table {
+	t := &page.Table{}
 	for _, p := range parts {
 		trend := p.result.Trend
-		row := t.row()
-		row.left("setting", p.name)
-		row.right("acked msg/s", results.FormatCount(trend.FirstPerS)+" → "+results.FormatCount(trend.LastPerS))
-		row.right("p99", usText(trend.FirstP99US)+" → "+usText(trend.LastP99US))
-		row.left("drift", cmp.Or(trend.Drift(), "none"))
+		row := t.Row()
+		row.Left("setting", p.name)
+		row.Right("acked msg/s", results.FormatCount(trend.FirstPerS)+" → "+results.FormatCount(trend.LastPerS))
+		row.Right("p99", usText(trend.FirstP99US)+" → "+usText(trend.LastP99US))
+		row.Left("drift", cmp.Or(trend.Drift(), "none"))
 	}
 	return t
 }

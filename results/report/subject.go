@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"rmq/internal/factor"
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -31,7 +32,7 @@ func (r *Renderer) subject() string {
 		}
 		return count(len(levels), noun)
 	}
-	return fmt.Sprintf("%s: %s, %s, %s", upperFirst(strings.Join(targets, " and ")), one(loads, "load"), one(sizes, "size"), one(rates, "rate"))
+	return fmt.Sprintf("%s: %s, %s, %s", page.UpperFirst(strings.Join(targets, " and ")), one(loads, "load"), one(sizes, "size"), one(rates, "rate"))
 }
 
 func targetKind(c results.Cell) string {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/replication/modes"
 	"rmq/results"
 )
@@ -19,17 +20,17 @@ func (r *Renderer) PublishSummary(w io.Writer, beside Beside) error {
 		return err
 	}
 
-	section := titled("",
+	section := page.Titled("",
 		lines(r.conditions(), r.summarySetup()),
-		listOf("", r.run.Manifest.Notes),
-		markup("!["+pictured(tables)+" of each system, one chart for each durability class]("+beside.Rates+")"),
+		page.ListOf("", r.run.Manifest.Notes),
+		page.Markup("!["+pictured(tables)+" of each system, one chart for each durability class]("+beside.Rates+")"),
 	)
-	section.add(summaryTables(tables))
+	section.Add(summaryTables(tables))
 	if beside.OverTime != "" {
-		section.add(markup("!["+steadyTitle+"]("+beside.OverTime+")"), plain(steadyLead), steadyTable(r.steadyParts()))
+		section.Add(page.Markup("!["+steadyTitle+"]("+beside.OverTime+")"), page.Plain(steadyLead), steadyTable(r.steadyParts()))
 	}
-	section.add(r.summaryLegend(beside), setups(tables), r.caveats(tables), r.again())
-	return forMarkdown.write(w, section)
+	section.Add(r.summaryLegend(beside), setups(tables), r.caveats(tables), r.again())
+	return page.ForMarkdown.Write(w, section)
 }
 
 // PublishTables writes the tables of [Renderer.PublishSummary] with their settings, searches and caveats. It is for a page
@@ -40,9 +41,9 @@ func (r *Renderer) PublishTables(w io.Writer) error {
 	}
 	tables := r.published()
 	tried := r.triedBlock()
-	tried.title = ""
-	tried.lead = "Settings that were tried, the winner first:"
-	return forMarkdown.write(w, titled("", summaryTables(tables), steadyTable(r.steadyParts()), setups(tables), r.caveats(tables), tried))
+	tried.Title = ""
+	tried.Lead = "Settings that were tried, the winner first:"
+	return page.ForMarkdown.Write(w, page.Titled("", summaryTables(tables), steadyTable(r.steadyParts()), setups(tables), r.caveats(tables), tried))
 }
 
 // summarySetup names the load and the machine.
@@ -59,8 +60,8 @@ func (r *Renderer) machine() string {
 	wanted := []string{"CPU", "RAM", "virtualisation"}
 	var machine []string
 	env := r.envTable()
-	for i := range env.rows {
-		if row := env.line(i); slices.Contains(wanted, row[0]) {
+	for i := range env.Rows {
+		if row := env.Line(i); slices.Contains(wanted, row[0]) {
 			machine = append(machine, row[1])
 		}
 	}
@@ -68,36 +69,36 @@ func (r *Renderer) machine() string {
 }
 
 // summaryTables has a table for each load, or one for all loads if they have the same durability class.
-func summaryTables(tables []*systemsTable) *block {
+func summaryTables(tables []*systemsTable) *page.Block {
 	if len(tables) > 1 && len(promises(tables)) == 1 {
-		return titled("", plain("An ack means: "+tables[0].class.Means()+"."),
+		return page.Titled("", page.Plain("An ack means: "+tables[0].class.Means()+"."),
 			summaryTable(tables, "load", func(t *systemsTable) string { return t.load }))
 	}
-	b := titled("")
+	b := page.Titled("")
 	for _, load := range loadsOf(tables) {
 		if load != "" {
-			b.add(plain(upperFirst(load) + ":"))
+			b.Add(page.Plain(page.UpperFirst(load) + ":"))
 		}
 		some := slices.DeleteFunc(slices.Clone(tables), func(t *systemsTable) bool { return t.load != load })
-		b.add(summaryTable(some, "an ack means", func(t *systemsTable) string { return "**" + t.class.Means() + "**" }))
+		b.Add(summaryTable(some, "an ack means", func(t *systemsTable) string { return "**" + t.class.Means() + "**" }))
 	}
 	return b
 }
 
 // summaryTable joins tables, and keeps their main columns. The first column has the name of each.
-func summaryTable(tables []*systemsTable, head string, nameOf func(*systemsTable) string) *table {
+func summaryTable(tables []*systemsTable, head string, nameOf func(*systemsTable) string) *page.Table {
 	details := []string{"client CPU", "msg/flush"}
-	out := &table{unpadded: true}
+	out := &page.Table{Unpadded: true}
 	for _, t := range tables {
 		full := t.table()
 		name := nameOf(t)
-		for i := range full.rows {
-			row := out.row()
-			row.left(head, name)
+		for i := range full.Rows {
+			row := out.Row()
+			row.Left(head, name)
 			name = "" // only the first row has it
-			for _, c := range full.columns {
-				if !slices.Contains(details, c.head) {
-					row.set(c.head, c.left, c.cell(i))
+			for _, c := range full.Columns {
+				if !slices.Contains(details, c.Head) {
+					row.Set(c.Head, c.Left, c.Cell(i))
 				}
 			}
 		}
@@ -106,7 +107,7 @@ func summaryTable(tables []*systemsTable, head string, nameOf func(*systemsTable
 }
 
 // summaryLegend explains the columns of summaryTable.
-func (r *Renderer) summaryLegend(beside Beside) markup {
+func (r *Renderer) summaryLegend(beside Beside) page.Markup {
 	said := []string{
 		"Compare systems only within one durability class.",
 		"CPU is per message; the spread is the range of the rounds, from six on a 95 % interval of their median.",
@@ -149,7 +150,7 @@ var scopes = []func(setup) string{
 }
 
 // setups lists the settings of each system. A setting appears once, under the largest group of rows that all have it.
-func setups(tables []*systemsTable) markup {
+func setups(tables []*systemsTable) page.Markup {
 	var names []string
 	rows := map[string][]setup{}
 	for _, t := range tables {
@@ -175,7 +176,7 @@ func setups(tables []*systemsTable) markup {
 			}
 		}
 		if len(parts) > 0 {
-			items = append(items, "- "+mdText(name)+": "+strings.Join(parts, "; "))
+			items = append(items, "- "+page.MdText(name)+": "+strings.Join(parts, "; "))
 		}
 	}
 	if len(items) == 0 {
@@ -201,7 +202,7 @@ func takeCommon(rows []setup) map[string]string {
 }
 
 // caveats lists what the table does not show and the makers of a system would want a reader to know.
-func (r *Renderer) caveats(tables []*systemsTable) *block {
+func (r *Renderer) caveats(tables []*systemsTable) *page.Block {
 	said := strings.Split(r.batching(), "\n")
 	for _, p := range promises(tables) {
 		for _, u := range unusual {
@@ -213,14 +214,14 @@ func (r *Renderer) caveats(tables []*systemsTable) *block {
 	}
 	for _, t := range tables {
 		for _, s := range t.systems {
-			said = append(said, mdText(s.why))
+			said = append(said, page.MdText(s.why))
 			if why := s.unranked(); why != "" {
-				said = append(said, mdText(upperFirst(t.heading())+": "+why+"."))
+				said = append(said, page.MdText(page.UpperFirst(t.heading())+": "+why+"."))
 			}
 		}
 	}
 	for _, s := range r.troubles() {
-		said = append(said, mdText(s.Text))
+		said = append(said, page.MdText(s.Text))
 	}
 	if r.cuts != nil {
 		said = append(said, r.cutCaveats()...)
@@ -232,7 +233,7 @@ func (r *Renderer) caveats(tables []*systemsTable) *block {
 			items = append(items, "- "+text)
 		}
 	}
-	return (&block{lead: "Caveats:"}).add(lines(items...))
+	return (&page.Block{Lead: "Caveats:"}).Add(lines(items...))
 }
 
 // brief shortens the error of a server to one line of a page.
@@ -245,7 +246,7 @@ func (r *Renderer) cutCaveats() (said []string) {
 	var names []string
 	outcomes := map[string][]string{}
 	for _, c := range r.cuts.Systems {
-		name := mdText(cutName(c))
+		name := page.MdText(cutName(c))
 		if len(c.Trials) > 0 && !r.measured(c.Cell.Driver) {
 			if outcomes[name] == nil {
 				names = append(names, name)
@@ -254,7 +255,7 @@ func (r *Renderer) cutCaveats() (said []string) {
 		}
 
 		if down := slices.IndexFunc(c.Trials, unread); down >= 0 {
-			said = append(said, fmt.Sprintf("%s, %s: %s", name, c.Class.Means(), mdText(brief(c.Trials[down].Why))))
+			said = append(said, fmt.Sprintf("%s, %s: %s", name, c.Class.Means(), page.MdText(brief(c.Trials[down].Why))))
 		}
 	}
 	for _, name := range names {

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -187,7 +188,7 @@ func (r *Renderer) drawKeys(s *svg, tables []*systemsTable, y, width float64) fl
 }
 
 // systemCurves returns the charts of a report, one for each table.
-func (r *Renderer) systemCurves() (charts []part) {
+func (r *Renderer) systemCurves() (charts []page.Part) {
 	tables := curved(r.systems())
 	f := frameOf(tables)
 	for _, t := range tables {
@@ -197,9 +198,9 @@ func (r *Renderer) systemCurves() (charts []part) {
 		f.w = w
 		f.h = h - f.y
 		r.drawCurves(s, t, f)
-		charts = append(charts, chart{
-			title:   "Latency over load: " + t.heading(),
-			picture: s.close(),
+		charts = append(charts, page.Chart{
+			Title:   "Latency over load: " + t.heading(),
+			Picture: s.close(),
 		})
 	}
 	return charts
@@ -237,7 +238,7 @@ func (r *Renderer) Curves(w io.Writer) error {
 	for i, t := range tables {
 		f.x = float64(i%columns) * f.w
 		f.y = keys + float64(i/columns)*rowH + titleH
-		s.text("value", "start", f.x, f.y-24, upperFirst(t.class.Means()))
+		s.text("value", "start", f.x, f.y-24, page.UpperFirst(t.class.Means()))
 		s.text("label", "start", f.x, f.y-7, t.load)
 		r.drawCurves(s, t, f)
 	}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
@@ -295,7 +296,7 @@ func (s system) rate() float64 {
 
 // title names the promise of the table, the failure that loses messages, and the load.
 func (t *systemsTable) title() string {
-	text := fmt.Sprintf("%s: %s", upperFirst(t.class.Means()), t.class.Loses())
+	text := fmt.Sprintf("%s: %s", page.UpperFirst(t.class.Means()), t.class.Loses())
 	if t.load != "" {
 		text += "; " + t.load
 	}
@@ -303,7 +304,7 @@ func (t *systemsTable) title() string {
 }
 
 // table has a row for each system.
-func (t *systemsTable) table() *table {
+func (t *systemsTable) table() *page.Table {
 	// Shares refer to the fastest row of rmq. At a fixed rate there are none: all have the offered load.
 	ours := 0.0
 	for _, s := range t.systems {
@@ -314,13 +315,13 @@ func (t *systemsTable) table() *table {
 
 	fullSpeed := slices.ContainsFunc(t.systems, func(s system) bool { return s.cell != nil && s.cell.Closed != nil })
 
-	out := &table{}
+	out := &page.Table{}
 	for _, s := range t.systems {
-		row := out.row()
-		row.left("system", s.name)
+		row := out.Row()
+		row.Left("system", s.name)
 		if s.cell == nil {
-			row.right("msg/s", "–")
-			row.left("spread", "not measured")
+			row.Right("msg/s", "–")
+			row.Left("spread", "not measured")
 			continue
 		}
 
@@ -339,17 +340,17 @@ func (t *systemsTable) table() *table {
 		// Beside a system at full speed, an offered rate and its CPU time would look like the limits of this one.
 		onlyLatency := fullSpeed && s.cell.Closed == nil
 		if onlyLatency {
-			row.right("msg/s", "–")
+			row.Right("msg/s", "–")
 		} else {
-			row.right("msg/s", rate)
+			row.Right("msg/s", rate)
 			if fullSpeed {
-				row.left("spread", s.cell.spread())
+				row.Left("spread", s.cell.spread())
 			} else {
-				row.left("spread of p99", s.cell.spread())
+				row.Left("spread of p99", s.cell.spread())
 			}
 		}
 		if share != "–" || s.cell.Closed != nil {
-			row.right("of rmq", share)
+			row.Right("of rmq", share)
 		}
 
 		// Common schedules get a column each. Without them, each system has its latencies at a load of its own.
@@ -357,50 +358,50 @@ func (t *systemsTable) table() *table {
 		if n := s.cell.neighbour(); n != nil {
 			neighbourColumns(row, n)
 		} else if len(t.schedules) == 0 {
-			row.right("p50", usText(lat.P50.Median))
-			row.right("p99", usText(lat.P99.Median))
+			row.Right("p50", usText(lat.P50.Median))
+			row.Right("p99", usText(lat.P99.Median))
 		}
 		for _, load := range t.schedules {
-			row.right("p50, p99 at "+results.FormatCount(load), s.latenciesAt(load))
+			row.Right("p50, p99 at "+results.FormatCount(load), s.latenciesAt(load))
 		}
 
 		if !onlyLatency {
 			s.detailColumns(row)
 		}
 		if t.cuts != nil {
-			row.left("power cut", shown(t.class, t.cuts.Of(s.of)))
+			row.Left("power cut", shown(t.class, t.cuts.Of(s.of)))
 		}
 	}
 	return out
 }
 
 // detailColumns adds the costs, the bottleneck and the consumers' figures of the cell that represents the system.
-func (s system) detailColumns(row *row) {
+func (s system) detailColumns(row *page.Row) {
 	v := s.cell.any()
 	lat := s.cell.latencies()
 	if s.cell.Cell.Networked() {
-		row.right("server CPU", cpuText(v))
-		row.right("client CPU", optText(v.ClientCPUSPerM, results.FormatUS))
+		row.Right("server CPU", cpuText(v))
+		row.Right("client CPU", optText(v.ClientCPUSPerM, results.FormatUS))
 	} else {
-		row.right("CPU with load", s.cell.wholeCPU())
+		row.Right("CPU with load", s.cell.wholeCPU())
 	}
-	row.right("msg/flush", s.cell.perFlush())
-	row.left("limited by", s.cell.limitedBy())
+	row.Right("msg/flush", s.cell.perFlush())
+	row.Left("limited by", s.cell.limitedBy())
 	if c := s.cell.Cell; c.Stores() && !c.Networked() {
-		row.left("also builds", s.cell.builds())
-		row.left("after a kill", s.cell.afterKill())
+		row.Left("also builds", s.cell.builds())
+		row.Left("after a kill", s.cell.afterKill())
 	}
 	if lat.E2EP50 > 0 {
-		row.right(s.cell.whose()+"to consumer p99", usText(lat.E2EP99))
+		row.Right(s.cell.whose()+"to consumer p99", usText(lat.E2EP99))
 	}
 	if b := lat.Backlog; b != nil {
-		row.right("drained", results.FormatRate(b.ConsumedPerS))
+		row.Right("drained", results.FormatRate(b.ConsumedPerS))
 		if b.P99DuringUS > 0 {
-			row.right(s.cell.whose()+"p99 before, during", usText(b.P99BeforeUS)+", "+usText(b.P99DuringUS))
+			row.Right(s.cell.whose()+"p99 before, during", usText(b.P99BeforeUS)+", "+usText(b.P99DuringUS))
 		}
 	}
 	if referee := s.cell.refereeText(); referee != "" {
-		row.right("of its own tool", referee)
+		row.Right("of its own tool", referee)
 	}
 }
 

@@ -7,12 +7,13 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
 // settingsTable has one row for each cell, with every headline figure.
-func (r *Renderer) settingsTable() *table {
-	t := &table{}
+func (r *Renderer) settingsTable() *page.Table {
+	t := &page.Table{}
 	for _, v := range r.cells {
 		if !v.ran() {
 			continue
@@ -21,25 +22,25 @@ func (r *Renderer) settingsTable() *table {
 		s := v.any()
 		lat := v.latencies()
 		row := r.factorRow(t, v)
-		row.left("durability", v.class())
-		row.right("msg/s", results.FormatCount(v.rate().Median))
-		row.left("spread", v.spread())
-		row.right(v.whose()+"p50", usText(lat.P50.Median))
-		row.right(v.whose()+"p99", usText(lat.P99.Median))
-		row.right(v.whose()+"p99.9", p999Text(lat))
-		row.right(v.whose()+"max", usText(lat.Max))
+		row.Left("durability", v.class())
+		row.Right("msg/s", results.FormatCount(v.rate().Median))
+		row.Left("spread", v.spread())
+		row.Right(v.whose()+"p50", usText(lat.P50.Median))
+		row.Right(v.whose()+"p99", usText(lat.P99.Median))
+		row.Right(v.whose()+"p99.9", p999Text(lat))
+		row.Right(v.whose()+"max", usText(lat.Max))
 		if v.Open == nil {
-			row.right("offered", "full speed")
+			row.Right("offered", "full speed")
 		} else {
-			row.right("offered", results.FormatCount(v.Open.Offered))
-			row.right("taken", results.FormatCount(v.Open.Rate.Median))
+			row.Right("offered", results.FormatCount(v.Open.Offered))
+			row.Right("taken", results.FormatCount(v.Open.Rate.Median))
 		}
-		row.right("unanswered", fmt.Sprint(lat.Unanswered))
-		row.left("limited by", r.limitedBy(v))
+		row.Right("unanswered", fmt.Sprint(lat.Unanswered))
+		row.Left("limited by", r.limitedBy(v))
 		if s.Limit != nil {
-			row.left("nearest limit", limitText(s))
+			row.Left("nearest limit", limitText(s))
 		}
-		row.left("grade", grade(v))
+		row.Left("grade", grade(v))
 	}
 	return t
 }
@@ -83,17 +84,17 @@ func callsText(s *results.CellSummary) string {
 }
 
 // factorRow adds a row that begins with a column for each factor that varies, or with the name of the cell.
-func (r *Renderer) factorRow(t *table, v *cellView) *row {
-	row := t.row()
+func (r *Renderer) factorRow(t *page.Table, v *cellView) *page.Row {
+	row := t.Row()
 	if len(r.varying) == 0 {
-		row.left("cell", v.Name)
+		row.Left("cell", v.Name)
 	}
 	for _, f := range r.varying {
 		level := orDash(v.Cell.Level(f))
 		if f == "driver" {
 			level = driverName(level)
 		}
-		row.right(f, level)
+		row.Right(f, level)
 	}
 	return row
 }
@@ -110,37 +111,37 @@ func (r *Renderer) parts(yield func(*cellView, *results.CellSummary) bool) {
 }
 
 // targetTable shows the resources of the target's processes, and the latencies of consumers beside the load.
-func (r *Renderer) targetTable() *table {
-	t := &table{}
+func (r *Renderer) targetTable() *page.Table {
+	t := &page.Table{}
 	for v, s := range r.parts {
 		if s.TargetCPUSPerM == nil && s.E2EP50 == 0 {
 			continue
 		}
 
 		row := r.factorRow(t, v)
-		row.left("part", string(s.Part))
-		row.right("CPU a message", cpuText(s))
-		row.right("system calls", callsText(s))
-		row.right("memory", bytesText(s.TargetRSS))
-		row.right("without page cache", bytesText(s.TargetRSSAnon))
+		row.Left("part", string(s.Part))
+		row.Right("CPU a message", cpuText(s))
+		row.Right("system calls", callsText(s))
+		row.Right("memory", bytesText(s.TargetRSS))
+		row.Right("without page cache", bytesText(s.TargetRSSAnon))
 		if s.E2EP50 > 0 {
-			row.right("consumed", results.FormatRate(s.ConsumedPerS))
-			row.right("to consumer p50", usText(s.E2EP50))
-			row.right("p99", usText(s.E2EP99))
+			row.Right("consumed", results.FormatRate(s.ConsumedPerS))
+			row.Right("to consumer p50", usText(s.E2EP50))
+			row.Right("p99", usText(s.E2EP99))
 		}
 		if s.Backlog != nil {
-			row.left("backlog", backlogText(s))
+			row.Left("backlog", backlogText(s))
 		}
 		if s.Bucket != nil {
-			row.left("bucket", bucketText(s.Bucket))
+			row.Left("bucket", bucketText(s.Bucket))
 		}
 	}
 	return t
 }
 
 // replicaTable shows the figures of the nodes of replicated cells.
-func (r *Renderer) replicaTable() *table {
-	t := &table{}
+func (r *Renderer) replicaTable() *page.Table {
+	t := &page.Table{}
 	for v, s := range r.parts {
 		q := s.Replication
 		if q == nil {
@@ -148,14 +149,14 @@ func (r *Renderer) replicaTable() *table {
 		}
 
 		row := r.factorRow(t, v)
-		row.left("part", string(s.Part))
-		row.right("nodes", fmt.Sprint(q.Nodes))
-		row.right("not synced", bytesText(q.UnflushedMaxBytes))
-		row.right("not copied", bytesText(q.LagMaxBytes))
-		row.right("caught up after", results.FormatUS(q.CatchUpS*1e6))
-		row.right("disk bytes for each log byte", optText(q.MaxRatio, ratioText))
+		row.Left("part", string(s.Part))
+		row.Right("nodes", fmt.Sprint(q.Nodes))
+		row.Right("not synced", bytesText(q.UnflushedMaxBytes))
+		row.Right("not copied", bytesText(q.LagMaxBytes))
+		row.Right("caught up after", results.FormatUS(q.CatchUpS*1e6))
+		row.Right("disk bytes for each log byte", optText(q.MaxRatio, ratioText))
 		for _, h := range q.Hops { // they differ by the kind of replication
-			row.right(h.Name, results.FormatUS(h.MeanUS))
+			row.Right(h.Name, results.FormatUS(h.MeanUS))
 		}
 	}
 	return t
@@ -168,8 +169,8 @@ func changeText(e *results.Effect) string {
 
 // mainEffectTable shows the effect of one step of a factor on the rate, over all settings of the others. It is empty
 // where nothing was replicated, because the verdicts then give the same figures.
-func (r *Renderer) mainEffectTable() *table {
-	t := &table{}
+func (r *Renderer) mainEffectTable() *page.Table {
+	t := &page.Table{}
 	replicated := func(v *cellView) bool {
 		return v.Cell.Mode().Replicated()
 	}
@@ -186,14 +187,14 @@ func (r *Renderer) mainEffectTable() *table {
 			class = fmt.Sprintf("%s for %s", e.ToSide, e.FromSide)
 		}
 
-		row := t.row()
-		row.left("change", changeText(e))
-		row.left("durability", class)
-		row.right("settings", fmt.Sprint(max(1, e.Cells)))
+		row := t.Row()
+		row.Left("change", changeText(e))
+		row.Left("durability", class)
+		row.Right("settings", fmt.Sprint(max(1, e.Cells)))
 		if e.Cells > 0 {
-			row.left("by setting", ratioText(e.Least)+" to "+ratioText(e.Most))
+			row.Left("by setting", ratioText(e.Least)+" to "+ratioText(e.Most))
 		}
-		row.left("verdict", ofRatio(e.Ratio, e.Metric).String())
+		row.Left("verdict", ofRatio(e.Ratio, e.Metric).String())
 	}
 	return t
 }
@@ -212,49 +213,49 @@ func sameClassFirst(effects []*results.Effect) (sorted []*results.Effect) {
 }
 
 // effectTable lists every effect.
-func (r *Renderer) effectTable() *table {
-	t := &table{}
+func (r *Renderer) effectTable() *page.Table {
+	t := &page.Table{}
 	for _, e := range sameClassFirst(r.effects) {
-		row := t.row()
-		row.left("change", changeText(e))
-		row.left("elsewhere", r.whereOf(e))
-		row.left("metric", e.Metric.Title())
-		row.left("verdict", ofRatio(e.Ratio, e.Metric).String())
+		row := t.Row()
+		row.Left("change", changeText(e))
+		row.Left("elsewhere", r.whereOf(e))
+		row.Left("metric", e.Metric.Title())
+		row.Left("verdict", ofRatio(e.Ratio, e.Metric).String())
 	}
 	return t
 }
 
 // costTable shows the cost of a million acknowledged messages.
-func (r *Renderer) costTable() *table {
-	t := &table{}
+func (r *Renderer) costTable() *page.Table {
+	t := &page.Table{}
 	for v, s := range r.parts {
 		row := r.factorRow(t, v)
-		row.left("durability", string(s.Class))
+		row.Left("durability", string(s.Class))
 		costColumns(row, s)
 	}
 	return t
 }
 
 // costColumns adds the cost of a million acknowledged messages of one part to a row.
-func costColumns(row *row, s *results.CellSummary) {
+func costColumns(row *page.Row, s *results.CellSummary) {
 	group := "n/a"
 	if s.GroupSize > 0 {
 		group = results.FormatCount(s.GroupSize)
 	}
-	row.left("part", string(s.Part))
-	row.right("CPU", optText(s.CPUSPerM, secondsText))
-	row.right("written to disk", optText(s.BytesPerM, results.FormatBytes))
-	row.right("flushes", optText(s.FlushesPerM, results.FormatCount))
-	row.right("messages a flush", group)
-	row.right("disk bytes for each log byte", optText(s.WriteAmp, ratioText))
+	row.Left("part", string(s.Part))
+	row.Right("CPU", optText(s.CPUSPerM, secondsText))
+	row.Right("written to disk", optText(s.BytesPerM, results.FormatBytes))
+	row.Right("flushes", optText(s.FlushesPerM, results.FormatCount))
+	row.Right("messages a flush", group)
+	row.Right("disk bytes for each log byte", optText(s.WriteAmp, ratioText))
 }
 
 // gateTable lists the checks that failed, then those that could not be made.
-func (r *Renderer) gateTable() *table {
-	t := &table{}
+func (r *Renderer) gateTable() *page.Table {
+	t := &page.Table{}
 	add := func(cell string, part results.Part, g results.Gate) {
-		row := t.row()
-		row.left("cell", cell)
+		row := t.Row()
+		row.Left("cell", cell)
 		gateColumns(row, part, g)
 	}
 
@@ -283,18 +284,18 @@ func (r *Renderer) gateTable() *table {
 }
 
 // gateColumns adds the outcome of one check to a row.
-func gateColumns(row *row, part results.Part, g results.Gate) {
-	row.left("part", string(part))
-	row.left("check", g.Title())
-	row.left("value", g.Value)
-	row.left("limit", g.Limit)
-	row.left("status", string(g.Status))
-	row.left("note", g.Note)
+func gateColumns(row *page.Row, part results.Part, g results.Gate) {
+	row.Left("part", string(part))
+	row.Left("check", g.Title())
+	row.Left("value", g.Value)
+	row.Left("limit", g.Limit)
+	row.Left("status", string(g.Status))
+	row.Left("note", g.Note)
 }
 
 // probeTable lists the limits of the machine, with the drift of those that the probe measured again at the end.
-func (r *Renderer) probeTable() *table {
-	t := &table{}
+func (r *Renderer) probeTable() *page.Table {
+	t := &page.Table{}
 	if r.run.Probe == nil {
 		return t
 	}
@@ -304,23 +305,23 @@ func (r *Renderer) probeTable() *table {
 		drift[d.Name] = d
 	}
 	for _, l := range r.run.Probe.Start.Limits {
-		row := t.row()
-		row.left("limit", l.Name)
-		row.left("what", results.LimitTitle(l.Name))
-		row.right("value", limitValue(l.Value, l.Unit))
-		row.right("p50", usText(l.P50))
-		row.right("p99", usText(l.P99))
+		row := t.Row()
+		row.Left("limit", l.Name)
+		row.Left("what", results.LimitTitle(l.Name))
+		row.Right("value", limitValue(l.Value, l.Unit))
+		row.Right("p50", usText(l.P50))
+		row.Right("p99", usText(l.P99))
 		if d, ok := drift[l.Name]; ok {
-			row.right("at the end", fmt.Sprintf("×%.2f", d.Ratio))
+			row.Right("at the end", fmt.Sprintf("×%.2f", d.Ratio))
 		}
-		row.left("note", l.Note)
+		row.Left("note", l.Note)
 	}
 	return t
 }
 
 // envTable is the environment as names and values.
-func (r *Renderer) envTable() *table {
-	t := &table{class: "card plain"}
+func (r *Renderer) envTable() *page.Table {
+	t := &page.Table{Class: "card plain"}
 	e := r.run.Env
 	if e == nil {
 		return t
@@ -329,7 +330,7 @@ func (r *Renderer) envTable() *table {
 	// Facts that the host does not offer are empty or zero, and get no row.
 	add := func(name, value string) {
 		if value != "" && value != "0" {
-			t.named(name, value)
+			t.Named(name, value)
 		}
 	}
 	h := e.Host

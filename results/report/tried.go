@@ -7,22 +7,23 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/page"
 	"rmq/results"
 )
 
 const triedLead = "Each setting was measured briefly: for its throughput, or at a given load for its p99. The first has won."
 
 // triedBlock shows the searches of a run.
-func (r *Renderer) triedBlock() *block {
+func (r *Renderer) triedBlock() *page.Block {
 	var items []string
 	for _, v := range r.cells {
 		if v.Search == nil {
 			continue
 		}
 		said := slices.DeleteFunc([]string{triesText(v.Search), refereeSentence(v.Search.Referee)}, func(s string) bool { return s == "" })
-		items = append(items, upperFirst(v.Name)+": "+strings.Join(said, ". ")+".")
+		items = append(items, page.UpperFirst(v.Name)+": "+strings.Join(said, ". ")+".")
 	}
-	return (&block{id: "tried", title: "Settings that were tried", lead: triedLead}).add(listOf("- ", items))
+	return (&page.Block{ID: "tried", Title: "Settings that were tried", Lead: triedLead}).Add(page.ListOf("- ", items))
 }
 
 // triesText lists the tries of a search, the winner first; "" if there was nothing to choose.

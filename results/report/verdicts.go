@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"rmq/internal/factor"
+	"rmq/internal/page"
 	"rmq/internal/verdict"
 	"rmq/results"
 )
@@ -18,10 +19,10 @@ const (
 )
 
 // verdictBlock shows the verdicts that the run is about. If all is false, a terminal gets only the first.
-func (r *Renderer) verdictBlock(f form, all bool) *block {
-	b := &block{id: "verdicts"}
+func (r *Renderer) verdictBlock(f page.Form, all bool) *page.Block {
+	b := &page.Block{ID: "verdicts"}
 	rows := r.mainVerdicts()
-	if f == forTerminal && all {
+	if f == page.ForTerminal && all {
 		rows = r.verdictRows(r.decisions)
 	}
 	if len(rows) == 0 {
@@ -29,21 +30,21 @@ func (r *Renderer) verdictBlock(f form, all bool) *block {
 	}
 	advice := r.howToDecide(rows)
 	switch {
-	case f != forTerminal:
+	case f != page.ForTerminal:
 		rows = rows[:min(len(rows), pageVerdicts)]
 	case !all:
 		rows = rows[:min(len(rows), terminalVerdicts)]
 	}
 
-	b.title = "Verdicts, with the ratio and its 99 % interval"
+	b.Title = "Verdicts, with the ratio and its 99 % interval"
 	axis := verdictAxis(verdict.Band)
-	b.add(axis.show(f, rows), advice)
+	b.Add(axis.show(f, rows), advice)
 	switch n := len(r.decisions); {
 	case len(rows) >= n:
-	case f == forTerminal:
-		b.add(plain(fmt.Sprintf("All %d verdicts: rmqbench report --details, or %s.", n, results.VerdictsFile)))
+	case f == page.ForTerminal:
+		b.Add(page.Plain(fmt.Sprintf("All %d verdicts: rmqbench report --details, or %s.", n, results.VerdictsFile)))
 	default:
-		b.add(folding(fmt.Sprintf("All %d verdicts", n), axis.show(f, r.verdictRows(r.decisions))))
+		b.Add(page.Folding(fmt.Sprintf("All %d verdicts", n), axis.show(f, r.verdictRows(r.decisions))))
 	}
 	return b
 }
@@ -170,14 +171,14 @@ func caveatText(caveats string) string {
 }
 
 // howToDecide names the flag that adds rounds, if a row is undecided.
-func (r *Renderer) howToDecide(rows []ratioRow) text {
+func (r *Renderer) howToDecide(rows []ratioRow) page.Text {
 	switch {
 	case !slices.ContainsFunc(rows, func(row ratioRow) bool { return row.outcome == verdict.Undecided }):
-		return text{}
+		return page.Text{}
 	case r.run.Manifest.BudgetS > 0:
-		return aside("An undecided verdict needs more rounds: raise --budget.")
+		return page.Aside("An undecided verdict needs more rounds: raise --budget.")
 	}
-	return aside("An undecided verdict needs more rounds: leave out --reps.")
+	return page.Aside("An undecided verdict needs more rounds: leave out --reps.")
 }
 
 // checkRows has a row for each cell that must keep an objective at a fixed rate.
@@ -198,7 +199,7 @@ func (r *Renderer) checkRows() (rows []ratioRow) {
 			row.words += ", " + usText(c.LatencyUS) + " (one round)"
 		}
 		if c.Why != "" {
-			row.caveat = upperFirst(c.Why) + "."
+			row.caveat = page.UpperFirst(c.Why) + "."
 		}
 		rows = append(rows, row)
 	}
@@ -206,21 +207,21 @@ func (r *Renderer) checkRows() (rows []ratioRow) {
 }
 
 // checkBlock shows which cells keep their objectives.
-func (r *Renderer) checkBlock(f form) *block {
-	b := &block{id: "objectives", title: "Objective"}
+func (r *Renderer) checkBlock(f page.Form) *page.Block {
+	b := &page.Block{ID: "objectives", Title: "Objective"}
 	checks := r.sum.Objectives()
 	if len(checks) == 0 {
 		return b
 	}
 	// The names of the rows have the factors that vary.
 	if !slices.Contains(r.varying, results.FactorObjective) {
-		b.title += " " + phrase(results.FactorObjective, checks[0].Objective)
+		b.Title += " " + phrase(results.FactorObjective, checks[0].Objective)
 	}
 	if !slices.Contains(r.varying, "rate") {
-		b.title += " at " + results.FormatRate(checks[0].RatePerS)
+		b.Title += " at " + results.FormatRate(checks[0].RatePerS)
 	}
-	b.title += ", with 99 % intervals"
+	b.Title += ", with 99 % intervals"
 	axis := ratioAxis{left: "above", middle: "limit", right: "below", caption: "Dot: latency against its limit; bar: its 99 % interval."}
 	rows := r.checkRows()
-	return b.add(axis.show(f, rows), r.howToDecide(rows))
+	return b.Add(axis.show(f, rows), r.howToDecide(rows))
 }

@@ -1,4 +1,4 @@
-package report
+package page
 
 import (
 	"fmt"
@@ -12,67 +12,65 @@ type markdown struct {
 	strings.Builder
 }
 
-func markdownPage(page *block) string {
+func markdownPage(page *Block) string {
 	m := &markdown{}
 	m.block(page, 1)
 	return strings.TrimRight(m.String(), "\n") + "\n"
 }
 
 // block writes a block whose title is a heading of that level.
-func (m *markdown) block(b *block, level int) {
-	if b.title != "" {
-		text := mdText(heading(b.title, level))
+func (m *markdown) block(b *Block, level int) {
+	if b.Title != "" {
+		text := MdText(heading(b.Title, level))
 		fmt.Fprintf(m, "%s %s\n\n", strings.Repeat("#", level), text)
 		level++
 	}
-	if b.lead != "" {
-		m.part(plain(b.lead), level)
+	if b.Lead != "" {
+		m.part(Plain(b.Lead), level)
 	}
-	for _, p := range b.parts {
+	for _, p := range b.Parts {
 		m.part(p, level)
 	}
 }
 
 // part writes one part of a block; a heading in it gets the given level. It skips parts for other forms.
-func (m *markdown) part(p part, level int) {
+func (m *markdown) part(p Part, level int) {
 	switch p := p.(type) {
-	case *block:
+	case *Block:
 		m.block(p, level)
-	case text:
-		m.WriteString(mdText(p.text) + "\n\n")
-	case markup:
+	case Text:
+		m.WriteString(MdText(p.Text) + "\n\n")
+	case Markup:
 		if p != "" {
 			m.WriteString(string(p) + "\n\n")
 		}
-	case list:
-		for _, s := range p.items {
-			fmt.Fprintf(m, "- %s\n", mdText(s.Text))
+	case List:
+		for _, s := range p.Items {
+			fmt.Fprintf(m, "- %s\n", MdText(s.Text))
 		}
 		m.WriteString("\n")
-	case *facts:
-		for _, f := range p.items {
-			fmt.Fprintf(m, "- **%s**: %s\n", f.name, mdText(f.value))
+	case *Facts:
+		for _, f := range p.Items {
+			fmt.Fprintf(m, "- **%s**: %s\n", f.Name, MdText(f.Value))
 		}
 		m.WriteString("\n")
-	case *table:
+	case *Table:
 		m.table(p)
-	case *grid:
-		m.block(p.tables(), level)
-	case commands:
+	case Commands:
 		m.WriteString("```\n")
 		for _, c := range p {
-			m.WriteString(c.line + "\n")
+			m.WriteString(c.Line + "\n")
 		}
 		m.WriteString("```\n\n")
 	}
 }
 
 // table writes a table whose columns line up in the source too, unless it is unpadded.
-func (m *markdown) table(t *table) {
+func (m *markdown) table(t *Table) {
 	cells := t.cells(func(s string) string {
 		return strings.ReplaceAll(s, "|", `\|`)
 	})
-	if !t.unpadded {
+	if !t.Unpadded {
 		cells = columns.Pad(cells, t.flushRight())
 	}
 	for i, row := range cells {
@@ -84,10 +82,10 @@ func (m *markdown) table(t *table) {
 		// The rule below the heads sets the alignment: its colon is on the flush side.
 		for j, head := range row {
 			dashes := strings.Repeat("-", columns.Width(head)+1)
-			if t.unpadded {
+			if t.Unpadded {
 				dashes = "--"
 			}
-			if t.columns[j].left {
+			if t.Columns[j].Left {
 				m.WriteString("|:" + dashes)
 			} else {
 				m.WriteString("|" + dashes + ":")
@@ -103,7 +101,7 @@ func heading(title string, level int) string {
 	if level == 1 {
 		return title
 	}
-	return upperFirst(title)
+	return UpperFirst(title)
 }
 
 // mdEscapes leaves brackets alone unless they would make a link: every interval has a pair.
@@ -120,7 +118,7 @@ var mdEscapes = strings.NewReplacer(
 	"#", `\#`,
 )
 
-// mdText escapes text from users, such as a label, so that it is not read as Markdown.
-func mdText(s string) string {
-	return mdEscapes.Replace(printable(s))
+// MdText escapes text from users, such as a label, so that it is not read as Markdown.
+func MdText(s string) string {
+	return mdEscapes.Replace(Printable(s))
 }

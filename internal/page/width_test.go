@@ -1,4 +1,4 @@
-package report
+package page
 
 import (
 	"strings"
@@ -10,9 +10,9 @@ import (
 
 // Proves that lines break at blanks, in characters and not in bytes, and that what goes nowhere stays whole.
 func TestWrapped(t *testing.T) {
-	require.Equal(t, "µµ µµ µµ\n  µµ", wrapped("µµ  µµ µµ µµ", 8, "  "))
-	require.Equal(t, "a\nlong/path/of/a/file\nb", wrapped("a long/path/of/a/file b", 10, ""))
-	for _, l := range strings.Split(wrapped(strings.Repeat("word ", 100), 33, "    "), "\n") {
+	require.Equal(t, "µµ µµ µµ\n  µµ", Wrap("µµ  µµ µµ µµ", 8, "  "))
+	require.Equal(t, "a\nlong/path/of/a/file\nb", Wrap("a long/path/of/a/file b", 10, ""))
+	for _, l := range strings.Split(Wrap(strings.Repeat("word ", 100), 33, "    "), "\n") {
 		require.LessOrEqual(t, utf8.RuneCountInString(l), 33)
 	}
 }

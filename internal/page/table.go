@@ -1,0 +1,136 @@
+package page
+
+import (
+	"slices"
+	"strings"
+)
+
+// Table is a grid of text. It is filled row by row, and a column exists once a row has a value in it:
+//
+//	row := t.Row()
+//	row.Left("system", name)
+//	if consumed {
+//		row.Right("to consumer p99", p99) // other rows get "–"
+//	}
+type Table struct {
+	Columns []*Column
+	Rows    int
+
+	Unpadded bool // Markdown does not line up the columns, which takes half of the bytes
+
+	Class  string   // in HTML
+	Bare   bool     // a terminal draws no rule and no margin
+	Spare  []string // heads of columns that a narrow terminal leaves out, in this order
+	Narrow []string // lines that replace a table that is still too wide; without them its columns continue below
+}
+
+type Column struct {
+	Head  string
+	Left  bool           // flush left; else flush right
+	cells map[int]string // by row
+}
+
+// Cell returns the value in a row, "–" where the row has none.
+func (c *Column) Cell(row int) string {
+	if s, ok := c.cells[row]; ok {
+		return s
+	}
+	return "–"
+}
+
+func (t *Table) Empty() bool {
+	return t.Rows == 0
+}
+
+// Row adds a row.
+func (t *Table) Row() *Row {
+	t.Rows++
+	return &Row{Table: t, index: t.Rows - 1}
+}
+
+// Row takes its values from left to right.
+type Row struct {
+	Table *Table
+	index int
+	next  int // the first column that it has not passed
+}
+
+// Left sets a value that is flush left: words.
+func (r *Row) Left(head, value string) {
+	r.Set(head, true, value)
+}
+
+// Right sets a value that is flush right: a number.
+func (r *Row) Right(head, value string) {
+	r.Set(head, false, value)
+}
+
+// Set looks for the column only to the right of the last one, so a head such as "p99" may occur several times.
+func (r *Row) Set(head string, left bool, value string) {
+	t := r.Table
+	i := slices.IndexFunc(t.Columns[r.next:], func(c *Column) bool {
+		return c.Head == head
+	})
+	if i >= 0 {
+		r.next += i
+	} else {
+		c := &Column{
+			Head:  head,
+			Left:  left,
+			cells: map[int]string{},
+		}
+		t.Columns = slices.Insert(t.Columns, r.next, c)
+	}
+	t.Columns[r.next].cells[r.index] = value
+	r.next++
+}
+
+// Named adds a row to a table of names and values.
+func (t *Table) Named(name, value string) {
+	row := t.Row()
+	row.Left("", name)
+	row.Left("", value)
+}
+
+// Line returns the values of a row.
+func (t *Table) Line(row int) (cells []string) {
+	for _, c := range t.Columns {
+		cells = append(cells, c.Cell(row))
+	}
+	return cells
+}
+
+func (t *Table) heads() (heads []string) {
+	for _, c := range t.Columns {
+		heads = append(heads, c.Head)
+	}
+	return heads
+}
+
+// with returns a copy of the table with other columns.
+func (t *Table) with(others []*Column) *Table {
+	part := *t
+	part.Columns = others
+	return &part
+}
+
+// cells returns the heads, and then each row with its values passed through escape.
+func (t *Table) cells(escape func(string) string) [][]string {
+	rows := [][]string{t.heads()}
+	for i := range t.Rows {
+		row := t.Line(i)
+		for j := range row {
+			row[j] = escape(strings.TrimSpace(row[j]))
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+// flushRight reports for each column whether it is flush right.
+func (t *Table) flushRight() (right []bool) {
+	for _, c := range t.Columns {
+		right = append(right, !c.Left)
+	}
+	return right
+}

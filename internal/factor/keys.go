@@ -1,7 +1,10 @@
 package factor
 
 import (
+	"slices"
 	"strings"
+
+	"rmq/internal/config"
 )
 
 const keyPrefix = "set."
@@ -32,4 +35,13 @@ func Keys(extra Levels) map[string]string {
 		}
 	}
 	return keys
+}
+
+// Conf returns [Keys] as lines of a broker's configuration.
+func Conf(extra Levels) (lines []string) {
+	for key, value := range Keys(extra) {
+		lines = append(lines, strings.TrimSpace(string(config.AppendProperty(nil, key, value))))
+	}
+	slices.Sort(lines)
+	return lines
 }

@@ -6,16 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"rmq/bench"
-	"rmq/internal/config"
 	"rmq/internal/factor"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/running"
 	"rmq/internal/lab/wan"
-	"rmq/internal/witness"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -49,17 +46,8 @@ func SpecOf(c results.Cell, segmentBytes int64) Spec {
 		spec.SegmentBytes = bench.RetainedSegment(retain)
 		spec.Conf = append(spec.Conf, retaining(retain)...)
 	}
-	spec.Conf = append(spec.Conf, keysOf(c)...)
+	spec.Conf = append(spec.Conf, factor.Conf(c.Extra)...)
 	return spec
-}
-
-// keysOf returns the lines of a broker's configuration that the extra factors of a cell stand for.
-func keysOf(c results.Cell) (lines []string) {
-	for key, value := range factor.Keys(c.Extra) {
-		lines = append(lines, strings.TrimSpace(string(config.AppendProperty(nil, key, value))))
-	}
-	slices.Sort(lines)
-	return lines
 }
 
 // retaining returns the keys of a broker that keeps so many bytes on its disk.
@@ -81,7 +69,7 @@ func startOwn(ctx context.Context, d Driver, c bench.Config) (*loaded, error) {
 		return nil, err
 	}
 	if c.Cell.Extra[results.FactorTier] != "" {
-		spec.Conf = append(spec.Conf, keysOf(c.Cell)...) // they override those of the bucket too
+		spec.Conf = append(spec.Conf, factor.Conf(c.Cell.Extra)...) // they override those of the bucket too
 	}
 	own, err := d.startSet(ctx, c.Dir, spec)
 	if err != nil {
@@ -284,14 +272,7 @@ func Count(c *Cluster, client *remoting.Client, to *bench.Counters, leader strin
 		if n.Addr != leader {
 			continue
 		}
-		if s := witness.StateOf(table); s.Phase != "" {
-			r.Unpaired = s.Partner == ""
-			r.Pairing = fmt.Sprint(n.ID, "/", s.Changes)
-		}
-		r.Unflushed = max(0, status.Written-status.Durable)
-		for _, p := range status.Peers {
-			r.LagBytes = max(r.LagBytes, p.LagBytes)
-		}
+		addLeader(r, n.ID, table)
 		hops.Each(func(name string, h replication.Hop) {
 			r.Hops = append(r.Hops, bench.ReplicaHop{
 				Name:  name,

@@ -395,6 +395,8 @@ func (s *session) Counters() bench.Counters {
 		leader := s.lead.addr.Load().(string)
 		Count(s.cluster.own, s.client, &c, leader)
 		s.countMore(&c)
+	} else if s.cell.Cell.Mode().TakesOver {
+		c.Replicas = s.externalPairing()
 	}
 	return c
 }

@@ -311,6 +311,35 @@ func TestTarget(t *testing.T) {
 	}
 }
 
+// Proves that the master of a running pair is seen to continue alone.
+func TestTargetAlone(t *testing.T) {
+	t.Parallel()
+	cell := results.Cell{Flush: "async", Write: "pwrite", Repl: "sync-failover", Queues: 1}
+	cl, err := wire.Start(t.Context(), wire.Driver{BinDir: programs}, t.TempDir(), wire.SpecOf(cell, 4<<20))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, cl.Stop()) }()
+	cell.Extra = map[string]string{wire.FactorTarget: cl.NameServer}
+	s, err := wire.Driver{}.Open(t.Context(), bench.Config{Dir: t.TempDir(), Cell: cell, Topics: []string{"T"}})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, s.Close()) }()
+	awaitUnpaired := func(want bool) {
+		require.Eventually(t, func() bool {
+			r := s.Counters().Replicas
+			return r != nil && r.Pairing != "" && r.Unpaired == want
+		}, time.Minute, 10*time.Millisecond)
+	}
+	awaitUnpaired(false)
+
+	master, err := cl.Leader(t.Context())
+	require.NoError(t, err)
+	for _, n := range cl.Nodes {
+		if n != master {
+			n.Kill()
+		}
+	}
+	awaitUnpaired(true)
+}
+
 // Proves what is read from the configuration of a master, ours or Apache's, and that silence is no promise.
 func TestPromiseOf(t *testing.T) {
 	for _, c := range []struct {

@@ -97,31 +97,26 @@ func (f *runFlags) driverNotes(drivers []string) (notes []string) {
 	return append(notes, f.leftOut(drivers)...)
 }
 
-// runBench is the command run.
-func runBench(
-	ctx context.Context,
-	cmd *cobra.Command,
-	f *runFlags,
-	stdout, stderr io.Writer,
-) error {
+// prepare turns the flags into a plan with its drivers. It writes nothing.
+func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
 	// Complete the flags first. Each step leaves those alone that the user gave, and the driver depends on all of them.
 	if f.quick {
 		if err := f.quickly(); err != nil {
-			return err
+			return p, err
 		}
 	}
 	if f.workload != "" {
 		w, err := readWorkload(f.workload)
 		if err != nil {
-			return err
+			return p, err
 		}
-		if f.notes, err = w.set(cmd.Flags()); err != nil {
-			return err
+		if f.notes, err = w.set(f.all); err != nil {
+			return p, err
 		}
 	}
 	f.imply()
 	if err := f.chooseDriver(); err != nil {
-		return err
+		return p, err
 	}
 
 	flagErr := errors.Join(localPath("out", f.out), checkGates(f.strict))
@@ -129,52 +124,39 @@ func runBench(
 		flagErr = errors.Join(flagErr, localPath("dir", dir))
 	}
 	if flagErr != nil {
-		return flagErr
+		return p, flagErr
 	}
 	drivers, err := f.checkVariants()
 	if err != nil {
-		return err
+		return p, err
 	}
 
 	if f.wire, err = f.driver(); err != nil {
-		return err
+		return p, err
 	}
 	f.wire.Pause = f.pause
 	if err := f.ownBrokers(ctx, drivers); err != nil {
-		return err
+		return p, err
 	}
 	// A running cluster may change --flush and --repl, so this comes before the cells are made.
-	if err := f.askTargets(ctx, cmd, drivers); err != nil {
-		return err
+	if err := f.askTargets(ctx, drivers); err != nil {
+		return p, err
 	}
 	if err := f.chooseSearch(drivers); err != nil {
-		return err
+		return p, err
 	}
-	if !cmd.Flags().Changed("segment") {
+	if !f.all.Changed("segment") {
 		f.fitSegment()
 	}
 	if err := f.chooseMethod(); err != nil {
-		return err
+		return p, err
 	}
-	p, err := f.plan()
+	p, err = f.plan()
 	if err != nil {
-		return err
+		return p, err
 	}
 	if err := f.fitTargets(p); err != nil {
-		return err
-	}
-	var spread hosts.Options
-	if f.acrossHosts() {
-		if spread, err = f.hostOptions(cmd, p.Cells); err != nil {
-			return err
-		}
-	}
-	if f.against != "" && !f.dryRun {
-		f.tellTargets(stderr)
-		if slices.ContainsFunc(drivers, atBrokers) && !f.varied("target") {
-			fmt.Fprint(stderr, f.brokersAgainst())
-		}
-		return runAgainst(ctx, cmd, f, stdout, stderr)
+		return p, err
 	}
 
 	p.OutDir = f.out
@@ -193,7 +175,7 @@ func runBench(
 		f.wire.ProfileFor = p.Base.Duration
 	}
 	if f.wire.PeersDir, err = peersHome(); err != nil {
-		return err
+		return p, err
 	}
 	overGRPC := f.wire
 	overGRPC.GRPC = grpc.Dial
@@ -207,10 +189,38 @@ func runBench(
 		"null-server": wire.Driver{Null: true, Pause: f.pause},
 	}
 	if err := addPeers(p.Drivers, p.Cells, f.keep); err != nil {
-		return err
+		return p, err
 	}
 
 	f.addProbe(&p)
+	return p, nil
+}
+
+// runBench is the command run.
+func runBench(
+	ctx context.Context,
+	cmd *cobra.Command,
+	f *runFlags,
+	stdout, stderr io.Writer,
+) error {
+	p, err := f.prepare(ctx)
+	if err != nil {
+		return err
+	}
+	var spread hosts.Options
+	if f.acrossHosts() {
+		if spread, err = f.hostOptions(cmd, p.Cells); err != nil {
+			return err
+		}
+	}
+	if f.against != "" && !f.dryRun {
+		f.tellTargets(stderr)
+		if slices.ContainsFunc(p.Cells, func(c results.Cell) bool { return atBrokers(c.Driver) }) && !f.varied("target") {
+			fmt.Fprint(stderr, f.brokersAgainst())
+		}
+		return runAgainst(ctx, cmd, f, stdout, stderr)
+	}
+
 	if f.dryRun {
 		return f.preview(p, stdout, stderr)
 	}
@@ -293,7 +303,7 @@ func runBench(
 
 // askTargets reads from running clusters how they flush and replicate. A flag that disagrees is refused, and one that
 // was not given takes the cluster's value: the target decides what an acknowledgement means, never a flag.
-func (f *runFlags) askTargets(ctx context.Context, cmd *cobra.Command, drivers []string) error {
+func (f *runFlags) askTargets(ctx context.Context, drivers []string) error {
 	if err := f.findTargets(ctx); err != nil || !slices.ContainsFunc(drivers, atBrokers) {
 		return err
 	}
@@ -313,12 +323,12 @@ func (f *runFlags) askTargets(ctx context.Context, cmd *cobra.Command, drivers [
 			if x.has == "" || f.text(x.name) == x.has {
 				continue
 			}
-			if cmd.Flags().Changed(x.name) {
+			if f.all.Changed(x.name) {
 				return usage("--%s=%s: the cluster at %s has %s: leave the flag out or use --%s=%s",
 					x.name, f.text(x.name), t.addr, p.Why, x.name, x.has)
 			}
 			// Set marks the flag as given, so a second target must agree.
-			if err := cmd.Flags().Set(x.name, x.has); err != nil {
+			if err := f.all.Set(x.name, x.has); err != nil {
 				return err
 			}
 		}

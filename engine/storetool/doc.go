@@ -1,6 +1,6 @@
 // Package storetool inspects store directories that no broker has open. [Store.Dump] prints their content,
 // [Store.Verify] checks that all parts agree, and [Repair] makes a sound copy of a damaged store. [Store.Live] reads
-// the messages that consumers can get.
+// the messages that consumers can get. [Scan] reads a time range of the log, also beside a running broker.
 //
 // It opens files for reading only: our own, and those of Apache RocketMQ 4.9 and 5.x, with or without DLedger. It
 // shares the scanner of frames and the decoders of small files with the engine, but none of its recovery, so Verify

@@ -131,6 +131,30 @@ type queueFiles struct {
 // Open reads the layout of a store directory. It writes nothing. Errors: [ErrNoStore], a
 // [*SizeError] when a size has to be given, or one of the file system.
 func Open(o Options) (*Store, error) {
+	s, err := openLog(o)
+	if err != nil {
+		return nil, err
+	}
+	loaders := []func() error{
+		s.loadQueues,
+		s.loadIndexes,
+		s.loadForeign,
+	}
+	for _, load := range loaders {
+		if err := load(); err != nil {
+			return nil, err
+		}
+	}
+
+	// The journal is out of date once an Apache broker has run on the directory.
+	if s.oursLast {
+		s.journal, s.journalErr = s.loadJournal()
+	}
+	return s, nil
+}
+
+// openLog is Open without queues and index.
+func openLog(o Options) (*Store, error) {
 	fsys := newBadDisk(o.FS)
 	o.FS = fsys
 	vfs.ToSlash(&o.Dir, &o.CommitLogDir, &o.QueueDir, &o.IndexDir)
@@ -162,23 +186,7 @@ func Open(o Options) (*Store, error) {
 	if err := s.chooseFraming(); err != nil {
 		return nil, err
 	}
-	loaders := []func() error{
-		s.loadSegments,
-		s.loadQueues,
-		s.loadIndexes,
-		s.loadForeign,
-	}
-	for _, load := range loaders {
-		if err := load(); err != nil {
-			return nil, err
-		}
-	}
-
-	// The journal is out of date once an Apache broker has run on the directory.
-	if s.oursLast {
-		s.journal, s.journalErr = s.loadJournal()
-	}
-	return s, nil
+	return s, s.loadSegments()
 }
 
 // Options returns the options in force, with the sizes that were derived from the files.

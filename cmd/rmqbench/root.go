@@ -135,7 +135,7 @@ func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 		Version:       version.String(),
 		Args: func(_ *cobra.Command, given []string) error {
 			if len(given) > 0 {
-				return usage("%s is not a command: use run, sweep, failover, powercut, probe, compare, report or export",
+				return usage("%s is not a command: use run, sweep, failover, powercut, trace, probe, compare, report or export",
 					given[0])
 			}
 			return nil
@@ -162,6 +162,7 @@ func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 		newSweepCmd(stdout, stderr),
 		newFailoverCmd(stdout, stderr),
 		newPowerCutCmd(stdout, stderr),
+		newTraceCmd(stdout, stderr),
 		newProbeCmd(stdout, stderr),
 		newCompareCmd(stdout, stderr),
 		newReportCmd(stdout, stderr),

@@ -44,13 +44,13 @@ func TestScanOfAPeriod(t *testing.T) {
 		require.Zero(t, skipped)
 	}
 
-	for _, i := range []int{5, 299} {
+	for _, i := range []int{5, 280, 299} {
 		name, off := logFile(all[i])
 		patch(t, h, name, off+100, add(1))
 	}
 	got, skipped := scanned(t, h, period{})
-	require.Len(t, got, 298)
-	require.Equal(t, 2*(all[1]-all[0]), skipped)
+	require.Len(t, got, 297)
+	require.Equal(t, 3*(all[1]-all[0]), skipped)
 	got, skipped = scanned(t, h, period{second(140), second(160)})
 	require.Equal(t, all[140:160], got)
 	require.Zero(t, skipped)
@@ -60,24 +60,25 @@ func TestScanOfAPeriod(t *testing.T) {
 	require.ErrorIs(t, err, vfs.ErrIO)
 }
 
-// A broker that appends after each read causes neither a gap nor a scan without an end.
+// A broker overtakes the scan after any one of its reads. That causes no gap, and is no corruption.
 func TestScanBesideAWriter(t *testing.T) {
-	t.Chdir(t.TempDir())
-	o := small(vfs.OS, "store")
-	o.SegmentBytes = 8 * readAhead
-	s := openEngine(t, o)
-	defer func() { require.NoError(t, s.Close()) }()
-	all := []int64{sendTo(t, s, 0, true).Pos}
-
-	busy := &flakyLog{FS: vfs.OS, to: 20, spoil: func(b []byte) (int, error) {
-		for range 200 {
-			all = append(all, sendTo(t, s, 0, true).Pos)
-		}
-		return len(b), nil
-	}}
-	got, skipped := scanned(t, busy, period{})
-	require.Zero(t, skipped)
-	require.NotEmpty(t, got)
-	require.Less(t, len(got), len(all))
-	require.Equal(t, all[:len(got)], got)
+	for read, overtaken := 0, true; overtaken; read++ {
+		h := vfstest.NewHeap()
+		o := small(h, "store")
+		o.SegmentBytes = 2 * readAhead
+		s := openEngine(t, o)
+		all := []int64{sendTo(t, s, 0, true).Pos}
+		busy := &flakyLog{FS: h, from: read, to: read + 1, spoil: func(b []byte) (int, error) {
+			for s.Written() < readAhead+4096 {
+				all = append(all, sendTo(t, s, 0, true).Pos)
+			}
+			return len(b), nil
+		}}
+		got, skipped := scanned(t, busy, period{})
+		require.NoError(t, s.Close())
+		require.Zero(t, skipped, "read %d", read)
+		require.NotEmpty(t, got)
+		require.Equal(t, all[:len(got)], got)
+		overtaken = len(all) > 1
+	}
 }

@@ -72,6 +72,7 @@ func TestSentTo(t *testing.T) {
 		"retry":          {bound(message.TopicSchedule, "%RETRY%g"), ""},
 		"timed":          {bound(message.TopicTimer, "T"), "T/3"},
 		"rolled":         {bound(message.TopicTimer, "T", "TIMER_ROLL_TIMES", "1"), ""},
+		"Apache's timer": {record("T", 0, "TIMER_DEQUEUE_MS", "1"), ""},
 		"half":           {bound("RMQ_SYS_TRANS_HALF_TOPIC", "T"), "T/3"},
 		"checked":        {bound("RMQ_SYS_TRANS_HALF_TOPIC", "T", "TRANSACTION_CHECK_TIMES", "1"), ""},
 		"metadata":       {record(message.TopicTables, 0), ""},

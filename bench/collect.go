@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"math"
 	"sort"
-	"strings"
 	"time"
 
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
@@ -39,7 +39,7 @@ func (p *partRun) collect(first, last snapshot) *Outcome {
 		Target: p.can.Target,
 	}
 	out.Result = r
-	external := w.Cell.Extra["target"] != "" || strings.HasPrefix(w.Cell.Driver, "exec:")
+	external := w.Cell.Extra["target"] != "" || factor.External.Of(w.Cell.Driver)
 	r.Claimed = external && p.target.Config["flushDiskType"] == ""
 	r.Weakened = weakened(w.Cell, p.target.Config)
 	r.Syncs = p.syncs()
@@ -477,7 +477,7 @@ func (p *partRun) generatorCPU(span float64) *float64 {
 			ns += float64(w.cpuNs) * span / measured
 			continue
 		}
-		if p.driver.Name() == "null" {
+		if p.driver.Name() == factor.Null {
 			return nil
 		}
 		load := seconds(p.win.t1.Load() - w.base)

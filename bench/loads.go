@@ -3,9 +3,9 @@ package bench
 import (
 	"fmt"
 	"os"
-	"slices"
 	"strconv"
 
+	"rmq/internal/factor"
 	"rmq/internal/lab/ledger"
 	"rmq/results"
 )
@@ -113,7 +113,7 @@ func (w *Workload) validateLoads(complain func(format string, args ...any)) {
 func (w *Workload) validatePops(complain func(format string, args ...any)) {
 	c := w.Cell
 	ack := c.Extra[FactorAck]
-	grpc := c.Driver == "grpc"
+	grpc := c.Driver == factor.GRPC
 	if ack == "" && !grpc {
 		return
 	}
@@ -125,7 +125,7 @@ func (w *Workload) validatePops(complain func(format string, args ...any)) {
 	switch {
 	case !grpc && ack == AckEach:
 		complain("--ack=each with --driver=%s: use --driver=grpc, or --ack=batch", c.Driver)
-	case !grpc && !slices.Contains([]string{"wire", "ours", "rocketmq"}, c.Driver):
+	case !factor.Pops.Of(c.Driver):
 		complain("%s with --driver=%s: its consumers do not pop, use grpc or wire", flag, c.Driver)
 	case ack != "" && c.Consumers == 0:
 		complain("--ack with --consumers=0: no consumer would acknowledge, use --consumers=1 or more")

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"rmq/internal/factor"
 	"rmq/internal/host"
 	"rmq/internal/lab/ledger"
 	"rmq/message"
@@ -20,7 +21,7 @@ func doze(d time.Duration) { host.Nanosleep(min(d, parkCheck)) }
 // validateNeighbour checks the factor neighbour.
 func (w *Workload) validateNeighbour(complain func(format string, args ...any)) {
 	c := w.Cell
-	switch pops := c.Extra[FactorAck] != "" || c.Driver == "grpc" && c.Consumers > 0; {
+	switch pops := c.Extra[FactorAck] != "" || c.Driver == factor.GRPC && c.Consumers > 0; {
 	case c.NeighbourPerS() == 0:
 	case c.Rate != "max":
 		complain("--neighbour with --rate or --objective: the bulk job runs at full speed, vary --producers, --window or --size")

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/factor"
 	"rmq/internal/host"
 	"rmq/internal/lab/builds"
 	"rmq/results"
@@ -94,7 +95,7 @@ func (p *Plan) otherMachine(ctx context.Context, run *results.Run) string {
 func (p *Plan) inputs() map[string]string {
 	sums := map[string]string{}
 	for _, c := range p.Cells {
-		_, program, _ := strings.Cut(c.Driver, "exec:")
+		_, program, _ := strings.Cut(c.Driver, factor.ExecPrefix)
 		for _, file := range []string{cmp.Or(c.Extra[results.FactorBroker], p.Config["broker"]), c.Extra[FactorPayload], program} {
 			if _, known := sums[file]; file != "" && !known {
 				sums[file] = checksum(file)

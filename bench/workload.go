@@ -99,10 +99,10 @@ func (w *Workload) Validate() error {
 	if c.Mode().Replicated() && !c.Stores() {
 		complain("--repl=%s with --driver=%s: it stores nothing that could be copied, use wire", c.Repl, c.Driver)
 	}
-	if c.Mode().Plugin() && c.Driver == "embedded" {
+	if c.Mode().Plugin() && c.Driver == factor.Embedded {
 		complain("--repl=%s with --driver=embedded: the mode is in the program of --broker, use wire", c.Repl)
 	}
-	if c.Mode().HasSlaves() && c.Mode().FailsOver() && c.Driver == "embedded" {
+	if c.Mode().HasSlaves() && c.Mode().FailsOver() && c.Driver == factor.Embedded {
 		complain("--repl=%s with --driver=embedded: the mode needs a name server, use wire", c.Repl)
 	}
 	if c.Extra["path"] == PathLog && c.Topics != 1 {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"rmq/internal/factor"
 )
 
 // OfLoad reports whether the bottleneck lies in the way the load was made. The target was then not saturated, and its
@@ -63,7 +65,7 @@ func (e *evidence) generator() (Bottleneck, string) {
 	if used := share(res.GenCPUS, res.GenCores*e.spanS()); used != nil && *used > gateGenCPU {
 		return BottleneckGenerator, fmt.Sprintf("generator used %s of its CPU", percent(*used))
 	}
-	if e.cell.Driver == "null" {
+	if e.cell.Driver == factor.Null {
 		return BottleneckGenerator, "nothing but the harness runs"
 	}
 	// Waiting alone proves nothing: on a shared machine the load also waits for the target.

@@ -54,12 +54,12 @@ func (c Cell) Mode() modes.Mode {
 
 // Stores reports whether the driver keeps messages: what it acknowledges can be read back.
 func (c Cell) Stores() bool {
-	return c.Driver != "null" && c.Driver != "null-server"
+	return !factor.Discards.Of(c.Driver)
 }
 
 // Networked reports whether messages go over a network, if only that of one machine.
 func (c Cell) Networked() bool {
-	return c.Driver != "embedded" && c.Driver != "null" && !factor.IsLog(c.Driver) && !c.InProcess
+	return !factor.InProcess.Of(c.Driver) && !c.InProcess
 }
 
 // Factor is one factor of a cell with its level as text, units included.

@@ -3,6 +3,7 @@ package results
 import (
 	"slices"
 
+	"rmq/internal/factor"
 	"rmq/replication/modes"
 )
 
@@ -180,26 +181,23 @@ func DurabilityClass(c Cell, fsType string, stock bool) (class Class, note strin
 	}
 
 	sync := c.Flush == "sync"
-	if c.Driver == "pebble" && !sync {
-		return ClassD0b, "pebble without sync acknowledges before it writes, which is weaker than the page cache"
-	}
 	mode := c.Mode()
 	if !mode.Known() {
 		mode = modes.Named(modes.None) // an unknown mode gets credit for no copy
 	}
-	class = pick(sync, Class(mode.SyncClass), Class(mode.AsyncClass))
-	switch {
+	class = Class(mode.AsyncClass)
+	if sync {
+		class = Class(mode.SyncClass)
+	}
+	switch weaker, ok := factor.SystemOf(c.Driver).Weaker[string(class)]; {
+	case ok:
+		class, note = Class(weaker.Class), weaker.Note
 	case class == ClassD3f && stock:
 		class = ClassD3s
-	case class == ClassD5 && c.Driver == "rocketmq":
-		class = ClassD3s // its controller mode: only the master flushes
 	case class == ClassD5 && stock:
-		class = ClassD4
+		class, note = ClassD4, "DLedger acknowledges from the page cache of a majority whatever flushDiskType says"
 	}
-	if !MemoryFS(fsType) {
-		if sync && stock && class == ClassD4 {
-			note = "DLedger acknowledges from the page cache of a majority whatever flushDiskType says"
-		}
+	if !MemoryFS(fsType) || Class(mode.AsyncClass).StricterThan(class) {
 		return class, note
 	}
 
@@ -215,11 +213,4 @@ func DurabilityClass(c Cell, fsType string, stock bool) (class Class, note strin
 // MemoryFS reports whether a file system of that type keeps its files in memory.
 func MemoryFS(fsType string) bool {
 	return fsType == "tmpfs" || fsType == "ramfs" || fsType == "heap"
-}
-
-func pick(cond bool, yes, no Class) Class {
-	if cond {
-		return yes
-	}
-	return no
 }

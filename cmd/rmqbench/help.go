@@ -69,8 +69,8 @@ func writeRunUsage(cmd *cobra.Command, width int) error {
 	}
 
 	b.WriteString("\nDrivers:\n")
-	entry("embedded", "rmq's engine in this process")
-	entry("other logs", strings.Join(factor.Logs, ", "))
+	entry(factor.Embedded, "rmq's engine in this process")
+	entry("other logs", strings.Join(factor.Log.Drivers(), ", "))
 	entry("wire, ours, grpc", "rmq's brokers under raw requests, its Go client, gRPC")
 	entry("other brokers", strings.Join(peerNames(), ", ")+", exec:PROGRAM")
 	entry("null, null-server", "the load generator alone, and with the network")

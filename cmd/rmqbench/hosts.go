@@ -33,7 +33,7 @@ func newAgentCmd() *cobra.Command {
 				<-ctx.Done()
 				return nil
 			}
-			drivers := map[string]bench.Driver{"wire": wire.Driver{}, "ours": wire.Driver{Clients: true}}
+			drivers := map[string]bench.Driver{factor.Wire: wire.Driver{}, factor.Ours: wire.Driver{Clients: true}}
 			if err := addPeers(drivers, nil, false); err != nil {
 				return err
 			}

@@ -94,8 +94,8 @@ func (f *runFlags) cells() (cells []results.Cell, _ error) {
 	}
 	encodes := f.encodes()
 	for _, levels := range matrix {
-		if levels["driver"] == "ours" && encodes {
-			levels["driver"] = "wire"
+		if levels["driver"] == factor.Ours && encodes {
+			levels["driver"] = factor.Wire
 		}
 		cells = append(cells, cellOf(levels))
 	}
@@ -157,15 +157,15 @@ func (f *runFlags) chooseDriver() error {
 	if f.text("driver") != "" {
 		return nil
 	}
-	driver := factor.Engine.Driver
+	driver := factor.Embedded
 	if f.wantsTLS() || f.text("broker") != "" || f.kill || f.acrossHosts() || f.varied("repl") || f.varied("target") {
-		return f.all.Lookup("driver").Value.Set("wire") // a matrix could not be made yet: the modes are not known
+		return f.all.Lookup("driver").Value.Set(factor.Wire) // a matrix could not be made yet: the modes are not known
 	}
 	matrix, _ := f.matrix() // cells reports the error
 	for _, levels := range matrix {
 		for name, level := range levels {
 			if factor.Named(name).Check(level, factor.Engine) != nil {
-				driver = "wire"
+				driver = factor.Wire
 			}
 		}
 	}
@@ -181,7 +181,7 @@ func (f *runFlags) leftOut(drivers []string) (notes []string) {
 				names = append(names, "--"+x.Flag())
 			}
 		}
-		if d == "chronicle" && f.all.Changed("segment") {
+		if factor.NoSegments.Of(d) && f.all.Changed("segment") {
 			names = append(names, "--segment")
 		}
 		if len(names) > 0 {

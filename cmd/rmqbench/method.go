@@ -79,7 +79,7 @@ func needsLongRounds(c results.Cell) bool {
 	// only on the faster side. Two builds have the same advantage.
 	bursts := c.Mode().Replicated() && c.Window > 1 && !c.FixedRate() && c.Extra[results.FactorBroker] == ""
 	return bursts || bench.Steady(c) || c.Extra[bench.FactorBacklog] != "" || c.Extra[results.FactorTier] != "" ||
-		c.Topics*c.Queues > manyQueues || factor.StartsSlowly(c.Driver)
+		c.Topics*c.Queues > manyQueues || factor.StartsSlowly.Of(c.Driver)
 }
 
 // shortRound returns the least measurement and warm-up that suit all cells.

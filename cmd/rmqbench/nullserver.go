@@ -4,13 +4,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmq/bench/driver/wire"
+	"rmq/internal/factor"
 )
 
 // newNullServerCmd makes the command that the driver null-server starts as a child process.
 func newNullServerCmd() *cobra.Command {
 	var addr string
 	cmd := &cobra.Command{
-		Use:    "null-server",
+		Use:    factor.NullServer,
 		Short:  "Acknowledge sends without storing them",
 		Hidden: true,
 		Args:   args(cobra.NoArgs, "no arguments, only flags"),

@@ -98,7 +98,7 @@ const defaultSearch = 2 * time.Second
 func (f *runFlags) chooseSearch(drivers []string) (err error) {
 	// With --linger the user has chosen what there is to choose for the clients that linger.
 	undecided := func(d string) bool {
-		return factor.IsLog(d) || slices.Contains(peerNames(), d) && (!f.given("linger") || !factor.Lingers(d))
+		return factor.IsLog(d) || slices.Contains(peerNames(), d) && (!f.given("linger") || !factor.Lingers.Of(d))
 	}
 	switch {
 	case f.search != "auto":

@@ -37,18 +37,18 @@ func (f *runFlags) clients() wire.Driver {
 
 // overWire reports whether a driver loads brokers of RocketMQ at their address.
 func overWire(driver string) bool {
-	return driver == "wire" || driver == "ours"
+	return (factor.RMQ | factor.Remoting).Of(driver)
 }
 
 // atBrokers reports whether a driver loads brokers of RocketMQ at their address, in any protocol.
 func atBrokers(driver string) bool {
-	return overWire(driver) || driver == "grpc"
+	return (factor.RMQ | factor.NameServer).Of(driver)
 }
 
 // checkBrokerFlags rejects flags that the drivers or the target would ignore.
 func (f *runFlags) checkBrokerFlags(drivers []string) error {
 	switch {
-	case f.credentials != "" && slices.Contains(drivers, "grpc"):
+	case f.credentials != "" && slices.Contains(drivers, factor.GRPC):
 		return usage("--credentials with --driver=grpc: its calls are not signed, use a broker without users")
 	case f.grpcAddr != "" && !f.varied("target"):
 		return usage("--grpc-endpoint needs the name server of its cluster: add --target=HOST:9876")
@@ -86,11 +86,11 @@ func (f *runFlags) checkLoadFlags(drivers []string) error {
 
 // driverNotes names the flags that a driver does not take as they are.
 func (f *runFlags) driverNotes(drivers []string) (notes []string) {
-	if slices.Contains(drivers, "ours") && f.encodes() {
+	if slices.Contains(drivers, factor.Ours) && f.encodes() {
 		notes = append(notes, "--driver=ours with --batch or --header: rmqbench encodes the requests itself, as with wire")
 	}
 	for _, d := range drivers {
-		if f.varied("target") && factor.IsOther(d) && !factor.UsesNameServer(d) {
+		if f.varied("target") && factor.IsOther(d) && !factor.NameServer.Of(d) {
 			notes = append(notes, "--driver="+d+" cannot read the disk usage of --target: bound the load with --max-bytes")
 		}
 	}
@@ -181,12 +181,12 @@ func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
 	overGRPC.GRPC = grpc.Dial
 	overGRPC.GRPCAddr = f.grpcAddr
 	p.Drivers = map[string]bench.Driver{
-		"grpc":        overGRPC,
-		"embedded":    embedded.Driver{},
-		"null":        null.Driver{},
-		"wire":        f.wire,
-		"ours":        f.clients(),
-		"null-server": wire.Driver{Null: true, Pause: f.pause},
+		factor.GRPC:       overGRPC,
+		factor.Embedded:   embedded.Driver{},
+		factor.Null:       null.Driver{},
+		factor.Wire:       f.wire,
+		factor.Ours:       f.clients(),
+		factor.NullServer: wire.Driver{Null: true, Pause: f.pause},
 	}
 	if err := addPeers(p.Drivers, p.Cells, f.keep); err != nil {
 		return p, err

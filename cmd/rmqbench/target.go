@@ -29,7 +29,7 @@ func targetsOf(cells []results.Cell) (all []*target) {
 	seen := map[[2]string]bool{}
 	for _, c := range cells {
 		t := &target{addr: c.Extra[wire.FactorTarget], chosen: c.Extra[factor.Cluster], disposable: c.Extra[factor.Disposable] != ""}
-		if key := [2]string{t.addr, t.chosen}; t.addr != "" && factor.UsesNameServer(c.Driver) && !seen[key] {
+		if key := [2]string{t.addr, t.chosen}; t.addr != "" && factor.NameServer.Of(c.Driver) && !seen[key] {
 			seen[key] = true
 			all = append(all, t)
 		}

@@ -231,7 +231,7 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 	}
 
 	drivers, _ := list("driver", fl.Lookup("driver").Value.String()) // empty if it is not chosen yet
-	inProcess := slices.Contains(drivers, "null") || slices.Contains(drivers, "embedded") || slices.ContainsFunc(drivers, factor.IsLog)
+	inProcess := slices.ContainsFunc(drivers, factor.InProcess.Of)
 	mustShare := producers > mostConnections && !inProcess
 	if mustShare && put("connections", strconv.Itoa(mostConnections)) {
 		note("producersPerTopic", w.Producers, fmt.Sprintf("all producers share %d connections", mostConnections))

@@ -1,10 +1,6 @@
 package factor
 
-import (
-	"fmt"
-	"slices"
-	"strings"
-)
+import "fmt"
 
 // Target is the system that a cell loads.
 type Target struct {
@@ -15,7 +11,7 @@ type Target struct {
 }
 
 // Engine is the engine in the process of rmqbench.
-var Engine = Target{Driver: "embedded", Stores: true}
+var Engine = Target{Driver: Embedded, Stores: true}
 
 // Need is a kind of target.
 type Need struct {
@@ -32,8 +28,8 @@ var (
 	brokers     = &Need{"brokers", useWire, func(t Target) bool { return t.Networked }}
 	notEngine   = &Need{"brokers", useWire, func(t Target) bool { return t.Networked || !t.Stores }}
 	readable    = &Need{"brokers that store messages", useWire, func(t Target) bool { return t.Networked && t.Stores }}
-	rawRequests = &Need{"brokers of RocketMQ", useWire, func(t Target) bool { return t.Driver == "wire" || t.Driver == "null-server" }}
-	engineAlone = &Need{"the engine in this process", "use --driver=embedded", func(t Target) bool { return t.Driver == Engine.Driver }}
+	rawRequests = &Need{"brokers of RocketMQ", useWire, func(t Target) bool { return RawRequests.Of(t.Driver) }}
+	engineAlone = &Need{"the engine in this process", "use --driver=embedded", func(t Target) bool { return t.Driver == Embedded }}
 	ownStore    = &Need{"a store that rmqbench opens", useOwnWire, func(t Target) bool { return t.Stores && !t.Running }}
 	ownServers  = &Need{"brokers that rmqbench starts", useOwnWire, func(t Target) bool { return t.Networked && !t.Running }}
 	ownRMQ      = &Need{"an engine or brokers of rmq that rmqbench starts", "use --driver=embedded or wire, without --target",
@@ -44,7 +40,7 @@ var (
 		return IsRMQ(t.Driver) && t.Networked && !t.Running
 	}}
 	secondProducer = &Need{"a target that takes a second producer", "use rmq or a broker, and --target with exec:PROGRAM", func(t Target) bool {
-		return !IsLog(t.Driver) && (t.Running || !strings.HasPrefix(t.Driver, "exec:"))
+		return !IsLog(t.Driver) && (t.Running || !External.Of(t.Driver))
 	}}
 )
 
@@ -58,50 +54,4 @@ func (f *Factor) Check(level string, t Target) error {
 	}
 	_, err := f.Parse(level)
 	return err
-}
-
-// IsRMQ reports whether a driver measures rmq.
-func IsRMQ(driver string) bool {
-	return slices.Contains([]string{"embedded", "wire", "ours", "grpc"}, driver)
-}
-
-// isOther reports whether a driver loads another system than rmq.
-func isOther(driver string) bool {
-	return !IsRMQ(driver) && driver != "null" && driver != "null-server"
-}
-
-func lacksProperties(driver string) bool {
-	return driver == "grpc" || isOther(driver) && !strings.HasPrefix(driver, "rocketmq")
-}
-
-// Lingers reports whether the client of a driver can wait for more messages to send together.
-func Lingers(driver string) bool {
-	return driver == "kafka" || driver == "pulsar"
-}
-
-// StartsSlowly reports whether a system has less throughput in short rounds than in long ones; see make bench-turns.
-func StartsSlowly(driver string) bool {
-	return driver == "artemis" || driver == "pulsar"
-}
-
-// takesLinger includes the programs of users, which get the time and may ignore it.
-func takesLinger(driver string) bool {
-	return Lingers(driver) || strings.HasPrefix(driver, "exec:")
-}
-
-// driverLabel returns the name of a driver in reports, so that a system has one name everywhere.
-func driverLabel(driver string) string {
-	switch driver {
-	case "ours":
-		return "rmq"
-	case "wire":
-		return "rmq, raw requests"
-	case "grpc":
-		return "gRPC"
-	case "embedded", "null":
-		return driver + " driver"
-	case "null-server":
-		return "null server"
-	}
-	return driver
 }

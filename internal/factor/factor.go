@@ -1,7 +1,7 @@
 // Package factor declares the factors of rmqbench. Flags, help, matrix, checks, exports and reports read this one table.
 //
 // Files: table has the entries, levels and objective their parsers and labels, drivers the targets that they need, keys the factors
-// that set broker keys, and matrix the combinations of their levels.
+// that set broker keys, and matrix the combinations of their levels. systems has a row for each driver.
 package factor
 
 import (

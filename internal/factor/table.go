@@ -44,7 +44,7 @@ var Table = []*Factor{
 	},
 	{
 		Name: "write", Group: Storage, Help: "write `modes`: " + strings.Join(Writes, ", "),
-		Default: "pwrite", label: words("%s writes"), Ignores: isOther, Key: "writeMode",
+		Default: "pwrite", label: words("%s writes"), Ignores: IsOther, Key: "writeMode",
 	},
 	{
 		Name: "flush", Group: Storage, Help: "flush `modes`: async acknowledges from the page cache, sync from the disk",
@@ -57,11 +57,11 @@ var Table = []*Factor{
 		label: func(level string) string { return cmp.Or(modes.Named(level).Label, "replication "+level) },
 	},
 	{
-		Name: "topics", Group: Producers, Ignores: lacksQueues, Help: "`numbers` of topics",
+		Name: "topics", Group: Producers, Ignores: NoQueues.Of, Help: "`numbers` of topics",
 		Default: "1", parse: between(1, MaxTopics), label: counted("topic"), Always: true,
 	},
 	{
-		Name: "queues", Group: Producers, Ignores: lacksQueues, Help: "`numbers` of queues per topic",
+		Name: "queues", Group: Producers, Ignores: NoQueues.Of, Help: "`numbers` of queues per topic",
 		Default: "8", parse: between(1, MaxQueues), label: except("%s queues a topic", "1", "1 queue a topic"),
 	},
 	{
@@ -86,7 +86,7 @@ var Table = []*Factor{
 		Default: "uniform",
 	},
 	{
-		Name: "keys", Group: Producers, Ignores: lacksQueues, Help: "`ways` to choose a topic: uniform, rr, zipf:0.99",
+		Name: "keys", Group: Producers, Ignores: NoQueues.Of, Help: "`ways` to choose a topic: uniform, rr, zipf:0.99",
 		Default: "uniform",
 	},
 	{
@@ -115,7 +115,7 @@ var Table = []*Factor{
 	{
 		Name: "read", Group: Storage, Help: "read `modes` beyond the tail cache: mmap, pread",
 		Default: "mmap", Neutral: "mmap", parse: oneOf("mmap", "pread"), label: words("%s reads"),
-		Needs: ownStore, Ignores: isOther, Key: "readMode", BesideLoad: true,
+		Needs: ownStore, Ignores: IsOther, Key: "readMode", BesideLoad: true,
 	},
 	{
 		Name: "connections", Group: Producers, Help: "`numbers` of connections that the producers share (default one each)",
@@ -198,16 +198,16 @@ var Table = []*Factor{
 		Default: "whole", Neutral: "whole", Blank: true, parse: oneOf(Paths...), Needs: engineAlone,
 	},
 	{
-		Name: "linger", Group: Systems, Help: "linger `times` of kafka, pulsar and exec, instead of a search",
+		Name: "linger", Group: Systems, Help: "linger `times` of " + strings.Join(Lingers.Drivers(), ", ") + " and exec, instead of a search",
 		Default: "0s,5ms", Neutral: "0s", Blank: true, BesideLoad: true,
 		parse: func(text string) (string, error) {
 			d, err := Duration(text)
 			return d.String(), err
 		},
-		Ignores: func(driver string) bool { return isOther(driver) && !takesLinger(driver) },
+		Ignores: func(driver string) bool { return IsOther(driver) && !takesLinger(driver) },
 		applies: func(c Levels, given Given) bool {
 			// A synchronous producer has nothing to send together: it would only be late.
-			return given("linger") && takesLinger(c["driver"]) || Lingers(c["driver"]) && c["window"] != "1"
+			return given("linger") && takesLinger(c["driver"]) || Lingers.Of(c["driver"]) && c["window"] != "1"
 		},
 	},
 	{

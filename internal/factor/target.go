@@ -1,7 +1,5 @@
 package factor
 
-import "slices"
-
 // Cluster is the factor that selects one of the clusters of a name server.
 const Cluster = "cluster"
 
@@ -11,12 +9,7 @@ const Disposable = "disposable_target"
 
 const needsNameServer = "needs a running cluster of rmq or Apache RocketMQ: add --target=HOST:9876, or leave the flag out"
 
-// UsesNameServer reports whether the target of a driver is a name server of RocketMQ.
-func UsesNameServer(driver string) bool {
-	return slices.Contains([]string{"wire", "ours", "grpc", "rocketmq", "rocketmq-dledger"}, driver)
-}
-
 // atNameServer selects the cells that load a running cluster of RocketMQ.
 func atNameServer(c Levels, _ Given) bool {
-	return c["target"] != "" && UsesNameServer(c["driver"])
+	return c["target"] != "" && NameServer.Of(c["driver"])
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/factor"
 	"rmq/internal/page"
 	"rmq/results"
 )
@@ -144,7 +145,7 @@ func causeColumns(row *page.Row, res *results.Result, w results.Sample) {
 
 // gcPauseText prints the longest pause of the target's garbage collector, never that of the load generator alone.
 func gcPauseText(c results.Cell, res results.Resources) string {
-	if c.Driver == "embedded" && res.TargetGCPauseMaxUS == nil {
+	if c.Driver == factor.Embedded && res.TargetGCPauseMaxUS == nil {
 		return results.FormatUS(res.GCPauseMaxUS) // an earlier release, with the engine in the generator's process
 	}
 	return optText(res.TargetGCPauseMaxUS, results.FormatUS)

@@ -4,36 +4,29 @@ import (
 	"fmt"
 	"slices"
 
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
 // systemColours is the number of colours; see style.css.
 const systemColours = 12
 
-// colourOf gives a system the same colour in every chart of every run.
-var colourOf = map[string]int{
-	"ours": 0, "wire": 0, "grpc": 0, "embedded": 0,
-	"kafka":    1,
-	"nats":     2,
-	"rabbitmq": 3,
-	"rocketmq": 4, "rocketmq-dledger": 4, "rocketmq-store": 4,
-	"pulsar": 5,
-	"null":   6, "null-server": 6,
-	"artemis":   7,
-	"pebble":    8,
-	"chronicle": 9,
+// colourOf returns the colour that a system has in every chart of every run; false if it has none.
+func colourOf(driver string) (int, bool) {
+	colour := factor.SystemOf(driver).Colour
+	return colour, colour > 0 || factor.IsRMQ(driver)
 }
 
 // colour returns the colour of the system of a cell. Unknown systems take the last ones that the run leaves free.
 func (r *Renderer) colour(c results.Cell) int {
-	if colour, ok := colourOf[c.Driver]; ok {
+	if colour, ok := colourOf(c.Driver); ok {
 		return colour
 	}
 	var before []string // unknown systems
 	var used []int
 	for _, v := range r.cells {
 		driver := v.Cell.Driver
-		if colour, ok := colourOf[driver]; ok {
+		if colour, ok := colourOf(driver); ok {
 			used = append(used, colour)
 		} else if driver < c.Driver && !slices.Contains(before, driver) {
 			before = append(before, driver)

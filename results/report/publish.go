@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/factor"
 	"rmq/internal/page"
 	"rmq/results"
 )
@@ -120,7 +121,7 @@ func (r *Renderer) batching() string {
 	}
 	text := "With many messages in flight the clients of rmq, RocketMQ, Kafka and Pulsar send batches; " +
 		"*linger* is how long they wait for more."
-	slower := r.measured("nats") || r.measured("rabbitmq")
+	slower := slices.ContainsFunc(factor.NeedsSearch.Drivers(), r.measured)
 	if slower && len(r.run.Manifest.Searches) == 0 {
 		text += "\nNATS gets single publishes and RabbitMQ quorum queues, although both have faster ways for this load."
 	}

@@ -23,7 +23,7 @@ func (r *Renderer) RepeatCommand(c results.Cell) string {
 	for _, f := range c.Factors() {
 		known := factor.Named(f.Name)
 		unset := f.Level == "" || f.Level == "0" && m.Config[f.Name] == ""
-		implied := f.Level == "uniform" || f.Name == "consumers" && c.Consumers == 0 || f.Level == "embedded" && !c.Mode().Replicated()
+		implied := f.Level == "uniform" || f.Name == "consumers" && c.Consumers == 0 || f.Level == factor.Embedded && !c.Mode().Replicated()
 		if known.Group != "" && !unset && !implied {
 			args = append(args, known.Argument(quoted(f.Level)))
 		}
@@ -38,7 +38,7 @@ func (r *Renderer) RepeatCommand(c results.Cell) string {
 	case c.Extra[results.FactorLinger] != "":
 	case m.SearchOf(c) != nil:
 		flag("search", cmp.Or(m.Config["search"], "2s"))
-	case factor.Lingers(c.Driver):
+	case factor.Lingers.Of(c.Driver):
 		flag("linger", "0s") // without the flag these clients get a cell for each of two waits
 	}
 	for _, name := range repeatedSettings {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"rmq/internal/factor"
 	"rmq/internal/page"
 	"rmq/results"
 )
@@ -41,7 +42,7 @@ func (v *cellView) addSpeed(f *page.Facts) {
 			rate += " (" + spread + ")"
 		}
 		showLog := p.Cell.Mode().Replicated() || p.Cell.Extra["path"] != ""
-		if p.Cell.Driver == "embedded" && showLog {
+		if p.Cell.Driver == factor.Embedded && showLog {
 			rate += fmt.Sprintf(", %.0f MB/s of log", p.LogRate/1e6)
 		}
 		if v.broken() {

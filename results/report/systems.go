@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"rmq/internal/factor"
 	"rmq/internal/page"
 	"rmq/results"
 )
@@ -58,7 +59,7 @@ func (v *cellView) ours() bool {
 // system names the measured system, with its version where it is not ours.
 func (v *cellView) system() string {
 	t := v.target()
-	if t == nil && v.Cell.Driver == "embedded" {
+	if t == nil && v.Cell.Driver == factor.Embedded {
 		return "rmq engine"
 	}
 	if t == nil {
@@ -73,7 +74,7 @@ func (v *cellView) settings() map[string]string {
 	if t := v.target(); t != nil {
 		return targetSettings(t)
 	}
-	if c.Driver != "ours" {
+	if c.Driver != factor.Ours {
 		return nil
 	}
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
@@ -40,7 +41,7 @@ func Matrix(flush []string, topics, producers []int) []results.Cell {
 		for _, t := range topics {
 			for _, p := range producers {
 				cs = append(cs, results.Cell{
-					Driver:    "embedded",
+					Driver:    factor.Embedded,
 					Flush:     f,
 					Repl:      "none",
 					Write:     "pwrite",
@@ -63,7 +64,7 @@ func Replicated(flush, repl []string, topics []int) []results.Cell {
 		for _, r := range repl {
 			for _, t := range topics {
 				cs = append(cs, results.Cell{
-					Driver:    "wire",
+					Driver:    factor.Wire,
 					Flush:     f,
 					Repl:      r,
 					Write:     "pwrite",
@@ -321,7 +322,7 @@ func shapeOf(c results.Cell, part results.Part, speed float64) shape {
 		s.tailFrac *= 9
 	}
 	s.rate *= speed
-	if c.Driver == "wire" {
+	if c.Driver == factor.Wire {
 		ofRepl := map[string]float64{"none": 1, "async": 0.82, "sync": 0.78, "raft": 0.55}
 		s.rate *= ofRepl[c.Repl] * 0.2
 	}
@@ -577,7 +578,7 @@ func replicate(c results.Cell, res *results.Result) {
 
 // countSyncs adds the nodes' own counts, which only rmq has.
 func countSyncs(c results.Cell, res *results.Result) {
-	if c.Driver != "embedded" && c.Driver != "wire" && c.Driver != "ours" {
+	if c.Driver != factor.Embedded && c.Driver != factor.Wire && c.Driver != factor.Ours {
 		return
 	}
 	n := *res.Resources.EngineFlushes

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/bench"
+	"rmq/internal/factor"
 	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/wan"
@@ -61,7 +62,7 @@ func (d *Driver) Abilities() bench.DriverAbilities {
 
 // turn implements [bench.DriverAbilities].Turn.
 func (d *Driver) turn(c results.Cell) time.Duration {
-	if strings.HasPrefix(c.Driver, "exec:") {
+	if factor.External.Of(c.Driver) {
 		return 0 // nobody has compared its turns with long rounds
 	}
 	return 600 * time.Millisecond // three turns in 2 s, which make bench-turns has checked

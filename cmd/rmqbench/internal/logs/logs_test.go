@@ -238,5 +238,5 @@ func TestAbsent(t *testing.T) {
 		c.Repl = "raft"
 		require.ErrorContains(t, d.can(c), "--repl=none")
 	}
-	require.Equal(t, factor.Logs, names)
+	require.Equal(t, factor.Log.Drivers(), names)
 }

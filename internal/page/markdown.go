@@ -12,9 +12,10 @@ type markdown struct {
 	strings.Builder
 }
 
-func markdownPage(page *Block) string {
+// Markdown returns a page, or a part of one, as Markdown.
+func Markdown(p Part) string {
 	m := &markdown{}
-	m.block(page, 1)
+	m.part(p, 1)
 	return strings.TrimRight(m.String(), "\n") + "\n"
 }
 

@@ -23,7 +23,7 @@ func (f Form) Write(w io.Writer, page *Block) error {
 	case ForTerminal:
 		text = terminalPage(page, Width(w))
 	case ForMarkdown:
-		text = markdownPage(page)
+		text = Markdown(page)
 	case ForHTML:
 		text = htmlPage(page)
 	}

@@ -51,3 +51,12 @@ func TestWritersEscape(t *testing.T) {
 	require.NotContains(t, html, `"[x]`)
 	require.NotContains(t, html, `href="javascript:`)
 }
+
+// Proves that rows by position align by what most cells hold, and that neither a short row nor a bar breaks the table.
+func TestRows(t *testing.T) {
+	rows := Rows{{"name", "rate"}}
+	rows.Add("a|b", "failed")
+	rows.Add("c", 12)
+	rows.Add("d")
+	require.Equal(t, "| name | rate |\n|:--|--:|\n| a\\|b | failed |\n| c | 12 |\n| d | – |", rows.String())
+}

@@ -1,8 +1,10 @@
 package page
 
 import (
+	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 )
 
 // Table is a grid of text. It is filled row by row, and a column exists once a row has a value in it:
@@ -133,4 +135,44 @@ func (t *Table) flushRight() (right []bool) {
 		right = append(right, !c.Left)
 	}
 	return right
+}
+
+// Rows is a table that is filled by position. The first row has the heads.
+type Rows [][]string
+
+// Add appends a row, and prints each value as [fmt.Sprint] does.
+func (r *Rows) Add(values ...any) {
+	var cells []string
+	for _, v := range values {
+		cells = append(cells, fmt.Sprint(v))
+	}
+	*r = append(*r, cells)
+}
+
+// Table returns the rows as an unpadded table. A column is flush left if more of its cells begin with a word than with a number.
+func (r Rows) Table() *Table {
+	t := &Table{Rows: len(r) - 1, Unpadded: true}
+	for i, head := range r[0] {
+		c := &Column{Head: head, cells: map[int]string{}}
+		words, numbers := 0, 0
+		for j, row := range r[1:] {
+			if i >= len(row) {
+				continue
+			}
+			c.cells[j] = row[i]
+			if strings.IndexFunc(row[i], unicode.IsDigit) == 0 {
+				numbers++
+			} else if strings.ContainsFunc(row[i], unicode.IsLetter) {
+				words++
+			}
+		}
+		c.Left = words > numbers
+		t.Columns = append(t.Columns, c)
+	}
+	return t
+}
+
+// String returns the table as Markdown, without a final line break.
+func (r Rows) String() string {
+	return strings.TrimSpace(Markdown(r.Table()))
 }

@@ -94,7 +94,7 @@ func (t *Terminal) table(tb *Table) {
 
 	switch {
 	case t.fits(tb):
-		t.WriteString(t.drawn(tb))
+		t.WriteString(tb.Drawn())
 	case len(tb.Narrow) > 0:
 		for _, line := range tb.Narrow {
 			t.WriteString(Wrap(line, t.Width, "  ") + "\n")
@@ -121,14 +121,14 @@ func (t *Terminal) bands(tb *Table) {
 		for n > 1 && !t.fits(band(n)) {
 			n--
 		}
-		t.WriteString(t.drawn(band(n)))
+		t.WriteString(band(n).Drawn())
 		rest = rest[n:]
 	}
 }
 
 // fits reports whether no line of the table is wider than the terminal.
 func (t *Terminal) fits(tb *Table) bool {
-	for line := range strings.SplitSeq(t.drawn(tb), "\n") {
+	for line := range strings.SplitSeq(tb.Drawn(), "\n") {
 		if texttable.Width(line) > t.Width {
 			return false
 		}
@@ -136,10 +136,10 @@ func (t *Terminal) fits(tb *Table) bool {
 	return true
 }
 
-// drawn returns a table at its full width, with a rule under the head and no other lines.
-func (t *Terminal) drawn(tb *Table) string {
-	if tb.Bare {
-		return texttable.Bare(tb.cells(Printable))
+// Drawn returns the table for a terminal at its full width, with a rule under the head and no other lines.
+func (t *Table) Drawn() string {
+	if t.Bare {
+		return texttable.Bare(t.cells(Printable))
 	}
-	return texttable.Ruled(tb.cells(Printable), tb.flushRight())
+	return texttable.Ruled(t.cells(Printable), t.flushRight())
 }

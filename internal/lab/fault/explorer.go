@@ -3,11 +3,8 @@ package fault
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 
 	"rmq/results"
 )
@@ -71,32 +68,15 @@ func loadExploration(dir string) (*Exploration, error) {
 	return sum, nil
 }
 
-// render writes the section about the explorer.
-func (x *Exploration) render(b *strings.Builder) {
-	if x == nil || x.Stories == 0 {
-		return
-	}
-	barred := 0
+// Impossible returns the number of triples that cannot happen.
+func (x *Exploration) Impossible() (triples int) {
 	for _, n := range x.Barred {
-		barred += n
+		triples += n
 	}
+	return triples
+}
 
-	fmt.Fprintf(b, "\n## Explorer\n\n"+
-		"`make explore` runs every ordered triple of events under every pair of switches, "+
-		"in a small world with a virtual clock (`test/explore`).\n\n")
-	fmt.Fprintf(b, "%s scenarios with %s events, %.0f simulated hours in %.0f minutes; failures: %d open, %d fixed.\n",
-		thousands(int64(x.Stories)), thousands(int64(x.Events)), x.Hours, x.Seconds/60, len(x.Red), x.Fixed)
-	unreached := x.Triples - x.Played - barred
-	fmt.Fprintf(b, "Of %s triples under %d settings of the switches %s were run and %s cannot happen; "+
-		"%s were not reached.\n",
-		thousands(int64(x.Triples)), x.Rows, thousands(int64(x.Played)), thousands(int64(barred)),
-		thousands(int64(unreached)))
-
-	for _, story := range x.Red {
-		fmt.Fprintf(b, "\n- **RED** %s\n", oneLine(story))
-	}
-	b.WriteString("\n| cannot happen | triples |\n|---|---|\n")
-	for _, why := range slices.Sorted(maps.Keys(x.Barred)) {
-		fmt.Fprintf(b, "| %s | %s |\n", why, thousands(int64(x.Barred[why])))
-	}
+// Unreached returns the number of triples that can happen and did not run.
+func (x *Exploration) Unreached() int {
+	return x.Triples - x.Played - x.Impossible()
 }

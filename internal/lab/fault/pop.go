@@ -71,45 +71,7 @@ func SavePop(dir string, r *PopRun) error {
 	return results.WriteFileAtomic(filepath.Join(dir, popFile), []byte(text))
 }
 
-const popHead = `
-## Clients of RocketMQ 5
-
-` + "`make drills-pop`" + ` injects faults into the real programs while a consumer group receives, acknowledges and renews messages over gRPC.
-A third of the faults of brokers falls into each of these calls.
-The consumer group has simple consumers and push consumers, and forgets some messages on purpose.
-The faults of clients fall just after the start of their broker, which then waits 45 s for push consumers to come back.
-
-| column | meaning |
-|---|---|
-| lost | the producer got an acknowledgement, and the group never got the message; must be 0 |
-| back | the message came again after the broker had confirmed its acknowledgement; must be 0 |
-| early | the message came again while it was invisible, or while a living client held it; must be 0 |
-| doubles | the message came again after a consumer had finished it, because the acknowledgement failed or came late |
-| unanswered | the broker counted a delivery that reached no consumer, and the message came again |
-
-| fault | times | messages | lost | back | early | doubles | unanswered |
-|---|---|---|---|---|---|---|---|
-`
-
-// red reports whether a guarantee was broken.
-func (r *PopRun) red() bool {
+// Red reports whether a guarantee was broken.
+func (r *PopRun) Red() bool {
 	return r.Lost+r.Back+r.Early > 0
-}
-
-// renderPop writes the section about consumers that speak gRPC.
-func renderPop(b *strings.Builder, all []PopRun) {
-	if len(all) == 0 {
-		return
-	}
-	b.WriteString(popHead)
-	for i := range all {
-		r := &all[i]
-		name := r.Fault
-		if r.red() {
-			name = "**RED** " + name
-		}
-		fmt.Fprintf(b, "| %s | %d | %s | %d | %d | %d | %d | %d |\n",
-			name, r.Strikes, thousands(int64(r.Sent)),
-			r.Lost, r.Back, r.Early, r.Doubles, r.Unanswered)
-	}
 }

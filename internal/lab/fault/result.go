@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"rmq/results"
@@ -120,7 +121,7 @@ func (r *Result) Add(x *Run) {
 	r.Runs++
 	r.Sum.Add(x)
 	for _, why := range x.Why {
-		r.Red = append(r.Red, fmt.Sprintf("key %d: %s", x.Key, oneLine(why)))
+		r.Red = append(r.Red, fmt.Sprintf("key %d: %s", x.Key, OneLine(why)))
 	}
 }
 
@@ -129,9 +130,9 @@ type Results struct {
 	file string
 	All  []*Result // in the order of the matrix, then [Soak]
 
-	explorer *Exploration
-	pop      []PopRun
-	sweep    *Sweep
+	Explorer *Exploration
+	Pop      []PopRun
+	Sweep    *Sweep
 }
 
 // Load reads the results in a directory. It is not an error if there are none.
@@ -141,13 +142,13 @@ func Load(dir string) (*Results, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	if s.explorer, err = loadExploration(dir); err != nil {
+	if s.Explorer, err = loadExploration(dir); err != nil {
 		return nil, err
 	}
-	if s.pop, err = loadPop(dir); err != nil {
+	if s.Pop, err = loadPop(dir); err != nil {
 		return nil, err
 	}
-	if s.sweep, err = loadSweep(dir); err != nil {
+	if s.Sweep, err = loadSweep(dir); err != nil {
 		return nil, err
 	}
 	for d := json.NewDecoder(bytes.NewReader(b)); ; {
@@ -208,4 +209,22 @@ func (r *Result) place() int {
 		row = len(Matrix) // a soak
 	}
 	return row*len(Modes) + slices.Index(Modes, r.Mode)
+}
+
+// Soak is the cell of clusters that live through many faults in random order, with retention on.
+const Soak = "soak"
+
+// OneLine shortens the reason of a failure to one line.
+func OneLine(s string) string {
+	s = strings.Join(strings.Fields(s), " ")
+	return s[:min(len(s), 400)]
+}
+
+// Thousands writes an integer with commas.
+func Thousands(n any) string {
+	s := fmt.Sprint(n)
+	for i := len(s) - 3; i > 0; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
 }

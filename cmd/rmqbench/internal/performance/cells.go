@@ -3,8 +3,8 @@ package performance
 import (
 	"fmt"
 	"maps"
-	"strings"
 
+	"rmq/internal/page"
 	"rmq/replication/modes"
 	"rmq/results"
 )
@@ -157,14 +157,15 @@ func ratioText(d results.Decision) string {
 	return fmt.Sprintf("%.2f (%.2f–%.2f)", d.Ratio, d.Low, d.High)
 }
 
-// rows are the body of a Markdown table, whose head is in a template.
-type rows []string
+// rows are the body of a table, whose heads are in a template.
+type rows [][]string
 
-func (t *rows) add(cells ...string) { *t = append(*t, "| "+strings.Join(cells, " | ")+" |") }
+func (t *rows) add(cells ...string) { *t = append(*t, cells) }
 
-func (t rows) String() string {
+// under returns the table with its heads.
+func (t rows) under(heads ...string) page.Rows {
 	if len(t) == 0 {
-		return "| " + notMeasured + " |"
+		t.add(notMeasured)
 	}
-	return strings.Join(t, "\n")
+	return append(page.Rows{heads}, t...)
 }

@@ -44,6 +44,7 @@ func (r *Report) fill(w io.Writer, name string) error {
 		"env":     func() *results.Env { return r.env },
 		"rounds":  r.rounds,
 		"command": r.command,
+		"table":   rows.under,
 		"tables":  r.fullTables,
 
 		"modeRows":      r.modeRows,

@@ -127,7 +127,7 @@ var (
 func growthTables(o *Options) ([]table, error) {
 	t := newTable("Cost of ten times as many",
 		"factor", "from, to", "CPU per message", "ratio", "memory", "ratio", "throughput, ratio")
-	t.note = aboutRatios
+	t.Note = aboutRatios
 	for _, m := range growthRows {
 		cells := m.rounds(o)
 		if len(cells) != 2 {

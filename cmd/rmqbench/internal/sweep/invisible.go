@@ -66,7 +66,7 @@ func invisible(b *broker, n int) table {
 	b.parallel(len(batches), func(i int) error { return c.Ack(b.ctx, w, batches[i]...) })
 	b.expect("unacknowledged messages after all acks", unacknowledged(), 0)
 	show("all acknowledged", b.footprint())
-	t.note = fmt.Sprintf("The restart took %s, and %s with none invisible.\n",
+	t.Note = fmt.Sprintf("The restart took %s, and %s with none invisible.\n",
 		formatDuration(startWith), formatDuration(startWithout))
 	return t
 }

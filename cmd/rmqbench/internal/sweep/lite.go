@@ -80,7 +80,7 @@ func liteTopics(b *broker, n int) table {
 	began := time.Now()
 	b.ok(b.client.Admin().DeleteTopic(b.ctx, "DefaultCluster", liteParent))
 	s.awaitIndex(0)
-	t.note = fmt.Sprintf("Memory is the growth since the first %s lite topics, divided by all.\n"+
+	t.Note = fmt.Sprintf("Memory is the growth since the first %s lite topics, divided by all.\n"+
 		"Broker CPU to store, deliver and acknowledge a message of those first ones, with %d consumers: %s alone, %s among all.\n"+
 		"Deleting the parent topic took %s.\n",
 		grouped(active), s.consumers, results.FormatUS(few), results.FormatUS(many), formatDuration(time.Since(began)))

@@ -31,13 +31,6 @@ type scenario struct {
 // scenarioFile in the directory of a scenario has its table.
 const scenarioFile = "table.json"
 
-// savedTable is a table in scenarioFile.
-type savedTable struct {
-	Title string     `json:"title"`
-	Rows  [][]string `json:"rows"`
-	Note  string     `json:"note,omitempty"`
-}
-
 // scenarioSweep returns a sweep with a point for each scenario.
 func scenarioSweep(name, short, long string, all ...scenario) *Sweep {
 	s := &Sweep{Name: name, Short: short, Long: long, Defaults: Options{Messages: 200_000}}
@@ -66,12 +59,12 @@ func scenarioSweep(name, short, long string, all ...scenario) *Sweep {
 
 // read returns the table of a scenario, which is empty unless the scenario has run to its end.
 func (sc scenario) read(o *Options) table {
-	var t savedTable
+	var t table
 	text, err := os.ReadFile(filepath.Join(o.Out, sc.name, scenarioFile))
 	if err != nil || json.Unmarshal(text, &t) != nil {
 		return table{}
 	}
-	return table{title: t.Title, rows: t.Rows, note: t.Note}
+	return t
 }
 
 func (sc scenario) measure(ctx context.Context, o *Options, dir string) (err error) {
@@ -95,7 +88,7 @@ func (sc scenario) measure(ctx context.Context, o *Options, dir string) (err err
 	if err := context.Cause(b.ctx); err != nil {
 		return err
 	}
-	text, err := json.Marshal(savedTable{t.title, t.rows, t.note})
+	text, err := json.Marshal(t)
 	if err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"rmq/internal/host"
-	"rmq/internal/texttable"
+	"rmq/internal/page"
 	"rmq/internal/verdict"
 	"rmq/results"
 )
@@ -86,7 +86,7 @@ func (s *Sweep) Run(ctx context.Context, o *Options, stdout, log io.Writer) erro
 	}
 
 	for _, t := range tables {
-		fmt.Fprintf(stdout, "%s\n%s%s\n", t.title, texttable.Ruled(t.rows, t.numeric()), t.note)
+		fmt.Fprintf(stdout, "%s\n%s%s\n", t.Title, t.Rows.Table().Drawn(), t.Note)
 	}
 	return errors.Join(failed, results.WriteFileAtomic(filepath.Join(o.Out, TablesFile), markdown(tables)))
 }
@@ -164,58 +164,34 @@ func loadRun(dir string) *results.Run {
 	return run
 }
 
-// table is one table of a sweep.
+// table is one table of a sweep, and the content of a scenarioFile.
 type table struct {
-	title string
-	rows  [][]string // the first has the heads
-	note  string     // whole lines
+	Title string    `json:"title"`
+	Rows  page.Rows `json:"rows"`
+	Note  string    `json:"note,omitempty"` // whole lines of Markdown
 }
 
 func newTable(title string, heads ...string) table {
-	return table{title: title, rows: [][]string{heads}}
+	return table{Title: title, Rows: page.Rows{heads}}
 }
 
 func (t *table) add(cells ...string) {
-	t.rows = append(t.rows, cells)
+	t.Rows = append(t.Rows, cells)
 }
 
 func (t table) empty() bool {
-	return len(t.rows) < 2
-}
-
-// numeric reports for each column whether it holds figures, judged by its first cell.
-func (t table) numeric() (columns []bool) {
-	for _, cell := range t.rows[1] {
-		columns = append(columns, cell == "" || cell == "✗" || strings.ContainsAny(cell[:1], "-0123456789"))
-	}
-	return columns
+	return len(t.Rows) < 2
 }
 
 // markdown returns the tables that have rows.
-func markdown(tables []table) []byte {
-	var b bytes.Buffer
+func markdown(tables []table) (text []byte) {
 	for _, t := range tables {
-		if t.empty() {
-			continue
-		}
-		fmt.Fprintf(&b, "\n%s:\n\n", t.title)
-		fmt.Fprintf(&b, "| %s |\n|", strings.Join(t.rows[0], " | "))
-		for _, right := range t.numeric() {
-			if right {
-				b.WriteString("--:|")
-			} else {
-				b.WriteString("---|")
-			}
-		}
-		b.WriteString("\n")
-		for _, row := range t.rows[1:] {
-			fmt.Fprintf(&b, "| %s |\n", strings.Join(row, " | "))
-		}
-		if t.note != "" {
-			b.WriteString("\n" + t.note)
+		if !t.empty() {
+			b := page.Group("", page.Plain(t.Title+":"), t.Rows.Table(), page.Markup(t.Note))
+			text = append(text, "\n"+page.Markdown(b)...)
 		}
 	}
-	return b.Bytes()
+	return text
 }
 
 // figure is a number that a result has.

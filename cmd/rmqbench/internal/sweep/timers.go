@@ -116,7 +116,7 @@ func timerBurst(b *broker, n int) (t table) {
 	t.add(percentiles("before", before)...)
 	t.add(percentiles("meanwhile", during)...)
 	if overdue > 0 {
-		t.note = "This was no burst: the last message was stored " + formatDuration(overdue) + " after its due time.\n"
+		t.Note = "This was no burst: the last message was stored " + formatDuration(overdue) + " after its due time.\n"
 	}
 	return t
 }

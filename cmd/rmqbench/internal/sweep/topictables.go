@@ -162,7 +162,7 @@ func curveTables(o *Options, curves []curve, about string) (tables []table, head
 	for _, f := range topicFigures {
 		tables = append(tables, overTopics(f, curves))
 	}
-	tables[1].note = about
+	tables[1].Note = about
 	return append(tables, limits(curves)), headline
 }
 
@@ -200,7 +200,7 @@ func liteRatios(o *Options) (_ table, headline string) {
 			}
 		}
 	}
-	t.note = aboutRatios + "The index of lite topics caught up at most " + results.FormatUS(lagUS) + " after the load.\n"
+	t.Note = aboutRatios + "The index of lite topics caught up at most " + results.FormatUS(lagUS) + " after the load.\n"
 
 	share := func(few []*results.Result) float64 {
 		return results.PairedRatio(throughput.all(few), throughput.all(many), verdict.Band).Value
@@ -240,7 +240,7 @@ func overTopics(f figure, curves []curve) table {
 func atMost(curves []curve) table {
 	t := newTable("At the most topics that each system reached", "system", "topics")
 	for _, f := range topicFigures[1:] {
-		t.rows[0] = append(t.rows[0], f.title)
+		t.Rows[0] = append(t.Rows[0], f.title)
 	}
 	for _, c := range curves {
 		for _, topics := range slices.Backward(decades) {
@@ -265,7 +265,7 @@ const mostReason = 240
 func limits(curves []curve) table {
 	t := newTable("Where systems stopped", "system", "topics", "what happened")
 	add := func(c curve, topics int, what string) {
-		what = strings.NewReplacer("\n", "; ", "|", "/").Replace(what)
+		what = strings.ReplaceAll(what, "\n", "; ")
 		if len(what) > mostReason {
 			what = strings.ToValidUTF8(what[:mostReason], "") + "…"
 		}

@@ -23,7 +23,11 @@ func write(docs string) error {
 	if err != nil {
 		return err
 	}
-	err = os.WriteFile(filepath.Join(docs, "reference", "faults.md"), []byte(fault.Render(results)), 0o644)
+	text, err := render(results)
+	if err != nil {
+		return err
+	}
+	err = os.WriteFile(filepath.Join(docs, "reference", "faults.md"), []byte(text), 0o644)
 	if err != nil {
 		return err
 	}
@@ -33,7 +37,7 @@ func write(docs string) error {
 	if err != nil {
 		return err
 	}
-	page, err = report.ReplaceSection(page, fault.RecoverySection, []byte(fault.RenderRecovery(results)))
+	page, err = report.ReplaceSection(page, recoverySection, []byte(renderRecovery(results)))
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}

@@ -1,0 +1,249 @@
+package main
+
+import (
+	_ "embed"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"text/template"
+
+	"rmq/internal/lab/fault"
+	"rmq/internal/page"
+	"rmq/results"
+)
+
+//go:embed faults.tmpl
+var prose string
+
+// render returns the report as Markdown. Cells without a result are shown as not run.
+func render(s *fault.Results) (string, error) {
+	t := template.New("faults").Funcs(template.FuncMap{
+		"join":      strings.Join,
+		"oneLine":   fault.OneLine,
+		"thousands": fault.Thousands,
+		"minutes":   minutes,
+		"open":      open,
+		"total":     total,
+		"matrix":    matrix,
+		"required":  required,
+		"failures":  failures,
+		"notes":     notes,
+		"soaks":     soaks,
+		"outcomes":  outcomes,
+		"pops":      pops,
+		"counts":    counts,
+	})
+	var b strings.Builder
+	err := template.Must(t.Parse(prose)).Execute(&b, s)
+	return b.String(), err
+}
+
+// open counts the failures of all suites that are not fixed.
+func open(s *fault.Results) (n int) {
+	for _, r := range s.All {
+		n += len(r.Red)
+	}
+	if s.Sweep != nil {
+		n += len(s.Sweep.Red)
+	}
+	for i := range s.Pop {
+		if s.Pop[i].Red() {
+			n++
+		}
+	}
+	if s.Explorer != nil {
+		n += len(s.Explorer.Red)
+	}
+	return n
+}
+
+// recoverySection is the generated section of docs/reference/costs.md that takes the text of [renderRecovery].
+const recoverySection = "recovery"
+
+// renderRecovery is a Markdown table of the times that a raft group takes to resume after faults. It leaves out the
+// producers' wait for a killed leader, which rmqbench failover measures under a realistic load.
+func renderRecovery(s *fault.Results) string {
+	t := page.Rows{{"fault", "until the next ack of", "ms: median, maximum", "faults"}}
+	for _, id := range []string{"F04", "F05", "F41"} {
+		var times []float64
+		for _, mode := range []string{"rA", "rS"} {
+			if r := s.Of(id, mode); r != nil {
+				times = append(times, r.Sum.RTO...)
+			}
+		}
+		t.Add(fault.Row(id).Fault, "a producer", medianMax(times), len(times))
+	}
+	for i := range s.Pop {
+		if r := &s.Pop[i]; strings.Contains(r.Fault, "raft group") {
+			t.Add(r.Fault, "a gRPC consumer", medianMax(r.Waits), len(r.Waits))
+		}
+	}
+	return t.String()
+}
+
+// matrix has a row for each fault and a column for each mode.
+func matrix(s *fault.Results) page.Rows {
+	t := page.Rows{append([]string{"cell", "fault"}, fault.Modes...)}
+	for i := range fault.Matrix {
+		row := &fault.Matrix[i]
+		cells := []string{row.ID, row.Fault}
+		for _, mode := range fault.Modes {
+			cells = append(cells, square(row.Promise(mode), s.Of(row.ID, mode)))
+		}
+		t = append(t, cells)
+	}
+	return t
+}
+
+// required lists what cells demand beside their guarantee.
+func required() page.Rows {
+	t := page.Rows{{"cell", "also required"}}
+	for i := range fault.Matrix {
+		if row := &fault.Matrix[i]; row.Also != "" {
+			t.Add(row.ID, row.Also)
+		}
+	}
+	return t
+}
+
+// square returns the text of one square of the matrix.
+func square(p fault.Promise, r *fault.Result) string {
+	switch {
+	case p == fault.NoCell:
+		return "-"
+	case r == nil:
+		return string(p) + ": not run"
+	}
+	text := fmt.Sprintf("%s: %s (%d) n=%d", p, fault.Thousands(r.Sum.Acked), r.Sum.Lost, r.Runs)
+	if len(r.Red) > 0 {
+		return "**RED** " + text
+	}
+	return text
+}
+
+// total returns the sums of all cells, and the environments of their runs.
+func total(cells []*fault.Result) string {
+	var sum fault.Run
+	var runs, red int
+	lost := int64(0)
+	var envs []string
+	for _, r := range cells {
+		runs += r.Runs
+		sum.Add(&r.Sum)
+		row := fault.Row(r.Cell)
+		mayLose := row != nil && (row.Promise(r.Mode) == fault.LossW || row.Promise(r.Mode) == fault.LossL)
+		if !mayLose {
+			lost += r.Sum.Lost
+		}
+		red += len(r.Red)
+		e := r.Env
+		env := fmt.Sprintf("%s, Linux %s, %d CPUs, %s", e.Go, e.Kernel, e.CPUs, e.FileSystem)
+		if r.Runs > 0 && !slices.Contains(envs, env) {
+			envs = append(envs, env)
+		}
+	}
+
+	slices.Sort(envs)
+	return fmt.Sprintf("%d runs, %d faults, %s acknowledged messages, %d lost where none may be, %d failed; "+
+		"%d logs of replicas compared.\nMeasured with %s.",
+		runs, sum.Strikes, fault.Thousands(sum.Acked), lost, red, sum.Replicas, strings.Join(envs, "; "))
+}
+
+// failures lists the runs that broke a guarantee, each with the key that repeats it.
+func failures(cells []*fault.Result) (all []string) {
+	for _, r := range cells {
+		for _, text := range r.Red {
+			all = append(all, r.Cell+" "+r.Mode+": "+text)
+		}
+	}
+	return all
+}
+
+// notes returns, once for each fault, how long it lasts and the remarks of its runs.
+func notes(cells []*fault.Result) map[string][]string {
+	all := map[string][]string{}
+	for i := range fault.Matrix {
+		if row := &fault.Matrix[i]; row.Play.Scale != "" {
+			all[row.ID] = []string{row.Play.Scale}
+		}
+	}
+	for _, r := range cells {
+		for _, n := range r.Sum.Notes {
+			if !slices.Contains(all[r.Cell], n) {
+				all[r.Cell] = append(all[r.Cell], n)
+			}
+		}
+	}
+	return all
+}
+
+// soaks returns the sums and the tables of the soak runs; "" without any.
+func soaks(s *fault.Results) string {
+	t := page.Rows{{"mode", "clusters", "minutes", "faults", "acked", "lost", "lost within what the mode allows", "logs compared"}}
+	var all fault.Run
+	clusters := 0
+	for _, mode := range fault.Modes {
+		r := s.Of(fault.Soak, mode)
+		if r == nil {
+			continue
+		}
+		x := &r.Sum
+		struck := 0
+		for _, n := range x.Faults {
+			struck += n
+		}
+		t.Add(mode, r.Runs, minutes(x.Seconds), struck, fault.Thousands(x.Acked), x.Lost, fault.Thousands(x.Allowed), x.Replicas)
+		clusters += r.Runs
+		all.Add(x)
+	}
+	if clusters == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d clusters, %s minutes, %s messages acknowledged, %d lost where none may be.\n\n%s\n\n%s",
+		clusters, minutes(all.Seconds), fault.Thousands(all.Acked), all.Lost, t, counts("fault", "times", all.Faults))
+}
+
+// outcomes has a row for each group of runs of the corruption sweep.
+func outcomes(head string, groups map[string]fault.Counts) page.Rows {
+	t := page.Rows{{head, "served", "named", "refused", "red"}}
+	for _, key := range slices.Sorted(maps.Keys(groups)) {
+		c := groups[key]
+		t.Add("`"+key+"`", c[fault.Served], c[fault.Named], c[fault.NotStarted], c[fault.Red])
+	}
+	return t
+}
+
+// pops has a row for each fault under gRPC consumers.
+func pops(all []fault.PopRun) page.Rows {
+	t := page.Rows{{"fault", "times", "messages", "lost", "back", "early", "doubles", "unanswered"}}
+	for _, r := range all {
+		name := r.Fault
+		if r.Red() {
+			name = "**RED** " + name
+		}
+		t.Add(name, r.Strikes, fault.Thousands(r.Sent), r.Lost, r.Back, r.Early, r.Doubles, r.Unanswered)
+	}
+	return t
+}
+
+// counts has a row for each key.
+func counts(keyHead, countHead string, all map[string]int) page.Rows {
+	t := page.Rows{{keyHead, countHead}}
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		t.Add(key, fault.Thousands(all[key]))
+	}
+	return t
+}
+
+func minutes(seconds float64) string {
+	return fmt.Sprintf("%.0f", seconds/60)
+}
+
+// medianMax formats the median and the maximum of times.
+func medianMax(ms []float64) string {
+	if len(ms) == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%.0f, %.0f", results.Median(ms), slices.Max(ms))
+}

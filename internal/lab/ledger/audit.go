@@ -60,7 +60,7 @@ func (r *QueueReader) take(offset int64, b []byte, of int64) {
 	if seq, err := r.a.parse(b, of); err != nil {
 		r.a.byQueue.Damage(r.q.at(offset), err)
 	} else {
-		r.q.Take(offset, seq)
+		r.q.take(offset, seq, laneIn(b))
 	}
 }
 
@@ -94,9 +94,9 @@ func (a *Auditor) scan(pos int64, b []byte, of int64) {
 func (a *Auditor) parse(b []byte, of int64) (int64, error) {
 	seq, err := ParsePayload(b, a.runID)
 	if of != ownBody {
-		seq = of
+		return of, err
 	}
-	return seq, err
+	return WithoutLane(seq), err
 }
 
 // NoScan records that the log cannot be scanned, and why. The queues then decide alone.

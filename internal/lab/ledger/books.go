@@ -59,6 +59,7 @@ type Books struct {
 	Acked   Set
 	Refused Set // answered as not stored
 	// Lane is the lane of a message, a small number. Within a queue, messages of one lane keep their order.
+	// nil: the bodies name their lanes.
 	Lane func(n int64) int
 	// Place returns the queue that a message was sent to, and the offset in its answer, -1 if there was none.
 	// nil: any place will do.
@@ -212,7 +213,10 @@ func (q *Queue) at(offset int64) string {
 }
 
 // Take judges the message at an offset.
-func (q *Queue) Take(offset, n int64) {
+func (q *Queue) Take(offset, n int64) { q.take(offset, n, NoLane) }
+
+// take is Take for a message whose body may name its lane.
+func (q *Queue) take(offset, n int64, lane int) {
 	r := q.r
 	b := q.r.books
 	if !r.Take(n, func() string { return q.at(offset) }) {
@@ -226,7 +230,12 @@ func (q *Queue) Take(offset, n int64) {
 		}
 	}
 
-	lane := b.Lane(n)
+	if b.Lane != nil {
+		lane = b.Lane(n)
+	}
+	if lane == NoLane {
+		return
+	}
 	for lane >= len(q.last) {
 		q.last = append(q.last, 0)
 	}

@@ -6,6 +6,7 @@
 // it finds to a [Reading], which judges it.
 //
 //	payload.go  bodies that identify their message
+//	sized.go    such bodies of any size
 //	books.go    the senders' record, and the findings of one reading of a store
 //	audit.go    the judge of a benchmark, which reads queues and the log
 //	tally.go    the judge of a load that outlasts retention

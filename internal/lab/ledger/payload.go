@@ -48,13 +48,23 @@ func NewPayloadOf(runID uint64, text []byte) *Payload {
 
 // NewPayload makes bodies of size bytes, HeaderBytes or more, of which a share of entropy is random.
 func NewPayload(runID uint64, size int, entropy float64, seed uint64) *Payload {
-	random := int(float64(size-HeaderBytes)*entropy + 0.5)
-	pad := make([]byte, random+64<<10)
+	random := randomBytes(size, entropy)
+	return PayloadFrom(ring.Bodies{RunID: runID, Size: size, Random: random, Pieces: pieces, Pad: newPad(random, seed)})
+}
+
+func randomBytes(size int, entropy float64) int { return int(float64(size-HeaderBytes)*entropy + 0.5) }
+
+// newPad returns a pad whose pieces have so many bytes.
+func newPad(pieceBytes int, seed uint64) []byte {
+	pad := make([]byte, pieceBytes+pieces*padStep)
 	var key [32]byte
 	binary.LittleEndian.PutUint64(key[:], seed)
 	_, _ = rand.NewChaCha8(key).Read(pad) // never fails
-	return PayloadFrom(ring.Bodies{RunID: runID, Size: size, Random: random, Pieces: pieces, Pad: pad})
+	return pad
 }
+
+// pieceOf chooses one of n pieces, a power of two.
+func pieceOf(seq int64, n int) uint64 { return uint64(seq) * 0x9E3779B97F4A7C15 >> 32 & uint64(n-1) }
 
 // BodiesOf returns the material with which another process makes the bodies of p.
 func BodiesOf(p *Payload) ring.Bodies {
@@ -77,13 +87,17 @@ func (p *Payload) Body() []byte { return make([]byte, p.size) }
 
 // Fill makes b the body of message seq. b came from Body.
 func (p *Payload) Fill(b []byte, seq, dueMono int64) {
-	piece := uint64(seq) * 0x9E3779B97F4A7C15 >> 32 & uint64(len(p.sums)-1)
+	piece := pieceOf(seq, len(p.sums))
 	copy(b[HeaderBytes:HeaderBytes+p.rand], p.pad[piece*padStep:])
+	putHeader(b, p.runID, seq, dueMono, p.sums[piece])
+}
+
+func putHeader(b []byte, runID uint64, seq, dueMono int64, fillerSum uint32) {
 	binary.BigEndian.PutUint64(b[0:], uint64(dueMono))
-	binary.BigEndian.PutUint64(b[8:], p.runID)
+	binary.BigEndian.PutUint64(b[8:], runID)
 	binary.BigEndian.PutUint64(b[16:], uint64(seq))
 	binary.BigEndian.PutUint32(b[24:], uint32(len(b)))
-	binary.BigEndian.PutUint32(b[28:], p.sums[piece]^headerHash(b))
+	binary.BigEndian.PutUint32(b[28:], fillerSum^headerHash(b))
 }
 
 // headerHash hashes bytes 0 to 27. Every step can be undone, so no two headers that differ in one
@@ -104,6 +118,9 @@ var (
 
 // ParsePayload returns the sequence of a body of run runID.
 func ParsePayload(b []byte, runID uint64) (seq int64, err error) {
+	if len(b) < HeaderBytes {
+		return parseShort(b, runID)
+	}
 	of, seq, err := Identify(b)
 	if err == nil && of != runID {
 		return 0, errForeign

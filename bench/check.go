@@ -113,6 +113,8 @@ func (p *Plan) Check() error {
 		return err
 	}
 
+	p.Notes = append(slices.Clip(p.Notes), p.shapeNotes()...)
+
 	earlier := filepath.Join(p.OutDir, results.ManifestFile)
 	if _, err := os.Stat(earlier); err == nil && !p.Resume {
 		return usagef("%s already holds a run: choose another --out or remove it, or go on with --resume", p.OutDir)

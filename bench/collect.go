@@ -63,6 +63,7 @@ func (p *partRun) collect(first, last snapshot) *Outcome {
 	}
 	r.Throughput.AckedPerS = float64(all.inWindow) / clock
 	r.Throughput.BodyBytesPerS = r.Throughput.AckedPerS * float64(w.Cell.SizeBytes)
+	p.addShape(r)
 	r.Latency.Response = results.Summarize(all.resp)
 	r.Latency.Service = results.Summarize(all.wsvc)
 	if all.failed.TotalCount() > 0 {
@@ -102,7 +103,10 @@ func (p *partRun) loadPhases(all *recorder) {
 	if warm := time.Duration(t0 - base); warm < p.wl.Warmup-time.Millisecond {
 		note = fmt.Sprintf("shortened from %v: its share of --max-bytes was written", p.wl.Warmup)
 	}
-	steady := steadiness(all.done, t0, t1)
+	steady := ""
+	if !p.win.uneven {
+		steady = steadiness(all.done, t0, t1)
+	}
 	p.phases = append(p.phases,
 		results.Phase{
 			Name:   results.PhaseWarmup,
@@ -469,7 +473,7 @@ func (p *partRun) deviceShares(res *results.Resources, first, last *snapshot) {
 func (p *partRun) generatorCPU(span float64) *float64 {
 	var ns float64
 	for _, w := range p.workers {
-		if w.pacer != nil {
+		if w.paced {
 			if w.cpuNs == 0 {
 				return nil
 			}

@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -48,8 +47,7 @@ func (p *partRun) newConsumer(group int) func(body []byte) {
 
 // take records a message. The window can move while it is open, so take loads both ends each time.
 func (c *consumer) take(body []byte) {
-	ofThisRun := len(body) >= HeaderBytes && binary.BigEndian.Uint64(body[8:]) == c.p.runID
-	if !ofThisRun || c.ended.Load() {
+	if !ledger.OfRun(body, c.p.runID) || c.ended.Load() {
 		return
 	}
 
@@ -58,6 +56,7 @@ func (c *consumer) take(body []byte) {
 		c.damaged++
 		return
 	}
+	seq = ledger.WithoutLane(seq)
 	first := c.isFirst(seq)
 	if !first {
 		c.twice.Add(1)
@@ -68,7 +67,7 @@ func (c *consumer) take(body []byte) {
 	}
 
 	// The rate counts messages by their arrival, the latency by their due time.
-	due := int64(binary.BigEndian.Uint64(body)) - c.p.clock.mono
+	due := ledger.DueOf(body) - c.p.clock.mono
 	now := c.p.clock.now()
 	t0, t1 := c.p.win.t0.Load(), c.p.win.t1.Load()
 	if now >= t0 && now < t1 {

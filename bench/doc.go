@@ -24,6 +24,7 @@
 // turn and clock let a part pause. settings keeps searches between runs.
 // durability collects the evidence for the durability class.
 // watch fetches events and profiles from the nodes, events keeps the former, and causes explains the slowest messages.
+// source yields the messages of a worker, and shaped has what mixed sizes, ramps, bursts and traces add.
 // neighbour adds a modest producer beside the load.
 // guest replaces worker where a log makes the load in its own process, and kill audits such a log after a kill.
 //

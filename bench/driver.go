@@ -39,7 +39,7 @@ type Config struct {
 	Consumer func() func(body []byte)
 	// GroupConsumer is Consumer for a consumer group, counted from 0. Every group gets every message.
 	GroupConsumer func(group int) func(body []byte)
-	// BySlot selects a message's connection by Op.Slot modulo their number, instead of round robin. Each connection
+	// BySlot selects a message's connection by Op.Lane modulo their number, instead of round robin. Each connection
 	// then has the same number of messages in flight at any time. See SessionAbilities.BySlot.
 	BySlot bool
 	// ConsumersWait is true if consumers must not start before SessionAbilities.Consume is called.
@@ -144,9 +144,11 @@ type ReplicaNode struct {
 // Op is one message in flight. Its worker reuses it after completion.
 type Op struct {
 	Slot int   // index within its worker
+	Lane int   // selects the connection under Config.BySlot: Slot, or in a replay the producer
 	Err  error // set by the driver before Complete
 
 	seq   int64
+	size  int64  // of its body
 	due   int64  // ns of the part's clock; closed loop: when it was sent
 	sent  int64  // ns of the part's clock
 	acked int64  // ns of the part's clock; also set for a failure

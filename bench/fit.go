@@ -21,12 +21,15 @@ func storesHere(c results.Cell) bool {
 
 // fixedBytes returns the log that a fixed rate writes in some seconds; 0 if the rate is not fixed.
 func (w *Workload) fixedBytes(seconds float64) int64 {
-	rate, _ := ParseRate(w.Cell.Rate) // Validate reports the error
+	rate, _ := w.rate() // Validate reports the error
 	return int64(min(rate.PerS*seconds*float64(w.recordBytes()), mostBytes))
 }
 
-// loadBytes is fixedBytes for warm-up and measurement.
+// loadBytes is fixedBytes for warm-up and measurement, or the log of a whole trace.
 func (w *Workload) loadBytes() int64 {
+	if o := w.outline(); o.Recorded() && w.Cell.Rate != "max" {
+		return o.Messages * w.recordBytes()
+	}
 	return w.fixedBytes((w.Duration + w.Warmup).Seconds())
 }
 
@@ -56,8 +59,18 @@ func (p *Plan) checkFit(auto bool) error {
 		if !c.Stores() || Steady(c) || w.loadBytes() == 0 {
 			continue
 		}
-		load := "--rate=" + c.Rate + " of " + results.FormatSize(int64(c.SizeBytes)) + " for " + w.Duration.String()
+		load := "--rate=" + c.Rate + " of " + c.Level("size") + " for " + w.Duration.String()
 		fix := "shorten --duration or lower --rate"
+		// The warm-up ends when it has used its share.
+		least := w.fixedBytes(w.Duration.Seconds()) + min(w.fixedBytes(w.Warmup.Seconds()), w.MaxBytes/warmupShare)
+		o := w.outline()
+		if o.Uneven() {
+			least = w.loadBytes()
+		}
+		if o.Recorded() {
+			load = "--replay of " + results.FormatCount(float64(o.Messages)) + " messages"
+			fix = "or trace a shorter time"
+		}
 		if storesHere(c) {
 			fix = "add --retain=SIZE, " + fix
 		}
@@ -78,8 +91,6 @@ func (p *Plan) checkFit(auto bool) error {
 			}
 		}
 
-		// The warm-up ends when it has used its share.
-		least := w.fixedBytes(w.Duration.Seconds()) + min(w.fixedBytes(w.Warmup.Seconds()), w.MaxBytes/warmupShare)
 		if w.MaxBytes > 0 && least > w.MaxBytes {
 			limit := "--max-bytes=" + results.FormatSize(w.MaxBytes)
 			if auto {

@@ -31,17 +31,17 @@ const collectEvery = 5 * time.Millisecond
 // guestWorker is a worker at the ring of a guest. worker.n counts the messages that it has recorded.
 type guestWorker struct {
 	*worker
-	session  guestSession
-	ring     *ring.Ring
-	schedule Pacer // far ahead of worker.pacer; nil in a closed loop
-	kill     bool  // the load has no end but a kill
+	session guestSession
+	ring    *ring.Ring
+	queues  int  // of a topic
+	kill    bool // the load has no end but a kill
 }
 
 // startGuest starts the thread of a worker, and plans its first messages.
 func (p *partRun) startGuest(ctx context.Context, s guestSession, w *worker) (err error) {
-	g := &guestWorker{worker: w, session: s, kill: p.wl.killed}
+	g := &guestWorker{worker: w, session: s, queues: p.wl.Cell.Queues, kill: p.wl.killed}
 	if p.part == results.PartOpen {
-		g.schedule = NewPacer(p.wl.Cell.Arrival, p.rate, int64(p.seed))
+		w.source = w.schedule // the ring is planned before the load begins
 	}
 	g.ring, err = s.Thread(ctx, ring.Load{
 		Thread: w.id, Threads: w.workers, Window: len(w.ops), Paced: g.schedule != nil,
@@ -59,12 +59,8 @@ func (p *partRun) startGuest(ctx context.Context, s guestSession, w *worker) (er
 func (g *guestWorker) plan() {
 	end := g.n + g.ring.Len()
 	for n := g.ring.Planned.Load(); n < end; n++ {
-		topic, queue := g.choose.pick()
-		s := g.ring.At(n)
-		*s = ring.Slot{Queue: int32(topic)*int32(g.choose.queues) + queue}
-		if g.schedule != nil {
-			s.Due = int64(g.schedule.IntendedAt(g.seqOf(n)))
-		}
+		m := g.read(g.source)
+		*g.ring.At(n) = ring.Slot{Due: int64(m.At), Queue: int32(m.Topic*g.queues + m.Queue)}
 	}
 	g.ring.Planned.Store(end)
 }
@@ -98,7 +94,7 @@ func (g *guestWorker) run(ctx context.Context) error {
 		if now >= t1+g.grace || now >= t1 && (done && g.n == sent || g.kill && g.n > 0) {
 			break
 		}
-		if g.pacer != nil && now >= t1 && g.maxBytes > 0 && g.bytes > g.maxBytes+g.maxBytes/4 {
+		if g.paced && now >= t1 && g.maxBytes > 0 && g.bytes > g.maxBytes+g.maxBytes/4 {
 			break // the backlog of a load that is too high would fill the disk; it counts as unfinished
 		}
 		if g.maxBytes > 0 && g.bytes >= g.maxBytes {
@@ -113,7 +109,7 @@ func (g *guestWorker) run(ctx context.Context) error {
 	}
 	g.ring.End.Store(0)
 	g.recordRest()
-	return context.Cause(ctx)
+	return g.result(ctx)
 }
 
 // collect records the messages before the first that has no response, and returns how many were sent.
@@ -123,8 +119,8 @@ func (g *guestWorker) collect() (sent int64) {
 		g.record(g.n)
 	}
 	until := min(g.clock.now(), g.win.t1.Load())
-	for g.pacer != nil && g.dueAt(g.seen) < until {
-		g.seen++
+	for g.paced && g.nextDue < until {
+		g.passDue()
 	}
 	g.bytes = sent * g.session.RecordBytes()
 	g.pub.due.Store(g.seen)
@@ -139,7 +135,7 @@ func (g *guestWorker) record(n int64) {
 	acked := s.Acked.Load()
 	o := Op{seq: g.seqOf(n), sent: s.Sent - g.clock.mono, acked: abs(acked) - g.clock.mono}
 	o.due = o.sent
-	if g.pacer != nil {
+	if g.paced {
 		o.due = g.base + s.Due
 		o.held = o.sent-o.due > int64(s.Late) // by the log, not by a sleep
 	}
@@ -166,7 +162,7 @@ func (g *guestWorker) record(n int64) {
 
 // scheduled reports whether a due time is in the measured phase of an open loop.
 func (g *guestWorker) scheduled(due int64) bool {
-	return g.pacer != nil && due >= g.win.t0.Load() && due < g.win.t1.Load()
+	return g.paced && due >= g.win.t0.Load() && due < g.win.t1.Load()
 }
 
 // unfinished records a message without a response at its age.
@@ -182,7 +178,11 @@ func (g *guestWorker) recordRest() {
 		g.record(g.n)
 	}
 	for n := g.n; n < g.seen; n++ {
-		if due := g.dueAt(n); g.scheduled(due) {
+		at := g.ring.At(n).Due
+		if n >= g.ring.Planned.Load() {
+			at = int64(g.read(g.source).At)
+		}
+		if due := g.base + at; g.scheduled(due) {
 			g.unfinished(n, due, 0)
 		}
 	}

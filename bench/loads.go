@@ -56,6 +56,9 @@ func (w *Workload) backlogMessages() int64 {
 // senders returns the number of workers that generate load. Each gets the same number of connections, so it must
 // divide the requested total.
 func (w *Workload) senders(part results.Part) int {
+	if w.outline().Recorded() {
+		return 1
+	}
 	n := min(max(1, w.Workers), w.outstanding(part))
 	if w.Cell.Extra[FactorConnections] != "" {
 		for Connections(w.Cell)%n != 0 {
@@ -67,9 +70,9 @@ func (w *Workload) senders(part results.Part) int {
 
 // bySlot reports whether each connection keeps the same number of messages in flight. That applies to a closed loop
 // without batches. In turn they would scatter each acknowledged batch over all connections, which no application does,
-// and which cost Kafka's client two fifths of its throughput.
+// and which cost Kafka's client two fifths of its throughput. A replay chooses its connections too.
 func (w *Workload) bySlot(part results.Part) bool {
-	return part == results.PartClosed && w.Cell.Extra["batch"] == ""
+	return part == results.PartClosed && w.Cell.Extra["batch"] == "" || w.outline().Recorded()
 }
 
 // validateLoads checks the factors above.
@@ -103,7 +106,7 @@ func (w *Workload) validateLoads(complain func(format string, args ...any)) {
 	if path := c.Extra[FactorPayload]; path != "" {
 		if st, err := os.Stat(path); err != nil {
 			complain("--payload: %v: name a file that can be read", err)
-		} else if st.Size() != int64(c.SizeBytes) {
+		} else if st.Size() != int64(c.SizeBytes) && c.Sizes == "" {
 			complain("--payload=%s has %d bytes and --size is %d: leave --size out", path, st.Size(), c.SizeBytes)
 		}
 	}
@@ -143,7 +146,7 @@ func (p *partRun) payload() (*Payload, error) {
 	c := p.wl.Cell
 	path := c.Extra[FactorPayload]
 	if path == "" {
-		return NewPayload(p.runID, c.SizeBytes, c.Entropy, p.seed), nil
+		return NewPayload(p.runID, max(c.SizeBytes, HeaderBytes), c.Entropy, p.seed), nil
 	}
 
 	text, err := os.ReadFile(path)

@@ -257,8 +257,7 @@ func (p *Plan) manifest() *results.Manifest {
 
 // blocks returns the number of blocks that measure a cell.
 func (p *Plan) blocks(c results.Cell) int {
-	rate, _ := ParseRate(c.Rate) // Check has validated it
-	if p.ScheduleReps > 0 && !rate.Closed {
+	if p.ScheduleReps > 0 && c.FixedRate() {
 		return min(p.ScheduleReps, p.Reps)
 	}
 	return p.Reps
@@ -283,7 +282,8 @@ func (p *Plan) workload(c results.Cell) Workload {
 	w := p.Base
 	w.Cell = c
 	w.SegmentBytes = cmp.Or(c.Bytes(factor.OfKey(factor.SegmentKey).Name), w.SegmentBytes)
-	return w
+	rate, _ := w.rate() // Validate reports the error
+	return w.at(rate.PerS)
 }
 
 // Cost estimates the time of a plan that has passed Check, without its probe, and bounds its disk space in each directory.
@@ -318,7 +318,7 @@ func (p *Plan) estimate() time.Duration {
 func (p *Plan) estimateRep(c results.Cell) time.Duration {
 	w := p.workload(c)
 	per := w.partTime()
-	if rate, _ := ParseRate(c.Rate); rate.Closed && rate.Open { // Check has validated it
+	if rate, _ := w.rate(); rate.Closed && rate.Open { // Check has validated it
 		return 2*per + w.searchTime()
 	}
 	return per

@@ -66,6 +66,7 @@ func addResult(a, b *results.Result) {
 	a.Load.Producers += b.Load.Producers
 	a.Load.Outstanding += b.Load.Outstanding
 	a.Load.RatePerS += b.Load.RatePerS
+	a.Load.BurstBacklog += b.Load.BurstBacklog
 	addCounts(&a.Counts, b.Counts)
 
 	x, y := &a.Throughput, b.Throughput

@@ -70,17 +70,18 @@ func (p *partRun) makeNeighbour(topics []string) error {
 	}
 
 	stride := p.stride()
+	// A worker takes one due time in every stride from its pacer.
+	pacer := NewPacer("uniform", c.NeighbourPerS()*float64(stride), 0)
 	w := &worker{
-		id:      stride - 1,
-		workers: stride,
-		clock:   p.clock,
-		in:      newInbox(p.clock),
-		pub:     &published{},
-		// A worker takes one due time in every stride from its pacer.
-		pacer:     NewPacer("uniform", c.NeighbourPerS()*float64(stride), 0),
+		id:        stride - 1,
+		workers:   stride,
+		clock:     p.clock,
+		in:        newInbox(p.clock),
+		pub:       &published{},
+		schedule:  &plain{choose: choose, pacer: pacer, n: int64(stride - 1), stride: int64(stride)},
+		ahead:     &plain{pacer: pacer, n: int64(stride - 1), stride: int64(stride)},
 		grace:     int64(p.wl.Grace),
 		ops:       make([]Op, DefaultOpenWindow),
-		choose:    choose,
 		topics:    topics[len(topics)-1:],
 		payload:   NewPayload(p.runID, neighbourBytes, 1, p.seed),
 		ackedSeqs: &ledger.Set{},

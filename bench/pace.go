@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/bench/internal/turns"
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
@@ -55,7 +56,7 @@ func (p *Plan) lengthens() bool { return p.Budget > 0 && !slices.Contains(p.Pinn
 // lengthened returns the load of a side, long enough for its latency.
 func (r *matrixRun) lengthened(s *side) Workload {
 	w := s.w
-	if need := min(turnLatencies*r.pace(s).latency, longestDuration); r.p.lengthens() && need > w.Duration {
+	if need := min(turnLatencies*r.pace(s).latency, longestDuration); r.p.lengthens() && need > w.Duration && !w.outline().Uneven() {
 		w.Duration = need
 		if !slices.Contains(r.p.Pinned, "warmup") {
 			w.Warmup = max(w.Warmup, need/(longestDuration/longestWarmup))
@@ -70,6 +71,7 @@ func (p *Plan) shortestTurn(c results.Cell) time.Duration {
 	// These time their start or their restart, which sides do together, or have the disk or the network to themselves.
 	exclusive := p.Base.Kill || p.Base.EveryTopic || Lite(c) || Steady(c) || c.Linked() ||
 		c.Extra[FactorBacklog] != "" || c.Extra[results.FactorTier] != "" || c.Extra["target"] != ""
+	exclusive = exclusive || factor.Outline(c.Level).Uneven() // it has a length of its own
 	// An objective is absolute: it gains nothing from a partner, and idle ones add to its latency.
 	if turn == nil || exclusive || c.ChecksObjective() || p.Elsewhere != nil || p.Base.Duration > LongestInTurns {
 		return 0

@@ -15,6 +15,7 @@ import (
 	"rmq/internal/diskstats"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/run"
+	"rmq/internal/shape"
 	"rmq/internal/vfs"
 	"rmq/message"
 	"rmq/results"
@@ -57,6 +58,7 @@ type partRun struct {
 	events  *eventLog
 	disk    diskstats.Device
 	workers []*worker
+	sources []shape.Source   // of the workers
 	guests  []*guestWorker   // the same, if another process makes the load
 	phases  []results.Phase  // in ns of the clock until the end
 	caught  int64            // when every replica held everything; 0 without replicas
@@ -125,6 +127,7 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	}
 	endPhase(note)
 
+	defer p.closeSources()
 	if err := p.makeWorkers(ctx, session, topics); err != nil {
 		return nil, err
 	}
@@ -400,7 +403,6 @@ func (p *partRun) makeWorkers(ctx context.Context, session Session, topics []str
 			pub:       &published{},
 			grace:     int64(w.Grace),
 			ops:       make([]Op, own),
-			choose:    choose,
 			topics:    topics,
 			payload:   pay,
 			ackedSeqs: &ledger.Set{},
@@ -417,6 +419,9 @@ func (p *partRun) makeWorkers(ctx context.Context, session Session, topics []str
 			wk.msg.Properties = message.AppendProperty(wk.msg.Properties, message.PropLiteTopic, liteTemplate)
 		}
 		wk.init(p.runID)
+		if err := p.openSources(wk, choose, seed); err != nil {
+			return err
+		}
 
 		if guest, ok := session.(guestSession); ok {
 			err = p.startGuest(ctx, guest, wk)
@@ -437,14 +442,15 @@ func (p *partRun) schedule() {
 	n := len(p.workers)
 	base := p.clock.now() + int64(10*time.Millisecond)
 	p.win = newWindow(base+int64(w.Warmup), int64(w.Duration))
-	if p.tally != nil {
+	p.win.uneven = p.part == results.PartOpen && w.outline().Uneven()
+	if p.tally != nil || p.win.uneven {
 		p.win.step = max(1, (int64(w.Duration)/second+steadyRows-1)/steadyRows) * second
 	}
 	for _, wk := range p.workers {
 		wk.win = p.win
 		wk.base = base
 		if p.part == results.PartOpen {
-			wk.pacer = NewPacer(w.Cell.Arrival, p.rate, int64(p.seed))
+			wk.pace()
 			gap := time.Duration(float64(n) * 1e9 / p.rate)
 			if gap < maxSleep {
 				// Waking for each message would cost more than building it.
@@ -456,10 +462,14 @@ func (p *partRun) schedule() {
 			wk.warmBytes = wk.maxBytes / warmupShare
 		}
 		wk.rec = newRecorder(p.part == results.PartOpen, p.win, base)
+		if p.win.uneven {
+			p.followShape(wk)
+		}
 	}
 	if wk := p.neighbour; wk != nil {
 		wk.win = p.win
 		wk.base = base
+		wk.pace()
 		wk.rec = newRecorder(true, p.win, base)
 	}
 	for _, g := range p.guests {
@@ -508,7 +518,7 @@ func (p *partRun) runWorkers(ctx context.Context, session Session) error {
 		f := w.runClosed
 		if p.guests != nil {
 			f = p.guests[w.id].run
-		} else if w.pacer != nil {
+		} else if w.paced {
 			f = w.runOpen
 		}
 		ws.Go(fmt.Sprintf("worker-%d", w.id), f)
@@ -655,6 +665,9 @@ func (p *partRun) verify(ctx context.Context, session Session) (*results.Verify,
 		return id*lanes + int(n/int64(run)%int64(lanes))
 	}
 	books := &ledger.Books{Lane: laneOf}
+	if p.byProducer() {
+		books.Lane = nil
+	}
 	for _, w := range p.everyWorker() {
 		books.Sent = max(books.Sent, w.n*int64(w.workers))
 		books.Acked.Union(w.ackedSeqs)

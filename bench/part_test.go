@@ -317,7 +317,7 @@ func TestHotPathAllocates(t *testing.T) {
 		for len(w.free) > 0 {
 			o := w.free[len(w.free)-1]
 			w.free = w.free[:len(w.free)-1]
-			w.build(o, now, now)
+			w.build(o, now)
 		}
 		w.flush(now)
 		w.drain()

@@ -25,6 +25,8 @@ type window struct {
 	dur  int64
 	step int64                  // the length of an interval
 	cut  atomic.Pointer[string] // why the end was pulled in
+
+	uneven bool // the rate varies
 }
 
 func newWindow(t0, dur int64) *window {
@@ -71,6 +73,8 @@ type interval struct {
 type recorder struct {
 	open bool
 	win  *window
+	// coarse keeps two digits of each interval, in an eighth of the memory. Whole histograms keep all theirs.
+	coarse bool
 
 	cur        interval
 	svc, que   *hdrhistogram.Histogram // service and queueing times of the current interval
@@ -80,13 +84,14 @@ type recorder struct {
 	failed     *hdrhistogram.Histogram // response times of the messages that failed
 	done       []interval              // closed intervals, oldest first
 
-	counts   results.Counts // of the measured phase; Due and Delayed are the worker's
-	inWindow int64          // acks that arrived during the measured phase
-	allAcked int64          // over all phases
-	worst    worstHeap
-	spectrum sendtime.Spectrum // of the measured phase
-	timed    bool              // the target has timed one of its messages
-	p99      atomic.Int64      // of the last whole interval, for progress
+	counts    results.Counts // of the measured phase; Due and Delayed are the worker's
+	inWindow  int64          // acks that arrived during the measured phase
+	bodyBytes int64          // of those, where sizes vary
+	allAcked  int64          // over all phases
+	worst     worstHeap
+	spectrum  sendtime.Spectrum // of the measured phase
+	timed     bool              // the target has timed one of its messages
+	p99       atomic.Int64      // of the last whole interval, for progress
 }
 
 // newRecorder returns the recorder of a worker whose load begins at base.
@@ -127,7 +132,11 @@ func (w *window) boundary(now int64) int64 {
 		return t0 - (t0-now-1)/w.step*w.step
 	}
 	whole := (now - t0) / w.step
-	return min(t0+(whole+1)*w.step, t1)
+	end := t0 + (whole+1)*w.step
+	if w.uneven && t1-end < w.step/10 {
+		return t1 // a last burst in a sliver of time would look far higher than the others
+	}
+	return min(end, t1)
 }
 
 // tick closes every interval that has ended by now. The window may have been pulled in since the
@@ -165,12 +174,18 @@ func (r *recorder) rotate() {
 	}
 
 	next := interval{start: c.end, end: r.win.boundary(c.end)}
-	if c.kept == 0 || len(r.done) >= maxSamples {
+	switch {
+	case c.kept == 0 || len(r.done) >= maxSamples:
 		// The closed interval keeps no histogram, so the next one can reuse it.
 		next.resp = c.resp
 		c.resp = nil
 		next.resp.Reset()
-	} else {
+	case r.coarse:
+		next.resp = c.resp
+		c.resp = hdrhistogram.New(results.HistLowest, results.HistHighest, results.HistDigits-1)
+		c.resp.Merge(next.resp)
+		next.resp.Reset()
+	default:
 		next.resp = results.NewHistogram()
 	}
 	r.done = append(r.done, c)
@@ -206,6 +221,7 @@ func (r *recorder) add(o *Op, worker int) {
 	r.cur.acked++
 	if o.acked >= t0 && o.acked < t1 {
 		r.inWindow++
+		r.bodyBytes += o.size
 	}
 	if measured {
 		r.counts.Acked++

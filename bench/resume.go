@@ -45,12 +45,15 @@ func (p *Plan) resumed(ctx context.Context) (*results.Run, error) {
 func (p *Plan) differsFrom(m *results.Manifest) string {
 	names := slices.Concat(slices.Sorted(maps.Keys(m.Config)), slices.Sorted(maps.Keys(p.Config)))
 	for _, name := range names {
-		if m.Config[name] != p.Config[name] && name != "reps" && name != "budget" {
+		if m.Config[name] != p.Config[name] && name != "reps" && name != "budget" && name != factor.Replay {
 			return fmt.Sprintf("--%s=%q", name, m.Config[name])
 		}
 	}
 	sameCell := func(a, b results.Cell) bool { return slices.Equal(a.Factors(), b.Factors()) }
+	sameTrace := func(a, b results.Cell) bool { return a.Extra[factor.Replay] == b.Extra[factor.Replay] }
 	switch {
+	case len(m.Cells) == len(p.Cells) && !slices.EqualFunc(m.Cells, p.Cells, sameTrace):
+		return "figures of another trace"
 	case !slices.EqualFunc(m.Cells, p.Cells, sameCell):
 		return "another matrix"
 	case m.DurS != p.Base.Duration.Seconds() || m.WarmupS != p.Base.Warmup.Seconds() || m.Seed != p.Base.Seed:

@@ -46,7 +46,7 @@ func (r *matrixRun) prepare(ctx context.Context, c results.Cell, block, pos int)
 		Order: pos,
 		Seed:  seedOf(p.Base.Seed, c.ID(), strconv.Itoa(block)),
 	}}
-	if s.rate, err = ParseRate(c.Rate); err != nil {
+	if s.rate, err = s.w.rate(); err != nil {
 		return nil, err
 	}
 	if s.rate.Fraction > 0 && p.skipsLatency(c, block) {
@@ -109,7 +109,7 @@ func (r *matrixRun) measure(ctx context.Context, sides ...*side) error {
 		j := &job{side: s, task: r.openTask(s)}
 		switch {
 		case !s.rate.Open:
-		case j.task.RatePerS < 1:
+		case s.rate.Closed && j.task.RatePerS < 1:
 			// Next to nothing was acknowledged. The result has the reason, and the next block tries again.
 		case c.SearchesRate():
 			j.out, j.err = r.highestRate(ctx, s.rep, r.lengthened(s))

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
@@ -39,7 +40,7 @@ func trial(w Workload, d time.Duration) Workload {
 // trialTask returns the first part of a cell as a trial.
 func trialTask(w Workload, d time.Duration) Task {
 	t := Task{Workload: trial(w, d), Part: results.PartClosed, Again: true, Trial: true}
-	if rate, _ := ParseRate(w.Cell.Rate); !rate.Closed { // Check has validated it
+	if rate, _ := w.rate(); !rate.Closed { // Check has validated it
 		t.Part = results.PartOpen
 		t.RatePerS = rate.PerS
 	}
@@ -56,8 +57,7 @@ type Referee struct {
 
 // Pipelined reports whether the connections of a cell have several messages in flight, which a client could send together.
 func Pipelined(c results.Cell) bool {
-	rate, _ := ParseRate(c.Rate) // an invalid cell is not measured
-	return c.Window > 1 || !rate.Closed
+	return c.Window > 1 || c.FixedRate() || c.Extra[factor.Replay] != ""
 }
 
 // setting returns the extra factors with which a cell is measured. The first repetition searches for them.
@@ -82,7 +82,8 @@ func (r *matrixRun) setting(ctx context.Context, w Workload, rep *results.Rep) (
 	if s.Referee != nil && (s.Referee.Why != "" || s.Referee.Objection() != "" && r.p.Budget == 0) {
 		s.Referee = nil
 	}
-	if s.Referee == nil && can.Referee != nil && s.task.Part == results.PartClosed && r.p.Elsewhere == nil && !Steady(rep.Cell) {
+	refereed := can.Referee != nil && !w.outline().Sized() // the tools send one size
+	if s.Referee == nil && refereed && s.task.Part == results.PartClosed && r.p.Elsewhere == nil && !Steady(rep.Cell) {
 		// The tools only produce, so rmqbench leaves its consumers out too, and the modest producer.
 		producers := &s.task.Workload.Cell
 		*producers = producers.With(map[string]string{FactorGroups: "", results.FactorNeighbour: ""})

@@ -14,7 +14,7 @@ func Steady(c results.Cell) bool { return c.Extra[results.FactorRetain] != "" }
 const (
 	// MinRetain is the least level of the factor retain, in bytes.
 	MinRetain = factor.MinRetain
-	// steadyRows bounds the intervals of a steady cell, each of which keeps a histogram.
+	// steadyRows bounds the intervals of a steady cell or an uneven load, each of which keeps a histogram.
 	steadyRows = 200
 )
 
@@ -50,7 +50,7 @@ func (p *partRun) verifyPassed() *results.Verify {
 // overTime derives from the series how a steady cell has drifted, and how a backlog has affected the producers.
 func (o *Outcome) overTime(c results.Cell) {
 	r := o.Result
-	if third := r.MeasuredS / 3; Steady(c) {
+	if third := r.MeasuredS / 3; Steady(c) && !r.Load.Uneven {
 		r.Trend = &results.Trend{
 			FirstPerS: o.rate(0, third), FirstP99US: o.p99(0, third),
 			LastPerS: o.rate(2*third, r.MeasuredS), LastP99US: o.p99(2*third, r.MeasuredS),

@@ -146,17 +146,20 @@ func (p *partRun) refusal() error {
 
 // touch sends one message with a body of pay to each topic in [from, to).
 func (w *worker) touch(ctx context.Context, pay *Payload, from, to int) error {
-	choose := w.choose
+	source := w.source
+	sized := w.sized
 	usual := w.payload
-	w.choose = &chooser{
-		topics: choose.topics,
+	w.source = &plain{choose: &chooser{
+		topics: uint64(to),
 		queues: 1,
 		rr:     true,
 		next:   uint64(from),
-	}
+	}}
+	w.sized = nil
 	w.usePayload(pay)
 	err := w.fill(ctx, int64(to-from))
-	w.choose = choose
+	w.source = source
+	w.sized = sized
 	w.usePayload(usual)
 	return err
 }

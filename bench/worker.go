@@ -11,6 +11,7 @@ import (
 
 	"rmq/internal/host"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/shape"
 	"rmq/message"
 )
 
@@ -46,7 +47,7 @@ type worker struct {
 	in        *inbox
 	pub       *published
 	sender    Sender
-	pacer     Pacer         // nil in a closed loop
+	paced     bool          // an open loop has begun
 	base      int64         // when the load begins
 	minSleep  time.Duration // open loop: the shortest sleep between due times
 	grace     int64         // Workload.Grace in ns
@@ -60,14 +61,23 @@ type worker struct {
 	vector   []*Op // built, for the next Send
 	inFlight int
 
-	from    int64 // messages below it were sent before the load began
 	n       int64 // next of this worker's messages to send
 	seen    int64 // open loop: next of this worker's messages to fall due
+	nextDue int64 // open loop: when that is
 	behind  bool  // open loop: sendDue has left due messages unsent
 	delayed int64 // open loop: messages below it have been checked for delay
 	bytes   int64 // of log that the encoded messages take
 
-	choose  *chooser
+	source shape.Source // at message n
+	// An open loop reads its schedule twice, so that a backlog takes no memory.
+	schedule shape.Source // becomes the source when the load begins
+	ahead    shape.Source // at message seen
+	burst    *burst       // nil unless the rate varies
+
+	sized     *ledger.Sized // replaces payload where the source has sizes
+	leastSize int
+	producers int // number of connections, if the source selects one
+
 	topics  []string
 	payload *Payload
 	body    []byte
@@ -105,6 +115,7 @@ func (w *worker) init(runID uint64) {
 		o := &w.ops[slot]
 		o.owner = w.in
 		o.Slot = slot
+		o.Lane = slot
 		w.free = append(w.free, o)
 	}
 
@@ -195,7 +206,17 @@ func (w *worker) laneOf(n int64) int {
 }
 
 // build encodes the next message into o and appends it to the vector. A message without a schedule is due now.
-func (w *worker) build(o *Op, due, now int64) {
+func (w *worker) build(o *Op, now int64) {
+	m := w.read(w.source)
+	if w.err != nil {
+		w.free = append(w.free, o)
+		return
+	}
+	due := now
+	if w.paced {
+		due = w.base + int64(m.At)
+	}
+
 	seq := w.n*int64(w.workers) + int64(w.id)
 	if w.lanes > 0 {
 		// The auditor checks order by connection, and the slot cannot be derived from seq later.
@@ -215,14 +236,17 @@ func (w *worker) build(o *Op, due, now int64) {
 	o.busy = true
 	o.timed = false
 
-	topic, queue := w.choose.pick()
 	if w.lite != nil {
-		nameLite(w.lite, topic)
-		topic = 0 // the parent
+		nameLite(w.lite, m.Topic)
+		m.Topic = 0 // the parent
 	}
-	w.msg.Topic = w.topics[topic]
-	w.msg.QueueID = queue
-	w.payload.Fill(w.body, seq, w.clock.mono+due)
+	w.msg.Topic = w.topics[m.Topic]
+	w.msg.QueueID = int32(m.Queue)
+	if w.sized == nil {
+		w.payload.Fill(w.body, seq, w.clock.mono+due)
+	} else {
+		w.fillSized(o, m)
+	}
 	hex16(w.uniq, uint64(seq))
 	if w.keyed != nil {
 		hex16(w.keyed, uint64(seq))
@@ -239,6 +263,17 @@ func (w *worker) build(o *Op, due, now int64) {
 	w.vector = append(w.vector, o)
 }
 
+// fillSized makes the body of a message whose source has decided its size.
+func (w *worker) fillSized(o *Op, m shape.Message) {
+	lane := ledger.NoLane
+	if w.producers > 0 {
+		lane = m.Producer % w.producers
+		o.Lane = lane
+	}
+	w.msg.Body = w.sized.Body(max(m.SizeBytes, w.leastSize), o.seq, lane, w.clock.mono+o.due)
+	o.size = int64(len(w.msg.Body))
+}
+
 // flush sends the vector. began is the time at which the worker started to build it.
 func (w *worker) flush(began int64) {
 	if len(w.vector) == 0 {
@@ -248,7 +283,7 @@ func (w *worker) flush(began int64) {
 	made := w.clock.now()
 	w.makeNs += made - began
 	w.inFlight += len(w.vector)
-	if w.pacer != nil && w.sends%sampledSends == 0 {
+	if w.paced && w.sends%sampledSends == 0 {
 		cpu := threadCPU()
 		w.sender.Send(w.vector)
 		w.sendCPU += sampledSends * (threadCPU() - cpu)
@@ -343,13 +378,12 @@ func (w *worker) fill(ctx context.Context, n int64) error {
 		w.msg.BornTimestamp = time.Now().UnixMilli()
 		for w.n < n && w.canBuild() {
 			o := w.takeFree()
-			w.build(o, now, now)
+			w.build(o, now)
 		}
 		w.flush(now)
 	}
 
 	// The load continues with the next number, and its counts start here.
-	w.from = w.n
 	w.seen = w.n
 	w.delayed = w.n
 	w.bytes = 0
@@ -406,7 +440,7 @@ func (w *worker) keepInFlight(ctx context.Context, timer *time.Timer, end int64)
 		w.msg.BornTimestamp = time.Now().UnixMilli()
 		for w.canBuild() {
 			o := w.takeFree()
-			w.build(o, began, began)
+			w.build(o, began)
 		}
 		w.flush(began)
 	}
@@ -441,7 +475,7 @@ func (w *worker) runOpen(ctx context.Context) error {
 			continue // time has passed: look again before sleeping
 		}
 
-		wakeAt := min(w.dueAt(w.seen), t1)
+		wakeAt := min(w.nextDue, t1)
 		if d := time.Duration(wakeAt - w.clock.now()); d > 0 {
 			w.sleep(max(d, w.minSleep))
 		}
@@ -470,18 +504,21 @@ func (w *worker) runOpen(ctx context.Context) error {
 // nanosleep waits on the thread of the caller, at most maxSleep.
 func nanosleep(d time.Duration) { host.Nanosleep(min(d, maxSleep)) }
 
-// dueAt returns the due time of this worker's n-th message.
-func (w *worker) dueAt(n int64) int64 {
-	inSchedule := (n-w.from)*int64(w.workers) + int64(w.id)
-	return w.base + int64(w.pacer.IntendedAt(inSchedule))
+// passDue moves on to the next message that will fall due.
+func (w *worker) passDue() {
+	if w.burst != nil {
+		w.burst.add(w.nextDue)
+	}
+	w.seen++
+	w.lookAhead()
 }
 
 // markDue counts the messages that have fallen due by now, and records how late the worker noticed each.
 func (w *worker) markDue(now int64) {
 	t0, t1 := w.win.t0.Load(), w.win.t1.Load()
 	first := w.seen
-	for due := w.dueAt(w.seen); due <= now && due < t1; due = w.dueAt(w.seen) {
-		w.seen++
+	for due := w.nextDue; due <= now && due < t1; due = w.nextDue {
+		w.passDue()
 		if due >= t0 {
 			w.rec.counts.Due++
 			w.rec.put(w.rec.pacing, now-due)
@@ -502,7 +539,7 @@ func (w *worker) sendDue(now int64) bool {
 		w.msg.BornTimestamp = time.Now().UnixMilli()
 		for w.n < w.seen && w.canBuild() {
 			o := w.takeFree()
-			w.build(o, w.dueAt(w.n), now)
+			w.build(o, now)
 		}
 		w.flush(now)
 		w.behind = w.n < w.seen
@@ -510,12 +547,8 @@ func (w *worker) sendDue(now int64) bool {
 	}
 
 	w.behind = true
-	t0 := w.win.t0.Load()
-	for i := max(w.delayed, w.n); i < w.seen; i++ {
-		if w.dueAt(i) >= t0 {
-			w.rec.counts.Delayed++
-		}
-	}
+	firstMeasured := w.seen - w.rec.counts.Due
+	w.rec.counts.Delayed += w.seen - max(w.delayed, w.n, firstMeasured)
 	w.delayed = w.seen
 	return false
 }
@@ -537,7 +570,7 @@ func (w *worker) finish(ctx context.Context, timer *time.Timer) {
 
 	now := w.clock.now()
 	w.rec.tick(now)
-	if w.pacer != nil {
+	if w.paced {
 		t0, t1 := w.win.t0.Load(), w.win.t1.Load()
 		// Sent, but not answered.
 		for i := range w.ops {
@@ -548,7 +581,7 @@ func (w *worker) finish(ctx context.Context, timer *time.Timer) {
 		}
 		// Due, but never sent.
 		for n := w.n; n < w.seen; n++ {
-			if due := w.dueAt(n); due >= t0 && due < t1 {
+			if due := w.base + int64(w.read(w.source).At); due >= t0 && due < t1 {
 				seq := n*int64(w.workers) + int64(w.id)
 				w.rec.censor(due, 0, now, seq, w.id)
 			}
@@ -617,6 +650,7 @@ func mergeRecorders(ws []*worker) *recorder {
 		all.spectrum.Merge(r.spectrum)
 		all.timed = all.timed || r.timed
 		all.inWindow += r.inWindow
+		all.bodyBytes += r.bodyBytes
 		all.allAcked += r.allAcked
 
 		// worst is a min-heap: its root is the fastest of the samples kept so far.

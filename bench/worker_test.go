@@ -22,7 +22,7 @@ func TestFinishRecordsUnansweredAfterStall(t *testing.T) {
 			rec:      newRecorder(true, win, 0),
 			in:       newInbox(c),
 			pub:      new(published),
-			pacer:    NewPacer("uniform", 1, 0),
+			paced:    true,
 			ops:      []Op{{busy: true, due: second, sent: second}},
 			inFlight: 1,
 		}

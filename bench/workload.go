@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmq/internal/factor"
+	"rmq/internal/shape"
 	"rmq/replication/modes"
 	"rmq/results"
 )
@@ -33,7 +34,7 @@ const (
 	MaxTopics         = 100_000 // of a failover, and of the engine unless it is selected by name; see MaxRunTopics
 	MaxQueues         = factor.MaxQueues
 	MaxConsumers      = factor.MaxConsumers
-	MaxSizeBytes      = 4 << 20
+	MaxSizeBytes      = factor.MaxSizeBytes
 	MaxOutstanding    = factor.MaxInFlight
 	DefaultOpenWindow = 4096 // messages in flight of an open loop, all producers together
 
@@ -116,11 +117,8 @@ func (w *Workload) Validate() error {
 		complain("--producers=%d times --window=%d is above %d messages in flight: lower one of them",
 			c.Producers, c.Window, MaxOutstanding)
 	}
-	if c.SizeBytes < HeaderBytes || c.SizeBytes > MaxSizeBytes {
-		complain("--size=%s is out of range: use %dB (run id, sequence, due time, checksum) to %s",
-			results.FormatSize(int64(c.SizeBytes)), HeaderBytes, results.FormatSize(MaxSizeBytes))
-	}
 
+	w.validateShape(complain)
 	w.validateLoads(complain)
 	w.validatePops(complain)
 	w.validateTopics(complain)
@@ -132,7 +130,7 @@ func (w *Workload) Validate() error {
 	if keysErr != nil && c.Topics >= 1 {
 		errs = append(errs, keysErr)
 	}
-	if _, err := ParseRate(c.Rate); err != nil {
+	if _, err := w.rate(); err != nil {
 		errs = append(errs, err)
 	}
 	if c.SearchesRate() && c.Rate != "" {
@@ -146,16 +144,17 @@ func (w *Workload) Validate() error {
 	}
 
 	// These two limits are derived from the factors above, so they apply only if all of those are valid.
+	recorded := w.outline().Recorded() // its window shrinks to fit, and checkFit knows its bytes
 	inFlight := int64(c.Producers) * int64(c.Window)
 	inFlightBytes := inFlight * w.recordBytes()
-	if errs == nil && inFlightBytes > maxClosedBytes {
+	if held := inFlight * w.largestRecord(); errs == nil && held > maxClosedBytes && !recorded {
 		complain("--producers=%d times --window=%d holds %s of --size=%s in memory, above %s: lower one of them",
-			c.Producers, c.Window, results.FormatBytes(float64(inFlightBytes)),
-			results.FormatSize(int64(c.SizeBytes)), results.FormatSize(maxClosedBytes))
+			c.Producers, c.Window, results.FormatBytes(float64(held)),
+			c.Level("size"), results.FormatSize(maxClosedBytes))
 	}
 	least := minRounds * inFlightBytes
 	tooFewBytes := w.MaxBytes > 0 && w.MaxBytes < least
-	if errs == nil && c.Stores() && tooFewBytes && !Steady(c) {
+	if errs == nil && c.Stores() && tooFewBytes && !Steady(c) && !recorded {
 		leastMiB := (least + 1<<20 - 1) >> 20
 		complain("--max-bytes=%s ends before anything is measured: use %dMiB or more for %d messages of %s in flight",
 			results.FormatSize(w.MaxBytes), leastMiB, inFlight, results.FormatSize(int64(c.SizeBytes)))
@@ -200,20 +199,8 @@ func ParseRate(s string) (Rate, error) {
 		}, nil
 	}
 
-	mult := 1.0
-	num := s
-	switch {
-	case strings.HasSuffix(s, "k"):
-		mult = 1e3
-		num = strings.TrimSuffix(s, "k")
-	case strings.HasSuffix(s, "M"):
-		mult = 1e6
-		num = strings.TrimSuffix(s, "M")
-	}
-	r, err := strconv.ParseFloat(num, 64)
-	r *= mult
-	// Unlike r < 1, the negated comparison also rejects NaN.
-	if err != nil || !(r >= 1) || r > 100e6 {
+	r, ok := shape.ParsePerS(s)
+	if !ok || r < 1 {
 		return Rate{}, bad
 	}
 	return Rate{Open: true, PerS: r}, nil
@@ -224,9 +211,15 @@ func (w *Workload) recordBytes() int64 {
 	return int64(w.Cell.SizeBytes) + recordOverhead
 }
 
+// largestRecord is recordBytes for the largest message. In time, the buffer of each message in flight grows to it.
+func (w *Workload) largestRecord() int64 {
+	return int64(max(w.Cell.SizeBytes, w.outline().MaxSize)) + recordOverhead
+}
+
 // outstanding is the most messages in flight of a part.
 func (w *Workload) outstanding(part results.Part) int {
-	if part == results.PartClosed {
+	o := w.outline()
+	if part == results.PartClosed && !o.Recorded() {
 		return w.Cell.Producers * w.Cell.Window
 	}
 	n := w.OpenWindow
@@ -235,6 +228,9 @@ func (w *Workload) outstanding(part results.Part) int {
 	}
 	n = max(n, w.Cell.Producers*w.Cell.Window)
 	fitInMemory := int(maxOpBytes / w.recordBytes())
+	if !o.Recorded() || o.Messages*w.recordBytes() > maxClosedBytes || part == results.PartClosed {
+		fitInMemory = min(fitInMemory, int(maxClosedBytes/w.largestRecord()))
+	}
 	return max(1, min(n, fitInMemory))
 }
 

@@ -1,6 +1,7 @@
 package results
 
 import (
+	"cmp"
 	"fmt"
 	"hash/crc32"
 	"maps"
@@ -11,6 +12,7 @@ import (
 
 	"rmq/internal/config"
 	"rmq/internal/factor"
+	"rmq/internal/shape"
 	"rmq/replication/modes"
 )
 
@@ -33,10 +35,11 @@ type Cell struct {
 	Write     string            `json:"write"`             // pwrite, mmap
 	Topics    int               `json:"topics"`            // number of topics
 	Queues    int               `json:"queues"`            // queues per topic
-	SizeBytes int               `json:"size_bytes"`        // message body
+	SizeBytes int               `json:"size_bytes"`        // message body; the mean of Sizes
+	Sizes     string            `json:"sizes,omitempty"`   // where they vary: "100B:9+4KiB..64KiB:1"
 	Producers int               `json:"producers"`         // concurrent senders
 	Window    int               `json:"window"`            // outstanding messages per sender
-	Rate      string            `json:"rate"`              // as asked: "" (maximum, then 50 % of it), "max", "50%", "60000"
+	Rate      string            `json:"rate"`              // as asked: "" (maximum, then 50 % of it), "max", "50%", "60000", "1k..9k", "5x"
 	Arrival   string            `json:"arrival,omitempty"` // of the open part: uniform, poisson
 	Keys      string            `json:"keys,omitempty"`    // topic choice: uniform, zipf:0.99, rr
 	Entropy   float64           `json:"entropy,omitempty"` // of the body, 0 to 1
@@ -77,7 +80,7 @@ func (c Cell) Factors() []Factor {
 		{"write", c.Write},
 		{"topics", strconv.Itoa(c.Topics)},
 		{"queues", strconv.Itoa(c.Queues)},
-		{"size", FormatSize(int64(c.SizeBytes))},
+		{"size", c.size()},
 		{"producers", strconv.Itoa(c.Producers)},
 		{"window", strconv.Itoa(c.Window)},
 		{"rate", c.Rate},
@@ -92,6 +95,8 @@ func (c Cell) Factors() []Factor {
 	return f
 }
 
+func (c Cell) size() string { return cmp.Or(c.Sizes, FormatSize(int64(c.SizeBytes))) }
+
 // unsafeInName matches the characters that ID replaces with an underscore.
 var unsafeInName = regexp.MustCompile(`[^A-Za-z0-9._=-]+`)
 
@@ -104,7 +109,7 @@ func (c Cell) ID() string {
 		c.Write,
 		"t" + strconv.Itoa(c.Topics),
 		"q" + strconv.Itoa(c.Queues),
-		FormatSize(int64(c.SizeBytes)),
+		c.size(),
 		"p" + strconv.Itoa(c.Producers),
 		"w" + strconv.Itoa(c.Window),
 		c.Driver,
@@ -127,7 +132,7 @@ func (c Cell) ID() string {
 	}
 
 	// The first 14 are the fields of Cell, handled above; Extra follows.
-	free := false
+	free := c.Sizes != "" || shape.IsCompound(c.Rate)
 	for _, f := range c.Factors()[14:] {
 		free = free || factor.Named(f.Name).Free
 		parts = append(parts, f.Name+"="+f.Level)

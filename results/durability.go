@@ -68,7 +68,7 @@ func (r *Result) unchecked(c Cell) bool {
 // syncsOfFasterHalf returns the fewest syncs that the faster half of a schedule takes. One sync covers only those of them
 // that fell due within the median latency before it. Unlike the p99, a stall does not move this bound.
 func (r *Result) syncsOfFasterHalf() float64 {
-	if r.Part != PartOpen || !r.sustained() || r.Latency.Response.N == 0 {
+	if r.Part != PartOpen || r.Load.Uneven || !r.sustained() || r.Latency.Response.N == 0 {
 		return 0
 	}
 	perSync := 1 + r.Throughput.OfferedPerS*r.Latency.Response.P50/1e6

@@ -392,7 +392,7 @@ func leastFlushes(r *Result) float64 {
 	need := math.Floor(0.99*acked/float64(max(r.Load.Outstanding, 1))) - 2
 
 	// A target that does not take the load answers some messages much later than any percentile shows.
-	if r.Part == PartOpen && r.sustained() && r.Latency.Service.N > 0 {
+	if r.Part == PartOpen && !r.Load.Uneven && r.sustained() && r.Latency.Service.N > 0 {
 		longest := r.Latency.Service.P99 + 1e6/r.Throughput.AckedPerS
 		need = max(need, math.Floor(0.5*r.MeasuredS*1e6/longest)-2)
 	}

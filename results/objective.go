@@ -61,6 +61,9 @@ func (r *Result) keptRate(c Cell) float64 {
 	if r.Part != PartOpen || c.Extra[FactorObjective] == "" || !r.Against(c).Kept {
 		return 0
 	}
+	if r.Load.Uneven {
+		return r.Load.RatePerS // the responses to a last burst may come after the end
+	}
 	return min(r.Load.RatePerS, r.RatePerS())
 }
 

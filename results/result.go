@@ -101,6 +101,12 @@ type Load struct {
 	Window    int     `json:"window"`
 	// Outstanding is the most messages that can be in flight: producers × window.
 	Outstanding int `json:"outstanding"`
+
+	// Uneven marks a ramp, bursts or a trace. RatePerS is then the mean.
+	Uneven bool `json:"uneven,omitempty"`
+	// BurstBacklog is the number of messages that a target which takes exactly that mean would be behind at the end.
+	BurstBacklog float64 `json:"burst_backlog,omitempty"`
+	Speed        float64 `json:"speed,omitempty"` // of a trace; 1 is as recorded
 }
 
 // Counts counts messages of the measured phase. Due = Acked + Unfinished + all of Failed.

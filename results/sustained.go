@@ -35,6 +35,9 @@ func (r *Result) sustained() bool {
 	offered := r.Throughput.OfferedPerS
 	due := offered * r.MeasuredS
 	behind := due - r.Answered()
+	if r.Counts.Unfinished+r.Counts.FailedTotal() == 0 {
+		behind -= r.Load.BurstBacklog // a burst counts no more at the end than in the middle
+	}
 	// A generator that lags reaches --max-bytes only after the phase, and then gives up more than was in flight.
 	bounded := r.endedEarly() || r.Counts.Unfinished > int64(r.Load.Outstanding)
 	if bounded && behind > max((1-takenEarly)*due, float64(r.Load.Outstanding)) {

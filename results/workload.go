@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"rmq/internal/factor"
+	"rmq/internal/shape"
 )
 
 // WorkloadVersion counts the changes of the load generator that change figures: other bodies, another schedule, another
@@ -28,7 +29,9 @@ func (c Cell) workload(version int) string {
 	c.Flush = ""
 	c.Repl = ""
 	c.Write = ""
-	c.Rate = ""
+	if !shape.IsCompound(c.Rate) {
+		c.Rate = ""
+	}
 	if c.Entropy == 1 {
 		c.Entropy = 0 // the default
 	}

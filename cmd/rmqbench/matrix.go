@@ -9,6 +9,7 @@ import (
 	"rmq/bench"
 	"rmq/internal/factor"
 	"rmq/internal/factor/brokerkeys"
+	"rmq/internal/shape"
 	"rmq/results"
 )
 
@@ -118,11 +119,17 @@ func cellOf(levels factor.Levels) results.Cell {
 		n, _ := results.ParseSize(take(name))
 		return int(n)
 	}
+	size := levels["size"]
+	outline := factor.Outline(func(name string) string { return levels[name] })
 	c := results.Cell{
 		Driver: take("driver"), Flush: take("flush"), Repl: take("repl"), Write: take("write"),
 		Topics: number("topics"), Queues: number("queues"), SizeBytes: number("size"),
 		Producers: number("producers"), Window: number("window"), Consumers: number("consumers"),
 		Rate: take("rate"), Arrival: take("arrival"), Keys: take("keys"),
+	}
+	if shape.IsCompound(size) {
+		c.Sizes = size
+		c.SizeBytes = outline.MeanSize
 	}
 	c.Entropy, _ = strconv.ParseFloat(take("entropy"), 64)
 	return c.With(levels)
@@ -139,6 +146,10 @@ func (f *runFlags) imply() {
 		if x.Consumes && f.varied(x.Name) && !f.varied("consumers") {
 			f.preset("consumers", "1")
 		}
+	}
+
+	if f.given(factor.Replay) {
+		f.preset("topics", "1") // the trace would make equal cells of those of --quick
 	}
 
 	topics, _ := levels("topics", f.text("topics"), parseInt) // matrix reports the error

@@ -10,6 +10,7 @@ import (
 
 	"rmq/bench"
 	"rmq/internal/factor"
+	"rmq/internal/shape"
 	"rmq/results"
 )
 
@@ -42,6 +43,9 @@ func (f *runFlags) chooseMethod() error {
 			f.decides = err == nil && m.BudgetS > 0
 		}
 	}
+	if f.given(factor.Replay) {
+		f.preset("reps", "1") // a trace may last hours, so only a budget adds rounds
+	}
 	if !f.decides {
 		return nil
 	}
@@ -63,7 +67,8 @@ func (f *runFlags) chooseMethod() error {
 			f.notes = append(f.notes, "--duration="+f.duration+" is too short for this load, and can falsify its ratios: leave the flag out")
 		}
 	}
-	if f.workload != "" || f.kill || f.profileBroker || f.acrossHosts() || slices.ContainsFunc(cells, needsLongRounds) {
+	staged := slices.ContainsFunc(cells, func(c results.Cell) bool { return shape.IsCompound(c.Rate) })
+	if staged || f.workload != "" || f.kill || f.profileBroker || f.acrossHosts() || slices.ContainsFunc(cells, needsLongRounds) {
 		return nil
 	}
 	f.preset("duration", duration.String())
@@ -99,7 +104,7 @@ func shortRound(cells []results.Cell) (duration, warmup time.Duration) {
 		if c.ChecksObjective() {
 			// The plan rejects what does not parse.
 			goal, _ := factor.Objective(c.Extra[results.FactorObjective])
-			if rate, _ := bench.ParseRate(c.Rate); goal.Percentile < 100 {
+			if rate, _ := bench.ParseRate(c.Rate); goal.Percentile < 100 && rate.PerS > 0 {
 				seconds := min(tailMessages/(1-goal.Percentile/100)/rate.PerS, longRound.Seconds())
 				duration = max(duration, time.Duration(seconds+0.999)*time.Second)
 			}

@@ -13,6 +13,7 @@ import (
 	"rmq/bench/probe"
 	"rmq/cmd/rmqbench/internal/hosts"
 	"rmq/internal/factor"
+	"rmq/internal/shape"
 	"rmq/results"
 	"rmq/results/report"
 )
@@ -172,7 +173,7 @@ func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	for _, n := range f.notes {
+	for _, n := range p.Notes {
 		fmt.Fprintln(stderr, "rmqbench:", n)
 	}
 
@@ -194,6 +195,11 @@ func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
 		len(p.Cells), strings.Join(drivers, ","), p.Reps, (took * time.Duration(builds)).Round(time.Second), results.FormatBytes(float64(bytes)))
 	if err == nil && p.Budget > 0 {
 		_, err = fmt.Fprintf(stdout, "budget      %v, within which rounds are added while a question is undecided\n", p.Budget)
+	}
+	traces, _ := f.choice(factor.Replay) // plan has checked them
+	for _, id := range traces.Levels {
+		t, _ := shape.FindTrace(id)
+		fmt.Fprintf(stdout, "trace       %s is %s: %d messages, %s in %v\n", id, t.Path, t.Messages, results.FormatBytes(float64(t.Bytes)), t.Span)
 	}
 	for _, t := range f.targets {
 		fmt.Fprintln(stdout, "target     ", t)

@@ -224,7 +224,8 @@ func runBench(
 	if f.dryRun {
 		return f.preview(p, stdout, stderr)
 	}
-	if _, err := f.checked(p); err != nil {
+	checked, err := f.checked(p)
+	if err != nil {
 		return err
 	}
 
@@ -235,7 +236,7 @@ func runBench(
 		}
 	}
 	f.tellTargets(stderr)
-	for _, n := range f.notes {
+	for _, n := range checked.Notes {
 		fmt.Fprintln(stderr, "rmqbench:", n)
 	}
 

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -18,6 +19,7 @@ import (
 	"rmq/cmd/internal/yamldocs"
 	"rmq/internal/config"
 	"rmq/internal/factor"
+	"rmq/internal/shape"
 )
 
 // ombWorkload is a workload file of the OpenMessaging Benchmark, with the defaults that a key has there.
@@ -40,11 +42,14 @@ type ombWorkload struct {
 	TestDurationMinutes   int     `yaml:"testDurationMinutes"`
 	WarmupDurationMinutes int     `yaml:"warmupDurationMinutes"`
 
+	SizeDistribution map[string]float64 `yaml:"messageSizeDistribution"` // weights by range, such as "1KB-4KB"
+
 	// Forks of the benchmark have these.
 	SampleRateMillis  int `yaml:"sampleRateMillis"`
 	LogIntervalMillis int `yaml:"logIntervalMillis"`
 
-	path string // of the file
+	path  string // of the file
+	sizes string // as a level of --size
 }
 
 // mostConnections bounds the connections of a workload file's producers. In the OpenMessaging Benchmark each producer
@@ -109,13 +114,15 @@ func readWorkload(path string) (*ombWorkload, error) {
 	if err := doc.Decode(w); err != nil {
 		return nil, usage("--workload=%s: %s", path, yamlError(err))
 	}
+	if w.sizes, err = w.sizeLevel(); err != nil {
+		return nil, usage("--workload=%s: %v", path, err)
+	}
 	for _, n := range []struct {
 		key string
 		v   int
 	}{
 		{"topics", w.Topics},
 		{"partitionsPerTopic", w.Partitions},
-		{"messageSize", w.MessageSize},
 		{"producersPerTopic", w.Producers},
 	} {
 		if n.v < 1 {
@@ -123,6 +130,34 @@ func readWorkload(path string) (*ombWorkload, error) {
 		}
 	}
 	return w, nil
+}
+
+// sizeLevel returns the size of the messages, or their mix. As in the OpenMessaging Benchmark, each range is sent at its
+// midpoint.
+func (w *ombWorkload) sizeLevel() (string, error) {
+	if len(w.SizeDistribution) == 0 {
+		if w.MessageSize < 1 {
+			return "", fmt.Errorf("messageSize is %d: use 1 or more", w.MessageSize)
+		}
+		return strconv.Itoa(w.MessageSize) + "B", nil
+	}
+
+	ours := strings.NewReplacer("-", "..", "KB", "KiB", "MB", "MiB", " ", "")
+	var parts []string
+	for _, key := range slices.Sorted(maps.Keys(w.SizeDistribution)) {
+		weight := w.SizeDistribution[key]
+		mix, err := shape.ParseSizes(ours.Replace(strings.ToUpper(key)))
+		if err != nil || len(mix) != 1 || weight < 0 {
+			return "", fmt.Errorf(`messageSizeDistribution has %q: %v: use a rising range and a weight of 0 or more, such as "1KB-4KB": 9`, key, weight)
+		}
+		if weight > 0 {
+			parts = append(parts, fmt.Sprintf("%dB:%s", (mix[0].Low+mix[0].High)/2, strconv.FormatFloat(weight, 'f', -1, 64)))
+		}
+	}
+	if parts == nil {
+		return "", errors.New("messageSizeDistribution has only weights of 0: raise one")
+	}
+	return strings.Join(parts, "+"), nil
 }
 
 // ombKeys returns the keys that a workload file may have.
@@ -137,12 +172,13 @@ func ombKeys() (keys []string) {
 
 // wrongType matches the library's error for a value of the wrong type. typeNames has our words for the Go types in it.
 var (
-	wrongType = regexp.MustCompile(`cannot unmarshal !!\w+ (.*) into (\w+)`)
+	wrongType = regexp.MustCompile(`cannot unmarshal !!\w+ (.*) into (\w+)\S*`)
 	typeNames = map[string]string{
 		"int":     "whole number",
 		"float64": "number",
 		"bool":    "true or false",
 		"string":  "text",
+		"map":     "map of ranges to weights",
 	}
 )
 
@@ -190,7 +226,7 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 		note("partitionsPerTopic", w.Partitions,
 			fmt.Sprintf("%d queues a topic, which is the most; --topics adds more", bench.MaxQueues))
 	}
-	put("size", strconv.Itoa(w.MessageSize)+"B")
+	put("size", w.sizes)
 	applied := put("producers", strconv.Itoa(min(producers, bench.MaxOutstanding)))
 	if applied && producers > bench.MaxOutstanding {
 		note("producersPerTopic", w.Producers,
@@ -222,7 +258,9 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 	if w.KeyDistributor != "NO_KEY" && put("with-keys", "true") {
 		note("keyDistributor", w.KeyDistributor, "each message has a key of its own, its queue is drawn")
 	}
-	if w.PayloadFile != "" {
+	if w.PayloadFile != "" && len(w.SizeDistribution) > 0 {
+		note("payloadFile", w.PayloadFile, "messageSizeDistribution replaces it")
+	} else if w.PayloadFile != "" {
 		if path := findBeside(w.path, w.PayloadFile); path != "" {
 			put("payload", path)
 		} else if !fl.Changed("payload") {

@@ -2,12 +2,15 @@
 //
 // Files: table has the entries, levels and objective their parsers and labels, drivers the targets that they need, keys the factors
 // that set broker keys, and matrix the combinations of their levels. systems has a row for each driver.
+// shapes has the levels that shape a load.
 package factor
 
 import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"rmq/internal/shape"
 )
 
 // Levels is a cell of the matrix: the level of each factor that it names.
@@ -48,6 +51,11 @@ type Factor struct {
 	// the factors without one.
 	Key   string
 	value func(level string) string
+
+	// Shape returns the way in which a level changes the messages of a load; nil for a level that does not. It may be nil.
+	Shape func(level string) (shape.Shape, error)
+	// Replaces lists the flags whose values the factor decides, so that none of them can be given with it.
+	Replaces []string
 
 	Always     bool // exports name the default level too
 	Consumes   bool // it needs consumers

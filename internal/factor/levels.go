@@ -159,13 +159,18 @@ func splitDirs(text string) (dirs []string) {
 	return dirs
 }
 
-// splitBuilds splits paths at commas, unless the whole text is one. A build that is named twice, to see the noise of a
-// machine, gets another spelling of its path, because cells must differ.
-func splitBuilds(text string) (builds []string) {
+// splitFiles splits paths at commas, unless the whole text is one.
+func splitFiles(text string) []string {
 	if _, err := os.Stat(text); err == nil {
 		return []string{text}
 	}
-	for build := range strings.SplitSeq(text, ",") {
+	return strings.Split(text, ",")
+}
+
+// splitBuilds splits paths at commas, unless the whole text is one. A build that is named twice, to see the noise of a
+// machine, gets another spelling of its path, because cells must differ.
+func splitBuilds(text string) (builds []string) {
+	for _, build := range splitFiles(text) {
 		for build = strings.TrimSpace(build); slices.Contains(builds, build); {
 			dir, file := filepath.Split(build)
 			build = dir + "./" + file

@@ -27,6 +27,9 @@ func Matrix(choices []Choice, given Given) (cells []Levels, err error) {
 		if len(c.Levels) == 0 {
 			continue
 		}
+		if i := slices.IndexFunc(c.Replaces, given); i >= 0 {
+			return nil, fmt.Errorf("--%s with --%s: --%[1]s decides the messages and their times, leave --%[2]s out", c.Flag(), c.Replaces[i])
+		}
 		if cells, err = c.cross(cells, given); err != nil {
 			return nil, err
 		}

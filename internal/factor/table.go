@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 
+	"rmq/internal/shape"
 	"rmq/replication/modes"
 )
 
@@ -65,8 +66,8 @@ var Table = []*Factor{
 		Default: "8", parse: between(1, MaxQueues), label: except("%s queues a topic", "1", "1 queue a topic"),
 	},
 	{
-		Name: "size", Group: Producers, Help: "`sizes` of a message body",
-		Default: "1KiB", parse: sizeFrom(0), label: words("%s bodies"), Always: true,
+		Name: "size", Group: Producers, Help: "`sizes` of a message body, or mixes with weights: 100B:9+4KiB..64KiB:1",
+		Default: "1KiB", parse: parseSizes, label: words("%s bodies"), Shape: compound(shape.ParseSizes), Always: true,
 	},
 	{
 		Name: "producers", Group: Producers, Help: "`numbers` of producers",
@@ -94,8 +95,9 @@ var Table = []*Factor{
 		Default: "1", parse: share,
 	},
 	{
-		Name: "rate", Group: Producers, Help: "offered `loads`: max, a share of it (50%), or msg/s (default max, then 50%)",
-		label: except("rate %s", "", "rate max, then 50 %"),
+		Name: "rate", Group: Producers,
+		Help:  "offered `loads`: max, a share of it (50%), msg/s, a ramp (1k..20k) or bursts (1k:4s+20k:1s) (default max, then 50%)",
+		label: rateLabel, Shape: compound(shape.ParseStages),
 	},
 	{
 		Name: "neighbour", Group: Producers, Help: "`rates` in msg/s of a modest producer beside the load, whose latency is reported",
@@ -228,6 +230,19 @@ var Table = []*Factor{
 		Name: "fault", Group: Storage, Help: "`faults` that end the load, to measure loss and outage: none, kill, freeze, powercut",
 		Default: "none", Neutral: "none", parse: oneOf("none", "kill", "freeze", "powercut"), label: faultLabel,
 		Needs: ownServers, Local: true, BesideLoad: true,
+	},
+	{
+		Name: Replay, Group: Producers, Help: "`files` of rmqbench trace to send, each message at its time",
+		parse: parseTrace, split: splitFiles, label: words("trace %s"), apply: applyTrace, Shape: traceShape, Local: true,
+		Replaces: strings.Fields(`workload load rate duration warmup size topics queues producers window arrival keys
+			payload batch backlog neighbour topic-kind every-topic workers`),
+	},
+	{
+		Name: "speed", Group: Producers, Help: "`speeds` of --replay, such as 1,5 (default 1; with --objective the highest that keeps it)",
+		parse: parseSpeed, Implied: speedOf,
+		apply:   func(c Levels, level string, _ Given) { c["rate"] = level + "x" },
+		applies: func(c Levels, _ Given) bool { return c[Replay] != "" },
+		nowhere: "needs a trace: add --replay=FILE, or use --rate",
 	},
 	{
 		Name: "dir", Group: Storage, Help: "`directories` for the stores, on the disks to measure (default OUT/data)",

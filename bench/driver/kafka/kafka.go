@@ -17,6 +17,7 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/peer"
+	"rmq/internal/factor"
 	"rmq/internal/lab/cluster"
 	"rmq/results"
 )
@@ -305,6 +306,9 @@ func (k *client) connect(linger time.Duration) (peer.Producer, error) {
 	if size := k.cell.Bytes(factorBatchSize); size > 0 {
 		options = append(options, kgo.ProducerBatchMaxBytes(int32(size)))
 	}
+	if k.cell.Extra[factor.Replay] != "" {
+		options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	}
 	c, err := kgo.NewClient(options...)
 	if err != nil {
 		return nil, err
@@ -316,7 +320,7 @@ func (k *client) connect(linger time.Duration) (peer.Producer, error) {
 type producer struct{ c *kgo.Client }
 
 func (p *producer) Send(m *peer.Message) {
-	record := &kgo.Record{Topic: m.Topic, Value: m.Body}
+	record := &kgo.Record{Topic: m.Topic, Partition: m.Queue, Value: m.Body} // only a replay heeds the partition
 	p.c.Produce(context.Background(), record, func(_ *kgo.Record, err error) {
 		m.Done(err)
 	})

@@ -51,7 +51,7 @@ type batcher struct {
 func newBatcher(conn *nats.Conn, js jetstream.JetStream, c results.Cell, n int) *batcher {
 	// With two acknowledgements for a window, the publisher blocks when the window is full, and so learns of the next one.
 	flow := jetstreamext.FastPublishFlowControl{Flow: uint16(min(max(c.Window/2, 1), mostFlow)), MaxOutstandingAcks: 2, AckTimeout: ackTimeout}
-	if rate, _ := bench.ParseRate(c.Rate); !rate.Closed { // the cell is valid
+	if c.FixedRate() {
 		// A given load is measured for its latency, so no message waits for others to be acknowledged with it.
 		flow.Flow = 1
 		flow.MaxOutstandingAcks = mostFlow

@@ -138,7 +138,7 @@ func (n *sender) Send(ops []*bench.Op) {
 	for _, op := range ops {
 		lane := n.next
 		if n.s.cell.BySlot {
-			lane = op.Slot
+			lane = op.Lane
 		}
 		producer := n.lanes[lane%len(n.lanes)]
 		producer.Send(n.slots[op.Slot])

@@ -8,6 +8,7 @@ import (
 
 	"rmq/bench"
 	product "rmq/client"
+	"rmq/internal/factor"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
 	"rmq/message"
@@ -33,6 +34,10 @@ type clients struct {
 type clientMessage struct {
 	size int64 // its approximate bytes in the log
 	done product.SendCallback
+
+	// A replay names the queue.
+	queue   int
+	options []product.SendOption
 }
 
 const (
@@ -87,6 +92,12 @@ func (s *session) newClients(ctx context.Context, ops []*bench.Op, how shape) (*
 		m.done = func(_ *product.SendResult, err error) {
 			n.answered(op, m.size, err)
 		}
+		if s.cell.Cell.Extra[factor.Replay] != "" {
+			m.options = append(m.options, product.BySelector(func(all []product.MessageQueue, _ *product.Message) (product.MessageQueue, error) {
+				// The queues are sorted by master, and the masters take turns.
+				return all[(int(op.Seq())*s.cell.Cell.Queues+m.queue)%len(all)], nil
+			}))
+		}
 	}
 	return n, nil
 }
@@ -127,7 +138,7 @@ func (s *session) routed(ctx context.Context, c *product.Client) error {
 	return nil
 }
 
-// Encode implements [bench.Sender]. The client chooses the queue.
+// Encode implements [bench.Sender]. The client chooses the queue, except in a replay.
 func (n *clients) Encode(op *bench.Op, m *message.Message) (int, error) {
 	c := n.content(op, n.encoded)
 	n.encoded++
@@ -143,6 +154,7 @@ func (n *clients) Encode(op *bench.Op, m *message.Message) (int, error) {
 	}
 	size := recordBytes(m)
 	n.messages[op.Slot].size = size
+	n.messages[op.Slot].queue = int(m.QueueID)
 	return int(size), nil
 }
 
@@ -167,12 +179,12 @@ func (n *clients) Send(ops []*bench.Op) {
 	for i, op := range ops {
 		lane := n.next
 		if n.s.cell.BySlot {
-			lane = op.Slot
+			lane = op.Lane
 		}
 		n.next++
 		m := &n.messages[op.Slot]
 		producer := n.producers[lane%len(n.producers)]
-		if err := producer.SendAsync(n.s.ctx, n.content(op, i), m.done); err != nil {
+		if err := producer.SendAsync(n.s.ctx, n.content(op, i), m.done, m.options...); err != nil {
 			n.answered(op, m.size, err)
 		}
 	}

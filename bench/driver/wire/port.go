@@ -95,7 +95,6 @@ func (s *session) newPortSender(ops []*bench.Op, how shape) (*portSender, error)
 	for i, op := range ops {
 		sl := &n.slots[i]
 		sl.due = make(chan int, 1)
-		lane := ports[i%how.lanes*len(s.ports):]
 		s.background.Go("send", func(ctx context.Context) error {
 			for {
 				select {
@@ -105,6 +104,7 @@ func (s *session) newPortSender(ops []*bench.Op, how shape) (*portSender, error)
 					}
 					return nil
 				case port := <-sl.due:
+					lane := ports[op.Lane%how.lanes*len(s.ports):]
 					s.complete(op, sl.size, lane[port].Send(ctx, sl.topic, op.Seq(), sl.body))
 				}
 			}

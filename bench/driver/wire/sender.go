@@ -176,7 +176,7 @@ func (n *sender) Send(ops []*bench.Op) {
 	for i := 0; i < len(ops); {
 		lane := int(n.next / run % int64(lanes))
 		if n.s.cell.BySlot {
-			lane = ops[i].Slot % lanes
+			lane = ops[i].Lane % lanes
 		}
 		conn := n.conns[lane*n.turn.masters+n.turn.next()]
 

@@ -30,9 +30,7 @@ func (r *Renderer) loadCurves() []*loadCurve {
 		return nil
 	}
 
-	rest := slices.DeleteFunc(slices.Clone(r.varying), func(f string) bool {
-		return f == "rate"
-	})
+	rest := r.without("rate")
 	var curves []*loadCurve
 	for _, v := range r.cells {
 		// A load that was not sustained stays a point: the table shows how much of it was taken.

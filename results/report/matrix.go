@@ -19,21 +19,24 @@ func (r *Renderer) PublishMatrix(w io.Writer) error {
 	if err := r.finished(); err != nil {
 		return err
 	}
-	section := page.Titled("", lines(r.conditions(), r.summarySetup()), page.ListOf("", r.run.Manifest.Notes),
+	section := page.Titled("", r.opening(),
 		page.Plain("Throughput (msg/s) and its spread:"), r.delayTable(), r.objectiveTables(), r.neighbourTable())
 	if shares, cheap := r.dualWrite(); !shares.Empty() {
 		section.Add(page.Plain("Synchronous dual write as a share of asynchronous replication:"), shares, page.Plain(cheap))
 	}
-	var troubles []string
-	for _, s := range r.troubles() {
-		troubles = append(troubles, s.Text)
-	}
-	return page.ForMarkdown.Write(w, section.Add(page.ListOf("", troubles), r.again()))
+	return page.ForMarkdown.Write(w, section.Add(page.List{Items: r.troubles()}, r.again()))
 }
 
-// again names the command of the run.
-func (r *Renderer) again() page.Commands {
-	return page.Commands{{Line: strings.Join(r.run.Manifest.Command, " ")}}
+// again returns the commands of the run, and of the power cuts beside it.
+func (r *Renderer) again() (all page.Commands) {
+	commands := [][]string{r.run.Manifest.Command}
+	if r.cuts != nil {
+		commands = append(append(commands, r.cuts.Command), r.cuts.Added...)
+	}
+	for _, args := range commands {
+		all = append(all, page.Command{Line: strings.Join(args, " ")})
+	}
+	return all
 }
 
 // without returns the varying factors less some.

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -100,13 +101,33 @@ func wholeLoad(c results.Cell, varying []string, scheduled bool) string {
 	return strings.Join(words, ", ")
 }
 
+// ContestRows returns the table of verdicts that every overview shows: the heads, then throughput, then the other figures.
+// subject names the figure and the load of a row.
+func ContestRows(runs []*Renderer, subject func(Contest) string) [][]string {
+	var all []Contest
+	for _, r := range runs {
+		all = append(all, r.Contests()...)
+	}
+	// The latency to the consumer includes most of that to the ack, so such a cell would count twice.
+	all = slices.DeleteFunc(all, func(c Contest) bool { return c.Cell.Consumers > 0 && strings.HasPrefix(c.Figure, "p99 at") })
+	slices.SortStableFunc(all, func(a, b Contest) int {
+		return cmp.Or(cmp.Compare(b.Figure, a.Figure), cmp.Compare(a.Cell.Window, b.Cell.Window))
+	})
+
+	meaning := map[verdict.Outcome]string{verdict.Better: ": rmq wins", verdict.Worse: ": rmq loses"}
+	rows := page.Rows{{"figure", "an ack means", "rmq", "deciding rival", "verdict", "caveat"}}
+	for _, c := range all {
+		outcome := c.Verdict + meaning[verdict.Outcome(c.Verdict)] + ", " + c.Ratio
+		rows.Add(subject(c), c.Class.Means(), c.Ours, c.Rival, outcome, orDash(c.Caveat))
+	}
+	return rows
+}
+
 // Overview writes the contests of some runs, and their machines.
 // The headlines, in Markdown, come last.
 func Overview(w io.Writer, runs []*Renderer, headlines []string) error {
-	var contests []Contest
 	var machines, days []string
 	for _, r := range runs {
-		contests = append(contests, r.Contests()...)
 		machines = append(machines, r.machine())
 		days = append(days, r.run.Manifest.Started.UTC().Format("2006-01-02"))
 	}
@@ -118,19 +139,7 @@ func Overview(w io.Writer, runs []*Renderer, headlines []string) error {
 		return strings.Join(all, "")
 	}
 
-	verdicts := &page.Table{Unpadded: true}
-	for _, c := range contests {
-		row := verdicts.Row()
-		row.Left("in", c.what)
-		row.Left("an ack means", c.Class.Means())
-		row.Right("rmq", c.Ours)
-		row.Left("deciding rival", c.Rival)
-		row.Left("verdict", c.Verdict+", "+c.Ratio)
-		if c.Caveat != "" {
-			row.Left("caveat", c.Caveat)
-		}
-	}
-
+	verdicts := page.Rows(ContestRows(runs, func(c Contest) string { return c.what })).Table()
 	last := page.Markup(strings.Join(headlines, "\n"))
 	if len(runs) == 0 {
 		return page.ForMarkdown.Write(w, page.Titled("", last))

@@ -68,8 +68,8 @@ func TestOverview(t *testing.T) {
 	var b bytes.Buffer
 	require.NoError(t, report.Overview(&b, []*report.Renderer{r}, nil))
 	for _, row := range []string{
-		`100B .* better, 2.00 ×`, `200B .* tied, 1.01 ×`, `300B .* worse, 0.83 ×`, `400B .*with its tool, 200 k msg/s . undecided, 0.50 ×`,
-		`500B .* worse, 0.77 ×`, `600B .* better, 2.00 ×.*slower under rmqbench than under its own tool`,
+		`100B .* better: rmq wins, 2.00 ×`, `200B .* tied, 1.01 ×`, `300B .* worse: rmq loses, 0.83 ×`, `400B .*with its tool, 200 k msg/s . undecided, 0.50 ×`,
+		`500B .* worse: rmq loses, 0.77 ×`, `600B .* better: rmq wins, 2.00 ×.*slower under rmqbench than under its own tool`,
 	} {
 		require.Regexp(t, row, b.String())
 	}
@@ -104,7 +104,7 @@ func TestOverviewOfFailures(t *testing.T) {
 	var b bytes.Buffer
 	require.NoError(t, report.Overview(&b, []*report.Renderer{r}, nil))
 	require.NotContains(t, b.String(), "worse")
-	require.Regexp(t, `300B .* better, .*nats: no figure`, b.String())
+	require.Regexp(t, `300B .* better: rmq wins, .*nats: no figure`, b.String())
 	require.Regexp(t, `100B bodies .*\| failed \| Apache Kafka, 50 k`, b.String())
 }
 

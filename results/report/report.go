@@ -315,9 +315,7 @@ func (r *Renderer) classes() []results.Class {
 
 // whereOf names the other varying factors of an effect in words.
 func (r *Renderer) whereOf(e *results.Effect) string {
-	others := slices.DeleteFunc(slices.Clone(r.varying), func(f string) bool {
-		return f == e.Factor
-	})
+	others := r.without(e.Factor)
 	if v := r.byID[e.ToID]; v != nil && len(others) > 0 {
 		return shortName(v.Cell, others)
 	}

@@ -74,12 +74,6 @@ type Headlined struct {
 
 // Markdown writes the section.
 func (h Headlined) Markdown(w io.Writer) error {
-	t := &page.Table{Unpadded: true}
-	for _, cells := range h.Rows[1:] {
-		row := t.Row()
-		for i, head := range h.Rows[0] {
-			row.Set(head, i == 0, cells[i])
-		}
-	}
+	t := page.Rows(h.Rows).Table()
 	return page.ForMarkdown.Write(w, page.Titled("", page.Plain(cmp.Or(h.Headline, "Nothing was measured.")), t, page.Markup(h.About), page.ListOf("", h.Remarks)))
 }

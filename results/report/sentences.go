@@ -45,12 +45,8 @@ func (r *Renderer) claims() string {
 		if r.comparesSystems() {
 			name = v.system()
 		}
-		if classes[name] == nil {
-			names = append(names, name)
-		}
-		if !slices.Contains(classes[name], string(s.Class)) {
-			classes[name] = append(classes[name], string(s.Class))
-		}
+		names = appendNew(names, name)
+		classes[name] = appendNew(classes[name], string(s.Class))
 	}
 	if len(names) == 0 {
 		return ""
@@ -250,4 +246,14 @@ func orUnknown(s string) string {
 		return "no reason recorded"
 	}
 	return s
+}
+
+// appendNew appends the texts that are neither empty nor in the list already.
+func appendNew(list []string, texts ...string) []string {
+	for _, text := range texts {
+		if text != "" && !slices.Contains(list, text) {
+			list = append(list, text)
+		}
+	}
+	return list
 }

@@ -20,16 +20,9 @@ func (r *Renderer) PublishSummary(w io.Writer, beside Beside) error {
 		return err
 	}
 
-	section := page.Titled("",
-		lines(r.conditions(), r.summarySetup()),
-		page.ListOf("", r.run.Manifest.Notes),
-		page.Markup("!["+pictured(tables)+" of each system, one chart for each durability class]("+beside.Rates+")"),
-	)
-	section.Add(summaryTables(tables))
-	if beside.OverTime != "" {
-		section.Add(page.Markup("!["+steadyTitle+"]("+beside.OverTime+")"), page.Plain(steadyLead), steadyTable(r.steadyParts()))
-	}
-	section.Add(r.summaryLegend(beside), setups(tables), r.caveats(tables), r.again())
+	section := page.Group("", r.opening(), beside.images(tables), summaryTables(tables))
+	section.Add((&page.Block{Lead: steadyLead}).Add(steadyTable(r.steadyParts())))
+	section.Add(r.method(), setups(tables), r.caveats(tables), r.again())
 	return page.ForMarkdown.Write(w, section)
 }
 
@@ -46,31 +39,9 @@ func (r *Renderer) PublishTables(w io.Writer) error {
 	return page.ForMarkdown.Write(w, page.Titled("", summaryTables(tables), steadyTable(r.steadyParts()), setups(tables), r.caveats(tables), tried))
 }
 
-// summarySetup names the load and the machine.
-func (r *Renderer) summarySetup() string {
-	where := "Clients and all nodes share one machine: " + r.machine()
-	if n := len(r.run.Manifest.Machines); n > 0 {
-		where = fmt.Sprintf("It ran on %s, the first of them: %s", count(n, "host"), r.machine())
-	}
-	return fmt.Sprintf("Load: %s.\n%s.", strings.Join(r.fixedFactors(), ", "), where)
-}
-
-// machine describes the machine in a few words.
-func (r *Renderer) machine() string {
-	wanted := []string{"CPU", "RAM", "virtualisation"}
-	var machine []string
-	env := r.envTable()
-	for i := range env.Rows {
-		if row := env.Line(i); slices.Contains(wanted, row[0]) {
-			machine = append(machine, row[1])
-		}
-	}
-	return orUnknown(strings.Join(machine, ", "))
-}
-
 // summaryTables has a table for each load, or one for all loads if they have the same durability class.
 func summaryTables(tables []*systemsTable) *page.Block {
-	if len(tables) > 1 && len(promises(tables)) == 1 {
+	if len(tables) > 1 && oneClass(tables) {
 		return page.Titled("", page.Plain("An ack means: "+tables[0].class.Means()+"."),
 			summaryTable(tables, "load", func(t *systemsTable) string { return t.load }))
 	}
@@ -104,33 +75,6 @@ func summaryTable(tables []*systemsTable, head string, nameOf func(*systemsTable
 		}
 	}
 	return out
-}
-
-// summaryLegend explains the columns of summaryTable.
-func (r *Renderer) summaryLegend(beside Beside) page.Markup {
-	said := []string{
-		"Compare systems only within one durability class.",
-		"CPU is per message; the spread is the range of the rounds, from six on a 95 % interval of their median.",
-	}
-	if r.scheduled() > 0 {
-		said = append(said, "Latency is measured at fixed rates in msg/s.")
-	} else if r.run.HasNeighbour() {
-		said = append(said, neighbourLead)
-	} else {
-		said = append(said, "Each system has its latency at a rate of its own.")
-	}
-	if beside.Curves != "" {
-		said = append(said, "[A chart]("+beside.Curves+") shows latency over load.")
-	}
-	if r.cuts != nil && r.cuts.SettleS > 0 {
-		said = append(said, shownLegend(r.cuts))
-	} else if r.cuts != nil {
-		said = append(said,
-			fmt.Sprintf("**power cut**: all nodes lose power %s after the first message; "+
-				"*shown* means that every acknowledged message survived.", seconds(r.cuts.LoadS)),
-			"A system that has synced nothing by then loses 100 %, which says nothing about a long log.")
-	}
-	return lines(said...)
 }
 
 // setup is a row of a system with the settings that [setups] has not printed yet.
@@ -201,19 +145,28 @@ func takeCommon(rows []setup) map[string]string {
 	return common
 }
 
+// settingCaveats are for the settings that a system needs for a durability class, but that its makers do not recommend
+// or that make it do more than the class needs.
+var settingCaveats = map[string]string{
+	"flush.messages=1": "Kafka's documentation advises against `flush.messages=1`, which it needs for the classes with fsync, " +
+		"and recommends replication without fsync (`--flush=async --repl=group`).",
+	"wal_sync_method=none": "RabbitMQ syncs its quorum queues by default (`--flush=sync --repl=group`); " +
+		"`wal_sync_method=none` switches that off for the classes without fsync.",
+	"min.insync.replicas=2":     "Kafka waits for every replica that is in sync, here all three; a raft group waits for two of three.",
+	"allAckInSyncStateSet=true": "Apache RocketMQ waits for every replica that is in sync, here all three.",
+}
+
 // caveats lists what the table does not show and the makers of a system would want a reader to know.
 func (r *Renderer) caveats(tables []*systemsTable) *page.Block {
-	said := strings.Split(r.batching(), "\n")
-	for _, p := range promises(tables) {
-		for _, u := range unusual {
-			if p.sets(u.key, u.value) {
-				said = append(said, fmt.Sprintf(u.text, u.rows))
-			}
-		}
-		said = append(said, p.waitsForAll()...)
+	var said []string
+	if len(tables) > 0 {
+		said = strings.Split(r.batching(), "\n")
 	}
 	for _, t := range tables {
 		for _, s := range t.systems {
+			for _, key := range slices.Sorted(maps.Keys(s.settings)) {
+				said = append(said, settingCaveats[key+"="+s.settings[key]])
+			}
 			said = append(said, page.MdText(s.why))
 			if why := s.unranked(); why != "" {
 				said = append(said, page.MdText(page.UpperFirst(t.heading())+": "+why+"."))
@@ -227,11 +180,9 @@ func (r *Renderer) caveats(tables []*systemsTable) *page.Block {
 		said = append(said, r.cutCaveats()...)
 	}
 
-	var items []string
-	for _, text := range said {
-		if text != "" && !slices.Contains(items, "- "+text) {
-			items = append(items, "- "+text)
-		}
+	items := appendNew(nil, said...)
+	for i := range items {
+		items[i] = "- " + items[i]
 	}
 	return (&page.Block{Lead: "Caveats:"}).Add(lines(items...))
 }

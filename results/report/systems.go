@@ -168,9 +168,7 @@ func (r *Renderer) loadName(c results.Cell) string {
 		parts = append(parts, loadText(c))
 		named = append(named, ofLoads...)
 	}
-	rest := slices.DeleteFunc(slices.Clone(r.varying), func(f string) bool {
-		return slices.Contains(named, f)
-	})
+	rest := r.without(named...)
 	if len(rest) > 0 {
 		parts = append(parts, shortName(c, rest))
 	}
@@ -441,17 +439,11 @@ func (s system) latenciesAt(schedule float64) string {
 // remarks lists the settings of each system, and the reasons why something was not measured.
 func (t *systemsTable) remarks() []string {
 	var out []string
-	add := func(text string) {
-		if text != "" && !slices.Contains(out, text) { // another row has the same
-			out = append(out, text)
-		}
-	}
 	for _, s := range t.systems {
 		if len(s.settings) > 0 {
-			add(s.name + ": " + results.SettingText(s.settings))
+			out = appendNew(out, s.name+": "+results.SettingText(s.settings))
 		}
-		add(s.why)
-		add(s.unranked())
+		out = appendNew(out, s.why, s.unranked())
 	}
 	return out
 }

@@ -144,7 +144,7 @@ func TestPublishNothingUnfair(t *testing.T) {
 	require.Contains(t, text.String(), "linger 5ms", "the report of the run itself has everything")
 	require.NoError(t, r.Publish(&page, "benchmarks.svg"))
 	require.NoError(t, r.Picture(&picture))
-	require.Regexp(t, `^# Benchmarks\n\n.*\n\n64 synchronous producers: the throughput of rmq`, page.String())
+	require.Regexp(t, `(?s)^# Benchmarks\n.*\nLoad: [^\n]*64 producers.*Synchronous producers say little`, page.String())
 	require.NotContains(t, page.String(), "linger 5ms")
 	require.NotContains(t, picture.String(), "linger")
 	require.Contains(t, picture.String(), "System kafka")
@@ -307,9 +307,9 @@ func TestPublishPointsToUsualSetting(t *testing.T) {
 		return page.String()
 	}
 	page := publish("none", "raft")
-	require.Equal(t, 2, strings.Count(page, "[Page cache, majority](#page-cache-majority)"), "one node and a group with fsync")
+	require.Equal(t, 1, strings.Count(page, "advises against"), "for one node and a group together")
 	require.Contains(t, page, "\n## Page cache, majority\n")
 	require.Regexp(t, `\| fsync, 1 node .*\| Apache Kafka +\|.*\| flush.messages=1, .*\| rmq, `, page)
 	require.Contains(t, page, "Kafka waits for every replica that is in sync")
-	require.Contains(t, publish("none"), "has not measured its usual setting: `--flush=async --repl=group`")
+	require.Contains(t, publish("none"), "recommends replication without fsync (`--flush=async --repl=group`")
 }

@@ -394,11 +394,7 @@ func (r *Renderer) envTable() *page.Table {
 func (r *Renderer) unverified() []string {
 	var names []string
 	for _, s := range r.sum.Cells {
-		for _, n := range s.Unverified {
-			if !slices.Contains(names, n) {
-				names = append(names, n)
-			}
-		}
+		names = appendNew(names, s.Unverified...)
 	}
 	return names
 }
@@ -410,9 +406,7 @@ var digits = regexp.MustCompile(`[0-9]+([.,][0-9]+)*`)
 func (r *Renderer) warnings() []string {
 	out := slices.Concat(r.run.Manifest.Notes, r.kernelNotes())
 	for _, s := range r.sum.Cells {
-		if s.ClassNote != "" && !slices.Contains(out, s.ClassNote) {
-			out = append(out, s.ClassNote)
-		}
+		out = appendNew(out, s.ClassNote)
 	}
 	return out
 }
@@ -420,23 +414,17 @@ func (r *Renderer) warnings() []string {
 // notes gathers the notes of manifest, probe and cells, each once.
 func (r *Renderer) notes() []string {
 	out := r.warnings()
-	add := func(n string) {
-		if n != "" && !slices.Contains(out, n) {
-			out = append(out, n)
-		}
-	}
-
 	if r.run.Probe != nil {
 		for _, n := range r.run.Probe.Start.Notes {
-			add("probe: " + n)
+			out = appendNew(out, "probe: "+n)
 		}
 		for _, n := range r.run.Probe.Start.Skipped {
-			add("probe: no time left for " + n)
+			out = appendNew(out, "probe: no time left for "+n)
 		}
 	}
 	for _, s := range r.sum.Cells {
 		for _, n := range alike(s.Notes) {
-			add(shortName(s.Cell, r.varying) + ", " + partWord(s.Part) + ": " + n)
+			out = appendNew(out, shortName(s.Cell, r.varying)+", "+partWord(s.Part)+": "+n)
 		}
 	}
 	return out

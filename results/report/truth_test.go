@@ -192,11 +192,11 @@ func TestWinsAreTrue(t *testing.T) {
 		fastest, overview string
 		outcomes          []outcome
 	}{
-		{`rmq +\| +100 k msg/s \| better`, "better, 1.25 ×", []outcome{perS(ours, 100), perS(kafka, 80), perS(nats, 12, 10)}},
+		{`rmq +\| +100 k msg/s \| better`, "better: rmq wins, 1.25 ×", []outcome{perS(ours, 100), perS(kafka, 80), perS(nats, 12, 10)}},
 		{`rmq +\| +100 k msg/s \| undecided`, "nats, 10 k msg/s | undecided", []outcome{perS(ours, 100), perS(kafka, 80), perS(nats, 110, 10)}},
-		{`kafka .*\| better`, "| worse, 0.50 ×", []outcome{perS(ours, 100), perS(kafka, 180, 200, 222)}},
+		{`kafka .*\| better`, "| worse: rmq loses, 0.50 ×", []outcome{perS(ours, 100), perS(kafka, 180, 200, 222)}},
 		{`kafka .*\| better`, "among 2 rivals may be chance", []outcome{perS(ours, 100), perS(kafka, 180, 200, 222), perS(nats, 10)}},
-		{`kafka +\| +1 ms \| better`, "worse, 3.00 ×", []outcome{p99(ours+fixed, 3), p99(kafka+fixed, 1)}},
+		{`kafka +\| +1 ms \| better`, "worse: rmq loses, 3.00 ×", []outcome{p99(ours+fixed, 3), p99(kafka+fixed, 1)}},
 		{`kafka +\| +5 ms \| undecided`, "undecided, no figure", []outcome{is(ours+fixed, quickButRejecting), p99(kafka+fixed, 5)}},
 		{`rmq +\| +5 ms \| undecided`, "undecided, no figure", []outcome{p99(ours+fixed, 5), is(kafka+fixed, quickButRejecting)}},
 	} {

@@ -6,26 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/verdict"
+	"rmq/internal/page"
 	"rmq/results"
 	"rmq/results/report"
 )
 
-type contest struct{ report.Contest }
-
-// outcome prints the verdict with its ratio.
-func (c contest) outcome() string {
-	switch verdict.Outcome(c.Verdict) {
-	case verdict.Better:
-		return "better: rmq wins, " + c.Ratio
-	case verdict.Worse:
-		return "worse: rmq loses, " + c.Ratio
-	}
-	return c.Verdict + ", " + c.Ratio
-}
-
 // subject names the figure and the load.
-func (c contest) subject() string {
+func subject(c report.Contest) string {
 	if c.Figure != "throughput" {
 		return c.Figure
 	}
@@ -42,30 +29,12 @@ func (c contest) subject() string {
 	return text
 }
 
-// contests returns the comparisons with other brokers: throughput first, and those of one subject together.
-func (r *Report) contests() (all []contest) {
-	for _, step := range []string{brokers, batching, steady} {
-		if r.runs[step] == nil {
-			continue
-		}
-		for _, c := range r.runs[step].Contests() {
-			// The latency to the consumer includes most of that to the ack, so such a cell would count twice.
-			if c.Cell.Consumers == 0 || !strings.HasPrefix(c.Figure, "p99 at") {
-				all = append(all, contest{c})
-			}
-		}
-	}
-	slices.SortStableFunc(all, func(a, b contest) int {
-		return cmp.Or(cmp.Compare(b.Figure, a.Figure), cmp.Compare(a.Cell.Window, b.Cell.Window))
-	})
-	return all
-}
-
-func (r *Report) contestRows() (t rows) {
-	for _, c := range r.contests() {
-		t.add(c.subject(), c.Class.Means(), c.Ours, c.Rival, c.outcome(), cmp.Or(c.Caveat, none))
-	}
-	return t
+// contests returns the comparisons with other brokers.
+func (r *Report) contests() page.Rows {
+	runs := []*report.Renderer{r.runs[brokers], r.runs[batching], r.runs[steady]}
+	runs = slices.DeleteFunc(runs, func(run *report.Renderer) bool { return run == nil })
+	t := report.ContestRows(runs, subject)
+	return rows(t[1:]).under(t[0]...)
 }
 
 // memory lists the peak of each single server without the page cache, the smallest first.

@@ -57,7 +57,7 @@ func (r *Report) fill(w io.Writer, name string) error {
 		"topicHeadline": func() string { return cmp.Or(r.topics.Headline, "Many topics were not measured.") },
 		"topicRate":     r.topicRate,
 
-		"contestRows":   r.contestRows,
+		"contests":      r.contests,
 		"memory":        r.memory,
 		"neighbourRows": r.neighbourRows,
 

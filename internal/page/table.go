@@ -22,6 +22,7 @@ type Table struct {
 
 	Class  string   // in HTML
 	Bare   bool     // a terminal draws no rule and no margin
+	Grid   bool     // with Bare: only the first column names the rows, and the columns are further apart
 	Spare  []string // heads of columns that a narrow terminal leaves out, in this order
 	Narrow []string // lines that replace a table that is still too wide; without them its columns continue below
 }

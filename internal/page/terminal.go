@@ -110,7 +110,9 @@ func (t *Terminal) bands(tb *Table) {
 	names := slices.IndexFunc(tb.Columns, func(c *Column) bool {
 		return !c.Left
 	})
-	if names < 0 {
+	if tb.Grid {
+		names = 1
+	} else if names < 0 {
 		names = len(tb.Columns) - 1
 	}
 	for rest := tb.Columns[names:]; len(rest) > 0; {
@@ -138,8 +140,16 @@ func (t *Terminal) fits(tb *Table) bool {
 
 // Drawn returns the table for a terminal at its full width, with a rule under the head and no other lines.
 func (t *Table) Drawn() string {
-	if t.Bare {
-		return texttable.Bare(t.cells(Printable))
+	cells := t.cells(Printable)
+	if !t.Bare {
+		return texttable.Ruled(cells, t.flushRight())
 	}
-	return texttable.Ruled(t.cells(Printable), t.flushRight())
+	if t.Grid {
+		for _, row := range cells {
+			for i := range row {
+				row[i] += " "
+			}
+		}
+	}
+	return strings.TrimLeft(texttable.Bare(cells), "\n") // the line of heads may be empty
 }

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"fmt"
 	"math"
 )
 
@@ -151,7 +152,6 @@ func decades(s scale, ms []float64) []float64 {
 	return ts
 }
 
-// nines returns the position of a percentile on the nines axis: 90 at 1, 99 at 2, 99.9 at 3.
-func nines(percentile float64) float64 {
-	return -math.Log10(1 - percentile/100)
+func secondsTick(s float64) string {
+	return fmt.Sprintf("%g s", s)
 }

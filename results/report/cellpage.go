@@ -138,7 +138,7 @@ func (r *Renderer) cellCharts(v *cellView) ([]page.Part, error) {
 
 	strips := page.Chart{
 		Title:   "Rounds",
-		Picture: stripChart(v.strips(), false, "Rounds"),
+		Picture: roundsChart(v.strips()),
 	}
 	strips.Caption = `<span class="k-rep"></span> one round <span class="k-int"></span> spread and median ` +
 		`<span class="k-lim"></span> limit of the probe. Each row has its own scale.`

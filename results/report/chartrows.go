@@ -53,7 +53,7 @@ func (r *Renderer) meritCharts() (charts []page.Part) {
 
 // chartOfCells draws a row for each cell on one axis.
 func (r *Renderer) chartOfCells(rows []strip, what string) page.Chart {
-	c := page.Chart{Picture: stripChart(rows, true, what)}
+	c := page.Chart{Picture: stripChart(rows, what)}
 	c.Caption = `<span class="k-rep"></span> one round <span class="k-int"></span> spread and median`
 	if r.anyBroken() {
 		c.Caption += ` <span class="k-bad">×</span> broken, left out`

@@ -59,7 +59,7 @@ func TestChartsAtFixedRates(t *testing.T) {
 
 	curve := []outcome{p99("async none rate=1000", 1, 2), p99("async none rate=2000", 2, 3), perS("async none rate=8000", 2)}
 	chart := chartOf(t, open(t, known(2, curve...)), "Latency over load")
-	require.Equal(t, 2, strings.Count(chart, "whisker line1"))
+	require.Equal(t, 2, strings.Count(chart, "whisker of0"))
 	require.Regexp(t, `>p99 latency<.*>not sustained at 8 k msg/s<`, chart)
 
 	chart = written(t, open(t, known(2, append(curve, perS("async none rate=1000 driver=nats", 0.1))...)).Curves)
@@ -83,12 +83,9 @@ func TestChartsOfSystems(t *testing.T) {
 	r := open(t, o)
 
 	picture := written(t, r.Picture)
-	require.Regexp(t, `>kafka with its tool<.*>200 k msg/s, not ranked<.*>100 k msg/s<.*>50 k msg/s, not ranked<.*>nats<.*>BROKEN<`, picture)
-	require.Equal(t, []float64{1, 0, 1, 11, 10}, numbers(t, picture, `<rect class="dot(\d+)`))
-	at := numbers(t, picture, `"dot0" x="([\d.]+)"[^>]* width="([\d.]+)"[^>]*><path class="whisker" d="M([\d.]+) [\d.]+L([\d.]+)`)
-	zero, median, lo, hi := at[0], at[1], at[2], at[3]
-	require.InDelta(t, 0.8, (lo-zero)/median, 0.01)
-	require.InDelta(t, 1.5, (hi-zero)/median, 0.01)
+	require.Regexp(t, `>kafka with its tool<.*>200 k msg/s not ranked<.*>100 k msg/s<.*>50 k msg/s not ranked<.*>nats<.*>BROKEN<`, picture)
+	require.Equal(t, []float64{1, 0, 1, 11, 10, 0}, numbers(t, picture, `class="sys(\d+)`))
+	require.Regexp(t, `"sys0"><rect class="interval".*?>80 k msg/s<.*?>150 k msg/s<`, picture)
 
 	inOrderOfTheRun := []float64{1, 0, 2, 11, 10}
 	chart := chartOf(t, r, "throughput")

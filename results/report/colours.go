@@ -44,6 +44,12 @@ func (r *Renderer) colour(c results.Cell) int {
 // dashes tell the lines of one system apart.
 var dashes = []string{"", " dashed", " dotted", " dashdot"}
 
+// Indexes of dashes.
+const (
+	dashed = 1
+	dotted = 2
+)
+
 // lineClass returns the CSS class of the nth line of a colour.
 func lineClass(colour, nth int) string {
 	return fmt.Sprintf("system of%d%s", colour, dashes[nth%len(dashes)])

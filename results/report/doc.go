@@ -29,7 +29,9 @@
 //	publish summary picture       the comparison of systems for the documentation
 //	matrix overview               a run of rmq alone for it; rmq against all rivals
 //	section                       generated sections of a page
-//	charts chartrows lines        pictures
+//	plot nines lines              the chart of lines; that of percentiles; throughput over a factor
+//	strips chartrows              the chart of rounds; its rows
+//	charts                        the panels of a round, second by second
 //	axis svg colours              their scales, shapes and colours
 //	export omb                    formats of other tools
 package report

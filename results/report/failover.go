@@ -436,7 +436,7 @@ func (r *Failover) charts() (charts []page.Part) {
 			gaps := page.Chart{
 				Title:   name + ": next ack, every trial",
 				Picture: gapChart(s.NextAck),
-				Caption: "each dot a trial, logarithmic",
+				Caption: "each dot a trial",
 			}
 			charts = append(charts, page.Group("card", bins), page.Group("card", gaps))
 		}
@@ -446,71 +446,32 @@ func (r *Failover) charts() (charts []page.Part) {
 
 // binsChart draws acknowledgements around the event.
 func binsChart(s *results.FailoverSummary) template.HTML {
-	const (
-		w, h        = 560.0, 200.0
-		left, right = 58.0, 16.0
-		top, bottom = 12.0, 34.0
-	)
-	hi := 1.0
-	for _, n := range s.Bins {
-		hi = math.Max(hi, n)
-	}
-	ys := linearScale(hi, h-bottom, top)
-	last := s.FirstBin + len(s.Bins)
-	xs := scale{
-		lo:   float64(s.FirstBin),
-		hi:   float64(last),
-		from: left,
-		to:   w - right,
-	}
-
-	what := fmt.Sprintf("Acknowledgements of %s round %s", s.Client, eventTitles[s.Event])
-	g := newSVG(w, h, "chart", what, "")
-	for _, y := range ys.ticks(4) {
-		g.line("grid", left, ys.at(y), w-right, ys.at(y))
-		g.text("tick", "end", left-6, ys.at(y)+3.5, results.FormatCount(y))
-	}
-	for _, x := range xs.ticks(8) {
-		// x counts bins of 10 ms.
-		g.text("tick", "middle", xs.at(x), h-bottom+15, fmt.Sprintf("%g s", x/100))
-	}
-	g.line("limit", xs.at(0), top, xs.at(0), h-bottom)
-
-	var ps []point
+	const binS = 0.01
+	var steps series
 	for i, n := range s.Bins {
 		// Two points make a flat step for each bin.
-		x := float64(s.FirstBin + i)
-		ps = append(ps, point{xs.at(x), ys.at(n)}, point{xs.at(x + 1), ys.at(n)})
+		x := float64(s.FirstBin+i) * binS
+		steps.points = append(steps.points, point{x, n}, point{x + binS, n})
 	}
-	g.path("line1", ps)
+	p := &plot{
+		x:      axis{format: secondsTick, tight: true},
+		y:      axis{format: results.FormatCount},
+		height: 150,
+		lines:  []series{steps},
+	}
+	g := newChart(halfWidth, fmt.Sprintf("Acknowledgements of %s round %s", s.Client, eventTitles[s.Event]))
+	xs, ys := p.draw(g)
+	g.line("limit", xs.at(0), ys.to, xs.at(0), ys.from)
 	return g.close()
 }
 
-// gapChart draws every trial as a dot on a logarithmic axis.
+// gapChart draws every trial as a dot.
 func gapChart(f results.FailoverFigure) template.HTML {
-	const (
-		w, h        = 560.0, 90.0
-		left, right = 58.0, 16.0
-		top, bottom = 12.0, 34.0
-	)
-	vs := f.Values()
-	if len(vs) == 0 {
+	if len(f.Values()) == 0 {
 		return ""
 	}
-	lo, hi := slices.Min(vs), slices.Max(vs)
-	xs := logScale(math.Max(lo, 0.01), math.Max(hi, 0.02), left, w-right)
-
-	g := newSVG(w, h, "chart", fmt.Sprintf("%d trials", f.N), "")
-	for _, x := range xs.ticks(8) {
-		g.line("grid", xs.at(x), top, xs.at(x), h-bottom)
-		g.text("tick", "middle", xs.at(x), h-bottom+15, results.FormatUS(x*1e3))
-	}
-	for i, v := range vs {
-		// Scatter the heights so that equal times do not hide each other.
-		y := top + 8 + float64(i*37%28)
-		g.dot("rep", xs.at(math.Max(v, xs.lo)), y, 2.5, results.FormatUS(v*1e3))
-	}
-	return g.close()
+	row := strip{name: count(f.N, "trial"), values: dots(f.Values()), format: msFigure, caveat: "p50 " + msFigure(f.P50)}
+	return stripChart([]strip{row}, "time to the next ack")
 }
 
 // CompareFailover writes the comparison of two failover runs: text, md or json.

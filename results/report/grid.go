@@ -5,7 +5,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"rmq/internal/page"
 	"rmq/results"
@@ -117,7 +116,7 @@ func head(factor, level string) string {
 func (g *grid) part(f page.Form) page.Part {
 	switch f {
 	case page.ForTerminal:
-		return page.Sketch(g.draw)
+		return g.screen()
 	case page.ForMarkdown:
 		return g.tables()
 	}
@@ -204,84 +203,32 @@ func heatStep(v, lo, hi float64) int {
 	return min(steps-1, max(0, int(x*steps)))
 }
 
-// draw writes the grid to a terminal; columns that do not fit go below.
-func (g *grid) draw(t *page.Terminal) {
-	left := 0
-	for _, row := range g.rows {
-		name := head(g.rowFactor, row)
-		left = max(left, utf8.RuneCountInString(name))
-	}
-
-	for _, block := range g.blocks {
-		if block.title != "" {
-			t.Say(page.UpperFirst(block.title))
-		}
-		for cols := g.cols; len(cols) > 0; {
-			drawn := g.band(&t.Builder, &block, cols, left, t.Width)
-			cols = cols[drawn:]
-		}
-		t.Gap()
-	}
-}
-
-// band draws as many columns as fit and returns their number. left is the width of the heads of the rows.
-func (g *grid) band(b *strings.Builder, block *gridBlock, cols []string, left, width int) int {
-	const gap = 3
-	var texts [][][]string // by column, row and line
-	var widths []int
-	used := left
-	for i, col := range cols {
-		var column [][]string
-		w := utf8.RuneCountInString(head(g.colFactor, col))
-		for _, row := range g.rows {
-			lines := g.cellLines(block.cells[[2]string{row, col}])
-			for _, l := range lines {
-				w = max(w, utf8.RuneCountInString(l))
+// screen returns the grid for a terminal, with a row of text for each line of its cells.
+func (g *grid) screen() *page.Block {
+	all := page.Group("")
+	for _, b := range g.blocks {
+		t := &page.Table{Bare: true, Grid: true}
+		for _, level := range g.rows {
+			name := head(g.rowFactor, level)
+			for line := range cellLineCount {
+				var texts []string
+				for _, col := range g.cols {
+					texts = append(texts, g.cellLines(b.cells[[2]string{level, col}])[line])
+				}
+				if slices.Max(texts) == "" {
+					continue // one round has no spread
+				}
+				row := t.Row()
+				row.Left("", name)
+				name = ""
+				for i, col := range g.cols {
+					row.Left(head(g.colFactor, col), texts[i])
+				}
 			}
-			column = append(column, lines)
 		}
-		// The first column is drawn even if it is too wide, or the caller would never advance.
-		used += gap + w
-		if used > width && i > 0 {
-			break
-		}
-		texts = append(texts, column)
-		widths = append(widths, w)
+		all.Add(page.Titled(page.UpperFirst(b.title), t))
 	}
-
-	// line writes one line of text: first below the heads of the rows, then cell(i) padded to the width of column i.
-	line := func(first string, cell func(col int) string) {
-		text := first + strings.Repeat(" ", left-utf8.RuneCountInString(first))
-		for i, w := range widths {
-			c := cell(i)
-			padding := strings.Repeat(" ", w-utf8.RuneCountInString(c))
-			text += strings.Repeat(" ", gap) + c + padding
-		}
-		b.WriteString(strings.TrimRight(text, " ") + "\n")
-	}
-	if g.colFactor != "" {
-		line("", func(i int) string {
-			return head(g.colFactor, cols[i])
-		})
-	}
-	for r, row := range g.rows {
-		for l := range cellLineCount {
-			filled := func(column [][]string) bool {
-				return column[r][l] != ""
-			}
-			if l > 0 && !slices.ContainsFunc(texts, filled) {
-				continue // one run has no spread
-			}
-			first := ""
-			if l == 0 {
-				first = head(g.rowFactor, row)
-			}
-			line(first, func(i int) string {
-				return texts[i][r][l]
-			})
-		}
-	}
-	return len(widths)
+	return all
 }
 
 // cellLineCount is the number of lines that cellLines returns.

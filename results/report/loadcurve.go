@@ -2,10 +2,9 @@ package report
 
 import (
 	"cmp"
-	"fmt"
 	"html/template"
-	"math"
 	"slices"
+	"strings"
 
 	"rmq/internal/page"
 	"rmq/results"
@@ -16,9 +15,8 @@ const curveLegend = "Latencies count from the due time, on a schedule at that lo
 
 // loadCurve is one setting at several rates: how the latency grows with the load.
 type loadCurve struct {
-	name    string      // the levels of the other varying factors; "" where there are none
-	points  []*cellView // by rate
-	tooHigh []string    // the loads that were not sustained
+	name   string      // the levels of the other varying factors; "" where there are none
+	points []*cellView // by rate
 }
 
 // leastPoints is the fewest points that make a curve.
@@ -102,117 +100,54 @@ func (r *Renderer) curveTable() *page.Table {
 	return t
 }
 
-// curveCharts draws the curves, all with the same scale of latencies.
+// curveCharts draws p50 and p99 from the due time over the rate, all curves with the same scale of latencies.
 func (r *Renderer) curveCharts() (charts []page.Part) {
 	curves := r.loadCurves()
-	lo, hi := math.Inf(1), 0.0
+	latency := axis{format: results.FormatUS, log: true}
 	for _, c := range curves {
-		// Latencies end where the target does not take the load any more.
-		c.points = slices.DeleteFunc(c.points, func(v *cellView) bool {
-			if !v.Open.Comparable() {
-				c.tooHigh = append(c.tooHigh, results.FormatRate(v.Open.Offered))
-			}
-			return v.Open.P99.N == 0
-		})
 		for _, v := range c.points {
-			lo = math.Min(lo, v.Open.P50.Interval.Lo)
-			hi = math.Max(hi, v.Open.P99.Interval.Hi)
+			latency.cover(v.Open.P50.Interval.Lo, v.Open.P99.Interval.Hi)
 		}
 	}
-
+	if latency.hi == 0 {
+		return nil
+	}
 	for _, c := range curves {
-		title := "Latency over load"
-		if c.name != "" {
-			title += ": " + c.name
-		}
-		if hi > 0 {
-			charts = append(charts, page.Chart{
-				Title:   title,
-				Picture: c.chart(lo, hi),
-			})
-		}
+		title := strings.TrimSuffix("Latency over load: "+c.name, ": ")
+		charts = append(charts, page.Chart{Title: title, Picture: c.chart(latency)})
 	}
 	return charts
 }
 
-// chart draws p50 and p99 from the due time over the rate. A dashed line is full speed.
-func (c *loadCurve) chart(lo, hi float64) template.HTML {
-	const (
-		w, h        = 560.0, 300.0
-		left, right = 58.0, 16.0
-		top, bottom = 26.0, 44.0
-	)
-	var most float64
+// chart draws one curve. A dashed line is full speed.
+func (c *loadCurve) chart(latency axis) template.HTML {
+	p := &plot{x: axis{title: "throughput (msg/s)", format: results.FormatCount}, y: latency, height: 230}
+	p99 := series{name: "p99 latency"}
+	p50 := series{name: "p50", colour: 1}
 	var full []float64
 	for _, v := range c.points {
-		most = math.Max(most, v.Open.Rate.Median)
+		// Latencies end where the target does not take the load any more.
+		if !v.Open.Comparable() && p.notes == nil {
+			p.notes = []string{"not sustained at " + results.FormatRate(v.Open.Offered)}
+		}
+		if v.Open.P99.N > 0 {
+			p99.add(v.Open.Rate.Median, v.Open.P99)
+			p50.add(v.Open.Rate.Median, v.Open.P50)
+		}
 		if v.Closed != nil {
 			full = append(full, v.Closed.Rate.Median)
 		}
 	}
+	p.lines = []series{p99, p50}
+
+	// The axis reaches full speed, so that the chart shows how far the points are from it.
 	limit := results.Median(full)
+	p.x.cover(limit)
+	s := newChart(halfWidth, "Latency over load")
+	xs, ys := p.draw(s)
 	if len(full) > 0 {
-		// The axis reaches full speed, so that the chart shows how far the points are from it.
-		most = math.Max(most, limit)
-	}
-	xs := linearScale(most, left, w-right)
-	ys := logScale(lo, hi, h-bottom, top)
-
-	s := newSVG(w, h, "chart", "Latency over load", "")
-	for _, y := range ys.ticks(6) {
-		s.line("grid", left, ys.at(y), w-right, ys.at(y))
-		s.text("tick", "end", left-6, ys.at(y)+3.5, results.FormatUS(y))
-	}
-	for _, x := range xs.ticks(6) {
-		s.line("grid", xs.at(x), top, xs.at(x), h-bottom)
-		s.text("tick", "middle", xs.at(x), h-bottom+15, results.FormatCount(x))
-	}
-	s.text("axis", "middle", (left+w-right)/2, h-8, "throughput (msg/s)")
-	if len(full) > 0 {
-		s.line("limit", xs.at(limit), top, xs.at(limit), h-bottom)
-		s.text("limit-text", "end", xs.at(limit)-4, h-bottom-6, "full speed "+results.FormatCount(limit))
-	}
-
-	series := []struct {
-		line, mark string // CSS classes
-		key        string
-		of         func(*results.CellSummary) results.Estimate
-	}{
-		{
-			line: "line2",
-			mark: "swatch2",
-			key:  "p50",
-			of:   func(s *results.CellSummary) results.Estimate { return s.P50 },
-		},
-		{
-			line: "line1",
-			mark: "mark1",
-			key:  "p99",
-			of:   func(s *results.CellSummary) results.Estimate { return s.P99 },
-		},
-	}
-	for _, l := range series {
-		var ps []point
-		for _, v := range c.points {
-			x := xs.at(v.Open.Rate.Median)
-			y := ys.clamp(l.of(v.Open).Median)
-			ps = append(ps, point{x, y})
-		}
-		s.path(l.line, ps)
-		for i, v := range c.points {
-			rate := results.FormatRate(v.Open.Rate.Median)
-			tip := fmt.Sprintf("%s at %s: %s", l.key, rate, results.FormatUS(l.of(v.Open).Median))
-			drawSpread(s, l.line, l.of(v.Open), ps[i].x, ys)
-			s.dot(l.mark, ps[i].x, ps[i].y, 3, tip)
-		}
-	}
-
-	s.rect("swatch1", left, 8, 14, 3, 1)
-	s.text("key1", "start", left+19, 13, "p99 latency")
-	s.rect("swatch2", left+110, 8, 14, 3, 1)
-	s.text("key2", "start", left+129, 13, "p50")
-	if len(c.tooHigh) > 0 {
-		s.text("none", "end", w-right, 13, "not sustained at "+c.tooHigh[0])
+		s.line("limit", xs.at(limit), ys.to, xs.at(limit), ys.from)
+		s.text("limit-text", "end", xs.at(limit)-4, ys.from-6, "full speed "+results.FormatCount(limit))
 	}
 	return s.close()
 }

@@ -2,10 +2,8 @@ package report
 
 import (
 	"cmp"
-	"fmt"
 	"io"
 	"math"
-	"slices"
 	"strings"
 
 	"rmq/internal/page"
@@ -17,8 +15,6 @@ type steadyPart struct {
 	name   string
 	caveat string
 	colour int
-	line   string // its CSS class; see steadyCharts
-	cell   *cellView
 	sum    *results.CellSummary
 	result *results.Result
 	rows   []results.Row // of the measured phase
@@ -27,7 +23,7 @@ type steadyPart struct {
 func (r *Renderer) steadyParts() (all []steadyPart) {
 	for v, s := range r.parts {
 		rep := typical(s)
-		p := steadyPart{name: v.Name, caveat: r.caveat(v), colour: r.colour(v.Cell), cell: v, sum: s, result: rep.Part(s.Part)}
+		p := steadyPart{name: v.Name, caveat: r.caveat(v), colour: r.colour(v.Cell), sum: s, result: rep.Part(s.Part)}
 		if p.result.Trend == nil {
 			continue
 		}
@@ -52,9 +48,7 @@ func (r *Renderer) steadyBlock(f page.Form) *page.Block {
 	parts := r.steadyParts()
 	b := (&page.Block{ID: "steady", Title: "Over time", Lead: steadyLead}).Add(steadyTable(parts))
 	if f == page.ForHTML && len(parts) > 0 {
-		s := newSVG(imageWidth, steadyHeight(parts), "chart", steadyTitle, "")
-		drawSteady(s, parts)
-		b.Add(page.Chart{Picture: s.close(), Wide: true})
+		b.Add(page.Chart{Picture: steadyChart(parts).close(), Wide: true})
 	}
 	return b
 }
@@ -72,30 +66,7 @@ func steadyTable(parts []steadyPart) *page.Table {
 	return t
 }
 
-const (
-	steadyTitle = "Throughput and p99 over time"
-	panelH      = 190.0
-	keyH        = 18.0
-)
-
-// steadyCharts divides parts among charts, so that each line differs from the others by its system's colour or its dashes.
-func steadyCharts(parts []steadyPart) (charts [][]steadyPart) {
-	lines := map[int]int{} // by colour
-	for _, p := range parts {
-		i := lines[p.colour] / len(dashes)
-		if i == len(charts) {
-			charts = append(charts, nil)
-		}
-		p.line = lineClass(p.colour, lines[p.colour])
-		charts[i] = append(charts[i], p)
-		lines[p.colour]++
-	}
-	return charts
-}
-
-func steadyHeight(parts []steadyPart) float64 {
-	return (2*panelH+30)*float64(len(steadyCharts(parts))) + keyH*float64(len(parts))
-}
+const steadyTitle = "Throughput and p99 over time"
 
 // OverTime writes throughput and p99 of the steady cells as a self-contained SVG image; nothing for a run without any.
 func (r *Renderer) OverTime(w io.Writer) error {
@@ -103,70 +74,36 @@ func (r *Renderer) OverTime(w io.Writer) error {
 	if len(parts) == 0 {
 		return nil
 	}
-	s := newImage(steadyHeight(parts), steadyTitle)
-	drawSteady(s, parts)
-	_, err := io.WriteString(w, string(s.close())+"\n")
-	return err
+	return steadyChart(parts).writeImage(w)
 }
 
-func drawSteady(s *svg, parts []steadyPart) {
-	y := 0.0
-	for _, some := range steadyCharts(parts) {
-		fmt.Fprintf(&s.b, `<g transform="translate(0 %s)">`, num(y))
-		drawSteadyPanels(s, some)
-		s.b.WriteString("</g>")
-		y += steadyHeight(some)
-	}
-}
-
-// drawSteadyPanels draws a panel for throughput and one for p99, with a line for each part.
-func drawSteadyPanels(s *svg, parts []steadyPart) {
-	const x0, x1 = 64.0, imageWidth - 20
-	var end, fastest float64
-	p99 := extent{lo: math.Inf(1), hi: 1}
+// steadyChart draws a plot for throughput and one for p99, with a line for each part. It adds further pairs of plots until
+// each line differs from the others by its system's colour or its dashes.
+func steadyChart(parts []steadyPart) *svg {
+	elapsed := axis{format: seconds, tight: true}
+	var plots []*plot
+	lines := map[int]int{} // by colour
 	for _, p := range parts {
+		rate := series{colour: p.colour, dash: lines[p.colour]}
+		tail := rate
+		rate.name = strings.TrimSuffix(p.name+", "+p.caveat, ", ")
 		for _, row := range p.rows {
-			end = max(end, row.TS+row.DurS)
-			fastest = max(fastest, row.Acked)
-			if row.P99 > 0 {
-				p99.cover(row.P99)
-			}
+			rate.points = append(rate.points, point{row.TS + row.DurS/2, row.Acked})
+			tail.points = append(tail.points, point{row.TS + row.DurS/2, cmp.Or(row.P99, math.NaN())})
 		}
-	}
-	tail := "p99 latency"
-	if slices.ContainsFunc(parts, func(p steadyPart) bool { return p.sum.Part == results.PartClosed }) {
-		tail = "p99 (at full speed: of the service time)"
-	}
-	xs := scale{hi: max(end, 1), from: x0, to: x1}
 
-	for n, panel := range []struct {
-		title  string
-		ys     scale
-		value  func(results.Row) float64
-		format func(float64) string
-	}{
-		{"acknowledged msg/s", linearScale(fastest, panelH-10, 24), func(r results.Row) float64 { return r.Acked }, results.FormatCount},
-		{tail, logScale(min(p99.lo, p99.hi), p99.hi, 2*panelH-10, panelH+24), func(r results.Row) float64 { return cmp.Or(r.P99, math.NaN()) }, results.FormatUS},
-	} {
-		s.text("axis", "start", 0, float64(n)*panelH+12, panel.title)
-		for _, y := range panel.ys.ticks(5) {
-			s.line("grid", x0, panel.ys.at(y), x1, panel.ys.at(y))
-			s.text("tick", "end", x0-6, panel.ys.at(y)+3.5, panel.format(y))
+		i := lines[p.colour] / len(dashes) * 2
+		lines[p.colour]++
+		if i == len(plots) {
+			plots = append(plots,
+				&plot{x: elapsed, y: axis{title: "acknowledged msg/s", format: results.FormatCount}, height: 150},
+				&plot{x: elapsed, y: axis{title: "p99 latency", format: results.FormatUS, log: true}, height: 150})
 		}
-		for _, p := range parts {
-			var line []point
-			for _, row := range p.rows {
-				line = append(line, point{xs.at(row.TS + row.DurS/2), panel.ys.at(panel.value(row))})
-			}
-			s.path(p.line, line)
+		plots[i].lines = append(plots[i].lines, rate)
+		plots[i+1].lines = append(plots[i+1].lines, tail)
+		if p.sum.Part == results.PartClosed {
+			plots[i+1].y.title = "p99 (at full speed: of the service time)"
 		}
 	}
-	for _, x := range xs.ticks(8) {
-		s.text("tick", "middle", xs.at(x), 2*panelH+6, seconds(x))
-	}
-	for i, p := range parts {
-		y := 2*panelH + 30 + keyH*float64(i)
-		s.path(p.line, []point{{x0, y}, {x0 + 22, y}})
-		s.text("label", "start", x0+28, y+4, strings.TrimSuffix(p.name+", "+p.caveat, ", "))
-	}
+	return drawPlots(newChart(imageWidth, steadyTitle), plots)
 }

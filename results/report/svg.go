@@ -4,26 +4,42 @@ import (
 	"fmt"
 	"html"
 	"html/template"
+	"io"
 	"math"
 	"strconv"
 	"strings"
+
+	"rmq/internal/page"
 )
 
 // svg writes one chart. It draws shapes and text, not data; every colour, width and font
 // is a CSS class of the page. Coordinates are rounded to a tenth of a unit, so equal input gives
 // equal bytes.
 type svg struct {
-	b    strings.Builder
-	w, h float64
+	b     strings.Builder
+	w, h  float64 // h grows as parts are appended
+	attrs string  // of the root
 }
 
 // newSVG opens a chart of w × h units. title is for screen readers; attrs are further
 // attributes of the root, already escaped.
 func newSVG(w, h float64, class, title, attrs string) *svg {
-	s := &svg{w: w, h: h}
-	fmt.Fprintf(&s.b, `<svg class="%s" viewBox="0 0 %s %s" role="img" aria-label="%s"%s>`,
-		class, num(w), num(h), html.EscapeString(title), spaced(attrs))
-	return s
+	attrs = fmt.Sprintf(`class="%s" role="img" aria-label="%s"%s`, class, html.EscapeString(title), spaced(attrs))
+	return &svg{w: w, h: h, attrs: attrs}
+}
+
+// newChart opens a chart whose height follows from the parts that are appended.
+func newChart(w float64, title string) *svg {
+	return newSVG(w, 0, "chart", title, "")
+}
+
+// paragraph appends text in as many lines as it needs.
+func (s *svg) paragraph(class, text string) {
+	const letterW, lineH = 6.0, 16.0
+	for line := range strings.Lines(page.Wrap(page.Printable(text), int(s.w/letterW), "")) {
+		s.h += lineH
+		s.text(class, "start", 0, s.h-4, strings.TrimSpace(line))
+	}
 }
 
 func (s *svg) line(class string, x1, y1, x2, y2 float64) {
@@ -131,8 +147,33 @@ func (s *svg) endLink() {
 // close ends the chart. It is safe as HTML: all text went through escaping, the rest is numbers and
 // names of classes from this package.
 func (s *svg) close() template.HTML {
-	s.b.WriteString("</svg>")
-	return template.HTML(s.b.String())
+	return template.HTML(fmt.Sprintf(`<svg viewBox="0 0 %s %s" %s>%s</svg>`, num(s.w), num(s.h), s.attrs, &s.b))
+}
+
+// imageWidth is that of every image.
+const imageWidth = 860.0
+
+// writeImage ends the chart as a file of its own. It carries its style, and a background: the page that shows it may be
+// dark while the reader's system is light.
+func (s *svg) writeImage(out io.Writer) error {
+	const margin = 12
+	const frame = `<svg xmlns="http://www.w3.org/2000/svg" width="%s" height="%s" viewBox="-%d -%[3]d %[1]s %s" %[4]s>` +
+		`<style>%s.chart { background: var(--card); }</style>%s</svg>` + "\n"
+	_, err := fmt.Fprintf(out, frame, num(s.w+2*margin), num(s.h+2*margin), margin, s.attrs, chartStyle(), &s.b)
+	return err
+}
+
+// chartStyle returns the part of the page's style that charts need: the colours, and the rules for .chart.
+func chartStyle() string {
+	colours, rest, _ := strings.Cut(page.Style, "* {")
+	var b strings.Builder
+	b.WriteString(colours)
+	for line := range strings.Lines(rest) {
+		if strings.HasPrefix(line, ".chart") {
+			b.WriteString(line)
+		}
+	}
+	return b.String()
 }
 
 // title returns the element for a tooltip, or nothing for an empty text.

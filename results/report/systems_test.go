@@ -170,12 +170,12 @@ func TestPublish(t *testing.T) {
 			break
 		}
 		require.NoError(t, err)
-		if e, ok := token.(xml.StartElement); ok && e.Name.Local == "rect" {
+		if e, ok := token.(xml.StartElement); ok && e.Name.Local == "g" {
 			require.Equal(t, "http://www.w3.org/2000/svg", e.Name.Space)
 			bars++
 		}
 	}
-	require.Equal(t, 4, bars, "two systems, two promises")
+	require.Equal(t, 5, bars, "two systems, two promises, and one that is absent")
 
 	m, err := st.Manifest()
 	require.NoError(t, err)
@@ -270,7 +270,7 @@ func TestSystemsUnderLoads(t *testing.T) {
 	require.NoError(t, r.Curves(&curves))
 	require.NoError(t, r.Picture(&rates))
 	require.Equal(t, 2*(3+2), strings.Count(curves.String(), "<circle"), "two charts, three loads of ours and two of the other system")
-	require.Equal(t, 4, strings.Count(rates.String(), "<rect"), "two systems, two loads")
+	require.Equal(t, 4, strings.Count(rates.String(), `class="amount"`), "two systems, two loads")
 	page.Reset()
 	require.NoError(t, r.PublishPage(&page, report.Beside{Rates: "rates.svg", Curves: "curves.svg", Run: "run.tar.gz"}))
 	golden(t, "loads.md", page.Bytes())

@@ -23,9 +23,9 @@ const MaxRunTopics = factor.MaxTopics
 // Phases that only some parts have, beside those of package results.
 const (
 	// PhaseFirstMessages sends one message to every topic.
-	PhaseFirstMessages = "first messages"
+	PhaseFirstMessages = results.PhaseFirstMessages
 	// PhaseRestart lasts from the start of killed servers until they acknowledge a message.
-	PhaseRestart = "restart"
+	PhaseRestart = results.PhaseRestart
 )
 
 // EventLiteIndex reports how long the index of lite topics needed to catch up after a load.

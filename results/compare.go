@@ -14,108 +14,12 @@ import (
 // DefaultBand was the default noise band up to version 0.5. A band of 0 now selects 5 %.
 const DefaultBand = 0.03
 
-// Metric is a number by which runs are compared.
-type Metric struct {
-	Name  string                `json:"name"` // as flags spell it: tput, p50, p99, p99.9, objective, neighbour-p50, neighbour-p99
-	Part  Part                  `json:"part"`
-	Lower bool                  `json:"lower_is_better"`
-	Label string                `json:"label"`
-	Unit  string                `json:"unit"`
-	pick  func(*Result) float64 // reads the metric from a result, in Unit
-}
-
-// Title names the metric for a reader. Label keeps the word "response", which JSON has for latency.
-func (m Metric) Title() string {
-	return strings.Replace(m.Label, "response", "latency", 1)
-}
-
-// Metrics lists the metrics that [ParseMetrics] accepts.
-func Metrics() []Metric {
-	return []Metric{
-		{
-			Name:  "tput",
-			Part:  PartClosed,
-			Label: "throughput",
-			Unit:  "msg/s",
-			pick:  func(r *Result) float64 { return r.RatePerS() },
-		},
-		{
-			Name:  "p50",
-			Part:  PartOpen,
-			Lower: true,
-			Label: "response p50",
-			Unit:  "us",
-			pick:  func(r *Result) float64 { return r.Latency.Response.P50 },
-		},
-		{
-			Name:  "p99",
-			Part:  PartOpen,
-			Lower: true,
-			Label: "response p99",
-			Unit:  "us",
-			pick:  func(r *Result) float64 { return r.Latency.Response.P99 },
-		},
-		{
-			Name:  "p99.9",
-			Part:  PartOpen,
-			Lower: true,
-			Label: "response p99.9",
-			Unit:  "us",
-			pick:  func(r *Result) float64 { return r.Latency.Response.P999 },
-		},
-		KeptMetric(),
-		neighbourMetric(MetricNeighbourP50, "modest producer's p50", func(l Latency) float64 { return l.P50 }),
-		neighbourMetric(MetricNeighbourP99, "modest producer's p99", func(l Latency) float64 { return l.P99 }),
-		e2eMetric(),
-		catchUpMetric(),
-		catchUpP99Metric(),
-	}
-}
-
-// MetricByName finds a metric. The error lists the names.
-func MetricByName(name string) (Metric, error) {
-	var names []string
-	for _, m := range Metrics() {
-		if m.Name == name || m.Name == "tput" && name == metricThroughput {
-			return m, nil
-		}
-		names = append(names, m.Name)
-	}
-	return Metric{}, fmt.Errorf("metric %q: want one of %s", name, strings.Join(names, ", "))
-}
-
-// ParseMetrics reads a comma-separated list of names.
-func ParseMetrics(list string) ([]Metric, error) {
-	var ms []Metric
-	for _, n := range strings.Split(list, ",") {
-		m, err := MetricByName(strings.TrimSpace(n))
-		if err != nil {
-			return nil, err
-		}
-		ms = append(ms, m)
-	}
-	return ms, nil
-}
-
-// Value is the metric of a result in its own unit, 0 where the sample does not support it.
-func (m Metric) Value(r *Result) float64 {
-	return m.pick(r)
-}
-
-// goodness orients the metric: larger is better.
-func (m Metric) goodness(r *Result) float64 {
-	v := m.pick(r)
-	if m.Lower && v > 0 {
-		return 1 / v
-	}
-	return v
-}
-
 // CompareOptions selects what to compare. The zero value compares throughput, p50 and p99 within 5 %, and throughput
 // decides the exit code.
 type CompareOptions struct {
 	Band float64 // noise band, 0 = 5 %
-	// Metrics decide the exit code. Empty: the rate that keeps an objective, else throughput, else response p99.
+	// Metrics decide the exit code. Empty: the outage of a cell with a fault; of others the rate that keeps an objective,
+	// else throughput, else response p99.
 	Metrics []Metric
 	// Stricter ranks B even where its durability class is stricter than A's. The ratio is then a lower bound.
 	Stricter bool
@@ -198,16 +102,17 @@ type CellComparison struct {
 	Metric   Metric   `json:"metric"`
 	ClassA   Class    `json:"class_a"`
 	ClassB   Class    `json:"class_b"`
-	A        float64  `json:"a"` // medians, in the metric's unit
+	A        float64  `json:"a"` // medians, in the metric's unit; means where a round has 0
 	B        float64  `json:"b"`
 	Ratio    Ratio    `json:"ratio"`
 	Warnings []string `json:"warnings,omitempty"`
 	Decides  bool     `json:"decides"` // counts for the exit code
-	// Missing is the reason why there is no ratio: "broken", "not sustained", "not kept" or "no samples".
+	// Missing is the reason why there is no ratio: "broken", "not sustained", "not kept", "no samples" and others.
 	Missing     string     `json:"missing,omitempty"`
 	PerMessageA PerMessage `json:"a_per_message,omitzero"`
 	PerMessageB PerMessage `json:"b_per_message,omitzero"`
 
+	faults   bool // both sides have one
 	decision Decision
 	a, b     byBlock // the figures of each side, for the mean over cells
 }
@@ -215,27 +120,6 @@ type CellComparison struct {
 // Ranked reports whether the ratio shows which side is better.
 func (x *CellComparison) Ranked() bool {
 	return x.Ratio.Verdict != NotComparable
-}
-
-// byBlock holds the logarithm of a metric for each block that has it.
-type byBlock map[int]float64
-
-// meanByBlock returns the mean over cells in every block that all of them have. cells must not be empty.
-func meanByBlock(cells []byBlock) byBlock {
-	out := byBlock{}
-blocks:
-	for block := range cells[0] {
-		sum := 0.0
-		for _, c := range cells {
-			v, ok := c[block]
-			if !ok {
-				continue blocks
-			}
-			sum += v
-		}
-		out[block] = sum / float64(len(cells))
-	}
-	return out
 }
 
 // decideMean judges the mean over cells of one metric.
@@ -291,30 +175,23 @@ func Compare(a, b *Run, opt CompareOptions) *Comparison {
 		partners[c.key(y)] = y
 	}
 
-	if len(opt.Metrics) == 0 && a.hasObjective() && b.hasObjective() {
-		opt.Metrics = []Metric{KeptMetric()}
-	}
-	for _, name := range shownMetrics(a, b, opt.Metrics) {
-		m, err := MetricByName(name)
-		if err != nil {
-			continue // the caller built this metric itself: there is nothing to look up
-		}
+	for _, m := range metrics {
+		asked := slices.ContainsFunc(opt.Metrics, func(o Metric) bool { return o.Name == m.Name })
 		var of []*CellComparison
-		for _, x := range sa.Part(m.Part) {
-			if m.ofNeighbour() && x.Neighbour == nil || name == MetricE2EP99 && x.Cell.Consumers == 0 {
+		for _, x := range sa.Cells {
+			y := partners[c.key(x)]
+			if y == nil || !shows(m, x, y, asked) || sa.Of(x.ID, m) != x {
 				continue
 			}
-			if y := partners[c.key(x)]; y != nil {
-				cc := compareCell(x, y, m, decideAcross(a, b, x, y, m, opt.Band), paired, opt)
-				for _, f := range c.Factors {
-					cc.Levels = append(cc.Levels, level(x.Cell, f))
-				}
-				cc.Name = where(x.Cell, c.Factors, "")
-				if cc.Name == "" {
-					cc.Name = x.ID
-				}
-				of = append(of, cc)
+			cc := compareCell(x, y, m, decideAcross(a, b, x, y, m, opt.Band), paired, opt)
+			for _, f := range c.Factors {
+				cc.Levels = append(cc.Levels, level(x.Cell, f))
 			}
+			cc.Name = cmp.Or(where(x.Cell, c.Factors, ""), x.ID)
+			of = append(of, cc)
+		}
+		if asked && len(of) == 0 {
+			c.Warnings = append(c.Warnings, "No pair of cells has the metric "+m.Name+".")
 		}
 		c.Cells = append(c.Cells, of...)
 		c.rank(m, of)
@@ -325,24 +202,17 @@ func Compare(a, b *Run, opt CompareOptions) *Comparison {
 	return c
 }
 
-// shownMetrics returns the names of the metrics of a comparison, whichever of them decide its exit code.
-func shownMetrics(a, b *Run, deciding []Metric) []string {
-	shown := []string{"tput", "p50", "p99"}
-	if a.HasNeighbour() && b.HasNeighbour() {
-		shown = append(shown, MetricNeighbourP50, MetricNeighbourP99)
+// shows reports whether the comparison of two cells has a row for a metric.
+func shows(m Metric, x, y *CellSummary, asked bool) bool {
+	switch {
+	case !m.Applies(x.Cell) || !m.Applies(y.Cell):
+		return false
+	case slices.Contains([]string{"tput", "p50", "p99", MetricNeighbourP50}, m.Name):
+		return x.Rate.N > 0 || y.Rate.N > 0 // the files of powercut and failover have only their trials
+	case slices.Contains(x.Cell.Metrics(), m.Name) && slices.Contains(y.Cell.Metrics(), m.Name):
+		return true
 	}
-	for _, name := range []string{MetricE2EP99, MetricCatchUp} {
-		has := func(c Cell) bool { return metricsOf(c)[0] == name }
-		if slices.ContainsFunc(a.Manifest.Cells, has) && slices.ContainsFunc(b.Manifest.Cells, has) {
-			shown = append(shown, name)
-		}
-	}
-	for _, m := range deciding {
-		if !slices.Contains(shown, m.Name) {
-			shown = append(shown, m.Name)
-		}
-	}
-	return shown
+	return asked && (len(x.values(m)) > 0 || len(y.values(m)) > 0)
 }
 
 // decideAcross judges cell y of run b against cell x of run a. Parts of one run get the verdict of that run.
@@ -392,6 +262,9 @@ func (c *Comparison) rank(m Metric, cells []*CellComparison) {
 	}
 
 	holmOver(ratios)
+	if slices.Contains(values, 0) {
+		return // a mean of the cells that have a ratio would hide the others
+	}
 	c.Summary[m.Name] = GeometricMean(values)
 	if len(ranked) > 1 {
 		mean := decideMean(ranked, c.Band)
@@ -403,25 +276,29 @@ func (c *Comparison) rank(m Metric, cells []*CellComparison) {
 			A:        GeometricMean(as),
 			B:        GeometricMean(bs),
 			Ratio:    mean.ratio(ranked[0].Ratio.Paired),
+			faults:   !slices.ContainsFunc(ranked, func(x *CellComparison) bool { return !x.faults }),
 			decision: mean,
 		})
 	}
 }
 
 // decide marks the comparisons that count for the exit code.
-func (c *Comparison) decide(metrics []Metric) {
-	names := map[string]bool{}
-	for _, m := range metrics {
-		names[m.Name] = true
-	}
-	if len(names) == 0 {
-		names["tput"] = slices.ContainsFunc(c.Cells, func(x *CellComparison) bool {
-			return x.Metric.Name == "tput"
-		})
-		names["p99"] = !names["tput"]
+func (c *Comparison) decide(asked []Metric) {
+	usual := "p99"
+	for _, name := range []string{"tput", FactorObjective} {
+		if slices.ContainsFunc(c.Cells, func(x *CellComparison) bool { return x.Metric.Name == name && !x.faults }) {
+			usual = name
+		}
 	}
 	for _, x := range slices.Concat(c.Cells, c.Overall) {
-		x.Decides = names[x.Metric.Name]
+		switch {
+		case len(asked) > 0:
+			x.Decides = slices.ContainsFunc(asked, func(m Metric) bool { return m.Name == x.Metric.Name })
+		case x.faults:
+			x.Decides = x.Metric.Name == MetricOutage
+		default:
+			x.Decides = x.Metric.Name == usual
+		}
 	}
 }
 
@@ -474,12 +351,14 @@ func (c *Comparison) SlowerBy(share float64) (code int, why string) {
 
 	// Any one of them would prove a regression, so they share the risk.
 	for _, x := range claims {
-		iv := x.Ratio.Interval
+		r := x.Ratio
 		if x.decision.judge != nil { // nil if it was read from JSON
-			iv = x.decision.Among(len(claims)).ratio(x.Ratio.Paired).Interval
+			r = x.decision.Among(len(claims)).ratio(r.Paired)
 		}
 		switch {
-		case !iv.Known || iv.Hi >= bound:
+		case r.Means != "" && r.Verdict == Slower:
+			return 1, fmt.Sprintf("B is worse in %s, %s: %s", x.Metric.Title(), r.Means, x.Name)
+		case !r.Interval.Known || r.Interval.Hi >= bound:
 		case slices.Contains(c.Overall, x):
 			return 1, fmt.Sprintf("B is %s in the mean of %d cells", what, c.rankedIn(x.Metric))
 		case len(claims) > 1:
@@ -490,14 +369,18 @@ func (c *Comparison) SlowerBy(share float64) (code int, why string) {
 	}
 
 	undecided := "cannot tell whether B is " + what + ": "
-	if len(cells) == 0 {
+	if len(c.Cells) == 0 {
 		return 3, undecided + "no cell is in both runs"
+	}
+	if len(cells) == 0 {
+		return 3, undecided + "no pair of cells has the deciding metric"
 	}
 	for _, x := range cells {
 		switch r := x.Ratio; {
 		case !x.Ranked():
 			return 3, undecided + x.Name + ": " + strings.Join(x.Warnings, "; ")
-		case !r.Interval.Known:
+		case r.Means != "" && (r.Verdict == Faster || r.Verdict == Same):
+		case !r.Interval.Known && r.Means == "":
 			return 3, undecided + x.Name + " has 1 round, which gives no interval"
 		case r.Interval.Lo < bound, r.Duet && r.Verdict != Faster: // a duet shrinks a difference
 			return 3, undecided + x.Name + " may be"
@@ -516,9 +399,6 @@ func (c *Comparison) rankedIn(m Metric) (n int) {
 	return n
 }
 
-// lacks reports whether the grade of the cell rules a metric out. The throughput of a load that was not sustained is valid.
-func (s *CellSummary) lacks(m Metric) bool { return !s.Comparable() && len(s.figures(m)) == 0 }
-
 // compareCell sets cell y of B against cell x of A in one metric.
 func compareCell(x, y *CellSummary, m Metric, d Decision, paired bool, opt CompareOptions) *CellComparison {
 	cc := &CellComparison{
@@ -529,74 +409,38 @@ func compareCell(x, y *CellSummary, m Metric, d Decision, paired bool, opt Compa
 		ClassB:      y.Class,
 		PerMessageA: x.PerMessage,
 		PerMessageB: y.PerMessage,
+		faults:      x.Cell.Fault() != "" && y.Cell.Fault() != "",
 		decision:    d,
 		a:           x.figures(m),
 		b:           y.figures(m),
 	}
-	median := func(s *CellSummary) float64 {
-		if m.Lower && s.Grade == GradeNotSustained {
-			return 0 // its latency only measures the length of the test
-		}
-		var vs []float64
-		for _, rep := range s.Counted() {
-			if v := m.pick(rep.Part(m.Part)); v > 0 {
-				vs = append(vs, v)
-			}
-		}
-		return finite(Median(vs))
-	}
-	cc.A = median(x)
-	cc.B = median(y)
-
 	warn := func(format string, args ...any) {
 		cc.Warnings = append(cc.Warnings, fmt.Sprintf(format, args...))
 	}
-	if x.lacks(m) || y.lacks(m) {
-		cc.Ratio = Ratio{Verdict: NotComparable, Band: opt.Band}
-		sides := []struct {
-			side string
-			*CellSummary
-		}{
-			{"A", x},
-			{"B", y},
+	side := func(name string, s *CellSummary) float64 {
+		word, why := s.lacks(m, name)
+		if word != "" {
+			cc.Missing = cmp.Or(cc.Missing, word)
+			warn("%s", why)
 		}
-		for _, s := range sides {
-			switch {
-			case s.OnlyInvalid:
-				cc.Missing = string(GradeBroken)
-				warn("no valid round in %s: %s", s.side, gateNames(s.Failed))
-			case !s.Comparable():
-				cc.Missing = cmp.Or(cc.Missing, string(GradeNotSustained))
-				warn("%s did not take the load: %s", s.side, s.NotTaken())
-			}
+		switch {
+		case word == string(GradeNotSustained):
+			return 0 // its latency only measures the length of the test
+		case d.Means != "":
+			return s.mean(m)
 		}
-		return cc
+		return s.Estimate(m).Median
 	}
-
-	// A ratio of the other rounds would flatter the side that has missed.
-	if m.Name == FactorObjective && (x.missesObjective() || y.missesObjective()) {
-		cc.Ratio = Ratio{Verdict: NotComparable, Band: opt.Band}
-		cc.Missing = "not kept"
-		if x.missesObjective() {
-			warn("A has rounds in which no rate kept the objective")
-		}
-		if y.missesObjective() {
-			warn("B has rounds in which no rate kept the objective")
-		}
-		return cc
-	}
-
-	if m.ofNeighbour() && y.Neighbour != nil && (!x.neighbourServed() || !y.neighbourServed()) {
-		cc.Ratio = Ratio{Verdict: NotComparable, Band: opt.Band}
-		cc.Missing = "sends failed"
-		warn("sends of the modest producer failed: %d in A, %d in B", x.Neighbour.Failed, y.Neighbour.Failed)
-		return cc
-	}
+	cc.A = side("A", x)
+	cc.B = side("B", y)
 
 	cc.Ratio = d.ratio(paired)
-	if cc.Ratio.N == 0 {
+	if cc.Ratio.N == 0 && cc.Missing == "" {
 		cc.Missing = "no samples"
 		warn("too few samples for %s", m.Title())
+	}
+	// A trial measures the guarantee itself, in all rounds, so none of the caveats below applies.
+	if cc.Missing != "" || m.ofTrial {
 		return cc
 	}
 
@@ -616,7 +460,7 @@ func compareCell(x, y *CellSummary, m Metric, d Decision, paired bool, opt Compa
 	if x.Claimed || y.Claimed {
 		warn("the durability class is claimed, not checked")
 	}
-	if m.Lower && !near(x.Offered, y.Offered, 0.02) {
+	if m.Unit == "us" && !near(x.Offered, y.Offered, 0.02) {
 		warn("latencies were measured at different loads")
 	}
 	for i, s := range []*CellSummary{x, y} {

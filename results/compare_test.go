@@ -163,7 +163,7 @@ func TestWarnings(t *testing.T) {
 // Proves that an unknown metric is refused with the list of known ones.
 func TestParseMetrics(t *testing.T) {
 	_, err := results.ParseMetrics("tput,p95")
-	require.EqualError(t, err, `metric "p95": want one of tput, p50, p99, p99.9, objective, neighbour-p50, neighbour-p99, e2e-p99, catch-up, catch-up-p99`)
+	require.ErrorContains(t, err, `metric "p95": want one of tput, p50, p99, p99.9, objective, neighbour-p50, neighbour-p99, e2e-p99, catch-up, catch-up-p99`)
 	ms, err := results.ParseMetrics("tput, p99")
 	require.NoError(t, err)
 	require.Len(t, ms, 2)

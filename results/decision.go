@@ -1,7 +1,6 @@
 package results
 
 import (
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -23,6 +22,8 @@ type Decision struct {
 	High    float64 `json:"high"`
 	Rounds  int     `json:"rounds"`
 	Verdict string  `json:"verdict"` // of B: better, worse, tied or undecided
+	// Means takes the place of the ratio where a round has a figure of 0, as in a loss: "0 vs 1.20 k", B first.
+	Means string `json:"means,omitempty"`
 
 	CellA  string `json:"a_cell"` // IDs
 	CellB  string `json:"b_cell"`
@@ -57,6 +58,9 @@ func newDecision(a, b *CellSummary, m Metric, rule verdict.Rule, judge func(verd
 	if m.Name == "tput" {
 		d.Metric = metricThroughput
 	}
+	if a.figures(m).hasZero() || b.figures(m).hasZero() {
+		d.Means = m.Format(b.mean(m)) + " vs " + m.Format(a.mean(m))
+	}
 	return d.Among(1)
 }
 
@@ -68,9 +72,11 @@ func (d Decision) Among(k int) Decision {
 	}
 	d.rule.Among = k
 	v := d.judge(d.rule)
-	d.Ratio = v.Ratio
-	d.Low = v.Low
-	d.High = v.High
+	if d.Means == "" {
+		d.Ratio = v.Ratio
+		d.Low = v.Low
+		d.High = v.High
+	}
 	d.Rounds = v.Rounds
 	d.Verdict = string(v.Outcome)
 	return d
@@ -88,46 +94,12 @@ func (d Decision) ratio(paired bool) Ratio {
 	}
 	r := ratioOf(v, paired, d.rule.Band)
 	r.Duet = d.Duet
+	if d.Means != "" && r.N > 0 {
+		r.Means = d.Means
+		r.Value = 0
+		r.Interval = Interval{}
+	}
 	return r
-}
-
-// figures returns the logarithm of a metric in each round that counts; none if the cell has no figure to compare.
-func (s *CellSummary) figures(m Metric) map[int]float64 {
-	// A side that rejects messages can be quick with the rest, and the rounds that kept an objective would flatter one
-	// that missed it in others.
-	flattered := m.Lower && !s.Comparable() || m.ofNeighbour() && !s.neighbourServed() ||
-		m.Name == FactorObjective && s.missesObjective()
-	if s.OnlyInvalid || flattered {
-		return nil
-	}
-	logs := map[int]float64{}
-	for block, r := range s.byBlock {
-		if v := m.pick(r); v > 0 && !math.IsInf(v, 0) {
-			logs[block] = math.Log(v)
-		}
-	}
-	return logs
-}
-
-// inPairs returns the judge of the rounds that both sides have.
-func inPairs(a, b map[int]float64) func(verdict.Rule) verdict.Verdict {
-	var logRatios []float64
-	for _, round := range slices.Sorted(maps.Keys(a)) {
-		if v, ok := b[round]; ok {
-			logRatios = append(logRatios, v-a[round])
-		}
-	}
-	return func(r verdict.Rule) verdict.Verdict { return r.Paired(logRatios) }
-}
-
-// judgeOf compares round with round if the sides are paired, else all with all.
-func judgeOf(a, b map[int]float64, paired bool) func(verdict.Rule) verdict.Verdict {
-	if paired {
-		return inPairs(a, b)
-	}
-	return func(r verdict.Rule) verdict.Verdict {
-		return r.Unpaired(slices.Sorted(maps.Values(a)), slices.Sorted(maps.Values(b)))
-	}
 }
 
 // Decide compares two cells of the run, in the part of a metric. Rounds is 0 if one has no figure to compare.
@@ -136,7 +108,7 @@ func (r *Run) Decide(a, b *CellSummary, m Metric) Decision {
 }
 
 func (r *Run) decide(a, b *CellSummary, m Metric, band float64) Decision {
-	apart := newDecision(a, b, m, verdict.Rule{Lower: m.Lower, Band: band}, inPairs(a.figures(m), b.figures(m)))
+	apart := newDecision(a, b, m, verdict.Rule{Lower: m.Lower, Band: band}, judgeOf(a.figures(m), b.figures(m), true))
 	inA, inB := map[int]float64{}, map[int]float64{}
 	for round, d := range r.Manifest.DuetsOf(a.ID, b.ID, m.Name) {
 		if !d.Sustained() {
@@ -149,7 +121,7 @@ func (r *Run) decide(a, b *CellSummary, m Metric, band float64) Decision {
 	if apart.Decided() || apart.Rounds == 0 || len(inA) < verdict.FirstLook {
 		return apart
 	}
-	together := newDecision(a, b, m, verdict.Rule{Lower: m.Lower, Band: band, NoTie: true}, inPairs(inA, inB))
+	together := newDecision(a, b, m, verdict.Rule{Lower: m.Lower, Band: band, NoTie: true}, judgeOf(inA, inB, true))
 	together.Duet = true
 	return together
 }
@@ -167,15 +139,15 @@ func (m *Manifest) DuetsOf(a, b, metric string) []Duet {
 // DecideTool compares the throughput of b with that of a under its makers' tool. Rounds is 0 unless that tool has got
 // more from a than rmqbench, with the same load: it has no consumers and no second producer.
 func (r *Run) DecideTool(a, b *CellSummary) Decision {
-	m, _ := MetricByName("tput") // it exists
+	m := metricNamed("tput")
 	tool := r.Manifest.ToolOf(a.Cell)
 	if tool == nil {
-		return newDecision(a, b, m, verdict.Rule{}, inPairs(nil, nil))
+		return newDecision(a, b, m, verdict.Rule{}, judgeOf(nil, nil, true))
 	}
 
 	figures := b.figures(m)
 	judge := func(rule verdict.Rule) verdict.Verdict {
-		return rule.Unpaired(logs(tool.ToolPerS), slices.Sorted(maps.Values(figures)))
+		return rule.Unpaired(logs(tool.ToolPerS), figures.sorted())
 	}
 	if r.Manifest.BudgetS > 0 {
 		byRound := map[int]float64{}
@@ -184,7 +156,7 @@ func (r *Run) DecideTool(a, b *CellSummary) Decision {
 				byRound[round] = math.Log(perS)
 			}
 		}
-		judge = inPairs(byRound, figures)
+		judge = judgeOf(byRound, figures, true)
 	}
 	d := newDecision(a, b, m, verdict.Rule{}, judge)
 	d.Tool = tool.Tool
@@ -210,10 +182,10 @@ func (r *Run) Decisions(s *Summary) []Decision {
 	for _, step := range comparisons(cells) {
 		from, to := cells[step.from], cells[step.to]
 		asked := (len(about) == 0 || slices.Contains(about, step.factor)) && !to.ChecksObjective()
-		shared := slices.DeleteFunc(metricsOf(to), func(name string) bool { return !slices.Contains(metricsOf(from), name) })
+		shared := slices.DeleteFunc(to.Metrics(), func(name string) bool { return !slices.Contains(from.Metrics(), name) })
 		for i, name := range shared {
-			m, _ := MetricByName(name) // it exists
-			a, b := s.Find(from.ID(), m.Part), s.Find(to.ID(), m.Part)
+			m := metricNamed(name)
+			a, b := s.Of(from.ID(), m), s.Of(to.ID(), m)
 			if a == nil || b == nil {
 				continue
 			}

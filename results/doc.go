@@ -19,6 +19,8 @@
 // Every JSON file begins with its schema version. [Open] and [Store.Load] refuse another
 // version, or a file that does not parse, by name.
 //
+// metrics.go is the table of all metrics, and metric.go reads them from rounds and cells.
+//
 // Units: times in a field name end in _us or _s, bytes in _bytes, rates in _per_s; a msg is one
 // message of the cell's body size. A pointer field is nil where the host offers no such counter,
 // which is not the same as zero: a gate that needs it becomes unverified.

@@ -28,7 +28,7 @@ type Effect struct {
 	Least float64 `json:"least,omitempty"`
 	Most  float64 `json:"most,omitempty"`
 
-	logs map[int]float64 // log-ratio by block
+	logs byBlock // of the ratio, in which above one is better
 }
 
 // SameClass reports whether both sides promise the same. Where they do not, the ratio is a price,
@@ -41,7 +41,7 @@ func (e *Effect) SameClass() bool { return e.FromSide == e.ToSide }
 func (r *Run) Effects(s *Summary, m Metric, band float64) []*Effect {
 	varying := varyingFactors(r.Manifest.Cells)
 	var es []*Effect
-	part := s.Part(m.Part)
+	part := s.having(m)
 	cells := make([]Cell, len(part))
 	for i, c := range part {
 		cells[i] = c.Cell
@@ -50,13 +50,13 @@ func (r *Run) Effects(s *Summary, m Metric, band float64) []*Effect {
 	for _, step := range stepsBetween(cells, varying) {
 		f := step.factor
 		from, to := part[step.from], part[step.to]
-		if from.lacks(m) || to.lacks(m) {
+		a, b := from.figures(m), to.figures(m)
+		if a == nil || b == nil {
 			continue
 		}
-		if m.ofNeighbour() && (!from.neighbourServed() || !to.neighbourServed()) {
-			continue
+		if m.Lower {
+			a, b = b, a
 		}
-		a, b, blocks := pairs(from, to, m)
 		es = append(es, &Effect{
 			Factor:   f,
 			From:     level(from.Cell, f),
@@ -68,7 +68,7 @@ func (r *Run) Effects(s *Summary, m Metric, band float64) []*Effect {
 			ToID:     to.ID,
 			FromSide: from.Class,
 			ToSide:   to.Class,
-			logs:     logRatios(a, b, blocks),
+			logs:     logRatios(a, b),
 		})
 	}
 
@@ -140,7 +140,7 @@ func MainEffects(es []*Effect) []*Effect {
 	groups := map[key][]*Effect{}
 	var order []key
 	for _, e := range es {
-		if e.Ratio.Verdict == NotComparable {
+		if e.Ratio.Value == 0 {
 			continue
 		}
 		k := key{
@@ -178,33 +178,19 @@ func MainEffects(es []*Effect) []*Effect {
 			ToSide:   k.b,
 			Cells:    len(g),
 		}
-		var means []float64
-		for block := range g[0].logs {
-			sum := 0.0
-			n := 0
-			for _, e := range g {
-				if l, ok := e.logs[block]; ok {
-					sum += l
-					n++
-				}
-			}
-			// A block that lacks a setting would shift the mean by that setting, not by the factor.
-			if n == len(g) {
-				means = append(means, sum/float64(n))
-			}
-		}
-		if len(means) == 0 {
-			continue
-		}
-
-		sort.Float64s(means)
-		m.Ratio = ratioOfLogs(means, g[0].Ratio.Band)
+		var logs []byBlock
 		m.Least = math.Inf(1)
-		m.Most = 0
 		for _, e := range g {
+			logs = append(logs, e.logs)
 			m.Least = min(m.Least, e.Ratio.Value)
 			m.Most = max(m.Most, e.Ratio.Value)
 		}
+		// A block that lacks a setting would shift the mean by that setting, not by the factor.
+		means := meanByBlock(logs)
+		if len(means) == 0 {
+			continue
+		}
+		m.Ratio = ratioOfLogs(means.sorted(), g[0].Ratio.Band)
 		out = append(out, m)
 	}
 	correct(out)
@@ -220,30 +206,4 @@ func correct(es []*Effect) {
 	for _, rs := range byMetric {
 		holmOver(rs)
 	}
-}
-
-// logRatios returns log(b/a) by block, for the pairs in which both values are positive.
-func logRatios(a, b []float64, blocks []int) map[int]float64 {
-	ls := map[int]float64{}
-	for i, k := range blocks {
-		if a[i] > 0 && b[i] > 0 {
-			ls[k] = math.Log(b[i] / a[i])
-		}
-	}
-	return ls
-}
-
-// pairs lines up two cells by block, oriented so that a larger b is better.
-func pairs(from, to *CellSummary, m Metric) (a, b []float64, blocks []int) {
-	for k := range from.byBlock {
-		if to.byBlock[k] != nil {
-			blocks = append(blocks, k)
-		}
-	}
-	sort.Ints(blocks)
-	for _, k := range blocks {
-		a = append(a, m.goodness(from.byBlock[k]))
-		b = append(b, m.goodness(to.byBlock[k]))
-	}
-	return a, b, blocks
 }

@@ -40,7 +40,7 @@ type NeighbourSummary struct {
 // summarizeNeighbour returns nil for a cell without a modest producer.
 func (s *CellSummary) summarizeNeighbour() *NeighbourSummary {
 	var sum NeighbourSummary
-	var p50, p99, pacing []float64
+	var pacing []float64
 	for _, rep := range s.counted {
 		n := rep.Part(s.Part).Neighbour
 		if n == nil {
@@ -49,50 +49,14 @@ func (s *CellSummary) summarizeNeighbour() *NeighbourSummary {
 		sum.Due += n.Counts.Due
 		sum.Failed += n.Failed()
 		pacing = append(pacing, n.Pacing.P99)
-		if n.Latency.N > 0 {
-			p50 = append(p50, n.Latency.P50)
-			p99 = append(p99, n.Latency.P99)
-		}
 	}
 	if pacing == nil {
 		return nil
 	}
-	sum.P50 = EstimateOf(p50)
-	sum.P99 = EstimateOf(p99)
+	sum.P50 = s.Estimate(metricNamed(MetricNeighbourP50))
+	sum.P99 = s.Estimate(metricNamed(MetricNeighbourP99))
 	sum.PaceP99 = Median(pacing)
 	return &sum
-}
-
-// Names of the metrics of a modest producer.
-const (
-	MetricNeighbourP50 = "neighbour-p50"
-	MetricNeighbourP99 = "neighbour-p99"
-)
-
-func neighbourMetric(name, label string, of func(Latency) float64) Metric {
-	return Metric{
-		Name:  name,
-		Part:  PartClosed,
-		Lower: true,
-		Label: label,
-		Unit:  "us",
-		pick: func(r *Result) float64 {
-			if r.Neighbour == nil {
-				return 0
-			}
-			return of(r.Neighbour.Latency)
-		},
-	}
-}
-
-func (m Metric) ofNeighbour() bool {
-	return m.Name == MetricNeighbourP50 || m.Name == MetricNeighbourP99
-}
-
-// neighbourServed reports whether the cell has a modest producer, and none of its sends has failed. Only then may
-// its latency be compared: a target that rejects messages can be quick with the rest.
-func (s *CellSummary) neighbourServed() bool {
-	return s.Neighbour != nil && s.Neighbour.Failed == 0
 }
 
 // HasNeighbour reports whether any cell has a modest producer.

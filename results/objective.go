@@ -28,8 +28,7 @@ func (r *Result) latencies(goal factor.Goal) Latency {
 // which they have too few messages is at most the maximum.
 func (r *Result) latencyOf(goal factor.Goal) float64 {
 	l := r.latencies(goal)
-	usual := map[float64]float64{50: l.P50, 90: l.P90, 99: l.P99, 99.9: l.P999, 99.99: l.P9999}
-	return cmp.Or(usual[goal.Percentile], r.Latency.Objective, l.Max)
+	return cmp.Or(l.at(goal.Percentile), r.Latency.Objective, l.Max)
 }
 
 // TriedLoad is one offered load, judged by an objective.
@@ -77,24 +76,4 @@ func (c *CellRuns) KeptRate() Estimate {
 		}
 	}
 	return EstimateOf(rates)
-}
-
-// KeptMetric is the rate that keeps the objective of a cell.
-func KeptMetric() Metric {
-	return Metric{
-		Name:  FactorObjective,
-		Part:  PartOpen,
-		Label: "throughput within the objective",
-		Unit:  "msg/s",
-		pick:  func(r *Result) float64 { return r.KeptPerS },
-	}
-}
-
-func (r *Run) hasObjective() bool {
-	return slices.ContainsFunc(r.Manifest.Cells, Cell.SearchesRate)
-}
-
-// missesObjective reports whether a counted round has found no rate.
-func (s *CellSummary) missesObjective() bool {
-	return s.Cell.Extra[FactorObjective] != "" && slices.ContainsFunc(s.counted, func(r *Rep) bool { return r.Open.KeptPerS == 0 })
 }

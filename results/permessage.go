@@ -11,39 +11,14 @@ type PerMessage struct {
 
 // PerMessage returns the counts of one measurement.
 func (r *Result) PerMessage() PerMessage {
-	each := func(counter *int64, scale float64) *float64 {
-		if counter == nil {
-			return nil
-		}
-		return share(new(scale*float64(*counter)), float64(r.Counts.Acked))
-	}
-	ofSpan := r.OverMeasured(1)
-	return PerMessage{
-		Syscalls:    each(r.Resources.TargetSyscalls, ofSpan),
-		Syncs:       each(r.Resources.EngineFlushes, ofSpan),
-		DiskFlushes: each(r.Resources.DevFlushes, ofSpan),
-		DiskBytes:   each(r.Resources.DevFinalBytes, 1),
-	}
+	return perMessageOf(func(metric string) *float64 { return optional(metricNamed(metric).pick(r)) })
 }
 
-// medianPerMessage returns the median of each count over the rounds that have it.
-func (s *CellSummary) medianPerMessage() PerMessage {
-	median := func(pick func(PerMessage) *float64) *float64 {
-		var xs []float64
-		for _, r := range s.byBlock {
-			if v := pick(r.PerMessage()); v != nil {
-				xs = append(xs, *v)
-			}
-		}
-		if len(xs) == 0 {
-			return nil
-		}
-		return new(Median(xs))
-	}
+func perMessageOf(value func(metric string) *float64) PerMessage {
 	return PerMessage{
-		Syscalls:    median(func(p PerMessage) *float64 { return p.Syscalls }),
-		Syncs:       median(func(p PerMessage) *float64 { return p.Syncs }),
-		DiskFlushes: median(func(p PerMessage) *float64 { return p.DiskFlushes }),
-		DiskBytes:   median(func(p PerMessage) *float64 { return p.DiskBytes }),
+		Syscalls:    value("syscalls"),
+		Syncs:       value("syncs"),
+		DiskFlushes: value("disk-flushes"),
+		DiskBytes:   value("disk-bytes"),
 	}
 }

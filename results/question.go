@@ -1,7 +1,6 @@
 package results
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -57,7 +56,7 @@ func groupBy(cells []Cell, key func(Cell) string) (groups [][]int) {
 func comparisons(cells []Cell) (steps []step) {
 	for _, f := range varyingFactors(cells) {
 		switch f {
-		case "rate", FactorObjective: // these change the question, not the side
+		case "rate", FactorObjective, FactorFault: // these change the question, not the side
 		case "driver":
 			for _, sides := range groupBy(cells, conditions) {
 				steps = append(steps, systemSteps(cells, sides)...)
@@ -75,7 +74,7 @@ func comparisons(cells []Cell) (steps []step) {
 		paired[s.from] = true
 		paired[s.to] = true
 	}
-	for _, sides := range groupBy(cells, func(c Cell) string { return c.Rate + " " + c.Extra[FactorObjective] }) {
+	for _, sides := range groupBy(cells, func(c Cell) string { return c.Rate + " " + c.Extra[FactorObjective] + " " + c.Fault() }) {
 		for _, i := range sides[1:] {
 			if !paired[i] {
 				steps = append(steps, step{from: sides[0], to: i})
@@ -114,50 +113,4 @@ func systemSteps(cells []Cell, sides []int) (steps []step) {
 		a, b := cells[s.from], cells[s.to]
 		return a.Driver == b.Driver || a.Extra[FactorBroker] != b.Extra[FactorBroker]
 	})
-}
-
-// Names of metrics with consumers.
-const (
-	MetricE2EP99     = "e2e-p99"
-	MetricCatchUp    = "catch-up"
-	MetricCatchUpP99 = "catch-up-p99"
-)
-
-func e2eMetric() Metric {
-	return Metric{
-		Name: MetricE2EP99, Part: PartOpen, Lower: true, Label: "p99 to the consumer", Unit: "us",
-		pick: func(r *Result) float64 { return cmp.Or(r.Latency.EndToEnd, &Latency{}).P99 },
-	}
-}
-
-func catchUpMetric() Metric {
-	return Metric{
-		Name: MetricCatchUp, Part: PartOpen, Label: "catch-up rate", Unit: "msg/s",
-		pick: func(r *Result) float64 { return cmp.Or(r.Backlog, &Backlog{}).ConsumedPerS },
-	}
-}
-
-func catchUpP99Metric() Metric {
-	return Metric{
-		Name: MetricCatchUpP99, Part: PartOpen, Lower: true, Label: "p99 during a catch-up", Unit: "us",
-		pick: func(r *Result) float64 { return cmp.Or(r.Backlog, &Backlog{}).P99DuringUS },
-	}
-}
-
-// metricsOf returns the names of the metrics that a cell is compared by, the deciding one first. Beside full speed each
-// cell has its latency at a load of its own, which compares with no other.
-func metricsOf(c Cell) []string {
-	switch {
-	case c.SearchesRate():
-		return []string{FactorObjective, "tput"}
-	case c.NeighbourPerS() > 0:
-		return []string{MetricNeighbourP99, "tput"}
-	case !c.FixedRate():
-		return []string{"tput"}
-	case c.Extra["backlog"] != "":
-		return []string{MetricCatchUp, "p99", "p50"}
-	case c.Consumers > 0:
-		return []string{MetricE2EP99, "p99", "p50"}
-	}
-	return []string{"p99", "p50"}
 }

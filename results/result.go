@@ -172,6 +172,11 @@ type Latency struct {
 	Max   float64 `json:"max"`
 }
 
+// at returns percentile p, where 100 is the maximum; 0 for one that is not recorded.
+func (l Latency) at(p float64) float64 {
+	return map[float64]float64{50: l.P50, 90: l.P90, 99: l.P99, 99.9: l.P999, 99.99: l.P9999, 100: l.Max}[p]
+}
+
 // Backlog describes the messages that waited in the queues when the consumers began, with the measured phase.
 type Backlog struct {
 	Messages     int64   `json:"messages"`
@@ -194,6 +199,9 @@ const (
 	PhaseMeasure = "measure"
 	PhaseDrain   = "drain"
 	PhaseVerify  = "verify"
+
+	PhaseFirstMessages = "first messages"
+	PhaseRestart       = "restart"
 )
 
 // Phase is one phase; T = 0 is the start of measuring.

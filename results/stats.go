@@ -251,6 +251,14 @@ func EstimateOf(xs []float64) Estimate {
 	}
 }
 
+// Sum adds up the values.
+func (e Estimate) Sum() (sum float64) {
+	for _, v := range e.Values {
+		sum += v
+	}
+	return sum
+}
+
 // Verdict is the word for a ratio.
 type Verdict string
 
@@ -282,7 +290,8 @@ type Ratio struct {
 	Band       float64 `json:"band"`
 	// Outcome is the verdict as in a [Decision]; "" without a ratio. Sides of different durability have one too.
 	Outcome string `json:"outcome,omitempty"`
-	Duet    bool   `json:"duet,omitempty"` // see [Decision]
+	Duet    bool   `json:"duet,omitempty"`  // see [Decision]
+	Means   string `json:"means,omitempty"` // see [Decision]
 }
 
 // PairedRatio compares pairs from the same blocks by their log-ratios b/a.

@@ -89,8 +89,8 @@ type CellSummary struct {
 	Unverified []string `json:"unverified_gates,omitempty"` // names
 	Notes      []string `json:"notes,omitempty"`
 
-	counted []*Rep          // the valid repetitions, or all where none is valid
-	byBlock map[int]*Result // the results of counted, by block
+	counted []*Rep // the valid repetitions, or all where none is valid
+	all     []*Rep // the broken ones too
 }
 
 // ReplicationSummary sums up the replication of a cell over its repetitions.
@@ -134,12 +134,7 @@ const CompilingCores = 0.2
 
 // compiling returns the median of the cores that the compilers of the target took.
 func (s *CellSummary) compiling() float64 {
-	var cores []float64
-	for _, rep := range s.counted {
-		r := rep.Part(s.Part)
-		cores = append(cores, orZero(share(&r.Resources.CompileCPUS, r.spanS())))
-	}
-	return Median(cores)
+	return s.median(func(r *Result) float64 { return orZero(share(&r.Resources.CompileCPUS, r.spanS())) })
 }
 
 // Summarize condenses a run. Cells keep the order of the matrix, the closed part first.
@@ -190,10 +185,9 @@ func (s *Summary) Find(id string, p Part) *CellSummary {
 // summarizeCell condenses one part of a cell. It returns nil if that part never ran.
 func summarizeCell(c *CellRuns, p Part) *CellSummary {
 	s := &CellSummary{
-		ID:      c.Cell.ID(),
-		Cell:    c.Cell,
-		Part:    p,
-		byBlock: map[int]*Result{},
+		ID:   c.Cell.ID(),
+		Cell: c.Cell,
+		Part: p,
 	}
 	var valid, all []*Rep
 	for _, rep := range c.Reps {
@@ -227,6 +221,7 @@ func summarizeCell(c *CellRuns, p Part) *CellSummary {
 		return nil
 	}
 
+	s.all = all
 	s.Reps = len(all)
 	s.Valid = len(valid)
 	s.Grade = GradeClean
@@ -243,30 +238,12 @@ func summarizeCell(c *CellRuns, p Part) *CellSummary {
 		s.Grade = GradeDisturbed
 	}
 
-	for _, rep := range s.counted {
-		s.byBlock[rep.Block] = rep.Part(p)
-	}
 	s.fill()
 	return s
 }
 
 // fill computes the figures from the counted repetitions, of which there is at least one.
 func (s *CellSummary) fill() {
-	// col collects one number over the counted repetitions, and med takes its median.
-	col := func(f func(*Result) float64) []float64 {
-		xs := make([]float64, len(s.counted))
-		for i, rep := range s.counted {
-			xs[i] = f(rep.Part(s.Part))
-		}
-		return xs
-	}
-	estimate := func(f func(*Result) float64) Estimate {
-		return EstimateOf(col(f))
-	}
-	med := func(f func(*Result) float64) float64 {
-		return Median(col(f))
-	}
-
 	first := s.counted[0].Part(s.Part)
 	s.Class = first.Class
 	s.ClassNote = first.ClassNote
@@ -275,19 +252,40 @@ func (s *CellSummary) fill() {
 
 	s.Bucket = s.summarizeBucket()
 	s.Neighbour = s.summarizeNeighbour()
-	s.Rate = estimate((*Result).RatePerS)
-	s.Acked = estimate(func(r *Result) float64 { return r.Throughput.AckedPerS })
-	s.LogRate = med(func(r *Result) float64 { return r.Throughput.LogBytesPerS })
+	s.Rate = s.Estimate(metricNamed("tput"))
+	s.Acked = s.Estimate(metricNamed("acked"))
+	s.ConsumedPerS = s.median(metricNamed("consumed").pick)
+	s.LogRate = s.median(func(r *Result) float64 { return r.Throughput.LogBytesPerS })
 	if s.Part == PartOpen {
-		s.Offered = med(func(r *Result) float64 { return r.Throughput.OfferedPerS })
+		s.Offered = s.median(func(r *Result) float64 { return r.Throughput.OfferedPerS })
+	}
+	s.E2EP50 = s.median(percentile(endToEnd, 50))
+	s.E2EP99 = s.median(percentile(endToEnd, 99))
+	s.PaceP99 = s.median(percentile(pacing, 99))
+	// Little's law gives the mean number of messages in flight.
+	s.Little = s.median(func(r *Result) float64 { return r.Throughput.AckedPerS * r.Latency.Service.Mean / 1e6 })
+	for _, rep := range s.counted {
+		r := rep.Part(s.Part)
+		s.Unanswered += r.Counts.Unfinished
+		s.TargetRSS = max(s.TargetRSS, r.Resources.TargetRSSMaxBytes)
+		s.TargetRSSAnon = max(s.TargetRSSAnon, r.Resources.TargetRSSAnonMaxBytes)
 	}
 
-	// A round without samples has no latency, which is not a latency of zero.
-	sampled := func(f func(*Result) float64) Estimate {
-		return EstimateOf(slices.DeleteFunc(col(f), func(us float64) bool { return us == 0 }))
+	// The latencies of a load that was not taken would only measure the length of the test.
+	if s.Grade != GradeNotSustained {
+		s.fillLatencies()
 	}
-	s.P50 = sampled(func(r *Result) float64 { return r.Latency.Response.P50 })
-	s.P99 = sampled(func(r *Result) float64 { return r.Latency.Response.P99 })
+	if first.Backlog != nil {
+		s.fillBacklog()
+	}
+	s.fillLimit()
+	s.fillCost()
+	s.fillReplication()
+}
+
+func (s *CellSummary) fillLatencies() {
+	s.P50 = s.Estimate(metricNamed("p50"))
+	s.P99 = s.Estimate(metricNamed("p99"))
 	s.LeastN = math.MaxInt64
 	for _, rep := range s.counted {
 		l := rep.Part(s.Part).Latency.Response
@@ -297,95 +295,33 @@ func (s *CellSummary) fill() {
 	}
 	// With too few samples in a repetition this percentile would be its maximum.
 	if SupportsPercentile(99.9, s.LeastN) {
-		s.P999 = estimate(func(r *Result) float64 { return r.Latency.Response.P999 })
+		s.P999 = s.Estimate(metricNamed("p99.9"))
 	}
-
-	if first.Backlog != nil {
-		late := func(b *Backlog) float64 {
-			if b.AfterLoad {
-				return 1
-			}
-			return 0
-		}
-		of := func(f func(*Backlog) float64) float64 {
-			return med(func(r *Result) float64 {
-				if r.Backlog == nil {
-					return 0
-				}
-				return f(r.Backlog)
-			})
-		}
-		messages := of(func(b *Backlog) float64 {
-			return float64(b.Messages)
-		})
-		bodyBytes := of(func(b *Backlog) float64 {
-			return float64(b.Bytes)
-		})
-		s.Backlog = &Backlog{
-			Messages:     int64(messages),
-			Bytes:        int64(bodyBytes),
-			BuildS:       of(func(b *Backlog) float64 { return b.BuildS }),
-			DrainS:       of(func(b *Backlog) float64 { return b.DrainS }),
-			ConsumedPerS: of(func(b *Backlog) float64 { return b.ConsumedPerS }),
-			P99BeforeUS:  of(func(b *Backlog) float64 { return b.P99BeforeUS }),
-			P99DuringUS:  of(func(b *Backlog) float64 { return b.P99DuringUS }),
-			// The median of zeros and ones is above a half when most repetitions were late.
-			AfterLoad: of(late) > 0.5,
-		}
-	}
-
-	s.SvcP50 = med(func(r *Result) float64 { return r.Latency.Service.P50 })
-	s.SvcP99 = med(func(r *Result) float64 { return r.Latency.Service.P99 })
-	if first.Latency.Queueing != nil {
-		opt := func(q func(*Latency) float64) float64 {
-			return med(func(r *Result) float64 {
-				if r.Latency.Queueing == nil {
-					return 0
-				}
-				return q(r.Latency.Queueing)
-			})
-		}
-		s.QueP50 = opt(func(l *Latency) float64 { return l.P50 })
-		s.QueP99 = opt(func(l *Latency) float64 { return l.P99 })
-	}
-	if first.Pacing != nil {
-		s.PaceP99 = med(func(r *Result) float64 {
-			if r.Pacing == nil {
-				return 0
-			}
-			return r.Pacing.P99
-		})
-	}
-
-	// Little's law gives the mean number of messages in flight.
-	s.Little = med(func(r *Result) float64 {
-		return r.Throughput.AckedPerS * r.Latency.Service.Mean / 1e6
-	})
-	for _, rep := range s.counted {
-		s.Unanswered += rep.Part(s.Part).Counts.Unfinished
-	}
-
-	if s.Grade == GradeNotSustained {
-		s.dropLatencies()
-	}
-	s.fillLimit()
-	s.fillCost()
-	s.PerMessage = s.medianPerMessage()
-	s.fillReplication()
+	s.SvcP50 = s.median(percentile(service, 50))
+	s.SvcP99 = s.median(percentile(service, 99))
+	s.QueP50 = s.median(percentile(queueing, 50))
+	s.QueP99 = s.median(percentile(queueing, 99))
 }
 
-// dropLatencies removes the latencies of a load that was not taken: they would only measure the length of the test.
-func (s *CellSummary) dropLatencies() {
-	s.P50 = Estimate{}
-	s.P99 = Estimate{}
-	s.P999 = Estimate{}
-	s.Max = 0
-	s.SvcP50 = 0
-	s.SvcP99 = 0
-	s.QueP50 = 0
-	s.QueP99 = 0
-	s.Samples = 0
-	s.LeastN = 0
+func (s *CellSummary) fillBacklog() {
+	of := func(f func(*Backlog) float64) float64 { return s.median(within(backlog, f)) }
+	late := func(b *Backlog) float64 {
+		if b.AfterLoad {
+			return 1
+		}
+		return 0
+	}
+	s.Backlog = &Backlog{
+		Messages:     int64(of(func(b *Backlog) float64 { return float64(b.Messages) })),
+		Bytes:        int64(of(func(b *Backlog) float64 { return float64(b.Bytes) })),
+		BuildS:       of(func(b *Backlog) float64 { return b.BuildS }),
+		DrainS:       of(func(b *Backlog) float64 { return b.DrainS }),
+		ConsumedPerS: of(func(b *Backlog) float64 { return b.ConsumedPerS }),
+		P99BeforeUS:  of(func(b *Backlog) float64 { return b.P99BeforeUS }),
+		P99DuringUS:  of(func(b *Backlog) float64 { return b.P99DuringUS }),
+		// The median of zeros and ones is above a half when most repetitions were late.
+		AfterLoad: of(late) > 0.5,
+	}
 }
 
 // fillReplication sets s.Replication if any counted repetition was replicated.
@@ -483,108 +419,34 @@ func (s *CellSummary) fillLimit() {
 	s.Limit = &line
 }
 
-// fillCost computes the cost of a million messages, the figures of consumers, write amplification and group size.
+// fillCost computes the cost of one message and of a million, write amplification and group size.
 func (s *CellSummary) fillCost() {
-	perMillion := func(f func(*Result) *float64) *float64 {
-		var xs []float64
-		for _, rep := range s.counted {
-			r := rep.Part(s.Part)
-			// A counter is missing where the host or a remote server does not offer it.
-			if v := f(r); v != nil && r.Counts.Acked > 0 {
-				xs = append(xs, *v*1e6/float64(r.Counts.Acked))
-			}
-		}
-		if len(xs) == 0 {
-			return nil
-		}
-		return new(Median(xs))
+	s.PerMessage = perMessageOf(func(metric string) *float64 { return s.medianOf(metric, 1) })
+	s.CPUSPerM = s.medianOf("cpu", 1) // microseconds for one are seconds for a million
+	if slices.ContainsFunc(s.counted, func(r *Rep) bool { return r.Part(s.Part).Resources.TargetCPUS != nil }) {
+		s.TargetCPUSPerM = s.CPUSPerM
 	}
-	asFloat := func(v *int64) *float64 {
-		if v == nil {
-			return nil
-		}
-		return new(float64(*v))
-	}
-	perMillionOfSpan := func(f func(*Result) *float64) *float64 {
-		return perMillion(func(r *Result) *float64 {
-			if v := f(r); v != nil {
-				return new(r.OverMeasured(*v))
-			}
-			return nil
-		})
-	}
-
-	s.CPUSPerM = perMillionOfSpan(func(r *Result) *float64 { return r.Resources.EngineCPUS })
-	s.BytesPerM = perMillion(func(r *Result) *float64 {
-		return asFloat(r.Resources.DevFinalBytes)
+	s.ClientCPUSPerM = s.medianOf("client-cpu", 1)
+	s.BytesPerM = s.medianOf("disk-bytes", 1e6)
+	s.FlushesPerM = s.medianOf("syncs", 1e6)
+	s.TargetCallsPerM = s.medianOf("syscalls", 1e6)
+	s.WriteAmp = s.medianOf("write-amp", 1)
+	s.GroupSize = s.median(func(r *Result) float64 {
+		size, ok := r.GroupSize()
+		return measuredIf(ok, size)
 	})
-	s.FlushesPerM = perMillionOfSpan(func(r *Result) *float64 {
-		return asFloat(r.Resources.EngineFlushes)
-	})
-	s.TargetCPUSPerM = perMillionOfSpan(func(r *Result) *float64 { return r.Resources.TargetCPUS })
-	s.ClientCPUSPerM = perMillionOfSpan(func(r *Result) *float64 {
-		if r.Resources.TargetCPUS == nil {
-			return nil // client and target share one process
-		}
-		return r.Resources.ProcCPUS
-	})
-	s.TargetCallsPerM = perMillionOfSpan(func(r *Result) *float64 {
-		return asFloat(r.Resources.TargetSyscalls)
-	})
-
-	var consumed, e2e50, e2e99 []float64
-	for _, rep := range s.counted {
-		r := rep.Part(s.Part)
-		s.TargetRSS = max(s.TargetRSS, r.Resources.TargetRSSMaxBytes)
-		s.TargetRSSAnon = max(s.TargetRSSAnon, r.Resources.TargetRSSAnonMaxBytes)
-		if e := r.Latency.EndToEnd; e != nil {
-			consumed = append(consumed, r.Throughput.ConsumedPerS)
-			e2e50 = append(e2e50, e.P50)
-			e2e99 = append(e2e99, e.P99)
-		}
-	}
-	if len(consumed) > 0 {
-		s.ConsumedPerS = Median(consumed)
-		s.E2EP50 = Median(e2e50)
-		s.E2EP99 = Median(e2e99)
-	}
-
-	var amps, groups []float64
-	for _, rep := range s.counted {
-		r := rep.Part(s.Part)
-		if a := r.WriteAmplification(); a != nil {
-			amps = append(amps, *a)
-		}
-		if g, ok := r.GroupSize(); ok {
-			groups = append(groups, g)
-		}
-	}
-	if len(amps) > 0 {
-		s.WriteAmp = new(Median(amps))
-	}
-	if len(groups) > 0 {
-		s.GroupSize = Median(groups)
-	}
 }
 
 // addGates records the failed and the unverified gates of r, each name once.
 func (s *CellSummary) addGates(r *Result) {
 	for _, g := range r.FailedGates() {
-		known := false
-		for _, f := range s.Failed {
-			known = known || f.Name == g.Name
-		}
-		if !known {
+		if !slices.ContainsFunc(s.Failed, func(f Gate) bool { return f.Name == g.Name }) {
 			s.Failed = append(s.Failed, g)
 		}
 	}
 
 	for _, g := range r.UnverifiedGates() {
-		known := false
-		for _, n := range s.Unverified {
-			known = known || n == g.Name
-		}
-		if !known {
+		if !slices.Contains(s.Unverified, g.Name) {
 			s.Unverified = append(s.Unverified, g.Name)
 		}
 	}

@@ -21,13 +21,14 @@ func newExportCmd(stdout, stderr io.Writer) *cobra.Command {
 		Short: "Export a run as CSV, for benchstat, or for other tools",
 		Long: `Export a run as CSV, for benchstat, or for other tools.
 
-  csv                    spreadsheets: a line for each measurement
+  csv                    spreadsheets: a line for each measurement, with every metric
+  series                 spreadsheets: a line for each second
   benchstat              golang.org/x/perf/cmd/benchstat
   omb                    result files and charts of the OpenMessaging Benchmark
   hgrm                   HdrHistogram's plotter: latency by percentile, in milliseconds
   bencher                Bencher (--adapter=json)
   github-action          github-action-benchmark, tool customBiggerIsBetter: rates
-  github-action-latency  github-action-benchmark, tool customSmallerIsBetter: p50 and p99`,
+  github-action-latency  github-action-benchmark, tool customSmallerIsBetter: latencies, outage, loss`,
 		Example: `  rmqbench export results/mine --format=csv > mine.csv
   rmqbench export results/peers --format=omb --out peers`,
 		Args: args(cobra.ExactArgs(1), "the directory of one run"),

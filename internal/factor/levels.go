@@ -46,6 +46,19 @@ func (f *Factor) Levels(text string) (levels []string, err error) {
 	return levels, err
 }
 
+// Number returns a level that is a size or a time as a number, with its unit. Other factors have no unit.
+func (f *Factor) Number(level string) (_ float64, unit string) {
+	switch f.Neutral {
+	case "0B":
+		n, _ := Size(level) // Parse has checked it, and "" is neutral
+		return float64(n), "bytes"
+	case "0s":
+		d, _ := Duration(level) // likewise
+		return d.Seconds(), "s"
+	}
+	return 0, ""
+}
+
 // A parser's error continues a sentence that begins with the flag and its value.
 type parser = func(text string) (string, error)
 

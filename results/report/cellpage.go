@@ -83,6 +83,7 @@ func (r *Renderer) cellBlock(v *cellView, o HTMLOptions) (*page.Block, error) {
 	return b.Add(
 		page.Folding("Checks", cellGates(v)),
 		page.Folding("Cost per million acknowledged messages", cellCost(v)),
+		page.Folding("All metrics", cellMetrics(v)),
 		notes,
 		page.Folding("Phases and raw data", page.Aside(phaseText(typical(s).Part(s.Part))), v.rawData(o)),
 		page.Commands{{What: "Repeat this cell", Line: r.RepeatCommand(v.Cell)}},
@@ -478,6 +479,23 @@ func cellCost(v *cellView) *page.Table {
 		costColumns(row, s)
 		row.Right("peak RSS", bytesText(res.RSSMaxBytes))
 		row.Right("GC pause max", gcPauseText(v.Cell, res))
+	}
+	return t
+}
+
+// cellMetrics lists the median of every metric that a cell has measured.
+func cellMetrics(v *cellView) *page.Table {
+	t := &page.Table{}
+	for _, m := range results.Metrics() {
+		s := inPart(m, v.Closed, v.Open)
+		if e := s.Estimate(m); e.N > 0 && v.Num <= drawnCells && (s.Comparable() || ofFault(m.Name)) {
+			row := t.Row()
+			row.Left("metric", metricTitle(m))
+			row.Left("--metric", m.Name)
+			row.Left("load", partWord(s.Part))
+			row.Right("median", m.Format(e.Median))
+			row.Right("highest", m.Format(slices.Max(e.Values)))
+		}
 	}
 	return t
 }

@@ -131,11 +131,21 @@ func differText(c *results.Comparison) string {
 	return "Different: " + strings.Join(parts, "; ")
 }
 
-// compareAnswer sums up the comparison in a sentence on the metric that decides.
+// compareAnswer sums up the comparison in a sentence on the metric that decides, and one on lost messages.
 func compareAnswer(c *results.Comparison) string {
+	said := answerOn(c, func(x *results.CellComparison) bool { return x.Decides })
+	loss := func(x *results.CellComparison) bool { return x.Metric.Name == results.MetricLost }
+	if more := answerOn(c, loss); more != said && slices.ContainsFunc(c.Cells, loss) {
+		said += " " + more
+	}
+	return said
+}
+
+// answerOn sums up the cells that count.
+func answerOn(c *results.Comparison, counts func(*results.CellComparison) bool) string {
 	var deciding, ranked []*results.CellComparison
 	for _, x := range c.Cells {
-		if x.Decides && x.Ratio.Value > 0 {
+		if counts(x) && (x.Ratio.Value > 0 || x.Ratio.Means != "") {
 			deciding = append(deciding, x)
 			if x.Ranked() {
 				ranked = append(ranked, x)
@@ -143,7 +153,7 @@ func compareAnswer(c *results.Comparison) string {
 		}
 	}
 	if len(deciding) == 0 {
-		return "No comparison: " + whyNone(c) + "."
+		return "No comparison: " + whyNone(c, counts) + "."
 	}
 
 	x := deciding[0]
@@ -166,8 +176,11 @@ func compareAnswer(c *results.Comparison) string {
 	}
 	ranked = slices.DeleteFunc(ranked, func(o *results.CellComparison) bool { return !sameMetric(o) })
 	said := rankSentence(x, len(ranked))
-	// The mean alone would hide that the cells disagree.
-	if lo, hi := ratioRange(ranked); hi > 1.2*lo {
+	switch lo, hi := ratioRange(ranked); {
+	case lo == 0 && len(ranked) > 1: // cells without a ratio have no mean
+		x = slices.MinFunc(ranked, func(a, b *results.CellComparison) int { return worseFirst(a.Ratio.Outcome, b.Ratio.Outcome) })
+		said = fmt.Sprintf("In its weakest of %d cells (%s), %s", len(ranked), x.Name, rankSentence(x, 1))
+	case hi > 1.2*lo: // the mean alone would hide that the cells disagree
 		said += fmt.Sprintf(" By cell: ×%s to ×%s.", ratioOf(lo), ratioOf(hi))
 	}
 	// So would it hide the cells that take no part in it, such as a load that B did not sustain.
@@ -195,11 +208,14 @@ func ratioRange(cells []*results.CellComparison) (lo, hi float64) {
 }
 
 // whyNone returns the reason why no deciding cell has a ratio.
-func whyNone(c *results.Comparison) string {
+func whyNone(c *results.Comparison, counts func(*results.CellComparison) bool) string {
 	for _, x := range c.Cells {
-		if len(x.Warnings) > 0 {
+		if counts(x) && len(x.Warnings) > 0 {
 			return x.Warnings[0]
 		}
+	}
+	if len(c.Cells) > 0 {
+		return "no pair of cells has the deciding metric"
 	}
 	return "no cell is in both runs"
 }
@@ -277,7 +293,7 @@ func compareTables(c *results.Comparison) (blocks []page.Part) {
 
 // metricTitle names a metric, with its unit where the values do not carry it.
 func metricTitle(m results.Metric) string {
-	if m.Unit == "us" {
+	if m.Unit != "msg/s" {
 		return m.Title()
 	}
 	return m.Title() + ", " + m.Unit
@@ -285,13 +301,13 @@ func metricTitle(m results.Metric) string {
 
 // ratioColumns fills a row from A to the verdict, and adds the line that replaces it on a narrow terminal.
 func ratioColumns(row *page.Row, name string, x *results.CellComparison) {
-	value := results.FormatCount
+	value := x.Metric.Format
 	if x.Metric.Unit == "us" {
 		value = timeText
 	}
 
 	side := func(v float64) string {
-		if v == 0 {
+		if v == 0 && x.Ratio.Means == "" {
 			return "–"
 		}
 		return value(v)

@@ -286,7 +286,7 @@ func (f *field) outcomes(m, other *mode) map[verdict.Outcome]bool {
 	if !m.sustained() || !other.sustained() {
 		return map[verdict.Outcome]bool{verdict.Better: m.sustained(), verdict.Worse: !m.sustained()}
 	}
-	metric := metricNamed(throughput.metric)
+	metric := throughput.Metric
 	part := (*cellView).any
 	if f.objective != "" {
 		metric = results.KeptMetric()

@@ -33,5 +33,5 @@
 //	strips chartrows              the chart of rounds; its rows
 //	charts                        the panels of a round, second by second
 //	axis svg colours              their scales, shapes and colours
-//	export omb                    formats of other tools
+//	export csv omb                formats of other tools
 package report

@@ -2,14 +2,12 @@ package report
 
 import (
 	"cmp"
-	"encoding/csv"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 
 	"rmq/internal/factor"
@@ -21,7 +19,7 @@ var ErrNothingToExport = errors.New("every measurement of the run is broken, not
 
 // ExportFormats lists the formats of [Renderer.Export].
 func ExportFormats() []string {
-	return []string{"csv", "benchstat", "omb", "hgrm", "bencher", "github-action", "github-action-latency"}
+	return []string{"csv", "benchstat", "omb", "hgrm", "bencher", "github-action", "github-action-latency", "series"}
 }
 
 // Export writes the figures of the run in the format of another tool. Broken measurements are left out, except in CSV,
@@ -30,6 +28,8 @@ func (r *Renderer) Export(w io.Writer, format string) error {
 	switch format {
 	case "csv":
 		return r.exportCSV(w)
+	case "series":
+		return r.exportSeries(w)
 	case "benchstat":
 		return r.exportBenchstat(w)
 	case "bencher":
@@ -129,140 +129,115 @@ func exportName(c results.Cell) string {
 	return strings.Join(parts, "/")
 }
 
-// exportCSV writes a line for each measurement.
-func (r *Renderer) exportCSV(w io.Writer) error {
-	// Cells may have different extra factors, so there is a column for every factor of any cell.
-	var factors []string
-	for _, v := range r.cells {
-		for _, f := range v.Cell.Factors() {
-			if !slices.Contains(factors, f.Name) {
-				factors = append(factors, f.Name)
-			}
+// tracked returns the metrics of a cell for tools that follow them from run to run.
+func tracked(c results.Cell) (all []results.Metric) {
+	names := []string{"tput", "p50", "p99"}
+	if c.NeighbourPerS() > 0 {
+		names = []string{"tput", results.MetricNeighbourP50, results.MetricNeighbourP99, "neighbour-failed"}
+	}
+	for _, name := range c.Metrics() {
+		if !slices.Contains(names, name) {
+			names = append(names, name)
 		}
 	}
-
-	out := csv.NewWriter(w)
-	heads := slices.Concat([]string{"run", "label", "started"}, factors, []string{
-		"run_of_setting", "loop", "grade", "durability_class", "measured_s",
-		"offered_per_s", "acked_per_s", "consumed_per_s", "body_bytes_per_s",
-		"p50_us", "p90_us", "p99_us", "p99_9_us", "max_us",
-		"e2e_p50_us", "e2e_p99_us",
-		"acked", "failed", "lost",
-	})
-	searched := slices.ContainsFunc(r.cells, func(v *cellView) bool { return v.Cell.Extra[results.FactorObjective] != "" })
-	if searched {
-		heads = append(heads, "objective_per_s")
+	for _, name := range names {
+		all = append(all, metricNamed(name))
 	}
-	neighbours := r.run.HasNeighbour()
-	if neighbours {
-		heads = append(heads, "neighbour_p50_us", "neighbour_p99_us", "neighbour_failed")
-	}
-	heads = append(heads, "syscalls_per_msg", "syncs_per_msg", "disk_flushes_per_msg", "disk_bytes_per_msg")
-	rows := [][]string{heads}
+	return all
+}
 
+// ofFault reports whether a metric is an effect of a fault, which is valid whatever the grade of the load.
+func ofFault(metric string) bool {
+	return metric == results.MetricOutage || metric == results.MetricLost
+}
+
+func isCount(m results.Metric) bool { return m.Unit == "sends" || m.Unit == "messages" }
+
+// nanosIn converts the units of time.
+var nanosIn = map[string]float64{"us": 1e3, "s": 1e9}
+
+// inPart returns the part of a metric or, without it, the other one.
+func inPart[T any](m results.Metric, closed, open *T) *T {
+	if m.Part == results.PartOpen {
+		return cmp.Or(open, closed)
+	}
+	return cmp.Or(closed, open)
+}
+
+// eachTracked calls add for each tracked metric that has a usable figure. A count is that of all rounds.
+func (r *Renderer) eachTracked(add func(setting string, m results.Metric, e results.Estimate)) {
+	usable := r.sound()
 	for _, v := range r.cells {
-		for _, rep := range v.Runs.Reps {
-			for _, p := range rep.Parts() {
-				started := p.Started.UTC().Format("2006-01-02T15:04:05Z")
-				row := []string{r.run.Manifest.RunID, r.run.Manifest.Label, started}
-				for _, f := range factors {
-					row = append(row, v.Cell.Level(f))
-				}
-
-				open := p.Part == results.PartOpen
-				t := p.Throughput
-				l := p.Latency.Response
-				e2e := results.Latency{}
-				lost := ""
-				if p.Latency.EndToEnd != nil {
-					e2e = *p.Latency.EndToEnd
-				}
-				if p.Verify != nil {
-					lost = strconv.FormatInt(p.Verify.Lost, 10)
-				}
-
-				// In the order of the heads above.
-				row = append(row,
-					strconv.Itoa(rep.Block+1), string(p.Part), string(p.Grade), string(p.Class), csvField(p.MeasuredS, true),
-					csvField(t.OfferedPerS, open), csvField(t.AckedPerS, true), csvField(t.ConsumedPerS, v.Cell.Consumers > 0), csvField(t.BodyBytesPerS, true),
-					csvField(l.P50, l.N > 0), csvField(l.P90, l.N > 0), csvField(l.P99, l.N > 0),
-					csvField(l.P999, results.SupportsPercentile(99.9, l.N)), csvField(l.Max, l.N > 0),
-					csvField(e2e.P50, e2e.N > 0), csvField(e2e.P99, e2e.N > 0),
-					strconv.FormatInt(p.Counts.Acked, 10), strconv.FormatInt(p.Counts.FailedTotal(), 10), lost,
-				)
-				if searched {
-					row = append(row, csvField(p.KeptPerS, open && v.Cell.Extra[results.FactorObjective] != ""))
-				}
-				if n := p.Neighbour; n != nil {
-					row = append(row, csvField(n.Latency.P50, n.Latency.N > 0), csvField(n.Latency.P99, n.Latency.N > 0), strconv.FormatInt(n.Failed(), 10))
-				} else if neighbours {
-					row = append(row, "", "", "")
-				}
-				rows = append(rows, append(row, csvCounts(p.PerMessage())...))
-			}
-		}
-	}
-	return out.WriteAll(rows)
-}
-
-// csvField writes a zero only if it was measured: other tools skip an empty field, and count a 0.
-func csvField(v float64, measured bool) string {
-	if v == 0 && !measured {
-		return ""
-	}
-	return strconv.FormatFloat(v, 'f', -1, 64)
-}
-
-func csvCounts(p results.PerMessage) (fields []string) {
-	for _, v := range []*float64{p.Syscalls, p.Syncs, p.DiskFlushes, p.DiskBytes} {
-		fields = append(fields, csvField(*cmp.Or(v, new(0.0)), v != nil))
-	}
-	return fields
-}
-
-// exportBenchstat writes the Go benchmark format: a line for each run of a setting, its rate at full speed beside the
-// latencies on a schedule.
-func (r *Renderer) exportBenchstat(w io.Writer) error {
-	var b strings.Builder
-	if e := r.run.Env; e != nil {
-		fmt.Fprintf(&b, "goos: linux\ngoarch: %s\ncpu: %s\n", e.Host.Arch, e.Host.CPUModel)
-	}
-	b.WriteString("Unit msg/s better=higher\nUnit p50-ns better=lower\nUnit p99-ns better=lower\n")
-	if len(r.objectives()) > 0 {
-		b.WriteString("Unit objective-msg/s better=higher\n")
-	}
-	if r.run.HasNeighbour() {
-		b.WriteString("Unit neighbour-p50-ns better=lower\nUnit neighbour-p99-ns better=lower\nUnit neighbour-failed better=lower\n")
-	}
-
-	lines := 0
-	for _, v := range r.cells {
-		for _, rep := range v.Runs.Reps {
-			rate := cmp.Or(rep.Closed, rep.Open)
-			lat := cmp.Or(rep.Open, rep.Closed)
-			if rate == nil || !sound(rate) || !sound(lat) || rate.RatePerS() == 0 {
+		for _, m := range tracked(v.Cell) {
+			if !v.ran() || !slices.Contains(usable, v) && !ofFault(m.Name) || m.Name == results.FactorObjective && v.noKeptRate() != "" {
 				continue
 			}
-			lines++
-			fmt.Fprintf(&b, "BenchmarkSend/%s %d %.0f msg/s", exportName(v.Cell), max(1, rate.Counts.Acked), rate.RatePerS())
-			if n := rate.Neighbour; n != nil {
-				if l := n.Latency; l.N > 0 {
-					fmt.Fprintf(&b, " %.0f neighbour-p50-ns %.0f neighbour-p99-ns", l.P50*1e3, l.P99*1e3)
-				}
-				fmt.Fprintf(&b, " %d neighbour-failed", n.Failed())
-			} else if l := lat.Latency.Response; l.N > 0 {
-				fmt.Fprintf(&b, " %.0f p50-ns %.0f p99-ns", l.P50*1e3, l.P99*1e3)
+			e := inPart(m, v.Closed, v.Open).Estimate(m)
+			if isCount(m) && e.N > 0 {
+				e = results.EstimateOf([]float64{e.Sum()})
 			}
-			if v.objective() != "" && rep.Open != nil {
-				fmt.Fprintf(&b, " %.0f objective-msg/s", rep.Open.KeptPerS)
+			if e.N > 0 {
+				add(exportName(v.Cell), m, e)
 			}
-			b.WriteString("\n")
 		}
 	}
-	if lines == 0 {
+}
+
+// benchstatUnit returns the unit of a metric, which is also its name there.
+func benchstatUnit(m results.Metric) string {
+	switch {
+	case m.Name == throughput.Name:
+		return m.Unit
+	case m.Unit == throughput.Unit:
+		return m.Name + "-" + m.Unit
+	case nanosIn[m.Unit] > 0:
+		return m.Name + "-ns"
+	}
+	return m.Name
+}
+
+// benchstatValues returns the figures of a round: its rate at full speed beside the latencies on a schedule.
+func (v *cellView) benchstatValues(rep *results.Rep) (values string) {
+	rate := cmp.Or(rep.Closed, rep.Open)
+	if rate == nil {
+		return ""
+	}
+	usable := sound(rate) && sound(cmp.Or(rep.Open, rep.Closed)) && rate.RatePerS() > 0
+	for _, m := range tracked(v.Cell) {
+		counts := usable
+		if ofFault(m.Name) {
+			counts = v.any().Estimate(m).N > 0 // the trials that came back would flatter the cell
+		}
+		if value, ok := m.InRound(rep, inPart(m, rep.Closed, rep.Open).Part); ok && counts {
+			values += fmt.Sprintf(" %.0f %s", value*cmp.Or(nanosIn[m.Unit], 1), benchstatUnit(m))
+		}
+	}
+	return values
+}
+
+// exportBenchstat writes the Go benchmark format, with a line for each round of a setting.
+func (r *Renderer) exportBenchstat(w io.Writer) error {
+	var head, lines strings.Builder
+	if e := r.run.Env; e != nil {
+		fmt.Fprintf(&head, "goos: linux\ngoarch: %s\ncpu: %s\n", e.Host.Arch, e.Host.CPUModel)
+	}
+	better := map[bool]string{false: "higher", true: "lower"}
+	for _, v := range r.cells {
+		for _, m := range tracked(v.Cell) {
+			if unit := "Unit " + benchstatUnit(m) + " better=" + better[m.Lower] + "\n"; !strings.Contains(head.String(), unit) {
+				head.WriteString(unit)
+			}
+		}
+		for _, rep := range v.Runs.Reps {
+			if values := v.benchstatValues(rep); values != "" {
+				fmt.Fprintf(&lines, "BenchmarkSend/%s %d%s\n", exportName(v.Cell), max(1, rep.Parts()[0].Counts.Acked), values)
+			}
+		}
+	}
+	if lines.Len() == 0 {
 		return ErrNothingToExport
 	}
-	_, err := io.WriteString(w, b.String())
+	_, err := io.WriteString(w, head.String()+lines.String())
 	return err
 }
 
@@ -276,33 +251,27 @@ type bencherMetric struct {
 // exportBencher writes the Bencher Metric Format. Throughput and latency are measures that every project there has, in
 // operations a second and nanoseconds.
 func (r *Renderer) exportBencher(w io.Writer) error {
-	metric := func(e results.Estimate, scale float64) bencherMetric {
-		m := bencherMetric{Value: tidy(e.Median * scale)}
-		if lo, hi, ok := spread(e); ok {
-			m.Lower = results.Ptr(tidy(lo * scale))
-			m.Upper = results.Ptr(tidy(hi * scale))
-		}
-		return m
+	names := map[string]string{
+		"tput":                     "throughput",
+		"p50":                      "latency",
+		"p99":                      "latency-p99",
+		results.FactorObjective:    "throughput-objective",
+		results.MetricNeighbourP50: "neighbour-latency",
+		results.MetricNeighbourP99: "neighbour-latency-p99",
 	}
-
 	out := map[string]map[string]bencherMetric{}
-	for _, v := range r.sound() {
-		measures := map[string]bencherMetric{"throughput": metric(v.rate(), 1)}
-		if n := v.neighbour(); n != nil {
-			measures["neighbour-failed"] = bencherMetric{Value: float64(n.Failed)}
-			if n.P99.N > 0 {
-				measures["neighbour-latency"] = metric(n.P50, 1e3)
-				measures["neighbour-latency-p99"] = metric(n.P99, 1e3)
-			}
-		} else if v.p99().N > 0 {
-			measures["latency"] = metric(v.p50(), 1e3)
-			measures["latency-p99"] = metric(v.p99(), 1e3)
+	r.eachTracked(func(setting string, m results.Metric, e results.Estimate) {
+		scale := cmp.Or(nanosIn[m.Unit], 1)
+		x := bencherMetric{Value: tidy(e.Median * scale)}
+		if lo, hi, ok := spread(e); ok {
+			x.Lower = new(tidy(lo * scale))
+			x.Upper = new(tidy(hi * scale))
 		}
-		if v.objective() != "" && v.noKeptRate() == "" {
-			measures["throughput-objective"] = metric(v.Runs.KeptRate(), 1)
+		if out[setting] == nil {
+			out[setting] = map[string]bencherMetric{}
 		}
-		out[exportName(v.Cell)] = measures
-	}
+		out[setting][cmp.Or(names[m.Name], m.Name)] = x
+	})
 	if len(out) == 0 {
 		return ErrNothingToExport
 	}
@@ -320,15 +289,20 @@ func (r *Renderer) exportGitHubAction(w io.Writer, latency bool) error {
 		Extra string  `json:"extra,omitempty"`
 	}
 	var out []entry
-	add := func(v *cellView, what, unit string, e results.Estimate) {
-		if e.N == 0 {
+	r.eachTracked(func(name string, m results.Metric, e results.Estimate) {
+		if m.Lower != latency {
 			return
 		}
+		if m.Name != throughput.Name {
+			name += " " + strings.ReplaceAll(m.Name, "-", " ")
+		}
 		x := entry{
-			Name:  exportName(v.Cell) + what,
-			Unit:  unit,
+			Name:  name,
+			Unit:  m.Unit,
 			Value: tidy(e.Median),
-			Extra: count(e.N, "round"),
+		}
+		if !isCount(m) {
+			x.Extra = count(e.N, "round")
 		}
 		if lo, hi, ok := spread(e); ok {
 			from := results.FormatLike(lo, e.Median)
@@ -336,24 +310,7 @@ func (r *Renderer) exportGitHubAction(w io.Writer, latency bool) error {
 			x.Range = fmt.Sprintf("%s .. %s", from, to)
 		}
 		out = append(out, x)
-	}
-
-	for _, v := range r.sound() {
-		switch n := v.neighbour(); {
-		case latency && n != nil:
-			add(v, " neighbour p50", "us", n.P50)
-			add(v, " neighbour p99", "us", n.P99)
-			out = append(out, entry{Name: exportName(v.Cell) + " neighbour failed", Unit: "sends", Value: float64(n.Failed)})
-		case latency:
-			add(v, " p50", "us", v.p50())
-			add(v, " p99", "us", v.p99())
-		default:
-			add(v, "", "msg/s", v.rate())
-			if v.objective() != "" && v.noKeptRate() == "" {
-				add(v, " objective", "msg/s", v.Runs.KeptRate())
-			}
-		}
-	}
+	})
 	if len(out) == 0 {
 		return ErrNothingToExport
 	}
@@ -376,12 +333,4 @@ func (r *Renderer) sound() (cells []*cellView) {
 // sound reports whether the numbers of one measurement may be used.
 func sound(r *results.Result) bool {
 	return r.Valid && r.Grade != results.GradeNotSustained
-}
-
-// p50 returns the median latency of the open part or, without one, of the closed part.
-func (v *cellView) p50() results.Estimate {
-	if v.Open != nil {
-		return v.Open.P50
-	}
-	return v.Closed.P50
 }

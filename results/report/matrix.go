@@ -92,7 +92,7 @@ func (r *Renderer) dualWrite() (shares *page.Table, cheap string) {
 		if v.Cell.Repl != modes.Sync || async == nil || v.Closed == nil || async.Closed == nil || !v.usable() || !async.usable() {
 			continue
 		}
-		share := ofDecision(r.run.Decide(async.Closed, v.Closed, metricNamed(throughput.metric)))
+		share := ofDecision(r.run.Decide(async.Closed, v.Closed, throughput.Metric))
 		t.put(shortName(v.Cell, r.without("repl", results.FactorLinkDelay)), v.Cell, share.String())
 		switch name := shortName(v.Cell, r.without("repl")); {
 		case share.low >= cheapShare:

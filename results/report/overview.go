@@ -39,7 +39,7 @@ func (t *systemsTable) contest(f figure, entries []entry, failed []system) (c Co
 		return c, false
 	}
 	value := func(e entry) string {
-		if f.lowerWins && !e.sustained {
+		if f.Lower && !e.sustained {
 			return "not sustained"
 		}
 		return f.format(e.value.Median)
@@ -72,7 +72,7 @@ func (r *Renderer) Contests() (all []Contest) {
 		for _, f := range t.figures() {
 			entries, failed := t.entries(f)
 			if c, ok := t.contest(f, entries, failed); ok {
-				c.what = f.name + ", " + wholeLoad(entries[0].of, r.varying, f.lowerWins && len(t.schedules) > 0)
+				c.what = f.name + ", " + wholeLoad(entries[0].of, r.varying, f.Lower && len(t.schedules) > 0)
 				c.Figure = f.name
 				c.Cell = entries[0].cell.Cell
 				c.Class = t.class

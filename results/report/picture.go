@@ -24,12 +24,12 @@ func (r *Renderer) Picture(w io.Writer) error {
 	for _, t := range tables {
 		f := t.mainFigure()
 		better := "higher"
-		if f.lowerWins {
+		if f.Lower {
 			better = "lower"
 		}
 		s.h += 8
 		s.paragraph("value", fmt.Sprintf("%s: %s, %s is better", page.UpperFirst(t.class.Means()), f.name, better))
-		s.paragraph("axis", cmp.Or(t.load, wholeLoad(t.systems[0].of, nil, f.lowerWins)))
+		s.paragraph("axis", cmp.Or(t.load, wholeLoad(t.systems[0].of, nil, f.Lower)))
 		drawStrips(s, r.bars(t), "", left, s.w-right)
 	}
 	return s.writeImage(w)
@@ -41,7 +41,7 @@ func pictured(tables []*systemsTable) string {
 		switch f := t.mainFigure(); {
 		case f.name == toConsumer.name:
 			return "Latency to the consumer (p99)"
-		case f.lowerWins:
+		case f.Lower:
 			return "Latency (p99)"
 		}
 	}
@@ -57,7 +57,7 @@ func (r *Renderer) bars(t *systemsTable) (all []strip) {
 		switch {
 		case !e.sustained:
 			b.caveat = "not sustained"
-			if f.lowerWins {
+			if f.Lower {
 				b.est = results.Estimate{}
 			}
 		case !e.ranked:

@@ -10,39 +10,24 @@ import (
 	"rmq/results"
 )
 
-// figure is something that the systems of a table are compared by.
+// figure is a metric by which the systems of a table are compared, with the cell that has it.
 type figure struct {
-	name      string
-	metric    string // its name in package results
-	lowerWins bool
-	cell      func(system) *cellView        // nil where the system has none
-	of        func(*results.Result) float64 // 0: the result has none
+	results.Metric
+	name string
+	cell func(system) *cellView // nil where the system has none
 }
 
-func ownCell(s system) *cellView { return s.cell }
+func ofOwnCell(metric string) figure {
+	m := metricNamed(metric)
+	return figure{m, m.Title(), func(s system) *cellView { return s.cell }}
+}
 
 var (
-	throughput = figure{"throughput", "tput", false, ownCell, func(r *results.Result) float64 {
-		if r.Part == results.PartOpen {
-			return 0
-		}
-		return r.RatePerS()
-	}}
-	toConsumer = figure{"p99 to the consumer", results.MetricE2EP99, true, ownCell, func(r *results.Result) float64 {
-		if r.Part == results.PartClosed || r.Backlog != nil {
-			return 0
-		}
-		return cmp.Or(r.Latency.EndToEnd, &results.Latency{}).P99
-	}}
-	catchUp = figure{"catch-up rate", results.MetricCatchUp, false, ownCell, func(r *results.Result) float64 {
-		return cmp.Or(r.Backlog, &results.Backlog{}).ConsumedPerS
-	}}
-	duringCatchUp = figure{"p99 during a catch-up", results.MetricCatchUpP99, true, ownCell, func(r *results.Result) float64 {
-		return cmp.Or(r.Backlog, &results.Backlog{}).P99DuringUS
-	}}
-	ofNeighbour = figure{"p99 of the modest producer", results.MetricNeighbourP99, true, servedCell, func(r *results.Result) float64 {
-		return cmp.Or(r.Neighbour, &results.Neighbour{}).Latency.P99
-	}}
+	throughput    = ofOwnCell("tput")
+	toConsumer    = ofOwnCell(results.MetricE2EP99)
+	catchUp       = ofOwnCell(results.MetricCatchUp)
+	duringCatchUp = ofOwnCell(results.MetricCatchUpP99)
+	ofNeighbour   = figure{metricNamed(results.MetricNeighbourP99), "p99 of the modest producer", servedCell}
 )
 
 // servedCell returns a cell whose modest producer had no failed send: a system that rejects some can be quick with the rest.
@@ -54,10 +39,7 @@ func servedCell(s system) *cellView {
 }
 
 func latencyAt(rate float64) figure {
-	return figure{
-		"p99 at " + results.FormatRate(rate), "p99", true,
-		func(s system) *cellView { return s.under(rate) }, func(r *results.Result) float64 { return r.Latency.Response.P99 },
-	}
+	return figure{metricNamed("p99"), "p99 at " + results.FormatRate(rate), func(s system) *cellView { return s.under(rate) }}
 }
 
 // figures returns all figures that the systems of the table may have.
@@ -83,14 +65,14 @@ func (t *systemsTable) mainFigure() figure {
 			return f
 		}
 	}
-	if last := candidates[len(candidates)-1]; last.lowerWins {
+	if last := candidates[len(candidates)-1]; last.Lower {
 		return last // nobody has sustained any load
 	}
 	return throughput
 }
 
 func (f figure) format(v float64) string {
-	if f.lowerWins {
+	if f.Lower {
 		return usText(v)
 	}
 	return results.FormatRate(v)
@@ -98,13 +80,13 @@ func (f figure) format(v float64) string {
 
 // estimate returns the figure of a cell over its rounds.
 func (f figure) estimate(v *cellView) results.Estimate {
-	var values []float64
-	for _, rep := range v.any().Counted() {
-		if value := f.of(rep.Part(v.any().Part)); value > 0 || !f.lowerWins {
-			values = append(values, value)
-		}
+	s := v.any()
+	// At a fixed rate the throughput is only the offered load. At full speed or after a backlog, the latency to the
+	// consumer is only the length of the queue.
+	if f.Name == throughput.Name && s.Part != f.Part || f.Name == toConsumer.Name && (s.Part != f.Part || s.Backlog != nil) {
+		return results.Estimate{}
 	}
-	return results.EstimateOf(values)
+	return s.Estimate(f.Metric)
 }
 
 // score is larger for a better system. It is 0 without a figure, and -1 without a measurement.
@@ -116,7 +98,7 @@ func (f figure) score(s system) float64 {
 	if v.broken() {
 		return 0
 	}
-	return entry{value: f.estimate(v), sustained: v.usable()}.score(f.lowerWins)
+	return entry{value: f.estimate(v), sustained: v.usable()}.score(f.Lower)
 }
 
 // entry is the figure of one system.
@@ -161,7 +143,7 @@ func (t *systemsTable) entries(f figure) (entries []entry, failed []system) {
 			entries = append(entries, entry{system: s, value: results.EstimateOf(perS), sustained: true, tool: true})
 		}
 	}
-	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(b.score(f.lowerWins), a.score(f.lowerWins)) })
+	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(b.score(f.Lower), a.score(f.Lower)) })
 	return entries, failed
 }
 
@@ -180,7 +162,7 @@ func (t *systemsTable) stand(f figure, own entry, rivals []entry, failed []syste
 	var pairs []standing
 	for _, rival := range rivals {
 		other := f.cell(rival.system).any()
-		d := t.run.Decide(other, side, metricNamed(f.metric))
+		d := t.run.Decide(other, side, f.Metric)
 		if rival.tool {
 			d = t.run.DecideTool(other, side)
 			if d.Rounds == 1 && d.Ratio > 1 {
@@ -209,12 +191,15 @@ func (t *systemsTable) stand(f figure, own entry, rivals []entry, failed []syste
 			caveats = append(caveats, fmt.Sprintf("worse than %s alone, which among %d rivals may be chance", p.rival.name, len(pairs)))
 		}
 	}
-	order := []verdict.Outcome{verdict.Worse, verdict.Undecided, verdict.Tied, verdict.Better}
-	weakest := slices.MinFunc(pairs, func(a, b standing) int {
-		return slices.Index(order, verdict.Outcome(a.decision.Verdict)) - slices.Index(order, verdict.Outcome(b.decision.Verdict))
-	})
+	weakest := slices.MinFunc(pairs, func(a, b standing) int { return worseFirst(a.decision.Verdict, b.decision.Verdict) })
 	weakest.caveats = caveats
 	return weakest
+}
+
+// worseFirst orders verdicts from worse to better.
+func worseFirst(a, b string) int {
+	order := []verdict.Outcome{verdict.Worse, verdict.Undecided, verdict.Tied, verdict.Better}
+	return slices.Index(order, verdict.Outcome(a)) - slices.Index(order, verdict.Outcome(b))
 }
 
 // figures prints the ratio with its interval.

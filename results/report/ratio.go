@@ -20,14 +20,15 @@ type judged struct {
 	outcome   verdict.Outcome
 	lowerWins bool
 	duet      bool
+	means     string // in place of the ratio
 }
 
 func ofDecision(d results.Decision) judged {
-	return judged{d.Ratio, d.Low, d.High, verdict.Outcome(d.Verdict), metricNamed(d.Metric).Lower, d.Duet}
+	return judged{d.Ratio, d.Low, d.High, verdict.Outcome(d.Verdict), metricNamed(d.Metric).Lower, d.Duet, d.Means}
 }
 
 func ofRatio(r results.Ratio, m results.Metric) judged {
-	j := judged{r.Value, r.Interval.Lo, r.Interval.Hi, verdict.Outcome(r.Outcome), m.Lower, r.Duet}
+	j := judged{r.Value, r.Interval.Lo, r.Interval.Hi, verdict.Outcome(r.Outcome), m.Lower, r.Duet, r.Means}
 	if m.Lower && r.Value > 0 {
 		j.ratio = 1 / j.ratio
 		j.low, j.high = 1/j.high, 1/j.low
@@ -61,6 +62,9 @@ func (j judged) interval() string {
 
 // figures prints "3.50 × (2.40 to 5.10)".
 func (j judged) figures() string {
+	if j.means != "" {
+		return j.means + " on average"
+	}
 	if j.duet {
 		return fmt.Sprintf("%s × (%s; duet: only the order)", ratioOf(j.ratio), j.interval())
 	}

@@ -51,13 +51,16 @@ func (r *Renderer) verdictBlock(f page.Form, all bool) *page.Block {
 
 // mainVerdicts returns the verdicts that answer the question of the run, the most important first.
 func (r *Renderer) mainVerdicts() []ratioRow {
+	// Neither the advice nor the contests cover the effects of a fault.
 	advised := len(r.fields()) > 0
-	inAdvice := func(d results.Decision) bool { return advised && (d.Factor == "flush" || d.Factor == "repl") }
+	inAdvice := func(d results.Decision) bool {
+		return advised && !ofFault(d.Metric) && (d.Factor == "flush" || d.Factor == "repl")
+	}
 	few := len(r.decisions) <= terminalVerdicts && len(r.sum.Objectives()) == 0
 	var first, last []results.Decision
 	for _, d := range r.decisions {
 		switch {
-		case !d.Asked && !few:
+		case !d.Asked && !few && !ofFault(d.Metric):
 		case d.Rounds < 2 && (inAdvice(d) || r.run.Manifest.Smoke()): // it would only repeat the figures
 		case inAdvice(d) || !d.Asked:
 			last = append(last, d)
@@ -69,7 +72,7 @@ func (r *Renderer) mainVerdicts() []ratioRow {
 	rows := r.verdictRows(first)
 	if len(rows) > terminalVerdicts {
 		if contests := r.contestRows(); len(contests) > 1 {
-			inContest := func(d results.Decision) bool { return d.Factor == "driver" }
+			inContest := func(d results.Decision) bool { return d.Factor == "driver" && !ofFault(d.Metric) }
 			rows = append(r.verdictRows(slices.DeleteFunc(first, inContest)), contests...)
 		}
 		// The list will be cut, which must not hide a regression.
@@ -103,8 +106,8 @@ func (r *Renderer) verdictRow(d results.Decision) ratioRow {
 	m := metricNamed(d.Metric)
 	a, b := r.byID[d.CellA], r.byID[d.CellB]
 	nameA, nameB, shared := r.sideNames(a, b)
-	partA := cmp.Or(r.sum.Find(a.ID, m.Part), a.any())
-	partB := cmp.Or(r.sum.Find(b.ID, m.Part), b.any())
+	partA := cmp.Or(r.sum.Of(a.ID, m), a.any())
+	partB := cmp.Or(r.sum.Of(b.ID, m), b.any())
 	amongSystems := a.Cell.Driver != b.Cell.Driver
 
 	row := ratioRow{judged: ofDecision(d)}

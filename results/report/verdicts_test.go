@@ -75,7 +75,7 @@ func TestCaveatsAndCounts(t *testing.T) {
 	require.Contains(t, written(t, r.Text), "- rmq vs kafka: better in throughput, 2.00 × (2.00 to 2.00)\n"+
 		"  Caveat: kafka: cold JVM.\n  Per message: system calls 0.50 vs 1, syncs 1 vs 1, disk bytes 0 vs 0\n")
 	require.True(t, r.Contests()[0].Proven)
-	require.Contains(t, written(t, func(w io.Writer) error { return r.Export(w, "csv") }), ",0.5,1,,0\n")
+	require.Contains(t, written(t, func(w io.Writer) error { return r.Export(w, "csv") }), ",0.5,1,,0,")
 }
 
 // Proves that the CSV has a 0 for an objective that no rate has kept, and no field for a loop without an objective.

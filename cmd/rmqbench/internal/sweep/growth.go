@@ -108,20 +108,9 @@ func (m matrix) rounds(o *Options) (cells [][]*results.Result) {
 	return cells
 }
 
-// handled counts the messages that producers sent and consumers received: each consumer group adds to the work.
-func handled(r *results.Result) float64 {
-	return float64(r.Counts.Acked) + r.Throughput.ConsumedPerS*r.MeasuredS
-}
-
 var (
-	cpuPerMessage = figure{
-		of:     func(r *results.Result) float64 { return r.OverMeasured(*r.Resources.TargetCPUS) / handled(r) * 1e6 },
-		format: results.FormatUS,
-	}
-	handledPerS = figure{
-		of:         func(r *results.Result) float64 { return handled(r) / r.MeasuredS },
-		higherWins: true,
-	}
+	cpuPerMessage = figureOf("cpu-handled", "")
+	handledPerS   = figureOf("handled", "")
 )
 
 func growthTables(o *Options) ([]table, error) {

@@ -6,6 +6,7 @@ package sweep
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -194,34 +195,38 @@ func markdown(tables []table) (text []byte) {
 	return text
 }
 
-// figure is a number that a result has.
+// figure is a metric with its title in a sweep.
 type figure struct {
-	title      string
-	of         func(*results.Result) float64
-	format     func(float64) string
-	higherWins bool
+	results.Metric
+	title string
+}
+
+// figureOf returns a metric of package results. An empty title is the metric's own.
+func figureOf(metric, title string) figure {
+	m, _ := results.MetricByName(metric) // it exists
+	return figure{m, cmp.Or(title, m.Title())}
 }
 
 func (f figure) all(rounds []*results.Result) (values []float64) {
 	for _, r := range rounds {
-		values = append(values, f.of(r))
+		values = append(values, f.Value(r))
 	}
 	return values
 }
 
 func (f figure) median(rounds []*results.Result) string {
-	return f.format(results.Median(f.all(rounds)))
+	return f.Format(results.Median(f.all(rounds)))
 }
 
 // ratio formats b/a, paired by round, with the verdict on b.
 func (f figure) ratio(a, b []*results.Result) string {
 	var logRatios []float64
 	for i := range min(len(a), len(b)) {
-		if from, to := f.of(a[i]), f.of(b[i]); from > 0 && to > 0 {
+		if from, to := f.Value(a[i]), f.Value(b[i]); from > 0 && to > 0 {
 			logRatios = append(logRatios, math.Log(to/from))
 		}
 	}
-	v := verdict.Rule{Lower: !f.higherWins}.Paired(logRatios)
+	v := verdict.Rule{Lower: f.Lower}.Paired(logRatios)
 	switch v.Rounds {
 	case 0:
 		return "–"

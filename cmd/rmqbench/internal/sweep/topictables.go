@@ -16,40 +16,14 @@ import (
 )
 
 var (
-	throughput = figure{
-		title:      "throughput (msg/s)",
-		of:         func(r *results.Result) float64 { return r.Throughput.AckedPerS },
-		format:     results.FormatCount,
-		higherWins: true,
-	}
-	p99 = figure{
-		title:  "p99 latency",
-		of:     func(r *results.Result) float64 { return r.Latency.Response.P99 },
-		format: results.FormatUS,
-	}
-	memory = figure{
-		title:  "memory without page cache",
-		of:     func(r *results.Result) float64 { return float64(r.Resources.TargetRSSAnonMaxBytes) },
-		format: results.FormatBytes,
-	}
-	restart  = phases("restart after kill -9", bench.PhaseRestart)
-	creation = phases("topic creation", results.PhasePrepare, bench.PhaseFirstMessages)
+	throughput = figureOf("acked", "throughput (msg/s)")
+	p99        = figureOf("p99", "p99 latency")
+	memory     = figureOf("memory", "")
+	restart    = figureOf("restart", "")
+	creation   = figureOf("creation", "")
 
 	topicFigures = []figure{throughput, p99, memory, restart, creation}
 )
-
-// phases is the length of some phases together.
-func phases(title string, names ...string) figure {
-	of := func(r *results.Result) (us float64) {
-		for _, p := range r.Phases {
-			if slices.Contains(names, p.Name) {
-				us += (p.EndS - p.StartS) * 1e6
-			}
-		}
-		return us
-	}
-	return figure{title: title, of: of, format: results.FormatUS}
-}
 
 // grouped prints 1000000 as 1,000,000.
 func grouped(n int) string {

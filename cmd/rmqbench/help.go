@@ -75,11 +75,9 @@ func writeRunUsage(cmd *cobra.Command, width int) error {
 	entry("other brokers", strings.Join(peerNames(), ", ")+", exec:PROGRAM")
 	entry("null, null-server", "the load generator alone, and with the network")
 	b.WriteString("\nLoads:\n")
-	entry("waiting", "64 synchronous producers")
-	entry("streaming", "4 connections with 256 messages in flight each")
-	entry("end-to-end", "the same at 10000 msg/s, with 2 consumers")
-	entry("catch-up", "the same, with a backlog of 1GiB on disk")
-	entry("neighbour", "a modest producer at 1000 msg/s beside 4 connections with 1024 in flight each")
+	for _, load := range factor.Loads {
+		entry(load.Name, load.Help)
+	}
 	_, err := io.WriteString(cmd.OutOrStderr(), b.String())
 	return err
 }

@@ -74,8 +74,7 @@ func (f *runFlags) checkLoadFlags(drivers []string) error {
 		return err
 	}
 	for _, name := range []string{"producers", "window", "connections"} {
-		// The bulk job of the load neighbour may have any shape.
-		if f.varied("load") && f.text("load") != results.FactorNeighbour && f.all.Changed(name) {
+		if f.varied("load") && !factor.LoadNamed(f.text("load")).AnyProducers && f.all.Changed(name) {
 			return usage("--load=%s with --%s: "+
 				"a named load sets the producers and their window, use one or the other",
 				f.text("load"), name)

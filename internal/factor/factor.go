@@ -1,7 +1,7 @@
 // Package factor declares the factors of rmqbench. Flags, help, matrix, checks, exports and reports read this one table.
 //
 // Files: table has the entries, levels and objective their parsers and labels, drivers the targets that they need, keys the factors
-// that set broker keys, and matrix the combinations of their levels. systems has a row for each driver.
+// that set broker keys, and matrix the combinations of their levels. systems has a row for each driver, and loads for each named load.
 // shapes has the levels that shape a load.
 package factor
 

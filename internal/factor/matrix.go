@@ -53,6 +53,7 @@ func (c Choice) cross(cells []Levels, given Given) (out []Levels, _ error) {
 			next := maps.Clone(cell)
 			switch {
 			case level == c.Neutral:
+			case next[c.Name] != "" && level == c.Default && !given(c.Name): // a named load has set it
 			case c.apply != nil:
 				c.apply(next, level, given)
 			default:

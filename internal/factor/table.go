@@ -78,8 +78,8 @@ var Table = []*Factor{
 		Default: "1", parse: between(1, MaxInFlight),
 	},
 	{
-		Name: "load", Group: Producers, Help: "named `loads`: waiting, streaming, end-to-end, catch-up, neighbour; see Loads",
-		parse: oneOf("waiting", "streaming", "end-to-end", "catch-up", "neighbour"), Implied: loadOf,
+		Name: "load", Group: Producers, Help: "named `loads`: " + strings.Join(loadNames(), ", ") + "; see Loads",
+		parse: oneOf(loadNames()...), Implied: loadOf,
 		apply: applyLoad,
 	},
 	{
@@ -257,45 +257,6 @@ var Table = []*Factor{
 	{Name: "tags", flag: "with-tags", Group: Producers, Help: "give each message a tag", Switch: "yes", Ignores: lacksProperties},
 	{Name: "message_keys", flag: "with-keys", Group: Producers, Help: "give each message a key", Switch: "yes", Ignores: lacksProperties},
 	{Name: "cache", flag: "drop-cache", Group: Consumers, Help: "read the backlog from the disk, not the page cache", Switch: "dropped"},
-}
-
-// loads bring out the differences between systems: some are made for synchronous producers, others for pipelines.
-var loads = map[string]Levels{
-	"waiting":    {"producers": "64", "window": "1"},
-	"streaming":  {"producers": "4", "window": "256"},
-	"end-to-end": {"producers": "4", "window": "256", "consumers": "2", "rate": "10000"},
-	"catch-up":   {"producers": "4", "window": "256", "consumers": "2", "rate": "10000", "backlog": "1GiB", "cache": "dropped"},
-	"neighbour":  {"producers": "4", "window": "1024", "rate": "max", "neighbour": "1000"},
-}
-
-func applyLoad(c Levels, load string, given Given) {
-	for name, level := range loads[load] {
-		// The other loads are defined by their producers and window. A bulk job may have any.
-		if load == "neighbour" && given(name) {
-			continue
-		}
-		c[name] = level
-	}
-}
-
-// loadOf returns the named load that a cell has, or "". Other flags may have replaced its rate, consumers and backlog.
-func loadOf(level func(string) string) string {
-	has := func(load string) bool {
-		return level("producers") == loads[load]["producers"] && level("window") == loads[load]["window"]
-	}
-	switch {
-	case level("neighbour") != "":
-		return "neighbour"
-	case has("waiting"):
-		return "waiting"
-	case !has("streaming"):
-		return ""
-	case level("cache") != "":
-		return "catch-up"
-	case level("consumers") != "0" && level("rate") != "" && level("rate") != "max":
-		return "end-to-end"
-	}
-	return "streaming"
 }
 
 func applyPayload(c Levels, path string, given Given) {

@@ -128,7 +128,7 @@ func (r *matrixRun) nextAgenda() (agenda, error) {
 	}
 
 	switch all := len(asked) + len(checks); {
-	case all == 1 && len(asked) == 1 && asked[0].Rounds > 2:
+	case all == 1 && len(asked) == 1 && asked[0].Rounds > 2 && asked[0].Ratio > 0:
 		a.news = fmt.Sprintf("%s ratio %.2f (%.2f to %.2f)", asked[0].Metric, asked[0].Ratio, asked[0].Low, asked[0].High)
 	case all > 0 && rounds >= verdict.FirstLook:
 		a.news = fmt.Sprintf("%d of %d questions need more rounds", open, all)

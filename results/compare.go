@@ -500,34 +500,14 @@ func near(a, b, rel float64) bool {
 }
 
 // singleDiffering names factors that have one level throughout A and another one throughout B.
-func singleDiffering(a, b []Cell) []string {
-	// only returns the level of a factor, if all cells have the same one.
-	only := func(cells []Cell, f string) (string, bool) {
-		if len(cells) == 0 {
-			return "", false
-		}
-		l := level(cells[0], f)
-		for _, c := range cells[1:] {
-			if level(c, f) != l {
-				return "", false
-			}
-		}
-		return l, true
-	}
-
-	var out []string
+func singleDiffering(a, b []Cell) (names []string) {
 	if len(a) == 0 || len(b) == 0 {
 		return nil
 	}
-	for _, f := range append(a[0].Factors(), b[0].Factors()...) {
-		la, oka := only(a, f.Name)
-		lb, okb := only(b, f.Name)
-		differs := oka && okb && la != lb
-		if differs && !slices.Contains(out, f.Name) {
-			out = append(out, f.Name)
-		}
+	varies := func(cells []Cell, f string) bool {
+		return slices.ContainsFunc(cells, func(c Cell) bool { return level(c, f) != level(cells[0], f) })
 	}
-	return out
+	return slices.DeleteFunc(differingLevels(a[0], b[0]), func(f string) bool { return varies(a, f) || varies(b, f) })
 }
 
 // sameBlocks reports whether block k of A is the partner of block k of B: both are parts of one run, or have
@@ -555,9 +535,16 @@ func differences(a, b *Run) []Difference {
 		if x != y {
 			ds = append(ds, Difference{
 				Name: name,
-				A:    orNone(x),
-				B:    orNone(y),
+				A:    cmp.Or(x, "–"),
+				B:    cmp.Or(y, "–"),
 			})
+		}
+	}
+	addMap := func(prefix string, x, y map[string]string) {
+		keys := slices.AppendSeq(slices.Collect(maps.Keys(x)), maps.Keys(y))
+		slices.Sort(keys)
+		for _, key := range slices.Compact(keys) {
+			add(prefix+key, x[key], y[key])
 		}
 	}
 
@@ -573,7 +560,7 @@ func differences(a, b *Run) []Difference {
 	add("repetitions", fmt.Sprint(ma.Reps), fmt.Sprint(mb.Reps))
 	add("seed", fmt.Sprint(ma.Seed), fmt.Sprint(mb.Seed))
 	add("max bytes", FormatSize(ma.MaxBytes), FormatSize(mb.MaxBytes))
-	addMap(&ds, "config ", ma.Config, mb.Config)
+	addMap("config ", ma.Config, mb.Config)
 
 	// A run that ended early may have no record of its environment.
 	if a.Env != nil && b.Env != nil {
@@ -592,35 +579,10 @@ func differences(a, b *Run) []Difference {
 		add("GOGC", ea.Toolchain.GOGC, eb.Toolchain.GOGC)
 		add("GOMEMLIMIT", ea.Toolchain.GOMEMLIMIT, eb.Toolchain.GOMEMLIMIT)
 		add("commit", ea.Toolchain.Commit, eb.Toolchain.Commit)
-		addMap(&ds, "", ea.Host.Sysctl, eb.Host.Sysctl)
-		addMap(&ds, "target ", ea.Target.Config, eb.Target.Config)
+		addMap("", ea.Host.Sysctl, eb.Host.Sysctl)
+		addMap("target ", ea.Target.Config, eb.Target.Config)
 	}
 	return ds
-}
-
-// addMap appends a Difference for each key whose values differ, in the order of the keys.
-func addMap(ds *[]Difference, prefix string, a, b map[string]string) {
-	names := maps.Clone(b)
-	if names == nil {
-		names = map[string]string{}
-	}
-	maps.Copy(names, a)
-	for _, n := range slices.Sorted(maps.Keys(names)) {
-		if a[n] != b[n] {
-			*ds = append(*ds, Difference{
-				Name: prefix + n,
-				A:    orNone(a[n]),
-				B:    orNone(b[n]),
-			})
-		}
-	}
-}
-
-func orNone(s string) string {
-	if s == "" {
-		return "–"
-	}
-	return s
 }
 
 // warnings lists everything that weakens the comparison as a whole, once each.

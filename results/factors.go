@@ -56,16 +56,20 @@ func (c Cell) Level(factor string) string {
 	return level(c, factor)
 }
 
-// differing names the factors in which two cells differ.
-func differing(a, b Cell) []string {
+// differingLevels names the factors in which two cells differ.
+func differingLevels(a, b Cell) []string {
 	var out []string
 	for _, f := range append(a.Factors(), b.Factors()...) {
 		if !slices.Contains(out, f.Name) && level(a, f.Name) != level(b, f.Name) {
 			out = append(out, f.Name)
 		}
 	}
+	return out
+}
 
-	// With one producer for each connection, the two are the same factor.
+// differing is like differingLevels, but with one producer for each connection the two are the same factor.
+func differing(a, b Cell) []string {
+	out := differingLevels(a, b)
 	oneEach := func(c Cell) bool {
 		return level(c, "connections") == level(c, "producers")
 	}

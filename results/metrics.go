@@ -59,6 +59,9 @@ var metrics = slices.Concat([]Metric{
 		return r.OverMeasured(targetCPU(&r.Resources)) / handled(r)
 	}),
 	cost("client-cpu", "client_cpu_us_per_msg", "client CPU per message", "us", perMessage(clientCPU)),
+	// The line between target and load generator is not the same for all logs: the generator encodes the records of the engine.
+	cost("total-cpu", "total_cpu_us_per_msg", "CPU per message with the load", "us",
+		perMessage(func(u *Resources) float64 { return 1e6 * (counter(u.ProcCPUS) + orZero(u.TargetCPUS)) })),
 	cost("memory", "memory_bytes", "memory without page cache", "B",
 		func(r *Result) float64 { return nonZero(r.Resources.TargetRSSAnonMaxBytes) }),
 	cost("rss", "rss_bytes", "resident memory", "B", func(r *Result) float64 { return nonZero(r.Resources.TargetRSSMaxBytes) }),

@@ -326,7 +326,6 @@ func (s *CellSummary) fillBacklog() {
 
 // fillReplication sets s.Replication if any counted repetition was replicated.
 func (s *CellSummary) fillReplication() {
-	var catchUp, ratios []float64
 	hops := map[string][]float64{}
 	counts := map[string]int64{}
 	var order []string
@@ -343,10 +342,6 @@ func (s *CellSummary) fillReplication() {
 		t.LagMaxBytes = max(t.LagMaxBytes, r.LagMaxBytes)
 		t.UnflushedMaxBytes = max(t.UnflushedMaxBytes, r.UnflushedMaxBytes)
 		t.Nodes = max(t.Nodes, len(r.Nodes))
-		catchUp = append(catchUp, r.CatchUpS)
-		if q := r.MaxRatio(); q != nil {
-			ratios = append(ratios, *q)
-		}
 
 		// Hops keep the order in which they first appear, which is the order of an append.
 		for _, h := range r.Hops {
@@ -361,10 +356,8 @@ func (s *CellSummary) fillReplication() {
 		return
 	}
 
-	s.Replication.CatchUpS = Median(catchUp)
-	if len(ratios) > 0 {
-		s.Replication.MaxRatio = new(Median(ratios))
-	}
+	s.Replication.CatchUpS = s.median(within(replication, func(r *Replication) float64 { return r.CatchUpS }))
+	s.Replication.MaxRatio = optional(Median(s.values(Metric{pick: func(r *Result) float64 { return counter(r.Replication.MaxRatio()) }})))
 	for _, name := range order {
 		s.Replication.Hops = append(s.Replication.Hops, ReplicaHop{
 			Name:   name,

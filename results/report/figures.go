@@ -16,6 +16,15 @@ func usText(us float64) string {
 	return results.FormatUS(us)
 }
 
+// medianText prints the median of a metric, or "n/a".
+func medianText(s *results.CellSummary, metric string) string {
+	m := metricNamed(metric)
+	if e := s.Estimate(m); e.N > 0 {
+		return m.Format(e.Median)
+	}
+	return "n/a"
+}
+
 func bytesText(n int64) string {
 	return results.FormatBytes(float64(n))
 }

@@ -49,19 +49,3 @@ func targetSettings(t *results.Target) map[string]string {
 	}
 	return all
 }
-
-// wholeCPU returns the CPU time for a message, of log and load generator together. The line between the two is not the same
-// for all logs: the generator encodes the records of the engine.
-func (v *cellView) wholeCPU() string {
-	var each []float64
-	for _, rep := range v.any().Counted() {
-		if p := rep.Part(v.any().Part); p.Resources.ProcCPUS != nil && p.Counts.Acked > 0 {
-			cpu := *p.Resources.ProcCPUS + *cmp.Or(p.Resources.TargetCPUS, new(0.0))
-			each = append(each, 1e6*p.OverMeasured(cpu)/float64(p.Counts.Acked))
-		}
-	}
-	if len(each) == 0 {
-		return "n/a"
-	}
-	return results.FormatUS(results.Median(each))
-}

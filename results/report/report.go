@@ -53,30 +53,13 @@ func render(st *results.Store, run *results.Run) (*Renderer, error) {
 
 	r.decisions = run.Decisions(r.sum)
 
-	closed := map[string]*results.CellSummary{}
-	open := map[string]*results.CellSummary{}
-	for _, s := range r.sum.Cells {
-		if s.Part == results.PartClosed {
-			closed[s.ID] = s
-		} else {
-			open[s.ID] = s
-		}
-	}
-
 	metrics := []string{"tput", "p50", "p99"}
 	if slices.ContainsFunc(run.Cells, func(c *results.CellRuns) bool { return c.Cell.SearchesRate() }) {
 		metrics = append(metrics, results.FactorObjective)
 	}
-	if run.HasNeighbour() {
-		metrics = append(metrics, results.MetricNeighbourP50, results.MetricNeighbourP99)
-	}
-	for _, name := range metrics {
-		m, err := results.MetricByName(name)
-		if err != nil {
-			return nil, err
-		}
+	for _, name := range append(metrics, results.MetricNeighbourP50, results.MetricNeighbourP99) {
 		// Latency over load is shown as a curve, not as an effect; see loadCurves.
-		effects := run.Effects(r.sum, m, verdict.Band)
+		effects := run.Effects(r.sum, metricNamed(name), verdict.Band)
 		effects = slices.DeleteFunc(effects, func(e *results.Effect) bool {
 			// An objective changes nothing at full speed.
 			return e.Factor == "rate" || e.Factor == results.FactorObjective && name != results.FactorObjective
@@ -93,12 +76,11 @@ func render(st *results.Store, run *results.Run) (*Renderer, error) {
 			Name:   shortName(c.Cell, r.varying),
 			Search: run.Manifest.SearchOf(c.Cell),
 		}
-		v.Closed = closed[v.ID]
-		v.Open = open[v.ID]
-		if t := v.target(); t != nil {
+		v.Closed = r.sum.Find(v.ID, results.PartClosed)
+		v.Open = r.sum.Find(v.ID, results.PartOpen)
+		if !v.ours() {
 			// Another system goes by its own name and version, not by the name of its driver.
-			system := strings.TrimSpace(t.Name + " " + t.Version)
-			v.Name = strings.Replace(v.Name, driverName(c.Cell.Driver), system, 1)
+			v.Name = strings.Replace(v.Name, driverName(c.Cell.Driver), v.system(), 1)
 		}
 		r.cells = append(r.cells, v)
 		r.byID[v.ID] = v

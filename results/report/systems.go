@@ -382,7 +382,7 @@ func (s system) detailColumns(row *page.Row) {
 		row.Right("server CPU", cpuText(v))
 		row.Right("client CPU", optText(v.ClientCPUSPerM, results.FormatUS))
 	} else {
-		row.Right("CPU with load", s.cell.wholeCPU())
+		row.Right("CPU with load", medianText(v, "total-cpu"))
 	}
 	row.Right("msg/flush", s.cell.perFlush())
 	row.Left("limited by", s.cell.limitedBy())

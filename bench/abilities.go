@@ -70,6 +70,8 @@ type SessionAbilities struct {
 	// Events returns the new events of each node of rmq that responds, on the clock of this process. Calls come one at a
 	// time. nil: there are only those of Config.Event.
 	Events func(ctx context.Context) map[string]sendtime.Report
+	// Fault prepares the fault of the cell, before the load. Neither Sync nor Verify follows. nil: there can be none.
+	Fault func(ctx context.Context) (Victim, error)
 	// Profile returns a CPU profile of each node by its name, from now on for d. nil: none are wanted.
 	Profile func(ctx context.Context, d time.Duration) (map[string][]byte, error)
 }

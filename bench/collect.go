@@ -175,7 +175,7 @@ func (p *partRun) notes(r *results.Result, c Counters) {
 	if retain := p.wl.Cell.Bytes(results.FactorRetain); retain > c.LogBytes && p.ready == nil { // a share does not know the whole log
 		add("no steady state: the log reached %s, and retention begins at %s", results.FormatBytes(float64(c.LogBytes)), results.FormatSize(retain))
 	}
-	if r.Counts.Unfinished > 0 {
+	if r.Counts.Unfinished > 0 && p.fault == nil {
 		add("%d messages had no response %v after the end and count at their age", r.Counts.Unfinished, p.wl.Grace)
 	}
 	if c.Unprepared > 0 {
@@ -439,7 +439,7 @@ func nodesBetween(a, b []ReplicaNode) (nodes []results.ReplicaNode) {
 func (p *partRun) deviceShares(res *results.Resources, first, last *snapshot) {
 	dev := diff(first.disk.WriteBytes, last.disk.WriteBytes)
 	log := last.target.LogBytes - first.target.LogBytes
-	if dev == nil || log <= 0 || !p.wl.Cell.Stores() {
+	if dev == nil || log <= 0 || !p.wl.Cell.Stores() || p.fault != nil { // a fault has no final sync
 		return
 	}
 

@@ -69,6 +69,9 @@ func (c *consumer) take(body []byte) {
 	// The rate counts messages by their arrival, the latency by their due time.
 	due := ledger.DueOf(body) - c.p.clock.mono
 	now := c.p.clock.now()
+	if now >= c.p.win.closed.Load() {
+		return
+	}
 	t0, t1 := c.p.win.t0.Load(), c.p.win.t1.Load()
 	if now >= t0 && now < t1 {
 		c.inWindow++

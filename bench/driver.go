@@ -53,6 +53,9 @@ type Config struct {
 	Restart func(ctx context.Context, start func(ctx context.Context) error) error
 }
 
+// Kills reports whether the servers meet a kill or a fault, and so are not used again.
+func (c Config) Kills() bool { return c.Restart != nil || c.Cell.Fault() != "" }
+
 // Session is one target under load. It may declare [SessionAbilities].
 type Session interface {
 	// Sender returns the sender of one worker. ops are all the messages that the worker will ever

@@ -13,7 +13,6 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -65,6 +64,8 @@ type Plan struct {
 	Probe func(ctx context.Context, dir string, progress func(step string, i, n int)) (results.Probe, error)
 	Drift func(ctx context.Context, dir string) (results.ProbeRun, error)
 	Env   func(ctx context.Context, dir string) results.Env
+	// Drive makes a drive of that size with its files in dir, for a part with a power cut. seed decides what the cut takes.
+	Drive func(dir string, bytes int64, seed uint64) (_ Power, remove func() error, _ error)
 	// Progress receives the state of the run, from several goroutines. May be nil.
 	Progress func(Progress)
 	// Sleep waits on the caller's thread between due times. nil: nanosleep.
@@ -555,6 +556,7 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	if t.Trial || w.unmeasured || w.killed {
 		r.trials++
 		name = "try" + strconv.Itoa(r.trials)
+		w.Cell = w.Cell.WithoutFault()
 	}
 	if w.unmeasured {
 		report = whileWarming(report)
@@ -574,7 +576,7 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 		out, err = p.Elsewhere.Measure(ctx, t, report)
 	} else {
 		err = r.inDir(rep, name, func(dir string) (err error) {
-			out, err = t.Run(ctx, driver, dir, Hooks{Progress: report, Sleep: p.Sleep})
+			out, err = p.runTask(ctx, t, driver, dir, Hooks{Progress: report, Sleep: p.Sleep})
 			return err
 		})
 	}
@@ -582,8 +584,7 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	// If the driver has Can, any failure becomes a row with its reason, and the run goes on.
 	choosy := driverAbilities(driver).Can != nil && p.Elsewhere == nil
 	if choosy && err != nil && !errors.As(err, new(*UnsupportedError)) {
-		why := strings.ReplaceAll(err.Error(), "\n", "; ")
-		err = &UnsupportedError{fmt.Sprintf("%s: %s", rep.Cell.Driver, why)}
+		err = &UnsupportedError{fmt.Sprintf("%s: %s", rep.Cell.Driver, oneLine(err))}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cell %s, round %d, %s loop: %w", id, rep.Block+1, t.Part, err)

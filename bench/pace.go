@@ -69,7 +69,7 @@ func (r *matrixRun) lengthened(s *side) Workload {
 func (p *Plan) shortestTurn(c results.Cell) time.Duration {
 	turn := driverAbilities(p.Drivers[c.Driver]).Turn
 	// These time their start or their restart, which sides do together, or have the disk or the network to themselves.
-	exclusive := p.Base.Kill || p.Base.EveryTopic || Lite(c) || Steady(c) || c.Linked() ||
+	exclusive := p.Base.Kill || c.Fault() != "" || p.Base.EveryTopic || Lite(c) || Steady(c) || c.Linked() ||
 		c.Extra[FactorBacklog] != "" || c.Extra[results.FactorTier] != "" || c.Extra["target"] != ""
 	exclusive = exclusive || factor.Outline(c.Level).Uneven() // it has a length of its own
 	// An objective is absolute: it gains nothing from a partner, and idle ones add to its latency.

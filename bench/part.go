@@ -72,6 +72,9 @@ type partRun struct {
 
 	waited, waitingCPU time.Duration // see wait
 
+	fault *faultRun // nil without one
+	power Power     // see Hooks
+
 	neighbour *worker   // the modest producer, which is not among the workers; nil without one
 	all       *recorder // of all workers, once the load has ended
 
@@ -107,7 +110,10 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 		return nil, err
 	}
 	defer func() {
-		err = errors.Join(err, session.Close())
+		// After a fault, connections to dead nodes end with errors.
+		if closeErr := session.Close(); p.fault == nil {
+			err = errors.Join(err, closeErr)
+		}
 	}()
 	p.target.Config = session.Config()
 	p.can = AbilitiesOf(session)
@@ -132,6 +138,9 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 		return nil, err
 	}
 	if err := p.makeNeighbour(topics); err != nil {
+		return nil, err
+	}
+	if err := p.arm(ctx); err != nil {
 		return nil, err
 	}
 	if err := p.firstMessages(ctx); err != nil {
@@ -186,6 +195,9 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 		return &Outcome{compiling: compileSeconds(&first, &last) / seconds(last.at-first.at)}, nil
 	}
 	p.report(p.finished())
+	if p.fault != nil {
+		return p.fault.outcome(ctx, first)
+	}
 
 	if err := p.catchUp(ctx); err != nil {
 		return nil, err
@@ -441,7 +453,11 @@ func (p *partRun) schedule() {
 	w := p.wl
 	n := len(p.workers)
 	base := p.clock.now() + int64(10*time.Millisecond)
-	p.win = newWindow(base+int64(w.Warmup), int64(w.Duration))
+	length := w.Duration
+	if p.fault != nil {
+		length += faultTimeout // the fault ends the load, even if it comes late
+	}
+	p.win = newWindow(base+int64(w.Warmup), int64(length))
 	p.win.uneven = p.part == results.PartOpen && w.outline().Uneven()
 	if p.tally != nil || p.win.uneven {
 		p.win.step = max(1, (int64(w.Duration)/second+steadyRows-1)/steadyRows) * second
@@ -484,20 +500,27 @@ func (p *partRun) load(ctx context.Context, session Session) error {
 	p.mu.Unlock()
 
 	g := run.New(ctx, "bench")
-	// The sampler has no end of its own: over stops it once the workers have finished.
-	sampling, over := context.WithCancel(g.Context())
-	g.Go("sampler", func(context.Context) error {
-		return p.sample(sampling, session)
+	g.Go("sampler", func(ctx context.Context) error {
+		return p.sample(ctx, session)
 	})
-	g.Go("events", func(context.Context) error {
-		p.watch(sampling)
+	g.Go("events", func(ctx context.Context) error {
+		p.watch(ctx)
 		return nil
+	})
+	// The sampler has no end of its own.
+	stopSampling := sync.OnceValue(func() error {
+		g.Cancel()
+		return g.Wait()
 	})
 
 	p.sleepUntil(p.workers[0].base)
-	err := p.runWorkers(g.Context(), session)
-	over()
-	if e := g.Wait(); err == nil && !errors.Is(e, context.Canceled) {
+	var err error
+	if p.fault != nil {
+		err = p.fault.underLoad(ctx, session, stopSampling)
+	} else {
+		err = p.runWorkers(g.Context(), session)
+	}
+	if e := stopSampling(); err == nil && !errors.Is(e, context.Canceled) {
 		err = e
 	}
 	if err == nil && ctx.Err() != nil {
@@ -641,11 +664,8 @@ func abs(v int64) int64 {
 	return max(v, -v)
 }
 
-// verify reads everything back and audits it. It returns nil for a driver that stores nothing.
-func (p *partRun) verify(ctx context.Context, session Session) (*results.Verify, error) {
-	if p.tally != nil {
-		return p.verifyPassed(), nil
-	}
+// books collects the records of the workers. Call it once, when no more acknowledgements count.
+func (p *partRun) books() *ledger.Books {
 	workers := int64(p.stride())
 	lanes := p.can.Lanes
 	run := p.can.Run
@@ -672,7 +692,15 @@ func (p *partRun) verify(ctx context.Context, session Session) (*results.Verify,
 		books.Sent = max(books.Sent, w.n*int64(w.workers))
 		books.Acked.Union(w.ackedSeqs)
 	}
+	return books
+}
 
+// verify reads everything back and audits it. It returns nil for a driver that stores nothing.
+func (p *partRun) verify(ctx context.Context, session Session) (*results.Verify, error) {
+	if p.tally != nil {
+		return p.verifyPassed(), nil
+	}
+	books := p.books()
 	a := ledger.NewAuditor(p.runID, books)
 	began := time.Now()
 	var v *results.Verify

@@ -27,12 +27,15 @@ type window struct {
 	cut  atomic.Pointer[string] // why the end was pulled in
 
 	uneven bool // the rate varies
+	// closed is the end of a phase whose load goes on until a fault; otherwise neverEnds. t1 follows after the fault.
+	closed atomic.Int64
 }
 
 func newWindow(t0, dur int64) *window {
 	w := &window{dur: dur, step: second}
 	w.t0.Store(t0)
 	w.t1.Store(t0 + dur)
+	w.closed.Store(neverEnds)
 	return w
 }
 
@@ -208,6 +211,13 @@ func (r *recorder) add(o *Op, worker int) {
 	}
 	measured := at >= t0 && at < t1
 
+	if o.acked >= r.win.closed.Load() {
+		// Its outcome is an effect of the fault.
+		if measured && r.open {
+			r.censor(o.due, o.sent, o.acked, o.seq, worker)
+		}
+		return
+	}
 	if o.Err != nil {
 		r.cur.errors++
 		if measured {
@@ -234,6 +244,12 @@ func (r *recorder) add(o *Op, worker int) {
 
 // censor records a message that was due and has no answer, at its age. sent is 0 if it was never sent.
 func (r *recorder) censor(due, sent, now int64, seq int64, worker int) {
+	closed := r.win.closed.Load()
+	if due >= closed {
+		return
+	}
+	now = min(now, closed)
+	sent = min(sent, closed)
 	r.counts.Unfinished++
 	o := Op{
 		due:   due,

@@ -82,7 +82,7 @@ func (r *matrixRun) setting(ctx context.Context, w Workload, rep *results.Rep) (
 	if s.Referee != nil && (s.Referee.Why != "" || s.Referee.Objection() != "" && r.p.Budget == 0) {
 		s.Referee = nil
 	}
-	refereed := can.Referee != nil && !w.outline().Sized() // the tools send one size
+	refereed := can.Referee != nil && !w.outline().Sized() && rep.Cell.Fault() == "" // the tools send one size, to a warm server
 	if s.Referee == nil && refereed && s.task.Part == results.PartClosed && r.p.Elsewhere == nil && !Steady(rep.Cell) {
 		// The tools only produce, so rmqbench leaves its consumers out too, and the modest producer.
 		producers := &s.task.Workload.Cell

@@ -35,6 +35,8 @@ type Hooks struct {
 	Ready func(ctx context.Context) error
 	// Sleep is [Plan].Sleep.
 	Sleep func(time.Duration)
+	// Power is the drive that holds the directory of a task with a power cut; nil for all others.
+	Power Power
 }
 
 // Outcome is the result of a part, with its histograms and its series.
@@ -61,7 +63,7 @@ func (t Task) Run(ctx context.Context, d Driver, dir string, h Hooks) (*Outcome,
 	p := &partRun{
 		wl: &t.Workload, part: t.Part, rate: t.RatePerS, from: t.RateFrom, runID: t.RunID, seed: t.Seed, again: t.Again, trial: t.Trial,
 		driver: d, dir: dir, target: &results.Target{}, report: h.Progress, sleep: h.Sleep, doze: h.Sleep, ready: h.Ready,
-		side: t.side, turn: t.turn,
+		side: t.side, turn: t.turn, power: h.Power,
 	}
 	if p.report == nil {
 		p.report = func(Progress) {}

@@ -91,6 +91,7 @@ type worker struct {
 
 	ackedSeqs *ledger.Set   // nil when nothing will be read back
 	tally     *ledger.Tally // replaces it in a steady cell
+	times     *timeline     // of those acknowledgements; nil without a fault
 
 	makeNs int64 // spent building and recording messages
 	sends  int64 // vectors handed over
@@ -341,6 +342,7 @@ func (w *worker) book(o *Op) {
 		w.tally.Answered(o.seq, o.Err == nil)
 	case w.ackedSeqs != nil && o.Err == nil:
 		w.ackedSeqs.Add(o.seq)
+		w.times.add(o)
 	}
 }
 
@@ -662,6 +664,9 @@ func mergeRecorders(ws []*worker) *recorder {
 		all.done = mergeIntervals(all.done, r.done)
 	}
 	all.counts.Sent = all.counts.Acked + all.counts.FailedTotal() + all.counts.Unfinished
+	if all.win.closed.Load() != neverEnds {
+		all.counts.Due = all.counts.Sent // without those that fell due between the end and the fault
+	}
 	return all
 }
 

@@ -65,6 +65,7 @@ type Workload struct {
 	EveryTopic bool          // send one message to every topic before the load; lite topics always get one
 	Kill       bool          // kill the servers after the load, and measure their start
 	Patience   time.Duration // for each of: creating the topics, their first messages, that start; 0: no bound
+	Timeout    time.Duration // for a system to come back after the fault of its cell; 0: 3 minutes
 
 	unmeasured bool // load that warms a server up: nothing is read back
 	killed     bool // load that ends with a kill of an embedded log: only the audit counts
@@ -125,6 +126,7 @@ func (w *Workload) Validate() error {
 	w.validateSteady(complain)
 	w.validateTier(complain)
 	w.validateMasters(complain)
+	w.validateFault(complain)
 	w.validateNeighbour(complain)
 	_, keysErr := newChooser(c.Keys, c.Topics, 1, 0)
 	if keysErr != nil && c.Topics >= 1 {

@@ -1,5 +1,10 @@
 package results
 
+import (
+	"fmt"
+	"maps"
+)
+
 // FactorFault is the key in [Cell].Extra of the fault that ends each load of the cell.
 const FactorFault = "fault"
 
@@ -13,6 +18,23 @@ const (
 // Fault returns the kind of the cell's fault, or "" if it has none.
 func (c Cell) Fault() string { return c.Extra[FactorFault] }
 
+// WithoutFault returns the cell with the same setting and no fault.
+func (c Cell) WithoutFault() Cell {
+	c.Extra = maps.Clone(c.Extra)
+	delete(c.Extra, FactorFault)
+	return c
+}
+
+// RulesOutLoss reports whether every message that was acknowledged in that class must survive the cell's fault.
+func (c Cell) RulesOutLoss(class Class) bool {
+	kill, _, powerAll := class.Survives()
+	if c.Fault() == FaultPowerCut {
+		return powerAll == "yes"
+	}
+	replaced := c.Fault() == FaultKill || c.Mode().FailsOver()
+	return kill == "yes" && (!replaced || !c.Mode().Lags())
+}
+
 // Fault holds the effects of the fault at the end of a measured phase. Each round is one trial.
 type Fault struct {
 	Kind  string `json:"kind"`
@@ -23,8 +45,41 @@ type Fault struct {
 	// Unread counts the acknowledged messages that could not be looked for. If there are any, the loss is unknown.
 	Unread     int64 `json:"unread,omitempty"`
 	Duplicated int64 `json:"duplicated"`
+	Corrupted  int64 `json:"corrupted,omitempty"` // delivered with another body
 	// OutageS is the time from the fault, or from the return of the power, to the next acknowledgement; nil if none came.
 	OutageS *float64 `json:"outage_s,omitempty"`
 	// Why is the reason why the system did not come back, or its messages could not be read; otherwise "".
 	Why string `json:"why,omitempty"`
+}
+
+const nameFault = "fault"
+
+// faultGate checks the durability class against the audit after a fault. A loss that the class allows is only a figure.
+func faultGate(l *gateList, c Cell, r *Result) {
+	const limit = "no loss that the class rules out"
+	f := r.Fault
+	audit := Verify{Acked: f.Acked, Lost: f.Lost, Unread: f.Unread, Corrupted: f.Corrupted}
+	switch {
+	case f.Acked == 0:
+		l.unverified(nameFault, limit, "nothing was acknowledged before the fault")
+	case f.Corrupted > 0 || f.Lost+f.Unread > 0 && c.RulesOutLoss(r.Class):
+		g := l.add(nameFault, audit.Said(), limit, false)
+		g.Breaks = true
+		g.Note = fmt.Sprintf("after --fault=%s, %s, which %s (%s) rules out", f.Kind, g.Value, r.Class, r.Class.Means())
+		if f.Why != "" {
+			g.Note += "; " + f.Why
+		}
+	case f.Unread > 0:
+		l.unverified(nameFault, limit, f.Why)
+	default:
+		l.add(nameFault, fmt.Sprintf("lost %d of %d", f.Lost, f.Acked), limit, true).Breaks = true
+	}
+}
+
+// unanswered returns the number of messages that never got a response. A fault ends the load while some are in flight.
+func (r *Result) unanswered() int64 {
+	if r.Fault != nil {
+		return 0
+	}
+	return r.Counts.Unfinished
 }

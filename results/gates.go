@@ -64,6 +64,11 @@ func (r *Result) Judge(c Cell, env *Env, probe *Probe) {
 		fsType = env.Disk.FSType
 		cpus = env.Host.CPUs
 	}
+	if c.Fault() == FaultPowerCut {
+		// The stores were on an emulated drive, whatever holds its files.
+		fsType = "ext4"
+		probe = nil
+	}
 	if len(r.Hosts) > 0 {
 		cpus = 0 // each host has its own
 	}
@@ -217,7 +222,11 @@ func gatesOf(c Cell, r *Result, fsType string, cpus int, probe *Probe) []Gate {
 
 	// A driver that stores nothing has no messages to read back and no flushes to count.
 	if c.Stores() {
-		verifyGate(&l, c, r.Verify)
+		if r.Fault != nil {
+			faultGate(&l, c, r)
+		} else {
+			verifyGate(&l, c, r.Verify)
+		}
 		killGate(&l, r)
 		earlyAcksGate(&l, c, r)
 		settingGate(&l, r)

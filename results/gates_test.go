@@ -167,7 +167,7 @@ func TestStrict(t *testing.T) {
 		require.Equal(t, c.want, r.Summarize().Cells[0].Grade, "%q", c.gates)
 	}
 	r := load(t, write(t, resultstest.Options{Reps: 1}))
-	require.ErrorContains(t, r.Strict("noise"), `gate "noise" is unknown: use some of verify, errors, early-acks, load-taken, backlog, upload, kill, durability-class`)
+	require.ErrorContains(t, r.Strict("noise"), `gate "noise" is unknown: use some of verify, errors, early-acks, load-taken, backlog, upload, kill, fault, durability-class`)
 }
 
 // Proves that a counter which the host does not offer makes its gate unverified: neither passed nor

@@ -99,6 +99,7 @@ var gateTitles = []struct{ name, title string }{
 	{nameBacklog, "consumers keep up"},
 	{nameUpload, "the upload keeps up"},
 	{nameKill, "messages read back after a kill"},
+	{nameFault, "messages read back after the fault"},
 	{nameFlushes, "flushes at the device"},
 	{nameCopies, "copies of acknowledged messages"},
 	{nameSetting, "durability that the target reports"},

@@ -7,8 +7,13 @@ import (
 
 const nameKill = "kill"
 
-// KillFault describes how the log broke the guarantee of its class when it was killed; "" if it did not, or was not killed.
+// KillFault describes how the target broke the guarantee of its class under a kill or the fault of its cell; "" if it did not.
 func (r *Result) KillFault() string {
+	for _, g := range r.FailedGates() {
+		if g.Name == nameFault {
+			return g.Note
+		}
+	}
 	if r.AfterKill == nil {
 		return ""
 	}

@@ -266,7 +266,7 @@ func (s *CellSummary) fill() {
 	s.Little = s.median(func(r *Result) float64 { return r.Throughput.AckedPerS * r.Latency.Service.Mean / 1e6 })
 	for _, rep := range s.counted {
 		r := rep.Part(s.Part)
-		s.Unanswered += r.Counts.Unfinished
+		s.Unanswered += r.unanswered()
 		s.TargetRSS = max(s.TargetRSS, r.Resources.TargetRSSMaxBytes)
 		s.TargetRSSAnon = max(s.TargetRSSAnon, r.Resources.TargetRSSAnonMaxBytes)
 	}

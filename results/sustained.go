@@ -95,7 +95,7 @@ func errorsGate(l *gateList, r *Result, cpus int) {
 	failed := r.Counts.FailedTotal()
 	silent := int64(0)
 	if r.Part == PartOpen && r.sustained() {
-		silent = r.Counts.Unfinished
+		silent = r.unanswered()
 	}
 	g := l.add(nameErrors, fmt.Sprint(failed+silent), "0", failed+silent == 0)
 	g.Breaks = r.sustained()
@@ -123,7 +123,7 @@ func (r *Result) causes(cpus int) []string {
 	if n := r.Counts.FailedTotal(); n > 0 {
 		said = append(said, fmt.Sprintf("%s failed: %s", countOf(n, "send"), r.mostFailed()))
 	}
-	if n := r.Counts.Unfinished; n > 0 {
+	if n := r.unanswered(); n > 0 {
 		said = append(said, fmt.Sprintf("%s had no response", countOf(n, "message")))
 	}
 

@@ -83,7 +83,7 @@ func needsLongRounds(c results.Cell) bool {
 	// Replicas under a pipelined load write more than a shared disk sustains, which shows only after some seconds and
 	// only on the faster side. Two builds have the same advantage.
 	bursts := c.Mode().Replicated() && c.Window > 1 && !c.FixedRate() && c.Extra[results.FactorBroker] == ""
-	return bursts || bench.Steady(c) || c.Extra[bench.FactorBacklog] != "" || c.Extra[results.FactorTier] != "" ||
+	return bursts || cutsPower(c) || bench.Steady(c) || c.Extra[bench.FactorBacklog] != "" || c.Extra[results.FactorTier] != "" ||
 		c.Topics*c.Queues > manyQueues || factor.StartsSlowly.Of(c.Driver)
 }
 

@@ -88,7 +88,9 @@ func (f *runFlags) plan() (bench.Plan, error) {
 	}
 	p.ScheduleReps = f.scheduleReps
 	p.Label = f.label
-	p.Cells, err = f.allCells()
+	if p.Cells, err = f.allCells(); err == nil {
+		err = f.addFaults(&p)
+	}
 	return p, err
 }
 

@@ -28,6 +28,8 @@ type runFlags struct {
 	serverWarmup string
 	search       string
 	patience     string
+	timeout      string
+	disk         string
 	maxBytes     string
 	segment      string
 	probeBudget  string
@@ -143,6 +145,8 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	fl.IntVar(&f.scheduleReps, "schedule-reps", 0, "rounds for cells with a fixed rate, if fewer than --reps")
 	fl.StringVar(&f.maxBytes, "max-bytes", "auto", "`size` of log that ends a measurement early; 0 is unlimited")
 	fl.BoolVar(&f.kill, "kill", false, "kill the servers after the load, and measure their restart")
+	fl.StringVar(&f.timeout, "timeout", "3m", "`time` after a --fault within which a system must come back")
+	fl.StringVar(&f.disk, "disk", "0", "`size` of the drive of --fault=powercut; 0 fits it to the load")
 	fl.StringVar(&f.patience, "patience", "0s", "`time` limit for creating topics and for a restart; 0s is unlimited")
 	fl.Int64Var(&f.seed, "seed", 1, "seed of order, schedule, topics and bodies")
 	fl.BoolVar(&f.noProbe, "no-probe", false, "do not measure the limits of the machine")

@@ -292,10 +292,14 @@ func (k *client) Producer(context.Context) (peer.Producer, error) {
 
 // Unbatched implements [peer.Batching].
 func (k *client) Unbatched(context.Context) (peer.Producer, error) {
+	if k.cell.Fault() != "" {
+		// A probe must go to partition 0, whose leader is struck: the others never stop.
+		return k.connect(0, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	}
 	return k.connect(0)
 }
 
-func (k *client) connect(linger time.Duration) (peer.Producer, error) {
+func (k *client) connect(linger time.Duration, more ...kgo.Opt) (peer.Producer, error) {
 	options := []kgo.Opt{
 		kgo.SeedBrokers(k.seeds...),
 		kgo.RequiredAcks(kgo.AllISRAcks()),
@@ -309,7 +313,7 @@ func (k *client) connect(linger time.Duration) (peer.Producer, error) {
 	if k.cell.Extra[factor.Replay] != "" {
 		options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	}
-	c, err := kgo.NewClient(options...)
+	c, err := kgo.NewClient(append(options, more...)...)
 	if err != nil {
 		return nil, err
 	}

@@ -27,9 +27,7 @@ type Driver struct {
 	// is synced then, as the kernel would have done for a system that has run for long.
 	Settle time.Duration
 
-	home  string // where this system is installed
-	cuts  bool   // the power of its servers will be cut; see Server.Retains
-	kills bool   // their leader will be killed
+	home string // where this system is installed
 
 	mu      sync.Mutex          // guards servers
 	servers map[Setting]*Server // running or frozen
@@ -80,6 +78,9 @@ func (d *Driver) Can(c results.Cell) error {
 		// The owner of an external cluster is responsible for its installation and settings.
 		return nil
 	}
+	if err := d.canFault(c); err != nil {
+		return err
+	}
 	switch set, err := d.Setting(c); {
 	case err != nil:
 		return err
@@ -108,8 +109,10 @@ func (d *Driver) Keeps(c results.Cell) (server string, bytes int64) {
 	return fmt.Sprint(d.Name(), set), keptDisk
 }
 
-// compiles reports whether the server of a cell is a JVM of this driver.
-func (d *Driver) compiles(c results.Cell) bool { return d.JIT() && c.Extra["target"] == "" }
+// compiles reports whether the server of a cell is a JVM of this driver that can be warmed up. A fault gets a new one.
+func (d *Driver) compiles(c results.Cell) bool {
+	return d.JIT() && c.Extra["target"] == "" && c.Fault() == ""
+}
 
 // Cold reports whether the server of a cell has yet to compile its code.
 func (d *Driver) Cold(c results.Cell) bool {
@@ -175,7 +178,12 @@ func (d *Driver) serve(ctx context.Context, c bench.Config) (*Server, error) {
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if s := d.servers[set]; s != nil {
+	// A fault gets a new server with the usual timeouts, in the directory of its part.
+	struck := c.Cell.Fault() != ""
+	parent := filepath.Dir(c.Dir)
+	if struck {
+		parent = c.Dir
+	} else if s := d.servers[set]; s != nil {
 		if s.thaw(ctx) == nil {
 			s.watchCompilers(c.WarmUp)
 			return s, nil
@@ -188,7 +196,7 @@ func (d *Driver) serve(ctx context.Context, c bench.Config) (*Server, error) {
 	}
 
 	// The path must be absolute, because servers have a working directory of their own.
-	dir, err := filepath.Abs(filepath.Dir(c.Dir))
+	dir, err := filepath.Abs(parent)
 	if err != nil {
 		return nil, err
 	}
@@ -200,8 +208,8 @@ func (d *Driver) serve(ctx context.Context, c bench.Config) (*Server, error) {
 		Setting: set,
 		Home:    d.home,
 		Dir:     filepath.Join(dir, name),
-		Retains: d.cuts,
-		Rests:   !d.cuts && !d.kills,
+		Retains: struck,
+		Rests:   !struck,
 		keep:    d.Keep,
 	}
 	// A run that was killed may have left the directory.
@@ -212,13 +220,14 @@ func (d *Driver) serve(ctx context.Context, c bench.Config) (*Server, error) {
 		return nil, errors.Join(err, host.RemoveAll(s.Dir))
 	}
 
-	d.servers[set] = s
 	if err := d.Start(ctx, s); err != nil {
-		delete(d.servers, set)
 		if err := errors.Join(s.stop(), context.Cause(ctx)); err != nil {
 			return nil, err
 		}
 		return nil, unsupported("%s does not start: %v", d.Name(), err)
+	}
+	if s.Rests {
+		d.servers[set] = s
 	}
 	s.watchCompilers(c.WarmUp)
 	return s, nil
@@ -227,7 +236,9 @@ func (d *Driver) serve(ctx context.Context, c bench.Config) (*Server, error) {
 // end stops a server and forgets it.
 func (d *Driver) end(s *Server) error {
 	d.mu.Lock()
-	delete(d.servers, s.Setting)
+	if s.Rests {
+		delete(d.servers, s.Setting)
+	}
 	d.mu.Unlock()
 	return s.stop()
 }
@@ -289,11 +300,13 @@ type held struct {
 	cell   bench.Config
 	server *Server // nil for an external cluster, and once closed
 	expiry *run.Group
+	prober *session // of the same server; nil without a fault
 }
 
 func (h *held) Abilities() bench.SessionAbilities {
 	can := bench.AbilitiesOf(h.Session)
 	can.Target = new(h.driver.described(h.cell.Cell))
+	can.Fault = h.fault
 	return can
 }
 
@@ -307,7 +320,11 @@ func (h *held) Counters() bench.Counters {
 
 // Close implements [bench.Session]. The server stays and is frozen.
 func (h *held) Close() error {
-	return errors.Join(h.Session.Close(), h.rest())
+	err := h.Session.Close()
+	if h.prober != nil {
+		err = errors.Join(err, h.prober.Close())
+	}
+	return errors.Join(err, h.rest())
 }
 
 // rest hands the server back to the driver. A second call does nothing.

@@ -8,7 +8,6 @@ import (
 
 func init() {
 	outageBefore = 100 * time.Millisecond
-	outageAfter = 50 * time.Millisecond
 	reviveEvery = 50 * time.Millisecond
 }
 
@@ -21,9 +20,9 @@ func NoMemoryAside(t *testing.T) {
 
 // ShortStall makes a power cut give up on a silent reader at once.
 func ShortStall(t *testing.T) {
-	before := cutStall
-	cutStall = 10 * time.Millisecond
-	t.Cleanup(func() { cutStall = before })
+	before := readStall
+	readStall = 10 * time.Millisecond
+	t.Cleanup(func() { readStall = before })
 }
 
 // Stop ends the processes of a server that a test has started itself.

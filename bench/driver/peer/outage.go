@@ -2,29 +2,14 @@ package peer
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os/exec"
 	"regexp"
 	"strings"
-	"syscall"
 	"time"
 
 	"rmq/internal/run"
 )
-
-// outage cuts the power of all processes at once, and restores it when they have ended. It does not start them again.
-func (s *Server) outage(power Power) error {
-	for _, p := range s.processes {
-		_ = p.Signal(syscall.SIGKILL) // it may have ended
-	}
-	err := power.Cut()
-	for _, p := range s.processes {
-		p.Kill()
-	}
-	s.dark = true
-	return errors.Join(err, power.Restore())
-}
 
 // reviveEvery is the time between two checks for processes that have ended. Tests change it.
 var reviveEvery = time.Second
@@ -44,17 +29,15 @@ func (s *Server) kept(ctx context.Context, patience time.Duration, try func() er
 		}
 
 		err := try()
-		switch {
+		switch over := ctx.Err() != nil || time.Now().After(end); {
 		case err == nil:
 			return nil
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
 		case 2*ends.stuck() > s.Nodes:
 			// Only a stuck majority is final: a group may still come back without one node.
 			return fmt.Errorf("%w; %s", errEndsAlways, ends.last)
-		case time.Now().After(end) && ends.last != "":
+		case over && ends.last != "":
 			return fmt.Errorf("%w; %s", err, ends.last)
-		case time.Now().After(end):
+		case over:
 			return err
 		}
 		run.Sleep(ctx, reviveEvery/10, nil)

@@ -508,6 +508,7 @@ func (s stalling) Connect(context.Context, string, string, results.Cell) (peer.C
 type stalled struct {
 	leading
 	leader    int
+	mu        sync.Mutex // the load and the probes share it
 	noticed   time.Time
 	connected time.Time
 	sent      time.Time
@@ -515,6 +516,8 @@ type stalled struct {
 }
 
 func (c *stalled) Producer(context.Context) (peer.Producer, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if !c.noticed.IsZero() {
 		time.Sleep(stallFor / 2) // messages fall due meanwhile
 	}
@@ -523,10 +526,14 @@ func (c *stalled) Producer(context.Context) (peer.Producer, error) {
 }
 
 func (c *stalled) Send(m *peer.Message) {
-	if time.Since(c.sent) < time.Millisecond {
-		c.bursts.Add(1)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if strings.HasPrefix(string(m.Body), "probe") {
+		if time.Since(c.sent) < time.Millisecond {
+			c.bursts.Add(1)
+		}
+		c.sent = time.Now()
 	}
-	c.sent = time.Now()
 	if c.noticed.IsZero() && !host.Exists(c.leader) {
 		c.noticed = time.Now()
 	}

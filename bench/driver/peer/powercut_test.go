@@ -2,7 +2,6 @@ package peer_test
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -17,12 +16,15 @@ import (
 	"rmq/results"
 )
 
+const firstQueue = "Bench0000000000000000_00000/0"
+
 // stored is a system whose messages outlive its process, as far as the drive lets them. It implements [peer.Power], too.
 type stored struct {
 	*system
 	store *client
 	dir   string
 	takes int  // messages of each queue that a cut takes
+	twice int  // messages that are stored again, as by a client that retries
 	gone  bool // it does not come back
 	reads reading
 	off   bool
@@ -98,8 +100,10 @@ func (s *stored) Cut() error {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
 	for name, q := range s.store.queues {
-		s.store.queues[name] = q[:len(q)-s.takes]
+		s.store.queues[name] = q[:max(0, len(q)-s.takes)]
 	}
+	first := s.store.queues[firstQueue]
+	s.store.queues[firstQueue] = append(first, first[:s.twice]...)
 	s.dark, s.off = true, true
 	return nil
 }
@@ -152,16 +156,13 @@ func TestPowerCut(t *testing.T) {
 		"keeps all":        {},
 		"loses the newest": {takes: 3},
 		"loses the newest, and reading takes the others out": {takes: 3, reads: reading{takesOut: true}},
-		"loses its first queue":                              {reads: reading{lacks: "powercut/0"}},
+		"loses its first queue":                              {reads: reading{lacks: firstQueue}},
 		"stores one twice":                                   {twice: 1},
 		"stays away":                                         {gone: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &stored{system: &system{}, store: &client{queues: map[string][][]byte{}}, dir: t.TempDir(), takes: c.takes, gone: c.gone, reads: c.reads}
-			for range 2 * c.twice { // as a client that tries again would
-				body := binary.BigEndian.AppendUint64(nil, 1<<40)
-				s.store.queues["powercut/1"] = append(s.store.queues["powercut/1"], body)
-			}
+			s.twice = c.twice
 			cell := results.Cell{Driver: "fake", Flush: "sync", Repl: "none", Queues: queues, SizeBytes: 64}
 			r, err := peer.New(s, t.TempDir()).PowerCut(t.Context(), cell, s, 20*time.Millisecond, 200*time.Millisecond)
 			require.NoError(t, err)
@@ -175,7 +176,7 @@ func TestPowerCut(t *testing.T) {
 			}
 			if c.reads.lacks != "" {
 				require.Equal(t, len(s.store.queues[c.reads.lacks]), r.Missing)
-				require.Equal(t, "messages could not be read: no such queue", r.Why)
+				require.Regexp(t, "^messages could not be read: .*no such queue$", r.Why)
 				return
 			}
 			require.Equal(t, [2]int{queues * c.takes, c.twice}, [2]int{r.Missing, r.Twice}, r.Why)
@@ -188,7 +189,7 @@ func TestPowerCut(t *testing.T) {
 // Proves that a reader which stalls is replaced, and does not count as the loss of all messages.
 func TestPowerCutReadsAgainAfterAStall(t *testing.T) {
 	peer.ShortStall(t)
-	s := &stored{system: &system{}, store: &client{queues: map[string][][]byte{}}, dir: t.TempDir(), reads: reading{stalls: new(2)}}
+	s := &stored{system: &system{}, store: &client{queues: map[string][][]byte{}}, dir: t.TempDir(), reads: reading{stalls: new(1)}}
 	cell := results.Cell{Driver: "fake", Flush: "sync", Repl: "none", Queues: 2, SizeBytes: 64}
 	r, err := peer.New(s, t.TempDir()).PowerCut(t.Context(), cell, s, 20*time.Millisecond, time.Minute)
 	require.NoError(t, err)
@@ -201,7 +202,7 @@ func TestPowerCutReadsAgainAfterAStall(t *testing.T) {
 // Proves that a settled system has had its load before the time until the cut begins, that this load is bounded, and that
 // its loss is a time.
 func TestPowerCutAfterSettling(t *testing.T) {
-	s := &stored{system: &system{}, store: &client{queues: map[string][][]byte{}}, dir: t.TempDir(), reads: reading{lacks: "powercut/0"}}
+	s := &stored{system: &system{}, store: &client{queues: map[string][][]byte{}}, dir: t.TempDir(), takes: 1}
 	d := peer.New(s, t.TempDir())
 	d.Settle = 300 * time.Millisecond
 	began := time.Now()

@@ -39,7 +39,7 @@ func (d *Driver) rest(s *Server, c bench.Config) error {
 	if s == nil {
 		return nil
 	}
-	if c.Restart != nil {
+	if c.Kills() {
 		return d.end(s)
 	}
 	if c.Again {

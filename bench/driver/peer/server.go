@@ -39,7 +39,7 @@ type Server struct {
 	commands  map[string]*exec.Cmd // by the names of processes
 	frozen    time.Time            // when it was last frozen
 	keep      bool                 // keep Dir after the processes have ended
-	dark      bool                 // their power was cut, and none was started since
+	dark      bool                 // they were killed, and none was started since
 }
 
 // Launch starts a process with its files below a directory of this name.

@@ -45,6 +45,7 @@ func (s *session) Abilities() bench.SessionAbilities {
 		BySlot:  true,
 		Target:  new(s.describe()),
 		Consume: s.Consume,
+		Fault:   s.fault,
 
 		Neighbour: s.neighbour,
 	}
@@ -81,16 +82,20 @@ func (s *session) Sender(ops []*bench.Op) (bench.Sender, error) {
 	return n, nil
 }
 
-// neighbour implements [bench.SessionAbilities].Neighbour.
-func (s *session) neighbour(ops []*bench.Op) (bench.Sender, error) {
+// unbatched connects a producer that holds no message back.
+func (s *session) unbatched() (Producer, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), joinTimeout)
 	defer cancel()
 
-	connect := s.client.Producer
 	if b, ok := s.client.(Batching); ok {
-		connect = b.Unbatched
+		return b.Unbatched(ctx)
 	}
-	p, err := connect(ctx)
+	return s.client.Producer(ctx)
+}
+
+// neighbour implements [bench.SessionAbilities].Neighbour.
+func (s *session) neighbour(ops []*bench.Op) (bench.Sender, error) {
+	p, err := s.unbatched()
 	if err != nil {
 		return nil, err
 	}
@@ -207,15 +212,22 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 	}
 
 	a.NoScan("read back through its own client")
-	for _, topic := range s.cell.Topics {
+	return readTopics(ctx, s.client, s.cell.Topics, a, func([]byte) bool { return true })
+}
+
+// readTopics hands the messages that pass a filter to the auditor.
+func readTopics(ctx context.Context, client Client, topics []string, a *bench.Auditor, passes func(body []byte) bool) error {
+	for _, topic := range topics {
 		queues := map[int32]*bench.QueueReader{}
 		take := func(queue int32, offset int64, body []byte) {
 			if queues[queue] == nil {
 				queues[queue] = a.Queue(topic, queue)
 			}
-			queues[queue].Body(offset, body)
+			if passes(body) {
+				queues[queue].Body(offset, body)
+			}
 		}
-		if err := s.client.Read(ctx, topic, take); err != nil {
+		if err := client.Read(ctx, topic, take); err != nil {
 			return fmt.Errorf("read %s: %w", topic, err)
 		}
 	}
@@ -247,7 +259,7 @@ func (s *session) Close() error {
 	errs = append(errs, s.group.Wait())
 
 	if s.client != nil {
-		if s.cell.Restart == nil {
+		if !s.cell.Kills() {
 			errs = append(errs, s.client.RemoveTopics(ctx, s.cell.Topics))
 		}
 		errs = append(errs, s.client.Close())

@@ -26,7 +26,7 @@ func streamed(c results.Cell) bool { return c.Extra[factorQueueType] == "stream"
 
 // Settings implements [peer.Tunable]. Streams confirm from the page cache, so they are no choice for synchronous flush.
 func (system) Settings(c results.Cell) []map[string]string {
-	if c.Flush == "sync" || c.Extra["target"] != "" {
+	if c.Flush == "sync" || c.Extra["target"] != "" || c.Fault() != "" { // the client of streams finds no leader
 		return nil
 	}
 	return []map[string]string{{factorQueueType: "stream"}}

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,14 @@ type lead struct {
 	route atomic.Int64 // counts the searches; 0: there was none
 	bad   atomic.Int64 // the newest route on which something failed
 	mu    sync.Mutex   // serializes searches
+	ended bool         // see end; guarded by mu
+}
+
+// end makes all further searches fail. The load ends with a fault, and must not wait for the next leader.
+func (l *lead) end() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ended = true
 }
 
 // found records the result of a search and begins a new route.
@@ -65,6 +74,10 @@ func (s *session) leader(ctx context.Context) (addr string, route int64, err err
 	from := l.addr.Load().(string)
 	if !l.lost(l.route.Load()) {
 		return from, l.route.Load(), nil
+	}
+
+	if l.ended {
+		return "", 0, errors.New("the load has ended with a fault")
 	}
 
 	began := time.Now()

@@ -234,6 +234,7 @@ func (s *session) Abilities() bench.SessionAbilities {
 		Indexed:  s.Indexed,
 		Events:   s.events,
 		Profile:  s.profile,
+		Fault:    s.fault,
 
 		Neighbour:         s.neighbour,
 		NeighbourReorders: s.driver.Clients,
@@ -546,9 +547,9 @@ func (s *session) Close() error {
 
 	switch {
 	case s.cluster == nil:
-	case s.cell.Restart != nil && s.cluster.own != nil:
+	case s.cell.Kills() && s.cluster.own != nil:
 		s.kill()
-	case s.cell.Restart == nil && s.target != "":
+	case !s.cell.Kills() && s.target != "":
 		errs = append(errs, s.removeTopics())
 	}
 

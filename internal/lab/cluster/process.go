@@ -143,6 +143,20 @@ func (p *Process) ExitCode() int {
 // Signal sends a signal and does not wait. SIGSTOP freezes the process until SIGCONT.
 func (p *Process) Signal(s syscall.Signal) error { return host.Signal(p.cmd.Process, s) }
 
+// Freeze sends SIGSTOP, and on Linux returns when it has taken effect. Until then the process may still serve a request.
+func (p *Process) Freeze() error {
+	if err := p.Signal(host.SIGSTOP); err != nil {
+		return err
+	}
+	return p.Await(context.Background(), openTimeout, func() error {
+		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID())) // empty on other systems
+		if len(stat) > 0 && !bytes.Contains(stat, []byte(") T ")) {
+			return errors.New("it has not stopped")
+		}
+		return nil
+	})
+}
+
 // Kill ends the process with SIGKILL and returns when it is gone.
 func (p *Process) Kill() {
 	_ = p.cmd.Process.Kill() // it may have ended

@@ -53,10 +53,10 @@ func (x *Injector) Strike(ctx context.Context, event string) (began time.Time, e
 	switch event {
 	case results.FailKill:
 		err = n.Signal(syscall.SIGKILL)
-		x.later.Go("after", func(ctx context.Context) error { return x.goOn(ctx, n) })
+		x.later.Go("after", func(ctx context.Context) error { return x.Replace(ctx, n) })
 	case results.FailStop:
 		err = n.Signal(syscall.SIGTERM)
-		x.later.Go("after", func(ctx context.Context) error { return x.goOn(ctx, n) })
+		x.later.Go("after", func(ctx context.Context) error { return x.Replace(ctx, n) })
 	case results.FailFreeze:
 		err = n.Signal(host.SIGSTOP)
 		x.later.Go("thaw", func(ctx context.Context) error {
@@ -137,10 +137,10 @@ func (x *Injector) Rest() error {
 	return err
 }
 
-// goOn acts as an operator does when the process of the leader has ended: it starts a single broker again, and
+// Replace acts as an operator does when the process of the leader has ended: it starts a single broker again, and
 // promotes a slave. A mode that fails over needs no operator. Dual write acknowledges nothing with one copy, so the
 // node that has ended is started again at once, as the slave of the other.
-func (x *Injector) goOn(ctx context.Context, n *cluster.Node) error {
+func (x *Injector) Replace(ctx context.Context, n *cluster.Node) error {
 	patience := cmp.Or(x.Wait, time.Minute)
 	if err := n.Process.AwaitEnd(patience); errors.Is(err, cluster.ErrKilled) {
 		return err // any other way to end is part of the event

@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"fmt"
+	"iter"
 	"math/bits"
 	"sync/atomic"
 
@@ -106,6 +107,20 @@ func (a *Auditor) NoScan(why string) { a.noScan = why }
 func (a *Auditor) ScanEnded(pos, end int64, err error) {
 	a.cut = true
 	a.byScan.Damage(fmt.Sprintf("scan stopped at %d of %d", pos, end), err)
+}
+
+// NotInQueues yields the acknowledged messages that no queue had.
+func (a *Auditor) NotInQueues() iter.Seq[int64] { return a.byQueue.Lost() }
+
+// Gaps returns an error unless every offset of the queues was read. Only then is a message that they lack lost.
+func (a *Auditor) Gaps() error {
+	if n := a.expired.Load(); n > 0 {
+		return fmt.Errorf("retention has removed %d messages", n)
+	}
+	if n := a.unread.Load(); n > 0 {
+		return fmt.Errorf("%d queue offsets have no message: %s", n, a.byQueue.Note())
+	}
+	return nil
 }
 
 // Outcome returns the outcome for the result. A message counts as lost only if the log was read to its end and lacks

@@ -1,0 +1,91 @@
+package wire
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+
+	"rmq/bench"
+	product "rmq/client"
+	"rmq/internal/lab/fault"
+	"rmq/remoting/protocol"
+	"rmq/results"
+)
+
+// probeTopic is not read back.
+const probeTopic = "BenchProbe"
+
+// victim is a cluster of ours under a fault.
+type victim struct {
+	*session
+	struck []*Node
+}
+
+// fault implements [bench.SessionAbilities].Fault. Whatever makes the load, package client sends the probes, so that the
+// outage matches an application's.
+func (s *session) fault(ctx context.Context) (bench.Victim, error) {
+	if s.cell.Cell.Fault() == results.FaultKill && s.cell.Cell.Mode().HasSlaves() {
+		// Without it the pair would seem not to come back.
+		if _, err := s.driver.Program("mqadmin"); err != nil {
+			return bench.Victim{}, err
+		}
+	}
+	c, err := s.newClient()
+	if err != nil {
+		return bench.Victim{}, err
+	}
+	s.clients = append(s.clients, c)
+	if err := c.Admin().CreateTopic(ctx, s.broker(0), protocol.NewTopicConfig(probeTopic, bench.DefaultQueues), ""); err != nil {
+		return bench.Victim{}, err
+	}
+	producer, err := c.NewProducer(product.ProducerOptions{Group: string(producerGroup)})
+	probe := func(ctx context.Context, done func(error)) {
+		m := &product.Message{Topic: probeTopic, Body: []byte("probe")}
+		if err := producer.SendAsync(ctx, m, func(_ *product.SendResult, err error) { done(err) }); err != nil {
+			done(err)
+		}
+	}
+	v := &victim{session: s}
+	return bench.Victim{Aim: v.aim, Recover: v.recover, Probe: probe, Read: v.read}, err
+}
+
+func (v *victim) aim(ctx context.Context) (processes []bench.Process, _ error) {
+	own := v.cluster.own
+	v.lead.end()
+	v.struck = slices.Concat(own.Nodes, own.NameServers)
+	if v.cell.Cell.Fault() != results.FaultPowerCut {
+		leader, err := own.Leader(ctx)
+		if err != nil {
+			return nil, err
+		}
+		v.struck = []*Node{leader}
+	}
+	for _, n := range v.struck {
+		processes = append(processes, n.Process)
+	}
+	return processes, nil
+}
+
+func (v *victim) recover(ctx context.Context) error {
+	own := v.cluster.own
+	if v.cell.Cell.Fault() == results.FaultPowerCut {
+		for _, n := range own.Nodes {
+			n.BootID = rand.Text() // a store trusts the page cache as long as the machine was not restarted
+		}
+		return own.Launch(ctx)
+	}
+	operator := fault.Injector{Cluster: own}
+	if err := operator.Replace(ctx, v.struck[0]); err != nil {
+		return err
+	}
+	_, err := own.Leader(ctx) // its error has the last words of a node that cannot start
+	return err
+}
+
+func (v *victim) read(ctx context.Context, a *bench.Auditor) error {
+	v.tail.Load().stop()
+	if _, err := v.cluster.findLeaders(ctx); err != nil {
+		return err
+	}
+	return v.pullAll(ctx, a)
+}

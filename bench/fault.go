@@ -1,0 +1,283 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"rmq/internal/host"
+	"rmq/internal/run"
+	"rmq/internal/vfs"
+	"rmq/results"
+)
+
+const (
+	faultTimeout = 3 * time.Minute // the default of Workload.Timeout
+	freezeFor    = 5 * time.Second
+	probeEvery   = 10 * time.Millisecond
+	lastChance   = 10 * time.Second // for the other nodes to serve, after one could not be recovered
+)
+
+// phaseFault lasts from a fault until the system has come back, or has not.
+const phaseFault = "fault"
+
+// Victim is a system that is ready for the fault of its cell.
+type Victim struct {
+	// Aim returns the processes that the fault hits: all for a power cut, otherwise those of the leader.
+	Aim func(ctx context.Context) ([]Process, error)
+	// Recover acts as an operator does once they have ended: it starts them again, promotes a slave, or does nothing.
+	Recover func(ctx context.Context) error
+	// Probe sends one message through the system's own client, and calls done with the outcome. Calls come one at a time.
+	// nil: Recover returns with the first acknowledgement.
+	Probe func(ctx context.Context, done func(error))
+	// Read hands the queues of the nodes that serve now to the auditor, without the probes. It may be called again.
+	Read func(ctx context.Context, a *Auditor) error
+	// Rest is the time for which missing messages may still turn up: some groups serve before they have applied their log.
+	Rest time.Duration
+}
+
+// Process is a process of a server.
+type Process interface {
+	Signal(s syscall.Signal) error
+	Kill()         // returns when it has ended
+	Freeze() error // returns when it has stopped
+}
+
+// validateFault rejects the factors that a fault would falsify.
+func (w *Workload) validateFault(complain func(format string, args ...any)) {
+	c := w.Cell
+	switch kind := c.Fault(); {
+	case kind == "":
+	case !c.Stores():
+		complain("--fault=%s with --driver=%s: it stores nothing that could be lost, use wire", kind, c.Driver)
+	case w.Kill:
+		complain("--fault=%s with --kill: a load ends with one of them, leave --kill out", kind)
+	case Steady(c) || c.Extra[results.FactorTier] != "":
+		complain("--fault=%s with --retain or --tier: the audit needs the whole log on the nodes, measure them apart", kind)
+	case c.Extra[FactorBacklog] != "":
+		complain("--fault=%s with --backlog: it could strike before the consumers have caught up, measure them apart", kind)
+	case c.Masters() > 1:
+		complain("--fault=%s with --masters=%d: the others would hide the outage, use --masters=1", kind, c.Masters())
+	case kind == results.FaultFreeze && runtime.GOOS == "windows":
+		complain("--fault=freeze needs SIGSTOP, which Windows lacks: use kill")
+	}
+}
+
+// faultRun is the fault of a part.
+//
+//	warm-up ── measure ── counters ── strike ── outage ── first probe acknowledged ── audit
+//	└─────────────── load ─────────────────┘
+type faultRun struct {
+	*partRun
+	Victim
+	result  results.Fault
+	timeout time.Duration
+	after   time.Duration // the planned length of the measured phase
+	struck  int64         // on the part's clock
+}
+
+// arm prepares the fault of the cell, if it has one.
+func (p *partRun) arm(ctx context.Context) (err error) {
+	kind := p.wl.Cell.Fault()
+	if kind == "" {
+		return nil
+	}
+	if p.can.Fault == nil || kind == results.FaultPowerCut && p.power == nil {
+		return &UnsupportedError{fmt.Sprintf("--driver=%s has no --fault=%s: use none", p.driver.Name(), kind)}
+	}
+
+	// After whole seconds the fault would always come just after a periodic flush. It comes earlier rather than later,
+	// because a replayed trace ends with the measured phase.
+	early := rand.New(rand.NewPCG(p.seed, 0)).Int64N(int64(min(time.Second, p.wl.Duration/4)) + 1)
+	f := &faultRun{
+		partRun: p,
+		result:  results.Fault{Kind: kind},
+		timeout: cmp.Or(p.wl.Timeout, faultTimeout),
+		after:   p.wl.Duration - time.Duration(early),
+	}
+	p.fault = f
+	for _, w := range p.everyWorker() {
+		w.times = &timeline{}
+	}
+	if f.Victim, err = p.can.Fault(ctx); err != nil {
+		return err
+	}
+	if f.Probe != nil {
+		// The client of an application has its routes before the fault.
+		ctx, cancel := context.WithTimeout(ctx, faultTimeout)
+		defer cancel()
+		if _, err := f.nextAck(ctx); err != nil {
+			return fmt.Errorf("nothing was acknowledged before the fault: %w", err)
+		}
+	}
+	return f.syncDrive()
+}
+
+// syncDrive makes configuration, topics, roles and first files as durable as on a server that has run for long.
+func (f *faultRun) syncDrive() error {
+	if f.power == nil {
+		return nil
+	}
+	return vfs.OS.SyncFS(f.power.Path())
+}
+
+// underLoad runs the workers, strikes while they have messages in flight, and waits for the system to come back. It calls
+// stopSampling first, because dead nodes have no counters.
+func (f *faultRun) underLoad(ctx context.Context, session Session, stopSampling func() error) (err error) {
+	load := run.New(ctx, "bench/fault")
+	load.Go("workers", func(ctx context.Context) error { return f.runWorkers(ctx, session) })
+	defer func() {
+		load.Cancel()
+		if e := load.Wait(); e != nil && !errors.Is(e, context.Canceled) {
+			err = e
+		}
+	}()
+	if err := f.awaitMoment(load.Context()); err != nil {
+		return err
+	}
+	_ = stopSampling() // the caller gets its error too
+	f.fetchEvents(ctx)
+	processes, err := f.Aim(ctx)
+	if err != nil {
+		return fmt.Errorf("find the leader: %w", err)
+	}
+
+	// The measurement ends here, and the load only after the signal: a slave catches up within a millisecond.
+	end := min(f.clock.now(), f.win.t1.Load())
+	f.win.closed.Store(end)
+	f.snapshot(session)
+	defer f.phase(phaseFault)("")
+	f.struck = f.clock.now()
+	for _, p := range processes {
+		if f.result.Kind == results.FaultFreeze {
+			err = errors.Join(err, p.Freeze())
+		} else {
+			err = errors.Join(err, p.Signal(syscall.SIGKILL))
+		}
+	}
+	f.win.t1.Store(end)
+	load.Cancel()
+	return errors.Join(err, f.outage(ctx, processes))
+}
+
+// awaitMoment returns when it is time to strike.
+func (f *faultRun) awaitMoment(ctx context.Context) error {
+	await := func(done func() bool) {
+		for !done() && f.clock.now() < f.win.t1.Load() && ctx.Err() == nil {
+			run.Sleep(ctx, probeEvery, nil)
+		}
+	}
+	// A group may elect for some time before it takes anything, and a fault without messages would prove nothing.
+	await(func() bool { return f.clock.now() >= f.win.t0.Load() && f.stored() > 0 })
+	if f.wl.Warmup > 0 {
+		if err := f.syncDrive(); err != nil {
+			return err
+		}
+	}
+
+	// Right after a slow sync there would be nothing to lose.
+	moment := max(f.win.t0.Load()+int64(f.after), f.clock.now()+int64(f.after/2))
+	// A system whose load --max-bytes has ended would be idle at the fault.
+	w := f.workers[0]
+	await(func() bool { return f.clock.now() >= moment || w.maxBytes > 0 && w.pub.bytes.Load() > w.maxBytes/8*7 })
+	return context.Cause(ctx)
+}
+
+// outage completes the fault of processes that have had their signal, and times the return of the system. If there is
+// none, that is a result and no error.
+func (f *faultRun) outage(ctx context.Context, processes []Process) (err error) {
+	from := f.struck
+	if f.result.Kind == results.FaultFreeze {
+		thaw := run.New(ctx, "bench/thaw")
+		for _, p := range processes {
+			thaw.Go("thaw", func(ctx context.Context) error {
+				run.Sleep(ctx, freezeFor, nil)
+				return p.Signal(host.SIGCONT)
+			})
+		}
+		f.comeBack(ctx, from, func(context.Context) error { return nil })
+		return errors.Join(thaw.Wait(), context.Cause(ctx))
+	}
+
+	if f.power != nil {
+		err = f.power.Cut()
+	}
+	for _, p := range processes {
+		p.Kill()
+	}
+	if f.power != nil {
+		if err := errors.Join(err, f.power.Restore()); err != nil {
+			return err
+		}
+		from = f.clock.now()
+	}
+	f.comeBack(ctx, from, f.Recover)
+	return context.Cause(ctx)
+}
+
+// comeBack records the time since from to the next acknowledgement, or why none came. operator runs meanwhile.
+func (f *faultRun) comeBack(ctx context.Context, from int64, operator func(context.Context) error) {
+	ctx, cancel := context.WithTimeout(ctx, f.timeout)
+	defer cancel()
+	var at int64
+	var err error
+	if f.Probe == nil {
+		err = operator(ctx)
+		at = f.clock.now()
+	} else {
+		var failed error
+		g := run.New(ctx, "bench/recover")
+		g.Go("operator", func(ctx context.Context) error {
+			if err := operator(ctx); err != nil && ctx.Err() == nil {
+				failed = err
+				run.Sleep(ctx, lastChance, nil)
+				cancel()
+			}
+			return nil
+		})
+		at, err = f.nextAck(ctx)
+		g.Cancel()
+		_ = g.Wait() // it returns nil
+		if err != nil {
+			err = cmp.Or(failed, err)
+		}
+	}
+
+	switch {
+	case err == nil:
+		f.result.OutageS = new(seconds(at - from))
+	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+		f.result.Why = fmt.Sprintf("it did not come back within %v: %s", f.timeout, oneLine(err))
+	default:
+		f.result.Why = "it did not come back: " + oneLine(err)
+	}
+}
+
+// nextAck sends probes until one is acknowledged, and returns the time of that. When ctx ends it returns the last failure.
+func (f *faultRun) nextAck(ctx context.Context) (int64, error) {
+	var at atomic.Int64
+	var failure atomic.Pointer[error]
+	at.Store(neverEnds)
+	failure.Store(new(errors.New("no response")))
+	for at.Load() == neverEnds {
+		if ctx.Err() != nil {
+			return 0, *failure.Load()
+		}
+		f.Probe(ctx, func(err error) {
+			if err == nil {
+				at.CompareAndSwap(neverEnds, f.clock.now())
+			} else if ctx.Err() == nil {
+				failure.Store(&err)
+			}
+		})
+		// A schedule would catch up after a blocked send. That burst would slow a group down just when it recovers.
+		run.Sleep(ctx, probeEvery, nil)
+	}
+	return at.Load(), nil
+}

@@ -1,0 +1,54 @@
+package main
+
+import (
+	"cmp"
+	"slices"
+
+	"rmq/bench"
+	"rmq/internal/lab/drive"
+	"rmq/results"
+)
+
+// leastDisk holds a file system and the smallest segments.
+const leastDisk = 64 << 20
+
+// addFaults gives a plan what the faults of its cells need.
+func (f *runFlags) addFaults(p *bench.Plan) (err error) {
+	if p.Base.Timeout, err = parseDuration("timeout", f.timeout); err != nil {
+		return err
+	}
+	disk, err := parseSize("disk", f.disk)
+	faults := slices.ContainsFunc(p.Cells, func(c results.Cell) bool { return c.Fault() != "" })
+	switch {
+	case err != nil:
+		return err
+	case p.Base.Timeout == 0:
+		return usage("--timeout=%s leaves no time to come back: use one such as 3m", f.timeout)
+	case disk > 0 && disk < leastDisk:
+		return usage("--disk=%s is out of range: use %s or more, or 0 to fit the load", f.disk, results.FormatSize(leastDisk))
+	case faults && f.profileBroker:
+		return usage("--fault with --profile-broker: a broker that is struck returns no profile, measure them apart")
+	case !slices.ContainsFunc(p.Cells, cutsPower):
+		return nil
+	case f.keep:
+		return usage("--fault=powercut with --keep: its stores end with their drive, leave --keep out")
+	case drive.Missing() != "":
+		return usage("--fault=powercut: %s", drive.Missing())
+	}
+	p.Drive = func(dir string, bytes int64, seed uint64) (bench.Power, func() error, error) {
+		const block = 4096
+		d, err := drive.New(dir, cmp.Or(disk, bytes)/block*block, seed)
+		return poweredDrive{d}, d.Close, err
+	}
+	return nil
+}
+
+func cutsPower(c results.Cell) bool { return c.Fault() == results.FaultPowerCut }
+
+// poweredDrive implements [bench.Power].
+type poweredDrive struct{ *drive.Drive }
+
+func (d poweredDrive) Cut() error {
+	_, err := d.Drive.Cut()
+	return err
+}

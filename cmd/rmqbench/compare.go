@@ -117,7 +117,7 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 		},
 	}
 
-	cmd.Flags().StringVar(&metrics, "metric", "", "what decides: "+metricNames()+" (default objective if the runs have one, else tput)")
+	cmd.Flags().StringVar(&metrics, "metric", "", "what decides: "+metricNames()+" (default outage, objective, tput or p99)")
 	cmd.Flags().StringVar(&band, "band", "5%", "two sides are tied if the interval of their ratio is within this share")
 	cmd.Flags().StringVar(&failIfSlower, "fail-if-slower", "",
 		"exit 1 when B is slower by more than this share, 3 when it cannot be told")

@@ -120,6 +120,7 @@ func (r *Renderer) exportCSV(w io.Writer) error {
 		f.text("durability_class", string(p.Class))
 		f.number("measured_s", p.MeasuredS, false)
 		f.number("offered_per_s", p.Throughput.OfferedPerS, timed && p.Part == results.PartOpen)
+		f.number("offered_speed", p.Load.Speed, false)
 		f.number("acked", float64(p.Counts.Acked), timed)
 
 		s := r.sum.Find(rep.Cell.ID(), p.Part)

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"rmq/results"
@@ -136,7 +138,8 @@ func (p publication) write(stderr io.Writer, dir string) error {
 		stem = strings.ToLower(strings.TrimSuffix(filepath.Base(p.page), ".md"))
 	}
 	beside := report.Beside{Run: stem + runSuffix}
-	files := map[string][]byte{beside.Run: packed.Bytes()}
+	docs := filepath.Dir(p.page)
+	files := map[string]func(io.Writer) error{filepath.Join(docs, beside.Run): copyOf(packed.Bytes())}
 	render := r.PublishMatrix
 	if r.ComparesSystems() || p.section == "" {
 		for _, picture := range []struct {
@@ -154,30 +157,40 @@ func (p publication) write(stderr io.Writer, dir string) error {
 			}
 			if image.Len() > 0 {
 				*picture.name = picture.file
-				files[picture.file] = image.Bytes()
+				files[filepath.Join(docs, picture.file)] = copyOf(image.Bytes())
 			}
 		}
 		render = func(w io.Writer) error { return r.PublishSummary(w, beside) }
 	}
-	whole := func(w io.Writer) error { return r.PublishPage(w, beside) }
+	files[p.page] = func(w io.Writer) error { return r.PublishPage(w, beside) }
 	if page != nil {
-		whole = inSection(page, stem, render)
+		files[p.page] = inSection(page, stem, render)
 	}
-
-	// The page comes first, so that a run that cannot be published leaves no files behind.
-	err = writeFile(stderr, p.page, whole)
-	if errors.Is(err, report.ErrNotPublishable) {
-		return usage("%s: %v", dir, err)
-	}
-	for _, name := range []string{beside.Curves, beside.OverTime, beside.Rates, beside.Run} {
-		if err == nil && name != "" {
-			err = writeFile(stderr, filepath.Join(filepath.Dir(p.page), name), copyOf(files[name]))
-		}
-	}
-	if err != nil || page == nil {
+	if err := writeFiles(stderr, dir, files); err != nil || page == nil {
 		return err
 	}
 	return p.writeOverviews(stderr)
+}
+
+// writeFiles renders all files before it writes one, so that a source that cannot be published leaves none behind.
+func writeFiles(stderr io.Writer, source string, files map[string]func(io.Writer) error) error {
+	contents := map[string][]byte{}
+	for path, render := range files {
+		var b bytes.Buffer
+		if err := render(&b); err != nil {
+			return usage("%s: %v", source, err)
+		}
+		contents[path] = b.Bytes()
+	}
+	for _, path := range slices.Sorted(maps.Keys(contents)) {
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			return usage("%v: choose a page that can be written", err)
+		}
+		if err := writeFile(stderr, path, copyOf(contents[path])); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // openArchive returns the whole blocks of a packed run. done removes its files; call it also after an error.

@@ -3,10 +3,8 @@ package main
 import (
 	"bytes"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"rmq/cmd/rmqbench/internal/performance"
@@ -29,32 +27,16 @@ func (p publication) writeReport(stderr io.Writer, source string) error {
 	if err != nil {
 		return &exitError{exitUsage, err}
 	}
-	files, err := p.reportFiles(packed)
-	if err != nil {
-		return usage("%s: %v", source, err)
-	}
 
-	for _, path := range slices.Sorted(maps.Keys(files)) {
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			return usage("%v: choose a page that can be written", err)
-		}
-		if err := writeFile(stderr, path, copyOf(files[path])); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// reportFiles returns the content of each file by its path. All come from the archive, so that anybody can make them again.
-func (p publication) reportFiles(packed []byte) (map[string][]byte, error) {
+	// All files come from the archive, so that anybody can make them again.
 	dir, remove, err := unpackTemp(bytes.NewReader(packed))
 	defer remove()
 	if err != nil {
-		return nil, err
+		return usage("%s: %v", source, err)
 	}
 	r, err := performance.Open(dir)
 	if err != nil {
-		return nil, err
+		return usage("%s: %v", source, err)
 	}
 
 	docs := filepath.Dir(p.page)
@@ -67,17 +49,9 @@ func (p publication) reportFiles(packed []byte) (map[string][]byte, error) {
 	if p.overview != "" {
 		page, err := needSection("overview", p.overview, overviewSection)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		renderers[p.overview] = inSection(page, overviewSection, r.Overview)
 	}
-	files := map[string][]byte{}
-	for path, render := range renderers {
-		var b bytes.Buffer
-		if err := render(&b); err != nil {
-			return nil, err
-		}
-		files[path] = b.Bytes()
-	}
-	return files, nil
+	return writeFiles(stderr, source, renderers)
 }

@@ -82,7 +82,6 @@ func (r *Renderer) cellBlock(v *cellView, o HTMLOptions) (*page.Block, error) {
 	b.Add(charts...)
 	return b.Add(
 		page.Folding("Checks", cellGates(v)),
-		page.Folding("Cost per million acknowledged messages", cellCost(v)),
 		page.Folding("All metrics", cellMetrics(v)),
 		notes,
 		page.Folding("Phases and raw data", page.Aside(phaseText(typical(s).Part(s.Part))), v.rawData(o)),
@@ -286,7 +285,7 @@ func (r *Renderer) ninesOf(s *results.CellSummary) (page.Chart, error) {
 	}
 
 	first := s.Counted()[0].Part(s.Part)
-	limits := limitsOn([]*results.Result{first}, results.AxisLatency)
+	limits := limitsOn(first, results.AxisLatency)
 	return page.Chart{
 		Title:   "Latency by percentile, " + partWord(s.Part),
 		Picture: ninesChart(cmp.Or(response, service), service, limits, s.Part == results.PartOpen),
@@ -345,23 +344,6 @@ func (r *Renderer) partRows(rep *results.Rep, p results.Part) ([]results.Row, er
 
 // panelsOf returns the panels of the time series of a part, from top to bottom.
 func panelsOf(res *results.Result) []panel {
-	// always adapts a field that every row has, opt one that the host may not offer.
-	always := func(f func(*results.Row) float64) func(*results.Row) (float64, bool) {
-		return func(r *results.Row) (float64, bool) {
-			return f(r), true
-		}
-	}
-	opt := func(f func(*results.Row) *float64) func(*results.Row) (float64, bool) {
-		return func(r *results.Row) (float64, bool) {
-			if v := f(r); v != nil {
-				return *v, true
-			}
-			return 0, false
-		}
-	}
-	lim := func(axis string) []limitMark {
-		return limitsOn([]*results.Result{res}, axis)
-	}
 	bytesPerS := func(v float64) string {
 		return results.FormatBytes(v) + "/s"
 	}
@@ -371,21 +353,21 @@ func panelsOf(res *results.Result) []panel {
 
 	rate := panel{
 		name:   "acked, msg/s",
-		value:  always(func(r *results.Row) float64 { return r.Acked }),
+		value:  func(r *results.Row) float64 { return r.Acked },
 		format: perS,
-		limits: lim(results.AxisRate),
+		limits: limitsOn(res, results.AxisRate),
 	}
 	lat := panel{
 		name:   "latency p99",
-		value:  always(func(r *results.Row) float64 { return r.P99 }),
-		second: always(func(r *results.Row) float64 { return r.P50 }),
+		value:  func(r *results.Row) float64 { return r.P99 },
+		second: func(r *results.Row) float64 { return r.P50 },
 		key:    "and p50",
 		format: results.FormatUS,
-		limits: lim(results.AxisLatency),
+		limits: limitsOn(res, results.AxisLatency),
 	}
 	// In a closed loop nothing is due: it has no offered rate of its own, and its response equals its service.
 	if res.Part == results.PartOpen {
-		rate.second = always(func(r *results.Row) float64 { return r.Offered })
+		rate.second = func(r *results.Row) float64 { return r.Offered }
 		rate.key = "and offered"
 	} else {
 		lat.name = "service time p99"
@@ -396,42 +378,45 @@ func panelsOf(res *results.Result) []panel {
 		lat,
 		{
 			name:   "backlog, msg",
-			value:  always(func(r *results.Row) float64 { return float64(r.Backlog) }),
+			value:  func(r *results.Row) float64 { return float64(r.Backlog) },
 			format: results.FormatCount,
 		},
 		{
 			name:   "CPU, cores",
-			value:  always(func(r *results.Row) float64 { return r.CPU }),
+			value:  func(r *results.Row) float64 { return r.CPU },
 			format: results.FormatSig3,
 		},
 		{
 			name:   "device writes",
-			value:  opt(func(r *results.Row) *float64 { return r.DevWrite }),
+			value:  func(r *results.Row) float64 { return orNaN(r.DevWrite) },
 			format: bytesPerS,
-			limits: lim(results.AxisDevWrite),
+			limits: limitsOn(res, results.AxisDevWrite),
 			binary: true,
 		},
 		{
 			name:   "flushes",
-			value:  opt(func(r *results.Row) *float64 { return r.Flushes }),
-			second: opt(func(r *results.Row) *float64 { return r.DevFlushes }),
+			value:  func(r *results.Row) float64 { return orNaN(r.Flushes) },
+			second: func(r *results.Row) float64 { return orNaN(r.DevFlushes) },
 			key:    "and at the device",
 			format: perS,
-			limits: lim(results.AxisFlushes),
+			limits: limitsOn(res, results.AxisFlushes),
 		},
 		{
-			name: "dirty memory",
-			value: func(r *results.Row) (float64, bool) {
-				if r.DirtyBytes == nil {
-					return 0, false
-				}
-				return float64(*r.DirtyBytes), true
-			},
+			name:   "dirty memory",
+			value:  func(r *results.Row) float64 { return orNaN(r.DirtyBytes) },
 			format: results.FormatBytes,
-			limits: lim(results.AxisDirty),
+			limits: limitsOn(res, results.AxisDirty),
 			binary: true,
 		},
 	}
+}
+
+// orNaN returns the value of a counter that the host may not offer.
+func orNaN[T int64 | float64](v *T) float64 {
+	if v == nil {
+		return math.NaN()
+	}
+	return float64(*v)
 }
 
 // worstTable lists the slowest messages of the typical repetition.
@@ -466,19 +451,6 @@ func cellGates(v *cellView) *page.Table {
 			}
 			gateColumns(t.Row(), s.Part, g)
 		}
-	}
-	return t
-}
-
-// cellCost lists the resources that each part of a cell used.
-func cellCost(v *cellView) *page.Table {
-	t := &page.Table{}
-	for _, s := range v.parts() {
-		res := typical(s).Part(s.Part).Resources
-		row := t.Row()
-		costColumns(row, s)
-		row.Right("peak RSS", bytesText(res.RSSMaxBytes))
-		row.Right("GC pause max", gcPauseText(v.Cell, res))
 	}
 	return t
 }

@@ -97,13 +97,11 @@ func (v *cellView) strip(
 	if est.N == 0 {
 		return st
 	}
-	var rs []*results.Result
 	for _, rep := range v.Runs.Reps {
 		res := rep.Part(s.Part)
 		if res == nil || f(res) == 0 {
 			continue
 		}
-		rs = append(rs, res)
 		rv := repValue{
 			block: rep.Block,
 			v:     f(res),
@@ -113,7 +111,7 @@ func (v *cellView) strip(
 		st.values = append(st.values, rv)
 	}
 	if axis != "" {
-		st.limits = limitsOn(rs, axis)
+		st.limits = limitsOn(s.Counted()[0].Part(s.Part), axis)
 	}
 	return st
 }

@@ -20,21 +20,11 @@ type limitMark struct {
 	value float64
 }
 
-// limitsOn collects the limit lines of one axis, each label once, from the first repetition that
-// has them.
-func limitsOn(rs []*results.Result, axis string) []limitMark {
-	var ms []limitMark
-	for _, r := range rs {
-		for _, l := range r.Limits.Lines {
-			sameLabel := func(m limitMark) bool {
-				return m.label == l.Label
-			}
-			if l.Axis == axis && !slices.ContainsFunc(ms, sameLabel) {
-				ms = append(ms, limitMark{l.Label, l.Value})
-			}
-		}
-		if len(ms) > 0 {
-			break
+// limitsOn returns the limits of a result on one axis.
+func limitsOn(r *results.Result, axis string) (ms []limitMark) {
+	for _, l := range r.Limits.Lines {
+		if m := (limitMark{l.Label, l.Value}); l.Axis == axis && !slices.Contains(ms, m) {
+			ms = append(ms, m)
 		}
 	}
 	return ms
@@ -66,9 +56,9 @@ func drawLimits(s *svg, on, off []limitMark, xs, ys scale, format func(float64) 
 // panel is one graph of the stacked time series.
 type panel struct {
 	name   string
-	value  func(*results.Row) (float64, bool) // false where the host does not offer it
-	second func(*results.Row) (float64, bool) // a thinner line beside it, may be nil
-	key    string                             // names the second line
+	value  func(*results.Row) float64 // NaN where the host does not offer it
+	second func(*results.Row) float64 // a thinner line beside it, may be nil
+	key    string                     // names the second line
 	format func(float64) string
 	limits []limitMark
 	binary bool // bytes: round numbers in powers of 1024
@@ -143,22 +133,19 @@ func drawPanel(
 	}
 
 	// One scale covers both lines and all repetitions.
-	hi := 0.0
-	offered := false
-	for _, r := range append([][]results.Row{rows}, others...) {
-		for i := range r {
-			for _, f := range []func(*results.Row) (float64, bool){p.value, p.second} {
-				if f == nil {
-					continue
-				}
-				if v, ok := f(&r[i]); ok {
-					hi = math.Max(hi, v)
-					offered = true
-				}
-			}
+	first := overTime(rows, p.value)
+	var second []point
+	if p.second != nil {
+		second = overTime(rows, p.second)
+	}
+	all := slices.Concat(first, second, overTime(slices.Concat(others...), p.value))
+	hi := -1.0
+	for _, at := range all {
+		if at.y > hi { // never for NaN
+			hi = at.y
 		}
 	}
-	if !offered {
+	if hi < 0 {
 		s.text("none", "start", left+8, y+ph/2+4, "not offered by this host")
 		return
 	}
@@ -179,30 +166,12 @@ func drawPanel(
 		}
 	}
 
-	mid := func(r *results.Row) float64 {
-		return xs.at(r.TS + r.DurS/2)
-	}
-	line := func(rs []results.Row, f func(*results.Row) (float64, bool)) []point {
-		ps := make([]point, len(rs))
-		for i := range rs {
-			v, ok := f(&rs[i])
-			ps[i] = point{mid(&rs[i]), sc.at(v)}
-			if !ok {
-				ps[i].y = math.NaN() // breaks the path
-			}
-			ps[i].x = math.Min(math.Max(ps[i].x, left), right)
-		}
-		return ps
-	}
-
 	for _, o := range others {
-		s.path("faint", line(o, p.value))
+		s.path("faint", place(overTime(o, p.value), xs, sc))
 	}
 	drawLimits(s, on, off, xs, sc, p.format)
-	if p.second != nil {
-		s.path("line2", line(rows, p.second))
-	}
-	ps := line(rows, p.value)
+	s.path("line2", place(second, xs, sc))
+	ps := place(first, xs, sc)
 	s.path("line1", ps)
 	if len(ps) <= 40 {
 		for _, q := range ps {
@@ -213,6 +182,14 @@ func drawPanel(
 	}
 	// The script of the page fills in the value under the cursor.
 	s.text("read", "start", right+8, y+ph/2+4, "")
+}
+
+// overTime returns a value of each row at the middle of its interval.
+func overTime(rows []results.Row, value func(*results.Row) float64) (ps []point) {
+	for i := range rows {
+		ps = append(ps, point{rows[i].TS + rows[i].DurS/2, value(&rows[i])})
+	}
+	return ps
 }
 
 // eventGlyphs are the marks of events; the caption has their names.
@@ -290,7 +267,7 @@ func cursorData(rows []results.Row, panels []panel, xs scale) string {
 		var vs []string
 		for i := range rows {
 			t := "n/a"
-			if v, ok := p.value(&rows[i]); ok {
+			if v := p.value(&rows[i]); !math.IsNaN(v) {
 				t = p.format(v)
 			}
 			vs = append(vs, t)

@@ -155,7 +155,7 @@ func (p *plot) draw(s *svg) (xs, ys scale) {
 // place returns the coordinates of values.
 func place(values []point, xs, ys scale) (ps []point) {
 	for _, v := range values {
-		ps = append(ps, point{xs.at(v.x), ys.clamp(v.y)})
+		ps = append(ps, point{xs.clamp(v.x), ys.clamp(v.y)})
 	}
 	return ps
 }

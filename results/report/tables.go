@@ -231,23 +231,21 @@ func (r *Renderer) costTable() *page.Table {
 	for v, s := range r.parts {
 		row := r.factorRow(t, v)
 		row.Left("durability", string(s.Class))
-		costColumns(row, s)
+		group := "n/a"
+		if s.GroupSize > 0 {
+			group = results.FormatCount(s.GroupSize)
+		}
+		row.Left("part", string(s.Part))
+		row.Right("CPU", optText(s.CPUSPerM, secondsText))
+		row.Right("written to disk", optText(s.BytesPerM, results.FormatBytes))
+		row.Right("flushes", optText(s.FlushesPerM, results.FormatCount))
+		row.Right("messages a flush", group)
+		row.Right("disk bytes for each log byte", optText(s.WriteAmp, ratioText))
+		res := typical(s).Part(s.Part).Resources
+		row.Right("peak RSS", bytesText(res.RSSMaxBytes))
+		row.Right("GC pause max", gcPauseText(v.Cell, res))
 	}
 	return t
-}
-
-// costColumns adds the cost of a million acknowledged messages of one part to a row.
-func costColumns(row *page.Row, s *results.CellSummary) {
-	group := "n/a"
-	if s.GroupSize > 0 {
-		group = results.FormatCount(s.GroupSize)
-	}
-	row.Left("part", string(s.Part))
-	row.Right("CPU", optText(s.CPUSPerM, secondsText))
-	row.Right("written to disk", optText(s.BytesPerM, results.FormatBytes))
-	row.Right("flushes", optText(s.FlushesPerM, results.FormatCount))
-	row.Right("messages a flush", group)
-	row.Right("disk bytes for each log byte", optText(s.WriteAmp, ratioText))
 }
 
 // gateTable lists the checks that failed, then those that could not be made.

@@ -1,13 +1,17 @@
 package results
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
+
+	"rmq/internal/factor"
 )
 
 // PowerCutFile holds the results of `rmqbench powercut`.
@@ -70,8 +74,18 @@ func (p *PowerCuts) Has(c Cell, n int) bool {
 // index returns the index of the row with the system and the setting of a cell, or -1.
 func (p *PowerCuts) index(c Cell) int {
 	return slices.IndexFunc(p.Systems, func(cut *Cut) bool {
-		return cut.Cell.Driver == c.Driver && cut.Cell.Flush == c.Flush && cut.Cell.Repl == c.Repl
+		if cut.Cell.Write == "" { // the row predates the other factors
+			return sameStore(cut.Cell, c)
+		}
+		return cut.Cell.ID() == c.ID()
 	})
+}
+
+// sameStore reports whether two cells have the same system and configuration, under whatever load.
+func sameStore(a, b Cell) bool {
+	sameWrite := cmp.Or(a.Write, "pwrite") == cmp.Or(b.Write, "pwrite")
+	sameKeys := maps.Equal(factor.Keys(a.Extra), factor.Keys(b.Extra))
+	return a.Driver == b.Driver && a.Flush == b.Flush && a.Repl == b.Repl && sameWrite && sameKeys
 }
 
 // Promised reports whether acknowledged messages must survive a power cut of all nodes.
@@ -92,15 +106,19 @@ func (c *Cut) Total() (sum CutTrial) {
 }
 
 // Of returns the power cuts of the system and the settings that a cell has measured, nil where none were made.
-func (p *PowerCuts) Of(c Cell) *Cut {
-	if c.Driver == "wire" { // the same brokers under other requests
-		c.Driver = "ours"
+// Of several loads it returns the one that lost most.
+func (p *PowerCuts) Of(c Cell) (worst *Cut) {
+	twin := c
+	if c.Driver == factor.Wire { // the same brokers under other requests
+		twin.Driver = factor.Ours
 	}
-	i := p.index(c)
-	if i < 0 || len(p.Systems[i].Trials) == 0 {
-		return nil
+	for _, cut := range p.Systems {
+		matches := len(cut.Trials) > 0 && (sameStore(cut.Cell, c) || sameStore(cut.Cell, twin))
+		if matches && (worst == nil || cut.Total().Missing > worst.Total().Missing) {
+			worst = cut
+		}
 	}
-	return p.Systems[i]
+	return worst
 }
 
 // Write writes the run to its file in dir.

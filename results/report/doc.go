@@ -17,6 +17,7 @@
 //	grid choices systems screen   its answer: the matrix, the best choices, tables of systems, a single cell
 //	tried steady hosts            the search for settings and its referees; drift over time; the machines
 //	breakdown                     where the time went, and the causes of the slowest messages
+//	faults                        outage and loss
 //	objective                     the highest rates that keep a latency
 //	neighbour                     a modest producer beside a bulk job
 //	repeat                        the command that repeats a run

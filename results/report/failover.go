@@ -84,8 +84,8 @@ func (r *Failover) page(to page.Form) *page.Block {
 	if !f.Complete {
 		state = "INCOMPLETE: " + orUnknown(f.Reason)
 	}
-	setting := fmt.Sprintf("%s flush, replication %s, durability %s (%s), %s",
-		f.Flush, f.Repl, f.Class, f.Class.Means(), state)
+	setting := fmt.Sprintf("%s flush, replication %s%s, durability %s (%s), %s",
+		f.Flush, f.Repl, Distinction(f.Cell(), nil), f.Class, f.Class.Means(), state)
 	load := fmt.Sprintf("%s of %s bodies in %s of %s, %s or more of log, %s, seed %d",
 		results.FormatRate(f.RatePerS),
 		results.FormatSize(int64(f.SizeBytes)),
@@ -526,7 +526,8 @@ func CompareFailover(w io.Writer, format string, a, b *results.Failover, cs []*r
 		doc.Add(page.Plain(rankSentence(rows[0], 1)))
 	}
 	describe := func(f *results.Failover) string {
-		return fmt.Sprintf("%s: %s flush, replication %s, %s", f.RunID, f.Flush, f.Repl, results.FormatRate(f.RatePerS))
+		return fmt.Sprintf("%s: %s flush, replication %s%s, %s",
+			f.RunID, f.Flush, f.Repl, Distinction(f.Cell(), nil), results.FormatRate(f.RatePerS))
 	}
 	sides := &page.Facts{}
 	sides.Add("A", describe(a))

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/factor"
 	"rmq/internal/page"
 	"rmq/results"
 )
@@ -165,10 +166,21 @@ func shown(class results.Class, cut *results.Cut) string {
 
 // cutName returns the name that the system has in all tables. The name of rmq has no version.
 func cutName(c *results.Cut) string {
-	if c.Cell.Driver == "ours" {
+	if factor.IsRMQ(c.Cell.Driver) {
 		return driverName(c.Cell.Driver)
 	}
 	return strings.TrimSpace(c.Target.Name + " " + c.Target.Version)
+}
+
+// rowName returns the system of a row, with the settings that its durability class does not show.
+func (p *PowerCuts) rowName(c *results.Cut) string {
+	var rows []results.Cell
+	for _, other := range p.run.Systems {
+		if other.Class == c.Class {
+			rows = append(rows, other.Cell)
+		}
+	}
+	return cutName(c) + Distinction(c.Cell, rows)
 }
 
 // table has a row for each system that was tested. A terminal has no room for the settings.
@@ -191,7 +203,7 @@ func (p *PowerCuts) table(f page.Form) *page.Table {
 			missing = results.FormatCount(float64(sum.Missing))
 		}
 		row := t.Row()
-		row.Left("system", cutName(c))
+		row.Left("system", p.rowName(c))
 		row.Left("an ack means", c.Class.Means())
 		row.Right("acked", results.FormatCount(float64(c.Total().Acked)))
 		row.Right("missing", missing)
@@ -245,7 +257,7 @@ func (p *PowerCuts) remarks(f page.Form) (out []string) {
 			texts = append(texts, t.Why)
 		}
 		for _, text := range append(texts, c.Absent) {
-			remark := cutName(c) + ", " + c.Class.Means() + ": " + text
+			remark := p.rowName(c) + ", " + c.Class.Means() + ": " + text
 			if text != "" && !slices.Contains(out, remark) {
 				out = append(out, remark)
 			}

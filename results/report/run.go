@@ -86,11 +86,15 @@ func LinkBase(file, dir string) string {
 
 // answer returns the part of the page that every form has: what was measured, the verdicts, the figures, and the caveats.
 func (r *Renderer) answer(f page.Form, detailed bool) *page.Block {
+	if r.onlyFaults() {
+		return page.Titled(r.name(), page.Aside(r.status()), r.faultBlock(), r.verdictBlock(f, detailed), page.ListOf("- ", r.notes()))
+	}
 	works := page.Text{Text: r.works(), Class: "works"}
 	if r.anyBroken() {
 		works.Class += " bad"
 	}
 	doc := page.Titled(r.subject(), page.Aside(r.title()), works, r.checkBlock(f))
+	doc.Add(r.faultBlock())
 	verdicts := r.verdictBlock(f, detailed)
 	if slices.Contains(r.varying, results.FactorBroker) {
 		doc.Add(verdicts, r.choiceTables())
@@ -191,6 +195,9 @@ const (
 
 // details returns the blocks below the answer; some may be empty. Only HTML has cells and raw data.
 func (r *Renderer) details(cells []page.Part, raw page.Links) []*page.Block {
+	if r.onlyFaults() {
+		return nil
+	}
 	section := func(id, title, lead string, parts ...page.Part) *page.Block {
 		b := &page.Block{
 			ID:    id,

@@ -1,0 +1,112 @@
+package report
+
+import (
+	"fmt"
+	"slices"
+
+	"rmq/internal/factor"
+	"rmq/internal/page"
+	"rmq/results"
+)
+
+const faultsLead = "Outage: from the fault, or the return of the power, to the next acknowledgement; the median and the longest. " +
+	"Lost: acknowledged and not read back, in all trials. Loss window: from the oldest lost message to the fault, at most."
+
+// faultBlock has a row for each cell with a fault. Broken rounds count too, since a loss is what breaks them.
+func (r *Renderer) faultBlock() *page.Block {
+	t := &page.Table{}
+	var remarks []string
+	for _, v := range r.cells {
+		var trials []*results.Fault
+		for _, rep := range v.Runs.Reps {
+			for _, part := range rep.Parts() {
+				if part.Fault != nil {
+					trials = append(trials, part.Fault)
+				}
+			}
+		}
+		if len(trials) == 0 {
+			continue
+		}
+		row := t.Row()
+		for _, name := range r.varying {
+			if name != results.FactorFault {
+				row.Left(name, v.Cell.Level(name))
+			}
+		}
+		row.Left("fault", v.Cell.Fault())
+		faultColumns(row, trials)
+		for _, trial := range trials {
+			if trial.Why != "" {
+				remarks = append(remarks, v.Name+": "+trial.Why)
+			}
+		}
+	}
+	b := &page.Block{Title: "Outage and loss", Lead: faultsLead}
+	return b.Add(t, page.ListOf("- ", slices.Compact(remarks)))
+}
+
+func faultColumns(row *page.Row, trials []*results.Fault) {
+	var sum results.Fault
+	var outagesUS []float64
+	for _, t := range trials {
+		sum.Acked += t.Acked
+		sum.Lost += t.Lost
+		sum.Unread += t.Unread
+		sum.Duplicated += t.Duplicated
+		sum.LostS = max(sum.LostS, t.LostS)
+		if t.OutageS != nil {
+			outagesUS = append(outagesUS, *t.OutageS*1e6)
+		}
+	}
+
+	median, longest := "never", "never"
+	if back := len(outagesUS); back == len(trials) {
+		median = results.FormatUS(results.Median(outagesUS))
+		longest = results.FormatUS(slices.Max(outagesUS))
+	} else if back > 0 {
+		median = fmt.Sprintf("%d of %d back", back, len(trials))
+	}
+	lost := results.FormatCount(float64(sum.Lost))
+	if sum.Unread > 0 {
+		lost += " + unknown"
+	}
+
+	row.Right("trials", fmt.Sprint(len(trials)))
+	row.Right("outage", median)
+	row.Right("longest", longest)
+	row.Right("acked", results.FormatCount(float64(sum.Acked)))
+	row.Right("lost", lost)
+	if sum.LostS > 0 {
+		row.Right("loss window", results.FormatUS(sum.LostS*1e6))
+	}
+	if sum.Duplicated > 0 {
+		row.Right("duplicates", fmt.Sprint(sum.Duplicated))
+	}
+}
+
+// onlyFaults reports whether the run has faults and no figures of its load, as when it comes from failover.json.
+func (r *Renderer) onlyFaults() bool {
+	loaded := func(s *results.CellSummary) bool {
+		first := s.Counted()[0].Part(s.Part)
+		return first.Fault == nil || first.MeasuredS > 0
+	}
+	return len(r.sum.Cells) > 0 && !slices.ContainsFunc(r.sum.Cells, loaded)
+}
+
+// Distinction returns the words to append to the name of a system in a row, such as ", mmap writes": the changed settings
+// of its store, and the factors in which other rows of that system differ. It leaves out the factors that the row shows.
+func Distinction(c results.Cell, rows []results.Cell, shown ...string) (words string) {
+	for _, f := range c.Factors() {
+		x := factor.Named(f.Name)
+		changed := x.Key != "" && !x.Always && !x.IsDefault(f.Level)
+		differs := slices.ContainsFunc(rows, func(other results.Cell) bool {
+			// A row without a write mode predates most factors.
+			return other.Driver == c.Driver && other.Write != "" && c.Write != "" && other.Level(f.Name) != f.Level
+		})
+		if (changed || differs) && f.Level != "" && !slices.Contains(shown, f.Name) {
+			words += ", " + x.Label(f.Level)
+		}
+	}
+	return words
+}

@@ -69,6 +69,12 @@ func TestCompareFaults(t *testing.T) {
 	}
 }
 
+// Proves that a run has a verdict on the loss of a side whose rounds are all broken by it, without a caveat on those.
+func TestVerdictOnLoss(t *testing.T) {
+	r := ofTrials(t, []results.Fault{trial(1, 0), trial(1, 0)}, []results.Fault{trial(1, 5), trial(1, 5)})
+	require.Contains(t, written(t, r.Markdown), "worse in lost messages, 5 vs 0 on average.\n")
+}
+
 // Proves that a round whose two loads were both struck counts with the worse trial.
 func TestWorseTrialOfRoundCounts(t *testing.T) {
 	run := ofTrials(t, []results.Fault{trial(1, 7)}).Run()

@@ -61,8 +61,8 @@ func render(st *results.Store, run *results.Run) (*Renderer, error) {
 		// Latency over load is shown as a curve, not as an effect; see loadCurves.
 		effects := run.Effects(r.sum, metricNamed(name), verdict.Band)
 		effects = slices.DeleteFunc(effects, func(e *results.Effect) bool {
-			// An objective changes nothing at full speed.
-			return e.Factor == "rate" || e.Factor == results.FactorObjective && name != results.FactorObjective
+			// A fault comes after the load, and an objective changes nothing at full speed.
+			return e.Factor == "rate" || e.Factor == results.FactorFault || e.Factor == results.FactorObjective && name != results.FactorObjective
 		})
 		r.effects = append(r.effects, effects...)
 	}

@@ -125,6 +125,9 @@ func (r *Renderer) verdictRow(d results.Decision) ratioRow {
 		caveats = append(caveats, "the durability differs")
 	}
 	row.caveat = caveatText(strings.Join(caveats, "; "))
+	if ofFault(d.Metric) { // both are about the load
+		row.caveat, row.counts = "", ""
+	}
 	row.name = nameB + " vs " + nameA
 	if shared != "" {
 		row.name += " (" + shared + ")"

@@ -18,6 +18,7 @@ import (
 	"rmq/broker"
 	"rmq/engine"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/drive"
 	"rmq/namesrv"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -33,6 +34,7 @@ const (
 	faultLate   = "late"   // every answer comes lateBy later
 	faultPauses = "pauses" // nothing passes for pauseTime, again and again
 	faultEarly  = "early"  // it promises sync flush, and acknowledges from the page cache
+	faultHides  = "hides"  // the same, and its count of early acknowledgements stays 0
 
 	lostEvery  = 1000
 	lateBy     = 50 * time.Millisecond
@@ -50,7 +52,7 @@ func plantedBroker() {
 	switch os.Getenv(plantedFault) {
 	case faultLoses:
 		o.Interceptors = []broker.Interceptor{{Name: faultLoses, Codes: isSend, Before: loseSome()}}
-	case faultEarly:
+	case faultEarly, faultHides:
 		o.Open = openEarly
 	case faultLate:
 		behind(&o, func(l *cluster.Link) { l.Delay(lateBy / 2) }) // each way
@@ -113,7 +115,7 @@ func openEarly(ctx context.Context, o engine.Options, events replication.Events)
 // Stats compares the real positions by the rule of sync flush. The engine applies that rule only where its own options ask for it.
 func (s *earlyStore) Stats() engine.Stats {
 	stats := s.Plain.Stats()
-	if stats.Visible > stats.Flushed {
+	if stats.Visible > stats.Flushed && os.Getenv(plantedFault) == faultEarly {
 		s.violations.Add(1)
 		must(s.Flush(context.Background()))
 	}
@@ -198,6 +200,24 @@ func TestEarlyBroker(t *testing.T) {
 	require.Equal(t, results.GradeBroken, rep.Open.Grade)
 	require.Contains(t, printed, "BROKEN: messages were acknowledged before the flush")
 	require.NotContains(t, printed, "Works")
+}
+
+// Proves that a power cut takes unflushed messages: a figure under async flush, and a failure if sync flush was guaranteed.
+func TestPowerCutFindsEarlyBroker(t *testing.T) {
+	if why := drive.Missing(); why != "" {
+		t.Skip(why)
+	}
+	for flush, want := range map[string]int{"async": exitOK, "sync": exitFailed} {
+		t.Run(flush, func(t *testing.T) {
+			t.Parallel()
+			code, printed, rep := runPlanted(t, faultHides, "--fault=powercut", "--flush="+flush, "--rate=max", "--producers=4",
+				"--duration=300ms", "--warmup=0s", "--disk=1GiB")
+			require.Positive(t, rep.Closed.Fault.Lost)
+			require.Equal(t, want, code)
+			require.Equal(t, want == exitOK, rep.Closed.KillFault() == "")
+			require.Contains(t, printed, rep.Closed.KillFault())
+		})
+	}
 }
 
 // Proves that latencies show answers that come late, and that neither the machine nor the load generator is blamed for them.

@@ -92,14 +92,15 @@ func (p *partRun) arm(ctx context.Context) (err error) {
 		return &UnsupportedError{fmt.Sprintf("--driver=%s has no --fault=%s: use none", p.driver.Name(), kind)}
 	}
 
-	// After whole seconds the fault would always come just after a periodic flush. It comes earlier rather than later,
-	// because a replayed trace ends with the measured phase.
-	early := rand.New(rand.NewPCG(p.seed, 0)).Int64N(int64(min(time.Second, p.wl.Duration/4)) + 1)
+	// After whole seconds the fault would always come just after a periodic flush. It comes well before the planned end,
+	// because a trace or a ramp has no messages after that.
+	spread := min(time.Second, p.wl.Duration/5)
+	early := spread/4 + time.Duration(rand.New(rand.NewPCG(p.seed, 0)).Int64N(int64(spread)+1))
 	f := &faultRun{
 		partRun: p,
 		result:  results.Fault{Kind: kind},
 		timeout: cmp.Or(p.wl.Timeout, faultTimeout),
-		after:   p.wl.Duration - time.Duration(early),
+		after:   p.wl.Duration - early,
 	}
 	p.fault = f
 	for _, w := range p.everyWorker() {

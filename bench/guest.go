@@ -43,9 +43,13 @@ func (p *partRun) startGuest(ctx context.Context, s guestSession, w *worker) (er
 	if p.part == results.PartOpen {
 		w.source = w.schedule // the ring is planned before the load begins
 	}
+	bodies := ledger.BodiesOf(w.payload)
+	if w.sized != nil {
+		bodies = w.sized.Bodies()
+	}
 	g.ring, err = s.Thread(ctx, ring.Load{
 		Thread: w.id, Threads: w.workers, Window: len(w.ops), Paced: g.schedule != nil,
-		Tags: p.wl.Tags, Keys: p.wl.Keys, Bodies: ledger.BodiesOf(w.payload),
+		Tags: p.wl.Tags, Keys: p.wl.Keys, Bodies: bodies,
 	})
 	if err != nil {
 		return err
@@ -60,7 +64,7 @@ func (g *guestWorker) plan() {
 	end := g.n + g.ring.Len()
 	for n := g.ring.Planned.Load(); n < end; n++ {
 		m := g.read(g.source)
-		*g.ring.At(n) = ring.Slot{Due: int64(m.At), Queue: int32(m.Topic*g.queues + m.Queue)}
+		*g.ring.At(n) = ring.Slot{Due: int64(m.At), Sent: int64(max(m.SizeBytes, g.leastSize)), Queue: int32(m.Topic*g.queues + m.Queue)}
 	}
 	g.ring.Planned.Store(end)
 }

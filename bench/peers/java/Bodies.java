@@ -31,12 +31,17 @@ final class Bodies {
     void fill(ByteBuffer body, long seq, long due) {
         int piece = (int) (seq * MIX >>> 32) & (sums.length - 1);
         System.arraycopy(pad, piece * PAD_STEP, body.array(), HEADER_BYTES, random);
-        long hash = mix(mix(mix(size, due), run), seq);
-        body.putLong(0, due).putLong(8, run).putLong(16, seq).putInt(24, size);
-        body.putInt(28, sums[piece] ^ (int) (hash ^ hash >>> 29));
+        putHeader(body, run, seq, due, sums[piece]);
     }
 
-    private static long mix(long hash, long field) {
+    static void putHeader(ByteBuffer body, long run, long seq, long due, int fillerSum) {
+        int size = body.capacity();
+        long hash = mix(mix(mix(size, due), run), seq);
+        body.putLong(0, due).putLong(8, run).putLong(16, seq).putInt(24, size);
+        body.putInt(28, fillerSum ^ (int) (hash ^ hash >>> 29));
+    }
+
+    static long mix(long hash, long field) {
         hash = (hash ^ field) * MIX;
         return hash ^ hash >>> 32;
     }

@@ -96,6 +96,7 @@ final class Guest {
         switch (request.text("do")) {
             case "open" -> {
                 response.set("protocol", PROTOCOL);
+                response.set("sizes", "vary");
                 response.set("overhead", log.open(request));
             }
             case "load" -> {

@@ -19,6 +19,7 @@ final class Load extends Thread {
     private final Ring ring;
     private final Guest.Appender appender;
     private final Bodies bodies;
+    private final SizedBodies sized; // null unless sizes vary
     private final ByteBuffer[] vector;
     private final long thread, threads, window;
     private final boolean paced;
@@ -34,6 +35,7 @@ final class Load extends Thread {
         super("load");
         ring = new Ring(load.text("ring"));
         bodies = new Bodies(load);
+        sized = load.number("pieces") == 0 ? new SizedBodies(load) : null;
         thread = load.number("thread");
         threads = load.number("threads");
         window = load.number("window");
@@ -150,8 +152,13 @@ final class Load extends Thread {
 
     private void build(int n, long now) {
         for (int i = 0; i < n; i++) {
+            long due = paced ? due(sent + i) : now;
+            if (sized == null) {
+                bodies.fill(vector[i], seq(sent + i), due);
+            } else {
+                vector[i] = sized.make(ring.size(sent + i), seq(sent + i), due);
+            }
             ring.setSent(sent + i, now);
-            bodies.fill(vector[i], seq(sent + i), paced ? due(sent + i) : now);
         }
         ring.set(Ring.SENT, sent + n);
     }

@@ -35,6 +35,9 @@ final class Ring {
 
     long due(long n) { return memory.getLong(slot(n)); }
 
+    /** Valid until setSent. */
+    int size(long n) { return (int) memory.getLong(slot(n) + 8); }
+
     void setSent(long n, long time) { memory.putLong(slot(n) + 8, time); }
 
     void setAcked(long n, long time) { set(slot(n) + 16, time); }

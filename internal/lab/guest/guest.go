@@ -4,7 +4,7 @@
 // Each line of standard input is a request, and gets a line on file descriptor 3. Both are URL queries. The key "do" names
 // the request, and a response with the key "error" is a failure.
 //
-//	open   dir flush segment topics queues, and settings; responds with protocol, version and overhead
+//	open   dir flush segment topics queues, and settings; responds with protocol, sizes, version and overhead
 //	load   ring, and a ring.Load; starts one thread
 //	count  responds with Counts, and the first failure of an append
 //	close  ends the threads and closes the log
@@ -158,6 +158,7 @@ func (s *server) do(ctx context.Context, request, response Args) error {
 		s.failure.Store(nil)
 		version, overhead, err := s.log.Open(ctx, request)
 		response.Set("protocol", Protocol)
+		response.Set("sizes", "vary") // see ring.Bodies.Vary
 		response.Set("version", version)
 		response.SetInt("overhead", int64(overhead))
 		return err

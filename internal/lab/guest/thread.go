@@ -28,6 +28,7 @@ type thread struct {
 	ring    *ring.Ring
 	append  Append
 	payload *ledger.Payload
+	sized   *ledger.Sized // replaces payload where sizes vary
 	bodies  [][]byte
 	failure *atomic.Pointer[string]
 
@@ -50,6 +51,9 @@ func newThread(r *ring.Ring, l ring.Load, log Log, failure *atomic.Pointer[strin
 	}
 	for range min(maxVector, max(1, vectorBytes/l.Bodies.Size)) {
 		t.bodies = append(t.bodies, t.payload.Body())
+	}
+	if l.Bodies.Vary() {
+		t.sized = ledger.SizedFrom(l.Bodies)
 	}
 	t.append = log.Appender(l.Window, t.done)
 	return t
@@ -176,12 +180,18 @@ func (t *thread) due(n int64) int64 { return t.base + t.ring.At(n).Due }
 func (t *thread) build(n, now int64) {
 	for i := range n {
 		at := t.sent + i
+		size := int(t.ring.At(at).Sent)
 		t.ring.At(at).Sent = now
 		due := now
 		if t.Paced {
 			due = t.due(at)
 		}
-		t.payload.Fill(t.bodies[i], at*int64(t.Threads)+int64(t.Thread), due)
+		seq := at*int64(t.Threads) + int64(t.Thread)
+		if t.sized == nil {
+			t.payload.Fill(t.bodies[i], seq, due)
+		} else {
+			t.bodies[i] = append(t.bodies[i][:0], t.sized.Body(size, seq, ledger.NoLane, due)...)
+		}
 	}
 	t.ring.Sent.Store(t.sent + n)
 }

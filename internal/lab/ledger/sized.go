@@ -3,6 +3,8 @@ package ledger
 import (
 	"encoding/binary"
 	"hash/crc32"
+
+	"rmq/internal/lab/ring"
 )
 
 // A body that is too short for the header has a compact one:
@@ -32,6 +34,17 @@ type Sized struct {
 // NewSized makes bodies of up to maxSize bytes, of which a share of entropy is random.
 func NewSized(runID uint64, maxSize int, entropy float64, seed uint64) *Sized {
 	return &Sized{runID: runID, entropy: entropy, pad: newPad(maxSize, seed), buf: make([]byte, maxSize)}
+}
+
+// Bodies returns the material with which another process makes such bodies.
+func (s *Sized) Bodies() ring.Bodies {
+	size := max(len(s.buf), HeaderBytes)
+	return ring.Bodies{RunID: s.runID, Size: size, Random: int(float64(size) * s.entropy), Pad: s.pad}
+}
+
+// SizedFrom is the inverse of [Sized.Bodies].
+func SizedFrom(of ring.Bodies) *Sized {
+	return &Sized{runID: of.RunID, entropy: float64(of.Random) / float64(of.Size), pad: of.Pad, buf: make([]byte, of.Size)}
 }
 
 // Body returns the body of message seq, of LeastBytes or more, which is valid until the next call. If it has room, it

@@ -32,7 +32,7 @@ type Header struct {
 // Slot is one message.
 type Slot struct {
 	Due   int64        // since Header.Base; 0 in a closed loop
-	Sent  int64        // valid below Header.Sent
+	Sent  int64        // a time below Header.Sent; before that, the size of the body where sizes vary
 	Acked atomic.Int64 // 0: no response yet; negated for a failure
 	Queue int32        // counted over all topics
 	Late  int32        // nanoseconds by which the thread overslept Due, or Delayed
@@ -121,3 +121,6 @@ type Bodies struct {
 	Pieces int // of Pad
 	Pad    []byte
 }
+
+// Vary reports whether it is the material of a ledger.Sized instead. Size and Random then describe the largest body.
+func (b Bodies) Vary() bool { return b.Pieces == 0 }

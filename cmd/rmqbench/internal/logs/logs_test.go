@@ -145,9 +145,23 @@ func requireSound(t *testing.T, d bench.Driver, flush string) {
 	require.False(t, r.EarlyAcks())
 }
 
+// requireSized sends a ramp of bodies whose sizes come through the ring.
+func requireSized(t *testing.T, d *Driver, size int) {
+	d.settings = func(results.Cell, int64) map[string]string { return map[string]string{"size": strconv.Itoa(size)} }
+	w := workload(d.Name())
+	w.Duration = 20 * time.Millisecond
+	w.Cell.Rate = "1k..3k"
+	w.Cell.Sizes = strconv.Itoa(size) + "B:1e15+9KiB:1" // the plain logs read records of one size
+	out, err := bench.Task{Workload: w, Part: results.PartOpen, RatePerS: 2000}.Run(t.Context(), d, t.TempDir(), bench.Hooks{})
+	require.NoError(t, err)
+	v := out.Result.Verify
+	require.Equal(t, &results.Verify{Acked: 40, ByQueue: 40, ByScan: 40, TookS: v.TookS}, v)
+}
+
 // Proves that both guests keep the schedule and make the bodies that the audit expects, and that the engine survives a kill.
 func TestGuests(t *testing.T) {
 	t.Run("Go", func(t *testing.T) { requireSound(t, plainDriver(t, "chronicle", ""), "async") })
+	t.Run("Go, sized", func(t *testing.T) { requireSized(t, plainDriver(t, "chronicle", ""), bodyBytes) })
 	t.Run("engine", func(t *testing.T) { requireSound(t, Engine{Program: []string{os.Args[0], "engine"}}, "async") })
 	t.Run("Java", func(t *testing.T) {
 		if _, err := exec.LookPath("javac"); err != nil {
@@ -164,6 +178,8 @@ func TestGuests(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(d.home, "plain-1.jar"), nil, 0o644))
 		require.True(t, d.Abilities().Cold(workload("").Cell))
 		requireSound(t, d, "async")
+		requireSized(t, d, bodyBytes)
+		requireSized(t, d, 12)
 	})
 }
 

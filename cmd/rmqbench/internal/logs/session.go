@@ -16,6 +16,7 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/peer"
+	"rmq/internal/factor"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/guest"
 	"rmq/internal/lab/ring"
@@ -65,7 +66,7 @@ func (s *session) open(ctx context.Context) error {
 	s.options.SetInt("queues", int64(c.Cell.Queues))
 
 	opened, err := s.process.call(ctx, "open", s.options, nil)
-	if opened.Values != nil && opened.Get("protocol") != guest.Protocol {
+	if opened.Values != nil && opened.Get("protocol") != guest.Protocol || opened.Get("sizes") == "" && factor.Outline(c.Cell.Level).Sized() {
 		return fmt.Errorf("it was installed for another version of rmqbench: %s", d.advice())
 	}
 	s.life = context.WithoutCancel(ctx) // that of Open may end with it

@@ -99,6 +99,9 @@ func (p *Plan) Check() error {
 		if c.NeighbourPerS() > 0 && p.Elsewhere != nil {
 			return usagef("a modest producer does not work across hosts: leave out --hosts and --load-hosts, and use --target")
 		}
+		if p.Keep && c.SearchesRate() && w.outline().Recorded() {
+			return usagef("--keep with a search for the speed: each try would leave a store, name a --speed")
+		}
 		if p.Drivers[c.Driver] == nil {
 			known := slices.Sorted(maps.Keys(p.Drivers))
 			return usagef("--driver=%s is unknown: use %s", c.Driver, strings.Join(known, ", "))

@@ -561,6 +561,9 @@ func (p *partRun) series(all *recorder) ([]results.Hist, []results.Row) {
 			}
 		}
 		p.systemRow(&row, iv, all.open)
+		if p.win.uneven && iv.start >= t0 {
+			row.Offered = float64(p.dueIn(iv)) / dur
+		}
 		rows = append(rows, row)
 	}
 	return hists, rows

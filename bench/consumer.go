@@ -83,6 +83,9 @@ func (c *consumer) take(body []byte) {
 	if measured && c.e2e.RecordValue(max(0, now-due)) != nil {
 		c.outside++
 	}
+	if a := c.p.win.allowance; a != nil {
+		a.charge(now-due, now, true)
+	}
 }
 
 // isFirst records the delivery of a message, and reports whether it is no duplicate.

@@ -74,6 +74,7 @@ func (o *Outcome) addObjective(c results.Cell) {
 // spread includes the luck of the search.
 func (r *matrixRun) highestRate(ctx context.Context, rep *results.Rep, w Workload) (*Outcome, error) {
 	measure := func(t Task) (*Outcome, results.TriedLoad, error) {
+		t.Workload = t.Workload.at(t.RatePerS)
 		t.Part = results.PartOpen
 		t.RateFrom = results.FactorObjective
 		out, err := r.part(ctx, rep, t)
@@ -88,16 +89,21 @@ func (r *matrixRun) highestRate(ctx context.Context, rep *results.Rep, w Workloa
 	}
 
 	full := rep.Closed.RatePerS()
-	floor := max(1, min(lowestRate, full/10))
+	within := w.searchRange(full)
+	floor := within.floor
 	var b bracket
-	for rate := full; rate > 0 && len(rep.Loads) < maxTries; {
+	for rate := within.bound(full, &b); rate > 0 && len(rep.Loads) < maxTries; {
 		_, tried, err := measure(Task{Workload: w.shortened(), RatePerS: rate, Again: true, Trial: true})
 		if err != nil {
 			return nil, err
 		}
-		rate = b.next(tried, floor)
+		rate = within.bound(b.next(tried, floor), &b)
 	}
 	r.done += w.searchTime()
+
+	if b.kept == 0 {
+		floor = max(floor, within.asked) // no speed helps, so show the trace as recorded
+	}
 
 	// A try can miss a checkpoint or write-back. No rate gets a second chance, and the steps down grow.
 	rate := max(b.kept, floor)
@@ -133,5 +139,6 @@ func (w *Workload) searchTime() time.Duration {
 		return 0
 	}
 	short := w.shortened()
+	short = short.at(w.outline().PerS) // the speeds of a trace are not known yet
 	return usualTries * short.partTime()
 }

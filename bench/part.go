@@ -478,9 +478,9 @@ func (p *partRun) schedule() {
 			wk.warmBytes = wk.maxBytes / warmupShare
 		}
 		wk.rec = newRecorder(p.part == results.PartOpen, p.win, base)
-		if p.win.uneven {
-			p.followShape(wk)
-		}
+	}
+	if p.win.uneven {
+		p.followShape()
 	}
 	if wk := p.neighbour; wk != nil {
 		wk.win = p.win
@@ -513,7 +513,9 @@ func (p *partRun) load(ctx context.Context, session Session) error {
 		return g.Wait()
 	})
 
-	p.sleepUntil(p.workers[0].base)
+	if !p.win.uneven { // a trace has no warm-up in which its worker could start
+		p.sleepUntil(p.workers[0].base)
+	}
 	var err error
 	if p.fault != nil {
 		err = p.fault.underLoad(ctx, session, stopSampling)

@@ -29,6 +29,8 @@ type window struct {
 	uneven bool // the rate varies
 	// closed is the end of a phase whose load goes on until a fault; otherwise neverEnds. t1 follows after the fault.
 	closed atomic.Int64
+
+	allowance *allowance // may be nil
 }
 
 func newWindow(t0, dur int64) *window {
@@ -277,6 +279,9 @@ func (r *recorder) sample(o *Op, now int64, measured bool, worker int) {
 		return
 	}
 
+	if a := r.win.allowance; a != nil {
+		a.charge(resp, now, false)
+	}
 	var parts sendtime.Parts
 	if o.timed {
 		parts = o.parts

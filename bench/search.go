@@ -302,6 +302,9 @@ func whileSearching(report func(Progress), t Task, cell results.Cell) func(Progr
 	var levels []string
 	if t.RateFrom == results.FactorObjective {
 		levels = []string{results.FormatRate(t.RatePerS)}
+		if o := t.Workload.outline(); o.Recorded() {
+			levels[0] = "speed " + results.FormatSig3(t.RatePerS/o.PerS) + "x"
+		}
 	}
 	for _, f := range t.Workload.Cell.Factors() {
 		if f.Level != cell.Level(f.Name) {

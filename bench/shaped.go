@@ -45,6 +45,10 @@ func (w *Workload) at(perS float64) Workload {
 		length := time.Duration(min(float64(o.Messages)/perS*1e9, float64(longestReplay)))
 		fitted.Duration = max(length+replayTail, shortestReplay).Round(time.Millisecond)
 		fitted.Warmup = 0
+	case o.Recorded():
+		short := w.shortened() // full speed only starts the search
+		fitted.Duration = short.Duration
+		fitted.Warmup = short.Warmup
 	case o.Cycle > 0:
 		fitted.Duration = (w.Duration + o.Cycle - 1) / o.Cycle * o.Cycle
 	}
@@ -74,8 +78,6 @@ func (w *Workload) validateShape(complain func(format string, args ...any)) {
 	case !o.Sized():
 	case c.Extra["path"] == PathLog || c.Extra[FactorPayload] != "":
 		complain("%s with --path=log or --payload: those repeat one body, leave them out", what)
-	case factor.IsLog(c.Driver):
-		complain("%s with --driver=%s: its process makes bodies of one size, use embedded or a broker", what, c.Driver)
 	case o.Recorded() && w.Duration > longestReplay:
 		complain("--replay at --speed=%s takes more than a year: check the times of the trace, or raise --speed", c.Level("speed"))
 	}
@@ -93,6 +95,9 @@ func (p *Plan) shapeNotes() (notes []string) {
 		if t, err := shape.FindTrace(c.Extra[factor.Replay]); err == nil && t.Producers > c.Producers {
 			note("the %d producers of %s share %d connections", t.Producers, t.Path, Connections(c))
 		}
+		if c.Extra[factor.Replay] != "" && c.Queues > 1 && factor.PicksQueues.Of(c.Driver) {
+			note("--driver=%s can choose other queues than those of the trace", c.Driver)
+		}
 		if o := w.outline(); o.Sized() && o.MinSize < w.leastSize() {
 			note("bodies below %d bytes are padded to that size, which the audit needs", w.leastSize())
 		}
@@ -100,35 +105,62 @@ func (p *Plan) shapeNotes() (notes []string) {
 	return notes
 }
 
-// followShape adapts a worker of an open loop to a rate that varies.
-func (p *partRun) followShape(w *worker) {
-	w.minSleep = maxSleep    // the gaps in a burst are far below the mean
-	w.warmBytes = w.maxBytes // a shorter warm-up would move the stages
-	w.burst = &burst{perNs: p.rate / 1e9 / float64(w.workers)}
-	if p.wl.outline().Recorded() {
-		w.maxBytes = 0 // checkFit has found room for every message
-		w.rec.coarse = true
+// followShape adapts an open loop to a rate that varies.
+func (p *partRun) followShape() {
+	p.win.allowance = p.newAllowance()
+	for _, w := range p.workers {
+		w.minSleep = maxSleep    // the gaps in a burst are far below the mean
+		w.warmBytes = w.maxBytes // a shorter warm-up would move the stages
+		w.offer = &offer{win: p.win, perNs: p.rate / 1e9 / float64(w.workers)}
+		if p.wl.outline().Recorded() {
+			w.maxBytes = 0 // checkFit has found room for every message
+			w.rec.coarse = true
+		}
 	}
 }
 
-// burst follows the backlog of an imagined target that takes exactly the mean rate of a schedule.
-type burst struct {
+// offer records the due times of one worker.
+type offer struct {
+	win *window
+	due []int64 // messages in each step of the measured phase
+
+	// An imagined target that takes exactly the mean rate has this backlog at that time.
 	perNs   float64
 	backlog float64
 	at      int64
 }
 
-func (b *burst) backlogAt(now int64) float64 { return max(0, b.backlog-b.perNs*float64(now-b.at)) }
+func (o *offer) backlogAt(now int64) float64 { return max(0, o.backlog-o.perNs*float64(now-o.at)) }
 
-func (b *burst) add(due int64) {
-	b.backlog = b.backlogAt(due) + 1
-	b.at = due
+func (o *offer) add(due int64) {
+	o.backlog = o.backlogAt(due) + 1
+	o.at = due
+	if since := due - o.win.t0.Load(); since >= 0 {
+		step := int(since / o.win.step)
+		for len(o.due) <= step {
+			o.due = append(o.due, 0)
+		}
+		o.due[step]++
+	}
+}
+
+// dueIn counts the messages of an interval of an uneven load. A snapshot that is a millisecond late would move the start
+// of a burst into the interval before it.
+func (p *partRun) dueIn(iv interval) (n int64) {
+	for _, w := range p.workers {
+		for i, due := range w.offer.due {
+			if at := p.win.t0.Load() + int64(i)*p.win.step; at >= iv.start && at < iv.end {
+				n += due
+			}
+		}
+	}
+	return n
 }
 
 // addShape adds the figures of a shaped load to a result that has its throughput.
 func (p *partRun) addShape(r *results.Result) {
 	o := p.wl.outline()
-	if o.Sized() && p.all.inWindow > 0 {
+	if p.all.bodyBytes > 0 {
 		r.Throughput.BodyBytesPerS = r.Throughput.AckedPerS * float64(p.all.bodyBytes) / float64(p.all.inWindow)
 	}
 	if !p.win.uneven {
@@ -140,6 +172,6 @@ func (p *partRun) addShape(r *results.Result) {
 		r.Load.Arrival = ""
 	}
 	for _, w := range p.workers {
-		r.Load.BurstBacklog += w.burst.backlogAt(p.win.t1.Load())
+		r.Load.BurstBacklog += w.offer.backlogAt(p.win.t1.Load())
 	}
 }

@@ -72,7 +72,7 @@ type worker struct {
 	// An open loop reads its schedule twice, so that a backlog takes no memory.
 	schedule shape.Source // becomes the source when the load begins
 	ahead    shape.Source // at message seen
-	burst    *burst       // nil unless the rate varies
+	offer    *offer       // nil unless the rate varies
 
 	sized     *ledger.Sized // replaces payload where the source has sizes
 	leastSize int
@@ -508,8 +508,8 @@ func nanosleep(d time.Duration) { host.Nanosleep(min(d, maxSleep)) }
 
 // passDue moves on to the next message that will fall due.
 func (w *worker) passDue() {
-	if w.burst != nil {
-		w.burst.add(w.nextDue)
+	if w.offer != nil {
+		w.offer.add(w.nextDue)
 	}
 	w.seen++
 	w.lookAhead()

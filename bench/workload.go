@@ -246,7 +246,9 @@ func (w *Workload) NeedBytes() int64 {
 	loadS := (w.Duration + w.Warmup).Seconds()
 	data := w.MaxBytes
 	fixed := w.loadBytes()
-	if fixed > 0 {
+	if fixed > 0 && w.Cell.SearchesRate() {
+		data = max(data, fixed) // the search of a trace begins at full speed
+	} else if fixed > 0 {
 		data = fixed
 	} else if data == 0 {
 		data = int64(loadS * 2e9) // more bytes a second than any log that was measured
@@ -257,7 +259,7 @@ func (w *Workload) NeedBytes() int64 {
 		// Retention runs about once a second, and deleted files take a moment to go.
 		data = min(int64(loadS*2e9), masters*retain+2*fastestLog)
 		seg = RetainedSegment(retain)
-		if fixed > 0 {
+		if fixed > 0 && w.Cell.FixedRate() {
 			data = min(data, fixed, masters*(retain+seg)+w.fixedBytes(retentionLagS))
 		}
 	}

@@ -457,5 +457,5 @@ func tookAnything(st *results.Store) error {
 	if len(cells) == 0 || slices.ContainsFunc(cells, sustained) {
 		return nil
 	}
-	return &exitError{exitUndecided, errors.New("no load was sustained: lower --rate")}
+	return &exitError{exitUndecided, errors.New("no load was sustained: lower --rate, or the --speed of a trace")}
 }

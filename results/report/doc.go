@@ -19,6 +19,7 @@
 //	breakdown                     where the time went, and the causes of the slowest messages
 //	faults                        outage and loss
 //	objective                     the highest rates that keep a latency
+//	traffic                       ramps, bursts and traces over time; the speed at which a trace fits
 //	neighbour                     a modest producer beside a bulk job
 //	repeat                        the command that repeats a run
 //	logs kernel                   the columns of embedded logs; settings of the kernel

@@ -115,7 +115,7 @@ func (r *Renderer) missedObjectives() (said []sentence) {
 			continue
 		}
 		kept := v.Runs.KeptRate()
-		if missedRounds(kept) == 0 {
+		if missedRounds(kept) == 0 || replays(v.Cell) && !v.keepsObjective() { // see fitSentences
 			continue
 		}
 		text := fmt.Sprintf("%s: no rate kept %s in %d of %s", page.UpperFirst(shortName(v.Cell, r.without(results.FactorObjective))),

@@ -63,7 +63,27 @@ func (r *Renderer) RepeatCommand(c results.Cell) string {
 	if c.Extra[results.FactorDir] == "" {
 		flag("dir", quoted(m.Config["dir"]))
 	}
+	if replays(c) {
+		args = r.withTrace(args, c)
+	}
 	return strings.Join(append(args, "--out", "again"), " ")
+}
+
+// withTrace replaces the arguments that a trace decides by its file and its speed.
+func (r *Renderer) withTrace(args []string, c results.Cell) []string {
+	args = slices.DeleteFunc(args, func(arg string) bool {
+		flag, _, _ := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
+		return flag == factor.Replay || slices.Contains(factor.Named(factor.Replay).Replaces, flag)
+	})
+	file := r.run.Manifest.Config[factor.Replay]
+	if slices.Contains(r.varying, factor.Replay) {
+		file = "FILE_OF_" + c.Extra[factor.Replay]
+	}
+	args = append(args, "--replay="+quoted(file))
+	if speed := c.Level("speed"); speed != "" {
+		args = append(args, "--speed="+speed)
+	}
+	return args
 }
 
 // quoted quotes a word for a shell, if it needs quoting.

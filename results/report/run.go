@@ -93,7 +93,7 @@ func (r *Renderer) answer(f page.Form, detailed bool) *page.Block {
 	if r.anyBroken() {
 		works.Class += " bad"
 	}
-	doc := page.Titled(r.subject(), page.Aside(r.title()), works, r.checkBlock(f))
+	doc := page.Titled(r.subject(), page.Aside(r.title()), works, r.fitSentences(), r.checkBlock(f))
 	doc.Add(r.faultBlock())
 	verdicts := r.verdictBlock(f, detailed)
 	if slices.Contains(r.varying, results.FactorBroker) {
@@ -101,7 +101,7 @@ func (r *Renderer) answer(f page.Form, detailed bool) *page.Block {
 	} else {
 		doc.Add(r.choiceTables(), verdicts)
 	}
-	doc.Add(r.headline(f, detailed), r.steadyBlock(f), r.hostsBlock())
+	doc.Add(r.headline(f, detailed), r.trafficBlock(f, detailed), r.steadyBlock(f), r.hostsBlock())
 
 	var said []sentence
 	if detailed {

@@ -17,7 +17,7 @@ func (v *cellView) screen() *page.Block {
 		phrase("repl", c.Repl),
 		phrase("write", c.Write),
 		phrase("topics", fmt.Sprint(c.Topics)),
-		results.FormatSize(int64(c.SizeBytes)),
+		c.Level("size"),
 		phrase("producers", fmt.Sprint(c.Producers)),
 		c.Window)
 

@@ -60,6 +60,9 @@ func (v *cellView) load() (rate, clients string) {
 	if c.FixedRate() {
 		rate = phrase("rate", c.Rate)
 		clients = count(c.Producers, "producer") // a schedule has no window
+	} else if replays(c) {
+		rate = "the highest speed of a trace"
+		clients = count(c.Producers, "producer")
 	} else if c.Window > 1 {
 		clients = fmt.Sprintf("%s × %d in flight", count(c.Producers, "producer"), c.Window)
 	}
@@ -73,12 +76,14 @@ func (v *cellView) load() (rate, clients string) {
 func (r *Renderer) rounds() string {
 	var rounds []int
 	var turnsUS []float64
+	shortestS := math.Inf(1)
 	longestS := 0.0
 	for _, v := range r.cells {
 		if !v.ran() {
 			continue
 		}
 		rounds = append(rounds, v.any().Reps)
+		shortestS = min(shortestS, r.plannedS(v.Cell))
 		longestS = max(longestS, r.longestS(v.Cell))
 		if turnS := v.any().Counted()[0].Part(v.any().Part).TurnS; turnS > 0 {
 			turnsUS = append(turnsUS, turnS*1e6)
@@ -88,8 +93,8 @@ func (r *Renderer) rounds() string {
 		return "no rounds"
 	}
 	least, most := slices.Min(rounds), slices.Max(rounds)
-	said := count(most, "round") + " of " + seconds(r.run.Manifest.DurS)
-	if longestS > r.run.Manifest.DurS {
+	said := count(most, "round") + " of " + seconds(shortestS)
+	if longestS > shortestS {
 		said += " to " + seconds(longestS)
 	}
 	if least < most {
@@ -101,10 +106,18 @@ func (r *Renderer) rounds() string {
 	return said
 }
 
+// plannedS returns the duration of a cell's rounds. A trace and stages have their own.
+func (r *Renderer) plannedS(c results.Cell) float64 {
+	if v := r.byID[c.ID()]; v != nil && v.Open != nil && v.Open.Counted()[0].Open.Load.Uneven {
+		return math.Round(1000*v.Open.Counted()[0].Open.AskedS) / 1000
+	}
+	return r.run.Manifest.DurS
+}
+
 // longestS returns the duration of a cell's longest round. A run with a budget gives a slow target more time.
 func (r *Renderer) longestS(c results.Cell) float64 {
-	longest := r.run.Manifest.DurS
-	if v := r.byID[c.ID()]; v != nil && v.ran() && r.run.Manifest.BudgetS > 0 {
+	longest := r.plannedS(c)
+	if v := r.byID[c.ID()]; v != nil && v.ran() && r.run.Manifest.BudgetS > 0 && !replays(c) {
 		for _, rep := range v.any().Counted() {
 			longest = max(longest, math.Floor(10*rep.Part(v.any().Part).AskedS)/10)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"rmq/bench"
 	"rmq/engine"
+	"rmq/internal/factor"
 	"rmq/internal/factor/brokerkeys"
 	"rmq/internal/run"
 	"rmq/internal/sendtime"
@@ -81,6 +82,7 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (bench.Session, error)
 		placed: placements{workers: int64(c.Workers)},
 		topics: c.Topics,
 		queues: c.Cell.Queues,
+		replay: c.Cell.Extra[factor.Replay] != "",
 	}
 	if modes.Named(s.repl).Replicated() {
 		// openCopies waits for the segments of its nodes as well.
@@ -116,6 +118,7 @@ type session struct {
 	repl   string
 	topics []string
 	queues int
+	replay bool
 	log    log           // where messages go
 	store  *engine.Store // the log's store; with replicas nil until Verify opens the leader's copy
 	copies *copies       // nil without replicas
@@ -279,6 +282,9 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 	o.Replicas = nil           // corruption is reported, not replaced by fillers
 	o.Scrub.Enabled = false
 	o.Retention.Disabled = true // whatever the load ran with: an audit removes nothing
+	if s.replay {
+		o.Read = engine.ReadPread // mapped, the log of a long trace would count as memory of this process
+	}
 
 	// Collect the options before Close, which forgets the nodes and their leader.
 	readers := []engine.Options{o}

@@ -138,7 +138,7 @@ func (w *window) boundary(now int64) int64 {
 	}
 	whole := (now - t0) / w.step
 	end := t0 + (whole+1)*w.step
-	if w.uneven && t1-end < w.step/10 {
+	if w.uneven && t1-end < w.step/2 {
 		return t1 // a last burst in a sliver of time would look far higher than the others
 	}
 	return min(end, t1)

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// factorRun tells equal cells of different experiments apart. Its level is the directory of the later one.
+// factorRun distinguishes equal cells of different experiments. Its level is the directory of the later one.
 const factorRun = "run"
 
 // Gather returns a store, only for reading, that presents one or more runs below dir as a single run. It copies no files.

@@ -12,7 +12,7 @@ import (
 const faultsLead = "Outage: from the fault, or the return of the power, to the next acknowledgement; the median and the longest. " +
 	"Lost: acknowledged and not read back, in all trials. Loss window: from the oldest lost message to the fault, at most."
 
-// faultBlock has a row for each cell with a fault. Broken rounds count too, since a loss is what breaks them.
+// faultBlock has a row for each cell with a fault. Broken rounds count too, since a loss breaks them.
 func (r *Renderer) faultBlock() *page.Block {
 	t := &page.Table{}
 	var remarks []string

@@ -61,6 +61,9 @@ func (p *PowerCuts) page(title string, f page.Form) *page.Block {
 			"Lost: from the oldest missing message to the cut, at most. A system that lost the whole time may lose more of a longer one.",
 			seconds(p.run.SettleS), seconds(p.run.LoadS))
 	}
+	if slices.ContainsFunc(p.run.Systems, func(c *results.Cut) bool { return c.Cell.Extra[factor.Replay] != "" }) {
+		how += " A replayed trace replaces these times: the cut comes just before its end."
+	}
 	const columns = "Missing: acknowledged, and not there afterwards. " +
 		"Back: until the system acknowledged again without an operator, at most. " +
 		"Guarantee: only where an acknowledgement guarantees that messages survive this."

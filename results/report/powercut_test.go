@@ -8,6 +8,7 @@ import (
 
 	"rmq/results"
 	"rmq/results/report"
+	"rmq/results/resultstest"
 )
 
 // Proves that the table of power cuts tells a promise that was kept from one that was broken, and from none. A system that did not
@@ -36,4 +37,24 @@ func TestPowerCutTable(t *testing.T) {
 	var b bytes.Buffer
 	require.NoError(t, report.NewPowerCuts(again).Text(&b))
 	golden(t, "powercut.txt", b.Bytes())
+}
+
+// Proves that a run shows what its faults lost, and claims "none lost" only of the other settings.
+func TestOutageAndLoss(t *testing.T) {
+	calm := results.Cell{Driver: "wire", Flush: "async", Repl: "none", Topics: 1, SizeBytes: 64, Producers: 1, Window: 1, Rate: "max"}
+	cut := calm.With(map[string]string{results.FactorFault: results.FaultPowerCut})
+	st, err := resultstest.Write(t.TempDir(), resultstest.Options{Cells: []results.Cell{calm, cut}, Reps: 2, Edit: func(r *results.Rep) {
+		if r.Cell.Fault() != "" {
+			r.Open = nil
+			r.Closed.Verify = nil
+			r.Closed.Fault = &results.Fault{Kind: results.FaultPowerCut, Acked: 100, Lost: 7, OutageS: new(0.5)}
+		}
+	}})
+	require.NoError(t, err)
+	r, err := report.New(st)
+	require.NoError(t, err)
+	var b bytes.Buffer
+	require.NoError(t, r.Markdown(&b))
+	require.Contains(t, b.String(), "1 setting without a fault, none lost")
+	require.Regexp(t, `powercut[ |]+2[ |]+500 ms[ |]+500 ms[ |]+200[ |]+14`, b.String())
 }

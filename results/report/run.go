@@ -331,8 +331,11 @@ func (r *Renderer) works() string {
 		}
 	}
 
-	kept := results.FormatCount(float64(acked)) + " messages written and read back in " +
-		count(cells, "setting") + ", none lost."
+	where := count(cells, "setting")
+	if slices.Contains(r.varying, results.FactorFault) {
+		where += " without a fault"
+	}
+	kept := results.FormatCount(float64(acked)) + " messages written and read back in " + where + ", none lost."
 	unbroken := func(v *cellView) bool {
 		return v.ran() && !v.broken()
 	}

@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"bytes"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/results"
 )
 
 // publishedFigures has, by release and step of its report, figures that the release has published.
@@ -41,6 +43,8 @@ func checkReport(t *testing.T, release, archive string) {
 	out, err := publish.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 
+	checkSteps(t, dir, release, archive)
+
 	pages, err := filepath.Glob(dir + "/docs/*/*.md")
 	require.NoError(t, err)
 	var text strings.Builder
@@ -54,5 +58,33 @@ func checkReport(t *testing.T, release, archive string) {
 			found := strings.Contains(text.String(), figure)
 			assert.True(t, found, "no page has %s of step %s", figure, step)
 		}
+	}
+}
+
+// exportedFields has, by release and step, a pattern for a line of its CSV.
+var exportedFields = map[string]map[string]string{
+	"889325c": {
+		"topics":           `,kafka,.*,308599\.5,`,
+		"failover-systems": `,kafka,async,raft,.*,kill,.*,8\.?609706`,
+		"failover-slave":   `,wire,async,async,.*,probe,kill,4,`,
+		"powercut-sync":    `,kafka,sync,none,.*,powercut,.*,14\.?980369`,
+	},
+}
+
+// checkSteps has the rmqbench in dir export and compare each kind of directory in the archive.
+func checkSteps(t *testing.T, dir, release, archive string) {
+	t.Helper()
+	packed, err := os.ReadFile(archive)
+	require.NoError(t, err)
+	require.NoError(t, results.Unpack(bytes.NewReader(packed), dir+"/steps"))
+	rmqbench := func(args ...string) string {
+		out, err := exec.CommandContext(t.Context(), dir+"/bin/rmqbench", args...).CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		return string(out)
+	}
+	for step, line := range exportedFields[release] {
+		path := filepath.Join(dir, "steps", step)
+		assert.Regexp(t, line, rmqbench("export", path))
+		assert.Regexp(t, `1\.00 `, rmqbench("compare", path, path, "--metric=tput,outage"))
 	}
 }

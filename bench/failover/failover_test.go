@@ -34,9 +34,19 @@ func options(t *testing.T) failover.Options {
 // every acknowledged message read back, and that what cannot be had is named with its reason.
 func TestOneBroker(t *testing.T) {
 	o := options(t)
+	o.Write = "mmap"
+	o.Extra = map[string]string{"set.flushIntervalCommitLog": "77"}
+	var conf []byte
+	o.Progress = func(string) {
+		if files, _ := filepath.Glob(o.OutDir + "/data/*/mqbroker.conf"); len(files) > 0 {
+			conf, _ = os.ReadFile(files[0])
+		}
+	}
 	f, err := failover.Run(t.Context(), o)
 	require.NoError(t, err)
 	require.True(t, f.Complete)
+	require.Contains(t, string(conf), "writeMode=mmap")
+	require.Contains(t, string(conf), "flushIntervalCommitLog=77")
 	require.Zero(t, f.Lost())
 	require.Equal(t, results.ClassD1a, f.Class)
 	require.Len(t, f.Trials, 2)

@@ -15,6 +15,7 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/wire"
+	"rmq/internal/factor"
 	"rmq/internal/run"
 	"rmq/replication/modes"
 	"rmq/results"
@@ -51,6 +52,8 @@ type Options struct {
 	Tail    bool          // consumers follow all queues
 	Seed    int64
 
+	Write        string            // "": pwrite
+	Extra        map[string]string // as in [results.Cell]; only the factors that are broker keys take effect
 	SegmentBytes int64
 	Driver       wire.Driver
 	FaultsDir    string // programs whose links can be cut and whose disks can be slowed; "": none
@@ -118,6 +121,10 @@ func (o *Options) Check() error {
 		return bad("--repl=%s is unknown: use one of %v", o.Repl, bench.Repls)
 	case !slices.Contains(bench.Flushes, o.Flush):
 		return bad("--flush=%s is unknown: use async or sync", o.Flush)
+	case o.Write != "" && !slices.Contains(bench.Writes, o.Write):
+		return bad("--write=%s is unknown: use one of %v", o.Write, bench.Writes)
+	case o.Target != "" && (!factor.Named("write").IsDefault(o.Write) || len(factor.Keys(o.Extra)) > 0):
+		return bad("--target has its own configuration: leave out --write, --read, --sync-delay and --set")
 	case o.Trials < 1:
 		return bad("--trials=%d is out of range: use 1 or more, or leave kill out of --events", o.Trials)
 	case o.Others < 0:
@@ -238,6 +245,8 @@ func Run(ctx context.Context, o Options) (*results.Failover, error) {
 		Topics:    o.Topics,
 		Queues:    o.Queues,
 		SizeBytes: o.Size,
+		Write:     o.Write,
+		Extra:     o.Extra,
 		LogBytes:  o.Log,
 		Rate:      o.RateAs,
 		FreezeS:   o.Freeze.Seconds(),

@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"rmq/bench/driver/wire"
+	"rmq/internal/factor"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
 	"rmq/replication/modes"
@@ -80,7 +82,8 @@ func startOwn(ctx context.Context, o *Options, dir string, with rig) (Target, er
 
 	spec := wire.Spec{
 		Flush:        o.Flush,
-		Write:        "pwrite",
+		Write:        cmp.Or(o.Write, "pwrite"),
+		Conf:         factor.Conf(o.Extra),
 		Repl:         o.Repl,
 		SegmentBytes: o.SegmentBytes,
 		Links:        with == linkRig,

@@ -11,9 +11,9 @@ import (
 )
 
 // splitBy divides a run as --by says. Factor and levels may be written as for run. With two levels, b has the first and
-// a the second, and other cells are left out.
+// a the second, and other cells are left out. A factor that has only two needs none: b has the later one.
 func splitBy(run *results.Run, by string) (b, a *results.Run, err error) {
-	name, text, _ := strings.Cut(strings.TrimPrefix(by, "set="), "=")
+	name, text, named := strings.Cut(strings.TrimPrefix(by, "set="), "=")
 	f := factor.Named(name)
 	varying := run.VaryingFactors()
 	if key := factor.OfKey(name); slices.Contains(varying, key.Name) {
@@ -28,6 +28,13 @@ func splitBy(run *results.Run, by string) (b, a *results.Run, err error) {
 	}
 	if len(has) < 2 {
 		return nil, nil, fmt.Errorf("--by=%s: the run does not vary %s; it varies %s", by, name, cmp.Or(strings.Join(varying, ", "), "nothing"))
+	}
+
+	if !named && !slices.Contains(has, "") {
+		if len(has) > 2 {
+			return nil, nil, fmt.Errorf("--by=%s has %d levels: name B and A, such as --by=%[1]s=%[3]s,%s", name, len(has), shown[1], shown[0])
+		}
+		text = has[1]
 	}
 
 	levels := []string{text}

@@ -23,7 +23,8 @@ func newCompareCmd(stdout, stderr io.Writer) *cobra.Command {
 		Short: "Compare run B with run A, cell by cell",
 		Example: `  rmqbench compare results/before results/after --fail-if-slower=5%
   rmqbench compare results/before results/after --html difference.html
-  rmqbench compare results/modes --by=repl=raft,sync`,
+  rmqbench compare results/modes --by=repl=raft,sync
+  rmqbench compare results/powercut --by=write`,
 		Long: `Compare run B with run A, cell by cell: better, worse, tied or undecided, with the ratio and its 99 % interval.
 
 With --fail-if-slower=5% it exits 1 when B is shown to be slower by more than that, 0 when it is shown not to be,
@@ -117,14 +118,14 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 		},
 	}
 
-	cmd.Flags().StringVar(&metrics, "metric", "", "what decides: "+metricNames()+" (default outage, objective, tput or p99)")
+	cmd.Flags().StringVar(&metrics, "metric", "", "metrics that decide the exit code: "+metricNames()+" (default outage, objective, tput or p99)")
 	cmd.Flags().StringVar(&band, "band", "5%", "two sides are tied if the interval of their ratio is within this share")
 	cmd.Flags().StringVar(&failIfSlower, "fail-if-slower", "",
-		"exit 1 when B is slower by more than this share, 3 when it cannot be told")
+		"exit 1 when B is slower by more than this share, 3 without a verdict")
 	cmd.Flags().StringVar(&format, "format", "text", "text, md or json")
 	cmd.Flags().StringVar(&html, "html", "", "also write one self-contained page to this file")
 	cmd.Flags().StringVar(&by, "by", "",
-		"compare within one run: `FACTOR=LEVEL` with the other levels, or FACTOR=B,A")
+		"compare within one run: `FACTOR=LEVEL` with the other levels, FACTOR=B,A, or a FACTOR of two levels")
 	strictFlag(cmd.Flags(), &strict, "leave out measurements that failed a check")
 	return cmd
 }

@@ -2,12 +2,14 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,6 +19,7 @@ import (
 	"rmq/bench"
 	"rmq/bench/failover"
 	"rmq/bench/probe"
+	"rmq/cmd/rmqbench/internal/resultdir"
 	"rmq/internal/factor"
 	"rmq/internal/version"
 	"rmq/results"
@@ -25,41 +28,30 @@ import (
 
 // failoverFlags are the flags of failover, as typed.
 type failoverFlags struct {
-	repl    string
-	flush   string
-	events  string
-	rate    string
-	size    string
-	log     string
-	maxLog  string
-	segment string
+	trialFlags
+	events string
+	log    string
+	maxLog string
 
-	after   string
-	freeze  string
-	sick    string
-	delay   string
-	timeout string
+	after  string
+	freeze string
+	sick   string
+	delay  string
 
-	trials      int
 	others      int // --other-trials
-	topics      int
-	queues      int
-	seed        int64
 	noConsumers bool
-	keep        bool
-	disposable  bool
 
 	faultsDir  string
 	javaClient string
-	target     string
-	cluster    string
-	out        string
-	dir        string
-	label      string
-	driver     string
 	page       string
 	overview   string
-	access
+	systems    bool // --driver names some
+}
+
+// takenWithoutDriver reports whether the clients and clusters of package failover implement a factor.
+func takenWithoutDriver(x *factor.Factor) bool {
+	names := []string{"driver", "repl", "topics", "queues", "size", "rate", "dir", "target", factor.Cluster, factor.Disposable}
+	return x.Key != "" || slices.Contains(names, x.Name)
 }
 
 func newFailoverCmd(stdout, stderr io.Writer) *cobra.Command {
@@ -69,104 +61,98 @@ func newFailoverCmd(stdout, stderr io.Writer) *cobra.Command {
 		Short: "Measure failover time and message loss when a node fails",
 		Long: `Measure failover time and message loss when a node fails.
 
-Starts rmq brokers, writes a log, puts clients of several kinds and consumers on it, and injects events at the
-node that leads, in random order. Tells the time to the next acknowledgement, the unavailable window by due time and
-what became of every message; at the end all of it is read back.`,
+Starts rmq brokers under several kinds of clients, and injects faults at the leader in random order. ` +
+			`Reports the time to the next acknowledgement and the unavailable window. Every message is read back.
+
+With --driver it is rmqbench run --fault=kill on any system: each trial kills the leader of a new cluster, ` +
+			`by default with one queue and 100 msg/s.`,
 		Example: `  rmqbench failover --repl=raft --trials=100 --rate=50%
   rmqbench failover --repl=raft --flush=sync --events=kill,stop --rate=2000
-  rmqbench failover --flush=sync --events=mtu,slow-leader-disk,slow-all-disks --trials=5 --rate=1000`,
+  rmqbench failover --flush=sync --events=mtu,slow-leader-disk,slow-all-disks --trials=5 --rate=1000
+  rmqbench failover --driver=ours,kafka,nats --trials=5`,
 		Args: args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			f.systems = f.text("driver") != ""
 			if err := f.checkPages(); err != nil {
 				return err
 			}
-			if f.cluster != "" && (f.target == "" || f.driver != "") {
-				return usage("--cluster needs a running cluster: use --target=HOST:9876 without --driver, or leave the flag out")
+			if !f.systems {
+				return runFailovers(cmd.Context(), &f, stdout, stderr)
 			}
-			if f.driver != "" {
-				if f.wantsTLS() {
-					return usage("--tls with --driver=%s: its connections are plain", f.driver)
-				}
-				if !cmd.Flags().Changed("timeout") {
-					// The default is too short for DLedger, whose groups begin to vote after 6 s.
-					f.timeout = "1m"
-				}
-				return peersFailover(cmd.Context(), &f, stdout, stderr)
+			if !cmd.Flags().Changed("timeout") {
+				// The default is too short for DLedger, whose groups begin to vote after 6 s.
+				f.timeout = "1m"
 			}
-			return runFailover(cmd.Context(), &f, stdout, stderr)
+			return peersFailover(cmd.Context(), &f, stdout, stderr)
 		},
 	}
 
+	f.borrow(cmd, stdout, "repl flush events trials rate write set driver dir out", "keep credentials tls tls-config-file")
+	f.redefine("driver", "", "`systems` whose leader is killed, instead of --events; see Drivers")
+	f.redefine("repl", "raft", "replication `modes`: none (the broker restarts), async, sync (the slave is promoted), raft, sync-failover")
+	f.redefine("rate", "50%", "offered `loads`: a share of the highest throughput, or msg/s")
+	f.redefine("topics", "256", "")
+	f.redefine("queues", "4", "")
+	f.redefine("segment", "1GiB", "`size` of a log segment")
+	f.redefine("target", "own", "name `server` of a running cluster on this machine, with one broker name; --repl and --flush describe it")
+
 	fl := cmd.Flags()
-	fl.SortFlags = false
-	fl.StringVar(&f.repl, "repl", "raft",
-		"replication: none (the broker is started again), async, sync (the slave is promoted), raft, sync-failover")
-	fl.StringVar(&f.flush, "flush", "async", "when a message is acknowledged: async (page cache), sync (disk)")
+	for _, x := range factor.Table {
+		if flag := fl.Lookup(x.Flag()); flag != nil && !takenWithoutDriver(x) {
+			flag.Usage = "with --driver: " + flag.Usage
+		}
+	}
+	fl.BoolVar(&f.noConsumers, "no-consumers", false, "run without the consumers that read all queues")
+	endGroup(fl, factor.Consumers)
+	fl.StringVar(&f.javaClient, "java-client", "", "`command` of an unmodified Java producer to add; the name server is appended")
+	endGroup(fl, factor.Producers)
+
 	fl.StringVar(&f.events, "events", "",
-		"some of "+strings.Join(results.FailoverEvents(), ", ")+" (default all but the last three, the faults of a sick leader)")
+		"`faults` to inject: "+strings.Join(results.FailoverEvents(), ", ")+" (default all but the last three, those of a sick leader)")
 	fl.IntVar(&f.trials, "trials", 100, "trials of kill")
 	fl.IntVar(&f.others, "other-trials", -1, "trials of every other event (default 30, or --trials if that is fewer)")
-	fl.StringVar(&f.rate, "rate", "50%", "load: a share of the most that the cluster takes, or messages per second")
-	fl.IntVar(&f.topics, "topics", 256, "number of topics")
-	fl.IntVar(&f.queues, "queues", 4, "queues per topic")
-	fl.StringVar(&f.size, "size", "1KiB", "message body")
-	fl.StringVar(&f.log, "log", "2GiB", "log written before the first trial")
-	fl.StringVar(&f.maxLog, "max-log", "",
-		"log at which the cluster is audited and replaced by a new one (default 8GiB, or four times --log)")
-	fl.StringVar(&f.segment, "segment", "1GiB", "size of the brokers' log segments")
-	fl.StringVar(&f.after, "after", "3s", "how long is looked after an event, at least")
-	fl.StringVar(&f.freeze, "freeze", "5s", "length of a freeze")
-	fl.StringVar(&f.sick, "sick", failover.DefaultSick.String(), "length of the faults of a sick leader")
-	fl.StringVar(&f.delay, "delay", "50ms", "delay of a slow replica, each way")
-	fl.StringVar(&f.timeout, "timeout", "10s",
-		"after which a message that is not acknowledged has failed; with --driver 1m, after which a cluster has")
-	fl.BoolVar(&f.noConsumers, "no-consumers", false, "no consumers that follow all queues")
+	fl.StringVar(&f.log, "log", "2GiB", "`size` of the log before the first trial")
+	fl.StringVar(&f.maxLog, "max-log", "", "`size` of log at which a cluster is audited and replaced (default 8GiB, or four times --log)")
+	fl.StringVar(&f.after, "after", "3s", "minimum `time` of load after an event")
+	fl.StringVar(&f.freeze, "freeze", "5s", "`duration` of a freeze")
+	fl.StringVar(&f.sick, "sick", failover.DefaultSick.String(), "`duration` of the faults of a sick leader")
+	fl.StringVar(&f.delay, "delay", "50ms", "one-way `delay` of a slow replica")
+	fl.StringVar(&f.timeout, "timeout", "10s", "`time` limit for a send (default 10s); with --driver, for the failover (default 1m)")
 	fl.StringVar(&f.faultsDir, "faults-dir", "",
-		"programs with fault injection, for partition, slow and a sick leader (default bin/faults beside this program)")
-	fl.StringVar(&f.target, "target", "",
-		"NameServer of a cluster that runs on this machine already, with one broker name, "+
-			"instead of brokers started here; --repl and --flush say what it is")
-	fl.StringVar(&f.cluster, "cluster", "", "`name` of the cluster, if the name server of --target has several")
-	fl.BoolVar(&f.disposable, "disposable-target", false, factor.Named(factor.Disposable).Help)
-	fl.StringVar(&f.driver, "driver", "",
-		"several systems instead, in clusters of three nodes: "+
-			"some of kafka, nats, rabbitmq, rocketmq (its controller mode), rocketmq-dledger, ours. "+
-			"The leader is killed, once in each of --trials new clusters; --flush, --size, --timeout and --out apply")
+		"`directory` of builds with fault injection, for partition, slow and a sick leader (default faults beside this program)")
+	endGroup(fl, groupMethod)
+
 	fl.StringVar(&f.page, "page", "",
 		"Markdown `file` whose generated section \"failover-loaded\" gets the result; with --driver its section \"failover\", "+
 			"and with only the events of a sick leader \"failover-sick\"")
 	fl.StringVar(&f.overview, "overview", "", overviewUsage)
-	f.addTo(fl)
-	fl.StringVar(&f.javaClient, "java-client", "",
-		"command of an unmodified Java client, words separated by blanks; "+
-			"the NameServer is appended (default: that client is skipped)")
-	fl.Int64Var(&f.seed, "seed", 1, "of the order of events and of bodies")
-	fl.StringVar(&f.out, "out", "", "directory of the run (default results/failover-<time>)")
-	fl.StringVar(&f.dir, "dir", "", "directory for the stores, on the disk to measure (default <out>/data)")
-	fl.BoolVar(&f.keep, "keep", false, "leave the stores and logs")
-	fl.StringVar(&f.label, "label", "", "name of the run in reports")
+	endGroup(fl, groupOutput)
 	return cmd
 }
 
-// options parses the flags and fills in the defaults that depend on other flags.
-func (f *failoverFlags) options() (failover.Options, error) {
+// options parses the flags for one cell, and fills in the defaults that depend on other flags.
+func (f *failoverFlags) options(c results.Cell) (failover.Options, error) {
 	o := failover.Options{
 		Trials:     f.trials,
 		Others:     f.others,
-		Flush:      f.flush,
-		Repl:       f.repl,
-		Topics:     f.topics,
-		Queues:     f.queues,
-		RateAs:     f.rate,
+		Flush:      c.Flush,
+		Repl:       c.Repl,
+		Write:      c.Write,
+		Extra:      c.Extra,
+		Topics:     c.Topics,
+		Queues:     c.Queues,
+		Size:       c.SizeBytes,
+		RateAs:     c.Rate,
 		Tail:       !f.noConsumers,
 		Seed:       f.seed,
+		Driver:     f.wire,
 		FaultsDir:  f.faultsDir,
 		JavaClient: f.javaClient,
-		Target:     f.target,
-		Cluster:    f.cluster,
-		Disposable: f.disposable,
+		Target:     c.Extra["target"],
+		Cluster:    c.Extra[factor.Cluster],
+		Disposable: c.Extra[factor.Disposable] != "",
 		OutDir:     f.out,
-		DataDir:    f.dir,
+		DataDir:    cmp.Or(c.Extra[results.FactorDir], f.dirs()[0]),
 		Keep:       f.keep,
 		Label:      f.label,
 		Version:    version.String(),
@@ -175,9 +161,6 @@ func (f *failoverFlags) options() (failover.Options, error) {
 	}
 	if o.Others == -1 {
 		o.Others = min(30, o.Trials)
-	}
-	if o.OutDir == "" {
-		o.OutDir = filepath.Join("results", "failover-"+runStamp())
 	}
 	if self, err := os.Executable(); err == nil && o.FaultsDir == "" {
 		o.FaultsDir = filepath.Join(filepath.Dir(self), "faults")
@@ -189,19 +172,17 @@ func (f *failoverFlags) options() (failover.Options, error) {
 			return o, err
 		}
 	}
-	if o.Rate, err = bench.ParseRate(f.rate); err != nil {
+	if o.Rate, err = bench.ParseRate(c.Rate); err != nil {
 		return o, usage("%v", err)
 	}
 
-	var size int64
 	for _, x := range []struct {
 		name, text string
 		to         *int64
 	}{
-		{"size", f.size, &size},
 		{"log", f.log, &o.Log},
 		{"max-log", f.maxLog, &o.MaxLog},
-		{"segment", f.segment, &o.SegmentBytes},
+		{"segment", cmp.Or(factor.Keys(c.Extra)[factor.SegmentKey], f.segment), &o.SegmentBytes},
 	} {
 		// --max-log is empty by default, because it depends on --log.
 		if x.text == "" {
@@ -211,7 +192,6 @@ func (f *failoverFlags) options() (failover.Options, error) {
 			return o, err
 		}
 	}
-	o.Size = int(size)
 	if o.MaxLog == 0 {
 		o.MaxLog = max(8<<30, 4*o.Log)
 	}
@@ -236,21 +216,60 @@ func (f *failoverFlags) options() (failover.Options, error) {
 	return o, nil
 }
 
-// runFailover is the command failover without --driver: it measures brokers of ours.
-func runFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writer) error {
-	o, err := f.options()
+// settings returns the checked options of each cell. Several cells get a directory each.
+func (f *failoverFlags) settings() (all []failover.Options, err error) {
+	for _, x := range factor.Table {
+		if f.given(x.Name) && !takenWithoutDriver(x) {
+			return nil, usage("--%s does not work with --events and their clients: add --driver=ours", x.Flag())
+		}
+	}
+	if f.wire, err = f.driver(); err != nil {
+		return nil, err
+	}
+	f.out = cmp.Or(f.out, filepath.Join("results", "failover-"+runStamp()))
+	f.preset("driver", factor.Wire)
+	f.preset("target", "own") // it may be empty
+	cells, err := f.cells()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if o.Driver, err = f.access.driver(); err != nil {
-		return err
+	if len(cells) > 1 && f.page != "" {
+		return nil, usage("--page takes one setting, and the flags make %d: give each flag one value", len(cells))
 	}
-	if err := errors.Join(localPath("dir", f.dir), localPath("out", f.out)); err != nil {
-		return err
+	for _, c := range cells {
+		if c.Sizes != "" {
+			return nil, usage("a mix in --size does not work with --events and their clients: add --driver=ours")
+		}
+		o, err := f.options(c)
+		if err != nil {
+			return nil, err
+		}
+		if len(cells) > 1 {
+			o.OutDir = resultdir.RowDir(f.out, c)
+		}
+		if err := cmp.Or(localPath("dir", o.DataDir), localPath("out", f.out), o.Check()); err != nil {
+			return nil, err
+		}
+		all = append(all, o)
 	}
-	if err := o.Check(); err != nil {
-		return err
+	return all, nil
+}
+
+// runFailovers is the command failover without --driver: it measures brokers of ours.
+func runFailovers(ctx context.Context, f *failoverFlags, stdout, stderr io.Writer) error {
+	all, err := f.settings()
+	for _, o := range all {
+		// The latest error comes first, so that an interruption decides the exit code.
+		err = errors.Join(runFailover(ctx, f, o, stdout, stderr), err)
+		if ctx.Err() != nil {
+			break
+		}
 	}
+	return err
+}
+
+// runFailover measures and reports one setting.
+func runFailover(ctx context.Context, f *failoverFlags, o failover.Options, stdout, stderr io.Writer) error {
 	if o.Target != "" {
 		t := &target{addr: o.Target, chosen: o.Cluster, disposable: o.Disposable}
 		if err := t.find(ctx, o.Driver); err != nil {

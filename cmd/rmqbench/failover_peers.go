@@ -6,125 +6,73 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 
 	"rmq/bench"
-	"rmq/bench/driver/peer"
-	"rmq/bench/driver/rocketmq"
 	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/internal/host"
 	"rmq/internal/texttable"
-	"rmq/internal/version"
 	"rmq/results"
+	"rmq/results/report"
 )
+
+// nearlyIdle has the defaults of failover --driver.
+var nearlyIdle = map[string]string{
+	"topics":    "1",
+	"queues":    "1",
+	"producers": "1",
+	"rate":      "100",
+	"segment":   "64MiB",
+	"warmup":    "1s",
+	"duration":  "2s",
+}
 
 // peersFailover measures, for several systems, how long clients get no acknowledgement when the leader is killed.
 func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writer) error {
-	if f.trials < 1 {
-		return usage("--trials=%d is out of range: use 1 or more", f.trials)
+	if f.keep && f.text(results.FactorDir) == "" {
+		return usage("--keep needs --dir, where the files of the servers stay")
 	}
-	if f.flush != "async" && f.flush != "sync" {
-		return usage("--flush=%s is unknown: use async or sync", f.flush)
+	for name, value := range nearlyIdle {
+		f.preset(name, value)
 	}
-	if err := localPath("out", f.out); err != nil {
-		return err
-	}
-	names, err := list("driver", f.driver)
+	p, err := f.planTrials(ctx, results.FaultKill)
 	if err != nil {
 		return err
 	}
-	size, err := parseSize("size", f.size)
-	if err != nil {
-		return err
+	if f.out == "" {
+		p.OutDir = os.TempDir()
 	}
-	patience, err := parseDuration("timeout", f.timeout)
-	if err != nil {
-		return err
-	}
-	home, err := peersHome()
-	if err != nil {
-		return err
-	}
-
 	// A system that cannot be measured gets a remark instead of figures. That is bad input only if none is left.
-	systems := append(slices.Clone(peers), rocketmq.Ours{})
-	var cells []results.Cell
-	var groups []peer.System
-	absent := map[string]string{} // the reason, by driver
-	for _, name := range names {
-		i := indexOfSystem(systems, name)
-		if i < 0 {
-			return usage("--driver=%s is unknown: use some of %s, ours", name, strings.Join(peerNames(), ", "))
-		}
-		c := results.Cell{
-			Driver:    name,
-			Flush:     f.flush,
-			Repl:      "raft",
-			Topics:    1,
-			Queues:    1,
-			SizeBytes: int(size),
-		}
-		if err := peer.New(systems[i], home).Can(c); err != nil {
-			absent[name] = err.Error()
-		}
-		cells = append(cells, c)
-		groups = append(groups, systems[i])
-	}
-	if len(absent) == len(names) {
-		return usage("%s", absent[names[0]])
-	}
-
-	if err := aloneOnLoopback(cells); err != nil {
+	absent, err := checkTrials(p)
+	if err != nil {
 		return err
 	}
-	if f.out != "" {
-		if err := os.MkdirAll(f.out, 0o755); err != nil {
-			return usage("--out: %v: choose a directory that can be written", err)
-		}
+	if len(absent) == len(p.Cells) {
+		return usage("%s", absent[p.Cells[0].ID()])
 	}
-	dir := f.dir
-	if dir == "" {
-		if f.keep {
-			return usage("--keep needs --dir, where the files of the servers stay")
-		}
-		if dir, err = os.MkdirTemp("", "rmqbench-failover-"); err != nil {
+	if err := f.enter(p, stderr); err != nil {
+		return err
+	}
+	if f.out == "" {
+		if p.OutDir, err = os.MkdirTemp("", "rmqbench-failover-"); err != nil {
 			return err
 		}
 		defer func() {
-			_ = host.RemoveAll(dir) // the servers' remaining files
+			_ = host.RemoveAll(p.OutDir) // only the table is wanted
 		}()
 	}
 
-	run := outage.Run{Started: time.Now(), Version: version.String(), Command: commandLine()}
+	run := outage.Run{Started: time.Now(), Version: p.Version, Command: p.Command}
 	var failed error
-	for i, c := range cells {
-		name := names[i]
-		s := outage.System{Driver: name, Target: groups[i].Describe(filepath.Join(home, name), c), Absent: absent[name]}
-		for trial := 0; trial < f.trials && s.Absent == ""; trial++ {
-			d := peer.New(groups[i], home)
-			d.Keep = f.keep
-			trialDir := filepath.Join(dir, fmt.Sprintf("%s-%d", name, trial))
-			o, err := d.Failover(ctx, c, trialDir, patience)
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
-			if err != nil {
-				// Go on with the next system, so that the others still get their rows.
-				s.Absent = fmt.Sprintf("%s, trial %d: %v", name, trial+1, err)
-				fmt.Fprintln(stderr, s.Absent)
-				if !errors.As(err, new(*bench.UnsupportedError)) {
-					failed = errors.Join(failed, err)
-				}
-				break
-			}
-			fmt.Fprintf(stderr, "%s, trial %d: next acknowledgement after %v, %d of %d lost\n",
-				name, trial+1, o.Next.Round(time.Millisecond), o.Lost, o.Acked)
-			s.NextUS = append(s.NextUS, float64(o.Next.Microseconds()))
-			s.Acked += o.Acked
-			s.Lost += o.Lost
+	for _, c := range p.Cells {
+		s := outage.System{Driver: c.Driver, Cell: c, Target: f.describeTarget(c), Absent: absent[c.ID()]}
+		// Go on after an error, so that the other systems still get their rows.
+		failed = errors.Join(failed, killLeaders(ctx, p, &s, stderr))
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if errors.As(failed, new(*bench.UsageError)) {
+			return failed
 		}
 		run.Systems = append(run.Systems, s)
 	}
@@ -134,11 +82,36 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 	for _, r := range result.Remarks {
 		fmt.Fprintln(stdout, r)
 	}
-	if err == nil && f.out != "" {
-		err = run.Write(f.out)
+	if err == nil {
+		err = run.Write(p.OutDir)
 	}
 	if err == nil {
 		err = f.publish(ctx, stderr, result)
 	}
 	return errors.Join(err, failed)
+}
+
+// killLeaders adds the trials of a system, up to the first that fails.
+func killLeaders(ctx context.Context, p bench.Plan, s *outage.System, stderr io.Writer) error {
+	for n := 0; n < p.Reps && s.Absent == ""; n++ {
+		name := fmt.Sprintf("%s%s, trial %d", s.Driver, report.Distinction(s.Cell, p.Cells), n+1)
+		r, err := measureTrial(ctx, p, s.Cell, n)
+		if err == nil && (r.Fault.OutageS == nil || r.Fault.Why != "") {
+			err = errors.New(r.Fault.Why)
+		}
+		if ctx.Err() != nil || errors.As(err, new(*bench.UsageError)) {
+			return err
+		}
+		if err != nil {
+			s.Absent = name + ": " + oneLine(err)
+			fmt.Fprintln(stderr, s.Absent)
+			return err
+		}
+		t := r.Fault
+		fmt.Fprintf(stderr, "%s: next acknowledgement after %v, %d of %d lost\n", name, roundedSeconds(*t.OutageS), t.Lost, t.Acked)
+		s.NextUS = append(s.NextUS, *t.OutageS*1e6)
+		s.Acked += int(t.Acked)
+		s.Lost += int(t.Lost)
+	}
+	return nil
 }

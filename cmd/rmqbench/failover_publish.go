@@ -21,7 +21,7 @@ const (
 )
 
 func (f *failoverFlags) section() string {
-	if f.driver != "" {
+	if f.systems {
 		return failoverSection
 	}
 	for event := range strings.SplitSeq(f.events, ",") {

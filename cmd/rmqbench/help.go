@@ -33,8 +33,8 @@ func endGroup(fl *pflag.FlagSet, group string) {
 
 func groupOf(f *pflag.Flag) string { return strings.Join(f.Annotations["group"], "") }
 
-// writeRunUsage writes examples and flags of run.
-func writeRunUsage(cmd *cobra.Command, width int) error {
+// writeUsage writes the examples and the flags of a command that takes factors.
+func writeUsage(cmd *cobra.Command, common []string, width int) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Usage:\n  %s\n\nExamples:\n%s\n", cmd.UseLine(), cmd.Example)
 	entry := func(name, text string) {
@@ -56,13 +56,13 @@ func writeRunUsage(cmd *cobra.Command, width int) error {
 	}
 
 	b.WriteString("\nFlags:\n")
-	for _, name := range commonFlags {
+	for _, name := range common {
 		flag(cmd.Flags().Lookup(name))
 	}
 	for _, group := range []string{factor.Storage, factor.Producers, factor.Consumers, factor.Systems, groupMethod, groupOutput} {
 		fmt.Fprintf(&b, "\n%s:\n", group)
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
-			if groupOf(f) == group && !f.Hidden && !slices.Contains(commonFlags, f.Name) {
+			if groupOf(f) == group && !f.Hidden && !slices.Contains(common, f.Name) {
 				flag(f)
 			}
 		})

@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -23,19 +22,4 @@ func loopbackUp() (err error) {
 	}
 	lo.SetUint16(unix.IFF_UP | unix.IFF_RUNNING)
 	return unix.IoctlIfreq(fd, unix.SIOCSIFFLAGS, lo)
-}
-
-// bindMount makes the file at target show the one at source.
-func bindMount(source, target string) error { return unix.Mount(source, target, "", unix.MS_BIND, "") }
-
-func unmount(target string) error { return unix.Unmount(target, 0) }
-
-// familyCPU returns the CPU time of this process and of its children that have ended.
-func familyCPU() (sum time.Duration) {
-	for _, who := range []int{unix.RUSAGE_SELF, unix.RUSAGE_CHILDREN} {
-		var used unix.Rusage
-		_ = unix.Getrusage(who, &used) // it fails only for other arguments
-		sum += time.Duration(used.Utime.Nano() + used.Stime.Nano())
-	}
-	return sum
 }

@@ -92,8 +92,12 @@ func startsPeers(cells []results.Cell) bool {
 const aloneVar = "RMQBENCH_ALONE"
 
 // aloneOnLoopback replaces this process by the same program in a network that has nothing but loopback, because some
-// servers listen on all addresses regardless of their configuration, and a link with a delay adds devices. more holds further flags of unshare.
-func aloneOnLoopback(cells []results.Cell, more ...string) error {
+// servers listen on all addresses regardless of their configuration, and a link with a delay adds devices.
+// It does nothing if no cell needs that.
+func aloneOnLoopback(cells []results.Cell) error {
+	if !startsPeers(cells) && !slices.ContainsFunc(cells, results.Cell.Linked) {
+		return nil
+	}
 	if os.Getenv(aloneVar) != "" {
 		return loopbackUp()
 	}
@@ -107,7 +111,7 @@ func aloneOnLoopback(cells []results.Cell, more ...string) error {
 	}
 
 	what := "--driver: servers of others run"
-	if !startsPeers(cells) && slices.ContainsFunc(cells, results.Cell.Linked) {
+	if !startsPeers(cells) {
 		what = "--link-delay, --link-rate: the brokers run"
 	}
 	if runtime.GOOS != "linux" {
@@ -121,7 +125,7 @@ func aloneOnLoopback(cells []results.Cell, more ...string) error {
 	if err != nil {
 		return err
 	}
-	args := append([]string{"unshare", "--net"}, more...)
+	args := []string{"unshare", "--net"}
 	if os.Geteuid() != 0 {
 		args = append(args, "--map-root-user")
 	}

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"rmq/results"
+	"rmq/results/report"
 )
 
 // Proves that --add replaces the rows that are played again, keeps the others in their order, and refuses another load.
@@ -14,7 +16,8 @@ func TestPowerCutAdd(t *testing.T) {
 	row := func(driver string, acked int) *results.Cut {
 		return &results.Cut{Cell: results.Cell{Driver: driver, Flush: "sync", Repl: "none"}, Trials: []results.CutTrial{{Acked: acked}}}
 	}
-	f := cutFlags{out: t.TempDir(), add: true}
+	f := cutFlags{add: true}
+	f.out = t.TempDir()
 	_, err := f.begin(nil, time.Second)
 	require.ErrorContains(t, err, "--add needs the --out of earlier power cuts")
 
@@ -32,13 +35,29 @@ func TestPowerCutAdd(t *testing.T) {
 	require.Equal(t, [][]string{{"second"}}, run.Added)
 }
 
-// Proves that the CPU of the benchmark and its servers does not count as that of other processes.
-func TestForeignCPU(t *testing.T) {
-	before := cpuTimes{all: 100, busy: 50, own: 5}
-	require.InDelta(t, 0.25, cpuTimes{all: 120, busy: 65, own: 15}.foreignSince(before), 1e-9)
-	require.Zero(t, cpuTimes{}.foreignSince(cpuTimes{}), "the kernel offers no times")
-	now := readCPUTimes()
-	require.Positive(t, now.own)
-	require.GreaterOrEqual(t, now.all, now.busy)
-	require.Positive(t, now.busy)
+// Proves that rows which differ only in their write mode or in a key neither replace nor vouch for each other, and that
+// a row of an earlier release has the default settings.
+func TestPowerCutRows(t *testing.T) {
+	released := results.Cell{Driver: "ours", Flush: "sync", Repl: "none"}
+	pwrite, mmap := released, released
+	pwrite.Write = "pwrite"
+	mmap.Write = "mmap"
+	keyed := pwrite.With(map[string]string{"set.messageIndexEnable": "false"})
+
+	run := &results.PowerCuts{}
+	put := func(c results.Cell) { run.Put(&results.Cut{Cell: c, Trials: []results.CutTrial{{Acked: 1, BackS: 1}}}) }
+	put(released)
+	require.True(t, run.Has(pwrite, 1))
+	for _, c := range []results.Cell{mmap, keyed} {
+		require.False(t, run.Has(c, 1))
+		require.Nil(t, run.Of(c))
+		put(c)
+	}
+	put(pwrite)
+	require.Len(t, run.Systems, 3)
+
+	var table strings.Builder
+	require.NoError(t, report.NewPowerCuts(run).Markdown(&table))
+	require.Contains(t, table.String(), "rmq, mmap writes")
+	require.Contains(t, table.String(), "messageIndexEnable=false")
 }

@@ -229,10 +229,8 @@ func runBench(
 	}
 
 	// aloneOnLoopback starts this program anew. Print nothing before it, or it would appear twice.
-	if startsPeers(p.Cells) || slices.ContainsFunc(p.Cells, results.Cell.Linked) {
-		if err := aloneOnLoopback(p.Cells); err != nil {
-			return err
-		}
+	if err := aloneOnLoopback(p.Cells); err != nil {
+		return err
 	}
 	f.tellTargets(stderr)
 	for _, n := range checked.Notes {

@@ -90,7 +90,7 @@ A flag with a plural value takes a list. Each combination is a cell, with its th
 		},
 	}
 	f.declare(cmd.Flags())
-	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return writeRunUsage(cmd, report.Width(stdout)) })
+	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return writeUsage(cmd, commonFlags, report.Width(stdout)) })
 	return cmd
 }
 

@@ -96,14 +96,14 @@ func (r *Run) Ranked() []System {
 func (r *Run) Headlined() report.Headlined {
 	h := report.Headlined{Rows: [][]string{{"system", "next acknowledgement", "least .. most", "acknowledged", "lost"}}}
 	for _, s := range r.Systems {
-		h.Rows = append(h.Rows, s.row())
+		h.Rows = append(h.Rows, r.row(s))
 		if s.Absent != "" {
 			h.Remarks = append(h.Remarks, s.Absent)
 		}
 	}
 	var fastest []string
 	for _, s := range r.Ranked() {
-		fastest = append(fastest, s.Target.Name+" after "+results.FormatUS(results.Median(s.NextUS)))
+		fastest = append(fastest, s.Target.Name+r.setting(s)+" after "+results.FormatUS(results.Median(s.NextUS)))
 	}
 	if len(fastest) > 0 {
 		h.Headline = "When the leader of a nearly idle group is killed, the first to acknowledge again is " +
@@ -112,12 +112,21 @@ func (r *Run) Headlined() report.Headlined {
 	return h
 }
 
-func (s System) row() []string {
+// setting distinguishes the rows of one system.
+func (r *Run) setting(s System) string {
+	var rows []results.Cell
+	for _, other := range r.Systems {
+		rows = append(rows, other.Cell)
+	}
+	return report.Distinction(s.Cell, rows)
+}
+
+func (r *Run) row(s System) []string {
 	if len(s.NextUS) == 0 {
-		return []string{s.Driver, "not measured", "–", "–", "–"}
+		return []string{s.Driver + r.setting(s), "not measured", "–", "–", "–"}
 	}
 	return []string{
-		s.Target.Name + " " + s.Target.Version,
+		s.Target.Name + " " + s.Target.Version + r.setting(s),
 		results.FormatUS(results.Median(s.NextUS)),
 		results.FormatUS(slices.Min(s.NextUS)) + " .. " + results.FormatUS(slices.Max(s.NextUS)),
 		strconv.Itoa(s.Acked),

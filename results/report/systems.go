@@ -9,6 +9,7 @@ import (
 
 	"rmq/internal/factor"
 	"rmq/internal/page"
+	"rmq/internal/shape"
 	"rmq/results"
 )
 
@@ -124,10 +125,11 @@ func (v *cellView) schedule() float64 {
 
 // equalLoads reports whether systems were measured on the same schedules, beside full speed or without it.
 func (r *Renderer) equalLoads() bool {
-	bothParts := func(v *cellView) bool {
-		return v.Closed != nil && v.Open != nil
+	// A ramp or a burst is another load than a steady rate with the same mean.
+	apart := func(v *cellView) bool {
+		return v.Closed != nil && v.Open != nil || shape.IsCompound(v.Cell.Rate)
 	}
-	return slices.Contains(r.varying, "rate") && !slices.ContainsFunc(r.cells, bothParts)
+	return slices.Contains(r.varying, "rate") && !slices.ContainsFunc(r.cells, apart)
 }
 
 // ofSystems are the factors that a row or the table itself names.

@@ -114,9 +114,6 @@ func readWorkload(path string) (*ombWorkload, error) {
 	if err := doc.Decode(w); err != nil {
 		return nil, usage("--workload=%s: %s", path, yamlError(err))
 	}
-	if w.sizes, err = w.sizeLevel(); err != nil {
-		return nil, usage("--workload=%s: %v", path, err)
-	}
 	for _, n := range []struct {
 		key string
 		v   int
@@ -128,6 +125,9 @@ func readWorkload(path string) (*ombWorkload, error) {
 		if n.v < 1 {
 			return nil, usage("--workload=%s: %s is %d: use 1 or more", path, n.key, n.v)
 		}
+	}
+	if w.sizes, err = w.sizeLevel(); err != nil {
+		return nil, usage("--workload=%s: %v", path, err)
 	}
 	return w, nil
 }

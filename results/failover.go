@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"rmq/internal/factor"
 	"rmq/replication/modes"
 )
 
@@ -93,7 +94,7 @@ type Failover struct {
 // Cell returns the factors that all trials share.
 func (f *Failover) Cell() Cell {
 	return Cell{
-		Driver:    "wire",
+		Driver:    factor.Wire,
 		Flush:     f.Flush,
 		Repl:      f.Repl,
 		Write:     cmp.Or(f.Write, "pwrite"),

@@ -227,7 +227,7 @@ func Run(ctx context.Context, o Options) (*results.Failover, error) {
 	if o.Env != nil {
 		fsType = o.Env.Disk.FSType
 	}
-	cell := results.Cell{Driver: "wire", Flush: o.Flush, Repl: o.Repl}
+	cell := results.Cell{Driver: factor.Wire, Flush: o.Flush, Repl: o.Repl}
 	class, note := results.DurabilityClass(cell, fsType, o.Target != "")
 	started := time.Now().UTC().Format("20060102T150405Z")
 	r.f = &results.Failover{

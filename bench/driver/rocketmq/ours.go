@@ -5,6 +5,7 @@ import (
 	"os/exec"
 
 	"rmq/bench/driver/peer"
+	"rmq/internal/factor"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/version"
 	"rmq/results"
@@ -15,7 +16,7 @@ import (
 type Ours struct{ System }
 
 // Name implements [peer.System].
-func (Ours) Name() string { return "ours" }
+func (Ours) Name() string { return factor.Ours }
 
 // JIT implements [peer.System].
 func (Ours) JIT() bool { return false }

@@ -115,7 +115,7 @@ func startNull(ctx context.Context, d Driver, c bench.Config) (_ *loaded, err er
 	addr := "127.0.0.1:" + strconv.Itoa(port)
 	cl.brokers = []string{addr}
 	cl.null, err = d.programs().Serve(ctx, c.Dir, addr, protocol.RequestGetBrokerRuntimeInfo,
-		"rmqbench", "null-server", "--listen="+addr)
+		"rmqbench", factor.NullServer, "--listen="+addr)
 	return cl, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"rmq/internal/factor"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -11,12 +12,12 @@ import (
 // ServeNull answers sends as if they had been stored, and refuses all other requests, until ctx ends. A run against it
 // measures the cost of the wire and the harness.
 func ServeNull(ctx context.Context, addr string) error {
-	opts := remoting.ServerOptions{Name: "null", Handler: nullHandler{}}
+	opts := remoting.ServerOptions{Name: factor.Null, Handler: nullHandler{}}
 	s, err := remoting.NewServer(ctx, opts)
 	if err != nil {
 		return err
 	}
-	if _, err := s.Listen("null", addr); err != nil {
+	if _, err := s.Listen(factor.Null, addr); err != nil {
 		_ = s.Close() // nothing was served
 		return fmt.Errorf("--listen=%s: %w", addr, err)
 	}

@@ -16,6 +16,7 @@ import (
 	"rmq/auth"
 	"rmq/bench"
 	product "rmq/client"
+	"rmq/internal/factor"
 	"rmq/internal/host"
 	"rmq/internal/lab/builds"
 	"rmq/internal/lab/cluster"
@@ -74,11 +75,11 @@ func (d Driver) Client(ctx context.Context, o remoting.ClientOptions) (*remoting
 func (d Driver) Name() string {
 	switch {
 	case d.Null:
-		return "null-server"
+		return factor.NullServer
 	case d.GRPC != nil:
-		return "grpc"
+		return factor.GRPC
 	case d.Clients:
-		return "ours"
+		return factor.Ours
 	}
 	return "wire"
 }

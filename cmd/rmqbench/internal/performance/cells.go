@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 
+	"rmq/internal/factor"
 	"rmq/internal/page"
 	"rmq/replication/modes"
 	"rmq/results"
@@ -75,7 +76,7 @@ func (r *Report) broker(driver string, l levels) cell {
 }
 
 // ours is the driver of rmq's brokers.
-const ours = "ours"
+const ours = factor.Ours
 
 func (c cell) usable() bool { return c.Reps > 0 && c.Comparable() }
 

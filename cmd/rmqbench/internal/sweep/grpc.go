@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
@@ -26,7 +27,7 @@ var grpcRows = []matrix{
 }
 
 var grpcSweep = &Sweep{
-	Name:  "grpc",
+	Name:  factor.GRPC,
 	Short: "Broker CPU per message over gRPC and over remoting",
 	Long: "Measure the broker's CPU per message of 1 KiB for sends, pulls, pops and gRPC receives. " +
 		"64 synchronous producers share one connection; four consumers read a backlog in batches of 32. " +

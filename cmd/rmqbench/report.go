@@ -22,7 +22,7 @@ import (
 )
 
 func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
-	var html, md string
+	var html, md, svg string
 	var publish publication
 	var asJSON, details bool
 	cmd := &cobra.Command{
@@ -52,6 +52,9 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 			if err != nil {
 				return &exitError{exitUsage, err}
 			}
+			if err := writeFile(stderr, svg, durabilityOf(dirs[0])); err != nil {
+				return err
+			}
 			if err := writeFile(stderr, html, show.html); err != nil {
 				return err
 			}
@@ -61,7 +64,7 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 			switch {
 			case asJSON:
 				return show.json(stdout)
-			case html == "" && md == "":
+			case html == "" && md == "" && svg == "":
 				return show.text(stdout)
 			}
 			return nil
@@ -70,6 +73,7 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 
 	cmd.Flags().StringVar(&html, "html", "", "write one self-contained page to this file")
 	cmd.Flags().StringVar(&md, "md", "", "write Markdown to this file")
+	cmd.Flags().StringVar(&svg, "svg", "", "write the durability chart to this file")
 	cmd.Flags().BoolVar(&details, "details", false, "also print every verdict, the durability classes and where the time went")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().StringVar(&publish.page, "publish", "",

@@ -135,7 +135,7 @@ func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 		Version:       version.String(),
 		Args: func(_ *cobra.Command, given []string) error {
 			if len(given) > 0 {
-				return usage("%s is not a command: use run, sweep, failover, powercut, trace, probe, compare, report or export",
+				return usage("%s is not a command: use run, durability, sweep, failover, powercut, trace, probe, compare, report or export",
 					given[0])
 			}
 			return nil
@@ -159,6 +159,7 @@ func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 
 	root.AddCommand(
 		newRunCmd(stdout, stderr),
+		newDurabilityCmd(stdout, stderr),
 		newSweepCmd(stdout, stderr),
 		newFailoverCmd(stdout, stderr),
 		newPowerCutCmd(stdout, stderr),

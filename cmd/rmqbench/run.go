@@ -109,9 +109,11 @@ func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
 		if err != nil {
 			return p, err
 		}
-		if f.notes, err = w.set(f.all); err != nil {
+		notes, err := w.set(f.all)
+		if err != nil {
 			return p, err
 		}
+		f.notes = append(f.notes, notes...)
 	}
 	f.imply()
 	if err := f.chooseDriver(); err != nil {
@@ -388,7 +390,12 @@ func finishReport(st *results.Store, stdout, stderr io.Writer) error {
 		return err
 	}
 	fmt.Fprintf(stderr, "rmqbench: report in %s\n", filepath.Join(st.Dir(), "report.html"))
-	return nil
+
+	var chart bytes.Buffer
+	if err := r.Durability(&chart); err != nil || chart.Len() == 0 {
+		return err
+	}
+	return writeFile(stderr, filepath.Join(st.Dir(), durabilityChart), copyOf(chart.Bytes()))
 }
 
 // keptPromises fails if acknowledged messages were not kept, or were acknowledged too early.

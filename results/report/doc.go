@@ -16,6 +16,7 @@
 //	subject verdicts ratio        its first lines; its verdicts; the words and the chart of any verdict
 //	grid choices systems screen   its answer: the matrix, the best choices, tables of systems, a single cell
 //	tried steady hosts            the search for settings and its referees; drift over time; the machines
+//	durability* faultsum          speed beside loss and outage; the trials of a cell
 //	breakdown                     where the time went, and the causes of the slowest messages
 //	faults                        outage and loss
 //	objective                     the highest rates that keep a latency

@@ -12,20 +12,13 @@ import (
 const faultsLead = "Outage: from the fault, or the return of the power, to the next acknowledgement; the median and the longest. " +
 	"Lost: acknowledged and not read back, in all trials. Loss window: from the oldest lost message to the fault, at most."
 
-// faultBlock has a row for each cell with a fault. Broken rounds count too, since a loss breaks them.
+// faultBlock has a row for each cell with a fault.
 func (r *Renderer) faultBlock() *page.Block {
 	t := &page.Table{}
 	var remarks []string
 	for _, v := range r.cells {
-		var trials []*results.Fault
-		for _, rep := range v.Runs.Reps {
-			for _, part := range rep.Parts() {
-				if part.Fault != nil {
-					trials = append(trials, part.Fault)
-				}
-			}
-		}
-		if len(trials) == 0 {
+		sum := sumFaults(v)
+		if sum.trials == 0 {
 			continue
 		}
 		row := t.Row()
@@ -35,48 +28,25 @@ func (r *Renderer) faultBlock() *page.Block {
 			}
 		}
 		row.Left("fault", v.Cell.Fault())
-		faultColumns(row, trials)
-		for _, trial := range trials {
-			if trial.Why != "" {
-				remarks = append(remarks, v.Name+": "+trial.Why)
-			}
+		faultColumns(row, &sum)
+		for _, why := range sum.whys {
+			remarks = append(remarks, v.Name+": "+why)
 		}
 	}
 	b := &page.Block{Title: "Outage and loss", Lead: faultsLead}
-	return b.Add(t, page.ListOf("- ", slices.Compact(remarks)))
+	return b.Add(t, page.ListOf("- ", remarks))
 }
 
-func faultColumns(row *page.Row, trials []*results.Fault) {
-	var sum results.Fault
-	var outagesUS []float64
-	for _, t := range trials {
-		sum.Acked += t.Acked
-		sum.Lost += t.Lost
-		sum.Unread += t.Unread
-		sum.Duplicated += t.Duplicated
-		sum.LostS = max(sum.LostS, t.LostS)
-		if t.OutageS != nil {
-			outagesUS = append(outagesUS, *t.OutageS*1e6)
-		}
+func faultColumns(row *page.Row, sum *faultSum) {
+	longest := "never"
+	if sum.allBack() {
+		longest = results.FormatUS(slices.Max(sum.outagesUS))
 	}
-
-	median, longest := "never", "never"
-	if back := len(outagesUS); back == len(trials) {
-		median = results.FormatUS(results.Median(outagesUS))
-		longest = results.FormatUS(slices.Max(outagesUS))
-	} else if back > 0 {
-		median = fmt.Sprintf("%d of %d back", back, len(trials))
-	}
-	lost := results.FormatCount(float64(sum.Lost))
-	if sum.Unread > 0 {
-		lost += " + unknown"
-	}
-
-	row.Right("trials", fmt.Sprint(len(trials)))
-	row.Right("outage", median)
+	row.Right("trials", fmt.Sprint(sum.trials))
+	row.Right("outage", sum.outageText())
 	row.Right("longest", longest)
 	row.Right("acked", results.FormatCount(float64(sum.Acked)))
-	row.Right("lost", lost)
+	row.Right("lost", sum.lostText())
 	if sum.LostS > 0 {
 		row.Right("loss window", results.FormatUS(sum.LostS*1e6))
 	}

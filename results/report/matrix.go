@@ -19,6 +19,11 @@ func (r *Renderer) PublishMatrix(w io.Writer) error {
 	if err := r.finished(); err != nil {
 		return err
 	}
+	if d := r.durability(); d != nil {
+		table := d.block(page.ForMarkdown)
+		table.Title = "" // the page has its own headings
+		return page.ForMarkdown.Write(w, page.Group("", r.opening(), table, page.List{Items: r.troubles()}, r.again()))
+	}
 	section := page.Titled("", r.opening(),
 		page.Plain("Throughput (msg/s) and its spread:"), r.delayTable(), r.objectiveTables(), r.neighbourTable())
 	if shares, cheap := r.dualWrite(); !shares.Empty() {

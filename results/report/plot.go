@@ -112,7 +112,7 @@ func sameAxes(plots []*plot) []*plot {
 	return plots
 }
 
-// halfWidth is that of a chart which shares its row of a page with another.
+// halfWidth fits a chart that shares its row of a page with another.
 const halfWidth = 560.0
 
 // draw appends the plot to s at its full width. It returns the scales, for further marks.

@@ -73,15 +73,11 @@ func render(st *results.Store, run *results.Run) (*Renderer, error) {
 			Cell:   c.Cell,
 			ID:     c.Cell.ID(),
 			Runs:   c,
-			Name:   shortName(c.Cell, r.varying),
 			Search: run.Manifest.SearchOf(c.Cell),
 		}
 		v.Closed = r.sum.Find(v.ID, results.PartClosed)
 		v.Open = r.sum.Find(v.ID, results.PartOpen)
-		if !v.ours() {
-			// Another system goes by its own name and version, not by the name of its driver.
-			v.Name = strings.Replace(v.Name, driverName(c.Cell.Driver), v.system(), 1)
-		}
+		v.Name = v.nameBy(r.varying)
 		r.cells = append(r.cells, v)
 		r.byID[v.ID] = v
 	}
@@ -187,6 +183,15 @@ type cellView struct {
 	Closed *results.CellSummary // nil when the part did not run
 	Open   *results.CellSummary
 	Search *results.Search // nil without one
+}
+
+// nameBy names the cell by some factors. Another system goes by its own name and version, not by the name of its driver.
+func (v *cellView) nameBy(factors []string) string {
+	name := shortName(v.Cell, factors)
+	if v.ours() {
+		return name
+	}
+	return strings.Replace(name, driverName(v.Cell.Driver), v.system(), 1)
 }
 
 func (v *cellView) ran() bool {

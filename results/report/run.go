@@ -94,14 +94,12 @@ func (r *Renderer) answer(f page.Form, detailed bool) *page.Block {
 		works.Class += " bad"
 	}
 	doc := page.Titled(r.subject(), page.Aside(r.title()), works, r.fitSentences(), r.checkBlock(f))
-	doc.Add(r.faultBlock())
-	verdicts := r.verdictBlock(f, detailed)
-	if slices.Contains(r.varying, results.FactorBroker) {
-		doc.Add(verdicts, r.choiceTables())
+	if d := r.durability(); d != nil {
+		d.addTo(doc, f, detailed)
 	} else {
-		doc.Add(r.choiceTables(), verdicts)
+		doc.Add(r.faultBlock())
+		r.addSpeed(doc, r.verdictBlock(f, detailed), f, detailed)
 	}
-	doc.Add(r.headline(f, detailed), r.trafficBlock(f, detailed), r.steadyBlock(f), r.hostsBlock())
 
 	var said []sentence
 	if detailed {
@@ -122,6 +120,16 @@ func (r *Renderer) answer(f page.Form, detailed bool) *page.Block {
 		doc.Add(r.triedBlock(), page.Group("", r.promises()), r.breakdownBlock(f))
 	}
 	return doc
+}
+
+// addSpeed adds the advice, the verdicts and the main figures.
+func (r *Renderer) addSpeed(doc, verdicts *page.Block, f page.Form, detailed bool) {
+	if slices.Contains(r.varying, results.FactorBroker) {
+		doc.Add(verdicts, r.choiceTables())
+	} else {
+		doc.Add(r.choiceTables(), verdicts)
+	}
+	doc.Add(r.headline(f, detailed), r.trafficBlock(f, detailed), r.steadyBlock(f), r.hostsBlock())
 }
 
 // detailedCells is the most cells whose details a terminal gets without a request.

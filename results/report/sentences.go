@@ -16,7 +16,11 @@ type sentence = page.Item
 // sentences returns all findings: the cost of each setting, then outliers, then the reasons to doubt the numbers.
 func (r *Renderer) sentences() []sentence {
 	var ss []sentence
-	for _, f := range r.fields() {
+	advised := r
+	if d := r.durability(); d != nil {
+		advised = d.Renderer
+	}
+	for _, f := range advised.fields() {
 		for _, c := range f.choices() {
 			ss = append(ss, sentence{Text: f.sentence(c) + "."})
 		}

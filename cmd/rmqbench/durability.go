@@ -1,0 +1,105 @@
+package main
+
+import (
+	"bytes"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"rmq/internal/factor"
+	"rmq/internal/lab/drive"
+	"rmq/internal/shape"
+	"rmq/results"
+)
+
+// durabilityChart is the file in the directory of a run.
+const durabilityChart = "durability.svg"
+
+func newDurabilityCmd(stdout, stderr io.Writer) *cobra.Command {
+	var f runFlags
+	cmd := &cobra.Command{
+		Use:   "durability [flags of run]",
+		Short: "Chart the speed of each mode beside its loss and outage",
+		Long: "Measure throughput and p99 of each flush and replication mode, " +
+			"and the messages that a power cut and a killed leader lose, and how long sends stop.\n\n" +
+			"This is run with --flush=async,sync --repl=none,async,sync,raft --fault=none,kill,powercut --reps=2 --duration=2s, " +
+			"and takes all its flags: see 'rmqbench run --help'. " +
+			"The chart is in report.html and " + durabilityChart + ". Power cuts need root and /dev/fuse, and are left out otherwise.",
+		Example: `  rmqbench durability
+  rmqbench durability --reps=6 --duration=10s
+  rmqbench durability --repl=sync --write=mmap,direct`,
+		Args: args(cobra.NoArgs, "no arguments, only flags"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := f.forDurability(drive.Missing()); err != nil {
+				return err
+			}
+			return runBench(cmd.Context(), cmd, &f, stdout, stderr)
+		},
+		DisableFlagsInUseLine: true,
+	}
+	f.declare(cmd.Flags())
+	cmd.Flags().VisitAll(func(fl *pflag.Flag) { fl.Hidden = true }) // their help has the defaults of run
+	return cmd
+}
+
+// forDurability sets the flags that the user has left out. noDrive is the reason why the power cannot be cut, or "".
+func (f *runFlags) forDurability(noDrive string) error {
+	given := map[string]string{
+		"driver": factor.Wire,
+		"flush":  "async,sync",
+		"repl":   "none,async,sync,raft",
+		"fault":  "none,kill,powercut",
+	}
+	if noDrive != "" && !f.all.Changed("fault") {
+		given["fault"] = "none,kill"
+		f.notes = append(f.notes, "power cuts are not measured: "+noDrive)
+	}
+	if f.quick {
+		given["topics"] = "1"
+	} else if !f.all.Changed("budget") && !f.given(factor.Replay) {
+		given["reps"] = "2"
+	}
+	for name, value := range given {
+		if f.all.Changed(name) {
+			continue
+		}
+		if err := f.all.Set(name, value); err != nil {
+			return err
+		}
+	}
+
+	// Two seconds span several of rmq's periodic flushes, unless a key changes them. Other systems leave that to the kernel.
+	long := func(c results.Cell) bool {
+		return !factor.IsRMQ(c.Driver) || shape.IsCompound(c.Rate) || needsLongRounds(c.WithoutFault())
+	}
+	cells, _ := f.allCells() // the plan reports the error
+	if f.workload == "" && len(f.set) == 0 && !slices.ContainsFunc(cells, long) {
+		_, warmup := shortRound(cells)
+		f.preset("duration", "2s")
+		f.preset("warmup", warmup.String())
+		f.preset("settle", "200ms")
+	}
+	f.preset("segment", "64MiB")
+	f.preset("probe-budget", "6s")
+	return nil
+}
+
+// durabilityOf returns a function for writeFile that draws the chart of the run in dir.
+func durabilityOf(dir string) func(io.Writer) error {
+	return func(w io.Writer) error {
+		r, err := openRun(dir)
+		if err != nil {
+			return err
+		}
+		var chart bytes.Buffer
+		if err := r.Durability(&chart); err != nil {
+			return err
+		}
+		if chart.Len() == 0 {
+			return usage("--svg needs a run with and without faults: measure one with rmqbench durability")
+		}
+		return copyOf(chart.Bytes())(w)
+	}
+}

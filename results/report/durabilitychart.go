@@ -1,0 +1,143 @@
+package report
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"rmq/internal/page"
+	"rmq/results"
+)
+
+// The widths of the columns of the durability chart.
+const (
+	speedW  = 120.0
+	lossW   = 175.0
+	outageW = 80.0
+)
+
+// Durability writes a self-contained SVG image with the throughput and the p99 of each setting, beside the loss and the
+// outage that faults have caused. It writes nothing unless the run has a setting both with and without a fault.
+func (r *Renderer) Durability(w io.Writer) error {
+	d := r.durability()
+	if d == nil {
+		return nil
+	}
+	s := newChart(d.width(), durabilityTitle)
+	s.paragraph("headline", durabilityTitle)
+	s.h += 4
+	m := r.run.Manifest
+	s.paragraph("axis", fmt.Sprintf("%s; %s. rmq %s, %s.", d.subject(), d.rounds(), m.Version, m.Started.UTC().Format(time.DateOnly)))
+	s.paragraph("axis", r.where())
+	d.draw(s)
+
+	// The image travels without the report, so it needs the report's warnings.
+	notes := slices.Concat(d.explanations(), r.warnings())
+	for _, trouble := range r.troubles() {
+		notes = append(notes, trouble.Text)
+	}
+	for _, note := range notes {
+		s.paragraph("axis", page.UpperFirst(note))
+	}
+	return s.writeImage(w)
+}
+
+// namesW returns the width of the first column.
+func (d *durability) namesW() (w float64) {
+	for _, v := range d.cells {
+		w = max(w, textWidth(v.Name)*1.2+16)
+	}
+	return w
+}
+
+func (d *durability) width() float64 {
+	return d.namesW() + 2*speedW + float64(len(d.faults))*(lossW+outageW)
+}
+
+// durabilityRowH has room for a figure above its bar.
+const durabilityRowH = 38.0
+
+// draw appends the chart: a row for each setting, and a group of columns for each fault.
+func (d *durability) draw(s *svg) {
+	top := s.h + 50
+	s.h = top + float64(len(d.cells))*durabilityRowH + 8
+	var rates, tails []strip
+	for i, v := range d.cells {
+		y := top + float64(i)*durabilityRowH
+		s.line("base", 0, y, s.w, y)
+		s.text("label", "start", 0, y+23, v.Name)
+		rate, p99 := d.speed(v)
+		rates = append(rates, rate)
+		tails = append(tails, p99)
+	}
+	s.line("base", 0, s.h-8, s.w, s.h-8)
+
+	x := d.namesW()
+	s.text("value", "start", x, top-24, "Without a fault")
+	drawColumn(s, "throughput (msg/s)", rates, point{x, top}, speedW)
+	drawColumn(s, "p99", tails, point{x + speedW, top}, speedW)
+	for i, fault := range d.faults {
+		d.drawFault(s, fault, point{x + 2*speedW + float64(i)*(lossW+outageW), top})
+	}
+}
+
+// drawFault draws the loss and the outage of each setting, from the top left corner of the first row on.
+func (d *durability) drawFault(s *svg, fault string, at point) {
+	s.line("base", at.x-10, at.y-38, at.x-10, s.h-8)
+	s.text("value", "start", at.x, at.y-24, page.UpperFirst(phrase(results.FactorFault, fault)))
+	s.text("axis", "start", at.x, at.y-8, "acked messages")
+	outages := make([]strip, len(d.cells))
+	for i, v := range d.cells {
+		y := at.y + float64(i)*durabilityRowH
+		sum := d.trials(v, fault)
+		if sum.trials == 0 {
+			s.text("none", "start", at.x, y+23, notMeasured)
+			continue
+		}
+
+		class := "value"
+		switch {
+		case sum.Lost+sum.Unread+sum.Corrupted > 0:
+			class += " lost"
+		case sum.Acked > 0 && !sum.mayLose:
+			class += " kept"
+		}
+		s.text(class, "start", at.x, y+16, sum.lostText()+" lost"+sum.luck())
+		if sum.LostS > 0 && sum.Unread+sum.Corrupted == 0 {
+			s.text("axis", "end", at.x+lossW-14, y+16, "last "+results.FormatUS(sum.LostS*1e6))
+		}
+		s.text("axis", "start", at.x, y+31, "of "+results.FormatCount(float64(sum.Acked))+" in "+count(sum.trials, "trial"))
+
+		outages[i] = strip{caveat: sum.outageText()}
+		if sum.allBack() {
+			outages[i] = strip{est: results.EstimateOf(sum.outagesUS), format: usText, colour: d.colour(v.Cell)}
+		}
+	}
+	drawColumn(s, "outage", outages, point{at.x + lossW, at.y}, outageW)
+}
+
+// drawColumn draws each figure above its bar and its spread, on a linear scale of the column.
+func drawColumn(s *svg, head string, rows []strip, at point, w float64) {
+	s.text("axis", "start", at.x, at.y-8, head)
+	sc := scale{hi: 1, from: at.x, to: at.x + w - 20}
+	for _, r := range rows {
+		sc.hi = max(sc.hi, r.est.Median, r.est.Interval.Hi)
+	}
+	for i, r := range rows {
+		y := at.y + float64(i)*durabilityRowH
+		if r.est.N == 0 {
+			s.text("none", "start", at.x, y+23, r.text())
+			continue
+		}
+		s.text("value", "start", at.x, y+16, r.format(r.est.Median))
+		if r.caveat != "" {
+			s.text("none", "start", at.x, y+31, r.caveat)
+			continue
+		}
+		s.rect(fmt.Sprint("bar dot", r.colour), at.x, y+22, max(1, sc.at(r.est.Median)-at.x), 10, 2)
+		if lo, hi, ok := spread(r.est); ok {
+			s.whisker("whisker", point{sc.at(lo), y + 27}, point{sc.at(hi), y + 27}, point{0, 2.5})
+		}
+	}
+}

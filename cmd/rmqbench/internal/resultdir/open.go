@@ -5,7 +5,6 @@ package resultdir
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 
@@ -36,7 +35,8 @@ func Has(dir, name string) bool {
 // Open opens the results in dir or, if it has none, those of its subdirectories. Without any it returns [results.ErrNoRun].
 func Open(dir string) (*results.Store, error) {
 	st, noRun := results.Open(dir)
-	if !errors.Is(noRun, results.ErrNoRun) || !Has(dir, "") {
+	info, err := os.Stat(dir)
+	if !errors.Is(noRun, results.ErrNoRun) || err != nil || !info.IsDir() {
 		return st, noRun
 	}
 	runs, err := find(dir, depth)
@@ -58,7 +58,7 @@ func find(dir string, levels int) (runs []*results.Run, _ error) {
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w: %w", dir, results.ErrNoRun, err)
+		return nil, err
 	}
 	for _, e := range entries {
 		if levels == 0 || !e.IsDir() {

@@ -10,7 +10,6 @@ import (
 type Audit struct {
 	ByRun map[uint64]*ledger.Reading
 	Gaps  *ledger.Reading // offsets that hold no message
-	Acked int             // messages of all streams
 }
 
 // NewAudit prepares the check against the messages that the streams have sent and had acknowledged so far.
@@ -24,7 +23,6 @@ func NewAudit(streams ...*Stream) *Audit {
 		for n := range b.Sent {
 			if s.at(n).state.Load() == acked {
 				b.Acked.Add(n)
-				a.Acked++
 			}
 		}
 		a.ByRun[s.RunID] = ledger.NewReading(b)

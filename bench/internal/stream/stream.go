@@ -1,4 +1,4 @@
-// Package stream is the load of every failover measurement, of rmq and of other brokers: one client that sends on a
+// Package stream is the load of package failover: one client that sends on a
 // schedule, the times of its messages for [results.AnalyseFailover], and the audit of those that are read back.
 package stream
 

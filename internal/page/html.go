@@ -56,6 +56,7 @@ func (w *Web) Printf(format string, args ...any) {
 	fmt.Fprintf(&w.b, format, args...)
 }
 
+// HTML returns all that was written.
 func (w *Web) HTML() template.HTML {
 	return template.HTML(w.b.String())
 }

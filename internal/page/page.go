@@ -10,6 +10,7 @@ import (
 // tables, and HTML also gets charts.
 type Form int
 
+// The forms.
 const (
 	ForTerminal Form = iota
 	ForMarkdown
@@ -53,6 +54,7 @@ type Block struct {
 // Fold selects whether a reader can hide the parts of a block, and whether they start hidden.
 type Fold int
 
+// The ways to fold.
 const (
 	Unfoldable Fold = iota
 	Folded
@@ -149,6 +151,7 @@ type Fact struct {
 	Note  string
 }
 
+// Add appends a fact.
 func (f *Facts) Add(name, value string) {
 	f.Items = append(f.Items, Fact{Name: name, Value: value})
 }
@@ -167,6 +170,7 @@ type Sketch func(t *Terminal)
 // Commands can be copied into a shell.
 type Commands []Command
 
+// Command is a line for a shell.
 type Command struct {
 	What string // describes the command
 	Line string
@@ -175,44 +179,54 @@ type Command struct {
 // Links lead to places in the page or to files beside it. Only HTML shows them.
 type Links []Link
 
+// Link leads to a file or to a block.
 type Link struct {
 	Text string
 	Path string // of a file, relative to the page
 	ID   string // of a block
 }
 
+// Empty implements [Part].
 func (b *Block) Empty() bool {
 	return len(b.Parts) == 0
 }
 
+// Empty implements [Part].
 func (t Text) Empty() bool {
 	return t.Text == ""
 }
 
+// Empty implements [Part].
 func (m Markup) Empty() bool {
 	return m == ""
 }
 
+// Empty implements [Part].
 func (l List) Empty() bool {
 	return len(l.Items) == 0
 }
 
+// Empty implements [Part].
 func (f *Facts) Empty() bool {
 	return len(f.Items) == 0
 }
 
+// Empty implements [Part].
 func (c Chart) Empty() bool {
 	return c.Picture == ""
 }
 
+// Empty implements [Part].
 func (s Sketch) Empty() bool {
 	return s == nil
 }
 
+// Empty implements [Part].
 func (c Commands) Empty() bool {
 	return len(c) == 0
 }
 
+// Empty implements [Part].
 func (l Links) Empty() bool {
 	return len(l) == 0
 }

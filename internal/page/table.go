@@ -27,6 +27,7 @@ type Table struct {
 	Narrow []string // lines that replace a table that is still too wide; without them its columns continue below
 }
 
+// Column holds the values below one head.
 type Column struct {
 	Head  string
 	Left  bool           // flush left; else flush right
@@ -41,6 +42,7 @@ func (c *Column) Cell(row int) string {
 	return "–"
 }
 
+// Empty implements [Part].
 func (t *Table) Empty() bool {
 	return t.Rows == 0
 }

@@ -23,6 +23,6 @@ func TestNodeThatDoesNotStop(t *testing.T) {
 		return nil
 	}))
 	x := Injector{Cluster: &cluster.Cluster{Spec: cluster.Spec{Repl: "raft"}}, Wait: 10 * time.Millisecond}
-	require.ErrorIs(t, x.goOn(t.Context(), &cluster.Node{Process: p}), cluster.ErrKilled)
+	require.ErrorIs(t, x.Replace(t.Context(), &cluster.Node{Process: p}), cluster.ErrKilled)
 	require.False(t, p.Running())
 }

@@ -10,6 +10,7 @@ import (
 )
 
 var (
+	// Style is the CSS of every page.
 	//go:embed style.css
 	Style string
 	//go:embed script.js

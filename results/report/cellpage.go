@@ -24,10 +24,7 @@ const (
 
 // cellBlocks returns the part of the HTML page that belongs to each cell.
 func (r *Renderer) cellBlocks(o HTMLOptions) (blocks []page.Part, err error) {
-	for _, v := range r.cells {
-		if !v.ran() {
-			continue
-		}
+	for _, v := range r.ran() {
 		b, err := r.cellBlock(v, o)
 		if err != nil {
 			return nil, err
@@ -59,13 +56,6 @@ func (r *Renderer) cellBlock(v *cellView, o HTMLOptions) (*page.Block, error) {
 		b.Chips[0].Text += " (claimed)"
 	}
 
-	var factors []string
-	for _, f := range v.Cell.Factors() {
-		if f.Level != "" && f.Level != "0" {
-			factors = append(factors, phrase(f.Name, f.Level))
-		}
-	}
-
 	figures, err := r.figures(v)
 	if err != nil {
 		return nil, err
@@ -78,7 +68,7 @@ func (r *Renderer) cellBlock(v *cellView, o HTMLOptions) (*page.Block, error) {
 	// Notes qualify the figures, so they start unfolded.
 	notes := page.Folding("Notes", page.ListOf("", cellNotes(v)))
 	notes.Fold = page.Unfolded
-	b.Add(page.Aside(strings.Join(factors, " · ")), figures)
+	b.Add(page.Aside(strings.Join(factorPhrases(v.Cell, nil), " · ")), figures)
 	b.Add(charts...)
 	return b.Add(
 		page.Folding("Checks", cellGates(v)),

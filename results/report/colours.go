@@ -22,14 +22,13 @@ func (r *Renderer) colour(c results.Cell) int {
 	if colour, ok := colourOf(c.Driver); ok {
 		return colour
 	}
-	var before []string // unknown systems
+	before := 0 // unknown systems
 	var used []int
-	for _, v := range r.cells {
-		driver := v.Cell.Driver
+	for _, driver := range distinct(r.cells, levelOf("driver")) {
 		if colour, ok := colourOf(driver); ok {
 			used = append(used, colour)
-		} else if driver < c.Driver && !slices.Contains(before, driver) {
-			before = append(before, driver)
+		} else if driver < c.Driver {
+			before++
 		}
 	}
 	var free []int
@@ -38,7 +37,7 @@ func (r *Renderer) colour(c results.Cell) int {
 			free = append(free, colour)
 		}
 	}
-	return free[len(before)%len(free)]
+	return free[before%len(free)]
 }
 
 // dashes tell the lines of one system apart.

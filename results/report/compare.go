@@ -143,15 +143,8 @@ func compareAnswer(c *results.Comparison) string {
 
 // answerOn sums up the cells that count.
 func answerOn(c *results.Comparison, counts func(*results.CellComparison) bool) string {
-	var deciding, ranked []*results.CellComparison
-	for _, x := range c.Cells {
-		if counts(x) && (x.Ratio.Value > 0 || x.Ratio.Means != "") {
-			deciding = append(deciding, x)
-			if x.Ranked() {
-				ranked = append(ranked, x)
-			}
-		}
-	}
+	deciding := filter(c.Cells, func(x *results.CellComparison) bool { return counts(x) && (x.Ratio.Value > 0 || x.Ratio.Means != "") })
+	ranked := filter(deciding, (*results.CellComparison).Ranked)
 	if len(deciding) == 0 {
 		return "No comparison: " + whyNone(c, counts) + "."
 	}
@@ -184,12 +177,7 @@ func answerOn(c *results.Comparison, counts func(*results.CellComparison) bool) 
 		said += fmt.Sprintf(" By cell: ×%s to ×%s.", ratioOf(lo), ratioOf(hi))
 	}
 	// So would it hide the cells that take no part in it, such as a load that B did not sustain.
-	left := 0
-	for _, o := range c.Cells {
-		if sameMetric(o) && !o.Ranked() {
-			left++
-		}
-	}
+	left := len(filter(c.Cells, func(o *results.CellComparison) bool { return sameMetric(o) && !o.Ranked() }))
 	if left > 0 {
 		said += fmt.Sprintf(" That leaves out %s without a rank.", count(left, "cell"))
 	}
@@ -377,9 +365,7 @@ func compareNotes(c *results.Comparison) []string {
 	var order []string
 	for _, x := range c.Cells {
 		for _, w := range x.Warnings {
-			if in[w] == nil {
-				order = append(order, w)
-			}
+			order = appendNew(order, w)
 			if !slices.Contains(in[w], x.Name) {
 				in[w] = append(in[w], x.Name)
 			}

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -35,36 +36,28 @@ func (r *Renderer) fields() (all []*field) {
 	with := func(objective string) []*cellView {
 		return slices.DeleteFunc(slices.Clone(r.cells), func(v *cellView) bool { return !v.Cell.Stores() || v.objective() != objective })
 	}
-	for _, objective := range r.objectives() {
-		f := &field{run: r.run, objective: phrase(results.FactorObjective, objective), modes: r.modesOf(with(objective))}
+	add := func(f *field, cells []*cellView) {
+		f.modes = r.modesOf(cells)
 		f.align(r.without("flush", "repl"))
 		if len(f.modes) > 1 {
 			all = append(all, f)
 		}
+	}
+	for _, objective := range r.objectives() {
+		add(&field{run: r.run, objective: phrase(results.FactorObjective, objective)}, with(objective))
 	}
 
 	// The checks of objectives answer for their cells: the lowest p99 may still miss its limit.
 	cells := slices.DeleteFunc(with(""), func(v *cellView) bool { return v.Cell.ChecksObjective() })
-	var rates []float64
 	byLevel := map[string]float64{}
-	for _, v := range cells {
-		if v.ran() {
-			byLevel[v.Cell.Rate] = v.schedule()
-			rates = append(rates, v.schedule())
-		}
+	for _, v := range filter(cells, (*cellView).ran) {
+		byLevel[v.Cell.Rate] = v.schedule()
 	}
-	slices.Sort(rates)
-
-	for _, rate := range slices.Compact(rates) {
-		f := &field{run: r.run, rate: rate}
-		f.modes = r.modesOf(slices.DeleteFunc(slices.Clone(cells), func(v *cellView) bool {
+	for _, rate := range slices.Compact(slices.Sorted(maps.Values(byLevel))) {
+		add(&field{run: r.run, rate: rate}, filter(cells, func(v *cellView) bool {
 			its, known := byLevel[v.Cell.Rate]
-			return !known || its != rate
+			return known && its == rate
 		}))
-		f.align(r.without("flush", "repl"))
-		if len(f.modes) > 1 {
-			all = append(all, f)
-		}
 		if rate == 0 {
 			break
 		}
@@ -74,19 +67,13 @@ func (r *Renderer) fields() (all []*field) {
 
 // modesOf groups cells by their modes.
 func (r *Renderer) modesOf(cells []*cellView) (all []*mode) {
-	known := map[[2]string]*mode{}
-	for _, v := range cells {
-		key := [2]string{v.Cell.Flush, v.Cell.Repl}
-		m := known[key]
-		if m == nil {
-			m = &mode{take: phrase("flush", v.Cell.Flush), repl: v.Cell.Repl}
-			if slices.Contains(r.varying, "repl") {
-				m.take += ", " + strings.TrimSuffix(phrase("repl", v.Cell.Repl), ", 3 nodes")
-			}
-			known[key] = m
-			all = append(all, m)
+	for _, some := range groupBy(cells, settingOf([]string{"flush", "repl"})) {
+		c := some[0].Cell
+		m := &mode{take: phrase("flush", c.Flush), repl: c.Repl, cells: some}
+		if slices.Contains(r.varying, "repl") {
+			m.take += ", " + strings.TrimSuffix(phrase("repl", c.Repl), ", 3 nodes")
 		}
-		m.cells = append(m.cells, v)
+		all = append(all, m)
 	}
 	return all
 }
@@ -115,25 +102,19 @@ func (m *mode) at(setting results.Cell, factors []string, loose bool) *cellView 
 	factors = slices.DeleteFunc(slices.Clone(factors), func(f string) bool {
 		return loose && setting.Extra[f] != "" && !slices.ContainsFunc(m.cells, func(v *cellView) bool { return v.Cell.Extra[f] != "" })
 	})
-	for _, v := range m.cells {
-		if !slices.ContainsFunc(factors, func(f string) bool { return v.Cell.Level(f) != setting.Level(f) }) && m.judged(v) {
-			return v
-		}
-	}
-	return nil
+	return find(m.cells, func(v *cellView) bool { return sameIn(v.Cell, setting, factors) && m.judged(v) })
+}
+
+// sameIn reports whether two cells have the same levels of some factors.
+func sameIn(a, b results.Cell, factors []string) bool {
+	return !slices.ContainsFunc(factors, func(f string) bool { return a.Level(f) != b.Level(f) })
 }
 
 // settings returns one cell for each setting of some factors.
 func (f *field) settings(factors []string) (all []results.Cell) {
-	seen := map[string]bool{}
 	for _, m := range f.modes {
 		for _, v := range m.cells {
-			var levels []string
-			for _, name := range factors {
-				levels = append(levels, v.Cell.Level(name))
-			}
-			if key := strings.Join(levels, "\x00"); !seen[key] {
-				seen[key] = true
+			if !slices.ContainsFunc(all, func(c results.Cell) bool { return sameIn(c, v.Cell, factors) }) {
 				all = append(all, v.Cell)
 			}
 		}
@@ -223,13 +204,8 @@ func (v *cellView) takesLoad() bool {
 }
 
 // overloaded counts the settings in which the mode does not take its load.
-func (m *mode) overloaded() (n int) {
-	for _, v := range m.cells {
-		if !v.takesLoad() {
-			n++
-		}
-	}
-	return n
+func (m *mode) overloaded() int {
+	return len(m.cells) - len(filter(m.cells, (*cellView).takesLoad))
 }
 
 func (m *mode) sustained() bool { return m.overloaded() == 0 }

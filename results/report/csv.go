@@ -56,9 +56,7 @@ func (f *csvFile) endLine() {
 func (r *Renderer) factorNames() (names []string) {
 	for _, v := range r.cells {
 		for _, f := range v.Cell.Factors() {
-			if !slices.Contains(names, f.Name) {
-				names = append(names, f.Name)
-			}
+			names = appendNew(names, f.Name)
 		}
 	}
 	return names

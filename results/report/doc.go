@@ -26,7 +26,7 @@
 //	logs kernel                   the columns of embedded logs; settings of the kernel
 //	loadcurve systemcurves        latency over load
 //	contenders ranking            which modes and systems are compared, by which figure, and what a win needs
-//	sentences figures             its words and numbers
+//	sentences figures groups      its words and numbers; grouping in the order of the matrix
 //	tables cellpage               its details; the part of each cell
 //	compare failover* powercut    the pages of other commands
 //	publish summary picture       the comparison of systems for the documentation

@@ -135,12 +135,7 @@ func tracked(c results.Cell) (all []results.Metric) {
 	if c.NeighbourPerS() > 0 {
 		names = []string{"tput", results.MetricNeighbourP50, results.MetricNeighbourP99, "neighbour-failed"}
 	}
-	for _, name := range c.Metrics() {
-		if !slices.Contains(names, name) {
-			names = append(names, name)
-		}
-	}
-	for _, name := range names {
+	for _, name := range appendNew(names, c.Metrics()...) {
 		all = append(all, metricNamed(name))
 	}
 	return all
@@ -318,16 +313,8 @@ func (r *Renderer) exportGitHubAction(w io.Writer, latency bool) error {
 }
 
 // sound returns the cells whose numbers may be used.
-func (r *Renderer) sound() (cells []*cellView) {
-	for _, v := range r.cells {
-		if !v.ran() || !v.usable() || v.rate().Median == 0 {
-			continue
-		}
-		if v.Open == nil || v.Open.Comparable() {
-			cells = append(cells, v)
-		}
-	}
-	return cells
+func (r *Renderer) sound() []*cellView {
+	return filter(r.ran(), func(v *cellView) bool { return v.usable() && v.rate().Median != 0 && v.latencies().Comparable() })
 }
 
 // sound reports whether the numbers of one measurement may be used.

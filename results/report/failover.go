@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"html/template"
 	"io"
-	"maps"
+	"iter"
 	"math"
 	"slices"
 	"strings"
@@ -246,38 +246,24 @@ func (r *Failover) notes() []string {
 			"their trials do not count", n))
 	}
 
-	for _, e := range results.FailoverEvents() {
-		n := 0
-		void := 0
-		for _, t := range r.f.Trials {
-			if t.Event == e {
-				n++
-				if t.Void != "" {
-					void++
-				}
-			}
-		}
-		if n > 0 && n-void < results.Enough(e) {
+	for e, trials := range groupBy(r.f.Trials, func(t *results.FailoverTrial) string { return t.Event }) {
+		if n := len(filter(trials, func(t *results.FailoverTrial) bool { return t.Void == "" })); n < results.Enough(e) {
 			ns = append(ns, fmt.Sprintf("%s: %s that count, a claim takes %d: indicative",
-				eventTitles[e], count(n-void, "trial"), results.Enough(e)))
+				eventTitles[e], count(n, "trial"), results.Enough(e)))
 		}
 		// Losses between trials and damage belong to no event, so they rule out this claim for all of them.
-		lost, audited := r.audited(e)
-		intact := lost+r.f.LostBetween+r.f.Damaged == 0
+		audited := len(filter(trials, func(t *results.FailoverTrial) bool { return t.Audited }))
+		intact := r.lost(e)+r.f.LostBetween+r.f.Damaged == 0
 		if intact && audited > ruleOfThree {
 			ns = append(ns, fmt.Sprintf("%s: nothing lost in %s; loss per trial below %s with 95 %% confidence",
 				eventTitles[e], count(audited, "trial"), results.FormatPercent(ruleOfThree/float64(audited))))
 		}
 	}
 
-	voids := map[string]int{}
-	for _, t := range r.f.Trials {
-		if t.Void != "" {
-			voids[t.Void]++
+	for why, trials := range groupBy(r.f.Trials, func(t *results.FailoverTrial) string { return t.Void }) {
+		if why != "" {
+			ns = append(ns, fmt.Sprintf("%s left out: %s", count(len(trials), "trial"), why))
 		}
-	}
-	for _, why := range slices.Sorted(maps.Keys(voids)) {
-		ns = append(ns, fmt.Sprintf("%s left out: %s", count(voids[why], "trial"), why))
 	}
 	for _, s := range r.f.Skipped {
 		ns = append(ns, fmt.Sprintf("skipped: %s: %s", s.What, s.Reason))
@@ -288,20 +274,14 @@ func (r *Failover) notes() []string {
 // ruleOfThree, divided by the number of trials without a loss, bounds the chance of a loss with 95 % confidence.
 const ruleOfThree = 3
 
-// audited returns the number of acknowledged messages that all trials of an event lost, and the number of its trials
-// that were read back.
-func (r *Failover) audited(event string) (lost int64, trials int) {
+// lost returns the number of acknowledged messages that all trials of an event lost.
+func (r *Failover) lost(event string) (n int64) {
 	for _, s := range r.sum {
 		if s.Event == event {
-			lost += s.Lost
+			n += s.Lost
 		}
 	}
-	for _, t := range r.f.Trials {
-		if t.Event == event && t.Audited {
-			trials++
-		}
-	}
-	return lost, trials
+	return n
 }
 
 // lostText prints how many messages were lost, marked where that is allowed.
@@ -321,21 +301,18 @@ func (r *Failover) sparks(t *page.Terminal) {
 	}
 
 	const legend = "%s: acknowledgements in bins of %d ms, from −0.2 s to 0.8 s (mean of trials; | is the event)"
-	for _, e := range results.FailoverEvents() {
-		for i, s := range r.of(e) {
-			if i == 0 {
-				t.Say(fmt.Sprintf(legend, eventTitles[e], 10*bin))
-			}
+	for e, clients := range r.byEvent() {
+		t.Say(fmt.Sprintf(legend, eventTitles[e], 10*bin))
+		for _, s := range clients {
 			fmt.Fprintf(t, " %-8s %s\n", s.Client, spark(s, bin))
 		}
 	}
 }
 
-// of returns the summaries of an event that have trials that count.
-func (r *Failover) of(event string) []*results.FailoverSummary {
-	return slices.DeleteFunc(slices.Clone(r.sum), func(s *results.FailoverSummary) bool {
-		return s.Event != event || s.Trials == 0
-	})
+// byEvent yields each event with the summaries of its clients, if they have trials that count.
+func (r *Failover) byEvent() iter.Seq2[string, []*results.FailoverSummary] {
+	counted := filter(r.sum, func(s *results.FailoverSummary) bool { return s.Trials > 0 })
+	return groupBy(counted, func(s *results.FailoverSummary) string { return s.Event })
 }
 
 const (
@@ -425,8 +402,8 @@ func (r *Failover) trialTable() *page.Table {
 
 // charts returns two charts for each event and client: the acknowledgements, and the time to the next one by trial.
 func (r *Failover) charts() (charts []page.Part) {
-	for _, e := range results.FailoverEvents() {
-		for _, s := range r.of(e) {
+	for e, clients := range r.byEvent() {
+		for _, s := range clients {
 			name := eventTitles[e] + ", " + s.Client
 			bins := page.Chart{
 				Title:   name + ": acknowledgements in bins of 10 ms",

@@ -13,14 +13,13 @@ import (
 // event that has trials.
 func (r *Failover) Headlined() Headlined {
 	h := Headlined{Rows: [][]string{{"event, client", "trials", "next acknowledgement, p50", "maximum", "lost"}}}
-	for _, event := range results.FailoverEvents() {
-		clients := r.of(event)
+	for event, clients := range r.byEvent() {
 		for _, s := range clients {
 			h.Rows = append(h.Rows, []string{
 				eventTitles[event] + ", " + s.Client, strconv.Itoa(s.Trials), msFigure(s.NextAck.P50), msFigure(s.NextAck.Max), r.lostText(s),
 			})
 		}
-		if len(clients) == 0 || h.Headline != "" {
+		if h.Headline != "" {
 			continue
 		}
 		slowest := slices.MaxFunc(clients, func(a, b *results.FailoverSummary) int { return cmp.Compare(a.NextAck.P50, b.NextAck.P50) })

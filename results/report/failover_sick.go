@@ -47,8 +47,8 @@ func (r *Failover) SickHeadlined() Headlined {
 	h := Headlined{Rows: [][]string{{
 		"fault", "trials", "next acknowledgement", "fast again", "p50 in the second half", "not acknowledged", "elections", "lost",
 	}}}
-	for _, event := range results.FailoverEvents() {
-		clients := slices.DeleteFunc(r.of(event), func(s *results.FailoverSummary) bool { return s.Sick == nil })
+	for event, clients := range r.byEvent() {
+		clients = slices.DeleteFunc(clients, func(s *results.FailoverSummary) bool { return s.Sick == nil })
 		if len(clients) == 0 {
 			continue
 		}
@@ -59,10 +59,9 @@ func (r *Failover) SickHeadlined() Headlined {
 			after = max(after, s.Sick.After.Max)
 			unacked = max(unacked, float64(s.Due-s.Acked)/float64(max(s.Due, 1)))
 		}
-		lost, _ := r.audited(event)
 		h.Rows = append(h.Rows, []string{
 			eventTitles[event], strconv.Itoa(clients[0].Trials), msFigure(next), msFigure(fast), msFigure(after),
-			results.FormatPercent(unacked), electionsText(clients[0].Sick.Elections), strconv.FormatInt(lost, 10),
+			results.FormatPercent(unacked), electionsText(clients[0].Sick.Elections), strconv.FormatInt(r.lost(event), 10),
 		})
 	}
 	if len(h.Rows) > 1 {

@@ -62,12 +62,7 @@ func takenRate(s *results.CellSummary) string {
 
 // unsustained returns the part of a cell whose load was not taken, nil if there is none.
 func (v *cellView) unsustained() *results.CellSummary {
-	for _, s := range v.parts() {
-		if s.Grade == results.GradeNotSustained {
-			return s
-		}
-	}
-	return nil
+	return find(v.parts(), func(s *results.CellSummary) bool { return s.Grade == results.GradeNotSustained })
 }
 
 // usable reports whether the rate of a cell may be set against others.

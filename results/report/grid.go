@@ -16,19 +16,14 @@ type grid struct {
 	rowFactor  string
 	colFactor  string   // "" where only one factor varies
 	rows, cols []string // the levels of the two factors
-	blocks     []gridBlock
+	others     []string // the factors of the blocks
+	cells      []*cellView
 	codes      bool // cells show their durability classes
-}
-
-// gridBlock is the grid at one setting of the other factors.
-type gridBlock struct {
-	title string                  // "256 topics"; "" where there is one block
-	cells map[[2]string]*cellView // by the levels of row and column
 }
 
 // grid arranges the cells that ran. Rows, columns and blocks keep the order of the matrix.
 func (r *Renderer) grid() *grid {
-	g := &grid{}
+	g := &grid{cells: r.ran()}
 	rest := slices.Clone(r.varying)
 	if len(rest) == 0 {
 		rest = []string{"flush"} // one cell is a table of one field
@@ -45,40 +40,15 @@ func (r *Renderer) grid() *grid {
 		g.colFactor = take("repl")
 	}
 
-	byTitle := map[string]int{}
-	for _, v := range r.cells {
-		if !v.ran() {
-			continue
-		}
-		row := v.Cell.Level(g.rowFactor)
-		col := ""
-		title := ""
-		if g.colFactor != "" {
-			col = v.Cell.Level(g.colFactor)
-		}
-		if len(rest) > 0 {
-			title = shortName(v.Cell, rest)
-		}
-
-		if !slices.Contains(g.rows, row) {
-			g.rows = append(g.rows, row)
-		}
-		if !slices.Contains(g.cols, col) {
-			g.cols = append(g.cols, col)
-		}
-		i, known := byTitle[title]
-		if !known {
-			i = len(g.blocks)
-			byTitle[title] = i
-			g.blocks = append(g.blocks, gridBlock{
-				title: title,
-				cells: map[[2]string]*cellView{},
-			})
-		}
-		key := [2]string{row, col}
-		g.blocks[i].cells[key] = v
-	}
+	g.others = rest
+	g.rows = distinct(g.cells, levelOf(g.rowFactor))
+	g.cols = distinct(g.cells, levelOf(g.colFactor))
 	return g
+}
+
+// at returns the cell of a block in a row and a column, or nil.
+func (g *grid) at(block []*cellView, row, col string) *cellView {
+	return find(block, func(v *cellView) bool { return v.Cell.Level(g.rowFactor) == row && v.Cell.Level(g.colFactor) == col })
 }
 
 // rate returns the rate at full speed, or the rate of the open part where full speed was not measured.
@@ -114,43 +84,55 @@ func head(factor, level string) string {
 
 // part returns the grid in a form.
 func (g *grid) part(f page.Form) page.Part {
-	switch f {
-	case page.ForTerminal:
-		return g.screen()
-	case page.ForMarkdown:
-		return g.tables()
+	if f != page.ForHTML {
+		return g.tables(f)
 	}
 	var w page.Web
 	g.shade(&w)
 	return page.Markup(w.HTML())
 }
 
-// tables returns the grid for Markdown, each of its blocks as a table.
-func (g *grid) tables() *page.Block {
+// tables returns each block as a table. Markdown has the lines of a cell in one row, a terminal below each other.
+func (g *grid) tables(f page.Form) *page.Block {
 	all := page.Group("")
-	for _, b := range g.blocks {
-		t := &page.Table{}
+	for title, block := range groupBy(g.cells, settingOf(g.others)) {
+		t := &page.Table{Bare: true, Grid: true}
 		for _, level := range g.rows {
-			row := t.Row()
-			row.Left("", head(g.rowFactor, level))
+			var cells [][]string
 			for _, col := range g.cols {
-				lines := g.cellLines(b.cells[[2]string{level, col}])
-				lines = slices.DeleteFunc(lines, func(l string) bool {
-					return l == ""
-				})
-				row.Left(head(g.colFactor, col), strings.Join(lines, ", "))
+				lines := g.cellLines(g.at(block, level, col))
+				if f == page.ForMarkdown {
+					lines = []string{joined(", ", lines...)}
+				}
+				cells = append(cells, lines)
 			}
+			g.addRows(t, head(g.rowFactor, level), cells)
 		}
-		all.Add(page.Plain(page.UpperFirst(b.title)), t)
+		all.Add(page.Group("", page.Plain(page.UpperFirst(title)), t))
 	}
 	return all
+}
+
+// addRows adds a row for each line of some cells.
+func (g *grid) addRows(t *page.Table, name string, cells [][]string) {
+	for line := range cells[0] {
+		if !slices.ContainsFunc(cells, func(lines []string) bool { return lines[line] != "" }) {
+			continue // one round has no spread
+		}
+		row := t.Row()
+		row.Left("", name)
+		name = ""
+		for i, col := range g.cols {
+			row.Left(head(g.colFactor, col), cells[i][line])
+		}
+	}
 }
 
 // shade writes the grid as HTML. It shades each cell by its rate or, at a fixed rate, its p99, so that the eye finds the fast ones.
 func (g *grid) shade(w *page.Web) {
 	w.Printf(`<div class="scroll">`)
-	for _, b := range g.blocks {
-		w.Printf(`<table class="matrix"><caption>%s</caption><thead><tr><td></td>`, page.UpperFirst(b.title))
+	for title, block := range groupBy(g.cells, settingOf(g.others)) {
+		w.Printf(`<table class="matrix"><caption>%s</caption><thead><tr><td></td>`, page.UpperFirst(title))
 		for _, col := range g.cols {
 			w.Printf("<th>%s</th>", head(g.colFactor, col))
 		}
@@ -158,7 +140,7 @@ func (g *grid) shade(w *page.Web) {
 		for _, row := range g.rows {
 			w.Printf("\n<tr><th>%s</th>", head(g.rowFactor, row))
 			for _, col := range g.cols {
-				v := b.cells[[2]string{row, col}]
+				v := g.at(block, row, col)
 				g.shadeCell(w, v)
 			}
 			w.Printf("</tr>")
@@ -202,37 +184,6 @@ func heatStep(v, lo, hi float64) int {
 	x := math.Log(v/lo) / math.Log(hi/lo)
 	return min(steps-1, max(0, int(x*steps)))
 }
-
-// screen returns the grid for a terminal, with a row of text for each line of its cells.
-func (g *grid) screen() *page.Block {
-	all := page.Group("")
-	for _, b := range g.blocks {
-		t := &page.Table{Bare: true, Grid: true}
-		for _, level := range g.rows {
-			name := head(g.rowFactor, level)
-			for line := range cellLineCount {
-				var texts []string
-				for _, col := range g.cols {
-					texts = append(texts, g.cellLines(b.cells[[2]string{level, col}])[line])
-				}
-				if slices.Max(texts) == "" {
-					continue // one round has no spread
-				}
-				row := t.Row()
-				row.Left("", name)
-				name = ""
-				for i, col := range g.cols {
-					row.Left(head(g.colFactor, col), texts[i])
-				}
-			}
-		}
-		all.Add(page.Titled(page.UpperFirst(b.title), t))
-	}
-	return all
-}
-
-// cellLineCount is the number of lines that cellLines returns.
-const cellLineCount = 3
 
 // cellLines returns the lines of a cell in a grid: its rate and its p99, and the spread after the one that ranks it.
 func (g *grid) cellLines(v *cellView) []string {
@@ -282,12 +233,10 @@ func (g *grid) heatOf(v *cellView) int {
 		return 0
 	}
 	lo, hi := math.Inf(1), 0.0
-	for _, b := range g.blocks {
-		for _, other := range b.cells {
-			if other.heat() > 0 && (other.Closed == nil) == (v.Closed == nil) {
-				lo = min(lo, other.heat())
-				hi = max(hi, other.heat())
-			}
+	for _, other := range g.cells {
+		if other.heat() > 0 && (other.Closed == nil) == (v.Closed == nil) {
+			lo = min(lo, other.heat())
+			hi = max(hi, other.heat())
 		}
 	}
 	return heatStep(v.heat(), lo, hi)
@@ -309,13 +258,7 @@ const fewRuns = 6
 
 // spread returns the interval of an estimate, or the range of its values where it has none. One run has no spread.
 func spread(e results.Estimate) (lo, hi float64, ok bool) {
-	switch {
-	case e.N < 2:
-		return 0, 0, false
-	case e.N < fewRuns || !e.Interval.Known:
-		return slices.Min(e.Values), slices.Max(e.Values), true
-	}
-	return e.Interval.Lo, e.Interval.Hi, true
+	return e.Interval.Lo, e.Interval.Hi, e.N > 1
 }
 
 // legend explains the numbers of the grid.
@@ -324,13 +267,11 @@ func (r *Renderer) legend() string {
 	full := false  // some cell ran at full speed
 	open := false  // some cell ran as an open loop
 	alone := false // some cell ran without a modest producer
-	for _, v := range r.cells {
-		if v.ran() {
-			n = max(n, v.any().Valid)
-			full = full || v.Closed != nil
-			open = open || v.Open != nil
-			alone = alone || v.neighbour() == nil
-		}
+	for _, v := range r.ran() {
+		n = max(n, v.any().Valid)
+		full = full || v.Closed != nil
+		open = open || v.Open != nil
+		alone = alone || v.neighbour() == nil
 	}
 
 	text := "Throughput (msg/s) at full speed"

@@ -28,34 +28,16 @@ func (r *Renderer) loadCurves() []*loadCurve {
 		return nil
 	}
 
-	rest := r.without("rate")
+	// A load that was not sustained stays a point: the table shows how much of it was taken.
+	usable := filter(r.cells, func(v *cellView) bool { return v.Open != nil && !v.Open.OnlyInvalid })
 	var curves []*loadCurve
-	for _, v := range r.cells {
-		// A load that was not sustained stays a point: the table shows how much of it was taken.
-		if v.Open == nil || v.Open.OnlyInvalid {
-			continue
-		}
-		name := ""
-		if len(rest) > 0 {
-			name = shortName(v.Cell, rest)
-		}
-		i := slices.IndexFunc(curves, func(c *loadCurve) bool {
-			return c.name == name
-		})
-		if i < 0 {
-			i = len(curves)
-			curves = append(curves, &loadCurve{name: name})
-		}
-		curves[i].points = append(curves[i].points, v)
-	}
-
-	curves = slices.DeleteFunc(curves, func(c *loadCurve) bool {
-		return len(c.points) < leastPoints
-	})
-	for _, c := range curves {
-		slices.SortStableFunc(c.points, func(a, b *cellView) int {
+	for name, points := range groupBy(usable, settingOf(r.without("rate"))) {
+		slices.SortStableFunc(points, func(a, b *cellView) int {
 			return cmp.Compare(a.Open.Offered, b.Open.Offered)
 		})
+		if len(points) >= leastPoints {
+			curves = append(curves, &loadCurve{name, points})
+		}
 	}
 	return curves
 }

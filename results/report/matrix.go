@@ -65,15 +65,12 @@ func (t *byDelay) put(name string, c results.Cell, value string) {
 
 func (r *Renderer) delayTable() *page.Table {
 	t := byDelay{page.Table{Unpadded: true}, map[string]*page.Row{}}
-	for _, v := range r.cells {
-		if !v.ran() {
-			continue
-		}
+	for _, v := range r.ran() {
 		text := taken(v.any())
 		if v.broken() {
 			text = "BROKEN"
 		} else if v.Closed == nil {
-			text += ", " + v.tail() + spaced(v.spread())
+			text += ", " + joined(" ", v.tail(), v.spread())
 		} else if spread := v.spread(); spread != "" {
 			text += " (" + spread + ")"
 		}

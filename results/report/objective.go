@@ -26,23 +26,18 @@ func (v *cellView) keepsObjective() bool {
 	return 2*missedRounds(kept) < kept.N
 }
 
-func missedRounds(kept results.Estimate) (n int) {
-	for _, rate := range kept.Values {
-		if rate == 0 {
-			n++
-		}
-	}
-	return n
+func missedRounds(kept results.Estimate) int {
+	return len(filter(kept.Values, func(rate float64) bool { return rate == 0 }))
 }
 
 // objectives returns the objectives of the run, in the order of the matrix.
-func (r *Renderer) objectives() (all []string) {
-	for _, v := range r.cells {
-		if o := v.objective(); o != "" && !slices.Contains(all, o) {
-			all = append(all, o)
-		}
-	}
-	return all
+func (r *Renderer) objectives() []string {
+	return distinct(r.searching(), (*cellView).objective)
+}
+
+// searching returns the cells that search for the rate that keeps their objective.
+func (r *Renderer) searching() []*cellView {
+	return filter(r.cells, func(v *cellView) bool { return v.objective() != "" })
 }
 
 // noKeptRate returns why a cell has no rate that keeps its objective; "" if it has one.
@@ -74,14 +69,12 @@ func (v *cellView) finalLatency(kept bool) float64 {
 func (r *Renderer) objectiveTables() *page.Block {
 	all := page.Group("")
 	others := r.without(results.FactorObjective)
-	for _, objective := range r.objectives() {
+	for objective, cells := range groupBy(r.searching(), (*cellView).objective) {
 		t := &page.Table{Spare: []string{"of full speed"}}
-		for _, v := range r.cells {
-			if v.objective() == objective && v.ran() {
-				row := t.Row()
-				row.Left("setting", shortName(v.Cell, others))
-				v.keptColumns(row)
-			}
+		for _, v := range filter(cells, (*cellView).ran) {
+			row := t.Row()
+			row.Left("setting", shortName(v.Cell, others))
+			v.keptColumns(row)
 		}
 		b := &page.Block{Title: "Highest throughput with " + phrase(results.FactorObjective, objective), Lead: objectiveLead}
 		all.Add(b.Add(t))
@@ -110,10 +103,7 @@ func (v *cellView) keptColumns(row *page.Row) {
 
 // missedObjectives names the cells for which some or all rounds have found no rate.
 func (r *Renderer) missedObjectives() (said []sentence) {
-	for _, v := range r.cells {
-		if v.objective() == "" {
-			continue
-		}
+	for _, v := range r.searching() {
 		kept := v.Runs.KeptRate()
 		if missedRounds(kept) == 0 || replays(v.Cell) && !v.keepsObjective() { // see fitSentences
 			continue
@@ -144,10 +134,7 @@ func (r *Renderer) boundedSearches() (said []sentence) {
 
 // keptStrips returns the rows of the chart of the rates that keep the objectives.
 func (r *Renderer) keptStrips() (rows []strip) {
-	for _, v := range r.cells {
-		if v.objective() == "" {
-			continue
-		}
+	for _, v := range r.searching() {
 		st := strip{name: v.Name, format: results.FormatCount}
 		if v.noKeptRate() == "" {
 			st = v.strip(v.Open, v.Name, results.KeptMetric().Value, v.Runs.KeptRate(), "", results.FormatCount)

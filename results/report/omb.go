@@ -2,7 +2,6 @@ package report
 
 import (
 	"cmp"
-	"slices"
 	"strconv"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -21,9 +20,7 @@ const ombPeriodS = 10
 // full speed where no schedule ran. Publish latencies count from the due time. Delays and end-to-end latencies cover
 // the whole repetition.
 func (r *Renderer) OMB() ([]OMBResult, error) {
-	loadFactors := slices.DeleteFunc(slices.Clone(r.varying), func(f string) bool {
-		return slices.Contains(ofSystems, f)
-	})
+	loadFactors := r.without(ofSystems...)
 	var all []OMBResult
 	for _, v := range r.sound() {
 		s := cmp.Or(v.Open, v.Closed)
@@ -42,14 +39,9 @@ func (r *Renderer) OMB() ([]OMBResult, error) {
 		}
 
 		// OMB names a result by workload and driver, so the factors are divided between the two.
-		workload := r.run.Manifest.Label
-		switch {
-		case workload == "" && len(loadFactors) == 0:
+		workload := joined(", ", r.run.Manifest.Label, levelWords(v.Cell, loadFactors))
+		if workload == "" && len(loadFactors) == 0 {
 			workload = shortName(v.Cell, []string{"topics", "size", "producers"})
-		case workload == "":
-			workload = shortName(v.Cell, loadFactors)
-		case len(loadFactors) > 0:
-			workload += ", " + shortName(v.Cell, loadFactors)
 		}
 		o := OMBResult{
 			"workload":          workload,

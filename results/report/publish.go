@@ -33,15 +33,8 @@ func (r *Renderer) published() (tables []*systemsTable) {
 	return tables
 }
 
-// loadsOf returns the loads of the tables, each once and in their order.
-func loadsOf(tables []*systemsTable) (loads []string) {
-	for _, t := range tables {
-		if !slices.Contains(loads, t.load) {
-			loads = append(loads, t.load)
-		}
-	}
-	return loads
-}
+// loadOf is the key that groups tables by their load.
+func loadOf(t *systemsTable) string { return t.load }
 
 // opening describes the conditions of a run, and how far a reader can trust its figures.
 func (r *Renderer) opening() *page.Block {
@@ -99,13 +92,13 @@ func (r *Renderer) batching() string {
 // A reader starts from a load, then chooses the promise, and only then the system.
 func recommendations(tables []*systemsTable) *page.Block {
 	b := &page.Block{Title: "The fastest for each load and guarantee", Lead: "A system is better only if it beats every other one."}
-	for _, load := range loadsOf(tables) {
+	for load, some := range groupBy(tables, loadOf) {
 		out := &page.Table{}
-		for _, t := range tables {
+		for _, t := range some {
 			f := t.mainFigure()
 			entries, failed := t.entries(f)
 			ranked := slices.DeleteFunc(slices.Clone(entries), func(e entry) bool { return e.tool || !e.sustained })
-			if t.load != load || len(ranked) == 0 {
+			if len(ranked) == 0 {
 				continue
 			}
 
@@ -226,10 +219,7 @@ func (r *Renderer) measured(driver string) bool {
 
 // lines returns a paragraph with a sentence a line; it leaves out empty ones.
 func lines(sentences ...string) page.Markup {
-	sentences = slices.DeleteFunc(sentences, func(s string) bool {
-		return s == ""
-	})
-	return page.Markup(strings.Join(sentences, "\n"))
+	return page.Markup(joined("\n", sentences...))
 }
 
 // usualSegment is the size of log segments that brokers have by default. A short run fits into the first.
@@ -278,10 +268,7 @@ func (r *Renderer) method() page.Markup {
 // setupTable names the loads, the builds and the machine.
 func (r *Renderer) setupTable() *page.Table {
 	m := r.run.Manifest
-	var loads []string
-	for _, v := range r.cells {
-		loads = appendNew(loads, m.Workload(v.Cell))
-	}
+	loads := appendNew(nil, distinct(m.Cells, m.Workload)...)
 	t := &page.Table{}
 	t.Named("name of the load", strings.Join(loads, ", "))
 	t.Named("measured", fmt.Sprintf("%s each, after %s of warm-up", seconds(m.DurS), seconds(m.WarmupS)))
@@ -314,8 +301,5 @@ func (r *Renderer) machine() string {
 
 // heading names the promise and the load of the table.
 func (t *systemsTable) heading() string {
-	if t.load == "" {
-		return t.class.Means()
-	}
-	return t.class.Means() + "; " + t.load
+	return joined("; ", t.class.Means(), t.load)
 }

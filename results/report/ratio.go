@@ -110,7 +110,7 @@ type ratioRow struct {
 }
 
 func (row ratioRow) sentence() string {
-	return row.name + ": " + row.words + "." + spaced(row.caveat)
+	return joined(" ", row.name+": "+row.words+".", row.caveat)
 }
 
 // draw writes the row to a terminal, without a line break inside its verdict.
@@ -155,7 +155,7 @@ func (a ratioAxis) show(f page.Form, rows []ratioRow) page.Part {
 	}
 	var said []string
 	for _, row := range rows {
-		said = append(said, row.sentence()+spaced(row.counts))
+		said = append(said, joined(" ", row.sentence(), row.counts))
 	}
 	return page.ListOf("", said)
 }

@@ -115,11 +115,7 @@ func (r *Renderer) Summary() *results.Summary { return r.sum }
 // History returns one line per cell for history.jsonl.
 func (r *Renderer) History() []results.HistoryLine {
 	var lines []results.HistoryLine
-	for _, v := range r.cells {
-		if !v.ran() {
-			continue
-		}
-
+	for _, v := range r.ran() {
 		m := r.run.Manifest
 		l := results.HistoryLine{
 			RunID:   m.RunID,
@@ -198,6 +194,11 @@ func (v *cellView) ran() bool {
 	return v.Closed != nil || v.Open != nil
 }
 
+// ran returns the cells that have a measurement.
+func (r *Renderer) ran() []*cellView {
+	return filter(r.cells, (*cellView).ran)
+}
+
 // any returns the part that represents the cell: the closed one when it ran.
 func (v *cellView) any() *results.CellSummary {
 	return cmp.Or(v.Closed, v.Open)
@@ -210,13 +211,7 @@ func (v *cellView) latencies() *results.CellSummary {
 
 // parts lists the parts that ran, the closed one first.
 func (v *cellView) parts() []*results.CellSummary {
-	var ps []*results.CellSummary
-	for _, p := range []*results.CellSummary{v.Closed, v.Open} {
-		if p != nil {
-			ps = append(ps, p)
-		}
-	}
-	return ps
+	return filter([]*results.CellSummary{v.Closed, v.Open}, func(s *results.CellSummary) bool { return s != nil })
 }
 
 // Anchor is the cell's id within a page.
@@ -240,8 +235,13 @@ func shortName(c results.Cell, varying []string) string {
 			varying = []string{"flush", "repl", "topics"}
 		}
 	}
+	return levelWords(c, varying)
+}
+
+// levelWords names the levels that a cell has of some factors; "" without any.
+func levelWords(c results.Cell, factors []string) string {
 	var parts []string
-	for _, f := range varying {
+	for _, f := range factors {
 		if l := c.Level(f); l != "" {
 			parts = append(parts, phrase(f, l))
 		}
@@ -265,25 +265,22 @@ func (r *Renderer) fixedFactors() []string {
 	if len(r.cells) == 0 {
 		return nil
 	}
-	var parts []string
-	for _, f := range r.cells[0].Cell.Factors() {
-		unset := f.Level == "" || f.Level == "0"
-		if slices.Contains(r.varying, f.Name) || unset || f.Name == "rate" {
-			continue
+	return factorPhrases(r.cells[0].Cell, append([]string{"rate"}, r.varying...))
+}
+
+// factorPhrases describes the factors that a cell sets, except some.
+func factorPhrases(c results.Cell, except []string) (all []string) {
+	for _, f := range c.Factors() {
+		if f.Level != "" && f.Level != "0" && !slices.Contains(except, f.Name) {
+			all = append(all, phrase(f.Name, f.Level))
 		}
-		parts = append(parts, phrase(f.Name, f.Level))
 	}
-	return parts
+	return all
 }
 
 // classes lists the durability classes of the run, the safest last.
 func (r *Renderer) classes() []results.Class {
-	var cs []results.Class
-	for _, c := range r.sum.Cells {
-		if !slices.Contains(cs, c.Class) {
-			cs = append(cs, c.Class)
-		}
-	}
+	cs := distinct(r.sum.Cells, func(s *results.CellSummary) results.Class { return s.Class })
 
 	// survived lists the most demanding failure first, so its index is negated.
 	weight := func(c results.Class) int {
@@ -300,15 +297,6 @@ func (r *Renderer) classes() []results.Class {
 	return cs
 }
 
-// whereOf names the other varying factors of an effect in words.
-func (r *Renderer) whereOf(e *results.Effect) string {
-	others := r.without(e.Factor)
-	if v := r.byID[e.ToID]; v != nil && len(others) > 0 {
-		return shortName(v.Cell, others)
-	}
-	return ""
-}
-
 // name is the label of the run, or its id.
 func (r *Renderer) name() string {
 	if m := r.run.Manifest; m.Label == "" || m.Smoke() {
@@ -323,10 +311,7 @@ func (r *Renderer) status() string {
 	if m.Complete {
 		return "complete"
 	}
-	if m.Reason == "" {
-		return "INCOMPLETE"
-	}
-	return "INCOMPLETE: " + m.Reason
+	return joined(": ", "INCOMPLETE", m.Reason)
 }
 
 // interval prints "[143 .. 151]" with one format for both ends, or "(143 .. 151 of 3)" where it is only the range of

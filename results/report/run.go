@@ -328,16 +328,8 @@ func (r *Renderer) works() string {
 		return "BROKEN: messages were acknowledged before the flush that their acknowledgement guarantees."
 	}
 
-	ran := 0
-	late := 0 // cells that did not take their load
-	for _, v := range r.cells {
-		if v.ran() {
-			ran++
-			if v.unsustained() != nil {
-				late++
-			}
-		}
-	}
+	ran := len(r.ran())
+	late := len(filter(r.cells, func(v *cellView) bool { return v.unsustained() != nil }))
 
 	where := count(cells, "setting")
 	if slices.Contains(r.varying, results.FactorFault) {

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -237,19 +238,13 @@ func limitValue(v float64, unit string) string {
 	return strings.TrimSpace(results.FormatCount(v) + " " + unit)
 }
 
-// spaced puts a blank before s unless it is empty.
-func spaced(s string) string {
-	if s == "" {
-		return ""
-	}
-	return " " + s
+// joined joins the texts that are not empty.
+func joined(sep string, texts ...string) string {
+	return strings.Join(filter(texts, func(s string) bool { return s != "" }), sep)
 }
 
 func orUnknown(s string) string {
-	if s == "" {
-		return "no reason recorded"
-	}
-	return s
+	return cmp.Or(s, "no reason recorded")
 }
 
 // appendNew appends the texts that are neither empty nor in the list already.

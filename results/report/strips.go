@@ -25,7 +25,7 @@ func (r strip) text() string {
 	if r.est.N == 0 {
 		return orDash(r.caveat)
 	}
-	return r.format(r.est.Median) + spaced(r.caveat)
+	return joined(" ", r.format(r.est.Median), r.caveat)
 }
 
 // dots returns a dot for each value.

@@ -14,17 +14,12 @@ import (
 // subject is the first line of a report: what was measured, and under which load.
 func (r *Renderer) subject() string {
 	var targets, loads, sizes, rates []string
-	add := func(to *[]string, text string) {
-		if !slices.Contains(*to, text) {
-			*to = append(*to, text)
-		}
-	}
 	for _, v := range r.cells {
-		add(&targets, targetKind(v.Cell))
-		add(&sizes, v.Cell.Level("size"))
+		targets = appendNew(targets, targetKind(v.Cell))
+		sizes = appendNew(sizes, v.Cell.Level("size"))
 		rate, load := v.load()
-		add(&rates, rate)
-		add(&loads, load)
+		rates = appendNew(rates, rate)
+		loads = appendNew(loads, load)
 	}
 	one := func(levels []string, noun string) string {
 		if len(levels) == 1 {
@@ -78,10 +73,7 @@ func (r *Renderer) rounds() string {
 	var turnsUS []float64
 	shortestS := math.Inf(1)
 	longestS := 0.0
-	for _, v := range r.cells {
-		if !v.ran() {
-			continue
-		}
+	for _, v := range r.ran() {
 		rounds = append(rounds, v.any().Reps)
 		shortestS = min(shortestS, r.plannedS(v.Cell))
 		longestS = max(longestS, r.longestS(v.Cell))

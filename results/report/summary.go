@@ -43,14 +43,13 @@ func (r *Renderer) PublishTables(w io.Writer) error {
 func summaryTables(tables []*systemsTable) *page.Block {
 	if len(tables) > 1 && oneClass(tables) {
 		return page.Titled("", page.Plain("An ack means: "+tables[0].class.Means()+"."),
-			summaryTable(tables, "load", func(t *systemsTable) string { return t.load }))
+			summaryTable(tables, "load", loadOf))
 	}
 	b := page.Titled("")
-	for _, load := range loadsOf(tables) {
+	for load, some := range groupBy(tables, loadOf) {
 		if load != "" {
 			b.Add(page.Plain(page.UpperFirst(load) + ":"))
 		}
-		some := slices.DeleteFunc(slices.Clone(tables), func(t *systemsTable) bool { return t.load != load })
 		b.Add(summaryTable(some, "an ack means", func(t *systemsTable) string { return "**" + t.class.Means() + "**" }))
 	}
 	return b
@@ -95,27 +94,20 @@ var scopes = []func(setup) string{
 
 // setups lists the settings of each system. A setting appears once, under the largest group of rows that all have it.
 func setups(tables []*systemsTable) page.Markup {
-	var names []string
-	rows := map[string][]setup{}
+	var all []setup
 	for _, t := range tables {
 		for _, s := range t.systems {
-			if rows[s.name] == nil {
-				names = append(names, s.name)
-			}
-			rows[s.name] = append(rows[s.name], setup{system: s, in: t, left: maps.Clone(s.settings)})
+			all = append(all, setup{system: s, in: t, left: maps.Clone(s.settings)})
 		}
 	}
 
 	var items []string
-	for _, name := range names {
+	for name, rows := range groupBy(all, func(s setup) string { return s.name }) {
 		var parts []string
 		for _, scope := range scopes {
-			for _, s := range rows[name] {
-				others := func(o setup) bool {
-					return scope(o) != scope(s)
-				}
-				if common := takeCommon(slices.DeleteFunc(slices.Clone(rows[name]), others)); len(common) > 0 {
-					parts = append(parts, scope(s)+" `"+results.SettingText(common)+"`")
+			for where, some := range groupBy(rows, scope) {
+				if common := takeCommon(some); len(common) > 0 {
+					parts = append(parts, where+" `"+results.SettingText(common)+"`")
 				}
 			}
 		}
@@ -194,23 +186,19 @@ func brief(text string) string {
 
 // cutCaveats gives the outcome of power cuts that have no row, and the reason why a system could not be read afterwards.
 func (r *Renderer) cutCaveats() (said []string) {
-	var names []string
-	outcomes := map[string][]string{}
-	for _, c := range r.cuts.Systems {
-		name := page.MdText(cutName(c))
-		if len(c.Trials) > 0 && !r.measured(c.Cell.Driver) {
-			if outcomes[name] == nil {
-				names = append(names, name)
+	for name, cuts := range groupBy(r.cuts.Systems, cutName) {
+		var outcomes []string
+		for _, c := range cuts {
+			if len(c.Trials) > 0 && !r.measured(c.Cell.Driver) {
+				outcomes = append(outcomes, fmt.Sprintf("%s (%s)", shown(c.Class, c), c.Class.Means()))
 			}
-			outcomes[name] = append(outcomes[name], fmt.Sprintf("%s (%s)", shown(c.Class, c), c.Class.Means()))
+			if down := slices.IndexFunc(c.Trials, unread); down >= 0 {
+				said = append(said, page.MdText(name+", "+c.Class.Means()+": "+brief(c.Trials[down].Why)))
+			}
 		}
-
-		if down := slices.IndexFunc(c.Trials, unread); down >= 0 {
-			said = append(said, fmt.Sprintf("%s, %s: %s", name, c.Class.Means(), page.MdText(brief(c.Trials[down].Why))))
+		if len(outcomes) > 0 {
+			said = append(said, page.MdText(name)+" had power cuts only: "+strings.Join(outcomes, ", ")+".")
 		}
-	}
-	for _, name := range names {
-		said = append(said, name+" had power cuts only: "+strings.Join(outcomes[name], ", ")+".")
 	}
 	return said
 }

@@ -6,6 +6,7 @@ import (
 	"html/template"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -24,7 +25,7 @@ type svg struct {
 // newSVG opens a chart of w × h units. title is for screen readers; attrs are further
 // attributes of the root, already escaped.
 func newSVG(w, h float64, class, title, attrs string) *svg {
-	attrs = fmt.Sprintf(`class="%s" role="img" aria-label="%s"%s`, class, html.EscapeString(title), spaced(attrs))
+	attrs = joined(" ", fmt.Sprintf(`class="%s" role="img" aria-label="%s"`, class, html.EscapeString(title)), attrs)
 	return &svg{w: w, h: h, attrs: attrs}
 }
 
@@ -98,10 +99,8 @@ func (s *svg) area(class string, top, bottom []point) {
 	}
 
 	// The outline runs along top and returns along bottom, without lifting the pen in between.
-	back := make([]point, len(bottom))
-	for i, p := range bottom {
-		back[len(bottom)-1-i] = p
-	}
+	back := slices.Clone(bottom)
+	slices.Reverse(back)
 	wayBack := strings.Replace(pathData(back), "M", "L", 1)
 	fmt.Fprintf(&s.b, `<path class="%s" d="%s%sZ"/>`, class, pathData(top), wayBack)
 }

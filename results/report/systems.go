@@ -141,9 +141,6 @@ var ofLoads = []string{"producers", "window", "connections"}
 // loadText describes the clients: how many there are, and whether they wait.
 func loadText(c results.Cell) string {
 	if c.Window <= 1 {
-		if c.Producers == 1 {
-			return "1 synchronous producer"
-		}
 		return count(c.Producers, "synchronous producer")
 	}
 
@@ -162,19 +159,15 @@ func (r *Renderer) loadName(c results.Cell) string {
 		named = append(named, "rate")
 	}
 
-	var parts []string
+	clients := ""
 	loadVaries := slices.ContainsFunc(r.varying, func(f string) bool {
 		return slices.Contains(ofLoads, f)
 	})
 	if loadVaries {
-		parts = append(parts, loadText(c))
+		clients = loadText(c)
 		named = append(named, ofLoads...)
 	}
-	rest := r.without(named...)
-	if len(rest) > 0 {
-		parts = append(parts, shortName(c, rest))
-	}
-	return strings.Join(parts, ", ")
+	return joined(", ", clients, levelWords(c, r.without(named...)))
 }
 
 // systems sorts the cells into tables, those of the weakest promise first.
@@ -201,13 +194,11 @@ func (r *Renderer) systems() []*systemsTable {
 		}
 		return tables[i].row(c)
 	}
-	for _, v := range r.cells {
-		if v.ran() {
-			s := row(v.any().Class, v.Cell)
-			s.name = v.system()
-			s.take(v)
-			s.settings = s.cell.settings() // a search may have chosen others for each schedule
-		}
+	for _, v := range r.ran() {
+		s := row(v.any().Class, v.Cell)
+		s.name = v.system()
+		s.take(v)
+		s.settings = s.cell.settings() // a search may have chosen others for each schedule
 	}
 
 	// A system that could not be measured gets a row as well, with the reason.
@@ -240,10 +231,7 @@ func (r *Renderer) systems() []*systemsTable {
 // row returns the row of the system that a cell measured or was to measure. It adds the row if there is none.
 func (t *systemsTable) row(c results.Cell) *system {
 	i := slices.IndexFunc(t.systems, func(s system) bool {
-		return s.of.Driver == c.Driver && s.of.Flush == c.Flush && s.of.Repl == c.Repl &&
-			s.of.Extra[results.FactorBroker] == c.Extra[results.FactorBroker] &&
-			s.of.Extra["linger"] == c.Extra["linger"] &&
-			s.of.Extra["target"] == c.Extra["target"]
+		return sameIn(s.of, c, ofSystems) && s.of.Extra["target"] == c.Extra["target"]
 	})
 	if i < 0 {
 		i = len(t.systems)
@@ -267,13 +255,7 @@ func (s *system) take(v *cellView) {
 
 // under returns the cell of a schedule, nil where it was not measured.
 func (s system) under(schedule float64) *cellView {
-	i := slices.IndexFunc(s.at, func(v *cellView) bool {
-		return v.schedule() == schedule
-	})
-	if i < 0 {
-		return nil
-	}
-	return s.at[i]
+	return find(s.at, func(v *cellView) bool { return v.schedule() == schedule })
 }
 
 // schedulesOf returns the schedules of all systems, each once and the smallest first.
@@ -287,21 +269,9 @@ func schedulesOf(systems []system) (all []float64) {
 	return slices.Compact(all)
 }
 
-// rate returns the rate of a system, or -1 where it was not measured, so that it sorts last.
-func (s system) rate() float64 {
-	if s.cell == nil {
-		return -1
-	}
-	return s.cell.rate().Median
-}
-
 // title names the promise of the table, the failure that loses messages, and the load.
 func (t *systemsTable) title() string {
-	text := fmt.Sprintf("%s: %s", page.UpperFirst(t.class.Means()), t.class.Loses())
-	if t.load != "" {
-		text += "; " + t.load
-	}
-	return text
+	return joined("; ", page.UpperFirst(t.class.Means())+": "+t.class.Loses(), t.load)
 }
 
 // table has a row for each system.
@@ -310,7 +280,7 @@ func (t *systemsTable) table() *page.Table {
 	ours := 0.0
 	for _, s := range t.systems {
 		if s.ranked() && s.cell.ours() && s.cell.Closed != nil {
-			ours = max(ours, s.rate())
+			ours = max(ours, s.cell.rate().Median)
 		}
 	}
 
@@ -336,7 +306,7 @@ func (t *systemsTable) table() *page.Table {
 		case s.usable() && !s.ranked():
 			share = "not ranked"
 		case ours > 0 && s.ranked() && s.cell.Closed != nil:
-			share = ratioText(s.rate()/ours) + " ×"
+			share = ratioText(s.cell.rate().Median/ours) + " ×"
 		}
 		// Beside a system at full speed, an offered rate and its CPU time would look like the limits of this one.
 		onlyLatency := fullSpeed && s.cell.Closed == nil

@@ -14,11 +14,7 @@ import (
 // settingsTable has one row for each cell, with every headline figure.
 func (r *Renderer) settingsTable() *page.Table {
 	t := &page.Table{}
-	for _, v := range r.cells {
-		if !v.ran() {
-			continue
-		}
-
+	for _, v := range r.ran() {
 		s := v.any()
 		lat := v.latencies()
 		row := r.factorRow(t, v)
@@ -218,7 +214,7 @@ func (r *Renderer) effectTable() *page.Table {
 	for _, e := range sameClassFirst(r.effects) {
 		row := t.Row()
 		row.Left("change", changeText(e))
-		row.Left("elsewhere", r.whereOf(e))
+		row.Left("elsewhere", levelWords(r.byID[e.ToID].Cell, r.without(e.Factor)))
 		row.Left("metric", e.Metric.Title())
 		row.Left("verdict", ofRatio(e.Ratio, e.Metric).String())
 	}
@@ -257,25 +253,25 @@ func (r *Renderer) gateTable() *page.Table {
 		gateColumns(row, part, g)
 	}
 
-	notes := map[string]string{}
+	var unverified []results.Gate
 	for v, s := range r.parts {
 		for _, g := range s.Failed {
 			add(v.Name, s.Part, g)
 		}
-		for _, rep := range s.Counted() {
-			for _, g := range rep.Part(s.Part).UnverifiedGates() {
-				notes[g.Name] = g.Note
+		for _, rep := range v.Runs.Reps {
+			if res := rep.Part(s.Part); res != nil {
+				unverified = append(unverified, res.UnverifiedGates()...)
 			}
 		}
 	}
 
 	// An unverified gate gets one row for the whole run, not one for each cell.
-	for _, name := range r.unverified() {
+	for name, same := range groupBy(unverified, func(g results.Gate) string { return g.Name }) {
 		add("all", "", results.Gate{
 			Name:   name,
 			Value:  "n/a",
 			Status: results.GateUnverified,
-			Note:   notes[name],
+			Note:   same[0].Note,
 		})
 	}
 	return t
@@ -388,15 +384,6 @@ func (r *Renderer) envTable() *page.Table {
 	return t
 }
 
-// unverified names the gates that could not be checked in any part.
-func (r *Renderer) unverified() []string {
-	var names []string
-	for _, s := range r.sum.Cells {
-		names = appendNew(names, s.Unverified...)
-	}
-	return names
-}
-
 // digits matches a number, with its decimals and separators.
 var digits = regexp.MustCompile(`[0-9]+([.,][0-9]+)*`)
 
@@ -429,23 +416,13 @@ func (r *Renderer) notes() []string {
 }
 
 // alike folds notes that differ only in their numbers into the first of them.
-func alike(notes []string) []string {
-	var out []string
-	seen := map[string]int{}  // how many notes have a key
-	first := map[string]int{} // index in out of the first of them
-	for _, note := range notes {
-		key := digits.ReplaceAllString(note, "#")
-		seen[key]++
-		if seen[key] == 1 {
-			first[key] = len(out)
-			out = append(out, note)
+func alike(notes []string) (out []string) {
+	for _, same := range groupBy(notes, func(note string) string { return digits.ReplaceAllString(note, "#") }) {
+		note := same[0]
+		if len(same) > 1 {
+			note += fmt.Sprintf(" (and %s)", count(len(same)-1, "more round"))
 		}
-	}
-
-	for key, n := range seen {
-		if n > 1 {
-			out[first[key]] += fmt.Sprintf(" (and %s)", count(n-1, "more round"))
-		}
+		out = append(out, note)
 	}
 	return out
 }

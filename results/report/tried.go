@@ -20,8 +20,7 @@ func (r *Renderer) triedBlock() *page.Block {
 		if v.Search == nil {
 			continue
 		}
-		said := slices.DeleteFunc([]string{triesText(v.Search), refereeSentence(v.Search.Referee)}, func(s string) bool { return s == "" })
-		items = append(items, page.UpperFirst(v.Name)+": "+strings.Join(said, ". ")+".")
+		items = append(items, page.UpperFirst(v.Name)+": "+joined(". ", triesText(v.Search), refereeSentence(v.Search.Referee))+".")
 	}
 	return (&page.Block{ID: "tried", Title: "Settings that were tried", Lead: triedLead}).Add(page.ListOf("- ", items))
 }

@@ -10,13 +10,6 @@
     clock.setAttribute("text-anchor", "middle");
     clock.setAttribute("y", String(Number(line.getAttribute("y1")) - 16));
     svg.appendChild(clock);
-    // A panel that has no data has no reading; keep the two lists in step by position.
-    var rows = [];
-    svg.querySelectorAll(".label").forEach(function (l, i) { rows.push({ y: Number(l.getAttribute("y")), v: d.v[i] }); });
-    reads.forEach(function (r) {
-      var y = Number(r.getAttribute("y"));
-      rows.forEach(function (p) { if (Math.abs(p.y + 27 - y) < 1) { r.vals = p.v; } });
-    });
     function show(i) {
       if (i < 0 || i >= d.x.length) { return; }
       at = i;
@@ -24,7 +17,7 @@
       line.setAttribute("x2", d.x[i]);
       clock.setAttribute("x", d.x[i]);
       clock.textContent = d.t[i];
-      reads.forEach(function (r) { r.textContent = r.vals ? r.vals[i] : ""; });
+      reads.forEach(function (r, panel) { r.textContent = d.v[panel][i]; });
     }
     function hide() {
       at = -1;

@@ -224,41 +224,25 @@ func limitNote(s *results.CellSummary) string {
 
 // strips returns the rows of the chart of repetitions.
 func (v *cellView) strips() (rows []strip) {
-	if s := v.Closed; s != nil {
-		rows = append(rows, v.strip(s, "throughput", (*results.Result).RatePerS, s.Rate, results.AxisRate, results.FormatRate))
-	}
-
-	s := v.latencies()
-	// A closed loop has no due times, so it shows service times instead of responses.
-	name := v.whose() + "service time"
-	of := func(r *results.Result) results.Latency {
-		return r.Latency.Service
-	}
-	if v.Open != nil {
-		name = "latency"
-		of = func(r *results.Result) results.Latency {
-			return r.Latency.Response
+	add := func(name string, s *results.CellSummary, metric, limitAxis string) {
+		st := v.strip(s, metricNamed(metric))
+		st.name = name
+		st.anchor = "" // the reader is at this cell already
+		if st.est.N > 0 {
+			st.limits = limitsOn(s.Counted()[0].Part(s.Part), limitAxis)
 		}
+		rows = append(rows, st)
 	}
-	p50 := func(r *results.Result) float64 {
-		return of(r).P50
+	if v.Closed != nil {
+		add("throughput", v.Closed, "tput", results.AxisRate)
+		rows[0].format = results.FormatRate
 	}
-	p99 := func(r *results.Result) float64 {
-		return of(r).P99
-	}
-	p999 := func(r *results.Result) float64 {
-		return of(r).P999
-	}
-	rows = append(rows,
-		v.strip(s, name+" p50", p50, s.P50, results.AxisLatency, results.FormatUS),
-		v.strip(s, name+" p99", p99, s.P99, "", results.FormatUS),
-	)
+	s := v.latencies()
+	name := v.whose() + latencyWord(s.Part)
+	add(name+" p50", s, "p50", results.AxisLatency)
+	add(name+" p99", s, "p99", "")
 	if v.Open != nil && s.P999.N > 0 {
-		rows = append(rows, v.strip(s, name+" p99.9", p999, s.P999, "", results.FormatUS))
-	}
-
-	for i := range rows {
-		rows[i].anchor = "" // the reader is at this cell already
+		add(name+" p99.9", s, "p99.9", "")
 	}
 	return rows
 }
@@ -309,7 +293,7 @@ func (r *Renderer) seriesOf(s *results.CellSummary) (page.Chart, error) {
 	const hint = "Move the pointer, or focus the chart and use ← →, to read all panels at one second."
 	return page.Chart{
 		Title:   title,
-		Picture: seriesChart(rows, others, panelsOf(res), markedEvents(res.Events), title),
+		Picture: seriesChart(rows, panelsOf(res, rows, others), markedEvents(res.Events), title),
 		Caption: page.HTMLOf(`%s <span class="js sub">%s</span>`, eventLegend(res.Events), hint),
 		Wide:    true,
 	}, nil
@@ -318,95 +302,8 @@ func (r *Renderer) seriesOf(s *results.CellSummary) (page.Chart, error) {
 // partRows returns the rows of one part during warm-up, measuring and draining.
 func (r *Renderer) partRows(rep *results.Rep, p results.Part) ([]results.Row, error) {
 	all, err := r.store.Series(rep.Cell, rep.Block)
-	if err != nil {
-		return nil, err
-	}
-
 	phases := []string{results.PhaseWarmup, results.PhaseMeasure, results.PhaseDrain}
-	var rows []results.Row
-	for _, row := range all {
-		if row.Part == p && slices.Contains(phases, row.Phase) {
-			rows = append(rows, row)
-		}
-	}
-	return rows, nil
-}
-
-// panelsOf returns the panels of the time series of a part, from top to bottom.
-func panelsOf(res *results.Result) []panel {
-	bytesPerS := func(v float64) string {
-		return results.FormatBytes(v) + "/s"
-	}
-	perS := func(v float64) string {
-		return results.FormatCount(v) + "/s"
-	}
-
-	rate := panel{
-		name:   "acked, msg/s",
-		value:  func(r *results.Row) float64 { return r.Acked },
-		format: perS,
-		limits: limitsOn(res, results.AxisRate),
-	}
-	lat := panel{
-		name:   "latency p99",
-		value:  func(r *results.Row) float64 { return r.P99 },
-		second: func(r *results.Row) float64 { return r.P50 },
-		key:    "and p50",
-		format: results.FormatUS,
-		limits: limitsOn(res, results.AxisLatency),
-	}
-	// In a closed loop nothing is due: it has no offered rate of its own, and its response equals its service.
-	if res.Part == results.PartOpen {
-		rate.second = func(r *results.Row) float64 { return r.Offered }
-		rate.key = "and offered"
-	} else {
-		lat.name = "service time p99"
-	}
-
-	return []panel{
-		rate,
-		lat,
-		{
-			name:   "backlog, msg",
-			value:  func(r *results.Row) float64 { return float64(r.Backlog) },
-			format: results.FormatCount,
-		},
-		{
-			name:   "CPU, cores",
-			value:  func(r *results.Row) float64 { return r.CPU },
-			format: results.FormatSig3,
-		},
-		{
-			name:   "device writes",
-			value:  func(r *results.Row) float64 { return orNaN(r.DevWrite) },
-			format: bytesPerS,
-			limits: limitsOn(res, results.AxisDevWrite),
-			binary: true,
-		},
-		{
-			name:   "flushes",
-			value:  func(r *results.Row) float64 { return orNaN(r.Flushes) },
-			second: func(r *results.Row) float64 { return orNaN(r.DevFlushes) },
-			key:    "and at the device",
-			format: perS,
-			limits: limitsOn(res, results.AxisFlushes),
-		},
-		{
-			name:   "dirty memory",
-			value:  func(r *results.Row) float64 { return orNaN(r.DirtyBytes) },
-			format: results.FormatBytes,
-			limits: limitsOn(res, results.AxisDirty),
-			binary: true,
-		},
-	}
-}
-
-// orNaN returns the value of a counter that the host may not offer.
-func orNaN[T int64 | float64](v *T) float64 {
-	if v == nil {
-		return math.NaN()
-	}
-	return float64(*v)
+	return filter(all, func(row results.Row) bool { return row.Part == p && slices.Contains(phases, row.Phase) }), err
 }
 
 // worstTable lists the slowest messages of the typical repetition.
@@ -499,19 +396,12 @@ func (r *Renderer) withinRun(s *results.CellSummary, p float64) (results.Interva
 
 // typical returns the counted repetition that is nearest to the median: in p99 for an open loop, else in rate.
 func typical(s *results.CellSummary) *results.Rep {
-	value := func(r *results.Rep) float64 {
-		if s.Part == results.PartOpen {
-			return r.Open.Latency.Response.P99
-		}
-		return r.Closed.RatePerS()
-	}
-	target := s.Rate.Median
+	m, median := throughput.Metric, s.Rate.Median
 	if s.Part == results.PartOpen {
-		target = s.P99.Median
+		m, median = metricNamed("p99"), s.P99.Median
 	}
-	return slices.MinFunc(s.Counted(), func(a, b *results.Rep) int {
-		return cmp.Compare(math.Abs(value(a)-target), math.Abs(value(b)-target))
-	})
+	distance := func(r *results.Rep) float64 { return math.Abs(m.Value(r.Part(s.Part)) - median) }
+	return slices.MinFunc(s.Counted(), func(a, b *results.Rep) int { return cmp.Compare(distance(a), distance(b)) })
 }
 
 // pooled merges a histogram over the counted repetitions.

@@ -22,18 +22,15 @@ func (r *Renderer) withCharts(g page.Part) *page.Block {
 // meritCharts puts the throughput of all cells on one axis, and the p99 of those at a fixed rate on another.
 func (r *Renderer) meritCharts() (charts []page.Part) {
 	var rates, latencies, missing []strip
-	p99 := func(r *results.Result) float64 { return r.Latency.Response.P99 }
 	for _, v := range r.cells {
 		st := strip{name: v.Name}
 		rows := &missing
-		if v.ran() {
-			if v.Closed == nil {
-				st = v.strip(v.any(), v.Name, p99, v.p99(), "", results.FormatUS)
-				rows = &latencies
-			} else {
-				st = v.strip(v.any(), v.Name, (*results.Result).RatePerS, v.rate(), "", results.FormatCount)
-				rows = &rates
-			}
+		if v.Closed != nil {
+			st = v.strip(v.Closed, throughput.Metric)
+			rows = &rates
+		} else if v.Open != nil {
+			st = v.strip(v.Open, metricNamed("p99"))
+			rows = &latencies
 		}
 		st.colour = r.colour(v.Cell)
 		st.caveat = r.caveat(v)
@@ -78,40 +75,26 @@ func (r *Renderer) caveat(v *cellView) string {
 	return ""
 }
 
-// strip collects one number of a cell over all repetitions, invalid ones included. f reads it from a result, and est is
-// its estimate. axis selects the limits to draw, "" for none.
-func (v *cellView) strip(
-	s *results.CellSummary,
-	name string,
-	f func(*results.Result) float64,
-	est results.Estimate,
-	axis string,
-	format func(float64) string,
-) strip {
-	st := strip{
-		name:   name,
-		est:    est,
-		format: format,
-		anchor: v.Anchor(),
-	}
-	if est.N == 0 {
+// strip collects a metric of one part of a cell over all repetitions, invalid ones included.
+func (v *cellView) strip(s *results.CellSummary, m results.Metric) strip {
+	st := strip{name: v.Name, format: m.Format, anchor: v.Anchor()}
+	// The latencies of a load that was not taken would only measure the length of the test.
+	if m.Lower && s.Grade == results.GradeNotSustained {
 		return st
 	}
+	st.est = s.Estimate(m)
 	for _, rep := range v.Runs.Reps {
 		res := rep.Part(s.Part)
-		if res == nil || f(res) == 0 {
+		if res == nil || m.Value(res) == 0 {
 			continue
 		}
 		rv := repValue{
 			block: rep.Block,
-			v:     f(res),
+			v:     m.Value(res),
 			valid: res.Valid,
 		}
-		rv.outlier = slices.Contains(est.Outliers, slices.Index(est.Values, rv.v))
+		rv.outlier = slices.Contains(st.est.Outliers, slices.Index(st.est.Values, rv.v))
 		st.values = append(st.values, rv)
-	}
-	if axis != "" {
-		st.limits = limitsOn(s.Counted()[0].Part(s.Part), axis)
 	}
 	return st
 }

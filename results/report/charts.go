@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"html"
 	"html/template"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -20,176 +19,136 @@ type limitMark struct {
 	value float64
 }
 
-// limitsOn returns the limits of a result on one axis.
+// limitsOn returns the limits of a result on one axis; none for "".
 func limitsOn(r *results.Result, axis string) (ms []limitMark) {
 	for _, l := range r.Limits.Lines {
-		if m := (limitMark{l.Label, l.Value}); l.Axis == axis && !slices.Contains(ms, m) {
+		if m := (limitMark{l.Label, l.Value}); axis != "" && l.Axis == axis && !slices.Contains(ms, m) {
 			ms = append(ms, m)
 		}
 	}
 	return ms
 }
 
-// near splits limits into those that fit on a scale for values up to hi, and those far above it.
-func near(ms []limitMark, hi float64) (on, off []limitMark) {
-	for _, m := range ms {
-		if m.value <= 4*hi {
-			on = append(on, m)
-		} else {
-			off = append(off, m)
+// A reading is a value of one interval of a series; NaN where it was not measured.
+type reading func(results.Row) float64
+
+func ackedPerS(r results.Row) float64 { return r.Acked }
+
+// tailUS is NaN for an interval without a response: a stall must not look like a latency of 0.
+func tailUS(r results.Row) float64 { return cmp.Or(r.P99, math.NaN()) }
+
+// orNaN returns the value of a counter that the host may not offer.
+func orNaN[T int64 | float64](v *T) float64 {
+	if v == nil {
+		return math.NaN()
+	}
+	return float64(*v)
+}
+
+// steps returns two points for each interval: a slope between two intervals would show a burst as a ramp.
+func steps(rows []results.Row, value reading) (line []point) {
+	for _, r := range rows {
+		line = append(line, point{r.TS, value(r)}, point{r.TS + r.DurS, value(r)})
+	}
+	return line
+}
+
+// panelsOf returns the panels of the time series of a round: throughput, latency, then the resources. The other rounds
+// are faint lines in the background.
+func panelsOf(res *results.Result, rows []results.Row, others [][]results.Row) (all []*plot) {
+	line := func(name string, nth int, value reading) series {
+		if !slices.ContainsFunc(rows, func(r results.Row) bool { return !math.IsNaN(value(r)) }) {
+			name += ": " + notMeasured
 		}
+		return series{name: name, colour: nth, dash: nth, points: steps(rows, value)}
 	}
-	return on, off
+	add := func(name, unit, limitAxis string, value reading) *plot {
+		p := &plot{
+			y:      axis{format: func(v float64) string { return limitValue(v, unit) }, binary: strings.HasPrefix(unit, "B")},
+			height: 70,
+			lines:  []series{line(name, 0, value)},
+			limits: limitsOn(res, limitAxis),
+			panel:  true,
+		}
+		for _, other := range others {
+			p.faint = append(p.faint, steps(other, value))
+		}
+		all = append(all, p)
+		return p
+	}
+	beside := func(p *plot, name string, value reading) {
+		p.lines = append(p.lines, line(name, 1, value))
+	}
+
+	rate := add("acknowledged messages", "1/s", results.AxisRate, ackedPerS)
+	if res.Part == results.PartOpen { // in a closed loop nothing is due
+		beside(rate, "offered", func(r results.Row) float64 { return r.Offered })
+	}
+	latency := add(latencyWord(res.Part)+" p99", "us", results.AxisLatency, tailUS)
+	beside(latency, "p50", func(r results.Row) float64 { return cmp.Or(r.P50, math.NaN()) })
+	add("backlog, msg", "", "", func(r results.Row) float64 { return float64(r.Backlog) })
+	add("CPU, cores", "", "", func(r results.Row) float64 { return r.CPU })
+	add("device writes", "B/s", results.AxisDevWrite, func(r results.Row) float64 { return orNaN(r.DevWrite) })
+	flushes := add("flushes", "1/s", results.AxisFlushes, func(r results.Row) float64 { return orNaN(r.Flushes) })
+	beside(flushes, "at the device", func(r results.Row) float64 { return orNaN(r.DevFlushes) })
+	add("dirty memory", "B", results.AxisDirty, func(r results.Row) float64 { return orNaN(r.DirtyBytes) })
+	return all
 }
 
-// drawLimits draws the limits that are on the scale, and names those that are off it.
-func drawLimits(s *svg, on, off []limitMark, xs, ys scale, format func(float64) string) {
-	for _, m := range on {
-		s.line("limit", xs.from, ys.at(m.value), xs.to, ys.at(m.value))
-		s.text("limit-text", "end", xs.to-4, ys.at(m.value)-4, "limit: "+m.label+" "+format(m.value))
-	}
-	for i, m := range off {
-		s.text("limit-text", "start", xs.from+4, ys.to+float64(i+1)*12, "↑ off scale: "+m.label+" "+format(m.value))
-	}
-}
-
-// panel is one graph of the stacked time series.
-type panel struct {
-	name   string
-	value  func(*results.Row) float64 // NaN where the host does not offer it
-	second func(*results.Row) float64 // a thinner line beside it, may be nil
-	key    string                     // names the second line
-	format func(float64) string
-	limits []limitMark
-	binary bool // bytes: round numbers in powers of 1024
-}
-
-// seriesChart stacks the panels of one repetition under one time axis, one cursor and the event
-// marks; the other repetitions are faint lines in the background.
-func seriesChart(
-	rows []results.Row,
-	others [][]results.Row,
-	panels []panel,
-	events []results.Event,
-	what string,
-) template.HTML {
+// seriesChart stacks the panels of one round under one time axis, one cursor and the marks of its events.
+func seriesChart(rows []results.Row, panels []*plot, events []results.Event, what string) template.HTML {
 	if len(rows) == 0 {
 		return ""
 	}
-
-	const (
-		w           = 1100.0
-		left, right = 172.0, 92.0
-		top, bottom = 30.0, 34.0
-		ph          = 74.0 // the height of a panel
-		gap         = 16.0 // between panels
-	)
-	h := top + float64(len(panels))*(ph+gap) + bottom
-	t0, t1 := rows[0].TS, rows[0].TS
-	for _, r := range rows {
-		t0 = math.Min(t0, r.TS)
-		t1 = math.Max(t1, r.TS+r.DurS)
-	}
-	xs := scale{
-		lo:   t0,
-		hi:   math.Max(t1, t0+1),
-		from: left,
-		to:   w - right,
-	}
-
-	s := newSVG(w, h, "chart series", what, cursorData(rows, panels, xs)+` tabindex="0"`)
-	// Times before zero are warm-up.
-	if t0 < 0 {
-		s.rect("warmup", xs.at(t0), top, xs.at(0)-xs.at(t0), h-bottom-top-gap, 0)
-		s.text("tick", "start", xs.at(t0), top-19, "warm-up")
-	}
-	elapsed := axis{title: "time since the start of measuring", format: secondsTick, ticks: xs.ticks(12)}
-	elapsed.drawAcross(s, xs, top, h-bottom-gap+4)
-
-	y := top
+	const w, top = 1100.0, 30.0
+	s := newSVG(w, top, "chart series", what, `tabindex="0"`)
+	var xs scale
+	var cursor cursorData
 	for _, p := range panels {
-		drawPanel(s, p, rows, others, xs, left, w-right, y, ph)
-		y += ph + gap
+		p.x.tight = true
+		// The script of the page fills in the value under the cursor.
+		s.text("read", "end", w, s.h+13, "")
+		cursor.add(p)
+		xs, _ = p.draw(s)
 	}
-	drawEvents(s, events, xs, top, h-bottom-gap)
+	bottom := s.h
+	axis{title: "time since the start of measuring", format: secondsTick, ticks: xs.ticks(12)}.drawAcross(s, xs, bottom-12, bottom)
+
+	// Times before zero are warm-up.
+	if xs.lo < 0 {
+		s.rect("warmup", xs.from, top, xs.at(0)-xs.from, bottom-top, 0)
+		s.text("tick", "start", xs.from, top-19, "warm-up")
+	}
+	drawEvents(s, events, xs, top, bottom)
+
 	// The cursor waits outside the picture until the script of the page moves it.
-	s.line("cursor", -10, top, -10, h-bottom-gap)
+	s.line("cursor", -10, top, -10, bottom)
+	for _, r := range rows {
+		cursor.X = append(cursor.X, math.Round(xs.at(r.TS+r.DurS/2)))
+		cursor.T = append(cursor.T, fmt.Sprintf("%.4g to %.4g s", r.TS, r.TS+r.DurS))
+	}
+	data, _ := json.Marshal(cursor) // it has only finite numbers and strings
+	s.attrs += ` data-s="` + html.EscapeString(string(data)) + `"`
 	return s.close()
 }
 
-// drawPanel draws one panel of height ph, with its top at y.
-func drawPanel(
-	s *svg,
-	p panel,
-	rows []results.Row,
-	others [][]results.Row,
-	xs scale,
-	left, right, y, ph float64,
-) {
-	s.line("base", left, y+ph, right, y+ph)
-	s.text("label", "start", 0, y+14, p.name)
-	if p.key != "" {
-		s.text("key2", "start", 0, y+30, p.key)
-	}
-
-	// One scale covers both lines and all repetitions.
-	first := overTime(rows, p.value)
-	var second []point
-	if p.second != nil {
-		second = overTime(rows, p.second)
-	}
-	all := slices.Concat(first, second, overTime(slices.Concat(others...), p.value))
-	hi := -1.0
-	for _, at := range all {
-		if at.y > hi { // never for NaN
-			hi = at.y
-		}
-	}
-	if hi < 0 {
-		s.text("none", "start", left+8, y+ph/2+4, "not offered by this host")
-		return
-	}
-
-	// A limit far above the data would flatten it, and is only named at the edge.
-	on, off := near(p.limits, math.Max(hi, 1e-9))
-	for _, m := range on {
-		hi = math.Max(hi, m.value)
-	}
-	sc := linearScale(hi, y+ph, y+4)
-	if p.binary {
-		sc = binaryScale(hi, y+ph, y+4)
-	}
-	for _, t := range []float64{0, sc.hi / 2, sc.hi} {
-		s.line("grid", left, sc.at(t), right, sc.at(t))
-		if t > 0 {
-			s.text("tick", "end", left-6, sc.at(t)+4, p.format(t))
-		}
-	}
-
-	for _, o := range others {
-		s.path("faint", place(overTime(o, p.value), xs, sc))
-	}
-	drawLimits(s, on, off, xs, sc, p.format)
-	s.path("line2", place(second, xs, sc))
-	ps := place(first, xs, sc)
-	s.path("line1", ps)
-	if len(ps) <= 40 {
-		for _, q := range ps {
-			if !math.IsNaN(q.y) {
-				s.dot("mark1", q.x, q.y, 2, "")
-			}
-		}
-	}
-	// The script of the page fills in the value under the cursor.
-	s.text("read", "start", right+8, y+ph/2+4, "")
+// cursorData lets the page's script move the cursor: the position and the time of each row, and the text of each panel there.
+type cursorData struct {
+	X []float64  `json:"x"`
+	T []string   `json:"t"`
+	V [][]string `json:"v"`
 }
 
-// overTime returns a value of each row at the middle of its interval.
-func overTime(rows []results.Row, value func(*results.Row) float64) (ps []point) {
-	for i := range rows {
-		ps = append(ps, point{rows[i].TS + rows[i].DurS/2, value(&rows[i])})
+func (d *cursorData) add(p *plot) {
+	var texts []string
+	for step := range slices.Chunk(p.lines[0].points, 2) {
+		text := "n/a"
+		if v := step[0].y; !math.IsNaN(v) {
+			text = p.y.format(v)
+		}
+		texts = append(texts, text)
 	}
-	return ps
+	d.V = append(d.V, texts)
 }
 
 // eventGlyphs are the marks of events; the caption has their names.
@@ -237,47 +196,9 @@ func drawEvents(s *svg, events []results.Event, xs scale, top, bottom float64) {
 
 // eventLegend names each mark, with the number of its events.
 func eventLegend(events []results.Event) string {
-	n := map[string]int{}
-	for _, e := range events {
-		n[e.Kind]++
-	}
 	var parts []string
-	for _, k := range slices.Sorted(maps.Keys(n)) {
-		g := cmp.Or(eventGlyphs[k], "·")
-		parts = append(parts, fmt.Sprintf("%s %s × %d", g, k, n[k]))
+	for kind, some := range groupBy(events, func(e results.Event) string { return e.Kind }) {
+		parts = append(parts, fmt.Sprintf("%s %s × %d", cmp.Or(eventGlyphs[kind], "·"), kind, len(some)))
 	}
 	return strings.Join(parts, "   ")
-}
-
-// cursorData returns the data with which the page's script moves the cursor: the position of each row, and the text of
-// each panel there.
-func cursorData(rows []results.Row, panels []panel, xs scale) string {
-	type data struct {
-		X []float64  `json:"x"`
-		T []string   `json:"t"`
-		V [][]string `json:"v"`
-	}
-	var d data
-	for i := range rows {
-		row := &rows[i]
-		d.X = append(d.X, math.Round(xs.at(row.TS+row.DurS/2)*10)/10)
-		d.T = append(d.T, fmt.Sprintf("%.4g to %.4g s", row.TS, row.TS+row.DurS))
-	}
-	for _, p := range panels {
-		var vs []string
-		for i := range rows {
-			t := "n/a"
-			if v := p.value(&rows[i]); !math.IsNaN(v) {
-				t = p.format(v)
-			}
-			vs = append(vs, t)
-		}
-		d.V = append(d.V, vs)
-	}
-
-	b, err := json.Marshal(d)
-	if err != nil {
-		return ""
-	}
-	return `data-s="` + html.EscapeString(string(b)) + `"`
 }

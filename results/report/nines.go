@@ -20,6 +20,7 @@ func ninesChart(response, service *hdrhistogram.Histogram, limits []limitMark, o
 		x:      axis{title: "percentile (each step right of p90 is one more nine)", format: ninesLabel, tight: true},
 		y:      axis{format: results.FormatUS, log: true},
 		height: 250,
+		limits: limits,
 	}
 	name := "service time (closed loop: nothing is due)"
 	if open {
@@ -37,15 +38,10 @@ func ninesChart(response, service *hdrhistogram.Histogram, limits []limitMark, o
 	for x := 1.0; x <= max(last.x, 2); x++ {
 		p.x.ticks = append(p.x.ticks, x)
 	}
-	on, off := near(limits, last.y)
-	for _, m := range on {
-		p.y.cover(m.value)
-	}
 
 	s := newChart(halfWidth, fmt.Sprintf("Latency by percentile, %d samples", response.TotalCount()))
 	xs, ys := p.draw(s)
 	s.area("gap", place(upper, xs, ys), place(lower, xs, ys))
-	drawLimits(s, on, off, xs, ys, results.FormatUS)
 	label := "max " + results.FormatUS(last.y)
 	s.dot("mark1", xs.at(last.x), ys.at(last.y), 3, label)
 	s.text("key1", "end", xs.at(last.x)-6, ys.at(last.y)-6, label)

@@ -137,7 +137,7 @@ func (r *Renderer) keptStrips() (rows []strip) {
 	for _, v := range r.searching() {
 		st := strip{name: v.Name, format: results.FormatCount}
 		if v.noKeptRate() == "" {
-			st = v.strip(v.Open, v.Name, results.KeptMetric().Value, v.Runs.KeptRate(), "", results.FormatCount)
+			st = v.strip(v.Open, results.KeptMetric())
 		}
 		st.colour = r.colour(v.Cell)
 		st.caveat = v.noKeptRate()

@@ -3,6 +3,7 @@ package report
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"rmq/internal/page"
 	"rmq/results"
@@ -15,6 +16,10 @@ type plot struct {
 	height float64 // between the ends of the vertical axis
 	lines  []series
 	notes  []string
+	faint  [][]point   // lines in the background
+	limits []limitMark // on the vertical axis
+	// A panel is a low plot in a stack, which has one horizontal axis below all.
+	panel bool
 }
 
 // axis describes one direction of a plot. It covers the lines of the plot, and all that was passed to cover.
@@ -24,6 +29,7 @@ type axis struct {
 	log    bool      // otherwise it includes zero
 	ticks  []float64 // nil: round numbers
 	tight  bool      // it ends at its values, not at round numbers
+	binary bool      // bytes: round numbers in powers of 1024
 	lo, hi float64
 }
 
@@ -64,6 +70,8 @@ func (a axis) between(from, to float64) scale {
 	case a.log:
 		// One value near zero would press all others together.
 		return logScale(max(a.lo, a.hi/1e6), a.hi, from, to)
+	case a.binary:
+		return binaryScale(a.hi, from, to)
 	}
 	return linearScale(a.hi, from, to)
 }
@@ -117,21 +125,37 @@ const halfWidth = 560.0
 
 // draw appends the plot to s at its full width. It returns the scales, for further marks.
 func (p *plot) draw(s *svg) (xs, ys scale) {
-	const left, right = 58.0, 28.0
+	const left, right = 68.0, 28.0
 	p.drawKey(s)
 	s.paragraph("axis", p.y.title)
 	top := s.h + 10
 
 	p.cover(p.lines)
 	p.x.cover(p.x.ticks...)
+	p.cover([]series{{points: slices.Concat(p.faint...)}})
+	// A limit far above the lines would flatten them, and is only named at the edge.
+	for _, m := range filter(p.limits, func(m limitMark) bool { return m.value <= 4*p.y.hi }) {
+		p.y.cover(m.value)
+	}
 	xs = p.x.between(left, s.w-right)
 	ys = p.y.between(top+p.height, top)
-	for _, y := range ys.ticks(6) {
+	ticks := ys.ticks(6)
+	if p.panel && !p.y.log {
+		ticks = []float64{0, ys.hi / 2, ys.hi}
+	}
+	for _, y := range ticks {
 		s.line("grid", xs.from, ys.at(y), xs.to, ys.at(y))
 		s.text("tick", "end", left-6, ys.at(y)+3.5, p.y.format(y))
 	}
-	p.x.drawAcross(s, xs, ys.to, ys.from)
+	s.h = ys.from + 12
+	if !p.panel {
+		p.x.drawAcross(s, xs, ys.to, ys.from)
+	}
 
+	for _, line := range p.faint {
+		s.path("faint", place(line, xs, ys))
+	}
+	p.drawLimits(s, xs, ys)
 	for _, l := range p.lines {
 		ps := place(l.points, xs, ys)
 		s.path(lineClass(l.colour, l.dash), ps)
@@ -150,6 +174,21 @@ func (p *plot) draw(s *svg) (xs, ys scale) {
 		s.paragraph("none", note)
 	}
 	return xs, ys
+}
+
+// drawLimits draws the limits that are on the scale, and names those that are off it.
+func (p *plot) drawLimits(s *svg, xs, ys scale) {
+	edge := ys.to
+	for _, m := range p.limits {
+		text := m.label + " " + p.y.format(m.value)
+		if m.value > ys.hi {
+			edge += 12
+			s.text("limit-text", "start", xs.from+4, edge, "↑ off scale: "+text)
+			continue
+		}
+		s.line("limit", xs.from, ys.at(m.value), xs.to, ys.at(m.value))
+		s.text("limit-text", "end", xs.to-4, ys.at(m.value)-4, "limit: "+text)
+	}
 }
 
 // place returns the coordinates of values.

@@ -214,6 +214,14 @@ func worstCause(s *results.CellSummary) string {
 	return best.Cause
 }
 
+// latencyWord names the latency of a part. A closed loop has no due times, so its latency is the service time.
+func latencyWord(p results.Part) string {
+	if p == results.PartOpen {
+		return "latency"
+	}
+	return "service time"
+}
+
 func partWord(p results.Part) string {
 	if p == results.PartOpen {
 		return "open loop"

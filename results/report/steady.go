@@ -3,8 +3,6 @@ package report
 import (
 	"cmp"
 	"io"
-	"math"
-	"strings"
 
 	"rmq/internal/page"
 	"rmq/results"
@@ -15,7 +13,6 @@ type steadyPart struct {
 	name   string
 	caveat string
 	colour int
-	sum    *results.CellSummary
 	result *results.Result
 	rows   []results.Row // of the measured phase
 }
@@ -23,7 +20,7 @@ type steadyPart struct {
 func (r *Renderer) steadyParts() (all []steadyPart) {
 	for v, s := range r.parts {
 		rep := typical(s)
-		p := steadyPart{name: v.Name, caveat: r.caveat(v), colour: r.colour(v.Cell), sum: s, result: rep.Part(s.Part)}
+		p := steadyPart{name: v.Name, caveat: r.caveat(v), colour: r.colour(v.Cell), result: rep.Part(s.Part)}
 		if p.result.Trend == nil {
 			continue
 		}
@@ -31,11 +28,7 @@ func (r *Renderer) steadyParts() (all []steadyPart) {
 			p.name += ", " + partWord(s.Part)
 		}
 		rows, _ := r.partRows(rep, s.Part) // Open has checked the file
-		for _, row := range rows {
-			if row.Phase == results.PhaseMeasure {
-				p.rows = append(p.rows, row)
-			}
-		}
+		p.rows = filter(rows, func(row results.Row) bool { return row.Phase == results.PhaseMeasure })
 		all = append(all, p)
 	}
 	return all
@@ -86,11 +79,9 @@ func steadyChart(parts []steadyPart) *svg {
 	for _, p := range parts {
 		rate := series{colour: p.colour, dash: lines[p.colour]}
 		tail := rate
-		rate.name = strings.TrimSuffix(p.name+", "+p.caveat, ", ")
-		for _, row := range p.rows {
-			rate.points = append(rate.points, point{row.TS + row.DurS/2, row.Acked})
-			tail.points = append(tail.points, point{row.TS + row.DurS/2, cmp.Or(row.P99, math.NaN())})
-		}
+		rate.name = joined(", ", p.name, p.caveat)
+		rate.points = steps(p.rows, ackedPerS)
+		tail.points = steps(p.rows, tailUS)
 
 		i := lines[p.colour] / len(dashes) * 2
 		lines[p.colour]++
@@ -101,7 +92,7 @@ func steadyChart(parts []steadyPart) *svg {
 		}
 		plots[i].lines = append(plots[i].lines, rate)
 		plots[i+1].lines = append(plots[i+1].lines, tail)
-		if p.sum.Part == results.PartClosed {
+		if p.result.Part == results.PartClosed {
 			plots[i+1].y.title = "p99 (at full speed: of the service time)"
 		}
 	}

@@ -99,15 +99,10 @@ func drawStrips(s *svg, rows []strip, what string, from, to float64) {
 
 // stripEnds labels the least and the largest repetition of a row with a scale of its own.
 func stripEnds(s *svg, r strip, sc scale, y float64) {
-	lo, hi := math.Inf(1), math.Inf(-1)
-	for _, v := range r.values {
-		lo = math.Min(lo, v.v)
-		hi = math.Max(hi, v.v)
-	}
-	if math.IsInf(lo, 1) {
+	if len(r.values) == 0 {
 		return
 	}
-
+	lo, hi := stripRange([]strip{{values: r.values}})
 	a, b := r.format(lo), r.format(hi)
 	// The label of the least value is left out where the two would overlap.
 	if sc.at(hi)-sc.at(lo) > textWidth(a)/2+textWidth(b)/2+8 {
@@ -177,17 +172,13 @@ func (r strip) drawMarks(s *svg, sc scale, mid float64) {
 	}
 }
 
-// stripRange returns the range that an axis must cover for the rows: their values, intervals and nearby limits.
+// stripRange returns the range that an axis must cover for the rows: their values, which include their spreads, and nearby limits.
 func stripRange(rows []strip) (lo, hi float64) {
 	lo, hi = math.Inf(1), 0
 	for _, r := range rows {
 		for _, v := range r.values {
 			lo = math.Min(lo, v.v)
 			hi = math.Max(hi, v.v)
-		}
-		if r.est.Interval.Known && r.est.Interval.Lo > 0 {
-			lo = math.Min(lo, r.est.Interval.Lo)
-			hi = math.Max(hi, r.est.Interval.Hi)
 		}
 	}
 	if math.IsInf(lo, 1) {

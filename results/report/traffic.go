@@ -38,7 +38,7 @@ func (r *Renderer) trafficBlock(f page.Form, detailed bool) *page.Block {
 		}
 		switch {
 		case f == page.ForHTML:
-			courses = append(courses, page.Titled(v.Name, courseChart(rows)))
+			courses = append(courses, page.Titled(v.Name, courseChart(rep.Part(s.Part), rows)))
 		case len(r.cells) == 1:
 			courses = append(courses, courseTable(rows))
 		case detailed:
@@ -88,29 +88,15 @@ func courseTable(rows []results.Row) *page.Table {
 	return t
 }
 
-// courseChart draws each interval as a step: a slope between two would show a burst as a ramp.
-func courseChart(rows []results.Row) page.Chart {
-	steps := func(value func(results.Row) float64) (line []point) {
-		for _, r := range rows {
-			line = append(line, point{r.TS, value(r)}, point{r.TS + r.DurS, value(r)})
-		}
-		return line
+// courseChart enlarges the panels of throughput and latency.
+func courseChart(res *results.Result, rows []results.Row) page.Chart {
+	panels := panelsOf(res, rows, nil)[:2]
+	panels[1].y.log = true
+	for _, p := range panels {
+		p.height = courseHeight
+		p.limits = nil
 	}
-	x := axis{format: func(s float64) string { return seconds(math.Round(1000*s) / 1000) }, tight: true}
-	throughput := plot{x: x, y: axis{title: "throughput (msg/s)", format: results.FormatCount}, height: courseHeight, lines: []series{
-		{name: "acknowledged", points: steps(func(r results.Row) float64 { return r.Acked })},
-		{name: "offered", colour: 1, dash: 1, points: steps(func(r results.Row) float64 { return r.Offered })},
-	}}
-	latency := plot{x: x, y: axis{title: "latency", format: results.FormatUS, log: true}, height: courseHeight, lines: []series{
-		{name: "p99", points: steps(func(r results.Row) float64 { return cmp.Or(r.P99, math.NaN()) })},
-		{name: "p50", dash: 1, points: steps(func(r results.Row) float64 { return cmp.Or(r.P50, math.NaN()) })},
-	}}
-	s := newChart(imageWidth, "Throughput and latency over time")
-	throughput.draw(s)
-	if slowestRow(rows).P99 > 0 {
-		latency.draw(s)
-	}
-	return page.Chart{Picture: s.close(), Wide: true}
+	return page.Chart{Picture: seriesChart(rows, panels, nil, "Throughput and latency over time"), Wide: true}
 }
 
 // replays reports whether a cell sends a trace.

@@ -412,7 +412,11 @@ func keptPromises(st *results.Store) error {
 		for _, rep := range c.Reps {
 			for _, part := range rep.Parts() {
 				if part.DiskFull() {
-					full = append(full, fmt.Sprintf("the disk was full in %s, round %d: free some space or name another --dir", c.Cell.ID(), rep.Block+1))
+					fix := "free some space or name another --dir"
+					if cutsPower(c.Cell) {
+						fix = "raise --disk, " + fix
+					}
+					full = append(full, fmt.Sprintf("the disk was full in %s, round %d: %s", c.Cell.ID(), rep.Block+1, fix))
 				}
 				v := part.Verify
 				if v != nil && !v.OK() {

@@ -11,8 +11,8 @@ import (
 	"rmq/results"
 )
 
-// Ours is a broker of ours or a raft group of them, for a failover or a power cut beside other systems. All other loads
-// reach ours through package wire.
+// Ours is a broker of ours or a raft group of them, for [peer.Driver.Failover] and [peer.Driver.PowerCut]. rmqbench
+// itself reaches ours through package wire, with or without a fault.
 type Ours struct{ System }
 
 // Name implements [peer.System].

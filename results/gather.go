@@ -10,6 +10,11 @@ import (
 // factorRun distinguishes equal cells of different experiments. Its level is the directory of the later one.
 const factorRun = "run"
 
+type gathered struct {
+	*Run
+	sources map[string]string // the directories of its repetitions, by RepPath
+}
+
 // Gather returns a store, only for reading, that presents one or more runs below dir as a single run. It copies no files.
 // A cell that several runs have with the same settings and different seeds gets the rounds of all.
 // A repetition without a schema version has no files, and so no histograms and no series.
@@ -23,7 +28,7 @@ func Gather(dir string, runs ...*Run) *Store {
 	m.Notes = nil
 	m.BudgetS = 0
 	all := &Run{Dir: dir, Manifest: &m}
-	s := &Store{dir: dir, gathered: all, sources: map[string]string{}}
+	s := &Store{dir: dir, gathered: &gathered{all, map[string]string{}}}
 
 	origins := map[string]*Manifest{} // by cell
 	for _, run := range runs {
@@ -86,7 +91,7 @@ func (s *Store) addRounds(cell Cell, dir string, reps []*Rep) {
 		moved.Cell = cell
 		moved.Block += first
 		if rep.Schema != 0 {
-			s.sources[RepPath(cell, moved.Block)] = filepath.Join(dir, RepPath(rep.Cell, rep.Block))
+			all.sources[RepPath(cell, moved.Block)] = filepath.Join(dir, RepPath(rep.Cell, rep.Block))
 		}
 		for len(m.Order) <= moved.Block {
 			m.Order = append(m.Order, nil)

@@ -38,8 +38,7 @@ type Store struct {
 	dir string
 	mu  sync.Mutex
 
-	gathered *Run              // nil unless [Gather] made the store
-	sources  map[string]string // the directories of its repetitions, by RepPath
+	gathered *gathered // nil unless [Gather] made the store
 }
 
 // Create makes dir ready for a new run and writes its manifest. It returns [ErrExists] if dir already holds a run, or
@@ -115,7 +114,7 @@ func (s *Store) Dir() string { return s.dir }
 // RepDir is the directory of one repetition of a cell; "" if it was gathered and has no files.
 func (s *Store) RepDir(c Cell, block int) string {
 	if s.gathered != nil {
-		return s.sources[RepPath(c, block)]
+		return s.gathered.sources[RepPath(c, block)]
 	}
 	return filepath.Join(s.dir, RepPath(c, block))
 }
@@ -332,7 +331,7 @@ type CellRuns struct {
 // be absent; otherwise it is an error.
 func (s *Store) Load() (*Run, error) {
 	if s.gathered != nil {
-		return s.gathered, nil
+		return s.gathered.Run, nil
 	}
 	m, err := s.Manifest()
 	if err != nil {

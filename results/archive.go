@@ -146,7 +146,7 @@ func (s *Store) detailed(name string, rep *Rep, keep detail) ([]byte, error) {
 		})
 		return EncodeHists(hists)
 	case name == SeriesFile && keep == figures:
-		b, err := json.Marshal(seriesHead{Schema: SchemaVersion})
+		b, err := json.Marshal(fileHead{Schema: SchemaVersion})
 		return append(b, '\n'), err
 	}
 	return os.ReadFile(filepath.Join(s.RepDir(rep.Cell, rep.Block), name))

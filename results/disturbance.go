@@ -19,21 +19,17 @@ func (r *Run) Disturbance() Disturbance {
 	var d Disturbance
 	worst := map[string]Gate{}
 	severest := map[string]float64{}
-	for _, c := range r.Cells {
-		for _, rep := range c.Reps {
-			for _, res := range rep.Parts() {
-				d.Of++
-				if res.Grade != GradeDisturbed {
-					continue
-				}
-				d.Touched++
-				for _, g := range res.FailedGates() {
-					most, known := severest[g.Name]
-					if severity := res.severity(g); !known || severity > most {
-						worst[g.Name] = g
-						severest[g.Name] = severity
-					}
-				}
+	for _, res := range r.Measurements {
+		d.Of++
+		if res.Grade != GradeDisturbed {
+			continue
+		}
+		d.Touched++
+		for _, g := range res.FailedGates() {
+			most, known := severest[g.Name]
+			if severity := res.severity(g); !known || severity > most {
+				worst[g.Name] = g
+				severest[g.Name] = severity
 			}
 		}
 	}

@@ -2,14 +2,10 @@ package results
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"io/fs"
 	"math"
-	"path/filepath"
 	"slices"
 	"sort"
-	"syscall"
 	"time"
 
 	"rmq/internal/factor"
@@ -692,21 +688,9 @@ func WriteFailoverEnv(dir string, e *Env) error {
 
 // ReadFailover reads the failover run in dir. It returns [ErrNoRun] when there is none.
 func ReadFailover(dir string) (*Failover, *Env, error) {
-	f := new(Failover)
-	e := new(Env)
-	err := readJSON(filepath.Join(dir, FailoverFile), "a failover run (JSON)", f)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
-		return nil, nil, fmt.Errorf("%s: %w: name one with a %s", dir, ErrNoRun, FailoverFile)
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-
-	err = readJSON(filepath.Join(dir, EnvFile), "an environment record (JSON)", e)
-	if errors.Is(err, fs.ErrNotExist) {
-		return f, nil, nil
-	}
-	if err != nil {
+	f, badRun := readMain[Failover](dir, FailoverFile, "a failover run (JSON)")
+	e, badEnv := readOptional[Env](dir, EnvFile, "an environment record (JSON)")
+	if err := cmp.Or(badRun, badEnv); err != nil {
 		return nil, nil, err
 	}
 	return f, e, nil

@@ -67,19 +67,15 @@ func (r *Run) Strict(gates ...string) error {
 		}
 	}
 
-	for _, c := range r.Cells {
-		for _, rep := range c.Reps {
-			for _, res := range rep.Parts() {
-				for i := range res.Gates {
-					g := &res.Gates[i]
-					named := func(n string) bool {
-						return slug(n) == slug(g.Name)
-					}
-					g.Breaks = g.Breaks || len(gates) == 0 || slices.ContainsFunc(gates, named)
-				}
-				res.grade()
+	for _, res := range r.Measurements {
+		for i := range res.Gates {
+			g := &res.Gates[i]
+			named := func(n string) bool {
+				return slug(n) == slug(g.Name)
 			}
+			g.Breaks = g.Breaks || len(gates) == 0 || slices.ContainsFunc(gates, named)
 		}
+		res.grade()
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"math"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -111,8 +112,8 @@ func EncodeHists(hs []Hist) ([]byte, error) {
 		b = append(b, part, whole)
 		b = binary.LittleEndian.AppendUint16(b, uint16(len(h.Name)))
 		b = append(b, h.Name...)
-		b = appendFloat(b, h.TS)
-		b = appendFloat(b, h.DurS)
+		b = binary.LittleEndian.AppendUint64(b, math.Float64bits(h.TS))
+		b = binary.LittleEndian.AppendUint64(b, math.Float64bits(h.DurS))
 		b = binary.LittleEndian.AppendUint32(b, uint32(len(enc)))
 		b = append(b, enc...)
 	}
@@ -201,11 +202,4 @@ func FindHist(hs []Hist, part Part, name string) *hdrhistogram.Histogram {
 		}
 	}
 	return nil
-}
-
-// appendFloat appends v as eight little-endian bytes.
-func appendFloat(b []byte, v float64) []byte {
-	var buf bytes.Buffer
-	_ = binary.Write(&buf, binary.LittleEndian, v) // a bytes.Buffer takes everything
-	return append(b, buf.Bytes()...)
 }

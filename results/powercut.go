@@ -2,13 +2,8 @@ package results
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
-	"io/fs"
 	"maps"
-	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"rmq/internal/factor"
@@ -129,10 +124,5 @@ func (p *PowerCuts) Write(dir string) error {
 
 // ReadPowerCuts reads the power cuts in dir. It returns [ErrNoRun] where there are none.
 func ReadPowerCuts(dir string) (*PowerCuts, error) {
-	p := &PowerCuts{}
-	err := readJSON(filepath.Join(dir, PowerCutFile), "power cuts (JSON)", p)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
-		return nil, fmt.Errorf("%s: %w: name one with a %s", dir, ErrNoRun, PowerCutFile)
-	}
-	return p, err
+	return readMain[PowerCuts](dir, PowerCutFile, "power cuts (JSON)")
 }

@@ -3,6 +3,7 @@ package results
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sort"
 	"strconv"
 	"sync"
 	"syscall"
@@ -156,7 +156,7 @@ func (s *Store) WriteRep(r *Rep, hists []Hist, series []Row) error {
 
 	var sb bytes.Buffer
 	enc := json.NewEncoder(&sb)
-	if err := enc.Encode(seriesHead{Schema: SchemaVersion}); err != nil {
+	if err := enc.Encode(fileHead{Schema: SchemaVersion}); err != nil {
 		return err
 	}
 	for i := range series {
@@ -165,10 +165,10 @@ func (s *Store) WriteRep(r *Rep, hists []Hist, series []Row) error {
 		}
 	}
 
-	if err := s.writeFile(filepath.Join(dir, HistFile), hb); err != nil {
+	if err := s.WriteArtifact(filepath.Join(dir, HistFile), hb); err != nil {
 		return err
 	}
-	if err := s.writeFile(filepath.Join(dir, SeriesFile), sb.Bytes()); err != nil {
+	if err := s.WriteArtifact(filepath.Join(dir, SeriesFile), sb.Bytes()); err != nil {
 		return err
 	}
 	return s.WriteResult(r)
@@ -180,8 +180,8 @@ func (s *Store) WriteResult(r *Rep) error {
 	return s.writeJSON(filepath.Join(RepPath(r.Cell, r.Block), ResultFile), r)
 }
 
-// seriesHead is the first line of series.ndjson.
-type seriesHead struct {
+// fileHead begins every JSON file, and is the first line of series.ndjson.
+type fileHead struct {
 	Schema int `json:"schema"`
 }
 
@@ -204,12 +204,7 @@ func (s *Store) AppendHistory(lines []HistoryLine) error {
 			b.Write(append(line, '\n'))
 		}
 	}
-	return s.writeFile(HistoryFile, b.Bytes())
-}
-
-// WriteArtifact writes any further file into the run's directory, a report for instance.
-func (s *Store) WriteArtifact(name string, b []byte) error {
-	return s.writeFile(name, b)
+	return s.WriteArtifact(HistoryFile, b.Bytes())
 }
 
 // writeJSON replaces a file of the run with v as indented JSON.
@@ -218,11 +213,11 @@ func (s *Store) writeJSON(name string, v any) error {
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", name, err)
 	}
-	return s.writeFile(name, append(b, '\n'))
+	return s.WriteArtifact(name, append(b, '\n'))
 }
 
-// writeFile replaces a file atomically. name is relative to the run's directory. It takes s.mu.
-func (s *Store) writeFile(name string, b []byte) error {
+// WriteArtifact atomically replaces a file in the run's directory, a report for instance.
+func (s *Store) WriteArtifact(name string, b []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return WriteFileAtomic(filepath.Join(s.dir, name), b)
@@ -241,15 +236,7 @@ func WriteFileAtomic(path string, b []byte) error {
 	}
 
 	_, err = f.Write(b)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err == nil {
-		err = f.Chmod(0o644)
-	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
+	err = cmp.Or(err, f.Sync(), f.Chmod(0o644), f.Close())
 	if err == nil {
 		err = os.Rename(f.Name(), path)
 	}
@@ -260,29 +247,42 @@ func WriteFileAtomic(path string, b []byte) error {
 }
 
 // readJSON reads a file whose first field is its schema version. want describes its content for a [DamagedError].
-func readJSON(path, want string, v any) error {
+func readJSON[T any](path, want string) (*T, error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return decodeJSON(path, want, b, v)
+	v := new(T)
+	return v, decodeJSON(path, want, b, v)
+}
+
+// readMain reads the file that makes dir a run of its kind, or returns [ErrNoRun].
+func readMain[T any](dir, name, want string) (*T, error) {
+	v, err := readJSON[T](filepath.Join(dir, name), want)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+		return nil, fmt.Errorf("%s: %w: name one with a %s", dir, ErrNoRun, name)
+	}
+	return v, err
+}
+
+// readOptional returns nil for a file that does not exist.
+func readOptional[T any](dir, name, want string) (*T, error) {
+	v, err := readJSON[T](filepath.Join(dir, name), want)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return v, err
 }
 
 // decodeJSON decodes b, which was read from path, into v. It checks the schema version first, so that a file of another
 // version is not reported as damaged.
 func decodeJSON(path, want string, b []byte, v any) error {
-	var head struct {
-		Schema *int `json:"schema"`
-	}
+	var head fileHead
 	if err := json.Unmarshal(b, &head); err != nil {
 		return &DamagedError{Path: path, Want: want, Err: err}
 	}
-	if head.Schema == nil || *head.Schema != SchemaVersion {
-		e := &SchemaError{Path: path, Want: SchemaVersion}
-		if head.Schema != nil {
-			e.Got = *head.Schema
-		}
-		return e
+	if head.Schema != SchemaVersion {
+		return &SchemaError{Path: path, Got: head.Schema, Want: SchemaVersion}
 	}
 
 	if err := json.Unmarshal(b, v); err != nil {
@@ -296,11 +296,7 @@ func (s *Store) Manifest() (*Manifest, error) {
 	if s.gathered != nil {
 		return s.gathered.Manifest, nil
 	}
-	m := new(Manifest)
-	err := readJSON(filepath.Join(s.dir, ManifestFile), "a run manifest (JSON)", m)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
-		return nil, fmt.Errorf("%s: %w: name one with a %s", s.dir, ErrNoRun, ManifestFile)
-	}
+	m, err := readMain[Manifest](s.dir, ManifestFile, "a run manifest (JSON)")
 	if err != nil {
 		return nil, err
 	}
@@ -325,6 +321,29 @@ type CellRuns struct {
 	Reps []*Rep
 }
 
+// Measurements yields each part of each repetition.
+func (c *CellRuns) Measurements(yield func(*Rep, *Result) bool) {
+	(&Run{Cells: []*CellRuns{c}}).Measurements(yield)
+}
+
+// Measurements yields each part of each repetition, cell by cell.
+func (r *Run) Measurements(yield func(*Rep, *Result) bool) {
+	for _, c := range r.Cells {
+		for _, rep := range c.Reps {
+			for _, part := range rep.Parts() {
+				if !yield(rep, part) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// ReadRun is [Open] and [Store.Load].
+func ReadRun(dir string) (*Run, error) {
+	return (&Store{dir: dir}).Load()
+}
+
 // Load reads the whole run except histograms and series. It judges the results by the rules of this version and with
 // the probe as it was at the end of the run, so that runs of different versions are graded alike. Cells come in the
 // order of the manifest. A repetition without a result is skipped if the run is incomplete or the cell turned out to
@@ -338,22 +357,11 @@ func (s *Store) Load() (*Run, error) {
 		return nil, err
 	}
 
-	r := &Run{
-		Dir:      s.dir,
-		Manifest: m,
-		Env:      new(Env),
-		Probe:    new(Probe),
-	}
-	err = readJSON(filepath.Join(s.dir, EnvFile), "an environment record (JSON)", r.Env)
-	if errors.Is(err, fs.ErrNotExist) {
-		r.Env = nil
-	} else if err != nil {
+	r := &Run{Dir: s.dir, Manifest: m}
+	if r.Env, err = readOptional[Env](s.dir, EnvFile, "an environment record (JSON)"); err != nil {
 		return nil, err
 	}
-	err = readJSON(filepath.Join(s.dir, ProbeFile), "a probe record (JSON)", r.Probe)
-	if errors.Is(err, fs.ErrNotExist) {
-		r.Probe = nil
-	} else if err != nil {
+	if r.Probe, err = readOptional[Probe](s.dir, ProbeFile, "a probe record (JSON)"); err != nil {
 		return nil, err
 	}
 
@@ -363,8 +371,7 @@ func (s *Store) Load() (*Run, error) {
 			if !slices.Contains(order, i) {
 				continue
 			}
-			rep := new(Rep)
-			err := readJSON(filepath.Join(s.RepDir(c, block), ResultFile), "a result (JSON)", rep)
+			rep, err := readJSON[Rep](filepath.Join(s.RepDir(c, block), ResultFile), "a result (JSON)")
 			if errors.Is(err, fs.ErrNotExist) && (!m.Complete || m.IsAbsent(c)) {
 				continue
 			}
@@ -380,9 +387,6 @@ func (s *Store) Load() (*Run, error) {
 			}
 			cr.Reps = append(cr.Reps, rep)
 		}
-		sort.Slice(cr.Reps, func(i, j int) bool {
-			return cr.Reps[i].Block < cr.Reps[j].Block
-		})
 		r.Cells = append(r.Cells, cr)
 	}
 	return r, nil
@@ -455,7 +459,7 @@ func (s *Store) Series(c Cell, block int) ([]Row, error) {
 	if !sc.Scan() {
 		return nil, &DamagedError{Path: path, Want: "a schema line", Err: io.ErrUnexpectedEOF}
 	}
-	var head seriesHead
+	var head fileHead
 	if err := decodeJSON(path, "a schema line", sc.Bytes(), &head); err != nil {
 		return nil, err
 	}
